@@ -100,6 +100,7 @@ func Open(cfg Config) (*Node, error) {
 	close(n.opened)
 	n.control.Go(n.run)
 	n.control.Go(func() { n.replicas.Compact(n.ctx) })
+	n.control.Go(func() { n.replicas.SampleLoad(n.ctx) })
 	return n, nil
 }
 

@@ -87,4 +87,8 @@ type ShardStatus struct {
 	// Voteless means that this replica knows that it has no vote. Voters lists nodes by name, and
 	// one of them may have got its vote with an earlier data directory.
 	Voteless bool `json:"voteless,omitempty"`
+
+	// Keys per second that this replica served in the last few seconds. Only leaders count writes.
+	Reads  uint64 `json:"reads_per_second,omitempty"`
+	Writes uint64 `json:"writes_per_second,omitempty"`
 }

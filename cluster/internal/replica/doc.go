@@ -28,5 +28,5 @@
 //
 // Lock order: Replica.changing, during one step of a configuration change or a split; Set.changing,
 // while a replica is opened, closed or dropped; Replica.mu, for opening and closing;
-// Replica.reloading, while Raft's settings are replaced.
+// Replica.reloading, while Raft's settings are replaced. load.mu is held alone.
 package replica

@@ -85,6 +85,8 @@ type Replica struct {
 	leaderless   atomic.Int64 // when a request first found no leader: nanoseconds after started; 0: there is a leader
 	transferring atomic.Int64 // since when a transfer has blocked proposals: nanoseconds after started; 0: none does
 
+	load load
+
 	changing         sync.Mutex              // held during a configuration change; guards committedServers
 	committedServers *committedConfiguration // nil: no configuration is known to be committed
 

@@ -21,6 +21,7 @@ func (r *Replica) Status() coordinator.ShardStatus {
 			s.LastSlot = min(s.LastSlot, c.Slots.First-1)
 		}
 	}
+	s.Reads, s.Writes = r.load.rates()
 	s.Snapshot, _ = r.snapshots.Covered()
 	if bad := r.quarantine.Load(); bad != nil {
 		s.Role, s.Reason = "quarantined", (*bad).Error()

@@ -142,7 +142,7 @@ func (s *Server) read(ctx context.Context, rd *readPart, q *wire.Request, p *pag
 		return
 	}
 	defer t.endStage(stageRead)
-	before := p.Len()
+	before, keysBefore := p.Len(), p.keys
 	if q.Level == kv.Stale {
 		t.age = max(t.age, s.Age(rd.r)) // before the read, which can then only return newer data
 	}
@@ -150,6 +150,7 @@ func (s *Server) read(ctx context.Context, rd *readPart, q *wire.Request, p *pag
 	err := p.fill(rd, q)
 	if err == nil {
 		p.ClosePart()
+		rd.r.CountRead(p.keys - keysBefore)
 		return
 	}
 	p.Truncate(before)

@@ -52,6 +52,9 @@ type Replica interface {
 	Propose(ctx context.Context, commands [][]byte) (wait func(context.Context) []wire.Result, err error)
 	Now() uint64            // the current shard time in ms
 	Left(end uint64) uint64 // the remaining TTL, in ms, of a key that expires at end; 0 if it does not expire
+	// CountRead and CountWritten add to the load of the shard.
+	CountRead(keys int)
+	CountWritten(keys int)
 }
 
 // Server serves this node's parts of batches, lists, watches and the scans of backups.

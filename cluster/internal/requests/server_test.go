@@ -35,6 +35,8 @@ type fakeReplica struct {
 	unconfirmed error           // peer.ErrUnconfirmed or peer.ErrNotLeader
 	index       uint64
 	promises    readindex.Promises
+
+	read, written int // keys
 }
 
 func (r *fakeReplica) Shard() sharding.Shard                       { return 1 }
@@ -44,6 +46,8 @@ func (r *fakeReplica) Leader() sharding.NodeID                     { return r.le
 func (r *fakeReplica) AwaitLeader(context.Context) sharding.NodeID { return r.leader }
 func (r *fakeReplica) Now() uint64                                 { return r.data.Time() }
 func (r *fakeReplica) Left(end uint64) uint64                      { return fsm.TimeLeft(r.Now(), end) }
+func (r *fakeReplica) CountRead(keys int)                          { r.read += keys }
+func (r *fakeReplica) CountWritten(keys int)                       { r.written += keys }
 
 // Confirm sends no messages: the replica is its shard's only voter, or knows none.
 func (r *fakeReplica) Confirm(kv.Level) *readindex.Confirmation {
@@ -167,6 +171,19 @@ func TestAnswersArePages(t *testing.T) {
 	s.cfg.Answers.Give(64 << 20)
 	if got := s.cfg.Answers.Used(); got != used || used != 0 {
 		t.Errorf("%d bytes of the budget were not given back", got)
+	}
+}
+
+func TestLoadCountsServedKeys(t *testing.T) {
+	s, r := serving(t, nil)
+	twoParts := get("a", "b")
+	twoParts.Parts = append(twoParts.Parts, get("c").Parts...)
+	for _, r.leader = range []sharding.NodeID{"n1", "n2"} { // n2: the requests are redirected
+		ask(t, s, set(kv.Pair{Key: "a"}, kv.Pair{Key: "b"}))
+		ask(t, s, twoParts)
+		if r.read != 3 || r.written != 2 {
+			t.Errorf("%s leads: got %d keys read and %d written, want 3 and 2", r.leader, r.read, r.written)
+		}
 	}
 }
 

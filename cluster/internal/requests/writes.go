@@ -32,6 +32,7 @@ func (s *Server) serveWrites(ctx context.Context, q *wire.Request, t *timing) []
 				answers[i] = refusal(kv.CodeOf(err), err)
 			} else {
 				t.done += keys
+				r.CountWritten(keys)
 			}
 		}
 		answers[i].Shard = p.Shard
