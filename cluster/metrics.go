@@ -120,6 +120,9 @@ var statusMetrics = []metric{
 		return []sample{{1, []string{string(g.status.Node), g.status.Cluster, g.status.Version}}}
 	}},
 	{family{"manykv_map_epoch", "Version of the cluster map that the node has.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.status.Epoch })},
+	{family{"manykv_map_shards", "Number of shards in the node's map, without the meta group.", nil}, gauge, countShards(func(g *sharding.Group) bool { return g.Shard != sharding.Meta })},
+	{family{"manykv_map_splitting_shards", "Shards that are splitting, according to the node's map.", nil}, gauge, countShards(func(g *sharding.Group) bool { return g.Child != sharding.Meta })},
+	{family{"manykv_map_moving_shards", "Shards that are gaining or losing a replica, according to the node's map.", nil}, gauge, countShards((*sharding.Group).Moving)},
 	{family{"manykv_users", "Number of users. With 0, every client with a certificate of the cluster has full access.", nil}, gauge, func(g *metricsSnapshot) []sample {
 		if u := g.node.access.Users(); u != nil {
 			return []sample{{float64(u.Len()), nil}}
@@ -132,6 +135,7 @@ var statusMetrics = []metric{
 	{family{"manykv_shard_leader", "1 if this node leads the shard.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.Role == "leader") })},
 	{family{"manykv_shard_has_leader", "1 if the replica knows the leader of the shard.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.Leader != "") })},
 	{family{"manykv_shard_quarantined", "1 if the replica takes no part in its Raft group because its log or state has lost data.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.Reason != "") })},
+	{family{"manykv_shard_bytes", "Estimated size of the replica's data on disk.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return s.Bytes })},
 	{family{"manykv_shard_term", "Raft term of the replica.", []string{"shard"}}, gauge, perRunning(func(s *coordinator.ShardStatus) uint64 { return s.Term })},
 	{family{"manykv_shard_commit_index", "Last log entry that the replica knows to be committed.", []string{"shard"}}, gauge, perRunning(func(s *coordinator.ShardStatus) uint64 { return s.Commit })},
 	{family{"manykv_shard_applied_index", "Last log entry that the replica has applied.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return s.Applied })},
@@ -234,6 +238,21 @@ func inOut(of func(*metricsSnapshot) (in, out uint64)) func(*metricsSnapshot) []
 	}
 }
 
+// countShards counts shards of the node's map. Without a map there is no sample.
+func countShards(which func(*sharding.Group) bool) func(*metricsSnapshot) []sample {
+	return func(g *metricsSnapshot) []sample {
+		m := g.node.peers.Map()
+		if m == nil {
+			return nil
+		}
+		var count uint64
+		for s := range sharding.Shard(len(m.Groups) + 1) {
+			count += flag(which(m.Group(s)))
+		}
+		return []sample{{float64(count), nil}}
+	}
+}
+
 func perShard(of func(*coordinator.ShardStatus) uint64) func(*metricsSnapshot) []sample {
 	return perReplica(of, func(*coordinator.ShardStatus) bool { return true })
 }
@@ -314,6 +333,7 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 		node: c.n, status: c.n.briefStatus(), log: c.n.logs.Stats(), transport: c.n.trans.Stats(), raft: c.n.replicas.Net.Stats(),
 		reads: c.n.confirm.Stats(), store: c.n.store.Stats(),
 	}
+	c.n.shardSizes(g.status.Shards)
 	for i := range statusMetrics {
 		for _, s := range statusMetrics[i].read(g) {
 			to <- prometheus.MustNewConstMetric(c.descs[i], statusMetrics[i].kind, s.value, s.labels...)

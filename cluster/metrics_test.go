@@ -14,6 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	dto "github.com/prometheus/client_model/go"
+
+	"github.com/manykv/manykv/coordinator"
 )
 
 // registered returns a registry with a node's metrics.
@@ -103,6 +105,9 @@ func TestMetricsCountWhatCallersDid(t *testing.T) {
 		{"manykv_shard_leader", nil, 7},
 		{"manykv_shard_has_leader", nil, 21},
 		{"manykv_shard_quarantined", nil, 0},
+		{"manykv_map_shards", nil, 3 * 6},
+		{"manykv_map_splitting_shards", nil, 0},
+		{"manykv_map_moving_shards", nil, 0},
 		{"manykv_gossip_members", []string{"state=alive"}, 9},
 	} {
 		eventually(t, 10*time.Second, func() string { // a replica may learn of its leader a little later
@@ -112,6 +117,15 @@ func TestMetricsCountWhatCallersDid(t *testing.T) {
 			return ""
 		})
 	}
+	eventually(t, 10*time.Second, func() string {
+		expect(t, "routed", b, pairs[40:])
+		for _, n := range c.nodes {
+			if slices.ContainsFunc(n.Status().Shards, func(s coordinator.ShardStatus) bool { return s.Reads > 0 }) {
+				return ""
+			}
+		}
+		return "no replica reports its load"
+	})
 	for family, least := range map[string]float64{
 		"manykv_log_commit_seconds": 3, "manykv_log_entries_total": 18, "manykv_read_index_reads_total": 12,
 		"manykv_read_index_messages_total": 1, "manykv_request_bytes_total": 300 * 9, "manykv_transport_bytes_total": 10_000, "manykv_raft_messages_total": 18,

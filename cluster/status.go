@@ -64,12 +64,22 @@ func (n *Node) sizes(s *coordinator.NodeStatus) {
 	journal := n.logs.Stats()
 	s.JournalBytes, s.JournalLive = uint64(journal.Journal), uint64(journal.Live)
 	s.StoreBytes = n.store.Stats().DiskBytes
-	for i := range s.Shards {
-		s.Shards[i].Bytes, _ = n.store.ShardBytes(s.Shards[i].Shard) // it fails only while the node closes
-	}
+	n.shardSizes(s.Shards)
 	s.MemoryBytes = residentBytes()
 	s.Goroutines = runtime.NumGoroutine()
 	s.OpenFiles = openFiles()
+}
+
+// shardSizes sets the sizes of replicas.
+func (n *Node) shardSizes(replicas []coordinator.ShardStatus) {
+	shards := make([]sharding.Shard, len(replicas))
+	for i := range replicas {
+		shards[i] = replicas[i].Shard
+	}
+	sizes, _ := n.store.ShardSizes(shards) // it fails only while the node closes
+	for i, bytes := range sizes {
+		replicas[i].Bytes = bytes
+	}
 }
 
 // residentBytes returns the resident memory of this process.

@@ -12,57 +12,6 @@ import (
 // These functions are for a new cluster that continues with the shards of a lost one (package
 // recovery). Nothing else may use the machines meanwhile.
 
-// ShardBytes estimates the disk space of a shard's rows, excluding those that are still buffered. Shards
-// that share a space have parts of it in proportion to their slots.
-func (s *Store) ShardBytes(shard sharding.Shard) (uint64, error) {
-	if err := s.acquire(); err != nil {
-		return 0, err
-	}
-	defer s.release()
-	bytes, err := s.shardBytes(shard)
-	if err != nil {
-		return 0, fmt.Errorf("fsm: the size of shard %d: %w", shard, err)
-	}
-	return bytes, nil
-}
-
-func (s *Store) shardBytes(shard sharding.Shard) (uint64, error) {
-	rec, err := readRecord(s.db, shard)
-	if err != nil {
-		return 0, err
-	}
-	a, err := readArea(s.db, shard, &rec)
-	if err != nil {
-		return 0, err
-	}
-	children, err := loadChildren(s.db, shard)
-	if err != nil {
-		return 0, err
-	}
-	if whole := shardSpan(shard); a.space == shard && len(children) == 0 {
-		return s.db.EstimateDiskUsage(whole.Start, whole.End)
-	}
-	all, err := s.residents()
-	if err != nil {
-		return 0, err
-	}
-	gaps, err := unowned(all, a.space)
-	if err != nil {
-		return 0, err
-	}
-	shared := sharding.Slots
-	for _, gap := range gaps {
-		shared -= gap.Slots()
-	}
-	own, rows := ownRows(shard), spaceRows(a.space)
-	ownBytes, err := s.db.EstimateDiskUsage(own.Start, own.End)
-	if err != nil {
-		return 0, err
-	}
-	bytes, err := s.db.EstimateDiskUsage(rows.Start, rows.End)
-	return ownBytes + bytes*uint64(a.owned.Slots())/uint64(max(shared, 1)), err
-}
-
 // Buckets returns the ids of the buckets that have pairs in the shard, and of those that it has
 // dropped. Both are sorted. It costs a seek for each bucket with pairs.
 func (d *Data) Buckets() (filled, dropped []uint64, err error) {

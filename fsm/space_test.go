@@ -223,4 +223,7 @@ func TestSizesInSharedSpace(t *testing.T) {
 	if a, b := size(1), size(2); a < whole/3 || b < whole/3 || a+b > whole*3/2 {
 		t.Errorf("of %d bytes, the shards have %d and %d", whole, a, b)
 	}
+	if got, err := s.ShardSizes([]sharding.Shard{2, 1}); err != nil || !slices.Equal(got, []uint64{size(2), size(1)}) {
+		t.Errorf("both at once: got %v, %v, want %d and %d", got, err, size(2), size(1))
+	}
 }

@@ -14,27 +14,41 @@ spec:
   groups:
     - name: manykv
       rules:
+        # Alerts count shards: a lost node or zone affects hundreds of them.
         - alert: ManykvShardWithoutLeader
-          expr: max by (job, namespace, shard) (manykv_shard_leader{ {{- $cluster -}} }) == 0
+          # The first part includes shards whose nodes are all down. The second needs no manykv_map_shards, which older nodes lack.
+          expr: >-
+            max by (job, namespace) (manykv_map_shards{ {{- $cluster -}} }) + 1
+            - sum by (job, namespace) (max by (job, namespace, shard) (manykv_shard_leader{ {{- $cluster -}} })) > 0
+            or count by (job, namespace) (max by (job, namespace, shard) (manykv_shard_leader{ {{- $cluster -}} }) == 0)
           for: 30s
           labels: { severity: critical }
           annotations:
-            summary: "Shard {{`{{ $labels.shard }}`}} of {{`{{ $labels.job }}`}} has no leader, because a majority of its replicas is down"
+            summary: "{{`{{ $labels.job }}`}} has no leader for {{`{{ $value }}`}} of its shards, because a majority of their replicas is down: see 'manykv status'"
         - alert: ManykvReplicaQuarantined
-          expr: manykv_shard_quarantined{ {{- $cluster -}} } == 1
+          expr: sum without (shard) (manykv_shard_quarantined{ {{- $cluster -}} }) > 0
           for: 1m
           labels: { severity: critical }
           annotations:
-            summary: "{{`{{ $labels.pod }}`}} lost data of shard {{`{{ $labels.shard }}`}}: replace the node"
+            summary: "{{`{{ $labels.pod }}`}} lost data of {{`{{ $value }}`}} of its shards: replace the node"
         - alert: ManykvReplicaBehind
-          # The replica has not applied entries that were committed two minutes ago.
+          # The replica has not applied entries that were committed two minutes ago. New replicas have five minutes to be filled.
           expr: >-
+            count without (shard) (
             max by (job, namespace, shard) (manykv_shard_commit_index{ {{- $cluster -}} } offset 2m)
             > on (job, namespace, shard) group_right () manykv_shard_applied_index{ {{- $cluster -}} }
+            and manykv_shard_applied_index{ {{- $cluster -}} } offset 5m)
           for: 5m
           labels: { severity: warning }
           annotations:
-            summary: "{{`{{ $labels.pod }}`}} does not keep up with shard {{`{{ $labels.shard }}`}}"
+            summary: "{{`{{ $labels.pod }}`}} does not keep up with {{`{{ $value }}`}} of its shards"
+        - alert: ManykvShardNotSplit
+          # Shards are split at 8 GiB.
+          expr: max by (job, namespace) (manykv_shard_bytes{ {{- $cluster -}} }) > 16 * 2^30
+          for: 1h
+          labels: { severity: warning }
+          annotations:
+            summary: "The largest shard of {{`{{ $labels.job }}`}} has {{`{{ $value | humanize1024 }}`}}B and is not being split: 'manykv shard list' says why"
         - alert: ManykvSlowDisk
           expr: histogram_quantile(0.99, sum by (job, namespace, pod, le) (rate(manykv_log_commit_seconds_bucket{ {{- $cluster -}} }[5m]))) > 0.05
           for: 10m
