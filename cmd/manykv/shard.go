@@ -21,8 +21,9 @@ func shardListCommand(t *cli) *cobra.Command {
 		Use:   "list",
 		Short: "List the shards of the cluster",
 		Long: `List the shards of the cluster. The table shows each shard's slots, the estimated size of its
-data on the disk of one node, the node that leads it, the nodes with its replicas, and its
-state: "serving", or what is unusual. Shard 0, the meta group, has no keys. The state can be
+data on the disk of one node, the keys read and written per second in the last 5 seconds,
+the node that leads it, the nodes with its replicas, and its state: "serving", or what is
+unusual. Shard 0, the meta group, has no keys. The state can be
 
   no leader              the shard's keys are unavailable
   moving from n1 to n4   a replica is being moved

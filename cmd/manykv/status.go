@@ -25,6 +25,9 @@ is still catching up, or has moved to another node and is about to be removed. B
 tables are replicas being moved, the reasons why replicas are not participating, and
 certificates that expire soon. -o json shows more.
 
+With more than 16 nodes or 48 shards, that table is replaced by a summary and up to 12 rows
+that need attention, the most urgent first. --all and -o json show every row.
+
 --wait waits until every node is serving, every shard has a leader, every replica has
 applied the entries committed shortly before, and no replica is moving. On timeout it
 fails and reports what is missing. It always waits for at least one response, which a
@@ -38,7 +41,7 @@ Exit codes: 0 every node answers and every shard has a leader (with --wait: and 
 cluster is healthy as described above); 1 otherwise; 2 usage error.`
 
 func statusCommand(t *cli) *cobra.Command {
-	var asJSON bool
+	var asJSON, all bool
 	var wait, watch time.Duration
 	cmd := &cobra.Command{
 		Use:   "status",
@@ -66,7 +69,7 @@ func statusCommand(t *cli) *cobra.Command {
 			}
 			defer func() { err = errors.Join(err, c.Close()) }()
 			if watch > 0 {
-				return status.Watch(ctx, c, watch, asJSON, t.Terminal)
+				return status.Watch(ctx, c, watch, asJSON, all, t.Terminal)
 			}
 			var v *status.View
 			if wait > 0 {
@@ -79,7 +82,7 @@ func statusCommand(t *cli) *cobra.Command {
 			case asJSON:
 				return errors.Join(err, t.Out.JSON(v))
 			default:
-				v.Print(t.Out)
+				v.Print(t.Out, all)
 				if expiry := status.ClientExpiry(c); expiry != "" {
 					t.Out.Printf("\n%s\n", expiry)
 				}
@@ -88,6 +91,7 @@ func statusCommand(t *cli) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the status as JSON")
+	cmd.Flags().BoolVar(&all, "all", false, "show every node and shard, even in a large cluster")
 	timeFlag(cmd.Flags(), &wait, "wait", 0, "wait until the cluster is healthy, for at most this long")
 	timeFlag(cmd.Flags(), &watch, "watch", 0, "refresh the output until Ctrl-C, at this `interval`, such as --watch=5s")
 	cmd.Flags().Lookup("watch").NoOptDefVal = watchEvery.String()

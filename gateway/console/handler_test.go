@@ -62,6 +62,20 @@ func newConsole(t *testing.T, users bool, cluster console.Cluster, buckets ...st
 	})
 }
 
+func TestASummaryReplacesManyShards(t *testing.T) {
+	c := oneNode()
+	if _, page := answer(newConsole(t, false, c), local("GET", "/")); strings.Contains(page, "shard list") {
+		t.Errorf("a small cluster has a summary:\n%s", page)
+	}
+	c.ShardSummary, c.MoreShards = "900 shards: 20 moving", 8
+	_, page := answer(newConsole(t, false, c), local("GET", "/"))
+	for _, want := range []string{c.ShardSummary, "and 8 more; <code>manykv shard list</code>"} {
+		if !strings.Contains(page, want) {
+			t.Errorf("got no %q in\n%s", want, page)
+		}
+	}
+}
+
 // local returns a request from this machine.
 func local(method, path string) *http.Request {
 	r := httptest.NewRequest(method, "http://localhost:9400"+path, nil)

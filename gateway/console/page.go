@@ -16,6 +16,11 @@ type Cluster struct {
 	Notes  []Alert // less urgent information
 	Nodes  []Node
 	Shards []Shard
+
+	// ShardSummary is set if there are too many shards to show. Then Shards has those that need attention most, and
+	// MoreShards counts the others that do.
+	ShardSummary string
+	MoreShards   int
 }
 
 // Alert is a message with a suggestion.

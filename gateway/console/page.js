@@ -1,6 +1,6 @@
 
 // Replaces only what has changed, to preserve focus, scroll positions and selections.
-const parts = ['summary', 'at', 'alerts', 'nodes', 'shards', 'buckets']
+const parts = ['summary', 'at', 'alerts', 'nodes', 'shard-summary', 'shards', 'more-shards', 'buckets']
 async function refresh() {
   if (!document.hidden) {
     const lost = document.getElementById('lost'), selected = getSelection()

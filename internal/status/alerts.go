@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/manykv/manykv/gateway/console"
 	"github.com/manykv/manykv/internal/terminal"
@@ -24,30 +23,32 @@ func texts(alerts []console.Alert) (out []string) {
 
 // alerts returns the problems with instructions to solve them. It omits nodes known to be dead.
 func (v *View) alerts(dead map[sharding.NodeID]bool) (out []console.Alert) {
+	var down alike
 	for _, n := range v.Nodes {
 		if n.State == Unreachable && !dead[n.Node] {
-			out = append(out, console.Alert{
+			down.add(n.Node, console.Alert{
 				Text:    fmt.Sprintf("node %s is %s: %s", n.Node, n.State, n.Error),
 				Help:    "Start it again. If its disk is lost, start it with an empty data directory, then run:",
 				Command: fmt.Sprintf("manykv node replace %s %s", n.Node, n.Addr),
 			})
 		}
 	}
+	out = down.grouped("%d nodes are unreachable (%s)")
 	if len(v.Shards) < 2 { // the meta group and one shard at least
 		out = append(out, console.Alert{Text: "no node reports any shard", Help: "The cluster may still be forming. To see what it is waiting for:", Command: "manykv node list"})
 	}
-	var leaderless []string
+	var leaderless []sharding.Shard
 	for _, s := range v.Shards {
 		if s.Leader == "" {
-			leaderless = append(leaderless, fmt.Sprint(s.Shard))
+			leaderless = append(leaderless, s.Shard)
 		}
 	}
 	if len(leaderless) == 0 {
 		return out
 	}
-	text := fmt.Sprintf("shard %s has no leader", leaderless[0])
+	text := fmt.Sprintf("shard %d has no leader", leaderless[0])
 	if len(leaderless) > 1 {
-		text = fmt.Sprintf("shards %s have no leader", strings.Join(leaderless, ", "))
+		text = fmt.Sprintf("shards %s have no leader", names(leaderless))
 	}
 	return append(out, console.Alert{
 		Text: text, Help: "Their keys are unavailable until a majority of the replicas responds. Start the nodes that are down, then wait:", Command: "manykv status --wait 2m",
@@ -55,41 +56,63 @@ func (v *View) alerts(dead map[sharding.NodeID]bool) (out []console.Alert) {
 }
 
 // notes describes everything else that the tables do not show, with instructions where something must be done.
-func (v *View) notes() (notes []console.Alert) {
-	for _, s := range v.Shards {
-		if s.moving() {
-			notes = append(notes, console.Alert{Text: s.move() + " is in progress"})
-		}
-		if s.Child != sharding.Meta {
-			notes = append(notes, console.Alert{Text: fmt.Sprintf("shard %d is splitting", s.Shard)})
-		}
-		for _, r := range s.Replicas {
-			if r.Reason != "" {
-				addr := "ADDR"
-				if n := v.node(r.Node); n != nil {
-					addr = n.Addr
-				}
-				notes = append(notes, console.Alert{
-					Text: fmt.Sprintf("shard %d on %s is %s: %s", s.Shard, r.Node, r.Role, r.Reason),
-					Help: "Start the node with an empty data directory, then run:", Command: fmt.Sprintf("manykv node replace %s %s", r.Node, addr),
-				})
-			}
-		}
-	}
+func (v *View) notes() []console.Alert {
+	notes := v.shardNotes()
+	var about nodeNotes
 	for _, n := range v.Nodes {
-		if n.Reason != "" {
-			notes = append(notes, console.Alert{Text: fmt.Sprintf("%s: %s", n.Node, n.Reason)})
-		}
-		for _, ending := range n.ending {
-			notes = append(notes, console.Alert{
-				Text: fmt.Sprintf("%s: %s", n.Node, ending), Help: "'manykv cert renew' renews certificates, and 'manykv cert ca' creates a new CA. To see what expires, run this where the CA's key is:", Command: "manykv cert list",
-			})
-		}
+		about.add(n.Node, n.Reason, n.ending)
 	}
+	notes = append(notes, about.grouped()...)
 	for _, line := range v.Remarks() {
 		notes = append(notes, console.Alert{Text: line})
 	}
 	return notes
+}
+
+// shardNotes describes moves, splits and quarantined replicas.
+func (v *View) shardNotes() []console.Alert {
+	var moves, quarantined alike
+	var splits []console.Alert
+	for _, s := range v.Shards {
+		if s.moving() {
+			moves.add(s.Shard, console.Alert{Text: s.move() + " is in progress"})
+		}
+		if s.splitting() {
+			splits = append(splits, console.Alert{Text: fmt.Sprintf("shard %d is splitting", s.Shard)})
+		}
+	}
+	for _, a := range v.answers {
+		if a.Status == nil {
+			continue
+		}
+		for _, r := range a.Status.Shards {
+			if r.Reason != "" {
+				quarantined.add(a.Node, console.Alert{
+					Text: fmt.Sprintf("shard %d on %s is %s: %s", r.Shard, a.Node, r.Role, r.Reason),
+					Help: "Start the node with an empty data directory, then run:", Command: fmt.Sprintf("manykv node replace %s %s", a.Node, a.Addr),
+				})
+			}
+		}
+	}
+	return slices.Concat(quarantined.grouped("%d replicas are quarantined (on %s)"), moves.grouped("%d shards are moving (%s)"), splits)
+}
+
+// nodeNotes collects why nodes do not serve, and which of their certificates expire.
+type nodeNotes struct{ reasons, certificates alike }
+
+func (n *nodeNotes) add(id sharding.NodeID, reason string, ending []string) {
+	if reason != "" {
+		n.reasons.add(id, console.Alert{Text: fmt.Sprintf("%s: %s", id, reason)})
+	}
+	for _, text := range ending {
+		n.certificates.add(id, console.Alert{
+			Text: fmt.Sprintf("%s: %s", id, text), Help: "'manykv cert renew' renews certificates, and 'manykv cert ca' creates a new CA. To see what expires, run this where the CA's key is:", Command: "manykv cert list",
+		})
+	}
+}
+
+func (n *nodeNotes) grouped() []console.Alert {
+	return slices.Concat(n.reasons.grouped("%d nodes are waiting (%s)"), n.certificates.grouped("%d certificates expire soon or have expired (on %s)"))
 }
 
 // unhealthy describes why the cluster is not healthy; it returns nothing if there are no problems, every
@@ -139,12 +162,12 @@ func (v *View) unhealthy(dead map[sharding.NodeID]bool, before *View) []string {
 // committed returns the commit index of a shard in v. If it is unknown, because the view is
 // empty or had another leader than now, it returns the largest number.
 func (v *View) committed(now *Shard) uint64 {
-	i := slices.IndexFunc(v.Shards, func(s Shard) bool { return s.Shard == now.Shard })
-	if i < 0 || v.Shards[i].Term != now.Term || v.Shards[i].Commit == nil {
+	s := v.shard(now.Shard)
+	if s == nil || s.Term != now.Term || s.Commit == nil {
 		return math.MaxUint64
 	}
-	most := *v.Shards[i].Commit
-	for _, r := range v.Shards[i].Replicas {
+	most := *s.Commit
+	for _, r := range s.Replicas {
 		most = max(most, r.Applied)
 	}
 	return most

@@ -33,6 +33,7 @@ type Member struct {
 // Members returns the nodes in the map, and others that these have discovered.
 func (v *View) Members() []Member {
 	members := []Member{}
+	listed := make(map[sharding.NodeID]bool)
 	for _, known := range v.m.Nodes {
 		m := Member{Node: known.ID, Addr: known.Addr, Storage: storageName(known.Storage), State: "active", Unreachable: true, Replicas: replicaCount(v.m, known.ID)}
 		if known.Leaving {
@@ -45,15 +46,15 @@ func (v *View) Members() []Member {
 				m.reported = n.State
 			}
 		}
-		members = append(members, m)
+		members, listed[m.Node] = append(members, m), true
 	}
 	for _, a := range v.answers {
 		if a.Status == nil {
 			continue
 		}
 		for _, seen := range a.Status.Members {
-			known := slices.ContainsFunc(members, func(m Member) bool { return m.Node == seen.Node })
-			if seen.Alive && !known {
+			if seen.Alive && !listed[seen.Node] {
+				listed[seen.Node] = true
 				members = append(members, Member{Node: seen.Node, Addr: seen.Addr, State: "waiting"})
 			}
 		}
@@ -81,7 +82,7 @@ func PrintMembers(w *terminal.Output, members []Member) {
 	if zoned {
 		rows[0] = append(rows[0], "ZONE")
 	}
-	var remarks []string
+	var notes nodeNotes
 	for _, m := range members {
 		state := m.State
 		if m.Unreachable {
@@ -90,20 +91,15 @@ func PrintMembers(w *terminal.Output, members []Member) {
 		if m.reported != "" {
 			state += ", " + m.reported
 		}
-		if m.Reason != "" {
-			remarks = append(remarks, fmt.Sprintf("%s: %s", m.Node, m.Reason))
-		}
+		notes.add(m.Node, m.Reason, m.ending)
 		row := []string{string(m.Node), m.Addr, cmp.Or(m.Storage, "-"), state, strconv.Itoa(m.Replicas), strconv.Itoa(m.Leads), cmp.Or(m.Version, "-"), m.until()}
 		if zoned {
 			row = append(row, cmp.Or(m.Zone, "-"))
 		}
 		rows = append(rows, row)
-		for _, ending := range m.ending {
-			remarks = append(remarks, fmt.Sprintf("%s: %s", m.Node, ending))
-		}
 	}
 	w.Table(false, rows)
-	for _, line := range remarks {
-		w.Printf("\n%s\n", line)
+	for _, note := range notes.grouped() {
+		w.Printf("\n%s\n", note.Text)
 	}
 }

@@ -134,7 +134,7 @@ func (ch *NodeChange) Await(ctx context.Context, within time.Duration, c cluster
 			return nil
 		}
 		shown.Store(left)
-		if !wait.For(ctx, pollEvery) {
+		if !wait.For(ctx, pauseAfter(v)) {
 			return fmt.Errorf("%w: %s", context.Cause(ctx), left)
 		}
 	}
@@ -183,7 +183,7 @@ func (v *View) confirmsMap() bool {
 			continue
 		}
 		voters++
-		if r.Role != Unreachable {
+		if r.Role != Unreachable && r.Role != absent {
 			answered++
 		}
 	}

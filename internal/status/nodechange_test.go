@@ -32,9 +32,9 @@ n2    127.0.0.1:7401  000000000000000b  active, waiting      2         1      v1
 n3    127.0.0.1:7402  000000000000000c  active, unreachable  0         0      -        -
 n4    127.0.0.1:7404  -                 waiting              0         0      -        -
 
-n1: the CA of its certificate expired on 1999-12-31; new connections fail until it is replaced
-
 n2: another directory
+
+n1: the CA of its certificate expired on 1999-12-31; new connections fail until it is replaced
 `
 	if out.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", &out, want)

@@ -3,6 +3,7 @@ package status
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/manykv/manykv/gateway/console"
@@ -10,10 +11,20 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// Print prints a table of nodes, a table of shards, and notes below them.
-func (v *View) Print(w *terminal.Output) {
+// Print prints a table of nodes, a table of shards, and notes below them. Unless all is set, a long table is replaced
+// by a summary and the rows that need attention.
+func (v *View) Print(w *terminal.Output, all bool) {
+	v.nodeExcerpt(all).print(w, nodeTable, "node list")
+	w.Printf("\n")
+	v.shardExcerpt(all).print(w, shardTable, "shard list")
+	for _, note := range v.notes() {
+		w.Printf("\n%s\n", note.Text)
+	}
+}
+
+func nodeTable(nodes []Node) [][]string {
 	rows := [][]string{{"NODE", "ADDRESS", "STATE", "EPOCH", "REPLICAS", "LEADS", "JOURNAL", "STORE", "MEMORY"}}
-	for _, n := range v.Nodes {
+	for _, n := range nodes {
 		row := []string{string(n.Node), n.Addr, n.describe(), "-", "-", "-", "-", "-", "-"}
 		if n.State != Unreachable {
 			row = append(row[:3], strconv.FormatUint(n.Epoch, 10), strconv.Itoa(n.Replicas), strconv.Itoa(n.Leads),
@@ -21,9 +32,12 @@ func (v *View) Print(w *terminal.Output) {
 		}
 		rows = append(rows, row)
 	}
-	w.Table(false, rows)
-	rows = [][]string{{"SHARD", "SLOTS", "LEADER", "TERM", "COMMIT", "SNAPSHOT", "LAG"}}
-	for _, s := range v.Shards {
+	return rows
+}
+
+func shardTable(shards []Shard) [][]string {
+	rows := [][]string{{"SHARD", "SLOTS", "LEADER", "TERM", "COMMIT", "SNAPSHOT", "LAG"}}
+	for _, s := range shards {
 		leader, commit, snapshot := cmp.Or(string(s.Leader), "none"), "-", "-"
 		if s.Commit != nil {
 			commit = strconv.FormatUint(*s.Commit, 10)
@@ -36,11 +50,7 @@ func (v *View) Print(w *terminal.Output) {
 		rows = append(rows, []string{fmt.Sprint(s.Shard), s.slots(), leader,
 			strconv.FormatUint(s.Term, 10), commit, snapshot, s.lags()})
 	}
-	w.Printf("\n")
-	w.Table(false, rows)
-	for _, note := range v.notes() {
-		w.Printf("\n%s\n", note.Text)
-	}
+	return rows
 }
 
 // size formats a number of bytes for people.
@@ -107,7 +117,14 @@ func (v *View) Console() console.Cluster {
 		}
 		c.Nodes = append(c.Nodes, row)
 	}
-	for _, s := range v.Shards {
+	if len(c.Nodes) > fullNodes { // the table scrolls, so nodes that do not serve come first
+		c.Nodes = slices.Concat(
+			slices.DeleteFunc(slices.Clone(c.Nodes), func(n console.Node) bool { return !n.Bad }),
+			slices.DeleteFunc(c.Nodes, func(n console.Node) bool { return n.Bad }))
+	}
+	shards := v.shardExcerpt(false)
+	c.ShardSummary, c.MoreShards = shards.summary, shards.more
+	for _, s := range shards.rows {
 		row := console.Shard{Name: fmt.Sprint(s.Shard), Slots: s.slots(), Leader: string(s.Leader)}
 		for _, r := range s.Replicas {
 			row.Replicas = append(row.Replicas, r.console())
@@ -120,7 +137,7 @@ func (v *View) Console() console.Cluster {
 func (r *Replica) console() console.Replica {
 	is := console.Replica{Node: string(r.Node), Bad: r.Reason != "" || r.Role == Unreachable}
 	switch {
-	case is.Bad:
+	case is.Bad || r.Role == absent:
 		is.Is = r.Role
 	case r.Lag != nil && *r.Lag > 0:
 		is.Is = fmt.Sprintf("%d behind", *r.Lag)

@@ -3,8 +3,8 @@ package status
 import (
 	"fmt"
 	"slices"
-	"strings"
 
+	"github.com/manykv/manykv/gateway/console"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -17,12 +17,13 @@ func (v *View) Remarks() (lines []string) {
 		lines = append(lines, why)
 	}
 	lines = append(lines, v.zoneRemarks()...)
+	var blocked alike
 	for _, n := range v.Nodes {
 		if len(n.blocked) > 0 {
-			lines = append(lines, fmt.Sprintf("%s reaches %s only by QUIC, which uses more CPU time: is the TCP port of the same number open?", n.Node, joinNodes(n.blocked)))
+			blocked.add(n.Node, console.Alert{Text: fmt.Sprintf("%s reaches %s only by QUIC, which uses more CPU time: is the TCP port of the same number open?", n.Node, names(n.blocked))})
 		}
 	}
-	return lines
+	return append(lines, texts(blocked.grouped("%d nodes reach others only by QUIC (%s)"))...)
 }
 
 // addCarriers fills in the carriers between nodes.
@@ -86,7 +87,7 @@ func (v *View) heldBack() string {
 		return ""
 	}
 	return fmt.Sprintf("cluster format version %d; the upgrade to version %d waits for %s",
-		v.ClusterVersion, v.ClusterVersion+1, strings.Join(who, ", "))
+		v.ClusterVersion, v.ClusterVersion+1, abridged(who, ", ", maxAlike))
 }
 
 // addZones fills in the zones of the nodes, as reported by themselves if they answer, and
@@ -127,21 +128,13 @@ func (v *View) zoneRemarks() (lines []string) {
 		risks = append(risks, fmt.Sprintf("%s (%s)", r.Zone, terminal.Count(len(r.Shards), "shard", "shards")))
 	}
 	if len(risks) > 0 {
-		lines = append(lines, "losing one of these zones costs shards their majority: "+strings.Join(risks, ", "))
+		lines = append(lines, "losing one of these zones costs shards their majority: "+names(risks))
 	}
 	if v.m == nil {
 		return lines
 	}
 	if unzoned := v.m.Unzoned(v.zones); len(unzoned) > 0 {
-		lines = append(lines, "replicas are spread across zones once every node has a zone; missing: "+joinNodes(unzoned))
+		lines = append(lines, "replicas are spread across zones once every node has a zone; missing: "+names(unzoned))
 	}
 	return lines
-}
-
-func joinNodes(ids []sharding.NodeID) string {
-	names := make([]string, len(ids))
-	for i, id := range ids {
-		names[i] = string(id)
-	}
-	return strings.Join(names, ", ")
 }

@@ -15,7 +15,9 @@ type ShardSummary struct {
 	First    uint16            `json:"first_slot"`
 	Last     uint16            `json:"last_slot"`
 	Bytes    uint64            `json:"bytes"`
-	Leader   sharding.NodeID   `json:"leader"` // empty: none
+	Reads    uint64            `json:"reads_per_second"`  // keys
+	Writes   uint64            `json:"writes_per_second"` // keys
+	Leader   sharding.NodeID   `json:"leader"`            // empty: none
 	Replicas []sharding.NodeID `json:"replicas"`
 	State    string            `json:"state"`
 
@@ -27,7 +29,7 @@ func (v *View) ShardList() []ShardSummary {
 	list := []ShardSummary{}
 	for i := range v.Shards {
 		s := &v.Shards[i]
-		line := ShardSummary{Shard: s.Shard, First: s.First, Last: s.Last, Bytes: s.Bytes, Leader: s.Leader, State: s.state(), slots: s.slots()}
+		line := ShardSummary{Shard: s.Shard, First: s.First, Last: s.Last, Bytes: s.Bytes, Reads: s.Reads, Writes: s.Writes, Leader: s.Leader, State: s.state(), slots: s.slots()}
 		for _, r := range s.Replicas {
 			line.Replicas = append(line.Replicas, r.Node)
 		}
@@ -46,7 +48,7 @@ func (s *Shard) state() string {
 		mv := sharding.Move{Shard: s.Shard, Adding: s.Adding, Removing: s.Removing}
 		is = append(is, "moving"+strings.TrimPrefix(mv.String(), fmt.Sprintf("shard %d", s.Shard)))
 	}
-	if s.Child != sharding.Meta {
+	if s.splitting() {
 		is = append(is, fmt.Sprintf("splitting into %d and %d", s.Shard, s.Child))
 	}
 	for _, r := range s.Replicas {
@@ -59,13 +61,13 @@ func (s *Shard) state() string {
 
 // PrintShards prints a table of shards.
 func PrintShards(w *terminal.Output, shards []ShardSummary) {
-	rows := [][]string{{"SHARD", "SLOTS", "SIZE", "LEADER", "REPLICAS", "STATE"}}
+	rows := [][]string{{"SHARD", "SLOTS", "SIZE", "READS/S", "WRITES/S", "LEADER", "REPLICAS", "STATE"}}
 	for _, s := range shards {
 		var on []string
 		for _, id := range s.Replicas {
 			on = append(on, string(id))
 		}
-		rows = append(rows, []string{fmt.Sprint(s.Shard), s.slots, size(s.Bytes), cmp.Or(string(s.Leader), "none"), strings.Join(on, " "), s.State})
+		rows = append(rows, []string{fmt.Sprint(s.Shard), s.slots, size(s.Bytes), fmt.Sprint(s.Reads), fmt.Sprint(s.Writes), cmp.Or(string(s.Leader), "none"), strings.Join(on, " "), s.State})
 	}
 	w.Table(false, rows)
 }

@@ -19,7 +19,7 @@ func TestTablesFitTheirTerminal(t *testing.T) {
 		}
 		v := newView(statuses, nil)
 		var shown strings.Builder
-		v.Print(&terminal.Output{Writer: &shown, Width: 80})
+		v.Print(&terminal.Output{Writer: &shown, Width: 80}, false)
 		for line := range strings.Lines(shown.String()) {
 			if n := utf8.RuneCountInString(strings.TrimSuffix(line, "\n")); n > 80 {
 				t.Errorf("got a line of %d characters:\n%s", n, line)

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -72,12 +73,15 @@ type Shard struct {
 	Removing sharding.NodeID `json:"removing,omitempty"`
 	// Child is the new shard that gets some of its slots, if it is splitting.
 	Child sharding.Shard `json:"child,omitempty"`
+	// Reads and Writes are the keys per second that its replicas served in the last few seconds.
+	Reads  uint64 `json:"reads_per_second,omitempty"`
+	Writes uint64 `json:"writes_per_second,omitempty"`
 }
 
 // Replica is the state of a replica of a shard.
 type Replica struct {
 	Node     sharding.NodeID `json:"node"`
-	Role     string          `json:"role"`               // as reported by the replica, or Unreachable
+	Role     string          `json:"role"`               // as reported by the replica, Unreachable, or "absent"
 	Nonvoter bool            `json:"nonvoter,omitempty"` // it is catching up, or about to be removed
 	Applied  uint64          `json:"applied"`
 	Lag      *uint64         `json:"lag"` // the leader's commit minus applied; null if either is unknown
@@ -91,6 +95,7 @@ const Unreachable = "unreachable"
 const (
 	serving = "serving"
 	leader  = "leader"
+	absent  = "absent" // the role of a replica that its node has not opened yet, or has dropped already
 )
 
 // cluster is what a View needs of a client.Client.
@@ -132,21 +137,52 @@ func newView(answers []client.Status, m *sharding.Map) *View {
 		}
 		v.Nodes = append(v.Nodes, n)
 	}
-	for _, shard := range slices.Sorted(maps.Keys(byShard)) {
-		s := newShard(shard, byShard[shard])
-		if m != nil && m.Group(shard) != nil {
-			g := m.Group(shard)
-			s.Adding, s.Removing, s.Child = g.Adding, g.Removing, g.Child
-		}
-		if n := v.node(s.Leader); n != nil {
-			n.Leads++
-		}
-		v.Shards = append(v.Shards, s)
-	}
+	v.addShards(byShard)
 	v.addCarriers()
 	v.addVersions()
 	v.addZones()
 	return v
+}
+
+// addShards fills in the shards from what each node reports about its replica.
+func (v *View) addShards(byShard map[sharding.Shard]map[sharding.NodeID]*coordinator.ShardStatus) {
+	answered := make(map[sharding.NodeID]bool)
+	for _, a := range v.answers {
+		answered[a.Node] = a.Status != nil
+	}
+	for shard, replicas := range byShard {
+		v.Shards = append(v.Shards, newShard(shard, replicas, answered))
+	}
+	if v.m != nil {
+		for shard := range sharding.Shard(len(v.m.Groups) + 1) {
+			// If one of its nodes has answered without it, the shard is newer than the answer.
+			if g := v.m.Group(shard); byShard[shard] == nil && !slices.ContainsFunc(g.Replicas, func(id sharding.NodeID) bool { return answered[id] }) {
+				v.Shards = append(v.Shards, unreachableShard(g))
+			}
+		}
+	}
+	slices.SortFunc(v.Shards, func(a, b Shard) int { return cmp.Compare(a.Shard, b.Shard) })
+	leads := make(map[sharding.NodeID]int)
+	for i := range v.Shards {
+		s := &v.Shards[i]
+		leads[s.Leader]++
+		if v.m != nil && v.m.Group(s.Shard) != nil {
+			g := v.m.Group(s.Shard)
+			s.Adding, s.Removing, s.Child = g.Adding, g.Removing, g.Child
+		}
+	}
+	for i := range v.Nodes {
+		v.Nodes[i].Leads = leads[v.Nodes[i].Node]
+	}
+}
+
+// shard returns the state of a shard; nil if it is unknown.
+func (v *View) shard(shard sharding.Shard) *Shard {
+	i, ok := slices.BinarySearchFunc(v.Shards, shard, func(s Shard, want sharding.Shard) int { return cmp.Compare(s.Shard, want) })
+	if !ok {
+		return nil
+	}
+	return &v.Shards[i]
 }
 
 // node returns the state of a node; nil if it is unknown.
@@ -181,7 +217,7 @@ func newNode(s *client.Status, m *sharding.Map) Node {
 
 // newShard combines the replicas of a shard. If two claim to be the leader, the later
 // term wins.
-func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.ShardStatus) Shard {
+func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.ShardStatus, answered map[sharding.NodeID]bool) Shard {
 	s := Shard{Shard: shard}
 	for node, r := range replicas {
 		if r.Role == leader && (s.Leader == "" || r.Term > s.Term) {
@@ -194,7 +230,7 @@ func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.Sh
 	}
 	members := make(map[sharding.NodeID]bool) // true: a non-voter
 	for node, r := range replicas {
-		s.Bytes = max(s.Bytes, r.Bytes)
+		s.Bytes, s.Reads, s.Writes = max(s.Bytes, r.Bytes), s.Reads+r.Reads, s.Writes+r.Writes
 		if s.Leader == "" {
 			s.Term, s.First, s.Last = max(s.Term, r.Term), r.First, r.LastSlot
 		}
@@ -213,7 +249,11 @@ func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.Sh
 	for _, node := range slices.Sorted(maps.Keys(members)) {
 		r, ok := replicas[node]
 		if !ok {
-			s.Replicas = append(s.Replicas, Replica{Node: node, Role: Unreachable, Nonvoter: members[node]})
+			role := Unreachable
+			if answered[node] {
+				role = absent
+			}
+			s.Replicas = append(s.Replicas, Replica{Node: node, Role: role, Nonvoter: members[node]})
 			continue
 		}
 		replica := Replica{Node: node, Role: r.Role, Nonvoter: members[node] || r.Voteless, Applied: r.Applied, Snapshot: r.Snapshot, Reason: r.Reason}
@@ -226,6 +266,17 @@ func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.Sh
 	}
 	return s
 }
+
+// unreachableShard returns the state of a shard none of whose nodes answers.
+func unreachableShard(g *sharding.Group) Shard {
+	s := Shard{Shard: g.Shard, First: g.Range.First, Last: g.Range.Last}
+	for _, node := range slices.Sorted(slices.Values(g.Replicas)) {
+		s.Replicas = append(s.Replicas, Replica{Node: node, Role: Unreachable})
+	}
+	return s
+}
+
+func (s *Shard) splitting() bool { return s.Child != sharding.Meta }
 
 func (s *Shard) moving() bool { return s.Adding != "" || s.Removing != "" }
 

@@ -123,7 +123,7 @@ func TestStatusTables(t *testing.T) {
 			}
 			v := newView(nodesSay(t, c.answers...), m)
 			var out bytes.Buffer
-			v.Print(&terminal.Output{Writer: &out})
+			v.Print(&terminal.Output{Writer: &out}, false)
 			out.WriteString("\n")
 			PrintShards(&terminal.Output{Writer: &out}, v.ShardList())
 			out.WriteString("\nmissing: " + strings.Join(v.unhealthy(nil, &View{}), "; ") + "\n\n")

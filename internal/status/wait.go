@@ -15,10 +15,20 @@ const (
 	// pollEvery is the interval between checks: too short for a script to notice, long
 	// enough not to disturb an election.
 	pollEvery = 100 * time.Millisecond
+	// pollPerNode lengthens the interval in large clusters, where each check asks every node about every other.
+	pollPerNode = 10 * time.Millisecond
 	// firstAnswer is the shortest wait for the first answer: the client allows a node that
 	// hangs 2 s for the map and 2 s for its status.
 	firstAnswer = 5 * time.Second
 )
+
+// pauseAfter returns how long to wait for the next check after a view, which is nil if no node answered.
+func pauseAfter(v *View) time.Duration {
+	if v == nil {
+		return pollEvery
+	}
+	return max(pollEvery, time.Duration(len(v.Nodes))*pollPerNode)
+}
 
 // Check takes a view. The error describes what makes data unavailable.
 func Check(ctx context.Context, c cluster) (*View, error) {
@@ -58,11 +68,11 @@ func AwaitHealthy(ctx context.Context, within time.Duration, c cluster, dead fun
 			}
 			asking = waiting // from now on a time-out can report what is missing
 		}
-		if !wait.For(waiting, pollEvery) {
+		if !wait.For(waiting, pauseAfter(v)) {
 			if last == nil {
 				return nil, fmt.Errorf("the cluster is not healthy: no node responded in time: %w", context.Cause(waiting))
 			}
-			return last, fmt.Errorf("the cluster is not healthy: %s", strings.Join(missing, "; "))
+			return last, fmt.Errorf("the cluster is not healthy: %s", abridged(missing, "; ", maxNames))
 		}
 	}
 }

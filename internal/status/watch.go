@@ -17,8 +17,8 @@ const (
 )
 
 // Watch shows the cluster until ctx ends, even if no node answers for a while. On a terminal it updates the view in
-// place; elsewhere it prints one view after the other.
-func Watch(ctx context.Context, c cluster, every time.Duration, asJSON bool, t *terminal.Terminal) error {
+// place; elsewhere it prints one view after the other. all is as for View.Print.
+func Watch(ctx context.Context, c cluster, every time.Duration, asJSON, all bool, t *terminal.Terminal) error {
 	for first := true; ; first = false {
 		v, err := Take(ctx, c)
 		switch {
@@ -30,7 +30,7 @@ func Watch(ctx context.Context, c cluster, every time.Duration, asJSON bool, t *
 			t.Err.Printf("manykv: %v\n", err)
 			err = nil
 		default:
-			err = draw(t.Out, v, err, first)
+			err = draw(t.Out, v, err, all, first)
 		}
 		if err != nil {
 			return err
@@ -42,14 +42,14 @@ func Watch(ctx context.Context, c cluster, every time.Duration, asJSON bool, t *
 }
 
 // draw shows a view, or the error, in one write, so that the screen does not flicker.
-func draw(to *terminal.Output, v *View, failed error, first bool) error {
+func draw(to *terminal.Output, v *View, failed error, all, first bool) error {
 	var text strings.Builder
-	out := &terminal.Output{Writer: &text, Width: to.Width}
+	out := &terminal.Output{Writer: &text, Width: to.Width, Typed: to.Typed}
 	out.Printf("%s\n\n", time.Now().Format(time.TimeOnly))
 	if failed != nil {
 		out.Printf("%v\n", failed)
 	} else {
-		v.Print(out)
+		v.Print(out, all)
 		if problems := v.Problems(); len(problems) > 0 {
 			out.Printf("\n%s\n", strings.Join(problems, "\n"))
 		}

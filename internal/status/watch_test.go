@@ -27,7 +27,7 @@ func watched(t *testing.T, screen, asJSON bool) (stdout, stderr *bytes.Buffer) {
 		}
 		ctx, done := context.WithTimeout(t.Context(), 5*time.Second)
 		defer done()
-		if err := Watch(ctx, c, 2*time.Second, asJSON, to); err != nil {
+		if err := Watch(ctx, c, 2*time.Second, asJSON, false, to); err != nil {
 			t.Errorf("got %v, want no error when it is interrupted", err)
 		}
 	})
@@ -78,7 +78,7 @@ func TestAWatchEndsWhenItCannotPrint(t *testing.T) {
 		nowhere, w := io.Pipe()
 		_ = nowhere.Close() // always nil
 		to := &terminal.Terminal{Out: &terminal.Output{Writer: w}}
-		if err := Watch(t.Context(), c, time.Hour, asJSON, to); !errors.Is(err, io.ErrClosedPipe) {
+		if err := Watch(t.Context(), c, time.Hour, asJSON, false, to); !errors.Is(err, io.ErrClosedPipe) {
 			t.Errorf("got %v, want %v", err, io.ErrClosedPipe)
 		}
 	}
