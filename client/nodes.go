@@ -65,9 +65,9 @@ func (c *Client) ReplaceNode(ctx context.Context, name, addr string) error {
 	return c.coord.ReplaceNode(ctx, sharding.NodeID(name), addr)
 }
 
-// SplitShard splits a shard in halves, while it serves. The new shard appears in Nodes after SplitShard
-// has returned. Errors are as for AddNode.
-func (c *Client) SplitShard(ctx context.Context, shard sharding.Shard) error {
+// SplitShard splits a shard in halves, while it serves. It returns the number of the new shard, which
+// appears in Nodes a moment later. Errors are as for AddNode.
+func (c *Client) SplitShard(ctx context.Context, shard sharding.Shard) (child sharding.Shard, err error) {
 	ctx, done := c.deadline(ctx)
 	defer done()
 	return c.coord.SplitShard(ctx, shard)

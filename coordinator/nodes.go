@@ -40,9 +40,9 @@ func (c *Coordinator) changeNodes(ctx context.Context, r wire.NodeRequest) error
 	return err
 }
 
-// SplitShard begins to split a shard in halves. It returns once that is recorded; the map shows the new
-// shard as soon as it works. Errors are as for AddNode.
-func (c *Coordinator) SplitShard(ctx context.Context, s sharding.Shard) error {
-	_, err := askMeta(ctx, c, wire.MethodSplit, wire.AppendSplitRequest(nil, s), kv.ErrUnknown, true, wire.DecodeNodeAnswer)
-	return err
+// SplitShard begins to split a shard in halves. It returns the number of the new shard once that is recorded; the map
+// shows it as soon as it works. Errors are as for AddNode.
+func (c *Coordinator) SplitShard(ctx context.Context, s sharding.Shard) (child sharding.Shard, err error) {
+	a, err := askMeta(ctx, c, wire.MethodSplit, wire.AppendSplitRequest(nil, s), kv.ErrUnknown, true, wire.DecodeSplitAnswer)
+	return a.Child, err
 }

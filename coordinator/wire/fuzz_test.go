@@ -105,6 +105,7 @@ func FuzzNodeRequest(f *testing.F) {
 func FuzzNodeAnswer(f *testing.F) {
 	seed(f)
 	f.Fuzz(func(t *testing.T, b []byte) {
+		readsAgain(t, b, DecodeSplitAnswer, func(a SplitAnswer) []byte { return a.Append(nil) })
 		readsAgain(t, b, DecodeNodeAnswer, func(a NodeAnswer) []byte { return a.Append(nil) })
 	})
 }

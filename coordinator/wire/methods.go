@@ -21,7 +21,7 @@ const (
 	MethodUsers          byte = 11 // a change or a list of the users: UserRequest → UserAnswer
 	MethodWatch          byte = 12 // the next events of a bucket: WatchRequest → WatchedParts
 	MethodBackup         byte = 13 // a part of a backup or a restore: BackupRequest → BackupAnswer
-	MethodSplit          byte = 14 // split a shard: its number → NodeAnswer
+	MethodSplit          byte = 14 // split a shard: its number → SplitAnswer
 
 	// MethodCount is one more than the last of these methods.
 	MethodCount = MethodSplit + 1

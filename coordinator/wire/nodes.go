@@ -77,3 +77,23 @@ func DecodeSplitRequest(b []byte) (sharding.Shard, error) {
 	s := sharding.Shard(d.U32())
 	return s, d.Finish()
 }
+
+// A SplitAnswer is
+//
+//	version u8 · status u8 · leader string · code u8 · detail string · child u32
+type SplitAnswer struct {
+	Verdict
+	Child sharding.Shard // the new shard, if the request was served
+}
+
+// DecodeSplitAnswer reads the answer to a request to split a shard.
+func DecodeSplitAnswer(b []byte) (SplitAnswer, error) {
+	d := NewDecoder(b)
+	a := SplitAnswer{decodeMetaVerdict(d), sharding.Shard(d.U32())}
+	return a, d.Finish()
+}
+
+// Append appends the answer's encoding.
+func (a SplitAnswer) Append(dst []byte) []byte {
+	return binary.BigEndian.AppendUint32(a.appendVerdict(append(dst, Version)), uint32(a.Child))
+}

@@ -31,6 +31,7 @@ func decodeBucketRequest(b []byte) (any, error) { return DecodeBucketRequest(b) 
 func decodeBucketAnswer(b []byte) (any, error)  { return DecodeBucketAnswer(b) }
 func decodeBatchRequest(b []byte) (any, error)  { return DecodeBatchRequest(b) }
 func decodeNodeRequest(b []byte) (any, error)   { return DecodeNodeRequest(b) }
+func decodeSplitAnswer(b []byte) (any, error)   { return DecodeSplitAnswer(b) }
 func decodeNodeAnswer(b []byte) (any, error)    { return DecodeNodeAnswer(b) }
 func decodeUserRequest(b []byte) (any, error)   { return DecodeUserRequest(b) }
 func decodeUserAnswer(b []byte) (any, error)    { return DecodeUserAnswer(b) }
@@ -182,6 +183,10 @@ func messages(t testing.TB) []message {
 		{
 			"node answer", "01 03 02 6e31 04 02 6974",
 			nodes, func() []byte { return nodes.Append(nil) }, decodeNodeAnswer,
+		},
+		{
+			"split answer", "01 00 00 00 00 00000107",
+			SplitAnswer{Child: 263}, func() []byte { return SplitAnswer{Child: 263}.Append(nil) }, decodeSplitAnswer,
 		},
 		{
 			"user request", "01 02 03 616e6e 01 01 01 01 02 612a",

@@ -74,18 +74,18 @@ func Replacing(m *sharding.Map, id sharding.NodeID, addr string) *NodeChange {
 
 // Splitting returns the change that splits a shard of a cluster with the map m.
 func Splitting(m *sharding.Map, s sharding.Shard) *NodeChange {
-	ch := &NodeChange{
-		What: fmt.Sprintf("split shard %d", s),
-		do:   func(ctx context.Context, c *client.Client) error { return c.SplitShard(ctx, s) },
+	ch := &NodeChange{What: fmt.Sprintf("split shard %d", s)}
+	var child sharding.Shard
+	ch.do = func(ctx context.Context, c *client.Client) (err error) {
+		child, err = c.SplitShard(ctx, s)
+		return err
 	}
 	ch.done = func(v *View) bool {
-		for _, g := range v.m.Groups {
-			if int(g.Shard) > len(m.Groups) && g.Parent == s {
-				ch.Remark = fmt.Sprintf("shard %d has slots %d to %d", g.Shard, g.Range.First, g.Range.Last)
-				return true
-			}
+		g := v.m.Group(child)
+		if g != nil {
+			ch.Remark = fmt.Sprintf("shard %d has slots %d to %d", g.Shard, g.Range.First, g.Range.Last)
 		}
-		return false
+		return g != nil
 	}
 	return ch
 }

@@ -202,8 +202,10 @@ func Refuse(method byte, request []byte, why error) ([]byte, error) {
 			parts[i] = wire.WatchedPart{Shard: q.Parts[i].Shard, Verdict: v}
 		}
 		return wire.AppendWatchAnswer(nil, parts), nil
-	case wire.MethodNodes, wire.MethodSplit:
+	case wire.MethodNodes:
 		return wire.NodeAnswer{Verdict: v}.Append(nil), nil
+	case wire.MethodSplit:
+		return wire.SplitAnswer{Verdict: v}.Append(nil), nil
 	case wire.MethodUsers:
 		return wire.UserAnswer{Verdict: v}.Append(nil), nil
 	}

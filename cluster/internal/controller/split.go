@@ -26,9 +26,9 @@ func (c *Controller) ServeSplit(ctx context.Context, request []byte) ([]byte, er
 	if err != nil {
 		return nil, err
 	}
-	var a wire.NodeAnswer
-	if _, err := c.SplitShard(ctx, s); err != nil {
-		a.Verdict = c.refusal(err)
+	var a wire.SplitAnswer
+	if a.Child, err = c.SplitShard(ctx, s); err != nil {
+		a = wire.SplitAnswer{Verdict: c.refusal(err)}
 	}
 	return a.Append(nil), nil
 }
