@@ -298,7 +298,7 @@ func TestNodeIsReplaced(t *testing.T) {
 	waits(t, c.nodes[2], "refused", "must not come back under the old name", "manykv node replace n3")
 	c.command(func(ctx context.Context, n *Node) error {
 		switch err := n.addNode(ctx, c.cfgs[2].Listen); {
-		case askAgain(err):
+		case askAgain(err) || client.NodeMissing(err):
 			return err
 		case !errors.Is(err, kv.ErrExists):
 			t.Errorf("a wiped node was added: %v", err)

@@ -45,7 +45,7 @@ func (r *replica) withoutState(err error) {
 
 // read determines what the directory has of each shard.
 func (d *directory) read() {
-	d.replicas = make([]*replica, sharding.MaxShards+1)
+	d.replicas = make([]*replica, sharding.ShardLimit+1)
 	for i := range d.replicas {
 		d.replicas[i] = d.readState(sharding.Shard(i))
 	}

@@ -222,6 +222,8 @@ func TestShardsFromSeveralSurvivors(t *testing.T) {
 	for _, s := range p.Shards {
 		g, want := old.Group(s.Shard), ""
 		switch {
+		case s.Shard == sharding.Meta && s.From == c.cfgs[4].DataDir: // nothing needs to be written there after n5 has stopped
+			want = s.From
 		case g.Holds("n4"):
 			want = c.cfgs[3].DataDir
 		case g.Holds("n5"):

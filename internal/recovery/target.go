@@ -70,8 +70,8 @@ func (t *Target) Validate() error {
 			return fmt.Errorf("address of node %s: %w", n.Name, err)
 		}
 	}
-	if len(t.Nodes) == 0 || len(t.Nodes) > sharding.MaxNodes {
-		return fmt.Errorf("%d nodes, want 1 to %d", len(t.Nodes), sharding.MaxNodes)
+	if len(t.Nodes) == 0 || len(t.Nodes) > sharding.NodeLimit {
+		return fmt.Errorf("%d nodes, want 1 to %d", len(t.Nodes), sharding.NodeLimit)
 	}
 	return nil
 }
