@@ -54,6 +54,7 @@ func newCluster(t testing.TB, n int, edit func(i int, cfg *Config)) *testCluster
 			CAFile: filepath.Join(certs, "ca.crt"), GossipKeyFile: filepath.Join(certs, "gossip.key"),
 			CertFile: filepath.Join(certs, name+".crt"), KeyFile: filepath.Join(certs, name+".key"),
 			Join: join, BootstrapExpect: n, Logger: testLogger(t, name),
+			AutoSplit: "off", // most tests count on their shards
 		}
 		if edit != nil {
 			edit(i, &cfg)

@@ -11,6 +11,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -68,7 +69,11 @@ type Config struct {
 	// AutoReplace lets a node that lost its data directory return under its name with an empty one,
 	// as if by `manykv node replace`. The old directory cannot be used afterwards.
 	AutoReplace bool
-	// Shards is the number of shards of a new cluster. 0: sharding.ShardsPerNode for each node.
+	// AutoSplit is "on" (default) or "off". While it is on on all running nodes, shards are halved if
+	// there are fewer than sharding.ShardsPerNode for each node, or if they exceed sharding.SplitBytes.
+	AutoSplit string
+	// Shards is the number of shards with which a new cluster begins. 0: sharding.ShardsPerNode for
+	// each node.
 	Shards int
 	lanes  int // of a new cluster: tests found some with split shards; 0: as many as Shards
 	// Replicas is the number of replicas of each shard of a new cluster. 0:
@@ -77,7 +82,6 @@ type Config struct {
 	// ClusterVersion is the newest format version to which this node lets its cluster upgrade (see
 	// kv.NewestVersion). While one node holds the version back, all nodes can return to an older
 	// program. The setting does not lower the cluster's current version. 0: kv.NewestVersion.
-	// kv.SplitsVersion on all nodes allows splits of shards.
 	ClusterVersion int
 	// Zone is the node's failure domain, such as a data centre or a rack: a name of up to 63
 	// letters, digits, '-', '_' and '.'. Replicas of a shard are placed in different zones if there
@@ -195,9 +199,6 @@ func (c Config) Check() error {
 	return err
 }
 
-// newestVersion returns the newest format version that the node offers to its cluster.
-func (c Config) newestVersion() int { return max(kv.NewestVersion, c.ClusterVersion) }
-
 func (c Config) validate() error {
 	if c.DataDir == "" {
 		return errors.New("no data directory given")
@@ -206,10 +207,10 @@ func (c Config) validate() error {
 		field     string
 		got, most int
 	}{
-		{"BootstrapExpect", c.BootstrapExpect, sharding.MaxNodes},
+		{"BootstrapExpect", c.BootstrapExpect, sharding.NodeLimit},
 		{"Shards", c.Shards, sharding.MaxShards},
 		{"Replicas", c.Replicas, sharding.MaxNodes},
-		{"ClusterVersion", c.ClusterVersion, kv.SplitsVersion},
+		{"ClusterVersion", c.ClusterVersion, kv.NewestVersion},
 	} {
 		if n.got < 0 || n.got > n.most {
 			return &ConfigError{n.field, fmt.Sprintf("%d, want 0 to %d", n.got, n.most)}
@@ -238,6 +239,9 @@ func (c Config) validate() error {
 	}
 	if _, err := transport.ParseCarrier(c.Carrier); err != nil {
 		return err
+	}
+	if c.AutoSplit != "" && c.AutoSplit != "on" && c.AutoSplit != coordinator.AutoSplitOff {
+		return &ConfigError{"AutoSplit", fmt.Sprintf("%q, want on or off", c.AutoSplit)}
 	}
 	if c.LogStore != "wal" && c.LogStore != "boltdb" {
 		return &ConfigError{"LogStore", fmt.Sprintf("%q, want wal or boltdb", c.LogStore)}

@@ -27,7 +27,7 @@ func TestConfigErrors(t *testing.T) {
 		{func(c *Config) { c.Join = []string{"x"} }, "to join"},
 		{func(c *Config) { c.BootstrapExpect = 3 }, "no address to join"},
 		{func(c *Config) { c.BootstrapExpect = 1 }, ""},
-		{func(c *Config) { c.BootstrapExpect = 65 }, "0 to 64"},
+		{func(c *Config) { c.BootstrapExpect = 129 }, "0 to 128"},
 		{func(c *Config) { c.Shards = 257 }, "Shards 257, want 0 to 256"},
 		{func(c *Config) { c.Zone = "eu 1" }, "want letters, digits"},
 		{func(c *Config) { c.LogStore = "tape" }, "want wal or boltdb"},

@@ -9,6 +9,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/controller"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/replica"
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -27,12 +28,24 @@ func (n *Node) newController() *controller.Controller {
 		},
 		JoinableNode: func(ctx context.Context, addr string) (sharding.Node, error) { return n.member.JoinableNode(ctx, addr) },
 		Alive:        n.gossip.Alive,
+		AutoSplit:    n.cfg.AutoSplit != coordinator.AutoSplitOff,
 
-		Dir: n.dir, AllowedVersion: cmp.Or(n.cfg.ClusterVersion, n.cfg.newestVersion()),
+		Dir: n.dir, AllowedVersion: cmp.Or(n.cfg.ClusterVersion, kv.NewestVersion),
 		Upgrading:    func(before, after int) { n.access.Upgrading(before, after) },
 		RequirePeers: func(version int) error { return n.trans.RequirePeers(version) },
 		Logger:       n.cfg.Logger,
 	})
+}
+
+// zones returns the zones of all nodes. Only the nodes of the meta group have them.
+func (n *Node) zones(ctx context.Context) (sharding.Zones, error) {
+	if n.cfg.Zone == "" || n.replicas.Get(sharding.Meta) != nil { // without its own zone, this node is in a cluster that uses none
+		return n.catalog.Zones(), nil
+	}
+	ctx, done := context.WithTimeout(ctx, connectWait)
+	defer done()
+	s, err := peer.DecodeStatus(n.peers.Call(ctx, n.peers.Leader(sharding.Meta), wire.MethodStatus, nil))
+	return s.Zones, err
 }
 
 // waitingReplica is a replica whose Propose waits for the results.

@@ -207,13 +207,13 @@ func (c *testCluster) scanLanes(ctx context.Context, released *coordinator.Coord
 func TestClientsWhileShardsSplit(t *testing.T) {
 	t.Parallel()
 	const founded, splits, keys = 2, 6, 300
-	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards, cfg.ClusterVersion = founded, kv.SplitsVersion })
+	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards = founded })
 	for i := range c.nodes {
 		c.start(i)
 	}
 	cl := c.client(c.clientConfig())
 	b := bucket(t, cl, "b")
-	eventually(t, 10*time.Second, func() string { return c.versions(kv.SplitsVersion) })
+	eventually(t, 10*time.Second, func() string { return c.versions(kv.GrowthVersion) })
 	_, id := b.ID()
 	released, own := c.releasedClient(0), c.nodes[1].Coordinator()
 	must(t, b.SetMany(t.Context(), somePairs(keys, "steady")))

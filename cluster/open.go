@@ -168,6 +168,7 @@ func (n *Node) newPeers() *peer.Nodes {
 			}
 			return nil
 		},
+		Zones:       n.zones,
 		Hints:       n.gossip,
 		Coordinator: n.coord,
 	})

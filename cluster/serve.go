@@ -81,7 +81,7 @@ func (n *Node) serve(ctx context.Context, from transport.Identity, method byte, 
 	case peer.MethodReach:
 		return n.leadership.ServeReach(ctx, request)
 	case wire.MethodMap:
-		return n.peers.ServeMap(request)
+		return n.peers.ServeMap(ctx, request)
 	case wire.MethodParts, wire.MethodBatch, wire.MethodRead, wire.MethodList:
 		ctx, done := peer.WithReplyMargin(ctx)
 		defer done()

@@ -17,11 +17,11 @@ import (
 // startSplittable starts a cluster whose shards can be split.
 func startSplittable(t *testing.T, n, shards int) *testCluster {
 	t.Helper()
-	c := newCluster(t, n, func(_ int, cfg *Config) { cfg.ClusterVersion, cfg.Shards = kv.SplitsVersion, shards })
+	c := newCluster(t, n, func(_ int, cfg *Config) { cfg.Shards = shards })
 	for i := range n {
 		c.start(i)
 	}
-	eventually(t, 10*time.Second, func() string { return c.versions(kv.SplitsVersion) })
+	eventually(t, 10*time.Second, func() string { return c.versions(kv.GrowthVersion) })
 	return c
 }
 
@@ -159,12 +159,12 @@ func TestShardsSplitWhileNodesComeAndGo(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(i int, cfg *Config) {
 		smallJournal(i, cfg)
-		cfg.ClusterVersion, cfg.Shards = kv.SplitsVersion, 2
+		cfg.Shards = 2
 	})
 	for i := range c.nodes {
 		c.start(i)
 	}
-	eventually(t, 10*time.Second, func() string { return c.versions(kv.SplitsVersion) })
+	eventually(t, 10*time.Second, func() string { return c.versions(kv.GrowthVersion) })
 	cl := c.client(c.clientConfig())
 	b, other := bucket(t, cl, "files"), bucket(t, cl, "deleted")
 	fill(t, b, 300, "first")

@@ -16,13 +16,13 @@ func TestSplitCrashPoints(t *testing.T) {
 		t.Skip("needs a build with crash points: make test-crash")
 	}
 	const founded = 2
-	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.ClusterVersion, cfg.Shards = kv.SplitsVersion, founded })
+	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards = founded })
 	c.start(0)
 	c.start(1)
 	p := c.startChild(2, "")
 	t.Cleanup(func() { c.showLog("n3.log") })
 	defer func() { p.kill() }()
-	eventually(t, 30*time.Second, func() string { return c.versions(kv.SplitsVersion) })
+	eventually(t, 30*time.Second, func() string { return c.versions(kv.GrowthVersion) })
 	cl := c.client(c.clientConfig())
 	b := bucket(t, cl, "files")
 	pairs := somePairs(200, "before all splits")

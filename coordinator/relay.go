@@ -31,8 +31,8 @@ func (c *Coordinator) UseChild(m *sharding.Map, born uint64) {
 	}
 }
 
-// Relay serves a request whose parts have keys of several shards. m is the node's map, which has the epoch of
-// the request. age is that of a stale read.
+// Relay serves a request whose parts have keys of several shards. m is the node's map, which has the same
+// shards as that of the request. age is that of a stale read.
 func (c *Coordinator) Relay(ctx context.Context, m *sharding.Map, q *wire.Request) (answer []byte, age time.Duration) {
 	t, err := c.table(ctx)
 	ranges := make([]sharding.Range, len(q.Parts)) // what the caller takes for the shards' slots

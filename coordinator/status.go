@@ -40,14 +40,33 @@ type NodeStatus struct {
 	CA          transport.Validity `json:"ca,omitzero"`          // that of the CA that signed it
 
 	Carrier string `json:"carrier,omitempty"` // the node's setting; "" from programs that support only QUIC
+
+	AutoSplit string `json:"auto_split,omitempty"` // the node's setting
+}
+
+// AutoSplitOff is the value of NodeStatus.AutoSplit on a node that prevents automatic splits.
+const AutoSplitOff = "off"
+
+// ShardSizes returns the size of each data shard on the node where it is largest. It ignores replicas that
+// have other slots than the map says, because one of the two lacks a split.
+func ShardSizes(m *sharding.Map, nodes []*NodeStatus) map[sharding.Shard]uint64 {
+	sizes := make(map[sharding.Shard]uint64)
+	for _, node := range nodes {
+		for i := range node.Shards {
+			s := &node.Shards[i]
+			if g := m.Group(s.Shard); g != nil && g.Holds(node.Node) && g.Range == (sharding.Range{First: s.First, Last: s.LastSlot}) {
+				sizes[s.Shard] = max(sizes[s.Shard], s.Bytes)
+			}
+		}
+	}
+	delete(sizes, sharding.Meta)
+	return sizes
 }
 
 // HoldsBack returns why this node prevents its cluster from upgrading to a format version, or "" if
 // it does not.
 func (s *NodeStatus) HoldsBack(version int) string {
 	switch newest := max(s.NewestVersion, kv.FirstVersion); {
-	case newest < version && version > kv.NewestVersion:
-		return fmt.Sprintf("its setting cluster_version is not %d", version)
 	case newest < version:
 		return fmt.Sprintf("its program reads formats up to version %d: update it", newest)
 	case s.AllowedVersion != 0 && s.AllowedVersion < version:

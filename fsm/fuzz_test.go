@@ -133,7 +133,7 @@ func FuzzApply(f *testing.F) {
 
 // newer reports whether a command is one of a newer version of manykv.
 func newer(command []byte) bool {
-	return kv.CheckKnown(command) != nil || kv.KindOf(command) == kv.KindRise && len(command) > 2 && command[2] > kv.SplitsVersion
+	return kv.CheckKnown(command) != nil || kv.KindOf(command) == kv.KindRise && len(command) > 2 && command[2] > kv.NewestVersion
 }
 
 // FuzzStage writes arbitrary bytes, in two chunks, as the stream of a shard, or, sealed, as the

@@ -34,6 +34,9 @@ func (c *Catalogue) changeMap(b *rowBatch, body *kv.Decoder, change mapChange) (
 	if malformed := body.Finish(); malformed != nil {
 		err = malformed
 	}
+	if err == nil && m != c.next && c.nextVersion < kv.GrowthVersion {
+		err = checkOlderLimits(c.next, m)
+	}
 	switch {
 	case errors.Is(err, kv.ErrConflict):
 		return Result{Err: err, Value: c.next.Epoch}, nil
@@ -45,6 +48,22 @@ func (c *Catalogue) changeMap(b *rowBatch, body *kv.Decoder, change mapChange) (
 		return Result{}, nil
 	}
 	return Result{}, c.setMap(b, m)
+}
+
+// checkOlderLimits refuses a change of the map that programs before kv.GrowthVersion refuse.
+func checkOlderLimits(before, m *sharding.Map) error {
+	var what string
+	switch g := m.Splitting(); {
+	case len(m.Moves()) > 1:
+		what = "more than one move at a time"
+	case len(m.Nodes) > max(len(before.Nodes), sharding.MaxNodes):
+		what = fmt.Sprintf("more than %d nodes", sharding.MaxNodes)
+	case g != nil && g.Child > sharding.MaxShards:
+		what = fmt.Sprintf("more than %d shards", sharding.MaxShards)
+	default:
+		return nil
+	}
+	return fmt.Errorf("%s before the cluster has format version %d", what, kv.GrowthVersion)
 }
 
 // maxAddrBytes is the maximum length of a node's address: 253 bytes for a host name and five for a
@@ -193,8 +212,7 @@ func at(m *sharding.Map, epoch uint64) error {
 }
 
 // AppendMove appends the command that starts a move. It fails with kv.ErrConflict if the map has
-// another epoch, which is in the Result, and with kv.ErrInvalid if a shard is already moving or the
-// move is impossible.
+// another epoch, which is in the Result, and with kv.ErrInvalid if the move is impossible.
 //
 //	move  epoch u64 · shard u32 · adding string · removing string
 func AppendMove(dst []byte, epoch uint64, mv sharding.Move) []byte {

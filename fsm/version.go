@@ -27,8 +27,8 @@ func (c *Catalogue) raiseVersion(b *rowBatch, body *kv.Decoder) (Result, error) 
 		return Result{Err: invalid(err)}, nil
 	}
 	switch {
-	case version > kv.SplitsVersion:
-		return Result{}, fmt.Errorf("%w (the cluster has format version %d, this node supports up to %d)", kv.ErrNewer, version, kv.SplitsVersion)
+	case version > kv.NewestVersion:
+		return Result{}, fmt.Errorf("%w (the cluster has format version %d, this node supports up to %d)", kv.ErrNewer, version, kv.NewestVersion)
 	case version <= c.nextVersion:
 		return Result{}, nil
 	case c.next == nil || c.next.Epoch != epoch:
@@ -53,8 +53,8 @@ func (s *Store) readVersion() (int, error) {
 		return kv.FirstVersion, nil
 	case len(b) != 1 || int(b[0]) <= kv.FirstVersion:
 		return 0, fmt.Errorf("fsm: the version of the catalogue is %x, want one byte above %d", b, kv.FirstVersion)
-	case int(b[0]) > kv.SplitsVersion:
-		return 0, fmt.Errorf("fsm: the catalogue: %w (it has format version %d, this node supports up to %d)", kv.ErrNewer, b[0], kv.SplitsVersion)
+	case int(b[0]) > kv.NewestVersion:
+		return 0, fmt.Errorf("fsm: the catalogue: %w (it has format version %d, this node supports up to %d)", kv.ErrNewer, b[0], kv.NewestVersion)
 	}
 	return int(b[0]), nil
 }

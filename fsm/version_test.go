@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -61,7 +62,7 @@ func TestNewerEntriesStopTheStore(t *testing.T) {
 		"a newer format of commands": {append([]byte{kv.CommandVersion + 1}, set[1:]...), "command format 3, this node reads up to 2"},
 		"a kind of data shards":      {[]byte{kv.CommandVersion, 15, 1}, "unknown command kind 15"},
 		"a kind of the catalogue":    {[]byte{kv.CommandVersion, 60}, "unknown command kind 60"},
-		"a rise":                     {AppendRise(nil, kv.SplitsVersion+1, 1), "the cluster has format version 5, this node supports up to 4"},
+		"a rise":                     {AppendRise(nil, kv.NewestVersion+1, 1), "the cluster has format version 6, this node supports up to 5"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs := vfs.NewMem()
@@ -97,10 +98,36 @@ func TestNewerEntriesStopTheStore(t *testing.T) {
 // does not know must not be opened by it.
 func TestNewerCatalogueIsRefused(t *testing.T) {
 	s := openMem(t)
-	if err := s.db.Set(rowKey(sharding.Meta, tagVersion, ""), []byte{kv.SplitsVersion + 1}, pebble.NoSync); err != nil {
+	if err := s.db.Set(rowKey(sharding.Meta, tagVersion, ""), []byte{kv.NewestVersion + 1}, pebble.NoSync); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Catalogue(); !errors.Is(err, kv.ErrNewer) || !strings.Contains(err.Error(), "it has format version 5") {
+	if _, err := s.Catalogue(); !errors.Is(err, kv.ErrNewer) || !strings.Contains(err.Error(), "it has format version 6") {
 		t.Errorf("got %v, want %v", err, kv.ErrNewer)
+	}
+}
+
+// All replicas must refuse what those with an older program refuse.
+func TestLargerMapsNeedTheirVersion(t *testing.T) {
+	var nodes []sharding.Node
+	for i := range sharding.MaxNodes {
+		nodes = append(nodes, sharding.Node{ID: sharding.NodeID(fmt.Sprintf("n%02d", i)), Addr: "h:1"})
+	}
+	full, err := sharding.Found(1, nodes, sharding.MaxShards, 3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, command := range map[string][]byte{
+		"a second move": AppendMove(nil, 2, sharding.Move{Shard: 2, Adding: "n60"}),
+		"a 65th node":   AppendAddNode(nil, sharding.Node{ID: "x", Addr: "h:1"}),
+		"a 257th shard": AppendReserve(nil, 2, 2, full.Group(2).Range.Middle()),
+	} {
+		s := openOn(t, vfs.NewMem())
+		results := run(catalogueOf(t, s), 1,
+			AppendInit(nil, full), AppendRise(nil, kv.SplitsVersion, 1), AppendMove(nil, 1, sharding.Move{Shard: 1, Adding: "n50"}),
+			command, AppendRise(nil, kv.GrowthVersion, 2), command)
+		if before, after := results[3].Err, results[5].Err; !errors.Is(before, kv.ErrInvalid) || after != nil {
+			t.Errorf("%s: %v before the upgrade and %v after it, want it refused only before", name, before, after)
+		}
+		closeStore(t, s)
 	}
 }

@@ -15,10 +15,12 @@ import (
 //	   versions; a node stops at a log entry of an unknown kind
 //	3  pairs can expire, keys of one slot can be changed together, buckets can have hash tags,
 //	   and the catalogue has users
-//	4  shards can be split; only clusters whose nodes all have cluster_version = 4 get this version
+//	4  the map can have split shards
+//	5  several shards can move at once; a cluster can have more than 64 nodes and 256 shards; a new
+//	   shard's state may be only in its parent's log
 const (
 	FirstVersion  = 1
-	NewestVersion = 3
+	NewestVersion = 5
 )
 
 const (
@@ -26,9 +28,11 @@ const (
 	ZonesVersion = 2
 	// ChangesVersion is the first version with expiry, changes, hash tags and users.
 	ChangesVersion = 3
-	// SplitsVersion is the first version with splits of shards. This program reads it, but a cluster
-	// gets it only if the setting cluster_version of all nodes allows it.
+	// SplitsVersion is the first version whose maps can have split shards.
 	SplitsVersion = 4
+	// GrowthVersion is the first version with parallel moves, and with more than sharding.MaxNodes nodes
+	// or sharding.MaxShards shards. This program splits shards only in clusters that have it.
+	GrowthVersion = 5
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue

@@ -67,11 +67,14 @@ func (m *Map) WithNode(n Node) (*Map, error) {
 	if ok {
 		return nil, fmt.Errorf("node %q is already a member of the cluster", n.ID)
 	}
-	if len(m.Nodes) == MaxNodes {
-		return nil, fmt.Errorf("node %q would make %d nodes, at most %d are allowed", n.ID, len(m.Nodes)+1, MaxNodes)
+	if len(m.Nodes) == NodeLimit {
+		return nil, fmt.Errorf("node %q would make %d nodes, at most %d are allowed", n.ID, len(m.Nodes)+1, NodeLimit)
 	}
 	next := m.nextEpoch()
 	next.Nodes = slices.Insert(next.Nodes, i, n)
+	if len(next.Nodes) > MaxNodes {
+		next.useLanes()
+	}
 	return next.validated()
 }
 
@@ -119,19 +122,17 @@ func (m *Map) WithStorage(id NodeID, storage uint64, addr string) (*Map, error) 
 	return next.validated()
 }
 
-// WithMove starts a move.
+// WithMove starts a move. Other shards may be moving.
 func (m *Map) WithMove(mv Move) (*Map, error) {
-	if g := m.Moving(); g != nil {
-		return nil, fmt.Errorf("shard %d is moving, want one move at a time", g.Shard)
-	}
 	g := m.Group(mv.Shard)
-	if g == nil {
+	switch {
+	case g == nil:
 		return nil, fmt.Errorf("shard %d, want 0 to %d", mv.Shard, len(m.Groups))
-	}
-	if g.Child != Meta {
+	case g.Moving():
+		return nil, fmt.Errorf("shard %d is moving, want one move at a time", g.Shard)
+	case g.Child != Meta:
 		return nil, fmt.Errorf("shard %d is splitting and cannot move", mv.Shard)
-	}
-	if mv.Adding == "" && mv.Removing == "" {
+	case mv.Adding == "" && mv.Removing == "":
 		return nil, fmt.Errorf("a move of shard %d that neither adds nor removes a replica", mv.Shard)
 	}
 	if mv.Adding != "" {
@@ -157,6 +158,12 @@ func (m *Map) WithMoved(s Shard) (*Map, error) {
 	if err != nil {
 		return nil, err
 	}
+	g.completeMove()
+	next.evenLeaders()
+	return next.validated()
+}
+
+func (g *Group) completeMove() {
 	replicas := slices.Clone(g.Nodes())
 	if g.Adding != "" && g.Removing != "" {
 		replicas = replicas[:len(g.Replicas)]
@@ -165,8 +172,6 @@ func (m *Map) WithMoved(s Shard) (*Map, error) {
 		replicas = slices.DeleteFunc(replicas, func(id NodeID) bool { return id == g.Removing })
 	}
 	g.Replicas, g.Adding, g.Removing = replicas, "", ""
-	next.evenLeaders()
-	return next.validated()
 }
 
 // WithAbort cancels a shard's move: its replicas stay as they were.

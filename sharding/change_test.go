@@ -107,13 +107,13 @@ func TestChanges(t *testing.T) {
 			`invalid map: a node is named "", want 1 to 63 characters of a-z, 0-9 and '-'`,
 		},
 		{
-			"a 65th node comes", found(t, 64, 1, 1), func(m *sharding.Map) (*sharding.Map, error) { return m.WithNode(sharding.Node{ID: "n64"}) },
-			`node "n64" would make 65 nodes, at most 64 are allowed`,
+			"a 129th node comes", found(t, 128, 1, 1), func(m *sharding.Map) (*sharding.Map, error) { return m.WithNode(sharding.Node{ID: "x"}) },
+			`node "x" would make 129 nodes, at most 128 are allowed`,
 		},
 		{
-			"the last node that may comes", found(t, 63, 1, 1), func(m *sharding.Map) (*sharding.Map, error) {
-				m, err := m.WithNode(sharding.Node{ID: "n63"})
-				if err != nil || len(m.Nodes) != 64 {
+			"the last node that may comes", found(t, 127, 1, 1), func(m *sharding.Map) (*sharding.Map, error) {
+				m, err := m.WithNode(sharding.Node{ID: "x"})
+				if err != nil || len(m.Nodes) != 128 {
 					return nil, fmt.Errorf("%d nodes: %w", len(m.Nodes), err)
 				}
 				return still, nil
@@ -203,7 +203,7 @@ func TestChanges(t *testing.T) {
 			"a second shard begins to move", moving, func(m *sharding.Map) (*sharding.Map, error) {
 				return m.WithMove(sharding.Move{Shard: 2, Adding: "n02", Removing: "n00"})
 			},
-			"shard 1 is moving, want one move at a time",
+			"epoch 3: n00 n01 n02 n03; 012/1 012/2+3-0 301/2+2-0 230/1 123/1",
 		},
 		{
 			"a shard moves twice", moving, func(m *sharding.Map) (*sharding.Map, error) {

@@ -6,7 +6,8 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// The versions of the map's format. Maps have the second one only once a shard has begun to split.
+// The versions of the map's format. Maps have the second one only once a shard has begun to split, or the
+// cluster has had more than MaxNodes nodes.
 const (
 	mapVersion      = 2
 	splitMapVersion = 3
@@ -85,7 +86,7 @@ func (m *Map) decodeSplits(d *kv.Decoder) {
 	}
 	for s := m.Lanes + 1; s <= len(m.Groups); s++ {
 		g := m.Group(Shard(s))
-		g.Parent, g.Born = Shard(min(d.Uvarint(), MaxShards)), d.Uvarint()
+		g.Parent, g.Born = Shard(min(d.Uvarint(), ShardLimit)), d.Uvarint()
 	}
 }
 
@@ -112,7 +113,7 @@ func AppendNodes(dst []byte, nodes []Node) []byte {
 
 // DecodeNodes reads a list of nodes.
 func DecodeNodes(d *kv.Decoder) []Node {
-	nodes := make([]Node, countUpTo(d, MaxNodes, 10, "nodes"))
+	nodes := make([]Node, countUpTo(d, NodeLimit, 10, "nodes"))
 	for i := range nodes {
 		nodes[i] = Node{ID: NodeID(d.String()), Storage: d.U64(), Addr: d.String()}
 	}
@@ -139,7 +140,7 @@ func DecodeMap(b []byte) (*Map, error) {
 	var d *kv.Decoder
 	if len(b) > 0 && b[0] == splitMapVersion {
 		d = kv.NewVersioned(b, "map", splitMapVersion)
-		if m.Lanes = int(min(d.Uvarint(), MaxShards+1)); m.Lanes == 0 { // Validate rejects more than there are shards
+		if m.Lanes = int(min(d.Uvarint(), MaxShards+1)); m.Lanes == 0 { // Validate rejects larger numbers
 			d.Fail("no lanes")
 		}
 	} else {
@@ -150,7 +151,7 @@ func DecodeMap(b []byte) (*Map, error) {
 	m.Nodes = DecodeNodes(d)
 	decodeLeaving(d, m.Nodes)
 	m.Meta = decodeGroup(d, m.Nodes)
-	m.Groups = make([]Group, countUpTo(d, MaxShards, 19, "shards"))
+	m.Groups = make([]Group, countUpTo(d, ShardLimit, 19, "shards"))
 	for i := range m.Groups {
 		m.Groups[i] = decodeGroup(d, m.Nodes)
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -74,7 +75,7 @@ func TestMapsComeBack(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m, err := sharding.Found(
 			rapid.Uint64().Draw(t, "cluster"),
-			someNodes(rapid.IntRange(1, sharding.MaxNodes).Draw(t, "nodes")),
+			someNodes(rapid.IntRange(1, sharding.NodeLimit).Draw(t, "nodes")),
 			rapid.IntRange(1, sharding.MaxShards).Draw(t, "shards"),
 			rapid.IntRange(1, sharding.MaxNodes).Draw(t, "replicas"))
 		if err != nil {
@@ -111,9 +112,11 @@ func TestMapsAreRefused(t *testing.T) {
 		}
 		return golden(t, strings.Replace(goldenMap, old, by, 1))
 	}
-	crowd := append(golden(t, "02 0102030405060708 0000000000000001 03 41"), make([]byte, 65*10)...)
+	crowd := append(golden(t, "02 0102030405060708 0000000000000001 03 8101"), make([]byte, 129*10)...)
 	shards := found(t, 1, sharding.MaxShards, 1)
-	shards.Groups = append(shards.Groups, shards.Groups[0])
+	shards.Groups = slices.Repeat(shards.Groups[:1], sharding.ShardLimit+1)
+	withoutLanes := found(t, sharding.MaxNodes+1, 1, 1)
+	withoutLanes.Lanes = 0
 	for _, c := range []struct {
 		name  string
 		bytes []byte
@@ -124,7 +127,8 @@ func TestMapsAreRefused(t *testing.T) {
 		{"no replicas wanted", spoilt("0003  03", "0003  00"), "invalid map: 0 replicas of each shard, want 1 to 64"},
 		{"65 replicas wanted", spoilt("0003  03", "0003  41"), "invalid map: 65 replicas of each shard, want 1 to 64"},
 		{"2^64-1 replicas wanted", spoilt("0003  03", "0003  ffffffffffffffffff01"), "invalid map: 65 replicas of each shard, want 1 to 64"},
-		{"65 nodes", crowd, "malformed at byte 19 of 669: 65 nodes, at most 64 are allowed"},
+		{"129 nodes", crowd, "malformed at byte 20 of 1310: 129 nodes, at most 128 are allowed"},
+		{"65 nodes in the format of released versions", withoutLanes.Append(nil), "invalid map: 0 lanes with 1 shards on 65 nodes, want 1 to 1"},
 		{"an heir that is no node", spoilt("00 01 02", "00 01 05"), "malformed at byte 59 of 122: node 3 of 3"},
 		{"a leaving node's own heir", spoilt("00 01 02", "00 01 04"), `invalid map: node "c" (leaving: true) has the heir "c", want another node's name, and only if it is leaving`},
 		{"a replica on no node", spoilt(metaReplicas, "02 00 03  00 00 02"), "malformed at byte 78 of 122: a replica on node 3 of 3"},
@@ -132,8 +136,7 @@ func TestMapsAreRefused(t *testing.T) {
 		{"a node's two replicas", spoilt(metaReplicas, "02 00 00  00 00 02"), `invalid map: shard 0 has two replicas on "a"`},
 		{"a replica comes to no node", spoilt("03 02", "04 02"), "malformed at byte 121 of 122: node 3 of 3"},
 		{"a replica goes from no node", spoilt("03 02", "03 04"), "malformed at byte 122 of 122: node 3 of 3"},
-		{"two shards move", spoilt(metaReplicas, "02 00 01  00 01 02"), "invalid map: shards 0 and 2 are moving, want at most one"},
-		{"257 shards", shards.Append(nil), "257 shards, at most 256 are allowed"},
+		{"1,025 shards", shards.Append(nil), "1025 shards, at most 1024 are allowed"},
 		{"bytes left over", golden(t, goldenMap+"00"), "malformed at byte 122 of 123: 1 bytes are left over"},
 	} {
 		m, err := sharding.DecodeMap(c.bytes)
@@ -192,7 +195,7 @@ func FuzzMap(f *testing.F) {
 			}
 			return
 		}
-		if err := m.Validate(); err != nil || len(m.Nodes) > sharding.MaxNodes || len(m.Groups) > sharding.MaxShards {
+		if err := m.Validate(); err != nil || len(m.Nodes) > sharding.NodeLimit || len(m.Groups) > sharding.ShardLimit {
 			t.Fatalf("%d nodes and %d shards came out: %v", len(m.Nodes), len(m.Groups), err)
 		}
 		again := m.Append(nil)

@@ -47,11 +47,11 @@ func (m *Map) ShardsIn(r Range) []Group {
 }
 
 func (m *Map) checkLanes() error {
-	if m.Lanes == 0 && m.Splitting() == nil {
+	if m.Lanes == 0 && m.Splitting() == nil && len(m.Groups) <= MaxShards && len(m.Nodes) <= MaxNodes {
 		return nil
 	}
-	if m.Lanes < 1 || m.Lanes > len(m.Groups) {
-		return fmt.Errorf("%w: %d lanes with %d shards, want at most one for each", errInvalidMap, m.Lanes, len(m.Groups))
+	if most := min(len(m.Groups), MaxShards); m.Lanes < 1 || m.Lanes > most {
+		return fmt.Errorf("%w: %d lanes with %d shards on %d nodes, want 1 to %d", errInvalidMap, m.Lanes, len(m.Groups), len(m.Nodes), most)
 	}
 	for i := range m.Lanes {
 		if g, first := m.Group(Shard(i+1)), foundingRange(i, m.Lanes).First; g.Range.First != first {
@@ -83,6 +83,14 @@ func (m *Map) Widest() (s Shard, middle uint16) {
 	return g.Shard, g.Range.Middle()
 }
 
+// useLanes makes a new map distinguish lanes from shards, which it does from then on.
+func (m *Map) useLanes() {
+	if m.Lanes == 0 {
+		m.Lanes = len(m.Groups)
+		m.findPlaces()
+	}
+}
+
 // findPlaces sets places. Group does not find shards before that if some have been split.
 func (m *Map) findPlaces() {
 	places := make([]int32, len(m.Groups))
@@ -93,27 +101,3 @@ func (m *Map) findPlaces() {
 	}
 	m.places = places
 }
-
-// View returns the map as released clients can read it: with a shard for each lane, on the nodes of
-// its first shard. These nodes relay requests to the others. Released clients number their writes by
-// the shards of this map, which are the lanes, and so in the same way as all others.
-func (m *Map) View() *Map {
-	if m.Lanes == 0 {
-		return m
-	}
-	view := *m
-	view.Lanes, view.places, view.Groups = 0, nil, make([]Group, m.Lanes)
-	for i := range view.Groups {
-		g := *m.Group(Shard(i + 1))
-		g.Range, g.Child, g.ChildFirst = m.Lane(i), 0, 0
-		view.Groups[i] = g
-	}
-	view.Meta.Range = viewMark
-	return &view
-}
-
-// viewMark is the range of the meta group in a view. Released clients ignore it.
-var viewMark = Range{First: 1, Last: 1}
-
-// IsView reports whether the map is a view, because some shards have been split.
-func (m *Map) IsView() bool { return m.Meta.Range == viewMark }

@@ -3,6 +3,7 @@ package sharding_test
 import (
 	"bytes"
 	"reflect"
+	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -54,14 +55,10 @@ func staysOnTheWire(t fataler, first, m *sharding.Map) {
 	if got, err := sharding.DecodeMap(m.Append(nil)); err != nil || !reflect.DeepEqual(got, m) {
 		t.Fatalf("decoded %+v, %v, want %+v", got, err, m)
 	}
-	encoded := m.View().Append(nil)
-	view, err := sharding.DecodeMap(encoded)
-	if err != nil || !reflect.DeepEqual(view, m.View()) || encoded[0] != 2 || view.IsView() != (m.Lanes > 0) || m.IsView() || view.Lanes != 0 || view.Epoch != m.Epoch {
-		t.Fatalf("the view of %+v is %+v, %v", m, view, err)
-	}
+	view := readableByReleases(t, m, m.View())
 	for i := range first.Groups {
 		got, want := &view.Groups[i], m.Group(sharding.Shard(i+1))
-		if got.Range != first.Groups[i].Range || !reflect.DeepEqual(got.Nodes(), want.Nodes()) {
+		if got.Range != first.Groups[i].Range || slices.ContainsFunc(want.Nodes(), func(id sharding.NodeID) bool { return !slices.Contains(got.Nodes(), id) }) {
 			t.Fatalf("shard %d of the view is %+v, want the first range and the nodes of %+v", i+1, got, want)
 		}
 	}

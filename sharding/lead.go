@@ -16,21 +16,10 @@ const leavingLeads = (MaxShards + 2) * laneWeight
 // equally wide. If none have been split, then once there is no such chain, no choice of leaders is more even: N. Harvey, R.
 // Ladner, L. Lovász, T. Tamir, "Semi-matchings for bipartite graphs and load balancing", 2006,
 // theorem 3.1.
+//
+// The meta group calls this when it applies its log, so the result must be the same in every version.
 func (m *Map) evenLeaders() {
-	l := &leaders{m: m, first: make([]int, len(m.Groups)), weight: make([]int, len(m.Groups)), leads: make([]int, len(m.Nodes))}
-	for i := range m.Nodes {
-		if m.Nodes[i].Leaving {
-			l.leads[i] = leavingLeads
-		}
-	}
-	for g := range m.Groups {
-		l.first[g], _ = m.index(m.Groups[g].Replicas[0]) // always found, because the map was valid
-		l.weight[g] = m.weight(&m.Groups[g])
-		l.leads[l.first[g]] += l.weight[g]
-	}
-	l.weights = slices.Clone(l.weight)
-	slices.SortFunc(l.weights, func(a, b int) int { return b - a })
-	l.weights = slices.Compact(l.weights)
+	l := newLeaders(m)
 	for from := 0; from < len(m.Nodes); from++ {
 		if l.passOn(from) {
 			from = -1 // nodes that could not pass a shard on before may be able to now
@@ -40,11 +29,39 @@ func (m *Map) evenLeaders() {
 
 // leaders has the node that should lead each group of a map. Nodes are given by their index.
 type leaders struct {
-	m       *Map
-	first   []int // the node that should lead each group
-	weight  []int // of each group
-	weights []int // all that groups have, the greatest first
-	leads   []int // the weight of the groups that each node should lead
+	m        *Map
+	replicas [][]int // the nodes of each group; the first one should lead
+	weight   []int   // of each group
+	weights  []int   // all that groups have, the greatest first
+	led      [][]int // the groups that each node should lead, sorted
+	leads    []int   // their weight
+	via      []int   // set by chain: the group by which each node was reached
+}
+
+func newLeaders(m *Map) *leaders {
+	l := &leaders{
+		m: m, replicas: make([][]int, len(m.Groups)), weight: make([]int, len(m.Groups)),
+		led: make([][]int, len(m.Nodes)), leads: make([]int, len(m.Nodes)), via: make([]int, len(m.Nodes)),
+	}
+	for i := range m.Nodes {
+		if m.Nodes[i].Leaving {
+			l.leads[i] = leavingLeads
+		}
+	}
+	for g := range m.Groups {
+		for _, id := range m.Groups[g].Replicas {
+			at, _ := m.index(id) // always found, because the map was valid
+			l.replicas[g] = append(l.replicas[g], at)
+		}
+		first := l.replicas[g][0]
+		l.weight[g] = m.weight(&m.Groups[g])
+		l.led[first] = append(l.led[first], g)
+		l.leads[first] += l.weight[g]
+	}
+	l.weights = slices.Clone(l.weight)
+	slices.SortFunc(l.weights, func(a, b int) int { return b - a })
+	l.weights = slices.Compact(l.weights)
+	return l
 }
 
 // passOn passes the leadership of one shard on from a node. It returns false if no node can take
@@ -60,17 +77,20 @@ func (l *leaders) passOn(from int) bool {
 
 // passOnWeight is passOn for shards of one weight.
 func (l *leaders) passOnWeight(from, weight int) bool {
-	via, to := l.chain(from, weight)
+	to := l.chain(from, weight)
 	if to < 0 {
 		return false
 	}
 	l.leads[from] -= weight
 	l.leads[to] += weight
 	for to != from {
-		g := &l.m.Groups[via[to]]
-		before := l.first[via[to]]
-		g.Replicas = firstIs(g.Replicas, l.m.Nodes[to].ID)
-		l.first[via[to]] = to
+		g := l.via[to]
+		before := l.replicas[g][0]
+		l.m.Groups[g].Replicas = firstIs(l.m.Groups[g].Replicas, l.m.Nodes[to].ID)
+		l.replicas[g] = firstIs(l.replicas[g], to)
+		l.led[before] = slices.DeleteFunc(l.led[before], func(other int) bool { return other == g })
+		at, _ := slices.BinarySearch(l.led[to], g)
+		l.led[to] = slices.Insert(l.led[to], at, g)
 		to = before
 	}
 	return true
@@ -78,38 +98,38 @@ func (l *leaders) passOnWeight(from, weight int) bool {
 
 // chain finds the shortest chain of groups of one weight, from a node to one that leads at least two
 // such groups fewer: from leads a group that the second node has, the second node leads one that the
-// third has, and so on. via has
-// the group by which each node was reached; to is -1 if there is no such chain.
-func (l *leaders) chain(from, weight int) (via []int, to int) {
-	const unseen, start = -1, -2
-	via = make([]int, len(l.leads))
-	for i := range via {
-		via[i] = unseen
+// third has, and so on. It returns the last node, or -1 if there is no such chain.
+func (l *leaders) chain(from, weight int) (to int) {
+	if !worthMoving(weight, l.leads[from], slices.Min(l.leads)) {
+		return -1
 	}
-	via[from] = start
+	const unseen, start = -1, -2
+	for i := range l.via {
+		l.via[i] = unseen
+	}
+	l.via[from] = start
 	for queue := []int{from}; len(queue) > 0; queue = queue[1:] {
-		for g, first := range l.first {
-			if first != queue[0] || l.weight[g] != weight {
+		for _, g := range l.led[queue[0]] {
+			if l.weight[g] != weight {
 				continue
 			}
-			for _, id := range l.m.Groups[g].Replicas {
-				at, _ := l.m.index(id) // always found, because the map was valid
-				if via[at] != unseen {
+			for _, at := range l.replicas[g] {
+				if l.via[at] != unseen {
 					continue
 				}
-				via[at] = g
+				l.via[at] = g
 				if worthMoving(weight, l.leads[from], l.leads[at]) {
-					return via, at
+					return at
 				}
 				queue = append(queue, at)
 			}
 		}
 	}
-	return nil, -1
+	return -1
 }
 
-// firstIs returns replicas with id moved to the front.
-func firstIs(replicas []NodeID, id NodeID) []NodeID {
-	others := slices.DeleteFunc(slices.Clone(replicas), func(other NodeID) bool { return other == id })
-	return slices.Insert(others, 0, id)
+// firstIs returns a copy of nodes with one of them moved to the front.
+func firstIs[N comparable](nodes []N, first N) []N {
+	others := slices.DeleteFunc(slices.Clone(nodes), func(other N) bool { return other == first })
+	return slices.Insert(others, 0, first)
 }

@@ -78,7 +78,7 @@ type Map struct {
 	Nodes    []Node  // sorted by ID
 	Meta     Group   // shard 0; its Range is unused
 	Groups   []Group // sorted by Range, which cover all slots; numbered from 1, in this order unless some have been split
-	Lanes    int     // number of shards that the cluster was founded with; 0: as many as it has now
+	Lanes    int     // number of shards that the cluster was founded with; 0 if its shards are still its lanes: see View
 
 	places []int32 // of the shards in Groups, by number-1; nil if they are in order
 }
@@ -142,7 +142,7 @@ func (m *Map) Active() []NodeID {
 	return active
 }
 
-// Moving returns the group whose replicas are changing, or nil. There is never more than one.
+// Moving returns the first group whose replicas are changing, or nil.
 func (m *Map) Moving() *Group {
 	for s := range Shard(len(m.Groups) + 1) {
 		if g := m.Group(s); g.Moving() {
@@ -152,8 +152,18 @@ func (m *Map) Moving() *Group {
 	return nil
 }
 
-// Validate returns an error if a map is invalid: every slot must belong to exactly one shard, every
-// shard must have distinct replicas on known nodes, and at most one shard may be moving.
+// Moves returns the moves in progress, by shard.
+func (m *Map) Moves() (moves []Move) {
+	for s := range Shard(len(m.Groups) + 1) {
+		if g := m.Group(s); g.Moving() {
+			moves = append(moves, Move{Shard: s, Adding: g.Adding, Removing: g.Removing})
+		}
+	}
+	return moves
+}
+
+// Validate returns an error if a map is invalid: every slot must belong to exactly one shard, and every
+// shard must have distinct replicas on known nodes.
 func (m *Map) Validate() error {
 	if m.Epoch == 0 || len(m.Nodes) == 0 || len(m.Groups) == 0 {
 		return fmt.Errorf("%w: epoch %d with %d nodes and %d shards, want at least one of each", errInvalidMap, m.Epoch, len(m.Nodes), len(m.Groups))
@@ -182,9 +192,6 @@ func (m *Map) Validate() error {
 		next = int(g.Range.Last) + 1
 		if err := m.checkGroup(g); err != nil {
 			return err
-		}
-		if first := m.Moving(); g.Moving() && first != g {
-			return fmt.Errorf("%w: shards %d and %d are moving, want at most one", errInvalidMap, first.Shard, g.Shard)
 		}
 	}
 	if next != Slots {

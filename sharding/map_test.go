@@ -137,7 +137,7 @@ func TestValidate(t *testing.T) {
 		{"gets one on no node", func(m *sharding.Map) { m.Meta.Adding = "n03" }, `shard 0 has a replica on "n03", which is not in the map`},
 		{"loses one it has not", func(m *sharding.Map) { m.Meta.Replicas, m.Meta.Removing = m.Meta.Replicas[:2], "n02" }, `shard 0 is to lose its replica on "n02", which has none`},
 		{"loses its only replica", func(m *sharding.Map) { m.Meta.Replicas, m.Meta.Removing = m.Meta.Replicas[:1], "n00" }, `shard 0 is to lose its only replica, on "n00"`},
-		{"two move", func(m *sharding.Map) { m.Meta.Removing, m.Groups[1].Removing = "n02", "n02" }, "shards 0 and 2 are moving, want at most one"},
+
 		{"two replicas on a node", func(m *sharding.Map) { m.Groups[1].Replicas[2] = m.Groups[1].Replicas[0] }, `shard 2 has two replicas on "n01"`},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -10,10 +10,16 @@ const (
 	// splitting a batch costs one consensus round per shard, so more shards than leaders do not
 	// help.
 	ShardsPerNode = 2
-	// MaxShards is the maximum number of shards. Each one costs memory and idle messages on every
+	// ShardLimit is the maximum number of shards. Each one costs memory and idle messages on every
 	// node that has a replica of it. Maps with more shards are not decoded.
+	ShardLimit = 1024
+	// NodeLimit is the maximum number of nodes. Maps with more nodes are not decoded.
+	NodeLimit = 128
+	// MaxShards is the maximum number of shards of a new cluster, and so of lanes. Released versions
+	// decode no maps with more.
 	MaxShards = 256
-	// MaxNodes is the maximum number of nodes. Maps with more nodes are not decoded.
+	// MaxNodes is the maximum number of nodes that released versions decode, and the maximum number of
+	// replicas of a shard.
 	MaxNodes = 64
 	// ReplicasPerShard is the default number of replicas of a shard, in clusters with at least as
 	// many nodes.
@@ -46,8 +52,8 @@ func Found(cluster uint64, nodes []Node, shards, replicas int) (*Map, error) {
 	if shards < 1 || shards > MaxShards {
 		return nil, fmt.Errorf("%d shards, want 1 to %d", shards, MaxShards)
 	}
-	if len(nodes) < 1 || len(nodes) > MaxNodes {
-		return nil, fmt.Errorf("%d nodes, want 1 to %d", len(nodes), MaxNodes)
+	if len(nodes) < 1 || len(nodes) > NodeLimit {
+		return nil, fmt.Errorf("%d nodes, want 1 to %d", len(nodes), NodeLimit)
 	}
 	if replicas == 0 {
 		replicas = ReplicasPerShard
@@ -75,10 +81,10 @@ func Found(cluster uint64, nodes []Node, shards, replicas int) (*Map, error) {
 			Replicas:   slices.Concat(dealt[lead:], dealt[:lead]),
 		})
 	}
-	if err := m.Validate(); err != nil {
-		return nil, err
+	if len(nodes) > MaxNodes {
+		m.useLanes()
 	}
-	return m, nil
+	return m.validated()
 }
 
 // ring returns n consecutive nodes of the ring, starting at index start.

@@ -1,6 +1,7 @@
 package sharding_test
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"reflect"
@@ -23,6 +24,7 @@ func someNodes(n int) []sharding.Node {
 			Addr:    fmt.Sprintf("10.0.0.%d:7400", i),
 		}
 	}
+	slices.SortFunc(nodes, func(a, b sharding.Node) int { return cmp.Compare(a.ID, b.ID) }) // n100 follows n10
 	return nodes
 }
 
@@ -186,9 +188,9 @@ func TestFoundRefuses(t *testing.T) {
 		shards, replicas int
 		want             string
 	}{
-		{"no nodes", nil, 1, 3, "0 nodes, want 1 to 64"},
+		{"no nodes", nil, 1, 3, "0 nodes, want 1 to 128"},
 		{"no nodes and shards by default", nil, 0, 3, "0 shards, want 1 to 256"},
-		{"65 nodes", someNodes(65), 1, 3, "65 nodes, want 1 to 64"},
+		{"129 nodes", someNodes(129), 1, 3, "129 nodes, want 1 to 128"},
 		{"-1 shards", someNodes(3), -1, 3, "-1 shards, want 1 to 256"},
 		{"257 shards", someNodes(3), 257, 3, "257 shards, want 1 to 256"},
 		{"-1 replicas", someNodes(3), 6, -1, "-1 replicas of each shard, want 1 to 64"},

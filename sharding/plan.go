@@ -9,17 +9,82 @@ import (
 type plan struct {
 	m      *Map
 	zones  Zones
-	away   []NodeID       // nodes that are unavailable
-	active []NodeID       // nodes that are not leaving, sorted
-	held   map[NodeID]int // weight of the replicas of data shards; only looked up, never iterated
-	led    map[NodeID]int // weight of the data shards where the node is first; only looked up
+	away   []NodeID // nodes that are unavailable
+	active []NodeID // nodes that are not leaving, sorted
+
+	// The maps are only looked up, never iterated.
+	held   map[NodeID]int  // weight of the replicas of data shards, after the moves
+	led    map[NodeID]int  // weight of the data shards where the node is first
+	busy   map[NodeID]bool // nodes that gain or lose a replica
+	moving map[Shard]bool
+	moves  []Move // the planned ones; the map has the others
 }
+
+func newPlan(m *Map, zones Zones, away []NodeID) *plan {
+	p := &plan{
+		m: m, zones: zones, away: away, active: m.Active(),
+		held: make(map[NodeID]int), led: make(map[NodeID]int), busy: make(map[NodeID]bool), moving: make(map[Shard]bool),
+	}
+	for i := range m.Groups {
+		g := &m.Groups[i]
+		weight := m.weight(g)
+		p.led[g.Replicas[0]] += weight
+		for _, id := range g.Replicas {
+			p.held[id] += weight
+		}
+	}
+	for _, mv := range m.Moves() {
+		p.count(mv)
+	}
+	return p
+}
+
+// count takes a move into account.
+func (p *plan) count(mv Move) {
+	p.moving[mv.Shard] = true
+	weight := 0
+	if mv.Shard != Meta {
+		weight = p.m.weight(p.m.Group(mv.Shard))
+	}
+	if mv.Adding != "" {
+		p.held[mv.Adding] += weight
+		p.busy[mv.Adding] = true
+	}
+	if mv.Removing != "" {
+		p.held[mv.Removing] -= weight
+		p.busy[mv.Removing] = p.isAway(mv.Removing) == 0 // the replicas of a lost node are rebuilt in parallel
+	}
+}
+
+// add plans a move unless one of its nodes is busy.
+func (p *plan) add(mv Move) {
+	if !p.busy[mv.Adding] && !p.busy[mv.Removing] {
+		p.count(mv)
+		p.moves = append(p.moves, mv)
+	}
+}
+
+// movable reports whether a group can begin a move.
+func (p *plan) movable(g *Group) bool { return g.Child == Meta && !p.moving[g.Shard] }
 
 // NextMove is NextMoveIn without zones and with all nodes available.
 func (m *Map) NextMove() (Move, bool) { return m.NextMoveIn(nil, nil) }
 
-// NextMoveIn returns the next move towards the desired placement, or false if a move is in progress
-// or none is needed. A shard that is splitting doesn't move. It depends only on its arguments, so every node gets the same result. A node
+// NextMoveIn returns the first of NextMoves, or false if a move is in progress or none is needed.
+func (m *Map) NextMoveIn(zones Zones, away []NodeID) (Move, bool) {
+	if m.Moving() != nil {
+		return Move{}, false
+	}
+	moves := m.NextMoves(zones, away)
+	if len(moves) == 0 {
+		return Move{}, false
+	}
+	return moves[0], true
+}
+
+// NextMoves returns the moves towards the desired placement that can begin now, beside those in progress.
+// A node gains or loses one replica at a time, unless it is away. A shard that is splitting doesn't move.
+// The result depends only on the arguments, so every node gets the same one. A node
 // that is away gets a replica only if copies are missing and no other node can take one, and only
 // after all moves that do not involve such nodes: waiting for an absent node must not delay other
 // shards. The order is:
@@ -39,45 +104,44 @@ func (m *Map) NextMove() (Move, bool) { return m.NextMoveIn(nil, nil) }
 //     this brings no shard's replicas closer together. Shards that have been split count by their
 //     slots.
 //
-// Executed one after the other, each with WithMove and WithMoved, the moves terminate. The first
+// A kind begins only when no move of an earlier kind is waiting to begin.
+//
+// Executed with WithMove and WithMoved, the moves terminate. Parallel ones have different shards and
+// receivers, so their effects add up. The first
 // kind lowers the number of replicas on leaving nodes, which no other kind raises, and the second
 // brings each shard to its number once. The third lowers the sum of the squares of the shards'
 // replicas in each zone, which the fourth does not raise, and the fourth lowers that of the nodes' replicas.
-func (m *Map) NextMoveIn(zones Zones, away []NodeID) (Move, bool) {
-	if m.Moving() != nil {
-		return Move{}, false
+func (m *Map) NextMoves(zones Zones, away []NodeID) []Move {
+	p := newPlan(m, zones, away)
+	if !p.repair() && !p.spreadZones() {
+		p.balance()
 	}
-	p := &plan{m: m, zones: zones, away: away, active: m.Active(), held: make(map[NodeID]int), led: make(map[NodeID]int)}
-	for i := range m.Groups {
-		g := &m.Groups[i]
-		weight := m.weight(g)
-		p.led[g.Replicas[0]] += weight
-		for _, id := range g.Replicas {
-			p.held[id] += weight
-		}
-	}
-	var waits Move
-	waiting := false
+	return p.moves
+}
+
+// repair plans moves of the first two kinds. It reports whether any are needed.
+func (p *plan) repair() (needed bool) {
+	var waiting []Move // for nodes that are away
 	for _, next := range []func(*Group) (Move, bool){p.evacuate, p.leave, p.resize} {
-		for s := range Shard(len(m.Groups) + 1) {
-			g := m.Group(s)
-			mv, ok := next(g)
-			switch {
-			case !ok || g.Child != Meta:
+		for s := range Shard(len(p.m.Groups) + 1) {
+			g := p.m.Group(s)
+			if !p.movable(g) {
+				continue
+			}
+			switch mv, ok := next(g); {
+			case !ok:
 			case p.isAway(mv.Adding) == 0:
-				return mv, true
-			case !waiting:
-				waits, waiting = mv, true
+				needed = true
+				p.add(mv)
+			default:
+				waiting = append(waiting, mv)
 			}
 		}
 	}
-	if waiting {
-		return waits, true
+	if !needed && len(waiting) > 0 {
+		p.add(waiting[0])
 	}
-	if mv, ok := p.spreadZones(); ok {
-		return mv, true
-	}
-	return p.balance()
+	return needed || len(waiting) > 0
 }
 
 // wanted returns how many replicas a group should have.
@@ -191,69 +255,30 @@ func (p *plan) surplusReplica(g *Group) NodeID {
 	})
 }
 
-// spreadZones moves a replica out of a zone that has at least two more of the group's replicas than the
-// receiver's zone.
-func (p *plan) spreadZones() (Move, bool) {
+// spreadZones plans moves out of zones that have at least two more of a group's replicas than the
+// receiver's zone. It reports whether any are needed.
+func (p *plan) spreadZones() (needed bool) {
 	if len(p.m.Unzoned(p.zones)) > 0 {
-		return Move{}, false
+		return false
 	}
 	for s := range Shard(len(p.m.Groups) + 1) {
 		g := p.m.Group(s)
-		to := p.receiver(g, "")
-		if to == "" || p.isAway(to) > 0 || g.Child != Meta {
+		crowd := p.countPlaces(g)
+		if len(crowd) == len(g.Replicas) || !p.movable(g) {
 			continue
 		}
-		crowd := p.countPlaces(g)
+		to := p.receiver(g, "")
+		if to == "" || p.isAway(to) > 0 {
+			continue
+		}
 		leaderLast := slices.Concat(g.Replicas[1:], g.Replicas[:1]) // ties go to the first
 		from := slices.MaxFunc(leaderLast, func(a, b NodeID) int {
 			return cmp.Or(crowd[p.zones.place(a)]-crowd[p.zones.place(b)], p.isAway(a)-p.isAway(b), p.held[a]-p.held[b])
 		})
 		if crowd[p.zones.place(from)]-crowd[p.zones.place(to)] >= 2 {
-			return Move{Shard: s, Adding: to, Removing: from}, true
+			needed = true
+			p.add(Move{Shard: s, Adding: to, Removing: from})
 		}
 	}
-	return Move{}, false
-}
-
-// balance moves a replica from a node to one that has fewer. Among the pairs of nodes between which a
-// shard can move, it chooses the one with the greatest difference.
-func (p *plan) balance() (Move, bool) {
-	crowds := make([]map[place]int, len(p.m.Groups))
-	for i := range crowds {
-		crowds[i] = p.countPlaces(&p.m.Groups[i])
-	}
-	best, apart := Move{}, 0
-	for _, from := range p.active {
-		for _, to := range p.active {
-			if p.held[from]-p.held[to] <= apart || p.isAway(to) > 0 {
-				continue
-			}
-			if s := p.movableShard(crowds, from, to); s != Meta {
-				best, apart = Move{Shard: s, Adding: to, Removing: from}, p.held[from]-p.held[to]
-			}
-		}
-	}
-	return best, apart > 0
-}
-
-// movableShard returns a data shard that can move between two nodes without bringing its replicas closer
-// together, or Meta if there is none. It prefers the heaviest, then one whose move also balances the
-// leaders, to save a leadership transfer.
-func (p *plan) movableShard(crowds []map[place]int, from, to NodeID) (chosen Shard) {
-	old, next := p.zones.place(from), p.zones.place(to)
-	var best [2]int
-	for i := range p.m.Groups {
-		g := &p.m.Groups[i]
-		if !g.Holds(from) || g.Holds(to) || g.Child != Meta || old != next && crowds[i][next] >= crowds[i][old] {
-			continue
-		}
-		rank := [2]int{p.m.weight(g), 0}
-		if (g.Replicas[0] == from) == (p.led[from] > p.led[to]) {
-			rank[1] = 1
-		}
-		if worthMoving(rank[0], p.held[from], p.held[to]) && (chosen == Meta || slices.Compare(rank[:], best[:]) > 0) {
-			chosen, best = g.Shard, rank
-		}
-	}
-	return chosen
+	return needed
 }

@@ -76,7 +76,7 @@ func step(t fataler, m *sharding.Map, zones sharding.Zones, away ...sharding.Nod
 	return next, mv, true
 }
 
-// followThePlan completes the current move and then all moves of the plan.
+// followThePlan completes the current moves and then all moves of the plan.
 func followThePlan(t fataler, m *sharding.Map, zones sharding.Zones, away ...sharding.NodeID) *sharding.Map {
 	t.Helper()
 	m = clone(m)
@@ -87,8 +87,8 @@ func followThePlan(t fataler, m *sharding.Map, zones sharding.Zones, away ...sha
 		most += 3 * (len(m.Groups[i].Nodes()) + m.Replicas)
 	}
 	most += 3 * (len(m.Meta.Nodes()) + 5)
-	if g := m.Moving(); g != nil {
-		m = must(t)(m.WithMoved(g.Shard))
+	for _, mv := range m.Moves() {
+		m = must(t)(m.WithMoved(mv.Shard))
 	}
 	if g := m.Splitting(); g != nil {
 		m = must(t)(m.WithPublished(g.Shard, 1))
@@ -189,10 +189,8 @@ func wander(t *rapid.T, draw func(*rapid.T) string) (*sharding.Map, sharding.Zon
 			next, err := m.WithoutNode(node(t))
 			try(t, next, err)
 		},
-		"a move begins": func(t *rapid.T) {
-			if mv, ok := m.NextMoveIn(zones, nil); ok {
-				m = must(t)(m.WithMove(mv))
-			}
+		"moves begin": func(t *rapid.T) {
+			m, _ = beginMoves(t, m, zones)
 		},
 		"a move ends": func(t *rapid.T) {
 			g := m.Moving()

@@ -23,14 +23,11 @@ func (m *Map) WithReserved(s Shard, first uint16) (*Map, error) {
 		return nil, fmt.Errorf("shard %d, want 1 to %d", s, len(m.Groups))
 	case g.Moving():
 		return nil, fmt.Errorf("shard %d is moving and cannot be split", s)
-	case len(m.Groups) == MaxShards:
-		return nil, fmt.Errorf("the cluster has %d shards, at most %d are allowed", len(m.Groups), MaxShards)
+	case len(m.Groups) == ShardLimit:
+		return nil, fmt.Errorf("the cluster has %d shards, at most %d are allowed", len(m.Groups), ShardLimit)
 	}
 	next := m.nextEpoch()
-	next.Lanes = m.LaneCount()
-	if next.places == nil {
-		next.findPlaces()
-	}
+	next.useLanes()
 	g = next.Group(s)
 	g.Child, g.ChildFirst = Shard(len(m.Groups)+1), first
 	return next.validated()
@@ -81,8 +78,8 @@ func (m *Map) checkSplits() error {
 	for i := range m.Groups {
 		g := &m.Groups[i]
 		switch {
-		case g == splitting && (g.Moving() || int(g.Child) != len(m.Groups)+1 || g.Child > MaxShards):
-			return fmt.Errorf("%w: shard %d (moving: %v) is splitting off shard %d, want the next number, %d, of at most %d, and no move", errInvalidMap, g.Shard, g.Moving(), g.Child, len(m.Groups)+1, MaxShards)
+		case g == splitting && (g.Moving() || int(g.Child) != len(m.Groups)+1 || g.Child > ShardLimit):
+			return fmt.Errorf("%w: shard %d (moving: %v) is splitting off shard %d, want the next number, %d, of at most %d, and no move", errInvalidMap, g.Shard, g.Moving(), g.Child, len(m.Groups)+1, ShardLimit)
 		case g == splitting && (g.ChildFirst <= g.Range.First || g.ChildFirst > g.Range.Last):
 			return fmt.Errorf("%w: shard %d owns slots %d to %d and cannot be split at %d", errInvalidMap, g.Shard, g.Range.First, g.Range.Last, g.ChildFirst)
 		case g != splitting && (g.Child != Meta || g.ChildFirst != 0):

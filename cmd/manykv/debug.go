@@ -68,8 +68,8 @@ func (s *shardFlag) only(cmd *cobra.Command) (*sharding.Shard, error) {
 	if !cmd.Flags().Changed("shard") {
 		return nil, nil
 	}
-	if s.number < 0 || s.number > sharding.MaxShards {
-		return nil, exitcode.Usagef("--shard %d, want 0 to %d", s.number, sharding.MaxShards)
+	if s.number < 0 || s.number > sharding.ShardLimit {
+		return nil, exitcode.Usagef("--shard %d, want 0 to %d", s.number, sharding.ShardLimit)
 	}
 	return new(sharding.Shard(s.number)), nil
 }

@@ -59,8 +59,8 @@ func kubernetesCertsCommand(t *cli, account string) *cobra.Command {
 			switch {
 			case c.CA == c.Nodes || c.CA == c.Client || c.Nodes == c.Client:
 				return exitcode.Usagef("--ca-secret, --secret and --client-secret must not name the same Secret: anyone who may read one could read the other")
-			case count < 1 || count > sharding.MaxNodes:
-				return exitcode.Usagef("--nodes %d, want 1 to %d", count, sharding.MaxNodes)
+			case count < 1 || count > sharding.NodeLimit:
+				return exitcode.Usagef("--nodes %d, want 1 to %d", count, sharding.NodeLimit)
 			case timeout <= 0:
 				return exitcode.Usagef("--timeout %v, want more than 0", timeout)
 			}

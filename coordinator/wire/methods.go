@@ -36,7 +36,7 @@ const Version = 1
 
 const (
 	// maxParts limits the parts of one message: one for each shard that a cluster can have.
-	maxParts = sharding.MaxShards
+	maxParts = sharding.ShardLimit
 	// maxItems limits the keys, pairs, commands or results of one message: the most keys that
 	// kv.Limits may allow in a batch. A key may take a single byte on the wire, but takes much more
 	// memory.

@@ -16,6 +16,7 @@ type settings struct {
 	Journal int64    `toml:"journal_bytes"`
 	Shards  int      `toml:"shards"`
 	PProf   bool     `toml:"pprof"`
+	Auto    string   `toml:"auto_split"`
 	Other   int      `toml:"-"`
 }
 
@@ -58,6 +59,14 @@ func TestFilesAreReadAsEditorsSaveThem(t *testing.T) {
 	} {
 		if got, err := load(t, saved); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: got %+v, %v, want %+v", name, got, err, want)
+		}
+	}
+}
+
+func TestSwitchesMayBeBooleans(t *testing.T) {
+	for value, want := range map[string]string{"'off'": "off", "'Off'": "off", "false": "off", "'false'": "off", "true": "on", "'on'": "on"} {
+		if got, err := load(t, "auto_split = "+value); err != nil || got.Auto != want {
+			t.Errorf("%s is read as %q, %v, want %q", value, got.Auto, err, want)
 		}
 	}
 }

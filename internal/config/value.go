@@ -69,6 +69,9 @@ func (f field) assign(value any) error {
 		if isText {
 			return f.set(text)
 		}
+		if yes, ok := value.(bool); ok && isSwitch(f.name) {
+			return f.set(strconv.FormatBool(yes))
+		}
 	}
 	if isText {
 		value = strconv.Quote(text)
@@ -103,13 +106,15 @@ func allowed(setting string, to any) string {
 // Set parses the value of a setting from a flag, the environment or a string in a file. into is a
 // *string, *bool, *int, *int64, *[]string (separated by commas) or an encoding.TextUnmarshaler. If
 // the setting's name ends in _file or _dir, ~/ stands for the home directory; if it ends in _bytes,
-// the number may have a unit. Errors describe what is allowed.
+// the number may have a unit; if it begins with auto_, true and false stand for the texts on and off. Errors describe what is allowed.
 func Set(setting string, into any, text string) (err error) {
 	switch to := into.(type) {
 	case *string:
 		*to = text
 		if isPath(setting) {
 			*to, err = Path(text)
+		} else if isSwitch(setting) {
+			*to = onOrOff(text)
 		}
 		return err
 	case *bool:
@@ -138,6 +143,20 @@ func Set(setting string, into any, text string) (err error) {
 		return errors.New("want " + allowed(setting, into))
 	}
 	return nil
+}
+
+func isSwitch(setting string) bool { return strings.HasPrefix(setting, "auto_") }
+
+// onOrOff normalizes the value of a switch. YAML turns an unquoted off into false.
+func onOrOff(text string) string {
+	switch yes, err := strconv.ParseBool(text); {
+	case err != nil:
+		return strings.ToLower(text)
+	case yes:
+		return "on"
+	default:
+		return "off"
+	}
 }
 
 func whole(setting, text string) (int64, error) {

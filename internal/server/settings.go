@@ -27,6 +27,7 @@ type Config struct {
 	AutoJoin         bool     `toml:"auto_join,omitempty"`
 	AutoReplace      bool     `toml:"auto_replace,omitempty"`
 	StatefulSet      string   `toml:"stateful_set,omitempty"`
+	AutoSplit        string   `toml:"auto_split,omitempty"`
 	Shards           int      `toml:"shards,omitempty"`
 	Replicas         int      `toml:"replicas,omitempty"`
 	LogStore         string   `toml:"log_store,omitempty"`
@@ -138,11 +139,12 @@ var help = map[string]string{
 	"auto_join":          "join the cluster without 'manykv node add', as a new node with an empty data directory or after having left",
 	"auto_replace":       "replace the node's own lost data directory without 'manykv node replace'; the old directory becomes invalid and must never be started again",
 	"stateful_set":       "`name` of the Kubernetes StatefulSet that this pod belongs to. On scale-down the node leaves the cluster before the pod ends, if at least " + strconv.Itoa(cluster.MinStaying) + " nodes remain; only the first bootstrap_expect pods form a new cluster",
-	"shards":             "number of shards of a new cluster; 0 means two per node",
+	"auto_split":         "on (default): halve shards while there are fewer than two per node, and those over 8 GiB; off: only 'manykv shard split' does, as long as any running node has this value",
+	"shards":             "number of shards with which a new cluster begins; 0 means two per node. Fewer are split at once, unless auto_split is off",
 	"replicas":           "number of replicas per shard in a new cluster; 0 means three",
 	"log_store":          "storage engine of the Raft log: wal (default) or boltdb",
 	"zone":               "failure domain of the node, such as eu-1a or rack-7; the replicas of a shard are spread across zones if there are enough",
-	"cluster_version":    fmt.Sprintf("highest format version that the cluster may upgrade to; set it to the current version on one node to keep a downgrade possible during a rolling upgrade; 0 means %d; %d on all nodes allows 'manykv shard split'", kv.NewestVersion, kv.SplitsVersion),
+	"cluster_version":    fmt.Sprintf("highest format version that the cluster may upgrade to; set it to the current version on one node to keep a downgrade possible during a rolling upgrade; 0 means %d", kv.NewestVersion),
 	"log_level":          "minimum level of log messages: debug, info (default), warn or error",
 	"journal_bytes":      fmt.Sprintf("size of the Raft log, all shards together, at which the node takes snapshots and truncates it; at least %s; 0 means %s", inUnits(cluster.MinJournalBytes), inUnits(cluster.DefaultJournalBytes)),
 	"cache_bytes":        fmt.Sprintf("size of the block cache, which keeps parts of the tables on disk in memory; at least %s; 0 means %s", inUnits(cluster.MinCacheBytes), inUnits(cluster.DefaultCacheBytes)),

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
@@ -24,11 +25,13 @@ import (
 // testCluster is a cluster as seen by the leader of its meta group: a catalogue on disk, and nodes
 // and shards that answer calls at once.
 type testCluster struct {
-	t         *testing.T
-	catalogue *fsm.Catalogue
-	dir       *datadir.Dir // of n1
-	first     *sharding.Map
-	newest    int // the newest format version of the nodes' programs
+	t          *testing.T
+	catalogue  *fsm.Catalogue
+	dir        *datadir.Dir // of n1
+	first      *sharding.Map
+	allowed    int           // the setting cluster_version of n1
+	autoSplit  bool          // its setting auto_split
+	commitTime time.Duration // of a proposal to the meta group
 
 	mu         sync.Mutex
 	running    *Controller
@@ -43,16 +46,19 @@ type testCluster struct {
 	rafts      map[sharding.Shard][]sharding.NodeID // the shards' own configurations
 	unsplit    string                               // why a shard that splits has to wait
 	drops      map[sharding.Shard]int               // buckets that each shard has dropped
+	bytes      func(sharding.Range) uint64          // the size of a shard; nil: all are empty
+	mostMoves  int                                  // that were in progress at the same time
 }
 
 // testNode is a node. Its version is the newest one that it has recorded.
 type testNode struct {
 	sharding.Node
-	silent  bool
-	slow    bool          // never catches up
-	meeting chan struct{} // if not nil, the node says hello only when this is closed
-	allowed int           // its setting cluster_version
-	version int
+	silent    bool
+	slow      bool          // never catches up
+	meeting   chan struct{} // if not nil, the node says hello only when this is closed
+	allowed   int           // its setting cluster_version
+	autoSplit string
+	version   int
 }
 
 // startCluster founds a cluster of n nodes with format version 1.
@@ -64,7 +70,7 @@ func startCluster(t *testing.T, n int) *testCluster {
 	c := &testCluster{
 		t: t, term: math.MaxInt, leaderless: math.MaxUint32, nodes: make(map[sharding.NodeID]*testNode), joining: make(map[string]*testNode),
 		steps: make(map[sharding.Shard]int), rafts: make(map[sharding.Shard][]sharding.NodeID), drops: make(map[sharding.Shard]int),
-		newest: kv.NewestVersion,
+		allowed: kv.NewestVersion,
 	}
 	c.catalogue, err = store.Catalogue()
 	must(t, err)
@@ -96,7 +102,8 @@ func (c *testCluster) newNode(i int) *testNode {
 func (c *testCluster) run() (_ *Controller, stop func()) {
 	made := New(Config{
 		Self: "n1", Catalogue: c.catalogue, Replica: c.replica, HearsLeader: func() bool { return true }, Stopping: func() bool { return false },
-		Peers: c, Alive: c.alive, JoinableNode: c.joinableNode, Dir: c.dir, AllowedVersion: c.newest, Upgrading: func(int, int) {}, RequirePeers: func(int) error { return nil },
+		Peers: c, Alive: c.alive, JoinableNode: c.joinableNode, Dir: c.dir, AllowedVersion: c.allowed, AutoSplit: c.autoSplit,
+		Upgrading: func(int, int) {}, RequirePeers: func(int) error { return nil },
 		Logger: slog.New(slog.DiscardHandler),
 	})
 	c.set(func() { c.running = made })
@@ -136,6 +143,7 @@ func (c *testCluster) Confirmed(context.Context) (uint64, error) {
 }
 
 func (c *testCluster) Propose(_ context.Context, commands [][]byte) ([]wire.Result, error) {
+	defer time.Sleep(c.commitTime) // others can see the result before the caller does
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.term <= 0 {
@@ -148,6 +156,9 @@ func (c *testCluster) Propose(_ context.Context, commands [][]byte) ([]wire.Resu
 		results[i] = wire.Result{Outcome: kv.OutcomeApplied, Value: r.Value}
 		if r.Err == nil && kv.KindOf(command) == kv.KindRise {
 			c.checkNoted()
+		}
+		if m := c.catalogue.Map(); m != nil {
+			c.mostMoves = max(c.mostMoves, len(m.Moves()))
 		}
 		if r.Err != nil {
 			results[i] = wire.Result{Outcome: kv.OutcomeNotApplied, Code: kv.CodeOf(r.Err), Detail: r.Err.Error(), Value: r.Value}
@@ -204,13 +215,27 @@ func (c *testCluster) Call(_ context.Context, id sharding.NodeID, method byte, r
 		return nil, errors.New("no answer")
 	case method == wire.MethodStatus:
 		return json.Marshal(coordinator.NodeStatus{
-			Node: id, Storage: datadir.FormatID(node.Storage), ClusterVersion: c.catalogue.Version(), NewestVersion: c.newest, AllowedVersion: node.allowed,
+			Node: id, Storage: datadir.FormatID(node.Storage), ClusterVersion: c.catalogue.Version(), NewestVersion: kv.NewestVersion, AllowedVersion: node.allowed,
+			AutoSplit: node.autoSplit, Shards: c.replicasOn(id),
 		})
 	case method == peer.MethodNoteVersion:
 		node.version = int(request[1])
 		return nil, nil
 	}
 	return nil, fmt.Errorf("a call of method %d", method)
+}
+
+// replicasOn returns the status of a node's replicas. The caller holds mu.
+func (c *testCluster) replicasOn(id sharding.NodeID) (all []coordinator.ShardStatus) {
+	if c.bytes == nil {
+		return nil
+	}
+	for _, g := range c.catalogue.Map().Groups {
+		if g.Holds(id) {
+			all = append(all, coordinator.ShardStatus{Shard: g.Shard, First: g.Range.First, LastSlot: g.Range.Last, Bytes: c.bytes(g.Range)})
+		}
+	}
+	return all
 }
 
 // CallLeader simulates the leader of a shard. It takes two steps to a new configuration, and drops

@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -31,6 +32,8 @@ type Config struct {
 	Alive func(sharding.NodeID) bool
 	// JoinableNode returns the node at an address if it can join this cluster.
 	JoinableNode func(ctx context.Context, addr string) (sharding.Node, error)
+
+	AutoSplit bool // whether this node's setting allows automatic splits
 
 	Dir            *datadir.Dir
 	AllowedVersion int                     // newest format version to upgrade to
@@ -64,15 +67,18 @@ type Controller struct {
 	cfg         Config
 	version     atomic.Int64  // the cluster's format version
 	work        signal.Flag   // there may be shards to move
+	reshaped    signal.Flag   // there may be shards to split
 	deleted     signal.Flag   // a bucket was deleted
 	newVersion  signal.Flag   // the catalogue has a newer format version
 	versionHeld chan struct{} // 1 slot, taken by holdVersion
+	mapHeld     chan struct{} // 1 slot, taken by holdMap
 }
 
 // New returns a Controller that serves requests. Run carries out what was decided.
 func New(cfg Config) *Controller {
 	c := &Controller{
-		cfg: cfg, work: signal.NewFlag(), deleted: signal.NewFlag(), newVersion: signal.NewFlag(), versionHeld: make(chan struct{}, 1),
+		cfg: cfg, work: signal.NewFlag(), reshaped: signal.NewFlag(), deleted: signal.NewFlag(), newVersion: signal.NewFlag(),
+		versionHeld: make(chan struct{}, 1), mapHeld: make(chan struct{}, 1),
 	}
 	c.version.Store(int64(max(cfg.Dir.Identity().Risen, cfg.Catalogue.Version())))
 	if cfg.AllowedVersion < c.Version() {
@@ -93,6 +99,12 @@ func (c *Controller) Run(ctx context.Context, first *sharding.Map) error {
 		c.dropBuckets(ctx)
 		return nil
 	})
+	if c.cfg.AutoSplit {
+		all.Go(func() error {
+			c.splitShards(ctx)
+			return nil
+		})
+	}
 	all.Go(func() error { return c.upgradeFormat(ctx) })
 	return all.Wait()
 }
@@ -151,6 +163,17 @@ func (c *Controller) confirmedMap(ctx context.Context) (m *sharding.Map, err err
 		return nil
 	})
 	return m, err
+}
+
+// holdMap delays other changes of the map by this node until release is called. That only avoids conflicts:
+// the catalogue refuses a command that was decided on an older map.
+func (c *Controller) holdMap(ctx context.Context) (release func(), err error) {
+	select {
+	case c.mapHeld <- struct{}{}:
+		return func() { <-c.mapHeld }, nil
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: the map is being changed: %w", kv.ErrUnavailable, context.Cause(ctx))
+	}
 }
 
 // ServeMap returns the encoded current map:

@@ -2,23 +2,24 @@
 // and users it has, and which format version it writes. The leader of the meta group makes these
 // decisions, as commands to the group.
 //
-//	request of an operator ─► buckets.go, nodes.go, users.go, backup.go ─┐
-//	                                                                     ├─► decide ─► meta group ─► fsm.Catalogue
-//	what is left to do ─────► placement.go ─► move.go, split.go ─────────┤
-//	                          dropbucket.go, formatupgrade.go ───────────┘
+//	request of an operator ─► buckets.go, nodes.go, users.go, backup.go ────┐
+//	                                                                        ├─► decide ─► meta group ─► fsm.Catalogue
+//	what is left to do ─────► placement.go ─► drive.go ─► move.go, split.go ┤
+//	                          autosplit.go, dropbucket.go, formatupgrade.go ┘
 //
 // It guarantees:
 //   - Every step begins with a confirmed read of the catalogue and may be repeated, so a node that
 //     no longer leads decides nothing.
 //   - All state is in the catalogue and in the shards' groups, so the next leader continues where
 //     the last one stopped. What a Controller keeps in memory only saves work.
-//   - One shard moves at a time, and an unreachable node blocks moves for some minutes at most. Another
-//     shard may split meanwhile.
+//   - A node gains or loses one replica at a time, and an unreachable node blocks moves for some
+//     minutes at most. One shard splits at a time, while others move.
 //
 // To add another multi-step change of shards, add a file like move.go that takes the next step, and
-// a line to placer.next, which decides what to begin.
+// a line to placer.advance.
 //
-// The node calls Run in its own goroutine; Run starts one each for shards, deleted buckets and the
-// format version. The only lock is holdVersion, which prevents upgrades while a node is being
-// added.
+// The node calls Run in its own goroutine; Run starts one each for placement, automatic splits, deleted
+// buckets and the format version. The placer starts one for each shard that has steps to take.
+//
+// Lock order: holdVersion, which prevents upgrades while a node is being added; holdMap; placer.mu.
 package controller

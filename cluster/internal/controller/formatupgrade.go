@@ -41,7 +41,7 @@ const (
 func (c *Controller) upgradeFormat(ctx context.Context) error {
 	pause := firstCheck
 	held := &logging.Reminder{} // the first check is due at once
-	for c.Version() < c.newestVersion() {
+	for c.Version() < kv.NewestVersion {
 		select {
 		case <-c.newVersion:
 		case <-time.After(pause):
@@ -53,7 +53,7 @@ func (c *Controller) upgradeFormat(ctx context.Context) error {
 			return err
 		}
 		version := c.Version()
-		if !c.leads() || version == c.newestVersion() {
+		if !c.leads() || version == kv.NewestVersion {
 			continue
 		}
 		err := c.upgradeTo(ctx, version+1)

@@ -13,12 +13,6 @@ import (
 // Version returns the cluster's format version.
 func (c *Controller) Version() int { return int(c.version.Load()) }
 
-// newestVersion returns the newest version that the cluster may get: unless a setting allows more, or has
-// allowed it before, that is kv.NewestVersion.
-func (c *Controller) newestVersion() int {
-	return max(kv.NewestVersion, c.cfg.AllowedVersion, c.cfg.Dir.Version())
-}
-
 // Supports returns an error while the cluster has an older format version. It is kv.ErrUnavailable
 // if this node would allow the upgrade, because the other nodes may be updated soon.
 func (c *Controller) Supports(version int) error {
@@ -53,8 +47,8 @@ func (c *Controller) AdoptVersion(version int) error {
 	if version <= c.Version() {
 		return nil
 	}
-	if version > kv.SplitsVersion {
-		return fmt.Errorf("%w (the cluster has format version %d, this program reads up to %d)", kv.ErrNewer, version, kv.SplitsVersion)
+	if version > kv.NewestVersion {
+		return fmt.Errorf("%w (the cluster has format version %d, this program reads up to %d)", kv.ErrNewer, version, kv.NewestVersion)
 	}
 	if err := c.note(version, version); err != nil {
 		return err

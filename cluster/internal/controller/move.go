@@ -5,37 +5,68 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
-// Moving a replica of a shard to another node. The map records the move in progress. The shard's
+// Moving a replica of a shard to another node. The map records the moves in progress. The shard's
 // leader takes the steps, from adding a replica without a vote to removing the old one
 // (leadership/reconfigure.go); then the map records that the move is complete.
 
-// beginMove begins the move that balances the shards best, if there is one.
-func (p *placer) beginMove(ctx context.Context, m *sharding.Map) (did string, err error) {
-	mv, ok := m.NextMoveIn(p.zones, p.abandoned)
-	if !ok {
-		return "", nil
+// beginMoves begins the moves that can run beside those in progress. The caller holds the map.
+func (p *placer) beginMoves(ctx context.Context, m *sharding.Map) (began bool, waits error) {
+	parallel := p.c.cfg.Catalogue.Version() >= kv.GrowthVersion
+	if !parallel && m.Moving() != nil {
+		return false, nil
 	}
-	if mv.Adding != "" && !p.c.alive(mv.Adding) {
-		return "", fmt.Errorf("waiting for node %s to be reachable: %s", mv.Adding, mv)
+	var moves []sharding.Move
+	var commands [][]byte
+	for _, mv := range m.NextMoves(p.zones, p.abandonedNodes()) {
+		if mv.Adding != "" && !p.c.alive(mv.Adding) {
+			waits = fmt.Errorf("waiting for node %s to be reachable: %s", mv.Adding, mv)
+		} else if parallel || len(moves) == 0 {
+			commands = append(commands, fsm.AppendMove(nil, m.Epoch+uint64(len(moves)), mv))
+			moves = append(moves, mv)
+		}
 	}
-	return "moving " + mv.String(), p.decide(ctx, fsm.AppendMove(nil, m.Epoch, mv))
+	if len(moves) == 0 {
+		return false, waits
+	}
+	results, err := p.c.decideAll(ctx, commands)
+	for i, r := range results {
+		if refused := r.Code.Err(r.Detail); refused != nil {
+			err = refused
+			continue
+		}
+		began = true
+		p.c.logStep("moving " + moves[i].String())
+	}
+	return began, err
 }
 
-// move takes the next step of the current move.
+// notifyReceiver makes the node that gets a replica of a shard, if any, fetch the map at once instead of
+// within seconds. A request for a step does that, also on nodes that don't lead.
+func (p *placer) notifyReceiver(ctx context.Context, m *sharding.Map, s sharding.Shard) {
+	if to := m.Group(s).Adding; to != "" {
+		ctx, done := context.WithTimeout(ctx, peer.ElectionTimeout)
+		defer done()
+		_, _ = p.c.cfg.Peers.Call(ctx, to, peer.MethodReconfigure, peer.AppendLeaderRequest(nil, s, m.Epoch))
+	}
+}
+
+// move takes the next step of a shard's move.
 func (p *placer) move(ctx context.Context, m *sharding.Map, g *sharding.Group) (did string, err error) {
-	did, done, err := p.reconfigure(ctx, m, g.Shard)
-	if done {
-		return fmt.Sprintf("shard %d has moved", g.Shard), p.decide(ctx, fsm.AppendMoved(nil, m.Epoch, g.Shard))
+	switch did, err = p.reconfigure(ctx, m, g); {
+	case did == "" && err == nil:
+		return fmt.Sprintf("shard %d has moved", g.Shard),
+			p.conclude(ctx, g, func(epoch uint64) []byte { return fsm.AppendMoved(nil, epoch, g.Shard) })
+	case did == "" && slices.Contains(p.abandonedNodes(), g.Adding):
+		return fmt.Sprintf("cancelling the move of shard %d: node %s has been unreachable for %v", g.Shard, g.Adding, abandonAfter),
+			p.conclude(ctx, g, func(epoch uint64) []byte { return fsm.AppendAbort(nil, epoch, g.Shard) })
 	}
-	if did != "" || !slices.Contains(p.abandoned, g.Adding) {
-		return did, err
-	}
-	return fmt.Sprintf("cancelling the move of shard %d: node %s has been unreachable for %v", g.Shard, g.Adding, abandonAfter),
-		p.decide(ctx, fsm.AppendAbort(nil, m.Epoch, g.Shard))
+	return did, err
 }
 
 // holdsAny reports whether a node has or is getting a replica of any shard.

@@ -71,17 +71,25 @@ func (c *Controller) replaceNode(ctx context.Context, id sharding.NodeID, addr s
 		return fmt.Errorf("%w: the node at %s is node %s, which already holds shards of the cluster; `manykv node remove %s` moves the shards of %s to the others",
 			kv.ErrInvalid, addr, node.ID, id, id)
 	}
-	if err := c.decideNodes(ctx, fsm.AppendAddNode(nil, node)); err != nil {
-		return err
-	}
-	return c.decideNodes(ctx, fsm.AppendRemoveNode(nil, id, node.ID))
+	return c.decideNodes(ctx, fsm.AppendAddNode(nil, node), fsm.AppendRemoveNode(nil, id, node.ID))
 }
 
-// decideNodes changes the map and notifies the placer, which makes the necessary moves.
-func (c *Controller) decideNodes(ctx context.Context, command []byte) error {
-	_, err := c.decide(ctx, command)
-	c.work.Raise()
-	return err
+// decideNodes changes the map with one command after another, until one fails. No move or split begins in
+// between: a node that replaces another one must not count as an additional one.
+func (c *Controller) decideNodes(ctx context.Context, commands ...[]byte) error {
+	release, err := c.holdMap(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	defer c.work.Raise()
+	defer c.reshaped.Raise()
+	for _, command := range commands {
+		if _, err := c.decide(ctx, command); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // ServeNodeAddr records the address that a node reports:

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
@@ -16,8 +18,6 @@ import (
 const (
 	// placeTick is how often the placer runs when it was not notified.
 	placeTick = 500 * time.Millisecond
-	// moveTick is how often it runs while a move waits for a replica to catch up, or a split for its shard.
-	moveTick = 100 * time.Millisecond
 	// placeTimeout limits one step, which calls leaders that may be unreachable.
 	placeTimeout = 10 * peer.ElectionTimeout
 	// inspectEvery is how often all groups are compared with an unchanged map. That only finds
@@ -28,41 +28,52 @@ const (
 	abandonAfter = 3 * time.Minute
 )
 
-// placer moves shards to where the map wants them, step by step. Its fields only save work.
+// placer decides which shards move, while this node leads the meta group. Each shard that differs from the
+// map has a goroutine that takes its steps (drive.go). The fields only save work.
 type placer struct {
-	c           *Controller
-	moving      bool           // or splitting
-	idleEpoch   uint64         // epoch at which there was nothing to do
-	zones       sharding.Zones // the nodes' zones at the last step
-	inspected   uint64         // epoch at which all groups matched the map
-	inspectedAt time.Time
-	logged      string // why the last step had to wait, as logged
+	c       *Controller
+	drivers sync.WaitGroup
+	calls   chan struct{} // a slot for each call to a leader in progress
 
-	unreachable map[sharding.NodeID]time.Time // since when nodes are unreachable
-	abandoned   []sharding.NodeID             // nodes that have been unreachable for longer than abandonAfter
+	// Only the placer's own goroutine uses these fields.
+	plannedEpoch uint64         // epoch at which there was nothing to begin
+	zones        sharding.Zones // the nodes' zones at the last step
+	inspectedAt  time.Time
+	logged       string                        // why the last step had to wait
+	unreachable  map[sharding.NodeID]time.Time // since when nodes are unreachable
+
+	mu        sync.Mutex                // guards the fields below
+	driven    map[sharding.Shard]bool   // shards that have a goroutine
+	matched   map[sharding.Shard]uint64 // the generation at which a group was found to match the map
+	abandoned []sharding.NodeID         // nodes that have been unreachable for longer than abandonAfter
 }
 
 // placeShards initializes the catalogue, if it is empty, and then keeps the shards where the map
 // wants them.
 func (c *Controller) placeShards(ctx context.Context, first *sharding.Map) {
-	p := &placer{c: c}
-	for {
-		pause := placeTick
-		if p.moving {
-			pause = moveTick
-		}
-		select {
-		case <-time.After(pause):
-		case <-c.work:
-		case <-ctx.Done():
-			return
-		}
+	for c.awaitWork(ctx) {
 		if c.leads() && c.cfg.Catalogue.Map() == nil {
 			c.foundCluster(ctx, first)
 		}
-		for p.step(ctx) {
+		if c.places() {
+			c.placeWhileLeading(ctx)
 		}
 	}
+}
+
+// awaitWork waits until there may be something to do. It returns false if ctx ends first.
+func (c *Controller) awaitWork(ctx context.Context) bool {
+	select {
+	case <-time.After(placeTick):
+	case <-c.work:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// places reports whether it is this node's job to move and split shards.
+func (c *Controller) places() bool {
+	return c.leads() && !c.cfg.Stopping() && c.cfg.Catalogue.Map() != nil
 }
 
 // foundCluster proposes the first map.
@@ -74,82 +85,111 @@ func (c *Controller) foundCluster(ctx context.Context, first *sharding.Map) {
 	}
 }
 
-// step takes the next step. It returns false if there is none, or if it has to wait.
-func (p *placer) step(ctx context.Context) bool {
+func (c *Controller) placeWhileLeading(ctx context.Context) {
+	ctx, stop := context.WithCancel(ctx)
+	p := &placer{
+		c: c, calls: make(chan struct{}, mostCalls), inspectedAt: time.Now(),
+		driven: make(map[sharding.Shard]bool), matched: make(map[sharding.Shard]uint64),
+	}
+	defer p.drivers.Wait()
+	defer stop()
+	for ok := true; ok && c.places(); ok = c.awaitWork(ctx) {
+		p.step(ctx)
+	}
+}
+
+// step starts drivers for the shards that need one, and begins the moves that are due.
+func (p *placer) step(ctx context.Context) {
 	c := p.c
-	if !c.leads() || c.cfg.Stopping() {
-		*p = placer{c: c}
-		return false
-	}
 	m, zones := c.cfg.Catalogue.Map(), c.cfg.Catalogue.Zones()
-	if m == nil {
-		return false
+	if m == nil { // the replica has been dropped
+		return
 	}
-	p.noteUnreachable(m, time.Now())
-	if m.Epoch == p.idleEpoch && maps.Equal(zones, p.zones) && time.Since(p.inspectedAt) < inspectEvery {
-		return false
+	changed := p.noteUnreachable(m, time.Now())
+	if changed || !maps.Equal(zones, p.zones) {
+		p.plannedEpoch, p.zones = 0, zones
 	}
-	p.zones = zones
-	ctx, done := context.WithTimeout(ctx, placeTimeout)
-	defer done()
-	m, err := c.confirmedMap(ctx)
-	if err != nil {
-		return false // there is no leader, or it is about to change
+	if time.Since(p.inspectedAt) > inspectEvery {
+		p.inspectedAt = time.Now()
+		p.mu.Lock()
+		clear(p.matched)
+		p.plannedEpoch = 0
+		p.mu.Unlock()
 	}
-	p.moving = m.Moving() != nil || m.Splitting() != nil
-	did, err := p.next(ctx, m)
+	if !p.startDrivers(ctx, m) || m.Epoch == p.plannedEpoch {
+		return
+	}
+	began, err := p.begin(ctx, m.Epoch)
 	switch {
-	case err != nil && ctx.Err() == nil && err.Error() != p.logged:
+	case errors.Is(err, peer.ErrNotLeader) || ctx.Err() != nil:
+	case began || errors.Is(err, kv.ErrConflict):
+		c.work.Raise()
+	case err == nil:
+		p.plannedEpoch, p.logged = m.Epoch, ""
+	case err.Error() != p.logged:
 		p.logged = err.Error()
 		c.cfg.Logger.Info("shard placement is waiting", "because", err)
-	case err == nil && did == "":
-		p.idleEpoch, p.logged = m.Epoch, ""
-	case err == nil:
-		c.cfg.Logger.Info("placement of shards", "step", did)
 	}
-	return err == nil && did != ""
 }
 
-// next takes one step and returns its description, or "" if there is nothing to do. A split that has to
-// wait does not delay other steps.
-func (p *placer) next(ctx context.Context, m *sharding.Map) (did string, err error) {
-	var waits error
-	if g := m.Splitting(); g != nil {
-		if did, waits = p.split(ctx, m, g); waits == nil {
-			return did, nil
+// startDrivers starts a goroutine for each shard that moves, splits, or is not known to match the map. It
+// reports whether all groups that don't move match the map. Until then nothing new begins: a shard without
+// a leader, or with a replica that is being replaced, has less redundancy than the map shows.
+func (p *placer) startDrivers(ctx context.Context, m *sharding.Map) (allMatch bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	allMatch = true
+	for s := range sharding.Shard(len(m.Groups) + 1) {
+		g := m.Group(s)
+		matches := p.matched[s] == g.Generation
+		allMatch = allMatch && (matches || g.Moving())
+		if (!matches || g.Moving() || g.Child != sharding.Meta) && !p.driven[s] {
+			p.driven[s] = true
+			p.drivers.Go(func() {
+				p.notifyReceiver(ctx, m, s)
+				p.drive(ctx, s)
+			})
 		}
 	}
-	if did, err = p.nextPlacement(ctx, m); did == "" && err == nil {
-		err = waits
-	}
-	return did, err
+	return allMatch
 }
 
-// nextPlacement takes one step towards the placement that the cluster should have.
-func (p *placer) nextPlacement(ctx context.Context, m *sharding.Map) (did string, err error) {
-	if g := m.Moving(); g != nil {
-		return p.move(ctx, m, g)
+// begin forgets a node that has left, or begins moves. All groups that don't move match the map of this
+// epoch, so no configuration contains a server that the map does not place there.
+func (p *placer) begin(ctx context.Context, epoch uint64) (began bool, err error) {
+	ctx, done := context.WithTimeout(ctx, placeTimeout)
+	defer done()
+	release, err := p.c.holdMap(ctx)
+	if err != nil {
+		return false, err
 	}
-	if p.inspected != m.Epoch || time.Since(p.inspectedAt) > inspectEvery {
-		if did, err := p.inspect(ctx, m); did != "" || err != nil {
-			return did, err
-		}
-		p.inspected, p.inspectedAt = m.Epoch, time.Now()
+	defer release()
+	m, err := p.c.confirmedMap(ctx)
+	if err != nil {
+		return false, err
 	}
-	// All groups match the map: no configuration contains a server that the map does not place
-	// there.
+	if m.Epoch != epoch {
+		return false, fmt.Errorf("%w: the map has changed", kv.ErrConflict)
+	}
 	for _, node := range m.Nodes {
 		if node.Leaving && !holdsAny(m, node.ID) {
-			return "forgetting node " + string(node.ID), p.decide(ctx, fsm.AppendForgetNode(nil, node.ID))
+			if _, err := p.c.decide(ctx, fsm.AppendForgetNode(nil, node.ID)); err != nil {
+				return false, err
+			}
+			p.c.logStep("forgetting node " + string(node.ID))
+			return true, nil
 		}
 	}
-	return p.beginMove(ctx, m)
+	return p.beginMoves(ctx, m)
 }
 
-// noteUnreachable records which nodes are unreachable.
-func (p *placer) noteUnreachable(m *sharding.Map, now time.Time) {
+func (c *Controller) logStep(did string) { c.cfg.Logger.Info("placement of shards", "step", did) }
+
+// noteUnreachable records which nodes are unreachable, and reports whether other nodes are abandoned now.
+func (p *placer) noteUnreachable(m *sharding.Map, now time.Time) (changed bool) {
 	before := p.unreachable
-	p.unreachable, p.abandoned = make(map[sharding.NodeID]time.Time), nil
+	p.unreachable = make(map[sharding.NodeID]time.Time)
+	var abandoned []sharding.NodeID
 	for _, node := range m.Nodes {
 		if p.c.alive(node.ID) {
 			continue
@@ -160,49 +200,18 @@ func (p *placer) noteUnreachable(m *sharding.Map, now time.Time) {
 		}
 		p.unreachable[node.ID] = since
 		if now.Sub(since) > abandonAfter {
-			p.abandoned = append(p.abandoned, node.ID)
+			abandoned = append(abandoned, node.ID)
 		}
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	changed, p.abandoned = !slices.Equal(abandoned, p.abandoned), abandoned
+	return changed
 }
 
-// inspect compares all groups with the map and takes the first missing step. A group without a
-// leader does not block steps of other groups, but no new move begins until it has one.
-func (p *placer) inspect(ctx context.Context, m *sharding.Map) (did string, err error) {
-	var waits error
-	for s := range sharding.Shard(len(m.Groups) + 1) {
-		did, done, err := p.reconfigure(ctx, m, s)
-		switch {
-		case did != "":
-			return did, nil
-		case !done && waits == nil:
-			waits = err
-		}
-	}
-	return "", waits
-}
-
-// reconfigure makes a shard's leader take a step towards the map. done means that no steps are
-// left.
-func (p *placer) reconfigure(ctx context.Context, m *sharding.Map, s sharding.Shard) (did string, done bool, err error) {
-	v, err := p.c.cfg.Peers.CallLeader(ctx, s, peer.MethodReconfigure, peer.AppendLeaderRequest(nil, s, m.Epoch))
-	switch {
-	case err != nil: // the error text differs with the nodes that were asked, and would be logged each time
-		p.c.cfg.Logger.Debug("reconfiguration step failed", "shard", s, "error", err)
-		return "", false, fmt.Errorf("shard %d: no leader answers", s)
-	case v.Kind == peer.ReplyDone:
-		return "", true, nil
-	case v.Kind == peer.ReplyStep:
-		return fmt.Sprintf("shard %d: %s", s, v.Text), false, nil
-	}
-	return "", false, fmt.Errorf("shard %d: %s", s, v.Text)
-}
-
-// decide changes the catalogue. If the map has changed meanwhile, that is not an error: the next
-// step begins with the new map.
-func (p *placer) decide(ctx context.Context, command []byte) error {
-	_, err := p.c.decide(ctx, command)
-	if errors.Is(err, kv.ErrConflict) {
-		return nil
-	}
-	return err
+// abandonedNodes returns the nodes for which moves don't wait. The caller must not change them.
+func (p *placer) abandonedNodes() []sharding.NodeID {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.abandoned
 }

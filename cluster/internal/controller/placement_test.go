@@ -94,7 +94,7 @@ func TestMovesAreCancelled(t *testing.T) {
 		moving(true, abandonAfter-time.Second, true)
 		moving(false, time.Second, true)
 		moving(true, abandonAfter-time.Second, true)
-		moving(true, 2*time.Second, false)
+		moving(true, 2*time.Second+lastRetry, false)
 		moving(true, time.Hour, false)
 		c.set(func() { fourth.slow = false })
 		moving(false, time.Minute, false)

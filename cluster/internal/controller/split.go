@@ -35,6 +35,11 @@ func (c *Controller) ServeSplit(ctx context.Context, request []byte) ([]byte, er
 
 // SplitShard begins to split a shard in halves and returns the number of the new shard.
 func (c *Controller) SplitShard(ctx context.Context, s sharding.Shard) (child sharding.Shard, err error) {
+	release, err := c.holdMap(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer release()
 	for {
 		m, err := c.confirmedMap(ctx)
 		if err != nil {
@@ -47,23 +52,27 @@ func (c *Controller) SplitShard(ctx context.Context, s sharding.Shard) (child sh
 		if err := c.maySplit(ctx, m, g); err != nil {
 			return 0, err
 		}
-		_, err = c.decide(ctx, fsm.AppendReserve(nil, m.Epoch, s, g.Range.Middle()))
-		if errors.Is(err, kv.ErrConflict) && ctx.Err() == nil {
-			continue // the map has changed meanwhile
+		if err := c.reserve(ctx, m, g); !errors.Is(err, kv.ErrConflict) || ctx.Err() != nil { // or a node has a new address
+			return sharding.Shard(len(m.Groups) + 1), err
 		}
-		c.work.Raise()
-		return sharding.Shard(len(m.Groups) + 1), err
 	}
+}
+
+// reserve begins to split a shard of a map in halves. The caller holds the map.
+func (c *Controller) reserve(ctx context.Context, m *sharding.Map, g *sharding.Group) error {
+	_, err := c.decide(ctx, fsm.AppendReserve(nil, m.Epoch, g.Shard, g.Range.Middle()))
+	c.work.Raise()
+	return err
 }
 
 // maySplit returns why a shard should not begin to split now. All nodes must support splits, and those of
 // the shard must be reachable, because a reservation cannot be withdrawn.
 func (c *Controller) maySplit(ctx context.Context, m *sharding.Map, g *sharding.Group) error {
-	if c.Version() < kv.SplitsVersion {
-		if err := eachNode(m, func(node *sharding.Node) error { return c.checkSupport(ctx, node, kv.SplitsVersion) }); err != nil {
-			return fmt.Errorf("%w: splits need format version %d: %s", kv.ErrInvalid, kv.SplitsVersion, strings.ReplaceAll(err.Error(), "\n", "; "))
+	if c.Version() < kv.GrowthVersion {
+		if err := eachNode(m, func(node *sharding.Node) error { return c.checkSupport(ctx, node, kv.GrowthVersion) }); err != nil {
+			return fmt.Errorf("%w: splits need format version %d: %s", kv.ErrInvalid, kv.GrowthVersion, strings.ReplaceAll(err.Error(), "\n", "; "))
 		}
-		return c.Supports(kv.SplitsVersion)
+		return c.Supports(kv.GrowthVersion)
 	}
 	for _, id := range g.Nodes() {
 		if !c.alive(id) {
@@ -73,26 +82,19 @@ func (c *Controller) maySplit(ctx context.Context, m *sharding.Map, g *sharding.
 	return nil
 }
 
-// split takes the next step of the current split.
-func (p *placer) split(ctx context.Context, m *sharding.Map, g *sharding.Group) (did string, err error) {
-	if seededbug.On(seededbug.PublishBeforeSplit) {
-		return "", p.decide(ctx, fsm.AppendPublish(nil, m.Epoch, g.Shard, 1))
+// split takes the next step of a shard's split.
+func (p *placer) split(ctx context.Context, g *sharding.Group) (did string, err error) {
+	result := "1"
+	if !seededbug.On(seededbug.PublishBeforeSplit) {
+		if did, result, err = p.callLeader(ctx, g.Shard, peer.MethodSplit, peer.AppendSplitRequest(nil, g)); did != "" || err != nil {
+			return did, err
+		}
 	}
-	v, err := p.c.cfg.Peers.CallLeader(ctx, g.Shard, peer.MethodSplit, peer.AppendSplitRequest(nil, g))
-	switch {
-	case err != nil:
-		p.c.cfg.Logger.Debug("splitting step failed", "shard", g.Shard, "error", err)
-		return "", fmt.Errorf("shard %d: no leader answers", g.Shard)
-	case v.Kind == peer.ReplyStep:
-		return fmt.Sprintf("shard %d: %s", g.Shard, v.Text), nil
-	case v.Kind != peer.ReplyDone:
-		return "", fmt.Errorf("shard %d: %s", g.Shard, v.Text)
-	}
-	born, err := strconv.ParseUint(v.Text, 10, 64)
+	born, err := strconv.ParseUint(result, 10, 64)
 	if err != nil {
 		return "", fmt.Errorf("shard %d: where its child began: %w", g.Shard, err)
 	}
-	if err := p.decide(ctx, fsm.AppendPublish(nil, m.Epoch, g.Shard, born)); err != nil {
+	if err := p.conclude(ctx, g, func(epoch uint64) []byte { return fsm.AppendPublish(nil, epoch, g.Shard, born) }); err != nil {
 		return "", err
 	}
 	p.c.deleted.Raise() // the child may have to drop buckets, too

@@ -11,13 +11,6 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// startSplittable is startCluster with nodes that support splits.
-func startSplittable(t *testing.T, n int) *testCluster {
-	c := startCluster(t, n)
-	c.newest = kv.SplitsVersion
-	return c
-}
-
 // wantChild checks the record of a shard that was split off another one.
 func (c *testCluster) wantChild(s, parent sharding.Shard) {
 	c.t.Helper()
@@ -30,7 +23,7 @@ func (c *testCluster) wantChild(s, parent sharding.Shard) {
 // continues where the last one stopped.
 func TestTheNextLeaderFinishesASplit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startSplittable(t, 3)
+		c := startCluster(t, 3)
 		controller, stop := c.founded()
 		c.newNode(4)
 		must(t, controller.addNode(t.Context(), "n4:7700"))
@@ -60,7 +53,7 @@ func TestTheNextLeaderFinishesASplit(t *testing.T) {
 // A split waits for its shard for an hour. Meanwhile, other shards move, and buckets are deleted after it.
 func TestAWaitingSplitDelaysNoMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startSplittable(t, 3)
+		c := startCluster(t, 3)
 		controller, stop := c.founded()
 		defer stop()
 		_, err := controller.decide(t.Context(), fsm.AppendCreateBucket(nil, "b"))
@@ -102,7 +95,9 @@ func TestAWaitingSplitDelaysNoMoves(t *testing.T) {
 func TestSplitsWaitForAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3)
+		c.nodes["n2"].allowed = kv.ChangesVersion
 		controller, stop := c.founded()
+		defer stop()
 		refused := func(want string) {
 			t.Helper()
 			time.Sleep(time.Minute)
@@ -110,11 +105,6 @@ func TestSplitsWaitForAllNodes(t *testing.T) {
 				t.Errorf("a split is refused with %v, want %s", err, want)
 			}
 		}
-		refused("node n3: its setting cluster_version is not 4")
-		stop()
-		c.set(func() { c.newest, c.nodes["n2"].allowed = kv.SplitsVersion, kv.ChangesVersion })
-		controller, stop = c.run()
-		defer stop()
 		refused("node n2: its setting cluster_version is 3")
 		c.set(func() { c.nodes["n2"].allowed, c.nodes["n3"].silent = 0, true })
 		refused("node n3: it does not answer")

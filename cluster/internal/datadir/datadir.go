@@ -213,8 +213,8 @@ func decodeIdentity(b []byte) (Identity, error) {
 	if id.Version < kv.FirstVersion {
 		return id, fmt.Errorf("version %d, want %d or later", id.Version, kv.FirstVersion)
 	}
-	if id.Version > kv.SplitsVersion {
-		return id, fmt.Errorf("%w (it has format version %d, this program reads up to %d)", kv.ErrNewer, id.Version, kv.SplitsVersion)
+	if id.Version > kv.NewestVersion {
+		return id, fmt.Errorf("%w (it has format version %d, this program reads up to %d)", kv.ErrNewer, id.Version, kv.NewestVersion)
 	}
 	if id.Founded && id.Promise == nil {
 		return id, errors.New("it says that a cluster was founded, but not which")

@@ -62,7 +62,7 @@ func TestDirectoryOfANewerVersion(t *testing.T) {
 	d, err := Open(path, "n1")
 	must(t, err)
 	must(t, d.Update(func(id *Identity) error {
-		id.Version = kv.SplitsVersion + 1
+		id.Version = kv.NewestVersion + 1
 		return nil
 	}))
 	must(t, d.Close())

@@ -249,8 +249,8 @@ func (n *StoppedNode) ReadLog(visit func(s sharding.Shard, e *StoppedEntry) erro
 		return err
 	}
 	return raftlog.Salvage(raftlog.Config{Dir: n.Dir, Store: kind}, func(shard uint32, l *raft.Log, detached bool) error {
-		if shard > sharding.MaxShards {
-			return fmt.Errorf("an entry of shard %d, a cluster has at most %d", shard, sharding.MaxShards)
+		if shard > sharding.ShardLimit {
+			return fmt.Errorf("an entry of shard %d, a cluster has at most %d", shard, sharding.ShardLimit)
 		}
 		e := StoppedEntry{Entry: EntryOf(l), Written: l.AppendedAt, Detached: detached}
 		if l.Type == raft.LogConfiguration {

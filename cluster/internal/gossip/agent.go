@@ -225,7 +225,7 @@ func (a *Agent) missing(list *memberlist.Memberlist) []string {
 	return addrs
 }
 
-// announce gossips each change of the map, one at a time: the last announcement has the newest
+// announce gossips changes of the map, one at a time: the last announcement has the newest
 // epoch.
 func (a *Agent) announce(list *memberlist.Memberlist) {
 	for {
@@ -237,7 +237,16 @@ func (a *Agent) announce(list *memberlist.Memberlist) {
 		if err := list.UpdateNode(leaveTimeout); err != nil {
 			a.cfg.Logger.Debug("gossip: update", "error", err)
 		}
+		wait.For(a.ctx, announcePause(list.NumMembers()))
 	}
+}
+
+// announcePause is the pause after an announcement. Every node announces every map, and each announcement
+// reaches all nodes. In a large cluster that moves many shards, they would crowd out news of failed nodes.
+// With this pause, the whole cluster makes at most about ten a second.
+func announcePause(nodes int) time.Duration {
+	const small = 5 // all nodes of such a cluster may be in the meta group
+	return time.Duration(max(0, nodes-small)) * 100 * time.Millisecond
 }
 
 // List returns the memberlist, for tests. It is nil until this node's own address is resolved.

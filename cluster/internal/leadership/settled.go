@@ -112,8 +112,8 @@ func appendNodeIDs(dst []byte, ids []sharding.NodeID) []byte {
 func decodeNodeIDs(b []byte) ([]sharding.NodeID, error) {
 	d := peer.NewDecoder(b)
 	ids := make([]sharding.NodeID, d.Count(1))
-	if len(ids) > sharding.MaxNodes {
-		return nil, fmt.Errorf("%d nodes, want at most %d", len(ids), sharding.MaxNodes)
+	if len(ids) > sharding.NodeLimit {
+		return nil, fmt.Errorf("%d nodes, want at most %d", len(ids), sharding.NodeLimit)
 	}
 	for i := range ids {
 		ids[i] = sharding.NodeID(d.String())

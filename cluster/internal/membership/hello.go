@@ -43,7 +43,7 @@ func decodeHello(b []byte) (Hello, error) {
 	if len(nodes) != 1 {
 		d.Fail("%d nodes, want 1", len(nodes))
 	}
-	h := Hello{Expect: int(min(d.Uvarint(), sharding.MaxNodes))}
+	h := Hello{Expect: int(min(d.Uvarint(), sharding.NodeLimit))}
 	if d.Bool() {
 		f, err := datadir.DecodeFounding(d.Rest())
 		if err != nil {

@@ -3,15 +3,13 @@ package peer
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -36,11 +34,11 @@ func (n *Nodes) UseMap(m *sharding.Map) {
 		if m == nil || m.IsView() || old != nil && old.Epoch >= m.Epoch { // a node needs the whole map
 			return
 		}
+		n.history.note(m) // first: see LayoutSince
 		if n.current.CompareAndSwap(old, m) {
 			break
 		}
 	}
-	n.addrs.note(m)
 	n.cfg.Coordinator.UseMap(m)
 	for _, f := range n.updated {
 		f.Raise()
@@ -53,7 +51,18 @@ func (n *Nodes) FetchMap(ctx context.Context, epoch uint64) (*sharding.Map, erro
 		return m, nil
 	}
 	others := slices.DeleteFunc(n.Known(), func(id sharding.NodeID) bool { return id == n.cfg.Self.Name })
-	return coordinator.NewerMap(ctx, others, epoch, n.cfg.Connected, n.cfg.Call)
+	return coordinator.NewerMap(ctx, others, epoch, n.askFirst(others), n.cfg.Call)
+}
+
+// askFirst says which nodes to ask for the map first. Those of the meta group have a new one before all
+// others. One more node is among them in case they are cut off from their leader.
+func (n *Nodes) askFirst(others []sharding.NodeID) func(sharding.NodeID) bool {
+	m := n.Map()
+	if m == nil || len(others) == 0 || !slices.ContainsFunc(m.Meta.Replicas, n.cfg.Connected) {
+		return n.cfg.Connected
+	}
+	extra := others[rand.IntN(len(others))]
+	return func(id sharding.NodeID) bool { return n.cfg.Connected(id) && (id == extra || m.Meta.Holds(id)) }
 }
 
 // Refresh asks the other nodes for a newer map. It ignores errors, since the next tick asks again.
@@ -103,56 +112,4 @@ func (n *Nodes) ConfirmedMap(ctx context.Context) (*sharding.Map, error) {
 		n.UseMap(m)
 	}
 	return m, err
-}
-
-// ServeMap returns the map if it is newer than the caller's epoch, else nothing.
-func (n *Nodes) ServeMap(request []byte) ([]byte, error) {
-	d := kv.NewDecoder(request)
-	epoch := d.U64()
-	whole := d.Left() > 0 && d.U8() == wire.WholeMap
-	if err := d.Finish(); err != nil {
-		return nil, err
-	}
-	switch m := n.Map(); {
-	case m == nil || m.Epoch <= epoch:
-		return nil, nil
-	case whole:
-		return m.Append(nil), nil
-	default:
-		return m.View().Append(nil), nil
-	}
-}
-
-// AddrSince returns the epoch since which the map has had a node's current address.
-func (n *Nodes) AddrSince(id sharding.NodeID) uint64 {
-	n.addrs.mu.Lock()
-	defer n.addrs.mu.Unlock()
-	return n.addrs.since[id]
-}
-
-// addrEpochs records the epochs since which the map has had the nodes' current addresses.
-type addrEpochs struct {
-	mu    sync.Mutex
-	m     *sharding.Map
-	since map[sharding.NodeID]uint64
-}
-
-// note records the changes in a newer map.
-func (a *addrEpochs) note(m *sharding.Map) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.m != nil && a.m.Epoch >= m.Epoch {
-		return
-	}
-	since := make(map[sharding.NodeID]uint64, len(m.Nodes))
-	for _, node := range m.Nodes {
-		since[node.ID] = m.Epoch
-		if a.m == nil {
-			continue
-		}
-		if old, ok := a.m.Node(node.ID); ok && old.Addr == node.Addr {
-			since[node.ID] = a.since[node.ID]
-		}
-	}
-	a.m, a.since = m, since
 }

@@ -51,10 +51,11 @@ type Config struct {
 	Call  func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
 	Serve func(ctx context.Context, method byte, request []byte) ([]byte, error)
 
-	Connected func(sharding.NodeID) bool           // reports whether there is a connection to a node
-	Leader    func(sharding.Shard) sharding.NodeID // the leader known to this node's replica, or ""
-	Founders  func() []sharding.Node               // the founders of the cluster; nil if this node does not know them
-	Hints     interface {                          // provided by gossip
+	Connected func(sharding.NodeID) bool                    // reports whether there is a connection to a node
+	Leader    func(sharding.Shard) sharding.NodeID          // the leader known to this node's replica, or ""
+	Founders  func() []sharding.Node                        // the founders of the cluster; nil if this node does not know them
+	Zones     func(context.Context) (sharding.Zones, error) // the zones of all nodes
+	Hints     interface {                                   // provided by gossip
 		Addr(sharding.NodeID) (addr string, alive bool)
 	}
 	Coordinator *coordinator.Coordinator
@@ -67,7 +68,8 @@ type Nodes struct {
 	cfg     Config
 	current atomic.Pointer[sharding.Map] // the newest map; nil until there is one
 	updated []signal.Flag                // raised when the map is replaced
-	addrs   addrEpochs
+	history mapHistory
+	view    atomic.Pointer[sharding.Map]                             // of a recent map: see viewOf
 	support [MethodReach - MethodLease + 1]coordinator.MethodSupport // nodes that support the newer methods
 }
 

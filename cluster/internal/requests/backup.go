@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 // A backup reads each shard at a single moment. The shard's leader confirms its read index as for a
@@ -84,6 +85,9 @@ func returnScanBuffer(b []byte) {
 func (s *Server) beginScan(ctx context.Context, q *wire.BackupRequest) (*wire.BackupAnswer, error) {
 	shard := q.Shard
 	r := s.cfg.Replica(shard)
+	if m := s.cfg.Peers.Map(); r == nil && q.Until == 0 && m != nil && m.Lanes > 0 && shard != sharding.Meta && int(shard) <= m.Lanes {
+		return s.beginElsewhere(ctx, shard, m.Lane(int(shard)-1))
+	}
 	if r == nil || r.Data() == nil || !r.Leads() {
 		return nil, peer.ErrNotLeader
 	}
@@ -120,12 +124,8 @@ func (s *Server) beginScan(ctx context.Context, q *wire.BackupRequest) (*wire.Ba
 }
 
 // readScan returns a page of pairs. The same page can be requested again.
-func (s *Server) readScan(q *wire.BackupRequest) (*wire.BackupAnswer, error) {
-	c, err := s.scans.get(q.Scan)
-	if err != nil {
-		return nil, err
-	}
-	a := &wire.BackupAnswer{Pairs: takeScanBuffer()}
+func (s *Server) readScan(c *scan, q *wire.BackupRequest) (a *wire.BackupAnswer, err error) {
+	a = &wire.BackupAnswer{Pairs: takeScanBuffer()}
 	most, memory := min(max(q.Most, 1), pageBytes), reservation{budget: s.cfg.Answers}
 	defer memory.end()
 	full := false // whether the node's budget is used up

@@ -3,6 +3,7 @@ package requests
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -38,7 +39,7 @@ func (s *Server) serveRequest(ctx context.Context, q *wire.Request, t *timing) [
 	case m == nil:
 		t.record(OutcomeUnavailable)
 		return refuseAll(q, nil, wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeUnavailable, Detail: "node " + string(s.cfg.Name) + " has no map of that epoch yet"})
-	case m.Epoch > q.Epoch:
+	case m.Epoch > q.Epoch && !s.routedRight(q):
 		t.record(OutcomeRedirected)
 		if !q.KnowsSplits {
 			m = m.View()
@@ -54,6 +55,16 @@ func (s *Server) serveRequest(ctx context.Context, q *wire.Request, t *timing) [
 		return s.serveReads(ctx, q, t)
 	}
 	return s.serveWrites(ctx, q, t)
+}
+
+// routedRight reports whether a request by an older map can be served anyway: since then only replicas have
+// moved, and this node leads all its shards. Otherwise each move of a large cluster would cost all callers a
+// round trip and a map.
+func (s *Server) routedRight(q *wire.Request) bool {
+	return q.Epoch >= s.cfg.Peers.LayoutSince() && !slices.ContainsFunc(q.Parts, func(p wire.Part) bool {
+		r := s.cfg.Replica(p.Shard)
+		return r == nil || !r.Leads()
+	})
 }
 
 // answers holds the buffers of sent answers to requests for parts, for reuse. Without them, reads

@@ -48,18 +48,39 @@ func (s *Server) readRange(ctx context.Context, q *wire.BackupRequest) (*wire.Ba
 	if isElsewhere(q.From) {
 		return s.readElsewhere(ctx, q)
 	}
-	a, err := s.readScan(q)
+	c, err := s.scans.get(q.Scan)
+	if err != nil {
+		return nil, err
+	}
+	if c.Scan == nil {
+		return &wire.BackupAnswer{Next: c.first}, nil
+	}
+	a, err := s.readScan(c, q)
 	if err != nil || a.Next != "" {
 		return a, err
 	}
-	c, err := s.scans.get(q.Scan)
-	if err == nil {
-		a.Next, err = s.nextScan(ctx, c)
-	}
+	a.Next, err = s.nextScan(ctx, c)
 	if err == nil && a.Next != "" {
 		err = s.scans.end(q.Scan)
 	}
 	return a, err
+}
+
+// beginElsewhere begins a released client's scan of a lane whose first shard this node doesn't have. The
+// client's view of the map may have none of that shard's nodes.
+func (s *Server) beginElsewhere(ctx context.Context, shard sharding.Shard, lane sharding.Range) (*wire.BackupAnswer, error) {
+	ctx, done := peer.WithReplyMargin(ctx)
+	defer done()
+	node, a, err := s.cfg.Coordinator.Backup(ctx, wire.BackupRequest{Op: wire.BackupBegin, Shard: shard, Until: int(lane.Last) + 1}, s.callBackup)
+	if err != nil {
+		return nil, err
+	}
+	id, err := s.scans.add(&scan{first: (&elsewhere{node: node, shard: shard, scan: a.Scan}).place()}, func() {})
+	if err != nil {
+		_, _ = s.callBackup(ctx, &wire.BackupRequest{Op: wire.BackupEnd, Node: node, Shard: shard, Scan: a.Scan}) // or it ends unused
+		return nil, err
+	}
+	return &wire.BackupAnswer{Scan: id, Index: a.Index}, nil
 }
 
 // nextScan begins the scan that follows one, and returns its first place. It returns "" if the range

@@ -57,7 +57,7 @@ func (s *Server) ServeScripts(request []byte) ([]byte, error) {
 func (s *Server) FindScript(ctx context.Context, sha string) []byte {
 	ctx, done := context.WithTimeout(ctx, scriptWait)
 	defer done()
-	found := make(chan []byte, sharding.MaxNodes)
+	found := make(chan []byte, sharding.NodeLimit)
 	go func() {
 		defer close(found)
 		_ = s.askForScripts(ctx, sha, func(source []byte) { found <- source }) // no answer counts as none

@@ -1,0 +1,26 @@
+package cluster
+
+import (
+	"context"
+	"testing"
+	"time"
+)
+
+// Two nodes join while a client writes. Without another command, shards split until each node has two, and
+// the new nodes get their share.
+func TestClusterGrows(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.AutoSplit = "" })
+	for i := range 3 {
+		c.start(i)
+	}
+	b := bucket(t, c.client(c.clientConfig()), "files")
+	w := write(t, b)
+	for _, name := range []string{"n4", "n5"} {
+		addr := c.nodes[c.join(name)].Addr()
+		c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, addr) })
+	}
+	c.hasShards(10)
+	c.placed(time.Minute, "n1", "n2", "n3", "n4", "n5")
+	w.end(t, b)
+}

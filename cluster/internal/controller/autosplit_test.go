@@ -1,0 +1,126 @@
+package controller
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// growing founds a cluster of three nodes that splits its shards automatically.
+func growing(t *testing.T, edit func(*testCluster)) (*testCluster, *Controller) {
+	c := startCluster(t, 3)
+	c.autoSplit = true
+	edit(c)
+	controller, stop := c.founded()
+	t.Cleanup(stop)
+	return c, controller
+}
+
+// settlesWith checks the number of shards after some time, and that nothing is left to do.
+func (c *testCluster) settlesWith(shards int) {
+	c.t.Helper()
+	time.Sleep(2 * time.Minute)
+	if got, missing := len(c.catalogue.Map().Groups), c.placed(); got != shards || missing != "" {
+		c.t.Fatalf("%d shards, want %d; %s", got, shards, missing)
+	}
+}
+
+func TestShardsSplitWhenNodesJoin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, controller := growing(t, func(*testCluster) {})
+		c.settlesWith(6)
+		for i := 4; i <= 7; i++ {
+			must(t, controller.addNode(t.Context(), c.newNode(i).Addr))
+		}
+		c.settlesWith(14)
+		if c.mostMoves < 2 {
+			t.Error("the shards moved one at a time")
+		}
+	})
+}
+
+func TestANodeThatReplacesAnotherSplitsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, controller := growing(t, func(c *testCluster) { c.commitTime = time.Second })
+		must(t, controller.admitNode(t.Context(), wire.NodeRequest{Op: wire.NodeReplace, Node: "n2", Addr: c.newNode(4).Addr}))
+		c.settlesWith(6)
+	})
+}
+
+// A shard of 40 GiB becomes eight of 5 GiB: sizes from before a split don't lead to another one.
+func TestLargeShardsSplit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := growing(t, func(*testCluster) {})
+		large := c.first.Group(2).Range
+		c.set(func() {
+			c.bytes = func(r sharding.Range) uint64 {
+				if large.Contains(r.First) {
+					return 40 << 30 * uint64(r.Slots()) / uint64(large.Slots())
+				}
+				return sharding.SplitBytes
+			}
+		})
+		time.Sleep(5 * surveyEvery)
+		c.settlesWith(13)
+	})
+}
+
+func TestWhatHoldsAutomaticSplitsBack(t *testing.T) {
+	for name, hold := range map[string]func(n *testNode, held bool){
+		"auto_split":      func(n *testNode, held bool) { n.autoSplit = map[bool]string{true: coordinator.AutoSplitOff}[held] },
+		"cluster_version": func(n *testNode, held bool) { n.allowed = map[bool]int{true: kv.SplitsVersion}[held] },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, controller := growing(t, func(c *testCluster) { hold(c.nodes["n3"], true) })
+				for i := 4; i <= 5; i++ {
+					must(t, controller.addNode(t.Context(), c.newNode(i).Addr))
+				}
+				c.settlesWith(6)
+				if name == "cluster_version" && c.mostMoves != 1 {
+					t.Errorf("%d moves at a time, which older programs refuse", c.mostMoves)
+				}
+				c.set(func() { hold(c.nodes["n3"], false) })
+				c.settlesWith(10)
+			})
+		})
+	}
+}
+
+// The setting counts even if the last survey was before the node restarted with it.
+func TestAutoSplitIsTurnedOffJustBeforeANodeJoins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, controller := growing(t, func(*testCluster) {})
+		time.Sleep(surveyEvery / 2)
+		c.set(func() { c.nodes["n3"].autoSplit = coordinator.AutoSplitOff })
+		must(t, controller.addNode(t.Context(), c.newNode(4).Addr))
+		c.settlesWith(6)
+	})
+}
+
+// A receiver that never catches up delays only its own move.
+func TestASlowMoveDelaysNoOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, 6)
+		controller, stop := c.founded()
+		defer stop()
+		c.newNode(7).slow = true
+		must(t, controller.addNode(t.Context(), "n7:7700"))
+		must(t, controller.addNode(t.Context(), c.newNode(8).Addr))
+		time.Sleep(time.Minute)
+		m, held := c.catalogue.Map(), 0
+		for i := range m.Groups {
+			if m.Groups[i].Holds("n8") {
+				held++
+			}
+		}
+		if moves := m.Moves(); len(moves) != 1 || moves[0].Adding != "n7" || held < 4 {
+			t.Errorf("n8 has %d replicas beside the moves %v, want at least 4 beside one to n7", held, moves)
+		}
+	})
+}

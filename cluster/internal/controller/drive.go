@@ -1,0 +1,135 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// Each shard that has steps to take is driven by its own goroutine, so that a shard whose leader is slow or
+// missing delays no other.
+
+const (
+	// firstRetry and lastRetry limit the pause before a step that had to wait is tried again. In between,
+	// the pause is a tenth of the time waited, so that it prolongs a move by at most that much.
+	firstRetry = 100 * time.Millisecond
+	lastRetry  = 2 * time.Second
+	// mostCalls limits the concurrent calls to leaders, of which an inspection makes one for each shard.
+	mostCalls = 64
+)
+
+// drive takes steps until a shard neither moves nor splits, and its group matches the map.
+func (p *placer) drive(ctx context.Context, s sharding.Shard) {
+	defer func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(p.driven, s)
+		p.c.work.Raise()
+	}()
+	logged := ""
+	for since := time.Now(); ctx.Err() == nil; {
+		did, err := p.advance(ctx, s)
+		switch {
+		case err == nil && did == "":
+			return
+		case err == nil:
+			p.c.logStep(did)
+			since = time.Now()
+			continue
+		case errors.Is(err, peer.ErrNotLeader) || errors.Is(err, kv.ErrConflict) || ctx.Err() != nil:
+		case err.Error() != logged:
+			logged = err.Error()
+			p.c.cfg.Logger.Info("shard placement is waiting", "because", err)
+		}
+		wait.For(ctx, min(max(firstRetry, time.Since(since)/10), lastRetry))
+	}
+}
+
+// advance takes a shard's next step and returns its description, or "" if there is none.
+func (p *placer) advance(ctx context.Context, s sharding.Shard) (did string, err error) {
+	select {
+	case p.calls <- struct{}{}:
+		defer func() { <-p.calls }()
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	}
+	ctx, done := context.WithTimeout(ctx, placeTimeout)
+	defer done()
+	m, err := p.c.confirmedMap(ctx)
+	if err != nil {
+		return "", err
+	}
+	g := m.Group(s)
+	if g.Moving() {
+		return p.move(ctx, m, g)
+	}
+	if !p.matches(g) {
+		if did, err = p.reconfigure(ctx, m, g); did != "" {
+			return did, nil
+		}
+	}
+	if g.Child != sharding.Meta { // even if the group waits for a replaced node
+		return p.split(ctx, g)
+	}
+	return "", err
+}
+
+func (p *placer) matches(g *sharding.Group) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.matched[g.Shard] == g.Generation
+}
+
+// reconfigure makes a shard's leader take a step towards the map. It returns "" and no error if no steps
+// are left.
+func (p *placer) reconfigure(ctx context.Context, m *sharding.Map, g *sharding.Group) (did string, err error) {
+	did, _, err = p.callLeader(ctx, g.Shard, peer.MethodReconfigure, peer.AppendLeaderRequest(nil, g.Shard, m.Epoch))
+	if did == "" && err == nil {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.matched[g.Shard] = g.Generation
+	}
+	return did, err
+}
+
+// callLeader asks a shard's leader for the next step. It returns the step's description, or the leader's
+// result if no step was left, or why the step has to wait.
+func (p *placer) callLeader(ctx context.Context, s sharding.Shard, method byte, request []byte) (did, result string, err error) {
+	v, err := p.c.cfg.Peers.CallLeader(ctx, s, method, request)
+	switch {
+	case err != nil: // the error text differs with the nodes that were asked, and would be logged each time
+		p.c.cfg.Logger.Debug("a shard's step failed", "shard", s, "error", err)
+		return "", "", fmt.Errorf("shard %d: no leader answers", s)
+	case v.Kind == peer.ReplyDone:
+		return "", v.Text, nil
+	case v.Kind == peer.ReplyStep:
+		return fmt.Sprintf("shard %d: %s", s, v.Text), "", nil
+	}
+	return "", "", fmt.Errorf("shard %d: %s", s, v.Text)
+}
+
+// conclude ends a shard's move or split with a command for the current epoch. Other shards may have changed
+// since g was read. If this one has, conclude returns kv.ErrConflict.
+func (p *placer) conclude(ctx context.Context, g *sharding.Group, command func(epoch uint64) []byte) error {
+	release, err := p.c.holdMap(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	m := p.c.cfg.Catalogue.Map()
+	if m == nil {
+		return peer.ErrNotLeader
+	}
+	if now := m.Group(g.Shard); now == nil || now.Generation != g.Generation || now.Child != g.Child || now.Moving() != g.Moving() {
+		return fmt.Errorf("%w: shard %d has changed", kv.ErrConflict, g.Shard)
+	}
+	_, err = p.c.decide(ctx, command(m.Epoch))
+	p.c.reshaped.Raise()
+	return err
+}

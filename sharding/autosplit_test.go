@@ -1,0 +1,71 @@
+package sharding_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/manykv/manykv/sharding"
+)
+
+func TestDueSplits(t *testing.T) {
+	type sizes = map[sharding.Shard]uint64
+	const large = sharding.SplitBytes + 1
+	uneven := must(t)(must(t)(found(t, 3, 2, 3).WithSplit(2, 12288)).WithSplit(2, 10240)) // a half, two eighths and a quarter
+	for _, c := range []struct {
+		name  string
+		m     *sharding.Map
+		sizes sizes
+		want  string
+	}{
+		{"enough shards", found(t, 3, 6, 3), sizes{1: sharding.SplitBytes}, "[]"},
+		{"too few", found(t, 3, 4, 3), nil, "[{1 false} {2 false}]"},
+		{"far too few", found(t, 8, 2, 3), nil, "[{1 false} {2 false}]"},
+		{"a leaving node does not count", must(t)(found(t, 3, 4, 3).WithLeaving("n02", "")), nil, "[]"},
+		{"the largest first", found(t, 3, 6, 3), sizes{2: large, 5: large + 1}, "[{5 true} {2 true}]"},
+		{"a large shard also adds one", found(t, 3, 4, 3), sizes{4: large}, "[{4 true} {1 false}]"},
+		{"a split in progress counts", must(t)(found(t, 3, 4, 3).WithReserved(1, 2048)), sizes{1: large}, "[{2 false}]"},
+		{"one that moves comes last", must(t)(found(t, 3, 4, 3).WithMove(sharding.Move{Shard: 1, Removing: "n00"})), nil, "[{2 false} {3 false}]"},
+		{"by width", uneven, nil, "[{1 false} {3 false}]"},
+		{"a single slot", must(t)(found(t, 1, 1, 1).WithSplit(1, 1)), sizes{1: large}, "[]"},
+	} {
+		if got := fmt.Sprint(c.m.DueSplits(c.sizes)); got != c.want {
+			t.Errorf("%s: %s are due, want %s", c.name, got, c.want)
+		}
+	}
+}
+
+// However the nodes arrive, no shard is more than twice as wide as another.
+func TestShardsStayEvenWhileAClusterGrows(t *testing.T) {
+	m := found(t, 3, 0, 3)
+	for joined := 0; len(m.Nodes) < sharding.NodeLimit; joined++ {
+		for range min(1+joined%7, sharding.NodeLimit-len(m.Nodes)) {
+			m = must(t)(m.WithNode(sharding.Node{ID: sharding.NodeID(fmt.Sprint("new", len(m.Nodes)))}))
+		}
+		for due := m.DueSplits(nil); len(due) > 0; due = m.DueSplits(nil) {
+			last := due[len(due)-1].Shard // as if the others had to wait
+			m = must(t)(m.WithSplit(last, m.Group(last).Range.Middle()))
+		}
+		var slots []int
+		for _, g := range m.Groups {
+			slots = append(slots, g.Range.Slots())
+		}
+		if len(m.Groups) != 2*len(m.Nodes) || slices.Max(slots) > 2*slices.Min(slots)+2 {
+			t.Fatalf("%d nodes have shards of %v slots", len(m.Nodes), slots)
+		}
+	}
+}
+
+func TestSplitsEndAtTheLimit(t *testing.T) {
+	m := found(t, 3, sharding.MaxShards, 1)
+	for len(m.Groups) < sharding.ShardLimit {
+		m = must(t)(m.WithSplit(m.Widest()))
+	}
+	if due := m.DueSplits(map[sharding.Shard]uint64{1: 1 << 40}); len(due) > 0 {
+		t.Errorf("%v are due", due)
+	}
+	if _, err := m.WithSplit(m.Widest()); err == nil {
+		t.Error("another shard was split")
+	}
+	staysOnTheWire(t, found(t, 3, sharding.MaxShards, 1), m)
+}

@@ -1,0 +1,78 @@
+package sharding
+
+import (
+	"cmp"
+	"slices"
+)
+
+// pair is a node that may give a replica to another one.
+type pair struct {
+	from, to NodeID
+	apart    int // how much more weight from has
+}
+
+// balance plans moves of replicas from nodes to others that have fewer, first between the nodes with the
+// greatest difference.
+//
+// Beside other moves, a replica only moves from above the average to below it. Otherwise, while all new
+// nodes are busy, the old ones would even out differences among themselves that are about to change.
+func (p *plan) balance() {
+	on := make(map[NodeID][]*Group)
+	for i := range p.m.Groups {
+		for _, id := range p.m.Groups[i].Replicas {
+			on[id] = append(on[id], &p.m.Groups[i])
+		}
+	}
+	total := 0
+	for _, id := range p.active {
+		total += p.held[id]
+	}
+	aboveAverage := func(id NodeID) int { return p.held[id]*len(p.active) - total }
+	for _, c := range p.unevenPairs() {
+		if p.busy[c.from] || p.busy[c.to] || len(p.moving) > 0 && (aboveAverage(c.from) <= 0 || aboveAverage(c.to) >= 0) {
+			continue
+		}
+		if s := p.movableShard(on[c.from], c.from, c.to); s != Meta {
+			p.add(Move{Shard: s, Adding: c.to, Removing: c.from})
+		}
+	}
+}
+
+// unevenPairs returns the pairs of nodes whose weights differ, the greatest difference first.
+func (p *plan) unevenPairs() (pairs []pair) {
+	for _, from := range p.active {
+		for _, to := range p.active {
+			if apart := p.held[from] - p.held[to]; apart > 0 && p.isAway(to) == 0 && !p.busy[from] && !p.busy[to] {
+				pairs = append(pairs, pair{from, to, apart})
+			}
+		}
+	}
+	slices.SortFunc(pairs, func(a, b pair) int {
+		return cmp.Or(b.apart-a.apart, cmp.Compare(a.from, b.from), cmp.Compare(a.to, b.to))
+	})
+	return pairs
+}
+
+// movableShard returns one of from's data shards that can move to another node without bringing its
+// replicas closer together, or Meta if there is none. It prefers the heaviest, then one whose move also
+// balances the leaders, to save a leadership transfer.
+func (p *plan) movableShard(groups []*Group, from, to NodeID) (chosen Shard) {
+	old, next := p.zones.place(from), p.zones.place(to)
+	var best [2]int
+	for _, g := range groups {
+		rank := [2]int{p.m.weight(g), 0}
+		if !worthMoving(rank[0], p.held[from], p.held[to]) || g.Holds(to) || !p.movable(g) {
+			continue
+		}
+		if (g.Replicas[0] == from) == (p.led[from] > p.led[to]) {
+			rank[1] = 1
+		}
+		if chosen != Meta && slices.Compare(rank[:], best[:]) <= 0 {
+			continue
+		}
+		if crowd := p.countPlaces(g); old == next || crowd[next] < crowd[old] {
+			chosen, best = g.Shard, rank
+		}
+	}
+	return chosen
+}

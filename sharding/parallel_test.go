@@ -1,0 +1,100 @@
+package sharding_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/manykv/manykv/sharding"
+)
+
+// beginMoves begins all moves that can run beside those in progress, and checks that no node has two.
+func beginMoves(t fataler, m *sharding.Map, zones sharding.Zones, away ...sharding.NodeID) (next *sharding.Map, begun int) {
+	t.Helper()
+	moves := m.NextMoves(zones, away)
+	for _, mv := range moves {
+		m = must(t)(m.WithMove(mv))
+	}
+	var busy []sharding.NodeID
+	for _, mv := range m.Moves() {
+		if slices.Contains(away, mv.Removing) {
+			mv.Removing = ""
+		}
+		for _, id := range []sharding.NodeID{mv.Adding, mv.Removing} {
+			if id != "" && slices.Contains(busy, id) {
+				t.Fatalf("%s takes part in two of the moves %v", id, m.Moves())
+			}
+			busy = append(busy, id)
+		}
+	}
+	return m, len(moves)
+}
+
+func endMoves(t fataler, m *sharding.Map) *sharding.Map {
+	t.Helper()
+	for _, mv := range m.Moves() {
+		m = must(t)(m.WithMoved(mv.Shard))
+	}
+	return m
+}
+
+// moveInRounds follows the plan with moves that all take the same time.
+func moveInRounds(t fataler, m *sharding.Map, away ...sharding.NodeID) (next *sharding.Map, rounds, moves int) {
+	t.Helper()
+	for ; ; rounds++ {
+		var begun int
+		if m, begun = beginMoves(t, m, nil, away...); begun == 0 {
+			return m, rounds, moves
+		}
+		m, moves = endMoves(t, m), moves+begun
+	}
+}
+
+// Moves end in any order, and others begin meanwhile.
+func TestParallelMovesSettleEveryCluster(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		names := [][]string{{""}, {"a", "b", "c"}}[rapid.IntRange(0, 1).Draw(t, "zones")]
+		m, zones := wander(t, func(t *rapid.T) string { return rapid.SampledFrom(names).Draw(t, "zone") })
+		if g := m.Splitting(); g != nil {
+			m = must(t)(m.WithPublished(g.Shard, 1))
+		}
+		for moves := 0; ; moves++ {
+			if m, _ = beginMoves(t, m, zones); m.Moving() == nil {
+				break
+			}
+			if moves > 30*(len(m.Groups)+1) {
+				t.Fatalf("no end after %d moves", moves)
+			}
+			m = must(t)(m.WithMoved(rapid.SampledFrom(m.Moves()).Draw(t, "ends").Shard))
+		}
+		settled(t, m)
+		if names[0] != "" {
+			zoned(t, m, zones)
+		} else if held, _ := spreadOf(m); held > uneven {
+			t.Fatalf("one node has %v lanes more than another: %s", held, describe(m))
+		}
+	})
+}
+
+func TestNewNodesFillAtTheSameTime(t *testing.T) {
+	m := found(t, 10, 20, 3)
+	for i := range 10 {
+		m = must(t)(m.WithNode(sharding.Node{ID: sharding.NodeID(fmt.Sprint("new", i))}))
+	}
+	// Each new node needs three replicas.
+	if _, rounds, moves := moveInRounds(t, m); rounds != 3 || moves != 30 {
+		t.Errorf("%d moves in %d rounds, want 30 in 3", moves, rounds)
+	}
+}
+
+func TestTheReplicasOfALostNodeAreRebuiltAtTheSameTime(t *testing.T) {
+	m := must(t)(found(t, 10, 20, 3).WithLeaving("n09", ""))
+	if _, rounds, _ := moveInRounds(t, m); rounds < 6 {
+		t.Errorf("a running node loses its 6 replicas in %d rounds", rounds)
+	}
+	if _, rounds, _ := moveInRounds(t, m, "n09"); rounds > 2 {
+		t.Errorf("a lost node loses its 6 replicas in %d rounds, want at most 2", rounds)
+	}
+}
