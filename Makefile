@@ -188,9 +188,9 @@ jepsen-mutants: ## check that the fault tests detect defects added on purpose (h
 SEEDS ?= 1000
 # Each simulation uses one processor.
 sim: ## simulate SEEDS (1000) runs in virtual time, on simulated networks and disks (2 minutes)
-	$(MAKE) --jobs=2 --output-sync sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-splits sim-disk
+	$(MAKE) --jobs=2 --output-sync sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-splits sim-disk sim-scale
 
-.PHONY: sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-splits sim-disk
+.PHONY: sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-splits sim-disk sim-scale
 sim-reads:
 	go test ./cluster/internal/readindex -run '^TestSimReads$$' -count=1 -args -sim.seeds $(SEEDS)
 sim-crash:
@@ -205,6 +205,8 @@ sim-store:
 	go test ./fsm -run 'Model$$|TestCutsDoNotMatter' -count=1 -v -rapid.checks=$$(($(SEEDS) / 6))
 sim-splits:
 	go test ./cluster/internal/replica -run '^TestSimSplits$$' -count=1 -timeout 1h -args -sim.seeds $$(($(SEEDS) / 50))
+sim-scale:
+	go test ./cluster/internal/controller ./cluster/internal/gossip -p 1 -run '^TestSimScale$$' -count=1 -v -args -scale
 sim-disk:
 	go test ./jepsen/disk -run Model -count=1 -v
 

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -83,6 +84,7 @@ func startCluster(t *testing.T, n int) *testCluster {
 		c.nodes[node.ID] = node
 		nodes = append(nodes, node.Node)
 	}
+	slices.SortFunc(nodes, func(a, b sharding.Node) int { return cmp.Compare(a.ID, b.ID) })
 	c.first, err = sharding.Found(1, nodes, 0, 0)
 	must(t, err)
 	for s := range sharding.Shard(len(c.first.Groups) + 1) {
@@ -98,14 +100,20 @@ func (c *testCluster) newNode(i int) *testNode {
 	return node
 }
 
-// run starts a controller on n1. It returns a function that stops it.
-func (c *testCluster) run() (_ *Controller, stop func()) {
-	made := New(Config{
+// config returns the configuration of a controller on n1.
+func (c *testCluster) config() Config {
+	return Config{
 		Self: "n1", Catalogue: c.catalogue, Replica: c.replica, HearsLeader: func() bool { return true }, Stopping: func() bool { return false },
 		Peers: c, Alive: c.alive, JoinableNode: c.joinableNode, Dir: c.dir, AllowedVersion: c.allowed, AutoSplit: c.autoSplit,
-		Upgrading: func(int, int) {}, RequirePeers: func(int) error { return nil },
-		Logger: slog.New(slog.DiscardHandler),
-	})
+		Upgrading: func(int, int) {}, RequirePeers: func(int) error { return nil }, Logger: slog.New(slog.DiscardHandler),
+	}
+}
+
+// run starts a controller on n1. It returns a function that stops it.
+func (c *testCluster) run() (_ *Controller, stop func()) { return c.runWith(c.config()) }
+
+func (c *testCluster) runWith(cfg Config) (_ *Controller, stop func()) {
+	made := New(cfg)
 	c.set(func() { c.running = made })
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error)

@@ -90,18 +90,7 @@ func (a *Agent) Open(cfg Config) error {
 	}
 	a.cfg, a.moved, a.changed = cfg, cfg.Peers.Updates(), cfg.Peers.Updates()
 	a.net = newNetwork(cfg.Transport, cfg.Logger)
-	s := memberlist.DefaultLANConfig()
-	s.Name = string(cfg.Peers.Self().Name)
-	s.Transport = a.net
-	s.Keyring = ring
-	s.Label = cfg.Transport.Self().Cluster
-	s.EnableCompression = false
-	s.UDPBufferSize = packetBytes
-	s.TCPTimeout = streamTimeout
-	s.DeadNodeReclaimTime = reclaimAfter
-	s.Delegate, s.Events, s.Conflict = delegate{a}, delegate{a}, delegate{a}
-	s.Logger = log.New(&logger{logging.Lines{Logger: cfg.Logger}, logging.NewReminder(), cfg.KeyFile}, "", 0)
-	a.settings = s
+	a.settings = a.newSettings(a.net, ring, cfg.Transport.Self().Cluster)
 	if err := a.begin(); err != nil {
 		return err
 	}
@@ -109,6 +98,21 @@ func (a *Agent) Open(cfg Config) error {
 	a.all.Go(a.reportLoad)
 	a.all.Go(a.watchKeys)
 	return nil
+}
+
+func (a *Agent) newSettings(net memberlist.Transport, ring *memberlist.Keyring, cluster string) *memberlist.Config {
+	s := memberlist.DefaultLANConfig()
+	s.Name = string(a.cfg.Peers.Self().Name)
+	s.Transport = net
+	s.Keyring = ring
+	s.Label = cluster
+	s.EnableCompression = false
+	s.UDPBufferSize = packetBytes
+	s.TCPTimeout = streamTimeout
+	s.DeadNodeReclaimTime = reclaimAfter
+	s.Delegate, s.Events, s.Conflict = delegate{a}, delegate{a}, delegate{a}
+	s.Logger = log.New(&logger{logging.Lines{Logger: a.cfg.Logger}, logging.NewReminder(), a.cfg.KeyFile}, "", 0)
+	return s
 }
 
 // begin starts memberlist if this node's own address resolves.
