@@ -77,7 +77,7 @@ func (n *Node) shardSizes(replicas []coordinator.ShardStatus) {
 	for i := range replicas {
 		shards[i] = replicas[i].Shard
 	}
-	sizes, _ := n.store.ShardSizes(shards) // it fails only while the node closes
+	sizes, _ := n.store.ShardSizes(shards) // a size that cannot be read stays 0
 	for i, bytes := range sizes {
 		replicas[i].Bytes = bytes
 	}

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 
@@ -10,34 +11,36 @@ import (
 // ShardBytes estimates the disk space of a shard's rows, excluding those that are still buffered. Shards
 // that share a space have parts of it in proportion to their slots.
 func (s *Store) ShardBytes(shard sharding.Shard) (uint64, error) {
-	if err := s.acquire(); err != nil {
+	sizes, err := s.ShardSizes([]sharding.Shard{shard})
+	if err != nil {
 		return 0, err
 	}
-	defer s.release()
-	bytes, err := s.shardBytes(shard, s.residents)
-	if err != nil {
-		return 0, fmt.Errorf("fsm: the size of shard %d: %w", shard, err)
-	}
-	return bytes, nil
+	return sizes[0], nil
 }
 
-// ShardSizes is ShardBytes for many shards. It looks only once for the shards that share spaces.
+// ShardSizes is ShardBytes for many shards. It looks only once for the shards that share spaces. If it returns an error,
+// the sizes of the shards that the error does not name are still valid.
 func (s *Store) ShardSizes(shards []sharding.Shard) ([]uint64, error) {
 	if err := s.acquire(); err != nil {
 		return nil, err
 	}
 	defer s.release()
 	sizes, residents := make([]uint64, len(shards)), sync.OnceValues(s.residents)
+	var failed []error
 	for i, shard := range shards {
 		var err error
 		if sizes[i], err = s.shardBytes(shard, residents); err != nil {
-			return nil, fmt.Errorf("fsm: the size of shard %d: %w", shard, err)
+			failed = append(failed, fmt.Errorf("fsm: the size of shard %d: %w", shard, err))
 		}
 	}
-	return sizes, nil
+	return sizes, errors.Join(failed...)
 }
 
 func (s *Store) shardBytes(shard sharding.Shard, residents func() ([]resident, error)) (uint64, error) {
+	whole := shardSpan(shard)
+	if shard == sharding.Meta { // its rows have other meanings than those of data shards
+		return s.db.EstimateDiskUsage(whole.Start, whole.End)
+	}
 	rec, err := readRecord(s.db, shard)
 	if err != nil {
 		return 0, err
@@ -50,7 +53,7 @@ func (s *Store) shardBytes(shard sharding.Shard, residents func() ([]resident, e
 	if err != nil {
 		return 0, err
 	}
-	if whole := shardSpan(shard); a.space == shard && len(children) == 0 {
+	if a.space == shard && len(children) == 0 {
 		return s.db.EstimateDiskUsage(whole.Start, whole.End)
 	}
 	all, err := residents()
