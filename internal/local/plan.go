@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/server"
+	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
 )
 
@@ -146,7 +147,10 @@ func exists(path string) bool {
 
 // nodeConfig returns a node's configuration, with paths relative to its directory.
 func (pl *plan) nodeConfig(i int) *server.Config {
-	name := nodeName(i)
+	name, autoSplit := nodeName(i), ""
+	if pl.Shards > 0 && pl.Shards < sharding.ShardsPerNode*pl.Nodes { // or the cluster would not have what was asked for
+		autoSplit = "off"
+	}
 	return &server.Config{
 		Name:            name,
 		DataDir:         name,
@@ -159,6 +163,7 @@ func (pl *plan) nodeConfig(i int) *server.Config {
 		Join:            pl.addrs(),
 		BootstrapExpect: pl.Nodes,
 		Shards:          pl.Shards,
+		AutoSplit:       autoSplit,
 		HTTP:            nextPort(pl.HTTP, i),
 		Redis:           nextPort(pl.Redis, i),
 		RedisMulti:      pl.RedisMulti,

@@ -310,3 +310,11 @@ func TestLastWordsAreTheLastLinesOfThisProcess(t *testing.T) {
 		t.Errorf("got %q, want nothing of a process that said nothing", got)
 	}
 }
+
+func TestFewShardsStayFew(t *testing.T) {
+	for shards, want := range map[int]string{0: "", 5: "off", 6: ""} {
+		if got := (&plan{Nodes: 3, Shards: shards, Ports: []int{1, 2, 3}}).nodeConfig(0).AutoSplit; got != want {
+			t.Errorf("%d shards on 3 nodes: auto_split is %q, want %q", shards, got, want)
+		}
+	}
+}
