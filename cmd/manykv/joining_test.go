@@ -78,13 +78,16 @@ func TestANodeJoinsAndLeaves(t *testing.T) {
 	}
 	alias := net.JoinHostPort("localhost", port) // not the address it advertises
 
-	if r := s.run("", "node", "add", alias, "--within", patience.String()); r.code != 0 || r.stdout != "" { // progress may be shown
-		t.Fatalf("got %+v, want it done, and nothing on standard output", r)
+	if r := s.run("", "node", "add", alias, "--within", patience.String()); r.code != 0 || r.stdout != "" || !strings.Contains(r.stderr, "n4 will get") {
+		t.Fatalf("got %+v, want it announced and done, and nothing on standard output", r)
 	}
 	if states, replicas := s.nodeList(); states["n4"] != "active" || replicas["n4"] < 4 {
 		t.Errorf("got n4 %s with %d replicas, want it active with its share of 18", states["n4"], replicas["n4"])
 	}
 	s.must("", "status", "--wait", patience.String())
+	if r := s.run("", "shard", "split", "1", "--within", patience.String()); r.code != 0 || !strings.Contains(r.stderr, "shard 9 has slots") {
+		t.Errorf("got %+v, want a ninth shard, after two automatic splits", r)
+	}
 	s.expect(0, "of the empty key", "get", "files", "", "--addr", addr, "--through")
 	again := "the node at " + alias + " is already a member\n"
 	if r := s.run("", "node", "add", alias, "--within", patience.String()); r.code != 0 || r.stdout != "" || !strings.HasSuffix(r.stderr, again) {

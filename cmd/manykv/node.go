@@ -99,9 +99,13 @@ func nodeAddCommand(t *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add ADDR",
 		Short: "Add a running node to the cluster",
-		Long: `Add the node at ADDR (host:port) to the cluster. Replicas are moved to it until all nodes
-hold about the same number. Start the node first, with a certificate of the cluster under
-a new name, an empty data directory, a member's address in join, and no bootstrap_expect:
+		Long: `Add the node at ADDR (host:port) to the cluster. Shards are split until there are two for
+each node, and replicas are moved until all nodes hold about the same share of the data.
+Before it waits, the command prints an estimate of both to standard error. It does not
+wait for splits that cannot happen, and says why.
+
+Start the node first, with a certificate of the cluster under a new name, an empty data
+directory, a member's address in join, and no bootstrap_expect:
 
   manykv server --config n4.toml
   manykv node add 10.0.0.4:7400` + startsHelp + waitsHelp,
@@ -123,11 +127,10 @@ func nodeRemoveCommand(t *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Move a node's replicas to other nodes and remove it from the cluster",
-		Long: `Move a node's replicas to the other nodes, one at a time, then remove the node from the
-cluster. No shard has fewer replicas in the meantime. The node may be down: the data is
-copied from the other replicas. Stop the node afterwards; while it is running, 'manykv
-node list' shows it as waiting. To reuse its certificate, start with an empty data
-directory.
+		Long: `Move a node's replicas to the other nodes, then remove the node from the cluster. No shard
+has fewer replicas in the meantime. The node may be down: the data is copied from the other
+replicas. Stop the node afterwards; while it is running, 'manykv node list' shows it as
+waiting. To reuse its certificate, start with an empty data directory.
 
 If too few nodes remain for the configured number of replicas, --yes is required:
 each shard has one replica less afterwards.` + waitsHelp,

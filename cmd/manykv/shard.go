@@ -23,22 +23,34 @@ func shardListCommand(t *cli) *cobra.Command {
 		Long: `List the shards of the cluster. The table shows each shard's slots, the estimated size of its
 data on the disk of one node, the keys read and written per second in the last 5 seconds,
 the node that leads it, the nodes with its replicas, and its state: "serving", or what is
-unusual. Shard 0, the meta group, has no keys. The state can be
+unusual. Sizes omit recent writes that are still in the log and in memory. Shard 0, the
+meta group, has no keys. The state can be
 
-  no leader              the shard's keys are unavailable
-  moving from n1 to n4   a replica is being moved
-  splitting into 3 and 7 a new shard is about to take over half of the slots
-  n3 unreachable         the node does not respond
-  n3 quarantined         the replica was taken out of service; 'manykv status' shows why` + exitsHelp,
+  no leader               the shard's keys are unavailable
+  moving from n1 to n4    a replica is being moved
+  due to split            the cluster will split it, unless something prevents that
+  splitting into 3 and 7  a new shard is about to take over half of the slots
+  n3 unreachable          the node does not respond
+  n3 quarantined          the replica was taken out of service; 'manykv status' shows why
+
+REASON says why a shard splits: the cluster has fewer than two shards for each node, the
+shard is over 8 GiB, or an operator requested it. Lines below the table say what prevents
+splits, such as a node with an older program. With JSON they go to standard error.` + exitsHelp,
 		RunE: t.connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			v, err := status.Take(ctx, c)
 			if err != nil {
 				return err
 			}
 			if t.AsJSON {
+				for _, line := range v.SplitObstacles() {
+					t.Err.Printf("%s\n", line)
+				}
 				return t.Out.JSON(v.ShardList())
 			}
 			status.PrintShards(t.Out, v.ShardList())
+			for _, line := range v.SplitObstacles() {
+				t.Out.Printf("\n%s\n", line)
+			}
 			return nil
 		}),
 	}
@@ -55,8 +67,10 @@ func shardSplitCommand(t *cli) *cobra.Command {
 nodes; after that, replicas and leaders are balanced as usual. No data is copied, and the
 shard serves reads and writes meanwhile. A split cannot be undone.
 
-This command is experimental. It needs format version 4, which a cluster gets when the
-setting cluster_version is 4 on all nodes. The nodes of the shard must be reachable.` + waitsHelp,
+The cluster splits shards by itself, unless auto_split is off, so this is rarely needed.
+The nodes of the shard must be reachable, and no node may run a program without splits.
+While the shard is moving or another one is splitting, the command waits for up to
+2 minutes, or for --timeout if that is given.` + waitsHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			n, err := strconv.ParseUint(args[0], 10, 32)
 			if err != nil || n == 0 {

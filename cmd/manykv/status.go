@@ -29,9 +29,9 @@ With more than 16 nodes or 48 shards, that table is replaced by a summary and up
 that need attention, the most urgent first. --all and -o json show every row.
 
 --wait waits until every node is serving, every shard has a leader, every replica has
-applied the entries committed shortly before, and no replica is moving. On timeout it
-fails and reports what is missing. It always waits for at least one response, which a
-hanging node may delay by a few seconds.
+applied the entries committed shortly before, and no shard moves or splits, or is about to
+because nodes were added or removed. On timeout it fails and reports what is missing. It
+always waits for at least one response, which a hanging node may delay by a few seconds.
 
 --watch refreshes the output until Ctrl-C, then exits with code 0. The interval is 2s,
 or as given by --watch=5s. On a terminal the output is updated in place; elsewhere each

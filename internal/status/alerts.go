@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -75,7 +76,7 @@ func (v *View) shardNotes() []console.Alert {
 	var splits []console.Alert
 	for _, s := range v.Shards {
 		if s.moving() {
-			moves.add(s.Shard, console.Alert{Text: s.move() + " is in progress"})
+			moves.addText(s.Shard, s.move()+" is in progress")
 		}
 		if s.splitting() {
 			splits = append(splits, console.Alert{Text: fmt.Sprintf("shard %d is splitting", s.Shard)})
@@ -102,7 +103,7 @@ type nodeNotes struct{ reasons, certificates alike }
 
 func (n *nodeNotes) add(id sharding.NodeID, reason string, ending []string) {
 	if reason != "" {
-		n.reasons.add(id, console.Alert{Text: fmt.Sprintf("%s: %s", id, reason)})
+		n.reasons.addText(id, fmt.Sprintf("%s: %s", id, reason))
 	}
 	for _, text := range ending {
 		n.certificates.add(id, console.Alert{
@@ -116,7 +117,7 @@ func (n *nodeNotes) grouped() []console.Alert {
 }
 
 // unhealthy describes why the cluster is not healthy; it returns nothing if there are no problems, every
-// node serves, every replica has applied what is committed, and no replica is being moved.
+// node serves, every replica has applied what is committed, and no shard moves or splits, or is about to.
 // Nodes known to be dead, their replicas, and moves to them do not count.
 //
 // Under load every replica appears some entries behind, because the nodes answer at
@@ -156,7 +157,14 @@ func (v *View) unhealthy(dead map[sharding.NodeID]bool, before *View) []string {
 			out = append(out, fmt.Sprintf("node %s knows no leader for %d of its %d shards", n.Node, n.NoLeader, n.Replicas))
 		}
 	}
-	return out
+	if len(out) > 0 || v.m == nil || len(dead) > 0 {
+		return out
+	}
+	// Without sizes: a shard can become too large at any time, and is split up to half a minute later.
+	if next := cmp.Or(v.nextSplit(nil), v.nextMove()); next != "" {
+		return []string{next}
+	}
+	return nil
 }
 
 // committed returns the commit index of a shard in v. If it is unknown, because the view is

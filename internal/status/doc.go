@@ -1,5 +1,5 @@
 // Package status shows the state of a cluster as its nodes report it: as tables, as JSON, and for the console. It also
-// waits until a cluster is healthy, and adds, removes and replaces nodes (NodeChange).
+// waits until a cluster is healthy, adds, removes and replaces nodes, and splits shards (NodeChange).
 //
 // A View never changes once it is taken. The nodes answer at slightly different times, so a replica can appear to be
 // ahead of its leader. Waiting functions poll, start no goroutines, and end with their context.

@@ -25,6 +25,8 @@ func (a *alike) add(about any, alert console.Alert) {
 	a.about, a.alerts = append(a.about, fmt.Sprint(about)), append(a.alerts, alert)
 }
 
+func (a *alike) addText(about any, text string) { a.add(about, console.Alert{Text: text}) }
+
 // grouped returns the messages if they are few. Otherwise it returns the summary, with the first message as an
 // example. The summary is a format for the number of messages and the names of what they are about.
 func (a *alike) grouped(summary string) []console.Alert {

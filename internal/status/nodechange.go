@@ -2,8 +2,10 @@ package status
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -20,7 +22,9 @@ type NodeChange struct {
 	Remark string // on completion; may be empty
 
 	do   func(ctx context.Context, c *client.Client) error
-	done func(v *View) bool // reports completion, except for replicas in transit
+	done func(v *View) bool // reports completion, except for moves and splits
+	// announce says what will happen, once the view shows the change. It may be nil.
+	announce func(v *View) []string
 }
 
 // Adding returns the change that adds the node at an address to a cluster with the map m. The address
@@ -30,10 +34,24 @@ func Adding(m *sharding.Map, addr string) *NodeChange {
 		What: "add the node at " + addr,
 		do:   func(ctx context.Context, c *client.Client) error { return c.AddNode(ctx, addr) },
 	}
-	ch.done = func(v *View) bool {
-		isNew := func(n sharding.Node) bool {
-			return !slices.ContainsFunc(m.Nodes, func(other sharding.Node) bool { return other.ID == n.ID && other.Storage == n.Storage })
+	isNew := func(n sharding.Node) bool {
+		old, ok := m.Node(n.ID)
+		return !ok || old.Storage != n.Storage
+	}
+	ch.announce = func(v *View) []string {
+		// If several nodes have joined, one that has the address is the best guess.
+		joined := slices.DeleteFunc(slices.Clone(v.m.Nodes), func(n sharding.Node) bool { return !isNew(n) || v.node(n.ID) == nil })
+		if len(joined) == 0 {
+			return nil
 		}
+		n := joined[max(0, slices.IndexFunc(joined, func(n sharding.Node) bool { return n.Addr == addr }))]
+		lines := []string{v.describeGrowth(m, n.ID)}
+		if len(v.splitReasons()) > 0 {
+			lines = append(lines, v.SplitObstacles()...)
+		}
+		return lines
+	}
+	ch.done = func(v *View) bool {
 		if slices.ContainsFunc(v.m.Nodes, isNew) {
 			return true
 		}
@@ -72,38 +90,29 @@ func Replacing(m *sharding.Map, id sharding.NodeID, addr string) *NodeChange {
 	}
 }
 
-// Splitting returns the change that splits a shard of a cluster with the map m.
-func Splitting(m *sharding.Map, s sharding.Shard) *NodeChange {
-	ch := &NodeChange{What: fmt.Sprintf("split shard %d", s)}
-	var child sharding.Shard
-	ch.do = func(ctx context.Context, c *client.Client) (err error) {
-		child, err = c.SplitShard(ctx, s)
-		return err
-	}
-	ch.done = func(v *View) bool {
-		g := v.m.Group(child)
-		if g != nil {
-			ch.Remark = fmt.Sprintf("shard %d has slots %d to %d", g.Shard, g.Range.First, g.Range.Last)
-		}
-		return g != nil
-	}
-	return ch
-}
-
-// startPoll is the pause between two attempts to reach a node that is starting.
+// startPoll is the pause between two attempts to make a change.
 const startPoll = 500 * time.Millisecond
 
-// Make makes the change. If this needs a node that does not answer yet, it prints a message and waits for the node.
+// Make makes the change. If this needs a node that does not answer yet, or must follow another change, it prints a
+// message and waits.
 func (ch *NodeChange) Make(ctx context.Context, within time.Duration, c *client.Client, t *terminal.Terminal) error {
 	said := ""
 	for start := time.Now(); ; {
 		err := ch.do(ctx, c)
-		if !client.NodeMissing(err) || time.Since(start) >= within {
+		why := ""
+		switch {
+		case time.Since(start) >= within:
+			return err
+		case client.NodeMissing(err):
+			why = "for the node to start: " + kv.Detail(kv.ErrInvalid, err.Error())
+		case errors.Is(err, errBusy):
+			why = "because " + err.Error()
+		default:
 			return err
 		}
-		if why := kv.Detail(kv.ErrInvalid, err.Error()); why != said {
+		if why != said {
 			said = why
-			t.Err.Printf("%s: waiting up to %v for the node to start: %s\n", ch.What, within, why)
+			t.Err.Printf("%s: waiting up to %v %s\n", ch.What, within, why)
 		}
 		if !wait.For(ctx, startPoll) {
 			return err
@@ -111,8 +120,12 @@ func (ch *NodeChange) Make(ctx context.Context, within time.Duration, c *client.
 	}
 }
 
-// Await polls until the change is complete and no replica is in transit, and shows what is left. It retries
-// failed requests. If within is 0, only ctx ends it.
+// splitPatience is how long Await waits for a split while the map does not change. The leader of the meta group looks
+// at sizes and settings every 30 s. After that, the split waits for something that a view does not show.
+const splitPatience = 45 * time.Second
+
+// Await polls until the change is complete, no replica is in transit, and the splits that are due and possible are
+// done. It shows what is left, and retries failed requests. If within is 0, only ctx ends it.
 func (ch *NodeChange) Await(ctx context.Context, within time.Duration, c cluster, t *terminal.Terminal) error {
 	if within > 0 {
 		var done context.CancelFunc
@@ -122,16 +135,39 @@ func (ch *NodeChange) Await(ctx context.Context, within time.Duration, c cluster
 	var shown atomic.Value
 	shown.Store("waiting for the cluster to respond")
 	start := time.Now()
-	defer t.Progress(func() string {
+	line := func() string {
 		return fmt.Sprintf("%s: %s, %.0f s", ch.What, shown.Load(), time.Since(start).Seconds())
-	})()
-	for {
+	}
+	stop := t.Progress(line)
+	defer func() { stop() }()
+	say := func(lines ...string) {
+		stop() // which clears its line
+		t.Err.Printf("%s\n", strings.Join(lines, "\n"))
+		stop = t.Progress(line)
+	}
+	var p progress
+	for announce := ch.announce; ; {
 		v, err := Take(ctx, c)
 		left := ""
 		if err != nil {
 			left = err.Error()
-		} else if left = ch.left(v); left == "" {
-			return nil
+		} else {
+			if announce != nil {
+				if lines := announce(v); len(lines) > 0 {
+					say(lines...)
+					announce = nil
+				}
+			}
+			p.update(v)
+			if left = ch.left(v, p.moves); left == "" {
+				if left = v.nextSplit(v.sizes()); left == "" {
+					return nil
+				}
+				if time.Since(p.changed) > splitPatience {
+					say(fmt.Sprintf("%s, but nothing has changed for %v: not waiting for it", left, splitPatience))
+					return nil
+				}
+			}
 		}
 		shown.Store(left)
 		if !wait.For(ctx, pauseAfter(v)) {
@@ -140,19 +176,51 @@ func (ch *NodeChange) Await(ctx context.Context, within time.Duration, c cluster
 	}
 }
 
-// left describes what the change is waiting for; "" if it is complete.
-func (ch *NodeChange) left(v *View) string {
-	if g := v.m.Moving(); g != nil {
-		return sharding.Move{Shard: g.Shard, Adding: g.Adding, Removing: g.Removing}.String() + " is in progress"
+// progress is what Await derives from a map.
+type progress struct {
+	epoch   uint64
+	changed time.Time // when the epoch was first seen
+	moves   int       // how many are left, about
+}
+
+func (p *progress) update(v *View) {
+	if v.m.Epoch != p.epoch {
+		*p = progress{v.m.Epoch, time.Now(), v.forecast().moves}
+	}
+}
+
+// left describes what the change is waiting for, apart from splits; "" if it is complete. expected is the number of moves
+// that are left.
+func (ch *NodeChange) left(v *View, expected int) string {
+	if moves := v.m.Moves(); len(moves) > 0 {
+		text := "moving " + moves[0].String()
+		if len(moves) > 1 {
+			text = fmt.Sprintf("moving %d shards", len(moves))
+		}
+		if more := expected - len(moves); more > 0 {
+			text += fmt.Sprintf(", %d to go", more)
+		}
+		return text
 	}
 	if id := v.withoutKnownZone(); id != "" {
 		return fmt.Sprintf("the cluster does not know the zone of %s yet", id)
 	}
+	if next := v.nextMove(); next != "" {
+		return next
+	}
+	if ch.done(v) {
+		return ""
+	}
+	if g := v.m.Splitting(); g != nil {
+		return strings.TrimSuffix(fmt.Sprintf("shard %d is splitting; %s", g.Shard, v.shardObstacle(g)), "; ")
+	}
+	return "completing the change"
+}
+
+// nextMove describes a move that is about to begin; "" if there is none.
+func (v *View) nextMove() string {
 	if next, ok := v.m.NextMoveIn(v.zones, v.Unreachable()); ok {
 		return next.String() + " is next"
-	}
-	if !ch.done(v) {
-		return "completing the change"
 	}
 	return ""
 }
@@ -193,15 +261,13 @@ func (v *View) confirmsMap() bool {
 
 // follows reports whether all replicas of a node keep up with their leaders.
 func (v *View) follows(id sharding.NodeID) bool {
-	following := 0
-	for _, s := range v.Shards {
-		for _, r := range s.Replicas {
-			if r.Node == id && r.Lag != nil && !r.Nonvoter {
-				following++
-			}
+	for shard := range sharding.Shard(len(v.m.Groups) + 1) {
+		s := v.shard(shard)
+		if v.m.Group(shard).Holds(id) && (s == nil || !slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.Node == id && r.Lag != nil && !r.Nonvoter })) {
+			return false
 		}
 	}
-	return following == replicaCount(v.m, id)
+	return true
 }
 
 // FewerReplicas describes the loss of redundancy when a node is removed; "" if there is none.

@@ -111,7 +111,7 @@ func TestAChangeIsDoneWhenNothingMoves(t *testing.T) {
 
 		c.maps = []*sharding.Map{moving}
 		err := ch.Await(t.Context(), time.Minute, c, quiet)
-		if want := "not complete after 1m0s: shard 1 from n1 to n3 is in progress"; err == nil || err.Error() != want {
+		if want := "not complete after 1m0s: moving shard 1 from n1 to n3, 1 to go"; err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	})

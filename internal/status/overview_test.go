@@ -119,7 +119,7 @@ func TestAShardThatNoNodeReports(t *testing.T) {
 	m := evenMap(6, 6)
 	answers := answersOf(m)
 	silence(answers[3:])
-	if s := newView(answers, m).shard(4); s == nil || s.state() != "no leader, n004 unreachable, n005 unreachable, n006 unreachable" {
+	if s := newView(answers, m).shard(4); s == nil || s.state(false) != "no leader, n004 unreachable, n005 unreachable, n006 unreachable" {
 		t.Errorf("got %+v, want shard 4 without a leader and without replicas", s)
 	}
 	if problems := newView(answersOf(m), evenMap(6, 7)).Problems(); len(problems) > 0 {
@@ -145,6 +145,14 @@ func TestLoadIsTheSumOfTheReplicas(t *testing.T) {
 	}
 	if got := newView(answers, m).ShardList()[1]; got.Reads != 300 || got.Writes != 3 {
 		t.Errorf("got %+v, want 300 reads and 3 writes", got)
+	}
+}
+
+func TestShardListOmitsAReplicaThatHasMovedAway(t *testing.T) {
+	before := evenMap(4, 8)
+	moved := valid(valid(before.WithMove(sharding.Move{Shard: 1, Removing: "n003"})).WithMoved(1))
+	if got := newView(answersOf(before), moved).ShardList()[1].Replicas; !slices.Equal(got, []sharding.NodeID{"n001", "n002"}) {
+		t.Errorf("got %v, want the replicas of the map", got)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/manykv/manykv/gateway/console"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -20,7 +19,7 @@ func (v *View) Remarks() (lines []string) {
 	var blocked alike
 	for _, n := range v.Nodes {
 		if len(n.blocked) > 0 {
-			blocked.add(n.Node, console.Alert{Text: fmt.Sprintf("%s reaches %s only by QUIC, which uses more CPU time: is the TCP port of the same number open?", n.Node, names(n.blocked))})
+			blocked.addText(n.Node, fmt.Sprintf("%s reaches %s only by QUIC, which uses more CPU time: is the TCP port of the same number open?", n.Node, names(n.blocked)))
 		}
 	}
 	return append(lines, texts(blocked.grouped("%d nodes reach others only by QUIC (%s)"))...)

@@ -89,7 +89,7 @@ func TestChangesWaitForZones(t *testing.T) {
 	} {
 		n1 := in(c.zone, `{"n1":"a","n2":"b","n3":"b"}`, storage.Replace(wholeN1))
 		ch := &NodeChange{done: func(*View) bool { return true }}
-		if got := ch.left(newView(nodesSay(t, n1, wholeN2), m)); got != c.want {
+		if got := ch.left(newView(nodesSay(t, n1, wholeN2), m), 0); got != c.want {
 			t.Errorf("n1 says that it is in zone %s: got %q, want %q", c.zone, got, c.want)
 		}
 	}

@@ -43,7 +43,7 @@ func Check(ctx context.Context, c cluster) (*View, error) {
 }
 
 // AwaitHealthy waits until every node is serving, every shard has a leader, every replica has
-// caught up, and none is moving. On a timeout, it returns the last view, nil if no node has answered,
+// caught up, and no shard moves or splits. On a timeout, it returns the last view, nil if no node has answered,
 // and an error that describes what is missing. dead returns the nodes not to wait for; it may be nil.
 func AwaitHealthy(ctx context.Context, within time.Duration, c cluster, dead func(*View) map[sharding.NodeID]bool) (*View, error) {
 	waiting, done := context.WithTimeout(ctx, within)

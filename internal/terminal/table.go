@@ -56,7 +56,7 @@ func fitted(rows [][]string, width int) string {
 		}
 		out.WriteString(line)
 		for column, cell := range rows[i] {
-			if column > 0 && apart[column] {
+			if column > 0 && apart[column] && cell != "" {
 				out.WriteString(wrapped(cell, width))
 			}
 		}

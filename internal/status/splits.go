@@ -1,0 +1,174 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// Which shards are due to split, and what prevents it. The leader of the meta group decides that from the same
+// facts (cluster/internal/controller).
+
+// Why a shard splits.
+const (
+	tooFewShards = "fewer than two shards for each node"
+	requested    = "requested with 'manykv shard split'"
+)
+
+var oversized = fmt.Sprintf("over %d GiB", sharding.SplitBytes>>30)
+
+// sizes returns the sizes of the shards that decide about splits.
+func (v *View) sizes() map[sharding.Shard]uint64 {
+	var nodes []*coordinator.NodeStatus
+	for _, a := range v.answers {
+		if a.Status != nil {
+			nodes = append(nodes, a.Status)
+		}
+	}
+	return coordinator.ShardSizes(v.m, nodes)
+}
+
+// splitReasons returns why shards are splitting, or due to split.
+func (v *View) splitReasons() map[sharding.Shard]string {
+	if v.m == nil {
+		return nil
+	}
+	reasons, sizes := make(map[sharding.Shard]string), v.sizes()
+	for _, due := range v.m.DueSplits(sizes) {
+		reasons[due.Shard] = tooFewShards
+		if due.Oversized {
+			reasons[due.Shard] = oversized
+		}
+	}
+	g := v.m.Splitting()
+	if g == nil {
+		return reasons
+	}
+	// The map does not record who began a split. It counts as automatic if it would be due.
+	bytes, whole := sizes[g.Shard]
+	if parent, child := v.shard(g.Shard), v.shard(g.Child); !whole && parent != nil && child != nil {
+		bytes = parent.Bytes + child.Bytes
+	}
+	switch automatic := v.autoSplitOff() == ""; {
+	case automatic && bytes > sharding.SplitBytes:
+		reasons[g.Shard] = oversized
+	case automatic && len(v.m.Groups) < sharding.ShardsPerNode*len(v.m.Active()):
+		reasons[g.Shard] = tooFewShards
+	default:
+		reasons[g.Shard] = requested
+	}
+	return reasons
+}
+
+// SplitObstacles describes what keeps shards from splitting: in the whole cluster even if no split is due, and
+// otherwise for each shard that should split.
+func (v *View) SplitObstacles() []string {
+	if v.m == nil {
+		return nil
+	}
+	lines := v.clusterObstacles()
+	if len(lines) > 0 {
+		return lines
+	}
+	var stuck alike
+	reasons := v.splitReasons()
+	for i := range v.Shards {
+		s := &v.Shards[i]
+		why := ""
+		switch g := v.m.Group(s.Shard); {
+		case reasons[s.Shard] != "":
+			why = v.shardObstacle(g)
+		case g != nil && g.Range.Slots() == 1 && s.Bytes > sharding.SplitBytes:
+			why = "it has a single slot"
+		}
+		if why != "" {
+			stuck.addText(s.Shard, fmt.Sprintf("shard %d cannot split: %s", s.Shard, why))
+		}
+	}
+	return texts(stuck.grouped("%d shards cannot split (%s)"))
+}
+
+// clusterObstacles describes what prevents all automatic splits.
+func (v *View) clusterObstacles() (lines []string) {
+	if why := v.versionObstacle(); why != "" {
+		lines = append(lines, "no shard can split: "+why)
+	}
+	if len(v.m.Groups) >= sharding.ShardLimit {
+		lines = append(lines, fmt.Sprintf("no shard can split: the cluster has reached the limit of %d shards", sharding.ShardLimit))
+	}
+	if on := v.autoSplitOff(); on != "" {
+		lines = append(lines, "no shard splits automatically: auto_split is off on "+on)
+	}
+	return lines
+}
+
+// versionObstacle names the nodes that keep the cluster from the format version of splits. It returns "" if the
+// cluster has that version, or is about to get it.
+func (v *View) versionObstacle() string {
+	if v.ClusterVersion >= kv.GrowthVersion {
+		return ""
+	}
+	var who []string
+	for _, a := range v.answers {
+		why := "not responding"
+		if a.Status != nil {
+			why = a.Status.HoldsBack(kv.GrowthVersion)
+		}
+		if why != "" {
+			who = append(who, fmt.Sprintf("%s (%s)", a.Node, why))
+		}
+	}
+	if len(who) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("splits need format version %d, which waits for %s", kv.GrowthVersion, abridged(who, ", ", maxAlike))
+}
+
+// autoSplitOff names the nodes whose setting prevents automatic splits.
+func (v *View) autoSplitOff() string {
+	var off []sharding.NodeID
+	for _, a := range v.answers {
+		if a.Status != nil && a.Status.AutoSplit == coordinator.AutoSplitOff {
+			off = append(off, a.Node)
+		}
+	}
+	return names(off)
+}
+
+// shardObstacle describes a replica without which a shard cannot split; "" if there is none.
+func (v *View) shardObstacle(g *sharding.Group) string {
+	for _, id := range g.Replicas {
+		if n := v.node(id); n != nil && n.State != serving {
+			return fmt.Sprintf("node %s is %s", id, n.State)
+		}
+	}
+	if s := v.shard(g.Shard); s != nil {
+		if i := slices.IndexFunc(s.Replicas, func(r Replica) bool { return r.Reason != "" }); i >= 0 {
+			return fmt.Sprintf("its replica on %s is %s", s.Replicas[i].Node, s.Replicas[i].Role)
+		}
+	}
+	return ""
+}
+
+// nextSplit describes the split in progress, or else the next one that is due according to sizes. It returns "" if
+// there is none that can be completed now.
+func (v *View) nextSplit(sizes map[sharding.Shard]uint64) string {
+	if g := v.m.Splitting(); g != nil {
+		if v.shardObstacle(g) != "" {
+			return "" // and no other split begins before this one ends
+		}
+		return fmt.Sprintf("shard %d is splitting", g.Shard)
+	}
+	if len(v.clusterObstacles()) > 0 {
+		return ""
+	}
+	for _, due := range v.m.DueSplits(sizes) {
+		if v.shardObstacle(v.m.Group(due.Shard)) == "" {
+			return fmt.Sprintf("shard %d is due to split", due.Shard)
+		}
+	}
+	return ""
+}
