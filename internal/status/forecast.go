@@ -41,7 +41,8 @@ func (v *View) forecast() forecast {
 	return f
 }
 
-// afterSplits returns the map after the splits that are due and possible. Its moves in progress have not begun.
+// afterSplits returns the map after the splits that are due and possible. If there are any, it lacks the moves
+// in progress, which the forecast then plans again.
 func (v *View) afterSplits() *sharding.Map {
 	sizes := v.sizes()
 	if v.nextSplit(sizes) == "" {
@@ -93,13 +94,13 @@ func (v *View) describeGrowth(before *sharding.Map, id sharding.NodeID) string {
 			slots += g.Range.Slots()
 		}
 	}
-	switch share := 100 * float64(slots) / sharding.Slots; {
-	case slots == 0:
+	switch slots {
+	case 0:
 		return text + fmt.Sprintf("%s will get no data for now", id)
-	case slots == sharding.Slots:
+	case sharding.Slots:
 		text += fmt.Sprintf("%s will get a copy of all data", id)
 	default:
-		text += fmt.Sprintf("%s will get replicas of about %.0f%% of the data", id, max(share, 1))
+		text += fmt.Sprintf("%s will get replicas of about %.0f%% of the data", id, max(100*float64(slots)/sharding.Slots, 1))
 	}
 	if bytes := uint64(slots) * v.bytesPerSlot(); bytes >= leastSize {
 		text += " (" + roughSize(bytes) + ")"

@@ -146,28 +146,13 @@ func (ch *NodeChange) Await(ctx context.Context, within time.Duration, c cluster
 		stop = t.Progress(line)
 	}
 	var p progress
-	for announce := ch.announce; ; {
+	for {
 		v, err := Take(ctx, c)
-		left := ""
+		var left string
 		if err != nil {
 			left = err.Error()
-		} else {
-			if announce != nil {
-				if lines := announce(v); len(lines) > 0 {
-					say(lines...)
-					announce = nil
-				}
-			}
-			p.update(v)
-			if left = ch.left(v, p.moves); left == "" {
-				if left = v.nextSplit(v.sizes()); left == "" {
-					return nil
-				}
-				if time.Since(p.changed) > splitPatience {
-					say(fmt.Sprintf("%s, but nothing has changed for %v: not waiting for it", left, splitPatience))
-					return nil
-				}
-			}
+		} else if left = ch.check(v, &p, say); left == "" {
+			return nil
 		}
 		shown.Store(left)
 		if !wait.For(ctx, pauseAfter(v)) {
@@ -176,17 +161,34 @@ func (ch *NodeChange) Await(ctx context.Context, within time.Duration, c cluster
 	}
 }
 
-// progress is what Await derives from a map.
+// progress is what Await remembers between two views.
 type progress struct {
-	epoch   uint64
-	changed time.Time // when the epoch was first seen
-	moves   int       // how many are left, about
+	announced bool
+	epoch     uint64
+	changed   time.Time // when the epoch was first seen
+	moves     int       // how many are left, about
 }
 
-func (p *progress) update(v *View) {
-	if v.m.Epoch != p.epoch {
-		*p = progress{v.m.Epoch, time.Now(), v.forecast().moves}
+// check describes what Await is waiting for; "" if it should return.
+func (ch *NodeChange) check(v *View, p *progress, say func(lines ...string)) string {
+	if ch.announce != nil && !p.announced {
+		if lines := ch.announce(v); len(lines) > 0 {
+			say(lines...)
+			p.announced = true
+		}
 	}
+	if v.m.Epoch != p.epoch {
+		p.epoch, p.changed, p.moves = v.m.Epoch, time.Now(), v.forecast().moves
+	}
+	if left := ch.left(v, p.moves); left != "" {
+		return left
+	}
+	split := v.nextSplit(v.sizes())
+	if split != "" && time.Since(p.changed) > splitPatience {
+		say(fmt.Sprintf("%s, but nothing has changed for %v: not waiting for it", split, splitPatience))
+		return ""
+	}
+	return split
 }
 
 // left describes what the change is waiting for, apart from splits; "" if it is complete. expected is the number of moves
