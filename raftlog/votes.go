@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -160,7 +161,7 @@ type ShardVotes struct {
 
 var _ raft.StableStore = (*ShardVotes)(nil)
 
-// Set stores a value durably.
+// Set stores a value durably. A vote that is already stored is not written again.
 func (s *ShardVotes) Set(key, value []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -170,15 +171,27 @@ func (s *ShardVotes) Set(key, value []byte) error {
 	if !s.staged {
 		return fmt.Errorf("raftlog: votes of shard %d: got %s, want %s before it", s.shard, keyLastVoteCand, keyLastVoteTerm)
 	}
-	vote := binary.BigEndian.AppendUint64(nil, s.term)
 	s.staged = false
-	return s.votes.set(s.key(keyVote), append(vote, value...))
+	vote := votePayload(s.term, value)
+	if stored, err := s.get(keyVote); err == nil && bytes.Equal(stored, vote) {
+		return s.votes.fail.failure()
+	}
+	return s.votes.set(s.key(keyVote), vote)
+}
+
+// get returns the payload that was set or preset for a key.
+func (s *ShardVotes) get(name string) ([]byte, error) {
+	payload, err := s.votes.get(s.key(name))
+	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
+		return s.preset(name)
+	}
+	return payload, err
 }
 
 // Get returns a value, or an error whose text is "not found".
 func (s *ShardVotes) Get(key []byte) ([]byte, error) {
 	if string(key) != keyLastVoteCand {
-		return s.votes.get(s.key(string(key)))
+		return s.get(string(key))
 	}
 	_, candidate, err := s.vote()
 	return candidate, err
@@ -212,7 +225,7 @@ func (s *ShardVotes) GetUint64(key []byte) (uint64, error) {
 		term, _, err := s.vote()
 		return term, err
 	}
-	payload, err := s.votes.get(s.key(string(key)))
+	payload, err := s.get(string(key))
 	if err != nil {
 		return 0, err
 	}
@@ -223,7 +236,7 @@ func (s *ShardVotes) GetUint64(key []byte) (uint64, error) {
 }
 
 func (s *ShardVotes) vote() (term uint64, candidate []byte, err error) {
-	payload, err := s.votes.get(s.key(keyVote))
+	payload, err := s.get(keyVote)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -253,6 +266,10 @@ func openValue(key, value []byte) ([]byte, error) {
 
 func valueSum(key, payload []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, payload)
+}
+
+func votePayload(term uint64, candidate []byte) []byte {
+	return append(binary.BigEndian.AppendUint64(nil, term), candidate...)
 }
 
 func parseVote(payload []byte) (term uint64, candidate []byte, err error) {
