@@ -62,6 +62,9 @@ func (p *Plan) Build(ctx context.Context, t Target, copied *Progress) (err error
 	for _, node := range places {
 		b.at = append(b.at, b.members[node])
 	}
+	if err := b.restoreChildren(ctx); err != nil {
+		return err
+	}
 	for _, d := range p.found {
 		if err := b.copyFrom(ctx, d); err != nil {
 			return fmt.Errorf("copy from %s: %w", d.node.Dir, err)
@@ -109,8 +112,8 @@ func (b *builder) copyFrom(ctx context.Context, d *directory) error {
 		if s.from != d {
 			continue
 		}
-		if d.replicas[i].applied.Index > 0 {
-			if err := b.copyState(ctx, d, s.Shard); err != nil {
+		if r := d.replicas[i]; r.applied.Index > 0 && r.parent == sharding.Meta {
+			if err := b.copyState(ctx, d, s.Shard, b.at[i].Store); err != nil {
 				return fmt.Errorf("shard %d: %w", i, err)
 			}
 		}
@@ -164,8 +167,7 @@ func (b *builder) reached(s *Shard, damage error) error {
 	return nil
 }
 
-func (b *builder) copyState(ctx context.Context, d *directory, s sharding.Shard) error {
-	store := b.at[s].Store
+func (b *builder) copyState(ctx context.Context, d *directory, s sharding.Shard, store *fsm.Store) error {
 	err := d.streamState(ctx, s, b.copied, func(from io.Reader) error {
 		_, err := store.Stage(s, from)
 		return err
@@ -213,11 +215,13 @@ func (t *tail) add(e fsm.Entry) {
 }
 
 // apply applies a part of the log and empties it.
-func (b *builder) apply(t *tail) error {
+func (b *builder) apply(t *tail) error { return b.applyTo(b.at[t.shard].Store, t) }
+
+func (b *builder) applyTo(store *fsm.Store, t *tail) error {
 	if len(t.entries) == 0 {
 		return nil
 	}
-	m, err := b.at[t.shard].Store.Machine(t.shard)
+	m, err := store.Machine(t.shard)
 	if err != nil {
 		return err
 	}

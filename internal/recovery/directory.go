@@ -17,6 +17,7 @@ type directory struct {
 	replicas []*replica // by shard
 	damage   error      // why part of the log cannot be used
 	splits   splits
+	births   map[birth]sharding.Shard // the parents of splits that are only in the log
 }
 
 // replica is a directory's replica of a shard: the state on disk and the entries that follow.
@@ -27,6 +28,7 @@ type replica struct {
 	votersAt uint64           // the entry that made them voters
 	bytes    int64            // size of the state and the entries
 	children []sharding.Shard // that were split off before applied
+	parent   sharding.Shard   // whose log leads to the state at applied (unflushed.go); sharding.Meta if that is on disk
 
 	first, logged uint64 // bounds of the log
 	whole         Entry  // the log has all entries from the first one up to this one
@@ -40,7 +42,7 @@ func (r *replica) exists() bool { return r.last.Index > 0 }
 // withoutState makes the recovery use only the log, because the state cannot be read.
 func (r *replica) withoutState(err error) {
 	r.unreadable = err
-	r.applied, r.last, r.children = Entry{}, r.whole, nil
+	r.applied, r.last, r.children, r.parent = Entry{}, r.whole, nil, sharding.Meta
 }
 
 // read determines what the directory has of each shard.
@@ -50,9 +52,15 @@ func (d *directory) read() {
 		d.replicas[i] = d.readState(sharding.Shard(i))
 	}
 	d.noteSplits()
+	d.births = make(map[birth]sharding.Shard)
 	d.damage = d.node.ReadLog(d.examine)
 	for s, r := range d.replicas {
-		if r.damage = d.damage; r.damage == nil {
+		switch {
+		case d.damage != nil:
+			r.damage = d.damage
+		case r.parent != sharding.Meta: // the log begins with the replica's first entry
+			r.damage = d.node.Unsure
+		default:
 			r.damage = d.node.CheckLog(sharding.Shard(s), r.first, r.logged)
 		}
 	}
@@ -79,6 +87,7 @@ func (d *directory) examine(s sharding.Shard, e *cluster.StoppedEntry) error {
 	r, entry := d.replicas[s], Entry{Index: e.Index, Term: e.Term, Written: e.Written}
 	if r.first == 0 {
 		r.first = e.Index
+		d.findParent(s)
 	}
 	r.logged = e.Index
 	if e.Index == r.whole.Index+1 && !e.Detached {
@@ -97,10 +106,29 @@ func (d *directory) examine(s sharding.Shard, e *cluster.StoppedEntry) error {
 	case e.Index > r.last.Index:
 		r.last = entry
 		r.bytes += int64(len(e.Command))
+		d.noteBirth(s, e)
 	case e.Index == r.last.Index:
 		r.last = r.applied
 	}
 	return nil
+}
+
+// checkState reads all that a shard's state comes from.
+func (d *directory) checkState(ctx context.Context, s sharding.Shard, checked *Progress) error {
+	r := d.replicas[s]
+	switch parent := d.replicas[r.parent]; {
+	case r.applied.Index == 0:
+		return nil
+	case r.parent == sharding.Meta:
+		return d.streamState(ctx, s, checked, func(from io.Reader) error {
+			_, err := io.Copy(io.Discard, from)
+			return err
+		})
+	case parent.last.Index < r.applied.Index:
+		return fmt.Errorf("it begins with the state of shard %d: %w", r.parent, parent.unreadable)
+	default:
+		return d.checkState(ctx, r.parent, checked)
+	}
 }
 
 // streamState calls read with a stream of a shard's state on disk.

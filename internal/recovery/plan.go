@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
@@ -181,13 +180,10 @@ func (p *Plan) newest(s sharding.Shard) (newest *directory) {
 func (p *Plan) check(ctx context.Context, s sharding.Shard, checked *Progress) error {
 	for {
 		d := p.newest(s)
-		if d == nil || d.replicas[s].applied.Index == 0 {
+		if d == nil {
 			return nil
 		}
-		err := d.streamState(ctx, s, checked, func(from io.Reader) error {
-			_, err := io.Copy(io.Discard, from)
-			return err
-		})
+		err := d.checkState(ctx, s, checked)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}

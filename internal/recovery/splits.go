@@ -120,11 +120,8 @@ func (p *Plan) parentOf(child sharding.Shard) sharding.Shard { return p.first.Gr
 
 // childless reports whether an entry is a split whose child comes from a replica of its own.
 func (p *Plan) childless(e *fsm.Entry) bool {
-	if kv.KindOf(e.Command) != kv.KindSplit {
-		return false
-	}
-	child, _, _, err := kv.DecodeSplit(e.Command)
-	return err == nil && int(child) < len(p.Shards) && p.Shards[child].from != nil
+	child := childOf(e)
+	return child != sharding.Meta && int(child) < len(p.Shards) && p.Shards[child].from != nil
 }
 
 // split splits the parents whose replicas are from before the split.

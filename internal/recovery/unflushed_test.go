@@ -1,0 +1,79 @@
+package recovery
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/raftlog"
+	"github.com/manykv/manykv/sharding"
+)
+
+// A node crashes after shard 1 has split off shard 2, and that one shard 3. Neither child's state was flushed.
+func TestUnflushedChildren(t *testing.T) {
+	const half = sharding.Slots / 2
+	dir := filepath.Join(t.TempDir(), "n1")
+	m, err := cluster.CreateMember(dir, "n1", "127.0.0.1:7400")
+	must(t, err)
+	table, err := sharding.Found(7, []sharding.Node{m.Node}, 1, 3)
+	must(t, err)
+	catalog, err := m.Store.Catalogue()
+	must(t, err)
+	catalog.Apply([]fsm.Entry{{Index: 1, Term: 1}})
+	must(t, catalog.Refound(table, 1, map[uint64]string{1: "files"}))
+	want := pairs(300, "key")
+	data, err := m.Store.Data(1)
+	must(t, err)
+	data.Apply([]fsm.Entry{
+		{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots-1)},
+		{Index: 2, Term: 1, Command: kv.AppendSet(nil, kv.Origin{}, 1, want)},
+	})
+	must(t, m.Complete(table, m.Node, kv.NewestVersion, false))
+
+	logs, err := raftlog.Open(raftlog.Config{Dir: dir})
+	must(t, err)
+	last := map[uint32]uint64{1: 2}
+	log := func(s uint32, command []byte) {
+		last[s]++
+		must(t, logs.Shard(s).StoreLog(&raft.Log{Index: last[s], Term: 2, Data: command}))
+	}
+	// write changes every nth pair in some slots.
+	write := func(s uint32, slots sharding.Range, n int, value string) {
+		var changed []kv.Pair
+		for i := 0; i < len(want); i += n {
+			if slots.Contains(sharding.SlotOf(sharding.HashString(1, want[i].Key))) {
+				want[i].Value = []byte(value)
+				changed = append(changed, want[i])
+			}
+		}
+		log(s, kv.AppendSet(nil, kv.Origin{}, 1, changed))
+	}
+	split := func(parent, child uint32, first uint16) {
+		log(parent, kv.AppendSplit(nil, child, first, nil))
+		last[child] = last[parent]
+	}
+	write(1, sharding.Range{Last: sharding.Slots - 1}, 2, "before both splits")
+	split(1, 2, half)
+	write(2, sharding.Range{First: half, Last: sharding.Slots - 1}, 3, "between them")
+	split(2, 3, half+half/2)
+	write(1, sharding.Range{Last: half - 1}, 5, "in the parent")
+	write(2, sharding.Range{First: half, Last: half + half/2 - 1}, 5, "in the child")
+	write(3, sharding.Range{First: half + half/2, Last: sharding.Slots - 1}, 5, "in the grandchild")
+	must(t, logs.Close())
+
+	for name, nodes := range map[string]int{"one node": 1, "two nodes": 2} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := examine(t, []string{dir})
+			if lost, problem := p.Lost(), p.Directories[0].Problem; len(p.Shards) != 4 || lost != nil || problem != "" {
+				t.Fatalf("got %d shards without %v and the problem %q, want 4", len(p.Shards), lost, problem)
+			}
+			addrs := []string{freeAddr(t), freeAddr(t)}[:nodes]
+			expect(t, bucket(t, build(t, p, "new", addrs).client(), "files"), want, func(string) bool { return true })
+		})
+	}
+}
