@@ -23,6 +23,7 @@ type splitLogs struct {
 	index map[sharding.Shard]uint64 // of the newest entry
 	logs  map[sharding.Shard][]kv.Event
 	sets  map[string]int // how often a key was set
+	page  int            // an answer has at most so many events of a shard; 0: all
 }
 
 func newSplitLogs(t *testing.T, nodes, shards int) *splitLogs {
@@ -116,6 +117,10 @@ func (l *splitLogs) events(node sharding.NodeID, q *wire.WatchRequest) (parts []
 			for _, e := range l.logs[p.Shard] {
 				if e.Version > p.After {
 					a.Events, some = append(a.Events, e), true
+					if len(a.Events) == l.page {
+						a.Next = e.Version
+						break
+					}
 				}
 			}
 		}
@@ -197,4 +202,43 @@ func TestWatchesSurviveSplits(t *testing.T) {
 			time.Sleep(time.Minute) // requests in the background end, too
 		})
 	}
+}
+
+// TestAWatchCatchesUpAcrossASplit: a watcher that is far behind gets a key's changes in the parent before those in
+// the child.
+func TestAWatchCatchesUpAcrossASplit(t *testing.T) {
+	const keys, rounds = 12, 6
+	synctest.Test(t, func(t *testing.T) {
+		l := newSplitLogs(t, 1, 1)
+		l.page = 2
+		c := l.nodes[l.m.Nodes[0].ID]
+		w, err := c.Watch(t.Context(), WatchOptions{Bucket: testBucket})
+		must(t, err)
+		must(t, w.Begin(t.Context()))
+		token := w.Token()
+		w.Close()
+		for n := range keys * rounds {
+			if l.set(fmt.Sprint("key ", n%keys)); n == keys*rounds/2 {
+				l.split(t)
+			}
+		}
+		c.UseMap(l.m)
+		w, err = c.Watch(t.Context(), WatchOptions{Bucket: testBucket, Token: token})
+		must(t, err)
+		defer time.Sleep(time.Minute) // requests in the background end, too
+		defer w.Close()
+		seen := make(map[string]int)
+		for total := 0; total < keys*rounds; {
+			events, gone, err := w.Next(t.Context())
+			if gone || err != nil {
+				t.Fatalf("after %d events: gone: %v, %v", total, gone, err)
+			}
+			for _, e := range events {
+				seen[e.Key]++
+				if total++; string(e.Value) != fmt.Sprint(seen[e.Key]) {
+					t.Fatalf("change %d of %s is %s", seen[e.Key], e.Key, e.Value)
+				}
+			}
+		}
+	})
 }
