@@ -187,8 +187,8 @@ jepsen-mutants: ## check that the fault tests detect defects added on purpose (h
 .PHONY: sim
 SEEDS ?= 1000
 # Each simulation uses one processor.
-sim: ## simulate SEEDS (1000) runs in virtual time, on simulated networks and disks (2 minutes)
-	$(MAKE) --jobs=2 --output-sync sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-splits sim-disk sim-scale
+sim: ## simulate SEEDS (1000) runs in virtual time (half as many of splits), on simulated networks and disks (4 minutes)
+	$(MAKE) --jobs=2 --output-sync sim-splits sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-disk sim-scale sim-mutants
 
 .PHONY: sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-splits sim-disk sim-scale
 sim-reads:
@@ -204,11 +204,15 @@ sim-log:
 sim-store:
 	go test ./fsm -run 'Model$$|TestCutsDoNotMatter' -count=1 -v -rapid.checks=$$(($(SEEDS) / 6))
 sim-splits:
-	go test ./cluster/internal/replica -run '^TestSimSplits$$' -count=1 -timeout 1h -args -sim.seeds $$(($(SEEDS) / 50))
+	GOGC=400 go test ./cluster/internal/replica -run '^TestSimSplits$$' -count=1 -v -timeout 3h -args -sim.seeds $$(($(SEEDS) / 2)) | grep -v '^ *\(=== \|--- PASS\)'
 sim-scale:
 	go test ./cluster/internal/controller ./cluster/internal/gossip -p 1 -run '^TestSimScale$$' -count=1 -v -args -scale
 sim-disk:
 	go test ./jepsen/disk -run Model -count=1 -v
+
+.PHONY: sim-mutants
+sim-mutants: ## check that tests detect each defect of splits that was added on purpose (a minute)
+	go test ./jepsen/seededbug -run Detected -count=1 -v -timeout 30m -args -plant
 
 .PHONY: test-exactly-once
 test-exactly-once: ## check that 100,000 increments are exact despite kills, pauses and retries (minutes)

@@ -32,6 +32,9 @@ func (n *Node) run() {
 		first, err = n.dir.Founded().FirstMap()
 	}
 	if err == nil {
+		err = n.replicas.ReplaySplits()
+	}
+	if err == nil {
 		err = n.openMeta(first)
 	}
 	if err != nil {

@@ -62,6 +62,8 @@ func (n *Node) serve(ctx context.Context, from transport.Identity, method byte, 
 		return encodeReply(n.leadership.ServeReconfigure(ctx, request))
 	case peer.MethodProgress:
 		return n.replicas.ServeProgress(request)
+	case peer.MethodPrepareSplit:
+		return n.replicas.ServePrepareSplit(request)
 	case peer.MethodSplit:
 		return n.serveSplit(ctx, request)
 	case peer.MethodDrop:

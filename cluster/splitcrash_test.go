@@ -27,19 +27,24 @@ func TestSplitCrashPoints(t *testing.T) {
 	b := bucket(t, cl, "files")
 	pairs := somePairs(200, "before all splits")
 	must(t, b.SetMany(t.Context(), pairs))
-	for i, point := range []string{"cluster.birth.applied", "cluster.birth.flushed", "cluster.birth.noted"} {
+	for i, point := range []string{"cluster.birth.decided", "cluster.birth.applied", "cluster.birth.noted"} {
 		t.Run(point, func(t *testing.T) {
 			p.kill()
 			p = c.startChild(2, point)
 			expect(t, "before the split", c.through(2, "files"), pairs)
 			s, _ := c.anyMap().Widest()
 			c.beginSplit(s)
-			eventually(t, 2*time.Minute, func() string {
+			ended := func() string {
 				if !p.ended(t) {
 					return "the node did not reach its crash point"
 				}
 				return ""
-			})
+			}
+			eventually(t, 2*time.Minute, ended)
+			if point == "cluster.birth.noted" { // the child's state was not flushed, and is restored
+				p = c.startChild(2, "cluster.birth.replayed")
+				eventually(t, 2*time.Minute, ended)
+			}
 			p = c.startChild(2, "")
 			c.hasShards(founded + i + 1)
 			expect(t, "after the restart", c.through(2, "files"), pairs)

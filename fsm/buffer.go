@@ -176,6 +176,15 @@ func (d *Data) drainInBackground() {
 	})
 }
 
+// Drain empties the write buffer, while entries can still be applied. It makes nothing durable.
+func (d *Data) Drain() error {
+	if err := d.store.acquire(); err != nil {
+		return err
+	}
+	defer d.store.release()
+	return d.drain()
+}
+
 // drain moves everything that was applied before the call from the buffer to Pebble. A failure
 // stops the store, because the applied rows would never become durable.
 func (d *Data) drain() error {

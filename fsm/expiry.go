@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -122,6 +123,9 @@ func (d *Data) sweep(b *rowBatch, e *Entry) (r Result, err error) {
 			break
 		}
 		if !a.owns(f.bucket, f.key) {
+			if seededbug.On(seededbug.SweepCountsSibling) {
+				rows--
+			}
 			continue
 		}
 		rows--

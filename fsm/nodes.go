@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -158,6 +159,8 @@ func replaceNode(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
 		return nil, err
 	case ok && known.Storage == n.Storage:
 		return withAddr(m, known, n.Addr)
+	case seededbug.On(seededbug.SplitCancelled):
+		m = withoutReservation(m)
 	}
 	return m.WithStorage(n.ID, n.Storage, n.Addr)
 }

@@ -266,7 +266,11 @@ func (ss *sessions) finish(b *rowBatch) error {
 
 // loadSessions reads a shard's sessions; now and index are those of its record.
 func loadSessions(from pebble.Reader, shard sharding.Shard, now, index uint64) (*sessions, error) {
-	var all []*session
+	type aged struct { // sorts without following a pointer
+		index uint64
+		*session
+	}
+	var all []aged
 	prefix := numberedKey(shard, tagSession)
 	err := eachRow(from, prefix, func(name, row []byte) error {
 		s, err := decodeSession(row)
@@ -279,16 +283,16 @@ func loadSessions(from pebble.Reader, shard sharding.Shard, now, index uint64) (
 			return fmt.Errorf("a session of time %d and index %d, the shard is at %d and %d", s.last, s.index, now, index)
 		}
 		s.client = binary.BigEndian.Uint64(name)
-		all = append(all, &s)
+		all = append(all, aged{s.index, &s})
 		return nil
 	})
 	if err != nil {
 		return nil, fmt.Errorf("fsm: the sessions of shard %d: %w", shard, err)
 	}
-	slices.SortFunc(all, func(a, b *session) int { return cmp.Compare(a.index, b.index) })
+	slices.SortFunc(all, func(a, b aged) int { return cmp.Compare(a.index, b.index) })
 	ss := &sessions{shard: shard, of: make(map[uint64]*session, len(all))}
 	for _, s := range all {
-		ss.add(s)
+		ss.add(s.session)
 	}
 	return ss, nil
 }

@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -171,19 +172,40 @@ func (d *Data) childRows(b *rowBatch, child sharding.Shard, slots sharding.Range
 			return err
 		}
 	}
-	for el := d.sessions.order.Front(); el != nil && !seededbug.On(seededbug.NoChildSessions); el = el.Next() {
-		if err := d.childSession(b, child, el.Value.(*session), slots); err != nil {
+	if seededbug.On(seededbug.NoChildSessions) {
+		return nil
+	}
+	return d.childSessions(b, child, slots)
+}
+
+// childSessions copies the sessions. All writes of the shard wait for it, and there can be 65,536: so it
+// allocates nothing for each, and sorts them, since Pebble inserts sorted rows much faster.
+func (d *Data) childSessions(b *rowBatch, child sharding.Shard, slots sharding.Range) error {
+	clients := slices.AppendSeq(make([]uint64, 0, len(d.sessions.of)), maps.Keys(d.sessions.of))
+	slices.Sort(clients)
+	b.rows = slices.Grow(b.rows, len(clients)+1)
+	var copied session
+	var row []byte
+	key := numberedKey(child, tagSession, 0)
+	for _, client := range clients {
+		s := d.sessions.of[client]
+		copied = session{client: client, last: s.last, index: s.index, acked: s.acked, calls: append(copied.calls[:0], s.calls...)}
+		if err := d.inheritCalls(b, child, &copied, slots); err != nil {
+			return err
+		}
+		binary.BigEndian.PutUint64(key[rowBytes:], client)
+		row = copied.append(row[:0])
+		if err := b.Set(key, row, nil); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// childSession copies a session, and the pieces of the calls that the child owns.
-func (d *Data) childSession(b *rowBatch, child sharding.Shard, s *session, slots sharding.Range) error {
-	calls := slices.Clone(s.calls)
-	for i := range calls {
-		c := &calls[i]
+// inheritCalls makes the calls in a copy of a session those of the child, and copies the pieces that it owns.
+func (d *Data) inheritCalls(b *rowBatch, child sharding.Shard, s *session, slots sharding.Range) error {
+	for i := range s.calls {
+		c := &s.calls[i]
 		if !seededbug.On(seededbug.CountToldTwice) {
 			c.inherited = c.next
 		}
@@ -202,6 +224,5 @@ func (d *Data) childSession(b *rowBatch, child sharding.Shard, s *session, slots
 			offset += uint64(len(part))
 		}
 	}
-	copied := session{last: s.last, index: s.index, acked: s.acked, calls: calls}
-	return b.Set(numberedKey(child, tagSession, s.client), copied.append(nil), nil)
+	return nil
 }

@@ -192,12 +192,15 @@ func BenchmarkSplitWithClients(b *testing.B) {
 	s := openMem(b)
 	d := leading(b, s, 1)
 	for client := range uint64(maxSessions) {
-		run1(b, d, kv.AppendSet(nil, by(client+1, 1, 0), 1, []kv.Pair{{Key: "k", Value: []byte("v")}}))
+		run1(b, d, kv.AppendSet(nil, by((client+1)*0x9e3779b97f4a7c15, 1, 0), 1, []kv.Pair{{Key: "k", Value: []byte("v")}})) // ids are in no order
 	}
 	child := uint32(1)
 	for b.Loop() {
 		child++
 		first := uint16(sharding.Slots >> (child - 1))
 		apply(b, d, Entry{Index: d.Position().Index + 1, Term: 1, Command: kv.AppendSplit(nil, child, first, []byte("servers"))})
+		if _, err := s.Data(sharding.Shard(child)); err != nil {
+			b.Fatal(err)
+		}
 	}
 }

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"testing"
+	"time"
 
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -52,5 +53,31 @@ func TestLastPageOfSplitShard(t *testing.T) {
 			t.Errorf("the last page ends at %#x, want %#x (%v)", page.Next, want, err)
 		}
 		apply(t, parent, splitAt(3, half))
+	}
+}
+
+// A sweep removes the same pairs on all replicas, whether or not the sibling's rows are in the same space.
+func TestSweepsIgnoreTheSibling(t *testing.T) {
+	var hashes []StateHash
+	for _, siblingSweeps := range []bool{false, true} {
+		s := openMem(t)
+		parent := leading(t, s, 1)
+		for i := range lower { // the halves' expiries alternate
+			setFor(t, parent, 5000, time.Duration(2*i+1)*time.Second, lower[i], "v")
+			setFor(t, parent, 5000, time.Duration(2*i+2)*time.Second, upper[i], "v")
+		}
+		apply(t, parent, splitAt(parent.Position().Index+1, half))
+		if siblingSweeps {
+			runAt(t, dataOf(t, s, 2), 60_000, kv.AppendSweep(nil, 100))
+		}
+		runAt(t, parent, 60_000, kv.AppendSweep(nil, 2))
+		hash, err := parent.Hash(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		hashes = append(hashes, hash)
+	}
+	if hashes[0] != hashes[1] {
+		t.Errorf("the parent's state is %+v beside the child's expiries, and %+v without them", hashes[0], hashes[1])
 	}
 }

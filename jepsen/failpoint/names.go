@@ -3,8 +3,9 @@ package failpoint
 // Names lists all points, sorted. A test compares the list with the code.
 var Names = []string{
 	"cluster.birth.applied",
-	"cluster.birth.flushed",
+	"cluster.birth.decided",
 	"cluster.birth.noted",
+	"cluster.birth.replayed",
 	"cluster.confirm.answered",
 	"cluster.confirm.sealed",
 	"cluster.drop.log",

@@ -37,7 +37,7 @@ const (
 	EventsReversed      Name = "events-reversed"
 )
 
-// Defects of split shards, which only simulations detect while no cluster has any.
+// Defects of splits. The tests that detect them are listed in caught_test.go (make sim-mutants).
 const (
 	NumbersByShard     Name = "numbers-by-shard"
 	NoPlaceholders     Name = "no-placeholders"
@@ -46,7 +46,10 @@ const (
 	DropWithoutRange   Name = "drop-without-range"
 	ReadWithoutRange   Name = "read-without-range"
 	TidyBeforeFlush    Name = "tidy-before-flush"
-	VoteBeforeFlush    Name = "vote-before-flush"
+	SplitNotReplayed   Name = "split-not-replayed"
+	ChildOpenedByMap   Name = "child-opened-by-map"
+	SplitCancelled     Name = "split-cancelled"
+	SweepCountsSibling Name = "sweep-counts-sibling"
 	BornTwice          Name = "born-twice"
 	ParentTrimsEarly   Name = "parent-trims-early"
 	ChildOfOldTerm     Name = "child-of-old-term"
@@ -74,7 +77,10 @@ var Simulated = map[Name]string{
 	DropWithoutRange:   "dropping a bucket in one shard also removes its pairs in other shards of the space",
 	ReadWithoutRange:   "reads do not check that the shard still owns their keys",
 	TidyBeforeFlush:    "old rows of a restored shard are removed before its new state is durable",
-	VoteBeforeFlush:    "a shard that was split off votes before its state is durable",
+	SplitNotReplayed:   "a shard that was split off votes with a state that nothing restores after a crash",
+	ChildOpenedByMap:   "a node opens a new shard of the map although its own replica of the parent has yet to split",
+	SplitCancelled:     "replacing a node cancels a split without an entry in the parent's log",
+	SweepCountsSibling: "a sweep counts expiries of other shards in its space towards its limit",
 	BornTwice:          "a log that is applied again creates a shard again that has run on the node",
 	ParentTrimsEarly:   "a shard takes snapshots before the map has its child",
 	ChildOfOldTerm:     "a shard that was split off begins in its parent's term",

@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -66,7 +67,8 @@ func TestDirectoryOfANewerVersion(t *testing.T) {
 		return nil
 	}))
 	must(t, d.Close())
-	if _, err := Open(path, "n1"); err == nil || !strings.Contains(err.Error(), "update this node (it has format version 5, this program reads up to 4)") {
+	want := fmt.Sprintf("update this node (it has format version %d, this program reads up to %d)", kv.NewestVersion+1, kv.NewestVersion)
+	if _, err := Open(path, "n1"); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -79,9 +79,18 @@ func DecodeProgressRequest(b []byte) (server raft.ServerID, s sharding.Shard, er
 
 // Progress asks a server for the progress of its replica of a shard.
 func (n *Nodes) Progress(ctx context.Context, server raft.ServerID, s sharding.Shard) (Progress, error) {
+	return n.progress(ctx, MethodProgress, server, s)
+}
+
+// PrepareSplit is like Progress, but the replica first does what would otherwise delay a split.
+func (n *Nodes) PrepareSplit(ctx context.Context, server raft.ServerID, s sharding.Shard) (Progress, error) {
+	return n.progress(ctx, MethodPrepareSplit, server, s)
+}
+
+func (n *Nodes) progress(ctx context.Context, method byte, server raft.ServerID, s sharding.Shard) (Progress, error) {
 	ctx, done := context.WithTimeout(ctx, ConfirmTimeout)
 	defer done()
-	b, err := n.Call(ctx, datadir.NodeOf(server), MethodProgress, appendProgressRequest(nil, server, s))
+	b, err := n.Call(ctx, datadir.NodeOf(server), method, appendProgressRequest(nil, server, s))
 	if err != nil {
 		return Progress{}, err
 	}

@@ -37,6 +37,9 @@ const (
 
 	// Since format version 4:
 	MethodSplit byte = 82 // shard, child and its first slot → Reply: where the child began
+
+	// Since format version 5:
+	MethodPrepareSplit byte = 83 // server, shard → Progress: ready to split
 )
 
 // WireVersion is the first byte of every message between nodes.

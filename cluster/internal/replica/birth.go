@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/manykv/manykv/jepsen/failpoint"
 	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -19,17 +21,21 @@ import (
 // the state of the new shard, its child (fsm/split.go). The child's replica then begins like one that
 // has just installed a snapshot up to this entry:
 //
-//	flush   the state becomes durable
-//	note    it becomes the replica's snapshot, of term 1
-//	open    Raft starts with an empty log, in term 1
+//	note    one write stores the state as the replica's snapshot, of term 1, and a vote in term 2 for the
+//	        parent's leader
+//	open    Raft starts with an empty log
 //
-// The replica may vote and acknowledge entries from then on, and must never lose the state below them.
-// After a crash, either the parent's log repeats the entry, or the child has a state without a note, and
-// the next start continues there.
+// Writes of the child's keys wait for these steps and for its first election. That is why the votes are
+// cast in advance, and why the state is not flushed (replay.go). After a crash before the note, either the
+// parent's log repeats the entry, or the child has a state without a note, and the next start continues
+// there.
 //
 // A node bears a child only once: see bears. If it gets the child later, it is a newcomer there. Until
 // the map has the child, the parent takes no snapshot and sends none (held). So a voter of the parent
 // that is late still applies the entry, and the child has as many voters as its parent.
+
+// firstElection is the term of a child's first election.
+const firstElection = 2
 
 // watchChildren begins to open the replicas of a shard's children after it has split. It is called whenever
 // the machine may have advanced.
@@ -40,7 +46,7 @@ func (s *Set) watchChildren(r *Replica) {
 }
 
 func (s *Set) openChildren(parent *Replica) {
-	for _, c := range parent.data.Children() {
+	for _, c := range slices.Backward(parent.data.Children()) { // writes wait for the newest one
 		if err := s.openChild(parent, &c); err != nil && !errors.Is(err, fsm.ErrClosed) {
 			s.cfg.Fatal(fmt.Errorf("open shard %d, a child of shard %d: %w", c.Shard, parent.shard, err))
 			return
@@ -51,9 +57,9 @@ func (s *Set) openChildren(parent *Replica) {
 // openChild opens this node's replica of a child, if it has one. The map places the child as soon as it
 // has it.
 func (s *Set) openChild(parent *Replica, c *fsm.Child) error {
-	s.changing.Lock()
-	defer s.changing.Unlock()
-	if s.closed || s.Get(c.Shard) != nil {
+	closed := s.locks.lock(c.Shard)
+	defer s.locks.unlock(c.Shard)
+	if closed || s.Get(c.Shard) != nil {
 		return nil
 	}
 	if m := s.cfg.Peers.Map(); m != nil {
@@ -103,17 +109,40 @@ func (s *Set) bear(g *sharding.Group) (born bool, err error) {
 		note.Term = parent.machine.Position().Term
 	}
 	s.cfg.reach("cluster.birth.applied")
-	if !seededbug.On(seededbug.VoteBeforeFlush) {
-		if err := s.cfg.Store.Flush(); err != nil {
-			return false, err
-		}
-	}
-	s.cfg.reach("cluster.birth.flushed")
-	if err := votes.Set(datadir.KeySnapshot, note.Append(nil)); err != nil {
+	if err := votes.Preset(firstElection, []byte(note.Config.Servers[0].Address), datadir.KeySnapshot, note.Append(nil)); err != nil {
 		return false, err
 	}
 	s.cfg.reach("cluster.birth.noted")
 	return true, nil
+}
+
+// firstCandidate is the stable store of the newborn replica for which all others have voted in advance.
+// Raft only stands for the term after its current one, so it starts one term below the stored one. It
+// does so once: after a restart the replica is no newborn, and never stands for that term again.
+type firstCandidate struct{ *raftlog.ShardVotes }
+
+// GetUint64 returns a number. Raft reads its current term only when it starts.
+func (v firstCandidate) GetUint64(key []byte) (uint64, error) {
+	if bytes.Equal(key, datadir.CurrentTerm) {
+		return firstElection - 1, nil
+	}
+	return v.ShardVotes.GetUint64(key)
+}
+
+// SetUint64 stores a number, but never takes the current term back.
+func (v firstCandidate) SetUint64(key []byte, value uint64) error {
+	if bytes.Equal(key, datadir.CurrentTerm) {
+		value = max(value, firstElection)
+	}
+	return v.ShardVotes.SetUint64(key, value)
+}
+
+// stableStore returns the store of terms and votes for a start of Raft.
+func (r *Replica) stableStore() raft.StableStore {
+	if r.newborn && r.snapshots.Note().Config.Servers[0].ID == r.self {
+		return firstCandidate{r.votes}
+	}
+	return r.votes
 }
 
 // reach marks a step at which tests stop the node.
@@ -124,15 +153,45 @@ func (c *Config) reach(step string) {
 	}
 }
 
-// bears reports whether this node gets a replica of the child of a split command: if it is one of the
+// splitOf returns the child of a split command, and its first voters. ok is false for other commands, and for
+// malformed ones, which the machine refuses.
+func splitOf(command []byte) (child sharding.Shard, servers []byte, ok bool) {
+	if kv.KindOf(command) != kv.KindSplit {
+		return 0, nil, false
+	}
+	number, _, servers, err := kv.DecodeSplit(command)
+	return sharding.Shard(number), servers, err == nil
+}
+
+// apply applies committed entries to a machine. The children of splits stay locked
+// meanwhile: one that was opened as a newcomer after bears would get a state that its log does not continue.
+func (s *Set) apply(m fsm.Machine, entries []fsm.Entry) []fsm.Result {
+	var locked []sharding.Shard
+	defer func() {
+		for _, child := range locked {
+			s.locks.unlock(child)
+		}
+	}()
+	for i := range entries {
+		child, servers, ok := splitOf(entries[i].Command)
+		if !ok {
+			continue
+		}
+		if !slices.Contains(locked, child) {
+			s.locks.lock(child)
+			locked = append(locked, child)
+		}
+		entries[i].Childless = !s.bears(child, servers)
+		s.cfg.reach("cluster.birth.decided")
+	}
+	return m.Apply(entries)
+}
+
+// bears reports whether this node gets a replica of the child of a split: if it is one of the
 // child's first voters, and has never had a replica of the child. It may have had one if its parent was
 // dropped and has returned, with a log that still has the split. A replica that votes with the old state
 // again could vote for a leader without acknowledged entries.
-func (s *Set) bears(command []byte) bool {
-	child, _, servers, err := kv.DecodeSplit(command)
-	if err != nil {
-		return false // the machine refuses the command
-	}
+func (s *Set) bears(child sharding.Shard, servers []byte) bool {
 	config, err := datadir.DecodeConfiguration(servers)
 	if err != nil {
 		return false
@@ -141,7 +200,7 @@ func (s *Set) bears(command []byte) bool {
 	if !slices.ContainsFunc(config.Servers, func(v raft.Server) bool { return v.ID == self }) {
 		return false
 	}
-	ran, err := datadir.HasRun(s.cfg.Votes.Shard(child))
+	ran, err := datadir.HasRun(s.cfg.Votes.Shard(uint32(child)))
 	if err != nil {
 		s.cfg.Fatal(fmt.Errorf("shard %d: %w", child, err))
 		return false
@@ -152,7 +211,7 @@ func (s *Set) bears(command []byte) bool {
 // awaitsParent reports whether this node's replica of the parent will still apply the entry with which a
 // shard of the map began. The child is opened after that: see watchChildren.
 func (s *Set) awaitsParent(m *sharding.Map, g *sharding.Group) bool {
-	if g.Parent == sharding.Meta || !s.Placed(m, m.Group(g.Parent)) {
+	if g.Parent == sharding.Meta || !s.Placed(m, m.Group(g.Parent)) || seededbug.On(seededbug.ChildOpenedByMap) {
 		return false
 	}
 	parent := s.Get(g.Parent)

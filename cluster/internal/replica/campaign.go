@@ -30,6 +30,8 @@ const (
 	successionDelay = 250 * time.Millisecond
 	// campaignTick is the pause between two checks.
 	campaignTick = 25 * time.Millisecond
+	// newbornTick is that pause for the child of a split, for which writes are waiting.
+	newbornTick = 2 * time.Millisecond
 )
 
 // isPreferredLeader reports whether the map lists this replica first.
@@ -48,14 +50,14 @@ func (r *Replica) initialElectionTimeout() time.Duration {
 // campaignIfPreferred waits until the replica has a leader, or may lead and a majority is running,
 // or majorityWait has passed. Then it shortens the election time-out, which makes Raft campaign
 // if there is no leader.
-func (r *Replica) campaignIfPreferred(ctx context.Context, group *raft.Raft) {
+func (r *Replica) campaignIfPreferred(ctx context.Context, group *raft.Raft, tick time.Duration) {
 	if !r.isPreferredLeader() {
 		return
 	}
 	within, done := context.WithTimeout(ctx, majorityWait)
 	defer done()
 	for within.Err() == nil && r.Leader() == "" && (!r.atAddr() || !r.majorityRuns(within)) {
-		wait.For(within, campaignTick)
+		wait.For(within, tick)
 	}
 	if ctx.Err() != nil {
 		return

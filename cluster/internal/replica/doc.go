@@ -18,7 +18,7 @@
 //   - Data is dropped only after the leader of the meta group has confirmed that it belongs
 //     elsewhere.
 //   - A shard that is split off another one begins with all of the other's voters, and with a state
-//     that is durable before they vote (birth.go).
+//     that survives a crash from the moment that they vote (birth.go, replay.go).
 //
 // The node's control goroutine opens, restarts and drops replicas; after a split, a goroutine of the
 // Set opens the new shard's. Other goroutines find them without a lock, behind an atomic pointer. A
@@ -26,7 +26,7 @@
 // until it has caught up (qualify), and each Proposal has one until Raft has answered. Close ends
 // them all, and waits for proposals for at most drainTimeout.
 //
-// Lock order: Replica.changing, during one step of a configuration change or a split; Set.changing,
-// while a replica is opened, closed or dropped; Replica.mu, for opening and closing;
+// Lock order: Replica.changing, during one step of a configuration change or a split; Set.locks,
+// a parent's before its child's; Set.editing or Replica.mu, for opening and closing;
 // Replica.reloading, while Raft's settings are replaced. load.mu is held alone.
 package replica

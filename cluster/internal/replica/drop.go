@@ -58,15 +58,15 @@ func (s *Set) local() ([]sharding.Shard, error) {
 // be erased. A replica that stays is opened again. done is false if no map was confirmed.
 func (s *Set) dropSurplus(ctx context.Context, shard sharding.Shard) (done bool, err error) {
 	open := s.Get(shard) != nil
-	s.changing.Lock()
+	s.locks.lock(shard)
 	err = s.remove(shard)
-	s.changing.Unlock()
+	s.locks.unlock(shard)
 	if err != nil {
 		return false, err
 	}
 	m, unconfirmed := s.confirmedMap(ctx)
-	s.changing.Lock()
-	defer s.changing.Unlock()
+	s.locks.lock(shard)
+	defer s.locks.unlock(shard)
 	if unconfirmed == nil && !s.mayKeep(m, shard) {
 		err := s.drop(shard)
 		return err == nil, err

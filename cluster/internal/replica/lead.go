@@ -15,7 +15,6 @@ import (
 // reaches the state machine, and reads must know when an entry of the term has been applied. A
 // shard's first such entry also fixes its range of slots for every replica.
 func (r *Replica) lead(ctx context.Context, group *raft.Raft) {
-	r.campaignIfPreferred(ctx, group)
 	defer r.wakeWatches()
 	for {
 		select {

@@ -78,7 +78,7 @@ type Replica struct {
 	sweeping   atomic.Bool
 	splitWaits time.Time    // since when a split waits for voters; changing guards it
 	children   atomic.Int64 // number of children at the last call of watchChildren
-	newborn    bool         // the replica has never run: it has made no promise
+	newborn    bool         // a child that has never run: it has made no promise
 
 	pending      atomic.Int64 // proposals in progress
 	handovers    atomic.Int32 // calls of HandOver in progress
@@ -138,7 +138,7 @@ func (r *Replica) start() error {
 	}
 	trans := r.attach()
 	log := raftlog.NewAsyncLog(r.snapshots.Log(), r.leadsOthers, trans.Unsynced)
-	group, err := raft.NewRaft(cfg, r.snapshots.FSM(r.noteApplying, r.applied), log, r.votes, r.snapshots, trans)
+	group, err := raft.NewRaft(cfg, r.snapshots.FSM(r.noteApplying, r.applied), log, r.stableStore(), r.snapshots, trans)
 	if err != nil {
 		return errors.Join(fmt.Errorf("shard %d: %w", r.shard, err), trans.Close())
 	}
@@ -148,7 +148,14 @@ func (r *Replica) start() error {
 	r.raft.Store(group)
 	ctx, stop := context.WithCancel(context.Background())
 	r.running, r.stop = ctx, stop
-	r.leading.Go(func() { r.lead(ctx, group) })
+	tick := campaignTick
+	if r.newborn {
+		r.newborn, tick = false, newbornTick
+	}
+	r.leading.Go(func() {
+		r.campaignIfPreferred(ctx, group, tick)
+		r.lead(ctx, group)
+	})
 	if r.newcomer.Load() {
 		r.leading.Go(func() { r.qualify(ctx, group, trans) })
 	}

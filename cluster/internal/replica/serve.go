@@ -13,6 +13,15 @@ import (
 
 // ServeProgress serves peer.Nodes.Progress.
 func (s *Set) ServeProgress(request []byte) ([]byte, error) {
+	return s.serveProgress(request, func(*Replica) error { return nil })
+}
+
+// ServePrepareSplit serves peer.Nodes.PrepareSplit.
+func (s *Set) ServePrepareSplit(request []byte) ([]byte, error) {
+	return s.serveProgress(request, (*Replica).prepareSplit)
+}
+
+func (s *Set) serveProgress(request []byte, prepare func(*Replica) error) ([]byte, error) {
 	server, shard, err := peer.DecodeProgressRequest(request)
 	if err != nil {
 		return nil, err
@@ -23,6 +32,9 @@ func (s *Set) ServeProgress(request []byte) ([]byte, error) {
 	}
 	if r := s.Get(shard); r != nil {
 		if group := r.raft.Load(); group != nil {
+			if err := prepare(r); err != nil {
+				return nil, err
+			}
 			return peer.Progress{Newcomer: r.Newcomer(), Commit: group.CommitIndex()}.Append(nil), nil
 		}
 	}

@@ -52,6 +52,7 @@ type Peers interface {
 	Map() *sharding.Map
 	ConfirmedMap(ctx context.Context) (*sharding.Map, error)
 	Progress(ctx context.Context, server raft.ServerID, s sharding.Shard) (peer.Progress, error)
+	PrepareSplit(ctx context.Context, server raft.ServerID, s sharding.Shard) (peer.Progress, error)
 	ReadIndex(ctx context.Context, leader sharding.NodeID, s sharding.Shard) (uint64, error)
 }
 
@@ -63,14 +64,14 @@ type Set struct {
 	cfg      Config
 	replicas atomic.Pointer[map[sharding.Shard]*Replica] // replaced, never edited
 
-	changing sync.Mutex     // held while a replica is opened, closed or dropped; guards closed
-	closed   bool           // no more replicas are opened
-	births   sync.WaitGroup // goroutines that open children
+	editing sync.Mutex // held while replicas is replaced
+	locks   *shardLocks
+	births  sync.WaitGroup // goroutines that open children
 }
 
 // NewSet returns the set without replicas.
 func NewSet(cfg Config) (*Set, error) {
-	s := &Set{cfg: cfg}
+	s := &Set{cfg: cfg, locks: newShardLocks()}
 	s.replicas.Store(&map[sharding.Shard]*Replica{})
 	cfg.Net.Holds, cfg.Net.Covered, cfg.Net.Stage = s.holds, s.covered, s.stage
 	var err error
@@ -88,9 +89,7 @@ func (s *Set) Get(shard sharding.Shard) *Replica { return s.All()[shard] }
 
 // Close closes all replicas concurrently, and then their network.
 func (s *Set) Close() error {
-	s.changing.Lock()
-	s.closed = true
-	s.changing.Unlock()
+	s.locks.close()
 	defer s.births.Wait() // after the replicas, which start them, are closed
 	set := s.All()
 	errs := make(chan error, len(set))
@@ -143,8 +142,8 @@ func (s *Set) OpenFirst(first *sharding.Map) error {
 	if !s.Placed(first, &first.Meta) {
 		return nil
 	}
-	s.changing.Lock()
-	defer s.changing.Unlock()
+	s.locks.lock(sharding.Meta)
+	defer s.locks.unlock(sharding.Meta)
 	t, err := datadir.ReadVotingStatus(s.cfg.Votes.Shard(uint32(sharding.Meta)))
 	if err != nil || t != datadir.VotingFull {
 		return err // a founder that has left the cluster since
@@ -163,8 +162,8 @@ func (s *Set) OpenPlaced(m *sharding.Map) error {
 }
 
 func (s *Set) openPlaced(m *sharding.Map, g *sharding.Group) error {
-	s.changing.Lock()
-	defer s.changing.Unlock()
+	s.locks.lock(g.Shard)
+	defer s.locks.unlock(g.Shard)
 	if !s.Placed(m, g) || s.Get(g.Shard) != nil || s.awaitsParent(m, g) {
 		return nil
 	}
@@ -184,7 +183,7 @@ func (s *Set) RestartAiling(ctx context.Context) error {
 	return nil
 }
 
-// open opens this node's replica of a group. The caller holds changing.
+// open opens this node's replica of a group. The caller has locked the shard.
 func (s *Set) open(g *sharding.Group) error {
 	t, err := datadir.ReadVotingStatus(s.cfg.Votes.Shard(uint32(g.Shard)))
 	if err == nil && t == datadir.VotingLeaving { // a crash interrupted the drop
@@ -224,7 +223,10 @@ func (s *Set) newReplica(g *sharding.Group, m fsm.Machine) *Replica {
 		votes:  s.cfg.Votes.Shard(uint32(g.Shard)),
 		logger: s.cfg.Logger.With("shard", g.Shard), started: time.Now(), trailing: raft.DefaultConfig().TrailingLogs,
 	}
-	r.snapshots = snapshot.New(snapshot.Config{Shard: g.Shard, Machine: m, State: s.cfg.Store, Log: r.logs, Votes: r.votes, Fatal: s.cfg.Fatal, Held: r.held, Bears: s.bears})
+	r.snapshots = snapshot.New(snapshot.Config{
+		Shard: g.Shard, Machine: m, State: s.cfg.Store, Log: r.logs, Votes: r.votes, Fatal: s.cfg.Fatal, Held: r.held,
+		Apply: func(entries []fsm.Entry) []fsm.Result { return s.apply(m, entries) },
+	})
 	return r
 }
 
@@ -250,10 +252,17 @@ func (s *Set) add(r *Replica) error {
 	if err := r.Open(); err != nil {
 		return err
 	}
-	next := maps.Clone(s.All())
-	next[r.shard] = r
-	s.replicas.Store(&next)
+	s.edit(func(all map[sharding.Shard]*Replica) { all[r.shard] = r })
 	return nil
+}
+
+// edit replaces the replicas by a changed copy.
+func (s *Set) edit(change func(map[sharding.Shard]*Replica)) {
+	s.editing.Lock()
+	defer s.editing.Unlock()
+	next := maps.Clone(s.All())
+	change(next)
+	s.replicas.Store(&next)
 }
 
 // remove takes a replica out of the set and closes it, if there is one.
@@ -262,8 +271,6 @@ func (s *Set) remove(shard sharding.Shard) error {
 	if r == nil {
 		return nil
 	}
-	next := maps.Clone(s.All())
-	delete(next, shard)
-	s.replicas.Store(&next)
+	s.edit(func(all map[sharding.Shard]*Replica) { delete(all, shard) })
 	return r.Close()
 }

@@ -37,6 +37,10 @@ func (*fakePeers) Self() peer.Self {
 }
 func (p *fakePeers) Map() *sharding.Map                                  { return p.m.Load() }
 func (p *fakePeers) ConfirmedMap(context.Context) (*sharding.Map, error) { return p.m.Load(), nil }
+func (p *fakePeers) PrepareSplit(ctx context.Context, server raft.ServerID, s sharding.Shard) (peer.Progress, error) {
+	return p.Progress(ctx, server, s)
+}
+
 func (p *fakePeers) Progress(context.Context, raft.ServerID, sharding.Shard) (peer.Progress, error) {
 	return peer.Progress{}, p.running
 }

@@ -1,15 +1,13 @@
 package replica
 
 import (
-	"bytes"
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
-	"net"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,22 +17,23 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
-	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
-	"github.com/manykv/manykv/transport"
 	"github.com/manykv/manykv/transport/raftnet"
 )
 
 // simCluster has nodes with real logs, stores and Raft groups, in virtual time. Only the network between
 // them is simulated: messages arrive at once, or not at all.
 type simCluster struct {
-	t     testing.TB
-	first *datadir.Founding
-	m     atomic.Pointer[sharding.Map] // the newest map
+	t      testing.TB
+	root   string        // has the data directories
+	gather time.Duration // see raftlog.Config
+	pace   time.Duration // the longest pause between two writes of a client
+	first  *datadir.Founding
+	m      atomic.Pointer[sharding.Map] // the newest map
 
 	mu    sync.Mutex // guards the fields below
 	nodes map[sharding.NodeID]*simNode
@@ -64,33 +63,55 @@ type simNode struct {
 func inSim(t *testing.T, test func(t *testing.T, c *simCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := newSimCluster(t)
+		c := newSimCluster(t, 3)
 		defer c.stop()
 		c.leader(1)
 		test(t, c)
 	})
 }
 
-func newSimCluster(t testing.TB) *simCluster {
+// newSimCluster founds a cluster with one shard, for virtual time. Its files are in memory if the system has
+// a directory for that: syncs would take most of the time, and nothing depends on them.
+func newSimCluster(t testing.TB, nodes int) *simCluster {
 	t.Helper()
-	c := &simCluster{t: t, nodes: make(map[sharding.NodeID]*simNode), cut: make(map[sharding.NodeID]bool), reached: func(*simNode, string) {}}
-	c.first = &datadir.Founding{Cluster: 1, Shards: 1, Replicas: 3}
-	for i, id := range []sharding.NodeID{"n1", "n2", "n3"} {
-		c.first.Nodes = append(c.first.Nodes, sharding.Node{ID: id, Storage: uint64(i + 1), Addr: string(id) + ":1"})
+	root, err := os.MkdirTemp("/dev/shm", "manykv-sim-")
+	if err != nil {
+		root = t.TempDir()
+	}
+	t.Cleanup(func() { must(t, os.RemoveAll(root)) })
+	return foundSimCluster(t, nodes, root, -1) // a commit that gathers would spin, since virtual time stands still
+}
+
+func foundSimCluster(t testing.TB, nodes int, root string, gather time.Duration) *simCluster {
+	t.Helper()
+	c := &simCluster{
+		t: t, root: root, gather: gather, pace: 40 * time.Millisecond, first: &datadir.Founding{Cluster: 1, Shards: 1, Replicas: 3},
+		nodes: make(map[sharding.NodeID]*simNode), cut: make(map[sharding.NodeID]bool), reached: func(*simNode, string) {},
+	}
+	for i := range nodes {
+		id := fmt.Sprint("n", i+1)
+		c.first.Nodes = append(c.first.Nodes, sharding.Node{ID: sharding.NodeID(id), Storage: uint64(i + 1), Addr: id + ":1"})
 	}
 	m, err := c.first.FirstMap()
 	must(t, err)
 	c.m.Store(m)
 	for _, node := range c.first.Nodes {
-		c.start(node, t.TempDir())
+		c.start(node)
 	}
 	return c
 }
 
-// start starts a process with a data directory.
-func (c *simCluster) start(self sharding.Node, dir string) *simNode {
+// start starts a process with an empty data directory.
+func (c *simCluster) start(self sharding.Node) *simNode {
 	c.t.Helper()
-	return c.startWith(self, dir, c.m.Load())
+	return c.startWith(self, c.newDir(), c.m.Load())
+}
+
+func (c *simCluster) newDir() string {
+	c.t.Helper()
+	dir, err := os.MkdirTemp(c.root, "")
+	must(c.t, err)
+	return dir
 }
 
 // startWith starts a process that knows a map, which may be outdated.
@@ -103,7 +124,7 @@ func (c *simCluster) startWith(self sharding.Node, dir string, m *sharding.Map) 
 			c.t.Errorf("%s: %v", self.ID, err)
 		}
 	}
-	logs, err := raftlog.Open(raftlog.Config{Dir: dir, JournalBytes: 8 << 20, Fatal: fatal})
+	logs, err := raftlog.Open(raftlog.Config{Dir: dir, Gather: c.gather, JournalBytes: 8 << 20, Fatal: fatal})
 	must(c.t, err)
 	n.closers = append(n.closers, logs.Close)
 	votes, err := raftlog.OpenVotes(raftlog.VotesConfig{Path: filepath.Join(dir, datadir.VotesFile), Fatal: fatal})
@@ -128,7 +149,7 @@ func (c *simCluster) startWith(self sharding.Node, dir string, m *sharding.Map) 
 	c.nodes[self.ID] = n
 	c.mu.Unlock()
 	apart(func() { // the node may stop here
-		if err := n.set.OpenPlaced(n.seen.Load()); err != nil {
+		if err := errors.Join(n.set.ReplaySplits(), n.set.OpenPlaced(n.seen.Load())); err != nil {
 			c.t.Error(err)
 		}
 	})
@@ -162,8 +183,8 @@ func (c *simCluster) all() (nodes []*simNode) {
 	return nodes
 }
 
-// crash kills processes, and starts them again with what was on their disks: the store has lost all that was
-// not flushed.
+// crash cuts the power of nodes, and starts them again with what was on their disks: the store has lost all that
+// was not flushed.
 func (c *simCluster) crash(nodes ...*simNode) {
 	c.t.Helper()
 	for _, n := range nodes {
@@ -172,7 +193,7 @@ func (c *simCluster) crash(nodes ...*simNode) {
 	synctest.Wait() // nothing is being written now
 	dirs := make([]string, len(nodes))
 	for i, n := range nodes {
-		dirs[i] = c.t.TempDir()
+		dirs[i] = c.newDir()
 		must(c.t, os.CopyFS(dirs[i], os.DirFS(n.dir)))
 	}
 	for i, n := range nodes {
@@ -186,134 +207,10 @@ func (c *simCluster) halt(n *simNode) {
 	n.down.Store(true)
 	close(n.gone)
 	n.stop()
+	must(c.t, os.RemoveAll(n.dir))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.nodes, n.self.ID)
-}
-
-// reach returns a node for a message, or nil if none arrives there.
-func (n *simNode) reach(to sharding.NodeID) *simNode {
-	n.c.mu.Lock()
-	defer n.c.mu.Unlock()
-	other := n.c.nodes[to]
-	if n.down.Load() || other == nil || other.down.Load() || to != n.self.ID && (n.c.cut[to] || n.c.cut[n.self.ID]) {
-		return nil
-	}
-	return other
-}
-
-var errCut = errors.New("no network")
-
-func (n *simNode) identity() transport.Identity {
-	return transport.Identity{Role: transport.RoleNode, Name: string(n.self.ID)}
-}
-
-func (n *simNode) Send(to string, _ transport.Lane, msg []byte) error {
-	if other := n.reach(sharding.NodeID(to)); other != nil {
-		other.set.Net.Receive(n.identity(), msg)
-	}
-	return nil
-}
-
-// buffered is the receiving end of a pipe. Like a TCP connection, it takes an answer while the other side is still
-// sending, and delivers it after Close.
-type buffered struct {
-	net.Conn
-	busy *sync.WaitGroup
-}
-
-func (b *buffered) Write(p []byte) (int, error) {
-	p = bytes.Clone(p)
-	b.busy.Go(func() { _, _ = b.Conn.Write(p) })
-	return len(p), nil
-}
-
-func (b *buffered) Close() error {
-	if err := b.SetReadDeadline(time.Now()); err != nil { // ends a Read in progress
-		return err
-	}
-	b.busy.Go(func() {
-		time.Sleep(time.Millisecond)
-		_ = b.SetReadDeadline(time.Time{})
-		_, _ = io.Copy(io.Discard, b.Conn)
-	})
-	return nil
-}
-
-// closing tells when a connection is closed.
-type closing struct {
-	net.Conn
-	once   sync.Once
-	closed chan struct{}
-}
-
-func (c *closing) Close() error {
-	c.once.Do(func() { close(c.closed) })
-	return c.Conn.Close()
-}
-
-func (n *simNode) DialBulk(_ context.Context, to string) (net.Conn, error) {
-	other := n.reach(sharding.NodeID(to))
-	if other == nil {
-		return nil, errCut
-	}
-	near, far := net.Pipe()
-	n.c.busy.Go(func() { other.set.Net.ReceiveBulk(n.identity(), &buffered{far, &n.c.busy}) })
-	sent := &closing{Conn: near, closed: make(chan struct{})}
-	n.c.busy.Go(func() { // the connection ends with its sender, or with either process
-		select {
-		case <-sent.closed:
-		case <-n.gone:
-		case <-other.gone:
-		}
-		_ = errors.Join(near.Close(), far.Close())
-	})
-	return sent, nil
-}
-
-// ask makes a call for readindex.Confirmer.
-func (n *simNode) ask(_ context.Context, server raft.ServerID, checks []readindex.TermCheck) ([]readindex.TermAnswer, error) {
-	other := n.reach(datadir.NodeOf(server))
-	if other == nil {
-		return nil, errCut
-	}
-	answers := make([]readindex.TermAnswer, len(checks))
-	for i, check := range checks {
-		answers[i] = other.set.CheckTerm(check)
-	}
-	return answers, nil
-}
-
-func (n *simNode) Self() peer.Self {
-	return peer.Self{Name: n.self.ID, Server: datadir.ServerOf(n.self), Storage: n.self.Storage, Addr: n.self.Addr}
-}
-func (n *simNode) Map() *sharding.Map                                  { return n.seen.Load() }
-func (n *simNode) ConfirmedMap(context.Context) (*sharding.Map, error) { return n.c.m.Load(), nil }
-
-func (n *simNode) Progress(_ context.Context, server raft.ServerID, s sharding.Shard) (peer.Progress, error) {
-	other := n.reach(datadir.NodeOf(server))
-	if other == nil {
-		return peer.Progress{}, errCut
-	}
-	if r := other.set.Get(s); r != nil && r.self == server {
-		if group := r.raft.Load(); group != nil {
-			return peer.Progress{Newcomer: r.Newcomer(), Commit: group.CommitIndex()}, nil
-		}
-	}
-	return peer.Progress{}, fmt.Errorf("%s has no shard %d", server, s)
-}
-
-func (n *simNode) ReadIndex(ctx context.Context, leader sharding.NodeID, s sharding.Shard) (uint64, error) {
-	other := n.reach(leader)
-	if other == nil {
-		return 0, errCut
-	}
-	r := other.set.Get(s)
-	if r == nil {
-		return 0, errors.New("no replica")
-	}
-	index, err := r.Confirmed(ctx)
-	return index, err
 }
 
 // eventually waits, in virtual time, until ok returns "".
@@ -325,9 +222,22 @@ func (c *simCluster) eventually(ok func() string) {
 			return
 		}
 		if time.Since(began) > patience {
-			c.t.Fatalf("after %v: %s", patience, missing)
+			c.t.Fatalf("after %v: %s\n%s", patience, missing, c.describe())
 		}
 	}
+}
+
+// describe returns the status of all replicas.
+func (c *simCluster) describe() (text string) {
+	for _, n := range c.all() {
+		for _, shard := range slices.Sorted(maps.Keys(n.set.All())) {
+			r := n.set.Get(shard)
+			s := r.Status()
+			text += fmt.Sprintf("%s, shard %d: %s %s in term %d, newcomer: %t, voters %s; snapshot %d, applied %d, committed %d, last %d\n",
+				r.self, shard, s.Role, s.Reason, s.Term, r.Newcomer(), r.Voters(), s.Snapshot, s.Applied, s.Commit, s.Last)
+		}
+	}
+	return text
 }
 
 // leader waits for the leader of a shard.

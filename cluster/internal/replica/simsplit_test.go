@@ -3,87 +3,149 @@ package replica
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"math/rand/v2"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/jepsen/sim"
+	"github.com/manykv/manykv/sharding"
 )
 
-// TestSimSplits splits shards again and again while clients write, and nodes crash, lose their network, hand over
-// their shards, forget their logs and learn of the newest map late.
+// TestSimSplits splits shards three times on four nodes while clients write. Meanwhile nodes lose power, also at
+// each step of a birth, fall behind, learn of maps late and are replaced; shards move, truncate their logs and
+// change their leaders; and buckets are deleted. With -v it prints how often each of these happened.
 func TestSimSplits(t *testing.T) {
+	events := &tally{counts: make(map[string]int)}
 	sim.Run(t, 2, nil, func(t *testing.T, s *sim.Seed) {
 		synctest.Test(t, func(t *testing.T) {
 			s.Begin()
-			c := newSimCluster(t)
+			c := newSimCluster(t, 4)
 			defer c.stop()
+			c.pace = 150 * time.Millisecond
 			c.leader(parentShard)
-			var calm atomic.Bool // no node stops any more
-			c.reached = func(n *simNode, step string) {
-				if !calm.Load() && rand.IntN(8) == 0 && n.down.CompareAndSwap(false, true) {
-					s.Note("%s stops at %s", n.self.ID, step)
-					runtime.Goexit()
-				}
+			meta, done := newSimMeta(c, s.Note)
+			defer done()
+			x := &splitSim{c: c, s: s, meta: meta, rng: s.Source("faults"), events: events}
+			c.reached = x.reached
+			var buckets []uint64 // the first one also has the counters
+			for i := range 3 {
+				buckets = append(buckets, meta.fill(fmt.Sprint("b", i)))
 			}
-			rng := s.Source("faults")
-			c.underWrites(func() {
-				for range 4 {
-					done := make(chan error, 1)
-					go func() { done <- c.drive(s) }()
-					for faults, splitting := 1+rng.IntN(4), true; splitting; faults-- {
-						if faults > 0 {
-							c.fault(s, rng)
-						}
-						select {
-						case err := <-done:
-							must(t, err)
-							splitting = false
-						case <-time.After(time.Duration(rng.Int64N(int64(2 * time.Second)))):
-							c.heal()
-						}
-					}
-				}
-				calm.Store(true)
-				c.heal()
-				c.heal() // nodes that have just started learn of the newest map, too
-			})
+			c.underWrites(x.run)
+			for i, id := range buckets {
+				meta.checkBucket(fmt.Sprint("b", i), id)
+			}
 		})
 	})
+	for _, event := range slices.Sorted(maps.Keys(events.counts)) {
+		t.Logf("%7d × %s", events.counts[event], event)
+	}
 }
 
-// drive splits the widest shard, as the leader of the meta group does.
-func (c *simCluster) drive(s *sim.Seed) error {
-	parent, first := c.m.Load().Widest()
-	m, err := c.m.Load().WithReserved(parent, first)
-	if err != nil {
-		return err
+// tally counts the events of all seeds.
+type tally struct {
+	mu     sync.Mutex
+	counts map[string]int
+}
+
+// splitSim is one seed of TestSimSplits.
+type splitSim struct {
+	c      *simCluster
+	s      *sim.Seed
+	meta   *simMeta
+	rng    *rand.Rand // only for the test's goroutine
+	events *tally
+
+	calm    atomic.Bool   // there are no more faults
+	settled atomic.Uint64 // the newest epoch in which the controller had nothing to do
+	// replaced is the epoch in which a node was last replaced. A cluster survives the loss of one disk at a time.
+	replaced uint64
+}
+
+func (x *splitSim) note(event string, detail any) {
+	if x.c.m.Load().Splitting() != nil {
+		event += " during a split"
 	}
-	c.m.Store(m)
-	child := m.Group(parent).Child
-	for began := time.Now(); time.Since(began) < 2*time.Minute; time.Sleep(50 * time.Millisecond) {
-		for _, n := range c.all() {
-			r := n.leads(parent)
-			if r == nil {
-				continue
+	x.s.Note("%s: %v", event, detail)
+	x.events.mu.Lock()
+	defer x.events.mu.Unlock()
+	x.events.counts[event]++
+}
+
+// reached sometimes stops a node at a step of a split, or disconnects one.
+func (x *splitSim) reached(n *simNode, step string) {
+	if step == "cluster.birth.replayed" {
+		x.note("a log is replayed", n.self.ID)
+	}
+	switch chance := rand.IntN(16); {
+	case x.calm.Load():
+	case chance == 0 && n.down.CompareAndSwap(false, true):
+		x.note("a node stops at "+step, n.self.ID)
+		if step != "cluster.birth.decided" { // that is a goroutine of Raft's
+			runtime.Goexit()
+		}
+	case chance == 1 || chance < 6 && step == "cluster.split.ready":
+		nodes := x.c.all()
+		late := nodes[rand.IntN(len(nodes))]
+		x.note("a node is disconnected at "+step, late.self.ID)
+		x.c.connect(late, false)
+	}
+}
+
+// run splits shards under faults, and then waits until all that has begun is done.
+func (x *splitSim) run() {
+	var todo atomic.Pointer[error]
+	ctx, stop := context.WithCancel(context.Background())
+	var controller sync.WaitGroup
+	defer controller.Wait()
+	defer stop()
+	controller.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
+			epoch, err := x.c.m.Load().Epoch, x.meta.step()
+			if todo.Store(&err); err == nil {
+				x.settled.Store(epoch)
 			}
-			var born uint64
-			var did string
-			err := errors.New("the node has stopped")
-			apart(func() { born, did, err = r.Split(context.Background(), child, first) })
-			s.Note("%s splits %d at %d: %d %q %v", n.self.ID, parent, first, born, did, err)
-			if born != 0 {
-				m, err := m.WithPublished(parent, born)
-				c.m.Store(m)
-				return err
+		}
+	})
+	until := func(faults int, done func(m *sharding.Map) bool) {
+		for began := time.Now(); faults > 0 || !done(x.c.m.Load()); faults-- {
+			if faults > 0 {
+				x.fault()
+			}
+			time.Sleep(time.Duration(x.rng.Int64N(int64(time.Second) >> x.rng.IntN(5))))
+			x.heal(faults <= 0)
+			if time.Since(began) > 2*time.Minute {
+				x.c.t.Fatalf("not done after two minutes: %v\n%s", *todo.Load(), x.c.describe())
 			}
 		}
 	}
-	return errors.New("a split has not ended in two minutes")
+	for range 3 {
+		until(0, x.reserve)
+		until(1+x.rng.IntN(5), func(m *sharding.Map) bool { return m.Splitting() == nil })
+		until(x.rng.IntN(3), func(*sharding.Map) bool { return true })
+	}
+	x.calm.Store(true)
+	x.heal(true)
+	x.settled.Store(0)
+	until(0, func(m *sharding.Map) bool {
+		dropping, err := x.meta.catalog.Dropping()
+		return err == nil && len(dropping) == 0 && x.settled.Load() == m.Epoch
+	})
+	x.heal(true)
+}
+
+// reserve begins to split any shard, and reports whether it could.
+func (x *splitSim) reserve(m *sharding.Map) bool {
+	g := &m.Groups[x.rng.IntN(len(m.Groups))]
+	return x.meta.decide(fsm.AppendReserve(nil, m.Epoch, g.Shard, g.Range.Middle())).Err == nil
 }
 
 // apart calls f in a goroutine of its own, which may end if a node stops.
@@ -93,49 +155,113 @@ func apart(f func()) {
 	done.Wait()
 }
 
-// fault does something to some nodes.
-func (c *simCluster) fault(s *sim.Seed, rng *rand.Rand) {
-	nodes := c.all()
-	rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
-	some := nodes[:1+rng.IntN(len(nodes))]
-	switch kind := rng.IntN(5); kind {
-	case 0:
-		s.Note("%d nodes crash, %s first", len(some), some[0].self.ID)
+// fault does something to some nodes, to a shard or to a bucket.
+func (x *splitSim) fault() {
+	c, nodes := x.c, x.c.all()
+	x.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+	some, n := nodes[:1+x.rng.IntN(len(nodes))], nodes[0]
+	which := fmt.Sprintf("%d nodes, %s first", len(some), n.self.ID)
+	switch x.rng.IntN(8) {
+	case 0, 1:
+		x.note("power fails", which)
 		c.crash(some...)
-	case 1:
-		s.Note("%s loses its network", some[0].self.ID)
-		c.connect(some[0], false)
 	case 2:
-		s.Note("%d nodes forget their logs, %s first", len(some), some[0].self.ID)
+		x.note("a node is disconnected", n.self.ID)
+		c.connect(n, false)
+	case 3:
+		if x.settled.Load() < x.replaced {
+			return // a voter that needs a snapshot is a newcomer in the child, which would be a second loss
+		}
+		x.note("logs are truncated", which)
 		for _, n := range some {
 			for _, r := range n.set.All() {
 				_ = r.Snapshot(c.t.Context(), 0) // it may be busy with another one
 			}
 		}
-	case 3:
-		s.Note("%s hands over", some[0].self.ID)
-		for _, r := range some[0].set.All() {
+	case 4:
+		x.note("a node hands over", n.self.ID)
+		for _, r := range n.set.All() {
 			ctx, done := context.WithTimeout(c.t.Context(), time.Second)
 			_ = r.HandOver(ctx, "") // there may be nobody
 			done()
 		}
+	case 5:
+		x.move()
+	case 6:
+		x.replace(n)
+	case 7:
+		if name := fmt.Sprint("b", 1+x.rng.IntN(2)); x.meta.decide(fsm.AppendDeleteBucket(nil, name, 0)).Err == nil {
+			x.note("a bucket is deleted", name)
+		}
 	}
 }
 
-// heal connects all nodes, and makes some do what their control goroutine does.
-func (c *simCluster) heal() {
-	c.t.Helper()
-	m := c.m.Load()
+// move begins to move any shard to the node that does not have it, if the map allows that.
+func (x *splitSim) move() {
+	m := x.c.m.Load()
+	g := &m.Groups[x.rng.IntN(len(m.Groups))]
+	spare := slices.IndexFunc(m.Nodes, func(n sharding.Node) bool { return !g.Holds(n.ID) })
+	if spare < 0 || x.settled.Load() < x.replaced {
+		return
+	}
+	mv := sharding.Move{Shard: g.Shard, Adding: m.Nodes[spare].ID, Removing: g.Replicas[x.rng.IntN(len(g.Replicas))]}
+	if x.meta.decide(fsm.AppendMove(nil, m.Epoch, mv)).Err == nil {
+		x.note("a shard moves", mv)
+	}
+}
+
+// replace gives a node an empty disk, if the other nodes' replicas are complete.
+func (x *splitSim) replace(lost *simNode) {
+	synctest.Wait()
+	m := x.c.m.Load()
+	if x.settled.Load() < x.replaced || slices.ContainsFunc(m.Groups, func(g sharding.Group) bool { return g.Moving() || !x.survives(&g, lost) }) {
+		return
+	}
+	x.note("a node is replaced", lost.self.ID)
+	lost.down.Store(true)
+	self := lost.self
+	self.Storage += uint64(len(m.Nodes))
+	must(x.c.t, x.meta.decide(fsm.AppendReplaceNode(nil, self.ID, self.Storage, self.Addr)).Err)
+	x.replaced = x.c.m.Load().Epoch
+	x.c.halt(lost)
+	x.c.start(self)
+}
+
+// survives reports whether all replicas of a group but one vote, and can catch up without a snapshot.
+func (x *splitSim) survives(g *sharding.Group, lost *simNode) bool {
+	var covered, applied []uint64
+	for _, id := range g.Replicas {
+		if id == lost.self.ID {
+			continue
+		}
+		r := x.c.node(id).set.Get(g.Shard)
+		if r == nil || r.Newcomer() || len(r.Voters()) != len(g.Replicas) {
+			return false
+		}
+		index, _ := r.snapshots.Covered()
+		covered, applied = append(covered, index), append(applied, r.machine.Position().Index)
+	}
+	return slices.Min(applied) >= slices.Max(covered)
+}
+
+// heal restarts nodes that have stopped, connects the others, and makes them do what their control goroutine does.
+// Unless all is set, it leaves some nodes behind.
+func (x *splitSim) heal(all bool) {
+	c := x.c
 	for _, n := range c.all() {
-		c.connect(n, true)
-		if n.down.Load() {
+		if !all && x.rng.IntN(2) == 0 {
+			continue
+		}
+		if c.connect(n, true); n.down.Load() {
 			c.crash(n)
 			continue
 		}
+		m := c.m.Load()
 		n.seen.Store(m)
 		apart(func() {
-			if err := errors.Join(n.set.OpenPlaced(m), n.set.RestartAiling(c.t.Context())); err != nil {
-				c.t.Error(err)
+			err := errors.Join(n.set.OpenPlaced(m), n.set.RestartAiling(c.t.Context()))
+			if _, dropErr := n.set.DropSurplus(c.t.Context(), m); err != nil || dropErr != nil {
+				c.t.Error(errors.Join(err, dropErr))
 			}
 		})
 	}

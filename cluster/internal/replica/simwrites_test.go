@@ -34,7 +34,7 @@ func (c *simCluster) newCounters(client uint64) *counters {
 
 // increment increments a key once. It returns false if nobody has answered in time.
 func (k *counters) increment(key string) bool {
-	time.Sleep(time.Duration(1+rand.IntN(40)) * time.Millisecond) // or virtual time would not advance
+	time.Sleep(time.Millisecond + rand.N(k.c.pace)) // or virtual time would not advance
 	k.seq++
 	command := kv.AppendIncrement(nil, kv.Origin{Client: k.client, Seq: k.seq, Acked: k.seq - 1}, 1, key, 1)
 	for began := time.Now(); time.Since(began) < patience; time.Sleep(10 * time.Millisecond) {
@@ -73,6 +73,8 @@ func (c *simCluster) underWrites(test func()) {
 	c.t.Helper()
 	var stop atomic.Bool
 	var busy sync.WaitGroup
+	defer busy.Wait()
+	defer stop.Store(true) // if the test fails
 	var clients []*counters
 	for client := range uint64(4) {
 		k := c.newCounters(client + 1)
@@ -105,11 +107,15 @@ func (c *simCluster) check(clients []*counters) {
 		var hashes []fsm.StateHash
 		c.eventually(func() string {
 			hashes = nil
-			for _, n := range c.all() {
+			for _, id := range m.Group(s).Replicas {
+				n := c.node(id)
 				must(c.t, n.set.RestartAiling(c.t.Context())) // as its control goroutine does
 				r := n.set.Get(s)
 				if r == nil || r.raft.Load() == nil || r.Newcomer() {
 					return fmt.Sprintf("%s has no full replica of shard %d", n.self.ID, s)
+				}
+				if got, want := r.data.Slots(), m.Group(s).Range; got != want {
+					return fmt.Sprintf("shard %d has the slots %v on %s, and %v in the map", s, got, id, want)
 				}
 				hash, err := r.machine.Hash(c.t.Context())
 				must(c.t, err)

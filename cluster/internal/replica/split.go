@@ -54,10 +54,6 @@ func (r *Replica) Split(ctx context.Context, child sharding.Shard, first uint16)
 	if err != nil {
 		return 0, "", err
 	}
-	// What is flushed now delays the child less: its state must be durable before it votes.
-	if err := r.cfg.Store.Flush(); err != nil {
-		return 0, "", err
-	}
 	r.cfg.reach("cluster.split.ready")
 	command := kv.AppendSplit(nil, uint32(child), first, raft.EncodeConfiguration(raft.Configuration{Servers: servers}))
 	if err := r.proposeOwn(ctx, group, command); err != nil {
@@ -67,6 +63,15 @@ func (r *Replica) Split(ctx context.Context, child sharding.Shard, first uint16)
 		r.logger.Debug("followers learn of the split later", "error", err)
 	}
 	return 0, fmt.Sprintf("splitting off shard %d at slot %d", child, first), nil
+}
+
+// prepareSplit empties the write buffer. The entry of a split has to do so, and all writes of the shard would
+// wait for it.
+func (r *Replica) prepareSplit() error {
+	if r.data == nil {
+		return fmt.Errorf("shard %d cannot split", r.shard)
+	}
+	return errors.Join(r.data.Drain(), r.data.Drain()) // the second one moves what has arrived during the first
 }
 
 // child returns a child of the shard, or nil.
@@ -86,19 +91,23 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 		return nil, err
 	}
 	commit := group.CommitIndex()
+	first, _, err := r.logBounds()
+	if err != nil {
+		return nil, err
+	}
 	if r.splitWaits.IsZero() {
 		r.splitWaits = time.Now()
 	}
 	lost := time.Since(r.splitWaits) > absentVoter
 	late := make([]error, len(have))
 	wait.Each(slices.All(have), func(i int, s raft.Server) {
-		switch p, err := r.cfg.Peers.Progress(ctx, s.ID, r.shard); {
+		switch p, err := r.cfg.Peers.PrepareSplit(ctx, s.ID, r.shard); {
 		case err != nil && lost:
 		case err != nil:
 			late[i] = fmt.Errorf("%w for %s: %w", errSplitWaits, s.ID, err)
 		case s.Suffrage != raft.Voter || p.Newcomer:
 			late[i] = fmt.Errorf("%w until %s votes", errSplitWaits, s.ID)
-		case p.Commit+splitLag < commit:
+		case p.Commit+splitLag < commit || p.Commit+1 < first: // after the split it would get no snapshot
 			late[i] = fmt.Errorf("%w for %s, which has %d of %d entries", errSplitWaits, s.ID, p.Commit, commit)
 		}
 	})

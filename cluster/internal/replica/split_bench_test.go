@@ -12,73 +12,122 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// BenchmarkSplit splits the newest shard again and again while clients write, as `manykv bench` does, and
-// reports how long writes of moved keys wait. All three nodes share the machine's disk and processors, so a
-// cluster is faster.
+// BenchmarkSplit splits the widest shard again and again while clients write. It reports the longest write during
+// a split, as the median and the maximum of all splits, and the same for an equally long time before each. All
+// three nodes share the machine's disk and processors, so a cluster is faster. Run it with -benchtime 5x.
 func BenchmarkSplit(b *testing.B) {
-	c := newSimCluster(b)
+	b.Run("single keys", func(b *testing.B) { benchmarkSplit(b, &writeLoad{clients: 8, pairs: 1, pause: 10 * time.Millisecond}) })
+	most := 0.0
+	b.Run("full load", func(b *testing.B) { most = benchmarkSplit(b, &writeLoad{clients: 4, pairs: 100}) })
+	b.Run("half of it", func(b *testing.B) {
+		if most == 0 {
+			b.Skip("needs the result of the full load")
+		}
+		benchmarkSplit(b, &writeLoad{clients: 4, pairs: 100, pause: time.Duration(4 * 100 / (most / 2) * float64(time.Second))})
+	})
+}
+
+// writeLoad is clients that write pairs of 256 bytes.
+type writeLoad struct {
+	clients, pairs int
+	pause          time.Duration // from the beginning of a client's call to that of its next one, at least
+
+	written atomic.Int64
+	longest atomic.Int64 // of the calls that have ended, in nanoseconds
+}
+
+// during returns the longest call that ends while f runs, or in the rest of a second.
+func (l *writeLoad) during(f func()) time.Duration {
+	l.longest.Store(0)
+	rest := time.After(time.Second)
+	f()
+	<-rest
+	return time.Duration(l.longest.Load())
+}
+
+func (l *writeLoad) run(c *simCluster, client int, stop *atomic.Bool) {
+	for i := 0; !stop.Load(); i++ {
+		began := time.Now()
+		c.setMany(fmt.Sprint(client, "/", i%1000, "/"), l.pairs)
+		took := time.Since(began)
+		for known := l.longest.Load(); known < int64(took) && !l.longest.CompareAndSwap(known, int64(took)); {
+			known = l.longest.Load()
+		}
+		l.written.Add(int64(l.pairs))
+		time.Sleep(l.pause - took)
+	}
+}
+
+func benchmarkSplit(b *testing.B, l *writeLoad) (pairsPerSecond float64) {
+	c := foundSimCluster(b, 3, b.TempDir(), 0)
 	defer c.stop()
 	c.leader(parentShard)
-	var began atomic.Int64
-	c.reached = func(_ *simNode, step string) {
-		if step == "cluster.split.ready" {
-			began.Store(time.Now().UnixNano())
-		}
-	}
 	var stop atomic.Bool
-	var written atomic.Int64
 	var clients sync.WaitGroup
-	for client := range 4 {
-		clients.Go(func() {
-			for i := 0; !stop.Load(); i++ {
-				c.setMany(fmt.Sprint(client, "/", i%1000, "/"))
-				written.Add(1)
-			}
-		})
+	for client := range l.clients {
+		clients.Go(func() { l.run(c, client, &stop) })
 	}
 	defer clients.Wait()
 	defer stop.Store(true)
 	time.Sleep(2 * time.Second) // so that the buffers are as full as under a steady load
-	var waits []time.Duration
+	l.written.Store(0)
+	var before, during []time.Duration
 	for b.Loop() {
-		m := c.m.Load()
-		parent := slices.MaxFunc(m.Groups, func(a, b sharding.Group) int { return a.Range.Slots() - b.Range.Slots() })
-		child, first := sharding.Shard(len(m.Groups)+1), parent.Range.Middle()
-		var born uint64
-		for born == 0 {
-			born, _, _ = c.leader(parent.Shard).Split(b.Context(), child, first)
-		}
-		c.leader(child)
-		waits = append(waits, time.Since(time.Unix(0, began.Load())))
-		m, err := m.WithReserved(parent.Shard, first)
-		must(b, err)
-		m, err = m.WithPublished(parent.Shard, born)
-		must(b, err)
-		c.m.Store(m)
-		for _, n := range c.all() {
-			n.seen.Store(m)
-			must(b, n.set.OpenPlaced(m))
-		}
-		time.Sleep(time.Second)
+		before = append(before, l.during(func() {}))
+		parent, _ := c.m.Load().Widest()
+		during = append(during, l.during(func() { c.splitShard(parent) }))
 	}
-	slices.Sort(waits)
-	b.ReportMetric(float64(waits[len(waits)/2].Milliseconds()), "ms-median")
-	b.ReportMetric(float64(waits[len(waits)-1].Milliseconds()), "ms-longest")
-	b.ReportMetric(float64(written.Load()*100)/b.Elapsed().Seconds(), "pairs/s")
+	for name, longest := range map[string][]time.Duration{"before": before, "during": during} {
+		slices.Sort(longest)
+		b.ReportMetric(float64(longest[len(longest)/2].Milliseconds()), "ms-"+name+"-median")
+		b.ReportMetric(float64(longest[len(longest)-1].Milliseconds()), "ms-"+name+"-max")
+	}
+	pairsPerSecond = float64(l.written.Load()) / b.Elapsed().Seconds()
+	b.ReportMetric(pairsPerSecond, "pairs/s")
+	return pairsPerSecond
 }
 
-// setMany writes 100 pairs of 256 bytes.
-func (c *simCluster) setMany(prefix string) {
-	m := c.m.Load()
-	pairs := make(map[sharding.Shard][]kv.Pair)
-	for i := range 100 {
-		key := fmt.Sprint(prefix, i)
-		s := m.ShardOfKey(1, key)
-		pairs[s] = append(pairs[s], kv.Pair{Key: key, Value: make([]byte, 256)})
+// setMany writes pairs, and repeats what is not applied. Like a coordinator, it uses a child before the map has it.
+func (c *simCluster) setMany(prefix string, count int) {
+	var left []kv.Pair
+	for i := range count {
+		left = append(left, kv.Pair{Key: fmt.Sprint(prefix, i), Value: make([]byte, 256)})
 	}
-	var all sync.WaitGroup
-	for s, some := range pairs {
-		all.Go(func() { c.propose(s, kv.AppendSet(nil, kv.Origin{}, 1, some)) })
+	for len(left) > 0 {
+		parts := make(map[sharding.Shard][]kv.Pair)
+		for _, p := range left {
+			s := c.ownerOf(p.Key)
+			parts[s] = append(parts[s], p)
+		}
+		left = nil
+		var mu sync.Mutex // guards left
+		var all sync.WaitGroup
+		for s, part := range parts {
+			all.Go(func() {
+				if c.propose(s, kv.AppendSet(nil, kv.Origin{}, 1, part)).Outcome != kv.OutcomeApplied {
+					time.Sleep(time.Millisecond)
+					mu.Lock()
+					defer mu.Unlock()
+					left = append(left, part...)
+				}
+			})
+		}
+		all.Wait()
 	}
-	all.Wait()
+}
+
+// ownerOf returns the shard that has a key, as far as the leader of the map's shard knows.
+func (c *simCluster) ownerOf(key string) sharding.Shard {
+	slot := sharding.SlotOf(sharding.HashString(1, key))
+	s := c.m.Load().GroupOf(slot).Shard
+	if first := c.node(c.first.Nodes[0].ID).set.Get(s); first != nil {
+		if n := c.node(first.Leader()); n != nil && n.set.Get(s) != nil {
+			for _, child := range n.set.Get(s).data.Children() {
+				if child.Slots.Contains(slot) {
+					return child.Shard
+				}
+			}
+		}
+	}
+	return s
 }

@@ -1,16 +1,13 @@
 package replica
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
-	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -23,14 +20,25 @@ const (
 // split splits the parent in half, and publishes the child.
 func (c *simCluster) split() {
 	c.t.Helper()
-	c.publish(c.begin())
+	c.splitShard(parentShard)
+}
+
+func (c *simCluster) splitShard(s sharding.Shard) {
+	c.t.Helper()
+	c.publishChild(s, c.beginChild(s))
 }
 
 // begin splits the parent, and returns the index with which the child began once it has a leader.
 func (c *simCluster) begin() (born uint64) {
 	c.t.Helper()
+	return c.beginChild(parentShard)
+}
+
+func (c *simCluster) beginChild(of sharding.Shard) (born uint64) {
+	c.t.Helper()
+	m := c.m.Load()
 	c.eventually(func() string {
-		index, _, err := c.leader(parentShard).Split(c.t.Context(), childShard, firstMoved)
+		index, _, err := c.leader(of).Split(c.t.Context(), sharding.Shard(len(m.Groups)+1), m.Group(of).Range.Middle())
 		if err != nil {
 			return err.Error()
 		}
@@ -45,11 +53,23 @@ func (c *simCluster) begin() (born uint64) {
 // publish gives all nodes a map that has the child.
 func (c *simCluster) publish(born uint64) {
 	c.t.Helper()
-	m, err := c.m.Load().WithReserved(parentShard, firstMoved)
+	c.publishChild(parentShard, born)
+}
+
+func (c *simCluster) publishChild(of sharding.Shard, born uint64) {
+	c.t.Helper()
+	m, err := c.m.Load().WithReserved(of, c.m.Load().Group(of).Range.Middle())
 	must(c.t, err)
-	m, err = m.WithPublished(parentShard, born)
+	m, err = m.WithPublished(of, born)
 	must(c.t, err)
 	c.m.Store(m)
+	c.spreadMap()
+}
+
+// spreadMap gives all nodes the newest map.
+func (c *simCluster) spreadMap() {
+	c.t.Helper()
+	m := c.m.Load()
 	for _, n := range c.all() {
 		n.seen.Store(m)
 		must(c.t, n.set.OpenPlaced(m))
@@ -74,9 +94,9 @@ func TestSplitAndPowerFailure(t *testing.T) {
 		count int
 		steps []string
 	}{
-		{"leader", 1, []string{"cluster.split.ready", "cluster.birth.applied", "cluster.birth.flushed", "cluster.birth.noted"}},
-		{"followers", 2, []string{"cluster.birth.applied", "cluster.birth.flushed", "cluster.birth.noted"}},
-		{"all", 3, []string{"cluster.birth.applied", "cluster.birth.flushed", "cluster.birth.noted"}},
+		{"leader", 1, []string{"cluster.split.ready", "cluster.birth.applied", "cluster.birth.noted"}},
+		{"followers", 2, []string{"cluster.birth.applied", "cluster.birth.noted"}},
+		{"all", 3, []string{"cluster.birth.applied", "cluster.birth.noted"}},
 	} {
 		for _, step := range c.steps {
 			t.Run(c.who+" at "+step, func(t *testing.T) { powerFailure(t, c.who, c.count, step) })
@@ -239,14 +259,13 @@ func TestAChildIsBornOnce(t *testing.T) {
 		c.underWrites(func() {
 			c.split()
 			back := followers[0].set
-			back.changing.Lock()
 			must(t, back.drop(childShard))
 			must(t, back.drop(parentShard))
 			must(t, back.open(c.m.Load().Group(childShard)))
-			back.changing.Unlock()
 			c.caughtUp(back, childShard)
 			must(t, back.OpenPlaced(c.m.Load()))
 			c.caughtUp(back, parentShard)
+			time.Sleep(time.Second) // until it has applied the split again
 			must(t, back.cfg.Store.Flush())
 			c.crash(followers[0])
 		})
@@ -264,43 +283,28 @@ func (c *simCluster) caughtUp(s *Set, shard sharding.Shard) {
 	})
 }
 
-// A node that loses its disk during a split gets both shards like any new node.
+// A node that loses its disk during a split gets both shards like any new node. The split goes on: the parent's
+// log has it already.
 func TestSplitWithAReplacedNode(t *testing.T) {
 	inSim(t, func(t *testing.T, c *simCluster) {
+		meta, done := newSimMeta(c, t.Logf)
+		defer done()
 		_, followers := c.others()
 		lost := followers[0]
 		c.underWrites(func() {
-			born := c.begin()
+			must(t, meta.decide(fsm.AppendReserve(nil, c.m.Load().Epoch, parentShard, firstMoved)).Err)
+			c.begin()
 			c.halt(lost)
-			m, err := c.m.Load().WithStorage(lost.self.ID, 9, lost.self.Addr)
-			must(t, err)
-			c.m.Store(m)
-			for _, n := range c.all() {
-				n.seen.Store(m)
-			}
-			self, _ := m.Node(lost.self.ID)
-			n := c.start(self, t.TempDir())
-			c.reconfigure(parentShard)
-			c.caughtUp(n.set, parentShard)
-			c.publish(born)
-			c.reconfigure(childShard)
-			c.caughtUp(n.set, childShard)
+			must(t, meta.decide(fsm.AppendReplaceNode(nil, lost.self.ID, 9, lost.self.Addr)).Err)
+			self, _ := c.m.Load().Node(lost.self.ID)
+			c.start(self)
+			c.eventually(func() string {
+				c.spreadMap()
+				if err := meta.step(); err != nil {
+					return err.Error()
+				}
+				return ""
+			})
 		})
-	})
-}
-
-// reconfigure gives a shard the servers that the map wants.
-func (c *simCluster) reconfigure(s sharding.Shard) {
-	c.t.Helper()
-	var want []raft.ServerID
-	for _, node := range c.m.Load().Nodes {
-		want = append(want, datadir.ServerOf(node))
-	}
-	c.eventually(func() string {
-		did, err := c.leader(s).Reconfigure(c.t.Context(), want, func(context.Context, []raft.Server, Change) (string, error) { return "", nil })
-		if err != nil {
-			did = err.Error()
-		}
-		return did
 	})
 }

@@ -84,7 +84,6 @@ func (r *Replica) attach() *raftnet.Group {
 		return r.net.Newcomer(uint32(r.shard))
 	}
 	if r.newborn {
-		r.newborn = false
 		return r.net.Newborn(uint32(r.shard))
 	}
 	return r.net.Group(uint32(r.shard))

@@ -8,7 +8,6 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/kv"
 )
 
 // applier adapts a state machine to Raft. It implements raft.BatchingFSM, not only raft.FSM,
@@ -32,12 +31,9 @@ func (a applier) ApplyBatch(logs []*raft.Log) []any {
 	entries := make([]fsm.Entry, len(logs))
 	for i, l := range logs {
 		entries[i] = datadir.EntryOf(l)
-		if kv.KindOf(entries[i].Command) == kv.KindSplit {
-			entries[i].Childless = !a.s.cfg.Bears(l.Data)
-		}
 	}
 	a.applying()
-	results := a.s.cfg.Machine.Apply(entries)
+	results := a.s.cfg.Apply(entries)
 	responses := make([]any, len(results))
 	for i := range results {
 		responses[i] = results[i]

@@ -41,7 +41,8 @@ type Config struct {
 	Votes   *raftlog.ShardVotes // the notes are stored with them
 	Fatal   func(error)         // stops the node
 	Held    func() error        // returns why no snapshot may be taken or sent now, or nil
-	Bears   func([]byte) bool   // reports whether this node gets a replica of the child of a split command
+	// Apply applies entries to Machine, and decides for each split whether this node gets the child.
+	Apply func([]fsm.Entry) []fsm.Result
 }
 
 // Store is the raft.SnapshotStore of one replica.

@@ -1,0 +1,102 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/sharding"
+)
+
+// A child runs before its state is flushed, since a flush of a busy store takes up to a second. Until the
+// next flush, the parent's log stands in for that state:
+//
+//   - The log is durable up to the split, because no machine gets ahead of its log (raftlog.AsyncLog).
+//   - The child's note proves that the split was committed, and so were all entries before it.
+//   - A log loses committed entries only after a flush of the whole store: when its replica takes a
+//     snapshot, installs one, or is dropped. That flush includes the child's state.
+//
+// So after a crash, a child has its state, or ReplaySplits can create it again.
+
+// replayBytes limits how much of a log ReplaySplits applies at once.
+const replayBytes = 4 << 20
+
+// ReplaySplits restores the state of children that a crash has left without one. It must be called before
+// any replica is opened or dropped.
+func (s *Set) ReplaySplits() error {
+	if seededbug.On(seededbug.SplitNotReplayed) {
+		return nil
+	}
+	replayed := false
+	// A child has a higher number than its parent, which may need a replay itself.
+	for child := sharding.Shard(1); child <= sharding.ShardLimit; child++ {
+		note, err := datadir.ReadSnapshotNote(s.cfg.Votes.Shard(uint32(child)), datadir.KeySnapshot)
+		if err != nil || note == nil {
+			continue // a damaged note is reported when its replica is opened
+		}
+		did, err := s.replaySplit(child, note.Index)
+		if err != nil {
+			return fmt.Errorf("restore the first state of shard %d: %w", child, err)
+		}
+		replayed = replayed || did
+	}
+	if !replayed {
+		return nil
+	}
+	s.cfg.reach("cluster.birth.replayed")
+	return s.cfg.Store.Flush() // a replica that starts takes its state for durable, and may trim its log
+}
+
+// replaySplit applies the log of a child's parent up to the entry with which the child began, unless the
+// child has a state. If no log leads there, the child has lost its state, and is quarantined.
+func (s *Set) replaySplit(child sharding.Shard, born uint64) (did bool, err error) {
+	if here, err := s.cfg.Store.Holds(child); here || err != nil {
+		return false, err
+	}
+	for _, shard := range s.cfg.Logs.Shards() {
+		var l raft.Log
+		err := s.cfg.Logs.Shard(shard).GetLog(born, &l)
+		if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
+			return false, err
+		}
+		if c, _, ok := splitOf(datadir.EntryOf(&l).Command); ok && c == child {
+			return s.replay(sharding.Shard(shard), child, born)
+		}
+	}
+	return false, nil
+}
+
+func (s *Set) replay(parent, child sharding.Shard, born uint64) (did bool, err error) {
+	data, err := s.cfg.Store.Data(parent)
+	if err != nil {
+		return false, err
+	}
+	log, next := s.cfg.Logs.Shard(uint32(parent)), data.Position().Index+1
+	if first, err := log.FirstIndex(); err != nil || first > next || next > born {
+		return false, err
+	}
+	s.cfg.Logger.Info("applying the log up to a split", "shard", parent, "child", child, "from", next, "to", born)
+	for next <= born {
+		var entries []fsm.Entry
+		for bytes := 0; next <= born && bytes < replayBytes; next++ {
+			var l raft.Log
+			if err := log.GetLog(next, &l); err != nil {
+				return false, fmt.Errorf("entry %d of shard %d: %w", next, parent, err)
+			}
+			e := datadir.EntryOf(&l)
+			if c, servers, ok := splitOf(e.Command); ok && c != child {
+				e.Childless = !s.bears(c, servers)
+			}
+			entries, bytes = append(entries, e), bytes+len(l.Data)
+		}
+		results := data.Apply(entries)
+		if data.Position().Index < next-1 { // the store has failed
+			return false, results[len(results)-1].Err
+		}
+	}
+	return true, nil
+}
