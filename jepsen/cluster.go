@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,7 +46,9 @@ type Setup struct {
 	// Dir is a folder for everything: certificates, data, logs.
 	Dir   string
 	Nodes int
-	Seed  uint64
+	// Spares is the number of further nodes, which are prepared but not started.
+	Spares int
+	Seed   uint64
 	// Network gives every node a network of its own, and Disks a disk of its own, on which faults
 	// can be injected.
 	Network, Disks bool
@@ -71,7 +74,10 @@ type Setup struct {
 
 // Cluster is the nodes of a run.
 type Cluster struct {
-	Nodes []*Node
+	// Nodes are the members, and Spares the nodes that can be added.
+	Nodes, Spares []*Node
+
+	all   []*Node // members or not
 	setup Setup
 	net   *vnet.Network
 	disks []*disk.Disk
@@ -89,7 +95,7 @@ func Form(ctx context.Context, s Setup) (_ *Cluster, err error) {
 		}
 	}()
 	var names []string
-	for i := range s.Nodes {
+	for i := range s.Nodes + s.Spares {
 		names = append(names, nodeName(i))
 	}
 	c.certificates = &Certificates{dir: filepath.Join(s.Dir, "certs"), program: s.Program}
@@ -111,6 +117,7 @@ func Form(ctx context.Context, s Setup) (_ *Cluster, err error) {
 			return nil, err
 		}
 	}
+	c.Nodes, c.Spares = slices.Clone(c.all[:s.Nodes]), slices.Clone(c.all[s.Nodes:])
 	if err := startTogether(c.Nodes...); err != nil {
 		return nil, err
 	}
@@ -172,10 +179,13 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 	}
 	certs := filepath.Join(s.Dir, "certs")
 	args := []string{
-		"server", "--data-dir", node.Dir, "--listen", node.Addr, "--join", strings.Join(addrs, ","),
-		"--bootstrap-expect", fmt.Sprint(s.Nodes), "--ca-file", filepath.Join(certs, "ca.crt"), "--gossip-key-file", filepath.Join(certs, "gossip.key"),
+		"server", "--data-dir", node.Dir, "--listen", node.Addr, "--join", strings.Join(addrs[:s.Nodes], ","),
+		"--ca-file", filepath.Join(certs, "ca.crt"), "--gossip-key-file", filepath.Join(certs, "gossip.key"),
 		"--cert-file", filepath.Join(certs, name+".crt"), "--key-file", filepath.Join(certs, name+".key"),
 		"--journal-bytes", fmt.Sprint(s.JournalBytes),
+	}
+	if i < s.Nodes {
+		args = append(args, "--bootstrap-expect", fmt.Sprint(s.Nodes))
 	}
 	starts := 0
 	node.Process = &Process{Name: name, Command: func() *exec.Cmd {
@@ -200,7 +210,7 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 	if c.net != nil {
 		node.Thread = func(f func() error) error { return c.net.Do(name, f) }
 	}
-	c.Nodes = append(c.Nodes, node)
+	c.all = append(c.all, node)
 	return nil
 }
 
@@ -259,7 +269,7 @@ func dial(ctx context.Context, dir, carrier string, through bool, addrs ...strin
 // Stop stops all nodes as an operator does.
 func (c *Cluster) Stop() error {
 	var errs []error
-	for _, node := range c.Nodes {
+	for _, node := range c.all {
 		errs = append(errs, node.Stop(stopTime), node.Deaths())
 	}
 	return errors.Join(errs...)
@@ -272,7 +282,7 @@ func (c *Cluster) keep(ctx context.Context) error {
 		return nil
 	}
 	var errs []error
-	for _, node := range c.Nodes {
+	for _, node := range c.all {
 		if out, err := exec.CommandContext(ctx, "cp", "-r", node.Dir, node.Dir+".data").CombinedOutput(); err != nil {
 			errs = append(errs, fmt.Errorf("%w: %s", err, out))
 		}
@@ -283,7 +293,7 @@ func (c *Cluster) keep(ctx context.Context) error {
 // Close stops running nodes and removes the network and the disks.
 func (c *Cluster) Close() error {
 	var errs []error
-	for _, node := range c.Nodes {
+	for _, node := range c.all {
 		if node.child != nil {
 			errs = append(errs, Kill(node.Process))
 		}

@@ -60,14 +60,24 @@ func look(ctx context.Context, c *client.Client) (*sharding.Map, []client.Status
 	return m, nodes, err
 }
 
-// placed returns the shards of which a node has replicas. It fails while replicas are being
-// moved, or will be.
-func placed(m *sharding.Map, name sharding.NodeID) (map[uint32]bool, error) {
+// still returns an error while a shard is splitting, or replicas are being moved or will be.
+func still(m *sharding.Map) error {
+	if g := m.Splitting(); g != nil {
+		return fmt.Errorf("shard %d is splitting", g.Shard)
+	}
 	if g := m.Moving(); g != nil {
-		return nil, fmt.Errorf("shard %d is being moved", g.Shard)
+		return fmt.Errorf("shard %d is being moved", g.Shard)
 	}
 	if move, wanted := m.NextMove(); wanted {
-		return nil, fmt.Errorf("shard %d is to be moved", move.Shard)
+		return fmt.Errorf("shard %d is to be moved", move.Shard)
+	}
+	return nil
+}
+
+// placed returns the shards of which a node has replicas. It fails while they may change.
+func placed(m *sharding.Map, name sharding.NodeID) (map[uint32]bool, error) {
+	if err := still(m); err != nil {
+		return nil, err
 	}
 	shards := make(map[uint32]bool)
 	for _, g := range append([]sharding.Group{m.Meta}, m.Groups...) {

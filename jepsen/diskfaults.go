@@ -158,6 +158,9 @@ func (j *injection) killOnSlowDisks() error {
 func (j *injection) flippedBits() error {
 	const most = 8
 	node := j.node()
+	if j.n.leaving[node] { // it may have left before it can be replaced
+		return errTaken
+	}
 	if err := j.hold(theCorrupted, diskOf(node)); err != nil {
 		return err
 	}

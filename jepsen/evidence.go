@@ -35,6 +35,7 @@ type RunSummary struct {
 	Checks     []Check       `json:"checks"`
 	Faults     []Fault       `json:"faults"`
 	Skipped    int           `json:"faults_skipped"`
+	Growth     *Growth       `json:"growth,omitempty"`
 	Recovery   []Recovery    `json:"recovery"`
 	Broken     []string      `json:"broken,omitempty"` // keys
 }
@@ -53,7 +54,11 @@ func (r *Result) Verdict() string {
 			failed++
 		}
 	}
-	return fmt.Sprintf("%s: %d client operations checked, %d faults of %d kinds, %d of %d checks failed", word, r.Operations, len(r.Faults), len(kinds), failed, len(r.Checks))
+	grown := ""
+	if g := r.Growth; g != nil {
+		grown = fmt.Sprintf(", %d splits, %d nodes added", g.Splits, g.Added)
+	}
+	return fmt.Sprintf("%s: %d client operations checked, %d faults of %d kinds%s, %d of %d checks failed", word, r.Operations, len(r.Faults), len(kinds), grown, failed, len(r.Checks))
 }
 
 // Save writes what is needed to understand a run into a folder: the summary, the
@@ -98,7 +103,7 @@ func saveBroken(dir string, operations []Operation, keys []string) (pictures []s
 func (r *Result) summary(cfg Config) RunSummary {
 	return RunSummary{
 		Verdict: r.Verdict(), Replay: cfg.Replay, Seed: cfg.Seed, Nodes: cfg.Nodes, Length: cfg.Length, Took: r.Took,
-		Operations: r.Operations, Checks: r.Checks, Faults: r.Faults, Skipped: r.Skipped, Recovery: r.Recovery(),
+		Operations: r.Operations, Checks: r.Checks, Faults: r.Faults, Skipped: r.Skipped, Growth: r.Growth, Recovery: r.Recovery(),
 		Broken: slices.Concat(r.verdict.Broken, r.verdict.Undecided),
 	}
 }
@@ -121,16 +126,23 @@ func ReadHistory(path string) (_ []Operation, err error) {
 	return ReadLines(z)
 }
 
-// Text returns the checks, the faults and the calls as text for a terminal.
-func (r *Result) Text() string {
+// checksText returns a line for each check.
+func checksText(checks []Check) string {
 	var b strings.Builder
-	for _, c := range r.Checks {
+	for _, c := range checks {
 		mark := "ok    "
 		if !c.OK {
 			mark = "FAILED"
 		}
 		fmt.Fprintf(&b, "%s  %s: %s\n", mark, c.Name, c.Detail)
 	}
+	return b.String()
+}
+
+// Text returns the checks, the faults and the calls as text for a terminal.
+func (r *Result) Text() string {
+	var b strings.Builder
+	b.WriteString(checksText(r.Checks))
 	b.WriteString("time until every shard accepted writes, after single faults:\n")
 	for _, recovery := range r.Recovery() {
 		fmt.Fprintln(&b, " ", recovery)

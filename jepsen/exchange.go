@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/kv"
@@ -56,25 +57,44 @@ func (n *Nemesis) comeBack() error {
 	return errors.Join(errs...)
 }
 
+// upgrade restarts all nodes with their own version, which they keep from now on, so that shards can split.
+func (n *Nemesis) upgrade(ctx context.Context, round int) error {
+	err := n.do(ctx, round, planned{kind: kind{name: Exchange, do: func(j *injection) error {
+		if err := j.holdNodes(n.Nodes...); err != nil {
+			return err
+		}
+		j.detail("all continue as %v, and the format version is upgraded", n.own)
+		for _, node := range n.Nodes {
+			node.Program = n.own
+		}
+		ctx, done := context.WithTimeout(j.life(), catchUpTime+time.Duration(len(n.Nodes))*stopTime)
+		defer done()
+		return n.Upgrade(ctx, n.Nodes)
+	}}})
+	n.Releases, n.Upgrade = nil, nil
+	n.findPossible()
+	return err
+}
+
 // rise waits until the cluster has the newest format version. If the nodes' setting holds it
-// back, it restarts them without the setting, one after the other.
-func (c *Cluster) rise(ctx context.Context, asking *client.Client) error {
+// back, it restarts them without the setting, one after the other, and calls recovered after each.
+func (c *Cluster) rise(ctx context.Context, asking *client.Client, nodes []*Node, recovered func(context.Context) error) error {
 	held := c.setup.ClusterVersion != 0
 	c.setup.ClusterVersion = 0
-	for _, node := range c.Nodes {
+	for _, node := range nodes {
 		if !held {
 			break
 		}
-		if err := errors.Join(Update(node, node.Program, false), Whole(ctx, asking)); err != nil {
+		if err := errors.Join(Update(node, node.Program, false), recovered(ctx)); err != nil {
 			return err
 		}
 	}
 	return until(ctx, ask, func() error {
-		nodes, err := asking.Status(ctx)
+		statuses, err := asking.Status(ctx)
 		if err != nil {
 			return err
 		}
-		for _, n := range nodes {
+		for _, n := range statuses {
 			if n.Err != nil {
 				return fmt.Errorf("node %s: %w", n.Node, n.Err)
 			}

@@ -17,6 +17,11 @@ const (
 	CrashPoint   = "crash at a point"
 	ClockJump    = "clock jump"
 
+	Split      = "split a shard"
+	SplitCrash = "crash during a split"
+	AddNode    = "add a node"
+	RemoveNode = "remove a node"
+
 	Halves    = "partition: halves"
 	Isolate   = "partition: a leader alone"
 	Refused   = "partition: a leader refused"
@@ -52,7 +57,15 @@ type Fault struct {
 	End    int64    `json:"end"`   // when the fault was undone
 	// Awaited: the next round started only when every shard accepted writes.
 	Awaited bool `json:"awaited,omitempty"`
+	// Void: the cluster refused the split.
+	Void bool `json:"void,omitempty"`
 }
+
+// splits reports whether a kind of fault splits a shard.
+func splits(kind string) bool { return kind == Split || kind == SplitCrash }
+
+// changesLayout reports whether a kind of fault changes the cluster's shards or nodes.
+func changesLayout(kind string) bool { return splits(kind) || kind == AddNode || kind == RemoveNode }
 
 // kind is a kind of fault. Kinds that need a network or disks that the cluster does not have
 // are ruled out.
@@ -64,7 +77,7 @@ type kind struct {
 }
 
 // need is a requirement of a kind.
-type need uint8
+type need uint16
 
 const (
 	needsNet          need = 1 << iota
@@ -74,6 +87,7 @@ const (
 	needsCertificates      // that manykv can replace
 	needsClock             // a build whose wall clock can be set
 	needsFive              // nodes
+	needsAdmin             // a client that changes the layout
 )
 
 // kinds returns all kinds of faults.
@@ -91,6 +105,11 @@ func kinds() []kind {
 		{ChangeCA, needsCertificates, 2, (*injection).changeCA},
 		{CrashPoint, needsPoints, 8, (*injection).crashPoint},
 		{ClockJump, needsClock, 3, (*injection).clockJump},
+
+		{AddNode, needsAdmin, 7, (*injection).addNode},
+		{Split, needsAdmin, 12, (*injection).splitShard},
+		{SplitCrash, needsAdmin | needsPoints, 4, (*injection).crashInSplit},
+		{RemoveNode, needsAdmin, 7, (*injection).removeNode},
 
 		{Halves, needsNet, 5, (*injection).halves},
 		{Isolate, needsNet, 7, (*injection).isolate},
@@ -130,6 +149,8 @@ const (
 	quietTime, longestQuiet = 300 * time.Millisecond, 3 * time.Second
 	// latestBegin is the maximum time between the start of a round and that of a fault.
 	latestBegin = time.Second
+	// latestInSplit replaces it in a round with a split, which takes about as long.
+	latestInSplit = 150 * time.Millisecond
 	// shortestPause and longestPause bound a pause: from well below an election
 	// time-out to several.
 	shortestPause, longestPause = 100 * time.Millisecond, 5 * time.Second

@@ -14,20 +14,27 @@ const (
 	moreGoroutines = 300
 	moreFiles      = 150
 	timesMore      = 2
+	// replicaGoroutines is allowed for each replica that a node has gained.
+	replicaGoroutines = 12
 )
 
-// leaked returns an error that names the nodes with more goroutines or open files than allowed.
+// leaked returns an error that names the nodes with more goroutines or open files than allowed. A node that was
+// added is compared with the first founder.
 func leaked(before, now []client.Status) error {
 	had := make(map[string]client.Status)
 	for _, n := range before {
 		had[string(n.Node)] = n
 	}
 	for _, n := range now {
-		b := had[string(n.Node)]
+		b, founder := had[string(n.Node)]
+		if !founder {
+			b = before[0]
+		}
 		if n.Err != nil || b.Err != nil || b.Status == nil {
 			return fmt.Errorf("node %s reports no figures: %w", n.Node, errors.Join(n.Err, b.Err))
 		}
-		if g, most := n.Status.Goroutines, timesMore*b.Status.Goroutines+moreGoroutines; g > most {
+		gained := max(0, len(n.Status.Shards)-len(b.Status.Shards))
+		if g, most := n.Status.Goroutines, timesMore*b.Status.Goroutines+moreGoroutines+gained*replicaGoroutines; g > most {
 			return fmt.Errorf("node %s has %d goroutines, %d before, want at most %d", n.Node, g, b.Status.Goroutines, most)
 		}
 		if f, most := n.Status.OpenFiles, timesMore*b.Status.OpenFiles+moreFiles; f > most {
@@ -42,7 +49,7 @@ func figuresOf(nodes []client.Status) string {
 	var parts []string
 	for _, n := range nodes {
 		if n.Status != nil {
-			parts = append(parts, fmt.Sprintf("%s: %d goroutines, %d files, %d MiB", n.Node, n.Status.Goroutines, n.Status.OpenFiles, n.Status.MemoryBytes>>20))
+			parts = append(parts, fmt.Sprintf("%s: %d replicas, %d goroutines, %d files, %d MiB", n.Node, len(n.Status.Shards), n.Status.Goroutines, n.Status.OpenFiles, n.Status.MemoryBytes>>20))
 		}
 	}
 	return strings.Join(parts, "; ")

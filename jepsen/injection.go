@@ -19,9 +19,11 @@ type injection struct {
 	rand  *rand.Rand
 	fault Fault
 	held  []string // resources that no other fault may use meanwhile
+	// release lets the round's other faults begin, if they wait for this one.
+	release func()
 }
 
-// errTaken is returned if another fault holds what this one needs.
+// errTaken is returned if another fault holds what this one needs, or if there is nothing to do.
 var errTaken = errors.New("taken by another fault")
 
 // What can be held besides a node's process and disk.
@@ -83,6 +85,9 @@ func (j *injection) some(n int) []*Node {
 func (j *injection) leader() (shard uint32, node *Node) {
 	leaders := j.leaders()
 	shard = uint32(j.rand.IntN(max(1, len(leaders))))
+	if targets := j.n.targets; targets != nil && j.rand.IntN(3) > 0 {
+		shard = uint32(targets[j.rand.IntN(len(targets))])
+	}
 	if at := slices.IndexFunc(j.n.Nodes, func(node *Node) bool { return node.Name == leaders[shard] }); at >= 0 {
 		return shard, j.n.Nodes[at]
 	}

@@ -137,6 +137,9 @@ func (l *Ledger) compare(names []string, pairs []*kv.Pair) error {
 			found = string(pairs[i].Value)
 		}
 		a := l.accounts[name] // no value is empty: "" stands for none
+		if a == nil {
+			a = &account{}
+		}
 		if found != a.acknowledged && !slices.Contains(a.maybe, found) && len(wrong) < mostNamed {
 			wrong = append(wrong, fmt.Errorf("key %s has value %q, want the acknowledged %q or one of unknown outcome %q",
 				name, found, a.acknowledged, a.maybe))

@@ -14,7 +14,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/jepsen/vnet"
+	"github.com/manykv/manykv/sharding"
 )
 
 // Nemesis injects faults in rounds. The faults of a round overlap. After the last one is
@@ -22,7 +24,14 @@ import (
 // accepts writes again. The seed determines the faults and their lengths, but not what
 // the cluster is doing at that time.
 type Nemesis struct {
-	Nodes []*Node
+	// Nodes are the running nodes, and Spares those that can be added. Run moves nodes from one to the other.
+	Nodes, Spares []*Node
+	// Admin splits shards, and adds and removes nodes; if nil, the layout stays as it is.
+	Admin *client.Client
+	// Upgrade, if not nil, ends the time of Releases, which cannot split shards. It restarts the nodes, and returns when
+	// the cluster has the newest format version. It is called once, between two rounds, after UpgradeAfter.
+	Upgrade      func(ctx context.Context, nodes []*Node) error
+	UpgradeAfter time.Duration
 	// Net is the network between nodes and clients; nil for the machine's own, which
 	// must not be changed.
 	Net Net
@@ -52,7 +61,13 @@ type Nemesis struct {
 	FirstDone chan struct{}
 
 	possible []kind
+	owed     []kind  // come before random ones, so that short runs have them too
 	own      Program // of all nodes, at first
+	founders int     // the first ones of Nodes
+
+	// These fields, Nodes and Spares change only while no fault, or the first of a round alone, is running.
+	leaving map[*Node]bool
+	targets []sharding.Shard // whose leaders the round's faults prefer
 
 	mu     sync.Mutex // guards the fields below
 	held   map[string]bool
@@ -75,14 +90,21 @@ const Clients = "clients"
 // Run injects faults until ctx ends. When it returns, all faults are undone, and all nodes run
 // their original program again.
 func (n *Nemesis) Run(ctx context.Context) ([]Fault, error) {
-	n.own = n.Nodes[0].Program
+	n.own, n.founders, n.leaving = n.Nodes[0].Program, len(n.Nodes), make(map[*Node]bool)
 	n.held, n.doing = make(map[string]bool), make(map[*injection]string)
 	random := rand.New(rand.NewPCG(n.Seed, 0))
 	if err := n.choose(); err != nil {
 		return nil, err
 	}
-	for round := 0; wait(ctx, between(random, quietTime, longestQuiet)); round++ {
-		err := errors.Join(n.round(ctx, round, n.plan(random, round)), n.deaths())
+	began, round := time.Now(), 0
+	for ; wait(ctx, between(random, quietTime, longestQuiet)); round++ {
+		if n.Upgrade != nil && time.Since(began) >= n.UpgradeAfter {
+			if err := n.upgrade(ctx, round); err != nil {
+				return n.faults, err
+			}
+			continue
+		}
+		err := errors.Join(n.round(ctx, round, n.plan(random, round)), n.deaths(), n.retire(ctx))
 		if random.IntN(3) > 0 && err == nil { // otherwise the next round starts before the cluster has recovered
 			n.awaited(round)
 			err = n.recovered(ctx)
@@ -93,6 +115,10 @@ func (n *Nemesis) Run(ctx context.Context) ([]Fault, error) {
 		if err != nil {
 			return n.faults, err
 		}
+	}
+	if n.Upgrade != nil {
+		err := n.upgrade(ctx, round)
+		return n.faults, err
 	}
 	return n.faults, n.comeBack()
 }
@@ -128,19 +154,31 @@ func (n *Nemesis) choose() error {
 	known := make(map[string]bool)
 	for _, k := range kinds() {
 		known[k.name] = true
-		if n.can(k.needs) && (n.Kinds == nil || slices.Contains(n.Kinds, k.name)) {
-			n.possible = append(n.possible, k)
-		}
 	}
+	n.findPossible()
 	for _, name := range append(slices.Clone(n.Kinds), n.First) {
 		if name != "" && !known[name] {
 			return fmt.Errorf("nemesis: unknown fault %q, want one of %q", name, slices.Sorted(maps.Keys(known)))
 		}
 	}
-	if len(n.possible) == 0 {
+	if len(n.possible) == 0 && n.Upgrade == nil {
 		return fmt.Errorf("nemesis: none of the faults %q is possible with this setup", n.Kinds)
 	}
 	return nil
+}
+
+// findPossible sets the kinds that can be injected from now on.
+func (n *Nemesis) findPossible() {
+	n.possible, n.owed = nil, nil
+	for _, k := range kinds() {
+		if !n.can(k.needs) || n.Kinds != nil && !slices.Contains(n.Kinds, k.name) || splits(k.name) && n.Releases != nil {
+			continue
+		}
+		n.possible = append(n.possible, k)
+		if changesLayout(k.name) && k.name != RemoveNode {
+			n.owed = append(n.owed, k)
+		}
+	}
 }
 
 func (n *Nemesis) can(needs need) bool {
@@ -151,17 +189,20 @@ func (n *Nemesis) can(needs need) bool {
 		(needs&needsReleases == 0 || n.Releases != nil) &&
 		(needs&needsCertificates == 0 || n.Certificates != nil) &&
 		(needs&needsClock == 0 || n.Clock) &&
+		(needs&needsAdmin == 0 || n.Admin != nil) &&
 		(needs&needsFive == 0 || len(n.Nodes) >= five)
 }
 
 // planned is a fault to be injected.
 type planned struct {
 	kind  kind
-	after time.Duration // since the start of the round
+	after time.Duration // since the start of the round, or since its change of the layout was accepted
 	seed  uint64
+	// release lets the round's later faults begin.
+	release func()
 }
 
-// plan chooses the faults of a round.
+// plan chooses the faults of a round. Only the first can change the layout; if it does, at least one other follows.
 func (n *Nemesis) plan(random *rand.Rand, round int) []planned {
 	if round == 0 && n.First != "" {
 		for _, k := range kinds() {
@@ -170,21 +211,33 @@ func (n *Nemesis) plan(random *rand.Rand, round int) []planned {
 			}
 		}
 	}
-	faults := []planned{{kind: n.draw(random), seed: random.Uint64()}}
-	for len(faults) < n.AtOnce && random.IntN(2) == 0 {
-		faults = append(faults, planned{n.draw(random), between(random, 0, latestBegin), random.Uint64()})
+	if len(n.possible) == 0 { // until the upgrade
+		return nil
+	}
+	first := draw(random, n.possible)
+	if len(n.owed) > 0 {
+		first, n.owed = n.owed[0], n.owed[1:]
+	}
+	latest := latestBegin
+	if splits(first.name) {
+		latest = latestInSplit
+	}
+	others := slices.DeleteFunc(slices.Clone(n.possible), func(k kind) bool { return changesLayout(k.name) })
+	faults := []planned{{kind: first, seed: random.Uint64()}}
+	for len(faults) < n.AtOnce && len(others) > 0 && (random.IntN(2) == 0 || len(faults) == 1 && changesLayout(first.name)) {
+		faults = append(faults, planned{kind: draw(random, others), after: between(random, 0, latest), seed: random.Uint64()})
 	}
 	return faults
 }
 
 // draw chooses a random kind by weight.
-func (n *Nemesis) draw(random *rand.Rand) kind {
+func draw(random *rand.Rand, kinds []kind) kind {
 	total := 0
-	for _, k := range n.possible {
+	for _, k := range kinds {
 		total += k.weight
 	}
 	at := random.IntN(total)
-	for _, k := range n.possible {
+	for _, k := range kinds {
 		if at -= k.weight; at < 0 {
 			return k
 		}
@@ -202,21 +255,28 @@ func (n *Nemesis) deaths() error {
 }
 
 func (n *Nemesis) round(ctx context.Context, round int, faults []planned) error {
+	n.targets = nil
 	var all errgroup.Group
 	for _, p := range faults {
+		released := make(chan struct{})
+		p.release = sync.OnceFunc(func() { close(released) })
 		all.Go(func() error {
+			defer p.release()
 			if !wait(ctx, p.after) {
 				return nil
 			}
 			return n.do(ctx, round, p)
 		})
+		if changesLayout(p.kind.name) {
+			<-released
+		}
 	}
 	return all.Wait()
 }
 
 // do injects and undoes one fault, unless another one holds what it needs.
 func (n *Nemesis) do(ctx context.Context, round int, p planned) error {
-	j := &injection{n: n, ctx: ctx, rand: rand.New(rand.NewPCG(p.seed, 0)), fault: Fault{Kind: p.kind.name, Round: round}}
+	j := &injection{n: n, ctx: ctx, rand: rand.New(rand.NewPCG(p.seed, 0)), fault: Fault{Kind: p.kind.name, Round: round}, release: p.release}
 	n.mu.Lock()
 	n.doing[j] = p.kind.name
 	n.mu.Unlock()

@@ -37,7 +37,7 @@ func TestBuckets(t *testing.T) {
 		{Kind: Conflict, Call: 2 * second, Return: 12 * second}, // after the end
 	}
 	var sum bucket
-	all := buckets(operations, 10*second)
+	all := buckets(operations, 10*second, plotBuckets)
 	for _, b := range all {
 		sum.reads, sum.writes, sum.unknown = sum.reads+b.reads, sum.writes+b.writes, sum.unknown+b.unknown
 		sum.max = max(sum.max, b.max)

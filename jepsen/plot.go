@@ -29,17 +29,17 @@ type bucket struct {
 
 // buckets groups operations by the time when they ended; for those of unknown outcome, by the time
 // of the call. It omits operations after length, which are the final reads.
-func buckets(operations []Operation, length int64) []bucket {
-	out := make([]bucket, plotBuckets)
-	took := make([][]time.Duration, plotBuckets)
+func buckets(operations []Operation, length int64, count int) []bucket {
+	out := make([]bucket, count)
+	took := make([][]time.Duration, count)
 	for i := range operations {
 		op := &operations[i]
 		at := op.Return
 		if at == Never {
 			at = op.Call
 		}
-		n := int(float64(at) / float64(length) * plotBuckets)
-		if n >= plotBuckets {
+		n := int(float64(at) / float64(length) * float64(count))
+		if n >= count {
 			continue
 		}
 		b := &out[n]
@@ -64,10 +64,27 @@ func buckets(operations []Operation, length int64) []bucket {
 	return out
 }
 
-// line is one line of a plot.
+// line is one line of a plot. Its values are at equal distances; NaN leaves a gap. Without a name, it has no legend.
 type line struct {
 	name, class string
-	value       func(b *bucket) float64 // NaN: nothing to draw
+	values      []float64
+}
+
+// series returns a value for each item.
+func series[T any](items []T, value func(T) float64) []float64 {
+	values := make([]float64, len(items))
+	for i, item := range items {
+		values[i] = value(item)
+	}
+	return values
+}
+
+// seconds returns NaN for the latencies of a bucket without operations.
+func seconds(d time.Duration) float64 {
+	if d == 0 {
+		return math.NaN()
+	}
+	return d.Seconds()
 }
 
 // scale turns a value into a height above the bottom, 0 to 1.
@@ -77,25 +94,39 @@ type scale struct {
 	label func(v float64) string
 }
 
+// linear returns a scale with round ticks from 0, which leaves some room above the lines.
+func linear(unit string, lines []line) scale {
+	const mostTicks, room = 6, 1.15
+	most := 1.0
+	for _, l := range lines {
+		for _, v := range l.values {
+			if v*room > most { // not NaN
+				most = v * room
+			}
+		}
+	}
+	step := 1.0
+	for i := 0; step*mostTicks < most; i++ {
+		step *= []float64{2, 2.5, 2}[i%3]
+	}
+	s := scale{to: func(v float64) float64 { return v / most }, label: func(v float64) string { return fmt.Sprintf("%.0f%s", v, unit) }}
+	for v := 0.0; v <= most; v += step {
+		s.ticks = append(s.ticks, v)
+	}
+	return s
+}
+
 // PlotThroughput draws what clients got done, and PlotLatency how long it took, with
 // the faults behind.
 func PlotThroughput(operations []Operation, faults []Fault, length int64) string {
-	all := buckets(operations, length)
+	all := buckets(operations, length, plotBuckets)
 	perSecond := plotBuckets / (time.Duration(length).Seconds())
-	most := 1.0
-	for _, b := range all {
-		most = max(most, float64(max(b.reads, b.writes, b.unknown))*perSecond)
+	lines := []line{
+		{"reads", "reads", series(all, func(b bucket) float64 { return float64(b.reads) * perSecond })},
+		{"writes", "writes", series(all, func(b bucket) float64 { return float64(b.writes) * perSecond })},
+		{"outcome unknown", "unknown", series(all, func(b bucket) float64 { return float64(b.unknown) * perSecond })},
 	}
-	linear := scale{
-		to:    func(v float64) float64 { return v / most },
-		ticks: []float64{0, most / 2, most},
-		label: func(v float64) string { return fmt.Sprintf("%.0f/s", v) },
-	}
-	return plot("operations of the task registers", all, faults, length, linear,
-		line{"reads", "reads", func(b *bucket) float64 { return float64(b.reads) * perSecond }},
-		line{"writes", "writes", func(b *bucket) float64 { return float64(b.writes) * perSecond }},
-		line{"outcome unknown", "unknown", func(b *bucket) float64 { return float64(b.unknown) * perSecond }},
-	)
+	return plot("operations of the task registers", faults, length, linear("/s", lines), lines)
 }
 
 // PlotLatency draws percentiles of latency on a logarithmic scale.
@@ -106,50 +137,57 @@ func PlotLatency(operations []Operation, faults []Fault, length int64) string {
 		ticks: []float64{1e-4, 1e-3, 1e-2, 0.1, 1, 10},
 		label: func(v float64) string { return time.Duration(v * float64(time.Second)).String() },
 	}
-	seconds := func(d time.Duration) float64 {
-		if d == 0 {
-			return math.NaN()
-		}
-		return d.Seconds()
-	}
-	return plot("latency of completed operations", buckets(operations, length), faults, length, log,
-		line{"p50", "reads", func(b *bucket) float64 { return seconds(b.p50) }},
-		line{"p99", "writes", func(b *bucket) float64 { return seconds(b.p99) }},
-		line{"max", "unknown", func(b *bucket) float64 { return seconds(b.max) }},
-	)
+	all := buckets(operations, length, plotBuckets)
+	return plot("latency of completed operations", faults, length, log, []line{
+		{"p50", "reads", series(all, func(b bucket) float64 { return seconds(b.p50) })},
+		{"p99", "writes", series(all, func(b bucket) float64 { return seconds(b.p99) })},
+		{"max", "unknown", series(all, func(b bucket) float64 { return seconds(b.max) })},
+	})
 }
 
-func plot(title string, all []bucket, faults []Fault, length int64, s scale, lines ...line) string {
+// plot returns an SVG with one panel.
+func plot(title string, faults []Fault, length int64, s scale, lines []line) string {
 	var b strings.Builder
-	open(&b, plotTop+plotHeight+30)
-	fmt.Fprintf(&b, `<text class="title" x="%d" y="11">%s</text>`+"\n", plotLeft, html.EscapeString(title))
-	for _, f := range faults {
-		fmt.Fprintf(&b, `<rect class="fault" x="%.1f" y="%d" width="%.1f" height="%d">%s</rect>`+"\n", x(f.Begin, length), plotTop, width(f, length), plotHeight, tooltip(f))
-	}
-	for _, v := range s.ticks {
-		y := plotTop + plotHeight*(1-s.to(v))
-		fmt.Fprintf(&b, `<path class="grid" d="M%d %.1fh%d"/><text x="%d" y="%.1f" text-anchor="end">%s</text>`+"\n", plotLeft, y, plotWidth, plotLeft-6, y+4, s.label(v))
-	}
-	axis(&b, plotTop+plotHeight, length)
-	for i, l := range lines {
-		fmt.Fprintf(&b, `<path class="%s" d="%s"/>`+"\n", l.class, path(all, s, l.value))
-		fmt.Fprintf(&b, `<text class="%s" x="%d" y="11">%s</text>`+"\n", l.class, plotLeft+500+150*i, html.EscapeString(l.name))
-	}
+	open(&b, 0, plotTop+plotHeight+30)
+	panel(&b, title, faults, length, s, lines)
 	b.WriteString("</svg>\n")
 	return b.String()
 }
 
+// panel draws lines with their axes and legend, and the faults behind them.
+func panel(b *strings.Builder, title string, faults []Fault, length int64, s scale, lines []line) {
+	fmt.Fprintf(b, `<text class="title" x="%d" y="11">%s</text>`+"\n", plotLeft, html.EscapeString(title))
+	for _, f := range faults {
+		fmt.Fprintf(b, `<rect class="fault" x="%.1f" y="%d" width="%.1f" height="%d">%s</rect>`+"\n", x(f.Begin, length), plotTop, width(f, length), plotHeight, tooltip(f))
+	}
+	for _, v := range s.ticks {
+		y := plotTop + plotHeight*(1-s.to(v))
+		fmt.Fprintf(b, `<path class="grid" d="M%d %.1fh%d"/><text x="%d" y="%.1f" text-anchor="end">%s</text>`+"\n", plotLeft, y, plotWidth, plotLeft-6, y+4, s.label(v))
+	}
+	axis(b, plotTop+plotHeight, length)
+	legend := plotLeft + 500
+	for _, l := range lines {
+		fmt.Fprintf(b, `<path class="%s" d="%s"/>`+"\n", l.class, path(l.values, s))
+		if l.name != "" {
+			fmt.Fprintf(b, `<text class="%s" x="%d" y="11">%s</text>`+"\n", l.class, legend, html.EscapeString(l.name))
+			legend += 150
+		}
+	}
+}
+
 // path draws a line, with gaps where there are no values.
-func path(all []bucket, s scale, value func(b *bucket) float64) string {
+func path(values []float64, s scale) string {
 	var b strings.Builder
 	pen := "M"
-	for i := range all {
-		v := value(&all[i])
+	for i, v := range values {
 		if math.IsNaN(v) {
 			pen = "M"
 			continue
 		}
-		fmt.Fprintf(&b, "%s%.1f %.1f", pen, plotLeft+(float64(i)+0.5)/plotBuckets*plotWidth, plotTop+plotHeight*(1-s.to(v)))
+		if pen == "L" && i+1 < len(values) && v == values[i-1] && v == values[i+1] {
+			continue // the line is level here
+		}
+		fmt.Fprintf(&b, "%s%.1f %.1f", pen, plotLeft+(float64(i)+0.5)/float64(len(values))*plotWidth, plotTop+plotHeight*(1-s.to(v)))
 		pen = "L"
 	}
 	return b.String()
@@ -163,7 +201,7 @@ func PlotTimeline(faults []Fault, length int64) string {
 	}
 	sorted := slices.Sorted(maps.Keys(kinds))
 	var b strings.Builder
-	open(&b, plotTop+laneHeight*len(sorted)+30)
+	open(&b, 0, plotTop+laneHeight*len(sorted)+30)
 	for i, kind := range sorted {
 		y := plotTop + laneHeight*i
 		fmt.Fprintf(&b, `<path class="grid" d="M%d %dh%d"/><text x="%d" y="%d">%s</text>`+"\n", plotLeft, y+laneHeight, plotWidth, 0, y+13, html.EscapeString(kind))
@@ -184,20 +222,27 @@ svg{font:11px sans-serif;background:#fff}text{fill:#333}.title{font-weight:bold}
 .grid{stroke:#ddd;fill:none}.fault{fill:#e4572e;fill-opacity:.13}.bar{fill:#e4572e;fill-opacity:.8}
 path.reads{stroke:#1f77b4;fill:none}path.writes{stroke:#2ca02c;fill:none}path.unknown{stroke:#d62728;fill:none}
 text.reads{fill:#1f77b4}text.writes{fill:#2ca02c}text.unknown{fill:#d62728}
-@media(prefers-color-scheme:dark){svg{background:#1b1b1b}text{fill:#ccc}.grid{stroke:#444}}
+@media(prefers-color-scheme:dark){svg{background:#1b1b1b}text{fill:#ccc}.grid{stroke:#444}
+path.reads{stroke:#58a6ff}path.writes{stroke:#56d364}path.unknown{stroke:#ff7b72}
+text.reads{fill:#58a6ff}text.writes{fill:#56d364}text.unknown{fill:#ff7b72}}
 </style>
 `
 
-func open(b *strings.Builder, height int) {
-	fmt.Fprintf(b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" width="100%%">`+"\n"+style, plotLeft+plotWidth+10, height)
+// open begins an SVG that shows everything to the right of left.
+func open(b *strings.Builder, left, height int) {
+	const right = 32 // for the last label of the axis
+	fmt.Fprintf(b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="%d 0 %d %d" width="100%%">`+"\n"+style, left, plotLeft+plotWidth+right-left, height)
 }
 
 // axis draws the times.
 func axis(b *strings.Builder, y int, length int64) {
-	const ticks = 10
-	for i := range ticks + 1 {
-		at := length / ticks * int64(i)
-		fmt.Fprintf(b, `<text x="%.1f" y="%d" text-anchor="middle">%s</text>`+"\n", x(at, length), y+16, time.Duration(at).Round(time.Second))
+	const mostTicks = 12
+	step := int64(time.Second)
+	for i := 0; step*mostTicks < length; i++ {
+		step *= []int64{5, 2, 3, 2}[i%4] // 5 s, 10 s, 30 s, 1 minute, and the same in minutes
+	}
+	for at := int64(0); at <= length; at += step {
+		fmt.Fprintf(b, `<text x="%.1f" y="%d" text-anchor="middle">%s</text>`+"\n", x(at, length), y+16, time.Duration(at))
 	}
 }
 

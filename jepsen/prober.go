@@ -9,12 +9,14 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 const (
-	// probeKeys is how many keys a probe writes, so that every shard has some:
-	// with six shards one is left out with a probability of 6·(5/6)^128 < 1e-9.
+	// probeKeys is how many keys a probe writes: one in each of as many equal ranges of slots.
 	probeKeys = 128
+	// narrowest is the number of slots that a shard needs to be sure to have one of them.
+	narrowest = 2 * sharding.Slots / probeKeys
 	// probeTime is the timeout of a probe. A write to a dead or paused leader only ends
 	// with its timeout, and a long one would hide that another node has taken over
 	// meanwhile.
@@ -29,6 +31,9 @@ type Prober struct {
 	Bucket *client.Bucket
 	Now    func() int64
 
+	once  sync.Once // sets pairs
+	pairs []kv.Pair
+
 	mu        sync.Mutex // guards succeeded
 	succeeded []int64
 }
@@ -38,7 +43,7 @@ func (p *Prober) Run(ctx context.Context) {
 	tick := time.NewTicker(probePause)
 	defer tick.Stop()
 	for ctx.Err() == nil {
-		if p.probe(ctx) == nil {
+		if p.probe(ctx, probeTime) == nil {
 			p.mu.Lock()
 			p.succeeded = append(p.succeeded, p.Now())
 			p.mu.Unlock()
@@ -58,12 +63,12 @@ func (p *Prober) Succeeded() []int64 {
 }
 
 // Await waits until a write that began after the call has reached all shards. When ctx ends,
-// it returns the last failure.
+// it returns the last failure. Later probes get more time, so that a slow cluster is not taken for a stuck one.
 func (p *Prober) Await(ctx context.Context) error {
 	tick := time.NewTicker(probePause)
 	defer tick.Stop()
-	for {
-		err := p.probe(ctx)
+	for began := time.Now(); ; {
+		err := p.probe(ctx, max(probeTime, time.Since(began)/3))
 		if err == nil {
 			return nil
 		}
@@ -75,12 +80,25 @@ func (p *Prober) Await(ctx context.Context) error {
 	}
 }
 
-func (p *Prober) probe(ctx context.Context) error {
-	ctx, done := context.WithTimeout(ctx, probeTime)
+func (p *Prober) probe(ctx context.Context, within time.Duration) error {
+	ctx, done := context.WithTimeout(ctx, within)
 	defer done()
+	p.once.Do(func() {
+		_, bucket := p.Bucket.ID()
+		p.pairs = probePairs(bucket)
+	})
+	return p.Bucket.SetMany(ctx, p.pairs)
+}
+
+// probePairs returns pairs that are spread evenly over the slots.
+func probePairs(bucket uint64) []kv.Pair {
 	pairs := make([]kv.Pair, probeKeys)
-	for i := range pairs {
-		pairs[i] = kv.Pair{Key: fmt.Sprintf("probe-%d", i), Value: []byte("x")}
+	for i, found := 0, 0; found < probeKeys; i++ {
+		key := fmt.Sprintf("probe-%d", i)
+		if at := int(sharding.SlotOf(sharding.HashString(bucket, key))) * probeKeys / sharding.Slots; pairs[at].Key == "" {
+			pairs[at] = kv.Pair{Key: key, Value: []byte("x")}
+			found++
+		}
 	}
-	return p.Bucket.SetMany(ctx, pairs)
+	return pairs
 }

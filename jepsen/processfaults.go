@@ -143,6 +143,19 @@ func (j *injection) crashPoint() error {
 	}
 	points := node.Program.Points // which no other fault exchanges now
 	point := points[at%uint64(len(points))]
+	if err := arm(node, point, passes); err != nil {
+		return err
+	}
+	j.detail("%s, pass %d: %s", point, passes, reached(node))
+	if err := killTogether(node); err != nil {
+		return err
+	}
+	j.wait(shortestDown, longestDown)
+	return node.Start()
+}
+
+// arm restarts a node so that it crashes when it has reached a point a number of times.
+func arm(node *Node, point string, passes int) error {
 	if err := killTogether(node); err != nil {
 		return err
 	}
@@ -150,13 +163,15 @@ func (j *injection) crashPoint() error {
 		return err
 	}
 	node.expectEnd()
-	died := node.gone(pointTime)
-	j.detail("%s, pass %d: %s", point, passes, map[bool]string{true: "died", false: "did not reach it"}[died])
-	if err := killTogether(node); err != nil {
-		return err
+	return nil
+}
+
+// reached waits for an armed node to crash, and says whether it did.
+func reached(node *Node) string {
+	if node.gone(pointTime) {
+		return "died"
 	}
-	j.wait(shortestDown, longestDown)
-	return node.Start()
+	return "did not reach it"
 }
 
 // clockJump sets a node's wall clock ahead or back, and later corrects it.

@@ -11,11 +11,14 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+
+	"github.com/manykv/manykv/sharding"
 )
 
 // After a run, writes of unknown outcome are looked up in the nodes' logs. A write that is in
 // no log was never committed, and is removed from the history, so that the checker cannot
-// use it to explain a result. This only works for shards whose log was never truncated.
+// use it to explain a result. This only works for keys whose lane has only shards with complete logs:
+// after a split, a key may have been written in the parent or in the child.
 
 // entry has the fields of a line of `manykv debug log` that are used here.
 type entry struct {
@@ -35,12 +38,25 @@ type commitLog struct {
 	writes map[[2]string]bool // key and value, of sets
 	shards map[string]uint32  // of keys
 	first  map[uint32]uint64  // index of each shard
+	layout *sharding.Map
+}
+
+// lastMap returns the cluster's final map; nil if the run ended early, because the logs may then be incomplete.
+func (r *run) lastMap(ctx context.Context) *sharding.Map {
+	m, err := r.clients[0].Nodes(ctx)
+	if err != nil || r.broken.Load() || still(m) != nil {
+		return nil
+	}
+	return m
 }
 
 // resolve returns the history without the sets and swaps that were certainly never
 // committed, and a text with their number.
-func (r *run) resolve(ctx context.Context, operations []Operation) ([]Operation, string) {
-	log := &commitLog{writes: make(map[[2]string]bool), shards: make(map[string]uint32), first: make(map[uint32]uint64)}
+func (r *run) resolve(ctx context.Context, last *sharding.Map, operations []Operation) ([]Operation, string) {
+	if last == nil {
+		return operations, "writes of unknown outcome were not resolved, because the cluster has not recovered"
+	}
+	log := &commitLog{layout: last, writes: make(map[[2]string]bool), shards: make(map[string]uint32), first: make(map[uint32]uint64)}
 	for _, node := range r.cluster.Nodes {
 		if err := log.read(ctx, r.cfg.Program.Path, node.Dir); err != nil {
 			return operations, fmt.Sprintf("writes of unknown outcome were not resolved, because the log of %s cannot be read: %v", node.Name, err)
@@ -103,12 +119,23 @@ func (c *commitLog) lines(r io.Reader) error {
 	}
 }
 
-// lacks reports whether a set or swap was certainly never committed: the logs of its shard are complete and lack it.
+// lacks reports whether a set or swap was certainly never committed: the logs of its lane are complete and lack it.
 func (c *commitLog) lacks(op *Operation) bool {
 	const headBytes = 16 // of a value: all of ours
 	if op.Kind != Set && op.Kind != Swap || len(op.Value) > headBytes {
 		return false
 	}
 	shard, known := c.shards[op.Key]
-	return known && c.first[shard] <= 1 && !c.writes[[2]string{op.Key, op.Value}]
+	return known && c.complete(sharding.Shard(shard)) && !c.writes[[2]string{op.Key, op.Value}]
+}
+
+// complete reports whether the logs of all shards in a shard's lane begin with their first entry.
+func (c *commitLog) complete(shard sharding.Shard) bool {
+	m := c.layout
+	for _, g := range m.ShardsIn(m.Lane(m.LaneOf(m.Group(shard).Range.First))) {
+		if first, known := c.first[uint32(g.Shard)]; !known || first > g.Born+1 {
+			return false
+		}
+	}
+	return true
 }

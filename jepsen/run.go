@@ -18,6 +18,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 // Config configures a run. The zero value of a field is its default.
@@ -36,7 +37,7 @@ type Config struct {
 	Tasks []string
 	// Pace is the number of calls per second of the task registers; default 400.
 	Pace int
-	// Releases are builds of other versions, which nodes also run.
+	// Releases are builds of other versions, which nodes also run; only for the first third of a run that changes the layout.
 	Releases []Program
 	// Progress receives a line every few seconds; default: none.
 	Progress io.Writer
@@ -94,6 +95,8 @@ type run struct {
 	prober    *Prober
 	clients   []*client.Client
 	before    []client.Status // when nothing had happened
+	first     *sharding.Map   // at the same time
+	growth    *Growth         // nil if no fault changes the layout
 
 	// broken is set if a fault could not be undone, or a node exited by itself: the run then ends
 	// early and is judged.
@@ -115,7 +118,8 @@ type Result struct {
 	Checks     []Check
 	Operations int // of clients, checked
 	Faults     []Fault
-	Skipped    int // faults that found what they needed taken
+	Skipped    int     // faults that found what they needed taken
+	Growth     *Growth // nil if no fault changes the layout
 	Took       time.Duration
 	history    []Operation
 	verdict    Verdict
@@ -124,9 +128,19 @@ type Result struct {
 }
 
 // Err returns the failed checks; nil if there are none.
-func (r *Result) Err() error {
+func (r *Result) Err() error { return failures(r.Checks) }
+
+// checkOf returns a check that has failed with err or, if that is nil, has found what good says.
+func checkOf(name string, err error, good string) Check {
+	if err != nil {
+		return Check{Name: name, Detail: err.Error()}
+	}
+	return Check{Name: name, OK: true, Detail: good}
+}
+
+func failures(checks []Check) error {
 	var errs []error
-	for _, c := range r.Checks {
+	for _, c := range checks {
 		if !c.OK {
 			errs = append(errs, fmt.Errorf("%s: %s", c.Name, c.Detail))
 		}
@@ -145,6 +159,9 @@ func Run(ctx context.Context, cfg Config) (_ *Result, err error) {
 		cfg.ClusterVersion = kv.FirstVersion // which releases read
 	}
 	cfg.Redis = cfg.Releases == nil // which do not serve its clients
+	if slices.Contains(cfg.layoutFaults(), AddNode) {
+		cfg.Spares = spareNodes
+	}
 	began := time.Now()
 	r := &run{cfg: cfg, history: NewHistory(), tally: NewTally(), tasks: make(map[string]Task)}
 	if r.cluster, err = Form(ctx, cfg.Setup); err != nil {
@@ -214,7 +231,7 @@ func (r *run) prepare(ctx context.Context) error {
 			return err
 		}
 	}
-	if r.before, err = asking.Status(ctx); err != nil {
+	if r.first, r.before, err = look(ctx, asking); err != nil {
 		return err
 	}
 	probing, err := r.route(ctx, anyNode, probeBucket)
@@ -225,6 +242,13 @@ func (r *run) prepare(ctx context.Context) error {
 	r.nemesis = &Nemesis{
 		Nodes: r.cluster.Nodes, Releases: r.cfg.Releases, Clock: r.cfg.Clock, History: r.history, Seed: r.cfg.Seed,
 		Certificates: r.cluster.certificates, Leaders: leadersBy(asking), Replace: r.cluster.Replace, Recovered: r.prober.Await, Kinds: r.cfg.Faults, AtOnce: r.cfg.AtOnce, First: r.cfg.First,
+	}
+	r.nemesis.Admin, r.nemesis.Spares = asking, slices.Clone(r.cluster.Spares)
+	if r.cfg.Releases != nil && len(r.cfg.layoutFaults()) > 0 {
+		r.nemesis.UpgradeAfter = r.cfg.Length / 3
+		r.nemesis.Upgrade = func(ctx context.Context, nodes []*Node) error {
+			return r.cluster.rise(ctx, asking, nodes, r.prober.Await)
+		}
 	}
 	if r.cluster.net != nil {
 		r.nemesis.Net = r.cluster.net
@@ -292,12 +316,10 @@ func (r *run) judged(ctx context.Context, name string, err error) error {
 func (r *run) check(name string, err error, good string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	c := Check{Name: name, OK: err == nil, Detail: good}
 	if err != nil {
-		c.Detail = err.Error()
 		fmt.Fprintf(r.cfg.Progress, "FAILED  %s: %v\n", name, err)
 	}
-	r.checks = append(r.checks, c)
+	r.checks = append(r.checks, checkOf(name, err, good))
 }
 
 // progress regularly writes a line about the state of the run.
@@ -343,10 +365,11 @@ func (r *run) after(ctx context.Context) {
 
 // judge stops the nodes and judges the history.
 func (r *run) judge(ctx context.Context) *Result {
+	last := r.lastMap(ctx)
 	r.check("nodes stopped cleanly", errors.Join(r.hangUp(), r.cluster.Stop()), "every node exited with status 0 on SIGTERM, and none unexpectedly")
 	operations := r.history.Operations()
-	resolved, note := r.resolve(ctx, operations)
-	result := &Result{Faults: r.nemesis.faults, Skipped: r.nemesis.Skipped(), tally: r.tally, history: resolved, probes: r.prober.Succeeded(), Operations: len(operations)}
+	resolved, note := r.resolve(ctx, last, operations)
+	result := &Result{Faults: r.nemesis.faults, Skipped: r.nemesis.Skipped(), Growth: r.growth, tally: r.tally, history: resolved, probes: r.prober.Succeeded(), Operations: len(operations)}
 	if r.registers != nil {
 		result.verdict = CheckHistory(resolved)
 		v := &result.verdict

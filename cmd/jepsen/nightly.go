@@ -24,6 +24,13 @@ var runKinds = []runKind{
 	{"mixed", func(*options) {}},
 	{"no truncation of logs", func(o *options) { o.journalMiB = 0 }},
 	{"five nodes", func(o *options) { o.Nodes = 5 }},
+	{"growth", func(o *options) {
+		o.Faults = []string{
+			jepsen.Split, jepsen.SplitCrash, jepsen.AddNode, jepsen.RemoveNode, jepsen.KillLeader, jepsen.KillAll, jepsen.Pause,
+			jepsen.Halves, jepsen.Isolate, jepsen.OneWay, jepsen.PowerOne, jepsen.PowerAll, jepsen.SlowSync, jepsen.FlippedBits,
+		}
+		o.Releases, o.noReleases = nil, true // they would delay splits, and rule out some tasks
+	}},
 	{"power cuts", func(o *options) { o.Faults = []string{jepsen.PowerAll} }},
 	{"disks", func(o *options) {
 		o.Faults, o.AtOnce = []string{jepsen.PowerAll, jepsen.PowerOne, jepsen.WriteError, jepsen.SyncError, jepsen.DiskFull, jepsen.SlowSync, jepsen.HungSync, jepsen.FlippedBits}, 2
@@ -41,25 +48,31 @@ var runKinds = []runKind{
 }
 
 type totals struct {
-	runs, failed, operations, faults, powerCuts int
+	runs, failed, operations, faults, powerCuts, splits, added int
 }
 
 func nightlyCommand() *cobra.Command {
 	o := options{Config: jepsen.Config{AtOnce: 3}}
 	var hours float64
+	var only string
 	cmd := &cobra.Command{
 		Use:   "nightly",
 		Short: "Make different kinds of runs in turn, for hours",
 		Long: `Make different kinds of runs in turn: mixed faults, logs that are never truncated, five
-nodes, power cuts, disks, the network, crashes at named places, clocks, one leader at a time.
-Only failed runs keep their histories and data. The last line of the output has the totals.`,
+nodes, growth, power cuts, disks, the network, crashes at named places, clocks, one leader at
+a time. Only failed runs keep their histories and data. The last line has the totals.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return o.nightly(cmd.Context(), time.Duration(hours*float64(time.Hour)))
+			kinds, err := o.kindsOfRuns(only)
+			if err != nil {
+				return err
+			}
+			return o.nightly(cmd.Context(), kinds, time.Duration(hours*float64(time.Hour)))
 		},
 	}
 	f := cmd.Flags()
 	f.Float64Var(&hours, "hours", 8, "total duration in hours")
+	f.StringVar(&only, "only", "", "make only this `kind` of run, such as growth")
 	f.DurationVar(&o.Length, "time", 5*time.Minute, "how long to inject faults in one run")
 	f.IntVar(&o.Pace, "pace", 800, "maximum calls per second of the task registers")
 	f.Uint64Var(&o.Seed, "seed", 1, "seed of the first run; the following runs increment it")
@@ -67,18 +80,34 @@ Only failed runs keep their histories and data. The last line of the output has 
 	return cmd
 }
 
-func (o *options) nightly(ctx context.Context, length time.Duration) error {
+// kindsOfRuns returns the kind with a name, or all kinds for "". It spares the build of releases that no run needs.
+func (o *options) kindsOfRuns(only string) ([]runKind, error) {
+	if only == "" {
+		return runKinds, nil
+	}
+	var names []string
+	for _, kind := range runKinds {
+		if kind.name == only {
+			kind.set(o)
+			return []runKind{kind}, nil
+		}
+		names = append(names, kind.name)
+	}
+	return nil, fmt.Errorf("unknown kind of run %q, want one of %q", only, names)
+}
+
+func (o *options) nightly(ctx context.Context, kinds []runKind, length time.Duration) error {
 	if err := o.series(ctx, "nightly", faultTags); err != nil {
 		return err
 	}
 	var all totals
 	for i, began := 0, time.Now(); time.Since(began) < length; i++ {
-		if err := o.nightRun(ctx, runKinds[i%len(runKinds)], o.Seed+uint64(i), &all); err != nil {
+		if err := o.nightRun(ctx, kinds[i%len(kinds)], o.Seed+uint64(i), &all); err != nil {
 			return err
 		}
 	}
-	fmt.Printf("%d runs, %d failed; %d client operations checked, %d faults, %d power cuts of the whole cluster\n",
-		all.runs, all.failed, all.operations, all.faults, all.powerCuts)
+	fmt.Printf("%d runs, %d failed; %d client operations checked, %d faults, %d power cuts of the whole cluster, %d splits, %d nodes added\n",
+		all.runs, all.failed, all.operations, all.faults, all.powerCuts, all.splits, all.added)
 	if all.failed > 0 {
 		return errVerdict
 	}
@@ -111,6 +140,9 @@ func (o *options) nightRun(ctx context.Context, kind runKind, seed uint64, all *
 	}
 	all.operations += result.Operations
 	all.faults += len(result.Faults)
+	if g := result.Growth; g != nil {
+		all.splits, all.added = all.splits+g.Splits, all.added+g.Added
+	}
 	for _, f := range result.Faults {
 		if f.Kind == jepsen.PowerAll {
 			all.powerCuts++

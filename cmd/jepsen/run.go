@@ -182,6 +182,9 @@ func (o *options) replay() string {
 	if o.Carrier != "" {
 		args = append(args, "--carrier", o.Carrier)
 	}
+	if o.noReleases {
+		args = append(args, "--no-releases")
+	}
 	if o.Pace != 0 {
 		args = append(args, "--pace", fmt.Sprint(o.Pace))
 	}
