@@ -150,6 +150,11 @@ DEMO_FILES ?= $(shell go env GOROOT)/src
 demo: build ## tour a local cluster with DEMO_FILES (Go's source code), checking every step
 	internal/scripts/demo.sh bin/manykv $(DEMO_FILES)
 
+.PHONY: demo-growth
+SVG ?= bin/growth.svg
+demo-growth: build ## grow a local cluster from 3 to 12 nodes under load, check it, and plot it into SVG (2 minutes)
+	go run ./cmd/jepsen growth --binary bin/manykv --svg $(SVG)
+
 .PHONY: check-linearizable
 check-linearizable: ## kill and pause nodes under load, and check what clients saw (2 minutes)
 	go test ./jepsen -run '^TestLinearizable$$' -count=1 -v -args -ops 20000
@@ -172,13 +177,17 @@ jepsen-smoke: ## short form of jepsen, with fewer kinds of faults (a minute)
 	@if [[ -n "$${MANYKV_CI_NO_JEPSEN:-}" ]]; then echo "left out: MANYKV_CI_NO_JEPSEN is set"; exit; fi; \
 	go run -tags crashpoints ./cmd/jepsen run --time 60s --seed $(SEED) --no-clock --at-once 2 --tasks registers,adds,counters,redis \
 		--first 'power cut: all nodes' --dir "$$(mktemp -d)/smoke" \
-		--faults 'partition: halves,partition: a leader alone,kill a leader,kill all nodes,pause two leaders,power cut: all nodes,power cut: a node'
+		--faults 'partition: halves,partition: a leader alone,kill a leader,kill all nodes,pause two leaders,power cut: all nodes,power cut: a node,split a shard'
 
 .PHONY: jepsen-nightly
 HOURS ?= 8
 SEED  ?= 1
 jepsen-nightly: ## fault runs of all kinds for HOURS (8), the first with SEED (1)
 	go run -tags crashpoints ./cmd/jepsen nightly --hours $(HOURS) --seed $(SEED)
+
+.PHONY: jepsen-growth
+jepsen-growth: ## fault runs in which shards split and nodes join and leave (an hour)
+	go run -tags crashpoints ./cmd/jepsen nightly --only growth --hours 1 --seed $(SEED)
 
 .PHONY: jepsen-mutants
 jepsen-mutants: ## check that the fault tests detect defects added on purpose (half an hour)
@@ -219,8 +228,8 @@ test-exactly-once: ## check that 100,000 increments are exact despite kills, pau
 	go test ./jepsen -run '^TestExactlyOnce$$' -count=1 -v -timeout 30m -args -increments 100000
 
 # What takes too long for every change, or shows again what .ci/run has shown with less.
-NIGHTLY := test-race-all test-crash test-upgrade test-guests test-jco test-clusters demo test-s3 test-package test-docker \
-	test-restarts test-certificates test-exactly-once
+NIGHTLY := test-race-all test-crash test-upgrade test-guests test-jco test-clusters demo demo-growth test-s3 test-package test-docker \
+	test-restarts test-certificates test-exactly-once jepsen-growth
 
 .PHONY: nightly
 nightly: ## run all slow tests, then jepsen-nightly for HOURS (8); continues after failures (root)

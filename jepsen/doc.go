@@ -13,9 +13,10 @@
 //
 // The path of a run: Run (run.go) forms a Cluster (cluster.go), starts the tasks
 // (Registers, Adds, Counters, Sessions, Listing, Expiry, Watching, Redis) and the Nemesis (nemesis.go;
-// fault.go lists the kinds, processfaults.go, exchange.go, certificates.go, netfaults.go
-// and diskfaults.go inject them), waits until the cluster has recovered (heal.go), and judges the
-// results (check.go, resolve.go and each task). Result.Save writes the report (evidence.go, page.go).
+// fault.go lists the kinds, processfaults.go, exchange.go, certificates.go, growthfaults.go,
+// netfaults.go and diskfaults.go inject them), waits until the cluster has recovered (heal.go, growth.go), and
+// judges the results (check.go, resolve.go and each task). Result.Save writes the report (evidence.go, page.go).
+// Demo (demo.go) uses the same parts to grow a cluster without faults.
 //
 // History owns the clock for all times. A caller of a task owns its random numbers and
 // its clients; the hot keys are shared behind a lock. While Nemesis runs, nothing else

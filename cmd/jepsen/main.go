@@ -25,13 +25,15 @@ func main() {
 			fmt.Fprintln(os.Stderr, "jepsen:", err, "\njepsen: continuing with the cached modules")
 		}
 	}
-	child, code, err := vnet.Reexec()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "jepsen:", err)
-		os.Exit(1)
-	}
-	if !child {
-		os.Exit(code)
+	if onLoopback := len(os.Args) > 1 && os.Args[1] == "growth"; !onLoopback {
+		child, code, err := vnet.Reexec()
+		if err != nil {
+			fmt.Fprintln(os.Stderr, "jepsen:", err)
+			os.Exit(1)
+		}
+		if !child {
+			os.Exit(code)
+		}
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal ends the process immediately
@@ -58,13 +60,15 @@ func command() *cobra.Command {
   jepsen nightly --hours 8       make different kinds of runs in turn
   jepsen mutants                 test whether the checks detect deliberate defects
   jepsen carriers                compare TCP and QUIC on good, slow and lossy networks
+  jepsen growth                  grow a cluster from 3 to 12 nodes under load, and plot it
 
-It needs root (for network namespaces, TUN devices and FUSE) and the go command, with
-which it builds manykv. It does not touch the machine's own network, disks and clock.
+Except for growth, it needs root (for network namespaces, TUN devices and FUSE) and the go
+command, with which it builds manykv. It does not touch the machine's own network, disks and
+clock.
 
 Exit codes: 0 all checks passed; 1 a check or the run failed.`,
 		SilenceUsage: true, SilenceErrors: true,
 	}
-	root.AddCommand(runCommand(), checkCommand(), nightlyCommand(), mutantsCommand(), carriersCommand())
+	root.AddCommand(runCommand(), checkCommand(), nightlyCommand(), mutantsCommand(), carriersCommand(), growthCommand())
 	return root
 }
