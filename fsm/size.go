@@ -1,15 +1,17 @@
 package fsm
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"sync"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/manykv/manykv/sharding"
 )
 
-// ShardBytes estimates the disk space of a shard's rows, excluding those that are still buffered. Shards
-// that share a space have parts of it in proportion to their slots.
+// ShardBytes estimates the disk space of a shard's rows, excluding those that are still buffered.
 func (s *Store) ShardBytes(shard sharding.Shard) (uint64, error) {
 	sizes, err := s.ShardSizes([]sharding.Shard{shard})
 	if err != nil {
@@ -68,11 +70,53 @@ func (s *Store) shardBytes(shard sharding.Shard, residents func() ([]resident, e
 	for _, gap := range gaps {
 		shared -= gap.Slots()
 	}
-	own, rows := ownRows(shard), spaceRows(a.space)
-	ownBytes, err := s.db.EstimateDiskUsage(own.Start, own.End)
+	own, rest, err := s.sizedRanges(a)
 	if err != nil {
 		return 0, err
 	}
-	bytes, err := s.db.EstimateDiskUsage(rows.Start, rows.End)
-	return ownBytes + bytes*uint64(a.owned.Slots())/uint64(max(shared, 1)), err
+	ownBytes, err := s.diskUsage(append(own, ownRows(shard)))
+	if err != nil {
+		return 0, err
+	}
+	restBytes, err := s.diskUsage(rest)
+	return ownBytes + restBytes*uint64(a.owned.Slots())/uint64(max(shared, 1)), err
+}
+
+// sizedBuckets is how many buckets of a shared space are measured one by one. Each costs a seek, and counts as at
+// least one block.
+const sizedBuckets = 256
+
+// sizedRanges returns the ranges of a space that have only an area's pairs, and those of which it has a share in
+// proportion to its slots: the expiries, and the buckets after sizedBuckets. A share is less exact, because the rows
+// of a shard that has moved away take space until they are compacted.
+func (s *Store) sizedRanges(a *area) (own, rest []pebble.KeyRange, err error) {
+	rows, first := spaceRows(a.space), appendBucketPrefix(nil, a.space, 1)
+	rest = []pebble.KeyRange{{Start: rows.Start, End: first}}
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: first, UpperBound: rows.End})
+	if err != nil {
+		return nil, nil, err
+	}
+	for ok := it.First(); ok; {
+		bucket := binary.BigEndian.Uint64(it.Key()[shardBytes:])
+		prefix := appendBucketPrefix(nil, a.space, bucket)
+		if len(own) == sizedBuckets {
+			rest = append(rest, pebble.KeyRange{Start: prefix, End: rows.End})
+			break
+		}
+		start, end := a.pairs(bucket)
+		own = append(own, pebble.KeyRange{Start: start, End: end})
+		ok = it.SeekGE(successor(prefix))
+	}
+	return own, rest, it.Close()
+}
+
+func (s *Store) diskUsage(ranges []pebble.KeyRange) (sum uint64, err error) {
+	for _, r := range ranges {
+		bytes, err := s.db.EstimateDiskUsage(r.Start, r.End)
+		if err != nil {
+			return 0, err
+		}
+		sum += bytes
+	}
+	return sum, nil
 }

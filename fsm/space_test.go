@@ -226,4 +226,11 @@ func TestSizesInSharedSpace(t *testing.T) {
 	if got, err := s.ShardSizes([]sharding.Shard{2, 1}); err != nil || !slices.Equal(got, []uint64{size(2), size(1)}) {
 		t.Errorf("both at once: got %v, %v, want %d and %d", got, err, size(2), size(1))
 	}
+	before := size(1)
+	if err := s.Drop(2); err != nil {
+		t.Fatal(err)
+	}
+	if after := size(1); after > before*5/4 {
+		t.Errorf("the parent grew from %d to %d bytes when its child moved away", before, after)
+	}
 }
