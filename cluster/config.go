@@ -208,8 +208,8 @@ func (c Config) validate() error {
 		got, most int
 	}{
 		{"BootstrapExpect", c.BootstrapExpect, sharding.NodeLimit},
-		{"Shards", c.Shards, sharding.MaxShards},
-		{"Replicas", c.Replicas, sharding.MaxNodes},
+		{"Shards", c.Shards, sharding.MaxLanes},
+		{"Replicas", c.Replicas, sharding.MaxReplicas},
 		{"ClusterVersion", c.ClusterVersion, kv.NewestVersion},
 	} {
 		if n.got < 0 || n.got > n.most {

@@ -123,15 +123,11 @@ func NewerMap(
 // AskMap asks a node for a map newer than epoch. It returns nil if the node has none.
 func AskMap(epoch uint64, call func(request []byte) ([]byte, error)) (*sharding.Map, error) {
 	request := binary.BigEndian.AppendUint64(nil, epoch)
-	b, err := call(request)
+	b, err := call(append(slices.Clip(request), wire.WholeMap))
+	if cannotRead(err) { // a released version, which has only whole maps
+		b, err = call(request)
+	}
 	if err != nil || len(b) == 0 {
-		return nil, err
-	}
-	m, err := sharding.DecodeMap(b)
-	if err != nil || !m.IsView() {
-		return m, err
-	}
-	if b, err = call(append(request, wire.WholeMap)); err != nil || len(b) == 0 {
 		return nil, err
 	}
 	return sharding.DecodeMap(b)

@@ -27,9 +27,9 @@ func (p *plan) balance() {
 	for _, id := range p.active {
 		total += p.held[id]
 	}
-	aboveAverage := func(id NodeID) int { return p.held[id]*len(p.active) - total }
+	excess := func(id NodeID) int { return p.held[id]*len(p.active) - total }
 	for _, c := range p.unevenPairs() {
-		if p.busy[c.from] || p.busy[c.to] || len(p.moving) > 0 && (aboveAverage(c.from) <= 0 || aboveAverage(c.to) >= 0) {
+		if p.busy[c.from] || p.busy[c.to] || len(p.moving) > 0 && (excess(c.from) <= 0 || excess(c.to) >= 0) {
 			continue
 		}
 		if s := p.movableShard(on[c.from], c.from, c.to); s != Meta {

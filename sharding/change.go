@@ -129,7 +129,7 @@ func (m *Map) WithMove(mv Move) (*Map, error) {
 	case g == nil:
 		return nil, fmt.Errorf("shard %d, want 0 to %d", mv.Shard, len(m.Groups))
 	case g.Moving():
-		return nil, fmt.Errorf("shard %d is moving, want one move at a time", g.Shard)
+		return nil, fmt.Errorf("shard %d is already moving", g.Shard)
 	case g.Child != Meta:
 		return nil, fmt.Errorf("shard %d is splitting and cannot move", mv.Shard)
 	case mv.Adding == "" && mv.Removing == "":

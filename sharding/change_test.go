@@ -209,7 +209,7 @@ func TestChanges(t *testing.T) {
 			"a shard moves twice", moving, func(m *sharding.Map) (*sharding.Map, error) {
 				return m.WithMove(sharding.Move{Shard: 1, Adding: "n03", Removing: "n00"})
 			},
-			"shard 1 is moving, want one move at a time",
+			"shard 1 is already moving",
 		},
 		{
 			"no shard moves", still, func(m *sharding.Map) (*sharding.Map, error) {

@@ -140,14 +140,14 @@ func DecodeMap(b []byte) (*Map, error) {
 	var d *kv.Decoder
 	if len(b) > 0 && b[0] == splitMapVersion {
 		d = kv.NewVersioned(b, "map", splitMapVersion)
-		if m.Lanes = int(min(d.Uvarint(), MaxShards+1)); m.Lanes == 0 { // Validate rejects larger numbers
+		if m.Lanes = int(min(d.Uvarint(), MaxLanes+1)); m.Lanes == 0 { // Validate rejects larger numbers
 			d.Fail("no lanes")
 		}
 	} else {
 		d = kv.NewVersioned(b, "map", mapVersion)
 	}
 	m.Cluster, m.Epoch = d.U64(), d.U64()
-	m.Replicas = int(min(d.Uvarint(), MaxNodes+1)) // Validate rejects larger numbers
+	m.Replicas = int(min(d.Uvarint(), MaxReplicas+1)) // Validate rejects larger numbers
 	m.Nodes = DecodeNodes(d)
 	decodeLeaving(d, m.Nodes)
 	m.Meta = decodeGroup(d, m.Nodes)

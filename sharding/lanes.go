@@ -50,7 +50,7 @@ func (m *Map) checkLanes() error {
 	if m.Lanes == 0 && m.Splitting() == nil && len(m.Groups) <= MaxShards && len(m.Nodes) <= MaxNodes {
 		return nil
 	}
-	if most := min(len(m.Groups), MaxShards); m.Lanes < 1 || m.Lanes > most {
+	if most := min(len(m.Groups), MaxLanes); m.Lanes < 1 || m.Lanes > most {
 		return fmt.Errorf("%w: %d lanes with %d shards on %d nodes, want 1 to %d", errInvalidMap, m.Lanes, len(m.Groups), len(m.Nodes), most)
 	}
 	for i := range m.Lanes {

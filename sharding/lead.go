@@ -4,7 +4,7 @@ import "slices"
 
 // leavingLeads is added to the weight of the shards that a leaving node leads. It exceeds what any node
 // can lead, so the other nodes take over every shard that they can.
-const leavingLeads = (MaxShards + 2) * laneWeight
+const leavingLeads = (MaxLanes + 2) * laneWeight
 
 // evenLeaders reorders the replicas of data shards so that the number of shards each node should
 // lead is as even as the placement permits. A leaving node comes first only where no other node has

@@ -78,7 +78,7 @@ type Map struct {
 	Nodes    []Node  // sorted by ID
 	Meta     Group   // shard 0; its Range is unused
 	Groups   []Group // sorted by Range, which cover all slots; numbered from 1, in this order unless some have been split
-	Lanes    int     // number of shards that the cluster was founded with; 0 if its shards are still its lanes: see View
+	Lanes    int     // number of shards that the cluster was founded with; 0 until one splits, or there are more than MaxNodes nodes
 
 	places []int32 // of the shards in Groups, by number-1; nil if they are in order
 }
@@ -168,8 +168,8 @@ func (m *Map) Validate() error {
 	if m.Epoch == 0 || len(m.Nodes) == 0 || len(m.Groups) == 0 {
 		return fmt.Errorf("%w: epoch %d with %d nodes and %d shards, want at least one of each", errInvalidMap, m.Epoch, len(m.Nodes), len(m.Groups))
 	}
-	if m.Replicas < 1 || m.Replicas > MaxNodes {
-		return fmt.Errorf("%w: %d replicas of each shard, want 1 to %d", errInvalidMap, m.Replicas, MaxNodes)
+	if m.Replicas < 1 || m.Replicas > MaxReplicas {
+		return fmt.Errorf("%w: %d replicas of each shard, want 1 to %d", errInvalidMap, m.Replicas, MaxReplicas)
 	}
 	if err := m.checkNodes(); err != nil {
 		return err

@@ -98,3 +98,25 @@ func TestTheReplicasOfALostNodeAreRebuiltAtTheSameTime(t *testing.T) {
 		t.Errorf("a lost node loses its 6 replicas in %d rounds, want at most 2", rounds)
 	}
 }
+
+// Leaving nodes may stop at any time, so their safe replicas don't move before those that a shard's majority needs.
+func TestUrgentMovesAreNotOvertaken(t *testing.T) {
+	m := found(t, 10, 20, 3)
+	for _, id := range []sharding.NodeID{"n06", "n07", "n08", "n09"} {
+		m = must(t)(m.WithLeaving(id, ""))
+	}
+	urgent := func(g *sharding.Group) bool { return 2*copies(m, g) <= len(g.Replicas) }
+	for m, _ = beginMoves(t, m, nil); m.Moving() != nil; m, _ = beginMoves(t, m, nil) {
+		for _, mv := range m.Moves() {
+			overtaken := slices.IndexFunc(m.Groups, func(g sharding.Group) bool {
+				first := slices.IndexFunc(g.Replicas, func(id sharding.NodeID) bool { return id >= "n06" }) // leaves next
+				return urgent(&g) && !g.Moving() && g.Replicas[first] == mv.Removing
+			})
+			if !urgent(m.Group(mv.Shard)) && overtaken >= 0 {
+				t.Fatalf("%v overtakes shard %d: %s", mv, overtaken+1, describe(m))
+			}
+		}
+		m = endMoves(t, m)
+	}
+	settled(t, m)
+}

@@ -15,12 +15,14 @@ const (
 	ShardLimit = 1024
 	// NodeLimit is the maximum number of nodes. Maps with more nodes are not decoded.
 	NodeLimit = 128
-	// MaxShards is the maximum number of shards of a new cluster, and so of lanes. Released versions
-	// decode no maps with more.
+	// MaxLanes is the maximum number of shards of a new cluster.
+	MaxLanes = MaxShards
+	// MaxReplicas is the maximum number of replicas of a shard.
+	MaxReplicas = MaxNodes
+	// MaxShards and MaxNodes are the limits of clusters before format version 5, and of views. For other
+	// clusters, use ShardLimit and NodeLimit.
 	MaxShards = 256
-	// MaxNodes is the maximum number of nodes that released versions decode, and the maximum number of
-	// replicas of a shard.
-	MaxNodes = 64
+	MaxNodes  = 64
 	// ReplicasPerShard is the default number of replicas of a shard, in clusters with at least as
 	// many nodes.
 	ReplicasPerShard = 3
@@ -47,10 +49,10 @@ func metaVoters(nodes int) int {
 // ShardsPerNode for each node; if replicas is 0, it is ReplicasPerShard.
 func Found(cluster uint64, nodes []Node, shards, replicas int) (*Map, error) {
 	if shards == 0 {
-		shards = min(ShardsPerNode*len(nodes), MaxShards)
+		shards = min(ShardsPerNode*len(nodes), MaxLanes)
 	}
-	if shards < 1 || shards > MaxShards {
-		return nil, fmt.Errorf("%d shards, want 1 to %d", shards, MaxShards)
+	if shards < 1 || shards > MaxLanes {
+		return nil, fmt.Errorf("%d shards, want 1 to %d", shards, MaxLanes)
 	}
 	if len(nodes) < 1 || len(nodes) > NodeLimit {
 		return nil, fmt.Errorf("%d nodes, want 1 to %d", len(nodes), NodeLimit)
@@ -58,8 +60,8 @@ func Found(cluster uint64, nodes []Node, shards, replicas int) (*Map, error) {
 	if replicas == 0 {
 		replicas = ReplicasPerShard
 	}
-	if replicas < 1 || replicas > MaxNodes {
-		return nil, fmt.Errorf("%d replicas of each shard, want 1 to %d", replicas, MaxNodes)
+	if replicas < 1 || replicas > MaxReplicas {
+		return nil, fmt.Errorf("%d replicas of each shard, want 1 to %d", replicas, MaxReplicas)
 	}
 	m := &Map{Cluster: cluster, Epoch: 1, Replicas: replicas, Nodes: slices.Clone(nodes)}
 	replicas = min(replicas, len(nodes))

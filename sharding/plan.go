@@ -48,20 +48,31 @@ func (p *plan) count(mv Move) {
 	}
 	if mv.Adding != "" {
 		p.held[mv.Adding] += weight
-		p.busy[mv.Adding] = true
 	}
 	if mv.Removing != "" {
 		p.held[mv.Removing] -= weight
-		p.busy[mv.Removing] = p.isAway(mv.Removing) == 0 // the replicas of a lost node are rebuilt in parallel
+	}
+	p.occupy(mv)
+}
+
+// occupy keeps the nodes of a move out of other moves.
+func (p *plan) occupy(mv Move) {
+	if mv.Adding != "" {
+		p.busy[mv.Adding] = true
+	}
+	if mv.Removing != "" && p.isAway(mv.Removing) == 0 { // the replicas of a lost node are rebuilt in parallel
+		p.busy[mv.Removing] = true
 	}
 }
 
-// add plans a move unless one of its nodes is busy.
-func (p *plan) add(mv Move) {
-	if !p.busy[mv.Adding] && !p.busy[mv.Removing] {
-		p.count(mv)
-		p.moves = append(p.moves, mv)
+// add plans a move. It returns false if one of its nodes is busy.
+func (p *plan) add(mv Move) bool {
+	if p.busy[mv.Adding] || p.busy[mv.Removing] {
+		return false
 	}
+	p.count(mv)
+	p.moves = append(p.moves, mv)
+	return true
 }
 
 // movable reports whether a group can begin a move.
@@ -104,7 +115,8 @@ func (m *Map) NextMoveIn(zones Zones, away []NodeID) (Move, bool) {
 //     this brings no shard's replicas closer together. Shards that have been split count by their
 //     slots.
 //
-// A kind begins only when no move of an earlier kind is waiting to begin.
+// No move takes a node for which a more urgent one waits, and the last two kinds begin only when no earlier
+// one waits.
 //
 // Executed with WithMove and WithMoved, the moves terminate. Parallel ones have different shards and
 // receivers, so their effects add up. The first
@@ -123,6 +135,7 @@ func (m *Map) NextMoves(zones Zones, away []NodeID) []Move {
 func (p *plan) repair() (needed bool) {
 	var waiting []Move // for nodes that are away
 	for _, next := range []func(*Group) (Move, bool){p.evacuate, p.leave, p.resize} {
+		var postponed []Move
 		for s := range Shard(len(p.m.Groups) + 1) {
 			g := p.m.Group(s)
 			if !p.movable(g) {
@@ -132,10 +145,15 @@ func (p *plan) repair() (needed bool) {
 			case !ok:
 			case p.isAway(mv.Adding) == 0:
 				needed = true
-				p.add(mv)
+				if !p.add(mv) {
+					postponed = append(postponed, mv)
+				}
 			default:
 				waiting = append(waiting, mv)
 			}
+		}
+		for _, mv := range postponed { // less urgent moves must not delay these further
+			p.occupy(mv)
 		}
 	}
 	if !needed && len(waiting) > 0 {

@@ -13,7 +13,7 @@ var viewMark = Range{First: 1, Last: 1}
 func (m *Map) IsView() bool { return m.Meta.Range == viewMark }
 
 // View returns the map as released clients can read it. A lane is on the nodes of its first shard, as far
-// as the view has them. While any shard moves, so does one of the view.
+// as the view has them. While any shard moves, so does one of the view, unless that has a single node.
 func (m *Map) View() *Map {
 	moves := m.Moves()
 	if m.Lanes == 0 && len(moves) <= 1 {
@@ -96,12 +96,12 @@ func (m *Map) showMove(whole *Map, mv Move) {
 
 // SettledView is View, but if no shard of the map has to move, neither has any of the view: its lanes are
 // spread evenly over the nodes. Released versions of `manykv node add` and `remove` wait for that.
-func (m *Map) SettledView(zones Zones) *Map {
+func (m *Map) SettledView(zones Zones, away []NodeID) *Map {
 	view := m.View()
-	if m.Lanes == 0 || m.Moving() != nil || len(m.NextMoves(zones, nil)) > 0 {
+	if m.Lanes == 0 || m.Moving() != nil || len(m.NextMoves(zones, away)) > 0 {
 		return view
 	}
-	for moves := view.NextMoves(zones, nil); len(moves) > 0; moves = view.NextMoves(zones, nil) {
+	for moves := view.NextMoves(zones, away); len(moves) > 0; moves = view.NextMoves(zones, away) {
 		for _, mv := range moves {
 			g := view.Group(mv.Shard)
 			g.Adding, g.Removing = mv.Adding, mv.Removing

@@ -28,9 +28,10 @@ func TestTheViewOfASettledMapIsSettled(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := [][]string{{""}, {"a", "b"}, {"a", "b", "c"}}[rapid.IntRange(0, 2).Draw(t, "zones")]
 		m, zones := wander(t, func(t *rapid.T) string { return rapid.SampledFrom(names).Draw(t, "zone") })
-		readableByReleases(t, m, m.SettledView(zones))
-		m = followThePlan(t, m, zones)
-		if mv, ok := readableByReleases(t, m, m.SettledView(zones)).NextMoveIn(zones, nil); ok {
+		readableByReleases(t, m, m.SettledView(zones, nil))
+		away := rapid.SliceOfN(rapid.SampledFrom(m.Active()), 0, 1).Draw(t, "away")
+		m = followThePlan(t, m, zones, away...)
+		if mv, ok := readableByReleases(t, m, m.SettledView(zones, away)).NextMoveIn(zones, away); ok {
 			t.Fatalf("released clients wait for %v in the view of %s", mv, describe(m))
 		}
 	})
@@ -38,7 +39,7 @@ func TestTheViewOfASettledMapIsSettled(t *testing.T) {
 
 func TestViewsOfLargeClusters(t *testing.T) {
 	m := found(t, sharding.NodeLimit, 0, 3)
-	readableByReleases(t, m, m.SettledView(nil))
+	readableByReleases(t, m, m.SettledView(nil, nil))
 	leaving := m.Nodes[len(m.Nodes)-1].ID
 	m = must(t)(m.WithLeaving(leaving, m.Nodes[100].ID))
 	for begun := 1; begun > 0; {

@@ -67,8 +67,8 @@ func checkUp(o *local.Options) error {
 	if o.Nodes < 1 || o.Nodes > local.MaxNodes {
 		return exitcode.Usagef("--nodes %d, want 1 to %d", o.Nodes, local.MaxNodes)
 	}
-	if o.Shards < 0 || o.Shards > sharding.MaxShards {
-		return exitcode.Usagef("--shards %d, want 0 to %d", o.Shards, sharding.MaxShards)
+	if o.Shards < 0 || o.Shards > sharding.MaxLanes {
+		return exitcode.Usagef("--shards %d, want 0 to %d", o.Shards, sharding.MaxLanes)
 	}
 	if o.Port < 1 || o.Port > address.LastPort {
 		return exitcode.Usagef("--port %d, want 1 to %d", o.Port, address.LastPort)

@@ -27,8 +27,8 @@ const (
 	MethodCount = MethodSplit + 1
 )
 
-// WholeMap is the last byte of a request for a map with split shards. Without it, the answer is a view
-// of that map. Nodes of released versions have no such maps, and don't know this byte.
+// WholeMap is the last byte of a request for the map itself. Without it, the answer may be a view
+// (sharding.Map.View). Nodes of released versions need no views, and refuse this byte.
 const WholeMap = 1
 
 // Version is the first byte of every request and answer.

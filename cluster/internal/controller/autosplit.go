@@ -1,14 +1,14 @@
 package controller
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -25,13 +25,18 @@ const (
 	freshSurvey = 5 * time.Second
 )
 
-// splitter decides which shard splits next. Its fields only save work.
+// splitter decides which shard splits next. The next leader begins with an empty one.
 type splitter struct {
 	c        *Controller
-	nodes    []*coordinator.NodeStatus // the answers to the last survey
+	answers  map[sharding.NodeID]answer // the last one of each member, even if it is down
 	surveyed time.Time
-	complete bool   // all nodes that were alive have answered
 	logged   string // why the last split had to wait
+}
+
+// answer is a node's status at the time of a survey.
+type answer struct {
+	*coordinator.NodeStatus
+	at time.Time
 }
 
 // splitShards begins the splits that are due, one at a time, while this node leads the meta group.
@@ -72,20 +77,23 @@ func (s *splitter) step(ctx context.Context) (waits error) {
 	if len(s.due(m)) == 0 {
 		return nil
 	}
-	if time.Since(s.surveyed) > freshSurvey && s.turnedOff() == nil {
-		s.survey(ctx, m)
-	}
-	if err := s.turnedOff(); err != nil {
+	if err := s.turnedOff(m); err != nil {
 		return err
 	}
-	if !s.complete {
-		return errors.New("a node has not said whether it allows automatic splits")
+	if s.unheard(m) != nil && time.Since(s.surveyed) >= placeTick {
+		s.survey(ctx, m)
 	}
 	return s.reserve(ctx)
 }
 
 func (s *splitter) due(m *sharding.Map) []sharding.Split {
-	return m.DueSplits(coordinator.ShardSizes(m, s.nodes))
+	var nodes []*coordinator.NodeStatus
+	for _, a := range s.answers {
+		if a.at.Equal(s.surveyed) {
+			nodes = append(nodes, a.NodeStatus)
+		}
+	}
+	return m.DueSplits(coordinator.ShardSizes(m, nodes))
 }
 
 // reserve begins the first split that is due and possible.
@@ -107,6 +115,9 @@ func (s *splitter) reserve(ctx context.Context) (waits error) {
 		if waits = s.c.maySplit(ctx, m, g); waits != nil {
 			continue
 		}
+		if err := cmp.Or(s.turnedOff(m), s.unheard(m)); err != nil { // after maySplit: a node may have returned just now
+			return err
+		}
 		if err := s.c.reserve(ctx, m, g); err != nil {
 			return err
 		}
@@ -124,33 +135,41 @@ func (s *splitter) reserve(ctx context.Context) (waits error) {
 func (s *splitter) survey(ctx context.Context, m *sharding.Map) {
 	ctx, done := context.WithTimeout(ctx, versionTimeout)
 	defer done()
-	var mu sync.Mutex
-	s.nodes, s.surveyed = nil, time.Now()
-	err := eachNode(m, func(node *sharding.Node) error {
+	answers := make([]answer, len(m.Nodes))
+	s.surveyed = time.Now()
+	wait.Each(slices.All(m.Nodes), func(i int, node sharding.Node) {
+		answers[i] = s.answers[node.ID]
 		if !s.c.alive(node.ID) {
-			return nil
+			return
 		}
-		status, err := s.c.status(ctx, node.ID)
-		if err == nil {
-			mu.Lock()
-			defer mu.Unlock()
-			s.nodes = append(s.nodes, &status)
+		if status, err := s.c.status(ctx, node.ID); err == nil {
+			answers[i] = answer{&status, s.surveyed}
 		}
-		return err
 	})
-	s.complete = err == nil
+	s.answers = make(map[sharding.NodeID]answer)
+	for i, a := range answers {
+		if a.NodeStatus != nil {
+			s.answers[m.Nodes[i].ID] = a
+		}
+	}
 }
 
 // turnedOff returns an error that names a node whose setting prevents automatic splits, if there is one.
-func (s *splitter) turnedOff() error {
-	var off []sharding.NodeID
-	for _, n := range s.nodes {
-		if n.AutoSplit == coordinator.AutoSplitOff {
-			off = append(off, n.Node)
+func (s *splitter) turnedOff(m *sharding.Map) error {
+	for _, node := range m.Nodes {
+		if a, ok := s.answers[node.ID]; ok && a.AutoSplit == coordinator.AutoSplitOff {
+			return fmt.Errorf("auto_split is off on node %s", node.ID)
 		}
 	}
-	if len(off) == 0 {
-		return nil
+	return nil
+}
+
+// unheard returns an error that names a node that is alive, but whose current setting is unknown.
+func (s *splitter) unheard(m *sharding.Map) error {
+	for _, node := range m.Nodes {
+		if s.c.alive(node.ID) && time.Since(s.answers[node.ID].at) > freshSurvey {
+			return fmt.Errorf("node %s has not said whether it allows automatic splits", node.ID)
+		}
 	}
-	return fmt.Errorf("auto_split is off on node %s", slices.Min(off))
+	return nil
 }

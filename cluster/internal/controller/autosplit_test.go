@@ -103,6 +103,29 @@ func TestAutoSplitIsTurnedOffJustBeforeANodeJoins(t *testing.T) {
 	})
 }
 
+// The only node with auto_split off restarts, under this leader of the meta group or the previous one.
+func TestAutoSplitStaysOffDuringARestart(t *testing.T) {
+	for _, down := range []time.Duration{time.Second, 7 * time.Second, 33 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			c := startCluster(t, 3)
+			c.autoSplit, c.nodes["n3"].autoSplit = true, coordinator.AutoSplitOff
+			c.first, _ = sharding.Found(1, c.first.Nodes, 1, 3)
+			c.rafts = map[sharding.Shard][]sharding.NodeID{0: c.rafts[0], 1: c.rafts[1]}
+			_, stop := c.founded()
+			for range 2 {
+				c.set(func() { c.nodes["n3"].silent = true })
+				time.Sleep(down)
+				c.set(func() { c.nodes["n3"].silent = false })
+				c.settlesWith(1)
+				c.set(func() { c.nodes["n3"].silent = true })
+				stop()
+				_, stop = c.run()
+			}
+			stop()
+		})
+	}
+}
+
 // A receiver that never catches up delays only its own move.
 func TestASlowMoveDelaysNoOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -63,7 +63,7 @@ func (p *placer) move(ctx context.Context, m *sharding.Map, g *sharding.Group) (
 		return fmt.Sprintf("shard %d has moved", g.Shard),
 			p.conclude(ctx, g, func(epoch uint64) []byte { return fsm.AppendMoved(nil, epoch, g.Shard) })
 	case did == "" && slices.Contains(p.abandonedNodes(), g.Adding):
-		return fmt.Sprintf("cancelling the move of shard %d: node %s has been unreachable for %v", g.Shard, g.Adding, abandonAfter),
+		return fmt.Sprintf("cancelling the move of shard %d: node %s is unreachable", g.Shard, g.Adding),
 			p.conclude(ctx, g, func(epoch uint64) []byte { return fsm.AppendAbort(nil, epoch, g.Shard) })
 	}
 	return did, err

@@ -29,7 +29,7 @@ const (
 )
 
 // placer decides which shards move, while this node leads the meta group. Each shard that differs from the
-// map has a goroutine that takes its steps (drive.go). The fields only save work.
+// map has a goroutine that takes its steps (drive.go). The next leader begins with an empty one.
 type placer struct {
 	c       *Controller
 	drivers sync.WaitGroup
@@ -45,7 +45,7 @@ type placer struct {
 	mu        sync.Mutex                // guards the fields below
 	driven    map[sharding.Shard]bool   // shards that have a goroutine
 	matched   map[sharding.Shard]uint64 // the generation at which a group was found to match the map
-	abandoned []sharding.NodeID         // nodes that have been unreachable for longer than abandonAfter
+	abandoned []sharding.NodeID         // unreachable nodes that are leaving, or have been unreachable for abandonAfter
 }
 
 // placeShards initializes the catalogue, if it is empty, and then keeps the shards where the map
@@ -199,7 +199,7 @@ func (p *placer) noteUnreachable(m *sharding.Map, now time.Time) (changed bool) 
 			since = now
 		}
 		p.unreachable[node.ID] = since
-		if now.Sub(since) > abandonAfter {
+		if node.Leaving || now.Sub(since) > abandonAfter {
 			abandoned = append(abandoned, node.ID)
 		}
 	}

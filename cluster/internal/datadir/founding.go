@@ -70,9 +70,9 @@ func DecodeFounding(b []byte) (*Founding, error) {
 	d := versioned(b)
 	f := &Founding{Cluster: d.U64(), Nodes: sharding.DecodeNodes(d)}
 	f.Shards = int(min(d.Uvarint(), sharding.ShardLimit+1))
-	f.Replicas = int(min(d.Uvarint(), sharding.MaxNodes+1))
+	f.Replicas = int(min(d.Uvarint(), sharding.MaxReplicas+1))
 	if d.Left() > 0 {
-		f.Lanes = int(min(d.Uvarint(), sharding.MaxShards+1))
+		f.Lanes = int(min(d.Uvarint(), sharding.MaxLanes+1))
 	}
 	if err := d.Finish(); err != nil {
 		return nil, err

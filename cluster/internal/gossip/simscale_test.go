@@ -119,7 +119,6 @@ func (c *simCluster) newPeers(node sharding.Node) *peer.Nodes {
 	meta := c.m.Meta
 	peers := peer.New(peer.Config{
 		Self: peer.Self{Name: node.ID, Addr: node.Addr}, Coordinator: router,
-		Zones: func(context.Context) (sharding.Zones, error) { return nil, peer.ErrNotReady },
 		Connected: func(id sharding.NodeID) bool {
 			_, runs := c.peers.Load(id)
 			return runs

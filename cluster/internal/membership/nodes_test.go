@@ -146,7 +146,7 @@ func (n *node) serve(from sharding.NodeID, method byte, request []byte) ([]byte,
 		n.reports = append(n.reports, hex.EncodeToString(request))
 		return peer.Reply{}.Append(nil), nil
 	case wire.MethodMap:
-		return n.cfg.Peers.ServeMap(request)
+		return n.cfg.Peers.ServeMap(context.Background(), request)
 	case wire.MethodStatus:
 		return json.Marshal(coordinator.NodeStatus{ClusterVersion: kv.FirstVersion})
 	case wire.MethodNodes:

@@ -54,15 +54,23 @@ func (n *Nodes) FetchMap(ctx context.Context, epoch uint64) (*sharding.Map, erro
 	return coordinator.NewerMap(ctx, others, epoch, n.askFirst(others), n.cfg.Call)
 }
 
-// askFirst says which nodes to ask for the map first. Those of the meta group have a new one before all
-// others. One more node is among them in case they are cut off from their leader.
+// askFirst says which nodes to ask for the map first: two of the meta group, which has a new map before all
+// others, and one more node, in case these two are cut off from their leader.
 func (n *Nodes) askFirst(others []sharding.NodeID) func(sharding.NodeID) bool {
-	m := n.Map()
-	if m == nil || len(others) == 0 || !slices.ContainsFunc(m.Meta.Replicas, n.cfg.Connected) {
+	var meta, rest []sharding.NodeID
+	for _, i := range rand.Perm(len(others)) {
+		switch id, m := others[i], n.Map(); {
+		case !n.cfg.Connected(id):
+		case m != nil && m.Meta.Holds(id) && len(meta) < 2:
+			meta = append(meta, id)
+		default:
+			rest = append(rest, id)
+		}
+	}
+	if len(meta) < 2 || len(rest) == 0 {
 		return n.cfg.Connected
 	}
-	extra := others[rand.IntN(len(others))]
-	return func(id sharding.NodeID) bool { return n.cfg.Connected(id) && (id == extra || m.Meta.Holds(id)) }
+	return func(id sharding.NodeID) bool { return id == rest[0] || slices.Contains(meta, id) }
 }
 
 // Refresh asks the other nodes for a newer map. It ignores errors, since the next tick asks again.

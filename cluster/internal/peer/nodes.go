@@ -69,7 +69,7 @@ type Nodes struct {
 	current atomic.Pointer[sharding.Map] // the newest map; nil until there is one
 	updated []signal.Flag                // raised when the map is replaced
 	history mapHistory
-	view    atomic.Pointer[sharding.Map]                             // of a recent map: see viewOf
+	settled settledView
 	support [MethodReach - MethodLease + 1]coordinator.MethodSupport // nodes that support the newer methods
 }
 

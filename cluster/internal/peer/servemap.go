@@ -2,6 +2,9 @@ package peer
 
 import (
 	"context"
+	"maps"
+	"slices"
+	"sync"
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
@@ -27,20 +30,32 @@ func (n *Nodes) ServeMap(ctx context.Context, request []byte) ([]byte, error) {
 	}
 }
 
-// viewOf returns the settled view of a map. It keeps the last one, which takes milliseconds to make in a
-// large cluster.
+// settledView is the last result of sharding.Map.SettledView, which takes up to 0.1 s in a large cluster.
+type settledView struct {
+	mu    sync.Mutex // guards the fields below; held while a view is made
+	view  *sharding.Map
+	zones sharding.Zones
+	away  []sharding.NodeID
+}
+
+// viewOf returns the view of a map for released clients.
 func (n *Nodes) viewOf(ctx context.Context, m *sharding.Map) *sharding.Map {
 	if m.Lanes == 0 || m.Moving() != nil || m.Splitting() != nil {
 		return m.View()
 	}
-	if view := n.view.Load(); view != nil && view.Epoch == m.Epoch {
-		return view
+	zones, unknown := n.cfg.Zones(ctx)
+	away := slices.DeleteFunc(m.Active(), func(id sharding.NodeID) bool {
+		_, alive := n.cfg.Hints.Addr(id)
+		return alive || id == n.cfg.Self.Name
+	})
+	last := &n.settled
+	last.mu.Lock()
+	defer last.mu.Unlock()
+	if unknown != nil {
+		zones = last.zones
 	}
-	zones, err := n.cfg.Zones(ctx)
-	if err != nil {
-		return m.View() // enough for everything but waiting for moves
+	if last.view == nil || last.view.Epoch != m.Epoch || !maps.Equal(zones, last.zones) || !slices.Equal(away, last.away) {
+		last.view, last.zones, last.away = m.SettledView(zones, away), zones, away
 	}
-	view := m.SettledView(zones)
-	n.view.Store(view)
-	return view
+	return last.view
 }

@@ -53,7 +53,7 @@ func (s *Server) readRange(ctx context.Context, q *wire.BackupRequest) (*wire.Ba
 		return nil, err
 	}
 	if c.Scan == nil {
-		return &wire.BackupAnswer{Next: c.first}, nil
+		return &wire.BackupAnswer{Next: c.first}, s.scans.end(q.Scan)
 	}
 	a, err := s.readScan(c, q)
 	if err != nil || a.Next != "" {
