@@ -228,7 +228,7 @@ test-exactly-once: ## check that 100,000 increments are exact despite kills, pau
 	go test ./jepsen -run '^TestExactlyOnce$$' -count=1 -v -timeout 30m -args -increments 100000
 
 # What takes too long for every change, or shows again what .ci/run has shown with less.
-NIGHTLY := test-race-all test-crash test-upgrade test-guests test-jco test-clusters demo demo-growth test-s3 test-package test-docker \
+NIGHTLY := test-race-all test-crash test-upgrade test-large test-guests test-jco test-clusters demo demo-growth test-s3 test-package test-docker \
 	test-restarts test-certificates test-exactly-once jepsen-growth
 
 .PHONY: nightly
@@ -246,6 +246,11 @@ test-clock: ## check that a leader whose wall clock is a year ahead changes noth
 .PHONY: test-upgrade
 test-upgrade: ## run this version together with released ones: rolling upgrades, old data, clients and programs (4 minutes)
 	go test ./jepsen/upgrade -vet=off -run '^TestReleases$$' -count=1 -v -timeout 15m $(UPGRADEFLAGS) -args -releases
+
+.PHONY: test-large
+NODES ?= 70
+test-large: ## start NODES (70) nodes, more than released clients can know, and use them with such a client (3 minutes)
+	go test ./jepsen/upgrade -vet=off -run '^TestLargeCluster$$' -count=1 -v -timeout 30m -args -nodes $(NODES)
 
 .PHONY: test-upgrade-smoke
 test-upgrade-smoke: ## short form of test-upgrade (2 minutes)

@@ -4,11 +4,9 @@ package upgrade
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
-	"hash/crc32"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,75 +15,81 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/kv"
 )
 
-const (
-	lanes  = 6
-	shards = 24
-)
+const lanes = 2 * nodes
 
-// splitShards has a cluster of this version whose shards have been split serve the release's programs,
-// which take lanes for shards.
+// splitShards has a cluster of this version grow and split its shards underneath the release's programs, which take
+// lanes for shards.
 func (p *pair) splitShards(t *testing.T) {
+	shards := 24
+	if p.brief {
+		shards = 10
+	}
 	app := build(t, p.release, "app")
 	c, config := p.form(t, p.today)
-	foundSplit(t, c)
+	asking, spare := dial(t, c, anyNode), c.Spares[0]
+	rise(t, asking, kv.GrowthVersion)
 	load := startLoad(t, c, app, config)
 	load.await(someWrites)
+	must(t, spare.Start())
+	addNode(t, p.release, spare, config)
+	for n := 2 * (nodes + 1); n < shards; n++ { // the first splits need no command
+		splitWidest(t, asking, n)
+	}
+	run(t, p.today, "status", "--wait", "1m", "--config", config)
+	if m, err := asking.Nodes(t.Context()); err != nil || len(m.Groups) != shards || m.LaneCount() != lanes {
+		t.Fatalf("the map is %+v, %v, want %d shards on %d lanes", m, err, shards, lanes)
+	}
 	if formats[p.release.Release] >= watchesSince {
 		p.watchSplit(t, config)
 		p.backupSplit(t, config)
 	}
+	run(t, p.release, "node", "remove", spare.Name, "--config", config)
 	load.await(someWrites)
 	load.end()
 	useCommands(t, p.release, config, "commands")
-	whole(t, dial(t, c, anyNode))
+	whole(t, asking)
 }
 
 // watchesSince is the format version of the first release with watches, backups and filtered lists.
 const watchesSince = 3
 
-// checksum ends the JSON in identity.json.
-const checksum = "\ncrc32c"
-
-// foundSplit founds the cluster again, with more shards than lanes. Real clusters get there by
-// splitting shards.
-func foundSplit(t *testing.T, c *jepsen.Cluster) {
+// addNode adds a node that is starting with a version's command, which returns when the node has its shards.
+func addNode(t *testing.T, version jepsen.Program, node *jepsen.Node, config string) {
 	t.Helper()
-	must(t, c.Stop())
-	for i, node := range c.Nodes {
-		file := filepath.Join(node.Dir, "identity.json")
-		text, err := os.ReadFile(file)
-		must(t, err)
-		var identity, promise map[string]json.RawMessage
-		must(t, json.Unmarshal(text[:bytes.LastIndex(text, []byte(checksum))], &identity))
-		must(t, json.Unmarshal(identity["promise"], &promise))
-		promise["shards"], promise["lanes"] = json.RawMessage(strconv.Itoa(shards)), json.RawMessage(strconv.Itoa(lanes))
-		delete(identity, "promise")
-		identity["founded"] = json.RawMessage("false")
-		if i == 0 { // which proposes the cluster
-			identity["promise"], err = json.Marshal(promise)
-			must(t, err)
+	for end := time.Now().Add(catchUpTime); ; time.Sleep(100 * time.Millisecond) {
+		out, code := try(t, version, "node", "add", node.Addr, "--config", config)
+		if code == 0 {
+			return
 		}
-		text, err = json.Marshal(identity)
-		must(t, err)
-		text = fmt.Appendf(text, checksum+" %08x\n", crc32.Checksum(text, crc32.MakeTable(crc32.Castagnoli)))
-		must(t, os.RemoveAll(node.Dir))
-		must(t, os.MkdirAll(node.Dir, 0o700))
-		must(t, os.WriteFile(file, text, 0o600))
-		must(t, node.Start())
+		if !strings.Contains(out, coordinator.NoNodeAt) || time.Now().After(end) {
+			t.Fatalf("%v: node add: exit code %d\n%s", version, code, out)
+		}
 	}
-	ctx, done := context.WithTimeout(t.Context(), catchUpTime)
-	defer done()
-	one := dial(t, c, anyNode)
-	must(t, one.CreateBucket(ctx, "probes"))
-	must(t, (&jepsen.Prober{Bucket: route(t, c, anyNode, "probes").Bucket, Now: jepsen.NewHistory().Now}).Await(ctx))
-	m, err := one.Nodes(ctx)
-	must(t, err)
-	if len(m.Groups) != shards || m.LaneCount() != lanes {
-		t.Fatalf("the cluster has %d shards on %d lanes, want %d on %d", len(m.Groups), m.LaneCount(), shards, lanes)
+}
+
+// splitWidest waits until a cluster has n shards, and begins to split the widest.
+func splitWidest(t *testing.T, asking *client.Client, n int) {
+	t.Helper()
+	for end := time.Now().Add(catchUpTime); ; time.Sleep(20 * time.Millisecond) {
+		m, err := asking.Nodes(t.Context())
+		if err == nil && (len(m.Groups) > n || len(m.Groups) == n && m.Splitting() != nil) {
+			return
+		}
+		if err == nil && len(m.Groups) == n {
+			widest, _ := m.Widest()
+			_, err = asking.SplitShard(t.Context(), widest) // refused while it moves
+		}
+		if time.Now().After(end) {
+			t.Fatalf("the cluster does not get more than %d shards: %v", n, err)
+		}
 	}
 }
 

@@ -17,7 +17,10 @@ import (
 	"github.com/manykv/manykv/jepsen"
 )
 
-var all = flag.Bool("releases", false, "build each release, and test this version beside it")
+var (
+	all   = flag.Bool("releases", false, "build each release, and test this version beside it")
+	large = flag.Int("nodes", 0, "start a cluster of so many nodes, and use it with the newest release")
+)
 
 const (
 	nodes = 3
@@ -32,7 +35,7 @@ const (
 type pair struct {
 	release, today jepsen.Program
 	// brief leaves out that nodes receive snapshots of the other version: their format is the same in all releases, and
-	// the newest one's test exchanges some.
+	// the newest one's test exchanges some. Fewer shards split, too.
 	brief bool
 }
 
@@ -65,8 +68,14 @@ func TestReleases(t *testing.T) {
 // form makes a cluster of a version, and a client.toml for it.
 func (p *pair) form(t *testing.T, version jepsen.Program) (c *jepsen.Cluster, config string) {
 	t.Helper()
+	return p.formWith(t, version, nodes)
+}
+
+// formWith is form with n nodes, and one more that can be added.
+func (p *pair) formWith(t *testing.T, version jepsen.Program, n int) (c *jepsen.Cluster, config string) {
+	t.Helper()
 	dir := t.TempDir()
-	c, err := jepsen.Form(t.Context(), jepsen.Setup{Program: version, Dir: dir, Nodes: nodes, JournalBytes: journalBytes})
+	c, err := jepsen.Form(t.Context(), jepsen.Setup{Program: version, Dir: dir, Nodes: n, Spares: 1, JournalBytes: journalBytes})
 	must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -75,7 +84,7 @@ func (p *pair) form(t *testing.T, version jepsen.Program) (c *jepsen.Cluster, co
 		must(t, c.Close())
 	})
 	args := []string{"cert", "client", "app", "--dir", filepath.Join(dir, "certs"), "--out", filepath.Join(dir, "app.toml")}
-	for _, node := range c.Nodes {
+	for _, node := range c.Nodes[:nodes] {
 		args = append(args, "--addr", node.Addr)
 	}
 	run(t, p.release, args...)
