@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/sharding"
@@ -227,7 +228,8 @@ func (x *splitSim) replace(lost *simNode) {
 	x.c.start(self)
 }
 
-// survives reports whether all replicas of a group but one vote, and can catch up without a snapshot.
+// survives reports whether all replicas of a group but one vote, can catch up without a snapshot, and know of the
+// last move: Raft gives no vote to a candidate that is missing in the voter's own configuration.
 func (x *splitSim) survives(g *sharding.Group, lost *simNode) bool {
 	var covered, applied []uint64
 	for _, id := range g.Replicas {
@@ -235,7 +237,7 @@ func (x *splitSim) survives(g *sharding.Group, lost *simNode) bool {
 			continue
 		}
 		r := x.c.node(id).set.Get(g.Shard)
-		if r == nil || r.Newcomer() || len(r.Voters()) != len(g.Replicas) {
+		if r == nil || r.Newcomer() || !slices.Equal(datadir.NodesOf(r.Voters()), slices.Sorted(slices.Values(g.Replicas))) {
 			return false
 		}
 		index, _ := r.snapshots.Covered()
