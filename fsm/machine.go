@@ -36,8 +36,8 @@ type Entry struct {
 	// wall clocks.
 	Time    uint64
 	Command []byte
-	// Childless means that a split must not create the child's state in this store, because the child
-	// already has, or had, a replica here.
+	// Childless means that a split must not create the child's state in this store, for example because the
+	// child already has, or had, a replica here.
 	Childless bool
 }
 

@@ -109,7 +109,12 @@ func (s *Set) bear(g *sharding.Group) (born bool, err error) {
 		note.Term = parent.machine.Position().Term
 	}
 	s.cfg.reach("cluster.birth.applied")
-	if err := votes.Preset(firstElection, []byte(note.Config.Servers[0].Address), datadir.KeySnapshot, note.Append(nil)); err != nil {
+	if s.cfg.FormatVersion() >= kv.GrowthVersion {
+		err = votes.Preset(firstElection, []byte(note.Config.Servers[0].Address), datadir.KeySnapshot, note.Append(nil))
+	} else if err = s.cfg.Store.Flush(); err == nil { // the node may return to a program that knows neither presets nor replays
+		err = votes.Set(datadir.KeySnapshot, note.Append(nil))
+	}
+	if err != nil {
 		return false, err
 	}
 	s.cfg.reach("cluster.birth.noted")
@@ -139,7 +144,10 @@ func (v firstCandidate) SetUint64(key []byte, value uint64) error {
 
 // stableStore returns the store of terms and votes for a start of Raft.
 func (r *Replica) stableStore() raft.StableStore {
-	if r.newborn && r.snapshots.Note().Config.Servers[0].ID == r.self {
+	if !r.newborn || r.snapshots.Note().Config.Servers[0].ID != r.self {
+		return r.votes
+	}
+	if term, err := r.votes.GetUint64(datadir.CurrentTerm); err == nil && term == firstElection { // it was preset
 		return firstCandidate{r.votes}
 	}
 	return r.votes
@@ -214,8 +222,11 @@ func (s *Set) awaitsParent(m *sharding.Map, g *sharding.Group) bool {
 	if g.Parent == sharding.Meta || !s.Placed(m, m.Group(g.Parent)) || seededbug.On(seededbug.ChildOpenedByMap) {
 		return false
 	}
-	parent := s.Get(g.Parent)
-	if parent == nil || parent.Newcomer() || parent.Quarantined() != nil || parent.machine.Position().Index >= g.Born {
+	if parent := s.Get(g.Parent); parent == nil {
+		if !s.awaitsParent(m, m.Group(g.Parent)) {
+			return false
+		}
+	} else if parent.Newcomer() || parent.Quarantined() != nil || parent.machine.Position().Index >= g.Born {
 		return false
 	}
 	ran, err := datadir.HasRun(s.cfg.Votes.Shard(uint32(g.Shard)))

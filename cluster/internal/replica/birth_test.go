@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -150,5 +151,22 @@ func TestAChildIsOpenedWhileItsParentSplits(t *testing.T) {
 		if at := late.set.Get(childShard).machine.Position().Index; status != datadir.VotingFull || at == 0 {
 			t.Errorf("the child has status %d and is at entry %d, want a voter with its parent's state", status, at)
 		}
+	})
+}
+
+// A split that began with format version 4 is completed as older programs would: they cannot replay it.
+func TestChildrenOfAnOlderFormatAreFlushed(t *testing.T) {
+	inSim(t, func(t *testing.T, c *simCluster) {
+		c.version = kv.SplitsVersion
+		c.underWrites(func() {
+			c.split()
+			c.reached = func(n *simNode, step string) {
+				if step == "cluster.birth.replayed" {
+					t.Errorf("%s had no state of the child", n.self.ID)
+				}
+			}
+			c.crash(c.all()...)
+			c.leader(childShard)
+		})
 	})
 }

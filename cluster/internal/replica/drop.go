@@ -27,7 +27,7 @@ func (s *Set) DropSurplus(ctx context.Context, confirmed *sharding.Map) (done bo
 	if err != nil {
 		return false, err
 	}
-	for _, shard := range here {
+	for _, shard := range slices.Backward(here) { // a child that has never run cannot begin without its parent
 		if s.mayKeep(confirmed, shard) {
 			continue
 		}
@@ -57,8 +57,8 @@ func (s *Set) local() ([]sharding.Shard, error) {
 // this node: while it was open, it may have got back its vote and acknowledged entries that would
 // be erased. A replica that stays is opened again. done is false if no map was confirmed.
 func (s *Set) dropSurplus(ctx context.Context, shard sharding.Shard) (done bool, err error) {
-	open := s.Get(shard) != nil
 	s.locks.lock(shard)
+	open := s.Get(shard) != nil
 	err = s.remove(shard)
 	s.locks.unlock(shard)
 	if err != nil {
@@ -67,11 +67,14 @@ func (s *Set) dropSurplus(ctx context.Context, shard sharding.Shard) (done bool,
 	m, unconfirmed := s.confirmedMap(ctx)
 	s.locks.lock(shard)
 	defer s.locks.unlock(shard)
+	if s.Get(shard) != nil { // a newer map has it here again, and a split of its parent has opened it
+		return false, nil
+	}
 	if unconfirmed == nil && !s.mayKeep(m, shard) {
 		err := s.drop(shard)
 		return err == nil, err
 	}
-	if open && s.Get(shard) == nil {
+	if open {
 		if err := s.open(s.cfg.Peers.Map().Group(shard)); err != nil {
 			return false, err
 		}

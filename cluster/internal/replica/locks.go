@@ -6,8 +6,9 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// shardLocks has a lock for each shard, which is held while its replica is opened, closed or dropped. That
-// can take a flush, for which the child of another shard's split must not wait.
+// shardLocks has a lock for each shard, which is held while its replica is added to the set, removed or dropped,
+// and while its parent applies the split. That can take a flush, for which the child of another shard's split must
+// not wait.
 type shardLocks struct {
 	mu       sync.Mutex // guards the fields below
 	unlocked *sync.Cond

@@ -76,7 +76,7 @@ type Replica struct {
 	target     atomic.Uint64 // see catchUpTarget; 0: not known yet
 	applying   atomic.Int64  // when the newest entries were about to be applied: nanoseconds after started
 	sweeping   atomic.Bool
-	splitWaits time.Time    // since when a split waits for voters; changing guards it
+	absences   absences     // of the voters for which a split waits; changing guards it
 	children   atomic.Int64 // number of children at the last call of watchChildren
 	newborn    bool         // a child that has never run: it has made no promise
 

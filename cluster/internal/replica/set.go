@@ -36,12 +36,13 @@ type Config struct {
 	JournalBytes int64          // size of the log at which the replicas take snapshots
 	Writes       *memory.Budget // for writes in progress
 
-	Peers       Peers
-	Confirmer   *readindex.Confirmer
-	Founded     func() *datadir.Founding // the founding of the node's cluster
-	MetaApplied func()                   // called after the catalogue may have changed
-	Fatal       func(error)              // stops the node after a failed write
-	Logger      *slog.Logger
+	Peers         Peers
+	Confirmer     *readindex.Confirmer
+	Founded       func() *datadir.Founding // the founding of the node's cluster
+	FormatVersion func() int               // the one that a program must support to open the data directory
+	MetaApplied   func()                   // called after the catalogue may have changed
+	Fatal         func(error)              // stops the node after a failed write
+	Logger        *slog.Logger
 
 	reached func(step string) // for tests: called at each step of a birth; may be nil
 }

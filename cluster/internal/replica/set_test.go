@@ -17,6 +17,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -84,7 +85,8 @@ func newSet(t *testing.T) *Set {
 		Catalogue: catalogue, Store: store, Logs: logs, Votes: votes, JournalBytes: 1 << 30, Writes: &memory.Budget{Most: 1 << 20},
 		Net:   raftnet.Config{Self: raft.ServerAddress(datadir.ServerOf(self)), Sender: nobody{}, DialBulk: nobody{}.DialBulk},
 		Peers: peers, Confirmer: confirmer, Founded: func() *datadir.Founding { return first }, MetaApplied: func() {},
-		Fatal: fatal, Logger: slog.New(slog.DiscardHandler),
+		FormatVersion: func() int { return kv.NewestVersion },
+		Fatal:         fatal, Logger: slog.New(slog.DiscardHandler),
 	})
 	must(t, err)
 	t.Cleanup(func() { must(t, s.Close()) })

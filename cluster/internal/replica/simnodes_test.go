@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -20,6 +21,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/raftnet"
@@ -28,12 +30,13 @@ import (
 // simCluster has nodes with real logs, stores and Raft groups, in virtual time. Only the network between
 // them is simulated: messages arrive at once, or not at all.
 type simCluster struct {
-	t      testing.TB
-	root   string        // has the data directories
-	gather time.Duration // see raftlog.Config
-	pace   time.Duration // the longest pause between two writes of a client
-	first  *datadir.Founding
-	m      atomic.Pointer[sharding.Map] // the newest map
+	t       testing.TB
+	root    string        // has the data directories
+	gather  time.Duration // see raftlog.Config
+	pace    time.Duration // the longest pause between two writes of a client
+	first   *datadir.Founding
+	version int                          // of the formats; 0: the newest
+	m       atomic.Pointer[sharding.Map] // the newest map
 
 	mu    sync.Mutex // guards the fields below
 	nodes map[sharding.NodeID]*simNode
@@ -141,7 +144,8 @@ func (c *simCluster) startWith(self sharding.Node, dir string, m *sharding.Map) 
 		Catalogue: catalogue, Store: store, Logs: logs, Votes: votes, JournalBytes: 8 << 20, Writes: &memory.Budget{Most: 1 << 30},
 		Net:   raftnet.Config{Self: raft.ServerAddress(datadir.ServerOf(self)), Sender: n, DialBulk: n.DialBulk},
 		Peers: n, Confirmer: confirmer, Founded: func() *datadir.Founding { return c.first }, MetaApplied: func() {},
-		Fatal: fatal, Logger: slog.New(slog.DiscardHandler), reached: func(step string) { c.reached(n, step) },
+		FormatVersion: func() int { return cmp.Or(c.version, kv.NewestVersion) },
+		Fatal:         fatal, Logger: slog.New(slog.DiscardHandler), reached: func(step string) { c.reached(n, step) },
 	})
 	must(c.t, err)
 	n.closers = append(n.closers, n.set.Close)

@@ -83,6 +83,20 @@ func (r *Replica) child(shard sharding.Shard) *fsm.Child {
 	return nil
 }
 
+// absences records since when voters have failed all attempts to prepare a split, in one term.
+type absences struct {
+	term  uint64
+	since map[raft.ServerID]time.Time
+}
+
+// of returns since when a voter that has just failed to answer is absent.
+func (a *absences) of(id raft.ServerID) time.Time {
+	if since, ok := a.since[id]; ok {
+		return since
+	}
+	return time.Now()
+}
+
 // splittable returns the voters, this one first because it should also lead the child. All of them must
 // be able to apply the split soon, except those that have been absent for long.
 func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Server, error) {
@@ -95,14 +109,17 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 	if err != nil {
 		return nil, err
 	}
-	if r.splitWaits.IsZero() {
-		r.splitWaits = time.Now()
+	if term := group.CurrentTerm(); r.absences.term != term {
+		r.absences = absences{term: term}
 	}
-	lost := time.Since(r.splitWaits) > absentVoter
-	late := make([]error, len(have))
+	late, absentSince := make([]error, len(have)), make([]time.Time, len(have))
 	wait.Each(slices.All(have), func(i int, s raft.Server) {
-		switch p, err := r.cfg.Peers.PrepareSplit(ctx, s.ID, r.shard); {
-		case err != nil && lost:
+		p, err := r.cfg.Peers.PrepareSplit(ctx, s.ID, r.shard)
+		if err != nil {
+			absentSince[i] = r.absences.of(s.ID)
+		}
+		switch {
+		case err != nil && time.Since(absentSince[i]) > absentVoter:
 		case err != nil:
 			late[i] = fmt.Errorf("%w for %s: %w", errSplitWaits, s.ID, err)
 		case s.Suffrage != raft.Voter || p.Newcomer:
@@ -111,6 +128,12 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 			late[i] = fmt.Errorf("%w for %s, which has %d of %d entries", errSplitWaits, s.ID, p.Commit, commit)
 		}
 	})
+	r.absences.since = make(map[raft.ServerID]time.Time)
+	for i, since := range absentSince {
+		if !since.IsZero() {
+			r.absences.since[have[i].ID] = since
+		}
+	}
 	if err := errors.Join(late...); err != nil {
 		return nil, err
 	}
@@ -118,7 +141,7 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 	if self < 0 {
 		return nil, peer.ErrNotLeader
 	}
-	r.splitWaits = time.Time{}
+	r.absences = absences{}
 	return slices.Concat(have[self:self+1], have[:self], have[self+1:]), nil
 }
 
