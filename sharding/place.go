@@ -19,10 +19,10 @@ const (
 	MaxLanes = MaxShards
 	// MaxReplicas is the maximum number of replicas of a shard.
 	MaxReplicas = MaxNodes
-	// MaxShards and MaxNodes are the limits of clusters before format version 5, and of views. For other
-	// clusters, use ShardLimit and NodeLimit.
+	// MaxShards is the limit of clusters before format version 5, and of views. Others have ShardLimit.
 	MaxShards = 256
-	MaxNodes  = 64
+	// MaxNodes is the limit of clusters before format version 5, and of views. Others have NodeLimit.
+	MaxNodes = 64
 	// ReplicasPerShard is the default number of replicas of a shard, in clusters with at least as
 	// many nodes.
 	ReplicasPerShard = 3

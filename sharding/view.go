@@ -36,7 +36,7 @@ func (m *Map) viewNodes() []Node {
 	if len(m.Nodes) <= MaxNodes {
 		return m.Nodes
 	}
-	wanted := append(m.Active()[:1], m.Meta.Nodes()...) // a valid map has a node that stays
+	wanted := slices.Concat(m.Active()[:1], m.Meta.Nodes()) // a valid map has a node that stays
 	for _, n := range m.Nodes {
 		if n.Leaving {
 			wanted = append(wanted, n.ID)
