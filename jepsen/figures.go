@@ -1,6 +1,9 @@
+//go:build unix
+
 package jepsen
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -17,6 +20,26 @@ const (
 	// replicaGoroutines is allowed for each replica that a node has gained.
 	replicaGoroutines = 12
 )
+
+// leaks closes all clients but the first, because connections count too, and waits until the nodes' figures are back
+// to normal. It returns these as text.
+func (r *run) leaks(ctx context.Context) (string, error) {
+	var errs []error
+	for _, one := range r.clients[1:] {
+		errs = append(errs, one.Close())
+	}
+	r.clients = r.clients[:1]
+	ctx, done := context.WithTimeout(ctx, healTime)
+	defer done()
+	var now []client.Status
+	err := until(ctx, ask, func() (err error) {
+		if now, err = r.clients[0].Status(ctx); err != nil {
+			return err
+		}
+		return leaked(r.before, now)
+	})
+	return figuresOf(now), errors.Join(append(errs, err)...)
+}
 
 // leaked returns an error that names the nodes with more goroutines or open files than allowed. A node that was
 // added is compared with the first founder.

@@ -24,6 +24,8 @@ const (
 	mostShards = 32
 	// acceptTime is how long a cluster may take to accept a new or leaving node.
 	acceptTime = time.Minute
+	// replayPoint is reached only by a node that starts and has lost a new shard's state.
+	replayPoint = "cluster.birth.replayed"
 )
 
 // splitShard splits a random shard, and lasts until the map has the new one.
@@ -35,7 +37,7 @@ func (j *injection) splitShard() error {
 	return err
 }
 
-// crashInSplit makes a node crash at one of the steps of a split.
+// crashInSplit makes a node crash at one of the steps of a split, and half of the time again when it restarts.
 func (j *injection) crashInSplit() error {
 	node, at := j.node(), j.rand.Uint64()
 	if m, err := j.layout(); err != nil || len(m.Groups) >= mostShards || !holdsData(m, node) || j.n.leaving[node] {
@@ -48,7 +50,7 @@ func (j *injection) crashInSplit() error {
 		return err
 	}
 	points := slices.DeleteFunc(slices.Clone(node.Program.Points), func(point string) bool {
-		return !strings.HasPrefix(point, "cluster.split.") && !strings.HasPrefix(point, "cluster.birth.")
+		return point == replayPoint || !strings.HasPrefix(point, "cluster.split.") && !strings.HasPrefix(point, "cluster.birth.")
 	})
 	if len(points) == 0 {
 		return fmt.Errorf("%v has no crash points in splits", node.Program)
@@ -59,11 +61,15 @@ func (j *injection) crashInSplit() error {
 	}
 	_, refused := j.reserve(func(g *sharding.Group) bool { return g.Holds(sharding.NodeID(node.Name)) })
 	j.detail("%s; %s: %s", j.fault.Detail, point, reached(node))
-	if err := killTogether(node); err != nil {
+	if err := switchOff(node); err != nil {
 		return err
 	}
-	if node.Disk != nil {
-		if _, err := node.Disk.PowerCut(); err != nil {
+	if j.rand.IntN(2) == 0 {
+		if err := arm(node, replayPoint, 1); err != nil {
+			return err
+		}
+		j.detail("%s; %s: %s", j.fault.Detail, replayPoint, reached(node))
+		if err := switchOff(node); err != nil {
 			return err
 		}
 	}
@@ -72,6 +78,15 @@ func (j *injection) crashInSplit() error {
 		return err
 	}
 	return refused
+}
+
+// switchOff kills a node, which loses its unsynced data if it has a disk that can fail.
+func switchOff(node *Node) error {
+	if err := killTogether(node); err != nil || node.Disk == nil {
+		return err
+	}
+	_, err := node.Disk.PowerCut()
+	return err
 }
 
 // reserve begins to split a suitable shard, and returns its group as it was before. A cluster refuses

@@ -356,11 +356,8 @@ func (r *run) after(ctx context.Context) {
 		}
 		r.check(name+": final state", err, task.String())
 	}
-	now, err := r.clients[0].Status(ctx)
-	if err == nil {
-		err = leaked(r.before, now)
-	}
-	r.check("no leaks", err, figuresOf(now))
+	figures, err := r.leaks(ctx)
+	r.check("no leaks", err, figures)
 }
 
 // judge stops the nodes and judges the history.

@@ -120,6 +120,10 @@ func (c *Access) each(ctx context.Context, callers int, work func(ctx context.Co
 // reconnects.
 const callsOfAClient = 200
 
+// failuresOfAClient is the same for failed calls. If all callers reconnected after each failure, their handshakes
+// would overload the machine and cause further failures.
+const failuresOfAClient = 8
+
 // connect reconnects, to the leaders or through a node.
 func (c *caller) connect(ctx context.Context, node int) error {
 	next, route, err := c.Dial.route(ctx, node, c.Bucket)
@@ -140,8 +144,8 @@ func (c *caller) close() error {
 	return err
 }
 
-// call makes a call with a timeout. It reconnects first if again is set, after a failed call, and
-// occasionally at random.
+// call makes a call with a timeout. It reconnects first if again is set, and occasionally at random, more often after a
+// failed call.
 func (c *caller) call(ctx context.Context, within time.Duration, again bool, f func(context.Context, *client.Bucket) error) error {
 	ctx, done := context.WithTimeout(ctx, within)
 	defer done()
@@ -151,8 +155,8 @@ func (c *caller) call(ctx context.Context, within time.Duration, again bool, f f
 		}
 	}
 	err := f(ctx, c.route.Bucket)
-	if err == nil {
-		return nil
+	if err == nil || c.rand.IntN(failuresOfAClient) != 0 {
+		return err
 	}
 	if failed := c.close(); failed != nil && tolerated(err) {
 		return failed
