@@ -30,10 +30,20 @@ const (
 )
 
 // Run sets pairs and watches them until until is closed.
-func (e *Expiry) Run(ctx context.Context, until <-chan struct{}) error {
+func (e *Expiry) Run(ctx context.Context, until <-chan struct{}) (err error) {
+	// The callers share a client for each route: reconnecting as often as they change routes would overload the machine.
+	var routes []Route
+	for node := anyNode; node < e.Nodes; node++ {
+		one, route, failed := e.Dial.route(ctx, node, e.Bucket)
+		if failed != nil {
+			return failed
+		}
+		defer func() { err = errors.Join(err, one.Close()) }()
+		routes = append(routes, route)
+	}
 	return e.each(ctx, e.Callers, func(ctx context.Context, c *caller, i int) error {
 		for n := 0; !ended(until) && ctx.Err() == nil; n++ {
-			p := &shortPair{e: e, c: c, key: fmt.Sprintf("e%d-%d", i, n)}
+			p := &shortPair{e: e, c: c, routes: routes, key: fmt.Sprintf("e%d-%d", i, n)}
 			if err := p.watch(ctx, until); err != nil {
 				return fmt.Errorf("expiry of %s via %s: %w", p.key, c.route.Name, err)
 			}
@@ -46,6 +56,7 @@ func (e *Expiry) Run(ctx context.Context, until <-chan struct{}) error {
 type shortPair struct {
 	e       *Expiry
 	c       *caller
+	routes  []Route
 	key     string
 	until   time.Time // it exists at least until then
 	missing int       // reads that did not find it
@@ -78,7 +89,10 @@ func (p *shortPair) watch(ctx context.Context, until <-chan struct{}) error {
 
 // call makes a call through any node; known is false if it failed because of a fault.
 func (p *shortPair) call(ctx context.Context, f func(context.Context, *client.Bucket) error) (known bool, err error) {
-	err = p.c.call(ctx, longestCall, p.c.rand.IntN(8) == 0, f)
+	ctx, done := context.WithTimeout(ctx, longestCall)
+	defer done()
+	p.c.route = p.routes[p.c.rand.IntN(len(p.routes))]
+	err = f(ctx, p.c.route.Bucket)
 	if tolerated(err) {
 		return false, nil
 	}
