@@ -27,7 +27,7 @@ func (r *Replica) lead(ctx context.Context, group *raft.Raft) {
 			return
 		}
 		r.logger.Info("leading", "term", group.CurrentTerm())
-		r.startClock(group)
+		r.termClock() // starts it
 		failpoint.Point("cluster.lead.elected")
 		for group.State() == raft.Leader && !r.announced(group) {
 			if r.announce(ctx, group) == nil {

@@ -146,3 +146,21 @@ func TestShardTime(t *testing.T) {
 		t.Errorf("a stamp of %d from garbage, want 0", got)
 	}
 }
+
+// A replica that leads again must not stamp entries by the clock of its earlier term, not even right
+// after the election: shard time would jump, and keys would expire early. Nor may the time jump because
+// it has never heard from another leader.
+func TestClockOfAnEarlierTermIsNotUsed(t *testing.T) {
+	t.Parallel()
+	s := newSet(t)
+	data, err := s.cfg.Store.Data(81)
+	must(t, err)
+	r := s.lone(&sharding.Group{Shard: 81, Generation: 1, Replicas: []sharding.NodeID{"n1"}}, data)
+	must(t, r.Open())
+	awaitLeads(t, r)
+	r.clock.Store(&shardClock{term: r.raft.Load().CurrentTerm() - 1, at: time.Now().Add(-24 * time.Hour)})
+	if got := datadir.ReadStamp(r.stamp()); got > uint64(time.Hour.Milliseconds()) {
+		t.Errorf("a stamp of %d ms in a shard that has just begun", got)
+	}
+	must(t, r.Close())
+}

@@ -17,6 +17,7 @@ import (
 
 // shardClock is the starting point of a leader's shard time.
 type shardClock struct {
+	term uint64    // in which this replica leads
 	base uint64    // shard time in milliseconds
 	at   time.Time // when shard time was base; only the monotonic part is used
 }
@@ -26,30 +27,51 @@ type shardClock struct {
 // twice.
 func (r *Replica) noteApplying() { r.applying.Store(int64(time.Since(r.started))) }
 
-// startClock starts the clock of a new leader: at the machine's time, plus how long the previous
-// leader was heard after that.
-func (r *Replica) startClock(group *raft.Raft) {
-	r.clock.Store(&shardClock{base: r.lastContact(group), at: time.Now()})
+// termClock returns the clock of the current term; nil if this replica has not led in it. A new
+// leader's clock starts with its first use, because Raft accepts proposals before it reports the
+// election. It starts at the machine's time, plus how long the previous leader was heard after that.
+// The clock of an earlier term is ahead by all the time since in which the shard had no leader.
+func (r *Replica) termClock() *shardClock {
+	group := r.raft.Load()
+	for {
+		c := r.clock.Load()
+		if group == nil {
+			return c
+		}
+		term := group.CurrentTerm()
+		if c != nil && c.term == term {
+			return c
+		}
+		if group.State() != raft.Leader {
+			return nil
+		}
+		r.clock.CompareAndSwap(c, &shardClock{term: term, base: r.lastContact(group), at: time.Now()})
+	}
 }
 
 // lastContact returns the shard time at which this follower last heard from the leader.
 func (r *Replica) lastContact(group *raft.Raft) uint64 {
 	now := r.machine.Time()
-	if silent := group.LastContact().Sub(r.started) - time.Duration(r.applying.Load()); silent > 0 {
+	applied := r.started.Add(time.Duration(r.applying.Load()))
+	if silent := group.LastContact().Sub(applied); silent > 0 { // not if it has never heard from one
 		now += uint64(silent.Milliseconds())
 	}
 	return now
 }
 
 // setClock sets the clock of a leader whose machine has applied everything of earlier terms. Before
-// that, the machine of a node that has just started may have been far behind, and so the time set
-// by startClock.
-func (r *Replica) setClock() { r.clock.Store(&shardClock{base: r.Now(), at: time.Now()}) }
+// that, the machine of a node that has just started may have been far behind, and so the time at
+// which the clock started.
+func (r *Replica) setClock() {
+	if c := r.termClock(); c != nil {
+		r.clock.CompareAndSwap(c, &shardClock{term: c.term, base: r.Now(), at: time.Now()})
+	}
+}
 
 // Now returns the current shard time by this leader's clock.
 func (r *Replica) Now() uint64 {
 	now := r.machine.Time()
-	if c := r.clock.Load(); c != nil {
+	if c := r.termClock(); c != nil {
 		passed := time.Since(c.at)
 		if seededbug.On(seededbug.TimeByWallClock) {
 			passed = max(0, time.Now().Round(0).Sub(c.at.Round(0)))
