@@ -247,11 +247,12 @@ linters:
             - github.com/manykv/manykv/client$
             - github.com/manykv/manykv/cluster$
             - github.com/manykv/manykv/kv$
+            - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/transport/pki$
             - github.com/manykv/manykv/internal/freeport$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: tests of jepsen → client, cluster, kv, transport/pki
+              desc: tests of jepsen → client, cluster, kv, sharding, transport/pki
         wasi:
           list-mode: lax
           files: ["${config-path}/wasi/**", "!$test"]
