@@ -248,8 +248,8 @@ test-upgrade: ## run this version together with released ones: rolling upgrades,
 	go test ./jepsen/upgrade -vet=off -run '^TestReleases$$' -count=1 -v -timeout 15m $(UPGRADEFLAGS) -args -releases
 
 .PHONY: test-large
-NODES ?= 70
-test-large: ## start NODES (70) nodes, more than released clients can know, and use them with such a client (3 minutes)
+NODES ?= 67
+test-large: ## grow a cluster to NODES (67) nodes, more than released clients can know, and use it with such a client (3 minutes)
 	go test ./jepsen/upgrade -vet=off -run '^TestLargeCluster$$' -count=1 -v -timeout 30m -args -nodes $(NODES)
 
 .PHONY: test-upgrade-smoke

@@ -61,11 +61,11 @@ func (p *pair) splitShards(t *testing.T) {
 // watchesSince is the format version of the first release with watches, backups and filtered lists.
 const watchesSince = 3
 
-// addNode adds a node that is starting with a version's command, which returns when the node has its shards.
-func addNode(t *testing.T, version jepsen.Program, node *jepsen.Node, config string) {
+// addNode adds a node that is starting with a version's command.
+func addNode(t *testing.T, version jepsen.Program, node *jepsen.Node, config string, flags ...string) {
 	t.Helper()
 	for end := time.Now().Add(catchUpTime); ; time.Sleep(100 * time.Millisecond) {
-		out, code := try(t, version, "node", "add", node.Addr, "--config", config)
+		out, code := try(t, version, append([]string{"node", "add", node.Addr, "--config", config}, flags...)...)
 		if code == 0 {
 			return
 		}

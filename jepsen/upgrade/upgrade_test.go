@@ -19,7 +19,7 @@ import (
 
 var (
 	all   = flag.Bool("releases", false, "build each release, and test this version beside it")
-	large = flag.Int("nodes", 0, "start a cluster of so many nodes, and use it with the newest release")
+	large = flag.Int("nodes", 0, "grow a cluster to so many nodes, and use it with the newest release")
 )
 
 const (
@@ -68,14 +68,14 @@ func TestReleases(t *testing.T) {
 // form makes a cluster of a version, and a client.toml for it.
 func (p *pair) form(t *testing.T, version jepsen.Program) (c *jepsen.Cluster, config string) {
 	t.Helper()
-	return p.formWith(t, version, nodes)
+	return p.formWith(t, version, 1)
 }
 
-// formWith is form with n nodes, and one more that can be added.
-func (p *pair) formWith(t *testing.T, version jepsen.Program, n int) (c *jepsen.Cluster, config string) {
+// formWith is form with a number of further nodes that can be added.
+func (p *pair) formWith(t *testing.T, version jepsen.Program, spares int) (c *jepsen.Cluster, config string) {
 	t.Helper()
 	dir := t.TempDir()
-	c, err := jepsen.Form(t.Context(), jepsen.Setup{Program: version, Dir: dir, Nodes: n, Spares: 1, JournalBytes: journalBytes})
+	c, err := jepsen.Form(t.Context(), jepsen.Setup{Program: version, Dir: dir, Nodes: nodes, Spares: spares, JournalBytes: journalBytes})
 	must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -84,7 +84,7 @@ func (p *pair) formWith(t *testing.T, version jepsen.Program, n int) (c *jepsen.
 		must(t, c.Close())
 	})
 	args := []string{"cert", "client", "app", "--dir", filepath.Join(dir, "certs"), "--out", filepath.Join(dir, "app.toml")}
-	for _, node := range c.Nodes[:nodes] {
+	for _, node := range c.Nodes {
 		args = append(args, "--addr", node.Addr)
 	}
 	run(t, p.release, args...)
