@@ -62,8 +62,8 @@ func (p *placer) advance(ctx context.Context, s sharding.Shard) (did string, err
 	ctx, done := context.WithTimeout(ctx, placeTimeout)
 	defer done()
 	m, err := p.c.confirmedMap(ctx)
-	if err != nil {
-		return "", err
+	if err != nil { // the meta group is changing its leader, which is not worth a log line for each shard
+		return "", fmt.Errorf("%w: %w", peer.ErrNotLeader, err)
 	}
 	g := m.Group(s)
 	if g.Moving() {
