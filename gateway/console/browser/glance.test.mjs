@@ -34,8 +34,8 @@ test('plots show what was served before the page was opened', async t => {
 	await new Promise(done => setTimeout(done, told))
 	const page = await cluster.open(t, '/')
 	await page.waitForSelector('#plots canvas')
+	await page.waitForSelector('#of:text-is("3 nodes together")', { timeout: 3 * told }) // a report may be late
 	assert.equal(await page.locator('#plots canvas').count(), 4)
-	assert.equal(await page.textContent('#of'), '3 nodes together')
 	await page.hover('#plots .u-over >> nth=1')
 	assert.match(await page.textContent('#of'), /^at \d\d:\d\d:\d\d UTC: /)
 	const history = await page.evaluate(() => fetch('/history').then(answer => answer.json()))
