@@ -63,6 +63,7 @@ type Set struct {
 	Net *raftnet.Net // connects the replicas with those of other nodes
 
 	cfg      Config
+	firstMap func() (*sharding.Map, error)               // computed once: for a recovered cluster it repeats all splits
 	replicas atomic.Pointer[map[sharding.Shard]*Replica] // replaced, never edited
 
 	editing sync.Mutex // held while replicas is replaced
@@ -73,6 +74,7 @@ type Set struct {
 // NewSet returns the set without replicas.
 func NewSet(cfg Config) (*Set, error) {
 	s := &Set{cfg: cfg, locks: newShardLocks()}
+	s.firstMap = sync.OnceValues(func() (*sharding.Map, error) { return cfg.Founded().FirstMap() })
 	s.replicas.Store(&map[sharding.Shard]*Replica{})
 	cfg.Net.Holds, cfg.Net.Covered, cfg.Net.Stage = s.holds, s.covered, s.stage
 	var err error
@@ -235,7 +237,7 @@ func (s *Set) newReplica(g *sharding.Group, m fsm.Machine) *Replica {
 // become the first configuration of a log that was never written to, even if the replica opens late
 // because its node was away.
 func (s *Set) firstServers(shard sharding.Shard) raft.Configuration {
-	first, err := s.cfg.Founded().FirstMap()
+	first, err := s.firstMap()
 	if err != nil || first.Group(shard) == nil || !s.Placed(first, first.Group(shard)) {
 		return raft.Configuration{}
 	}
