@@ -137,7 +137,7 @@ func (p *pair) settings(t *testing.T, flags []option) {
 
 // useCommands runs the commands of a program as a script does, which relies on what they print and on
 // their exit codes.
-func useCommands(t *testing.T, p jepsen.Program, config, bucket string) {
+func useCommands(t *testing.T, p jepsen.Program, config, bucket string, except ...string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "pairs.ndjson")
 	for _, c := range []struct {
@@ -170,6 +170,9 @@ func useCommands(t *testing.T, p jepsen.Program, config, bucket string) {
 		{"bucket delete $b --yes", 0, ""},
 		{"bucket list", 0, ""},
 	} {
+		if slices.Contains(except, strings.Fields(c.args)[0]) {
+			continue
+		}
 		args := append(strings.Fields(strings.ReplaceAll(c.args, "$b", bucket)), "--config", config)
 		if out, code := try(t, p, args...); code != c.code || !strings.Contains(out, c.says) {
 			t.Errorf("%v: manykv %s: exit code %d, want %d, and says %q\n%s", p, strings.Join(args, " "), code, c.code, c.says, out)
