@@ -201,8 +201,8 @@ func (c *simCluster) awaitMembers() {
 
 func (c *simCluster) await(what string, ok func(*Agent) bool) {
 	for began := time.Now(); slices.ContainsFunc(c.agents, func(a *Agent) bool { return !ok(a) }); time.Sleep(100 * time.Millisecond) {
-		if time.Since(began) > 3*time.Minute {
-			c.t.Fatalf("not within 3 minutes: %s", what)
+		if time.Since(began) > 10*time.Minute { // a lost announcement is repaired every 90 s
+			c.t.Fatalf("not within 10 minutes: %s", what)
 		}
 	}
 }
