@@ -75,6 +75,9 @@ func TestUsers(t *testing.T) {
 		if err == nil && secret != "" {
 			t.Errorf("root has the secret %q, want none", secret)
 		}
+		if errors.Is(err, kv.ErrAccessDenied) { // once root exists, this client may do nothing
+			return kv.ErrExists
+		}
 		return err
 	}))
 	root := c.as("root", false)

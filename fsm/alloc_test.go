@@ -32,7 +32,7 @@ func TestGetAllocations(t *testing.T) {
 				return nil
 			}
 			for _, where := range []string{"memtable", "table"} {
-				n := testing.AllocsPerRun(50, func() {
+				n := testing.AllocsPerRun(2000, func() { // so many that those of a compaction in the background don't count
 					if err := d.Get(1, names, visit); err != nil {
 						t.Error(err)
 					}

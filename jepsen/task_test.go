@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/manykv/manykv/sharding"
 )
 
 func TestSessionsAreJudged(t *testing.T) {
@@ -87,7 +89,11 @@ func TestLargeValuesAreJudged(t *testing.T) {
 
 // A write is only known not to be committed if its shard's log is complete and does not have it.
 func TestUnknownWritesAreLookedUp(t *testing.T) {
-	log := &commitLog{writes: make(map[[2]string]bool), shards: make(map[string]uint32), first: make(map[uint32]uint64)}
+	layout, err := sharding.Found(1, []sharding.Node{{ID: "n1"}}, 2, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	log := &commitLog{layout: layout, writes: make(map[[2]string]bool), shards: make(map[string]uint32), first: make(map[uint32]uint64)}
 	lines := `{"shard":1,"index":1,"pairs":[{"key":"a","value":{"begins_hex":"7631"}}]}
 {"shard":2,"index":7,"pairs":[{"key":"b","value":{"begins_hex":"7631"}},{"key":"c"}]}
 {"shard":1,"index":2}
