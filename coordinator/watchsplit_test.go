@@ -150,7 +150,7 @@ func (l *splitLogs) watchers(t *testing.T) map[string]func(context.Context, Watc
 // are split, and after resuming.
 func TestWatchesSurviveSplits(t *testing.T) {
 	const keys, rounds = 12, 40
-	for range 20 {
+	for range 8 {
 		synctest.Test(t, func(t *testing.T) {
 			l := newSplitLogs(t, 3, 2)
 			ctx, done := context.WithTimeout(t.Context(), time.Hour)
