@@ -42,13 +42,7 @@ type answer struct {
 // splitShards begins the splits that are due, one at a time, while this node leads the meta group.
 func (c *Controller) splitShards(ctx context.Context) {
 	s := &splitter{c: c}
-	for {
-		select {
-		case <-time.After(placeTick):
-		case <-c.reshaped:
-		case <-ctx.Done():
-			return
-		}
+	for awaitWork(ctx, c.reshaped) {
 		if !c.places() {
 			*s = splitter{c: c}
 			continue

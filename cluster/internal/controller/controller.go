@@ -168,11 +168,16 @@ func (c *Controller) confirmedMap(ctx context.Context) (m *sharding.Map, err err
 // holdMap delays other changes of the map by this node until release is called. That only avoids conflicts:
 // the catalogue refuses a command that was decided on an older map.
 func (c *Controller) holdMap(ctx context.Context) (release func(), err error) {
+	return hold(ctx, c.mapHeld, "the map is being changed")
+}
+
+// hold takes the slot of a lock. If ctx ends first, the error has busy as its reason.
+func hold(ctx context.Context, slot chan struct{}, busy string) (release func(), err error) {
 	select {
-	case c.mapHeld <- struct{}{}:
-		return func() { <-c.mapHeld }, nil
+	case slot <- struct{}{}:
+		return func() { <-slot }, nil
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: the map is being changed: %w", kv.ErrUnavailable, context.Cause(ctx))
+		return nil, fmt.Errorf("%w: %s: %w", kv.ErrUnavailable, busy, context.Cause(ctx))
 	}
 }
 

@@ -120,12 +120,7 @@ func (c *Controller) commitUpgrade(ctx context.Context, version int, epoch uint6
 // holdVersion prevents upgrades until release is called. A node that is being added reports its
 // version first and enters the map only later, so an upgrade in between would not ask it.
 func (c *Controller) holdVersion(ctx context.Context) (release func(), err error) {
-	select {
-	case c.versionHeld <- struct{}{}:
-		return func() { <-c.versionHeld }, nil
-	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: another node is being added, or the cluster's format version is being upgraded: %w", kv.ErrUnavailable, context.Cause(ctx))
-	}
+	return hold(ctx, c.versionHeld, "another node is being added, or the cluster's format version is being upgraded")
 }
 
 // eachNode calls ask for all nodes of a map concurrently.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -51,7 +52,7 @@ type placer struct {
 // placeShards initializes the catalogue, if it is empty, and then keeps the shards where the map
 // wants them.
 func (c *Controller) placeShards(ctx context.Context, first *sharding.Map) {
-	for c.awaitWork(ctx) {
+	for awaitWork(ctx, c.work) {
 		if c.leads() && c.cfg.Catalogue.Map() == nil {
 			c.foundCluster(ctx, first)
 		}
@@ -62,10 +63,10 @@ func (c *Controller) placeShards(ctx context.Context, first *sharding.Map) {
 }
 
 // awaitWork waits until there may be something to do. It returns false if ctx ends first.
-func (c *Controller) awaitWork(ctx context.Context) bool {
+func awaitWork(ctx context.Context, work signal.Flag) bool {
 	select {
 	case <-time.After(placeTick):
-	case <-c.work:
+	case <-work:
 	case <-ctx.Done():
 	}
 	return ctx.Err() == nil
@@ -93,7 +94,7 @@ func (c *Controller) placeWhileLeading(ctx context.Context) {
 	}
 	defer p.drivers.Wait()
 	defer stop()
-	for ok := true; ok && c.places(); ok = c.awaitWork(ctx) {
+	for ok := true; ok && c.places(); ok = awaitWork(ctx, c.work) {
 		p.step(ctx)
 	}
 }

@@ -65,8 +65,8 @@ func (r *Replica) Split(ctx context.Context, child sharding.Shard, first uint16)
 	return 0, fmt.Sprintf("splitting off shard %d at slot %d", child, first), nil
 }
 
-// prepareSplit empties the write buffer. The entry of a split has to do so, and all writes of the shard would
-// wait for it.
+// prepareSplit empties the write buffer. Otherwise the split's entry would do that, and all writes to the shard
+// would wait.
 func (r *Replica) prepareSplit() error {
 	if r.data == nil {
 		return fmt.Errorf("shard %d cannot split", r.shard)
