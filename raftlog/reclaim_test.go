@@ -233,7 +233,8 @@ func TestReclaimUnderLoad(t *testing.T) {
 	}
 	freed := int64(0)
 	others.Go(func() {
-		for !stop.Load() {
+		for last := false; !last; {
+			last = stop.Load() // once more after the writers, which may outrun this goroutine on a busy machine
 			n, err := l.Reclaim()
 			if err != nil {
 				t.Errorf("reclaim: %v", err)
