@@ -623,11 +623,12 @@ linters:
             - github.com/manykv/manykv/jepsen/seededbug$
             - github.com/manykv/manykv/fsm$
             - github.com/manykv/manykv/internal/group$
+            - github.com/manykv/manykv/internal/signal$
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/sharding$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: fsm → internal/group, kv, sharding
+              desc: fsm → internal/group, internal/signal, kv, sharding
         raftlog:
           list-mode: lax
           files: ["${config-path}/raftlog/**", "!$test"]

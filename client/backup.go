@@ -124,7 +124,7 @@ type Catalogue struct {
 func (c *Client) Catalogue(ctx context.Context) (*Catalogue, error) {
 	ctx, done := c.deadline(ctx)
 	defer done()
-	_, a, err := c.coord.Backup(ctx, wire.BackupRequest{Op: wire.BackupCatalogue}, c.callBackup)
+	_, a, err := c.coord.Backup(ctx, wire.BackupRequest{Op: wire.BackupCatalogue, Scan: wire.KnowsOrder}, c.callBackup)
 	if err != nil {
 		return nil, err
 	}

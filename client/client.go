@@ -21,6 +21,8 @@ type catalogue interface {
 	FindBucket(ctx context.Context, name string) (uint64, error)
 	CreateBucket(ctx context.Context, name string) error
 	CreateBucketWith(ctx context.Context, name string, o kv.BucketOptions) error
+	SetOrdered(ctx context.Context, name string, ordered bool) error
+	BucketInfo(ctx context.Context, name string) (kv.BucketInfo, error)
 	DeleteBucket(ctx context.Context, name string) error
 	ListBuckets(ctx context.Context) ([]string, error)
 	Watch(ctx context.Context, o coordinator.WatchOptions) (*coordinator.Watcher, error)
@@ -143,7 +145,6 @@ func (c *Client) CreateBucket(ctx context.Context, name string) error {
 // Keys are dropped shard by shard: callers that have the bucket open may still read some keys for a
 // moment, then their calls fail with kv.ErrNoSuchStore. The name can be reused immediately, and the
 // deletion never affects the new bucket.
-// that name is never affected.
 func (c *Client) DeleteBucket(ctx context.Context, name string) error {
 	ctx, done := c.deadline(ctx)
 	defer done()

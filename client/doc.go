@@ -13,6 +13,7 @@
 //	one key          Get, Set, Delete, Exists, Increment, CompareAndSwap
 //	many keys        GetMany, SetMany, DeleteMany, ExistsMany; NewWriter batches single writes
 //	all, or a prefix Keys, Pairs, SortedKeys, SortedPairs, Count, DeletePrefix
+//	a range of keys  RangeKeys, RangePairs, CountRange, in ordered buckets
 //	pages            ListKeys, Pages
 //
 // A [Client] creates, deletes and lists buckets. Errors are those of package kv, which says how to

@@ -16,22 +16,48 @@ type Page struct {
 	Next uint64 // cursor of the next page for ListKeys and Pages; 0 at the end
 }
 
-// Keys iterates over the keys that begin with prefix, or over all keys if it is "", in the order of
-// their hashes. It stops after the first error.
+// Keys iterates over the keys that begin with prefix, or over all keys if it is "". It stops after the
+// first error.
 //
-// Because keys are stored in the order of their hashes, the nodes examine every key of the bucket,
-// whatever the prefix, but send only those that match. All shards are searched in parallel. Keys
+// Keys are stored, and listed, in the order of their hashes. So the nodes examine every key of the bucket,
+// whatever the prefix, but send only those that match. In an ordered bucket, they examine only the
+// matching keys, and the order is unspecified: see SortedKeys. All shards are searched in parallel. Keys
 // that are set or deleted during the listing may be missing; every other key is listed once.
 //
 // If ctx has no deadline, Config.Timeout applies to each request, not to the whole listing.
 func (b *Bucket) Keys(ctx context.Context, prefix string) iter.Seq2[string, error] {
+	return keysOf(b.keyPages(ctx, coordinator.Filter{Prefix: prefix, Order: coordinator.AnyOrder}))
+}
+
+// Pairs is Keys with values, which it reads in batches. The values of a batch share one buffer, so
+// clone a value if you retain only a few.
+func (b *Bucket) Pairs(ctx context.Context, prefix string) iter.Seq2[kv.Pair, error] {
+	f := coordinator.Filter{Prefix: prefix}
+	if prefix != "" { // all values are read faster in the order in which they are stored
+		f.Order = coordinator.AnyOrder
+	}
+	return b.pairsOf(ctx, b.keyPages(ctx, f))
+}
+
+// keyPages is search for keys, from the beginning.
+func (b *Bucket) keyPages(ctx context.Context, f coordinator.Filter) iter.Seq2[[]string, error] {
+	return func(yield func([]string, error) bool) {
+		for p, err := range b.search(ctx, 0, f) {
+			if !yield(p.Keys, err) {
+				return
+			}
+		}
+	}
+}
+
+func keysOf(pages iter.Seq2[[]string, error]) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		for page, err := range b.Pages(ctx, prefix, 0) {
+		for keys, err := range pages {
 			if err != nil {
 				yield("", err)
 				return
 			}
-			for _, key := range page.Keys {
+			for _, key := range keys {
 				if !yield(key, nil) {
 					return
 				}
@@ -40,16 +66,14 @@ func (b *Bucket) Keys(ctx context.Context, prefix string) iter.Seq2[string, erro
 	}
 }
 
-// Pairs is Keys with values, which it reads in batches. The values of a batch share one buffer, so
-// clone a value if you retain only a few.
-func (b *Bucket) Pairs(ctx context.Context, prefix string) iter.Seq2[kv.Pair, error] {
+func (b *Bucket) pairsOf(ctx context.Context, pages iter.Seq2[[]string, error]) iter.Seq2[kv.Pair, error] {
 	return func(yield func(kv.Pair, error) bool) {
-		for page, err := range b.Pages(ctx, prefix, 0) {
+		for keys, err := range pages {
 			if err != nil {
 				yield(kv.Pair{}, err)
 				return
 			}
-			if !b.yieldPairs(ctx, page.Keys, yield) {
+			if !b.yieldPairs(ctx, keys, yield) {
 				return
 			}
 		}
@@ -93,8 +117,9 @@ func inHalves(keys []string, call func(keys []string) error) error {
 	return inHalves(keys[half:], call)
 }
 
-// Pages is Keys in pages of about 1,000 keys. cursor is 0 at the start, or the Next of the last
-// page to resume an interrupted listing.
+// Pages is Keys in pages of about 1,000 keys, always in the order of their hashes. cursor is 0 at the
+// start, or the Next of the last page to resume an interrupted listing. The index of an ordered bucket
+// helps in shards where at most 4,000 keys have the prefix.
 func (b *Bucket) Pages(ctx context.Context, prefix string, cursor uint64) iter.Seq2[Page, error] {
 	return func(yield func(Page, error) bool) {
 		for p, err := range b.search(ctx, cursor, coordinator.Filter{Prefix: prefix}) {
@@ -105,11 +130,16 @@ func (b *Bucket) Pages(ctx context.Context, prefix string, cursor uint64) iter.S
 	}
 }
 
-// Count returns how many keys begin with prefix, "" for all. The nodes examine every key, as for
-// Keys, but send only counts.
+// Count returns how many keys begin with prefix, "" for all. The nodes examine the same keys as
+// for Keys, but send only counts.
 func (b *Bucket) Count(ctx context.Context, prefix string) (int, error) {
+	return b.count(ctx, coordinator.Filter{Prefix: prefix, Order: coordinator.AnyOrder})
+}
+
+func (b *Bucket) count(ctx context.Context, f coordinator.Filter) (int, error) {
 	n := 0
-	for p, err := range b.search(ctx, 0, coordinator.Filter{Prefix: prefix, Count: true}) {
+	f.Count = true
+	for p, err := range b.search(ctx, 0, f) {
 		if err != nil {
 			return 0, err
 		}
@@ -125,9 +155,9 @@ func (b *Bucket) DeletePrefix(ctx context.Context, prefix string) (deleted int, 
 	if prefix == "" {
 		return 0, fmt.Errorf("%w prefix \"\": every key begins with it; DeleteBucket deletes all of them", kv.ErrInvalid)
 	}
-	for page, err := range b.Pages(ctx, prefix, 0) {
+	for keys, err := range b.keyPages(ctx, coordinator.Filter{Prefix: prefix, Order: coordinator.AnyOrder}) {
 		if err == nil {
-			err = inHalves(page.Keys, func(keys []string) error {
+			err = inHalves(keys, func(keys []string) error {
 				err := b.DeleteMany(ctx, keys)
 				if err == nil {
 					deleted += len(keys)

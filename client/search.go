@@ -41,8 +41,8 @@ func shardRanges(m *sharding.Map, cursor uint64) []*shardRange {
 	return all
 }
 
-// search lists the keys that pass the filter from a cursor on, in the order of their hashes. While
-// the caller reads one shard's keys, it already searches the next shards.
+// search lists the keys that pass the filter from a cursor on, shard by shard. While the caller
+// reads one shard's keys, it already searches the next shards.
 func (b *Bucket) search(ctx context.Context, cursor uint64, f coordinator.Filter) iter.Seq2[coordinator.Page, error] {
 	return func(yield func(coordinator.Page, error) bool) {
 		ctx, stop := context.WithCancel(ctx)
@@ -82,8 +82,8 @@ func (b *Bucket) searchShard(ctx context.Context, s *shardRange, f coordinator.F
 	}
 	var page coordinator.Page
 	bytes := 0
-	for cursor, more := s.from, true; more; cursor = page.Next {
-		p, err := b.list(ctx, cursor, f)
+	for walk := coordinator.NewWalk(b.list, f, s.from, s.to); !walk.Done(); {
+		p, err := walk.Next(ctx)
 		if err != nil {
 			_ = (len(page.Keys) == 0 || send(searchResult{Page: page})) && send(searchResult{err: err})
 			return
@@ -92,9 +92,8 @@ func (b *Bucket) searchShard(ctx context.Context, s *shardRange, f coordinator.F
 		for _, key := range p.Keys {
 			bytes += len(key)
 		}
-		more = p.Next != 0 && (p.Next < s.to || s.to == 0)
-		s.whole = !more
-		if !more && len(page.Keys)+page.Count > 0 || len(page.Keys) >= coordinator.PageKeys || bytes >= coordinator.PageBytes {
+		s.whole = walk.Done()
+		if s.whole && len(page.Keys)+page.Count > 0 || len(page.Keys) >= coordinator.PageKeys || bytes >= coordinator.PageBytes {
 			if !send(searchResult{Page: page}) {
 				s.whole = false
 				return

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"slices"
 	"strings"
@@ -12,11 +13,31 @@ import (
 // sortBytes is half the memory that sorting uses: enough for about a million keys of 50 bytes.
 const sortBytes = 64 << 20
 
-// SortedKeys is Keys in byte order. It yields the first key after the nodes have examined the whole
-// bucket. Sorting uses at most 128 MiB of memory; for each further 64 MiB of keys, the nodes
-// examine the bucket again.
+// SortedKeys is Keys in byte order. In an ordered bucket, it is RangeKeys. Otherwise it yields the first
+// key after the nodes have examined the whole bucket. Sorting then uses at most 128 MiB of memory; for
+// each further 64 MiB of keys, the nodes examine the bucket again.
 func (b *Bucket) SortedKeys(ctx context.Context, prefix string) iter.Seq2[string, error] {
-	return sorted(func() iter.Seq2[string, error] { return b.Keys(ctx, prefix) }, sortBytes)
+	return func(yield func(string, error) bool) {
+		var last string
+		var begun, unordered bool
+		for key, err := range b.RangeKeys(ctx, kv.Range{Prefix: prefix}) {
+			if unordered = errors.Is(err, kv.ErrInvalid); unordered {
+				break
+			}
+			if last, begun = key, true; !yield(key, err) {
+				return
+			}
+		}
+		if !unordered {
+			return
+		}
+		for key, err := range sorted(func() iter.Seq2[string, error] { return b.Keys(ctx, prefix) }, sortBytes) {
+			repeated := err == nil && begun && key <= last // the bucket has stopped being ordered meanwhile
+			if !repeated && !yield(key, err) {
+				return
+			}
+		}
+	}
 }
 
 // SortedPairs is Pairs in the byte order of the keys; see SortedKeys for its cost.

@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"errors"
 	"strconv"
 
 	"github.com/manykv/manykv/cluster/internal/controller"
@@ -86,13 +85,5 @@ func (n *Node) serveDrop(ctx context.Context, request []byte) ([]byte, error) {
 	if r == nil || r.Data() == nil || !r.Leads() {
 		return n.peers.Answer(s, "", peer.ErrNotLeader)
 	}
-	results, err := waitingReplica{r}.Propose(ctx, [][]byte{kv.AppendDrop(nil, bucket)})
-	switch {
-	case err != nil:
-	case len(results) == 0:
-		err = peer.ErrNotLeader
-	case results[0].Outcome != kv.OutcomeApplied:
-		err = errors.New(results[0].Detail)
-	}
-	return n.peers.Answer(s, "", err)
+	return n.peers.Answer(s, "", waitingReplica{r}.apply(ctx, kv.AppendDrop(nil, bucket)))
 }

@@ -213,7 +213,7 @@ func TestClientsWhileShardsSplit(t *testing.T) {
 	}
 	cl := c.client(c.clientConfig())
 	b := bucket(t, cl, "b")
-	eventually(t, 10*time.Second, func() string { return c.versions(kv.GrowthVersion) })
+	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })
 	_, id := b.ID()
 	released, own := c.releasedClient(0), c.nodes[1].Coordinator()
 	must(t, b.SetMany(t.Context(), somePairs(keys, "steady")))

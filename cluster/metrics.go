@@ -161,6 +161,7 @@ var statusMetrics = []metric{
 	{family{"manykv_value_cache_misses_total", "Keys read that were neither in the value cache nor in the write buffer: they were on disk, or missing.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.store.ValueMisses })},
 	{family{"manykv_store_buffer_bytes", "Bytes in the write buffers, limited by write_buffer_bytes.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.BufferBytes })},
 	{family{"manykv_store_buffer_moves_total", "How often the write buffer of a shard was moved to the tables.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.store.BufferMoves })},
+	{family{"manykv_store_incomplete_indexes", "Indexes of ordered buckets that this node is still building, one for each bucket and shard.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.IncompleteIndexes })},
 	{family{"manykv_store_flushes_total", "Memtables written to disk.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.store.Flushes })},
 	{family{"manykv_store_compactions_total", "Completed compactions.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.store.Compactions })},
 	{family{"manykv_store_compaction_debt_bytes", "Estimated number of bytes to compact.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.CompactionDebt })},

@@ -44,44 +44,6 @@ func (n *Node) handle(ctx context.Context, from transport.Identity, method byte,
 // serve serves a call whose caller is authorised to make it.
 func (n *Node) serve(ctx context.Context, from transport.Identity, method byte, request []byte) ([]byte, error) {
 	switch method {
-	case peer.MethodHello:
-		return n.member.ServeHello(), nil
-	case peer.MethodPromise:
-		return nil, n.member.ServePromise(sharding.NodeID(from.Name), request)
-	case peer.MethodConfirm, peer.MethodLease:
-		return readindex.ServeTermChecks(n.self.Server, method, request, n.replicas.CheckTerm)
-	case peer.MethodReadIndex:
-		return n.replicas.ServeReadIndexes(ctx, request, kv.Linearizable)
-	case peer.MethodLeaseIndex:
-		return n.replicas.ServeReadIndexes(ctx, request, kv.Lease)
-	case peer.MethodLeaderLost:
-		return n.leadership.ServeLeaderLost(ctx, request)
-	case peer.MethodNodeAddr:
-		return nil, n.controller.ServeNodeAddr(ctx, sharding.NodeID(from.Name), request)
-	case peer.MethodReconfigure:
-		return encodeReply(n.leadership.ServeReconfigure(ctx, request))
-	case peer.MethodProgress:
-		return n.replicas.ServeProgress(request)
-	case peer.MethodPrepareSplit:
-		return n.replicas.ServePrepareSplit(request)
-	case peer.MethodSplit:
-		return n.serveSplit(ctx, request)
-	case peer.MethodDrop:
-		return n.serveDrop(ctx, request)
-	case peer.MethodConfirmedMap:
-		return n.answerMeta(n.controller.ServeMap(ctx, request))
-	case peer.MethodNoteVersion:
-		return nil, n.controller.ServeNoteVersion(request)
-	case peer.MethodNodeZone:
-		return n.answerMeta("", n.controller.ServeNodeZone(ctx, sharding.NodeID(from.Name), request))
-	case peer.MethodUserTable:
-		return n.answerMeta(n.access.ServeTable(ctx, request))
-	case peer.MethodBucketName:
-		return n.answerMeta(n.access.ServeBucketName(ctx, request))
-	case peer.MethodScripts:
-		return n.requests.ServeScripts(request)
-	case peer.MethodReach:
-		return n.leadership.ServeReach(ctx, request)
 	case wire.MethodMap:
 		return n.peers.ServeMap(ctx, request)
 	case wire.MethodParts, wire.MethodBatch, wire.MethodRead, wire.MethodList:
@@ -108,6 +70,56 @@ func (n *Node) serve(ctx context.Context, from transport.Identity, method byte, 
 		return json.Marshal(n.Status())
 	case wire.MethodHash:
 		return n.serveHash(ctx, request)
+	default:
+		return n.servePeer(ctx, from, method, request)
+	}
+}
+
+// servePeer serves the methods that only nodes may call.
+func (n *Node) servePeer(ctx context.Context, from transport.Identity, method byte, request []byte) ([]byte, error) {
+	switch method {
+	case peer.MethodHello:
+		return n.member.ServeHello(), nil
+	case peer.MethodPromise:
+		return nil, n.member.ServePromise(sharding.NodeID(from.Name), request)
+	case peer.MethodConfirm, peer.MethodLease:
+		return readindex.ServeTermChecks(n.self.Server, method, request, n.replicas.CheckTerm)
+	case peer.MethodReadIndex:
+		return n.replicas.ServeReadIndexes(ctx, request, kv.Linearizable)
+	case peer.MethodLeaseIndex:
+		return n.replicas.ServeReadIndexes(ctx, request, kv.Lease)
+	case peer.MethodLeaderLost:
+		return n.leadership.ServeLeaderLost(ctx, request)
+	case peer.MethodNodeAddr:
+		return nil, n.controller.ServeNodeAddr(ctx, sharding.NodeID(from.Name), request)
+	case peer.MethodReconfigure:
+		return encodeReply(n.leadership.ServeReconfigure(ctx, request))
+	case peer.MethodProgress:
+		return n.replicas.ServeProgress(request)
+	case peer.MethodPrepareSplit:
+		return n.replicas.ServePrepareSplit(request)
+	case peer.MethodSplit:
+		return n.serveSplit(ctx, request)
+	case peer.MethodDrop:
+		return n.serveDrop(ctx, request)
+	case peer.MethodOrder:
+		return n.serveOrder(ctx, request)
+	case peer.MethodIndexed:
+		return n.serveIndexed(request)
+	case peer.MethodConfirmedMap:
+		return n.answerMeta(n.controller.ServeMap(ctx, request))
+	case peer.MethodNoteVersion:
+		return nil, n.controller.ServeNoteVersion(request)
+	case peer.MethodNodeZone:
+		return n.answerMeta("", n.controller.ServeNodeZone(ctx, sharding.NodeID(from.Name), request))
+	case peer.MethodUserTable:
+		return n.answerMeta(n.access.ServeTable(ctx, request))
+	case peer.MethodBucketName:
+		return n.answerMeta(n.access.ServeBucketName(ctx, request))
+	case peer.MethodScripts:
+		return n.requests.ServeScripts(request)
+	case peer.MethodReach:
+		return n.leadership.ServeReach(ctx, request)
 	default:
 		return nil, &transport.RemoteError{Code: transport.CodeNoMethod, Message: fmt.Sprintf("%s: %d", wire.NoSuchMethod, method)}
 	}

@@ -21,7 +21,7 @@ func startSplittable(t *testing.T, n, shards int) *testCluster {
 	for i := range n {
 		c.start(i)
 	}
-	eventually(t, 10*time.Second, func() string { return c.versions(kv.GrowthVersion) })
+	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })
 	return c
 }
 
@@ -164,7 +164,7 @@ func TestShardsSplitWhileNodesComeAndGo(t *testing.T) {
 	for i := range c.nodes {
 		c.start(i)
 	}
-	eventually(t, 10*time.Second, func() string { return c.versions(kv.GrowthVersion) })
+	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })
 	cl := c.client(c.clientConfig())
 	b, other := bucket(t, cl, "files"), bucket(t, cl, "deleted")
 	fill(t, b, 300, "first")

@@ -22,7 +22,7 @@ func TestSplitCrashPoints(t *testing.T) {
 	p := c.startChild(2, "")
 	t.Cleanup(func() { c.showLog("n3.log") })
 	defer func() { p.kill() }()
-	eventually(t, 30*time.Second, func() string { return c.versions(kv.GrowthVersion) })
+	eventually(t, 30*time.Second, func() string { return c.versions(kv.NewestVersion) })
 	cl := c.client(c.clientConfig())
 	b := bucket(t, cl, "files")
 	pairs := somePairs(200, "before all splits")

@@ -202,17 +202,20 @@ func (c *testCluster) checkAnn(t *testing.T, ann, stranger *client.Client) {
 	must(t, err)
 
 	for what, do := range map[string]func() error{
-		"set":           func() error { return files.Set(ctx, "k", nil) },
-		"set for":       func() error { return files.Expiring(time.Hour).Set(ctx, "k", nil) },
-		"delete":        func() error { return files.DeleteMany(ctx, []string{"k"}) },
-		"increment":     func() error { _, err := files.Increment(ctx, "n", 1); return err },
-		"swap":          func() error { _, err := files.CompareAndSwap(ctx, "k", 0, nil); return err },
-		"open":          func() error { _, err := ann.Bucket(ctx, "old"); return err },
-		"open none":     func() error { _, err := ann.Bucket(ctx, "never there"); return err },
-		"create":        func() error { return ann.CreateBucket(ctx, "team-b") },
-		"create others": func() error { return ann.CreateBucket(ctx, "old") },
-		"drop":          func() error { return ann.DeleteBucket(ctx, "team-a") },
-		"users":         func() error { _, err := ann.Users(ctx); return err },
+		"set":            func() error { return files.Set(ctx, "k", nil) },
+		"set for":        func() error { return files.Expiring(time.Hour).Set(ctx, "k", nil) },
+		"delete":         func() error { return files.DeleteMany(ctx, []string{"k"}) },
+		"increment":      func() error { _, err := files.Increment(ctx, "n", 1); return err },
+		"swap":           func() error { _, err := files.CompareAndSwap(ctx, "k", 0, nil); return err },
+		"open":           func() error { _, err := ann.Bucket(ctx, "old"); return err },
+		"open none":      func() error { _, err := ann.Bucket(ctx, "never there"); return err },
+		"create":         func() error { return ann.CreateBucket(ctx, "team-b") },
+		"create others":  func() error { return ann.CreateBucket(ctx, "old") },
+		"drop":           func() error { return ann.DeleteBucket(ctx, "team-a") },
+		"order":          func() error { return ann.SetOrdered(ctx, "team-a", true) },
+		"create ordered": func() error { return ann.CreateBucketWith(ctx, "team-b", kv.BucketOptions{Ordered: true}) },
+		"info of others": func() error { _, err := ann.BucketInfo(ctx, "old"); return err },
+		"users":          func() error { _, err := ann.Users(ctx); return err },
 		"become admin": func() error {
 			_, err := ann.SetUser(ctx, "ann", client.UserChange{Grants: may(kv.RoleAdmin, "*")})
 			return err

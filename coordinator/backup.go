@@ -22,8 +22,9 @@ type StoredUser struct {
 
 // StoredBucket is a bucket with its ID, to which the pairs of a scan refer.
 type StoredBucket struct {
-	Name string
-	ID   uint64
+	Name    string
+	ID      uint64
+	Ordered bool
 }
 
 // BackupCall sends a backup request to the node that the request names.

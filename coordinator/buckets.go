@@ -14,10 +14,15 @@ import (
 
 // lostBuckets returns the error class of a bucket operation that may have run but got no answer.
 func lostBuckets(op wire.BucketOp) error {
-	if op == wire.BucketCreate || op == wire.BucketMake || op == wire.BucketDelete {
+	if sentOnce(op) || op == wire.BucketDelete {
 		return kv.ErrUnknown
 	}
 	return kv.ErrUnavailable
+}
+
+// sentOnce reports whether a bucket operation must not be repeated if it got no answer.
+func sentOnce(op wire.BucketOp) bool {
+	return op == wire.BucketCreate || op == wire.BucketMake || op == wire.BucketMakeOrdered || op == wire.BucketOrder
 }
 
 // refusal returns the error of a refused request. The request may have changed something only if
@@ -104,10 +109,14 @@ func (c *Coordinator) CreateBucketWith(ctx context.Context, name string, o kv.Bu
 // makeBucket returns the request that creates a bucket. Without options, it is one that the first
 // release supports.
 func makeBucket(name string, o kv.BucketOptions) wire.BucketRequest {
-	if o.HashTags {
-		return wire.BucketRequest{Op: wire.BucketMake, Name: name, ID: wire.WithHashTags}
+	op := wire.BucketCreate
+	switch {
+	case o.Ordered:
+		op = wire.BucketMakeOrdered
+	case o.HashTags:
+		op = wire.BucketMake
 	}
-	return wire.BucketRequest{Op: wire.BucketCreate, Name: name}
+	return wire.BucketRequest{Op: op, Name: name, ID: wire.OptionFlags(o)}
 }
 
 // ListBuckets returns the names of all buckets, sorted.
@@ -172,8 +181,8 @@ func (c *Coordinator) buckets(ctx context.Context, r wire.BucketRequest) (a wire
 	if r.Op == wire.BucketFind {
 		return c.anyBuckets(ctx, r)
 	}
-	once := r.Op == wire.BucketCreate || r.Op == wire.BucketMake
-	return askMeta(ctx, c, wire.MethodBuckets, r.Append(nil), lostBuckets(r.Op), once, wire.DecodeBucketAnswer)
+	a, err = askMeta(ctx, c, wire.MethodBuckets, r.Append(nil), lostBuckets(r.Op), sentOnce(r.Op), wire.DecodeBucketAnswer)
+	return a, bucketsError(r.Op, err)
 }
 
 // ServeBuckets runs a bucket operation for another caller. It returns an error only if the request

@@ -28,6 +28,9 @@ func askMeta[A interface{ GetVerdict() wire.Verdict }](
 		if err == nil {
 			a, err = decode(b)
 		}
+		if method == wire.MethodBuckets && cannotRead(err) { // an older node lacks the operation, and did nothing
+			return wire.StatusServed, "", fmt.Errorf("%w: node %s: %w", kv.ErrInvalid, node, err)
+		}
 		if err != nil {
 			return wire.StatusServed, "", noAnswer(fmt.Errorf("node %s: %w", node, err), lost)
 		}

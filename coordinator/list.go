@@ -27,6 +27,13 @@ type (
 	WatchPart = wire.WatchPart
 )
 
+// The orders of a Filter.
+const (
+	ByHash   = wire.ByHash
+	ByKey    = wire.ByKey
+	AnyOrder = wire.AnyOrder
+)
+
 // FromNow as WatchPart.After selects only later events.
 const FromNow = wire.FromNow
 
@@ -67,7 +74,8 @@ func (r *Reader) ListFiltered(ctx context.Context, bucket, cursor uint64, f wire
 	if err := f.Check(r.c.cfg.Limits); err != nil {
 		return wire.Page{}, err
 	}
-	return r.listShard(ctx, bucket, &listing{filter: f, cursor: cursor, most: PageKeys})
+	p, err := r.listShard(ctx, bucket, &listing{filter: f, cursor: cursor, most: PageKeys})
+	return checkOrder(&f, p, err)
 }
 
 func (r *Reader) listShard(ctx context.Context, bucket uint64, l *listing) (wire.Page, error) {

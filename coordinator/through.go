@@ -300,7 +300,7 @@ func (t *Through) buckets(ctx context.Context, r wire.BucketRequest) (wire.Bucke
 	}
 	b, err := call(ctx, wire.MethodForwardBuckets, r.Append(nil))
 	if err != nil {
-		return wire.BucketAnswer{}, noAnswer(err, lostBuckets(r.Op))
+		return wire.BucketAnswer{}, bucketsError(r.Op, noAnswer(err, lostBuckets(r.Op)))
 	}
 	a, err := wire.DecodeBucketAnswer(b)
 	if err != nil {
@@ -328,7 +328,7 @@ func (t *Through) ListFiltered(ctx context.Context, bucket, cursor uint64, f wir
 	r := &wire.BatchRequest{Op: wire.OpList, Bucket: bucket, Cursor: cursor, Filter: f}
 	p, err := t.list(ctx, r)
 	if err != nil || !r.Filter.IsZero() {
-		return p, err
+		return checkOrder(&f, p, err)
 	}
 	// Without a filter, or from a node that does not support filters, the page may include keys of
 	// the next shards: remove them.
@@ -337,7 +337,7 @@ func (t *Through) ListFiltered(ctx context.Context, bucket, cursor uint64, f wir
 		p.Next = end
 		p.Keys = slices.DeleteFunc(p.Keys, func(key string) bool { return sharding.HashString(bucket, key) >= end })
 	}
-	return f.Apply(p), nil
+	return checkOrder(&f, f.Apply(p), nil)
 }
 
 func (t *Through) list(ctx context.Context, r *wire.BatchRequest) (p wire.Page, err error) {

@@ -50,10 +50,17 @@ func (w *Watcher) Reset(ctx context.Context, reads PresentReads, tell func(event
 }
 
 func (w *Watcher) present(ctx context.Context, reads PresentReads, tell func(events []kv.Event) error) (gone bool, err error) {
-	for cursor := uint64(0); ; {
+	f := Filter{Prefix: w.options.Prefix}
+	if f.Prefix != "" || w.options.KeysOnly { // all values are read faster in the order in which they are stored
+		f.Order = AnyOrder
+	}
+	walk := NewWalk(func(ctx context.Context, cursor uint64, f Filter) (Page, error) {
+		return reads.ListFiltered(ctx, w.options.Bucket, cursor, f)
+	}, f, 0, 0)
+	for {
 		var page wire.Page
 		err := untilServed(ctx, func(ctx context.Context) (err error) {
-			page, err = reads.ListFiltered(ctx, w.options.Bucket, cursor, wire.Filter{Prefix: w.options.Prefix})
+			page, err = walk.Next(ctx)
 			return err
 		})
 		if err != nil {
@@ -66,7 +73,7 @@ func (w *Watcher) present(ctx context.Context, reads PresentReads, tell func(eve
 		if err == nil {
 			err = w.tellChanges(ctx, changes, tell)
 		}
-		if cursor = page.Next; cursor == 0 || gone || err != nil {
+		if walk.Done() || gone || err != nil {
 			return gone, err
 		}
 	}

@@ -138,14 +138,18 @@ func AppendCreateBucket(dst []byte, name string) []byte {
 
 // AppendMakeBucket is AppendCreateBucket with options.
 //
-//	make-bucket  name string · hash tags u8
+//	make-bucket, make-ordered  name string · hash tags u8
 func AppendMakeBucket(dst []byte, name string, o kv.BucketOptions) []byte {
-	return kv.AppendBool(kv.AppendString(kv.AppendHeader(dst, kv.KindMakeBucket), name), o.HashTags)
+	kind := kv.KindMakeBucket
+	if o.Ordered {
+		kind = kv.KindMakeOrdered
+	}
+	return kv.AppendBool(kv.AppendString(kv.AppendHeader(dst, kind), name), o.HashTags)
 }
 
 func (c *Catalogue) createBucket(b *rowBatch, kind kv.Kind, body *kv.Decoder) (Result, error) {
 	name := body.String()
-	tagged := kind == kv.KindMakeBucket && body.Bool()
+	tagged := kind != kv.KindCreateBucket && body.Bool()
 	if err := checkName(body, name); err != nil {
 		return Result{Err: err}, nil
 	}
@@ -162,6 +166,11 @@ func (c *Catalogue) createBucket(b *rowBatch, kind kv.Kind, body *kv.Decoder) (R
 	}
 	if err := c.nameBucket(b, id, name); err != nil {
 		return Result{}, err
+	}
+	if kind == kv.KindMakeOrdered {
+		if err := (Order{Bucket: id, Since: c.rec.Index, Ordered: true}).put(b, c.shard); err != nil {
+			return Result{}, err
+		}
 	}
 	return Result{Value: id}, b.Set(rowKey(sharding.Meta, tagBucket, name), binary.BigEndian.AppendUint64(nil, id), nil)
 }
@@ -198,7 +207,7 @@ func (c *Catalogue) deleteBucket(b *rowBatch, body *kv.Decoder) (Result, error) 
 	if !ok || want != 0 && want != id {
 		return Result{Err: fmt.Errorf("%w: no bucket %q with id %d", kv.ErrNoSuchStore, name, want)}, nil
 	}
-	if err := b.Delete(rowKey(sharding.Meta, tagBucket, name), nil); err != nil {
+	if err := errors.Join(b.Delete(rowKey(sharding.Meta, tagBucket, name), nil), b.Delete(orderKey(c.shard, id), nil)); err != nil {
 		return Result{}, err
 	}
 	if c.next == nil { // no client can have written to it yet

@@ -44,7 +44,7 @@ const (
 
 // writeBuffer is the write buffer of one shard.
 type writeBuffer struct {
-	turn sync.Mutex // held while rows are moved; taken before mu
+	turn sync.Mutex // held while rows are moved, and while pairs or indexes are written to Pebble; taken before mu
 
 	mu     sync.RWMutex // guards the fields below
 	rows   *rowTable    // changed by the apply goroutine; nil if there are none
@@ -136,7 +136,7 @@ func (d *Data) put(b *rowBatch) error {
 		return err
 	}
 	if !buffered {
-		err := b.Commit(pebble.NoSync)
+		err := d.commitIndexed(b)
 		if err == nil {
 			d.events.add(b, d.rec.Index, d.store.eventShare())
 		}
@@ -188,9 +188,14 @@ func (d *Data) Drain() error {
 // drain moves everything that was applied before the call from the buffer to Pebble. A failure
 // stops the store, because the applied rows would never become durable.
 func (d *Data) drain() error {
+	d.buffer.turn.Lock()
+	defer d.buffer.turn.Unlock()
+	return d.drainInTurn()
+}
+
+// drainInTurn is drain for a caller that holds turn.
+func (d *Data) drainInTurn() error {
 	w := &d.buffer
-	w.turn.Lock()
-	defer w.turn.Unlock()
 	if err := context.Cause(d.store.failed); err != nil {
 		return err // the rows of the failed move are still in moving
 	}
@@ -217,6 +222,9 @@ func (d *Data) drain() error {
 func (d *Data) move(t *rowTable) error {
 	b := d.store.db.NewBatchWithSize(t.size().memory)
 	if err := t.writeTo(b); err != nil {
+		return err
+	}
+	if err := d.indexTable(t, b); err != nil {
 		return err
 	}
 	failpoint.Point("fsm.drain.before")

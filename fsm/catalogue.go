@@ -99,8 +99,10 @@ func (c *Catalogue) command(b *rowBatch, e *Entry) (Result, error) {
 		return Result{Err: c.lead(body, e.Term)}, nil
 	case kv.KindInit:
 		return c.foundCluster(b, body)
-	case kv.KindCreateBucket, kv.KindMakeBucket:
+	case kv.KindCreateBucket, kv.KindMakeBucket, kv.KindMakeOrdered:
 		return c.createBucket(b, kind, body)
+	case kv.KindOrderBucket:
+		return c.orderBucket(b, body)
 	case kv.KindDeleteBucket:
 		return c.deleteBucket(b, body)
 	case kv.KindDropped:

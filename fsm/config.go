@@ -43,6 +43,7 @@ type Config struct {
 	// Smaller in tests; 0 means the constant of the same name.
 	slowDisk, hungDisk time.Duration
 	tableBytes         int
+	indexStepRows      int
 }
 
 // withDefaults returns the effective configuration. The sizes come from cluster.Config, which
@@ -58,6 +59,6 @@ func (c Config) withDefaults() Config {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.fs = cmp.Or(c.fs, vfs.Default)
 	c.slowDisk, c.hungDisk = cmp.Or(c.slowDisk, slowDisk), cmp.Or(c.hungDisk, hungDisk)
-	c.tableBytes = cmp.Or(c.tableBytes, tableBytes)
+	c.tableBytes, c.indexStepRows = cmp.Or(c.tableBytes, tableBytes), cmp.Or(c.indexStepRows, indexStepRows)
 	return c
 }

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -32,6 +33,11 @@ type Data struct {
 	ingesting  sync.RWMutex             // held while Pebble replaces the rows: see iterate
 
 	events eventLog
+
+	orders     atomic.Pointer[orders]
+	nextOrders *orders           // like orders, but only for the apply goroutine: ahead while it fills a batch
+	indexes    map[uint64]*index // by bucket; buffer.turn guards it
+	unreviewed atomic.Bool       // BuildIndexes may have something to do
 
 	// For the value cache, see valuecache.go.
 	changes atomic.Uint64 // odd while rows change
@@ -79,7 +85,15 @@ func (d *Data) load() error {
 	if err != nil {
 		return err
 	}
-	d.rec, d.sessions, d.nextDue = rec, sessions, due
+	ordered, err := loadOrders(d.store.db, d.shard)
+	if err != nil {
+		return err
+	}
+	if err := d.loadIndexes(); err != nil {
+		return err
+	}
+	d.rec, d.sessions, d.nextDue, d.nextOrders = rec, sessions, due, &ordered
+	d.orders.Store(d.nextOrders)
 	d.children.Store(&children)
 	d.area.Store(a)
 	d.due.Store(due)
@@ -89,6 +103,7 @@ func (d *Data) load() error {
 	d.era.Add(1)
 	d.replacing.Store(false)
 	d.changed()
+	d.reviewIndexes()
 	d.publishPosition()
 	return nil
 }
@@ -139,6 +154,7 @@ func (d *Data) finish(b *rowBatch) error {
 func (d *Data) publish() {
 	d.changed()
 	d.due.Store(d.nextDue)
+	d.publishOrders()
 }
 
 func (d *Data) command(b *rowBatch, e *Entry) (Result, error) {
@@ -156,6 +172,8 @@ func (d *Data) command(b *rowBatch, e *Entry) (Result, error) {
 		return d.sweep(b, e)
 	case kv.KindSplit:
 		return d.split(b, e)
+	case kv.KindOrder:
+		return d.order(b, e)
 	default:
 		return d.write(b, e)
 	}
@@ -229,7 +247,7 @@ func (d *Data) drop(b *rowBatch, e *Entry) (Result, error) {
 		a.owned = allSlots
 	}
 	start, end := a.pairs(bucket)
-	if err := b.DeleteRange(start, end, nil); err != nil {
+	if err := errors.Join(b.DeleteRange(start, end, nil), d.forgetOrder(b, bucket)); err != nil {
 		return Result{}, err
 	}
 	return Result{}, b.Set(numberedKey(d.shard, tagDropped, bucket), nil, nil)

@@ -33,6 +33,9 @@
 // written to Pebble in one batch when there are many, or when a flush or a listing needs them
 // there.
 //
+// A store derives an index of each ordered bucket from its own pairs (index.go), as fast as its owner
+// calls BuildIndexes. Listings find the same keys with and without it.
+//
 // A Store owns the Pebble files and everything that Data and Catalogue keep there. For each
 // machine, one goroutine calls Apply, and Restore and Drop of the shard; everything else may be
 // called from any goroutine. Keys and values passed in are copied; a returned value belongs to the
@@ -56,16 +59,20 @@
 //	users     0 u32     · 0 u64 · 6 u8                 →  version of the table of users u64
 //	name      0 u32     · 0 u64 · 7 u8 · id u64        →  the bucket's name, since format version 3
 //	dropping  0 u32     · 0 u64 · 16 u8 · id u64       →  name string · shards (see Dropping)
+//	order     0 u32     · 0 u64 · 17 u8 · id u64       →  see Order.Append, since format version 6
+//	order     shard u32 · 0 u64 · 6 u8 · bucket u64    →  the same
 //	child     shard u32 · 0 u64 · 7 u8 · child u32     →  see Child.append
 //	session   shard u32 · 0 u64 · 8 u8 · client u64    →  see session.append
 //	piece     shard u32 · 0 u64 · 9 u8 · client u64 · call u64 · offset u64  →  bytes of a value
 //	dropped   shard u32 · 0 u64 · 10 u8 · bucket u64   →  nothing
 //	expiry    space u32 · 0 u64 · 11 u8 · due u64 · bucket u64 · key  →  expiry u64 (see expiry.go)
 //	space     shard u32 · 0 u64 · 0 u8 · 1 u8          →  space u32 · space to tidy u32 (see tidy.go)
+//	mark      shard u32 · 0 u64 · 0 u8 · 2 u8 · bucket u64  →  see indexMark
+//	index     2^31-1 u32 · shard u32 · bucket u64 · key    →  expiry u64, or nothing (see index.go)
 //
 // A space has the pairs and expiries of a shard, or of several that were split: each owns those of its
 // slots. A shard without a space row has the space with its own number. This row is only for this
-// store, and no stream has it.
+// store, and no stream has it. The same goes for marks and indexes.
 //
 // hash is sharding.Hash of bucket and key, so a bucket is listed in the order of its hashes.
 // version is the index of the entry that wrote the value. If its highest bit is set, the pair has

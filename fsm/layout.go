@@ -26,17 +26,19 @@ const (
 	tagBucket byte = 2
 
 	// Further tags of the catalogue.
-	tagVersion    byte = 3
-	tagZone       byte = 4
-	tagUser       byte = 5
-	tagUsers      byte = 6 // the version of the table of users
-	tagBucketName byte = 7
-	tagDropping   byte = 16
+	tagVersion     byte = 3
+	tagZone        byte = 4
+	tagUser        byte = 5
+	tagUsers       byte = 6 // the version of the table of users
+	tagBucketName  byte = 7
+	tagDropping    byte = 16
+	tagBucketOrder byte = 17
 )
 
 // Tags of a data shard's rows, other than the record. Expiries are in its space, like its pairs;
 // the rows with smaller tags are its own.
 const (
+	tagOrder   byte = 6
 	tagChild   byte = 7
 	tagSession byte = 8
 	tagPiece   byte = 9
@@ -45,7 +47,10 @@ const (
 )
 
 // Names of rows that are only for this store. No stream or hash has them.
-const localSpace = "\x01"
+const (
+	localSpace = "\x01"
+	localMark  = "\x02" // and a bucket: see index.go
+)
 
 // localKey returns the disk key of a row that is only for this store.
 func localKey(shard sharding.Shard, name string) []byte { return rowKey(shard, tagRecord, name) }

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -11,9 +12,22 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
+// KeyOrder is the order in which a Listing wants its keys. The numbers are those of the protocol.
+type KeyOrder uint8
+
+const (
+	// ByHash is the order in which pairs are stored.
+	ByHash KeyOrder = iota
+	// ByKey is byte order. The bucket must be ordered.
+	ByKey
+	// AnyOrder is ByKey if the store has the bucket's index, or if Listing.From continues a sorted
+	// page. Otherwise it is ByHash.
+	AnyOrder
+)
+
 // Listing selects the keys of a bucket that List returns, and limits their number.
 //
-// Keys are stored in the order of their hashes, so a listing with a prefix must examine all keys of
+// Keys are stored in the order of their hashes, so without an index a listing must examine all keys of
 // the bucket. MaxRows and MaxRead keep each call short, however rare the matching keys are.
 type Listing struct {
 	Bucket   uint64
@@ -21,6 +35,11 @@ type Listing struct {
 	Prefix   string // selects keys that begin with it
 	Count    bool   // counts keys instead of returning them
 	Expiring bool   // with Count: also counts keys that expire
+	Order    KeyOrder
+
+	// For sorted pages:
+	From, To string // as in kv.Range
+	Until    uint64 // selects only smaller hashes; 0 means no limit
 
 	MaxKeys, MaxBytes int // of the keys returned
 	MaxRows, MaxRead  int // pairs to examine, and their bytes including values; 0 means no limit
@@ -36,9 +55,17 @@ type Page struct {
 	// For Listing.Expiring: how many of the keys expire, and the sum of their remaining TTLs in ms.
 	Expiring int
 	TTLs     uint64
+
+	// A sorted page has the selected keys whose hashes are before Next and which are smaller than NextKey;
+	// "" means all. The rest takes two listings: these hashes from NextKey on, and those from Next on.
+	Sorted  bool
+	NextKey string
 }
 
-// List returns keys of a bucket, sorted by hash and then by key. It returns kv.ErrNoSuchStore if
+// errUnordered is the error of a listing by key in other buckets.
+var errUnordered = fmt.Errorf("%w: the bucket is not ordered; only ordered buckets can be listed by range", kv.ErrInvalid)
+
+// List returns keys of a bucket, sorted by hash and then by key unless the page is Sorted. It returns kv.ErrNoSuchStore if
 // the bucket was dropped, and ErrNotOwner if the cursor is after the shard's slots. If the shard was
 // split, its last page continues with the first hash after its slots, because the caller may not know
 // the new shard yet.
@@ -65,8 +92,6 @@ func (d *Data) List(l *Listing) (found Page, err error) {
 	if err != nil {
 		return Page{}, err
 	}
-	start, end := a.pairs(l.Bucket)
-	it.SetBounds(start, end)
 	defer func() {
 		if closeErr := it.Close(); err == nil && closeErr != nil { // includes the iterator's own error
 			err = fmt.Errorf("fsm: listing shard %d: %w", d.shard, closeErr)
@@ -78,36 +103,68 @@ func (d *Data) List(l *Listing) (found Page, err error) {
 	if slot := sharding.SlotOf(l.Cursor); slot > a.owned.Last {
 		return Page{}, a.foreign(d.shard, slot)
 	}
+	ordered := d.Order(l.Bucket).Ordered
+	if l.Order == ByKey && !ordered {
+		return Page{}, errUnordered
+	}
 	s := search{Listing: l, now: now}
-	for it.SeekGE(binary.BigEndian.AppendUint64(start[:bucketBytes], l.Cursor)); it.Valid(); it.Next() {
-		key := it.Key()
-		if len(key) < pairBytes {
-			return Page{}, fmt.Errorf("fsm: listing shard %d: a pair's key of %d bytes on disk, want at least %d", d.shard, len(key), pairBytes)
+	if err := d.fill(&s, it, a, ordered, ends); errors.Is(err, kv.ErrTooLarge) {
+		return Page{}, err
+	} else if err != nil {
+		return Page{}, fmt.Errorf("fsm: listing shard %d: %w", d.shard, err)
+	}
+	if s.found.Next == 0 && len(d.Children()) > 0 && !seededbug.On(seededbug.ListSkipsChild) {
+		s.found.Next = a.owned.Next()
+	}
+	return s.found, nil
+}
+
+// fill fills a page, from the index if that helps. expiries means that pairs may have an expiry.
+func (d *Data) fill(s *search, it *pebble.Iterator, a *area, ordered, expiries bool) (err error) {
+	indexed := false
+	if ordered {
+		if indexed, err = d.hasIndex(it, a, s.Bucket); err != nil {
+			return err
 		}
-		hash := binary.BigEndian.Uint64(key[bucketBytes:])
+	}
+	switch {
+	case indexed && s.Order != ByHash:
+		return s.byKey(it, d.shard)
+	case s.Order == ByKey || s.Order == AnyOrder && s.From != "":
+		return s.byKeyUnindexed(it, a, expiries)
+	case indexed && s.Prefix != "":
+		if done, err := s.byHashIndexed(it, d.shard); done || err != nil {
+			return err
+		}
+	}
+	return s.eachPair(it, a, expiries, s.look)
+}
+
+// eachPair calls look for the pairs from the cursor on. If look returns true, the page ends before that hash.
+func (s *search) eachPair(it *pebble.Iterator, a *area, expiries bool, look func(hash uint64, key []byte, size int, expiry uint64) (bool, error)) error {
+	start, end := a.pairs(s.Bucket)
+	it.SetBounds(start, end)
+	for it.SeekGE(binary.BigEndian.AppendUint64(start[:bucketBytes], s.Cursor)); it.Valid(); it.Next() {
+		hash, key, err := splitPairKey(it.Key())
+		if err != nil {
+			return err
+		}
 		value := it.LazyValue()
 		expiry := uint64(0)
-		if ends {
+		if expiries {
 			if expiry, err = expiryOfRow(&value); err != nil {
-				return Page{}, fmt.Errorf("fsm: listing shard %d: %w", d.shard, err)
+				return err
 			}
 		}
-		full, err := s.look(hash, key[pairBytes:], len(key)+value.Len(), expiry)
-		if err != nil {
-			return Page{}, err
-		}
-		if full {
+		if full, err := look(hash, key, pairBytes+len(key)+value.Len(), expiry); full || err != nil {
 			if seededbug.On(seededbug.CursorSkips) {
 				hash += 1 << 50
 			}
 			s.found.Next = hash
-			return s.found, nil
+			return err
 		}
 	}
-	if len(d.Children()) > 0 && !seededbug.On(seededbug.ListSkipsChild) {
-		s.found.Next = a.owned.Next()
-	}
-	return s.found, nil
+	return nil
 }
 
 // expiryOfRow returns when the pair of a row expires; 0 means never.
@@ -138,26 +195,19 @@ type search struct {
 func (s *search) look(hash uint64, key []byte, size int, expiry uint64) (full bool, err error) {
 	if s.rows > 0 && hash != s.hash {
 		s.whole = len(s.found.Keys)
-		if s.whole >= s.MaxKeys && !s.Count || s.MaxRows > 0 && s.rows >= s.MaxRows || s.MaxRead > 0 && s.read >= s.MaxRead {
+		if s.whole >= s.MaxKeys && !s.Count || s.examinedEnough() {
 			return true, nil
 		}
 	}
 	s.hash = hash
 	s.rows++
 	s.read += size
-	switch {
-	case expiry != 0 && expiry <= s.now || len(key) < len(s.Prefix) || string(key[:len(s.Prefix)]) != s.Prefix:
-		return false, nil
-	case s.Count:
-		s.found.Count++
-		if s.Expiring && expiry != 0 {
-			s.found.Expiring++
-			s.found.TTLs += expiry - s.now
-		}
+	if !s.alive(expiry) || !s.hasPrefix(key) {
 		return false, nil
 	}
-	s.found.Keys = append(s.found.Keys, string(key))
-	s.bytes += len(key)
+	if s.add(key, expiry); s.Count {
+		return false, nil
+	}
 	switch over := s.bytes > s.MaxBytes; {
 	case s.whole > 0 && (over || len(s.found.Keys) > s.MaxKeys):
 		s.found.Keys = s.found.Keys[:s.whole]
@@ -167,5 +217,29 @@ func (s *search) look(hash uint64, key []byte, size int, expiry uint64) (full bo
 			kv.ErrTooLarge, len(s.found.Keys), hash, s.MaxBytes)
 	default:
 		return false, nil
+	}
+}
+
+func (s *search) examinedEnough() bool {
+	return s.MaxRows > 0 && s.rows >= s.MaxRows || s.MaxRead > 0 && s.read >= s.MaxRead
+}
+
+func (s *search) alive(expiry uint64) bool { return expiry == 0 || expiry > s.now }
+
+func (s *search) hasPrefix(key []byte) bool {
+	return len(key) >= len(s.Prefix) && string(key[:len(s.Prefix)]) == s.Prefix
+}
+
+// add adds a key to the page, or counts it.
+func (s *search) add(key []byte, expiry uint64) {
+	if !s.Count {
+		s.found.Keys = append(s.found.Keys, string(key))
+		s.bytes += len(key)
+		return
+	}
+	s.found.Count++
+	if s.Expiring && expiry != 0 {
+		s.found.Expiring++
+		s.found.TTLs += expiry - s.now
 	}
 }

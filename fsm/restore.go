@@ -98,6 +98,11 @@ func (s *Store) replace(shard sharding.Shard, tables []string, rows pebble.KeyRa
 	if d != nil {
 		d.replacing.Store(true)
 		d.changing()
+	}
+	if err := s.removeIndexes(shard); err != nil {
+		return err
+	}
+	if d != nil {
 		d.ingesting.Lock()
 	}
 	_, err := s.db.IngestAndExcise(context.Background(), tables, nil, nil, rows)
@@ -220,6 +225,9 @@ func (s *Store) remove(shard sharding.Shard) error {
 	i := slices.IndexFunc(all, func(r resident) bool { return r.shard == shard })
 	if i < 0 {
 		return nil
+	}
+	if err := s.removeIndexes(shard); err != nil {
+		return err
 	}
 	r := residence{space: shard, left: all[i].space}
 	b, rows := s.db.NewBatch(), ownRows(shard)

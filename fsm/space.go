@@ -99,6 +99,7 @@ func (d *Data) space() sharding.Shard { return d.area.Load().space }
 func (d *Data) own(r sharding.Range) {
 	d.rec.owns, d.rec.owned = true, r
 	d.area.Store(&area{space: d.space(), owned: r})
+	d.reviewIndexes()
 }
 
 // readArea returns the area of a shard with the given record.
@@ -153,7 +154,7 @@ func (c *call) hasPieceIn(slots sharding.Range) bool {
 
 // childRows adds the rows with which a shard begins that gets some of this shard's slots: the
 // record, at the position and time of the current entry; the space, which both shards share; the
-// dropped buckets; the sessions, because the child must know which entries were processed; and the
+// dropped and ordered buckets; the sessions, because the child must know which entries were processed; and the
 // pieces of unfinished values of its keys. The batch must be indexed, so that it is written to
 // Pebble and not to this shard's buffer. The caller then reduces this shard's slots with own.
 func (d *Data) childRows(b *rowBatch, child sharding.Shard, slots sharding.Range) error {
@@ -169,6 +170,11 @@ func (d *Data) childRows(b *rowBatch, child sharding.Shard, slots sharding.Range
 	}
 	for _, id := range *d.droppedIDs.Load() {
 		if err := b.Set(numberedKey(child, tagDropped, id), nil, nil); err != nil {
+			return err
+		}
+	}
+	for _, o := range *d.nextOrders {
+		if err := o.put(b, child); err != nil {
 			return err
 		}
 	}

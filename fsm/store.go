@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -41,6 +42,8 @@ type Store struct {
 	background   sync.WaitGroup // goroutines of drainInBackground, which are started with gate held
 	flushes      group.Group[struct{}, struct{}, struct{}]
 	hashing      chan struct{} // holds one token while a scan for Hash runs
+	indexesDue   signal.Flag
+	knownKeys    func() *knownKeys
 
 	// failed ends with the first fatal error. done is its child, and ends with that error or with
 	// ErrClosed. Both carry the cause.
@@ -69,11 +72,13 @@ func Open(cfg Config) (*Store, error) {
 		return nil, errors.New("fsm: no directory given")
 	}
 	s := &Store{
-		cfg:      cfg.withDefaults(),
-		hashing:  make(chan struct{}, 1),
-		data:     make(map[sharding.Shard]*Data),
-		views:    make(map[*view]struct{}),
-		stagings: make(map[sharding.Shard]*staging),
+		cfg:        cfg.withDefaults(),
+		hashing:    make(chan struct{}, 1),
+		indexesDue: signal.NewFlag(),
+		knownKeys:  sync.OnceValue(func() *knownKeys { return new(knownKeys) }),
+		data:       make(map[sharding.Shard]*Data),
+		views:      make(map[*view]struct{}),
+		stagings:   make(map[sharding.Shard]*staging),
 	}
 	s.flushes.AtOnce = 1
 	s.flushes.Run = func(_ context.Context, _ struct{}, callers []struct{}, _ bool) ([]struct{}, error) {
@@ -190,6 +195,7 @@ type Stats struct {
 	ValueHits, ValueMisses uint64 // keys read that were in the value cache or a write buffer, and that were in neither
 	BufferBytes            uint64 // used by the write buffers
 	BufferMoves            uint64 // how often a shard's rows were moved from the write buffer to Pebble
+	IncompleteIndexes      uint64 // of ordered buckets, one for each shard
 }
 
 // Stats returns the statistics, or zeros once the store is closed.
@@ -203,6 +209,7 @@ func (s *Store) Stats() Stats {
 		DiskBytes: m.DiskSpaceUsage(), CacheHits: uint64(m.BlockCache.Hits), CacheMisses: uint64(m.BlockCache.Misses),
 		Flushes: uint64(m.Flush.Count), Compactions: uint64(m.Compact.Count), CompactionDebt: m.Compact.EstimatedDebt,
 		ValueHits: s.values.hits.Load(), ValueMisses: s.values.misses.Load(), BufferBytes: s.buffered(), BufferMoves: s.moves.Load(),
+		IncompleteIndexes: s.incompleteIndexes(),
 	}
 }
 

@@ -44,7 +44,10 @@ const (
 	// KindSplit gives the upper slots of the shard to a new one. No cluster proposes it yet.
 	KindSplit Kind = 14
 
-	lastDataKind = KindSplit
+	// KindOrder tells the shard whether a bucket is ordered; from version 6 on. Package fsm defines its body.
+	KindOrder Kind = 15
+
+	lastDataKind = KindOrder
 )
 
 // The kinds of commands for shard 0, the catalogue. Package fsm defines their bodies.
@@ -70,8 +73,10 @@ const (
 	KindRemoveUser   Kind = 34 // removes a user; from version 3 on
 	KindReserve      Kind = 35 // starts a split of a shard; from version 4 on
 	KindPublish      Kind = 36 // completes the split of a shard; from version 4 on
+	KindMakeOrdered  Kind = 37 // creates an ordered bucket; from version 6 on
+	KindOrderBucket  Kind = 38 // decides whether a bucket is ordered; from version 6 on
 
-	lastCatalogueKind = KindPublish
+	lastCatalogueKind = KindOrderBucket
 )
 
 // A command is

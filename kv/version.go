@@ -18,9 +18,10 @@ import (
 //	4  the map can have split shards
 //	5  several shards can move at once; a cluster can have more than 64 nodes and 256 shards; a new
 //	   shard's state may be only in its parent's log
+//	6  buckets can be ordered, and stores have their indexes
 const (
 	FirstVersion  = 1
-	NewestVersion = 5
+	NewestVersion = 6
 )
 
 const (
@@ -33,6 +34,8 @@ const (
 	// GrowthVersion is the first version with parallel moves, and with more than sharding.MaxNodes nodes
 	// or sharding.MaxShards shards. This program splits shards only in clusters that have it.
 	GrowthVersion = 5
+	// OrderedVersion is the first version with ordered buckets.
+	OrderedVersion = 6
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue

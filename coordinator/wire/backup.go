@@ -27,12 +27,15 @@ type BackupRequest struct {
 	Op    BackupOp
 	Node  sharding.NodeID // the node that serves the request; others forward it
 	Shard sharding.Shard
-	Scan  uint64       // of read and end
+	Scan  uint64       // of read and end; of catalogue: KnowsOrder or 0
 	From  string       // of read: BackupAnswer.Next of the previous page; "": from the first pair on
 	Most  int          // of read: size in bytes at which the page ends
 	Until int          // of begin: the scan ends before this slot, in whatever shard; 0: at the end of the shard's lane
 	Users []StoredUser // of RestoreUsers
 }
+
+// KnowsOrder, in a request for the catalogue, means that the caller can read which buckets are ordered.
+const KnowsOrder = 1
 
 // StoredUser is a user with the stored digest of its secret.
 type StoredUser struct {
@@ -43,8 +46,9 @@ type StoredUser struct {
 
 // StoredBucket is a bucket with its ID, to which the pairs of a scan refer.
 type StoredBucket struct {
-	Name string
-	ID   uint64
+	Name    string
+	ID      uint64
+	Ordered bool
 }
 
 // DecodeBackupRequest reads a backup request.
@@ -95,7 +99,7 @@ func decodeStoredUsers(d *kv.Decoder) []StoredUser {
 // A BackupAnswer is
 //
 //	version u8 · status u8 · leader string · code u8 · detail string · gone u8 · scan u64 · index u64 ·
-//	next string · buckets · users · pairs string
+//	next string · buckets · users · pairs string · if any bucket is ordered: ordered u8 for each
 //	buckets  count varint · count × (name string · id u64)
 //	pairs    bucket u64 · left u64 (ms) · key string · value string, each
 type BackupAnswer struct {
@@ -149,6 +153,14 @@ func DecodeBackupAnswer(b []byte) (*BackupAnswer, error) {
 	}
 	a.Users = decodeStoredUsers(d)
 	a.Pairs = d.Bytes()
+	if d.Left() > 0 {
+		for i := range a.Buckets {
+			a.Buckets[i].Ordered = d.Bool()
+		}
+		if !a.anyOrdered() {
+			d.Fail("a list of ordered buckets without any")
+		}
+	}
 	return a, d.Finish()
 }
 
@@ -160,5 +172,15 @@ func (a *BackupAnswer) Append(dst []byte) []byte {
 	for i := range a.Buckets {
 		dst = binary.BigEndian.AppendUint64(kv.AppendString(dst, a.Buckets[i].Name), a.Buckets[i].ID)
 	}
-	return kv.AppendBytes(appendStoredUsers(dst, a.Users), a.Pairs)
+	dst = kv.AppendBytes(appendStoredUsers(dst, a.Users), a.Pairs)
+	if a.anyOrdered() {
+		for i := range a.Buckets {
+			dst = kv.AppendBool(dst, a.Buckets[i].Ordered)
+		}
+	}
+	return dst
+}
+
+func (a *BackupAnswer) anyOrdered() bool {
+	return slices.ContainsFunc(a.Buckets, func(b StoredBucket) bool { return b.Ordered })
 }

@@ -18,6 +18,12 @@ const (
 	ClientNew    BucketOp = 5 // return a new client ID
 	BucketFind   BucketOp = 6 // like open, but answered by any replica of the meta group
 	BucketMake   BucketOp = 7 // create with options
+
+	// Since format version 6:
+
+	BucketMakeOrdered BucketOp = 8  // like make, whose flags older nodes don't check, for an ordered bucket
+	BucketOrder       BucketOp = 9  // make a bucket ordered, or not
+	BucketInfo        BucketOp = 10 // describe a bucket: see InfoID
 )
 
 // Flags in the ID of a request.
@@ -28,7 +34,30 @@ const (
 	KnowsHashTags = 1
 	// WithHashTags, in make, creates a bucket with hash tags.
 	WithHashTags = 1
+	// WithOrder, in order, makes the bucket ordered.
+	WithOrder = 2
 )
+
+// OptionFlags returns the flags for a bucket's options.
+func OptionFlags(o kv.BucketOptions) (flags uint64) {
+	if o.HashTags {
+		flags |= WithHashTags
+	}
+	if o.Ordered {
+		flags |= WithOrder
+	}
+	return flags
+}
+
+// InfoID returns the ID of the answer to info: shards that are indexing u32 · flags of the options u32.
+func InfoID(info kv.BucketInfo) uint64 {
+	return uint64(info.Indexing)<<32 | OptionFlags(info.BucketOptions)
+}
+
+// InfoOf decodes what InfoID has encoded.
+func InfoOf(id uint64) kv.BucketInfo {
+	return kv.BucketInfo{BucketOptions: kv.BucketOptions{HashTags: id&WithHashTags != 0, Ordered: id&WithOrder != 0}, Indexing: int(id >> 32)}
+}
 
 // A BucketRequest goes to the leader of the meta group:
 //
@@ -36,14 +65,14 @@ const (
 type BucketRequest struct {
 	Op   BucketOp
 	Name string // empty for list and for a new client
-	ID   uint64 // of delete: the name may belong to another bucket by now; of open, find and make: the flags above
+	ID   uint64 // of delete: the name may belong to another bucket by now; of others: the flags above
 }
 
 // DecodeBucketRequest reads a bucket request.
 func DecodeBucketRequest(b []byte) (BucketRequest, error) {
 	d := NewDecoder(b)
 	r := BucketRequest{Op: BucketOp(d.U8()), Name: d.String(), ID: d.U64()}
-	if r.Op < BucketOpen || r.Op > BucketMake {
+	if r.Op < BucketOpen || r.Op > BucketInfo {
 		d.Fail("bucket operation %d", r.Op)
 	}
 	return r, d.Finish()

@@ -2,7 +2,6 @@ package wire
 
 import (
 	"encoding/binary"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -19,7 +18,25 @@ type Page struct {
 	// milliseconds.
 	Expiring int
 	TTLs     uint64
+
+	// A sorted page has, in byte order, the selected keys whose hashes are before Next and which are smaller
+	// than NextKey; "" means all. The rest takes two lists: these hashes from NextKey on, and those from Next on.
+	Sorted  bool
+	NextKey string
 }
+
+// KeyOrder is the order of the keys in a page. The numbers are part of the protocol.
+type KeyOrder uint8
+
+// The orders. Nodes before kv.OrderedVersion refuse all but the first as malformed.
+const (
+	ByHash KeyOrder = 0
+	// ByKey asks for a sorted page. It is refused with kv.ErrInvalid unless the bucket is ordered.
+	ByKey KeyOrder = 1
+	// AnyOrder asks for a sorted page if the replica has the bucket's index, or if Filter.From continues
+	// such a page. Otherwise it is ByHash.
+	AnyOrder KeyOrder = 2
+)
 
 // Filter selects the keys of a bucket that a list returns. The zero value selects all keys.
 type Filter struct {
@@ -28,17 +45,20 @@ type Filter struct {
 	// Expiring, with Count, also returns how many of the keys expire. Nodes of released versions
 	// refuse it with kv.ErrInvalid.
 	Expiring bool
+
+	// The fields after Order apply to sorted pages, and are not sent with ByHash.
+	Order    KeyOrder
+	From, To string // as in kv.Range
+	Until    uint64 // selects only smaller hashes; 0 means no limit
+	Most     int    // maximum number of keys; 0 means a full page
 }
 
 // IsZero reports whether the filter selects all keys.
 func (f *Filter) IsZero() bool { return *f == Filter{} }
 
-// Check returns an error if no key can have the prefix.
+// Check returns an error if no key can have the prefix, or a bound is too long.
 func (f *Filter) Check(limits kv.Limits) error {
-	if err := limits.CheckKey(f.Prefix); err != nil {
-		return fmt.Errorf("the prefix of keys: %w", err)
-	}
-	return nil
+	return limits.CheckRange(kv.Range{Prefix: f.Prefix, From: f.From, To: f.To})
 }
 
 // Apply filters a page of a node that does not support filters.
@@ -57,6 +77,12 @@ func (f *Filter) Apply(p Page) Page {
 //	answer:  as MethodRead's. If counts is 1, the items of the list end with the number of keys, a varint. If it
 //	         is 2, the number of those that expire and the sum of their TTLs in milliseconds follow, two more
 //
+// With an order other than ByHash, counts also has four times the order, the prefix is followed by
+//
+//	from string · to string · until u64 · most varint
+//
+// and the items end with sorted u8 · next key string.
+//
 // Nodes that do not support the method return all keys, and their callers filter them.
 type FilteredRequest struct {
 	Level  kv.Level
@@ -67,9 +93,17 @@ type FilteredRequest struct {
 
 // Append appends the request's encoding.
 func (r *FilteredRequest) Append(dst []byte) []byte {
-	dst = append(dst, Version, byte(r.Level), r.Method, r.Filter.counts())
-	return append(kv.AppendString(dst, r.Filter.Prefix), r.Inner...)
+	dst = append(dst, Version, byte(r.Level), r.Method, r.Filter.counts()|byte(r.Filter.Order)<<orderShift)
+	dst = kv.AppendString(dst, r.Filter.Prefix)
+	if f := &r.Filter; f.Order != ByHash {
+		dst = binary.BigEndian.AppendUint64(kv.AppendString(kv.AppendString(dst, f.From), f.To), f.Until)
+		dst = binary.AppendUvarint(dst, uint64(f.Most))
+	}
+	return append(dst, r.Inner...)
 }
+
+// orderShift is the position of the order in the byte with a filter's counts.
+const orderShift = 2
 
 // counts encodes a filter's Count and Expiring.
 func (f *Filter) counts() byte {
@@ -86,11 +120,7 @@ func (f *Filter) counts() byte {
 func DecodeFilteredRequest(b []byte) (*FilteredRequest, error) {
 	d := NewDecoder(b)
 	r := &FilteredRequest{Level: kv.Level(d.U8()), Method: d.U8()}
-	counts := d.U8()
-	r.Filter = Filter{Count: counts > 0, Expiring: counts == 2, Prefix: d.String()}
-	if counts > 2 {
-		d.Fail("counts are %d, want 0 to 2", counts)
-	}
+	r.Filter = decodeFilter(d)
 	if r.Level > kv.Stale {
 		d.Fail("%s", r.Level)
 	}
@@ -99,6 +129,24 @@ func DecodeFilteredRequest(b []byte) (*FilteredRequest, error) {
 	}
 	r.Inner = d.Rest()
 	return r, d.Finish()
+}
+
+func decodeFilter(d *kv.Decoder) Filter {
+	flags := d.U8()
+	counts := flags & (1<<orderShift - 1)
+	f := Filter{Count: counts > 0, Expiring: counts == 2, Order: KeyOrder(flags >> orderShift), Prefix: d.String()}
+	if counts > 2 || f.Order > AnyOrder {
+		d.Fail("counts are %d and the order is %d, want 0 to 2 for each", counts, f.Order)
+	}
+	if f.Order == ByHash {
+		return f
+	}
+	f.From, f.To, f.Until = d.String(), d.String(), d.U64()
+	most := d.Uvarint()
+	if f.Most = int(most); most > maxItems {
+		d.Fail("a list of %d keys, want at most %d", most, maxItems)
+	}
+	return f
 }
 
 // ReadPage reads the items of a served list.
@@ -118,6 +166,9 @@ func DecodePage(d *kv.Decoder, f Filter) Page {
 	if f.Count && f.Expiring {
 		p.Expiring, p.TTLs = int(d.Uvarint()), d.Uvarint()
 	}
+	if f.Order != ByHash {
+		p.Sorted, p.NextKey = d.Bool(), d.String()
+	}
 	if p.Count < 0 || p.Expiring < 0 || p.Expiring > p.Count {
 		d.Fail("%d keys of which %d expire", p.Count, p.Expiring)
 	}
@@ -132,6 +183,9 @@ func AppendPage(dst []byte, p *Page, f Filter) []byte {
 	}
 	if f.Count && f.Expiring {
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(p.Expiring)), p.TTLs)
+	}
+	if f.Order != ByHash {
+		dst = kv.AppendString(kv.AppendBool(dst, p.Sorted), p.NextKey)
 	}
 	return dst
 }

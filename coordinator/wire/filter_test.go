@@ -43,3 +43,37 @@ func TestFilteredRequestGolden(t *testing.T) {
 		t.Errorf("got %+v, %v again", again, err)
 	}
 }
+
+const (
+	goldenRange      = "01 00 02 05 01 70 01 61 01 7a 0000000000000102 0a 0708"
+	goldenSortedPage = "01 01 61 0000000000000102 01 01 62"
+)
+
+func TestOrderedListsGolden(t *testing.T) {
+	f := Filter{Prefix: "p", Count: true, Order: ByKey, From: "a", To: "z", Until: 258, Most: 10}
+	r := &FilteredRequest{Method: MethodParts, Filter: f, Inner: []byte{7, 8}}
+	if again, err := DecodeFilteredRequest(golden(t, goldenRange)); err != nil || !reflect.DeepEqual(again, r) || string(r.Append(nil)) != string(golden(t, goldenRange)) {
+		t.Errorf("got %x and %+v, %v", r.Append(nil), again, err)
+	}
+	for _, bad := range []string{"01 00 02 0c 00", "01 00 02 04 00 00 00", "01 00 02 04 00 00 00 0000000000000000 ffffff7f"} {
+		if _, err := DecodeFilteredRequest(golden(t, bad)); !errors.Is(err, kv.ErrMalformed) {
+			t.Errorf("%s: got %v, want %v", bad, err, kv.ErrMalformed)
+		}
+	}
+	f, page, want := Filter{Order: AnyOrder}, Page{Keys: []string{"a"}, Next: 258, Sorted: true, NextKey: "b"}, golden(t, goldenSortedPage)
+	if again, err := ReadPage(&PartAnswer{Items: want}, f); err != nil || !reflect.DeepEqual(again, page) || string(AppendPage(nil, &page, f)) != string(want) {
+		t.Errorf("got %x and %+v, %v", AppendPage(nil, &page, f), again, err)
+	}
+}
+
+func FuzzFilteredList(f *testing.F) {
+	for _, b := range []string{goldenRange, goldenSortedPage, "01 02 03 01 02 6162 0708"} {
+		f.Add(golden(f, b))
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		readsAgain(t, b, DecodeFilteredRequest, func(r *FilteredRequest) []byte { return r.Append(nil) })
+		sorted := Filter{Order: ByKey}
+		readsAgain(t, b, func(b []byte) (Page, error) { return ReadPage(&PartAnswer{Items: b}, sorted) },
+			func(p Page) []byte { return AppendPage(nil, &p, sorted) })
+	})
+}

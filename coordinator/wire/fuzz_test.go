@@ -19,6 +19,8 @@ func seed(f *testing.F) {
 		f.Add(b)
 	}
 	f.Add([]byte{})
+	f.Add(BucketRequest{Op: BucketOrder, Name: "a", ID: WithOrder}.Append(nil))
+	f.Add((&BackupAnswer{Buckets: []StoredBucket{{Name: "a", ID: 1}, {Name: "b", ID: 2, Ordered: true}}}).Append(nil))
 	f.Add(golden(f, "01 00 00 01 0000000000000005 02 7676 00"))
 	f.Add(golden(f, "01 00 00 02 01 61 00 0000000000000102"))
 	f.Add(golden(f, "01 08 02 6869 02 02 01 0000000000000000"))

@@ -79,6 +79,7 @@ type Bucket struct {
 	Name     string `json:"name"`
 	ID       uint64 `json:"id"` // used by blocks to name the bucket
 	HashTags bool   `json:"hash_tags,omitempty"`
+	Ordered  bool   `json:"ordered,omitempty"`
 	Pairs    int64  `json:"pairs"`
 	Bytes    int64  `json:"bytes"` // of keys and values
 }
@@ -230,5 +231,5 @@ func decodePairs(data []byte, n uint32) ([]Pair, error) {
 }
 
 func bucketOf(b *coordinator.StoredBucket) Bucket {
-	return Bucket{Name: b.Name, ID: b.ID, HashTags: b.ID&sharding.HashTags != 0}
+	return Bucket{Name: b.Name, ID: b.ID, HashTags: b.ID&sharding.HashTags != 0, Ordered: b.Ordered}
 }

@@ -170,7 +170,7 @@ func (s *restoreRun) bucket(ctx context.Context, b *Bucket, exists bool) (*clien
 	if !exists {
 		lost := false // the response to an earlier attempt, which may have created the bucket
 		err := transfer.Retry(ctx, s.Timeout, func(ctx context.Context) error {
-			err := s.to.CreateBucketWith(ctx, b.Name, kv.BucketOptions{HashTags: b.HashTags})
+			err := s.to.CreateBucketWith(ctx, b.Name, kv.BucketOptions{HashTags: b.HashTags, Ordered: b.Ordered})
 			if lost && errors.Is(err, kv.ErrExists) {
 				return nil
 			}
@@ -187,6 +187,9 @@ func (s *restoreRun) bucket(ctx context.Context, b *Bucket, exists bool) (*clien
 	}
 	if _, id := to.ID(); id&sharding.HashTags != 0 != b.HashTags {
 		return nil, fmt.Errorf("%w: the existing bucket and the one in the backup differ in whether keys have hash tags", ErrBucketsExist)
+	}
+	if exists && b.Ordered {
+		return to, s.to.SetOrdered(ctx, b.Name, true)
 	}
 	return to, nil
 }

@@ -34,7 +34,7 @@ func must[T any](t *testing.T) func(v T, err error) T {
 // fill writes pairs of all kinds into three buckets.
 func fill(t *testing.T, c *client.Client) {
 	ctx := t.Context()
-	for name, o := range map[string]kv.BucketOptions{"files": {}, "tagged": {HashTags: true}, "empty": {}} {
+	for name, o := range map[string]kv.BucketOptions{"files": {}, "tagged": {HashTags: true, Ordered: true}, "empty": {}} {
 		if err := c.CreateBucketWith(ctx, name, o); err != nil {
 			t.Fatal(err)
 		}
@@ -118,6 +118,9 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 	for _, name := range []string{"files", "tagged", "empty"} {
 		same(t, bucket(to, name), bucket(from, name))
+		if info := must[kv.BucketInfo](t)(to.BucketInfo(ctx, name)); info.Ordered != (name == "tagged") {
+			t.Errorf("bucket %s is ordered: %t", name, info.Ordered)
+		}
 	}
 	items := must[[]*kv.Item](t)(bucket(to, "files").Items(ctx, []string{"ends", "none"}))
 	if ttl := items[0].TTL; ttl > time.Hour || ttl < 50*time.Minute || items[1].TTL != 0 {

@@ -140,7 +140,7 @@ func (c *Checker) permit(ctx context.Context, users *fsm.Users, user string, met
 		switch q.Op {
 		case wire.BucketList, wire.ClientNew:
 			return nil // Visible filters the list, and creating a client ID gives no access
-		case wire.BucketOpen, wire.BucketFind:
+		case wire.BucketOpen, wire.BucketFind, wire.BucketInfo:
 			role = kv.RoleRead
 		}
 		return require(a, user, role, q.Name)

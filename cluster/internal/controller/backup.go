@@ -16,18 +16,22 @@ import (
 // ServeBackup serves the part of a backup or a restore that concerns the catalogue.
 func (c *Controller) ServeBackup(ctx context.Context, from transport.Identity, q *wire.BackupRequest) (*wire.BackupAnswer, error) {
 	if q.Op == wire.BackupCatalogue {
-		return c.backUp(ctx)
+		return c.backUp(ctx, q.Scan&wire.KnowsOrder != 0)
 	}
 	return &wire.BackupAnswer{}, c.restoreUsers(ctx, from, q.Users)
 }
 
 // backUp returns the buckets and the users.
-func (c *Controller) backUp(ctx context.Context) (*wire.BackupAnswer, error) {
+func (c *Controller) backUp(ctx context.Context, withOrder bool) (*wire.BackupAnswer, error) {
 	a := &wire.BackupAnswer{}
 	return a, c.Confirmed(ctx, func() error {
 		ids, err := c.cfg.Catalogue.BucketIDs()
 		for _, name := range slices.Sorted(maps.Keys(ids)) {
-			a.Buckets = append(a.Buckets, wire.StoredBucket{Name: name, ID: ids[name]})
+			o, err := c.cfg.Catalogue.Order(ids[name])
+			if err != nil {
+				return err
+			}
+			a.Buckets = append(a.Buckets, wire.StoredBucket{Name: name, ID: ids[name], Ordered: o.Ordered && withOrder})
 		}
 		users := c.cfg.Catalogue.Users()
 		for _, u := range users.List() {

@@ -37,6 +37,15 @@ func (c *Controller) bucketOperation(ctx context.Context, q wire.BucketRequest) 
 			o := kv.BucketOptions{HashTags: q.ID&wire.WithHashTags != 0}
 			err = c.createBucket(ctx, q.Name, fsm.AppendMakeBucket(nil, q.Name, o))
 		}
+	case wire.BucketMakeOrdered:
+		o := kv.BucketOptions{HashTags: q.ID&wire.WithHashTags != 0, Ordered: true}
+		err = c.decideOrder(ctx, q.Name, fsm.AppendMakeBucket(nil, q.Name, o))
+	case wire.BucketOrder:
+		err = c.decideOrder(ctx, q.Name, fsm.AppendOrderBucket(nil, q.Name, q.ID&wire.WithOrder != 0))
+	case wire.BucketInfo:
+		var info kv.BucketInfo
+		info, err = c.bucketInfo(ctx, q.Name)
+		a.ID = wire.InfoID(info)
 	case wire.BucketDelete:
 		ctx, done := peer.WithReplyMargin(ctx)
 		defer done()
@@ -82,14 +91,21 @@ func (c *Controller) lookUp(q wire.BucketRequest) (a wire.BucketAnswer, err erro
 		a.Names, err = c.cfg.Catalogue.Buckets()
 		return a, err
 	}
-	id, found, err := c.cfg.Catalogue.Bucket(q.Name)
+	id, err := c.bucketID(q.Name)
 	switch {
 	case err != nil:
 		return a, err
-	case !found:
-		return a, fmt.Errorf("%w: no bucket %q", kv.ErrNoSuchStore, q.Name)
 	case id&sharding.HashTags != 0 && q.ID&wire.KnowsHashTags == 0:
 		return a, fmt.Errorf("%w: bucket %q has hash tags, which this client is too old for", kv.ErrInvalid, q.Name)
 	}
 	return wire.BucketAnswer{ID: id}, nil
+}
+
+// bucketID finds a bucket in the local catalogue.
+func (c *Controller) bucketID(name string) (uint64, error) {
+	id, found, err := c.cfg.Catalogue.Bucket(name)
+	if err == nil && !found {
+		err = fmt.Errorf("%w: no bucket %q", kv.ErrNoSuchStore, name)
+	}
+	return id, err
 }

@@ -99,6 +99,10 @@ func (c *Controller) Run(ctx context.Context, first *sharding.Map) error {
 		c.dropBuckets(ctx)
 		return nil
 	})
+	all.Go(func() error {
+		c.spreadOrders(ctx)
+		return nil
+	})
 	if c.cfg.AutoSplit {
 		all.Go(func() error {
 			c.splitShards(ctx)

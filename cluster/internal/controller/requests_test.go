@@ -126,7 +126,7 @@ func TestUsersAreRestored(t *testing.T) {
 		for range 2 { // the second time, all of them exist
 			must(t, controller.restoreUsers(t.Context(), transport.Identity{}, users))
 		}
-		a, err := controller.backUp(t.Context())
+		a, err := controller.backUp(t.Context(), true)
 		if err != nil || len(a.Users) != 3 || a.Users[0].Name != "ann" || a.Users[2].Name != "root" {
 			t.Errorf("the users are %+v, %v", a.Users, err)
 		}

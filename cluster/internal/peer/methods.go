@@ -40,6 +40,10 @@ const (
 
 	// Since format version 5:
 	MethodPrepareSplit byte = 83 // server, shard → Progress: ready to split
+
+	// Since format version 6:
+	MethodOrder   byte = 84 // shard, decisions on ordered buckets → Reply: applied
+	MethodIndexed byte = 85 // meta shard, bucket → the shards for which the node has the bucket's index
 )
 
 // WireVersion is the first byte of every message between nodes.

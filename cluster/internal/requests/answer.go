@@ -1,6 +1,7 @@
 package requests
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -130,9 +131,11 @@ func (p *page) list(rd *readPart, q *wire.Request) error {
 	if !q.Filter.Count && !p.take(pageBytes) {
 		return errAnswers
 	}
+	f := &q.Filter
 	found, err := rd.r.Data().List(&fsm.Listing{
-		Bucket: q.Bucket, Cursor: rd.part.Cursor, Prefix: q.Filter.Prefix, Count: q.Filter.Count, Expiring: q.Filter.Expiring,
-		MaxKeys: min(rd.part.Max, coordinator.PageKeys), MaxBytes: pageBytes, MaxRows: listRows, MaxRead: listRead,
+		Bucket: q.Bucket, Cursor: rd.part.Cursor, Prefix: f.Prefix, Count: f.Count, Expiring: f.Expiring,
+		Order: fsm.KeyOrder(f.Order), From: f.From, To: f.To, Until: f.Until,
+		MaxKeys: min(rd.part.Max, cmp.Or(f.Most, coordinator.PageKeys), coordinator.PageKeys), MaxBytes: pageBytes, MaxRows: listRows, MaxRead: listRead,
 	})
 	if err == nil {
 		p.keys += len(found.Keys)

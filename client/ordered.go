@@ -1,0 +1,51 @@
+package client
+
+import (
+	"context"
+	"iter"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/kv"
+)
+
+// SetOrdered makes a bucket ordered (see kv.BucketOptions), or removes that option. Ranges can be listed when
+// it returns. The replicas build the index in the background; until they are done, which BucketInfo tells,
+// listings are correct but slower.
+//
+// It returns kv.ErrNoSuchStore if the bucket does not exist. After kv.ErrUnknown, call it again.
+func (c *Client) SetOrdered(ctx context.Context, name string, ordered bool) error {
+	ctx, done := c.deadline(ctx)
+	defer done()
+	return c.store.SetOrdered(ctx, name, ordered)
+}
+
+// BucketInfo returns the options of a bucket, and whether its index is complete. It returns
+// kv.ErrNoSuchStore if the bucket does not exist.
+func (c *Client) BucketInfo(ctx context.Context, name string) (kv.BucketInfo, error) {
+	ctx, done := c.deadline(ctx)
+	defer done()
+	return c.store.BucketInfo(ctx, name)
+}
+
+// RangeKeys iterates over the keys of a range in byte order. It merges the keys of all shards as they
+// arrive, so memory does not depend on the size of the range. It stops after the first error; to resume,
+// list r.After(last key). The error is kv.ErrInvalid if the bucket is not ordered.
+//
+// As with Keys, keys that are set or deleted meanwhile may be missing, and Config.Timeout applies to each request.
+func (b *Bucket) RangeKeys(ctx context.Context, r kv.Range) iter.Seq2[string, error] {
+	return keysOf(b.rangePages(ctx, r))
+}
+
+// RangePairs is RangeKeys with values, which it reads as Pairs does.
+func (b *Bucket) RangePairs(ctx context.Context, r kv.Range) iter.Seq2[kv.Pair, error] {
+	return b.pairsOf(ctx, b.rangePages(ctx, r))
+}
+
+// CountRange returns the number of keys in a range. It returns kv.ErrInvalid if the bucket is not ordered.
+func (b *Bucket) CountRange(ctx context.Context, r kv.Range) (int, error) {
+	return b.count(ctx, coordinator.RangeFilter(r))
+}
+
+func (b *Bucket) rangePages(ctx context.Context, r kv.Range) iter.Seq2[[]string, error] {
+	return coordinator.Range(ctx, b.c.coord.Map(), b.list, r, 0)
+}

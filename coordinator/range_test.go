@@ -1,0 +1,127 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
+)
+
+// splitting serves sorted pages of any length, and splits its shards at any moment.
+type splitting struct {
+	keys []string // sorted
+
+	mu     sync.Mutex // guards the fields below
+	random *rand.Rand
+	firsts []uint64 // the first hashes of all shards but one, sorted
+	asked  int      // keys
+}
+
+func (s *splitting) list(_ context.Context, cursor uint64, f Filter) (p Page, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.firsts) < 8 && s.random.IntN(4) == 0 {
+		s.firsts = append(s.firsts, s.random.Uint64())
+		slices.Sort(s.firsts)
+	}
+	if i, _ := slices.BinarySearch(s.firsts, cursor+1); i < len(s.firsts) {
+		p.Next = s.firsts[i]
+	}
+	p.Sorted = true
+	most := 1 + s.random.IntN(max(f.Most, 50))
+	s.asked = max(s.asked, f.Most)
+	for _, key := range s.keys {
+		h := sharding.HashString(testBucket, key)
+		if key < f.From || f.To != "" && key >= f.To || h < cursor || f.Until != 0 && h >= f.Until || p.Next != 0 && h >= p.Next {
+			continue
+		}
+		if len(p.Keys) == most {
+			p.NextKey = key
+			break
+		}
+		p.Keys = append(p.Keys, key)
+	}
+	return p, nil
+}
+
+func TestRangesAndWalksSurviveSplits(t *testing.T) {
+	keys := make([]string, 600)
+	for i := range keys {
+		keys[i] = fmt.Sprintf("k%03d", i)
+	}
+	r, want := kv.Range{From: "k010", To: "k590"}, keys[10:590]
+	for seed := range uint64(30) {
+		s := &splitting{keys: keys, random: rand.New(rand.NewPCG(seed, 0))}
+		limit := []int{0, 1, 37}[seed%3]
+		var got []string
+		for page, err := range Range(t.Context(), nil, s.list, r, limit) {
+			if err != nil || len(page) == 0 {
+				t.Fatalf("seed %d: a page %q, %v", seed, page, err)
+			}
+			got = append(got, page...)
+		}
+		if limit == 0 && !slices.Equal(got, want) || limit > 0 && (!slices.Equal(got, want[:limit]) || s.asked > limit) {
+			t.Errorf("seed %d, limit %d: got %q in pages of up to %d", seed, limit, got, s.asked)
+		}
+		got, s.firsts = nil, nil
+		for walk := NewWalk(s.list, RangeFilter(r), 0, 0); !walk.Done(); {
+			p, _ := walk.Next(t.Context())
+			got = append(got, p.Keys...)
+		}
+		if slices.Sort(got); !slices.Equal(got, want) {
+			t.Errorf("seed %d: walked %q", seed, got)
+		}
+	}
+}
+
+// beforeOrders makes the calls of a Through fail as nodes before kv.OrderedVersion do.
+func beforeOrders(call func(context.Context, byte, []byte) ([]byte, error)) func(context.Context, byte, []byte) ([]byte, error) {
+	return func(ctx context.Context, method byte, request []byte) ([]byte, error) {
+		list, _ := wire.DecodeFilteredRequest(request)
+		bucket, _ := wire.DecodeBucketRequest(request)
+		switch {
+		case method == wire.MethodList && list.Filter.Order != ByHash, method == wire.MethodForwardBuckets && bucket.Op > wire.BucketMake:
+			return nil, &transport.RemoteError{Code: transport.CodeMalformed, Message: kv.ErrMalformed.Error()}
+		case method == wire.MethodForwardBuckets:
+			return wire.BucketAnswer{ID: testBucket | sharding.HashTags}.Append(nil), nil
+		}
+		return call(ctx, method, request)
+	}
+}
+
+func TestOlderNodesAndOrderedBuckets(t *testing.T) {
+	f, ctx := newFake(3, 2, 3), t.Context()
+	f.data["key"] = "value"
+	through := &Through{Call: beforeOrders((&between{f: f, nodes: []*Coordinator{f.node("n1", kv.Limits{})}}).call), Maps: f.coordinator(kv.Limits{})}
+	list := func(ctx context.Context, cursor uint64, f Filter) (Page, error) {
+		return through.ListFiltered(ctx, testBucket, cursor, f)
+	}
+	var got []string
+	for walk := NewWalk(list, Filter{Prefix: "k", Order: AnyOrder}, 0, 0); !walk.Done(); {
+		p, err := walk.Next(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got = append(got, p.Keys...)
+	}
+	if !slices.Equal(got, []string{"key"}) {
+		t.Errorf("in any order: %q, want the key", got)
+	}
+	_, ranged := list(ctx, 0, RangeFilter(kv.Range{}))
+	for i, err := range []error{ranged, through.SetOrdered(ctx, "b", true), through.CreateBucketWith(ctx, "b", kv.BucketOptions{Ordered: true})} {
+		if !errors.Is(err, errNoOrder) {
+			t.Errorf("call %d: %v, want %v", i, err, errNoOrder)
+		}
+	}
+	if info, err := through.BucketInfo(ctx, "b"); err != nil || info != (kv.BucketInfo{BucketOptions: kv.BucketOptions{HashTags: true}}) {
+		t.Errorf("got %+v, %v, want only hash tags", info, err)
+	}
+}
