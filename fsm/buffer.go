@@ -221,10 +221,7 @@ func (d *Data) drainInTurn() error {
 
 func (d *Data) move(t *rowTable) error {
 	b := d.store.db.NewBatchWithSize(t.size().memory)
-	if err := t.writeTo(b); err != nil {
-		return err
-	}
-	if err := d.indexTable(t, b); err != nil {
+	if err := d.writeIndexed(t, b); err != nil {
 		return err
 	}
 	failpoint.Point("fsm.drain.before")

@@ -37,6 +37,7 @@ type Data struct {
 	orders     atomic.Pointer[orders]
 	nextOrders *orders           // like orders, but only for the apply goroutine: ahead while it fills a batch
 	indexes    map[uint64]*index // by bucket; buffer.turn guards it
+	complete   sync.Map          // bucket → indexMark, of complete indexes: Indexed must not wait for turn
 	unreviewed atomic.Bool       // BuildIndexes may have something to do
 
 	// For the value cache, see valuecache.go.

@@ -1,11 +1,14 @@
 package fsm
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -329,6 +332,41 @@ func TestBuildingContinuesAfterARestart(t *testing.T) {
 	}
 	if steps != 3 || !d.Indexed(1) {
 		t.Errorf("after %d more steps the index is complete: %t; want 3 and true", steps, d.Indexed(1))
+	}
+}
+
+// Building runs beside writes, deletes and snapshots, and never leaves a key too many or too few.
+func TestBuildingBesideWrites(t *testing.T) {
+	s := openWith(t, vfs.NewMem(), Config{indexStepRows: 8, WriteBufferBytes: 8 << 10})
+	defer closeStore(t, s)
+	d := manyKeys(t, s, 200)
+	var builder sync.WaitGroup
+	defer builder.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	builder.Go(func() {
+		for ctx.Err() == nil {
+			if worked, _ := s.BuildIndexes(); !worked { // the store reports failures
+				select {
+				case <-s.IndexesDue():
+				case <-ctx.Done():
+				}
+			}
+		}
+	})
+	for round := range 10 {
+		for i := 0; i < 20 || !d.Indexed(1); i++ {
+			key := func() string { return fmt.Sprintf("k%04d", rand.IntN(400)) }
+			run1(t, d, set(0, 1, key(), "1", key(), "1").Command)
+			run1(t, d, del(0, 1, key(), key(), key()).Command)
+			run1(t, d, kv.AppendChange(nil, kv.Origin{}, 1, []kv.Change{{Key: key(), Do: kv.ChangeSet}}))
+			runtime.Gosched()
+		}
+		want, _ := followPages(t, d, Listing{Bucket: 1, MaxKeys: 1000, MaxBytes: 1 << 20})
+		if got, _ := followPages(t, d, Listing{Bucket: 1, Order: ByKey, MaxKeys: 1000, MaxBytes: 1 << 20}); !slices.Equal(got, want) {
+			t.Fatalf("round %d: the index has %q, want %q", round, got, want)
+		}
+		install(t, s, 1, streamed(t, d))
 	}
 }
 

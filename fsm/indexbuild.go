@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -83,6 +82,7 @@ func (d *Data) buildStep() (worked bool, err error) {
 
 func (d *Data) removeIndex(bucket uint64) error {
 	delete(d.indexes, bucket)
+	d.complete.Delete(bucket)
 	b, rows := d.store.db.NewBatch(), span(indexPrefix(d.shard, bucket))
 	return errors.Join(b.Delete(markKey(d.shard, bucket), nil), b.DeleteRange(rows.LowerBound, rows.UpperBound, nil), d.store.commitTo(b))
 }
@@ -119,7 +119,7 @@ func (d *Data) extendIndex(bucket uint64, ix *index, a *area) (err error) {
 			break
 		}
 		read += len(key) + len(it.Value())
-		rows.rows = append(rows.rows, indexRow{index: ix, key: slices.Clone(key), expiry: slices.Clone(expiryIn(it.Value()))})
+		rows.add(ix, key, it.Value())
 	}
 	ix.complete = !it.Valid()
 	b := d.store.db.NewBatch()
@@ -130,15 +130,16 @@ func (d *Data) extendIndex(bucket uint64, ix *index, a *area) (err error) {
 	if err := d.store.commitTo(b); err != nil {
 		return err
 	}
+	if ix.complete {
+		d.complete.Store(bucket, ix.indexMark)
+	}
 	return b.Close()
 }
 
 // Indexed reports whether this store has the complete index of a bucket for the shard.
 func (d *Data) Indexed(bucket uint64) bool {
-	d.buffer.turn.Lock()
-	defer d.buffer.turn.Unlock()
-	ix := d.indexes[bucket]
-	return ix != nil && ix.covers(d.area.Load())
+	m, ok := d.complete.Load(bucket)
+	return ok && m.(indexMark).covers(d.area.Load())
 }
 
 // incompleteIndexes returns the number of indexes that BuildIndexes has yet to complete.

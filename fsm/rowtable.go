@@ -203,17 +203,24 @@ func (t *rowTable) sorted() []rowOrder {
 	return t.order
 }
 
-// writeTo adds all rows to a batch.
-func (t *rowTable) writeTo(b *pebble.Batch) error {
+// writeTo adds all rows to a batch. Unless visit is nil, it sees each row while that is in the processor's
+// cache; value is nil if the row is deleted.
+func (t *rowTable) writeTo(b *pebble.Batch, visit func(key, value []byte)) error {
 	for _, o := range t.sorted() {
 		var err error
-		if r := t.row(o.at); r.state() == rowDeleted {
+		var value []byte
+		r := t.row(o.at)
+		if r.state() == rowDeleted {
 			err = b.Delete(r.key(), nil)
 		} else {
-			err = b.Set(r.key(), r.value(), nil)
+			value = r.value()
+			err = b.Set(r.key(), value, nil)
 		}
 		if err != nil {
 			return err
+		}
+		if visit != nil {
+			visit(r.key(), value)
 		}
 	}
 	return nil
