@@ -36,6 +36,10 @@ func TestASurvivorBecomesACluster(t *testing.T) {
 	_, version, _, err := files.GetVersion(t.Context(), "before-1")
 	must(t, err)
 	token := tokenOf(t, files)
+	for err = kv.ErrUnknown; errors.Is(err, kv.ErrUnknown); {
+		err = cl.SetOrdered(t.Context(), "files", true)
+	}
+	must(t, err)
 	c.stop(2)
 	must(t, files.SetMany(t.Context(), after))
 	if _, err := Examine(t.Context(), c.dirs(0), &Progress{}); !errors.Is(err, cluster.ErrInUse) {
@@ -60,6 +64,9 @@ func TestASurvivorBecomesACluster(t *testing.T) {
 	n := build(t, p, "old", []string{c.cfgs[0].Listen})
 	b := bucket(t, n.client(), "files")
 	expect(t, b, slices.Concat(before, after), nil)
+	if got, err := b.CountRange(t.Context(), kv.Range{From: "after-", To: "before."}); err != nil || got != len(before)+len(after) {
+		t.Errorf("got %d keys in a range, %v, want %d", got, err, len(before)+len(after))
+	}
 	strangers(t, c, n)
 	goesOn(t, c, n, unknown, cl)
 	if _, got, _, err := b.GetVersion(t.Context(), "before-1"); err != nil || got != version {
