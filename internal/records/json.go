@@ -3,6 +3,7 @@ package records
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
 	"unicode/utf16"
@@ -63,10 +64,7 @@ func (t *text) quoted(dst []byte, raw bool) ([]byte, error) {
 	}
 	for {
 		rest := t.rest()
-		n := 0
-		for n < len(rest) && rest[n] != '"' && rest[n] != '\\' && rest[n] >= ' ' {
-			n++
-		}
+		n := plainBytes(rest)
 		dst = append(dst, rest[:n]...)
 		t.at += n
 		if len(dst)-begins > maxText {
@@ -92,6 +90,21 @@ func (t *text) quoted(dst []byte, raw bool) ([]byte, error) {
 			return nil, t.unexpected(c, `the '"' that ends the text (a line break in it is written \n)`)
 		}
 	}
+}
+
+// plainBytes returns the number of bytes before the first quote, backslash or control character.
+func plainBytes(b []byte) (n int) {
+	const each = 0x0101010101010101
+	for ; n+8 <= len(b); n += 8 { // eight at a time: a byte that is too small for a subtraction borrows its top bit
+		v := binary.LittleEndian.Uint64(b[n:])
+		if ((v-' '*each)|((v^'"'*each)-each)|((v^'\\'*each)-each))&^v&(0x80*each) != 0 {
+			break
+		}
+	}
+	for n < len(b) && b[n] != '"' && b[n] != '\\' && b[n] >= ' ' {
+		n++
+	}
+	return n
 }
 
 // escapes maps the letter after a backslash to the character it stands for.

@@ -81,6 +81,7 @@ type jsonReader struct {
 	*reader
 	format Format // "" until the first object determines it
 	fields []field
+	name   []byte // memory for reading names
 	db     string // Redis database of the keys
 	// guessed: the input was detected as an etcd response, which its first pair must confirm.
 	guessed bool
@@ -179,7 +180,8 @@ func (r *jsonReader) member(o *object) error {
 	}
 	r.t.space()
 	f := field{line: r.t.line}
-	name, err := r.t.quoted(nil, false)
+	name, err := r.t.quoted(r.name[:0], false)
+	r.name = name
 	if err == nil {
 		err = r.t.expect(':', "after a name")
 	}
@@ -204,7 +206,7 @@ func (r *jsonReader) member(o *object) error {
 		return r.giveEntry(&f)
 	}
 	if o.twice == nil && o.has(f.name) {
-		o.twice = &f
+		o.twice = new(f) // a copy, or every field would be allocated
 	}
 	most := fewFields
 	if r.asked.chosen() {
