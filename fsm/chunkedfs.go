@@ -1,0 +1,81 @@
+package fsm
+
+import (
+	"errors"
+	"strings"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// tableChunk is the size of the writes to a table. Pebble makes two unaligned writes for each block.
+// Aligned chunks halve the kernel's time for flushes and compactions, because it can then use
+// large folios; 1 MiB gains little more.
+const tableChunk = 256 << 10
+
+var tableChunks = sync.Pool{New: func() any { return new([tableChunk]byte) }}
+
+// chunkedFS writes tables in chunks. Pebble reads a table only after it has synced and closed it.
+type chunkedFS struct{ vfs.FS }
+
+func (fs chunkedFS) Unwrap() vfs.FS { return fs.FS }
+
+func (fs chunkedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.Create(name, category)
+	if err != nil || !strings.HasSuffix(name, ".sst") {
+		return f, err
+	}
+	return &chunkedFile{File: f}, nil
+}
+
+// chunkedFile is a table that is being written, by one goroutine at a time.
+type chunkedFile struct {
+	vfs.File
+	chunk  *[tableChunk]byte // nil while nothing is pending
+	used   int
+	failed error // of a write, after which the file has a gap
+}
+
+func (f *chunkedFile) Write(b []byte) (written int, _ error) {
+	for written < len(b) && f.failed == nil {
+		if f.chunk == nil {
+			f.chunk = tableChunks.Get().(*[tableChunk]byte)
+		}
+		n := copy(f.chunk[f.used:], b[written:])
+		written += n
+		if f.used += n; f.used == tableChunk {
+			f.flush()
+		}
+	}
+	return written, f.failed
+}
+
+func (f *chunkedFile) flush() {
+	if f.chunk != nil {
+		_, f.failed = f.File.Write(f.chunk[:f.used])
+		tableChunks.Put(f.chunk)
+		f.chunk, f.used = nil, 0
+	}
+}
+
+func (f *chunkedFile) Sync() error {
+	f.flush()
+	return errors.Join(f.failed, f.File.Sync())
+}
+
+func (f *chunkedFile) SyncData() error {
+	f.flush()
+	return errors.Join(f.failed, f.File.SyncData())
+}
+
+// SyncTo only starts the write-back of earlier chunks, so it leaves the pending one alone. It never
+// reports a full sync, which would have to include that chunk.
+func (f *chunkedFile) SyncTo(length int64) (fullSync bool, err error) {
+	_, err = f.File.SyncTo(length)
+	return false, err
+}
+
+func (f *chunkedFile) Close() error {
+	f.flush()
+	return errors.Join(f.failed, f.File.Close())
+}
