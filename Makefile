@@ -423,6 +423,11 @@ bench-backup: build ## measure how much backups slow down get-many, at two rates
 	cd internal/bench && go build -o ../../bin/bench .
 	bin/bench --backups 32MiB,16MiB $(BENCHFLAGS)
 
+.PHONY: bench-import
+bench-import: build ## measure import and restore of PAIRS pairs, by default 5 million (8 minutes, 10 GB of disk)
+	cd internal/bench && go build -o ../../bin/bench .
+	bin/bench --import $(or $(PAIRS),5000000) $(BENCHFLAGS)
+
 .PHONY: bench-watch
 bench-watch: build ## measure how much 1,000 watchers slow down writers, and how late events arrive (2 minutes)
 	cd internal/bench && go build -o ../../bin/bench .

@@ -14,6 +14,6 @@
 // manykv uses TLS with certificates on both ends; the others use plain TCP.
 //
 // Other modes measure manykv alone: --each-shards with several numbers of shards, --door
-// its port for Redis clients (redisport.go), --watchers the cost of watches (watch.go), and
-// --backups that of backups (backup.go).
+// its port for Redis clients (redisport.go), --watchers the cost of watches (watch.go),
+// --backups that of backups (backup.go), and --import the speed of import and restore (import.go).
 package main

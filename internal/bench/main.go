@@ -33,6 +33,7 @@ type options struct {
 	redisPort bool
 	watchers  int
 	backups   list
+	pairs     int
 	idle      time.Duration
 	duration  time.Duration
 	rounds    int
@@ -87,6 +88,7 @@ func main() {
 	flag.BoolVar(&o.redisPort, "door", false, "instead, compare manykv's port for Redis clients with Redis")
 	flag.IntVar(&o.watchers, "watchers", 0, "instead, measure manykv alone, with and without this number of watchers")
 	flag.Var(&o.backups, "backups", "instead, measure manykv alone: get-many with and without a backup at each of these `rates`, separated by commas, such as 32MiB,16MiB")
+	flag.IntVar(&o.pairs, "import", 0, "instead, measure manykv alone: import and restore of this number of pairs")
 	flag.DurationVar(&o.idle, "idle", 15*time.Second, "how long --each-shards measures idle nodes")
 	flag.DurationVar(&o.duration, "duration", 5*time.Second, "how long to measure each operation")
 	flag.IntVar(&o.rounds, "rounds", 3, "number of rounds, each of which starts with another store; the table has medians")
@@ -127,6 +129,8 @@ func run(ctx context.Context, o *options) error {
 		return runWatch(ctx, o, r)
 	case len(o.backups) > 0:
 		return runBackups(ctx, o, r)
+	case o.pairs > 0:
+		return runImport(ctx, o, r)
 	case len(o.each) > 0:
 		return runShards(ctx, o, r)
 	}
@@ -262,12 +266,14 @@ func command(o *options) string {
 		target = "make bench-watch"
 	case len(o.backups) > 0:
 		target = "make bench-backup"
+	case o.pairs > 0:
+		target = fmt.Sprintf("make bench-import PAIRS=%d", o.pairs)
 	case len(o.each) > 0:
 		target = "make bench-shards"
 	}
 	var given []string
 	flag.Visit(func(f *flag.Flag) {
-		if !slices.Contains([]string{"manykv", "etcd", "redis", "dir", "into", "door", "watchers", "backups"}, f.Name) {
+		if !slices.Contains([]string{"manykv", "etcd", "redis", "dir", "into", "door", "watchers", "backups", "import"}, f.Name) {
 			given = append(given, "--"+f.Name+" "+f.Value.String())
 		}
 	})
