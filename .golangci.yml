@@ -58,6 +58,7 @@ linters:
             - github.com/manykv/manykv/internal/server$
             - github.com/manykv/manykv/internal/status$
             - github.com/manykv/manykv/internal/terminal$
+            - github.com/manykv/manykv/internal/wait$
             - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/jepsen/sim/dns$
             - github.com/manykv/manykv/internal/transfer
@@ -664,9 +665,10 @@ linters:
             - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/internal/transfer
             - github.com/manykv/manykv/internal/freeport$
+            - github.com/manykv/manykv/internal/wait$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: transfer → client, durable, filelock, kv, records, sharding
+              desc: transfer → client, durable, filelock, kv, records, sharding, wait
         backup:
           list-mode: lax
           files: ["${config-path}/internal/backup/**", "!$test"]

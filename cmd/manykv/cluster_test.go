@@ -226,23 +226,11 @@ func testExportAndImport(t *testing.T, s *site) {
 		fmt.Fprintf(&input, "{\"key\":\"k%d\",\"value\":\"%d\"}\n", i, i)
 	}
 	input.WriteString(`{"key":"binary","value_base64":"AP8="}` + "\n")
-	writeFile(t, s.dir, "in.ndjson", []byte(input.String()))
 
 	// A killed import resumes where it stopped.
-	imports := s.background("import", "imported", "in.ndjson", "--create", "--resume", "state")
 	state := filepath.Join(s.dir, "state")
-	for {
-		if _, err := os.Stat(state); err == nil {
-			break
-		}
-		select {
-		case <-imports.exited:
-			text, _ := imports.out.read()
-			t.Fatalf("the import ended without a state file:\n%s", text)
-		case <-time.After(time.Millisecond): // real processes need polling
-		}
-	}
-	imports.ends(syscall.SIGKILL)
+	killImport(t, s, input.String()[:40_000], state)
+	writeFile(t, s.dir, "in.ndjson", []byte(input.String()))
 	r := s.run("", "import", "imported", "in.ndjson", "--resume", "state")
 	if r.code != 0 || !strings.Contains(r.stderr, "resuming after line ") || !strings.HasPrefix(r.stdout, "imported ") {
 		t.Errorf("got exit code %d,\n%s%s\nwant it to go on", r.code, r.stdout, r.stderr)

@@ -15,7 +15,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// mostParallel bounds --parallel: each batch is held in memory.
+// mostParallel bounds --parallel: a comparison holds an answer for each batch in memory.
 const mostParallel = 64
 
 const importHelp = `Import a directory, a file of key-value pairs or, if SOURCE is "-", pairs from standard
@@ -58,12 +58,15 @@ Pairs may have an expiry: "expires":"2026-12-31T23:59:59Z", or "ttl":90 in secon
 Pairs that have already expired are skipped and counted. --ttl applies to all pairs, and
 overrides the expiry in the file.
 
-Pairs are sent in batches of at most 1,000 keys and 4 MiB. Batches of a file are sent one
-after the other, so that the last value of a key wins. Failed batches are retried several
-times, even if their outcome is unknown, because writing the same content twice is
-harmless. The cluster may have lower limits (see max_value_bytes of 'manykv server').
+Pairs are sent in batches of at most 1,000 keys and 4 MiB. As many batches are in flight as
+the nodes can take, up to 32 MiB; --parallel sets a limit. A batch waits for earlier ones
+that have one of its keys, so the last value of a key wins. Failed batches are retried
+several times, even if their outcome is unknown, because writing the same content twice is
+harmless. The cluster may have lower limits (see max_value_bytes of 'manykv server'). If a
+batch fails for good, all before it are imported, and some after it may be; for a file of
+pairs, the error lists their lines. With --parallel 1, nothing after it is sent.
 
---resume records the progress in STATE-FILE after each batch. If the import fails or is
+--resume records the progress in STATE-FILE as batches complete. If the import fails or is
 killed, run the same command again to continue. It removes STATE-FILE when the import is
 complete. In a file of pairs, you may change the part not yet imported, for example to fix
 an invalid line. The command refuses to continue if the imported part has changed, or if
@@ -95,6 +98,8 @@ func importCommand(t *cli) *cobra.Command {
 				return exitcode.Usagef("want either SOURCE or --from")
 			case !given && o.from == "":
 				return exitcode.Usagef("SOURCE is missing; to import from Redis, use --from")
+			case cmd.Flags().Changed("parallel") && (o.parallel < 1 || o.parallel > mostParallel):
+				return exitcode.Usagef("--parallel %d, want 1 to %d", o.parallel, mostParallel)
 			case o.from != "":
 				return importRedis(cmd, t, args[0], &o)
 			}
@@ -109,8 +114,8 @@ func importCommand(t *cli) *cobra.Command {
 				return exitcode.Usagef("%s are for a file of pairs, %s is a directory", pairsFlagNames, args[1])
 			case kind == fs.ModeDir:
 				return importDir(cmd.Context(), t, args[0], args[1], &o)
-			case o.follow || cmd.Flags().Changed("parallel"):
-				return exitcode.Usagef("--follow and --parallel are for a directory, %s is a file", args[1])
+			case o.follow:
+				return exitcode.Usagef("--follow is for a directory, %s is a file", args[1])
 			case kind != 0 && (o.verify || o.verifyOnly):
 				return exitcode.Usagef("--verify reads SOURCE again, which a pipe cannot do: import a file")
 			}
@@ -125,7 +130,7 @@ func importCommand(t *cli) *cobra.Command {
 	f.StringVar(&o.verifyAddr, "verify-addr", "", "`host:port` of the node to verify through (default: a node other than the one that the import used)")
 	f.BoolVar(&o.follow, "follow", false, "also follow links to directories and to files outside the directory")
 	o.input.add(f)
-	f.IntVar(&o.parallel, "parallel", 4, "number of batches of files in flight")
+	f.IntVar(&o.parallel, "parallel", 0, "keep at most this `number` of batches in flight (default: as many as the nodes can take, up to 32)")
 	o.lasts.add(f, "all pairs")
 	f.StringVar(&o.resume, "resume", "", "`STATE-FILE` that records the progress, to resume from after a failure")
 	f.BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")
@@ -134,8 +139,6 @@ func importCommand(t *cli) *cobra.Command {
 
 func (o *importOptions) check(source string) error {
 	switch {
-	case o.parallel < 1 || o.parallel > mostParallel:
-		return exitcode.Usagef("--parallel %d, want 1 to %d", o.parallel, mostParallel)
 	case o.lasts != 0 && o.verifyOnly:
 		return exitcode.Usagef("--ttl cannot be used with --verify-only, which imports nothing")
 	case o.resume != "" && o.verifyOnly:

@@ -2,9 +2,13 @@ package main
 
 import (
 	"context"
+	"errors"
+	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 )
 
 func TestAComparisonThatFailsNamesItsNode(t *testing.T) {
@@ -39,5 +43,34 @@ func TestSpellingsOfAnAddress(t *testing.T) {
 		if got := sameAddr(c.a, c.b); got != c.want {
 			t.Errorf("%s and %s: got %t, want %t", c.a, c.b, got, c.want)
 		}
+	}
+}
+
+// killImport kills an import of in.ndjson once it has saved its state. Meanwhile, that file is a pipe
+// which has some text and never ends, so the import cannot finish first.
+func killImport(t *testing.T, s *site, text, state string) {
+	name := filepath.Join(s.dir, "in.ndjson")
+	if err := syscall.Mkfifo(name, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	pipe, err := os.OpenFile(name, os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	imports := s.background("import", "imported", "in.ndjson", "--create", "--resume", state)
+	if _, err := pipe.WriteString(text); err != nil {
+		t.Fatal(err)
+	}
+	for _, err := os.Stat(state); err != nil; _, err = os.Stat(state) {
+		select {
+		case <-imports.exited:
+			text, _ := imports.out.read()
+			t.Fatalf("the import ended without a state file:\n%s", text)
+		case <-time.After(time.Millisecond): // real processes need polling
+		}
+	}
+	imports.ends(syscall.SIGKILL)
+	if err := errors.Join(pipe.Close(), os.Remove(name)); err != nil {
+		t.Fatal(err)
 	}
 }

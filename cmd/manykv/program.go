@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/terminal"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // program is one run of the binary.
@@ -20,7 +20,7 @@ type program struct {
 
 // run executes the command in args and returns the exit code.
 func (p *program) run(ctx context.Context, args []string) int {
-	stdin := terminal.Interruptible(ctx, p.In)
+	stdin := wait.Interruptible(ctx, p.In)
 	defer func() { _ = stdin.Close() }() // always nil
 	p.In = stdin
 	root := p.root()

@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/transfer"
@@ -18,13 +16,9 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-const (
-	// restores is how many batches are written concurrently.
-	restores = 4
-	// batchKeys is the maximum number of pairs in a batch. The size of a block already limits its
-	// bytes.
-	batchKeys = 1000
-)
+// batchKeys is the maximum number of pairs in a batch. The size of a block already limits its
+// bytes.
+const batchKeys = 1000
 
 // RestoreOptions select what is restored. The zero value restores everything into a cluster without
 // buckets.
@@ -66,6 +60,7 @@ type restoreRun struct {
 	from    *Reader
 	buckets map[uint64]*client.Bucket // by their ids in the backup
 
+	pipeline              *transfer.Pipeline
 	pairs, bytes, expired atomic.Int64
 }
 
@@ -216,14 +211,12 @@ func (s *restoreRun) users(ctx context.Context, done *Restored) error {
 	return s.to.RestoreUsers(ctx, missing)
 }
 
-// write writes the pairs of the buckets.
+// write writes the pairs of the buckets. Each key is in only one block, so their order does not matter.
 func (s *restoreRun) write(ctx context.Context, read *meter, skipDamaged bool) error {
 	check := s.from.expected()
 	check.gaps = skipDamaged
-	work, parts := errgroup.WithContext(ctx)
-	work.SetLimit(restores)
-	var failed error
-	for b, err := range s.from.Blocks(parts) {
+	s.pipeline = transfer.Config{Timeout: s.Timeout, Resend: s.to}.NewPipeline(ctx)
+	for b, err := range s.from.Blocks(ctx) {
 		if skipDamaged && errors.Is(err, ErrDamaged) {
 			s.Note(fmt.Sprintf("left out: %v", err))
 			continue
@@ -233,36 +226,35 @@ func (s *restoreRun) write(ctx context.Context, read *meter, skipDamaged bool) e
 			read.add(b)
 			counts, err = check.counts(b)
 		}
-		if failed = err; err != nil {
-			break
+		if counts && s.buckets[b.Bucket] != nil {
+			err = s.block(b, s.buckets[b.Bucket])
 		}
-		if bucket := s.buckets[b.Bucket]; counts && bucket != nil {
-			work.Go(func() error { return s.block(parts, b, bucket) })
+		if err != nil {
+			return s.pipeline.Wait(err)
 		}
 	}
-	if err := work.Wait(); err != nil { // its failure also ends the reading
-		return err
-	}
-	if failed != nil {
-		return failed
-	}
-	return check.finish()
+	return s.pipeline.Wait(check.finish())
 }
 
-// block writes the pairs of a block, except expired ones.
-func (s *restoreRun) block(ctx context.Context, b *Block, to *client.Bucket) error {
+// block starts the batches of a block.
+func (s *restoreRun) block(b *Block, to *client.Bucket) error {
 	pairs, err := s.from.Pairs(b)
 	if err != nil {
 		return err
 	}
 	for some := range slices.Chunk(pairs, batchKeys) {
-		if err := s.batch(ctx, some, to); err != nil {
-			return fmt.Errorf("bucket %q: %w", to.Name(), err)
+		batch := transfer.Batch{Write: func(ctx context.Context) error { return s.batch(ctx, some, to) }}
+		for i := range some {
+			batch.Bytes += int64(len(some[i].Key) + len(some[i].Value))
+		}
+		if err := s.pipeline.Send(batch); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
+// batch writes pairs, except expired ones.
 func (s *restoreRun) batch(ctx context.Context, some []Pair, to *client.Bucket) error {
 	changes := make([]kv.Change, 0, len(some))
 	bytes := int64(0)
@@ -282,11 +274,10 @@ func (s *restoreRun) batch(ctx context.Context, some []Pair, to *client.Bucket) 
 	if len(changes) == 0 {
 		return nil
 	}
-	// Nobody else writes here, so writes of unknown outcome can simply be repeated.
-	err := transfer.Config{Timeout: s.Timeout}.Set(ctx, to, changes)
-	if err == nil {
-		s.pairs.Add(int64(len(changes)))
-		s.bytes.Add(bytes)
+	if err := s.pipeline.Set(ctx, to, changes); err != nil {
+		return fmt.Errorf("bucket %q: %w", to.Name(), err)
 	}
-	return err
+	s.pairs.Add(int64(len(changes)))
+	s.bytes.Add(bytes)
+	return nil
 }

@@ -13,6 +13,8 @@ const (
 	// store's limits.
 	batchKeys  = 1000
 	batchBytes = 4 << 20
+	// readers is how many batches are read at a time: an answer may have 64 MiB.
+	readers = 4
 )
 
 // batches splits items into batches of at most batchKeys items and batchBytes
@@ -34,7 +36,7 @@ func batches[T any](items iter.Seq2[T, error], size func(T) int64) iter.Seq2[[]T
 				if !yield(run, nil) {
 					return
 				}
-				run, bytes = nil, 0
+				run, bytes = make([]T, 0, len(run)), 0
 			}
 			run = append(run, item)
 			bytes += n
@@ -54,6 +56,13 @@ func Each[T any](items []T) iter.Seq2[T, error] {
 			}
 		}
 	}
+}
+
+func totalSize[T any](items []T, size func(T) int64) (bytes int64) {
+	for _, item := range items {
+		bytes += size(item)
+	}
+	return bytes
 }
 
 func keySize(key string) int64 { return int64(len(key)) }

@@ -13,7 +13,7 @@ import (
 // Config has the options that all transfers share. Zero values select the defaults.
 type Config struct {
 	Timeout  time.Duration // of each call; default 10 s
-	Parallel int           // batches of files in flight; default 4
+	Parallel int           // the most batches in flight; default 32 for writes, 4 for reads
 	Follow   bool          // also follow links to directories and to files outside the source directory
 	Prefix   string        // of the keys to export; default: all keys
 
@@ -43,7 +43,6 @@ type Progress struct {
 
 func (c Config) withDefaults() Config {
 	c.Timeout = cmp.Or(c.Timeout, 10*time.Second)
-	c.Parallel = cmp.Or(c.Parallel, 4)
 	if c.Watch == nil {
 		c.Watch = func(func() Progress) func() { return func() {} }
 	}

@@ -16,28 +16,31 @@ func (c Config) Copy(ctx context.Context, from source, to setter) (keys int64, e
 	c = c.withDefaults()
 	var copied atomic.Int64
 	defer c.Watch(func() Progress { return Progress{Text: "copy: " + count(copied.Load(), "key", "keys")} })()
-	into := retryingSetter{to, c.Resend, c.Timeout}
-	work, ctx := errgroup.WithContext(ctx)
-	work.SetLimit(c.Parallel)
+	p := c.NewPipeline(ctx)
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(readers)
 	for page, err := range Pages(ctx, from, c.Prefix, 0) {
 		if err != nil {
-			work.Go(func() error { return err })
+			reads.Go(func() error { return err })
 			break
 		}
-		work.Go(func() error {
+		reads.Go(func() error {
 			for changes, err := range batches(c.changes(ctx, from, page.Keys), changeSize) {
 				if err == nil {
-					err = set(ctx, into, changes)
+					err = p.Send(Batch{
+						Write: func(ctx context.Context) error { return p.Set(ctx, to, changes) },
+						Bytes: totalSize(changes, changeSize),
+						Done:  func() { copied.Add(int64(len(changes))) },
+					})
 				}
 				if err != nil {
 					return err
 				}
-				copied.Add(int64(len(changes)))
 			}
 			return nil
 		})
 	}
-	err = work.Wait()
+	err = p.Wait(reads.Wait())
 	return copied.Load(), err
 }
 

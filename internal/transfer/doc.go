@@ -6,6 +6,10 @@
 // is complete. Everything skipped is counted, and the first few items are listed with the reason.
 // Nothing outside the directory is read or written unless Follow is set.
 //
+// Imports, copies and the restores of package backup write through a Pipeline, which keeps as many
+// batches in flight as the cluster can take. The later value of a key in a file wins, and saved
+// progress never passes a batch that is not written.
+//
 // It refuses to guess: a pair that cannot be stored ends the import with an error that names its
 // line, and a state file or partial export that does not match the bucket and the source is
 // rejected and left unchanged.

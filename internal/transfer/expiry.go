@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/internal/records"
@@ -56,6 +57,26 @@ func unexpired(batch []records.Record) []records.Record {
 	return slices.DeleteFunc(slices.Clone(batch), hasExpired)
 }
 
+// imported counts the pairs that an import has written. It is safe for concurrent use.
+type imported struct{ keys, bytes atomic.Int64 }
+
+// write calls set with the pairs that have not expired, and returns the number of the others.
+func (n *imported) write(pairs []records.Record, set func([]records.Record) error) (expired int64, err error) {
+	left := unexpired(pairs)
+	if len(left) > 0 {
+		if err := set(left); err != nil {
+			return 0, err
+		}
+	}
+	n.keys.Add(int64(len(left)))
+	n.bytes.Add(totalSize(left, recordSize))
+	return int64(len(pairs) - len(left)), nil
+}
+
+func (n *imported) figures(start time.Time) *PairFigures {
+	return newPairFigures(n.keys.Load(), n.bytes.Load(), time.Since(start))
+}
+
 // setRecords sets pairs, each with its expiry.
 func setRecords(ctx context.Context, to setter, batch []records.Record) error {
 	changes := make([]kv.Change, len(batch))
@@ -67,11 +88,6 @@ func setRecords(ctx context.Context, to setter, batch []records.Record) error {
 		}
 	}
 	return set(ctx, to, changes)
-}
-
-// Set applies changes that set pairs, and retries transient errors.
-func (c Config) Set(ctx context.Context, to setter, changes []kv.Change) error {
-	return set(ctx, retryingSetter{to, c.Resend, c.withDefaults().Timeout}, changes)
 }
 
 // set applies changes that set pairs.

@@ -38,16 +38,6 @@ func open(t *testing.T, dir string) *tree {
 	return tr
 }
 
-// unnoted is an import without a state file.
-func unnoted(t *testing.T) *bookmark {
-	t.Helper()
-	mark, err := openBookmark(StateFile{}, ".")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return mark
-}
-
 func TestEveryFileBecomesAKeyAndIsComparedWithIt(t *testing.T) {
 	dir := t.TempDir()
 	want := map[string]string{"empty": "", "deep/er/file": "content", "ü\n": "\x00\xff"}

@@ -27,7 +27,7 @@ func (c Config) ImportDir(ctx context.Context, dir string, to setter, state Stat
 		return nil, err
 	}
 	earlier := mark.state.Keys
-	sum, err := c.importFiles(ctx, t, retryingSetter{to, c.Resend, c.Timeout}, mark)
+	sum, err := c.importFiles(ctx, t, to, mark)
 	if err != nil {
 		return nil, mark.stopped(ctx, err)
 	}
@@ -59,34 +59,49 @@ func (c Config) findFile(t *tree, mark *bookmark) error {
 
 func (c Config) importFiles(ctx context.Context, t *tree, to setter, mark *bookmark) (*FileFigures, error) {
 	took, err := c.watch(ctx, "import", t, func(ctx context.Context) error {
-		return t.eachBatch(ctx, c.Parallel, func(ctx context.Context, n int, batch []file) error {
-			sent := int64(0)
-			// Split the batch again, because files may have grown since they were listed.
-			for pairs, err := range batches(t.pairs(batch), pairSize) {
-				if err == nil {
-					err = to.SetMany(ctx, pairs)
-				}
-				if err != nil {
-					return fmt.Errorf("import: files %q to %q: %w", pairs[0].Key, pairs[len(pairs)-1].Key, err)
-				}
-				for _, pair := range pairs {
-					t.bytes.Add(int64(len(pair.Value)))
-				}
-				t.files.Add(int64(len(pairs)))
-				sent += int64(len(pairs))
+		p := mark.pipeline(ctx, c)
+		for files, err := range t.batches(ctx) {
+			if err == nil {
+				err = p.Send(t.batch(files, p.setter(to), &mark.state))
 			}
-			last := batch[len(batch)-1]
-			return mark.reached(n, func(s *importState) {
-				s.File, s.Size, s.Modified = last.key, last.size, last.modified
-				s.Keys += sent
-				s.Skipped = t.skippedSoFar()
-			})
-		})
+			if err != nil {
+				return p.Wait(err)
+			}
+		}
+		return p.Wait(nil)
 	})
 	if err != nil {
 		return nil, err
 	}
 	return t.figures(took), nil
+}
+
+// batch returns the batch that reads files, stores them and advances the state.
+func (t *tree) batch(files []file, to setter, s *importState) Batch {
+	sent := int64(0)
+	write := func(ctx context.Context) error {
+		// Split the batch again, because files may have grown since they were listed.
+		for pairs, err := range batches(t.pairs(files), pairSize) {
+			if err == nil {
+				err = to.SetMany(ctx, pairs)
+			}
+			if err != nil {
+				return fmt.Errorf("import: files %q to %q: %w", pairs[0].Key, pairs[len(pairs)-1].Key, err)
+			}
+			for _, pair := range pairs {
+				t.bytes.Add(int64(len(pair.Value)))
+			}
+			t.files.Add(int64(len(pairs)))
+			sent += int64(len(pairs))
+		}
+		return nil
+	}
+	return Batch{Write: write, Bytes: totalSize(files, fileSize), Done: func() {
+		last := files[len(files)-1]
+		s.File, s.Size, s.Modified = last.key, last.size, last.modified
+		s.Keys += sent
+		s.Skipped = t.skippedSoFar()
+	}}
 }
 
 func (t *tree) figures(took time.Duration) *FileFigures {

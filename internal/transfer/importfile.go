@@ -1,22 +1,19 @@
 package transfer
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"iter"
-	"os"
-	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/internal/records"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
-// ImportFile imports the pairs of a file in order, so that the last occurrence of a key wins. To
-// resume, it reads the file from the beginning and checks that the part already imported is
+// ImportFile imports the pairs of a file. The last occurrence of a key wins. To resume, it
+// reads the file from the beginning and checks that the part already imported is
 // unchanged; the rest may have been edited.
 func (c Config) ImportFile(ctx context.Context, in *PairsFile, to setter, state StateFile) (*PairFigures, error) {
 	c = c.withDefaults()
@@ -27,173 +24,91 @@ func (c Config) ImportFile(ctx context.Context, in *PairsFile, to setter, state 
 	if err := mark.checkRead(in.source, in.info, in.input); err != nil {
 		return nil, err
 	}
-	expired := mark.state.Expired
-	earlier := mark.state.Keys - expired
-	sum, err := c.sendPairs(ctx, in, retryingSetter{to, c.Resend, c.Timeout}, mark)
-	if err != nil {
-		return nil, err
+	i := &fileImport{mark: mark, pipeline: mark.pipeline(ctx, c), seen: newPairsHash()}
+	i.to = i.pipeline.setter(to)
+	if in.size() == 0 { // a pipe may be silent for long, which must not delay the error of a batch
+		pipe := wait.Interruptible(i.pipeline.open, in.from)
+		defer func() { _ = pipe.Close() }() // always nil
+		in.from = pipe
 	}
-	sum.Earlier = earlier
-	sum.Expired += expired
+	earlier, start := mark.state.Keys-mark.state.Expired, time.Now()
+	stop := c.Watch(func() Progress { return Progress{in.read.Load(), in.size(), "import: " + i.figures(start).String()} })
+	err = i.pipeline.Wait(i.send(c.afterMark(ctx, in, mark, i.seen)))
+	stop()
+	if err != nil {
+		return nil, i.stopped(ctx, err)
+	}
+	sum := i.figures(start)
+	sum.Earlier, sum.Expired, sum.Metadata = earlier, mark.state.Expired, in.metadata
+	sum.Repeated, sum.RepeatedKeys = in.repeated.pairs, in.repeated.keys
 	return sum, mark.finished()
-}
-
-// PairsFile is an open file of pairs.
-type PairsFile struct {
-	source string   // the name under which it was opened
-	name   string   // for errors
-	file   *os.File // nil: standard input
-	info   os.FileInfo
-	read   atomic.Int64 // bytes so far
-	from   io.Reader
-	input  records.Options
-
-	metadata int64    // pairs read so far that have metadata
-	repeated *repeats // in an import
-}
-
-// OpenPairs opens a file of pairs, or Stdin for "-". The caller closes it.
-func (c Config) OpenPairs(name string) (*PairsFile, error) {
-	if name == "-" {
-		return &PairsFile{source: name, name: "standard input", from: c.Stdin, input: c.Input, repeated: newRepeats()}, nil
-	}
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, fmt.Errorf("file of pairs: %w", err)
-	}
-	info, err := f.Stat()
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return &PairsFile{source: name, name: name, file: f, info: info, from: f, input: c.Input, repeated: newRepeats()}, nil
-}
-
-func (f *PairsFile) Read(b []byte) (int, error) {
-	n, err := f.from.Read(b)
-	f.read.Add(int64(n))
-	return n, err
-}
-
-// size returns the file's size, or 0 if unknown, as for a pipe.
-func (f *PairsFile) size() int64 {
-	if f.info == nil || !f.info.Mode().IsRegular() {
-		return 0
-	}
-	return f.info.Size()
-}
-
-// CheckFirst returns an error if the first pair is invalid, so that no bucket is created for such a
-// file. It consumes no input.
-func (f *PairsFile) CheckFirst() (err error) {
-	if f.from, err = CheckFirst(f.from, f.input); err != nil {
-		return fmt.Errorf("%s: %w", f.name, err)
-	}
-	f.read.Store(0)
-	return nil
-}
-
-// Close ends reading.
-func (f *PairsFile) Close() {
-	if f.file != nil {
-		_ = f.file.Close() // it was only read from
-	}
-}
-
-// pairs yields the file's pairs. Errors name the file and the line.
-func (f *PairsFile) pairs() iter.Seq2[records.Record, error] {
-	return func(yield func(records.Record, error) bool) {
-		for record, err := range ReadPairs(f, f.input) {
-			if err != nil {
-				err = fmt.Errorf("%s: %w", f.name, err)
-			}
-			if record.Metadata {
-				f.metadata++
-			}
-			if !yield(record, err) {
-				return
-			}
-		}
-	}
-}
-
-// ReadPairs yields the pairs of an input up to the first that exceeds the limits. Errors
-// name the line.
-func ReadPairs(r io.Reader, o records.Options) iter.Seq2[records.Record, error] {
-	limits := kv.Limits{}.WithDefaults()
-	return func(yield func(records.Record, error) bool) {
-		for record, err := range records.Pairs(r, o) {
-			if err == nil {
-				if err = checkPair(limits, record.Key, int64(len(record.Value))); err != nil {
-					err = fmt.Errorf("line %d: %w", record.Line, err)
-				}
-			}
-			if !yield(record, err) || err != nil {
-				return
-			}
-		}
-	}
-}
-
-// CheckFirst checks the first pair of an input, if any, and returns a reader for the whole input.
-func CheckFirst(r io.Reader, o records.Options) (io.Reader, error) {
-	var read bytes.Buffer
-	for _, err := range ReadPairs(io.TeeReader(r, &read), o) {
-		if err != nil {
-			return nil, err
-		}
-		break
-	}
-	return io.MultiReader(&read, r), nil
 }
 
 func recordSize(r records.Record) int64 { return pairSize(r.Pair) }
 
-// sendPairs sends the pairs after the bookmark in batches, one at a time.
-func (c Config) sendPairs(ctx context.Context, in *PairsFile, to setter, mark *bookmark) (*PairFigures, error) {
-	var keys, bytes atomic.Int64
-	start := time.Now()
-	defer c.Watch(func() Progress {
-		return Progress{in.read.Load(), in.size(), "import: " + newPairFigures(keys.Load(), bytes.Load(), time.Since(start)).String()}
-	})()
-	seen, expired := newPairsHash(), int64(0)
-	n := 0
-	for batch, err := range batches(c.afterMark(ctx, in, mark, seen), recordSize) {
-		var left []records.Record
+// fileImport is an import of a file in progress.
+type fileImport struct {
+	to       setter
+	mark     *bookmark
+	pipeline *Pipeline
+	seen     *pairsHash // of all pairs that were sent, now or before the import was resumed
+	imported
+	unfinished stretches
+}
+
+// send reads pairs and starts their batches.
+func (i *fileImport) send(pairs iter.Seq2[records.Record, error]) error {
+	for batch, err := range batches(pairs, recordSize) {
 		if err == nil {
-			left = unexpired(batch)
-			err = sendBatch(ctx, to, left)
+			err = i.pipeline.Send(i.batch(batch))
 		}
 		if err != nil {
-			return nil, mark.stopped(ctx, err)
+			return err
 		}
-		for i := range batch {
-			seen.add(&batch[i].Pair)
+	}
+	return nil
+}
+
+// batch returns the batch for the next pairs of the file.
+func (i *fileImport) batch(pairs []records.Record) Batch {
+	keys, hash := make([]string, len(pairs)), ""
+	for n := range pairs {
+		keys[n] = pairs[n].Key
+	}
+	if i.mark.file != "" {
+		for n := range pairs {
+			i.seen.add(&pairs[n].Pair)
 		}
-		for i := range left {
-			bytes.Add(recordSize(left[i]))
-		}
-		keys.Add(int64(len(left)))
-		gone := int64(len(batch) - len(left))
-		expired += gone
-		hash := seen.sum()
-		err := mark.reached(n, func(s *importState) {
+		hash = i.seen.sum()
+	}
+	first, last, expired := &pairs[0], &pairs[len(pairs)-1], int64(0)
+	return Batch{
+		Write: func(ctx context.Context) (err error) {
+			expired, err = i.write(pairs, func(left []records.Record) error { return sendBatch(ctx, i.to, left) })
+			return err
+		},
+		Bytes: totalSize(pairs, recordSize),
+		Keys:  keys,
+		Done: func() {
+			s := &i.mark.state
 			s.Version, s.Hash, s.Size, s.Modified = hashedVersion, hash, 0, time.Time{}
-			s.Line, s.Offset = batch[len(batch)-1].Line, batch[len(batch)-1].Offset
-			s.Keys += int64(len(batch))
-			s.Expired += gone
-		})
-		if err != nil {
-			return nil, mark.stopped(ctx, err)
-		}
-		n++
+			s.Line, s.Offset = last.Line, last.Offset
+			s.Keys += int64(len(pairs))
+			s.Expired += expired
+		},
+		Unfinished: func(err error) {
+			i.unfinished = append(i.unfinished, stretch{len(pairs), first.Line, last.Line, err == nil})
+		},
 	}
-	if ctx.Err() != nil { // the program that writes to the pipe may have received the same signal and stopped early
-		return nil, mark.stopped(ctx, nil)
+}
+
+// stopped returns the error of an import that ended early, with the outcome of all that was sent.
+func (i *fileImport) stopped(ctx context.Context, err error) error {
+	named := 1 // err is that of the first unfinished batch
+	if ctx.Err() != nil {
+		named = 0
 	}
-	sum := newPairFigures(keys.Load(), bytes.Load(), time.Since(start))
-	sum.Expired, sum.Metadata = expired, in.metadata
-	sum.Repeated, sum.RepeatedKeys = in.repeated.pairs, in.repeated.keys
-	return sum, nil
+	return i.unfinished.explain(i.mark.stopped(ctx, err), named)
 }
 
 // afterMark yields the pairs after those imported earlier, which must be unchanged.
@@ -232,9 +147,6 @@ func (c Config) afterMark(ctx context.Context, in *PairsFile, mark *bookmark, se
 // sendBatch sends pairs. If a batch is rejected for its content, it is split in halves, so that the
 // error names the line and all pairs before it are stored.
 func sendBatch(ctx context.Context, to setter, batch []records.Record) error {
-	if len(batch) == 0 {
-		return nil
-	}
 	err := setRecords(ctx, to, batch)
 	if half := len(batch) / 2; half > 0 && (errors.Is(err, kv.ErrTooLarge) || errors.Is(err, kv.ErrInvalid)) {
 		if err := sendBatch(ctx, to, batch[:half]); err != nil {
@@ -242,13 +154,8 @@ func sendBatch(ctx context.Context, to setter, batch []records.Record) error {
 		}
 		return sendBatch(ctx, to, batch[half:])
 	}
-	first, last := batch[0].Line, batch[len(batch)-1].Line
-	switch {
-	case err == nil:
-		return nil
-	case first == last:
-		return fmt.Errorf("import: line %d: %w", first, err)
-	default:
-		return fmt.Errorf("import: lines %d to %d: %w", first, last, err)
+	if err != nil {
+		return fmt.Errorf("import: %s: %w", lineRange(batch[0].Line, batch[len(batch)-1].Line), err)
 	}
+	return nil
 }

@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/internal/transfer/resp"
 	"github.com/manykv/manykv/kv"
@@ -43,13 +41,12 @@ func (c Config) OpenRedis(ctx context.Context, server resp.Server) (*Redis, erro
 type redisImport struct {
 	from         *Redis
 	name         func(key []byte) string
-	to           setter
 	limits       kv.Limits
 	ignoreExpiry bool // do not read the remaining TTLs of keys
 
-	keys, bytes, expired atomic.Int64
-	listed               atomic.Int64
-	skipped              Remarks // only for the goroutine that reads
+	imported
+	listed  atomic.Int64
+	skipped Remarks // only for the goroutine that reads
 }
 
 // ImportRedis imports the strings of a Redis server, with their remaining TTLs, while it serves
@@ -62,10 +59,10 @@ func (c Config) ImportRedis(ctx context.Context, from *Redis, name func(key []by
 		return nil, err
 	}
 	i := &redisImport{
-		from: from, name: name, to: retryingSetter{to, c.Resend, c.Timeout},
+		from: from, name: name,
 		limits: kv.Limits{}.WithDefaults(), ignoreExpiry: c.Input.IgnoreExpiry, skipped: mark.state.Skipped,
 	}
-	earlier, expired := mark.state.Keys-mark.state.Expired, mark.state.Expired
+	earlier := mark.state.Keys - mark.state.Expired
 	id, err := i.resume(state, &mark.state)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", from.name, err)
@@ -77,15 +74,15 @@ func (c Config) ImportRedis(ctx context.Context, from *Redis, name func(key []by
 	all, _ := total.(int64)
 	start := time.Now()
 	stop := c.Watch(func() Progress {
-		return Progress{i.listed.Load(), all, "import: " + newPairFigures(i.keys.Load(), i.bytes.Load(), time.Since(start)).String()}
+		return Progress{i.listed.Load(), all, "import: " + i.figures(start).String()}
 	})
-	err = i.run(ctx, id, mark, c.Parallel)
+	err = i.run(mark.pipeline(ctx, c), to, id, &mark.state)
 	stop()
 	if err != nil {
 		return nil, mark.stopped(ctx, fmt.Errorf("%s: %w", from.name, err))
 	}
-	sum := &RedisFigures{PairFigures: *newPairFigures(i.keys.Load(), i.bytes.Load(), time.Since(start)), Skipped: i.skipped}
-	sum.Earlier, sum.Expired = earlier, i.expired.Load()+expired
+	sum := &RedisFigures{PairFigures: *i.figures(start), Skipped: i.skipped}
+	sum.Earlier, sum.Expired = earlier, mark.state.Expired
 	return sum, mark.finished()
 }
 
@@ -117,35 +114,27 @@ func (i *redisImport) resume(file StateFile, s *importState) (id string, err err
 
 // run reads page after page, and sets a few batches at a time. If SCAN returns a key twice that is
 // written meanwhile, either value may remain.
-func (i *redisImport) run(ctx context.Context, id string, mark *bookmark, parallel int) error {
-	work, ctx := errgroup.WithContext(ctx)
-	work.SetLimit(parallel)
-	n := 0
-	later := func(pairs []records.Record, cursor string) {
-		batch, skipped := n, Remarks{i.skipped.Count, slices.Clone(i.skipped.First)}
-		n++
-		work.Go(func() error {
-			expired, err := i.set(ctx, pairs)
-			if err != nil {
+func (i *redisImport) run(p *Pipeline, to setter, id string, s *importState) error {
+	send := func(pairs []records.Record, cursor string) error {
+		skipped, expired := Remarks{i.skipped.Count, slices.Clone(i.skipped.First)}, int64(0)
+		return p.Send(Batch{
+			Write: func(ctx context.Context) (err error) {
+				expired, err = i.write(pairs, func(left []records.Record) error { return setRecords(ctx, p.setter(to), left) })
 				return err
-			}
-			return mark.reached(batch, func(s *importState) {
+			},
+			Bytes: totalSize(pairs, recordSize),
+			Done: func() {
 				s.Version, s.Cursor, s.RunID, s.Skipped = redisVersion, cursor, id, skipped
 				s.Keys += int64(len(pairs))
 				s.Expired += expired
-			})
+			},
 		})
 	}
 	var err error
-	for cursor, next := cmp.Or(mark.state.Cursor, "0"), ""; err == nil && next != "0"; cursor = next {
-		if next, err = i.page(cursor, later); err == nil && next != "0" {
-			err = context.Cause(ctx) // the batches may still succeed, but the import is incomplete
-		}
+	for cursor, next := cmp.Or(s.Cursor, "0"), ""; err == nil && next != "0"; cursor = next {
+		next, err = i.page(cursor, send)
 	}
-	if failed := work.Wait(); failed != nil {
-		return failed
-	}
-	return err
+	return p.Wait(err)
 }
 
 // scan returns a page of keys and the cursor of the next one.
@@ -177,7 +166,7 @@ func (i *redisImport) scan(cursor string) (keys []string, next string, err error
 // page reads a page and returns the cursor of the next one. It calls set with batches of pairs, and
 // with the cursor from which to resume once they are set. It reads the sizes of the values first,
 // so that neither side has to hold many large ones.
-func (i *redisImport) page(cursor string, set func(pairs []records.Record, cursor string)) (next string, err error) {
+func (i *redisImport) page(cursor string, set func(pairs []records.Record, cursor string) error) (next string, err error) {
 	keys, next, err := i.scan(cursor)
 	if err != nil {
 		return "", err
@@ -198,14 +187,15 @@ func (i *redisImport) page(cursor string, set func(pairs []records.Record, curso
 		if err == nil {
 			pairs, err = i.pairs(batch)
 		}
+		if err == nil {
+			err = set(pairs, cursor)
+		}
 		if err != nil {
 			return "", err
 		}
-		set(pairs, cursor)
 	}
-	set(nil, next)
 	i.listed.Add(int64(len(keys)))
-	return next, nil
+	return next, set(nil, next)
 }
 
 // sizes returns the sizes of the values that can be imported, and records why others cannot.
@@ -295,22 +285,4 @@ func (i *redisImport) pairs(keys []string) (pairs []records.Record, err error) {
 		}
 	}
 	return pairs, nil
-}
-
-// set sets the pairs that have not expired, and returns the number of the others.
-func (i *redisImport) set(ctx context.Context, pairs []records.Record) (expired int64, err error) {
-	left := unexpired(pairs)
-	expired = int64(len(pairs) - len(left))
-	if len(left) > 0 {
-		err = setRecords(ctx, i.to, left)
-	}
-	if err != nil {
-		return 0, err
-	}
-	for _, r := range left {
-		i.bytes.Add(recordSize(r))
-	}
-	i.keys.Add(int64(len(left)))
-	i.expired.Add(expired)
-	return expired, nil
 }

@@ -31,15 +31,18 @@ func Retry(ctx context.Context, timeout time.Duration, call func(context.Context
 	}
 }
 
+func isTransient(err error) bool {
+	code := kv.CodeOf(err)
+	return code == kv.CodeUnknown || code == kv.CodeUnavailable || code == kv.CodeBusy
+}
+
 // failures counts consecutive failures of a call.
 type failures int
 
 // retry waits until a call that failed with err should be repeated. If it should not, retry returns
 // why the call failed.
 func (n *failures) retry(ctx context.Context, err error) error {
-	switch kv.CodeOf(err) {
-	case kv.CodeUnknown, kv.CodeUnavailable, kv.CodeBusy:
-	default:
+	if !isTransient(err) {
 		return err
 	}
 	if *n++; *n == retryAttempts {
@@ -70,6 +73,7 @@ type retryingSetter struct {
 	to      setter
 	again   resender // nil: retry as a new write
 	timeout time.Duration
+	window  *window // observes the calls
 }
 
 func (s retryingSetter) SetMany(ctx context.Context, pairs []kv.Pair) error {
@@ -107,7 +111,9 @@ func (s retryingSetter) write(ctx context.Context, set func(context.Context) err
 				return failed
 			}
 		}
+		began := time.Now()
 		failed = set(ctx)
+		s.window.observe(began, failed)
 		return failed
 	})
 }

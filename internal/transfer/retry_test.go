@@ -20,15 +20,16 @@ func TestSmallerBatches(t *testing.T) {
 			}
 			return nil
 		}
+		to := retryingSetter{m, nil, time.Minute, newWindow(1)}
 		changes := make([]kv.Change, 1000)
 		for i := range changes {
 			changes[i] = kv.Change{Key: fmt.Sprint(i), Do: kv.ChangeSet, TTL: ttl}
 		}
-		if err := (Config{}).Set(t.Context(), m, changes); err != nil || len(m.Values) != 1000 || m.Calls != 7 {
+		if err := set(t.Context(), to, changes); err != nil || len(m.Values) != 1000 || m.Calls != 7 {
 			t.Errorf("got %v and %d keys after %d calls, want 1000 after 4 that were written and 3 that were not", err, len(m.Values), m.Calls)
 		}
 		m.Before = func(int, int) error { return kv.ErrTooLarge }
-		if err := (Config{}).Set(t.Context(), m, changes); !errors.Is(err, kv.ErrTooLarge) {
+		if err := set(t.Context(), to, changes); !errors.Is(err, kv.ErrTooLarge) {
 			t.Errorf("a value that is too large alone: got %v", err)
 		}
 	}

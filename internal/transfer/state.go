@@ -15,7 +15,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/manykv/manykv/internal/durable"
@@ -126,14 +125,11 @@ type Stopped struct{ error }
 // Unwrap returns the cause.
 func (s Stopped) Unwrap() error { return s.error }
 
-// bookmark tracks and saves the progress of an import.
+// bookmark tracks and saves the progress of an import. While a Pipeline runs, only its Batch.Done
+// and save use the state.
 type bookmark struct {
-	file string // the state file; "" saves nothing
-
-	mu    sync.Mutex
-	state importState                // guarded by mu
-	next  int                        // the first batch not yet in state; guarded by mu
-	ended map[int]func(*importState) // later batches already acknowledged; guarded by mu
+	file  string // the state file; "" saves nothing
+	state importState
 }
 
 // openBookmark reads the state file, if it exists.
@@ -145,7 +141,7 @@ func openBookmark(f StateFile, source string) (*bookmark, error) {
 			return nil, err
 		}
 	}
-	m := &bookmark{file: file, ended: make(map[int]func(*importState))}
+	m := &bookmark{file: file}
 	m.state = importState{Version: stateVersion, Bucket: bucket, BucketID: bucketID, Source: source}
 	if file == "" {
 		return m, nil
@@ -233,8 +229,6 @@ func (m *bookmark) stopped(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	if !m.begun() {
 		return err
 	}
@@ -260,19 +254,14 @@ func (h *pairsHash) add(p *kv.Pair) {
 
 func (h *pairsHash) sum() string { return hex.EncodeToString(h.Sum(nil)) }
 
-// reached records that a batch, counted from 0, has been acknowledged. Its change of the state is
-// applied and saved once all earlier batches have been acknowledged, too.
-func (m *bookmark) reached(batch int, change func(*importState)) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.ended[batch] = change
-	if batch != m.next {
-		return nil
-	}
-	for ; m.ended[m.next] != nil; m.next++ {
-		m.ended[m.next](&m.state)
-		delete(m.ended, m.next)
-	}
+// pipeline returns a Pipeline that saves the state after its batches have advanced it.
+func (m *bookmark) pipeline(ctx context.Context, c Config) *Pipeline {
+	p := c.NewPipeline(ctx)
+	p.save = m.save
+	return p
+}
+
+func (m *bookmark) save() error {
 	if m.file == "" {
 		return nil
 	}

@@ -14,8 +14,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"pgregory.net/rapid"
-
 	"github.com/manykv/manykv/internal/transfer/transfertest"
 	"github.com/manykv/manykv/kv"
 )
@@ -78,28 +76,6 @@ func FuzzDecodeState(f *testing.F) {
 		again, err := decodeState(written)
 		if rewritten, _ := json.Marshal(&again); err != nil || !bytes.Equal(rewritten, written) {
 			t.Fatalf("got %s, %v again, want %s", rewritten, err, written)
-		}
-	})
-}
-
-// TestOnlyWhatAllEarlierBatchesReachedIsNoted: whatever the order in which batches
-// complete.
-func TestOnlyWhatAllEarlierBatchesReachedIsNoted(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
-		mark := unnoted(t)
-		ended := make(map[int64]bool)
-		for _, n := range rapid.Permutation([]int64{0, 1, 2, 3, 4, 5, 6, 7}).Draw(rt, "order") {
-			ended[n] = true
-			if err := mark.reached(int(n), func(s *importState) { s.Keys = n + 1 }); err != nil {
-				rt.Fatal(err)
-			}
-			want := int64(0)
-			for ended[want] {
-				want++
-			}
-			if mark.state.Keys != want {
-				rt.Fatalf("got %d batches noted after %v, want %d", mark.state.Keys, ended, want)
-			}
 		}
 	})
 }
@@ -206,10 +182,10 @@ func lines(n int) string {
 	return b.String()
 }
 
-// importFile imports a file into a bucket with an ID.
+// importFile imports a file into a bucket with an ID, one batch at a time.
 func importFile(t *testing.T, m *transfertest.Memory, source, state, id string) (*PairFigures, error) {
 	t.Helper()
-	return importFrom(t.Context(), Config{}, source, m, StateFile{state, "files", id})
+	return importFrom(t.Context(), Config{Parallel: 1}, source, m, StateFile{state, "files", id})
 }
 
 func TestAnImportOfAFileGoesOnWhereItStopped(t *testing.T) {
@@ -313,7 +289,7 @@ func TestABatchIsSentAgainAsTheSame(t *testing.T) {
 					return nil
 				}
 				a := &again{answer: c.answer}
-				err := retryingSetter{m, a, time.Second}.SetMany(t.Context(), []kv.Pair{{Key: "k"}})
+				err := retryingSetter{m, a, time.Second, newWindow(1)}.SetMany(t.Context(), []kv.Pair{{Key: "k"}})
 				if !errors.Is(err, c.fails) || m.Calls != c.calls || len(a.failed) != c.again {
 					t.Errorf("got %v, %d calls and %d again, want %v, %d and %d", err, m.Calls, len(a.failed), c.fails, c.calls, c.again)
 				}

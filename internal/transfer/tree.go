@@ -13,8 +13,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/manykv/manykv/kv"
 )
 
@@ -96,42 +94,9 @@ func (t *tree) usable(files iter.Seq2[file, error]) iter.Seq2[file, error] {
 	}
 }
 
-// eachBatch calls work for batches of files, numbered from 0, in several goroutines.
-// Memory is bounded to one batch for each goroutine plus one.
-func (t *tree) eachBatch(ctx context.Context, parallel int, work func(ctx context.Context, n int, batch []file) error) error {
-	type numbered struct {
-		n     int
-		files []file
-	}
-	g, ctx := errgroup.WithContext(ctx)
-	queue := make(chan numbered)
-	g.Go(func() error {
-		defer close(queue)
-		n := 0
-		for batch, err := range batches(t.usable(t.walk(ctx)), fileSize) {
-			if err != nil {
-				return err
-			}
-			select {
-			case queue <- numbered{n, batch}:
-				n++
-			case <-ctx.Done():
-				return context.Cause(ctx)
-			}
-		}
-		return nil
-	})
-	for range parallel {
-		g.Go(func() error {
-			for batch := range queue {
-				if err := work(ctx, batch.n, batch.files); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-	}
-	return g.Wait()
+// batches yields the usable files in batches.
+func (t *tree) batches(ctx context.Context) iter.Seq2[[]file, error] {
+	return batches(t.usable(t.walk(ctx)), fileSize)
 }
 
 // read returns a file's content; ok is false if the file was skipped.

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/manykv/manykv/kv"
 )
 
@@ -44,23 +46,36 @@ func (c Config) VerifyDir(ctx context.Context, dir string, from Getter) (*Compar
 		t.files.Add(1)
 	}
 	took, err := c.watch(ctx, "verify", t, func(ctx context.Context) error {
-		return t.eachBatch(ctx, c.Parallel, func(ctx context.Context, _ int, batch []file) error {
-			keys := make([]string, len(batch))
-			for i, f := range batch {
-				keys[i] = f.key
-			}
-			err := eachValue(ctx, retrying(c.Timeout, from.GetMany), keys, func(i int, stored *kv.Pair) { compare(batch[i], stored) })
-			if err != nil {
-				return fmt.Errorf("files %q to %q: %w", keys[0], keys[len(keys)-1], err)
-			}
-			return nil
-		})
+		work, ctx := errgroup.WithContext(ctx)
+		work.SetLimit(cmp.Or(c.Parallel, readers))
+		for batch, err := range t.batches(ctx) {
+			work.Go(func() error {
+				if err != nil {
+					return err
+				}
+				return c.eachFile(ctx, from, batch, compare)
+			})
+		}
+		return work.Wait()
 	})
 	if err != nil {
 		return nil, err
 	}
 	sum.FileFigures = *t.figures(took)
 	return &sum, nil
+}
+
+// eachFile calls use with each file and its pair, or nil if its key is missing.
+func (c Config) eachFile(ctx context.Context, from Getter, batch []file, use func(file, *kv.Pair)) error {
+	keys := make([]string, len(batch))
+	for i, f := range batch {
+		keys[i] = f.key
+	}
+	err := eachValue(ctx, retrying(c.Timeout, from.GetMany), keys, func(i int, stored *kv.Pair) { use(batch[i], stored) })
+	if err != nil {
+		return fmt.Errorf("files %q to %q: %w", keys[0], keys[len(keys)-1], err)
+	}
+	return nil
 }
 
 // difference describes how a value differs from a file's content; it returns "" if it does not.
