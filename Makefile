@@ -424,7 +424,7 @@ bench-backup: build ## measure how much backups slow down get-many, at two rates
 	bin/bench --backups 32MiB,16MiB $(BENCHFLAGS)
 
 .PHONY: bench-import
-bench-import: build ## measure import and restore of PAIRS pairs, by default 5 million (8 minutes, 10 GB of disk)
+bench-import: build ## measure import and restore of PAIRS pairs, by default 5 million (6 minutes, 10 GB of disk)
 	cd internal/bench && go build -o ../../bin/bench .
 	bin/bench --import $(or $(PAIRS),5000000) $(BENCHFLAGS)
 
