@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -35,7 +36,9 @@ func (k *knownKeys) place(hash uint64) *atomic.Uint64 {
 func (k *knownKeys) note(pairHash, seeded uint64, plain bool) (unchanged bool) {
 	place := k.place(pairHash)
 	if seeded |= 1; !plain { // 0 is an empty place
-		place.CompareAndSwap(seeded, 0)
+		if !seededbug.On(seededbug.IndexRowOmitted) {
+			place.CompareAndSwap(seeded, 0)
+		}
 		return false
 	}
 	return place.Swap(seeded) == seeded

@@ -36,7 +36,7 @@ const (
 	nodePort    = 7400
 	redisPort   = 6379
 	// redisDatabases maps Redis databases to the tasks' buckets.
-	redisDatabases = "0=registers,1=redis"
+	redisDatabases = "0=registers,1=redis,2=pipelines"
 )
 
 // Setup describes a cluster under test.
@@ -61,7 +61,7 @@ type Setup struct {
 	Clock bool
 	// JournalBytes is the nodes' setting; 0: their default.
 	JournalBytes int64
-	// Redis makes the nodes serve Redis clients, too.
+	// Redis makes the nodes serve Redis clients, too, unless they run a released version.
 	Redis bool
 	// ClusterVersion is the nodes' setting: the highest format version that their cluster may
 	// upgrade to; 0: the newest.
@@ -194,7 +194,7 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 		if held := c.setup.ClusterVersion; held != 0 { // unlike s, as it is now
 			cmd.Env = append(cmd.Env, fmt.Sprintf("MANYKV_CLUSTER_VERSION=%d", held))
 		}
-		if s.Redis {
+		if s.Redis && node.Program.Release == "" {
 			cmd.Env = append(cmd.Env, "MANYKV_REDIS="+node.Redis, "MANYKV_REDIS_OPEN=true", "MANYKV_REDIS_DATABASES="+redisDatabases)
 		}
 		if s.Carrier != "" {

@@ -12,7 +12,7 @@
 // after a fault that it could not undo.
 //
 // The path of a run: Run (run.go) forms a Cluster (cluster.go), starts the tasks
-// (Registers, Adds, Counters, Sessions, Listing, Expiry, Watching, Redis) and the Nemesis (nemesis.go;
+// (Registers, Adds, Counters, Sessions, Listing, Expiry, Watching, Redis, Pipelines, Ordered) and the Nemesis (nemesis.go;
 // fault.go lists the kinds, processfaults.go, exchange.go, certificates.go, growthfaults.go,
 // netfaults.go and diskfaults.go inject them), waits until the cluster has recovered (heal.go, growth.go), and
 // judges the results (check.go, resolve.go and each task). Result.Save writes the report (evidence.go, page.go).

@@ -163,8 +163,3 @@ func (e *Expiry) Done() int { return int(e.pairs.Load() + e.reads.Load()) }
 func (e *Expiry) String() string {
 	return fmt.Sprintf("expiry: %d pairs set with a TTL, %d seen to expire, in %d reads through all nodes", e.pairs.Load(), e.ended.Load(), e.reads.Load())
 }
-
-// needsNewest reports whether a task uses features that clusters with older formats lack.
-func needsNewest(task string) bool {
-	return task == "expiry" || task == "watching" || task == redisTask
-}

@@ -32,8 +32,8 @@ type Config struct {
 	AtOnce int
 	// First is the kind of the first fault; default any.
 	First string
-	// Tasks are the names of the clients' tasks: registers, adds, counters, sessions, listing,
-	// large, expiry, watching, redis; default: all that the cluster supports.
+	// Tasks are the clients' tasks, some of TaskNames; default: all that the cluster supports. With Releases,
+	// those that need newer formats begin after the upgrade.
 	Tasks []string
 	// Pace is the number of calls per second of the task registers; default 400.
 	Pace int
@@ -52,18 +52,12 @@ const (
 	progressEvery   = 10 * time.Second
 )
 
-// TaskNames are the names of all tasks.
-var TaskNames = []string{"registers", "adds", "counters", "sessions", "listing", "large", "expiry", "watching", redisTask}
-
 func (c Config) withDefaults() (Config, error) {
 	c.Length = cmp.Or(c.Length, 10*time.Minute)
 	c.AtOnce = cmp.Or(c.AtOnce, 3)
 	c.Pace = cmp.Or(c.Pace, runPace)
 	if c.Tasks == nil {
-		c.Tasks = slices.Clone(TaskNames)
-		if c.Releases != nil { // the cluster keeps the first formats
-			c.Tasks = slices.DeleteFunc(c.Tasks, needsNewest)
-		}
+		c.Tasks = slices.DeleteFunc(slices.Clone(TaskNames), c.impossible)
 	}
 	if c.Progress == nil {
 		c.Progress = io.Discard
@@ -72,8 +66,8 @@ func (c Config) withDefaults() (Config, error) {
 		if !slices.Contains(TaskNames, name) {
 			return c, fmt.Errorf("jepsen: unknown task %q, want one of %q", name, TaskNames)
 		}
-		if c.Releases != nil && needsNewest(name) {
-			return c, fmt.Errorf("jepsen: task %s needs a cluster without released versions", name)
+		if c.impossible(name) {
+			return c, fmt.Errorf("jepsen: task %s needs a cluster without released versions, or faults that change the layout, for which it is upgraded", name)
 		}
 	}
 	if c.Length < 0 || c.AtOnce < 0 || c.Pace < 0 || c.Nodes < 1 {
@@ -97,6 +91,7 @@ type run struct {
 	before    []client.Status // when nothing had happened
 	first     *sharding.Map   // at the same time
 	growth    *Growth         // nil if no fault changes the layout
+	upgraded  chan struct{}   // closed when the late tasks can begin
 
 	// broken is set if a fault could not be undone, or a node exited by itself: the run then ends
 	// early and is judged.
@@ -158,12 +153,12 @@ func Run(ctx context.Context, cfg Config) (_ *Result, err error) {
 	if cfg.Releases != nil {
 		cfg.ClusterVersion = kv.FirstVersion // which releases read
 	}
-	cfg.Redis = cfg.Releases == nil // which do not serve its clients
+	cfg.Redis = true
 	if slices.Contains(cfg.layoutFaults(), AddNode) {
 		cfg.Spares = spareNodes
 	}
 	began := time.Now()
-	r := &run{cfg: cfg, history: NewHistory(), tally: NewTally(), tasks: make(map[string]Task)}
+	r := &run{cfg: cfg, history: NewHistory(), tally: NewTally(), tasks: make(map[string]Task), upgraded: make(chan struct{})}
 	if r.cluster, err = Form(ctx, cfg.Setup); err != nil {
 		return nil, err
 	}
@@ -223,10 +218,10 @@ func (r *run) prepare(ctx context.Context) error {
 		return err
 	}
 	r.clients = append(r.clients, asking)
+	if err := r.createBuckets(ctx, asking, false); err != nil {
+		return err
+	}
 	for _, name := range r.cfg.Tasks {
-		if err := createBucket(ctx, asking, name); err != nil {
-			return err
-		}
 		if err := r.addTask(ctx, name); err != nil {
 			return err
 		}
@@ -244,11 +239,9 @@ func (r *run) prepare(ctx context.Context) error {
 		Certificates: r.cluster.certificates, Leaders: leadersBy(asking), Replace: r.cluster.Replace, Recovered: r.prober.Await, Kinds: r.cfg.Faults, AtOnce: r.cfg.AtOnce, First: r.cfg.First,
 	}
 	r.nemesis.Admin, r.nemesis.Spares = asking, slices.Clone(r.cluster.Spares)
-	if r.cfg.Releases != nil && len(r.cfg.layoutFaults()) > 0 {
+	if r.cfg.upgrades() {
 		r.nemesis.UpgradeAfter = r.cfg.Length / 3
-		r.nemesis.Upgrade = func(ctx context.Context, nodes []*Node) error {
-			return r.cluster.rise(ctx, asking, nodes, r.prober.Await)
-		}
+		r.nemesis.Upgrade = func(ctx context.Context, nodes []*Node) error { return r.upgrade(ctx, asking, nodes) }
 	}
 	if r.cluster.net != nil {
 		r.nemesis.Net = r.cluster.net
@@ -275,8 +268,8 @@ func (r *run) load(ctx context.Context) error {
 	if r.registers != nil {
 		all.Go(func() error { return judged("registers: calls", r.registers.Run(ctx, until)) })
 	}
-	for name, task := range r.tasks {
-		all.Go(func() error { return judged(name+": calls", task.Run(ctx, until)) })
+	for name := range r.tasks {
+		all.Go(func() error { return judged(name+": calls", r.runTask(ctx, until, name)) })
 	}
 	all.Go(func() error {
 		defer close(until)

@@ -11,6 +11,23 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
+// The default run has released versions, and must still have every task.
+func TestTasksBesideReleases(t *testing.T) {
+	mixed := Config{Setup: Setup{Nodes: 3}, Releases: []Program{{Release: "old"}}}
+	c, err := mixed.withDefaults()
+	if err != nil || !slices.Equal(c.Tasks, TaskNames) || !c.late("ordered") || c.late(pipelinesTask) {
+		t.Errorf("got tasks %q and error %v, want all tasks, with ordered after the upgrade and pipelines before it", c.Tasks, err)
+	}
+	mixed.Faults = []string{Exchange} // no upgrade
+	if c, err = mixed.withDefaults(); err != nil || slices.ContainsFunc(c.Tasks, needsNewest) || !slices.Contains(c.Tasks, pipelinesTask) {
+		t.Errorf("got tasks %q and error %v, want those that the first formats support", c.Tasks, err)
+	}
+	mixed.Tasks = []string{"ordered"}
+	if _, err = mixed.withDefaults(); err == nil {
+		t.Error("a task that could never begin was accepted")
+	}
+}
+
 func TestSessionsAreJudged(t *testing.T) {
 	for _, c := range []struct {
 		name         string
@@ -97,6 +114,8 @@ func TestUnknownWritesAreLookedUp(t *testing.T) {
 	lines := `{"shard":1,"index":1,"pairs":[{"key":"a","value":{"begins_hex":"7631"}}]}
 {"shard":2,"index":7,"pairs":[{"key":"b","value":{"begins_hex":"7631"}},{"key":"c"}]}
 {"shard":1,"index":2}
+{"shard":1,"index":3,"kind":"increment","command":1,"commands":2,"delta":1,"pairs":[{"key":"n"}]}
+{"shard":1,"index":3,"kind":"set","command":2,"commands":2,"pairs":[{"key":"a","value":{"begins_hex":"7633"}}]}
 `
 	if err := log.lines(strings.NewReader(lines)); err != nil {
 		t.Fatal(err)
@@ -107,6 +126,7 @@ func TestUnknownWritesAreLookedUp(t *testing.T) {
 	}{
 		{Operation{Kind: Set, Key: "a", Value: "v1"}, false},
 		{Operation{Kind: Set, Key: "a", Value: "v2"}, true},
+		{Operation{Kind: Set, Key: "a", Value: "v3"}, false}, // in a bundle, after an increment
 		{Operation{Kind: Swap, Key: "a", Value: "v2"}, true},
 		{Operation{Kind: Delete, Key: "a"}, false},
 		{Operation{Kind: Increment, Key: "a"}, false},

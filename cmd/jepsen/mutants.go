@@ -51,6 +51,7 @@ var faultMixes = map[seededbug.Name]faultMix{
 	seededbug.WatchBeginsAnew:     {faults: leaders, tasks: []string{"watching"}},
 	seededbug.EventsReversed:      {faults: leaders, tasks: []string{"watching"}},
 	seededbug.TimeByWallClock:     {faults: []string{jepsen.ClockJump}, tasks: []string{"expiry"}},
+	seededbug.IndexRowOmitted:     {tasks: []string{"ordered"}},
 }
 
 type detection struct {

@@ -35,6 +35,7 @@ const (
 	TimeByWallClock     Name = "time-by-wall-clock"
 	WatchBeginsAnew     Name = "watch-begins-anew"
 	EventsReversed      Name = "events-reversed"
+	IndexRowOmitted     Name = "index-row-omitted"
 )
 
 // Defects of splits. The tests that detect them are listed in caught_test.go (make sim-mutants).
@@ -116,4 +117,5 @@ var All = map[Name]string{
 	EventsReversed:      "events in a response to a watch are in the wrong order",
 	LeaseForEver:        "a leader relies on expired leases",
 	DeleteForgotten:     "every 50th delete of a key in a batch does nothing",
+	IndexRowOmitted:     "a key that is set again after its deletion gets no row in the index",
 }
