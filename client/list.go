@@ -155,7 +155,11 @@ func (b *Bucket) DeletePrefix(ctx context.Context, prefix string) (deleted int, 
 	if prefix == "" {
 		return 0, fmt.Errorf("%w prefix \"\": every key begins with it; DeleteBucket deletes all of them", kv.ErrInvalid)
 	}
-	for keys, err := range b.keyPages(ctx, coordinator.Filter{Prefix: prefix, Order: coordinator.AnyOrder}) {
+	return b.deletePages(ctx, b.keyPages(ctx, coordinator.Filter{Prefix: prefix, Order: coordinator.AnyOrder}))
+}
+
+func (b *Bucket) deletePages(ctx context.Context, pages iter.Seq2[[]string, error]) (deleted int, err error) {
+	for keys, err := range pages {
 		if err == nil {
 			err = inHalves(keys, func(keys []string) error {
 				err := b.DeleteMany(ctx, keys)

@@ -114,6 +114,9 @@ func TestPrefixes(t *testing.T) {
 		if _, err := b.DeletePrefix(ctx, ""); !errors.Is(err, kv.ErrInvalid) {
 			t.Errorf("the empty prefix: %v", err)
 		}
+		if _, err := b.DeleteRange(ctx, kv.Range{}); !errors.Is(err, kv.ErrInvalid) || !strings.Contains(err.Error(), "DeleteBucket") {
+			t.Errorf("the range of all keys: %v", err)
+		}
 		if keys := collect(t, b.SortedKeys(ctx, "")); !slices.Equal(keys, some) {
 			t.Errorf("left are %q", keys)
 		}

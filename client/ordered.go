@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"iter"
 
 	"github.com/manykv/manykv/coordinator"
@@ -27,18 +28,23 @@ func (c *Client) BucketInfo(ctx context.Context, name string) (kv.BucketInfo, er
 	return c.store.BucketInfo(ctx, name)
 }
 
+// Ordered reports whether the bucket is ordered now. It costs as much as reading one key.
+func (b *Bucket) Ordered(ctx context.Context) (bool, error) {
+	return coordinator.IsOrdered(ctx, b.list)
+}
+
 // RangeKeys iterates over the keys of a range in byte order. It merges the keys of all shards as they
 // arrive, so memory does not depend on the size of the range. It stops after the first error; to resume,
 // list r.After(last key). The error is kv.ErrInvalid if the bucket is not ordered.
 //
 // As with Keys, keys that are set or deleted meanwhile may be missing, and Config.Timeout applies to each request.
 func (b *Bucket) RangeKeys(ctx context.Context, r kv.Range) iter.Seq2[string, error] {
-	return keysOf(b.rangePages(ctx, r))
+	return keysOf(b.RangePages(ctx, r))
 }
 
 // RangePairs is RangeKeys with values, which it reads as Pairs does.
 func (b *Bucket) RangePairs(ctx context.Context, r kv.Range) iter.Seq2[kv.Pair, error] {
-	return b.pairsOf(ctx, b.rangePages(ctx, r))
+	return b.pairsOf(ctx, b.RangePages(ctx, r))
 }
 
 // CountRange returns the number of keys in a range. It returns kv.ErrInvalid if the bucket is not ordered.
@@ -46,6 +52,16 @@ func (b *Bucket) CountRange(ctx context.Context, r kv.Range) (int, error) {
 	return b.count(ctx, coordinator.RangeFilter(r))
 }
 
-func (b *Bucket) rangePages(ctx context.Context, r kv.Range) iter.Seq2[[]string, error] {
+// DeleteRange is DeletePrefix for a range. It returns kv.ErrInvalid if the bucket is not ordered, or if r is
+// the zero value: use Client.DeleteBucket to delete all keys.
+func (b *Bucket) DeleteRange(ctx context.Context, r kv.Range) (deleted int, err error) {
+	if r == (kv.Range{}) {
+		return 0, fmt.Errorf("%w range: it has no prefix and no bound; DeleteBucket deletes all keys", kv.ErrInvalid)
+	}
+	return b.deletePages(ctx, b.keyPages(ctx, coordinator.RangeFilter(r)))
+}
+
+// RangePages is RangeKeys in pages of 1 to 1,000 keys.
+func (b *Bucket) RangePages(ctx context.Context, r kv.Range) iter.Seq2[[]string, error] {
 	return coordinator.Range(ctx, b.c.coord.Map(), b.list, r, 0)
 }

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -50,6 +51,16 @@ func Range(ctx context.Context, m *sharding.Map, list ListFunc, keys kv.Range, l
 			}
 		}
 	}
+}
+
+// IsOrdered reports whether a bucket is ordered. Unlike BucketInfo, it takes one request to one shard, for an
+// empty range, and works without the meta group.
+func IsOrdered(ctx context.Context, list ListFunc) (bool, error) {
+	p, err := list(ctx, 0, Filter{Order: ByKey, From: "a", To: "a", Until: 1})
+	if errors.Is(err, kv.ErrInvalid) {
+		return false, nil
+	}
+	return p.Sorted, err
 }
 
 // RangeFilter returns the filter for the sorted pages of a range.

@@ -11,11 +11,11 @@ import (
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/sharding"
 )
 
 func bucketCommand(t *cli) *cobra.Command {
-	return group("bucket", "Create, list and delete buckets", bucketCreateCommand(t), bucketDeleteCommand(t), bucketListCommand(t))
+	return group("bucket", "Create, list, change and delete buckets",
+		bucketCreateCommand(t), bucketDeleteCommand(t), bucketListCommand(t), bucketSetCommand(t))
 }
 
 func bucketCreateCommand(t *cli) *cobra.Command {
@@ -28,7 +28,11 @@ func bucketCreateCommand(t *cli) *cobra.Command {
 control characters or ':'.
 
 With --hash-tags, programs can atomically change several keys that have the same text in
-braces, such as "{user7}:name" and "{user7}:mail". Redis clients need such a bucket.` + exitsHelp,
+braces, such as "{user7}:name" and "{user7}:mail". Redis clients need such a bucket.
+
+With --ordered, the nodes keep an index of the keys in byte order. Searches by prefix then
+examine only the matching keys, and --from and --to select ranges. Writing new keys is a
+little slower. 'manykv bucket set' changes this option later.` + exitsHelp,
 		RunE: t.connected(func(ctx context.Context, c *client.Client, args []string) error {
 			err := c.CreateBucketWith(ctx, args[0], o)
 			switch {
@@ -37,40 +41,92 @@ braces, such as "{user7}:name" and "{user7}:mail". Redis clients need such a buc
 			case !errors.Is(err, kv.ErrExists):
 				return fmt.Errorf("create bucket %q: %w", args[0], err)
 			case ifMissing:
-				return checkHashTags(ctx, c, args[0], o)
+				return checkOptions(ctx, c, args[0], o)
 			}
 			return exitcode.Hint(fmt.Errorf("create bucket %q: %w", args[0], err), "use --if-missing to accept an existing bucket")
 		}),
 	}
 	cmd.Flags().BoolVar(&ifMissing, "if-missing", false, "succeed if the bucket already exists")
 	cmd.Flags().BoolVar(&o.HashTags, "hash-tags", false, "allow atomic changes of several keys that have the same text in braces")
+	cmd.Flags().BoolVar(&o.Ordered, "ordered", false, "keep an index of the keys in byte order, for ranges and fast searches by prefix")
 	return t.connects(cmd)
 }
 
-// checkHashTags returns an error if hash tags are requested but the existing bucket has none.
-func checkHashTags(ctx context.Context, c *client.Client, name string, o kv.BucketOptions) error {
-	if !o.HashTags {
+// checkOptions returns an error if the existing bucket lacks a requested option.
+func checkOptions(ctx context.Context, c *client.Client, name string, o kv.BucketOptions) error {
+	if o == (kv.BucketOptions{}) {
 		return nil
 	}
-	b, err := c.Bucket(ctx, name)
-	if err != nil {
+	switch has, err := c.BucketInfo(ctx, name); {
+	case err != nil:
 		return err
-	}
-	if _, id := b.ID(); id&sharding.HashTags == 0 {
+	case o.HashTags && !has.HashTags:
 		return fmt.Errorf("bucket %q exists without hash tags, which can only be set when a bucket is created", name)
+	case o.Ordered && !has.Ordered:
+		return exitcode.Hint(fmt.Errorf("bucket %q exists, but is not ordered", name), orderHint(name))
 	}
 	return nil
 }
 
 func bucketListCommand(t *cli) *cobra.Command {
+	var long bool
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List all buckets, one name per line",
-		Long:  "List all buckets, one name per line, sorted." + exitsHelp,
-		RunE:  t.connected(listBuckets(t.Terminal)),
+		Long: `List all buckets, one name per line, sorted.
+
+--long prints a table with their options. For an ordered bucket, INDEX is "complete", or
+says how many shards are still building it. In JSON, that number is "indexing".` + exitsHelp,
+		RunE: t.connected(func(ctx context.Context, c *client.Client, args []string) error {
+			if long {
+				return describeBuckets(ctx, t.Terminal, c)
+			}
+			return listBuckets(t.Terminal)(ctx, c, args)
+		}),
 	}
 	cmd.Flags().BoolVar(&t.AsJSON, "json", false, "print one JSON array")
+	cmd.Flags().BoolVarP(&long, "long", "l", false, "also show each bucket's options and the state of its index")
 	return t.connects(cmd)
+}
+
+// bucketRow is a bucket in the output of --long.
+type bucketRow struct {
+	Name     string `json:"name"`
+	HashTags bool   `json:"hash_tags"`
+	Ordered  bool   `json:"ordered"`
+	Indexing int    `json:"indexing"`
+}
+
+func (b bucketRow) cells() []string {
+	index := "-"
+	switch {
+	case b.Indexing > 0:
+		index = "building in " + terminal.Count(b.Indexing, "shard", "shards")
+	case b.Ordered:
+		index = "complete"
+	}
+	yes := map[bool]string{true: "yes", false: "no"}
+	return []string{b.Name, yes[b.HashTags], yes[b.Ordered], index}
+}
+
+func describeBuckets(ctx context.Context, t *terminal.Terminal, c *client.Client) error {
+	names, err := c.ListBuckets(ctx)
+	if err != nil {
+		return err
+	}
+	all, table := []bucketRow{}, [][]string{{"NAME", "HASH TAGS", "ORDERED", "INDEX"}}
+	for _, name := range names {
+		info, err := c.BucketInfo(ctx, name)
+		if errors.Is(err, kv.ErrNoSuchStore) { // deleted meanwhile
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("bucket %q: %w", name, err)
+		}
+		row := bucketRow{name, info.HashTags, info.Ordered, info.Indexing}
+		all, table = append(all, row), append(table, row.cells())
+	}
+	return t.ResultTable(all, table)
 }
 
 func listBuckets(t *terminal.Terminal) func(context.Context, *client.Client, []string) error {

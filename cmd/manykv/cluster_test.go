@@ -42,6 +42,7 @@ func TestALocalCluster(t *testing.T) {
 		{"numbers and versions", testNumbersAndVersions},
 		{"listing and deleting", testListingAndDeleting},
 		{"prefixes", testPrefixes},
+		{"ranges", testRanges},
 		{"expiry", testExpiry},
 		{"events", testWatchEvents},
 		{"programs of the manual", testProgramsOfTheManual},

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"context"
-
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
@@ -10,22 +8,30 @@ import (
 
 const countHelp = `Print the number of keys in a bucket, or of those that begin with --prefix. The nodes
 scan all keys but send only the counts. Keys set or deleted while the command runs may
-or may not be counted.` + exitsHelp
+or may not be counted.
+
+In an ordered bucket, the nodes scan only the matching keys, and --from and --to select
+a range: from the first key up to, but not including, the second.` + exitsHelp
 
 func countCommand(t *cli) *cobra.Command {
-	var prefix string
+	var keys selection
 	cmd := &cobra.Command{
 		Use:   "count BUCKET",
 		Short: "Print the number of keys in a bucket",
 		Long:  countHelp,
-		RunE: t.inBucket(func(ctx context.Context, b *client.Bucket, _ []string) error {
-			n, err := b.Count(ctx, prefix)
-			if err == nil {
-				t.Out.Printf("%d\n", n)
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := keys.check(cmd); err != nil {
+				return err
 			}
-			return err
-		}),
+			return t.selecting(cmd.Context(), args[0], &keys, func(b *client.Bucket) error {
+				n, err := keys.count(cmd.Context(), b)
+				if err == nil {
+					t.Out.Printf("%d\n", n)
+				}
+				return err
+			})
+		},
 	}
-	cmd.Flags().StringVar(&prefix, "prefix", "", "only keys that begin with `text`")
+	keys.addFlags(cmd)
 	return t.connects(cmd)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/internal/transfer"
+	"github.com/manykv/manykv/kv"
 )
 
 const deleteManyHelp = `Delete many keys. Missing keys are skipped and counted. To read the keys from standard
@@ -21,41 +22,63 @@ are sent in calls of at most 1,000 keys, one after the other, until one fails.
 With --prefix instead of keys, the command deletes all keys that begin with the prefix.
 This cannot be undone. On a terminal it first shows the number of keys and asks for the
 bucket's name, unless --yes is given. Without a terminal --yes is required. Keys set
-while the command runs may remain.` + exitsHelp
+while the command runs may remain.
+
+In an ordered bucket, --from and --to delete a range in the same way: from the first key up
+to, but not including, the second. Omit one of them to leave that end open.` + exitsHelp
 
 func deleteManyCommand(t *cli) *cobra.Command {
 	var format records.Format
-	var prefix string
+	var keys selection
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "delete-many BUCKET KEY...",
 		Short: "Delete many keys; missing keys are skipped",
 		Long:  deleteManyHelp,
 		Args: func(cmd *cobra.Command, args []string) error {
-			switch {
-			case !cmd.Flags().Changed("prefix"):
+			if err := keys.check(cmd); err != nil {
+				return err
+			}
+			if !keys.ranged && !cmd.Flags().Changed("prefix") {
 				return asUsed(cmd, args)
-			case len(args) != 1:
-				return exitcode.Usagef("delete-many --prefix takes BUCKET alone, got %d arguments", len(args))
-			case prefix == "":
-				return exitcode.Usagef("--prefix is empty and matches every key; to delete them all, use 'manykv bucket delete'")
 			}
 			unmark(args)
-			return nil
+			return checkDeletion(cmd, args)
 		},
-		RunE: t.inBucket(func(ctx context.Context, b *client.Bucket, args []string) error {
-			if prefix != "" {
-				return deletePrefix(ctx, t.Terminal, b, prefix, yes)
-			}
-			tally, err := transfer.DeleteAll(ctx, b, keyArgs(args[1:], t.In, format))
-			return reportTally(t.Terminal, &tally, err, deletedKeys)
-		}),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ctx := cmd.Context()
+			return t.selecting(ctx, args[0], &keys, func(b *client.Bucket) error {
+				if keys.Range != (kv.Range{}) {
+					return deleteSelected(ctx, t.Terminal, b, &keys, yes)
+				}
+				tally, err := transfer.DeleteAll(ctx, b, keyArgs(args[1:], t.In, format))
+				return reportTally(t.Terminal, &tally, err, deletedKeys)
+			})
+		},
 	}
 	formatFlag(cmd.Flags(), &format)
-	cmd.Flags().StringVar(&prefix, "prefix", "", "delete the keys that begin with `text`, instead of KEY...")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation with --prefix")
+	keys.addFlags(cmd)
+	cmd.Flags().Lookup("prefix").Usage = "delete the keys that begin with `text`, instead of KEY..."
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation with --prefix, --from or --to")
 	cmd.Flags().BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")
 	return t.connects(cmd)
+}
+
+// checkDeletion checks a deletion by prefix or range. An empty flag is probably an unset variable of a script.
+func checkDeletion(cmd *cobra.Command, args []string) error {
+	for _, name := range []string{"prefix", "from", "to"} {
+		switch flag := cmd.Flags().Lookup(name); {
+		case !flag.Changed:
+		case len(args) != 1:
+			return exitcode.Usagef("delete-many --%s takes BUCKET alone, got %d arguments", name, len(args))
+		case flag.Value.String() != "":
+		case name == "prefix":
+			return exitcode.Usagef("--prefix is empty and matches every key; to delete them all, use 'manykv bucket delete'")
+		default:
+			return exitcode.Usagef("--%s is empty; to leave that end of the range open, omit it", name)
+		}
+	}
+	return nil
 }
 
 // deletedKeys describes how many keys were deleted and, if known, how many existed.
@@ -71,21 +94,21 @@ func deletedKeys(t *transfer.Tally) string {
 	}
 }
 
-func deletePrefix(ctx context.Context, t *terminal.Terminal, b *client.Bucket, prefix string, yes bool) error {
+func deleteSelected(ctx context.Context, t *terminal.Terminal, b *client.Bucket, keys *selection, yes bool) error {
 	if !yes {
-		what := fmt.Sprintf("This deletes the keys of bucket %q that begin with %q.", b.Name(), prefix)
+		what := fmt.Sprintf("This deletes the keys of bucket %q that %s.", b.Name(), keys.conditions())
 		if t.CanAsk {
-			n, err := b.Count(ctx, prefix)
+			n, err := keys.count(ctx, b)
 			if err != nil {
 				return err
 			}
-			what = fmt.Sprintf("This deletes %s of bucket %q that begin with %q.", terminal.Count(n, "key", "keys"), b.Name(), prefix)
+			what = fmt.Sprintf("This deletes %s of bucket %q that %s.", terminal.Count(n, "key", "keys"), b.Name(), keys.conditions())
 		}
 		if err := t.Confirm(ctx, what, b.Name()); err != nil {
 			return err
 		}
 	}
-	n, err := b.DeletePrefix(ctx, prefix)
+	n, err := keys.delete(ctx, b)
 	if err != nil {
 		return exitcode.Hint(fmt.Errorf("%s deleted, then: %w", terminal.Count(n, "key", "keys"), err), "run the same command again to continue")
 	}

@@ -73,9 +73,16 @@ manykv debug hash --data-dir /var/lib/manykv`,
 
 	"bucket create": `
 manykv bucket create files
-manykv bucket create accounts --hash-tags`,
+manykv bucket create accounts --hash-tags
+manykv bucket create logs --ordered`,
 	"bucket delete": `manykv bucket delete files`,
-	"bucket list":   `manykv bucket list`,
+	"bucket list": `
+manykv bucket list
+manykv bucket list --long`,
+	"bucket set": `
+manykv bucket set files --ordered
+manykv bucket set files --ordered --wait 10m
+manykv bucket set files --ordered=false`,
 	"get": `
 manykv get files readme.txt
 manykv get files readme.txt --read stale --context prod
@@ -105,11 +112,13 @@ manykv set-many files < pairs.ndjson`,
 	"delete-many": `
 manykv delete-many files a b c
 manykv delete-many files - < keys.txt
-manykv delete-many files --prefix logs/2024-`,
+manykv delete-many files --prefix logs/2024-
+manykv delete-many logs --to 2025-01-01`,
 	"keys": `
 manykv keys files
 manykv keys files --limit 100
-manykv keys files --prefix logs/ --sorted`,
+manykv keys files --prefix logs/ --sorted
+manykv keys logs --from 2026-03 --to 2026-04 --limit 100`,
 	"wasm watch": `
 manykv wasm watch index.wasm --bucket-map =files
 manykv wasm watch index.wasm --bucket-map =files --bucket-map index=index --prefix docs/`,
@@ -119,7 +128,8 @@ manykv watch files --prefix logs/ --present
 manykv watch files --present --from "$TOKEN"`,
 	"count": `
 manykv count files
-manykv count files --prefix logs/`,
+manykv count files --prefix logs/
+manykv count logs --from 2026-03 --to 2026-04`,
 	"copy": `
 manykv copy files backup --create
 manykv copy files files --prefix logs/ --to-config other/client.toml`,
@@ -132,7 +142,8 @@ manykv import redis --from redis://127.0.0.1:6379/0 --create`,
 	"export": `
 manykv export files files.ndjson
 manykv export files - | gzip > files.ndjson.gz
-manykv export files photos/ --prefix 2026/`,
+manykv export files photos/ --prefix 2026/
+manykv export logs march.ndjson --from 2026-03 --to 2026-04`,
 
 	"wasm inspect": `manykv wasm inspect guest.wasm`,
 	"wasm run": `

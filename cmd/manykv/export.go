@@ -46,6 +46,10 @@ without --resume, the export starts over.
 With --prefix, the nodes scan all keys and send only the matching pairs. To resume such an
 export, use the same prefix: FILE.part.prefix records it, and any other is rejected.
 
+In an ordered bucket, --from and --to export a range in byte order: from the first key up
+to, but not including, the second. The nodes scan only these keys. Such an export cannot
+be resumed. With --prefix alone, they use the index in shards with at most 4,000 matches.
+
 If FILE is an existing directory or ends with '/', each value becomes a file whose path
 is the key. Expiry times are not kept. Nothing is written outside the directory, and
 existing files are never overwritten with different content. Keys that cannot be file names
@@ -59,17 +63,20 @@ If an export to standard output fails after several attempts, it prints a cursor
 type exportOptions struct {
 	cursor uint64 // for standard output
 	resume bool   // for a file
-	prefix string // of keys to export
+	selection
 }
 
 // check returns an error for flags that do not apply to a file, or to standard output.
-func (o *exportOptions) check(json, file, cursor bool) error {
+func (o *exportOptions) check(cmd *cobra.Command, json, file bool) error {
+	if err := o.selection.check(cmd, "cursor", "resume"); err != nil {
+		return err
+	}
 	switch {
 	case json && !file:
 		return exitcode.Usagef("--json needs a FILE: without it, the pairs go to standard output")
 	case o.resume && !file:
 		return exitcode.Usagef("--resume needs a FILE: to continue on standard output, use --cursor")
-	case cursor && file:
+	case cmd.Flags().Changed("cursor") && file:
 		return exitcode.Usagef("--cursor is for standard output: to continue a FILE, use --resume")
 	default:
 		return nil
@@ -85,12 +92,13 @@ func exportCommand(t *cli) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			standard := len(args) < 2 || args[1] == "-" || args[1] == "/dev/stdout"
 			file := !standard && !isStream(args[1])
-			if err := o.check(t.AsJSON, file, cmd.Flags().Changed("cursor")); err != nil {
+			if err := o.check(cmd, t.AsJSON, file); err != nil {
 				return err
 			}
-			return t.bucket(cmd.Context(), args[0], func(b *client.Bucket) error {
+			return t.selecting(cmd.Context(), args[0], &o.selection, func(bucket *client.Bucket) error {
+				b := &source{Bucket: bucket, byKey: o.ranged, left: o.Range}
 				cfg := t.transferConfig()
-				cfg.Prefix = o.prefix
+				cfg.Prefix = o.Prefix
 				switch {
 				case standard:
 					return exportOut(cmd.Context(), t.Terminal, cfg, b, t.Out, o.cursor)
@@ -109,7 +117,7 @@ func exportCommand(t *cli) *cobra.Command {
 		},
 	}
 	cmd.Flags().Uint64Var(&o.cursor, "cursor", 0, "start at this cursor, printed by an earlier export to standard output")
-	cmd.Flags().StringVar(&o.prefix, "prefix", "", "only keys that begin with `text`")
+	o.addFlags(cmd)
 	cmd.Flags().BoolVar(&o.resume, "resume", false, "continue an incomplete export from its FILE.part")
 	cmd.Flags().BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")
 	return t.connects(cmd)
@@ -123,11 +131,14 @@ func isStream(name string) bool {
 }
 
 // exportOut writes the pairs to standard output, or another stream.
-func exportOut(ctx context.Context, t *terminal.Terminal, cfg transfer.Config, b *client.Bucket, w io.Writer, cursor uint64) error {
+func exportOut(ctx context.Context, t *terminal.Terminal, cfg transfer.Config, b *source, w io.Writer, cursor uint64) error {
 	if t.Out.Width > 0 {
 		cfg.Watch = nil
 	}
 	sum, next, err := cfg.Export(ctx, b, w, cursor)
+	if err != nil && b.byKey { // there is no cursor
+		return err
+	}
 	if err != nil {
 		return exitcode.Hint(err, fmt.Sprintf("continue with --cursor %d; some pairs may be printed twice", next))
 	}
@@ -136,11 +147,14 @@ func exportOut(ctx context.Context, t *terminal.Terminal, cfg transfer.Config, b
 }
 
 // exportFile writes the pairs to a file, or resumes writing it.
-func exportFile(ctx context.Context, t *terminal.Terminal, cfg transfer.Config, b *client.Bucket, name string, resume bool) error {
+func exportFile(ctx context.Context, t *terminal.Terminal, cfg transfer.Config, b *source, name string, resume bool) error {
 	if slices.Contains([]string{".gz", ".zst", ".bz2", ".xz"}, filepath.Ext(name)) {
 		t.Err.Printf("hint: %s will not be compressed; to compress, pipe the export: 'manykv export %s - | gzip > FILE.gz'\n", name, b.Name())
 	}
-	sum, err := cfg.ExportFile(ctx, b, hashIn(b), name, resume)
+	sum, err := cfg.ExportFile(ctx, b, hashIn(b.Bucket), name, resume)
+	if err != nil && b.byKey {
+		return hintStopped(err, "run the same command again: it starts over")
+	}
 	if err != nil {
 		return hintStopped(err, name+".part has the pairs exported so far; use --resume to continue")
 	}
@@ -148,7 +162,7 @@ func exportFile(ctx context.Context, t *terminal.Terminal, cfg transfer.Config, 
 }
 
 // exportDir writes a file for each key.
-func exportDir(ctx context.Context, t *terminal.Terminal, cfg transfer.Config, b *client.Bucket, dir string) error {
+func exportDir(ctx context.Context, t *terminal.Terminal, cfg transfer.Config, b *source, dir string) error {
 	sum, err := cfg.ExportDir(ctx, b, dir)
 	if err != nil {
 		return hintStopped(err, "run the same command again to continue: complete files are kept")

@@ -33,14 +33,20 @@ not be listed. Every other key is listed exactly once. Keys are printed as they 
 in pages of at most 1,000. If a page fails after several attempts, if the command is
 interrupted, or if --limit ends the listing, the cursor of the next page is printed on
 standard error. A cursor is a number from 0, the beginning, to 18446744073709551615, and
-is only valid for this bucket.` + exitsHelp
+is only valid for this bucket.
+
+In an ordered bucket ('manykv bucket set --ordered'), the nodes scan only the matching keys,
+and the keys are printed in byte order as they arrive. --from and --to select a range: from
+the first key up to, but not including, the second. Instead of a cursor, an incomplete
+listing prints the --from with which to continue. Only --cursor, and --limit without
+--sorted, --from or --to, still list in hash order.` + exitsHelp
 
 // keysOptions are the flags of keys.
 type keysOptions struct {
 	cursor uint64
 	limit  uint64
-	prefix string
 	sorted bool
+	selection
 }
 
 func keysCommand(t *cli) *cobra.Command {
@@ -62,20 +68,41 @@ func keysCommand(t *cli) *cobra.Command {
 			if o.sorted && cmd.Flags().Changed("cursor") {
 				return exitcode.Usagef("--cursor works only in hash order, not with --sorted")
 			}
-			return t.bucket(cmd.Context(), args[0], func(b *client.Bucket) error {
-				if o.sorted {
-					return listSorted(t.Terminal, b.SortedKeys(cmd.Context(), o.prefix), o.limit)
+			if err := o.check(cmd, "cursor"); err != nil {
+				return err
+			}
+			return t.selecting(cmd.Context(), args[0], &o.selection, func(b *client.Bucket) error {
+				// Scripts that page with cursors keep working when their bucket becomes ordered.
+				if cmd.Flags().Changed("cursor") || o.limit > 0 && !o.sorted && !o.ranged {
+					return listKeys(cmd.Context(), t.Terminal, b, hashIn(b), &o)
 				}
-				return listKeys(cmd.Context(), t.Terminal, b, hashIn(b), &o)
+				return t.listInBestOrder(cmd.Context(), b, &o)
 			})
 		},
 	}
 	cmd.Flags().Uint64Var(&o.cursor, "cursor", 0, "start at this cursor, printed by an earlier listing")
 	cmd.Flags().Uint64Var(&o.limit, "limit", 0, "maximum number of keys to list; 0 means no limit")
 	cmd.Flags().BoolVar(&t.AsJSON, "json", false, "print every key as a JSON string")
-	cmd.Flags().StringVar(&o.prefix, "prefix", "", "only keys that begin with `text`")
+	o.addFlags(cmd)
 	cmd.Flags().BoolVar(&o.sorted, "sorted", false, "sort the keys by their bytes")
 	return t.connects(cmd)
+}
+
+// listInBestOrder lists keys in byte order if that is cheap or requested.
+func (t *cli) listInBestOrder(ctx context.Context, b *client.Bucket, o *keysOptions) (err error) {
+	ordered := o.ranged
+	if !ordered {
+		ordered, err = t.ordered(ctx, b)
+	}
+	switch {
+	case err != nil:
+		return err
+	case ordered:
+		return listRange(ctx, t.Terminal, &source{Bucket: b, byKey: true, left: o.Range}, o.limit)
+	case o.sorted:
+		return listSorted(t.Terminal, b.SortedKeys(ctx, o.Prefix), o.limit)
+	}
+	return listKeys(ctx, t.Terminal, b, hashIn(b), o)
 }
 
 // hashIn returns the hash function by which a bucket's keys are ordered.
@@ -96,7 +123,7 @@ func keyLine(t *terminal.Terminal) func(key string) string {
 func listKeys(ctx context.Context, t *terminal.Terminal, from transfer.Lister, hash func(key string) uint64, o *keysOptions) error {
 	line, left := keyLine(t), o.limit
 	out, flush := t.Out.Buffered()
-	for pg, err := range transfer.Pages(ctx, from, o.prefix, o.cursor) {
+	for pg, err := range transfer.Pages(ctx, from, o.Prefix, o.cursor) {
 		if err != nil {
 			return exitcode.Hint(err, fmt.Sprintf("continue with --cursor %d", pg.Cursor))
 		}
@@ -114,6 +141,33 @@ func listKeys(ctx context.Context, t *terminal.Terminal, from transfer.Lister, h
 			t.Err.Printf("continue with --cursor %d\n", pg.Next)
 			return nil
 		}
+	}
+	return nil
+}
+
+// listRange prints each page of a range as it arrives.
+func listRange(ctx context.Context, t *terminal.Terminal, from transfer.Lister, limit uint64) error {
+	line, printed, hint := keyLine(t), uint64(0), ""
+	out, flush := t.Out.Buffered()
+	for pg, err := range transfer.Pages(ctx, from, "", 0) {
+		if err != nil {
+			if hint != "" {
+				err = exitcode.Hint(err, hint)
+			}
+			return err
+		}
+		for _, key := range pg.Keys {
+			if printed++; limit > 0 && printed > limit {
+				err := flush()
+				t.Err.Printf("continue with --from %s\n", shellWord(key))
+				return err
+			}
+			out.Printf("%s\n", line(key))
+		}
+		if err := flush(); err != nil {
+			return err
+		}
+		hint = fmt.Sprintf("continue with --from %s; that key will be printed again", shellWord(pg.Keys[len(pg.Keys)-1]))
 	}
 	return nil
 }

@@ -11,8 +11,16 @@ async function list() {
 		const page = await call('/keys?' + new URLSearchParams({ prefix, cursor: next, limit: pageKeys - keys.length }))
 		keys.push(...page.keys)
 		next = page.next
-		show(keys.sort(), first, next)
+		show(page.sorted ? keys : keys.sort(), first, next)
+		if (page.sorted) showOrder()
+		else byId('unordered').hidden = !next
 	} while (next && keys.length < pageKeys)
+}
+
+async function showOrder() {
+	byId('ordered').hidden = false
+	const { indexing } = await call('').catch(() => ({})) // the keys are shown anyway
+	byId('indexing').hidden = !indexing
 }
 
 function show(keys, first, next) {

@@ -182,6 +182,7 @@ func TestUsers(t *testing.T) {
 		{"GET", "/v1/buckets/others/events", 403},
 		{"GET", "/v1/buckets/others", 403},
 		{"PUT", b, 403},
+		{"PATCH", b + "?ordered=true", 403},
 		{"DELETE", b, 403},
 	} {
 		if got := s.ask(c.method, c.path, "", secret); got.StatusCode != c.status {

@@ -2,11 +2,12 @@ package httpapi
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/sharding"
 )
 
 // Buckets is the response to listBuckets.
@@ -18,6 +19,8 @@ type Buckets struct {
 type Bucket struct {
 	Name     string `json:"name"`
 	HashTags bool   `json:"hash_tags" doc:"Whether keys with the same text in braces can be changed together."`
+	Ordered  bool   `json:"ordered,omitempty" doc:"Whether the bucket has an index of its keys in byte order; missing if it has none."`
+	Indexing int    `json:"indexing,omitempty" doc:"The number of shards that are still building the index; missing if it is complete."`
 }
 
 // listBuckets responds with the buckets that the client may read.
@@ -35,11 +38,11 @@ func listBuckets(c *request) error {
 func showBucket(c *request) error {
 	ctx, done := c.context()
 	defer done()
-	id, err := c.h.cfg.Store.Buckets.OpenBucket(ctx, c.bucket)
+	info, err := c.h.cfg.Store.Buckets.BucketInfo(ctx, c.bucket)
 	if err != nil {
 		return err
 	}
-	return c.ok(Bucket{c.bucket, id&sharding.HashTags != 0})
+	return c.ok(Bucket{Name: c.bucket, HashTags: info.HashTags, Ordered: info.Ordered, Indexing: info.Indexing})
 }
 
 // createBucket creates a bucket. It succeeds if the bucket exists with the requested options.
@@ -48,24 +51,47 @@ func createBucket(c *request) error {
 	if err != nil {
 		return err
 	}
+	ordered, err := c.flag("ordered")
+	if err != nil {
+		return err
+	}
 	ctx, done := c.context()
 	defer done()
-	err = c.h.cfg.Store.Buckets.CreateBucketWith(ctx, c.bucket, kv.BucketOptions{HashTags: tags})
+	err = c.h.cfg.Store.Buckets.CreateBucketWith(ctx, c.bucket, kv.BucketOptions{HashTags: tags, Ordered: ordered})
 	if !errors.Is(err, kv.ErrExists) {
 		if err == nil {
 			c.w.WriteHeader(http.StatusCreated)
 		}
 		return err
 	}
-	id, openErr := c.h.cfg.Store.Buckets.OpenBucket(ctx, c.bucket)
-	if openErr != nil {
-		return openErr
-	}
-	if has := id&sharding.HashTags != 0; has != tags {
-		return newProblem(http.StatusConflict, "exists", "the bucket exists with hash_tags=%v, which cannot change", has)
+	has, err := c.h.cfg.Store.Buckets.BucketInfo(ctx, c.bucket)
+	switch {
+	case err != nil:
+		return err
+	case has.HashTags != tags:
+		return newProblem(http.StatusConflict, "exists", "the bucket exists with hash_tags=%v, which cannot change", has.HashTags)
+	case has.Ordered != ordered && c.query.Get("ordered") != "": // a client that does not ask works with both
+		return newProblem(http.StatusConflict, "exists", "the bucket exists with ordered=%v; PATCH changes that", has.Ordered)
 	}
 	c.w.WriteHeader(http.StatusNoContent)
 	return nil
+}
+
+// changeBucket makes a bucket ordered, or removes that option.
+func changeBucket(c *request) error {
+	if c.query.Get("ordered") == "" {
+		return fmt.Errorf("%w: nothing to change, want ?ordered=true or ?ordered=false in the URL", kv.ErrInvalid)
+	}
+	ordered, err := c.flag("ordered")
+	if err != nil {
+		return err
+	}
+	ctx, done := c.context()
+	defer done()
+	if err = c.h.cfg.Store.Buckets.SetOrdered(ctx, c.bucket, ordered); err == nil {
+		c.w.WriteHeader(http.StatusNoContent)
+	}
+	return err
 }
 
 func deleteBucket(c *request) error {
@@ -84,22 +110,30 @@ type Count struct {
 	Count int `json:"count"`
 }
 
-// count counts the keys with a prefix, one shard at a time. Each shard may take as long as a call.
+// count counts the selected keys, one shard at a time.
 func count(c *request) error {
 	reads, aged, err := c.reads()
 	if err != nil {
 		return err
 	}
+	list := c.lister(reads)
+	r, bounded, err := c.selected()
+	f := coordinator.Filter{Prefix: r.Prefix, Order: coordinator.AnyOrder}
+	if err == nil && bounded {
+		f, err = coordinator.RangeFilter(r), c.needOrder(list)
+	}
+	if err != nil {
+		return err
+	}
+	f.Count = true
 	n := 0
-	for cursor := uint64(0); ; {
-		page, err := c.page(reads, cursor, true)
+	for walk := coordinator.NewWalk(list, f, 0, 0); !walk.Done(); {
+		page, err := walk.Next(c.r.Context())
 		if err != nil {
 			return err
 		}
 		n += page.Count
-		if cursor = page.Next; cursor == 0 {
-			aged.tell(c)
-			return c.ok(Count{n})
-		}
 	}
+	aged.tell(c)
+	return c.ok(Count{n})
 }

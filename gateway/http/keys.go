@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
@@ -151,9 +152,16 @@ func (c *request) reads() (Reads, *age, error) {
 }
 
 // age is the maximum age of the data in a stale read.
-type age struct{ time.Duration }
+type age struct {
+	mu sync.Mutex // a range reads shards in parallel
+	time.Duration
+}
 
-func (a *age) add(d time.Duration) { a.Duration = max(a.Duration, d) }
+func (a *age) add(d time.Duration) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.Duration = max(a.Duration, d)
+}
 
 // tell sets the response header.
 func (a *age) tell(c *request) {

@@ -1,9 +1,11 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
@@ -13,60 +15,83 @@ import (
 
 // Keys is a page of keys.
 type Keys struct {
-	Keys []string `json:"keys"`
-	Next string   `json:"next,omitempty" doc:"The cursor of the next page; missing on the last page."`
+	Keys   []string `json:"keys"`
+	Next   string   `json:"next,omitempty" doc:"The cursor of the next page; missing on the last page."`
+	Sorted bool     `json:"sorted,omitempty" doc:"The keys of this and all following pages are in byte order, as the bucket is ordered."`
 }
 
 // listTime is how long a request keeps searching for keys when few have the prefix.
 const listTime = time.Second
 
-// listKeys responds with a page of keys, ordered by their hashes. The cursor is the smallest hash of the next page.
+// listKeys responds with a page of keys.
 func listKeys(c *request) error {
 	reads, aged, err := c.reads()
 	if err != nil {
 		return err
 	}
-	cursor, limit := uint64(0), coordinator.PageKeys
-	if text := c.query.Get("cursor"); text != "" {
-		if cursor, err = strconv.ParseUint(text, 16, 64); err != nil {
-			return fmt.Errorf("%w cursor %.40q, want the field next of the previous page", kv.ErrInvalid, text)
-		}
-	}
+	limit := coordinator.PageKeys
 	if text := c.query.Get("limit"); text != "" {
 		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > coordinator.PageKeys {
 			return fmt.Errorf("%w: limit=%.40q, want 1 to %d", kv.ErrInvalid, text, coordinator.PageKeys)
 		}
 	}
-	found := Keys{Keys: []string{}}
-	for until := time.Now().Add(listTime); ; {
-		page, err := c.page(reads, cursor, false)
-		if err != nil {
-			return err
-		}
-		found.Keys = append(found.Keys, page.Keys...)
-		if cursor = page.Next; cursor == 0 || len(found.Keys) >= limit || time.Now().After(until) {
-			break
-		}
-	}
-	if len(found.Keys) > limit {
-		if cursor, err = c.cut(&found.Keys, limit, cursor); err != nil {
-			return err
-		}
-	}
-	if cursor != 0 {
-		found.Next = strconv.FormatUint(cursor, 16)
+	found, err := c.page(c.lister(reads), c.query.Get("cursor"), limit)
+	if err != nil {
+		return err
 	}
 	aged.tell(c)
 	return c.ok(found)
 }
 
-// page reads a page from one shard.
-func (c *request) page(reads Reads, cursor uint64, count bool) (page coordinator.Page, err error) {
-	err = c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
-		page, err = reads.ListFiltered(ctx, bucket, cursor, coordinator.Filter{Prefix: c.query.Get("prefix"), Count: count})
-		return err
-	})
-	return page, err
+// page returns the keys at a cursor. A listing begins in key order if the bucket is ordered, and then keeps its order.
+func (c *request) page(list coordinator.ListFunc, cursor string, limit int) (Keys, error) {
+	r, sorted, err := c.selected()
+	switch {
+	case err != nil:
+	case sorted || strings.HasPrefix(cursor, keyCursor):
+		sorted, err = true, c.needOrder(list)
+	case cursor == "":
+		sorted, err = coordinator.IsOrdered(c.r.Context(), list)
+	}
+	switch {
+	case err != nil:
+		return Keys{}, err
+	case sorted:
+		return c.byKey(list, r, cursor, limit)
+	}
+	return c.byHash(list, r.Prefix, cursor, limit)
+}
+
+func badCursor(cursor string) error {
+	return fmt.Errorf("%w cursor %.40q, want the field next of the previous page", kv.ErrInvalid, cursor)
+}
+
+// byHash returns a page of keys, ordered by their hashes. The cursor is the smallest hash of the page.
+func (c *request) byHash(list coordinator.ListFunc, prefix, cursor string, limit int) (Keys, error) {
+	hash, err := strconv.ParseUint(cmp.Or(cursor, "0"), 16, 64)
+	if err != nil {
+		return Keys{}, badCursor(cursor)
+	}
+	found := Keys{Keys: []string{}}
+	for until := time.Now().Add(listTime); ; {
+		page, err := list(c.r.Context(), hash, coordinator.Filter{Prefix: prefix})
+		if err != nil {
+			return Keys{}, err
+		}
+		found.Keys = append(found.Keys, page.Keys...)
+		if hash = page.Next; hash == 0 || len(found.Keys) >= limit || time.Now().After(until) {
+			break
+		}
+	}
+	if len(found.Keys) > limit {
+		if hash, err = c.cut(&found.Keys, limit, hash); err != nil {
+			return Keys{}, err
+		}
+	}
+	if hash != 0 {
+		found.Next = strconv.FormatUint(hash, 16)
+	}
+	return found, nil
 }
 
 // cut shortens a page to a limit and returns the cursor of the next one. Keys with the same hash stay together. If

@@ -25,7 +25,7 @@ func TestManual(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(home, ".curlrc"), []byte("silent\nshow-error\nfail-with-body\nmax-time = 20\nnoproxy = *\n"), 0o600))
 	text, err := os.ReadFile("../../docs/http.md")
 	must(t, err)
-	for _, bucket := range []string{"greetings", "users"} {
+	for _, bucket := range []string{"greetings", "users", "logs"} {
 		t.Cleanup(func() { must(t, node.Coordinator().DeleteBucket(context.Background(), bucket)) })
 	}
 	ran := 0

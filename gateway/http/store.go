@@ -7,6 +7,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 // Store gives access to the pairs. Over creates one from a coordinator.
@@ -17,6 +18,8 @@ type Store struct {
 	Change  changes
 	Buckets buckets
 	Watch   func(ctx context.Context, o coordinator.WatchOptions) (Watcher, error)
+	// Map returns the newest map of the shards, so that a range can ask them in parallel.
+	Map func() *sharding.Map
 }
 
 // Reads are reads at one consistency level.
@@ -40,6 +43,8 @@ type changes interface {
 type buckets interface {
 	OpenBucket(ctx context.Context, name string) (id uint64, err error)
 	CreateBucketWith(ctx context.Context, name string, o kv.BucketOptions) error
+	BucketInfo(ctx context.Context, name string) (kv.BucketInfo, error)
+	SetOrdered(ctx context.Context, name string, ordered bool) error
 	ListBuckets(ctx context.Context) ([]string, error)
 	DeleteBucket(ctx context.Context, name string) error
 }
@@ -58,6 +63,7 @@ func Over(c *coordinator.Coordinator) Store {
 	sessions := c.NewSessions()
 	confirmed, leased := coordinator.GroupReads(c.Reading(kv.Linearizable, nil)), coordinator.GroupReads(c.Reading(kv.Lease, nil))
 	return Store{
+		Map: c.Map,
 		Reading: func(level kv.Level, aged func(age time.Duration)) Reads {
 			switch level {
 			case kv.Linearizable:

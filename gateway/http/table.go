@@ -55,6 +55,9 @@ var (
 	named = &parameter{name: keyParameter, kind: reflect.String,
 		says: `The key, if there is none in the path. Many programs remove the keys "." and ".." from paths, and the empty key can only be changed with it.`}
 	prefix     = &parameter{name: "prefix", kind: reflect.String, says: "Only keys that begin with this."}
+	fromKey    = &parameter{name: "from", kind: reflect.String, says: "Only this key and larger ones, compared as bytes. The bucket must be ordered."}
+	toKey      = &parameter{name: "to", kind: reflect.String, says: "Only keys smaller than this one, unless it is empty. The bucket must be ordered."}
+	withOrder  = &parameter{name: "ordered", kind: reflect.Bool, says: "Keep an index of the keys in byte order, for ranges and fast searches by prefix."}
 	hashTags   = &parameter{name: "hash_tags", kind: reflect.Bool, says: "Allow atomic changes of keys with the same text in braces."}
 	unlessSame = &parameter{name: "If-None-Match", header: true, kind: reflect.String,
 		says: "Versions. If the key has one of them, the status is 304 and the value is not sent."}
@@ -115,9 +118,10 @@ var table = map[string]map[string]*operation{
 	},
 	keysPath: {
 		http.MethodGet: {
-			id: "listKeys", summary: "Returns a page of keys, in no particular order. A page may have fewer keys than the limit, even none, although more pages follow.",
-			role: kv.RoleRead, run: listKeys, params: []*parameter{
-				prefix, {name: "cursor", kind: reflect.String, says: "The field next of the previous page."},
+			id: "listKeys", summary: "Returns a page of keys, in byte order if the bucket is ordered. " +
+				"Otherwise, a page may have fewer keys than the limit, even none, although more pages follow.",
+			role: kv.RoleRead, run: listKeys, long: true, params: []*parameter{
+				prefix, fromKey, toKey, {name: "cursor", kind: reflect.String, says: "The field next of the previous page."},
 				{name: "limit", kind: reflect.Int, says: "About how many keys to return at most: 1 to 1000, the default."}, readLevel,
 			},
 			answers: []answer{{status: http.StatusOK, says: "The keys.", body: Keys{}, headers: []*parameter{aged}}},
@@ -125,7 +129,7 @@ var table = map[string]map[string]*operation{
 	},
 	bucketPath + ":count": {
 		http.MethodGet: {
-			id: "count", summary: "Returns the number of keys.", role: kv.RoleRead, run: count, long: true, params: []*parameter{prefix, readLevel},
+			id: "count", summary: "Returns the number of keys.", role: kv.RoleRead, run: count, long: true, params: []*parameter{prefix, fromKey, toKey, readLevel},
 			answers: []answer{{status: http.StatusOK, says: "The number.", body: Count{}, headers: []*parameter{aged}}},
 		},
 	},
@@ -152,8 +156,12 @@ var table = map[string]map[string]*operation{
 			answers: []answer{{status: http.StatusOK, says: "The bucket.", body: Bucket{}}},
 		},
 		http.MethodPut: {
-			id: "createBucket", summary: "Creates a bucket, unless it exists.", role: kv.RoleAdmin, run: createBucket, params: []*parameter{hashTags},
+			id: "createBucket", summary: "Creates a bucket, unless it exists.", role: kv.RoleAdmin, run: createBucket, params: []*parameter{hashTags, withOrder},
 			answers: []answer{{status: http.StatusCreated, says: "The bucket is created."}, {status: http.StatusNoContent, says: "The bucket existed already."}},
+		},
+		http.MethodPatch: {
+			id: "changeBucket", summary: "Makes a bucket ordered, or removes that option.", role: kv.RoleAdmin, run: changeBucket, params: []*parameter{withOrder},
+			answers: []answer{{status: http.StatusNoContent, says: "The option is set. The nodes build or remove the index in the background."}},
 		},
 		http.MethodDelete: {
 			id: "deleteBucket", summary: "Deletes a bucket with all its keys.", role: kv.RoleAdmin, run: deleteBucket,

@@ -18,6 +18,7 @@ func TestDatabases(t *testing.T) {
 	store := node(t)
 	t.Run("writes create buckets", func(t *testing.T) { checkCreation(t, store) })
 	t.Run("FLUSHALL", func(t *testing.T) { checkFlushAll(t, store) })
+	t.Run("ordered", func(t *testing.T) { checkOrderedSearch(t, store) })
 }
 
 // checkCreation: reads, and writes that change nothing, do not create buckets.

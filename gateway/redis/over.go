@@ -12,6 +12,7 @@ func Over(c *coordinator.Coordinator, level kv.Level) Store {
 	return Store{
 		Read: read, State: read, Search: c, Write: sessions, Change: sessions, Buckets: c, Changes: c,
 		Replicas: func() int { return replicas(c.Map()) },
+		Map:      c.Map,
 	}
 }
 

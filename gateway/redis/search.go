@@ -1,6 +1,8 @@
 package redis
 
 import (
+	"context"
+	"errors"
 	"math/rand/v2"
 	"strconv"
 	"time"
@@ -63,15 +65,26 @@ func scan(c *conn, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	var found [][]byte
-	var next uint64
-	if !o.none {
-		if found, next, err = c.search(hashOf(cursor), o.pattern, o.count); err != nil {
-			return err
+	found, next, err := c.scanPage(cursor, o)
+	if err == nil {
+		c.out.value([]any{strconv.FormatUint(cursorOf(next), 10), found})
+	}
+	return err
+}
+
+// scanPage returns a page of SCAN, and the hash at which to resume. A cursor cannot hold a key, so the index of an
+// ordered bucket is searched in key order only if the first page can be the last.
+func (c *conn) scanPage(cursor uint64, o scanOptions) (found [][]byte, next uint64, err error) {
+	if o.none {
+		return nil, 0, nil
+	}
+	if cursor == 0 {
+		found, whole, err := c.searchIndex(o.pattern, max(o.count, coordinator.PageKeys))
+		if whole || err != nil && !errors.Is(err, errTooManyKeys) {
+			return found, 0, err
 		}
 	}
-	c.out.value([]any{strconv.FormatUint(cursorOf(next), 10), found})
-	return nil
+	return c.search(hashOf(cursor), o.pattern, o.count)
 }
 
 // scanOptions has the options of SCAN.
@@ -122,11 +135,7 @@ func (c *conn) search(from uint64, pattern []byte, count int) (found [][]byte, n
 		if err != nil {
 			return nil, 0, err
 		}
-		for _, key := range page.Keys {
-			if own := []byte(redisKey(key)); pattern == nil || matches(pattern, own) {
-				found, size = append(found, own), size+len(own)
-			}
-		}
+		found, size = appendMatches(found, size, pattern, page.Keys)
 		next = page.Next
 		enough := len(found) >= count || time.Now().After(until)
 		switch {
@@ -138,16 +147,33 @@ func (c *conn) search(from uint64, pattern []byte, count int) (found [][]byte, n
 	}
 }
 
-// page returns a page of a listing. Each page has its own timeout, so listing a large database may take longer than a
-// command.
-func (c *conn) page(db int, cursor uint64, f coordinator.Filter) (coordinator.Page, error) {
-	ctx, done := c.context()
-	defer done()
-	bucket, err := c.s.bucket(ctx, db)
-	if err != nil {
-		return coordinator.Page{}, err
+// appendMatches appends the stored keys that match a pattern, and adds their bytes to size.
+func appendMatches(found [][]byte, size int, pattern []byte, keys []string) ([][]byte, int) {
+	for _, key := range keys {
+		if own := []byte(redisKey(key)); pattern == nil || matches(pattern, own) {
+			found, size = append(found, own), size+len(own)
+		}
 	}
-	return c.s.cfg.Store.Search.ListFiltered(ctx, bucket, cursor, f)
+	return found, size
+}
+
+// page returns a page of a listing.
+func (c *conn) page(db int, cursor uint64, f coordinator.Filter) (coordinator.Page, error) {
+	return c.s.lister(db)(c.s.ctx, cursor, f)
+}
+
+// lister returns the function that requests pages of a database. Each page has its own timeout, so listing a large
+// database may take longer than a command.
+func (s *Server) lister(db int) coordinator.ListFunc {
+	return func(ctx context.Context, cursor uint64, f coordinator.Filter) (coordinator.Page, error) {
+		ctx, done := context.WithTimeout(ctx, s.cfg.Timeout)
+		defer done()
+		bucket, err := s.bucket(ctx, db)
+		if err != nil {
+			return coordinator.Page{}, err
+		}
+		return s.cfg.Store.Search.ListFiltered(ctx, bucket, cursor, f)
+	}
 }
 
 // errSameHash: a scan cannot continue, because more keys than fit in a page have the same cursor.
@@ -157,9 +183,11 @@ const errSameHash = replyError("ERR too large: too many keys have nearly the sam
 var errTooManyKeys = replyError("ERR too large: the answer has more bytes than an answer may have; SCAN returns the keys in pages")
 
 func listKeys(c *conn, args [][]byte) error {
-	var all [][]byte
-	size := 0
-	for cursor := uint64(0); ; {
+	all, whole, err := c.searchIndex(args[1], 0)
+	if err != nil {
+		return err
+	}
+	for cursor, size := uint64(0), 0; !whole; whole = cursor == 0 {
 		found, next, err := c.search(cursor, args[1], 1)
 		if err != nil {
 			return err
@@ -170,9 +198,7 @@ func listKeys(c *conn, args [][]byte) error {
 		if size > c.s.cfg.Limits.AnswerBytes {
 			return errTooManyKeys
 		}
-		if all, cursor = append(all, found...), next; cursor == 0 {
-			break
-		}
+		all, cursor = append(all, found...), next
 	}
 	c.out.value(all)
 	return nil

@@ -6,6 +6,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 // Store gives access to the pairs. Over creates one from a coordinator.
@@ -19,6 +20,8 @@ type Store struct {
 	Changes news
 	// Replicas returns the number of copies of each pair.
 	Replicas func() int
+	// Map returns the newest map of the shards. Only searches in ordered buckets use it.
+	Map func() *sharding.Map
 }
 
 type reads interface {

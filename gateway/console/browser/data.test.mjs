@@ -216,6 +216,21 @@ test('keys are found by their beginning, a page at a time', async t => {
 	assert.doesNotMatch(page.url(), /cursor=\w/)
 })
 
+test('an ordered bucket shows its keys in byte order', async t => {
+	await cluster.manykv('bucket', 'create', 'ordered', '--ordered')
+	const keys = [...Array.from({ length: 600 }, (_, i) => `k${1000 + i}`), 'k\uff21', 'k😀'] // JavaScript sorts the last two the other way
+	await fetch(cluster.url() + '/v1/buckets/ordered:set-many', { method: 'POST', body: JSON.stringify(keys.map(key => ({ key, value: '' }))) })
+	const page = await cluster.open(t, '/keys?bucket=ordered&prefix=k')
+	const listed = async () => {
+		await page.waitForSelector('#ordered:not([hidden])')
+		return page.$$eval('#keys a', links => links.map(a => a.textContent))
+	}
+	assert.deepEqual(await listed(), keys.slice(0, 500))
+	await page.click('#next')
+	await page.waitForURL(/cursor=\w/)
+	assert.deepEqual(await listed(), keys.slice(500))
+})
+
 test('a batch tells the outcome of each key', async t => {
 	const page = await cluster.open(t, '/batch?bucket=b', { expected: /status of 503/ })
 	const run = async (what, lines) => {
