@@ -30,15 +30,11 @@ func Hash(bucket uint64, key []byte) uint64 {
 
 // HashString is Hash for a key that is a string.
 func HashString(bucket uint64, key string) uint64 {
-	d := seeded(bucket)
-	d.WriteString(key)
-	hash := d.Sum64()
+	hash := sum(bucket, key)
 	if bucket&HashTags != 0 {
 		if _, after, ok := strings.Cut(key, "{"); ok {
 			if tag, _, ok := strings.Cut(after, "}"); ok && tag != "" {
-				d = seeded(bucket)
-				d.WriteString(tag)
-				return tagged(hash, d.Sum64())
+				return tagged(hash, sum(bucket, tag))
 			}
 		}
 	}
@@ -51,12 +47,18 @@ func tagged(key, tag uint64) uint64 {
 	return tag&^rest | key&rest
 }
 
-func seeded(bucket uint64) (d xxhash.Digest) {
+// sum returns the xxhash64 of a bucket id and a text. Short texts are copied, which is faster than a Digest.
+func sum(bucket uint64, text string) uint64 {
+	var b [96]byte
+	binary.BigEndian.PutUint64(b[:], bucket)
+	if len(text) <= len(b)-8 {
+		return xxhash.Sum64(b[:8+copy(b[8:], text)])
+	}
+	var d xxhash.Digest
 	d.Reset()
-	var id [8]byte
-	binary.BigEndian.PutUint64(id[:], bucket)
-	d.Write(id[:])
-	return d
+	d.Write(b[:8])
+	d.WriteString(text)
+	return d.Sum64()
 }
 
 // SlotOf returns the slot of a hash: its top 14 bits.
