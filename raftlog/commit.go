@@ -122,6 +122,10 @@ func (l *Log) commitLoop() {
 	}
 }
 
+// wakeYields is how often an idle committer yields after the first caller has woken it. Entries of several
+// shards arrive in one request or frame, and their callers are then about to submit, too.
+const wakeYields = 3
+
 // next takes the first batch of the queue; it returns nil if the log is closed. Callers woken by
 // the previous commit tend to submit again immediately, and a commit without them costs one more
 // sync. So next waits for them, but only until the given time, and not at all for a single caller.
@@ -149,6 +153,9 @@ func (l *Log) next(previousCalls int, until time.Time) *batch {
 			return nil
 		}
 		<-l.wake
+		for range wakeYields {
+			runtime.Gosched()
+		}
 	}
 }
 

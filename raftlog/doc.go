@@ -16,7 +16,6 @@
 // once, because retrying a failed sync may report success for lost data. It never makes raft free
 // entries: Full signals when the caller must do so, before it calls Reclaim. The caller must keep
 // other processes out of the directory, with its lock file.
-// keep a second process out of the directory, with its lock file.
 //
 // An AsyncLog in front of a replica's Shard lets a leader read entries shortly before they are
 // durable, and reports which ones are not durable yet.
