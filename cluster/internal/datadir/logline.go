@@ -191,4 +191,5 @@ var kindNames = map[kv.Kind]string{
 	kv.KindForgetNode: "forget-node", kv.KindDeleteBucket: "delete-bucket", kv.KindDropped: "dropped", kv.KindNewClient: "new-client",
 	kv.KindAbort: "abort", kv.KindRise: "rise", kv.KindNodeZone: "node-zone", kv.KindAddUser: "add-user", kv.KindSetUser: "set-user", kv.KindRemoveUser: "remove-user",
 	kv.KindReserve: "reserve", kv.KindPublish: "publish",
+	kv.KindOrder: "order", kv.KindMakeOrdered: "make-ordered", kv.KindOrderBucket: "order-bucket",
 }
