@@ -133,6 +133,7 @@ func (n *Node) build() (err error) {
 		Catalogue: n.catalog, Store: n.store, Logs: n.logs, Votes: n.votes, JournalBytes: n.cfg.JournalBytes, Writes: &n.writes,
 		Net:   raftnet.Config{Self: raft.ServerAddress(n.self.Server), Sender: network{n}, DialBulk: network{n}.DialBulk, Logger: n.cfg.Logger},
 		Peers: n.peers, Confirmer: n.confirm, Founded: n.dir.Founded, FormatVersion: n.dir.Version,
+		Supports:    func(version int) error { return n.controller.Supports(version) },
 		MetaApplied: n.metaApplied, Fatal: n.failDisk, Logger: n.cfg.Logger,
 	})
 	if err != nil {

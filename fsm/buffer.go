@@ -22,8 +22,8 @@ import (
 // The rows move to Pebble sorted, and all of them in one batch with the record, so a crash leaves a
 // position that the shard has had, as it would without a buffer. They move in the background when
 // there are many, while new ones arrive; before a Flush; and before anything that reads only
-// Pebble: lists, restores, and commands that depend on rows. Reads of pairs by key check the buffer
-// first. Readers of a whole shard (rows) copy the buffer.
+// Pebble: lists, restores, sweeps and large values. Reads of pairs by key, also those of commands,
+// check the buffer first. Readers of a whole shard (rows) copy the buffer.
 //
 // mu makes the buffer and Pebble one consistent state: an iterator that is opened under mu has
 // everything that is older than the buffer. While rows move, they are in moving and possibly also
@@ -76,6 +76,22 @@ func (w *writeBuffer) size() size {
 		return size{}
 	}
 	return w.rows.size()
+}
+
+// find returns a copy of a row's value, which is nil if the row is to be deleted.
+func (w *writeBuffer) find(hash uint32, key []byte) (value []byte, found bool) {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	for _, t := range w.tables() {
+		switch _, r := t.find(hash, key); {
+		case r == nil:
+		case r.state() == rowDeleted:
+			return nil, true
+		default:
+			return slices.Clone(r.value()), true
+		}
+	}
+	return nil, false
 }
 
 // add writes rows into the buffer.

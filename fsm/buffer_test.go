@@ -107,9 +107,6 @@ func TestRowsWaitInTheBuffer(t *testing.T) {
 		},
 		"flush":  func(s *Store, _ *Data) error { return s.Flush() },
 		"shards": func(s *Store, _ *Data) error { _, err := s.Shards(); return err },
-		"increment": func(_ *Store, d *Data) error {
-			return d.Apply([]Entry{{Index: 3, Term: 1, Command: add(kv.Origin{}, 1)}})[0].Err
-		},
 		"large value": func(_ *Store, d *Data) error {
 			return d.Apply([]Entry{set(3, 1, "large", strings.Repeat("v", bufferedBytes))})[0].Err
 		},

@@ -56,6 +56,45 @@ func TestCommandsOfABundle(t *testing.T) {
 	checkSessions(t, d)
 }
 
+// Increments find the newest value, wherever it is, and leave the rows in the write buffer. Their sums are
+// remembered for copies.
+func TestIncrementsOfABundle(t *testing.T) {
+	s := openMem(t)
+	d := leading(t, s, 1)
+	apply(t, d, set(2, 1, "stored", "10", "buffered", "1", "deleted", "1", "text", "a"))
+	if err := d.Drain(); err != nil {
+		t.Fatal(err)
+	}
+	apply(t, d, set(3, 1, "buffered", "20", "new", "30"), del(4, 1, "deleted"))
+	var commands [][]byte
+	for i, key := range []string{"stored", "buffered", "deleted", "text", "stored", "missing"} {
+		commands = append(commands, kv.AppendIncrement(nil, by(7, 1, uint32(i)), 1, key, 2))
+	}
+	for _, what := range []string{"first", "copy"} {
+		r := run1(t, d, kv.AppendBundle(nil, commands))
+		for i, sum := range []uint64{12, 22, 2, 0, 14, 2} {
+			var refusal error
+			if sum == 0 {
+				refusal = kv.ErrInvalid
+			}
+			wantResult(t, fmt.Sprintf("%s of increment %d", what, i), r.Each[i], sum, refusal)
+		}
+	}
+	if pebbleHas(t, s, d, "new") || pebbleHas(t, s, d, "missing") {
+		t.Error("the increments moved rows to Pebble")
+	}
+}
+
+// Rows of a batch whose keys have the same hash are told apart.
+func TestRowsOfABatchWithOneHash(t *testing.T) {
+	b := rowBatch{rows: []batchRow{{key: []byte("____a"), value: []byte("1")}, {key: []byte("____b"), value: []byte("2")}}, hashed: 2, newest: map[uint32]int{7: 1}}
+	for key, want := range map[string]string{"____a": "1", "____b": "2", "____c": ""} {
+		if value, found := b.find(7, []byte(key)); string(value) != want || found != (want != "") {
+			t.Errorf("%s: %q, %v, want %q", key, value, found, want)
+		}
+	}
+}
+
 // Nothing is applied of a bundle that is malformed, or contains a command that is not allowed in
 // one.
 func TestMalformedBundles(t *testing.T) {
@@ -66,7 +105,7 @@ func TestMalformedBundles(t *testing.T) {
 	for name, command := range map[string][]byte{
 		"cut short":       whole[:len(whole)-1],
 		"bytes left over": append(slices.Clone(whole), 0),
-		"an increment":    kv.AppendBundle(nil, [][]byte{good, kv.AppendIncrement(nil, by(7, 2, 0), 1, "a", 1)}),
+		"a swap":          kv.AppendBundle(nil, [][]byte{good, kv.AppendSwap(nil, by(7, 2, 0), 1, 0, kv.Pair{Key: "a"})}),
 		"a drop":          kv.AppendBundle(nil, [][]byte{good, kv.AppendDrop(nil, 1)}),
 		"two clients":     kv.AppendBundle(nil, [][]byte{good, setBy(by(8, 1, 0), "a", "1")}),
 		"no commands":     kv.AppendBundle(nil, nil),

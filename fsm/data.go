@@ -127,11 +127,11 @@ func loadDropped(from pebble.Reader, shard sharding.Shard) (ids []uint64, err er
 // entries at or below the current position. Only one goroutine may call it.
 func (d *Data) Apply(entries []Entry) []Result { return d.apply(d, entries) }
 
-// newBatch returns an indexed batch only if an entry reads what an earlier one of the batch may
-// have written, because the index costs a write for each key. Other reads go to Pebble.
+// newBatch returns an indexed batch only if an entry needs one, because the write buffer must be
+// emptied for it, and the index costs a write for each key.
 func (d *Data) newBatch(entries []Entry) (*rowBatch, error) {
-	d.batch = rowBatch{rows: d.batch.rows[:0], entries: d.batch.entries[:0]}
-	if !slices.ContainsFunc(entries, reads) {
+	d.batch = rowBatch{rows: d.batch.rows[:0], entries: d.batch.entries[:0], newest: d.batch.newest}
+	if !slices.ContainsFunc(entries, readsPebble) {
 		d.batch.Batch = d.store.db.NewBatch()
 		return &d.batch, nil
 	}

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"encoding/binary"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -14,6 +15,9 @@ type rowBatch struct {
 	ranges  bool       // it also deletes ranges
 	entries []batchEntry
 	dropped []uint64 // buckets whose ranges it deletes
+
+	newest map[uint32]int // the last of rows[:hashed] with each hash; only filled when a command reads
+	hashed int
 }
 
 // batchEntry tells where the rows of an entry begin.
@@ -66,8 +70,25 @@ func (b *rowBatch) finish(op *pebble.DeferredBatchOp, set bool) error {
 	return op.Finish() // updates the index of an indexed batch
 }
 
+// find returns the value that the batch gives a row, which is nil if it deletes the row.
+func (b *rowBatch) find(hash uint32, key []byte) (value []byte, found bool) {
+	if b.newest == nil {
+		b.newest = make(map[uint32]int)
+	}
+	for ; b.hashed < len(b.rows); b.hashed++ {
+		b.newest[hashRow(b.rows[b.hashed].key[shardBytes:])] = b.hashed
+	}
+	last, ok := b.newest[hash]
+	for i := last; ok && i >= 0; i-- { // continues only if two keys have the same hash
+		if bytes.Equal(b.rows[i].key, key) {
+			return b.rows[i].value, true
+		}
+	}
+	return nil, false
+}
+
 // bufferable reports whether the batch can go into a write buffer: it must consist of single rows,
-// none of them large. A batch that has read rows cannot, because the next one like it would have to
+// none of them large. An indexed batch cannot, because the next one like it would have to
 // move the rows to Pebble.
 func (b *rowBatch) bufferable(share size) bool {
 	if b.Indexed() || b.ranges || b.Len() > share.memory/2 || !sizeOf(b.rows).fits(share) {
@@ -86,7 +107,11 @@ func (b *rowBatch) bufferable(share size) bool {
 // forgetRows releases the memory of the rows, and keeps part of the list for the next batch.
 func (b *rowBatch) forgetRows() {
 	if clear(b.rows); cap(b.rows) > mostBatchRows {
-		b.rows = nil
+		b.rows, b.newest = nil, nil
+	}
+	if b.hashed > 0 {
+		clear(b.newest)
+		b.hashed = 0
 	}
 	b.rows, b.entries = b.rows[:0], b.entries[:0]
 }

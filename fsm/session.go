@@ -29,9 +29,9 @@ const (
 	// maxSessions bounds the memory for sessions: about 16 MiB for clients without an open call.
 	maxSessions = 1 << 16
 
-	// maxAnswers is how many runs of equal results a call may have. Well-behaved calls have one or
-	// two: they are one increment or swap, or a batch whose bucket is dropped meanwhile.
-	maxAnswers = 64
+	// maxAnswers is how many runs of equal results a call may have. Only the increments of a gateway
+	// have more than two: other calls are one increment or swap, or a batch whose bucket is dropped meanwhile.
+	maxAnswers = kv.MaxCallResults
 )
 
 // repeatedRefusal replaces the text of a refusal, because texts are not stored.

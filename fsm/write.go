@@ -177,12 +177,25 @@ func (d *Data) pairKey(bucket uint64, key []byte) []byte {
 
 // readPair reads a pair, including the changes of the batch.
 func (d *Data) readPair(b *rowBatch, at []byte) (Pair, error) {
-	stored, err := row(b, at)
+	stored, err := d.currentRow(b, at)
 	if err != nil || stored == nil {
 		return Pair{}, err
 	}
 	p, err := splitPair(stored)
 	return p.seenAt(d.rec.time), err
+}
+
+// currentRow returns the row of a pair from the batch, the write buffer or Pebble; nil if there is none. It
+// ignores ranges that the batch deletes, because no command reads a bucket that has been dropped.
+func (d *Data) currentRow(b *rowBatch, at []byte) ([]byte, error) {
+	hash := hashRow(at[shardBytes:])
+	if value, found := b.find(hash, at); found {
+		return value, nil
+	}
+	if value, found := d.buffer.find(hash, at); found {
+		return value, nil
+	}
+	return row(d.store.db, at)
 }
 
 // setPair writes a pair. The caller must also store a new expiry (putExpiry).
@@ -195,10 +208,11 @@ func setPair(b *rowBatch, at []byte, version, expiry uint64, value []byte) error
 	return b.finish(op, true)
 }
 
-// reads reports whether an entry's command depends on what earlier entries have written.
-func reads(e Entry) bool {
+// readsPebble reports whether an entry's command reads more than single pairs, so that it needs all rows
+// in Pebble or in an indexed batch.
+func readsPebble(e Entry) bool {
 	switch kv.KindOf(e.Command) {
-	case kv.KindIncrement, kv.KindSwap, kv.KindLast, kv.KindChange, kv.KindLastFor, kv.KindSweep:
+	case kv.KindLast, kv.KindLastFor, kv.KindSweep:
 		return true
 	case kv.KindSplit: // and the child reads what the shard has buffered
 		return !seededbug.On(seededbug.SplitUndrained)

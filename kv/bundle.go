@@ -5,10 +5,16 @@ import (
 	"fmt"
 )
 
-// BundlesWith reports whether two commands may share a bundle. Both must be sets or deletes,
-// because these never read what an earlier command of the same entry wrote. Both must come from the
-// same client, so that a bundle changes only one session.
+// BundlesWith reports whether two commands may share a bundle in every format version. Both must be
+// sets or deletes, because these neither check nor return a version, which all commands of an entry
+// share. Both must come from the same client, so that a bundle changes only one session.
 func BundlesWith(a, b []byte) bool {
+	return KindOf(a) != KindIncrement && KindOf(b) != KindIncrement && BundlesWithIncrements(a, b)
+}
+
+// BundlesWithIncrements is BundlesWith for clusters that have IncrementsVersion, whose bundles may
+// also have increments.
+func BundlesWithIncrements(a, b []byte) bool {
 	clientA, okA := bundles(a)
 	clientB, okB := bundles(b)
 	return okA && okB && clientA == clientB
@@ -17,7 +23,7 @@ func BundlesWith(a, b []byte) bool {
 // bundles reports whether a command may be part of a bundle, and which client sent it.
 func bundles(command []byte) (client uint64, ok bool) {
 	kind := KindOf(command)
-	if kind != KindSet && kind != KindSetFor && kind != KindDelete || len(command) < headerBytes+8 {
+	if kind != KindSet && kind != KindSetFor && kind != KindDelete && kind != KindIncrement || len(command) < headerBytes+8 {
 		return 0, false
 	}
 	return binary.BigEndian.Uint64(command[headerBytes:]), true
@@ -29,7 +35,7 @@ func BundleBytes(commands, bytes int) int {
 	return headerBytes + (1+commands)*binary.MaxVarintLen32 + bytes
 }
 
-// AppendBundle appends a bundle of commands, each of which BundlesWith the others. Each command has
+// AppendBundle appends a bundle of commands, all of which may share one. Each command has
 // its own result, but all share one log entry and therefore one version.
 func AppendBundle(dst []byte, commands [][]byte) []byte {
 	dst = binary.AppendUvarint(AppendHeader(dst, KindBundle), uint64(len(commands)))
@@ -59,8 +65,8 @@ func DecodeBundle(bundle []byte) ([][]byte, error) {
 	commands := make([][]byte, n)
 	for i := range commands {
 		commands[i] = d.Bytes()
-		if d.Err() == nil && !BundlesWith(commands[0], commands[i]) {
-			d.Fail("command %d of %d in a bundle has kind %d, want only sets and deletes of one client", i, n, KindOf(commands[i]))
+		if d.Err() == nil && !BundlesWithIncrements(commands[0], commands[i]) {
+			d.Fail("command %d of %d in a bundle has kind %d, want only sets, deletes and increments of one client", i, n, KindOf(commands[i]))
 		}
 	}
 	return commands, d.Finish()

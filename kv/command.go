@@ -31,7 +31,7 @@ const (
 	KindLast Kind = 7
 	// KindDrop removes a bucket from the shard, which then refuses requests for the bucket.
 	KindDrop Kind = 8
-	// KindBundle is several sets and deletes of one client, applied in order.
+	// KindBundle is several sets, deletes and increments of one client, applied in order.
 	KindBundle Kind = 9
 
 	// From version 3 on:
@@ -117,6 +117,10 @@ type Origin struct {
 // MaxOpenCalls is the maximum number of unacknowledged calls of one session: Seq is at most Acked +
 // MaxOpenCalls. It bounds what a shard stores for each client.
 const MaxOpenCalls = 1024
+
+// MaxCallResults is how many different results a shard remembers of the commands of one call. It refuses
+// further commands.
+const MaxCallResults = 64
 
 // headerBytes is the size of the version and kind.
 const headerBytes = 2

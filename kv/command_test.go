@@ -266,6 +266,11 @@ func TestWhatBundles(t *testing.T) {
 			if got := kv.BundlesWith(one[a], one[b]); got != want {
 				t.Errorf("kinds %d and %d: %v, want %v", a, b, got, want)
 			}
+			newer := slices.Concat(readsNothing, []kv.Kind{kv.KindIncrement})
+			want = slices.Contains(newer, a) && slices.Contains(newer, b)
+			if got := kv.BundlesWithIncrements(one[a], one[b]); got != want {
+				t.Errorf("kinds %d and %d, with increments: %v, want %v", a, b, got, want)
+			}
 		}
 	}
 	other := kv.AppendSet(nil, kv.Origin{Client: origin.Client + 1}, bucket, nil)
@@ -281,7 +286,7 @@ func TestBundlesAreRefused(t *testing.T) {
 	const (
 		del     = "27 02 02 " + originBytes + "00 "
 		another = "27 02 02 0000000000000012 0000000000000022 0000000000000021 00000003 0102030405060708 00"
-		want    = " in a bundle has kind %d, want only sets and deletes of one client"
+		want    = " in a bundle has kind %d, want only sets, deletes and increments of one client"
 	)
 	for _, c := range []struct{ name, bytes, want string }{
 		{"nothing", "", "malformed at byte 0 of 0: u8 needs 1 bytes, 0 are left"},
@@ -292,7 +297,7 @@ func TestBundlesAreRefused(t *testing.T) {
 		{"one command too few", "02 09 02 " + del, "malformed at byte 43 of 43: a varint is cut short or overflows"},
 		{"bytes left over", "02 09 01 " + del + "00", "malformed at byte 43 of 44: 1 bytes are left over"},
 		{"a bundle", "02 09 01 0a 02 09 0000000000000000", "malformed at byte 14 of 14: command 0 of 1" + fmt.Sprintf(want, 9)},
-		{"an increment", "02 09 02 " + del + "0a 02 04 0000000000000011", "malformed at byte 54 of 54: command 1 of 2" + fmt.Sprintf(want, 4)},
+		{"a swap", "02 09 02 " + del + "0a 02 05 0000000000000011", "malformed at byte 54 of 54: command 1 of 2" + fmt.Sprintf(want, 5)},
 		{"two clients", "02 09 02 " + del + another, "malformed at byte 83 of 83: command 1 of 2" + fmt.Sprintf(want, 2)},
 		{"a command of another version", "02 09 01 0a 01 01 0000000000000000", "malformed at byte 14 of 14: command 0 of 1" + fmt.Sprintf(want, 0)},
 		{"a command cut short", "02 09 02 " + del + "09 02 02 00000000000000 00", "malformed at byte 53 of 54: command 1 of 2" + fmt.Sprintf(want, 2)},
@@ -615,7 +620,7 @@ func FuzzBundle(f *testing.F) {
 			t.Fatalf("%x, appended again %x, reads as %x, %v, want %x", bundle, again, twice, err, commands)
 		}
 		for _, c := range commands {
-			if !kv.BundlesWith(commands[0], c) {
+			if !kv.BundlesWithIncrements(commands[0], c) {
 				t.Fatalf("%x is in a bundle with %x", c, commands[0])
 			}
 		}

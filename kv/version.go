@@ -18,7 +18,7 @@ import (
 //	4  the map can have split shards
 //	5  several shards can move at once; a cluster can have more than 64 nodes and 256 shards; a new
 //	   shard's state may be only in its parent's log
-//	6  buckets can be ordered, and stores have their indexes
+//	6  buckets can be ordered, and stores have their indexes; bundles can contain increments
 const (
 	FirstVersion  = 1
 	NewestVersion = 6
@@ -36,6 +36,8 @@ const (
 	GrowthVersion = 5
 	// OrderedVersion is the first version with ordered buckets.
 	OrderedVersion = 6
+	// IncrementsVersion is the first version whose bundles can contain increments.
+	IncrementsVersion = 6
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue

@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/jepsen/failpoint"
 	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 // enqueueTimeout is how long a proposal waits for Raft's queue before it is refused as not applied.
@@ -47,7 +48,7 @@ func (r *Replica) Propose(ctx context.Context, commands [][]byte) (wait func(con
 		return nil, errBusy
 	}
 	r.pending.Add(1) // before raft is loaded: Close waits for pending proposals
-	entries := bundled(commands)
+	entries := bundled(commands, r.bundlingRule(commands))
 	given := 0
 	group := r.raft.Load()
 	for start := time.Now(); group != nil && given < len(entries); given++ {
@@ -72,14 +73,25 @@ func (r *Replica) Propose(ctx context.Context, commands [][]byte) (wait func(con
 	return p.Wait, nil
 }
 
-// bundled packs commands into entries: consecutive commands share an entry if kv.BundlesWith allows
+// bundlingRule returns which of the commands may share an entry in this cluster.
+func (r *Replica) bundlingRule(commands [][]byte) func(a, b []byte) bool {
+	isIncrement := func(c []byte) bool { return kv.KindOf(c) == kv.KindIncrement }
+	if len(commands) > 1 && slices.ContainsFunc(commands, isIncrement) && r.cfg.Supports(kv.IncrementsVersion) == nil {
+		return kv.BundlesWithIncrements
+	}
+	return kv.BundlesWith
+}
+
+// bundled packs commands into entries: consecutive commands share an entry if the rule allows
 // it. The overhead of an entry in Raft's channels, records and messages is far greater than the
 // cost of a small command.
-func bundled(commands [][]byte) []entry {
-	entries := make([]entry, 0, 1)
+func bundled(commands [][]byte, mayShare func(a, b []byte) bool) []entry {
+	entries, incremented := make([]entry, 0, 1), incrementedKeys{}
 	for len(commands) > 0 {
 		first, n, size := commands[0], 1, len(commands[0])
-		for n < len(commands) && kv.BundlesWith(first, commands[n]) && kv.BundleBytes(n+1, size+len(commands[n])) <= kv.MaxCommandBytes {
+		clear(incremented)
+		incremented.add(first)
+		for n < len(commands) && mayShare(first, commands[n]) && kv.BundleBytes(n+1, size+len(commands[n])) <= kv.MaxCommandBytes && incremented.add(commands[n]) {
 			size += len(commands[n])
 			n++
 		}
@@ -91,6 +103,26 @@ func bundled(commands [][]byte) []entry {
 		commands = commands[n:]
 	}
 	return entries
+}
+
+// incrementedKeys has the hashes of the keys that an entry increments. A second increment of a key begins
+// another entry: watchers see both sums, so each needs its own version.
+type incrementedKeys map[uint64]bool
+
+// add returns false if the command increments one of the keys again.
+func (k incrementedKeys) add(command []byte) bool {
+	if kv.KindOf(command) != kv.KindIncrement {
+		return true
+	}
+	w, err := kv.DecodeWrite(command)
+	if err != nil {
+		return false
+	}
+	key, _, _ := w.Next()
+	hash := sharding.Hash(w.Bucket, key)
+	again := k[hash]
+	k[hash] = true
+	return !again
 }
 
 // await sends the results of an entry's commands.

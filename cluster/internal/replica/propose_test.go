@@ -71,7 +71,7 @@ func TestCommandsShareEntries(t *testing.T) {
 	} {
 		var got []int
 		var back [][]byte
-		for _, e := range bundled(c.commands) {
+		for _, e := range bundled(c.commands, kv.BundlesWith) {
 			got = append(got, e.commands)
 			commands := [][]byte{e.data}
 			if e.commands > 1 {
@@ -86,6 +86,26 @@ func TestCommandsShareEntries(t *testing.T) {
 		}
 		if !slices.Equal(got, c.want) || !slices.EqualFunc(back, c.commands, bytes.Equal) {
 			t.Errorf("%s: entries of %d commands, want %d, all of them in order", c.name, got, c.want)
+		}
+	}
+}
+
+// Replicas of older versions would refuse a bundle with increments, and so end up with another state. No entry
+// increments a key twice.
+func TestIncrementsShareEntriesOnlyInNewClusters(t *testing.T) {
+	var commands [][]byte
+	for _, key := range []string{"a", "b", "c", "b", "a"} {
+		commands = append(commands, kv.AppendIncrement(nil, kv.Origin{}, 1, key, 1))
+	}
+	for cluster, want := range map[int]int{kv.IncrementsVersion - 1: 5, kv.IncrementsVersion: 2} {
+		r := &Replica{cfg: &Config{Supports: func(version int) error {
+			if version > cluster {
+				return kv.ErrInvalid
+			}
+			return nil
+		}}}
+		if got := len(bundled(commands, r.bundlingRule(commands))); got != want {
+			t.Errorf("version %d: %d entries, want %d", cluster, got, want)
 		}
 	}
 }

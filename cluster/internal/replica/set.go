@@ -40,6 +40,7 @@ type Config struct {
 	Confirmer     *readindex.Confirmer
 	Founded       func() *datadir.Founding // the founding of the node's cluster
 	FormatVersion func() int               // the one that a program must support to open the data directory
+	Supports      func(version int) error  // returns nil if the cluster has this format version
 	MetaApplied   func()                   // called after the catalogue may have changed
 	Fatal         func(error)              // stops the node after a failed write
 	Logger        *slog.Logger
