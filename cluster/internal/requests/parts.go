@@ -10,6 +10,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
 )
 
 // serveParts serves this node's parts of a batch. An error means that the request was malformed and
@@ -79,6 +80,27 @@ func takeAnswerBuffer() []byte {
 		return *b
 	}
 	return nil
+}
+
+// readBuffer returns a buffer for the answer to a read. Answers to this node's own gateways are never
+// recycled, so a new buffer has room for values like those of the last read.
+func (s *Server) readBuffer(q *wire.Request) []byte {
+	if b := takeAnswerBuffer(); b != nil || q.Op != wire.OpGet {
+		return b
+	}
+	keys := 0
+	for i := range q.Parts {
+		keys += len(q.Parts[i].Keys)
+	}
+	size := keys * int(s.bytesPerKey.Load())
+	return make([]byte, 0, min(size+size/16, transport.LargeAnswer))
+}
+
+// noteAnswerSize remembers the size of an answer for readBuffer.
+func (s *Server) noteAnswerSize(q *wire.Request, p *page) {
+	if q.Op == wire.OpGet && p.keys > 0 {
+		s.bytesPerKey.Store(int32(min(p.Len()/p.keys+1, transport.LargeAnswer)))
+	}
 }
 
 // Release recycles the buffer of an answer that the transport has sent (transport.Config.Release).

@@ -3,14 +3,11 @@ package requests
 import (
 	"context"
 	"errors"
-	"fmt"
-	"sync"
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -67,9 +64,10 @@ func (s *Server) serveReads(ctx context.Context, q *wire.Request, t *timing) []b
 		near, done = context.WithTimeout(ctx, followerWait) // shared by all parts
 		defer done()
 	}
-	p := page{AnswerWriter: wire.NewAnswer(takeAnswerBuffer(), nil, len(q.Parts)), reservation: reservation{budget: s.cfg.Answers}, memory: transport.MemoryOf(ctx)}
+	p := page{AnswerWriter: wire.NewAnswer(s.readBuffer(q), nil, len(q.Parts)), reservation: reservation{budget: s.cfg.Answers}, memory: transport.MemoryOf(ctx)}
 	defer func() {
 		t.done = p.keys
+		s.noteAnswerSize(q, &p)
 		p.end()
 	}()
 	for i := range reads {
@@ -91,44 +89,6 @@ func (s *Server) beforeSplit(r Replica, shard sharding.Shard) bool {
 func (rd *readPart) refuse(a wire.PartAnswer) {
 	a.Shard = rd.part.Shard
 	rd.answer = &a
-}
-
-// askLeaders gets the read indexes of shards that other nodes lead, with one message to each of
-// these nodes.
-func (s *Server) askLeaders(ctx context.Context, following []*readPart, level kv.Level) {
-	if len(following) == 0 || seededbug.On(seededbug.ReadOwnReplica) {
-		return
-	}
-	byLeader := make(map[sharding.NodeID][]*readPart)
-	for _, rd := range following {
-		leader := rd.r.Leader()
-		byLeader[leader] = append(byLeader[leader], rd)
-	}
-	var all sync.WaitGroup
-	for leader, reads := range byLeader {
-		all.Go(func() { s.askLeader(ctx, leader, reads, level) })
-	}
-	all.Wait()
-}
-
-func (s *Server) askLeader(ctx context.Context, leader sharding.NodeID, reads []*readPart, level kv.Level) {
-	shards := make([]sharding.Shard, len(reads))
-	for i, rd := range reads {
-		shards[i] = rd.part.Shard
-	}
-	ctx, done := context.WithTimeout(ctx, peer.ElectionTimeout)
-	defer done()
-	indexes, err := s.cfg.Peers.ReadIndexes(ctx, leader, shards, level)
-	for i, rd := range reads {
-		switch {
-		case err != nil:
-			rd.refuse(refusal(kv.CodeUnavailable, fmt.Errorf("leader %s of shard %d: %w", leader, rd.part.Shard, err)))
-		case indexes[i].Code != kv.CodeOK:
-			rd.refuse(wire.PartAnswer{Verdict: wire.Verdict{Status: wire.StatusNotLeader, Leader: indexes[i].Leader}})
-		default:
-			rd.index = indexes[i].Index
-		}
-	}
 }
 
 // read waits until the replica has applied the read index, and answers the part.

@@ -63,7 +63,10 @@ type Server struct {
 	slow    *rate.Limiter // limits log lines about slow requests
 	watches *watchPace
 	scans   scans
+	indexes indexRequests
 	ages    sync.Map // Replica → *freshness
+
+	bytesPerKey atomic.Int32 // in the last answer to a get-many
 
 	mapUpdated signal.Flag // raised whenever the map is replaced
 
@@ -72,7 +75,9 @@ type Server struct {
 
 // New returns a Server. Run must be running while it serves requests.
 func New(cfg Config) *Server {
-	return &Server{cfg: cfg, slow: rate.NewLimiter(slowPerSecond, slowAtOnce), watches: newWatchPace(), mapUpdated: cfg.Peers.Updates()}
+	s := &Server{cfg: cfg, slow: rate.NewLimiter(slowPerSecond, slowAtOnce), watches: newWatchPace(), mapUpdated: cfg.Peers.Updates()}
+	s.indexes.Run, s.indexes.AtOnce, s.indexes.Patience = s.requestIndexes, 1, indexPatience
+	return s
 }
 
 // Close ends all scans.
