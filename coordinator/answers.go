@@ -154,7 +154,10 @@ func (b *batch) handleWritePart(p *part, a *wire.PartAnswer, refusedTogether boo
 			switch {
 			case b.call.counts:
 				b.call.value += r.Value // each command reports its value once
-			case len(p.sent[n].positions) > 0:
+			case len(p.sent[n].positions) == 0:
+			case b.call.sums != nil:
+				b.call.sums[p.sent[n].positions[0]] = int64(r.Value)
+			default:
 				b.call.value = r.Value
 			}
 		case finalResult(r):

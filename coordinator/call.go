@@ -34,6 +34,8 @@ type call struct {
 	value   uint64       // of an applied increment, swap or change; of a remove: the number of keys deleted so far
 	refusal error        // of the first command that the state machine refused
 
+	deltas, sums []int64 // by position, of several increments; only with a Coordinator
+
 	began       time.Time
 	session     *Session // that has numbered the call
 	held        bool     // by its session, for a Retry

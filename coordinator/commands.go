@@ -55,10 +55,10 @@ func (k *packer) pack() {
 		k.change()
 		return
 	}
-	for _, i := range k.part.positions {
+	for n, i := range k.part.positions {
 		switch {
 		case w.Op == wire.OpIncrement:
-			k.add(kv.AppendIncrement(nil, k.origin(), w.Bucket, w.Keys[i], w.Delta), []int{i})
+			k.increment(n)
 		case w.Op == wire.OpDelete || w.Op == wire.OpRemove:
 			k.gather(i, len(w.Keys[i]))
 			k.keys = append(k.keys, w.Keys[i])
@@ -120,6 +120,17 @@ func (k *packer) flush() {
 	}
 	k.add(bytes, k.positions)
 	k.pairs, k.keys, k.changes, k.positions, k.size = k.pairs[:0], k.keys[:0], k.changes[:0], nil, 0
+}
+
+// increment makes the command for the n-th key of the part.
+func (k *packer) increment(n int) {
+	w, i := k.call, k.part.positions[n]
+	delta := w.Delta
+	if w.deltas != nil {
+		delta = w.deltas[i]
+	}
+	bytes := make([]byte, 0, len(w.Keys[i])+kv.CommandOverhead)
+	k.add(kv.AppendIncrement(bytes, k.origin(), w.Bucket, w.Keys[i], delta), k.part.positions[n:n+1:n+1])
 }
 
 // removals returns the changes that delete keys.

@@ -11,6 +11,7 @@
 //	   ├─ batch.exchange (exchange.go) one request to each node, in parallel; small writes share some (groupedwrites.go)
 //	   └─ batch.handleAnswer (answers.go) records what is done and what the next round must repeat
 //
+// A gateway's small writes first pass a GroupedWriter (groupedwriter.go), which combines them into one call per shard.
 // A read begins in reader.go and takes the same path. Package wire defines the messages. Through
 // (through.go) replaces a Coordinator in clients that let a node coordinate their batches, which it
 // does in servebatch.go. Relay (relay.go) serves clients that don't know about split shards. AskLeader (leader.go) sends requests that aren't batches to a shard's

@@ -151,11 +151,15 @@ func (s *Session) Retry(ctx context.Context, failed error) (value int64, err err
 
 // do executes a new call.
 func (s *Session) do(ctx context.Context, r wire.BatchRequest) (value uint64, err error) {
-	size := r.Size()
-	if size == 0 {
+	return s.start(ctx, &call{BatchRequest: r})
+}
+
+// start executes a call that has only its contents set.
+func (s *Session) start(ctx context.Context, w *call) (value uint64, err error) {
+	if w.size = w.Size(); w.size == 0 {
 		return 0, nil
 	}
-	w := &call{BatchRequest: r, size: size, began: time.Now(), known: make([]wire.State, size)}
+	w.began, w.known = time.Now(), make([]wire.State, w.size)
 	ctx, done := context.WithDeadline(ctx, w.began.Add(retryWindow))
 	defer done()
 	if err := s.begin(ctx, w); err != nil {

@@ -135,10 +135,6 @@ func (p *pipeline) check(replies []any, failed error) (outcomes [kv.OutcomeAppli
 // partlyApplied matches the error of an MSET that has set some of its keys. It does not say which ones.
 var partlyApplied = regexp.MustCompile(`keys: [1-9]\d* applied`)
 
-// errStranger replaces LOADING for a command of more than ten words: a node that does not know the users, as during
-// the upgrade to the first format with users, applies the limits for unauthenticated clients.
-const errStranger = redisError("ERR Protocol error: unauthenticated multibulk length")
-
 // outcomeOf returns what a reply, or the error in its place, says about a command. It returns errors that no fault
 // explains.
 func outcomeOf(reply any) (kv.Outcome, error) {
@@ -148,8 +144,6 @@ func outcomeOf(reply any) (kv.Outcome, error) {
 	switch err, failed := reply.(error); {
 	case !failed:
 		return kv.OutcomeApplied, nil
-	case errors.Is(err, errStranger):
-		return kv.OutcomeNotApplied, nil
 	case !explained(err):
 		return kv.OutcomeUnknown, err
 	case errors.Is(err, kv.ErrUnknown), partlyApplied.MatchString(err.Error()):

@@ -20,7 +20,7 @@ func TestOutcomesOfPipelinedCommands(t *testing.T) {
 	}
 	for reply, want := range map[any]kv.Outcome{
 		"OK": kv.OutcomeApplied, nil: kv.OutcomeApplied, mayHave: kv.OutcomeUnknown,
-		kv.ErrUnknown: kv.OutcomeUnknown, kv.ErrUnavailable: kv.OutcomeNotApplied, errStranger: kv.OutcomeNotApplied,
+		kv.ErrUnknown: kv.OutcomeUnknown, kv.ErrUnavailable: kv.OutcomeNotApplied,
 		mset(kv.OutcomeNotApplied):                       kv.OutcomeNotApplied,
 		mset(kv.OutcomeNotApplied, kv.OutcomeNotApplied): kv.OutcomeNotApplied,
 		mset(kv.OutcomeNotApplied, kv.OutcomeApplied):    kv.OutcomeUnknown,

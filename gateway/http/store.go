@@ -73,7 +73,7 @@ func Over(c *coordinator.Coordinator) Store {
 			}
 			return c.Reading(level, aged)
 		},
-		Write: sessions, Change: sessions, Buckets: c,
+		Write: coordinator.GroupWrites(c, sessions), Change: sessions, Buckets: c,
 		Watch: func(ctx context.Context, o coordinator.WatchOptions) (Watcher, error) {
 			return c.Watch(ctx, o)
 		},

@@ -22,6 +22,19 @@ func (s *Server) open() bool {
 // known reports whether the client is authenticated or need not be.
 func (c *conn) known() bool { return c.client.user != "" || c.s.open() }
 
+// authError returns why a client must not send commands yet, or nil if it is known.
+func (c *conn) authError() error {
+	anonymous := c.s.cfg.Anonymous
+	loading := anonymous != nil && errors.Is(anonymous.Allows(c.s.cfg.Databases[c.db], false), kv.ErrUnavailable)
+	switch {
+	case c.known(): // not earlier: loading may have ended meanwhile
+		return nil
+	case loading:
+		return errLoading
+	}
+	return errNoAuth
+}
+
 // usesDatabase reports whether a command depends on the selected database.
 func (q *command) usesDatabase() bool { return q.keys != noKey || q.stores }
 

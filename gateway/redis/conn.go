@@ -31,7 +31,7 @@ type conn struct {
 	raw          net.Conn
 	net          net.Conn // raw, or a TLS connection over it
 	began        time.Time
-	unknownSince time.Time // when it connected, or when RESET ended its authentication
+	unknownSince time.Time // when it connected, or was last known
 
 	in    reader
 	out   reply
@@ -64,7 +64,7 @@ func newConn(s *Server, raw net.Conn) *conn {
 	c := &conn{s: s, id: s.counts.lastClient.Add(1), raw: raw, net: raw, began: time.Now()}
 	c.unknownSince = c.began
 	c.in = reader{
-		src: arrivals{c}, budget: &s.budget,
+		src: arrivals{c}, budget: &s.budget, authError: c.authError,
 		maxValue: s.cfg.Limits.ValueBytes, maxBytes: s.cfg.Limits.BatchBytes + maxBatchLines,
 	}
 	c.pipeline.c = c
@@ -108,7 +108,7 @@ func (c *conn) serve() {
 func (c *conn) answerArrived() error {
 	for n, wait := 0, true; n < maxPipeline && !c.closing; n++ {
 		if c.in.left == 0 {
-			c.in.known = c.known()
+			c.updateKnown()
 		}
 		q, ok, err := c.next(wait)
 		if err != nil || !ok {
@@ -120,6 +120,15 @@ func (c *conn) answerArrived() error {
 		}
 	}
 	return c.pipeline.execute()
+}
+
+// updateKnown decides which limits apply to the next command. A client that was known has the full time to authenticate.
+func (c *conn) updateKnown() {
+	known := c.known()
+	if c.in.known && !known {
+		c.unknownSince = time.Now()
+	}
+	c.in.known = known
 }
 
 // next returns the next command. While it waits, it sends messages.

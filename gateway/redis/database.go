@@ -145,12 +145,15 @@ func (l *lazyStore) SetManyFor(ctx context.Context, bucket uint64, pairs []kv.Pa
 	return l.to.Write.SetManyFor(ctx, id, pairs, ttl)
 }
 
-func (l *lazyStore) Increment(ctx context.Context, bucket uint64, key string, delta int64) (int64, error) {
+func (l *lazyStore) IncrementEach(ctx context.Context, bucket uint64, each []coordinator.Increment) {
 	id, err := l.create(ctx, bucket)
-	if err != nil {
-		return 0, err
+	if err == nil {
+		l.to.Write.IncrementEach(ctx, id, each)
+		return
 	}
-	return l.to.Write.Increment(ctx, id, key, delta)
+	for i := range each {
+		each[i].Err = err
+	}
 }
 
 func (l *lazyStore) Remove(ctx context.Context, bucket uint64, keys []string) (removed int, err error) {

@@ -144,7 +144,13 @@ func (m *memoryStore) SetManyFor(_ context.Context, _ uint64, pairs []kv.Pair, t
 	return nil
 }
 
-func (m *memoryStore) Increment(_ context.Context, _ uint64, key string, delta int64) (int64, error) {
+func (m *memoryStore) IncrementEach(_ context.Context, _ uint64, each []coordinator.Increment) {
+	for i, n := range each {
+		each[i].Sum, each[i].Err = m.increment(n.Key, n.Delta)
+	}
+}
+
+func (m *memoryStore) increment(key string, delta int64) (int64, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r, ok := m.row(key)

@@ -10,7 +10,7 @@ import (
 func Over(c *coordinator.Coordinator, level kv.Level) Store {
 	sessions, read := c.NewSessions(), coordinator.GroupReads(c.Reading(level, nil))
 	return Store{
-		Read: read, State: read, Search: c, Write: sessions, Change: sessions, Buckets: c, Changes: c,
+		Read: read, State: read, Search: c, Write: coordinator.GroupWrites(c, sessions), Change: sessions, Buckets: c, Changes: c,
 		Replicas: func() int { return replicas(c.Map()) },
 		Map:      c.Map,
 	}

@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// firstBuffer holds many commands of ordinary size. Ten thousand idle connections use 40 MiB.
+	// firstBuffer holds many commands of ordinary size. Ten thousand idle connections use 40 MiB, unless
+	// they have sent larger commands or pipelines.
 	firstBuffer = 4 << 10
 	// keptBuffer is the largest buffer that a connection keeps between commands.
 	keptBuffer = 64 << 10
@@ -52,11 +53,12 @@ type span struct{ from, to int }
 // reader reads commands: arrays of bulk strings, or lines. It allocates at most twice as much as has arrived, whatever
 // lengths a client announces.
 type reader struct {
-	src      io.Reader
-	budget   *memory.Budget
-	known    bool // the client is authenticated, so the smaller limits don't apply
-	maxValue int  // longest argument
-	maxBytes int  // largest command
+	src       io.Reader
+	budget    *memory.Budget
+	known     bool         // the client is authenticated, so the smaller limits don't apply
+	authError func() error // why the client is not known now; may be nil
+	maxValue  int          // longest argument
+	maxBytes  int          // largest command
 
 	buf   []byte   // received bytes that are not consumed yet
 	begin int      // start of the current command in buf
@@ -65,6 +67,8 @@ type reader struct {
 	bulk  int      // length of the next argument; -1 if unknown
 	spans []span   // the arguments so far
 	taken [][]byte // backing array for the arguments of commands since the last wait
+
+	filled bool // the last read filled the buffer
 
 	refused error // reason for skipping the current command
 	skip    int   // bytes to skip
@@ -107,10 +111,11 @@ func (r *reader) parse() (request, bool, error) {
 			return request{}, false, err
 		case n > maxArguments:
 			return request{}, false, protocolError("invalid multibulk length")
-		case n > maxStrangerArguments && !r.known:
-			return request{}, false, protocolError("unauthenticated multibulk length")
 		}
 		r.left, r.bulk, r.spans, r.refused = max(n, 0), -1, r.spans[:0], nil
+		if n > maxStrangerArguments && !r.allowsLongCommand() {
+			return request{}, false, protocolError("unauthenticated multibulk length")
+		}
 	}
 	for r.left > 0 {
 		if ok, err := r.argument(); !ok || err != nil {
@@ -121,6 +126,20 @@ func (r *reader) parse() (request, bool, error) {
 		return request{refused: r.refused}, true, nil
 	}
 	return r.take(), true, nil
+}
+
+// allowsLongCommand reports whether the connection survives a command above the limits for strangers. While the node does not
+// know whether the client must authenticate, the command is skipped and refused.
+func (r *reader) allowsLongCommand() bool {
+	if r.known || r.authError == nil {
+		return r.known
+	}
+	err := r.authError() // known may date from before a long wait for this command
+	if r.known = err == nil; errors.Is(err, errLoading) {
+		r.refuse(err)
+		return true
+	}
+	return r.known
 }
 
 // take returns the complete command.
@@ -150,7 +169,7 @@ func (r *reader) argument() (ok bool, err error) {
 			return false, err
 		case n < 0 || n > maxSkipped:
 			return false, protocolError("invalid bulk length")
-		case n > maxStrangerBytes && !r.known:
+		case n > maxStrangerBytes && !r.allowsLongCommand():
 			return false, protocolError("unauthenticated bulk length")
 		}
 		r.bulk = n
@@ -275,6 +294,7 @@ func (r *reader) fill() error {
 	}
 	n, err := r.src.Read(r.buf[len(r.buf):cap(r.buf)])
 	r.buf = r.buf[:len(r.buf)+n]
+	r.filled = len(r.buf) == cap(r.buf)
 	if n > 0 {
 		return nil // a permanent error will return
 	}
@@ -301,6 +321,8 @@ func (r *reader) makeRoom() bool {
 	case cap(r.buf) == 0:
 		r.buf = make([]byte, 0, firstBuffer)
 	case len(r.buf) == cap(r.buf):
+		return r.grow()
+	case r.filled && cap(r.buf) < keptBuffer: // a pipeline did not fit, and each part of it costs a round of writes
 		return r.grow()
 	}
 	return true

@@ -100,6 +100,28 @@ func TestReaderTakesWhatArrives(t *testing.T) {
 	}
 }
 
+// TestReaderGrowsForPipelines: a pipeline that is larger than the first buffer is soon read at once.
+func TestReaderGrowsForPipelines(t *testing.T) {
+	pipeline := strings.Repeat(Encode("SET", "a", strings.Repeat("x", 256)), 16)
+	r := newReader(nil, true)
+	for round := range 2 {
+		r.src = strings.NewReader(pipeline)
+		waits := 0
+		for commands := 0; commands < 16; commands++ {
+			if _, ok, _ := r.next(false); ok {
+				continue
+			}
+			if _, _, err := r.next(true); err != nil {
+				t.Fatal(err)
+			}
+			waits++
+		}
+		if want := 2 - round; waits != want {
+			t.Errorf("pipeline %d was read in %d parts, want %d", round+1, waits, want)
+		}
+	}
+}
+
 // TestReaderOverBudget: without memory, a command is refused, and the next one works.
 func TestReaderOverBudget(t *testing.T) {
 	r := newReader(strings.NewReader(Encode("SET", "a", strings.Repeat("x", 1<<20))+Encode("PING")), true)

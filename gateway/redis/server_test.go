@@ -197,9 +197,14 @@ func TestUsers(t *testing.T) {
 	})
 	const noAuth, wrong = "-NOAUTH Authentication required.", "-WRONGPASS invalid username-password pair or user is disabled."
 	w := dial(t, s.Addr().String())
-	w.expect("get a\r\n", "-LOADING the node has just started and does not know the cluster's users yet")
+	const loading = "-LOADING the node has just started and does not know the cluster's users yet"
+	manyWords, longWord := encode(strings.Fields("exists a b c d e f g h i j k")...), encode("exists", strings.Repeat("x", 20_000))
+	w.expect("get a\r\n"+manyWords+longWord, loading, loading, loading)
+	idle := dial(t, s.Addr().String())
+	idle.expect("get a\r\n", loading)
 	w.expect("multi\r\n", "+OK") // so that what follows is not run alone
 	strangers.state.Store(1)
+	idle.expect(manyWords, ":0")
 	w.expect("set a 1\r\nexec\r\n", "+QUEUED", "*1\r\n+OK")
 	w.expect("set a 1\r\nauth default x\r\nauth x\r\n", "+OK", "+OK",
 		"-ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?")

@@ -44,7 +44,7 @@ type searches interface {
 
 type writes interface {
 	SetManyFor(ctx context.Context, bucket uint64, pairs []kv.Pair, ttl time.Duration) error
-	Increment(ctx context.Context, bucket uint64, key string, delta int64) (int64, error)
+	IncrementEach(ctx context.Context, bucket uint64, each []coordinator.Increment)
 	Remove(ctx context.Context, bucket uint64, keys []string) (removed int, err error)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -101,7 +102,19 @@ func (p *pipeline) write(ctx context.Context, bucket uint64) {
 		}
 		p.groups[o.group].ops = append(p.groups[o.group].ops, o)
 	}
-	atOnce(p.groups, func(g *writeGroup) { p.writeGroup(ctx, bucket, g) })
+	var jobs []func()
+	var increments []*writeGroup // they share a call
+	for i := range p.groups {
+		if g := &p.groups[i]; g.kind == addsNumber {
+			increments = append(increments, g)
+		} else {
+			jobs = append(jobs, func() { p.writeGroup(ctx, bucket, g) })
+		}
+	}
+	if increments != nil {
+		jobs = append(jobs, func() { p.increment(ctx, bucket, increments) })
+	}
+	atOnce(jobs, func(job *func()) { (*job)() })
 	for i := range answers {
 		out.b = append(out.b, answers[i].b...)
 	}
@@ -128,8 +141,6 @@ func (p *pipeline) writeGroup(ctx context.Context, bucket uint64, g *writeGroup)
 	switch g.kind {
 	case setsPairs:
 		p.set(ctx, bucket, g.ttl, g.ops)
-	case addsNumber:
-		p.increment(ctx, bucket, g)
 	case removesKeys:
 		p.remove(ctx, bucket, g.ops[0])
 	default:
@@ -137,11 +148,10 @@ func (p *pipeline) writeGroup(ctx context.Context, bucket uint64, g *writeGroup)
 	}
 }
 
-// set sets the pairs of several commands. Other connections could share its requests: the store only needs the bucket,
-// the TTL and the pairs, and each command only the outcomes of its own pairs.
+// set sets the pairs of several commands, each of which gets the outcomes of its own pairs.
 func (p *pipeline) set(ctx context.Context, bucket uint64, ttl time.Duration, ops []*operation) {
 	c := p.c
-	var pairs []kv.Pair
+	pairs := make([]kv.Pair, 0, ops[len(ops)-1].to-ops[0].from)
 	for _, o := range ops {
 		value := o.cmd.blindWrite(o.args).first
 		for _, key := range p.keys[o.from:o.to] {
@@ -185,21 +195,35 @@ func errorOf(batch *kv.BatchError, outcomes []kv.Outcome) error {
 	return &kv.BatchError{Op: batch.Op, Outcomes: outcomes, Err: batch.Err}
 }
 
-// increment adds the sum of the commands' numbers, and replies to each as if it had run alone.
-func (p *pipeline) increment(ctx context.Context, bucket uint64, g *writeGroup) {
-	sum, err := p.c.s.cfg.Store.Write.Increment(ctx, bucket, p.keys[g.ops[0].from], g.delta)
-	sum -= g.delta
-	for _, o := range g.ops {
-		sum += o.cmd.blindWrite(o.args).delta
-		switch {
-		case errors.Is(err, kv.ErrInvalid): // not a number, or an overflow: reading the value tells which, and for which commands
-			p.change(ctx, bucket, o)
-		case err != nil:
-			p.c.fail(o.out, err)
-		default:
-			o.out.integer(sum)
+// increment adds to each group's key the sum of its commands' numbers, and replies to each command as if it had run
+// alone.
+func (p *pipeline) increment(ctx context.Context, bucket uint64, groups []*writeGroup) {
+	each := make([]coordinator.Increment, len(groups))
+	for i, g := range groups {
+		each[i] = coordinator.Increment{Key: p.keys[g.ops[0].from], Delta: g.delta}
+	}
+	p.c.s.cfg.Store.Write.IncrementEach(ctx, bucket, each)
+	var refused []*writeGroup
+	for i, g := range groups {
+		sum, err := each[i].Sum-g.delta, each[i].Err
+		// Not a number, or an overflow: reading the value tells which, and for which commands.
+		if errors.Is(err, kv.ErrInvalid) && !errors.Is(err, kv.ErrUnknown) {
+			refused = append(refused, g)
+			continue
+		}
+		for _, o := range g.ops {
+			if sum += o.cmd.blindWrite(o.args).delta; err != nil {
+				p.c.fail(o.out, err)
+			} else {
+				o.out.integer(sum)
+			}
 		}
 	}
+	atOnce(refused, func(g **writeGroup) {
+		for _, o := range (*g).ops {
+			p.change(ctx, bucket, o)
+		}
+	})
 }
 
 func (p *pipeline) remove(ctx context.Context, bucket uint64, o *operation) {

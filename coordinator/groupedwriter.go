@@ -1,0 +1,113 @@
+package coordinator
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/kv"
+)
+
+// A call with one pair costs about as much as one with fifty: its number, its command, its timers and its
+// answer. So a gateway turns the small writes of all its clients into one call for each shard
+// (decision 0038). These calls begin together, so that they share frames and syncs, but each has its own
+// request: a shard without a majority holds up only the writes that have a key in it.
+
+const (
+	// fewWriters is how many callers write without waiting for each other.
+	fewWriters = 3
+	// wavePatience is the longest that a write waits for others.
+	wavePatience = 5 * time.Millisecond
+	// mostIncrements is how many increments one call may have, because a shard remembers only so many
+	// results of a call.
+	mostIncrements = kv.MaxCallResults
+)
+
+// GroupedWriter provides the write methods of Sessions for a gateway, whose clients write one or a few keys each. It
+// combines their sets and increments. Its errors cannot be retried. It is safe for concurrent use, and its
+// goroutines end with the calls that they serve.
+type GroupedWriter struct {
+	*Sessions
+	c     *Coordinator
+	waves group.Waves[portionKey, *portion]
+}
+
+// GroupWrites returns a GroupedWriter that uses sessions of c.
+func GroupWrites(c *Coordinator, s *Sessions) *GroupedWriter {
+	g := &GroupedWriter{Sessions: s, c: c}
+	g.waves.Run, g.waves.Few, g.waves.Patience = g.writePortions, fewWriters, wavePatience
+	return g
+}
+
+// Increment is an increment of one key, and its result.
+type Increment struct {
+	Key   string
+	Delta int64
+
+	Sum int64
+	Err error
+}
+
+// SetManyFor is Sessions.SetManyFor.
+func (g *GroupedWriter) SetManyFor(ctx context.Context, bucket uint64, pairs []kv.Pair, ttl time.Duration) (err error) {
+	alone := func() { err = g.Sessions.SetManyFor(ctx, bucket, pairs, ttl) }
+	size := 0
+	for i := range pairs {
+		size += len(pairs[i].Key) + len(pairs[i].Value)
+	}
+	valid := len(pairs) > 0 && g.c.cfg.Limits.CheckPairs(pairs) == nil && (ttl == 0 || kv.CheckTTL(ttl) == nil)
+	if !valid || size > maxGroupedBytes || !g.mayWait(ctx) {
+		alone()
+		return err
+	}
+	key := portionKey{op: wire.OpSet, bucket: bucket, ttl: ttl}
+	if ttl != 0 {
+		key.op = wire.OpSetFor
+	}
+	var parts []group.Part[portionKey, *portion]
+	g.waves.Do(ctx, alone, func() []group.Part[portionKey, *portion] {
+		parts = g.divide(ctx, key, portion{pairs: pairs}, len(pairs), func(i int) string { return pairs[i].Key })
+		return parts
+	})
+	if parts == nil {
+		return err
+	}
+	return setError(key.op, pairs, parts)
+}
+
+// Increment is Sessions.Increment.
+func (g *GroupedWriter) Increment(ctx context.Context, bucket uint64, key string, delta int64) (int64, error) {
+	one := []Increment{{Key: key, Delta: delta}}
+	g.IncrementEach(ctx, bucket, one)
+	return one[0].Sum, one[0].Err
+}
+
+// IncrementEach makes independent increments, in any order, and sets the result of each as Increment
+// would return it.
+func (g *GroupedWriter) IncrementEach(ctx context.Context, bucket uint64, each []Increment) {
+	invalid := func(n Increment) bool { return g.c.cfg.Limits.CheckKey(n.Key) != nil }
+	if len(each) == 0 || slices.ContainsFunc(each, invalid) || !g.mayWait(ctx) {
+		concurrently(len(each), func(i int) { g.incrementAlone(ctx, bucket, &each[i]) })
+		return
+	}
+	parts := g.divide(ctx, portionKey{op: wire.OpIncrement, bucket: bucket}, portion{increments: each}, len(each), func(i int) string { return each[i].Key })
+	alone := func() {
+		concurrently(len(parts), func(i int) { g.write(ctx, parts[i].Key, []*portion{parts[i].In}) })
+	}
+	g.waves.Do(ctx, alone, func() []group.Part[portionKey, *portion] { return parts })
+}
+
+func (g *GroupedWriter) incrementAlone(ctx context.Context, bucket uint64, n *Increment) {
+	n.Sum, n.Err = g.Sessions.Increment(ctx, bucket, n.Key, n.Delta)
+}
+
+// mayWait reports whether a write may share calls with others. A traced one may not, because its span
+// would not show its requests.
+func (g *GroupedWriter) mayWait(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ok && time.Until(deadline) >= minGroupingTime && ctx.Err() == nil && g.c.Map() != nil && !trace.SpanContextFromContext(ctx).IsSampled()
+}
