@@ -55,10 +55,17 @@ const (
 	manykvLease = "manykv, lease reads"
 )
 
+// portKey returns a key as redis-benchmark makes it.
+func portKey(i int) string { return fmt.Sprintf("key:%012d", i) }
+
 func portRows(value string) (rows []*portRow) {
 	const key = "key:__rand_int__"
 	several := func(command string, n int, one ...string) []string {
 		return append([]string{command}, slices.Repeat(one, n)...)
+	}
+	same := []string{"MGET"}
+	for i := range 100 {
+		same = append(same, portKey(i))
 	}
 	for _, pipeline := range []int{1, 16} {
 		for _, r := range []portRow{
@@ -67,6 +74,7 @@ func portRows(value string) (rows []*portRow) {
 			{name: "INCR", args: []string{"INCR", "counter:__rand_int__"}},
 			{name: "MGET of 10", args: several("MGET", 10, key), reads: true},
 			{name: "MGET of 100", args: several("MGET", 100, key), reads: true},
+			{name: "MGET of the same 100", args: same, reads: true},
 			{name: "MSET of 10", args: several("MSET", 10, key, value)},
 			{name: "MSET of 100", args: several("MSET", 100, key, value)},
 		} {
@@ -180,7 +188,7 @@ func (t *portTargets) fill(ctx context.Context, o *options) error {
 		for from := 0; from < o.keys && err == nil; from += page {
 			var pairs []any
 			for i := from; i < min(from+page, o.keys); i++ {
-				pairs = append(pairs, fmt.Sprintf("key:%012d", i), value)
+				pairs = append(pairs, portKey(i), value)
 			}
 			err = c.MSet(ctx, pairs...).Err()
 		}
