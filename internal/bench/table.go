@@ -57,7 +57,7 @@ func table(r *report) string {
 	var b strings.Builder
 	names := r.stores()
 	b.WriteString(r.heading())
-	fmt.Fprintf(&b, "Batches of %d keys, random values of %d bytes, %d keys; each cell is the median of %d measurements of %.0f s.\n\n",
+	fmt.Fprintf(&b, "Batches of %d keys, random values of %d bytes, %d keys; each cell is the median of %d measurements of %g s.\n\n",
 		r.Batch, r.ValueSize, r.KeySpace, r.Rounds, r.Seconds)
 	fmt.Fprint(&b, "| | callers |")
 	for _, name := range names {
