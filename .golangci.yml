@@ -332,6 +332,7 @@ linters:
           list-mode: lax
           files: ["${config-path}/cluster/**", "!$test"]
           allow:
+            - github.com/manykv/manykv/internal/group$
             - github.com/manykv/manykv/internal/memory$
             - github.com/manykv/manykv/internal/signal$
             - github.com/manykv/manykv/internal/wait$
@@ -351,7 +352,7 @@ linters:
             - github.com/manykv/manykv/transport/raftnet$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: cluster → coordinator, coordinator/wire, fsm, internal/durable, internal/filelock, internal/wait, kv, raftlog, sharding, transport, transport/pki, transport/raftnet
+              desc: cluster → coordinator, coordinator/wire, fsm, internal/durable, internal/filelock, internal/group, internal/wait, kv, raftlog, sharding, transport, transport/pki, transport/raftnet
         # What the parts of a node may use.
         cluster-logging:
           list-mode: lax
@@ -547,6 +548,7 @@ linters:
             - github.com/manykv/manykv/cluster/internal/requests$
             - github.com/manykv/manykv/coordinator
             - github.com/manykv/manykv/fsm$
+            - github.com/manykv/manykv/internal/group$
             - github.com/manykv/manykv/internal/memory$
             - github.com/manykv/manykv/internal/signal$
             - github.com/manykv/manykv/internal/wait$
@@ -556,7 +558,7 @@ linters:
             - github.com/manykv/manykv/transport$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: cluster/internal/requests → internal/signal, internal/wait, peer, readindex, replica, coordinator, fsm, internal/memory, jepsen/seededbug, kv, sharding, transport
+              desc: cluster/internal/requests → internal/group, internal/signal, internal/wait, peer, readindex, replica, coordinator, fsm, internal/memory, jepsen/seededbug, kv, sharding, transport
         coordinator-wire:
           list-mode: lax
           files: ["${config-path}/coordinator/wire/**"]

@@ -142,7 +142,7 @@ func sharedCall(key portionKey, portions []*portion) *call {
 func (p *portion) setSums(sums []int64) {
 	for n, i := range p.positions {
 		inc := &p.increments[i]
-		if inc.Sum = sums[n]; p.outcomes != nil && p.outcomes[n] != kv.OutcomeApplied {
+		if inc.Sum = sums[n]; len(p.outcomes) > 0 && p.outcomes[n] != kv.OutcomeApplied {
 			inc.Err = ownError(wire.OpIncrement, inc.Key, p.outcomes[n:n+1], p.cause)
 		}
 	}
