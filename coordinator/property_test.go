@@ -380,6 +380,13 @@ func outcomesOf(t *rapid.T, err error, n int) []kv.Outcome {
 	return batch.Outcomes
 }
 
+// asksForCounts reports whether a failed call is a remove whose shards were split. It may have commands in doubt that
+// have no keys, and the commands before those are then in doubt, too (doubtPreceding).
+func (f *fakeCluster) asksForCounts(c *wrote) bool {
+	failed, ok := errors.AsType[*kv.BatchError](c.err)
+	return ok && failed.Op == wire.OpRemove.String() && f.m.Lanes > 0
+}
+
 // checkOutcomes compares outcomes with what was applied.
 func (f *fakeCluster) checkOutcomes(t *rapid.T, calls []wrote) {
 	type said struct{ applied, unknown int }
@@ -392,7 +399,7 @@ func (f *fakeCluster) checkOutcomes(t *rapid.T, calls []wrote) {
 				s.applied++
 			case kv.OutcomeUnknown:
 				s.unknown++
-				if !f.exposed[w.key] && !f.lossy {
+				if !f.exposed[w.key] && !f.lossy && !f.asksForCounts(&c) {
 					t.Fatalf("%q is unknown, and no answer about it was lost", w.key)
 				}
 			}
