@@ -85,7 +85,9 @@ func splitWidest(t *testing.T, asking *client.Client, n int) {
 		}
 		if err == nil && len(m.Groups) == n {
 			widest, _ := m.Widest()
-			_, err = asking.SplitShard(t.Context(), widest) // refused while it moves
+			if _, err = asking.SplitShard(t.Context(), widest); err == nil { // refused while it moves
+				return // the next map may not show the split yet
+			}
 		}
 		if time.Now().After(end) {
 			t.Fatalf("the cluster does not get more than %d shards: %v", n, err)
