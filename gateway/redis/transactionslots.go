@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -36,7 +37,7 @@ func (c *conn) executeBySlot(ctx context.Context, bucket uint64, b *batch) error
 	read, written := c.touched(b)
 	c.remember(read)
 	var kept atomic.Int64
-	atOnce(slices.Collect(maps.Values(d.slots)), func(s **atomicBatch) { (*s).err = (*s).execute(ctx, c, bucket, &kept) })
+	wait.EachLimited(slices.Collect(maps.Values(d.slots)), groupsAtOnce, func(s *atomicBatch) { s.err = s.execute(ctx, c, bucket, &kept) })
 	c.wrote(written)
 	seen := &view{kept: &kept, most: 2 * int64(c.s.cfg.Limits.AnswerBytes)}
 	for i := range b.ops {

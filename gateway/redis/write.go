@@ -7,9 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -114,27 +113,10 @@ func (p *pipeline) write(ctx context.Context, bucket uint64) {
 	if increments != nil {
 		jobs = append(jobs, func() { p.increment(ctx, bucket, increments) })
 	}
-	atOnce(jobs, func(job *func()) { (*job)() })
+	wait.EachLimited(jobs, groupsAtOnce, func(job func()) { job() })
 	for i := range answers {
 		out.b = append(out.b, answers[i].b...)
 	}
-}
-
-// atOnce runs a function for all elements, many of them concurrently.
-func atOnce[T any](all []T, run func(*T)) {
-	if len(all) == 1 {
-		run(&all[0])
-		return
-	}
-	var running errgroup.Group
-	running.SetLimit(groupsAtOnce)
-	for i := range all {
-		running.Go(func() error {
-			run(&all[i])
-			return nil
-		})
-	}
-	_ = running.Wait() // always nil
 }
 
 func (p *pipeline) writeGroup(ctx context.Context, bucket uint64, g *writeGroup) {
@@ -151,7 +133,11 @@ func (p *pipeline) writeGroup(ctx context.Context, bucket uint64, g *writeGroup)
 // set sets the pairs of several commands, each of which gets the outcomes of its own pairs.
 func (p *pipeline) set(ctx context.Context, bucket uint64, ttl time.Duration, ops []*operation) {
 	c := p.c
-	pairs := make([]kv.Pair, 0, ops[len(ops)-1].to-ops[0].from)
+	keys := 0
+	for _, o := range ops {
+		keys += o.to - o.from
+	}
+	pairs := make([]kv.Pair, 0, keys)
 	for _, o := range ops {
 		value := o.cmd.blindWrite(o.args).first
 		for _, key := range p.keys[o.from:o.to] {
@@ -219,8 +205,8 @@ func (p *pipeline) increment(ctx context.Context, bucket uint64, groups []*write
 			}
 		}
 	}
-	atOnce(refused, func(g **writeGroup) {
-		for _, o := range (*g).ops {
+	wait.EachLimited(refused, groupsAtOnce, func(g *writeGroup) {
+		for _, o := range g.ops {
 			p.change(ctx, bucket, o)
 		}
 	})

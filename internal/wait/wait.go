@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -41,6 +42,23 @@ func Each[K, V any](items iter.Seq2[K, V], do func(K, V)) {
 	for k, v := range items {
 		all.Go(func() { do(k, v) })
 	}
+	all.Wait()
+}
+
+// EachLimited is Each for a slice, with at most limit calls at a time. The caller's goroutine makes some of
+// them, so a single item needs no other.
+func EachLimited[T any](items []T, limit int, do func(T)) {
+	var taken atomic.Int64
+	work := func() {
+		for n := taken.Add(1); n <= int64(len(items)); n = taken.Add(1) {
+			do(items[n-1])
+		}
+	}
+	var all sync.WaitGroup
+	for range min(len(items), limit) - 1 {
+		all.Go(work)
+	}
+	work()
 	all.Wait()
 }
 

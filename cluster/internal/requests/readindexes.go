@@ -5,13 +5,14 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -45,16 +46,9 @@ func (s *Server) askLeaders(ctx context.Context, following []*readPart, level kv
 		leader := rd.r.Leader()
 		byLeader[leader] = append(byLeader[leader], rd)
 	}
-	var all sync.WaitGroup
-	left := len(byLeader)
-	for leader, reads := range byLeader {
-		if left--; left > 0 {
-			all.Go(func() { s.askLeader(ctx, leader, reads, level) })
-		} else {
-			s.askLeader(ctx, leader, reads, level)
-		}
-	}
-	all.Wait()
+	wait.EachLimited(slices.Collect(maps.Keys(byLeader)), len(byLeader), func(leader sharding.NodeID) {
+		s.askLeader(ctx, leader, byLeader[leader], level)
+	})
 }
 
 func (s *Server) askLeader(ctx context.Context, leader sharding.NodeID, reads []*readPart, level kv.Level) {
