@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/time/rate"
 
@@ -54,11 +55,12 @@ type directory interface {
 
 // Checker checks the calls of clients.
 type Checker struct {
-	cfg     Config
-	users   atomic.Pointer[fsm.Users] // the newest known table; nil until there is one after a start
-	due     signal.Flag               // the table must be checked now
-	recheck *rate.Limiter
-	names   bucketNames
+	cfg      Config
+	users    atomic.Pointer[fsm.Users] // the newest known table; nil until there is one after a start
+	upgraded atomic.Pointer[time.Time] // when an upgrade discarded the table; nil if none did
+	due      signal.Flag               // the table must be checked now
+	recheck  *rate.Limiter
+	names    bucketNames
 
 	denied, wrongSecrets atomic.Uint64
 	refusals             *rate.Limiter // limits log lines about denied calls and wrong secrets

@@ -124,12 +124,9 @@ func (a *Client) userTable() (*fsm.Users, error) {
 			return nil, fmt.Errorf("%w: %w", kv.ErrAccessDenied, err)
 		}
 	}
-	users := a.c.users.Load()
-	switch {
-	case users == nil:
-		return nil, errNoUsers
-	case users.Len() == 0, a.certified == transport.RoleNode:
-		return nil, nil
+	users, err := a.c.servingUsers()
+	if err != nil || users.Len() == 0 || a.certified == transport.RoleNode {
+		return nil, err
 	}
 	return users, nil
 }

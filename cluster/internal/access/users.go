@@ -29,6 +29,8 @@ const (
 	rechecksPerSecond = 10
 	// usersPoll is how often a waiting call checks whether its node knows the users.
 	usersPoll = 5 * time.Millisecond
+	// usersPatience is how long such a call waits.
+	usersPatience = usersGrace + usersTick
 )
 
 // errNoUsers means that this node does not know the users yet.
@@ -42,7 +44,7 @@ func (c *Checker) knownUsers(ctx context.Context) (*fsm.Users, error) {
 	if u := c.users.Load(); u != nil {
 		return u, nil
 	}
-	ctx, done := context.WithTimeout(ctx, usersGrace+usersTick)
+	ctx, done := context.WithTimeout(ctx, usersPatience)
 	defer done()
 	for range wait.Every(ctx, usersPoll) {
 		if u := c.users.Load(); u != nil {
@@ -50,6 +52,22 @@ func (c *Checker) knownUsers(ctx context.Context) (*fsm.Users, error) {
 		}
 	}
 	return nil, errNoUsers
+}
+
+// servingUsers is knownUsers for the clients of gateways. After a start it fails at once, so that
+// they can try another node. It only waits during an upgrade: every new cluster has one right after
+// it has begun to serve, and its clients must not notice.
+func (c *Checker) servingUsers() (*fsm.Users, error) {
+	if u := c.users.Load(); u != nil {
+		return u, nil
+	}
+	upgraded := c.upgraded.Load()
+	if upgraded == nil {
+		return nil, errNoUsers
+	}
+	ctx, done := context.WithDeadline(context.Background(), upgraded.Add(usersPatience))
+	defer done()
+	return c.knownUsers(ctx)
 }
 
 // Use replaces the table of users if u, from this node's catalogue, is newer.
@@ -73,6 +91,8 @@ func (c *Checker) use(u *fsm.Users, confirmed bool) {
 // with users, the node gets a confirmed table before it serves another client.
 func (c *Checker) Upgrading(before, version int) {
 	if before < kv.ChangesVersion && version >= kv.ChangesVersion {
+		now := time.Now()
+		c.upgraded.Store(&now)
 		c.users.Store(nil)
 		c.due.Raise()
 	}

@@ -1,0 +1,140 @@
+package access
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
+)
+
+// metaGroup is a meta group of one node. It implements the peers of other nodes, which ask it for
+// the users.
+type metaGroup struct {
+	t         testing.TB
+	catalogue *fsm.Catalogue
+	control   *Checker
+	applied   uint64
+	cut       atomic.Bool // the group cannot be reached
+}
+
+// testDir is a node's data directory.
+type testDir struct {
+	version atomic.Int64
+	users   atomic.Bool
+}
+
+func newDir(version int, users bool) *testDir {
+	d := &testDir{}
+	d.version.Store(int64(version))
+	d.users.Store(users)
+	return d
+}
+
+func (d *testDir) Version() int     { return int(d.version.Load()) }
+func (d *testDir) HasUsers() bool   { return d.users.Load() }
+func (d *testDir) NoteUsers() error { d.users.Store(true); return nil }
+
+func newCatalogue(t testing.TB) *fsm.Catalogue {
+	t.Helper()
+	store, err := fsm.Open(fsm.Config{Dir: t.TempDir(), Fatal: func(err error) { t.Error(err) }})
+	must(t, err)
+	t.Cleanup(func() { must(t, store.Close()) })
+	c, err := store.Catalogue()
+	must(t, err)
+	return c
+}
+
+// newMetaGroup returns the meta group of a cluster with the newest format version and the buckets "files" and "old".
+func newMetaGroup(t testing.TB) *metaGroup {
+	t.Helper()
+	g := &metaGroup{t: t, catalogue: newCatalogue(t)}
+	first, err := sharding.Found(1, []sharding.Node{{ID: "n1", Storage: 1, Addr: "n1:7700"}}, 0, 0)
+	must(t, err)
+	g.apply(fsm.AppendInit(nil, first))
+	for v := kv.FirstVersion + 1; v <= kv.NewestVersion; v++ {
+		g.apply(fsm.AppendRise(nil, v, first.Epoch))
+	}
+	g.apply(fsm.AppendCreateBucket(nil, "files"))
+	g.apply(fsm.AppendCreateBucket(nil, "old"))
+	g.control = New(g.config(g.catalogue, newDir(kv.NewestVersion, false)))
+	return g
+}
+
+func (g *metaGroup) apply(command []byte) {
+	g.t.Helper()
+	g.applied++
+	must(g.t, g.catalogue.Apply([]fsm.Entry{{Index: g.applied, Term: 1, Command: command}})[0].Err)
+}
+
+// add adds a user whose secret is its name.
+func (g *metaGroup) add(name string, role kv.Role, bucket string) {
+	g.t.Helper()
+	digest := sha256.Sum256([]byte(name))
+	g.apply(fsm.AppendAddUser(nil, name, digest[:], kv.Grants{{Role: role, Bucket: bucket}}))
+}
+
+// config returns the configuration of a node with its own catalogue, which is empty on all nodes
+// except that of the group.
+func (g *metaGroup) config(own *fsm.Catalogue, dir *testDir) Config {
+	return Config{
+		Catalogue: own, Peers: g, Dir: dir, Logger: slog.New(slog.DiscardHandler),
+		Confirmed:   func(_ context.Context, read func() error) error { return read() },
+		HearsLeader: func() bool { return false },
+		Caller: func(s *tls.ConnectionState) (transport.Identity, error) {
+			if s.ServerName == "" {
+				return transport.Identity{}, errors.New("its CA was removed")
+			}
+			role, name, _ := strings.Cut(s.ServerName, "/")
+			return transport.Identity{Role: transport.Role(role), Name: name}, nil
+		},
+	}
+}
+
+// start starts a node without a replica of the group.
+func (g *metaGroup) start(dir *testDir) (_ *Checker, stop func()) {
+	c := New(g.config(newCatalogue(g.t), dir))
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error)
+	go func() { ended <- c.Run(ctx) }()
+	return c, func() {
+		cancel()
+		must(g.t, <-ended)
+	}
+}
+
+func (g *metaGroup) Map() *sharding.Map { return g.catalogue.Map() }
+
+func (g *metaGroup) AskLeader(ctx context.Context, _ sharding.Shard, method byte, request []byte) (string, error) {
+	switch {
+	case g.cut.Load():
+		return "", errors.New("no leader")
+	case method == peer.MethodUserTable:
+		return g.control.ServeTable(ctx, request)
+	case method == peer.MethodBucketName:
+		return g.control.ServeBucketName(ctx, request)
+	}
+	return "", fmt.Errorf("a call of method %d", method)
+}
+
+func (g *metaGroup) Call(ctx context.Context, _ sharding.NodeID, method byte, request []byte) ([]byte, error) {
+	text, err := g.AskLeader(ctx, sharding.Meta, method, request)
+	return peer.Reply{Text: text}.Append(nil), err
+}
+
+// mayList returns an error unless a user may list the buckets.
+func mayList(c *Checker, user string) error {
+	_, err := c.Admit(context.Background(), user, wire.MethodBuckets, wire.BucketRequest{Op: wire.BucketList}.Append(nil))
+	return err
+}
