@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"sync"
+	"syscall"
 )
 
 const (
@@ -78,6 +80,12 @@ func reserve(first, n int) (err error) {
 
 // check returns an error if a program that does not use this package has taken a port.
 func check(port int) error {
+	// A child process that is forked now would keep the port taken until it executes its program. On
+	// some other systems, package net takes this lock itself.
+	if runtime.GOOS == "linux" {
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
 	udp, err := net.ListenPacket("udp4", addr(port))
 	if err != nil {
 		return err
