@@ -78,7 +78,9 @@ func testProgramsOfTheManual(t *testing.T, s *site) {
 		if err := os.WriteFile(source, []byte(code), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if out, err := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", program, source).CombinedOutput(); err != nil {
+		build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", program, source)
+		build.Dir = repository
+		if out, err := build.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", doc, err, out)
 		}
 		cmd := exec.CommandContext(t.Context(), program)

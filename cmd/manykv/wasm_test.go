@@ -175,7 +175,8 @@ func testWasm(t *testing.T, s *site) {
 // testWasmWatch runs a Go guest that copies each pair that is set: "a" to "copy of a".
 func testWasmWatch(t *testing.T, s *site) {
 	file := filepath.Join(t.TempDir(), "copies.wasm")
-	build := exec.CommandContext(t.Context(), "go", "build", "-buildmode=c-shared", "-ldflags=-s -w", "-o", file, "../../wasi/testdata/goguest")
+	build := exec.CommandContext(t.Context(), "go", "build", "-buildmode=c-shared", "-ldflags=-s -w", "-o", file, "./wasi/testdata/goguest")
+	build.Dir = repository
 	build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
 	if text, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, text)
