@@ -150,15 +150,16 @@ func TestBackupWhileANodeIsKilled(t *testing.T) {
 		}
 	}
 	before := acked.Load()
-	making := s.background("backup", "a.backup", "--rate", "4MiB")          // 10 MB take 2 s
-	for end := time.Now().Add(patience); ; <-time.After(time.Millisecond) { // real processes need polling
-		if _, err := os.Stat(filepath.Join(s.dir, "a.backup"+transfer.PartSuffix)); err == nil {
-			break
+	making := s.background("backup", "a.backup", "--rate", "4MiB") // 10 MB take 2 s
+	until(t, func() error {
+		_, err := os.Stat(filepath.Join(s.dir, "a.backup"+transfer.PartSuffix))
+		select {
+		case <-making.exited: // this test was stalled for longer than that
+			return nil
+		default:
+			return err
 		}
-		if time.Now().After(end) {
-			t.Fatal("the backup does not begin")
-		}
-	}
+	})
 	if err := kill(s.pid("n2")); err != nil {
 		t.Fatal(err)
 	}

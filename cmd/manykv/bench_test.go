@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,6 +14,31 @@ import (
 	"github.com/manykv/manykv/internal/transfer/transfertest"
 	"github.com/manykv/manykv/kv"
 )
+
+// testBench measures a real cluster. It repeats the run while an operation has no calls, because its callers were
+// stalled for the whole duration.
+func testBench(t *testing.T, s *site) {
+	measured := make(map[string]bool)
+	until(t, func() error {
+		var report benchReport
+		got := s.must("", "bench", "--duration", "100ms", "--keys", "500", "--callers", "2", "--json")
+		if err := json.Unmarshal([]byte(got), &report); err != nil || len(report.Results) != len(benchload.Ops) {
+			t.Fatalf("got %s, %v, want a result of each of %v", got, err, benchload.Ops)
+		}
+		for _, r := range report.Results {
+			if r.Errors != 0 || r.Calls > 0 && (r.P50 <= 0 || r.P99 < r.P50) {
+				t.Errorf("got %+v, want calls without errors", r)
+			}
+			if r.Calls > 0 {
+				measured[r.Op] = true
+			}
+		}
+		if len(measured) < len(benchload.Ops) {
+			return fmt.Errorf("got calls of %v, want some of each of %v", measured, benchload.Ops)
+		}
+		return nil
+	})
+}
 
 func TestBenchMeasuresEveryOperation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

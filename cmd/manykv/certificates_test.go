@@ -55,7 +55,7 @@ func TestANodeWaitsForACertificate(t *testing.T) {
 	server := s.background("server", "--config", "n1.toml", "--http", http)
 	server.says("certificate expired")
 	server.says("node started")
-	s.expect(0, "ok\n", "health", "--http", http)
+	s.expect(0, "ok\n", "health", "--http", http, "--timeout", patience.String())
 	ended := "expired on " + time.Now().AddDate(0, 0, -1).UTC().Format("2006-")
 	for deadline := time.Now().Add(patience); ; {
 		r := s.run("", "health", "--http", http, "--ready")

@@ -3,6 +3,7 @@ package main
 import (
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -16,8 +17,8 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster"
-	"github.com/manykv/manykv/internal/benchload"
 	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/internal/server"
 	"github.com/manykv/manykv/internal/status"
 	"github.com/manykv/manykv/internal/transfer"
 	"github.com/manykv/manykv/kv"
@@ -287,8 +288,7 @@ func testBadInput(t *testing.T, s *site) {
 	stranger := &site{t: t, dir: t.TempDir()}
 	stranger.run("", "get", "files", "k").mustFail(t, exitcode.Misused, "'manykv up' starts a cluster")
 	stranger.must("", "cert", "ca", "--cluster", "local")
-	addr := strings.Fields(s.must("", "status"))[10] // of the first node
-	stranger.must("", "cert", "client", "eve", "--addr", addr)
+	stranger.must("", "cert", "client", "eve", "--addr", s.firstAddr())
 	r = stranger.run("", "get", "files", "k", "--config", filepath.Join("certs", clientFile))
 	r.mustFail(t, exitcode.Failed, "access denied")
 	r.mustFail(t, exitcode.Failed, "hint: run 'manykv cert list --dir DIR' to see")
@@ -362,7 +362,7 @@ func testImport(t *testing.T, s *site) {
 		Import *transfer.FileFigures
 		Verify *transfer.Comparison
 	}
-	first := strings.Fields(s.must("", "status"))[10]
+	first := s.firstAddr()
 	for deadline := time.Now().Add(patience); ; { // on a busy machine no other node may answer in time
 		got := s.must("", "import", "tree", "tree", "--verify-only", "--json", "--through")
 		if err := json.Unmarshal([]byte(got), &sum); err != nil || sum.Import != nil || sum.Verify == nil || sum.Verify.Files != 1201 {
@@ -392,20 +392,12 @@ func testImport(t *testing.T, s *site) {
 		t.Errorf("got exit code %d,\n%s%s\nwant %d, and all but one imported", r.code, r.stdout, r.stderr, exitcode.Failed)
 	}
 	nobody := silence(t)
-	s.run("", "import", "tree", "tree", "--verify-only", "--verify-addr", nobody, "--timeout", "200ms").mustFail(t, exitcode.Failed, nobody)
+	tried := func(r result) bool { return r.code == 0 || strings.Contains(r.stderr, nobody) } // earlier calls may time out, too
+	s.runUntil(tried, "import", "tree", "tree", "--verify-only", "--verify-addr", nobody, "--timeout", "200ms").mustFail(t, exitcode.Failed, nobody)
 }
 
 func testBenchAndStatus(t *testing.T, s *site) {
-	var report benchReport
-	got := s.must("", "bench", "--duration", "100ms", "--keys", "500", "--callers", "2", "--json")
-	if err := json.Unmarshal([]byte(got), &report); err != nil || len(report.Results) != len(benchload.Ops) {
-		t.Fatalf("got %s, %v, want a result of each of %v", got, err, benchload.Ops)
-	}
-	for _, r := range report.Results {
-		if r.Calls == 0 || r.Errors != 0 || r.P50 <= 0 || r.P99 < r.P50 {
-			t.Errorf("got %+v, want calls without errors", r)
-		}
-	}
+	testBench(t, s)
 	var v status.View
 	if err := json.Unmarshal([]byte(s.must("", "status", "--json", "--wait", patience.String())), &v); err != nil {
 		t.Fatal(err)
@@ -419,16 +411,16 @@ func testBenchAndStatus(t *testing.T, s *site) {
 		}
 	}
 	var shards []status.ShardSummary
-	got = s.must("", "shard", "list", "--json")
+	got := s.runUntil(func(r result) bool { return strings.Count(r.stdout, `"state":"serving"`) == 7 }, "shard", "list", "--json").stdout
 	if err := json.Unmarshal([]byte(got), &shards); err != nil || len(shards) != 7 || shards[6].Last != 16383 || shards[0].State != "serving" {
 		t.Errorf("got %s, %v, want seven shards that serve", got, err)
 	}
 	var hashes []replicaHash
-	got = s.must("", "debug", "hash", "--online", "--json")
+	got = s.hashes("--json")
 	if err := json.Unmarshal([]byte(got), &hashes); err != nil || len(hashes) != 3*7 {
 		t.Errorf("got %s, %v, want the hashes of three replicas of seven shards", got, err)
 	}
-	if got := s.must("", "debug", "hash", "--online", "--shard", "2"); strings.Count(got, "\n") != 1+3 {
+	if got := s.hashes("--shard", "2"); strings.Count(got, "\n") != 1+3 {
 		t.Errorf("got\n%s\nwant three replicas of shard 2", got)
 	}
 	s.run("", "debug", "hash", "--online", "--shard", "9").mustFail(t, exitcode.Failed, "there is no shard 9, want 0 to 6")
@@ -466,16 +458,19 @@ func testNodeDies(t *testing.T, s *site, up *process) {
 	config := filepath.Join(defaultDir, "n3.toml")
 	up.says("exited: signal: killed")
 	up.says("to restart it: manykv server --config " + config)
-	if r := s.run("", "status"); r.code != exitcode.Failed || !strings.Contains(r.stdout, "unreachable") || !strings.Contains(r.stderr, "node n3 is unreachable") || strings.Contains(r.stderr, "hint: ") {
+	if r := s.runUntil(printed, "status"); r.code != exitcode.Failed || !strings.Contains(r.stdout, "unreachable") || !strings.Contains(r.stderr, "node n3 is unreachable") || strings.Contains(r.stderr, "hint: ") {
 		t.Errorf("got exit code %d,\n%s%s\nwant %d, that n3 is unreachable, and no hint", r.code, r.stdout, r.stderr, exitcode.Failed)
 	}
-	r := s.run("", "status", "--wait", "1s")
+	r := s.runUntil(printed, "status", "--wait", "1s") // which also limits the time to connect
 	if r.code != exitcode.Failed || !strings.Contains(lastLine(r.stderr), "node n3 is unreachable") || !strings.Contains(r.stdout, "unreachable") {
 		t.Errorf("got exit code %d,\n%s%s\nwant %d and that n3 is unreachable", r.code, r.stdout, r.stderr, exitcode.Failed)
 	}
-	if _, err := os.Stat(filepath.Join(s.dir, defaultDir, "n3.pid")); err == nil {
-		t.Error("got a pid file of a process that is gone")
-	}
+	until(t, func() error {
+		if _, err := os.Stat(filepath.Join(s.dir, defaultDir, "n3.pid")); err == nil {
+			return errors.New("got a pid file of a process that is gone")
+		}
+		return nil
+	})
 	waits := s.background("status", "--wait", patience.String())
 	// Without a name, which the certificate has, and at another address.
 	text, err := os.ReadFile(filepath.Join(s.dir, config))
@@ -525,11 +520,15 @@ func testNodeIsReplaced(t *testing.T, s *site) {
 }
 
 func testRestart(t *testing.T, s *site, up *process) {
+	began := time.Now()
 	if code := up.ends(syscall.SIGTERM); code != 0 {
 		text, _ := up.out.read()
 		t.Errorf("got exit code %d, want 0 after SIGTERM\n%s", code, text)
 	}
-	up.says("stopped 2 nodes\n")
+	up.says("stopped 2 nodes")
+	if time.Since(began) < server.StopTimeout { // after that, slow nodes are killed
+		up.says("stopped 2 nodes\n")
+	}
 	s.run("", "debug", "log", "--data-dir", filepath.Join(defaultDir, "nowhere")).mustFail(t, exitcode.Failed, "no data directory")
 	lines := strings.Split(strings.TrimSpace(s.must("", "debug", "log", "--data-dir", filepath.Join(defaultDir, "n1"), "--shard", "1", "--values")), "\n")
 	for _, line := range lines {

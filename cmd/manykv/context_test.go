@@ -149,7 +149,7 @@ func TestNobodyIsWaitedForLong(t *testing.T) {
 	start := time.Now()
 	code := p.run(t.Context(), []string{"get", "files", "k", "--config", config})
 	want := "manykv: unavailable: no node answers at " + addr + "\nhint: is the cluster running? 'manykv up --dir " + dir + "' starts it\n"
-	if took := time.Since(start); code != exitcode.Failed || !strings.HasSuffix(stderr.String(), want) || took < answerWait || took > defaultTimeout {
+	if took := time.Since(start); code != exitcode.Failed || !strings.HasSuffix(stderr.String(), want) || took < answerWait || took >= callTimeout {
 		t.Errorf("got exit code %d after %v and\n%s\nwant %d after %v and\n%s", code, took, stderr, exitcode.Failed, answerWait, want)
 	}
 }

@@ -10,6 +10,18 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
+// hashes compares the replicas of a running cluster and returns the output. It waits for replicas that lag or do
+// not answer in time.
+func (s *site) hashes(args ...string) string {
+	s.t.Helper()
+	compared := func(r result) bool { return r.code == 0 || strings.Contains(r.stderr, errDiffer.Error()) }
+	r := s.runUntil(compared, append([]string{"debug", "hash", "--online"}, args...)...)
+	if r.code != 0 {
+		s.t.Fatalf("got %+v, want equal replicas", r)
+	}
+	return r.stdout
+}
+
 // states holds the answers of replicas in order; the last one repeats.
 type states map[sharding.NodeID][]state
 

@@ -24,7 +24,8 @@ func testExpiry(t *testing.T, s *site) {
 		}
 		return line.TTL
 	}
-	about := func(got, want float64) bool { return got <= want && got > want-60 }
+	began := time.Now()
+	about := func(got, want float64) bool { return got <= want && got > want-10-time.Since(began).Seconds() }
 	s.must("", "set", "sessions", "ann", "token", "--ttl", "30m", "--create")
 	if got := ttlOf("get", "sessions", "ann", "--with-ttl"); !about(got, 1800) {
 		t.Errorf("got %v s, want almost 1800", got)

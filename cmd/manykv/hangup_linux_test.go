@@ -10,8 +10,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/manykv/manykv/internal/server"
 )
 
 // inTerminal starts a command in its own terminal. closing closes the terminal, as the
@@ -112,13 +115,18 @@ func TestUpEndsWithItsTerminal(t *testing.T) {
 	up, closing := s.inTerminal("up", "--nodes", "1", "--port", strconv.Itoa(takePorts(t, 1)))
 	up.says("The cluster is ready.")
 	node := s.pid("n1")
+	closed := time.Now()
 	closing()
 	if code := up.wait(); code != 0 {
 		t.Errorf("exit code %d, want 0", code)
 	}
 	gone(t, node)
+	want := `msg="node stopped"`
+	if time.Since(closed) >= server.StopTimeout { // 'up' waits no longer for a slow disk
+		want = `msg="node stopping"`
+	}
 	log, err := os.ReadFile(filepath.Join(s.dir, defaultDir, "n1.log"))
-	if err != nil || !strings.Contains(string(log), `msg="node stopped"`) {
+	if err != nil || !strings.Contains(string(log), want) {
 		t.Errorf("the node was not stopped but killed: %v\n%s", err, log)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"strings"
 	"testing"
 
 	"github.com/manykv/manykv/internal/exitcode"
@@ -31,32 +30,33 @@ func refusing(t *testing.T) string {
 // fetch returns the answer to a GET.
 func fetch(t *testing.T, url string) (status int, text string) {
 	t.Helper()
-	answer, err := http.Get(url)
+	status, text, err := get(http.DefaultClient, url)
 	if err != nil {
 		t.Fatal(err)
+	}
+	return status, text
+}
+
+func get(c *http.Client, url string) (status int, text string, err error) {
+	answer, err := c.Get(url)
+	if err != nil {
+		return 0, "", err
 	}
 	defer answer.Body.Close()
 	b, err := io.ReadAll(answer.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return answer.StatusCode, string(b)
+	return answer.StatusCode, string(b), err
 }
 
 func testMetricsAndHealth(t *testing.T, s *site, first int) {
 	for i := range 3 {
 		addr := fmt.Sprintf("%s:%d", loopback, first+i)
-		s.expect(0, "ok\n", "health", "--http", addr)
-		s.expect(0, "ok\n", "health", "--http", addr, "--ready")
-		status, text := fetch(t, "http://"+addr+"/metrics")
-		for _, line := range []string{
-			`manykv_node_info{cluster="`, fmt.Sprintf(`node="n%d"`, i+1), `manykv_shard_has_leader{shard="0"} 1`,
-			`manykv_request_duration_seconds_count{operation="get-many",outcome="ok"}`, "go_goroutines ", "process_resident_memory_bytes ",
-		} {
-			if status != http.StatusOK || !strings.Contains(text, line) {
-				t.Errorf("n%d: got status %d and %d bytes, want %q among the metrics", i+1, status, len(text), line)
-			}
+		s.expect(0, "ok\n", "health", "--http", addr, "--timeout", patience.String())
+		if r := s.runUntil(succeeded, "health", "--http", addr, "--ready"); r.stdout != "ok\n" {
+			t.Errorf("n%d: got %+v, want that it is ready", i+1, r)
 		}
+		shows(t, http.DefaultClient, "http://"+addr+"/metrics",
+			`manykv_node_info{cluster="`, fmt.Sprintf(`node="n%d"`, i+1), `manykv_shard_has_leader{shard="0"} 1`,
+			`manykv_request_duration_seconds_count{operation="get-many",outcome="ok"}`, "go_goroutines ", "process_resident_memory_bytes ")
 		if status, _ := fetch(t, "http://"+addr+"/debug/pprof/"); status != http.StatusNotFound {
 			t.Errorf("got status %d for profiles that nobody asked for, want %d", status, http.StatusNotFound)
 		}

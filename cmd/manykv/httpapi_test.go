@@ -35,7 +35,7 @@ func TestHTTPAPI(t *testing.T) {
 			r.Header.Set("Authorization", "Bearer "+secret)
 		}
 		answer, err := http.DefaultClient.Do(r)
-		for tries := 0; err == nil && answer.StatusCode == http.StatusServiceUnavailable && tries < 100; tries++ {
+		for end := time.Now().Add(patience); err == nil && answer.StatusCode == http.StatusServiceUnavailable && time.Now().Before(end); {
 			_ = answer.Body.Close() // a node that has just started does not know yet whether there are users
 			time.Sleep(50 * time.Millisecond)
 			r.Body = io.NopCloser(strings.NewReader("v"))
@@ -79,6 +79,7 @@ func TestHTTPAPIOfItsOwn(t *testing.T) {
 	s.background("server", "--data-dir", "data", "--listen", node, "--bootstrap-expect", "1", "--http", addr(first),
 		"--ca-file", "ca.crt", "--cert-file", "n1.crt", "--key-file", "n1.key", "--gossip-key-file", "gossip.key",
 		"--api", addr(first+1), "--api-tls").says("serving the HTTP API")
+	s.must("", "status", "--config", clientFile, "--wait", patience.String())
 	ca, err := os.ReadFile(filepath.Join(s.dir, "ca.crt"))
 	if err != nil {
 		t.Fatal(err)
@@ -99,14 +100,7 @@ func TestHTTPAPIOfItsOwn(t *testing.T) {
 	if body, err := io.ReadAll(answer.Body); err != nil || !strings.Contains(string(body), "no-such-bucket") {
 		t.Errorf("got %s %s (%v), want no-such-bucket", answer.Status, body, err)
 	}
-	console, err := client.Get("https://" + addr(first+1) + "/")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer console.Body.Close()
-	if body, err := io.ReadAll(console.Body); err != nil || !strings.Contains(string(body), "the node is serving") {
-		t.Errorf("got the console %s %s (%v), want one node", console.Status, body, err)
-	}
+	shows(t, &client, "https://"+addr(first+1)+"/", "the node is serving")
 	if status, _ := fetch(t, "http://"+addr(first)+"/"); status != http.StatusNotFound {
 		t.Errorf("the address of the metrics has the console, too: %d", status)
 	}

@@ -2,13 +2,13 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"net"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/status"
@@ -44,7 +44,7 @@ func (s *site) starts(name string, port int) *process {
 	s.t.Helper()
 	certs := filepath.Join(defaultDir, certsDir)
 	s.must("", "cert", "node", "--dir", certs, name)
-	return s.background("server", "--data-dir", name, "--listen", net.JoinHostPort(loopback, strconv.Itoa(port)), "--join", strings.Fields(s.run("", "status").stdout)[10],
+	return s.background("server", "--data-dir", name, "--listen", net.JoinHostPort(loopback, strconv.Itoa(port)), "--join", s.firstAddr(),
 		"--ca-file", filepath.Join(certs, "ca.crt"), "--gossip-key-file", filepath.Join(certs, "gossip.key"),
 		"--cert-file", filepath.Join(certs, name+".crt"), "--key-file", filepath.Join(certs, name+".key"))
 }
@@ -54,13 +54,19 @@ func (s *site) joins(name string) (p *process, addr string) {
 	s.t.Helper()
 	p = s.starts(name, 0)
 	addr = p.addr(name)
-	deadline := time.Now().Add(patience)
-	for states, _ := s.nodeList(); states[name] != "waiting"; states, _ = s.nodeList() {
-		if time.Now().After(deadline) {
-			s.t.Fatalf("got %v after %v, want %s to wait", states, patience, name)
-		}
-	}
+	s.awaitWaiting(name)
 	return p, addr
+}
+
+// awaitWaiting waits until a running node is listed as not being a member, which the others learn by gossip.
+func (s *site) awaitWaiting(name string) {
+	s.t.Helper()
+	until(s.t, func() error {
+		if states, _ := s.nodeList(); states[name] != "waiting" {
+			return fmt.Errorf("got %v, want %s to wait", states, name)
+		}
+		return nil
+	})
 }
 
 func TestANodeJoinsAndLeaves(t *testing.T) {
@@ -85,7 +91,8 @@ func TestANodeJoinsAndLeaves(t *testing.T) {
 		t.Errorf("got n4 %s with %d replicas, want it active with its share of 18", states["n4"], replicas["n4"])
 	}
 	s.must("", "status", "--wait", patience.String())
-	if r := s.run("", "shard", "split", "1", "--within", patience.String()); r.code != 0 || !strings.Contains(r.stderr, "shard 9 has slots") {
+	answered := func(r result) bool { return !strings.HasSuffix(r.stderr, " is unreachable\n") } // or the split has not begun
+	if r := s.runUntil(answered, "shard", "split", "1", "--within", patience.String()); r.code != 0 || !strings.Contains(r.stderr, "shard 9 has slots") {
 		t.Errorf("got %+v, want a ninth shard, after two automatic splits", r)
 	}
 	s.expect(0, "of the empty key", "get", "files", "", "--addr", addr, "--through")
@@ -101,9 +108,10 @@ func TestANodeJoinsAndLeaves(t *testing.T) {
 		text, _ := replace.out.read()
 		t.Fatalf("node replace: exit code %d\n%s", code, text)
 	}
-	if states, replicas := s.nodeList(); states["n4"] != "waiting" || states["n5"] != "active" || replicas["n5"] < 4 {
-		t.Errorf("got n4 %s, n5 %s with %d replicas, want n5 in the place of n4, which runs yet", states["n4"], states["n5"], replicas["n5"])
+	if states, replicas := s.nodeList(); states["n4"] == "active" || states["n4"] == "leaving" || states["n5"] != "active" || replicas["n5"] < 4 {
+		t.Errorf("got n4 %s, n5 %s with %d replicas, want n5 in the place of n4", states["n4"], states["n5"], replicas["n5"])
 	}
+	s.awaitWaiting("n4")
 	s.must("", "node", "remove", "n5", "--within", patience.String())
 	if states, _ := s.nodeList(); states["n5"] == "active" || states["n5"] == "leaving" {
 		t.Errorf("got n5 %s, want it gone from the cluster", states["n5"])

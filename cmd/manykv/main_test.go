@@ -68,7 +68,7 @@ func printsTo(w io.Writer) *program {
 	return &program{cli: &cli{
 		Terminal:  &terminal.Terminal{Out: &terminal.Output{Writer: w}},
 		lookupEnv: noEnvironment,
-		conn:      connection{timeout: defaultTimeout, patient: true}, // the machine may be busy
+		conn:      connection{timeout: callTimeout, patient: true},
 	}}
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -21,6 +22,9 @@ import (
 // patience bounds every wait for real processes: far more than they need, on a
 // busy machine and with the race detector.
 const patience = 5 * time.Minute
+
+// callTimeout is the --timeout of commands: on a busy machine, an election may take long.
+const callTimeout = time.Minute
 
 // Files of a local cluster.
 const (
@@ -85,6 +89,9 @@ func (s *site) command(ctx context.Context, args ...string) *exec.Cmd {
 	if err != nil {
 		s.t.Fatal(err)
 	}
+	if c, _, err := printsTo(io.Discard).root().Find(args); err == nil && c.Flags().Lookup("through") != nil { // it connects
+		args = append([]string{"--timeout=" + callTimeout.String()}, args...)
+	}
 	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Args[0] = "manykv"
 	cmd.Dir = s.dir
@@ -92,16 +99,37 @@ func (s *site) command(ctx context.Context, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// run runs a command to its end in this process, which is much faster than a new one with
-// the race detector, and detects leaks.
+// starting is read-locked while a process is started. Until the new process executes its program, it shares all
+// open files of this one, so their ports and locks stay taken even after they are closed here.
+var starting sync.RWMutex
+
+func startProcess(cmd *exec.Cmd) error {
+	starting.RLock()
+	defer starting.RUnlock()
+	return cmd.Start()
+}
+
+// awaitRelease waits until the ports and locks that this process has closed are free.
+func awaitRelease() {
+	starting.Lock()
+	defer starting.Unlock()
+}
+
+// run runs a command to its end, in this process unless the site is apart.
 func (s *site) run(stdin string, args ...string) result {
 	s.t.Helper()
 	if s.apart {
 		return s.exec(stdin, args...)
 	}
+	return begun(s.t, args, func(args []string) result { return s.inProcess(stdin, args) })
+}
+
+// inProcess is much faster than a new process with the race detector, and detects leaks.
+func (s *site) inProcess(stdin string, args []string) result {
+	s.t.Helper()
+	defer awaitRelease()
 	defer s.enter()()
 	p, stdout, stderr := newProgram(stdin)
-	p.conn.timeout = time.Minute                   // on a busy machine, an election may take long
 	ctx, done := context.WithCancel(s.t.Context()) // a deadline would replace --timeout
 	defer done()
 	defer time.AfterFunc(patience, done).Stop()
@@ -115,12 +143,21 @@ func (s *site) run(stdin string, args ...string) result {
 // exec runs a command to its end in a new process.
 func (s *site) exec(stdin string, args ...string) result {
 	s.t.Helper()
+	return begun(s.t, args, func(args []string) result { return s.inNewProcess(stdin, args) })
+}
+
+func (s *site) inNewProcess(stdin string, args []string) result {
+	s.t.Helper()
 	ctx, done := context.WithTimeout(s.t.Context(), patience)
 	defer done()
 	cmd := s.command(ctx, args...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &stdout, &stderr
-	if err := cmd.Run(); err != nil {
+	err := startProcess(cmd)
+	if err == nil {
+		err = cmd.Wait()
+	}
+	if err != nil {
 		if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || ctx.Err() != nil {
 			s.t.Fatalf("%v: %v\n%s", args, err, &stderr)
 		}
@@ -184,7 +221,7 @@ func (s *site) backgroundIn(terminal *os.File, attr *syscall.SysProcAttr, args .
 		p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = terminal, terminal, terminal
 	}
 	p.cmd.SysProcAttr = attr
-	if err := p.cmd.Start(); err != nil {
+	if err := startProcess(p.cmd); err != nil {
 		s.t.Fatal(err)
 	}
 	go func() {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -18,6 +19,7 @@ import (
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/recovery"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 // recoverCommands returns the lines of the manual that call manykv recover.
@@ -141,10 +143,12 @@ func TestAKilledClusterIsRecovered(t *testing.T) {
 		t.Fatal(err)
 	}
 	old, b := filesOf(t, cfg)
-	m, err := old.Nodes(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	var m *sharding.Map
+	until(t, func() (err error) {
+		m, err = old.Nodes(t.Context())
+		return err
+	})
+	s.must("", "status", "--wait", patience.String()) // n1 has the bucket
 	_, id := b.ID()
 
 	ctx, stop := context.WithCancel(t.Context())
@@ -185,13 +189,7 @@ func TestAKilledClusterIsRecovered(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, b = filesOf(t, cfg)
-	found := make(map[string]bool)
-	for key, err := range b.Keys(t.Context(), "") {
-		if err != nil {
-			t.Fatal(err)
-		}
-		found[key] = true
-	}
+	found := allKeys(t, b)
 	due, missing := 0, 0
 	for _, w := range <-written {
 		if w.at.Before(plan.Shards[m.ShardOfKey(id, w.key)].Last.Written) {
@@ -207,6 +205,18 @@ func TestAKilledClusterIsRecovered(t *testing.T) {
 	if code := node.ends(syscall.SIGTERM); code != 0 {
 		t.Errorf("the new node ended with %d", code)
 	}
+}
+
+func allKeys(t *testing.T, b *client.Bucket) map[string]bool {
+	t.Helper()
+	found := make(map[string]bool)
+	for key, err := range b.Keys(t.Context(), "") {
+		if err != nil {
+			t.Fatal(err)
+		}
+		found[key] = true
+	}
+	return found
 }
 
 // installs runs the commands of the manual that copy the new node to its machine, which is a directory
@@ -249,12 +259,18 @@ func filesOf(t *testing.T, cfg client.Config) (*client.Client, *client.Bucket) {
 	t.Helper()
 	ctx, done := context.WithTimeout(t.Context(), patience)
 	defer done()
+	cfg.Timeout = patience
 	c, err := client.Open(ctx, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	_ = c.CreateBucket(ctx, "files") // fails if it exists
+	until(t, func() error {
+		if err := c.CreateBucket(ctx, "files"); !errors.Is(err, kv.ErrExists) {
+			return err // a new cluster may change its leaders
+		}
+		return nil
+	})
 	b, err := c.Bucket(ctx, "files")
 	if err != nil {
 		t.Fatal(err)

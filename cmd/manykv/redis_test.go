@@ -19,6 +19,7 @@ func TestClientsOfRedisAreUsers(t *testing.T) {
 	s := &site{t: t, dir: t.TempDir()}
 	port := takePorts(t, 1)
 	s.background("up", "--nodes", "1", "--port", strconv.Itoa(takePorts(t, 1)), "--redis", strconv.Itoa(port)).says("The cluster is ready.")
+	s.awaitFormat()
 	dial := func() func(line string) string {
 		c, err := net.Dial("tcp", net.JoinHostPort(loopback, strconv.Itoa(port)))
 		if err != nil {

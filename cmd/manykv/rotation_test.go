@@ -42,6 +42,7 @@ func TestGatewaysUseCurrentCertificates(t *testing.T) {
 		if generation == 0 {
 			server = s.background("server", "--config", "n1.toml", "--redis", redis, "--redis-tls", "--api", api, "--api-tls")
 			server.says("serving the HTTP API")
+			s.must("", "status", "--config", "n1.toml", "--wait", patience.String())
 		} else {
 			server.signal(syscall.SIGHUP)
 			server.says(fmt.Sprintf("cas=%d", generation+1))

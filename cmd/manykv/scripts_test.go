@@ -2,18 +2,21 @@ package main
 
 import (
 	"bufio"
-	"fmt"
 	"io"
 	"net"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
 
+// scriptWait is the shortest time-out of a call of a script: that of the search for it on other nodes.
+const scriptWait = 500 * time.Millisecond
+
 // TestScriptsCountThroughAllNodes: many clients of three nodes increment a counter by a script that only one of them
-// has loaded. All calls succeed, and the sum is exact.
+// has loaded. All calls succeed unless they time out, and the sum is exact.
 func TestScriptsCountThroughAllNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes")
@@ -23,6 +26,7 @@ func TestScriptsCountThroughAllNodes(t *testing.T) {
 	const nodes, clients, rounds = 3, 64, 3
 	port := takePorts(t, nodes)
 	s.background("up", "--nodes", strconv.Itoa(nodes), "--port", strconv.Itoa(takePorts(t, nodes)), "--redis", strconv.Itoa(port)).says("The cluster is ready.")
+	s.awaitFormat()
 	send := func(c net.Conn, in *bufio.Reader, line string) string {
 		_ = c.SetDeadline(time.Now().Add(patience))
 		if _, err := io.WriteString(c, line+"\r\n"); err != nil {
@@ -48,18 +52,29 @@ func TestScriptsCountThroughAllNodes(t *testing.T) {
 	one, answers := dial(0)
 	sha := send(one, answers, `script load "return redis.call('set', KEYS[1], (redis.call('get', KEYS[1]) or 0) + 1)"`)
 	var all sync.WaitGroup
+	var unknown atomic.Int64
+	deadline := time.Now().Add(patience)
 	for i := range clients {
 		c, in := dial(i % nodes)
 		all.Go(func() {
-			for range rounds {
-				if got := send(c, in, "evalsha "+sha+" 1 hits"); got != "+OK" {
+			for left := rounds; left > 0; left-- {
+				began := time.Now()
+				got := send(c, in, "evalsha "+sha+" 1 hits")
+				switch late := time.Since(began) >= scriptWait; {
+				case got == "+OK":
+				case late && time.Now().Before(deadline) && (strings.HasPrefix(got, "-NOSCRIPT") || strings.HasPrefix(got, "-TRYAGAIN")):
+					left++ // nothing was changed
+				case late && strings.Contains(got, "may or may not have been applied"):
+					unknown.Add(1)
+				default:
 					t.Errorf("client %d: %s", i, got)
 				}
 			}
 		})
 	}
 	all.Wait()
-	if got, want := send(one, answers, "get hits"), fmt.Sprint(clients*rounds); got != want {
-		t.Errorf("the sum is %s, want %s", got, want)
+	got := send(one, answers, "get hits")
+	if sum, _ := strconv.ParseInt(got, 10, 64); sum > clients*rounds || sum < clients*rounds-unknown.Load() {
+		t.Errorf("the sum is %s, want %d, of which %d may be missing", got, clients*rounds, unknown.Load())
 	}
 }

@@ -85,6 +85,7 @@ func (s *statefulSet) program(i int) (p *program, stdout, stderr *bytes.Buffer) 
 }
 
 func (s *statefulSet) start(i int) {
+	awaitRelease() // of the pod's earlier run
 	p, _, stderr := s.program(i)
 	ctx, stop := context.WithCancel(context.Background())
 	pod := &runningPod{stop: stop, ended: make(chan struct{}), stderr: stderr}
@@ -204,12 +205,13 @@ func TestPodsAreScaled(t *testing.T) {
 	})
 	s.scale(5)
 	s.settles(c, 5)
-	p, stdout, stderr := s.program(4)          // kubectl exec shop-kv-4 -- /manykv node list
-	leave := (&site{t: t, dir: s.dir}).enter() // a directory without .manykv
-	code := p.run(t.Context(), []string{"node", "list"})
-	leave()
-	if code != 0 || strings.Count(stdout.String(), "active") != 5 {
-		t.Errorf("node list in a pod: exit code %d\n%s%s", code, stdout, stderr)
+	listed := begun(t, []string{"node", "list"}, func(args []string) result { // kubectl exec shop-kv-4 -- /manykv node list
+		defer (&site{t: t, dir: s.dir}).enter()() // a directory without .manykv
+		p, stdout, stderr := s.program(4)
+		return result{p.run(t.Context(), args), stdout.String(), stderr.String()}
+	})
+	if listed.code != 0 || strings.Count(listed.stdout, "active") != 5 {
+		t.Errorf("node list in a pod: got %+v", listed)
 	}
 	s.scale(4)
 	s.settles(c, 4)

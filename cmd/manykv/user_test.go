@@ -12,7 +12,7 @@ import (
 // testUsers adds the first users of a cluster. Later tests run their commands as an admin.
 func testUsers(t *testing.T, s *site) {
 	certs := filepath.Join(defaultDir, "certs")
-	addr := strings.Fields(s.must("", "status"))[10] // of the first node
+	addr := s.firstAddr()
 	for _, name := range []string{"ann", "eve"} {
 		s.must("", "cert", "client", name, "--dir", certs, "--addr", addr, "--out", name+"/")
 	}
@@ -65,6 +65,7 @@ func testUsers(t *testing.T, s *site) {
 		`{"name":"client","secret":false,"grants":[{"role":"admin","bucket":"*"}]},`+
 		`{"name":"default","secret":true,"grants":[{"role":"write","bucket":"redis"},{"role":"write","bucket":"cache"}]}]`+"\n", "user", "list", "--json")
 
+	s.must("", as("eve", "status", "--wait", patience.String())...) // open to all; afterwards every node knows the users
 	s.expect(0, "v", as("ann", "get", "files", "k")...)
 	s.expect(0, "files\nteam-a\n", as("ann", "bucket", "list")...)
 	s.expect(0, "", as("ann", "set", "team-a", "k", "ann's")...)
@@ -72,7 +73,6 @@ func testUsers(t *testing.T, s *site) {
 	s.run("", as("ann", "set", "team-b", "k", "v", "--create")...).mustFail(t, exitcode.Failed, `user "ann" lacks role admin for bucket "team-b"`)
 	s.run("", as("ann", "user", "list")...).mustFail(t, exitcode.Failed, `user "ann" lacks role admin for all buckets`)
 	s.run("", as("eve", "get", "files", "k")...).mustFail(t, exitcode.Failed, `access denied: the cluster has no user "eve"`)
-	s.must("", as("eve", "status")...)
 	s.run("", as("ann", "debug", "hash", "--online")...).mustFail(t, exitcode.Failed, `access denied: the hash of shard 0 on node n1: user "ann" lacks role admin for all buckets`)
 
 	s.expect(0, "", "user", "set", "ann", "--role", "read", "--bucket", "team-a")
