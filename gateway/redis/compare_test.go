@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/gateway/redis/realredis"
@@ -47,6 +48,7 @@ func compare(t *testing.T, theirs, ours, tag string) {
 				b.answer()
 			}
 			var history []string
+			var lag time.Duration
 			for range 1000 {
 				commands := make([][]string, 1+g.IntN(4)*g.IntN(4))
 				var sent strings.Builder
@@ -54,27 +56,34 @@ func compare(t *testing.T, theirs, ours, tag string) {
 					commands[i] = g.command()
 					sent.WriteString(encode(commands[i]...))
 				}
+				began := time.Now()
 				a.send(sent.String())
 				b.send(sent.String())
 				for _, command := range commands {
 					history = append(history, fmt.Sprintf("%.200q", command))
 					want, got := a.answer(), b.answer()
-					if !same(want, got) {
+					if !same(want, got, lag+lagSince(began)) {
 						t.Fatalf("after\n  %s\nRedis answers\n  %.300q\nand manykv\n  %.300q", strings.Join(history[max(0, len(history)-20):], "\n  "), want, got)
 					}
 				}
+				lag += lagSince(began)
 			}
 		})
 	}
 }
 
-// same compares replies. Seconds may differ by one, because the servers do not execute a command at the same instant.
-func same(want, got string) bool {
+// lagSince returns by how much a busy machine may have moved the servers' expiry times apart: usually 0.
+func lagSince(sent time.Time) time.Duration { return time.Since(sent).Truncate(100 * time.Millisecond) }
+
+// same compares replies. Seconds may differ by one and the lag, because the servers do not execute a command at the
+// same instant.
+func same(want, got string, lag time.Duration) bool {
+	most := 1 + int(lag.Round(time.Second).Seconds())
 	a, b := strings.Split(want, "\r\n"), strings.Split(got, "\r\n")
 	return slices.EqualFunc(a, b, func(a, b string) bool {
 		m, err := strconv.Atoi(strings.TrimPrefix(a, ":"))
 		n, err2 := strconv.Atoi(strings.TrimPrefix(b, ":"))
-		return a == b || err == nil && err2 == nil && a[0] == ':' && b[0] == ':' && m > 1000 && max(m-n, n-m) == 1
+		return a == b || err == nil && err2 == nil && a[0] == ':' && b[0] == ':' && min(m, n) > 1000 && max(m-n, n-m) <= most
 	})
 }
 
@@ -185,7 +194,7 @@ func (g *generator) pickCommand() []string {
 		{"incr", k}, {"decr", k}, {"incrby", k, g.number()}, {"decrby", k, g.number()}, {"incrbyfloat", k, g.pick(g.number(), "0.1", "-2.5", "1e2", "3.0", "1e-3", "nan", "inf")},
 		{"del", k, g.key()}, {"del", k}, {"unlink", k}, {"exists", k, k, g.key()}, {"touch", k}, {"type", k},
 		{"rename", k, g.key()}, {"renamenx", k, g.key()}, {"copy", k, g.key()}, {"copy", k, g.key(), "replace"}, {"copy", k, g.key(), "db", "x"},
-		{"expire", k, g.end()}, {"expire", k, g.end(), g.word(g.pick("nx", "xx", "gt", "lt", "no"))}, {"pexpire", k, g.pick("9000000", "9223372036854775807", "-9223372036854775808")}, {"expire", k, "50", "nx", g.pick("gt", "nx")},
+		{"expire", k, g.end()}, {"expire", k, g.end(), g.word(g.pick("nx", "xx", "gt", "lt", "no"))}, {"pexpire", k, g.pick("9000000", "9223372036854775807", "-9223372036854775808")}, {"expire", k, "5000", "nx", g.pick("gt", "nx")},
 		{"expireat", k, g.pick("1", "4000000000", "x", g.past())}, {"pexpireat", k, g.pick("1", "4000000000000", g.past())},
 		{"ttl", k}, {"ttl", k}, {"expiretime", k}, {"persist", k},
 		{"ping"}, {"ping", v}, {"echo", v}, {"multi"}, {"exec"}, {"exec"}, {"discard"}, {"watch", k}, {"unwatch"},

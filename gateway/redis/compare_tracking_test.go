@@ -38,6 +38,7 @@ func (w *watcher) answer() string {
 func TestTrackingAsRedis(t *testing.T) {
 	theirs := realredis.Start(t)
 	ours := serve(t, redis.Config{Store: node(t)}).Addr().String()
+	awaitFeed(t, ours, 0)
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			g := rand.New(rand.NewPCG(seed, 0))
@@ -48,6 +49,7 @@ func TestTrackingAsRedis(t *testing.T) {
 				both[i].tracks.answer()
 			}
 			var history []string
+			optIn := false // no read is tracked, because PING follows each CLIENT CACHING
 			for range 500 {
 				command := trackingCommand(g)
 				history = append(history, command)
@@ -69,8 +71,8 @@ func TestTrackingAsRedis(t *testing.T) {
 						w.tracks.send(command + "\r\n")
 						answers[i] = w.answer()
 						// After a notification for a key, perhaps of an earlier change, there is no other until the
-						// client has read the key again.
-						if !strings.HasPrefix(command, "set ") {
+						// key is tracked again.
+						if !optIn && !strings.HasPrefix(command, "set ") && !strings.HasPrefix(command, "client ") {
 							for _, word := range strings.Fields(command) {
 								delete(w.told, word)
 							}
@@ -80,12 +82,15 @@ func TestTrackingAsRedis(t *testing.T) {
 				if answers[0] != answers[1] {
 					t.Fatalf("%s\nRedis answers\n  %q\nand manykv\n  %q", said, answers[0], answers[1])
 				}
+				if strings.HasPrefix(command, "client tracking o") && answers[0] == "+OK\r\n" {
+					optIn = strings.HasPrefix(command, "client tracking on") && strings.Contains(command, "optin")
+				}
 				for _, w := range both {
 					w.tracks.send("ping\r\n") // by then, Redis has sent its notifications
 					w.answer()
 				}
 				for key := range both[0].told {
-					for until := time.Now().Add(10 * time.Second); !both[1].told[key]; {
+					for until := time.Now().Add(startTime); !both[1].told[key]; {
 						if time.Now().After(until) {
 							t.Fatalf("%s\nRedis tells of %s, and manykv does not", said, key)
 						}

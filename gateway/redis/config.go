@@ -49,7 +49,8 @@ type Config struct {
 	// beyond it. 0: 64 MiB, enough for about 400,000 keys.
 	TrackedBytes int64
 	// Timeout limits each command; default 10 s, enough for an election and the retries after it.
-	Timeout time.Duration
+	Timeout    time.Duration
+	scriptTime time.Duration // limits each run of a script, longer in tests; 0: lua.DefaultTime
 	// Limits are the maximum sizes of keys, values and batches; see kv.Limits for the defaults.
 	Limits kv.Limits
 	// Peers are the other nodes; nil: there are none.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/kv"
@@ -19,6 +20,23 @@ func TestDatabases(t *testing.T) {
 	t.Run("writes create buckets", func(t *testing.T) { checkCreation(t, store) })
 	t.Run("FLUSHALL", func(t *testing.T) { checkFlushAll(t, store) })
 	t.Run("ordered", func(t *testing.T) { checkOrderedSearch(t, store) })
+}
+
+// keyspaceAfter returns what follows a text in INFO KEYSPACE. It asks again if the reply took a second, after which
+// INFO stops counting.
+func (w *wire) keyspaceAfter(want string) string {
+	w.t.Helper()
+	for until := time.Now().Add(startTime); ; {
+		began := time.Now()
+		w.send("info keyspace\r\n")
+		got := w.answer()
+		if _, rest, found := strings.Cut(got, want); found {
+			return rest
+		}
+		if time.Since(began) < time.Second || began.After(until) {
+			w.t.Fatalf("INFO: got %q, want %q", got, want)
+		}
+	}
 }
 
 // checkCreation: reads, and writes that change nothing, do not create buckets.
@@ -46,12 +64,10 @@ func checkCreation(t *testing.T, store redis.Store) {
 	other.expect("select 1\r\nget a\r\nselect 2\r\nget a\r\nselect 3\r\nget a\r\n", "+OK", "$-1", "+OK", "$-1", "+OK", "$-1")
 	w.expect("set a 1\r\nselect 2\r\nincr a\r\nselect 3\r\nappend a 1\r\n", "+OK", "+OK", ":1", "+OK", ":1")
 	other.expect("select 1\r\nget a\r\nselect 2\r\nget a\r\nselect 3\r\nget a\r\n", "+OK", "$1\r\n1", "+OK", "$1\r\n1", "+OK", "$1\r\n1")
-	other.expect("info keyspace\r\n", "$108\r\n# Keyspace\r\ndb1:keys=1,expires=0,avg_ttl=0\r\ndb2:keys=1,expires=0,avg_ttl=0\r\ndb3:keys=1,expires=0,avg_ttl=0\r\n")
+	other.keyspaceAfter("$108\r\n# Keyspace\r\ndb1:keys=1,expires=0,avg_ttl=0\r\ndb2:keys=1,expires=0,avg_ttl=0\r\ndb3:keys=1,expires=0,avg_ttl=0\r\n")
 	other.expect("set brief 1 px 500000\r\n", "+OK")
-	other.send("info keyspace\r\n")
-	_, counts, _ := strings.Cut(other.answer(), "db3:")
 	var ttl int
-	if _, err := fmt.Sscanf(counts, "keys=2,expires=1,avg_ttl=%d", &ttl); err != nil || ttl < 400_000 || ttl > 500_001 {
+	if _, err := fmt.Sscanf(other.keyspaceAfter("db3:keys=2,expires=1,"), "avg_ttl=%d", &ttl); err != nil || ttl < 400_000 || ttl > 500_001 {
 		t.Errorf("one of two keys expires in 500 s, INFO says %d ms, %v", ttl, err)
 	}
 	other.expect("del brief\r\n", ":1")

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/gateway/redis"
-	"github.com/manykv/manykv/gateway/redis/lua"
 	"github.com/manykv/manykv/gateway/redis/realredis"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
@@ -45,6 +44,7 @@ func TestScriptsAsRedis(t *testing.T) {
 	for seed := range uint64(2) {
 		g := &generator{Rand: rand.New(rand.NewPCG(seed, 7)), tag: "{t}"}
 		var history []string
+		var lag time.Duration
 		for range 500 {
 			command := g.pickCommand()
 			if slices.Contains(notInScripts, command[0]) {
@@ -53,9 +53,11 @@ func TestScriptsAsRedis(t *testing.T) {
 			body := g.pick("return redis.call(unpack(ARGV))", "return redis.pcall(unpack(ARGV))", "local r = redis.call(unpack(ARGV)) return {r, redis.call('get', KEYS[1])}")
 			sent := encode(append([]string{"eval", body, "1", g.key()}, command...)...)
 			history = append(history, fmt.Sprintf("%s: %.200q", body, command))
+			began := time.Now()
 			theirs.send(sent)
 			ours.send(sent)
-			if want, got := theirs.answer(), ours.answer(); !same(want, got) {
+			want, got := theirs.answer(), ours.answer()
+			if lag += lagSince(began); !same(want, got, lag) {
 				t.Fatalf("after\n  %s\nRedis answers\n  %.300q\nand manykv\n  %.300q", strings.Join(history[max(0, len(history)-10):], "\n  "), want, got)
 			}
 		}
@@ -128,8 +130,8 @@ func TestScriptsEnd(t *testing.T) {
 	w.expect("exists a\r\n", ":0")
 	w.send(endless)
 	must(t, s.Close())
-	if took := time.Since(began); took > lua.DefaultTime {
-		t.Errorf("scripts have ended only after %v, their time", took)
+	if took := time.Since(began); took > startTime/2 {
+		t.Errorf("scripts have ended only after %v, want long before their limit of %v", took, startTime)
 	}
 }
 

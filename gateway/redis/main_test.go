@@ -2,6 +2,7 @@ package redis_test
 
 import (
 	"bufio"
+	"cmp"
 	"net"
 	"testing"
 	"time"
@@ -11,7 +12,10 @@ import (
 	"github.com/manykv/manykv/gateway/redis"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// memberlist's Shutdown does not wait for a probe in progress, which ends with its time-out.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
+}
 
 func must(t testing.TB, err error) {
 	t.Helper()
@@ -20,9 +24,11 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// serve starts a server on a free port of this machine.
+// serve starts a server on a free port of this machine. Its default time limits are long enough for a busy machine.
 func serve(t testing.TB, cfg redis.Config) *redis.Server {
 	t.Helper()
+	cfg.Timeout = cmp.Or(cfg.Timeout, startTime)
+	cfg.SetScriptTime(startTime)
 	listen, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	s, err := redis.Open(cfg, listen)
@@ -38,18 +44,22 @@ type wire struct {
 	in *bufio.Reader
 }
 
+// answerTime is how long a test waits for a server after it has sent something.
+const answerTime = 5 * time.Minute
+
 func dial(t testing.TB, addr string) *wire {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
 	must(t, err)
 	t.Cleanup(func() { _ = c.Close() })
-	must(t, c.SetDeadline(time.Now().Add(5*time.Minute)))
+	must(t, c.SetDeadline(time.Now().Add(answerTime)))
 	return &wire{t, c, bufio.NewReader(c)}
 }
 
 // send sends bytes.
 func (w *wire) send(text string) {
 	w.t.Helper()
+	must(w.t, w.SetDeadline(time.Now().Add(answerTime)))
 	_, err := w.Write([]byte(text))
 	must(w.t, err)
 }

@@ -2,7 +2,6 @@ package redis_test
 
 import (
 	"context"
-	"errors"
 	"path/filepath"
 	"testing"
 	"time"
@@ -29,13 +28,12 @@ func node(t testing.TB) redis.Store {
 	})
 	must(t, err)
 	t.Cleanup(func() { must(t, n.Close(context.Background())) })
-	c := n.Coordinator()
 	for until := time.Now().Add(startTime); ; time.Sleep(10 * time.Millisecond) {
 		ctx, done := context.WithTimeout(t.Context(), startTime)
-		_, err := c.OpenBucket(ctx, "none")
+		err := n.Ready(ctx) // notifications would begin without shards that have no leader yet
 		done()
-		if errors.Is(err, kv.ErrNoSuchStore) {
-			return redis.Over(c, kv.Linearizable)
+		if err == nil {
+			return redis.Over(n.Coordinator(), kv.Linearizable)
 		}
 		if time.Now().After(until) {
 			t.Fatalf("the node does not serve: %v", err)

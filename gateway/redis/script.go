@@ -226,6 +226,7 @@ func (r *scriptRun) once(ctx context.Context) {
 	r.pairs, r.bytes, r.used = make(map[string]*pair), 0, 0
 	run := lua.Run{
 		Keys: r.keys, Args: r.args, Protocol: 2, Call: r.call, Allowed: r.allowed, Reserve: r.reserve,
+		Limits: lua.Limits{Time: r.c.s.cfg.scriptTime},
 		Log: func(level int, message string) {
 			levels := []slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn}
 			r.c.s.cfg.Logger.Log(ctx, levels[level], "message from a script", "message", message, "script", r.script.SHA())

@@ -1,10 +1,12 @@
 package redis_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/manykv/manykv/gateway/redis"
 )
@@ -13,6 +15,7 @@ import (
 //
 //	> set a 1      a command; consecutive commands without a reply between them are sent together
 //	< +OK          a line of the reply; \r\n ends each
+//	~ :100         a reply with a TTL, less the seconds since the commands were sent
 //	2> get a       a command of the second client
 //	# …            a comment
 //
@@ -53,13 +56,22 @@ func words(line string) (all []string) {
 	return all
 }
 
+// isLeft reports whether a reply is what remains of a TTL after at most some time.
+func isLeft(got, of string, passed time.Duration) bool {
+	var left, ttl int64
+	_, err := fmt.Sscanf(got+of, ":%d\r\n:%d", &left, &ttl)
+	return err == nil && left <= ttl && ttl-left <= int64(passed.Round(time.Second).Seconds())
+}
+
 // play runs a script against a server.
 func play(t *testing.T, addr, script string, command func(line string) string) {
 	clients := map[string]*wire{"": dial(t, addr), "2": dial(t, addr)}
 	var sent strings.Builder // commands that have no reply yet
+	var sentAt time.Time
 	now := clients[""]
 	flush := func() {
 		if sent.Len() > 0 {
+			sentAt = time.Now()
 			now.send(sent.String())
 			sent.Reset()
 		}
@@ -68,10 +80,10 @@ func play(t *testing.T, addr, script string, command func(line string) string) {
 		kind, text, _ := strings.Cut(line, " ")
 		switch who := strings.TrimSuffix(kind, ">"); {
 		case line == "", kind == "#":
-		case kind == "<":
+		case kind == "<", kind == "~":
 			flush()
 			got, err := now.in.ReadString('\n')
-			if want := text + "\r\n"; got != want || err != nil {
+			if want := text + "\r\n"; err != nil || got != want && (kind == "<" || !isLeft(got, want, time.Since(sentAt))) {
 				t.Fatalf("line %d: got %q, %v, want %q", i+1, got, err, want)
 			}
 		case clients[who] != nil:

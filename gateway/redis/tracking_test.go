@@ -29,9 +29,21 @@ func changed(keys ...string) string {
 	return b.String()
 }
 
+// awaitFeed makes a server follow the changes of a database until the test ends. Tracking clients wait only a second
+// for that, and are then told to drop everything.
+func awaitFeed(t *testing.T, addr string, db int) {
+	t.Helper()
+	w := dial(t, addr)
+	w.send(fmt.Sprintf("subscribe __keyspace@%d__:none\r\n", db))
+	if got := w.answer(); got[0] != '*' {
+		t.Fatalf("SUBSCRIBE: %q", got)
+	}
+}
+
 // tracker is a client that has sent HELLO 3 and CLIENT TRACKING ON.
 func tracker(t *testing.T, addr, options string) *wire {
 	t.Helper()
+	awaitFeed(t, addr, 0)
 	w := dial(t, addr)
 	w.send("hello 3\r\n")
 	w.answer()
@@ -57,12 +69,18 @@ func (w *wire) gets(send string, answers ...string) {
 	w.t.Helper()
 	w.send(send)
 	for _, want := range answers {
-		got := w.answer()
-		for got[0] == '>' {
-			got = w.answer()
-		}
-		if got != want+"\r\n" {
+		if got := w.reply(); got != want+"\r\n" {
 			w.t.Fatalf("%.100q: got %.200q, want %.200q", send, got, want)
+		}
+	}
+}
+
+// reply reads one reply, and skips the notifications before it.
+func (w *wire) reply() string {
+	w.t.Helper()
+	for {
+		if got := w.answer(); got[0] != '>' {
+			return got
 		}
 	}
 }
@@ -90,11 +108,8 @@ func TestTracking(t *testing.T) {
 	bucket, err := store.Buckets.OpenBucket(t.Context(), "redis")
 	must(t, err)
 	must(t, store.Write.SetManyFor(t.Context(), bucket, []kv.Pair{{Key: "a", Value: []byte("3")}}, 0)) // not through a gateway
-	other.expect("set \xff 1 px 2000\r\ndel b\r\n", "+OK", ":1")
+	other.expect("set \xff 1\r\ndel b\r\n", "+OK", ":1")
 	w.hears("", "a", "\xff", "b")
-	end("")
-	w.gets("get \xff\r\n", "$1\r\n1")
-	w.hears("", "\xff") // it has ended
 	end("")
 	w.gets("get a\r\nset a 4\r\nget c\r\n", "$1\r\n3", "+OK", "_")
 	w.expect("", changed("a")) // at once, as it may read its own write
@@ -112,6 +127,25 @@ func TestTracking(t *testing.T) {
 	other.expect("set x 3\r\nset e 3\r\n", "+OK", "+OK")
 	w.hears("x", "e")
 	end("x")
+	checkTrackedExpiry(w, other)
+}
+
+// checkTrackedExpiry: a client is notified when a key that it has read expires.
+func checkTrackedExpiry(w, other *wire) {
+	for ms := 250; ; ms *= 2 { // a busy machine may read it too late
+		key := fmt.Sprint("\xff", ms)
+		w.gets("get "+key+"\r\n", "_")
+		other.expect(fmt.Sprintf("set %s 1 px %d\r\n", key, ms), "+OK")
+		w.hears("", key)
+		w.send("get " + key + "\r\n")
+		if w.reply() == "$1\r\n1\r\n" {
+			w.hears("", key)
+			return
+		}
+		if ms > int(startTime.Milliseconds()) {
+			w.t.Fatalf("a key that lasts %d ms is missing", ms)
+		}
+	}
 }
 
 // TestBroadcast: with BCAST, a client is notified of all keys with its prefixes.
@@ -125,6 +159,7 @@ func TestBroadcast(t *testing.T) {
 	other.expect("set \xff\xfe 1\r\n", "+OK")
 	w.expect("", changed("\xff\xfe"))
 	w.expect("client tracking on bcast prefix user\r\n", "-ERR Prefix 'user' overlaps with an existing prefix 'user:'. Prefixes for a single client must not overlap.")
+	awaitFeed(t, s.Addr().String(), 1)
 	w.expect("select 1\r\n", "+OK")
 	other.expect("select 1\r\nset user:2 1\r\n", "+OK", "+OK")
 	w.expect("", changed("user:2"))
@@ -249,6 +284,7 @@ func TestMissedChanges(t *testing.T) {
 	m.news <- coordinator.ShardEvents{Shard: 1, Shards: 1, Missed: true}
 	w.expect("", dropAll)
 	m.news <- told(set("a")) // it has not been read again
+	m.news <- told()         // waits until the feed has handled it
 	w.expect("get a\r\n", "_")
 	m.news <- coordinator.ShardEvents{} // the bucket was deleted
 	w.expect("", dropAll, dropAll)

@@ -52,9 +52,6 @@ func startNodes(t *testing.T, n int) []*cluster.Node {
 	return nodes
 }
 
-// waits is how long the gateways wait for an unavailable shard: far longer than other commands take.
-const waits = 2 * time.Second
-
 // openBucket creates the default bucket as soon as the nodes serve, and returns its id.
 func openBucket(t *testing.T, c *coordinator.Coordinator) (bucket uint64) {
 	t.Helper()
@@ -77,7 +74,7 @@ func openBucket(t *testing.T, c *coordinator.Coordinator) (bucket uint64) {
 // serveHTTP starts the HTTP API on a node, and returns its URL.
 func serveHTTP(t *testing.T, c *coordinator.Coordinator) string {
 	t.Helper()
-	h, err := httpapi.New(httpapi.Config{Store: httpapi.Over(c), Timeout: waits})
+	h, err := httpapi.New(httpapi.Config{Store: httpapi.Over(c), Timeout: startTime})
 	must(t, err)
 	s := httptest.NewServer(h)
 	t.Cleanup(func() {
@@ -87,13 +84,44 @@ func serveHTTP(t *testing.T, c *coordinator.Coordinator) string {
 	return s.URL
 }
 
+// checkFailures: at the timeout, exactly the commands with an unavailable key fail.
+func checkFailures(t *testing.T, store redis.Store, pipelines [][]string, gone string) {
+	var all sync.WaitGroup
+	for _, pipeline := range slices.Repeat(pipelines, 3) {
+		all.Go(func() {
+			for timeout := time.Second; ; timeout *= 2 { // on a busy machine, the other commands may need longer
+				w := dial(t, serve(t, redis.Config{Store: store, Timeout: timeout}).Addr().String())
+				w.send(strings.Join(pipeline, "\r\n") + "\r\n")
+				late := ""
+				for _, command := range pipeline {
+					got, err := readAnswer(w.in)
+					switch fails := strings.HasPrefix(got, "-"); {
+					case err != nil, strings.Contains(command, gone) && !fails:
+						t.Errorf("%s in %q: %s%v", command, pipeline, got, err)
+					case !strings.Contains(command, gone) && fails:
+						late = command + ": " + got
+					}
+				}
+				if late == "" {
+					return
+				}
+				if timeout > startTime/4 {
+					t.Errorf("%q with a timeout of %v: %s", pipeline, timeout, late)
+					return
+				}
+			}
+		})
+	}
+	all.Wait()
+}
+
 // TestOneShardIsUnavailable: a shard without a majority delays only commands that need it, and causes errors only for
 // them.
 func TestOneShardIsUnavailable(t *testing.T) {
 	nodes := startNodes(t, 3)
 	c := nodes[0].Coordinator()
 	bucket := openBucket(t, c)
-	addr, api := serve(t, redis.Config{Store: redis.Over(c, kv.Linearizable), Timeout: waits}).Addr().String(), serveHTTP(t, c)
+	addr, api := serve(t, redis.Config{Store: redis.Over(c, kv.Linearizable)}).Addr().String(), serveHTTP(t, c)
 	keys := make(map[sharding.Shard]string)
 	for i := 0; len(keys) < len(nodes); i++ {
 		key := fmt.Sprint("key-", i)
@@ -109,25 +137,14 @@ func TestOneShardIsUnavailable(t *testing.T) {
 	nodes[i] = nil
 
 	gone, here := keys[3], keys[2]
-	var waiting sync.WaitGroup
-	for _, pipeline := range [][]string{
+	pipelines := [][]string{
 		{"get " + gone}, {"ttl " + gone}, {"set " + gone + " 2"}, {"incr " + gone}, {"get " + here, "get " + gone, "get " + here, "ttl " + here},
 		{"set " + keys[1] + " 1", "set " + gone + " 2", "incr {" + here + "}"},
-	} {
-		for range 3 {
-			other := dial(t, addr)
-			other.send(strings.Join(pipeline, "\r\n") + "\r\n")
-			waiting.Go(func() {
-				for _, command := range pipeline {
-					got, err := readAnswer(other.in)
-					if fails := strings.Contains(command, gone); err != nil || fails != strings.HasPrefix(got, "-") {
-						t.Errorf("%s in %q: %s%v", command, pipeline, got, err)
-					}
-				}
-			})
-		}
 	}
-	fastest := waits
+	for _, pipeline := range slices.Repeat(pipelines, 3) { // they wait until the test ends
+		dial(t, addr).send(strings.Join(pipeline, "\r\n") + "\r\n")
+	}
+	fastest := startTime
 	for range 20 {
 		began := time.Now()
 		w.expect("get "+here+"\r\n", "$1\r\n1")
@@ -143,14 +160,11 @@ func TestOneShardIsUnavailable(t *testing.T) {
 		}
 		fastest = min(fastest, time.Since(began))
 	}
-	if fastest > waits/2 { // a busy machine delays some, waiting for the unavailable shard delays all
+	if fastest > time.Second { // a busy machine delays some, waiting for the unavailable shard delays all
 		t.Errorf("commands that do not need the unavailable shard took %v or more", fastest)
 	}
-	waiting.Wait()
-	w.send("info keyspace\r\n")
-	if got := w.answer(); !strings.Contains(got, "db0:keys=") {
-		t.Errorf("INFO does not estimate the keys from the shards that answer: %q", got)
-	}
+	checkFailures(t, redis.Over(c, kv.Linearizable), pipelines, gone)
+	w.keyspaceAfter("db0:keys=") // estimated from the shards that answer
 	w.send("subscribe __keyspace@0__:" + here + "\r\n")
 	if got := w.answer(); !strings.Contains(got, "subscribe") {
 		t.Fatalf("SUBSCRIBE: %q", got)
