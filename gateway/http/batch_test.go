@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"encoding/json"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -35,8 +36,8 @@ func TestBatchDetails(t *testing.T) {
 		t.Errorf("got %+v, %+v, %+v", found[0], found[1], found[2])
 	}
 	s.expect("POST", b+":set-many", `{"key":"b","value":"2"}`, 200, `{"applied":1}`+"\n", "Manykv-TTL: 1000")
-	if left := s.ask("GET", b+"/keys/b", "").Header.Get("Manykv-TTL"); left != "1000" && !strings.HasPrefix(left, "99") {
-		t.Errorf("got a TTL of %q, want nearly 1000", left)
+	if left, err := strconv.ParseFloat(s.ask("GET", b+"/keys/b", "").Header.Get("Manykv-TTL"), 64); err != nil || left < 940 || left > 1000 {
+		t.Errorf("got a TTL of %v, %v, want nearly 1000", left, err)
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/kv"
@@ -23,7 +22,7 @@ type listener struct {
 
 func (s *site) listen(t *testing.T, path, after string) *listener {
 	t.Helper()
-	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	ctx, stop := context.WithTimeout(t.Context(), 2*startTime)
 	r, err := http.NewRequestWithContext(ctx, "GET", s.url+path, nil)
 	must(t, err)
 	if after != "" {

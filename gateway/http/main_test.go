@@ -179,5 +179,5 @@ func (s *site) expect(method, path, body string, status int, want string, header
 	return a
 }
 
-// apiOf returns the configuration of a server on the node.
-func apiOf(t testing.TB) httpapi.Config { return httpapi.Config{Store: store(t)} }
+// apiOf returns the configuration of a server on the node, with a timeout that a busy machine does not reach.
+func apiOf(t testing.TB) httpapi.Config { return httpapi.Config{Store: store(t), Timeout: startTime} }

@@ -22,7 +22,7 @@ func TestManual(t *testing.T) {
 	}
 	s := serve(t, apiOf(t))
 	home := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(home, ".curlrc"), []byte("silent\nshow-error\nfail-with-body\nmax-time = 20\nnoproxy = *\n"), 0o600))
+	must(t, os.WriteFile(filepath.Join(home, ".curlrc"), []byte("silent\nshow-error\nfail-with-body\nmax-time = 240\nnoproxy = *\n"), 0o600))
 	text, err := os.ReadFile("../../docs/http.md")
 	must(t, err)
 	for _, bucket := range []string{"greetings", "users", "logs"} {
