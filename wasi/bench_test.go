@@ -65,7 +65,7 @@ func BenchmarkInstantiate(b *testing.B) {
 // BenchmarkCluster compares get-many in a guest with the Go client, for the same keys on a
 // cluster of three nodes in this process.
 func BenchmarkCluster(b *testing.B) {
-	bucket := clusterBucket(b, startCluster(b), "bench")
+	bucket := clusterBucket(b, startCluster(b, 3), "bench")
 	in := benchInstance(b, bucket)
 	keys, _, err := bucket.ListKeys(b.Context(), 0)
 	must(b, err)

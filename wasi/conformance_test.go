@@ -54,7 +54,7 @@ func backends(t testing.TB) map[string]func(name string) Bucket {
 	store := NewMemory(kv.Limits{})
 	all := map[string]func(name string) Bucket{"memory": func(name string) Bucket { return store.Bucket(name) }}
 	if !raceDetector {
-		c := startCluster(t)
+		c := startCluster(t, 3)
 		all["cluster"] = func(name string) Bucket { return clusterBucket(t, c, name) }
 	}
 	return all

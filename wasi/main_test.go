@@ -28,10 +28,9 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// startCluster runs three nodes in this process, on loopback, and connects to them.
-func startCluster(t testing.TB) *client.Client {
+// startCluster runs nodes in this process, on loopback, and connects to them.
+func startCluster(t testing.TB, nodes int) *client.Client {
 	t.Helper()
-	const nodes = 3
 	dir := t.TempDir()
 	certs := filepath.Join(dir, "certs")
 	must(t, pki.NewCA(certs, "test"))

@@ -13,7 +13,7 @@ func TestBucketsAreFoundAgain(t *testing.T) {
 	if raceDetector {
 		t.Skip("starts a cluster: it runs without the race detector")
 	}
-	c := startCluster(t)
+	c := startCluster(t, 1) // a change of leaders could leave the outcome of CreateBucket unknown
 	must(t, c.CreateBucket(t.Context(), "b"))
 	open := Buckets(c, map[string]string{"": "b"})
 	set := func() error {

@@ -307,15 +307,13 @@ func TestBusy(t *testing.T) {
 		ended <- err
 	}()
 	deadline := time.Now().Add(long)
-	for {
-		resp, _, err := s.ask("GET", "/echo", "")
-		must(t, err)
-		if resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != "" {
-			break
-		}
+	for ; len(s.handler.slots) == 0; time.Sleep(time.Millisecond) { // or the second could take its place
 		if time.Now().After(deadline) {
-			t.Fatal("a second guest runs")
+			t.Fatal("the first guest does not run")
 		}
+	}
+	if resp, _, err := s.ask("GET", "/echo", ""); err != nil || resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("Retry-After") == "" {
+		t.Errorf("a second guest: %+v, %v", resp, err)
 	}
 	stop() // the client disconnects, which stops the guest
 	if err := <-ended; !errors.Is(err, context.Canceled) {

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tetratelabs/wazero/experimental/sys"
 )
@@ -167,7 +168,8 @@ func TestReplacedDirectory(t *testing.T) {
 		}
 	}()
 	reads := map[string]int{}
-	for range 5_000 {
+	// The other may be paused for long while the directory is away.
+	for n, until := 0, time.Now().Add(time.Minute); n < 5_000 || reads["A"] == 0 && time.Now().Before(until); n++ {
 		text, errno := read(f, "d/a")
 		reads[text]++
 		if errno != 0 && errno != sys.ENOENT && errno != sys.EPERM && errno != sys.ENOTDIR {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -57,15 +58,17 @@ func TestResponses(t *testing.T) {
 // A client sees the head of an event stream before its first event.
 func TestHeadWhileTheGuestWaits(t *testing.T) {
 	for status, sent := range map[uint16]bool{200: true, 500: false} {
-		w := newWorld(t, time.Minute)
-		recorder := httptest.NewRecorder()
-		x := &exchange{s: w.s, w: recorder, finished: func() {}}
-		r := newResponse(&fields{s: w.s, h: http.Header{}})
-		if err := errors.Join(r.setStatus(status), x.set(variant{Value: r}), w.s.wait(&pollable{at: time.Now().Add(time.Millisecond)})); err != nil {
-			t.Fatal(err)
-		}
-		if recorder.Flushed != sent {
-			t.Errorf("%d: flushed %v, want %v", status, recorder.Flushed, sent)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, time.Minute)
+			recorder := httptest.NewRecorder()
+			x := &exchange{s: w.s, w: recorder, finished: func() {}}
+			r := newResponse(&fields{s: w.s, h: http.Header{}})
+			if err := errors.Join(r.setStatus(status), x.set(variant{Value: r}), w.s.wait(&pollable{at: time.Now().Add(time.Millisecond)})); err != nil {
+				t.Fatal(err)
+			}
+			if recorder.Flushed != sent {
+				t.Errorf("%d: flushed %v, want %v", status, recorder.Flushed, sent)
+			}
+		})
 	}
 }
