@@ -87,7 +87,7 @@ func TestAnAnnouncedLengthTakesNoMemory(t *testing.T) {
 	}
 }
 
-// TestAConnectionAuthenticatesAndWaitsNoLongerThanItsTimeout: the server answers the first commands only.
+// TestAConnectionAuthenticatesAndWaitsNoLongerThanItsTimeout: the server answers only its first client.
 func TestAConnectionAuthenticatesAndWaitsNoLongerThanItsTimeout(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -108,7 +108,7 @@ func TestAConnectionAuthenticatesAndWaitsNoLongerThanItsTimeout(t *testing.T) {
 		_, _ = io.Copy(io.Discard, conn)
 		_ = conn.Close()
 	}()
-	c, err := Dial(t.Context(), Server{Addr: l.Addr().String(), User: "ann", Password: "secret", Database: 3, Timeout: 300 * time.Millisecond}, 10)
+	c, err := Dial(t.Context(), Server{Addr: l.Addr().String(), User: "ann", Password: "secret", Database: 3, Timeout: time.Minute}, 10)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +116,8 @@ func TestAConnectionAuthenticatesAndWaitsNoLongerThanItsTimeout(t *testing.T) {
 	if got := <-heard; got != want {
 		t.Errorf("the server got %q, want %q", got, want)
 	}
-	if _, err := c.Do("PING"); !errors.As(err, new(net.Error)) {
+	_, err = Dial(t.Context(), Server{Addr: l.Addr().String(), Database: 3, Timeout: 100 * time.Millisecond}, 10)
+	if late, ok := errors.AsType[net.Error](err); !ok || !late.Timeout() {
 		t.Errorf("got %v, want a time-out", err)
 	}
 }
