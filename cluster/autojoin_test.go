@@ -19,9 +19,7 @@ func autoJoin(_ int, cfg *Config) { cfg.AutoJoin = true }
 func TestANodeComesAndGoesByItself(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, autoJoin)
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	must(t, b.SetMany(t.Context(), somePairs(300, "before")))
 	w := write(t, b)
@@ -53,9 +51,7 @@ func TestANodeComesAndGoesByItself(t *testing.T) {
 func TestNodeComesBackWhileItIsLeaving(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 4, autoJoin)
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	w := write(t, b)
 	ctx, cut := context.WithCancelCause(t.Context())
@@ -87,9 +83,7 @@ func TestNodeComesBackWhileItIsLeaving(t *testing.T) {
 func TestTooFewWouldStay(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, autoJoin)
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	bucket(t, c.client(c.clientConfig()), "files")
 	if err := c.nodes[2].Leave(t.Context(), func(string) bool { return true }); !errors.Is(err, ErrTooFew) {
 		t.Errorf("got %v, want %v", err, ErrTooFew)
@@ -111,9 +105,7 @@ func TestTooFewWouldStay(t *testing.T) {
 func TestNodesThatAreNeededAreNotRemoved(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 5, autoJoin)
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	must(t, b.SetMany(t.Context(), somePairs(300, "before")))
 	c.stop(3)
@@ -180,9 +172,7 @@ func TestANodeEntersWhatOthersFound(t *testing.T) {
 func TestANodeTakesTheLostOnesPlace(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	must(t, b.SetMany(t.Context(), somePairs(300, "before")))
 	twin := c.join("n4") // with the certificate of n3

@@ -11,9 +11,7 @@ import (
 func TestClusterGrows(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.AutoSplit = "" })
-	for i := range 3 {
-		c.start(i)
-	}
+	c.startAll()
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	w := write(t, b)
 	for _, name := range []string{"n4", "n5"} {

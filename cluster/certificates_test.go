@@ -110,9 +110,7 @@ func TestCertificatesEndWhileTheClusterRuns(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	ca := certtest.NewCA(t, "one", time.Now().AddDate(1, 0, 0))
 	c.certify(ca, time.Hour, ca)
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	cl := c.client(c.clientConfig())
 	writing := keepWriting(t, bucket(t, cl, "b"))
 
@@ -165,9 +163,7 @@ func TestCAIsChangedWhileTheClusterRuns(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	old, next := certtest.NewCA(t, "old", time.Now().AddDate(0, 1, 0)), certtest.NewCA(t, "next", time.Now().AddDate(1, 0, 0))
 	c.certify(old, time.Hour, old)
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	cl := c.client(c.clientConfig())
 	writing := keepWriting(t, bucket(t, cl, "b"))
 	pair, err := tls.LoadX509KeyPair(c.cert("client.crt"), c.cert("client.key"))

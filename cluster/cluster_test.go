@@ -76,10 +76,25 @@ func testLogger(t testing.TB, name string) *slog.Logger {
 func startCluster(t testing.TB, n int) *testCluster {
 	t.Helper()
 	c := newCluster(t, n, nil)
-	for i := range n {
+	c.startAll()
+	return c
+}
+
+// startAll starts all nodes and waits until each has a map. A majority serves clients before the others know
+// that they are members.
+func (c *testCluster) startAll() {
+	c.t.Helper()
+	for i := range c.nodes {
 		c.start(i)
 	}
-	return c
+	for _, n := range c.nodes {
+		eventually(c.t, 20*time.Second, func() string {
+			if n.founded() == nil || n.currentMap() == nil {
+				return n.Name() + " has no map: " + n.briefStatus().Reason
+			}
+			return ""
+		})
+	}
 }
 
 func (c *testCluster) start(i int) {

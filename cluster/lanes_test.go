@@ -44,9 +44,7 @@ func (c *testCluster) releasedClient(i int) *coordinator.Coordinator {
 func TestMoreShardsThanLanes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards, cfg.lanes = 24, 6 })
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	cl := c.client(c.clientConfig())
 	b := bucket(t, cl, "b")
 	if m := c.nodes[0].currentMap(); len(m.Groups) != 24 || m.LaneCount() != 6 {
@@ -208,9 +206,7 @@ func TestClientsWhileShardsSplit(t *testing.T) {
 	t.Parallel()
 	const founded, splits, keys = 2, 6, 300
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards = founded })
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	cl := c.client(c.clientConfig())
 	b := bucket(t, cl, "b")
 	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })

@@ -365,9 +365,7 @@ func TestBucketIsDeleted(t *testing.T) {
 func TestNodeJoinsBySnapshot(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, smallJournal)
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	cl := c.client(c.clientConfig())
 	b := bucket(t, cl, "files")
 	const many = 3 * MinJournalBytes / (64 << 10)

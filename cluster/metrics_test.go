@@ -140,7 +140,8 @@ func TestMetricsCountWhatCallersDid(t *testing.T) {
 // a node's metrics with their descriptions.
 func TestMetricsAreNamedAsPrometheusWants(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1)
+	c := newCluster(t, 1, nil)
+	c.start(0)
 	registry := registered(t, c.nodes[0])
 	problems, err := testutil.GatherAndLint(registry)
 	must(t, err)

@@ -100,9 +100,7 @@ func TestOneNameForAllNodesFoundsACluster(t *testing.T) {
 		cfg.Join = []string{fmt.Sprintf("manykv.example:%d", port)}
 	})
 	server.Set("manykv.example", hosts(1)...)
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	pairs := somePairs(100, "one name")
 	must(t, b.SetMany(t.Context(), pairs))
@@ -174,9 +172,7 @@ func TestNodesAreDiscoveredThatNameServersDoNotKnow(t *testing.T) {
 			c.cfgs[i].Listen = fmt.Sprintf("%s:%d", host, port)
 			now = append(now, c.cfgs[i].Listen)
 		}
-		for i := range c.nodes {
-			c.start(i)
-		}
+		c.startAll()
 		for i := range c.nodes {
 			c.ready(i)
 		}
@@ -241,9 +237,7 @@ func TestNodesAtIPv4AndIPv6Addresses(t *testing.T) {
 		c.cfgs[i].Listen, c.cfgs[i].Advertise = ":"+port, host+":"+port
 		c.cfgs[0].Join[i] = c.cfgs[i].Advertise // which all share
 	}
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	for i := range c.nodes {
 		c.ready(i)
 		for _, m := range c.nodes[i].Status().Members {
@@ -258,9 +252,7 @@ func TestARestartedNodeThatFindsTooFewSaysWhereItLooked(t *testing.T) {
 	t.Parallel()
 	log := new(nodeLog)
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Logger = log.logger() })
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	c.ready(0)
 	c.stopAll()
 	c.start(0)

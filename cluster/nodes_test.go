@@ -66,16 +66,12 @@ func TestWholeClusterRestarts(t *testing.T) {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.LogStore = store })
-			for i := range c.nodes {
-				c.start(i)
-			}
+			c.startAll()
 			b := bucket(t, c.client(c.clientConfig()), "files")
 			pairs := somePairs(500, "kept")
 			must(t, b.SetMany(t.Context(), pairs))
 			c.stopAll()
-			for i := range c.nodes {
-				c.start(i)
-			}
+			c.startAll()
 			b, err := c.client(c.clientConfig()).Bucket(t.Context(), "files")
 			must(t, err)
 			expect(t, "after restart", b, pairs)
@@ -355,9 +351,7 @@ func TestOneNodeOfAnotherClusterEndsNobody(t *testing.T) {
 			cfg.Logger = log.logger()
 		}
 	})
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	c.stop(2)
 	c.cfgs[2].DataDir, c.cfgs[2].Join, c.cfgs[2].BootstrapExpect = t.TempDir(), nil, 1

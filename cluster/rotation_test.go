@@ -37,9 +37,7 @@ func TestGenerationsOfCertificates(t *testing.T) {
 			newCA := func() *certtest.CA { return certtest.NewCA(t, "CA", time.Now().AddDate(1, 0, 0)) }
 			ca := newCA()
 			c.certify(ca, time.Hour, ca)
-			for i := range c.nodes {
-				c.start(i)
-			}
+			c.startAll()
 			cfg := c.clientConfig()
 			cfg.Carrier = string(carrier)
 			cl := c.client(cfg)

@@ -44,9 +44,7 @@ func TestLeadershipMoves(t *testing.T) {
 			cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		}
 	})
-	for i := range c.cfgs {
-		c.start(i)
-	}
+	c.startAll()
 	c.leadTwoEach()
 	t.Run("while requests wait", c.requestsWaitForTheNextLeader)
 	t.Run("when a node retires", func(t *testing.T) { c.aRetiredNodeServes(t, &log) })

@@ -104,9 +104,7 @@ func TestNodeAwayWhileTheJournalIsCut(t *testing.T) {
 				smallJournal(i, cfg)
 				cfg.LogStore = store
 			})
-			for i := range c.nodes {
-				c.start(i)
-			}
+			c.startAll()
 			b := bucket(t, c.client(c.clientConfig()), "files")
 			const away = 3 * MinJournalBytes / (64 << 10)
 			fill(t, b, 32, "before")
@@ -134,9 +132,7 @@ func TestNodeAwayWhileTheJournalIsCut(t *testing.T) {
 			}
 			// The installed state is durable, and so is everything applied after it.
 			c.stopAll()
-			for i := range c.nodes {
-				c.start(i)
-			}
+			c.startAll()
 			b, err := c.client(c.clientConfig()).Bucket(t.Context(), "files")
 			must(t, err)
 			expectBlocks(t, "after a restart of all", b, away, "while away")

@@ -18,9 +18,7 @@ import (
 func startSplittable(t *testing.T, n, shards int) *testCluster {
 	t.Helper()
 	c := newCluster(t, n, func(_ int, cfg *Config) { cfg.Shards = shards })
-	for i := range n {
-		c.start(i)
-	}
+	c.startAll()
 	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })
 	return c
 }
@@ -161,9 +159,7 @@ func TestShardsSplitWhileNodesComeAndGo(t *testing.T) {
 		smallJournal(i, cfg)
 		cfg.Shards = 2
 	})
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })
 	cl := c.client(c.clientConfig())
 	b, other := bucket(t, cl, "files"), bucket(t, cl, "deleted")

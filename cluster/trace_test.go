@@ -31,9 +31,7 @@ func TestSpansFromClientToApply(t *testing.T) {
 	provider := trace.NewTracerProvider(trace.WithSyncer(made))
 	tracer := provider.Tracer("test")
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Tracer = tracer })
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	routed := c.clientConfig()
 	routed.Tracer = tracer
 	through := c.clientConfig(1)

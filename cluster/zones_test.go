@@ -29,9 +29,7 @@ func TestShardsMoveToOtherZones(t *testing.T) {
 	t.Parallel()
 	zones := []string{"a", "a", "b", ""}
 	c := newCluster(t, 4, func(i int, cfg *Config) { cfg.Zone, cfg.Shards = zones[i], 4 })
-	for i := range c.nodes {
-		c.start(i)
-	}
+	c.startAll()
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	w := write(t, b)
 	known := func(want sharding.Zones) {
