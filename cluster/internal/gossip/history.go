@@ -109,6 +109,7 @@ func (h *history) add(t *report) {
 	defer h.mu.Unlock()
 	now := h.advanceLocked()
 	from := h.reporters[t.node]
+	continues := from != nil && int64(t.newest) > from.last-from.stepOffset // not after a restart
 	if from == nil {
 		maps.DeleteFunc(h.reporters, func(_ sharding.NodeID, gone *reporter) bool { return gone.last < now-historySteps })
 		from = &reporter{last: historySteps - 1}
@@ -118,6 +119,9 @@ func (h *history) add(t *report) {
 	// The steps of two nodes begin at different times. Reports that are a little early or late must
 	// not change which steps belong together.
 	if newest < now-1 || newest > now+1 {
+		if continues { // the steps that were added move, too, or they would be added again
+			from.last = max(from.last, from.last+now-newest)
+		}
 		newest = now
 		from.stepOffset = newest - int64(t.newest)
 	}

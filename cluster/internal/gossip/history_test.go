@@ -62,3 +62,22 @@ func TestHistoryHasNoDents(t *testing.T) {
 		}
 	})
 }
+
+// A report repeats earlier steps. They count once, even if its node has stalled for several steps.
+func TestLateReportAddsStepsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory()
+		for i, pause := range []time.Duration{StepTime, StepTime, 4 * StepTime, StepTime} {
+			time.Sleep(pause)
+			h.add(tick("n1", uint64(i+1)))
+		}
+		var total Load
+		p, _ := h.snapshot()
+		for i := range p.steps {
+			total.add(&p.steps[i])
+		}
+		if got := total.Took[Reads][3]; got != 4*5 {
+			t.Errorf("got %d requests, want 5 in each of 4 steps", got)
+		}
+	})
+}
