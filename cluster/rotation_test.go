@@ -2,6 +2,7 @@ package cluster
 
 import (
 	flags "flag"
+	"fmt"
 	"testing"
 	"time"
 
@@ -15,8 +16,8 @@ import (
 var generations = flags.Int("generations", 6, "generations of certificates")
 
 const (
-	// shortLife is how long certificates are valid on a machine that replaces them fast enough.
-	// They are replaced after a quarter of it.
+	// shortLife is how long the first certificates of a CA are valid on a machine that replaces them fast enough.
+	// They are replaced at once, so that a stall is unlikely to let them expire, and expire before the next CA.
 	shortLife = 8 * time.Second
 	// caEvery is the number of generations after which the CA changes. Until then, connections
 	// outlive the certificates with which they were made.
@@ -57,20 +58,18 @@ func TestGenerationsOfCertificates(t *testing.T) {
 			began := time.Now()
 			replace(newCA(), time.Hour)
 			life := max(shortLife, 10*time.Since(began))
-			tick := time.NewTicker(life / 4)
-			defer tick.Stop()
 			rounds := *generations
 			if life > time.Minute { // so busy a machine would need an hour for all
 				rounds = min(rounds, 2)
 			}
 			for generation := range rounds {
-				next := ca
 				if generation%caEvery == 0 {
-					next = newCA()
+					replace(newCA(), life)
+					continue
 				}
-				replace(next, life)
+				replace(ca, time.Hour)
 				if generation < rounds-1 {
-					<-tick.C
+					time.Sleep(life / (caEvery - 1))
 				}
 			}
 			c.nothingRefused()
@@ -98,15 +97,17 @@ func (c *testCluster) reconnect(cfg client.Config) {
 	must(c.t, cl.Close())
 	for i, n := range c.nodes {
 		peer := c.nodes[(i+1)%len(c.nodes)]
-		if _, err := n.gossip.List().Join([]string{peer.cfg.Listen}); err != nil {
-			c.t.Errorf("gossip from %s to %s: %v", n.self.Name, peer.self.Name, err)
-		}
-		bulk, err := n.trans.DialBulk(c.t.Context(), string(peer.self.Name))
-		if err != nil {
-			c.t.Errorf("bulk stream from %s to %s: %v", n.self.Name, peer.self.Name, err)
-			continue
-		}
-		must(c.t, bulk.Close())
+		eventually(c.t, 2*time.Second, func() string { // an attempt may time out; nothingRefused finds refusals
+			if _, err := n.gossip.List().Join([]string{peer.cfg.Listen}); err != nil {
+				return fmt.Sprintf("gossip from %s to %s: %v", n.self.Name, peer.self.Name, err)
+			}
+			bulk, err := n.trans.DialBulk(c.t.Context(), string(peer.self.Name))
+			if err != nil {
+				return fmt.Sprintf("bulk stream from %s to %s: %v", n.self.Name, peer.self.Name, err)
+			}
+			must(c.t, bulk.Close())
+			return ""
+		})
 	}
 }
 
