@@ -34,9 +34,7 @@ func TestANodeComesAndGoesByItself(t *testing.T) {
 	c.start(fourth)
 	c.placed(60*time.Second, "n1", "n2", "n3", "n4")
 	expect(t, "through n4", c.through(fourth, "files"), somePairs(300, "before"))
-	if s := c.nodes[fourth].Status(); s.State != "serving" || s.Reason != "" {
-		t.Errorf("n4 is %s: %s", s.State, s.Reason)
-	}
+	c.serves(fourth)
 
 	// A node that an operator removes stays out until it is restarted.
 	c.command(func(ctx context.Context, n *Node) error { return n.removeNode(ctx, "n4") })

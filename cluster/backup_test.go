@@ -57,8 +57,7 @@ func TestScans(t *testing.T) {
 	})
 	through := c.clientConfig(1)
 	through.Through = true
-	m, err := cl.Nodes(t.Context())
-	must(t, err)
+	m := c.anyMap()
 	_, id := b.ID()
 	for round, by := range []*client.Client{cl, c.client(through)} {
 		for _, g := range m.Groups {

@@ -1,8 +1,10 @@
 package cluster
 
 import (
+	"fmt"
 	"io"
 	"testing"
+	"time"
 
 	"github.com/manykv/manykv/internal/backup"
 )
@@ -20,8 +22,12 @@ func TestBackupWhileAShardSplits(t *testing.T) {
 	cfg.Watch = func(func() string) func() { // is called when the backup has its list of shards
 		c.beginSplit(1)
 		c.hasShards(3)
-		_, err := cl.Nodes(t.Context()) // any refresh of the map does: a lost connection, a new leader
-		must(t, err)
+		eventually(t, 10*time.Second, func() string { // any refresh of the map does: a lost connection, a new leader
+			if m, err := cl.Nodes(t.Context()); err != nil || len(m.Groups) != 3 {
+				return fmt.Sprintf("the client has the map %+v, %v, want 3 shards", m, err)
+			}
+			return ""
+		})
 		return func() {}
 	}
 	made, err := cfg.Make(t.Context(), cl, io.Discard)

@@ -146,7 +146,7 @@ func bucketStory(t *testing.T, c *testCluster, cl *client.Client) {
 	cfg.Through = true
 	for name, cl := range map[string]*client.Client{"routed": cl, "through": c.client(cfg)} {
 		must(t, decided(kv.ErrExists, func() error { return cl.CreateBucket(t.Context(), name) }))
-		if err := cl.CreateBucket(t.Context(), name); !errors.Is(err, kv.ErrExists) {
+		if err := decided(nil, func() error { return cl.CreateBucket(t.Context(), name) }); !errors.Is(err, kv.ErrExists) {
 			t.Errorf("%s: made twice: %v", name, err)
 		}
 		if err := cl.CreateBucket(t.Context(), "a:b"); !errors.Is(err, kv.ErrInvalid) {

@@ -19,6 +19,30 @@ func (c *testCluster) ready(i int) {
 	})
 }
 
+// serves waits until a node's status says that it serves.
+func (c *testCluster) serves(i int) {
+	c.t.Helper()
+	eventually(c.t, 10*time.Second, func() string {
+		if s := c.nodes[i].Status(); s.State != "serving" || s.Reason != "" {
+			return fmt.Sprintf("%s is %s: %s", s.Node, s.State, s.Reason)
+		}
+		return ""
+	})
+}
+
+// seesAll waits until gossip has told a node that all others are alive, and which map they have.
+func (c *testCluster) seesAll(i int) {
+	c.t.Helper()
+	eventually(c.t, 10*time.Second, func() string {
+		for j, other := range c.nodes {
+			if epoch, alive := c.nodes[i].gossip.MapEpoch(other.self.Name); j != i && (!alive || epoch == 0) {
+				return fmt.Sprintf("n%d does not see %s in gossip", i+1, other.self.Name)
+			}
+		}
+		return ""
+	})
+}
+
 // readiness calls Ready with a timeout, like a probe. After a timeout, the error says what is
 // missing.
 func (c *testCluster) readiness(i int, timeout time.Duration) error {
@@ -70,8 +94,12 @@ func TestANodeIsReadyOnceItHasCaughtUp(t *testing.T) {
 		c.start(i)
 	}
 	for i := range c.nodes {
+		c.seesAll(i)
 		c.ready(i)
-		for _, n := range c.nodes { // nodes are ready only if they have the new addresses
+		if time.Since(c.nodes[i].began) >= addressWait {
+			continue
+		}
+		for _, n := range c.nodes { // until then, a node is ready only if those that it sees have its new address
 			if node, _ := n.currentMap().Node(c.nodes[i].self.Name); node.Addr != c.cfgs[i].Listen {
 				t.Errorf("%s has %s at %s, want %s", n.self.Name, node.ID, node.Addr, c.cfgs[i].Listen)
 			}

@@ -15,7 +15,7 @@ func TestEveryNodeKnowsTheLoadOfAll(t *testing.T) {
 	c := startCluster(t, 3)
 	b := bucket(t, c.client(c.clientConfig()), "b")
 	must(t, b.SetMany(t.Context(), somePairs(300, "first")))
-	written := uint64(c.sum(t, "manykv_request_keys_total", "operation=set-many"))
+	var written uint64
 	knows := func(i int) string {
 		var keys, most uint64
 		steps, _ := c.nodes[i].gossip.Loads()
@@ -29,7 +29,10 @@ func TestEveryNodeKnowsTheLoadOfAll(t *testing.T) {
 		return ""
 	}
 	for i := range c.nodes {
-		eventually(t, 4*gossip.StepTime, func() string { return knows(i) })
+		eventually(t, 4*gossip.StepTime, func() string {
+			written = uint64(c.sum(t, "manykv_request_keys_total", "operation=set-many")) // attempts that timed out count later
+			return knows(i)
+		})
 	}
 	if h := c.nodes[2].History(); !slices.ContainsFunc(h.Steps, func(l Load) bool { return l.Writes.P99 > 0 && l.Disk > 0 }) {
 		t.Errorf("got the history %+v, want the writes and the disk in it", h)

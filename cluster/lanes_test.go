@@ -249,18 +249,9 @@ func TestClientsWhileShardsSplit(t *testing.T) {
 		}
 	})
 	for i := range splits {
-		m := c.nodes[0].currentMap()
-		s, _ := m.Widest()
-		c.command(func(ctx context.Context, n *Node) error {
-			_, err := n.controller.SplitShard(ctx, s)
-			return err
-		})
-		eventually(t, 20*time.Second, func() string {
-			if m := c.nodes[0].currentMap(); len(m.Groups) != founded+i+1 {
-				return fmt.Sprintf("there are %d shards after %d splits", len(m.Groups), i+1)
-			}
-			return ""
-		})
+		s, _ := c.anyMap().Widest()
+		c.beginSplit(s)
+		c.hasShards(founded + i + 1)
 	}
 	stop()
 	all.Wait()

@@ -66,10 +66,14 @@ func TestStaleReads(t *testing.T) {
 	}
 
 	eventually(t, 10*time.Second, func() string {
-		for _, r := range c.nodes[2].replicaSet() {
-			if r.Data() != nil && c.nodes[2].requests.Age(r) == kv.AgeUnknown {
-				return "n3 does not know how old its replicas are"
+		n3, since := c.nodes[2], time.Since(written)
+		for _, g := range n3.currentMap().Groups {
+			if r := n3.replica(g.Shard); r == nil || n3.requests.Age(r) >= since {
+				return fmt.Sprintf("n3 may lack writes to shard %d", g.Shard)
 			}
+		}
+		if _, found, err := n3.catalog.Bucket("files"); !found {
+			return fmt.Sprintf("n3 does not know the bucket: %v", err)
 		}
 		return ""
 	})

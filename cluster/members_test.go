@@ -49,7 +49,7 @@ func (c *testCluster) command(do func(ctx context.Context, n *Node) error) {
 			ctx, done := context.WithTimeout(c.t.Context(), 20*time.Second)
 			defer done()
 			last = do(ctx, n)
-			if last == nil || unknown && !askAgain(last) {
+			if last == nil || unknown && !askAgain(last) && !client.NodeMissing(last) {
 				return ""
 			}
 			unknown = unknown || errors.Is(last, kv.ErrUnknown)
@@ -90,11 +90,10 @@ func askAgain(err error) bool {
 }
 
 // placed waits until the map has exactly the given nodes, no shards are left to move, and the Raft
-// groups match the map.
-func (c *testCluster) placed(within time.Duration, names ...sharding.NodeID) {
+// groups match the map. It returns that map, which some nodes may not have yet.
+func (c *testCluster) placed(within time.Duration, names ...sharding.NodeID) (m *sharding.Map) {
 	c.t.Helper()
 	eventually(c.t, within, func() string {
-		var m *sharding.Map
 		for _, n := range c.nodes {
 			if n == nil {
 				continue
@@ -123,6 +122,7 @@ func (c *testCluster) placed(within time.Duration, names ...sharding.NodeID) {
 		}
 		return ""
 	})
+	return m
 }
 
 // asMapped returns how a group differs from the map, or "".
@@ -220,10 +220,10 @@ func TestNodeJoins(t *testing.T) {
 
 	w := write(t, b)
 	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.cfgs[fourth].Listen) })
-	c.placed(60*time.Second, "n1", "n2", "n3", "n4")
+	m := c.placed(60*time.Second, "n1", "n2", "n3", "n4")
 	w.end(t, b)
 	held := make(map[sharding.NodeID]int)
-	for _, g := range c.nodes[0].currentMap().Groups {
+	for _, g := range m.Groups {
 		for _, id := range g.Replicas {
 			held[id]++
 		}
@@ -258,11 +258,11 @@ func TestNodeLeaves(t *testing.T) {
 		if s, left := c.nodes[0].Status(), c.nodes[0].logs.Shards(); len(s.Shards) > 0 || len(left) > 0 {
 			return fmt.Sprintf("n1 has %d shards, and in its log %v", len(s.Shards), left)
 		}
+		if m := c.nodes[0].catalog.Map(); m != nil {
+			return fmt.Sprintf("n1 still has a catalogue of epoch %d", m.Epoch)
+		}
 		return ""
 	})
-	if m := c.nodes[0].catalog.Map(); m != nil {
-		t.Errorf("n1 still has a catalogue of epoch %d", m.Epoch)
-	}
 	c.sameHashes()
 
 	c.stop(0)
@@ -271,9 +271,7 @@ func TestNodeLeaves(t *testing.T) {
 	must(t, b.SetMany(t.Context(), after))
 	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.cfgs[0].Listen) })
 	c.placed(60*time.Second, "n1", "n2", "n3", "n4")
-	if s := c.nodes[0].Status(); s.State != "serving" || s.Reason != "" {
-		t.Errorf("n1 is %s: %s", s.State, s.Reason)
-	}
+	c.serves(0)
 	expect(t, "through n1", c.through(0, "files"), after)
 	c.sameHashes()
 }
@@ -370,8 +368,9 @@ func TestNodeJoinsBySnapshot(t *testing.T) {
 	b := bucket(t, cl, "files")
 	const many = 3 * MinJournalBytes / (64 << 10)
 	fill(t, b, many, "before")
+	journalsCut(t, c.nodes)
 	fourth := c.join("n4")
-	must(t, decided(kv.ErrExists, func() error { return cl.AddNode(t.Context(), c.cfgs[fourth].Listen) }))
+	c.command(func(ctx context.Context, _ *Node) error { return cl.AddNode(ctx, c.cfgs[fourth].Listen) })
 	c.placed(60*time.Second, "n1", "n2", "n3", "n4")
 	expectBlocks(t, "through n4", c.through(fourth, "files"), many, "before")
 	c.sameHashes()

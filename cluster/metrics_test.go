@@ -210,26 +210,25 @@ func TestSlowCallsAreTold(t *testing.T) {
 	b := bucket(t, c.client(c.clientConfig()), "b")
 	pairs := somePairs(50, "first")
 	must(t, b.SetMany(t.Context(), pairs)) // it waits for leaders
-	log.clear()
-	before := c.sum(t, "manykv_slow_requests_total")
-	must(t, b.SetMany(t.Context(), pairs))
-	expect(t, "routed", b, pairs)
-	for _, want := range [][]string{
-		{"operation=set-many", "keys=50", "outcome=ok", "took=", " propose=", " commit="},
-		{"operation=get-many", "keys=50", "outcome=ok", "took=", " confirm=", " apply=", " read="},
+	for _, call := range []struct {
+		do   func()
+		want []string
+	}{
+		{func() { must(t, b.SetMany(t.Context(), pairs)) }, []string{"operation=set-many", "keys=50", "outcome=ok", "took=", " propose=", " commit="}},
+		{func() { expect(t, "routed", b, pairs) }, []string{"operation=get-many", "keys=50", "outcome=ok", "took=", " confirm=", " apply=", " read="}},
 	} {
-		told := log.with(want[0])
-		if len(told) != 1 {
-			t.Fatalf("got %q, want one line about %s", told, want[0])
-		}
-		for _, word := range want {
-			if !strings.Contains(told[0], word) {
-				t.Errorf("got %q, want %q in it", told[0], word)
+		var told []string
+		eventually(t, 10*time.Second, func() string { // each attempt of a call that is retried is logged
+			log.clear()
+			before := c.sum(t, "manykv_slow_requests_total")
+			call.do()
+			told = log.with(call.want[0])
+			if counted := c.sum(t, "manykv_slow_requests_total") - before; len(told) != 1 || counted != 1 {
+				return fmt.Sprintf("got %q and %v slow requests, want one with %s", told, counted, call.want[0])
 			}
-		}
-	}
-	if got := c.sum(t, "manykv_slow_requests_total") - before; got != 2 {
-		t.Errorf("got %v slow requests, want 2", got)
+			return ""
+		})
+		wantText(t, told[0], call.want...)
 	}
 }
 

@@ -109,10 +109,12 @@ func TestOneNameForAllNodesFoundsACluster(t *testing.T) {
 	}
 	// A name that resolves to all nodes cannot be used as the address of one.
 	server.Set("manykv.example", hosts(3)...)
-	c.command(func(ctx context.Context, n *Node) error {
-		_, err := n.member.JoinableNode(ctx, c.cfgs[0].Join[0])
-		wantText(t, fmt.Sprint(err), "resolves to 3 nodes", "give the address of one")
-		return nil
+	eventually(t, 10*time.Second, func() string { // a node that answers late is not counted
+		_, err := c.nodes[0].member.JoinableNode(t.Context(), c.cfgs[0].Join[0])
+		if got := fmt.Sprint(err); !strings.Contains(got, "resolves to 3 nodes") || !strings.Contains(got, "give the address of one") {
+			return "a name for all nodes: got " + got
+		}
+		return ""
 	})
 
 	// Clients skip an address that does not respond, such as that of a deleted pod.
@@ -240,11 +242,7 @@ func TestNodesAtIPv4AndIPv6Addresses(t *testing.T) {
 	c.startAll()
 	for i := range c.nodes {
 		c.ready(i)
-		for _, m := range c.nodes[i].Status().Members {
-			if !m.Alive {
-				t.Errorf("n%d does not see %s in gossip", i+1, m.Node)
-			}
-		}
+		c.seesAll(i)
 	}
 }
 

@@ -115,11 +115,11 @@ func TestNobodyHandsOverToANodeThatStops(t *testing.T) {
 	c := startCluster(t, 3)
 	bucket(t, c.client(c.clientConfig()), "files") // every shard has a leader
 	stops := c.nodes[2]
-	stops.leadership.HandOver(t.Context()) // as Close begins
 	eventually(t, 10*time.Second, func() string {
+		stops.leadership.HandOver(t.Context()) // as Close begins; it keeps a leadership whose transfer times out
 		said := "nobody leads"
 		for _, n := range c.nodes[:2] {
-			if r := n.replica(sharding.Meta); r.Leads() {
+			if r := n.replica(sharding.Meta); r != nil && r.Leads() {
 				said = fmt.Sprint(r.HandOver(t.Context(), stops.self.Server))
 			}
 		}
@@ -301,7 +301,7 @@ func TestNodesThatMayNotJoin(t *testing.T) {
 		c.command(func(ctx context.Context, n *Node) error {
 			for what, err := range map[string]error{
 				"a node of another cluster was added":      n.addNode(ctx, other.cfgs[0].Listen),
-				"a node that is not there was added":       n.addNode(ctx, "127.0.0.1:9"),
+				"a node that is not there was added":       n.addNode(ctx, fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])),
 				"a node that is not a member was removed":  n.removeNode(ctx, "n9"),
 				"a node that is not a member was replaced": n.replaceNode(ctx, "n9", c.cfgs[0].Listen),
 			} {

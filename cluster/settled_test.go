@@ -90,8 +90,8 @@ func (c *testCluster) aRetiredNodeServes(t *testing.T, log *lines) {
 // A request that arrives during a leadership transfer waits for the new leader, so that its caller
 // is not sent from one node to the next.
 func (c *testCluster) requestsWaitForTheNextLeader(t *testing.T) {
-	r := c.led(0)
-	eventually(t, 10*time.Second, func() string { // n2 leads the most shards, and may get it back
+	eventually(t, 10*time.Second, func() string {
+		r := c.led(0) // n3 may have won the one of the last attempt
 		err := r.HandOver(t.Context(), c.nodes[1].self.Server)
 		if leader := r.AwaitLeader(t.Context()); leader != "n2" {
 			return fmt.Sprintf("%q leads, want n2: %v", leader, err)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -89,6 +90,19 @@ func (c *testCluster) differ(shard sharding.Shard) string {
 	return ""
 }
 
+// journalsCut waits until nodes that have got three times the journal's limit have truncated their journals.
+func journalsCut(t *testing.T, nodes []*Node) {
+	t.Helper()
+	eventually(t, 20*time.Second, func() string {
+		for _, n := range nodes {
+			if size := n.journalSize(); size.Journal > 2*MinJournalBytes {
+				return fmt.Sprintf("the journal of %s has %d bytes", n.self.Name, size.Journal)
+			}
+		}
+		return ""
+	})
+}
+
 // While a node is down, three times the journal's limit is written. The others truncate their
 // journals, so the node can catch up only by snapshots.
 func TestNodeAwayWhileTheJournalIsCut(t *testing.T) {
@@ -110,14 +124,7 @@ func TestNodeAwayWhileTheJournalIsCut(t *testing.T) {
 			fill(t, b, 32, "before")
 			c.stop(2)
 			fill(t, b, away, "while away")
-			eventually(t, 20*time.Second, func() string {
-				for _, n := range c.nodes[:2] {
-					if size := n.journalSize(); size.Journal > 2*MinJournalBytes {
-						return fmt.Sprintf("the journal of %s has %d bytes", n.self.Name, size.Journal)
-					}
-				}
-				return ""
-			})
+			journalsCut(t, c.nodes[:2])
 			c.start(2)
 			expectBlocks(t, "through the one that was away", c.through(2, "files"), away, "while away")
 			c.sameHashes()
@@ -160,11 +167,11 @@ func TestJournalStaysBounded(t *testing.T) {
 		if size := n.journalSize(); size.Journal > 3*MinJournalBytes/2 {
 			return fmt.Sprintf("the journal has %d bytes, its limit is %d", size.Journal, MinJournalBytes)
 		}
+		if disk := dirBytes(t, filepath.Join(c.cfgs[0].DataDir, "journal")); disk > 4*MinJournalBytes {
+			return fmt.Sprintf("the journal takes %d bytes of disk, want at most %d", disk, 4*MinJournalBytes)
+		}
 		return ""
 	})
-	if disk := dirBytes(t, filepath.Join(c.cfgs[0].DataDir, "journal")); disk > 4*MinJournalBytes {
-		t.Errorf("the journal takes %d bytes of disk, want at most %d", disk, 4*MinJournalBytes)
-	}
 	c.stop(0)
 	c.start(0)
 	expect(t, "after a restart", c.through(0, "files"), one)
@@ -202,6 +209,9 @@ func dirBytes(t *testing.T, dir string) (sum int64) {
 	must(t, err)
 	for _, e := range entries {
 		info, err := e.Info()
+		if errors.Is(err, os.ErrNotExist) { // deleted meanwhile
+			continue
+		}
 		must(t, err)
 		sum += info.Size()
 	}

@@ -23,10 +23,14 @@ func startSplittable(t *testing.T, n, shards int) *testCluster {
 	return c
 }
 
-// beginSplit reserves the upper half of a shard for a new one.
+// beginSplit reserves the upper half of a shard for a new one. All nodes must know that earlier splits are over.
 func (c *testCluster) beginSplit(s sharding.Shard) {
 	c.t.Helper()
+	before := len(c.anyMap().Groups)
 	c.command(func(ctx context.Context, n *Node) error {
+		if m := n.currentMap(); len(m.Groups) > before || m.Splitting() != nil { // by an attempt whose outcome was unknown
+			return nil
+		}
 		_, err := n.controller.SplitShard(ctx, s)
 		return err
 	})

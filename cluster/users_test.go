@@ -66,7 +66,8 @@ func TestUsers(t *testing.T) {
 	if users, err := free.Users(t.Context()); err != nil || len(users) > 0 {
 		t.Errorf("the users are %v, %v, want none", users, err)
 	}
-	if _, err := free.AddUser(t.Context(), client.NewUser{Name: "ann", Grants: may(kv.RoleWrite, "*")}); !errors.Is(err, kv.ErrInvalid) {
+	ann := client.NewUser{Name: "ann", Grants: may(kv.RoleWrite, "*")}
+	if err := decided(nil, func() error { return second(free.AddUser(t.Context(), ann)) }); !errors.Is(err, kv.ErrInvalid) {
 		t.Errorf("a first user who cannot add others: %v", err)
 	}
 

@@ -141,19 +141,17 @@ func TestWatchGoesOn(t *testing.T) {
 	c := startCluster(t, 1)
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	var token string
-	ready := make(chan struct{})
-	go func() {
-		<-ready
-		for i := range 5 {
-			_ = b.Set(context.Background(), fmt.Sprintf("a/%d", i), []byte("x"))
-			_ = b.Set(context.Background(), fmt.Sprintf("b/%d", i), []byte("x"))
+	write := func(numbers ...int) {
+		for _, i := range numbers {
+			must(t, b.Set(t.Context(), fmt.Sprintf("a/%d", i), []byte("x")))
+			must(t, b.Set(t.Context(), fmt.Sprintf("b/%d", i), []byte("x")))
 		}
-	}()
+	}
 	seen := 0
 	for e, err := range b.Watch(t.Context(), client.WatchOptions{Prefix: "a/", Present: true}) {
 		must(t, err)
 		if e.Kind == kv.EventReady {
-			close(ready)
+			write(0, 1, 2)
 		}
 		if e.Kind == kv.EventSet {
 			seen++
@@ -163,6 +161,7 @@ func TestWatchGoesOn(t *testing.T) {
 			break
 		}
 	}
+	write(3, 4) // only now: keys of different shards are reported in any order
 	ctx, done := context.WithTimeout(t.Context(), time.Minute)
 	defer done()
 	last := ""

@@ -49,9 +49,9 @@ func TestShardsMoveToOtherZones(t *testing.T) {
 	c.stop(3)
 	c.cfgs[3].Zone = "c"
 	c.start(3)
-	known(sharding.Zones{"n1": "a", "n2": "a", "n3": "b", "n4": "c"})
-	c.placed(60*time.Second, "n1", "n2", "n3", "n4")
-	if risks := c.nodes[0].currentMap().AtRisk(c.zones()); len(risks) > 0 {
+	all := sharding.Zones{"n1": "a", "n2": "a", "n3": "b", "n4": "c"}
+	known(all)
+	if risks := c.placed(60*time.Second, "n1", "n2", "n3", "n4").AtRisk(all); len(risks) > 0 {
 		t.Errorf("in three zones shards can lose their majority: %v", risks)
 	}
 	w.end(t, b)
@@ -59,8 +59,8 @@ func TestShardsMoveToOtherZones(t *testing.T) {
 	// A node that leaves loses its zone, and reports it again when it returns.
 	c.command(func(ctx context.Context, n *Node) error { return n.removeNode(ctx, "n2") })
 	c.placed(60*time.Second, "n1", "n3", "n4")
+	c.sameHashes()
 	known(sharding.Zones{"n1": "a", "n3": "b", "n4": "c"})
 	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.cfgs[1].Listen) })
-	known(sharding.Zones{"n1": "a", "n2": "a", "n3": "b", "n4": "c"})
-	c.sameHashes()
+	known(all)
 }
