@@ -50,7 +50,7 @@ func freeAddr(t testing.TB) string {
 	return addrs[0]
 }
 
-// startCluster starts n nodes and waits until they serve.
+// startCluster starts n nodes.
 func startCluster(t testing.TB, n int, edit func(cfg *cluster.Config)) *testCluster {
 	t.Helper()
 	c := &testCluster{t: t, dir: t.TempDir(), nodes: make([]*cluster.Node, n)}
@@ -104,6 +104,63 @@ func (c *testCluster) stop(i int) {
 		c.t.Errorf("close n%d: %v", i+1, err)
 	}
 	c.nodes[i] = nil
+}
+
+// eventually waits until ok returns "". If that takes too long, it fails the test with the last result.
+func eventually(t testing.TB, ok func() string) {
+	t.Helper()
+	for end := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
+		missing := ok()
+		if missing == "" {
+			return
+		}
+		if time.Now().After(end) {
+			t.Fatal(missing)
+		}
+	}
+}
+
+// caughtUp waits until a node has all acknowledged entries of its shards: a majority acknowledges them without it.
+func (c *testCluster) caughtUp(i int) {
+	c.t.Helper()
+	eventually(c.t, func() string { // then it has opened its replicas
+		ctx, done := context.WithTimeout(c.t.Context(), time.Minute)
+		defer done()
+		if err := c.nodes[i].Ready(ctx); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+	committed := make(map[sharding.Shard]uint64)
+	for _, n := range c.nodes {
+		if n == nil {
+			continue
+		}
+		for _, s := range n.Status().Shards {
+			committed[s.Shard] = max(committed[s.Shard], s.Commit)
+		}
+	}
+	eventually(c.t, func() string {
+		for _, s := range c.nodes[i].Status().Shards {
+			if s.Commit < committed[s.Shard] {
+				return fmt.Sprintf("shard %d: n%d has entry %d, want %d", s.Shard, i+1, s.Commit, committed[s.Shard])
+			}
+		}
+		return ""
+	})
+}
+
+// mapOf returns the cluster's map. Client.Nodes gives up if the nodes stall for two seconds.
+func mapOf(t testing.TB, cl *client.Client) (m *sharding.Map) {
+	t.Helper()
+	eventually(t, func() string {
+		var err error
+		if m, err = cl.Nodes(t.Context()); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+	return m
 }
 
 // dirs returns the data directories of some nodes.

@@ -3,6 +3,7 @@ package recovery
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -45,6 +46,7 @@ func TestASurvivorBecomesACluster(t *testing.T) {
 	if _, err := Examine(t.Context(), c.dirs(0), &Progress{}); !errors.Is(err, cluster.ErrInUse) {
 		t.Errorf("a running node: got %v, want that it is in use", err)
 	}
+	c.caughtUp(0)
 	c.stop(1)
 	lost, done := context.WithTimeout(t.Context(), time.Second)
 	defer done()
@@ -159,9 +161,7 @@ func strangers(t *testing.T, old *testCluster, n *recovered) {
 	if err := n.client().AddNode(ctx, cfg.Listen); err == nil {
 		t.Error("a node of the old cluster was added")
 	}
-	m, err := n.client().Nodes(t.Context())
-	must(t, err)
-	if len(m.Nodes) != 1 {
+	if m := mapOf(t, n.client()); len(m.Nodes) != 1 {
 		t.Errorf("got nodes %v, want only the new one", m.Nodes)
 	}
 }
@@ -182,20 +182,17 @@ func grow(t *testing.T, n *recovered) {
 // waitForReplicas waits until each shard has the given number of replicas.
 func waitForReplicas(t testing.TB, cl *client.Client, want int) {
 	t.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
-		m, err := cl.Nodes(t.Context())
-		must(t, err)
+	eventually(t, func() string {
+		m := mapOf(t, cl)
 		fewest := len(m.Meta.Replicas)
 		for i := range m.Groups {
 			fewest = min(fewest, len(m.Groups[i].Replicas))
 		}
-		if fewest >= want {
-			return
+		if fewest < want {
+			return fmt.Sprintf("got shards with %d replicas, want %d", fewest, want)
 		}
-		if time.Now().After(end) {
-			t.Fatalf("got shards with %d replicas, want %d", fewest, want)
-		}
-	}
+		return ""
+	})
 }
 
 // TestShardsFromSeveralSurvivors: two of five nodes are left, and one of these stopped earlier.
@@ -209,11 +206,12 @@ func TestShardsFromSeveralSurvivors(t *testing.T) {
 	files := create(t, cl, "files")
 	early, late := pairs(300, "early"), pairs(300, "late")
 	must(t, files.SetMany(t.Context(), early))
-	old, err := cl.Nodes(t.Context())
-	must(t, err)
+	old := mapOf(t, cl)
 	_, id := files.ID()
+	c.caughtUp(4)
 	c.stop(4)
 	must(t, files.SetMany(t.Context(), late))
+	c.caughtUp(3)
 	for i := range 4 {
 		c.stop(i)
 	}
