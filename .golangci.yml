@@ -164,6 +164,7 @@ linters:
             - github.com/manykv/manykv/internal/wait$
             - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/transport/pki$
+            - github.com/manykv/manykv/internal/freeport$
           deny:
             - pkg: github.com/manykv/manykv/
               desc: internal/local → client, address, exitcode, filelock, server, status, terminal, wait, sharding, transport/pki

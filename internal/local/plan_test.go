@@ -19,18 +19,23 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/address"
 	"github.com/manykv/manykv/internal/filelock"
+	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/server"
 )
 
-// takePort listens on a port chosen by the system.
+// takePort listens on a port. No other test or connection gets the two after it, which nodes get instead.
 func takePort(t *testing.T) int {
 	t.Helper()
-	c, err := net.ListenPacket("udp", net.JoinHostPort(loopback, "0"))
+	port, err := freeport.Row(3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := net.ListenPacket("udp", net.JoinHostPort(loopback, strconv.Itoa(port)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	return c.LocalAddr().(*net.UDPAddr).Port
+	return port
 }
 
 func writeFile(t *testing.T, dir, name string, text string) {
