@@ -6,10 +6,15 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 )
 
 // TestOtherMachinesNeedUsers: without users, only clients on this machine are served.
 func TestOtherMachinesNeedUsers(t *testing.T) {
+	synctest.Test(t, otherMachinesNeedUsers) // the refusal has a write deadline
+}
+
+func otherMachinesNeedUsers(t *testing.T) {
 	users := false
 	arriving := make(listener, 1)
 	g := &protectedListener{Listener: arriving, users: func() bool { return users }, logger: slog.New(slog.DiscardHandler)}
