@@ -200,12 +200,12 @@ func awaitEnd(ctx context.Context, s stream) error {
 // awaitWelcome waits until the other side has accepted a stream, which it signals by sending its hello back.
 func awaitWelcome(ctx context.Context, s stream, kind streamKind) error {
 	stop := context.AfterFunc(ctx, func() { _ = s.SetReadDeadline(time.Now()) })
-	defer stop()
 	var welcome [helloBytes]byte
-	if _, err := io.ReadFull(s, welcome[:]); err != nil {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
+	_, err := io.ReadFull(s, welcome[:])
+	if !stop() { // even if the welcome has arrived: the deadline would fail the next read
+		return context.Cause(ctx)
+	}
+	if err != nil {
 		return err
 	}
 	if welcome != kind.hello() {

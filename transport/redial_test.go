@@ -1,6 +1,8 @@
 package transport
 
 import (
+	"context"
+	"errors"
 	"io"
 	"net"
 	"sync"
@@ -54,5 +56,27 @@ func TestSlowPeerIsReached(t *testing.T) {
 	must(t, err)
 	if n := c.Stats().Dials; n < 2 {
 		t.Error("the first attempt had enough time")
+	}
+}
+
+// lateStream delivers a welcome just as the attempt ends.
+type lateStream struct {
+	stream
+	endAttempt func()
+}
+
+func (s lateStream) Read(b []byte) (int, error) {
+	s.endAttempt()
+	welcome := streamCall.hello()
+	return copy(b, welcome[:]), nil
+}
+
+func (lateStream) SetReadDeadline(time.Time) error { return nil }
+
+// The end of an attempt makes the stream's reads fail, so calls must not be sent on it.
+func TestWelcomeAtTheEndOfAnAttemptIsTooLate(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	if err := awaitWelcome(ctx, lateStream{endAttempt: cancel}, streamCall); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want %v", err, context.Canceled)
 	}
 }
