@@ -53,7 +53,7 @@ func (w *town) bulk(from *Transport, to string) net.Conn {
 }
 
 func TestBulkCarriesBothWaysOnAConnectionOfItsOwn(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	n1, n2 := w.node("n1", func(c *Config) { c.Bulk = mirror }), w.node("n2")
 	_, err := n2.Call(testContext(t), "n1", 1, nil)
 	must(t, err)
@@ -126,7 +126,7 @@ func TestBulkAnswerOutlivesItsHandler(t *testing.T) {
 }
 
 func TestFullBulkStreamHoldsUpNobody(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	var box mailbox
 	stuck := make(chan struct{})
 	w.node("n1", func(c *Config) {
@@ -219,7 +219,7 @@ func TestDialBulkEndsWithItsContext(t *testing.T) {
 }
 
 func TestBulkStreamsAreBounded(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	h := newHeld()
 	n1 := w.node("n1", func(c *Config) { c.Bulk = h.take })
 	n2 := w.node("n2")
@@ -253,7 +253,7 @@ func TestBulkStreamsAreBounded(t *testing.T) {
 }
 
 func TestUnusedBulkConnectionIsClosed(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	n1 := w.node("n1", func(c *Config) { c.Bulk = mirror })
 	n2 := w.node("n2")
 	_, err := n2.Call(testContext(t), "n1", 1, nil)
@@ -269,7 +269,7 @@ func TestUnusedBulkConnectionIsClosed(t *testing.T) {
 }
 
 func TestBulkConnectionInUseIsKept(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	h := newHeld()
 	w.node("n1", func(c *Config) { c.Bulk = h.take })
 	n2 := w.node("n2")
@@ -353,7 +353,7 @@ func TestCloseIsNotHeldUpByBulk(t *testing.T) {
 }
 
 func TestPeerKilledDuringBulk(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	h := newHeld()
 	n1 := w.openAs("n1", func(c *Config) { c.Bulk = h.take })
 	n2 := w.node("n2", func(c *Config) { c.Bulk = h.take })
@@ -383,7 +383,7 @@ func TestPeerKilledDuringBulk(t *testing.T) {
 }
 
 func TestNewAddressEndsBulk(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	h := newHeld()
 	w.node("n1", func(c *Config) { c.Bulk = h.take })
 	n2 := w.node("n2")

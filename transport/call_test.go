@@ -61,7 +61,7 @@ func TestCallAddrTellsWhoAnswered(t *testing.T) {
 }
 
 func TestThousandCallersShareOneConnection(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	n1 := w.node("n1")
 	n2 := w.node("n2")
 	ctx := testContext(t)
@@ -77,19 +77,20 @@ func TestThousandCallersShareOneConnection(t *testing.T) {
 	}
 	group.Wait()
 	s := n2.Stats()
-	if s.connected() != 1 || s.Dialled != 1 || n1.Stats().Accepted != 1 {
-		t.Fatalf("got %d dials, %d connections here, %d there, want 1 of each", s.connected(), s.Dialled, n1.Stats().Accepted)
+	if s.connected() != 1 || s.Dialled != 1 {
+		t.Fatalf("got %d dials and %d connections, want 1 of each", s.connected(), s.Dialled)
 	}
+	eventually(t, "n1 has one connection", func() bool { return n1.Stats().Accepted == 1 }) // and no abandoned attempt
 	if s.WritesOut >= s.FramesOut {
 		t.Fatalf("got %d writes for %d frames, want several frames to share one", s.WritesOut, s.FramesOut)
 	}
 }
 
 func TestSmallCallOvertakesLargeOneOnTheSameStream(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	const small, large = 1, 2
 	arrived := make(chan byte, 8)
-	w.node("n1", func(c *Config) {
+	n1 := w.node("n1", func(c *Config) {
 		c.Handle = func(_ context.Context, _ Identity, method byte, _ []byte) ([]byte, error) {
 			arrived <- method
 			return nil, nil
@@ -103,15 +104,24 @@ func TestSmallCallOvertakesLargeOneOnTheSameStream(t *testing.T) {
 	conn := c.links[linkKey{node: "n1"}].conn
 	stream := conn.calls[0]
 	before := c.Stats().BytesOut
-	done := make(chan error, 1)
-	go func() {
-		_, err := stream.call(ctx, large, fill(32<<20))
+	done := make(chan error, 2)
+	call := func(method byte, size int) {
+		_, err := stream.call(ctx, method, fill(size))
 		done <- err
-	}()
-	eventually(t, "the large call leaves", func() bool { return c.Stats().BytesOut > before })
-	_, err = stream.call(ctx, small, fill(1024))
-	must(t, err)
-	must(t, receive(t, "large call", done))
+	}
+	n1.gate.mu.Lock() // n1 reads only the first frame, until both calls are under way
+	go call(large, 32<<20)
+	eventually(t, "the large call leaves", func() bool { return c.Stats().BytesOut > before+batchBytes/2 })
+	go call(small, 1024)
+	eventually(t, "the small call has begun", func() bool {
+		stream.mu.Lock()
+		defer stream.mu.Unlock()
+		return len(stream.pending) == 2
+	})
+	n1.gate.mu.Unlock()
+	for range 2 {
+		must(t, receive(t, "an answer", done))
+	}
 	if first, second := <-arrived, <-arrived; first != small || second != large {
 		t.Fatalf("arrived in order %d, %d, want %d, %d", first, second, small, large)
 	}
@@ -290,17 +300,25 @@ func TestCancelDropsHalfAnAnswer(t *testing.T) {
 
 func TestCancelDropsHalfARequest(t *testing.T) {
 	w := newTown(t, "a")
-	n1 := w.node("n1")
+	const unanswered = 2 // it stays in flight even if all of it arrives before it is cancelled
+	n1 := w.node("n1", func(c *Config) {
+		c.Handle = func(ctx context.Context, _ Identity, method byte, req []byte) ([]byte, error) {
+			if method == unanswered {
+				<-ctx.Done()
+			}
+			return req, nil
+		}
+	})
 	c := w.client("c1")
 	_, err := c.Call(testContext(t), "n1", 1, nil)
 	must(t, err)
 	ctx, cancel := context.WithCancel(testContext(t))
 	done := make(chan error, 1)
 	go func() {
-		_, err := c.Call(ctx, "n1", 1, fill(64<<20))
+		_, err := c.Call(ctx, "n1", unanswered, fill(64<<20))
 		done <- err
 	}()
-	eventually(t, "the request arrives", func() bool { return n1.Stats().InflightBytes > 0 })
+	eventually(t, "the request arrives", func() bool { return n1.Stats().InflightBytes >= 64<<20 })
 	cancel()
 	if err := receive(t, "call returns", done); err != nil && !errors.Is(err, ErrLost) {
 		t.Fatalf("got %v, want ErrLost", err)

@@ -63,8 +63,6 @@ const (
 	// packet. Only the side that dialled sends keep-alives, which halves the packets.
 	keepAlive = 500 * time.Millisecond
 	idleWait  = 2500 * time.Millisecond
-	// helloWait is how long a new stream may take to send its hello, which the opener writes at once.
-	helloWait = 2 * time.Second
 	// proveWait is how long a TCP connection may take for the handshake and its hello, even on an
 	// overloaded host.
 	proveWait = 10 * time.Second

@@ -302,7 +302,7 @@ func TestNewAddressDropsTheOldConnection(t *testing.T) {
 }
 
 func TestGarbageIsIgnored(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	n1 := w.node("n1", func(c *Config) { c.GossipKey = fill(gossipKeyBytes) })
 	c := w.client("c1")
 	_, err := c.Call(testContext(t), "n1", 1, nil)

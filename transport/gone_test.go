@@ -63,7 +63,7 @@ func TestProcessThatHasEnded(t *testing.T) {
 	if *carrier == string(CarrierQUIC) {
 		t.Skip("nobody refuses a datagram")
 	}
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	n1 := w.node("n1")
 	lost := make(chan string, 1)
 	n2 := w.node("n2", func(c *Config) {
@@ -79,9 +79,7 @@ func TestProcessThatHasEnded(t *testing.T) {
 	if node := <-lost; node != "n1" {
 		t.Errorf("the connection with %s ended, want n1", node)
 	}
-	if !n2.Gone(t.Context(), "n1") {
-		t.Error("n1 has ended, and is not known to")
-	}
+	eventually(t, "n1 is known to have ended", func() bool { return n2.Gone(t.Context(), "n1") }) // each try has only exitWait
 	began := time.Now()
 	if _, err := n2.Call(testContext(t), "n1", 1, nil); !errors.Is(err, ErrNotSent) || time.Since(began) > time.Minute/2 {
 		t.Errorf("a call to n1 ended after %v with %v, want %v at once", time.Since(began), err, ErrNotSent)

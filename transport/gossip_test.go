@@ -79,7 +79,7 @@ func TestWithoutGossipKey(t *testing.T) {
 }
 
 func TestStreams(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	// Many more than a connection has slots for: closing returns them.
 	for range 2 * maxIncomingStreams {
@@ -130,7 +130,7 @@ func TestStreamCloseEndsAWriteUnderWay(t *testing.T) {
 }
 
 func TestStreamsNobodyTakesAreReset(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	for range streamQueue + 1 {
 		_, err := n2.DialStream(testContext(t), n1.Addr().String())

@@ -169,6 +169,10 @@ func (a *inboundConn) serveKind(s stream) error {
 	}
 }
 
+// helloWait is how long a new stream may take to send its hello, which the opener writes at once.
+// Tests use a longer time.
+var helloWait = 2 * time.Second
+
 func readHello(s stream) (streamKind, error) {
 	if err := s.SetReadDeadline(time.Now().Add(helloWait)); err != nil {
 		return 0, err

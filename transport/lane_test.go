@@ -40,7 +40,7 @@ func connect(t *testing.T, from *Transport, to string) {
 }
 
 func TestLanesKeepTheirOrder(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	var box mailbox
 	w.node("n1", func(c *Config) { c.Receive = box.receive })
 	n2 := w.node("n2")
@@ -77,7 +77,7 @@ func TestLanesKeepTheirOrder(t *testing.T) {
 }
 
 func TestFullLaneRefuses(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	release := make(chan struct{})
 	w.node("n1", func(c *Config) {
 		c.Receive = func(Identity, []byte) { <-release }

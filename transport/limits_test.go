@@ -73,7 +73,7 @@ func TestTooManyCallsOfOneClient(t *testing.T) {
 }
 
 func TestMessageLimit(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	var box mailbox
 	n1 := w.node("n1", func(c *Config) { c.MaxMessageBytes, c.Receive = 1000, box.receive })
 	c, n2 := w.client("c1"), w.node("n2")

@@ -24,6 +24,7 @@ var carrier = flag.String("carrier", string(CarrierAuto), "auto, tcp or quic")
 
 func TestMain(m *testing.M) {
 	maxReopenTime, portEvery = time.Second, 50*time.Millisecond
+	helloWait = testWait // a stall must not end a connection
 	goleak.VerifyTestMain(m)
 }
 
@@ -47,8 +48,9 @@ func testContext(t testing.TB) context.Context {
 
 // town holds a cluster's certificates and the addresses of its nodes.
 type town struct {
-	t   testing.TB
-	dir string
+	t       testing.TB
+	dir     string
+	carrier Carrier
 
 	mu    sync.Mutex
 	where map[string]string
@@ -58,7 +60,18 @@ func newTown(t testing.TB, cluster string) *town {
 	t.Helper()
 	dir := t.TempDir()
 	must(t, pki.NewCA(dir, cluster))
-	return &town{t: t, dir: dir, where: make(map[string]string)}
+	return &town{t: t, dir: dir, carrier: Carrier(*carrier), where: make(map[string]string)}
+}
+
+// newSteadyTown is for tests that count connections, or need them to last. Its processes use one
+// carrier: with both, QUIC overtakes a slow attempt over TCP, and is replaced by TCP a second later.
+func newSteadyTown(t testing.TB, cluster string) *town {
+	t.Helper()
+	w := newTown(t, cluster)
+	if w.carrier == CarrierAuto {
+		w.carrier = CarrierTCP
+	}
+	return w
 }
 
 func must(t testing.TB, err error) {
@@ -101,7 +114,7 @@ func (w *town) config(name string, role Role) Config {
 	}
 	return Config{
 		Listen:   listen[0],
-		Carrier:  Carrier(*carrier),
+		Carrier:  w.carrier,
 		CAFile:   filepath.Join(w.dir, "ca.crt"),
 		CertFile: cert,
 		KeyFile:  filepath.Join(w.dir, name+".key"),

@@ -63,7 +63,7 @@ func (g *gossipTransport) Shutdown() error                     { close(g.done); 
 var _ memberlist.NodeAwareTransport = (*gossipTransport)(nil)
 
 func TestMemberlistConverges(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	var members []*memberlist.Memberlist
 	for i := range 3 {
 		name := fmt.Sprintf("n%d", i+1)
@@ -72,6 +72,7 @@ func TestMemberlistConverges(t *testing.T) {
 		config.Transport = newGossipTransport(w.gossiper(name))
 		config.SecretKey = fill(gossipKeyBytes)
 		config.Label = "a"
+		config.TCPTimeout = testWait
 		config.Logger = log.New(io.Discard, "", 0)
 		list, err := memberlist.Create(config)
 		must(t, err)

@@ -24,7 +24,7 @@ func TestRequiredPeers(t *testing.T) {
 	creds, err := loadCredentials(cfg.CAFile, cfg.CertFile, cfg.KeyFile)
 	must(t, err)
 	must(t, errors.Join(call(n1, "n2"), call(n2, "n1"), call(client, "n1")))
-	old, err := stranger(t, n1, creds.client(peerProtocols[:1], "n1")) // last: it sends no hello, for which n1 waits only helloWait
+	old, err := stranger(t, n1, creds.client(peerProtocols[:1], "n1"))
 	must(t, err)
 	eventually(t, "the old node's connection is accepted", func() bool { return n1.Stats().Accepted == 3 })
 	if got, want := n1.offeredProtocols(), []string{"manykv-peer/6", "manykv-peer/5", "manykv-peer/4", "manykv-peer/3", "manykv-peer/2", "manykv-peer/1"}; !slices.Equal(got, want) {

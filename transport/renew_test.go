@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -75,7 +76,7 @@ func ended(t *testing.T, end *Transport) {
 
 func TestRenewedFilesAreUsedForNewConnections(t *testing.T) {
 	ca := newCA(t, "one")
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	node, user := newOffice(t, RoleNode, "n1"), newOffice(t, RoleClient, "c1")
 	node.put(node.issue(ca, time.Hour), ca)
 	user.put(user.issue(ca, time.Hour), ca)
@@ -232,7 +233,7 @@ func TestOpenWithAnEndedPair(t *testing.T) {
 // beginning to the end.
 func TestCAIsChanged(t *testing.T) {
 	old, next := newCA(t, "old"), newCA(t, "next")
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	offices := []*office{newOffice(t, RoleNode, "n1"), newOffice(t, RoleNode, "n2"), newOffice(t, RoleClient, "c1")}
 	pairs := make([]certtest.Pair, len(offices))
 	for i, o := range offices {
@@ -241,10 +242,11 @@ func TestCAIsChanged(t *testing.T) {
 	}
 	ends := []*Transport{w.node("n1", offices[0].use), w.node("n2", offices[1].use), w.client("c1", offices[2].use)}
 	calling, stop := context.WithCancel(context.Background())
-	called := make(chan int)
+	var rounds atomic.Int64
+	stopped := make(chan struct{})
 	go func() {
-		n, cut := 0, 0
-		for ; calling.Err() == nil; n++ {
+		defer close(stopped)
+		for cut := 0; calling.Err() == nil; rounds.Add(1) {
 			for i, from := range ends {
 				to := []string{"n2", "n1", "n1"}[i]
 				_, err := from.Call(testContext(t), to, 1, []byte("x"))
@@ -257,7 +259,6 @@ func TestCAIsChanged(t *testing.T) {
 				}
 			}
 		}
-		called <- n
 	}()
 	step := func(pair func(i int) certtest.Pair, trusted ...*certtest.CA) {
 		t.Helper()
@@ -265,6 +266,8 @@ func TestCAIsChanged(t *testing.T) {
 			pairs[i] = pair(i)
 			o.put(pairs[i], trusted...)
 			must(t, ends[i].Renew())
+			before := rounds.Load()
+			eventually(t, "all have called since", func() bool { return rounds.Load() > before+1 })
 		}
 	}
 	same := func(i int) certtest.Pair { return pairs[i] }
@@ -286,9 +289,7 @@ func TestCAIsChanged(t *testing.T) {
 		return ends[0].Stats().Accepted == 2 && ends[1].Stats().Accepted == 1
 	})
 	stop()
-	if n := receive(t, "the caller ends", called); n < 10 {
-		t.Errorf("called %d times, want many", n)
-	}
+	receive(t, "the caller ends", stopped)
 }
 
 // TestNewLeafBeforeItsCAIsTrusted: the certificate is refused, and accepted when the CA files

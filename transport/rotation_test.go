@@ -32,7 +32,7 @@ func gossip(t *testing.T, from, to *Transport) {
 // TestSessionOutlivesItsCertificates: on TCP each stream is another connection, which needs the current certificates.
 func TestSessionOutlivesItsCertificates(t *testing.T) {
 	old, next := newCA(t, "old"), newCA(t, "next")
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	offices := []*office{newOffice(t, RoleNode, "n1"), newOffice(t, RoleNode, "n2")}
 	for _, o := range offices {
 		o.put(o.issue(old, time.Hour), old)
@@ -54,7 +54,7 @@ func TestSessionOutlivesItsCertificates(t *testing.T) {
 	calls, err := n2.linkTo(forCalls, "n1")
 	must(t, err)
 	conn := calls.up()
-	conn.prove(proofWait, "test")
+	probe(conn)
 	if calls.up() != conn {
 		t.Error("a living peer with a renewed certificate was taken for dead")
 	}
@@ -70,7 +70,7 @@ func TestSessionOutlivesItsCertificates(t *testing.T) {
 // to it continue.
 func TestUntrustedPeerIsAlive(t *testing.T) {
 	old, next := newCA(t, "old"), newCA(t, "next")
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	offices := []*office{newOffice(t, RoleNode, "n1"), newOffice(t, RoleNode, "n2")}
 	for _, o := range offices {
 		o.put(o.issue(old, time.Hour), old)
@@ -83,7 +83,7 @@ func TestUntrustedPeerIsAlive(t *testing.T) {
 	calls, err := n2.linkTo(forCalls, "n1")
 	must(t, err)
 	conn := calls.up()
-	conn.prove(proofWait, "test")
+	probe(conn)
 	if calls.up() != conn {
 		t.Error("the connection was given up")
 	}
@@ -94,7 +94,7 @@ func TestUntrustedPeerIsAlive(t *testing.T) {
 // old CA is not trusted.
 func TestCAReplacedInOneStep(t *testing.T) {
 	old, next := newCA(t, "ca"), newCA(t, "ca") // as a tool names them
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	offices := []*office{newOffice(t, RoleNode, "n1"), newOffice(t, RoleNode, "n2"), newOffice(t, RoleClient, "c1")}
 	for _, o := range offices {
 		o.put(o.issue(old, time.Hour), old)
@@ -117,6 +117,10 @@ func TestCAReplacedInOneStep(t *testing.T) {
 		}
 	}
 	everyKind()
+	kept := w.bulk(nodes[1], "n1") // or the connection is retired after bulkIdle
+	gossips, err := nodes[1].linkAt(forControl, nodes[0].Addr().String())
+	must(t, err)
+	first := gossips.up().session // Forget leaves it
 	for i, o := range offices {
 		o.put(o.issue(next, time.Hour), next)
 		must(t, ends[i].Renew())
@@ -125,6 +129,7 @@ func TestCAReplacedInOneStep(t *testing.T) {
 			t.Errorf("%s has new files: n2 opened %d connections, want its first three", o.id.Name, s.connected())
 		}
 	}
+	must(t, kept.Close())
 	for i := range offices {
 		for _, end := range ends {
 			end.Forget("n1")
@@ -132,6 +137,7 @@ func TestCAReplacedInOneStep(t *testing.T) {
 		}
 		everyKind()
 		ends[i].forgetOldCA(ends[i].creds.Load()) // as after overlapTime
+		receive(t, "n1 ends the connection of the old CA", first.Context().Done())
 	}
 	everyKind()
 
@@ -190,7 +196,7 @@ func TestOverlapEnds(t *testing.T) {
 func TestCARenewedWithItsKey(t *testing.T) {
 	old := newCA(t, "ca")
 	next := old.Renew(t, time.Now().Add(2*year))
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	offices := []*office{newOffice(t, RoleNode, "n1"), newOffice(t, RoleNode, "n2")}
 	for _, o := range offices {
 		o.put(o.issue(old, time.Hour), old)

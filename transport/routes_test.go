@@ -103,7 +103,7 @@ func TestNodeIsFoundAtOneOfItsAddresses(t *testing.T) {
 // If a node calls from another address than the one at which it is reached, as with two networks,
 // its connections are kept.
 func TestConnectionThatLivesIsKept(t *testing.T) {
-	w := newTown(t, "a")
+	w := newSteadyTown(t, "a")
 	w.node("n1")
 	n2 := w.node("n2")
 	_, err := n2.Call(testContext(t), "n1", 1, nil)
@@ -111,10 +111,20 @@ func TestConnectionThatLivesIsKept(t *testing.T) {
 	l, err := n2.linkTo(forCalls, "n1")
 	must(t, err)
 	conn := l.up()
-	conn.prove(proofWait, "test")
+	probe(conn)
 	if l.up() != conn {
 		t.Error("the connection was given up")
 	}
+}
+
+// probe makes a connection prove that its peer lives. On TCP that takes a handshake, which may be
+// slow; on QUIC it always takes the whole time.
+func probe(conn *outboundConn) {
+	within := testWait
+	if conn.session.carrier() == CarrierQUIC {
+		within = proofWait
+	}
+	conn.prove(within, "test")
 }
 
 func TestAddressesThatAreGoneAreForgotten(t *testing.T) {
