@@ -138,6 +138,7 @@ func TestListingsEndWithTheirContext(t *testing.T) {
 	n.hangs(func(method byte) {
 		if method == wire.MethodList {
 			stop(interrupted)
+			<-t.Context().Done() // an answer could arrive before the caller notices
 		}
 	})
 	var failed error

@@ -122,7 +122,7 @@ type node struct {
 
 	mu   sync.Mutex
 	old  bool              // it does not support ListFiltered
-	lost bool              // it leads no shard and knows no leader
+	veto wire.Verdict      // if set, its answer for every shard
 	hang func(method byte) // called before a request is served
 	late func(method byte) // called after a request is served, before it is answered
 	text string            // not "": hold is called before a request that contains it is served
@@ -136,11 +136,11 @@ func (n *node) applies(f func(method byte)) {
 	n.late = f
 }
 
-// leads sets whether the node leads its shards.
-func (n *node) leads(yes bool) {
+// refuses sets the node's answer for every shard. With the zero value, it serves them.
+func (n *node) refuses(with wire.Verdict) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.lost = !yes
+	n.veto = with
 }
 
 // hangs makes the node call f before serving a request.
@@ -198,7 +198,9 @@ func (n *node) listen(addr string) {
 // silence returns an address that never answers.
 func silence(t *testing.T) string {
 	t.Helper()
-	c, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	addrs, err := freeport.Addrs(1) // nobody else answers at its TCP port either
+	must(t, err)
+	c, err := net.ListenPacket("udp4", addrs[0])
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	return c.LocalAddr().String()
@@ -262,14 +264,14 @@ func (n *node) serveParts(_ context.Context, request []byte) ([]byte, error) {
 		return nil, err
 	}
 	n.mu.Lock()
-	lost := n.lost
+	veto := n.veto
 	n.mu.Unlock()
 	n.town.mu.Lock()
 	defer n.town.mu.Unlock()
 	a := wire.NewAnswer(nil, nil, len(q.Parts))
 	for _, p := range q.Parts {
-		if lost {
-			a.OpenPart(&wire.PartAnswer{Shard: p.Shard, Verdict: wire.Verdict{Status: wire.StatusNotLeader}})
+		if veto.Status != wire.StatusServed {
+			a.OpenPart(&wire.PartAnswer{Shard: p.Shard, Verdict: veto})
 			a.ClosePart()
 			continue
 		}

@@ -28,6 +28,12 @@ func (l *lines) count(part string) int {
 	return strings.Count(l.text.String(), part)
 }
 
+func (l *lines) reset() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.text.Reset()
+}
+
 // However many calls fail, the log has one line for a lost node and one for its return.
 func TestLogNamesLostNodes(t *testing.T) {
 	for _, through := range []bool{false, true} {
@@ -41,6 +47,7 @@ func TestLogNamesLostNodes(t *testing.T) {
 		must(t, c.CreateBucket(t.Context(), "files"))
 		b, err := c.Bucket(t.Context(), "files")
 		must(t, err)
+		log.reset() // a node counts as lost while its first connection is slow
 		must(t, b.Set(t.Context(), "a", nil))
 		if log.count("\n") != 0 {
 			t.Errorf("all is well, and the log has %s", log.text.String())

@@ -134,7 +134,7 @@ func TestWriterDividesLargeBatches(t *testing.T) {
 	}
 }
 
-// writerOf returns a writer with a short time-out in a town of one node.
+// writerOf returns a writer with the given time-out in a town of one node.
 func writerOf(t *testing.T, timeout time.Duration, cfg client.WriterConfig) (*town, *node, *client.Writer) {
 	w := newTown(t, "test")
 	n := w.node("n1")
@@ -219,16 +219,23 @@ func TestWriterTellsWhatIsUnknown(t *testing.T) {
 // Writes that were not applied can be repeated from the error. They are not reported after a newer
 // write of the same key, which they would replace.
 func TestWriterReturnsWhatWasNotApplied(t *testing.T) {
-	const timeout = time.Second
 	ctx := t.Context()
-	town, n, writer := writerOf(t, timeout, client.WriterConfig{})
-	n.leads(false)
+	town, n, writer := writerOf(t, long, client.WriterConfig{})
+	// Not a time-out: if it ends a request in transit, the outcome is unknown.
+	n.refuses(wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeAccessDenied})
 	must(t, writer.Set(ctx, "a", []byte("1")))
 	must(t, writer.Delete(ctx, "first"))
 	failed := failures(t, writer, 2)
+	refused := make(chan struct{})
+	answered := sync.OnceFunc(func() { close(refused) })
+	n.applies(func(method byte) {
+		if method == wire.MethodParts {
+			answered()
+		}
+	})
 	must(t, writer.Set(ctx, "b", []byte("old")))
-	time.Sleep(timeout + 100*time.Millisecond) // it fails, but nothing reports it yet
-	n.leads(true)
+	<-refused // it fails, but nothing reports it yet
+	n.refuses(wire.Verdict{})
 	for _, f := range failed {
 		if f.Outcome != kv.OutcomeNotApplied {
 			t.Errorf("%s: %v, want not applied", f.Key, f.Outcome)
