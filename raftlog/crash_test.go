@@ -428,7 +428,7 @@ func TestCrashPoints(t *testing.T) {
 // them, also those between the decision and the death.
 func (c *crashDir) runChild(t *testing.T, point string, told func(child *os.Process)) {
 	t.Helper()
-	child := exec.Command(os.Args[0], "-test.run=^TestCrashChild$", "-test.timeout=30s")
+	child := exec.Command(os.Args[0], "-test.run=^TestCrashChild$", "-test.timeout="+patience.String())
 	child.Env = append(os.Environ(), crashEnv+"="+c.store, crashDirEnv+"="+c.dir, "MANYKV_CRASH="+point)
 	child.Stderr = os.Stderr
 	out, err := child.StdoutPipe()
