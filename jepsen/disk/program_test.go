@@ -162,8 +162,8 @@ func (p *program) kill(c *child) { c.cmd.Process.Kill() }
 // killInSync cuts the power while the program waits for a sync, which has done
 // nothing yet.
 func (p *program) killInSync(c *child) {
-	must(p.d.t, p.d.SetFault(Fault{On: OnSync, Hang: true}))
 	before := p.d.Stats().Faults
+	must(p.d.t, p.d.SetFault(Fault{On: OnSync, Hang: true}))
 	await(p.d.t, "a sync hangs", func() bool { return p.d.Stats().Faults > before })
 	c.cmd.Process.Kill() // it is dead when the sync ends
 	p.cut()

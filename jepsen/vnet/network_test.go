@@ -103,6 +103,12 @@ func answers(t testing.TB, c *net.UDPConn, times int, within time.Duration) (n i
 	return n
 }
 
+// abort resets a connection. After Close, the kernel may retransmit its end into the next test's network.
+func abort(t testing.TB, c net.Conn) {
+	t.Helper()
+	must(t, errors.Join(c.(*net.TCPConn).SetLinger(0), c.Close()))
+}
+
 const soon, never = time.Minute, 100 * time.Millisecond
 
 func TestUDPAndTCP(t *testing.T) {
@@ -134,9 +140,19 @@ func TestUDPAndTCP(t *testing.T) {
 	if _, err := io.ReadFull(c, got); err != nil || !bytes.Equal(got, sent) {
 		t.Errorf("1 MiB over TCP: %v", err)
 	}
-	must(t, c.Close())
+	abort(t, c)
 	<-echoed
 	must(t, l.Close())
+}
+
+// awaitCut waits until a link has dropped so many packets: one that is still on its way would pass after Heal.
+func awaitCut(t *testing.T, n *Network, from, to string, packets uint64) {
+	t.Helper()
+	for until := time.Now().Add(soon); n.Stats(from, to).Cut < packets; time.Sleep(time.Millisecond) {
+		if time.Now().After(until) {
+			t.Fatalf("from %s to %s: counted %+v, want %d cut", from, to, n.Stats(from, to), packets)
+		}
+	}
 }
 
 func TestCutIsOfOneDirection(t *testing.T) {
@@ -147,16 +163,13 @@ func TestCutIsOfOneDirection(t *testing.T) {
 	if got := answers(t, c, 2, never); got != 0 {
 		t.Errorf("the way back is cut: %d answers, want none", got)
 	}
-	for until := time.Now().Add(soon); heard.Load() != 2; time.Sleep(time.Millisecond) {
-		if time.Now().After(until) {
-			t.Fatalf("the way back is cut: %d heard, want 2", heard.Load())
-		}
-	}
+	awaitCut(t, n, "a", "here", 2)
 	n.Heal()
 	n.Set("here", "a", Link{Cut: true})
 	if got := answers(t, c, 2, never); got != 0 || heard.Load() != 2 {
 		t.Errorf("the way there is cut: %d answers, %d heard; want 0 and 2", got, heard.Load())
 	}
+	awaitCut(t, n, "here", "a", 2)
 	n.Heal()
 	if got := answers(t, c, 3, soon); got != 3 {
 		t.Errorf("healed: %d answers of 3", got)
@@ -178,6 +191,9 @@ func TestRefused(t *testing.T) {
 	open, err := net.Dial("tcp4", l.Addr().String())
 	must(t, err)
 	defer func() { must(t, open.Close()) }()
+	accepted, err := l.Accept() // or the last packet of the handshake may be refused
+	must(t, err)
+	defer func() { must(t, accepted.Close()) }()
 	n.Set("here", "a", Link{Refused: true})
 	if _, err := open.Write([]byte("ping")); err != nil {
 		t.Fatal(err)
@@ -192,7 +208,7 @@ func TestRefused(t *testing.T) {
 	n.Heal()
 	again, err := net.DialTimeout("tcp4", l.Addr().String(), soon)
 	must(t, err)
-	must(t, again.Close())
+	abort(t, again)
 }
 
 func TestLatency(t *testing.T) {
