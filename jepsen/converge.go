@@ -198,18 +198,18 @@ func whole(m *sharding.Map, nodes []client.Status) error {
 
 // SameHashes checks that the replicas of each shard have the same state at the same
 // entry. No client may be writing. New leaders still add entries, so it retries replicas at
-// different entries until ctx ends.
+// different entries, and nodes that do not answer in time, until ctx ends.
 func SameHashes(ctx context.Context, c *client.Client) error {
 	for {
 		err := sameHashes(ctx, c)
-		if !errors.Is(err, errApart) || !wait(ctx, ask) {
+		if err == nil || errors.Is(err, errDiverged) || !wait(ctx, ask) {
 			return err
 		}
 	}
 }
 
-// errApart: two replicas are at different entries.
-var errApart = errors.New("at different entries")
+// errDiverged: two replicas have different states at the same entry.
+var errDiverged = errors.New("the replicas differ")
 
 func sameHashes(ctx context.Context, c *client.Client) error {
 	nodes, err := c.Status(ctx)
@@ -230,9 +230,9 @@ func sameHashes(ctx context.Context, c *client.Client) error {
 			other, known := first[uint32(s.Shard)]
 			switch {
 			case known && other.index != index:
-				return fmt.Errorf("shard %d: node %s has applied %d, another %d: %w", s.Shard, n.Node, index, other.index, errApart)
+				return fmt.Errorf("shard %d: node %s has applied %d, another %d", s.Shard, n.Node, index, other.index)
 			case known && other.hash != hash:
-				return fmt.Errorf("shard %d: at entry %d node %s has hash %016x, another %016x", s.Shard, index, n.Node, hash, other.hash)
+				return fmt.Errorf("shard %d: at entry %d node %s has hash %016x, another %016x: %w", s.Shard, index, n.Node, hash, other.hash, errDiverged)
 			}
 			first[uint32(s.Shard)] = state{index, hash}
 		}
