@@ -37,7 +37,8 @@ func (n *Member) join(ctx context.Context, h discoveredNode) (missing string, er
 	}
 	switch known, ok := m.Node(n.self().Name); {
 	case !ok:
-		return n.requestJoin(ctx, m), nil
+		missing, _ = n.requestJoin(ctx, m)
+		return missing, nil
 	case known.Storage != n.self().Storage:
 		return n.requestReplace(ctx, m, known), nil
 	}
@@ -121,17 +122,17 @@ func (n *Member) requestNodeChange(ctx context.Context, m *sharding.Map, q wire.
 }
 
 // requestJoin asks a cluster that does not know this node to add it, if AutoJoin is set. It returns
-// what is missing.
-func (n *Member) requestJoin(ctx context.Context, m *sharding.Map) (missing string) {
+// what is missing, and whether the node was added.
+func (n *Member) requestJoin(ctx context.Context, m *sharding.Map) (missing string, added bool) {
 	cluster, self := datadir.FormatID(m.Cluster), n.self()
 	if !n.cfg.AutoJoin {
-		return fmt.Sprintf("cluster %s does not know node %s; `manykv node add %s` lets it join", cluster, self.Name, self.Addr)
+		return fmt.Sprintf("cluster %s does not know node %s; `manykv node add %s` lets it join", cluster, self.Name, self.Addr), false
 	}
 	if err := n.requestNodeChange(ctx, m, wire.NodeRequest{Op: wire.NodeAdd, Addr: self.Addr}); err != nil {
-		return fmt.Sprintf("cluster %s has not added node %s yet: %v", cluster, self.Name, err)
+		return fmt.Sprintf("cluster %s has not added node %s yet: %v", cluster, self.Name, err), false
 	}
 	n.cfg.Logger.Info("added to the cluster", "cluster", cluster)
-	return fmt.Sprintf("cluster %s is adding node %s", cluster, self.Name)
+	return fmt.Sprintf("cluster %s is adding node %s", cluster, self.Name), true
 }
 
 // requestReplace asks a cluster that knows this node with another data directory to accept this one
@@ -177,8 +178,12 @@ func (n *Member) rejoin(ctx context.Context) {
 			return
 		case ok, n.cfg.Held() > 0: // it must drop its replicas first
 		default:
-			if why := n.requestJoin(ctx, m); trouble.Due(why) {
+			why, added := n.requestJoin(ctx, m)
+			if trouble.Due(why) {
 				n.cfg.Logger.Info("rejoining the cluster", "node", n.self().Name, "state", why)
+			}
+			if added {
+				return
 			}
 		}
 	}

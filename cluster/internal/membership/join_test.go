@@ -115,6 +115,24 @@ func TestLeave(t *testing.T) {
 	})
 }
 
+// TestRejoinsOnce: a node that was removed while it was down is added again. If an operator removes it at once,
+// it never finds itself in the map, and must stay out.
+func TestRejoinsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := newNodes(t)
+		n1, n2, n3 := all.open(1, nil), all.open(2, nil), all.open(3, nil)
+		founded(t, 1, n1, n2, n3)
+		n4 := all.open(4, func(cfg *Config) { cfg.AutoJoin = true })
+		n4.cfg.Peers.UseMap(n1.cfg.Peers.Map())
+		ctx, done := context.WithTimeout(t.Context(), time.Minute)
+		defer done()
+		n4.rejoin(ctx)
+		if len(n1.asked) != 1 {
+			t.Errorf("it asked %d times to be added, want once", len(n1.asked))
+		}
+	})
+}
+
 // TestReports: a node reports its address until the meta group has it, then its zone once for each map.
 func TestReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
