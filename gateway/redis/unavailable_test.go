@@ -38,7 +38,7 @@ func startNodes(t *testing.T, n int) []*cluster.Node {
 		must(t, pki.IssueNode(dir, name, nil))
 		file := func(name string) string { return filepath.Join(dir, name) }
 		node, err := cluster.Open(cluster.Config{
-			DataDir: file(name), Listen: addr, Join: addrs, BootstrapExpect: n, Shards: n, Replicas: 1,
+			DataDir: file(name), Listen: addr, Join: addrs, BootstrapExpect: n, Shards: n, Replicas: 1, AutoSplit: coordinator.AutoSplitOff,
 			CAFile: file("ca.crt"), CertFile: file(name + ".crt"), KeyFile: file(name + ".key"), GossipKeyFile: file("gossip.key"),
 		})
 		must(t, err)
