@@ -89,10 +89,13 @@ func TestThousandCallersShareOneConnection(t *testing.T) {
 func TestSmallCallOvertakesLargeOneOnTheSameStream(t *testing.T) {
 	w := newSteadyTown(t, "a")
 	const small, large = 1, 2
-	arrived := make(chan byte, 8)
-	n1 := w.node("n1", func(c *Config) {
+	arrived := make(chan uint64, 2) // for each small call, how many calls had arrived by then
+	var n1 *Transport
+	n1 = w.node("n1", func(c *Config) {
 		c.Handle = func(_ context.Context, _ Identity, method byte, _ []byte) ([]byte, error) {
-			arrived <- method
+			if method == small {
+				arrived <- n1.Stats().Served
+			}
 			return nil, nil
 		}
 	})
@@ -122,8 +125,8 @@ func TestSmallCallOvertakesLargeOneOnTheSameStream(t *testing.T) {
 	for range 2 {
 		must(t, receive(t, "an answer", done))
 	}
-	if first, second := <-arrived, <-arrived; first != small || second != large {
-		t.Fatalf("arrived in order %d, %d, want %d, %d", first, second, small, large)
+	if n := <-arrived; n != 2 {
+		t.Fatalf("the small call arrived as number %d, want 2: before the large one", n)
 	}
 }
 
