@@ -47,12 +47,17 @@ func (t *Transport) dial(ctx context.Context, l *link, attempt int, patience tim
 			return conn, nil
 		}
 		if refused := identityError(err, creds); refused != nil {
-			if other := t.alternative(creds, err); other != nil && ctx.Err() == nil {
+			switch other := t.alternative(creds, err); {
+			case other == nil:
+				t.stats.refusedPeers.Add(1)
+				err = refused
+			case ctx.Err() == nil:
 				creds = other
 				continue
+			default: // not final: the next attempt can try the other credentials
+				l.noteSlow(ctx)
+				err = context.Cause(ctx)
 			}
-			t.stats.refusedPeers.Add(1)
-			err = refused
 		}
 		return nil, fmt.Errorf("dial %s: %w", l, err)
 	}

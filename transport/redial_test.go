@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"sync"
 	"testing"
@@ -77,6 +78,38 @@ func (lateStream) SetReadDeadline(time.Time) error { return nil }
 func TestWelcomeAtTheEndOfAnAttemptIsTooLate(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	if err := awaitWelcome(ctx, lateStream{endAttempt: cancel}, streamCall); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want %v", err, context.Canceled)
+	}
+}
+
+// onLine is a log that calls a function for each line.
+type onLine func()
+
+func (f onLine) Write(b []byte) (int, error) {
+	f()
+	return len(b), nil
+}
+
+// If an attempt ends before it has tried a renewed certificate, callers wait for the next attempt.
+func TestRefusalBeforeARenewalIsNotFinal(t *testing.T) {
+	ca, other := newCA(t, "one"), newCA(t, "two")
+	node, user := newOffice(t, RoleNode, "n1"), newOffice(t, RoleClient, "c1")
+	node.put(node.issue(ca, year/2), ca)
+	user.put(user.issue(other, year/2), ca, other)
+	ctx, endAttempt := context.WithCancel(t.Context())
+	defer endAttempt()
+	w := newTown(t, "a")
+	w.node("n1", node.use)
+	c := w.client("c1", user.use, func(c *Config) {
+		c.Logger = slog.New(slog.NewTextHandler(onLine(endAttempt), nil)) // it logs only the renewal
+	})
+	user.put(user.issue(ca, year/2), ca, other)
+	l, err := c.linkTo(forCalls, "n1")
+	must(t, err)
+	for tries := 0; ctx.Err() == nil && tries < 10; tries++ { // a refusal may be lost with its connection
+		_, err = c.dial(ctx, l, 0, testWait)
+	}
+	if !errors.Is(err, context.Canceled) || errors.Is(err, ErrIdentity) {
 		t.Errorf("got %v, want %v", err, context.Canceled)
 	}
 }
