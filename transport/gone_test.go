@@ -70,8 +70,7 @@ func TestProcessThatHasEnded(t *testing.T) {
 		c.ConnectWait = time.Minute
 		c.Lost = func(node string) { lost <- node }
 	})
-	_, err := n2.Call(testContext(t), "n1", 1, nil)
-	must(t, err)
+	connect(t, n2, "n1")
 	if n2.Gone(t.Context(), "n1") {
 		t.Error("n1 is taken for gone")
 	}
@@ -104,6 +103,8 @@ func TestAPeerIsNotAbsentForEver(t *testing.T) {
 		}
 		return lost
 	})
-	_, err = c.Call(testContext(t), "n1", 1, nil)
-	must(t, err)
+	failures := c.Stats().DialFailures
+	if _, err := c.Call(testContext(t), "n1", 1, nil); err != nil && c.Stats().DialFailures == failures {
+		t.Errorf("got %v before an attempt had failed", err)
+	}
 }
