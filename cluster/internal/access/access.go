@@ -211,7 +211,11 @@ func Refuse(method byte, request []byte, why error) ([]byte, error) {
 	case wire.MethodUsers:
 		return wire.UserAnswer{Verdict: v}.Append(nil), nil
 	}
-	return nil, &transport.RemoteError{Code: transport.CodeDenied, Message: v.Detail}
+	code := transport.CodeRefused // the client tries again
+	if errors.Is(why, kv.ErrAccessDenied) {
+		code = transport.CodeDenied
+	}
+	return nil, &transport.RemoteError{Code: code, Message: v.Detail}
 }
 
 // Visible removes from the answer to a bucket request the names of buckets that a user may not read.

@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/transport"
 )
 
 // After a start, a node admits nobody based on a table that may be outdated, and does not wait
@@ -291,5 +292,15 @@ func BenchmarkAdmit(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+// A node that does not know the users yet must not tell clients that they lack access: they would give up.
+func TestOnlyDenialsAreFinal(t *testing.T) {
+	for why, want := range map[error]transport.Code{errNoUsers: transport.CodeRefused, unknownUser("ann"): transport.CodeDenied} {
+		_, err := Refuse(wire.MethodHash, nil, why)
+		if got, ok := errors.AsType[*transport.RemoteError](err); !ok || got.Code != want {
+			t.Errorf("%v: got %v, want code %v", why, err, want)
+		}
 	}
 }
