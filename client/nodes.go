@@ -22,14 +22,19 @@ import (
 func (c *Client) Nodes(ctx context.Context) (*sharding.Map, error) {
 	ctx, done := c.deadline(ctx)
 	defer done()
-	m, err := c.fetchMap(ctx, c.coord.Map().Epoch)
-	if err != nil {
-		return nil, fmt.Errorf("%w: the cluster's map: %w", kv.ErrUnavailable, err)
+	for {
+		began := time.Now()
+		m, err := c.fetchMap(ctx, c.coord.Map().Epoch)
+		if m != nil {
+			c.coord.UseMap(m)
+		}
+		switch {
+		case err == nil:
+			return c.coord.Map(), nil
+		case ctx.Err() != nil, time.Since(began) < askTimeout: // otherwise the nodes may only be slow
+			return nil, fmt.Errorf("%w: the cluster's map: %w", kv.ErrUnavailable, err)
+		}
 	}
-	if m != nil {
-		c.coord.UseMap(m)
-	}
-	return c.coord.Map(), nil
 }
 
 // AddNode adds the node at addr ("host:port") to the cluster. Replicas move to it after AddNode

@@ -34,7 +34,13 @@ With --ordered, the nodes keep an index of the keys in byte order. Searches by p
 examine only the matching keys, and --from and --to select ranges. Writing new keys is a
 little slower. 'manykv bucket set' changes this option later.` + exitsHelp,
 		RunE: t.connected(func(ctx context.Context, c *client.Client, args []string) error {
-			err := c.CreateBucketWith(ctx, args[0], o)
+			create := func() error { return c.CreateBucketWith(ctx, args[0], o) }
+			var err error
+			if ifMissing {
+				err = createIfMissing(create)
+			} else {
+				err = create()
+			}
 			switch {
 			case err == nil:
 				return nil

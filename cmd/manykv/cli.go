@@ -133,8 +133,27 @@ func openBucket(ctx context.Context, c *client.Client, name string, create bool,
 	if !create || !errors.Is(err, kv.ErrNoSuchStore) {
 		return b, err
 	}
-	if err := c.CreateBucketWith(ctx, name, o); err != nil && !errors.Is(err, kv.ErrExists) {
+	err = createIfMissing(func() error { return c.CreateBucketWith(ctx, name, o) })
+	if err != nil && !errors.Is(err, kv.ErrExists) {
 		return nil, fmt.Errorf("create bucket %q: %w", name, err)
 	}
 	return c.Bucket(ctx, name)
+}
+
+// createAttempts limits how many leaders in a row may be lost while they create a bucket.
+const createAttempts = 3
+
+// createIfMissing calls create for a caller that accepts kv.ErrExists, and so can repeat it if the leader was lost
+// before it answered.
+func createIfMissing(create func() error) error {
+	err := create()
+	for range createAttempts - 1 {
+		if !errors.Is(err, kv.ErrUnknown) || errors.Is(err, context.DeadlineExceeded) {
+			break
+		}
+		if again := create(); again == nil || errors.Is(again, kv.ErrExists) {
+			return again // any other error leaves the first outcome unknown
+		}
+	}
+	return err
 }

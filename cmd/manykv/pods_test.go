@@ -132,7 +132,7 @@ func TestPodsOfTheChart(t *testing.T) {
 	}
 	writeFile(t, c.dir, "batch/name", []byte("manykv-test"))
 	for _, of := range containers.Test {
-		if r := begun(t, of.Args, func([]string) result { return c.run(t.Context(), 0, of) }); r.code != 0 {
+		if r := c.run(t.Context(), 0, of); r.code != 0 {
 			t.Errorf("%v: got %+v", of.Args, r)
 		}
 	}

@@ -60,22 +60,13 @@ func succeeded(r result) bool { return r.code == 0 }
 
 func printed(r result) bool { return r.stdout != "" }
 
-// begun runs a command, and repeats it if it failed in its first step for a reason that no --timeout prevents: no
-// node sent the map within two seconds, or the leader changed while it created the bucket.
-func begun(t *testing.T, args []string, run func(args []string) result) (r result) {
-	t.Helper()
-	until(t, func() error {
-		r = run(args)
-		switch creates := strings.HasPrefix(r.stderr, "manykv: create bucket "); {
-		case creates && strings.Contains(r.stderr, kv.ErrUnknown.Error()):
-			if args[0] == "bucket" {
-				args = append(slices.Clone(args), "--if-missing")
-			}
-		case !strings.HasPrefix(r.stderr, "manykv: unavailable: the cluster's map: "):
-			return nil
-		}
-		return fmt.Errorf("%v: %s", args, r.stderr)
-	})
+// runOrConfirm runs a command. If the leader changed while "bucket create" ran, it repeats that with --if-missing, as a user
+// would.
+func runOrConfirm(args []string, run func(args []string) result) result {
+	r := run(args)
+	if len(args) > 1 && args[0] == "bucket" && args[1] == "create" && strings.Contains(r.stderr, kv.ErrUnknown.Error()) {
+		return run(append(slices.Clone(args), "--if-missing"))
+	}
 	return r
 }
 

@@ -121,7 +121,7 @@ func (s *site) run(stdin string, args ...string) result {
 	if s.apart {
 		return s.exec(stdin, args...)
 	}
-	return begun(s.t, args, func(args []string) result { return s.inProcess(stdin, args) })
+	return runOrConfirm(args, func(args []string) result { return s.inProcess(stdin, args) })
 }
 
 // inProcess is much faster than a new process with the race detector, and detects leaks.
@@ -143,7 +143,7 @@ func (s *site) inProcess(stdin string, args []string) result {
 // exec runs a command to its end in a new process.
 func (s *site) exec(stdin string, args ...string) result {
 	s.t.Helper()
-	return begun(s.t, args, func(args []string) result { return s.inNewProcess(stdin, args) })
+	return runOrConfirm(args, func(args []string) result { return s.inNewProcess(stdin, args) })
 }
 
 func (s *site) inNewProcess(stdin string, args []string) result {

@@ -19,7 +19,6 @@ import (
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/recovery"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/sharding"
 )
 
 // recoverCommands returns the lines of the manual that call manykv recover.
@@ -143,11 +142,10 @@ func TestAKilledClusterIsRecovered(t *testing.T) {
 		t.Fatal(err)
 	}
 	old, b := filesOf(t, cfg)
-	var m *sharding.Map
-	until(t, func() (err error) {
-		m, err = old.Nodes(t.Context())
-		return err
-	})
+	m, err := old.Nodes(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
 	s.must("", "status", "--wait", patience.String()) // n1 has the bucket
 	_, id := b.ID()
 

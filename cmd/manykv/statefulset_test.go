@@ -205,11 +205,11 @@ func TestPodsAreScaled(t *testing.T) {
 	})
 	s.scale(5)
 	s.settles(c, 5)
-	listed := begun(t, []string{"node", "list"}, func(args []string) result { // kubectl exec shop-kv-4 -- /manykv node list
+	listed := func() result { // kubectl exec shop-kv-4 -- /manykv node list
 		defer (&site{t: t, dir: s.dir}).enter()() // a directory without .manykv
 		p, stdout, stderr := s.program(4)
-		return result{p.run(t.Context(), args), stdout.String(), stderr.String()}
-	})
+		return result{p.run(t.Context(), []string{"node", "list"}), stdout.String(), stderr.String()}
+	}()
 	if listed.code != 0 || strings.Count(listed.stdout, "active") != 5 {
 		t.Errorf("node list in a pod: got %+v", listed)
 	}

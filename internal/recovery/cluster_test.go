@@ -150,16 +150,10 @@ func (c *testCluster) caughtUp(i int) {
 	})
 }
 
-// mapOf returns the cluster's map. Client.Nodes gives up if the nodes stall for two seconds.
-func mapOf(t testing.TB, cl *client.Client) (m *sharding.Map) {
+func mapOf(t testing.TB, cl *client.Client) *sharding.Map {
 	t.Helper()
-	eventually(t, func() string {
-		var err error
-		if m, err = cl.Nodes(t.Context()); err != nil {
-			return err.Error()
-		}
-		return ""
-	})
+	m, err := cl.Nodes(t.Context())
+	must(t, err)
 	return m
 }
 
