@@ -79,3 +79,23 @@ func TestBusyDuplicate(t *testing.T) {
 		}
 	})
 }
+
+// TestABusyNodeIsNotReplaced: a second node of the same name replaces the first only if that stays silent.
+func TestABusyNodeIsNotReplaced(t *testing.T) {
+	for silence, requests := range map[time.Duration]int{lostPatience - time.Second: 0, time.Hour: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			all := newNodes(t)
+			n1, n2 := all.open(1, nil), all.open(2, nil)
+			founded(t, 1, n1, n2)
+			twin := all.open(2, func(cfg *Config) { cfg.AutoReplace = true })
+			all.byAt[at(2)] = n2
+			time.AfterFunc(silence, func() { all.silent.Store(nil) })
+			all.silent.Store(n2)
+			m := n1.cfg.Peers.Map()
+			known, _ := m.Node("n2")
+			if missing := twin.requestReplace(t.Context(), m, known); len(n1.asked) != requests {
+				t.Errorf("silent for %v: got %d requests to replace the node, want %d: %s", silence, len(n1.asked), requests, missing)
+			}
+		})
+	}
+}

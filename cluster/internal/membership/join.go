@@ -144,8 +144,7 @@ func (n *Member) requestReplace(ctx context.Context, m *sharding.Map, known shar
 	if !n.cfg.AutoReplace {
 		return fmt.Sprintf("%s; `manykv node replace %s %s` replaces it with this one", refused, self.Name, self.Addr)
 	}
-	// The old directory may still be in use: the node may have been started twice.
-	if h, err := n.sayHello(ctx, known.Addr); err == nil && h.Node.ID == self.Name && h.Node.Storage == known.Storage {
+	if n.stillRuns(ctx, known) {
 		return fmt.Sprintf("%s; the other directory is in use at %s", refused, known.Addr)
 	}
 	err := n.requestNodeChange(ctx, m, wire.NodeRequest{Op: wire.NodeReplace, Node: self.Name, Addr: self.Addr})
@@ -154,6 +153,22 @@ func (n *Member) requestReplace(ctx context.Context, m *sharding.Map, known shar
 	}
 	n.cfg.Logger.Warn("this data directory has replaced a lost one", "storage", datadir.FormatID(self.Storage), "lost", datadir.FormatID(known.Storage))
 	return fmt.Sprintf("cluster %s accepts this data directory for node %s", cluster, self.Name)
+}
+
+// lostPatience is how long a node's old address must be silent before its data directory counts as lost. A busy
+// node may miss a few hellos, and replacing it cannot be undone.
+const lostPatience = 5 * time.Second
+
+// stillRuns reports whether a process uses a node's old data directory: the node may have been started twice.
+func (n *Member) stillRuns(ctx context.Context, old sharding.Node) bool {
+	for began := time.Now(); ; {
+		if h, err := n.sayHello(ctx, old.Addr); err == nil {
+			return h.Node.ID == old.ID && h.Node.Storage == old.Storage
+		}
+		if time.Since(began) >= lostPatience || !wait.For(ctx, formTick) {
+			return false
+		}
+	}
 }
 
 // rejoin has the cluster add this node again if it was removed while it was down, or stopped while

@@ -35,6 +35,8 @@ type nodes struct {
 	t    testing.TB
 	byAt map[string]*node
 
+	silent atomic.Pointer[node] // does not answer
+
 	mu   sync.Mutex // guards rand, and what nodes were asked and told
 	rand *rand.Rand // loses requests and answers; nil: none
 }
@@ -122,7 +124,7 @@ func (all *nodes) lost() bool {
 // CallAddr makes the node at an address serve a call.
 func (n *node) CallAddr(_ context.Context, addr string, method byte, request []byte) ([]byte, transport.Identity, error) {
 	to := n.all.byAt[addr]
-	if to == nil || n.all.lost() {
+	if to == nil || to == n.all.silent.Load() || n.all.lost() {
 		return nil, transport.Identity{}, errLost
 	}
 	b, err := to.serve(n.id, method, request)
