@@ -124,6 +124,9 @@ func (ch *NodeChange) Make(ctx context.Context, within time.Duration, c *client.
 // at sizes and settings every 30 s. After that, the split waits for something that a view does not show.
 const splitPatience = 45 * time.Second
 
+// unreachablePatience is how long Await waits for a move that needs an unreachable node, which may only be busy.
+const unreachablePatience = 10 * time.Second
+
 // Await polls until the change is complete, no replica is in transit, and the splits that are due and possible are
 // done. It shows what is left, and retries failed requests. If within is 0, only ctx ends it.
 func (ch *NodeChange) Await(ctx context.Context, within time.Duration, c cluster, t *terminal.Terminal) error {
@@ -182,6 +185,9 @@ func (ch *NodeChange) check(v *View, p *progress, say func(lines ...string)) str
 	}
 	if left := ch.left(v, p.moves); left != "" {
 		return left
+	}
+	if next, ok := v.m.NextMoveIn(v.zones, nil); ok && time.Since(p.changed) < unreachablePatience {
+		return next.String() + " needs a node that does not answer"
 	}
 	split := v.nextSplit(v.sizes())
 	if split != "" && time.Since(p.changed) > splitPatience {

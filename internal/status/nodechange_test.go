@@ -117,6 +117,28 @@ func TestAChangeIsDoneWhenNothingMoves(t *testing.T) {
 	})
 }
 
+// A new node that misses one request for its status is not complete: it still gets replicas.
+func TestAChangeWaitsForABusyNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := leavingN1().Nodes
+		nodes[0].Leaving = false
+		m, err := sharding.Found(1, nodes, 8, 3)
+		if err == nil {
+			m, err = m.WithNode(sharding.Node{ID: "n4", Storage: 13, Addr: "127.0.0.1:7403"})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := &mapped{scripted{[][]client.Status{nodesSay(t, wholeN1, wholeN2, wholeN2, "silence")}}, []*sharding.Map{m}}
+		ch := &NodeChange{done: func(*View) bool { return true }}
+		start := time.Now()
+		err = ch.Await(t.Context(), time.Minute, c, &terminal.Terminal{Err: &terminal.Output{Writer: io.Discard}})
+		if took := time.Since(start); err != nil || took < unreachablePatience {
+			t.Errorf("got %v after %v, want it done after %v", err, took, unreachablePatience)
+		}
+	})
+}
+
 // settledN2 is leavingN1 when n1 has left.
 func settledN2() *sharding.Map {
 	m := leavingN1()
