@@ -77,6 +77,9 @@ func (d *outboundConn) openBulk(ctx context.Context) (*streamConn, error) {
 		s.reset(resetUnwanted)
 		return nil, err
 	}
+	if tcp, ok := s.(*tcpStream); ok {
+		limitSilence(tcp.raw.Conn, bulkWait) // the receiver stops reading while it waits for its disk
+	}
 	return &streamConn{stream: s, session: d.session}, nil
 }
 

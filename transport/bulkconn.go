@@ -18,7 +18,7 @@ const (
 	// that is a millisecond late costs no throughput.
 	bulkBurst = 4 * bulkPiece
 	// bulkWait is the maximum time for a piece. It is longer than any pause of a healthy peer's
-	// disk. If the peer is dead, the connection detects that in three seconds.
+	// disk. If the sender is dead, the receiver notices that within seconds.
 	bulkWait = 20 * time.Second
 )
 

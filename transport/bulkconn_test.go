@@ -3,6 +3,7 @@ package transport
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net"
 	"sync"
@@ -151,4 +152,22 @@ func TestBulkCloseEndsWhatIsUnderWay(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A receiver that waits for its disk does not read. That must not look like a dead host.
+func TestBulkOutlastsAPauseOfItsReceiver(t *testing.T) {
+	t.Parallel() // it waits
+	w := newSteadyTown(t, "a")
+	received := make(chan error, 1)
+	w.node("n1", func(c *Config) {
+		c.Bulk = func(_ Identity, conn net.Conn) {
+			time.Sleep(idleWait + 2*time.Second)
+			_, err := io.CopyN(io.Discard, conn, 4*bulkSize)
+			received <- err
+		}
+	})
+	conn := w.bulk(w.node("n2"), "n1")
+	defer conn.Close()
+	_, err := conn.Write(make([]byte, 4*bulkSize)) // more than the sockets buffer
+	must(t, errors.Join(err, <-received))
 }

@@ -18,8 +18,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// carrier is the carrier with which the processes in tests dial. `make test-carriers` runs the
-// tests with each.
+// carrier is the carrier with which the processes in tests dial.
 var carrier = flag.String("carrier", string(CarrierAuto), "auto, tcp or quic")
 
 func TestMain(m *testing.M) {

@@ -117,8 +117,12 @@ func TestFilesAreLookedAt(t *testing.T) {
 		own, _ := n1.Certificate()
 		return time.Until(own.Until) > time.Minute
 	})
-	if err := n1.Usable(); err != nil {
-		t.Errorf("noticed only when the old one had ended: %v", err)
+	for lifetime, want := range map[time.Duration]time.Duration{10 * time.Minute: 10 * time.Second, year: checkEvery} {
+		node.put(ca.Issue(t, node.id.String(), now, now.Add(lifetime)), ca)
+		must(t, n1.Renew())
+		if got := n1.untilCheck(); got != want {
+			t.Errorf("a certificate for %v is checked every %v, want %v", lifetime, got, want)
+		}
 	}
 }
 
@@ -157,8 +161,8 @@ func TestWrongFilesAreRefused(t *testing.T) {
 	}
 	lines.mu.Lock()
 	defer lines.mu.Unlock()
-	if n := strings.Count(strings.Join(lines.lines, ""), "refused"); n > 8+1 { // a check may fall between two files
-		t.Errorf("%d refusals were logged, want each once: %s", n, lines.lines)
+	if n := strings.Count(strings.Join(lines.lines, ""), "files rejected"); n == 0 || n > 8+1 { // a check may fall between two files
+		t.Errorf("%d rejections were logged, want each once: %s", n, lines.lines)
 	}
 }
 

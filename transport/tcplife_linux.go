@@ -10,10 +10,11 @@ import (
 
 // limitSilence makes the kernel end a connection whose other side does not acknowledge what we
 // sent, because keep-alives are only sent when nothing waits for an acknowledgement. By default the
-// kernel waits for a quarter of an hour, and writeWait only ends pending writes.
-func limitSilence(conn net.Conn) {
+// kernel waits for a quarter of an hour, and writeWait only ends pending writes. The limit also applies
+// while the other side is alive but does not read.
+func limitSilence(conn net.Conn, limit time.Duration) {
 	withSocket(conn, func(fd int) {
-		_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(idleWait/time.Millisecond))
+		_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(limit/time.Millisecond))
 	})
 }
 

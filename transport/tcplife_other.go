@@ -2,10 +2,13 @@
 
 package transport
 
-import "net"
+import (
+	"net"
+	"time"
+)
 
 // limitSilence does nothing: writeWait ends a connection whose other side has gone.
-func limitSilence(net.Conn) {}
+func limitSilence(net.Conn, time.Duration) {}
 
 // unacknowledged returns 0 for unknown.
 func unacknowledged(net.Conn) int { return 0 }

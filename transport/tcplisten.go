@@ -120,7 +120,7 @@ func (t *Transport) proveTCP(raw *gatherConn) (conn *tls.Conn, id sessionID, hom
 	if err != nil {
 		return nil, id, 0, err
 	}
-	limitSilence(raw.Conn)
+	limitSilence(raw.Conn, idleWait)
 	var spoke bool
 	config := t.serverTLS()
 	choose := config.GetConfigForClient

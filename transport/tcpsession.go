@@ -289,7 +289,7 @@ func (t *Transport) connectTCP(ctx context.Context, addr netip.AddrPort, config 
 	if err != nil {
 		return nil, nil, err
 	}
-	limitSilence(dialled)
+	limitSilence(dialled, idleWait)
 	raw := &gatherConn{Conn: dialled}
 	conn := tls.Client(raw, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
