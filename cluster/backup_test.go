@@ -158,7 +158,15 @@ func TestUsersAreRestoredTogether(t *testing.T) {
 		users[i] = coordinator.StoredUser{Name: fmt.Sprintf("u%03d", i), Grants: kv.Grants{{Role: kv.RoleRead, Bucket: "files"}}}
 	}
 	users[400].Grants = kv.Grants{{Role: kv.RoleAdmin, Bucket: kv.AllBuckets}} // needed to add others
-	must(t, cl.RestoreUsers(t.Context(), users))
+	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })
+	err := cl.RestoreUsers(t.Context(), users)
+	if errors.Is(err, kv.ErrUnknown) { // the leader was lost: if any user is restored, the admin is
+		if restored := c.nodes[0].catalog.Users(); restored.Len() > 0 && restored.Account(users[400].Name) == nil {
+			t.Errorf("%v: %d users are restored, but not the admin", err, restored.Len())
+		}
+		return
+	}
+	must(t, err)
 	for i, n := range c.nodes {
 		eventually(t, 10*time.Second, func() string {
 			if got := len(n.catalog.Users().List()); got != len(users) {

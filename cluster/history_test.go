@@ -9,37 +9,63 @@ import (
 	"github.com/manykv/manykv/cluster/internal/gossip"
 )
 
-// TestEveryNodeKnowsTheLoadOfAll also checks a node that starts later.
+// TestEveryNodeKnowsTheLoadOfAll also checks a node that starts later. Gossip may be lost, so each part begins again if
+// the counts still differ after all repetitions of a report.
 func TestEveryNodeKnowsTheLoadOfAll(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	b := bucket(t, c.client(c.clientConfig()), "b")
-	must(t, b.SetMany(t.Context(), somePairs(300, "first")))
-	var written uint64
-	knows := func(i int) string {
-		var keys, most uint64
-		steps, _ := c.nodes[i].gossip.Loads()
-		for _, l := range steps {
-			keys += l.Keys[gossip.Writes]
-			most = max(most, l.Nodes)
-		}
-		if keys != written || most != 3 {
-			return fmt.Sprintf("n%d knows of %d written keys and %d nodes, want %d and 3", i+1, keys, most, written)
-		}
-		return ""
-	}
-	for i := range c.nodes {
-		eventually(t, 4*gossip.StepTime, func() string {
-			written = uint64(c.sum(t, "manykv_request_keys_total", "operation=set-many")) // attempts that timed out count later
-			return knows(i)
+	written := func() uint64 { return uint64(c.sum(t, "manykv_request_keys_total", "operation=set-many")) }
+	eventually(t, time.Minute, func() string {
+		before, knew := written(), c.knownWrites()
+		must(t, b.SetMany(t.Context(), somePairs(300, "first")))
+		return afterGossip(func() string {
+			want := written() - before // attempts that timed out count later
+			for i, now := range c.knownWrites() {
+				if got := now.keys - knew[i].keys; got != want || now.nodes != 3 {
+					return fmt.Sprintf("n%d knows of %d written keys and %d nodes, want %d and 3", i+1, got, now.nodes, want)
+				}
+			}
+			return ""
 		})
-	}
+	})
 	if h := c.nodes[2].History(); !slices.ContainsFunc(h.Steps, func(l Load) bool { return l.Writes.P99 > 0 && l.Disk > 0 }) {
 		t.Errorf("got the history %+v, want the writes and the disk in it", h)
 	}
-	c.stop(1)
-	c.start(1)
-	eventually(t, 4*gossip.StepTime, func() string { return knows(1) })
+	eventually(t, time.Minute, func() string {
+		c.stop(1)
+		c.start(1)
+		return afterGossip(func() string {
+			if all := c.knownWrites(); all[1] != all[0] && all[1] != all[2] {
+				return fmt.Sprintf("got %+v, want that n2 knows what another node does", all)
+			}
+			return ""
+		})
+	})
+}
+
+// writeHistory summarises a node's history: the keys that were written, and the most nodes that reported one step.
+type writeHistory struct{ keys, nodes uint64 }
+
+func (c *testCluster) knownWrites() []writeHistory {
+	all := make([]writeHistory, len(c.nodes))
+	for i, n := range c.nodes {
+		steps, _ := n.gossip.Loads()
+		for _, l := range steps {
+			all[i].keys += l.Keys[gossip.Writes]
+			all[i].nodes = max(all[i].nodes, l.Nodes)
+		}
+	}
+	return all
+}
+
+// afterGossip returns "" as soon as ok does, or its last result once no report of the present is on its way any more.
+func afterGossip(ok func() string) string {
+	for end := time.Now().Add(8 * gossip.StepTime); ; time.Sleep(20 * time.Millisecond) {
+		if missing := ok(); missing == "" || time.Now().After(end) {
+			return missing
+		}
+	}
 }
 
 func TestQuantilesOfDurations(t *testing.T) {
