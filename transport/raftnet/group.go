@@ -138,7 +138,9 @@ func (g *Group) AppendEntries(_ raft.ServerID, target raft.ServerAddress, args *
 		args.Entries = args.Entries[:n]
 		g.net.count.shortened.Add(1)
 	}
-	d := dispatch{lane: transport.LaneControl, timeout: appendTimeout, lazy: g.lazy(target, args)}
+	// Raft sends target no entries until this call returns, unless it is a heartbeat. A new leader may begin with an
+	// empty request.
+	d := dispatch{lane: transport.LaneControl, timeout: appendTimeout, lazy: g.lazy(target, args) && heartbeat(args)}
 	if len(args.Entries) > 0 {
 		d.lane = transport.LaneData
 	}

@@ -205,6 +205,21 @@ func TestWhatIsLazy(t *testing.T) {
 	})
 }
 
+// A new leader may send an empty request before its first entry, which then waits for the answer.
+func TestEmptyRequestsOutsideAPipelineLeaveAtOnce(t *testing.T) {
+	inPair(t, func(t *testing.T, p *pair) {
+		ended := make(chan error)
+		go func() {
+			ended <- p.g1.AppendEntries("", server("n2"), entries("n1", 9, 0, 0), new(raft.AppendEntriesResponse))
+		}()
+		synctest.Wait()
+		if got := p.n1.Stats().MessagesSent; got != 1 {
+			t.Errorf("%d messages were sent at once, want 1", got)
+		}
+		<-ended // nobody answers
+	})
+}
+
 // 64 idle groups: 20 heartbeats of each are 1,280 messages and as many answers. Only the number of
 // frames must be small.
 func TestIdleGroupsShareFrames(t *testing.T) {
