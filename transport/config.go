@@ -49,8 +49,8 @@ const (
 	// comes after 200 ms.
 	dialWait = time.Second
 	// maxDialWait limits an attempt to reach a peer whose host responds, but whose process does
-	// not do so in time. Otherwise both sides would spend their time on abandoned handshakes if a
-	// host is overloaded.
+	// not do so in time, and an attempt of a process that lags itself. Otherwise both sides would
+	// spend their time on abandoned handshakes if a host is overloaded.
 	maxDialWait = 8 * time.Second
 	// firstBackoff and lastBackoff limit the pause between attempts while a connection is wanted: a
 	// restarted peer is found within a quarter of a second, and a dead one costs four small packets

@@ -46,6 +46,9 @@ func (t *Transport) dial(ctx context.Context, l *link, attempt int, patience tim
 		if err == nil {
 			return conn, nil
 		}
+		if noticedLate(ctx) {
+			l.noteSlow(ctx)
+		}
 		if refused := identityError(err, creds); refused != nil {
 			switch other := t.alternative(creds, err); {
 			case other == nil:

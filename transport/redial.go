@@ -62,7 +62,8 @@ func (l *link) restartAttempt() {
 	}
 }
 
-// noteSlow records that an attempt has reached the peer's machine, if it ended because its time was up.
+// noteSlow gives the next attempt more time if this one ended because its time was up. It is for attempts that have
+// reached the peer's machine, or for which this process was too busy.
 func (l *link) noteSlow(attempt context.Context) {
 	if errors.Is(attempt.Err(), context.DeadlineExceeded) {
 		l.mu.Lock()

@@ -60,6 +60,38 @@ func TestSlowPeerIsReached(t *testing.T) {
 	}
 }
 
+// A process that oversleeps its deadlines keeps its connections, and gives new ones more time.
+func TestAnOverloadedProcessDoesNotBlameItsPeers(t *testing.T) {
+	w := newTown(t, "a")
+	w.node("n1")
+	c := w.client("c1", func(c *Config) { c.Carrier = CarrierTCP })
+	l, err := c.linkTo(forCalls, "n1")
+	must(t, err)
+	overslept, cancel := context.WithDeadline(t.Context(), time.Now().Add(-2*ownLag))
+	defer cancel()
+
+	first := l.attemptTimeout(func() {})
+	if _, err := c.dial(overslept, l, 0, first); err == nil {
+		t.Fatal("an attempt without time has succeeded")
+	}
+	if next := l.attemptTimeout(func() {}); next != 2*first {
+		t.Errorf("after an attempt of %v, the next has %v, want twice as long", first, next)
+	}
+
+	conn, err := l.get(testContext(t))
+	must(t, err)
+	s := conn.session.(*tcpSession)
+	failed, fail := context.WithCancel(t.Context())
+	fail()
+	eventually(t, "a peer that fails the probe is silent", func() bool { return s.staysSilent(failed, s.heard.Load()) })
+	if s.staysSilent(overslept, s.heard.Load()) {
+		t.Error("the peer is silent, although this process overslept")
+	}
+	if s.staysSilent(failed, s.heard.Load()-1) {
+		t.Error("the peer is silent, although something arrived meanwhile")
+	}
+}
+
 // lateStream delivers a welcome just as the attempt ends.
 type lateStream struct {
 	stream
