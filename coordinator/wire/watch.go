@@ -43,7 +43,7 @@ type WatchPart struct {
 	After uint64 // index of the last log entry seen; FromNow: only later events are wanted
 }
 
-// FromNow as WatchPart.After requests the current index, which is answered at once.
+// FromNow as WatchPart.After requests the current index, without waiting for events.
 const FromNow = 1<<64 - 1
 
 // maxWatchWait is the longest that a watch may wait for an answer.

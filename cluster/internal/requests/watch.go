@@ -3,12 +3,14 @@ package requests
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/signal"
@@ -40,6 +42,7 @@ func (s *Server) serveWatch(ctx context.Context, request []byte) ([]byte, error)
 			wake(true)
 		}
 	}
+	findPositions(ctx, parts)
 	newer := s.cfg.Coordinator.NewerShard(q)
 	if newer != 0 {
 		q.Wait = min(q.Wait, newerShardWait)
@@ -89,11 +92,12 @@ func (s *Server) wakeWatches(ctx context.Context) {
 type watchPart struct {
 	r      Replica
 	bucket uint64
-	events *fsm.Follower // nil if the answer is already known
+	events *fsm.Follower           // nil if the answer has no events
+	begun  *readindex.Confirmation // set if the watch begins now
 	answer wire.WatchedPart
 }
 
-// begin begins to watch the shard. It returns false if the answer is already known.
+// begin begins to watch the shard. It returns false if there are no events to wait for.
 func (p *watchPart) begin(w *fsm.Watch, wake func(now bool)) bool {
 	a := &p.answer
 	if p.r == nil || p.r.Data() == nil || !p.r.Leads() {
@@ -104,7 +108,7 @@ func (p *watchPart) begin(w *fsm.Watch, wake func(now bool)) bool {
 		return false
 	}
 	if w.After == wire.FromNow {
-		a.Next = p.r.Data().FromEvents()
+		p.begun = p.r.Confirm(kv.Linearizable)
 		return false
 	}
 	var err error
@@ -115,6 +119,34 @@ func (p *watchPart) begin(w *fsm.Watch, wake func(now bool)) bool {
 		p.refuse(err)
 	}
 	return err == nil
+}
+
+// findPositions answers the parts that begin now. Like a read, it waits for all acknowledged writes: a new or deposed
+// leader may not have applied them, and the watch would report them as changes.
+func findPositions(ctx context.Context, parts []watchPart) {
+	if !slices.ContainsFunc(parts, func(p watchPart) bool { return p.begun != nil }) {
+		return
+	}
+	ctx, done := peer.WithReplyMargin(ctx) // so that a shard that lags does not fail the others
+	defer done()
+	for i := range parts {
+		p := &parts[i]
+		if p.begun == nil {
+			continue
+		}
+		index, err := p.begun.Wait(ctx)
+		if err == nil {
+			err = p.r.Data().Wait(ctx, index)
+		}
+		switch {
+		case errors.Is(err, peer.ErrNotLeader):
+			p.answer.Status, p.answer.Leader = wire.StatusNotLeader, p.r.Leader()
+		case err != nil:
+			p.refuse(err)
+		default:
+			p.answer.Next = p.r.Data().FromEvents()
+		}
+	}
 }
 
 func (p *watchPart) refuse(err error) {
