@@ -1,0 +1,118 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/kv"
+)
+
+// A node that hangs delays a call until its time-out, not longer.
+func TestCallsEndInTime(t *testing.T) {
+	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
+		ctx := t.Context()
+		cfg.Timeout = 500 * time.Millisecond
+		c := w.open(cfg)
+		patient, done := context.WithTimeout(ctx, long)
+		defer done()
+		must(t, c.CreateBucket(patient, "files"))
+		b, err := c.Bucket(patient, "files")
+		must(t, err)
+		must(t, b.Set(patient, "a", nil)) // begins the session
+		resume := make(chan struct{})
+		defer close(resume)
+		n.hangs(func(byte) { <-resume })
+		check := func(what string, call func() error, want error) {
+			t.Helper()
+			took := elapsed(func() { err = call() })
+			if !errors.Is(err, want) || took > long/2 {
+				t.Errorf("%s: %v after %v, want %v", what, err, took, want)
+			}
+		}
+		check("get", func() error { _, _, err := b.Get(ctx, "a"); return err }, kv.ErrUnavailable)
+		check("set", func() error { return b.Set(ctx, "a", nil) }, kv.ErrUnknown)
+		var batch *kv.BatchError
+		if !errors.As(err, &batch) || !slices.Equal(batch.Outcomes, []kv.Outcome{kv.OutcomeUnknown}) {
+			t.Errorf("set: %v, want one unknown outcome", err)
+		}
+		check("create", func() error { return c.CreateBucket(ctx, "two") }, kv.ErrUnknown)
+		short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
+		defer cancel()
+		check("get in less", func() error { _, _, err := b.Get(short, "a"); return err }, context.DeadlineExceeded)
+	})
+}
+
+// Timeout is for calls whose context has no deadline.
+func TestTheContextsDeadlineCounts(t *testing.T) {
+	eachWay(t, func(t *testing.T, _ *town, _ *node, cfg client.Config) {
+		cfg.Timeout = time.Nanosecond
+		if _, err := client.Open(t.Context(), cfg); !errors.Is(err, kv.ErrUnavailable) {
+			t.Errorf("opened in a nanosecond: %v", err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), long)
+		defer cancel()
+		c, err := client.Open(ctx, cfg)
+		must(t, err)
+		defer c.Close()
+		must(t, c.CreateBucket(ctx, "files"))
+		if names, err := c.ListBuckets(t.Context()); !errors.Is(err, kv.ErrUnavailable) || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("listed in a nanosecond: %q, %v", names, err)
+		}
+	})
+}
+
+// After Close nothing is sent, and closing twice is no error.
+func TestClose(t *testing.T) {
+	eachWay(t, func(t *testing.T, w *town, _ *node, cfg client.Config) {
+		c, err := client.Open(t.Context(), cfg)
+		must(t, err)
+		must(t, c.CreateBucket(t.Context(), "files"))
+		b, err := c.Bucket(t.Context(), "files")
+		must(t, err)
+		must(t, c.Close())
+		must(t, c.Close())
+		if took := elapsed(func() { err = b.Set(t.Context(), "a", nil) }); took > long/2 {
+			t.Errorf("a set after Close failed after %v", took)
+		}
+		var batch *kv.BatchError
+		if !errors.Is(err, kv.ErrUnavailable) || !errors.As(err, &batch) || batch.Outcomes[0] != kv.OutcomeNotApplied {
+			t.Errorf("a set after Close: %v, want it not applied", err)
+		}
+		if value, found := w.value("a"); found {
+			t.Errorf("a is %q", value)
+		}
+	})
+}
+
+// A cancelled call can be told from a cluster that does not answer.
+func TestCancelledCalls(t *testing.T) {
+	w := newTown(t, "test")
+	n := w.node("n1")
+	w.form(n)
+	c := w.open(w.config(n.addr))
+	must(t, c.CreateBucket(t.Context(), "files"))
+	b, err := c.Bucket(t.Context(), "files")
+	must(t, err)
+	must(t, b.Set(t.Context(), "a", nil))
+	resume := make(chan struct{})
+	defer close(resume)
+	for _, call := range []struct {
+		name string
+		do   func(ctx context.Context) error
+		also error
+		text string
+	}{
+		{"read", func(ctx context.Context) error { _, _, err := b.Get(ctx, "a"); return err }, kv.ErrUnavailable, "unavailable: context canceled (no answer from node n1)"},
+		{"write", func(ctx context.Context) error { return b.Set(ctx, "a", nil) }, kv.ErrUnknown, `set "a": outcome unknown: context canceled (no answer from node n1)`},
+	} {
+		ctx, cancel := context.WithCancel(t.Context())
+		n.hangs(func(byte) { cancel(); <-resume })
+		if err := call.do(ctx); !errors.Is(err, context.Canceled) || !errors.Is(err, call.also) || err.Error() != call.text {
+			t.Errorf("%s: got %v, want %s", call.name, err, call.text)
+		}
+	}
+}

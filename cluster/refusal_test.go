@@ -1,0 +1,251 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/transport/pki"
+)
+
+// failure opens a node and returns why it did not open or why it stopped.
+func failure(t *testing.T, cfg Config) string {
+	t.Helper()
+	n, err := Open(cfg)
+	if err != nil {
+		return err.Error()
+	}
+	select {
+	case <-n.Done():
+		err = n.Err()
+	case <-time.After(20 * slack * time.Second):
+		t.Error("the node keeps running")
+	}
+	ctx, done := context.WithTimeout(context.Background(), time.Second)
+	defer done()
+	must(t, n.Close(ctx))
+	return fmt.Sprint(err)
+}
+
+func wantText(t *testing.T, got string, want ...string) {
+	t.Helper()
+	for _, w := range want {
+		if !strings.Contains(got, w) {
+			t.Errorf("%q does not say %q", got, w)
+		}
+	}
+}
+
+// waits checks that a node is waiting, and that the reason contains the given texts.
+func waits(t *testing.T, n *Node, reason ...string) {
+	t.Helper()
+	eventually(t, 10*time.Second, func() string {
+		s := n.Status()
+		if s.State != "waiting" {
+			return "the node is " + s.State
+		}
+		for _, text := range reason { // at first, the reason may be that no node has answered yet
+			if !strings.Contains(s.Reason, text) {
+				return fmt.Sprintf("the node waits because of %q, want %q", s.Reason, text)
+			}
+		}
+		return ""
+	})
+}
+
+func TestNodesThatMayNotJoin(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	bucket(t, c.client(c.clientConfig()), "files")
+
+	t.Run("second process on the directory", func(t *testing.T) {
+		cfg := c.cfgs[0]
+		cfg.Listen = "127.0.0.1:0"
+		wantText(t, failure(t, cfg), "in use by another process", cfg.DataDir)
+	})
+	t.Run("port in use", func(t *testing.T) {
+		cfg := c.cfgs[0]
+		cfg.DataDir = t.TempDir()
+		wantText(t, failure(t, cfg), cfg.Listen, "in use")
+	})
+	t.Run("wiped directory under the old name", func(t *testing.T) {
+		c.stop(2)
+		must(t, os.Rename(c.cfgs[2].DataDir, c.cfgs[2].DataDir+".away"))
+		c.start(2)
+		waits(t, c.nodes[2], "refused", "must not come back under the old name", "n3")
+		if len(c.nodes[2].replicaSet()) > 0 || c.nodes[2].founded() != nil {
+			t.Error("it takes part in the cluster")
+		}
+		c.stop(2)
+		must(t, os.RemoveAll(c.cfgs[2].DataDir))
+		must(t, os.Rename(c.cfgs[2].DataDir+".away", c.cfgs[2].DataDir))
+	})
+	t.Run("damaged directory", func(t *testing.T) {
+		votes := filepath.Join(c.cfgs[2].DataDir, datadir.VotesFile)
+		must(t, os.Rename(votes, votes+".away"))
+		wantText(t, failure(t, c.cfgs[2]), "has lost votes.db")
+		must(t, os.Rename(votes+".away", votes))
+		c.start(2)
+	})
+	t.Run("a node nobody expected", func(t *testing.T) {
+		certs := filepath.Join(c.dir, "certs")
+		must(t, pki.IssueNode(certs, "n9", nil))
+		cfg := c.cfgs[0]
+		cfg.Name, cfg.DataDir, cfg.Listen = "n9", t.TempDir(), "127.0.0.1:0"
+		cfg.CertFile, cfg.KeyFile = filepath.Join(certs, "n9.crt"), filepath.Join(certs, "n9.key")
+		n, err := Open(cfg)
+		must(t, err)
+		waits(t, n, "does not know node n9", "manykv node add "+n.Addr())
+		must(t, n.Close(t.Context()))
+	})
+	t.Run("a node of another cluster is not added", func(t *testing.T) {
+		other := newCluster(t, 1, func(_ int, cfg *Config) {
+			cfg.Join = nil
+			cfg.CAFile, cfg.GossipKeyFile = c.cfgs[0].CAFile, c.cfgs[0].GossipKeyFile
+			cfg.CertFile, cfg.KeyFile, cfg.Name = c.cfgs[2].CertFile, c.cfgs[2].KeyFile, "n3"
+		})
+		other.start(0)
+		bucket(t, other.client(c.clientOf(other.cfgs[0].Listen)), "files")
+		c.command(func(ctx context.Context, n *Node) error {
+			for what, err := range map[string]error{
+				"a node of another cluster was added":      n.addNode(ctx, other.cfgs[0].Listen),
+				"a node that is not there was added":       n.addNode(ctx, fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])),
+				"a node that is not a member was removed":  n.removeNode(ctx, "n9"),
+				"a node that is not a member was replaced": n.replaceNode(ctx, "n9", c.cfgs[0].Listen),
+			} {
+				switch {
+				case askAgain(err):
+					return err
+				case !errors.Is(err, kv.ErrInvalid):
+					t.Errorf("%s: %v", what, err)
+				}
+			}
+			return nil
+		})
+	})
+	t.Run("another node's directory", func(t *testing.T) {
+		c.stop(2)
+		cfg := c.cfgs[2]
+		cfg.CertFile, cfg.KeyFile, cfg.Name = c.cfgs[1].CertFile, c.cfgs[1].KeyFile, "n2"
+		wantText(t, failure(t, cfg), `belongs to node "n3"`, `this is node "n2"`)
+	})
+	t.Run("another cluster's directory", func(t *testing.T) {
+		other := newCluster(t, 1, func(_ int, cfg *Config) {
+			cfg.Join = nil
+			cfg.CAFile, cfg.GossipKeyFile = c.cfgs[0].CAFile, c.cfgs[0].GossipKeyFile
+			cfg.CertFile, cfg.KeyFile, cfg.Name = c.cfgs[2].CertFile, c.cfgs[2].KeyFile, "n3"
+		})
+		other.start(0)
+		eventually(t, 10*time.Second, func() string {
+			if other.nodes[0].founded() == nil {
+				return "not founded"
+			}
+			return ""
+		})
+		other.stop(0)
+		cfg := other.cfgs[0]
+		cfg.Join = c.cfgs[0].Join
+		wantText(t, failure(t, cfg), "the data directory belongs to cluster")
+	})
+}
+
+// A lost node was started as a new cluster of its own. The others continue without it, even after a
+// restart.
+func TestOneNodeOfAnotherClusterEndsNobody(t *testing.T) {
+	t.Parallel()
+	log := new(nodeLog)
+	c := newCluster(t, 3, func(i int, cfg *Config) {
+		if i == 0 {
+			cfg.Logger = log.logger()
+		}
+	})
+	c.startAll()
+	b := bucket(t, c.client(c.clientConfig()), "files")
+	c.stop(2)
+	c.cfgs[2].DataDir, c.cfgs[2].Join, c.cfgs[2].BootstrapExpect = t.TempDir(), nil, 1
+	c.start(2)
+	c.ready(2)
+	c.stop(0)
+	c.start(0)
+	log.says(t, 10*time.Second, "node belongs to another cluster", "node=n3")
+	c.ready(0)
+	must(t, c.nodes[0].Err())
+	must(t, b.SetMany(t.Context(), somePairs(10, "without n3")))
+}
+
+// Nodes reject a node whose certificate is from another CA.
+func TestForeignCertificate(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 2, nil)
+	foreign := newCluster(t, 2, nil)
+	c.cfgs[1].CAFile, c.cfgs[1].CertFile, c.cfgs[1].KeyFile = foreign.cfgs[1].CAFile, foreign.cfgs[1].CertFile, foreign.cfgs[1].KeyFile
+	c.start(0)
+	c.start(1)
+	ctx, done := context.WithTimeout(t.Context(), 3*slack*time.Second)
+	defer done()
+	_, _, err := c.nodes[1].trans.CallAddr(ctx, c.cfgs[0].Listen, peer.MethodHello, nil)
+	if err == nil || ctx.Err() != nil {
+		t.Errorf("a hello under another CA: %v; want a refusal at once", err)
+	}
+	if f := c.nodes[0].founded(); f != nil {
+		t.Errorf("a cluster was founded: %v", f)
+	}
+}
+
+// Uncommitted writes must not fill the memory.
+func TestBusy(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })
+	c.start(0)
+	b := bucket(t, c.client(c.clientConfig()), "files")
+	must(t, b.Set(t.Context(), "begins the session", nil))
+	all := c.nodes[0].writes.Most
+	eventually(t, 5*time.Second, func() string {
+		if !c.nodes[0].writes.Take(all) {
+			return "the budget is used already"
+		}
+		return ""
+	})
+	err := b.Set(t.Context(), "k", []byte("v"))
+	var batch *kv.BatchError
+	if !errors.Is(err, kv.ErrBusy) || !errors.As(err, &batch) || batch.Outcomes[0] != kv.OutcomeNotApplied {
+		t.Errorf("over the budget: %v", err)
+	}
+	c.nodes[0].writes.Give(all)
+	must(t, b.Set(t.Context(), "k", []byte("v")))
+	eventually(t, 5*time.Second, func() string {
+		if left := c.nodes[0].writes.Used(); left != 0 {
+			return fmt.Sprintf("%d bytes were not released", left)
+		}
+		return ""
+	})
+}
+
+// Clients must not call methods that are for nodes.
+func TestClientsMayNotCallNodesMethods(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })
+	c.start(0)
+	for _, method := range []byte{peer.MethodHello, peer.MethodPromise, peer.MethodConfirm, peer.MethodReadIndex, peer.MethodNodeAddr, peer.MethodReconfigure, peer.MethodProgress, peer.MethodDrop, peer.MethodConfirmedMap} {
+		id := c.nodes[0].trans.Self()
+		id.Role = "client"
+		if _, err := c.nodes[0].handle(t.Context(), id, method, nil); err == nil || !strings.Contains(err.Error(), "only nodes") {
+			t.Errorf("method %d: %v", method, err)
+		}
+	}
+	id := c.nodes[0].trans.Self()
+	for _, method := range []byte{peer.MethodPromise, peer.MethodConfirm, peer.MethodReadIndex, peer.MethodNodeAddr, peer.MethodReconfigure, peer.MethodProgress, peer.MethodDrop, peer.MethodConfirmedMap, wire.MethodNodes, wire.MethodMap, wire.MethodParts, wire.MethodBatch, wire.MethodBuckets, wire.MethodForwardBuckets, 200} {
+		if _, err := c.nodes[0].handle(t.Context(), id, method, []byte{0xff}); err == nil {
+			t.Errorf("method %d took garbage", method)
+		}
+	}
+}

@@ -1,0 +1,144 @@
+package kv_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/manykv/manykv/kv"
+)
+
+func TestWritesComeBack(t *testing.T) {
+	pairs := rapid.SliceOf(rapid.Custom(func(t *rapid.T) kv.Pair {
+		return kv.Pair{Key: rapid.String().Draw(t, "key"), Value: rapid.SliceOf(rapid.Byte()).Draw(t, "value")}
+	}))
+	rapid.Check(t, func(t *rapid.T) {
+		in, of := pairs.Draw(t, "pairs"), rapid.Uint64().Draw(t, "bucket")
+		acked := rapid.Uint64Max(1<<63).Draw(t, "acked")
+		o := kv.Origin{
+			Client: rapid.Uint64Min(1).Draw(t, "client"), Acked: acked,
+			Seq: acked + rapid.Uint64Range(1, kv.MaxOpenCalls).Draw(t, "seq"), Entry: rapid.Uint32().Draw(t, "entry"),
+		}
+		keys := make([]string, len(in))
+		for i := range in {
+			keys[i] = in[i].Key
+		}
+		one := kv.Pair{Key: rapid.String().Draw(t, "key"), Value: rapid.SliceOf(rapid.Byte()).Draw(t, "value")}
+		delta, version := rapid.Int64().Draw(t, "delta"), rapid.Uint64().Draw(t, "version")
+		offset, swaps := rapid.Uint64Max(1<<20).Draw(t, "offset"), rapid.Bool().Draw(t, "swaps")
+		for _, c := range []struct {
+			command []byte
+			want    kv.Write
+			pairs   []kv.Pair
+			values  bool
+		}{
+			{kv.AppendSet(nil, o, of, in), kv.Write{Kind: kv.KindSet}, in, true},
+			{kv.AppendDelete(nil, o, of, keys), kv.Write{Kind: kv.KindDelete}, in, false},
+			{kv.AppendIncrement(nil, o, of, one.Key, delta), kv.Write{Kind: kv.KindIncrement, Delta: delta}, []kv.Pair{one}, false},
+			{kv.AppendSwap(nil, o, of, version, one), kv.Write{Kind: kv.KindSwap, Version: version}, []kv.Pair{one}, true},
+			{kv.AppendPiece(nil, o, of, offset, one), kv.Write{Kind: kv.KindPiece, Offset: offset}, []kv.Pair{one}, true},
+			{
+				kv.AppendLast(nil, o, of, offset, swaps, version, one),
+				kv.Write{Kind: kv.KindLast, Offset: offset, Swaps: swaps, Version: version}, []kv.Pair{one}, true,
+			},
+		} {
+			w, err := kv.Limits{}.WithDefaults().CheckWrite(c.command)
+			if err != nil {
+				t.Fatalf("kind %d: %v", c.want.Kind, err)
+			}
+			if w.Kind != c.want.Kind || w.Bucket != of || w.Origin != o || w.Count != len(c.pairs) || w.Delta != c.want.Delta ||
+				w.Version != c.want.Version || w.Swaps != c.want.Swaps || w.Offset != c.want.Offset {
+				t.Fatalf("came back as %+v, want %+v of bucket %d from %+v with %d keys", w, c.want, of, o, len(c.pairs))
+			}
+			for i, p := range c.pairs {
+				key, value, ok := w.Next()
+				if !ok || string(key) != p.Key || c.values && !bytes.Equal(value, p.Value) || !c.values && value != nil {
+					t.Fatalf("kind %d: key %d is %q=%x, %v, want %q=%x", w.Kind, i, key, value, ok, p.Key, p.Value)
+				}
+			}
+			if _, _, ok := w.Next(); ok || w.Err() != nil {
+				t.Fatalf("the write goes on after its last key: %v", w.Err())
+			}
+		}
+	})
+}
+
+// again encodes what was decoded from a command.
+func again(w *kv.Write, pairs []kv.Pair, changes []kv.Change) []byte {
+	keys := make([]string, len(pairs))
+	for i := range pairs {
+		keys[i] = pairs[i].Key
+	}
+	switch w.Kind {
+	case kv.KindSet:
+		return kv.AppendSet(nil, w.Origin, w.Bucket, pairs)
+	case kv.KindDelete:
+		return kv.AppendDelete(nil, w.Origin, w.Bucket, keys)
+	case kv.KindIncrement:
+		return kv.AppendIncrement(nil, w.Origin, w.Bucket, keys[0], w.Delta)
+	case kv.KindSwap:
+		return kv.AppendSwap(nil, w.Origin, w.Bucket, w.Version, pairs[0])
+	case kv.KindPiece:
+		return kv.AppendPiece(nil, w.Origin, w.Bucket, w.Offset, pairs[0])
+	case kv.KindSetFor:
+		return kv.AppendSetFor(nil, w.Origin, w.Bucket, w.TTL, pairs)
+	case kv.KindLastFor:
+		return kv.AppendLastFor(nil, w.Origin, w.Bucket, w.Offset, w.Swaps, w.Version, w.TTL, pairs[0])
+	case kv.KindChange:
+		return kv.AppendChange(nil, w.Origin, w.Bucket, changes)
+	default:
+		return kv.AppendLast(nil, w.Origin, w.Bucket, w.Offset, w.Swaps, w.Version, pairs[0])
+	}
+}
+
+// FuzzCommand feeds any bytes to what decodes the log and the wire: no panic, the same result
+// twice, a checked write decodes to its end, and what was decoded, encoded again, is no longer and
+// decodes to the same.
+func FuzzCommand(f *testing.F) {
+	for _, c := range commands {
+		f.Add(golden(f, c.bytes))
+	}
+	f.Add(golden(f, "02 01 "+originBytes+"ffffffffffffffffff01 00"))
+	f.Add(golden(f, "02 02 "+originBytes+"8100 8000")) // varints longer than need be
+	f.Add(golden(f, "02 06 "+originBytes+"ffffffffffffffff 00 00"))
+	f.Fuzz(func(t *testing.T, command []byte) {
+		limits := kv.Limits{KeyBytes: 64, ValueBytes: 1 << 10, BatchKeys: 100}.WithDefaults()
+		w, err := limits.CheckWrite(slices.Clone(command))
+		if _, twice := limits.CheckWrite(command); fmt.Sprint(twice) != fmt.Sprint(err) {
+			t.Fatalf("checked twice: %v, then %v", err, twice)
+		}
+		if err != nil {
+			if !errors.Is(err, kv.ErrInvalid) && !errors.Is(err, kv.ErrTooLarge) {
+				t.Fatalf("refused with %v, want %v or %v", err, kv.ErrInvalid, kv.ErrTooLarge)
+			}
+			return
+		}
+		var pairs []kv.Pair
+		var changes []kv.Change
+		for key, value, ok := w.Next(); ok; key, value, ok = w.Next() {
+			if len(key) > 64 || w.Offset+uint64(len(value)) > 1<<10 {
+				t.Fatalf("a key of %d bytes and a value of %d at %d are past the limits", len(key), len(value), w.Offset)
+			}
+			pairs = append(pairs, kv.Pair{Key: string(key), Value: value})
+			changes = append(changes, kv.Change{Key: string(key), Check: w.Swaps, Version: w.Version, Do: w.Do, Value: value, TTL: w.TTL})
+		}
+		if len(pairs) != w.Count || w.Err() != nil {
+			t.Fatalf("a checked write gave %d of %d keys: %v", len(pairs), w.Count, w.Err())
+		}
+		again := again(&w, pairs, changes)
+		if len(again) > len(command) || len(again) == len(command) && !bytes.Equal(again, command) {
+			t.Fatalf("appended again: %x, was %x", again, command)
+		}
+		first, err1 := kv.DecodeWrite(command)
+		second, err2 := kv.DecodeWrite(again)
+		text1, end1 := readWrite(&first)
+		text2, end2 := readWrite(&second)
+		if err := errors.Join(err1, err2, end1, end2); err != nil || text1 != text2 || first.Origin != second.Origin {
+			t.Fatalf("read %s from %+v, then %s from %+v: %v", text1, first.Origin, text2, second.Origin, err)
+		}
+	})
+}
