@@ -3,7 +3,6 @@ package requests
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -42,7 +41,9 @@ func (s *Server) serveWatch(ctx context.Context, request []byte) ([]byte, error)
 			wake(true)
 		}
 	}
-	findPositions(ctx, parts)
+	for i := range parts {
+		parts[i].findPosition(ctx)
+	}
 	newer := s.cfg.Coordinator.NewerShard(q)
 	if newer != 0 {
 		q.Wait = min(q.Wait, newerShardWait)
@@ -121,31 +122,19 @@ func (p *watchPart) begin(w *fsm.Watch, wake func(now bool)) bool {
 	return err == nil
 }
 
-// findPositions answers the parts that begin now. Like a read, it waits for all acknowledged writes: a new or deposed
-// leader may not have applied them, and the watch would report them as changes.
-func findPositions(ctx context.Context, parts []watchPart) {
-	if !slices.ContainsFunc(parts, func(p watchPart) bool { return p.begun != nil }) {
+// findPosition answers a watch that begins now. A new or deposed leader may not have applied all acknowledged writes,
+// and the watch would report them as changes. So it begins at the index of a read, but need not wait until that is applied.
+func (p *watchPart) findPosition(ctx context.Context) {
+	if p.begun == nil {
 		return
 	}
-	ctx, done := peer.WithReplyMargin(ctx) // so that a shard that lags does not fail the others
-	defer done()
-	for i := range parts {
-		p := &parts[i]
-		if p.begun == nil {
-			continue
-		}
-		index, err := p.begun.Wait(ctx)
-		if err == nil {
-			err = p.r.Data().Wait(ctx, index)
-		}
-		switch {
-		case errors.Is(err, peer.ErrNotLeader):
-			p.answer.Status, p.answer.Leader = wire.StatusNotLeader, p.r.Leader()
-		case err != nil:
-			p.refuse(err)
-		default:
-			p.answer.Next = p.r.Data().FromEvents()
-		}
+	switch index, err := p.begun.Wait(ctx); {
+	case errors.Is(err, peer.ErrNotLeader):
+		p.answer.Status, p.answer.Leader = wire.StatusNotLeader, p.r.Leader()
+	case err != nil:
+		p.refuse(err)
+	default:
+		p.answer.Next = max(index, p.r.Data().FromEvents())
 	}
 }
 
