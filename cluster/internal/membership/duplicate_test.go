@@ -93,7 +93,11 @@ func TestABusyNodeIsNotReplaced(t *testing.T) {
 			all.silent.Store(n2)
 			m := n1.cfg.Peers.Map()
 			known, _ := m.Node("n2")
-			if missing := twin.requestReplace(t.Context(), m, known); len(n1.asked) != requests {
+			missing := ""
+			for end := time.Now().Add(2 * lostPatience); len(n1.asked) == 0 && time.Now().Before(end); time.Sleep(joinTick) {
+				missing = twin.requestReplace(t.Context(), m, known)
+			}
+			if len(n1.asked) != requests {
 				t.Errorf("silent for %v: got %d requests to replace the node, want %d: %s", silence, len(n1.asked), requests, missing)
 			}
 		})

@@ -144,8 +144,8 @@ func (n *Member) requestReplace(ctx context.Context, m *sharding.Map, known shar
 	if !n.cfg.AutoReplace {
 		return fmt.Sprintf("%s; `manykv node replace %s %s` replaces it with this one", refused, self.Name, self.Addr)
 	}
-	if n.stillRuns(ctx, known) {
-		return fmt.Sprintf("%s; the other directory is in use at %s", refused, known.Addr)
+	if why := n.stillRuns(ctx, known); why != "" {
+		return refused + "; " + why
 	}
 	err := n.requestNodeChange(ctx, m, wire.NodeRequest{Op: wire.NodeReplace, Node: self.Name, Addr: self.Addr})
 	if err != nil {
@@ -159,20 +159,27 @@ func (n *Member) requestReplace(ctx context.Context, m *sharding.Map, known shar
 // node may miss a few hellos, and replacing it cannot be undone.
 const lostPatience = 5 * time.Second
 
-// stillRuns reports whether a process uses a node's old data directory: the node may have been started twice.
-func (n *Member) stillRuns(ctx context.Context, old sharding.Node) bool {
-	for began := time.Now(); ; {
-		if h, err := n.sayHello(ctx, old.Addr); err == nil {
-			return h.Node.ID == old.ID && h.Node.Storage == old.Storage
-		}
-		if time.Since(began) >= lostPatience || !wait.For(ctx, formTick) {
-			return false
-		}
+// stillRuns returns why a process may still use a node's old data directory, or "": the node may have been started twice.
+func (n *Member) stillRuns(ctx context.Context, old sharding.Node) string {
+	h, err := n.sayHello(ctx, old.Addr)
+	switch {
+	case err == nil && h.Node.ID == old.ID && h.Node.Storage == old.Storage:
+		n.silentSince = time.Time{}
+		return "the other directory is in use at " + old.Addr
+	case err == nil:
+		return ""
+	case n.silentSince.IsZero():
+		n.silentSince = time.Now()
 	}
+	if time.Since(n.silentSince) < lostPatience {
+		return fmt.Sprintf("waiting up to %v for an answer from %s", lostPatience, old.Addr)
+	}
+	return ""
 }
 
 // rejoin has the cluster add this node again if it was removed while it was down, or stopped while
-// it was leaving. It ends once the node is a permanent member: a removal after that is intended.
+// it was leaving. It ends once the node has been added or is a permanent member: a removal after that is
+// intended.
 func (n *Member) rejoin(ctx context.Context) {
 	trouble := logging.NewReminder()
 	for wait.For(ctx, joinTick) {
