@@ -124,7 +124,7 @@ func (ch *NodeChange) Make(ctx context.Context, within time.Duration, c *client.
 // at sizes and settings every 30 s. After that, the split waits for something that a view does not show.
 const splitPatience = 45 * time.Second
 
-// unreachablePatience is how long Await waits for a move that needs an unreachable node, which may only be busy.
+// unreachablePatience is how long Await waits for a move that needs an unreachable node that may only be busy.
 const unreachablePatience = 10 * time.Second
 
 // Await polls until the change is complete, no replica is in transit, and the splits that are due and possible are
@@ -168,8 +168,19 @@ func (ch *NodeChange) Await(ctx context.Context, within time.Duration, c cluster
 type progress struct {
 	announced bool
 	epoch     uint64
-	changed   time.Time // when the epoch was first seen
-	moves     int       // how many are left, about
+	changed   time.Time         // when the epoch was first seen
+	moves     int               // how many are left, about
+	down      []sharding.NodeID // nodes with replicas that have been unreachable in every view
+}
+
+// noteDown tells nodes that are down from those that are new, or have only missed a request.
+func (p *progress) noteDown(v *View) {
+	p.down = slices.DeleteFunc(v.Unreachable(), func(id sharding.NodeID) bool {
+		if !p.changed.IsZero() {
+			return !slices.Contains(p.down, id)
+		}
+		return !slices.ContainsFunc(v.m.Groups, func(g sharding.Group) bool { return slices.Contains(g.Replicas, id) })
+	})
 }
 
 // check describes what Await is waiting for; "" if it should return.
@@ -180,13 +191,14 @@ func (ch *NodeChange) check(v *View, p *progress, say func(lines ...string)) str
 			p.announced = true
 		}
 	}
+	p.noteDown(v)
 	if v.m.Epoch != p.epoch {
 		p.epoch, p.changed, p.moves = v.m.Epoch, time.Now(), v.forecast().moves
 	}
 	if left := ch.left(v, p.moves); left != "" {
 		return left
 	}
-	if next, ok := v.m.NextMoveIn(v.zones, nil); ok && time.Since(p.changed) < unreachablePatience {
+	if next, ok := v.m.NextMoveIn(v.zones, p.down); ok && time.Since(p.changed) < unreachablePatience {
 		return next.String() + " needs a node that does not answer"
 	}
 	split := v.nextSplit(v.sizes())

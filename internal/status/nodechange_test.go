@@ -136,6 +136,14 @@ func TestAChangeWaitsForABusyNode(t *testing.T) {
 		if took := time.Since(start); err != nil || took < unreachablePatience {
 			t.Errorf("got %v after %v, want it done after %v", err, took, unreachablePatience)
 		}
+
+		// It does not wait for a node that has replicas and never answers.
+		m.Groups[0].Replicas = []sharding.NodeID{"n1", "n2", "n4"}
+		start = time.Now()
+		err = ch.Await(t.Context(), time.Minute, c, &terminal.Terminal{Err: &terminal.Output{Writer: io.Discard}})
+		if took := time.Since(start); err != nil || took > 0 {
+			t.Errorf("got %v after %v, want it done at once", err, took)
+		}
 	})
 }
 
