@@ -211,7 +211,7 @@ func Refuse(method byte, request []byte, why error) ([]byte, error) {
 	case wire.MethodUsers:
 		return wire.UserAnswer{Verdict: v}.Append(nil), nil
 	}
-	code := transport.CodeRefused // the client tries again
+	code := transport.CodeRefused // a later call may succeed
 	if errors.Is(why, kv.ErrAccessDenied) {
 		code = transport.CodeDenied
 	}
