@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"os"
 	"runtime"
 	"sync"
 	"syscall"
@@ -78,11 +79,20 @@ func reserve(first, n int) (err error) {
 	return nil
 }
 
+// probeProcesses makes package os test its support for process handles. It does so once, with a fork that ignores
+// syscall.ForkLock.
+var probeProcesses = sync.OnceFunc(func() {
+	if self, err := os.FindProcess(os.Getpid()); err == nil {
+		_ = self.Release() // nothing else uses the handle
+	}
+})
+
 // check returns an error if a program that does not use this package has taken a port.
 func check(port int) error {
 	// A child process that is forked now would keep the port taken until it executes its program. On
 	// some other systems, package net takes this lock itself.
 	if runtime.GOOS == "linux" {
+		probeProcesses()
 		syscall.ForkLock.RLock()
 		defer syscall.ForkLock.RUnlock()
 	}
