@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -67,7 +68,7 @@ func (n *Member) findDuplicate(ctx context.Context, m *sharding.Map, most time.D
 func (n *Member) WatchForDuplicate(ctx context.Context) error {
 	for wait.For(ctx, firstReport) {
 		if m := n.cfg.Peers.Map(); m != nil && slices.ContainsFunc(m.Nodes, n.isSelf) {
-			return n.findDuplicate(ctx, m, duplicatePatience)
+			return n.findDuplicate(ctx, cmp.Or(n.formerMap.Load(), m), duplicatePatience)
 		}
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -45,7 +46,10 @@ func (all *nodes) copyOf(n *node) *node {
 	router, err := coordinator.New(coordinator.Config{Self: n.id})
 	must(all.t, err)
 	cfg := n.cfg
-	cfg.Peers = peer.New(peer.Config{Self: peer.Self{Name: n.id, Storage: n.self().Storage}, Coordinator: router})
+	cfg.Peers = peer.New(peer.Config{
+		Self: peer.Self{Name: n.id, Storage: n.self().Storage}, Coordinator: router,
+		Serve: func(context.Context, byte, []byte) ([]byte, error) { return nil, errLost },
+	})
 	cfg.Peers.Advertise(at(9))
 	return &node{Member: New(cfg), all: all, id: n.id}
 }
@@ -102,4 +106,23 @@ func TestABusyNodeIsNotReplaced(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestDuplicateThatHasReportedItsAddress: the map has the copy's address before the copy looks for its original.
+func TestDuplicateThatHasReportedItsAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := newNodes(t)
+		n2 := all.open(2, nil)
+		m, err := sharding.Found(1, []sharding.Node{n2.self().Node()}, 1, 1) // n2 has no founding record with its address
+		must(t, err)
+		moved := all.copyOf(n2)
+		moved.cfg.Peers.UseMap(m)
+		reporting, done := context.WithTimeout(t.Context(), time.Millisecond)
+		defer done()
+		moved.report(reporting)
+		moved.cfg.Peers.UseMap(m.WithAddr("n2", moved.self().Addr))
+		if err := moved.WatchForDuplicate(t.Context()); err == nil {
+			t.Error("the copy goes on")
+		}
+	})
 }

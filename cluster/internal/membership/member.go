@@ -58,6 +58,8 @@ type Member struct {
 	cfg     Config
 	outside atomic.Pointer[Outside] // nil: the node is a member of a cluster
 
+	formerMap atomic.Pointer[sharding.Map] // the first map that had another address for this node; nil if none had
+
 	silentSince time.Time // since when nobody answers at the address of the node's old directory; only Form uses it
 
 	asking  sync.Mutex // held during a request to join; guards the fields below

@@ -41,6 +41,9 @@ func (n *Member) report(ctx context.Context) {
 		case m == nil:
 			next = firstReport
 		case !n.self().AtAddr(m):
+			if slices.ContainsFunc(m.Nodes, n.isSelf) {
+				n.formerMap.CompareAndSwap(nil, m) // for WatchForDuplicate: the report replaces the address
+			}
 			n.reportAddr(ctx, m.Meta.Nodes())
 			next, again = again, min(2*again, reportTick)
 		default:
