@@ -136,6 +136,7 @@ func TestBehindALoadBalancer(t *testing.T) {
 	defer all.Wait()
 	defer func() { must(t, balancer.Close()) }()
 	cfg := w.config("c1", RoleClient)
+	cfg.BusyAddrs = true // several streams
 	c, err := Open(cfg)
 	must(t, err)
 	defer func() { must(t, c.Close()) }()

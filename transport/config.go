@@ -45,8 +45,8 @@ const (
 	// addresses don't cost us signatures.
 	maxHandshakes = 128
 
-	// dialWait limits one attempt: a handshake takes two round trips, and its first retransmission
-	// comes after 200 ms.
+	// dialWait limits an attempt that gets no response: a handshake takes two round trips, and its
+	// first retransmission comes after 200 ms.
 	dialWait = time.Second
 	// maxDialWait limits an attempt to reach a peer whose host responds, but whose process does
 	// not do so in time, and an attempt of a process that lags itself. Otherwise both sides would
@@ -153,6 +153,10 @@ type Config struct {
 	// attempt has failed, calls fail at once until another attempt succeeds. Default: calls wait
 	// until their context ends.
 	ConnectWait time.Duration
+
+	// BusyAddrs says that CallAddr makes most of the calls. Otherwise a connection to an address
+	// has only one call stream, because each stream costs a handshake on TCP.
+	BusyAddrs bool
 
 	Logger *slog.Logger // nil: no logging
 }

@@ -161,7 +161,9 @@ func stranger(t *testing.T, to *Transport, config *tls.Config) (session, error) 
 	}
 	from := &Transport{}
 	t.Cleanup(from.closers.wait)
-	s, err := from.dialTCP(testContext(t), to.Addr().AddrPort(), config, "")
+	raw, err := from.connectTCP(testContext(t), to.Addr().AddrPort())
+	must(t, err)
+	s, err := from.openTCPSession(testContext(t), raw, config, "")
 	if err != nil {
 		return nil, err
 	}

@@ -61,8 +61,6 @@ type link struct {
 	failure    error         // error of the last attempt
 	backoff    time.Duration
 	next       time.Time          // earliest time of the next attempt
-	attempt    time.Duration      // the time limit of the last attempt
-	slow       bool               // the last attempt had too little time
 	endAttempt context.CancelFunc // nil before the first attempt
 	tries      int                // selects one of several addresses of a host name
 	used       time.Time          // when a connection was last wanted

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -34,68 +35,16 @@ type outboundConn struct {
 	used bool // a bulk stream was opened or closed since the last retire
 }
 
-// dial makes one attempt, which may take as long as patience. It returns the connection once the
-// server has accepted us: with TLS 1.3, our handshake completes before the server has verified our
-// certificate.
-func (t *Transport) dial(ctx context.Context, l *link, attempt int, patience time.Duration) (*outboundConn, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	creds := t.credsFor(l)
-	for {
-		conn, err := t.connect(ctx, creds, l, attempt)
-		if err == nil {
-			return conn, nil
-		}
-		if noticedLate(ctx) {
-			l.noteSlow(ctx)
-		}
-		if refused := identityError(err, creds); refused != nil {
-			switch other := t.alternative(creds, err); {
-			case other == nil:
-				t.stats.refusedPeers.Add(1)
-				err = refused
-			case ctx.Err() == nil:
-				creds = other
-				continue
-			default: // not final: the next attempt can try the other credentials
-				l.noteSlow(ctx)
-				err = context.Cause(ctx)
-			}
-		}
-		return nil, fmt.Errorf("dial %s: %w", l, err)
-	}
-}
-
 // connectBy connects to the peer by one route.
-func (t *Transport) connectBy(ctx context.Context, creds *credentials, l *link, w route, attempt int) (*outboundConn, error) {
-	addr, err := t.lookup(ctx, w.addr, attempt)
+func (a *attempt) connectBy(ctx context.Context, creds *credentials, w route) (*outboundConn, error) {
+	t, l := a.link.t, a.link
+	addr, err := t.lookup(ctx, w.addr, a.number)
 	if err != nil {
-		return nil, err
+		return nil, explain(ctx, err)
 	}
-	protocols := []string{protoClient}
-	if t.cfg.Accept {
-		protocols = t.offeredProtocols()
-	}
-	config := creds.client(protocols, l.name)
 	d := &outboundConn{t: t, link: l, creds: creds}
-	if w.carrier == CarrierTCP {
-		d.session, err = t.dialTCP(ctx, addr.AddrPort(), config, l.name)
-	} else {
-		d.session, err = t.dialQUIC(ctx, addr, config)
-	}
-	if err != nil {
-		if w.carrier == CarrierTCP && !unreached(err) {
-			l.noteSlow(ctx)
-		}
-		return nil, fmt.Errorf("by %s: %w", w.carrier, err)
-	}
-	if d.peer, err = creds.verifyNode(d.session.TLS(), l.name); err == nil {
-		err = d.openStreams(ctx)
-	}
-	if err != nil {
-		l.noteSlow(ctx)
-		d.end(codeClosed, "not used")
-		return nil, fmt.Errorf("by %s: %w", w.carrier, err)
+	if err := a.establish(ctx, d, w.carrier, addr); err != nil {
+		return nil, fmt.Errorf("by %s: %w", w.carrier, explain(ctx, err))
 	}
 	d.since = time.Now()
 	d.count(1)
@@ -107,6 +56,38 @@ func (t *Transport) connectBy(ctx context.Context, creds *credentials, l *link, 
 		t.group.Go(d.upgradeCarrier)
 	}
 	return d, nil
+}
+
+// establish opens the session and the streams of d.
+func (a *attempt) establish(ctx context.Context, d *outboundConn, carrier Carrier, addr *net.UDPAddr) (err error) {
+	protocols := []string{protoClient}
+	if d.t.cfg.Accept {
+		protocols = d.t.offeredProtocols()
+	}
+	config := d.creds.client(protocols, d.link.name)
+	var raw *gatherConn
+	if carrier == CarrierTCP {
+		raw, err = d.t.connectTCP(ctx, addr.AddrPort())
+	} else {
+		d.session, err = d.t.dialQUIC(ctx, addr, config)
+	}
+	if err != nil {
+		return err
+	}
+	a.reached.Add(1)
+	defer a.reached.Add(-1)
+	if carrier == CarrierTCP {
+		if d.session, err = d.t.openTCPSession(ctx, raw, config, d.link.name); err != nil {
+			return err
+		}
+	}
+	if d.peer, err = d.creds.verifyNode(d.session.TLS(), d.link.name); err == nil {
+		err = d.openStreams(ctx)
+	}
+	if err != nil {
+		d.end(codeClosed, "not used")
+	}
+	return err
 }
 
 // openStreams opens the long-lived streams and starts their goroutines. A bulk link has none:
@@ -128,7 +109,10 @@ func (d *outboundConn) openStreams(ctx context.Context) error {
 		return nil
 	}
 	kinds := slices.Repeat([]streamKind{streamCall}, callStreams)
-	if d.t.cfg.Accept && d.link.name != "" {
+	switch named := d.link.name != ""; {
+	case !named && !d.t.cfg.BusyAddrs:
+		kinds = kinds[:1]
+	case named && d.t.cfg.Accept:
 		kinds = append(kinds, streamData)
 	}
 	streams, err := d.openAll(ctx, kinds)

@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"errors"
-	"net"
 	"time"
 )
 
@@ -24,12 +23,14 @@ func (l *link) run() {
 		case <-timer.C:
 		case <-l.ctx.Done():
 		}
-		if !l.begin() {
+		ctx, end := context.WithCancel(l.ctx)
+		next := l.begin(end)
+		if next == nil {
+			end()
 			return
 		}
 		l.t.stats.dials.Add(1)
-		ctx, end := context.WithCancel(l.ctx)
-		conn, err := l.t.dial(ctx, l, l.tries-1, l.attemptTimeout(end)) // the resolver's first address first
+		conn, err := next.run(ctx)
 		end()
 		if l.attemptEnded(conn, err) {
 			_ = l.dropIfUntrusted() // our CAs may have changed since the handshake, when dropUntrusted did not see this connection
@@ -37,20 +38,6 @@ func (l *link) run() {
 		}
 		timer.Reset(l.nextDelay())
 	}
-}
-
-// attemptTimeout returns how long the next attempt may take: twice as long as the last one if that had too little time. end ends it.
-func (l *link) attemptTimeout(end context.CancelFunc) time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.endAttempt = end
-	if l.slow {
-		l.attempt = min(2*l.attempt, maxDialWait)
-	} else {
-		l.attempt = dialWait
-	}
-	l.slow = false
-	return l.attempt
 }
 
 // restartAttempt ends an attempt under way, which does not know an address that the peer has called from since.
@@ -62,20 +49,11 @@ func (l *link) restartAttempt() {
 	}
 }
 
-// noteSlow gives the next attempt more time if this one ended because its time was up. It is for attempts that have
-// reached the peer's machine, or for which this process was too busy.
-func (l *link) noteSlow(attempt context.Context) {
-	if errors.Is(attempt.Err(), context.DeadlineExceeded) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.slow = true
-	}
-}
-
-// unreached reports whether no TCP connection was made.
-func unreached(err error) bool {
-	op, ok := errors.AsType[*net.OpError](err)
-	return ok && op.Op == "dial"
+// noteFailure records why there is no connection yet, for callers that stop waiting before the attempt ends.
+func (l *link) noteFailure(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.failure = err
 }
 
 func (l *link) nextDelay() time.Duration {
@@ -84,18 +62,17 @@ func (l *link) nextDelay() time.Duration {
 	return time.Until(l.next)
 }
 
-// begin reports whether another attempt is wanted.
-func (l *link) begin() bool {
+// begin returns the next attempt, or nil if none is wanted. end ends it.
+func (l *link) begin(end context.CancelFunc) *attempt {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ctx.Err() != nil || (l.waiting == 0 && !l.wanted) {
 		l.dialing = false
-		return false
+		return nil
 	}
-	l.wanted = false
-	l.refusal = nil
+	l.wanted, l.refusal, l.endAttempt = false, nil, end
 	l.tries++
-	return true
+	return &attempt{link: l, number: l.tries - 1} // the resolver's first address first
 }
 
 // attemptEnded records how an attempt ended and reports whether dialling ends with it.

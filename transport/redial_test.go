@@ -8,6 +8,7 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -47,16 +48,39 @@ func delayed(t *testing.T, to net.Addr, delay time.Duration) (addr string) {
 	return l.Addr().String()
 }
 
-// A peer on a busy machine needs more time for a connection than one attempt has.
-func TestSlowPeerIsReached(t *testing.T) {
-	w := newTown(t, "a")
-	n1 := w.node("n1")
-	w.setAddr("n1", delayed(t, n1.Addr(), dialWait*3/5)) // for the first connection, then for the others
-	c := w.client("c1", func(c *Config) { c.Carrier = CarrierTCP })
-	_, err := c.Call(testContext(t), "n1", 1, nil)
-	must(t, err)
-	if n := c.Stats().Dials; n < 2 {
-		t.Error("the first attempt had enough time")
+// A peer on a busy machine needs more than dialWait for a connection. The attempt waits for it.
+func TestSlowPeerIsReachedAtTheFirstAttempt(t *testing.T) {
+	quickly(t, maxDialWait, func(t *testing.T) time.Duration {
+		w := newTown(t, "a")
+		n1 := w.node("n1")
+		w.setAddr("n1", delayed(t, n1.Addr(), dialWait*3/5)) // for the first connection, then for the others
+		c := w.client("c1", func(c *Config) { c.Carrier = CarrierTCP })
+		began := time.Now()
+		_, err := c.Call(testContext(t), "n1", 1, nil)
+		must(t, err)
+		if c.Stats().Dials > 1 {
+			return testWait
+		}
+		return time.Since(began)
+	})
+}
+
+func TestAnAttemptOutlastsDialWaitOnlyIfTheHostResponds(t *testing.T) {
+	for reached, want := range []time.Duration{dialWait, maxDialWait} {
+		synctest.Test(t, func(t *testing.T) {
+			a := &attempt{link: new(link)}
+			a.reached.Store(int32(reached))
+			ctx, cancel := context.WithTimeout(t.Context(), maxDialWait)
+			defer cancel()
+			began := time.Now()
+			a.watch(ctx)
+			if took := time.Since(began); took != want {
+				t.Errorf("an attempt with %d responding hosts took %v, want %v", reached, took, want)
+			}
+			if got := errors.Is(a.link.failure, errSlowPeer); got != (reached > 0) {
+				t.Errorf("with %d responding hosts, callers are told: %v", reached, a.link.failure)
+			}
+		})
 	}
 }
 
@@ -70,12 +94,8 @@ func TestAnOverloadedProcessDoesNotBlameItsPeers(t *testing.T) {
 	overslept, cancel := context.WithDeadline(t.Context(), time.Now().Add(-2*ownLag))
 	defer cancel()
 
-	first := l.attemptTimeout(func() {})
-	if _, err := c.dial(overslept, l, 0, first); err == nil {
-		t.Fatal("an attempt without time has succeeded")
-	}
-	if next := l.attemptTimeout(func() {}); next != 2*first {
-		t.Errorf("after an attempt of %v, the next has %v, want twice as long", first, next)
+	if !(&attempt{link: l}).onlySlow(overslept) {
+		t.Error("an attempt is given up, although this process overslept")
 	}
 
 	conn, err := l.get(testContext(t))
@@ -139,9 +159,25 @@ func TestRefusalBeforeARenewalIsNotFinal(t *testing.T) {
 	l, err := c.linkTo(forCalls, "n1")
 	must(t, err)
 	for tries := 0; ctx.Err() == nil && tries < 10; tries++ { // a refusal may be lost with its connection
-		_, err = c.dial(ctx, l, 0, testWait)
+		_, err = (&attempt{link: l}).run(ctx)
 	}
 	if !errors.Is(err, context.Canceled) || errors.Is(err, ErrIdentity) {
 		t.Errorf("got %v, want %v", err, context.Canceled)
+	}
+}
+
+func TestOnlyBusyConnectionsHaveSeveralStreams(t *testing.T) {
+	w := newTown(t, "a")
+	addr := w.node("n1").Addr().String()
+	streams := func(l *link, err error) int {
+		must(t, err)
+		conn, err := l.get(testContext(t))
+		must(t, err)
+		return len(conn.calls)
+	}
+	c, through := w.client("c1"), w.client("c2", func(c *Config) { c.BusyAddrs = true })
+	got := [...]int{streams(c.linkTo(forCalls, "n1")), streams(c.linkAt(forCalls, addr)), streams(through.linkAt(forCalls, addr))}
+	if want := [...]int{callStreams, 1, callStreams}; got != want {
+		t.Errorf("streams by name, by address and by a busy address: got %v, want %v", got, want)
 	}
 }

@@ -65,7 +65,8 @@ func (l *link) carriers() []Carrier {
 
 // connect tries the routes to a peer. It starts each when the previous one has failed or taken
 // longer than a handshake, and returns the first connection that succeeds.
-func (t *Transport) connect(ctx context.Context, creds *credentials, l *link, attempt int) (*outboundConn, error) {
+func (a *attempt) connect(ctx context.Context, creds *credentials) (*outboundConn, error) {
+	t, l := a.link.t, a.link
 	type result struct {
 		way  route
 		conn *outboundConn
@@ -73,14 +74,14 @@ func (t *Transport) connect(ctx context.Context, creds *credentials, l *link, at
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	routes, again, underWay := l.routes(ctx, attempt), []route(nil), 0
+	routes, again, underWay := l.routes(ctx, a.number), []route(nil), 0
 	results := make(chan result)
 	begin := func() {
 		w := routes[0]
 		routes = routes[1:]
 		underWay++
 		t.group.Go(func() { // this goroutine is in the group, so the group cannot grow from zero
-			conn, err := t.connectBy(ctx, creds, l, w, attempt)
+			conn, err := a.connectBy(ctx, creds, w)
 			results <- result{w, conn, err}
 		})
 	}
@@ -183,9 +184,9 @@ func (d *outboundConn) upgradeCarrier() {
 // switchCarrier replaces a connection with one of another carrier. The old one ends when its calls
 // have been answered.
 func (l *link) switchCarrier(old *outboundConn, carrier Carrier) bool {
-	ctx, cancel := context.WithTimeout(l.ctx, dialWait)
+	ctx, cancel := context.WithTimeout(l.ctx, maxDialWait) // nobody waits, and abandoned handshakes are wasted
 	defer cancel()
-	next, err := l.t.connectBy(ctx, l.t.creds.Load(), l, route{*l.addr.Load(), carrier}, 0)
+	next, err := (&attempt{link: l}).connectBy(ctx, l.t.creds.Load(), route{*l.addr.Load(), carrier})
 	if err != nil {
 		return false
 	}

@@ -50,18 +50,12 @@ func nodeReturnsElsewhere(t *testing.T) time.Duration {
 	return took
 }
 
-// A node hangs, so that attempts to reach it get longer time limits, and is then started at another
-// address.
+// A node hangs, so that an attempt to reach it lasts long, and is then started at another address.
 func TestPatientAttemptEndsWhenTheNodeCallsFromElsewhere(t *testing.T) {
 	quickly(t, maxDialWait/2, func(t *testing.T) time.Duration {
 		w := newTown(t, "a")
 		n1, n2 := w.node("n1"), w.node("n2")
 		w.setAddr("n1", silence(t, "").String())
-		l, err := n2.linkTo(forCalls, "n1")
-		must(t, err)
-		l.mu.Lock()
-		l.slow, l.attempt = true, maxDialWait
-		l.mu.Unlock()
 		call := func() error {
 			ctx, done := context.WithTimeout(testContext(t), 100*time.Millisecond)
 			defer done()
@@ -72,7 +66,7 @@ func TestPatientAttemptEndsWhenTheNodeCallsFromElsewhere(t *testing.T) {
 			t.Fatal("a silent address answers")
 		}
 		began := time.Now()
-		_, err = n1.Call(testContext(t), "n2", 1, nil)
+		_, err := n1.Call(testContext(t), "n2", 1, nil)
 		must(t, err)
 		for call() != nil {
 		}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -122,15 +123,21 @@ func (t *Transport) proveTCP(raw *gatherConn) (conn *tls.Conn, id sessionID, hom
 	}
 	limitSilence(raw.Conn, idleWait)
 	var spoke bool
+	turns := &turnConn{Conn: raw}
 	config := t.serverTLS()
 	choose := config.GetConfigForClient
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		spoke = true
+		if slices.Contains(hello.SupportedProtos, protoClient) { // nodes do not wait behind clients
+			turns.startTurns()
+		}
 		return choose(hello)
 	}
-	conn = tls.Server(raw, config)
+	conn = tls.Server(turns, config)
+	err = conn.Handshake()
+	turns.stopTurns()
 	var preface [prefaceBytes]byte
-	if err = conn.Handshake(); err == nil {
+	if err == nil {
 		_, err = io.ReadFull(conn, preface[:])
 	}
 	if err != nil {

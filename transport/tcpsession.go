@@ -172,12 +172,12 @@ func (s *tcpSession) acceptStream() (stream, error) {
 	}
 }
 
-// dialTCP opens a session, and its first connection, with the node of the given name at an address.
-// "" stands for any node.
-func (t *Transport) dialTCP(ctx context.Context, addr netip.AddrPort, config *tls.Config, name string) (session, error) {
+// openTCPSession opens a session with the node of the given name on its first connection. "" stands
+// for any node.
+func (t *Transport) openTCPSession(ctx context.Context, raw *gatherConn, config *tls.Config, name string) (session, error) {
 	var id sessionID
 	rand.Read(id[:]) // never fails: it crashes the program instead
-	raw, conn, err := t.connectTCP(ctx, addr, config)
+	conn, err := t.handshake(ctx, raw, config)
 	if err != nil {
 		return nil, err
 	}
@@ -252,7 +252,7 @@ func (s *tcpSession) openStream(ctx context.Context) (stream, error) {
 func (s *tcpSession) connect(ctx context.Context) (*gatherConn, *tls.Conn, error) {
 	creds := s.t.creds.Load().forPeer(s.state.PeerCertificates)
 	for {
-		raw, conn, err := s.t.connectTCP(ctx, s.remote, creds.client(s.protocols(), s.name))
+		raw, conn, err := s.t.connectTLS(ctx, s.remote, creds.client(s.protocols(), s.name))
 		if err == nil || identityError(err, creds) == nil || ctx.Err() != nil {
 			return raw, conn, err
 		}
@@ -270,7 +270,7 @@ func (s *tcpSession) protocols() []string { return []string{s.state.NegotiatedPr
 func (s *tcpSession) responds(ctx context.Context) bool {
 	config := s.t.creds.Load().forPeer(s.state.PeerCertificates).client(s.protocols(), s.name)
 	config.VerifyConnection = nil
-	raw, conn, err := s.t.connectTCP(ctx, s.remote, config)
+	raw, conn, err := s.t.connectTLS(ctx, s.remote, config)
 	if err != nil {
 		return false
 	}
@@ -279,25 +279,43 @@ func (s *tcpSession) responds(ctx context.Context) bool {
 	return err == nil && peer == s.peer
 }
 
-// connectTCP opens a connection and does the TLS handshake.
-func (t *Transport) connectTCP(ctx context.Context, addr netip.AddrPort, config *tls.Config) (*gatherConn, *tls.Conn, error) {
+// connectTLS opens a connection and does the TLS handshake.
+func (t *Transport) connectTLS(ctx context.Context, addr netip.AddrPort, config *tls.Config) (*gatherConn, *tls.Conn, error) {
+	raw, err := t.connectTCP(ctx, addr)
+	if err != nil {
+		return nil, nil, err
+	}
+	conn, err := t.handshake(ctx, raw, config)
+	return raw, conn, err
+}
+
+func (t *Transport) connectTCP(ctx context.Context, addr netip.AddrPort) (*gatherConn, error) {
 	dialler := net.Dialer{KeepAliveConfig: dialledKeepAlive}
 	if t.cfg.Accept && !t.Addr().IP.IsUnspecified() {
 		dialler.LocalAddr = &net.TCPAddr{IP: t.Addr().IP} // the address that others know
 	}
 	dialled, err := dialler.DialContext(ctx, "tcp", addr.String())
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	limitSilence(dialled, idleWait)
-	raw := &gatherConn{Conn: dialled}
-	conn := tls.Client(raw, config)
+	return &gatherConn{Conn: dialled}, nil
+}
+
+// handshake does the dialler's side of the TLS handshake. If that fails, it closes raw.
+func (t *Transport) handshake(ctx context.Context, raw *gatherConn, config *tls.Config) (*tls.Conn, error) {
+	turns := &turnConn{Conn: raw}
+	if !t.cfg.Accept {
+		turns.startTurns()
+		defer turns.stopTurns()
+	}
+	conn := tls.Client(turns, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = raw.Close() // the handshake has failed
 		if alert, ok := alertOf(err); ok && alert == alertNoApplicationProtocol {
 			err = errOtherProgram // or by a node of another version, which QUIC reports
 		}
-		return nil, nil, err
+		return nil, err
 	}
-	return raw, conn, nil
+	return conn, nil
 }
