@@ -143,8 +143,9 @@ func (n *Nemesis) recovered(ctx context.Context) error {
 	}
 	within, done := context.WithTimeout(ctx, stuckTime)
 	defer done()
+	before := cpuTimeNow()
 	if err := n.Recovered(within); err != nil && ctx.Err() == nil {
-		return fmt.Errorf("%v after all faults were undone: %w", stuckTime, err)
+		return fmt.Errorf("%v after all faults were undone%s: %w", stuckTime, cpuTimeNow().stealSince(before), err)
 	}
 	return nil
 }

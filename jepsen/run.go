@@ -317,15 +317,17 @@ func (r *run) check(name string, err error, good string) {
 
 // progress regularly writes a line about the state of the run.
 func (r *run) progress(ctx context.Context) {
-	began := time.Now()
+	began, before := time.Now(), cpuTimeNow()
 	for wait(ctx, progressEvery) {
 		operations := r.history.Len()
 		for _, t := range r.tasks {
 			operations += t.Done()
 		}
 		faults, now := r.nemesis.Now()
-		fmt.Fprintf(r.cfg.Progress, "%6s  %8d operations  %4d faults  now: %s\n",
-			time.Since(began).Round(time.Second), operations, faults, strings.Join(now, ", "))
+		cpu := cpuTimeNow()
+		fmt.Fprintf(r.cfg.Progress, "%6s  %8d operations  %4d faults  now: %s%s\n",
+			time.Since(began).Round(time.Second), operations, faults, strings.Join(now, ", "), cpu.stealSince(before))
+		before = cpu
 	}
 }
 

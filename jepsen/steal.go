@@ -1,0 +1,37 @@
+package jepsen
+
+import (
+	"fmt"
+
+	"github.com/prometheus/procfs"
+)
+
+// notableSteal is the share of stolen CPU time from which a run reports it.
+const notableSteal = 0.1
+
+// cpuTime is how many seconds the machine's processors have existed, and how many of those a hypervisor gave to other
+// machines. A run needs nearly two cores, so its time limits cannot be met while much is stolen.
+type cpuTime struct{ total, stolen float64 }
+
+// cpuTimeNow returns zero on systems that do not report it.
+func cpuTimeNow() cpuTime {
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		return cpuTime{}
+	}
+	stat, err := fs.Stat()
+	if err != nil {
+		return cpuTime{}
+	}
+	c := stat.CPUTotal
+	return cpuTime{total: c.User + c.Nice + c.System + c.Idle + c.Iowait + c.IRQ + c.SoftIRQ + c.Steal, stolen: c.Steal}
+}
+
+// stealSince returns a remark to append to a message, or "" if little has been stolen since before.
+func (now cpuTime) stealSince(before cpuTime) string {
+	total, stolen := now.total-before.total, now.stolen-before.stolen
+	if total <= 0 || stolen < notableSteal*total {
+		return ""
+	}
+	return fmt.Sprintf(" (other virtual machines took %.0f %% of the CPU time)", 100*stolen/total)
+}
