@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// crashJournal is a journal in memory that can remember what a crash after each
-// of its changes would have left, and all that was ever written.
+// crashJournal is an in-memory journal. It can record what a crash after each change
+// would leave behind, and everything that was ever written.
 type crashJournal struct {
 	mu    sync.Mutex // guards what follows
 	kept  memRecords // what is in the journal
@@ -106,8 +106,8 @@ func (j *crashJournal) bytes() int64 {
 	return sum
 }
 
-// check fails if a crash had left other logs than one of a journal from which
-// nothing was ever deleted, which is strict about every frame.
+// check fails if the logs after a crash differ from those of a journal that never
+// deletes anything, and so verifies every frame.
 func (j *crashJournal) check(t failer) int {
 	t.Helper()
 	j.mu.Lock()
