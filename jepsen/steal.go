@@ -6,11 +6,11 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// notableSteal is the share of stolen CPU time from which a run reports it.
+// notableSteal is the share of stolen CPU time above which a run reports it.
 const notableSteal = 0.1
 
-// cpuTime is how many seconds the machine's processors have existed, and how many of those a hypervisor gave to other
-// machines. A run needs nearly two cores, so its time limits cannot be met while much is stolen.
+// cpuTime is the machine's CPU seconds since boot, and how many of them a hypervisor gave to other machines. A run
+// needs nearly two cores, so it may miss its time limits while much is stolen.
 type cpuTime struct{ total, stolen float64 }
 
 // cpuTimeNow returns zero on systems that do not report it.

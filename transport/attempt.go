@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 )
 
-// attempt is one try to connect a link, by all of its routes.
+// attempt is one attempt to connect a link, over all its routes.
 type attempt struct {
 	link    *link
 	number  int          // selects one of several addresses of a host name
@@ -75,7 +75,7 @@ func (a *attempt) onlySlow(step context.Context) bool {
 	return true
 }
 
-// explain replaces an error that only says that the attempt has ended with the reason for that.
+// explain replaces a bare context error with its cause.
 func explain(attempt context.Context, err error) error {
 	if ended := attempt.Err(); ended != nil && errors.Is(err, ended) {
 		return context.Cause(attempt)

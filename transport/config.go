@@ -72,8 +72,8 @@ const (
 
 	// maxIncomingStreams leaves room for gossip streams besides the long-lived ones.
 	maxIncomingStreams = 256
-	// callStreams is the number of call streams per connection. With several, a lost packet delays
-	// only the calls on one of them.
+	// callStreams is the number of call streams of a busy connection. With several, a lost packet
+	// delays only the calls on one of them.
 	callStreams = 4
 	// maxCallStreams is how many call streams we accept, in case a later version opens more.
 	maxCallStreams = 16
@@ -154,7 +154,7 @@ type Config struct {
 	// until their context ends.
 	ConnectWait time.Duration
 
-	// BusyAddrs says that CallAddr makes most of the calls. Otherwise a connection to an address
+	// Set BusyAddrs if most calls use CallAddr. Otherwise a connection to an address
 	// has only one call stream, because each stream costs a handshake on TCP.
 	BusyAddrs bool
 

@@ -17,8 +17,7 @@
 // shards or Raft, and does not interpret the contents of bulk streams.
 //
 // An unresponsive peer need not delay callers that can use another one: see Config.ConnectWait.
-// The TCP handshakes of clients take turns (turns.go), so that many of them at once do not delay
-// the traffic between nodes.
+// Client handshakes on TCP take turns (turns.go), so that many at once do not stall a node.
 //
 // There are two carriers. On TCP, each stream has its own TLS connection, and the connections of
 // one dialler form a session (tcpsession.go). QUIC has its own sessions and streams. TCP is

@@ -58,7 +58,7 @@ type link struct {
 	refusal    error         // an identity error, which callers get until next
 	byTCP      bool          // the last connection used TCP
 	absent     time.Time     // when the connection ended or an attempt failed; zero after a success
-	failure    error         // error of the last attempt
+	failure    error         // why the last attempt has failed, or has not succeeded yet
 	backoff    time.Duration
 	next       time.Time          // earliest time of the next attempt
 	endAttempt context.CancelFunc // nil before the first attempt

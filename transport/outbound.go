@@ -40,7 +40,10 @@ func (a *attempt) connectBy(ctx context.Context, creds *credentials, w route) (*
 	t, l := a.link.t, a.link
 	addr, err := t.lookup(ctx, w.addr, a.number)
 	if err != nil {
-		return nil, explain(ctx, err)
+		if ctx.Err() != nil {
+			err = fmt.Errorf("look up %s: %w", w.addr, explain(ctx, err))
+		}
+		return nil, err
 	}
 	d := &outboundConn{t: t, link: l, creds: creds}
 	if err := a.establish(ctx, d, w.carrier, addr); err != nil {

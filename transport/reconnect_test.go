@@ -30,20 +30,21 @@ func BenchmarkReconnect(b *testing.B) {
 		ctx, done := context.WithCancel(testContext(b))
 		var watching sync.WaitGroup
 		watching.Go(func() { slowest = max(slowest, slowestCall(ctx, bystander, "n3")) })
-		const downtime = time.Second
-		restart := time.Now().Add(downtime)
-		watching.Go(func() {
-			time.Sleep(downtime)
-			n1 = w.node("n1", func(c *Config) { c.Listen = addr })
-		})
-		wait.Each(slices.All(clients), func(i int, c *Transport) {
-			for _, err := c.Call(ctx, "n1", 1, nil); err != nil && ctx.Err() == nil; {
-				_, err = c.Call(ctx, "n1", 1, nil)
-			}
-			waited[i] = time.Since(restart)
-			for c.CarrierTo("n1") != w.bestCarrier() && wait.For(ctx, 100*time.Millisecond) {
-			}
-		})
+		restart := time.Now().Add(time.Second)
+		var calling sync.WaitGroup
+		for i, c := range clients {
+			calling.Go(func() {
+				for _, err := c.Call(ctx, "n1", 1, nil); err != nil && ctx.Err() == nil; {
+					_, err = c.Call(ctx, "n1", 1, nil)
+				}
+				waited[i] = time.Since(restart)
+				for c.CarrierTo("n1") != w.bestCarrier() && wait.For(ctx, 100*time.Millisecond) {
+				}
+			})
+		}
+		time.Sleep(time.Until(restart))
+		n1 = w.node("n1", func(c *Config) { c.Listen = addr })
+		calling.Wait()
 		must(b, ctx.Err())
 		done()
 		watching.Wait()
@@ -64,10 +65,11 @@ func (w *town) bestCarrier() Carrier {
 
 // slowestCall calls a node regularly until ctx ends, and returns the longest time between two answers.
 func slowestCall(ctx context.Context, from *Transport, to string) (slowest time.Duration) {
-	for last := time.Now(); wait.For(ctx, 10*time.Millisecond); {
+	last := time.Now()
+	for wait.For(ctx, 10*time.Millisecond) {
 		if _, err := from.Call(ctx, to, 1, nil); err == nil {
 			slowest, last = max(slowest, time.Since(last)), time.Now()
 		}
 	}
-	return slowest
+	return max(slowest, time.Since(last))
 }

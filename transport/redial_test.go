@@ -181,3 +181,41 @@ func TestOnlyBusyConnectionsHaveSeveralStreams(t *testing.T) {
 		t.Errorf("streams by name, by address and by a busy address: got %v, want %v", got, want)
 	}
 }
+
+// If nothing responds, the attempt ends long before maxDialWait, so that the next one can try other addresses.
+func TestAnAttemptWithoutAResponseEndsEarly(t *testing.T) {
+	w := newTown(t, "a")
+	addrs := []string{silence(t, "").String(), silence(t, "").String(), silence(t, "").String()}
+	w.setAddr("n1", addrs[0])
+	c := w.client("c1", func(c *Config) {
+		c.Carrier, c.OtherAddrs = CarrierQUIC, func(string) []string { return addrs } // one route is always under way
+	})
+	l, err := c.linkTo(forCalls, "n1")
+	must(t, err)
+	quickly(t, maxDialWait/2, func(t *testing.T) time.Duration {
+		began := time.Now()
+		_, err := (&attempt{link: l}).run(t.Context())
+		if err == nil {
+			t.Fatal("a silent address answers")
+		}
+		return time.Since(began)
+	})
+}
+
+// A rejection by QUIC ends the attempt, although a silent program has accepted its TCP connection.
+func TestARejectionEndsTheOtherRoutesToItsAddress(t *testing.T) {
+	onlyAuto(t)
+	w := newTown(t, "a")
+	silent, _ := silentPort(t)
+	w.node("n1", func(c *Config) { c.Listen = silent.Addr().String() })
+	w.setAddr("n2", silent.Addr().String())
+	l, err := w.client("c1").linkTo(forCalls, "n2")
+	must(t, err)
+	quickly(t, maxDialWait/2, func(t *testing.T) time.Duration {
+		began := time.Now()
+		if _, err := (&attempt{link: l}).run(t.Context()); !errors.Is(err, ErrIdentity) {
+			return testWait
+		}
+		return time.Since(began)
+	})
+}

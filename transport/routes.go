@@ -2,10 +2,8 @@ package transport
 
 import (
 	"context"
-	"errors"
 	"net/netip"
 	"slices"
-	"syscall"
 	"time"
 )
 
@@ -63,80 +61,6 @@ func (l *link) carriers() []Carrier {
 	return []Carrier{CarrierTCP, CarrierQUIC}
 }
 
-// connect tries the routes to a peer. It starts each when the previous one has failed or taken
-// longer than a handshake, and returns the first connection that succeeds.
-func (a *attempt) connect(ctx context.Context, creds *credentials) (*outboundConn, error) {
-	t, l := a.link.t, a.link
-	type result struct {
-		way  route
-		conn *outboundConn
-		err  error
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	routes, again, underWay := l.routes(ctx, a.number), []route(nil), 0
-	results := make(chan result)
-	begin := func() {
-		w := routes[0]
-		routes = routes[1:]
-		underWay++
-		t.group.Go(func() { // this goroutine is in the group, so the group cannot grow from zero
-			conn, err := a.connectBy(ctx, creds, w)
-			results <- result{w, conn, err}
-		})
-	}
-	defer func() {
-		for range underWay {
-			t.group.Go(func() {
-				if late := <-results; late.err == nil {
-					late.conn.end(codeClosed, "not used")
-				}
-			})
-		}
-	}()
-	tick := time.NewTicker(min(nextRoute, dialWait/time.Duration(2*len(routes))))
-	defer tick.Stop()
-	failures := make(map[string]error) // by address
-	for {
-		if underWay == 0 {
-			if len(routes) == 0 {
-				return nil, reachError(failures, creds)
-			}
-			begin()
-		}
-		select {
-		case <-tick.C:
-			if len(routes) == 0 { // a process that is just starting may accept the next attempt
-				routes, again = again, nil
-			}
-			if len(routes) > 0 {
-				begin()
-			}
-		case r := <-results:
-			underWay--
-			if r.err == nil {
-				return r.conn, nil
-			}
-			if identityError(failures[r.way.addr], creds) != nil {
-				continue
-			}
-			if !errors.Is(failures[r.way.addr], syscall.ECONNREFUSED) || identityError(r.err, creds) != nil {
-				failures[r.way.addr] = r.err // a refusal says more than the time-out of QUIC that follows it
-			}
-			if r.way.carrier == CarrierTCP && errors.Is(r.err, syscall.ECONNREFUSED) {
-				l.refused(r.err)
-			}
-			if identityError(r.err, creds) == nil {
-				again = append(again, r.way)
-				continue
-			}
-			// The other carrier would reach the same process.
-			there := func(w route) bool { return w.addr == r.way.addr }
-			routes, again = slices.DeleteFunc(routes, there), slices.DeleteFunc(again, there)
-		}
-	}
-}
-
 // refused records that the peer's host refuses TCP connections. If it accepted them before, the
 // process there has ended. Callers that stop waiting before the attempt ends get err as the reason.
 func (l *link) refused(err error) {
@@ -146,17 +70,6 @@ func (l *link) refused(err error) {
 	if l.byTCP {
 		l.markAbsent()
 	}
-}
-
-// reachError returns why a peer was not reached. It prefers errors other than that another node is
-// at an address, since the peer may be at another address.
-func reachError(failures map[string]error, creds *credentials) (why error) {
-	for _, err := range failures {
-		if why == nil || identityError(err, creds) == nil {
-			why = err
-		}
-	}
-	return why
 }
 
 // minProbeInterval and maxProbeInterval limit the time between checks whether the better carrier works.

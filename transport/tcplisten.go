@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -128,8 +127,10 @@ func (t *Transport) proveTCP(raw *gatherConn) (conn *tls.Conn, id sessionID, hom
 	choose := config.GetConfigForClient
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		spoke = true
-		if slices.Contains(hello.SupportedProtos, protoClient) { // nodes do not wait behind clients
-			turns.startTurns()
+		if needsTurns(hello.SupportedProtos) {
+			if err := turns.startTurns(t.ctx); err != nil {
+				return nil, err
+			}
 		}
 		return choose(hello)
 	}
@@ -141,7 +142,7 @@ func (t *Transport) proveTCP(raw *gatherConn) (conn *tls.Conn, id sessionID, hom
 		_, err = io.ReadFull(conn, preface[:])
 	}
 	if err != nil {
-		if spoke && !gone(err) {
+		if spoke && !gone(err) && t.ctx.Err() == nil {
 			t.noteRefusal(raw.RemoteAddr(), err)
 		}
 		return nil, id, 0, err

@@ -177,7 +177,7 @@ func (s *tcpSession) acceptStream() (stream, error) {
 func (t *Transport) openTCPSession(ctx context.Context, raw *gatherConn, config *tls.Config, name string) (session, error) {
 	var id sessionID
 	rand.Read(id[:]) // never fails: it crashes the program instead
-	conn, err := t.handshake(ctx, raw, config)
+	conn, err := handshake(ctx, raw, config)
 	if err != nil {
 		return nil, err
 	}
@@ -268,7 +268,7 @@ func (s *tcpSession) protocols() []string { return []string{s.state.NegotiatedPr
 // responds opens another connection: a process that is gone does not answer. A process whose
 // certificate we do not trust yet is alive.
 func (s *tcpSession) responds(ctx context.Context) bool {
-	config := s.t.creds.Load().forPeer(s.state.PeerCertificates).client(s.protocols(), s.name)
+	config := s.t.creds.Load().forPeer(s.state.PeerCertificates).client(append(s.protocols(), protoProbe), s.name)
 	config.VerifyConnection = nil
 	raw, conn, err := s.t.connectTLS(ctx, s.remote, config)
 	if err != nil {
@@ -285,7 +285,7 @@ func (t *Transport) connectTLS(ctx context.Context, addr netip.AddrPort, config 
 	if err != nil {
 		return nil, nil, err
 	}
-	conn, err := t.handshake(ctx, raw, config)
+	conn, err := handshake(ctx, raw, config)
 	return raw, conn, err
 }
 
@@ -303,14 +303,17 @@ func (t *Transport) connectTCP(ctx context.Context, addr netip.AddrPort) (*gathe
 }
 
 // handshake does the dialler's side of the TLS handshake. If that fails, it closes raw.
-func (t *Transport) handshake(ctx context.Context, raw *gatherConn, config *tls.Config) (*tls.Conn, error) {
+func handshake(ctx context.Context, raw *gatherConn, config *tls.Config) (_ *tls.Conn, err error) {
 	turns := &turnConn{Conn: raw}
-	if !t.cfg.Accept {
-		turns.startTurns()
-		defer turns.stopTurns()
+	defer turns.stopTurns()
+	if needsTurns(config.NextProtos) {
+		err = turns.startTurns(ctx)
 	}
 	conn := tls.Client(turns, config)
-	if err := conn.HandshakeContext(ctx); err != nil {
+	if err == nil {
+		err = conn.HandshakeContext(ctx)
+	}
+	if err != nil {
 		_ = raw.Close() // the handshake has failed
 		if alert, ok := alertOf(err); ok && alert == alertNoApplicationProtocol {
 			err = errOtherProgram // or by a node of another version, which QUIC reports

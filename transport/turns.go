@@ -1,38 +1,55 @@
 package transport
 
 import (
+	"context"
 	"net"
 	"runtime"
+	"slices"
 )
 
-// handshakeTurns limits how many handshakes of clients compute at the same time, on both sides. All transports of a
-// process share it, as they share the processors. Without it, a thousand clients that reconnect keep every other
-// goroutine waiting for seconds: leaders miss their heartbeats, and healthy connections look dead.
+// handshakeTurns limits how many client handshakes run at the same time, on both sides. All transports of a process
+// share it, as they share the processors. Without it, a thousand clients that reconnect keep every other goroutine
+// waiting for seconds: leaders miss their heartbeats, and healthy connections look dead.
 var handshakeTurns = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
+
+// protoProbe in a dialler's list of protocols marks a check whether the server is alive. It is never negotiated.
+const protoProbe = "manykv-probe"
+
+// needsTurns reports whether a handshake that offers these protocols takes turns. Nodes do not wait behind clients.
+// Neither do probes: a late one would end a connection, and so cause more handshakes.
+func needsTurns(protocols []string) bool {
+	return slices.Contains(protocols, protoClient) && !slices.Contains(protocols, protoProbe)
+}
 
 // turnConn makes a handshake take turns with others. A turn ends before every read or write, so a slow peer delays
 // nobody else. Between startTurns and stopTurns, only the handshake's goroutine may read and write.
 type turnConn struct {
 	net.Conn
-	takesTurns bool
-	hasTurn    bool
+	handshake context.Context // ends the wait for a turn; nil: it takes no turns
+	hasTurn   bool
 }
 
 // startTurns waits for the first turn.
-func (c *turnConn) startTurns() {
-	c.takesTurns = true
-	c.awaitTurn()
+func (c *turnConn) startTurns(handshake context.Context) error {
+	c.handshake = handshake
+	return c.awaitTurn()
 }
 
 func (c *turnConn) stopTurns() {
-	c.takesTurns = false
+	c.handshake = nil
 	c.endTurn()
 }
 
-func (c *turnConn) awaitTurn() {
-	if c.takesTurns && !c.hasTurn {
-		handshakeTurns <- struct{}{}
+func (c *turnConn) awaitTurn() error {
+	if c.handshake == nil || c.hasTurn {
+		return nil
+	}
+	select {
+	case handshakeTurns <- struct{}{}:
 		c.hasTurn = true
+		return nil
+	case <-c.handshake.Done():
+		return c.handshake.Err()
 	}
 }
 
@@ -46,13 +63,16 @@ func (c *turnConn) endTurn() {
 func (c *turnConn) Read(b []byte) (int, error) {
 	c.endTurn()
 	n, err := c.Conn.Read(b)
-	if err == nil {
-		c.awaitTurn()
+	if err != nil {
+		return n, err
 	}
-	return n, err
+	if err := c.awaitTurn(); err != nil {
+		return 0, err // without the data, which the handshake would otherwise process
+	}
+	return n, nil
 }
 
-// Write needs no new turn afterwards: a handshake computes little between a write and its next read.
+// Write needs no new turn afterwards: a handshake does little between a write and its next read.
 func (c *turnConn) Write(b []byte) (int, error) {
 	c.endTurn()
 	return c.Conn.Write(b)

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"net"
 	"sync"
 	"testing"
@@ -23,29 +24,41 @@ func takeAllTurns(t *testing.T) (release func()) {
 	return release
 }
 
-func TestOnlyHandshakesOfClientsWaitForATurn(t *testing.T) {
+func TestOnlyNewClientConnectionsWaitForATurn(t *testing.T) {
 	if *carrier == string(CarrierQUIC) {
-		t.Skip("only by TCP")
+		t.Skip("TCP only")
 	}
 	w := newSteadyTown(t, "a")
 	n1, n2, c := w.node("n1"), w.node("n2"), w.client("c1")
+	connected := w.client("c2")
+	connect(t, connected, "n1")
+	l, err := connected.linkTo(forCalls, "n1")
+	must(t, err)
 	release := takeAllTurns(t)
 
-	_, err := n2.Call(testContext(t), "n1", 1, nil)
-	must(t, err)
+	connect(t, n2, "n1")
+	if !l.up().session.responds(testContext(t)) {
+		t.Error("a probe has failed")
+	}
 
-	// This dialler takes no turns, so only the node can make it wait.
-	dialler := tls.Dialer{Config: c.creds.Load().client([]string{protoClient}, "n1")}
-	brief, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-	defer cancel()
-	if conn, err := dialler.DialContext(brief, "tcp", n1.Addr().String()); err == nil {
-		must(t, conn.Close())
-		t.Error("the node completed a client's handshake without a turn")
+	briefly := func() context.Context {
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		t.Cleanup(cancel)
+		return ctx
+	}
+	config := c.creds.Load().client([]string{protoClient}, "n1")
+	withoutTurns := tls.Dialer{Config: config} // only the node can make it wait
+	if _, err := withoutTurns.DialContext(briefly(), "tcp", n1.Addr().String()); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("the node's side of a handshake: got %v, want a time-out", err)
+	}
+	here, _ := net.Pipe()
+	raw := &gatherConn{Conn: watchedConn{here, func() { t.Error("a client begins its handshake without a turn") }}}
+	if _, err := handshake(briefly(), raw, config); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("the client's side of a handshake: got %v, want a time-out", err)
 	}
 
 	release()
-	_, err = c.Call(testContext(t), "n1", 1, nil)
-	must(t, err)
+	connect(t, c, "n1")
 }
 
 // watchedConn calls a function in place of every read and write.
@@ -77,7 +90,7 @@ func TestNoTurnIsKeptWhileWaitingForThePeer(t *testing.T) {
 			t.Errorf("after a read, hasTurn = %v, want %v", c.hasTurn, wantTurn)
 		}
 	}
-	c.startTurns()
+	must(t, c.startTurns(t.Context()))
 	read(true)
 	_, err := c.Write([]byte{1})
 	must(t, err)
