@@ -153,7 +153,8 @@ func (b *batch) handleWritePart(p *part, a *wire.PartAnswer, refusedTogether boo
 			b.call.note(p.sent[n], wire.Applied)
 			switch {
 			case b.call.counts:
-				b.call.value += r.Value // each command reports its value once
+				b.call.value += r.Value
+				p.sent[n].counted = true
 			case len(p.sent[n].positions) == 0:
 			case b.call.sums != nil:
 				b.call.sums[p.sent[n].positions[0]] = int64(r.Value)

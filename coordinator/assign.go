@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/jepsen/seededbug"
@@ -68,7 +69,7 @@ func (w *call) restoreCounts(p, lane *part, before []*part) {
 		if !c.counts {
 			continue
 		}
-		if stateOfKeys(lane.commands[n].positions, w.known) != wire.NotApplied {
+		if slices.ContainsFunc(lane.commands[n].positions, func(i int) bool { return w.known[i] != wire.NotApplied }) {
 			c.state = wire.InDoubt
 		} else if !w.pinned { // it was never sent
 			c.counts = false
@@ -79,8 +80,8 @@ func (w *call) restoreCounts(p, lane *part, before []*part) {
 			continue
 		}
 		for n, c := range old.commands {
-			if c.state.Final() && (c.counts || len(c.positions) > 0) {
-				p.commands[n].state = c.state
+			if c.counted {
+				p.commands[n].state, p.commands[n].counted = wire.Applied, true
 			}
 		}
 	}

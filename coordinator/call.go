@@ -66,6 +66,7 @@ type command struct {
 	bytes     []byte
 	positions []int // keys that become visible with it; none for a piece of a value that is not the last
 	counts    bool  // a placeholder that asks for the number of pairs that were deleted under its number
+	counted   bool  // the call's value includes the number that this shard deleted
 	state     wire.State
 }
 
