@@ -152,6 +152,7 @@ func (b *batch) handleWritePart(p *part, a *wire.PartAnswer, refusedTogether boo
 		case r.Outcome == kv.OutcomeApplied:
 			b.call.note(p.sent[n], wire.Applied)
 			switch {
+			case p.sent[n].counted:
 			case b.call.counts:
 				b.call.value += r.Value
 				p.sent[n].counted = true

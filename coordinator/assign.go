@@ -62,27 +62,29 @@ func (w *call) assign(m *sharding.Map) error {
 	return nil
 }
 
-// restoreCounts sets the states of a part's commands that only ask for counts, and of those that the shard
-// has answered. Another node may have sent a pinned call before.
+// restoreCounts decides which of a part's commands still have to ask for a count. Another node may have sent a
+// pinned call before.
 func (w *call) restoreCounts(p, lane *part, before []*part) {
-	for n, c := range p.commands {
-		if !c.counts {
-			continue
-		}
-		if slices.ContainsFunc(lane.commands[n].positions, func(i int) bool { return w.known[i] != wire.NotApplied }) {
-			c.state = wire.InDoubt
-		} else if !w.pinned { // it was never sent
-			c.counts = false
-		}
-	}
 	for _, old := range before {
-		if old.shard != p.shard {
+		// A count covers all slots that the shard had in our map: a node adds the count of a child that we
+		// don't know yet (relay.go), and later children have none.
+		if !old.slots.Contains(p.slots.First) {
 			continue
 		}
 		for n, c := range old.commands {
-			if c.counted {
-				p.commands[n].state, p.commands[n].counted = wire.Applied, true
-			}
+			p.commands[n].counted = c.counted
+		}
+	}
+	sent := func(i int) bool { return w.known[i] != wire.NotApplied }
+	for n, c := range p.commands {
+		switch {
+		case !c.counts:
+		case c.counted:
+			c.counts = false
+		case slices.ContainsFunc(lane.commands[n].positions, sent):
+			c.state = wire.InDoubt
+		case !w.pinned:
+			c.counts = false
 		}
 	}
 }
@@ -92,7 +94,7 @@ func (w *call) restoreCounts(p, lane *part, before []*part) {
 func (p *part) divide(shards []sharding.Group, counts bool) ([]*part, error) {
 	parts, done := make([]*part, len(shards)), make([]int, len(shards))
 	for i := range shards {
-		parts[i] = &part{shard: shards[i].Shard}
+		parts[i] = &part{shard: shards[i].Shard, slots: shards[i].Range}
 	}
 	begin := 0 // of the call that command n belongs to
 	for n, c := range p.commands {

@@ -59,13 +59,21 @@ func (r *removal) answer(shard sharding.Shard, result wire.Result) {
 
 func removed(pairs uint64) wire.Result { return wire.Result{Outcome: kv.OutcomeApplied, Value: pairs} }
 
-func TestAShardsCountIsTakenOnceAcrossTwoSplits(t *testing.T) {
+func TestAShardsCountIsTakenOnceAcrossSplits(t *testing.T) {
 	for name, steps := range map[string]func(*removal){
 		"the shard has answered": func(r *removal) {
 			r.answer(1, removed(1))
 			r.split()
 			r.answer(2, removed(1))
 			r.split()
+		},
+		"a node has added the count of an unknown child": func(r *removal) {
+			r.answer(1, removed(1))
+			r.split()
+			for r.f.m.ShardOfKey(testBucket, r.call.Keys[0]) == 3 {
+				r.split()
+			}
+			r.answer(3, removed(1)) // in case it is asked again
 		},
 		"only its child has answered": func(r *removal) {
 			r.answer(1, wire.Result{Outcome: kv.OutcomeUnknown})

@@ -66,7 +66,7 @@ type command struct {
 	bytes     []byte
 	positions []int // keys that become visible with it; none for a piece of a value that is not the last
 	counts    bool  // a placeholder that asks for the number of pairs that were deleted under its number
-	counted   bool  // the call's value includes the number that this shard deleted
+	counted   bool  // the call's value includes the pairs that were deleted in the part's slots
 	state     wire.State
 }
 
@@ -75,7 +75,7 @@ type command struct {
 type part struct {
 	shard     sharding.Shard
 	positions []int
-	slots     sharding.Range // of a read: the shard's; of a write: the lane's
+	slots     sharding.Range // the shard's, or the lane's
 	commands  []*command     // of a write: all
 	sent      []*command     // of a write: those of this round
 }

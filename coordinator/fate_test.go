@@ -243,8 +243,10 @@ func (f *fakeCluster) write(p *wire.Part, a *wire.PartAnswer, fate fate) {
 		applied = 1
 	case restNotLeader:
 		applied, rest.Code, rest.Detail = 1, kv.CodeUnavailable, "leadership lost"
-	case restNoReason, restNoStore:
+	case restNoReason:
 		applied = 1
+	case restNoStore:
+		applied, f.forgot = 1, f.forgot || f.relaying != nil // other shards may have applied their shares
 	case restBusy:
 		applied, rest.Code = 1, kv.CodeBusy
 	case restUnknown, restLost, restLater:

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -187,10 +186,13 @@ func (c *Coordinator) relayWrites(ctx context.Context, t *table, ranges []shardi
 				continue
 			}
 			of := &results[s.of][command.positions[0]]
-			if n < len(a.Results) {
-				of.add(&a.Results[n])
-			} else {
+			switch {
+			case n >= len(a.Results):
 				of.add(nil)
+			case command.counts:
+				of.addCount(&a.Results[n])
+			default:
+				of.add(&a.Results[n])
 			}
 		}
 	}
@@ -304,49 +306,4 @@ func shareAnswer(t *table, op wire.Op, x *exchange, i int) *wire.PartAnswer {
 	}
 	lost := wire.Result{Outcome: kv.OutcomeUnknown, Code: kv.CodeUnknown, Detail: fmt.Sprintf("shard %d: no answer from node %s", p.shard, x.node)}
 	return &wire.PartAnswer{Results: slices.Repeat([]wire.Result{lost}, len(p.sent))}
-}
-
-// notProposed is the result of a command that no shard has got, although it has got later ones.
-var notProposed = wire.Result{Outcome: kv.OutcomeNotApplied, Code: kv.CodeUnavailable, Detail: "not proposed yet"}
-
-// laneResult merges the results that the shards of a lane have for their shares of one command.
-type laneResult struct {
-	proposed bool         // to at least one shard
-	open     *wire.Result // one that may change, or notProposed
-	final    *wire.Result // one that will not; a refusal if there is one
-	value    uint64       // sum: all but one are 0, unless they are numbers of deleted pairs
-}
-
-// add adds the result of one shard; nil if it has not got its share.
-func (m *laneResult) add(r *wire.Result) {
-	switch {
-	case r == nil:
-		m.open = cmp.Or(m.open, &notProposed)
-		return
-	case !finalResult(r) && !r.Forgotten:
-		if m.open == nil || r.Outcome == kv.OutcomeUnknown {
-			m.open = r
-		}
-	case m.final == nil || m.final.Outcome == kv.OutcomeApplied:
-		m.final = r
-	}
-	m.proposed = true
-	m.value += r.Value
-}
-
-// result returns the result of the command. It is only final once all shards have processed their
-// shares. Until then, it is unknown if any shard may have applied its own.
-func (m *laneResult) result() wire.Result {
-	switch {
-	case m.open == nil:
-		r := *m.final
-		if r.Outcome == kv.OutcomeApplied {
-			r.Value = m.value
-		}
-		return r
-	case m.final == nil, seededbug.On(seededbug.RelayForgetsShares):
-		return *m.open
-	default:
-		return wire.Result{Outcome: kv.OutcomeUnknown, Code: kv.CodeUnknown, Detail: "some shards of the lane have not answered yet: " + m.open.Detail}
-	}
 }
