@@ -88,7 +88,7 @@ func (f *follower) catchUp(t tb, d *Data) {
 				f.pairs[key] = fmt.Sprintf("%s@%d", e.Value, e.Version)
 			}
 		}
-		if f.After = next; len(events) == 0 {
+		if f.After = next; len(events) == 0 && next == d.FromEvents() { // a wait may have ended early
 			f.waits, _ = d.Follow(&f.Watch, func(bool) {})
 			return
 		}
