@@ -207,7 +207,7 @@ sim-crash:
 sim-power-cuts:
 	go test ./transport/raftnet -run '^TestSimPowerCuts$$' -count=1 -args -sim.seeds $$(($(SEEDS) / 3))
 sim-coordinator:
-	go test ./coordinator -run 'AreRightOrFail|AreWhole|AreHonest|AreHealed|AreExact' -count=1 -v -rapid.checks=$$((5 * $(SEEDS) / 3))
+	go test ./coordinator -run 'AreRightOrFail|AreWhole|AreHonest|AreHealed|AreExact|AreCountedOnce' -count=1 -v -rapid.checks=$$((5 * $(SEEDS) / 3))
 sim-log:
 	go test ./raftlog -run 'Model$$' -count=1 -v -rapid.checks=$$((2 * $(SEEDS) / 3))
 sim-store:
