@@ -123,12 +123,14 @@ func (t *Transport) proveTCP(raw *gatherConn) (conn *tls.Conn, id sessionID, hom
 	limitSilence(raw.Conn, idleWait)
 	var spoke bool
 	turns := &turnConn{Conn: raw}
+	proving, done := context.WithTimeout(t.ctx, proveWait)
+	defer done()
 	config := t.serverTLS()
 	choose := config.GetConfigForClient
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		spoke = true
 		if needsTurns(hello.SupportedProtos) {
-			if err := turns.startTurns(t.ctx); err != nil {
+			if err := turns.startTurns(proving); err != nil {
 				return nil, err
 			}
 		}
@@ -142,7 +144,7 @@ func (t *Transport) proveTCP(raw *gatherConn) (conn *tls.Conn, id sessionID, hom
 		_, err = io.ReadFull(conn, preface[:])
 	}
 	if err != nil {
-		if spoke && !gone(err) && t.ctx.Err() == nil {
+		if spoke && !gone(err) && proving.Err() == nil {
 			t.noteRefusal(raw.RemoteAddr(), err)
 		}
 		return nil, id, 0, err
