@@ -76,17 +76,26 @@ func (w *call) restoreCounts(p, lane *part, before []*part) {
 		}
 	}
 	sent := func(i int) bool { return w.known[i] != wire.NotApplied }
+	reached := true // a shard processes numbers in order, so it has none after a command that was not sent
 	for n, c := range p.commands {
 		switch {
 		case !c.counts:
+			reached = reached && (len(c.positions) == 0 || slices.ContainsFunc(c.positions, sent))
 		case c.counted:
 			c.counts = false
-		case slices.ContainsFunc(lane.commands[n].positions, sent):
+		case reached && slices.ContainsFunc(lane.commands[n].positions, sent):
 			c.state = wire.InDoubt
-		case !w.pinned:
+		case w.pinned:
+			c.state = wire.NotApplied
+		default:
 			c.counts = false
 		}
 	}
+}
+
+// awaitsCount reports whether a shard has yet to say how many pairs it has deleted.
+func (p *part) awaitsCount() bool {
+	return slices.ContainsFunc(p.commands, func(c *command) bool { return c.counts && !c.counted && c.state != wire.Refused })
 }
 
 // divide divides the commands of a lane among its shards. The numbers of a call that have no keys for

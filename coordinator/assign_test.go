@@ -1,8 +1,11 @@
 package coordinator
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
@@ -17,19 +20,27 @@ type removal struct {
 	call *call
 }
 
-func newRemoval(t *testing.T) *removal {
-	keyOf := func(shard sharding.Shard) string {
-		f := newFake(3, 1, 3)
-		f.splitShard()
-		f.splitShard()
-		for i := 0; ; i++ {
-			if key := fmt.Sprint("key ", i); f.m.ShardOfKey(testBucket, key) == shard {
-				return key
-			}
+// keyOf returns a key that belongs to a shard after two splits of a cluster's only shard.
+func keyOf(shard sharding.Shard) string {
+	f := newFake(3, 1, 3)
+	f.splitShard()
+	f.splitShard()
+	for i := 0; ; i++ {
+		if key := fmt.Sprint("key ", i); f.m.ShardOfKey(testBucket, key) == shard {
+			return key
 		}
 	}
+}
+
+// Sizes of entries with which a removal's two keys share a command, or do not.
+const (
+	oneCommand  = 1 << 20
+	twoCommands = kv.CommandOverhead + 1
+)
+
+func newRemoval(t *testing.T, entryBytes int) *removal {
 	w := &call{size: 2, known: make([]wire.State, 2), BatchRequest: wire.BatchRequest{
-		Op: wire.OpRemove, Bucket: testBucket, Keys: []string{keyOf(3), keyOf(2)}, EntryBytes: 1 << 20,
+		Op: wire.OpRemove, Bucket: testBucket, Keys: []string{keyOf(3), keyOf(2)}, EntryBytes: entryBytes,
 	}}
 	r := &removal{t, newFake(3, 1, 3), w}
 	w.cut(r.f.m, kv.Limits{})
@@ -82,7 +93,7 @@ func TestAShardsCountIsTakenOnceAcrossSplits(t *testing.T) {
 			r.split()
 		},
 	} {
-		r := newRemoval(t)
+		r := newRemoval(t, oneCommand)
 		steps(r)
 		second := r.f.m.ShardOfKey(testBucket, r.call.Keys[1])
 		r.answer(1, removed(1))
@@ -92,5 +103,61 @@ func TestAShardsCountIsTakenOnceAcrossSplits(t *testing.T) {
 		if r.call.value != 2 {
 			t.Errorf("%s: counted %d removed pairs, want 2", name, r.call.value)
 		}
+	}
+}
+
+// toSend returns the commands that a shard would be sent now.
+func (r *removal) toSend(shard sharding.Shard, resolveOnly bool) []*command {
+	for _, p := range r.call.parts {
+		if p.shard == shard {
+			return p.toSend(resolveOnly)
+		}
+	}
+	return nil
+}
+
+func TestAskingForACountDoesNotStartWhatWasNotApplied(t *testing.T) {
+	r := newRemoval(t, twoCommands)
+	r.answer(2, wire.Result{Outcome: kv.OutcomeUnknown})
+	r.split()
+	if sent := r.toSend(3, true); len(sent) > 0 {
+		t.Errorf("a retry sends %d commands to a shard whose key was not applied", len(sent))
+	}
+}
+
+// Another node may have sent the first command, so a shard is asked for its count even if it has applied the second.
+func TestAPinnedCallAsksForEveryCount(t *testing.T) {
+	r := newRemoval(t, twoCommands)
+	r.call.pinned, r.call.known[1] = true, wire.Applied
+	r.split()
+	if sent := r.toSend(2, false); len(sent) != 1 || !sent[0].counts {
+		t.Errorf("shard 2 is sent %d commands, want one that asks for a count", len(sent))
+	}
+}
+
+// The parent deletes a key and splits, and then only the child answers.
+func TestRemoveFailsWithoutAllCounts(t *testing.T) {
+	for _, by := range []string{"client", "through"} {
+		within(t, func(t *testing.T, ctx context.Context) {
+			f := newFake(3, 1, 3)
+			key := keyOf(2)
+			f.data[key] = "old"
+			u := f.client(kv.Limits{})
+			if by == "through" {
+				u = f.through(kv.Limits{}, nil, f.node("n1", kv.Limits{}))
+			}
+			f.will(f.leader(1), lostAfter)
+			f.enter = func(context.Context, sharding.NodeID) {
+				if len(f.applied) > 0 && f.m.Lanes == 0 {
+					f.splitShard()
+					f.leaderless = map[sharding.Shard]bool{1: true}
+				}
+			}
+			brief, cancel := context.WithTimeout(ctx, time.Minute)
+			defer cancel()
+			if n, err := u.Remove(brief, testBucket, []string{key}); !errors.Is(err, kv.ErrUnknown) {
+				t.Errorf("%s: removed %d pairs, %v, want %v", by, n, err, kv.ErrUnknown)
+			}
+		})
 	}
 }

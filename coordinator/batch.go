@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -203,6 +204,7 @@ func (c *Coordinator) execute(ctx context.Context, w *call) error {
 	}
 	b.run(ctx)
 	w.doubtPreceding()
+	w.short = w.counts && slices.ContainsFunc(w.parts, (*part).awaitsCount)
 	switch {
 	case b.failed != nil:
 		return b.failed

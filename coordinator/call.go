@@ -32,6 +32,7 @@ type call struct {
 	known   []wire.State // by position
 	only    string       // the key of a failed call that has only one
 	value   uint64       // of an applied increment, swap or change; of a remove: the number of keys deleted so far
+	short   bool         // value may lack some of the deleted pairs
 	refusal error        // of the first command that the state machine refused
 
 	deltas, sums []int64 // by position, of several increments; only with a Coordinator
@@ -46,6 +47,9 @@ type call struct {
 // start those: the caller knows that they were not applied, and may have written something else
 // since.
 var errNotBegun = fmt.Errorf("%w: what was not applied at first is not begun again", kv.ErrUnavailable)
+
+// errNoCount is the cause of a removal that was applied, but whose count is incomplete.
+var errNoCount = fmt.Errorf("%w: not every shard has reported how many pairs it deleted", kv.ErrUnknown)
 
 // retryWindow is how long after it began a call may be sent. No copy may be in flight when the
 // shards forget the session (after 1 h without an entry).

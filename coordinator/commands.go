@@ -15,7 +15,7 @@ func (w *call) cut(m *sharding.Map, limits kv.Limits) {
 	limits.EntryBytes = w.EntryBytes
 	byLane := make([]*part, m.LaneCount())
 	w.lanes, w.bytes = nil, 0
-	w.counts = w.Op == wire.OpRemove || w.Op == wire.OpChange && !slices.ContainsFunc(w.Changes, func(c kv.Change) bool { return c.Do != kv.ChangeDelete })
+	w.counts = w.onlyRemoves()
 	for i := range w.size {
 		lane := m.LaneOf(slotOf(w.Bucket, w.key(i)))
 		p := byLane[lane]
@@ -31,6 +31,11 @@ func (w *call) cut(m *sharding.Map, limits kv.Limits) {
 		packer.pack()
 		p.restoreStates(w.known)
 	}
+}
+
+// onlyRemoves reports whether the value of a call is the number of deleted pairs.
+func (w *call) onlyRemoves() bool {
+	return w.Op == wire.OpRemove || w.Op == wire.OpChange && !slices.ContainsFunc(w.Changes, func(c kv.Change) bool { return c.Do != kv.ChangeDelete })
 }
 
 // packer packs a part of a write into commands, in order. The leader checks these bytes against its

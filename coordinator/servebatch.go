@@ -88,7 +88,9 @@ func (c *Coordinator) serveWrite(ctx context.Context, r *wire.BatchRequest) []by
 		}
 		ctx, done := context.WithTimeout(ctx, retryWindow)
 		defer done()
-		err = w.result(c.execute(ctx, w))
+		if err = w.result(c.execute(ctx, w)); err == nil && w.short {
+			err = errNoCount
+		}
 	}
 	answer := wire.AppendFailure(make([]byte, 0, len(w.known)+32), err)
 	if err == nil {

@@ -165,7 +165,10 @@ func (s *Session) start(ctx context.Context, w *call) (value uint64, err error) 
 	if err := s.begin(ctx, w); err != nil {
 		return 0, w.result(err)
 	}
-	return s.end(w, s.path.execute(ctx, w))
+	if value, err = s.end(w, s.path.execute(ctx, w)); err == nil && w.short {
+		return 0, &kv.BatchError{Op: w.Op.String(), Outcomes: slices.Repeat([]kv.Outcome{kv.OutcomeUnknown}, w.size), Err: errNoCount}
+	}
+	return value, err
 }
 
 // begin gives a call its number, and waits until one is free.

@@ -50,7 +50,7 @@ type PartAnswer struct {
 // will refuse every copy. With any other code it may be sent again.
 type Result struct {
 	Outcome   kv.Outcome
-	Forgotten bool    // outcome unknown: the call is forgotten, and no copy of it will be applied
+	Forgotten bool    // outcome unknown for good: the call is forgotten, or only some shards of a lane have applied it
 	Code      kv.Code // why it was not applied
 	Value     uint64  // returned by the state machine: a number or a version
 	Detail    string

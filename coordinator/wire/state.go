@@ -15,7 +15,7 @@ const (
 	Applied
 	// Refused: the state machine refused the write, and will refuse every copy.
 	Refused
-	// Forgotten: no copy will be applied, but whether one was is no longer known.
+	// Forgotten: no copy will be applied any more, and nobody can tell for which keys one was.
 	Forgotten
 )
 
