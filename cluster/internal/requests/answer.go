@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
@@ -142,4 +143,18 @@ func (p *page) list(rd *readPart, q *wire.Request) error {
 		p.Page((*wire.Page)(&found), q.Filter)
 	}
 	return err
+}
+
+// answers holds the buffers of sent answers to requests for parts, for reuse. Without them, reads
+// would allocate several times their size, as each answer grows.
+var answers sync.Pool
+
+// maxAnswerBuffer is the capacity of the largest buffer that is kept.
+const maxAnswerBuffer = 256 << 10
+
+func takeAnswerBuffer() []byte {
+	if b, ok := answers.Get().(*[]byte); ok {
+		return *b
+	}
+	return nil
 }

@@ -4,12 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -68,20 +66,6 @@ func (s *Server) routedRight(q *wire.Request) bool {
 	})
 }
 
-// answers holds the buffers of sent answers to requests for parts, for reuse. Without them, reads
-// would allocate several times their size, as each answer grows.
-var answers sync.Pool
-
-// maxAnswerBuffer is the capacity of the largest buffer that is kept.
-const maxAnswerBuffer = 256 << 10
-
-func takeAnswerBuffer() []byte {
-	if b, ok := answers.Get().(*[]byte); ok {
-		return *b
-	}
-	return nil
-}
-
 // readBuffer returns a buffer for the answer to a read. Answers to this node's own gateways are never
 // recycled, so a new buffer has room for values like those of the last read.
 func (s *Server) readBuffer(q *wire.Request) []byte {
@@ -111,30 +95,6 @@ func (s *Server) Release(method byte, answer []byte) {
 	case method == wire.MethodBackup:
 		returnScanBuffer(answer)
 	}
-}
-
-// refusal returns the answer for a refused part, for which nothing was done.
-func refusal(code kv.Code, why error) wire.PartAnswer {
-	return wire.PartAnswer{Verdict: wire.Verdict{Status: wire.StatusRefused, Code: code, Detail: why.Error()}}
-}
-
-// refuseAll gives every part the same answer.
-func refuseAll(q *wire.Request, m *sharding.Map, v wire.Verdict) []byte {
-	w := wire.NewAnswer(takeAnswerBuffer(), m, len(q.Parts))
-	for i := range q.Parts {
-		w.Part(&wire.PartAnswer{Shard: q.Parts[i].Shard, Verdict: v})
-	}
-	return w.Bytes()
-}
-
-// notLeader returns the answer for a part whose shard this node cannot serve.
-func (s *Server) notLeader(r Replica) wire.PartAnswer {
-	s.cfg.Redirected()
-	a := wire.PartAnswer{Verdict: wire.Verdict{Status: wire.StatusNotLeader}}
-	if r != nil {
-		a.Shard, a.Leader = r.Shard(), r.Leader()
-	}
-	return a
 }
 
 // awaitLeaders waits for the leaders of the shards of a request.

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -16,16 +15,6 @@ import (
 // followerWait is how long a follower may take to apply the confirmed index before the leader
 // answers instead.
 const followerWait = 2 * time.Millisecond
-
-// readPart is a part of a read being served.
-type readPart struct {
-	r      Replica
-	part   *wire.Part
-	begun  *readindex.Confirmation // set if this node leads
-	index  uint64
-	follow bool             // this node is a follower, and answers only if it is close behind the leader
-	answer *wire.PartAnswer // set if this node does not serve the part
-}
 
 // serveReads confirms all parts at once, then reads each from this node's
 // replica.
@@ -84,11 +73,6 @@ func (s *Server) serveReads(ctx context.Context, q *wire.Request, t *timing) []b
 func (s *Server) beforeSplit(r Replica, shard sharding.Shard) bool {
 	m := s.cfg.Peers.Map()
 	return m.Lanes > 0 && m.Group(shard) != nil && r.Data().Slots().Last > m.Group(shard).Range.Last
-}
-
-func (rd *readPart) refuse(a wire.PartAnswer) {
-	a.Shard = rd.part.Shard
-	rd.answer = &a
 }
 
 // read waits until the replica has applied the read index, and answers the part.
