@@ -219,3 +219,18 @@ func TestARejectionEndsTheOtherRoutesToItsAddress(t *testing.T) {
 		return time.Since(began)
 	})
 }
+
+// Scripts wait for this line before they connect.
+func TestARenewalIsLoggedWhenItIsInEffect(t *testing.T) {
+	c := newTown(t, "a").client("c1")
+	old := c.creds.Load()
+	next := *old
+	renewing := new(Transport)
+	renewing.creds.Store(old)
+	renewing.cfg.Logger = slog.New(slog.NewTextHandler(onLine(func() {
+		if renewing.creds.Load() == old {
+			t.Error("the renewal is logged while the old certificate is in use")
+		}
+	}), nil))
+	renewing.use(old, &next)
+}

@@ -161,13 +161,13 @@ func (c *Config) successor(old *credentials, files certFiles, now time.Time) (*c
 // use switches to other credentials for new connections.
 func (t *Transport) use(old, next *credentials) {
 	next = next.succeeding(old, time.Now())
+	t.creds.Store(next)
 	t.cfg.Logger.Info("certificates renewed", "identity", next.self.String(), "until", next.own.Until, "ca_until", next.issuer.Until,
 		"cas", len(next.cas))
 	if next.overlap != nil {
 		t.cfg.Logger.Warn("CA replaced in one step: the old one stays trusted for a while", "until", next.overlap.ends)
 		t.goUnlessClosed(func() { t.endOverlap(next) })
 	}
-	t.creds.Store(next)
 	for _, ca := range old.cas {
 		if !slices.ContainsFunc(next.cas, ca.Equal) {
 			t.dropUntrusted(next)
