@@ -27,6 +27,7 @@ type fakeCluster struct {
 	pageKeys   int                                                            // most keys in the answer to a part; 0: all
 	old        map[sharding.NodeID]bool                                       // without filters; "": coordinating nodes
 	slowly     time.Duration                                                  // delay of each answer
+	slowUntil  time.Time                                                      // when that delay ends; zero: never
 	leaderless map[sharding.Shard]bool                                        // shards without a majority
 	hurry      int                                                            // requests between late copies; 0: none
 

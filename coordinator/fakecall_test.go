@@ -67,7 +67,7 @@ func (f *fakeCluster) call(ctx context.Context, node sharding.NodeID, method byt
 	f.mu.Lock()
 	answer := f.serve(node, q, fate)
 	f.mu.Unlock()
-	if f.slowly > 0 && !sleep(ctx, f.slowly, nil) {
+	if f.slowly > 0 && (f.slowUntil.IsZero() || time.Now().Before(f.slowUntil)) && !sleep(ctx, f.slowly, nil) {
 		return nil, lostErr(node, context.Cause(ctx))
 	}
 	return answer, nil

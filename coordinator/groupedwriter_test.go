@@ -93,6 +93,7 @@ func TestAnUnavailableShardFailsOnlyItsOwnKeys(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		f := newFake(1, 3, 1)
 		f.slowly = time.Millisecond
+		f.slowUntil = time.Now().Add(time.Second) // a request under way at the deadline would have an unknown outcome
 		f.leaderless = map[sharding.Shard]bool{1: true}
 		keys, g := f.keysOf(1, 2, 3), f.gateway(kv.Limits{})
 		callers(ctx, 30, func(ctx context.Context, i int) {
