@@ -76,7 +76,7 @@ func (w *call) restoreCounts(p, lane *part, before []*part) {
 		}
 	}
 	sent := func(i int) bool { return w.known[i] != wire.NotApplied }
-	reached := true // a shard processes numbers in order, so it has none after a command that was not sent
+	reached := true // a shard processes numbers in order, so it cannot be past an unsent command
 	for n, c := range p.commands {
 		switch {
 		case !c.counts:

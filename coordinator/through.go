@@ -166,7 +166,7 @@ func (t *Through) execute(ctx context.Context, w *call) error {
 		w.resolveOnly = refused != nil
 		err := t.write(ctx, w)
 		if !slices.ContainsFunc(w.known, func(s wire.State) bool { return !s.Final() }) {
-			w.short = w.onlyRemoves() && (err != nil || w.resolveOnly) // only a whole execution has the whole count
+			w.short = w.onlyRemoves() && (err != nil || w.resolveOnly) // the count is complete only if one answer covers all keys
 			return err
 		}
 		switch {

@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// crashJournal is an in-memory journal. It can record what a crash after each change
-// would leave behind, and everything that was ever written.
+// crashJournal is an in-memory journal. It can record the crash state after each
+// change, and the full history of writes.
 type crashJournal struct {
 	mu    sync.Mutex // guards what follows
 	kept  memRecords // what is in the journal

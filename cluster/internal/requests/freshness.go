@@ -14,7 +14,7 @@ const refreshAfter = time.Second
 // freshness is what is known about the age of a replica's state.
 type freshness struct {
 	mu     sync.Mutex
-	since  time.Time // the state has everything acknowledged before this time; zero: unknown
+	since  time.Time // the replica has applied all writes acknowledged before this time; zero: unknown
 	next   time.Time // the same, once index is applied
 	index  uint64
 	failed time.Time // time of the last request without an answer
