@@ -70,7 +70,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	c := &Client{cfg: cfg, reachability: reachability{log: cfg.Logger}}
 	c.trans, err = transport.Open(transport.Config{
 		CAFile: cfg.CAFile, CertFile: cfg.CertFile, KeyFile: cfg.KeyFile,
-		Resolve: c.resolve, ConnectWait: connectWait, BusyAddrs: cfg.Through, Carrier: transport.Carrier(cfg.Carrier),
+		Resolve: c.resolve, ConnectWait: connectWait, Carrier: transport.Carrier(cfg.Carrier),
 		Lost: func(string) { c.coord.RefreshSoon() }, Logger: cfg.Logger,
 	})
 	switch {
@@ -241,7 +241,7 @@ const retryPause = 100 * time.Millisecond
 func (c *Client) callThrough(ctx context.Context, method byte, request []byte) ([]byte, error) {
 	for {
 		answer, err := c.callAny(ctx, method, request)
-		if !wasNotSent(err) || !wait.For(ctx, retryPause) {
+		if !wasNotSent(err) || !wait.For(ctx, wait.Jitter(retryPause)) {
 			return answer, err
 		}
 	}

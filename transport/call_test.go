@@ -105,7 +105,7 @@ func TestSmallCallOvertakesLargeOneOnTheSameStream(t *testing.T) {
 	must(t, err)
 	receive(t, "first call", arrived)
 	conn := c.links[linkKey{node: "n1"}].conn
-	stream := conn.calls[0]
+	stream := conn.callStreams()[0]
 	before := c.Stats().BytesOut
 	done := make(chan error, 2)
 	call := func(method byte, size int) {

@@ -136,11 +136,15 @@ func TestBehindALoadBalancer(t *testing.T) {
 	defer all.Wait()
 	defer func() { must(t, balancer.Close()) }()
 	cfg := w.config("c1", RoleClient)
-	cfg.BusyAddrs = true // several streams
 	c, err := Open(cfg)
 	must(t, err)
 	defer func() { must(t, c.Close()) }()
 	var who []string
+	l, err := c.linkAt(forCalls, balancer.Addr().String())
+	must(t, err)
+	conn, err := l.get(testContext(t))
+	must(t, err)
+	conn.widen()
 	for range 20 {
 		_, peer, err := c.CallAddr(testContext(t), balancer.Addr().String(), 1, fill(100_000))
 		must(t, err)

@@ -38,8 +38,11 @@ const (
 	maxClientCalls = 256
 	// maxNodeCalls is higher because a node forwards calls of many clients.
 	maxNodeCalls = 4096
-	// maxAccepted limits incoming connections. Each costs some 100 KiB of stacks and read buffers.
+	// maxAccepted is the number of incoming connections beyond which clients are refused. Each costs
+	// some 100 KiB of stacks and read buffers.
 	maxAccepted = 4096
+	// reservedForNodes is how many more connections nodes may open: each of 128 needs three.
+	reservedForNodes = 512
 	// maxHandshakes is how many QUIC handshakes may begin per second without a check. Beyond it,
 	// callers must first prove their address (a QUIC Retry, one more round trip), so that forged
 	// addresses don't cost us signatures.
@@ -63,8 +66,8 @@ const (
 	// packet. Only the side that dialled sends keep-alives, which halves the packets.
 	keepAlive = 500 * time.Millisecond
 	idleWait  = 2500 * time.Millisecond
-	// proveWait is how long a TCP connection may take for the handshake and its hello, even on an
-	// overloaded host.
+	// proveWait is how long a TCP connection may take for its handshake, and a stream for its hello,
+	// even on an overloaded host.
 	proveWait = 10 * time.Second
 	// closeWait is how long Close waits for running handlers and their answers before it cuts them
 	// off.
@@ -112,7 +115,7 @@ type Config struct {
 
 	// Handle answers a call, in its own goroutine. ctx ends with the connection, when the caller
 	// gives up, and at the caller's deadline. req belongs to the handler; the answer must not
-	// change after Handle has returned it. If nil, calls are denied.
+	// change after Handle has returned it. If nil, calls are denied. Method 255 is reserved.
 	Handle func(ctx context.Context, from Identity, method byte, req []byte) ([]byte, error)
 
 	// Release, if set, is called when an answer of Handle is no longer needed, so that Handle can
@@ -153,10 +156,6 @@ type Config struct {
 	// attempt has failed, calls fail at once until another attempt succeeds. Default: calls wait
 	// until their context ends.
 	ConnectWait time.Duration
-
-	// Set BusyAddrs if most calls use CallAddr. Otherwise a connection to an address
-	// has only one call stream, because each stream costs a handshake on TCP.
-	BusyAddrs bool
 
 	Logger *slog.Logger // nil: no logging
 }

@@ -111,8 +111,12 @@ func (c *credentials) usable(at time.Time) error {
 }
 
 // serverTLS returns the TLS configuration of the listener, which uses the newest credentials for each connection.
-func (t *Transport) serverTLS() *tls.Config {
+// admit may delay or refuse a handshake before any cryptography.
+func (t *Transport) serverTLS(admit func(*tls.ClientHelloInfo) error) *tls.Config {
 	return &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if err := admit(hello); err != nil {
+			return nil, err
+		}
 		creds := t.creds.Load()
 		if slices.Contains(hello.SupportedProtos, protoPrevious) {
 			creds = creds.forOldFiles()
@@ -247,8 +251,10 @@ func (c *credentials) verify(state tls.ConnectionState, usage x509.ExtKeyUsage) 
 	if len(chain) == 0 {
 		return Identity{}, fault("peer sent no certificate")
 	}
-	if err := c.verifyChain(chain, usage); err != nil {
-		return Identity{}, fault("certificate of %q: %w", chain[0].Subject.CommonName, err)
+	if !slices.ContainsFunc(state.VerifiedChains, c.endsAtOurCA) { // else crypto/tls has checked the signatures
+		if err := c.verifyChain(chain, usage); err != nil {
+			return Identity{}, fault("certificate of %q: %w", chain[0].Subject.CommonName, err)
+		}
 	}
 	id, err := identify(chain)
 	if err != nil {
@@ -259,6 +265,10 @@ func (c *credentials) verify(state tls.ConnectionState, usage x509.ExtKeyUsage) 
 			id.Role, id.Name, id.Cluster, c.self.Cluster)
 	}
 	return id, nil
+}
+
+func (c *credentials) endsAtOurCA(chain []*x509.Certificate) bool {
+	return slices.ContainsFunc(c.cas, chain[len(chain)-1].Equal)
 }
 
 func (c *credentials) verifyChain(chain []*x509.Certificate, usage x509.ExtKeyUsage) error {

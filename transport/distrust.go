@@ -111,7 +111,7 @@ func (d *outboundConn) dismiss(reason string) {
 
 // idle reports whether no call waits for an answer.
 func (d *outboundConn) idle() bool {
-	return !slices.ContainsFunc(d.calls, func(s *callStream) bool { return !s.idle() })
+	return !slices.ContainsFunc(d.callStreams(), func(s *callStream) bool { return !s.idle() })
 }
 
 func (s *callStream) idle() bool {

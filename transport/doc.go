@@ -17,7 +17,11 @@
 // shards or Raft, and does not interpret the contents of bulk streams.
 //
 // An unresponsive peer need not delay callers that can use another one: see Config.ConnectWait.
-// Client handshakes on TCP take turns (turns.go), so that many at once do not stall a node.
+//
+// Clients that all reconnect after a fault do not stall a node, or lock out other nodes. Each needs
+// one handshake (callstreams.go). Handshakes take turns (turns.go), and cannot use up the room for
+// those of nodes (unproven.go). A slow peer is not dialled a second time (race.go, attempt.go), and
+// its liveness is checked without a handshake (silence.go).
 //
 // There are two carriers. On TCP, each stream has its own TLS connection, and the connections of
 // one dialler form a session (tcpsession.go). QUIC has its own sessions and streams. TCP is

@@ -29,11 +29,19 @@ type inboundConn struct {
 
 var errTooMany = errors.New("too many connections")
 
+// countAccepted counts a new incoming connection, unless there is no room even for a node's.
+func (t *Transport) countAccepted() bool {
+	if t.stats.accepted.Add(1) > maxAccepted+reservedForNodes {
+		t.stats.accepted.Add(-1)
+		return false
+	}
+	return true
+}
+
 // watchHandshake counts connections from the beginning of their handshake, and logs handshakes that
 // failed because of a certificate: the listener returns only successful ones.
 func (t *Transport) watchHandshake(ctx context.Context, info *quic.ClientInfo) (context.Context, error) {
-	if t.stats.accepted.Add(1) > maxAccepted {
-		t.stats.accepted.Add(-1)
+	if !t.countAccepted() {
 		return nil, errTooMany
 	}
 	// This runs in the server's goroutine, which Close ends before it waits for the group.
@@ -47,7 +55,8 @@ func (t *Transport) watchHandshake(ctx context.Context, info *quic.ClientInfo) (
 }
 
 func (t *Transport) noteHandshake(info *quic.ClientInfo, reason error) {
-	if failure, ok := errors.AsType[*quic.TransportError](reason); ok && failure.ErrorCode.IsCryptoError() {
+	if failure, ok := errors.AsType[*quic.TransportError](reason); ok && failure.ErrorCode.IsCryptoError() &&
+		!errors.Is(reason, context.DeadlineExceeded) { // it got no turn
 		t.noteRefusal(info.RemoteAddr, reason)
 	}
 }
@@ -80,6 +89,9 @@ func (t *Transport) serveConn(s session) {
 	a := &inboundConn{t: t, session: s, node: peerVersion(state.NegotiatedProtocol) > 0, maxCalls: maxClientCalls}
 	if a.node {
 		a.maxCalls = maxNodeCalls
+	} else if t.stats.accepted.Load() > maxAccepted {
+		s.end(codeClosed, errTooMany.Error())
+		return
 	}
 	if !t.keep(a) {
 		s.end(codeClosed, "closed")
@@ -93,7 +105,7 @@ func (t *Transport) serveConn(s session) {
 	// Only now, so that dropUntrusted finds this connection if our CAs change from now on.
 	var err error
 	if a.peer, err = t.creds.Load().verifyCaller(state); err != nil {
-		s.end(codeBadFrame, err.Error()) // the certificate has expired since the handshake, or its CA was removed
+		s.end(codeBadFrame, err.Error()) // its CA was removed since the handshake
 		return
 	}
 	if a.node {
@@ -169,12 +181,8 @@ func (a *inboundConn) serveKind(s stream) error {
 	}
 }
 
-// helloWait is how long a new stream may take to send its hello, which the opener writes at once.
-// Tests use a longer time.
-var helloWait = 2 * time.Second
-
 func readHello(s stream) (streamKind, error) {
-	if err := s.SetReadDeadline(time.Now().Add(helloWait)); err != nil {
+	if err := s.SetReadDeadline(time.Now().Add(proveWait)); err != nil {
 		return 0, err
 	}
 	var hello [helloBytes]byte

@@ -119,6 +119,9 @@ func TestTooManyConnections(t *testing.T) {
 	if _, err := c.Call(ctx, "n1", 1, nil); !errors.Is(err, ErrNotSent) || errors.Is(err, ErrIdentity) {
 		t.Fatalf("got %v, want ErrNotSent", err)
 	}
+	n2 := w.node("n2")
+	connect(t, n2, "n1") // clients cannot lock out a node
+	must(t, n2.Close())
 	n1.stats.accepted.Add(-maxAccepted)
 	eventually(t, "a call succeeds", func() bool { // an attempt in progress may have been partly refused
 		_, err := c.Call(testContext(t), "n1", 1, nil)

@@ -222,6 +222,9 @@ func (l *link) get(ctx context.Context) (*outboundConn, error) {
 		if l.refusal != nil && time.Now().Before(l.next) {
 			return nil, l.refusal
 		}
+		if ctx.Err() != nil { // the caller has left: do not connect for it
+			return nil, l.withLastFailure(context.Cause(ctx))
+		}
 		l.dial()
 		if l.t.cfg.ConnectWait > 0 && !l.absent.IsZero() && (l.name != "" || !l.t.cfg.Accept) {
 			l.wanted = true // the attempt is for later callers

@@ -23,7 +23,6 @@ var carrier = flag.String("carrier", string(CarrierAuto), "auto, tcp or quic")
 
 func TestMain(m *testing.M) {
 	maxReopenTime, portEvery = time.Second, 50*time.Millisecond
-	helloWait = testWait // a stall must not end a connection
 	goleak.VerifyTestMain(m)
 }
 
@@ -36,7 +35,7 @@ func byQUIC(t *testing.T) {
 }
 
 // testWait is far longer than anything here takes: reaching it is a failure, not a measurement.
-const testWait = 5 * time.Minute
+const testWait = time.Minute
 
 func testContext(t testing.TB) context.Context {
 	t.Helper()

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,11 +25,11 @@ type outboundConn struct {
 
 	creds *credentials // our credentials when we dialled
 
-	calls   []*callStream // only forCalls
-	lane    *outbox       // the lane for the link's purpose; nil if there is none
-	turn    atomic.Uint32 // index for the round robin among calls
-	live    atomic.Int32  // call streams whose readers run
-	leaving atomic.Bool   // the other side accepts no new calls, or we have given up the connection
+	calls   atomic.Pointer[[]*callStream] // only forCalls; replaced by addCallStreams
+	lane    *outbox                       // the lane for the link's purpose; nil if there is none
+	turn    atomic.Uint32                 // index for the round robin among calls
+	live    atomic.Int32                  // call streams whose readers run
+	leaving atomic.Bool                   // the other side accepts no new calls, or we have given up the connection
 
 	mu   sync.Mutex
 	open int  // bulk streams
@@ -53,7 +54,7 @@ func (a *attempt) connectBy(ctx context.Context, creds *credentials, w route) (*
 	d.count(1)
 	t.group.Go(d.watch)
 	if s, ok := d.session.(*tcpSession); ok && l.purpose == forCalls {
-		t.group.Go(func() { d.watchSilence(s) })
+		t.group.Go(func() { d.watchTraffic(s) })
 	}
 	if w.carrier != l.carriers()[0] {
 		t.group.Go(d.upgradeCarrier)
@@ -84,7 +85,7 @@ func (a *attempt) establish(ctx context.Context, d *outboundConn, carrier Carrie
 			return err
 		}
 	}
-	if d.peer, err = d.creds.verifyNode(d.session.TLS(), d.link.name); err == nil {
+	if d.peer, err = identify(d.session.TLS().PeerCertificates); err == nil { // the handshake has verified it
 		err = d.openStreams(ctx)
 	}
 	if err != nil {
@@ -111,52 +112,29 @@ func (d *outboundConn) openStreams(ctx context.Context) error {
 		d.openLane(lane, controlQueueBytes)
 		return nil
 	}
-	kinds := slices.Repeat([]streamKind{streamCall}, callStreams)
-	switch named := d.link.name != ""; {
-	case !named && !d.t.cfg.BusyAddrs:
-		kinds = kinds[:1]
-	case named && d.t.cfg.Accept:
+	kinds := []streamKind{streamCall} // see widen
+	if d.session.carrier() == CarrierQUIC {
+		kinds = slices.Repeat(kinds, callStreams) // they cost nothing
+	}
+	calls := len(kinds)
+	if d.link.name != "" && d.t.cfg.Accept {
 		kinds = append(kinds, streamData)
 	}
-	streams, err := d.openAll(ctx, kinds)
-	if err != nil {
+	streams := make([]stream, len(kinds))
+	errs := make([]error, len(kinds))
+	wait.Each(slices.All(kinds), func(i int, kind streamKind) { streams[i], errs[i] = d.openStream(ctx, kind) })
+	if err := cmp.Or(errs...); err != nil {
 		return err
 	}
 	if err := awaitWelcome(ctx, streams[0], streamCall); err != nil {
 		return err
 	}
 	// Nothing can fail from here on, and watch ends the goroutines.
-	if len(kinds) > callStreams {
-		d.openLane(streams[len(streams)-1], dataQueueBytes)
-		streams = streams[:len(streams)-1]
+	if len(streams) > calls {
+		d.openLane(streams[calls], dataQueueBytes)
 	}
-	d.live.Store(int32(len(streams)))
-	for i, s := range streams {
-		d.calls = append(d.calls, newCallStream(d, s, i == 0))
-	}
-	for _, c := range d.calls {
-		d.write(c.out, c.stream)
-		d.t.group.Go(c.read)
-	}
+	d.addCallStreams(streams[:calls]...)
 	return nil
-}
-
-// openAll opens streams in parallel, since each needs a handshake on TCP. On a link to an address,
-// it omits streams that reach another node, for example behind a load balancer.
-func (d *outboundConn) openAll(ctx context.Context, kinds []streamKind) ([]stream, error) {
-	streams := make([]stream, len(kinds))
-	errs := make([]error, len(kinds))
-	wait.Each(slices.All(kinds), func(i int, kind streamKind) { streams[i], errs[i] = d.openStream(ctx, kind) })
-	for i := len(kinds) - 1; i >= 0; i-- {
-		switch {
-		case errs[i] == nil:
-		case errors.Is(errs[i], errElsewhere) && d.link.name == "":
-			streams = slices.Delete(streams, i, i+1)
-		default:
-			return nil, errs[i]
-		}
-	}
-	return streams, nil
 }
 
 func (d *outboundConn) openLane(s stream, queueBytes int) {
@@ -171,6 +149,7 @@ func (d *outboundConn) openStream(ctx context.Context, kind streamKind) (stream,
 	}
 	hello := kind.hello()
 	if _, err := s.Write(hello[:]); err != nil {
+		s.reset(resetPlain)
 		return nil, err
 	}
 	return s, nil
@@ -234,7 +213,7 @@ func stallCode(err error) (endCode, string) {
 func (d *outboundConn) watch() {
 	<-d.session.Context().Done()
 	err := context.Cause(d.session.Context())
-	for _, c := range d.calls {
+	for _, c := range d.callStreams() {
 		c.out.close(err)
 	}
 	if d.lane != nil {
@@ -280,9 +259,4 @@ func (d *outboundConn) streamEnded(err error) {
 	default:
 		d.end(codeClosed, err.Error())
 	}
-}
-
-// callOn selects a stream, round robin.
-func (d *outboundConn) callOn() *callStream {
-	return d.calls[int(d.turn.Add(1)%callStreams)%len(d.calls)]
 }

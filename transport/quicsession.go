@@ -14,6 +14,9 @@ import (
 type quicSession struct{ *quic.Conn }
 
 func (t *Transport) dialQUIC(ctx context.Context, addr *net.UDPAddr, config *tls.Config) (session, error) {
+	if err := awaitQUICTurn(ctx, config.NextProtos); err != nil {
+		return nil, err
+	}
 	conn, err := t.socket.Load().quic.Dial(ctx, addr, config, dialConfig())
 	if err != nil {
 		return nil, err

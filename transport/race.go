@@ -39,6 +39,7 @@ func (a *attempt) connect(ctx context.Context, creds *credentials) (*outboundCon
 	defer r.discardLate()
 	tick := time.NewTicker(min(nextRoute, dialWait/time.Duration(2*len(r.waiting))))
 	defer tick.Stop()
+	patientUntil := time.Now().Add(a.link.patience())
 	for {
 		if r.underWay == 0 {
 			if len(r.waiting) == 0 {
@@ -51,7 +52,8 @@ func (a *attempt) connect(ctx context.Context, creds *credentials) (*outboundCon
 			if len(r.waiting) == 0 { // a process that is just starting may accept the next try
 				r.waiting, r.failed = r.failed, nil
 			}
-			if len(r.waiting) > 0 {
+			busy := r.reached.Load() > 0 && time.Now().Before(patientUntil)
+			if len(r.waiting) > 0 && (!busy || r.waiting[0].carrier == CarrierTCP) {
 				r.startNext(ctx)
 			}
 		case result := <-r.results:
@@ -62,6 +64,18 @@ func (a *attempt) connect(ctx context.Context, creds *credentials) (*outboundCon
 			r.recordFailure(result.route, result.err)
 		}
 	}
+}
+
+// patience returns how long an attempt does without QUIC while a host that has accepted its TCP
+// connection has not completed the handshake. Usually the node is busy, and a second handshake would
+// only add to its load. But if TCP has not worked before, the port may belong to another program.
+func (l *link) patience() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.byTCP {
+		return maxDialWait / 2
+	}
+	return dialWait - 2*nextRoute
 }
 
 func (r *race) startNext(ctx context.Context) {

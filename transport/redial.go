@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // dial starts the dialling goroutine unless it runs. Caller holds mu.
@@ -80,7 +82,7 @@ func (l *link) attemptEnded(conn *outboundConn, err error) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.backoff = min(max(2*l.backoff, firstBackoff), lastBackoff)
-	l.next = time.Now().Add(l.backoff)
+	l.next = time.Now().Add(wait.Jitter(l.backoff))
 	if err == nil {
 		// The pause is kept until the connection has lasted (see lost): one that ends at once is a failure, too.
 		l.conn, l.failure, l.dialing = conn, nil, false

@@ -166,22 +166,6 @@ func TestRefusalBeforeARenewalIsNotFinal(t *testing.T) {
 	}
 }
 
-func TestOnlyBusyConnectionsHaveSeveralStreams(t *testing.T) {
-	w := newTown(t, "a")
-	addr := w.node("n1").Addr().String()
-	streams := func(l *link, err error) int {
-		must(t, err)
-		conn, err := l.get(testContext(t))
-		must(t, err)
-		return len(conn.calls)
-	}
-	c, through := w.client("c1"), w.client("c2", func(c *Config) { c.BusyAddrs = true })
-	got := [...]int{streams(c.linkTo(forCalls, "n1")), streams(c.linkAt(forCalls, addr)), streams(through.linkAt(forCalls, addr))}
-	if want := [...]int{callStreams, 1, callStreams}; got != want {
-		t.Errorf("streams by name, by address and by a busy address: got %v, want %v", got, want)
-	}
-}
-
 // If nothing responds, the attempt ends long before maxDialWait, so that the next one can try other addresses.
 func TestAnAttemptWithoutAResponseEndsEarly(t *testing.T) {
 	w := newTown(t, "a")

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // A peer's address may change, and the map, gossip or a name server may be late to report that. So
@@ -83,12 +85,7 @@ func (d *outboundConn) upgradeCarrier() {
 	l := d.link
 	better := l.carriers()[0]
 	for pause := minProbeInterval; ; pause = min(2*pause, maxProbeInterval) {
-		select {
-		case <-time.After(pause):
-		case <-d.session.Context().Done():
-			return
-		}
-		if l.switchCarrier(d, better) {
+		if !wait.For(d.session.Context(), wait.Jitter(pause)) || l.switchCarrier(d, better) {
 			return
 		}
 	}

@@ -82,6 +82,9 @@ func (s *callServer) admit(h header) (bool, error) {
 	}
 	var refusal *RemoteError
 	switch {
+	case h.method == methodPing:
+		_ = s.out.push(s.conn.session.Context(), answerMessage(h.id, nil, nil, 0)) // this fails only if the connection has ended
+		return false, nil
 	case t.cfg.Handle == nil:
 		refusal = &RemoteError{Code: CodeDenied, Message: "this node serves no calls"}
 	case int64(h.total) > int64(t.cfg.MaxMessageBytes):

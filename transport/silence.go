@@ -11,12 +11,19 @@ const (
 	// proofWait is how long a connection may stay silent if its peer may have moved: a living peer
 	// answers keep-alives within that time.
 	proofWait = keepAlive + 200*time.Millisecond
-	// silenceTick is how long a peer may be silent on TCP while calls wait for it before it is
+	// trafficTick is how long a peer may be silent on TCP while calls wait for it before it is
 	// probed. It then has the rest of idleWait to respond.
-	silenceTick = time.Second
+	trafficTick = time.Second
+	// pingAfter is how long it may be silent before it is pinged. An answer saves the probe, which
+	// costs a handshake. No answer proves nothing: a ping may be stuck behind a large request.
+	pingAfter = trafficTick / 4
 	// ownLag is how late this process may notice a deadline before it counts as overloaded.
 	ownLag = 100 * time.Millisecond
 )
+
+// methodPing is reserved for calls that the transport answers itself. Released versions refuse it,
+// which also proves that they are alive.
+const methodPing byte = 255
 
 // noticedLate reports whether this process has overslept the deadline of ctx. Then a failure says
 // little about the peer. Giving up on it would also make matters worse: a new connection takes several
@@ -35,20 +42,36 @@ func (d *outboundConn) prove(within time.Duration, reason string) {
 	}
 }
 
-// watchSilence closes a TCP connection whose peer process is paused or hangs, while the kernel
-// still responds for it. QUIC does not need this, because there the process itself responds.
-func (d *outboundConn) watchSilence(s *tcpSession) {
-	heard, waited := uint64(0), false
-	for range wait.Every(s.ctx, silenceTick) {
+// watchTraffic widens a TCP connection that is busy. It closes one whose peer process is paused or
+// hangs, while the kernel still responds for it. QUIC does not need this, because there the process
+// itself responds.
+func (d *outboundConn) watchTraffic(s *tcpSession) {
+	heard, waited, widened := uint64(0), false, false
+	for range wait.Every(s.ctx, trafficTick) {
 		before := heard
-		if heard = s.heard.Load(); waited && heard == before {
-			ctx, cancel := context.WithTimeout(s.ctx, idleWait-silenceTick)
+		switch heard = s.heard.Load(); {
+		case waited && heard == before:
+			ctx, cancel := context.WithTimeout(s.ctx, idleWait-trafficTick)
 			if s.staysSilent(ctx, heard) {
 				d.end(codeForgotten, "silent while calls wait")
 			}
 			cancel()
+		case !widened && heard-before >= busyReads:
+			widened = true
+			d.t.group.Go(d.widen) // this goroutine is in the group
 		}
-		waited = !d.idle()
+		if waited = !d.idle(); waited {
+			d.t.group.Go(func() { d.pingIfSilent(s) })
+		}
+	}
+}
+
+// pingIfSilent pings the peer unless it sends something within pingAfter.
+func (d *outboundConn) pingIfSilent(s *tcpSession) {
+	ctx, cancel := context.WithTimeout(s.ctx, idleWait)
+	defer cancel()
+	if heard := s.heard.Load(); wait.For(ctx, pingAfter) && s.heard.Load() == heard {
+		_, _ = d.callOn().call(ctx, methodPing, nil) // any answer changes s.heard
 	}
 }
 

@@ -29,6 +29,15 @@ func unacknowledged(conn net.Conn) (bytes int) {
 	return bytes
 }
 
+// hungUp reports whether the other side has closed a connection, even if data is left to read.
+func hungUp(conn net.Conn) (gone bool) {
+	withSocket(conn, func(fd int) {
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
+		gone = err == nil && n > 0
+	})
+	return gone
+}
+
 func withSocket(conn net.Conn, f func(fd int)) {
 	if tcp, ok := conn.(syscall.Conn); ok {
 		if raw, err := tcp.SyscallConn(); err == nil {

@@ -12,3 +12,6 @@ func limitSilence(net.Conn, time.Duration) {}
 
 // unacknowledged returns 0 for unknown.
 func unacknowledged(net.Conn) int { return 0 }
+
+// hungUp returns false for unknown.
+func hungUp(net.Conn) bool { return false }

@@ -16,12 +16,6 @@ import (
 	"github.com/manykv/manykv/internal/wait"
 )
 
-const (
-	// maxUnproven limits connections whose other side is not authenticated yet. Callers beyond the
-	// limit use QUIC.
-	maxUnproven = 1024
-)
-
 // portEvery is the time between attempts to open our TCP port while another program uses it. Tests
 // use a shorter time.
 var portEvery = 5 * time.Second
@@ -29,7 +23,7 @@ var portEvery = 5 * time.Second
 // tcpPort accepts sessions on TCP.
 type tcpPort struct {
 	listener *net.TCPListener
-	unproven chan struct{} // a slot for each unauthenticated connection
+	unproven unproven
 
 	mu       sync.Mutex
 	sessions map[sessionKey]*tcpSession
@@ -48,7 +42,7 @@ func listenTCP(udp *net.UDPAddr) (*net.TCPListener, error) {
 
 // serveTCP accepts sessions on a port, unless the transport is closed.
 func (t *Transport) serveTCP(listener *net.TCPListener) {
-	p := &tcpPort{listener: listener, unproven: make(chan struct{}, maxUnproven), sessions: make(map[sessionKey]*tcpSession)}
+	p := &tcpPort{listener: listener, sessions: make(map[sessionKey]*tcpSession)}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -88,23 +82,23 @@ func (t *Transport) acceptTCP(p *tcpPort) {
 			wait.For(t.ctx, reopenEvery)
 			continue
 		}
-		select {
-		case p.unproven <- struct{}{}:
-			t.group.Go(func() { t.greetTCP(p, conn) }) // this goroutine is in the group
-		default:
+		if evicted := p.unproven.add(conn); evicted != nil {
 			t.stats.refusedPeers.Add(1)
-			_ = conn.Close() // nothing was sent on it
+			_ = evicted.Close() // this ends its handshake
 		}
+		t.group.Go(func() { t.greetTCP(p, conn) }) // this goroutine is in the group
 	}
 }
 
 // greetTCP authenticates a connection and adds it to its session.
 func (t *Transport) greetTCP(p *tcpPort, tcp *net.TCPConn) {
-	defer func() { <-p.unproven }()
 	raw := &gatherConn{Conn: tcp}
 	stop := context.AfterFunc(t.ctx, func() { _ = tcp.SetDeadline(time.Now()) }) // Close does not wait for it
 	defer stop()
-	conn, id, home, err := t.proveTCP(raw)
+	conn, id, home, err := t.proveTCP(p, raw)
+	if !p.unproven.remove(tcp) {
+		return // evicted and closed
+	}
 	if err == nil {
 		err = t.join(p, id, home, raw, conn)
 	}
@@ -115,7 +109,7 @@ func (t *Transport) greetTCP(p *tcpPort, tcp *net.TCPConn) {
 
 // proveTCP completes the handshake, and reads the session ID of the connection and the port at
 // which its dialler accepts connections.
-func (t *Transport) proveTCP(raw *gatherConn) (conn *tls.Conn, id sessionID, home uint16, err error) {
+func (t *Transport) proveTCP(p *tcpPort, raw *gatherConn) (conn *tls.Conn, id sessionID, home uint16, err error) {
 	err = errors.Join(raw.Conn.(*net.TCPConn).SetKeepAliveConfig(acceptedKeepAlive), raw.SetDeadline(time.Now().Add(proveWait)))
 	if err != nil {
 		return nil, id, 0, err
@@ -125,18 +119,22 @@ func (t *Transport) proveTCP(raw *gatherConn) (conn *tls.Conn, id sessionID, hom
 	turns := &turnConn{Conn: raw}
 	proving, done := context.WithTimeout(t.ctx, proveWait)
 	defer done()
-	config := t.serverTLS()
-	choose := config.GetConfigForClient
-	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		spoke = true
+	conn = tls.Server(turns, t.serverTLS(func(hello *tls.ClientHelloInfo) error {
 		if needsTurns(hello.SupportedProtos) {
+			if !p.unproven.admitClient(raw.Conn) {
+				t.stats.refusedPeers.Add(1)
+				return errTooMany
+			}
 			if err := turns.startTurns(proving); err != nil {
-				return nil, err
+				return err
 			}
 		}
-		return choose(hello)
-	}
-	conn = tls.Server(turns, config)
+		if hungUp(raw.Conn) { // otherwise a long queue would be served only to callers that have left
+			return io.EOF
+		}
+		spoke = true
+		return nil
+	}))
 	err = conn.Handshake()
 	turns.stopTurns()
 	var preface [prefaceBytes]byte
@@ -161,7 +159,7 @@ func (t *Transport) proveTCP(raw *gatherConn) (conn *tls.Conn, id sessionID, hom
 // gone reports whether the other side left or was silent, as port scans and health checks do.
 func gone(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, os.ErrDeadlineExceeded) ||
-		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, net.ErrClosed)
+		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ETIMEDOUT) || errors.Is(err, net.ErrClosed)
 }
 
 // join adds a connection to the session that it names. The session begins with its first
@@ -180,8 +178,7 @@ func (t *Transport) join(p *tcpPort, id sessionID, home uint16, raw *gatherConn,
 			p.mu.Unlock()
 			return err
 		}
-		if t.stats.accepted.Add(1) > maxAccepted {
-			t.stats.accepted.Add(-1)
+		if !t.countAccepted() {
 			p.mu.Unlock()
 			return errTooMany
 		}

@@ -62,8 +62,9 @@ type tcpStream struct {
 	first    []byte     // the first record of a chunk
 	outEnded error      // why nothing more can be sent
 
-	leaving atomic.Bool   // the connection is being closed
-	ends    atomic.Uint32 // number of directions that have ended; after the second the connection is closed
+	tentative atomic.Bool   // the other side may still refuse the stream, which must not end the session
+	leaving   atomic.Bool   // the connection is being closed
+	ends      atomic.Uint32 // endIn and endOut: the directions that have ended; with both, the connection is closed
 }
 
 const (
@@ -174,14 +175,14 @@ func (s *tcpStream) awaitClose() {
 	}
 }
 
-// failed converts an error of the connection for the caller. All errors except an exceeded deadline
-// end the session.
+// failed converts an error of the connection for the caller. All errors end the session, except
+// an exceeded deadline and those of a tentative stream.
 func (s *tcpStream) failed(err error) error {
 	switch {
 	case s.session.ctx.Err() != nil:
 	case s.leaving.Load():
 		return errStopped
-	case errors.Is(err, os.ErrDeadlineExceeded):
+	case errors.Is(err, os.ErrDeadlineExceeded), s.tentative.Load():
 		return err
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		s.session.finish(errCut) // for a deliberate end, there would have been a chunk

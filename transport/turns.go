@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"runtime"
 	"slices"
@@ -12,6 +13,10 @@ import (
 // waiting for seconds: leaders miss their heartbeats, and healthy connections look dead.
 var handshakeTurns = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
 
+// newHandshakes lets one new handshake at a time queue for a turn, so that those in progress finish
+// first. Otherwise all would be half done when their time runs out.
+var newHandshakes = make(chan struct{}, 1)
+
 // protoProbe in a dialler's list of protocols marks a check whether the server is alive. It is never negotiated.
 const protoProbe = "manykv-probe"
 
@@ -19,6 +24,24 @@ const protoProbe = "manykv-probe"
 // Neither do probes: a late one would end a connection, and so cause more handshakes.
 func needsTurns(protocols []string) bool {
 	return slices.Contains(protocols, protoClient) && !slices.Contains(protocols, protoProbe)
+}
+
+// awaitQUICTurn makes a client's QUIC handshake wait behind the others. It cannot keep its turn,
+// because quic-go does not show when a handshake waits for the peer.
+func awaitQUICTurn(ctx context.Context, protocols []string) error {
+	if !needsTurns(protocols) {
+		return nil
+	}
+	var c turnConn
+	defer c.stopTurns()
+	return c.startTurns(ctx)
+}
+
+// admitQUIC is awaitQUICTurn for an incoming handshake.
+func admitQUIC(hello *tls.ClientHelloInfo) error {
+	ctx, cancel := context.WithTimeout(hello.Context(), dialWait) // then the dialler has given up
+	defer cancel()
+	return awaitQUICTurn(ctx, hello.SupportedProtos)
 }
 
 // turnConn makes a handshake take turns with others. A turn ends before every read or write, so a slow peer delays
@@ -31,6 +54,12 @@ type turnConn struct {
 
 // startTurns waits for the first turn.
 func (c *turnConn) startTurns(handshake context.Context) error {
+	select {
+	case newHandshakes <- struct{}{}:
+		defer func() { <-newHandshakes }()
+	case <-handshake.Done():
+		return handshake.Err()
+	}
 	c.handshake = handshake
 	return c.awaitTurn()
 }

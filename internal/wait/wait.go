@@ -3,6 +3,7 @@ package wait
 import (
 	"context"
 	"iter"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +18,10 @@ func For(ctx context.Context, d time.Duration) bool {
 		return false
 	}
 }
+
+// Jitter returns a random time from d/2 to d. Callers that fail together and pause for such a time
+// do not retry together.
+func Jitter(d time.Duration) time.Duration { return d - rand.N(d/2+1) }
 
 // Every yields at each tick of a time.Ticker until ctx ends.
 func Every(ctx context.Context, period time.Duration) iter.Seq[time.Time] {

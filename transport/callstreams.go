@@ -1,0 +1,63 @@
+package transport
+
+import (
+	"context"
+	"slices"
+)
+
+// On TCP, every stream costs both sides a TLS handshake. So a connection begins with one call
+// stream, and gets the others only when it is busy. After a fault, all clients reconnect at once,
+// and this keeps their handshakes to one for each node.
+
+// busyReads is the number of reads within one trafficTick that makes a connection busy. A
+// connection to an overloaded node does not reach it.
+const busyReads = 100
+
+// callStreams returns the connection's call streams, which the caller must not change.
+func (d *outboundConn) callStreams() []*callStream {
+	if streams := d.calls.Load(); streams != nil {
+		return *streams
+	}
+	return nil
+}
+
+// callOn selects a stream, round robin.
+func (d *outboundConn) callOn() *callStream {
+	streams := d.callStreams()
+	return streams[d.turn.Add(1)%uint32(len(streams))]
+}
+
+// addCallStreams starts to use streams for calls. The welcome of the first one must have been read.
+// Only one goroutine at a time may call it.
+func (d *outboundConn) addCallStreams(streams ...stream) {
+	all := slices.Clone(d.callStreams())
+	d.live.Add(int32(len(streams)))
+	for i, s := range streams {
+		c := newCallStream(d, s, i == 0)
+		d.write(c.out, s)
+		d.t.group.Go(c.read)
+		all = append(all, c)
+	}
+	d.calls.Store(&all)
+}
+
+// widen opens the remaining call streams of a TCP connection. It stops at the first failure, which
+// does not harm the connection: for example, a certificate may have expired since it was made.
+func (d *outboundConn) widen() {
+	ctx, cancel := context.WithTimeout(d.session.Context(), maxDialWait)
+	defer cancel()
+	for len(d.callStreams()) < callStreams && d.alive() {
+		opened, err := d.openStream(ctx, streamCall)
+		if err != nil {
+			return
+		}
+		s := opened.(*tcpStream)
+		s.tentative.Store(true)
+		if awaitWelcome(ctx, s, streamCall) != nil {
+			s.reset(resetPlain)
+			return
+		}
+		s.tentative.Store(false)
+		d.addCallStreams(s)
+	}
+}

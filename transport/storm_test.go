@@ -1,0 +1,193 @@
+package transport
+
+import (
+	"context"
+	"crypto"
+	"crypto/tls"
+	"io"
+	"net"
+	"runtime"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// After a fault, all clients connect again while the nodes are slow. These tests count the handshakes
+// that this costs: each extra one makes the nodes slower still.
+
+// handshakes counts the TLS handshakes for which a node has signed.
+func handshakes(n *Transport) *atomic.Int64 {
+	creds, count := *n.creds.Load(), new(atomic.Int64)
+	creds.cert.PrivateKey = countingSigner{creds.cert.PrivateKey.(crypto.Signer), count}
+	n.creds.Store(&creds)
+	return count
+}
+
+type countingSigner struct {
+	crypto.Signer
+	count *atomic.Int64
+}
+
+func (s countingSigner) Sign(random io.Reader, digest []byte, o crypto.SignerOpts) ([]byte, error) {
+	s.count.Add(1)
+	return s.Signer.Sign(random, digest, o)
+}
+
+// wantHandshakes expects a scenario to cost so many handshakes in one of a few attempts. A stall of
+// the machine may add some.
+func wantHandshakes(t *testing.T, want int64, scenario func() int64) {
+	t.Helper()
+	var got []int64
+	for range 5 {
+		if got = append(got, scenario()); got[len(got)-1] == want {
+			return
+		}
+	}
+	t.Errorf("got %v handshakes, want %d", got, want)
+}
+
+func TestAClientNeedsOneHandshakeWithASlowNode(t *testing.T) {
+	onlyAuto(t)
+	wantHandshakes(t, 1, func() int64 {
+		w := newTown(t, "a")
+		n1, c := w.node("n1"), w.client("c1")
+		connect(t, c, "n1")
+		count := handshakes(n1)
+		l, err := c.linkTo(forCalls, "n1")
+		must(t, err)
+		time.AfterFunc(dialWait, takeAllTurns(t))
+		l.up().end(codeClosed, "a fault")
+		connect(t, c, "n1")
+		eventually(t, "the client uses TCP", func() bool { return c.CarrierTo("n1") == CarrierTCP })
+		return count.Load()
+	})
+}
+
+func TestASlowCallCostsNoHandshake(t *testing.T) {
+	t.Parallel()
+	wantHandshakes(t, 0, func() int64 {
+		w := newSteadyTown(t, "a")
+		n1 := w.node("n1", func(c *Config) {
+			c.Handle = func(_ context.Context, _ Identity, _ byte, req []byte) ([]byte, error) {
+				time.Sleep(time.Duration(len(req)) * trafficTick)
+				return nil, nil
+			}
+		})
+		c := w.client("c1")
+		_, err := c.Call(testContext(t), "n1", 1, nil)
+		must(t, err)
+		count := handshakes(n1)
+		_, err = c.Call(testContext(t), "n1", 1, fill(3))
+		must(t, err)
+		return count.Load()
+	})
+}
+
+func TestAHandshakeWhoseCallerHasLeftIsDropped(t *testing.T) {
+	onlyAuto(t)
+	w := newTown(t, "a")
+	n1, c := w.node("n1"), w.client("c1")
+	count, release := handshakes(n1), takeAllTurns(t)
+	conn, err := net.Dial("tcp", n1.Addr().String())
+	must(t, err)
+	if hungUp(conn) {
+		t.Error("an open connection counts as closed")
+	}
+	go func() { _ = tls.Client(conn, c.creds.Load().client([]string{protoClient}, "n1")).Handshake() }()
+	queued := func(want int) func() bool {
+		return func() bool {
+			n1.tcp.unproven.mu.Lock()
+			defer n1.tcp.unproven.mu.Unlock()
+			return n1.tcp.unproven.clients == want
+		}
+	}
+	eventually(t, "the handshake waits for its turn", queued(1))
+	must(t, conn.Close())
+	release()
+	eventually(t, "the handshake ends", queued(0))
+	if n := count.Load(); n != 0 && runtime.GOOS == "linux" {
+		t.Errorf("the node has signed %d handshakes, want none", n)
+	}
+}
+
+func TestSilentConnectionsDoNotLockOutANode(t *testing.T) {
+	w := newTown(t, "a")
+	w.carrier = CarrierTCP
+	n1, n2 := w.node("n1"), w.node("n2")
+	for range maxUnproven {
+		conn, _ := net.Pipe()
+		n1.tcp.unproven.add(conn)
+	}
+	connect(t, n2, "n1")
+}
+
+func TestClientsLeaveRoomForNodes(t *testing.T) {
+	var u unproven
+	add := func() (conn, evicted net.Conn) {
+		conn, _ = net.Pipe()
+		return conn, u.add(conn)
+	}
+	for i := range maxUnprovenClients + 1 {
+		conn, _ := add()
+		if admitted := u.admitClient(conn); admitted != (i < maxUnprovenClients) {
+			t.Fatalf("client %d: admitted = %v", i, admitted)
+		} else if !admitted {
+			u.remove(conn)
+		}
+	}
+	oldest, _ := add()
+	for range maxUnproven - maxUnprovenClients - 1 {
+		if _, evicted := add(); evicted != nil {
+			t.Fatal("a connection was evicted below the limit")
+		}
+	}
+	if _, evicted := add(); evicted != oldest {
+		t.Error("at the limit, another connection was evicted than the oldest that is not a client's")
+	}
+	if u.admitClient(oldest) || u.remove(oldest) || len(u.conns) != maxUnproven {
+		t.Error("an evicted connection is still counted")
+	}
+}
+
+func TestOnlyBusyConnectionsHaveSeveralStreams(t *testing.T) {
+	onlyAuto(t)
+	w := newSteadyTown(t, "a")
+	w.node("n1")
+	c := w.client("c1")
+	l, err := c.linkTo(forCalls, "n1")
+	must(t, err)
+	conn, err := l.get(testContext(t))
+	must(t, err)
+	if n := len(conn.callStreams()); n != 1 {
+		t.Errorf("a new connection has %d call streams, want 1", n)
+	}
+	eventually(t, "a busy connection has all streams", func() bool {
+		for range busyReads {
+			_, err := c.Call(testContext(t), "n1", 1, nil)
+			must(t, err)
+		}
+		return len(conn.callStreams()) == callStreams
+	})
+}
+
+// A connection outlives its certificate, even if it becomes busy later.
+func TestARefusedStreamDoesNotEndItsConnection(t *testing.T) {
+	onlyAuto(t)
+	ca := newCA(t, "one")
+	node, user := newOffice(t, RoleNode, "n1"), newOffice(t, RoleClient, "c1")
+	node.put(node.issue(ca, time.Hour), ca)
+	user.put(user.issue(ca, time.Hour), ca)
+	w := newSteadyTown(t, "a")
+	n1, c := w.node("n1", node.use), w.client("c1", user.use)
+	l, err := c.linkTo(forCalls, "n1")
+	must(t, err)
+	conn, err := l.get(testContext(t))
+	must(t, err)
+	user.endSoon(c, ca)
+	ended(t, c)
+	conn.widen()
+	eventually(t, "the node refuses the stream", func() bool { return n1.Stats().RefusedPeers == 1 })
+	if _, err := conn.callOn().call(testContext(t), 1, nil); err != nil || len(conn.callStreams()) != 1 {
+		t.Errorf("a call on the connection, which has %d streams: %v", len(conn.callStreams()), err)
+	}
+}
