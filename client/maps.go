@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -42,14 +43,14 @@ func (c *Client) firstMap(ctx context.Context) error {
 			c.coord.UseMap(m)
 			return nil
 		case errors.Is(err, transport.ErrIdentity):
-			if !errors.As(err, new(partlyRejected)) || time.Since(began) > rejectedWait || !wait.For(ctx, retryPause) {
+			if !errors.As(err, new(partlyRejected)) || time.Since(began) > rejectedWait || !wait.For(ctx, wait.Jitter(retryPause)) {
 				return fmt.Errorf("%w: %w", kv.ErrAccessDenied, err)
 			}
 			continue
 		case errorRank(err) == 0 && !errors.As(err, new(*transport.RemoteError)):
 			err = fmt.Errorf("%w at %s: %w", ErrNoAnswer, strings.Join(c.cfg.Addrs, ", "), err)
 		}
-		if !wait.For(ctx, retryPause) {
+		if !wait.For(ctx, wait.Jitter(retryPause)) {
 			return fmt.Errorf("%w: %w", kv.ErrUnavailable, err)
 		}
 	}
@@ -71,7 +72,8 @@ func (c *Client) refreshMap(ctx context.Context, epoch uint64) (*sharding.Map, e
 	return c.fetchMap(ctx, epoch)
 }
 
-// fetchMap asks the configured addresses and the nodes of the current map in parallel. It returns
+// fetchMap asks the configured addresses and the nodes of the current map in parallel. One of them
+// gets a head start, which usually saves the handshakes with all others. fetchMap returns
 // the first newer map, or nil as soon as a majority of them, or every node that answers, has none.
 // It returns the most informative error: first a rejected certificate, then the error of a node
 // without a map, then the last one.
@@ -85,9 +87,18 @@ func (c *Client) fetchMap(ctx context.Context, epoch uint64) (*sharding.Map, err
 	}
 	addrs := c.mapAddrs()
 	answers := make(chan answer, len(addrs))
+	first := c.firstToAsk(len(addrs))
+	headStart, endHeadStart := context.WithTimeout(ctx, connectWait)
+	defer endHeadStart()
 	for i, addr := range addrs {
 		go func() {
+			if i != first {
+				<-headStart.Done()
+			}
 			m, err := c.askMap(ctx, addr, epoch)
+			if m == nil {
+				endHeadStart()
+			}
 			answers <- answer{i, m, err}
 		}()
 	}
@@ -122,6 +133,15 @@ func (c *Client) fetchMap(ctx context.Context, epoch uint64) (*sharding.Map, err
 		err = partlyRejected{err}
 	}
 	return nil, err
+}
+
+// firstToAsk returns which of n addresses is asked first: the one that coordinates the client's
+// calls, or a random one, so that new clients do not all use the same node.
+func (c *Client) firstToAsk(n int) int {
+	if c.cfg.Through {
+		return int(c.lastAnswered.Load())
+	}
+	return rand.N(n)
 }
 
 // askTimeout bounds the wait for a node that hangs, because another one may have a map by then.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
@@ -68,7 +69,7 @@ func (c *Coordinator) refreshOnce() {
 	if c.Map() != before {
 		r.pause = firstRefreshPause
 	}
-	time.AfterFunc(r.pause/2+rand.N(r.pause/2), func() {
+	time.AfterFunc(wait.Jitter(r.pause), func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if r.running = r.again; r.running {
