@@ -13,6 +13,8 @@
 // (promise.go). If the log shows entries before they are durable, Raft gets no message that relies
 // on them until they are (synced.go).
 //
+// Heartbeats and election requests overtake the entries that wait for a replica.
+//
 // It does not guarantee delivery: a message may be lost, and Raft repeats it. It refuses messages
 // whose source does not match the sender's certificate, and messages to another server, such as the
 // one that had this node's name before its disk was replaced. It also refuses snapshots beyond its

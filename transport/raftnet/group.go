@@ -19,6 +19,7 @@ type Group struct {
 	shard    uint32
 	consumer chan raft.RPC // read by Raft; unbuffered, since the inbox is the queue
 	inbox    chan inbound
+	urgent   chan inbound // heartbeats and election requests, which overtake the inbox
 	inboxed  atomic.Int64 // bytes in the inbox
 	abstains atomic.Bool  // see Net.Newcomer
 	promise  promise
@@ -51,12 +52,20 @@ type inbound struct {
 	size    int
 }
 
+// isUrgent reports whether a request keeps or elects a leader. Behind entries, each of which waits
+// for the disk, it would time out and cause another election.
+func (in inbound) isUrgent() bool {
+	req, ok := in.command.(*raft.AppendEntriesRequest)
+	return electoral(in.kind) || ok && heartbeat(req)
+}
+
 func newGroup(n *Net, shard uint32) *Group {
 	g := &Group{
 		net:       n,
 		shard:     shard,
 		consumer:  make(chan raft.RPC),
 		inbox:     make(chan inbound, inboxMessages),
+		urgent:    make(chan inbound, inboxMessages),
 		stop:      make(chan struct{}),
 		calls:     make(map[uint64]*call),
 		committed: make(map[raft.ServerAddress]uint64),
@@ -221,9 +230,13 @@ func (g *Group) accept(in inbound) {
 		g.reply(in, raft.RPCResponse{Error: errResigned}) // at once: the leader accepts no proposals until then
 		return
 	}
-	if held := g.inboxed.Add(int64(in.size)); held <= inboxBytes {
+	queue := g.inbox
+	if in.isUrgent() {
+		queue = g.urgent
+	}
+	if held := g.inboxed.Add(int64(in.size)); held <= inboxBytes || in.isUrgent() {
 		select {
-		case g.inbox <- in:
+		case queue <- in:
 			return
 		default:
 		}
@@ -232,14 +245,27 @@ func (g *Group) accept(in inbound) {
 	g.net.count.inboxFull.Add(1)
 }
 
+// next waits for the next request, urgent ones first. It returns false if the group ends.
+func (g *Group) next() (in inbound, ok bool) {
+	select {
+	case in = <-g.urgent:
+	default:
+		select {
+		case in = <-g.urgent:
+		case in = <-g.inbox:
+		case <-g.stop:
+			return in, false
+		}
+	}
+	g.inboxed.Add(-int64(in.size))
+	return in, true
+}
+
 // serve passes requests to Raft one by one, as Raft's main loop takes them, and queues the answers.
 func (g *Group) serve() {
 	for {
-		var in inbound
-		select {
-		case in = <-g.inbox:
-			g.inboxed.Add(-int64(in.size))
-		case <-g.stop:
+		in, ok := g.next()
+		if !ok {
 			return
 		}
 		if req, ok := in.command.(*raft.AppendEntriesRequest); ok {

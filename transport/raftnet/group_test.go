@@ -219,6 +219,29 @@ func TestInboxIsBounded(t *testing.T) {
 	}
 }
 
+// A follower whose disk is slow has many entries waiting.
+func TestHeartbeatsAndVotesOvertakeEntries(t *testing.T) {
+	inPair(t, func(t *testing.T, p *pair) {
+		time.Sleep(PromiseTime)
+		answerAll(p.g2, func(command any) (any, error) {
+			if req, ok := command.(*raft.AppendEntriesRequest); ok && len(req.Entries) > 0 {
+				time.Sleep(100 * time.Millisecond)
+			}
+			return follower("n2")(command)
+		})
+		for range mostInFlight {
+			p.n2.Receive(identity("n1"), frameOf(server("n1"), server("n2"), record{shard: 1}, entries("n1", 0, 1, 1)))
+		}
+		if _, err := p.append(beat("n1")); err != nil {
+			t.Errorf("heartbeat: %v", err)
+		}
+		if _, err := p.vote(); err != nil {
+			t.Errorf("vote: %v", err)
+		}
+		time.Sleep(time.Minute)
+	})
+}
+
 func TestCloseEndsCalls(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		pipe, err := p.g1.AppendEntriesPipeline("", server("n2"))

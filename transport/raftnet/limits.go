@@ -13,9 +13,9 @@ const (
 	// that a follower that went away and returned costs one delayed call: Raft's back-off after
 	// failed calls grows to 10.24 s.
 	appendTimeout = 2 * time.Second
-	// voteTimeout is the election time-out: by then the candidate has begun another election and no
-	// longer reads the answer.
-	voteTimeout = time.Second
+	// voteTimeout is the longest election time-out: by then the candidate has begun another election
+	// and no longer reads the answer.
+	voteTimeout = 2 * time.Second
 	// timeoutNowTimeout is the election time-out, after which Raft gives up the leadership transfer
 	// that waits for the answer.
 	timeoutNowTimeout = time.Second
