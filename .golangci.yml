@@ -609,6 +609,7 @@ linters:
           files: ["${config-path}/coordinator/**"]
           allow:
             - github.com/manykv/manykv/internal/group$
+            - github.com/manykv/manykv/internal/wait$
             - github.com/manykv/manykv/jepsen/failpoint$
             - github.com/manykv/manykv/coordinator
             - github.com/manykv/manykv/kv$
@@ -618,7 +619,7 @@ linters:
             - github.com/manykv/manykv/transport/pki$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: coordinator → kv, sharding, transport
+              desc: coordinator → internal/group, internal/wait, kv, sharding, transport
         fsm:
           list-mode: lax
           files: ["${config-path}/fsm/**"]
@@ -641,10 +642,11 @@ linters:
             - github.com/manykv/manykv/jepsen/seededbug$
             - github.com/manykv/manykv/raftlog$
             - github.com/manykv/manykv/internal/durable$
+            - github.com/manykv/manykv/internal/group$
             - github.com/manykv/manykv/kv$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: raftlog → internal/durable, kv
+              desc: raftlog → internal/durable, internal/group, kv
         raftlog-tests:
           list-mode: lax
           files: ["${config-path}/raftlog/*_test.go"]

@@ -5,7 +5,8 @@
 // journal, so concurrent calls cost one record and one sync; a single call does not wait for
 // others. Acknowledged entries survive a crash, and every frame has a checksum. A term and the
 // candidate voted for are one record, so a new term never appears next to an old candidate
-// (hashicorp/raft#661). Both are kept when a replica leaves. A replica that returns does not see
+// (hashicorp/raft#661). Both are kept when a replica leaves. Concurrent votes share their syncs, too.
+// A replica that returns does not see
 // the entries of its previous generation. After Reclaim, the journal is at most half as large as
 // Config.JournalBytes, or 5/4 of what raft keeps if that is more.
 //

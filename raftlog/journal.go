@@ -123,24 +123,27 @@ func errorsOnly(logger *slog.Logger) hclog.Logger {
 	})
 }
 
-// openBolt opens the bbolt file at path. It creates a new file under another name first: if bbolt
+// openBolt opens the bbolt journal at path.
+func openBolt(path string) (*raftboltdb.BoltStore, error) {
+	if err := prepareBolt(path); err != nil {
+		return nil, err
+	}
+	return openBoltFile(path)
+}
+
+// prepareBolt makes a bbolt file ready to be opened. It creates a new file under another name first: if bbolt
 // crashes while it writes its first pages, it can neither open the file nor tell it from a damaged
 // one (bbolt#567). An existing file is renewed before it is read, for the reason given at openWAL.
-func openBolt(path string) (*raftboltdb.BoltStore, error) {
+func prepareBolt(path string) error {
 	_, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if err := makeBolt(path); err != nil {
-			return nil, err
-		}
+		return makeBolt(path)
 	case err != nil:
-		return nil, err
+		return err
 	default:
-		if err := rewrite(path); err != nil {
-			return nil, err
-		}
+		return rewrite(path)
 	}
-	return openBoltFile(path)
 }
 
 func makeBolt(path string) error {
@@ -162,11 +165,15 @@ func makeBolt(path string) error {
 }
 
 func openBoltFile(path string) (*raftboltdb.BoltStore, error) {
-	return raftboltdb.New(raftboltdb.Options{Path: path, NoSync: seededbug.On(seededbug.VotesNotSynced), BoltOptions: &bbolt.Options{
+	return raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions()})
+}
+
+func boltOptions() *bbolt.Options {
+	return &bbolt.Options{
 		Timeout:        boltLockWait,
 		NoFreelistSync: true, // writing the freelist can cost more than the data
 		FreelistType:   bbolt.FreelistMapType,
-	}})
+	}
 }
 
 // makeDir creates dir and makes its name, and its parent's, durable.

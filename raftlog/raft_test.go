@@ -94,8 +94,8 @@ const (
 	raftShards = 3
 )
 
-// group is one Raft group over all nodes.
-type group struct {
+// testGroup is one Raft group over all nodes.
+type testGroup struct {
 	shard     uint32
 	rafts     [raftNodes]*raft.Raft
 	machines  [raftNodes]*recorder
@@ -132,7 +132,7 @@ func (n *node) close(t *testing.T) {
 }
 
 // start starts the replica of g on node i, which has an empty state machine.
-func (g *group) start(t *testing.T, i int, n *node, bootstrap bool) {
+func (g *testGroup) start(t *testing.T, i int, n *node, bootstrap bool) {
 	t.Helper()
 	cfg := raft.DefaultConfig()
 	cfg.LocalID = raft.ServerID(fmt.Sprint("node-", i))
@@ -163,7 +163,7 @@ func (g *group) start(t *testing.T, i int, n *node, bootstrap bool) {
 }
 
 // stop stops the replica on node i and cuts its network.
-func (g *group) stop(t *testing.T, i int) {
+func (g *testGroup) stop(t *testing.T, i int) {
 	t.Helper()
 	if err := g.rafts[i].Shutdown().Error(); err != nil {
 		t.Fatal(err)
@@ -178,7 +178,7 @@ func (g *group) stop(t *testing.T, i int) {
 }
 
 // connect joins the transport of node i to the others, which a shut down raft closed.
-func (g *group) connect(i int) {
+func (g *testGroup) connect(i int) {
 	_, g.trans[i] = raft.NewInmemTransport(raft.ServerAddress(fmt.Sprint("node-", i)))
 	for j := range raftNodes {
 		if j != i && g.trans[j] != nil {
@@ -189,7 +189,7 @@ func (g *group) connect(i int) {
 }
 
 // apply commits n commands through whoever leads.
-func (g *group) apply(t *testing.T, n int) {
+func (g *testGroup) apply(t *testing.T, n int) {
 	t.Helper()
 	deadline := make(chan struct{})
 	defer time.AfterFunc(patience, func() { close(deadline) }).Stop()
@@ -227,7 +227,7 @@ func (g *group) apply(t *testing.T, n int) {
 
 // reclaim takes snapshots of all groups on node i, except of the first, which
 // frees nothing, and reclaims what raft freed.
-func (n *node) reclaim(t *testing.T, i int, groups []*group) {
+func (n *node) reclaim(t *testing.T, i int, groups []*testGroup) {
 	t.Helper()
 	for _, g := range groups[1:] {
 		if err := g.rafts[i].Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
@@ -249,9 +249,9 @@ func TestRaftRunsOnIt(t *testing.T) {
 		nodes[i] = &node{dir: t.TempDir()}
 		nodes[i].open(t)
 	}
-	var groups []*group
+	var groups []*testGroup
 	for shard := range uint32(raftShards) {
-		g := &group{shard: shard + 1, leaders: make(chan raft.Observation, 64)}
+		g := &testGroup{shard: shard + 1, leaders: make(chan raft.Observation, 64)}
 		groups = append(groups, g)
 		for i := range nodes {
 			g.connect(i)

@@ -44,12 +44,14 @@ func (simMeta) Close() error                     { return nil }
 // simStable is the file of the votes on a simDisk.
 type simStable struct{ disk *simDisk }
 
-func (s simStable) Set(key, value []byte) error {
+func (s simStable) Set(values []stableValue) error {
 	s.disk.mu.Lock()
 	defer s.disk.mu.Unlock()
 	made, err := s.disk.step("vote")
 	if made {
-		s.disk.votes[string(key)] = slices.Clone(value)
+		for _, v := range values {
+			s.disk.votes[string(v.key)] = slices.Clone(v.value)
+		}
 	}
 	return err
 }

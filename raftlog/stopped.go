@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"runtime/debug"
 
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 )
 
@@ -27,11 +26,10 @@ func StoreIn(dir string) (string, error) {
 // ReadVotes opens the vote file of a stopped node without changing it. Any damage in it is an
 // error.
 func ReadVotes(path string) (*Votes, error) {
-	options := &bbolt.Options{ReadOnly: true, Timeout: boltLockWait}
-	if err := verifyVotes(path, options); err != nil {
+	if err := verifyVotes(path, &bbolt.Options{ReadOnly: true, Timeout: boltLockWait}); err != nil {
 		return nil, fmt.Errorf("raftlog: read votes %s: %w", path, err)
 	}
-	store, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options})
+	store, err := openVoteFile(path, true)
 	if err != nil {
 		return nil, fmt.Errorf("raftlog: read votes %s: %w", path, err)
 	}

@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
+	"github.com/manykv/manykv/internal/group"
 	"github.com/manykv/manykv/jepsen/failpoint"
 )
 
@@ -50,10 +52,10 @@ type VotesConfig struct {
 	Fatal func(error)
 }
 
-// stable is the store behind Votes. Set returns once the value is durable. Get returns
+// stable is the store behind Votes. Set returns once all values are durable. Get returns
 // raftboltdb.ErrKeyNotFound for a missing key.
 type stable interface {
-	Set(key, value []byte) error
+	Set(values []stableValue) error
 	Get(key []byte) ([]byte, error)
 	io.Closer
 }
@@ -63,6 +65,10 @@ type stable interface {
 type Votes struct {
 	store stable
 	fail  *failStop
+
+	// When a node returns, all its shards hold elections at once. If each vote had its own syncs, the
+	// last ones would arrive after the election time-out, and so would those of the next election.
+	writes group.Group[struct{}, stableValue, struct{}]
 
 	write  sync.Mutex // one write at a time, as failStop requires; bbolt has one writer anyway
 	closed bool       // guarded by write
@@ -82,7 +88,10 @@ func OpenVotes(cfg VotesConfig) (*Votes, error) {
 	if err := makeDir(filepath.Dir(cfg.Path)); err != nil {
 		return nil, fmt.Errorf("raftlog: votes: %w", err)
 	}
-	store, err := openBolt(cfg.Path)
+	if err := prepareBolt(cfg.Path); err != nil {
+		return nil, fmt.Errorf("raftlog: open votes %s: %w", cfg.Path, err)
+	}
+	store, err := openVoteFile(cfg.Path, false)
 	if err != nil {
 		return nil, fmt.Errorf("raftlog: open votes %s: %w", cfg.Path, err)
 	}
@@ -90,7 +99,12 @@ func OpenVotes(cfg VotesConfig) (*Votes, error) {
 }
 
 func startVotes(store stable, fatal func(error)) *Votes {
-	return &Votes{store: store, fail: newFailStop(fatal), shards: make(map[uint32]*ShardVotes)}
+	v := &Votes{store: store, fail: newFailStop(fatal), shards: make(map[uint32]*ShardVotes)}
+	v.writes.AtOnce = 1
+	v.writes.Run = func(_ context.Context, _ struct{}, values []stableValue, _ bool) ([]struct{}, error) {
+		return make([]struct{}, len(values)), v.commit(values)
+	}
+	return v
 }
 
 // Close waits for a running write and closes the file. Further calls return the
@@ -121,6 +135,12 @@ func (v *Votes) set(key, payload []byte) error {
 	if len(payload) > maxStableBytes {
 		return fmt.Errorf("raftlog: votes: got a value of %d bytes, want at most %d", len(payload), maxStableBytes)
 	}
+	_, err := v.writes.Do(context.Background(), struct{}{}, stableValue{key, sealValue(key, payload)}, 0)
+	return err
+}
+
+// commit makes values durable.
+func (v *Votes) commit(values []stableValue) error {
 	v.write.Lock()
 	defer v.write.Unlock()
 	if v.closed {
@@ -128,7 +148,7 @@ func (v *Votes) set(key, payload []byte) error {
 	}
 	failpoint.Point(crashVoteWrite)
 	err := v.fail.guard(func() error {
-		if err := v.store.Set(key, sealValue(key, payload)); err != nil {
+		if err := v.store.Set(values); err != nil {
 			return fmt.Errorf("raftlog: write votes: %w", err)
 		}
 		return nil

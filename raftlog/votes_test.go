@@ -23,14 +23,16 @@ type memStable struct {
 
 func newMemStable() *memStable { return &memStable{values: make(map[string][]byte)} }
 
-func (m *memStable) Set(key, value []byte) error {
+func (m *memStable) Set(values []stableValue) error {
 	m.writes++
 	if m.write != nil {
 		if err := m.write(); err != nil {
 			return err
 		}
 	}
-	m.values[string(key)] = bytes.Clone(value)
+	for _, v := range values {
+		m.values[string(v.key)] = bytes.Clone(v.value)
+	}
 	return nil
 }
 
@@ -263,6 +265,57 @@ func TestVotesHungWrite(t *testing.T) {
 		}
 		mustClose(t, v)
 	})
+}
+
+// With a sync for each vote, most of these would miss their election.
+func TestVotesOfAllShardsShareSyncs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const shards, syncTime = 256, 20 * time.Millisecond
+		m := newMemStable()
+		m.write = func() error { time.Sleep(syncTime); return nil }
+		v := startVotes(m, noFatal(t))
+		began := time.Now()
+		var all sync.WaitGroup
+		for shard := range uint32(shards) {
+			all.Go(func() {
+				if err := v.Shard(shard).Set([]byte("k"), []byte{byte(shard)}); err != nil {
+					t.Error(err)
+				}
+				if time.Since(began) < syncTime {
+					t.Errorf("shard %d did not wait for a sync", shard)
+				}
+			})
+		}
+		all.Wait()
+		if took := time.Since(began); took != 2*syncTime {
+			t.Errorf("%d votes took %v, want two syncs of %v", shards, took, syncTime)
+		}
+		for shard := range uint32(shards) {
+			if got, err := v.Shard(shard).Get([]byte("k")); err != nil || !bytes.Equal(got, []byte{byte(shard)}) {
+				t.Errorf("shard %d has %v, %v", shard, got, err)
+			}
+		}
+		mustClose(t, v)
+	})
+}
+
+// Released versions use the vote file through raft-boltdb, also after a downgrade.
+func TestVoteFileHasTheFormatOfRaftBoltDB(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "votes.db")
+	library, err := openBolt(path)
+	must(t, err)
+	must(t, errors.Join(library.Set([]byte("old"), []byte("1")), library.Close()))
+	ours, err := openVoteFile(path, false)
+	must(t, err)
+	old, err := ours.Get([]byte("old"))
+	must(t, errors.Join(err, ours.Set([]stableValue{{[]byte("new"), old}}), ours.Close()))
+	library, err = openBolt(path)
+	must(t, err)
+	got, err := library.Get([]byte("new"))
+	must(t, errors.Join(err, library.Close()))
+	if string(got) != "1" {
+		t.Errorf("got %q, want 1", got)
+	}
 }
 
 func TestVotesAfterClose(t *testing.T) {
