@@ -8,6 +8,8 @@
 //     unknown.
 //   - The size of answers is limited: callers ask for the rest.
 //   - Calls over the node's budget are refused, and do nothing.
+//   - A crowd of requests does not delay heartbeats and votes, and those whose callers have left are
+//     dropped before they begin (turnstile.go).
 //
 // The path of a request for parts:
 //

@@ -11,6 +11,10 @@ import (
 
 // Serve serves a batch, this node's parts of one, a list or a watch.
 func (s *Server) Serve(ctx context.Context, method byte, request []byte) ([]byte, error) {
+	if err := s.turnstile.enter(ctx); err != nil {
+		return nil, err
+	}
+	defer s.turnstile.leave()
 	switch method {
 	case wire.MethodRead:
 		level, inner, request, err := wire.DecodeRead(request)

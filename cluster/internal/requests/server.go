@@ -59,12 +59,13 @@ type Replica interface {
 
 // Server serves this node's parts of batches, lists, watches and the scans of backups.
 type Server struct {
-	cfg     Config
-	slow    *rate.Limiter // limits log lines about slow requests
-	watches *watchPace
-	scans   scans
-	indexes indexRequests
-	ages    sync.Map // Replica → *freshness
+	cfg       Config
+	slow      *rate.Limiter // limits log lines about slow requests
+	watches   *watchPace
+	turnstile turnstile
+	scans     scans
+	indexes   indexRequests
+	ages      sync.Map // Replica → *freshness
 
 	bytesPerKey atomic.Int32 // in the last answer to a get-many
 
@@ -76,6 +77,7 @@ type Server struct {
 // New returns a Server. Run must be running while it serves requests.
 func New(cfg Config) *Server {
 	s := &Server{cfg: cfg, slow: rate.NewLimiter(slowPerSecond, slowAtOnce), watches: newWatchPace(), mapUpdated: cfg.Peers.Updates()}
+	s.turnstile.turns = make(chan struct{}, turnsAtOnce)
 	s.indexes.Run, s.indexes.AtOnce, s.indexes.Patience = s.requestIndexes, 1, indexPatience
 	return s
 }

@@ -1,0 +1,50 @@
+package requests
+
+import (
+	"context"
+	"runtime"
+	"sync/atomic"
+
+	"github.com/manykv/manykv/transport"
+)
+
+// Go has no priorities: a heartbeat passes several goroutines, and each waits behind all that are
+// ready to run. A thousand requests that arrive together would delay it past the election time-out.
+// So when many requests are in progress, new ones begin a few at a time, each after the goroutines
+// that were ready before it. The others wait outside the scheduler's queue, where they delay nobody.
+
+const (
+	// crowd is the number of requests in progress up to which new ones begin at once.
+	crowd = 64
+	// turnsAtOnce is how many requests begin for each pass through the scheduler's queue.
+	turnsAtOnce = 16
+)
+
+// errCallerLeft is the answer to a request that was dropped. Its code says that nothing was done.
+var errCallerLeft = &transport.RemoteError{Code: transport.CodeRefused, Message: "the request's time ran out before the node could begin it"}
+
+// turnstile lets requests begin.
+type turnstile struct {
+	inside atomic.Int64  // requests between enter and leave
+	turns  chan struct{} // has a value for each request that waits in the scheduler's queue
+}
+
+// enter waits until a request may begin. It returns errCallerLeft if ctx has ended by then;
+// otherwise leave must follow.
+func (t *turnstile) enter(ctx context.Context) error {
+	if t.inside.Add(1) > crowd {
+		select {
+		case t.turns <- struct{}{}:
+			runtime.Gosched()
+			<-t.turns
+		case <-ctx.Done():
+		}
+	}
+	if ctx.Err() != nil {
+		t.leave()
+		return errCallerLeft
+	}
+	return nil
+}
+
+func (t *turnstile) leave() { t.inside.Add(-1) }
