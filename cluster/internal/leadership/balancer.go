@@ -38,6 +38,7 @@ type Balancer struct {
 
 	// Only TransferLeadership uses the fields below.
 	led       map[sharding.Shard]ledShard
+	unrest    unrest
 	unsettled map[raft.ServerID]time.Time // servers that may not lead yet, and when to ask them again
 
 	redirected atomic.Int64 // when this node last redirected a caller to another leader, in Unix nanoseconds
@@ -46,7 +47,10 @@ type Balancer struct {
 
 // New returns a balancer. It has no goroutines.
 func New(cfg Config) *Balancer {
-	return &Balancer{cfg: cfg, led: make(map[sharding.Shard]ledShard), unsettled: make(map[raft.ServerID]time.Time)}
+	return &Balancer{
+		cfg: cfg, led: make(map[sharding.Shard]ledShard), unsettled: make(map[raft.ServerID]time.Time),
+		unrest: unrest{seen: make(map[sharding.Shard]reign)},
+	}
 }
 
 func (b *Balancer) self() raft.ServerID { return b.cfg.Peers.Self().Server }
@@ -82,15 +86,19 @@ type ledShard struct {
 }
 
 // TransferLeadership transfers the leadership of one shard to the node that the map lists first, if
-// that node is settled and has caught up. It waits for the transfer, so there is only one at a
-// time.
+// that node is settled and has caught up, and the cluster is calm. It waits for the transfer, so there
+// is only one at a time.
 func (b *Balancer) TransferLeadership(ctx context.Context) {
 	m := b.cfg.Peers.Map()
 	if m == nil || b.stopping.Load() {
 		return
 	}
-	now := time.Now()
-	for _, r := range b.cfg.Replicas.All() {
+	now, replicas := time.Now(), b.cfg.Replicas.All()
+	for _, r := range replicas {
+		want, _ := shouldLead(m, r.Shard(), nil)
+		b.unrest.observe(now, r.Shard(), reign{r.State().Term, r.Leader()}, datadir.NodeOf(want))
+	}
+	for _, r := range replicas {
 		state, leading := b.led[r.Shard()]
 		switch {
 		case !r.Leads():
@@ -99,7 +107,7 @@ func (b *Balancer) TransferLeadership(ctx context.Context) {
 		case !leading:
 			b.led[r.Shard()] = ledShard{since: now}
 			continue
-		case now.Sub(state.since) < minLeaderAge || now.Before(state.next):
+		case now.Sub(state.since) < minLeaderAge || now.Before(state.next) || !b.unrest.calm(now):
 			continue
 		}
 		want, ok := shouldLead(m, r.Shard(), r.Voters())
@@ -116,7 +124,8 @@ func (b *Balancer) TransferLeadership(ctx context.Context) {
 		began := time.Now()
 		if err := b.transfer(ctx, r, want); err != nil {
 			b.cfg.Logger.Info("leadership not transferred", "shard", r.Shard(), "to", want, "error", err)
-			continue
+			b.unrest.note(time.Now())
+			return
 		}
 		b.cfg.Logger.Info("leadership transferred", "shard", r.Shard(), "to", want, "took", time.Since(began).Round(time.Millisecond))
 		return

@@ -5,6 +5,7 @@
 //   - Leadership is only transferred to a node whose address the others know, and which can reach
 //     them (settled.go). The exception is a leader that stops when no such node is left
 //     (retire.go).
+//   - Leaders are not balanced while elections keep happening (unrest.go).
 //   - A group changes by one server at a time, and never without a majority that can commit the
 //     change (reconfigure.go).
 //   - When a leader's process dies, the voter with the newest log stands for election at once if a
