@@ -89,7 +89,7 @@ func (a *Agent) Open(cfg Config) error {
 		return fmt.Errorf("gossip keys: %w", err)
 	}
 	a.cfg, a.moved, a.changed = cfg, cfg.Peers.Updates(), cfg.Peers.Updates()
-	a.net = newNetwork(cfg.Transport, cfg.Logger)
+	a.net = newNetwork(cfg.Transport, ring, cfg.Logger)
 	a.settings = a.newSettings(a.net, ring, cfg.Transport.Self().Cluster)
 	if err := a.begin(); err != nil {
 		return err

@@ -19,6 +19,7 @@ import (
 // key, and streams by the nodes' certificates.
 type network struct {
 	trans    *transport.Transport
+	keys     *memberlist.Keyring
 	own      netip.AddrPort // of this node; set by locate
 	logger   *slog.Logger
 	packets  chan *memberlist.Packet
@@ -32,9 +33,9 @@ type network struct {
 
 var _ memberlist.NodeAwareTransport = (*network)(nil)
 
-func newNetwork(trans *transport.Transport, logger *slog.Logger) *network {
+func newNetwork(trans *transport.Transport, keys *memberlist.Keyring, logger *slog.Logger) *network {
 	g := &network{
-		trans: trans, logger: logger,
+		trans: trans, keys: keys, logger: logger,
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
 	}
 	g.ctx, g.stop = context.WithCancel(context.Background())
@@ -50,6 +51,10 @@ func (g *network) pump() {
 		case p, ok := <-g.trans.Packets():
 			if !ok {
 				return
+			}
+			if isCompressed(p.Data, g.keys.GetKeys()) {
+				g.logger.Debug("gossip: dropped a compressed packet", "from", p.From)
+				continue
 			}
 			select {
 			case g.packets <- &memberlist.Packet{Buf: p.Data, From: p.From, Timestamp: p.At}:
