@@ -37,7 +37,9 @@ func (e *Event) Token() string { return e.token }
 
 // Watch yields the changes of a bucket's keys until ctx ends or the caller stops. Each change of a
 // key is reported at least once, and in order, even when leaders change. Changes of different keys
-// may be reported in another order.
+// may be reported in another order. Writes of a key that are applied together, such as those of one
+// batch or of concurrent calls, are one change: Watch reports only the last value, which is the only
+// one that can be read. So each reported value has its own version.
 //
 // Nodes keep a limited number of recent changes (setting event_bytes). A watcher receives
 // kv.EventReset, all existing pairs and kv.EventReady if it was too slow, resumed from a token that

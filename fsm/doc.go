@@ -3,7 +3,8 @@
 //
 // It promises that the same entries give the same state and the same results on every replica,
 // however they are divided into calls of Apply. A command is applied completely or not at all, and
-// readers see all of an entry or nothing of it. After a crash, every machine is at some earlier
+// readers see all of an entry or nothing of it. Readers and watchers see at most one value of a key
+// for each entry, so a version identifies a value. After a crash, every machine is at some earlier
 // position, with exactly the state it had there. Whatever Flush has returned for is never lost; the
 // rest is applied again from the Raft log, and a machine skips entries that it already has.
 // Malformed bytes give an error result, never a panic: an entry that crashes nodes would stop every

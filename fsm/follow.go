@@ -14,7 +14,7 @@ type Watch struct {
 	Prefix   string // selects keys that begin with it
 	After    uint64 // selects events of later entries
 	Most     int    // bytes after which no events of further entries are returned; large values do not count
-	KeysOnly bool   // values do not count at all
+	KeysOnly bool   // the watcher uses neither values nor versions, so values do not count at all
 }
 
 // Follower collects the events that a watch selects, both existing and new ones.
@@ -58,8 +58,8 @@ func (d *Data) Follow(w *Watch, wake func(now bool)) (*Follower, error) {
 	return f, nil
 }
 
-// End returns the events and the index after which the next watch continues. It must be called
-// once.
+// End returns the events and the index after which the next watch continues. Unless the watch is
+// for keys only, it omits values that their own entry overwrote. It must be called once.
 func (f *Follower) End() (events []Event, next uint64, err error) {
 	added, next := f.d.events.leave(f)
 	if err := f.find(added); err != nil {
@@ -69,10 +69,35 @@ func (f *Follower) End() (events []Event, next uint64, err error) {
 		next = f.until
 	}
 	next = max(next, f.watch.After) // this replica may lag behind the one that returned After
+	if !f.watch.KeysOnly && !seededbug.On(seededbug.VersionShared) {
+		f.found = withoutOverwritten(f.found)
+	}
 	if seededbug.On(seededbug.EventsReversed) {
 		slices.Reverse(f.found)
 	}
 	return f.found, next, nil
+}
+
+// withoutOverwritten removes, in place, each value whose key has a later event in the same entry. No
+// reader sees such a value, and it has no version of its own: a swap based on it would overwrite the
+// later one. The events must be whole entries of one bucket.
+//
+// Giving each write an entry instead would slow down hot keys, and cannot divide a single command
+// (decision 0021). Filtering here costs nothing while nobody watches.
+func withoutOverwritten(events []Event) []Event {
+	writtenBy := make(map[string]uint64) // the entry of each key's next event
+	first := len(events)                 // of the events that are kept
+	for i, e := range slices.Backward(events) {
+		if e.Found() && writtenBy[string(e.Key)] == e.Index {
+			continue
+		}
+		if i > 0 && events[i-1].Index == e.Index {
+			writtenBy[string(e.Key)] = e.Index
+		}
+		first--
+		events[first] = e
+	}
+	return events[first:]
 }
 
 // find adds the selected events of an encoded block until there are enough.

@@ -46,6 +46,7 @@ func (r *replica) catchUp(t *rapid.T) {
 		var wanted refResult
 		if entries[i].Index > at {
 			wanted = want.apply(r.owned, entries[i])
+			want.checkEvents(t, r.d)
 		}
 		if !wanted.is(result) {
 			t.Fatalf("shard %d, entry %d: %+v, want %+v", r.shard, entries[i].Index, result, wanted)

@@ -9,7 +9,7 @@ import (
 // Item is a pair with its version and remaining TTL, which a conditional change needs.
 type Item struct {
 	Value   []byte
-	Version uint64        // changes with every write of the key; never 0
+	Version uint64        // identifies this value among those of the key; never 0
 	TTL     time.Duration // remaining time to live; 0: the pair never expires
 }
 

@@ -22,6 +22,7 @@ wasi:keyvalue/watcher: the command calls its functions on-set and on-delete.
 
 One instance of the guest receives the changes one after the other, each with the bucket.
 It receives each change of a key at least once, in order, including its own writes.
+Writes of a key that are applied together are one change, with the last value.
 
 If the guest fails, the command exits and prints a token. Pass it to --from to continue
 without missing a change.

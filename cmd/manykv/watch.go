@@ -23,6 +23,7 @@ const watchHelp = `Print the changes of a bucket as they happen, one line of JSO
 
 Values that are not UTF-8 are in value_base64, as in the output of get-many. Each change
 of a key is printed at least once, in order; changes of different keys may be reordered.
+Writes of a key that are applied together are one change, with the last value.
 --from TOKEN continues after an earlier watch, whose last changes may be repeated. The nodes
 keep only recent changes: after a long pause, a watch starts with "reset".
 

@@ -36,6 +36,7 @@ const (
 	WatchBeginsAnew     Name = "watch-begins-anew"
 	EventsReversed      Name = "events-reversed"
 	IndexRowOmitted     Name = "index-row-omitted"
+	VersionShared       Name = "version-shared"
 )
 
 // Defects of splits. The tests that detect them are listed in caught_test.go (make sim-mutants).
@@ -118,4 +119,5 @@ var All = map[Name]string{
 	LeaseForEver:        "a leader relies on expired leases",
 	DeleteForgotten:     "every 50th delete of a key in a batch does nothing",
 	IndexRowOmitted:     "a key that is set again after its deletion gets no row in the index",
+	VersionShared:       "watchers receive values that the same log entry overwrote",
 }

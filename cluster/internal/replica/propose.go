@@ -106,7 +106,7 @@ func bundled(commands [][]byte, mayShare func(a, b []byte) bool) []entry {
 }
 
 // incrementedKeys has the hashes of the keys that an entry increments. A second increment of a key begins
-// another entry: watchers see both sums, so each needs its own version.
+// another entry: callers see both sums, so each needs its own version and its own event.
 type incrementedKeys map[uint64]bool
 
 // add returns false if the command increments one of the keys again.
