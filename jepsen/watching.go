@@ -13,7 +13,8 @@ import (
 )
 
 // Watching has callers write chains of values, each of which names the version that it replaced. Watchers must see
-// every link of every chain, in order, unless they are notified that they missed some.
+// every link of every chain, in order, unless they are notified that they missed some. Another caller writes one key
+// many times at once, and nobody may see two of its values with the same version.
 type Watching struct {
 	Access
 	Writers  int
@@ -21,6 +22,7 @@ type Watching struct {
 
 	written, seen, resets atomic.Int64
 	copies                []*chains // of the watchers
+	versions              versions
 }
 
 const (
@@ -34,6 +36,11 @@ const (
 type chains struct {
 	newest    map[string]uint64
 	resetting bool // between kv.EventReset and kv.EventReady
+	versions  *versions
+}
+
+func (w *Watching) newChains() *chains {
+	return &chains{newest: make(map[string]uint64), versions: &w.versions}
 }
 
 var errGap = errors.New("a change is missing")
@@ -49,6 +56,10 @@ func (c *chains) take(e *client.Event) error {
 		return nil
 	case kv.EventDelete:
 		return fmt.Errorf("key %s is deleted, although nothing deletes keys", e.Key)
+	}
+	if e.Key == contendedKey {
+		c.newest[e.Key] = max(c.newest[e.Key], e.Version)
+		return c.versions.saw(e.Version, e.Value)
 	}
 	before, err := strconv.ParseUint(string(e.Value), 10, 64)
 	last := c.newest[e.Key]
@@ -67,13 +78,17 @@ func (c *chains) take(e *client.Event) error {
 // Run writes and watches until until is closed.
 func (w *Watching) Run(ctx context.Context, until <-chan struct{}) error {
 	for range w.Watchers {
-		w.copies = append(w.copies, &chains{newest: make(map[string]uint64)})
+		w.copies = append(w.copies, w.newChains())
 	}
-	return w.each(ctx, w.Writers+w.Watchers, func(ctx context.Context, c *caller, i int) error {
-		if i < w.Writers {
+	return w.each(ctx, w.Writers+w.Watchers+1, func(ctx context.Context, c *caller, i int) error {
+		switch {
+		case i < w.Writers:
 			return w.write(ctx, until, c, i)
+		case i < w.Writers+w.Watchers:
+			return w.watch(ctx, until, c, w.copies[i-w.Writers])
+		default:
+			return w.versions.contend(ctx, until, c)
 		}
-		return w.watch(ctx, until, c, w.copies[i-w.Writers])
 	})
 }
 
@@ -148,7 +163,7 @@ func (w *Watching) Judge(ctx context.Context, route Route) error {
 	if err != nil || next != 0 {
 		return fmt.Errorf("%d keys, and more from %d on: %w", len(keys), next, err)
 	}
-	fresh := &chains{newest: make(map[string]uint64)}
+	fresh := w.newChains()
 	for e, err := range route.Bucket.Watch(ctx, client.WatchOptions{Present: true}) {
 		if err == nil {
 			err = fresh.take(&e)

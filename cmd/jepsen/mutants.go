@@ -50,6 +50,7 @@ var faultMixes = map[seededbug.Name]faultMix{
 	seededbug.LostPart:            {faults: leaders},
 	seededbug.WatchBeginsAnew:     {faults: leaders, tasks: []string{"watching"}},
 	seededbug.EventsReversed:      {faults: leaders, tasks: []string{"watching"}},
+	seededbug.VersionShared:       {faults: leaders, tasks: []string{"watching"}},
 	seededbug.TimeByWallClock:     {faults: []string{jepsen.ClockJump}, tasks: []string{"expiry"}},
 	seededbug.IndexRowOmitted:     {tasks: []string{"ordered"}},
 }
