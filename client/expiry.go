@@ -40,7 +40,8 @@ func (b *Bucket) Items(ctx context.Context, keys []string) ([]*kv.Item, error) {
 // total; a single one may have a value of the maximum size.
 //
 // The result is the new version of the keys that were set or, if all changes delete, the number of
-// deleted pairs. Other errors are as for Set.
+// deleted pairs. It is 0 if an unchecked value of about 256 KiB or more had to be sent again after a
+// lost response: the value is set, but its version is unknown. Other errors are as for Set.
 func (b *Bucket) Change(ctx context.Context, changes ...kv.Change) (uint64, error) {
 	if len(changes) == 0 {
 		return 0, b.c.checkOpen()

@@ -51,7 +51,8 @@ type Result struct {
 	Err error
 	// Value is what the command returns: the new id of a create-bucket or new-client, the deleted
 	// id of a delete-bucket, the sum of an increment (two's complement), the new version of a swap
-	// or, with kv.ErrConflict, the key's current version.
+	// or change or, with kv.ErrConflict, the key's current version. A last-for command that does not
+	// swap returns its version only the first time, and 0 when it is repeated.
 	Value uint64
 	// Each has the results of a bundle's commands, in order. It is set only if the bundle was
 	// applied this time and Err is nil.

@@ -214,6 +214,9 @@ func (e *expected) inSession(index uint64, w *kv.Write, pairs []kv.Change, refus
 	}
 	r := e.perform(index, w, c, pairs, refusal)
 	c.results = append(c.results, r)
+	if w.Kind == kv.KindLastFor && r.class == nil {
+		r.value = index // only the first time, unless it swaps
+	}
 	return r
 }
 

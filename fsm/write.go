@@ -37,6 +37,11 @@ func (d *Data) write(b *rowBatch, e *Entry) (Result, error) {
 		return Result{}, err
 	}
 	c.remember(r)
+	// A change of a large value returns its version. The session stores it only if the change checks a
+	// version: sessions are replicated, and must stay the same as on nodes of released versions.
+	if w.Kind == kv.KindLastFor && r.Err == nil {
+		r.Value = e.Index
+	}
 	return r, nil
 }
 

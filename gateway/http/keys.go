@@ -106,7 +106,9 @@ func put(c *request) error {
 	if err != nil {
 		return err
 	}
-	c.w.Header()["Etag"] = []string{etag(version)}
+	if version != 0 { // unknown for a large value that had to be sent again
+		c.w.Header()["Etag"] = []string{etag(version)}
+	}
 	c.w.WriteHeader(http.StatusNoContent)
 	return nil
 }

@@ -1,12 +1,16 @@
 package httpapi_test
 
 import (
+	"context"
 	"fmt"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/kv"
 )
 
 // TestKeysAreBytesOfThePath: every key has its own URL, regardless of how others interpret the path.
@@ -75,6 +79,30 @@ func TestVersions(t *testing.T) {
 	s.expect("DELETE", k, "", 204, "")
 	s.expect("GET", k, "", 404, "no-such-key")
 	s.expect("PUT", k, "", 400, "want one of them", "If-None-Match: *", "If-Match: *")
+}
+
+// A value that takes several log entries has a version, too.
+func TestLargeValuesHaveVersions(t *testing.T) {
+	s, b := withBucket(t)
+	k, large := b+"/keys/k", strings.Repeat("v", kv.MaxCommandBytes)
+	first := s.expect("PUT", k, large+"1", 204, "").Header.Get("ETag")
+	second := s.expect("PUT", k, large+"2", 204, "").Header.Get("ETag")
+	if got := s.expect("HEAD", k, "", 200, "").Header.Get("ETag"); first == second || got != second {
+		t.Errorf("got ETag %s after two PUTs had %s and %s", got, first, second)
+	}
+}
+
+// versionless answers like a shard that does not know the version of a change.
+type versionless struct{ *coordinator.Sessions }
+
+func (versionless) Change(context.Context, uint64, []kv.Change) (uint64, error) { return 0, nil }
+
+func TestAnUnknownVersionIsNoETag(t *testing.T) {
+	cfg := apiOf(t)
+	cfg.Store.Change = versionless{}
+	if got := serve(t, cfg).expect("PUT", newBucket(t)+"/keys/k", "v", 204, "").Header.Values("ETag"); got != nil {
+		t.Errorf("got ETag %q, want none", got)
+	}
 }
 
 // TestConditions compares tags as in RFC 9110, section 13.1. N stands for the key's version.

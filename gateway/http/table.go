@@ -47,7 +47,7 @@ var (
 	details = &parameter{name: "details", kind: reflect.Bool, says: "Also return versions and remaining TTLs."}
 	ttl     = &parameter{name: "Manykv-TTL", header: true, kind: reflect.Float64, says: "The seconds until the pair expires, if it does."}
 	aged    = &parameter{name: "Manykv-Age", header: true, kind: reflect.String, says: "For stale reads: the maximum age of the data in seconds, or unknown."}
-	version = &parameter{name: "ETag", header: true, kind: reflect.String, says: "The version of the value, which is never reused for another value of the key."}
+	version = &parameter{name: "ETag", header: true, kind: reflect.String, says: "The version of the value, which is never reused for another value of the key while its bucket exists."}
 	ifMatch = &parameter{name: "If-Match", header: true, kind: reflect.String,
 		says: "Change the key only if it has one of these versions; * stands for any. Otherwise the status is 412."}
 	ifNone = &parameter{name: "If-None-Match", header: true, kind: reflect.String,
