@@ -83,13 +83,14 @@ func change(c *request) error {
 		return err
 	}
 	changes := make([]kv.Change, len(asked))
-	deletes := true
+	deletes, sets := true, false
 	for i := range asked {
 		var err error
 		if changes[i], err = asked[i].parse(); err != nil {
 			return fmt.Errorf("change %d of %d: %w", i, len(asked), err)
 		}
-		deletes = deletes && changes[i].Do != kv.ChangeSet && changes[i].Do != kv.ChangeTTL
+		deletes = deletes && changes[i].Do == kv.ChangeDelete
+		sets = sets || changes[i].Do == kv.ChangeSet || changes[i].Do == kv.ChangeTTL
 	}
 	if len(changes) == 0 {
 		return c.ok(Changed{})
@@ -105,10 +106,14 @@ func change(c *request) error {
 	if err != nil {
 		return err
 	}
-	if deletes {
+	switch {
+	case deletes:
 		return c.ok(Changed{Deleted: int(result)})
+	case sets:
+		return c.ok(Changed{Version: result})
+	default: // the result is a version that no key has
+		return c.ok(Changed{})
 	}
-	return c.ok(Changed{Version: result})
 }
 
 func (q *Change) parse() (out kv.Change, err error) {

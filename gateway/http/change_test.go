@@ -33,6 +33,7 @@ func TestChange(t *testing.T) {
 		t.Errorf("the pair lasts %s s after ttl 0", left)
 	}
 	s.expect("POST", b+":change", `[{"key":"{u}a","delete":true},{"key":"{u}b","delete":true},{"key":"{u}d","delete":true}]`, 200, `{"deleted":2}`+"\n")
+	s.expect("POST", b+":change", `[{"key":"{u}a","if_version":0},{"key":"{u}c","delete":true}]`, 200, "{}\n")
 	s.expect("POST", b+":change", `[]`, 200, "{}\n")
 	for body, says := range map[string]string{
 		`[{"key":"a","value":"1"},{"key":"b","value":"1"}]`: "need a common hash tag",
