@@ -32,6 +32,7 @@ type queuedCommand struct {
 // watchedKey is a key in a WATCH with its version at that time.
 type watchedKey struct {
 	db      int
+	bucket  uint64 // in which the key had the version
 	key     string
 	version uint64
 }
@@ -168,7 +169,7 @@ func watch(c *conn, args [][]byte) error {
 		return errManyWatched
 	}
 	for i, key := range keys {
-		w := watchedKey{db: c.db, key: key}
+		w := watchedKey{db: c.db, bucket: bucket, key: key}
 		if items[i] != nil {
 			w.version = items[i].Version
 		}
@@ -210,6 +211,8 @@ func execute(c *conn, _ [][]byte) error {
 		if w.db != c.db {
 			return errDatabases
 		}
+		// If the bucket was deleted and created again, the key may have the same version with another value.
+		watched.changed = watched.changed || w.version != 0 && w.bucket != bucket
 		b.keys = append(b.keys, w.key)
 	}
 	if len(b.keys) > 0 && !sameSlot(bucket, b.keys) {
