@@ -7,7 +7,8 @@
 // It promises that
 //   - the directories it reads are not changed;
 //   - the new cluster has every write that one of them has, unless it was later overwritten or
-//     deleted, with its version and remaining TTL;
+//     deleted, with its remaining TTL. It keeps its version unless lost nodes may have given that
+//     version to another value (versions.go);
 //   - a write whose outcome a client did not learn is applied at most once, even if the client sends
 //     it again to the new cluster;
 //   - entries, buckets and maps of the new cluster have higher numbers than any of the lost one, so

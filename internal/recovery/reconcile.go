@@ -146,6 +146,9 @@ func (b *builder) advance(s sharding.Shard, dropped map[uint64]bool) error {
 	if err != nil {
 		return err
 	}
+	if err := b.renewVersions(&b.plan.Shards[s], data); err != nil {
+		return err
+	}
 	at := data.Position().Index
 	t := tail{shard: s}
 	for id := range dropped {
