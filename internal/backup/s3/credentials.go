@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,25 +26,34 @@ func FromEnvironment(ctx context.Context, bucket string) (Config, error) {
 		return Config{}, err
 	}
 	cfg := Config{
-		Bucket: bucket, Region: found.Region, Endpoint: aws.ToString(found.BaseEndpoint),
+		Bucket: bucket, Region: found.Region,
 		Credentials: aws.NewCredentialsCache(chain{}, func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = renewBefore }),
 	}
 	if c, ok := found.HTTPClient.(*awshttp.BuildableClient); ok {
 		cfg.TLS = c.GetTransport().TLSClientConfig
 	}
+	cfg.Endpoint, err = endpoint(ctx, &found)
+	return cfg, err
+}
+
+// endpoint returns the S3 server's URL, or "" for Amazon's. As in the SDK's clients, the first of
+// these applies, unless configured endpoints are to be ignored: AWS_ENDPOINT_URL_S3,
+// AWS_ENDPOINT_URL, the profile's endpoint for S3, and its endpoint for all services.
+func endpoint(ctx context.Context, found *aws.Config) (string, error) {
+	if ignore, _, err := config.GetIgnoreConfiguredEndpoints(ctx, found.ConfigSources); ignore || err != nil {
+		return "", err
+	}
+	if url := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL")); url != "" {
+		return url, nil
+	}
 	for _, source := range found.ConfigSources {
-		s, ok := source.(interface {
-			GetServiceBaseEndpoint(ctx context.Context, service string) (string, bool, error)
-		})
-		if !ok {
-			continue
-		}
-		if endpoint, ok, err := s.GetServiceBaseEndpoint(ctx, "S3"); ok || err != nil {
-			cfg.Endpoint = endpoint
-			return cfg, err
+		if profile, ok := source.(config.SharedConfig); ok {
+			if url, ok, err := profile.GetServiceBaseEndpoint(ctx, "S3"); ok || err != nil {
+				return url, err
+			}
 		}
 	}
-	return cfg, nil
+	return aws.ToString(found.BaseEndpoint), nil
 }
 
 func load(ctx context.Context) (aws.Config, error) {

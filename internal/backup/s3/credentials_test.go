@@ -99,6 +99,18 @@ credential_source = Ec2InstanceMetadata
 
 [profile empty]
 region = eu-3
+
+[profile lab]
+endpoint_url = http://profile
+services = lab
+
+[profile ignoring]
+ignore_configured_endpoint_urls = true
+services = lab
+
+[services lab]
+s3 =
+  endpoint_url = http://profile-s3
 `
 )
 
@@ -179,6 +191,31 @@ func TestFromEnvironment(t *testing.T) {
 			}
 			if got != c.want && (err == nil || !strings.Contains(got, c.want)) {
 				t.Errorf("got %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
+// TestEndpointPrecedence only reads the configuration: it sends no request.
+func TestEndpointPrecedence(t *testing.T) {
+	const all, onlyS3, ignore = "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"
+	for name, c := range map[string]struct {
+		set  map[string]string
+		want string
+	}{
+		"the profile's for S3 beats its general one": {map[string]string{"AWS_PROFILE": "lab"}, "http://profile-s3"},
+		"the general variable beats the profile":     {map[string]string{"AWS_PROFILE": "lab", all: "http://all"}, "http://all"},
+		"the variable for S3 beats all others":       {map[string]string{"AWS_PROFILE": "lab", all: "http://all", onlyS3: "http://s3"}, "http://s3"},
+		"empty variables are not set":                {map[string]string{"AWS_PROFILE": "lab", all: "", onlyS3: ""}, "http://profile-s3"},
+		"a variable ignores the profile":             {map[string]string{"AWS_PROFILE": "lab", ignore: "true"}, ""},
+		"a variable ignores variables":               {map[string]string{all: "http://all", onlyS3: "http://s3", ignore: "true"}, ""},
+		"the profile ignores variables":              {map[string]string{"AWS_PROFILE": "ignoring", onlyS3: "http://s3"}, ""},
+		"a variable stops the profile from ignoring": {map[string]string{"AWS_PROFILE": "ignoring", ignore: "false"}, "http://profile-s3"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			environment(t, c.set)
+			if cfg, err := FromEnvironment(t.Context(), "b"); err != nil || cfg.Endpoint != c.want {
+				t.Errorf("got %q, %v, want %q", cfg.Endpoint, err, c.want)
 			}
 		})
 	}
