@@ -39,6 +39,9 @@ read all values.
 The cluster needs a majority of its nodes. If it has users, you need the role admin for all
 buckets. Nodes keep serving clients during a backup; --rate limits the load on them.
 
+--keep deletes only this cluster's backups. A cluster that was created again is another
+cluster, even with the same name and certificates.
+
 --verify reads the backup back when it is complete. --verify-only makes no backup: it checks
 the one in PLACE, or the newest in a directory, and needs no cluster.` + exitsHelp
 
@@ -96,7 +99,7 @@ func backupCommand(t *cli) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.Var(&config.Flag{Setting: "rate_bytes", To: &o.rate}, "rate", "read at most this `size` per second, such as 100MiB (default 32MiB)")
-	f.IntVar(&o.keep, "keep", 0, "afterwards, delete all but the newest `n` backups in the directory (default: keep all)")
+	f.IntVar(&o.keep, "keep", 0, "afterwards, delete all but the newest `n` backups of this cluster in the directory (default: keep all)")
 	f.BoolVar(&o.verify, "verify", false, "read the backup back and compare checksums")
 	f.BoolVar(&o.verifyOnly, "verify-only", false, "make no backup; only check the one in PLACE")
 	f.BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")
@@ -143,7 +146,7 @@ func makeBackup(ctx context.Context, t *cli, c *client.Client, at *backup.Place,
 		sum.Verified = true
 	}
 	if o.keep > 0 {
-		if sum.Removed, err = at.Keep(ctx, o.keep, sum.Path); err != nil {
+		if sum.Removed, err = cfg.Prune(ctx, at, sum.Manifest.Cluster, o.keep, sum.Path); err != nil {
 			return fmt.Errorf("%s is complete, but older backups were not deleted: %w", sum.Path, err)
 		}
 	}

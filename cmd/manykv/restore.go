@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -17,8 +18,13 @@ import (
 const restoreHelp = `Restore a backup into a cluster of any size that has no buckets, or a single bucket into a
 cluster that is in use.` + placesHelp + `
 
-If PLACE is a directory, the newest backup is restored. Without --bucket, everything is
-restored: all buckets, then the users with their secrets. Existing users stay unchanged.
+If PLACE is a directory, the newest backup is restored, but backups that a new cluster made of
+itself while it was empty are skipped. If the choice is unclear, because several clusters have
+backups there or the newest has no pairs to restore, the command lists the candidates and
+fails. Then name a file.
+
+Without --bucket, everything is restored: all buckets, then the users with their secrets.
+Existing users stay unchanged.
 
 With --bucket, only this bucket is restored. --as gives it another name, for example to
 compare yesterday's state with today's:
@@ -46,18 +52,7 @@ func restoreCommand(t *cli) *cobra.Command {
 			if err != nil {
 				return exitcode.Usage(err)
 			}
-			r, path, done, err := at.Open(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer done()
-			return t.connect(cmd.Context(), func(c *client.Client) error {
-				sum, err := t.backupConfig().Restore(cmd.Context(), r, c, o)
-				if err != nil {
-					return restoreHint(err, o)
-				}
-				return printRestored(t.Terminal, sum, fmt.Sprintf("%s of %s", path, r.Manifest.Began.Format("2006-01-02 15:04 MST")), c.User())
-			})
+			return t.connect(cmd.Context(), func(c *client.Client) error { return restore(cmd.Context(), t, c, at, o) })
 		},
 	}
 	f := cmd.Flags()
@@ -67,6 +62,31 @@ func restoreCommand(t *cli) *cobra.Command {
 	f.BoolVar(&o.SkipDamaged, "skip-damaged", false, "restore what can be read of a damaged backup; exit code 1 if pairs are missing")
 	f.BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")
 	return t.connects(cmd)
+}
+
+func restore(ctx context.Context, t *cli, c *client.Client, at *backup.Place, o backup.RestoreOptions) error {
+	nodes, err := c.Nodes(ctx)
+	if err != nil {
+		return err
+	}
+	cfg := t.backupConfig()
+	at, err = cfg.Select(ctx, at, nodes.Cluster, o)
+	if errors.Is(err, backup.ErrAmbiguous) {
+		return exitcode.Hint(err, "name the file of the backup that you want, instead of the directory")
+	}
+	if err != nil {
+		return err
+	}
+	r, path, done, err := at.Open(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	sum, err := cfg.Restore(ctx, r, c, o)
+	if err != nil {
+		return restoreHint(err, path, o)
+	}
+	return printRestored(t.Terminal, sum, fmt.Sprintf("%s of %s", path, r.Manifest.Began.Format("2006-01-02 15:04 MST")), c.User())
 }
 
 // printRestored prints what was restored. It warns if the restored users may lock out the current user.
@@ -88,14 +108,17 @@ func printRestored(t *terminal.Terminal, sum *backup.Restored, from, user string
 	return err
 }
 
-func restoreHint(err error, o backup.RestoreOptions) error {
+// restoreHint says what to do after a restore from path has failed. To continue, the user must name
+// that file, because the directory may get a backup of the half-restored cluster meanwhile.
+func restoreHint(err error, path string, o backup.RestoreOptions) error {
+	resume := "run the command again with --existing and " + path + " as PLACE to continue"
 	switch {
 	case errors.Is(err, backup.ErrDamaged):
 		return exitcode.Hint(err, "restore an older backup that 'manykv backup --verify-only' finds intact, or what can be read of this one, with --existing --skip-damaged")
 	case errors.Is(err, kv.ErrTooLarge):
-		return exitcode.Hint(err, "restart the nodes with higher limits, such as max_value_bytes, then run the same command with --existing to continue")
+		return exitcode.Hint(err, "restart the nodes with higher limits, such as max_value_bytes, then "+resume)
 	case errors.Is(err, backup.ErrHalfRestored):
-		return exitcode.Hint(err, "run the same command with --existing to continue")
+		return exitcode.Hint(err, resume)
 	case !errors.Is(err, backup.ErrBucketsExist):
 		return err
 	case o.Existing:

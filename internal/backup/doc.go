@@ -2,11 +2,13 @@
 //
 // It promises that a backup includes every write acknowledged before it began, with each shard as a
 // snapshot. A backup gets its name only when it is complete, and ends with a mark that proves this.
-// Damage anywhere in it is detected. Memory is bounded, whatever the size.
+// Damage anywhere in it is detected. Memory is bounded, whatever the size. In a directory, a cluster
+// removes only its own backups, and a restore never silently takes an empty backup over a real one.
 //
 // It does not promise a snapshot across shards: the order of writes to different shards may be
 // lost. It does not encrypt: whoever can read a backup can read all values.
 //
 // A Writer owns the order of the frames; the goroutines that read shards build blocks concurrently.
-// format.go describes the format, and place.go where backups are stored.
+// format.go describes the format, place.go where backups are stored, and directory.go which of them
+// are removed or restored.
 package backup

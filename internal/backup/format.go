@@ -74,6 +74,9 @@ type Manifest struct {
 	Shards  []Shard   `json:"shards"` // by number
 }
 
+// formatCluster returns a cluster's ID as manifests have it.
+func formatCluster(id uint64) string { return fmt.Sprintf("%x", id) }
+
 // Bucket is a bucket in a backup.
 type Bucket struct {
 	Name     string `json:"name"`

@@ -174,7 +174,7 @@ func (c Config) make(ctx context.Context, from cluster, to io.Writer) (*Manifest
 	}
 	manifest := m.manifest(catalogue)
 	manifest.Began, manifest.Ended = began.UTC().Truncate(time.Millisecond), time.Now().UTC().Truncate(time.Millisecond)
-	manifest.Cluster, manifest.Shards = fmt.Sprintf("%x", nodes.Cluster), shards
+	manifest.Cluster, manifest.Shards = formatCluster(nodes.Cluster), shards
 	return manifest, w.finish(manifest)
 }
 

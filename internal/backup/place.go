@@ -127,7 +127,8 @@ func (p *Place) Write(ctx context.Context, write func(io.Writer) error) (string,
 // ErrNone means that a directory has no backups.
 var ErrNone = errors.New("there is no backup")
 
-// Open opens the backup or, in a directory, the newest one. The caller must call done after use.
+// Open opens the backup or, in a directory, the newest one of any cluster; a restore calls
+// Config.Select first. The caller must call done after use.
 func (p *Place) Open(ctx context.Context) (r *Reader, path string, done func(), err error) {
 	name := p.name
 	if p.IsDir() {
@@ -140,6 +141,10 @@ func (p *Place) Open(ctx context.Context) (r *Reader, path string, done func(), 
 		}
 		name = names[len(names)-1]
 	}
+	return p.open(ctx, name)
+}
+
+func (p *Place) open(ctx context.Context, name string) (r *Reader, path string, done func(), err error) {
 	from, err := p.storage.open(ctx, name)
 	if err != nil {
 		return nil, "", nil, err
@@ -160,24 +165,4 @@ func (p *Place) backups(ctx context.Context) ([]string, error) {
 	names = slices.DeleteFunc(names, func(name string) bool { return !namePattern.MatchString(name) })
 	slices.Sort(names)
 	return names, err
-}
-
-// Keep removes all but the newest backups from a directory and returns their paths. It never
-// removes the one that was just made. That one may look old, because its name depends on the
-// machine's clock.
-func (p *Place) Keep(ctx context.Context, newest int, made string) (removed []string, err error) {
-	names, err := p.backups(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, name := range names[:max(0, len(names)-newest)] {
-		if p.path(name) == made {
-			continue
-		}
-		if err := p.storage.remove(ctx, name); err != nil {
-			return removed, err
-		}
-		removed = append(removed, p.path(name))
-	}
-	return removed, nil
 }

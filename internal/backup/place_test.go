@@ -91,15 +91,8 @@ func TestADirectoryOfBackups(t *testing.T) {
 		t.Fatalf("got %s, %v, want the newest, %s", newest, err, path)
 	}
 	done()
-	if removed, err := p.Keep(t.Context(), 2, dir+"manykv-20200101T000000Z.backup"); err != nil || len(removed) != 0 {
-		t.Errorf("removed %q, %v, want none: the oldest was just made, on a machine with a wrong clock", removed, err)
-	}
-	removed, err := p.Keep(t.Context(), 2, path)
-	if err != nil || !slices.Equal(removed, []string{dir + "manykv-20200101T000000Z.backup"}) {
-		t.Errorf("removed %q, %v, want the oldest of three", removed, err)
-	}
 	folder(dir).removeLeftovers()
-	if got, want := names(t, dir), []string{"manykv-20210101T000000Z.backup", filepath.Base(path), "manykv-20990101T000000Z.backup.part", "notes", "zzz.part"}; !slices.Equal(got, want) {
+	if got, want := names(t, dir), []string{"manykv-20200101T000000Z.backup", "manykv-20210101T000000Z.backup", filepath.Base(path), "manykv-20990101T000000Z.backup.part", "notes", "zzz.part"}; !slices.Equal(got, want) {
 		t.Errorf("got files %q, want %q", got, want)
 	}
 }

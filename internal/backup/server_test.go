@@ -191,7 +191,10 @@ func TestServer(t *testing.T) {
 			t.Fatalf("got %s, %v, want %s", newest, err, path)
 		}
 		done()
-		if removed, err := p.Keep(t.Context(), 1, path); err != nil || len(removed) != 2 {
+		if removed, err := (Config{}).Prune(t.Context(), p, "another", 1, ""); err != nil || len(removed) != 0 {
+			t.Errorf("another cluster removed %q, %v, want none", removed, err)
+		}
+		if removed, err := (Config{}).Prune(t.Context(), p, "c1", 1, path); err != nil || len(removed) != 2 {
 			t.Errorf("removed %q, %v, want two older ones", removed, err)
 		}
 	})

@@ -108,7 +108,7 @@ backup:
   schedule: 0 3 * * *
   # `s3://BUCKET/DIRECTORY/`, or `/backups/` on the volume below.
   target: ""
-  # Number of backups to keep; 0: all.
+  # Number of this cluster's backups to keep; 0: all. Those of an earlier installation are never deleted.
   keep: 7
   # Secret with environment variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   secret: ""

@@ -1,0 +1,178 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// A directory can have the backups of several clusters, most often of a lost cluster and of its
+// replacement. Their names and certificates may be the same, so only the cluster ID in the manifest
+// tells them apart.
+
+// listed is a backup in a directory.
+type listed struct {
+	name    string
+	err     error // why the manifest cannot be read; the fields below are then empty
+	cluster string
+	buckets int
+	pairs   int64 // in all buckets
+	wanted  int64 // pairs in the bucket that was asked for, or in all
+}
+
+// parallelManifests is how many manifests are read at once: each takes several round trips to S3.
+const parallelManifests = 8
+
+// list reads the manifests of a directory's backups, and returns the newest backup first. bucket
+// selects the pairs that count as wanted; "" selects all.
+func (p *Place) list(ctx context.Context, bucket string) ([]listed, error) {
+	names, err := p.backups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	slices.Reverse(names)
+	all := make([]listed, len(names))
+	var work errgroup.Group
+	work.SetLimit(parallelManifests)
+	for i, name := range names {
+		work.Go(func() error {
+			all[i] = p.describe(ctx, name, bucket)
+			return context.Cause(ctx)
+		})
+	}
+	return all, work.Wait()
+}
+
+func (p *Place) describe(ctx context.Context, name, bucket string) listed {
+	r, _, done, err := p.open(ctx, name)
+	if err != nil {
+		return listed{name: name, err: err}
+	}
+	defer done()
+	l := listed{name: name, cluster: r.Manifest.Cluster, buckets: len(r.Manifest.Buckets)}
+	for _, b := range r.Manifest.Buckets {
+		l.pairs += b.Pairs
+		if bucket == "" || b.Name == bucket {
+			l.wanted += b.Pairs
+		}
+	}
+	return l
+}
+
+// Prune removes all but the newest keep backups of a cluster from a directory, and returns their
+// paths. It neither counts nor removes backups of other clusters, or those whose cluster it cannot
+// read. It never removes the one that was just made, which looks old if this machine's clock is
+// behind.
+func (c Config) Prune(ctx context.Context, p *Place, cluster string, keep int, made string) (removed []string, err error) {
+	c = c.withDefaults()
+	all, err := p.list(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	var own []string
+	others := 0
+	for _, l := range all {
+		switch {
+		case l.err != nil:
+			c.Note(fmt.Sprintf("not deleting %s, because its cluster is unknown: %v", p.path(l.name), l.err))
+		case l.cluster == cluster:
+			own = append(own, l.name)
+		default:
+			others++
+		}
+	}
+	if others > 0 {
+		c.Note(fmt.Sprintf("not deleting the backups of other clusters (%d in %s): delete them when you no longer need them", others, p.text))
+	}
+	for _, name := range slices.Backward(own[min(keep, len(own)):]) {
+		if p.path(name) == made {
+			continue
+		}
+		if err := p.storage.remove(ctx, name); err != nil {
+			return removed, err
+		}
+		removed = append(removed, p.path(name))
+	}
+	return removed, nil
+}
+
+// ErrAmbiguous means that the newest backup in a directory may be the wrong one to restore. The
+// user has to name a file.
+var ErrAmbiguous = errors.New("nothing was restored")
+
+// Select returns the backup to restore into the cluster with the given ID: p itself if it is a
+// file, otherwise the newest in the directory. It skips backups that this cluster made while it was
+// empty, if the one before them is from another cluster. It returns ErrAmbiguous rather than a
+// backup that may lack the data that the user wants back.
+func (c Config) Select(ctx context.Context, p *Place, cluster uint64, o RestoreOptions) (*Place, error) {
+	if !p.IsDir() {
+		return p, nil
+	}
+	c = c.withDefaults()
+	all, err := p.list(ctx, o.Bucket)
+	if err != nil {
+		return nil, err
+	}
+	if len(all) == 0 {
+		return nil, fmt.Errorf("%w in %s", ErrNone, p.text)
+	}
+	target := formatCluster(cluster)
+	skipped := slices.IndexFunc(all, func(l listed) bool { return l.cluster != target || l.pairs > 0 })
+	if skipped > 0 && all[skipped].cluster != target {
+		c.Note(fmt.Sprintf("skipping this cluster's own empty backups (%d, the newest is %s)", skipped, p.path(all[0].name)))
+		all = all[skipped:]
+	}
+	newest := all[0]
+	if newest.err != nil {
+		return nil, newest.err
+	}
+	rivals := rivalsOf(newest, all[1:])
+	own := newest.cluster == target
+	switch {
+	case len(rivals) == 0 && own && newest.buckets == 0:
+		return nil, fmt.Errorf("%w: %s is this cluster's own empty backup, and no other backup in %s has data to restore", ErrAmbiguous, p.path(newest.name), p.text)
+	case len(rivals) == 0:
+	case newest.wanted == 0:
+		return nil, fmt.Errorf("%w: the newest backup has no pairs to restore, but an older one may:%s", ErrAmbiguous, p.table(target, newest, rivals))
+	case own && o.Bucket != "" && !o.Existing: // routine in a cluster that once replaced another, and it overwrites nothing
+		c.Note("restoring from this cluster's newest backup; other clusters have the bucket too:" + p.table(target, newest, rivals))
+	default:
+		return nil, fmt.Errorf("%w: %s has backups of several clusters, and these are the newest of each:%s", ErrAmbiguous, p.text, p.table(target, newest, rivals))
+	}
+	return &Place{storage: p.storage, name: newest.name, text: p.path(newest.name)}, nil
+}
+
+// rivalsOf returns the older backups that the user may want instead of the newest: of each other
+// cluster, the newest that has wanted pairs. If the newest backup has none, its own cluster counts
+// too, and so does an unreadable backup.
+func rivalsOf(newest listed, older []listed) (rivals []listed) {
+	seen := map[string]bool{newest.cluster: newest.wanted > 0}
+	for _, l := range older {
+		if !seen[l.cluster] && (l.wanted > 0 || l.err != nil && newest.wanted == 0) {
+			seen[l.cluster] = true
+			rivals = append(rivals, l)
+		}
+	}
+	return rivals
+}
+
+// table describes backups, each on a new line.
+func (p *Place) table(target string, newest listed, rivals []listed) string {
+	var text strings.Builder
+	for _, l := range append([]listed{newest}, rivals...) {
+		fmt.Fprintf(&text, "\n  %s  ", p.path(l.name))
+		switch {
+		case l.err != nil:
+			fmt.Fprintf(&text, "unreadable: %v", l.err)
+		case l.cluster == target:
+			fmt.Fprintf(&text, "this cluster, pairs: %d", l.wanted)
+		default:
+			fmt.Fprintf(&text, "cluster %s, pairs: %d", l.cluster, l.wanted)
+		}
+	}
+	return text.String()
+}
