@@ -119,9 +119,9 @@ test-docker: build ## run three containers, kill one and replace another (2 minu
 	internal/scripts/docker.sh bin/manykv
 
 .PHONY: test-pods
-test-pods: build ## start, update, scale and pause the chart's pods without a Kubernetes cluster (2 minutes; root, TUN)
+test-pods: build ## start, update, scale, pause and restore the chart's pods without a Kubernetes cluster (2 minutes; root, TUN)
 	@if [[ -n "$${MANYKV_CI_NO_JEPSEN:-}" ]]; then echo "left out: MANYKV_CI_NO_JEPSEN is set"; exit; fi; \
-	go test ./jepsen/pods -vet=off -run '^TestPods$$' -count=1 -v -timeout 15m -args -pods "$(CURDIR)/bin/manykv"
+	go test ./jepsen/pods -vet=off -run '^(TestPods|TestRestore)$$' -count=1 -v -timeout 15m -args -pods "$(CURDIR)/bin/manykv"
 
 .PHONY: test-restarts
 RESTARTS ?= 50
