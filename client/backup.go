@@ -139,6 +139,7 @@ func (c *Client) Catalogue(ctx context.Context) (*Catalogue, error) {
 }
 
 // RestoreUsers adds users from a Catalogue, with their secrets. Existing users stay unchanged.
+// In a cluster with kv.AddUsersVersion, it adds all of them or none.
 func (c *Client) RestoreUsers(ctx context.Context, users []coordinator.StoredUser) error {
 	if len(users) == 0 {
 		return nil

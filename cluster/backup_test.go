@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -153,16 +154,16 @@ func TestUsersAreRestoredTogether(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	cl := c.client(c.clientConfig())
-	users := make([]coordinator.StoredUser, 500)
+	users := make([]coordinator.StoredUser, 2000) // too many for one entry
 	for i := range users {
-		users[i] = coordinator.StoredUser{Name: fmt.Sprintf("u%03d", i), Grants: kv.Grants{{Role: kv.RoleRead, Bucket: "files"}}}
+		users[i] = coordinator.StoredUser{Name: fmt.Sprintf("u%03d", i), Grants: kv.Grants{{Role: kv.RoleRead, Bucket: strings.Repeat("b", 200)}}}
 	}
 	users[400].Grants = kv.Grants{{Role: kv.RoleAdmin, Bucket: kv.AllBuckets}} // needed to add others
 	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })
 	err := cl.RestoreUsers(t.Context(), users)
-	if errors.Is(err, kv.ErrUnknown) { // the leader was lost: if any user is restored, the admin is
-		if restored := c.nodes[0].catalog.Users(); restored.Len() > 0 && restored.Account(users[400].Name) == nil {
-			t.Errorf("%v: %d users are restored, but not the admin", err, restored.Len())
+	if errors.Is(err, kv.ErrUnknown) { // the leader was lost: if any user is restored, all are
+		if restored := c.nodes[0].catalog.Users().Len(); restored > 0 && restored != len(users) {
+			t.Errorf("%v: %d of %d users are restored", err, restored, len(users))
 		}
 		return
 	}

@@ -119,6 +119,10 @@ func (c *Catalogue) command(b *rowBatch, e *Entry) (Result, error) {
 		return c.publishChild(b, body)
 	case kv.KindAddUser, kv.KindSetUser, kv.KindRemoveUser:
 		return c.changeUser(b, kind, body)
+	case kv.KindUsersPiece:
+		return storeUsersPiece(b, body)
+	case kv.KindAddUsers:
+		return c.addUsers(b, body)
 	}
 	change := mapChanges[kind]
 	switch {

@@ -61,6 +61,7 @@
 //	name      0 u32     · 0 u64 · 7 u8 · id u64        →  the bucket's name, since format version 3
 //	dropping  0 u32     · 0 u64 · 16 u8 · id u64       →  name string · shards (see Dropping)
 //	order     0 u32     · 0 u64 · 17 u8 · id u64       →  see Order.Append, since format version 6
+//	piece     0 u32     · 0 u64 · 18 u8 · number u64   →  part of a table of users, since format version 7
 //	order     shard u32 · 0 u64 · 6 u8 · bucket u64    →  the same
 //	child     shard u32 · 0 u64 · 7 u8 · child u32     →  see Child.append
 //	session   shard u32 · 0 u64 · 8 u8 · client u64    →  see session.append

@@ -86,6 +86,8 @@ func FuzzApply(f *testing.F) {
 		AppendAddUser(nil, "ann", nil, kv.Grants{{Role: kv.RoleRead, Bucket: "a*"}}),
 		AppendSetUser(nil, "ann", UserGrants, nil, nil),
 		AppendRemoveUser(nil, "ann"),
+		addUsersCommands(f, map[string]*Account{"ann": {Grants: grants("admin *")}, "bob": {}})[0],
+		append(kv.AppendHeader(nil, kv.KindUsersPiece), 0, 1, 'x'),
 		append(kv.AppendHeader(nil, kv.KindDelete), 0, 0, 0, 0, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1),
 	} {
 		f.Add(seed, set, uint64(0))

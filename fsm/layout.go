@@ -33,6 +33,7 @@ const (
 	tagBucketName  byte = 7
 	tagDropping    byte = 16
 	tagBucketOrder byte = 17
+	tagUsersPiece  byte = 18
 )
 
 // Tags of a data shard's rows, other than the record. Expiries are in its space, like its pairs;

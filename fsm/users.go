@@ -202,7 +202,7 @@ func (c *Catalogue) changeUser(b *rowBatch, kind kv.Kind, body *kv.Decoder) (Res
 	if err := users.check(); err != nil {
 		return Result{Err: err}, nil
 	}
-	return Result{}, c.setUser(b, users, name)
+	return Result{}, c.setUsers(b, users, name)
 }
 
 // decodeChange reads the parts that a set-user command replaces, and returns the account with these
@@ -250,16 +250,21 @@ func (u *Users) check() error {
 	return fmt.Errorf("%w: there must be a user with role admin for all buckets (%q), who can change users", kv.ErrInvalid, kv.AllBuckets)
 }
 
-// setUser stores a user's account from the given table, and the table's version.
-func (c *Catalogue) setUser(b *rowBatch, users *Users, name string) error {
+// setUsers stores the accounts that have changed in the given table, and the table's version.
+func (c *Catalogue) setUsers(b *rowBatch, users *Users, changed ...string) error {
 	users.Version = c.rec.Index
 	c.nextUsers = users
 	version := binary.BigEndian.AppendUint64(nil, users.Version)
-	if err := b.Set(rowKey(sharding.Meta, tagUsers, ""), version, nil); err != nil {
-		return err
+	for _, name := range changed {
+		var err error
+		if a := users.byName[name]; a != nil {
+			err = b.Set(rowKey(sharding.Meta, tagUser, name), a.append(nil), nil)
+		} else {
+			err = b.Delete(rowKey(sharding.Meta, tagUser, name), nil)
+		}
+		if err != nil {
+			return err
+		}
 	}
-	if a := users.byName[name]; a != nil {
-		return b.Set(rowKey(sharding.Meta, tagUser, name), a.append(nil), nil)
-	}
-	return b.Delete(rowKey(sharding.Meta, tagUser, name), nil)
+	return b.Set(rowKey(sharding.Meta, tagUsers, ""), version, nil)
 }

@@ -75,8 +75,10 @@ const (
 	KindPublish      Kind = 36 // completes the split of a shard; from version 4 on
 	KindMakeOrdered  Kind = 37 // creates an ordered bucket; from version 6 on
 	KindOrderBucket  Kind = 38 // decides whether a bucket is ordered; from version 6 on
+	KindUsersPiece   Kind = 39 // stores part of a large table of users until KindAddUsers arrives; from version 7 on
+	KindAddUsers     Kind = 40 // adds several users, all or none; from version 7 on
 
-	lastCatalogueKind = KindOrderBucket
+	lastCatalogueKind = KindAddUsers
 )
 
 // A command is

@@ -19,9 +19,10 @@ import (
 //	5  several shards can move at once; a cluster can have more than 64 nodes and 256 shards; a new
 //	   shard's state may be only in its parent's log
 //	6  buckets can be ordered, and stores have their indexes; bundles can contain increments
+//	7  one log entry can add several users
 const (
 	FirstVersion  = 1
-	NewestVersion = 6
+	NewestVersion = 7
 )
 
 const (
@@ -38,6 +39,8 @@ const (
 	OrderedVersion = 6
 	// IncrementsVersion is the first version whose bundles can contain increments.
 	IncrementsVersion = 6
+	// AddUsersVersion is the first version in which one log entry can add several users.
+	AddUsersVersion = 7
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue

@@ -88,7 +88,7 @@ func (c Config) Restore(ctx context.Context, r *Reader, to *client.Client, o Res
 	if o.Bucket == "" {
 		// Users come last: once they exist, this client may lack permission for everything else.
 		if err := s.users(ctx, done); err != nil {
-			return nil, fmt.Errorf("%w: all pairs are restored, but not all users: %w", ErrHalfRestored, err)
+			return nil, fmt.Errorf("%w: all pairs are restored, but the users may not be: %w", ErrHalfRestored, err)
 		}
 	}
 	done.Seconds = time.Since(began).Seconds()

@@ -42,8 +42,7 @@ func (c *Controller) backUp(ctx context.Context, withOrder bool) (*wire.BackupAn
 }
 
 // restoreUsers adds the users of a backup that do not exist yet. Once the first one exists, the
-// caller may have no rights any more, so all users come in one request and are proposed together,
-// an admin of all buckets first.
+// caller may have no rights any more, so all users come in one request and one log entry adds them.
 func (c *Controller) restoreUsers(ctx context.Context, by transport.Identity, users []wire.StoredUser) error {
 	if _, err := c.confirmedMap(ctx); err != nil {
 		return err
@@ -53,21 +52,62 @@ func (c *Controller) restoreUsers(ctx context.Context, by transport.Identity, us
 	}
 	known := c.cfg.Catalogue.Users()
 	missing := slices.DeleteFunc(slices.Clone(users), func(u wire.StoredUser) bool { return known.Account(u.Name) != nil })
-	admin := func(u wire.StoredUser) bool { return u.Grants.Allow(kv.RoleAdmin, kv.AllBuckets) }
-	if i := slices.IndexFunc(missing, admin); i > 0 {
-		missing[0], missing[i] = missing[i], missing[0]
+	if len(missing) == 0 {
+		return nil
 	}
-	commands := make([][]byte, len(missing))
+	if c.Supports(kv.AddUsersVersion) != nil {
+		return c.addUsersSingly(ctx, by, missing)
+	}
+	accounts := make(map[string]*fsm.Account, len(missing))
+	for _, u := range missing {
+		accounts[u.Name] = &fsm.Account{Digest: u.Digest, Grants: u.Grants}
+	}
+	commands, err := fsm.AddUsersCommands(accounts)
+	if err != nil {
+		return err
+	}
+	results, err := c.decideAll(ctx, commands)
+	if err != nil {
+		return err
+	}
+	last := results[len(results)-1] // it fails if a piece is missing
+	if err := last.Code.Err(last.Detail); err != nil {
+		return err
+	}
 	for i := range missing {
-		commands[i] = fsm.AppendAddUser(nil, missing[i].Name, missing[i].Digest, missing[i].Grants)
+		c.logRestored(&missing[i], by)
+	}
+	return nil
+}
+
+// addUsersSingly adds users to a cluster whose format needs an entry for each. If only the first
+// entries are committed, somebody must be able to repeat the restore. So admins of all buckets come
+// first, and the caller first among them.
+func (c *Controller) addUsersSingly(ctx context.Context, by transport.Identity, users []wire.StoredUser) error {
+	rank := func(u wire.StoredUser) int {
+		switch {
+		case !u.Grants.Allow(kv.RoleAdmin, kv.AllBuckets):
+			return 2
+		case u.Name != by.Name:
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(users, func(a, b wire.StoredUser) int { return rank(a) - rank(b) })
+	commands := make([][]byte, len(users))
+	for i, u := range users {
+		commands[i] = fsm.AppendAddUser(nil, u.Name, u.Digest, u.Grants)
 	}
 	results, err := c.decideAll(ctx, commands)
 	for i := range results {
-		u := &missing[i]
 		if err := results[i].Code.Err(results[i].Detail); err != nil && !errors.Is(err, kv.ErrExists) {
-			return fmt.Errorf("user %q: %w", u.Name, err)
+			return fmt.Errorf("user %q: %w", users[i].Name, err)
 		}
-		c.cfg.Logger.Info("user restored", "user", u.Name, "by", by.String(), "roles", u.Grants)
+		c.logRestored(&users[i], by)
 	}
 	return err
+}
+
+func (c *Controller) logRestored(u *wire.StoredUser, by transport.Identity) {
+	c.cfg.Logger.Info("user restored", "user", u.Name, "by", by.String(), "roles", u.Grants)
 }

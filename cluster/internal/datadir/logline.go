@@ -192,4 +192,5 @@ var kindNames = map[kv.Kind]string{
 	kv.KindAbort: "abort", kv.KindRise: "rise", kv.KindNodeZone: "node-zone", kv.KindAddUser: "add-user", kv.KindSetUser: "set-user", kv.KindRemoveUser: "remove-user",
 	kv.KindReserve: "reserve", kv.KindPublish: "publish",
 	kv.KindOrder: "order", kv.KindMakeOrdered: "make-ordered", kv.KindOrderBucket: "order-bucket",
+	kv.KindUsersPiece: "users-piece", kv.KindAddUsers: "add-users",
 }

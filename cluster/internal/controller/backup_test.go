@@ -1,0 +1,89 @@
+package controller
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/transport"
+)
+
+// deposed is a leader of the meta group that commits only the first commands of a proposal.
+type deposed struct {
+	*testCluster
+	commits int
+}
+
+func (d *deposed) Propose(ctx context.Context, commands [][]byte) ([]wire.Result, error) {
+	for _, command := range commands {
+		if len(command) > kv.MaxCommandBytes {
+			d.t.Errorf("a command of %d bytes, at most %d are allowed", len(command), kv.MaxCommandBytes)
+		}
+	}
+	return d.testCluster.Propose(ctx, commands[:min(d.commits, len(commands))])
+}
+
+// interruptRestore restores n readers and then the admins "other" and "caller" into a cluster with a
+// format version. The first attempt commits no entry, and each further one commits one more, until one
+// succeeds. It calls check after each attempt that fails, and returns their number.
+func interruptRestore(t *testing.T, version, n int, check func(c *testCluster)) (failed int) {
+	c := startCluster(t, 3)
+	c.allowed, c.nodes["n1"].allowed = version, version
+	_, stop := c.founded()
+	stop()
+	leader, cfg := &deposed{testCluster: c}, c.config()
+	cfg.Replica = func() Replica { return leader }
+	controller := New(cfg)
+	must(t, controller.AdoptVersion(c.catalogue.Version()))
+
+	var users []wire.StoredUser
+	for i := range n {
+		users = append(users, wire.StoredUser{Name: fmt.Sprint("u", i), Grants: kv.Grants{{Role: kv.RoleRead, Bucket: strings.Repeat("b", 200)}}})
+	}
+	for _, name := range []string{"other", "caller"} {
+		users = append(users, wire.StoredUser{Name: name, Grants: kv.Grants{{Role: kv.RoleAdmin, Bucket: kv.AllBuckets}}})
+	}
+	for ; controller.restoreUsers(t.Context(), transport.Identity{Name: "caller"}, users) != nil; leader.commits++ {
+		if check(c); leader.commits > len(users) {
+			t.Fatal("the restore fails although all its entries are committed")
+		}
+	}
+	if got := c.catalogue.Users().Len(); got != len(users) {
+		t.Errorf("got %d users, want %d", got, len(users))
+	}
+	return leader.commits
+}
+
+func TestAnInterruptedRestoreAddsNoUsers(t *testing.T) {
+	for users, entries := range map[int]int{10: 1, 3000: 3} {
+		synctest.Test(t, func(t *testing.T) {
+			failed := interruptRestore(t, kv.NewestVersion, users, func(c *testCluster) {
+				if got := c.catalogue.Users().Len(); got != 0 {
+					t.Fatalf("the interrupted restore has left %d of %d users", got, users+2)
+				}
+			})
+			if failed != entries {
+				t.Errorf("%d users take %d entries, want %d", users, failed, entries)
+			}
+		})
+	}
+}
+
+// An older format has an entry for each user. Whoever restores must be able to try again.
+func TestAnOlderClusterRestoresTheCallerFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		failed := interruptRestore(t, kv.OrderedVersion, 10, func(c *testCluster) {
+			users := c.catalogue.Users()
+			if users.Len() > 0 && users.Account("caller") == nil || users.Len() > 1 && users.Account("other") == nil {
+				t.Fatalf("the interrupted restore has left %v, want the caller first and then other admins", users.List())
+			}
+		})
+		if failed < 2 {
+			t.Error("the restore takes one entry, which older programs cannot apply")
+		}
+	})
+}

@@ -1,0 +1,120 @@
+package fsm
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+func addUsersCommands(t testing.TB, accounts map[string]*Account) [][]byte {
+	t.Helper()
+	commands, err := AddUsersCommands(accounts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return commands
+}
+
+// manyAdmins returns n users of 16 KiB each.
+func manyAdmins(prefix string, n int) map[string]*Account {
+	a := &Account{Grants: append(slices.Repeat(grants("read "+strings.Repeat("b", 255)), kv.MaxGrants-1), grants("admin *")...)}
+	accounts := make(map[string]*Account)
+	for i := range n {
+		accounts[fmt.Sprint(prefix, i)] = a
+	}
+	return accounts
+}
+
+func TestAllUsersAreAddedOrNone(t *testing.T) {
+	c := catalogueOf(t, openMem(t))
+	admin, reader := &Account{Grants: grants("admin *")}, &Account{Grants: grants("read a")}
+	tooMany := make(map[string]*Account)
+	for i := range maxUsers {
+		tooMany[fmt.Sprint(i)] = &Account{}
+	}
+	const both = "ann=read a; bob=admin *"
+	for i, step := range []struct {
+		name     string
+		accounts map[string]*Account
+		err      error
+		want     string
+	}{
+		{"no admin", map[string]*Account{"ann": reader}, kv.ErrInvalid, ""},
+		{"a bad name", map[string]*Account{"ann": admin, "b:b": reader}, kv.ErrInvalid, ""},
+		{"a bad role", map[string]*Account{"ann": admin, "bob": {Grants: grants("read a*b")}}, kv.ErrInvalid, ""},
+		{"a short digest", map[string]*Account{"ann": admin, "bob": {Digest: []byte{1}}}, kv.ErrInvalid, ""},
+		{"two", map[string]*Account{"ann": reader, "bob": admin}, nil, both},
+		{"again", map[string]*Account{"ann": reader, "bob": admin}, nil, both},
+		{"too many", tooMany, kv.ErrTooLarge, both},
+		{"one exists", map[string]*Account{"ann": admin, "cy": reader}, nil, both + "; cy=read a"},
+	} {
+		r := run(c, uint64(1+i), addUsersCommands(t, step.accounts)...)[0]
+		stored, err := readUsers(c.store.db)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := describeUsers(c.Users()); !errors.Is(r.Err, step.err) || got != step.want {
+			t.Errorf("%s: got %q, %v, want %q, %v", step.name, got, r.Err, step.want, step.err)
+		}
+		if u := c.Users(); describeUsers(stored) != step.want || stored.bytes != u.bytes || stored.Version != u.Version {
+			t.Errorf("%s: the stored table differs from the one in memory", step.name)
+		}
+	}
+}
+
+// TestUsersInPieces interleaves two restores, and installs a snapshot between the pieces and the last entry.
+func TestUsersInPieces(t *testing.T) {
+	c := catalogueOf(t, openMem(t))
+	long, short := addUsersCommands(t, manyAdmins("a", 60)), addUsersCommands(t, manyAdmins("b", 40))
+	if len(long) != 4 || len(short) != 3 {
+		t.Fatalf("got %d and %d commands, want 4 and 3", len(long), len(short))
+	}
+	if r := run(c, 1, long[0], long[1], long[2], short[0], short[1], long[3])[5]; !errors.Is(r.Err, kv.ErrBusy) || c.Users().Len() != 0 {
+		t.Errorf("with replaced pieces: got %d users, %v, want none and %v", c.Users().Len(), r.Err, kv.ErrBusy)
+	}
+	other := openMem(t)
+	if err := errors.Join(stage(t, other, sharding.Meta, streamed(t, c)), other.Restore(sharding.Meta)); err != nil {
+		t.Fatal(err)
+	}
+	for _, replica := range []*Catalogue{c, catalogueOf(t, other)} {
+		if r := run(replica, 7, short[2])[0]; r.Err != nil || replica.Users().Len() != 40 {
+			t.Errorf("got %d users, %v, want 40", replica.Users().Len(), r.Err)
+		}
+		if err := walkRows(replica.store.db, tagUsersPiece, func(string, []byte) error { return errors.New("a piece is left") }); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestTheLargestTableOfUsersCanBeAdded(t *testing.T) {
+	c := catalogueOf(t, openMem(t))
+	most := maxUserBytes / (len("1000") + len(manyAdmins("", 1)["0"].append(nil)))
+	for i, r := range run(c, 1, addUsersCommands(t, manyAdmins("", most))...) {
+		if r.Err != nil {
+			t.Errorf("command %d: %v", i, r.Err)
+		}
+	}
+	if got := c.Users().Len(); got != most {
+		t.Errorf("got %d users, want %d", got, most)
+	}
+	if _, err := AddUsersCommands(manyAdmins("", most+100)); !errors.Is(err, kv.ErrTooLarge) {
+		t.Errorf("got %v, want %v", err, kv.ErrTooLarge)
+	}
+}
+
+func TestAddUsersHasGoldenBytes(t *testing.T) {
+	one := addUsersCommands(t, map[string]*Account{"ann": {Grants: grants("admin *")}})[0]
+	if got, want := hex.EncodeToString(one), "0228"+"00"+"9770d1bd2163e04d"+"12"+"0000000000000000"+"01"+"03616e6e"+"00"+"01"+"03012a"; got != want {
+		t.Errorf("add-users:\n got %s\nwant %s", got, want)
+	}
+	piece := addUsersCommands(t, manyAdmins("a", 40))[1]
+	if got, want := hex.EncodeToString(piece[:6]), "0227"+"01"+"e0ff0f"; got != want {
+		t.Errorf("users-piece begins with %s, want %s", got, want)
+	}
+}
