@@ -170,6 +170,14 @@ func (l *Log) Stats() Stats {
 	return l.stats
 }
 
+// LastRecord returns the number of the journal's last durable record, or 0 if there is none. The
+// number never decreases, not even after a crash.
+func (l *Log) LastRecord() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.first + uint64(len(l.sizes)) - 1
+}
+
 // record returns the bytes of a durable record.
 func (l *Log) record(seq uint64) ([]byte, error) {
 	if record, ok := l.cache.get(seq); ok {

@@ -56,7 +56,11 @@ func TestReclaimUnderLoad(t *testing.T) {
 			want(t, l.Shard(shard), models[shard].entries)
 		}
 		mustClose(t, l)
+		last := l.LastRecord()
 		l = startTiny(t, cfg, j)
+		if got := l.LastRecord(); got != last || got != l.seq {
+			t.Errorf("the last record was %d and is %d after a restart, want %d", last, got, l.seq)
+		}
 	}
 	mustClose(t, l)
 }
