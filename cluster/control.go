@@ -17,6 +17,7 @@ const (
 // run is the control goroutine: it waits for a valid certificate, founds or rejoins the cluster,
 // opens the replicas that the map places on this node, and keeps leaders where they belong.
 func (n *Node) run() {
+	n.start(n.member.SaveAnnounced)
 	err := n.awaitCertificate(n.ctx)
 	switch {
 	case err != nil:
@@ -27,6 +28,7 @@ func (n *Node) run() {
 	}
 	var first *sharding.Map
 	if err == nil {
+		n.start(n.member.Announce)
 		n.start(n.member.WatchForDuplicate)
 		n.checkLayoutSettings()
 		first, err = n.dir.Founded().FirstMap()

@@ -2,11 +2,15 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/transport"
 )
 
 // TestACopyOfANodeDoesNotStart: someone copies a node's directory to try something out, at another port.
@@ -16,14 +20,106 @@ func TestACopyOfANodeDoesNotStart(t *testing.T) {
 	b, pairs := bucket(t, c.client(c.clientConfig()), "b"), somePairs(10, "first")
 	must(t, b.SetMany(t.Context(), pairs))
 	c.stop(0)
-	cfg := c.cfgs[0]
-	cfg.DataDir = t.TempDir()
-	must(t, os.CopyFS(cfg.DataDir, os.DirFS(c.cfgs[0].DataDir)))
+	cfg := c.copyDir(0)
 	c.start(0)
 
 	cfg.Listen = fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])
 	wantText(t, failure(t, cfg), "this data directory is a copy")
 	expect(t, "the original", b, pairs)
+}
+
+// copyDir copies the data directory of a stopped node, and returns the node's configuration with the copy.
+func (c *testCluster) copyDir(i int) Config {
+	c.t.Helper()
+	cfg := c.cfgs[i]
+	cfg.DataDir = c.t.TempDir()
+	must(c.t, os.CopyFS(cfg.DataDir, os.DirFS(c.cfgs[i].DataDir)))
+	return cfg
+}
+
+// accepted waits until all other nodes have accepted a node's process.
+func (c *testCluster) accepted(i int) {
+	c.t.Helper()
+	eventually(c.t, 5*time.Second, func() string {
+		for _, other := range c.nodes {
+			if !c.nodes[i].member.AcceptedBy(other.self.Name) {
+				return other.Name() + " has not accepted " + c.nodes[i].Name()
+			}
+		}
+		return ""
+	})
+}
+
+// TestOnlyOneCopyOfADirectoryRuns: of two copies, the one that ran first is the node from then on.
+func TestOnlyOneCopyOfADirectoryRuns(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	c.stop(2)
+	clone, stale := c.copyDir(2), c.cfgs[2]
+	c.cfgs[2] = c.copyDir(2)
+	c.start(2)
+	c.accepted(2)
+
+	clone.Advertise, clone.Listen = clone.Listen, fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])
+	wantText(t, failure(t, clone), "this data directory is") // a copy, or out of date if n3 answers late
+	must(t, c.nodes[2].Err())
+
+	c.stopAll()
+	c.start(1)
+	wantText(t, failure(t, stale), "refused by node n2: this data directory is out of date", "manykv node replace")
+	c.stop(1)
+	wantText(t, failure(t, stale), "refused by node n2") // although n2 is down
+
+	c.start(1)
+	c.start(2)
+	eventually(t, 5*time.Second, func() string {
+		if !c.nodes[2].member.AcceptedBy("n2") {
+			return "n2 has not accepted the newest directory"
+		}
+		return ""
+	})
+}
+
+// TestARestoredSnapshotIsRefused: the snapshot is from the node's last run, so only its journal is behind.
+func TestARestoredSnapshotIsRefused(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 2)
+	c.stop(1)
+	snapshot := c.copyDir(1)
+	c.start(1)
+	const processes = "processes.json"
+	b, err := os.ReadFile(filepath.Join(c.cfgs[1].DataDir, processes))
+	must(t, err)
+	must(t, os.WriteFile(filepath.Join(snapshot.DataDir, processes), b, 0o600))
+	bucket(t, c.client(c.clientConfig()), "b") // needs n2's journal
+	written := c.nodes[1].logs.LastRecord()
+	eventually(t, 5*time.Second, func() string {
+		must(t, c.nodes[0].processes.Save())
+		if got := c.nodes[0].processes.Saved(c.nodes[1].self.Server).Record; got < written {
+			return fmt.Sprintf("n1 knows record %d of n2, want %d", got, written)
+		}
+		return ""
+	})
+	c.stop(1)
+	wantText(t, failure(t, snapshot), "refused by node n1: this data directory is out of date")
+}
+
+// TestANewProcessWaitsToBeAccepted: it neither sends Raft's messages to a node that has not checked it, nor confirms that node's reads.
+func TestANewProcessWaitsToBeAccepted(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 2, nil)
+	c.start(0)
+	n := c.nodes[0]
+	errs := []error{network{n}.Send("n2", transport.LaneControl, nil)}
+	for _, method := range []byte{peer.MethodConfirm, peer.MethodLease} {
+		_, err := n.handle(t.Context(), transport.Identity{Role: transport.RoleNode, Name: "n2"}, method, nil)
+		errs = append(errs, err)
+	}
+	for i, err := range errs {
+		if !errors.Is(err, errNotAccepted) {
+			t.Errorf("message %d: got %v, want %v", i, err, errNotAccepted)
+		}
+	}
 }
 
 // TestACopyFromBeforeJoiningEnds: the original has joined since, and the cluster takes the copy for it.

@@ -2,9 +2,11 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/manykv/manykv/cluster/internal/membership"
 	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
 )
 
 // MinStaying is how many nodes must remain when a node leaves by itself. With fewer, losing one
@@ -14,12 +16,17 @@ const MinStaying = membership.MinStaying
 // ErrTooFew means that too few nodes would remain.
 var ErrTooFew = membership.ErrTooFew
 
+// errNotAccepted holds back a message to a node that has not yet checked whether this node's data
+// directory is a copy.
+var errNotAccepted = fmt.Errorf("%w: the other node has not accepted this process yet", transport.ErrNotSent)
+
 func (n *Node) newMember() *membership.Member {
 	return membership.New(membership.Config{
 		Join: n.cfg.Join, Expect: n.cfg.BootstrapExpect, ExpectSetting: n.cfg.ExpectSetting,
 		AutoJoin: n.cfg.AutoJoin, AutoReplace: n.cfg.AutoReplace,
 		Shards: n.cfg.Shards, Replicas: n.cfg.Replicas, Lanes: n.cfg.lanes, Zone: n.cfg.Zone,
-		Dir: n.dir, Peers: n.peers, Network: network{n}, Gossip: n.gossip,
+		Dir: n.dir, Processes: n.processes, LastRecord: n.logs.LastRecord,
+		Peers: n.peers, Network: network{n}, Gossip: n.gossip,
 		Version: n.controller.Version, AdoptVersion: n.controller.AdoptVersion, Remove: n.coord.RemoveNode,
 		Held:   func() int { return len(n.replicas.All()) },
 		Logger: n.cfg.Logger,

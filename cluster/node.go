@@ -36,11 +36,12 @@ type Node struct {
 	self   peer.Self
 
 	// Storage, from the lowest layer up.
-	dir     *datadir.Dir
-	logs    *raftlog.Log
-	votes   *raftlog.Votes
-	store   *fsm.Store
-	catalog *fsm.Catalogue // of the meta group
+	dir       *datadir.Dir
+	processes *datadir.Processes
+	logs      *raftlog.Log
+	votes     *raftlog.Votes
+	store     *fsm.Store
+	catalog   *fsm.Catalogue // of the meta group
 
 	// The packages that a node consists of; open.go connects them.
 	coord      *coordinator.Coordinator

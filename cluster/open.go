@@ -90,6 +90,10 @@ func (n *Node) openStores() (err error) {
 		return err
 	}
 	n.closers = append(n.closers, n.logs.Close)
+	if n.processes, err = n.dir.StartProcess(n.logs.LastRecord()); err != nil {
+		return err
+	}
+	n.closers = append(n.closers, n.processes.Close)
 	n.votes, err = raftlog.OpenVotes(raftlog.VotesConfig{Path: n.dir.Path(datadir.VotesFile), Fatal: n.failDisk})
 	if err != nil {
 		return err
@@ -257,7 +261,11 @@ func (t network) Lookup(ctx context.Context, addr string) ([]netip.AddrPort, err
 	return t.n.trans.Lookup(ctx, addr)
 }
 
+// Send carries Raft's messages, which include all votes and acknowledgements.
 func (t network) Send(to string, lane transport.Lane, msg []byte) error {
+	if !t.n.member.AcceptedBy(sharding.NodeID(to)) {
+		return errNotAccepted
+	}
 	return t.n.trans.Send(to, lane, msg)
 }
 

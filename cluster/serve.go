@@ -79,10 +79,15 @@ func (n *Node) serve(ctx context.Context, from transport.Identity, method byte, 
 func (n *Node) servePeer(ctx context.Context, from transport.Identity, method byte, request []byte) ([]byte, error) {
 	switch method {
 	case peer.MethodHello:
-		return n.member.ServeHello(), nil
+		return n.member.ServeHello(request), nil
+	case peer.MethodAnnounce:
+		return n.member.ServeAnnounce(ctx, sharding.NodeID(from.Name), request)
 	case peer.MethodPromise:
 		return nil, n.member.ServePromise(sharding.NodeID(from.Name), request)
 	case peer.MethodConfirm, peer.MethodLease:
+		if !n.member.AcceptedBy(sharding.NodeID(from.Name)) { // an outdated directory may have forgotten a later term
+			return nil, errNotAccepted
+		}
 		return readindex.ServeTermChecks(n.self.Server, method, request, n.replicas.CheckTerm)
 	case peer.MethodReadIndex:
 		return n.replicas.ServeReadIndexes(ctx, request, kv.Linearizable)

@@ -52,6 +52,7 @@ type Dir struct {
 const (
 	lockFile     = "LOCK"
 	identityFile = "identity.json"
+	processFile  = "processes.json"
 	journalDir   = "journal" // created by package raftlog
 	VotesFile    = "votes.db"
 	StoreDir     = "store"
@@ -180,16 +181,21 @@ func (d *Dir) create(node sharding.NodeID) error {
 
 // save makes id durable and then current.
 func (d *Dir) save(id Identity) error {
-	b, err := json.MarshalIndent(id, "", "  ")
-	if err != nil {
-		return fmt.Errorf("identity of the data directory: %w", err)
-	}
-	b = append(b, fmt.Sprintf("\ncrc32c %08x\n", crc32.Checksum(b, castagnoli))...)
-	if err := durable.Replace(d.Path(identityFile), d.Path(identityFile+".tmp"), b, 0o600); err != nil {
+	if err := d.saveJSON(identityFile, id); err != nil {
 		return fmt.Errorf("identity of the data directory: %w", err)
 	}
 	d.id.Store(&id)
 	return nil
+}
+
+// saveJSON durably replaces a file with a value in JSON, followed by a checksum.
+func (d *Dir) saveJSON(name string, v any) error {
+	b, err := json.MarshalIndent(v, "", "  ")
+	if err != nil {
+		return err
+	}
+	b = append(b, fmt.Sprintf("\ncrc32c %08x\n", crc32.Checksum(b, castagnoli))...)
+	return durable.Replace(d.Path(name), d.Path(name+".tmp"), b, 0o600)
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -197,17 +203,22 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // trailer is the length of "\ncrc32c 01234567\n".
 const trailer = 17
 
-// decodeIdentity checks the checksum and reads the identity.
-func decodeIdentity(b []byte) (Identity, error) {
-	var id Identity
+// decodeJSON verifies and decodes what saveJSON wrote.
+func decodeJSON(b []byte, v any) error {
 	if len(b) < trailer {
-		return id, fmt.Errorf("it has %d bytes: truncated", len(b))
+		return fmt.Errorf("it has %d bytes: truncated", len(b))
 	}
 	body, sum := b[:len(b)-trailer], string(b[len(b)-trailer:])
 	if want := fmt.Sprintf("\ncrc32c %08x\n", crc32.Checksum(body, castagnoli)); sum != want {
-		return id, fmt.Errorf("its checksum is %q, want %q: damaged", sum, want)
+		return fmt.Errorf("its checksum is %q, want %q: damaged", sum, want)
 	}
-	if err := json.Unmarshal(body, &id); err != nil {
+	return json.Unmarshal(body, v)
+}
+
+// decodeIdentity checks the checksum and reads the identity.
+func decodeIdentity(b []byte) (Identity, error) {
+	var id Identity
+	if err := decodeJSON(b, &id); err != nil {
 		return id, err
 	}
 	if id.Version < kv.FirstVersion {

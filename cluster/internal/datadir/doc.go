@@ -11,7 +11,8 @@
 // calls its function and saves the result. The package has no goroutines.
 //
 // Dir is the directory of a running node, StoppedNode that of a stopped one, and NewDir one that recovery fills.
-// StoppedStore is for tools that need only the state machines.
+// StoppedStore is for tools that need only the state machines. Processes records which processes
+// have used this directory and those of other nodes, so that package membership can detect copies.
 //
 // The notes that are stored with a replica's votes (its snapshot and its voting status) are encoded
 // here, because recovery also reads and writes them. Packages snapshot and replica explain their

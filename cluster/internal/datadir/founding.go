@@ -83,7 +83,7 @@ func DecodeFounding(b []byte) (*Founding, error) {
 	return f, nil
 }
 
-// RandomID returns a random ID for a cluster or a data directory.
+// RandomID returns a random ID for a cluster, a data directory or a process.
 func RandomID() uint64 {
 	var b [8]byte
 	rand.Read(b[:]) // never fails: it crashes the program instead

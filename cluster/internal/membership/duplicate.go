@@ -7,29 +7,71 @@ import (
 	"slices"
 	"time"
 
+	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
+// Two processes with copies of one data directory would both vote and acknowledge writes as the
+// same server, and the cluster would lose data. Their hellos differ in the process ID. A node looks
+// for such a duplicate before it accepts another node's new process (announce.go). A new process
+// also looks for its own, because its cluster may have no other nodes, or only older versions.
+
 const (
-	// duplicateWait limits the search for a duplicate before a start. Old addresses are often silent, such as those of deleted
-	// pods.
+	// duplicateWait limits a search for a duplicate that delays a start. Old addresses are often
+	// silent, such as those of deleted pods.
 	duplicateWait = 250 * time.Millisecond
 	// duplicatePatience limits the search after the start: on a busy machine, a duplicate answers late.
 	duplicatePatience = time.Minute
 )
 
-// RefuseDuplicate returns an error if another process runs with this node's identity, because someone started a
-// copy of a data directory. Both would vote and acknowledge writes under one name, and the cluster would lose data.
-// It asks at the addresses that the map m, which may be nil, and the founding record have for this node.
-func (n *Member) RefuseDuplicate(ctx context.Context, m *sharding.Map) error {
-	return n.findDuplicate(ctx, m, duplicateWait)
+// duplicates reports whether h comes from another process with the given node's data directory.
+func (h Hello) duplicates(node sharding.NodeID, storage, process uint64) bool {
+	return h.Node.ID == node && h.Node.Storage == storage && h.Process != process
 }
 
-// findDuplicate asks each address until it answers, for at most the given time.
-func (n *Member) findDuplicate(ctx context.Context, m *sharding.Map, most time.Duration) error {
-	ctx, done := context.WithTimeout(ctx, most)
+// alreadyRuns is the reason for refusing a duplicate of the node at an address.
+func alreadyRuns(node sharding.NodeID, addr string) string {
+	return fmt.Sprintf("node %s already runs at %s: this data directory is a copy, and both together would destroy data", node, addr)
+}
+
+// findDuplicateOf returns why another node's process is a duplicate, or "" if no other process
+// answers for that node. It calls the node by name: an existing connection still leads to the
+// original, even if the copy advertises the same address.
+func (n *Member) findDuplicateOf(ctx context.Context, node sharding.NodeID, storage uint64, p datadir.Process) string {
+	ctx, done := context.WithTimeout(ctx, duplicateWait)
 	defer done()
+	b, err := n.cfg.Peers.Call(ctx, node, peer.MethodHello, helloRequest())
+	if err != nil {
+		return ""
+	}
+	if h, err := decodeHello(b); err == nil && h.duplicates(node, storage, p.ID) {
+		return alreadyRuns(node, h.Node.Addr)
+	}
+	return ""
+}
+
+// RefuseDuplicate returns an error if a duplicate of this process answers at one of the node's
+// former addresses: those in the founding record and in the map m, which may be nil.
+func (n *Member) RefuseDuplicate(ctx context.Context, m *sharding.Map) error {
+	return n.findDuplicate(ctx, n.formerAddrs(m), duplicateWait)
+}
+
+// WatchForDuplicate does the same after the start, with more patience, and also asks at the
+// advertised address. It uses the first map that has this node: a node without a replica of the
+// meta group gets that only from others. It returns nil when ctx ends.
+func (n *Member) WatchForDuplicate(ctx context.Context) error {
+	for wait.For(ctx, firstReport) {
+		if m := n.cfg.Peers.Map(); m != nil && slices.ContainsFunc(m.Nodes, n.isSelf) {
+			return n.findDuplicate(ctx, append(n.formerAddrs(cmp.Or(n.formerMap.Load(), m)), n.self().Addr), duplicatePatience)
+		}
+	}
+	return nil
+}
+
+// formerAddrs returns the other addresses that the founding record and m have for this node.
+func (n *Member) formerAddrs(m *sharding.Map) (addrs []string) {
 	var recorded []sharding.Node
 	if m != nil {
 		recorded = m.Nodes
@@ -37,41 +79,30 @@ func (n *Member) findDuplicate(ctx context.Context, m *sharding.Map, most time.D
 	if f := n.cfg.Dir.Founded(); f != nil {
 		recorded = slices.Concat(recorded, f.Nodes)
 	}
-	self := n.self()
-	var addrs []string
 	for _, node := range recorded {
-		if n.isSelf(node) && node.Addr != self.Addr && !slices.Contains(addrs, node.Addr) {
+		if n.isSelf(node) && node.Addr != n.self().Addr && !slices.Contains(addrs, node.Addr) {
 			addrs = append(addrs, node.Addr)
 		}
 	}
-	duplicates := make([]error, len(addrs))
+	return addrs
+}
+
+// findDuplicate asks each address until it answers, for at most the given time.
+func (n *Member) findDuplicate(ctx context.Context, addrs []string, most time.Duration) error {
+	ctx, done := context.WithTimeout(ctx, most)
+	defer done()
+	self, found := n.self(), make([]error, len(addrs))
 	wait.Each(slices.All(addrs), func(i int, addr string) {
 		h, err := n.sayHello(ctx, addr)
 		for err != nil && wait.For(ctx, formTick) {
 			h, err = n.sayHello(ctx, addr)
 		}
-		if err == nil && n.isSelf(h.Node) && h.Node.Addr != self.Addr { // this process may answer there, too: its own address tells
-			duplicates[i] = fmt.Errorf("node %s already runs at %s: this data directory is a copy, and both together would destroy data. "+
-				"To try something out, restore a backup into a new cluster", self.Name, addr)
+		if err == nil && h.duplicates(self.Name, self.Storage, n.cfg.Processes.ID()) {
+			found[i] = fmt.Errorf("%s. To try something out, restore a backup into a new cluster", alreadyRuns(self.Name, addr))
+			done()
 		}
 	})
-	for _, err := range duplicates {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// WatchForDuplicate does the same after the start, with more patience and the first map that has this node. A node without a
-// replica of the meta group gets it only from others. It returns nil when ctx ends.
-func (n *Member) WatchForDuplicate(ctx context.Context) error {
-	for wait.For(ctx, firstReport) {
-		if m := n.cfg.Peers.Map(); m != nil && slices.ContainsFunc(m.Nodes, n.isSelf) {
-			return n.findDuplicate(ctx, cmp.Or(n.formerMap.Load(), m), duplicatePatience)
-		}
-	}
-	return nil
+	return cmp.Or(found...)
 }
 
 // isSelf reports whether a node has this node's name and data directory, or a copy of that.

@@ -7,8 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
@@ -40,18 +38,18 @@ func TestDuplicate(t *testing.T) {
 	must(t, n1.RefuseDuplicate(t.Context(), n1.cfg.Peers.Map())) // at its recorded address
 }
 
-// copyOf returns a node with n's identity at another address.
-func (all *nodes) copyOf(n *node) *node {
-	all.t.Helper()
-	router, err := coordinator.New(coordinator.Config{Self: n.id})
-	must(all.t, err)
-	cfg := n.cfg
-	cfg.Peers = peer.New(peer.Config{
-		Self: peer.Self{Name: n.id, Storage: n.self().Storage}, Coordinator: router,
-		Serve: func(context.Context, byte, []byte) ([]byte, error) { return nil, errLost },
+// TestDuplicateAtTheAdvertisedAddress: a clone has its original's settings, and no other node can refuse it.
+func TestDuplicateAtTheAdvertisedAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := newNodes(t)
+		n1 := all.open(1, nil)
+		founded(t, 1, n1)
+		clone := all.copyOf(n1)
+		clone.cfg.Peers.Advertise(at(1))
+		clone.cfg.Peers.UseMap(n1.cfg.Peers.Map())
+		must(t, n1.WatchForDuplicate(t.Context()))
+		wantError(t, clone.WatchForDuplicate(t.Context()), "node n1 already runs at "+at(1))
 	})
-	cfg.Peers.Advertise(at(9))
-	return &node{Member: New(cfg), all: all, id: n.id}
 }
 
 // late is a network in which nobody answers for a while.

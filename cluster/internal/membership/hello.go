@@ -7,22 +7,36 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
 // Hello describes a node and its cluster:
 //
-//	version u8 · nodes (one) · expect varint · founded flag [founding]
+//	version u8 · nodes (one) · expect varint · flags u8 [process u64] [founding]
 type Hello struct {
 	Node    sharding.Node
 	Expect  int
+	Process uint64            // the ID of the node's process; 0 if either side runs an older version
 	Founded *datadir.Founding // the node's cluster; nil if it has none
 }
 
+// The flags of a Hello say which optional fields follow.
+const (
+	helloFounded byte = 1 << iota
+	helloProcess
+)
+
+// helloRequest asks for a Hello with the process ID. Older nodes ignore it. They send an empty
+// request, and cannot decode that field.
+func helloRequest() []byte { return []byte{peer.WireVersion} }
+
 // ServeHello answers with this node's Hello.
-func (n *Member) ServeHello() []byte {
-	return Hello{Node: n.self().Node(), Expect: n.cfg.Expect, Founded: n.cfg.Dir.Founded()}.Append(nil)
+func (n *Member) ServeHello(request []byte) []byte {
+	h := Hello{Node: n.self().Node(), Expect: n.cfg.Expect, Founded: n.cfg.Dir.Founded()}
+	if len(request) > 0 {
+		h.Process = n.cfg.Processes.ID()
+	}
+	return h.Append(nil)
 }
 
 // Append encodes h.
@@ -30,8 +44,14 @@ func (h Hello) Append(dst []byte) []byte {
 	dst = append(dst, peer.WireVersion)
 	dst = sharding.AppendNodes(dst, []sharding.Node{h.Node})
 	dst = binary.AppendUvarint(dst, uint64(h.Expect))
-	dst = kv.AppendBool(dst, h.Founded != nil)
+	flags := len(dst)
+	dst = append(dst, 0)
+	if h.Process != 0 {
+		dst[flags] |= helloProcess
+		dst = binary.BigEndian.AppendUint64(dst, h.Process)
+	}
 	if h.Founded != nil {
+		dst[flags] |= helloFounded
 		dst = h.Founded.Append(dst)
 	}
 	return dst
@@ -44,7 +64,14 @@ func decodeHello(b []byte) (Hello, error) {
 		d.Fail("%d nodes, want 1", len(nodes))
 	}
 	h := Hello{Expect: int(min(d.Uvarint(), sharding.NodeLimit))}
-	if d.Bool() {
+	flags := d.U8()
+	if known := helloFounded | helloProcess; flags&^known != 0 {
+		d.Fail("flags %#02x, want at most %#02x", flags, known)
+	}
+	if flags&helloProcess != 0 {
+		h.Process = d.U64()
+	}
+	if flags&helloFounded != 0 {
 		f, err := datadir.DecodeFounding(d.Rest())
 		if err != nil {
 			return Hello{}, err
@@ -62,7 +89,7 @@ func decodeHello(b []byte) (Hello, error) {
 func (n *Member) sayHello(ctx context.Context, addr string) (Hello, error) {
 	ctx, done := context.WithTimeout(ctx, helloTimeout)
 	defer done()
-	b, from, err := n.cfg.Network.CallAddr(ctx, addr, peer.MethodHello, nil)
+	b, from, err := n.cfg.Network.CallAddr(ctx, addr, peer.MethodHello, helloRequest())
 	if err != nil {
 		return Hello{}, err
 	}

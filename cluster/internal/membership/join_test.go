@@ -145,6 +145,7 @@ func TestReports(t *testing.T) {
 		all.byAt[at(3)] = n2
 		ctx, stop := context.WithCancel(t.Context())
 		var ran sync.WaitGroup
+		must(t, n2.announce(t))
 		ran.Go(func() { n2.Run(ctx) })
 		time.Sleep(time.Minute)
 		if got := n1.takeReports(); len(got) < 100 || slices.ContainsFunc(got, func(r string) bool { return r != got[0] }) {
@@ -178,6 +179,8 @@ func TestGoldenBytes(t *testing.T) {
 		want string
 	}{
 		{"hello of an empty node", Hello{Node: twoNodes.Nodes[0], Expect: 3}.Append(nil), me + "03" + "00"},
+		{"hello with a process", Hello{Node: twoNodes.Nodes[0], Process: 7}.Append(nil), me + "00" + "02" + "0000000000000007"},
+		{"announcement", appendAnnouncement(nil, 5, datadir.Lineage{{Number: 1, ID: 7, Record: 128}}), "01" + "0000000000000005" + "01" + "0000000000000007" + "8001"},
 		{"hello of a member", Hello{Node: twoNodes.Nodes[0], Founded: &twoNodes}.Append(nil), me + "00" + "01" + hex.EncodeToString(twoNodes.Append(nil))},
 	} {
 		if got := hex.EncodeToString(c.got); got != c.want {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
@@ -28,6 +29,8 @@ type Config struct {
 	Zone          string
 
 	Dir          *datadir.Dir
+	Processes    *datadir.Processes
+	LastRecord   func() uint64 // the last durable record of the journal
 	Peers        *peer.Nodes
 	Network      network
 	Gossip       gossip
@@ -58,6 +61,8 @@ type Member struct {
 	cfg     Config
 	outside atomic.Pointer[Outside] // nil: the node is a member of a cluster
 
+	approvals approvals // which nodes have accepted this process
+
 	formerMap atomic.Pointer[sharding.Map] // the first map that had another address for this node; nil if none had
 
 	silentSince time.Time // since when nobody answers at the address of the node's old directory; only Form uses it
@@ -75,7 +80,9 @@ type Outside struct {
 
 // New returns a Member that only answers requests. Config.Peers must have the node's address before
 // the node serves.
-func New(cfg Config) *Member { return &Member{cfg: cfg} }
+func New(cfg Config) *Member {
+	return &Member{cfg: cfg, approvals: approvals{wake: signal.NewFlag(), by: make(map[sharding.NodeID]approval)}}
+}
 
 // Outside returns why this node is not part of a cluster, or nil if it is.
 func (n *Member) Outside() *Outside { return n.outside.Load() }

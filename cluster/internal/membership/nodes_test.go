@@ -10,6 +10,8 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -49,6 +51,9 @@ type node struct {
 	asked []wire.NodeRequest // requests to change the nodes of its cluster
 	held  atomic.Int64       // number of replicas
 
+	record atomic.Uint64 // the last record of its journal
+	older  bool          // it does not support announcements
+
 	reports []string // of addresses and zones, in hexadecimal digits
 	log     bytes.Buffer
 }
@@ -59,9 +64,32 @@ func newNodes(t testing.TB) *nodes { return &nodes{t: t, byAt: make(map[string]*
 func (all *nodes) open(i int, change func(*Config)) *node {
 	all.t.Helper()
 	n := &node{all: all, id: sharding.NodeID(fmt.Sprintf("n%d", i))}
-	dir, err := datadir.Open(all.t.TempDir(), n.id)
+	all.start(n, all.t.TempDir(), at(i), change)
+	all.byAt[at(i)] = n
+	return n
+}
+
+// copyOf starts a process with a copy of n's directory at another address, where nobody calls it.
+func (all *nodes) copyOf(n *node) *node {
+	all.t.Helper()
+	path, other := all.t.TempDir(), &node{all: all, id: n.id}
+	must(all.t, os.CopyFS(path, os.DirFS(n.cfg.Dir.Path(""))))
+	for _, store := range []string{"journal", datadir.VotesFile, datadir.StoreDir} { // a member does not start without them
+		must(all.t, os.WriteFile(filepath.Join(path, store), nil, 0o600))
+	}
+	other.record.Store(n.record.Load())
+	all.start(other, path, at(9), nil)
+	return other
+}
+
+// start creates n's Member.
+func (all *nodes) start(n *node, path, addr string, change func(*Config)) {
+	all.t.Helper()
+	dir, err := datadir.Open(path, n.id)
 	must(all.t, err)
 	all.t.Cleanup(func() { must(all.t, dir.Close()) })
+	processes, err := dir.StartProcess(n.record.Load())
+	must(all.t, err)
 	router, err := coordinator.New(coordinator.Config{Self: n.id})
 	must(all.t, err)
 	peers := peer.New(peer.Config{
@@ -77,10 +105,11 @@ func (all *nodes) open(i int, change func(*Config)) *node {
 		Founders:    func() []sharding.Node { return nil },
 		Coordinator: router,
 	})
-	peers.Advertise(at(i))
+	peers.Advertise(addr)
 	cfg := Config{
 		Join: []string{at(1), at(2), at(3)}, Expect: 3, ExpectSetting: "bootstrap_expect", Replicas: 3,
-		Dir: dir, Peers: peers, Network: n, Gossip: n, Logger: slog.New(slog.NewTextHandler(&n.log, nil)),
+		Dir: dir, Processes: processes, LastRecord: n.record.Load,
+		Peers: peers, Network: n, Gossip: n, Logger: slog.New(slog.NewTextHandler(&n.log, nil)),
 		Version: func() int { return kv.FirstVersion }, AdoptVersion: func(int) error { return nil },
 		Held: func() int { return int(n.held.Load()) },
 		Remove: func(_ context.Context, id sharding.NodeID) error {
@@ -92,8 +121,6 @@ func (all *nodes) open(i int, change func(*Config)) *node {
 		change(&cfg)
 	}
 	n.Member = New(cfg)
-	all.byAt[at(i)] = n
-	return n
 }
 
 func (n *node) ask(q wire.NodeRequest) {
@@ -137,7 +164,12 @@ func (n *node) CallAddr(_ context.Context, addr string, method byte, request []b
 func (n *node) serve(from sharding.NodeID, method byte, request []byte) ([]byte, error) {
 	switch method {
 	case peer.MethodHello:
-		return n.ServeHello(), nil
+		return n.ServeHello(request), nil
+	case peer.MethodAnnounce:
+		if n.older {
+			return nil, &transport.RemoteError{Code: transport.CodeNoMethod}
+		}
+		return n.ServeAnnounce(context.Background(), from, request)
 	case peer.MethodPromise:
 		return nil, n.ServePromise(from, request)
 	case peer.MethodConfirmedMap:

@@ -40,6 +40,8 @@ func (n *Member) report(ctx context.Context) {
 		switch m := n.cfg.Peers.Map(); {
 		case m == nil:
 			next = firstReport
+		case !n.self().AtAddr(m) && !n.mayReport(m):
+			next = firstReport
 		case !n.self().AtAddr(m):
 			if slices.ContainsFunc(m.Nodes, n.isSelf) {
 				n.formerMap.CompareAndSwap(nil, m) // for WatchForDuplicate: the report replaces the address
@@ -51,6 +53,18 @@ func (n *Member) report(ctx context.Context) {
 			next, again = reportTick, firstReport
 		}
 	}
+}
+
+// mayReport reports whether a majority of the meta group has accepted this process. A copy must not
+// take over the address of its original, and the group cannot record one without a majority anyway.
+func (n *Member) mayReport(m *sharding.Map) bool {
+	accepted := 0
+	for _, id := range m.Meta.Nodes() {
+		if n.AcceptedBy(id) {
+			accepted++
+		}
+	}
+	return accepted > len(m.Meta.Replicas)/2
 }
 
 // reportAddr reports this node's address to all nodes of the meta group, one of which leads it. It

@@ -5,7 +5,7 @@ import "github.com/manykv/manykv/kv"
 // Methods between nodes. Methods that clients may also use are in package wire. The numbers are
 // part of the protocol.
 const (
-	MethodHello        byte = 64 // empty → hello
+	MethodHello        byte = 64 // empty, or version → hello
 	MethodPromise      byte = 65 // founding → empty: promised, durably
 	MethodConfirm      byte = 66 // term checks → one flag each
 	MethodReadIndex    byte = 67 // shards → one index each
@@ -44,6 +44,9 @@ const (
 	// Since format version 6:
 	MethodOrder   byte = 84 // shard, decisions on ordered buckets → Reply: applied
 	MethodIndexed byte = 85 // meta shard, bucket → the shards for which the node has the bucket's index
+
+	// Older nodes do not support this, and accept every process.
+	MethodAnnounce byte = 86 // storage, lineage → why the process is refused; empty: accepted, durably
 )
 
 // WireVersion is the first byte of every message between nodes.

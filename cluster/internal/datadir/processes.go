@@ -1,0 +1,176 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"sync"
+
+	"github.com/hashicorp/raft"
+)
+
+// Process is one start of a node with a data directory.
+type Process struct {
+	Number uint64 `json:"number"` // counts the directory's starts, from 1
+	ID     uint64 `json:"id"`     // random, so that the processes of two copies differ
+	Record uint64 `json:"record"` // the process has made the journal durable up to this record
+}
+
+// MaxLineage limits a Lineage, which nodes send to each other every second. A node that has missed
+// more starts of another can still compare the journal.
+const MaxLineage = 32
+
+// Lineage lists the latest processes that have used a data directory. The last one is running.
+type Lineage []Process
+
+// Last returns the running process.
+func (l Lineage) Last() Process { return l[len(l)-1] }
+
+// Includes reports whether the directory has everything that a process had written. Every lineage
+// includes the zero Process.
+func (l Lineage) Includes(seen Process) bool {
+	for _, p := range l {
+		if p.Number >= seen.Number {
+			return (p.Number > seen.Number || p.ID == seen.ID) && p.Record >= seen.Record
+		}
+	}
+	return false
+}
+
+// processState is the content of the process file. It is not part of the identity, because older
+// versions drop unknown fields when they rewrite that.
+type processState struct {
+	Storage uint64                    `json:"storage"`           // the directory to which the file belongs
+	Refused string                    `json:"refused,omitempty"` // why another node refused the directory
+	Own     Lineage                   `json:"own"`
+	Peers   map[raft.ServerID]Process `json:"peers"` // the last accepted process of other nodes
+}
+
+// Processes is the lineage of a running node's directory, and what the node knows about the
+// processes of other nodes. The lock order is saving, mu.
+type Processes struct {
+	dir *Dir
+	own Lineage // never changes
+
+	mu      sync.Mutex // guards the fields up to the empty line
+	refused string
+	peers   map[raft.ServerID]Process
+	saved   processState // what is on disk
+
+	saving sync.Mutex // held while the file is written; guards closed
+	closed bool
+}
+
+// StartProcess durably adds this process to the directory's lineage. lastRecord is the last record
+// that earlier processes left in the journal. It fails if another node has refused the directory.
+func (d *Dir) StartProcess(lastRecord uint64) (*Processes, error) {
+	var state processState
+	b, err := os.ReadFile(d.Path(processFile))
+	if err == nil {
+		err = decodeJSON(b, &state)
+	}
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, fmt.Errorf("%s: %w", d.Path(processFile), err)
+	}
+	if state.Storage != d.Identity().Storage { // the file was left behind when the directory was emptied
+		state = processState{}
+	}
+	if state.Refused != "" {
+		return nil, d.refusal(state.Refused)
+	}
+	next := Process{Number: 1, ID: RandomID(), Record: lastRecord}
+	if last := len(state.Own) - 1; last >= 0 {
+		state.Own[last].Record = lastRecord
+		next.Number = state.Own[last].Number + 1
+	}
+	own := slices.Concat(state.Own, Lineage{next})
+	p := &Processes{dir: d, own: own[max(0, len(own)-MaxLineage):], peers: make(map[raft.ServerID]Process)}
+	maps.Copy(p.peers, state.Peers)
+	return p, p.Save()
+}
+
+// refusal tells the operator what to do about a refused directory.
+func (d *Dir) refusal(reason string) error {
+	return fmt.Errorf("%s. Do not use %s again. If node %s runs elsewhere or has a newer directory, keep that one. Otherwise start the "+
+		"node with an empty directory and run `manykv node replace`. If most nodes are refused, use `manykv recover`",
+		reason, d.path, d.Identity().Node)
+}
+
+// ID returns the ID of this process.
+func (p *Processes) ID() uint64 { return p.own.Last().ID }
+
+// Lineage returns the directory's lineage. lastRecord is the last durable record of its journal.
+func (p *Processes) Lineage(lastRecord uint64) Lineage {
+	own := slices.Clone(p.own)
+	own[len(own)-1].Record = lastRecord
+	return own
+}
+
+// Refuse durably records that another node has refused this directory, which then never starts
+// again: that node may be down the next time. It returns the error for the operator.
+func (p *Processes) Refuse(reason string) error {
+	p.mu.Lock()
+	p.refused = reason
+	p.mu.Unlock()
+	return errors.Join(p.dir.refusal(reason), p.Save())
+}
+
+// Saved returns the last process of a server that is recorded on disk, or the zero Process.
+func (p *Processes) Saved(server raft.ServerID) Process {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.saved.Peers[server]
+}
+
+// Accept records the running process of a server if its lineage includes the last accepted one,
+// which Accept returns. Save makes the record durable.
+func (p *Processes) Accept(server raft.ServerID, l Lineage) (last Process, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	last = p.peers[server]
+	if ok = l.Includes(last); ok {
+		p.peers[server] = l.Last()
+	}
+	return last, ok
+}
+
+// Forget drops the records of the servers for which gone returns true.
+func (p *Processes) Forget(gone func(raft.ServerID) bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.peers, func(server raft.ServerID, _ Process) bool { return gone(server) })
+}
+
+// Save makes all changes durable. It writes nothing if there are none.
+func (p *Processes) Save() error {
+	p.saving.Lock()
+	defer p.saving.Unlock()
+	if p.closed { // the next process may own the file
+		return os.ErrClosed
+	}
+	p.mu.Lock()
+	state := processState{Storage: p.dir.Identity().Storage, Refused: p.refused, Own: p.own, Peers: maps.Clone(p.peers)}
+	saved := p.saved
+	p.mu.Unlock()
+	if saved.Own != nil && saved.Refused == state.Refused && maps.Equal(saved.Peers, state.Peers) {
+		return nil
+	}
+	if err := p.dir.saveJSON(processFile, state); err != nil {
+		return fmt.Errorf("write %s: %w", p.dir.Path(processFile), err)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.saved = state
+	return nil
+}
+
+// Close saves all changes. Later calls of Save fail.
+func (p *Processes) Close() error {
+	err := p.Save()
+	p.saving.Lock()
+	defer p.saving.Unlock()
+	p.closed = true
+	return err
+}

@@ -1,0 +1,71 @@
+package datadir
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestLineageIncludes(t *testing.T) {
+	l := Lineage{{Number: 5, ID: 50, Record: 100}, {Number: 6, ID: 60, Record: 200}}
+	for _, c := range []struct {
+		name string
+		seen Process
+		want bool
+	}{
+		{"nothing", Process{}, true},
+		{"the running process", Process{6, 60, 200}, true},
+		{"the previous process", Process{5, 50, 90}, true},
+		{"a process that is no longer listed", Process{2, 20, 100}, true},
+		{"a later state of the running process", Process{6, 60, 201}, false},
+		{"a later state of the previous process", Process{5, 50, 101}, false},
+		{"a longer journal of a process that is no longer listed", Process{2, 20, 101}, false},
+		{"the process of a copy", Process{6, 61, 100}, false},
+		{"a later process", Process{7, 70, 0}, false},
+	} {
+		if got := l.Includes(c.seen); got != c.want {
+			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
+func TestProcessesOutlastRestarts(t *testing.T) {
+	d, err := Open(t.TempDir(), "n1")
+	must(t, err)
+	defer func() { must(t, d.Close()) }()
+	first, err := d.StartProcess(0)
+	must(t, err)
+	other := Process{Number: 3, ID: 30, Record: 300}
+	first.Accept("n2", Lineage{other})
+	must(t, first.Close())
+	if first.Save() == nil {
+		t.Error("a process that has ended can overwrite the file")
+	}
+
+	p := first
+	for i := range MaxLineage + 1 {
+		announced := p.Lineage(uint64(i)).Last()
+		p, err = d.StartProcess(uint64(i))
+		must(t, err)
+		if l := p.Lineage(uint64(i)); !l.Includes(announced) || !l.Includes(first.Lineage(0).Last()) || len(l) > MaxLineage {
+			t.Fatalf("after %+v, the lineage is %+v", announced, l)
+		}
+	}
+	if got := p.Saved("n2"); got != other {
+		t.Errorf("n2's process is %+v, want %+v", got, other)
+	}
+
+	refusal := p.Refuse("too old")
+	if _, err := d.StartProcess(99); err == nil || err.Error() != refusal.Error() {
+		t.Errorf("a refused directory starts with %v, want %v", err, refusal)
+	}
+	must(t, d.Update(func(id *Identity) error { id.Storage++; return nil }))
+	if _, err := d.StartProcess(0); err != nil {
+		t.Errorf("a new directory inherits the refusal: %v", err)
+	}
+
+	must(t, os.Truncate(d.Path(processFile), 40))
+	if _, err := d.StartProcess(0); err == nil || !strings.Contains(err.Error(), "damaged") {
+		t.Errorf("a damaged file: %v", err)
+	}
+}

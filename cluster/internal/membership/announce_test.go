@@ -1,0 +1,155 @@
+package membership
+
+import (
+	"context"
+	"reflect"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/manykv/manykv/cluster/internal/datadir"
+)
+
+func wantError(t *testing.T, err error, text string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), text) {
+		t.Errorf("got %v, want an error with %q", err, text)
+	}
+}
+
+// announce lets a node announce itself for two rounds.
+func (n *node) announce(t *testing.T) error {
+	t.Helper()
+	ctx, done := context.WithTimeout(t.Context(), announceEvery*3/2)
+	defer done()
+	return n.Announce(ctx)
+}
+
+// withCopy runs a test with two members, and a process with an exact copy of n2's directory that has not announced itself.
+func withCopy(t *testing.T, test func(t *testing.T, n1, n2, copied *node)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		all := newNodes(t)
+		n1, n2 := all.open(1, nil), all.open(2, nil)
+		founded(t, 1, n1, n2)
+		must(t, n2.announce(t))
+		copied := all.copyOf(n2)
+		copied.cfg.Peers.UseMap(n2.cfg.Peers.Map())
+		test(t, n1, n2, copied)
+	})
+}
+
+func TestASecondProcessIsRefused(t *testing.T) {
+	withCopy(t, func(t *testing.T, n1, n2, copied *node) {
+		if copied.AcceptedBy("n1") {
+			t.Error("the copy is accepted before it has asked")
+		}
+		wantError(t, copied.announce(t), "refused by node n1: node n2 already runs at "+at(2))
+		if copied.AcceptedBy("n1") || copied.AcceptedBy("n2") {
+			t.Error("the refused copy may still take part")
+		}
+		must(t, n2.announce(t))
+
+		ctx, done := context.WithTimeout(t.Context(), time.Second)
+		defer done()
+		copied.report(ctx)
+		if got := n1.takeReports(); len(got) > 0 {
+			t.Errorf("the copy has reported its address: %v", got)
+		}
+	})
+}
+
+// TestASilentProcessIsReplaced: a node has moved with its directory. If the old process was only paused, it stops.
+func TestASilentProcessIsReplaced(t *testing.T) {
+	withCopy(t, func(t *testing.T, n1, n2, moved *node) {
+		n1.all.silent.Store(n2)
+		must(t, moved.announce(t))
+		if !moved.AcceptedBy("n1") {
+			t.Error("the new process is not accepted")
+		}
+		if got := n1.cfg.Processes.Saved(datadir.ServerOf(n2.self().Node())); got.ID != moved.cfg.Processes.ID() {
+			t.Errorf("n1 has saved %+v, want the new process", got)
+		}
+		wantError(t, n2.announce(t), "refused by node n1: this data directory is out of date")
+	})
+}
+
+func TestAnOutdatedCopyIsRefused(t *testing.T) {
+	withCopy(t, func(t *testing.T, n1, n2, copied *node) {
+		time.AfterFunc(announceEvery/2, func() { n2.record.Store(7) })
+		must(t, n2.announce(t))
+		n1.all.silent.Store(n2)
+		wantError(t, copied.announce(t), "it lacks what node n2 wrote in its start 1, up to journal record 7")
+	})
+}
+
+func TestAnOlderNodeAcceptsEveryProcess(t *testing.T) {
+	withCopy(t, func(t *testing.T, n1, _, copied *node) {
+		n1.older = true
+		must(t, copied.announce(t))
+		if !copied.AcceptedBy("n1") {
+			t.Error("the process waits for a node that cannot accept it")
+		}
+		if h, err := decodeHello(copied.ServeHello(nil)); err != nil || h.Process != 0 {
+			t.Errorf("the hello for an older node is %+v, %v; want no process", h, err)
+		}
+	})
+}
+
+// TestAcceptanceFollowsDemand: a node that returns is asked at once, and its acceptance outlasts failed calls.
+func TestAcceptanceFollowsDemand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := newNodes(t)
+		n1, n2 := all.open(1, nil), all.open(2, nil)
+		founded(t, 1, n1, n2)
+		all.silent.Store(n1)
+		go func() { _ = n2.Announce(t.Context()) }() // nobody refuses it
+		synctest.Wait()
+		all.silent.Store(nil)
+		if n2.AcceptedBy("n1") {
+			t.Error("accepted without an answer")
+		}
+		synctest.Wait()
+		all.silent.Store(n1)
+		time.Sleep(3 * announceEvery)
+		if !n2.AcceptedBy("n1") {
+			t.Error("not accepted")
+		}
+	})
+}
+
+func TestProgressIsSavedAndFormerMembersAreForgotten(t *testing.T) {
+	withCopy(t, func(t *testing.T, n1, n2, _ *node) {
+		n3 := n1.all.open(3, nil)
+		n3.AcceptedBy("n1")
+		must(t, n3.announce(t))
+		n2.record.Store(7)
+		must(t, n2.announce(t))
+		ctx, done := context.WithTimeout(t.Context(), saveEvery*3/2)
+		defer done()
+		must(t, n1.SaveAnnounced(ctx))
+		member, stranger := n1.cfg.Processes.Saved(datadir.ServerOf(n2.self().Node())), n1.cfg.Processes.Saved(datadir.ServerOf(n3.self().Node()))
+		if member.Record != 7 || stranger != (datadir.Process{}) {
+			t.Errorf("saved %+v of n2 and %+v of n3, want record 7 and nothing", member, stranger)
+		}
+	})
+}
+
+func FuzzAnnouncement(f *testing.F) {
+	f.Add(appendAnnouncement(nil, 5, datadir.Lineage{{Number: 1, ID: 7, Record: 128}, {Number: 2, ID: 8}}))
+	f.Add(appendAnnouncement(nil, 5, nil))
+	f.Add(appendAnnouncement(nil, 5, make(datadir.Lineage, datadir.MaxLineage+1)))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		storage, lineage, err := decodeAnnouncement(b)
+		if err != nil {
+			return
+		}
+		if len(lineage) == 0 || len(lineage) > datadir.MaxLineage {
+			t.Fatalf("%d processes", len(lineage))
+		}
+		if s, l, err := decodeAnnouncement(appendAnnouncement(nil, storage, lineage)); err != nil || s != storage || !reflect.DeepEqual(l, lineage) {
+			t.Errorf("got %d, %v, %v; want %d, %v", s, l, err, storage, lineage)
+		}
+	})
+}
