@@ -16,6 +16,7 @@ const (
 	ChangeCA     = "change the CA"
 	CrashPoint   = "crash at a point"
 	ClockJump    = "clock jump"
+	CopiedDir    = "start a copied data directory"
 
 	Split      = "split a shard"
 	SplitCrash = "crash during a split"
@@ -105,6 +106,7 @@ func kinds() []kind {
 		{ChangeCA, needsCertificates, 2, (*injection).changeCA},
 		{CrashPoint, needsPoints, 8, (*injection).crashPoint},
 		{ClockJump, needsClock, 3, (*injection).clockJump},
+		{CopiedDir, 0, 3, (*injection).copiedDir},
 
 		{AddNode, needsAdmin, 7, (*injection).addNode},
 		{Split, needsAdmin, 12, (*injection).splitShard},
