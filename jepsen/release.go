@@ -12,7 +12,7 @@ import (
 
 // Releases are the released versions that this one must be compatible with, as tags or commits
 // of this repository. `make test-upgrade` and the fault Exchange test each of them.
-var Releases = []string{"3fd9016", "28fa67f", "3479519"}
+var Releases = []string{"3fd9016", "28fa67f", "3479519", "f02c88c0"}
 
 // Source extracts the files of a release from this repository's history into a new
 // folder.

@@ -18,7 +18,7 @@ func TestLargeCluster(t *testing.T) {
 	}
 	today, err := jepsen.Build(t.Context(), t.TempDir(), "", false)
 	must(t, err)
-	release, err := jepsen.BuildRelease(t.Context(), jepsen.Releases[len(jepsen.Releases)-1], t.TempDir(), "", false)
+	release, err := jepsen.BuildRelease(t.Context(), "3479519", t.TempDir(), "", false) // the last one that knows only 64 nodes
 	must(t, err)
 	p := &pair{release: release, today: today}
 	t.Setenv("MANYKV_AUTO_SPLIT", "off")

@@ -60,8 +60,9 @@ func (p *pair) update(t *testing.T) {
 			t.Errorf("the cluster has version %d of formats while node n3 is of the release, want %d", n, want)
 		}
 		checkPrefixes(t, p.today, config)
-		if out := run(t, p.today, "shard", "list", "--config", config); !strings.Contains(out, "no shard can split") || !strings.Contains(out, "n3 (its program") {
-			t.Errorf("shard list does not say that n3 prevents splits:\n%s", out)
+		out := run(t, p.today, "shard", "list", "--config", config)
+		if want := formats[p.release.Release] < kv.GrowthVersion; want != (strings.Contains(out, "no shard can split") && strings.Contains(out, "n3 (its program")) {
+			t.Errorf("n3 prevents splits: %v, but shard list says:\n%s", want, out)
 		}
 		since := load.history.Now()
 		s.make(t, c, asking)
