@@ -79,8 +79,10 @@ func (t *Transport) linkTo(p purpose, node string) (*link, error) {
 		return nil, errors.New("no Resolve configured")
 	}
 	addr, ok := t.cfg.Resolve(node)
-	if !ok {
-		return nil, errors.New("address unknown")
+	if !ok { // a node that has joined while this one was away may need an answer, such as a vote
+		if addr = t.callerAddr(node); addr == "" {
+			return nil, errors.New("address unknown")
+		}
 	}
 	key := linkKey{purpose: p, node: node}
 	for {

@@ -123,7 +123,7 @@ func (t *Transport) candidateAddrs(l *link) []string {
 	if l.name == "" {
 		return addrs
 	}
-	if from := t.callerAddr(l); from != "" {
+	if from := t.callerAddr(l.name); from != "" {
 		addrs = append(addrs, from)
 	}
 	if t.cfg.OtherAddrs != nil {
@@ -138,11 +138,11 @@ func (t *Transport) candidateAddrs(l *link) []string {
 	return distinct
 }
 
-// callerAddr returns the address of a link's peer, taken from its newest connection to us, or "" if
+// callerAddr returns the address of a node, taken from its newest connection to us, or "" if
 // there is none.
-func (t *Transport) callerAddr(l *link) string {
+func (t *Transport) callerAddr(node string) string {
 	t.mu.Lock()
-	a := t.callers[l.name]
+	a := t.callers[node]
 	t.mu.Unlock()
 	if a == nil {
 		return ""

@@ -94,6 +94,16 @@ func TestNodeIsFoundAtOneOfItsAddresses(t *testing.T) {
 	}
 }
 
+// A node whose address nobody has reported is reached where it has called from.
+func TestUnknownCallerIsReached(t *testing.T) {
+	w := newTown(t, "a")
+	n1 := w.node("n1", func(c *Config) { c.Resolve = func(string) (string, bool) { return "", false } })
+	_, err := w.node("n2").Call(testContext(t), "n1", 1, nil)
+	must(t, err)
+	_, err = n1.Call(testContext(t), "n2", 1, nil)
+	must(t, err)
+}
+
 // If a node calls from another address than the one at which it is reached, as with two networks,
 // its connections are kept.
 func TestConnectionThatLivesIsKept(t *testing.T) {
