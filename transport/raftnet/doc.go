@@ -11,7 +11,8 @@
 // a few snapshots are sent at a time, whatever their size, on their own connections. A replica that
 // promised not to elect another leader takes part in no election until the promise ends
 // (promise.go). If the log shows entries before they are durable, Raft gets no message that relies
-// on them until they are (synced.go).
+// on them until they are (synced.go). A majority of the voters can elect a leader even if some of them
+// have missed configuration changes (voters.go).
 //
 // Heartbeats and election requests overtake the entries that wait for a replica.
 //

@@ -26,6 +26,8 @@ type Group struct {
 	stop     chan struct{}  // closed by end
 	work     sync.WaitGroup // serve, the pipelines, and snapshots in progress
 
+	leaderCommit uint64 // the highest commit index that a leader has sent; only for serve
+
 	mu         sync.Mutex
 	closed     bool
 	installing bool                          // a snapshot is being received
@@ -143,6 +145,7 @@ func (g *Group) SetHeartbeatHandler(func(rpc raft.RPC)) {}
 // place because Raft continues after the last entry of args: replicateTo (replication.go, v1.7.3)
 // passes args to updateLastAppended and loops until nextIndex has reached the last index.
 func (g *Group) AppendEntries(_ raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	withholdRemoval(target, args)
 	if n := fitting(args.Entries); n < len(args.Entries) {
 		args.Entries = args.Entries[:n]
 		g.net.count.shortened.Add(1)
@@ -269,12 +272,14 @@ func (g *Group) serve() {
 			return
 		}
 		if req, ok := in.command.(*raft.AppendEntriesRequest); ok {
+			g.leaderCommit = max(g.leaderCommit, req.LeaderCommitIndex)
 			skipCovered(req, g.net.cfg.Covered, g.shard)
 			g.awaitSynced(showOnly(req))
 		}
 		if electoral(in.kind) && !g.mayElect(in) {
 			continue
 		}
+		g.admitCandidate(in.command)
 		answer := make(chan raft.RPCResponse, 1) // buffered, so that Raft never waits
 		select {
 		case g.consumer <- raft.RPC{Command: in.command, RespChan: answer}:

@@ -47,6 +47,10 @@ type Config struct {
 	// replica covers. The log need not contain entries up to there. If nil, there are no snapshots.
 	Covered func(shard uint32) (index, term uint64)
 
+	// LogState describes the log of a shard's local replica. It must not wait for Raft. If nil, Raft
+	// refuses all candidates that are not voters in its own configuration.
+	LogState func(shard uint32) LogState
+
 	Logger *slog.Logger // nil: no logging
 }
 
@@ -78,6 +82,9 @@ func (c *Config) validate() error {
 	}
 	if c.Covered == nil {
 		c.Covered = func(uint32) (uint64, uint64) { return 0, 0 }
+	}
+	if c.LogState == nil {
+		c.LogState = func(uint32) LogState { return LogState{} }
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -62,6 +62,7 @@ func newPipeline(g *Group, target raft.ServerAddress) *pipeline {
 // AppendEntries sends args and returns the future of its answer. It blocks
 // while the pipeline is full.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	withholdRemoval(p.target, args)
 	f := &future{start: time.Now(), args: args, resp: resp, ready: make(chan struct{})}
 	part := *args
 	rest := args.Entries
