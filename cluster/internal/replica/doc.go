@@ -1,7 +1,7 @@
 // Package replica runs a node's replicas of shards: each is a member of its shard's Raft group, and
 // a Set holds them all.
 //
-//	Replica.Propose ──► raft ──► raftlog.AsyncLog ──► snapshot.Log ──► raftlog.Shard
+//	Replica.Propose ──► raft ──► stampingLog ──► raftlog.AsyncLog ──► snapshot.Log ──► raftlog.Shard
 //	      │                │
 //	      │                └─ committed ──► snapshot/apply.go ──► fsm.Data.Apply
 //	      ▼                                                             │
@@ -14,6 +14,7 @@
 //   - A write is reported as not applied only if Raft can never commit it.
 //   - A replica that starts without a log takes no part in elections until it has caught up
 //     (votingstatus.go).
+//   - Shard time never runs faster than real time, so nothing expires early (shardtime.go).
 //   - A replica whose log or state has lost data takes no part in its group at all.
 //   - Data is dropped only after the leader of the meta group has confirmed that it belongs
 //     elsewhere.
@@ -28,5 +29,5 @@
 //
 // Lock order: Replica.changing, during one step of a configuration change or a split; Set.locks,
 // a parent's before its child's; Set.editing or Replica.mu, for opening and closing;
-// Replica.reloading, while Raft's settings are replaced. load.mu is held alone.
+// Replica.reloading, while Raft's settings are replaced. load.mu and Replica.stamping are held alone.
 package replica

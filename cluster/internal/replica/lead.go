@@ -63,7 +63,7 @@ func (r *Replica) proposeOwn(ctx context.Context, group *raft.Raft, command []by
 		r.pending.Add(-1)
 		return raft.ErrRaftShutdown
 	}
-	future := group.ApplyLog(raft.Log{Data: command, Extensions: r.stamp()}, enqueueTimeout)
+	future := group.Apply(command, enqueueTimeout)
 	return wait.Until(ctx, func() error {
 		defer r.pending.Add(-1)
 		err := future.Error() // blocks as long as the group has no majority

@@ -58,7 +58,7 @@ func (r *Replica) Propose(ctx context.Context, commands [][]byte) (wait func(con
 		}
 		failpoint.Point("cluster.propose.before")
 		e := &entries[given]
-		e.future = group.ApplyLog(raft.Log{Data: e.data, Extensions: r.stamp()}, left)
+		e.future = group.Apply(e.data, left)
 		p.given += e.commands
 	}
 	failpoint.Point("cluster.propose.given")

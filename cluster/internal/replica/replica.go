@@ -74,7 +74,7 @@ type Replica struct {
 	quarantine atomic.Pointer[error]         // why the replica is quarantined; nil if it is not
 	started    time.Time
 	target     atomic.Uint64 // see catchUpTarget; 0: not known yet
-	applying   atomic.Int64  // when the newest entries were about to be applied: nanoseconds after started
+	received   atomic.Int64  // when the newest command or snapshot arrived: nanoseconds after started
 	sweeping   atomic.Bool
 	absences   absences     // of the voters for which a split waits; changing guards it
 	children   atomic.Int64 // number of children at the last call of watchChildren
@@ -86,6 +86,8 @@ type Replica struct {
 	transferring atomic.Int64 // since when a transfer has blocked proposals: nanoseconds after started; 0: none does
 
 	load load
+
+	stamping sync.Mutex // held by stamp and setClock: a stamp by the old clock must be older than the new clock
 
 	changing         sync.Mutex              // held during a configuration change; guards committedServers
 	committedServers *committedConfiguration // nil: no configuration is known to be committed
@@ -138,7 +140,7 @@ func (r *Replica) start() error {
 	}
 	trans := r.attach()
 	log := raftlog.NewAsyncLog(r.snapshots.Log(), r.leadsOthers, trans.Unsynced)
-	group, err := raft.NewRaft(cfg, r.snapshots.FSM(r.noteApplying, r.applied), log, r.stableStore(), r.snapshots, trans)
+	group, err := raft.NewRaft(cfg, r.snapshots.FSM(r.noteReceived, r.applied), stampingLog{log, r}, r.stableStore(), r.snapshots, trans)
 	if err != nil {
 		return errors.Join(fmt.Errorf("shard %d: %w", r.shard, err), trans.Close())
 	}

@@ -138,10 +138,14 @@ func TestShardTime(t *testing.T) {
 	if got := datadir.ReadStamp(r.stamp()); got != 5000 {
 		t.Errorf("a stamp of %d without a clock, want the machine's 5000", got)
 	}
-	r.clock.Store(&shardClock{base: 5000, at: time.Now().Add(-3 * time.Second)})
+	_, r = alone(t)
+	must(t, r.Open())
+	awaitLeads(t, r)
+	r.clock.Store(&shardClock{term: r.State().Term, base: 5000, at: time.Now().Add(-3 * time.Second)})
 	if got := datadir.ReadStamp(r.stamp()); got < 8000 || got > 8000+uint64(time.Hour.Milliseconds()) {
 		t.Errorf("a stamp of %d three seconds after 5000, want 8000 or a little more", got)
 	}
+	must(t, r.Close())
 	if got := datadir.ReadStamp([]byte("short")); got != 0 {
 		t.Errorf("a stamp of %d from garbage, want 0", got)
 	}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -8,12 +9,19 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/raftlog"
 )
 
-// Shard time determines the age of sessions, and when keys expire. A leader stamps each entry that
-// it proposes with its shard time. Its clock is monotonic, and starts at the time at which the
-// previous leader was last heard. So shard time runs at most as fast as real time, stands still
-// while there is no leader, and does not depend on wall clocks.
+// Shard time determines the age of sessions, and when keys expire. A leader stamps each command with
+// its shard time when it appends the command to its log. Its clock is monotonic, and starts at the
+// time at which the previous leader was last heard. So shard time does not depend on wall clocks,
+// and stands still while there is no leader.
+//
+// Nothing expires early, because from any command to any later one, shard time advances by at most
+// the real time between them. Within a term, one clock ensures that. A new leader starts from its
+// machine's time, and adds only real time that has passed since it stored the newest command of its
+// log. That includes commands that it has not applied yet: they may be committed, and may have been
+// written after an outage for which shard time stood still.
 
 // shardClock is the starting point of a leader's shard time.
 type shardClock struct {
@@ -22,23 +30,52 @@ type shardClock struct {
 	at   time.Time // when shard time was base; only the monotonic part is used
 }
 
-// noteApplying records when entries are about to be applied. It must be called before they are: a
-// reader that combined the machine's new time with the older moment would count the time in between
-// twice.
-func (r *Replica) noteApplying() { r.applying.Store(int64(time.Since(r.started))) }
+// stampingLog is a replica's log as Raft sees it. Stamping commands here, and not when they are
+// proposed, ensures that each stamp comes from the clock of the entry's own term.
+type stampingLog struct {
+	*raftlog.AsyncLog
+	r *Replica
+}
+
+// StoreLog is StoreLogs for one entry.
+func (l stampingLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
+
+// StoreLogs stamps a leader's new commands, and appends the entries. Raft passes the same entries to
+// the state machine later. A replica that is closing leaves them without a stamp, so they do not
+// advance shard time.
+func (l stampingLog) StoreLogs(entries []*raft.Log) error {
+	if !slices.ContainsFunc(entries, isCommand) {
+		return l.AsyncLog.StoreLogs(entries)
+	}
+	if l.r.Leads() {
+		stamp := l.r.stamp()
+		for _, e := range entries {
+			if isCommand(e) {
+				e.Extensions = stamp
+			}
+		}
+	}
+	l.r.noteReceived()
+	return l.AsyncLog.StoreLogs(entries)
+}
+
+func isCommand(e *raft.Log) bool { return e.Type == raft.LogCommand }
+
+// noteReceived records that commands or a snapshot have arrived. It must be called before they are
+// applied: a reader that combined the machine's new time with the older moment would count the time
+// in between twice.
+func (r *Replica) noteReceived() { r.received.Store(int64(time.Since(r.started))) }
 
 // termClock returns the clock of the current term; nil if this replica has not led in it. A new
 // leader's clock starts with its first use, because Raft accepts proposals before it reports the
-// election. It starts at the machine's time, plus how long the previous leader was heard after that.
-// The clock of an earlier term is ahead by all the time since in which the shard had no leader.
+// election. The clock of an earlier term is ahead by all the time since in which the shard had no leader.
 func (r *Replica) termClock() *shardClock {
 	group := r.raft.Load()
+	if group == nil {
+		return nil
+	}
 	for {
-		c := r.clock.Load()
-		if group == nil {
-			return c
-		}
-		term := group.CurrentTerm()
+		c, term := r.clock.Load(), group.CurrentTerm()
 		if c != nil && c.term == term {
 			return c
 		}
@@ -49,20 +86,22 @@ func (r *Replica) termClock() *shardClock {
 	}
 }
 
-// lastContact returns the shard time at which this follower last heard from the leader.
+// lastContact returns the shard time at which this follower last heard from the leader, or an
+// earlier one.
 func (r *Replica) lastContact(group *raft.Raft) uint64 {
 	now := r.machine.Time()
-	applied := r.started.Add(time.Duration(r.applying.Load()))
-	if silent := group.LastContact().Sub(applied); silent > 0 { // not if it has never heard from one
+	received := r.started.Add(time.Duration(r.received.Load()))
+	if silent := group.LastContact().Sub(received); silent > 0 { // not if it has never heard from one
 		now += uint64(silent.Milliseconds())
 	}
 	return now
 }
 
 // setClock sets the clock of a leader whose machine has applied everything of earlier terms. Before
-// that, the machine of a node that has just started may have been far behind, and so the time at
-// which the clock started.
+// that, the machine may have been far behind, and so the time at which the clock started.
 func (r *Replica) setClock() {
+	r.stamping.Lock()
+	defer r.stamping.Unlock()
 	if c := r.termClock(); c != nil {
 		r.clock.CompareAndSwap(c, &shardClock{term: c.term, base: r.Now(), at: time.Now()})
 	}
@@ -81,8 +120,10 @@ func (r *Replica) Now() uint64 {
 	return now
 }
 
-// stamp returns the shard time for an entry proposed now.
+// stamp returns the shard time for a command that is appended now.
 func (r *Replica) stamp() []byte {
+	r.stamping.Lock()
+	defer r.stamping.Unlock()
 	return datadir.Stamp(r.Now())
 }
 

@@ -22,8 +22,8 @@ const (
 	// sweepRows is how many rows a sweep handles. It takes a few milliseconds, for which writes
 	// wait.
 	sweepRows = 1000
-	// longestEntryPause, in ms, is the maximum time between entries in a shard with keys that expire. If all
-	// nodes stop at once, keys may last longer by that much.
+	// longestEntryPause, in ms, is the maximum time between entries in a shard with keys that expire. If the
+	// next leader has restarted since the last entry, keys may last longer by that much.
 	longestEntryPause = uint64(time.Hour / time.Millisecond)
 )
 

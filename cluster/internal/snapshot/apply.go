@@ -14,14 +14,14 @@ import (
 // because then Raft also passes on configuration entries, and the machine's position follows the
 // commit index.
 type applier struct {
-	s        *Store
-	applying func() // called before each batch and restore
-	applied  func() // called after each
+	s         *Store
+	restoring func() // called before each restore
+	applied   func() // called after each batch and restore
 }
 
-// FSM returns the state machine for Raft. It calls applying before each batch of entries and each
-// installation of a snapshot, and applied after it.
-func (s *Store) FSM(applying, applied func()) raft.FSM { return applier{s, applying, applied} }
+// FSM returns the state machine for Raft. It calls restoring before it installs a snapshot, and
+// applied after that and after each batch of entries.
+func (s *Store) FSM(restoring, applied func()) raft.FSM { return applier{s, restoring, applied} }
 
 // Apply is never called, since Raft prefers ApplyBatch.
 func (a applier) Apply(l *raft.Log) any { return a.ApplyBatch([]*raft.Log{l})[0] }
@@ -32,7 +32,6 @@ func (a applier) ApplyBatch(logs []*raft.Log) []any {
 	for i, l := range logs {
 		entries[i] = datadir.EntryOf(l)
 	}
-	a.applying()
 	results := a.s.cfg.Apply(entries)
 	responses := make([]any, len(results))
 	for i := range results {
@@ -50,7 +49,7 @@ func (a applier) Snapshot() (raft.FSMSnapshot, error) {
 // Restore replaces the state by the staged one. An error is fatal to the node, since Raft would
 // continue with a machine in an unknown state.
 func (a applier) Restore(staged io.ReadCloser) error {
-	a.applying()
+	a.restoring()
 	err := a.s.restore()
 	a.applied()
 	return errors.Join(err, staged.Close())
