@@ -94,15 +94,13 @@ func (n *Node) receivesMaps() bool {
 	return meta != nil && !meta.Newcomer() && meta.Leader() != ""
 }
 
-// openMeta opens the meta group's replica on a founder that has no map yet. Until there is a map,
-// the founding record alone says which nodes have a replica.
+// openMeta loads the stored map, and opens the meta group's replica if this node has one.
 func (n *Node) openMeta(first *sharding.Map) error {
 	n.peers.UseMap(n.catalog.Map())
-	if n.peers.Map() != nil {
-		return nil
+	if n.peers.Map() == nil {
+		n.peers.Behind.Raise()
 	}
-	n.peers.Behind.Raise()
-	return n.replicas.OpenFirst(first)
+	return n.replicas.OpenMeta(first)
 }
 
 // metaApplied handles a change of the catalogue.

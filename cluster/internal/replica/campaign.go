@@ -124,6 +124,10 @@ func (r *Replica) LastEntry() (index, term uint64) {
 	if group == nil || !r.atAddr() {
 		return 0, 0
 	}
+	return lastEntry(group)
+}
+
+func lastEntry(group *raft.Raft) (index, term uint64) {
 	stats := group.Stats()
 	number := func(name string) uint64 {
 		n, _ := strconv.ParseUint(stats[name], 10, 64) // formatted by Raft

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,7 +32,7 @@ type Config struct {
 	Store     *fsm.Store
 	Logs      *raftlog.Log
 	Votes     *raftlog.Votes
-	Net       raftnet.Config // without Holds, Covered and Stage
+	Net       raftnet.Config // without Holds, Covered, Stage and LogState
 
 	JournalBytes int64          // size of the log at which the replicas take snapshots
 	Writes       *memory.Budget // for writes in progress
@@ -77,7 +78,7 @@ func NewSet(cfg Config) (*Set, error) {
 	s := &Set{cfg: cfg, locks: newShardLocks()}
 	s.firstMap = sync.OnceValues(func() (*sharding.Map, error) { return cfg.Founded().FirstMap() })
 	s.replicas.Store(&map[sharding.Shard]*Replica{})
-	cfg.Net.Holds, cfg.Net.Covered, cfg.Net.Stage = s.holds, s.covered, s.stage
+	cfg.Net.Holds, cfg.Net.Covered, cfg.Net.Stage, cfg.Net.LogState = s.holds, s.covered, s.stage, s.logState
 	var err error
 	if s.Net, err = raftnet.Open(cfg.Net); err != nil {
 		return nil, err
@@ -107,7 +108,7 @@ func (s *Set) Close() error {
 	return errors.Join(append(all, s.Net.Close())...)
 }
 
-// covered, holds and stage are raftnet's callbacks for the replicas.
+// covered, holds, stage and logState are raftnet's callbacks for the replicas.
 func (s *Set) covered(shard uint32) (index, term uint64) {
 	r := s.Get(sharding.Shard(shard))
 	if r == nil {
@@ -133,6 +134,18 @@ func (s *Set) stage(shard uint32, index, term uint64, data io.Reader) (*raftnet.
 	return r.snapshots.Receive(index, term, data)
 }
 
+func (s *Set) logState(shard uint32) (state raftnet.LogState) {
+	r := s.Get(sharding.Shard(shard))
+	if r == nil {
+		return state
+	}
+	if group := r.raft.Load(); group != nil {
+		state.Voters = r.Voters()
+		state.LastIndex, state.LastTerm = lastEntry(group)
+	}
+	return state
+}
+
 // Placed reports whether a map places a shard on this server.
 func (s *Set) Placed(m *sharding.Map, g *sharding.Group) bool {
 	self := s.cfg.Peers.Self()
@@ -140,19 +153,25 @@ func (s *Set) Placed(m *sharding.Map, g *sharding.Group) bool {
 	return ok && me.Storage == self.Storage && slices.Contains(g.Nodes(), self.Name)
 }
 
-// OpenFirst opens the replica of the meta group if the cluster's first map places it on this node:
-// until there is another map, this one says which nodes have a replica.
-func (s *Set) OpenFirst(first *sharding.Map) error {
-	if !s.Placed(first, &first.Meta) {
-		return nil
-	}
+// OpenMeta opens this node's replica of the meta group at a start, if it votes or the node has yet to found
+// the group. It does not depend on the current map: after a crash, the entries that placed the replica here may
+// only be in the replica's own log, and the group may need its vote before anybody can apply them again.
+func (s *Set) OpenMeta(first *sharding.Map) error {
 	s.locks.lock(sharding.Meta)
 	defer s.locks.unlock(sharding.Meta)
-	t, err := datadir.ReadVotingStatus(s.cfg.Votes.Shard(uint32(sharding.Meta)))
-	if err != nil || t != datadir.VotingFull {
-		return err // a founder that has left the cluster since
+	votes := s.cfg.Votes.Shard(uint32(sharding.Meta))
+	if t, err := datadir.ReadVotingStatus(votes); err != nil || t != datadir.VotingFull {
+		return err // a newcomer, or a replica that was dropped
 	}
-	return s.open(&first.Meta)
+	ran, err := datadir.HasRun(votes)
+	if err != nil {
+		return err
+	}
+	m := cmp.Or(s.cfg.Peers.Map(), first)
+	if !ran && !s.Placed(m, &m.Meta) {
+		return nil
+	}
+	return s.open(&m.Meta)
 }
 
 // OpenPlaced opens the replicas that a map places on this node. DropSurplus drops the others later.
