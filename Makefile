@@ -197,9 +197,9 @@ jepsen-mutants: ## check that the fault tests detect defects added on purpose (h
 SEEDS ?= 1000
 # Each simulation uses one processor.
 sim: ## simulate SEEDS (1000) runs in virtual time (half as many of splits), on simulated networks and disks (4 minutes)
-	$(MAKE) --jobs=2 --output-sync sim-splits sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-disk sim-scale sim-mutants
+	$(MAKE) --jobs=2 --output-sync sim-splits sim-failovers sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-disk sim-scale sim-mutants
 
-.PHONY: sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-splits sim-disk sim-scale
+.PHONY: sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-splits sim-failovers sim-disk sim-scale
 sim-reads:
 	go test ./cluster/internal/readindex -run '^TestSimReads$$' -count=1 -args -sim.seeds $(SEEDS)
 sim-crash:
@@ -214,6 +214,8 @@ sim-store:
 	go test ./fsm -run 'Model$$|TestCutsDoNotMatter' -count=1 -v -rapid.checks=$$(($(SEEDS) / 6))
 sim-splits:
 	GOGC=400 go test ./cluster/internal/replica -run '^TestSimSplits$$' -count=1 -v -timeout 3h -args -sim.seeds $$(($(SEEDS) / 2)) | grep -v '^ *\(=== \|--- PASS\)'
+sim-failovers:
+	GOGC=400 go test ./cluster/internal/replica -run '^TestSimFailovers$$' -count=1 -v -timeout 3h -args -sim.seeds $$(($(SEEDS) / 10)) | grep -v '^ *\(=== \|--- PASS\)'
 sim-scale:
 	go test ./cluster/internal/controller ./cluster/internal/gossip -p 1 -run '^TestSimScale$$' -count=1 -v -args -scale
 sim-disk:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -22,6 +23,8 @@ type simMeta struct {
 	note    func(format string, args ...any)
 	catalog *fsm.Catalogue
 	mu      sync.Mutex // held while a command is applied
+
+	changing atomic.Pointer[func(Change)] // if set, it is called right before each configuration change
 }
 
 func newSimMeta(c *simCluster, note func(format string, args ...any)) (meta *simMeta, done func()) {
@@ -54,6 +57,9 @@ func (meta *simMeta) step() (todo error) {
 	}
 	for i := range m.Groups {
 		todo = errors.Join(todo, meta.reconfigure(m, &m.Groups[i]))
+	}
+	if m.Meta.Moving() { // its Raft group is real, but holds no map
+		todo = errors.Join(todo, meta.reconfigure(m, &m.Meta))
 	}
 	dropping, err := meta.catalog.Dropping()
 	for _, d := range dropping {
@@ -101,14 +107,20 @@ func (meta *simMeta) reconfigure(m *sharding.Map, g *sharding.Group) error {
 	}
 	return meta.onLeader(g.Shard, func(n *simNode, r *Replica) error {
 		did, err := r.Reconfigure(context.Background(), want, func(ctx context.Context, have []raft.Server, c Change) (string, error) {
-			if c.Op == raft.RemoveServer && c.Server == r.self {
-				return "handing over", r.HandOver(ctx, want[0])
-			}
-			for _, id := range append(c.VotersAfter(have), c.Server) {
+			unready := func(id raft.ServerID) bool {
 				p, err := n.Progress(ctx, id, g.Shard)
-				if slices.Contains(want, id) && (err != nil || p.Newcomer && c.Op != raft.AddNonvoter) {
-					return "", fmt.Errorf("%s waits for %s", c, id)
-				}
+				return err != nil || p.Newcomer && (c.Op != raft.AddNonvoter || id != c.Server)
+			}
+			voters := c.VotersAfter(have)
+			ready := slices.DeleteFunc(slices.Clone(voters), unready)
+			switch {
+			case len(ready) <= len(voters)/2 || c.Op != raft.RemoveServer && unready(c.Server):
+				return "", fmt.Errorf("%s waits: only %s are ready", c, ready)
+			case c.Op == raft.RemoveServer && c.Server == r.self:
+				return "handing over", r.HandOver(ctx, ready[0])
+			}
+			if changing := meta.changing.Load(); changing != nil {
+				(*changing)(c)
 			}
 			return "", nil
 		})
@@ -124,6 +136,21 @@ func (meta *simMeta) reconfigure(m *sharding.Map, g *sharding.Group) error {
 		}
 		return nil
 	})
+}
+
+// move begins to move a shard from a node to the spare one.
+func (meta *simMeta) move(s sharding.Shard, from *simNode) {
+	meta.c.t.Helper()
+	to := meta.c.spare(s)
+	mv := sharding.Move{Shard: s, Adding: to.self.ID, Removing: from.self.ID}
+	must(meta.c.t, meta.decide(fsm.AppendMove(nil, meta.c.m.Load().Epoch, mv)).Err)
+	meta.c.revive(to)
+}
+
+// spare returns a node that does not have a shard.
+func (c *simCluster) spare(s sharding.Shard) *simNode {
+	m := c.m.Load()
+	return c.node(m.Nodes[slices.IndexFunc(m.Nodes, func(n sharding.Node) bool { return !m.Group(s).Holds(n.ID) })].ID)
 }
 
 // fill creates a bucket with pairs in all parts of the only shard.

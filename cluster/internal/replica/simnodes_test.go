@@ -28,7 +28,7 @@ import (
 )
 
 // simCluster has nodes with real logs, stores and Raft groups, in virtual time. Only the network between
-// them is simulated: messages arrive at once, or not at all.
+// them is simulated: messages arrive in order, or not at all.
 type simCluster struct {
 	t       testing.TB
 	root    string        // has the data directories
@@ -37,11 +37,13 @@ type simCluster struct {
 	first   *datadir.Founding
 	version int                          // of the formats; 0: the newest
 	m       atomic.Pointer[sharding.Map] // the newest map
+	latency atomic.Int64                 // of Raft's messages, in nanoseconds; it must never decrease
+	delayed atomic.Int64                 // number of messages that were sent with a latency
 
 	mu    sync.Mutex // guards the fields below
 	nodes map[sharding.NodeID]*simNode
 	cut   map[sharding.NodeID]bool // nodes without a network
-	busy  sync.WaitGroup           // goroutines that receive snapshots
+	busy  sync.WaitGroup           // goroutines that deliver snapshots and delayed messages
 
 	// reached is called when a node reaches a step of a split. The tests replace it before they begin one.
 	reached func(n *simNode, step string)
@@ -153,7 +155,7 @@ func (c *simCluster) startWith(self sharding.Node, dir string, m *sharding.Map) 
 	c.nodes[self.ID] = n
 	c.mu.Unlock()
 	apart(func() { // the node may stop here
-		if err := errors.Join(n.set.ReplaySplits(), n.set.OpenPlaced(n.seen.Load())); err != nil {
+		if err := errors.Join(n.set.ReplaySplits(), n.set.OpenMeta(m), n.set.OpenPlaced(n.seen.Load())); err != nil {
 			c.t.Error(err)
 		}
 	})

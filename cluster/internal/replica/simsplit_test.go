@@ -14,7 +14,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/sharding"
@@ -24,26 +23,35 @@ import (
 // each step of a birth, fall behind, learn of maps late and are replaced; shards move, truncate their logs and
 // change their leaders; and buckets are deleted. With -v it prints how often each of these happened.
 func TestSimSplits(t *testing.T) {
+	simulate(t, 2, func(x *splitSim) {
+		x.c.pace = 150 * time.Millisecond
+		var buckets []uint64 // the first one also has the counters
+		for i := range 3 {
+			buckets = append(buckets, x.meta.fill(fmt.Sprint("b", i)))
+		}
+		x.c.underWrites(x.run)
+		for i, id := range buckets {
+			x.meta.checkBucket(fmt.Sprint("b", i), id)
+		}
+	})
+}
+
+// simulate runs some seeds of a simulation on four nodes, and logs how often each event happened.
+func simulate(t *testing.T, seeds int, run func(x *splitSim)) {
+	t.Helper()
 	events := &tally{counts: make(map[string]int)}
-	sim.Run(t, 2, nil, func(t *testing.T, s *sim.Seed) {
+	sim.Run(t, seeds, nil, func(t *testing.T, s *sim.Seed) {
 		synctest.Test(t, func(t *testing.T) {
 			s.Begin()
 			c := newSimCluster(t, 4)
 			defer c.stop()
-			c.pace = 150 * time.Millisecond
 			c.leader(parentShard)
 			meta, done := newSimMeta(c, s.Note)
 			defer done()
 			x := &splitSim{c: c, s: s, meta: meta, rng: s.Source("faults"), events: events}
+			x.todo.Store(new(error))
 			c.reached = x.reached
-			var buckets []uint64 // the first one also has the counters
-			for i := range 3 {
-				buckets = append(buckets, meta.fill(fmt.Sprint("b", i)))
-			}
-			c.underWrites(x.run)
-			for i, id := range buckets {
-				meta.checkBucket(fmt.Sprint("b", i), id)
-			}
+			run(x)
 		})
 	})
 	for _, event := range slices.Sorted(maps.Keys(events.counts)) {
@@ -57,7 +65,7 @@ type tally struct {
 	counts map[string]int
 }
 
-// splitSim is one seed of TestSimSplits.
+// splitSim is one seed of a simulation.
 type splitSim struct {
 	c      *simCluster
 	s      *sim.Seed
@@ -65,8 +73,9 @@ type splitSim struct {
 	rng    *rand.Rand // only for the test's goroutine
 	events *tally
 
-	calm    atomic.Bool   // there are no more faults
-	settled atomic.Uint64 // the newest epoch in which the controller had nothing to do
+	todo    atomic.Pointer[error] // what the controller has yet to do
+	calm    atomic.Bool           // there are no more faults
+	settled atomic.Uint64         // the newest epoch in which the controller had nothing to do
 	// replaced is the epoch in which a node was last replaced. A cluster survives the loss of one disk at a time.
 	replaced uint64
 }
@@ -101,21 +110,32 @@ func (x *splitSim) reached(n *simNode, step string) {
 	}
 }
 
-// run splits shards under faults, and then waits until all that has begun is done.
-func (x *splitSim) run() {
-	var todo atomic.Pointer[error]
-	ctx, stop := context.WithCancel(context.Background())
-	var controller sync.WaitGroup
-	defer controller.Wait()
-	defer stop()
-	controller.Go(func() {
-		for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
-			epoch, err := x.c.m.Load().Epoch, x.meta.step()
-			if todo.Store(&err); err == nil {
-				x.settled.Store(epoch)
-			}
+// every calls f at intervals until stop is called.
+func every(interval time.Duration, f func()) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(interval) {
+			f()
 		}
 	})
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// control takes the controller's next steps.
+func (x *splitSim) control() {
+	epoch, err := x.c.m.Load().Epoch, x.meta.step()
+	if x.todo.Store(&err); err == nil {
+		x.settled.Store(epoch)
+	}
+}
+
+// run splits shards under faults, and then waits until all that has begun is done.
+func (x *splitSim) run() {
+	defer every(50*time.Millisecond, x.control)()
 	until := func(faults int, done func(m *sharding.Map) bool) {
 		for began := time.Now(); faults > 0 || !done(x.c.m.Load()); faults-- {
 			if faults > 0 {
@@ -124,7 +144,7 @@ func (x *splitSim) run() {
 			time.Sleep(time.Duration(x.rng.Int64N(int64(time.Second) >> x.rng.IntN(5))))
 			x.heal(faults <= 0)
 			if time.Since(began) > 2*time.Minute {
-				x.c.t.Fatalf("not done after two minutes: %v\n%s", *todo.Load(), x.c.describe())
+				x.c.t.Fatalf("not done after two minutes: %v\n%s", *x.todo.Load(), x.c.describe())
 			}
 		}
 	}
@@ -228,8 +248,7 @@ func (x *splitSim) replace(lost *simNode) {
 	x.c.start(self)
 }
 
-// survives reports whether all replicas of a group but one vote, can catch up without a snapshot, and know of the
-// last move: Raft gives no vote to a candidate that is missing in the voter's own configuration.
+// survives reports whether all replicas of a group but one vote and can catch up without a snapshot.
 func (x *splitSim) survives(g *sharding.Group, lost *simNode) bool {
 	var covered, applied []uint64
 	for _, id := range g.Replicas {
@@ -237,7 +256,7 @@ func (x *splitSim) survives(g *sharding.Group, lost *simNode) bool {
 			continue
 		}
 		r := x.c.node(id).set.Get(g.Shard)
-		if r == nil || r.Newcomer() || !slices.Equal(datadir.NodesOf(r.Voters()), slices.Sorted(slices.Values(g.Replicas))) {
+		if r == nil || r.Newcomer() {
 			return false
 		}
 		index, _ := r.snapshots.Covered()
@@ -246,25 +265,27 @@ func (x *splitSim) survives(g *sharding.Group, lost *simNode) bool {
 	return slices.Min(applied) >= slices.Max(covered)
 }
 
-// heal restarts nodes that have stopped, connects the others, and makes them do what their control goroutine does.
-// Unless all is set, it leaves some nodes behind.
+// heal revives nodes. Unless all is set, it leaves some behind.
 func (x *splitSim) heal(all bool) {
-	c := x.c
-	for _, n := range c.all() {
-		if !all && x.rng.IntN(2) == 0 {
-			continue
+	for _, n := range x.c.all() {
+		if all || x.rng.IntN(2) != 0 {
+			x.c.revive(n)
 		}
-		if c.connect(n, true); n.down.Load() {
-			c.crash(n)
-			continue
-		}
-		m := c.m.Load()
-		n.seen.Store(m)
-		apart(func() {
-			err := errors.Join(n.set.OpenPlaced(m), n.set.RestartAiling(c.t.Context()))
-			if _, dropErr := n.set.DropSurplus(c.t.Context(), m); err != nil || dropErr != nil {
-				c.t.Error(errors.Join(err, dropErr))
-			}
-		})
 	}
+}
+
+// revive connects a node. It restarts the node if it has stopped, and otherwise does the work of its control goroutine.
+func (c *simCluster) revive(n *simNode) {
+	if c.connect(n, true); n.down.Load() {
+		c.crash(n)
+		return
+	}
+	m := c.m.Load()
+	n.seen.Store(m)
+	apart(func() {
+		err := errors.Join(n.set.OpenPlaced(m), n.set.RestartAiling(c.t.Context()))
+		if _, dropErr := n.set.DropSurplus(c.t.Context(), m); err != nil || dropErr != nil {
+			c.t.Error(errors.Join(err, dropErr))
+		}
+	})
 }
