@@ -43,3 +43,26 @@ func TestALateVoterBearsAGrandchild(t *testing.T) {
 		c.caughtUp(late.set, grandchild)
 	})
 }
+
+// A split waits for a voter that is behind another voter's snapshot, although the leader still has the entries. If
+// the leader failed after the split, its successor could send that voter neither entries nor a snapshot.
+func TestASplitWaitsForAVoterBehindASnapshot(t *testing.T) {
+	inSim(t, func(t *testing.T, c *simCluster) {
+		leader, followers := c.others()
+		trimmed, late := followers[0], followers[1]
+		c.connect(late, false)
+		for range 5 {
+			leader.replica().Announce(t.Context())
+		}
+		time.Sleep(time.Second)
+		must(t, trimmed.replica().Snapshot(t.Context(), 0))
+		covered, _ := trimmed.replica().snapshots.Covered()
+		c.reached = func(_ *simNode, step string) {
+			if has := late.replica().Status().Last; step == "cluster.split.ready" && has < covered {
+				t.Errorf("the shard splits while a voter has %d of the %d entries in another one's snapshot", has, covered)
+			}
+		}
+		c.connect(late, true) // it answers calls at once, but Raft resends entries only after a timeout
+		c.split()
+	})
+}

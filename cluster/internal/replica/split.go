@@ -23,7 +23,7 @@ const (
 	// absentVoter is how long a split waits for a voter that doesn't answer: longer than a restart takes.
 	// The voter's node may be lost, and the shard can only move away from it after the split.
 	absentVoter = 3 * time.Minute
-	// childTick is the pause between two checks whether a child has a leader.
+	// childTick is the pause between two checks whether a voter has caught up, or a child has a leader.
 	childTick = 5 * time.Millisecond
 )
 
@@ -113,6 +113,7 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 		r.absences = absences{term: term}
 	}
 	late, absentSince := make([]error, len(have)), make([]time.Time, len(have))
+	behind := make([]bool, len(have))
 	wait.Each(slices.All(have), func(i int, s raft.Server) {
 		p, err := r.cfg.Peers.PrepareSplit(ctx, s.ID, r.shard)
 		if err != nil {
@@ -126,6 +127,8 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 			late[i] = fmt.Errorf("%w until %s votes", errSplitWaits, s.ID)
 		case p.Commit+splitLag < commit || p.Commit+1 < first: // after the split it would get no snapshot
 			late[i] = fmt.Errorf("%w for %s, which has %d of %d entries", errSplitWaits, s.ID, p.Commit, commit)
+		default:
+			behind[i] = p.Commit < commit
 		}
 	})
 	r.absences.since = make(map[raft.ServerID]time.Time)
@@ -137,12 +140,37 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 	if err := errors.Join(late...); err != nil {
 		return nil, err
 	}
+	for i, s := range have {
+		if !behind[i] {
+			continue
+		}
+		if err := r.awaitCommit(ctx, group, s.ID, commit); err != nil {
+			return nil, err
+		}
+	}
 	self := slices.IndexFunc(have, func(s raft.Server) bool { return s.ID == r.self })
 	if self < 0 {
 		return nil, peer.ErrNotLeader
 	}
 	r.absences = absences{}
 	return slices.Concat(have[self:self+1], have[:self], have[self+1:]), nil
+}
+
+// awaitCommit waits until a voter knows that an entry is committed. The other voters' logs may begin after any
+// committed entry, and one of them may lead after the split, when it must not send a snapshot.
+func (r *Replica) awaitCommit(ctx context.Context, group *raft.Raft, voter raft.ServerID, commit uint64) error {
+	for announced := false; ; announced = true {
+		if p, err := r.cfg.Peers.Progress(ctx, voter, r.shard); err == nil && p.Commit >= commit {
+			return nil
+		}
+		if !announced { // in an idle shard, the voter would learn of the commit much later
+			if err := r.announce(ctx, group); err != nil {
+				return fmt.Errorf("%w for %s: %w", errSplitWaits, voter, err)
+			}
+		} else if !wait.For(ctx, childTick) {
+			return fmt.Errorf("%w until %s has entry %d", errSplitWaits, voter, commit)
+		}
+	}
 }
 
 // childLeads waits until a leader of a child has committed an entry, and returns the index with which the
