@@ -110,7 +110,7 @@ func (f *failoverSim) missedMove(s sharding.Shard) {
 	nodes := f.replicas(s)
 	steps := []raft.ConfigurationChangeCommand{raft.AddNonvoter, raft.AddVoter, raft.RemoveServer}
 	f.note("a voter misses a move", nodes[0].self.ID)
-	f.moveWithout(s, nodes[1], steps[f.rng.IntN(len(steps))], nodes[0])
+	f.moveUntil(s, nodes[1], steps[f.rng.IntN(len(steps))], func(*simNode) { f.c.connect(nodes[0], false) })
 	f.await(func() bool { return !f.c.m.Load().Group(s).Moving() }, nodes[0])
 }
 
@@ -131,27 +131,28 @@ func (f *failoverSim) metaForgetsAMove() {
 
 // interruptedMove removes a voter while the leader reaches only that voter.
 func (f *failoverSim) interruptedMove(s sharding.Shard) {
-	leader := f.c.leader(s)
-	nodes := slices.DeleteFunc(f.replicas(s), func(n *simNode) bool { return n.Self().Server == leader.self })
-	f.note("a move is interrupted", nodes[0].self.ID)
-	f.moveWithout(s, nodes[0], raft.RemoveServer, nodes[1], f.c.spare(s))
+	removed := f.replicas(s)[0]
+	f.note("a move is interrupted", removed.self.ID)
+	f.moveUntil(s, removed, raft.RemoveServer, func(leader *simNode) {
+		for _, n := range f.c.all() {
+			f.c.connect(n, n == leader || n == removed)
+		}
+	})
 	time.Sleep(10 * simLatency)
 }
 
-// moveWithout begins to move a shard away from a node. It disconnects other nodes right before a step, and returns then.
-func (f *failoverSim) moveWithout(s sharding.Shard, from *simNode, step raft.ConfigurationChangeCommand, absent ...*simNode) {
+// moveUntil begins to move a shard away from a node. It calls disrupt right before a step, and returns then.
+func (f *failoverSim) moveUntil(s sharding.Shard, from *simNode, step raft.ConfigurationChangeCommand, disrupt func(leader *simNode)) {
 	reached := make(chan struct{})
-	disconnect := func(c Change) {
+	changing := func(leader *simNode, c Change) {
 		if c.Op != step {
 			return
 		}
 		f.meta.changing.Store(nil)
-		for _, n := range absent {
-			f.c.connect(n, false)
-		}
+		disrupt(leader)
 		close(reached)
 	}
-	f.meta.changing.Store(&disconnect)
+	f.meta.changing.Store(&changing)
 	f.meta.move(s, from)
 	select {
 	case <-reached:

@@ -24,7 +24,7 @@ type simMeta struct {
 	catalog *fsm.Catalogue
 	mu      sync.Mutex // held while a command is applied
 
-	changing atomic.Pointer[func(Change)] // if set, it is called right before each configuration change
+	changing atomic.Pointer[func(*simNode, Change)] // if set, a leader calls it right before each configuration change
 }
 
 func newSimMeta(c *simCluster, note func(format string, args ...any)) (meta *simMeta, done func()) {
@@ -120,7 +120,7 @@ func (meta *simMeta) reconfigure(m *sharding.Map, g *sharding.Group) error {
 				return "handing over", r.HandOver(ctx, ready[0])
 			}
 			if changing := meta.changing.Load(); changing != nil {
-				(*changing)(c)
+				(*changing)(n, c)
 			}
 			return "", nil
 		})
