@@ -71,7 +71,7 @@ func (s *statefulSet) program(i int) (p *program, stdout, stderr *bytes.Buffer) 
 		"MANYKV_CA_FILE": filepath.Join(s.dir, "ca.crt"), "MANYKV_GOSSIP_KEY_FILE": filepath.Join(s.dir, "gossip.key"),
 		"MANYKV_CERT_FILE": filepath.Join(s.dir, name+".crt"), "MANYKV_KEY_FILE": filepath.Join(s.dir, name+".key"),
 		"MANYKV_JOIN": strings.Join([]string{s.addr(0), s.addr(1), s.addr(2)}, ","), "MANYKV_BOOTSTRAP_EXPECT": "3",
-		"MANYKV_AUTO_JOIN": "true", "MANYKV_STATEFUL_SET": "shop-kv", "MANYKV_SHARDS": "2", // whose replicas move one by one
+		"MANYKV_AUTO_JOIN": "true", "MANYKV_STATEFUL_SET": "shop-kv", "MANYKV_SHARDS": "2",
 	}
 	p, stdout, stderr = newProgram("")
 	p.account = s.api.Account
@@ -148,6 +148,8 @@ func (s *statefulSet) client() *client.Client {
 }
 
 // settles waits until the cluster consists of the first n pods, and every shard has all its replicas on them.
+// It also waits for the automatic splits: smaller shards can be spread more evenly, so a split may make another move
+// due, which never happens if the test has stopped the pod that would receive it.
 func (s *statefulSet) settles(c *client.Client, n int) {
 	s.t.Helper()
 	want := make([]sharding.NodeID, n)
@@ -162,7 +164,11 @@ func (s *statefulSet) settles(c *client.Client, n int) {
 			continue
 		}
 		if mv, ok := m.NextMove(); ok || m.Moving() != nil || !slices.Equal(m.Active(), want) || len(m.Nodes) != n {
-			missing = fmt.Sprintf("nodes %v, next %v", m.Nodes, mv)
+			missing = fmt.Sprintf("nodes %v, moving %v, next %v", m.Nodes, m.Moves(), mv)
+			continue
+		}
+		if m.Splitting() != nil || m.MissingShards() > 0 {
+			missing = fmt.Sprintf("%d shards for %d nodes, splitting %+v", len(m.Groups), n, m.Splitting())
 			continue
 		}
 		return

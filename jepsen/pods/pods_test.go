@@ -123,7 +123,7 @@ func (k *kubernetes) awaitBalance(l *load, nodes int) {
 	for {
 		m, err := l.clients[0].Nodes(ctx)
 		must(k.t, err)
-		if _, wanted := m.NextMove(); len(m.Nodes) == nodes && !wanted && m.Moving() == nil && m.MissingShards() == 0 {
+		if _, wanted := m.NextMove(); len(m.Nodes) == nodes && !wanted && m.Moving() == nil && m.Splitting() == nil && m.MissingShards() == 0 {
 			break
 		}
 		<-time.After(50 * time.Millisecond) // polls real processes
