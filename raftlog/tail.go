@@ -201,8 +201,8 @@ func usedBytes(r io.ReaderAt, offset int64) (used, size int64, err error) {
 	buf := make([]byte, scanBytes)
 	for at := offset; ; {
 		n, err := r.ReadAt(buf, at)
-		if left := len(bytes.TrimRight(buf[:n], "\x00")); left > 0 {
-			used = at - offset + int64(left)
+		if bytes.Count(buf[:n], []byte{0}) < n { // many times faster than TrimRight
+			used = at - offset + int64(len(bytes.TrimRight(buf[:n], "\x00")))
 		}
 		at += int64(n)
 		if errors.Is(err, io.EOF) {
