@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -56,8 +57,8 @@ func Salvage(cfg Config, visit func(shard uint32, e *raft.Log, detached bool) er
 	return errors.Join(err, l.journal.Close())
 }
 
-// checkWAL returns an error if records follow a damaged part of the last segment, which raft-wal
-// would mistake for the end.
+// checkWAL returns an error if anything follows the last intact record of the last segment, which
+// raft-wal takes for the end. Even a single record may have been acknowledged and damaged later.
 func checkWAL(dir string) error {
 	state, err := loadState(filepath.Join(dir, metadb.FileName), &bbolt.Options{ReadOnly: true, Timeout: boltLockWait})
 	if err != nil || len(state.Segments) == 0 {
@@ -74,7 +75,10 @@ func checkWAL(dir string) error {
 	if err != nil {
 		return err
 	}
-	_, _, err = checkTail(f, tail.BaseIndex)
+	_, rest, err := checkTail(f, tail.BaseIndex)
+	if err == nil && slices.ContainsFunc(rest, func(b byte) bool { return b != 0 }) {
+		err = errors.New("the last record is unreadable: it is damaged, or a crash interrupted its write")
+	}
 	return errors.Join(err, f.Close())
 }
 

@@ -59,6 +59,11 @@ func TestSalvage(t *testing.T) {
 			t.Errorf("without record %d: got %v, want %v", c.damaged, got, want)
 		}
 	}
+	s.content[at[len(records)-1]+80] ^= 1
+	err := Salvage(s.damaged(t, s.content), func(uint32, *raft.Log, bool) error { return nil })
+	if damage := (*Damage)(nil); !errors.As(err, &damage) || !strings.Contains(err.Error(), "the last record") {
+		t.Errorf("got %v, want that the last record is damaged", err)
+	}
 }
 
 // TestReadVotesDamage: a file that bbolt cannot use is an error, not a crash.
