@@ -66,6 +66,7 @@ linters:
             - github.com/manykv/manykv/wasi
             - github.com/manykv/manykv/transport/certtest$
             - github.com/manykv/manykv/internal/freeport$
+            - github.com/manykv/manykv/internal/testtime$
           deny:
             - pkg: github.com/manykv/manykv/
               desc: cmd → client, cluster, config, durable, gateway, kube, kv, benchload, local, records, recovery, sharding, transfer, transport/pki, wasi
@@ -207,6 +208,7 @@ linters:
             - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/transport/pki$
             - github.com/manykv/manykv/internal/freeport$
+            - github.com/manykv/manykv/internal/testtime$
           deny:
             - pkg: github.com/manykv/manykv/
               desc: tests of gateway → cluster, coordinator, kv, memory, sharding, transport/pki
@@ -227,6 +229,7 @@ linters:
           files: ["${config-path}/jepsen/disk/**"]
           allow:
             - github.com/manykv/manykv/jepsen/disk$
+            - github.com/manykv/manykv/internal/testtime$
           deny:
             - pkg: github.com/manykv/manykv/
               desc: jepsen/disk → nothing of ours
@@ -275,6 +278,7 @@ linters:
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/transport/pki$
             - github.com/manykv/manykv/internal/freeport$
+            - github.com/manykv/manykv/internal/testtime$
           deny:
             - pkg: github.com/manykv/manykv/
               desc: tests of wasi → client, cluster, kv, transport/pki
@@ -326,6 +330,7 @@ linters:
             - github.com/manykv/manykv/transport$
             - github.com/manykv/manykv/transport/pki$
             - github.com/manykv/manykv/internal/freeport$
+            - github.com/manykv/manykv/internal/testtime$
           deny:
             - pkg: github.com/manykv/manykv/
               desc: client → config, coordinator, internal/signal, internal/wait, kv, sharding, transport
@@ -601,6 +606,7 @@ linters:
             - github.com/manykv/manykv/transport/certtest$
             - github.com/manykv/manykv/internal/freeport$
             - github.com/manykv/manykv/internal/backup$
+            - github.com/manykv/manykv/internal/testtime$
           deny:
             - pkg: github.com/manykv/manykv/
               desc: tests of cluster → backup, client, coordinator, fsm, kv, raftlog, sharding, sim, transport, transport/raftnet
@@ -631,6 +637,7 @@ linters:
             - github.com/manykv/manykv/internal/signal$
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/sharding$
+            - github.com/manykv/manykv/internal/testtime$
           deny:
             - pkg: github.com/manykv/manykv/
               desc: fsm → internal/group, internal/signal, kv, sharding
@@ -655,6 +662,7 @@ linters:
             - github.com/manykv/manykv/raftlog$
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/jepsen/sim$
+            - github.com/manykv/manykv/internal/testtime$
           deny:
             - pkg: github.com/manykv/manykv/
               desc: tests of raftlog → kv, sim
@@ -735,6 +743,7 @@ linters:
             - github.com/manykv/manykv/transport/certtest$
             - github.com/manykv/manykv/transport/expiry$
             - github.com/manykv/manykv/internal/freeport$
+            - github.com/manykv/manykv/internal/testtime$
           deny:
             - pkg: github.com/manykv/manykv/
               desc: transport → internal/memory, internal/signal, internal/wait, transport/expiry
@@ -759,6 +768,7 @@ linters:
             - github.com/manykv/manykv/transport$
             - github.com/manykv/manykv/transport/pki$
             - github.com/manykv/manykv/transport/raftnet$
+            - github.com/manykv/manykv/internal/testtime$
           deny:
             - pkg: github.com/manykv/manykv/
               desc: transport/raftnet → internal/signal, kv, transport, seededbug
@@ -865,6 +875,12 @@ linters:
           deny:
             - pkg: github.com/manykv/manykv/internal/freeport$
               desc: internal/freeport is for tests and benchmarks
+        testtime:
+          list-mode: lax
+          files: ["$all", "!$test"]
+          deny:
+            - pkg: github.com/manykv/manykv/internal/testtime$
+              desc: internal/testtime is for tests
         kubetest:
           list-mode: lax
           files: ["$all", "!$test"]

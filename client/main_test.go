@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"time"
 
 	"go.uber.org/goleak"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -28,7 +28,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // long is far more than anything here takes: reaching it is a failure.
-const long = 5 * time.Minute
+const long = testtime.Limit
 
 func must(t testing.TB, err error) {
 	t.Helper()

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -91,7 +92,7 @@ func TestTooFewWouldStay(t *testing.T) {
 	// All nodes stop, and the last one has no other to ask.
 	c.stop(0)
 	c.stop(1)
-	ctx, done := context.WithTimeout(t.Context(), 5*slack*time.Second)
+	ctx, done := context.WithTimeout(t.Context(), testtime.Limit)
 	defer done()
 	if err := c.nodes[2].Leave(ctx, func(string) bool { return false }); !errors.Is(err, ErrTooFew) {
 		t.Errorf("the last one: got %v, want %v", err, ErrTooFew)

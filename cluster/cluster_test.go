@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/pki"
 )
@@ -131,7 +132,7 @@ func (c *testCluster) clientConfig(nodes ...int) client.Config {
 	certs := filepath.Join(c.dir, "certs")
 	cfg := client.Config{
 		CAFile: filepath.Join(certs, "ca.crt"), CertFile: filepath.Join(certs, "client.crt"), KeyFile: filepath.Join(certs, "client.key"),
-		Timeout: 3 * time.Minute, // enough for tens of MiB with the race detector on a busy machine
+		Timeout: testtime.Limit,
 	}
 	for i := range c.cfgs {
 		if len(nodes) == 0 || i == nodes[0] {
@@ -151,8 +152,9 @@ func (c *testCluster) clientOf(addr string) client.Config {
 
 func (c *testCluster) client(cfg client.Config) *client.Client {
 	c.t.Helper()
+	began := time.Now()
 	cl, err := client.Open(c.t.Context(), cfg)
-	for tries := 1; errors.Is(err, kv.ErrUnavailable) && tries < slack; tries++ { // the cluster is still being founded
+	for errors.Is(err, kv.ErrUnavailable) && time.Since(began) < testtime.Limit { // the cluster is still being founded
 		cl, err = client.Open(c.t.Context(), cfg)
 	}
 	if err != nil {
@@ -165,8 +167,9 @@ func (c *testCluster) client(cfg client.Config) *client.Client {
 // decided repeats a change of the catalogue while its outcome is unknown: on a busy machine, the meta group may lose its
 // leader. If an earlier attempt was applied after all, the next one fails with whenApplied.
 func decided(whenApplied error, change func() error) error {
+	began := time.Now()
 	err := change()
-	for tries := 1; errors.Is(err, kv.ErrUnknown) && tries < slack; tries++ {
+	for errors.Is(err, kv.ErrUnknown) && time.Since(began) < testtime.Limit {
 		if err = change(); errors.Is(err, whenApplied) {
 			return nil
 		}
@@ -229,19 +232,11 @@ func expect(t *testing.T, who string, b *client.Bucket, pairs []kv.Pair) {
 	}
 }
 
-// slack multiplies all timeouts, for busy machines.
-const slack = 24
-
-// eventually waits until ok returns "". If that takes too long, it fails the test with the last
-// result, before all tests time out.
+// eventually waits until ok returns "". within is how long that may take on an idle machine; a busy one
+// gets testtime.Limit more. After that, eventually fails the test with the last result.
 func eventually(t testing.TB, within time.Duration, ok func() string) {
 	t.Helper()
-	within *= slack
-	if t, ok := t.(*testing.T); ok {
-		if end, ok := t.Deadline(); ok {
-			within = min(within, time.Until(end)-30*time.Second)
-		}
-	}
+	within += testtime.Limit
 	deadline := time.NewTimer(within)
 	defer deadline.Stop()
 	tick := time.NewTicker(20 * time.Millisecond)

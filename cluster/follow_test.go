@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -80,7 +81,7 @@ func TestFollow(t *testing.T) {
 		if !errors.Is(err, kv.ErrNoSuchStore) {
 			t.Errorf("after the bucket was deleted: %v", err)
 		}
-	case <-time.After(20 * slack * time.Second):
+	case <-time.After(testtime.Limit):
 		t.Error("nobody is told that the bucket was deleted")
 	}
 }

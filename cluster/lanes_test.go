@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -128,7 +129,7 @@ func listLanes(t *testing.T, released *coordinator.Coordinator, bucket uint64) (
 func watchLanes(t *testing.T, bucket uint64, watch func(context.Context, coordinator.WatchOptions) (*coordinator.Watcher, error), session *coordinator.Sessions) {
 	t.Helper()
 	const keys = 200
-	ctx, done := context.WithTimeout(t.Context(), 5*time.Minute)
+	ctx, done := context.WithTimeout(t.Context(), testtime.Limit)
 	defer done()
 	o := coordinator.WatchOptions{Bucket: bucket, Prefix: "key-"}
 	w, err := watch(ctx, o)

@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/leadership"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
@@ -177,7 +178,7 @@ func write(t *testing.T, b *client.Bucket) *writer {
 		for i := 0; ctx.Err() == nil; i++ {
 			time.Sleep(writerPause)
 			pair := kv.Pair{Key: fmt.Sprintf("written-%06d", i), Value: fmt.Appendf(nil, "value %d", i)}
-			call, done := context.WithTimeout(context.Background(), slack*time.Minute)
+			call, done := context.WithTimeout(context.Background(), testtime.Limit)
 			err := b.Set(call, pair.Key, pair.Value)
 			done()
 			w.mu.Lock()

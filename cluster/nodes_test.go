@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -139,7 +140,7 @@ func TestANodeEndsWhileNamesAreLookedUp(t *testing.T) {
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })
 	c.start(0)
 	c.stop(0)
-	const silent = 10 * slack * time.Second // the resolver
+	const silent = testtime.Limit // the resolver
 	asked, answer := make(chan struct{}, 100), make(chan struct{})
 	timer := time.AfterFunc(silent, func() { close(answer) })
 	before := net.DefaultResolver
@@ -156,7 +157,7 @@ func TestANodeEndsWhileNamesAreLookedUp(t *testing.T) {
 	c.start(0)
 	select {
 	case <-asked:
-	case <-time.After(10 * slack * time.Second):
+	case <-time.After(testtime.Limit):
 		t.Fatal("no name was looked up")
 	}
 	c.stop(0)

@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/pki"
 )
@@ -27,7 +28,7 @@ func failure(t *testing.T, cfg Config) string {
 	select {
 	case <-n.Done():
 		err = n.Err()
-	case <-time.After(20 * slack * time.Second):
+	case <-time.After(testtime.Limit):
 		t.Error("the node keeps running")
 	}
 	ctx, done := context.WithTimeout(context.Background(), time.Second)
@@ -190,7 +191,7 @@ func TestForeignCertificate(t *testing.T) {
 	c.cfgs[1].CAFile, c.cfgs[1].CertFile, c.cfgs[1].KeyFile = foreign.cfgs[1].CAFile, foreign.cfgs[1].CertFile, foreign.cfgs[1].KeyFile
 	c.start(0)
 	c.start(1)
-	ctx, done := context.WithTimeout(t.Context(), 3*slack*time.Second)
+	ctx, done := context.WithTimeout(t.Context(), testtime.Limit)
 	defer done()
 	_, _, err := c.nodes[1].trans.CallAddr(ctx, c.cfgs[0].Listen, peer.MethodHello, nil)
 	if err == nil || ctx.Err() != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -49,7 +50,7 @@ func TestOpenWhileScanning(t *testing.T) {
 	})
 	select {
 	case <-opened:
-	case <-time.After(5 * time.Minute): // the store cannot even be closed any more
+	case <-time.After(testtime.Limit): // the store cannot even be closed any more
 		panic("a scan, a write and Store.Data wait for each other")
 	}
 	stop.Store(true)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/transport/pki"
 	"go.uber.org/goleak"
 )
@@ -35,7 +36,7 @@ func byQUIC(t *testing.T) {
 }
 
 // testWait is far longer than anything here takes: reaching it is a failure, not a measurement.
-const testWait = time.Minute
+const testWait = testtime.Limit
 
 func testContext(t testing.TB) context.Context {
 	t.Helper()

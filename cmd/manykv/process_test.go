@@ -17,11 +17,16 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testtime"
 )
 
 // patience bounds every wait for real processes: far more than they need, on a
 // busy machine and with the race detector.
-const patience = 5 * time.Minute
+const patience = testtime.Limit
+
+// commandTime bounds a command. It exceeds the limits that tests pass to commands, so that these report
+// their own errors.
+const commandTime = patience + 10*time.Second
 
 // callTimeout is the --timeout of commands: on a busy machine, an election may take long.
 const callTimeout = time.Minute
@@ -132,10 +137,10 @@ func (s *site) inProcess(stdin string, args []string) result {
 	p, stdout, stderr := newProgram(stdin)
 	ctx, done := context.WithCancel(s.t.Context()) // a deadline would replace --timeout
 	defer done()
-	defer time.AfterFunc(patience, done).Stop()
+	defer time.AfterFunc(commandTime, done).Stop()
 	code := p.run(ctx, args)
 	if ctx.Err() != nil {
-		s.t.Fatalf("%v: not done after %v\n%s", args, patience, stderr)
+		s.t.Fatalf("%v: not done after %v\n%s", args, commandTime, stderr)
 	}
 	return result{code, stdout.String(), stderr.String()}
 }
@@ -148,7 +153,7 @@ func (s *site) exec(stdin string, args ...string) result {
 
 func (s *site) inNewProcess(stdin string, args []string) result {
 	s.t.Helper()
-	ctx, done := context.WithTimeout(s.t.Context(), patience)
+	ctx, done := context.WithTimeout(s.t.Context(), commandTime)
 	defer done()
 	cmd := s.command(ctx, args...)
 	var stdout, stderr bytes.Buffer

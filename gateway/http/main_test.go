@@ -18,12 +18,13 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	httpapi "github.com/manykv/manykv/gateway/http"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/pki"
 )
 
 // startTime is far more than a node needs on a busy machine.
-const startTime = 2 * time.Minute
+const startTime = testtime.Limit
 
 // node is a cluster of one node, started by the first test that needs it. Each test has its own bucket.
 var node struct {

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/testtime"
 )
 
 func TestMain(m *testing.M) {
@@ -45,7 +46,7 @@ type wire struct {
 }
 
 // answerTime is how long a test waits for a server after it has sent something.
-const answerTime = 5 * time.Minute
+const answerTime = testtime.Limit
 
 func dial(t testing.TB, addr string) *wire {
 	t.Helper()

@@ -8,12 +8,13 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/pki"
 )
 
 // startTime is far longer than a node needs, even on a busy machine.
-const startTime = 2 * time.Minute
+const startTime = testtime.Limit
 
 // node starts a cluster of one node and returns a store on it.
 func node(t testing.TB) redis.Store {

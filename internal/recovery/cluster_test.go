@@ -13,13 +13,14 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
 )
 
 // patience is far more than anything here takes, even on a busy machine.
-const patience = 5 * time.Minute
+const patience = testtime.Limit
 
 func must(t testing.TB, err error) {
 	t.Helper()

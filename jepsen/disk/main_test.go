@@ -16,13 +16,15 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/manykv/manykv/internal/testtime"
 )
 
 const (
 	// childEnv names what a child does, one of children; its directory is its argument.
 	childEnv = "MANYKV_DISK_CHILD"
 	// patience bounds what ends at once on an idle machine.
-	patience = 5 * time.Minute
+	patience = testtime.Limit
 )
 
 // children are the programs that tests run on a disk. They are processes of

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/internal/testtime"
 )
 
 // commitTimeout is Raft's CommitTimeout in the cluster.
@@ -237,8 +239,8 @@ func (c *cluster) eventually(what string, ok func() bool) time.Duration {
 	c.t.Helper()
 	start := time.Now()
 	for !ok() {
-		if time.Since(start) > 5*time.Minute {
-			c.t.Fatalf("not within five minutes: %s", what)
+		if time.Since(start) > testtime.Limit {
+			c.t.Fatalf("not within %v: %s", testtime.Limit, what)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}

@@ -20,13 +20,14 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/wasi"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // long is far more than anything here takes: reaching it is a failure.
-const long = 5 * time.Minute
+const long = testtime.Limit
 
 func must(t testing.TB, err error) {
 	t.Helper()

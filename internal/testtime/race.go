@@ -1,0 +1,6 @@
+//go:build race
+
+package testtime
+
+// slowdown allows for the race detector, which makes programs several times slower.
+const slowdown = 5
