@@ -197,9 +197,9 @@ jepsen-mutants: ## check that the fault tests detect defects added on purpose (h
 SEEDS ?= 1000
 # Each simulation uses one processor.
 sim: ## simulate SEEDS (1000) runs in virtual time (half as many of splits), on simulated networks and disks (4 minutes)
-	$(MAKE) --jobs=2 --output-sync sim-splits sim-failovers sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-disk sim-scale sim-mutants
+	$(MAKE) --jobs=2 --output-sync sim-splits sim-failovers sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-recovery sim-disk sim-scale sim-mutants
 
-.PHONY: sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-splits sim-failovers sim-disk sim-scale
+.PHONY: sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-recovery sim-splits sim-failovers sim-disk sim-scale
 sim-reads:
 	go test ./cluster/internal/readindex -run '^TestSimReads$$' -count=1 -args -sim.seeds $(SEEDS)
 sim-crash:
@@ -212,6 +212,8 @@ sim-log:
 	go test ./raftlog -run 'Model$$' -count=1 -v -rapid.checks=$$((2 * $(SEEDS) / 3))
 sim-store:
 	go test ./fsm -run 'Model$$|TestCutsDoNotMatter' -count=1 -v -rapid.checks=$$(($(SEEDS) / 6))
+sim-recovery:
+	go test ./internal/recovery -run '^TestSimRecovery$$' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 10))
 sim-splits:
 	GOGC=400 go test ./cluster/internal/replica -run '^TestSimSplits$$' -count=1 -v -timeout 3h -args -sim.seeds $$(($(SEEDS) / 2)) | grep -v '^ *\(=== \|--- PASS\)'
 sim-failovers:

@@ -47,6 +47,10 @@ func TestWhenToStartTheOldNodes(t *testing.T) {
 	if got := missing(&recovery.Plan{Shards: []recovery.Shard{whole, {Shard: 1}}}); strings.Contains(got, "start these") || !strings.Contains(got, "NO data of shard 1 can be read.") {
 		t.Errorf("got\n%s\nwant that shard 1 is lost, and no advice to start the nodes", got)
 	}
+	damaged := []recovery.Directory{{Problem: "shard 1 comes from the log"}}
+	if got := missing(&recovery.Plan{Directories: damaged, Shards: []recovery.Shard{whole, whole}}); strings.Contains(got, "start these") {
+		t.Errorf("got\n%s\nwant no advice to start a node with damaged files", got)
+	}
 }
 
 func TestLostShardsAreConfirmedApart(t *testing.T) {

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -79,15 +80,17 @@ for the nodes' own directories, and for copies made after the nodes stopped. Old
 as volume snapshots, lack all later writes.
 `, shards(complete))
 	}
-	if len(complete) == len(plan.Shards) {
+	damaged := slices.ContainsFunc(plan.Directories, func(d recovery.Directory) bool { return d.Problem != "" })
+	if len(complete) == len(plan.Shards) && !damaged { // a node cannot use what other directories add
 		text.WriteString(`If nothing is missing, you do not need a new cluster: start these nodes again, and replace the
 others. NEVER start nodes with older copies: acknowledged writes would be lost on all nodes.
 `)
 	}
 	if len(partial) > 0 {
 		fmt.Fprintf(&text, `All writes up to the last entry are left in %s.
-Writes acknowledged later may be missing, because only lost nodes had them. COMMITTED is the last
-entry that a node flushed; later entries were probably acknowledged, too, and are kept.
+Writes acknowledged later may be missing, because only lost nodes or damaged files had them.
+COMMITTED is the last entry that a node flushed; later entries were probably acknowledged, too,
+and are kept.
 `, shards(partial))
 	}
 	if len(lost) > 0 {

@@ -62,13 +62,8 @@ func (p *Plan) Build(ctx context.Context, t Target, copied *Progress) (err error
 	for _, node := range places {
 		b.at = append(b.at, b.members[node])
 	}
-	if err := b.restoreChildren(ctx); err != nil {
+	if err := b.copyShards(ctx); err != nil {
 		return err
-	}
-	for _, d := range p.found {
-		if err := b.copyFrom(ctx, d); err != nil {
-			return fmt.Errorf("copy from %s: %w", d.node.Dir, err)
-		}
 	}
 	if err := b.reconcile(); err != nil {
 		return err
@@ -96,30 +91,35 @@ func (p *Plan) place(nodes int) (places []int, held []int64) {
 		places[s] = slices.Index(held, slices.Min(held))
 		held[places[s]] += p.Shards[s].Bytes + 1 // so that empty shards are distributed, too
 	}
-	for s := range p.Shards { // a child that comes from its parent's replica begins where that is
-		if parent := p.parentOf(sharding.Shard(s)); parent != sharding.Meta && p.Shards[s].from == nil {
-			places[s] = places[parent]
-		}
-	}
 	return places, held
 }
 
-// copyFrom copies the shards of which a directory has the most recent replica: first their states
-// on disk, then the entries that follow in the log.
-func (b *builder) copyFrom(ctx context.Context, d *directory) error {
+// copyShards copies first the states on disk, then the entries that follow them.
+func (b *builder) copyShards(ctx context.Context) error {
+	if err := b.restoreChildren(ctx); err != nil {
+		return err
+	}
 	for i := range b.plan.Shards {
-		s := &b.plan.Shards[i]
-		if s.from != d {
+		from := b.plan.Shards[i].from
+		if from == nil {
 			continue
 		}
-		if r := d.replicas[i]; r.applied.Index > 0 && r.parent == sharding.Meta {
-			if err := b.copyState(ctx, d, s.Shard, b.at[i].Store); err != nil {
-				return fmt.Errorf("shard %d: %w", i, err)
+		if from.state != nil {
+			if err := b.copyState(ctx, from.state, from.shard, b.at[i].Store); err != nil {
+				return fmt.Errorf("copy shard %d from %s: %w", i, from.state.node.Dir, err)
 			}
 		}
 		b.copied.Shards.Add(1)
 	}
-	return b.copyLog(ctx, d)
+	for _, d := range b.plan.found {
+		if !slices.ContainsFunc(b.plan.Shards, func(s Shard) bool { return s.from != nil && s.from.log == d }) {
+			continue
+		}
+		if err := b.copyLog(ctx, d); err != nil {
+			return fmt.Errorf("copy from %s: %w", d.node.Dir, err)
+		}
+	}
+	return nil
 }
 
 // copyLog applies the entries of the log that the plan has chosen.
@@ -130,8 +130,8 @@ func (b *builder) copyLog(ctx context.Context, d *directory) error {
 		if int(s) >= len(b.plan.Shards) {
 			return nil
 		}
-		from := &b.plan.Shards[s]
-		if from.from != d || e.Index <= d.replicas[s].applied.Index || e.Index > from.Last.Index {
+		from := b.plan.Shards[s].from
+		if from == nil || from.log != d || e.Index <= from.start.Index || e.Index > from.last.Index {
 			return nil
 		}
 		if tail.shard != s || tail.full() {
@@ -140,7 +140,7 @@ func (b *builder) copyLog(ctx context.Context, d *directory) error {
 			}
 			tail.shard = s
 		}
-		e.Childless = b.plan.childless(&e.Entry)
+		e.Childless = true // each child has its own source
 		tail.add(e.Entry)
 		return nil
 	})
@@ -148,7 +148,7 @@ func (b *builder) copyLog(ctx context.Context, d *directory) error {
 		failed = b.apply(&tail)
 	}
 	for i := 0; failed == nil && i < len(b.at); i++ {
-		if s := &b.plan.Shards[i]; s.from == d {
+		if s := &b.plan.Shards[i]; s.from != nil && s.from.log == d {
 			failed = b.reached(s, damage)
 		}
 	}

@@ -17,33 +17,71 @@ type directory struct {
 	replicas []*replica // by shard
 	damage   error      // why part of the log cannot be used
 	splits   splits
-	births   map[birth]sharding.Shard // the parents of splits that are only in the log
 }
 
-// replica is a directory's replica of a shard: the state on disk and the entries that follow.
+// replica is what a directory has of a shard.
 type replica struct {
-	applied  Entry // the newest entry in the state; zero if the log has everything that is needed
-	last     Entry // the newest entry that can be used
-	voters   []string
-	votersAt uint64           // the entry that made them voters
-	bytes    int64            // size of the state and the entries
-	children []sharding.Shard // that were split off before applied
-	parent   sharding.Shard   // whose log leads to the state at applied (unflushed.go); sharding.Meta if that is on disk
+	// The state on disk.
+	applied    Entry            // its newest entry; zero if there is no state
+	bytes      int64            // its estimated size
+	slots      int              // the number of slots that it owns
+	children   []sharding.Shard // that were split off before applied
+	checked    bool             // all of it has been read
+	unreadable error            // why it cannot be used
 
-	first, logged uint64 // bounds of the log
-	whole         Entry  // the log has all entries from the first one up to this one
-	damage        error  // why it may have acknowledged more entries than it has
-	unreadable    error  // why its state cannot be used
+	// The log, and what Raft has stored beside it.
+	stored   cluster.StoppedReplica
+	runs     []*run
+	voters   []string // the newest ones that the replica knows
+	votersAt uint64   // the entry that made them voters
+	damage   error    // why it may have acknowledged more entries than it has
 }
 
-// exists reports whether the directory has anything usable of the shard.
-func (r *replica) exists() bool { return r.last.Index > 0 }
-
-// withoutState makes the recovery use only the log, because the state cannot be read.
-func (r *replica) withoutState(err error) {
-	r.unreadable = err
-	r.applied, r.last, r.children, r.parent = Entry{}, r.whole, nil, sharding.Meta
+// run is a part of a log in which each entry certainly follows the previous one. An undamaged log has one.
+type run struct {
+	first    uint64
+	detached bool    // damage precedes it, so its predecessor is unknown
+	ends     []Entry // the last entry of each term
+	births   []birth
+	bytes    int64 // of the commands that follow the replica's state
 }
+
+// birth is an entry that splits off a child, unless the parent refuses it or has split already.
+type birth struct {
+	child sharding.Shard
+	Entry
+}
+
+func (r *run) last() Entry { return r.ends[len(r.ends)-1] }
+
+// term returns the term of an entry, or 0 if the run doesn't have it.
+func (r *run) term(index uint64) uint64 {
+	for _, end := range r.ends {
+		if r.first <= index && index <= end.Index {
+			return end.Term
+		}
+	}
+	return 0
+}
+
+// bounds returns the first and the last index of the log, or 0 if it is empty.
+func (r *replica) bounds() (first, last uint64) {
+	if len(r.runs) == 0 {
+		return 0, 0
+	}
+	return r.runs[0].first, r.runs[len(r.runs)-1].last().Index
+}
+
+// end returns the entry that Raft would compare in an election: the last one of the log or the snapshot.
+func (r *replica) end() Entry {
+	if _, last := r.bounds(); last > 0 && last >= r.stored.Snapshot.Index {
+		return r.runs[len(r.runs)-1].last()
+	}
+	return Entry{Index: r.stored.Snapshot.Index, Term: r.stored.Snapshot.Term}
+}
+
+// committed returns the index up to which the replica knows that entries are committed.
+func (r *replica) committed() uint64 { return max(r.applied.Index, r.stored.Snapshot.Index) }
 
 // read determines what the directory has of each shard.
 func (d *directory) read() {
@@ -52,16 +90,11 @@ func (d *directory) read() {
 		d.replicas[i] = d.readState(sharding.Shard(i))
 	}
 	d.noteSplits()
-	d.births = make(map[birth]sharding.Shard)
 	d.damage = d.node.ReadLog(d.examine)
 	for s, r := range d.replicas {
-		switch {
-		case d.damage != nil:
-			r.damage = d.damage
-		case r.parent != sharding.Meta: // the log begins with the replica's first entry
-			r.damage = d.node.Unsure
-		default:
-			r.damage = d.node.CheckLog(sharding.Shard(s), r.first, r.logged)
+		if r.damage = d.damage; r.damage == nil {
+			first, last := r.bounds()
+			r.damage = d.node.CheckLog(sharding.Shard(s), first, last)
 		}
 	}
 }
@@ -69,12 +102,11 @@ func (d *directory) read() {
 // readState reads where the state on disk ends. Whether all of it is readable is checked later, and
 // only for replicas that are used.
 func (d *directory) readState(s sharding.Shard) *replica {
-	state, err := d.node.Replica(s)
+	stored, err := d.node.Replica(s)
 	if err != nil {
 		return &replica{unreadable: err}
 	}
-	at := Entry{Index: state.Index, Term: state.Term}
-	r := &replica{applied: at, last: at, voters: state.Voters, votersAt: state.VotersAt}
+	r := &replica{applied: Entry{Index: stored.Index, Term: stored.Term}, stored: stored, voters: stored.Voters, votersAt: stored.VotersAt}
 	if bytes, err := d.node.Store.ShardBytes(s); err == nil { // only an estimate; damaged tables may prevent it
 		r.bytes = int64(bytes)
 	}
@@ -83,52 +115,46 @@ func (d *directory) readState(s sharding.Shard) *replica {
 
 // examine processes the next entry of the log.
 func (d *directory) examine(s sharding.Shard, e *cluster.StoppedEntry) error {
-	d.noteEntry(e)
 	r, entry := d.replicas[s], Entry{Index: e.Index, Term: e.Term, Written: e.Written}
-	if r.first == 0 {
-		r.first = e.Index
-		d.findParent(s)
+	if r.stored.Installed && e.Index <= r.stored.Snapshot.Index {
+		return nil // left by an interrupted installation, and perhaps never committed
 	}
-	r.logged = e.Index
-	if e.Index == r.whole.Index+1 && !e.Detached {
-		r.whole = entry
+	if _, last := r.bounds(); last == 0 || e.Index != last+1 || e.Detached {
+		r.runs = append(r.runs, &run{first: e.Index, detached: last > 0 || e.Detached, ends: []Entry{entry}})
 	}
-	if e.Index > r.last.Index+1 || e.Detached && e.Index > r.applied.Index+1 {
-		return nil // entries after a gap cannot be used
+	run := r.runs[len(r.runs)-1]
+	if run.last().Term == e.Term {
+		run.ends = run.ends[:len(run.ends)-1]
+	}
+	run.ends = append(run.ends, entry)
+	if child, first := splitOf(e.Command); child > s {
+		d.splits[child] = first
+		run.births = append(run.births, birth{child, entry})
 	}
 	if e.Voters != nil && e.Index > r.votersAt {
 		r.voters, r.votersAt = e.Voters, e.Index
 	}
-	if e.Index == r.applied.Index && e.Term == r.applied.Term {
-		r.applied.Written = e.Written
-	}
 	switch {
-	case e.Index > r.last.Index:
-		r.last = entry
-		r.bytes += int64(len(e.Command))
-		d.noteBirth(s, e)
-	case e.Index == r.last.Index:
-		r.last = r.applied
+	case e.Index > r.applied.Index:
+		run.bytes += int64(len(e.Command))
+	case compare(entry, r.applied) == 0:
+		r.applied.Written = e.Written
 	}
 	return nil
 }
 
-// checkState reads all that a shard's state comes from.
-func (d *directory) checkState(ctx context.Context, s sharding.Shard, checked *Progress) error {
+// checkState reads all of a shard's state on disk, unless it has done so before. It reports whether the
+// state is readable.
+func (d *directory) checkState(ctx context.Context, s sharding.Shard, checked *Progress) bool {
 	r := d.replicas[s]
-	switch parent := d.replicas[r.parent]; {
-	case r.applied.Index == 0:
-		return nil
-	case r.parent == sharding.Meta:
-		return d.streamState(ctx, s, checked, func(from io.Reader) error {
+	if !r.checked {
+		r.checked = true
+		r.unreadable = d.streamState(ctx, s, checked, func(from io.Reader) error {
 			_, err := io.Copy(io.Discard, from)
 			return err
 		})
-	case parent.last.Index < r.applied.Index:
-		return fmt.Errorf("it begins with the state of shard %d: %w", r.parent, parent.unreadable)
-	default:
-		return d.checkState(ctx, r.parent, checked)
 	}
+	return r.unreadable == nil
 }
 
 // streamState calls read with a stream of a shard's state on disk.
@@ -145,7 +171,7 @@ func (d *directory) streamState(ctx context.Context, s sharding.Shard, copied *P
 func (d *directory) olderThan(other *directory) bool {
 	older := false
 	for s, r := range d.replicas {
-		switch c := compare(r.last, other.replicas[s].last); {
+		switch c := compare(r.newest(), other.replicas[s].newest()); {
 		case c > 0:
 			return false
 		case c < 0:
@@ -155,8 +181,16 @@ func (d *directory) olderThan(other *directory) bool {
 	return older && d.node.Server == other.node.Server
 }
 
+// newest returns the newest entry of the state or the log, whether it can be used or not.
+func (r *replica) newest() Entry {
+	if end := r.end(); laterThan(end, r.applied) {
+		return end
+	}
+	return r.applied
+}
+
 // problem describes what part of the directory cannot be used and why; "" if all of it can.
-func (d *directory) problem() string {
+func (d *directory) problem(shards []Shard) string {
 	var found []string
 	if d.damage != nil {
 		found = append(found, fmt.Sprintf("a part of its log cannot be used: %v", d.damage))
@@ -165,13 +199,15 @@ func (d *directory) problem() string {
 		found = append(found, fmt.Sprintf("it is unknown whether acknowledged entries are missing: %v", d.node.Unsure))
 	}
 	for s, r := range d.replicas {
-		switch {
-		case r.unreadable != nil && !r.exists():
-			found = append(found, fmt.Sprintf("shard %d is unreadable: %v", s, r.unreadable))
-		case r.unreadable != nil:
+		switch from := shards[s].from; {
+		case r.unreadable != nil && from != nil && from.log == d:
 			found = append(found, fmt.Sprintf("shard %d comes from the log, its state is unreadable: %v", s, r.unreadable))
-		case r.damage != nil && r.exists() && !errors.Is(r.damage, d.damage) && !errors.Is(r.damage, d.node.Unsure):
+		case r.unreadable != nil:
+			found = append(found, fmt.Sprintf("shard %d is unreadable: %v", s, r.unreadable))
+		case r.damage != nil && !errors.Is(r.damage, d.damage) && !errors.Is(r.damage, d.node.Unsure):
 			found = append(found, fmt.Sprintf("shard %d: %v", s, r.damage))
+		case len(r.runs) > 0 && !from.has(r.end()):
+			found = append(found, fmt.Sprintf("shard %d: its entries up to %d cannot be used, because no directory has what precedes them", s, r.end().Index))
 		}
 	}
 	return strings.Join(found, "; ")

@@ -14,8 +14,11 @@
 //   - entries, buckets and maps of the new cluster have higher numbers than any of the lost one, so
 //     that a version, a bucket's id or the position of a watch that only lost nodes knew never gets
 //     another meaning;
-//   - it has all shards that any of the directories knows. If a shard was split and one half is missing,
-//     a replica from before the split has the older pairs of both;
+//   - it has all shards that any of the directories knows. A shard that was split off and has no usable
+//     state is split off again, from its parent in any directory. Its own log is then applied, if the
+//     parent's log reaches the split;
+//   - a shard that the plan calls complete has every acknowledged write, provided that the directories
+//     are the nodes' latest ones (complete.go);
 //   - the new cluster has its own CA, gossip key and ids, so that nodes of the lost one cannot
 //     connect to it;
 //   - damage costs only the contents of the damaged part of the log, or the shard whose state is
@@ -27,5 +30,6 @@
 // cannot know which of its last entries a majority had.
 //
 // The most recent replica is the one whose log ends with the highest term and, among these, the
-// highest index. By Raft's rules, it has all committed entries that any of the others has.
+// highest index. By Raft's rules, it has all committed entries that any of the others has. If its state
+// is unreadable, its log continues the state of another replica (source.go).
 package recovery

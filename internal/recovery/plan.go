@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/manykv/manykv/cluster"
@@ -24,7 +23,8 @@ type Entry struct {
 type Shard struct {
 	Shard sharding.Shard `json:"shard"` // 0 is the meta group
 	Keys  float64        `json:"keys"`  // fraction of all keys
-	// From is the directory with the most recent readable replica; "" if there is none.
+	// From is the directory with the most recent usable replica; "" if there is none. The state that
+	// its log continues may come from another directory.
 	From string `json:"from,omitempty"`
 	// Last is the newest entry of that replica, which also has all older ones.
 	Last Entry `json:"last"`
@@ -32,16 +32,17 @@ type Shard struct {
 	// were committed, too.
 	Committed Entry `json:"committed"`
 	// Replicas is the number of replicas that the shard had, or 0 if unknown. Survivors is the
-	// number of those in the directories.
+	// number of those whose logs are in the directories and have lost nothing.
 	Replicas  int `json:"replicas"`
 	Survivors int `json:"survivors"`
 	// Unreadable is the number of directories whose replica cannot be read.
 	Unreadable int `json:"unreadable,omitempty"`
-	// Complete means that a majority survived, so that no acknowledged write is missing.
+	// Complete means that no acknowledged write is missing: a majority survived, and the newest
+	// entries of that majority can be used.
 	Complete bool  `json:"complete"`
 	Bytes    int64 `json:"bytes"` // estimated size on disk
 
-	from *directory
+	from *source
 }
 
 // Directory describes a data directory that was examined.
@@ -118,14 +119,15 @@ func (p *Plan) examine(ctx context.Context, dirs []string, checked *Progress) er
 		d.replicas = d.replicas[:len(p.first.Groups)+1]
 	}
 	for s := range sharding.Shard(len(p.first.Groups) + 1) {
-		if err := p.check(ctx, s, checked); err != nil {
+		from, err := p.choose(ctx, s, checked)
+		if err != nil {
 			return err
 		}
-		p.Shards = append(p.Shards, p.examineShard(s))
+		p.Shards = append(p.Shards, p.describe(s, from))
 		checked.Shards.Add(1)
 	}
 	for _, d := range p.found {
-		found := Directory{Path: d.node.Dir, Server: d.node.Server, Problem: d.problem()}
+		found := Directory{Path: d.node.Dir, Server: d.node.Server, Problem: d.problem(p.Shards)}
 		for _, other := range p.found {
 			if d.olderThan(other) {
 				found.Newer = other.node.Dir
@@ -163,100 +165,6 @@ func (p *Plan) add(path string) error {
 
 func withoutIt(path string, err error) error {
 	return fmt.Errorf("%s cannot be used, leave it out if the others have enough: %w", path, err)
-}
-
-// newest returns the directory with the most recent replica of a shard, or nil if there is none.
-func (p *Plan) newest(s sharding.Shard) (newest *directory) {
-	for _, d := range p.found {
-		if r := d.replicas[s]; r.exists() && (newest == nil || laterThan(r.last, newest.replicas[s].last)) {
-			newest = d
-		}
-	}
-	return newest
-}
-
-// check reads the whole state of a shard's most recent replica. If that is unreadable, it continues
-// with the next one.
-func (p *Plan) check(ctx context.Context, s sharding.Shard, checked *Progress) error {
-	for {
-		d := p.newest(s)
-		if d == nil {
-			return nil
-		}
-		err := d.checkState(ctx, s, checked)
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		if err == nil {
-			return nil
-		}
-		d.replicas[s].withoutState(err)
-	}
-}
-
-// examineShard describes what is left of a shard.
-func (p *Plan) examineShard(s sharding.Shard) Shard {
-	all := Shard{Shard: s}
-	if g := p.first.Group(s); s != sharding.Meta {
-		all.Keys = float64(int(g.Range.Last)-int(g.Range.First)+1) / sharding.Slots
-	}
-	var voters []string
-	votersAt := uint64(0)
-	for _, d := range p.found {
-		r := d.replicas[s]
-		if !r.exists() {
-			if r.unreadable != nil {
-				all.Unreadable++
-			}
-			continue
-		}
-		if r.votersAt >= votersAt {
-			voters, votersAt = r.voters, r.votersAt
-		}
-		if all.Committed.Index < r.applied.Index || all.Committed.Written.IsZero() && all.Committed.Index == r.applied.Index {
-			all.Committed = r.applied
-		}
-	}
-	if all.from = p.newest(s); all.from == nil {
-		if p.inParent(s) {
-			parent := p.Shards[p.parentOf(s)]
-			parent.Shard, parent.Keys, parent.Bytes, parent.from = s, all.Keys, 0, nil
-			return parent
-		}
-		return all
-	}
-	newest := all.from.replicas[s]
-	if newest.voters != nil {
-		voters = newest.voters
-	}
-	all.From, all.Last, all.Bytes, all.Replicas = all.from.node.Dir, newest.last, newest.bytes, len(voters)
-	logs := p.logsOf(s, voters)
-	all.Survivors = len(logs)
-	all.Complete = 2*len(logs) > len(voters)
-	// Entries of the last term that a majority has are committed.
-	logs = slices.DeleteFunc(logs, func(last Entry) bool { return last.Term != newest.last.Term })
-	if most := len(voters) / 2; len(logs) > most && logs[most].Index > all.Committed.Index {
-		all.Committed = logs[most]
-	}
-	return all
-}
-
-// logsOf returns where the logs of a shard's voters end, newest first. It omits replicas that have
-// lost entries.
-func (p *Plan) logsOf(s sharding.Shard, voters []string) (ends []Entry) {
-	for _, server := range voters {
-		var newest Entry
-		for _, d := range p.found { // there may be several copies of a directory
-			if r := d.replicas[s]; d.node.Server == server && r.damage == nil && laterThan(r.last, newest) {
-				newest = r.last
-			}
-		}
-		if newest.Index > 0 {
-			ends = append(ends, newest)
-		}
-	}
-	slices.SortFunc(ends, func(a, b Entry) int { return compare(b, a) })
-	return ends
 }
 
 // compare compares the ends of two logs in the way that Raft does in elections.

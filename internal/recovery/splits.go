@@ -1,23 +1,15 @@
 package recovery
 
 import (
-	"errors"
 	"fmt"
 	"maps"
-	"slices"
 
-	"github.com/manykv/manykv/cluster"
-	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
-// Shards can be split. The replicas that are left of the parent and of its child may be from before the
-// split or from after it. The new cluster has all shards that any directory knows:
-//
-//   - A child's own replica is used if there is one. A parent from before the split then gives up the
-//     child's slots.
-//   - Otherwise, a parent from before the split has the child's keys, and splits again.
+// The new cluster has all shards that any directory knows. Each one has its own source, so a parent may be
+// from before a split and its child from after it. The parent then gives up the child's slots.
 
 // splits has the first slots of children.
 type splits map[sharding.Shard]uint16
@@ -43,8 +35,10 @@ func (d *directory) noteSplits() {
 		}
 		data, err := d.node.Store.Data(sharding.Shard(s))
 		if err != nil {
+			r.unreadable = err
 			continue
 		}
+		r.slots = data.Slots().Slots()
 		for _, c := range data.Children() {
 			d.splits[c.Shard] = c.Slots.First
 			r.children = append(r.children, c.Shard)
@@ -61,14 +55,16 @@ func (d *directory) noteSplits() {
 	}
 }
 
-// noteEntry notes a split in the log.
-func (d *directory) noteEntry(e *cluster.StoppedEntry) {
-	if kv.KindOf(e.Command) != kv.KindSplit {
-		return
+// splitOf returns the child of a split command and its first slot, or sharding.Meta for any other command.
+func splitOf(command []byte) (child sharding.Shard, first uint16) {
+	if kv.KindOf(command) != kv.KindSplit {
+		return sharding.Meta, 0
 	}
-	if child, first, _, err := kv.DecodeSplit(e.Command); err == nil {
-		d.splits[sharding.Shard(child)] = first
+	number, first, _, err := kv.DecodeSplit(command)
+	if err != nil {
+		return sharding.Meta, 0
 	}
+	return sharding.Shard(number), first
 }
 
 // findShards determines which shards the lost cluster had.
@@ -105,46 +101,5 @@ func (p *Plan) withSplits(m *sharding.Map) (*sharding.Map, error) {
 	return m, nil
 }
 
-// inParent reports whether the keys of a child without a replica are in the replica of its parent.
-func (p *Plan) inParent(child sharding.Shard) bool {
-	of := p.parentOf(child)
-	if of == sharding.Meta {
-		return false
-	}
-	parent := &p.Shards[of]
-	return parent.From != "" && (parent.from == nil || !slices.Contains(parent.from.replicas[of].children, child))
-}
-
 // parentOf returns the shard that a child was split off, or sharding.Meta if the shard is no child.
 func (p *Plan) parentOf(child sharding.Shard) sharding.Shard { return p.first.Group(child).Parent }
-
-// childless reports whether an entry is a split whose child comes from a replica of its own.
-func (p *Plan) childless(e *fsm.Entry) bool {
-	child := childOf(e)
-	return child != sharding.Meta && int(child) < len(p.Shards) && p.Shards[child].from != nil
-}
-
-// split splits the parents whose replicas are from before the split.
-func (b *builder) split() error {
-	for i := range b.plan.Shards {
-		child := sharding.Shard(i)
-		parent := b.plan.parentOf(child)
-		if parent == sharding.Meta {
-			continue
-		}
-		data, err := b.at[parent].Store.Data(parent)
-		if err != nil {
-			return err
-		}
-		at := data.Position()
-		if at.Index == 0 || slices.ContainsFunc(data.Children(), func(c fsm.Child) bool { return c.Shard == child }) {
-			continue // it is lost, or has split
-		}
-		e := fsm.Entry{Index: at.Index + 1, Term: at.Term, Command: kv.AppendSplit(nil, uint32(child), b.plan.splits[child], nil)}
-		e.Childless = b.plan.childless(&e)
-		if err := data.Apply([]fsm.Entry{e})[0].Err; err != nil && !errors.Is(err, kv.ErrInvalid) { // a parent without slots has no keys
-			return fmt.Errorf("split shard %d: %w", parent, err)
-		}
-	}
-	return nil
-}

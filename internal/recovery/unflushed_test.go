@@ -36,6 +36,8 @@ func TestUnflushedChildren(t *testing.T) {
 
 	logs, err := raftlog.Open(raftlog.Config{Dir: dir})
 	must(t, err)
+	votes, err := raftlog.OpenVotes(raftlog.VotesConfig{Path: filepath.Join(dir, "votes.db")})
+	must(t, err)
 	last := map[uint32]uint64{1: 2}
 	log := func(s uint32, command []byte) {
 		last[s]++
@@ -55,6 +57,8 @@ func TestUnflushedChildren(t *testing.T) {
 	split := func(parent, child uint32, first uint16) {
 		log(parent, kv.AppendSplit(nil, child, first, nil))
 		last[child] = last[parent]
+		note := snapshotNote{index: last[child], term: 1, installed: true}
+		must(t, votes.Shard(child).Set([]byte("Snapshot"), note.encode()))
 	}
 	write(1, sharding.Range{Last: sharding.Slots - 1}, 2, "before both splits")
 	split(1, 2, half)
@@ -64,6 +68,7 @@ func TestUnflushedChildren(t *testing.T) {
 	write(2, sharding.Range{First: half, Last: half + half/2 - 1}, 5, "in the child")
 	write(3, sharding.Range{First: half + half/2, Last: sharding.Slots - 1}, 5, "in the grandchild")
 	must(t, logs.Close())
+	must(t, votes.Close())
 
 	for name, nodes := range map[string]int{"one node": 1, "two nodes": 2} {
 		t.Run(name, func(t *testing.T) {

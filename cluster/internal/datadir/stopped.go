@@ -168,22 +168,40 @@ func (n *StoppedNode) Stream(s sharding.Shard) (*fsm.Stream, error) {
 	return m.Stream()
 }
 
-// StoppedReplica is the stored state of a shard on a stopped node.
+// StoppedReplica is what a stopped node has stored about a shard, apart from its log.
 type StoppedReplica struct {
-	fsm.Position          // up to which it has applied its log
-	Voters       []string // in the shard's last snapshot, as of entry VotersAt; nil if there is no known one
-	VotersAt     uint64
+	fsm.Position // up to which the state has applied the log; zero if the node has no state
+
+	Snapshot  fsm.Position // the end of the last snapshot; zero if none is known
+	Installed bool         // the snapshot has replaced the log up to its end
+	Newborn   bool         // the snapshot is the state with which the shard was split off
+	Voters    []string     // in the snapshot, as of entry VotersAt
+	VotersAt  uint64
+	Newcomer  bool // the replica may not vote, because it is catching up or being dropped
 }
 
-// Replica returns the state of a shard. Its position is zero if the node has none.
+// Replica returns the state and the last snapshot of a shard.
 func (n *StoppedNode) Replica(s sharding.Shard) (r StoppedReplica, err error) {
 	if r.Position, err = n.states.Position(s); err != nil {
 		return r, err
 	}
-	if note, err := n.snapshot(s, r.Position); err == nil && note != nil { // CheckLog returns the error
+	note, err := n.snapshot(s, r.Position)
+	if err != nil {
+		return r, nil // CheckLog returns the error
+	}
+	if note != nil {
+		r.Snapshot, r.Installed, r.Newborn = fsm.Position{Index: note.Index, Term: note.Term}, note.Installed, n.newborn(s, note)
 		r.Voters, r.VotersAt = votersOf(note.Config), note.ConfigIndex
 	}
+	status, err := ReadVotingStatus(n.votes.Shard(uint32(s)))
+	r.Newcomer = err != nil || status != VotingFull
 	return r, nil
+}
+
+// newborn reports whether a snapshot is the first state of a shard that was split off another one. All
+// later entries of such a shard have a higher term.
+func (n *StoppedNode) newborn(s sharding.Shard, note *SnapshotNote) bool {
+	return note != nil && note.Term == 1 && int(s) > len(n.First.Groups)
 }
 
 // snapshot returns the last snapshot of a replica, even if the node stopped while it installed the
@@ -214,6 +232,9 @@ func (n *StoppedNode) CheckLog(s sharding.Shard, first, last uint64) error {
 	note, err := n.snapshot(s, at)
 	if err != nil {
 		return err
+	}
+	if at.Index == 0 && n.newborn(s, note) {
+		at.Index = note.Index // the state was not flushed yet, and the parent's log leads to it
 	}
 	if note != nil && note.Installed && last <= note.Index {
 		first, last = 0, 0 // the snapshot replaces them

@@ -1,0 +1,107 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// restoreChildren creates the first state of each child that is split off its parent again. That needs
+// temporary copies of its ancestors. So it precedes all other copying, and begins with the youngest child.
+func (b *builder) restoreChildren(ctx context.Context) error {
+	for _, s := range slices.Backward(b.plan.Shards) {
+		if s.from == nil || s.from.parent == nil {
+			continue
+		}
+		if err := b.restoreState(ctx, s.from, b.at[s.Shard].Store); err != nil {
+			return fmt.Errorf("restore shard %d from %s: %w", s.Shard, s.from.parent.dir().node.Dir, err)
+		}
+	}
+	return nil
+}
+
+// restoreState gives a store the first state of a source.
+func (b *builder) restoreState(ctx context.Context, s *source, store *fsm.Store) error {
+	switch {
+	case s.state != nil:
+		return b.copyState(ctx, s.state, s.shard, store)
+	case s.parent == nil:
+		return nil
+	}
+	if err := b.restoreState(ctx, s.parent, store); err != nil {
+		return err
+	}
+	if err := b.replayParent(ctx, s, store); err != nil {
+		return err
+	}
+	if s.inherited { // the parent may end before the split
+		if err := b.splitOff(store, s.parent.shard, s.shard); err != nil {
+			return err
+		}
+	} else if born, err := store.Holds(s.shard); !born {
+		return fmt.Errorf("the log of shard %d does not lead to its split: %w", s.parent.shard, cmp.Or(err, io.ErrUnexpectedEOF))
+	}
+	return store.Drop(s.parent.shard)
+}
+
+// replayParent applies the entries of a child's parent up to the child's start.
+func (b *builder) replayParent(ctx context.Context, child *source, store *fsm.Store) error {
+	parent := child.parent
+	if parent.log == nil {
+		return nil
+	}
+	t, reached := tail{shard: parent.shard}, false
+	var failed error // the error of applying, as in copyLog
+	damage := parent.log.node.ReadLog(func(s sharding.Shard, e *cluster.StoppedEntry) error {
+		if s != parent.shard || e.Index <= parent.start.Index || e.Index > child.start.Index {
+			return nil
+		}
+		born, _ := splitOf(e.Command)
+		e.Childless, reached = born != child.shard, e.Index == child.start.Index
+		if t.add(e.Entry); t.full() || reached {
+			failed = errors.Join(context.Cause(ctx), b.applyTo(store, &t))
+		}
+		return failed
+	})
+	if failed == nil && !reached {
+		return fmt.Errorf("the log of shard %d ends before entry %d: %w", parent.shard, child.start.Index, cmp.Or(damage, io.ErrUnexpectedEOF))
+	}
+	return failed
+}
+
+// split makes the parents from before their splits give up the slots of their children.
+func (b *builder) split() error {
+	for s := 1; s < len(b.at); s++ {
+		if err := b.splitOff(b.at[s].Store, sharding.Shard(s), sharding.Meta); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// splitOff applies the splits that a parent's state lacks, in their order. Only the child keep gets a state.
+func (b *builder) splitOff(store *fsm.Store, parent, keep sharding.Shard) error {
+	data, err := store.Data(parent)
+	if err != nil || data.Position().Index == 0 { // it is lost
+		return err
+	}
+	for child := parent + 1; int(child) < len(b.at); child++ {
+		if b.plan.parentOf(child) != parent || slices.ContainsFunc(data.Children(), func(c fsm.Child) bool { return c.Shard == child }) {
+			continue
+		}
+		at := data.Position()
+		e := fsm.Entry{Index: at.Index + 1, Term: at.Term, Command: kv.AppendSplit(nil, uint32(child), b.plan.splits[child], nil), Childless: child != keep}
+		if err := data.Apply([]fsm.Entry{e})[0].Err; err != nil && !errors.Is(err, kv.ErrInvalid) { // a parent without slots has no keys
+			return fmt.Errorf("split shard %d: %w", parent, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,130 @@
+package recovery
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/manykv/manykv/sharding"
+)
+
+// In each story, one shard must be called complete or not, and must have all acknowledged writes or not.
+func TestWhatIsComplete(t *testing.T) {
+	t.Parallel()
+	damageTables := func(c *simCluster, n int) {
+		flipEach(c.t, filepath.Join(c.nodes[n].dir, "store", "*.sst"), func(used int) int { return used / 2 })
+	}
+	for _, story := range []struct {
+		name          string
+		nodes         int
+		tell          func(c *simCluster) (dirs []string)
+		shard         sharding.Shard
+		complete, all bool
+	}{
+		{"a child continues the parent of another directory", 3, func(c *simCluster) []string {
+			c.fill()
+			c.write(c.split(1, 0, 1, 2), 1, 2)
+			c.crash(false)
+			damageTables(c, 1)
+			return c.dirs(0, 1)
+		}, 2, true, true},
+		{"so does a grandchild, and the other directory has neither split", 3, func(c *simCluster) []string {
+			c.fill()
+			c.write(c.split(1, 1, 2), 1, 2)
+			c.write(c.split(2, 1, 2), 1, 2)
+			c.crash(false)
+			damageTables(c, 1)
+			return c.dirs(0, 1)
+		}, 3, true, true},
+		{"a child continues the state of another directory", 3, func(c *simCluster) []string {
+			c.fill()
+			c.write(c.split(1, 0, 1, 2), 0, 1, 2)
+			c.compact(0, 1, 1)
+			c.compact(1, 2, 1)
+			c.write(2, 1, 2)
+			c.crash(false)
+			damageTables(c, 1)
+			must(c.t, os.Remove(filepath.Join(c.nodes[1].dir, "votes.db")))
+			return c.dirs(0, 1)
+		}, 2, false, true},
+		{"the parent is complete, and its child has moved away", 5, func(c *simCluster) []string {
+			c.write(c.split(1, 0, 1, 2), 1, 2)
+			c.move(2, 1, 3, 0)
+			c.move(2, 2, 4, 0)
+			c.write(2, 3, 4)
+			c.crash(false)
+			return c.dirs(0, 1)
+		}, 2, false, false},
+		{"nothing leads to the newest log", 3, func(c *simCluster) []string {
+			c.fill()
+			c.write(c.split(1, 0, 1, 2), 1, 2)
+			c.write(2, 1, 2)
+			c.compact(1, 2, 1)
+			c.crash(false)
+			damageTables(c, 1)
+			return c.dirs(0, 1)
+		}, 2, false, false},
+		{"the split in the other directory was never committed", 3, func(c *simCluster) []string {
+			c.fill()
+			c.fail(1, 0, nil, c.splitCommand(1))
+			c.write(1, 1, 2)
+			c.write(c.split(1, 1, 2), 1, 2)
+			c.write(1, 1, 2)
+			c.compact(1, 1, 1)
+			c.crash(false)
+			damageTables(c, 1)
+			return c.dirs(0, 1)
+		}, 2, false, false},
+		{"a voter has dropped its replica, and is a newcomer", 4, func(c *simCluster) []string {
+			c.fill()
+			c.move(1, 1, 3, 0)
+			c.write(1, 2, 3)
+			c.rejoin(1)
+			c.crash(false)
+			return c.dirs(0, 1)
+		}, 1, false, false},
+		{"the last record of a journal is damaged", 3, func(c *simCluster) []string {
+			c.write(1, 1, 2)
+			c.crash(false)
+			flipEach(c.t, filepath.Join(c.nodes[1].dir, "journal", "*.wal"), func(used int) int { return used - 30 })
+			return c.dirs(0, 1)
+		}, 1, false, false},
+		{"an intact copy does not vouch for a damaged one", 3, func(c *simCluster) []string {
+			c.write(1, 1, 2)
+			c.crash(false)
+			damaged := copyOf(c.t, c.nodes[1].dir)
+			must(c.t, os.Remove(filepath.Join(damaged, "votes.db")))
+			return append(c.dirs(0, 1), damaged)
+		}, 1, false, true},
+	} {
+		t.Run(story.name, func(t *testing.T) {
+			t.Parallel()
+			c := newSimCluster(t, story.nodes)
+			p := examine(t, story.tell(c))
+			missing := c.missing(p)[story.shard]
+			if s := p.Shards[story.shard]; s.Complete != story.complete || (len(missing) == 0) != story.all {
+				t.Errorf("got %+v without %v, want complete: %v, with all writes: %v", s, missing, story.complete, story.all)
+			}
+		})
+	}
+}
+
+// The most recent parent has split and has no child. An older one still has the child's first pairs.
+func TestAChildComesFromAnOlderParent(t *testing.T) {
+	t.Parallel()
+	c := newSimCluster(t, 4)
+	for range 4 {
+		c.write(1, 0, 1, 2)
+	}
+	c.write(c.split(1, 1, 2), 1, 2)
+	c.move(2, 1, 3, 0)
+	c.drop(1, 2)
+	c.compact(1, 1, 1)
+	c.crash(false)
+	p := examine(t, c.dirs(0, 1))
+	missing := c.missing(p)[2]
+	if s := p.Shards[2]; s.From != c.nodes[0].dir || s.Complete || slices.ContainsFunc(missing, func(w simWrite) bool { return w.shard == 1 }) {
+		t.Errorf("got %+v without %v, want all writes from before the split", s, missing)
+	}
+}
