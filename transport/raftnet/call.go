@@ -14,6 +14,7 @@ type dispatch struct {
 	lane    transport.Lane
 	timeout time.Duration
 	lazy    bool
+	beats   chan beatAnswer // set for a heartbeat
 }
 
 // call is one request that waits for its answer.
@@ -26,6 +27,26 @@ type call struct {
 	timeout time.Duration
 	last    uint64   // index of the last entry in the request; 0: none
 	reply   chan any // capacity 1: deliver never blocks
+
+	// Set for a heartbeat, whose answer goes to beats instead of reply.
+	beats chan beatAnswer
+	term  uint64
+}
+
+// complete passes the answer to the caller without blocking.
+func (c *call) complete(msg any) {
+	if c.beats == nil {
+		c.reply <- msg
+		return
+	}
+	select {
+	case c.beats <- beatAnswer{c, msg}:
+	default: // another answer is waiting
+	}
+}
+
+func (f *failure) errorFrom(server raft.ServerAddress) error {
+	return fmt.Errorf("raftnet: %s refused: %q", server, f.text)
 }
 
 // start registers a call and queues its request. msg is encoded before start
@@ -38,10 +59,12 @@ func (g *Group) start(target raft.ServerAddress, msg any, d dispatch) (*call, er
 	k := messageKind(msg)
 	c := &call{
 		group: g, seq: g.net.seq.Add(1), target: target, answer: k.answer(),
-		sent: time.Now(), timeout: d.timeout, reply: make(chan any, 1),
+		sent: time.Now(), timeout: d.timeout, reply: make(chan any, 1), beats: d.beats,
 	}
-	if m, ok := msg.(*raft.AppendEntriesRequest); ok && len(m.Entries) > 0 {
-		c.last = m.Entries[len(m.Entries)-1].Index
+	if m, ok := msg.(*raft.AppendEntriesRequest); ok {
+		if c.term = m.Term; len(m.Entries) > 0 {
+			c.last = m.Entries[len(m.Entries)-1].Index
+		}
 	}
 	g.mu.Lock()
 	if g.closed {
@@ -73,7 +96,7 @@ func (g *Group) deliver(src raft.ServerAddress, k kind, seq uint64, msg any) {
 		g.held = append(g.held, heldAnswer{c, msg})
 		return
 	}
-	c.reply <- msg
+	c.complete(msg)
 }
 
 // wait returns the answer, or why there is none. cancel is closed with the pipeline; it is nil for
@@ -91,7 +114,7 @@ func (c *call) wait(cancel <-chan struct{}) (any, error) {
 			return nil, fmt.Errorf("raftnet: answer from %s is %v old, want at most %v", c.target, age, c.timeout)
 		}
 		if f, refused := msg.(*failure); refused {
-			return nil, fmt.Errorf("raftnet: %s refused: %q", c.target, f.text)
+			return nil, f.errorFrom(c.target)
 		}
 		return msg, nil
 	case <-timer.C:

@@ -14,7 +14,8 @@
 // on them until they are (synced.go). A majority of the voters can elect a leader even if some of them
 // have missed configuration changes (voters.go).
 //
-// Heartbeats and election requests overtake the entries that wait for a replica.
+// Heartbeats and election requests overtake the entries that wait for a replica. The one exception
+// to the matching of answers is heartbeats: a late answer counts for the next one (heartbeat.go).
 //
 // It does not guarantee delivery: a message may be lost, and Raft repeats it. It refuses messages
 // whose source does not match the sender's certificate, and messages to another server, such as the

@@ -30,10 +30,11 @@ type Group struct {
 
 	mu         sync.Mutex
 	closed     bool
-	installing bool                          // a snapshot is being received
-	calls      map[uint64]*call              // calls waiting for an answer, by sequence number
-	committed  map[raft.ServerAddress]uint64 // highest commit index sent to each server
-	unsynced   uint64                        // see Unsynced
+	installing bool                                   // a snapshot is being received
+	calls      map[uint64]*call                       // calls waiting for an answer, by sequence number
+	committed  map[raft.ServerAddress]uint64          // highest commit index sent to each server
+	beats      map[raft.ServerAddress]chan beatAnswer // see beatAnswers
+	unsynced   uint64                                 // see Unsynced
 	held       []heldAnswer
 	synced     *sync.Cond // signals that unsynced or closed has changed
 }
@@ -71,6 +72,7 @@ func newGroup(n *Net, shard uint32) *Group {
 		stop:      make(chan struct{}),
 		calls:     make(map[uint64]*call),
 		committed: make(map[raft.ServerAddress]uint64),
+		beats:     make(map[raft.ServerAddress]chan beatAnswer),
 		promise:   promise{until: time.Now().Add(PromiseTime)},
 	}
 	g.synced = sync.NewCond(&g.mu)
@@ -145,19 +147,19 @@ func (g *Group) SetHeartbeatHandler(func(rpc raft.RPC)) {}
 // place because Raft continues after the last entry of args: replicateTo (replication.go, v1.7.3)
 // passes args to updateLastAppended and loops until nextIndex has reached the last index.
 func (g *Group) AppendEntries(_ raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if heartbeat(args) {
+		return g.beat(target, args, resp)
+	}
 	withholdRemoval(target, args)
 	if n := fitting(args.Entries); n < len(args.Entries) {
 		args.Entries = args.Entries[:n]
 		g.net.count.shortened.Add(1)
 	}
-	// Raft sends target no entries until this call returns, unless it is a heartbeat. A new leader may begin with an
-	// empty request.
-	d := dispatch{lane: transport.LaneControl, timeout: appendTimeout, lazy: g.lazy(target, args) && heartbeat(args)}
+	// Never lazy: Raft sends target no entries until this call returns, and a new leader may begin with an empty request.
+	g.lazy(target, args) // records the commit index
+	d := dispatch{lane: transport.LaneControl, timeout: appendTimeout}
 	if len(args.Entries) > 0 {
 		d.lane = transport.LaneData
-	}
-	if heartbeat(args) {
-		d.timeout = heartbeatTimeout
 	}
 	return do(g, target, args, d, resp)
 }
@@ -354,7 +356,7 @@ func timeoutOf(command any) time.Duration {
 	switch m := command.(type) {
 	case *raft.AppendEntriesRequest:
 		if heartbeat(m) {
-			return heartbeatTimeout
+			return lateBeatTimeout
 		}
 		return appendTimeout
 	case *raft.TimeoutNowRequest:

@@ -219,6 +219,42 @@ func TestInboxIsBounded(t *testing.T) {
 	}
 }
 
+// A leader steps down after a second without an answer, and backs off after each failed heartbeat.
+func TestLateAnswersToHeartbeatsKeepALeader(t *testing.T) {
+	for delay, wantContact := range map[time.Duration]bool{1500 * time.Millisecond: true, lateBeatTimeout + 1: false} {
+		inPair(t, func(t *testing.T, p *pair) {
+			heartbeatIn := func(term uint64) error {
+				args := beat("n1")
+				args.Term = term
+				seq := p.n1.seq.Load() + 1
+				time.AfterFunc(delay, func() {
+					p.g1.deliver(server("n2"), kindAppendEntriesAnswer, seq, &raft.AppendEntriesResponse{Success: true})
+				})
+				_, err := p.append(args)
+				time.Sleep(100 * time.Millisecond)
+				return err
+			}
+			contact, longest := time.Now().Add(delay), time.Duration(0)
+			for range 50 {
+				if heartbeatIn(1) == nil {
+					contact = time.Now()
+				}
+				longest = max(longest, time.Since(contact))
+			}
+			if got := longest < time.Second; got != wantContact {
+				t.Errorf("answers after %v: the longest time without contact is %v", delay, longest)
+			}
+			if heartbeatIn(2) == nil {
+				t.Error("an answer of an earlier term counts")
+			}
+			time.Sleep(2 * lateBeatTimeout)
+			if len(p.g1.calls) != 0 {
+				t.Errorf("%d calls are left", len(p.g1.calls))
+			}
+		})
+	}
+}
+
 // A follower whose disk is slow has many entries waiting.
 func TestHeartbeatsAndVotesOvertakeEntries(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {

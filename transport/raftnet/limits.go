@@ -5,10 +5,13 @@ import "time"
 // Time-outs of calls, chosen for HeartbeatTimeout = ElectionTimeout = 1 s. They start when Raft
 // makes the call: waiting in a queue for a connection counts, and later answers are dropped.
 const (
-	// heartbeatTimeout is half of HeartbeatTimeout. Raft records the contact when it reads an
-	// answer, not when it sent the request, so an answer that lay in a buffer while this process
-	// was stopped would renew the lease of a deposed leader.
+	// heartbeatTimeout is half of HeartbeatTimeout, so that a follower gets the next heartbeat in
+	// time if one is lost.
 	heartbeatTimeout = 500 * time.Millisecond
+	// lateBeatTimeout is how long the answer to a heartbeat still counts for a later one. Raft records
+	// the contact when it reads an answer, so an answer that lay in a buffer while this process was
+	// stopped would delay the step-down of a deposed leader.
+	lateBeatTimeout = appendTimeout
 	// appendTimeout leaves room for the fsync of a busy follower. It is longer than an election, so
 	// that a follower that went away and returned costs one delayed call: Raft's back-off after
 	// failed calls grows to 10.24 s.

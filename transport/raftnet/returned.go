@@ -32,7 +32,7 @@ func (g *Group) connectionLost(node string) {
 	for seq, c := range g.calls {
 		if to, _ := Node(c.target); to == node && c.answer == kindAppendEntriesAnswer {
 			delete(g.calls, seq) // removed, so that a late answer is ignored
-			c.reply <- &failure{text: "the connection has ended"}
+			c.complete(&failure{text: "the connection has ended"})
 		}
 	}
 }

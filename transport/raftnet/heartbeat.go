@@ -1,0 +1,72 @@
+package raftnet
+
+import (
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/transport"
+)
+
+// Raft sends a follower one heartbeat at a time, and backs off if it fails. If every answer took
+// longer than heartbeatTimeout, as on overloaded hosts, no leader would last. So the call for a
+// heartbeat also succeeds with the late answer to an earlier one, and a leader stays as long as
+// answers keep arriving. Reads do not rely on heartbeats: package readindex confirms them.
+
+// beatAnswer is the answer to a heartbeat.
+type beatAnswer struct {
+	call *call
+	msg  any
+}
+
+// beat sends a heartbeat, and waits for the answer to it or to an earlier one of the same term.
+func (g *Group) beat(target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	answers := g.beatAnswers(target)
+	d := dispatch{lane: transport.LaneControl, timeout: heartbeatTimeout, lazy: true, beats: answers}
+	own, err := g.start(target, args, d)
+	if err != nil {
+		return err
+	}
+	timer := time.NewTimer(heartbeatTimeout)
+	defer timer.Stop()
+	for {
+		select {
+		case a := <-answers:
+			// The clock decides: after a pause of the whole process, an old answer may be ready.
+			if a.call.term != own.term || time.Since(a.call.sent) > lateBeatTimeout {
+				g.net.count.late.Add(1)
+				continue
+			}
+			if f, refused := a.msg.(*failure); refused {
+				return f.errorFrom(target)
+			}
+			*resp = *a.msg.(*raft.AppendEntriesResponse)
+			return nil
+		case <-timer.C:
+			g.forgetOldBeats()
+			return fmt.Errorf("raftnet: no answer from %s within %v", target, heartbeatTimeout)
+		case <-g.stop:
+			return raft.ErrTransportShutdown
+		}
+	}
+}
+
+// beatAnswers returns the channel for a server's answers to heartbeats. It holds one, which may
+// arrive between two heartbeats.
+func (g *Group) beatAnswers(target raft.ServerAddress) chan beatAnswer {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.beats[target] == nil {
+		g.beats[target] = make(chan beatAnswer, 1)
+	}
+	return g.beats[target]
+}
+
+// forgetOldBeats removes the heartbeats whose answers would be too late.
+func (g *Group) forgetOldBeats() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	maps.DeleteFunc(g.calls, func(_ uint64, c *call) bool { return c.beats != nil && time.Since(c.sent) > lateBeatTimeout })
+}
