@@ -179,6 +179,11 @@ jepsen-smoke: ## short form of jepsen, with fewer kinds of faults (a minute)
 		--first 'power cut: all nodes' --dir "$$(mktemp -d)/smoke" \
 		--faults 'partition: halves,partition: a leader alone,kill a leader,kill all nodes,pause two leaders,power cut: all nodes,power cut: a node,split a shard'
 
+.PHONY: jepsen-storm
+jepsen-storm: build ## check that five nodes recover while all clients reconnect, with everything on one core (90 seconds)
+	MANYKV_SHARDS=16 go run -exec 'taskset -c 0' ./cmd/jepsen run --time 60s --seed $(SEED) --nodes 5 --at-once 1 \
+		--binary bin/manykv --no-releases --first 'kill a majority' --faults 'kill a majority,partition: halves'
+
 .PHONY: jepsen-nightly
 HOURS ?= 8
 SEED  ?= 1
@@ -233,7 +238,7 @@ test-exactly-once: ## check that 100,000 increments are exact despite kills, pau
 
 # What takes too long for every change, or shows again what .ci/run has shown with less.
 NIGHTLY := test-race-all test-crash test-upgrade test-large test-guests test-jco test-clusters demo demo-growth test-s3 test-package test-docker \
-	test-restarts test-certificates test-exactly-once jepsen-growth
+	test-restarts test-certificates test-exactly-once jepsen-storm jepsen-growth
 
 .PHONY: nightly
 nightly: ## run all slow tests, then jepsen-nightly for HOURS (8); continues after failures (root)

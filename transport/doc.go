@@ -20,7 +20,7 @@
 //
 // Clients that all reconnect after a fault do not stall a node, or lock out other nodes. Each needs
 // one handshake (callstreams.go). Handshakes take turns (turns.go), and cannot use up the room for
-// those of nodes (unproven.go). A slow peer is not dialled a second time (race.go, attempt.go), and
+// those of nodes (unproven.go). A slow peer is rarely dialled a second time (attempt.go, fallback.go), and
 // its liveness is checked without a handshake (silence.go).
 //
 // There are two carriers. On TCP, each stream has its own TLS connection, and the connections of

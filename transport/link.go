@@ -57,6 +57,7 @@ type link struct {
 	changed    chan struct{} // closed and replaced at every change for which callers wait
 	refusal    error         // an identity error, which callers get until next
 	byTCP      bool          // the last connection used TCP
+	fallback   fallback      // see fallback.go
 	absent     time.Time     // when the connection ended or an attempt failed; zero after a success
 	failure    error         // why the last attempt has failed, or has not succeeded yet
 	backoff    time.Duration

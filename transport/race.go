@@ -12,13 +12,16 @@ import (
 type race struct {
 	*attempt
 	creds *credentials
+	began time.Time
+	addrs int // how many addresses the routes have
 
-	waiting  []route // not started yet
-	failed   []route // may be started again
-	underWay int
-	results  chan routeResult
-	stops    map[string][]context.CancelFunc // by address
-	failures map[string]error                // by address
+	fallbacks int     // QUIC routes that may be started before the next pause
+	waiting   []route // not started yet
+	failed    []route // may be started again
+	underWay  int
+	results   chan routeResult
+	stops     map[string][]context.CancelFunc // by address
+	failures  map[string]error                // by address
 }
 
 type routeResult struct {
@@ -36,24 +39,18 @@ func (a *attempt) connect(ctx context.Context, creds *credentials) (*outboundCon
 		attempt: a, creds: creds, waiting: a.link.routes(ctx, a.number), results: make(chan routeResult),
 		stops: make(map[string][]context.CancelFunc), failures: make(map[string]error),
 	}
+	r.began, r.addrs = time.Now(), len(r.waiting)/len(a.link.carriers())
 	defer r.discardLate()
 	tick := time.NewTicker(min(nextRoute, dialWait/time.Duration(2*len(r.waiting))))
 	defer tick.Stop()
-	patientUntil := time.Now().Add(a.link.patience())
 	for {
-		if r.underWay == 0 {
-			if len(r.waiting) == 0 {
-				return nil, reachError(r.failures, creds)
-			}
-			r.startNext(ctx)
+		if r.underWay == 0 && !r.startNext(ctx) {
+			return nil, reachError(r.failures, creds)
 		}
 		select {
 		case <-tick.C:
-			if len(r.waiting) == 0 { // a process that is just starting may accept the next try
-				r.waiting, r.failed = r.failed, nil
-			}
-			busy := r.reached.Load() > 0 && time.Now().Before(patientUntil)
-			if len(r.waiting) > 0 && (!busy || r.waiting[0].carrier == CarrierTCP) {
+			if !r.startNext(ctx) { // a process that is just starting may accept the next try
+				r.waiting, r.failed = append(r.waiting, r.failed...), nil
 				r.startNext(ctx)
 			}
 		case result := <-r.results:
@@ -66,21 +63,14 @@ func (a *attempt) connect(ctx context.Context, creds *credentials) (*outboundCon
 	}
 }
 
-// patience returns how long an attempt does without QUIC while a host that has accepted its TCP
-// connection has not completed the handshake. Usually the node is busy, and a second handshake would
-// only add to its load. But if TCP has not worked before, the port may belong to another program.
-func (l *link) patience() time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.byTCP {
-		return maxDialWait / 2
+// startNext starts the first waiting route that may be tried now. It returns false if there is none.
+func (r *race) startNext(ctx context.Context) bool {
+	i := slices.IndexFunc(r.waiting, func(w route) bool { return w.carrier == r.link.carriers()[0] || r.mayFallBack() })
+	if i < 0 {
+		return false
 	}
-	return dialWait - 2*nextRoute
-}
-
-func (r *race) startNext(ctx context.Context) {
-	w := r.waiting[0]
-	r.waiting = r.waiting[1:]
+	w := r.waiting[i]
+	r.waiting = slices.Delete(r.waiting, i, i+1)
 	r.underWay++
 	ctx, stop := context.WithCancel(ctx)
 	r.stops[w.addr] = append(r.stops[w.addr], stop)
@@ -88,6 +78,19 @@ func (r *race) startNext(ctx context.Context) {
 		conn, err := r.connectBy(ctx, r.creds, w)
 		r.results <- routeResult{w, conn, err}
 	})
+	return true
+}
+
+// mayFallBack reports whether the next QUIC route may be started beside those over TCP.
+func (r *race) mayFallBack() bool {
+	if r.fallbacks == 0 && (r.reached.Load() == 0 || time.Since(r.began) >= slowHandshake) && r.link.fallbackIsDue() {
+		r.fallbacks = r.addrs
+	}
+	if r.fallbacks == 0 {
+		return false
+	}
+	r.fallbacks--
+	return true
 }
 
 func (r *race) recordFailure(w route, err error) {

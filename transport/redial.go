@@ -87,6 +87,7 @@ func (l *link) attemptEnded(conn *outboundConn, err error) bool {
 		// The pause is kept until the connection has lasted (see lost): one that ends at once is a failure, too.
 		l.conn, l.failure, l.dialing = conn, nil, false
 		l.byTCP, l.absent = conn.session.carrier() == CarrierTCP, time.Time{}
+		l.fallback = fallback{needed: !l.byTCP}
 		switch { // changed meanwhile, when nobody saw this connection
 		case l.ctx.Err() != nil:
 			conn.end(codeForgotten, "address changed")

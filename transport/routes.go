@@ -104,6 +104,7 @@ func (l *link) switchCarrier(old *outboundConn, carrier Carrier) bool {
 	current := l.conn == old && l.ctx.Err() == nil
 	if current {
 		l.conn, l.byTCP = next, carrier == CarrierTCP
+		l.fallback = fallback{needed: !l.byTCP}
 	}
 	l.mu.Unlock()
 	if !current {

@@ -7,8 +7,10 @@ import (
 	"io"
 	"net"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -61,6 +63,31 @@ func TestAClientNeedsOneHandshakeWithASlowNode(t *testing.T) {
 		eventually(t, "the client uses TCP", func() bool { return c.CarrierTo("n1") == CarrierTCP })
 		return count.Load()
 	})
+}
+
+func TestTriesOverQUICBecomeRarer(t *testing.T) {
+	for name, c := range map[string]struct {
+		fallback fallback
+		busy     bool
+		want     []int // seconds of the tries
+	}{
+		"a node is down":          {want: []int{0, 1, 3, 7, 11, 15}},
+		"this process is busy":    {busy: true, want: []int{8, 16}},
+		"only QUIC worked before": {fallback: fallback{needed: true}, want: []int{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var got []int
+			for second := range 17 {
+				if c.fallback.due(c.busy) {
+					got = append(got, second)
+				}
+				time.Sleep(time.Second)
+			}
+			if !slices.Equal(got, c.want) {
+				t.Errorf("%s: tries after %v seconds, want %v", name, got, c.want)
+			}
+		})
+	}
 }
 
 func TestASlowCallCostsNoHandshake(t *testing.T) {

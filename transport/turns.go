@@ -17,6 +17,9 @@ var handshakeTurns = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
 // first. Otherwise all would be half done when their time runs out.
 var newHandshakes = make(chan struct{}, 1)
 
+// handshakesAreWaiting reports whether a new handshake waits for a turn.
+func handshakesAreWaiting() bool { return len(newHandshakes) > 0 }
+
 // protoProbe in a dialler's list of protocols marks a check whether the server is alive. It is never negotiated.
 const protoProbe = "manykv-probe"
 
@@ -57,6 +60,7 @@ func (c *turnConn) startTurns(handshake context.Context) error {
 	select {
 	case newHandshakes <- struct{}{}:
 		defer func() { <-newHandshakes }()
+		runtime.Gosched() // all other work that is ready goes first
 	case <-handshake.Done():
 		return handshake.Err()
 	}
