@@ -87,7 +87,7 @@ func (c *Client) fetchMap(ctx context.Context, epoch uint64) (*sharding.Map, err
 	}
 	addrs := c.mapAddrs()
 	answers := make(chan answer, len(addrs))
-	first := c.firstToAsk(len(addrs))
+	first := rand.N(len(addrs)) // so that clients with the same configuration use different nodes
 	headStart, endHeadStart := context.WithTimeout(ctx, connectWait)
 	defer endHeadStart()
 	for i, addr := range addrs {
@@ -133,15 +133,6 @@ func (c *Client) fetchMap(ctx context.Context, epoch uint64) (*sharding.Map, err
 		err = partlyRejected{err}
 	}
 	return nil, err
-}
-
-// firstToAsk returns which of n addresses is asked first: the one that coordinates the client's
-// calls, or a random one, so that new clients do not all use the same node.
-func (c *Client) firstToAsk(n int) int {
-	if c.cfg.Through {
-		return int(c.lastAnswered.Load())
-	}
-	return rand.N(n)
 }
 
 // askTimeout bounds the wait for a node that hangs, because another one may have a map by then.

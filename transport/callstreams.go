@@ -9,9 +9,9 @@ import (
 // stream, and gets the others only when it is busy. After a fault, all clients reconnect at once,
 // and this keeps their handshakes to one for each node.
 
-// busyReads is the number of reads within one trafficTick that makes a connection busy. A
-// connection to an overloaded node does not reach it.
-const busyReads = 100
+// busyTraffic is the number of reads and full TLS records written within one trafficTick that makes a
+// connection busy. A connection to an overloaded node does not reach it.
+const busyTraffic = 100
 
 // callStreams returns the connection's call streams, which the caller must not change.
 func (d *outboundConn) callStreams() []*callStream {

@@ -33,7 +33,7 @@ type Code byte
 // The codes of the transport. A handler may return others, which are passed on unchanged.
 const (
 	// CodeRefused means that the handler did not run, because the node is over its budget, has too
-	// many of our calls, or is starting or shutting down. Retry later.
+	// many of our calls, is starting or shutting down, or could not begin the call in time. Retry later.
 	CodeRefused Code = 1
 	// CodeDenied means that the handler did not run, and will not run on a retry: the caller's role
 	// does not allow the call, or the request is too large.

@@ -13,7 +13,7 @@ const (
 	slowHandshake = dialWait - 2*nextRoute
 	// longestFallbackPause limits the pause between two tries, which doubles from dialWait.
 	longestFallbackPause = 4 * time.Second
-	// busyFallbackPause is that pause while this process's own handshakes wait for their turns.
+	// busyFallbackPause is that pause in a client process whose handshakes wait for their turns.
 	busyFallbackPause = maxDialWait
 )
 
@@ -45,5 +45,5 @@ func (f *fallback) due(busy bool) bool {
 func (l *link) fallbackIsDue() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.fallback.due(handshakesAreWaiting())
+	return l.fallback.due(!l.t.cfg.Accept && handshakesAreWaiting()) // a node's links do not wait for its clients
 }

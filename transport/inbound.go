@@ -38,6 +38,9 @@ func (t *Transport) countAccepted() bool {
 	return true
 }
 
+// tooManyForClients reports whether the remaining connections are reserved for nodes.
+func (t *Transport) tooManyForClients() bool { return t.stats.accepted.Load() > maxAccepted }
+
 // watchHandshake counts connections from the beginning of their handshake, and logs handshakes that
 // failed because of a certificate: the listener returns only successful ones.
 func (t *Transport) watchHandshake(ctx context.Context, info *quic.ClientInfo) (context.Context, error) {
@@ -89,7 +92,7 @@ func (t *Transport) serveConn(s session) {
 	a := &inboundConn{t: t, session: s, node: peerVersion(state.NegotiatedProtocol) > 0, maxCalls: maxClientCalls}
 	if a.node {
 		a.maxCalls = maxNodeCalls
-	} else if t.stats.accepted.Load() > maxAccepted {
+	} else if t.tooManyForClients() {
 		s.end(codeClosed, errTooMany.Error())
 		return
 	}

@@ -48,7 +48,7 @@ func (d *outboundConn) prove(within time.Duration, reason string) {
 func (d *outboundConn) watchTraffic(s *tcpSession) {
 	heard, waited, widened := uint64(0), false, false
 	for range wait.Every(s.ctx, trafficTick) {
-		before := heard
+		before, written := heard, s.recordsWritten.Swap(0)
 		switch heard = s.heard.Load(); {
 		case waited && heard == before:
 			ctx, cancel := context.WithTimeout(s.ctx, idleWait-trafficTick)
@@ -56,7 +56,7 @@ func (d *outboundConn) watchTraffic(s *tcpSession) {
 				d.end(codeForgotten, "silent while calls wait")
 			}
 			cancel()
-		case !widened && heard-before >= busyReads:
+		case !widened && heard-before+written >= busyTraffic:
 			widened = true
 			d.t.group.Go(d.widen) // this goroutine is in the group
 		}

@@ -74,7 +74,7 @@ func (t *Transport) openSocket(addr string) (*socket, error) {
 	}
 	s.prime()
 	if t.cfg.Accept {
-		if s.listener, err = s.quic.Listen(t.serverTLS(admitQUIC), acceptConfig()); err != nil {
+		if s.listener, err = s.quic.Listen(t.serverTLS(t.admitQUIC), acceptConfig()); err != nil {
 			return nil, errors.Join(err, s.close())
 		}
 	}

@@ -137,6 +137,23 @@ func TestAHandshakeWhoseCallerHasLeftIsDropped(t *testing.T) {
 	}
 }
 
+func TestQUICHandshakesOfClientsWaitForATurn(t *testing.T) {
+	byQUIC(t)
+	w := newTown(t, "a")
+	w.carrier = CarrierQUIC
+	n1, n2, c := w.node("n1"), w.node("n2"), w.client("c1")
+	release := takeAllTurns(t)
+	connect(t, n2, "n1")
+	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	withoutTurns := c.socket.Load().quic // only the node can make it wait
+	if _, err := withoutTurns.Dial(ctx, n1.Addr(), c.creds.Load().client([]string{protoClient}, "n1"), dialConfig()); err == nil {
+		t.Error("a client's handshake has ended without a turn")
+	}
+	release()
+	connect(t, c, "n1")
+}
+
 func TestSilentConnectionsDoNotLockOutANode(t *testing.T) {
 	w := newTown(t, "a")
 	w.carrier = CarrierTCP
@@ -156,22 +173,24 @@ func TestClientsLeaveRoomForNodes(t *testing.T) {
 	}
 	for i := range maxUnprovenClients + 1 {
 		conn, _ := add()
-		if admitted := u.admitClient(conn); admitted != (i < maxUnprovenClients) {
+		if admitted := u.keep(conn, true); admitted != (i < maxUnprovenClients) {
 			t.Fatalf("client %d: admitted = %v", i, admitted)
 		} else if !admitted {
 			u.remove(conn)
 		}
 	}
+	node, _ := add()
+	u.keep(node, false)
 	oldest, _ := add()
-	for range maxUnproven - maxUnprovenClients - 1 {
+	for range maxUnproven - maxUnprovenClients - 2 {
 		if _, evicted := add(); evicted != nil {
 			t.Fatal("a connection was evicted below the limit")
 		}
 	}
 	if _, evicted := add(); evicted != oldest {
-		t.Error("at the limit, another connection was evicted than the oldest that is not a client's")
+		t.Error("at the limit, another connection was evicted than the oldest silent one")
 	}
-	if u.admitClient(oldest) || u.remove(oldest) || len(u.conns) != maxUnproven {
+	if u.keep(oldest, true) || u.remove(oldest) || len(u.conns) != maxUnproven {
 		t.Error("an evicted connection is still counted")
 	}
 }
@@ -189,7 +208,7 @@ func TestOnlyBusyConnectionsHaveSeveralStreams(t *testing.T) {
 		t.Errorf("a new connection has %d call streams, want 1", n)
 	}
 	eventually(t, "a busy connection has all streams", func() bool {
-		for range busyReads {
+		for range busyTraffic {
 			_, err := c.Call(testContext(t), "n1", 1, nil)
 			must(t, err)
 		}

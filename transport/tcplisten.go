@@ -120,8 +120,9 @@ func (t *Transport) proveTCP(p *tcpPort, raw *gatherConn) (conn *tls.Conn, id se
 	proving, done := context.WithTimeout(t.ctx, proveWait)
 	defer done()
 	conn = tls.Server(turns, t.serverTLS(func(hello *tls.ClientHelloInfo) error {
-		if needsTurns(hello.SupportedProtos) {
-			if !p.unproven.admitClient(raw.Conn) {
+		client := needsTurns(hello.SupportedProtos)
+		if kept := p.unproven.keep(raw.Conn, client); client { // a node proceeds even without protection
+			if !kept || t.tooManyForClients() {
 				t.stats.refusedPeers.Add(1)
 				return errTooMany
 			}

@@ -72,7 +72,8 @@ type tcpSession struct {
 	ctx    context.Context // ends with the session
 	cancel context.CancelCauseFunc
 
-	heard atomic.Uint64 // counts reads
+	heard          atomic.Uint64 // counts reads
+	recordsWritten atomic.Uint64 // counts full TLS records since watchTraffic last looked
 
 	mu      sync.Mutex
 	streams map[*tcpStream]struct{}

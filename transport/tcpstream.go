@@ -230,6 +230,7 @@ func (s *tcpStream) chunk(kind chunkKind, body []byte) error {
 	_, err := s.tls.Write(s.first)
 	if err == nil && n < len(body) {
 		_, err = s.tls.Write(body[n:])
+		s.session.recordsWritten.Add(uint64(len(body) / maxRecord))
 	}
 	return errors.Join(err, s.raw.flush())
 }

@@ -41,8 +41,11 @@ func awaitQUICTurn(ctx context.Context, protocols []string) error {
 }
 
 // admitQUIC is awaitQUICTurn for an incoming handshake.
-func admitQUIC(hello *tls.ClientHelloInfo) error {
-	ctx, cancel := context.WithTimeout(hello.Context(), dialWait) // then the dialler has given up
+func (t *Transport) admitQUIC(hello *tls.ClientHelloInfo) error {
+	if needsTurns(hello.SupportedProtos) && t.tooManyForClients() {
+		return errTooMany
+	}
+	ctx, cancel := context.WithTimeout(hello.Context(), dialWait) // QUIC's own limit for a silent handshake
 	defer cancel()
 	return awaitQUICTurn(ctx, hello.SupportedProtos)
 }

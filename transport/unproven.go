@@ -9,32 +9,33 @@ import (
 const (
 	// maxUnproven limits the TCP connections whose other side is not authenticated yet.
 	maxUnproven = 1024
-	// maxUnprovenClients limits the client handshakes among them, which wait for turns. The rest is
-	// reserved for nodes, and for connections that have not said yet what they are.
+	// maxUnprovenClients limits the client handshakes among them, which wait for turns.
 	maxUnprovenClients = 768
+	// maxUnprovenNodes limits the handshakes of nodes and probes that cannot be evicted. The rest of
+	// the room is for connections that have not said yet what they are.
+	maxUnprovenNodes = 128
 )
 
 // unproven holds the TCP connections that are not authenticated yet. It always has room for a new
 // one, so that neither silent connections nor a crowd of clients can lock out a node.
 type unproven struct {
-	mu      sync.Mutex
-	conns   []unprovenConn // oldest first
-	clients int
+	mu             sync.Mutex
+	conns          []unprovenConn // oldest first
+	clients, nodes int            // connections that cannot be evicted
 }
 
 type unprovenConn struct {
-	conn   net.Conn
-	client bool // it waits for turns
+	conn net.Conn
+	kept *int // the count of clients or nodes that includes it; nil if it can be evicted
 }
 
 // add adds a connection. At the limit it makes room, and returns the connection that the caller must
-// close: the oldest that is not a client's. A node's handshake is over long before it is the oldest.
-// Clients keep their place in the queue, or none of them might ever finish.
+// close.
 func (u *unproven) add(conn net.Conn) (evicted net.Conn) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if len(u.conns) >= maxUnproven {
-		i := slices.IndexFunc(u.conns, func(c unprovenConn) bool { return !c.client })
+		i := slices.IndexFunc(u.conns, func(c unprovenConn) bool { return c.kept == nil })
 		evicted = u.conns[i].conn
 		u.conns = slices.Delete(u.conns, i, i+1)
 	}
@@ -42,17 +43,21 @@ func (u *unproven) add(conn net.Conn) (evicted net.Conn) {
 	return evicted
 }
 
-// admitClient records that a connection is a client's. It returns false if the connection was
-// evicted, or is one too many.
-func (u *unproven) admitClient(conn net.Conn) bool {
+// keep protects a connection that has sent its TLS hello from eviction, or none in a long queue
+// might ever finish. It returns false if too many of its kind are protected.
+func (u *unproven) keep(conn net.Conn, client bool) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	count, limit := &u.nodes, maxUnprovenNodes
+	if client {
+		count, limit = &u.clients, maxUnprovenClients
+	}
 	i := u.index(conn)
-	if i < 0 || u.clients >= maxUnprovenClients {
+	if i < 0 || *count >= limit {
 		return false
 	}
-	u.conns[i].client = true
-	u.clients++
+	u.conns[i].kept = count
+	*count++
 	return true
 }
 
@@ -64,8 +69,8 @@ func (u *unproven) remove(conn net.Conn) bool {
 	if i < 0 {
 		return false
 	}
-	if u.conns[i].client {
-		u.clients--
+	if count := u.conns[i].kept; count != nil {
+		*count--
 	}
 	u.conns = slices.Delete(u.conns, i, i+1)
 	return true

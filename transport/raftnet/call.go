@@ -33,16 +33,17 @@ type call struct {
 	term  uint64
 }
 
-// complete passes the answer to the caller without blocking.
+// complete passes the answer on without blocking. The caller holds the group's mu.
 func (c *call) complete(msg any) {
 	if c.beats == nil {
 		c.reply <- msg
 		return
 	}
 	select {
-	case c.beats <- beatAnswer{c, msg}:
-	default: // another answer is waiting
+	case <-c.beats: // an older answer
+	default:
 	}
+	c.beats <- beatAnswer{c, msg}
 }
 
 func (f *failure) errorFrom(server raft.ServerAddress) error {

@@ -33,9 +33,9 @@ type reign struct {
 
 // observe compares a shard's reign with that of the last call.
 func (u *unrest) observe(now time.Time, s sharding.Shard, r reign, preferred sharding.NodeID) {
-	before, known := u.seen[s]
+	before := u.seen[s] // its term is 0 if the replica is new
 	u.seen[s] = r
-	if known && r != before && (r.leader == "" || r.leader != preferred || r.term > before.term+1) {
+	if before.term > 0 && r != before && (r.leader == "" || r.leader != preferred || r.term > before.term+1) {
 		u.note(now)
 	}
 }

@@ -28,7 +28,7 @@ const (
 	// announceEvery is how often a process repeats its announcement. A directory that has lost only
 	// what it wrote since then is not detected.
 	announceEvery = time.Second
-	// announcePerNode lengthens that interval in large clusters, so that a node sends at most ten
+	// announcePerNode lengthens that interval in large clusters, so that a node repeats at most ten
 	// announcements a second.
 	announcePerNode = 100 * time.Millisecond
 	// announceTimeout limits one announcement. The other node may have to sync a slow disk.

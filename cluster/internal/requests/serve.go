@@ -14,6 +14,10 @@ func (s *Server) Serve(ctx context.Context, method byte, request []byte) ([]byte
 	if err := s.turnstile.enter(ctx); err != nil {
 		return nil, err
 	}
+	if method == wire.MethodWatch { // it mostly waits, and so is no part of a crowd
+		s.turnstile.leave()
+		return s.serveWatch(ctx, request)
+	}
 	defer s.turnstile.leave()
 	switch method {
 	case wire.MethodRead:
@@ -32,8 +36,6 @@ func (s *Server) Serve(ctx context.Context, method byte, request []byte) ([]byte
 		})
 	case wire.MethodBatch:
 		return s.coordinate(ctx, s.cfg.Coordinator.Reader, request, s.cfg.Coordinator.ServeBatchAt)
-	case wire.MethodWatch:
-		return s.serveWatch(ctx, request)
 	default:
 		answer, _, err := s.serveParts(ctx, kv.Linearizable, wire.Filter{}, request)
 		return answer, err
