@@ -34,11 +34,11 @@ func (p *Plan) describe(s sharding.Shard, from *source) Shard {
 	newest := p.newestWitness(s)
 	ends := p.witnesses(s, newest)
 	all.Replicas, all.Survivors = len(newest.voters), len(ends)
-	if from.inherited {
+	if from.doubtful { // even its first state may have values that were never committed
 		return all
 	}
 	all.Committed = p.committed(from, ends, len(newest.voters))
-	all.Complete = 2*len(ends) > len(newest.voters) && from.has(newest.end()) && !from.doubtful &&
+	all.Complete = 2*len(ends) > len(newest.voters) && from.has(newest.end()) &&
 		!slices.ContainsFunc(p.found, func(d *directory) bool { return d.replicas[s].committed() > from.last.Index })
 	return all
 }

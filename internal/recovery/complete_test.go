@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -67,7 +69,7 @@ func TestWhatIsComplete(t *testing.T) {
 		}, 2, false, false},
 		{"the split in the other directory was never committed", 3, func(c *simCluster) []string {
 			c.fill()
-			c.fail(1, 0, nil, c.splitCommand(1))
+			c.fail(1, 0, c.stray(1), c.splitCommand(1))
 			c.write(1, 1, 2)
 			c.write(c.split(1, 1, 2), 1, 2)
 			c.write(1, 1, 2)
@@ -76,6 +78,11 @@ func TestWhatIsComplete(t *testing.T) {
 			damageTables(c, 1)
 			return c.dirs(0, 1)
 		}, 2, false, false},
+		{"snapshots of all nodes have a write that the cluster may have replaced later", 3, func(c *simCluster) []string {
+			c.fail(1, 0, c.stray(1))
+			c.crash(false)
+			return c.dirs(0, 1, 2)
+		}, 1, true, true},
 		{"a voter has dropped its replica, and is a newcomer", 4, func(c *simCluster) []string {
 			c.fill()
 			c.move(1, 1, 3, 0)
@@ -126,5 +133,47 @@ func TestAChildComesFromAnOlderParent(t *testing.T) {
 	missing := c.missing(p)[2]
 	if s := p.Shards[2]; s.From != c.nodes[0].dir || s.Complete || slices.ContainsFunc(missing, func(w simWrite) bool { return w.shard == 1 }) {
 		t.Errorf("got %+v without %v, want all writes from before the split", s, missing)
+	}
+}
+
+// An entry can be committed after a leader of a later term has proposed another one at its index (figure 8 of the
+// Raft paper). One survivor has applied the entry, and the other is that leader.
+func TestAnAppliedEntryBeatsALaterTerm(t *testing.T) {
+	t.Parallel()
+	for name, story := range map[string]struct {
+		writes  int      // that only the first survivor has
+		terms   []uint64 // of the leader's uncommitted entries
+		damaged bool     // the first survivor's state and log cannot be used
+	}{
+		"at the same index":        {1, []uint64{3}, false},
+		"in a shorter log":         {2, []uint64{3}, false},
+		"in a longer log":          {1, []uint64{3, 3}, false},
+		"the earlier entries stay": {2, []uint64{3}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newSimCluster(t, 3)
+			c.fill()
+			c.write(1, 0, 1, 2)
+			shared, leader := c.shards[1].end(), c.nodes[1].replicas[1]
+			for i, term := range story.terms {
+				leader.uncommitted = append(leader.uncommitted, &raft.Log{Index: shared + uint64(i) + 1, Term: term, Data: c.stray(1)})
+			}
+			for range story.writes {
+				c.write(1, 0, 2)
+			}
+			c.compact(0, 1, 1)
+			c.crash(false)
+			want := c.shards[1].end()
+			if story.damaged {
+				flipEach(t, filepath.Join(c.nodes[0].dir, "store", "*.sst"), func(used int) int { return used / 2 })
+				want = shared
+			}
+			p := examine(t, c.dirs(0, 1))
+			missing := slices.DeleteFunc(c.missing(p)[1], func(w simWrite) bool { return w.index > want })
+			if s := p.Shards[1]; s.Last.Index != want || s.Last.Term != 2 || s.Committed.Index > want || len(missing) > 0 {
+				t.Errorf("got %+v without %v, want the entries of term 2 up to %d", s, missing, want)
+			}
+		})
 	}
 }

@@ -64,6 +64,21 @@ func (r *run) term(index uint64) uint64 {
 	return 0
 }
 
+// before returns the run's last entry that can precede e in a log: its index is lower, and its term is not higher.
+// It returns zero if there is none.
+func (r *run) before(e Entry) (last Entry) {
+	for _, end := range r.ends {
+		if end.Term > e.Term || r.first >= e.Index {
+			break
+		}
+		if end.Index >= e.Index {
+			return Entry{Index: e.Index - 1, Term: r.term(e.Index - 1)}
+		}
+		last = end
+	}
+	return last
+}
+
 // bounds returns the first and the last index of the log, or 0 if it is empty.
 func (r *replica) bounds() (first, last uint64) {
 	if len(r.runs) == 0 {
@@ -207,7 +222,7 @@ func (d *directory) problem(shards []Shard) string {
 		case r.damage != nil && !errors.Is(r.damage, d.damage) && !errors.Is(r.damage, d.node.Unsure):
 			found = append(found, fmt.Sprintf("shard %d: %v", s, r.damage))
 		case len(r.runs) > 0 && !from.has(r.end()):
-			found = append(found, fmt.Sprintf("shard %d: its entries up to %d cannot be used, because no directory has what precedes them", s, r.end().Index))
+			found = append(found, fmt.Sprintf("shard %d: its entries up to %d cannot be used, because no directory has what precedes them or they contradict committed entries", s, r.end().Index))
 		}
 	}
 	return strings.Join(found, "; ")

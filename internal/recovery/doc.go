@@ -30,6 +30,6 @@
 // cannot know which of its last entries a majority had.
 //
 // The most recent replica is the one whose log ends with the highest term and, among these, the
-// highest index. By Raft's rules, it has all committed entries that any of the others has. If its state
+// highest index. Entries that contradict what another replica has applied do not count. If its state
 // is unreadable, its log continues the state of another replica (source.go).
 package recovery

@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"bytes"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -86,7 +87,7 @@ func (c *simCluster) randomStep(r *rand.Rand) {
 	switch step := r.IntN(16); {
 	case (step < 3 || len(c.shards) == 2 && step > 10) && len(c.shards) <= mostShards:
 		if step == 0 { // another leader has proposed the split at the same index
-			c.fail(s.number, misses, nil, c.splitCommand(s.number))
+			c.fail(s.number, misses, c.stray(s.number), c.splitCommand(s.number))
 			c.write(s.number, majority...)
 		}
 		command := c.splitCommand(s.number)
@@ -105,7 +106,7 @@ func (c *simCluster) randomStep(r *rand.Rand) {
 	case step == 4:
 		c.compact(node, s.number, 1+r.Uint64N(4))
 	case step == 5:
-		c.fail(s.number, misses, nil, nil)
+		c.fail(s.number, misses, c.stray(s.number), nil)
 	case step == 6:
 		c.catchUp(misses, s.number)
 	case step < 10 && !votes:
@@ -118,6 +119,22 @@ func (c *simCluster) randomStep(r *rand.Rand) {
 	default:
 		c.write(s.number, majority...)
 	}
+}
+
+// strayValue is the value of writes that are never committed.
+const strayValue = "stray"
+
+// stray returns a write for a leader that fails. It has one key in each half of a shard.
+func (c *simCluster) stray(number sharding.Shard) []byte {
+	slots := c.shards[number].slots
+	var written []kv.Pair
+	for i := 0; len(written) < 2; i++ {
+		key := fmt.Sprint("stray-", i)
+		if slot := sharding.SlotOf(sharding.HashString(1, key)); slots.Contains(slot) && (slot < slots.Middle()) == (len(written) == 0) {
+			written = append(written, kv.Pair{Key: key, Value: []byte(strayValue)})
+		}
+	}
+	return kv.AppendSet(nil, kv.Origin{}, 1, written)
 }
 
 // fill gives the founders tables of several blocks, so that damage can spare a replica's position, and trims

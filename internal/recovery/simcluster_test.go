@@ -353,7 +353,7 @@ func (c *simCluster) dirs(nodes ...int) (dirs []string) {
 }
 
 // missing builds a new cluster, and returns the acknowledged writes that it lacks, by their shard there.
-// It fails the test if that shard is called complete.
+// It fails the test if that shard is called complete, or if a stray write keeps its version.
 func (c *simCluster) missing(p *Plan) map[sharding.Shard][]simWrite {
 	c.t.Helper()
 	target := Target{Dir: filepath.Join(c.root, "new"), Cluster: "new", Nodes: []Node{{"n1", "127.0.0.1:7400"}}}
@@ -370,6 +370,9 @@ func (c *simCluster) missing(p *Plan) map[sharding.Shard][]simWrite {
 		_, err = scan.From("", func(_ uint64, key []byte, pair fsm.Pair) bool {
 			if owner := p.first.ShardOfKey(1, string(key)); owner != s.Shard {
 				c.t.Errorf("shard %d has %s, which belongs to shard %d", s.Shard, key, owner)
+			}
+			if string(pair.Value) == strayValue && pair.Version < leap/2 {
+				c.t.Errorf("shard %d: %s was never committed, but keeps version %d", s.Shard, key, pair.Version)
 			}
 			values[string(key)], _ = strconv.Atoi(string(pair.Value))
 			return true

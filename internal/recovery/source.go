@@ -45,7 +45,8 @@ func (s *source) dir() *directory {
 	return s.parent.dir()
 }
 
-// has reports whether a source, which may be nil, is at least as recent as an entry of its shard.
+// has reports whether a source, which may be nil, is at least as recent as an entry of its shard. If a replica
+// has applied the entry, the source then contains it: see continuedIn.
 func (s *source) has(e Entry) bool { return s != nil && !s.inherited && !laterThan(e, s.last) }
 
 // births returns the entries of the source that may split off a child.
@@ -54,7 +55,7 @@ func (s *source) births(child sharding.Shard) (found []Entry) {
 		return nil
 	}
 	for _, b := range s.run.births {
-		if b.child == child && b.Index > s.start.Index {
+		if b.child == child && b.Index > s.start.Index && b.Index <= s.last.Index {
 			found = append(found, b.Entry)
 		}
 	}
@@ -91,7 +92,7 @@ func (p *Plan) sources(s sharding.Shard) []*source {
 			mixed = append(mixed, first)
 		}
 		for _, d := range p.found {
-			switch longer := first.continuedIn(d); {
+			switch longer := p.continuedIn(first, d); {
 			case longer == nil:
 			case first.state == d:
 				own = append(own, longer)
@@ -130,21 +131,37 @@ func (p *Plan) firstStates(s sharding.Shard, parents []*source) (all []*source) 
 }
 
 // continuedIn returns a first state with the entries that follow it in a directory's log, or nil if there
-// are none.
-func (s *source) continuedIn(d *directory) *source {
+// are none. It leaves out entries that would outrank an applied entry although they contradict it.
+func (p *Plan) continuedIn(s *source, d *directory) *source {
 	r, next := d.replicas[s.shard], s.start.Index+1
 	for _, run := range r.runs {
 		follows := run.term(s.start.Index) == s.start.Term && run.first < next
 		if run.first == next { // its predecessor must be the committed one
 			follows = !run.detached || s.state == nil || r.committed() >= s.start.Index
 		}
-		if follows && run.term(next) >= max(s.start.Term, 1) {
+		if !follows || run.term(next) < max(s.start.Term, 1) {
+			continue
+		}
+		if last := p.usableEnd(s, run); last.Index >= next {
 			longer := *s
-			longer.log, longer.run, longer.last, longer.bytes = d, run, run.last(), s.bytes+run.bytes
+			longer.log, longer.run, longer.last, longer.bytes = d, run, last, s.bytes+run.bytes
 			return &longer
 		}
 	}
 	return nil
+}
+
+// usableEnd returns the last entry of a run that may continue a first state. A later term does not prove that a log
+// has an applied entry, because the entry may have been committed in a still later term (figure 8 of the Raft paper).
+func (p *Plan) usableEnd(first *source, r *run) Entry {
+	last := r.last()
+	for _, d := range p.found {
+		applied := d.replicas[first.shard].applied
+		if applied.Index > first.start.Index && laterThan(last, applied) && r.term(applied.Index) != applied.Term {
+			last = r.before(applied)
+		}
+	}
+	return last
 }
 
 // parentSources returns the sources of a shard's parent that begin before the split, the most recent one first.

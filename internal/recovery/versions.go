@@ -10,7 +10,8 @@ import (
 
 // A version is the index of a log entry. If a survivor's last entries were not committed, the lost majority may
 // have committed others at the same indexes. A client that read such a value has a version that would match a
-// value it has never seen. So the values of these entries get new versions.
+// value it has never seen. So the values of these entries get new versions. That includes complete
+// shards, because the directories may be snapshots of a cluster that kept running.
 //
 // This happens after the entries are applied with their own indexes, because later swaps among them expect those.
 
@@ -23,7 +24,7 @@ const (
 // renewVersions gives new versions to the values of a shard whose entries are not known to be committed. The
 // versions are halfway between those of the lost cluster and those of the new one.
 func (b *builder) renewVersions(s *Shard, data *fsm.Data) (err error) {
-	if s.Complete || s.Committed.Index >= s.Last.Index { // a majority has every committed entry
+	if s.Committed.Index >= s.Last.Index {
 		return nil
 	}
 	scan, err := data.Scan()
