@@ -89,8 +89,8 @@ others. NEVER start nodes with older copies: acknowledged writes would be lost o
 	if len(partial) > 0 {
 		fmt.Fprintf(&text, `All writes up to the last entry are left in %s.
 Writes acknowledged later may be missing, because only lost nodes or damaged files had them.
-COMMITTED is the last entry that a node flushed; later entries were probably acknowledged, too,
-and are kept.
+COMMITTED is the last entry that a node flushed or that a majority is known to hold. Later
+entries were probably acknowledged, too, and are kept.
 `, shards(partial))
 	}
 	if len(lost) > 0 {
