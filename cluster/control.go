@@ -17,7 +17,7 @@ const (
 // run is the control goroutine: it waits for a valid certificate, founds or rejoins the cluster,
 // opens the replicas that the map places on this node, and keeps leaders where they belong.
 func (n *Node) run() {
-	n.start(n.member.SaveAnnounced)
+	n.control.Go(func() { n.member.SaveAnnounced(n.ctx) })
 	err := n.awaitCertificate(n.ctx)
 	switch {
 	case err != nil:

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -78,6 +80,41 @@ func TestOnlyOneCopyOfADirectoryRuns(t *testing.T) {
 		}
 		return ""
 	})
+}
+
+// TestACloneOfARunningNodeIsRefused: the clone lacks nothing, so only the original's answer to n1 reveals it.
+func TestACloneOfARunningNodeIsRefused(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 2)
+	c.stop(1)
+	cfg := c.copyDir(1)
+	c.start(1)
+	c.accepted(1)
+	original := c.nodes[1]
+
+	cfg.Advertise, cfg.Listen = cfg.Listen, fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])
+	clone, err := openParts(cfg) // it does not look for its original itself
+	must(t, err)
+	defer func() { must(t, clone.Close(t.Context())) }()
+	b, err := os.ReadFile(original.dir.Path("processes.json"))
+	must(t, err)
+	must(t, os.WriteFile(clone.dir.Path("processes.json"), b, 0o600))
+	clone.processes, err = clone.dir.StartProcess(math.MaxUint32, clone.failDisk) // the original never gets ahead
+	must(t, err)
+	clone.member = clone.newMember()
+	close(clone.opened)
+	if l, last := clone.processes.Lineage(0), c.nodes[0].processes.Accepted(original.self.Server); !l.Includes(last) {
+		t.Fatalf("the clone's lineage %v does not include %v", l, last)
+	}
+
+	ctx, done := context.WithTimeout(t.Context(), testtime.Limit)
+	defer done()
+	wantText(t, fmt.Sprint(clone.member.Announce(ctx)), "refused by node n1", "this data directory is a copy")
+	if got := c.nodes[0].processes.Accepted(original.self.Server); got.ID != original.processes.ID() {
+		t.Errorf("n1 has accepted %+v, want the original", got)
+	}
+	bucket(t, c.client(c.clientConfig()), "b") // needs the original
+	must(t, original.Err())
 }
 
 // TestARestoredSnapshotIsRefused: the snapshot is from the node's last run, so only its journal is behind.

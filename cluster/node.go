@@ -83,6 +83,19 @@ type Node struct {
 // cluster is formed. It returns an error if it cannot use the configuration, the certificates, the
 // address or the data directory.
 func Open(cfg Config) (*Node, error) {
+	n, err := openParts(cfg)
+	if err != nil {
+		return nil, err
+	}
+	close(n.opened)
+	n.control.Go(n.run)
+	n.control.Go(func() { n.replicas.Compact(n.ctx) })
+	n.control.Go(func() { n.replicas.SampleLoad(n.ctx) })
+	return n, nil
+}
+
+// openParts returns a node that is connected, but does not serve or run yet.
+func openParts(cfg Config) (*Node, error) {
 	layout := layoutSettings{cfg.Shards, cfg.Replicas}
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -98,10 +111,6 @@ func Open(cfg Config) (*Node, error) {
 		n.stop(err)
 		return nil, fmt.Errorf("open node: %w", errors.Join(err, n.closeAll()))
 	}
-	close(n.opened)
-	n.control.Go(n.run)
-	n.control.Go(func() { n.replicas.Compact(n.ctx) })
-	n.control.Go(func() { n.replicas.SampleLoad(n.ctx) })
 	return n, nil
 }
 

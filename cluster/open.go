@@ -90,7 +90,7 @@ func (n *Node) openStores() (err error) {
 		return err
 	}
 	n.closers = append(n.closers, n.logs.Close)
-	if n.processes, err = n.dir.StartProcess(n.logs.LastRecord()); err != nil {
+	if n.processes, err = n.dir.StartProcess(n.logs.LastRecord(), n.failDisk); err != nil {
 		return err
 	}
 	n.closers = append(n.closers, n.processes.Close)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -21,6 +22,13 @@ type Process struct {
 // MaxLineage limits a Lineage, which nodes send to each other every second. A node that has missed
 // more starts of another can still compare the journal.
 const MaxLineage = 32
+
+// A write that takes stallSteps times stallStep counts as failed, as in the journal. A single timer
+// would also fire after a pause of the whole process, in which the write had no time.
+const (
+	stallSteps = 10
+	stallStep  = time.Second
+)
 
 // Lineage lists the latest processes that have used a data directory. The last one is running.
 type Lineage []Process
@@ -51,21 +59,24 @@ type processState struct {
 // Processes is the lineage of a running node's directory, and what the node knows about the
 // processes of other nodes. The lock order is saving, mu.
 type Processes struct {
-	dir *Dir
-	own Lineage // never changes
+	dir   *Dir
+	own   Lineage // never changes
+	write func(name string, v any) error
+	fatal func(error)
 
 	mu      sync.Mutex // guards the fields up to the empty line
 	refused string
 	peers   map[raft.ServerID]Process
 	saved   processState // what is on disk
 
-	saving sync.Mutex // held while the file is written; guards closed
-	closed bool
+	saving sync.Mutex // held while the file is written; guards ended
+	ended  error      // why nothing more may be written: Close, or a failed write
 }
 
 // StartProcess durably adds this process to the directory's lineage. lastRecord is the last record
 // that earlier processes left in the journal. It fails if another node has refused the directory.
-func (d *Dir) StartProcess(lastRecord uint64) (*Processes, error) {
+// fatal is called once if a write fails or hangs; nothing is written after that.
+func (d *Dir) StartProcess(lastRecord uint64, fatal func(error)) (*Processes, error) {
 	var state processState
 	b, err := os.ReadFile(d.Path(processFile))
 	if err == nil {
@@ -86,7 +97,7 @@ func (d *Dir) StartProcess(lastRecord uint64) (*Processes, error) {
 		next.Number = state.Own[last].Number + 1
 	}
 	own := slices.Concat(state.Own, Lineage{next})
-	p := &Processes{dir: d, own: own[max(0, len(own)-MaxLineage):], peers: make(map[raft.ServerID]Process)}
+	p := &Processes{dir: d, own: own[max(0, len(own)-MaxLineage):], write: d.saveJSON, fatal: fatal, peers: make(map[raft.ServerID]Process)}
 	maps.Copy(p.peers, state.Peers)
 	return p, p.Save()
 }
@@ -136,19 +147,20 @@ func (p *Processes) Accept(server raft.ServerID, l Lineage) (last Process, ok bo
 	return last, ok
 }
 
-// Forget drops the records of the servers for which gone returns true.
-func (p *Processes) Forget(gone func(raft.ServerID) bool) {
+// Accepted returns the last accepted process of a server, or the zero Process. Records are never
+// dropped: a snapshot of a removed node still has its server ID.
+func (p *Processes) Accepted(server raft.ServerID) Process {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	maps.DeleteFunc(p.peers, func(server raft.ServerID, _ Process) bool { return gone(server) })
+	return p.peers[server]
 }
 
 // Save makes all changes durable. It writes nothing if there are none.
 func (p *Processes) Save() error {
 	p.saving.Lock()
 	defer p.saving.Unlock()
-	if p.closed { // the next process may own the file
-		return os.ErrClosed
+	if p.ended != nil {
+		return p.ended
 	}
 	p.mu.Lock()
 	state := processState{Storage: p.dir.Identity().Storage, Refused: p.refused, Own: p.own, Peers: maps.Clone(p.peers)}
@@ -157,8 +169,10 @@ func (p *Processes) Save() error {
 	if saved.Own != nil && saved.Refused == state.Refused && maps.Equal(saved.Peers, state.Peers) {
 		return nil
 	}
-	if err := p.dir.saveJSON(processFile, state); err != nil {
-		return fmt.Errorf("write %s: %w", p.dir.Path(processFile), err)
+	if err := p.writeInTime(state); err != nil {
+		p.ended = fmt.Errorf("write %s: %w", p.dir.Path(processFile), err)
+		p.fatal(p.ended)
+		return p.ended
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -166,11 +180,25 @@ func (p *Processes) Save() error {
 	return nil
 }
 
+// writeInTime writes the file, and stops waiting for a write that hangs.
+func (p *Processes) writeInTime(state processState) error {
+	done := make(chan error, 1)
+	go func() { done <- p.write(processFile, state) }()
+	for range stallSteps {
+		select {
+		case err := <-done:
+			return err
+		case <-time.After(stallStep):
+		}
+	}
+	return fmt.Errorf("still in progress after %v", stallSteps*stallStep)
+}
+
 // Close saves all changes. Later calls of Save fail.
 func (p *Processes) Close() error {
 	err := p.Save()
 	p.saving.Lock()
 	defer p.saving.Unlock()
-	p.closed = true
+	p.ended = os.ErrClosed // the next process may own the file
 	return err
 }

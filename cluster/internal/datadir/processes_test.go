@@ -4,6 +4,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 )
 
 func TestLineageIncludes(t *testing.T) {
@@ -33,7 +34,7 @@ func TestProcessesOutlastRestarts(t *testing.T) {
 	d, err := Open(t.TempDir(), "n1")
 	must(t, err)
 	defer func() { must(t, d.Close()) }()
-	first, err := d.StartProcess(0)
+	first, err := d.StartProcess(0, func(err error) { t.Error(err) })
 	must(t, err)
 	other := Process{Number: 3, ID: 30, Record: 300}
 	first.Accept("n2", Lineage{other})
@@ -45,7 +46,7 @@ func TestProcessesOutlastRestarts(t *testing.T) {
 	p := first
 	for i := range MaxLineage + 1 {
 		announced := p.Lineage(uint64(i)).Last()
-		p, err = d.StartProcess(uint64(i))
+		p, err = d.StartProcess(uint64(i), func(err error) { t.Error(err) })
 		must(t, err)
 		if l := p.Lineage(uint64(i)); !l.Includes(announced) || !l.Includes(first.Lineage(0).Last()) || len(l) > MaxLineage {
 			t.Fatalf("after %+v, the lineage is %+v", announced, l)
@@ -56,16 +57,44 @@ func TestProcessesOutlastRestarts(t *testing.T) {
 	}
 
 	refusal := p.Refuse("too old")
-	if _, err := d.StartProcess(99); err == nil || err.Error() != refusal.Error() {
+	if _, err := d.StartProcess(99, func(err error) { t.Error(err) }); err == nil || err.Error() != refusal.Error() {
 		t.Errorf("a refused directory starts with %v, want %v", err, refusal)
 	}
 	must(t, d.Update(func(id *Identity) error { id.Storage++; return nil }))
-	if _, err := d.StartProcess(0); err != nil {
+	if _, err := d.StartProcess(0, func(err error) { t.Error(err) }); err != nil {
 		t.Errorf("a new directory inherits the refusal: %v", err)
 	}
 
 	must(t, os.Truncate(d.Path(processFile), 40))
-	if _, err := d.StartProcess(0); err == nil || !strings.Contains(err.Error(), "damaged") {
+	if _, err := d.StartProcess(0, func(err error) { t.Error(err) }); err == nil || !strings.Contains(err.Error(), "damaged") {
 		t.Errorf("a damaged file: %v", err)
+	}
+}
+
+func TestABadWriteOfProcessesIsFatal(t *testing.T) {
+	for name, hangs := range map[string]bool{"fails": false, "hangs": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d, err := Open(t.TempDir(), "n1")
+				must(t, err)
+				defer func() { must(t, d.Close()) }()
+				fatal := 0
+				p, err := d.StartProcess(0, func(error) { fatal++ })
+				must(t, err)
+				p.write = func(string, any) error {
+					if hangs {
+						<-t.Context().Done()
+					}
+					return os.ErrPermission
+				}
+				p.Accept("n2", Lineage{{Number: 1, ID: 10}})
+				if p.Save() == nil || p.Saved("n2") != (Process{}) {
+					t.Error("the write counts as done")
+				}
+				if p.Close() == nil || fatal != 1 {
+					t.Errorf("fatal was called %d times, want one call, no retry and an error from Close", fatal)
+				}
+			})
+		})
 	}
 }

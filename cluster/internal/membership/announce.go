@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/signal"
@@ -21,8 +19,8 @@ import (
 // Raft assumes that a server never forgets a vote or an entry. A copied or restored data directory
 // has forgotten some and cannot know it, but other nodes can. So each process announces its
 // directory's lineage to all other nodes, and they remember the last announcement that they
-// accepted. They refuse a lineage that does not include it, and a new process while another one
-// still answers. See docs/decisions/0039.
+// accepted. They refuse a lineage that does not include it, and a new process while the
+// accepted one still answers. See docs/decisions/0039.
 
 const (
 	// announceEvery is how often a process repeats its announcement. A directory that has lost only
@@ -161,18 +159,28 @@ func (n *Member) ServeAnnounce(ctx context.Context, from sharding.NodeID, reques
 	return kv.AppendString([]byte{peer.WireVersion}, reason), nil
 }
 
-// judge returns why a node's process is refused, or "" once it is durably accepted.
+// judge returns why a node's process is refused, or "" once it is durably accepted. An error decides
+// nothing, and the process asks again.
 func (n *Member) judge(ctx context.Context, node sharding.Node, lineage datadir.Lineage) (reason string, err error) {
 	server, process := datadir.ServerOf(node), lineage.Last()
 	isNew := n.cfg.Processes.Saved(server).ID != process.ID
+	var other Hello
+	var found bool
 	if isNew {
-		reason = n.findDuplicateOf(ctx, node.ID, node.Storage, process)
+		other, found = n.findDuplicateOf(ctx, node, process.ID)
 	}
-	if ctx.Err() != nil { // the search was cut short, or a later announcement may have overtaken this one
+	switch last := n.cfg.Processes.Accepted(server); {
+	case ctx.Err() != nil: // the search was cut short, or a later announcement may have overtaken this one
 		return "", context.Cause(ctx)
-	}
-	if reason == "" {
-		if last, ok := n.cfg.Processes.Accept(server, lineage); !ok {
+	case found && (other.Process == last.ID || other.Process == 0): // an older version takes part without asking
+		reason = alreadyRuns(node.ID, other.Node.Addr)
+	case found && last.ID != process.ID && lineage.Includes(last):
+		// Either may be the original. The other one's announcement will be accepted, or will stop it.
+		return "", fmt.Errorf("another process of node %s answers at %s and has to be checked first", node.ID, other.Node.Addr)
+	default:
+		if last, ok := n.cfg.Processes.Accept(server, lineage); ok {
+			n.heard.Store(server, time.Now())
+		} else {
 			reason = fmt.Sprintf("this data directory is out of date: it lacks what node %s wrote in its start %d, up to journal record %d. "+
 				"It was restored from a snapshot, a copy of it has run, or its disk has lost writes", node.ID, last.Number, last.Record)
 		}
@@ -186,21 +194,14 @@ func (n *Member) judge(ctx context.Context, node sharding.Node, lineage datadir.
 	return reason, err
 }
 
-// SaveAnnounced periodically saves what other nodes have announced, and forgets former members. It
-// returns when ctx ends or a write fails.
-func (n *Member) SaveAnnounced(ctx context.Context) error {
+// SaveAnnounced periodically saves what other nodes have announced. It returns when ctx ends or a
+// write fails, which stops the node.
+func (n *Member) SaveAnnounced(ctx context.Context) {
 	for range wait.Every(ctx, saveEvery) {
-		if m := n.cfg.Peers.Map(); m != nil {
-			n.cfg.Processes.Forget(func(server raft.ServerID) bool {
-				_, member := m.Node(datadir.NodeOf(server))
-				return !member
-			})
-		}
-		if err := n.cfg.Processes.Save(); err != nil {
-			return err
+		if n.cfg.Processes.Save() != nil {
+			return
 		}
 	}
-	return nil
 }
 
 // appendAnnouncement encodes a request of peer.MethodAnnounce:

@@ -119,7 +119,8 @@ func TestAcceptanceFollowsDemand(t *testing.T) {
 	})
 }
 
-func TestProgressIsSavedAndFormerMembersAreForgotten(t *testing.T) {
+// TestProgressIsSavedWhateverTheMap: n3 is not in n1's map, like a removed node or a very new one.
+func TestProgressIsSavedWhateverTheMap(t *testing.T) {
 	withCopy(t, func(t *testing.T, n1, n2, _ *node) {
 		n3 := n1.all.open(3, nil)
 		n3.AcceptedBy("n1")
@@ -128,10 +129,57 @@ func TestProgressIsSavedAndFormerMembersAreForgotten(t *testing.T) {
 		must(t, n2.announce(t))
 		ctx, done := context.WithTimeout(t.Context(), saveEvery*3/2)
 		defer done()
-		must(t, n1.SaveAnnounced(ctx))
+		n1.SaveAnnounced(ctx)
 		member, stranger := n1.cfg.Processes.Saved(datadir.ServerOf(n2.self().Node())), n1.cfg.Processes.Saved(datadir.ServerOf(n3.self().Node()))
-		if member.Record != 7 || stranger != (datadir.Process{}) {
-			t.Errorf("saved %+v of n2 and %+v of n3, want record 7 and nothing", member, stranger)
+		if member.Record != 7 || stranger.ID != n3.cfg.Processes.ID() {
+			t.Errorf("saved %+v of n2 and %+v of n3, want record 7 and n3's process", member, stranger)
+		}
+	})
+}
+
+// TestAnAnnouncementDuringTheCheck: it gives a slow original more time, but does not count for a dead one.
+func TestAnAnnouncementDuringTheCheck(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		delay         time.Duration // of the old process's answers
+		announces     bool
+		refused       bool
+		decidedWithin time.Duration
+	}{
+		{"slow original", 2 * duplicateWait, true, true, 3 * duplicateWait},
+		{"late message of a dead process", time.Hour, true, false, duplicateWait + announceEvery},
+		{"silent address", time.Hour, false, false, duplicateWait},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			withCopy(t, func(t *testing.T, n1, n2, copied *node) {
+				n2.delay = c.delay
+				if c.announces {
+					time.AfterFunc(duplicateWait/2, func() { n2.announceTo(t.Context(), "n1") })
+				}
+				began := time.Now()
+				reason, err := n1.judge(t.Context(), copied.self().Node(), copied.cfg.Processes.Lineage(0))
+				if took := time.Since(began); err != nil || (reason != "") != c.refused || took > c.decidedWithin {
+					t.Errorf("got %q, %v after %v; want refused = %v within %v", reason, err, took, c.refused, c.decidedWithin)
+				}
+			})
+		})
+	}
+}
+
+// TestAnUnacceptedProcessGetsNobodyRefused: an outdated copy answers at the address of a node that restarts.
+func TestAnUnacceptedProcessGetsNobodyRefused(t *testing.T) {
+	withCopy(t, func(t *testing.T, n1, n2, outdated *node) {
+		n2.record.Store(7)
+		must(t, n2.announce(t))
+		restarted := n1.all.copyOf(n2)
+		restarted.cfg.Peers.UseMap(n2.cfg.Peers.Map())
+		n1.all.byAt[at(2)] = outdated
+		must(t, restarted.announce(t))
+		wantError(t, outdated.announce(t), "out of date")
+		n1.all.silent.Store(outdated)
+		must(t, restarted.announce(t))
+		if !restarted.AcceptedBy("n1") {
+			t.Error("the restarted node is not accepted")
 		}
 	})
 }

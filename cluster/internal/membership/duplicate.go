@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
@@ -22,6 +23,9 @@ const (
 	// duplicateWait limits a search for a duplicate that delays a start. Old addresses are often
 	// silent, such as those of deleted pods.
 	duplicateWait = 250 * time.Millisecond
+	// duplicateSteps divides the wait for another node's duplicate into that many timers. A pause of
+	// this process, in which it could not read an answer, then uses up only one of them.
+	duplicateSteps = 5
 	// duplicatePatience limits the search after the start: on a busy machine, a duplicate answers late.
 	duplicatePatience = time.Minute
 )
@@ -36,20 +40,42 @@ func alreadyRuns(node sharding.NodeID, addr string) string {
 	return fmt.Sprintf("node %s already runs at %s: this data directory is a copy, and both together would destroy data", node, addr)
 }
 
-// findDuplicateOf returns why another node's process is a duplicate, or "" if no other process
-// answers for that node. It calls the node by name: an existing connection still leads to the
-// original, even if the copy advertises the same address.
-func (n *Member) findDuplicateOf(ctx context.Context, node sharding.NodeID, storage uint64, p datadir.Process) string {
-	ctx, done := context.WithTimeout(ctx, duplicateWait)
+// findDuplicateOf returns the hello of a process other than the given one that answers for a node.
+//
+// If the accepted process announces itself meanwhile, it is probably alive, and gets until its next
+// announcement to answer. The announcement alone proves nothing: it may arrive after its sender died.
+func (n *Member) findDuplicateOf(ctx context.Context, node sharding.Node, process uint64) (h Hello, found bool) {
+	for most := duplicateWait; ctx.Err() == nil; most = announceEvery {
+		began := time.Now()
+		if h, err := n.helloByName(ctx, node.ID, most); err == nil && h.duplicates(node.ID, node.Storage, process) {
+			return h, true
+		}
+		heard, _ := n.heard.Load(datadir.ServerOf(node))
+		if at, ok := heard.(time.Time); !ok || !at.After(began) {
+			break
+		}
+	}
+	return Hello{}, false
+}
+
+// helloByName calls a node by name: an existing connection still leads to the original, even if a
+// copy advertises the same address.
+func (n *Member) helloByName(ctx context.Context, node sharding.NodeID, most time.Duration) (Hello, error) {
+	var timer sync.WaitGroup
+	defer timer.Wait()
+	ctx, done := context.WithCancel(ctx)
 	defer done()
+	timer.Go(func() {
+		defer done()
+		for range duplicateSteps {
+			wait.For(ctx, most/duplicateSteps)
+		}
+	})
 	b, err := n.cfg.Peers.Call(ctx, node, peer.MethodHello, helloRequest())
 	if err != nil {
-		return ""
+		return Hello{}, err
 	}
-	if h, err := decodeHello(b); err == nil && h.duplicates(node, storage, p.ID) {
-		return alreadyRuns(node, h.Node.Addr)
-	}
-	return ""
+	return decodeHello(b)
 }
 
 // RefuseDuplicate returns an error if a duplicate of this process answers at one of the node's

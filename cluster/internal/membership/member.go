@@ -62,6 +62,7 @@ type Member struct {
 	outside atomic.Pointer[Outside] // nil: the node is a member of a cluster
 
 	approvals approvals // which nodes have accepted this process
+	heard     sync.Map  // raft.ServerID → time.Time of the last announcement that this node accepted
 
 	formerMap atomic.Pointer[sharding.Map] // the first map that had another address for this node; nil if none had
 

@@ -15,11 +15,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -53,6 +55,7 @@ type node struct {
 
 	record atomic.Uint64 // the last record of its journal
 	older  bool          // it does not support announcements
+	delay  time.Duration // of its answers
 
 	reports []string // of addresses and zones, in hexadecimal digits
 	log     bytes.Buffer
@@ -88,7 +91,7 @@ func (all *nodes) start(n *node, path, addr string, change func(*Config)) {
 	dir, err := datadir.Open(path, n.id)
 	must(all.t, err)
 	all.t.Cleanup(func() { must(all.t, dir.Close()) })
-	processes, err := dir.StartProcess(n.record.Load())
+	processes, err := dir.StartProcess(n.record.Load(), func(err error) { all.t.Error(err) })
 	must(all.t, err)
 	router, err := coordinator.New(coordinator.Config{Self: n.id})
 	must(all.t, err)
@@ -149,10 +152,13 @@ func (all *nodes) lost() bool {
 }
 
 // CallAddr makes the node at an address serve a call.
-func (n *node) CallAddr(_ context.Context, addr string, method byte, request []byte) ([]byte, transport.Identity, error) {
+func (n *node) CallAddr(ctx context.Context, addr string, method byte, request []byte) ([]byte, transport.Identity, error) {
 	to := n.all.byAt[addr]
 	if to == nil || to == n.all.silent.Load() || n.all.lost() {
 		return nil, transport.Identity{}, errLost
+	}
+	if to.delay > 0 && !wait.For(ctx, to.delay) {
+		return nil, transport.Identity{}, ctx.Err()
 	}
 	b, err := to.serve(n.id, method, request)
 	if n.all.lost() {
