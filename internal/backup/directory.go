@@ -132,9 +132,12 @@ func (c Config) Select(ctx context.Context, p *Place, cluster uint64, o RestoreO
 	}
 	rivals := rivalsOf(newest, all[1:])
 	own := newest.cluster == target
+	// Without Existing, a restore of empty buckets either creates missing ones or fails. With it, the
+	// restore would succeed in a new cluster that has never had the data.
+	empty := newest.pairs == 0 && (newest.buckets == 0 || o.Existing)
 	switch {
-	case len(rivals) == 0 && own && newest.buckets == 0:
-		return nil, fmt.Errorf("%w: %s is this cluster's own empty backup, and no other backup in %s has data to restore", ErrAmbiguous, p.path(newest.name), p.text)
+	case len(rivals) == 0 && own && empty:
+		return nil, fmt.Errorf("%w: %s is this cluster's own empty backup, and no other backup in %s has data to restore; name the file to restore it anyway", ErrAmbiguous, p.path(newest.name), p.text)
 	case len(rivals) == 0:
 	case newest.wanted == 0:
 		return nil, fmt.Errorf("%w: the newest backup has no pairs to restore, but an older one may:%s", ErrAmbiguous, p.table(target, newest, rivals))
