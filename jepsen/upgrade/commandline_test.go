@@ -33,7 +33,9 @@ type command struct {
 type option struct{ name, kind string }
 
 // chosen are values of flags that have only some.
-var chosen = map[string]string{"ttl": "1h", "output": "json", "read": "stale", "format": "csv", "dir": ".", "writable-dir": ".::/out"}
+var chosen = map[string]string{
+	"ttl": "1h", "output": "json", "read": "stale", "format": "csv", "references": "keep", "dir": ".", "writable-dir": ".::/out",
+}
 
 // value is one that the flag can have.
 func (o option) value() string {

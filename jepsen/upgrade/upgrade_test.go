@@ -49,6 +49,9 @@ func TestReleases(t *testing.T) {
 	for _, release := range jepsen.Releases {
 		newest := release == jepsen.Releases[len(jepsen.Releases)-1]
 		t.Run(release, func(t *testing.T) {
+			if testing.Short() && release == "28fa67f" {
+				t.Skip("only in the full test: it differs little from its neighbours")
+			}
 			t.Parallel()
 			old, err := jepsen.BuildRelease(t.Context(), release, t.TempDir(), "", false)
 			must(t, err)
