@@ -253,8 +253,8 @@ test-clock: ## check that a leader whose wall clock is a year ahead changes noth
 	go test ./jepsen -run '^(TestClockAhead|TestFastClock)$$' -count=1 -v -timeout 20m -args -clock
 
 .PHONY: test-upgrade
-test-upgrade: ## run this version together with released ones: rolling upgrades, old data, clients and programs (4 minutes)
-	go test ./jepsen/upgrade -vet=off -run '^TestReleases$$' -count=1 -v -timeout 15m $(UPGRADEFLAGS) -args -releases
+test-upgrade: ## run this version together with released ones: rolling upgrades, old data, clients and programs (8 minutes)
+	go test ./jepsen/upgrade -vet=off -run '^TestReleases$$' -count=1 -v -timeout 30m $(UPGRADEFLAGS) -args -releases
 
 .PHONY: test-large
 NODES ?= 67

@@ -248,6 +248,8 @@ func TestLateAnswersToHeartbeatsKeepALeader(t *testing.T) {
 				t.Error("an answer of an earlier term counts")
 			}
 			time.Sleep(2 * lateBeatTimeout)
+			p.g1.mu.Lock()
+			defer p.g1.mu.Unlock()
 			if len(p.g1.calls) != 0 {
 				t.Errorf("%d calls are left", len(p.g1.calls))
 			}
