@@ -193,6 +193,8 @@ type Stats struct {
 	Flushes, Compactions   uint64
 	CompactionDebt         uint64 // estimated bytes that need compaction
 	ValueHits, ValueMisses uint64 // keys read that were in the value cache or a write buffer, and that were in neither
+	ValueBytes, ValueLimit uint64 // memory that the value cache uses, and that it may use
+	ValuePairs             uint64 // pairs in the value cache
 	BufferBytes            uint64 // used by the write buffers
 	BufferMoves            uint64 // how often a shard's rows were moved from the write buffer to Pebble
 	IncompleteIndexes      uint64 // of ordered buckets, one for each shard
