@@ -92,20 +92,25 @@ type Config struct {
 	// JournalBytes is the size of the log, of all shards together, at which the node takes
 	// snapshots and truncates it. 0: 512 MiB; minimum: 8 MiB.
 	JournalBytes int64
-	// CacheBytes is the size of the block cache for the tables on disk. 0: 64 MiB; minimum: 1 MiB.
-	CacheBytes int64
-	// ValueCacheBytes is the size of the cache of recently read values, encoded for sending. 0: 32
+	// Memory is the memory of the whole node. Each of the five sizes below that is 0 gets a share of
+	// it (see MemoryPlan). The node does not set Go's memory limit. 0: the sizes have fixed defaults;
+	// minimum: 256 MiB.
+	Memory int64
+	// CacheBytes is the size of the block cache for the tables on disk. 0: a share of Memory, or 64
 	// MiB; minimum: 1 MiB.
+	CacheBytes int64
+	// ValueCacheBytes is the size of the cache of pairs, which is outside Go's heap. 0: a share of
+	// Memory, or 32 MiB; minimum: 1 MiB.
 	ValueCacheBytes int64
 	// WriteBufferBytes is how much written data, of all shards together, is buffered before it is
-	// flushed to tables on disk. 0: 48 MiB; minimum: 1 MiB.
+	// flushed to tables on disk. 0: a share of Memory, or 48 MiB; minimum: 1 MiB.
 	WriteBufferBytes int64
 	// EventBytes is the memory for recent changes, of all shards together, from which watchers
-	// resume. 0: 16 MiB; minimum: 1 MiB.
+	// resume. 0: a share of Memory, or 16 MiB; minimum: 1 MiB.
 	EventBytes int64
 	// RequestBytes limits the memory for requests being received or served, for writes in progress,
 	// and for responses being built, each separately. The node refuses requests over the limit as
-	// busy. 0: 128 MiB; minimum: 1 MiB.
+	// busy. 0: a share of Memory, or 128 MiB; minimum: 1 MiB.
 	RequestBytes int64
 	// Limits are the limits of each request; see kv.Limits for the defaults.
 	Limits kv.Limits
@@ -133,7 +138,7 @@ const (
 	// DefaultSlowCall is far longer than any call in a healthy cluster, and shorter than an
 	// election.
 	DefaultSlowCall = time.Second
-	// The defaults of caches and buffers suit a node with 512 MiB of memory.
+	// These sizes of caches and buffers apply if Config.Memory is 0. They suit a node with 512 MiB.
 	DefaultCacheBytes       = fsm.DefaultCacheBytes
 	DefaultValueCacheBytes  = fsm.DefaultValueCacheBytes
 	DefaultWriteBufferBytes = fsm.DefaultWriteBufferBytes
@@ -151,11 +156,14 @@ func (c Config) withDefaults() (Config, error) {
 	c.ExpectSetting = cmp.Or(c.ExpectSetting, "bootstrap-expect")
 	c.LogStore = cmp.Or(c.LogStore, "wal")
 	c.JournalBytes = cmp.Or(c.JournalBytes, DefaultJournalBytes)
-	c.RequestBytes = cmp.Or(c.RequestBytes, DefaultRequestBytes)
 	c.SlowCall = cmp.Or(c.SlowCall, DefaultSlowCall)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Limits = c.Limits.WithDefaults()
-	return c, errors.Join(c.Limits.Validate(), c.readAddrs(), c.validate())
+	err := errors.Join(c.Limits.Validate(), c.readAddrs(), c.validate())
+	p := c.MemoryPlan()
+	c.CacheBytes, c.ValueCacheBytes, c.WriteBufferBytes = p.CacheBytes, p.ValueCacheBytes, p.WriteBufferBytes
+	c.EventBytes, c.RequestBytes = p.EventBytes, p.RequestBytes
+	return c, err
 }
 
 // readAddrs normalizes the addresses to "host:port".
@@ -246,5 +254,5 @@ func (c Config) validate() error {
 	if c.LogStore != "wal" && c.LogStore != "boltdb" {
 		return &ConfigError{"LogStore", fmt.Sprintf("%q, want wal or boltdb", c.LogStore)}
 	}
-	return nil
+	return c.checkMemory()
 }

@@ -67,9 +67,12 @@ func quantile(took *[gossip.DurationBuckets + 1]uint64, total uint64, q float64)
 	return time.Duration(lower * float64(time.Second))
 }
 
-// served returns the load of this node since it started.
+// served returns the load of this node since it started. Gossip calls it at every step, so it also
+// samples the reads for the recent hit rate.
 func (n *Node) served() (gossip.Load, error) {
 	l, err := n.meter.served()
-	l.Disk = uint64(n.logs.Stats().Journal) + n.store.Stats().DiskBytes
+	store := n.store.Stats()
+	n.recent.sample(cacheReads{store.ValueHits, store.ValueMisses})
+	l.Disk = uint64(n.logs.Stats().Journal) + store.DiskBytes
 	return l, err
 }

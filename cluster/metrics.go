@@ -159,6 +159,9 @@ var statusMetrics = []metric{
 	{family{"manykv_store_cache_misses_total", "Blocks of the store read from disk.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.store.CacheMisses })},
 	{family{"manykv_value_cache_hits_total", "Keys read that were in the value cache or the write buffer.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.store.ValueHits })},
 	{family{"manykv_value_cache_misses_total", "Keys read that were neither in the value cache nor in the write buffer: they were on disk, or missing.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.store.ValueMisses })},
+	{family{"manykv_value_cache_bytes", "Memory that the value cache uses.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.ValueBytes })},
+	{family{"manykv_value_cache_limit_bytes", "Limit of the value cache: value_cache_bytes, or its share of memory.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.ValueLimit })},
+	{family{"manykv_value_cache_pairs", "Pairs in the value cache.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.ValuePairs })},
 	{family{"manykv_store_buffer_bytes", "Bytes in the write buffers, limited by write_buffer_bytes.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.BufferBytes })},
 	{family{"manykv_store_buffer_moves_total", "How often the write buffer of a shard was moved to the tables.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.store.BufferMoves })},
 	{family{"manykv_store_incomplete_indexes", "Indexes of ordered buckets that this node is still building, one for each bucket and shard.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.IncompleteIndexes })},
@@ -166,6 +169,7 @@ var statusMetrics = []metric{
 	{family{"manykv_store_compactions_total", "Completed compactions.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.store.Compactions })},
 	{family{"manykv_store_compaction_debt_bytes", "Estimated number of bytes to compact.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.CompactionDebt })},
 
+	{family{"manykv_memory_limit_bytes", "Memory that the node may use: the setting memory or its default. 0 if the node does not limit it.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.node.cfg.Memory) })},
 	{family{"manykv_admission_bytes", "Memory that counts against request_bytes: for requests being received or served, for writes in progress, and for answers being built.", []string{"what"}}, gauge, func(g *metricsSnapshot) []sample {
 		return []sample{
 			{float64(g.transport.InflightBytes), []string{"requests"}},

@@ -58,6 +58,7 @@ type Node struct {
 
 	writes     memory.Budget // writes in progress
 	answers    memory.Budget // responses being built
+	recent     recentReads   // for the hit rate of the value cache
 	meter      *meter
 	collectors []prometheus.Collector // the meter's metrics
 

@@ -64,9 +64,14 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 func (n *Node) sizes(s *coordinator.NodeStatus) {
 	journal := n.logs.Stats()
 	s.JournalBytes, s.JournalLive = uint64(journal.Journal), uint64(journal.Live)
-	s.StoreBytes = n.store.Stats().DiskBytes
+	store := n.store.Stats()
+	s.StoreBytes = store.DiskBytes
+	recent := n.recent.since(cacheReads{store.ValueHits, store.ValueMisses})
+	s.Cache = coordinator.CacheStatus{
+		Bytes: store.ValueBytes, Limit: store.ValueLimit, Pairs: store.ValuePairs, RecentHits: recent.hits, RecentMisses: recent.misses,
+	}
 	n.shardSizes(s.Shards)
-	s.MemoryBytes = residentBytes()
+	s.MemoryBytes, s.MemoryLimit = residentBytes(), uint64(n.cfg.Memory)
 	s.Goroutines = runtime.NumGoroutine()
 	s.OpenFiles = openFiles()
 }

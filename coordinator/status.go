@@ -42,6 +42,20 @@ type NodeStatus struct {
 	Carrier string `json:"carrier,omitempty"` // the node's setting; "" from programs that support only QUIC
 
 	AutoSplit string `json:"auto_split,omitempty"` // the node's setting
+
+	MemoryLimit uint64      `json:"memory_limit_bytes,omitempty"` // memory that the node may use; 0: unlimited or not reported
+	Cache       CacheStatus `json:"cache,omitzero"`               // zero from programs that do not report it
+}
+
+// CacheStatus is the state of a node's value cache.
+type CacheStatus struct {
+	Bytes uint64 `json:"bytes"`
+	Limit uint64 `json:"limit_bytes"`
+	Pairs uint64 `json:"pairs"`
+	// RecentHits and RecentMisses count the keys read in about the last minute that were in memory,
+	// and that were not.
+	RecentHits   uint64 `json:"recent_hits"`
+	RecentMisses uint64 `json:"recent_misses"`
 }
 
 // AutoSplitOff is the value of NodeStatus.AutoSplit on a node that prevents automatic splits.

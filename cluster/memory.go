@@ -1,0 +1,98 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+)
+
+const (
+	mib = 1 << 20
+	gib = 1 << 30
+
+	// MinMemory is the smallest Config.Memory. It leaves the caches and buffers about 100 MiB.
+	MinMemory = 256 * mib
+	// minValueCacheShare is the size below which the value cache does not shrink for other settings.
+	minValueCacheShare = 16 * mib
+	// memTableBytes is what Pebble's memtables take on the heap, whatever the settings.
+	memTableBytes = 64 * mib
+	// hugeBytes is more than any machine has, and small enough that sums of sizes do not overflow.
+	hugeBytes = 1 << 56
+)
+
+// MemoryPlan is how a node divides its memory. The sizes have the meaning of the fields of Config
+// with the same names.
+type MemoryPlan struct {
+	CacheBytes, ValueCacheBytes, WriteBufferBytes, EventBytes, RequestBytes int64
+	// GoLimit is the part of Config.Memory that is left for Go's runtime, or 0 if Memory is 0. A
+	// program that only runs the node can pass it to debug.SetMemoryLimit.
+	GoLimit int64
+}
+
+// shares returns the default sizes for an amount of memory. docs/production.md has the same table.
+func shares(memory int64) MemoryPlan {
+	return MemoryPlan{
+		// Index and filter blocks are only about 1.5 % of the data, so this share grows slowly.
+		CacheBytes: min(memory, gib)/8 + max(memory-gib, 0)/32,
+		// The rest of a node needs several hundred MiB under load, however small its caches are.
+		ValueCacheBytes:  max((memory-576*mib)/5*3, minValueCacheShare),
+		WriteBufferBytes: min(memory/12, gib),
+		EventBytes:       min(memory/64, 64*mib),
+		RequestBytes:     min(max(memory/16, 32*mib), DefaultRequestBytes),
+	}
+}
+
+// reserve returns the memory that neither Go's limit nor the value cache covers: the program's code,
+// the stacks of threads, and the kernel's page tables and socket buffers.
+func reserve(memory int64) int64 { return 32*mib + memory/32 }
+
+// minHeap returns the smallest Go limit at which the collector does not run all the time. Write
+// buffers count twice because new ones fill while full ones are flushed. An eighth is for garbage.
+func (p MemoryPlan) minHeap() int64 {
+	live := p.CacheBytes + 2*p.WriteBufferBytes + p.EventBytes + p.RequestBytes
+	return memTableBytes + live + live/8
+}
+
+// MemoryPlan returns the sizes with which the node runs. The result is valid if Check succeeds.
+func (c Config) MemoryPlan() MemoryPlan {
+	memory := min(c.Memory, hugeBytes)
+	share := MemoryPlan{
+		CacheBytes: DefaultCacheBytes, ValueCacheBytes: DefaultValueCacheBytes, WriteBufferBytes: DefaultWriteBufferBytes,
+		EventBytes: DefaultEventBytes, RequestBytes: DefaultRequestBytes,
+	}
+	if memory > 0 {
+		share = shares(memory)
+	}
+	size := func(explicit, share int64) int64 { return min(cmp.Or(explicit, share), hugeBytes) }
+	p := MemoryPlan{
+		CacheBytes: size(c.CacheBytes, share.CacheBytes), ValueCacheBytes: size(c.ValueCacheBytes, share.ValueCacheBytes),
+		WriteBufferBytes: size(c.WriteBufferBytes, share.WriteBufferBytes), EventBytes: size(c.EventBytes, share.EventBytes),
+		RequestBytes: size(c.RequestBytes, share.RequestBytes),
+	}
+	if memory <= 0 {
+		return p
+	}
+	if excess := p.minHeap() - share.minHeap(); excess > 0 && c.ValueCacheBytes == 0 {
+		p.ValueCacheBytes = max(p.ValueCacheBytes-excess, minValueCacheShare)
+	}
+	p.GoLimit = memory - p.ValueCacheBytes - reserve(memory)
+	return p
+}
+
+// checkMemory returns an error if Memory is too small for a node, or for the explicit sizes.
+func (c Config) checkMemory() error {
+	if c.Memory == 0 {
+		return nil
+	}
+	if c.Memory < MinMemory {
+		return &ConfigError{"Memory", fmt.Sprintf("%d, want 0 or at least %dMiB", c.Memory, MinMemory/mib)}
+	}
+	enough := c
+	for p := c.MemoryPlan(); p.GoLimit < p.minHeap() && enough.Memory < hugeBytes; p = enough.MemoryPlan() {
+		// The other shares grow with the memory, so one step may not be enough.
+		enough.Memory = (enough.Memory + p.minHeap() - p.GoLimit + mib - 1) / mib * mib
+	}
+	if enough.Memory > c.Memory {
+		return &ConfigError{"Memory", fmt.Sprintf("%d is too small for the sizes set for caches and buffers: want at least %dMiB, or smaller sizes", c.Memory, enough.Memory/mib)}
+	}
+	return nil
+}
