@@ -11,10 +11,12 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// Print prints a table of nodes, a table of shards, and notes below them. Unless all is set, a long table is replaced
+// Print prints tables of nodes, caches and shards, and notes below them. Unless all is set, a long table is replaced
 // by a summary and the rows that need attention.
 func (v *View) Print(w *terminal.Output, all bool) {
-	v.nodeExcerpt(all).print(w, nodeTable, "node list")
+	nodes := v.nodeExcerpt(all)
+	nodes.print(w, nodeTable, "node list")
+	printCaches(w, nodes.rows)
 	w.Printf("\n")
 	v.shardExcerpt(all).print(w, shardTable, "shard list")
 	for _, note := range v.notes() {
@@ -114,6 +116,12 @@ func (v *View) Console() console.Cluster {
 		}
 		if n.State != Unreachable {
 			row.Disk, row.Memory = size(n.JournalBytes+n.StoreBytes), size(n.MemoryBytes)
+		}
+		if n.MemoryLimit > 0 {
+			row.Memory += " of " + size(n.MemoryLimit)
+		}
+		if n.Cache != nil {
+			row.Cache, row.Hits = n.Cache.usage(), n.Cache.hits()
 		}
 		c.Nodes = append(c.Nodes, row)
 	}

@@ -47,6 +47,8 @@ type Node struct {
 	JournalLive  uint64 `json:"journal_live"` // bytes of the journal that are still needed
 	StoreBytes   uint64 `json:"store_bytes"`
 	MemoryBytes  uint64 `json:"memory_bytes"`
+	MemoryLimit  uint64 `json:"memory_limit_bytes,omitempty"`
+	Cache        *Cache `json:"cache,omitempty"` // nil if the node does not report it
 
 	Zone      string `json:"zone,omitempty"`       // its failure domain
 	HoldsBack string `json:"holds_back,omitempty"` // why it holds back the cluster's next format version
@@ -210,6 +212,7 @@ func newNode(s *client.Status, m *sharding.Map) Node {
 		n.State, n.Version, n.Epoch, n.Replicas = is.State, is.Version, is.Epoch, len(is.Shards)
 		n.Storage, n.Reason = is.Storage, is.Reason
 		n.JournalBytes, n.JournalLive, n.StoreBytes, n.MemoryBytes = is.JournalBytes, is.JournalLive, is.StoreBytes, is.MemoryBytes
+		n.MemoryLimit, n.Cache = is.MemoryLimit, newCache(is.Cache)
 		n.certificates = newCertificates(is, time.Now())
 	}
 	return n
