@@ -22,6 +22,8 @@ import (
 type cli struct {
 	*terminal.Terminal
 	lookupEnv func(string) (string, bool)
+	// setMemoryLimit is debug.SetMemoryLimit, or nil in tests, whose commands share a process.
+	setMemoryLimit func(bytes int64) int64
 
 	conn    connection
 	create  bool                          // create a missing bucket

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"runtime/debug"
 	"syscall"
 
 	"github.com/manykv/manykv/internal/kube"
@@ -19,7 +20,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
 	p := program{
-		cli:     &cli{Terminal: terminal.Standard(), lookupEnv: os.LookupEnv},
+		cli:     &cli{Terminal: terminal.Standard(), lookupEnv: os.LookupEnv, setMemoryLimit: debug.SetMemoryLimit},
 		account: kube.AccountDir,
 		windows: runtime.GOOS == "windows",
 	}

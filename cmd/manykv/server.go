@@ -62,7 +62,7 @@ func serverCommand(t *cli, until *service, account string) *cobra.Command {
 			return err
 		}
 		s := &server.Server{
-			Config: cfg, Version: version(),
+			Config: cfg, Version: version(), Host: server.ReadHost(t.lookupEnv), SetGoLimit: t.setMemoryLimit,
 			Logger: slog.New(slog.NewTextHandler(t.Err, &slog.HandlerOptions{Level: cfg.Level})),
 			Kube:   func() (*kube.Client, error) { return kube.InPod(t.lookupEnv, account) },
 		}

@@ -3,7 +3,6 @@ package config
 import (
 	"fmt"
 	"reflect"
-	"strings"
 )
 
 // Flag makes a setting usable as a flag (pflag.Value). To is a pointer, as for Set.
@@ -18,7 +17,7 @@ func (v *Flag) Set(text string) error { return Set(v.Setting, v.To, text) }
 // Type returns the kind of value, for help texts.
 func (v *Flag) Type() string {
 	switch {
-	case strings.HasSuffix(v.Setting, "_bytes"):
+	case IsSize(v.Setting):
 		return "size"
 	case reflect.TypeOf(v.To) == reflect.TypeFor[*string]():
 		return "string"

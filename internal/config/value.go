@@ -35,7 +35,9 @@ func fieldsOf(settings any) (fields []field) {
 func isPath(setting string) bool {
 	return strings.HasSuffix(setting, "_file") || strings.HasSuffix(setting, "_dir")
 }
-func isSize(setting string) bool { return strings.HasSuffix(setting, "_bytes") }
+
+// IsSize reports whether a setting is a number of bytes, which may have a unit.
+func IsSize(setting string) bool { return setting == "memory" || strings.HasSuffix(setting, "_bytes") }
 
 // assign sets the field to a TOML value.
 func (f field) assign(value any) error {
@@ -62,7 +64,7 @@ func (f field) assign(value any) error {
 		if isNumber {
 			return f.set(strconv.FormatInt(number, 10))
 		}
-		if isText && isSize(f.name) {
+		if isText && IsSize(f.name) {
 			return f.set(text)
 		}
 	default:
@@ -94,7 +96,7 @@ func allowed(setting string, to any) string {
 	case *bool:
 		return "true or false"
 	case *int, *int64:
-		if isSize(setting) {
+		if IsSize(setting) {
 			return sizes
 		}
 		return "a whole number"
@@ -105,7 +107,7 @@ func allowed(setting string, to any) string {
 
 // Set parses the value of a setting from a flag, the environment or a string in a file. into is a
 // *string, *bool, *int, *int64, *[]string (separated by commas) or an encoding.TextUnmarshaler. If
-// the setting's name ends in _file or _dir, ~/ stands for the home directory; if it ends in _bytes,
+// the setting's name ends in _file or _dir, ~/ stands for the home directory; if it is a size (see IsSize),
 // the number may have a unit; if it begins with auto_, true and false stand for the texts on and off. Errors describe what is allowed.
 func Set(setting string, into any, text string) (err error) {
 	switch to := into.(type) {
@@ -160,7 +162,7 @@ func onOrOff(text string) string {
 }
 
 func whole(setting, text string) (int64, error) {
-	if isSize(setting) {
+	if IsSize(setting) {
 		return Size(text)
 	}
 	return strconv.ParseInt(text, 10, 64)

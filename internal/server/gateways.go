@@ -44,7 +44,7 @@ func listen(ctx context.Context, setting, addr string) (net.Listener, error) {
 
 // serveGateways serves clients until stop is called.
 func (s *Server) serveGateways(node *cluster.Node, m *monitor, g gateways) (stop func() error, err error) {
-	most := max(cmp.Or(s.Config.RequestBytes, cluster.DefaultRequestBytes), int64(s.Config.limits().WithDefaults().AnswerBytes))
+	most := max(s.memory.RequestBytes, int64(s.Config.limits().WithDefaults().AnswerBytes))
 	answers := &memory.Budget{Most: most}
 	stopRedis, err := s.serveRedis(node, g.redis, answers)
 	if err != nil {
@@ -72,7 +72,7 @@ func (s *Server) serveAPI(node *cluster.Node, m *monitor, l net.Listener, answer
 			return node.AuthenticateSecret(ctx, secret)
 		},
 		Certified:    func(state *tls.ConnectionState) (httpapi.Access, error) { return node.Certified(state) },
-		RequestBytes: c.RequestBytes, Answers: answers, Limits: c.limits(), Version: s.Version, Logger: s.Logger,
+		RequestBytes: s.memory.RequestBytes, Answers: answers, Limits: c.limits(), Version: s.Version, Logger: s.Logger,
 	})
 	if err != nil {
 		if l != nil {
@@ -107,7 +107,7 @@ func (s *Server) serveRedis(node *cluster.Node, l net.Listener, answers *memory.
 	c := s.Config
 	cfg := redis.Config{
 		DividesMulti: c.RedisMulti == "each",
-		Store:        redis.Over(node.Coordinator(), c.redisRead), Databases: c.databases, CommandBytes: c.RequestBytes, Answers: answers,
+		Store:        redis.Over(node.Coordinator(), c.redisRead), Databases: c.databases, CommandBytes: s.memory.RequestBytes, Answers: answers,
 		Limits: c.limits(), Version: s.Version, Logger: s.Logger, Anonymous: node.Anonymous(), Peers: node,
 		Authenticate: func(ctx context.Context, user, secret string) (redis.Access, error) {
 			return node.Authenticate(ctx, user, secret)

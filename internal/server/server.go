@@ -26,8 +26,12 @@ type Server struct {
 	Version string  // of the program
 	Logger  *slog.Logger
 	Kube    func() (*kube.Client, error) // connects to the API of Kubernetes, if the node is a pod
+	Host    Host                         // from ReadHost
+	// SetGoLimit is debug.SetMemoryLimit, or nil if the node shares its process.
+	SetGoLimit func(bytes int64) int64
 
-	node atomic.Pointer[cluster.Node] // nil until it is open
+	memory memoryChoice                 // set by Run before it opens the node
+	node   atomic.Pointer[cluster.Node] // nil until it is open
 }
 
 // RenewCertificates makes the node reload its certificate files now.
@@ -66,7 +70,7 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	if err != nil {
 		return failed(err)
 	}
-	settled := c.node()
+	settled := s.limitMemory(c.node())
 	settled.Logger, settled.Version, settled.Tracer, settled.Discover = s.Logger, s.Version, tracer, pod.peers(cmp.Or(c.Advertise, c.Listen))
 	node, err := c.open(ctx, settled)
 	if err != nil {

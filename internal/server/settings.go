@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/config"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -35,6 +36,7 @@ type Config struct {
 	ClusterVersion   int      `toml:"cluster_version,omitempty"`
 	LogLevel         string   `toml:"log_level,omitempty"`
 	JournalBytes     int64    `toml:"journal_bytes,omitempty"`
+	Memory           int64    `toml:"memory,omitempty"`
 	CacheBytes       int64    `toml:"cache_bytes,omitempty"`
 	ValueCacheBytes  int64    `toml:"value_cache_bytes,omitempty"`
 	WriteBufferBytes int64    `toml:"write_buffer_bytes,omitempty"`
@@ -73,9 +75,9 @@ type Setting struct {
 
 // Settings returns all settings.
 func Settings() (all []Setting) {
-	config := reflect.TypeFor[Config]()
-	for i := range config.NumField() {
-		field := config.Field(i)
+	fields := reflect.TypeFor[Config]()
+	for i := range fields.NumField() {
+		field := fields.Field(i)
 		if name, _, ok := strings.Cut(field.Tag.Get("toml"), ","); ok {
 			all = append(all, Setting{Name: name, Help: help[name], Required: field.Tag.Get("required") != "", field: i})
 		}
@@ -107,7 +109,7 @@ func (s *Setting) Kind() string {
 		}
 		return "text"
 	default:
-		if strings.HasSuffix(s.Name, "_bytes") {
+		if config.IsSize(s.Name) {
 			return "size"
 		}
 		return "number"
@@ -147,11 +149,12 @@ var help = map[string]string{
 	"cluster_version":    fmt.Sprintf("highest format version that the cluster may upgrade to; set it to the current version on one node to keep a downgrade possible during a rolling upgrade; 0 means %d", kv.NewestVersion),
 	"log_level":          "minimum level of log messages: debug, info (default), warn or error",
 	"journal_bytes":      fmt.Sprintf("size of the Raft log, all shards together, at which the node takes snapshots and truncates it; at least %s; 0 means %s", inUnits(cluster.MinJournalBytes), inUnits(cluster.DefaultJournalBytes)),
-	"cache_bytes":        fmt.Sprintf("size of the block cache, which keeps parts of the tables on disk in memory; at least %s; 0 means %s", inUnits(cluster.MinCacheBytes), inUnits(cluster.DefaultCacheBytes)),
-	"value_cache_bytes":  fmt.Sprintf("size of the value cache, which keeps recently read values in memory, in addition to the block cache; at least %s; 0 means %s", inUnits(cluster.MinCacheBytes), inUnits(cluster.DefaultValueCacheBytes)),
-	"write_buffer_bytes": fmt.Sprintf("size of the write buffers, which collect writes in memory before they are flushed to the tables on disk; at least %s; 0 means %s", inUnits(cluster.MinCacheBytes), inUnits(cluster.DefaultWriteBufferBytes)),
-	"event_bytes":        fmt.Sprintf("memory for recent changes, from which watchers resume; at least %s; 0 means %s", inUnits(cluster.MinCacheBytes), inUnits(cluster.DefaultEventBytes)),
-	"request_bytes":      fmt.Sprintf("memory limit for requests being received or served; the same limit applies to writes in progress, and to responses being built. Requests beyond it are refused as busy; at least %s; 0 means %s", inUnits(cluster.MinRequestBytes), inUnits(cluster.DefaultRequestBytes)),
+	"memory":             fmt.Sprintf("memory of the whole node, from which it sizes its caches, its buffers and Go's memory limit; at least %s; 0 means the container's limit, or else a quarter of the machine, and at most GOMEMLIMIT", inUnits(cluster.MinMemory)),
+	"cache_bytes":        fmt.Sprintf("size of the block cache, which keeps indexes, filters and other parts of the tables on disk in memory; at least %s; 0 means a share of memory", inUnits(cluster.MinCacheBytes)),
+	"value_cache_bytes":  fmt.Sprintf("size of the value cache, which keeps pairs in memory; at least %s; 0 means a share of memory", inUnits(cluster.MinCacheBytes)),
+	"write_buffer_bytes": fmt.Sprintf("size of the write buffers, which collect writes in memory before they are flushed to the tables on disk; at least %s; 0 means a share of memory", inUnits(cluster.MinCacheBytes)),
+	"event_bytes":        fmt.Sprintf("memory for recent changes, from which watchers resume; at least %s; 0 means a share of memory", inUnits(cluster.MinCacheBytes)),
+	"request_bytes":      fmt.Sprintf("memory limit for requests being received or served; the same limit applies to writes in progress, and to responses being built. Requests beyond it are refused as busy; at least %s; 0 means a share of memory", inUnits(cluster.MinRequestBytes)),
 	"http":               "TCP address, `host:port`, to serve /metrics, /healthz and /readyz on (default: not served); anyone who can reach it can read them",
 	"pprof":              "also serve Go profiles on the http address, under /debug/pprof/",
 	"api":                "TCP address, `host:port`, of the HTTP API; may be the same as http (default: that of http if only this machine can reach it, otherwise not served)",

@@ -151,6 +151,7 @@ func TestASettingThatCannotBeIsWrongUse(t *testing.T) {
 		{"otlp", "127.0.0.1:4318", `otlp "127.0.0.1:4318", want a URL`},
 		{"slow-call", "-1s", `slow_call "-1s", want a duration above 0`},
 		{"slow-call", "never", `slow_call "never", want a duration`},
+		{"memory", "100MiB", "memory 104857600, want 0 or at least 256MiB"},
 		{"cache-bytes", "-1", "cache_bytes -1, want 0 or at least 1048576"},
 		{"value-cache-bytes", "-1", "value_cache_bytes -1, want 0 or at least 1048576"},
 		{"write-buffer-bytes", "7", "write_buffer_bytes 7, want 0 or at least 1048576"},

@@ -1,0 +1,136 @@
+package server
+
+import (
+	"log/slog"
+	"strconv"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/config"
+)
+
+const (
+	// MinMemory is the smallest value of the setting memory.
+	MinMemory = cluster.MinMemory
+	// SharedByVariable is the environment variable in which `manykv up` tells a node how many nodes
+	// share the default of the setting memory.
+	SharedByVariable = "MANYKV_UP_NODES"
+	// machineShare is the divisor for a machine's memory. Without a container, the node cannot know
+	// what else runs there, and the page cache needs room too.
+	machineShare = 4
+	// minGoLimit is the limit below which the collector of even an idle node would run constantly.
+	minGoLimit = 128 << 20
+)
+
+// Host describes the memory that a process may use. A size of 0 means unknown or unlimited.
+type Host struct {
+	machine   int64 // physical memory
+	container int64 // limit of the process's cgroup
+	goLimit   int64 // GOMEMLIMIT
+	nodes     int64 // how many nodes share the machine or container
+}
+
+// ReadHost returns the limits of this process.
+func ReadHost(lookupEnv LookupEnv) Host {
+	var h Host
+	if bytes, err := memlimit.FromSystem(); err == nil {
+		h.machine = int64(bytes)
+	}
+	if bytes, err := memlimit.FromCgroup(); err == nil { // fails without a limit, and on systems without cgroups
+		h.container = int64(bytes)
+	}
+	if text, ok := lookupEnv("GOMEMLIMIT"); ok {
+		h.goLimit, _ = config.Size(text) // 0 for "off"; Go's runtime has refused other texts
+	}
+	if text, ok := lookupEnv(SharedByVariable); ok {
+		h.nodes, _ = strconv.ParseInt(text, 10, 64) // only `manykv up` sets it
+	}
+	return h
+}
+
+// defaultMemory returns the default of the setting memory, and its source. It is 0 if nothing is known.
+func (h Host) defaultMemory() (bytes int64, source string) {
+	source = "unknown"
+	switch {
+	case h.container > 0 && (h.machine == 0 || h.container < h.machine):
+		bytes, source = h.container, "the container's limit"
+	case h.machine > 0:
+		bytes, source = max(h.machine/machineShare, MinMemory), "a quarter of the machine"
+	}
+	if h.nodes > 1 && bytes > 0 {
+		bytes, source = bytes/h.nodes, source+", shared by "+strconv.FormatInt(h.nodes, 10)+" nodes"
+	}
+	if h.goLimit > 0 && (bytes == 0 || h.goLimit < bytes) {
+		return h.goLimit, "GOMEMLIMIT"
+	}
+	return bytes, source
+}
+
+// memoryChoice is the memory with which a node runs.
+type memoryChoice struct {
+	cluster.MemoryPlan        // its GoLimit respects GOMEMLIMIT; 0 means no limit
+	memory             int64  // for cluster.Config
+	source             string // where memory comes from
+	warning            string // set if the node may exceed its memory, or cannot use it
+}
+
+// chooseMemory applies the default of the setting memory to a valid configuration. A default never
+// keeps a node from starting.
+func (h Host) chooseMemory(node cluster.Config) memoryChoice {
+	m, explicit := memoryChoice{source: "the setting memory"}, node.Memory != 0
+	if !explicit {
+		node.Memory, m.source = h.defaultMemory()
+		if node.Memory > 0 && node.Memory < MinMemory {
+			m.warning = "the default of memory is only " + inMiB(node.Memory) + "; the node uses the minimum, " + inMiB(MinMemory)
+			node.Memory = MinMemory
+		}
+		if err := node.Check(); err != nil {
+			m.warning = "the node does not limit its memory, because the default does not fit: " + err.Error()
+			node.Memory, m.source = 0, "the sizes of caches and buffers"
+		}
+	}
+	m.memory, m.MemoryPlan = node.Memory, node.MemoryPlan()
+	ceiling := h.goLimit
+	if rest := ceiling - m.ValueCacheBytes; !explicit && rest >= minGoLimit {
+		ceiling = rest // Go does not count the value cache
+	}
+	if ceiling > 0 && (m.GoLimit == 0 || ceiling < m.GoLimit) {
+		m.GoLimit = ceiling
+		if explicit {
+			m.warning = "GOMEMLIMIT is lower than the heap that the setting memory plans for, which slows the node down; unset GOMEMLIMIT or lower memory"
+		}
+	}
+	if explicit && h.container > 0 && m.memory > h.container {
+		m.warning = "the setting memory exceeds the container's limit of " + inMiB(h.container) + "; the kernel may kill the node"
+	}
+	return m
+}
+
+// limitMemory chooses the node's memory, logs it, sets Go's limit, and returns the configuration with it.
+func (s *Server) limitMemory(node cluster.Config) cluster.Config {
+	s.memory = s.Host.chooseMemory(node)
+	s.memory.log(s.Logger)
+	if s.SetGoLimit != nil && s.memory.GoLimit > 0 {
+		s.SetGoLimit(s.memory.GoLimit)
+	}
+	node.Memory = s.memory.memory
+	return node
+}
+
+func (m *memoryChoice) log(to *slog.Logger) {
+	to.Info("memory divided", "memory", inMiB(m.memory), "source", m.source, "value_cache_bytes", inMiB(m.ValueCacheBytes),
+		"cache_bytes", inMiB(m.CacheBytes), "write_buffer_bytes", inMiB(m.WriteBufferBytes), "event_bytes", inMiB(m.EventBytes),
+		"request_bytes", inMiB(m.RequestBytes), "go_limit", inMiB(m.GoLimit))
+	if m.warning != "" {
+		to.Warn("check the node's memory", "why", m.warning)
+	}
+}
+
+// inMiB formats a size in whole MiB, or a limit of 0 as "unlimited".
+func inMiB(bytes int64) string {
+	if bytes == 0 {
+		return "unlimited"
+	}
+	return strconv.FormatInt(bytes>>20, 10) + "MiB"
+}
