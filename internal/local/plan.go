@@ -43,6 +43,8 @@ type Options struct {
 	Redis  int // port of the first node for Redis clients, the others get the next ones; 0 disables it
 	// RedisMulti is the setting redis_multi; "" leaves it unchanged.
 	RedisMulti string
+	// Memory is the memory of all nodes together; 0 divides the default of a single node among them.
+	Memory int64
 }
 
 // plan has the options with which a cluster was created, for later starts.
@@ -54,6 +56,7 @@ type plan struct {
 	Redis  int   `toml:"redis"` // of the first node; 0 if disabled
 
 	RedisMulti string `toml:"redis_multi,omitempty"`
+	Memory     int64  `toml:"memory,omitempty"` // of all nodes together; 0 for the default
 }
 
 func nodeName(i int) string { return "n" + strconv.Itoa(i+1) }
@@ -110,17 +113,28 @@ func (pl *plan) checkSame(dir string, o *Options, given func(option string) bool
 	return nil
 }
 
+// checkMemory returns an error if a total leaves each node less than its minimum.
+func checkMemory(total int64, nodes int) error {
+	if least := int64(nodes) * server.MinMemory; total != 0 && total < least {
+		return exitcode.Usagef("--memory %d, want 0 or at least %dMiB: %dMiB for each node", total, least>>20, server.MinMemory>>20)
+	}
+	return nil
+}
+
 // makePlan creates the certificates and configurations of a new cluster. It writes the plan last:
 // after a crash before that, the next start repeats everything.
 func makePlan(dir string, o *Options) (*plan, error) {
 	if data := filepath.Join(dir, nodeName(0)); exists(data) { // the data directory is created after the plan
 		return nil, fmt.Errorf("%s exists, but no %s: start its node with 'manykv server --config %s.toml'", data, PlanFile, data)
 	}
+	if err := checkMemory(o.Memory, o.Nodes); err != nil {
+		return nil, err
+	}
 	ports, err := freePorts(o.Port, o.Nodes)
 	if err != nil {
 		return nil, err
 	}
-	pl := &plan{Nodes: o.Nodes, Shards: o.Shards, Ports: ports, HTTP: o.HTTP, Redis: o.Redis, RedisMulti: o.RedisMulti}
+	pl := &plan{Nodes: o.Nodes, Shards: o.Shards, Ports: ports, HTTP: o.HTTP, Redis: o.Redis, RedisMulti: o.RedisMulti, Memory: o.Memory}
 	if err := pl.makeCerts(dir); err != nil {
 		return nil, err
 	}
@@ -167,6 +181,7 @@ func (pl *plan) nodeConfig(i int) *server.Config {
 		HTTP:            nextPort(pl.HTTP, i),
 		Redis:           nextPort(pl.Redis, i),
 		RedisMulti:      pl.RedisMulti,
+		Memory:          pl.Memory / int64(pl.Nodes),
 	}
 }
 

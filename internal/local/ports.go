@@ -44,8 +44,8 @@ func isFree(port int) bool {
 	return errors.Join(err, udp.Close()) == nil
 }
 
-// move changes the ports and redis_multi of an existing cluster, if the user set them, in the files
-// of the nodes, the client and the plan. All other lines, which users may have edited, are
+// move changes the ports, redis_multi and memory of an existing cluster, if the user set them, in the
+// files of the nodes, the client and the plan. All other lines, which users may have edited, are
 // preserved.
 func (pl *plan) move(dir string, o *Options, given func(option string) bool) error {
 	moved := *pl
@@ -58,6 +58,12 @@ func (pl *plan) move(dir string, o *Options, given func(option string) bool) err
 	if given("redis-multi") {
 		moved.RedisMulti = o.RedisMulti
 	}
+	if given("memory") {
+		if err := checkMemory(o.Memory, pl.Nodes); err != nil {
+			return err
+		}
+		moved.Memory = o.Memory
+	}
 	if given("port") && o.Port != pl.Ports[0] {
 		ports, err := freePorts(o.Port, pl.Nodes)
 		if err != nil {
@@ -65,7 +71,7 @@ func (pl *plan) move(dir string, o *Options, given func(option string) bool) err
 		}
 		moved.Ports = ports
 	}
-	if moved.HTTP == pl.HTTP && moved.Redis == pl.Redis && moved.RedisMulti == pl.RedisMulti && moved.Ports[0] == pl.Ports[0] {
+	if moved.HTTP == pl.HTTP && moved.Redis == pl.Redis && moved.RedisMulti == pl.RedisMulti && moved.Memory == pl.Memory && moved.Ports[0] == pl.Ports[0] {
 		return nil
 	}
 	for i := range moved.Nodes {
@@ -79,6 +85,9 @@ func (pl *plan) move(dir string, o *Options, given func(option string) bool) err
 		}
 		if moved.RedisMulti != pl.RedisMulti {
 			changed["redis_multi"] = cfg.RedisMulti
+		}
+		if moved.Memory != pl.Memory {
+			changed["memory"] = cfg.Memory
 		}
 		if err := editTOML(filepath.Join(dir, cfg.Name+".toml"), changed); err != nil {
 			return err
@@ -110,7 +119,7 @@ func editTOML(file string, settings map[string]any) error {
 		}
 	}
 	if err := toml.Unmarshal(text, &map[string]any{}); err != nil {
-		return fmt.Errorf("cannot change the ports in %s: write each setting on one line (%w)", file, err)
+		return fmt.Errorf("cannot change the settings in %s: write each setting on one line (%w)", file, err)
 	}
 	return os.WriteFile(file, text, 0o644)
 }
