@@ -25,8 +25,7 @@ type container struct {
 	Env  []struct {
 		Name, Value string
 		ValueFrom   struct {
-			FieldRef         struct{ FieldPath string }
-			ResourceFieldRef struct{ Resource, Divisor string }
+			FieldRef struct{ FieldPath string }
 		}
 	}
 }
@@ -46,7 +45,7 @@ func (c *chartPods) run(ctx context.Context, i int, of container) result {
 	name := "manykv-" + strconv.Itoa(i)
 	kubernetes := map[string]string{
 		"metadata.name": name, "metadata.namespace": kubetest.Namespace, "status.podIP": loopback,
-		"metadata.labels['topology.kubernetes.io/zone']": "zone-" + strconv.Itoa(i), "limits.memory/1Mi": "1024",
+		"metadata.labels['topology.kubernetes.io/zone']": "zone-" + strconv.Itoa(i),
 	}
 	here := strings.NewReplacer(
 		"manykv-headless:7400", strings.Join([]string{c.at(0), c.at(1), c.at(2)}, ","), "manykv."+kubetest.Namespace+".svc:7400", c.at(i),
@@ -58,7 +57,7 @@ func (c *chartPods) run(ctx context.Context, i int, of container) result {
 	for _, e := range of.Env {
 		value := strings.NewReplacer(expand...).Replace(e.Value)
 		if from := e.ValueFrom; value == "" {
-			value = kubernetes[from.FieldRef.FieldPath+from.ResourceFieldRef.Resource+strings.TrimSuffix("/"+from.ResourceFieldRef.Divisor, "/")]
+			value = kubernetes[from.FieldRef.FieldPath]
 		}
 		if value == "" {
 			c.t.Errorf("%s is empty", e.Name)
@@ -68,9 +67,6 @@ func (c *chartPods) run(ctx context.Context, i int, of container) result {
 		}
 		expand = append(expand, "$("+e.Name+")", value)
 		environment[e.Name] = here.Replace(value)
-	}
-	if limit, ok := environment["GOMEMLIMIT"]; ok && limit != "1024000000" {
-		c.t.Errorf("GOMEMLIMIT is %s with a limit of 1 GiB", limit)
 	}
 	p, stdout, stderr := newProgram("")
 	p.account = c.api.Account

@@ -385,11 +385,6 @@ spec:
               value: /certs/$(POD_NAME).key
             - name: MANYKV_GOSSIP_KEY_FILE
               value: /certs/gossip.key
-            # A million bytes for each MiB of the limit, which is 95 % of it.
-            - name: MEMORY_MIB
-              valueFrom: { resourceFieldRef: { resource: limits.memory, divisor: 1Mi } }
-            - name: GOMEMLIMIT
-              value: $(MEMORY_MIB)000000
           ports:
             - name: manykv
               containerPort: 7400 # also UDP, which needs no named port

@@ -28,7 +28,8 @@ var given = []struct{ name, values, has, hasNot string }{
 		has: "name: MANYKV_JOURNAL_BYTES\n              value: \"1073741824\""},
 	{name: "an environment of one's own", values: "extraEnv: [{name: GOMEMLIMIT, value: 800MiB}, {name: MANYKV_ZONE, valueFrom: {configMapKeyRef: {name: place, key: zone}}}]",
 		has: "value: 800MiB", hasNot: "MEMORY_MIB"},
-	{name: "no limits", values: "resources: {limits: null}", hasNot: "GOMEMLIMIT"},
+	{name: "nodes follow their container's limit", values: "resources: {limits: {memory: 4Gi}}", hasNot: "GOMEMLIMIT"},
+	{name: "no limits", values: "resources: {limits: null}\nsettings: {memory: 2GiB}", has: "name: MANYKV_MEMORY\n              value: \"2GiB\""},
 	{name: "volumes", values: "persistence: {size: 1Ti, storageClass: fast, annotations: {a: b}}", has: "storageClassName: fast"},
 	{name: "a zone", values: "zone: eu-1a\nautoReplace: true", has: "MANYKV_AUTO_REPLACE", hasNot: "topology.kubernetes.io/zone']"},
 	{name: "places", values: `nodeSelector: {disk: ssd}

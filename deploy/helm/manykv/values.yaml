@@ -51,7 +51,7 @@ persistence:
   storageClass: ""
   annotations: {}
 
-# Keep a memory limit, from which GOMEMLIMIT is derived. Where memory is overcommitted, set the request to the limit.
+# Keep a memory limit: a node sizes its caches from it, and fills it as data arrives. In production, set the request to the limit.
 resources: {requests: {cpu: 250m, memory: 512Mi}, limits: {memory: 1Gi}}
 
 # Zone of all pods; empty: each pod's label topology.kubernetes.io/zone.

@@ -73,7 +73,7 @@ capabilities:
   drop: [ALL]
 {{- end }}
 
-{{/* Environment of a container with these resources and extraEnv: Go's memory limit. */}}
+{{/* Environment of a container with these resources and extraEnv: Go's memory limit. Nodes set their own. */}}
 {{- define "manykv.memory" -}}
 {{- $own := list }}
 {{- range .extraEnv }}{{ $own = append $own .name }}{{ end }}

@@ -134,9 +134,6 @@ spec:
             - name: MANYKV_{{ upper $key }}
               value: {{ include "manykv.text" $value | quote }}
             {{- end }}
-            {{- with include "manykv.memory" .Values }}
-            {{- . | nindent 12 }}
-            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
