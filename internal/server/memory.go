@@ -118,6 +118,16 @@ func (s *Server) limitMemory(node cluster.Config) cluster.Config {
 	return node
 }
 
+// redisCommandBytes returns the budget for Redis commands that are being received. Unless the user set
+// request_bytes, it admits a large batch, whose buffer briefly needs half as much again when it doubles.
+func (s *Server) redisCommandBytes() int64 {
+	if s.Config.RequestBytes != 0 {
+		return s.Config.RequestBytes
+	}
+	batch := int64(s.Config.limits().WithDefaults().BatchBytes)
+	return max(s.memory.RequestBytes, batch+batch/2+batch/8) // an eighth is for the list of arguments
+}
+
 func (m *memoryChoice) log(to *slog.Logger) {
 	to.Info("memory divided", "memory", inMiB(m.memory), "source", m.source, "value_cache_bytes", inMiB(m.ValueCacheBytes),
 		"cache_bytes", inMiB(m.CacheBytes), "write_buffer_bytes", inMiB(m.WriteBufferBytes), "event_bytes", inMiB(m.EventBytes),
