@@ -128,6 +128,12 @@ RESTARTS ?= 50
 test-restarts: build ## restart pods RESTARTS (50) times under load, upgrade them, renew certificates: no call is slow (9 minutes; root, TUN, nft)
 	go test ./jepsen/pods -vet=off -run '^(TestRestarts|TestUpgrade|TestRotation)$$' -count=1 -v -timeout 60m -args -pods "$(CURDIR)/bin/manykv" -restarts $(RESTARTS) -upgrade -limits
 
+.PHONY: test-memory
+MEMORY_PAIRS ?= 2000000
+MEMORY_TIME  ?= 1m
+test-memory: ## overload a node that has 1 GiB, and check its peak memory (3 minutes; Linux)
+	env -u GOGC -u GOMEMLIMIT go test ./cmd/manykv -vet=off -run '^TestANodeStaysWithinItsMemory$$' -count=1 -v -timeout 30m -args -memory-pairs $(MEMORY_PAIRS) -memory-time $(MEMORY_TIME)
+
 .PHONY: test-certificates
 GENERATIONS ?= 300
 test-certificates: ## replace certificates and CAs under load, GENERATIONS (300) times (10 minutes)
