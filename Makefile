@@ -418,15 +418,15 @@ test-jco: $(JCO) ## run the conformance guests in Node.js, on correct and incorr
 	node examples/conformance/jco/run.mjs $$work
 
 .PHONY: bench-compare
-bench-compare: build ## compare manykv with etcd and Redis under the same load, and update docs/performance.md (16 minutes)
-	@if ! command -v redis-server >/dev/null; then \
-		apt-get -qq update; DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends redis-server >/dev/null; \
-		systemctl disable --now redis-server 2>/dev/null || true; \
-	fi
+bench-compare: build ## compare manykv with Kvrocks, Valkey and etcd at 5 million pairs, and update docs/performance.md (20 minutes, 24 GiB of memory)
 	cd internal/bench/etcd && CGO_ENABLED=0 go build -trimpath -o ../../../bin/etcd go.etcd.io/etcd/server/v3
 	cd internal/bench && go build -o ../../bin/bench .
-	bin/bench --into docs/performance.md $(BENCHFLAGS)
-	bin/bench --door --into docs/performance.md
+	bin/bench --etcd bin/etcd --into docs/performance.md $(BENCHFLAGS)
+
+.PHONY: bench-large
+bench-large: build ## load 50 million pairs into one node with 1 GiB of memory, read, kill it and read again (20 minutes, 30 GB of disk)
+	cd internal/bench && go build -o ../../bin/bench .
+	bin/bench --large $(BENCHFLAGS)
 
 .PHONY: bench-redis
 bench-redis: build ## compare the Redis port with Redis, and update docs/performance.md (6 minutes)

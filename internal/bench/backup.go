@@ -44,7 +44,7 @@ func runBackups(ctx context.Context, o *options, about *report) error {
 			rows = append(rows, &backupRow{keys: keys, rate: rate})
 		}
 	}
-	err := serve(ctx, o, "manykv", func(s *running, nodes *processes) error {
+	err := serve(ctx, o, func(s *running, nodes *processes) error {
 		about.Versions = []string{s.version}
 		b := &backupBench{options: o, nodes: nodes, store: s.store}
 		err := b.measure(ctx, rows)

@@ -41,7 +41,7 @@ func runImport(ctx context.Context, o *options, about *report) (err error) {
 	}
 	imports, restores := &bulkRow{name: "import"}, &bulkRow{name: "restore"}
 	for round := range o.rounds {
-		err := serve(ctx, o, "manykv", func(s *running, nodes *processes) error {
+		err := serve(ctx, o, func(s *running, nodes *processes) error {
 			about.Versions = []string{s.version}
 			err := b.measure(ctx, nodes, imports, "pairs", b.file, "--create")
 			if err == nil && round == 0 {
@@ -52,7 +52,7 @@ func runImport(ctx context.Context, o *options, about *report) (err error) {
 		if err != nil {
 			return err
 		}
-		if err := serve(ctx, o, "manykv", func(_ *running, nodes *processes) error {
+		if err := serve(ctx, o, func(_ *running, nodes *processes) error {
 			return b.measure(ctx, nodes, restores, b.backup, "--bucket", "pairs")
 		}); err != nil {
 			return err

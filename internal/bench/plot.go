@@ -11,7 +11,7 @@ const (
 	plotWidth  = 860
 	barHeight  = 13
 	rowGap     = 12
-	labelWidth = 150
+	labelWidth = 220
 	figureRoom = 110
 	headHeight = 34
 )
@@ -30,7 +30,7 @@ func plot(r *report) string {
 	for i, name := range names {
 		x := labelWidth + 100*i
 		fmt.Fprintf(&b, `<rect x="%d" y="8" width="12" height="12" fill="%s"/><text x="%d" y="18">%s</text>`+"\n",
-			x, colours[i%len(colours)], x+17, html.EscapeString(name))
+			x, colours[i%len(colours)], x+17, html.EscapeString(title(name)))
 	}
 	for i, at := range rows {
 		top := headHeight + i*rowHeight

@@ -7,17 +7,20 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
-	startTime = time.Minute
-	stopTime  = 15 * time.Second
+	startTime = 2 * time.Minute // a store may load gigabytes when it starts
+	stopTime  = time.Minute
 	askEvery  = 50 * time.Millisecond
 )
 
-// processes are the nodes of a store, in a folder that is removed afterwards.
+// processes are the nodes of a store, with their directory.
 type processes struct {
 	dir  string
 	all  []*exec.Cmd
@@ -34,7 +37,7 @@ func (p *processes) run(name string, args ...string) error {
 	if name, err = filepath.Abs(name); err != nil { // it runs in another folder
 		return err
 	}
-	file := filepath.Join(p.dir, fmt.Sprintf("%d.log", len(p.all)))
+	file := filepath.Join(p.dir, fmt.Sprintf("%d.log", len(p.logs)))
 	log, err := os.Create(file)
 	if err != nil {
 		return err
@@ -67,7 +70,42 @@ func (p *processes) stop() error {
 		}
 		errs = append(errs, err)
 	}
+	p.all = nil
 	return errors.Join(errs...)
+}
+
+// kill kills the i-th process and waits until it has ended.
+func (p *processes) kill(i int) error {
+	if err := p.all[i].Process.Kill(); err != nil {
+		return err
+	}
+	_ = p.all[i].Wait() // it reports the signal
+	p.all = slices.Delete(p.all, i, i+1)
+	return nil
+}
+
+// pids returns the process IDs. Each is also the ID of a process group.
+func (p *processes) pids() (pids []int) {
+	for _, cmd := range p.all {
+		pids = append(pids, cmd.Process.Pid)
+	}
+	return pids
+}
+
+// await calls ready until it returns nil, or until a process exits.
+func (p *processes) await(ctx context.Context, ready func(context.Context) error) error {
+	ctx, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	return await(ctx, func(ctx context.Context) error {
+		for _, cmd := range p.all {
+			var info unix.Siginfo // stays zero while the process runs
+			if unix.Waitid(unix.P_PID, cmd.Process.Pid, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) == nil && info.Signo != 0 {
+				giveUp()
+				return fmt.Errorf("%s has exited", cmd)
+			}
+		}
+		return ready(ctx)
+	})
 }
 
 // logTails returns the last part of each log.

@@ -97,7 +97,7 @@ func runRedisPort(ctx context.Context, o *options, about *report) (err error) {
 	if err != nil {
 		return fmt.Errorf("%w; %s", err, p.logTails())
 	}
-	primary, err := startRedis(ctx, p, o)
+	primary, err := startRedis(ctx, p, o.redis, nodes)
 	if err != nil {
 		return fmt.Errorf("%w; %s", err, p.logTails())
 	}
@@ -244,7 +244,7 @@ func (r *portRow) benchmark(ctx context.Context, o *options, port, requests int)
 func compareWithWait(ctx context.Context, o *options, primary benchload.Store, port int) (string, error) {
 	c := redis.NewClient(&redis.Options{Addr: fmt.Sprintf("127.0.0.1:%d", port), PoolSize: 2 * benchmarkClients, ReadTimeout: callTimeout, WriteTimeout: callTimeout})
 	defer func() { _ = c.Close() }() // no calls are in progress
-	stores := map[string]benchload.Store{redisWait: primary, manykvPort: portStore{redisStore{c}}}
+	stores := map[string]benchload.Store{redisWait: primary, manykvPort: redisStore{c: c}}
 	names := []string{redisWait, manykvPort}
 	var b strings.Builder
 	fmt.Fprintf(&b, "| writes by go-redis | %s | %s | ÷ |\n|---|--:|--:|--:|\n", redisWait, manykvPort)
@@ -275,17 +275,6 @@ func compareWithWait(ctx context.Context, o *options, primary benchload.Store, p
 		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", row.name, thousands(median(speed[redisWait])), thousands(median(speed[manykvPort])), ratioOf(speed[manykvPort], speed[redisWait]))
 	}
 	return b.String(), nil
-}
-
-// portStore is manykv through its port for Redis clients. It needs no WAIT.
-type portStore struct{ redisStore }
-
-func (s portStore) SetMany(ctx context.Context, pairs []kv.Pair) error {
-	args := make([]any, 0, 2*len(pairs))
-	for i := range pairs {
-		args = append(args, pairs[i].Key, pairs[i].Value)
-	}
-	return s.c.MSet(ctx, args...).Err()
 }
 
 func portTable(rows []*portRow) string {

@@ -5,14 +5,14 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
+
+	"github.com/manykv/manykv/internal/benchload"
+	"github.com/manykv/manykv/kv"
 )
 
 // settleTime is how long to wait before new nodes count as idle: with 64 shards, their CPU usage
@@ -22,7 +22,7 @@ const settleTime = 10 * time.Second
 // shardOps are measured with shardCallers each.
 var shardOps = list{"set-many", "get-many"}
 
-const shardCallers = "16"
+const shardCallers = 16
 
 // shardRun holds the measurements of a cluster in one round.
 type shardRun struct {
@@ -42,15 +42,15 @@ func runShards(ctx context.Context, o *options, about *report) error {
 		for i := range counts {
 			at := (round + i) % len(counts)
 			one := *o
-			one.callers, one.ops, one.shards = list{shardCallers}, shardOps, counts[at]
-			r, version, err := measureShards(ctx, &one, round)
+			one.shards = counts[at]
+			r, version, err := measureShards(ctx, &one)
 			if err != nil {
 				return fmt.Errorf("%d shards: %w", one.shards, err)
 			}
 			runs[at], about.Versions = append(runs[at], r), []string{version}
 		}
 	}
-	fmt.Printf("%sThree nodes: %v without calls, then %v of each operation by %s callers, batches of %d keys, random values of %d bytes, %d keys; medians of %d.\n\n%s",
+	fmt.Printf("%sThree nodes: %v without calls, then %v of each operation by %d callers, batches of %d keys, random values of %d bytes, %d keys; medians of %d.\n\n%s",
 		about.heading(), o.idle, o.duration, shardCallers, o.batch, o.value, o.keys, o.rounds, shardTable(counts, runs))
 	return nil
 }
@@ -58,7 +58,7 @@ func runShards(ctx context.Context, o *options, about *report) error {
 // shardCounts returns the numbers in --each-shards, or an error if other flags conflict with it.
 func shardCounts(o *options) (counts []int, err error) {
 	flag.Visit(func(f *flag.Flag) {
-		if slices.Contains([]string{"stores", "callers", "ops", "shards", "dir", "into"}, f.Name) {
+		if slices.Contains([]string{"stores", "callers", "rows", "shards", "dir", "into"}, f.Name) {
 			err = errors.Join(err, fmt.Errorf("--%s cannot be used with --each-shards", f.Name))
 		}
 	})
@@ -75,18 +75,29 @@ func shardCounts(o *options) (counts []int, err error) {
 	return counts, err
 }
 
-func measureShards(ctx context.Context, o *options, round int) (r shardRun, version string, err error) {
-	err = serve(ctx, o, "manykv", func(s *running, nodes *processes) error {
+func measureShards(ctx context.Context, o *options) (r shardRun, version string, err error) {
+	err = serve(ctx, o, func(s *running, nodes *processes) error {
 		version = s.version
 		if r.idle, err = idleCPU(ctx, nodes.all[0].Process.Pid, o.idle); err != nil {
 			return err
 		}
 		fmt.Fprintf(os.Stderr, "%d shards: idle nodes take %.1f %% of a core\n", o.shards, r.idle)
-		cells, err := measureCallers(ctx, o, "manykv", round, s, nodes)
-		for i := range cells {
-			r.speed = append(r.speed, cells[i].KeysPerSec)
+		l := &benchload.Load{Store: s.store, Batch: o.batch, ValueSize: o.value, Keys: o.keys, Callers: shardCallers, Duration: o.duration, Timeout: callTimeout}
+		if err := l.Check(kv.Limits{}.WithDefaults()); err != nil {
+			return err
 		}
-		return err
+		if err := l.Fill(ctx, new(benchload.Seen)); err != nil {
+			return fmt.Errorf("fill: %w; %s", err, nodes.logTails())
+		}
+		for _, op := range shardOps {
+			got := l.Measure(ctx, op, new(benchload.Seen))
+			if got.Errors > 0 {
+				return fmt.Errorf("%s: %d calls failed, the first: %s; %s", op, got.Errors, got.FirstError, nodes.logTails())
+			}
+			progress("%d shards: %s: %s", o.shards, op, summary(got))
+			r.speed = append(r.speed, got.KeysPerSec)
+		}
+		return context.Cause(ctx)
 	})
 	return r, version, err
 }
@@ -158,36 +169,9 @@ func pause(ctx context.Context, d time.Duration) error {
 
 // childrenCPU returns the CPU time that the children of a process have used so far.
 func childrenCPU(parent int) (time.Duration, error) {
-	const tick = 10 * time.Millisecond   // the unit of these fields, whatever the kernel's own clock
-	const ppid, utime, stime = 1, 11, 12 // fields after the name, see proc_pid_stat(5)
-	files, err := filepath.Glob("/proc/[0-9]*/stat")
-	if err != nil {
-		return 0, err
+	total, found, err := cpuTime(statParent, parent)
+	if err == nil && found != nodes {
+		err = fmt.Errorf("process %d has %d children, want %d nodes", parent, found, nodes)
 	}
-	found, ticks := 0, 0
-	for _, file := range files {
-		text, err := os.ReadFile(file)
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
-			continue // it has ended
-		}
-		if err != nil {
-			return 0, err
-		}
-		fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:])) // a name may have spaces
-		if fields[ppid] != strconv.Itoa(parent) {
-			continue
-		}
-		found++
-		for _, field := range []int{utime, stime} {
-			n, err := strconv.Atoi(fields[field])
-			if err != nil {
-				return 0, fmt.Errorf("%s: %w", file, err)
-			}
-			ticks += n
-		}
-	}
-	if found != nodes {
-		return 0, fmt.Errorf("process %d has %d children, want %d nodes", parent, found, nodes)
-	}
-	return time.Duration(ticks) * tick, nil
+	return total, err
 }

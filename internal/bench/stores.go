@@ -4,18 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
+	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 	etcd "go.etcd.io/etcd/client/v3"
 
-	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/benchload"
 	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/kv"
@@ -26,54 +25,29 @@ type running struct {
 	store   benchload.Store
 	version string
 	close   func() error // of the client
+	urls    []string     // the HTTP addresses of manykv's nodes, if startServers has started them
 }
-
-var stores = map[string]func(context.Context, *processes, *options) (*running, error){
-	"manykv": startManykv,
-	"etcd":   startEtcd,
-	"redis":  startRedis,
-}
-
-func storeNames() []string { return slices.Sorted(maps.Keys(stores)) }
 
 const nodes = 3
 
-// startManykv starts `manykv up` with its defaults.
-func startManykv(ctx context.Context, p *processes, o *options) (*running, error) {
-	dir := filepath.Join(p.dir, "manykv")
-	if err := p.run(o.manykv, "up", "--dir", dir, "--shards", fmt.Sprint(o.shards)); err != nil {
-		return nil, err
+// lastingPorts returns the first of count free ports, and the same one at each later start in dir.
+func lastingPorts(dir string, count int) (int, error) {
+	file := filepath.Join(dir, "port")
+	if text, err := os.ReadFile(file); err == nil {
+		return strconv.Atoi(string(text))
 	}
-	var c *client.Client
-	var b *client.Bucket
-	err := await(ctx, func(ctx context.Context) error {
-		cfg, err := client.LoadConfig(filepath.Join(dir, "client.toml"))
-		if err != nil {
-			return err
-		}
-		cfg.Timeout = callTimeout
-		if c == nil {
-			if c, err = client.Open(ctx, cfg); err != nil {
-				return err
-			}
-		}
-		if err := c.CreateBucket(ctx, "bench"); err != nil && !errors.Is(err, kv.ErrExists) {
-			return err
-		}
-		b, err = c.Bucket(ctx, "bench")
-		return err
-	})
+	first, err := freeport.Row(count)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
-	return &running{b, "manykv " + strings.TrimPrefix(output(ctx, o.manykv, "version"), "manykv "), c.Close}, nil
+	return first, os.WriteFile(file, []byte(strconv.Itoa(first)), 0o644)
 }
 
 // startEtcd starts three members with etcd's defaults, except for a larger quota, for the revisions
 // that the load creates.
 func startEtcd(ctx context.Context, p *processes, o *options) (*running, error) {
 	const quota = 8 << 30
-	first, err := freeport.Row(2 * nodes)
+	first, err := lastingPorts(p.dir, 2*nodes) // members store each other's addresses
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +69,7 @@ func startEtcd(ctx context.Context, p *processes, o *options) (*running, error) 
 	if err != nil {
 		return nil, err
 	}
-	if err := await(ctx, func(ctx context.Context) error {
+	if err := p.await(ctx, func(ctx context.Context) error {
 		attempt, done := context.WithTimeout(ctx, time.Second)
 		defer done()
 		_, err := c.Put(attempt, "ready", "")
@@ -107,7 +81,7 @@ func startEtcd(ctx context.Context, p *processes, o *options) (*running, error) 
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	return &running{etcdStore{c}, "etcd " + member.Version, c.Close}, nil
+	return &running{store: etcdStore{c}, version: "etcd " + member.Version, close: c.Close}, nil
 }
 
 type etcdStore struct{ c *etcd.Client }
@@ -170,46 +144,74 @@ func (s etcdStore) DeleteMany(ctx context.Context, keys []string) error {
 	return err
 }
 
-// startRedis starts a primary and two replicas that sync every command.
-func startRedis(ctx context.Context, p *processes, o *options) (*running, error) {
-	first, err := freeport.Row(nodes)
+// startRedis starts count servers of Redis or Valkey that sync every command: a primary and its replicas.
+func startRedis(ctx context.Context, p *processes, program string, count int) (*running, error) {
+	first, err := freeport.Row(count)
 	if err != nil {
 		return nil, err
 	}
-	for i := range nodes {
+	for i := range count {
 		dir := filepath.Join(p.dir, fmt.Sprintf("r%d", i))
-		if err := os.Mkdir(dir, 0o755); err != nil {
+		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return nil, err
 		}
 		args := []string{"--port", fmt.Sprint(first + i), "--bind", "127.0.0.1", "--dir", dir, "--appendonly", "yes", "--appendfsync", "always", "--save", ""}
 		if i > 0 {
 			args = append(args, "--replicaof", "127.0.0.1", fmt.Sprint(first))
 		}
-		if err := p.run(o.redis, args...); err != nil {
+		if err := p.run(program, args...); err != nil {
 			return nil, err
 		}
 	}
-	c := redis.NewClient(&redis.Options{Addr: fmt.Sprintf("127.0.0.1:%d", first), PoolSize: 1 << 7, ReadTimeout: callTimeout, WriteTimeout: callTimeout})
-	if err := await(ctx, func(ctx context.Context) error {
-		if err := c.Set(ctx, "ready", "", 0).Err(); err != nil {
+	return connectRedis(ctx, p, program, first, count-1)
+}
+
+// startKvrocks starts a Kvrocks server that syncs every write.
+func startKvrocks(ctx context.Context, p *processes, program string, smallCaches bool) (*running, error) {
+	port, err := freeport.Row(1)
+	if err != nil {
+		return nil, err
+	}
+	args := []string{"--port", fmt.Sprint(port), "--bind", "127.0.0.1", "--dir", filepath.Join(p.dir, "kvrocks"), "--log-dir", "stdout", "--rocksdb.write_options.sync", "yes"}
+	if smallCaches {
+		args = append(args, "--rocksdb.block_cache_size", "128") // MiB
+	}
+	if err := p.run(program, args...); err != nil {
+		return nil, err
+	}
+	return connectRedis(ctx, p, program, port, 0)
+}
+
+// connectRedis connects to a server of the Redis protocol, and waits until a write reaches all its replicas.
+func connectRedis(ctx context.Context, p *processes, program string, port, replicas int) (*running, error) {
+	addr := fmt.Sprintf("127.0.0.1:%d", port)
+	c := redis.NewClient(&redis.Options{Addr: addr, PoolSize: 1 << 7, ReadTimeout: callTimeout, WriteTimeout: callTimeout})
+	if err := p.await(ctx, func(ctx context.Context) error {
+		probe, err := net.Dial("tcp", addr) // the client would log each refused connection
+		if err != nil {
 			return err
 		}
-		if got, err := c.Wait(ctx, nodes-1, time.Second).Result(); err != nil || got < nodes-1 {
-			return fmt.Errorf("%d replicas have the first write, want %d: %w", got, nodes-1, err)
+		if err := errors.Join(probe.Close(), c.Set(ctx, "ready", "", 0).Err()); err != nil || replicas == 0 {
+			return err
+		}
+		if got, err := c.Wait(ctx, replicas, time.Second).Result(); err != nil || got < int64(replicas) {
+			return fmt.Errorf("%d replicas have the first write, want %d: %w", got, replicas, err)
 		}
 		return nil
 	}); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	version, err := exec.CommandContext(ctx, o.redis, "--version").Output()
-	if err != nil {
-		return nil, errors.Join(err, c.Close())
+	version := output(ctx, program, "--version")
+	if words := strings.Fields(version); len(words) > 2 { // "Valkey server v=9.1.0 …", "kvrocks version 2.14.0 …"
+		version = title(words[0]) + " " + strings.TrimPrefix(words[2], "v=")
 	}
-	words := strings.Fields(string(version))
-	return &running{redisStore{c}, "Redis " + strings.TrimPrefix(words[2], "v="), c.Close}, nil
+	return &running{store: redisStore{c, replicas > 0}, version: version, close: c.Close}, nil
 }
 
-type redisStore struct{ c *redis.Client }
+type redisStore struct {
+	c    *redis.Client
+	wait bool // set if writes wait for a replica
+}
 
 func (s redisStore) GetMany(ctx context.Context, keys []string) ([]*kv.Pair, error) {
 	got, err := s.c.MGet(ctx, keys...).Result()
@@ -230,18 +232,22 @@ func (s redisStore) SetMany(ctx context.Context, pairs []kv.Pair) error {
 	for i := range pairs {
 		args = append(args, pairs[i].Key, pairs[i].Value)
 	}
-	return s.replicated(ctx, func(p redis.Pipeliner) { p.MSet(ctx, args...) })
+	return s.write(ctx, func(p redis.Pipeliner) { p.MSet(ctx, args...) })
 }
 
 func (s redisStore) DeleteMany(ctx context.Context, keys []string) error {
-	return s.replicated(ctx, func(p redis.Pipeliner) { p.Del(ctx, keys...) })
+	return s.write(ctx, func(p redis.Pipeliner) { p.Del(ctx, keys...) })
 }
 
-// replicated sends a command and WAIT 1 in one pipeline: WAIT applies to the writes of its own
-// connection.
-func (s redisStore) replicated(ctx context.Context, command func(redis.Pipeliner)) error {
+// write sends a command. WAIT 1 follows in the same pipeline, because it applies to the writes of
+// its own connection.
+func (s redisStore) write(ctx context.Context, command func(redis.Pipeliner)) error {
 	pipe := s.c.Pipeline()
 	command(pipe)
+	if !s.wait {
+		_, err := pipe.Exec(ctx)
+		return err
+	}
 	replicas := redis.NewIntCmd(ctx, "wait", 1, 0)
 	_ = pipe.Process(ctx, replicas) // Exec returns its error
 	if _, err := pipe.Exec(ctx); err != nil {

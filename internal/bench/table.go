@@ -4,7 +4,92 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/manykv/manykv/internal/benchload"
 )
+
+// figure is a row of the table of single nodes.
+type figure struct {
+	Label  string             `json:"label"`
+	Values map[string]float64 `json:"values"` // by store
+}
+
+func (r *report) setFigure(label, store string, value float64) {
+	at := slices.IndexFunc(r.Figures, func(f figure) bool { return f.Label == label })
+	if at < 0 {
+		at, r.Figures = len(r.Figures), append(r.Figures, figure{label, make(map[string]float64)})
+	}
+	r.Figures[at].Values[store] = value
+}
+
+// addCell prints a result of three nodes and adds it to the report.
+func (r *report) addCell(store string, callers, round int, got benchload.Result) {
+	progress("%-7s %s, %d callers: %s", store, got.Op, callers, summary(got))
+	r.Cells = append(r.Cells, measurement{Store: store, Callers: callers, Round: round, Result: got})
+}
+
+func (r *report) addVersion(version string) { r.Versions = appendNew(r.Versions, version) }
+
+// note adds a sentence to the caption.
+func (r *report) note(sentence string) { r.Notes = appendNew(r.Notes, sentence) }
+
+func appendNew(all []string, one string) []string {
+	if slices.Contains(all, one) {
+		return all
+	}
+	return append(all, one)
+}
+
+func summary(r benchload.Result) string {
+	return fmt.Sprintf("%s keys/s, p50 %.2f ms, p99 %.2f ms", thousands(r.KeysPerSec), r.P50, r.P99)
+}
+
+// title returns the name of a store as its makers write it.
+func title(store string) string {
+	if store == "manykv" || store == "etcd" {
+		return store
+	}
+	return strings.ToUpper(store[:1]) + store[1:]
+}
+
+// caption describes a comparison.
+func (r *report) caption() string {
+	return fmt.Sprintf("%s%s keys of %d bytes, random values of %d bytes, batches of %d keys. Reads are medians of %d measurements of %g s. "+
+		"Batches of writes run once for %g s; deletions, and all writes to Valkey or Redis, for a third of that.\n%s\n\n",
+		r.heading(), thousands(float64(r.KeySpace)), keySize, r.ValueSize, r.Batch, r.Rounds, r.Seconds, r.WriteSeconds, strings.Join(r.Notes, " "))
+}
+
+// oneNodeTable returns the comparison of single nodes as Markdown.
+func oneNodeTable(r *report) string {
+	names := slices.DeleteFunc(slices.Clone(allStores), func(name string) bool {
+		return !slices.ContainsFunc(r.Figures, func(f figure) bool { _, has := f.Values[name]; return has })
+	})
+	others := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "manykv" })
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s| one node, %d callers |", r.caption(), oneNodeCallers)
+	for _, name := range names {
+		fmt.Fprintf(&b, " %s |", title(name))
+	}
+	for _, name := range others {
+		fmt.Fprintf(&b, " ÷ %s |", title(name))
+	}
+	fmt.Fprintf(&b, "\n|---|%s\n", strings.Repeat("--:|", len(names)+len(others)))
+	for _, f := range r.Figures {
+		fmt.Fprintf(&b, "| %s |", f.Label)
+		for _, name := range names {
+			if value, measured := f.Values[name]; measured {
+				fmt.Fprintf(&b, " %s |", number(value))
+			} else {
+				b.WriteString(" - |")
+			}
+		}
+		for _, name := range others {
+			fmt.Fprintf(&b, " %s |", quotient(f.Values["manykv"], f.Values[name]))
+		}
+		b.WriteByte('\n')
+	}
+	return b.String()
+}
 
 // row is an operation and a number of callers, for which stores are compared.
 type row struct {
@@ -52,23 +137,21 @@ func (r *report) cell(store string, at row) (measurement, bool) {
 	return all[len(all)/2], true
 }
 
-// table returns the report as Markdown.
+// table returns the comparison of three nodes as Markdown.
 func table(r *report) string {
 	var b strings.Builder
 	names := r.stores()
-	b.WriteString(r.heading())
-	fmt.Fprintf(&b, "Batches of %d keys, random values of %d bytes, %d keys; each cell is the median of %d measurements of %g s.\n\n",
-		r.Batch, r.ValueSize, r.KeySpace, r.Rounds, r.Seconds)
+	b.WriteString(r.caption())
 	fmt.Fprint(&b, "| | callers |")
 	for _, name := range names {
-		fmt.Fprintf(&b, " %s keys/s |", name)
+		fmt.Fprintf(&b, " %s keys/s |", title(name))
 	}
 	for _, name := range names {
-		fmt.Fprintf(&b, " %s p50 / p99 ms |", name)
+		fmt.Fprintf(&b, " %s p50 / p99 ms |", title(name))
 	}
 	others := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "manykv" })
 	for _, name := range others {
-		fmt.Fprintf(&b, " ÷ %s |", name)
+		fmt.Fprintf(&b, " ÷ %s |", title(name))
 	}
 	fmt.Fprintf(&b, "\n|---|--:|%s\n", strings.Repeat("--:|", 2*len(names)+len(others)))
 	for _, at := range r.rows() {
@@ -103,12 +186,25 @@ func (r *report) heading() string {
 
 // ratio returns the ratio of manykv's keys per second to those of another store.
 func (r *report) ratio(at row, other string) string {
-	mine, ok := r.cell("manykv", at)
-	theirs, also := r.cell(other, at)
-	if !ok || !also || theirs.KeysPerSec == 0 {
+	mine, _ := r.cell("manykv", at)
+	theirs, _ := r.cell(other, at)
+	return quotient(mine.KeysPerSec, theirs.KeysPerSec)
+}
+
+// quotient formats the ratio of two results, of which 0 means not measured.
+func quotient(mine, theirs float64) string {
+	if mine == 0 || theirs == 0 {
 		return "-"
 	}
-	return fmt.Sprintf("**%.1f**", mine.KeysPerSec/theirs.KeysPerSec)
+	return fmt.Sprintf("**%.2f**", mine/theirs)
+}
+
+// number formats small numbers with two decimals, and large ones with none.
+func number(v float64) string {
+	if v < 100 {
+		return fmt.Sprintf("%.2f", v)
+	}
+	return thousands(v)
 }
 
 // thousands formats 1234567 as 1,234,567.

@@ -48,7 +48,7 @@ func watchRows() []*watchRow {
 
 func runWatch(ctx context.Context, o *options, about *report) error {
 	rows := watchRows()
-	err := serve(ctx, o, "manykv", func(s *running, nodes *processes) error {
+	err := serve(ctx, o, func(s *running, nodes *processes) error {
 		about.Versions = []string{s.version}
 		l := &benchload.Load{Store: s.store, Batch: o.batch, ValueSize: o.value, Keys: o.keys, Callers: watchCallers, Duration: o.duration, Timeout: callTimeout}
 		if err := l.Check(kv.Limits{}.WithDefaults()); err != nil {

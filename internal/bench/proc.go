@@ -1,0 +1,138 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Fields of /proc/PID/stat, counted from the one after the name; see proc_pid_stat(5).
+const statParent, statGroup, statUserTime, statSystemTime = 1, 2, 11, 12
+
+// cpuTime returns the CPU time and the number of the processes that have one of pids in a field of
+// /proc/PID/stat.
+func cpuTime(field int, pids ...int) (total time.Duration, found int, err error) {
+	const tick = 10 * time.Millisecond // the unit of the times, whatever the kernel's own clock
+	files, err := filepath.Glob("/proc/[0-9]*/stat")
+	if err != nil {
+		return 0, 0, err
+	}
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
+			continue // it has ended
+		}
+		if err != nil {
+			return 0, 0, err
+		}
+		fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:])) // a name may have spaces
+		if !slices.ContainsFunc(pids, func(pid int) bool { return fields[field] == strconv.Itoa(pid) }) {
+			continue
+		}
+		found++
+		for _, at := range []int{statUserTime, statSystemTime} {
+			ticks, err := strconv.Atoi(fields[at])
+			if err != nil {
+				return 0, 0, fmt.Errorf("%s: %w", file, err)
+			}
+			total += time.Duration(ticks) * tick
+		}
+	}
+	return total, found, nil
+}
+
+// bytes returns the sum of a figure of all processes, such as read_bytes in /proc/PID/io or VmRSS in
+// /proc/PID/status.
+func (p *processes) bytes(file, name string) (sum float64, err error) {
+	for _, pid := range p.pids() {
+		path := fmt.Sprintf("/proc/%d/%s", pid, file)
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return 0, err
+		}
+		_, line, _ := strings.Cut(string(text), "\n"+name+":")
+		line, _, _ = strings.Cut(line, "\n")
+		number, inKiB := strings.CutSuffix(strings.TrimSpace(line), " kB")
+		n, err := strconv.ParseFloat(number, 64)
+		if err != nil {
+			return 0, fmt.Errorf("%s in %s: %w", name, path, err)
+		}
+		if inKiB {
+			n *= 1 << 10
+		}
+		sum += n
+	}
+	return sum, nil
+}
+
+// A store has settled when, in quietTime, it uses less than quietCPU for each node and writes less than
+// quietBytes. Idle nodes use a few percent of a core; a compaction that waits for the disk still writes.
+const (
+	quietTime  = time.Second
+	quietCPU   = quietTime / 10
+	quietBytes = 1 << 20
+	// maxSettle bounds the wait for a store that stays busy.
+	maxSettle = time.Minute
+)
+
+// settle waits until the processes and their children have finished their background work.
+func (p *processes) settle(ctx context.Context) error {
+	var lastCPU time.Duration
+	var lastWritten float64
+	for start, first := time.Now(), true; time.Since(start) < maxSettle; first = false {
+		cpu, _, err := cpuTime(statGroup, p.pids()...)
+		if err != nil {
+			return err
+		}
+		written, err := p.bytes("io", "write_bytes")
+		if err != nil {
+			return err
+		}
+		if !first && (cpu-lastCPU).Abs() < quietCPU*time.Duration(len(p.all)) && written-lastWritten < quietBytes {
+			return nil
+		}
+		lastCPU, lastWritten = cpu, written
+		if err := pause(ctx, quietTime); err != nil {
+			return err
+		}
+	}
+	progress("the store in %s is still busy after %v and may disturb the next measurement", p.dir, maxSettle)
+	return nil
+}
+
+// eachTable calls do with each table file of Pebble or RocksDB below dir. It skips files that a
+// compaction deletes meanwhile.
+func eachTable(dir string, do func(*os.File) error) error {
+	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if ext := filepath.Ext(path); err == nil && (ext == ".sst" || ext == ".blob") {
+			var f *os.File
+			if f, err = os.Open(path); err == nil {
+				err = errors.Join(do(f), f.Close())
+			}
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
+	})
+}
+
+// cacheFile reads a file into the page cache.
+func cacheFile(f *os.File) error {
+	_, err := io.Copy(io.Discard, f)
+	return err
+}
+
+// evictFile drops a file from the page cache.
+func evictFile(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }

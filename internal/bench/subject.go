@@ -1,0 +1,197 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/manykv/manykv/internal/benchload"
+	"github.com/manykv/manykv/kv"
+)
+
+const (
+	// keySize is the size of every key in a comparison: "bench/" and eight digits.
+	keySize = 14
+	// fillCallers is the number of callers that fill a store. Many callers share syncs, which saves time.
+	fillCallers = 64
+	// filledFile exists in a store's directory while the store holds the complete data set.
+	filledFile = "filled"
+)
+
+// subject is a store under measurement, with its processes and its data set.
+type subject struct {
+	*processes
+	*running // nil while the store is stopped
+
+	o           *options
+	name        string
+	count       int  // number of nodes
+	smallCaches bool // set to start the store with 128 MiB of cache
+	load        benchload.Load
+}
+
+// openSubject starts a store, in a directory that is temporary unless --keep is set.
+func openSubject(ctx context.Context, o *options, name string, count int) (s *subject, err error) {
+	s = &subject{processes: new(processes), o: o, name: name, count: count}
+	s.load = benchload.Load{
+		Batch: o.batch, ValueSize: o.value, Keys: o.keys, KeySize: keySize, Callers: 1, Duration: o.duration, Timeout: callTimeout, DeleteOnce: true,
+	}
+	if err := s.load.Check(kv.Limits{}.WithDefaults()); err != nil {
+		return nil, err
+	}
+	if o.keep == "" {
+		s.dir, err = os.MkdirTemp("", "bench-"+name+"-")
+	} else if s.dir, err = filepath.Abs(filepath.Join(o.keep, fmt.Sprintf("%s-%dnodes-%dx%d", name, count, o.keys, o.value))); err == nil {
+		err = os.MkdirAll(s.dir, 0o755)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := s.start(ctx); err != nil {
+		return nil, errors.Join(err, s.remove())
+	}
+	return s, nil
+}
+
+// start starts the store and waits until it serves requests.
+func (s *subject) start(ctx context.Context) (err error) {
+	switch s.name {
+	case "manykv":
+		s.running, err = startServers(ctx, s.processes, s.o, s.count, s.smallCaches)
+	case "kvrocks":
+		s.running, err = startKvrocks(ctx, s.processes, s.o.kvrocks, s.smallCaches)
+	case "etcd":
+		s.running, err = startEtcd(ctx, s.processes, s.o)
+	default:
+		s.running, err = startRedis(ctx, s.processes, s.o.program(s.name), s.count)
+	}
+	if err != nil {
+		return s.failed("start", err)
+	}
+	s.load.Store = s.store
+	return nil
+}
+
+// shutDown closes the client and stops the store.
+func (s *subject) shutDown() (err error) {
+	if s.running != nil {
+		err, s.running = s.close(), nil
+	}
+	if err = errors.Join(err, s.stop()); err != nil {
+		return s.failed("stop", err)
+	}
+	return nil
+}
+
+// remove stops the store and deletes its directory, unless --keep is set.
+func (s *subject) remove() error {
+	err := s.shutDown()
+	if s.o.keep != "" {
+		return err
+	}
+	return errors.Join(err, os.RemoveAll(s.dir))
+}
+
+func (s *subject) failed(what string, err error) error {
+	return fmt.Errorf("%s: %s: %w; %s", s.name, what, err, s.logTails())
+}
+
+// dataBytes returns the size of all keys and values.
+func (s *subject) dataBytes() float64 { return float64(s.o.keys) * float64(keySize+s.o.value) }
+
+// onDisk reports whether the store reads its data from files, and not only from memory.
+func (s *subject) onDisk() bool { return s.name != "valkey" && s.name != "redis" }
+
+// fill loads the data set, unless an earlier run has kept it, and lets the store settle.
+func (s *subject) fill(ctx context.Context, callers int, seen *benchload.Seen) (loaded bool, err error) {
+	marker := filepath.Join(s.dir, filledFile)
+	if _, err := os.Stat(marker); !errors.Is(err, fs.ErrNotExist) {
+		progress("%-7s uses the data in %s", s.name, s.dir)
+		return false, errors.Join(err, s.settle(ctx))
+	}
+	start := time.Now()
+	s.load.Callers = callers
+	if err := s.load.Fill(ctx, seen); err != nil {
+		return false, s.failed("fill", err)
+	}
+	progress("%-7s loaded %d pairs of %d bytes: %.0f keys/s", s.name, s.o.keys, s.o.value, float64(s.o.keys)/time.Since(start).Seconds())
+	return true, errors.Join(os.WriteFile(marker, nil, 0o644), s.settle(ctx))
+}
+
+// measure measures one operation. Any failed call is an error.
+func (s *subject) measure(ctx context.Context, op string, callers int, d time.Duration) (benchload.Result, error) {
+	s.load.Callers, s.load.Duration = callers, d
+	r := s.load.Measure(ctx, op, new(benchload.Seen))
+	if r.Errors > 0 && ctx.Err() == nil {
+		return r, s.failed(op, fmt.Errorf("%d calls failed, the first: %s", r.Errors, r.FirstError))
+	}
+	return r, context.Cause(ctx)
+}
+
+// warmUp reads the store's tables into the page cache, reads keys to fill its own caches, and lets it settle.
+func (s *subject) warmUp(ctx context.Context, callers int, d time.Duration) error {
+	if !s.onDisk() {
+		d = min(d, time.Second) // only to open connections
+	}
+	if err := eachTable(s.dir, cacheFile); err != nil {
+		return err
+	}
+	if _, err := s.measure(ctx, "get-many", callers, d); err != nil {
+		return err
+	}
+	return s.settle(ctx)
+}
+
+// measureWrites measures an operation that writes, and lets the store settle. After delete-many,
+// restore must be called before the data set is used again.
+func (s *subject) measureWrites(ctx context.Context, op string, callers int) (benchload.Result, error) {
+	d := s.o.writeDuration
+	switch {
+	case op == "set":
+		d = s.o.duration // too few bytes to cause compactions
+	case op == "delete-many" || !s.onDisk():
+		d /= 3 // deletions are small, and a store in memory has no compactions to wait for
+	}
+	if op == "delete-many" {
+		if err := os.Remove(filepath.Join(s.dir, filledFile)); err != nil {
+			return benchload.Result{}, err
+		}
+	}
+	r, err := s.measure(ctx, op, callers, d)
+	if err != nil {
+		return r, err
+	}
+	return r, s.settle(ctx)
+}
+
+// restore writes the keys that delete-many has deleted.
+func (s *subject) restore(ctx context.Context) error {
+	s.load.Callers = fillCallers
+	if err := s.load.Restore(ctx, new(benchload.Seen)); err != nil {
+		return s.failed("restore deleted keys", err)
+	}
+	return errors.Join(os.WriteFile(filepath.Join(s.dir, filledFile), nil, 0o644), s.settle(ctx))
+}
+
+// measureRecovery reads without a pause until --recovery has passed since an event, and returns the
+// result of the last third of that time.
+func (s *subject) measureRecovery(ctx context.Context, callers int, event time.Time) (benchload.Result, error) {
+	window := s.o.recovery / 3
+	lead := s.o.recovery - window - time.Since(event)
+	if lead < 0 {
+		return benchload.Result{}, fmt.Errorf("%s took %v to serve again, want less than two thirds of --recovery %v", s.name, time.Since(event), s.o.recovery)
+	}
+	if _, err := s.measure(ctx, "get-many", callers, lead); err != nil {
+		return benchload.Result{}, err
+	}
+	return s.measure(ctx, "get-many", callers, window)
+}
+
+// recoveryWindow describes the time that measureRecovery measures.
+func (o *options) recoveryWindow() string {
+	return fmt.Sprintf("%.3g to %.3g s", (o.recovery - o.recovery/3).Seconds(), o.recovery.Seconds())
+}
