@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -24,31 +23,34 @@ type Store interface {
 	DeleteMany(ctx context.Context, keys []string) error
 }
 
-// Ops are the operations in the order of measurement: deletions last, so that reads find
-// their keys. In mixed, one call in ten is set-many, the others get-many.
+// AllOps are the operations in the order of measurement: deletions last, so that reads find their
+// keys. In mixed, one call in ten is set-many, and in half one in two; the others are get-many.
+var AllOps = []string{"set-many", "get-many", "set", "get", "mixed", "half", "delete-many"}
+
+// Ops are the operations that are measured by default.
 var Ops = []string{"set-many", "get-many", "set", "get", "mixed", "delete-many"}
 
-const mixedReads = 9 // of ten calls
+// callsPerWrite says how many calls of a mixed operation there are for each set-many.
+var callsPerWrite = map[string]int{"mixed": 10, "half": 2}
 
 // Load holds the parameters of a benchmark.
 type Load struct {
 	Store     Store
-	Batch     int           // keys in a call of set-many, get-many, mixed and delete-many
+	Batch     int           // keys in a call, except for set and get
 	ValueSize int           // bytes of a value
 	Keys      int           // size of the key space
+	KeySize   int           // bytes to which shorter keys are padded with zeros
 	Callers   int           // calls in flight
 	Duration  time.Duration // of each operation
 	Timeout   time.Duration // of one call; 0: none
-	// Try makes a call of Fill or Clean and may retry it; nil: no retries.
+	// DeleteOnce ends a measurement of delete-many early when no keys are left.
+	DeleteOnce bool
+	// Try makes a call of Fill, Restore or Clean and may retry it; nil: no retries.
 	Try func(ctx context.Context, call func(context.Context) error) error
 
-	once sync.Once
-	pool []byte // values are slices of it
+	deletions order        // the order in which delete-many takes keys
+	deleted   atomic.Int64 // how many keys delete-many has taken since the key space was complete
 }
-
-// poolBytes is the size of the random data that values are cut from: more than a store
-// compresses at a time.
-const poolBytes = 4 << 20
 
 // Check returns an error for the first parameter that is out of range.
 func (l *Load) Check(limits kv.Limits) error {
@@ -77,15 +79,12 @@ func (l *Load) Check(limits kv.Limits) error {
 // CheckOps returns an error for the first unknown operation.
 func CheckOps(ops []string) error {
 	for _, op := range ops {
-		if !slices.Contains(Ops, op) {
-			return fmt.Errorf("--ops %q, want some of %s", op, strings.Join(Ops, ","))
+		if !slices.Contains(AllOps, op) {
+			return fmt.Errorf("--ops %q, want some of %s", op, strings.Join(AllOps, ","))
 		}
 	}
 	return nil
 }
-
-// Key returns the i-th key of the key space.
-func Key(i int) string { return "bench/" + strconv.Itoa(i) }
 
 // Result holds the measurements of one operation.
 type Result struct {
@@ -109,37 +108,51 @@ type Seen struct {
 
 // Fill writes every key, in batches by several callers in parallel, and counts them.
 func (l *Load) Fill(ctx context.Context, seen *Seen) error {
-	return l.sweep(ctx, seen, func(ctx context.Context, first int, keys []string) error {
-		return l.Store.SetMany(ctx, l.pairs(keys, rand.New(rand.NewPCG(uint64(first), 1))))
-	})
+	l.deleted.Store(0)
+	return l.sweep(ctx, seen, newOrder(l.Keys, fillStep), l.Keys, l.write)
+}
+
+// Restore writes the keys that delete-many has deleted, so that the key space is complete again.
+func (l *Load) Restore(ctx context.Context, seen *Seen) error {
+	return l.sweep(ctx, seen, l.deletions, int(min(l.deleted.Swap(0), int64(l.Keys))), l.write)
 }
 
 // Clean deletes every key, in batches as Fill does.
 func (l *Load) Clean(ctx context.Context, seen *Seen) error {
-	return l.sweep(ctx, seen, func(ctx context.Context, _ int, keys []string) error { return l.Store.DeleteMany(ctx, keys) })
+	return l.sweep(ctx, seen, newOrder(l.Keys, deleteStep), l.Keys, l.Store.DeleteMany)
+}
+
+func (l *Load) write(ctx context.Context, keys []string) error {
+	return l.Store.SetMany(ctx, l.pairs(keys))
 }
 
 // Measure makes calls of one operation for Duration. Failed calls, and reads of missing
 // keys, are counted separately and not included in latencies.
 func (l *Load) Measure(ctx context.Context, op string, seen *Seen) Result {
+	if l.deleted.Load() == 0 {
+		l.deletions = newOrder(l.Keys, deleteStep)
+	}
 	each := make([]histogram, l.Callers)
 	var first atomic.Pointer[string]
 	start := time.Now()
 	var all sync.WaitGroup
 	for i := range each {
 		all.Go(func() {
-			random := rand.New(rand.NewPCG(uint64(i), 0))
+			random := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 			for time.Since(start) < l.Duration && ctx.Err() == nil {
 				begun := time.Now()
-				keys, err := l.call(ctx, op, random)
-				if err != nil {
+				keys := l.draw(op, random)
+				if len(keys) == 0 {
+					return
+				}
+				if err := l.call(ctx, op, keys, random); err != nil {
 					seen.Errors.Add(1)
 					first.CompareAndSwap(nil, new(err.Error()))
 					continue
 				}
 				each[i].add(time.Since(begun))
 				seen.Calls.Add(1)
-				seen.Keys.Add(int64(keys))
+				seen.Keys.Add(int64(len(keys)))
 			}
 		})
 	}
@@ -164,37 +177,44 @@ func (l *Load) Measure(ctx context.Context, op string, seen *Seen) Result {
 
 func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// call makes one call and returns its number of keys.
-func (l *Load) call(ctx context.Context, op string, random *rand.Rand) (keys int, err error) {
+// draw returns the keys for the next call; none if DeleteOnce ends the measurement.
+func (l *Load) draw(op string, random *rand.Rand) []string {
 	size := l.Batch
-	if op == "set" || op == "get" {
+	switch op {
+	case "set", "get":
 		size = 1
-	}
-	if op == "mixed" {
-		op = "set-many"
-		if random.IntN(mixedReads+1) < mixedReads {
-			op = "get-many"
+	case "delete-many":
+		first := l.deleted.Add(int64(size)) - int64(size)
+		if l.DeleteOnce {
+			size = int(max(0, min(int64(size), int64(l.Keys)-first)))
 		}
+		return l.keys(size, func(i int) int { return l.deletions.at(first + int64(i)) })
 	}
-	batch := make([]string, size)
-	for i := range batch {
-		batch[i] = Key(random.IntN(l.Keys))
+	return l.keys(size, func(int) int { return random.IntN(l.Keys) })
+}
+
+// call makes one call.
+func (l *Load) call(ctx context.Context, op string, keys []string, random *rand.Rand) error {
+	if calls, mixed := callsPerWrite[op]; mixed {
+		op = "get-many"
+		if random.IntN(calls) == 0 {
+			op = "set-many"
+		}
 	}
 	ctx, done := l.limited(ctx)
 	defer done()
 	switch op {
 	case "get", "get-many":
-		var got []*kv.Pair
-		got, err = l.Store.GetMany(ctx, batch)
-		if err == nil {
-			err = l.checkPairs(got, batch)
+		got, err := l.Store.GetMany(ctx, keys)
+		if err != nil {
+			return err
 		}
+		return l.checkPairs(got, keys)
 	case "delete-many":
-		err = l.Store.DeleteMany(ctx, batch)
+		return l.Store.DeleteMany(ctx, keys)
 	default:
-		err = l.Store.SetMany(ctx, l.pairs(batch, random))
+		return l.write(ctx, keys)
 	}
-	return size, err
 }
 
 func (l *Load) limited(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -210,37 +230,24 @@ func (l *Load) checkPairs(got []*kv.Pair, keys []string) error {
 		return fmt.Errorf("got %d answers to %d keys", len(got), len(keys))
 	}
 	for i, p := range got {
-		if p == nil || len(p.Value) != l.ValueSize {
-			return fmt.Errorf("key %s: got %+v, want a value of %d bytes", keys[i], p, l.ValueSize)
+		if p == nil {
+			return fmt.Errorf("key %s is missing, want a value of %d bytes", keys[i], l.ValueSize)
+		}
+		if len(p.Value) != l.ValueSize {
+			return fmt.Errorf("key %s: got a value of %d bytes, want %d", keys[i], len(p.Value), l.ValueSize)
 		}
 	}
 	return nil
 }
 
-func (l *Load) pairs(keys []string, random *rand.Rand) []kv.Pair {
-	l.once.Do(func() {
-		l.pool = make([]byte, poolBytes+l.ValueSize)
-		_, _ = rand.NewChaCha8([32]byte{}).Read(l.pool) // never fails
-	})
-	pairs := make([]kv.Pair, len(keys))
-	for i, key := range keys {
-		at := random.IntN(poolBytes)
-		pairs[i] = kv.Pair{Key: key, Value: l.pool[at : at+l.ValueSize : at+l.ValueSize]}
-	}
-	return pairs
-}
-
-// sweep calls do for all keys, in batches.
-func (l *Load) sweep(ctx context.Context, seen *Seen, do func(ctx context.Context, first int, keys []string) error) error {
+// sweep calls do for the first count keys of an order, in batches.
+func (l *Load) sweep(ctx context.Context, seen *Seen, o order, count int, do func(context.Context, []string) error) error {
 	g, going := errgroup.WithContext(ctx)
 	g.SetLimit(l.Callers)
-	for first := 0; first < l.Keys && going.Err() == nil; first += l.Batch {
+	for first := 0; first < count && going.Err() == nil; first += l.Batch {
 		g.Go(func() error {
-			keys := make([]string, min(l.Batch, l.Keys-first))
-			for i := range keys {
-				keys[i] = Key(first + i)
-			}
-			err := l.try(going, func(ctx context.Context) error { return do(ctx, first, keys) })
+			keys := l.keys(min(l.Batch, count-first), func(i int) int { return o.at(int64(first + i)) })
+			err := l.try(going, func(ctx context.Context) error { return do(ctx, keys) })
 			seen.Keys.Add(int64(len(keys)))
 			return err
 		})
