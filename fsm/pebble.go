@@ -71,7 +71,7 @@ func (s *Store) options() *pebble.Options {
 		DisableConsistencyCheck:     s.cfg.ReadOnly, // see damaged
 		DisableWAL:                  true,
 		FormatMajorVersion:          storeFormat,
-		FS:                          chunkedFS{s.fs},
+		FS:                          chunkedFS{manifestFS{s.fs}},
 		L0CompactionThreshold:       compactL0,
 		L0StopWritesThreshold:       stopL0,
 		MemTableSize:                memTableBytes,

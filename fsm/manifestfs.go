@@ -1,0 +1,30 @@
+package fsm
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// manifestFS makes the name of a new manifest durable at once. Pebble 2.1 syncs the directory only
+// after it has also created the marker that names the manifest. A power cut in between could keep the
+// marker and lose the manifest, and the store would not open (cockroachdb/pebble#5825).
+type manifestFS struct{ vfs.FS }
+
+func (fs manifestFS) Unwrap() vfs.FS { return fs.FS }
+
+func (fs manifestFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.Create(name, category)
+	if err != nil || !strings.HasPrefix(fs.PathBase(name), "MANIFEST-") {
+		return f, err
+	}
+	dir, err := fs.OpenDir(fs.PathDir(name))
+	if err == nil {
+		err = errors.Join(dir.Sync(), dir.Close())
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
