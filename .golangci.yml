@@ -632,7 +632,9 @@ linters:
           allow:
             - github.com/manykv/manykv/jepsen/failpoint$
             - github.com/manykv/manykv/jepsen/seededbug$
+            - github.com/manykv/manykv/jepsen/disk$ # for a benchmark
             - github.com/manykv/manykv/fsm$
+            - github.com/manykv/manykv/fsm/valuecache$
             - github.com/manykv/manykv/internal/group$
             - github.com/manykv/manykv/internal/signal$
             - github.com/manykv/manykv/kv$

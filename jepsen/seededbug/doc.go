@@ -66,8 +66,22 @@ const (
 	CountToldTwice     Name = "count-told-twice"
 )
 
-// Simulated describes each defect that only simulations detect.
+// Defects of the value cache. They are listed in caught_test.go too.
+const (
+	CacheIgnoresBucket Name = "cache-ignores-bucket"
+	CacheIgnoresBuffer Name = "cache-ignores-buffer"
+	CacheIgnoresEpoch  Name = "cache-ignores-epoch"
+	CacheIndexGap      Name = "cache-index-gap"
+	CacheKeepsOldValue Name = "cache-keeps-old-value"
+)
+
+// Simulated describes each defect that only simulations and unit tests detect.
 var Simulated = map[Name]string{
+	CacheIgnoresBucket: "the value cache confuses equal keys of different buckets if their hashes collide",
+	CacheIgnoresBuffer: "a reader caches a value although a newer one is in the write buffer",
+	CacheIgnoresEpoch:  "a reader caches a value although a newer one has reached the tables",
+	CacheIndexGap:      "removing a pair from the value cache hides the pairs after it in the index",
+	CacheKeepsOldValue: "the value cache keeps the old value if the new one is too large for it",
 	NumbersByShard:     "after a split, the commands of a write are numbered by shard instead of by lane",
 	NoPlaceholders:     "a shard does not get the numbers of commands without keys for it",
 	RefusalRemembered:  "a shard remembers that it refused a command with keys of another shard",

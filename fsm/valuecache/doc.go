@@ -1,0 +1,19 @@
+// Package valuecache keeps the pairs of a node's shards in memory, outside Go's heap.
+//
+// A lookup returns the row that was last written for a key, or nothing. The cache never uses more
+// memory than its size, and gives the garbage collector no work, however large it is. A pair costs
+// about 32 bytes besides its key and row.
+//
+// Writes replace cached pairs, but add pairs only while there is room, so an import evicts nothing.
+// In a full cache, a reader's pair is admitted only if it was missed recently, so reading everything once
+// evicts almost nothing either. Pairs that were read since the last pass of the eviction hand stay
+// for another round (CLOCK).
+//
+// The package knows nothing about the store. Its user decides when a row is current enough to be
+// added; see fsm/cache.go.
+//
+// A Cache divides its memory into chunks and lends them to Tables, one for each shard. A Table
+// appends entries to its newest chunk, overwrites them in place if they fit, and finds them through
+// its index. All methods are safe for concurrent use, except Close. Locks are taken in this order:
+// Cache.evicting, Table.mu, Cache.mu. Nobody holds the locks of two tables.
+package valuecache
