@@ -50,6 +50,7 @@ func (n *Node) run() {
 	n.start(n.access.Run)
 	n.control.Go(func() { n.replicas.Sweep(n.ctx) })
 	n.control.Go(func() { n.buildIndexes(n.ctx) })
+	n.control.Go(func() { n.tendCache(n.ctx) })
 	n.start(func(ctx context.Context) error { return n.controller.Run(ctx, first) })
 	tick := time.NewTicker(controlTick)
 	defer tick.Stop()

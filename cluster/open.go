@@ -193,7 +193,7 @@ func (n *Node) connect() error {
 		Receive: n.replicas.Net.Receive, Bulk: n.replicas.Net.ReceiveBulk, Lost: n.connectionLost,
 		Resolve:     func(node string) (string, bool) { return n.peers.Addr(sharding.NodeID(node)) },
 		OtherAddrs:  func(node string) []string { return n.gossip.Addrs(sharding.NodeID(node)) },
-		ConnectWait: connectWait, InflightBytes: n.cfg.RequestBytes, GossipKey: keys[0], ResetKey: n.dir.Identity().ResetKey, Logger: n.cfg.Logger,
+		ConnectWait: connectWait, InflightBytes: n.cfg.RequestBytes, Answers: &n.answers, GossipKey: keys[0], ResetKey: n.dir.Identity().ResetKey, Logger: n.cfg.Logger,
 	})
 	if err != nil {
 		return err

@@ -17,6 +17,8 @@ const (
 	benchRounds = 64 // distinct batches, so that nothing rests in a processor's cache
 )
 
+func benchKey(i int) string { return fmt.Sprintf("user:%08d", i) }
+
 // benchCommands returns set commands of benchBatch keys each, together all
 // benchKeys of them, and batches of random keys among those.
 func benchCommands() (commands [][]byte, batches [][]string) {
@@ -28,14 +30,14 @@ func benchCommands() (commands [][]byte, batches [][]string) {
 			for k := range value {
 				value[k] = byte(random.Uint32())
 			}
-			pairs[j] = kv.Pair{Key: fmt.Sprintf("user:%08d", i+j), Value: value}
+			pairs[j] = kv.Pair{Key: benchKey(i + j), Value: value}
 		}
 		commands = append(commands, kv.AppendSet(nil, kv.Origin{}, 1, pairs))
 	}
 	for range benchRounds {
 		keys := make([]string, benchBatch)
 		for j := range keys {
-			keys[j] = fmt.Sprintf("user:%08d", random.IntN(benchKeys))
+			keys[j] = benchKey(random.IntN(benchKeys))
 		}
 		batches = append(batches, keys)
 	}
@@ -109,7 +111,7 @@ func BenchmarkSweep(b *testing.B) {
 			for i := 0; i < keys; i += step {
 				pairs := make([]kv.Pair, step)
 				for j := range pairs {
-					pairs[j].Key = fmt.Sprintf("user:%08d", i+j)
+					pairs[j].Key = benchKey(i + j)
 				}
 				ttl := time.Hour + time.Hour/keys*time.Duration(i)
 				run1(b, d, kv.AppendSetFor(nil, kv.Origin{}, 1, ttl, pairs))

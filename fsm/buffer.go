@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -27,17 +28,17 @@ import (
 //
 // mu makes the buffer and Pebble one consistent state: an iterator that is opened under mu has
 // everything that is older than the buffer. While rows move, they are in moving and possibly also
-// in Pebble, which makes no difference to readers. Every change of rows, here or in Pebble, is
-// announced under mu first (Data.changing).
+// in Pebble, which makes no difference to readers. The same lock keeps the value cache
+// consistent; see cache.go.
 
 // DefaultWriteBufferBytes is the default total size of a node's write buffers: room for about
 // 120,000 pairs of 256 bytes.
 const DefaultWriteBufferBytes = 48 << 20
 
 const (
-	// mostBatchBytes is the maximum size, as a Pebble batch, of one shard's buffer. Three such
-	// batches fit into a memtable; a batch of half a memtable or more would make Pebble flush.
-	mostBatchBytes = memTableBytes / 3
+	// maxShareBytes is the maximum size of one shard's buffer. Listings, sweeps and large values wait
+	// while it moves, which takes about a third of a second at this size.
+	maxShareBytes = 128 << 20
 	// moveAt is how full, in eighths, a shard's buffer is when its rows start to move.
 	moveAt = 7
 )
@@ -50,58 +51,35 @@ type writeBuffer struct {
 	rows   *rowTable    // changed by the apply goroutine; nil if there are none
 	moving *rowTable    // on their way to Pebble and no longer changed; nil if there are none
 
+	// An iterator has the newest row of every key that is not in the buffer as long as epoch stays the
+	// same and bypassed is false.
+	epoch    uint64 // changes when rows have left the buffer or bypassed it
+	bypassed bool   // Pebble's rows are being changed without the buffer
+
 	soon atomic.Bool // a background move is about to start or in progress
 }
 
-// tables returns the existing tables, newest first. The caller holds mu.
-func (w *writeBuffer) tables() []*rowTable {
-	all := [...]*rowTable{w.rows, w.moving}
-	switch {
-	case w.rows == nil && w.moving == nil:
-		return nil
-	case w.rows == nil:
-		return all[1:]
-	case w.moving == nil:
-		return all[:1]
-	default:
-		return all[:]
-	}
-}
+// tables returns the tables, newest first; either may be nil. The caller holds mu.
+func (w *writeBuffer) tables() [2]*rowTable { return [...]*rowTable{w.rows, w.moving} }
 
-// size returns the size of the rows that are not being moved.
-func (w *writeBuffer) size() size {
-	w.mu.RLock()
-	defer w.mu.RUnlock()
-	if w.rows == nil {
-		return size{}
-	}
-	return w.rows.size()
-}
-
-// find returns a copy of a row's value, which is nil if the row is to be deleted.
-func (w *writeBuffer) find(hash uint32, key []byte) (value []byte, found bool) {
-	w.mu.RLock()
-	defer w.mu.RUnlock()
+// row returns the newest row with a key, or nil. The caller holds mu.
+func (w *writeBuffer) row(hash uint32, key []byte) bufferedRow {
 	for _, t := range w.tables() {
-		switch _, r := t.find(hash, key); {
-		case r == nil:
-		case r.state() == rowDeleted:
-			return nil, true
-		default:
-			return slices.Clone(r.value()), true
+		if t == nil {
+			continue
+		}
+		if _, r := t.find(hash, key); r != nil {
+			return r
 		}
 	}
-	return nil, false
+	return nil
 }
 
-// add writes rows into the buffer.
-func (w *writeBuffer) add(rows []batchRow) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.rows == nil {
-		w.rows = rowTables.Get().(*rowTable)
-	}
-	w.rows.putAll(rows)
+// size returns the memory of the rows that are not being moved.
+func (w *writeBuffer) size() int {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	return w.rows.size()
 }
 
 // buffered returns the memory that the buffers of all shards use.
@@ -109,7 +87,7 @@ func (s *Store) buffered() (bytes uint64) {
 	for _, d := range s.machinesOfData() {
 		d.buffer.mu.RLock()
 		for _, t := range d.buffer.tables() {
-			bytes += uint64(t.size().memory)
+			bytes += uint64(t.size())
 		}
 		d.buffer.mu.RUnlock()
 	}
@@ -123,8 +101,8 @@ func (s *Store) machinesOfData() []*Data {
 }
 
 // bufferShare returns how large the buffer of one shard may be: an equal share of the total.
-func (s *Store) bufferShare() size {
-	return size{memory: int(s.cfg.WriteBufferBytes / max(1, s.machines.Load())), batch: mostBatchBytes}
+func (s *Store) bufferShare() int {
+	return int(min(s.cfg.WriteBufferBytes/max(1, s.machines.Load()), maxShareBytes))
 }
 
 // eventShare returns how many bytes of events one shard may keep.
@@ -141,24 +119,16 @@ func (d *Data) put(b *rowBatch) error {
 	}
 	share := d.store.bufferShare()
 	buffered := b.bufferable(share)
-	// Make room before changing begins, because the value cache cannot be used until it ends.
-	if !buffered || !d.buffer.size().plus(sizeOf(b.rows)).fits(share) {
+	if !buffered || d.buffer.size()+sizeOf(b.rows) > share {
 		if err := d.drain(); err != nil {
 			return err
 		}
 	}
-	d.changing()
-	if err := d.cacheBatch(b, buffered); err != nil {
+	if buffered {
+		d.putBuffered(b)
+	} else if err := d.putDirectly(b); err != nil {
 		return err
 	}
-	if !buffered {
-		err := d.commitIndexed(b)
-		if err == nil {
-			d.events.add(b, d.rec.Index, d.store.eventShare())
-		}
-		return err
-	}
-	d.buffer.add(b.rows)
 	d.events.add(b, d.rec.Index, d.store.eventShare())
 	if d.shouldDrain() {
 		d.drainInBackground()
@@ -166,11 +136,33 @@ func (d *Data) put(b *rowBatch) error {
 	return nil
 }
 
-// shouldDrain reports whether rows should move soon.
-func (d *Data) shouldDrain() bool {
-	share := d.store.bufferShare()
-	return !d.buffer.size().fits(size{share.memory / 8 * moveAt, share.batch / 8 * moveAt})
+// putBuffered writes a batch to the buffer and the value cache in one step.
+func (d *Data) putBuffered(b *rowBatch) {
+	w := &d.buffer
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.rows == nil {
+		w.rows = rowTables.Get().(*rowTable)
+	}
+	w.rows.putAll(b.rows)
+	d.writeThrough(b, false)
 }
+
+// putDirectly writes a batch to Pebble. The buffer must be empty.
+func (d *Data) putDirectly(b *rowBatch) error {
+	d.bypass(func() { d.writeThrough(b, true) })
+	if err := errors.Join(d.commitIndexed(b), context.Cause(d.store.failed)); err != nil { // see pebbleLog
+		return err
+	}
+	d.endBypass(func() { d.writeThrough(b, false) })
+	if len(b.dropped) > 0 || b.split {
+		d.schedulePurge()
+	}
+	return nil
+}
+
+// shouldDrain reports whether rows should move soon.
+func (d *Data) shouldDrain() bool { return d.buffer.size() > d.store.bufferShare()/8*moveAt }
 
 // drainInBackground moves rows in the background. It moves the rows of one shard at a time unless another
 // shard fills up meanwhile: shards fill at the same rate, and moving needs as much memory again.
@@ -228,6 +220,7 @@ func (d *Data) drainInTurn() error {
 	}
 	w.mu.Lock()
 	w.moving = nil
+	w.epoch++
 	w.mu.Unlock()
 	d.store.moves.Add(1)
 	t.reset()
@@ -236,19 +229,48 @@ func (d *Data) drainInTurn() error {
 }
 
 func (d *Data) move(t *rowTable) error {
-	b := d.store.db.NewBatchWithSize(t.size().memory)
+	s := d.store
+	large := t.pebbleSize() >= largeBatchBytes
+	if large {
+		s.largeMove <- struct{}{}
+		defer s.endLargeMove()
+	}
+	b := s.db.NewBatchWithSize(t.size())
 	if err := d.writeIndexed(t, b); err != nil {
 		return err
+	}
+	if large {
+		s.blocks.lend()
 	}
 	failpoint.Point("fsm.drain.before")
 	if err := b.Commit(pebble.NoSync); err != nil {
 		return err
 	}
 	failpoint.Point("fsm.drain.after")
-	if err := context.Cause(d.store.failed); err != nil {
+	if err := context.Cause(s.failed); err != nil {
 		return err // the commit may have failed without an error: see pebbleLog
 	}
 	return b.Close()
+}
+
+// endLargeMove lets the next large move begin once Pebble has flushed this one. Pebble keeps a large
+// batch as it is until then, so only one at a time needs memory.
+func (s *Store) endLargeMove() {
+	var flushed <-chan struct{}
+	if s.failed.Err() == nil {
+		var err error
+		if flushed, err = s.db.AsyncFlush(); err != nil {
+			s.fatal(fmt.Errorf("flushing: %w", err))
+		}
+	}
+	s.background.Go(func() {
+		select {
+		case <-flushed:
+		case <-s.failed.Done():
+		}
+		s.blocks.reclaim()
+		<-s.largeMove
+	})
 }
 
 // drain moves the buffered rows of all shards to Pebble.

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"reflect"
@@ -40,7 +39,7 @@ func TestRowTable(t *testing.T) {
 				clear(want)
 			}
 		}
-		if least := (size{len(want) * (rowHead + bufferedRowBytes), len(want) * pebbleRowBytes}); !least.fits(table.size()) {
+		if least := len(want) * (rowHead + bufferedRowBytes); table.size() < least {
 			t.Errorf("a table of %d rows takes %v bytes, want at least %v", len(want), table.size(), least)
 		}
 		var got []string
@@ -163,6 +162,9 @@ func TestBuffersAreBounded(t *testing.T) {
 		for _, d := range all {
 			d.buffer.mu.RLock()
 			for _, table := range d.buffer.tables() {
+				if table == nil {
+					continue
+				}
 				if took := table.used + len(table.slots)*8; took > bound/shards {
 					t.Errorf("rows counted with %v bytes take %d, want at most %d", table.size(), took, bound/shards)
 				}
@@ -177,37 +179,6 @@ func TestBuffersAreBounded(t *testing.T) {
 		if got := look(t, d, 1, "k2", fmt.Sprint("k", last)); got[0] != value+"@2" || got[1] != fmt.Sprintf("%s@%d", value, last) {
 			t.Errorf("read %.20q", got)
 		}
-	}
-}
-
-// A read that would copy much from the buffer has it moved to Pebble, and reads value by value.
-func TestAReadCopiesNotMuch(t *testing.T) {
-	s := openCached(t, 1, 0)
-	d := leading(t, s, 1)
-	value := strings.Repeat("v", bufferedBytes-100)
-	apply(t, d, set(2, 1, "large", value, "small", "v", "gone", "v"), del(3, 1, "gone"))
-	keys := append([]string{"small", "gone"}, slices.Repeat([]string{"large"}, 10*maxRoom/bufferedBytes)...)
-	if pebbleHas(t, s, d, "large") {
-		t.Error("the rows were not buffered")
-	}
-	for _, where := range []string{"buffer", "Pebble"} {
-		got := look(t, d, 1, keys...)
-		want := append([]string{"v@2", "-"}, slices.Repeat([]string{value + "@2"}, len(keys)-2)...)
-		if !slices.Equal(got, want) {
-			t.Errorf("from the %s: %.40q", where, got)
-		}
-		if !pebbleHas(t, s, d, "large") {
-			t.Error("the rows were not moved")
-		}
-	}
-	apply(t, d, set(4, 1, "large", value))
-	r := d.cached(1, keys)
-	defer r.end()
-	r.hashRows(d, 1, keys)
-	d.buffer.mu.RLock()
-	defer d.buffer.mu.RUnlock()
-	if err := d.buffered(1, keys, r); !errors.Is(err, errCopyLimit) || len(r.room) > maxRoom+bufferedBytes {
-		t.Errorf("copied %d bytes, %v", len(r.room), err)
 	}
 }
 
@@ -246,8 +217,7 @@ func TestCloseWaitsForMoves(t *testing.T) {
 	}
 }
 
-// The size computed for a batch is the one that Pebble computes, so that no table makes a large
-// batch.
+// The size computed for a batch is the one that Pebble computes, so that large moves are recognised.
 func TestBatchesAreCountedAsPebbleDoes(t *testing.T) {
 	s := openMem(t)
 	table := rowTables.New().(*rowTable)
@@ -265,11 +235,35 @@ func TestBatchesAreCountedAsPebbleDoes(t *testing.T) {
 		t.Fatal(err)
 	}
 	counted := int(reflect.ValueOf(b).Elem().FieldByName("memTableSize").Uint())
-	if got := table.size().batch; got < counted || got > counted*11/10 {
+	if got := table.pebbleSize(); got < counted || got > counted*11/10 {
 		t.Errorf("a batch is counted with %d bytes, Pebble counts %d", got, counted)
 	}
-	if 2*mostBatchBytes >= memTableBytes {
-		t.Errorf("batches of %d bytes are large to Pebble", mostBatchBytes)
+}
+
+// Pebble flushes a large move by itself. Each needs memory until then, and lends it to the next.
+func TestLargeMoves(t *testing.T) {
+	fs := vfs.NewCrashableMem()
+	s := openWith(t, fs, Config{ValueCacheBytes: 1, WriteBufferBytes: 4 * largeBatchBytes})
+	defer func() { closeStore(t, s) }()
+	d := leading(t, s, 1)
+	keys, pairs := numberedPairs(largeBatchBytes/20_000+1, strings.Repeat("v", 20_000))
+	for index := uint64(2); index <= 3; index++ {
+		for some := range slices.Chunk(pairs, 200) {
+			apply(t, d, set(d.Position().Index+1, index, some...))
+		}
+		if err := d.Drain(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.largeMove <- struct{}{} // once the second one is flushed
+	if <-s.largeMove; s.blocks.release == nil {
+		t.Error("the block cache has kept the room of a large move")
+	}
+	crashed := openOn(t, fs.CrashClone(vfs.CrashCloneCfg{}))
+	defer closeStore(t, crashed)
+	after := dataOf(t, crashed, 1)
+	if got := look(t, after, 3, keys[0], keys[len(keys)-1]); after.Position() != d.Position() || slices.Contains(got, "-") {
+		t.Errorf("after a crash, the shard is at %v and has %.5q, want %v and both pairs", after.Position(), got, d.Position())
 	}
 }
 
@@ -278,7 +272,7 @@ func TestBatchesAreCountedAsPebbleDoes(t *testing.T) {
 func TestOneStateWhileRestoring(t *testing.T) {
 	s := openCached(t, 1<<20, 0)
 	d := leading(t, s, 1)
-	large := func(value string) string { return strings.Repeat(value, 1<<20/cacheSegments/segmentShare) } // not cached
+	large := func(value string) string { return strings.Repeat(value, 4<<10) } // not cached
 	var streams [][]byte
 	for i, value := range []string{"1", "2"} {
 		apply(t, d, set(uint64(2+i), 1, "a", value, "b", large(value)))

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/manykv/manykv/jepsen/failpoint"
 )
 
 // DefaultCacheBytes is the default size of a node's block cache. It is small compared with the
@@ -17,7 +19,7 @@ const DefaultCacheBytes = 64 << 20
 type Config struct {
 	Dir        string
 	CacheBytes int64 // Pebble's block cache; default 64 MiB
-	// ValueCacheBytes is the size of the separate cache of frequently read pairs; default 32 MiB.
+	// ValueCacheBytes is the size of the cache of pairs, which is outside Go's heap; default 32 MiB.
 	ValueCacheBytes int64
 	// WriteBufferBytes is the total size of the write buffers, which collect applied rows before
 	// they are written to Pebble; default 48 MiB.
@@ -50,7 +52,7 @@ type Config struct {
 // checks them.
 func (c Config) withDefaults() Config {
 	c.CacheBytes = cmp.Or(c.CacheBytes, DefaultCacheBytes)
-	c.ValueCacheBytes = cmp.Or(c.ValueCacheBytes, DefaultValueCacheBytes)
+	c.ValueCacheBytes = failpoint.CacheBytes(cmp.Or(c.ValueCacheBytes, DefaultValueCacheBytes))
 	c.WriteBufferBytes = cmp.Or(c.WriteBufferBytes, DefaultWriteBufferBytes)
 	c.EventBytes = cmp.Or(c.EventBytes, DefaultEventBytes)
 	if c.Fatal == nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -40,13 +41,14 @@ type Data struct {
 	complete   sync.Map          // bucket → indexMark, of complete indexes: Indexed must not wait for turn
 	unreviewed atomic.Bool       // BuildIndexes may have something to do
 
-	// For the value cache, see valuecache.go.
-	changes atomic.Uint64 // odd while rows change
-	era     atomic.Uint64 // values cached in an earlier era are void; changes only while changes is odd
+	cached   *valuecache.Table // see cache.go
+	unpurged atomic.Bool       // cached may have pairs that the shard no longer has
+	cold     atomic.Bool       // TendCache must warm the cache from the shard's first pair
+	warming  warming
 }
 
 func openData(s *Store, shard sharding.Shard) (*Data, error) {
-	d := &Data{machine: machine{store: s, shard: shard}}
+	d := &Data{machine: machine{store: s, shard: shard}, cached: s.values.NewTable()}
 	if err := d.load(); err != nil {
 		return nil, err
 	}
@@ -100,10 +102,10 @@ func (d *Data) load() error {
 	d.due.Store(due)
 	d.events.restart(rec.Index)
 	d.droppedIDs.Store(&dropped)
-	d.changing()
-	d.era.Add(1)
 	d.replacing.Store(false)
-	d.changed()
+	d.endBypass(d.cached.Clear)
+	d.cold.Store(true)
+	d.store.cacheDue.Raise()
 	d.reviewIndexes()
 	d.publishPosition()
 	return nil
@@ -130,7 +132,7 @@ func (d *Data) Apply(entries []Entry) []Result { return d.apply(d, entries) }
 // newBatch returns an indexed batch only if an entry needs one, because the write buffer must be
 // emptied for it, and the index costs a write for each key.
 func (d *Data) newBatch(entries []Entry) (*rowBatch, error) {
-	d.batch = rowBatch{rows: d.batch.rows[:0], entries: d.batch.entries[:0], newest: d.batch.newest}
+	d.batch = rowBatch{rows: d.batch.rows[:0], entries: d.batch.entries[:0], items: d.batch.items[:0], newest: d.batch.newest}
 	if !slices.ContainsFunc(entries, readsPebble) {
 		d.batch.Batch = d.store.db.NewBatch()
 		return &d.batch, nil
@@ -153,7 +155,6 @@ func (d *Data) finish(b *rowBatch) error {
 }
 
 func (d *Data) publish() {
-	d.changed()
 	d.due.Store(d.nextDue)
 	d.publishOrders()
 }
@@ -257,10 +258,15 @@ func (d *Data) drop(b *rowBatch, e *Entry) (Result, error) {
 // exists returns kv.ErrNoSuchStore if a bucket was dropped, or is bucket 0, which has the machine's
 // own rows.
 func (d *Data) exists(bucket uint64) error {
-	if _, dropped := slices.BinarySearch(*d.droppedIDs.Load(), bucket); dropped || bucket == 0 {
+	if d.isDropped(bucket) || bucket == 0 {
 		return noBucket(d.shard, bucket)
 	}
 	return nil
+}
+
+func (d *Data) isDropped(bucket uint64) bool {
+	_, dropped := slices.BinarySearch(*d.droppedIDs.Load(), bucket)
+	return dropped
 }
 
 // existsForReader is exists for readers, which may run while a restore replaces the rows. Then the rows

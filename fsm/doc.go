@@ -24,7 +24,7 @@
 // never a mixture. A stream is verified to its end before it is used, and cannot write outside its
 // shard. Replicas at the same position have the same Hash.
 //
-// The package uses no clock, network or randomness. It has no write-ahead log of its own, because
+// No state depends on a clock, the network or randomness. It has no write-ahead log of its own, because
 // the Raft log is one. It does not check who may read, but refuses keys that a shard does not own.
 // It remembers 65,536 clients of each shard. A further client replaces the one that was
 // silent longest. If all of them were active in the last ten minutes, the new client is refused
@@ -33,6 +33,10 @@
 // Entries that Data applies are buffered in memory (buffer.go). All buffered rows of a shard are
 // written to Pebble in one batch when there are many, or when a flush or a listing needs them
 // there.
+//
+// A Read looks for its keys in the value cache (cache.go), then in the write buffer, and then in Pebble
+// (readdisk.go). If Pebble has to wait for the disk, the keys of all its shards are read in parallel
+// (readahead.go). The store's owner calls TendCache to fill the cache in the background (warm.go).
 //
 // A store derives an index of each ordered bucket from its own pairs (index.go), as fast as its owner
 // calls BuildIndexes. Listings find the same keys with and without it.
@@ -44,7 +48,8 @@
 // them; closing the store ends those that are still open.
 //
 // Locks are taken in this order: Store.gate, view.mu or staging.mu, Store.mu, Store.drainingSoon,
-// writeBuffer.turn, writeBuffer.mu, cacheSegment.mu.
+// writeBuffer.turn, Store.largeMove, writeBuffer.mu, the value cache's locks, Data.ingesting. Nobody
+// waits for Store.diskTurns with any of them except the gate.
 //
 // # Layout
 //

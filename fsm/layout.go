@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -61,6 +62,17 @@ func appendPairKey(dst []byte, space sharding.Shard, bucket, hash uint64, key st
 	dst = appendBucketPrefix(dst, space, bucket)
 	dst = binary.BigEndian.AppendUint64(dst, hash)
 	return append(dst, key...)
+}
+
+// pairKeys builds the disk keys of pairs in a space, in a buffer that each call overwrites.
+type pairKeys struct {
+	space  sharding.Shard
+	buffer []byte
+}
+
+func (k *pairKeys) of(item valuecache.Item) []byte {
+	k.buffer = append(appendPairKey(k.buffer[:0], k.space, item.Bucket, sharding.Hash(item.Bucket, item.Key), ""), item.Key...)
+	return k.buffer
 }
 
 // putPairKey is appendPairKey for a buffer of exactly the right length.

@@ -191,7 +191,10 @@ func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		fs := vfs.NewCrashableMem()
 		// A third of it is a shard's: none, a few rows, some entries, all.
-		sizes := Config{WriteBufferBytes: rapid.SampledFrom([]int64{1, 1500, 6000, 0}).Draw(t, "write buffer")}
+		sizes := Config{
+			WriteBufferBytes: rapid.SampledFrom([]int64{1, 1500, 6000, 0}).Draw(t, "write buffer"),
+			ValueCacheBytes:  rapid.SampledFrom([]int64{1, 24 << 10, 0}).Draw(t, "value cache"),
+		}
 		s := openWith(t, fs, sizes)
 		defer func() { closeStore(t, s) }()
 		replicas := []*replica{
@@ -228,6 +231,11 @@ func TestModel(t *testing.T) {
 					t.Fatalf("flush: %v", err)
 				}
 				flushed()
+			},
+			"tend": func(t *rapid.T) {
+				if err := s.TendCache(t.Context()); err != nil {
+					t.Fatalf("tend: %v", err)
+				}
 			},
 			"restore": func(t *rapid.T) {
 				r := rapid.SampledFrom(replicas).Draw(t, "replica")

@@ -20,31 +20,39 @@ const (
 	memTableBytes = 32 << 20
 
 	// memTables is the maximum number of memtables before Apply waits for a flush: 96 MiB, which a
-	// slow disk writes in a second or two.
+	// slow disk writes in a second or two. Pebble counts a large batch too, so options adds room for one.
 	memTables = 3
 
-	// tableBlock is the size of a table's blocks. Each block written costs a system call and
-	// several hand-overs between goroutines, and each block read an index look-up, but reading one
-	// value reads the whole block. CockroachDB uses the same size.
-	tableBlock = 32 << 10
+	// tableBlock is the size of a table's blocks. A key that is not in memory costs one block, which is
+	// read, checked, and allocated on Go's heap. With 2 KiB, reads are no faster and scans are slower.
+	tableBlock = 4 << 10
 
-	// residentMemTables is the number of memtables under ordinary load: the one being written, and
-	// the one being flushed or kept for reuse. Pebble subtracts them from the size of the block
-	// cache (Cache.Reserve), which would leave a cache of 64 MiB no room for blocks, so they are
-	// added to it.
-	residentMemTables = 2
+	// indexBlock is the size of the blocks of a table's index. It is small, because the indexes of a
+	// large store don't all fit into the block cache.
+	indexBlock = 16 << 10
+
+	// flushedTableBytes and compactedTableBytes are the sizes of tables in L0 and below. The keys of a batch
+	// then share tables, which are costly to open. Larger ones would have filters that take long to read.
+	flushedTableBytes, compactedTableBytes = 32 << 20, 64 << 20
+
+	// largeBatchBytes is the size from which Pebble does not insert a batch into a memtable, but
+	// keeps it as it is and flushes it.
+	largeBatchBytes = memTableBytes / 2
 
 	// filterBits is the size of a Bloom filter per key. One in a hundred look-ups of a missing key
 	// then reads a block unnecessarily.
 	filterBits = 10
 
-	// compactL0 is the number of layers in L0, all of which a look-up may have to visit, at which a
-	// compaction starts. It is Pebble's default, with which one core keeps up.
-	compactL0 = 4
+	// layersL0 is the number of layers in L0 at which a compaction starts. It rewrites the level below,
+	// so more layers mean fewer bytes written. A read checks the filter of each, but Pebble also compacts
+	// tables that are read often.
+	layersL0 = 6
 
-	// stopL0 is the number of layers at which Apply waits: a backlog of about 600 MiB. Beyond that,
-	// reads would cost more than waiting.
-	stopL0 = 20
+	// stopL0 is the number of layers at which Apply waits. Beyond that, reads would cost more than waiting.
+	stopL0 = 24
+
+	// maxLayerBytes is the largest layer that the write buffers of a few shards produce.
+	maxLayerBytes = 2 * maxShareBytes
 
 	// maxCompactions leaves some of a two-core machine to applying and serving: one compaction
 	// runs, and a second one only when Pebble falls behind.
@@ -66,30 +74,35 @@ const (
 
 func (s *Store) options() *pebble.Options {
 	o := &pebble.Options{
-		CacheSize:                   s.cfg.CacheBytes + residentMemTables*memTableBytes,
+		Cache:                       s.blocks.Cache,
 		ReadOnly:                    s.cfg.ReadOnly,
 		DisableConsistencyCheck:     s.cfg.ReadOnly, // see damaged
 		DisableWAL:                  true,
 		FormatMajorVersion:          storeFormat,
-		FS:                          chunkedFS{manifestFS{s.fs}},
-		L0CompactionThreshold:       compactL0,
+		FS:                          chunkedFS{manifestFS{timedFS{s.fs, &s.disk}}},
+		L0CompactionThreshold:       2 * layersL0,                                                              // Pebble compacts at half of it
+		LBaseMaxBytes:               layersL0 * min(max(s.cfg.WriteBufferBytes, memTableBytes), maxLayerBytes), // as large as L0
 		L0StopWritesThreshold:       stopL0,
 		MemTableSize:                memTableBytes,
-		MemTableStopWritesThreshold: memTables,
+		MemTableStopWritesThreshold: memTables + s.blocks.spare/memTableBytes,
 		CompactionConcurrencyRange:  func() (int, int) { return minCompactions, maxCompactions },
 		Logger:                      pebbleLog{s.cfg.Logger, s.damaged},
 		EventListener:               s.listener(),
 	}
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(filterBits)
-		o.Levels[i].BlockSize = tableBlock
+		o.Levels[i].BlockSize, o.Levels[i].IndexBlockSize = tableBlock, indexBlock
+		o.TargetFileSizes[i] = compactedTableBytes
 	}
+	o.TargetFileSizes[0] = flushedTableBytes
 	return o
 }
 
 func (s *Store) listener() *pebble.EventListener {
 	return &pebble.EventListener{
-		BackgroundError: s.backgroundError,
+		BackgroundError:  s.backgroundError,
+		TableStatsLoaded: func(pebble.TableStatsInfo) { s.cacheDue.Raise() }, // for reviewFilters
+		CompactionEnd:    func(pebble.CompactionInfo) { s.cacheDue.Raise() },
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			s.damaged(fmt.Errorf("%s is corrupt: %w", info.Path, info.Details))
 		},

@@ -1,11 +1,255 @@
 package fsm
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/fsm/valuecache"
+	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/sharding"
 )
+
+// MaxReadBytes is the total size of values beyond which Read.Get may stop.
+const MaxReadBytes = 4 << 20
+
+// ErrReadLimit means that Read.Get has visited more than MaxReadBytes, but not all keys.
+var ErrReadLimit = errors.New("the values exceed what one read returns")
+
+// Read reads keys of one bucket from several shards. Its parts are read one at a time, but share their
+// waits for the disk. One goroutine uses it.
+type Read struct {
+	Bucket   uint64
+	Parts    []Part
+	NoValues bool // the caller needs only versions and expiries, so values may be cut short
+
+	pace pace
+}
+
+// Part has the keys that a Read wants from one shard.
+type Part struct {
+	Data *Data // nil if the part will not be read
+	Keys []string
+}
+
+// Visit receives the pair of the i-th key.
+type Visit = func(i int, p Pair) error
+
+// Get reads keys of one shard; see Read.Get.
+func (d *Data) Get(bucket uint64, keys []string, visit Visit) error {
+	parts := [...]Part{{d, keys}}
+	return (&Read{Bucket: bucket, Parts: parts[:]}).Get(d.store.done, 0, visit)
+}
+
+// Get calls visit for each key of a part, in order, including duplicates. For a missing key, visit
+// gets the zero Pair; an existing pair's value is valid only until visit returns. All keys are read
+// from one state of the shard, which is at or after the shard's position when Get was called, and at
+// the shard's time of that call: a pair that expires meanwhile may still be visited.
+//
+// The first error of visit ends Get and is returned. visit must be quick and must not call the store,
+// because the shard may be locked. Before any visit, Get returns kv.ErrNoSuchStore if the bucket was
+// dropped, ErrNotOwner if the shard does not own all keys, and the cause of ctx if that ends while
+// the disk is busy with other reads.
+func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
+	d := q.Parts[part].Data
+	if err := d.store.acquire(); err != nil {
+		return err
+	}
+	defer d.store.release()
+	r := newPartRead(q.Parts[part], q.Bucket)
+	defer r.end()
+	r.noValues = q.NoValues
+	for {
+		r.now = d.Time() // first: a later time could expire a pair that was extended meanwhile
+		switch err := r.inMemory(func() error { return r.visitOrPin(visit) }); {
+		case errors.Is(err, errNoTurn):
+			if err := r.awaitTurns(ctx); err != nil {
+				return err
+			}
+		case err != nil || r.it == nil:
+			return err
+		default:
+			return r.fromPebble(q, part, visit)
+		}
+	}
+}
+
+// partRead is the state of reading one part.
+type partRead struct {
+	Part
+	bucket   uint64
+	now      uint64 // the shard's time
+	noValues bool
+
+	rows    [][]byte // by key: nil if unknown, empty if the pair is missing
+	hashes  []uint64 // by key
+	unknown []lookup // the keys that are not in memory
+	keys    pairKeys
+
+	// These fields are set only if some keys are not in memory.
+	it     *pebble.Iterator // the state below the write buffer
+	epoch  uint64           // of the write buffer, when it was opened
+	count  int              // keys to visit: all, unless their values exceed MaxReadBytes
+	turns  int64            // held; see diskTurns
+	wanted int64            // turns to wait for
+	copies []byte           // memory for rows
+	items  []valuecache.Item
+
+	touched uint64 // receives what touch reads, so that the compiler keeps the reads
+}
+
+// lookup is a key that the value cache does not have.
+type lookup struct {
+	index   int    // in the part's keys
+	rowHash uint32 // see hashRow
+	first   uint64 // see rowTable.first
+}
+
+// missingRow stands for a pair that is known to be missing.
+var missingRow = []byte{}
+
+const (
+	// pooledKeys and pooledBytes limit the memory of a partRead that is kept for reuse.
+	pooledKeys  = 1024
+	pooledBytes = 1 << 20
+)
+
+var partReads = sync.Pool{New: func() any { return new(partRead) }}
+
+func newPartRead(p Part, bucket uint64) *partRead {
+	r := partReads.Get().(*partRead)
+	r.Part, r.bucket = p, bucket
+	r.rows = slices.Grow(r.rows, len(p.Keys))[:len(p.Keys)]
+	for _, key := range p.Keys {
+		r.hashes = append(r.hashes, sharding.HashString(bucket, key))
+	}
+	return r
+}
+
+func (r *partRead) end() {
+	if r.it != nil {
+		_ = r.it.Close() // seek has returned its errors
+	}
+	if r.turns > 0 {
+		r.Data.store.diskTurns.Release(r.turns)
+	}
+	if len(r.rows) > pooledKeys || cap(r.copies) > pooledBytes {
+		return
+	}
+	clear(r.rows)
+	clear(r.items[:cap(r.items)])
+	*r = partRead{
+		rows: r.rows[:0], hashes: r.hashes[:0], unknown: r.unknown[:0], keys: pairKeys{buffer: r.keys.buffer},
+		copies: r.copies[:0], items: r.items[:0],
+	}
+	partReads.Put(r)
+}
+
+// diskKey returns the disk key of the i-th key. It is valid until the next call.
+func (r *partRead) diskKey(i int) []byte {
+	r.keys.buffer = appendPairKey(r.keys.buffer[:0], r.keys.space, r.bucket, r.hashes[i], r.Keys[i])
+	return r.keys.buffer
+}
+
+// inMemory looks up all keys in the value cache and the write buffer, and calls use while both are
+// locked. The rows point into their memory.
+func (r *partRead) inMemory(use func() error) error {
+	d := r.Data
+	d.buffer.mu.RLock()
+	defer d.buffer.mu.RUnlock()
+	return d.cached.Read(r.bucket, r.Keys, r.rows, func() error {
+		r.unknown, r.keys.space = r.unknown[:0], d.space()
+		for i, row := range r.rows {
+			if row == nil {
+				r.unknown = append(r.unknown, lookup{index: i})
+			}
+		}
+		if len(r.unknown) > 0 {
+			r.inBuffer()
+		}
+		return use()
+	})
+}
+
+// inBuffer looks up the unknown keys in the write buffer. It touches their places first; see rowTable.first.
+func (r *partRead) inBuffer() {
+	hashed := false
+	for _, t := range r.Data.buffer.tables() {
+		if t == nil {
+			continue
+		}
+		for i := 0; i < len(r.unknown) && !hashed; i++ {
+			r.unknown[i].rowHash = hashRow(r.diskKey(r.unknown[i].index)[shardBytes:])
+		}
+		hashed = true
+		for i := range r.unknown {
+			r.unknown[i].first = t.first(r.unknown[i].rowHash)
+		}
+		for i := range r.unknown {
+			r.touched += t.touch(r.unknown[i].first)
+		}
+		r.unknown = slices.DeleteFunc(r.unknown, func(l lookup) bool {
+			_, row := t.find(l.rowHash, r.diskKey(l.index))
+			switch {
+			case row == nil:
+				return false
+			case row.state() == rowDeleted:
+				r.rows[l.index] = missingRow
+			default:
+				r.rows[l.index] = row.value()
+			}
+			return true
+		})
+	}
+}
+
+// visitOrPin runs while the shard is locked. If all keys were in memory, it visits them. Otherwise it
+// pins this state of the shard for fromPebble.
+func (r *partRead) visitOrPin(visit Visit) error {
+	d := r.Data
+	// Splits and drops are published before their rows change, so they are checked after the lookup.
+	a := d.area.Load()
+	if len(r.unknown) > 0 {
+		var err error
+		if a, err = r.pin(); err != nil {
+			return err
+		}
+	}
+	if err := d.readable(r.bucket); err != nil {
+		return err
+	}
+	for _, hash := range r.hashes { // another shard may have newer pairs
+		if slot := sharding.SlotOf(hash); !a.owned.Contains(slot) && !seededbug.On(seededbug.ReadWithoutRange) {
+			return a.foreign(d.shard, slot)
+		}
+	}
+	d.store.valueHits.Add(uint64(len(r.rows) - len(r.unknown)))
+	if len(r.unknown) > 0 {
+		d.store.valueMisses.Add(uint64(len(r.unknown)))
+		return nil
+	}
+	for i, row := range r.rows {
+		if err := r.visit(i, row, visit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *partRead) visit(i int, row []byte, visit Visit) error {
+	if len(row) == 0 {
+		return visit(i, Pair{})
+	}
+	p, err := splitPair(row)
+	if err != nil {
+		return fmt.Errorf("fsm: reading shard %d: %w", r.Data.shard, err)
+	}
+	return visit(i, p.seenAt(r.now))
+}
 
 // readable returns an error if a bucket cannot be read. The caller must already hold the state that
 // it reads.
@@ -19,141 +263,6 @@ func (d *Data) readable(bucket uint64) error {
 	return err
 }
 
-// keyBuffer is enough for the disk key of an ordinary key.
-const keyBuffer = 128
-
-// Get calls visit for each key, in the order of keys, including duplicates. For a missing key,
-// visit gets the zero Pair; an existing pair's value is valid only until visit returns. All keys
-// are read from one state of the shard, which is at or after the shard's position when Get was
-// called, and at the shard's time of that call: a pair that expires meanwhile may still be visited.
-// The first error of visit ends Get and is returned. visit must not call the store: a Close that
-// waits for it would never return. Before any visit, Get returns kv.ErrNoSuchStore if the bucket was
-// dropped, and ErrNotOwner if the shard does not own all keys.
-//
-// Values come from the value cache and the write buffer; one iterator reads all keys that are in
-// neither. The iterator is a consistent view that takes none of Pebble's locks (a snapshot takes
-// two) and allocates nothing per key. Measured on two cores with 400,000 keys of 256 B, of which
-// 100 random ones were read: 289 µs, compared with 361 µs for Gets of a snapshot. Only a shard that
-// is still completely in memory is read faster from a snapshot, in 83 µs instead of 139 µs.
-func (d *Data) Get(bucket uint64, keys []string, visit Visit) error {
-	if err := d.store.acquire(); err != nil {
-		return err
-	}
-	defer d.store.release()
-	now := d.Time() // first: a later time could expire a pair that was extended meanwhile
-	r := d.cached(bucket, keys)
-	defer r.end()
-	if r.missing > 0 {
-		return d.getRows(bucket, keys, r, now, visit)
-	}
-	r.area = d.area.Load() // not earlier: see own
-	if err := d.readable(bucket); err != nil {
-		return err
-	}
-	if !r.isCurrent(d) {
-		return d.getRows(bucket, keys, r, now, visit)
-	}
-	if err := r.check(d); err != nil {
-		return err
-	}
-	d.store.values.hits.Add(uint64(len(keys)))
-	for i := range r.pairs {
-		if err := visit(i, r.pairs[i].seenAt(now)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// Visit receives the pair of the i-th key.
-type Visit = func(i int, p Pair) error
-
-// getRows is Get for keys that are not all cached.
-func (d *Data) getRows(bucket uint64, keys []string, r *cachedRead, now uint64, visit Visit) (err error) {
-	it, keep, err := d.openBelowBuffer(bucket, keys, r)
-	if errors.Is(err, errCopyLimit) {
-		it, keep, err = d.openWithAll(r)
-	}
-	if it != nil {
-		defer func() {
-			if closeErr := it.Close(); err == nil && closeErr != nil {
-				err = fmt.Errorf("fsm: reading shard %d: %w", d.shard, closeErr)
-			}
-		}()
-	}
-	if err == nil {
-		err = d.readable(bucket) // not earlier: see drop
-	}
-	if err == nil {
-		err = r.check(d)
-	}
-	if err != nil {
-		return err
-	}
-	buf := make([]byte, 0, keyBuffer)
-	for i, key := range keys {
-		at := &r.pairs[i]
-		if at.known {
-			if err := visit(i, at.seenAt(now)); err != nil {
-				return err
-			}
-			continue
-		}
-		buf = appendPairKey(buf[:0], r.area.space, bucket, at.hash, key)
-		p, err := seekPair(it, buf)
-		if err != nil {
-			return fmt.Errorf("fsm: reading shard %d: %w", d.shard, err)
-		}
-		if p.Found() && keep {
-			e := cacheEntry{of: d, era: r.era, bucket: bucket, hash: at.hash}
-			d.store.values.segment(at.hash).add(e, r.at, key, p)
-		}
-		if err := visit(i, p.seenAt(now)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// openBelowBuffer looks up the keys that the cache does not have in the write buffer. If some are
-// in neither, it opens an iterator for the state below the buffer; otherwise it is nil. keep
-// reports whether the cache was read at that same state; if not, nothing from the cache is used.
-func (d *Data) openBelowBuffer(bucket uint64, keys []string, r *cachedRead) (it *pebble.Iterator, keep bool, err error) {
-	r.hashRows(d, bucket, keys)
-	d.buffer.mu.RLock()
-	defer d.buffer.mu.RUnlock()
-	if keep = r.isCurrent(d); !keep {
-		r.forget()
-		r.hashRows(d, bucket, keys) // for the keys that were cached
-	}
-	if err := d.buffered(bucket, keys, r); err != nil {
-		return nil, keep, err
-	}
-	r.area = d.area.Load()
-	d.store.values.hits.Add(uint64(len(keys) - r.missing))
-	if d.store.values.misses.Add(uint64(r.missing)); r.missing == 0 {
-		return nil, keep, nil
-	}
-	it, r.area, err = d.iterate(forPairs())
-	return it, keep, err
-}
-
-// openWithAll opens an iterator that has all rows, for reads that would have to copy too much from
-// the write buffer.
-func (d *Data) openWithAll(r *cachedRead) (it *pebble.Iterator, keep bool, err error) {
-	r.forget()
-	if err := d.drain(); err != nil {
-		return nil, false, err
-	}
-	d.store.values.misses.Add(uint64(r.missing))
-	it, r.area, err = d.iterate(forPairs())
-	return it, false, err
-}
-
-// forPairs returns the options of an iterator for seekPair. With the filters of the last level, a
-// missing key reads no block there.
-func forPairs() *pebble.IterOptions { return &pebble.IterOptions{UseL6Filters: true} }
-
 // iterate opens an iterator, and returns the shard's area in that state. It waits while Pebble replaces the
 // shard's rows: an iterator that is opened just then may have neither the old rows, which are cut out already,
 // nor the new ones, which are not visible yet.
@@ -165,17 +274,4 @@ func (d *Data) iterate(o *pebble.IterOptions) (*pebble.Iterator, *area, error) {
 		return nil, nil, fmt.Errorf("fsm: reading shard %d: %w", d.shard, err)
 	}
 	return it, d.area.Load(), nil // not earlier: see own
-}
-
-// seekPair reads one pair. Pebble's default comparer uses the whole key as its prefix, so a prefix
-// seek finds exactly this key.
-func seekPair(it *pebble.Iterator, key []byte) (Pair, error) {
-	if !it.SeekPrefixGE(key) {
-		return Pair{}, it.Error()
-	}
-	row, err := it.ValueAndErr()
-	if err != nil {
-		return Pair{}, err
-	}
-	return splitPair(row)
 }

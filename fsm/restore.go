@@ -97,7 +97,7 @@ func (s *Store) replace(shard sharding.Shard, tables []string, rows pebble.KeyRa
 	d := s.opened(shard)
 	if d != nil {
 		d.replacing.Store(true)
-		d.changing()
+		d.bypass(d.cached.Clear)
 	}
 	if err := s.removeIndexes(shard); err != nil {
 		return err

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/fsm/valuecache"
 )
 
 // rowBatch is a Pebble batch that also lists its rows for the write buffer and the value cache,
@@ -15,6 +17,9 @@ type rowBatch struct {
 	ranges  bool       // it also deletes ranges
 	entries []batchEntry
 	dropped []uint64 // buckets whose ranges it deletes
+	split   bool     // it gives slots to another shard
+
+	items []valuecache.Item // memory for writeThrough
 
 	newest map[uint32]int // the last of rows[:hashed] with each hash; only filled when a command reads
 	hashed int
@@ -90,8 +95,8 @@ func (b *rowBatch) find(hash uint32, key []byte) (value []byte, found bool) {
 // bufferable reports whether the batch can go into a write buffer: it must consist of single rows,
 // none of them large. An indexed batch cannot, because the next one like it would have to
 // move the rows to Pebble.
-func (b *rowBatch) bufferable(share size) bool {
-	if b.Indexed() || b.ranges || b.Len() > share.memory/2 || !sizeOf(b.rows).fits(share) {
+func (b *rowBatch) bufferable(share int) bool {
+	if b.Indexed() || b.ranges || b.Len() > share/2 || sizeOf(b.rows) > share {
 		return false
 	}
 	for i := range b.rows {
@@ -106,8 +111,9 @@ func (b *rowBatch) bufferable(share size) bool {
 
 // forgetRows releases the memory of the rows, and keeps part of the list for the next batch.
 func (b *rowBatch) forgetRows() {
+	clear(b.items)
 	if clear(b.rows); cap(b.rows) > mostBatchRows {
-		b.rows, b.newest = nil, nil
+		b.rows, b.items, b.newest = nil, nil, nil
 	}
 	if b.hashed > 0 {
 		clear(b.newest)

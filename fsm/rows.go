@@ -100,11 +100,11 @@ func (r *rows) openBoth(d *Data) (copied bool, err error) {
 
 // reserveCopy reserves memory for a copy of a write buffer. All copies together use at most half of
 // what the buffers may.
-func (s *Store) reserveCopy(of size) bool {
-	if s.copied.Add(int64(of.memory)) <= s.cfg.WriteBufferBytes/2 {
+func (s *Store) reserveCopy(bytes int) bool {
+	if s.copied.Add(int64(bytes)) <= s.cfg.WriteBufferBytes/2 {
 		return true
 	}
-	s.copied.Add(-int64(of.memory))
+	s.copied.Add(-int64(bytes))
 	return false
 }
 
@@ -113,7 +113,7 @@ func (r *rows) release() {
 	if r.above == nil {
 		return
 	}
-	r.store.copied.Add(-int64(r.above.size().memory))
+	r.store.copied.Add(-int64(r.above.size()))
 	r.above.reset()
 	rowTables.Put(r.above)
 	r.above, r.all, r.order, r.top = nil, nil, nil, nil

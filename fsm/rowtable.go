@@ -7,6 +7,7 @@ import (
 	"hash/maphash"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -105,18 +106,16 @@ func (t *rowTable) find(hash uint32, key []byte) (slot int, r bufferedRow) {
 	}
 }
 
-// size returns the size of the table.
-func (t *rowTable) size() size {
-	return size{memory: t.used + bufferedRowBytes*len(t.rows), batch: t.bytes + pebbleRowBytes*len(t.rows)}
+// size returns the memory that the rows use. A nil table has none.
+func (t *rowTable) size() int {
+	if t == nil {
+		return 0
+	}
+	return t.used + bufferedRowBytes*len(t.rows)
 }
 
-// size is the size of rows: the memory that they use in a table, and what Pebble counts for them in
-// a batch.
-type size struct{ memory, batch int }
-
-func (s size) plus(other size) size { return size{s.memory + other.memory, s.batch + other.batch} }
-
-func (s size) fits(most size) bool { return s.memory <= most.memory && s.batch <= most.batch }
+// pebbleSize returns what Pebble counts for the rows in a batch.
+func (t *rowTable) pebbleSize() int { return t.bytes + pebbleRowBytes*len(t.rows) }
 
 // put writes a row; value is nil to delete it.
 func (t *rowTable) put(hash uint32, key, value []byte) {
@@ -195,18 +194,36 @@ func (t *rowTable) sorted() []rowOrder {
 		})
 	}
 	slices.SortFunc(t.order, func(a, b rowOrder) int {
-		if c := cmp.Or(cmp.Compare(a.bucket, b.bucket), cmp.Compare(a.hash, b.hash)); c != 0 {
-			return c
+		switch {
+		case a.bucket != b.bucket:
+			return cmp.Compare(a.bucket, b.bucket)
+		case a.hash < b.hash:
+			return -1
+		case a.hash > b.hash:
+			return 1
 		}
 		return bytes.Compare(t.row(a.at).key(), t.row(b.at).key())
 	})
 	return t.order
 }
 
+// touchAhead is how many rows writeTo touches before it copies them.
+const touchAhead = 32
+
+// sink receives what writeTo touches, so that the compiler keeps the reads.
+var sink atomic.Uint64
+
 // writeTo adds all rows to a batch. Unless visit is nil, it sees each row while that is in the processor's
 // cache; value is nil if the row is deleted.
 func (t *rowTable) writeTo(b *pebble.Batch, visit func(key, value []byte)) error {
-	for _, o := range t.sorted() {
+	order, touched := t.sorted(), uint64(0)
+	defer func() { sink.Store(touched) }()
+	for i, o := range order {
+		if i%touchAhead == 0 { // see first
+			for _, next := range order[i:min(i+touchAhead, len(order))] {
+				touched += t.touch(uint64(next.at + 1))
+			}
+		}
 		var err error
 		var value []byte
 		r := t.row(o.at)
@@ -260,13 +277,13 @@ type batchRow struct {
 // mostBatchRows is the maximum length of a list of rows that is kept for the next batch.
 const mostBatchRows = 4096
 
-func sizeOf(rows []batchRow) size {
-	bytes := 0
+// sizeOf returns the memory that rows would use in a table.
+func sizeOf(rows []batchRow) int {
+	bytes := len(rows) * (rowHead + bufferedRowBytes)
 	for i := range rows {
 		bytes += len(rows[i].key) + len(rows[i].value)
 	}
-	n := len(rows)
-	return size{memory: bytes + n*(rowHead+bufferedRowBytes), batch: bytes + n*pebbleRowBytes}
+	return bytes
 }
 
 // putAll writes rows after touching their places; see first.

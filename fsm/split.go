@@ -134,5 +134,6 @@ func (d *Data) split(b *rowBatch, e *Entry) (Result, error) {
 	known = slices.Insert(slices.Clip(known), at, c) // into a new array
 	d.children.Store(&known)
 	d.own(rest)
+	b.split = true
 	return Result{Value: e.Index}, nil
 }

@@ -13,7 +13,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/sync/semaphore"
 
+	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/group"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/sharding"
@@ -33,13 +35,22 @@ type Store struct {
 	closeFS io.Closer
 
 	tableOptions sstable.WriterOptions // of tables that Pebble ingests
-	values       *valueCache
+	values       *valuecache.Cache
+	valueHits    atomic.Uint64
+	valueMisses  atomic.Uint64
+	disk         diskActivity
+	largeRows    [largeRowBuckets]largeRow
+	filtersFit   atomic.Bool // see reviewFilters
+	diskTurns    *semaphore.Weighted
+	blocks       *blockCache
+	largeMove    chan struct{} // holds one token from the start of a large move until it is flushed
+	cacheDue     signal.Flag
 	machines     atomic.Int64   // number of machines in data
 	lastSpace    atomic.Uint32  // the newest number that newSpace returned
 	moves        atomic.Uint64  // how often a shard's buffered rows were moved to Pebble
 	copied       atomic.Int64   // bytes that open scans have copied from the write buffers
 	drainingSoon sync.Mutex     // held during a background move; taken before writeBuffer.turn
-	background   sync.WaitGroup // goroutines of drainInBackground, which are started with gate held
+	background   sync.WaitGroup // goroutines of moves, which are started with gate held
 	flushes      group.Group[struct{}, struct{}, struct{}]
 	hashing      chan struct{} // holds one token while a scan for Hash runs
 	indexesDue   signal.Flag
@@ -75,6 +86,9 @@ func Open(cfg Config) (*Store, error) {
 		cfg:        cfg.withDefaults(),
 		hashing:    make(chan struct{}, 1),
 		indexesDue: signal.NewFlag(),
+		cacheDue:   signal.NewFlag(),
+		diskTurns:  semaphore.NewWeighted(diskTurns),
+		largeMove:  make(chan struct{}, 1),
 		knownKeys:  sync.OnceValue(func() *knownKeys { return new(knownKeys) }),
 		data:       make(map[sharding.Shard]*Data),
 		views:      make(map[*view]struct{}),
@@ -84,7 +98,12 @@ func Open(cfg Config) (*Store, error) {
 	s.flushes.Run = func(_ context.Context, _ struct{}, callers []struct{}, _ bool) ([]struct{}, error) {
 		return callers, s.flush()
 	}
-	s.values = newValueCache(s.cfg.ValueCacheBytes)
+	var err error
+	if s.values, err = valuecache.New(s.cfg.ValueCacheBytes); err != nil {
+		return nil, fmt.Errorf("fsm: %w", err)
+	}
+	s.blocks = newBlockCache(s.cfg)
+	s.filtersFit.Store(true)
 	s.failed, s.fail = context.WithCancelCause(context.Background())
 	s.done, s.stop = context.WithCancelCause(s.failed)
 	if s.cfg.ReadOnly {
@@ -95,7 +114,7 @@ func Open(cfg Config) (*Store, error) {
 	options.EnsureDefaults()
 	db, err := pebble.Open(cfg.Dir, options)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("fsm: opening Pebble in %s: %w", cfg.Dir, err), s.closeFS.Close())
+		return nil, errors.Join(fmt.Errorf("fsm: opening Pebble in %s: %w", cfg.Dir, err), s.free())
 	}
 	s.db = db
 	s.tableOptions = options.MakeWriterOptions(len(options.Levels)-1, db.TableFormat())
@@ -153,8 +172,6 @@ func (s *Store) Close() error {
 	s.closeOnce.Do(func() {
 		s.stop(ErrClosed)
 		s.gate.Lock()
-		defer s.background.Wait() // after the gate is open, because they may be waiting for it
-		defer s.gate.Unlock()
 		err := s.endOpen()
 		if failure := context.Cause(s.failed); failure != nil {
 			err = failure
@@ -164,9 +181,17 @@ func (s *Store) Close() error {
 		if closeErr := s.db.Close(); closeErr != nil {
 			err = errors.Join(err, fmt.Errorf("fsm: closing Pebble: %w", closeErr))
 		}
-		s.closeErr = errors.Join(err, s.closeFS.Close())
+		s.gate.Unlock()
+		s.background.Wait() // after the gate is open, because they may be waiting for it
+		s.closeErr = errors.Join(err, s.free())
 	})
 	return s.closeErr
+}
+
+// free releases what the store needs besides Pebble.
+func (s *Store) free() error {
+	s.blocks.close()
+	return errors.Join(s.closeFS.Close(), s.values.Close())
 }
 
 // endOpen ends the streams and stagings that are open. Close holds the gate, so nobody is using
@@ -210,7 +235,8 @@ func (s *Store) Stats() Stats {
 	return Stats{
 		DiskBytes: m.DiskSpaceUsage(), CacheHits: uint64(m.BlockCache.Hits), CacheMisses: uint64(m.BlockCache.Misses),
 		Flushes: uint64(m.Flush.Count), Compactions: uint64(m.Compact.Count), CompactionDebt: m.Compact.EstimatedDebt,
-		ValueHits: s.values.hits.Load(), ValueMisses: s.values.misses.Load(), BufferBytes: s.buffered(), BufferMoves: s.moves.Load(),
+		ValueHits: s.valueHits.Load(), ValueMisses: s.valueMisses.Load(), BufferBytes: s.buffered(), BufferMoves: s.moves.Load(),
+		ValueBytes: uint64(s.values.Bytes()), ValueLimit: uint64(s.cfg.ValueCacheBytes), ValuePairs: uint64(s.values.Pairs()),
 		IncompleteIndexes: s.incompleteIndexes(),
 	}
 }
@@ -243,6 +269,7 @@ func (s *Store) Data(shard sharding.Shard) (*Data, error) {
 		return nil, err
 	}
 	s.data[shard] = d
+	s.cacheDue.Raise()
 	s.machines.Store(int64(len(s.data)))
 	for _, other := range s.data {
 		if other.shouldDrain() { // its share has become smaller

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -190,15 +191,22 @@ func (d *Data) readPair(b *rowBatch, at []byte) (Pair, error) {
 	return p.seenAt(d.rec.time), err
 }
 
-// currentRow returns the row of a pair from the batch, the write buffer or Pebble; nil if there is none. It
+// currentRow returns the row of a pair from the batch, memory or Pebble; nil if there is none. It
 // ignores ranges that the batch deletes, because no command reads a bucket that has been dropped.
 func (d *Data) currentRow(b *rowBatch, at []byte) ([]byte, error) {
-	hash := hashRow(at[shardBytes:])
-	if value, found := b.find(hash, at); found {
+	if value, found := b.find(hashRow(at[shardBytes:]), at); found {
 		return value, nil
 	}
-	if value, found := d.buffer.find(hash, at); found {
-		return value, nil
+	keys := [...]string{string(at[pairBytes:])}
+	r := newPartRead(Part{d, keys[:]}, binary.BigEndian.Uint64(at[shardBytes:]))
+	defer r.end()
+	var value []byte
+	err := r.inMemory(func() error {
+		value = append(value, r.rows[0]...)
+		return nil
+	})
+	if len(r.unknown) == 0 {
+		return value, err
 	}
 	return row(d.store.db, at)
 }

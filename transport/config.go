@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"github.com/manykv/manykv/internal/memory"
 )
 
 // Lane is one of the two queues of one-way messages to a node. Each keeps its order, and neither
@@ -150,6 +152,9 @@ type Config struct {
 
 	MaxMessageBytes int   // largest message sent or accepted; default 72 MiB
 	InflightBytes   int64 // budget for requests in progress and unsent answers, all connections; default 256 MiB
+	// Answers, if set, counts unsent answers instead of InflightBytes. A handler can then reserve memory for a large
+	// answer there, and refuse to build it while too many wait.
+	Answers *memory.Budget
 
 	// ConnectWait is how long the first call to a peer waits for a connection before it fails with
 	// ErrNotSent, so that its caller can try another node. After a connection has ended or an

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"sync"
 
 	"github.com/manykv/manykv/internal/memory"
@@ -9,7 +10,8 @@ import (
 // gate counts the requests in progress on all connections: their handlers, so that Close can wait
 // for them, and their bytes.
 type gate struct {
-	bytes memory.Budget // requests being received or handled, answers not yet written
+	bytes   memory.Budget  // requests being received or handled
+	answers *memory.Budget // answers not yet written; may be bytes
 
 	mu      sync.Mutex
 	running int           // running handlers
@@ -17,14 +19,23 @@ type gate struct {
 	idle    chan struct{} // closed once shut and running is 0
 }
 
-func newGate(budget int64) *gate {
-	return &gate{bytes: memory.Budget{Most: budget}, idle: make(chan struct{})}
+func newGate(budget int64, answers *memory.Budget) *gate {
+	g := &gate{bytes: memory.Budget{Most: budget}, idle: make(chan struct{})}
+	g.answers = cmp.Or(answers, &g.bytes)
+	return g
 }
 
 // reserve takes n bytes of the budget for a request before the request is received. A request that
 // is larger than the whole budget is admitted when nothing else is in progress; its size has
 // already been checked against the message limit.
-func (g *gate) reserve(n int64) bool { return !g.closed() && g.bytes.TakeOrExceed(n) }
+func (g *gate) reserve(n int64) bool {
+	return !g.closed() && !g.congested() && g.bytes.TakeOrExceed(n)
+}
+
+// congested reports whether so many answers wait to be sent that no request may add to them. Handlers
+// release their reservations just before their answers are charged, so answers that had a reservation
+// can exceed the budget, but not twice over.
+func (g *gate) congested() bool { return g.answers != &g.bytes && g.answers.Used() > 2*g.answers.Most }
 
 // start admits a handler, unless the gate is closed. If it returns true, finish must follow.
 func (g *gate) start() bool {

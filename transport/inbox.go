@@ -14,6 +14,9 @@ const (
 	// readBuffer has room for some ten packets, so that not every header needs a read from the
 	// stream; larger payloads bypass it.
 	readBuffer = 16 << 10
+	// expectedBytes is how much is allocated for the answer to a call of ours before its bytes arrive.
+	// It spares a batch of 100 values of some KiB from being copied as it grows.
+	expectedBytes = 1 << 20
 	// frameWait is how long the next bytes of an unfinished message may take, since it occupies a
 	// budget that others need. It is longer than any pause of a living peer, which the idle timeout
 	// of the connection limits.
@@ -169,11 +172,14 @@ func (in *inbox) place(h header) (*partial, error) {
 	return p, nil
 }
 
-// readInto reads n more bytes of p. The buffer grows by a frame or doubles: memory is never
-// allocated for bytes that were only announced.
+// readInto reads n more bytes of p. The buffer grows by a frame or doubles, so that a caller cannot
+// make a node allocate memory for bytes that were only announced.
 func (in *inbox) readInto(p *partial, n int) error {
 	have := len(p.body)
 	if need := have + n; need > cap(p.body) {
+		if p.header.kind == frameResponse {
+			need = max(need, expectedBytes)
+		}
 		room := min(int(p.header.total), max(need, 2*have))
 		p.body = slices.Grow(p.body, room-have)
 	}

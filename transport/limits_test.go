@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/memory"
 )
 
 func TestOverBudgetIsRefusedAtOnce(t *testing.T) {
@@ -185,5 +187,19 @@ func TestBadFramesEndTheConnection(t *testing.T) {
 		must(t, err)
 		badEnd(t, caller, "bad frame", test.words)
 		eventually(t, what+" leaves nothing behind", func() bool { return n1.Stats().InflightBytes == 0 })
+	}
+}
+
+// Unsent answers count in their own budget, and stop requests only when they exceed it by far.
+func TestAnswersWithABudgetOfTheirOwn(t *testing.T) {
+	answers := &memory.Budget{Most: 100}
+	g := newGate(1000, answers)
+	for _, c := range []struct {
+		more     int64
+		admitted bool
+	}{{200, true}, {1, false}} {
+		if g.answers.Charge(c.more); g.reserve(1) != c.admitted {
+			t.Errorf("with %d bytes of answers, a request is admitted: %v", answers.Used(), !c.admitted)
+		}
 	}
 }

@@ -31,7 +31,7 @@ type inboundCall struct {
 func (a *inboundConn) serveCalls(stream stream) error {
 	s := &callServer{
 		conn:  a,
-		out:   newOutbox(callQueueBytes, callShareBytes, false, &a.t.gate.bytes, &a.t.stats),
+		out:   newOutbox(callQueueBytes, callShareBytes, false, a.t.gate.answers, &a.t.stats),
 		calls: make(map[uint64]*inboundCall),
 	}
 	draining, ok := a.claim(streamCall, maxCallStreams, s)
@@ -116,6 +116,9 @@ func (t *Transport) overBudget() *RemoteError {
 	if t.gate.closed() {
 		return &RemoteError{Code: CodeRefused, Message: "shutting down"}
 	}
+	if unsent := t.gate.answers; t.gate.congested() {
+		return &RemoteError{Code: CodeRefused, Message: fmt.Sprintf("%d bytes of answers wait to be sent, want at most %d", unsent.Used(), 2*unsent.Most)}
+	}
 	return &RemoteError{Code: CodeRefused, Message: fmt.Sprintf(
 		"%d bytes of requests at work, want at most %d", t.gate.bytes.Used(), t.cfg.InflightBytes)}
 }
@@ -156,10 +159,10 @@ func (s *callServer) handle(ctx context.Context, h header, deadline time.Time, r
 		m.release = func() { t.cfg.Release(h.method, answer) }
 	}
 	m.held = int64(len(m.body))
-	t.gate.bytes.Charge(m.held)
+	t.gate.answers.Charge(m.held)
 	s.forget(h.id)
 	if unwanted {
-		t.gate.bytes.Give(m.held)
+		t.gate.answers.Give(m.held)
 	} else if err := s.out.push(s.conn.session.Context(), m); err != nil {
 		// The connection has ended or the caller gave up; the message has been released.
 		t.cfg.Logger.Debug("answer not sent", "peer", s.conn.peer.String(), "reason", err)

@@ -21,7 +21,7 @@ type Stats struct {
 	BulkIn, BulkOut       uint64 // bytes of bulk streams
 	RefusedBulk           uint64 // bulk streams of others that were reset: too many, not wanted here, shutting down
 
-	InflightBytes int64 // requests being received or handled, answers not yet written
+	InflightBytes int64 // requests being received or handled, and unsent answers unless Config.Answers counts them
 	Dialled       int64 // connections; on TCP, those to one peer for one purpose count as one
 	DialledTCP    int64 // those on TCP
 	Accepted      int64 // connections, including handshakes in progress

@@ -62,7 +62,7 @@ func Open(cfg Config) (*Transport, error) {
 	}
 	t := &Transport{
 		cfg:      cfg,
-		gate:     newGate(cfg.InflightBytes),
+		gate:     newGate(cfg.InflightBytes, cfg.Answers),
 		pace:     rate.NewLimiter(bulkRate, bulkBurst),
 		links:    make(map[linkKey]*link),
 		accepted: make(map[*inboundConn]struct{}),

@@ -6,6 +6,9 @@ import (
 	"sync"
 )
 
+// Requests of largeBytes or more leave 1/smallShare of a budget free: room for hundreds of ordinary batches.
+const largeBytes, smallShare = 1 << 20, 8
+
 // Budget limits the bytes that all users of one purpose hold. Each user must return what it has
 // taken.
 type Budget struct {
@@ -18,7 +21,8 @@ type Budget struct {
 
 type waiter struct {
 	bytes int64
-	ready chan struct{} // closed when the bytes are taken
+	take  func(int64) bool // called with mu held
+	ready chan struct{}    // closed when the bytes are taken
 }
 
 // Take reserves memory. It returns false if there is not enough.
@@ -29,15 +33,20 @@ func (b *Budget) Take(bytes int64) bool {
 }
 
 // TakeOrExceed is Take for requests that have passed another limit: one that is larger than the
-// whole budget fits while nothing else is taken.
+// whole budget fits while nothing else is taken. Otherwise large requests leave a share of the budget
+// to small ones, and don't overtake callers that wait.
 func (b *Budget) TakeOrExceed(bytes int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	return (bytes < largeBytes || len(b.waiting) == 0) && b.takeOrExceed(bytes)
+}
+
+func (b *Budget) takeOrExceed(bytes int64) bool {
 	if b.used == 0 {
 		b.used = bytes
 		return true
 	}
-	return b.take(bytes)
+	return (bytes < largeBytes || b.used+bytes <= b.Most-b.Most/smallShare) && b.take(bytes)
 }
 
 // TakeInTurn is Take, but fails while other callers wait.
@@ -82,8 +91,15 @@ func (b *Budget) Used() int64 {
 // Wait is Take for a caller that waits for its turn. It returns false if ctx ends first. The caller
 // must not hold any of the budget meanwhile, because callers could then wait for each other
 // forever.
-func (b *Budget) Wait(ctx context.Context, bytes int64) bool {
-	w := &waiter{bytes: bytes, ready: make(chan struct{})}
+func (b *Budget) Wait(ctx context.Context, bytes int64) bool { return b.wait(ctx, bytes, b.take) }
+
+// WaitOrExceed is Wait by the rules of TakeOrExceed.
+func (b *Budget) WaitOrExceed(ctx context.Context, bytes int64) bool {
+	return b.wait(ctx, bytes, b.takeOrExceed)
+}
+
+func (b *Budget) wait(ctx context.Context, bytes int64, take func(int64) bool) bool {
+	w := &waiter{bytes: bytes, take: take, ready: make(chan struct{})}
 	b.mu.Lock()
 	b.waiting = append(b.waiting, w)
 	b.admit()
@@ -106,8 +122,7 @@ func (b *Budget) Wait(ctx context.Context, bytes int64) bool {
 
 // admit gives memory to waiting callers, as long as there is enough. The caller holds mu.
 func (b *Budget) admit() {
-	for len(b.waiting) > 0 && b.used+b.waiting[0].bytes <= b.Most {
-		b.used += b.waiting[0].bytes
+	for len(b.waiting) > 0 && b.waiting[0].take(b.waiting[0].bytes) {
 		close(b.waiting[0].ready)
 		b.waiting = slices.Delete(b.waiting, 0, 1)
 	}

@@ -51,3 +51,22 @@ func TestMemoryIsGivenInTurn(t *testing.T) {
 		}
 	})
 }
+
+func TestLargeRequestsLeaveRoomAndWaitInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &Budget{Most: 8 * largeBytes}
+		if !b.TakeOrExceed(6*largeBytes) || b.TakeOrExceed(2*largeBytes) {
+			t.Fatal("large requests must get seven eighths of the budget, and no more")
+		}
+		admitted := false
+		go func() { admitted = b.WaitOrExceed(t.Context(), 9*largeBytes) }()
+		synctest.Wait()
+		if b.TakeOrExceed(largeBytes) || !b.TakeOrExceed(100) {
+			t.Error("only small requests may overtake one that waits")
+		}
+		b.Give(6*largeBytes + 100)
+		if synctest.Wait(); !admitted || b.Used() != 9*largeBytes {
+			t.Errorf("in an empty budget, the waiting request is admitted: %v, with %d bytes used", admitted, b.Used())
+		}
+	})
+}

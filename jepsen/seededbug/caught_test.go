@@ -13,7 +13,7 @@ import (
 	"github.com/manykv/manykv/jepsen/seededbug"
 )
 
-var plant = flag.Bool("plant", false, "enable each defect of splits, and run the test that must detect it")
+var plant = flag.Bool("plant", false, "enable each simulated defect, and run the test that must detect it")
 
 // detector is a test, and the directory of its package.
 type detector struct{ dir, test string }
@@ -26,6 +26,11 @@ const (
 // detectors has a test for each defect in seededbug.Simulated.
 var detectors = map[seededbug.Name]detector{
 	seededbug.BornTwice:          {replica, "TestAChildIsBornOnce"},
+	seededbug.CacheIgnoresBucket: {"fsm/valuecache", "TestModel"},
+	seededbug.CacheIgnoresBuffer: {"fsm", "TestOutdatedRowsAreNotCached"},
+	seededbug.CacheIgnoresEpoch:  {"fsm", "TestOutdatedRowsAreNotCached"},
+	seededbug.CacheIndexGap:      {"fsm/valuecache", "TestModel"},
+	seededbug.CacheKeepsOldValue: {"fsm/valuecache", "TestModel"},
 	seededbug.ChildKeepsBucket:   {"fsm", "TestBucketsAreDeletedDuringASplit"},
 	seededbug.ChildOfOldTerm:     {replica, "TestEntriesOfAChildWinElections"},
 	seededbug.ChildOpenedByMap:   {replica, "TestSplitBeforeASnapshot"},
@@ -50,14 +55,14 @@ var detectors = map[seededbug.Name]detector{
 	seededbug.TidyBeforeFlush:    {"fsm", "TestCrashWhileRestoring"},
 }
 
-func TestEveryDefectOfSplitsHasADetector(t *testing.T) {
+func TestEverySimulatedDefectHasADetector(t *testing.T) {
 	if got, want := slices.Sorted(maps.Keys(detectors)), slices.Sorted(maps.Keys(seededbug.Simulated)); !slices.Equal(got, want) {
 		t.Errorf("there are detectors for %q, want them for %q", got, want)
 	}
 }
 
-// TestDefectsOfSplitsAreDetected checks that each detector passes without its defect, and fails with it.
-func TestDefectsOfSplitsAreDetected(t *testing.T) {
+// TestSimulatedDefectsAreDetected checks that each detector passes without its defect, and fails with it.
+func TestSimulatedDefectsAreDetected(t *testing.T) {
 	if !*plant {
 		t.Skip("builds other packages' tests: make sim-mutants")
 	}

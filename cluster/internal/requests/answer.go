@@ -2,9 +2,11 @@ package requests
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
@@ -17,19 +19,22 @@ import (
 const (
 	// pageBytes is the size at which an answer is complete, and the caller has to ask for the rest
 	// of its keys. It limits the memory for a get-many of large values.
-	pageBytes = 4 << 20
+	pageBytes = fsm.MaxReadBytes
 	// pageStep is how much of the budget an answer reserves at a time.
 	pageStep = 64 << 10
+	// answerWait is how long a read waits for the memory of a large value, well within the default
+	// timeout of a call. If it were refused at once, its retries would read the value again and again.
+	answerWait = 5 * time.Second
 )
 
 var (
 	// errPageFull ends a part early: the answer has only some of its keys.
 	errPageFull = errors.New("the answer is full")
-	errAnswers  = fmt.Errorf("%w: too many bytes of answers are being made on this node", kv.ErrBusy)
+	errAnswers  = fmt.Errorf("%w: too many bytes of answers are being built or sent on this node", kv.ErrBusy)
 )
 
 // reservation is the share of the node's budget that an answer reserves while it is built. The
-// transport reserves memory separately for what it sends.
+// transport then charges the same budget until it has sent the answer.
 type reservation struct {
 	budget *memory.Budget
 	held   int64
@@ -55,8 +60,11 @@ func (r *reservation) end() { r.budget.Give(r.held) }
 type page struct {
 	*wire.AnswerWriter
 	reservation
+	read   fsm.Read
 	memory transport.Memory // nil for answers to other nodes
 	own    int64            // reserved from memory
+	wanted int64            // the size that the budget has refused for the first value
+	waited bool             // set once the page has waited for memory
 	keys   int              // keys answered so far, in all parts
 }
 
@@ -70,6 +78,7 @@ func (p *page) room(n int) error {
 		if p.keys > 0 {
 			return errPageFull
 		}
+		p.wanted = int64(p.Len() + n)
 		return errAnswers
 	}
 	p.keys++
@@ -92,11 +101,34 @@ func (p *page) fits(size int64) bool {
 }
 
 // fill adds as many of a part's keys to the answer as fit.
-func (p *page) fill(rd *readPart, q *wire.Request) error {
+func (p *page) fill(ctx context.Context, rd *readPart, q *wire.Request) error {
 	if q.Op == wire.OpList {
 		return p.list(rd, q)
 	}
-	err := rd.r.Data().Get(q.Bucket, rd.part.Keys, func(_ int, pair fsm.Pair) error {
+	err := p.get(ctx, rd, q)
+	if errors.Is(err, errAnswers) && p.memory == nil && p.wanted > pageStep && p.await(ctx) { // callers that reserve their own memory also wait for it
+		err = p.get(ctx, rd, q)
+	}
+	return err
+}
+
+// await waits until the memory that the first value wanted is reserved. A page waits only once.
+func (p *page) await(ctx context.Context) bool {
+	if p.waited {
+		return false
+	}
+	p.waited = true
+	ctx, done := context.WithTimeout(ctx, answerWait)
+	defer done()
+	if !p.budget.WaitOrExceed(ctx, p.wanted) {
+		return false
+	}
+	p.held += p.wanted
+	return true
+}
+
+func (p *page) get(ctx context.Context, rd *readPart, q *wire.Request) error {
+	err := p.read.Get(ctx, rd.number, func(_ int, pair fsm.Pair) error {
 		if q.Op == wire.OpExists {
 			pair.Value = nil
 		}
@@ -113,7 +145,7 @@ func (p *page) fill(rd *readPart, q *wire.Request) error {
 		}
 		return nil
 	})
-	if errors.Is(err, errPageFull) {
+	if errors.Is(err, errPageFull) || errors.Is(err, fsm.ErrReadLimit) {
 		return nil
 	}
 	return err
@@ -150,7 +182,7 @@ func (p *page) list(rd *readPart, q *wire.Request) error {
 var answers sync.Pool
 
 // maxAnswerBuffer is the capacity of the largest buffer that is kept.
-const maxAnswerBuffer = 256 << 10
+const maxAnswerBuffer = 1 << 20
 
 func takeAnswerBuffer() []byte {
 	if b, ok := answers.Get().(*[]byte); ok {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -23,7 +24,7 @@ func (s *Server) serveReads(ctx context.Context, q *wire.Request, t *timing) []b
 	var following []*readPart
 	for i := range q.Parts {
 		rd := &reads[i]
-		rd.part, rd.r = &q.Parts[i], s.cfg.Replica(q.Parts[i].Shard)
+		rd.part, rd.number, rd.r = &q.Parts[i], i, s.cfg.Replica(q.Parts[i].Shard)
 		switch err := s.cfg.Limits.CheckKeys(rd.part.Keys); {
 		case err != nil:
 			rd.refuse(refusal(kv.CodeOf(err), err))
@@ -54,19 +55,34 @@ func (s *Server) serveReads(ctx context.Context, q *wire.Request, t *timing) []b
 		defer done()
 	}
 	p := page{AnswerWriter: wire.NewAnswer(s.readBuffer(q), nil, len(q.Parts)), reservation: reservation{budget: s.cfg.Answers}, memory: transport.MemoryOf(ctx)}
+	p.read = storeRead(q, reads)
 	defer func() {
 		t.done = p.keys
 		s.noteAnswerSize(q, &p)
 		p.end()
 	}()
 	for i := range reads {
-		wait := ctx
-		if reads[i].follow {
+		rd, wait := &reads[i], ctx
+		if rd.follow {
 			wait = near
 		}
-		s.read(wait, &reads[i], q, &p, t)
+		if rd.answer == nil && q.Level != kv.Stale {
+			s.await(wait, rd, t)
+		}
+		s.read(ctx, rd, q, &p, t)
 	}
 	return p.Bytes()
+}
+
+// storeRead returns the read of all parts that this node may serve.
+func storeRead(q *wire.Request, reads []readPart) fsm.Read {
+	read := fsm.Read{Bucket: q.Bucket, NoValues: q.Op == wire.OpExists, Parts: make([]fsm.Part, len(reads))}
+	for i := range reads {
+		if rd := &reads[i]; rd.answer == nil {
+			read.Parts[i] = fsm.Part{Data: rd.r.Data(), Keys: rd.part.Keys}
+		}
+	}
+	return read
 }
 
 // beforeSplit reports whether a replica has not applied a split that the map has. Its lists would have the child's keys.
@@ -75,11 +91,8 @@ func (s *Server) beforeSplit(r Replica, shard sharding.Shard) bool {
 	return m.Lanes > 0 && m.Group(shard) != nil && r.Data().Slots().Last > m.Group(shard).Range.Last
 }
 
-// read waits until the replica has applied the read index, and answers the part.
+// read answers a part.
 func (s *Server) read(ctx context.Context, rd *readPart, q *wire.Request, p *page, t *timing) {
-	if rd.answer == nil && q.Level != kv.Stale {
-		s.await(ctx, rd, t)
-	}
 	if rd.answer != nil {
 		t.recordAnswer(rd.answer)
 		p.Part(rd.answer)
@@ -91,7 +104,7 @@ func (s *Server) read(ctx context.Context, rd *readPart, q *wire.Request, p *pag
 		t.age = max(t.age, s.Age(rd.r)) // before the read, which can then only return newer data
 	}
 	p.OpenPart(&wire.PartAnswer{Shard: rd.part.Shard, Verdict: wire.Verdict{Leader: rd.r.Leader()}})
-	err := p.fill(rd, q)
+	err := p.fill(ctx, rd, q)
 	if err == nil {
 		p.ClosePart()
 		rd.r.CountRead(p.keys - keysBefore)

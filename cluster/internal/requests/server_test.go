@@ -165,10 +165,23 @@ func TestAnswersArePages(t *testing.T) {
 	}
 	used := s.cfg.Answers.Used()
 	s.cfg.Answers.Charge(64 << 20)
-	if got := ask(t, s, get(keys[0])); got.Status != wire.StatusRefused || got.Code != kv.CodeBusy {
-		t.Errorf("over the budget: %+v", got)
+	q := get(keys[0])
+	q.Epoch, q.Bucket = s.cfg.Peers.Map().Epoch, 1
+	q.Level = kv.Stale // needs no confirmation, so only the wait for memory meets the deadline
+	ctx, done := context.WithTimeout(t.Context(), time.Millisecond)
+	defer done()
+	if got, err := wire.DecodeAnswer(s.serveReads(ctx, &q, s.begin(ctx, &q))); err != nil || got.Parts[0].Code != kv.CodeBusy {
+		t.Errorf("over the budget until the deadline: %+v, %v", got, err)
 	}
-	s.cfg.Answers.Give(64 << 20)
+	go func() {
+		for s.cfg.Answers.TakeInTurn(0) && t.Context().Err() == nil { // until the read waits
+			time.Sleep(time.Millisecond)
+		}
+		s.cfg.Answers.Give(64 << 20)
+	}()
+	if got := ask(t, s, get(keys[0])); len(got.Items) < 200<<10 {
+		t.Errorf("over the budget for a moment: %+v", got)
+	}
 	if got := s.cfg.Answers.Used(); got != used || used != 0 {
 		t.Errorf("%d bytes of the budget were not given back", got)
 	}

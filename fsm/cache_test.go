@@ -1,0 +1,201 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/manykv/manykv/fsm/valuecache"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// numberedPairs returns keys, and the arguments of set that give each of them a value.
+func numberedPairs(n int, value string) (keys, keysAndValues []string) {
+	for i := range n {
+		keys = append(keys, fmt.Sprintf("key-%d", i))
+		keysAndValues = append(keysAndValues, keys[i], value)
+	}
+	return keys, keysAndValues
+}
+
+func tend(t *testing.T, s *Store) {
+	t.Helper()
+	if err := s.TendCache(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Cached values follow their rows when these are changed, deleted or replaced.
+func TestValueCacheFollowsTheRows(t *testing.T) {
+	s := openCached(t, 1<<20, 1)
+	d := leading(t, s, 1)
+	want := func(what string, misses uint64, values ...string) {
+		t.Helper()
+		before := s.Stats().ValueMisses
+		for range 2 {
+			if got := look(t, d, 1, "a", "b", "c"); !slices.Equal(got, values) {
+				t.Errorf("%s: %.20q, want %.20q", what, got, values)
+			}
+		}
+		if got := s.Stats().ValueMisses - before; got != misses {
+			t.Errorf("%s: %d misses in two reads, want %d", what, got, misses)
+		}
+	}
+	apply(t, d, set(2, 1, "a", "1", "b", "1", "c", "1"), set(3, 2, "a", "other bucket"))
+	want("written", 0, "1@2", "1@2", "1@2")
+	apply(t, d, set(4, 1, "a", "2"), del(5, 1, "b"))
+	want("changed", 2, "2@4", "-", "1@2")
+	large := strings.Repeat("L", 100<<10)
+	apply(t, d, set(6, 1, "b", "small"), set(7, 1, "c", large))
+	want("too large", 2, "2@4", "small@6", large+"@7")
+	apply(t, d, set(8, 1, "c", "1"))
+	stream := streamed(t, d)
+	apply(t, d, set(9, 1, "a", "3", "b", "3", "c", "3"))
+	want("ahead", 0, "3@9", "3@9", "3@9")
+	install(t, s, 1, stream)
+	want("restored", 3, "2@4", "small@6", "1@8")
+}
+
+// A reader that has found a row in Pebble must not cache it if the key was written meanwhile.
+func TestOutdatedRowsAreNotCached(t *testing.T) {
+	for name, meanwhile := range map[string]func(s *Store, d *Data){
+		"buffered": func(_ *Store, d *Data) { apply(t, d, del(3, 1, "k")) },
+		"moved": func(_ *Store, d *Data) {
+			if apply(t, d, del(3, 1, "k")); d.Drain() != nil {
+				t.Fatal("not drained")
+			}
+		},
+		"bypassed": func(_ *Store, d *Data) {
+			apply(t, d, del(3, 1, "k"), set(4, 1, "large", strings.Repeat("v", bufferedBytes)))
+		},
+		"restored": func(s *Store, _ *Data) { install(t, s, 1, streamed(t, leading(t, openMem(t), 1))) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := openMem(t)
+			d := leading(t, s, 1)
+			if apply(t, d, set(2, 1, "k", "old")); d.Drain() != nil {
+				t.Fatal("not drained")
+			}
+			at, epoch := d.pairKey(1, []byte("k")), d.buffer.epoch
+			old, err := row(s.db, at)
+			if err != nil {
+				t.Fatal(err)
+			}
+			meanwhile(s, d)
+			d.cacheRows([]valuecache.Item{cacheItem(at, old)}, &pairKeys{space: d.space()}, epoch, d.cached.Add)
+			if got := look(t, d, 1, "k"); got[0] != "-" {
+				t.Errorf("read %s, want nothing", got[0])
+			}
+		})
+	}
+}
+
+// Every entry writes all keys. Readers see one version of them, and never an outdated one, while the
+// cache is warmed, evicts and is bypassed.
+func TestOneStateWithASmallCache(t *testing.T) {
+	s := openCached(t, 48<<10, 400<<10)
+	d := leading(t, s, 1)
+	keys, pairs := numberedPairs(200, strings.Repeat("v", 200))
+	apply(t, d, set(2, 1, pairs...))
+	var stop atomic.Bool
+	var all sync.WaitGroup
+	all.Go(func() {
+		for !stop.Load() {
+			d.cached.Clear()
+			d.cold.Store(true)
+			if err := s.TendCache(t.Context()); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+	var reads atomic.Int64
+	for range 2 {
+		all.Go(func() {
+			for !stop.Load() {
+				least, first := d.Position().Index, uint64(0)
+				err := d.Get(1, keys, func(i int, p Pair) error {
+					if i == 0 {
+						first = p.Version
+					}
+					if p.Version != first || first < least {
+						return fmt.Errorf("key %d has version %d and the first one %d, want the same and at least %d", i, p.Version, first, least)
+					}
+					return nil
+				})
+				if reads.Add(1); err != nil {
+					t.Error(err)
+					stop.Store(true)
+				}
+			}
+		})
+	}
+	for index := uint64(3); (index < 100 || reads.Load() < 100) && !stop.Load(); index++ {
+		written := pairs
+		if index%5 == 0 {
+			written = append(slices.Clone(pairs), "large", strings.Repeat("v", bufferedBytes))
+		}
+		if apply(t, d, set(index, 1, written...)); index%2 == 0 && d.Drain() != nil {
+			t.Error("not drained")
+		}
+	}
+	stop.Store(true)
+	all.Wait()
+}
+
+func TestTheCacheIsWarmedAndPurged(t *testing.T) {
+	const n = 1000
+	fs := vfs.NewMem()
+	s := openOn(t, fs)
+	keys, pairs := numberedPairs(n, strings.Repeat("v", 100))
+	apply(t, leading(t, s, 1), set(2, 1, pairs...), set(3, 2, pairs...))
+	closeStore(t, s)
+	s = openOn(t, fs)
+	defer func() { closeStore(t, s) }()
+	want := func(when string, pairs uint64) {
+		t.Helper()
+		select {
+		case <-s.CacheDue():
+		default:
+			t.Errorf("%s: TendCache is not due", when)
+		}
+		if tend(t, s); s.Stats().ValuePairs != pairs {
+			t.Errorf("%s: %d pairs are cached, want %d", when, s.Stats().ValuePairs, pairs)
+		}
+	}
+	d := dataOf(t, s, 1)
+	apply(t, d, del(4, 1, keys[0])) // only in the buffer
+	want("after a start", 2*n-1)
+	if got := look(t, d, 1, keys...); got[0] != "-" || !strings.HasSuffix(got[1], "v@2") || s.Stats().ValueMisses > 0 {
+		t.Errorf("read %.10q with %d misses", got[:2], s.Stats().ValueMisses)
+	}
+	stream := streamed(t, d)
+	install(t, s, 1, stream)
+	want("after a restore", 2*n-1)
+	run1(t, d, kv.AppendDrop(nil, 2))
+	want("after a bucket was dropped", n-1)
+	split(t, d, 2, sharding.Slots/2)
+	want("after a split", n-1)
+	if err := s.Drop(1); err != nil {
+		t.Fatal(err)
+	}
+	left := slices.DeleteFunc(keys[1:], func(key string) bool { return sharding.SlotOf(sharding.HashString(1, key)) < sharding.Slots/2 })
+	want("after a shard was dropped", uint64(len(left)))
+}
+
+func TestWarmingEndsWhenTheCacheIsFull(t *testing.T) {
+	s := openCached(t, 100<<10, 1)
+	d := leading(t, s, 1)
+	_, pairs := numberedPairs(2000, strings.Repeat("v", 200))
+	apply(t, d, set(2, 1, pairs...))
+	d.cached.Clear()
+	tend(t, s)
+	if got := s.Stats(); got.ValueBytes > got.ValueLimit || got.ValueBytes < got.ValueLimit*3/4 || d.warming.next == "" {
+		t.Errorf("%d of %d bytes are used, and warming would continue at %x", got.ValueBytes, got.ValueLimit, d.warming.next)
+	}
+}

@@ -1,0 +1,99 @@
+package fsm
+
+import (
+	"bytes"
+	"slices"
+	"sync"
+	"sync/atomic"
+)
+
+// A key in the operating system's page cache takes some ten microseconds, and more goroutines would
+// only add work. A key on the disk takes ten to a hundred times as long, nearly all of it waiting. So
+// a Read begins with one key after the other. When it notices that it waits, it has the remaining keys
+// of all its parts read in parallel. That only brings their blocks into Pebble's cache: the Read then
+// continues as before, so reading ahead cannot affect what it returns.
+
+const (
+	// A Read reads ahead after minSlowSeeks keys during which the node has waited for the disk, if they
+	// are at least one in slowShare. A single read may just have been interrupted.
+	minSlowSeeks, slowShare = 2, 16
+	// maxAheadTurns is how many turns a Read takes for reading ahead. It leaves half to other reads.
+	maxAheadTurns = diskTurns / 2
+)
+
+// pace describes how the keys of a Read have come from Pebble so far.
+type pace struct {
+	seeks, slow int
+	readAhead   bool // a Read does so only once
+}
+
+func (p *pace) note(waited bool) {
+	p.seeks++
+	if waited {
+		p.slow++
+	}
+}
+
+func (p *pace) shouldReadAhead() bool {
+	return !p.readAhead && p.slow >= minSlowSeeks && p.slow*slowShare >= p.seeks
+}
+
+// readAhead loads the blocks of the keys that this part and the later ones have yet to read from Pebble.
+func (r *partRead) readAhead(q *Read, part int) {
+	q.pace.readAhead = true
+	keys := r.appendUnknown(nil)
+	for _, p := range q.Parts[part+1:] {
+		if p.Data == nil {
+			continue
+		}
+		later := newPartRead(p, q.Bucket)
+		_ = later.inMemory(func() error { // returns only this function's error
+			keys = later.appendUnknown(keys)
+			return nil
+		})
+		later.end()
+	}
+	r.Data.store.prefetch(keys, min(len(keys)-1, maxAheadTurns, MaxReadBytes/max(1, int(r.largeRow().Load()))))
+}
+
+// appendUnknown appends the disk keys of the pairs that are not known yet.
+func (r *partRead) appendUnknown(keys [][]byte) [][]byte {
+	for i, row := range r.rows {
+		if row == nil {
+			keys = append(keys, slices.Clone(r.diskKey(i)))
+		}
+	}
+	return keys
+}
+
+// prefetch reads keys and discards the rows, in the caller's turn and in as many others as are free, up to a
+// limit. It stops after as many bytes as a read returns. The caller meets any errors itself.
+func (s *Store) prefetch(keys [][]byte, helpers int) {
+	slices.SortFunc(keys, func(a, b []byte) int { return bytes.Compare(b, a) }) // see fromPebble
+	s.disk.readingAhead.Add(1)
+	defer s.disk.readingAhead.Add(-1)
+	var next, loaded atomic.Int64
+	work := func() {
+		it, err := s.db.NewIter(s.forPairs())
+		if err != nil {
+			return
+		}
+		defer it.Close() //nolint:errcheck // see above
+		for i := next.Add(1) - 1; i < int64(len(keys)) && loaded.Load() <= MaxReadBytes; i = next.Add(1) - 1 {
+			row, _ := seekRow(it, keys[i])
+			loaded.Add(int64(len(row)))
+		}
+	}
+	var all sync.WaitGroup
+	started := 0
+	for ; started < helpers && s.diskTurns.TryAcquire(1); started++ {
+		all.Go(func() {
+			defer s.diskTurns.Release(1)
+			work()
+		})
+	}
+	if started > 0 { // alone, it would only read everything twice
+		work()
+	}
+	all.Wait()
+}

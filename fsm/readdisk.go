@@ -1,0 +1,224 @@
+package fsm
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/fsm/valuecache"
+)
+
+const (
+	// diskTurns limits how many goroutines of a node read pairs from Pebble at once. It keeps an SSD or
+	// a network disk busy. Reads that find all their keys in memory need no turn.
+	diskTurns = 64
+	// turnBytes is how much a read may copy for each turn that it holds, so the turns also limit
+	// the memory of reads that wait for the disk.
+	turnBytes = 512 << 10
+	// largeRowDecay is the fraction by which each read lowers a largeRow.
+	largeRowDecay = 64
+	// largeRowBuckets is the number of largeRows of a store. Buckets share them.
+	largeRowBuckets = 256
+	// filterShare is the fraction of the block cache that filters may use.
+	filterShare = 3
+)
+
+// errNoTurn means that a read must wait for its turns without locks, and retry.
+var errNoTurn = errors.New("the disk is busy")
+
+// pin copies the rows that were found in memory, and opens an iterator for the others. The shard is
+// locked, so together they are one state. It returns the shard's area in that state.
+func (r *partRead) pin() (a *area, err error) {
+	bytes, values := 0, 0
+	for r.count = 0; r.count < len(r.rows) && values <= MaxReadBytes; r.count++ {
+		row := r.needed(r.rows[r.count])
+		bytes += len(row)
+		values += max(0, len(row)-versionBytes-expiryBytes)
+	}
+	d := r.Data
+	r.wanted = min(1+(int64(bytes)+r.largeRow().Load())/turnBytes, diskTurns)
+	if !d.ingesting.TryRLock() { // waiting for a restore with turns would stop the reads of other shards
+		return nil, errNoTurn
+	}
+	d.ingesting.RUnlock()
+	if r.turns == 0 || int64(bytes) > r.turns*turnBytes {
+		if r.wanted > r.turns && !d.store.diskTurns.TryAcquire(r.wanted-r.turns) {
+			return nil, errNoTurn
+		}
+		r.turns = max(r.turns, r.wanted)
+	}
+	r.copies = slices.Grow(r.copies, bytes)
+	for i, row := range r.rows[:r.count] {
+		if len(row) > 0 {
+			r.rows[i] = r.copy(r.needed(row))
+		}
+	}
+	clear(r.rows[r.count:])
+	r.epoch = d.buffer.epoch
+	if r.it, a, err = d.iterate(d.store.forPairs()); err == nil {
+		r.keys.space = a.space
+	}
+	return a, err
+}
+
+// needed returns the part of a row that the caller wants.
+func (r *partRead) needed(row []byte) []byte {
+	if r.noValues {
+		return row[:min(len(row), versionBytes+expiryBytes)]
+	}
+	return row
+}
+
+// copy returns a copy that lasts as long as the read.
+func (r *partRead) copy(b []byte) []byte {
+	start := len(r.copies)
+	r.copies = append(r.copies, b...) // earlier copies keep the old array if it grows
+	return r.copies[start:len(r.copies):len(r.copies)]
+}
+
+// awaitTurns waits for the turns that pin wanted. It holds none meanwhile, or two reads could wait
+// for each other.
+func (r *partRead) awaitTurns(ctx context.Context) error {
+	d := r.Data
+	d.store.diskTurns.Release(r.turns)
+	r.turns = 0
+	d.ingesting.RLock()
+	d.ingesting.RUnlock() //nolint:staticcheck // it only waits for a restore
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(d.store.done, func() { cancel(context.Cause(d.store.done)) })() // Close waits for this read
+	if d.store.diskTurns.Acquire(ctx, r.wanted) != nil {
+		return fmt.Errorf("fsm: reading shard %d: %w: %w", d.shard, errNoTurn, context.Cause(ctx))
+	}
+	r.turns = r.wanted
+	return nil
+}
+
+// fromPebble reads the unknown keys and visits all. It reads them sorted, so that the iterator opens
+// each table only once, as long as their copies fit into a turn. It reads the rest when it visits them.
+// The order is descending, because before a seek forwards Pebble tries a few steps, which often load
+// the next block in vain.
+func (r *partRead) fromPebble(q *Read, part int, visit Visit) error {
+	r.unknown = slices.DeleteFunc(r.unknown, func(l lookup) bool { return l.index >= r.count })
+	slices.SortFunc(r.unknown, func(a, b lookup) int { return cmp.Compare(r.hashes[b.index], r.hashes[a.index]) })
+	r.largeRow().decay()
+	limit := len(r.copies) + turnBytes
+	for _, l := range r.unknown {
+		row, err := r.seek(q, part, l.index)
+		if err != nil {
+			return err
+		}
+		if len(r.copies)+len(row) > limit {
+			break
+		}
+		if r.rows[l.index] = missingRow; len(row) > 0 {
+			r.rows[l.index] = r.copy(row)
+			r.items = append(r.items, valuecache.Item{Bucket: r.bucket, Key: r.copy(r.keys.buffer[pairBytes:]), Row: r.rows[l.index]})
+		}
+	}
+	r.offer(r.items)
+	for i, row := range r.rows[:r.count] {
+		if row == nil {
+			var err error
+			if row, err = r.seek(q, part, i); err != nil {
+				return err
+			}
+			if r.rows[i] = missingRow; len(row) > 0 { // readAhead skips keys that are not nil
+				r.items = append(r.items[:0], cacheItem(r.it.Key(), row))
+				r.offer(r.items)
+			}
+		}
+		if err := r.visit(i, row, visit); err != nil {
+			return err
+		}
+	}
+	if r.count < len(r.rows) {
+		return ErrReadLimit
+	}
+	return nil
+}
+
+// largeRow is the size of the largest row that reads of a bucket have met lately. Nobody knows the size
+// of a row before its block is in memory, so reads take turns for this size. Lost updates do no harm.
+type largeRow struct{ atomic.Int64 }
+
+func (r *partRead) largeRow() *largeRow { return &r.Data.store.largeRows[r.bucket%largeRowBuckets] }
+
+func (l *largeRow) note(bytes int) {
+	if int64(bytes) > l.Load() {
+		l.Store(int64(bytes))
+	}
+}
+
+func (l *largeRow) decay() {
+	if bytes := l.Load(); bytes > tableBlock { // smaller rows cost a block anyway
+		l.Store(bytes - bytes/largeRowDecay)
+	}
+}
+
+// offer offers pairs that were read to the value cache.
+func (r *partRead) offer(items []valuecache.Item) {
+	d := r.Data
+	if items = d.store.values.Admit(items); len(items) > 0 {
+		d.cacheRows(items, &r.keys, r.epoch, d.cached.Add)
+	}
+}
+
+// seek returns the row of the i-th key, which is valid until the next call, or nil. If the reads
+// before it had to wait for the disk, it first reads the remaining keys ahead.
+func (r *partRead) seek(q *Read, part, i int) ([]byte, error) {
+	if q.pace.shouldReadAhead() {
+		r.readAhead(q, part)
+	}
+	waits := &r.Data.store.disk.waits
+	before := waits.Load()
+	row, err := seekRow(r.it, r.diskKey(i))
+	if err != nil {
+		return nil, fmt.Errorf("fsm: reading shard %d: %w", r.Data.shard, err)
+	}
+	q.pace.note(waits.Load() != before)
+	r.largeRow().note(len(row))
+	return row, nil
+}
+
+// seekRow reads the row of a pair, or returns nil. Pebble's default comparer uses the whole key as its
+// prefix, so a prefix seek finds exactly this key.
+func seekRow(it *pebble.Iterator, key []byte) ([]byte, error) {
+	if !it.SeekPrefixGE(key) {
+		return nil, it.Error()
+	}
+	row, err := it.ValueAndErr()
+	if err == nil && len(row) == 0 { // it would pass for a missing pair
+		_, err = splitPair(row)
+	}
+	return row, err
+}
+
+// forPairs returns the options of an iterator for seekRow.
+func (s *Store) forPairs() *pebble.IterOptions {
+	return &pebble.IterOptions{UseL6Filters: s.filtersFit.Load()}
+}
+
+// reviewFilters decides whether reads use the filters of the last level, which has most keys. A filter
+// saves reading a block for a key that is not there. But if the filters don't stay in the block cache,
+// every key costs reading one, which is fifty times as large.
+func (s *Store) reviewFilters() error {
+	if err := s.acquire(); err != nil {
+		return err
+	}
+	defer s.release()
+	levels, err := s.db.SSTables()
+	var rows uint64
+	for _, level := range levels {
+		for i := range level {
+			rows += level[i].TableStats.NumEntries
+		}
+	}
+	s.filtersFit.Store(rows*filterBits/8 <= uint64(s.cfg.CacheBytes/filterShare))
+	return err
+}

@@ -1,0 +1,179 @@
+package fsm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/manykv/manykv/sharding"
+)
+
+// slowTables delays reads of tables by a millisecond, once it is on.
+type slowTables struct {
+	on           atomic.Bool
+	inside, most atomic.Int64
+}
+
+func (d *slowTables) String() string { return "slow reads" }
+
+func (d *slowTables) MaybeError(op errorfs.Op) error {
+	if op.Kind == errorfs.OpFileReadAt && d.on.Load() {
+		for n := d.inside.Add(1); n > d.most.Load(); {
+			d.most.Store(n)
+		}
+		time.Sleep(time.Millisecond)
+		d.inside.Add(-1)
+	}
+	return nil
+}
+
+// coldShards returns shards whose pairs are only in tables, each in a block of its own.
+func coldShards(t *testing.T, disk *slowTables, shards, pairs int) (s *Store, all []*Data, keys []string) {
+	s = openWith(t, errorfs.Wrap(vfs.NewMem(), disk), Config{ValueCacheBytes: 1})
+	t.Cleanup(func() { closeStore(t, s) })
+	keys, written := numberedPairs(pairs, strings.Repeat("v", tableBlock))
+	for i := range shards {
+		all = append(all, leading(t, s, sharding.Shard(i+1)))
+		apply(t, all[i], set(2, 1, written...))
+	}
+	if err := s.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	for _, d := range all { // indexes and filters
+		look(t, d, 1, keys[0])
+	}
+	synctest.Wait()
+	disk.on.Store(true)
+	return s, all, keys[1:]
+}
+
+func TestAReadWaitsForTheDiskInParallel(t *testing.T) {
+	for _, shards := range []int{1, 4, 50} {
+		synctest.Test(t, func(t *testing.T) {
+			_, all, keys := coldShards(t, new(slowTables), shards, 1+100/shards)
+			read := Read{Bucket: 1, Parts: []Part{{}}} // the first part was refused
+			for _, d := range all {
+				read.Parts = append(read.Parts, Part{d, keys})
+			}
+			began, found := time.Now(), 0
+			for part := range all {
+				err := read.Get(t.Context(), 1+part, func(_ int, p Pair) error {
+					found += len(p.Value) / tableBlock
+					return nil
+				})
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			if took := time.Since(began); found != 100 || took > 6*time.Millisecond {
+				t.Errorf("%d shards: found %d pairs in %v of virtual time, want 100 in 6 ms", shards, found, took)
+			}
+		})
+	}
+}
+
+func TestReadsOfTheDiskAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const readers, each = 2 * diskTurns, 5
+		disk := new(slowTables)
+		_, all, keys := coldShards(t, disk, 1, 1+readers*each+1)
+		d := all[0]
+		apply(t, d, set(3, 1, "buffered", "v"))
+		var reading sync.WaitGroup
+		for some := range slices.Chunk(keys[1:], each) {
+			reading.Go(func() {
+				if err := d.Get(1, some, ignore); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		synctest.Wait()
+		began := time.Now()
+		if got := look(t, d, 1, "buffered"); got[0] != "v@3" || time.Since(began) > 0 {
+			t.Errorf("read %s from memory in %v, want v@3 at once", got[0], time.Since(began))
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Microsecond)
+		defer cancel()
+		if err := (&Read{Bucket: 1, Parts: []Part{{d, keys[:1]}}}).Get(ctx, 0, ignore); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a read that cannot wait for its turn: %v", err)
+		}
+		if reading.Wait(); disk.most.Load() != diskTurns {
+			t.Errorf("%d reads at once, want %d", disk.most.Load(), diskTurns)
+		}
+	})
+}
+
+// A read that must keep values from memory while it waits for the disk copies no more than an answer holds.
+func TestAReadCopiesNotMuch(t *testing.T) {
+	s := openCached(t, 1, 0)
+	d := leading(t, s, 1)
+	value := strings.Repeat("v", bufferedBytes-100)
+	apply(t, d, set(2, 1, "large", value))
+	large := slices.Repeat([]string{"large"}, 2*MaxReadBytes/len(value))
+	for _, c := range []struct {
+		keys     []string
+		noValues bool
+		visits   int
+		err      error
+	}{
+		{large, false, len(large), nil},
+		{append(large, "missing"), false, MaxReadBytes/len(value) + 1, ErrReadLimit},
+		{append(large, "missing"), true, len(large) + 1, nil},
+	} {
+		visits := 0
+		err := (&Read{Bucket: 1, Parts: []Part{{d, c.keys}}, NoValues: c.noValues}).Get(t.Context(), 0, func(i int, p Pair) error {
+			if visits++; c.keys[i] == "large" && (p.Version != 2 || !c.noValues && string(p.Value) != value) {
+				return fmt.Errorf("key %d has %d bytes and version %d", i, len(p.Value), p.Version)
+			}
+			return nil
+		})
+		if visits != c.visits || !errors.Is(err, c.err) {
+			t.Errorf("%d of %d keys were visited, error %v; want %d, %v", visits, len(c.keys), err, c.visits, c.err)
+		}
+	}
+}
+
+func TestCloseEndsReadsThatWaitForATurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openOn(t, vfs.NewMem())
+		d := leading(t, s, 1)
+		s.diskTurns.TryAcquire(diskTurns)
+		failed := make(chan error)
+		go func() {
+			failed <- (&Read{Bucket: 1, Parts: []Part{{d, []string{"missing"}}}}).Get(t.Context(), 0, ignore)
+		}()
+		synctest.Wait()
+		closeStore(t, s)
+		if err := <-failed; !errors.Is(err, ErrClosed) {
+			t.Errorf("got %v, want ErrClosed", err)
+		}
+	})
+}
+
+func TestFiltersAreUsedOnlyIfTheyFit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openWith(t, vfs.NewMem(), Config{CacheBytes: 1000 * filterBits / 8 * filterShare})
+		defer closeStore(t, s)
+		d := leading(t, s, 1)
+		_, pairs := numberedPairs(600, "v")
+		for bucket, want := range []bool{true, false} {
+			if apply(t, d, set(uint64(2+bucket), uint64(1+bucket), pairs...)); s.Flush() != nil {
+				t.Fatal("not flushed")
+			}
+			synctest.Wait()
+			if tend(t, s); s.forPairs().UseL6Filters != want {
+				t.Errorf("with %d pairs and room for the filters of 1000, they are used: %v", 600*(1+bucket), !want)
+			}
+		}
+	})
+}

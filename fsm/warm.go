@@ -1,0 +1,235 @@
+package fsm
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/manykv/manykv/fsm/valuecache"
+)
+
+// Filling the cache by misses would take minutes: each is a random read, and the last pairs are
+// missed rarely. Reading a shard in order is ten times cheaper. So a store warms its cache with every
+// shard that it opens or restores, until the cache is full. Warming evicts nothing.
+
+const (
+	// warmStepBytes is how much one iterator reads: enough for the disk to read ahead, and little
+	// enough that Close and the deletion of old tables hardly wait.
+	warmStepBytes = 16 << 20
+	// warmBatchBytes is how much is added to the cache at once, while the shard's readers and writers wait.
+	warmBatchBytes = 256 << 10
+	// maxRefused is how often a batch is read again before it is left to readers.
+	maxRefused = 8
+	// maxWarmers is how many shards are read at once: about what a fast disk delivers.
+	maxWarmers = 4
+	// During warming, the block cache has room for the indexes and filters of all tables, which are
+	// about 1/indexShare of their size, and for at least minPinnedBytes.
+	indexShare, minPinnedBytes = 50, 16 << 20
+)
+
+// warming is the progress of warming the cache with a shard. Only TendCache uses it.
+type warming struct {
+	next    Place // "" if the shard is done
+	skipped int64 // bytes of pairs that were too large for the cache
+	refused int   // how often in a row the pairs at next were outdated before they could be added
+}
+
+// CacheDue receives a value when TendCache may have something to do.
+func (s *Store) CacheDue() <-chan struct{} { return s.cacheDue }
+
+// TendCache removes pairs from the value cache that no shard can read any more, and warms it
+// with the pairs of the open machines. It returns when nothing is left to do or the cache is full.
+// It also adapts reads to what fits into the block cache. Only one goroutine may call it.
+func (s *Store) TendCache(ctx context.Context) error {
+	if err := s.reviewFilters(); err != nil {
+		return err
+	}
+	for _, d := range s.machinesOfData() {
+		if err := d.purge(); err != nil {
+			return err
+		}
+	}
+	machines := s.toWarm()
+	if len(machines) == 0 {
+		return nil
+	}
+	restore, err := s.pinBlockCache()
+	if err != nil {
+		return err
+	}
+	defer restore()
+	busy := false
+	for ; len(machines) > 0; machines = s.toWarm() { // in turns, so that the shards share a cache that is too small
+		for some := range slices.Chunk(machines, min(runtime.GOMAXPROCS(0), maxWarmers)) {
+			misses, waits := s.valueMisses.Load(), s.disk.waits.Load()
+			if err := s.warmRound(ctx, some, busy); err != nil {
+				return err
+			}
+			busy = (s.disk.waits.Load()-waits)*slowShare < s.valueMisses.Load()-misses
+		}
+	}
+	return nil
+}
+
+// warmRound takes one step for each machine, in parallel.
+//
+// busy means that readers miss the cache but rarely wait for the disk. Such readers would leave warming
+// no processor time, and so prolong their own misses. The round therefore takes most of their turns,
+// and leaves them half of the processors.
+func (s *Store) warmRound(ctx context.Context, machines []*Data, busy bool) error {
+	if turns := int64(diskTurns - (runtime.GOMAXPROCS(0)+1)/2); busy && turns > 0 {
+		if err := s.diskTurns.Acquire(ctx, turns); err != nil {
+			return err
+		}
+		defer s.diskTurns.Release(turns)
+	}
+	var round errgroup.Group
+	for _, d := range machines {
+		round.Go(d.warmStep)
+	}
+	return errors.Join(round.Wait(), ctx.Err())
+}
+
+// toWarm returns the machines that have pairs left for the cache.
+func (s *Store) toWarm() []*Data {
+	return slices.DeleteFunc(s.machinesOfData(), func(d *Data) bool {
+		if d.cold.Swap(false) {
+			d.warming = warming{next: firstPlace}
+		}
+		return d.warming.next == "" || !s.values.HasRoom()
+	})
+}
+
+// pinBlockCache keeps the block cache from growing, until restore is called. Warming would fill it with
+// blocks whose pairs are in the value cache.
+func (s *Store) pinBlockCache() (restore func(), err error) {
+	if err := s.acquire(); err != nil {
+		return nil, err
+	}
+	defer s.release()
+	needed := max(s.blocks.Size(), int64(s.db.Metrics().DiskSpaceUsage()/indexShare), minPinnedBytes)
+	release := s.blocks.Reserve(int(max(0, s.cfg.CacheBytes-needed)))
+	return func() {
+		if s.acquire() == nil {
+			defer s.release()
+			release()
+		}
+	}, nil
+}
+
+// schedulePurge makes TendCache remove the pairs of dropped buckets and of other shards.
+func (d *Data) schedulePurge() {
+	d.unpurged.Store(true)
+	d.store.cacheDue.Raise()
+}
+
+func (d *Data) purge() error {
+	if !d.unpurged.Swap(false) {
+		return nil
+	}
+	if err := d.store.acquire(); err != nil {
+		return err
+	}
+	defer d.store.release()
+	a := d.area.Load()
+	d.cached.Purge(func(bucket uint64, key []byte) bool { return d.isDropped(bucket) || !a.owns(bucket, key) })
+	return nil
+}
+
+// warmStep caches the next pairs of the shard.
+func (d *Data) warmStep() error {
+	if err := d.store.acquire(); err != nil {
+		return err
+	}
+	defer d.store.release()
+	d.buffer.mu.RLock()
+	epoch := d.buffer.epoch
+	it, a, err := d.iterate(nil)
+	d.buffer.mu.RUnlock()
+	if err != nil {
+		return err
+	}
+	if d.dropped.Load() {
+		d.warming.next = ""
+	} else if d.store.values.HasRoom() {
+		err = d.warmFrom(it, a, epoch)
+	}
+	if err = errors.Join(err, it.Close()); err != nil { // includes the iterator's own error
+		d.store.cfg.Logger.Warn("a shard could not be read into the value cache", "shard", d.shard, "error", err)
+		d.warming.next = ""
+	}
+	// Otherwise a shard of large values would be read completely, however large it is.
+	if d.warming.skipped > d.store.cfg.ValueCacheBytes/max(1, d.store.machines.Load()) {
+		d.warming.next = ""
+	}
+	return nil
+}
+
+// warmFrom reads one step. It ends early if the iterator's rows may be outdated.
+func (d *Data) warmFrom(it *pebble.Iterator, a *area, epoch uint64) error {
+	w, keys := &d.warming, pairKeys{space: a.space}
+	var batch warmBatch
+	it.SetBounds(shardPrefix(a.space), spaceRows(a.space).End)
+	it.SeekGE(append(shardPrefix(a.space), w.next...))
+	for read := 0; w.next != "" && read < warmStepBytes && d.store.values.HasRoom(); read += batch.read {
+		next, err := batch.collect(it, a, d.store.values)
+		if err != nil {
+			return err
+		}
+		current := d.cacheRows(batch.items, &keys, epoch, d.cached.Write)
+		if w.refused++; current || w.refused > maxRefused {
+			*w = warming{next: next, skipped: w.skipped + batch.skipped}
+		}
+		if !current {
+			break
+		}
+	}
+	return nil
+}
+
+// warmBatch has copies of consecutive pairs.
+type warmBatch struct {
+	items   []valuecache.Item
+	copies  []byte
+	read    int   // bytes of all pairs
+	skipped int64 // bytes of those that are too large for the cache
+}
+
+// collect replaces the batch with the area's next pairs, and returns the place after them.
+func (b *warmBatch) collect(it *pebble.Iterator, a *area, cache *valuecache.Cache) (next Place, err error) {
+	*b = warmBatch{items: b.items[:0], copies: b.copies[:0]}
+	for it.Valid() {
+		at := it.Key()
+		if b.read >= warmBatchBytes {
+			return string(at[shardBytes:]), nil
+		}
+		if next, owned := a.find(at[shardBytes:]); !owned {
+			if next == nil {
+				break
+			}
+			it.SeekGE(append(shardPrefix(a.space), next...))
+			continue
+		}
+		row, err := it.ValueAndErr()
+		if err == nil {
+			err = checkRow(at[shardBytes:], row)
+		}
+		if err != nil {
+			return "", err
+		}
+		b.read += len(at) + len(row)
+		if cache.Fits(len(at) - pairBytes + len(row)) {
+			start := len(b.copies)
+			b.copies = append(append(b.copies, at...), row...) // earlier items keep the old array if it grows
+			b.items = append(b.items, cacheItem(b.copies[start:][:len(at)], b.copies[start+len(at):]))
+		} else {
+			b.skipped += int64(len(row))
+		}
+		it.Next()
+	}
+	return "", it.Error()
+}
