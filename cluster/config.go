@@ -109,7 +109,7 @@ type Config struct {
 	// resume. 0: a share of Memory, or 16 MiB; minimum: 1 MiB.
 	EventBytes int64
 	// RequestBytes limits the memory for requests being received or served, for writes in progress,
-	// and for responses being built, each separately. The node refuses requests over the limit as
+	// and for responses being built or sent, each separately. The node refuses requests over the limit as
 	// busy. 0: a share of Memory, or 128 MiB; minimum: 1 MiB.
 	RequestBytes int64
 	// Limits are the limits of each request; see kv.Limits for the defaults.

@@ -33,17 +33,17 @@ func shares(memory int64) MemoryPlan {
 	return MemoryPlan{
 		// Index and filter blocks are only about 1.5 % of the data, so this share grows slowly.
 		CacheBytes: min(memory, gib)/8 + max(memory-gib, 0)/32,
-		// The rest of a node needs several hundred MiB under load, however small its caches are.
-		ValueCacheBytes:  max((memory-576*mib)/5*3, minValueCacheShare),
-		WriteBufferBytes: min(memory/12, gib),
+		// The rest of a node needs about 800 MiB under the heaviest load, however small its caches are.
+		ValueCacheBytes:  max((memory-800*mib)/5*3, minValueCacheShare),
+		WriteBufferBytes: min(memory/16, gib),
 		EventBytes:       min(memory/64, 64*mib),
-		RequestBytes:     min(max(memory/16, 32*mib), DefaultRequestBytes),
+		RequestBytes:     min(max(memory/32, 32*mib), DefaultRequestBytes),
 	}
 }
 
 // reserve returns the memory that neither Go's limit nor the value cache covers: the program's code,
-// the stacks of threads, and the kernel's page tables and socket buffers.
-func reserve(memory int64) int64 { return 32*mib + memory/32 }
+// the stacks of threads, the kernel's page tables and socket buffers, and bursts beyond Go's soft limit.
+func reserve(memory int64) int64 { return min(memory/8, 64*mib) + memory/32 }
 
 // minHeap returns the smallest Go limit at which the collector does not run all the time. Write
 // buffers count twice because new ones fill while full ones are flushed. An eighth is for garbage.

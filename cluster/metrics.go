@@ -170,7 +170,7 @@ var statusMetrics = []metric{
 	{family{"manykv_store_compaction_debt_bytes", "Estimated number of bytes to compact.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.CompactionDebt })},
 
 	{family{"manykv_memory_limit_bytes", "Memory that the node may use: the setting memory or its default. 0 if the node does not limit it.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.node.cfg.Memory) })},
-	{family{"manykv_admission_bytes", "Memory that counts against request_bytes: for requests being received or served, for writes in progress, and for answers being built.", []string{"what"}}, gauge, func(g *metricsSnapshot) []sample {
+	{family{"manykv_admission_bytes", "Memory that counts against request_bytes: for requests being received or served, for writes in progress, and for answers being built or sent.", []string{"what"}}, gauge, func(g *metricsSnapshot) []sample {
 		return []sample{
 			{float64(g.transport.InflightBytes), []string{"requests"}},
 			{float64(g.node.writes.Used()), []string{"writes"}},

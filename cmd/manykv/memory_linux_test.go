@@ -37,6 +37,8 @@ const (
 	smallBytes     = 256
 	// largeClients is the number of clients of each protocol for large values. Every tenth writes.
 	largeClients = 100
+	// refusedPause keeps refused uploads from taking all processor time.
+	refusedPause = time.Second
 )
 
 // errOverloaded is the answer of a gateway that refuses a call, or cannot serve it in time.
@@ -170,6 +172,7 @@ func (o *overload) repeat(ctx context.Context, name string, callers int, call fu
 				case ctx.Err() != nil:
 				case errors.Is(err, errOverloaded), errors.Is(err, kv.ErrBusy), errors.Is(err, kv.ErrUnavailable), errors.Is(err, kv.ErrUnknown):
 					refused.Add(1)
+					time.Sleep(refusedPause)
 				default:
 					o.t.Errorf("%s: %v", name, err)
 					return
