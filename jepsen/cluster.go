@@ -61,6 +61,9 @@ type Setup struct {
 	Clock bool
 	// JournalBytes is the nodes' setting; 0: their default.
 	JournalBytes int64
+	// SmallCaches gives each node tiny caches and write buffers for two starts in three, so that reads hit,
+	// miss and evict. Released versions keep their defaults.
+	SmallCaches bool
 	// Redis makes the nodes serve Redis clients, too, unless they run a released version.
 	Redis bool
 	// ClusterVersion is the nodes' setting: the highest format version that their cluster may
@@ -189,6 +192,7 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 	}
 	starts := 0
 	node.Process = &Process{Name: name, Command: func() *exec.Cmd {
+		starts++
 		cmd := exec.Command(node.Program.Path, args...)
 		cmd.Env = append(os.Environ(), s.Env...)
 		if held := c.setup.ClusterVersion; held != 0 { // unlike s, as it is now
@@ -197,11 +201,13 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 		if s.Redis && node.Program.Release == "" {
 			cmd.Env = append(cmd.Env, "MANYKV_REDIS="+node.Redis, "MANYKV_REDIS_OPEN=true", "MANYKV_REDIS_DATABASES="+redisDatabases)
 		}
+		if s.SmallCaches && node.Program.Release == "" && (i+starts)%3 != 0 {
+			cmd.Env = append(cmd.Env, "MANYKV_TINY_CACHE=131072", "MANYKV_CACHE_BYTES=1MiB", "MANYKV_WRITE_BUFFER_BYTES=1MiB")
+		}
 		if s.Carrier != "" {
 			cmd.Env = append(cmd.Env, "MANYKV_CARRIER="+s.Carrier)
 		}
 		if s.Clock {
-			starts++
 			cmd.Env = append(cmd.Env, "MANYKV_CLOCK_FILE="+node.ClockFile, fmt.Sprintf("MANYKV_CLOCK_FAST=%d", (i+starts)%3*mostFast/2))
 		}
 		cmd.Stdout, cmd.Stderr = log, log

@@ -67,12 +67,14 @@ func leaked(before, now []client.Status) error {
 	return nil
 }
 
-// figuresOf formats the goroutines and open files of nodes.
+// figuresOf formats the goroutines, open files and caches of nodes.
 func figuresOf(nodes []client.Status) string {
 	var parts []string
 	for _, n := range nodes {
 		if n.Status != nil {
-			parts = append(parts, fmt.Sprintf("%s: %d replicas, %d goroutines, %d files, %d MiB", n.Node, len(n.Status.Shards), n.Status.Goroutines, n.Status.OpenFiles, n.Status.MemoryBytes>>20))
+			s, c := n.Status, n.Status.Cache
+			parts = append(parts, fmt.Sprintf("%s: %d replicas, %d goroutines, %d files, %d MiB, value cache %d of %d KiB with %d recent hits and %d misses",
+				n.Node, len(s.Shards), s.Goroutines, s.OpenFiles, s.MemoryBytes>>20, c.Bytes>>10, c.Limit>>10, c.RecentHits, c.RecentMisses))
 		}
 	}
 	return strings.Join(parts, "; ")

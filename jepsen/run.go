@@ -153,7 +153,7 @@ func Run(ctx context.Context, cfg Config) (_ *Result, err error) {
 	if cfg.Releases != nil {
 		cfg.ClusterVersion = kv.FirstVersion // which releases read
 	}
-	cfg.Redis = true
+	cfg.Redis, cfg.SmallCaches = true, true
 	if slices.Contains(cfg.layoutFaults(), AddNode) {
 		cfg.Spares = spareNodes
 	}
