@@ -229,30 +229,45 @@ func (c *oneNode) disk(ctx context.Context, stores []*subject) error {
 			}
 		}
 	}
-	perKey := make(map[*subject][]float64)
-	err := c.alternate("`get-many` from disk, one caller", stores, func(s *subject) (benchload.Result, error) {
-		r, read, err := s.measureFromDisk(ctx)
-		perKey[s] = append(perKey[s], read/float64(r.Keys))
-		return r, err
+	counters := []struct{ name, label string }{
+		{"rchar", "bytes that the store reads for each key"},
+		{"read_bytes", "bytes that the disk delivers for each key, in whole pages"},
+	}
+	perKey := make(map[*subject][][]float64) // by counter and round
+	err := c.alternate("`get-many` from disk, one caller", stores, func(s *subject) (r benchload.Result, err error) {
+		read := make([]float64, len(counters))
+		count := func(sign float64) {
+			for i, counter := range counters {
+				bytes, unread := s.bytes("io", counter.name)
+				read[i], err = read[i]+sign*bytes, errors.Join(err, unread)
+			}
+		}
+		count(-1)
+		r, failed := s.measureFromDisk(ctx)
+		if count(+1); perKey[s] == nil {
+			perKey[s] = make([][]float64, len(counters))
+		}
+		for i := range counters {
+			perKey[s][i] = append(perKey[s][i], read[i]/float64(r.Keys))
+		}
+		return r, errors.Join(err, failed)
 	})
 	if err != nil {
 		return err
 	}
-	for _, s := range stores {
-		c.record("bytes read from disk for each key", s, median(perKey[s]))
+	for i, counter := range counters {
+		for _, s := range stores {
+			c.record(counter.label, s, median(perKey[s][i]))
+		}
 	}
 	return nil
 }
 
 // measureFromDisk measures get-many by one caller while the tables are evicted from the page cache
-// again and again. It also returns the bytes that the store has read from disk.
-func (s *subject) measureFromDisk(ctx context.Context) (r benchload.Result, read float64, err error) {
+// again and again.
+func (s *subject) measureFromDisk(ctx context.Context) (r benchload.Result, err error) {
 	if err := eachTable(s.dir, func(f *os.File) error { return errors.Join(f.Sync(), evictFile(f)) }); err != nil { // dirty pages would stay
-		return r, 0, err
-	}
-	before, err := s.bytes("io", "read_bytes")
-	if err != nil {
-		return r, 0, err
+		return r, err
 	}
 	measuring, done := context.WithCancel(ctx)
 	var evictions errgroup.Group
@@ -264,8 +279,7 @@ func (s *subject) measureFromDisk(ctx context.Context) (r benchload.Result, read
 	})
 	r, err = s.measure(ctx, "get-many", 1, s.o.duration)
 	done()
-	after, unread := s.bytes("io", "read_bytes")
-	return r, after - before, errors.Join(err, unread, evictions.Wait())
+	return r, errors.Join(err, evictions.Wait())
 }
 
 // writes returns the step that measures an operation that writes, one store after the other.
