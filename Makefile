@@ -39,7 +39,7 @@ test-clusters: ## kill and pause the processes of clusters under load (half a mi
 
 # Where goroutines share the most data. Tests that mostly compute are left out: the race detector makes them up to ten
 # times slower.
-RACE         := ./client ./cluster/internal/... ./coordinator/... ./fsm ./gateway/admission ./gateway/http ./gateway/redis \
+RACE         := ./client ./cluster/internal/... ./coordinator/... ./fsm/... ./gateway/admission ./gateway/http ./gateway/redis \
 	./internal/group ./internal/memory ./internal/server ./internal/status ./internal/terminal ./raftlog ./transport ./transport/raftnet
 RACE_SKIP    := Sim|Model|Fuzz|AsRedis|Manual|Crash|Large|FlippedBit|OnlyWholeSnapshots|EveryFault|Prefixes|RoomForSoMany|Bounded
 RACE_CLUSTER := StaleReads|Change|Follow|Watch|ThreeNodes|LeadershipMoves|NodeIsReplaced|BucketIsDeleted|MetricsCountWhatCallersDid|Scans
@@ -235,7 +235,7 @@ sim-disk:
 	go test ./jepsen/disk -run Model -count=1 -v
 
 .PHONY: sim-mutants
-sim-mutants: ## check that tests detect each defect of splits that was added on purpose (a minute)
+sim-mutants: ## check that tests detect each defect of splits and caches that was added on purpose (a minute)
 	go test ./jepsen/seededbug -run Detected -count=1 -v -timeout 30m -args -plant
 
 .PHONY: test-exactly-once
@@ -243,7 +243,7 @@ test-exactly-once: ## check that 100,000 increments are exact despite kills, pau
 	go test ./jepsen -run '^TestExactlyOnce$$' -count=1 -v -timeout 30m -args -increments 100000
 
 # What takes too long for every change, or shows again what .ci/run has shown with less.
-NIGHTLY := test-race-all test-crash test-upgrade test-large test-guests test-jco test-clusters demo demo-growth test-s3 test-package test-docker \
+NIGHTLY := test-race-all test-crash test-upgrade test-large test-memory test-guests test-jco test-clusters demo demo-growth test-s3 test-package test-docker \
 	test-restarts test-certificates test-exactly-once jepsen-storm jepsen-growth
 
 .PHONY: nightly
