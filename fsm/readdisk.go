@@ -88,7 +88,7 @@ func (r *partRead) awaitTurns(ctx context.Context) error {
 	d.store.diskTurns.Release(r.turns)
 	r.turns = 0
 	d.ingesting.RLock()
-	d.ingesting.RUnlock() //nolint:staticcheck // it only waits for a restore
+	d.ingesting.RUnlock() //nolint:gocritic,staticcheck // it only waits for a restore
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(d.store.done, func() { cancel(context.Cause(d.store.done)) })() // Close waits for this read
