@@ -13,6 +13,8 @@ const (
 	MinMemory = 256 * mib
 	// minValueCacheShare is the size below which the value cache does not shrink for other settings.
 	minValueCacheShare = 16 * mib
+	// minRequestShare admits the largest batch beside ordinary ones.
+	minRequestShare = 40 * mib
 	// memTableBytes is what Pebble's memtables take on the heap, whatever the settings.
 	memTableBytes = 64 * mib
 	// hugeBytes is more than any machine has, and small enough that sums of sizes do not overflow.
@@ -34,10 +36,10 @@ func shares(memory int64) MemoryPlan {
 		// Index and filter blocks are only about 1.5 % of the data, so this share grows slowly.
 		CacheBytes: min(memory, gib)/8 + max(memory-gib, 0)/32,
 		// The rest of a node needs about 800 MiB under the heaviest load, however small its caches are.
-		ValueCacheBytes:  max((memory-800*mib)/5*3, minValueCacheShare),
+		ValueCacheBytes:  max((memory-800*mib)/5*3, min(memory/16, DefaultValueCacheBytes)),
 		WriteBufferBytes: min(memory/16, gib),
 		EventBytes:       min(memory/64, 64*mib),
-		RequestBytes:     min(max(memory/32, 32*mib), DefaultRequestBytes),
+		RequestBytes:     min(max(memory/32, minRequestShare), DefaultRequestBytes),
 	}
 }
 
@@ -95,4 +97,10 @@ func (c Config) checkMemory() error {
 		return &ConfigError{"Memory", fmt.Sprintf("%d is too small for the sizes set for caches and buffers: want at least %dMiB, or smaller sizes", c.Memory, enough.Memory/mib)}
 	}
 	return nil
+}
+
+// coordinatedBytes returns the budget for answers that the node collects for other callers. Unless
+// RequestBytes is set, it admits the largest answer, which needs twice its size.
+func (c Config) coordinatedBytes() int64 {
+	return cmp.Or(c.RequestBytes, max(c.MemoryPlan().RequestBytes, 2*int64(c.Limits.WithDefaults().AnswerBytes)))
 }

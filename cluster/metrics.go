@@ -174,7 +174,7 @@ var statusMetrics = []metric{
 		return []sample{
 			{float64(g.transport.InflightBytes), []string{"requests"}},
 			{float64(g.node.writes.Used()), []string{"writes"}},
-			{float64(g.node.answers.Used()), []string{"answers"}},
+			{float64(g.node.answers.Used() + g.node.collected.Used()), []string{"answers"}},
 		}
 	}},
 	{family{"manykv_admission_limit_bytes", "Limit for each kind of memory in manykv_admission_bytes: request_bytes.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.node.cfg.RequestBytes) })},

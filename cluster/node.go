@@ -57,7 +57,8 @@ type Node struct {
 	trans      *transport.Transport
 
 	writes     memory.Budget // writes in progress
-	answers    memory.Budget // responses being built
+	answers    memory.Budget // responses being built or sent
+	collected  memory.Budget // responses that this node's coordinator collects for other callers
 	recent     recentReads   // for the hit rate of the value cache
 	meter      *meter
 	collectors []prometheus.Collector // the meter's metrics
@@ -98,6 +99,7 @@ func Open(cfg Config) (*Node, error) {
 // openParts returns a node that is connected, but does not serve or run yet.
 func openParts(cfg Config) (*Node, error) {
 	layout := layoutSettings{cfg.Shards, cfg.Replicas}
+	collected := cfg.coordinatedBytes() // before RequestBytes gets its default
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, fmt.Errorf("open node: %w", err)
@@ -105,6 +107,7 @@ func openParts(cfg Config) (*Node, error) {
 	n := &Node{
 		cfg: cfg, began: time.Now(), opened: make(chan struct{}), layout: layout,
 		writes: memory.Budget{Most: cfg.RequestBytes}, answers: memory.Budget{Most: cfg.RequestBytes},
+		collected: memory.Budget{Most: collected},
 	}
 	n.meter, n.collectors = newMeter()
 	n.ctx, n.stop = context.WithCancelCause(context.Background())

@@ -8,7 +8,7 @@ import (
 )
 
 // Pebble takes several microseconds to find a key, even if everything is in memory. The value cache
-// takes a tenth of one, so a node keeps as many pairs there as its memory allows.
+// takes about 0.5 µs, so a node keeps as many pairs there as its memory allows.
 //
 // The lock of a shard's write buffer keeps the cache consistent: whoever holds it finds in the
 // cache only rows that are the shard's newest. Three rules ensure that.

@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/manykv/manykv/jepsen/failpoint"
 )
 
 // DefaultCacheBytes is the default size of a node's block cache. It is small compared with the
@@ -52,7 +50,7 @@ type Config struct {
 // checks them.
 func (c Config) withDefaults() Config {
 	c.CacheBytes = cmp.Or(c.CacheBytes, DefaultCacheBytes)
-	c.ValueCacheBytes = failpoint.CacheBytes(cmp.Or(c.ValueCacheBytes, DefaultValueCacheBytes))
+	c.ValueCacheBytes = cmp.Or(c.ValueCacheBytes, DefaultValueCacheBytes)
 	c.WriteBufferBytes = cmp.Or(c.WriteBufferBytes, DefaultWriteBufferBytes)
 	c.EventBytes = cmp.Or(c.EventBytes, DefaultEventBytes)
 	if c.Fatal == nil {

@@ -143,8 +143,8 @@ func (r *partRead) fromPebble(q *Read, part int, visit Visit) error {
 	return nil
 }
 
-// largeRow is the size of the largest row that reads of a bucket have met lately. Nobody knows the size
-// of a row before its block is in memory, so reads take turns for this size. Lost updates do no harm.
+// largeRow is the size of the largest row that reads of a bucket have seen recently. A row's size is
+// unknown before its block is in memory, so reads take turns for this size. Lost updates do no harm.
 type largeRow struct{ atomic.Int64 }
 
 func (r *partRead) largeRow() *largeRow { return &r.Data.store.largeRows[r.bucket%largeRowBuckets] }

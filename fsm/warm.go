@@ -100,7 +100,7 @@ func (s *Store) toWarm() []*Data {
 		if d.cold.Swap(false) {
 			d.warming = warming{next: firstPlace}
 		}
-		return d.warming.next == "" || !s.values.HasRoom()
+		return d.warming.next == "" || d.replacing.Load() || !s.values.HasRoom()
 	})
 }
 

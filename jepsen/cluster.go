@@ -61,7 +61,7 @@ type Setup struct {
 	Clock bool
 	// JournalBytes is the nodes' setting; 0: their default.
 	JournalBytes int64
-	// SmallCaches gives each node tiny caches and write buffers for two starts in three, so that reads hit,
+	// SmallCaches gives each node tiny caches and write buffers for three starts in four, so that reads hit,
 	// miss and evict. Released versions keep their defaults.
 	SmallCaches bool
 	// Redis makes the nodes serve Redis clients, too, unless they run a released version.
@@ -74,6 +74,9 @@ type Setup struct {
 	// Env are additional environment variables for the nodes.
 	Env []string
 }
+
+// valueCaches are the sizes that a node takes in turn with SmallCaches; "" is the default. A run has about 30 MiB of small pairs.
+var valueCaches = []string{"1MiB", "", "8MiB", "2MiB"}
 
 // Cluster is the nodes of a run.
 type Cluster struct {
@@ -201,8 +204,8 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 		if s.Redis && node.Program.Release == "" {
 			cmd.Env = append(cmd.Env, "MANYKV_REDIS="+node.Redis, "MANYKV_REDIS_OPEN=true", "MANYKV_REDIS_DATABASES="+redisDatabases)
 		}
-		if s.SmallCaches && node.Program.Release == "" && (i+starts)%3 != 0 {
-			cmd.Env = append(cmd.Env, "MANYKV_TINY_CACHE=131072", "MANYKV_CACHE_BYTES=1MiB", "MANYKV_WRITE_BUFFER_BYTES=1MiB")
+		if size := valueCaches[(i+starts)%len(valueCaches)]; s.SmallCaches && node.Program.Release == "" && size != "" {
+			cmd.Env = append(cmd.Env, "MANYKV_VALUE_CACHE_BYTES="+size, "MANYKV_CACHE_BYTES=1MiB", "MANYKV_WRITE_BUFFER_BYTES=1MiB")
 		}
 		if s.Carrier != "" {
 			cmd.Env = append(cmd.Env, "MANYKV_CARRIER="+s.Carrier)

@@ -10,8 +10,9 @@ import (
 // gate counts the requests in progress on all connections: their handlers, so that Close can wait
 // for them, and their bytes.
 type gate struct {
-	bytes   memory.Budget  // requests being received or handled
-	answers *memory.Budget // answers not yet written; may be bytes
+	bytes      memory.Budget  // requests being received or handled
+	answers    *memory.Budget // answers not yet written; may be bytes
+	mostUnsent int64          // bytes of answers beyond which requests are refused
 
 	mu      sync.Mutex
 	running int           // running handlers
@@ -19,9 +20,12 @@ type gate struct {
 	idle    chan struct{} // closed once shut and running is 0
 }
 
-func newGate(budget int64, answers *memory.Budget) *gate {
+func newGate(budget int64, answers *memory.Budget, largestAnswer int) *gate {
 	g := &gate{bytes: memory.Budget{Most: budget}, idle: make(chan struct{})}
 	g.answers = cmp.Or(answers, &g.bytes)
+	// Answers that had a reservation can briefly count twice, because handlers release it just before
+	// they are charged. Others had none, and a single one must not stop the node.
+	g.mostUnsent = 2*g.answers.Most + int64(largestAnswer)
 	return g
 }
 
@@ -32,10 +36,8 @@ func (g *gate) reserve(n int64) bool {
 	return !g.closed() && !g.congested() && g.bytes.TakeOrExceed(n)
 }
 
-// congested reports whether so many answers wait to be sent that no request may add to them. Handlers
-// release their reservations just before their answers are charged, so answers that had a reservation
-// can exceed the budget, but not twice over.
-func (g *gate) congested() bool { return g.answers != &g.bytes && g.answers.Used() > 2*g.answers.Most }
+// congested reports whether so many answers wait to be sent that no request may add to them.
+func (g *gate) congested() bool { return g.answers != &g.bytes && g.answers.Used() > g.mostUnsent }
 
 // start admits a handler, unless the gate is closed. If it returns true, finish must follow.
 func (g *gate) start() bool {

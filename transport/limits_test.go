@@ -193,11 +193,11 @@ func TestBadFramesEndTheConnection(t *testing.T) {
 // Unsent answers count in their own budget, and stop requests only when they exceed it by far.
 func TestAnswersWithABudgetOfTheirOwn(t *testing.T) {
 	answers := &memory.Budget{Most: 100}
-	g := newGate(1000, answers)
+	g := newGate(1000, answers, 50)
 	for _, c := range []struct {
 		more     int64
 		admitted bool
-	}{{200, true}, {1, false}} {
+	}{{250, true}, {1, false}} {
 		if g.answers.Charge(c.more); g.reserve(1) != c.admitted {
 			t.Errorf("with %d bytes of answers, a request is admitted: %v", answers.Used(), !c.admitted)
 		}

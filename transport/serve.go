@@ -116,8 +116,8 @@ func (t *Transport) overBudget() *RemoteError {
 	if t.gate.closed() {
 		return &RemoteError{Code: CodeRefused, Message: "shutting down"}
 	}
-	if unsent := t.gate.answers; t.gate.congested() {
-		return &RemoteError{Code: CodeRefused, Message: fmt.Sprintf("%d bytes of answers wait to be sent, want at most %d", unsent.Used(), 2*unsent.Most)}
+	if t.gate.congested() {
+		return &RemoteError{Code: CodeRefused, Message: fmt.Sprintf("%d bytes of answers wait to be sent, want at most %d", t.gate.answers.Used(), t.gate.mostUnsent)}
 	}
 	return &RemoteError{Code: CodeRefused, Message: fmt.Sprintf(
 		"%d bytes of requests at work, want at most %d", t.gate.bytes.Used(), t.cfg.InflightBytes)}

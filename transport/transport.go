@@ -62,7 +62,7 @@ func Open(cfg Config) (*Transport, error) {
 	}
 	t := &Transport{
 		cfg:      cfg,
-		gate:     newGate(cfg.InflightBytes, cfg.Answers),
+		gate:     newGate(cfg.InflightBytes, cfg.Answers, cfg.MaxMessageBytes),
 		pace:     rate.NewLimiter(bulkRate, bulkBurst),
 		links:    make(map[linkKey]*link),
 		accepted: make(map[*inboundConn]struct{}),

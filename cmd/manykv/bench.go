@@ -26,7 +26,7 @@ The key space is filled first and removed afterwards, even after Ctrl-C.
 
 To measure a large data set repeatedly, fill it once with --keep. Then run with --no-fill
 and the same --bucket, --keys and --value-size. With either flag, the keys that
-delete-many has deleted are written again. A run without these flags removes the keys.
+delete-many has deleted are written again. Delete the bucket when you are done.
 
 Latencies are per call. Every value is new random bytes. delete-many deletes each key
 once; if time remains, it continues with missing keys.
@@ -49,9 +49,6 @@ func benchCommand(t *cli) *cobra.Command {
 		Use:   "bench",
 		Short: "Benchmark a cluster: keys/s, calls/s and latencies",
 		Long:  benchHelp,
-		Example: `  manykv bench
-  manykv bench --keys 5000000 --keep --ops ""
-  manykv bench --keys 5000000 --no-fill --ops get-many,half`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.check(); err != nil {
 				return err

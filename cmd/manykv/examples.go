@@ -16,7 +16,9 @@ manykv status -o json`,
 manykv health --http 127.0.0.1:9400 --ready`,
 	"bench": `
 manykv bench --duration 10s --ops get-many,set-many
-manykv bench --batch 1000 --value-size 64 -o json`,
+manykv bench --batch 1000 --value-size 64 -o json
+manykv bench --keys 5000000 --keep --ops ""
+manykv bench --keys 5000000 --no-fill --ops get-many,half`,
 
 	"cert ca":         `manykv cert ca --dir certs --cluster prod`,
 	"cert node":       `manykv cert node --dir certs n1`,

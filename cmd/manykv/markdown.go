@@ -123,7 +123,7 @@ const settingsIntro = `# Settings
 Give each setting as a flag of ` + "`manykv server`" + ` (` + "`--data-dir`" + `), as an environment variable (` + "`MANYKV_DATA_DIR`" + `), or in the TOML file named
 by ` + "`--config`" + ` or ` + "`MANYKV_CONFIG`" + ` (` + "`data_dir`" + `). Flags override the environment, which overrides the file.
 
-- Sizes (` + "`…_bytes`" + `) are numbers of bytes, or have a unit: ` + "`134217728`, `\"128MiB\"`" + `; ` + "`MB`" + ` is a million bytes.
+- Sizes (` + "`memory` and `…_bytes`" + `) are numbers of bytes, or have a unit: ` + "`134217728`, `\"128MiB\"`" + `; ` + "`MB`" + ` is a million bytes.
 - Times have a unit: ` + "`\"250ms\"`, `\"5s\"`" + `.
 - Relative paths in a file are resolved from its directory. ` + "`~/`" + ` is the home directory.
 - Files may be UTF-8 or UTF-16, with any line endings.

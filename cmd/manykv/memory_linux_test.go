@@ -48,6 +48,7 @@ var errOverloaded = errors.New("overloaded")
 type overload struct {
 	*site
 	bucket     *client.Bucket
+	through    *client.Bucket // lets the node coordinate
 	redis, api string
 	web        *http.Client
 	large      [][]byte
@@ -61,6 +62,7 @@ func TestANodeStaysWithinItsMemory(t *testing.T) {
 	o := startOverload(t)
 	o.fill()
 	t.Logf("peak after filling: %d MiB", o.peak()>>20)
+	o.largestCalls()
 	ctx, stop := context.WithTimeout(t.Context(), *memoryTime)
 	defer stop()
 	var loads sync.WaitGroup
@@ -108,7 +110,30 @@ func startOverload(t *testing.T) *overload {
 	o.check(c.CreateBucket(t.Context(), overloadBucket))
 	o.bucket, err = c.Bucket(t.Context(), overloadBucket)
 	o.check(err)
+	cfg.Through = true
+	through, err := client.Open(t.Context(), cfg)
+	o.check(err)
+	t.Cleanup(func() { o.check(through.Close()) })
+	o.through, err = through.Bucket(t.Context(), overloadBucket)
+	o.check(err)
 	return o
+}
+
+// largestCalls checks that the node's shares admit calls near the limits while nothing else runs.
+func (o *overload) largestCalls() {
+	var keys []string
+	var pairs []kv.Pair
+	for i := range 7 {
+		keys, pairs = append(keys, largeKey(i)), append(pairs, kv.Pair{Key: largeKey(i), Value: o.large[i]})
+	}
+	for _, b := range []*client.Bucket{o.bucket, o.through} {
+		o.check(b.SetMany(o.t.Context(), pairs[:3]))
+		got, err := b.GetMany(o.t.Context(), keys)
+		o.check(err)
+		for i := range got {
+			o.expectValue(keys[i], got[i].Value, o.large[i])
+		}
+	}
 }
 
 func (o *overload) check(err error) {
@@ -219,10 +244,14 @@ func (o *overload) getBatch(ctx context.Context, _ int) error {
 
 func (o *overload) largeByClient(ctx context.Context, caller int) error {
 	i := rand.N(largeValues)
-	if caller%10 == 0 {
-		return o.bucket.Set(ctx, largeKey(i), o.large[i])
+	b := o.bucket
+	if caller%4 == 0 {
+		b = o.through
 	}
-	value, _, err := o.bucket.Get(ctx, largeKey(i))
+	if caller%10 == 0 {
+		return b.Set(ctx, largeKey(i), o.large[i])
+	}
+	value, _, err := b.Get(ctx, largeKey(i))
 	if err == nil {
 		o.expectValue(largeKey(i), value, o.large[i])
 	}

@@ -105,7 +105,7 @@ func TestModel(t *testing.T) {
 		size     int64
 		mask     uint64
 		lossless bool
-	}{{48 << 10, ^uint64(0), false}, {256 << 10, 0xf000000000000001, false}, {4 << 20, 0xff00000000000003, true}} {
+	}{{48 << 10, ^uint64(0), false}, {128 << 10, 0x8000000000000001, false}, {4 << 20, 0xff00000000000003, true}} {
 		seed := rand.Uint64()
 		t.Run(fmt.Sprint(c.size), func(t *testing.T) {
 			t.Logf("seed %d", seed)

@@ -49,7 +49,8 @@ func startServers(ctx context.Context, p *processes, o *options, count int, smal
 			args = append(args, "--memory", o.memory)
 		}
 		if smallCaches {
-			args = append(args, "--cache-bytes", "96MiB", "--value-cache-bytes", "32MiB")
+			// Without writes, the block cache also gets the 64 MiB of the memtables.
+			args = append(args, "--cache-bytes", "48MiB", "--value-cache-bytes", "16MiB")
 		}
 		if err := p.run(o.manykv, args...); err != nil {
 			return nil, err

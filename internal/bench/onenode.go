@@ -40,8 +40,9 @@ func compareOneNode(ctx context.Context, o options, r *report, largeValues bool)
 		largeValue bool // set if the part large-values has the step too
 	}{
 		{list{"get-many", "restart", "memory"}, c.getMany, true},
+		{list{"memory"}, c.resident("resident memory ÷ bytes of keys and values", 3), false},
 		{list{"restart", "memory"}, c.restart, false},
-		{list{"memory"}, c.memory, false},
+		{list{"memory"}, c.cacheSize, false},
 		{list{"small-cache", "disk"}, c.smallCaches, false},
 		{list{"half"}, c.writes("half", "half `get-many`, half `set-many`"), true},
 		{list{"set-many"}, c.writes("set-many", "`set-many` over existing keys"), true},
@@ -170,23 +171,32 @@ func (c *oneNode) restart(ctx context.Context) error {
 	return s.settle(ctx)
 }
 
-func (c *oneNode) memory(ctx context.Context) error {
-	for _, s := range c.all {
-		resident, err := s.bytes("status", "VmRSS")
-		if err != nil {
-			return err
-		}
-		c.record("resident memory ÷ bytes of keys and values", s, resident/s.dataBytes())
-		for _, url := range s.urls {
-			cache, err := metric(ctx, url, "manykv_value_cache_bytes")
+// resident returns the step that records the resident memory of the first stores.
+func (c *oneNode) resident(label string, stores int) func(context.Context) error {
+	return func(context.Context) error {
+		for _, s := range c.all[:min(stores, len(c.all))] {
+			bytes, err := s.bytes("status", "VmRSS")
 			if err != nil {
 				return err
 			}
-			if cache > 0 {
-				c.record("value cache ÷ bytes of keys and values", s, cache/s.dataBytes())
-			}
+			c.record(label, s, bytes/s.dataBytes())
 		}
+		return nil
 	}
+}
+
+// cacheSize records what manykv needs for its data once loading is over: in all, and in its value cache.
+func (c *oneNode) cacheSize(ctx context.Context) error {
+	if !c.o.stores.has("manykv") {
+		return nil
+	}
+	s := c.all[0]
+	bytes, err := metric(ctx, s.urls[0], "manykv_value_cache_bytes")
+	pairs, unread := metric(ctx, s.urls[0], "manykv_value_cache_pairs")
+	if err := errors.Join(err, unread, c.resident("resident memory ÷ bytes of keys and values, after the restart", 1)(ctx)); err != nil || pairs == 0 {
+		return err
+	}
+	c.record("value cache ÷ bytes of its keys and values", s, bytes/(pairs*s.dataBytes()/float64(c.o.keys)))
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unsafe"
 
 	"github.com/redis/go-redis/v9"
 	etcd "go.etcd.io/etcd/client/v3"
@@ -221,7 +222,7 @@ func (s redisStore) GetMany(ctx context.Context, keys []string) ([]*kv.Pair, err
 	out := make([]*kv.Pair, len(keys))
 	for i, value := range got {
 		if text, ok := value.(string); ok {
-			out[i] = &kv.Pair{Key: keys[i], Value: []byte(text)}
+			out[i] = &kv.Pair{Key: keys[i], Value: unsafe.Slice(unsafe.StringData(text), len(text))} // a copy would slow only these stores
 		}
 	}
 	return out, nil

@@ -87,7 +87,9 @@ func (pl *plan) move(dir string, o *Options, given func(option string) bool) err
 			changed["redis_multi"] = cfg.RedisMulti
 		}
 		if moved.Memory != pl.Memory {
-			changed["memory"] = cfg.Memory
+			if changed["memory"] = cfg.Memory; cfg.Memory == 0 {
+				changed["memory"] = nil // programs without this setting can read the file again
+			}
 		}
 		if err := editTOML(filepath.Join(dir, cfg.Name+".toml"), changed); err != nil {
 			return err
@@ -100,7 +102,7 @@ func (pl *plan) move(dir string, o *Options, given func(option string) bool) err
 	return writeTOML(filepath.Join(dir, PlanFile), pl) // last, so that a failed move is repeated
 }
 
-// editTOML changes settings in a file, in place or on a new line at the end.
+// editTOML changes settings in a file, in place or on a new line at the end. nil removes a setting.
 func editTOML(file string, settings map[string]any) error {
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -112,7 +114,9 @@ func editTOML(file string, settings map[string]any) error {
 			return err
 		}
 		old := regexp.MustCompile(`(?m)^[ \t]*` + name + `[ \t]*=.*\n?`)
-		if found := old.FindIndex(text); found != nil {
+		if found := old.FindIndex(text); value == nil {
+			text = old.ReplaceAll(text, nil)
+		} else if found != nil {
 			text = append(text[:found[0]:found[0]], append(line, text[found[1]:]...)...)
 		} else {
 			text = append(append(bytes.TrimRight(text, "\n"), '\n'), line...)

@@ -86,12 +86,15 @@ func (h Host) chooseMemory(node cluster.Config) memoryChoice {
 			node.Memory = MinMemory
 		}
 		if err := node.Check(); err != nil {
-			m.warning = "the node does not limit its memory, because the default does not fit: " + err.Error()
+			m.warning = "the node may exceed the default of memory: " + err.Error()
 			node.Memory, m.source = 0, "the sizes of caches and buffers"
 		}
 	}
 	m.memory, m.MemoryPlan = node.Memory, node.MemoryPlan()
 	ceiling := h.goLimit
+	if m.memory == 0 && ceiling == 0 { // the kernel would kill a node whose garbage outgrows its container
+		ceiling = h.container / 20 * 19
+	}
 	if rest := ceiling - m.ValueCacheBytes; !explicit && rest >= minGoLimit {
 		ceiling = rest // Go does not count the value cache
 	}
@@ -119,13 +122,13 @@ func (s *Server) limitMemory(node cluster.Config) cluster.Config {
 }
 
 // redisCommandBytes returns the budget for Redis commands that are being received. Unless the user set
-// request_bytes, it admits a large batch, whose buffer briefly needs half as much again when it doubles.
+// request_bytes, it admits the largest batch, whose buffer needs up to three times its size while it doubles.
 func (s *Server) redisCommandBytes() int64 {
 	if s.Config.RequestBytes != 0 {
 		return s.Config.RequestBytes
 	}
 	batch := int64(s.Config.limits().WithDefaults().BatchBytes)
-	return max(s.memory.RequestBytes, batch+batch/2+batch/8) // an eighth is for the list of arguments
+	return max(s.memory.RequestBytes, 3*batch+batch/8) // an eighth is for the list of arguments
 }
 
 func (m *memoryChoice) log(to *slog.Logger) {

@@ -7,6 +7,3 @@ const Enabled = false
 
 // Point does nothing in this build.
 func Point(string) {}
-
-// CacheBytes returns size in this build.
-func CacheBytes(size int64) int64 { return size }

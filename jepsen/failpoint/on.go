@@ -44,12 +44,3 @@ func Point(name string) {
 	}
 	select {} // until the signal arrives
 }
-
-// CacheBytes returns the size of the value cache: size, unless MANYKV_TINY_CACHE has a number of bytes.
-// The data of the fault tests would fit into the smallest cache that the settings allow.
-func CacheBytes(size int64) int64 {
-	if tiny, err := strconv.ParseInt(os.Getenv("MANYKV_TINY_CACHE"), 10, 64); err == nil {
-		return tiny
-	}
-	return size
-}
