@@ -36,7 +36,7 @@ func shares(memory int64) MemoryPlan {
 		// Index and filter blocks are only about 1.5 % of the data, so this share grows slowly.
 		CacheBytes: min(memory, gib)/8 + max(memory-gib, 0)/32,
 		// The rest of a node needs about 800 MiB under the heaviest load, however small its caches are.
-		ValueCacheBytes:  max((memory-800*mib)/5*3, min(memory/16, DefaultValueCacheBytes)),
+		ValueCacheBytes:  max((memory-864*mib)/5*3, min(memory/16, DefaultValueCacheBytes)),
 		WriteBufferBytes: min(memory/16, gib),
 		EventBytes:       min(memory/64, 64*mib),
 		RequestBytes:     min(max(memory/32, minRequestShare), DefaultRequestBytes),
@@ -99,8 +99,8 @@ func (c Config) checkMemory() error {
 	return nil
 }
 
-// coordinatedBytes returns the budget for answers that the node collects for other callers. Unless
-// RequestBytes is set, it admits the largest answer, which needs twice its size.
-func (c Config) coordinatedBytes() int64 {
-	return cmp.Or(c.RequestBytes, max(c.MemoryPlan().RequestBytes, 2*int64(c.Limits.WithDefaults().AnswerBytes)))
+// reserveCollected reserves memory for an answer that the node's coordinator collects for another caller.
+// A large one is refused while earlier answers wait to be sent. On a quiet node, the largest answer fits.
+func (n *Node) reserveCollected(held, bytes int64) bool {
+	return (held+bytes < mib || n.answers.Used() < n.answers.Most) && n.collected.Grow(held, bytes)
 }

@@ -99,7 +99,6 @@ func Open(cfg Config) (*Node, error) {
 // openParts returns a node that is connected, but does not serve or run yet.
 func openParts(cfg Config) (*Node, error) {
 	layout := layoutSettings{cfg.Shards, cfg.Replicas}
-	collected := cfg.coordinatedBytes() // before RequestBytes gets its default
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, fmt.Errorf("open node: %w", err)
@@ -107,7 +106,7 @@ func openParts(cfg Config) (*Node, error) {
 	n := &Node{
 		cfg: cfg, began: time.Now(), opened: make(chan struct{}), layout: layout,
 		writes: memory.Budget{Most: cfg.RequestBytes}, answers: memory.Budget{Most: cfg.RequestBytes},
-		collected: memory.Budget{Most: collected},
+		collected: memory.Budget{Most: cfg.RequestBytes, Alone: 2 * int64(cfg.Limits.AnswerBytes)}, // values count twice
 	}
 	n.meter, n.collectors = newMeter()
 	n.ctx, n.stop = context.WithCancelCause(context.Background())

@@ -118,7 +118,7 @@ func (n *Node) build() (err error) {
 		Self: n.self.Name, Serve: n.serveData, Call: network{n}.Call,
 		FetchMap: func(ctx context.Context, epoch uint64) (*sharding.Map, error) { return n.peers.FetchMap(ctx, epoch) },
 		Limits:   n.cfg.Limits,
-		Reserve:  n.collected.TakeOrExceed, Release: n.collected.Give, Tracer: n.cfg.Tracer,
+		Reserve:  n.reserveCollected, Release: n.collected.Give, Tracer: n.cfg.Tracer,
 	})
 	if err != nil {
 		return err

@@ -28,9 +28,9 @@ type Config struct {
 	FetchMap func(ctx context.Context, epoch uint64) (*sharding.Map, error)
 	// Limits are the limits of each call.
 	Limits kv.Limits
-	// Reserve reserves memory for an answer to another caller. It returns false if there is not
-	// enough. Release frees the memory. nil: no limit.
-	Reserve func(bytes int64) bool
+	// Reserve reserves more memory for an answer to another caller, for which some is already held. It
+	// returns false if there is not enough. Release frees the memory. nil: no limit.
+	Reserve func(held, bytes int64) bool
 	Release func(bytes int64)
 	// AttemptTimeout is how long a read waits for one node before it asks another replica. A write
 	// waits twice as long. Default: 2 s, twice an election time-out.
@@ -60,7 +60,7 @@ func New(cfg Config) (*Coordinator, error) {
 		return nil, err
 	}
 	if cfg.Reserve == nil {
-		cfg.Reserve, cfg.Release = func(int64) bool { return true }, func(int64) {}
+		cfg.Reserve, cfg.Release = func(int64, int64) bool { return true }, func(int64) {}
 	}
 	if cfg.AttemptTimeout == 0 {
 		cfg.AttemptTimeout = 2 * time.Second

@@ -179,7 +179,7 @@ func TestAnswersForOthersAreCounted(t *testing.T) {
 	request := (&wire.BatchRequest{Op: wire.OpGet, Bucket: testBucket, Keys: []string{"a", "b"}}).Append(nil)
 	for _, most := range []int64{6, 5} { // both values twice, or less
 		used := int64(0)
-		c.cfg.Reserve = func(n int64) bool {
+		c.cfg.Reserve = func(_, n int64) bool {
 			if used+n > most {
 				return false
 			}

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -33,7 +34,7 @@ func TestLoad(t *testing.T) {
 	if *loadBytes == 0 {
 		t.Skip("takes long: make load, or -args -load 2147483648")
 	}
-	h := startNodes(t)
+	h := startNodesWith(t, func(cfg *cluster.Config) { cfg.Memory = loadMemory })
 	batches := *loadBytes / (loadBatch * loadValue)
 	began := time.Now()
 	must(t, h.load(t, batches))

@@ -41,6 +41,8 @@ type Config struct {
 	// CommandBytes limits the memory for large commands that are being received, of all clients together. Commands
 	// beyond it are refused. 0: 128 MiB.
 	CommandBytes int64
+	// LoneCommandBytes, if it is larger, is the limit for one client while the others need little.
+	LoneCommandBytes int64
 	// Answers limits the memory for large values that are being sent to clients. Its Most must allow for at least one
 	// reply of the largest size in Limits. Reads wait for memory, and fail after Timeout. Gateways can share the
 	// budget. nil: as much as CommandBytes.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net"
 	"time"
+
+	"github.com/manykv/manykv/internal/memory"
 )
 
 const (
@@ -64,7 +66,7 @@ func newConn(s *Server, raw net.Conn) *conn {
 	c := &conn{s: s, id: s.counts.lastClient.Add(1), raw: raw, net: raw, began: time.Now()}
 	c.unknownSince = c.began
 	c.in = reader{
-		src: arrivals{c}, budget: &s.budget, authError: c.authError,
+		src: arrivals{c}, budget: &memory.Holder{Budget: &s.budget}, authError: c.authError,
 		maxValue: s.cfg.Limits.ValueBytes, maxBytes: s.cfg.Limits.BatchBytes + maxBatchLines,
 	}
 	c.pipeline.c = c

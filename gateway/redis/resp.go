@@ -54,7 +54,7 @@ type span struct{ from, to int }
 // lengths a client announces.
 type reader struct {
 	src       io.Reader
-	budget    *memory.Budget
+	budget    *memory.Holder
 	known     bool         // the client is authenticated, so the smaller limits don't apply
 	authError func() error // why the client is not known now; may be nil
 	maxValue  int          // longest argument

@@ -61,6 +61,7 @@ func Open(cfg Config, listen net.Listener) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, runID: newRunID(), table: newTable(), listen: listen, began: time.Now(), turns: newTurns(), conns: make(map[*conn]struct{})}
 	s.cfg.Store, s.feeds.by = s.lazy(cfg.Store), make(map[int]*feed)
+	s.budget.Alone = cfg.LoneCommandBytes
 	s.budget.Most, s.messages.Most, s.remembered.Most = cfg.CommandBytes, waitingMessages, cfg.TrackedBytes
 	if s.answers = cfg.Answers; s.answers == nil {
 		s.answers = &memory.Budget{Most: max(cfg.CommandBytes, int64(cfg.Limits.AnswerBytes))}

@@ -92,7 +92,7 @@ func (c *conn) enqueue(cmd *command, args [][]byte) {
 		c.out.simple("QUEUED")
 		return
 	case t.bytes <= keptBuffer:
-	case c.s.budget.Take(int64(more)):
+	case c.in.budget.Take(int64(more)):
 		t.held += int64(more)
 	default:
 		c.failTransaction()
@@ -117,7 +117,7 @@ func (c *conn) failTransaction() {
 
 // release returns the memory of a transaction's commands.
 func (c *conn) release(t *transaction) {
-	c.s.budget.Give(t.held)
+	c.in.budget.Give(t.held)
 	t.queued, t.held = nil, 0
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // Requests of largeBytes or more leave 1/smallShare of a budget free: room for hundreds of ordinary batches.
@@ -13,6 +14,9 @@ const largeBytes, smallShare = 1 << 20, 8
 // taken.
 type Budget struct {
 	Most int64 // must be set before use
+	// Alone, if it is larger than Most, is how much one user may hold while the others hold little. It
+	// admits the largest call on a quiet node, but not several of them at once. See Grow.
+	Alone int64
 
 	mu      sync.Mutex // guards the fields below
 	used    int64
@@ -47,6 +51,17 @@ func (b *Budget) takeOrExceed(bytes int64) bool {
 		return true
 	}
 	return (bytes < largeBytes || b.used+bytes <= b.Most-b.Most/smallShare) && b.take(bytes)
+}
+
+// Grow is Take for a user that already holds some bytes.
+func (b *Budget) Grow(held, bytes int64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.used-held <= b.Most/smallShare && held+bytes <= b.Alone {
+		b.used += bytes
+		return true
+	}
+	return b.take(bytes)
 }
 
 // TakeInTurn is Take, but fails while other callers wait.
@@ -126,4 +141,25 @@ func (b *Budget) admit() {
 		close(b.waiting[0].ready)
 		b.waiting = slices.Delete(b.waiting, 0, 1)
 	}
+}
+
+// Holder is one user of a budget, who takes memory in several steps. It is safe for concurrent use.
+type Holder struct {
+	Budget *Budget
+	held   atomic.Int64
+}
+
+// Take reserves memory by the rules of Budget.Grow.
+func (h *Holder) Take(bytes int64) bool {
+	if !h.Budget.Grow(h.held.Load(), bytes) {
+		return false
+	}
+	h.held.Add(bytes)
+	return true
+}
+
+// Give returns memory that was taken.
+func (h *Holder) Give(bytes int64) {
+	h.held.Add(-bytes)
+	h.Budget.Give(bytes)
 }

@@ -121,14 +121,13 @@ func (s *Server) limitMemory(node cluster.Config) cluster.Config {
 	return node
 }
 
-// redisCommandBytes returns the budget for Redis commands that are being received. Unless the user set
-// request_bytes, it admits the largest batch, whose buffer needs up to three times its size while it doubles.
-func (s *Server) redisCommandBytes() int64 {
+// loneCommandBytes returns how much one Redis client may use for commands on a quiet node. Unless the user
+// set request_bytes, it admits the largest batch, whose buffer needs up to three times its size while it doubles.
+func (s *Server) loneCommandBytes() int64 {
 	if s.Config.RequestBytes != 0 {
-		return s.Config.RequestBytes
+		return 0
 	}
-	batch := int64(s.Config.limits().WithDefaults().BatchBytes)
-	return max(s.memory.RequestBytes, 3*batch+batch/8) // an eighth is for the list of arguments
+	return 4 * int64(s.Config.limits().WithDefaults().BatchBytes)
 }
 
 func (m *memoryChoice) log(to *slog.Logger) {
