@@ -35,8 +35,8 @@ func shares(memory int64) MemoryPlan {
 	return MemoryPlan{
 		// Index and filter blocks are only about 1.5 % of the data, so this share grows slowly.
 		CacheBytes: min(memory, gib)/8 + max(memory-gib, 0)/32,
-		// The rest of a node needs about 800 MiB under the heaviest load, however small its caches are.
-		ValueCacheBytes:  max((memory-864*mib)/5*3, min(memory/16, DefaultValueCacheBytes)),
+		// The rest of a node needs about 900 MiB under the heaviest load, however small its caches are.
+		ValueCacheBytes:  max((memory-896*mib)/5*3, min(memory/16, DefaultValueCacheBytes)),
 		WriteBufferBytes: min(memory/16, gib),
 		EventBytes:       min(memory/64, 64*mib),
 		RequestBytes:     min(max(memory/32, minRequestShare), DefaultRequestBytes),

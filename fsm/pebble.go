@@ -20,7 +20,7 @@ const (
 	memTableBytes = 32 << 20
 
 	// memTables is the maximum number of memtables before Apply waits for a flush: 96 MiB, which a
-	// slow disk writes in a second or two. Pebble counts a large batch too, so options adds room for one.
+	// slow disk writes in a second or two. Pebble counts a large batch too, so large write buffers raise it.
 	memTables = 3
 
 	// tableBlock is the size of a table's blocks. A key that is not in memory costs one block, which is
@@ -84,7 +84,7 @@ func (s *Store) options() *pebble.Options {
 		LBaseMaxBytes:               layersL0 * min(max(s.cfg.WriteBufferBytes, memTableBytes), maxLayerBytes), // as large as L0
 		L0StopWritesThreshold:       stopL0,
 		MemTableSize:                memTableBytes,
-		MemTableStopWritesThreshold: memTables + s.blocks.spare/memTableBytes,
+		MemTableStopWritesThreshold: max(memTables, 1+s.blocks.spare/memTableBytes),
 		CompactionConcurrencyRange:  func() (int, int) { return minCompactions, maxCompactions },
 		Logger:                      pebbleLog{s.cfg.Logger, s.damaged},
 		EventListener:               s.listener(),

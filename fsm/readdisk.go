@@ -20,6 +20,9 @@ const (
 	// turnBytes is how much a read may copy for each turn that it holds, so the turns also limit
 	// the memory of reads that wait for the disk.
 	turnBytes = 512 << 10
+	// typicalVersions is how many versions of a row an iterator holds: it loads the row from every
+	// layer that has one.
+	typicalVersions = 3
 	// largeRowDecay is the fraction by which each read lowers a largeRow.
 	largeRowDecay = 64
 	// largeRowBuckets is the number of largeRows of a store. Buckets share them.
@@ -41,7 +44,7 @@ func (r *partRead) pin() (a *area, err error) {
 		values += max(0, len(row)-versionBytes-expiryBytes)
 	}
 	d := r.Data
-	r.wanted = min(1+(int64(bytes)+r.largeRow().Load())/turnBytes, diskTurns)
+	r.wanted = min(1+(int64(bytes)+typicalVersions*r.largeRow().Load())/turnBytes, diskTurns)
 	if !d.ingesting.TryRLock() { // waiting for a restore with turns would stop the reads of other shards
 		return nil, errNoTurn
 	}

@@ -50,7 +50,10 @@ func (b *Budget) takeOrExceed(bytes int64) bool {
 		b.used = bytes
 		return true
 	}
-	return (bytes < largeBytes || b.used+bytes <= b.Most-b.Most/smallShare) && b.take(bytes)
+	if most := b.limitFor(bytes); bytes >= largeBytes && b.used+bytes > most-most/smallShare {
+		return false
+	}
+	return b.take(bytes)
 }
 
 // Grow is Take for a user that already holds some bytes.
@@ -73,11 +76,20 @@ func (b *Budget) TakeInTurn(bytes int64) bool {
 
 // take is Take for a caller that holds mu.
 func (b *Budget) take(bytes int64) bool {
-	if b.used+bytes > b.Most {
+	if b.used+bytes > b.limitFor(bytes) {
 		return false
 	}
 	b.used += bytes
 	return true
+}
+
+// limitFor returns the limit for taking more bytes; see SetHeapLimit. It looks at the heap only if that
+// could matter. The caller holds mu.
+func (b *Budget) limitFor(bytes int64) int64 {
+	if b.used > 0 && b.used+bytes > b.Most/3 && heapIsTight() {
+		return b.Most / 2
+	}
+	return b.Most
 }
 
 // Charge counts memory that is already in use and cannot be refused. It leaves less for others

@@ -2,6 +2,7 @@ package memory
 
 import (
 	"context"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -79,5 +80,18 @@ func TestOnlyOneHolderExceedsTheBudget(t *testing.T) {
 	}
 	if other.Give(1); !large.Take(140) || large.Take(1) || other.Take(1) {
 		t.Errorf("with %d bytes used, want one holder with 200 and nothing more for anybody", b.Used())
+	}
+}
+
+func TestBudgetsShrinkWhileTheHeapIsTight(t *testing.T) {
+	runtime.GC()
+	b := &Budget{Most: 100}
+	SetHeapLimit(100)
+	defer SetHeapLimit(0)
+	if !b.Take(40) || !b.Take(10) || b.Take(1) {
+		t.Errorf("%d bytes were admitted, want 50", b.Used())
+	}
+	if SetHeapLimit(1 << 50); !b.Take(50) {
+		t.Error("with room on the heap, the whole budget must be available")
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/config"
+	"github.com/manykv/manykv/internal/memory"
 )
 
 const (
@@ -116,6 +117,7 @@ func (s *Server) limitMemory(node cluster.Config) cluster.Config {
 	s.memory.log(s.Logger)
 	if s.SetGoLimit != nil && s.memory.GoLimit > 0 {
 		s.SetGoLimit(s.memory.GoLimit)
+		memory.SetHeapLimit(s.memory.GoLimit)
 	}
 	node.Memory = s.memory.memory
 	return node
