@@ -61,7 +61,7 @@ func (p *processes) bytes(file, name string) (sum float64, err error) {
 		if err != nil {
 			return 0, err
 		}
-		_, line, _ := strings.Cut(string(text), "\n"+name+":")
+		_, line, _ := strings.Cut("\n"+string(text), "\n"+name+":")
 		line, _, _ = strings.Cut(line, "\n")
 		number, inKiB := strings.CutSuffix(strings.TrimSpace(line), " kB")
 		n, err := strconv.ParseFloat(number, 64)
