@@ -37,7 +37,7 @@ const DefaultWriteBufferBytes = 48 << 20
 
 const (
 	// maxShareBytes is the maximum size of one shard's buffer. Listings, sweeps and large values wait
-	// while it moves, which takes about a third of a second at this size.
+	// while it moves, which takes up to a second at this size.
 	maxShareBytes = 128 << 20
 	// moveAt is how full, in eighths, a shard's buffer is when its rows start to move.
 	moveAt = 7
