@@ -59,7 +59,7 @@ type Node struct {
 	writes     memory.Budget // writes in progress
 	answers    memory.Budget // responses being built or sent
 	collected  memory.Budget // responses that this node's coordinator collects for other callers
-	recent     recentReads   // for the hit rate of the value cache
+	recent     recentReads   // counts from which the value cache's hit rate is computed
 	meter      *meter
 	collectors []prometheus.Collector // the meter's metrics
 

@@ -92,7 +92,7 @@ type partRead struct {
 
 	// These fields are set only if some keys are not in memory.
 	it     *pebble.Iterator // the state below the write buffer
-	epoch  uint64           // of the write buffer, when it was opened
+	epoch  uint64           // the write buffer's epoch when the iterator was opened
 	count  int              // keys to visit: all, unless their values exceed MaxReadBytes
 	turns  int64            // held; see diskTurns
 	wanted int64            // turns to wait for
@@ -104,7 +104,7 @@ type partRead struct {
 
 // lookup is a key that the value cache does not have.
 type lookup struct {
-	index   int    // in the part's keys
+	index   int    // position in the part's keys
 	rowHash uint32 // see hashRow
 	first   uint64 // see rowTable.first
 }

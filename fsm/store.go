@@ -269,7 +269,7 @@ func (s *Store) Data(shard sharding.Shard) (*Data, error) {
 		return nil, err
 	}
 	s.data[shard] = d
-	s.cacheDue.Raise()
+	s.cacheDue.Raise() // TendCache may have run after load, and before it could find the machine
 	s.machines.Store(int64(len(s.data)))
 	for _, other := range s.data {
 		if other.shouldDrain() { // its share has become smaller

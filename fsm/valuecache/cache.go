@@ -49,7 +49,7 @@ type Cache struct {
 // chunk describes a piece of the cache's memory. The lock of its owner guards the other fields.
 type chunk struct {
 	owner    atomic.Pointer[Table] // nil if the chunk is free
-	position int                   // in the owner's list of chunks
+	position int                   // the chunk's position in its owner's list
 	filled   int                   // bytes of entries
 	dead     int                   // bytes of entries that were removed or replaced
 }

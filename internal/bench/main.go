@@ -92,8 +92,8 @@ type report struct {
 	Seconds      float64       `json:"seconds_each"`
 	WriteSeconds float64       `json:"write_seconds"`
 	Notes        []string      `json:"notes,omitempty"`   // sentences for the caption
-	Cells        []measurement `json:"cells,omitempty"`   // of three nodes
-	Figures      []figure      `json:"figures,omitempty"` // of one node
+	Cells        []measurement `json:"cells,omitempty"`   // results with three nodes
+	Figures      []figure      `json:"figures,omitempty"` // results with one node
 }
 
 func main() {

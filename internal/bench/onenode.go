@@ -25,7 +25,7 @@ const (
 type oneNode struct {
 	o      *options
 	report *report
-	prefix string // of the labels of all rows
+	prefix string // text that begins the label of every row
 	all    []*subject
 	warm   float64 // keys per second of manykv's get-many with warm caches
 }

@@ -56,7 +56,7 @@ type plan struct {
 	Redis  int   `toml:"redis"` // of the first node; 0 if disabled
 
 	RedisMulti string `toml:"redis_multi,omitempty"`
-	Memory     int64  `toml:"memory,omitempty"` // of all nodes together; 0 for the default
+	Memory     int64  `toml:"memory,omitempty"` // memory of all nodes together; 0 for the default
 }
 
 func nodeName(i int) string { return "n" + strconv.Itoa(i+1) }

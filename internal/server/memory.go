@@ -71,7 +71,7 @@ func (h Host) defaultMemory() (bytes int64, source string) {
 // memoryChoice is the memory with which a node runs.
 type memoryChoice struct {
 	cluster.MemoryPlan        // its GoLimit respects GOMEMLIMIT; 0 means no limit
-	memory             int64  // for cluster.Config
+	memory             int64  // the value for cluster.Config.Memory
 	source             string // where memory comes from
 	warning            string // set if the node may exceed its memory, or cannot use it
 }

@@ -9,7 +9,7 @@ import (
 type readPart struct {
 	r      Replica
 	part   *wire.Part
-	number int                     // in the request
+	number int                     // position of the part in the request
 	begun  *readindex.Confirmation // set if this node leads
 	index  uint64
 	follow bool             // this node is a follower, and answers only if it is close behind the leader

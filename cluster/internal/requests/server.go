@@ -26,7 +26,7 @@ type Config struct {
 	Name     sharding.NodeID
 	Limits   kv.Limits
 	SlowCall time.Duration  // duration from which a request is logged; negative: never
-	Answers  *memory.Budget // for answers being built or sent
+	Answers  *memory.Budget // budget for answers being built or sent
 	Tracer   trace.Tracer   // nil: no tracing
 	Logger   *slog.Logger
 	Meter    Meter
