@@ -229,10 +229,10 @@ func (f *fakeCluster) checkOutcomes(t *rapid.T, calls []wrote) {
 	for _, c := range calls {
 		for i, w := range c.writes {
 			s := of[w]
-			switch c.outcomes[i] {
-			case kv.OutcomeApplied:
+			switch {
+			case c.outcomes[i] == kv.OutcomeApplied, errors.Is(c.err, errNoCount): // only the count is unknown
 				s.applied++
-			case kv.OutcomeUnknown:
+			case c.outcomes[i] == kv.OutcomeUnknown:
 				s.unknown++
 				if !f.exposed[w.key] && !f.lossy && !f.asksForCounts(&c) {
 					t.Fatalf("%q is unknown, and no answer about it was lost", w.key)
