@@ -615,6 +615,7 @@ linters:
           files: ["${config-path}/coordinator/**"]
           allow:
             - github.com/manykv/manykv/internal/group$
+            - github.com/manykv/manykv/internal/memory$
             - github.com/manykv/manykv/internal/wait$
             - github.com/manykv/manykv/jepsen/failpoint$
             - github.com/manykv/manykv/coordinator

@@ -45,7 +45,7 @@ func shares(memory int64) MemoryPlan {
 
 // reserve returns the memory that neither Go's limit nor the value cache covers: the program's code,
 // the stacks of threads, the kernel's page tables and socket buffers, and bursts beyond Go's soft limit.
-func reserve(memory int64) int64 { return min(memory/8, 64*mib) + memory/32 }
+func reserve(memory int64) int64 { return min(memory/8, 96*mib) + memory/32 }
 
 // minHeap returns the smallest Go limit at which the collector does not run all the time. Write
 // buffers count twice because new ones fill while full ones are flushed. An eighth is for garbage.

@@ -20,6 +20,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -118,7 +119,7 @@ func (n *Node) build() (err error) {
 		Self: n.self.Name, Serve: n.serveData, Call: network{n}.Call,
 		FetchMap: func(ctx context.Context, epoch uint64) (*sharding.Map, error) { return n.peers.FetchMap(ctx, epoch) },
 		Limits:   n.cfg.Limits,
-		Reserve:  n.reserveCollected, Release: n.collected.Give, Tracer: n.cfg.Tracer,
+		Reserve:  n.reserveCollected, Release: n.collected.Give, Copies: &memory.Budget{Most: n.cfg.RequestBytes}, Tracer: n.cfg.Tracer,
 	})
 	if err != nil {
 		return err

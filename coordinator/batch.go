@@ -198,6 +198,13 @@ func (b *batch) begin(ctx context.Context) (context.Context, span) {
 // execute sends a call to its shards. It returns why the call ended before the outcome of every key
 // was final, or nil if all are.
 func (c *Coordinator) execute(ctx context.Context, w *call) error {
+	copied, err := c.reserveCopies(ctx, w)
+	if err != nil {
+		return err
+	}
+	if copied > 0 {
+		defer c.cfg.Copies.Give(copied)
+	}
 	b := &batch{c: c, op: w.Op, bucket: w.Bucket, size: w.size, call: w}
 	if w.resolveOnly {
 		b.refused = errNotBegun

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -32,6 +33,8 @@ type Config struct {
 	// returns false if there is not enough. Release frees the memory. nil: no limit.
 	Reserve func(held, bytes int64) bool
 	Release func(bytes int64)
+	// Copies limits the memory that large writes take for their commands and requests. nil: no limit.
+	Copies *memory.Budget
 	// AttemptTimeout is how long a read waits for one node before it asks another replica. A write
 	// waits twice as long. Default: 2 s, twice an election time-out.
 	AttemptTimeout time.Duration

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -70,4 +71,27 @@ func (c *Coordinator) serveOwn(ctx context.Context, method byte, request []byte)
 		m.Give(m.taken)
 	}
 	return answer, err
+}
+
+// largeWriteBytes is the size from which a write reserves memory for its copies.
+const largeWriteBytes = 1 << 20
+
+// reserveCopies waits for the memory of a large write's commands and requests, and returns its size.
+func (c *Coordinator) reserveCopies(ctx context.Context, w *call) (bytes int64, err error) {
+	if c.cfg.Copies == nil {
+		return 0, nil
+	}
+	for i := range w.Pairs {
+		bytes += int64(len(w.Pairs[i].Value))
+	}
+	for i := range w.Changes {
+		bytes += int64(len(w.Changes[i].Value))
+	}
+	switch {
+	case bytes < largeWriteBytes:
+		return 0, nil
+	case !c.cfg.Copies.WaitOrExceed(ctx, 2*bytes):
+		return 0, fmt.Errorf("%w: the large writes in progress on this node take too much memory", kv.ErrBusy)
+	}
+	return 2 * bytes, nil
 }

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"sync"
@@ -9,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 )
@@ -53,5 +55,29 @@ func TestReadsNeedMemory(t *testing.T) {
 			all.Go(func() { must(t, read("small", 0)) })
 		}
 		all.Wait()
+	})
+}
+
+func TestLargeWritesWaitForTheMemoryOfTheirCopies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(1, 1, 1)
+		c := f.coordinator(kv.Limits{})
+		c.cfg.Copies = &memory.Budget{Most: 4 * largeWriteBytes}
+		write := func(bytes int) error {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			return c.NewSession().SetMany(ctx, testBucket, []kv.Pair{{Key: "k", Value: make([]byte, bytes)}})
+		}
+		c.cfg.Copies.Charge(3 * largeWriteBytes)
+		if err := write(largeWriteBytes); !errors.Is(err, kv.ErrBusy) || len(f.applied) > 0 {
+			t.Errorf("a large write without memory: %v, and %d were applied; want busy and none", err, len(f.applied))
+		}
+		if err := write(largeWriteBytes - 1); err != nil {
+			t.Errorf("a smaller write: %v", err)
+		}
+		time.AfterFunc(time.Second/2, func() { c.cfg.Copies.Give(3 * largeWriteBytes) })
+		if err := write(largeWriteBytes); err != nil || c.cfg.Copies.Used() != 0 {
+			t.Errorf("a large write that gets memory in time: %v, and %d bytes stay reserved", err, c.cfg.Copies.Used())
+		}
 	})
 }

@@ -150,6 +150,10 @@ func (d *Data) putBuffered(b *rowBatch) {
 
 // putDirectly writes a batch to Pebble. The buffer must be empty.
 func (d *Data) putDirectly(b *rowBatch) error {
+	for i := range b.rows {
+		d.store.disk.largeBlock.note(len(b.rows[i].value))
+	}
+	d.store.reads.awaitOld()
 	d.bypass(func() { d.writeThrough(b, true) })
 	if err := errors.Join(d.commitIndexed(b), context.Cause(d.store.failed)); err != nil { // see pebbleLog
 		return err
@@ -230,6 +234,7 @@ func (d *Data) drainInTurn() error {
 
 func (d *Data) move(t *rowTable) error {
 	s := d.store
+	s.reads.awaitOld()
 	large := t.pebbleSize() >= largeBatchBytes
 	if large {
 		s.largeMove <- struct{}{}

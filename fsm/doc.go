@@ -36,7 +36,8 @@
 //
 // A Read looks for its keys in the value cache (cache.go), then in the write buffer, and then in Pebble
 // (readdisk.go). If Pebble has to wait for the disk, the keys of all its shards are read in parallel
-// (readahead.go). The store's owner calls TendCache to fill the cache in the background (warm.go).
+// (readahead.go). Reads of Pebble take turns (diskturns.go), and slow ones delay writes (openreads.go); both
+// bound their memory. The store's owner calls TendCache to fill the cache in the background (warm.go).
 //
 // A store derives an index of each ordered bucket from its own pairs (index.go), as fast as its owner
 // calls BuildIndexes. Listings find the same keys with and without it.

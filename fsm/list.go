@@ -88,10 +88,16 @@ func (d *Data) List(l *Listing) (found Page, err error) {
 	if err := d.drain(); err != nil {
 		return Page{}, err
 	}
+	turns := d.store.listTurns()
+	if err := d.awaitTurns(d.store.done, turns); err != nil {
+		return Page{}, err
+	}
+	defer d.store.diskTurns.Release(turns)
 	it, a, err := d.iterate(nil)
 	if err != nil {
 		return Page{}, err
 	}
+	defer d.store.reads.end(d.store.reads.begin())
 	defer func() {
 		if closeErr := it.Close(); err == nil && closeErr != nil { // includes the iterator's own error
 			err = fmt.Errorf("fsm: listing shard %d: %w", d.shard, closeErr)

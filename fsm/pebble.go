@@ -102,6 +102,7 @@ func (s *Store) listener() *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError:  s.backgroundError,
 		TableStatsLoaded: func(pebble.TableStatsInfo) { s.cacheDue.Raise() }, // for reviewFilters
+		FlushEnd:         func(pebble.FlushInfo) { s.reads.flushed() },
 		CompactionEnd:    func(pebble.CompactionInfo) { s.cacheDue.Raise() },
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			s.damaged(fmt.Errorf("%s is corrupt: %w", info.Path, info.Details))

@@ -67,9 +67,12 @@ func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
 		r.now = d.Time() // first: a later time could expire a pair that was extended meanwhile
 		switch err := r.inMemory(func() error { return r.visitOrPin(visit) }); {
 		case errors.Is(err, errNoTurn):
-			if err := r.awaitTurns(ctx); err != nil {
+			d.store.diskTurns.Release(r.turns)
+			r.turns = 0
+			if err := d.awaitTurns(ctx, r.wanted); err != nil {
 				return err
 			}
+			r.turns = r.wanted
 		case err != nil || r.it == nil:
 			return err
 		default:
@@ -93,6 +96,7 @@ type partRead struct {
 	// These fields are set only if some keys are not in memory.
 	it     *pebble.Iterator // the state below the write buffer
 	epoch  uint64           // the write buffer's epoch when the iterator was opened
+	since  uint64           // from openReads.begin
 	count  int              // keys to visit: all, unless their values exceed MaxReadBytes
 	turns  int64            // held; see diskTurns
 	wanted int64            // turns to wait for
@@ -133,6 +137,7 @@ func newPartRead(p Part, bucket uint64) *partRead {
 func (r *partRead) end() {
 	if r.it != nil {
 		_ = r.it.Close() // seek has returned its errors
+		r.Data.store.reads.end(r.since)
 	}
 	if r.turns > 0 {
 		r.Data.store.diskTurns.Release(r.turns)

@@ -53,7 +53,7 @@ func (r *partRead) readAhead(q *Read, part int) {
 		})
 		later.end()
 	}
-	r.Data.store.prefetch(keys, min(len(keys)-1, maxAheadTurns, MaxReadBytes/max(1, int(r.largeRow().Load()))))
+	r.Data.store.prefetch(keys, min(len(keys)-1, MaxReadBytes/max(1, int(r.largeRow().Load()))))
 }
 
 // appendUnknown appends the disk keys of the pairs that are not known yet.
@@ -85,10 +85,10 @@ func (s *Store) prefetch(keys [][]byte, helpers int) {
 		}
 	}
 	var all sync.WaitGroup
-	started := 0
-	for ; started < helpers && s.diskTurns.TryAcquire(1); started++ {
+	started, turns := 0, s.seekTurns()
+	for ; started < min(helpers, maxAheadTurns/int(turns)) && s.diskTurns.TryAcquire(turns); started++ {
 		all.Go(func() {
-			defer s.diskTurns.Release(1)
+			defer s.diskTurns.Release(turns)
 			work()
 		})
 	}

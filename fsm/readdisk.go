@@ -2,37 +2,16 @@ package fsm
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/valuecache"
 )
 
-const (
-	// diskTurns limits how many goroutines of a node read pairs from Pebble at once. It keeps an SSD or
-	// a network disk busy. Reads that find all their keys in memory need no turn.
-	diskTurns = 64
-	// turnBytes is how much a read may copy for each turn that it holds, so the turns also limit
-	// the memory of reads that wait for the disk.
-	turnBytes = 512 << 10
-	// typicalVersions is how many versions of a row an iterator holds: it loads the row from every
-	// layer that has one.
-	typicalVersions = 3
-	// largeRowDecay is the fraction by which each read lowers a largeRow.
-	largeRowDecay = 64
-	// largeRowBuckets is the number of largeRows of a store. Buckets share them.
-	largeRowBuckets = 256
-	// filterShare is the fraction of the block cache that filters may use.
-	filterShare = 3
-)
-
-// errNoTurn means that a read must wait for its turns without locks, and retry.
-var errNoTurn = errors.New("the disk is busy")
+// filterShare is the fraction of the block cache that filters may use.
+const filterShare = 3
 
 // pin copies the rows that were found in memory, and opens an iterator for the others. The shard is
 // locked, so together they are one state. It returns the shard's area in that state.
@@ -44,7 +23,7 @@ func (r *partRead) pin() (a *area, err error) {
 		values += max(0, len(row)-versionBytes-expiryBytes)
 	}
 	d := r.Data
-	r.wanted = min(1+(int64(bytes)+typicalVersions*r.largeRow().Load())/turnBytes, diskTurns)
+	r.wanted = r.turnsWanted(bytes)
 	if !d.ingesting.TryRLock() { // waiting for a restore with turns would stop the reads of other shards
 		return nil, errNoTurn
 	}
@@ -64,7 +43,7 @@ func (r *partRead) pin() (a *area, err error) {
 	clear(r.rows[r.count:])
 	r.epoch = d.buffer.epoch
 	if r.it, a, err = d.iterate(d.store.forPairs()); err == nil {
-		r.keys.space = a.space
+		r.keys.space, r.since = a.space, d.store.reads.begin()
 	}
 	return a, err
 }
@@ -82,24 +61,6 @@ func (r *partRead) copy(b []byte) []byte {
 	start := len(r.copies)
 	r.copies = append(r.copies, b...) // earlier copies keep the old array if it grows
 	return r.copies[start:len(r.copies):len(r.copies)]
-}
-
-// awaitTurns waits for the turns that pin wanted. It holds none meanwhile, or two reads could wait
-// for each other.
-func (r *partRead) awaitTurns(ctx context.Context) error {
-	d := r.Data
-	d.store.diskTurns.Release(r.turns)
-	r.turns = 0
-	d.ingesting.RLock()
-	d.ingesting.RUnlock() //nolint:gocritic,staticcheck // it only waits for a restore
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(d.store.done, func() { cancel(context.Cause(d.store.done)) })() // Close waits for this read
-	if d.store.diskTurns.Acquire(ctx, r.wanted) != nil {
-		return fmt.Errorf("fsm: reading shard %d: %w: %w", d.shard, errNoTurn, context.Cause(ctx))
-	}
-	r.turns = r.wanted
-	return nil
 }
 
 // fromPebble reads the unknown keys and visits all. It reads them sorted, so that the iterator opens
@@ -144,24 +105,6 @@ func (r *partRead) fromPebble(q *Read, part int, visit Visit) error {
 		return ErrReadLimit
 	}
 	return nil
-}
-
-// largeRow is the size of the largest row that reads of a bucket have seen recently. A row's size is
-// unknown before its block is in memory, so reads take turns for this size. Lost updates do no harm.
-type largeRow struct{ atomic.Int64 }
-
-func (r *partRead) largeRow() *largeRow { return &r.Data.store.largeRows[r.bucket%largeRowBuckets] }
-
-func (l *largeRow) note(bytes int) {
-	if int64(bytes) > l.Load() {
-		l.Store(int64(bytes))
-	}
-}
-
-func (l *largeRow) decay() {
-	if bytes := l.Load(); bytes > tableBlock { // smaller rows cost a block anyway
-		l.Store(bytes - bytes/largeRowDecay)
-	}
 }
 
 // offer offers pairs that were read to the value cache.

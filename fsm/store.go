@@ -42,6 +42,7 @@ type Store struct {
 	largeRows    [largeRowBuckets]largeRow
 	filtersFit   atomic.Bool // see reviewFilters
 	diskTurns    *semaphore.Weighted
+	reads        openReads
 	blocks       *blockCache
 	largeMove    chan struct{} // holds one token from the start of a large move until it is flushed
 	cacheDue     signal.Flag

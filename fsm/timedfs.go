@@ -12,10 +12,11 @@ import (
 // tenth of it, and a fast SSD a little more.
 const diskWait = 60 * time.Microsecond
 
-// diskActivity connects reading ahead with the files that Pebble reads.
+// diskActivity connects reads of pairs with the files that Pebble reads.
 type diskActivity struct {
 	waits        atomic.Uint64 // reads that have waited for the disk
 	readingAhead atomic.Int64  // calls of Store.prefetch in progress
+	largeBlock   largeBlock
 }
 
 // timedFS maintains a diskActivity.
@@ -40,6 +41,7 @@ type timedFile struct {
 }
 
 func (f *timedFile) ReadAt(b []byte, offset int64) (int, error) {
+	f.disk.largeBlock.note(len(b))
 	if f.disk.readingAhead.Load() > 0 {
 		// A goroutine that blocks in a read keeps its processor for about 0.1 ms, so a hundred reads
 		// would take 5 ms just to begin. This starts the read without blocking, and lets the others start theirs.

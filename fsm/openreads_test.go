@@ -1,0 +1,72 @@
+package fsm
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+func TestWritesWaitForReadsThatOutlastFlushes(t *testing.T) {
+	for _, c := range []struct{ read, want time.Duration }{{time.Second, time.Second}, {time.Hour, readPatience}} {
+		synctest.Test(t, func(t *testing.T) {
+			s := openWith(t, vfs.NewMem(), Config{ValueCacheBytes: 1})
+			defer closeStore(t, s)
+			d := leading(t, s, 1)
+			index := uint64(1)
+			write := func() time.Duration {
+				began := time.Now()
+				index++
+				apply(t, d, set(index, 1, "key", "v"))
+				if err := s.Flush(); err != nil {
+					t.Fatal(err)
+				}
+				synctest.Wait()
+				return time.Since(began)
+			}
+			write()
+			go func() {
+				if err := d.Get(1, []string{"missing"}, func(int, Pair) error { time.Sleep(c.read); return nil }); err != nil {
+					t.Error(err)
+				}
+			}()
+			synctest.Wait()
+			for i, want := range []time.Duration{0, 0, c.want, 0} {
+				if got := write(); got != want {
+					t.Errorf("beside a read of %v, write %d took %v, want %v", c.read, i, got, want)
+				}
+			}
+			time.Sleep(c.read)
+		})
+	}
+}
+
+func TestLargeBlocksLimitReadsOfSmallRows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := new(slowTables)
+		s, all, keys := coldShards(t, disk, 1, 1+4*diskTurns)
+		readAll := func(keys []string) int64 {
+			disk.most.Store(0)
+			done := make(chan error)
+			for _, key := range keys {
+				go func() { done <- all[0].Get(1, []string{key}, ignore) }()
+			}
+			for range keys {
+				if err := <-done; err != nil {
+					t.Error(err)
+				}
+			}
+			return disk.most.Load()
+		}
+		apply(t, all[0], set(3, 2, "large", strings.Repeat("v", 8<<20)))
+		if got := readAll(keys[:2*diskTurns]); got != minReaders {
+			t.Errorf("%d reads at once after a large value, want %d", got, minReaders)
+		}
+		time.Sleep(largeBlockMemory)
+		if got := s.seekTurns(); got != 1 {
+			t.Errorf("a read takes %d turns a minute later, want 1", got)
+		}
+	})
+}
