@@ -16,7 +16,7 @@ func TestAPersonConfirmsWithTheWord(t *testing.T) {
 		typed string
 		want  bool
 	}{
-		{"files\n", true}, {" files \n", true}, {"files", true}, {"y\n", false}, {"\n", false}, {"", false}, {"no\nfiles\n", false},
+		{"files\n", true}, {" files \n", true}, {"files", true}, {"\nfiles\n", true}, {"y\n", false}, {"\n", false}, {"", false}, {"no\nfiles\n", false},
 	} {
 		p, stdout, stderr := newProgram(c.typed)
 		p.CanAsk = true
@@ -24,7 +24,7 @@ func TestAPersonConfirmsWithTheWord(t *testing.T) {
 		if (err == nil) != c.want || err != nil && !errors.Is(err, terminal.ErrDeclined) {
 			t.Errorf("%q: got %v, want %t", c.typed, err, c.want)
 		}
-		if stdout.Len() > 0 || stderr.String() != "This deletes it.\nType files to confirm: " {
+		if stdout.Len() > 0 || !strings.HasPrefix(stderr.String(), "This deletes it.\nType files to confirm, or anything else to cancel:\n") {
 			t.Errorf("got %q and %q, want the question on standard error", stdout, stderr)
 		}
 	}

@@ -88,22 +88,6 @@ func TestLostShardsAreConfirmedApart(t *testing.T) {
 	}
 }
 
-// TestThePodThatRecovers checks the command in the example for Kubernetes, except for its volumes.
-func TestThePodThatRecovers(t *testing.T) {
-	t.Parallel()
-	text, err := os.ReadFile(inRepository("deploy/kubernetes/examples/recover.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	found := regexp.MustCompile(`args: \[(.*)\]`).FindSubmatch(text)
-	if found == nil {
-		t.Fatal("the pod has no args")
-	}
-	args := strings.Split(strings.NewReplacer(`"`, "", "/old", filepath.Join(t.TempDir(), "old"), "/new", filepath.Join(t.TempDir(), "new")).Replace(string(found[1])), ", ")
-	s := &site{t: t, dir: t.TempDir()}
-	s.run("", append(args, "--yes")...).mustFail(t, exitcode.Failed, "cannot be used")
-}
-
 // acknowledged is a write with the time when its client knew of it.
 type acknowledged struct {
 	key string

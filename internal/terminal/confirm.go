@@ -19,10 +19,17 @@ func (t *Terminal) Confirm(ctx context.Context, what, word string) error {
 	if !t.CanAsk {
 		return exitcode.Usagef("%s Without a terminal to confirm on, --yes is required", what)
 	}
-	t.Err.Printf("%s\nType %s to confirm: ", what, word)
+	// A whole line, or `kubectl logs` and `attach` would not show it.
+	prompt := fmt.Sprintf("Type %s to confirm, or anything else to cancel:\n", word)
+	t.Err.Printf("%s\n%s", what, prompt)
 	answer := make(chan error, 1)
 	go func() { // outlives an interrupt: reads from a terminal cannot be cancelled
-		line, err := bufio.NewReader(t.In).ReadString('\n')
+		in := bufio.NewReader(t.In)
+		line, err := in.ReadString('\n')
+		for err == nil && strings.TrimSpace(line) == "" { // people press Enter to see a prompt
+			t.Err.Printf("%s", prompt)
+			line, err = in.ReadString('\n')
+		}
 		switch {
 		case strings.TrimSpace(line) == word:
 			answer <- nil

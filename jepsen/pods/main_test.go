@@ -26,6 +26,9 @@ var (
 
 // TestMain runs the tests in their own network namespace.
 func TestMain(m *testing.M) {
+	if socket := os.Getenv(toolSocket); socket != "" {
+		os.Exit(forwardTool(socket))
+	}
 	flag.Parse()
 	if *program != "" {
 		if *upgrade && !vnet.Apart() {

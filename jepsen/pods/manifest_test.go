@@ -60,14 +60,18 @@ type container struct {
 	}
 	ReadinessProbe struct{ HTTPGet struct{ Path, Port string } }
 	Resources      struct{ Limits map[string]string }
-	VolumeMounts   []struct{ Name, MountPath string }
+	VolumeMounts   []struct {
+		Name, MountPath string
+		ReadOnly        bool
+	}
 }
 
-// volume has fields only for volumes with Secrets; others are persistent.
+// volume has fields only for volumes with Secrets or claims; others belong to their pod's name.
 type volume struct {
-	Name      string
-	Secret    struct{ SecretName string }
-	Projected struct {
+	Name                  string
+	Secret                struct{ SecretName string }
+	PersistentVolumeClaim struct{ ClaimName string }
+	Projected             struct {
 		Sources []struct{ Secret struct{ Name string } }
 	}
 }
@@ -83,10 +87,16 @@ func (v volume) secrets() []string {
 	return names
 }
 
-func manifests(t *testing.T, file string) (objects []object) {
+func manifests(t *testing.T, file string) []object {
 	t.Helper()
 	b, err := os.ReadFile(file)
 	must(t, err)
+	return decodeAll[object](t, b)
+}
+
+// decodeAll decodes the documents of a YAML text.
+func decodeAll[T any](t *testing.T, b []byte) (objects []T) {
+	t.Helper()
 	for d := yaml.NewDecoder(bytes.NewReader(b)); ; {
 		var document any
 		if err := d.Decode(&document); errors.Is(err, io.EOF) {
@@ -96,7 +106,7 @@ func manifests(t *testing.T, file string) (objects []object) {
 		}
 		b, err := json.Marshal(document) // its field names match case-insensitively
 		must(t, err)
-		var o object
+		var o T
 		must(t, json.Unmarshal(b, &o))
 		objects = append(objects, o)
 	}

@@ -97,7 +97,7 @@ func TestABusyNodeIsNotReplaced(t *testing.T) {
 			known, _ := m.Node("n2")
 			missing := ""
 			for end := time.Now().Add(2 * lostPatience); len(n1.asked) == 0 && time.Now().Before(end); time.Sleep(joinTick) {
-				missing = twin.requestReplace(t.Context(), m, known)
+				missing = twin.requestReplace(t.Context(), m, known, nil)
 			}
 			if len(n1.asked) != requests {
 				t.Errorf("silent for %v: got %d requests to replace the node, want %d: %s", silence, len(n1.asked), requests, missing)

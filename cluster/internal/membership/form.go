@@ -67,7 +67,7 @@ func (n *Member) formOnce(ctx context.Context, around *search) (missing *Outside
 		if known, ok := h.Founded.Node(self.Name); ok && known.Storage == self.Storage {
 			return nil, n.found(h.Founded) // safe, since the founding needed this node's promise
 		}
-		if reason, err = n.join(ctx, h); reason == "" || err != nil {
+		if reason, err = n.join(ctx, h, met); reason == "" || err != nil {
 			return nil, err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
@@ -26,8 +27,9 @@ import (
 // and has a majority commit the change.
 const nodeChangeTimeout = 3 * time.Second
 
-// join joins the cluster of another node if its map contains this one, and returns what is missing.
-func (n *Member) join(ctx context.Context, h discoveredNode) (missing string, err error) {
+// join joins the cluster of another node if its map contains this one, and returns what is missing. met
+// has all other nodes that answer.
+func (n *Member) join(ctx context.Context, h discoveredNode, met []discoveredNode) (missing string, err error) {
 	m, err := n.mapFrom(ctx, h)
 	if err != nil {
 		return fmt.Sprintf("no map from node %s: %v", h.Node.ID, err), nil
@@ -40,7 +42,7 @@ func (n *Member) join(ctx context.Context, h discoveredNode) (missing string, er
 		missing, _ = n.requestJoin(ctx, m)
 		return missing, nil
 	case known.Storage != n.self().Storage:
-		return n.requestReplace(ctx, m, known), nil
+		return n.requestReplace(ctx, m, known, met), nil
 	}
 	// The version comes first, so that an older program refuses the data that will be written here.
 	s, err := peer.DecodeStatus(n.callAt(ctx, helloTimeout, h.Node.ID, h.at, wire.MethodStatus, nil))
@@ -137,10 +139,14 @@ func (n *Member) requestJoin(ctx context.Context, m *sharding.Map) (missing stri
 
 // requestReplace asks a cluster that knows this node with another data directory to accept this one
 // instead, if AutoReplace is set. It returns what is missing.
-func (n *Member) requestReplace(ctx context.Context, m *sharding.Map, known sharding.Node) (missing string) {
+func (n *Member) requestReplace(ctx context.Context, m *sharding.Map, known sharding.Node, met []discoveredNode) (missing string) {
 	cluster, self := datadir.FormatID(m.Cluster), n.self()
 	refused := fmt.Sprintf("refused: node %s is a member of cluster %s with another data directory (storage %016x, this one is %016x), and "+
 		"a directory that lost its contents must not come back under the old name", self.Name, cluster, known.Storage, self.Storage)
+	if lost := n.lostMetaNodes(m, met); lost > 1 && 2*lost >= len(m.Meta.Replicas) { // this node alone may just be a twin
+		return fmt.Sprintf("%s; %d of the %d nodes of the meta group have lost their data, so no node can be replaced. "+
+			"Unless their directories return, `manykv recover` builds a new cluster from those that are left", refused, lost, len(m.Meta.Replicas))
+	}
 	if !n.cfg.AutoReplace {
 		return fmt.Sprintf("%s; `manykv node replace %s %s` replaces it with this one", refused, self.Name, self.Addr)
 	}
@@ -153,6 +159,18 @@ func (n *Member) requestReplace(ctx context.Context, m *sharding.Map, known shar
 	}
 	n.cfg.Logger.Warn("this data directory has replaced a lost one", "storage", datadir.FormatID(self.Storage), "lost", datadir.FormatID(known.Storage))
 	return fmt.Sprintf("cluster %s accepts this data directory for node %s", cluster, self.Name)
+}
+
+// lostMetaNodes returns how many nodes of the meta group run with another data directory than the map has:
+// this one, and the others that it has met.
+func (n *Member) lostMetaNodes(m *sharding.Map, met []discoveredNode) (lost int) {
+	for _, id := range m.Meta.Replicas {
+		known, _ := m.Node(id)
+		if id == n.self().Name || slices.ContainsFunc(met, func(h discoveredNode) bool { return h.Node.ID == id && h.Node.Storage != known.Storage }) {
+			lost++
+		}
+	}
+	return lost
 }
 
 // lostPatience is how long a node's old address must be silent before its data directory counts as lost. A busy
