@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/exitcode"
@@ -115,22 +116,37 @@ func (b bucketRow) cells() []string {
 	return []string{b.Name, yes[b.HashTags], yes[b.Ordered], index}
 }
 
+// bucketsAtOnce is how many buckets are described concurrently, so that they share round trips.
+const bucketsAtOnce = 64
+
 func describeBuckets(ctx context.Context, t *terminal.Terminal, c *client.Client) error {
 	names, err := c.ListBuckets(ctx)
 	if err != nil {
 		return err
 	}
+	infos := make([]*kv.BucketInfo, len(names))
+	calls, ctx := errgroup.WithContext(ctx)
+	calls.SetLimit(bucketsAtOnce)
+	for i, name := range names {
+		calls.Go(func() error {
+			switch info, err := c.BucketInfo(ctx, name); {
+			case err == nil:
+				infos[i] = &info
+			case !errors.Is(err, kv.ErrNoSuchStore): // otherwise it was deleted meanwhile
+				return fmt.Errorf("bucket %q: %w", name, err)
+			}
+			return nil
+		})
+	}
+	if err := calls.Wait(); err != nil {
+		return err
+	}
 	all, table := []bucketRow{}, [][]string{{"NAME", "HASH TAGS", "ORDERED", "INDEX"}}
-	for _, name := range names {
-		info, err := c.BucketInfo(ctx, name)
-		if errors.Is(err, kv.ErrNoSuchStore) { // deleted meanwhile
-			continue
+	for i, info := range infos {
+		if info != nil {
+			row := bucketRow{names[i], info.HashTags, info.Ordered, info.Indexing}
+			all, table = append(all, row), append(table, row.cells())
 		}
-		if err != nil {
-			return fmt.Errorf("bucket %q: %w", name, err)
-		}
-		row := bucketRow{name, info.HashTags, info.Ordered, info.Indexing}
-		all, table = append(all, row), append(table, row.cells())
 	}
 	return t.ResultTable(all, table)
 }
@@ -159,9 +175,9 @@ func bucketDeleteCommand(t *cli) *cobra.Command {
 		Long: `Delete a bucket and all keys in it. This cannot be undone. The command asks you to type
 the bucket's name; --yes skips the question, and is required without a terminal.
 
-The name can be reused immediately. The keys are removed in the background and use disk
-space until then. A new bucket of the same name is a different one: clients that still
-have the deleted bucket open get "no such store" until they open it again.` + exitsHelp,
+The name can be reused immediately. The nodes free the disk space within about a minute.
+A new bucket of the same name is a different one: clients that still have the deleted
+bucket open get "no such store" until they open it again.` + exitsHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, name := cmd.Context(), args[0]
 			if !yes {

@@ -1,13 +1,17 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
@@ -19,6 +23,9 @@ import (
 // batchKeys is the maximum number of pairs in a batch. The size of a block already limits its
 // bytes.
 const batchKeys = 1000
+
+// bucketsAtOnce is how many buckets are created concurrently, so that they share syncs.
+const bucketsAtOnce = 64
 
 // RestoreOptions select what is restored. The zero value restores everything into a cluster without
 // buckets.
@@ -138,26 +145,41 @@ func (s *restoreRun) create(ctx context.Context, chosen []Bucket, o RestoreOptio
 			return fmt.Errorf("%w: there is a bucket %q", ErrBucketsExist, chosen[0].Name)
 		}
 	}
-	created := 0
-	for _, exists := range []bool{true, false} { // existing ones first: if options differ, nothing has changed yet
-		for i := range chosen {
-			b := &chosen[i]
-			if slices.Contains(there, b.Name) != exists {
-				continue
-			}
-			if s.buckets[b.ID], err = s.bucket(ctx, b, exists); err != nil {
-				err = fmt.Errorf("bucket %q: %w", b.Name, err)
-				if created > 0 {
-					err = fmt.Errorf("%w: %w", ErrHalfRestored, err)
-				}
-				return err
-			}
-			if !exists {
-				created++
-			}
+	var existing, missing []Bucket
+	for _, b := range chosen {
+		if _, exists := slices.BinarySearch(there, b.Name); exists {
+			existing = append(existing, b)
+		} else {
+			missing = append(missing, b)
 		}
 	}
-	return nil
+	if err := s.openAll(ctx, existing, true); err != nil { // first: if options differ, nothing has changed yet
+		return err
+	}
+	if err = s.openAll(ctx, missing, false); err != nil && len(s.buckets) > len(existing) {
+		return fmt.Errorf("%w: %w", ErrHalfRestored, err)
+	}
+	return err
+}
+
+// openAll adds buckets to s.buckets, several at a time. After an error it begins no more.
+func (s *restoreRun) openAll(ctx context.Context, buckets []Bucket, exist bool) error {
+	var mu sync.Mutex // guards s.buckets
+	calls, failed := errgroup.WithContext(ctx)
+	calls.SetLimit(bucketsAtOnce)
+	for i := 0; i < len(buckets) && failed.Err() == nil; i++ {
+		calls.Go(func() error {
+			to, err := s.bucket(ctx, &buckets[i], exist)
+			if err != nil {
+				return fmt.Errorf("bucket %q: %w", buckets[i].Name, err)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			s.buckets[buckets[i].ID] = to
+			return nil
+		})
+	}
+	return cmp.Or(calls.Wait(), context.Cause(ctx))
 }
 
 // bucket returns a bucket of the cluster, and creates it unless it exists.
