@@ -348,6 +348,7 @@ linters:
             - github.com/manykv/manykv/coordinator
             - github.com/manykv/manykv/coordinator/wire$
             - github.com/manykv/manykv/fsm$
+            - github.com/manykv/manykv/internal/diskspace$
             - github.com/manykv/manykv/internal/durable$
             - github.com/manykv/manykv/internal/filelock$
             - github.com/manykv/manykv/kv$
@@ -432,6 +433,20 @@ linters:
           deny:
             - pkg: github.com/manykv/manykv/
               desc: cluster/internal/peer → datadir, coordinator, internal/signal, internal/wait, kv, sharding, transport
+        cluster-space:
+          list-mode: lax
+          files: ["${config-path}/cluster/internal/space/**"]
+          allow:
+            - github.com/manykv/manykv/cluster/internal/peer$
+            - github.com/manykv/manykv/coordinator$
+            - github.com/manykv/manykv/internal/diskspace$
+            - github.com/manykv/manykv/internal/signal$
+            - github.com/manykv/manykv/internal/wait$
+            - github.com/manykv/manykv/kv$
+            - github.com/manykv/manykv/sharding$
+          deny:
+            - pkg: github.com/manykv/manykv/
+              desc: cluster/internal/space → peer, coordinator, internal/diskspace, internal/signal, internal/wait, kv, sharding
         cluster-readindex:
           list-mode: lax
           files: ["${config-path}/cluster/internal/readindex/**", "!$test"]
@@ -591,6 +606,7 @@ linters:
           list-mode: lax
           files: ["${config-path}/cluster/*_test.go"]
           allow:
+            - github.com/manykv/manykv/internal/diskspace$
             - github.com/manykv/manykv/jepsen/failpoint$
             - github.com/manykv/manykv/client$
             - github.com/manykv/manykv/cluster
@@ -721,13 +737,14 @@ linters:
             - github.com/manykv/manykv/fsm$
             - github.com/manykv/manykv/internal/durable$
             - github.com/manykv/manykv/kv$
+            - github.com/manykv/manykv/internal/diskspace$
             - github.com/manykv/manykv/internal/recovery$
             - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/transport/pki$
             - github.com/manykv/manykv/internal/freeport$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: recovery → client, cluster, durable, fsm, kv, sharding, transport/pki
+              desc: recovery → client, cluster, diskspace, durable, fsm, kv, sharding, transport/pki
         transfertest:
           list-mode: lax
           files: ["$all", "!$test"]

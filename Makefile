@@ -119,9 +119,9 @@ test-docker: build ## run three containers, kill one and replace another (2 minu
 	internal/scripts/docker.sh bin/manykv
 
 .PHONY: test-pods
-test-pods: build ## start, update, scale, pause and restore the chart's pods without a Kubernetes cluster (2 minutes; root, TUN)
+test-pods: build ## start, update, scale, pause, restore and recover the chart's pods without a Kubernetes cluster (3 minutes; root, TUN)
 	@if [[ -n "$${MANYKV_CI_NO_JEPSEN:-}" ]]; then echo "left out: MANYKV_CI_NO_JEPSEN is set"; exit; fi; \
-	go test ./jepsen/pods -vet=off -run '^(TestPods|TestRestore)$$' -count=1 -v -timeout 15m -args -pods "$(CURDIR)/bin/manykv"
+	go test ./jepsen/pods -vet=off -run '^(TestPods|TestRestore|TestRecover)$$' -count=1 -v -timeout 15m -args -pods "$(CURDIR)/bin/manykv"
 
 .PHONY: test-restarts
 RESTARTS ?= 50
@@ -133,6 +133,15 @@ MEMORY_PAIRS ?= 2000000
 MEMORY_TIME  ?= 1m
 test-memory: ## overload a node that has 1 GiB, and check its peak memory (3 minutes; Linux)
 	env -u GOGC -u GOMEMLIMIT go test ./cmd/manykv -vet=off -run '^TestANodeStaysWithinItsMemory$$' -count=1 -v -timeout 30m -args -memory-pairs $(MEMORY_PAIRS) -memory-time $(MEMORY_TIME)
+
+.PHONY: test-disks
+test-disks: ## fill file systems of 2 GiB through the API, delete half, write again and verify every key (3 minutes; root, 16 GiB of memory)
+	go test ./cluster -vet=off -run '^Test(AllDisksFill|OneDiskFills|ANewNodeRelievesFullDisks|AnotherProgramFillsAllDisks)$$' -count=1 -v -parallel 1 -timeout 30m -args -disk-mib 2048
+
+.PHONY: test-buckets
+BUCKETS ?= 10000
+test-buckets: ## create, list, back up, restore and delete BUCKETS (10,000) ordered buckets, and print the times (a minute)
+	go test ./cmd/manykv -vet=off -run '^TestManyBuckets$$' -count=1 -v -timeout 30m -args -buckets $(BUCKETS)
 
 .PHONY: test-certificates
 GENERATIONS ?= 300
@@ -243,7 +252,7 @@ test-exactly-once: ## check that 100,000 increments are exact despite kills, pau
 	go test ./jepsen -run '^TestExactlyOnce$$' -count=1 -v -timeout 30m -args -increments 100000
 
 # What takes too long for every change, or shows again what .ci/run has shown with less.
-NIGHTLY := test-race-all test-crash test-upgrade test-large test-memory test-guests test-jco test-clusters demo demo-growth test-s3 test-package test-docker \
+NIGHTLY := test-race-all test-crash test-upgrade test-large test-memory test-disks test-buckets test-guests test-jco test-clusters demo demo-growth test-s3 test-package test-docker \
 	test-restarts test-certificates test-exactly-once jepsen-storm jepsen-growth
 
 .PHONY: nightly
@@ -439,7 +448,7 @@ bench-backup: build ## measure how much backups slow down get-many, at two rates
 	bin/bench --backups 32MiB,16MiB $(BENCHFLAGS)
 
 .PHONY: bench-import
-bench-import: build ## measure import and restore of PAIRS pairs, by default 5 million (6 minutes, 10 GB of disk)
+bench-import: build ## measure import and restore of PAIRS pairs, by default 5 million, and small writes beside them (half an hour, 30 GB of disk)
 	cd internal/bench && go build -o ../../bin/bench .
 	bin/bench --import $(or $(PAIRS),5000000) $(BENCHFLAGS)
 

@@ -90,8 +90,12 @@ type Config struct {
 	// LogStore is the storage engine of the Raft log: "wal" (default) or "boltdb".
 	LogStore string
 	// JournalBytes is the size of the log, of all shards together, at which the node takes
-	// snapshots and truncates it. 0: 512 MiB; minimum: 8 MiB.
+	// snapshots and truncates it. 0: 512 MiB, or 1/32 of a smaller disk than 16 GiB; minimum: 8 MiB.
 	JournalBytes int64
+	// DiskReserveBytes is the disk space that data may not use. Half of it stays free, and up to half is
+	// a file that the node frees when it needs the space. 0: an eighth of the disk, at most 8 GiB;
+	// minimum: 32 MiB.
+	DiskReserveBytes int64
 	// Memory is the memory of the whole node. Each of the five sizes below that is 0 gets a share of
 	// it (see MemoryPlan). The node does not set Go's memory limit. 0: the sizes have fixed defaults;
 	// minimum: 256 MiB.
@@ -132,6 +136,8 @@ const (
 	DefaultJournalBytes = 512 << 20
 	// MinJournalBytes is for tests: under load, a shard takes a snapshot every few seconds.
 	MinJournalBytes = 8 << 20
+	// MinDiskReserveBytes leaves room for the smallest journal and its flush.
+	MinDiskReserveBytes = 4 * MinJournalBytes
 	// DefaultRequestBytes has room for four of the largest batches at once, or thousands of
 	// ordinary ones.
 	DefaultRequestBytes = 128 << 20
@@ -229,6 +235,7 @@ func (c Config) validate() error {
 		got, least int64
 	}{
 		{"JournalBytes", c.JournalBytes, MinJournalBytes},
+		{"DiskReserveBytes", c.DiskReserveBytes, MinDiskReserveBytes},
 		{"CacheBytes", c.CacheBytes, MinCacheBytes},
 		{"ValueCacheBytes", c.ValueCacheBytes, MinCacheBytes},
 		{"WriteBufferBytes", c.WriteBufferBytes, MinCacheBytes},

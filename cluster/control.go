@@ -51,6 +51,7 @@ func (n *Node) run() {
 	n.control.Go(func() { n.replicas.Sweep(n.ctx) })
 	n.control.Go(func() { n.buildIndexes(n.ctx) })
 	n.control.Go(func() { n.tendCache(n.ctx) })
+	n.control.Go(func() { n.reclaim(n.ctx) })
 	n.start(func(ctx context.Context) error { return n.controller.Run(ctx, first) })
 	tick := time.NewTicker(controlTick)
 	defer tick.Stop()

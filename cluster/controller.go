@@ -27,6 +27,7 @@ func (n *Node) newController() *controller.Controller {
 		},
 		JoinableNode: func(ctx context.Context, addr string) (sharding.Node, error) { return n.member.JoinableNode(ctx, addr) },
 		Alive:        n.gossip.Alive,
+		Exhausted:    n.disks.Exhausted,
 		AutoSplit:    n.cfg.AutoSplit != coordinator.AutoSplitOff,
 
 		Dir: n.dir, AllowedVersion: cmp.Or(n.cfg.ClusterVersion, kv.NewestVersion),

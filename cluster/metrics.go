@@ -154,6 +154,11 @@ var statusMetrics = []metric{
 	{family{"manykv_read_index_failures_total", "Confirmations that failed: no majority answered, or the leader had lost its role or was not ready yet.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.reads.Failed })},
 	{family{"manykv_read_index_messages_total", "Messages sent to other nodes to confirm leaders. One serves all shards that wait.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.reads.Messages })},
 
+	{family{"manykv_disk_size_bytes", "Size of the file system that has the data directory.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.status.Disk.Size) })},
+	{family{"manykv_disk_free_bytes", "Free space of that file system.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.status.Disk.Free) })},
+	{family{"manykv_disk_room_bytes", "Bytes that can be added before the node counts as full. At 0, shards without a majority that has room refuse new data.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.status.Disk.Room) })},
+	{family{"manykv_disk_reserve_bytes", "Size of the file that the node frees when it needs the space.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return uint64(g.status.Disk.Reserve) })},
+
 	{family{"manykv_store_bytes", "Size of the data on disk, without the log.", nil}, gauge, one(func(g *metricsSnapshot) uint64 { return g.store.DiskBytes })},
 	{family{"manykv_store_cache_hits_total", "Blocks of the store found in the block cache.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.store.CacheHits })},
 	{family{"manykv_store_cache_misses_total", "Blocks of the store read from disk.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.store.CacheMisses })},

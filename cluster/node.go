@@ -21,6 +21,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/cluster/internal/requests"
+	"github.com/manykv/manykv/cluster/internal/space"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/memory"
@@ -37,6 +38,8 @@ type Node struct {
 
 	// Storage, from the lowest layer up.
 	dir       *datadir.Dir
+	disk      *space.Disk
+	margin    int64 // the free space that the stores are sized for
 	processes *datadir.Processes
 	logs      *raftlog.Log
 	votes     *raftlog.Votes
@@ -47,6 +50,7 @@ type Node struct {
 	coord      *coordinator.Coordinator
 	peers      *peer.Nodes
 	gossip     *gossip.Agent
+	disks      *space.Peers
 	member     *membership.Member
 	confirm    *readindex.Confirmer
 	replicas   *replica.Set
@@ -93,13 +97,15 @@ func Open(cfg Config) (*Node, error) {
 	n.control.Go(n.run)
 	n.control.Go(func() { n.replicas.Compact(n.ctx) })
 	n.control.Go(func() { n.replicas.SampleLoad(n.ctx) })
+	n.control.Go(func() { n.disk.Run(n.ctx, n.diskUse) })
+	n.control.Go(func() { n.disks.Run(n.ctx) })
 	return n, nil
 }
 
 // openParts returns a node that is connected, but does not serve or run yet.
-func openParts(cfg Config) (*Node, error) {
-	layout := layoutSettings{cfg.Shards, cfg.Replicas}
-	cfg, err := cfg.withDefaults()
+func openParts(explicit Config) (*Node, error) {
+	layout := layoutSettings{explicit.Shards, explicit.Replicas}
+	cfg, err := explicit.withDefaults()
 	if err != nil {
 		return nil, fmt.Errorf("open node: %w", err)
 	}
@@ -110,7 +116,7 @@ func openParts(cfg Config) (*Node, error) {
 	}
 	n.meter, n.collectors = newMeter()
 	n.ctx, n.stop = context.WithCancelCause(context.Background())
-	if err := n.open(); err != nil {
+	if err := n.open(explicit); err != nil {
 		n.stop(err)
 		return nil, fmt.Errorf("open node: %w", errors.Join(err, n.closeAll()))
 	}

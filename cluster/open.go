@@ -36,7 +36,7 @@ import (
 //
 // Calls from other processes wait until open has returned: see handle. The control goroutine, which
 // starts next, opens the replicas.
-func (n *Node) open() error {
+func (n *Node) open(explicit Config) error {
 	id, err := certIdentity(n.cfg.CertFile, n.cfg.KeyFile)
 	if err != nil {
 		return err
@@ -45,7 +45,7 @@ func (n *Node) open() error {
 		return fmt.Errorf("certificate %s belongs to node %q, this is node %q", n.cfg.CertFile, id.Name, n.cfg.Name)
 	}
 	n.self.Name = sharding.NodeID(id.Name)
-	if err := n.openStores(); err != nil {
+	if err := n.openStores(explicit); err != nil {
 		return err
 	}
 	if err := n.build(); err != nil {
@@ -76,16 +76,19 @@ func certIdentity(certFile, keyFile string) (transport.Identity, error) {
 	return transport.Identity{}, fmt.Errorf("certificate %s is not a node certificate; `manykv cert node` makes one", certFile)
 }
 
-func (n *Node) openStores() (err error) {
+func (n *Node) openStores(explicit Config) (err error) {
 	if n.dir, err = datadir.Open(n.cfg.DataDir, n.self.Name); err != nil {
 		return err
 	}
 	n.closers = append(n.closers, n.dir.Close)
 	n.self.Storage = n.dir.Identity().Storage
 	n.self.Server = raft.ServerID(raftnet.Address(string(n.self.Name), n.self.Storage))
+	if err := n.openDisk(explicit); err != nil {
+		return err
+	}
 	n.logs, err = raftlog.Open(raftlog.Config{
 		Dir: n.dir.Path(""), Store: n.cfg.LogStore, JournalBytes: n.cfg.JournalBytes, Fatal: n.failDisk, Logger: n.cfg.Logger,
-		Committed: n.meter.committed,
+		Committed: n.committed,
 	})
 	if err != nil {
 		return err
@@ -102,7 +105,8 @@ func (n *Node) openStores() (err error) {
 	n.closers = append(n.closers, n.votes.Close)
 	n.store, err = fsm.Open(fsm.Config{
 		Dir: n.dir.Path(datadir.StoreDir), CacheBytes: n.cfg.CacheBytes, ValueCacheBytes: n.cfg.ValueCacheBytes,
-		WriteBufferBytes: n.cfg.WriteBufferBytes, EventBytes: n.cfg.EventBytes, Fatal: n.failDisk, Logger: n.cfg.Logger,
+		WriteBufferBytes: n.cfg.WriteBufferBytes, EventBytes: n.cfg.EventBytes, WorkBytes: n.margin, UseDisk: n.disk.Use,
+		Fatal: n.failDisk, Logger: n.cfg.Logger,
 	})
 	if err != nil {
 		return err
@@ -127,6 +131,7 @@ func (n *Node) build() (err error) {
 	n.gossip = gossip.New()
 	n.peers = n.newPeers()
 	n.newMap = n.peers.Updates()
+	n.disks = n.newDisks()
 	n.controller = n.newController()
 	n.access = access.New(access.Config{
 		Catalogue: n.catalog, Confirmed: n.controller.Confirmed, HearsLeader: n.receivesMaps, Peers: n.peers, Dir: n.dir,
@@ -136,7 +141,10 @@ func (n *Node) build() (err error) {
 	n.confirm = readindex.New(n.self.Server, readindex.AskPeers(n.peers))
 	n.replicas, err = replica.NewSet(replica.Config{
 		Catalogue: n.catalog, Store: n.store, Logs: n.logs, Votes: n.votes, JournalBytes: n.cfg.JournalBytes, Writes: &n.writes,
-		Net:   raftnet.Config{Self: raft.ServerAddress(n.self.Server), Sender: network{n}, DialBulk: network{n}.DialBulk, Logger: n.cfg.Logger},
+		Net: raftnet.Config{
+			Self: raft.ServerAddress(n.self.Server), Sender: network{n}, DialBulk: network{n}.DialBulk, Logger: n.cfg.Logger,
+			Refuses: func(shard uint32) error { return n.excused(sharding.Shard(shard)) },
+		},
 		Peers: n.peers, Confirmer: n.confirm, Founded: n.dir.Founded, FormatVersion: n.dir.Version,
 		Supports:    func(version int) error { return n.controller.Supports(version) },
 		MetaApplied: n.metaApplied, Fatal: n.failDisk, Logger: n.cfg.Logger,
@@ -146,7 +154,7 @@ func (n *Node) build() (err error) {
 	}
 	n.closers = append(n.closers, n.replicas.Close)
 	n.leadership = leadership.New(leadership.Config{
-		Replicas: n.replicas, Peers: n.peers, Members: n.gossip, Logger: n.cfg.Logger,
+		Replicas: n.replicas, Peers: n.peers, Members: n.gossip, Logger: n.cfg.Logger, Exhausted: n.disks.Exhausted, Excused: n.excused,
 		Gone: func(ctx context.Context, node string) bool { return n.trans.Gone(ctx, node) },
 	})
 	n.requests = n.newRequests()

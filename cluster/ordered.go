@@ -22,6 +22,11 @@ const indexPause = 2
 // buildIndexes builds the indexes of this node's replicas until ctx ends.
 func (n *Node) buildIndexes(ctx context.Context) {
 	for {
+		for n.disk.Status().State.Full() { // listings work without an index
+			if !wait.For(ctx, time.Second) {
+				return
+			}
+		}
 		began := time.Now()
 		worked, err := n.store.BuildIndexes()
 		switch {

@@ -123,6 +123,8 @@ func (n *Node) servePeer(ctx context.Context, from transport.Identity, method by
 		return n.answerMeta(n.access.ServeBucketName(ctx, request))
 	case peer.MethodScripts:
 		return n.requests.ServeScripts(request)
+	case peer.MethodDisk:
+		return nil, n.disks.ServeReport(sharding.NodeID(from.Name), request)
 	case peer.MethodReach:
 		return n.leadership.ServeReach(ctx, request)
 	default:

@@ -45,6 +45,7 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 	if n.replicas.Get(sharding.Meta) != nil {
 		s.Zones = n.catalog.Zones()
 	}
+	s.Disk = n.disk.Status()
 	s.Certificate, s.CA = n.trans.Certificate()
 	s.Carrier = string(n.trans.Carrier())
 	s.Members = n.gossip.Members()
@@ -52,7 +53,9 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 		s.Members[i].Carrier = string(n.trans.CarrierTo(string(s.Members[i].Node)))
 	}
 	for _, r := range n.replicas.All() {
-		s.Shards = append(s.Shards, r.Status())
+		shard := r.Status()
+		shard.NoSpace = r.Data() != nil && r.Leads() && n.disks.CheckRoom(n.voters(r.Shard())) != nil
+		s.Shards = append(s.Shards, shard)
 	}
 	slices.SortFunc(s.Shards, func(a, b coordinator.ShardStatus) int { return int(a.Shard) - int(b.Shard) })
 	slices.SortFunc(s.Members, func(a, b coordinator.MemberStatus) int { return strings.Compare(string(a.Node), string(b.Node)) })

@@ -45,7 +45,33 @@ type NodeStatus struct {
 
 	MemoryLimit uint64      `json:"memory_limit_bytes,omitempty"` // memory that the node may use; 0: unlimited or not reported
 	Cache       CacheStatus `json:"cache,omitzero"`               // zero from programs that do not report it
+	Disk        DiskStatus  `json:"disk,omitzero"`                // likewise
 }
+
+// DiskStatus describes the file system of a node's data directory.
+type DiskStatus struct {
+	State   DiskState `json:"state"`
+	Size    int64     `json:"size_bytes"`
+	Free    int64     `json:"free_bytes"`    // as df reports it
+	Room    int64     `json:"room_bytes"`    // how much can be added before the state is DiskFull
+	Reserve int64     `json:"reserve_bytes"` // the size of the file that the node frees when it needs the space
+}
+
+// DiskState says how full a node's disk is.
+type DiskState string
+
+// The states of a disk, from best to worst.
+const (
+	DiskOK  DiskState = "ok"
+	DiskLow DiskState = "low" // only a warning
+	// DiskFull: shards refuse writes that add data, unless a majority of their replicas has room.
+	DiskFull DiskState = "full"
+	// DiskExhausted: the node also stops replicating the shards that have a majority without it.
+	DiskExhausted DiskState = "exhausted"
+)
+
+// Full reports whether the state is DiskFull or worse.
+func (s DiskState) Full() bool { return s == DiskFull || s == DiskExhausted }
 
 // CacheStatus is the state of a node's value cache.
 type CacheStatus struct {
@@ -120,6 +146,8 @@ type ShardStatus struct {
 	// Voteless means that this replica knows that it has no vote. Voters lists nodes by name, and
 	// one of them may have got its vote with an earlier data directory.
 	Voteless bool `json:"voteless,omitempty"`
+	// NoSpace means that this replica leads, and refuses writes that add data because disks are full.
+	NoSpace bool `json:"no_space,omitempty"`
 
 	// Keys per second that this replica served in the last few seconds. Only leaders count writes.
 	Reads  uint64 `json:"reads_per_second,omitempty"`

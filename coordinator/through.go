@@ -176,7 +176,7 @@ func (t *Through) execute(ctx context.Context, w *call) error {
 			if busy++; busy > busyRetries {
 				refused = err
 			}
-		case !errors.Is(err, kv.ErrUnavailable) && !errors.Is(err, kv.ErrUnknown):
+		case errors.Is(err, kv.ErrNoSpace), !errors.Is(err, kv.ErrUnavailable) && !errors.Is(err, kv.ErrUnknown):
 			refused = err
 		}
 		if refused != nil && !slices.Contains(w.known, wire.InDoubt) {

@@ -33,6 +33,23 @@ func bucketID(from pebble.Reader, name string) (id uint64, ok bool, err error) {
 	return binary.BigEndian.Uint64(b), true, nil
 }
 
+// HasBuckets reports whether there are at least n buckets. It counts them only if so many were ever created.
+func (c *Catalogue) HasBuckets(n int) (bool, error) {
+	if err := c.store.acquire(); err != nil {
+		return false, err
+	}
+	defer c.store.release()
+	rec, err := readRecord(c.store.db, c.shard)
+	if err != nil || rec.lastBucket < uint64(n) {
+		return false, err
+	}
+	err = eachRow(c.store.db, rowKey(c.shard, tagBucket, ""), func(_, _ []byte) error {
+		n--
+		return nil
+	})
+	return n <= 0, err
+}
+
 // Buckets returns the names of all buckets, sorted.
 func (c *Catalogue) Buckets() ([]string, error) {
 	ids, err := c.BucketIDs()
@@ -74,6 +91,20 @@ func (c *Catalogue) Dropping() ([]Dropping, error) {
 	}
 	defer c.store.release()
 	return droppingIn(c.store.db)
+}
+
+// DroppingBucket is Dropping for one bucket. It returns the zero value if no shard has yet to drop it.
+func (c *Catalogue) DroppingBucket(id uint64) (Dropping, error) {
+	if err := c.store.acquire(); err != nil {
+		return Dropping{}, err
+	}
+	defer c.store.release()
+	key := droppingKey(id)
+	value, err := row(c.store.db, key)
+	if err != nil || value == nil {
+		return Dropping{}, err
+	}
+	return decodeDropping(string(key[rowBytes:]), value)
 }
 
 func droppingIn(from pebble.Reader) (all []Dropping, err error) {

@@ -56,7 +56,8 @@ type writeBuffer struct {
 	epoch    uint64 // changes when rows have left the buffer or bypassed it
 	bypassed bool   // Pebble's rows are being changed without the buffer
 
-	soon atomic.Bool // a background move is about to start or in progress
+	soon         atomic.Bool // a background move is about to start or in progress
+	hasDeletions atomic.Bool // pairs were deleted since the last Reclaim
 }
 
 // tables returns the tables, newest first; either may be nil. The caller holds mu.
@@ -145,13 +146,24 @@ func (d *Data) putBuffered(b *rowBatch) {
 		w.rows = rowTables.Get().(*rowTable)
 	}
 	w.rows.putAll(b.rows)
+	if slices.ContainsFunc(b.rows, func(r batchRow) bool { return isPairDeletion(r.key, r.value) }) {
+		w.hasDeletions.Store(true)
+	}
 	d.writeThrough(b, false)
 }
 
 // putDirectly writes a batch to Pebble. The buffer must be empty.
 func (d *Data) putDirectly(b *rowBatch) error {
-	for i := range b.rows {
-		d.store.disk.largeBlock.note(len(b.rows[i].value))
+	var deleted [][]byte
+	for _, r := range b.rows {
+		d.store.disk.largeBlock.note(len(r.value))
+		if isPairDeletion(r.key, r.value) {
+			deleted = append(deleted, r.key)
+		}
+	}
+	d.store.noteDeleted(deleted)
+	for _, bucket := range b.dropped {
+		d.store.noteDeletedRange(d.area.Load().pairs(bucket))
 	}
 	d.store.reads.awaitOld()
 	d.bypass(func() { d.writeThrough(b, true) })
@@ -241,9 +253,11 @@ func (d *Data) move(t *rowTable) error {
 		defer s.endLargeMove()
 	}
 	b := s.db.NewBatchWithSize(t.size())
-	if err := d.writeIndexed(t, b); err != nil {
+	deleted, err := d.writeIndexed(t, b)
+	if err != nil {
 		return err
 	}
+	s.noteDeleted(deleted)
 	if large {
 		s.blocks.lend()
 	}

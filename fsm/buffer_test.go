@@ -231,7 +231,7 @@ func TestBatchesAreCountedAsPebbleDoes(t *testing.T) {
 	}
 	b := s.db.NewBatch()
 	defer b.Close()
-	if err := table.writeTo(b, nil); err != nil {
+	if err := table.writeTo(b, func(_, _ []byte) {}); err != nil {
 		t.Fatal(err)
 	}
 	counted := int(reflect.ValueOf(b).Elem().FieldByName("memTableSize").Uint())

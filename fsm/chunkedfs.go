@@ -15,8 +15,12 @@ const tableChunk = 256 << 10
 
 var tableChunks = sync.Pool{New: func() any { return new([tableChunk]byte) }}
 
-// chunkedFS writes tables in chunks. Pebble reads a table only after it has synced and closed it.
-type chunkedFS struct{ vfs.FS }
+// chunkedFS writes tables in chunks, and accounts for their space (room.go). Pebble reads a table only after
+// it has synced and closed it.
+type chunkedFS struct {
+	vfs.FS
+	store *Store
+}
 
 func (fs chunkedFS) Unwrap() vfs.FS { return fs.FS }
 
@@ -25,13 +29,20 @@ func (fs chunkedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fil
 	if err != nil || !strings.HasSuffix(name, ".sst") {
 		return f, err
 	}
-	return &chunkedFile{File: f}, nil
+	if category == flushCategory {
+		return &chunkedFile{File: f, admit: func(bytes int) error {
+			fs.store.cfg.UseDisk(int64(bytes))
+			return nil
+		}}, nil
+	}
+	return &chunkedFile{File: f, admit: fs.store.awaitRoom}, nil
 }
 
 // chunkedFile is a table that is being written, by one goroutine at a time.
 type chunkedFile struct {
 	vfs.File
-	chunk  *[tableChunk]byte // nil while nothing is pending
+	admit  func(bytes int) error // called before each write
+	chunk  *[tableChunk]byte     // nil while nothing is pending
 	used   int
 	failed error // of a write, after which the file has a gap
 }
@@ -52,7 +63,9 @@ func (f *chunkedFile) Write(b []byte) (written int, _ error) {
 
 func (f *chunkedFile) flush() {
 	if f.chunk != nil {
-		_, f.failed = f.File.Write(f.chunk[:f.used])
+		if f.failed = f.admit(f.used); f.failed == nil {
+			_, f.failed = f.File.Write(f.chunk[:f.used])
+		}
 		tableChunks.Put(f.chunk)
 		f.chunk, f.used = nil, 0
 	}

@@ -36,7 +36,7 @@ func TestTablesAreWrittenInChunks(t *testing.T) {
 	for name, end := range map[string]func(vfs.File) error{"Sync": vfs.File.Sync, "SyncData": vfs.File.SyncData, "Close": vfs.File.Close} {
 		for _, each := range []int{4097, tableChunk, len(content)} {
 			disk := &recordedFile{}
-			f := &chunkedFile{File: disk}
+			f := &chunkedFile{File: disk, admit: func(int) error { return nil }}
 			for b := range slices.Chunk(content, each) {
 				if n, err := f.Write(b); n != len(b) || err != nil {
 					t.Fatalf("got %d, %v, want %d", n, err, len(b))
@@ -49,7 +49,7 @@ func TestTablesAreWrittenInChunks(t *testing.T) {
 		}
 		for _, size := range []int{5, tableChunk + 5} {
 			disk := &recordedFile{err: io.ErrShortWrite}
-			f := &chunkedFile{File: disk}
+			f := &chunkedFile{File: disk, admit: func(int) error { return nil }}
 			_, _ = f.Write(content[:size]) // the end must fail in any case
 			disk.err = map[int]error{5: disk.err}[size]
 			if err := end(f); !errors.Is(err, io.ErrShortWrite) || len(disk.writes) != 1 {

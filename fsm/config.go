@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"log/slog"
+	"math"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -25,6 +26,12 @@ type Config struct {
 	// EventBytes is the memory for recent changes, from which watchers resume, for all shards
 	// together; default 16 MiB.
 	EventBytes int64
+	// WorkBytes is the free disk space that compactions can count on. With less than about 1.5 GiB, the
+	// store has smaller tables and levels. 0 means plenty.
+	WorkBytes int64
+	// UseDisk is called before bytes are written to a table. While it returns false, compactions and
+	// stagings fail and flushes continue. It must not call the store. nil always allows the write.
+	UseDisk func(bytes int64) (hasRoom bool)
 	// ReadOnly opens an existing store without changing anything in it, not even what Open would
 	// clean up. Nothing may be applied, staged or flushed. The caller keeps other processes out.
 	ReadOnly bool
@@ -53,12 +60,16 @@ func (c Config) withDefaults() Config {
 	c.ValueCacheBytes = cmp.Or(c.ValueCacheBytes, DefaultValueCacheBytes)
 	c.WriteBufferBytes = cmp.Or(c.WriteBufferBytes, DefaultWriteBufferBytes)
 	c.EventBytes = cmp.Or(c.EventBytes, DefaultEventBytes)
+	c.WorkBytes = cmp.Or(c.WorkBytes, math.MaxInt64)
+	if c.UseDisk == nil {
+		c.UseDisk = func(int64) bool { return true }
+	}
 	if c.Fatal == nil {
 		c.Fatal = func(err error) { panic(err) }
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.fs = cmp.Or(c.fs, vfs.Default)
 	c.slowDisk, c.hungDisk = cmp.Or(c.slowDisk, slowDisk), cmp.Or(c.hungDisk, hungDisk)
-	c.tableBytes, c.indexStepRows = cmp.Or(c.tableBytes, tableBytes), cmp.Or(c.indexStepRows, indexStepRows)
+	c.tableBytes, c.indexStepRows = cmp.Or(c.tableBytes, int(c.tableSize(tableBytes))), cmp.Or(c.indexStepRows, indexStepRows)
 	return c
 }

@@ -90,9 +90,8 @@ func (r *partRead) turnsWanted(copied int) int64 {
 func (d *Data) awaitTurns(ctx context.Context, turns int64) error {
 	d.ingesting.RLock()
 	d.ingesting.RUnlock() //nolint:gocritic,staticcheck // it only waits for a restore
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(d.store.done, func() { cancel(context.Cause(d.store.done)) })() // Close waits for this read
+	ctx, cancel := d.store.untilClosed(ctx)
+	defer cancel()
 	if d.store.diskTurns.Acquire(ctx, turns) != nil {
 		return fmt.Errorf("fsm: reading shard %d: %w: %w", d.shard, errNoTurn, context.Cause(ctx))
 	}

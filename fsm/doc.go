@@ -42,6 +42,9 @@
 // A store derives an index of each ordered bucket from its own pairs (index.go), as fast as its owner
 // calls BuildIndexes. Listings find the same keys with and without it.
 //
+// The owner also calls Reclaim, which frees the disk space of deleted pairs (garbage.go). Compactions leave
+// the last free space to flushes and the journal (room.go).
+//
 // A Store owns the Pebble files and everything that Data and Catalogue keep there. For each
 // machine, one goroutine calls Apply, and Restore and Drop of the shard; everything else may be
 // called from any goroutine. Keys and values passed in are copied; a returned value belongs to the

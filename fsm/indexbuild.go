@@ -15,6 +15,8 @@ import (
 const (
 	indexStepRows  = 2048
 	indexStepBytes = 2 << 20
+	// indexCost is how many pairs it counts as to begin or remove an index.
+	indexCost = 32
 )
 
 // IndexesDue receives a value when BuildIndexes may have something to do.
@@ -54,65 +56,94 @@ func (s *Store) BuildIndexes() (worked bool, err error) {
 	return false, nil
 }
 
-// buildStep removes, begins or continues one index.
+// buildStep removes and begins as many indexes as fit into a step, or else continues one. Finding the work
+// takes time for each bucket, so a step for each index would be slow with many.
 func (d *Data) buildStep() (worked bool, err error) {
 	d.buffer.turn.Lock()
 	defer d.buffer.turn.Unlock()
 	if d.replacing.Load() || d.dropped.Load() {
 		return false, nil // load asks for another review
 	}
-	all, a := *d.orders.Load(), d.area.Load()
+	all, a, cost := *d.orders.Load(), d.area.Load(), 0
+	full := func() bool { return err != nil || cost >= d.store.cfg.indexStepRows }
 	for bucket, ix := range d.indexes {
 		if !all.of(bucket).Ordered || ix.slots != a.owned {
-			return true, d.removeIndex(bucket)
+			if cost, err = cost+indexCost, d.removeIndex(bucket); full() {
+				return true, err
+			}
 		}
 	}
 	for _, o := range all { // first, because a new bucket must not wait for a large one
 		if o.Ordered && d.indexes[o.Bucket] == nil {
-			return true, d.beginIndex(o.Bucket, a)
+			var rows int
+			rows, err = d.beginIndex(o.Bucket, a)
+			if cost += indexCost + rows; full() {
+				return true, err
+			}
 		}
 	}
 	for bucket, ix := range d.indexes {
-		if !ix.complete {
-			return true, d.extendIndex(bucket, ix, a)
+		if !ix.complete && cost == 0 {
+			_, err = d.extendIndex(bucket, ix, a)
+			return true, err
 		}
 	}
-	return false, nil
+	return cost > 0, nil
 }
 
 func (d *Data) removeIndex(bucket uint64) error {
 	delete(d.indexes, bucket)
 	d.complete.Delete(bucket)
-	b, rows := d.store.db.NewBatch(), span(indexPrefix(d.shard, bucket))
-	return errors.Join(b.Delete(markKey(d.shard, bucket), nil), b.DeleteRange(rows.LowerBound, rows.UpperBound, nil), d.store.commitTo(b))
+	b := d.store.db.NewBatch()
+	return errors.Join(b.Delete(markKey(d.shard, bucket), nil), d.store.deleteRows(b, span(indexPrefix(d.shard, bucket))), d.store.commitTo(b))
 }
 
-// beginIndex begins an index from nothing.
-func (d *Data) beginIndex(bucket uint64, a *area) error {
-	if err := d.drainInTurn(); err != nil { // a mark must not reach the disk before the shard's record
+// deleteRows deletes the rows within bounds. It uses a range deletion only if there are many, because each
+// one slows down all reads until the next flush.
+func (s *Store) deleteRows(b *pebble.Batch, bounds *pebble.IterOptions) error {
+	it, err := s.db.NewIter(bounds)
+	if err != nil {
 		return err
 	}
+	it.First()
+	for n := 0; n < indexCost && it.Valid() && err == nil; n++ {
+		err = b.Delete(it.Key(), nil)
+		it.Next()
+	}
+	if it.Valid() && err == nil {
+		err = b.DeleteRange(bounds.LowerBound, bounds.UpperBound, nil)
+		s.countRangeDeletion()
+	}
+	return errors.Join(err, it.Close()) // includes the iterator's own error
+}
+
+// beginIndex begins an index from nothing, and returns how many pairs it added.
+func (d *Data) beginIndex(bucket uint64, a *area) (added int, err error) {
+	if err := d.drainInTurn(); err != nil { // a mark must not reach the disk before the shard's record
+		return 0, err
+	}
 	if err := d.removeIndex(bucket); err != nil { // rows without a mark may be outdated
-		return err
+		return 0, err
 	}
 	ix := newIndex(d.shard, bucket, indexMark{slots: a.owned, next: sharding.FirstHash(a.owned.First)})
 	d.indexes[bucket] = ix
 	return d.extendIndex(bucket, ix, a)
 }
 
-// extendIndex adds the next pairs in Pebble to an index. Buffered pairs get their rows when they move.
-func (d *Data) extendIndex(bucket uint64, ix *index, a *area) (err error) {
+// extendIndex adds the next pairs in Pebble to an index, and returns their number. Buffered pairs get their
+// rows when they move.
+func (d *Data) extendIndex(bucket uint64, ix *index, a *area) (added int, err error) {
 	start, end := a.pairs(bucket)
 	it, err := d.store.db.NewIter(&pebble.IterOptions{LowerBound: binary.BigEndian.AppendUint64(start[:bucketBytes], ix.next), UpperBound: end})
 	if err != nil {
-		return err
+		return 0, err
 	}
 	var rows indexRows
 	read := 0
 	for it.First(); it.Valid(); it.Next() {
 		hash, key, err := splitPairKey(it.Key())
 		if err != nil {
-			return errors.Join(err, it.Close())
+			return 0, errors.Join(err, it.Close())
 		}
 		full := hash != ix.next && (len(rows.rows) >= d.store.cfg.indexStepRows || read >= indexStepBytes) // never between equal hashes
 		if ix.next = hash; full {
@@ -121,19 +152,19 @@ func (d *Data) extendIndex(bucket uint64, ix *index, a *area) (err error) {
 		read += len(key) + len(it.Value())
 		rows.add(ix, key, it.Value())
 	}
-	ix.complete = !it.Valid()
+	ix.complete, added = !it.Valid(), len(rows.rows)
 	b := d.store.db.NewBatch()
 	// Close also returns the iterator's own error.
 	if err := errors.Join(it.Close(), rows.writeTo(b), b.Set(markKey(d.shard, bucket), ix.append(nil), nil)); err != nil {
-		return err
+		return 0, err
 	}
 	if err := d.store.commitTo(b); err != nil {
-		return err
+		return 0, err
 	}
 	if ix.complete {
 		d.complete.Store(bucket, ix.indexMark)
 	}
-	return b.Close()
+	return added, b.Close()
 }
 
 // Indexed reports whether this store has the complete index of a bucket for the shard.

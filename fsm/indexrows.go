@@ -162,15 +162,20 @@ func (r *indexRow) writeTo(b *pebble.Batch) error {
 	return op.Finish()
 }
 
-// writeIndexed adds the rows of a table to a batch, with their index rows. The caller holds turn.
-func (d *Data) writeIndexed(t *rowTable, b *pebble.Batch) error {
-	if len(d.indexes) == 0 {
-		return t.writeTo(b, nil)
-	}
+// writeIndexed adds the rows of a table to a batch, with their index rows. It returns the keys of the pairs
+// that they delete. The caller holds turn.
+func (d *Data) writeIndexed(t *rowTable, b *pebble.Batch) (deleted [][]byte, err error) {
 	rows := indexRowLists.Get().(*indexRows)
 	defer indexRowLists.Put(rows)
-	err := t.writeTo(b, func(key, value []byte) { rows.derive(d, key, value) })
-	return errors.Join(err, rows.writeTo(b))
+	err = t.writeTo(b, func(key, value []byte) {
+		if isPairDeletion(key, value) {
+			deleted = append(deleted, key)
+		}
+		if len(d.indexes) > 0 {
+			rows.derive(d, key, value)
+		}
+	})
+	return deleted, errors.Join(err, rows.writeTo(b))
 }
 
 // commitIndexed commits a batch that bypasses the write buffer, with its index rows.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -73,28 +74,29 @@ const (
 )
 
 func (s *Store) options() *pebble.Options {
+	layers, baseBytes := s.cfg.topLevels()
 	o := &pebble.Options{
 		Cache:                       s.blocks.Cache,
 		ReadOnly:                    s.cfg.ReadOnly,
 		DisableConsistencyCheck:     s.cfg.ReadOnly, // see damaged
 		DisableWAL:                  true,
 		FormatMajorVersion:          storeFormat,
-		FS:                          chunkedFS{manifestFS{timedFS{s.fs, &s.disk}}},
-		L0CompactionThreshold:       2 * layersL0,                                                              // Pebble compacts at half of it
-		LBaseMaxBytes:               layersL0 * min(max(s.cfg.WriteBufferBytes, memTableBytes), maxLayerBytes), // as large as L0
+		FS:                          chunkedFS{manifestFS{timedFS{s.fs, &s.disk}}, s},
+		L0CompactionThreshold:       2 * layers, // Pebble compacts at half of it
+		LBaseMaxBytes:               baseBytes,
 		L0StopWritesThreshold:       stopL0,
 		MemTableSize:                memTableBytes,
 		MemTableStopWritesThreshold: max(memTables, 1+s.blocks.spare/memTableBytes),
 		CompactionConcurrencyRange:  func() (int, int) { return minCompactions, maxCompactions },
-		Logger:                      pebbleLog{s.cfg.Logger, s.damaged},
+		Logger:                      pebbleLog{s.cfg.Logger, s.pebbleFailed},
 		EventListener:               s.listener(),
 	}
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(filterBits)
 		o.Levels[i].BlockSize, o.Levels[i].IndexBlockSize = tableBlock, indexBlock
-		o.TargetFileSizes[i] = compactedTableBytes
+		o.TargetFileSizes[i] = s.cfg.tableSize(compactedTableBytes)
 	}
-	o.TargetFileSizes[0] = flushedTableBytes
+	o.TargetFileSizes[0] = s.cfg.tableSize(flushedTableBytes)
 	return o
 }
 
@@ -113,14 +115,54 @@ func (s *Store) listener() *pebble.EventListener {
 	}
 }
 
-// backgroundError is fatal, except for a compaction that Restore or Drop cancelled: Pebble reports
-// that error and repeats the compaction.
+// backgroundError is fatal, except for a compaction that Restore or Drop cancelled, or that had no room:
+// Pebble reports that error and repeats the compaction.
 func (s *Store) backgroundError(err error) {
+	if errors.Is(err, errNoRoom) {
+		s.noRoom.Do(func() { s.cfg.Logger.Warn("compactions wait for free disk space") })
+		return
+	}
 	if errors.Is(err, pebble.ErrCancelledCompaction) {
 		s.cfg.Logger.Debug("compaction cancelled", "detail", err)
 		return
 	}
 	s.damaged(fmt.Errorf("pebble in the background: %w", err))
+}
+
+// openPebble opens Pebble, unless the store fails first: Pebble's Open retries some errors forever.
+func (s *Store) openPebble(options *pebble.Options) (*pebble.DB, error) {
+	type result struct {
+		db  *pebble.DB
+		err error
+	}
+	opened := make(chan result)
+	s.opening.Store(true)
+	go func() {
+		db, err := pebble.Open(s.cfg.Dir, options)
+		select {
+		case opened <- result{db, err}:
+		case <-s.failed.Done():
+			if err == nil {
+				_ = db.Close() // the caller has reported the failure
+			}
+		}
+	}()
+	select {
+	case r := <-opened:
+		s.opening.Store(false)
+		return r.db, r.err
+	case <-s.failed.Done():
+		return nil, context.Cause(s.failed)
+	}
+}
+
+// pebbleFailed handles an error after which Pebble expects the process to end. During Open it ends the
+// goroutine, which might otherwise spin.
+func (s *Store) pebbleFailed(err error) {
+	s.damaged(err)
+	if s.opening.Load() && !s.cfg.ReadOnly {
+		runtime.Goexit()
+	}
 }
 
 // damaged is fatal, except for a read-only store: there, only reads of the damaged tables fail, so

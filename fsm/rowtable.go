@@ -213,7 +213,7 @@ const touchAhead = 32
 // sink receives what writeTo touches, so that the compiler keeps the reads.
 var sink atomic.Uint64
 
-// writeTo adds all rows to a batch. Unless visit is nil, it sees each row while that is in the processor's
+// writeTo adds all rows to a batch. visit sees each row while that is in the processor's
 // cache; value is nil if the row is deleted.
 func (t *rowTable) writeTo(b *pebble.Batch, visit func(key, value []byte)) error {
 	order, touched := t.sorted(), uint64(0)
@@ -236,9 +236,7 @@ func (t *rowTable) writeTo(b *pebble.Batch, visit func(key, value []byte)) error
 		if err != nil {
 			return err
 		}
-		if visit != nil {
-			visit(r.key(), value)
-		}
+		visit(r.key(), value)
 	}
 	return nil
 }

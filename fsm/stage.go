@@ -81,7 +81,7 @@ func (s *Store) beginStaging(shard sharding.Shard) (*staging, error) {
 		return nil, err
 	}
 	st := &staging{store: s, shard: shard, tables: tables{
-		fs: s.fs, dir: s.stagePath(strconv.FormatUint(uint64(shard), 10)),
+		fs: chunkedFS{s.fs, s}, dir: s.stagePath(strconv.FormatUint(uint64(shard), 10)),
 		options: s.tableOptions, most: s.cfg.tableBytes,
 	}}
 	st.settle(all)

@@ -9,11 +9,13 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sync/semaphore"
+	"golang.org/x/time/rate"
 
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/group"
@@ -56,6 +58,9 @@ type Store struct {
 	hashing      chan struct{} // holds one token while a scan for Hash runs
 	indexesDue   signal.Flag
 	knownKeys    func() *knownKeys
+	garbage      garbage
+	opening      atomic.Bool    // set until Pebble is open
+	noRoom       rate.Sometimes // limits warnings about compactions without room
 
 	// failed ends with the first fatal error. done is its child, and ends with that error or with
 	// ErrClosed. Both carry the cause.
@@ -78,7 +83,8 @@ type Store struct {
 	stagings  map[sharding.Shard]*staging // until they are restored or discarded
 }
 
-// Open opens the store of a node, and creates it if it does not exist.
+// Open opens the store of a node, and creates it if it does not exist. If it has called Config.Fatal, Pebble may
+// still hold the directory, and the process must end.
 func Open(cfg Config) (*Store, error) {
 	if cfg.Dir == "" {
 		return nil, errors.New("fsm: no directory given")
@@ -89,6 +95,7 @@ func Open(cfg Config) (*Store, error) {
 		indexesDue: signal.NewFlag(),
 		cacheDue:   signal.NewFlag(),
 		diskTurns:  semaphore.NewWeighted(diskTurns),
+		noRoom:     rate.Sometimes{Interval: time.Minute},
 		largeMove:  make(chan struct{}, 1),
 		knownKeys:  sync.OnceValue(func() *knownKeys { return new(knownKeys) }),
 		data:       make(map[sharding.Shard]*Data),
@@ -113,7 +120,7 @@ func Open(cfg Config) (*Store, error) {
 	s.fs, s.closeFS = vfs.WithDiskHealthChecks(s.cfg.fs, s.cfg.slowDisk, nil, s.slow)
 	options := s.options()
 	options.EnsureDefaults()
-	db, err := pebble.Open(cfg.Dir, options)
+	db, err := s.openPebble(options)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("fsm: opening Pebble in %s: %w", cfg.Dir, err), s.free())
 	}

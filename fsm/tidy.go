@@ -174,6 +174,7 @@ func (s *Store) tidy(space sharding.Shard, all []resident) (err error) {
 	}
 	b, rows := s.db.NewBatch(), spaceRows(space)
 	if len(gaps) == 1 && gaps[0] == allSlots {
+		s.noteDeletedRange(rows.Start, rows.End)
 		return errors.Join(b.DeleteRange(rows.Start, rows.End, nil), s.commitTo(b))
 	}
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: rows.Start, UpperBound: rows.End})
@@ -191,6 +192,7 @@ func (s *Store) tidy(space sharding.Shard, all []resident) (err error) {
 		if bucket := binary.BigEndian.Uint64(it.Key()[shardBytes:]); bucket != 0 {
 			for _, gap := range gaps {
 				start, end := (&area{space: space, owned: gap}).pairs(bucket)
+				s.noteDeletedRange(start, end)
 				err = errors.Join(err, b.DeleteRange(start, end, nil))
 			}
 			ok = it.SeekGE(successor(appendBucketPrefix(nil, space, bucket)))

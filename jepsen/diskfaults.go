@@ -31,11 +31,7 @@ func (j *injection) powerAll() error { return j.powerCut(j.n.Nodes...) }
 
 // powerCut kills nodes, discards unsynced data on their disks, and starts them again.
 func (j *injection) powerCut(nodes ...*Node) error {
-	var disks []string
-	for _, node := range nodes {
-		disks = append(disks, diskOf(node))
-	}
-	if err := j.hold(disks...); err != nil {
+	if err := j.holdDisks(nodes...); err != nil {
 		return err
 	}
 	if err := j.holdNodes(nodes...); err != nil {
@@ -108,6 +104,45 @@ func (j *injection) diskFull() error {
 	return j.failing(func(d Disk) error { return d.SetLimit(d.Stats().Used + room) })
 }
 
+// allFill shrinks all disks until the nodes count them as full and refuse new data. The disks are then too
+// small for the nodes' files, so nodes may also stop. Afterwards all are killed and started again.
+func (j *injection) allFill() error {
+	const (
+		freeShare = 20 // less than a node keeps free
+		shrinks   = 3  // nodes free most of their reserves when their disks become so small
+		noticed   = 600 * time.Millisecond
+	)
+	nodes := j.n.Nodes
+	if err := j.holdDisks(nodes...); err != nil {
+		return err
+	}
+	if err := j.holdNodes(nodes...); err != nil {
+		return err
+	}
+	var err error
+	for range shrinks {
+		for _, node := range nodes {
+			node.expectEnd()
+			used := node.Disk.Stats().Used
+			err = errors.Join(err, node.Disk.SetLimit(used+used/freeShare))
+		}
+		wait(j.ctx, noticed)
+	}
+	j.wait(shortestCut, longestCut)
+	stopped := 0
+	for _, node := range nodes {
+		if node.gone(0) {
+			stopped++
+		}
+		err = errors.Join(err, node.Disk.SetLimit(0))
+	}
+	j.detail("%d nodes stopped", stopped)
+	if err := errors.Join(err, killTogether(nodes...)); err != nil {
+		return err
+	}
+	return startTogether(nodes...)
+}
+
 func (j *injection) hungSync() error {
 	return j.failing(setting(disk.Fault{On: disk.OnSync, Hang: true}))
 }
@@ -133,11 +168,7 @@ func (j *injection) slowSync() error {
 // anything.
 func (j *injection) killOnSlowDisks() error {
 	const before = time.Second // by then there are writes that the next leader does not know to be committed
-	var disks []string
-	for _, node := range j.n.Nodes {
-		disks = append(disks, diskOf(node))
-	}
-	if err := j.hold(disks...); err != nil {
+	if err := j.holdDisks(j.n.Nodes...); err != nil {
 		return err
 	}
 	delay := between(j.rand, 50*time.Millisecond, 250*time.Millisecond)

@@ -42,6 +42,7 @@ const (
 	WriteError  = "disk: failed write"
 	SyncError   = "disk: failed sync"
 	DiskFull    = "disk: full"
+	AllFill     = "disk: all fill"
 	SlowSync    = "disk: slow sync"
 	SlowKill    = "disk: slow syncs and a killed leader"
 	HungSync    = "disk: hung sync"
@@ -132,6 +133,7 @@ func kinds() []kind {
 		{WriteError, needsDisks, 2, (*injection).writeError},
 		{SyncError, needsDisks, 3, (*injection).syncError},
 		{DiskFull, needsDisks, 2, (*injection).diskFull},
+		{AllFill, needsDisks, 3, (*injection).allFill},
 		{SlowSync, needsDisks, 3, (*injection).slowSync},
 		{SlowKill, needsDisks, 3, (*injection).killOnSlowDisks},
 		{HungSync, needsDisks, 2, (*injection).hungSync},

@@ -63,6 +63,15 @@ func (j *injection) holdNodes(nodes ...*Node) error {
 	return j.hold(what...)
 }
 
+// holdDisks reserves the disks of nodes.
+func (j *injection) holdDisks(nodes ...*Node) error {
+	var what []string
+	for _, node := range nodes {
+		what = append(what, diskOf(node))
+	}
+	return j.hold(what...)
+}
+
 // wait waits for a random time within a range, or until the run ends.
 func (j *injection) wait(shortest, longest time.Duration) {
 	wait(j.ctx, between(j.rand, shortest, longest))

@@ -148,7 +148,7 @@ func readRedis(r *bufio.Reader) (any, error) {
 
 // meaning returns the corresponding error of package kv.
 func (e redisError) meaning() error {
-	for _, word := range []string{"TRYAGAIN", "LOADING", "EXECABORT"} {
+	for _, word := range []string{"TRYAGAIN", "OOM", "LOADING", "EXECABORT"} {
 		if strings.HasPrefix(string(e), word) {
 			return fmt.Errorf("%w: %w", kv.ErrUnavailable, e)
 		}

@@ -14,6 +14,7 @@ import (
 //	ErrNoSuchStore, ErrExists            create the bucket, or use the one that exists
 //	ErrAccessDenied                      renew the certificate, or give its user the role
 //	ErrConflict                          read the key again
+//	ErrNoSpace                           delete data, or give the cluster more disk space
 //	ErrBusy, ErrUnavailable              wait, then retry
 //	ErrUnknown                           client.Client.Retry
 //
@@ -37,6 +38,9 @@ var (
 	// ErrUnavailable means that no leader or no majority answered before the context ended or was
 	// cancelled. For a write, check the Outcome of each key.
 	ErrUnavailable = errors.New("unavailable")
+	// ErrNoSpace means that a write would add data, and the disks of too many nodes are nearly full.
+	// Check the Outcome of each key. Writes resume when there is room, so it also matches ErrUnavailable.
+	ErrNoSpace error = noSpaceError{}
 	// ErrConflict means that the key does not have the expected version, and nothing was applied.
 	// Read the key again.
 	ErrConflict = errors.New("conflict")
@@ -44,6 +48,11 @@ var (
 	// it again without applying it twice.
 	ErrUnknown = errors.New("outcome unknown")
 )
+
+type noSpaceError struct{}
+
+func (noSpaceError) Error() string        { return "no space" }
+func (noSpaceError) Is(target error) bool { return target == ErrUnavailable }
 
 // Code is the form in which an error is sent over the network. The numbers are part of the
 // protocol.
@@ -61,6 +70,7 @@ const (
 	CodeUnavailable  Code = 7
 	CodeUnknown      Code = 8
 	CodeConflict     Code = 9
+	CodeNoSpace      Code = 10
 )
 
 // coded maps errors to their codes. The first match wins, and ErrUnknown comes first: a write whose
@@ -75,6 +85,7 @@ var coded = []struct {
 	{CodeAccessDenied, ErrAccessDenied},
 	{CodeInvalid, ErrInvalid},
 	{CodeTooLarge, ErrTooLarge},
+	{CodeNoSpace, ErrNoSpace},
 	{CodeBusy, ErrBusy},
 	{CodeUnavailable, ErrUnavailable},
 	{CodeConflict, ErrConflict},

@@ -59,7 +59,7 @@ func TestForeignErrorsAndCodesAreUnknown(t *testing.T) {
 			t.Errorf("the code of %v is %d, want %d", err, got, kv.CodeUnknown)
 		}
 	}
-	for _, code := range []kv.Code{10, 100, 255} {
+	for _, code := range []kv.Code{11, 100, 255} {
 		if err := code.Err("whatever"); !errors.Is(err, kv.ErrUnknown) || err.Error() != "outcome unknown: whatever" {
 			t.Errorf("the error of code %d is %v, want an unknown outcome", code, err)
 		}

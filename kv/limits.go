@@ -189,3 +189,6 @@ type BucketOptions struct {
 	// examine only the matching keys, and ranges can be listed. Writing new keys costs more.
 	Ordered bool
 }
+
+// MaxBuckets is the maximum number of buckets in a cluster. Listings and backups return all names at once.
+const MaxBuckets = 250_000

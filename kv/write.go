@@ -82,6 +82,18 @@ func (w *Write) OfPiece() bool { return w.Kind == KindPiece || w.Completes() }
 // Completes reports whether a command has the last piece of a value.
 func (w *Write) Completes() bool { return w.Kind == KindLast || w.Kind == KindLastFor }
 
+// AddsData reports whether a command may make a shard larger. Deletions and new TTLs do not.
+func AddsData(command []byte) bool {
+	if KindOf(command) != KindChange {
+		return KindOf(command) != KindDelete
+	}
+	w, err := DecodeWrite(command)
+	for more := err == nil; more && w.Do != ChangeSet; {
+		_, _, more = w.Next()
+	}
+	return w.Do == ChangeSet
+}
+
 // valued reports whether the key is followed by a value.
 func (w *Write) valued() bool {
 	if w.Kind == KindChange {

@@ -33,7 +33,7 @@ var runKinds = []runKind{
 	}},
 	{"power cuts", func(o *options) { o.Faults = []string{jepsen.PowerAll} }},
 	{"disks", func(o *options) {
-		o.Faults, o.AtOnce = []string{jepsen.PowerAll, jepsen.PowerOne, jepsen.WriteError, jepsen.SyncError, jepsen.DiskFull, jepsen.SlowSync, jepsen.HungSync, jepsen.FlippedBits}, 2
+		o.Faults, o.AtOnce = []string{jepsen.PowerAll, jepsen.PowerOne, jepsen.WriteError, jepsen.SyncError, jepsen.DiskFull, jepsen.AllFill, jepsen.SlowSync, jepsen.HungSync, jepsen.FlippedBits}, 2
 	}},
 	{"network", func(o *options) {
 		o.Faults = []string{jepsen.Halves, jepsen.Isolate, jepsen.Bridge, jepsen.OneWay, jepsen.Flapping, jepsen.Latency, jepsen.Loss, jepsen.Reorder, jepsen.Corrupt, jepsen.SlowLinks}

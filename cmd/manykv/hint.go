@@ -21,6 +21,8 @@ func (t *cli) hint(cmd *cobra.Command, err error) string {
 	switch {
 	case errors.Is(err, kv.ErrNoSuchStore):
 		return bucketHint(cmd)
+	case errors.Is(err, kv.ErrNoSpace):
+		return "delete keys or buckets, enlarge the disks or add nodes; 'manykv status' shows the free space"
 	case reached && t.conn.timeout < defaultTimeout && errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("--timeout %v may be too short; the default is %v", t.conn.timeout, defaultTimeout)
 	case strings.Contains(err.Error(), kv.ErrMalformed.Error()+" at byte"):

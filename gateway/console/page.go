@@ -35,6 +35,7 @@ type Node struct {
 	Name, Addr, Zone, State, Version string
 	Until                            string // expiry date of its certificate
 	Disk, Memory                     string
+	Free                             string // free space on its disk
 	Cache, Hits                      string // size of the value cache, and its recent hit rate
 	Leads                            int
 	Bad                              bool // not serving

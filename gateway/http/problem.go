@@ -44,6 +44,7 @@ var kinds = map[kv.Code]struct {
 	kv.CodeTooLarge:     {http.StatusRequestEntityTooLarge, "too-large"},
 	kv.CodeBusy:         {http.StatusServiceUnavailable, "busy"},
 	kv.CodeUnavailable:  {http.StatusServiceUnavailable, "unavailable"},
+	kv.CodeNoSpace:      {http.StatusInsufficientStorage, "no-space"},
 	kv.CodeConflict:     {http.StatusConflict, "conflict"},
 	kv.CodeUnknown:      {http.StatusGatewayTimeout, "unknown"},
 }

@@ -26,6 +26,8 @@ func (s *Server) failure(db int, err error) error {
 	case errors.Is(err, kv.ErrNoSuchStore):
 		s.opened.Delete(db)
 		return replyError("TRYAGAIN the database's bucket was deleted; the next write creates it again")
+	case errors.Is(err, kv.ErrNoSpace):
+		return replyError("OOM " + err.Error())
 	case errors.Is(err, kv.ErrBusy), errors.Is(err, kv.ErrUnavailable), errors.Is(err, kv.ErrConflict):
 		return replyError("TRYAGAIN " + err.Error())
 	case errors.Is(err, kv.ErrAccessDenied):

@@ -40,6 +40,7 @@ func runImport(ctx context.Context, o *options, about *report) (err error) {
 		return err
 	}
 	imports, restores := &bulkRow{name: "import"}, &bulkRow{name: "restore"}
+	beside := []*besideRow{{imports: 1}, {imports: 4}}
 	for round := range o.rounds {
 		err := serve(ctx, o, func(s *running, nodes *processes) error {
 			about.Versions = []string{s.version}
@@ -57,12 +58,18 @@ func runImport(ctx context.Context, o *options, about *report) (err error) {
 		}); err != nil {
 			return err
 		}
+		for _, r := range beside {
+			if err := serve(ctx, o, func(_ *running, nodes *processes) error { return b.measureBeside(ctx, nodes, r) }); err != nil {
+				return err
+			}
+		}
 	}
 	fmt.Printf("%s%s pairs with random values of %d bytes; medians of %d.\n\n", about.heading(), thousands(float64(o.pairs)), o.value, o.rounds)
 	fmt.Println("| | pairs/s | CPU time for a pair: three nodes | the command |\n|---|--:|--:|--:|")
 	for _, r := range []*bulkRow{imports, restores} {
 		fmt.Printf("| %s | %s | %.1f µs | %.1f µs |\n", r.name, thousands(median(r.speed)), median(r.nodes), median(r.command))
 	}
+	printBeside(beside, median(imports.speed))
 	return nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/internal/durable"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
@@ -136,12 +137,12 @@ func (t *Target) begin() error {
 func (t *Target) checkRoom(needs []int64) error {
 	need := make(map[string]int64) // by device
 	for i, n := range t.Nodes {
-		device, free, err := freeSpace(t.data(n))
+		disk, err := diskspace.Of(t.data(n))
 		if err != nil {
 			return fmt.Errorf("free space of %s: %w", t.data(n), err)
 		}
-		if need[device] += needs[i] + spareBytes; need[device] > free {
-			return fmt.Errorf("%s has %d MB free, but needs about %d MB", t.data(n), free/1e6, need[device]/1e6)
+		if need[disk.Device] += needs[i] + spareBytes; need[disk.Device] > disk.Free {
+			return fmt.Errorf("%s has %d MB free, but needs about %d MB", t.data(n), disk.Free/1e6, need[disk.Device]/1e6)
 		}
 	}
 	return nil

@@ -36,6 +36,7 @@ type Config struct {
 	ClusterVersion   int      `toml:"cluster_version,omitempty"`
 	LogLevel         string   `toml:"log_level,omitempty"`
 	JournalBytes     int64    `toml:"journal_bytes,omitempty"`
+	DiskReserveBytes int64    `toml:"disk_reserve_bytes,omitempty"`
 	Memory           int64    `toml:"memory,omitempty"`
 	CacheBytes       int64    `toml:"cache_bytes,omitempty"`
 	ValueCacheBytes  int64    `toml:"value_cache_bytes,omitempty"`
@@ -148,7 +149,8 @@ var help = map[string]string{
 	"zone":               "failure domain of the node, such as eu-1a or rack-7; the replicas of a shard are spread across zones if there are enough",
 	"cluster_version":    fmt.Sprintf("highest format version that the cluster may upgrade to; set it to the current version on one node to keep a downgrade possible during a rolling upgrade; 0 means %d", kv.NewestVersion),
 	"log_level":          "minimum level of log messages: debug, info (default), warn or error",
-	"journal_bytes":      fmt.Sprintf("size of the Raft log, all shards together, at which the node takes snapshots and truncates it; at least %s; 0 means %s", inUnits(cluster.MinJournalBytes), inUnits(cluster.DefaultJournalBytes)),
+	"journal_bytes":      fmt.Sprintf("size of the Raft log, all shards together, at which the node takes snapshots and truncates it; at least %s; 0 means %s, or less on a small disk", inUnits(cluster.MinJournalBytes), inUnits(cluster.DefaultJournalBytes)),
+	"disk_reserve_bytes": fmt.Sprintf("disk space that data may not use, so that the node can always start, compact and delete; at least %s; 0 means an eighth of the disk, at most 8GiB", inUnits(cluster.MinDiskReserveBytes)),
 	"memory":             fmt.Sprintf("memory of the whole node, from which it sizes its caches, its buffers and Go's memory limit; at least %s; 0 means the container's limit, or else a quarter of the machine, and at most GOMEMLIMIT", inUnits(cluster.MinMemory)),
 	"cache_bytes":        fmt.Sprintf("size of the block cache, which keeps indexes, filters and other parts of the tables on disk in memory; at least %s; 0 means a share of memory", inUnits(cluster.MinCacheBytes)),
 	"value_cache_bytes":  fmt.Sprintf("size of the value cache, which keeps pairs in memory; at least %s; 0 means a share of memory", inUnits(cluster.MinCacheBytes)),

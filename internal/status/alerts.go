@@ -12,7 +12,7 @@ import (
 )
 
 // Problems describes what makes data unavailable: nodes that do not answer, shards
-// without a leader.
+// without a leader or without disk space.
 func (v *View) Problems() []string { return texts(v.alerts(nil)) }
 
 func texts(alerts []console.Alert) (out []string) {
@@ -27,14 +27,18 @@ func (v *View) alerts(dead map[sharding.NodeID]bool) (out []console.Alert) {
 	var down alike
 	for _, n := range v.Nodes {
 		if n.State == Unreachable && !dead[n.Node] {
-			down.add(n.Node, console.Alert{
+			a := console.Alert{
 				Text:    fmt.Sprintf("node %s is %s: %s", n.Node, n.State, n.Error),
 				Help:    "Start it again. If its disk is lost, start it with an empty data directory, then run:",
 				Command: fmt.Sprintf("manykv node replace %s %s", n.Node, n.Addr),
-			})
+			}
+			if v.lacksMajority() { // a replacement needs one
+				a.Help, a.Command = "Start it again with its data directory, then wait:", "manykv status --wait 2m"
+			}
+			down.add(n.Node, a)
 		}
 	}
-	out = down.grouped("%d nodes are unreachable (%s)")
+	out = append(down.grouped("%d nodes are unreachable (%s)"), v.spaceAlerts()...)
 	if len(v.Shards) < 2 { // the meta group and one shard at least
 		out = append(out, console.Alert{Text: "no node reports any shard", Help: "The cluster may still be forming. To see what it is waiting for:", Command: "manykv node list"})
 	}
@@ -58,7 +62,11 @@ func (v *View) alerts(dead map[sharding.NodeID]bool) (out []console.Alert) {
 
 // notes describes everything else that the tables do not show, with instructions where something must be done.
 func (v *View) notes() []console.Alert {
-	notes := v.shardNotes()
+	notes := append(v.diskNotes(), v.shardNotes()...)
+	if v.lacksMajority() {
+		notes = append(notes, console.Alert{Text: "A shard has lost its majority. Start the missing nodes with their data directories. " +
+			"If these are lost for good, 'manykv recover' builds a new cluster from those that are left"})
+	}
 	var about nodeNotes
 	for _, n := range v.Nodes {
 		about.add(n.Node, n.Reason, n.ending)
@@ -68,6 +76,23 @@ func (v *View) notes() []console.Alert {
 		notes = append(notes, console.Alert{Text: line})
 	}
 	return notes
+}
+
+// lacksMajority reports whether a shard has no leader, and most of its voters do not answer or have no replica.
+func (v *View) lacksMajority() bool {
+	return slices.ContainsFunc(v.Shards, func(s Shard) bool {
+		ahead := 0 // of the voters that answer over those that don't
+		for _, r := range s.Replicas {
+			switch {
+			case r.Nonvoter:
+			case r.Role == Unreachable || r.Role == absent:
+				ahead--
+			default:
+				ahead++
+			}
+		}
+		return s.Leader == "" && ahead <= 0 && len(s.Replicas) > 0
+	})
 }
 
 // shardNotes describes moves, splits and quarantined replicas.

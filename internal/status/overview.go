@@ -35,6 +35,7 @@ var (
 		{Unreachable, func(n *Node) bool { return n.State == Unreachable }},
 		{"not serving", func(n *Node) bool { return n.State != Unreachable && n.State != serving }},
 		{"with replicas that know no leader", func(n *Node) bool { return n.NoLeader > 0 }},
+		{"with little disk space", func(n *Node) bool { return diskWarnings[n.Disk.State] != "" }},
 		{"leaving", func(n *Node) bool { return n.Leaving }},
 	}
 	shardConcerns = []concern[Shard]{

@@ -11,11 +11,12 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// Print prints tables of nodes, caches and shards, and notes below them. Unless all is set, a long table is replaced
+// Print prints tables of nodes, disks, caches and shards, and notes below them. Unless all is set, a long table is replaced
 // by a summary and the rows that need attention.
 func (v *View) Print(w *terminal.Output, all bool) {
 	nodes := v.nodeExcerpt(all)
 	nodes.print(w, nodeTable, "node list")
+	printDisks(w, nodes.rows)
 	printCaches(w, nodes.rows)
 	w.Printf("\n")
 	v.shardExcerpt(all).print(w, shardTable, "shard list")
@@ -112,10 +113,13 @@ func (v *View) Console() console.Cluster {
 	for _, n := range v.Nodes {
 		row := console.Node{
 			Name: string(n.Node), Addr: n.Addr, Zone: n.Zone, State: n.describe(), Version: n.Version, Until: n.until(), Leads: n.Leads,
-			Bad: n.State != serving,
+			Bad: n.State != serving || n.Disk.State.Full(),
 		}
 		if n.State != Unreachable {
 			row.Disk, row.Memory = size(n.JournalBytes+n.StoreBytes), size(n.MemoryBytes)
+		}
+		if n.Disk.Size > 0 {
+			row.Free = diskSize(n.Disk.Free)
 		}
 		if n.MemoryLimit > 0 {
 			row.Memory += " of " + size(n.MemoryLimit)

@@ -50,6 +50,8 @@ type Node struct {
 	MemoryLimit  uint64 `json:"memory_limit_bytes,omitempty"`
 	Cache        *Cache `json:"cache,omitempty"` // nil if the node does not report it
 
+	Disk coordinator.DiskStatus `json:"disk,omitzero"`
+
 	Zone      string `json:"zone,omitempty"`       // its failure domain
 	HoldsBack string `json:"holds_back,omitempty"` // why it holds back the cluster's next format version
 
@@ -75,6 +77,8 @@ type Shard struct {
 	Removing sharding.NodeID `json:"removing,omitempty"`
 	// Child is the new shard that gets some of its slots, if it is splitting.
 	Child sharding.Shard `json:"child,omitempty"`
+	// NoSpace means that it refuses writes that add data, because disks are full.
+	NoSpace bool `json:"no_space,omitempty"`
 	// Reads and Writes are the keys per second that its replicas served in the last few seconds.
 	Reads  uint64 `json:"reads_per_second,omitempty"`
 	Writes uint64 `json:"writes_per_second,omitempty"`
@@ -212,7 +216,7 @@ func newNode(s *client.Status, m *sharding.Map) Node {
 		n.State, n.Version, n.Epoch, n.Replicas = is.State, is.Version, is.Epoch, len(is.Shards)
 		n.Storage, n.Reason = is.Storage, is.Reason
 		n.JournalBytes, n.JournalLive, n.StoreBytes, n.MemoryBytes = is.JournalBytes, is.JournalLive, is.StoreBytes, is.MemoryBytes
-		n.MemoryLimit, n.Cache = is.MemoryLimit, newCache(is.Cache)
+		n.MemoryLimit, n.Cache, n.Disk = is.MemoryLimit, newCache(is.Cache), is.Disk
 		n.certificates = newCertificates(is, time.Now())
 	}
 	return n
@@ -224,7 +228,7 @@ func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.Sh
 	s := Shard{Shard: shard}
 	for node, r := range replicas {
 		if r.Role == leader && (s.Leader == "" || r.Term > s.Term) {
-			s.Leader, s.Term, s.Commit = node, r.Term, nil
+			s.Leader, s.Term, s.Commit, s.NoSpace = node, r.Term, nil, r.NoSpace
 			if r.Commit > 0 { // 0: raft does not know the commit index yet
 				s.Commit = &r.Commit
 			}

@@ -275,6 +275,10 @@ func (g *Group) serve() {
 		}
 		if req, ok := in.command.(*raft.AppendEntriesRequest); ok {
 			g.leaderCommit = max(g.leaderCommit, req.LeaderCommitIndex)
+			if err := g.net.cfg.Refuses(g.shard); err != nil && len(req.Entries) > 0 {
+				g.reply(in, raft.RPCResponse{Error: err})
+				continue
+			}
 			skipCovered(req, g.net.cfg.Covered, g.shard)
 			g.awaitSynced(showOnly(req))
 		}

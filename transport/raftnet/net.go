@@ -51,6 +51,11 @@ type Config struct {
 	// refuses all candidates that are not voters in its own configuration.
 	LogState func(shard uint32) LogState
 
+	// Refuses returns why the local replica of a shard takes no entries and snapshots now, or nil. It
+	// still answers heartbeats and votes, and its leader retries as for a replica that is down. If nil,
+	// all replicas take them.
+	Refuses func(shard uint32) error
+
 	Logger *slog.Logger // nil: no logging
 }
 
@@ -85,6 +90,9 @@ func (c *Config) validate() error {
 	}
 	if c.LogState == nil {
 		c.LogState = func(uint32) LogState { return LogState{} }
+	}
+	if c.Refuses == nil {
+		c.Refuses = func(uint32) error { return nil }
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

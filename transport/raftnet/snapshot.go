@@ -222,6 +222,19 @@ func (g *Group) needless(req *raft.InstallSnapshotRequest, term uint64) (resp ra
 	return raft.RPCResponse{Response: &raft.InstallSnapshotResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: req.ProtocolVersion}, Term: term, Success: true}}, true
 }
 
+// refusable is a snapshot stream that fails as soon as its replica refuses data; see Config.Refuses.
+type refusable struct {
+	io.Reader
+	group *Group
+}
+
+func (r refusable) Read(b []byte) (int, error) {
+	if err := r.group.net.cfg.Refuses(r.group.shard); err != nil {
+		return 0, err
+	}
+	return r.Reader.Read(b)
+}
+
 // install receives a snapshot and makes Raft install it. When the group ends, conn is closed.
 func (g *Group) install(req *raft.InstallSnapshotRequest, data io.Reader, conn net.Conn) (raft.RPCResponse, error) {
 	if err := g.beginInstall(); err != nil {
@@ -229,7 +242,7 @@ func (g *Group) install(req *raft.InstallSnapshotRequest, data io.Reader, conn n
 	}
 	defer g.endInstall()
 	defer g.atEnd(func() { closeStream(conn) })()
-	staged, err := g.net.cfg.Stage(g.shard, req.LastLogIndex, req.LastLogTerm, data)
+	staged, err := g.net.cfg.Stage(g.shard, req.LastLogIndex, req.LastLogTerm, refusable{data, g})
 	if err != nil {
 		return raft.RPCResponse{}, err
 	}

@@ -29,6 +29,11 @@ func (c *Controller) bucketOperation(ctx context.Context, q wire.BucketRequest) 
 	if q.Op != wire.BucketFind && !c.leads() {
 		return a, peer.ErrNotLeader
 	}
+	if q.Op == wire.BucketCreate || q.Op == wire.BucketMake || q.Op == wire.BucketMakeOrdered {
+		if err := c.checkBucketLimit(q.Name); err != nil {
+			return a, err
+		}
+	}
 	switch q.Op {
 	case wire.BucketCreate:
 		err = c.createBucket(ctx, q.Name, fsm.AppendCreateBucket(nil, q.Name))
@@ -65,6 +70,19 @@ func (c *Controller) bucketOperation(ctx context.Context, q wire.BucketRequest) 
 		})
 	}
 	return a, err
+}
+
+// checkBucketLimit returns an error if a new bucket would exceed the limit. Concurrent calls may exceed it
+// slightly.
+func (c *Controller) checkBucketLimit(name string) error {
+	full, err := c.cfg.Catalogue.HasBuckets(c.maxBuckets)
+	if err != nil || !full {
+		return err
+	}
+	if _, exists, err := c.cfg.Catalogue.Bucket(name); err != nil || exists { // the caller expects kv.ErrExists
+		return err
+	}
+	return fmt.Errorf("%w: the cluster has %d buckets, which is the limit; delete some, or use key prefixes", kv.ErrTooLarge, c.maxBuckets)
 }
 
 // sessionID derives the ID of a client's session from the client's number. Other users must not be

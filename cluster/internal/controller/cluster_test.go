@@ -60,6 +60,7 @@ type testNode struct {
 	allowed   int           // its setting cluster_version
 	autoSplit string
 	version   int
+	disk      coordinator.DiskStatus
 }
 
 // startCluster founds a cluster of n nodes with format version 1.
@@ -104,7 +105,7 @@ func (c *testCluster) newNode(i int) *testNode {
 func (c *testCluster) config() Config {
 	return Config{
 		Self: "n1", Catalogue: c.catalogue, Replica: c.replica, HearsLeader: func() bool { return true }, Stopping: func() bool { return false },
-		Peers: c, Alive: c.alive, JoinableNode: c.joinableNode, Dir: c.dir, AllowedVersion: c.allowed, AutoSplit: c.autoSplit,
+		Peers: c, Alive: c.alive, Exhausted: c.exhausted, JoinableNode: c.joinableNode, Dir: c.dir, AllowedVersion: c.allowed, AutoSplit: c.autoSplit,
 		Upgrading: func(int, int) {}, RequirePeers: func(int) error { return nil }, Logger: slog.New(slog.DiscardHandler),
 	}
 }
@@ -198,6 +199,12 @@ func (c *testCluster) alive(id sharding.NodeID) bool {
 	return !c.nodes[id].silent
 }
 
+func (c *testCluster) exhausted(id sharding.NodeID) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.nodes[id] != nil && c.nodes[id].disk.State == coordinator.DiskExhausted
+}
+
 func (c *testCluster) joinableNode(_ context.Context, addr string) (sharding.Node, error) {
 	node := c.joining[addr]
 	if node == nil {
@@ -224,7 +231,7 @@ func (c *testCluster) Call(_ context.Context, id sharding.NodeID, method byte, r
 	case method == wire.MethodStatus:
 		return json.Marshal(coordinator.NodeStatus{
 			Node: id, Storage: datadir.FormatID(node.Storage), ClusterVersion: c.catalogue.Version(), NewestVersion: kv.NewestVersion, AllowedVersion: node.allowed,
-			AutoSplit: node.autoSplit, Shards: c.replicasOn(id),
+			AutoSplit: node.autoSplit, Shards: c.replicasOn(id), Disk: node.disk,
 		})
 	case method == peer.MethodNoteVersion:
 		node.version = int(request[1])

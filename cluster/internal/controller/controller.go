@@ -30,6 +30,8 @@ type Config struct {
 	Peers       peers
 	// Alive reports whether another node is reachable, as far as this one knows.
 	Alive func(sharding.NodeID) bool
+	// Exhausted reports whether a node has stopped taking data because of its disk. nil: none has.
+	Exhausted func(sharding.NodeID) bool
 	// JoinableNode returns the node at an address if it can join this cluster.
 	JoinableNode func(ctx context.Context, addr string) (sharding.Node, error)
 
@@ -72,13 +74,14 @@ type Controller struct {
 	newVersion  signal.Flag   // the catalogue has a newer format version
 	versionHeld chan struct{} // 1 slot, taken by holdVersion
 	mapHeld     chan struct{} // 1 slot, taken by holdMap
+	maxBuckets  int           // lower in tests
 }
 
 // New returns a Controller that serves requests. Run carries out what was decided.
 func New(cfg Config) *Controller {
 	c := &Controller{
 		cfg: cfg, work: signal.NewFlag(), reshaped: signal.NewFlag(), deleted: signal.NewFlag(), newVersion: signal.NewFlag(),
-		versionHeld: make(chan struct{}, 1), mapHeld: make(chan struct{}, 1),
+		versionHeld: make(chan struct{}, 1), mapHeld: make(chan struct{}, 1), maxBuckets: kv.MaxBuckets,
 	}
 	c.version.Store(int64(max(cfg.Dir.Identity().Risen, cfg.Catalogue.Version())))
 	if cfg.AllowedVersion < c.Version() {

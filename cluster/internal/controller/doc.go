@@ -13,7 +13,7 @@
 //   - All state is in the catalogue and in the shards' groups, so the next leader continues where
 //     the last one stopped. What a Controller keeps in memory only saves work.
 //   - A node gains or loses one replica at a time, and an unreachable node blocks moves for some
-//     minutes at most. One shard splits at a time, while others move.
+//     minutes at most. No node gets a replica for which it has no room (room.go). One shard splits at a time, while others move.
 //
 // To add another multi-step change of shards, add a file like move.go that takes the next step, and
 // a line to placer.advance.

@@ -23,8 +23,8 @@ const (
 	// dropTick is how often the leader of the meta group checks for data to drop when it was not
 	// notified.
 	dropTick = time.Second
-	// dropsAtOnce limits concurrent drops: each scans and deletes a range of its shard's store.
-	dropsAtOnce = 8
+	// dropsAtOnce limits concurrent drops: enough that many buckets share the syncs of the logs.
+	dropsAtOnce = 64
 	// dropTimeout limits the time for one shard's drop; the next tick tries again.
 	dropTimeout = 10 * time.Second
 	// dropPoll is how often a caller waiting for a deletion checks whether it is done.
@@ -111,11 +111,6 @@ func (c *Controller) deleteBucket(ctx context.Context, name string, id uint64) e
 
 // undroppedShards returns how many shards have not dropped a deleted bucket.
 func (c *Controller) undroppedShards(bucket uint64) (int, error) {
-	dropping, err := c.cfg.Catalogue.Dropping()
-	for _, b := range dropping {
-		if b.Bucket == bucket {
-			return len(b.Shards), err
-		}
-	}
-	return 0, err
+	d, err := c.cfg.Catalogue.DroppingBucket(bucket)
+	return len(d.Shards), err
 }

@@ -21,18 +21,16 @@ func (p *placer) beginMoves(ctx context.Context, m *sharding.Map) (began bool, w
 	if !parallel && m.Moving() != nil {
 		return false, nil
 	}
-	var moves []sharding.Move
-	var commands [][]byte
-	for _, mv := range m.NextMoves(p.zones, p.abandonedNodes()) {
-		if mv.Adding != "" && !p.c.alive(mv.Adding) {
-			waits = fmt.Errorf("waiting for node %s to be reachable: %s", mv.Adding, mv)
-		} else if parallel || len(moves) == 0 {
-			commands = append(commands, fsm.AppendMove(nil, m.Epoch+uint64(len(moves)), mv))
-			moves = append(moves, mv)
-		}
-	}
+	moves, waits := p.nextMoves(ctx, m)
 	if len(moves) == 0 {
 		return false, waits
+	}
+	if !parallel {
+		moves = moves[:1]
+	}
+	commands := make([][]byte, len(moves))
+	for i, mv := range moves {
+		commands[i] = fsm.AppendMove(nil, m.Epoch+uint64(i), mv)
 	}
 	results, err := p.c.decideAll(ctx, commands)
 	for i, r := range results {
@@ -62,8 +60,8 @@ func (p *placer) move(ctx context.Context, m *sharding.Map, g *sharding.Group) (
 	case did == "" && err == nil:
 		return fmt.Sprintf("shard %d has moved", g.Shard),
 			p.conclude(ctx, g, func(epoch uint64) []byte { return fsm.AppendMoved(nil, epoch, g.Shard) })
-	case did == "" && slices.Contains(p.abandonedNodes(), g.Adding):
-		return fmt.Sprintf("cancelling the move of shard %d: node %s is unreachable", g.Shard, g.Adding),
+	case did == "" && p.whyCancel(g.Adding) != "":
+		return fmt.Sprintf("cancelling the move of shard %d: %s", g.Shard, p.whyCancel(g.Adding)),
 			p.conclude(ctx, g, func(epoch uint64) []byte { return fsm.AppendAbort(nil, epoch, g.Shard) })
 	}
 	return did, err

@@ -42,6 +42,7 @@ type placer struct {
 	inspectedAt  time.Time
 	logged       string                        // why the last step had to wait
 	unreachable  map[sharding.NodeID]time.Time // since when nodes are unreachable
+	cramped      map[sharding.NodeID]cramped   // nodes that recently had no room for a replica
 
 	mu        sync.Mutex                // guards the fields below
 	driven    map[sharding.Shard]bool   // shards that have a goroutine
@@ -89,7 +90,7 @@ func (c *Controller) foundCluster(ctx context.Context, first *sharding.Map) {
 func (c *Controller) placeWhileLeading(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	p := &placer{
-		c: c, calls: make(chan struct{}, mostCalls), inspectedAt: time.Now(),
+		c: c, calls: make(chan struct{}, mostCalls), inspectedAt: time.Now(), cramped: make(map[sharding.NodeID]cramped),
 		driven: make(map[sharding.Shard]bool), matched: make(map[sharding.Shard]uint64),
 	}
 	defer p.drivers.Wait()

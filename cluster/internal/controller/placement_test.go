@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/sharding"
@@ -100,6 +101,35 @@ func TestMovesAreCancelled(t *testing.T) {
 		moving(false, time.Minute, false)
 		if missing := c.placed(); missing != "" {
 			t.Errorf("after n4 returned: %s", missing)
+		}
+	})
+}
+
+func TestReplicasMoveOnlyToNodesWithRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const shardBytes = 1 << 30
+		c := startCluster(t, 3)
+		c.bytes = func(sharding.Range) uint64 { return shardBytes }
+		controller, stop := c.founded()
+		defer stop()
+		fourth := c.newNode(4)
+		fourth.slow, fourth.disk = true, coordinator.DiskStatus{State: coordinator.DiskLow, Size: 10 * shardBytes, Room: shardBytes / 2}
+		must(t, controller.addNode(t.Context(), fourth.Addr))
+		moving := func(state coordinator.DiskState, room int64, want bool) {
+			t.Helper()
+			c.set(func() { fourth.disk.State, fourth.disk.Room = state, room })
+			time.Sleep(time.Minute)
+			if g := c.catalogue.Map().Moving(); (g != nil) != want {
+				t.Errorf("with a disk that is %s and has room for %d bytes, moving: %+v, want %v", state, room, g, want)
+			}
+		}
+		moving(coordinator.DiskLow, shardBytes/2, false)
+		moving(coordinator.DiskOK, 2*shardBytes, true)
+		moving(coordinator.DiskExhausted, 0, false)
+		c.set(func() { fourth.slow = false })
+		moving(coordinator.DiskOK, 9*shardBytes, false)
+		if missing := c.placed(); missing != "" {
+			t.Errorf("after n4 got room: %s", missing)
 		}
 	})
 }

@@ -132,3 +132,24 @@ func TestUsersAreRestored(t *testing.T) {
 		}
 	})
 }
+
+func TestBucketsAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		controller, stop := c.founded()
+		defer stop()
+		controller.maxBuckets = 2
+		create := func(name string, want kv.Code) {
+			t.Helper()
+			if a := c.buckets(controller, wire.BucketRequest{Op: wire.BucketCreate, Name: name}); a.Code != want {
+				t.Errorf("creating %s: %+v, want code %d", name, a, want)
+			}
+		}
+		create("a", kv.CodeOK)
+		create("b", kv.CodeOK)
+		create("c", kv.CodeTooLarge)
+		create("a", kv.CodeExists)
+		must(t, controller.deleteBucket(t.Context(), "a", c.buckets(controller, wire.BucketRequest{Op: wire.BucketOpen, Name: "a"}).ID))
+		create("c", kv.CodeOK)
+	})
+}

@@ -56,6 +56,7 @@ const (
 	journalDir   = "journal" // created by package raftlog
 	VotesFile    = "votes.db"
 	StoreDir     = "store"
+	ReserveFile  = "reserve" // see package space
 )
 
 // storeFiles exist after a node's first start.

@@ -34,7 +34,8 @@ func (b *Balancer) Stopping() bool { return b.stopping.Load() }
 // HandOver transfers all leaderships, until ctx ends, and prevents this node from leading again. It
 // returns when callers have found the new leaders.
 func (b *Balancer) HandOver(ctx context.Context) {
-	if b.handOverAll(ctx) {
+	b.cfg.Replicas.Net.Resign()
+	if b.handOver(ctx, func(*replica.Replica) bool { return true }) {
 		b.awaitRedirects(ctx)
 	}
 }
@@ -60,18 +61,19 @@ func (b *Balancer) awaitRedirects(ctx context.Context) {
 	}
 }
 
-// handOverAll transfers all leaderships concurrently, and prevents this node from leading again. It
-// reports whether it transferred any.
-func (b *Balancer) handOverAll(ctx context.Context) (some bool) {
-	b.cfg.Replicas.Net.Resign()
-	ctx, done := context.WithTimeout(ctx, handOverTimeout)
-	defer done()
+// handOver transfers the leaderships of the selected replicas concurrently. It reports whether there were any.
+func (b *Balancer) handOver(ctx context.Context, selected func(*replica.Replica) bool) (some bool) {
 	var led []*replica.Replica
 	for _, r := range b.cfg.Replicas.All() {
-		if r.Leads() && len(r.Voters()) > 1 {
+		if selected(r) && r.Leads() && len(r.Voters()) > 1 {
 			led = append(led, r)
 		}
 	}
+	if len(led) == 0 {
+		return false
+	}
+	ctx, done := context.WithTimeout(ctx, handOverTimeout)
+	defer done()
 	settled := b.settledSuccessors(ctx, led)
 	wait.Each(slices.All(led), func(_ int, r *replica.Replica) {
 		err := error(nil)
@@ -82,7 +84,7 @@ func (b *Balancer) handOverAll(ctx context.Context) (some bool) {
 		}
 		b.cfg.Logger.Warn("leadership not handed over", "shard", r.Shard(), "error", err)
 	})
-	return len(led) > 0
+	return true
 }
 
 // settledSuccessors returns which of the servers that may succeed this one are settled. It asks each of

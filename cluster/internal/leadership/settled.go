@@ -127,6 +127,9 @@ func (b *Balancer) mayElect() error {
 	if b.stopping.Load() {
 		return errors.New("the node is stopping")
 	}
+	if b.cfg.Exhausted(b.cfg.Peers.Self().Name) {
+		return errors.New("the node's disk is exhausted")
+	}
 	for _, r := range b.cfg.Replicas.All() {
 		if time.Since(r.Started()) < raftnet.PromiseTime { // see raftnet.Group.Promise
 			return errors.New("the node has just started")

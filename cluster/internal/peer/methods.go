@@ -47,6 +47,9 @@ const (
 
 	// Older nodes do not support this, and accept every process.
 	MethodAnnounce byte = 86 // storage, lineage → why the process is refused; empty: accepted, durably
+
+	// Older nodes do not support this, and stop when their disk is full.
+	MethodDisk byte = 87 // the state of the caller's disk → empty
 )
 
 // WireVersion is the first byte of every message between nodes.

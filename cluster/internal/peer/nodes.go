@@ -70,7 +70,7 @@ type Nodes struct {
 	updated []signal.Flag                // raised when the map is replaced
 	history mapHistory
 	settled settledView
-	support [MethodAnnounce - MethodLease + 1]coordinator.MethodSupport // nodes that support the newer methods
+	support [MethodDisk - MethodLease + 1]coordinator.MethodSupport // nodes that support the newer methods
 }
 
 // New returns Nodes without a map.

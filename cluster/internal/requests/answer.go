@@ -63,7 +63,7 @@ type page struct {
 	read   fsm.Read
 	memory transport.Memory // nil for answers to other nodes
 	own    int64            // reserved from memory
-	wanted int64            // the size that the budget has refused for the first value
+	wanted int64            // the size that the budget has refused for the first value, or for a list
 	waited bool             // set once the page has waited for memory
 	keys   int              // keys answered so far, in all parts
 }
@@ -103,7 +103,7 @@ func (p *page) fits(size int64) bool {
 // fill adds as many of a part's keys to the answer as fit.
 func (p *page) fill(ctx context.Context, rd *readPart, q *wire.Request) error {
 	if q.Op == wire.OpList {
-		return p.list(rd, q)
+		return p.list(ctx, rd, q)
 	}
 	err := p.get(ctx, rd, q)
 	if errors.Is(err, errAnswers) && p.memory == nil && p.wanted > pageStep && p.await(ctx) { // callers that reserve their own memory also wait for it
@@ -112,7 +112,7 @@ func (p *page) fill(ctx context.Context, rd *readPart, q *wire.Request) error {
 	return err
 }
 
-// await waits until the memory that the first value wanted is reserved. A page waits only once.
+// await waits until the memory that the page wanted is reserved. A page waits only once.
 func (p *page) await(ctx context.Context) bool {
 	if p.waited {
 		return false
@@ -160,8 +160,8 @@ const (
 )
 
 // list reads a page of keys. It reserves the largest size of a page before the actual size is known.
-func (p *page) list(rd *readPart, q *wire.Request) error {
-	if !q.Filter.Count && !p.take(pageBytes) {
+func (p *page) list(ctx context.Context, rd *readPart, q *wire.Request) error {
+	if p.wanted = pageBytes; !q.Filter.Count && !p.take(pageBytes) && !p.await(ctx) {
 		return errAnswers
 	}
 	f := &q.Filter

@@ -10,6 +10,7 @@
 //   - Calls over the node's budget are refused, and do nothing.
 //   - A crowd of requests does not delay heartbeats and votes, and those whose callers have left are
 //     dropped before they begin (turnstile.go).
+//   - Small writes go ahead of bulk writes (bulk.go).
 //
 // The path of a request for parts:
 //

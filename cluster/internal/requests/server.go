@@ -35,7 +35,9 @@ type Config struct {
 	Peers       *peer.Nodes
 	Coordinator *coordinator.Coordinator
 	Supports    func(version int) error // returns nil if the cluster has this format version
-	Redirected  func()                  // called when a caller is redirected to another node
+	// CheckRoom returns why a shard that this node leads has no disk space for commands, or nil.
+	CheckRoom  func(s sharding.Shard, commands [][]byte) error
+	Redirected func() // called when a caller is redirected to another node
 }
 
 // Replica is this node's replica of a shard.
@@ -63,6 +65,7 @@ type Server struct {
 	slow      *rate.Limiter // limits log lines about slow requests
 	watches   *watchPace
 	turnstile turnstile
+	bulk      *bulkLimit
 	scans     scans
 	indexes   indexRequests
 	ages      sync.Map // Replica → *freshness
@@ -76,7 +79,7 @@ type Server struct {
 
 // New returns a Server. Run must be running while it serves requests.
 func New(cfg Config) *Server {
-	s := &Server{cfg: cfg, slow: rate.NewLimiter(slowPerSecond, slowAtOnce), watches: newWatchPace(), mapUpdated: cfg.Peers.Updates()}
+	s := &Server{cfg: cfg, slow: rate.NewLimiter(slowPerSecond, slowAtOnce), watches: newWatchPace(), bulk: newBulkLimit(), mapUpdated: cfg.Peers.Updates()}
 	s.turnstile.turns = make(chan struct{}, turnsAtOnce)
 	s.indexes.Run, s.indexes.AtOnce, s.indexes.Patience = s.requestIndexes, 1, indexPatience
 	return s

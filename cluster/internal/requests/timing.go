@@ -37,7 +37,7 @@ const (
 	OutcomeRedirected          // another node leads, or the map is stale: the caller retries elsewhere
 	OutcomeRefused             // invalid or impossible
 	OutcomeBusy                // over a budget; nothing was done
-	OutcomeUnavailable         // no majority, no leader, or the deadline has passed
+	OutcomeUnavailable         // no majority, no leader, no disk space, or the deadline has passed
 	OutcomeUnknown             // a write may have been applied
 	OutcomeCount
 )
@@ -53,7 +53,7 @@ func outcomeOfCode(c kv.Code) Outcome {
 		return OutcomeOK
 	case kv.CodeBusy:
 		return OutcomeBusy
-	case kv.CodeUnavailable:
+	case kv.CodeUnavailable, kv.CodeNoSpace:
 		return OutcomeUnavailable
 	case kv.CodeUnknown:
 		return OutcomeUnknown

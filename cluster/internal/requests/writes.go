@@ -3,6 +3,7 @@ package requests
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
@@ -15,6 +16,7 @@ func (s *Server) serveWrites(ctx context.Context, q *wire.Request, t *timing) []
 		wait func(context.Context) []wire.Result
 		r    Replica
 	}, len(q.Parts))
+	size := callBytes(q)
 	for i := range q.Parts {
 		p := &q.Parts[i]
 		r := s.cfg.Replica(p.Shard)
@@ -28,7 +30,7 @@ func (s *Server) serveWrites(ctx context.Context, q *wire.Request, t *timing) []
 		default:
 			answers[i].Leader = s.cfg.Name
 			proposals[i].r = r
-			if proposals[i].wait, err = r.Propose(ctx, p.Commands); err != nil {
+			if proposals[i].wait, err = s.propose(ctx, r, p.Commands, size); err != nil {
 				answers[i] = refusal(kv.CodeOf(err), err)
 			} else {
 				t.done += keys
@@ -49,7 +51,21 @@ func (s *Server) serveWrites(ctx context.Context, q *wire.Request, t *timing) []
 		w.Part(a)
 	}
 	t.endStage(stageCommit)
+	if size <= smallBytes && t.outcome == OutcomeOK {
+		s.bulk.noteSmall(time.Since(t.began))
+	}
 	return w.Bytes()
+}
+
+// propose proposes the commands of a part, if there is disk space for them. size is the result of callBytes.
+func (s *Server) propose(ctx context.Context, r Replica, commands [][]byte, size int) (wait func(context.Context) []wire.Result, err error) {
+	if err := s.cfg.CheckRoom(r.Shard(), commands); err != nil {
+		return nil, err
+	}
+	if size >= bulkBytes && s.bulk.applies() {
+		return s.bulk.propose(ctx, r, commands)
+	}
+	return r.Propose(ctx, commands)
 }
 
 // noteWrite names the leader to try instead if this node could not take every command.

@@ -49,6 +49,20 @@ spec:
           labels: { severity: warning }
           annotations:
             summary: "The largest shard of {{`{{ $labels.job }}`}} has {{`{{ $value | humanize1024 }}`}}B and is not being split: 'manykv shard list' says why"
+        - alert: ManykvDiskFilling
+          expr: >-
+            manykv_disk_room_bytes{ {{- $cluster -}} } < 0.15 * manykv_disk_size_bytes{ {{- $cluster -}} }
+            or manykv_disk_room_bytes{ {{- $cluster -}} } and predict_linear(manykv_disk_room_bytes{ {{- $cluster -}} }[6h], 24 * 3600) < 0
+          for: 30m
+          labels: { severity: warning }
+          annotations:
+            summary: "{{`{{ $labels.pod }}`}} has room for only {{`{{ $value | humanize1024 }}`}}B more: delete data, enlarge the volumes or add nodes"
+        - alert: ManykvDiskFull
+          expr: manykv_disk_room_bytes{ {{- $cluster -}} } == 0
+          for: 1m
+          labels: { severity: critical }
+          annotations:
+            summary: "The disk of {{`{{ $labels.pod }}`}} is full: shards without a majority that has room refuse new data"
         - alert: ManykvSlowDisk
           expr: histogram_quantile(0.99, sum by (job, namespace, pod, le) (rate(manykv_log_commit_seconds_bucket{ {{- $cluster -}} }[5m]))) > 0.05
           for: 10m

@@ -1,0 +1,123 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/cluster/internal/space"
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// This file connects package space with the node's stores and replicas.
+
+const (
+	// reclaimEvery is how often the node looks for deleted data whose space it can free.
+	reclaimEvery = 5 * time.Second
+	// reclaimPause is how many times as long as that took it pauses afterwards, unless the disk is low.
+	reclaimPause = 4
+)
+
+// errExcused is why a node with an exhausted disk refuses entries, snapshots and writes.
+var errExcused = errors.New("its disk is exhausted")
+
+// openDisk measures the disk, and adapts the default sizes to a small one. What the journal and the write
+// buffers hold must fit into its margin. explicit is the configuration without defaults.
+func (n *Node) openDisk(explicit Config) (err error) {
+	n.disk, err = space.Open(space.Config{Path: n.dir.Path(datadir.ReserveFile), Kept: n.cfg.DiskReserveBytes, Logger: n.cfg.Logger})
+	if err != nil {
+		return err
+	}
+	n.margin = max(space.Margin(n.disk.Status().Size, n.cfg.DiskReserveBytes), MinDiskReserveBytes/2)
+	if explicit.JournalBytes == 0 {
+		n.cfg.JournalBytes = min(n.cfg.JournalBytes, n.margin/2)
+	}
+	if explicit.WriteBufferBytes == 0 {
+		n.cfg.WriteBufferBytes = min(n.cfg.WriteBufferBytes, n.margin/2)
+	}
+	return nil
+}
+
+// committed accounts for a record of the journal.
+func (n *Node) committed(bytes int, took time.Duration) {
+	n.meter.committed(bytes, took)
+	n.disk.Use(int64(bytes))
+}
+
+// diskUse returns what the node's stores need of its disk.
+func (n *Node) diskUse() space.Use {
+	journal, store := n.logs.Stats().Journal, n.store.DiskUse()
+	unflushed := min(store.Unflushed, journal) // the journal has all of it
+	// The journal grows to its limit and shrinks again. Counting it as half of that keeps the state steady.
+	swing := min(journal, n.cfg.JournalBytes) - min(n.cfg.JournalBytes, n.margin)/2
+	return space.Use{Files: journal + store.Files, Soon: unflushed + n.writes.Used() - store.Transient - swing}
+}
+
+func (n *Node) newDisks() *space.Peers {
+	return &space.Peers{
+		Self: n.self.Name, Disk: n.disk, Nodes: n.peers.Known,
+		Alive: func(id sharding.NodeID) bool { return n.gossip.Alive(id) || n.trans.CarrierTo(string(id)) != "" },
+		Tell: func(ctx context.Context, node sharding.NodeID, report []byte) {
+			_, _, _ = n.peers.CallNewer(ctx, node, peer.MethodDisk, report) // it is repeated every second
+		},
+	}
+}
+
+// voters returns a function that lists the voters of a shard, as this node's replica knows them.
+func (n *Node) voters(s sharding.Shard) func() []sharding.NodeID {
+	return func() []sharding.NodeID {
+		if r := n.replicas.Get(s); r != nil {
+			return datadir.NodesOf(r.Voters())
+		}
+		return nil
+	}
+}
+
+// excused returns errExcused if this node should leave a shard to its other replicas. The meta group is
+// small, and always continues.
+func (n *Node) excused(s sharding.Shard) error {
+	if s != sharding.Meta && n.disks.Excused(n.voters(s)) {
+		return errExcused
+	}
+	return nil
+}
+
+// checkRoom returns why a shard that this node leads must not get these commands, or nil.
+func (n *Node) checkRoom(s sharding.Shard, commands [][]byte) error {
+	err := n.disks.CheckRoom(n.voters(s))
+	if err == nil && n.excused(s) != nil {
+		err = fmt.Errorf("%w: node %s is handing the shard over: %w", kv.ErrUnavailable, n.self.Name, errExcused)
+	}
+	if err != nil && slices.ContainsFunc(commands, kv.AddsData) {
+		return err
+	}
+	return nil
+}
+
+// reclaim frees the disk space of deleted data until ctx ends.
+func (n *Node) reclaim(ctx context.Context) {
+	low := func() bool { return n.disk.Status().State != coordinator.DiskOK }
+	var notBefore time.Time
+	for range wait.Every(ctx, reclaimEvery) {
+		began := time.Now()
+		if began.Before(notBefore) && !low() {
+			continue
+		}
+		freed, err := n.store.Reclaim(ctx, low())
+		switch took := time.Since(began); {
+		case ctx.Err() != nil:
+		case err != nil:
+			n.cfg.Logger.Warn("the space of deleted data is not free yet", "because", err)
+		case freed > 0:
+			n.cfg.Logger.Info("freed the space of deleted data", "bytes", freed, "took", took.Round(time.Millisecond))
+			notBefore = time.Now().Add(reclaimPause * took)
+		}
+	}
+}

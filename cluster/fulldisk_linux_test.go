@@ -1,0 +1,322 @@
+package cluster
+
+import (
+	"bytes"
+	"errors"
+	goflag "flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/kv"
+)
+
+var diskMiB = goflag.Int64("disk-mib", smallestDiskMiB, "size of the file systems that tests fill")
+
+const smallestDiskMiB = 256
+
+// skipUnlessLarge leaves a test that fills several disks to `make test-disks`.
+func skipUnlessLarge(t *testing.T) {
+	if *diskMiB == smallestDiskMiB {
+		t.Skip("needs -disk-mib")
+	}
+}
+
+// smallDisks returns a cluster whose nodes have file systems of the given multiples of -disk-mib. The first
+// three found it, and none has started.
+func smallDisks(t *testing.T, sizes ...int64) *testCluster {
+	dirs := make([]string, len(sizes))
+	for i, size := range sizes {
+		dirs[i] = t.TempDir()
+		if err := syscall.Mount("manykv-test", dirs[i], "tmpfs", 0, fmt.Sprintf("size=%dm", size**diskMiB)); err != nil {
+			t.Skipf("cannot mount a small file system: %v", err)
+		}
+		t.Cleanup(func() { must(t, syscall.Unmount(dirs[i], syscall.MNT_DETACH)) })
+	}
+	return newCluster(t, len(sizes), func(i int, cfg *Config) {
+		cfg.DataDir, cfg.BootstrapExpect = filepath.Join(dirs[i], "data"), 3
+		if i >= 3 {
+			cfg.BootstrapExpect, cfg.AutoJoin = 0, true
+		}
+	})
+}
+
+func (c *testCluster) startFounders() {
+	for i := range 3 {
+		c.start(i)
+	}
+}
+
+// filler writes numbered keys with values that cannot be compressed, and knows which must exist.
+type filler struct {
+	t      *testing.T
+	bucket *client.Bucket
+
+	mu     sync.Mutex
+	next   int
+	stored []string // acknowledged
+	absent []string // deleted, or reported as not applied
+}
+
+const fillValueBytes, fillBatch = 8 << 10, 64
+
+func fillValue(key string) []byte {
+	var seed [32]byte
+	copy(seed[:], key)
+	value := make([]byte, fillValueBytes)
+	_, _ = rand.NewChaCha8(seed).Read(value) // never fails
+	return value
+}
+
+// write writes the next batch.
+func (f *filler) write() error {
+	f.mu.Lock()
+	first := f.next
+	f.next += fillBatch
+	f.mu.Unlock()
+	pairs := make([]kv.Pair, fillBatch)
+	for i := range pairs {
+		key := fmt.Sprintf("%d/%d", (first+i)%2, first+i)
+		pairs[i] = kv.Pair{Key: key, Value: fillValue(key)}
+	}
+	err := f.bucket.SetMany(f.t.Context(), pairs)
+	failed, _ := errors.AsType[*kv.BatchError](err)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for i, p := range pairs {
+		switch {
+		case err == nil, failed != nil && failed.Outcomes[i] == kv.OutcomeApplied:
+			f.stored = append(f.stored, p.Key)
+		case failed != nil && failed.Outcomes[i] == kv.OutcomeNotApplied:
+			f.absent = append(f.absent, p.Key)
+		}
+	}
+	return err
+}
+
+// fill writes until the cluster has so many bytes, and returns the error that stopped it earlier.
+func (f *filler) fill(bytes int64) error {
+	errs := make([]error, 4)
+	var writers sync.WaitGroup
+	for i := range errs {
+		writers.Go(func() {
+			for errs[i] == nil && f.bytes() < bytes {
+				errs[i] = f.write()
+			}
+		})
+	}
+	writers.Wait()
+	return errors.Join(errs...)
+}
+
+// fillUp writes until the cluster keeps refusing, also after its compactions.
+func (f *filler) fillUp() (refusal error) {
+	f.t.Helper()
+	for before := int64(-1); f.bytes() > before; time.Sleep(time.Second) {
+		before = f.bytes()
+		if refusal = f.fill(*diskMiB << 21); !errors.Is(refusal, kv.ErrNoSpace) {
+			f.t.Fatalf("after %d MiB: %v, want no space", f.bytes()>>20, refusal)
+		}
+	}
+	f.t.Logf("%d MiB fit", f.bytes()>>20)
+	return refusal
+}
+
+func (f *filler) bytes() int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return int64(len(f.stored)) * fillValueBytes
+}
+
+// deleteHalf deletes every second key.
+func (f *filler) deleteHalf() {
+	f.t.Helper()
+	_, err := f.bucket.DeletePrefix(f.t.Context(), "0/")
+	must(f.t, err)
+	f.stored = slices.DeleteFunc(f.stored, func(key string) bool {
+		if strings.HasPrefix(key, "0/") {
+			f.absent = append(f.absent, key)
+			return true
+		}
+		return false
+	})
+}
+
+func (f *filler) verify() {
+	f.t.Helper()
+	for some := range slices.Chunk(f.stored, 500) {
+		pairs, err := f.bucket.GetMany(f.t.Context(), some)
+		must(f.t, err)
+		for i, p := range pairs {
+			if p == nil || !bytes.Equal(p.Value, fillValue(some[i])) {
+				f.t.Fatalf("the acknowledged key %s is missing or wrong", some[i])
+			}
+		}
+	}
+	for some := range slices.Chunk(f.absent, 500) {
+		pairs, err := f.bucket.GetMany(f.t.Context(), some)
+		must(f.t, err)
+		if i := slices.IndexFunc(pairs, func(p *kv.Pair) bool { return p != nil }); i >= 0 {
+			f.t.Fatalf("%s exists, but was deleted or not applied", some[i])
+		}
+	}
+}
+
+// awaitDisk waits until a node is running and its disk is as wanted.
+func (c *testCluster) awaitDisk(i int, want string, is func(coordinator.DiskStatus) bool) {
+	c.t.Helper()
+	eventually(c.t, time.Minute, func() string {
+		must(c.t, c.nodes[i].Err())
+		if s := c.nodes[i].disk.Status(); !is(s) {
+			return fmt.Sprintf("the disk of n%d is %+v, want %s", i+1, s, want)
+		}
+		return ""
+	})
+}
+
+// awaitRoom waits until the founders have room for so many bytes.
+func (c *testCluster) awaitRoom(bytes int64) {
+	c.t.Helper()
+	for i := range 3 {
+		c.awaitDisk(i, fmt.Sprintf("room for %d bytes", bytes), func(s coordinator.DiskStatus) bool { return s.Room >= bytes })
+	}
+	for _, n := range c.nodes[:3] { // until they have each other's reports
+		eventually(c.t, 0, func() string {
+			if slices.ContainsFunc(n.briefStatus().Shards, func(s coordinator.ShardStatus) bool { return s.NoSpace }) {
+				return n.Name() + " still refuses writes"
+			}
+			return ""
+		})
+	}
+}
+
+// occupy fills the rest of a node's disk with a file, as another program would.
+func (c *testCluster) occupy(i int) (file string) {
+	file = filepath.Join(filepath.Dir(c.cfgs[i].DataDir), "other")
+	usage, err := diskspace.Of(filepath.Dir(file))
+	must(c.t, err)
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE, 0o600)
+	must(c.t, err)
+	defer f.Close()
+	info, err := f.Stat()
+	must(c.t, err)
+	if usage.Free > 0 {
+		must(c.t, syscall.Fallocate(int(f.Fd()), 0, info.Size(), usage.Free))
+	}
+	return file
+}
+
+func TestAllDisksFill(t *testing.T) {
+	t.Parallel()
+	c := smallDisks(t, 1, 1, 1)
+	c.startAll()
+	f := &filler{t: t, bucket: bucket(t, c.client(c.clientConfig()), "b")}
+	refusal := f.fillUp()
+	if !regexp.MustCompile(`no space: .*node n\d has \d+ MB free`).MatchString(refusal.Error()) || errors.Is(refusal, kv.ErrUnknown) {
+		t.Errorf("the refusal is %v, want a known outcome, a node and its free space", refusal)
+	}
+	full := f.bytes()
+	if full < *diskMiB<<20*7/10 {
+		t.Errorf("only %d of %d MiB are usable", full>>20, *diskMiB)
+	}
+	direct := f.bucket
+	f.bucket = c.through(0, "b")
+	if err := f.fill(2 * full); !errors.Is(err, kv.ErrNoSpace) {
+		t.Errorf("through a node: %v, want no space", err)
+	}
+	f.bucket = direct
+	must(t, f.bucket.ChangeMany(t.Context(), []kv.Change{{Key: f.stored[0], Do: kv.ChangeTTL, TTL: time.Hour}}))
+	f.verify()
+
+	f.deleteHalf()
+	c.awaitRoom(full * 4 / 10)
+	must(t, f.fill(full*6/10))
+	c.stopAll()
+	c.startAll()
+	f.verify()
+}
+
+func TestANewNodeRelievesFullDisks(t *testing.T) {
+	t.Parallel()
+	skipUnlessLarge(t)
+	c := smallDisks(t, 1, 1, 1, 1)
+	for i := range c.cfgs {
+		c.cfgs[i].Shards = 8
+	}
+	c.startFounders()
+	f := &filler{t: t, bucket: bucket(t, c.client(c.clientConfig(0)), "b")}
+	f.fillUp()
+	full := f.bytes()
+	c.start(3)
+	c.awaitRoom(full / 6)
+	must(t, f.fill(full*11/10))
+	f.verify()
+}
+
+func TestOneDiskFills(t *testing.T) {
+	t.Parallel()
+	skipUnlessLarge(t)
+	c := smallDisks(t, 1, 2, 2)
+	c.startAll()
+	f := &filler{t: t, bucket: bucket(t, c.client(c.clientConfig()), "b")}
+	must(t, f.fill(*diskMiB<<20*5/4))
+	c.awaitDisk(0, "full", func(s coordinator.DiskStatus) bool { return s.State.Full() })
+	f.verify()
+
+	dir := filepath.Dir(c.cfgs[0].DataDir)
+	must(t, syscall.Mount("manykv-test", dir, "tmpfs", syscall.MS_REMOUNT, fmt.Sprintf("size=%dm", 2**diskMiB)))
+	c.stop(1) // so that writes need n1 to catch up
+	eventually(t, time.Minute, func() string {
+		if err := f.write(); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+	f.verify()
+}
+
+func TestAnotherProgramFillsAllDisks(t *testing.T) {
+	t.Parallel()
+	c := smallDisks(t, 1, 1, 1)
+	c.startAll()
+	f := &filler{t: t, bucket: bucket(t, c.client(c.clientConfig()), "b")}
+	must(t, f.fill(*diskMiB<<20*4/10))
+	for i := range c.nodes {
+		c.awaitDisk(i, "a whole reserve", func(s coordinator.DiskStatus) bool { return s.Reserve == *diskMiB<<20/16 })
+	}
+	c.stopAll()
+	for i := range c.nodes {
+		c.occupy(i)
+	}
+
+	// Without its reserve, a node says why it cannot start.
+	reserve := filepath.Join(c.cfgs[0].DataDir, datadir.ReserveFile)
+	must(t, os.Rename(reserve, reserve+".away"))
+	if _, err := Open(c.cfgs[0]); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("a start without any space: %v, want %v", err, syscall.ENOSPC)
+	}
+	must(t, os.Rename(reserve+".away", reserve))
+
+	c.startAll()
+	if err := f.fill(2 * f.bytes()); !errors.Is(err, kv.ErrNoSpace) {
+		t.Fatalf("a write: %v, want no space", err)
+	}
+	f.verify()
+	before := f.bytes()
+	f.deleteHalf()
+	c.awaitRoom(before / 5)
+	must(t, f.write())
+	f.verify()
+}

@@ -1,0 +1,89 @@
+package controller
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/sharding"
+)
+
+// crampedFor is how long a node that had no room for a replica is not asked again.
+const crampedFor = 10 * time.Second
+
+// cramped records that a node had no room for a replica.
+type cramped struct {
+	why error
+	at  time.Time
+}
+
+// nextMoves returns the moves that can begin, and why others must wait. Nodes without room count as away, so
+// that other nodes get their replicas if possible.
+func (p *placer) nextMoves(ctx context.Context, m *sharding.Map) (moves []sharding.Move, waits error) {
+	maps.DeleteFunc(p.cramped, func(_ sharding.NodeID, c cramped) bool { return time.Since(c.at) > crampedFor })
+	for known := -1; known < len(p.cramped); {
+		known, moves = len(p.cramped), nil
+		away := slices.AppendSeq(slices.Clone(p.abandonedNodes()), maps.Keys(p.cramped))
+		for _, mv := range m.NextMoves(p.zones, away) {
+			if err := p.checkReceiver(ctx, mv); err != nil {
+				waits = err
+			} else {
+				moves = append(moves, mv)
+			}
+		}
+	}
+	if waits == nil && len(p.cramped) > 0 { // the plan must be made again when the node may have room
+		waits = p.cramped[slices.Min(slices.Collect(maps.Keys(p.cramped)))].why
+	}
+	return moves, waits
+}
+
+// checkReceiver returns why the node that gets a replica cannot take it now, or nil.
+func (p *placer) checkReceiver(ctx context.Context, mv sharding.Move) error {
+	if mv.Adding == "" {
+		return nil
+	}
+	if !p.c.alive(mv.Adding) {
+		return fmt.Errorf("waiting for node %s to be reachable: %s", mv.Adding, mv)
+	}
+	if _, known := p.cramped[mv.Adding]; !known && !p.c.hasRoom(ctx, mv) {
+		p.cramped[mv.Adding] = cramped{fmt.Errorf("node %s has too little disk space for a replica of shard %d", mv.Adding, mv.Shard), time.Now()}
+	}
+	return p.cramped[mv.Adding].why
+}
+
+// hasRoom reports whether the receiver of a move has disk space for the shard. A node that does not say is
+// assumed to have it; the move is cancelled if its disk becomes exhausted.
+func (c *Controller) hasRoom(ctx context.Context, mv sharding.Move) bool {
+	if mv.Shard == sharding.Meta {
+		return true
+	}
+	ctx, done := context.WithTimeout(ctx, peer.ConfirmTimeout)
+	defer done()
+	receiver, err := c.status(ctx, mv.Adding)
+	if err != nil || receiver.Disk.Size == 0 {
+		return true
+	}
+	var need int64
+	leader, _ := c.status(ctx, c.cfg.Peers.Leader(mv.Shard)) // without an answer, only a full node is refused
+	for i := range leader.Shards {
+		if leader.Shards[i].Shard == mv.Shard {
+			need = int64(leader.Shards[i].Bytes)
+		}
+	}
+	return receiver.Disk.Room > need
+}
+
+// whyCancel returns why the move of a replica to a node cannot finish, or "".
+func (p *placer) whyCancel(receiver sharding.NodeID) string {
+	switch {
+	case slices.Contains(p.abandonedNodes(), receiver):
+		return fmt.Sprintf("node %s is unreachable", receiver)
+	case p.c.cfg.Exhausted != nil && p.c.cfg.Exhausted(receiver):
+		return fmt.Sprintf("the disk of node %s is full", receiver)
+	}
+	return ""
+}

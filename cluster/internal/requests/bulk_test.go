@@ -1,0 +1,88 @@
+package requests
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// queuedReplica applies commands in order, at 100 MB/s and after a round trip.
+type queuedReplica struct {
+	*fakeReplica
+	roundTrip time.Duration
+
+	mu   sync.Mutex
+	idle time.Time // when all commands so far are applied
+}
+
+func (r *queuedReplica) CountWritten(int) {}
+
+func (r *queuedReplica) Propose(_ context.Context, commands [][]byte) (func(context.Context) []wire.Result, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now := time.Now(); r.idle.Before(now) {
+		r.idle = now
+	}
+	var results []wire.Result
+	for _, c := range commands {
+		r.idle = r.idle.Add(10 * time.Duration(len(c)))
+		results = append(results, wire.Result{Outcome: kv.OutcomeApplied})
+	}
+	done := r.idle.Add(r.roundTrip)
+	return func(context.Context) []wire.Result {
+		time.Sleep(time.Until(done))
+		return results
+	}, nil
+}
+
+func TestSmallWritesGoAheadOfBulkWrites(t *testing.T) {
+	const callers, each, valueBytes = 128, 8, 40 << 10
+	for _, roundTrip := range []time.Duration{time.Millisecond / 2, 20 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			s, fake := serving(t, nil)
+			r := &queuedReplica{fakeReplica: fake, roundTrip: roundTrip}
+			s.cfg.Replica, s.cfg.Meter = func(sharding.Shard) Replica { return r }, noMeter{}
+			write := func(bytes int) time.Duration {
+				began := time.Now()
+				if got := ask(t, s, set(kv.Pair{Key: "k", Value: make([]byte, bytes)})); len(got.Results) != 1 || got.Results[0].Outcome != kv.OutcomeApplied {
+					t.Errorf("a write of %d bytes: %+v", bytes, got)
+				}
+				return time.Since(began)
+			}
+			load := func() time.Duration {
+				began := time.Now()
+				var all sync.WaitGroup
+				for range callers {
+					all.Go(func() {
+						for range each {
+							write(valueBytes)
+						}
+					})
+				}
+				all.Wait()
+				return time.Since(began)
+			}
+			alone, idle := load(), write(1)
+			done := make(chan time.Duration, 1)
+			go func() { done <- load() }()
+			var slowest time.Duration
+			for len(done) == 0 {
+				slowest = max(slowest, write(1))
+			}
+			if beside := <-done; slowest > 5*idle || beside*8/10 > alone {
+				t.Errorf("round trip %v: a small write takes %v instead of %v, and the load %v instead of %v", roundTrip, slowest, idle, beside, alone)
+			}
+		})
+	}
+}
+
+type noMeter struct{}
+
+func (noMeter) Parts(wire.Op, Outcome, time.Duration, Size, bool) {}
+func (noMeter) Batch(wire.Op, Outcome, time.Duration)             {}

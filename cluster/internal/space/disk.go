@@ -1,0 +1,194 @@
+package space
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/internal/signal"
+)
+
+const (
+	// measureEvery is how soon an idle node notices other programs' files.
+	measureEvery = 500 * time.Millisecond
+	// measuresPerMargin is how often a busy node measures while it writes as many bytes as its margin.
+	measuresPerMargin = 16
+	// remindEvery is how often the log repeats that a disk is low or full.
+	remindEvery = 10 * time.Minute
+	// logPause is the time between a message about the state and one about a better state.
+	logPause = 10 * time.Second
+	// growStep is how much the reserve grows at a time, so that writers hardly wait for the lock.
+	growStep = 64 << 20
+)
+
+// Config is what a Disk needs from its node.
+type Config struct {
+	Path   string // of the reserve file, in the data directory
+	Kept   int64  // the setting disk_reserve_bytes; 0: the default
+	Logger *slog.Logger
+
+	measure func(dir string) (diskspace.Usage, error) // for tests; nil: diskspace.Of
+}
+
+// Use is what the node's stores need of the disk.
+type Use struct {
+	Files int64 // the size of their files
+	Soon  int64 // how much that will change without further writes; negative during compactions
+}
+
+// Disk is the file system of a node's data directory.
+type Disk struct {
+	Changed signal.Flag // raised when the state changes
+
+	cfg      Config
+	status   atomic.Pointer[coordinator.DiskStatus]
+	spare    atomic.Int64 // bytes that can be written before the free space is at its floor
+	untilDue atomic.Int64 // bytes that can be written before the next measurement
+	due      signal.Flag
+	logged   coordinator.DiskState // the state that Run last logged
+	loggedAt time.Time
+	failures rate.Sometimes // limits warnings about errors
+
+	mu      sync.Mutex // guards the fields below
+	limits  limits
+	reserve reserve
+}
+
+// Open measures the disk. If little is free, it frees the reserve so that the node can start.
+func Open(cfg Config) (*Disk, error) {
+	if cfg.measure == nil {
+		cfg.measure = diskspace.Of
+	}
+	d := &Disk{cfg: cfg, logged: coordinator.DiskOK, Changed: signal.NewFlag(), due: signal.NewFlag(), failures: rate.Sometimes{Interval: remindEvery}}
+	d.status.Store(&coordinator.DiskStatus{State: coordinator.DiskOK})
+	usage, err := d.usage()
+	if err == nil {
+		d.reserve, err = openReserve(cfg.Path)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("disk space: %w", err)
+	}
+	d.limits = limitsFor(usage.Size, cfg.Kept, d.reserve.size)
+	if size := d.reserve.size; size > 0 && usage.Free < min(size, d.limits.margin/2) {
+		cfg.Logger.Warn("the disk is full: the node frees its reserve to start", "free", usage.Free, "reserve", size)
+		usage.Free += size
+		err = d.reserve.resize(0)
+	}
+	d.publish(usage, 0)
+	return d, err
+}
+
+func (d *Disk) usage() (diskspace.Usage, error) { return d.cfg.measure(filepath.Dir(d.cfg.Path)) }
+
+// Status returns the result of the last measurement.
+func (d *Disk) Status() coordinator.DiskStatus { return *d.status.Load() }
+
+// Use accounts for bytes that the node writes, and shrinks the reserve if they need its space. It returns false
+// if so little is left that only essential writes should continue.
+func (d *Disk) Use(bytes int64) (hasRoom bool) {
+	if d.untilDue.Add(-bytes) <= 0 {
+		d.due.Raise()
+	}
+	if d.spare.Add(-bytes) >= 0 {
+		return true
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	usage, err := d.usage()
+	if err != nil {
+		return true // Run reports it, and the write may well succeed
+	}
+	floor, free := d.limits.floor(), usage.Free-bytes
+	if missing := min(floor-free, d.reserve.size); missing > 0 && d.reserve.resize(d.reserve.size-missing) == nil {
+		free += missing
+	}
+	d.spare.Store(free - floor)
+	return free >= floor/2
+}
+
+// Run measures the disk and maintains the reserve until ctx ends.
+func (d *Disk) Run(ctx context.Context, use func() Use) {
+	tick := time.NewTicker(measureEvery)
+	defer tick.Stop()
+	for {
+		if err := d.measure(use()); err != nil {
+			d.failures.Do(func() { d.cfg.Logger.Warn("could not measure or reserve disk space", "error", err) })
+		}
+		select {
+		case <-tick.C:
+		case <-d.due:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (d *Disk) measure(use Use) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	usage, err := d.usage()
+	if err != nil {
+		return err
+	}
+	d.limits = limitsFor(usage.Size, d.cfg.Kept, use.Files)
+	before := d.reserve.size
+	switch want := d.limits.reserve; {
+	case before > min(2*want, d.limits.margin): // not at once: the files shrink and grow with every compaction
+		err = d.reserve.resize(want)
+	case before < want:
+		if more := min(want-before, usage.Free-d.limits.margin*3/4, growStep); more > 0 {
+			err = d.reserve.resize(before + more)
+		}
+	}
+	usage.Free -= d.reserve.size - before
+	d.publish(usage, use.Soon)
+	d.log()
+	return err
+}
+
+// publish updates the status. The caller holds mu.
+func (d *Disk) publish(usage diskspace.Usage, soon int64) {
+	room := usage.Free + d.reserve.size - soon - d.limits.margin - d.limits.reserve
+	s := coordinator.DiskStatus{Size: usage.Size, Free: usage.Free, Reserve: d.reserve.size}
+	if s.State = d.limits.state(d.Status().State, room, usage.Size); !s.State.Full() {
+		s.Room = room
+	}
+	d.spare.Store(usage.Free - d.limits.floor())
+	d.untilDue.Store(d.limits.margin / measuresPerMargin)
+	if d.status.Swap(&s).State != s.State {
+		d.Changed.Raise()
+	}
+}
+
+// states lists the states from best to worst.
+var states = []coordinator.DiskState{coordinator.DiskOK, coordinator.DiskLow, coordinator.DiskFull, coordinator.DiskExhausted}
+
+var stateMessages = map[coordinator.DiskState]string{
+	coordinator.DiskLow:       "the disk is getting full: delete data, enlarge it or add nodes",
+	coordinator.DiskFull:      "the disk is full: shards without a majority that has room refuse new data",
+	coordinator.DiskExhausted: "the disk is exhausted: the node stops replicating shards that have a majority without it",
+}
+
+// log reports a worse state at once, and a better one only after a pause: states alternate near their limits.
+func (d *Disk) log() {
+	s, since := d.Status(), time.Since(d.loggedAt)
+	worse := slices.Index(states, s.State) > slices.Index(states, d.logged)
+	switch {
+	case s.State == d.logged && (s.State == coordinator.DiskOK || since < remindEvery), !worse && since < logPause:
+		return
+	case s.State == coordinator.DiskOK:
+		d.cfg.Logger.Info("the disk has room again", "free", s.Free, "size", s.Size)
+	default:
+		d.cfg.Logger.Warn(stateMessages[s.State], "free", s.Free, "room", s.Room, "size", s.Size)
+	}
+	d.logged, d.loggedAt = s.State, time.Now()
+}

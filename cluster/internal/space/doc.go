@@ -1,0 +1,11 @@
+// Package space keeps a cluster working while its disks fill (docs/decisions/0042).
+//
+// A Disk measures a node's file system and holds a reserve file there. It shrinks that file only for the
+// node's own writes, so the space is still there after another program has filled the disk. As free space
+// falls, the disk passes through the states of coordinator.DiskState.
+//
+// Peers knows which nodes are full, from their reports. It decides whether a shard accepts more data, and
+// whether a node may stop replicating it. These are hints: Raft's guarantees never depend on them.
+//
+// The node runs Disk.Run and Peers.Run in a goroutine each. Their locks are held alone.
+package space

@@ -1,0 +1,55 @@
+package space
+
+import (
+	"cmp"
+	"math/bits"
+
+	"github.com/manykv/manykv/coordinator"
+)
+
+const (
+	// keptShare and maxKept give the default of the space that data may not use.
+	keptShare, maxKept = 8, 8 << 30
+	// minReserve lets an empty node start.
+	minReserve = 4 << 20
+	// maxFloor has room for the journal's next file, twice.
+	maxFloor = 128 << 20
+	// lowPercent is the share of a disk below which its room is worth a warning.
+	lowPercent = 15
+)
+
+// limits divides the space that data may not use into two halves.
+type limits struct {
+	margin  int64 // stays free for compactions, deletions and writes in flight
+	reserve int64 // the size of the reserve file
+}
+
+// Margin returns the free space that a node can count on for its compactions. kept is the setting
+// disk_reserve_bytes, or 0.
+func Margin(diskBytes, kept int64) int64 { return cmp.Or(kept, min(diskBytes/keptShare, maxKept)) / 2 }
+
+// limitsFor returns the limits of a node with so many bytes of files. The reserve grows with them in powers of
+// two, because a node with little data needs little space to start and compact.
+func limitsFor(diskBytes, kept, files int64) limits {
+	margin := Margin(diskBytes, kept)
+	return limits{margin: margin, reserve: min(margin, 1<<bits.Len64(uint64(max(files, minReserve)-1)))}
+}
+
+// floor returns the free space that the node's own writes maintain by shrinking the reserve.
+func (l limits) floor() int64 { return min(l.reserve, l.margin/2, maxFloor) }
+
+// state returns the state of a disk that has so much room, which may be negative. A disk leaves a state only
+// with some room to spare, or every compaction would change it twice.
+func (l limits) state(before coordinator.DiskState, room, diskBytes int64) coordinator.DiskState {
+	below := func(limit int64, was bool) bool { return room < limit || was && room < limit+l.margin/4 }
+	switch {
+	case below(-l.margin/2, before == coordinator.DiskExhausted):
+		return coordinator.DiskExhausted
+	case below(0, before.Full()):
+		return coordinator.DiskFull
+	case below(diskBytes/100*lowPercent, before == coordinator.DiskLow):
+		return coordinator.DiskLow
+	default:
+		return coordinator.DiskOK
+	}
+}

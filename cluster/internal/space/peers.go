@@ -1,0 +1,162 @@
+package space
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+const (
+	// reportEvery is how often a full node tells the others. A node with room is silent.
+	reportEvery = time.Second
+	// reportLasts is how long a report counts. It covers a restart of the node.
+	reportLasts = 10 * time.Second
+)
+
+// Peers knows which nodes have a full disk.
+type Peers struct {
+	Self  sharding.NodeID
+	Disk  *Disk
+	Nodes func() []sharding.NodeID   // returns the members of the cluster
+	Alive func(sharding.NodeID) bool // reports whether another node is reachable
+	Tell  func(ctx context.Context, node sharding.NodeID, report []byte)
+
+	mu      sync.Mutex                                 // held while reports is replaced
+	reports atomic.Pointer[map[sharding.NodeID]report] // of full nodes; nil if there are none
+}
+
+// report is a node's account of its disk.
+type report struct {
+	state coordinator.DiskState
+	free  int64
+	at    time.Time
+}
+
+// Run tells the other nodes while this one is full, and when it has room again, until ctx ends.
+func (p *Peers) Run(ctx context.Context) {
+	tick := time.NewTicker(reportEvery)
+	defer tick.Stop()
+	var calls sync.WaitGroup // an unreachable node must not delay the next report to the others
+	defer calls.Wait()
+	for wasFull := false; ctx.Err() == nil; {
+		s := p.Disk.Status()
+		if s.State.Full() || wasFull {
+			calls.Go(func() { p.tellAll(ctx, s) })
+		}
+		wasFull = s.State.Full()
+		p.update(func(map[sharding.NodeID]report) {})
+		select {
+		case <-tick.C:
+		case <-p.Disk.Changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// tellAll sends a report:
+//
+//	version u8 · state string · free u64
+func (p *Peers) tellAll(ctx context.Context, s coordinator.DiskStatus) {
+	ctx, done := context.WithTimeout(ctx, reportEvery)
+	defer done()
+	b := binary.BigEndian.AppendUint64(kv.AppendString([]byte{peer.WireVersion}, string(s.State)), uint64(s.Free))
+	wait.Each(slices.All(p.Nodes()), func(_ int, node sharding.NodeID) {
+		if node != p.Self {
+			p.Tell(ctx, node, b)
+		}
+	})
+}
+
+// ServeReport records the report of another node.
+func (p *Peers) ServeReport(from sharding.NodeID, request []byte) error {
+	d := peer.NewDecoder(request)
+	r := report{state: coordinator.DiskState(d.String()), free: int64(d.U64()), at: time.Now()}
+	if err := d.Finish(); err != nil {
+		return err
+	}
+	p.update(func(all map[sharding.NodeID]report) { all[from] = r })
+	return nil
+}
+
+// update changes a copy of the reports, and keeps the recent ones of full nodes.
+func (p *Peers) update(change func(map[sharding.NodeID]report)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	all := make(map[sharding.NodeID]report)
+	if old := p.reports.Load(); old != nil {
+		maps.Copy(all, *old)
+	}
+	change(all)
+	maps.DeleteFunc(all, func(_ sharding.NodeID, r report) bool { return !r.state.Full() || time.Since(r.at) > reportLasts })
+	if len(all) == 0 {
+		p.reports.Store(nil)
+		return
+	}
+	p.reports.Store(&all)
+}
+
+// of returns the report of a node, or the zero value if it is not known to be full.
+func (p *Peers) of(node sharding.NodeID) report {
+	if node == p.Self {
+		s := p.Disk.Status()
+		return report{state: s.State, free: s.Free}
+	}
+	if all := p.reports.Load(); all != nil {
+		return (*all)[node]
+	}
+	return report{}
+}
+
+// Exhausted reports whether a node's disk is.
+func (p *Peers) Exhausted(node sharding.NodeID) bool {
+	return p.of(node).state == coordinator.DiskExhausted
+}
+
+// hasMajority reports whether more than half of the voters are reachable and fit.
+func (p *Peers) hasMajority(voters []sharding.NodeID, fit func(sharding.NodeID) bool) bool {
+	n := 0
+	for _, node := range voters {
+		if fit(node) && (node == p.Self || p.Alive(node)) {
+			n++
+		}
+	}
+	return 2*n > len(voters)
+}
+
+// Excused reports whether this node should stop leading and replicating a shard: its disk is exhausted,
+// and the shard has a majority without it. Otherwise it continues, because the shard needs it for deletions,
+// and refuses everything else.
+func (p *Peers) Excused(voters func() []sharding.NodeID) bool {
+	return p.Exhausted(p.Self) && p.hasMajority(voters(), func(node sharding.NodeID) bool { return !p.Exhausted(node) })
+}
+
+// CheckRoom returns kv.ErrNoSpace if full disks keep a shard from storing more data on a majority of its voters.
+// It calls voters only if some node is full.
+func (p *Peers) CheckRoom(voters func() []sharding.NodeID) error {
+	if p.reports.Load() == nil && !p.Disk.Status().State.Full() {
+		return nil
+	}
+	all := voters()
+	var full []string
+	for _, node := range all {
+		if r := p.of(node); r.state.Full() {
+			full = append(full, fmt.Sprintf("node %s has %d MB free", node, r.free/1e6))
+		}
+	}
+	if len(full) == 0 || p.hasMajority(all, func(node sharding.NodeID) bool { return !p.of(node).state.Full() }) {
+		return nil
+	}
+	return fmt.Errorf("%w: disks are nearly full (%s); reads and deletes still work", kv.ErrNoSpace, strings.Join(full, ", "))
+}

@@ -1,0 +1,162 @@
+package space
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+const mib = 1 << 20
+
+// testDisk is a disk of 256 MiB, so its margin and its largest reserve have 16 MiB each.
+type testDisk struct {
+	*Disk
+	t     *testing.T
+	path  string
+	taken int64 // by everything but the reserve
+}
+
+func newTestDisk(t *testing.T) *testDisk {
+	d := &testDisk{t: t, path: filepath.Join(t.TempDir(), "reserve")}
+	d.open()
+	return d
+}
+
+func (d *testDisk) open() {
+	var err error
+	d.Disk, err = Open(Config{Path: d.path, Logger: slog.New(slog.DiscardHandler), measure: func(string) (diskspace.Usage, error) {
+		return diskspace.Usage{Size: 256 * mib, Free: 256*mib - d.taken - d.reserved()}, nil
+	}})
+	if err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+func (d *testDisk) reserved() int64 {
+	info, err := os.Stat(d.path)
+	if err != nil {
+		return 0
+	}
+	return info.Size()
+}
+
+// take sets how many MiB are used, and how many of them are the node's files.
+func (d *testDisk) take(all, own int64) {
+	d.taken = all * mib
+	if err := d.measure(Use{Files: own * mib}); err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+func TestStatesAndReserveFollowTheData(t *testing.T) {
+	d := newTestDisk(t)
+	for _, c := range []struct {
+		used, reserve, room int64
+		state               coordinator.DiskState
+	}{
+		{0, 4, 236, coordinator.DiskOK},
+		{5, 8, 227, coordinator.DiskOK},
+		{185, 16, 39, coordinator.DiskOK},
+		{186, 16, 38, coordinator.DiskLow},
+		{225, 16, 0, coordinator.DiskFull},
+		{233, 16, 0, coordinator.DiskExhausted},
+		{229, 16, 0, coordinator.DiskExhausted},
+		{221, 16, 0, coordinator.DiskFull},
+		{220, 16, 4, coordinator.DiskLow},
+		{1, 4, 235, coordinator.DiskOK},
+	} {
+		d.take(c.used, c.used)
+		if s := d.Status(); s.State != c.state || s.Room != c.room*mib || d.reserved() != c.reserve*mib {
+			t.Errorf("with %d MiB: %+v and a file of %d bytes, want %+v", c.used, s, d.reserved(), c)
+		}
+	}
+}
+
+func TestTheReserveIsOnlyForTheNode(t *testing.T) {
+	d := newTestDisk(t)
+	d.take(100, 100)
+	d.take(240, 100) // another program
+	if d.reserved() != 16*mib {
+		t.Fatalf("another program got all but %d bytes of the reserve", d.reserved())
+	}
+	if !d.Use(mib) || d.reserved() != 7*mib {
+		t.Errorf("after a write of 1 MiB the reserve has %d bytes, want 7 MiB", d.reserved())
+	}
+	d.take(249, 101)
+	d.open()
+	if d.reserved() != 0 {
+		t.Errorf("a start on a full disk left a reserve of %d bytes", d.reserved())
+	}
+	if d.take(252, 104); d.Use(mib) {
+		t.Error("a compaction may take the last 4 MiB")
+	}
+	if d.take(100, 100); d.reserved() != 16*mib {
+		t.Errorf("with room again, the reserve has %d bytes", d.reserved())
+	}
+}
+
+func TestAMajorityDecides(t *testing.T) {
+	const ok, full, exhausted, down = 100, 226, 240, 0
+	names := []sharding.NodeID{"n1", "n2", "n3"}
+	for _, c := range []struct {
+		used    [3]int64
+		refusal string
+		excused bool // n1
+	}{
+		{[3]int64{ok, down, down}, "", false},
+		{[3]int64{full, ok, ok}, "", false},
+		{[3]int64{ok, exhausted, ok}, "", false},
+		{[3]int64{exhausted, ok, ok}, "", true},
+		{[3]int64{ok, full, down}, "node n2 has 14 MB free", false},
+		{[3]int64{exhausted, ok, down}, "node n1 has 0 MB free", false},
+		{[3]int64{exhausted, full, ok}, "node n1 has 0 MB free, node n2 has 14 MB free", true},
+		{[3]int64{exhausted, exhausted, ok}, "node n2 has 0 MB free", false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var nodes []*Peers
+			voters := func() []sharding.NodeID { return names }
+			for i, name := range names {
+				d := newTestDisk(t)
+				d.take(ok, ok)
+				d.take(max(c.used[i], ok), ok)
+				nodes = append(nodes, &Peers{
+					Self: name, Disk: d.Disk, Nodes: voters,
+					Alive: func(id sharding.NodeID) bool { return c.used[slices.Index(names, id)] != down },
+					Tell: func(_ context.Context, to sharding.NodeID, report []byte) {
+						if err := nodes[slices.Index(names, to)].ServeReport(name, report); err != nil {
+							t.Error(err)
+						}
+					},
+				})
+			}
+			others, stop := context.WithCancel(t.Context())
+			go nodes[0].Run(t.Context())
+			go nodes[1].Run(others)
+			go nodes[2].Run(others)
+			time.Sleep(time.Minute)
+			err := nodes[0].CheckRoom(voters)
+			if errors.Is(err, kv.ErrNoSpace) != (c.refusal != "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
+				t.Errorf("%v: got %v, want %q", c.used, err, c.refusal)
+			}
+			if got := nodes[0].Excused(voters); got != c.excused {
+				t.Errorf("%v: excused is %v", c.used, got)
+			}
+			stop()
+			if time.Sleep(reportLasts + 2*reportEvery); nodes[0].reports.Load() != nil {
+				t.Errorf("%v: reports of silent nodes still count", c.used)
+			}
+		})
+	}
+}

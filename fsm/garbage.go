@@ -1,0 +1,110 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"maps"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/sharding"
+)
+
+// A deletion only writes a tombstone. The rows keep their space until a compaction joins the two, which
+// ordinary writes may not cause for a long time. So a store notes how much it has deleted and where, and
+// Reclaim compacts these places. The notes are estimates, and only in memory.
+
+const (
+	// maxSamples and maxSampledBytes limit how many deleted rows of a batch are read for their sizes.
+	maxSamples, maxSampledBytes = 32, 16 << 20
+	// maxGarbageNotes limits the buckets with a note. Deletions in others count for their whole space.
+	maxGarbageNotes = 4096
+	// rangesPerFlush limits the range deletions in a memtable. After each new one, the next read sorts
+	// them all again.
+	rangesPerFlush = 1024
+)
+
+// spaceBucket is the pairs of a bucket in a space. Bucket 0 stands for the whole space.
+type spaceBucket struct {
+	space  sharding.Shard
+	bucket uint64
+}
+
+// spaceBucketOf returns the place of a disk key.
+func spaceBucketOf(key []byte) spaceBucket {
+	return spaceBucket{sharding.Shard(binary.BigEndian.Uint32(key)), binary.BigEndian.Uint64(key[shardBytes:])}
+}
+
+func (p spaceBucket) rows() pebble.KeyRange {
+	if p.bucket == 0 {
+		return spaceRows(p.space)
+	}
+	prefix := appendBucketPrefix(nil, p.space, p.bucket)
+	return pebble.KeyRange{Start: prefix, End: successor(prefix)}
+}
+
+// garbage has the notes about deleted rows.
+type garbage struct {
+	ranges atomic.Uint64 // the number of range deletions since Open
+
+	mu    sync.Mutex // guards bytes; no other lock is taken inside it
+	bytes map[spaceBucket]int64
+}
+
+// add changes a note; negative bytes have been reclaimed.
+func (g *garbage) add(at spaceBucket, bytes int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.bytes == nil {
+		g.bytes = make(map[spaceBucket]int64)
+	}
+	if _, noted := g.bytes[at]; !noted && len(g.bytes) >= maxGarbageNotes {
+		at.bucket = 0
+	}
+	if g.bytes[at] += bytes; g.bytes[at] <= 0 {
+		delete(g.bytes, at)
+	}
+}
+
+func (g *garbage) notes() map[spaceBucket]int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return maps.Clone(g.bytes)
+}
+
+// isPairDeletion reports whether a row of a batch deletes a pair.
+func isPairDeletion(key, value []byte) bool {
+	return value == nil && binary.BigEndian.Uint64(key[shardBytes:]) != 0
+}
+
+// noteDeleted notes the sizes of pairs whose tombstones are about to be written to Pebble. It reads a sample.
+func (s *Store) noteDeleted(keys [][]byte) {
+	stride, read := (len(keys)+maxSamples-1)/maxSamples, 0
+	for i := 0; i < len(keys); i += stride {
+		value, closer, err := s.db.Get(keys[i])
+		if err != nil { // usually not found; Pebble reports damage itself
+			continue
+		}
+		bytes := len(keys[i]) + len(value)
+		_ = closer.Close() // only releases the value
+		if read += bytes; read > maxSampledBytes {
+			stride = len(keys) // the rest probably has rows like this one
+		}
+		s.garbage.add(spaceBucketOf(keys[i]), int64(bytes*min(stride, len(keys)-i)))
+	}
+}
+
+// noteDeletedRange notes a range of a space that is about to be deleted.
+func (s *Store) noteDeletedRange(start, end []byte) {
+	bytes, _ := s.db.EstimateDiskUsage(start, end)                         // an error leaves 0
+	s.garbage.add(spaceBucketOf(start), max(int64(bytes)-2*tableBlock, 0)) // even an empty range touches blocks
+	s.countRangeDeletion()
+}
+
+// countRangeDeletion starts a flush after every rangesPerFlush calls.
+func (s *Store) countRangeDeletion() {
+	if s.garbage.ranges.Add(1)%rangesPerFlush == 0 {
+		_, _ = s.db.AsyncFlush() // a failure reaches backgroundError
+	}
+}

@@ -1,0 +1,188 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/kv"
+)
+
+// shardWriter applies commands to a shard, with the next index and a time that a test sets.
+type shardWriter struct {
+	t     *testing.T
+	d     *Data
+	index uint64
+	time  uint64
+}
+
+func (w *shardWriter) apply(command []byte) {
+	w.t.Helper()
+	w.index++
+	if r := w.d.Apply([]Entry{{Index: 1 + w.index, Term: 1, Time: w.time, Command: command}})[0]; r.Err != nil {
+		w.t.Fatal(r.Err)
+	}
+}
+
+// fill writes incompressible values, and returns their keys.
+func (w *shardWriter) fill(bucket uint64, prefix string, n, size int, ttl time.Duration) (keys []string) {
+	random := rand.NewChaCha8([32]byte{})
+	for i := range n {
+		p := kv.Pair{Key: fmt.Sprint(prefix, i), Value: make([]byte, size)}
+		_, _ = random.Read(p.Value) // never fails
+		w.apply(kv.AppendSetFor(nil, kv.Origin{}, bucket, ttl, []kv.Pair{p}))
+		keys = append(keys, p.Key)
+	}
+	return keys
+}
+
+// tableBytesOf returns the size of a store's live tables.
+func tableBytesOf(s *Store) int64 { return s.db.Metrics().Total().TablesSize }
+
+func TestDeletedDataFreesItsSpace(t *testing.T) {
+	const kept, deleted = 4 << 20, 8 << 20
+	for name, write := range map[string]func(w *shardWriter) (remove func()){
+		"a bucket": func(w *shardWriter) func() {
+			w.fill(2, "d", deleted>>10, 1<<10, 0)
+			return func() { w.apply(kv.AppendDrop(nil, 2)) }
+		},
+		"small keys": func(w *shardWriter) func() {
+			keys := w.fill(1, "d", deleted>>10, 1<<10, 0)
+			return func() { w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys)) }
+		},
+		"one large key": func(w *shardWriter) func() {
+			keys := w.fill(1, "d", 1, deleted, 0)
+			return func() { w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys)) }
+		},
+		"expired keys": func(w *shardWriter) func() {
+			w.fill(1, "d", deleted>>10, 1<<10, time.Second)
+			return func() {
+				w.time = 2000
+				w.apply(kv.AppendSweep(nil, deleted))
+			}
+		},
+		"before a restart": func(w *shardWriter) func() {
+			keys := w.fill(1, "d", deleted>>10, 1<<10, 0)
+			return func() {
+				w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys))
+				_ = w.d.store.Flush()
+				w.d.store.garbage.bytes = nil
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := openOn(t, vfs.NewMem())
+			defer closeStore(t, s)
+			w := &shardWriter{t: t, d: leading(t, s, 1)}
+			keys := w.fill(1, "k", kept>>10, 1<<10, 0)
+			remove := write(w)
+			if err := errors.Join(s.Flush(), s.compact(t.Context(), spaceRows(1))); err != nil {
+				t.Fatal(err)
+			}
+			if freed, err := s.Reclaim(t.Context(), true); freed != 0 || err != nil {
+				t.Fatalf("before any deletion, Reclaim returned %d, %v", freed, err)
+			}
+			remove()
+			// Pebble's estimates arrive in the background.
+			for end := time.Now().Add(testtime.Limit); tableBytesOf(s) > kept+deleted/8; time.Sleep(10 * time.Millisecond) {
+				if _, err := s.Reclaim(t.Context(), false); err != nil || time.Now().After(end) {
+					t.Fatalf("the tables have %d bytes, want about %d; error %v", tableBytesOf(s), kept, err)
+				}
+			}
+			err := w.d.Get(1, keys[:1000], func(i int, p Pair) error {
+				if len(p.Value) != 1<<10 {
+					return fmt.Errorf("%s has %d bytes", keys[i], len(p.Value))
+				}
+				return nil
+			})
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func TestAFewDeletionsAreNotWorthACompaction(t *testing.T) {
+	s := openOn(t, vfs.NewMem())
+	defer closeStore(t, s)
+	w := &shardWriter{t: t, d: leading(t, s, 1)}
+	keys := w.fill(1, "k", 2000, 8<<10, 0)
+	if err := errors.Join(s.Flush(), s.compact(t.Context(), spaceRows(1))); err != nil {
+		t.Fatal(err)
+	}
+	w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys[:64]))
+	for _, eager := range []bool{false, true} {
+		if freed, err := s.Reclaim(t.Context(), eager); err != nil || freed > 0 != eager {
+			t.Errorf("with 3 %% deleted and eager %v, Reclaim returned %d, %v", eager, freed, err)
+		}
+	}
+}
+
+func TestACompactionWithoutRoomIsNotFatal(t *testing.T) {
+	var full atomic.Bool
+	s := openWith(t, vfs.NewMem(), Config{UseDisk: func(int64) bool { return !full.Load() }})
+	defer closeStore(t, s)
+	w := &shardWriter{t: t, d: leading(t, s, 1)}
+	full.Store(true)
+	for range 2 {
+		w.fill(1, "k", 10, 1<<10, 0)
+		if err := s.Flush(); err != nil {
+			t.Fatalf("a flush must continue: %v", err)
+		}
+	}
+	if err := s.compact(t.Context(), spaceRows(1)); !errors.Is(err, errNoRoom) {
+		t.Errorf("a compaction without room: %v", err)
+	}
+	full.Store(false)
+	if err := errors.Join(s.compact(t.Context(), spaceRows(1)), s.Flush()); err != nil {
+		t.Errorf("a compaction with room: %v", err)
+	}
+}
+
+// Pebble's Open may spin forever after a write has failed, if its logger's Fatalf returns.
+// It leaves goroutines behind, so the test runs in a process of its own.
+func TestOpenReturnsOnAFullDisk(t *testing.T) {
+	const apart = "MANYKV_TEST_APART"
+	if os.Getenv(apart) == "" {
+		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout="+testtime.Limit.String())
+		cmd.Env = append(os.Environ(), apart+"=1")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		return
+	}
+	mem := vfs.NewCrashableMem()
+	s := openOn(t, mem)
+	apply(t, leading(t, s, 1), set(2, 1, "k", "kept"))
+	closeStore(t, s)
+	for allowed, opened := int64(0), false; !opened; allowed++ {
+		var writes atomic.Int64
+		disk := mem.CrashClone(vfs.CrashCloneCfg{})
+		inject := errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpFileWrite && writes.Add(1) > allowed {
+				return syscall.ENOSPC
+			}
+			return nil
+		})
+		s, err := Open(Config{Dir: testDir, fs: errorfs.Wrap(disk, inject), Fatal: func(error) {}})
+		if opened = err == nil; opened {
+			_ = s.Close() // may fail, too
+		} else if !strings.Contains(err.Error(), syscall.ENOSPC.Error()) {
+			t.Errorf("after %d writes: %v, want the disk's error", allowed, err)
+		}
+	}
+	if !t.Failed() {
+		os.Exit(0) // before the check for leaks
+	}
+}
