@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -157,6 +158,11 @@ func (d *Disk) measure(use Use) error {
 
 // publish updates the status. The caller holds mu.
 func (d *Disk) publish(usage diskspace.Usage, soon int64) {
+	if usage.Size == 0 { // some file systems, such as ramfs, report no size
+		d.spare.Store(math.MaxInt64)
+		d.untilDue.Store(math.MaxInt64)
+		return
+	}
 	room := usage.Free + d.reserve.size - soon - d.limits.margin - d.limits.reserve
 	s := coordinator.DiskStatus{Size: usage.Size, Free: usage.Free, Reserve: d.reserve.size}
 	if s.State = d.limits.state(d.Status().State, room, usage.Size); !s.State.Full() {

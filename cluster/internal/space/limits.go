@@ -26,7 +26,9 @@ type limits struct {
 
 // Margin returns the free space that a node can count on for its compactions. kept is the setting
 // disk_reserve_bytes, or 0.
-func Margin(diskBytes, kept int64) int64 { return cmp.Or(kept, min(diskBytes/keptShare, maxKept)) / 2 }
+func Margin(diskBytes, kept int64) int64 {
+	return cmp.Or(kept, min(diskBytes/keptShare, maxKept), maxKept) / 2 // a disk without a size counts as large
+}
 
 // limitsFor returns the limits of a node with so many bytes of files. The reserve grows with them in powers of
 // two, because a node with little data needs little space to start and compact.

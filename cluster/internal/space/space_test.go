@@ -107,6 +107,22 @@ func TestTheReserveIsOnlyForTheNode(t *testing.T) {
 	}
 }
 
+func TestADiskWithoutASizeIsNeverFull(t *testing.T) {
+	d, err := Open(Config{
+		Path: filepath.Join(t.TempDir(), "reserve"), Logger: slog.New(slog.DiscardHandler),
+		measure: func(string) (diskspace.Usage, error) { return diskspace.Usage{}, nil },
+	})
+	if err == nil {
+		err = d.measure(Use{Files: 100 * mib})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s := d.Status(); s != (coordinator.DiskStatus{State: coordinator.DiskOK}) || !d.Use(mib) || Margin(0, 0) != maxKept/2 {
+		t.Errorf("got %+v and a margin of %d", s, Margin(0, 0))
+	}
+}
+
 func TestAMajorityDecides(t *testing.T) {
 	const ok, full, exhausted, down = 100, 226, 240, 0
 	names := []sharding.NodeID{"n1", "n2", "n3"}
