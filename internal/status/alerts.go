@@ -81,7 +81,7 @@ func (v *View) notes() []console.Alert {
 // lacksMajority reports whether a shard has no leader, and most of its voters do not answer or have no replica.
 func (v *View) lacksMajority() bool {
 	return slices.ContainsFunc(v.Shards, func(s Shard) bool {
-		ahead := 0 // of the voters that answer over those that don't
+		ahead := 0 // voters that answer, minus those that don't
 		for _, r := range s.Replicas {
 			switch {
 			case r.Nonvoter:

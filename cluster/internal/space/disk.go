@@ -33,7 +33,7 @@ const (
 
 // Config is what a Disk needs from its node.
 type Config struct {
-	Path   string // of the reserve file, in the data directory
+	Path   string // the reserve file, in the data directory
 	Kept   int64  // the setting disk_reserve_bytes; 0: the default
 	Logger *slog.Logger
 
