@@ -137,25 +137,26 @@ func TestProgressIsSavedWhateverTheMap(t *testing.T) {
 	})
 }
 
-// TestAnAnnouncementDuringTheCheck: it gives a slow original more time, but does not count for a dead one.
-func TestAnAnnouncementDuringTheCheck(t *testing.T) {
+// TestTheSearchForTheOriginal: announcements give a slow original more time, but do not count for a dead one.
+func TestTheSearchForTheOriginal(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		delay         time.Duration // of the old process's answers
-		announces     bool
+		silence       time.Duration // since its last announcement
+		absent        bool
 		refused       bool
 		decidedWithin time.Duration
 	}{
-		{"slow original", 2 * duplicateWait, true, true, 3 * duplicateWait},
-		{"late message of a dead process", time.Hour, true, false, duplicateWait + announceEvery},
-		{"silent address", time.Hour, false, false, duplicateWait},
+		{name: "slow original", delay: announceEvery, refused: true, decidedWithin: announceEvery},
+		{name: "original that was down a moment ago", absent: true, refused: true},
+		{name: "process that has just died", delay: time.Hour, decidedWithin: duplicateSilence},
+		{name: "process that died earlier", delay: time.Hour, silence: duplicateSilence, decidedWithin: duplicateWait},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			withCopy(t, func(t *testing.T, n1, n2, copied *node) {
-				n2.delay = c.delay
-				if c.announces {
-					time.AfterFunc(duplicateWait/2, func() { n2.announceTo(t.Context(), "n1") })
-				}
+				n2.announceTo(t.Context(), "n1")
+				n2.delay, n2.absent = c.delay, c.absent
+				time.Sleep(c.silence)
 				began := time.Now()
 				reason, err := n1.judge(t.Context(), copied.self().Node(), copied.cfg.Processes.Lineage(0))
 				if took := time.Since(began); err != nil || (reason != "") != c.refused || took > c.decidedWithin {

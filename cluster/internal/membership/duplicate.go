@@ -26,6 +26,9 @@ const (
 	// duplicateSteps divides the wait for another node's duplicate into that many timers. A pause of
 	// this process, in which it could not read an answer, then uses up only one of them.
 	duplicateSteps = 5
+	// duplicateSilence is how long an accepted process must have been silent before a search for it
+	// ends without an answer. A living one announces itself more often.
+	duplicateSilence = announceEvery * 3 / 2
 	// duplicatePatience limits the search after the start: on a busy machine, a duplicate answers late.
 	duplicatePatience = time.Minute
 )
@@ -41,41 +44,50 @@ func alreadyRuns(node sharding.NodeID, addr string) string {
 }
 
 // findDuplicateOf returns the hello of a process other than the given one that answers for a node.
-//
-// If the accepted process announces itself meanwhile, it is probably alive, and gets until its next
-// announcement to answer. The announcement alone proves nothing: it may arrive after its sender died.
 func (n *Member) findDuplicateOf(ctx context.Context, node sharding.Node, process uint64) (h Hello, found bool) {
-	for most := duplicateWait; ctx.Err() == nil; most = announceEvery {
-		began := time.Now()
-		if h, err := n.helloByName(ctx, node.ID, most); err == nil && h.duplicates(node.ID, node.Storage, process) {
-			return h, true
-		}
-		heard, _ := n.heard.Load(datadir.ServerOf(node))
-		if at, ok := heard.(time.Time); !ok || !at.After(began) {
-			break
-		}
-	}
-	return Hello{}, false
-}
-
-// helloByName calls a node by name: an existing connection still leads to the original, even if a
-// copy advertises the same address.
-func (n *Member) helloByName(ctx context.Context, node sharding.NodeID, most time.Duration) (Hello, error) {
 	var timer sync.WaitGroup
 	defer timer.Wait()
 	ctx, done := context.WithCancel(ctx)
 	defer done()
 	timer.Go(func() {
 		defer done()
-		for range duplicateSteps {
-			wait.For(ctx, most/duplicateSteps)
-		}
+		n.awaitSilence(ctx, node)
 	})
-	b, err := n.cfg.Peers.Call(ctx, node, peer.MethodHello, helloRequest())
-	if err != nil {
-		return Hello{}, err
+	for {
+		if h, err := n.helloByName(ctx, node.ID); err == nil {
+			return h, h.duplicates(node.ID, node.Storage, process)
+		}
+		if !wait.For(ctx, duplicateWait/duplicateSteps) {
+			return Hello{}, false
+		}
 	}
-	return decodeHello(b)
+}
+
+// awaitSilence waits for duplicateWait, and then for as long as the node's accepted process keeps
+// announcing itself. An announcement alone proves nothing: it may arrive after its sender died.
+func (n *Member) awaitSilence(ctx context.Context, node sharding.Node) {
+	recent := func() bool {
+		heard, _ := n.heard.Load(datadir.ServerOf(node))
+		at, ok := heard.(time.Time)
+		return ok && time.Since(at) < duplicateSilence
+	}
+	for step := 0; ctx.Err() == nil && (step < duplicateSteps || recent()); step++ {
+		wait.For(ctx, duplicateWait/duplicateSteps)
+	}
+}
+
+// helloByName calls a node by name: an existing connection still leads to the original, even if a
+// copy advertises the same address. If that fails, it calls the node's address, because a call by
+// name is not even attempted while the transport remembers that the node was down.
+func (n *Member) helloByName(ctx context.Context, node sharding.NodeID) (Hello, error) {
+	b, err := n.cfg.Peers.Call(ctx, node, peer.MethodHello, helloRequest())
+	if err == nil {
+		return decodeHello(b)
+	}
+	if addr, ok := n.cfg.Peers.Addr(node); ok {
+		return n.sayHello(ctx, addr)
+	}
+	return Hello{}, err
 }
 
 // RefuseDuplicate returns an error if a duplicate of this process answers at one of the node's

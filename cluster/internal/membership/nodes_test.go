@@ -56,6 +56,7 @@ type node struct {
 	record atomic.Uint64 // the last record of its journal
 	older  bool          // it does not support announcements
 	delay  time.Duration // of its answers
+	absent bool          // calls by name fail without an attempt
 
 	reports []string // of addresses and zones, in hexadecimal digits
 	log     bytes.Buffer
@@ -98,7 +99,11 @@ func (all *nodes) start(n *node, path, addr string, change func(*Config)) {
 	peers := peer.New(peer.Config{
 		Self: peer.Self{Name: n.id, Storage: dir.Identity().Storage},
 		Call: func(ctx context.Context, id sharding.NodeID, method byte, request []byte) ([]byte, error) {
-			b, _, err := n.CallAddr(ctx, at(int(id[1]-'0')), method, request)
+			addr := at(int(id[1] - '0'))
+			if to := all.byAt[addr]; to != nil && to.absent {
+				return nil, transport.ErrNotSent
+			}
+			b, _, err := n.CallAddr(ctx, addr, method, request)
 			return b, err
 		},
 		Serve: func(_ context.Context, method byte, request []byte) ([]byte, error) {
@@ -107,6 +112,7 @@ func (all *nodes) start(n *node, path, addr string, change func(*Config)) {
 		Leader:      func(sharding.Shard) sharding.NodeID { return "n1" },
 		Founders:    func() []sharding.Node { return nil },
 		Coordinator: router,
+		Hints:       n,
 	})
 	peers.Advertise(addr)
 	cfg := Config{
