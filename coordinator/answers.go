@@ -90,11 +90,18 @@ func (b *batch) takeItems(p *part, a *wire.PartAnswer) {
 		return
 	}
 	for _, i := range p.positions[:n] {
-		value, version, found := items.Next()
+		value, stamp, found := items.Next()
 		if found {
-			b.found(i, value, version)
+			b.found(i, value, stamp)
 			b.answered += len(value)
 		}
+		if b.dating != nil {
+			index, _ := kv.SplitStamp(stamp)
+			b.dating.note(i, p.shard, index)
+		}
+	}
+	if b.dating != nil {
+		b.datePart(p.shard, p.positions[:n], items.Position())
 	}
 	if err := items.Finish(); err != nil {
 		b.fail(fmt.Errorf("%w: the answer for shard %d: %w", kv.ErrUnavailable, p.shard, err))

@@ -34,11 +34,12 @@ type batch struct {
 	op     wire.Op
 	bucket uint64
 	size   int
-	reader *Reader                                   // of a read
-	keys   []string                                  // of a read
-	found  func(i int, value []byte, version uint64) // of a read
-	list   *listing                                  // of a list
-	call   *call                                     // of a write
+	reader *Reader                                 // of a read
+	keys   []string                                // of a read
+	found  func(i int, value []byte, stamp uint64) // of a read
+	dating *dating                                 // set if a read asks for log positions
+	list   *listing                                // of a list
+	call   *call                                   // of a write
 
 	level      kv.Level                 // of a read: its reader's, until a node does not support levels
 	age        time.Duration            // of the data that was read

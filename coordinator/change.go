@@ -15,11 +15,17 @@ import (
 // number of deleted keys. All keys must have the same slot (see sharding.HashTags). All changes
 // together may take 256 KiB; a single one may be larger. Other errors are as for SetMany.
 func (w *writes) Change(ctx context.Context, bucket uint64, changes []kv.Change) (uint64, error) {
-	limits := w.path.limits()
+	if _, err := checkAtomic(w.path.limits(), bucket, changes); err != nil {
+		return 0, err
+	}
+	return w.next().do(ctx, wire.BatchRequest{Op: wire.OpChange, Bucket: bucket, Changes: changes})
+}
+
+// checkAtomic returns an error unless changes can be made together, and otherwise their size in a command.
+func checkAtomic(limits kv.Limits, bucket uint64, changes []kv.Change) (size int, err error) {
 	if err := limits.CheckChanges(changes); err != nil {
 		return 0, err
 	}
-	size := 0
 	for i := range changes {
 		c := &changes[i]
 		if a, b := slotOf(bucket, changes[0].Key), slotOf(bucket, c.Key); a != b {
@@ -30,7 +36,7 @@ func (w *writes) Change(ctx context.Context, bucket uint64, changes []kv.Change)
 	if most := limits.EntryBytes - kv.CommandOverhead; len(changes) > 1 && size > most {
 		return 0, fmt.Errorf("%w: %d changes of %d bytes, at most %d can be made together", kv.ErrTooLarge, len(changes), size, most)
 	}
-	return w.next().do(ctx, wire.BatchRequest{Op: wire.OpChange, Bucket: bucket, Changes: changes})
+	return size, nil
 }
 
 // ChangeMany makes each change independently; those of one key in order. Errors are as for SetMany.

@@ -177,7 +177,9 @@ func (k *packer) largeChange(i int) bool {
 	}
 	k.flush()
 	k.cutValue(i, p, func(offset uint64, last kv.Pair) []byte {
-		return kv.AppendLastFor(nil, k.origin(), w.Bucket, offset, c.Check, c.Version, c.TTL, last)
+		rest := *c
+		rest.Value = last.Value
+		return kv.AppendLastChange(nil, k.origin(), w.Bucket, offset, rest)
 	})
 	return true
 }

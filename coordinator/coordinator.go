@@ -27,6 +27,8 @@ type Config struct {
 	Call func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
 	// FetchMap returns a map newer than epoch, or nil if there is none.
 	FetchMap func(ctx context.Context, epoch uint64) (*sharding.Map, error)
+	// FormatVersion returns the cluster's format version; nil: it is unknown.
+	FormatVersion func() int
 	// Limits are the limits of each call.
 	Limits kv.Limits
 	// Reserve reserves more memory for an answer to another caller, for which some is already held. It
@@ -53,6 +55,7 @@ type Coordinator struct {
 	filters     MethodSupport // nodes that support MethodList
 	staleTarget staleTarget
 	refresher   refresher
+	positions   logPositions
 	saved       savedPositions // of clients that take lanes for shards
 }
 

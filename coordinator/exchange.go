@@ -31,7 +31,7 @@ type exchange struct {
 
 // encode encodes a read's request to one node.
 func (b *batch) encode(x *exchange) []byte {
-	head := wire.Request{Epoch: x.epoch, Op: b.op, KnowsSplits: x.splits, Bucket: b.bucket}
+	head := wire.Request{Epoch: x.epoch, Op: b.op, KnowsSplits: x.splits, Positions: b.dating != nil, Bucket: b.bucket}
 	head.AnyReplica = b.unreached || !b.toLeader && x.node == b.c.cfg.Self
 	req := head.AppendHeader(make([]byte, 0, wire.HeaderBytes*(1+len(x.parts))), len(x.parts))
 	for _, p := range x.parts {

@@ -65,8 +65,7 @@ func knownLarge(ctx context.Context) bool {
 // for concurrent use. Its goroutines end with the calls that they serve.
 type GroupedReader struct {
 	*Reader
-	pairs, leaderPairs *readGroup[*kv.Pair] // from any replica, and from leaders
-	items              *readGroup[*kv.Item]
+	groups [WithTTL + 1][]*readGroup // to try in turn, by detail
 }
 
 // GroupReads returns a GroupedReader of a reader.
@@ -75,18 +74,17 @@ func GroupReads(r *Reader) *GroupedReader {
 	first.once = true
 	leaders := first
 	leaders.leaders = true
-	return &GroupedReader{
-		Reader:      r,
-		pairs:       groupReads(&first, wire.OpGet, getPairs),
-		leaderPairs: groupReads(&leaders, wire.OpGet, getPairs),
-		items:       groupReads(&first, wire.OpItems, getItems),
-	}
+	g := &GroupedReader{Reader: r}
+	g.groups[WithValue] = []*readGroup{groupReads(&first, WithValue), groupReads(&leaders, WithValue)}
+	g.groups[WithTTL] = []*readGroup{groupReads(&first, WithTTL)}
+	return g
 }
 
-// GetMany is Reader.GetMany with the errors of a GroupedReader.
-func (g *GroupedReader) GetMany(ctx context.Context, bucket uint64, keys []string) ([]*kv.Pair, error) {
+// States returns the state of each key. Several keys may be read at different moments, even in one shard,
+// unless they are Settled.
+func (g *GroupedReader) States(ctx context.Context, bucket uint64, keys []string, detail Detail) ([]KeyState, error) {
 	if len(keys) <= groupedKeys && !knownLarge(ctx) && g.c.cfg.Limits.CheckKeys(keys) == nil {
-		for _, shared := range []*readGroup[*kv.Pair]{g.pairs, g.leaderPairs} {
+		for _, shared := range g.groups[detail] {
 			r := shared.get(ctx, bucket, keys)
 			if r.served {
 				return r.found, r.err
@@ -96,7 +94,25 @@ func (g *GroupedReader) GetMany(ctx context.Context, bucket uint64, keys []strin
 			}
 		}
 	}
-	return getPairs(ctx, g.Reader, bucket, keys)
+	return g.states(ctx, bucket, keys, detail)
+}
+
+// GetMany is Reader.GetMany with the errors of a GroupedReader.
+func (g *GroupedReader) GetMany(ctx context.Context, bucket uint64, keys []string) ([]*kv.Pair, error) {
+	if len(keys) > groupedKeys {
+		return getPairs(ctx, g.Reader, bucket, keys)
+	}
+	states, err := g.States(ctx, bucket, keys, WithValue)
+	if states == nil {
+		return nil, err
+	}
+	found := make([]*kv.Pair, len(states))
+	for i := range states {
+		if states[i].Version != 0 {
+			found[i] = &kv.Pair{Key: keys[i], Value: states[i].Value}
+		}
+	}
+	return found, err
 }
 
 // Exists is Reader.Exists with the errors of a GroupedReader.
@@ -108,12 +124,14 @@ func (g *GroupedReader) Exists(ctx context.Context, bucket uint64, keys []string
 // several keys of a shard must be read at the same moment, which a large shared answer does not
 // guarantee.
 func (g *GroupedReader) Items(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error) {
-	if len(keys) == 1 && !knownLarge(ctx) && g.c.cfg.Limits.CheckKeys(keys) == nil {
-		if r := g.items.get(ctx, bucket, keys); r.served {
-			return r.found, r.err
-		}
+	if len(keys) != 1 {
+		return getItems(ctx, g.Reader, bucket, keys)
 	}
-	return getItems(ctx, g.Reader, bucket, keys)
+	states, err := g.States(ctx, bucket, keys, WithTTL)
+	if states == nil || states[0].Version == 0 {
+		return make([]*kv.Item, len(states)), err
+	}
+	return []*kv.Item{&states[0].Item}, err
 }
 
 // ItemsAtOnce is Reader.ItemsAtOnce.
@@ -132,24 +150,23 @@ type readKey struct {
 
 // groupedRead is one caller's result of a shared read. served is false if the caller has to read
 // its keys again: alone if the error is transport.ErrNoMemory.
-type groupedRead[T any] struct {
-	found  []T // one for each key
+type groupedRead struct {
+	found  []KeyState
 	served bool
 	err    error
 }
 
-// readGroup groups reads of one kind, which return a T for each key.
-type readGroup[T any] struct {
+// readGroup groups reads with the same detail.
+type readGroup struct {
 	by    *Reader // repeats no failed request
 	op    wire.Op
-	group group.Group[readKey, []string, groupedRead[T]]
+	group group.Group[readKey, []string, groupedRead]
 }
 
-// groupReads returns a group for one operation, whose shared reads are made by read.
-func groupReads[T any](by *Reader, op wire.Op, read func(ctx context.Context, r keyReader, bucket uint64, keys []string) ([]T, error)) *readGroup[T] {
-	g := &readGroup[T]{by: by, op: op}
+func groupReads(by *Reader, detail Detail) *readGroup {
+	g := &readGroup{by: by, op: detailOps[detail]}
 	g.group.AtOnce, g.group.Full = readsAtOnce, fullRead
-	g.group.Run = func(ctx context.Context, key readKey, calls [][]string, own bool) ([]groupedRead[T], error) {
+	g.group.Run = func(ctx context.Context, key readKey, calls [][]string, own bool) ([]groupedRead, error) {
 		if !own {
 			ctx = WithMemory(ctx, new(groupedMemory))
 		}
@@ -157,11 +174,11 @@ func groupReads[T any](by *Reader, op wire.Op, read func(ctx context.Context, r 
 		if len(calls) > 1 {
 			keys = slices.Concat(calls...)
 		}
-		found, err := read(ctx, by, key.bucket, keys)
+		found, err := by.states(ctx, key.bucket, keys, detail)
 		if own && errors.Is(err, transport.ErrNoMemory) { // the caller's own memory
-			return []groupedRead[T]{{found, true, err}}, nil
+			return []groupedRead{{found, true, err}}, nil
 		}
-		reads := make([]groupedRead[T], len(calls))
+		reads := make([]groupedRead, len(calls))
 		from := 0
 		for i := range calls {
 			r, to := &reads[i], from+len(calls[i])
@@ -176,14 +193,14 @@ func groupReads[T any](by *Reader, op wire.Op, read func(ctx context.Context, r 
 }
 
 // get reads keys, together with other callers' if there are any.
-func (g *readGroup[T]) get(ctx context.Context, bucket uint64, keys []string) groupedRead[T] {
+func (g *readGroup) get(ctx context.Context, bucket uint64, keys []string) groupedRead {
 	node, ok := g.by.nodeOf(g.op, bucket, keys)
 	if !ok {
-		return groupedRead[T]{}
+		return groupedRead{}
 	}
 	r, err := g.group.Do(ctx, readKey{node, bucket}, slices.Clone(keys), len(keys)) // the caller may return first
 	if err != nil {
-		return groupedRead[T]{served: true, err: &timeUpError{class: kv.ErrUnavailable, cause: context.Cause(ctx)}}
+		return groupedRead{served: true, err: &timeUpError{class: kv.ErrUnavailable, cause: context.Cause(ctx)}}
 	}
 	return r
 }

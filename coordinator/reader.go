@@ -40,7 +40,7 @@ type keyReader interface {
 	limits() kv.Limits
 	// get calls found for each key that has a value. If it reads only some of the keys, it returns
 	// an *UnreadError.
-	get(ctx context.Context, op wire.Op, bucket uint64, keys []string, found func(i int, value []byte, version uint64)) error
+	get(ctx context.Context, op wire.Op, bucket uint64, keys []string, found func(i int, value []byte, stamp uint64)) error
 }
 
 // getPairs is GetMany, but returns the pairs that it has read even with an *UnreadError.
@@ -63,7 +63,8 @@ func getVersion(ctx context.Context, r keyReader, bucket uint64, key string) (va
 	if err := r.limits().CheckKeys(keys); err != nil {
 		return nil, 0, false, err
 	}
-	err = r.get(ctx, wire.OpGet, bucket, keys, func(_ int, v []byte, n uint64) { value, version, found = v, n, true })
+	err = r.get(ctx, wire.OpGet, bucket, keys, func(_ int, v []byte, stamp uint64) { value, version, found = v, stamp, true })
+	version, _ = kv.SplitStamp(version)
 	found, err = withoutPartial(found, err)
 	return value, version, found, err
 }
@@ -84,7 +85,7 @@ func getItems(ctx context.Context, r keyReader, bucket uint64, keys []string) ([
 		return nil, err
 	}
 	out := make([]*kv.Item, len(keys))
-	err := r.get(ctx, wire.OpItems, bucket, keys, func(i int, value []byte, version uint64) { out[i] = wire.DecodeItem(value, version) })
+	err := r.get(ctx, wire.OpItems, bucket, keys, func(i int, value []byte, stamp uint64) { out[i] = wire.DecodeItem(value, stamp) })
 	return out, err
 }
 
@@ -131,7 +132,7 @@ func (r *Reader) Versions(ctx context.Context, bucket uint64, keys []string) ([]
 		return nil, err
 	}
 	out := make([]uint64, len(keys))
-	return withoutPartial(out, r.get(ctx, wire.OpExists, bucket, keys, func(i int, _ []byte, version uint64) { out[i] = version }))
+	return withoutPartial(out, r.get(ctx, wire.OpExists, bucket, keys, func(i int, _ []byte, stamp uint64) { out[i], _ = kv.SplitStamp(stamp) }))
 }
 
 // Items returns each key's pair with its version and TTL, or nil if the key has no value. Unlike
@@ -148,7 +149,7 @@ func (r *Reader) ItemsAtOnce(ctx context.Context, bucket uint64, keys []string) 
 		return nil, err
 	}
 	out := make([]*kv.Item, len(keys))
-	b := r.batch(wire.OpItems, bucket, keys, func(i int, value []byte, version uint64) { out[i] = wire.DecodeItem(value, version) })
+	b := r.batch(wire.OpItems, bucket, keys, func(i int, value []byte, stamp uint64) { out[i] = wire.DecodeItem(value, stamp) })
 	if err := b.read(ctx); err != nil {
 		return nil, err
 	}
@@ -170,11 +171,11 @@ func (r *Reader) ItemsAtOnce(ctx context.Context, bucket uint64, keys []string) 
 func (r *Reader) limits() kv.Limits { return r.c.cfg.Limits }
 
 // get reads keys.
-func (r *Reader) get(ctx context.Context, op wire.Op, bucket uint64, keys []string, found func(i int, value []byte, version uint64)) error {
+func (r *Reader) get(ctx context.Context, op wire.Op, bucket uint64, keys []string, found func(i int, value []byte, stamp uint64)) error {
 	return r.batch(op, bucket, keys, found).read(ctx)
 }
 
-func (r *Reader) batch(op wire.Op, bucket uint64, keys []string, found func(i int, value []byte, version uint64)) *batch {
+func (r *Reader) batch(op wire.Op, bucket uint64, keys []string, found func(i int, value []byte, stamp uint64)) *batch {
 	b := &batch{c: r.c, reader: r, op: op, bucket: bucket, size: len(keys), keys: keys, found: found}
 	b.toLeader, b.once = r.asksLeaders(op), r.once
 	return b

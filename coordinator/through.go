@@ -74,7 +74,7 @@ func (t *Through) List(ctx context.Context, bucket, cursor uint64) (keys []strin
 }
 
 // get reads either all keys or none.
-func (t *Through) get(ctx context.Context, op wire.Op, bucket uint64, keys []string, found func(i int, value []byte, version uint64)) error {
+func (t *Through) get(ctx context.Context, op wire.Op, bucket uint64, keys []string, found func(i int, value []byte, stamp uint64)) error {
 	return t.read(ctx, &wire.BatchRequest{Op: op, Bucket: bucket, Keys: keys}, func(d *kv.Decoder) {
 		for i := range keys {
 			if !d.Bool() {

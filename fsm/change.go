@@ -57,23 +57,24 @@ func (d *Data) changeOne(b *rowBatch, e *Entry, w *kv.Write, key, value []byte) 
 	}
 	switch {
 	case w.Do == kv.ChangeSet:
-		return old.Found(), d.setFor(b, e, w, key, at, value, old.End)
+		return old.Found(), d.setFor(b, e, w, key, at, Pair{Value: value, Type: w.Type, End: old.End})
 	case !old.Found():
 		return false, nil
 	case w.Do == kv.ChangeDelete:
 		return true, b.Delete(at, nil)
 	default:
-		return true, d.setFor(b, e, w, key, at, old.Value, old.End)
+		return true, d.setFor(b, e, w, key, at, old)
 	}
 }
 
-// setFor writes a pair with the expiry that the command sets, which may be the pair's current one.
-func (d *Data) setFor(b *rowBatch, e *Entry, w *kv.Write, key, at, value []byte, expiry uint64) error {
+// setFor writes a pair with the entry's version and the expiry that the command sets, which may be p.End.
+func (d *Data) setFor(b *rowBatch, e *Entry, w *kv.Write, key, at []byte, p Pair) error {
+	stamp := kv.Stamp(e.Index, p.Type)
 	if w.TTL == kv.KeepTTL {
-		return setPair(b, at, e.Index, expiry, value)
+		return setPair(b, at, stamp, p.End, p.Value)
 	}
-	expiry = d.expiryAfter(w.TTL)
-	if err := setPair(b, at, e.Index, expiry, value); err != nil || expiry == 0 {
+	expiry := d.expiryAfter(w.TTL)
+	if err := setPair(b, at, stamp, expiry, p.Value); err != nil || expiry == 0 {
 		return err
 	}
 	return d.putExpiry(b, w.Bucket, key, expiry)

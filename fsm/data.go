@@ -33,7 +33,8 @@ type Data struct {
 	replacing  atomic.Bool              // set while the rows may be ahead of droppedIDs
 	ingesting  sync.RWMutex             // held while Pebble replaces the rows: see iterate
 
-	events eventLog
+	events   eventLog
+	removals removals
 
 	orders     atomic.Pointer[orders]
 	nextOrders *orders           // like orders, but only for the apply goroutine: ahead while it fills a batch
@@ -101,6 +102,7 @@ func (d *Data) load() error {
 	d.area.Store(a)
 	d.due.Store(due)
 	d.events.restart(rec.Index)
+	d.removals.restart(rec.Index)
 	d.droppedIDs.Store(&dropped)
 	d.replacing.Store(false)
 	d.endBypass(d.cached.Clear)
@@ -145,6 +147,7 @@ func (d *Data) newBatch(entries []Entry) (*rowBatch, error) {
 }
 
 func (d *Data) finish(b *rowBatch) error {
+	d.removals.note(b.rows, d.rec.Index)
 	if d.unnamed {
 		d.unnamed = false
 		if err := b.Set(localKey(d.shard, localSpace), residence{space: d.space()}.append(nil), nil); err != nil {

@@ -131,7 +131,12 @@ type Pair struct {
 	Value   []byte
 	Version uint64 // index of the entry that wrote it; never 0
 	End     uint64 // the shard's time from which on the pair has expired; 0 means never
+	Type    kv.Type
+	Gone    uint64 // of a missing key, if a Read asks: no later entry has removed a pair with this key; 0 if unknown
 }
+
+// Stamp returns the pair's version and type as one number.
+func (p *Pair) Stamp() uint64 { return kv.Stamp(p.Version, p.Type) }
 
 // Found reports whether the pair exists.
 func (p *Pair) Found() bool { return p.Version != 0 }
@@ -148,7 +153,7 @@ func (p Pair) seenAt(now uint64) Pair {
 }
 
 const (
-	// expiryMark is set in the version of a pair if an expiry follows.
+	// expiryMark is set in the stamp of a pair if an expiry follows.
 	expiryMark  = 1 << 63
 	expiryBytes = 8 // of an expiry
 )
@@ -162,12 +167,12 @@ func pairRowBytes(expiry uint64) int {
 }
 
 // putPairHead writes what precedes a pair's value.
-func putPairHead(dst []byte, version, expiry uint64) {
+func putPairHead(dst []byte, stamp, expiry uint64) {
 	if expiry != 0 {
 		binary.BigEndian.PutUint64(dst[versionBytes:], expiry)
-		version |= expiryMark
+		stamp |= expiryMark
 	}
-	binary.BigEndian.PutUint64(dst, version)
+	binary.BigEndian.PutUint64(dst, stamp)
 }
 
 // splitPair decodes the disk value of a pair.
@@ -175,7 +180,7 @@ func splitPair(row []byte) (p Pair, err error) {
 	if len(row) < versionBytes {
 		return Pair{}, fmt.Errorf("a pair of %d bytes on disk, want at least %d", len(row), versionBytes)
 	}
-	p.Version = binary.BigEndian.Uint64(row)
+	p.Version, p.Type = kv.SplitStamp(binary.BigEndian.Uint64(row))
 	value := row[versionBytes:]
 	if p.Version&expiryMark != 0 {
 		if len(value) < expiryBytes {

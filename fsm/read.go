@@ -26,6 +26,7 @@ type Read struct {
 	Bucket   uint64
 	Parts    []Part
 	NoValues bool // the caller needs only versions and expiries, so values may be cut short
+	Gone     bool // the caller needs Pair.Gone
 
 	pace pace
 }
@@ -62,7 +63,7 @@ func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
 	defer d.store.release()
 	r := newPartRead(q.Parts[part], q.Bucket)
 	defer r.end()
-	r.noValues = q.NoValues
+	r.noValues, r.gone = q.NoValues, q.Gone
 	for {
 		r.now = d.Time() // first: a later time could expire a pair that was extended meanwhile
 		switch err := r.inMemory(func() error { return r.visitOrPin(visit) }); {
@@ -87,6 +88,7 @@ type partRead struct {
 	bucket   uint64
 	now      uint64 // the shard's time
 	noValues bool
+	gone     bool
 
 	rows    [][]byte // by key: nil if unknown, empty if the pair is missing
 	hashes  []uint64 // by key
@@ -246,6 +248,9 @@ func (r *partRead) visitOrPin(visit Visit) error {
 }
 
 func (r *partRead) visit(i int, row []byte, visit Visit) error {
+	if len(row) == 0 && r.gone {
+		return visit(i, Pair{Gone: r.Data.goneSince(r.hashes[i])})
+	}
 	if len(row) == 0 {
 		return visit(i, Pair{})
 	}

@@ -168,7 +168,7 @@ func (d *Data) swap(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 // version want.
 func (d *Data) expect(b *rowBatch, at []byte, want uint64) (Result, error) {
 	p, err := d.readPair(b, at)
-	if err != nil || p.Version == want {
+	if err != nil || p.Version == want || p.Stamp() == want { // released clients take a stamp for the version
 		return Result{}, err
 	}
 	return Result{Value: p.Version, Err: fmt.Errorf("%w: the key has version %d, want %d", kv.ErrConflict, p.Version, want)}, nil
@@ -212,11 +212,11 @@ func (d *Data) currentRow(b *rowBatch, at []byte) ([]byte, error) {
 }
 
 // setPair writes a pair. The caller must also store a new expiry (putExpiry).
-func setPair(b *rowBatch, at []byte, version, expiry uint64, value []byte) error {
+func setPair(b *rowBatch, at []byte, stamp, expiry uint64, value []byte) error {
 	head := pairRowBytes(expiry)
 	op := b.SetDeferred(len(at), head+len(value))
 	copy(op.Key, at)
-	putPairHead(op.Value, version, expiry)
+	putPairHead(op.Value, stamp, expiry)
 	copy(op.Value[head:], value)
 	return b.finish(op, true)
 }

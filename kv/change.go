@@ -11,6 +11,7 @@ type Item struct {
 	Value   []byte
 	Version uint64        // identifies this value among those of the key; never 0
 	TTL     time.Duration // remaining time to live; 0: the pair never expires
+	Type    Type
 }
 
 // ChangeKind says what a Change does with its key.
@@ -33,7 +34,8 @@ type Change struct {
 	Do      ChangeKind
 	Value   []byte // of ChangeSet
 	// TTL is the time to live from now on, for ChangeSet and ChangeTTL; 0: the pair never expires.
-	TTL time.Duration
+	TTL  time.Duration
+	Type Type // of the Value
 }
 
 const (
@@ -67,6 +69,9 @@ func (l Limits) CheckChanges(changes []Change) error {
 		pairs[i] = Pair{Key: c.Key}
 		if c.Do == ChangeSet {
 			pairs[i].Value = c.Value
+			if err := c.Type.check(c.Value); err != nil {
+				return fmt.Errorf("key %q: %w", clip(c.Key), err)
+			}
 		}
 	}
 	return l.CheckPairs(pairs)
@@ -96,8 +101,14 @@ func decodeTTL(d *Decoder) time.Duration {
 	}
 }
 
-// checked is the flag in a change's first byte for a key whose version is checked.
-const checked = 1 << 7
+// Flags in the first byte of a change.
+const (
+	checked  = 1 << 7 // the key's version is checked
+	setsHash = 1 << 6 // also a flag of a last-for command
+)
+
+// flag returns the flag for a value of this type.
+func (t Type) flag() byte { return byte(t) * setsHash }
 
 // leastChange is the minimum size of a change.
 const leastChange = 2
@@ -115,13 +126,17 @@ func AppendChange(dst []byte, o Origin, bucket uint64, changes []Change) []byte 
 
 // appendChange appends one change:
 //
-//	kind u8, plus 128 if it is checked · version u64 if it is checked · ttl u64 of a set or ttl ·
+//	kind u8, plus 128 if it is checked and 64 if it sets a hash · version u64 if it is checked · ttl u64 of a set or ttl ·
 //	key string · value string of a set
 func appendChange(dst []byte, c *Change) []byte {
+	first := byte(c.Do)
+	if c.Do == ChangeSet {
+		first |= c.Type.flag()
+	}
 	if c.Check {
-		dst = binary.BigEndian.AppendUint64(append(dst, byte(c.Do)|checked), c.Version)
+		dst = binary.BigEndian.AppendUint64(append(dst, first|checked), c.Version)
 	} else {
-		dst = append(dst, byte(c.Do))
+		dst = append(dst, first)
 	}
 	if c.Do == ChangeSet || c.Do == ChangeTTL {
 		dst = appendTTL(dst, c.TTL)
@@ -137,6 +152,9 @@ func appendChange(dst []byte, c *Change) []byte {
 func (w *Write) decodeChange() {
 	first := w.d.U8()
 	w.Do, w.Swaps, w.Version, w.TTL = ChangeKind(first&^checked), first&checked != 0, 0, 0
+	if w.Type = TypeString; w.Do == ChangeSet|setsHash {
+		w.Do, w.Type = ChangeSet, TypeHash
+	}
 	if w.Swaps {
 		w.Version = w.d.U64()
 	}

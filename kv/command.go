@@ -98,7 +98,7 @@ const (
 //	bundle     count varint · count × command string, each a set, set-for or delete, all of one client
 //	set-for    origin · bucket u64 · ttl u64 · count varint · count × (key string · value string)
 //	change     origin · bucket u64 · count varint · count × (see appendChange)
-//	last-for   origin · bucket u64 · offset u64 · swaps u8 · version u64 · ttl u64 · key string · bytes string
+//	last-for   origin · bucket u64 · offset u64 · flags u8 (1 swaps · 64 hash) · version u64 · ttl u64 · key string · bytes string
 //	sweep      rows u32
 //	split      child u32 · first slot u16 · servers string
 //	origin     client u64 · seq u64 · acked u64 · entry u32
@@ -221,11 +221,16 @@ func AppendSetFor(dst []byte, o Origin, bucket uint64, ttl time.Duration, pairs 
 
 // AppendLastFor is AppendLast for a value with a TTL.
 func AppendLastFor(dst []byte, o Origin, bucket uint64, offset uint64, swaps bool, version uint64, ttl time.Duration, p Pair) []byte {
+	return AppendLastChange(dst, o, bucket, offset, Change{Key: p.Key, Check: swaps, Version: version, Value: p.Value, TTL: ttl})
+}
+
+// AppendLastChange is AppendLast for a change that sets a value. c.Value is the final part.
+func AppendLastChange(dst []byte, o Origin, bucket uint64, offset uint64, c Change) []byte {
 	dst = appendOrigin(AppendHeader(dst, KindLastFor), o, bucket)
-	dst = binary.BigEndian.AppendUint64(dst, offset)
-	dst = AppendBool(dst, swaps)
-	dst = binary.BigEndian.AppendUint64(dst, version)
-	return AppendBytes(AppendString(appendTTL(dst, ttl), p.Key), p.Value)
+	dst = AppendBool(binary.BigEndian.AppendUint64(dst, offset), c.Check)
+	dst[len(dst)-1] |= c.Type.flag()
+	dst = binary.BigEndian.AppendUint64(dst, c.Version)
+	return AppendBytes(AppendString(appendTTL(dst, c.TTL), c.Key), c.Value)
 }
 
 // AppendSweep appends a sweep command that examines up to rows pairs.

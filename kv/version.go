@@ -20,9 +20,10 @@ import (
 //	   shard's state may be only in its parent's log
 //	6  buckets can be ordered, and stores have their indexes; bundles can contain increments
 //	7  one log entry can add several users
+//	8  values can be hashes; answers to reads can have log positions
 const (
 	FirstVersion  = 1
-	NewestVersion = 7
+	NewestVersion = 8
 )
 
 const (
@@ -41,6 +42,10 @@ const (
 	IncrementsVersion = 6
 	// AddUsersVersion is the first version in which one log entry can add several users.
 	AddUsersVersion = 7
+	// HashesVersion is the first version with values of TypeHash.
+	HashesVersion = 8
+	// PositionsVersion is the first version whose nodes can add log positions to the answer to a read.
+	PositionsVersion = 8
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue

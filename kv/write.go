@@ -19,9 +19,10 @@ type Write struct {
 	Offset  uint64 // of a piece or last command: where its bytes start in the value
 	// TTL is the time to live of the pairs that a set, last or change command writes.
 	TTL time.Duration
-	// Do is what a change does with the key that Next returned last. Swaps, Version and TTL also
+	// Do is what a change does with the key that Next returned last. Swaps, Version, TTL and Type also
 	// belong to that key.
 	Do   ChangeKind
+	Type Type // of the value that a change or last command sets
 	d    *Decoder
 	read int
 }
@@ -61,7 +62,12 @@ func DecodeWrite(command []byte) (Write, error) {
 	case KindChange:
 		w.Count = d.Count(leastChange)
 	case KindLastFor:
-		w.Offset, w.Swaps, w.Version, w.TTL = d.U64(), d.Bool(), d.U64(), decodeTTL(d)
+		w.Offset = d.U64()
+		flags := d.U8()
+		if flags&^setsHash > 1 {
+			d.Fail("flags %#x", flags)
+		}
+		w.Swaps, w.Type, w.Version, w.TTL = flags&1 != 0, Type(flags/setsHash), d.U64(), decodeTTL(d)
 	}
 	return w, d.Err()
 }
@@ -92,6 +98,22 @@ func AddsData(command []byte) bool {
 		_, _, more = w.Next()
 	}
 	return w.Do == ChangeSet
+}
+
+// NeedsVersion returns the format version that a cluster must have for the command. Call it before Next.
+func (w *Write) NeedsVersion() int {
+	if w.Kind < KindSetFor {
+		return FirstVersion
+	}
+	rest, d := *w, *w.d
+	rest.d = &d
+	for more := w.Kind == KindChange; more && rest.Type == TypeString; {
+		_, _, more = rest.Next()
+	}
+	if rest.Type == TypeHash {
+		return HashesVersion
+	}
+	return ChangesVersion
 }
 
 // valued reports whether the key is followed by a value.

@@ -30,7 +30,8 @@ const (
 //	part: shard u32 · status u8 · leader string · code u8 · detail string · results · items
 //	results (writes): one per command: outcome u8 · forgotten u8 · code u8 · value u64 · detail string
 //	items (reads): length u32 and that many bytes: number u32 · one item for each of the first keys:
-//	  0, or 1 · version u64 · value (of exists: empty)
+//	  0, or 1 · stamp u64 (kv.Stamp) · value (of exists: empty)
+//	  with Request.Positions: also 2 · index u64 for a missing key; and position u64 after the last item
 //	items (list): length u32 and that many bytes: keys · next u64, and of a count its number, a varint
 type Answer struct {
 	Map   *sharding.Map // nil unless newer than the request's
@@ -149,14 +150,37 @@ func (w *AnswerWriter) ClosePart() {
 // Missing appends the item of a key that has no value.
 func (w *AnswerWriter) Missing() {
 	w.item()
-	w.buf = append(w.buf, 0)
+	w.buf = append(w.buf, itemMissing)
 }
 
+// MissingSince is Missing for a key that no entry after index has removed. The index must be 0, which means
+// unknown, unless the request asks for positions.
+func (w *AnswerWriter) MissingSince(index uint64) {
+	if w.Missing(); index != 0 {
+		w.buf[len(w.buf)-1] = itemGone
+		w.buf = binary.BigEndian.AppendUint64(w.buf, index)
+	}
+}
+
+// Position follows the items of a part with the index up to which the shard has applied its log.
+func (w *AnswerWriter) Position(index uint64) {
+	if w.items > 0 {
+		w.buf = binary.BigEndian.AppendUint64(w.buf, index)
+	}
+}
+
+// The first bytes of items.
+const (
+	itemMissing = 0
+	itemFound   = 1
+	itemGone    = 2
+)
+
 // Found appends the item of a key that has a value.
-func (w *AnswerWriter) Found(version uint64, value []byte) {
+func (w *AnswerWriter) Found(stamp uint64, value []byte) {
 	w.item()
-	w.buf = append(w.buf, 1)
-	w.buf = binary.BigEndian.AppendUint64(w.buf, version)
+	w.buf = append(w.buf, itemFound)
+	w.buf = binary.BigEndian.AppendUint64(w.buf, stamp)
 	w.buf = kv.AppendBytes(w.buf, value)
 }
 
@@ -205,13 +229,29 @@ func ReadItems(p *PartAnswer) ItemReader {
 // Count returns how many of the part's keys have an item: all, only the first few, or none.
 func (r ItemReader) Count() int { return r.n }
 
-// Next returns the next key's value; value aliases the answer.
-func (r ItemReader) Next() (value []byte, version uint64, found bool) {
-	if !r.d.Bool() {
-		return nil, 0, false
+// Next returns the next key's value, which aliases the answer, and its stamp. For a missing key, it
+// returns the index given to AnswerWriter.MissingSince instead.
+func (r ItemReader) Next() (value []byte, stamp uint64, found bool) {
+	switch kind := r.d.U8(); kind {
+	case itemMissing:
+	case itemFound:
+		stamp = r.d.U64()
+		return r.d.Bytes(), stamp, true
+	case itemGone:
+		stamp = r.d.U64()
+	default:
+		r.d.Fail("an item of kind %d", kind)
 	}
-	version = r.d.U64()
-	return r.d.Bytes(), version, true
+	return nil, stamp, false
+}
+
+// Position returns the position that follows the last item, or 0. A node that relays a part to other
+// shards sends none.
+func (r ItemReader) Position() uint64 {
+	if r.d.Left() == 0 {
+		return 0
+	}
+	return r.d.U64()
 }
 
 // Finish returns an error unless exactly all items were read.
@@ -222,19 +262,20 @@ func (r ItemReader) Finish() error { return r.d.Finish() }
 const ttlBytes = 8
 
 // Item appends the item of a key for OpItems.
-func (w *AnswerWriter) Item(version, ttl uint64, value []byte) {
+func (w *AnswerWriter) Item(stamp, ttl uint64, value []byte) {
 	w.item()
-	w.buf = binary.BigEndian.AppendUint64(append(w.buf, 1), version)
+	w.buf = binary.BigEndian.AppendUint64(append(w.buf, itemFound), stamp)
 	w.buf = binary.AppendUvarint(w.buf, uint64(ttlBytes+len(value)))
 	w.buf = append(binary.BigEndian.AppendUint64(w.buf, ttl), value...)
 }
 
 // DecodeItem decodes the value that AnswerWriter.Item wrote. If it is too short for a TTL, the key
 // does not expire.
-func DecodeItem(b []byte, version uint64) *kv.Item {
-	if len(b) < ttlBytes {
-		return &kv.Item{Value: b, Version: version}
+func DecodeItem(b []byte, stamp uint64) *kv.Item {
+	item := &kv.Item{Value: b}
+	if item.Version, item.Type = kv.SplitStamp(stamp); len(b) >= ttlBytes {
+		ttl := min(binary.BigEndian.Uint64(b), uint64(kv.MaxTTL/time.Millisecond))
+		item.Value, item.TTL = b[ttlBytes:], time.Duration(ttl)*time.Millisecond
 	}
-	ttl := min(binary.BigEndian.Uint64(b), uint64(kv.MaxTTL/time.Millisecond))
-	return &kv.Item{Value: b[ttlBytes:], Version: version, TTL: time.Duration(ttl) * time.Millisecond}
+	return item
 }

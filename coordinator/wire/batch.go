@@ -101,7 +101,7 @@ func (r *BatchRequest) decodeCommand(d *kv.Decoder) {
 		if r.Op == OpSetFor {
 			r.Pairs = append(r.Pairs, kv.Pair{Key: string(key), Value: value})
 		} else {
-			r.Changes = append(r.Changes, kv.Change{Key: string(key), Check: w.Swaps, Version: w.Version, Do: w.Do, Value: value, TTL: w.TTL})
+			r.Changes = append(r.Changes, kv.Change{Key: string(key), Check: w.Swaps, Version: w.Version, Do: w.Do, Value: value, TTL: w.TTL, Type: w.Type})
 		}
 	}
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 
 // A Request contains all parts of a batch for one node:
 //
-//	version u8 · epoch u64 · op u8 · flags u8 (1 AnyReplica · 2 KnowsSplits) · bucket u64 · parts
+//	version u8 · epoch u64 · op u8 · flags u8 (1 AnyReplica · 2 KnowsSplits · 4 Positions) · bucket u64 · parts
 //	part of a read:  shard u32 · keys
 //	part of a list:  shard u32 · cursor u64 · max varint
 //	part of a write: shard u32 · commands (package kv)
@@ -24,11 +24,13 @@ type Request struct {
 	// KnowsSplits means that the caller's map has split shards. Callers without it take lanes for
 	// shards (sharding.Map.View). It is never set in a cluster with nodes of released versions.
 	KnowsSplits bool
-	Bucket      uint64 // of a read; the commands of a write name their own
-	Parts       []Part
-	Trace       trace.SpanContext // span that sent the request; the zero value: not traced
-	Level       kv.Level          // of a read with MethodRead or MethodList; not in this encoding
-	Filter      Filter            // of a list with MethodList; not in this encoding
+	// Positions asks for log positions in the answer to a read of keys. It needs kv.PositionsVersion.
+	Positions bool
+	Bucket    uint64 // of a read; the commands of a write name their own
+	Parts     []Part
+	Trace     trace.SpanContext // span that sent the request; the zero value: not traced
+	Level     kv.Level          // of a read with MethodRead or MethodList; not in this encoding
+	Filter    Filter            // of a list with MethodList; not in this encoding
 }
 
 // Part is the share of a batch that belongs to one shard.
@@ -43,6 +45,7 @@ type Part struct {
 const (
 	anyReplica  = 1
 	knowsSplits = 2
+	positions   = 4
 )
 
 // DecodeRequest reads a request.
@@ -50,8 +53,8 @@ func DecodeRequest(b []byte) (*Request, error) {
 	d := NewDecoder(b)
 	r := &Request{Epoch: d.U64(), Op: Op(d.U8())}
 	flags := d.U8()
-	r.AnyReplica, r.KnowsSplits, r.Bucket = flags&anyReplica != 0, flags&knowsSplits != 0, d.U64()
-	if flags > anyReplica|knowsSplits {
+	r.AnyReplica, r.KnowsSplits, r.Positions, r.Bucket = flags&anyReplica != 0, flags&knowsSplits != 0, flags&positions != 0, d.U64()
+	if flags > anyReplica|knowsSplits|positions {
 		d.Fail("flags %x", flags)
 	}
 	if r.Op < OpGet || r.Op >= OpCount {
@@ -98,6 +101,9 @@ func (r *Request) AppendHeader(dst []byte, n int) []byte {
 	}
 	if r.KnowsSplits {
 		flags |= knowsSplits
+	}
+	if r.Positions {
+		flags |= positions
 	}
 	dst = append(dst, byte(r.Op), flags)
 	dst = binary.BigEndian.AppendUint64(dst, r.Bucket)

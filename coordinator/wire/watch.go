@@ -154,7 +154,7 @@ func decodeEvent(d *kv.Decoder) kv.Event {
 	e := kv.Event{Kind: kv.EventKind(d.U8()), Key: d.String()}
 	switch e.Kind {
 	case kv.EventSet:
-		e.Version = d.U64()
+		e.Version, e.Type = kv.SplitStamp(d.U64())
 		e.TTL = time.Duration(min(d.U64(), uint64(kv.MaxTTL/time.Millisecond))) * time.Millisecond
 		e.Value = d.Bytes()
 	case kv.EventDelete:
@@ -191,7 +191,7 @@ const watchedPartBytes = 64
 func appendEvent(dst []byte, e *kv.Event) []byte {
 	dst = kv.AppendString(append(dst, byte(e.Kind)), e.Key)
 	if e.Kind == kv.EventSet {
-		dst = binary.BigEndian.AppendUint64(dst, e.Version)
+		dst = binary.BigEndian.AppendUint64(dst, kv.Stamp(e.Version, e.Type))
 		dst = binary.BigEndian.AppendUint64(dst, uint64(e.TTL.Milliseconds()))
 		return kv.AppendBytes(dst, e.Value)
 	}

@@ -137,16 +137,19 @@ func (p *page) get(ctx context.Context, rd *readPart, q *wire.Request) error {
 		}
 		switch {
 		case !pair.Found():
-			p.Missing()
+			p.MissingSince(pair.Gone)
 		case q.Op == wire.OpItems:
-			p.Item(pair.Version, rd.r.Left(pair.End), pair.Value)
+			p.Item(pair.Stamp(), rd.r.Left(pair.End), pair.Value)
 		default:
-			p.Found(pair.Version, pair.Value)
+			p.Found(pair.Stamp(), pair.Value)
 		}
 		return nil
 	})
 	if errors.Is(err, errPageFull) || errors.Is(err, fsm.ErrReadLimit) {
-		return nil
+		err = nil
+	}
+	if err == nil && q.Positions {
+		p.Position(rd.r.Data().Position().Index)
 	}
 	return err
 }

@@ -76,7 +76,7 @@ func (s *Server) serveReads(ctx context.Context, q *wire.Request, t *timing) []b
 
 // storeRead returns the read of all parts that this node may serve.
 func storeRead(q *wire.Request, reads []readPart) fsm.Read {
-	read := fsm.Read{Bucket: q.Bucket, NoValues: q.Op == wire.OpExists, Parts: make([]fsm.Part, len(reads))}
+	read := fsm.Read{Bucket: q.Bucket, NoValues: q.Op == wire.OpExists, Gone: q.Positions, Parts: make([]fsm.Part, len(reads))}
 	for i := range reads {
 		if rd := &reads[i]; rd.answer == nil {
 			read.Parts[i] = fsm.Part{Data: rd.r.Data(), Keys: rd.part.Keys}

@@ -141,7 +141,7 @@ func (p *watchPart) event(e *fsm.Event, a *watchAnswer) (out kv.Event, err error
 		return out, err
 	}
 	if out.Kind = kv.EventSet; !a.keysOnly {
-		out.Item = kv.Item{Value: pair.Value, Version: pair.Version, TTL: time.Duration(p.r.Left(pair.End)) * time.Millisecond}
+		out.Item = kv.Item{Value: pair.Value, Version: pair.Version, Type: pair.Type, TTL: time.Duration(p.r.Left(pair.End)) * time.Millisecond}
 	}
 	return out, nil
 }

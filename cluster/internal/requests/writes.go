@@ -92,7 +92,7 @@ func (s *Server) checkCommands(op wire.Op, commands [][]byte) (keys int, err err
 		case !op.Carries(&w) || w.Bucket == 0:
 			err = fmt.Errorf("%w: command kind %d on bucket %d in a request to %s", kv.ErrInvalid, w.Kind, w.Bucket, op)
 		case w.Kind >= kv.KindSetFor:
-			err = s.cfg.Supports(kv.ChangesVersion)
+			err = s.cfg.Supports(w.NeedsVersion())
 		}
 		if err != nil {
 			return 0, fmt.Errorf("command %d of %d: %w", i, len(commands), err)

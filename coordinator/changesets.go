@@ -1,0 +1,89 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// ChangeSet has changes of one slot that are made atomically, and their result.
+type ChangeSet struct {
+	Changes []kv.Change // at least one
+	Err     error
+}
+
+// changeClass is what change sets must have in common to share a command. A shard refuses a command as
+// a whole, and should not refuse a set for a reason that cannot apply to it.
+type changeClass struct {
+	shard   sharding.Shard
+	checks  bool // may conflict
+	adds    bool // needs disk space
+	hashes  bool // needs a newer format version
+	waiting int  // tells sets apart while there is no map
+}
+
+// sharedChange is a command for several change sets.
+type sharedChange struct {
+	sets    []*ChangeSet
+	changes []kv.Change
+	size    int
+}
+
+// ChangeEach makes change sets that have no key in common, in any order, and sets the error of each as
+// Change would return it. The sets of a shard share commands, so kv.ErrConflict may be due to another set.
+func (g *GroupedWriter) ChangeEach(ctx context.Context, bucket uint64, sets []ChangeSet) {
+	limits, m := g.c.cfg.Limits, g.c.Map()
+	var commands []*sharedChange
+	open := make(map[changeClass]*sharedChange)
+	for i := range sets {
+		set := &sets[i]
+		var size int
+		if size, set.Err = checkAtomic(limits, bucket, set.Changes); set.Err != nil {
+			continue
+		}
+		class := changeClass{waiting: i}
+		if m != nil {
+			class = classOf(m.ShardOfKey(bucket, set.Changes[0].Key), set.Changes)
+		}
+		c := open[class]
+		if c == nil || c.size+size > limits.EntryBytes-kv.CommandOverhead || len(c.changes)+len(set.Changes) > limits.BatchKeys {
+			c = new(sharedChange)
+			open[class], commands = c, append(commands, c)
+		}
+		c.sets, c.changes, c.size = append(c.sets, set), append(c.changes, set.Changes...), c.size+size
+	}
+	if len(commands) > 0 {
+		concurrently(len(commands), func(i int) { g.change(ctx, bucket, commands[i]) })
+	}
+}
+
+func classOf(shard sharding.Shard, changes []kv.Change) changeClass {
+	class := changeClass{shard: shard}
+	for i := range changes {
+		c := &changes[i]
+		class.checks = class.checks || c.Check
+		class.adds = class.adds || c.Do == kv.ChangeSet
+		class.hashes = class.hashes || c.Type == kv.TypeHash
+	}
+	return class
+}
+
+// change makes one command. If its shard is split meanwhile, each successor applies its own share or
+// none of it, which keeps the keys of a slot together.
+func (g *GroupedWriter) change(ctx context.Context, bucket uint64, c *sharedChange) {
+	_, err := g.next().do(ctx, wire.BatchRequest{Op: wire.OpChange, Bucket: bucket, Changes: c.changes})
+	failed, ok := errors.AsType[*kv.BatchError](err) // do has no other errors
+	if !ok {
+		return
+	}
+	outcomes := failed.Outcomes
+	for _, set := range c.sets {
+		if own := outcomes[:len(set.Changes)]; !allAre(own, kv.OutcomeApplied) {
+			set.Err = ownError(wire.OpChange, set.Changes[0].Key, own, failed.Err)
+		}
+		outcomes = outcomes[len(set.Changes):]
+	}
+}

@@ -1,0 +1,42 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"sync/atomic"
+)
+
+// A pair's version shows since when it has existed. A missing key has none, so a replica remembers when
+// it last removed a pair with a similar hash. With both, a reader can prove that a key did not change while
+// it read others (decision 0043).
+
+// removalCells is how many groups of keys a replica tells apart. With 10,000 removals a second in a
+// shard, 1 % of its missing keys seem to have changed in the last 2 ms.
+const removalCells = 2048
+
+// removals has, for each group of keys, an index after which none of them has been removed. The apply
+// goroutine raises it before readers can see the removal.
+type removals [removalCells]atomic.Uint64
+
+// restart forgets everything that happened up to an index.
+func (r *removals) restart(index uint64) {
+	for i := range r {
+		r[i].Store(index)
+	}
+}
+
+// note records the removals in a batch that ends with an index.
+func (r *removals) note(rows []batchRow, index uint64) {
+	for i := range rows {
+		if key := rows[i].key; rows[i].value == nil && binary.BigEndian.Uint64(key[shardBytes:]) != 0 {
+			r[binary.BigEndian.Uint64(key[bucketBytes:])%removalCells].Store(index)
+		}
+	}
+}
+
+// goneSince returns Pair.Gone for the hash of a key that a reader has just found missing.
+func (d *Data) goneSince(hash uint64) uint64 {
+	if d.replacing.Load() { // first: load restarts the removals before it clears this
+		return 0
+	}
+	return max(d.removals[hash%removalCells].Load(), 1)
+}
