@@ -135,12 +135,12 @@ test-memory: ## overload a node that has 1 GiB, and check its peak memory (3 min
 	env -u GOGC -u GOMEMLIMIT go test ./cmd/manykv -vet=off -run '^TestANodeStaysWithinItsMemory$$' -count=1 -v -timeout 30m -args -memory-pairs $(MEMORY_PAIRS) -memory-time $(MEMORY_TIME)
 
 .PHONY: test-disks
-test-disks: ## fill file systems of 2 GiB through the API, delete half, write again and verify every key (3 minutes; root, 16 GiB of memory)
+test-disks: ## fill file systems of 2 GiB through the API, delete half, write again and verify every key (10 minutes; root, 16 GiB of memory)
 	go test ./cluster -vet=off -run '^Test(AllDisksFill|OneDiskFills|ANewNodeRelievesFullDisks|AnotherProgramFillsAllDisks)$$' -count=1 -v -parallel 1 -timeout 30m -args -disk-mib 2048
 
 .PHONY: test-buckets
 BUCKETS ?= 10000
-test-buckets: ## create, list, back up, restore and delete BUCKETS (10,000) ordered buckets, and print the times (a minute)
+test-buckets: ## create, list, back up, restore and delete BUCKETS (10,000) ordered buckets, and print the times (2 minutes)
 	go test ./cmd/manykv -vet=off -run '^TestManyBuckets$$' -count=1 -v -timeout 30m -args -buckets $(BUCKETS)
 
 .PHONY: test-certificates
