@@ -1,0 +1,79 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/manykv/manykv/coordinator"
+)
+
+// withDisk adds a disk of 900 MB, with 50 MB free, to a node's answer.
+func withDisk(answer string, state coordinator.DiskState, room int) string {
+	disk := fmt.Sprintf(`"disk":{"state":%q,"size_bytes":900000000,"free_bytes":50000000,"room_bytes":%d},"shards"`, state, room)
+	return strings.Replace(answer, `"shards"`, disk, 1)
+}
+
+// printedLines returns the lines of `manykv status`, with single spaces between columns.
+func printedLines(v *View) (lines []string) {
+	for line := range strings.Lines(printed(v, false)) {
+		lines = append(lines, strings.Join(strings.Fields(line), " "))
+	}
+	return lines
+}
+
+func TestStatusDescribesEachStateOfADisk(t *testing.T) {
+	for _, c := range []struct {
+		state coordinator.DiskState
+		room  int
+		row   string
+		notes []string
+		red   bool
+	}{
+		{coordinator.DiskOK, 30e6, "n1 50 MB of 900 MB 30 MB ok", nil, false},
+		{coordinator.DiskLow, 20e6, "n1 50 MB of 900 MB 20 MB low", []string{"n1: the disk is getting full (50 MB free)"}, false},
+		{coordinator.DiskFull, 0, "n1 50 MB of 900 MB 0.0 MB full", []string{"n1: the disk is full (50 MB free)"}, true},
+		{coordinator.DiskExhausted, 0, "n1 50 MB of 900 MB 0.0 MB exhausted",
+			[]string{"n1: the disk is exhausted, so replicas that their shards can do without are paused (50 MB free)"}, true},
+	} {
+		v := newView(nodesSay(t, withDisk(wholeN1, c.state, c.room), wholeN2), nil)
+		lines := printedLines(v)
+		for _, want := range append([]string{"DISK FREE ROOM FOR DATA STATE", c.row}, c.notes...) {
+			if !slices.Contains(lines, want) {
+				t.Errorf("%s: no line %q in\n%s", c.state, want, strings.Join(lines, "\n"))
+			}
+		}
+		if got := v.Problems(); len(got) > 0 {
+			t.Errorf("%s: got the problems %q, want none while all shards accept writes", c.state, got)
+		}
+		page := v.Console()
+		if got := texts(page.Notes); !slices.Equal(got, c.notes) {
+			t.Errorf("%s: got the notes %q, want %q", c.state, got, c.notes)
+		}
+		if n := page.Nodes; n[0].Free != "50 MB" || n[0].Bad != c.red || n[1].Free != "" { // n2 reports no disk
+			t.Errorf("%s: the console shows %+v", c.state, n)
+		}
+	}
+}
+
+func TestAShardThatRefusesDataIsAProblem(t *testing.T) {
+	refusing := strings.Replace(wholeN2, `"role":"leader"`, `"role":"leader","no_space":true`, 1)
+	v := newView(nodesSay(t, wholeN1, withDisk(refusing, coordinator.DiskFull, 0)), nil)
+	want := []string{"disks are full: 1 shard refuses new data (1); reads and deletes still work"}
+	if got := v.Problems(); !slices.Equal(got, want) {
+		t.Fatalf("got the problems %q, want %q", got, want)
+	}
+	if help := v.Console().Alerts[0].Help; !strings.Contains(help, "Delete keys or buckets") {
+		t.Errorf("got the help %q, want a way to free space", help)
+	}
+}
+
+func TestManyLowDisksShareANote(t *testing.T) {
+	low := withDisk(`{"state":"serving","shards":[]}`, coordinator.DiskLow, 20e6)
+	v := newView(nodesSay(t, low, low, low, low, low), nil)
+	want := []string{"5 nodes have little disk space (n1, n2, n3, n4, n5); for example, n1: the disk is getting full (50 MB free)"}
+	if got := texts(v.notes()); !slices.Equal(got, want) {
+		t.Errorf("got the notes %q, want %q", got, want)
+	}
+}
