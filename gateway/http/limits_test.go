@@ -38,6 +38,7 @@ func TestOutcomes(t *testing.T) {
 	s.expect("POST", b+":delete-many", `["a","b","c"]`, 503, three)
 	for err, status := range map[error]int{
 		kv.ErrUnknown: 504, kv.ErrUnavailable: 503, kv.ErrBusy: 503, kv.ErrConflict: 409, kv.ErrTooLarge: 413, kv.ErrInvalid: 400, errors.New("other"): 504,
+		kv.ErrNoSpace: 507,
 	} {
 		cfg.Store.Change = failing{fmt.Errorf("%w: because", err)}
 		s := serve(t, cfg)
