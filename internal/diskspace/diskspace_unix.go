@@ -13,6 +13,6 @@ func Of(dir string) (Usage, error) {
 	var fs syscall.Statfs_t
 	var info syscall.Stat_t
 	err := errors.Join(syscall.Statfs(dir, &fs), syscall.Stat(dir, &info))
-	block := uint64(fs.Bsize)
+	block := blockBytes(&fs)
 	return Usage{Device: fmt.Sprint(info.Dev), Size: int64((fs.Blocks - fs.Bfree + fs.Bavail) * block), Free: int64(fs.Bavail * block)}, err
 }
