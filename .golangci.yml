@@ -652,6 +652,7 @@ linters:
             - github.com/manykv/manykv/jepsen/disk$ # for a benchmark
             - github.com/manykv/manykv/fsm$
             - github.com/manykv/manykv/fsm/valuecache$
+            - github.com/manykv/manykv/internal/diskspace$
             - github.com/manykv/manykv/internal/group$
             - github.com/manykv/manykv/internal/signal$
             - github.com/manykv/manykv/kv$
@@ -659,7 +660,7 @@ linters:
             - github.com/manykv/manykv/internal/testtime$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: fsm → internal/group, internal/signal, kv, sharding
+              desc: fsm → internal/diskspace, internal/group, internal/signal, kv, sharding
         raftlog:
           list-mode: lax
           files: ["${config-path}/raftlog/**", "!$test"]

@@ -3,6 +3,8 @@ package cluster
 import (
 	"cmp"
 	"fmt"
+
+	"github.com/manykv/manykv/fsm"
 )
 
 const (
@@ -15,8 +17,6 @@ const (
 	minValueCacheShare = 16 * mib
 	// minRequestShare admits the largest batch beside ordinary ones.
 	minRequestShare = 40 * mib
-	// memTableBytes is what Pebble's memtables take on the heap, whatever the settings.
-	memTableBytes = 64 * mib
 	// hugeBytes is more than any machine has, and small enough that sums of sizes do not overflow.
 	hugeBytes = 1 << 56
 )
@@ -51,7 +51,7 @@ func reserve(memory int64) int64 { return min(memory/8, 96*mib) + memory/32 }
 // buffers count twice because new ones fill while full ones are flushed. An eighth is for garbage.
 func (p MemoryPlan) minHeap() int64 {
 	live := p.CacheBytes + 2*p.WriteBufferBytes + p.EventBytes + p.RequestBytes
-	return memTableBytes + live + live/8
+	return fsm.ResidentMemTableBytes + live + live/8
 }
 
 // MemoryPlan returns the sizes with which the node runs. The result is valid if Check succeeds.

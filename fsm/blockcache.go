@@ -6,6 +6,9 @@ import "github.com/cockroachdb/pebble/v2"
 // one being flushed or kept for reuse.
 const residentMemTables = 2
 
+// ResidentMemTableBytes is what a store's memtables take under ordinary load, whatever its Config.
+const ResidentMemTableBytes = residentMemTables * memTableBytes
+
 // blockCache is Pebble's cache of blocks. Pebble subtracts memtables and large batches from its size,
 // which would leave no room for blocks while they are flushed. So the cache is larger by that much.
 // The share for a large batch is reserved except during a large move, which keeps the room for blocks
@@ -18,7 +21,7 @@ type blockCache struct {
 
 func newBlockCache(cfg Config) *blockCache {
 	c := &blockCache{spare: int(min(cfg.WriteBufferBytes, maxShareBytes))}
-	c.Cache = pebble.NewCache(cfg.CacheBytes + residentMemTables*memTableBytes + int64(c.spare))
+	c.Cache = pebble.NewCache(cfg.CacheBytes + ResidentMemTableBytes + int64(c.spare))
 	c.reclaim()
 	return c
 }

@@ -99,8 +99,13 @@ func (c *Catalogue) DroppingBucket(id uint64) (Dropping, error) {
 		return Dropping{}, err
 	}
 	defer c.store.release()
+	return readDropping(c.store.db, id)
+}
+
+// readDropping returns the row of a bucket that is being dropped, or the zero value.
+func readDropping(from pebble.Reader, id uint64) (Dropping, error) {
 	key := droppingKey(id)
-	value, err := row(c.store.db, key)
+	value, err := row(from, key)
 	if err != nil || value == nil {
 		return Dropping{}, err
 	}
@@ -271,15 +276,11 @@ func (c *Catalogue) dropped(b *rowBatch, body *kv.Decoder) (Result, error) {
 			return Result{Err: fmt.Errorf("%w: shard %d is splitting", kv.ErrConflict, shard)}, nil
 		}
 	}
+	d, err := readDropping(b, bucket)
+	if err != nil || d.Bucket == 0 {
+		return Result{}, err
+	}
 	key := droppingKey(bucket)
-	value, err := row(b, key)
-	if err != nil || value == nil {
-		return Result{}, err
-	}
-	d, err := decodeDropping(string(key[bucketBytes+1:]), value)
-	if err != nil {
-		return Result{}, err
-	}
 	d.Shards = slices.DeleteFunc(d.Shards, func(s sharding.Shard) bool { return s == shard })
 	if len(d.Shards) == 0 {
 		return Result{}, errors.Join(b.Delete(key, nil), b.Delete(bucketNameKey(bucket), nil))

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/manykv/manykv/internal/diskspace"
 )
 
 // DefaultCacheBytes is the default size of a node's block cache. It is small compared with the
@@ -45,7 +47,8 @@ type Config struct {
 
 	Logger *slog.Logger // nil discards
 
-	fs vfs.FS // for tests: a file system that crashes or fails; nil is the real one
+	fs      vfs.FS                                    // for tests: a file system that crashes or fails; nil is the real one
+	measure func(dir string) (diskspace.Usage, error) // for tests; nil is diskspace.Of
 
 	// Smaller in tests; 0 means the constant of the same name.
 	slowDisk, hungDisk time.Duration
@@ -69,6 +72,9 @@ func (c Config) withDefaults() Config {
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.fs = cmp.Or(c.fs, vfs.Default)
+	if c.measure == nil {
+		c.measure = diskspace.Of
+	}
 	c.slowDisk, c.hungDisk = cmp.Or(c.slowDisk, slowDisk), cmp.Or(c.hungDisk, hungDisk)
 	c.tableBytes, c.indexStepRows = cmp.Or(c.tableBytes, int(c.tableSize(tableBytes))), cmp.Or(c.indexStepRows, indexStepRows)
 	return c

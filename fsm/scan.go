@@ -90,6 +90,6 @@ var errCrowded = errors.New("open scans keep more data than there is free disk s
 // crowded reports whether the tables that only open scans and streams need use more space than is
 // left on the disk.
 func (s *Store) crowded() bool {
-	disk, err := s.fs.GetDiskUsage(s.cfg.Dir)
-	return err == nil && s.db.Metrics().Table.ZombieSize > disk.AvailBytes
+	disk, err := s.cfg.measure(s.cfg.Dir)
+	return err == nil && s.db.Metrics().Table.ZombieSize > uint64(disk.Free)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -114,21 +115,11 @@ func TestScanRefuses(t *testing.T) {
 	}
 }
 
-// fullDisk reports a fixed amount of free space.
-type fullDisk struct {
-	vfs.FS
-	left atomic.Uint64
-}
-
-func (d *fullDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: d.left.Load()}, nil
-}
-
 // A scan ends when the old tables that it keeps need more space than is left, but not because
 // others filled the disk.
 func TestScanGivesWay(t *testing.T) {
-	disk := &fullDisk{FS: vfs.NewMem()}
-	s := openWith(t, disk, Config{})
+	var free atomic.Int64
+	s := openWith(t, vfs.NewMem(), Config{measure: func(string) (diskspace.Usage, error) { return diskspace.Usage{Free: free.Load()}, nil }})
 	t.Cleanup(func() { closeStore(t, s) })
 	d := leading(t, s, 1)
 	apply(t, d, set(2, 1, "a", "old"))
@@ -147,11 +138,11 @@ func TestScanGivesWay(t *testing.T) {
 	if err := s.db.Compact(t.Context(), span.Start, span.End, false); err != nil {
 		t.Fatal(err)
 	}
-	disk.left.Store(1 << 30)
+	free.Store(1 << 30)
 	if got := read(t, scan, 1); !slices.Equal(got, []string{"1/a=old"}) {
 		t.Errorf("with room left: got %q", got)
 	}
-	disk.left.Store(0)
+	free.Store(0)
 	visit := func(uint64, []byte, Pair) bool { return true }
 	if _, err := scan.From("", visit); !errors.Is(err, errCrowded) {
 		t.Errorf("of old tables on a full disk: got %v", err)
