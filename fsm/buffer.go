@@ -162,8 +162,10 @@ func (d *Data) putDirectly(b *rowBatch) error {
 		}
 	}
 	d.store.noteDeleted(deleted)
-	for _, bucket := range b.dropped {
-		d.store.noteDeletedRange(d.area.Load().pairs(bucket))
+	for _, dropped := range b.dropped {
+		if err := d.store.deleteDropped(b, dropped.rows); err != nil {
+			return err
+		}
 	}
 	d.store.reads.awaitOld()
 	d.bypass(func() { d.writeThrough(b, true) })

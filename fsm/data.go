@@ -39,6 +39,7 @@ type Data struct {
 	orders     atomic.Pointer[orders]
 	nextOrders *orders           // like orders, but only for the apply goroutine: ahead while it fills a batch
 	indexes    map[uint64]*index // by bucket; buffer.turn guards it
+	indexWork  indexWork         // buffer.turn guards it
 	complete   sync.Map          // bucket → indexMark, of complete indexes: Indexed must not wait for turn
 	unreviewed atomic.Bool       // BuildIndexes may have something to do
 
@@ -252,7 +253,7 @@ func (d *Data) drop(b *rowBatch, e *Entry) (Result, error) {
 		a.owned = allSlots
 	}
 	start, end := a.pairs(bucket)
-	if err := errors.Join(b.DeleteRange(start, end, nil), d.forgetOrder(b, bucket)); err != nil {
+	if err := errors.Join(b.dropPairs(bucket, pebble.KeyRange{Start: start, End: end}), d.forgetOrder(b, bucket)); err != nil {
 		return Result{}, err
 	}
 	return Result{}, b.Set(numberedKey(d.shard, tagDropped, bucket), nil, nil)

@@ -89,8 +89,8 @@ func (l *eventLog) add(b *rowBatch, to uint64, most int) {
 		}
 	}
 	l.to = to
-	for _, bucket := range b.dropped {
-		l.watched.endBucket(bucket, to)
+	for _, dropped := range b.dropped {
+		l.watched.endBucket(dropped.bucket, to)
 	}
 	if l.watched.tidy(); l.watched.bytes > sharedTimes*most {
 		l.watched.endAll(to) // the watches search all events again

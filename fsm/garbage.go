@@ -23,6 +23,9 @@ const (
 	// rangesPerFlush limits the range deletions in a memtable. After each new one, the next read sorts
 	// them all again.
 	rangesPerFlush = 1024
+	// maxListedBytes is the size in tables up to which a dropped bucket's pairs are listed. Beyond it, large values or
+	// many tombstones would make Apply wait.
+	maxListedBytes = 256 << 10
 )
 
 // spaceBucket is the pairs of a bucket in a space. Bucket 0 stands for the whole space.
@@ -95,11 +98,31 @@ func (s *Store) noteDeleted(keys [][]byte) {
 	}
 }
 
-// noteDeletedRange notes a range of a space that is about to be deleted.
+// noteDeletedRange notes a range of a space that is about to get a range deletion.
 func (s *Store) noteDeletedRange(start, end []byte) {
-	bytes, _ := s.db.EstimateDiskUsage(start, end)                         // an error leaves 0
-	s.garbage.add(spaceBucketOf(start), max(int64(bytes)-2*tableBlock, 0)) // even an empty range touches blocks
+	s.noteRange(start, end)
 	s.countRangeDeletion()
+}
+
+// noteRange notes the rows of a range as deleted, and returns their estimated size in tables.
+func (s *Store) noteRange(start, end []byte) (bytes uint64) {
+	bytes, _ = s.db.EstimateDiskUsage(start, end)                          // an error leaves 0
+	s.garbage.add(spaceBucketOf(start), max(int64(bytes)-2*tableBlock, 0)) // even an empty range touches blocks
+	return bytes
+}
+
+// deleteDropped completes rowBatch.dropPairs. It deletes the pairs of a small bucket one by one, because thousands
+// of range deletions slow down reads and compactions. The shard's write buffer must be empty.
+func (s *Store) deleteDropped(b *rowBatch, rows pebble.KeyRange) error {
+	large := s.noteRange(rows.Start, rows.End) > maxListedBytes
+	if !large && !b.Indexed() && !b.writesTo(rows) {
+		return s.deleteRows(b.Batch, &pebble.IterOptions{LowerBound: rows.Start, UpperBound: rows.End})
+	}
+	s.countRangeDeletion()
+	if b.Indexed() { // it already has the range deletion
+		return nil
+	}
+	return b.Batch.DeleteRange(rows.Start, rows.End, nil)
 }
 
 // countRangeDeletion starts a flush after every rangesPerFlush calls.

@@ -93,7 +93,7 @@ func (d *Data) loadIndexes() error {
 
 // forgetIndexes ends the maintenance of all indexes. The caller holds turn.
 func (d *Data) forgetIndexes() {
-	d.indexes = make(map[uint64]*index)
+	d.indexes, d.indexWork = make(map[uint64]*index), indexWork{}
 	d.complete.Clear()
 }
 

@@ -154,6 +154,7 @@ func (m *indexModel) step() {
 		m.everywhere(order(m.bucket(), m.calls, m.IntN(4) > 0))
 	case n < 186:
 		m.calls++
+		m.apply(shard, append(m.write(shard), kv.AppendDrop(nil, m.buckets[0]))...) // in the batch of a write
 		m.everywhere(kv.AppendDrop(nil, m.buckets[0]))
 		m.buckets = []uint64{m.buckets[1], m.buckets[1] + 1}
 		m.everywhere(order(m.buckets[1], m.calls, true))

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -56,39 +58,73 @@ func (s *Store) BuildIndexes() (worked bool, err error) {
 	return false, nil
 }
 
-// buildStep removes and begins as many indexes as fit into a step, or else continues one. Finding the work
-// takes time for each bucket, so a step for each index would be slow with many.
+// indexWork is what BuildIndexes has left to do for a shard. It saves a step from examining every index.
+type indexWork struct {
+	orders *orders        // the decisions that the last step saw; nil before the first step
+	slots  sharding.Range // the slots that it saw
+
+	unchecked  []uint64 // buckets whose index may have to be removed or begun, sorted
+	incomplete []uint64 // buckets whose index may have to be continued
+}
+
+// findIndexWork adds the buckets that have changed since the last step. The caller holds turn.
+func (d *Data) findIndexWork(all *orders, slots sharding.Range) {
+	w := &d.indexWork
+	switch {
+	case w.orders == nil || w.slots != slots:
+		*w = indexWork{unchecked: all.appendChanged(slices.Collect(maps.Keys(d.indexes)), nil)}
+	case w.orders != all:
+		w.unchecked = all.appendChanged(w.unchecked, *w.orders)
+	default:
+		return
+	}
+	slices.Sort(w.unchecked)
+	w.orders, w.slots, w.unchecked = all, slots, slices.Compact(w.unchecked)
+}
+
+// buildStep removes and begins as many indexes as fit into a step, or else continues one.
 func (d *Data) buildStep() (worked bool, err error) {
 	d.buffer.turn.Lock()
 	defer d.buffer.turn.Unlock()
 	if d.replacing.Load() || d.dropped.Load() {
 		return false, nil // load asks for another review
 	}
-	all, a, cost := *d.orders.Load(), d.area.Load(), 0
-	full := func() bool { return err != nil || cost >= d.store.cfg.indexStepRows }
-	for bucket, ix := range d.indexes {
-		if !all.of(bucket).Ordered || ix.slots != a.owned {
-			if cost, err = cost+indexCost, d.removeIndex(bucket); full() {
-				return true, err
-			}
+	all, a, w, cost := d.orders.Load(), d.area.Load(), &d.indexWork, 0
+	d.findIndexWork(all, a.owned)
+	for len(w.unchecked) > 0 && cost < d.store.cfg.indexStepRows { // first, because a new bucket must not wait for a large one
+		bucket := w.unchecked[0]
+		spent, err := d.checkIndex(bucket, all.of(bucket).Ordered, a)
+		if err != nil {
+			return true, err
+		}
+		w.unchecked, cost = w.unchecked[1:], cost+spent
+		if ix := d.indexes[bucket]; ix != nil && !ix.complete {
+			w.incomplete = append(w.incomplete, bucket)
 		}
 	}
-	for _, o := range all { // first, because a new bucket must not wait for a large one
-		if o.Ordered && d.indexes[o.Bucket] == nil {
-			var rows int
-			rows, err = d.beginIndex(o.Bucket, a)
-			if cost += indexCost + rows; full() {
-				return true, err
-			}
-		}
-	}
-	for bucket, ix := range d.indexes {
-		if !ix.complete && cost == 0 {
+	for len(w.incomplete) > 0 && cost == 0 {
+		bucket := w.incomplete[0]
+		w.incomplete = w.incomplete[1:]
+		if ix := d.indexes[bucket]; ix != nil && !ix.complete {
+			w.incomplete = append(w.incomplete, bucket) // to the end, so that all indexes advance
 			_, err = d.extendIndex(bucket, ix, a)
 			return true, err
 		}
 	}
 	return cost > 0, nil
+}
+
+// checkIndex removes a bucket's index if it is unwanted or has the wrong slots, and begins one that is missing. It
+// returns the cost in pairs.
+func (d *Data) checkIndex(bucket uint64, ordered bool, a *area) (cost int, err error) {
+	if ix := d.indexes[bucket]; ix != nil && (!ordered || ix.slots != a.owned) {
+		cost, err = indexCost, d.removeIndex(bucket)
+	}
+	if err != nil || !ordered || d.indexes[bucket] != nil {
+		return cost, err
+	}
+	rows, err := d.beginIndex(bucket, a)
+	return cost + indexCost + rows, err
 }
 
 func (d *Data) removeIndex(bucket uint64) error {

@@ -49,7 +49,7 @@ func (o Order) put(b *rowBatch, shard sharding.Shard) error {
 	return b.Set(orderKey(shard, o.Bucket), o.Append(nil), nil)
 }
 
-// orders is sorted by bucket. It is replaced and never edited.
+// orders is sorted by bucket. Once published, it is replaced and never edited.
 type orders []Order
 
 func loadOrders(from pebble.Reader, shard sharding.Shard) (all orders, err error) {
@@ -74,6 +74,24 @@ func (all orders) of(bucket uint64) Order {
 		return all[at]
 	}
 	return Order{}
+}
+
+// appendChanged appends the buckets whose decision differs from the one in before, or is in only one of the two.
+func (all orders) appendChanged(dst []uint64, before orders) []uint64 {
+	for len(all) > 0 || len(before) > 0 {
+		switch {
+		case len(before) == 0 || len(all) > 0 && all[0].Bucket < before[0].Bucket:
+			dst, all = append(dst, all[0].Bucket), all[1:]
+		case len(all) == 0 || before[0].Bucket < all[0].Bucket:
+			dst, before = append(dst, before[0].Bucket), before[1:]
+		default:
+			if all[0] != before[0] {
+				dst = append(dst, all[0].Bucket)
+			}
+			all, before = all[1:], before[1:]
+		}
+	}
+	return dst
 }
 
 // Orders returns the decisions on the existing buckets, sorted by id.
@@ -155,13 +173,12 @@ func (d *Data) order(b *rowBatch, e *Entry) (Result, error) {
 	if d.exists(o.Bucket) != nil || d.nextOrders.of(o.Bucket).Since >= o.Since {
 		return Result{}, nil //nolint:nilerr // the bucket was deleted meanwhile
 	}
-	all := slices.Clone(*d.nextOrders)
+	all := d.editOrders()
 	if at, found := all.find(o.Bucket); found {
-		all[at] = o
+		(*all)[at] = o
 	} else {
-		all = slices.Insert(all, at, o)
+		*all = slices.Insert(*all, at, o)
 	}
-	d.nextOrders = &all
 	return Result{}, o.put(b, d.shard)
 }
 
@@ -171,8 +188,17 @@ func (d *Data) forgetOrder(b *rowBatch, bucket uint64) error {
 	if !found {
 		return nil
 	}
-	d.nextOrders = new(slices.Delete(slices.Clone(*d.nextOrders), at, at+1))
+	all := d.editOrders()
+	*all = slices.Delete(*all, at, at+1)
 	return b.Delete(orderKey(d.shard, bucket), nil)
+}
+
+// editOrders returns nextOrders for editing. It copies the published decisions once for each batch.
+func (d *Data) editOrders() *orders {
+	if d.nextOrders == d.orders.Load() {
+		d.nextOrders = new(slices.Clone(*d.nextOrders))
+	}
+	return d.nextOrders
 }
 
 // publishOrders shows the decisions of the committed batches to readers and to BuildIndexes.

@@ -57,6 +57,10 @@ func TestDeletedDataFreesItsSpace(t *testing.T) {
 			w.fill(2, "d", deleted>>10, 1<<10, 0)
 			return func() { w.apply(kv.AppendDrop(nil, 2)) }
 		},
+		"a bucket with few keys": func(w *shardWriter) func() {
+			w.fill(2, "d", 8, deleted/8, 0)
+			return func() { w.apply(kv.AppendDrop(nil, 2)) }
+		},
 		"small keys": func(w *shardWriter) func() {
 			keys := w.fill(1, "d", deleted>>10, 1<<10, 0)
 			return func() { w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys)) }

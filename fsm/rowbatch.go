@@ -2,7 +2,7 @@ package fsm
 
 import (
 	"bytes"
-	"encoding/binary"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -16,13 +16,19 @@ type rowBatch struct {
 	rows    []batchRow // their bytes are in Batch
 	ranges  bool       // it also deletes ranges
 	entries []batchEntry
-	dropped []uint64 // buckets whose ranges it deletes
-	split   bool     // it gives slots to another shard
+	dropped []droppedPairs
+	split   bool // it gives slots to another shard
 
 	items []valuecache.Item // memory for writeThrough
 
 	newest map[uint32]int // the last of rows[:hashed] with each hash; only filled when a command reads
 	hashed int
+}
+
+// droppedPairs is a shard's part of a bucket that a batch drops.
+type droppedPairs struct {
+	bucket uint64
+	rows   pebble.KeyRange
 }
 
 // batchEntry tells where the rows of an entry begin.
@@ -56,13 +62,27 @@ func (b *rowBatch) expire(key []byte) error {
 	return err
 }
 
-// DeleteRange deletes the rows of a bucket, or some of the machine's own.
+// DeleteRange deletes some of the machine's own rows.
 func (b *rowBatch) DeleteRange(start, end []byte, o *pebble.WriteOptions) error {
 	b.ranges = true
-	if bucket := binary.BigEndian.Uint64(start[shardBytes:]); bucket != 0 {
-		b.dropped = append(b.dropped, bucket)
-	}
 	return b.Batch.DeleteRange(start, end, o)
+}
+
+// dropPairs deletes the pairs of a bucket. An indexed batch deletes them at once, because later commands read
+// it. Others leave that to Store.deleteDropped, which runs when the write buffer is empty.
+func (b *rowBatch) dropPairs(bucket uint64, rows pebble.KeyRange) error {
+	b.ranges, b.dropped = true, append(b.dropped, droppedPairs{bucket, rows})
+	if !b.Indexed() {
+		return nil
+	}
+	return b.Batch.DeleteRange(rows.Start, rows.End, nil)
+}
+
+// writesTo reports whether the batch has a row in a range.
+func (b *rowBatch) writesTo(rows pebble.KeyRange) bool {
+	return slices.ContainsFunc(b.rows, func(r batchRow) bool {
+		return bytes.Compare(r.key, rows.Start) >= 0 && bytes.Compare(r.key, rows.End) < 0
+	})
 }
 
 // finish completes a row whose key, and value if it is set, have been filled in.
