@@ -23,8 +23,9 @@ const (
 	// dropTick is how often the leader of the meta group checks for data to drop when it was not
 	// notified.
 	dropTick = time.Second
-	// dropsAtOnce limits concurrent drops: enough that many buckets share the syncs of the logs.
-	dropsAtOnce = 64
+	// dropsAtOnce limits concurrent drops. Each is one bucket in one shard, so it takes hundreds for many buckets to
+	// share the syncs and batches of each shard. Nodes accept several times as many calls from each other.
+	dropsAtOnce = 512
 	// dropTimeout limits the time for one shard's drop; the next tick tries again.
 	dropTimeout = 10 * time.Second
 	// dropPoll is how often a caller waiting for a deletion checks whether it is done.
