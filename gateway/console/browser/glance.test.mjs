@@ -1,6 +1,8 @@
 // The first page: the state of the cluster.
 
 import assert from 'node:assert/strict'
+import { statfsSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { test } from 'node:test'
 import { start } from './console.mjs'
 
@@ -46,6 +48,20 @@ test('without scripts there are tables only', async t => {
 	const page = await cluster.open(t, '/', { javaScriptEnabled: false })
 	assert.equal(await page.locator('#nodes tbody tr').count(), 3)
 	assert.equal(await page.locator('#load').isVisible(), false)
+})
+
+test('the nodes show their free disk space', async t => {
+	const page = await cluster.open(t, '/', { javaScriptEnabled: false })
+	const column = (await page.locator('#nodes thead th').allTextContents()).indexOf('Free') + 1
+	const cells = await page.locator(`#nodes tbody tr > :nth-child(${column})`).allTextContents()
+	assert.equal(cells.length, 3)
+	const { bavail, bsize } = statfsSync(tmpdir()) // the nodes' file system
+	const free = bavail * bsize
+	for (const cell of cells) {
+		const [, number, unit] = cell.match(/^([\d.]+) ([MGT]B)$/) ?? assert.fail(`got "${cell}", want a size`)
+		const shown = number * { MB: 1e6, GB: 1e9, TB: 1e12 }[unit]
+		assert(shown > free / 2 && shown < free * 2, `got ${cell}, want about ${free} bytes`) // other programs write too
+	}
 })
 
 test('a killed node turns red', async t => {
