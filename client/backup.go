@@ -6,6 +6,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -33,6 +34,7 @@ type ScannedPair struct {
 	Bucket  uint64 // the bucket's id; Catalogue has its name
 	Key     []byte
 	Value   []byte
+	Type    kv.Type
 	Expires time.Time // in UTC, by the local clock; zero: never
 }
 
@@ -48,7 +50,7 @@ func (c *Client) ScanShard(ctx context.Context, shard sharding.Shard) (*Scan, er
 func (c *Client) ScanShardOf(ctx context.Context, m *sharding.Map, shard sharding.Shard) (*Scan, error) {
 	ctx, done := c.deadline(ctx)
 	defer done()
-	r := wire.BackupRequest{Op: wire.BackupBegin, Shard: shard}
+	r := wire.BackupRequest{Op: wire.BackupBegin, Shard: shard, Scan: wire.KnowsHashes}
 	if m.Lanes > 0 && m.Group(shard) != nil {
 		r.Until = int(m.Group(shard).Range.Last) + 1
 	}
@@ -94,7 +96,7 @@ func (s *Scan) Next(ctx context.Context, bytes int) ([]ScannedPair, error) {
 	pairs := make([]ScannedPair, len(scanned))
 	for i := range scanned {
 		p := &scanned[i]
-		pairs[i] = ScannedPair{Bucket: p.Bucket, Key: p.Key, Value: p.Value}
+		pairs[i] = ScannedPair{Bucket: p.Bucket, Key: p.Key, Value: p.Value, Type: p.Type}
 		if p.Left != 0 {
 			pairs[i].Expires = s.began.Add(time.Duration(p.Left) * time.Millisecond).UTC()
 		}

@@ -27,7 +27,7 @@ type BackupRequest struct {
 	Op    BackupOp
 	Node  sharding.NodeID // the node that serves the request; others forward it
 	Shard sharding.Shard
-	Scan  uint64       // of read and end; of catalogue: KnowsOrder or 0
+	Scan  uint64       // of read and end; of catalogue: KnowsOrder or 0; of begin: KnowsHashes or 0
 	From  string       // of read: BackupAnswer.Next of the previous page; "": from the first pair on
 	Most  int          // of read: size in bytes at which the page ends
 	Until int          // of begin: the scan ends before this slot, in whatever shard; 0: at the end of the shard's lane
@@ -36,6 +36,10 @@ type BackupRequest struct {
 
 // KnowsOrder, in a request for the catalogue, means that the caller can read which buckets are ordered.
 const KnowsOrder = 1
+
+// KnowsHashes, in a request that begins a scan, means that the caller can read the types of values.
+// Without it, the scan fails at the first hash.
+const KnowsHashes = 1
 
 // StoredUser is a user with the stored digest of its secret.
 type StoredUser struct {
@@ -101,7 +105,7 @@ func decodeStoredUsers(d *kv.Decoder) []StoredUser {
 //	version u8 · status u8 · leader string · code u8 · detail string · gone u8 · scan u64 · index u64 ·
 //	next string · buckets · users · pairs string · if any bucket is ordered: ordered u8 for each
 //	buckets  count varint · count × (name string · id u64)
-//	pairs    bucket u64 · left u64 (ms) · key string · value string, each
+//	pairs    bucket u64 · left u64 (ms, with the type as in kv.Stamp) · key string · value string, each
 type BackupAnswer struct {
 	Verdict
 	Gone    bool   // the node has no such scan, or has dropped it: begin another one
@@ -118,11 +122,12 @@ type ScannedPair struct {
 	Bucket     uint64
 	Left       uint64 // remaining TTL in ms at the beginning of the scan; 0: the key does not expire
 	Key, Value []byte
+	Type       kv.Type
 }
 
 // Append appends the pair to BackupAnswer.Pairs.
 func (p *ScannedPair) Append(dst []byte) []byte {
-	dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, p.Bucket), p.Left)
+	dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, p.Bucket), kv.Stamp(p.Left, p.Type))
 	return kv.AppendBytes(kv.AppendBytes(dst, p.Key), p.Value)
 }
 
@@ -141,7 +146,9 @@ func ScannedPairs(b []byte) (pairs []ScannedPair, err error) {
 }
 
 func decodeScannedPair(d *kv.Decoder) ScannedPair {
-	return ScannedPair{Bucket: d.U64(), Left: d.U64(), Key: d.Bytes(), Value: d.Bytes()}
+	p := ScannedPair{Bucket: d.U64(), Left: d.U64(), Key: d.Bytes(), Value: d.Bytes()}
+	p.Left, p.Type = kv.SplitStamp(p.Left)
+	return p
 }
 
 // DecodeBackupAnswer reads a backup answer.

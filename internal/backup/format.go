@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
@@ -23,21 +24,26 @@ import (
 // The bodies, of which the manifest is the last:
 //
 //	block     kind 1 · shard u32 · attempt u32 · number u64 · bucket u64 · pairs u32 · packed u8 · data
-//	manifest  kind 2 · packed u8 · JSON of Manifest
-//	data      expires varint (ms since 1970 in UTC, 0: never) · key string · value string, for each pair
+//	manifest  kind 2, or 3 if a bucket has hashes · packed u8 · JSON of Manifest
+//	data      expires varint (ms since 1970 in UTC, 0: never; plus 2^62 for a hash) · key string ·
+//	          value string, for each pair
 //
 // Packed is 0 for uncompressed data and 1 for zstd. crc is the CRC-32C of what precedes it in the
 // frame or end. Blocks of a shard are numbered from 0. If the node from which a shard was read
 // becomes unavailable, another attempt follows with the whole shard; the manifest tells which
 // attempt is valid.
+//
+// Programs that would restore hashes as strings refuse a manifest of kind 3. The magic cannot tell them: it is
+// written before the first hash is seen, and backups without hashes must stay readable for them.
 const (
 	magicPrefix = "manykv backup " // followed by the version
 	magic       = magicPrefix + "1\n"
 	endMagic    = "end of backup 1\n"
 	endBytes    = 8 + 4 + len(endMagic)
 
-	kindBlock    byte = 1
-	kindManifest byte = 2
+	kindBlock              byte = 1
+	kindManifest           byte = 2
+	kindManifestWithHashes byte = 3
 
 	blockHead    = 1 + 4 + 4 + 8 + 8 + 4 + 1
 	manifestHead = 1 + 1
@@ -84,7 +90,12 @@ type Bucket struct {
 	HashTags bool   `json:"hash_tags,omitempty"`
 	Ordered  bool   `json:"ordered,omitempty"`
 	Pairs    int64  `json:"pairs"`
-	Bytes    int64  `json:"bytes"` // of keys and values
+	Bytes    int64  `json:"bytes"`            // of keys and values
+	Hashes   int64  `json:"hashes,omitempty"` // how many of the pairs are hashes
+}
+
+func haveHashes(buckets []Bucket) bool {
+	return slices.ContainsFunc(buckets, func(b Bucket) bool { return b.Hashes > 0 })
 }
 
 // User is a user in a backup.
@@ -106,6 +117,7 @@ type Shard struct {
 // Pair is a pair in a block. Key and value share the block's memory.
 type Pair struct {
 	Key, Value []byte
+	Type       kv.Type
 	Expires    time.Time // zero means never
 }
 
@@ -121,12 +133,12 @@ type Block struct {
 	data   []byte
 }
 
-func appendPair(dst, key, value []byte, expires time.Time) []byte {
+func appendPair(dst []byte, p Pair) []byte {
 	at := uint64(0)
-	if !expires.IsZero() {
-		at = uint64(max(expires.UnixMilli(), 1))
+	if !p.Expires.IsZero() {
+		at = uint64(max(p.Expires.UnixMilli(), 1))
 	}
-	return kv.AppendBytes(kv.AppendBytes(binary.AppendUvarint(dst, at), key), value)
+	return kv.AppendBytes(kv.AppendBytes(binary.AppendUvarint(dst, kv.Stamp(at, p.Type)), p.Key), p.Value)
 }
 
 // packer compresses and decompresses data. It is safe for concurrent use.
@@ -222,7 +234,8 @@ func decodePairs(data []byte, n uint32) ([]Pair, error) {
 	}
 	pairs := make([]Pair, n)
 	for i := range pairs {
-		if at := d.Uvarint(); at != 0 {
+		var at uint64
+		if at, pairs[i].Type = kv.SplitStamp(d.Uvarint()); at != 0 {
 			pairs[i].Expires = time.UnixMilli(int64(at)).UTC()
 		}
 		pairs[i].Key, pairs[i].Value = d.Bytes(), d.Bytes()

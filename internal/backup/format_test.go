@@ -39,9 +39,9 @@ func sample(t testing.TB) []byte {
 		block Block
 		data  []byte
 	}{
-		{Block{Shard: 1, Bucket: 1, Pairs: 1}, appendPair(nil, []byte("a"), []byte("old"), time.Time{})},
-		{Block{Shard: 1, Attempt: 1, Bucket: 1, Pairs: 2}, appendPair(appendPair(nil, []byte("a"), []byte("1"), time.Time{}), []byte("b"), nil, noon)},
-		{Block{Shard: 2, Bucket: 1 << 63, Pairs: 1}, appendPair(nil, []byte("{x}"), bytes.Repeat([]byte("long "), 1000), time.Time{})},
+		{Block{Shard: 1, Bucket: 1, Pairs: 1}, appendPair(nil, Pair{Key: []byte("a"), Value: []byte("old")})},
+		{Block{Shard: 1, Attempt: 1, Bucket: 1, Pairs: 2}, appendPair(appendPair(nil, Pair{Key: []byte("a"), Value: []byte("1")}), Pair{Key: []byte("b"), Expires: noon})},
+		{Block{Shard: 2, Bucket: 1 << 63, Pairs: 1}, appendPair(nil, Pair{Key: []byte("{x}"), Value: bytes.Repeat([]byte("long "), 1000)})},
 	} {
 		if _, err := w.block(&c.block, c.data, nil); err != nil {
 			t.Fatal(err)
@@ -191,7 +191,7 @@ func TestBlocksOfAllSizes(t *testing.T) {
 	for n := 0; n < kv.MaxValueBytes; n += 1 + n/7 {
 		for _, of := range []string{"a", "some text that repeats after a while, "} {
 			value := []byte(strings.Repeat(of, n/len(of)+1)[:n])
-			b, err := decodeBlock(p.pack((&Block{Pairs: 1}).appendHead(nil), appendPair(nil, []byte("k"), value, time.Time{})))
+			b, err := decodeBlock(p.pack((&Block{Pairs: 1}).appendHead(nil), appendPair(nil, Pair{Key: []byte("k"), Value: value})))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -247,7 +247,7 @@ func FuzzBlock(f *testing.F) {
 	}
 	f.Cleanup(p.close)
 	r := &Reader{packer: p}
-	pair := appendPair(nil, []byte("key"), []byte("value"), time.UnixMilli(7))
+	pair := appendPair(nil, Pair{Key: []byte("key"), Value: []byte("value"), Expires: time.UnixMilli(7)})
 	f.Add(p.pack((&Block{Shard: 1, Pairs: 1}).appendHead(nil), pair))
 	f.Add(p.pack((&Block{Shard: 1, Pairs: 100}).appendHead(nil), bytes.Repeat(pair, 100)))
 	f.Fuzz(func(t *testing.T, body []byte) {
@@ -260,4 +260,28 @@ func FuzzBlock(f *testing.F) {
 			t.Errorf("got %d pairs, want %d", len(pairs), b.Pairs)
 		}
 	})
+}
+
+// TestOnlyHashesChangeTheFormat: programs that know no hashes accept only a manifest of kind 2.
+func TestOnlyHashesChangeTheFormat(t *testing.T) {
+	hash := Pair{Key: []byte("k"), Value: []byte("v"), Type: kv.TypeHash, Expires: time.UnixMilli(7).UTC()}
+	data := appendPair(nil, hash)
+	if got, want := hex.EncodeToString(data), "878080808080808040"+"016b"+"0176"; got != want {
+		t.Errorf("got the bytes %s, want %s", got, want)
+	}
+	if got, err := decodePairs(data, 1); err != nil || !reflect.DeepEqual(got[0], hash) {
+		t.Errorf("got %+v, %v, want %+v", got, err, hash)
+	}
+	for hashes, want := range []byte{2, 3} {
+		var b bytes.Buffer
+		w, err := newWriter(&b)
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = w.finish(&Manifest{Buckets: []Bucket{{Name: "b", Hashes: int64(hashes)}}})
+		w.close()
+		if _, opening := open(t, b.Bytes()); err != nil || opening != nil || b.Bytes()[len(magic)+4] != want {
+			t.Errorf("%d hashes: got a manifest of kind %d, %v, %v, want %d", hashes, b.Bytes()[len(magic)+4], err, opening, want)
+		}
+	}
 }

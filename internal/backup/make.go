@@ -15,6 +15,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -96,7 +97,7 @@ type backupRun struct {
 }
 
 // tally counts the pairs of a bucket.
-type tally struct{ pairs, bytes int64 }
+type tally struct{ pairs, bytes, hashes int64 }
 
 // sizeHinter is a destination that must know in advance how large a backup may become: S3 limits the
 // number of parts.
@@ -185,7 +186,7 @@ func (m *backupRun) manifest(c *client.Catalogue) *Manifest {
 	for i := range c.Buckets {
 		b := bucketOf(&c.Buckets[i])
 		if t := m.buckets[b.ID]; t != nil {
-			b.Pairs, b.Bytes = t.pairs, t.bytes
+			b.Pairs, b.Bytes, b.Hashes = t.pairs, t.bytes, t.hashes
 		}
 		manifest.Buckets = append(manifest.Buckets, b)
 	}
@@ -237,6 +238,7 @@ func (m *backupRun) count(buckets map[uint64]*tally) {
 		}
 		all.pairs += t.pairs
 		all.bytes += t.bytes
+		all.hashes += t.hashes
 	}
 }
 
@@ -267,7 +269,10 @@ func (m *backupRun) attempt(ctx context.Context, shard sharding.Shard, attempt u
 			}
 			for len(page) > 0 && page[0].Bucket == b.Bucket {
 				p := &page[0]
-				data = appendPair(data, p.Key, p.Value, p.Expires)
+				data = appendPair(data, Pair{Key: p.Key, Value: p.Value, Type: p.Type, Expires: p.Expires})
+				if p.Type == kv.TypeHash {
+					t.hashes++
+				}
 				size := len(p.Key) + len(p.Value)
 				bytes += size
 				t.pairs++

@@ -64,7 +64,7 @@ func newReader(ctx context.Context, from source) (*Reader, error) {
 		return nil, err
 	}
 	body, err := frameBody(frame)
-	if err == nil && (len(body) < manifestHead || body[0] != kindManifest) {
+	if err == nil && (len(body) < manifestHead || body[0] != kindManifest && body[0] != kindManifestWithHashes) {
 		err = damaged("its last frame is not a manifest")
 	}
 	if err != nil {

@@ -76,6 +76,9 @@ func (c Config) Restore(ctx context.Context, r *Reader, to *client.Client, o Res
 	began := time.Now()
 	s := &restoreRun{Config: c.withDefaults(), to: to, from: r, buckets: make(map[uint64]*client.Bucket)}
 	chosen, err := choose(&r.Manifest, o)
+	if err == nil && haveHashes(chosen) {
+		err = s.checkHashes(ctx)
+	}
 	if err == nil {
 		err = s.create(ctx, chosen, o)
 	}
@@ -129,6 +132,19 @@ func abbreviate(names []string) string {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
 	}
 	return strings.Join(names, ", ")
+}
+
+// checkHashes returns an error if a node keeps the cluster from storing hashes. If that node does not answer,
+// the write of the first hash fails instead.
+func (s *restoreRun) checkHashes(ctx context.Context) error {
+	nodes, err := s.to.Status(ctx)
+	for _, n := range nodes {
+		if is := n.Status; is != nil && max(is.ClusterVersion, is.AllowedVersion) < kv.HashesVersion {
+			return fmt.Errorf("%w: nothing was restored: the backup has hashes, which need format version %d, and node %s keeps the cluster below that: update it, or remove its setting cluster_version",
+				kv.ErrInvalid, kv.HashesVersion, n.Node)
+		}
+	}
+	return err
 }
 
 // create creates the buckets after checking that it may.
@@ -282,7 +298,7 @@ func (s *restoreRun) batch(ctx context.Context, some []Pair, to *client.Bucket) 
 	bytes := int64(0)
 	for i := range some {
 		p := &some[i]
-		c := kv.Change{Key: string(p.Key), Do: kv.ChangeSet, Value: p.Value}
+		c := kv.Change{Key: string(p.Key), Do: kv.ChangeSet, Value: p.Value, Type: p.Type}
 		if !p.Expires.IsZero() {
 			if c.TTL = time.Until(p.Expires).Truncate(time.Millisecond); c.TTL <= 0 {
 				s.expired.Add(1)

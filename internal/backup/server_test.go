@@ -130,7 +130,7 @@ func large(w io.Writer) error {
 	value := make([]byte, 1<<20)
 	for n := range uint64(64) {
 		source.Read(value)
-		if _, err := b.block(&Block{Shard: 1, Number: n, Bucket: 1, Pairs: 1}, appendPair(nil, []byte("k"), value, time.Time{}), nil); err != nil {
+		if _, err := b.block(&Block{Shard: 1, Number: n, Bucket: 1, Pairs: 1}, appendPair(nil, Pair{Key: []byte("k"), Value: value}), nil); err != nil {
 			return err
 		}
 	}

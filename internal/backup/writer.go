@@ -66,6 +66,10 @@ func (w *writer) finish(m *Manifest) error {
 	if len(text) > maxManifest {
 		return fmt.Errorf("the names of buckets and users take %d bytes, at most %d are allowed", len(text), maxManifest)
 	}
+	kind := kindManifest
+	if haveHashes(m.Buckets) {
+		kind = kindManifestWithHashes
+	}
 	at := w.size()
-	return w.write(appendEnd(endFrame(w.pack(append(beginFrame(nil), kindManifest), text)), at))
+	return w.write(appendEnd(endFrame(w.pack(append(beginFrame(nil), kind), text)), at))
 }

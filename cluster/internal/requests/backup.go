@@ -49,7 +49,7 @@ func (s *Server) ServeBackup(ctx context.Context, request []byte, catalogue func
 	default:
 		a = &wire.BackupAnswer{
 			Verdict: wire.Verdict{Status: wire.StatusRefused, Code: peer.ReadCode(err), Detail: err.Error()},
-			Gone:    errors.Is(err, errNoScan) || q.Op == wire.BackupRead && errors.Is(err, kv.ErrInvalid),
+			Gone:    errors.Is(err, errNoScan),
 		}
 	}
 	if a.Pairs == nil {
@@ -86,7 +86,7 @@ func (s *Server) beginScan(ctx context.Context, q *wire.BackupRequest) (*wire.Ba
 	shard := q.Shard
 	r := s.cfg.Replica(shard)
 	if m := s.cfg.Peers.Map(); r == nil && q.Until == 0 && m != nil && m.Lanes > 0 && shard != sharding.Meta && int(shard) <= m.Lanes {
-		return s.beginElsewhere(ctx, shard, m.Lane(int(shard)-1))
+		return s.beginElsewhere(ctx, shard, m.Lane(int(shard)-1), q.Scan)
 	}
 	if r == nil || r.Data() == nil || !r.Leads() {
 		return nil, peer.ErrNotLeader
@@ -102,7 +102,7 @@ func (s *Server) beginScan(ctx context.Context, q *wire.BackupRequest) (*wire.Ba
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", kv.ErrUnavailable, err)
 	}
-	c := &scan{Scan: opened, began: time.Now(), base: r.Now(), until: q.Until}
+	c := &scan{Scan: opened, began: time.Now(), base: r.Now(), until: q.Until, knows: q.Scan}
 	if m := s.cfg.Peers.Map(); c.until == 0 && m != nil {
 		c.until = int(m.Lane(m.LaneOf(opened.Slots().First)).Last) + 1
 	}
@@ -128,8 +128,12 @@ func (s *Server) readScan(c *scan, q *wire.BackupRequest) (a *wire.BackupAnswer,
 	a = &wire.BackupAnswer{Pairs: takeScanBuffer()}
 	most, memory := min(max(q.Most, 1), pageBytes), reservation{budget: s.cfg.Answers}
 	defer memory.end()
-	full := false // whether the node's budget is used up
+	full := false       // whether the node's budget is used up
+	unreadable := false // whether the client would take a hash for a string
 	a.Next, err = c.From(q.From, func(bucket uint64, key []byte, p fsm.Pair) bool {
+		if unreadable = p.Type == kv.TypeHash && c.knows&wire.KnowsHashes == 0; unreadable {
+			return false
+		}
 		need := int64(len(a.Pairs) + len(key) + len(p.Value) + scannedOverhead)
 		if len(a.Pairs) > 0 && need > int64(most) {
 			return false
@@ -137,15 +141,15 @@ func (s *Server) readScan(c *scan, q *wire.BackupRequest) (a *wire.BackupAnswer,
 		if full = !memory.grow(need); full {
 			return false
 		}
-		scanned := wire.ScannedPair{Bucket: bucket, Left: fsm.TimeLeft(c.base, p.End), Key: key, Value: p.Value}
+		scanned := wire.ScannedPair{Bucket: bucket, Left: fsm.TimeLeft(c.base, p.End), Key: key, Value: p.Value, Type: p.Type}
 		a.Pairs = scanned.Append(a.Pairs)
 		return true
 	})
 	switch {
-	case err != nil && !errors.Is(err, kv.ErrInvalid):
-		return nil, fmt.Errorf("%w: %w", errNoScan, err)
 	case err != nil:
-		return nil, err
+		return nil, fmt.Errorf("%w: %w", errNoScan, err)
+	case unreadable:
+		return nil, fmt.Errorf("%w: the cluster has hashes, which this version of manykv cannot back up: update the program that makes the backup", kv.ErrInvalid)
 	case full && len(a.Pairs) == 0:
 		return nil, errAnswers
 	}

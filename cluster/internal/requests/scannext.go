@@ -68,10 +68,10 @@ func (s *Server) readRange(ctx context.Context, q *wire.BackupRequest) (*wire.Ba
 
 // beginElsewhere begins a released client's scan of a lane whose first shard this node doesn't have. The
 // client's view of the map may have none of that shard's nodes.
-func (s *Server) beginElsewhere(ctx context.Context, shard sharding.Shard, lane sharding.Range) (*wire.BackupAnswer, error) {
+func (s *Server) beginElsewhere(ctx context.Context, shard sharding.Shard, lane sharding.Range, knows uint64) (*wire.BackupAnswer, error) {
 	ctx, done := peer.WithReplyMargin(ctx)
 	defer done()
-	node, a, err := s.cfg.Coordinator.Backup(ctx, wire.BackupRequest{Op: wire.BackupBegin, Shard: shard, Until: int(lane.Last) + 1}, s.callBackup)
+	node, a, err := s.cfg.Coordinator.Backup(ctx, wire.BackupRequest{Op: wire.BackupBegin, Shard: shard, Scan: knows, Until: int(lane.Last) + 1}, s.callBackup)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +97,7 @@ func (s *Server) nextScan(ctx context.Context, c *scan) (place string, err error
 	}
 	ctx, done := peer.WithReplyMargin(ctx) // a scan that the client does not learn of would stay open
 	defer done()
-	node, a, err := s.cfg.Coordinator.Backup(ctx, wire.BackupRequest{Op: wire.BackupBegin, Shard: g.Shard, Until: c.until}, s.callBackup)
+	node, a, err := s.cfg.Coordinator.Backup(ctx, wire.BackupRequest{Op: wire.BackupBegin, Shard: g.Shard, Scan: c.knows, Until: c.until}, s.callBackup)
 	if err != nil {
 		return "", err
 	}
@@ -108,7 +108,7 @@ func (s *Server) nextScan(ctx context.Context, c *scan) (place string, err error
 func (s *Server) readElsewhere(ctx context.Context, q *wire.BackupRequest) (*wire.BackupAnswer, error) {
 	at, err := decodeElsewhere(q.From)
 	if err != nil {
-		return nil, fmt.Errorf("%w: a scan from %.32x: %w", kv.ErrInvalid, q.From, err)
+		return nil, fmt.Errorf("%w: %w: a scan from %.32x: %w", errNoScan, kv.ErrInvalid, q.From, err)
 	}
 	r := wire.BackupRequest{Op: wire.BackupRead, Node: at.node, Shard: at.shard, Scan: at.scan, From: at.from, Most: q.Most}
 	a, err := s.cfg.Coordinator.BackupFrom(ctx, r, s.callBackup)

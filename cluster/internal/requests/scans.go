@@ -33,6 +33,7 @@ type scan struct {
 	began     time.Time
 	base      uint64 // the shard time at its beginning
 	until     int    // the slot before which the client's scan ends, perhaps in another shard
+	knows     uint64 // what the client can read: wire.KnowsHashes or 0
 	timer     *time.Timer
 
 	mu   sync.Mutex // guards read
