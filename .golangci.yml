@@ -697,11 +697,11 @@ linters:
             - github.com/manykv/manykv/internal/records$
             - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/internal/transfer
-            - github.com/manykv/manykv/internal/freeport$
+            - github.com/manykv/manykv/gateway/redis/realredis$
             - github.com/manykv/manykv/internal/wait$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: transfer → client, durable, filelock, kv, records, sharding, wait
+              desc: transfer → client, durable, filelock, kv, records, sharding, wait, and realredis in tests
         backup:
           list-mode: lax
           files: ["${config-path}/internal/backup/**", "!$test"]

@@ -18,6 +18,8 @@ input. Every write gives the key a new version. To see the current one:
   manykv cas files k new --version 17
   manykv cas files lock me --absent --ttl 30s
 
+The new value is always a string, even if it replaces a hash.
+
 If the version does not match, nothing is changed: the command prints the current
 version (0: no value) on standard error and exits with code 3. If it fails with an
 unknown outcome, the value may have been set; check with 'get --with-version'.
@@ -48,6 +50,7 @@ func casCommand(t *cli) *cobra.Command {
 				now, err := lasts.of(b).CompareAndSwap(cmd.Context(), args[1], version, value)
 				if err == nil {
 					t.Out.Printf("%d\n", now)
+					hintHash(t.Err, value)
 				}
 				return conflict(err)
 			})

@@ -17,10 +17,10 @@ import (
 const copyHelp = `Copy all key-value pairs of a bucket, or those whose keys begin with --prefix, to another
 bucket. The target is in the same cluster, or in the one given by --to-config.
 
-Expiry times are copied, too. Other keys in TO are kept. If both buckets have a key, the
-value from FROM wins. The copy is not a snapshot: a pair written while the command runs may
-be copied with its old or new value, or not at all. After a failure, run the command again:
-it starts over.
+Expiry times and hashes are copied, too. Other keys in TO are kept. If both buckets have
+a key, the value from FROM wins. The copy is not a snapshot: a pair written while the command
+runs may be copied with its old or new value, or not at all. After a failure, run the command
+again: it starts over.
 
 --create makes a bucket without options. For an ordered one, create TO first.` + exitsHelp
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,22 @@ func (t *ttl) add(f *pflag.FlagSet, what string) {
 
 // of returns b for writing pairs with this time to live.
 func (t *ttl) of(b *client.Bucket) *client.Bucket { return b.Expiring(time.Duration(*t)) }
+
+// expiring is a bucket whose ChangeMany, which writes hashes, applies the time to live, too.
+type expiring struct {
+	*client.Bucket
+	ttl time.Duration // 0: each change has its own
+}
+
+// forAll returns b for writing pairs of all types with this time to live.
+func (t *ttl) forAll(b *client.Bucket) expiring { return expiring{t.of(b), time.Duration(*t)} }
+
+func (b expiring) ChangeMany(ctx context.Context, changes []kv.Change) error {
+	for i := range changes {
+		changes[i].TTL = cmp.Or(b.ttl, changes[i].TTL)
+	}
+	return b.Bucket.ChangeMany(ctx, changes)
+}
 
 const expireHelp = `Set the time to live (TTL) of a key, starting now. TTL is a duration, such as 90s, 30m or
 24h, and at most 100 years. The value stays the same but gets a new version. With --never,

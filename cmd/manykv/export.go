@@ -24,6 +24,9 @@ its key, which differs between buckets. 'manykv import' reads this format:
 
   {"key":"k","value":"text"}            the value is valid UTF-8
   {"key":"k","value_base64":"AP8="}     the value is not valid UTF-8
+  {"key":"k","type":"hash","fields":{"name":"Ada"}}
+
+A hash with binary data has "fields_base64" instead, with all names and values in base64.
 
 Pairs that expire also have their expiry time, in UTC, by the clock of this machine:
 
@@ -52,9 +55,9 @@ be resumed. With --prefix alone, they use the index in shards with at most 4,000
 
 If FILE is an existing directory or ends with '/', each value becomes a file whose path
 is the key. Expiry times are not kept. Nothing is written outside the directory, and
-existing files are never overwritten with different content. Keys that cannot be file names
-('../x', '/x', 'a' next to 'a/b') are reported and skipped, and the exit code is 1. To
-continue an incomplete export, run the same command again.
+existing files are never overwritten with different content. Hashes, and keys that cannot be
+file names ('../x', '/x', 'a' next to 'a/b'), are reported and skipped, and the exit code is
+1. To continue an incomplete export, run the same command again.
 
 If an export to standard output fails after several attempts, it prints a cursor. Use
 --cursor to continue from there, and keep the output printed so far.` + exitsHelp

@@ -37,10 +37,13 @@ value, as required by 'manykv cas':
 
   {"key":"k","value":"text","version":17,"ttl":1799.871}
 
+A hash is printed as a RESP array, with a hint on standard error. In JSON, it has "type"
+and "fields" instead of "value".
+
 With --default, a missing key has version 0.` + exitsHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return t.bucket(cmd.Context(), args[0], func(b *client.Bucket) error {
-				item, err := getItem(cmd.Context(), b, args[1], lasting)
+				item, err := getItem(cmd.Context(), b, args[1])
 				if err != nil {
 					return err
 				}
@@ -50,8 +53,14 @@ With --default, a missing key has version 0.` + exitsHelp,
 					}
 					item = &kv.Item{Value: []byte(missing)}
 				}
+				if !lasting {
+					item.TTL = 0
+				}
 				if versioned || lasting || t.AsJSON {
-					return t.Out.JSON(pairLine{records.Encode(&kv.Pair{Key: args[1], Value: item.Value}), &item.Version, item.TTL.Seconds()})
+					return t.Out.JSON(pairLine{records.Encode(args[1], item), &item.Version, item.TTL.Seconds()})
+				}
+				if item.Type == kv.TypeHash {
+					t.Err.Printf("hint: the value is a hash, printed as a RESP array; -o json prints its fields\n")
 				}
 				return printValue(t.Out, item.Value)
 			})
@@ -80,14 +89,14 @@ func printValue(out *terminal.Output, value []byte) error {
 	return err
 }
 
-// getItem returns the value and version of a key, and with lasting also its TTL; nil if the key does not exist.
-func getItem(ctx context.Context, b *client.Bucket, key string, lasting bool) (*kv.Item, error) {
-	if lasting {
-		items, err := b.Items(ctx, []string{key})
-		if err != nil {
-			return nil, err
-		}
+// getItem returns the value of a key with its details; nil if the key does not exist.
+func getItem(ctx context.Context, b *client.Bucket, key string) (*kv.Item, error) {
+	items, err := b.Items(ctx, []string{key})
+	if err == nil {
 		return items[0], nil
+	}
+	if !errors.Is(err, kv.ErrInvalid) { // otherwise the nodes may support neither expiry nor hashes
+		return nil, err
 	}
 	value, version, found, err := b.GetVersion(ctx, key)
 	if err != nil || !found {

@@ -11,7 +11,6 @@ import (
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/internal/transfer"
-	"github.com/manykv/manykv/kv"
 )
 
 const getManyHelp = `Print the values of many keys, one line of JSON per key, in the order requested:
@@ -19,6 +18,7 @@ const getManyHelp = `Print the values of many keys, one line of JSON per key, in
   {"key":"k","value":"text"}            the value is valid UTF-8
   {"key":"k","value_base64":"AP8="}     the value is not valid UTF-8
   null                                  the key has no value
+  {"key":"k","type":"hash","fields":{"name":"Ada"}}
 
 --with-ttl adds the remaining seconds to pairs that expire, as "ttl":1799.871.
 
@@ -36,11 +36,7 @@ func getManyCommand(t *cli) *cobra.Command {
 		Short: "Print the values of many keys, one line of JSON per key",
 		Long:  getManyHelp,
 		RunE: t.inBucket(func(ctx context.Context, b *client.Bucket, args []string) error {
-			get := linesOf(b)
-			if lasting {
-				get = lastingLinesOf(b)
-			}
-			return printMany(ctx, t.Out, get, keyArgs(args[1:], t.In, format))
+			return printMany(ctx, t.Out, linesOf(b, lasting), keyArgs(args[1:], t.In, format))
 		}),
 	}
 	formatFlag(cmd.Flags(), &format)
@@ -51,27 +47,19 @@ func getManyCommand(t *cli) *cobra.Command {
 // getLines returns a line for each key; nil for a key without a value.
 type getLines = func(ctx context.Context, keys []string) ([]any, error)
 
-func linesOf(from transfer.Getter) getLines {
+func linesOf(from transfer.Getter, withTTL bool) getLines {
 	return func(ctx context.Context, keys []string) ([]any, error) {
-		pairs, err := from.GetMany(ctx, keys)
-		lines := make([]any, len(pairs))
-		for i, pair := range pairs {
-			if pair != nil {
-				lines[i] = records.Encode(pair)
-			}
-		}
-		return lines, err
-	}
-}
-
-func lastingLinesOf(from *client.Bucket) getLines {
-	return func(ctx context.Context, keys []string) ([]any, error) {
-		items, err := from.Items(ctx, keys)
+		items, err := transfer.Items(ctx, from, keys)
 		lines := make([]any, len(items))
 		for i, item := range items {
-			if item != nil {
-				lines[i] = pairLine{records.Encode(&kv.Pair{Key: keys[i], Value: item.Value}), nil, item.TTL.Seconds()}
+			if item == nil {
+				continue
 			}
+			line := pairLine{Line: records.Encode(keys[i], item)}
+			if withTTL {
+				line.TTL = item.TTL.Seconds()
+			}
+			lines[i] = line
 		}
 		return lines, err
 	}

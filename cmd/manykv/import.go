@@ -19,7 +19,7 @@ import (
 const mostParallel = 64
 
 const importHelp = `Import a directory, a file of key-value pairs or, if SOURCE is "-", pairs from standard
-input. With --from, import the strings of a Redis server.
+input. With --from, import the strings and hashes of a Redis server.
 
 Directory: each file becomes a pair. The key is the file's path relative to SOURCE, with
 '/' as separator, and the value is its content. Links to files inside SOURCE are followed.
@@ -36,6 +36,7 @@ ndjson, one pair per line. A line may have up to %[3]d MiB:
 
   {"key":"k","value":"text"}
   {"key":"k","value_base64":"AP8="}
+  {"key":"k","fields":{"name":"Ada"}}     a hash
 
 --key-column selects the column of a table, or the field of JSON objects, that holds the
 keys, and --value-column the one that holds the values. With --key-column alone, each
@@ -48,9 +49,10 @@ Redis: --from redis://[[user]:password@]host[:port][/database], or rediss:// for
 keep their remaining time to live. Redis can stay in use, but a key written during the import
 may be copied with its old or new value: run the command again once nothing writes to Redis
 any more. Keys deleted from Redis since an earlier import stay in BUCKET. Types other than
-strings are skipped and reported, and the exit code is then 1. To hide the password from
-other users of this machine, put it into the environment variable REDISCLI_AUTH. --resume
-cannot continue after a restart of Redis.
+strings and hashes, and values that are too large, are skipped and reported, and the exit
+code is then 1. Expiry times of single fields (HEXPIRE) are not copied. To hide the password
+from other users of this machine, put it into the environment variable REDISCLI_AUTH.
+--resume cannot continue after a restart of Redis.
 
 The import stops at the first invalid or oversized pair. All pairs before it are imported.
 

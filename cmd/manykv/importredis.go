@@ -42,7 +42,7 @@ func importRedis(cmd *cobra.Command, t *cli, bucket string, o *importOptions) er
 	defer from.Close()
 	t.created = kv.BucketOptions{HashTags: true}
 	return t.bucket(ctx, bucket, func(b *client.Bucket) error {
-		sum, err := o.config(t, t.client.Load()).ImportRedis(ctx, from, redis.StoredKey, o.lasts.of(b), o.state(b))
+		sum, err := o.config(t, t.client.Load()).ImportRedis(ctx, from, redis.StoredKey, o.lasts.forAll(b), o.state(b))
 		if err != nil {
 			return o.resumable(err)
 		}

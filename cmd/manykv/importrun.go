@@ -41,7 +41,7 @@ func importFile(ctx context.Context, t *cli, bucket, name string, o *importOptio
 	}
 	return o.run(ctx, t, bucket, "lines",
 		func(cfg transfer.Config, to *client.Bucket) (transfer.Figures, error) {
-			return cfg.ImportFile(ctx, in, o.lasts.of(to), o.state(to))
+			return cfg.ImportFile(ctx, in, o.lasts.forAll(to), o.state(to))
 		},
 		func(cfg transfer.Config, from *client.Bucket) (transfer.Figures, error) {
 			return cfg.VerifyFile(ctx, name, from)

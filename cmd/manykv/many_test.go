@@ -45,7 +45,7 @@ func TestGetManyPrintsALineForEveryKeyInOrder(t *testing.T) {
 	m := transfertest.New()
 	m.Values["a"], m.Values["b"] = []byte("text"), []byte{0xff}
 	p, stdout, _ := newProgram("b\nnone\na\nb\n")
-	if err := printMany(t.Context(), p.Out, linesOf(m), keyArgs([]string{"-"}, p.In, "")); err != nil {
+	if err := printMany(t.Context(), p.Out, linesOf(m, false), keyArgs([]string{"-"}, p.In, "")); err != nil {
 		t.Fatal(err)
 	}
 	b := `{"key":"b","value_base64":"/w=="}` + "\n"
@@ -56,7 +56,7 @@ func TestGetManyPrintsALineForEveryKeyInOrder(t *testing.T) {
 
 func TestGetManyFailsWhenItCannotPrint(t *testing.T) {
 	p := printsTo(brokenPipe{})
-	if err := printMany(t.Context(), p.Out, linesOf(transfertest.New()), transfer.Each([]string{"a"})); !errors.Is(err, errBrokenPipe) {
+	if err := printMany(t.Context(), p.Out, linesOf(transfertest.New(), false), transfer.Each([]string{"a"})); !errors.Is(err, errBrokenPipe) {
 		t.Errorf("got %v, want %v", err, errBrokenPipe)
 	}
 }
@@ -76,7 +76,7 @@ func TestTheFirstErrorOfReadingKeysEndsGetMany(t *testing.T) {
 	m := transfertest.New()
 	m.Before = func(int, int) error { return context.DeadlineExceeded }
 	p, stdout, _ := newProgram("")
-	if err := printMany(t.Context(), p.Out, linesOf(m), transfer.Each([]string{"a"})); !errors.Is(err, context.DeadlineExceeded) || stdout.Len() > 0 {
+	if err := printMany(t.Context(), p.Out, linesOf(m, false), transfer.Each([]string{"a"})); !errors.Is(err, context.DeadlineExceeded) || stdout.Len() > 0 {
 		t.Errorf("got %v and %q, want %v and nothing", err, stdout, context.DeadlineExceeded)
 	}
 }

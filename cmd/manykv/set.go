@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,6 +21,8 @@ reads the value from a file. Put "--" before a VALUE that begins with a dash.
 
 With --ttl, the key expires after that time. Setting it again without --ttl removes the
 expiry. 'manykv expire' changes the expiry and keeps the value.
+
+The value is always a string, even if it replaces a hash. 'manykv set-many' can set hashes.
 
 If the outcome is unknown after a timeout, run the command again.`
 
@@ -55,6 +58,9 @@ func setCommand(t *cli) *cobra.Command {
 				if err == nil && file == "" {
 					hintMisread(t.Err, args[1], args[2])
 				}
+				if err == nil {
+					hintHash(t.Err, value)
+				}
 				return err
 			})
 		},
@@ -75,6 +81,16 @@ func hintMisread(out *terminal.Output, key, value string) {
 		out.Printf("hint: the key is %q; 'manykv set-many' sets KEY=VALUE pairs\n", key)
 	}
 }
+
+// hintHash warns about a string that looks like a hash, as the edited output of get does.
+func hintHash(out *terminal.Output, value []byte) {
+	if encodedHash.Match(value) {
+		out.Printf("hint: stored a string, not a hash; to set a hash, give its fields to 'manykv set-many'\n")
+	}
+}
+
+// encodedHash matches the beginning of a hash, because an edit may leave wrong lengths in the rest.
+var encodedHash = regexp.MustCompile(`^\*\d+\r?\n\$\d+\r?\n`)
 
 // valueArg returns the bytes of an argument or, for "-", of standard input.
 func valueArg(arg string, in io.Reader) ([]byte, error) {

@@ -24,6 +24,7 @@ supports:
 
   {"key":"k","value":"text"}
   {"key":"k","value_base64":"AP8="}
+  {"key":"k","fields":{"name":"Ada"}}     a hash
 
 --key-column and --value-column select the columns of a table or the fields of JSON
 objects, as in 'manykv import'.
@@ -50,7 +51,7 @@ func setManyCommand(t *cli) *cobra.Command {
 				return err
 			}
 			return t.bucket(cmd.Context(), args[0], func(b *client.Bucket) error {
-				tally, err := transfer.SetAll(cmd.Context(), lasts.of(b), pairs)
+				tally, err := transfer.SetAll(cmd.Context(), lasts.forAll(b), pairs)
 				return reportTally(t.Terminal, &tally, err, setKeys)
 			})
 		},

@@ -21,7 +21,7 @@ const watchHelp = `Print the changes of a bucket as they happen, one line of JSO
   {"event":"reset"}                              changes were missed; all existing pairs follow
   {"event":"ready","token":"AQ…"}                end of the existing pairs
 
-Values that are not UTF-8 are in value_base64, as in the output of get-many. Each change
+Binary values and hashes have the same form as in the output of get-many. Each change
 of a key is printed at least once, in order; changes of different keys may be reordered.
 Writes of a key that are applied together are one change, with the last value.
 --from TOKEN continues after an earlier watch, whose last changes may be repeated. The nodes
@@ -53,10 +53,9 @@ func watchFlags(cmd *cobra.Command, o *client.WatchOptions, from string) {
 
 // eventLine is an event in the output.
 type eventLine struct {
-	Event   string  `json:"event"`
-	Key     *string `json:"key,omitempty"`
-	Value   *string `json:"value,omitempty"`
-	Base64  *string `json:"value_base64,omitempty"`
+	Event string  `json:"event"`
+	Key   *string `json:"key,omitempty"`
+	records.Content
 	Version uint64  `json:"version,omitempty"`
 	TTL     float64 `json:"ttl,omitempty"` // seconds
 	Token   string  `json:"token,omitempty"`
@@ -94,8 +93,7 @@ func lineOfEvent(e *client.Event) eventLine {
 	line := eventLine{Event: e.Kind.String(), Token: e.Token()}
 	switch e.Kind {
 	case kv.EventSet:
-		pair := records.Encode(&kv.Pair{Key: e.Key, Value: e.Value})
-		line.Key, line.Value, line.Base64 = pair.Key, pair.Value, pair.Base64
+		line.Key, line.Content = &e.Key, records.Encode(e.Key, &e.Item).Content
 		line.Version, line.TTL = e.Version, e.TTL.Round(time.Millisecond).Seconds()
 	case kv.EventDelete:
 		line.Key = &e.Key

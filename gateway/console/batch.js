@@ -62,6 +62,7 @@ function outcomesOf(keys, err) {
 // valueCell shows the beginning of a value.
 function valueCell(pair) {
 	if (!pair) return [mark('does not exist')]
+	if (pair.type) return [mark(pair.type), ' ', ...pair.fields ? valueCell({ value: JSON.stringify(pair.fields) }) : [mark('binary')]]
 	if (pair.value === undefined) return [mark(`binary, ${size(atob(pair.value_base64).length)}`)]
 	const some = pair.value.slice(0, 200)
 	return some === pair.value ? [some] : [some, mark(`… ${size(new TextEncoder().encode(pair.value).length)}`)]

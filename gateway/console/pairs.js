@@ -1,5 +1,5 @@
 
-// Reads and writes of a pair: its bytes, its version (0: it does not exist), and its TTL in ms (0: no expiry).
+// Reads and writes of a pair: its bytes, whether it is a hash, its version (0: it does not exist), and its TTL in ms (0: no expiry).
 
 // Browsers remove "." and ".." from a URL's path, even if escaped, and the empty key cannot be in a path.
 const pathOf = key => (['', '.', '..'].includes(key) ? '/keys/?key=' : '/keys/') + encodeURIComponent(key)
@@ -8,6 +8,7 @@ async function read(key) {
 	try {
 		return await ask(pathOf(key), {}, async answer => ({
 			bytes: new Uint8Array(await answer.arrayBuffer()),
+			hash: answer.headers.get('Manykv-Type') === 'hash',
 			version: versionOf(answer), lasts: Number(answer.headers.get('Manykv-TTL')) * 1000,
 		}))
 	} catch (err) {

@@ -7,6 +7,7 @@ const area = byId('value'), may = byId('save') !== null
 let key = asked.get('key') // null: a new key without a name
 let version = 0 // 0: the key does not exist
 let end = 0 // when the pair expires, in ms since 1970; 0: never
+let hash = false // the stored value is a hash, which this page cannot write
 let bytes = new Uint8Array() // the value, without unconverted input
 let typed = false // there is unconverted input
 let changed = false // there are unsaved changes
@@ -43,8 +44,9 @@ function become(own) {
 	name()
 }
 
-// know sets the version and expiry from a pair that was read; none if the key does not exist.
+// know sets the type, version and expiry from a pair that was read; none if the key does not exist.
 function know(pair) {
+	hash = pair?.hash ?? false
 	version = pair?.version ?? 0
 	end = pair?.lasts ? Date.now() + pair.lasts : 0
 }
@@ -68,7 +70,7 @@ function put(value) {
 
 function describe() {
 	const when = end && new Date(end).toLocaleString()
-	byId('about').textContent = version ? `${size(bytes.length)} · version ${version} · ${end ? `expires ${when}` : 'never expires'}` : ''
+	byId('about').textContent = version ? `${hash ? 'hash · ' : ''}${size(bytes.length)} · version ${version} · ${end ? `expires ${when}` : 'never expires'}` : ''
 	if (!may) return
 	byId('ends').options[0].hidden = !end
 	byId('ends').options[0].textContent = `${when} (unchanged)`
@@ -159,6 +161,7 @@ async function save() {
 	byId('saved').textContent = ''
 	byId('conflict').hidden = true
 	if (typed && check()) return area.focus() // invalid JSON can be saved as text
+	if (hash && !await confirmed(['“', ...shown(key ?? byId('key').value), '” is a hash, and this page saves only strings. Replace the hash with a string?'], 'Replace')) return
 	keep()
 	const lasts = lasting(), own = key ?? byId('key').value, value = bytes
 	byId('saved').textContent = 'Saving…'
@@ -169,6 +172,7 @@ async function save() {
 		if (err.code !== 'conflict') throw err
 		return differ(own, save, 'Overwrite with mine')
 	}
+	hash = false
 	if (byId('ends').value !== 'keep') end = lasts && Date.now() + lasts
 	changed = typed || bytes !== value // changed again while saving
 	become(own)
@@ -213,7 +217,7 @@ async function remove() {
 	changed = false
 	describe()
 	byId('saved').textContent = ''
-	byId('about').textContent = 'Deleted. To restore it, save it again.'
+	byId('about').textContent = hash ? 'Deleted.' : 'Deleted. To restore it, save it again.'
 }
 
 function download() {

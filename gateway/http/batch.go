@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/admission"
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
@@ -81,22 +82,20 @@ func (c *request) getSome(reads Reads, keys []string, details bool, use func(fou
 }
 
 func find(ctx context.Context, reads Reads, bucket uint64, keys []string, details bool) (found []*Found, size int, err error) {
-	found = make([]*Found, len(keys))
+	detail := coordinator.WithValue
 	if details {
-		items, err := reads.Items(ctx, bucket, keys)
-		for i, item := range items {
-			if item != nil {
-				size += len(item.Value)
-				found[i] = &Found{records.Encode(&kv.Pair{Key: keys[i], Value: item.Value}), item.Version, item.TTL.Seconds()}
-			}
-		}
-		return found, size, err
+		detail = coordinator.WithTTL
 	}
-	pairs, err := reads.GetMany(ctx, bucket, keys)
-	for i, p := range pairs {
-		if p != nil {
-			size += len(p.Value)
-			found[i] = &Found{Line: records.Encode(p)}
+	states, err := reads.States(ctx, bucket, keys, detail)
+	found = make([]*Found, len(keys))
+	for i := range states {
+		item := &states[i].Item
+		if item.Version == 0 {
+			continue
+		}
+		size += len(item.Value)
+		if found[i] = (&Found{Line: records.Encode(keys[i], item)}); details {
+			found[i].Version, found[i].TTL = item.Version, item.TTL.Seconds()
 		}
 	}
 	return found, size, err

@@ -16,11 +16,13 @@ import (
 const (
 	// ttlHeader has the seconds until a pair expires, in requests and responses.
 	ttlHeader = "Manykv-Ttl"
+	// typeHeader has the type of a value, unless it is a string.
+	typeHeader = "Manykv-Type"
 	// ageHeader has the maximum age, in seconds, of the data in a stale read.
 	ageHeader = "Manykv-Age"
 )
 
-// get responds with a value, its version as ETag, and its remaining TTL.
+// get responds with a value, its version as ETag, its type and its remaining TTL.
 func get(c *request) error {
 	reads, aged, err := c.reads()
 	if err != nil {
@@ -52,6 +54,9 @@ func get(c *request) error {
 	head["Cache-Control"] = noCache
 	if item.TTL != 0 {
 		head.Set(ttlHeader, seconds(item.TTL))
+	}
+	if item.Type != kv.TypeString {
+		head.Set(typeHeader, item.Type.String())
 	}
 	if known, err := c.knows(item.Version); err != nil || known {
 		if known {
@@ -93,6 +98,9 @@ func put(c *request) error {
 	var err error
 	if change.TTL, err = parseTTL(c.r.Header.Get(ttlHeader)); err != nil {
 		return err
+	}
+	if c.r.Header.Get(typeHeader) != "" { // a client that sends back what it got must not lose the type
+		return fmt.Errorf("%w: PUT sets a string and takes no %s; set-many sets hashes", kv.ErrInvalid, typeHeader)
 	}
 	if err := c.h.cfg.Limits.CheckKey(c.key); err != nil { // before receiving the value
 		return err

@@ -24,7 +24,7 @@ type Store struct {
 
 // Reads are reads at one consistency level.
 type Reads interface {
-	GetMany(ctx context.Context, bucket uint64, keys []string) ([]*kv.Pair, error)
+	States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail) ([]coordinator.KeyState, error)
 	Items(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error)
 	ListFiltered(ctx context.Context, bucket, cursor uint64, f coordinator.Filter) (coordinator.Page, error)
 }
@@ -71,7 +71,7 @@ func Over(c *coordinator.Coordinator) Store {
 			case kv.Lease:
 				return leased
 			}
-			return c.Reading(level, aged)
+			return coordinator.GroupReads(c.Reading(level, aged))
 		},
 		Write: coordinator.GroupWrites(c, sessions), Change: sessions, Buckets: c,
 		Watch: func(ctx context.Context, o coordinator.WatchOptions) (Watcher, error) {

@@ -47,6 +47,7 @@ var (
 	details = &parameter{name: "details", kind: reflect.Bool, says: "Also return versions and remaining TTLs."}
 	ttl     = &parameter{name: "Manykv-TTL", header: true, kind: reflect.Float64, says: "The seconds until the pair expires, if it does."}
 	aged    = &parameter{name: "Manykv-Age", header: true, kind: reflect.String, says: "For stale reads: the maximum age of the data in seconds, or unknown."}
+	typed   = &parameter{name: typeHeader, header: true, kind: reflect.String, enum: []any{"hash"}, says: "Only for a hash, whose value is a RESP array of names and values."}
 	version = &parameter{name: "ETag", header: true, kind: reflect.String, says: "The version of the value, which is never reused for another value of the key while its bucket exists."}
 	ifMatch = &parameter{name: "If-Match", header: true, kind: reflect.String,
 		says: "Change the key only if it has one of these versions; * stands for any. Otherwise the status is 412."}
@@ -71,7 +72,7 @@ var table = map[string]map[string]*operation{
 		http.MethodGet: {
 			id: "get", summary: "Returns the value of a key.", role: kv.RoleRead, run: get, params: []*parameter{named, readLevel, ifSame, unlessSame},
 			answers: []answer{
-				{status: http.StatusOK, says: "The value.", body: []byte{}, headers: []*parameter{version, ttl, aged}},
+				{status: http.StatusOK, says: "The value.", body: []byte{}, headers: []*parameter{version, ttl, typed, aged}},
 				{status: http.StatusNotModified, says: "The value has the version that the client knows."},
 			},
 		},

@@ -12,10 +12,9 @@ import (
 
 // Pair is a pair to set, in the format of `manykv export`.
 type Pair struct {
-	Key    string  `json:"key"`
-	Value  *string `json:"value,omitempty"`
-	Base64 *string `json:"value_base64,omitempty" doc:"The value in base64, instead of value, if it is not UTF-8."`
-	TTL    float64 `json:"ttl,omitempty" doc:"The seconds until the pair expires."`
+	Key string `json:"key"`
+	records.Content
+	TTL float64 `json:"ttl,omitempty" doc:"The seconds until the pair expires."`
 	// Expires is an alternative to TTL.
 	Expires *time.Time `json:"expires,omitempty" doc:"When the pair expires, instead of ttl."`
 }
@@ -70,7 +69,7 @@ type group struct {
 	c       *request
 	ttl     time.Duration // of all pairs; 0: each has its own
 	changes []kv.Change
-	ends    bool // some pairs expire
+	ends    bool // some pairs expire, or are hashes
 	bytes   int
 	applied int
 	expired int
@@ -82,7 +81,8 @@ func (g *group) add(r *records.Record) error {
 	if err := limits.CheckPairs([]kv.Pair{r.Pair}); err != nil {
 		return err
 	}
-	change := kv.Change{Key: r.Key, Do: kv.ChangeSet, Value: r.Value, TTL: g.ttl}
+	change := r.Change()
+	change.TTL, g.ends = g.ttl, g.ends || r.Type != kv.TypeString
 	if !r.Expiry.IsZero() {
 		g.ends = true
 		if change.TTL = time.Until(r.Expiry); change.TTL <= 0 {

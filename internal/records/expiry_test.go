@@ -84,8 +84,7 @@ func TestADumpOfExpiredKeysIsReadAsExpired(t *testing.T) {
 }
 
 func TestTheExpiryIsWrittenAsDocumented(t *testing.T) {
-	pair := kv.Pair{Key: "k", Value: []byte("v")}
-	line := Encode(&pair)
+	line := Encode("k", &kv.Item{Value: []byte("v")})
 	line.Expires = time.Date(2026, 12, 31, 23, 59, 59, 125e6, time.UTC)
 	var out bytes.Buffer
 	if err := encoder(&out).Encode(line); err != nil || out.String() != lasting[0].text+"\n" {

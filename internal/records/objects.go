@@ -65,7 +65,7 @@ func (o *object) format() Format {
 	switch {
 	case o.answer, o.has("header") && o.maybeAnswer():
 		return Etcd
-	case o.has("key", "type", "ttl"):
+	case o.has("key", typeField, ttlField) && !o.isHash():
 		return RedisDump
 	case o.has("key", "flags"), o.has("Key", "Flags"):
 		return Consul
@@ -169,7 +169,7 @@ func (r *jsonReader) object(top bool) error {
 	if err != nil {
 		return r.t.errorAt(o.line, "key %q: %w", key, err)
 	}
-	record := Record{Pair: kv.Pair{Key: key, Value: value}, Expiry: expiry, Line: o.line, Metadata: r.hasMetadata(&o)}
+	record := Record{Pair: kv.Pair{Key: key, Value: value}, Type: r.typeOf(&o), Expiry: expiry, Line: o.line, Metadata: r.hasMetadata(&o)}
 	return r.give(record, top && format == NDJSON)
 }
 
@@ -180,12 +180,8 @@ func (r *jsonReader) member(o *object) error {
 	}
 	r.t.space()
 	f := field{line: r.t.line}
-	name, err := r.t.quoted(r.name[:0], false)
-	r.name = name
-	if err == nil {
-		err = r.t.expect(':', "after a name")
-	}
-	if err != nil {
+	name, err := r.t.name(r.name[:0])
+	if r.name = name; err != nil {
 		return err
 	}
 	f.name, f.kind = string(name), r.t.space()
@@ -194,12 +190,7 @@ func (r *jsonReader) member(o *object) error {
 		o.answer, r.format, r.fields = true, Etcd, nil // o has the fields
 		return r.t.elements(func(int) error { return r.entry(false) })
 	}
-	if f.kind == '"' {
-		f.text, err = r.t.quoted(nil, false)
-	} else {
-		f.text, err = r.t.compact(nil, 1)
-	}
-	if err != nil {
+	if err := r.t.value(&f); err != nil {
 		return err
 	}
 	if o.entries {
@@ -220,6 +211,25 @@ func (r *jsonReader) member(o *object) error {
 	}
 	o.entries = true
 	return r.giveEntries(o)
+}
+
+// name reads the name of a field, which it appends to dst, and the colon.
+func (t *text) name(dst []byte) ([]byte, error) {
+	dst, err := t.quoted(dst, false)
+	if err != nil {
+		return nil, err
+	}
+	return dst, t.expect(':', "after a name")
+}
+
+// value reads the value of a field.
+func (t *text) value(f *field) (err error) {
+	if f.kind = t.space(); f.kind == '"' {
+		f.text, err = t.quoted(nil, false)
+	} else {
+		f.text, err = t.compact(nil, 1)
+	}
+	return err
 }
 
 // onlyEntries yields the keys and values of an object that is the whole file. Several

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/manykv/manykv/kv"
 )
 
 // errNull is the error about a JSON null as a value.
@@ -30,11 +32,20 @@ func (r *jsonReader) pair(o *object) (key string, value []byte, err error) {
 	}
 }
 
+// typeOf returns the type of the value that pair has returned for an object.
+func (r *jsonReader) typeOf(o *object) kv.Type {
+	plain := r.format == NDJSON && !r.asked.chosen() && o.isHash()
+	if plain || r.format == RedisDump && string(o.field(typeField).text) == kv.TypeHash.String() {
+		return kv.TypeHash
+	}
+	return kv.TypeString
+}
+
 // plainPair converts an object in manykv's own format or that of Workers KV. It ignores the version
 // that `get --with-version` adds. For the other fields see end and hasMetadata.
 func (r *jsonReader) plainPair(o *object) (string, []byte, error) {
 	var key, text, encoded *field
-	isBase64 := false
+	isBase64, isHash := false, o.isHash()
 	for i := range o.fields {
 		switch f := &o.fields[i]; {
 		case f.name == "key":
@@ -44,6 +55,7 @@ func (r *jsonReader) plainPair(o *object) (string, []byte, error) {
 		case f.name == encodedColumn:
 			encoded = f
 		case f.name == "version", f.name == expiresField, f.name == ttlField:
+		case isHash && (f.name == typeField || f.name == hashField || f.name == encodedHashField):
 		case r.asked.Format == NDJSON || !slices.Contains(workersFields, f.name):
 			return "", nil, r.unknown(o, f)
 		case f.name == base64Field:
@@ -58,12 +70,16 @@ func (r *jsonReader) plainPair(o *object) (string, []byte, error) {
 	switch {
 	case key == nil:
 		return "", nil, errors.New(`no "key"`)
-	case (text == nil) == (encoded == nil):
+	case !isHash && (text == nil) == (encoded == nil):
 		return "", nil, errors.New(`want either "value" or "value_base64"`)
 	}
 	name, err := key.string()
 	if err != nil {
 		return "", nil, err
+	}
+	if isHash {
+		value, err := o.plainHash()
+		return name, value, err
 	}
 	if encoded != nil {
 		value, err := encoded.base64()
@@ -153,8 +169,8 @@ func consulPair(o *object) (key string, value []byte, err error) {
 	return key, value, nil
 }
 
-// keepStrings describes a command that removes everything from a dump that pairs cannot contain.
-const keepStrings = `jq -c 'select(.type=="string")' FILE keeps the others`
+// keepSupported describes a command that removes everything from a dump that pairs cannot contain.
+const keepSupported = `jq -c 'select(.type=="string" or .type=="hash")' FILE keeps the others`
 
 // redisPair converts a line of redis-dump.
 func (r *jsonReader) redisPair(o *object) (string, []byte, error) {
@@ -162,8 +178,9 @@ func (r *jsonReader) redisPair(o *object) (string, []byte, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	if kind := o.field("type").text; string(kind) != "string" {
-		return "", nil, fmt.Errorf("key %q is a Redis %s, want strings only: %s", key, kind, keepStrings)
+	kind := string(o.field(typeField).text)
+	if kind != kv.TypeString.String() && kind != kv.TypeHash.String() {
+		return "", nil, fmt.Errorf("key %q is a Redis %s, want strings and hashes only: %s", key, kind, keepSupported)
 	}
 	if db := o.field("db"); db != nil {
 		if r.db != "" && r.db != string(db.text) {
@@ -174,6 +191,13 @@ func (r *jsonReader) redisPair(o *object) (string, []byte, error) {
 	value, size := o.field("value"), o.field("size")
 	if value == nil || value.kind == 'n' {
 		return "", nil, fmt.Errorf("key %q has no value", key)
+	}
+	if kind == kv.TypeHash.String() {
+		hash, err := dumpedHash(value, size)
+		if err != nil {
+			err = fmt.Errorf("key %q: %w", key, err)
+		}
+		return key, hash, err
 	}
 	if size == nil || sizeIs(value.text, size.text) {
 		return key, value.text, nil

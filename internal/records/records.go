@@ -16,6 +16,7 @@ import (
 // Record is a pair and its position in the input.
 type Record struct {
 	kv.Pair
+	Type   kv.Type   // of the value
 	Expiry time.Time // the zero time means never
 	Line   int       // the line on which it begins, from 1
 	// Metadata reports whether the input has metadata for the pair, which is omitted.
@@ -24,12 +25,17 @@ type Record struct {
 	Offset int64
 }
 
+// Change returns the change that sets the pair, without its expiry.
+func (r *Record) Change() kv.Change {
+	return kv.Change{Key: r.Key, Do: kv.ChangeSet, Value: r.Value, Type: r.Type}
+}
+
 // Format is a file format for pairs.
 type Format string
 
 // The formats; see docs/formats.md.
 const (
-	NDJSON     Format = "ndjson"     // objects with key and value: one a line, over several lines, or in an array
+	NDJSON     Format = "ndjson"     // objects with key and value, or fields: one a line, over several lines, or in an array
 	Object     Format = "object"     // one JSON object of keys and values
 	CSV        Format = "csv"        // a table with the columns key and value
 	Env        Format = "env"        // a .env file: NAME=VALUE

@@ -192,7 +192,7 @@ func TestWhatIsNotCertainIsRefused(t *testing.T) {
 		{"", `{"key":"k","value":"\ude00\ud83d"}`, "two of these"},
 		{"", `{"key":"k","value":"\ud83d\u0041"}`, "two of these"},
 		{"", `{"key":"k","value":` + strings.Repeat("[", 2*maxDepth) + `}`, "more than 1000 deep"},
-		{"", `{"db":0,"key":"h","ttl":-1,"type":"hash","value":{"a":"b"},"size":4}`, `key "h" is a Redis hash`},
+		{"", `{"db":0,"key":"l","ttl":-1,"type":"list","value":["a","b"],"size":2}`, `key "l" is a Redis list`},
 		{"", `{"db":0,"key":"a","ttl":-1,"type":"string","value":"v"}{"db":1,"key":"a","ttl":-1,"type":"string","value":"v"}`, "one database at a time"},
 		{"", `{"db":0,"key":"a","ttl":-1,"type":"string","value":"text","size":9}`, "does not have the given size"},
 		{"", `{"header":{"cluster_id":1},"kvs":[{"key":"YQ==","value":"Yg==","lease":7}]}`, `key "a" has a lease`},

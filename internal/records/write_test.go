@@ -26,7 +26,7 @@ var golden = []struct {
 func written(t *testing.T, p *kv.Pair) string {
 	t.Helper()
 	var out bytes.Buffer
-	if err := encoder(&out).Encode(Encode(p)); err != nil {
+	if err := encoder(&out).Encode(Encode(p.Key, &kv.Item{Value: p.Value})); err != nil {
 		t.Fatal(err)
 	}
 	return out.String()

@@ -54,7 +54,7 @@ func (c Config) changes(ctx context.Context, from source, keys []string) iter.Se
 				return
 			}
 			for i, item := range items {
-				if item != nil && !yield(kv.Change{Key: keys[i], Do: kv.ChangeSet, Value: item.Value, TTL: item.TTL}, nil) {
+				if item != nil && !yield(kv.Change{Key: keys[i], Do: kv.ChangeSet, Value: item.Value, TTL: item.TTL, Type: item.Type}, nil) {
 					return
 				}
 			}

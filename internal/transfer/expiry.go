@@ -11,31 +11,38 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// source is a bucket that can be read including the expiry of its pairs, like a client.Bucket.
+// source is a bucket that can be listed and read, like a client.Bucket.
 type source interface {
 	Lister
 	Getter
-	Items(ctx context.Context, keys []string) ([]*kv.Item, error)
 }
 
-// items returns a function that reads keys of a bucket. If the cluster does not support Items, its
-// pairs never expire. The call fails as invalid only in that case, because its keys come from a
-// listing.
-func (c Config) items(from source) func(context.Context, []string) ([]*kv.Item, error) {
-	return retrying(c.Timeout, func(ctx context.Context, keys []string) ([]*kv.Item, error) {
-		items, err := from.Items(ctx, keys)
-		if !errors.Is(err, kv.ErrInvalid) {
-			return items, err
-		}
-		pairs, err := from.GetMany(ctx, keys)
-		items = make([]*kv.Item, len(pairs))
-		for i, p := range pairs {
-			if p != nil {
-				items[i] = &kv.Item{Value: p.Value}
-			}
-		}
+// Items reads keys with their types and TTLs. If the cluster does not support that, its values are strings that
+// never expire.
+func Items(ctx context.Context, from Getter, keys []string) ([]*kv.Item, error) {
+	items, err := from.Items(ctx, keys)
+	if !errors.Is(err, kv.ErrInvalid) {
 		return items, err
-	})
+	}
+	pairs, err := from.GetMany(ctx, keys) // fails, too, if a key is invalid
+	items = make([]*kv.Item, len(pairs))
+	for i, p := range pairs {
+		if p != nil {
+			items[i] = &kv.Item{Value: p.Value}
+		}
+	}
+	return items, err
+}
+
+// items returns a function that calls Items and retries transient errors.
+func (c Config) items(from Getter) func(context.Context, []string) ([]*kv.Item, error) {
+	return func(ctx context.Context, keys []string) (items []*kv.Item, err error) {
+		err = Retry(ctx, c.Timeout, func(ctx context.Context) error {
+			items, err = Items(ctx, from, keys)
+			return err
+		})
+		return items, err
+	}
 }
 
 // expiryOf returns when an item that was just read expires, to the millisecond; the zero time means
@@ -82,7 +89,7 @@ func setRecords(ctx context.Context, to setter, batch []records.Record) error {
 	changes := make([]kv.Change, len(batch))
 	for i := range batch {
 		r := &batch[i]
-		changes[i] = kv.Change{Key: r.Key, Do: kv.ChangeSet, Value: r.Value}
+		changes[i] = r.Change()
 		if !r.Expiry.IsZero() {
 			changes[i].TTL = max(time.Until(r.Expiry), time.Millisecond) // it may have expired since it was checked
 		}
@@ -92,7 +99,7 @@ func setRecords(ctx context.Context, to setter, batch []records.Record) error {
 
 // set applies changes that set pairs.
 func set(ctx context.Context, to setter, changes []kv.Change) error {
-	if slices.ContainsFunc(changes, func(c kv.Change) bool { return c.TTL != 0 }) {
+	if slices.ContainsFunc(changes, func(c kv.Change) bool { return c.TTL != 0 || c.Type != kv.TypeString }) {
 		return to.ChangeMany(ctx, changes)
 	}
 	pairs := make([]kv.Pair, len(changes)) // every version of the cluster supports SetMany

@@ -61,9 +61,9 @@ func (e *export) lines(ctx context.Context, w io.Writer, marked func() error) (*
 	buffered := bufio.NewWriterSize(w, 1<<16)
 	lines := json.NewEncoder(buffered)
 	lines.SetEscapeHTML(false)
-	write := func(pair *kv.Pair, end time.Time) error {
-		line := records.Encode(pair)
-		line.Expires = end
+	write := func(key string, item *kv.Item) error {
+		line := records.Encode(key, item)
+		line.Expires = expiryOf(item)
 		if err := lines.Encode(line); err != nil {
 			return fmt.Errorf("write the export: %w", err)
 		}
@@ -72,8 +72,8 @@ func (e *export) lines(ctx context.Context, w io.Writer, marked func() error) (*
 	return e.run(ctx, write, func() error { return errors.Join(buffered.Flush(), marked()) })
 }
 
-// writer writes a pair and its expiry; the zero time means never.
-type writer = func(pair *kv.Pair, end time.Time) error
+// writer writes a pair that was just read.
+type writer = func(key string, item *kv.Item) error
 
 // run calls write for each remaining pair of the bucket, and written after each page.
 func (e *export) run(ctx context.Context, write writer, written func() error) (*PairFigures, error) {
@@ -101,10 +101,9 @@ func (e *export) page(ctx context.Context, keys []string, write writer) error {
 			if err != nil || item == nil {
 				continue
 			}
-			pair := kv.Pair{Key: keys[i], Value: item.Value}
-			if err = write(&pair, expiryOf(item)); err == nil {
+			if err = write(keys[i], item); err == nil {
 				e.keys.Add(1)
-				e.bytes.Add(pairSize(pair))
+				e.bytes.Add(int64(len(keys[i]) + len(item.Value)))
 			}
 		}
 		if err != nil && ctx.Err() != nil {

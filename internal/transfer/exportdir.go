@@ -22,7 +22,7 @@ const unfinished = ".manykv-export.part"
 type ExportedFiles struct{ FileFigures }
 
 // ExportDir writes every value to a file below a directory, which it creates if necessary. The key
-// is the path. It skips keys that are not valid file paths, and keys whose file exists with
+// is the path. It skips hashes, keys that are not valid file paths, and keys whose file exists with
 // different content. It never writes outside the directory. To resume an interrupted export, run it
 // again. Files are not synced to disk.
 func (c Config) ExportDir(ctx context.Context, from source, dir string) (*ExportedFiles, error) {
@@ -64,21 +64,24 @@ type restored struct {
 
 // write writes a pair or records why it cannot. It returns an error only if that would affect every
 // other pair, too.
-func (r *restored) write(p *kv.Pair, end time.Time) error {
-	err := checkPath(p.Key)
+func (r *restored) write(key string, item *kv.Item) error {
+	err := checkPath(key)
+	if item.Type == kv.TypeHash {
+		err = errors.New("a hash, which a directory cannot store; an export to a file of pairs can")
+	}
 	if err == nil {
-		err = r.writeFile(p.Key, p.Value)
+		err = r.writeFile(key, item.Value)
 	}
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.EIO) {
 		return err
 	}
 	if err != nil {
-		r.skipped.addRemark(Remark{Key: p.Key, Why: err.Error()})
+		r.skipped.addRemark(Remark{Key: key, Why: err.Error()})
 		return nil
 	}
 	r.files++
-	r.bytes += int64(len(p.Value))
-	if !end.IsZero() {
+	r.bytes += int64(len(item.Value))
+	if item.TTL != 0 {
 		r.expiring++
 	}
 	return nil

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/internal/transfer/transfertest"
 	"github.com/manykv/manykv/kv"
@@ -108,7 +107,7 @@ func TestAFileThatCannotGetItsNameHoldsUpNoOther(t *testing.T) {
 	defer func() { _ = root.Close() }()      // it has no more to write
 	r := &restored{root: root, made: "gone"} // it was made, and somebody removed it
 	for _, key := range []string{"gone/a", "b"} {
-		if err := r.write(&kv.Pair{Key: key, Value: []byte(key)}, time.Time{}); err != nil {
+		if err := r.write(key, &kv.Item{Value: []byte(key)}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -77,7 +77,7 @@ func (i *fileImport) batch(pairs []records.Record) Batch {
 	}
 	if i.mark.file != "" {
 		for n := range pairs {
-			i.seen.add(&pairs[n].Pair)
+			i.seen.add(&pairs[n])
 		}
 		hash = i.seen.sum()
 	}
@@ -124,7 +124,7 @@ func (c Config) afterMark(ctx context.Context, in *PairsFile, mark *bookmark, se
 				if ctx.Err() != nil {
 					return
 				}
-				seen.add(&record.Pair)
+				seen.add(&record)
 				if n++; n < before.Keys {
 					continue
 				}

@@ -69,6 +69,7 @@ func (p Page) Cut(n uint64, hash func(key string) uint64) Page {
 // Getter is a bucket to read from.
 type Getter interface {
 	GetMany(ctx context.Context, keys []string) ([]*kv.Pair, error)
+	Items(ctx context.Context, keys []string) ([]*kv.Item, error)
 }
 
 // Values calls get for any number of keys, in order. It reads them in batches, keeps only one batch

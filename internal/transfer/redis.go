@@ -49,8 +49,8 @@ type redisImport struct {
 	skipped Remarks // only for the goroutine that reads
 }
 
-// ImportRedis imports the strings of a Redis server, with their remaining TTLs, while it serves
-// other clients. name returns the key under which a Redis key is stored. Keys that are written
+// ImportRedis imports the strings and hashes of a Redis server, with their remaining TTLs, while it
+// serves other clients. name returns the key under which a Redis key is stored. Keys that are written
 // meanwhile may have their old or new value.
 func (c Config) ImportRedis(ctx context.Context, from *Redis, name func(key []byte) string, to setter, state StateFile) (*RedisFigures, error) {
 	c = c.withDefaults()
@@ -143,24 +143,18 @@ func (i *redisImport) scan(cursor string) (keys []string, next string, err error
 	if err != nil {
 		return nil, "", fmt.Errorf("SCAN: %w", err)
 	}
-	if page, ok := answer.([]any); ok && len(page) == 2 {
-		at, _ := page[0].([]byte)
-		listed, ok := page[1].([]any)
-		for _, key := range listed {
-			switch key := key.(type) {
-			case []byte:
-				keys = append(keys, string(key))
-			case resp.TooLarge:
-				i.skipped.addRemark(Remark{Why: fmt.Sprintf("a key of %d bytes, at most %d are allowed", key, i.limits.KeyBytes)})
-			default:
-				ok = false
-			}
-		}
-		if ok && len(at) > 0 {
-			return keys, string(at), nil
+	next, listed, ok := scanned(answer)
+	if !ok {
+		return nil, "", fmt.Errorf("SCAN: got %.80v, want a cursor and keys", answer)
+	}
+	for _, key := range listed {
+		if text, ok := key.([]byte); ok {
+			keys = append(keys, string(text))
+		} else {
+			i.skipped.addRemark(Remark{Why: fmt.Sprintf("a key of %d bytes, at most %d are allowed", key, i.limits.KeyBytes)})
 		}
 	}
-	return nil, "", fmt.Errorf("SCAN: got %.80v, want a cursor and keys", answer)
+	return keys, next, nil
 }
 
 // page reads a page and returns the cursor of the next one. It calls set with batches of pairs, and
@@ -171,7 +165,11 @@ func (i *redisImport) page(cursor string, set func(pairs []records.Record, curso
 	if err != nil {
 		return "", err
 	}
-	sizes, err := i.sizes(keys)
+	sizes, others, err := i.sizes(keys)
+	if err != nil {
+		return "", err
+	}
+	hashes, err := i.hashesAmong(others)
 	if err != nil {
 		return "", err
 	}
@@ -194,17 +192,25 @@ func (i *redisImport) page(cursor string, set func(pairs []records.Record, curso
 			return "", err
 		}
 	}
+	for pairs, err := range batches(i.hashes(hashes), recordSize) {
+		if err == nil {
+			err = set(pairs, cursor)
+		}
+		if err != nil {
+			return "", err
+		}
+	}
 	i.listed.Add(int64(len(keys)))
 	return next, set(nil, next)
 }
 
-// sizes returns the sizes of the values that can be imported, and records why others cannot.
-func (i *redisImport) sizes(keys []string) (map[string]int64, error) {
+// sizes returns the sizes of the strings that can be imported, and the keys of other types. It records why
+// the remaining strings cannot be imported.
+func (i *redisImport) sizes(keys []string) (sizes map[string]int64, others []string, err error) {
 	for _, key := range keys {
 		i.from.Send("STRLEN", key)
 	}
-	sizes := make(map[string]int64)
-	var others []string
+	sizes = make(map[string]int64)
 	for _, key := range keys {
 		answer, err := i.from.Receive()
 		size, ok := answer.(int64)
@@ -212,9 +218,9 @@ func (i *redisImport) sizes(keys []string) (map[string]int64, error) {
 		case isOtherType(err):
 			others = append(others, key)
 		case err != nil:
-			return nil, fmt.Errorf("STRLEN: %w", err)
+			return nil, nil, fmt.Errorf("STRLEN: %w", err)
 		case !ok:
-			return nil, fmt.Errorf("STRLEN: got %.80v, want a number", answer)
+			return nil, nil, fmt.Errorf("STRLEN: got %.80v, want a number", answer)
 		default:
 			if err := checkPair(i.limits, i.name([]byte(key)), size); err != nil {
 				i.skip(key, err.Error())
@@ -223,10 +229,10 @@ func (i *redisImport) sizes(keys []string) (map[string]int64, error) {
 			}
 		}
 	}
-	return sizes, i.noteTypes(others)
+	return sizes, others, nil
 }
 
-// isOtherType reports whether a command failed because the key's value is not a string.
+// isOtherType reports whether a command failed because the key's value has another type.
 func isOtherType(err error) bool {
 	refused, ok := errors.AsType[resp.Error](err)
 	return ok && strings.HasPrefix(string(refused), "WRONGTYPE")
@@ -236,19 +242,23 @@ func (i *redisImport) skip(key, why string) {
 	i.skipped.addRemark(Remark{Key: i.name([]byte(key)), Why: why})
 }
 
-// noteTypes records the types of keys whose values are not strings.
-func (i *redisImport) noteTypes(keys []string) error {
+// hashesAmong returns the hashes among keys that are not strings, and records the types of the others.
+func (i *redisImport) hashesAmong(keys []string) (hashes []string, err error) {
 	for _, key := range keys {
 		i.from.Send("TYPE", key)
 	}
 	for _, key := range keys {
 		kind, err := i.from.Receive()
-		if err != nil {
-			return fmt.Errorf("TYPE: %w", err)
+		switch {
+		case err != nil:
+			return nil, fmt.Errorf("TYPE: %w", err)
+		case kind == "hash":
+			hashes = append(hashes, key)
+		case kind != "none": // otherwise the key no longer exists
+			i.skip(key, fmt.Sprintf("type %v, want string or hash", kind))
 		}
-		i.skip(key, fmt.Sprintf("type %v, want string", kind))
 	}
-	return nil
+	return hashes, nil
 }
 
 // pairs reads keys. It reads the TTL after the value: if the key is written in between, the older
@@ -263,26 +273,36 @@ func (i *redisImport) pairs(keys []string) (pairs []records.Record, err error) {
 		if failed != nil && !isOtherType(failed) {
 			return nil, fmt.Errorf("GET: %w", failed)
 		}
-		left, err := i.from.Receive()
+		expiry, exists, err := i.receiveExpiry()
 		if err != nil {
-			return nil, fmt.Errorf("PTTL: %w", err)
-		}
-		ms, ok := left.(int64)
-		if !ok {
-			return nil, fmt.Errorf("PTTL: got %.80v, want a number", left)
+			return nil, err
 		}
 		content, ok := value.([]byte)
 		switch {
 		case failed != nil || !ok && value != nil: // something changed after the size was read
-			i.skip(key, "it was replaced with another type meanwhile")
-		case value == nil || ms == -2: // the key no longer exists
-		default:
-			r := records.Record{Pair: kv.Pair{Key: i.name([]byte(key)), Value: content}}
-			if ms >= 0 && !i.ignoreExpiry {
-				r.Expiry = time.Now().Add(min(time.Duration(ms), kv.MaxTTL/time.Millisecond) * time.Millisecond)
-			}
-			pairs = append(pairs, r)
+			i.skip(key, replaced)
+		case value != nil && exists:
+			pairs = append(pairs, records.Record{Pair: kv.Pair{Key: i.name([]byte(key)), Value: content}, Expiry: expiry})
 		}
 	}
 	return pairs, nil
+}
+
+// replaced is why a key is skipped that has changed between two commands.
+const replaced = "it was replaced with another type meanwhile"
+
+// receiveExpiry receives the reply to PTTL. The zero time means never.
+func (i *redisImport) receiveExpiry() (expiry time.Time, exists bool, err error) {
+	left, err := i.from.Receive()
+	if err != nil {
+		return expiry, false, fmt.Errorf("PTTL: %w", err)
+	}
+	ms, ok := left.(int64)
+	if !ok {
+		return expiry, false, fmt.Errorf("PTTL: got %.80v, want a number", left)
+	}
+	if ms >= 0 && !i.ignoreExpiry {
+		expiry = time.Now().Add(min(time.Duration(ms), kv.MaxTTL/time.Millisecond) * time.Millisecond)
+	}
+	return expiry, ms != -2, nil
 }

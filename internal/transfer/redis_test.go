@@ -5,53 +5,29 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/gateway/redis/realredis"
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/internal/transfer/resp"
 	"github.com/manykv/manykv/internal/transfer/transfertest"
 	"github.com/manykv/manykv/kv"
 )
 
-// startRedis starts Debian's redis-server on a free port of this machine, and returns a connection. It
-// skips the test if there is none.
-func startRedis(t *testing.T, args ...string) (resp.Server, *resp.Conn) {
+// startRedis starts a real Redis, and returns a connection.
+func startRedis(t *testing.T) (resp.Server, *resp.Conn) {
 	t.Helper()
-	path, err := exec.LookPath("redis-server")
-	if err != nil {
-		t.Skip("redis-server is not installed (Debian: apt-get install redis-server): nothing to import from")
-	}
-	port, err := freeport.Row(1)
+	s := resp.Server{Addr: realredis.Start(t), Database: 1, Timeout: time.Minute}
+	c, err := resp.Dial(context.Background(), s, 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := resp.Server{Addr: fmt.Sprintf("127.0.0.1:%d", port), Database: 1, Timeout: time.Minute}
-	server := exec.Command(path, append([]string{"--port", strconv.Itoa(port), "--bind", "127.0.0.1", "--save", "", "--dir", t.TempDir()}, args...)...)
-	var log bytes.Buffer
-	server.Stdout, server.Stderr = &log, &log
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = server.Process.Kill()
-		_ = server.Wait()
-	})
-	for until := time.Now().Add(time.Minute); ; <-time.After(10 * time.Millisecond) { // a real process needs polling
-		c, err := resp.Dial(context.Background(), s, 1<<20)
-		if err == nil {
-			t.Cleanup(c.Close)
-			return s, c
-		}
-		if time.Now().After(until) {
-			t.Fatalf("redis-server does not answer: %v\n%s", err, &log)
-		}
-	}
+	t.Cleanup(c.Close)
+	return s, c
 }
 
 func do(t *testing.T, c *resp.Conn, args ...string) {
@@ -96,7 +72,7 @@ func TestStringsOfARedisAreImported(t *testing.T) {
 	do(t, c, "SET", "empty", "")
 	do(t, c, "SETRANGE", "large", strconv.Itoa(kv.MaxValueBytes), "x")
 	do(t, c, "SET", strings.Repeat("x", 5000), "")
-	do(t, c, "HSET", "hash", "a", "b")
+	do(t, c, "SADD", "set", "a")
 	do(t, c, "RPUSH", "list", "a")
 	m := transfertest.New()
 	sum, err := importRedis(t, Config{}, server, m, StateFile{})
@@ -110,7 +86,7 @@ func TestStringsOfARedisAreImported(t *testing.T) {
 		t.Errorf("got the ends %v and %v, want an hour and none", m.TTL["stored session"], m.TTL["stored k1"])
 	}
 	said := fmt.Sprint(sum.Skipped.First)
-	for _, want := range []string{"stored hash type hash, want string", "stored list type list", "stored large too large: 8388609 bytes", "a key of 5007 bytes"} {
+	for _, want := range []string{"stored set type set, want string or hash", "stored list type list", "stored large too large: 8388609 bytes", "a key of 5007 bytes"} {
 		if sum.Skipped.Count != 4 || !strings.Contains(said, want) {
 			t.Errorf("got %d skipped: %.400s, want 4 and %q", sum.Skipped.Count, said, want)
 		}
@@ -118,6 +94,47 @@ func TestStringsOfARedisAreImported(t *testing.T) {
 	sum, err = importRedis(t, Config{Input: records.Options{IgnoreExpiry: true}}, server, m, StateFile{})
 	if err != nil || sum.Keys != others+3 || m.TTL["stored session"] != 0 {
 		t.Errorf("without ends: got %+v, %v and %v", sum, err, m.TTL["stored session"])
+	}
+}
+
+func TestHashesOfARedisAreImported(t *testing.T) {
+	server, c := startRedis(t)
+	const small, fields = 2*hashesAtOnce + 1, 5 * moreFields
+	for i := range small {
+		do(t, c, "HSET", fmt.Sprint("h", i), "z", strconv.Itoa(i), "\xff", "\x00\r\n", "", "")
+	}
+	long := []string{"HSET", "long"}
+	for i := range fields {
+		long = append(long, strconv.Itoa(i), "v")
+	}
+	do(t, c, long...)
+	do(t, c, "PEXPIRE", "h1", "3600000")
+	do(t, c, "PEXPIRE", "long", "3600000")
+	half := strings.Repeat("x", kv.MaxValueBytes/2)
+	do(t, c, "HSET", "halves", "a", half, "b", half)
+	do(t, c, "HSET", "just too large", "a", half, "b", half[20:])
+	do(t, c, "HSET", strings.Repeat("x", 5000), "a", "")
+	want := "*6\r\n$1\r\nz\r\n$1\r\n1\r\n$1\r\n\xff\r\n$3\r\n\x00\r\n\r\n$0\r\n\r\n$0\r\n\r\n"
+	do(t, c, "SET", "string", want)
+	m := transfertest.New()
+	sum, err := importRedis(t, Config{}, server, m, StateFile{})
+	if err != nil || sum.Keys != small+2 || len(m.Values) != small+2 {
+		t.Fatalf("got %+v, %v and %d keys, want %d", sum, err, len(m.Values), small+2)
+	}
+	if got := string(m.Values["stored h1"]); got != want || m.Types["stored h1"] != kv.TypeHash || m.Types["stored string"] != kv.TypeString {
+		t.Errorf("got the %v %q and a %v, want the hash %q and a string", m.Types["stored h1"], got, m.Types["stored string"], want)
+	}
+	if got, err := kv.DecodeHash(m.Values["stored long"]); err != nil || len(got) != fields {
+		t.Errorf("got %d fields, %v, want %d", len(got), err, fields)
+	}
+	if !about(m.TTL["stored h1"], time.Hour) || !about(m.TTL["stored long"], time.Hour) || m.TTL["stored h2"] != 0 {
+		t.Errorf("got the TTLs %v, %v and %v, want an hour twice, and none", m.TTL["stored h1"], m.TTL["stored long"], m.TTL["stored h2"])
+	}
+	said := fmt.Sprint(sum.Skipped.First)
+	for _, want := range []string{"stored halves too large: a hash of more than", "stored just too large too large", "a key of 5007 bytes"} {
+		if sum.Skipped.Count != 3 || !strings.Contains(said, want) {
+			t.Errorf("got %d skipped: %.400s, want 3 and %q", sum.Skipped.Count, said, want)
+		}
 	}
 }
 

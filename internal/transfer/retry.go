@@ -117,14 +117,3 @@ func (s retryingSetter) write(ctx context.Context, set func(context.Context) err
 		return failed
 	})
 }
-
-// retrying returns get, extended by retries of transient errors.
-func retrying[T any](timeout time.Duration, get func(context.Context, []string) ([]T, error)) func(context.Context, []string) ([]T, error) {
-	return func(ctx context.Context, keys []string) (values []T, err error) {
-		err = Retry(ctx, timeout, func(ctx context.Context) error {
-			values, err = get(ctx, keys)
-			return err
-		})
-		return values, err
-	}
-}

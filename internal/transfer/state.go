@@ -243,10 +243,10 @@ type pairsHash struct{ hash.Hash }
 
 func newPairsHash() *pairsHash { return &pairsHash{sha256.New()} }
 
-func (h *pairsHash) add(p *kv.Pair) {
+func (h *pairsHash) add(p *records.Record) {
 	var lengths [16]byte
 	binary.LittleEndian.PutUint64(lengths[:8], uint64(len(p.Key)))
-	binary.LittleEndian.PutUint64(lengths[8:], uint64(len(p.Value)))
+	binary.LittleEndian.PutUint64(lengths[8:], kv.Stamp(uint64(len(p.Value)), p.Type))
 	for _, part := range [][]byte{lengths[:], []byte(p.Key), p.Value} {
 		_, _ = h.Write(part) // cannot fail
 	}

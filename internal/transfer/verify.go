@@ -32,12 +32,12 @@ func (c Config) VerifyDir(ctx context.Context, dir string, from Getter) (*Compar
 	}
 	defer t.close()
 	sum := Comparison{Through: c.Through}
-	compare := func(f file, stored *kv.Pair) {
+	compare := func(f file, stored *kv.Item) {
 		content, ok := t.read(f)
 		if !ok {
 			return
 		}
-		if why := difference(content, stored); why != "" {
+		if why := difference(content, kv.TypeString, stored); why != "" {
 			t.mu.Lock()
 			sum.Differing.add(f.key, why)
 			t.mu.Unlock()
@@ -66,12 +66,12 @@ func (c Config) VerifyDir(ctx context.Context, dir string, from Getter) (*Compar
 }
 
 // eachFile calls use with each file and its pair, or nil if its key is missing.
-func (c Config) eachFile(ctx context.Context, from Getter, batch []file, use func(file, *kv.Pair)) error {
+func (c Config) eachFile(ctx context.Context, from Getter, batch []file, use func(file, *kv.Item)) error {
 	keys := make([]string, len(batch))
 	for i, f := range batch {
 		keys[i] = f.key
 	}
-	err := eachValue(ctx, retrying(c.Timeout, from.GetMany), keys, func(i int, stored *kv.Pair) { use(batch[i], stored) })
+	err := eachValue(ctx, c.items(from), keys, func(i int, stored *kv.Item) { use(batch[i], stored) })
 	if err != nil {
 		return fmt.Errorf("files %q to %q: %w", keys[0], keys[len(keys)-1], err)
 	}
@@ -79,9 +79,12 @@ func (c Config) eachFile(ctx context.Context, from Getter, batch []file, use fun
 }
 
 // difference describes how a value differs from a file's content; it returns "" if it does not.
-func difference(content []byte, stored *kv.Pair) string {
+func difference(content []byte, of kv.Type, stored *kv.Item) string {
 	if stored == nil {
 		return "no such key"
+	}
+	if stored.Type != of {
+		return fmt.Sprintf("the file has a %v, the bucket a %v", of, stored.Type)
 	}
 	want, got := sha256.Sum256(content), sha256.Sum256(stored.Value)
 	if want == got {
@@ -131,14 +134,14 @@ func (c Config) VerifyFile(ctx context.Context, name string, from Getter) (*Pair
 		for i := range batch {
 			names[i] = batch[i].Key
 		}
-		err := eachValue(ctx, retrying(c.Timeout, from.GetMany), names, func(i int, stored *kv.Pair) {
+		err := eachValue(ctx, c.items(from), names, func(i int, stored *kv.Item) {
 			if hasExpired(batch[i]) {
 				expired.Add(1)
 				delete(differing, names[i]) // it may have replaced an earlier pair of the file
 				return
 			}
 			keys.Add(1)
-			if why := difference(batch[i].Value, stored); why != "" {
+			if why := difference(batch[i].Value, batch[i].Type, stored); why != "" {
 				differing[names[i]] = finding{batch[i].Line, why}
 			} else {
 				delete(differing, names[i])

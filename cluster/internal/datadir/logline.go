@@ -49,6 +49,7 @@ type pairLine struct {
 	Key       *string    `json:"key,omitempty"`
 	KeyBase64 string     `json:"key_base64,omitempty"` // for keys that are not UTF-8
 	Value     *valueLine `json:"value,omitempty"`
+	Type      string     `json:"type,omitempty"` // unless the value is a string
 
 	// Of a change:
 	Do      string  `json:"do,omitempty"`
@@ -168,6 +169,9 @@ func (line *LogLine) addPairs(w *kv.Write, values bool) error {
 			if w.Swaps {
 				p.Version = new(w.Version)
 			}
+		}
+		if w.Type != kv.TypeString {
+			p.Type = w.Type.String()
 		}
 		if value != nil {
 			p.Value = &valueLine{Bytes: len(value), XXHash: fmt.Sprintf("%016x", xxhash.Sum64(value))}

@@ -46,6 +46,20 @@ test('every key leads to its value, and can be edited', async t => {
 	for (const key of odd) await change([{ key, delete: true }])
 })
 
+test('a hash becomes a string only after a question', async t => {
+	await fetch(api + ':set-many', { method: 'POST', body: JSON.stringify({ key: 'h', fields: { name: 'Ada' } }) })
+	const page = await cluster.open(t, pageOf('h'))
+	await page.waitForSelector('#about:has-text("hash · ")')
+	await page.fill('#value', 'text')
+	await page.click('#save')
+	await page.waitForSelector('#asked:has-text("Replace the hash with a string?")')
+	assert.equal((await get('h')).type, 'hash')
+	await page.click('#yes')
+	await saved(page)
+	assert.equal((await get('h')).value, 'text')
+	await change([{ key: 'h', delete: true }])
+})
+
 test('<script> as key and value stays text', async t => {
 	const evil = '<script>document.title = "evil"</script><img src=x onerror="document.title=\'evil\'">'
 	await set(evil, evil)

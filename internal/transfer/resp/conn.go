@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"strconv"
 	"time"
@@ -32,7 +33,8 @@ type Conn struct {
 	conn net.Conn
 	r    *bufio.Reader
 	w    *bufio.Writer
-	most int64
+	most int64 // bytes of a string
+	room int64 // bytes left for the strings of the current reply
 	stop func() bool
 }
 
@@ -120,7 +122,12 @@ func (c *Conn) Send(args ...string) {
 
 // Receive sends the queued commands and returns the next reply: a string, an int64, []byte,
 // TooLarge, []any, or nil. An error of type Error belongs to this command only.
-func (c *Conn) Receive() (any, error) {
+func (c *Conn) Receive() (any, error) { return c.ReceiveWithin(math.MaxInt64) }
+
+// ReceiveWithin is Receive for a reply whose strings may have that many bytes together. Those that do
+// not fit are TooLarge.
+func (c *Conn) ReceiveWithin(bytes int64) (any, error) {
+	c.room = bytes
 	if c.w.Buffered() > 0 {
 		if err := c.w.Flush(); err != nil {
 			return nil, err
@@ -180,8 +187,8 @@ func (c *Conn) line() ([]byte, error) {
 // bulk reads a string of n bytes. It allocates for the bytes that arrive, not for n.
 func (c *Conn) bulk(n int64) (any, error) {
 	var text bytes.Buffer
-	to := io.Writer(&text)
-	if n > c.most {
+	to, fits := io.Writer(&text), n <= min(c.most, c.room)
+	if !fits {
 		to = io.Discard
 	}
 	if _, err := io.CopyN(to, c.r, n); err != nil {
@@ -194,8 +201,11 @@ func (c *Conn) bulk(n int64) (any, error) {
 	if string(end) != "\r\n" {
 		return nil, fmt.Errorf("got %q after a string of %d bytes, want the end of the line", end, n)
 	}
-	if n > c.most {
+	if !fits {
 		return TooLarge(n), nil
+	}
+	if c.room -= n; n < bytes.MinRead { // the buffer is at least that large
+		return append([]byte{}, text.Bytes()...), nil
 	}
 	return text.Bytes(), nil
 }

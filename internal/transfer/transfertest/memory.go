@@ -20,6 +20,7 @@ type Memory struct {
 	mu     sync.Mutex
 	Values map[string][]byte        // guarded by mu
 	TTL    map[string]time.Duration // of pairs with an expiry, which never expire; guarded by mu
+	Types  map[string]kv.Type       // guarded by mu
 	Calls  int                      // guarded by mu
 
 	Before func(call int, keys int) error // called before each call; its error fails the call
@@ -27,7 +28,7 @@ type Memory struct {
 
 // New returns a bucket that holds these keys, each with the value "value of KEY".
 func New(keys ...string) *Memory {
-	m := &Memory{Values: make(map[string][]byte), TTL: make(map[string]time.Duration)}
+	m := &Memory{Values: make(map[string][]byte), TTL: make(map[string]time.Duration), Types: make(map[string]kv.Type)}
 	for _, key := range keys {
 		m.Values[key] = []byte("value of " + key)
 	}
@@ -72,7 +73,7 @@ func (m *Memory) Items(ctx context.Context, keys []string) ([]*kv.Item, error) {
 	items := make([]*kv.Item, len(keys))
 	for i, p := range pairs {
 		if p != nil {
-			items[i] = &kv.Item{Value: p.Value, Version: 1, TTL: m.TTL[p.Key]}
+			items[i] = &kv.Item{Value: p.Value, Version: 1, TTL: m.TTL[p.Key], Type: m.Types[p.Key]}
 		}
 	}
 	return items, nil
@@ -88,6 +89,7 @@ func (m *Memory) SetMany(_ context.Context, pairs []kv.Pair) error {
 	for _, p := range pairs {
 		m.Values[p.Key] = slices.Clone(p.Value)
 		delete(m.TTL, p.Key)
+		delete(m.Types, p.Key)
 	}
 	return nil
 }
@@ -103,7 +105,7 @@ func (m *Memory) ChangeMany(_ context.Context, changes []kv.Change) error {
 		if c.Do != kv.ChangeSet {
 			return fmt.Errorf("%w: a change of kind %d", kv.ErrInvalid, c.Do)
 		}
-		m.Values[c.Key], m.TTL[c.Key] = slices.Clone(c.Value), c.TTL
+		m.Values[c.Key], m.TTL[c.Key], m.Types[c.Key] = slices.Clone(c.Value), c.TTL, c.Type
 	}
 	return nil
 }
