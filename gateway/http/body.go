@@ -51,7 +51,7 @@ func (b *body) Read(p []byte) (int, error) {
 	case b.read > b.most:
 		return 0, fmt.Errorf("%w: the body exceeds the maximum of %d bytes", kv.ErrTooLarge, b.most)
 	case !b.c.h.receiving.Take(int64(n)):
-		return 0, fmt.Errorf("%w: no memory left while other large requests are being received; nothing was done", kv.ErrBusy)
+		return 0, fmt.Errorf("%w: no memory left while other large requests are being received", kv.ErrBusy)
 	}
 	b.taken += n
 	switch {

@@ -30,7 +30,7 @@ func TestOutcomes(t *testing.T) {
 	f := failing{&kv.BatchError{Op: "set-many", Err: kv.ErrUnavailable, Outcomes: []kv.Outcome{kv.OutcomeApplied, kv.OutcomeNotApplied, kv.OutcomeUnknown}}}
 	cfg.Store.Write, cfg.Store.Change = f, f
 	s := serve(t, cfg)
-	const b, three = "/v1/buckets/tagged", `"applied":1,"failed":[{"key":"b","outcome":"not applied"},{"key":"c","outcome":"unknown"}]}`
+	const b, three = "/v1/buckets/tagged", `"applied":1,"not_applied":1,"unknown":1,"failed":[{"key":"b","outcome":"not applied"},{"key":"c","outcome":"unknown"}]}`
 	a := s.expect("POST", b+":set-many", `{"key":"a","value":""}{"key":"b","value":""}{"key":"c","value":""}`, 503, three)
 	if a.Header.Get("Retry-After") == "" {
 		t.Error("no Retry-After with status 503")

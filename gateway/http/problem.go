@@ -16,8 +16,12 @@ type Problem struct {
 	Code   string `json:"code" doc:"The kind of error, for programs: see the table of errors in the manual."`
 	Detail string `json:"detail" doc:"What was wrong, and what is allowed."`
 	// For writes of several keys.
-	Applied *int      `json:"applied,omitempty" doc:"Of a batch: how many of its keys were applied. These are its first keys, except those in failed."`
-	Failed  []Outcome `json:"failed,omitempty" doc:"Of a batch: the keys among the first ones that were not applied, or may not have been."`
+	Applied    *int      `json:"applied,omitempty" doc:"Of a batch: how many of its keys were applied. These are its first keys, except those in failed."`
+	NotApplied *int      `json:"not_applied,omitempty" doc:"Of a batch: how many of its keys were not applied, including those that were never sent to a shard."`
+	Unknown    *int      `json:"unknown,omitempty" doc:"Of a batch: how many of its keys may or may not have been applied."`
+	Expired    int       `json:"expired,omitempty" doc:"Of set-many: how many pairs were skipped because they had already expired."`
+	Unread     bool      `json:"unread,omitempty" doc:"Of set-many: the body was not read to its end. The remaining pairs are neither applied nor counted."`
+	Failed     []Outcome `json:"failed,omitempty" doc:"Of a batch: the keys among the first ones that were not applied, or may not have been."`
 }
 
 // Outcome says what happened to a key that may not have been written.

@@ -1,8 +1,13 @@
 package httpapi
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"iter"
 	"slices"
 	"time"
 
@@ -29,7 +34,8 @@ type Written struct {
 // groupBytes is the size at which a group of pairs is written while the rest is still arriving.
 const groupBytes = 4 << 20
 
-// setMany writes pairs in groups as they arrive, until one fails.
+// setMany writes pairs in groups, until one fails. If the body is no larger than a batch, it checks all
+// pairs before it writes any. Otherwise, or if the size is unknown, it writes them as they arrive.
 func setMany(c *request) error {
 	ttl, err := parseTTL(c.r.Header.Get(ttlHeader))
 	if err != nil {
@@ -37,31 +43,36 @@ func setMany(c *request) error {
 	}
 	b := c.body(maxStream)
 	defer b.done()
-	in, err := b.open()
-	if err != nil {
+	var in io.Reader
+	if in, err = b.open(); err != nil {
 		return err
 	}
 	g := group{c: c, ttl: ttl}
-	for record, err := range records.Pairs(in, records.Options{Format: records.NDJSON, NoFlags: true, IgnoreExpiry: ttl != 0}) {
+	if size := c.r.ContentLength; size > 0 && size <= int64(c.h.cfg.Limits.BatchBytes) {
+		if g.whole, err = io.ReadAll(in); err != nil {
+			return g.problem(err)
+		}
+		in = bytes.NewReader(g.whole)
+	}
+	for record, err := range g.pairs(in) {
 		if err == nil {
 			err = g.add(&record)
-		} else {
-			err = asInvalid(err)
 		}
 		if err != nil {
-			return batchProblem(err, g.applied, g.keys())
+			return g.problem(err)
 		}
-		if len(g.changes) == 0 {
+		if len(g.changes) == 0 && g.whole == nil {
 			b.done()
 		}
 	}
+	g.counted = true
 	if err := g.write(); err != nil {
-		return batchProblem(err, g.applied, g.keys())
+		return g.problem(err)
 	}
 	return c.ok(Written{Applied: g.applied, Expired: g.expired})
 }
 
-// maxStream limits the body of a set-many, which is never completely in memory: 1 TiB.
+// maxStream limits the body of a set-many that is not held in memory: 1 TiB.
 const maxStream = 1 << 40
 
 // group is a group of pairs that are written together.
@@ -69,22 +80,69 @@ type group struct {
 	c       *request
 	ttl     time.Duration // of all pairs; 0: each has its own
 	changes []kv.Change
-	ends    bool // some pairs expire, or are hashes
+	own     bool // some pairs have a TTL or a type of their own
 	bytes   int
+
+	// Of the request:
+	whole   []byte // the body, if it is in memory; as pairs, it would take several times its share of the budget
+	total   int    // pairs that have been read
+	counted bool   // total includes all pairs
 	applied int
 	expired int
+}
+
+// pairs yields the pairs of a body, each with an error if it exceeds a limit. Other errors end the pairs.
+func (g *group) pairs(in io.Reader) iter.Seq2[records.Record, error] {
+	return func(yield func(records.Record, error) bool) {
+		n := 0
+		for record, err := range records.Pairs(in, records.Options{Format: records.NDJSON, NoFlags: true, IgnoreExpiry: g.ttl != 0}) {
+			if err != nil {
+				yield(record, asInvalid(err))
+				return
+			}
+			n++
+			g.total = max(g.total, n)
+			if err = g.c.h.cfg.Limits.CheckPairs([]kv.Pair{record.Pair}); err != nil {
+				err = fmt.Errorf("line %d: %w", record.Line, err)
+			}
+			if !yield(record, err) {
+				return
+			}
+		}
+	}
+}
+
+// checkAll counts the pairs of a body that is in memory, and returns the first error among them. A body that
+// fits into one group does not need it, and is parsed only once.
+func (g *group) checkAll() (first error) {
+	if g.whole == nil || g.counted {
+		return nil
+	}
+	g.counted = true
+	for record, err := range g.pairs(bytes.NewReader(g.whole)) {
+		first = cmp.Or(first, err)
+		if record.Line == 0 { // the rest cannot be parsed
+			g.counted = false
+		}
+	}
+	return first
+}
+
+// problem describes the error that has ended the request.
+func (g *group) problem(err error) *Problem {
+	_ = g.checkAll() // only to count
+	p := batchProblem(err, g.applied, g.keys(), g.total-g.expired, !g.counted)
+	p.Expired = g.expired
+	return p
 }
 
 // add adds a pair, unless it has already expired.
 func (g *group) add(r *records.Record) error {
 	limits := &g.c.h.cfg.Limits
-	if err := limits.CheckPairs([]kv.Pair{r.Pair}); err != nil {
-		return err
-	}
 	change := r.Change()
-	change.TTL, g.ends = g.ttl, g.ends || r.Type != kv.TypeString
+	change.TTL, g.own = g.ttl, g.own || r.Type != kv.TypeString
 	if !r.Expiry.IsZero() {
-		g.ends = true
+		g.own = true
 		if change.TTL = time.Until(r.Expiry); change.TTL <= 0 {
 			g.expired++
 			return nil
@@ -95,6 +153,9 @@ func (g *group) add(r *records.Record) error {
 	if len(g.changes) < limits.BatchKeys && g.bytes < min(groupBytes, limits.BatchBytes-limits.KeyBytes-limits.ValueBytes) {
 		return nil
 	}
+	if err := g.checkAll(); err != nil {
+		return err
+	}
 	return g.write()
 }
 
@@ -104,7 +165,7 @@ func (g *group) write() error {
 		return nil
 	}
 	err := g.c.inBucket(func(ctx context.Context, bucket uint64) error {
-		if g.ends {
+		if g.own {
 			return g.c.h.cfg.Store.Change.ChangeMany(ctx, bucket, g.changes)
 		}
 		pairs := make([]kv.Pair, len(g.changes))
@@ -118,7 +179,7 @@ func (g *group) write() error {
 	}
 	g.applied += len(g.changes)
 	clear(g.changes)
-	g.changes, g.bytes, g.ends = g.changes[:0], 0, false
+	g.changes, g.bytes, g.own = g.changes[:0], 0, false
 	return nil
 }
 
@@ -130,7 +191,7 @@ func (g *group) keys() []string {
 	return keys
 }
 
-// deleteMany deletes keys.
+// deleteMany deletes keys, after checking all of them.
 func deleteMany(c *request) error {
 	b := c.body(int64(c.h.cfg.Limits.BatchBytes))
 	defer b.done()
@@ -146,29 +207,35 @@ func deleteMany(c *request) error {
 			return err
 		})
 		if err != nil {
-			return batchProblem(err, done, some)
+			return batchProblem(err, done, some, len(keys), false)
 		}
 		done += len(some)
 	}
 	return c.ok(Written{Applied: done, Removed: &removed})
 }
 
-// batchProblem describes a batch of which only the first keys were written: the outcome of the keys that failed next.
-// The remaining keys were not touched.
-func batchProblem(err error, applied int, keys []string) *Problem {
-	p := *problemOf(err)
-	batch, ok := errors.AsType[*kv.BatchError](err)
-	if !ok || len(batch.Outcomes) != len(keys) { // no write was sent
-		p.Applied = &applied
-		return &p
-	}
-	for i, outcome := range batch.Outcomes {
-		if outcome == kv.OutcomeApplied {
-			applied++
-		} else {
-			p.Failed = append(p.Failed, Outcome{Key: keys[i], Outcome: outcome.String()})
+// batchProblem accounts for all keys of a batch, of which the first were applied, the next failed with err, and the
+// rest was not touched. With unread, the body may have more than total keys.
+func batchProblem(err error, applied int, next []string, total int, unread bool) *Problem {
+	p, unknown := *problemOf(err), 0
+	if batch, ok := errors.AsType[*kv.BatchError](err); ok && len(batch.Outcomes) == len(next) { // otherwise nothing was sent
+		p.Detail = problemOf(batch.Err).Detail // without the counts of one call
+		for i, outcome := range batch.Outcomes {
+			if outcome == kv.OutcomeApplied {
+				applied++
+				continue
+			}
+			if outcome != kv.OutcomeNotApplied {
+				unknown++
+			}
+			p.Failed = append(p.Failed, Outcome{Key: next[i], Outcome: outcome.String()})
 		}
 	}
-	p.Applied = &applied
+	p.Applied, p.NotApplied, p.Unknown, p.Unread = &applied, new(total-applied-unknown), &unknown, unread
+	rest := ""
+	if unread {
+		rest = ", and the rest of the body was not read"
+	}
+	p.Detail = fmt.Sprintf("%d applied, %d not applied, %d unknown%s: %s", applied, *p.NotApplied, unknown, rest, p.Detail)
 	return &p
 }
