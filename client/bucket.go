@@ -13,6 +13,9 @@ import (
 // All methods return errors of package kv. Reads are linearizable per key unless Config.Read or
 // Reading selects another level. Keys are UTF-8 of at most 4 KiB and may be empty; Config.Limits
 // bounds values and batches.
+//
+// Only Items and Watch tell a hash from a string, and only Change and ChangeMany write one (see
+// kv.Type). Other reads return a hash's encoded value, and other writes replace it with a string.
 type Bucket struct {
 	c     *Client
 	name  string

@@ -19,7 +19,7 @@ func (b *Bucket) Expiring(ttl time.Duration) *Bucket {
 	return &at
 }
 
-// Items returns one element for each key, in the order of keys: the value with its version and
+// Items returns one element for each key, in the order of keys: the value with its version, type and
 // remaining TTL, or nil if the key does not exist. It returns kv.ErrInvalid if the nodes run a
 // version that does not support expiry.
 func (b *Bucket) Items(ctx context.Context, keys []string) ([]*kv.Item, error) {
