@@ -83,7 +83,10 @@ func (n *Node) voters(s sharding.Shard) func() []sharding.NodeID {
 // excused returns errExcused if this node should leave a shard to its other replicas. The meta group is
 // small, and always continues.
 func (n *Node) excused(s sharding.Shard) error {
-	if s != sharding.Meta && n.disks.Excused(n.voters(s)) {
+	if s == sharding.Meta || !n.disks.Exhausted(n.self.Name) {
+		return nil
+	}
+	if m := n.peers.Map(); m != nil && n.disks.Excused(n.voters(s)(), m.Group(s)) {
 		return errExcused
 	}
 	return nil

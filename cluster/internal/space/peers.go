@@ -138,8 +138,21 @@ func (p *Peers) hasMajority(voters []sharding.NodeID, fit func(sharding.NodeID) 
 // Excused reports whether this node should stop leading and replicating a shard: its disk is exhausted,
 // and the shard has a majority without it. Otherwise it continues, because the shard needs it for deletions,
 // and refuses everything else.
-func (p *Peers) Excused(voters func() []sharding.NodeID) bool {
-	return p.Exhausted(p.Self) && p.hasMajority(voters(), func(node sharding.NodeID) bool { return !p.Exhausted(node) })
+//
+// A replica that refuses entries does not learn of new voters. So there must also be a majority in each
+// configuration that the shard's group in the map allows. g is nil if the map does not have the shard yet.
+func (p *Peers) Excused(voters []sharding.NodeID, g *sharding.Group) bool {
+	suffice := func(nodes []sharding.NodeID) bool {
+		return p.hasMajority(nodes, func(node sharding.NodeID) bool { return !p.Exhausted(node) })
+	}
+	if !p.Exhausted(p.Self) || !suffice(voters) {
+		return false
+	}
+	if g == nil {
+		return true
+	}
+	afterMove := slices.DeleteFunc(slices.Clone(g.Nodes()), func(node sharding.NodeID) bool { return node == g.Removing })
+	return suffice(g.Replicas) && suffice(g.Nodes()) && suffice(afterMove)
 }
 
 // CheckRoom returns kv.ErrNoSpace if full disks keep a shard from storing more data on a majority of its voters.

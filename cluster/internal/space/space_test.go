@@ -166,7 +166,7 @@ func TestAMajorityDecides(t *testing.T) {
 			if errors.Is(err, kv.ErrNoSpace) != (c.refusal != "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
 				t.Errorf("%v: got %v, want %q", c.used, err, c.refusal)
 			}
-			if got := nodes[0].Excused(voters); got != c.excused {
+			if got := nodes[0].Excused(names, nil); got != c.excused {
 				t.Errorf("%v: excused is %v", c.used, got)
 			}
 			stop()
@@ -174,5 +174,28 @@ func TestAMajorityDecides(t *testing.T) {
 				t.Errorf("%v: reports of silent nodes still count", c.used)
 			}
 		})
+	}
+}
+
+// n1 is exhausted and still knows the voters n1, n2 and n3. n4 is down.
+func TestAnExhaustedNodeFollowsTheMap(t *testing.T) {
+	d := newTestDisk(t)
+	d.take(100, 100)
+	d.take(240, 100)
+	p := &Peers{Self: "n1", Disk: d.Disk, Alive: func(id sharding.NodeID) bool { return id != "n4" }}
+	voters := []sharding.NodeID{"n1", "n2", "n3"}
+	for _, c := range []struct {
+		g       sharding.Group
+		excused bool
+	}{
+		{sharding.Group{Replicas: voters}, true},
+		{sharding.Group{Replicas: voters, Adding: "n5", Removing: "n3"}, true},
+		{sharding.Group{Replicas: voters, Adding: "n4", Removing: "n1"}, false},
+		{sharding.Group{Replicas: voters, Removing: "n3"}, false},
+		{sharding.Group{Replicas: []sharding.NodeID{"n1", "n2", "n4"}}, false},
+	} {
+		if got := p.Excused(voters, &c.g); got != c.excused {
+			t.Errorf("%+v: excused is %v", c.g, got)
+		}
 	}
 }
