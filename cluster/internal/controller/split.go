@@ -66,7 +66,7 @@ func (c *Controller) reserve(ctx context.Context, m *sharding.Map, g *sharding.G
 }
 
 // maySplit returns why a shard should not begin to split now. All nodes must support splits, and those of
-// the shard must be reachable, because a reservation cannot be withdrawn.
+// the shard must be reachable and replicating, because a reservation cannot be withdrawn.
 func (c *Controller) maySplit(ctx context.Context, m *sharding.Map, g *sharding.Group) error {
 	if c.Version() < kv.GrowthVersion {
 		if err := eachNode(m, func(node *sharding.Node) error { return c.checkSupport(ctx, node, kv.GrowthVersion) }); err != nil {
@@ -77,6 +77,9 @@ func (c *Controller) maySplit(ctx context.Context, m *sharding.Map, g *sharding.
 	for _, id := range g.Nodes() {
 		if !c.alive(id) {
 			return fmt.Errorf("%w: node %s, which has shard %d, is unreachable", kv.ErrUnavailable, id, g.Shard)
+		}
+		if c.cfg.Exhausted != nil && c.cfg.Exhausted(id) {
+			return fmt.Errorf("%w: the disk of node %s, which has shard %d, is exhausted", kv.ErrUnavailable, id, g.Shard)
 		}
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -112,7 +113,9 @@ func TestSplitsWaitForAllNodes(t *testing.T) {
 		time.Sleep(time.Minute)
 		c.set(func() { c.nodes["n3"].silent = true })
 		refused("node n3, which has shard 1, is unreachable")
-		c.set(func() { c.nodes["n3"].silent = false })
+		c.set(func() { c.nodes["n3"].silent, c.nodes["n3"].disk.State = false, coordinator.DiskExhausted })
+		refused("the disk of node n3, which has shard 1, is exhausted")
+		c.set(func() { c.nodes["n3"].disk.State = coordinator.DiskFull })
 		if _, err := controller.SplitShard(t.Context(), 9); err == nil {
 			t.Error("a shard that does not exist is split")
 		}

@@ -59,6 +59,7 @@ type simNode struct {
 	dir     string
 	seen    atomic.Pointer[sharding.Map] // the map that the node knows
 	down    atomic.Bool                  // the process is gone, as far as the others can tell
+	full    atomic.Bool                  // its replicas refuse entries and snapshots
 	gone    chan struct{}                // closed once the process counts as killed
 	set     *Set
 	closers []func() error
@@ -144,7 +145,7 @@ func (c *simCluster) startWith(self sharding.Node, dir string, m *sharding.Map) 
 	n.closers = append(n.closers, func() error { confirmer.Close(); return nil })
 	n.set, err = NewSet(Config{
 		Catalogue: catalogue, Store: store, Logs: logs, Votes: votes, JournalBytes: 8 << 20, Writes: &memory.Budget{Most: 1 << 30},
-		Net:   raftnet.Config{Self: raft.ServerAddress(datadir.ServerOf(self)), Sender: n, DialBulk: n.DialBulk},
+		Net:   raftnet.Config{Self: raft.ServerAddress(datadir.ServerOf(self)), Sender: n, DialBulk: n.DialBulk, Refuses: n.refuses},
 		Peers: n, Confirmer: confirmer, Founded: func() *datadir.Founding { return c.first }, MetaApplied: func() {},
 		FormatVersion: func() int { return cmp.Or(c.version, kv.NewestVersion) },
 		Fatal:         fatal, Logger: slog.New(slog.DiscardHandler), reached: func(step string) { c.reached(n, step) },

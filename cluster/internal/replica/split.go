@@ -66,10 +66,15 @@ func (r *Replica) Split(ctx context.Context, child sharding.Shard, first uint16)
 }
 
 // prepareSplit empties the write buffer. Otherwise the split's entry would do that, and all writes to the shard
-// would wait.
+// would wait. A replica that refuses entries fails, so that it counts as absent: it would never catch up.
 func (r *Replica) prepareSplit() error {
 	if r.data == nil {
 		return fmt.Errorf("shard %d cannot split", r.shard)
+	}
+	if refuses := r.cfg.Net.Refuses; refuses != nil {
+		if err := refuses(uint32(r.shard)); err != nil {
+			return err
+		}
 	}
 	return errors.Join(r.data.Drain(), r.data.Drain()) // the second one moves what has arrived during the first
 }

@@ -200,6 +200,26 @@ func TestSplitWithoutALostVoter(t *testing.T) {
 	})
 }
 
+// A voter that answers calls but refuses entries delays a split no longer than a lost one.
+func TestSplitWithoutAnExhaustedVoter(t *testing.T) {
+	inSim(t, func(t *testing.T, c *simCluster) {
+		leader, followers := c.others()
+		followers[0].full.Store(true)
+		k := c.newCounters(1)
+		for key := range k.counts {
+			k.increment(key)
+		}
+		if _, did, err := leader.set.Get(parentShard).Split(t.Context(), childShard, firstMoved); err == nil {
+			t.Fatalf("the split did not wait for a voter: %s", did)
+		}
+		time.Sleep(absentVoter)
+		born := c.begin()
+		followers[0].full.Store(false)
+		c.publish(born)
+		c.caughtUp(followers[0].set, childShard)
+	})
+}
+
 // A voter of the parent that misses the split and gets a later state is a newcomer in the child.
 func TestSplitBeforeASnapshot(t *testing.T) {
 	inSim(t, func(t *testing.T, c *simCluster) {
