@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/space"
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -26,7 +26,7 @@ const (
 )
 
 // errExcused is why a node with an exhausted disk refuses entries, snapshots and writes.
-var errExcused = errors.New("its disk is exhausted")
+var errExcused = fmt.Errorf("its disk is exhausted: %w", fsm.ErrNoRoom)
 
 // openDisk measures the disk, and adapts the default sizes to a small one. What the journal and the write
 // buffers hold must fit into its margin. explicit is the configuration without defaults.
@@ -58,6 +58,12 @@ func (n *Node) diskUse() space.Use {
 	// The journal grows to its limit and shrinks again. Counting it as half of that keeps the state steady.
 	swing := min(journal, n.cfg.JournalBytes) - min(n.cfg.JournalBytes, n.margin)/2
 	return space.Use{Files: journal + store.Files, Soon: unflushed + n.writes.Used() - store.Transient - swing}
+}
+
+// freeDisk returns the free disk space, including the reserve.
+func (n *Node) freeDisk() int64 {
+	s := n.disk.Status()
+	return s.Free + s.Reserve
 }
 
 func (n *Node) newDisks() *space.Peers {

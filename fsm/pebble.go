@@ -118,7 +118,7 @@ func (s *Store) listener() *pebble.EventListener {
 // backgroundError is fatal, except for a compaction that Restore or Drop cancelled, or that had no room:
 // Pebble reports that error and repeats the compaction.
 func (s *Store) backgroundError(err error) {
-	if errors.Is(err, errNoRoom) {
+	if errors.Is(err, ErrNoRoom) {
 		s.noRoom.Do(func() { s.cfg.Logger.Warn("compactions wait for free disk space") })
 		return
 	}

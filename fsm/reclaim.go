@@ -136,7 +136,7 @@ func (s *Store) compact(ctx context.Context, r pebble.KeyRange) error {
 			continue
 		}
 		switch err := s.db.Compact(ctx, start, end, false); {
-		case errors.Is(err, errNoRoom): // a later step may need less
+		case errors.Is(err, ErrNoRoom): // a later step may need less
 			skipped = err
 		case err != nil:
 			return err

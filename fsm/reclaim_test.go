@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -145,12 +146,28 @@ func TestACompactionWithoutRoomIsNotFatal(t *testing.T) {
 			t.Fatalf("a flush must continue: %v", err)
 		}
 	}
-	if err := s.compact(t.Context(), spaceRows(1)); !errors.Is(err, errNoRoom) {
+	if err := s.compact(t.Context(), spaceRows(1)); !errors.Is(err, ErrNoRoom) {
 		t.Errorf("a compaction without room: %v", err)
 	}
 	full.Store(false)
 	if err := errors.Join(s.compact(t.Context(), spaceRows(1)), s.Flush()); err != nil {
 		t.Errorf("a compaction with room: %v", err)
+	}
+}
+
+func TestAStagingCountsOnlyForWhatItAdds(t *testing.T) {
+	const old = 256 << 10
+	s, leader := openMem(t), &shardWriter{t: t, d: leading(t, openMem(t), 1)}
+	(&shardWriter{t: t, d: leading(t, s, 1)}).fill(1, "k", old>>10, 1<<10, 0)
+	if err := s.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	leader.fill(1, "k", 3*old>>10, 1<<10, 0)
+	if _, err := s.Stage(1, bytes.NewReader(streamed(t, leader.d))); err != nil {
+		t.Fatal(err)
+	}
+	if got := s.DiskUse().Transient; got < old || got > old*5/4 {
+		t.Errorf("%d bytes are transient, want about %d", got, old)
 	}
 }
 

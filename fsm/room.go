@@ -24,8 +24,8 @@ const (
 	flushCategory = "pebble-memtable-flush"
 )
 
-// errNoRoom ends a compaction or a staging.
-var errNoRoom = errors.New("the disk has too little free space")
+// ErrNoRoom ends a compaction or a staging.
+var ErrNoRoom = errors.New("too little free disk space")
 
 // tableSize returns the size of tables that would have usual bytes on a large disk.
 func (c Config) tableSize(usual int64) int64 {
@@ -40,17 +40,17 @@ func (c Config) topLevels() (layers int, baseBytes int64) {
 	return layers, int64(layers) * layer
 }
 
-// awaitRoom accounts for a write to a table that need not succeed. It returns errNoRoom if the disk stays
+// awaitRoom accounts for a write to a table that need not succeed. It returns ErrNoRoom if the disk stays
 // too full for it.
 func (s *Store) awaitRoom(bytes int) error {
 	for waited := time.Duration(0); !s.cfg.UseDisk(int64(bytes)); waited += roomPoll {
 		if waited >= roomWait {
-			return errNoRoom
+			return ErrNoRoom
 		}
 		select {
 		case <-time.After(roomPoll):
 		case <-s.done.Done():
-			return errNoRoom
+			return ErrNoRoom
 		}
 	}
 	return nil
@@ -59,7 +59,7 @@ func (s *Store) awaitRoom(bytes int) error {
 // DiskUse is what a store needs of its disk.
 type DiskUse struct {
 	Files     int64 // the size of its files
-	Transient int64 // the part of Files that running compactions will free
+	Transient int64 // what will be freed when the running compactions and stagings end
 	Unflushed int64 // the most that a flush would write
 }
 
@@ -71,7 +71,17 @@ func (s *Store) DiskUse() DiskUse {
 	defer s.release()
 	m := s.db.Metrics()
 	return DiskUse{
-		Files: int64(m.DiskSpaceUsage()), Transient: m.Compact.InProgressBytes + int64(m.Table.ObsoleteSize),
+		Files: int64(m.DiskSpaceUsage()), Transient: m.Compact.InProgressBytes + int64(m.Table.ObsoleteSize) + s.replacedBytes(),
 		Unflushed: int64(s.buffered() + m.MemTable.Size),
 	}
+}
+
+// replacedBytes returns how much of the staged data only takes the place of its shards' current rows.
+func (s *Store) replacedBytes() (sum int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, st := range s.stagings {
+		sum += min(st.tables.written.Load(), st.replaces)
+	}
+	return sum
 }

@@ -37,8 +37,9 @@ func (s *Store) stagePath(elem ...string) string {
 
 // staging has the rows of a stream, stored next to Pebble, which does not use them until Restore.
 type staging struct {
-	store *Store
-	shard sharding.Shard
+	store    *Store
+	shard    sharding.Shard
+	replaces int64 // the size of the shard's rows when the staging began
 
 	mu        sync.Mutex // guards the fields below; taken inside store.gate
 	residence            // from the restore on
@@ -80,7 +81,8 @@ func (s *Store) beginStaging(shard sharding.Shard) (*staging, error) {
 	if err != nil {
 		return nil, err
 	}
-	st := &staging{store: s, shard: shard, tables: tables{
+	old, _ := s.shardBytes(shard, func() ([]resident, error) { return all, nil }) // damaged rows must not prevent their replacement
+	st := &staging{store: s, shard: shard, replaces: int64(old), tables: tables{
 		fs: chunkedFS{s.fs, s}, dir: s.stagePath(strconv.FormatUint(uint64(shard), 10)),
 		options: s.tableOptions, most: s.cfg.tableBytes,
 	}}

@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/binary"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
@@ -24,6 +25,8 @@ type tables struct {
 	table *sstable.Writer
 	bytes int      // in table
 	paths []string // of all tables
+
+	written atomic.Int64 // the size of the finished tables; any goroutine may read it
 }
 
 func (t *tables) add(key, value []byte) error {
@@ -65,6 +68,9 @@ func (t *tables) finish() error {
 		return nil
 	}
 	err := t.table.Close() // Close syncs the file
+	if meta, err := t.table.Metadata(); err == nil {
+		t.written.Add(int64(meta.Size))
+	}
 	t.table, t.bytes = nil, 0
 	return err
 }

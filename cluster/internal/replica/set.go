@@ -36,6 +36,7 @@ type Config struct {
 
 	JournalBytes int64          // size of the log at which the replicas take snapshots
 	Writes       *memory.Budget // for writes in progress
+	Free         func() int64   // returns the free disk space; may be nil
 
 	Peers         Peers
 	Confirmer     *readindex.Confirmer
@@ -247,7 +248,7 @@ func (s *Set) newReplica(g *sharding.Group, m fsm.Machine) *Replica {
 		logger: s.cfg.Logger.With("shard", g.Shard), started: time.Now(), trailing: raft.DefaultConfig().TrailingLogs,
 	}
 	r.snapshots = snapshot.New(snapshot.Config{
-		Shard: g.Shard, Machine: m, State: s.cfg.Store, Log: r.logs, Votes: r.votes, Fatal: s.cfg.Fatal, Held: r.held,
+		Shard: g.Shard, Machine: m, State: s.cfg.Store, Log: r.logs, Votes: r.votes, Fatal: s.cfg.Fatal, Held: r.held, Free: s.cfg.Free,
 		Apply: func(entries []fsm.Entry) []fsm.Result { return s.apply(m, entries) },
 	})
 	return r

@@ -61,7 +61,7 @@ func (s *Store) Receive(index, term uint64, data io.Reader) (*raftnet.Staged, er
 		s.foreign.Store(&at)
 		return nil, fmt.Errorf("shard %d: entry %d of the log conflicts with the snapshot: the log is truncated there first", s.cfg.Shard, at.index)
 	}
-	state, err := s.stage(at, data)
+	state, err := s.stageIfRoom(at, data)
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -71,4 +73,32 @@ func TestStagedSnapshotThatIsGivenUp(t *testing.T) {
 	if there() {
 		t.Error("a snapshot that nobody needs any more is still there")
 	}
+}
+
+// tooLarge is a stream that fills the disk after a minute.
+type tooLarge struct{ begun bool }
+
+func (s *tooLarge) Read([]byte) (int, error) {
+	s.begun = true
+	time.Sleep(time.Minute)
+	return 0, fsm.ErrNoRoom
+}
+
+func TestASnapshotThatDidNotFitIsNotReadAgainAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := alone(t)
+		must(t, r.Recover())
+		for _, c := range []struct {
+			pause time.Duration
+			free  int64
+			read  bool
+		}{{0, 100, true}, {10 * time.Minute, 110, false}, {0, 200, true}, {0, 200, false}, {crampedPause * time.Minute, 200, true}} {
+			time.Sleep(c.pause)
+			r.cfg.Free = func() int64 { return c.free }
+			var stream tooLarge
+			if _, err := r.Receive(10, 2, &stream); !errors.Is(err, fsm.ErrNoRoom) || stream.begun != c.read {
+				t.Errorf("%+v: read: %v, error %v", c, stream.begun, err)
+			}
+		}
+	})
 }

@@ -41,6 +41,7 @@ type Config struct {
 	Votes   *raftlog.ShardVotes // the notes are stored with them
 	Fatal   func(error)         // stops the node
 	Held    func() error        // returns why no snapshot may be taken or sent now, or nil
+	Free    func() int64        // returns the free disk space; may be nil
 	// Apply applies entries to Machine, and decides for each split whether this node gets the child.
 	Apply func([]fsm.Entry) []fsm.Result
 }
@@ -54,6 +55,7 @@ type Store struct {
 	staged   *datadir.SnapshotNote                // only for Raft's main goroutine and, while that waits, its FSM's
 	receipts atomic.Uint64                        // numbers the received snapshots
 	foreign  atomic.Pointer[entryID]              // a snapshot that conflicts with the log; see cut
+	cramped  atomic.Pointer[cramped]              // the last snapshot that did not fit; nil if there is none
 
 	// inRaft is held while Raft takes or installs a snapshot. Raft does these in two goroutines,
 	// and its record of the last snapshot could go back.
