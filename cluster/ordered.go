@@ -22,18 +22,18 @@ const indexPause = 2
 // buildIndexes builds the indexes of this node's replicas until ctx ends.
 func (n *Node) buildIndexes(ctx context.Context) {
 	for {
-		for n.disk.Status().State.Full() { // listings work without an index
-			if !wait.For(ctx, time.Second) {
-				return
-			}
-		}
-		began := time.Now()
-		worked, err := n.store.BuildIndexes()
+		began, full := time.Now(), n.disk.Status().State.Full()
+		worked, err := n.store.BuildIndexes(full) // listings work without an index
 		switch {
 		case err != nil: // the store is closed, or has reported its failure
 			return
 		case worked:
 			if !wait.For(ctx, indexPause*time.Since(began)) {
+				return
+			}
+			continue
+		case full:
+			if !wait.For(ctx, time.Second) {
 				return
 			}
 			continue

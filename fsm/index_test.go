@@ -27,7 +27,7 @@ func buildAll(t tb, s *Store) {
 
 func build(t tb, s *Store) bool {
 	t.Helper()
-	worked, err := s.BuildIndexes()
+	worked, err := s.BuildIndexes(false)
 	if err != nil {
 		t.Fatalf("building: %v", err)
 	}
@@ -347,7 +347,7 @@ func TestBuildingBesideWrites(t *testing.T) {
 	defer stop()
 	builder.Go(func() {
 		for ctx.Err() == nil {
-			if worked, _ := s.BuildIndexes(); !worked { // the store reports failures
+			if worked, _ := s.BuildIndexes(false); !worked { // the store reports failures
 				select {
 				case <-s.IndexesDue():
 				case <-ctx.Done():

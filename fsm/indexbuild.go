@@ -33,7 +33,10 @@ func (d *Data) reviewIndexes() {
 // BuildIndexes takes one short step towards a complete index for each ordered bucket of the open machines, and
 // no other indexes. It returns false if there was nothing to do. The caller sets the pace; after a restart,
 // building continues where it was. Only one goroutine may call it. A failure stops the store.
-func (s *Store) BuildIndexes() (worked bool, err error) {
+//
+// With onlyRemove, which is for a full disk, it leaves the building to later calls. IndexesDue does not remind
+// the caller of that.
+func (s *Store) BuildIndexes(onlyRemove bool) (worked bool, err error) {
 	if err := s.acquire(); err != nil {
 		return false, err
 	}
@@ -45,13 +48,15 @@ func (s *Store) BuildIndexes() (worked bool, err error) {
 		if !d.unreviewed.Swap(false) {
 			continue
 		}
-		if worked, err = d.buildStep(); err != nil {
+		if worked, err = d.buildStep(onlyRemove); err != nil {
 			err = fmt.Errorf("indexing shard %d: %w", d.shard, err)
 			s.fatal(err)
 			return false, err
 		}
-		if worked {
+		if worked || onlyRemove {
 			d.unreviewed.Store(true)
+		}
+		if worked {
 			return true, nil
 		}
 	}
@@ -63,7 +68,8 @@ type indexWork struct {
 	orders *orders        // the decisions that the last step saw; nil before the first step
 	slots  sharding.Range // the slots that it saw
 
-	unchecked  []uint64 // buckets whose index may have to be removed or begun, sorted
+	unchecked  []uint64 // buckets whose index may have to be removed or begun
+	postponed  []uint64 // buckets that were checked while no index could be begun
 	incomplete []uint64 // buckets whose index may have to be continued
 }
 
@@ -83,26 +89,30 @@ func (d *Data) findIndexWork(all *orders, slots sharding.Range) {
 }
 
 // buildStep removes and begins as many indexes as fit into a step, or else continues one.
-func (d *Data) buildStep() (worked bool, err error) {
+func (d *Data) buildStep(onlyRemove bool) (worked bool, err error) {
 	d.buffer.turn.Lock()
 	defer d.buffer.turn.Unlock()
 	if d.replacing.Load() || d.dropped.Load() {
 		return false, nil // load asks for another review
 	}
 	all, a, w, cost := d.orders.Load(), d.area.Load(), &d.indexWork, 0
-	d.findIndexWork(all, a.owned)
+	if d.findIndexWork(all, a.owned); !onlyRemove {
+		w.unchecked, w.postponed = append(w.unchecked, w.postponed...), nil
+	}
 	for len(w.unchecked) > 0 && cost < d.store.cfg.indexStepRows { // first, because a new bucket must not wait for a large one
 		bucket := w.unchecked[0]
-		spent, err := d.checkIndex(bucket, all.of(bucket).Ordered, a)
+		spent, err := d.checkIndex(bucket, all.of(bucket).Ordered, onlyRemove, a)
 		if err != nil {
 			return true, err
 		}
 		w.unchecked, cost = w.unchecked[1:], cost+spent
 		if ix := d.indexes[bucket]; ix != nil && !ix.complete {
 			w.incomplete = append(w.incomplete, bucket)
+		} else if ix == nil && all.of(bucket).Ordered {
+			w.postponed = append(w.postponed, bucket)
 		}
 	}
-	for len(w.incomplete) > 0 && cost == 0 {
+	for len(w.incomplete) > 0 && cost == 0 && !onlyRemove {
 		bucket := w.incomplete[0]
 		w.incomplete = w.incomplete[1:]
 		if ix := d.indexes[bucket]; ix != nil && !ix.complete {
@@ -116,11 +126,11 @@ func (d *Data) buildStep() (worked bool, err error) {
 
 // checkIndex removes a bucket's index if it is unwanted or has the wrong slots, and begins one that is missing. It
 // returns the cost in pairs.
-func (d *Data) checkIndex(bucket uint64, ordered bool, a *area) (cost int, err error) {
+func (d *Data) checkIndex(bucket uint64, ordered, onlyRemove bool, a *area) (cost int, err error) {
 	if ix := d.indexes[bucket]; ix != nil && (!ordered || ix.slots != a.owned) {
 		cost, err = indexCost, d.removeIndex(bucket)
 	}
-	if err != nil || !ordered || d.indexes[bucket] != nil {
+	if err != nil || !ordered || onlyRemove || d.indexes[bucket] != nil {
 		return cost, err
 	}
 	rows, err := d.beginIndex(bucket, a)
@@ -148,7 +158,7 @@ func (s *Store) deleteRows(b *pebble.Batch, bounds *pebble.IterOptions) error {
 	}
 	if it.Valid() && err == nil {
 		err = b.DeleteRange(bounds.LowerBound, bounds.UpperBound, nil)
-		s.countRangeDeletion()
+		s.noteDeletedRange(bounds.LowerBound, bounds.UpperBound)
 	}
 	return errors.Join(err, it.Close()) // includes the iterator's own error
 }

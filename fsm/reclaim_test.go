@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -152,6 +153,32 @@ func TestACompactionWithoutRoomIsNotFatal(t *testing.T) {
 	full.Store(false)
 	if err := errors.Join(s.compact(t.Context(), spaceRows(1)), s.Flush()); err != nil {
 		t.Errorf("a compaction with room: %v", err)
+	}
+}
+
+func TestAFullDiskStillRemovesIndexes(t *testing.T) {
+	s := openMem(t)
+	d, random := manyKeys(t, s, 1), rand.NewChaCha8([32]byte{})
+	for range 1000 {
+		key := make([]byte, 500)
+		_, _ = random.Read(key) // never fails
+		run1(t, d, set(0, 1, hex.EncodeToString(key), "").Command)
+	}
+	buildAll(t, s)
+	if err := errors.Join(s.Flush(), s.compact(t.Context(), spaceRows(indexSpace))); err != nil {
+		t.Fatal(err)
+	}
+	before := tableBytesOf(s)
+	run1(t, d, order(1, 6, false))
+	run1(t, d, order(2, 7, true))
+	for worked := true; worked; {
+		worked, _ = s.BuildIndexes(true) // the store reports failures
+	}
+	if _, err := s.Reclaim(t.Context(), true); err != nil || tableBytesOf(s) > before-minGarbageBytes || d.Indexed(2) {
+		t.Errorf("%d of %d bytes are left, a new index was built: %v; error %v", tableBytesOf(s), before, d.Indexed(2), err)
+	}
+	if buildAll(t, s); !d.Indexed(2) {
+		t.Error("building does not resume")
 	}
 }
 
