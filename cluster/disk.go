@@ -60,6 +60,9 @@ func (n *Node) diskUse() space.Use {
 	return space.Use{Files: journal + store.Files, Soon: unflushed + n.writes.Used() - store.Transient - swing}
 }
 
+// diskLow reports whether the disk is low or worse.
+func (n *Node) diskLow() bool { return n.disk.Status().State != coordinator.DiskOK }
+
 // freeDisk returns the free disk space, including the reserve.
 func (n *Node) freeDisk() int64 {
 	s := n.disk.Status()
@@ -112,21 +115,22 @@ func (n *Node) checkRoom(s sharding.Shard, commands [][]byte) error {
 
 // reclaim frees the disk space of deleted data until ctx ends.
 func (n *Node) reclaim(ctx context.Context) {
-	low := func() bool { return n.disk.Status().State != coordinator.DiskOK }
 	var notBefore time.Time
 	for range wait.Every(ctx, reclaimEvery) {
-		began := time.Now()
-		if began.Before(notBefore) && !low() {
+		began, low := time.Now(), n.diskLow()
+		if began.Before(notBefore) && !low {
 			continue
 		}
-		freed, err := n.store.Reclaim(ctx, low())
+		freed, err := n.store.Reclaim(ctx)
 		switch took := time.Since(began); {
 		case ctx.Err() != nil:
 		case err != nil:
 			n.cfg.Logger.Warn("the space of deleted data is not free yet", "because", err)
 		case freed > 0:
 			n.cfg.Logger.Info("freed the space of deleted data", "bytes", freed, "took", took.Round(time.Millisecond))
-			notBefore = time.Now().Add(reclaimPause * took)
+			if !low { // otherwise it may have spent the time waiting for a backup
+				notBefore = time.Now().Add(reclaimPause * took)
+			}
 		}
 	}
 }

@@ -106,7 +106,7 @@ func (n *Node) openStores(explicit Config) (err error) {
 	n.store, err = fsm.Open(fsm.Config{
 		Dir: n.dir.Path(datadir.StoreDir), CacheBytes: n.cfg.CacheBytes, ValueCacheBytes: n.cfg.ValueCacheBytes,
 		WriteBufferBytes: n.cfg.WriteBufferBytes, EventBytes: n.cfg.EventBytes, WorkBytes: n.margin, UseDisk: n.disk.Use,
-		Fatal: n.failDisk, Logger: n.cfg.Logger,
+		DiskLow: n.diskLow, Fatal: n.failDisk, Logger: n.cfg.Logger,
 	})
 	if err != nil {
 		return err

@@ -34,6 +34,8 @@ type Config struct {
 	// UseDisk is called before bytes are written to a table. While it returns false, compactions and
 	// stagings fail and flushes continue. It must not call the store. nil always allows the write.
 	UseDisk func(bytes int64) (hasRoom bool)
+	// DiskLow reports whether free space is short; see Reclaim. nil means never.
+	DiskLow func() bool
 	// ReadOnly opens an existing store without changing anything in it, not even what Open would
 	// clean up. Nothing may be applied, staged or flushed. The caller keeps other processes out.
 	ReadOnly bool
@@ -66,6 +68,9 @@ func (c Config) withDefaults() Config {
 	c.WorkBytes = cmp.Or(c.WorkBytes, math.MaxInt64)
 	if c.UseDisk == nil {
 		c.UseDisk = func(int64) bool { return true }
+	}
+	if c.DiskLow == nil {
+		c.DiskLow = func() bool { return false }
 	}
 	if c.Fatal == nil {
 		c.Fatal = func(err error) { panic(err) }

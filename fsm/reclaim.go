@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/internal/wait"
 )
 
 const (
@@ -17,9 +19,10 @@ const (
 	minGarbageBytes = 256 << 10
 )
 
-// Reclaim frees the disk space of deleted pairs wherever they take a tenth of it, or with eager a
-// hundredth. It returns how much it expects to have freed. Only one goroutine may call it.
-func (s *Store) Reclaim(ctx context.Context, eager bool) (freed int64, err error) {
+// Reclaim frees the disk space of deleted pairs wherever they take a tenth of it, or a hundredth if the disk
+// is low. On a low disk it also waits while scans or streams are open. It returns how much it expects to have
+// freed. Only one goroutine may call it.
+func (s *Store) Reclaim(ctx context.Context) (freed int64, err error) {
 	if err := s.acquire(); err != nil {
 		return 0, err
 	}
@@ -34,7 +37,7 @@ func (s *Store) Reclaim(ctx context.Context, eager bool) (freed int64, err error
 		}
 	}
 	share := int64(garbageShare)
-	if eager {
+	if s.cfg.DiskLow() {
 		share = eagerGarbageShare
 	}
 	notes := s.garbage.notes()
@@ -134,6 +137,11 @@ func (s *Store) compact(ctx context.Context, r pebble.KeyRange) error {
 	for _, end := range append(ends, r.End) {
 		if bytes.Compare(start, end) >= 0 {
 			continue
+		}
+		for s.cfg.DiskLow() && s.hasViews() { // they keep the old tables, so the step would only use space
+			if !wait.For(ctx, roomPoll) {
+				return context.Cause(ctx)
+			}
 		}
 		switch err := s.db.Compact(ctx, start, end, false); {
 		case errors.Is(err, ErrNoRoom): // a later step may need less

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -88,7 +89,8 @@ func TestDeletedDataFreesItsSpace(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := openOn(t, vfs.NewMem())
+			low := true
+			s := openWith(t, vfs.NewMem(), Config{DiskLow: func() bool { return low }})
 			defer closeStore(t, s)
 			w := &shardWriter{t: t, d: leading(t, s, 1)}
 			keys := w.fill(1, "k", kept>>10, 1<<10, 0)
@@ -96,13 +98,14 @@ func TestDeletedDataFreesItsSpace(t *testing.T) {
 			if err := errors.Join(s.Flush(), s.compact(t.Context(), spaceRows(1))); err != nil {
 				t.Fatal(err)
 			}
-			if freed, err := s.Reclaim(t.Context(), true); freed != 0 || err != nil {
+			if freed, err := s.Reclaim(t.Context()); freed != 0 || err != nil {
 				t.Fatalf("before any deletion, Reclaim returned %d, %v", freed, err)
 			}
 			remove()
+			low = false
 			// Pebble's estimates arrive in the background.
 			for end := time.Now().Add(testtime.Limit); tableBytesOf(s) > kept+deleted/8; time.Sleep(10 * time.Millisecond) {
-				if _, err := s.Reclaim(t.Context(), false); err != nil || time.Now().After(end) {
+				if _, err := s.Reclaim(t.Context()); err != nil || time.Now().After(end) {
 					t.Fatalf("the tables have %d bytes, want about %d; error %v", tableBytesOf(s), kept, err)
 				}
 			}
@@ -129,7 +132,8 @@ func TestAFewDeletionsAreNotWorthACompaction(t *testing.T) {
 	}
 	w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys[:64]))
 	for _, eager := range []bool{false, true} {
-		if freed, err := s.Reclaim(t.Context(), eager); err != nil || freed > 0 != eager {
+		s.cfg.DiskLow = func() bool { return eager }
+		if freed, err := s.Reclaim(t.Context()); err != nil || freed > 0 != eager {
 			t.Errorf("with 3 %% deleted and eager %v, Reclaim returned %d, %v", eager, freed, err)
 		}
 	}
@@ -156,6 +160,34 @@ func TestACompactionWithoutRoomIsNotFatal(t *testing.T) {
 	}
 }
 
+func TestReclaimWaitsForScansOnALowDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openWith(t, vfs.NewMem(), Config{DiskLow: func() bool { return true }})
+		defer closeStore(t, s)
+		w := &shardWriter{t: t, d: leading(t, s, 1)}
+		keys := w.fill(1, "k", 128, 8<<10, 0)
+		if err := errors.Join(s.Flush(), s.compact(t.Context(), spaceRows(1))); err != nil {
+			t.Fatal(err)
+		}
+		scan, err := w.d.Scan()
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys[:64]))
+		done := make(chan error, 1)
+		go func() {
+			_, err := s.Reclaim(t.Context())
+			done <- err
+		}()
+		if time.Sleep(time.Second); len(done) > 0 {
+			t.Error("Reclaim has rewritten the tables of an open scan")
+		}
+		if err := errors.Join(scan.Close(), <-done); err != nil || tableBytesOf(s) > 80*8<<10 {
+			t.Errorf("after the scan, the tables have %d bytes; error %v", tableBytesOf(s), err)
+		}
+	})
+}
+
 func TestAFullDiskStillRemovesIndexes(t *testing.T) {
 	s := openMem(t)
 	d, random := manyKeys(t, s, 1), rand.NewChaCha8([32]byte{})
@@ -174,7 +206,7 @@ func TestAFullDiskStillRemovesIndexes(t *testing.T) {
 	for worked := true; worked; {
 		worked, _ = s.BuildIndexes(true) // the store reports failures
 	}
-	if _, err := s.Reclaim(t.Context(), true); err != nil || tableBytesOf(s) > before-minGarbageBytes || d.Indexed(2) {
+	if _, err := s.Reclaim(t.Context()); err != nil || tableBytesOf(s) > before-minGarbageBytes || d.Indexed(2) {
 		t.Errorf("%d of %d bytes are left, a new index was built: %v; error %v", tableBytesOf(s), before, d.Indexed(2), err)
 	}
 	if buildAll(t, s); !d.Indexed(2) {

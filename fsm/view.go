@@ -30,6 +30,13 @@ func (m *machine) view() (*view, error) {
 	return v, nil
 }
 
+// hasViews reports whether a scan or a stream is open.
+func (s *Store) hasViews() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.views) > 0
+}
+
 // Position returns the position of the state that is read.
 func (v *view) Position() Position { return v.record.Position }
 
