@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"errors"
+	"slices"
 	"testing"
 )
 
@@ -29,4 +30,22 @@ func TestCloseAfterAFailedWrite(t *testing.T) {
 	close(hung) // a real process would have ended; here the test cleans up
 	n.control.Wait()
 	must(t, n.closeAll())
+}
+
+func TestAWriteFailsDuringClose(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })
+	c.start(0)
+	n := c.nodes[0]
+	c.nodes[0] = nil
+	hung := make(chan struct{})
+	defer close(hung)
+	n.closers = slices.Insert(n.closers, 0, func() error { // the last one to be called
+		n.failDisk(errors.New("the disk is full"))
+		<-hung
+		return nil
+	})
+	if n.Close(t.Context()) == nil {
+		t.Error("Close does not report the failure")
+	}
 }

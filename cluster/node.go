@@ -70,7 +70,7 @@ type Node struct {
 	newMap       signal.Flag // set when the map may be newer than the control goroutine's
 	surplus      bool        // for the control goroutine only: there may be replicas to drop
 	caughtUpOnce atomic.Bool // all replicas have caught up since the start; see Ready
-	broken       atomic.Bool // a write to disk failed; see failDisk
+	broken       signal.Flag // raised when a write to disk has failed; only Close receives it
 
 	began   time.Time
 	opened  chan struct{}  // closed when open has returned; no request is served before
@@ -110,7 +110,7 @@ func openParts(explicit Config) (*Node, error) {
 		return nil, fmt.Errorf("open node: %w", err)
 	}
 	n := &Node{
-		cfg: cfg, began: time.Now(), opened: make(chan struct{}), layout: layout,
+		cfg: cfg, began: time.Now(), opened: make(chan struct{}), broken: signal.NewFlag(), layout: layout,
 		writes: memory.Budget{Most: cfg.RequestBytes}, answers: memory.Budget{Most: cfg.RequestBytes},
 		collected: memory.Budget{Most: cfg.RequestBytes, Alone: 2 * int64(cfg.Limits.AnswerBytes)}, // values count twice
 	}
@@ -147,7 +147,7 @@ func (n *Node) Err() error {
 // and nothing more may be written. The embedding program sees this through Done and must end the
 // process.
 func (n *Node) failDisk(err error) {
-	n.broken.Store(true)
+	n.broken.Raise()
 	n.fail(err)
 }
 
@@ -175,14 +175,22 @@ func (n *Node) Close(ctx context.Context) error {
 	n.closing.Do(func() {
 		n.Retire(ctx)
 		n.stop(errClosed)
-		if n.broken.Load() {
-			// A write may hang forever and block everything above it: close the connections, and
-			// leave the rest to the end of the process.
+		// After a failure, a write may hang forever and block everything above it: leave the rest to
+		// the end of the process.
+		if len(n.broken) > 0 {
 			n.closed = n.trans.Close()
 			return
 		}
-		n.control.Wait()
-		n.closed = n.closeAll()
+		closed := make(chan error, 1)
+		go func() {
+			n.control.Wait()
+			closed <- n.closeAll()
+		}()
+		select {
+		case n.closed = <-closed:
+		case <-n.broken:
+			n.closed = errors.New("the disk failed while the node was closing: see its log")
+		}
 	})
 	return n.closed
 }

@@ -110,16 +110,23 @@ func (s *Store) listener() *pebble.EventListener {
 			s.damaged(fmt.Errorf("%s is corrupt: %w", info.Path, info.Details))
 		},
 		WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
+			now := time.Now()
+			s.stalled.Store(&now)
 			s.cfg.Logger.Warn("applying waits for Pebble", "reason", info.Reason)
 		},
+		WriteStallEnd: func() { s.stalled.Store(nil) },
 	}
 }
 
 // backgroundError is fatal, except for a compaction that Restore or Drop cancelled, or that had no room:
-// Pebble reports that error and repeats the compaction.
+// Pebble reports that error and repeats the compaction. But if applying keeps waiting for one without room,
+// not even deletions can help.
 func (s *Store) backgroundError(err error) {
 	if errors.Is(err, ErrNoRoom) {
 		s.noRoom.Do(func() { s.cfg.Logger.Warn("compactions wait for free disk space") })
+		if since := s.stalled.Load(); since != nil && time.Since(*since) > s.cfg.hungDisk {
+			s.fatal(fmt.Errorf("writes have waited more than %v for a compaction: %w", s.cfg.hungDisk, err))
+		}
 		return
 	}
 	if errors.Is(err, pebble.ErrCancelledCompaction) {

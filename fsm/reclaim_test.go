@@ -160,6 +160,33 @@ func TestACompactionWithoutRoomIsNotFatal(t *testing.T) {
 	}
 }
 
+func TestAStallWithoutRoomIsFatal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var room atomic.Bool
+		failed := make(chan error, 1)
+		s, err := Open(Config{Dir: testDir, fs: vfs.NewMem(), UseDisk: func(int64) bool { return room.Load() }, Fatal: func(err error) { failed <- err }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		d := leading(t, s, 1)
+		go func() {
+			for i := uint64(2); i < 2*stopL0 && s.Flush() == nil; i++ {
+				d.Apply([]Entry{set(i, 1, "k", "v")})
+			}
+		}()
+		select {
+		case err = <-failed:
+		case <-time.After(2 * hungDisk):
+		}
+		if !errors.Is(err, ErrNoRoom) {
+			t.Errorf("the store has failed with %v, want %v", err, ErrNoRoom)
+		}
+		room.Store(true) // a real process would end
+		time.Sleep(roomWait)
+		_ = s.Close() // returns the failure
+	})
+}
+
 func TestReclaimWaitsForScansOnALowDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openWith(t, vfs.NewMem(), Config{DiskLow: func() bool { return true }})

@@ -62,6 +62,8 @@ type Store struct {
 	opening      atomic.Bool    // set until Pebble is open
 	noRoom       rate.Sometimes // limits warnings about compactions without room
 
+	stalled atomic.Pointer[time.Time] // since when Pebble has blocked writes; nil if it does not
+
 	// failed ends with the first fatal error. done is its child, and ends with that error or with
 	// ErrClosed. Both carry the cause.
 	failed    context.Context
