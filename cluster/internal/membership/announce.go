@@ -36,6 +36,11 @@ const (
 	saveEvery = 10 * time.Second
 )
 
+// announceInterval returns how often a process with so many other nodes repeats its announcement.
+func announceInterval(others int) time.Duration {
+	return max(announceEvery, time.Duration(others)*announcePerNode)
+}
+
 // approvals tracks the announcements of this process.
 type approvals struct {
 	wake signal.Flag // an announcement is due
@@ -84,7 +89,7 @@ func (n *Member) Announce(ctx context.Context) error {
 		select {
 		case <-timer.C:
 			others = slices.DeleteFunc(n.cfg.Peers.Known(), func(id sharding.NodeID) bool { return id == n.self().Name })
-			timer.Reset(max(announceEvery, time.Duration(len(others))*announcePerNode))
+			timer.Reset(announceInterval(len(others)))
 		case <-n.approvals.wake:
 		case <-ctx.Done():
 		}

@@ -2,13 +2,16 @@ package membership
 
 import (
 	"context"
+	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/sharding"
 )
 
 func wantError(t *testing.T, err error, text string) {
@@ -139,11 +142,14 @@ func TestProgressIsSavedWhateverTheMap(t *testing.T) {
 
 // TestTheSearchForTheOriginal: announcements give a slow original more time, but do not count for a dead one.
 func TestTheSearchForTheOriginal(t *testing.T) {
+	const duplicateSilence = announceEvery + announceSlack
 	for _, c := range []struct {
 		name          string
 		delay         time.Duration // of the old process's answers
 		silence       time.Duration // since its last announcement
 		absent        bool
+		rival         string // see node
+		nodes         int    // in the map, if not two
 		refused       bool
 		decidedWithin time.Duration
 	}{
@@ -151,11 +157,21 @@ func TestTheSearchForTheOriginal(t *testing.T) {
 		{name: "original that was down a moment ago", absent: true, refused: true},
 		{name: "process that has just died", delay: time.Hour, decidedWithin: duplicateSilence},
 		{name: "process that died earlier", delay: time.Hour, silence: duplicateSilence, decidedWithin: duplicateWait},
+		{name: "copy that answers first", rival: at(9), delay: announceEvery, refused: true, decidedWithin: announceEvery},
+		{name: "node that has just moved", rival: at(9), delay: time.Hour, decidedWithin: duplicateSilence},
+		{name: "node that moved earlier", rival: at(9), delay: time.Hour, silence: duplicateSilence},
+		{name: "slow original in a large cluster", nodes: 40, delay: announceEvery, silence: 2 * announceEvery, refused: true, decidedWithin: announceEvery},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			withCopy(t, func(t *testing.T, n1, n2, copied *node) {
 				n2.announceTo(t.Context(), "n1")
-				n2.delay, n2.absent = c.delay, c.absent
+				n2.delay, n2.absent, n2.rival = c.delay, c.absent, c.rival
+				n1.all.byAt[at(9)] = copied
+				m := *n1.cfg.Peers.Map()
+				for m.Epoch++; len(m.Nodes) < c.nodes; {
+					m.Nodes = append(slices.Clip(m.Nodes), sharding.Node{ID: sharding.NodeID(fmt.Sprint("x", 10+len(m.Nodes)))})
+				}
+				n1.cfg.Peers.UseMap(&m)
 				time.Sleep(c.silence)
 				began := time.Now()
 				reason, err := n1.judge(t.Context(), copied.self().Node(), copied.cfg.Processes.Lineage(0))
@@ -165,6 +181,19 @@ func TestTheSearchForTheOriginal(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestARestartAtTheSameAddressDoesNotWait(t *testing.T) {
+	withCopy(t, func(t *testing.T, n1, n2, restarted *node) {
+		n2.announceTo(t.Context(), "n1")
+		restarted.cfg.Peers.Advertise(at(2))
+		n1.all.byAt[at(2)], restarted.delay = restarted, time.Millisecond
+		began := time.Now()
+		reason, err := n1.judge(t.Context(), restarted.self().Node(), restarted.cfg.Processes.Lineage(0))
+		if took := time.Since(began); reason != "" || err != nil || took > restarted.delay {
+			t.Errorf("got %q, %v after %v; want acceptance after one call", reason, err, took)
+		}
+	})
 }
 
 // TestAnUnacceptedProcessGetsNobodyRefused: an outdated copy answers at the address of a node that restarts.

@@ -26,9 +26,9 @@ const (
 	// duplicateSteps divides the wait for another node's duplicate into that many timers. A pause of
 	// this process, in which it could not read an answer, then uses up only one of them.
 	duplicateSteps = 5
-	// duplicateSilence is how long an accepted process must have been silent before a search for it
-	// ends without an answer. A living one announces itself more often.
-	duplicateSilence = announceEvery * 3 / 2
+	// announceSlack is how long an accepted process's announcement must be overdue before a search for
+	// it ends without an answer.
+	announceSlack = announceEvery / 2
 	// duplicatePatience limits the search after the start: on a busy machine, a duplicate answers late.
 	duplicatePatience = time.Minute
 )
@@ -54,7 +54,11 @@ func (n *Member) findDuplicateOf(ctx context.Context, node sharding.Node, proces
 		n.awaitSilence(ctx, node)
 	})
 	for {
-		if h, err := n.helloByName(ctx, node.ID); err == nil {
+		h, err := n.helloByName(ctx, node.ID)
+		if addr, ok := n.cfg.Peers.Addr(node.ID); err == nil && h.Process == process && ok && addr != h.Node.Addr && n.heardRecently(node) {
+			h, err = n.sayHello(ctx, addr) // the transport has tried the new process's address too, and that was faster
+		}
+		if err == nil {
 			return h, h.duplicates(node.ID, node.Storage, process)
 		}
 		if !wait.For(ctx, duplicateWait/duplicateSteps) {
@@ -66,14 +70,16 @@ func (n *Member) findDuplicateOf(ctx context.Context, node sharding.Node, proces
 // awaitSilence waits for duplicateWait, and then for as long as the node's accepted process keeps
 // announcing itself. An announcement alone proves nothing: it may arrive after its sender died.
 func (n *Member) awaitSilence(ctx context.Context, node sharding.Node) {
-	recent := func() bool {
-		heard, _ := n.heard.Load(datadir.ServerOf(node))
-		at, ok := heard.(time.Time)
-		return ok && time.Since(at) < duplicateSilence
-	}
-	for step := 0; ctx.Err() == nil && (step < duplicateSteps || recent()); step++ {
+	for step := 0; ctx.Err() == nil && (step < duplicateSteps || n.heardRecently(node)); step++ {
 		wait.For(ctx, duplicateWait/duplicateSteps)
 	}
+}
+
+// heardRecently reports whether the node's accepted process still seems to announce itself.
+func (n *Member) heardRecently(node sharding.Node) bool {
+	heard, _ := n.heard.Load(datadir.ServerOf(node))
+	at, ok := heard.(time.Time)
+	return ok && time.Since(at) < announceInterval(len(n.cfg.Peers.Known())-1)+announceSlack
 }
 
 // helloByName calls a node by name: an existing connection still leads to the original, even if a

@@ -57,6 +57,7 @@ type node struct {
 	older  bool          // it does not support announcements
 	delay  time.Duration // of its answers
 	absent bool          // calls by name fail without an attempt
+	rival  string        // the address that calls by name reach instead
 
 	reports []string // of addresses and zones, in hexadecimal digits
 	log     bytes.Buffer
@@ -102,6 +103,8 @@ func (all *nodes) start(n *node, path, addr string, change func(*Config)) {
 			addr := at(int(id[1] - '0'))
 			if to := all.byAt[addr]; to != nil && to.absent {
 				return nil, transport.ErrNotSent
+			} else if to != nil && to.rival != "" {
+				addr = to.rival
 			}
 			b, _, err := n.CallAddr(ctx, addr, method, request)
 			return b, err
