@@ -189,7 +189,11 @@ func (b *batch) handleWritePart(p *part, a *wire.PartAnswer, refusedTogether boo
 			b.last = fmt.Errorf("shard %d: %s", p.shard, r.Detail)
 		}
 	}
-	if a.Status == wire.StatusRefused && len(a.Results) < len(p.sent) && !b.retryable(a.Code, a.Detail) && !refusedTogether {
+	switch {
+	case a.Status != wire.StatusRefused || len(a.Results) == len(p.sent) || b.retryable(a.Code, a.Detail) || refusedTogether:
+	case a.Code == kv.CodeNoSpace: // the other shards can still settle their commands in doubt
+		b.refused, b.full = a.Code.Err(a.Detail), append(b.full, p.shard)
+	default:
 		b.fail(a.Code.Err(a.Detail))
 	}
 }

@@ -56,6 +56,7 @@ type batch struct {
 	slow       int                      // rounds in which the time for one node ran out
 	failed     error                    // final
 	refused    error                    // of a write: why no more commands are started
+	full       []sharding.Shard         // of a write: shards without disk space, which are not asked again
 	last       error                    // why the last attempt did not complete the batch
 	rounds     int                      // done so far
 	redirected bool                     // the last round returned a newer map or another leader
@@ -73,7 +74,7 @@ func (b *batch) left() bool {
 		return true
 	}
 	for _, p := range b.call.parts {
-		if len(p.toSend(b.refused != nil)) > 0 {
+		if len(b.toSend(p)) > 0 {
 			return true
 		}
 	}

@@ -57,6 +57,7 @@ const (
 	mapIsNew   // the node has no map as new as the request's
 	partBusy
 	partInvalid
+	partNoSpace
 	partUnknownCode // of a later version
 
 	// For writes: the first command of each part is applied. Reads are served.
@@ -223,6 +224,8 @@ func (f *fakeCluster) refuse(node sharding.NodeID, s sharding.Shard, q *wire.Req
 		a.Status, a.Code = wire.StatusRefused, kv.CodeBusy
 	case partInvalid:
 		a.Status, a.Code, a.Detail = wire.StatusRefused, kv.CodeInvalid, "what is this?"
+	case partNoSpace:
+		a.Status, a.Code = wire.StatusRefused, kv.CodeNoSpace
 	case partUnknownCode:
 		a.Status, a.Code, a.Detail = wire.StatusRefused, 99, "a code of a later version"
 	default:

@@ -1,6 +1,8 @@
 package coordinator
 
 import (
+	"slices"
+
 	"fmt"
 
 	"github.com/manykv/manykv/coordinator/wire"
@@ -92,11 +94,19 @@ func (b *batch) splitWrite(t *table) []*exchange {
 	var group grouping
 	sent := 0
 	for _, p := range w.parts {
-		if p.sent = p.toSend(b.refused != nil); len(p.sent) > 0 {
+		if p.sent = b.toSend(p); len(p.sent) > 0 {
 			group.add(b.target(t, p.shard), p)
 			sent++
 		}
 	}
 	b.wide = 4*sent >= 3*len(t.byEpoch.Groups) && w.neverSent()
 	return group.exchanges
+}
+
+// toSend returns the commands of a part for the next round.
+func (b *batch) toSend(p *part) []*command {
+	if slices.Contains(b.full, p.shard) {
+		return nil
+	}
+	return p.toSend(b.refused != nil)
 }
