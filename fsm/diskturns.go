@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 )
 
 // Reads of Pebble take turns, which limit both their number and their memory. The size of a row is unknown
@@ -15,6 +17,8 @@ const (
 	// diskTurns limits how many goroutines of a node read pairs from Pebble at once. It keeps an SSD or
 	// a network disk busy. Reads that find all their keys in memory need no turn.
 	diskTurns = 64
+	// listingTurns is how many of them all listings together may hold, because a page takes long.
+	listingTurns = diskTurns / 2
 	// turnBytes is how much memory a read may use for each turn that it holds.
 	turnBytes = 512 << 10
 	// typicalVersions is how many versions of a row an iterator holds: it loads the row from every
@@ -78,7 +82,9 @@ func (l *largeBlock) turns() int64 {
 func (s *Store) seekTurns() int64 { return min(s.disk.largeBlock.turns(), diskTurns/minReaders) }
 
 // listTurns returns the turns of a listing, which loads a block of every layer.
-func (s *Store) listTurns() int64 { return min(typicalVersions*s.disk.largeBlock.turns(), diskTurns/2) }
+func (s *Store) listTurns() int64 {
+	return min(typicalVersions*s.disk.largeBlock.turns(), listingTurns)
+}
 
 // turnsWanted returns the turns of a read that copies so many bytes from memory.
 func (r *partRead) turnsWanted(copied int) int64 {
@@ -88,11 +94,15 @@ func (r *partRead) turnsWanted(copied int) int64 {
 
 // awaitTurns waits for turns. The caller must hold none, or two reads could wait for each other.
 func (d *Data) awaitTurns(ctx context.Context, turns int64) error {
+	return d.awaitTurnsOf(ctx, d.store.diskTurns, turns)
+}
+
+func (d *Data) awaitTurnsOf(ctx context.Context, limit *semaphore.Weighted, turns int64) error {
 	d.ingesting.RLock()
 	d.ingesting.RUnlock() //nolint:gocritic,staticcheck // it only waits for a restore
 	ctx, cancel := d.store.untilClosed(ctx)
 	defer cancel()
-	if d.store.diskTurns.Acquire(ctx, turns) != nil {
+	if limit.Acquire(ctx, turns) != nil {
 		return fmt.Errorf("fsm: reading shard %d: %w: %w", d.shard, errNoTurn, context.Cause(ctx))
 	}
 	return nil

@@ -41,7 +41,7 @@ func order(bucket, since uint64, ordered bool) []byte {
 // followPages follows the pages of a listing through a shard, and returns its sorted keys and its count.
 func followPages(t tb, d *Data, l Listing) (keys []string, count int) {
 	t.Helper()
-	p, err := d.List(&l)
+	p, err := d.List(context.Background(), &l)
 	if err != nil {
 		t.Fatalf("listing %+v: %v", l, err)
 	}
@@ -215,7 +215,7 @@ func (m *indexModel) check(d *Data) {
 		l.Prefix = m.key()
 		l.Prefix = l.Prefix[:m.IntN(min(3, len(l.Prefix)+1))]
 		if o == ByKey && !d.Order(bucket).Ordered {
-			if _, err := d.List(&l); !errors.Is(err, kv.ErrInvalid) {
+			if _, err := d.List(m.Context(), &l); !errors.Is(err, kv.ErrInvalid) {
 				m.Fatalf("a range of a bucket that is not ordered: %v, want %v", err, kv.ErrInvalid)
 			}
 			continue
@@ -311,7 +311,7 @@ func TestListingsUseTheIndex(t *testing.T) {
 	d := manyKeys(t, s, 1000)
 	buildAll(t, s)
 	for _, o := range []KeyOrder{ByHash, ByKey, AnyOrder} {
-		p, err := d.List(&Listing{Bucket: 1, Prefix: "k050", Order: o, MaxKeys: 100, MaxBytes: 1000, MaxRows: 20})
+		p, err := d.List(t.Context(), &Listing{Bucket: 1, Prefix: "k050", Order: o, MaxKeys: 100, MaxBytes: 1000, MaxRows: 20})
 		if err != nil || len(p.Keys) != 10 || p.Next != 0 || p.NextKey != "" || p.Sorted != (o != ByHash) {
 			t.Errorf("order %d: got %+v, %v, want a last page of 10 keys", o, p, err)
 		}

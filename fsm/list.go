@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -78,8 +79,8 @@ var errUnordered = fmt.Errorf("%w: the bucket is not ordered; only ordered bucke
 //
 // A page is read from one state of the shard, which is at or after the shard's position when List
 // was called, and at the shard's time of that call, as in Get. Different pages may come from
-// different states.
-func (d *Data) List(l *Listing) (found Page, err error) {
+// different states. ctx limits only the wait for a turn to read the disk.
+func (d *Data) List(ctx context.Context, l *Listing) (found Page, err error) {
 	if err := d.store.acquire(); err != nil {
 		return Page{}, err
 	}
@@ -89,7 +90,11 @@ func (d *Data) List(l *Listing) (found Page, err error) {
 		return Page{}, err
 	}
 	turns := d.store.listTurns()
-	if err := d.awaitTurns(d.store.done, turns); err != nil {
+	if err := d.awaitTurnsOf(ctx, d.store.listings, turns); err != nil {
+		return Page{}, err
+	}
+	defer d.store.listings.Release(turns)
+	if err := d.awaitTurns(ctx, turns); err != nil {
 		return Page{}, err
 	}
 	defer d.store.diskTurns.Release(turns)

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -82,7 +83,7 @@ func TestList(t *testing.T) {
 
 // listed returns a page of all keys.
 func listed(d *Data, bucket, cursor uint64, maxKeys, maxBytes int) (keys []string, next uint64, err error) {
-	p, err := d.List(&Listing{Bucket: bucket, Cursor: cursor, MaxKeys: maxKeys, MaxBytes: maxBytes})
+	p, err := d.List(context.Background(), &Listing{Bucket: bucket, Cursor: cursor, MaxKeys: maxKeys, MaxBytes: maxBytes})
 	return p.Keys, p.Next, err
 }
 
@@ -113,7 +114,7 @@ func TestListingsAreFiltered(t *testing.T) {
 			d := leading(t, s, 1)
 			crafted(t, s, rows)
 			c.Bucket, c.MaxBytes = 1, 100
-			p, err := d.List(&c.Listing)
+			p, err := d.List(t.Context(), &c.Listing)
 			if got := fmt.Sprintf("%s, %d to %d", strings.Join(p.Keys, " "), p.Count, p.Next); got != c.want || err != nil {
 				t.Errorf("got %s, %v, want %s", got, err, c.want)
 			}
@@ -136,7 +137,7 @@ func TestExpiringKeysAreCounted(t *testing.T) {
 		}
 	}
 	d.due.Store(now)
-	p, err := d.List(&Listing{Bucket: 1, Count: true, Expiring: true})
+	p, err := d.List(t.Context(), &Listing{Bucket: 1, Count: true, Expiring: true})
 	if err != nil || p.Count != 3 || p.Expiring != 2 || p.TTLs != 400 {
 		t.Errorf("got %+v, %v, want 3 keys of which 2 expire, in 400 ms together", p, err)
 	}

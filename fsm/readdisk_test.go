@@ -113,6 +113,28 @@ func TestReadsOfTheDiskAreBounded(t *testing.T) {
 	})
 }
 
+func TestListingsLeaveTurnsToReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, all, keys := coldShards(t, new(slowTables), 1, 20)
+		s.disk.largeBlock.note(diskTurns * turnBytes) // a listing takes as many turns as it may
+		count := &Listing{Bucket: 1, Count: true}
+		var listing sync.WaitGroup
+		defer listing.Wait()
+		for range 2 {
+			listing.Go(func() { _, _ = all[0].List(t.Context(), count) })
+		}
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Microsecond)
+		defer cancel()
+		if err := (&Read{Bucket: 1, Parts: []Part{{all[0], keys[len(keys)-1:]}}}).Get(ctx, 0, ignore); err != nil {
+			t.Errorf("a read beside two listings: %v", err)
+		}
+		if _, err := all[0].List(ctx, count); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a listing that cannot wait for its turn: %v", err)
+		}
+	})
+}
+
 // A read that must keep values from memory while it waits for the disk copies no more than an answer holds.
 func TestAReadCopiesNotMuch(t *testing.T) {
 	s := openCached(t, 1, 0)

@@ -48,7 +48,7 @@ func TestLastPageOfSplitShard(t *testing.T) {
 	apply(t, parent, set(2, 1, lower[0], "a", upper[0], "b"))
 	list := &Listing{Bucket: 1, MaxKeys: 10, MaxBytes: 1000}
 	for _, want := range []uint64{0, sharding.FirstHash(half)} {
-		page, err := parent.List(list)
+		page, err := parent.List(t.Context(), list)
 		if err != nil || page.Next != want {
 			t.Errorf("the last page ends at %#x, want %#x (%v)", page.Next, want, err)
 		}

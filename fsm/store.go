@@ -44,6 +44,7 @@ type Store struct {
 	largeRows    [largeRowBuckets]largeRow
 	filtersFit   atomic.Bool // see reviewFilters
 	diskTurns    *semaphore.Weighted
+	listings     *semaphore.Weighted // see listingTurns; taken before diskTurns
 	reads        openReads
 	blocks       *blockCache
 	largeMove    chan struct{} // holds one token from the start of a large move until it is flushed
@@ -97,6 +98,7 @@ func Open(cfg Config) (*Store, error) {
 		indexesDue: signal.NewFlag(),
 		cacheDue:   signal.NewFlag(),
 		diskTurns:  semaphore.NewWeighted(diskTurns),
+		listings:   semaphore.NewWeighted(listingTurns),
 		noRoom:     rate.Sometimes{Interval: time.Minute},
 		largeMove:  make(chan struct{}, 1),
 		knownKeys:  sync.OnceValue(func() *knownKeys { return new(knownKeys) }),

@@ -168,7 +168,7 @@ func (p *page) list(ctx context.Context, rd *readPart, q *wire.Request) error {
 		return errAnswers
 	}
 	f := &q.Filter
-	found, err := rd.r.Data().List(&fsm.Listing{
+	found, err := rd.r.Data().List(ctx, &fsm.Listing{
 		Bucket: q.Bucket, Cursor: rd.part.Cursor, Prefix: f.Prefix, Count: f.Count, Expiring: f.Expiring,
 		Order: fsm.KeyOrder(f.Order), From: f.From, To: f.To, Until: f.Until,
 		MaxKeys: min(rd.part.Max, cmp.Or(f.Most, coordinator.PageKeys), coordinator.PageKeys), MaxBytes: pageBytes, MaxRows: listRows, MaxRead: listRead,
