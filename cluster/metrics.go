@@ -130,6 +130,7 @@ var statusMetrics = []metric{
 		return nil
 	}},
 	{family{"manykv_access_denied_total", "Calls refused because the user does not exist or lacks a role.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.node.access.Denied() })},
+	{family{"manykv_redis_refused_transactions_total", "Redis transactions refused because their keys are in several slots. Libraries often hide this error.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.node.refusedTransactions.Load() })},
 	{family{"manykv_authentication_failures_total", "Attempts to authenticate with an unknown user or a wrong secret.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.node.access.WrongSecrets() })},
 
 	{family{"manykv_shard_leader", "1 if this node leads the shard.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.Role == "leader") })},

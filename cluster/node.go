@@ -60,12 +60,13 @@ type Node struct {
 	requests   *requests.Server
 	trans      *transport.Transport
 
-	writes     memory.Budget // writes in progress
-	answers    memory.Budget // responses being built or sent
-	collected  memory.Budget // responses that this node's coordinator collects for other callers
-	recent     recentReads   // counts from which the value cache's hit rate is computed
-	meter      *meter
-	collectors []prometheus.Collector // the meter's metrics
+	writes              memory.Budget // writes in progress
+	answers             memory.Budget // responses being built or sent
+	collected           memory.Budget // responses that this node's coordinator collects for other callers
+	refusedTransactions atomic.Uint64 // by the Redis gateway
+	recent              recentReads   // counts from which the value cache's hit rate is computed
+	meter               *meter
+	collectors          []prometheus.Collector // the meter's metrics
 
 	newMap       signal.Flag // set when the map may be newer than the control goroutine's
 	surplus      bool        // for the control goroutine only: there may be replicas to drop

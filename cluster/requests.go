@@ -34,3 +34,14 @@ func (n *Node) newRequests() *requests.Server {
 		Redirected: func() { n.leadership.Redirected() },
 	})
 }
+
+// applied returns the index up to which the node's replica of a shard has applied its log, or 0.
+func (n *Node) applied(shard sharding.Shard) uint64 {
+	if r := n.replicas.Get(shard); r != nil && r.Data() != nil {
+		return r.Data().Position().Index
+	}
+	return 0
+}
+
+// CountRefusedTransaction adds to the metric of Redis transactions that were refused because of their slots.
+func (n *Node) CountRefusedTransaction() { n.refusedTransactions.Add(1) }

@@ -122,6 +122,9 @@ func (b *batch) run(ctx context.Context) {
 // round sends one request to each node that has to serve a part, and handles the answers.
 func (b *batch) round(ctx context.Context, t *table) {
 	exchanges := b.split(t)
+	if b.dating != nil && b.dating.known == nil {
+		b.dating.begin(b.c, exchanges)
+	}
 	b.pending, b.rest, b.progress = b.pending[:0], 0, 0
 	if len(exchanges) == 1 {
 		b.exchange(ctx, exchanges[0])

@@ -29,6 +29,8 @@ type Config struct {
 	FetchMap func(ctx context.Context, epoch uint64) (*sharding.Map, error)
 	// FormatVersion returns the cluster's format version; nil: it is unknown.
 	FormatVersion func() int
+	// Applied returns the index up to which this node's replica of a shard has applied its log, or 0. It may be nil.
+	Applied func(sharding.Shard) uint64
 	// Limits are the limits of each call.
 	Limits kv.Limits
 	// Reserve reserves more memory for an answer to another caller, for which some is already held. It

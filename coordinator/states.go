@@ -60,7 +60,7 @@ func (r *Reader) states(ctx context.Context, bucket uint64, keys []string, detai
 		states[i].Version, states[i].Type = kv.SplitStamp(stamp)
 	})
 	if version := r.c.cfg.FormatVersion; version != nil && version() >= kv.PositionsVersion && r.level != kv.Stale {
-		b.dating = &dating{known: r.c.positions.all(), states: states}
+		b.dating = &dating{states: states}
 	}
 	return states, b.read(ctx)
 }
@@ -69,6 +69,21 @@ func (r *Reader) states(ctx context.Context, bucket uint64, keys []string, detai
 type dating struct {
 	known  []uint64 // the positions before the read began, by shard
 	states []KeyState
+}
+
+// begin looks up the positions of the shards in the first round of a read, before it sends anything.
+func (d *dating) begin(c *Coordinator, exchanges []*exchange) {
+	d.known = c.positions.all()
+	for _, x := range exchanges {
+		for _, p := range x.parts {
+			for len(d.known) <= int(p.shard) {
+				d.known = append(d.known, 0)
+			}
+			if c.cfg.Applied != nil {
+				d.known[p.shard] = max(d.known[p.shard], c.cfg.Applied(p.shard))
+			}
+		}
+	}
 }
 
 // note records the index of a key's last change in a shard; 0 if it is unknown.

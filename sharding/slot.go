@@ -31,14 +31,22 @@ func Hash(bucket uint64, key []byte) uint64 {
 // HashString is Hash for a key that is a string.
 func HashString(bucket uint64, key string) uint64 {
 	hash := sum(bucket, key)
+	if tag := TagOf(bucket, key); len(tag) < len(key) {
+		return tagged(hash, sum(bucket, tag))
+	}
+	return hash
+}
+
+// TagOf returns the text that determines a key's slot: its hash tag, or else the whole key.
+func TagOf(bucket uint64, key string) string {
 	if bucket&HashTags != 0 {
 		if _, after, ok := strings.Cut(key, "{"); ok {
 			if tag, _, ok := strings.Cut(after, "}"); ok && tag != "" {
-				return tagged(hash, sum(bucket, tag))
+				return tag
 			}
 		}
 	}
-	return hash
+	return key
 }
 
 // tagged returns a key's hash with the slot of its tag.

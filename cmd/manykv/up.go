@@ -61,7 +61,7 @@ func upCommand(t *cli) *cobra.Command {
 	f.IntVar(&o.HTTP, "http", 0, "TCP port for the first node's console, HTTP API, metrics and health endpoints; the other nodes use the next ports; 0 means not served")
 	f.IntVar(&o.Redis, "redis", 0, "TCP port for Redis clients on the first node, such as 6379; the other nodes use the next ports; 0 means not served")
 	f.Var(&config.Flag{Setting: "memory", To: &o.Memory}, "memory", "memory of all nodes together, such as 6GiB; 0 means the container's limit, or else a quarter of the machine")
-	f.StringVar(&o.RedisMulti, "redis-multi", "", "how to execute Redis transactions (MULTI) whose keys are in several slots: atomic (default) refuses them, each executes them slot by slot")
+	f.StringVar(&o.RedisMulti, "redis-multi", "", "which Redis transactions (MULTI) may have keys in several slots: batch (default) those that only read, or only set, delete and expire keys; each all without WATCH; atomic none")
 	return cmd
 }
 

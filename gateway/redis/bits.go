@@ -5,14 +5,15 @@ import (
 	"math/bits"
 	"slices"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/kv"
 )
 
 var bitCommands = []command{
 	{name: "setbit", arity: 4, keys: oneKey, writes: true, act: integer(setBit), summary: "Sets a bit of a value and returns its previous state."},
-	{name: "getbit", arity: 3, keys: oneKey, needs: needValue, act: integer(getBit), summary: "Returns a bit of a value."},
-	{name: "bitcount", arity: -2, keys: oneKey, needs: needValue, act: integer(countBits), summary: "Counts the bits of a value that are 1."},
-	{name: "bitpos", arity: -3, keys: oneKey, needs: needValue, act: integer(findBit), summary: "Returns the position of the first 0 or 1 bit."},
+	{name: "getbit", arity: 3, keys: oneKey, needs: coordinator.WithValue, act: integer(getBit), summary: "Returns a bit of a value."},
+	{name: "bitcount", arity: -2, keys: oneKey, needs: coordinator.WithValue, act: integer(countBits), summary: "Counts the bits of a value that are 1."},
+	{name: "bitpos", arity: -3, keys: oneKey, needs: coordinator.WithValue, act: integer(findBit), summary: "Returns the position of the first 0 or 1 bit."},
 }
 
 // parseBitOffset parses the position of a bit. Position 0 is the most significant bit of the first byte.
@@ -41,13 +42,13 @@ func setBit(p []*pair, args [][]byte) (int64, error) {
 	if !ok || bit&^1 != 0 {
 		return 0, replyError("ERR bit is not an integer or out of range")
 	}
-	old := p[0].value()
+	old, err := p[0].text()
+	if err != nil {
+		return 0, err
+	}
 	previous := bitAt(old, offset)
 	if offset/8 >= len(old) || bit != previous {
-		value := make([]byte, max(len(old), offset/8+1))
-		copy(value, old)
-		value[offset/8] ^= byte((previous ^ bit) << (7 - offset%8))
-		p[0].replace(value)
+		p[0].edit(offset/8 + 1)[offset/8] ^= byte((previous ^ bit) << (7 - offset%8))
 	}
 	return previous, nil
 }
@@ -57,7 +58,8 @@ func getBit(p []*pair, args [][]byte) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return bitAt(p[0].value(), offset), nil
+	value, err := p[0].text()
+	return bitAt(value, offset), err
 }
 
 // bitRange holds the optional arguments of BITCOUNT and BITPOS: the first and last byte, or bit.
@@ -99,7 +101,10 @@ func countBits(p []*pair, args [][]byte) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	value := p[0].value()
+	value, err := p[0].text()
+	if err != nil {
+		return 0, err
+	}
 	from, to := r.of(value)
 	if from > to || reversed(r.from, r.to) {
 		return 0, nil
@@ -131,7 +136,10 @@ func findBit(p []*pair, args [][]byte) (int64, error) {
 	if !p[0].exists() { // all bits are 0
 		return -bit, nil
 	}
-	value := p[0].value()
+	value, err := p[0].text()
+	if err != nil {
+		return 0, err
+	}
 	from, to := r.of(value)
 	at := firstBit(value, from, to, byte(bit))
 	if at < 0 && bit == 0 && r.open && from <= to {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/gateway/redis/realredis"
+	"github.com/manykv/manykv/kv"
 )
 
 var compareSeed = flag.Uint64("compare.seed", 0, "seed of the commands that are compared with Redis; 0: three fixed ones")
@@ -19,9 +20,24 @@ var compareSeed = flag.Uint64("compare.seed", 0, "seed of the commands that are 
 // TestAnswersAsRedis: the same commands get the same replies as from Redis, byte for byte.
 func TestAnswersAsRedis(t *testing.T) {
 	theirs := realredis.Start(t)
-	ours := serve(t, redis.Config{Store: node(t), DividesMulti: true}).Addr().String()
+	ours := serve(t, redis.Config{Store: node(t), Multi: redis.MultiEach}).Addr().String()
 	t.Run("one slot", func(t *testing.T) { compare(t, theirs, ours, "{t}") })
 	t.Run("any slots", func(t *testing.T) { compare(t, theirs, ours, "") })
+}
+
+// TestPipelinesAsRedis: long pipelines on many keys and tags, which the planner combines and reorders, get the same
+// replies and leave the same data.
+func TestPipelinesAsRedis(t *testing.T) {
+	theirs, store := realredis.Start(t), node(t)
+	for seed, cfg := range []redis.Config{{}, {}, {FullOrder: true}, {Limits: kv.Limits{BatchKeys: 50}}} {
+		cfg.Store, cfg.Multi = store, redis.MultiEach
+		a, b := dial(t, theirs), dial(t, serve(t, cfg).Addr().String())
+		a.expect("flushall\r\n", "+OK")
+		dial(t, serve(t, redis.Config{Store: store}).Addr().String()).expect("flushall\r\n", "+OK")
+		g := &generator{Rand: rand.New(rand.NewPCG(uint64(seed)+*compareSeed, 1)), spread: 3 + 20*(seed%2), onlyKeys: true}
+		g.exchange(t, a, b, 8, func() int { return 300 })
+		g.exchangeEverything(t, a, b)
+	}
 }
 
 // compare sends random commands to both servers. All keys begin with a tag. Without one, it omits commands that need
@@ -47,29 +63,46 @@ func compare(t *testing.T, theirs, ours, tag string) {
 				a.answer()
 				b.answer()
 			}
-			var history []string
-			var lag time.Duration
-			for range 1000 {
-				commands := make([][]string, 1+g.IntN(4)*g.IntN(4))
-				var sent strings.Builder
-				for i := range commands {
-					commands[i] = g.command()
-					sent.WriteString(encode(commands[i]...))
-				}
-				began := time.Now()
-				a.send(sent.String())
-				b.send(sent.String())
-				for _, command := range commands {
-					history = append(history, fmt.Sprintf("%.200q", command))
-					want, got := a.answer(), b.answer()
-					if !same(want, got, lag+lagSince(began)) {
-						t.Fatalf("after\n  %s\nRedis answers\n  %.300q\nand manykv\n  %.300q", strings.Join(history[max(0, len(history)-20):], "\n  "), want, got)
-					}
-				}
-				lag += lagSince(began)
-			}
+			g.exchange(t, a, b, 1000, func() int { return 1 + g.IntN(4)*g.IntN(4) })
 		})
 	}
+}
+
+// exchange sends random pipelines to Redis and to manykv, and compares the replies.
+func (g *generator) exchange(t *testing.T, a, b *wire, pipelines int, length func() int) {
+	var history []string
+	for range pipelines {
+		commands := make([][]string, length())
+		var sent strings.Builder
+		for i := range commands {
+			commands[i] = g.command()
+			sent.WriteString(encode(commands[i]...))
+		}
+		began := time.Now()
+		a.send(sent.String())
+		b.send(sent.String())
+		for _, command := range commands {
+			history = append(history, fmt.Sprintf("%.200q", command))
+			want, got := a.answer(), b.answer()
+			if !same(want, got, g.lag+lagSince(began)) {
+				t.Fatalf("after\n  %s\nRedis answers\n  %.300q\nand manykv\n  %.300q", strings.Join(history[max(0, len(history)-20):], "\n  "), want, got)
+			}
+		}
+		g.lag += lagSince(began)
+	}
+}
+
+// exchangeEverything compares the data of all keys.
+func (g *generator) exchangeEverything(t *testing.T, a, b *wire) {
+	g.queue = [][]string{{"discard"}}
+	for i := range g.spread {
+		for _, name := range keyNames {
+			for _, key := range []string{fmt.Sprint(name, i), fmt.Sprintf("{%d}%s", i, name)} {
+				g.queue = append(g.queue, []string{"get", key}, []string{"hlen", key}, []string{"ttl", key})
+			}
+		}
+	}
+	g.exchange(t, a, b, 1, func() int { return len(g.queue) })
 }
 
 // lagSince returns by how much a busy machine may have moved the servers' expiry times apart: usually 0.
@@ -92,14 +125,35 @@ type generator struct {
 	tag   string // prefix of all keys
 	multi bool   // a transaction is open
 	ends  int
-	next  []string // the command that must follow; nil: any
+	queue [][]string // the commands that must follow
+	lag   time.Duration
+
+	spread   int  // how many variants of each key, and how many tags, there are; 0: only the prefix
+	onlyKeys bool // few commands that end a pipeline
+	last     string
 }
 
 func (g *generator) pick(of ...string) string { return of[g.IntN(len(of))] }
 
 func (g *generator) key() string {
-	return g.tag + g.pick("a", "b", "c", "d", "\xff\xc3", "é")
+	switch name := g.pick(keyNames...); {
+	case g.spread == 0:
+		return g.tag + name
+	case g.last != "" && g.IntN(3) == 0:
+	case g.IntN(2) == 0:
+		g.last = fmt.Sprint(name, g.IntN(g.spread))
+	default:
+		g.last = fmt.Sprintf("{%d}%s", g.IntN(g.spread), name)
+	}
+	return g.last
 }
+
+var keyNames = []string{"a", "b", "c", "d", "\xff\xc3", "é"}
+
+func (g *generator) field() string { return g.pick("f", "g", "", "\xff\r\n") }
+
+// short returns a value for a hash. Redis keeps the order of fields only while they are short.
+func (g *generator) short() string { return g.pick(g.number(), "hello", "", "a\x00b\r\n", "3.25") }
 
 func (g *generator) number() string {
 	return g.pick("0", "1", "-1", "2", "3", "10", "-10", "100", "9223372036854775807", "-9223372036854775808", "9223372036854775808",
@@ -149,26 +203,28 @@ func (g *generator) word(s string) string {
 }
 
 func (g *generator) command() []string {
-	if c := g.next; c != nil {
-		g.next = nil
+	if len(g.queue) > 0 {
+		c := g.queue[0]
+		g.queue = g.queue[1:]
 		return c
 	}
 	c := g.pickCommand()
 	for g.multi && slices.Contains([]string{"select", "keys"}, c[0]) || // not allowed after MULTI
+		g.onlyKeys && slices.Contains([]string{"select", "keys", "ping", "echo", "client", "nosuch", "unwatch", "discard"}, c[0]) ||
 		g.tag == "" && slices.Contains([]string{"rename", "renamenx", "copy", "msetnx", "watch"}, c[0]) {
 		c = g.pickCommand()
 	}
 	name := c[0]
 	switch name {
 	case "watch": // we treat a missing key that was set and deleted as unchanged
-		g.next = c
+		g.queue = append(g.queue, c)
 		return []string{"setnx", c[1], ""}
 	case "select": // our transactions cannot watch keys of another database
-		g.next = c
+		g.queue = append(g.queue, c)
 		return []string{"unwatch"}
 	}
 	c[0] = g.word(name)
-	if g.IntN(40) == 0 && !strings.HasPrefix(name, "bit") { // too many or too few arguments
+	if g.IntN(40) == 0 && !g.onlyKeys && !strings.HasPrefix(name, "bit") { // too many or too few arguments
 		if g.IntN(2) == 0 {
 			c = append(c, g.key())
 		} else {
@@ -196,6 +252,10 @@ func (g *generator) pickCommand() []string {
 		{"rename", k, g.key()}, {"renamenx", k, g.key()}, {"copy", k, g.key()}, {"copy", k, g.key(), "replace"}, {"copy", k, g.key(), "db", "x"},
 		{"expire", k, g.end()}, {"expire", k, g.end(), g.word(g.pick("nx", "xx", "gt", "lt", "no"))}, {"pexpire", k, g.pick("9000000", "9223372036854775807", "-9223372036854775808")}, {"expire", k, "5000", "nx", g.pick("gt", "nx")},
 		{"expireat", k, g.pick("1", "4000000000", "x", g.past())}, {"pexpireat", k, g.pick("1", "4000000000000", g.past())},
+		{"hset", k, g.field(), g.short()}, {"hset", k, g.field(), g.short(), g.field(), g.short()}, {"hmset", k, g.field(), g.short()}, {"hsetnx", k, g.field(), g.short()},
+		{"hget", k, g.field()}, {"hmget", k, g.field(), g.field()}, {"hgetall", k}, {"hdel", k, g.field(), g.field()}, {"hexists", k, g.field()}, {"hlen", k},
+		{"hkeys", k}, {"hvals", k}, {"hstrlen", k, g.field()}, {"hincrby", k, g.field(), g.number()}, {"hincrbyfloat", k, g.field(), g.pick("0.1", "-2.5", "1e2", "x", "nan")},
+		{"hscan", k, g.pick("0", "x")}, {"hscan", k, "0", g.pick("match", "count", "type"), g.pick("f*", "5", "0", "*")}, {"del", k},
 		{"ttl", k}, {"ttl", k}, {"expiretime", k}, {"persist", k},
 		{"ping"}, {"ping", v}, {"echo", v}, {"multi"}, {"exec"}, {"exec"}, {"discard"}, {"watch", k}, {"unwatch"},
 		{"nosuch", k, v}, {"select", g.pick("0", "1", "15")}, {"client", "getname"}, {"client", "setname", g.pick("me", "a b", "")}, {"client", "nosuch"}, {"keys", g.pattern()},

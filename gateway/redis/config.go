@@ -27,9 +27,12 @@ type Config struct {
 	Databases map[int]string
 	assigned  map[int]bool     // databases whose bucket is a default
 	numbers   map[string][]int // databases by bucket
-	// DividesMulti makes EXEC execute a transaction slot by slot if its keys are in several slots: only the part of
-	// each slot is atomic. Without it, such a transaction is refused.
-	DividesMulti bool
+	// Multi says which transactions EXEC accepts if their keys are in several slots.
+	Multi Multi
+	// CountRefusal is called for each transaction that is refused because of its slots; may be nil.
+	CountRefusal func()
+	// FullOrder makes all commands of a connection take effect in order, at the cost of more rounds.
+	FullOrder bool
 	// Authenticate returns the access of the user with a name and a secret, or kv.ErrAccessDenied if either is wrong.
 	// nil: there are no users, and every client has full access.
 	Authenticate func(ctx context.Context, user, secret string) (Access, error)
@@ -39,9 +42,9 @@ type Config struct {
 	// Clients is the maximum number of connections; default 10,000.
 	Clients int
 	// CommandBytes limits the memory for large commands that are being received, of all clients together. Commands
-	// beyond it are refused. 0: 128 MiB.
+	// beyond it wait, and are refused after Timeout. 0: 128 MiB.
 	CommandBytes int64
-	// LoneCommandBytes, if it is larger, is the limit for one client while the others need little.
+	// LoneCommandBytes, if it is larger, is the limit while one client at a time needs more.
 	LoneCommandBytes int64
 	// Answers limits the memory for large values that are being sent to clients. Its Most must allow for at least one
 	// reply of the largest size in Limits. Reads wait for memory, and fail after Timeout. Gateways can share the
@@ -53,6 +56,7 @@ type Config struct {
 	// Timeout limits each command; default 10 s, enough for an election and the retries after it.
 	Timeout    time.Duration
 	scriptTime time.Duration // limits each run of a script, longer in tests; 0: lua.DefaultTime
+	stallTime  time.Duration // shorter in tests; 0: the constant
 	// Limits are the maximum sizes of keys, values and batches; see kv.Limits for the defaults.
 	Limits kv.Limits
 	// Peers are the other nodes; nil: there are none.
@@ -62,6 +66,16 @@ type Config struct {
 	// Logger receives the server's messages; nil: nothing is logged.
 	Logger *slog.Logger
 }
+
+// Multi says which transactions with keys in several slots are executed. Only the part of each tag is atomic.
+type Multi uint8
+
+// The values of Multi.
+const (
+	MultiBatch  Multi = iota // those that only read, or only set, delete and expire keys
+	MultiAtomic              // none
+	MultiEach                // all without WATCH
+)
 
 // Access is what a client may do. It is checked before each command, because it may change at any time.
 type Access interface {
@@ -92,6 +106,7 @@ func (c Config) withDefaults() (Config, error) {
 	c.CommandBytes = cmp.Or(c.CommandBytes, 128<<20)
 	c.TrackedBytes = cmp.Or(c.TrackedBytes, 64<<20)
 	c.Timeout = cmp.Or(c.Timeout, 10*time.Second)
+	c.stallTime = cmp.Or(c.stallTime, stallTime)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Limits = c.Limits.WithDefaults()
 	if err := c.Limits.Validate(); err != nil {

@@ -1,17 +1,22 @@
 package redis
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"net"
 	"time"
-
-	"github.com/manykv/manykv/internal/memory"
 )
 
 const (
-	// maxPipeline is the maximum number of commands that are processed together.
-	maxPipeline = 1024
+	// gatherBytes is how much of a long pipeline is received before its commands are executed.
+	gatherBytes = 1 << 20
+	// gatherPause is how long the server waits for more of a long pipeline.
+	gatherPause = 500 * time.Microsecond
+	// stallTime is how long a client may neither read replies nor have room for more commands before these are refused.
+	stallTime = 5 * time.Second
+	// lingerTime is how long the connection stays open after that, once the client stops sending.
+	lingerTime = 200 * time.Millisecond
 	// flushBytes is the size at which replies are sent before the rest of the pipeline is done.
 	flushBytes = 64 << 10
 	// writeBytes is how much a client must receive within writeTime.
@@ -40,6 +45,7 @@ type conn struct {
 	timed bool // whether net has a read deadline
 
 	ahead *time.Timer   // starts reading ahead (see write)
+	sent  chan struct{} // receives a value when the write ends after that; capacity 1
 	done  chan struct{} // receives a value when reading ahead ends; capacity 1
 
 	client     client
@@ -47,7 +53,8 @@ type conn struct {
 	db         int
 	unselected bool // the last SELECT failed: many libraries ignore that, so the client may assume another database
 	pipeline   pipeline
-	multi      *transaction // nil outside of MULTI
+	doubted    map[string]bool // tags with a write of unknown outcome, until the server waits for commands; may be nil
+	multi      *transaction    // nil outside of MULTI
 	watch      watchedKeys
 
 	box     outbox
@@ -66,15 +73,12 @@ func newConn(s *Server, raw net.Conn) *conn {
 	c := &conn{s: s, id: s.counts.lastClient.Add(1), raw: raw, net: raw, began: time.Now()}
 	c.unknownSince = c.began
 	c.in = reader{
-		src: arrivals{c}, budget: &memory.Holder{Budget: &s.budget}, authError: c.authError,
+		src: arrivals{c}, budget: &memoryShare{of: s.budget}, patience: c.context, authError: c.authError,
 		maxValue: s.cfg.Limits.ValueBytes, maxBytes: s.cfg.Limits.BatchBytes + maxBatchLines,
 	}
 	c.pipeline.c = c
-	c.done = make(chan struct{}, 1)
-	c.ahead = time.AfterFunc(writeTime, func() {
-		_ = c.in.ahead(c.net) // the next read returns the error, too
-		c.done <- struct{}{}
-	})
+	c.sent, c.done = make(chan struct{}, 1), make(chan struct{}, 1)
+	c.ahead = time.AfterFunc(writeTime, c.readAhead)
 	c.ahead.Stop()
 	return c
 }
@@ -100,7 +104,7 @@ func (c *conn) serve() {
 		if errors.As(err, &broken) {
 			c.out.fail(broken)
 		}
-		if c.flush() != nil || err != nil {
+		if c.broken != nil || c.flush() != nil || err != nil {
 			return
 		}
 	}
@@ -108,20 +112,35 @@ func (c *conn) serve() {
 
 // answerArrived waits for a command, and processes it and all that arrived with it.
 func (c *conn) answerArrived() error {
-	for n, wait := 0, true; n < maxPipeline && !c.closing; n++ {
+	defer c.pipeline.execute()
+	for wait := true; !c.closing && c.broken == nil; wait = false {
 		if c.in.left == 0 {
 			c.updateKnown()
 		}
 		q, ok, err := c.next(wait)
 		if err != nil || !ok {
-			return errors.Join(c.pipeline.execute(), err)
-		}
-		wait = false
-		if err := c.handle(q); err != nil {
 			return err
 		}
+		if wait && c.in.known && c.moreFollows() {
+			c.gather(gatherBytes)
+		}
+		c.handle(q)
 	}
-	return c.pipeline.execute()
+	return nil
+}
+
+// moreFollows reports whether the received bytes seem to be the beginning of a long pipeline.
+func (c *conn) moreFollows() bool {
+	return len(c.in.buf) >= firstBuffer && (c.in.filled || !bytes.HasSuffix(c.in.buf, []byte("\n")))
+}
+
+// gather receives the commands that the client is sending, up to a size, because each execution costs several rounds.
+func (c *conn) gather(most int) {
+	c.timed = true
+	for more := true; more; more = more && c.moreFollows() {
+		_ = c.net.SetReadDeadline(time.Now().Add(gatherPause)) // the next read reports a broken connection
+		more, _ = c.in.readMore(c.net, most, c.in.budget.take)
+	}
 }
 
 // updateKnown decides which limits apply to the next command. A client that was known has the full time to authenticate.
@@ -151,7 +170,9 @@ type arrivals struct{ *conn }
 
 func (c arrivals) Read(b []byte) (int, error) {
 	var until time.Time
-	switch {
+	switch c.doubted = nil; {
+	case c.in.overflow != nil:
+		until = time.Now().Add(lingerTime)
 	case !c.in.known:
 		until = c.unknownSince.Add(strangerTime)
 	case !c.in.between() || c.multi != nil && c.multi.held > 0:
@@ -226,10 +247,30 @@ func (c *conn) write(b []byte) (int, error) {
 	n, err := c.net.Write(b)
 	if !c.ahead.Stop() {
 		c.timed = true
+		c.sent <- struct{}{}
 		err = errors.Join(err, c.net.SetReadDeadline(time.Unix(1, 0)))
 		<-c.done
 	}
 	return n, err
+}
+
+// readAhead receives commands while a write waits. If there is no room for more and the client still does not read,
+// it drops them, so that the client can finish sending and then receives errors.
+func (c *conn) readAhead() {
+	defer func() { c.done <- struct{}{} }()
+	if c.in.overflow == nil {
+		if c.in.ahead(c.net) != nil { // the next read returns the error, too
+			<-c.sent
+			return
+		}
+		select {
+		case <-c.sent:
+			return
+		case <-time.After(c.s.cfg.stallTime):
+		}
+	}
+	c.in.dropAll(c.net)
+	<-c.sent
 }
 
 // context returns the context for a command, or for several that run together.

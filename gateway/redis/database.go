@@ -30,6 +30,16 @@ func (s *Server) bucket(ctx context.Context, db int) (uint64, error) {
 	return id, err
 }
 
+// bucket returns the id of the selected database's bucket.
+func (c *conn) bucket() (uint64, error) {
+	if id, ok := c.s.opened.Load(c.db); ok {
+		return id.(uint64), nil
+	}
+	ctx, done := c.context()
+	defer done()
+	return c.s.bucket(ctx, c.db)
+}
+
 // databases returns the number of databases for CONFIG GET: the largest database number plus one.
 func (s *Server) databases() int { return slices.Max(slices.Collect(maps.Keys(s.cfg.Databases))) + 1 }
 
@@ -102,32 +112,43 @@ func (l *lazyStore) create(ctx context.Context, bucket uint64) (uint64, error) {
 	return l.s.createBucket(ctx, int(bucket&^missingBucket))
 }
 
-// readKeys reads keys of a bucket. A missing bucket is empty.
-func readKeys[T any](ctx context.Context, l *lazyStore, bucket uint64, keys []string, read func(context.Context, uint64, []string) ([]T, error)) ([]T, error) {
-	if id, ok := l.find(bucket); ok {
+// readKeys reads keys of a bucket. A missing bucket is empty, and keys that are too long to exist are missing.
+func readKeys[T any](ctx context.Context, l *lazyStore, bucket uint64, keys []string, missing T, read func(context.Context, uint64, []string) ([]T, error)) ([]T, error) {
+	id, ok := l.find(bucket)
+	if !ok {
+		return slices.Repeat([]T{missing}, len(keys)), nil
+	}
+	if !slices.ContainsFunc(keys, l.s.tooLong) {
 		return read(ctx, id, keys)
 	}
-	return make([]T, len(keys)), l.s.cfg.Limits.CheckKeys(keys)
+	possible := slices.Clone(keys)
+	for i, key := range keys {
+		if l.s.tooLong(key) {
+			possible[i] = "" // keeps the positions
+		}
+	}
+	found, err := read(ctx, id, possible)
+	for i := range found {
+		if l.s.tooLong(keys[i]) {
+			found[i] = missing
+		}
+	}
+	return found, err
 }
 
-func (l *lazyStore) GetMany(ctx context.Context, bucket uint64, keys []string) ([]*kv.Pair, error) {
-	return readKeys(ctx, l, bucket, keys, l.to.Read.GetMany)
-}
-
-func (l *lazyStore) Exists(ctx context.Context, bucket uint64, keys []string) ([]bool, error) {
-	return readKeys(ctx, l, bucket, keys, l.to.Read.Exists)
-}
-
-func (l *lazyStore) Items(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error) {
-	return readKeys(ctx, l, bucket, keys, l.to.Read.Items)
+func (l *lazyStore) States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail) ([]coordinator.KeyState, error) {
+	missing := coordinator.KeyState{Recency: coordinator.Settled}
+	return readKeys(ctx, l, bucket, keys, missing, func(ctx context.Context, id uint64, keys []string) ([]coordinator.KeyState, error) {
+		return l.to.Read.States(ctx, id, keys, detail)
+	})
 }
 
 func (l *lazyStore) ItemsAtOnce(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error) {
-	return readKeys(ctx, l, bucket, keys, l.to.State.ItemsAtOnce)
+	return readKeys(ctx, l, bucket, keys, nil, l.to.State.ItemsAtOnce)
 }
 
 func (l *lazyStore) Versions(ctx context.Context, bucket uint64, keys []string) ([]uint64, error) {
-	return readKeys(ctx, l, bucket, keys, l.to.State.Versions)
+	return readKeys(ctx, l, bucket, keys, 0, l.to.State.Versions)
 }
 
 func (l *lazyStore) ListFiltered(ctx context.Context, bucket, cursor uint64, f coordinator.Filter) (coordinator.Page, error) {
@@ -160,7 +181,7 @@ func (l *lazyStore) Remove(ctx context.Context, bucket uint64, keys []string) (r
 	if id, ok := l.find(bucket); ok {
 		return l.to.Write.Remove(ctx, id, keys)
 	}
-	return 0, l.s.cfg.Limits.CheckKeys(keys)
+	return 0, nil
 }
 
 func (l *lazyStore) Change(ctx context.Context, bucket uint64, changes []kv.Change) (version uint64, err error) {
@@ -169,4 +190,15 @@ func (l *lazyStore) Change(ctx context.Context, bucket uint64, changes []kv.Chan
 		return 0, err
 	}
 	return l.to.Change.Change(ctx, id, changes)
+}
+
+func (l *lazyStore) ChangeEach(ctx context.Context, bucket uint64, sets []coordinator.ChangeSet) {
+	id, err := l.create(ctx, bucket)
+	if err == nil {
+		l.to.Change.ChangeEach(ctx, id, sets)
+		return
+	}
+	for i := range sets {
+		sets[i].Err = err
+	}
 }

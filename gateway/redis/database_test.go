@@ -55,7 +55,7 @@ func checkCreation(t *testing.T, store redis.Store) {
 	w.expect("select 1\r\nget a\r\nmget a b\r\nexists a\r\nttl a\r\ndbsize\r\nkeys *\r\nscan 0\r\nflushdb\r\ndel a\r\nset a 1 xx\r\ngetdel a\r\nexpire a 9\r\n",
 		"+OK", "$-1", "*2\r\n$-1\r\n$-1", ":0", ":-2", ":0", "*0", "*2\r\n$1\r\n0\r\n*0", "+OK", ":0", "$-1", "$-1", ":0")
 	w.expect("watch a\r\nmulti\r\nget a\r\nexec\r\n", "+OK", "+OK", "+QUEUED", "*1\r\n$-1")
-	w.expect("get "+strings.Repeat("k", 5000)+"\r\n", "-ERR key 0 of 1: too large: a key of 5000 bytes, at most 4096 are allowed")
+	w.expect("get "+strings.Repeat("k", 5000)+"\r\n", "$-1")
 	subscriber := dial(t, addr)
 	subscriber.expect("psubscribe __keyspace@*__:*\r\n", "*3\r\n$10\r\npsubscribe\r\n$16\r\n__keyspace@*__:*\r\n:1")
 	exists(false, "redis", "redis-1", "redis-2", "redis-3", "redis-4")

@@ -75,7 +75,7 @@ func describeCommands(c *conn, args [][]byte) error {
 func (q *command) describe() []any {
 	flags, category := setReply{simple("readonly")}, simple("@read")
 	switch {
-	case q.keys.count > 0:
+	case q.keys.counter > 0:
 		flags, category = setReply{simple("noscript"), simple("movablekeys")}, "@scripting"
 	case q.writes:
 		flags, category = setReply{simple("write")}, "@write"

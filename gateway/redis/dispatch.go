@@ -2,24 +2,30 @@ package redis
 
 import "strings"
 
-// handle runs a command, or queues it in the pipeline with others that arrived together. It returns only errors of the
-// connection.
-func (c *conn) handle(q request) error {
+// handle runs a command, or adds it to the pipeline with others that arrived together.
+func (c *conn) handle(q request) {
 	c.s.counts.commands.Add(1)
 	cmd, refusal := c.check(q)
 	if c.caching.given {
 		defer c.useCaching(cmd)
 	}
-	if refusal == nil && cmd.act != nil && c.multi == nil && c.silent == answers {
-		return c.pipeline.add(cmd, q.args)
+	switch p := &c.pipeline; {
+	case c.silent != answers:
+		p.execute()
+		c.withoutReply(func() { c.answer(cmd, q.args, refusal) })
+	case refusal == nil && cmd.act != nil && c.multi == nil:
+		p.add(cmd, q.args)
+	case refusal == nil && cmd.name == "exec" && c.multi != nil:
+		c.addTransaction()
+	case !p.empty() && refusal == nil && (cmd.local || c.multi != nil && !cmd.atOnce):
+		p.aside(func() { c.answer(cmd, q.args, nil) })
+	default:
+		p.execute()
+		c.answer(cmd, q.args, refusal)
 	}
-	if err := c.pipeline.execute(); err != nil {
-		return err
+	if c.broken == nil && len(c.out.b) > flushBytes { // don't accumulate the replies of a pipeline
+		c.broken = c.flush()
 	}
-	if c.silent == answers {
-		return c.answer(cmd, q.args, refusal)
-	}
-	return c.withoutReply(func() error { return c.answer(cmd, q.args, refusal) })
 }
 
 // check returns the command of a request, or nil if there is none, and the reason if the request is refused.
@@ -47,7 +53,7 @@ func (c *conn) check(q request) (*command, error) {
 }
 
 // answer runs a command on its own, or queues it for EXEC.
-func (c *conn) answer(cmd *command, args [][]byte, refusal error) error {
+func (c *conn) answer(cmd *command, args [][]byte, refusal error) {
 	queued := c.multi != nil && (cmd == nil || !cmd.atOnce || refusal != nil)
 	switch {
 	case refusal != nil && cmd != nil && cmd.name == "exec":
@@ -61,24 +67,21 @@ func (c *conn) answer(cmd *command, args [][]byte, refusal error) error {
 	case queued:
 		c.enqueue(cmd, args)
 	case refusal != nil:
+	case c.broken != nil:
+	case cmd.run != nil && c.doubted != nil && (cmd.writes || cmd.keys == scriptKeys):
+		refusal = errAfterUnknown
 	case cmd.run != nil:
 		refusal = cmd.run(c, args)
 	default:
-		if err := c.pipeline.add(cmd, args); err != nil {
-			return err
-		}
-		return c.pipeline.execute()
+		c.pipeline.add(cmd, args)
+		c.pipeline.execute()
 	}
 	if cmd != nil && cmd.name == "select" && c.multi == nil {
 		c.unselected = refusal != nil
 	}
 	if refusal != nil {
-		c.out.fail(c.s.failure(c.db, refusal))
+		c.fail(&c.out, refusal)
 	}
-	if c.broken == nil && len(c.out.b) > flushBytes { // don't accumulate the replies of a pipeline
-		c.broken = c.flush()
-	}
-	return c.broken
 }
 
 // thenOK makes a command that replies OK if it succeeds.
@@ -93,15 +96,15 @@ func thenOK(run func(c *conn, args [][]byte) error) func(c *conn, args [][]byte)
 }
 
 // withoutReply runs a command and discards its reply, unless the command turns replies on.
-func (c *conn) withoutReply(run func() error) error {
-	if err := c.flush(); err != nil { // send earlier replies first
-		return err
+func (c *conn) withoutReply(run func()) {
+	if c.broken == nil {
+		c.broken = c.flush() // send earlier replies first
 	}
 	if c.silent == skipsNext {
 		c.silent = skipped
 	}
 	c.muted = true
-	err := run()
+	run()
 	c.muted = false
 	if c.silent != answers {
 		c.out.b = c.out.b[:0]
@@ -109,5 +112,4 @@ func (c *conn) withoutReply(run func() error) error {
 	if c.silent == skipped {
 		c.silent = answers
 	}
-	return err
 }

@@ -12,7 +12,7 @@ import (
 // TestTransactionsAcrossSlots: each slot's part is atomic, and the replies are the same as for one transaction.
 func TestTransactionsAcrossSlots(t *testing.T) {
 	m := newMemoryStore()
-	w := dial(t, serve(t, redis.Config{Store: m.store(), DividesMulti: true}).Addr().String())
+	w := dial(t, serve(t, redis.Config{Store: m.store(), Multi: redis.MultiEach}).Addr().String())
 	const queued = "+QUEUED"
 	// As sent by Django's set_many and Laravel's putMany.
 	w.expect("multi\r\nset page:1 a ex 60\r\nsetex page:2 60 b\r\nexec\r\n", "+OK", queued, queued, "*2\r\n+OK\r\n+OK")
@@ -42,8 +42,6 @@ func TestTransactionsAcrossSlotsInPart(t *testing.T) {
 			switch c.Key {
 			case "failed", "{failed}2":
 				return &kv.BatchError{Op: "change", Outcomes: []kv.Outcome{kv.OutcomeNotApplied}, Err: kv.ErrUnavailable}
-			case "unknown":
-				return &kv.BatchError{Op: "change", Outcomes: []kv.Outcome{kv.OutcomeUnknown}, Err: kv.ErrUnknown}
 			case "busy":
 				if conflicts.Add(1) < 3 {
 					return kv.ErrConflict
@@ -52,13 +50,15 @@ func TestTransactionsAcrossSlotsInPart(t *testing.T) {
 		}
 		return nil
 	}
-	w := dial(t, serve(t, redis.Config{Store: m.store(), DividesMulti: true}).Addr().String())
+	store := m.store()
+	store.Write = keyFailures{m}
+	w := dial(t, serve(t, redis.Config{Store: store, Multi: redis.MultiEach}).Addr().String())
 	const queued = "+QUEUED"
 	w.expect("multi\r\nset a 1\r\nset {failed}2 1\r\nset unknown 1\r\nincr busy\r\nmset a 2 failed 2\r\nget {failed}2\r\nexec\r\nmget a failed {failed}2 busy\r\n",
 		"+OK", queued, queued, queued, queued, queued, queued,
 		"*6\r\n+OK\r\n"+
 			"-TRYAGAIN change of 1 key not applied: unavailable\r\n"+
-			"-ERR the write may or may not have been applied: change of 1 key: outcome unknown\r\n"+
+			"-ERR the write may or may not have been applied: set of 1 key: outcome unknown\r\n"+
 			":1\r\n"+
 			"-TRYAGAIN mset of 2 keys: 1 applied, 1 not applied, 0 unknown: change of 1 key not applied: unavailable\r\n"+
 			"-TRYAGAIN change of 1 key not applied: unavailable",
@@ -74,7 +74,7 @@ func TestTransactionsAcrossSlotsGiveUp(t *testing.T) {
 		}
 		return nil
 	}
-	w := dial(t, serve(t, redis.Config{Store: m.store(), DividesMulti: true, Timeout: time.Second}).Addr().String())
+	w := dial(t, serve(t, redis.Config{Store: m.store(), Multi: redis.MultiEach, Timeout: time.Second}).Addr().String())
 	w.expect("multi\r\nmset a 1 busy 1\r\nset busy 2\r\nexec\r\nget a\r\n", "+OK", "+QUEUED", "+QUEUED",
 		"*2\r\n-TRYAGAIN mset of 2 keys: 1 applied, 1 not applied, 0 unknown: conflict\r\n"+
 			"-TRYAGAIN other clients kept changing the same keys until the timeout; nothing was changed",

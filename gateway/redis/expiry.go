@@ -3,18 +3,20 @@ package redis
 import (
 	"strconv"
 	"time"
+
+	"github.com/manykv/manykv/coordinator"
 )
 
 var expiryCommands = []command{
-	{name: "expire", arity: -3, keys: oneKey, writes: true, act: integer(expire), summary: "Makes a key expire after a number of seconds."},
-	{name: "pexpire", arity: -3, keys: oneKey, writes: true, act: integer(expire), summary: "Makes a key expire after a number of milliseconds."},
-	{name: "expireat", arity: -3, keys: oneKey, writes: true, act: integer(expire), summary: "Makes a key expire at a Unix time in seconds."},
-	{name: "pexpireat", arity: -3, keys: oneKey, writes: true, act: integer(expire), summary: "Makes a key expire at a Unix time in milliseconds."},
-	{name: "ttl", arity: 2, keys: oneKey, needs: needItem, act: integer(timeLeft), summary: "Returns the seconds until a key expires."},
-	{name: "pttl", arity: 2, keys: oneKey, needs: needItem, act: integer(timeLeft), summary: "Returns the milliseconds until a key expires."},
-	{name: "expiretime", arity: 2, keys: oneKey, needs: needItem, act: integer(timeLeft), summary: "Returns the Unix time in seconds at which a key expires."},
-	{name: "pexpiretime", arity: 2, keys: oneKey, needs: needItem, act: integer(timeLeft), summary: "Returns the Unix time in milliseconds at which a key expires."},
-	{name: "persist", arity: 2, keys: oneKey, writes: true, act: integer(persist), summary: "Removes the expiry of a key."},
+	{name: "expire", arity: -3, keys: oneKey, writes: true, batched: anyArguments, act: integer(expire), summary: "Makes a key expire after a number of seconds."},
+	{name: "pexpire", arity: -3, keys: oneKey, writes: true, batched: anyArguments, act: integer(expire), summary: "Makes a key expire after a number of milliseconds."},
+	{name: "expireat", arity: -3, keys: oneKey, writes: true, batched: anyArguments, act: integer(expire), summary: "Makes a key expire at a Unix time in seconds."},
+	{name: "pexpireat", arity: -3, keys: oneKey, writes: true, batched: anyArguments, act: integer(expire), summary: "Makes a key expire at a Unix time in milliseconds."},
+	{name: "ttl", arity: 2, keys: oneKey, needs: coordinator.WithTTL, act: integer(timeLeft), summary: "Returns the seconds until a key expires."},
+	{name: "pttl", arity: 2, keys: oneKey, needs: coordinator.WithTTL, act: integer(timeLeft), summary: "Returns the milliseconds until a key expires."},
+	{name: "expiretime", arity: 2, keys: oneKey, needs: coordinator.WithTTL, act: integer(timeLeft), summary: "Returns the Unix time in seconds at which a key expires."},
+	{name: "pexpiretime", arity: 2, keys: oneKey, needs: coordinator.WithTTL, act: integer(timeLeft), summary: "Returns the Unix time in milliseconds at which a key expires."},
+	{name: "persist", arity: 2, keys: oneKey, writes: true, batched: anyArguments, act: integer(persist), summary: "Removes the expiry of a key."},
 }
 
 // expiryUnits maps each command that sets or returns an expiry to its unit.

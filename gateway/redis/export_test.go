@@ -4,3 +4,6 @@ import "time"
 
 // SetScriptTime sets how long a script may run.
 func (c *Config) SetScriptTime(d time.Duration) { c.scriptTime = d }
+
+// SetStallTime sets how long a client may neither read nor send before its pipeline is refused.
+func (c *Config) SetStallTime(d time.Duration) { c.stallTime = d }

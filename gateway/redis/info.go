@@ -89,7 +89,7 @@ var sections = []struct {
 		n := &c.s.counts
 		return []field{
 			{"total_connections_received", n.accepted.Load()}, {"total_commands_processed", n.commands.Load()},
-			{"rejected_connections", n.refused.Load()}, {"evicted_keys", 0},
+			{"rejected_connections", n.refused.Load()}, {"evicted_keys", 0}, {"refused_transactions", n.refusedTransactions.Load()},
 		}
 	}},
 	{"Replication", func(*conn) []field { return []field{{"role", "master"}, {"connected_slaves", 0}} }},

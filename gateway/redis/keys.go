@@ -1,11 +1,11 @@
 package redis
 
 var keyCommands = []command{
-	{name: "del", arity: -2, keys: allKeys, writes: true, act: counting((*pair).remove), blind: removeBlindly, summary: "Deletes keys."},
-	{name: "unlink", arity: -2, keys: allKeys, writes: true, act: counting((*pair).remove), blind: removeBlindly, summary: "Deletes keys."},
-	{name: "exists", arity: -2, keys: allKeys, needs: needExistence, act: counting((*pair).exists), summary: "Returns how many of the keys exist."},
-	{name: "touch", arity: -2, keys: allKeys, needs: needExistence, act: counting((*pair).exists), summary: "Returns how many of the keys exist."},
-	{name: "type", arity: 2, keys: oneKey, needs: needExistence, act: typeOf, summary: "Returns the type of a value, which is always string."},
+	{name: "del", arity: -2, keys: allKeys, writes: true, deletes: true, batched: anyArguments, act: counting((*pair).remove), blind: removeBlindly, summary: "Deletes keys."},
+	{name: "unlink", arity: -2, keys: allKeys, writes: true, deletes: true, batched: anyArguments, act: counting((*pair).remove), blind: removeBlindly, summary: "Deletes keys."},
+	{name: "exists", arity: -2, keys: allKeys, act: counting((*pair).exists), summary: "Returns how many of the keys exist."},
+	{name: "touch", arity: -2, keys: allKeys, act: counting((*pair).exists), summary: "Returns how many of the keys exist."},
+	{name: "type", arity: 2, keys: oneKey, act: typeOf, summary: "Returns the type of a value: string or hash."},
 	{name: "rename", arity: 3, keys: twoKeys, writes: true, act: rename, summary: "Renames a key within its slot."},
 	{name: "renamenx", arity: 3, keys: twoKeys, writes: true, act: rename, summary: "Renames a key within its slot if the new name is free."},
 	{name: "copy", arity: -3, keys: twoKeys, writes: true, act: integer(copyKey), summary: "Copies a key within its slot."},
@@ -44,7 +44,7 @@ func counting(does func(*pair) bool) func(p []*pair, args [][]byte, out *reply) 
 
 func typeOf(p []*pair, _ [][]byte, out *reply) error {
 	if p[0].exists() {
-		out.simple("string")
+		out.simple(p[0].now.Type.String())
 	} else {
 		out.simple("none")
 	}
@@ -61,7 +61,7 @@ func rename(p []*pair, args [][]byte, out *reply) error {
 		out.flag(false)
 		return nil
 	case from != to:
-		to.set(from.value(), from.left())
+		to.assign(from)
 		from.remove()
 	}
 	if free {
@@ -93,7 +93,7 @@ func copyKey(p []*pair, args [][]byte) (int64, error) {
 	}
 	done := from.exists() && (replaces || !to.exists())
 	if done {
-		to.set(from.value(), from.left())
+		to.assign(from)
 	}
 	return truth(done), nil
 }

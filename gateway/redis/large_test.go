@@ -51,7 +51,7 @@ func TestReadsInStepsAreBounded(t *testing.T) {
 		m.rows[fmt.Sprint(i)] = row{value: strings.Repeat("x", 100_000), version: 1}
 	}
 	answers := &memory.Budget{Most: 1 << 20}
-	w := dial(t, serve(t, redis.Config{Store: m.store(), DividesMulti: true, Answers: answers, Limits: kv.Limits{AnswerBytes: 175_000}}).Addr().String())
+	w := dial(t, serve(t, redis.Config{Store: m.store(), Multi: redis.MultiEach, Answers: answers, Limits: kv.Limits{AnswerBytes: 175_000}}).Addr().String())
 	lengths := func(n string) string {
 		return encode("eval", "local n = 0 for i = 1, ARGV[1] do n = n + redis.call('strlen', '{a}' .. i) end return n", "0", n)
 	}
@@ -59,11 +59,11 @@ func TestReadsInStepsAreBounded(t *testing.T) {
 
 	w.send("multi\r\n")
 	for i := range 8 {
-		w.send(fmt.Sprintf("strlen %d\r\n", i))
+		w.send(fmt.Sprintf("get %d\r\n", i))
 	}
 	w.expect("exec\r\n", append([]string{"+OK"}, strings.Split(strings.Repeat("+QUEUED ", 8), " ")[:8]...)...)
 	got := w.answer()
-	if read := strings.Count(got, ":100000"); read != 3 || strings.Count(got, tooMuch) != 5 {
+	if read := strings.Count(got, "$100000"); read != 3 || strings.Count(got, tooMuch) != 5 {
 		t.Errorf("%d of 8 values were read: %.500q", read, got)
 	}
 
@@ -91,7 +91,7 @@ func TestRepliesInScriptsAreBounded(t *testing.T) {
 func TestAnswersOfTransactionsAreBounded(t *testing.T) {
 	m := newMemoryStore()
 	m.rows["a"] = row{value: strings.Repeat("x", 100_000), version: 1}
-	w := dial(t, serve(t, redis.Config{Store: m.store(), DividesMulti: true, Limits: kv.Limits{AnswerBytes: 175_000}}).Addr().String())
+	w := dial(t, serve(t, redis.Config{Store: m.store(), Multi: redis.MultiEach, Limits: kv.Limits{AnswerBytes: 175_000}}).Addr().String())
 	const tooMuch = "-ERR too large: the values that it reads and returns have too many bytes; nothing was changed"
 	w.expect("multi\r\nget a\r\nget a\r\nget a\r\nset a 1\r\nexec\r\n", "+OK", "+QUEUED", "+QUEUED", "+QUEUED", "+QUEUED", tooMuch)
 	w.expect("multi\r\nmget a a a b\r\nset b 1\r\nexec\r\n", "+OK", "+QUEUED", "+QUEUED", "*2\r\n"+tooMuch+"\r\n+OK")
@@ -100,9 +100,9 @@ func TestAnswersOfTransactionsAreBounded(t *testing.T) {
 
 // TestTransactionsAreBounded: the memory for queued commands is limited, even if there are many small ones.
 func TestTransactionsAreBounded(t *testing.T) {
-	limits := kv.Limits{KeyBytes: 100, ValueBytes: 1000, BatchBytes: 1200}
+	limits := kv.Limits{KeyBytes: 100, ValueBytes: 500, BatchBytes: 600}
 	w := dial(t, serve(t, redis.Config{Store: newMemoryStore().store(), Limits: limits}).Addr().String())
-	const queued, tooMuch = "+QUEUED", "-ERR too large: the commands of a transaction have more bytes than a batch may have"
+	const queued, tooMuch = "+QUEUED", "-ERR too large: the commands of a transaction take more than 1200 bytes"
 	w.expect("multi\r\n"+strings.Repeat("get a\r\n", 6)+"exec\r\nget a\r\n", "+OK", queued, queued, queued, queued, tooMuch, tooMuch,
 		"-EXECABORT Transaction discarded because of previous errors.", "$-1")
 	w.expect("multi\r\nexists"+strings.Repeat(" a", 28)+"\r\ndiscard\r\n", "+OK", queued, "+OK")
@@ -111,14 +111,14 @@ func TestTransactionsAreBounded(t *testing.T) {
 
 // TestLargeTransactionsShareMemory: what all clients have queued together is limited.
 func TestLargeTransactionsShareMemory(t *testing.T) {
-	addr := serve(t, redis.Config{Store: newMemoryStore().store(), CommandBytes: 200_000}).Addr().String()
+	addr := serve(t, redis.Config{Store: newMemoryStore().store(), CommandBytes: 260_000, Timeout: 200 * time.Millisecond}).Addr().String()
 	first, second := dial(t, addr), dial(t, addr)
 	set := encode("set", "k", strings.Repeat("x", 60_000))
 	const busy = "-TRYAGAIN busy: other large commands are being received; nothing was done"
 	const aborted = "-EXECABORT Transaction discarded because of previous errors."
-	for _, c := range []struct{ end, reply string }{{"discard\r\n", "+OK"}, {"reset\r\n", "+RESET"}, {"exec\r\n", "*3\r\n+OK\r\n+OK\r\n+OK"}} {
-		first.expect("multi\r\n"+set+set+set, "+OK", "+QUEUED", "+QUEUED", "+QUEUED")
-		second.expect("multi\r\n"+set+set+set+"exec\r\n", "+OK", "+QUEUED", "+QUEUED", busy, aborted)
+	for _, c := range []struct{ end, reply string }{{"discard\r\n", "+OK"}, {"reset\r\n", "+RESET"}, {"exec\r\n", "*4\r\n+OK\r\n+OK\r\n+OK\r\n+OK"}} {
+		first.expect("multi\r\n"+set+set+set+set, "+OK", "+QUEUED", "+QUEUED", "+QUEUED", "+QUEUED")
+		second.expect("multi\r\n"+set+set+"exec\r\n", "+OK", "+QUEUED", busy, aborted)
 		first.expect(c.end, c.reply)
 	}
 	second.expect("multi\r\n"+set+set+set+"exec\r\n", "+OK", "+QUEUED", "+QUEUED", "+QUEUED", "*3\r\n+OK\r\n+OK\r\n+OK")

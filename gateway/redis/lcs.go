@@ -36,11 +36,15 @@ func parseLCS(args [][]byte) (o lcsOptions, err error) {
 }
 
 func commonSubsequence(p []*pair, args [][]byte, out *reply) error {
+	a, errA := p[0].text()
+	b, errB := p[1].text()
+	if errA != nil || errB != nil {
+		return replyError("ERR The specified keys must contain string values")
+	}
 	o, err := parseLCS(args[3:])
 	if err != nil {
 		return err
 	}
-	a, b := p[0].value(), p[1].value()
 	t, err := newLCSTable(a, b, !o.length)
 	switch {
 	case err != nil:

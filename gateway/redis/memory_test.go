@@ -30,6 +30,7 @@ type row struct {
 	value   string
 	version uint64
 	end     time.Time
+	kind    kv.Type
 }
 
 func newMemoryStore() *memoryStore { return &memoryStore{rows: make(map[string]row)} }
@@ -69,7 +70,12 @@ func (m *memoryStore) row(key string) (row, bool) {
 
 func (m *memoryStore) put(key string, value []byte, end time.Time) {
 	m.version++
-	m.rows[key] = row{string(value), m.version, end}
+	m.rows[key] = row{value: string(value), version: m.version, end: end}
+}
+
+func (m *memoryStore) putAs(kind kv.Type, key string, value []byte, end time.Time) {
+	m.version++
+	m.rows[key] = row{string(value), m.version, end, kind}
 }
 
 func after(ttl time.Duration) time.Time {
@@ -88,7 +94,7 @@ func (m *memoryStore) Items(_ context.Context, _ uint64, keys []string) ([]*kv.I
 	out := make([]*kv.Item, len(keys))
 	for i, key := range keys {
 		if r, ok := m.row(key); ok {
-			out[i] = &kv.Item{Value: []byte(r.value), Version: r.version}
+			out[i] = &kv.Item{Value: []byte(r.value), Version: r.version, Type: r.kind}
 			if !r.end.IsZero() {
 				out[i].TTL = time.Until(r.end)
 			}
@@ -112,24 +118,21 @@ func (m *memoryStore) Versions(ctx context.Context, bucket uint64, keys []string
 	return out, err
 }
 
-func (m *memoryStore) GetMany(ctx context.Context, bucket uint64, keys []string) ([]*kv.Pair, error) {
+func (m *memoryStore) States(ctx context.Context, bucket uint64, keys []string, _ coordinator.Detail) ([]coordinator.KeyState, error) {
 	items, err := m.Items(ctx, bucket, keys)
-	out := make([]*kv.Pair, len(items))
+	out := make([]coordinator.KeyState, len(items))
 	for i, item := range items {
-		if item != nil {
-			out[i] = &kv.Pair{Key: keys[i], Value: item.Value}
+		if out[i].Recency = coordinator.Settled; item != nil {
+			out[i].Item = *item
 		}
 	}
 	return out, err
 }
 
-func (m *memoryStore) Exists(ctx context.Context, bucket uint64, keys []string) ([]bool, error) {
-	items, err := m.Items(ctx, bucket, keys)
-	out := make([]bool, len(items))
-	for i, item := range items {
-		out[i] = item != nil
+func (m *memoryStore) ChangeEach(ctx context.Context, bucket uint64, sets []coordinator.ChangeSet) {
+	for i := range sets {
+		_, sets[i].Err = m.Change(ctx, bucket, sets[i].Changes)
 	}
-	return out, err
 }
 
 func (m *memoryStore) SetManyFor(_ context.Context, _ uint64, pairs []kv.Pair, ttl time.Duration) error {
@@ -151,6 +154,9 @@ func (m *memoryStore) IncrementEach(_ context.Context, _ uint64, each []coordina
 }
 
 func (m *memoryStore) increment(key string, delta int64) (int64, error) {
+	if err := (kv.Limits{}).WithDefaults().CheckKey(key); err != nil {
+		return 0, err
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r, ok := m.row(key)
@@ -201,13 +207,13 @@ func (m *memoryStore) Change(_ context.Context, bucket uint64, changes []kv.Chan
 		r, ok := m.row(c.Key)
 		switch {
 		case c.Do == kv.ChangeSet && c.TTL == kv.KeepTTL:
-			m.put(c.Key, c.Value, r.end)
+			m.putAs(c.Type, c.Key, c.Value, r.end)
 		case c.Do == kv.ChangeSet:
-			m.put(c.Key, c.Value, after(c.TTL))
+			m.putAs(c.Type, c.Key, c.Value, after(c.TTL))
 		case c.Do == kv.ChangeDelete:
 			delete(m.rows, c.Key)
 		case c.Do == kv.ChangeTTL && ok:
-			m.put(c.Key, []byte(r.value), after(c.TTL))
+			m.putAs(r.kind, c.Key, []byte(r.value), after(c.TTL))
 		}
 	}
 	return m.version, nil

@@ -47,39 +47,64 @@ func increment(p []*pair, args [][]byte) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	sum, ok := int64(0), true
-	if p[0].exists() {
-		sum, ok = parseInteger(p[0].value())
+	value, err := p[0].text()
+	if err != nil {
+		return 0, err
 	}
+	sum, err := addInteger(value, p[0].exists(), n, errNotInteger)
+	if err == nil {
+		p[0].replace(strconv.AppendInt(nil, sum, 10))
+	}
+	return sum, err
+}
+
+// addInteger adds n to the number in a value, or to 0 if there is none. It returns invalid if the value is not a number.
+func addInteger(value []byte, exists bool, n int64, invalid error) (int64, error) {
+	sum, ok := parseInteger(value)
 	switch {
-	case !ok:
-		return 0, errNotInteger
+	case exists && !ok:
+		return 0, invalid
 	case n < 0 && sum < math.MinInt64-n, n > 0 && sum > math.MaxInt64-n:
 		return 0, replyError("ERR increment or decrement would overflow")
 	}
-	p[0].replace(strconv.AppendInt(nil, sum+n, 10))
 	return sum + n, nil
 }
 
 // floatBits is the precision with which Redis computes on most machines: x87's extended precision.
 const floatBits = 64
 
+const errNotFloat = replyError("ERR value is not a valid float")
+
 func incrementFloat(p []*pair, args [][]byte, out *reply) error {
+	value, err := p[0].text()
+	if err != nil {
+		return err
+	}
+	n, ok := parseFloat(args[2])
+	if !ok {
+		return errNotFloat
+	}
+	sum, err := addFloat(value, p[0].exists(), n, errNotFloat)
+	if err == nil {
+		p[0].replace(sum)
+		out.bulk(sum)
+	}
+	return err
+}
+
+// addFloat is addInteger for floating-point numbers.
+func addFloat(value []byte, exists bool, n *big.Float, invalid error) ([]byte, error) {
 	sum, ok := new(big.Float).SetPrec(floatBits), true
-	if p[0].exists() {
-		sum, ok = parseFloat(p[0].value())
+	if exists {
+		sum, ok = parseFloat(value)
 	}
-	n, also := parseFloat(args[2])
-	if !ok || !also {
-		return replyError("ERR value is not a valid float")
+	switch {
+	case !ok:
+		return nil, invalid
+	case sum.IsInf() || n.IsInf():
+		return nil, replyError("ERR increment would produce NaN or Infinity")
 	}
-	if sum.IsInf() || n.IsInf() {
-		return replyError("ERR increment would produce NaN or Infinity")
-	}
-	value := formatFloat(sum.Add(sum, n))
-	p[0].replace([]byte(value))
-	out.text(value)
-	return nil
+	return []byte(formatFloat(sum.Add(sum, n))), nil
 }
 
 func parseFloat(b []byte) (*big.Float, bool) {

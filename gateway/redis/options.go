@@ -51,18 +51,18 @@ func (c *condition) parse(word string, rest [][]byte) bool {
 	return true
 }
 
-func (c condition) holds(p *pair) bool {
+func (c condition) holds(p *pair) (bool, error) {
 	switch c.kind {
 	case ifMissing:
-		return !p.exists()
+		return !p.exists(), nil
 	case ifExists:
-		return p.exists()
-	case ifEqual:
-		return p.exists() && bytes.Equal(p.value(), c.value)
-	case ifDifferent:
-		return !p.exists() || !bytes.Equal(p.value(), c.value)
+		return p.exists(), nil
+	case always:
+		return true, nil
 	}
-	return true
+	value, err := p.text()
+	equal := p.exists() && bytes.Equal(value, c.value)
+	return err == nil && equal == (c.kind == ifEqual), err
 }
 
 // options has the options of SET and GETEX.

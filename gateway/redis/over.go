@@ -8,9 +8,9 @@ import (
 
 // Over returns a Store that uses a coordinator. Read-only commands use the given consistency level.
 func Over(c *coordinator.Coordinator, level kv.Level) Store {
-	sessions, read := c.NewSessions(), coordinator.GroupReads(c.Reading(level, nil))
+	write, read := coordinator.GroupWrites(c, c.NewSessions()), coordinator.GroupReads(c.Reading(level, nil))
 	return Store{
-		Read: read, State: read, Search: c, Write: coordinator.GroupWrites(c, sessions), Change: sessions, Buckets: c, Changes: c,
+		Read: read, State: read, Search: c, Write: write, Change: write, Buckets: c, Changes: c,
 		Replicas: func() int { return replicas(c.Map()) },
 		Map:      c.Map,
 	}

@@ -17,6 +17,14 @@ type pair struct {
 	read    uint64 // the version that was read, or the one at WATCH
 	does    kv.ChangeKind
 	keeps   bool // for kv.ChangeSet: keep the expiry
+
+	owned  bool    // nothing else refers to now.Value, so commands may change it in place
+	parsed *fields // of a hash, once a command has used it; if now.Value is nil, only these are current
+
+	// For pairs of a round:
+	unread  error // why the key could not be read
+	recent  bool  // it may have changed since the round began
+	undated bool  // its node did not say when it changed
 }
 
 // written is the version of a pair that has been set in a transaction.
@@ -33,10 +41,36 @@ func (p *pair) exists() bool {
 	return p.now.Version != 0
 }
 
-// value returns the pair's value, or nil if the pair does not exist.
-func (p *pair) value() []byte {
-	p.load()
-	return p.now.Value
+// item returns the pair's state, which later commands don't change.
+func (p *pair) item() kv.Item {
+	if p.load(); p.parsed != nil && p.now.Value == nil {
+		p.now.Value = p.parsed.encode()
+	}
+	p.owned = false
+	return p.now
+}
+
+const errWrongType = replyError("WRONGTYPE Operation against a key holding the wrong kind of value")
+
+// text returns the pair's string, or nil if the pair does not exist.
+func (p *pair) text() ([]byte, error) {
+	if p.load(); p.now.Type != kv.TypeString {
+		return nil, errWrongType
+	}
+	return p.now.Value, nil
+}
+
+// edit returns the pair's string to be changed in place, padded with zeros to at least the given size. It copies the
+// string only once, however many commands change it.
+func (p *pair) edit(size int) []byte {
+	value := p.now.Value
+	if !p.owned {
+		value = append(make([]byte, 0, max(size, len(value))), value...)
+	}
+	value = append(value, make([]byte, max(size-len(value), 0))...)
+	p.replace(value)
+	p.owned = true
+	return value
 }
 
 // left returns the remaining TTL, or 0 if the pair does not expire.
@@ -48,7 +82,14 @@ func (p *pair) left() time.Duration {
 // set sets the value and its TTL; 0: no expiry.
 func (p *pair) set(value []byte, ttl time.Duration) {
 	p.now = kv.Item{Value: value, Version: written, TTL: ttl}
-	p.does, p.keeps = kv.ChangeSet, false
+	p.does, p.keeps, p.owned, p.parsed = kv.ChangeSet, false, false, nil
+}
+
+// assign gives the pair the value, type and TTL of another.
+func (p *pair) assign(from *pair) {
+	item := from.item()
+	p.set(item.Value, item.TTL)
+	p.now.Type = item.Type
 }
 
 // replace sets the value and keeps the expiry.
@@ -64,7 +105,7 @@ func (p *pair) remove() bool {
 	if !p.exists() {
 		return false
 	}
-	p.now, p.does, p.keeps = kv.Item{}, kv.ChangeDelete, false
+	p.now, p.does, p.keeps, p.owned, p.parsed = kv.Item{}, kv.ChangeDelete, false, false, nil
 	return true
 }
 
@@ -84,7 +125,8 @@ func (p *pair) change() kv.Change {
 	switch {
 	case p.does == kv.ChangeDelete && p.looked && p.read == 0: // nothing to delete
 	case p.does == kv.ChangeSet:
-		c.Do, c.Value, c.TTL = p.does, p.now.Value, p.now.TTL
+		item := p.item()
+		c.Do, c.Value, c.TTL, c.Type = p.does, item.Value, item.TTL, item.Type
 		if p.keeps {
 			c.TTL = kv.KeepTTL
 		}

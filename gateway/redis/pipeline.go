@@ -1,151 +1,272 @@
 package redis
 
-// operation is a command that waits to be executed, or whose reply waits to be sent.
-type operation struct {
-	cmd      *command
-	args     [][]byte
-	from, to int  // range of its keys in the batch
-	group    int  // index of a write's group in the pipeline
-	cached   bool // the client may cache what it reads
-	out      *reply
-	before   []*pair // the previous state of its keys, if the command is divided among slots
+import (
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+const (
+	// freeOperations is how many operations a pipeline may have before their memory counts towards the budget.
+	freeOperations = 1024
+	// operationBytes is the approximate memory of an operation while it is planned and executed.
+	operationBytes = 1024
+	// budgetStep is how much memory a pipeline reserves at a time.
+	budgetStep = 256 << 10
+)
+
+// pipeline collects the commands that arrive together, executes them in the steps that plan chooses, and replies in
+// order.
+type pipeline struct {
+	*window // nil while there are no commands
+	c       *conn
 }
 
-// batch is a group of commands that a connection executes together: consecutive reads or writes of a pipeline, or a
-// transaction.
-type batch struct {
-	ops   []operation
-	keys  []string
-	bytes int // of all arguments
+// window has the commands that are executed together.
+type window struct {
+	ops     []operation
+	calls   []call   // memory for those of ops
+	keys    []string // memory for those of calls
+	text    []byte   // replies that needed no keys
+	bytes   int      // of all arguments
+	replied int      // how many operations have had their turn to reply
+
+	bucket uint64       // 0 until open has succeeded
+	kept   atomic.Int64 // bytes of values that wait for a commit or for their turn to be sent
+	held   int64        // reserved in the budget
 }
 
-func (b *batch) add(c *conn, cmd *command, args [][]byte) *operation {
-	from := len(b.keys)
-	b.keys = appendKeys(b.keys, cmd.keys.of(args), cmd.keys.step)
-	b.ops = append(b.ops, operation{cmd: cmd, args: args, from: from, to: len(b.keys), cached: c.caching.wants(cmd)})
-	b.bytes += size(args)
-	return &b.ops[len(b.ops)-1]
-}
+// windows keeps memory for reuse, so that idle connections hold none.
+var windows = sync.Pool{New: func() any { return new(window) }}
 
-func size(args [][]byte) (bytes int) {
-	for _, arg := range args {
-		bytes += len(arg)
+func (p *pipeline) empty() bool { return p.window == nil }
+
+// admit makes room for commands. It executes the earlier ones if all together would be too many.
+func (p *pipeline) admit(keys, bytes int) {
+	limits := &p.c.s.cfg.Limits
+	if !p.empty() && (len(p.keys)+keys > limits.BatchKeys || p.bytes+bytes > limits.BatchBytes || !p.afford()) {
+		p.execute()
 	}
-	return bytes
+	if p.empty() {
+		p.window = windows.Get().(*window)
+	}
+	p.bytes += bytes
+}
+
+// afford reserves as much memory as the pipeline needs now. It returns false if there is too little.
+func (p *pipeline) afford() bool {
+	need := max(p.kept.Load()-keptBuffer, 0) + int64(max(len(p.ops)-freeOperations, 0))*operationBytes
+	need = (need + budgetStep - 1) / budgetStep * budgetStep
+	if need < p.held {
+		p.c.in.budget.give(p.held - need)
+	} else if need > p.held && !p.c.in.budget.take(need-p.held) {
+		return false
+	}
+	p.held = need
+	return true
+}
+
+// add adds a command.
+func (p *pipeline) add(cmd *command, args [][]byte) {
+	p.admit(cmd.keys.count(args), size(args))
+	p.addCall(cmd, args)
+	calls := p.calls[len(p.calls)-1:]
+	o := operation{task: task{keys: calls[0].keys}, calls: calls}
+	if last := len(p.ops) - 1; last >= 0 && p.ops[last].role == plainCommand && !p.ops[last].done {
+		o.undoes = calls[0].undoes(&p.ops[last].calls[0])
+	}
+	p.ops = append(p.ops, o)
+}
+
+func (p *pipeline) addCall(cmd *command, args [][]byte) {
+	from := len(p.keys)
+	p.keys = p.c.s.appendKeys(p.keys, cmd.keys.of(args), cmd.keys.step)
+	p.calls = append(p.calls, call{cmd: cmd, args: args, keys: slices.Clip(p.keys[from:]), blind: cmd.blindWrite(args), cached: p.c.caching.wants(cmd)})
+}
+
+// aside runs a command that uses no keys at once, and sends its reply in turn.
+func (p *pipeline) aside(answer func()) {
+	out, from := &p.c.out, len(p.text)
+	out.b, p.text = p.text, out.b
+	answer()
+	out.b, p.text = p.text, out.b
+	if len(p.ops) == 0 || p.ops[len(p.ops)-1].role != literal {
+		p.ops = append(p.ops, operation{role: literal, done: true, text: span{from: from}})
+	}
+	p.ops[len(p.ops)-1].text.to = len(p.text)
+}
+
+// open finds the bucket of the connection's database.
+func (p *pipeline) open() (err error) {
+	if p.bucket == 0 {
+		p.bucket, err = p.c.bucket()
+	}
+	return err
+}
+
+// execute executes the commands and collects their replies. An error of the connection is in conn.broken.
+func (p *pipeline) execute() {
+	if p.empty() {
+		return
+	}
+	defer p.reset()
+	ops := make([]*operation, 0, len(p.ops))
+	var err error
+	for i := range p.ops {
+		o := &p.ops[i]
+		if !o.done && len(o.keys) > 0 && err == nil {
+			err = p.open()
+		}
+		switch {
+		case o.done:
+		case len(o.keys) == 0:
+			act([]*operation{o}, nil, &reply{v3: p.c.out.v3})
+			o.finish(nil)
+		case err != nil:
+			o.finish(err)
+		default:
+			o.solo = p.c.watch.awaits(o.keys) // only the path of reads tells the watch what it finds
+			o.classify(p.bucket)
+			ops = append(ops, o)
+		}
+	}
+	read, written := p.touched()
+	p.c.remember(read)
+	p.run(ops)
+	p.reply()
+	p.c.wrote(written)
 }
 
 // touched returns the keys that the client may cache, and the keys that are written.
-func (c *conn) touched(b *batch) (read, written []string) {
-	if !c.caching.on {
-		return nil, nil
-	}
-	for i := range b.ops {
-		o := &b.ops[i]
-		if keys := b.keys[o.from:o.to]; o.cmd.writes {
-			written = append(written, keys...)
-		} else if o.cached {
-			read = append(read, keys...)
+func (p *pipeline) touched() (read, written []string) {
+	for i := 0; p.c.caching.on && i < len(p.calls); i++ {
+		if c := &p.calls[i]; c.cmd.writes {
+			written = append(written, c.keys...)
+		} else if c.cached {
+			read = append(read, c.keys...)
 		}
 	}
 	return read, written
 }
 
-// pipeline collects commands that arrive together, and executes them when the next one cannot join. Reads become a
-// single read of all keys. Writes form groups that run concurrently, so writes that arrive together may take effect in
-// any order unless they have a key in common.
-type pipeline struct {
-	batch
-	c *conn
-
-	pairs   []pair  // for reads: one per key
-	results []*pair // pointers to pairs
-
-	groups []writeGroup
-	owner  map[string]int // group of each key; nil while there is only one command
-}
-
-// add adds a command.
-func (p *pipeline) add(cmd *command, args [][]byte) error {
-	if o := p.batch.add(p.c, cmd, args); len(p.ops) > 1 && !p.joins(o) {
-		p.bytes -= size(args)
-		p.ops, p.keys = p.ops[:len(p.ops)-1], p.keys[:o.from]
-		if err := p.execute(); err != nil {
-			return err
+// run executes operations. A step leaves some of them undone if together they are too large or meet a conflict.
+// Then run executes the remaining ones in halves. A single operation always gets a result.
+func (p *pipeline) run(ops []*operation) {
+	for _, planned := range p.steps(ops) {
+		if p.c.broken != nil {
+			return
 		}
-		p.batch.add(p.c, cmd, args)
+		s := step{pipeline: p, single: len(ops) == 1}
+		s.execute(planned)
+		if slices.ContainsFunc(planned, isUndone) {
+			rest := slices.DeleteFunc(slices.Clone(ops), func(o *operation) bool { return o.done })
+			p.run(rest[:len(rest)/2])
+			p.run(rest[len(rest)/2:])
+			return
+		}
 	}
-	if len(p.ops) == 1 && cmd.writes {
-		p.groups = append(p.groups, writeGroup{blindWrite: cmd.blindWrite(args)})
-	}
-	return nil
 }
 
-// joins reports whether a command may run together with the previous ones.
-func (p *pipeline) joins(o *operation) bool {
-	limits := &p.c.s.cfg.Limits
-	if o.cmd.writes != p.ops[0].cmd.writes || len(p.keys) > limits.BatchKeys || p.bytes > limits.BatchBytes {
-		return false
+func isUndone(o *operation) bool { return !o.done }
+
+// steps returns the operations of each step.
+func (p *pipeline) steps(ops []*operation) [][]*operation {
+	fullOrder := p.c.s.cfg.FullOrder
+	if len(ops) == 1 || !slices.ContainsFunc(ops, func(o *operation) bool { return o.effect != 0 }) || !fullOrder && shareOneSet(ops) {
+		for _, o := range ops {
+			o.combined = false
+		}
+		return [][]*operation{ops}
 	}
-	return !o.cmd.writes || p.assign(o)
+	tasks := make([]*task, len(ops))
+	for i, o := range ops {
+		tasks[i] = &o.task
+	}
+	steps := make([][]*operation, plan(p.bucket, tasks, fullOrder))
+	for _, o := range ops {
+		steps[o.step] = append(steps[o.step], o)
+	}
+	return steps
 }
 
-// execute executes the commands and collects their replies. It returns only errors of the connection.
-func (p *pipeline) execute() error {
-	if len(p.ops) == 0 {
-		return nil
-	}
-	defer p.reset()
+// reply collects the replies whose turn has come.
+func (p *pipeline) reply() {
 	c := p.c
-	read, written := c.touched(&p.batch)
-	if !p.ops[0].cmd.writes {
-		c.remember(read)
-		c.out.spill = c.spill
-		defer func() { c.out.spill = nil }()
-		return p.read(p.ops)
-	}
-	ctx, done := c.context()
-	defer done()
-	bucket, err := c.s.bucket(ctx, c.db)
-	if err != nil {
-		for range p.ops {
-			c.fail(&c.out, err)
+	for ; p.replied < len(p.ops) && p.ops[p.replied].done; p.replied++ {
+		switch o := &p.ops[p.replied]; {
+		case o.role == transactionPart:
+			continue
+		case o.role == literal:
+			c.sendAnswer(p.text[o.text.from:o.text.to])
+		case o.role == assembly:
+			o.divided.reply(p)
+		case errors.Is(o.err, errWatched):
+			c.out.nullArray()
+		case o.err != nil:
+			c.fail(&c.out, o.err)
+		case o.role == wholeTransaction:
+			c.answerTransaction(o.calls)
+		default:
+			c.sendAnswer(o.calls[0].reply)
 		}
-		return nil
+		p.release(&p.ops[p.replied])
 	}
-	p.write(ctx, bucket)
-	c.wrote(written)
-	return nil
 }
 
-// reset removes the commands, and releases memory that only large pipelines need.
+// release frees the replies of an operation.
+func (p *pipeline) release(o *operation) {
+	p.kept.Add(-o.kept)
+	for i := range o.calls {
+		o.calls[i].reply = nil
+	}
+}
+
+// reset removes the commands.
 func (p *pipeline) reset() {
-	if cap(p.keys) > maxPipeline {
-		*p = pipeline{c: p.c}
+	w := p.window
+	p.window = nil
+	p.c.in.budget.give(w.held)
+	if max(cap(w.ops), cap(w.keys)) > 2*p.c.s.cfg.Limits.BatchKeys {
 		return
 	}
-	clear(p.ops)
-	clear(p.keys)
-	clear(p.pairs)
-	clear(p.groups)
-	p.batch = batch{ops: p.ops[:0], keys: p.keys[:0]}
-	p.pairs, p.groups, p.owner = p.pairs[:0], p.groups[:0], nil
+	clear(w.ops)
+	clear(w.calls)
+	clear(w.keys)
+	*w = window{ops: w.ops[:0], calls: w.calls[:0], keys: w.keys[:0], text: w.text[:0]}
+	windows.Put(w)
 }
 
 // fail replies with an error of the store.
 func (c *conn) fail(out *reply, err error) { out.fail(c.s.failure(c.db, err)) }
 
-// distinct returns keys without duplicates, and the index of each original key in that list.
-func distinct(all []string) (keys []string, places []int) {
-	places = make([]int, len(all))
-	seen := make(map[string]int, len(all))
-	for i, key := range all {
-		place, ok := seen[key]
-		if !ok {
-			place = len(keys)
-			seen[key] = place
-			keys = append(keys, key)
-		}
-		places[i] = place
+// A write with an unknown outcome may still be applied. So the commands that must follow it are refused, unless the
+// client has sent them after it received the error.
+
+const errAfterUnknown = replyError("TRYAGAIN an earlier write of this pipeline may still be applied, and this command must not overtake it; nothing was changed")
+
+// noteDoubt records the tags of a write's keys if its outcome is unknown.
+func (c *conn) noteDoubt(err error, bucket uint64, keys []string) {
+	if !errors.Is(err, kv.ErrUnknown) {
+		return
 	}
-	return keys, places
+	if c.doubted == nil {
+		c.doubted = make(map[string]bool)
+		c.gather(c.in.maxBytes) // what the client has sent while the write was waiting
+	}
+	for _, key := range keys {
+		c.doubted[sharding.TagOf(bucket, key)] = true
+	}
+}
+
+// overtakes reports whether an operation could take effect before a write that it must follow.
+func (p *pipeline) overtakes(o *operation) bool {
+	if p.c.doubted == nil || o.effect == 0 {
+		return false
+	}
+	return p.c.s.cfg.FullOrder || o.effect&deletes != 0 ||
+		slices.ContainsFunc(o.keys, func(key string) bool { return p.c.doubted[sharding.TagOf(p.bucket, key)] })
 }

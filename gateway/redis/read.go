@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"context"
 	"errors"
 	"slices"
 
@@ -10,115 +9,275 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// read executes reads. If their values are too large for one batch, or for the remaining memory, it reads them in
-// halves. A single read waits for memory.
-func (p *pipeline) read(ops []operation) error {
-	c, from, to := p.c, ops[0].from, ops[len(ops)-1].to
-	room := admission.Reserve(c.s.answers)
-	defer room.Close()
-	room.Forget = func() { clear(p.pairs) }
-	load := func() (size int, err error) {
-		err = p.load(room, ops, p.keys[from:to])
-		for i := range p.pairs {
-			size += len(p.pairs[i].now.Value)
-		}
-		return size, err
-	}
-	var err error
-	if len(ops) > 1 {
-		err = room.Try(load)
-	} else {
-		ctx, done := c.context()
-		err = room.Read(ctx, load)
-		done()
-	}
-	if half := len(ops) / 2; half > 0 && (errors.Is(err, kv.ErrTooLarge) || errors.Is(err, admission.ErrFull)) {
-		room.Close()
-		if err := p.read(ops[:half]); err != nil {
-			return err
-		}
-		return p.read(ops[half:])
-	}
-	unread, partly := errors.AsType[*coordinator.UnreadError](err)
-	for i := range ops {
-		o := &ops[i]
-		if err != nil && (!partly || unread.Any(o.from-from, o.to-from)) {
-			c.fail(&c.out, err)
-		} else if refusal := o.cmd.act(p.results[o.from-from:o.to-from], o.args, &c.out); refusal != nil {
-			c.out.fail(refusal)
-		}
-	}
-	return c.broken
+// A round reads the keys of many commands at once, but its shards answer at different moments. Keys that were already
+// in their state when the round began count as read then. The first command with a key that may have changed since
+// counts as executed when its shard answered, so the commands after it need another round.
+
+// leastRound is the fewest commands that another round reads.
+const leastRound = 16
+
+// round has the pairs that one read has returned.
+type round struct {
+	keys  []string
+	pairs []pair
+	uses  []*pair // one for each key of each operation, followed by those that a bulk wants
 }
 
-// load reads as much of the keys' pairs as the commands need. A *coordinator.UnreadError has the keys that could not
-// be read.
-func (p *pipeline) load(room *admission.Reservation, ops []operation, keys []string) error {
-	c := p.c
-	ctx, done := c.context()
-	defer done()
-	ctx = coordinator.WithMemory(ctx, room)
-	bucket, err := c.s.bucket(ctx, c.db)
-	if err != nil {
-		return err
+// read answers reads in order, and then loads the pairs of a bulk, which may be nil. It returns false if they don't
+// fit into memory together.
+func (s *step) read(ops []*operation, b *bulk) bool {
+	wants := b != nil && len(b.wanted) > 0
+	var previous *round
+	for most := len(ops); (len(ops) > 0 || wants) && s.c.broken == nil; {
+		some, with := ops[:min(most, len(ops))], b
+		if len(some) < len(ops) || !wants {
+			with = nil
+		}
+		r, err := s.load(some, with, previous)
+		if err != nil {
+			return s.single && s.readLarge(some[0], err)
+		}
+		answered, inOrder, fits := s.answer(some, r)
+		if !fits {
+			return false
+		}
+		if with != nil && inOrder {
+			r.give(with.wanted)
+			wants = false
+		}
+		if most *= 2; !inOrder && previous != nil { // keys that keep changing must not make the rest be read each time
+			most = max(2*answered, len(some)/2, leastRound)
+		}
+		ops, previous = slices.DeleteFunc(slices.Clone(ops[answered:]), func(o *operation) bool { return o.done }), r.versions()
+		most = min(most, len(ops))
 	}
-	needs := needExistence
-	for i := range ops {
-		needs = max(needs, ops[i].cmd.needs)
+	return s.c.broken == nil
+}
+
+// load makes a round. It returns an error only if the values are too large for one batch, or for the remaining memory.
+// A single operation waits for memory.
+func (s *step) load(ops []*operation, b *bulk, previous *round) (*round, error) {
+	r, detail, places := &round{}, coordinator.WithVersion, []int(nil)
+	for _, o := range ops {
+		detail = max(detail, o.needs())
 	}
-	p.pairs = slices.Grow(p.pairs[:0], len(keys))[:len(keys)]
-	p.results = slices.Grow(p.results[:0], len(keys))[:len(keys)]
-	for i := range keys {
-		p.pairs[i] = pair{}
-		p.results[i] = &p.pairs[i]
+	switch {
+	case len(ops) == 1 && ops[0].role == plainCommand && b == nil:
+		r.keys = ops[0].keys
+	case b == nil:
+		r.keys, places = distinct(appendKeysOf(nil, ops))
+	default:
+		all := appendKeysOf(nil, ops)
+		for _, p := range b.wanted {
+			all = append(all, p.key)
+		}
+		r.keys, places = distinct(all)
+		detail = max(detail, b.detail)
 	}
-	for from := 0; err == nil && from < len(keys); from += c.s.cfg.Limits.BatchKeys {
-		some := keys[from:min(from+c.s.cfg.Limits.BatchKeys, len(keys))]
-		err = c.s.load(ctx, bucket, needs, some, p.pairs[from:])
+	r.pairs = make([]pair, len(r.keys))
+	if places != nil {
+		r.uses = pairsAt(r.pairs, places)
+	} else {
+		r.uses = pointersTo(r.pairs)
 	}
-	for i := range keys {
-		if p.pairs[i].now.Version != 0 {
-			c.watch.found(keys[i])
+	if err := s.fetch(r.keys, r.pairs, detail); err != nil {
+		return nil, err
+	}
+	r.compareWith(previous)
+	return r, nil
+}
+
+func pointersTo(pairs []pair) []*pair {
+	all := make([]*pair, len(pairs))
+	for i := range pairs {
+		all[i] = &pairs[i]
+	}
+	return all
+}
+
+// fetch reads keys into pairs, with the errors of load. Other errors are in the pairs.
+func (s *step) fetch(keys []string, into []pair, detail coordinator.Detail) error {
+	if s.room != nil {
+		s.room.Close()
+	}
+	s.room = admission.Reserve(s.c.s.answers)
+	s.room.Forget = func() { clear(into) }
+	read := func() (size int, err error) {
+		ctx, done := s.c.context()
+		defer done()
+		ctx = coordinator.WithMemory(ctx, s.room)
+		clear(into)
+		for from, to := range s.c.s.batches(len(keys), func(i int) int { return len(keys[i]) }) {
+			states, err := s.c.s.cfg.Store.Read.States(ctx, s.bucket, keys[from:to], detail)
+			if errors.Is(err, kv.ErrTooLarge) {
+				return 0, err
+			}
+			size += fill(into[from:to], states, err)
+			if size > s.c.s.cfg.Limits.AnswerBytes {
+				return 0, errReadTooLarge
+			}
+		}
+		return size, nil
+	}
+	var err error
+	if s.single {
+		ctx, done := s.c.context()
+		defer done()
+		err = s.room.Read(ctx, read)
+	} else {
+		err = s.room.Try(read)
+	}
+	for i := range into {
+		if into[i].now.Version != 0 {
+			s.c.watch.found(keys[i])
 		}
 	}
 	return err
 }
 
-// need is how much a command must know about its pairs. Each level includes the previous ones.
-type need uint8
-
-const (
-	needExistence need = iota
-	needValue
-	needItem // value, version and TTL
-)
-
-// load reads keys into pairs.
-func (s *Server) load(ctx context.Context, bucket uint64, needs need, keys []string, into []pair) error {
-	switch needs {
-	case needExistence:
-		exists, err := s.cfg.Store.Read.Exists(ctx, bucket, keys)
-		for i, is := range exists {
-			if is {
-				into[i].now.Version = written
-			}
+// fill sets pairs from the result of a read, and returns the size of their values.
+func fill(pairs []pair, states []coordinator.KeyState, err error) (size int) {
+	unread, partly := errors.AsType[*coordinator.UnreadError](err)
+	for i := range pairs {
+		if err != nil && !partly {
+			pairs[i].unread = err
+			continue
 		}
-		return err
-	case needValue:
-		found, err := s.cfg.Store.Read.GetMany(ctx, bucket, keys)
-		for i, p := range found {
-			if p != nil {
-				into[i].now = kv.Item{Value: p.Value, Version: written}
-			}
-		}
-		return err
-	default:
-		items, err := s.cfg.Store.Read.Items(ctx, bucket, keys)
-		for i, item := range items {
-			if item != nil {
-				into[i].now = *item
-			}
-		}
-		return err
+		state := &states[i]
+		pairs[i] = pair{now: state.Item, recent: state.Recency != coordinator.Settled, undated: state.Recency == coordinator.Undated}
+		size += len(state.Value)
 	}
+	if partly {
+		for _, i := range unread.Keys {
+			pairs[i].unread = err
+		}
+	}
+	return size
+}
+
+// versions returns the round without its values.
+func (r *round) versions() *round {
+	for i := range r.pairs {
+		r.pairs[i] = pair{now: kv.Item{Version: r.pairs[i].now.Version}, unread: r.pairs[i].unread}
+	}
+	return r
+}
+
+// compareWith settles the keys that have not changed since the previous round, if any. For a missing key, that proves
+// nothing, because it may have existed in between. It is the best evidence while older nodes cannot date the key.
+func (r *round) compareWith(previous *round) {
+	if previous == nil {
+		return
+	}
+	before := make(map[string]*pair, len(previous.keys))
+	for i, key := range previous.keys {
+		before[key] = &previous.pairs[i]
+	}
+	for i := range r.pairs {
+		p, old := &r.pairs[i], before[r.keys[i]]
+		if old != nil && old.unread == nil && old.now.Version == p.now.Version && (p.now.Version != 0 || p.undated) {
+			p.recent = false
+		}
+	}
+}
+
+// give passes the last pairs of a round to a bulk.
+func (r *round) give(wanted []*pair) {
+	for i, from := range r.uses[len(r.uses)-len(wanted):] {
+		*wanted[i] = pair{key: wanted[i].key, now: from.now, looked: true, read: from.now.Version, recent: from.recent, unread: from.unread}
+	}
+}
+
+// answer answers operations from a round for as long as that keeps them in order, and returns their number. inOrder is
+// false if what follows needs another round, and fits is false if there is no memory for the next reply.
+func (s *step) answer(ops []*operation, r *round) (answered int, inOrder, fits bool) {
+	uses := r.uses
+	for _, o := range ops { // all at once, because another round would wait for their shards again
+		for _, p := range uses[:len(o.keys)] {
+			if p.unread != nil {
+				o.finish(p.unread)
+			}
+		}
+		uses = uses[len(o.keys):]
+	}
+	var changed *pair // the key of the first operation that may have changed, if it has only one
+	inOrder, uses = true, r.uses
+	for i, o := range ops {
+		pairs := uses[:len(o.keys)]
+		if uses = uses[len(o.keys):]; o.done {
+			continue
+		}
+		oneKey := !slices.ContainsFunc(pairs, func(p *pair) bool { return p != pairs[0] })
+		if !inOrder && (!oneKey || pairs[0] != changed) {
+			return i, false, true
+		}
+		recent := slices.ContainsFunc(pairs, func(p *pair) bool { return p.recent })
+		if inOrder = inOrder && !recent; oneKey {
+			changed = pairs[0]
+		} else {
+			changed = nil
+		}
+		if !s.answerOne(o, pairs, recent && !oneKey) {
+			return i, false, false
+		}
+	}
+	return len(ops), inOrder || !slices.ContainsFunc(uses, func(p *pair) bool { return p != changed }), true
+}
+
+// answerOne answers a read. mixed means that its pairs may be of different moments.
+func (s *step) answerOne(o *operation, pairs []*pair, mixed bool) (fits bool) {
+	s.reply()
+	switch out := &s.c.out; {
+	case o.role == plainCommand && o == &s.ops[s.replied]:
+		out.spill = s.c.spill
+		o.calls[0].act(pairs, out)
+		out.spill = nil
+		o.finish(nil)
+	case o.role != plainCommand && mixed:
+		g := &group{ops: []*operation{o}}
+		s.settle(g, s.atomically(g))
+	case s.buffer([]*operation{o}, pairs):
+		o.finish(nil)
+	case s.single:
+		o.finish(errReadTooMuch)
+	}
+	return o.done
+}
+
+// readLarge finishes a read whose values don't fit into memory at once. It returns false if the connection is broken.
+func (s *step) readLarge(o *operation, err error) bool {
+	if o.role != plainCommand || o.calls[0].cmd.name != "mget" || !errors.Is(err, kv.ErrTooLarge) {
+		o.finish(err)
+		return true
+	}
+	s.reply()
+	out, most := &s.c.out, len(o.keys)/2
+	for keys := o.keys; len(keys) > 0 && s.c.broken == nil; {
+		pairs := make([]pair, min(max(most, 1), len(keys)))
+		err := s.fetch(keys[:len(pairs)], pairs, coordinator.WithValue)
+		if errors.Is(err, kv.ErrTooLarge) && len(pairs) > 1 {
+			most = len(pairs) / 2
+			continue
+		}
+		if g := (group{pairs: pairs}); err == nil {
+			err = g.readError()
+		}
+		switch begun := len(keys) < len(o.keys); {
+		case err != nil && begun: // clients would take an error in the middle of an array for a value
+			s.c.broken = err
+			return false
+		case err != nil:
+			o.finish(err)
+			return true
+		case !begun:
+			out.array(len(o.keys))
+		}
+		out.spill = s.c.spill
+		for i := range pairs {
+			pairs[i].answerString(out)
+		}
+		out.spill, keys = nil, keys[len(pairs):]
+	}
+	o.finish(nil)
+	return s.c.broken == nil
 }

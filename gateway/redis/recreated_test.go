@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/kv"
 )
@@ -20,11 +21,11 @@ func (s *recreatedStore) OpenBucket(context.Context, string) (uint64, error) {
 	return bucketID + s.recreated.Load(), nil
 }
 
-func (s *recreatedStore) GetMany(ctx context.Context, bucket uint64, keys []string) ([]*kv.Pair, error) {
+func (s *recreatedStore) States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail) ([]coordinator.KeyState, error) {
 	if bucket != bucketID+s.recreated.Load() {
 		return nil, kv.ErrNoSuchStore
 	}
-	return s.memoryStore.GetMany(ctx, bucket, keys)
+	return s.memoryStore.States(ctx, bucket, keys, detail)
 }
 
 func TestWatchNoticesANewBucket(t *testing.T) {

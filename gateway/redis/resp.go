@@ -2,12 +2,11 @@ package redis
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"math"
-
-	"github.com/manykv/manykv/internal/memory"
 )
 
 const (
@@ -54,11 +53,12 @@ type span struct{ from, to int }
 // lengths a client announces.
 type reader struct {
 	src       io.Reader
-	budget    *memory.Holder
-	known     bool         // the client is authenticated, so the smaller limits don't apply
-	authError func() error // why the client is not known now; may be nil
-	maxValue  int          // longest argument
-	maxBytes  int          // largest command
+	budget    *memoryShare
+	patience  func() (context.Context, context.CancelFunc) // limits a wait for memory
+	known     bool                                         // the client is authenticated, so the smaller limits don't apply
+	authError func() error                                 // why the client is not known now; may be nil
+	maxValue  int                                          // longest argument
+	maxBytes  int                                          // largest command
 
 	buf   []byte   // received bytes that are not consumed yet
 	begin int      // start of the current command in buf
@@ -72,13 +72,22 @@ type reader struct {
 
 	refused error // reason for skipping the current command
 	skip    int   // bytes to skip
+
+	overflow error // once set, the reply to all further commands
+	dropped  int   // commands that were parsed and dropped, and have no reply yet
 }
 
 // next returns the next command. If it has not arrived completely, next waits for it, or returns false if wait is
 // false.
 func (r *reader) next(wait bool) (q request, ok bool, err error) {
+	if r.dropped > 0 {
+		r.dropped--
+		return request{refused: r.overflow}, true, nil
+	}
 	for {
-		q, ok, err = r.parse()
+		if q, ok, err = r.parse(); ok && r.overflow != nil {
+			q = request{refused: r.overflow}
+		}
 		if ok || err != nil || !wait {
 			return q, ok, err
 		}
@@ -202,7 +211,7 @@ func (r *reader) argument() (ok bool, err error) {
 // moreArguments makes room for more arguments. It returns false if there is no memory for them.
 func (r *reader) moreArguments() bool {
 	size := max(2*cap(r.spans), 16)
-	if size > keptArguments && !r.budget.Take(int64(size*argumentBytes)) {
+	if size > keptArguments && !r.await(int64(size*argumentBytes)) {
 		return false
 	}
 	spans := append(make([]span, 0, size), r.spans...)
@@ -213,7 +222,7 @@ func (r *reader) moreArguments() bool {
 
 func (r *reader) dropArguments() {
 	if cap(r.spans) > keptArguments {
-		r.budget.Give(int64(cap(r.spans) * argumentBytes))
+		r.budget.give(int64(cap(r.spans) * argumentBytes))
 	}
 	r.spans = nil
 }
@@ -273,89 +282,4 @@ func (r *reader) inline() (q request, ok bool, err error) {
 		return request{}, false, protocolError("unbalanced quotes in request")
 	}
 	return request{args: words}, true, nil
-}
-
-// fill waits for more bytes. It invalidates the commands returned earlier.
-func (r *reader) fill() error {
-	if cap(r.taken) > keptArguments {
-		r.taken = nil
-	}
-	if r.left == 0 && cap(r.spans) > keptArguments {
-		r.dropArguments()
-	}
-	clear(r.taken)
-	r.taken = r.taken[:0]
-	for !r.makeRoom() {
-		r.refuse(errReaderBusy)
-		if r.bulk >= 0 {
-			r.skip = r.bulk + len("\r\n")
-			r.skipped()
-		}
-	}
-	n, err := r.src.Read(r.buf[len(r.buf):cap(r.buf)])
-	r.buf = r.buf[:len(r.buf)+n]
-	r.filled = len(r.buf) == cap(r.buf)
-	if n > 0 {
-		return nil // a permanent error will return
-	}
-	if errors.Is(err, io.EOF) && !r.between() {
-		return io.ErrUnexpectedEOF
-	}
-	return err
-}
-
-// makeRoom ensures that the buffer has room for at least one byte. It returns false if there is no memory for it.
-func (r *reader) makeRoom() bool {
-	if r.begin > 0 {
-		r.buf = r.buf[:copy(r.buf, r.buf[r.begin:])]
-		for i := range r.spans {
-			r.spans[i].from -= r.begin
-			r.spans[i].to -= r.begin
-		}
-		r.at, r.begin = r.at-r.begin, 0
-	}
-	switch {
-	case len(r.buf) == 0 && cap(r.buf) > keptBuffer:
-		r.drop()
-		fallthrough
-	case cap(r.buf) == 0:
-		r.buf = make([]byte, 0, firstBuffer)
-	case len(r.buf) == cap(r.buf):
-		return r.grow()
-	case r.filled && cap(r.buf) < keptBuffer: // a pipeline did not fit, and each part of it costs a round of writes
-		return r.grow()
-	}
-	return true
-}
-
-// grow doubles the buffer. It returns false if there is no memory for it. Aliases of the old buffer stay valid.
-func (r *reader) grow() bool {
-	size := max(2*cap(r.buf), firstBuffer)
-	if size > freeBuffer && !r.budget.Take(int64(size)) {
-		return false
-	}
-	b := append(make([]byte, 0, size), r.buf...)
-	r.drop()
-	r.buf = b
-	return true
-}
-
-// ahead reads until the source fails or memory runs out. Commands returned earlier stay valid.
-func (r *reader) ahead(src io.Reader) error {
-	for len(r.buf) < r.maxBytes && (len(r.buf) < cap(r.buf) || r.grow()) {
-		n, err := src.Read(r.buf[len(r.buf):cap(r.buf)])
-		r.buf = r.buf[:len(r.buf)+n]
-		if err != nil {
-			return err // a permanent one will return
-		}
-	}
-	return nil
-}
-
-// drop releases the buffer.
-func (r *reader) drop() {
-	if cap(r.buf) > freeBuffer {
-		r.budget.Give(int64(cap(r.buf)))
-	}
-	r.buf = nil
 }

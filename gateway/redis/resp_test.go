@@ -2,6 +2,7 @@ package redis
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -9,12 +10,11 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
-
-	"github.com/manykv/manykv/internal/memory"
 )
 
 func newReader(src io.Reader, known bool) *reader {
-	return &reader{src: src, budget: &memory.Holder{Budget: &memory.Budget{Most: 1 << 30}}, known: known, maxValue: 1 << 20, maxBytes: 2 << 20}
+	patience := func() (context.Context, context.CancelFunc) { return context.WithCancel(context.Background()) }
+	return &reader{src: src, budget: &memoryShare{of: newCommandMemory(1<<30, 0)}, patience: patience, known: known, maxValue: 1 << 20, maxBytes: 2 << 20}
 }
 
 // readAll returns the commands of a reader, one per line, and the error that ended it.
@@ -95,7 +95,7 @@ func TestReaderTakesWhatArrives(t *testing.T) {
 	if lines, err := readAll(r); len(lines) != 2 || !errors.Is(err, io.EOF) {
 		t.Fatalf("%d commands, %v", len(lines), err)
 	}
-	if used := r.budget.Budget.Used(); used != 0 || cap(r.buf) > keptBuffer {
+	if used := r.budget.of.shared.Used() + r.budget.remainder; used != 0 || cap(r.buf) > keptBuffer {
 		t.Errorf("%d bytes of the budget are used, the buffer has %d", used, cap(r.buf))
 	}
 }
@@ -125,11 +125,11 @@ func TestReaderGrowsForPipelines(t *testing.T) {
 // TestReaderOverBudget: without memory, a command is refused, and the next one works.
 func TestReaderOverBudget(t *testing.T) {
 	r := newReader(strings.NewReader(Encode("SET", "a", strings.Repeat("x", 1<<20))+Encode("PING")), true)
-	r.budget.Budget.Most = 600_000
+	r.budget.of = newCommandMemory(600_000, 0)
 	if lines, _ := readAll(r); !slices.Equal(lines, []string{errReaderBusy.Error(), `["PING"]`}) {
 		t.Errorf("got %.200q", lines)
 	}
-	if used := r.budget.Budget.Used(); used != 0 {
+	if used := r.budget.of.shared.Used() + r.budget.remainder; used != 0 {
 		t.Errorf("%d bytes of the budget are used", used)
 	}
 }

@@ -58,9 +58,10 @@ func eval(c *conn, args [][]byte) error {
 	r := &scriptRun{c: c, bucket: bucket, script: script, keys: args[3 : 3+n], args: args[3+n:]}
 	r.readOnly = script.readOnly || strings.HasSuffix(lower(args[0]), "_ro")
 	r.tracked = c.caching.wants(c.s.table.lookUp(args[0]))
-	r.declared, _ = distinct(appendKeys(nil, r.keys, 1))
+	r.declared, _ = distinct(c.s.appendKeys(nil, r.keys, 1))
 	defer r.release(0)
 	if err := r.atomically(ctx); err != nil {
+		c.noteDoubt(err, bucket, r.declared)
 		return err
 	}
 	c.sendAnswer(r.answer)
@@ -79,7 +80,7 @@ func (r *scriptRun) atomically(ctx context.Context) error {
 	return scriptFailure(r.ended)
 }
 
-// sendAnswer replies with what a script returned. A large reply is sent immediately, while its memory is reserved.
+// sendAnswer adds a complete reply. A large reply is sent immediately, while its memory is reserved.
 func (c *conn) sendAnswer(answer []byte) {
 	if len(c.out.b)+len(answer) > flushBytes {
 		c.spill(answer)
@@ -245,7 +246,7 @@ func (r *scriptRun) call(args [][]byte, protocol int) ([]byte, error) {
 	cmd, err := r.c.s.table.find(args)
 	switch {
 	case cmd == nil || cmd.act == nil && cmd.name != "time":
-		return nil, replyError("ERR '" + clip(args[0], 128) + "' is not supported in scripts: only commands on strings are. Nothing was changed")
+		return nil, replyError("ERR '" + clip(args[0], 128) + "' is not supported in scripts: only commands on strings and hashes are. Nothing was changed")
 	case err != nil, cmd.unpaired(args):
 		out.fail(replyError("ERR Wrong number of args calling Redis command from script"))
 		return out.b, nil
@@ -278,7 +279,7 @@ func (r *scriptRun) call(args [][]byte, protocol int) ([]byte, error) {
 
 // use adds the pairs of a command to the view, and returns them.
 func (r *scriptRun) use(cmd *command, args [][]byte) ([]*pair, error) {
-	keys := appendKeys(nil, cmd.keys.of(args), cmd.keys.step)
+	keys := r.c.s.appendKeys(nil, cmd.keys.of(args), cmd.keys.step)
 	if len(keys) == 0 {
 		return nil, nil
 	}

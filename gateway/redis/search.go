@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 var searchCommands = []command{
@@ -18,6 +20,8 @@ var searchCommands = []command{
 	{name: "flushdb", arity: -1, stores: true, writes: true, alone: true, run: thenOK(flushDatabase), summary: "Deletes all keys, not atomically."},
 	{name: "flushall", arity: -1, writes: true, alone: true, run: thenOK(flushAll), summary: "Deletes the keys of all databases that the client may write."},
 }
+
+const errCursor = replyError("ERR invalid cursor")
 
 // defaultScan is the default of COUNT.
 const defaultScan = 10
@@ -59,13 +63,16 @@ func hashOf(cursor uint64) uint64 {
 func scan(c *conn, args [][]byte) error {
 	cursor, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if err != nil {
-		return replyError("ERR invalid cursor")
+		return errCursor
 	}
-	o, err := parseScan(args[2:])
+	o, err := parseScan(args[2:], "scan")
 	if err != nil {
 		return err
 	}
 	found, next, err := c.scanPage(cursor, o)
+	if err == nil && o.onlyType != nil {
+		found, err = c.withType(found, lower(o.onlyType))
+	}
 	if err == nil {
 		c.out.value([]any{strconv.FormatUint(cursorOf(next), 10), found})
 	}
@@ -75,7 +82,7 @@ func scan(c *conn, args [][]byte) error {
 // scanPage returns a page of SCAN, and the hash at which to resume. A cursor cannot hold a key, so the index of an
 // ordered bucket is searched in key order only if the first page can be the last.
 func (c *conn) scanPage(cursor uint64, o scanOptions) (found [][]byte, next uint64, err error) {
-	if o.none {
+	if name := lower(o.onlyType); o.onlyType != nil && name != kv.TypeString.String() && name != kv.TypeHash.String() {
 		return nil, 0, nil
 	}
 	if cursor == 0 {
@@ -87,17 +94,45 @@ func (c *conn) scanPage(cursor uint64, o scanOptions) (found [][]byte, next uint
 	return c.search(hashOf(cursor), o.pattern, o.count)
 }
 
-// scanOptions has the options of SCAN.
-type scanOptions struct {
-	pattern []byte // nil: any
-	count   int
-	none    bool // TYPE excludes all values
+// withType returns the keys whose values have a type.
+func (c *conn) withType(keys [][]byte, name string) (kept [][]byte, err error) {
+	ctx, done := c.context()
+	defer done()
+	bucket, err := c.s.bucket(ctx, c.db)
+	if err != nil {
+		return nil, err
+	}
+	stored := c.s.appendKeys(nil, keys, 1)
+	for from, to := range c.s.batches(len(stored), func(i int) int { return len(stored[i]) }) {
+		states, err := c.s.cfg.Store.Read.States(ctx, bucket, stored[from:to], coordinator.WithVersion)
+		if err != nil {
+			return nil, err
+		}
+		for i := range states {
+			if states[i].Version != 0 && states[i].Type.String() == name {
+				kept = append(kept, keys[from+i])
+			}
+		}
+	}
+	return kept, nil
 }
 
-func parseScan(args [][]byte) (o scanOptions, err error) {
+// scanOptions has the options of SCAN and HSCAN.
+type scanOptions struct {
+	pattern  []byte // nil: any
+	count    int
+	onlyType []byte // of SCAN; nil: any
+	noValues bool   // of HSCAN
+}
+
+func parseScan(args [][]byte, command string) (o scanOptions, err error) {
 	o.count = defaultScan
-	for ; len(args) > 0; args = args[2:] {
+	for len(args) > 0 {
 		word := lower(args[0])
+		if word == "novalues" && command == "hscan" {
+			o.noValues, args = true, args[1:]
+			continue
+		}
 		if len(args) == 1 {
 			return o, errSyntax
 		}
@@ -114,15 +149,19 @@ func parseScan(args [][]byte) (o scanOptions, err error) {
 		case "match":
 			o.pattern = args[1]
 		case "type":
-			o.none = lower(args[1]) != "string"
+			if o.onlyType = args[1]; command != "scan" {
+				return o, errSyntax
+			}
 		default:
 			return o, errSyntax
 		}
+		args = args[2:]
 	}
 	return o, nil
 }
 
-// scanTime is how long a SCAN keeps searching when few keys match.
+// scanTime is how long a SCAN keeps searching a large shard when few keys match. It never stops between small shards
+// because of the time: some programs read only the first page.
 const scanTime = 100 * time.Millisecond
 
 // search returns about count matching keys, starting at a hash, and the hash at which to resume: 0 at the end,
@@ -137,7 +176,7 @@ func (c *conn) search(from uint64, pattern []byte, count int) (found [][]byte, n
 		}
 		found, size = appendMatches(found, size, pattern, page.Keys)
 		next = page.Next
-		enough := len(found) >= count || time.Now().After(until)
+		enough := len(found) >= count || time.Now().After(until) && sharding.SlotOf(next-1) == sharding.SlotOf(next)
 		switch {
 		case next == 0, enough && hashOf(cursorOf(next)) > from:
 			return found, next, nil

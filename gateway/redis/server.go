@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/manykv/manykv/gateway/admission"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/wait"
@@ -25,7 +27,7 @@ type Server struct {
 	table   table
 	listen  net.Listener
 	began   time.Time
-	budget  memory.Budget
+	budget  *commandMemory
 	answers *memory.Budget // large values being sent
 	wrong   admission.Guesses
 	opened  sync.Map // bucket ids by database number
@@ -38,10 +40,11 @@ type Server struct {
 	messages   memory.Budget // notifications waiting in outboxes
 	remembered memory.Budget // keys tracked for client caches
 
-	ctx     context.Context // ends when the server closes
-	stop    context.CancelCauseFunc
-	running sync.WaitGroup
-	counts  counts
+	ctx      context.Context // ends when the server closes
+	stop     context.CancelCauseFunc
+	running  sync.WaitGroup
+	counts   counts
+	refusals rate.Sometimes // limits the log messages about refused transactions
 
 	mu    sync.Mutex // guards the fields below
 	conns map[*conn]struct{}
@@ -49,8 +52,8 @@ type Server struct {
 
 // counts has the counters shown by INFO.
 type counts struct {
-	accepted, refused, commands atomic.Int64
-	lastClient                  atomic.Int64
+	accepted, refused, commands     atomic.Int64
+	refusedTransactions, lastClient atomic.Int64
 }
 
 // Open starts serving the clients of a listener. Close closes the listener.
@@ -61,8 +64,8 @@ func Open(cfg Config, listen net.Listener) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, runID: newRunID(), table: newTable(), listen: listen, began: time.Now(), turns: newTurns(), conns: make(map[*conn]struct{})}
 	s.cfg.Store, s.feeds.by = s.lazy(cfg.Store), make(map[int]*feed)
-	s.budget.Alone = cfg.LoneCommandBytes
-	s.budget.Most, s.messages.Most, s.remembered.Most = cfg.CommandBytes, waitingMessages, cfg.TrackedBytes
+	s.budget, s.refusals.Interval = newCommandMemory(cfg.CommandBytes, cfg.LoneCommandBytes), refusalsEvery
+	s.messages.Most, s.remembered.Most = waitingMessages, cfg.TrackedBytes
 	if s.answers = cfg.Answers; s.answers == nil {
 		s.answers = &memory.Budget{Most: max(cfg.CommandBytes, int64(cfg.Limits.AnswerBytes))}
 	}
@@ -93,6 +96,8 @@ func (s *Server) Close() error {
 const (
 	// acceptPause is the pause after a failure to accept, usually caused by a lack of file descriptors.
 	acceptPause = 100 * time.Millisecond
+	// refusalsEvery is how often refused transactions are logged.
+	refusalsEvery = time.Minute
 	// handshakeTime limits a TLS handshake.
 	handshakeTime = 10 * time.Second
 	// refusalTime limits how long a client over the connection limit may take to read the error.

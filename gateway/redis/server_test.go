@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
@@ -151,8 +152,7 @@ func TestFailuresInAPipeline(t *testing.T) {
 	w.expect("set a 1\r\nset unknown 1\r\n", "+OK", `-ERR the write may or may not have been applied: set of 1 key: outcome unknown`)
 	long := strings.Repeat("k", 5000) // refused before anything is written
 	w.expect("set a 2\r\nset "+long+" 1\r\nget a\r\nget "+long+"\r\nget a\r\n", "+OK",
-		"-ERR pair 0 of 1: too large: a key of 5000 bytes, at most 4096 are allowed", "$1\r\n2",
-		"-ERR key 0 of 1: too large: a key of 5000 bytes, at most 4096 are allowed", "$1\r\n2")
+		"-ERR too large: a key of 5000 bytes, at most 4096 are allowed", "$1\r\n2", "$-1", "$1\r\n2")
 }
 
 // access is the access of a user with some grants.
@@ -286,7 +286,7 @@ func TestTooManyClients(t *testing.T) {
 // hanging is a store whose reads wait for their context.
 type hanging struct{ *memoryStore }
 
-func (hanging) GetMany(ctx context.Context, _ uint64, _ []string) ([]*kv.Pair, error) {
+func (hanging) States(ctx context.Context, _ uint64, _ []string, _ coordinator.Detail) ([]coordinator.KeyState, error) {
 	<-ctx.Done()
 	return nil, fmt.Errorf("%w: %w", kv.ErrUnavailable, context.Cause(ctx))
 }
@@ -353,7 +353,7 @@ func TestAnswersAreBounded(t *testing.T) {
 	if n := answers.Used(); n != 0 {
 		t.Errorf("%d bytes stay reserved", n)
 	}
-	w.expect("mget large large\r\n", "-ERR too large: the answer has 16777216 bytes, at most 8388609 are allowed")
+	w.expect("mget large large\r\n", "*2\r\n$8388608\r\n"+large+"\r\n$8388608\r\n"+large) // one value at a time
 	w.expect("strlen large\r\n", ":8388608")
 }
 

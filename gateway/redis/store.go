@@ -14,7 +14,7 @@ type Store struct {
 	Read    reads
 	State   states
 	Search  searches
-	Write   writes
+	Write   blindWrites
 	Change  changes
 	Buckets buckets
 	Changes news
@@ -25,9 +25,7 @@ type Store struct {
 }
 
 type reads interface {
-	GetMany(ctx context.Context, bucket uint64, keys []string) ([]*kv.Pair, error)
-	Exists(ctx context.Context, bucket uint64, keys []string) ([]bool, error)
-	Items(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error)
+	States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail) ([]coordinator.KeyState, error)
 }
 
 // states reads the data that changes depend on.
@@ -42,7 +40,7 @@ type searches interface {
 	ListFiltered(ctx context.Context, bucket, cursor uint64, f coordinator.Filter) (coordinator.Page, error)
 }
 
-type writes interface {
+type blindWrites interface {
 	SetManyFor(ctx context.Context, bucket uint64, pairs []kv.Pair, ttl time.Duration) error
 	IncrementEach(ctx context.Context, bucket uint64, each []coordinator.Increment)
 	Remove(ctx context.Context, bucket uint64, keys []string) (removed int, err error)
@@ -50,6 +48,7 @@ type writes interface {
 
 type changes interface {
 	Change(ctx context.Context, bucket uint64, changes []kv.Change) (version uint64, err error)
+	ChangeEach(ctx context.Context, bucket uint64, sets []coordinator.ChangeSet)
 }
 
 type news interface {

@@ -1,58 +1,75 @@
 package redis
 
 import (
-	"slices"
 	"time"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/kv"
 )
 
 var stringCommands = []command{
-	{name: "get", arity: 2, keys: oneKey, needs: needValue, act: get, summary: "Returns the value of a key."},
-	{name: "set", arity: -3, keys: oneKey, writes: true, act: set, blind: setBlindly, summary: "Sets the value of a key."},
+	{name: "get", arity: 2, keys: oneKey, needs: coordinator.WithValue, act: get, summary: "Returns the value of a key."},
+	{name: "set", arity: -3, keys: oneKey, writes: true, batched: isUnconditional, act: set, blind: setBlindly, summary: "Sets the value of a key."},
 	{name: "setnx", arity: 3, keys: oneKey, writes: true, act: integer(setIfMissing), summary: "Sets the value of a key that does not exist."},
-	{name: "setex", arity: 4, keys: oneKey, writes: true, act: setFor, blind: setForBlindly, summary: "Sets a value that expires after a number of seconds."},
-	{name: "psetex", arity: 4, keys: oneKey, writes: true, act: setFor, blind: setForBlindly, summary: "Sets a value that expires after a number of milliseconds."},
+	{name: "setex", arity: 4, keys: oneKey, writes: true, batched: anyArguments, act: setFor, blind: setForBlindly, summary: "Sets a value that expires after a number of seconds."},
+	{name: "psetex", arity: 4, keys: oneKey, writes: true, batched: anyArguments, act: setFor, blind: setForBlindly, summary: "Sets a value that expires after a number of milliseconds."},
 	{name: "getset", arity: 3, keys: oneKey, writes: true, act: getSet, summary: "Sets a value and returns the previous one."},
-	{name: "getdel", arity: 2, keys: oneKey, writes: true, act: getDelete, summary: "Returns a value and deletes its key."},
-	{name: "delifeq", arity: 3, keys: oneKey, writes: true, act: integer(deleteIfEqual), summary: "Deletes a key if it has the given value."},
-	{name: "delex", arity: -2, keys: oneKey, writes: true, act: integer(deleteIf), summary: "Deletes a key, optionally only if it has or lacks the given value."},
+	{name: "getdel", arity: 2, keys: oneKey, writes: true, deletes: true, act: getDelete, summary: "Returns a value and deletes its key."},
+	{name: "delifeq", arity: 3, keys: oneKey, writes: true, deletes: true, act: integer(deleteIfEqual), summary: "Deletes a key if it has the given value."},
+	{name: "delex", arity: -2, keys: oneKey, writes: true, deletes: true, act: integer(deleteIf), summary: "Deletes a key, optionally only if it has or lacks the given value."},
 	{name: "getex", arity: -2, keys: oneKey, writes: true, act: getAndExpire, summary: "Returns a value and sets or removes its expiry."},
-	{name: "mget", arity: -2, keys: allKeys, needs: needValue, act: getMany, summary: "Returns the values of several keys."},
-	{name: "mset", arity: -3, keys: keyPairs, writes: true, act: setMany, blind: setManyBlindly, summary: "Sets the values of several keys."},
+	{name: "mget", arity: -2, keys: allKeys, needs: coordinator.WithValue, act: getMany, summary: "Returns the values of several keys."},
+	{name: "mset", arity: -3, keys: keyPairs, writes: true, batched: anyArguments, act: setMany, blind: setManyBlindly, summary: "Sets the values of several keys."},
+	{
+		name: "msetex", arity: -4, keys: countedPairs, writes: true, act: integer(setManyFor), blind: setManyForBlindly,
+		batched: func(args [][]byte) bool { return setManyForBlindly(args).kind == setsPairs }, summary: "Sets several values with the same expiry.",
+	},
 	{name: "msetnx", arity: -3, keys: keyPairs, writes: true, act: integer(setManyIfMissing), summary: "Sets several keys of one slot if none of them exists."},
 	{name: "append", arity: 3, keys: oneKey, writes: true, act: integer(appendValue), summary: "Appends to a value."},
-	{name: "strlen", arity: 2, keys: oneKey, needs: needValue, act: integer(valueLength), summary: "Returns the length of a value."},
-	{name: "getrange", arity: 4, keys: oneKey, needs: needValue, act: getRange, summary: "Returns part of a value."},
-	{name: "substr", arity: 4, keys: oneKey, needs: needValue, act: getRange, summary: "Returns part of a value. This is the old name of GETRANGE."},
-	{name: "lcs", arity: -3, keys: twoKeys, needs: needValue, act: commonSubsequence, summary: "Finds the longest common subsequence of two values."},
+	{name: "strlen", arity: 2, keys: oneKey, needs: coordinator.WithValue, act: integer(valueLength), summary: "Returns the length of a value."},
+	{name: "getrange", arity: 4, keys: oneKey, needs: coordinator.WithValue, act: getRange, summary: "Returns part of a value."},
+	{name: "substr", arity: 4, keys: oneKey, needs: coordinator.WithValue, act: getRange, summary: "Returns part of a value. This is the old name of GETRANGE."},
+	{name: "lcs", arity: -3, keys: twoKeys, needs: coordinator.WithValue, act: commonSubsequence, summary: "Finds the longest common subsequence of two values."},
 	{name: "setrange", arity: 4, keys: oneKey, writes: true, act: integer(setRange), summary: "Overwrites part of a value."},
 }
 
-func (p *pair) answer(out *reply) {
-	if p.exists() {
-		out.bulk(p.value())
+// answer replies with the pair's string, or returns errWrongType.
+func (p *pair) answer(out *reply) error {
+	_, err := p.text()
+	if err == nil {
+		p.answerString(out)
+	}
+	return err
+}
+
+// answerString replies with the pair's string, or with null if it has none.
+func (p *pair) answerString(out *reply) {
+	if value, err := p.text(); err == nil && p.exists() {
+		out.bulk(value)
 	} else {
 		out.null()
 	}
 }
 
-func get(p []*pair, _ [][]byte, out *reply) error {
-	p[0].answer(out)
-	return nil
-}
+func get(p []*pair, _ [][]byte, out *reply) error { return p[0].answer(out) }
 
 func getMany(p []*pair, _ [][]byte, out *reply) error {
 	out.array(len(p))
 	for _, p := range p {
-		p.answer(out)
+		p.answerString(out)
 	}
 	return nil
 }
 
+// isUnconditional reports whether SET has no condition and does not return the previous value.
+func isUnconditional(args [][]byte) bool {
+	o, _ := parseSet(args[3:], setOptions)
+	return o.only.kind == always && !o.get
+}
+
 func setBlindly(args [][]byte) blindWrite {
 	if len(args) == 3 {
-		return blindWrite{kind: setsPairs, first: 2}
+		return blindWrite{kind: setsPairs, first: 2, reply: replyOK}
 	}
 	o, err := parseSet(args[3:], setOptions)
 	if err != nil || o.only.kind != always || o.get || o.keep {
@@ -62,7 +79,7 @@ func setBlindly(args [][]byte) blindWrite {
 	if err != nil || ttl <= 0 {
 		return blindWrite{}
 	}
-	return blindWrite{kind: setsPairs, first: 2, ttl: ttl}
+	return blindWrite{kind: setsPairs, first: 2, ttl: ttl, reply: replyOK}
 }
 
 func set(p []*pair, args [][]byte, out *reply) error {
@@ -74,27 +91,36 @@ func set(p []*pair, args [][]byte, out *reply) error {
 	if err != nil {
 		return err
 	}
-	if o.get {
-		p[0].answer(out)
-	}
-	if !o.only.holds(p[0]) {
-		if !o.get {
-			out.null()
-		}
-		return nil
+	holds, err := o.only.holds(p[0])
+	if err == nil && o.get {
+		err = p[0].answer(out)
 	}
 	switch {
-	case o.keep:
-		p[0].replace(args[2])
-	case ttl < 0: // it has already expired
-		p[0].remove()
-	default:
-		p[0].set(args[2], ttl)
+	case err != nil:
+		return err
+	case holds:
+		o.store(p[0], args[2], ttl)
 	}
-	if !o.get {
+	switch {
+	case o.get:
+	case holds:
 		out.ok()
+	default:
+		out.null()
 	}
 	return nil
+}
+
+// store sets a pair with the expiry that the options ask for.
+func (o *options) store(p *pair, value []byte, ttl time.Duration) {
+	switch {
+	case o.keep:
+		p.replace(value)
+	case ttl < 0: // it has already expired
+		p.remove()
+	default:
+		p.set(value, ttl)
+	}
 }
 
 func setIfMissing(p []*pair, args [][]byte) (int64, error) {
@@ -116,7 +142,7 @@ func setForBlindly(args [][]byte) blindWrite {
 	if err != nil {
 		return blindWrite{}
 	}
-	return blindWrite{kind: setsPairs, first: 3, ttl: ttl}
+	return blindWrite{kind: setsPairs, first: 3, ttl: ttl, reply: replyOK}
 }
 
 func setFor(p []*pair, args [][]byte, out *reply) error {
@@ -130,19 +156,24 @@ func setFor(p []*pair, args [][]byte, out *reply) error {
 }
 
 func getSet(p []*pair, args [][]byte, out *reply) error {
-	p[0].answer(out)
-	p[0].set(args[2], 0)
-	return nil
+	err := p[0].answer(out)
+	if err == nil {
+		p[0].set(args[2], 0)
+	}
+	return err
 }
 
 func getDelete(p []*pair, _ [][]byte, out *reply) error {
-	p[0].answer(out)
-	p[0].remove()
-	return nil
+	err := p[0].answer(out)
+	if err == nil {
+		p[0].remove()
+	}
+	return err
 }
 
 func deleteIfEqual(p []*pair, args [][]byte) (int64, error) {
-	return truth(condition{ifEqual, args[2]}.holds(p[0]) && p[0].remove()), nil
+	holds, err := condition{ifEqual, args[2]}.holds(p[0])
+	return truth(holds && p[0].remove()), err
 }
 
 // deleteIf implements DELEX. Like Redis, it validates the condition only if the key exists.
@@ -157,7 +188,8 @@ func deleteIf(p []*pair, args [][]byte) (int64, error) {
 	case !only.parse(lower(args[2]), args[3:]) || !only.kind.compares():
 		return 0, replyError("ERR Invalid condition. Use IFEQ or IFNE")
 	}
-	return truth(only.holds(p[0]) && p[0].remove()), nil
+	holds, err := only.holds(p[0])
+	return truth(holds && p[0].remove()), err
 }
 
 func getAndExpire(p []*pair, args [][]byte, out *reply) error {
@@ -169,11 +201,14 @@ func getAndExpire(p []*pair, args [][]byte, out *reply) error {
 		out.null()
 		return nil
 	}
+	if _, err := p[0].text(); err != nil {
+		return err
+	}
 	ttl, err := o.expiry.ttl("getex", time.Now())
 	if err != nil {
 		return err
 	}
-	p[0].answer(out)
+	p[0].answerString(out)
 	switch {
 	case ttl < 0:
 		p[0].remove()
@@ -183,7 +218,9 @@ func getAndExpire(p []*pair, args [][]byte, out *reply) error {
 	return nil
 }
 
-func setManyBlindly([][]byte) blindWrite { return blindWrite{kind: setsPairs, first: 2} }
+func setManyBlindly([][]byte) blindWrite {
+	return blindWrite{kind: setsPairs, first: 2, reply: replyOK}
+}
 
 func setMany(p []*pair, args [][]byte, out *reply) error {
 	for i, p := range p {
@@ -205,18 +242,62 @@ func setManyIfMissing(p []*pair, args [][]byte) (int64, error) {
 	return 1, nil
 }
 
+// parseSetMany parses MSETEX numkeys key value … [NX | XX] [EX | PX | EXAT | PXAT | KEEPTTL].
+func parseSetMany(args [][]byte) (o options, ttl time.Duration, err error) {
+	n, ok := parseInteger(args[1])
+	switch {
+	case !ok || n <= 0:
+		return o, 0, replyError("ERR invalid numkeys value")
+	case n > int64(len(args)-2)/2:
+		return o, 0, replyError("ERR wrong number of key-value pairs")
+	}
+	if o, err = parseSet(args[2+2*n:], setOptions); err != nil || o.get || o.only.kind.compares() {
+		return o, 0, errSyntax
+	}
+	ttl, err = o.expiry.ttl("msetex", time.Now())
+	return o, ttl, err
+}
+
+func setManyForBlindly(args [][]byte) blindWrite {
+	o, ttl, err := parseSetMany(args)
+	if err != nil || ttl < 0 || o.only.kind != always || o.keep {
+		return blindWrite{}
+	}
+	return blindWrite{kind: setsPairs, first: 3, ttl: ttl, reply: replyOne}
+}
+
+func setManyFor(p []*pair, args [][]byte) (int64, error) {
+	o, ttl, err := parseSetMany(args)
+	if err != nil {
+		return 0, err
+	}
+	for _, p := range p {
+		if holds, err := o.only.holds(p); !holds {
+			return 0, err
+		}
+	}
+	for i, p := range p {
+		o.store(p, args[2*i+3], ttl)
+	}
+	return 1, nil
+}
+
 func appendValue(p []*pair, args [][]byte) (int64, error) {
-	old := p[0].value()
-	if len(old)+len(args[2]) > kv.MaxValueBytes {
+	old, err := p[0].text()
+	size := len(old) + len(args[2])
+	switch {
+	case err != nil:
+		return 0, err
+	case size > kv.MaxValueBytes:
 		return 0, errTooLong
 	}
-	value := slices.Concat(old, args[2])
-	p[0].replace(value)
-	return int64(len(value)), nil
+	copy(p[0].edit(size)[len(old):], args[2])
+	return int64(size), nil
 }
 
 func valueLength(p []*pair, _ [][]byte) (int64, error) {
-	return int64(len(p[0].value())), nil
+	value, err := p[0].text()
+	return int64(len(value)), err
 }
 
 func getRange(p []*pair, args [][]byte, out *reply) error {
@@ -225,7 +306,10 @@ func getRange(p []*pair, args [][]byte, out *reply) error {
 	if !ok || !also {
 		return errNotInteger
 	}
-	value := p[0].value()
+	value, err := p[0].text()
+	if err != nil {
+		return err
+	}
 	first, last := clamp(from, to, int64(len(value)))
 	if first > last || reversed(from, to) {
 		out.text("")
@@ -259,16 +343,15 @@ func setRange(p []*pair, args [][]byte) (int64, error) {
 	case offset < 0:
 		return 0, replyError("ERR offset is out of range")
 	}
-	old, part := p[0].value(), args[3]
-	if len(part) == 0 {
-		return int64(len(old)), nil
+	old, err := p[0].text()
+	part := args[3]
+	if len(part) == 0 || err != nil {
+		return int64(len(old)), err
 	}
 	if offset > kv.MaxValueBytes-int64(len(part)) {
 		return 0, errTooLong
 	}
-	value := make([]byte, max(len(old), int(offset)+len(part)))
-	copy(value, old)
+	value := p[0].edit(int(offset) + len(part))
 	copy(value[offset:], part)
-	p[0].replace(value)
 	return int64(len(value)), nil
 }

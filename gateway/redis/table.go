@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/manykv/manykv/coordinator"
 )
 
 // command is an entry in the table of commands. It has one of act, run and parts.
@@ -15,9 +17,13 @@ type command struct {
 	group   string   // as in Redis's documentation
 	summary string
 
-	writes bool
-	stores bool // uses the store without naming a key
-	needs  need // for read-only commands
+	writes  bool
+	deletes bool               // may release a lock, so it must not overtake earlier commands
+	creates bool               // leaves its key existing if it has a value for each field
+	stores  bool               // uses the store without naming a key
+	needs   coordinator.Detail // for read-only commands
+	// batched reports whether a write may be part of a transaction that is executed like MSET; nil: never.
+	batched func(args [][]byte) bool
 
 	// act replies from the pairs of the command's keys, and may change them. It may run several times, until no other
 	// writer was faster. Its error becomes the reply, and then nothing has changed.
@@ -32,30 +38,37 @@ type command struct {
 	early  bool // allowed before authentication
 	atOnce bool // not queued after MULTI
 	alone  bool // not allowed after MULTI
+	local  bool // need not wait for earlier commands, and does not affect them
 }
 
 // keyPlace describes which arguments are keys, as in Redis's COMMAND.
 type keyPlace struct {
 	first, last int // a negative last counts from the end
 	step        int
-	count       int // index of the argument with the number of keys after it; 0: none
+	counter     int // index of the argument with the number of keys after it; 0: none
 }
 
 // of returns the arguments from the first key to the last; every step-th is a key.
 func (k keyPlace) of(args [][]byte) [][]byte {
 	switch {
-	case k.count > 0:
-		n, ok := parseInteger(args[k.count])
-		if !ok || n < 0 || n >= int64(len(args)-k.count) {
-			return nil // the command itself reports the error
+	case k.counter > 0:
+		n, ok := parseInteger(args[k.counter])
+		if rest := args[k.counter+1:]; ok && n >= 0 && n <= int64(len(rest)/k.step) {
+			return rest[:int(n)*k.step]
 		}
-		return args[k.count+1 : k.count+1+int(n)]
+		return nil // the command itself reports the error
 	case k.first == 0:
 		return nil
 	case k.last < 0:
 		return args[k.first : len(args)+k.last+1]
 	}
 	return args[k.first : k.last+1]
+}
+
+// count returns the number of keys.
+func (k keyPlace) count(args [][]byte) int {
+	step := max(k.step, 1)
+	return (len(k.of(args)) + step - 1) / step
 }
 
 var (
@@ -65,11 +78,15 @@ var (
 	allKeys  = keyPlace{first: 1, last: -1, step: 1}
 	keyPairs = keyPlace{first: 1, last: -1, step: 2}
 	// scriptKeys is for scripts.
-	scriptKeys = keyPlace{count: 2, step: 1}
+	scriptKeys = keyPlace{counter: 2, step: 1}
+	// countedPairs is for MSETEX.
+	countedPairs = keyPlace{counter: 1, step: 2}
 )
 
+func anyArguments([][]byte) bool { return true }
+
 func (q *command) blindWrite(args [][]byte) blindWrite {
-	if q.blind == nil {
+	if q.blind == nil || q.unpaired(args) {
 		return blindWrite{}
 	}
 	return q.blind(args)
@@ -94,6 +111,7 @@ func newTable() table {
 		{"string", stringCommands},
 		{"string", numberCommands},
 		{"bitmap", bitCommands},
+		{"hash", hashCommands},
 		{"generic", expiryCommands},
 		{"generic", keyCommands},
 		{"generic", searchCommands},

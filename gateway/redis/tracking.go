@@ -9,7 +9,7 @@ import (
 // trackingParts are the subcommands of CLIENT for client-side caching.
 var trackingParts = []command{
 	{name: "client|tracking", arity: -3, alone: true, run: thenOK(clientTracking), summary: "Notifies the client when keys that it has read change, so that it can cache them."},
-	{name: "client|caching", arity: 3, alone: true, run: thenOK(clientCaching), summary: "Sets whether the keys of the next command are tracked."},
+	{name: "client|caching", arity: 3, alone: true, local: true, run: thenOK(clientCaching), summary: "Sets whether the keys of the next command are tracked."},
 	{name: "client|trackinginfo", arity: 2, run: clientTrackingInfo, summary: "Describes the settings of CLIENT TRACKING."},
 	{name: "client|getredir", arity: 2, run: clientGetRedirect, summary: "Returns 0, or -1 without CLIENT TRACKING."},
 }

@@ -1,14 +1,14 @@
 package redis
 
 import (
-	"context"
 	"errors"
+	"fmt"
 	"slices"
-	"sync/atomic"
+	"strings"
 )
 
 var transactionCommands = []command{
-	{name: "multi", arity: 1, atOnce: true, run: thenOK(multi), summary: "Begins a transaction."},
+	{name: "multi", arity: 1, atOnce: true, local: true, run: thenOK(multi), summary: "Begins a transaction."},
 	{name: "exec", arity: 1, atOnce: true, run: execute, summary: "Runs the commands since MULTI atomically."},
 	{name: "discard", arity: 1, atOnce: true, run: thenOK(discard), summary: "Discards the commands since MULTI."},
 	{name: "watch", arity: -2, keys: allKeys, atOnce: true, run: thenOK(watch), summary: "Makes the next EXEC fail if one of the keys changes."},
@@ -56,6 +56,11 @@ func (w *watchedKeys) add(one watchedKey) {
 	}
 }
 
+// awaits reports whether a read of keys may find one that did not exist at WATCH.
+func (w *watchedKeys) awaits(keys []string) bool {
+	return w.missing != nil && slices.ContainsFunc(keys, func(key string) bool { return w.missing[key] })
+}
+
 // found records that a read found an existing key.
 func (w *watchedKeys) found(key string) { w.changed = w.changed || w.missing[key] }
 
@@ -63,7 +68,6 @@ const (
 	errAborted     = replyError("EXECABORT Transaction discarded because of previous errors.")
 	errNoMulti     = replyError("ERR EXEC without MULTI")
 	errAlone       = replyError("ERR Command not allowed inside a transaction")
-	errTooMuch     = replyError("ERR too large: the commands of a transaction have more bytes than a batch may have")
 	errManyWatched = replyError("ERR too large: more watched keys than a batch may have")
 	errTxSlots     = replyError("EXECABORT the keys of a transaction must share a slot: put the same {tag} in each, as in {user1}:name and {user1}:mail. For commands that need not be atomic, use a pipeline without MULTI, or the setting redis_multi = \"each\"")
 	errTxWatch     = replyError("EXECABORT the keys of a transaction after WATCH must share a slot, whatever the setting redis_multi: put the same {tag} in each, as in {user1}:name and {user1}:mail")
@@ -74,25 +78,29 @@ const (
 // errWatched stops a transaction because a watched key has changed.
 var errWatched = errors.New("a watched key has changed")
 
-// queuedBytes is the approximate overhead of a queued command with few arguments.
-const queuedBytes = 256
+const (
+	// queuedBytes is the approximate overhead of a queued command with few arguments.
+	queuedBytes = 256
+	// transactionBatches is the size of the largest transaction, as a multiple of the largest batch.
+	transactionBatches = 2
+)
 
 // enqueue queues a command for EXEC. Like a command that is being received, a transaction counts towards the budget
 // once it is large.
 func (c *conn) enqueue(cmd *command, args [][]byte) {
-	t := c.multi
+	t, most := c.multi, transactionBatches*c.s.cfg.Limits.BatchBytes
 	more := size(args) + max(queuedBytes, len(args)*argumentBytes)
 	t.bytes += more
 	switch {
-	case t.bytes > c.s.cfg.Limits.BatchBytes:
+	case t.bytes > most:
 		c.failTransaction()
-		c.out.fail(errTooMuch)
+		c.out.fail(replyError(fmt.Sprintf("ERR too large: the commands of a transaction take more than %d bytes", most)))
 		return
 	case t.spoiled != nil: // EXEC will not need the command
 		c.out.simple("QUEUED")
 		return
 	case t.bytes <= keptBuffer:
-	case c.in.budget.Take(int64(more)):
+	case c.in.await(int64(more)):
 		t.held += int64(more)
 	default:
 		c.failTransaction()
@@ -117,7 +125,7 @@ func (c *conn) failTransaction() {
 
 // release returns the memory of a transaction's commands.
 func (c *conn) release(t *transaction) {
-	c.in.budget.Give(t.held)
+	c.in.budget.give(t.held)
 	t.queued, t.held = nil, 0
 }
 
@@ -160,8 +168,8 @@ func watch(c *conn, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	keys, _ := distinct(appendKeys(nil, args[1:], 1))
-	items, err := c.s.cfg.Store.Read.Items(ctx, bucket, keys)
+	keys, _ := distinct(c.s.appendKeys(nil, args[1:], 1))
+	versions, err := c.s.cfg.Store.State.Versions(ctx, bucket, keys)
 	if err != nil {
 		return err
 	}
@@ -169,11 +177,7 @@ func watch(c *conn, args [][]byte) error {
 		return errManyWatched
 	}
 	for i, key := range keys {
-		w := watchedKey{db: c.db, bucket: bucket, key: key}
-		if items[i] != nil {
-			w.version = items[i].Version
-		}
-		c.watch.add(w)
+		c.watch.add(watchedKey{db: c.db, bucket: bucket, key: key, version: versions[i]})
 	}
 	return nil
 }
@@ -182,123 +186,127 @@ func execute(c *conn, _ [][]byte) error {
 	if c.multi == nil {
 		return errNoMulti
 	}
-	t, watched := c.multi, c.watch
-	c.multi, c.watch = nil, watchedKeys{}
-	defer c.release(t)
-	if t.spoiled != nil {
-		return t.spoiled
-	}
-	ctx, done := c.context()
-	defer done()
-	bucket, err := c.s.bucket(ctx, c.db)
-	if err != nil {
-		return err
-	}
-	var b batch
-	for _, q := range t.queued {
-		b.add(c, q.cmd, q.args)
-	}
-	if len(b.keys) > 0 && !sameSlot(bucket, b.keys) {
-		switch {
-		case !c.s.cfg.DividesMulti:
-			return errTxSlots
-		case len(watched.keys) > 0:
-			return errTxWatch
-		}
-		return c.executeBySlot(ctx, bucket, &b)
-	}
-	for _, w := range watched.keys {
-		if w.db != c.db {
-			return errDatabases
-		}
-		// If the bucket was deleted and created again, the key may have the same version with another value.
-		watched.changed = watched.changed || w.version != 0 && w.bucket != bucket
-		b.keys = append(b.keys, w.key)
-	}
-	if len(b.keys) > 0 && !sameSlot(bucket, b.keys) {
-		return errWatchSlots
-	}
-	if watched.changed {
-		c.out.nullArray()
-		return nil
-	}
-	read, written := c.touched(&b)
-	c.remember(read)
-	err = (&atomicBatch{batch: b, watched: watched.keys}).execute(ctx, c, bucket, nil)
-	c.wrote(written)
-	switch {
-	case errors.Is(err, errWatched):
-		c.out.nullArray()
-	case err != nil:
-		return err
-	default:
-		c.answerTransaction(&b)
-	}
+	c.addTransaction()
+	c.pipeline.execute()
 	return nil
 }
 
-// atomicBatch has commands on keys of one slot that are executed atomically: a transaction, one slot's part of it, or
-// a single command that reads before it writes.
-type atomicBatch struct {
-	batch
-	watched []watchedKey // their keys are the last ones of the batch
-	err     error        // why the batch was not applied, or may not have been
-}
-
-// execute executes the commands. Their replies are valid only if it returns no error. errWatched means that a watched
-// key has changed. kept counts the values of several such batches together; it may be nil.
-func (b *atomicBatch) execute(ctx context.Context, c *conn, bucket uint64, kept *atomic.Int64) error {
-	keys, places := distinct(b.keys)
-	waitFor := keys
-	if len(b.watched) > 0 { // waiting is useless, because the watched keys would have changed by then
-		waitFor = nil
+// addTransaction ends the transaction, and adds it to the pipeline.
+func (c *conn) addTransaction() {
+	p := &c.pipeline
+	if len(c.watch.keys) > 0 {
+		p.execute() // its reads may find a watched key
 	}
-	tries, before := 0, int64(0) // before is the size of the values in the last try
-	return c.s.atomically(ctx, bucket, keys, waitFor, func(v *view) bool {
-		if kept != nil {
-			kept.Add(-before)
-			v.kept = kept
-		}
-		pairs := v.at(places)
-		for i, w := range b.watched {
-			pairs[len(pairs)-len(b.watched)+i].expect(w.version)
-		}
-		if tries++; len(b.watched) > 0 && tries > 1 {
-			v.load() // finds out whether a watched key has changed
-		}
-		for i := range b.ops {
-			o := &b.ops[i]
-			o.out = o.act(v, pairs[o.from:o.to], c.out.v3)
-		}
-		before = v.bytes
-		return true
-	})
-}
-
-// act executes a command on its pairs.
-func (o *operation) act(v *view, pairs []*pair, v3 bool) *reply {
-	out := &reply{v3: v3, view: v}
-	var err error
-	switch {
-	case o.cmd.unpaired(o.args):
-		err = errArity(o.cmd.name)
-	case o.cmd.act != nil:
-		err = o.cmd.act(pairs, o.args, out)
+	t, watched := c.multi, c.watch
+	c.multi, c.watch = nil, watchedKeys{}
+	defer c.release(t)
+	keys, atOnce := 0, t.held > 0 || len(watched.keys) > 0
+	for _, q := range t.queued {
+		keys += q.cmd.keys.count(q.args)
+		atOnce = atOnce || q.cmd.run != nil // such a command runs when it replies, and may change the connection
+	}
+	p.admit(keys, t.bytes)
+	firstCall, firstKey := len(p.calls), len(p.keys)
+	for _, q := range t.queued {
+		p.addCall(q.cmd, q.args)
+	}
+	o := operation{task: task{keys: slices.Clip(p.keys[firstKey:])}, calls: slices.Clip(p.calls[firstCall:]), role: wholeTransaction}
+	err := t.spoiled
+	if err == nil {
+		err = p.place(o, &watched)
 	}
 	if err != nil {
-		out.fail(err)
+		p.ops = append(p.ops, operation{role: wholeTransaction, done: true, err: err})
 	}
-	return out
+	if atOnce {
+		p.execute()
+	}
+}
+
+// place adds a transaction to the pipeline as a whole or in parts, or returns why it is refused.
+func (p *pipeline) place(o operation, watched *watchedKeys) error {
+	if err := p.open(); err != nil {
+		return err
+	}
+	if len(o.keys) > 0 && !sameTag(p.bucket, o.keys) {
+		switch mode := p.c.s.cfg.Multi; {
+		case len(watched.keys) == 0 && mode == MultiBatch && isBatch(o.calls):
+			return p.divide(o.calls)
+		case len(watched.keys) == 0 && mode == MultiEach:
+			if err := p.divide(o.calls); err == nil || !sameSlot(p.bucket, o.keys) {
+				return err
+			}
+		case sameSlot(p.bucket, o.keys):
+		case len(watched.keys) > 0 && mode != MultiAtomic:
+			return p.c.refuseTransaction(errTxWatch, o.calls)
+		default:
+			return p.c.refuseTransaction(errTxSlots, o.calls)
+		}
+	}
+	for _, w := range watched.keys {
+		if w.db != p.c.db {
+			return errDatabases
+		}
+		// If the bucket was deleted and created again, the key may have the same version with another value.
+		watched.changed = watched.changed || w.version != 0 && w.bucket != p.bucket
+		o.keys = append(o.keys, w.key)
+	}
+	switch {
+	case len(watched.keys) > 0 && !sameSlot(p.bucket, o.keys):
+		return p.c.refuseTransaction(errWatchSlots, o.calls)
+	case watched.changed:
+		return errWatched
+	}
+	o.watched = watched.keys
+	p.ops = append(p.ops, o)
+	return nil
+}
+
+// isBatch reports whether a transaction only reads, or only sets, deletes and expires keys unconditionally. Libraries
+// send such transactions instead of MGET and MSET.
+func isBatch(calls []call) bool {
+	reads, changes := false, false
+	for i := range calls {
+		switch c := &calls[i]; {
+		case c.cmd.keys == noKey:
+		case !c.cmd.writes:
+			reads = true
+		case c.cmd.batched == nil || !c.cmd.batched(c.args):
+			return false
+		default:
+			changes = true
+		}
+	}
+	return !reads || !changes
+}
+
+// refuseTransaction counts and logs a transaction whose keys are in several slots, because libraries often hide the
+// error. The log has no keys, which may be secrets.
+func (c *conn) refuseTransaction(err error, calls []call) error {
+	total := c.s.counts.refusedTransactions.Add(1)
+	if c.s.cfg.CountRefusal != nil {
+		c.s.cfg.CountRefusal()
+	}
+	c.s.refusals.Do(func() {
+		var names []string
+		for i := range calls {
+			if !slices.Contains(names, calls[i].cmd.name) {
+				names = append(names, calls[i].cmd.name)
+			}
+		}
+		c.s.cfg.Logger.Warn("refused a Redis transaction whose keys are in several slots", "client", c.raw.RemoteAddr().String(),
+			"commands", strings.Join(names, " "), "total", total, "told", err.Error())
+	})
+	return err
 }
 
 // answerTransaction replies to a committed transaction, and runs its commands that use no pairs.
-func (c *conn) answerTransaction(b *batch) {
-	c.out.array(len(b.ops))
-	for i := range b.ops {
-		o := &b.ops[i]
-		if o.cmd.run == nil {
-			c.out.b = append(c.out.b, o.out.b...)
-		} else if err := o.cmd.run(c, o.args); err != nil {
+func (c *conn) answerTransaction(calls []call) {
+	c.out.array(len(calls))
+	for i := range calls {
+		if one := &calls[i]; one.cmd.run == nil {
+			c.sendAnswer(one.reply)
+		} else if err := one.cmd.run(c, one.args); err != nil {
 			c.out.fail(err)
 		}
 	}

@@ -114,11 +114,11 @@ func (t *turns) pace(l *lane) *pace {
 	return &t.paces[(maphash.String(t.seed, l.key.key)+l.key.bucket)%paceCount]
 }
 
-// contended reports whether other calls hold or wait for one of the lanes.
-func (t *turn) contended() bool {
-	t.all.mu.Lock()
-	defer t.all.mu.Unlock()
-	return slices.ContainsFunc(t.keys, func(key string) bool { return t.all.lanes[laneKey{t.bucket, key}] != nil })
+// contended reports whether calls hold or wait for the lane of one of the keys.
+func (t *turns) contended(bucket uint64, keys []string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.ContainsFunc(keys, func(key string) bool { return t.lanes[laneKey{bucket, key}] != nil })
 }
 
 // take waits for the lanes. It returns false if ctx ends first.

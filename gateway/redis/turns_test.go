@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -48,6 +49,8 @@ func (p nearPair) Change(_ context.Context, _ uint64, changes []kv.Change) (uint
 	return p.version, nil
 }
 
+func (nearPair) ChangeEach(context.Context, uint64, []coordinator.ChangeSet) {}
+
 func touch(v *view) bool {
 	v.pairs[0].replace(nil)
 	return true
@@ -62,7 +65,7 @@ func TestTurnsAreFair(t *testing.T) {
 		for i := range nodes {
 			away := time.Duration(i) * 500 * time.Microsecond
 			p := nearPair{pair, 200*time.Microsecond + away, 2*time.Millisecond + away}
-			nodes[i] = &Server{turns: newTurns(), cfg: Config{Store: Store{State: p, Change: p}}}
+			nodes[i] = &Server{turns: newTurns(), cfg: Config{Limits: kv.Limits{}.WithDefaults(), Store: Store{State: p, Change: p}}}
 		}
 		const clients, lasts, longest = 64, 10 * time.Second, 3 * time.Second
 		var mu sync.Mutex
@@ -100,7 +103,7 @@ func TestTurnsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := newTurns()
 		one, two := all.of(1, []string{"a", "b", "a"}), all.of(1, []string{"b", "c"})
-		if two.contended() || !one.take(t.Context()) || !two.contended() {
+		if two.all.contended(two.bucket, two.keys) || !one.take(t.Context()) || !two.all.contended(two.bucket, two.keys) {
 			t.Fatal("b is contended before another call has taken it, or is not afterwards")
 		}
 		ctx, done := context.WithTimeout(t.Context(), time.Second)
@@ -117,7 +120,7 @@ func TestTurnsEnd(t *testing.T) {
 		}
 		one.end(false, 0)
 		p := nearPair{hotPair: &hotPair{version: 1}}
-		s := &Server{turns: all, cfg: Config{Store: Store{State: p, Change: p}}}
+		s := &Server{turns: all, cfg: Config{Limits: kv.Limits{}.WithDefaults(), Store: Store{State: p, Change: p}}}
 		for range 2 * lastBurst {
 			if err := s.atomically(t.Context(), 1, []string{"a"}, []string{"a"}, touch); err != nil {
 				t.Fatal(err)
@@ -141,11 +144,11 @@ func TestTurnsAreByKey(t *testing.T) {
 		t.Fatal("a free lane was not taken")
 	}
 	for i := range 20 * paceCount {
-		if other := all.of(1, []string{strconv.Itoa(i)}); other.contended() {
+		if all.contended(1, []string{strconv.Itoa(i)}) {
 			t.Fatalf("key %d waits for another key", i)
 		}
 	}
-	if same := all.of(1, []string{"held"}); !same.contended() {
+	if !all.contended(1, []string{"held"}) {
 		t.Error("a key does not wait for itself")
 	}
 	held.end(false, 0)

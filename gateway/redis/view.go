@@ -3,6 +3,7 @@ package redis
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +25,8 @@ type view struct {
 }
 
 const errReadTooMuch = replyError("ERR too large: the values that it reads and returns have too many bytes; nothing was changed")
+
+var errReadTooLarge = fmt.Errorf("%w: the values have more bytes than an answer may have", kv.ErrTooLarge)
 
 // keep counts a value. It returns false if the total is too large.
 func (v *view) keep(bytes int) bool {
@@ -108,20 +111,24 @@ func (v *view) confirm() {
 	}
 }
 
-// changes returns the changes to commit, or nil if nothing changes.
-func (v *view) changes() []kv.Change {
-	all := make([]kv.Change, 0, len(v.pairs))
+// changesOf returns the changes to commit for n pairs, or nil if nothing changes.
+func (s *Server) changesOf(n int, pairAt func(i int) *pair) ([]kv.Change, error) {
+	all := make([]kv.Change, 0, n)
 	changed := false
-	for _, p := range v.pairs {
-		if c := p.change(); c.Check || c.Do != kv.ChangeNothing {
+	for i := range n {
+		switch c := pairAt(i).change(); {
+		case s.tooLong(c.Key) && c.Do == kv.ChangeSet:
+			return nil, s.checkKeys([]string{c.Key})
+		case s.tooLong(c.Key): // it is always missing
+		case c.Check || c.Do != kv.ChangeNothing:
 			all = append(all, c)
 			changed = changed || c.Do != kv.ChangeNothing
 		}
 	}
 	if !changed {
-		return nil
+		return nil, nil
 	}
-	return all
+	return all, nil
 }
 
 // errConflicts: other writers were always faster until the timeout.
@@ -132,7 +139,7 @@ var errConflicts = replyError("TRYAGAIN other clients kept changing the same key
 // that wait for the same keys take turns.
 func (s *Server) atomically(ctx context.Context, bucket uint64, keys, waitFor []string, run func(v *view) bool) error {
 	t := s.turns.of(bucket, waitFor)
-	if t.contended() && !t.take(ctx) {
+	if s.turns.contended(bucket, t.keys) && !t.take(ctx) {
 		return errConflicts
 	}
 	for {
@@ -154,11 +161,14 @@ func (s *Server) atomically(ctx context.Context, bucket uint64, keys, waitFor []
 	}
 }
 
+// mostKept limits the values that a connection keeps until a commit: one AnswerBytes for what is read, one for replies.
+func (s *Server) mostKept() int64 { return 2 * int64(s.cfg.Limits.AnswerBytes) }
+
 func (s *Server) newView(ctx context.Context, bucket uint64, keys []string) *view {
 	v := &view{
 		pairs:    make([]*pair, len(keys)),
 		kept:     new(atomic.Int64),
-		most:     2 * int64(s.cfg.Limits.AnswerBytes), // one AnswerBytes for what is read, one for the reply
+		most:     s.mostKept(),
 		read:     func(keys []string) ([]*kv.Item, error) { return s.cfg.Store.State.ItemsAtOnce(ctx, bucket, keys) },
 		versions: func(keys []string) ([]uint64, error) { return s.cfg.Store.State.Versions(ctx, bucket, keys) },
 	}
@@ -172,7 +182,10 @@ func (s *Server) newView(ctx context.Context, bucket uint64, keys []string) *vie
 
 // commit commits the changes of a view, unless the pairs that it read have changed.
 func (s *Server) commit(ctx context.Context, bucket uint64, v *view) (changed bool, err error) {
-	changes := v.changes()
+	changes, err := s.changesOf(len(v.pairs), func(i int) *pair { return v.pairs[i] })
+	if err != nil {
+		return false, err
+	}
 	if changes == nil {
 		v.confirm()
 		return false, v.err

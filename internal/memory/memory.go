@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 )
 
 // Requests of largeBytes or more leave 1/smallShare of a budget free: room for hundreds of ordinary batches.
@@ -153,25 +152,4 @@ func (b *Budget) admit() {
 		close(b.waiting[0].ready)
 		b.waiting = slices.Delete(b.waiting, 0, 1)
 	}
-}
-
-// Holder is one user of a budget, who takes memory in several steps. It is safe for concurrent use.
-type Holder struct {
-	Budget *Budget
-	held   atomic.Int64
-}
-
-// Take reserves memory by the rules of Budget.Grow.
-func (h *Holder) Take(bytes int64) bool {
-	if !h.Budget.Grow(h.held.Load(), bytes) {
-		return false
-	}
-	h.held.Add(bytes)
-	return true
-}
-
-// Give returns memory that was taken.
-func (h *Holder) Give(bytes int64) {
-	h.held.Add(-bytes)
-	h.Budget.Give(bytes)
 }

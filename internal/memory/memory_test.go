@@ -74,11 +74,10 @@ func TestLargeRequestsLeaveRoomAndWaitInOrder(t *testing.T) {
 
 func TestOnlyOneHolderExceedsTheBudget(t *testing.T) {
 	b := &Budget{Most: 80, Alone: 200}
-	large, other := Holder{Budget: b}, Holder{Budget: b}
-	if !other.Take(11) || !large.Take(60) || large.Take(60) {
+	if !b.Grow(0, 11) || !b.Grow(0, 60) || b.Grow(60, 60) {
 		t.Error("a holder must stay within the budget while another one has more than an eighth")
 	}
-	if other.Give(1); !large.Take(140) || large.Take(1) || other.Take(1) {
+	if b.Give(1); !b.Grow(60, 140) || b.Grow(200, 1) || b.Grow(10, 1) {
 		t.Errorf("with %d bytes used, want one holder with 200 and nothing more for anybody", b.Used())
 	}
 }

@@ -175,16 +175,21 @@ func (c *Config) checkRedis() (err error) {
 	if c.redisRead, err = kv.ParseLevel(c.RedisRead); err != nil || c.redisRead == kv.Stale {
 		return invalid("redis_read", "%q, want linearizable or lease", c.RedisRead)
 	}
+	if c.RedisOrder != "" && c.RedisOrder != "batch" && c.RedisOrder != "full" {
+		return invalid("redis_order", "%q, want batch or full", c.RedisOrder)
+	}
 	return CheckRedisMulti(c.RedisMulti)
 }
 
+// multiModes has the values of the setting redis_multi.
+var multiModes = map[string]redis.Multi{"": redis.MultiBatch, "batch": redis.MultiBatch, "atomic": redis.MultiAtomic, "each": redis.MultiEach}
+
 // CheckRedisMulti checks the setting redis_multi.
 func CheckRedisMulti(value string) error {
-	switch value {
-	case "", "atomic", "each":
-		return nil
+	if _, ok := multiModes[value]; !ok {
+		return invalid("redis_multi", "%q, want batch, atomic or each", value)
 	}
-	return invalid("redis_multi", "%q, want atomic or each", value)
+	return nil
 }
 
 func (c *Config) checkOTLP() error {

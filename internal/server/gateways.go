@@ -106,8 +106,8 @@ func (s *Server) serveRedis(node *cluster.Node, l net.Listener, answers *memory.
 	}
 	c := s.Config
 	cfg := redis.Config{
-		DividesMulti: c.RedisMulti == "each",
-		Store:        redis.Over(node.Coordinator(), c.redisRead), Databases: c.databases, CommandBytes: s.memory.RequestBytes, LoneCommandBytes: s.loneCommandBytes(), Answers: answers,
+		Multi: multiModes[c.RedisMulti], CountRefusal: node.CountRefusedTransaction, FullOrder: c.RedisOrder == "full",
+		Store: redis.Over(node.Coordinator(), c.redisRead), Databases: c.databases, CommandBytes: s.memory.RequestBytes, LoneCommandBytes: s.loneCommandBytes(), Answers: answers,
 		Limits: c.limits(), Version: s.Version, Logger: s.Logger, Anonymous: node.Anonymous(), Peers: node,
 		Authenticate: func(ctx context.Context, user, secret string) (redis.Access, error) {
 			return node.Authenticate(ctx, user, secret)

@@ -1,0 +1,78 @@
+package redis
+
+import (
+	"context"
+	"time"
+
+	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/wait"
+)
+
+// memoryPoll is how often a connection that waits for memory tries again.
+const memoryPoll = 2 * time.Millisecond
+
+// commandMemory limits the memory for large commands that are being received. A command needs more as it arrives, so
+// if all memory were shared, many commands could each hold some and wait for the rest forever. Therefore only half is
+// shared, and one connection at a time may use the remainder to finish.
+type commandMemory struct {
+	shared    memory.Budget
+	remainder int64
+	turn      chan struct{} // capacity 1; full while a connection uses the remainder
+}
+
+// newCommandMemory returns memory of the given size, or of the size lone if that is larger.
+func newCommandMemory(size, lone int64) *commandMemory {
+	return &commandMemory{shared: memory.Budget{Most: size / 2}, remainder: max(size, lone) - size/2, turn: make(chan struct{}, 1)}
+}
+
+// memoryShare is what one connection holds of a commandMemory.
+type memoryShare struct {
+	of                *commandMemory
+	shared, remainder int64
+}
+
+// take reserves memory that the connection can do without.
+func (s *memoryShare) take(bytes int64) bool {
+	if !s.of.shared.Take(bytes) {
+		return false
+	}
+	s.shared += bytes
+	return true
+}
+
+// need reserves memory that the connection needs to continue. It waits until ctx ends, unless waiting cannot help.
+func (s *memoryShare) need(ctx context.Context, bytes int64) bool {
+	for !s.take(bytes) {
+		fits := s.remainder+bytes <= s.of.remainder
+		if fits && (s.remainder > 0 || s.takeTurn()) {
+			s.remainder += bytes
+			return true
+		}
+		if !fits && s.shared+bytes > s.of.shared.Most || !wait.For(ctx, memoryPoll) {
+			return false
+		}
+	}
+	return true
+}
+
+func (s *memoryShare) takeTurn() bool {
+	select {
+	case s.of.turn <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+// give returns memory. If the connection keeps some, it keeps the shared part, so that others get their turn soon.
+func (s *memoryShare) give(bytes int64) {
+	if own := min(bytes, s.remainder); own > 0 {
+		if s.remainder, bytes = s.remainder-own, bytes-own; s.remainder == 0 {
+			<-s.of.turn
+		}
+	}
+	if bytes > 0 {
+		s.shared -= bytes
+		s.of.shared.Give(bytes)
+	}
+}

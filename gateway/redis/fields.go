@@ -1,0 +1,113 @@
+package redis
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/manykv/manykv/kv"
+)
+
+// fewSearches is how often the fields of a hash are searched one by one before they get an index.
+const fewSearches = 16
+
+// fields is a hash while commands use it. The fields stay in the order in which they were added, as in a small hash
+// of Redis.
+type fields struct {
+	list     []kv.Field // Value is nil if the field has been deleted
+	deleted  int
+	index    map[string]int // positions in list; may be nil
+	searches int
+}
+
+// hash returns the pair's hash, which is empty if the pair does not exist. After changing it, call saveHash.
+func (p *pair) hash() (*fields, error) {
+	switch {
+	case !p.exists():
+		return new(fields), nil
+	case p.now.Type != kv.TypeHash:
+		return nil, errWrongType
+	case p.parsed == nil:
+		list, err := kv.DecodeHash(p.now.Value)
+		if err != nil {
+			return nil, replyError("ERR " + err.Error())
+		}
+		p.parsed = &fields{list: list}
+	}
+	return p.parsed, nil
+}
+
+// saveHash makes a hash the pair's value, and keeps the expiry. The hash is encoded only once, when it is committed.
+func (p *pair) saveHash(h *fields) {
+	if h.count() == 0 {
+		p.remove()
+		return
+	}
+	p.replace(nil)
+	p.now.Type, p.parsed = kv.TypeHash, h
+}
+
+func (h *fields) count() int { return len(h.list) - h.deleted }
+
+// find returns the position of a field, or -1.
+func (h *fields) find(name []byte) int {
+	if h.searches++; h.index == nil && min(h.searches, len(h.list)) > fewSearches {
+		h.index = make(map[string]int, len(h.list))
+		for i, f := range h.list {
+			if f.Value != nil {
+				h.index[string(f.Name)] = i
+			}
+		}
+	}
+	if h.index == nil {
+		return slices.IndexFunc(h.list, func(f kv.Field) bool { return f.Value != nil && bytes.Equal(f.Name, name) })
+	}
+	if i, ok := h.index[string(name)]; ok {
+		return i
+	}
+	return -1
+}
+
+// get returns the value of a field, or nil if there is no such field.
+func (h *fields) get(name []byte) []byte {
+	if i := h.find(name); i >= 0 {
+		return h.list[i].Value
+	}
+	return nil
+}
+
+// set sets a field, and reports whether it is new.
+func (h *fields) set(name, value []byte) (added bool) {
+	if value == nil {
+		value = []byte{}
+	}
+	if i := h.find(name); i >= 0 {
+		h.list[i].Value = value
+		return false
+	}
+	if h.index != nil {
+		h.index[string(name)] = len(h.list)
+	}
+	h.list = append(h.list, kv.Field{Name: name, Value: value})
+	return true
+}
+
+// remove deletes a field. It returns false if there is none.
+func (h *fields) remove(name []byte) bool {
+	i := h.find(name)
+	if i >= 0 {
+		h.list[i].Value, h.deleted = nil, h.deleted+1
+		delete(h.index, string(name))
+	}
+	return i >= 0
+}
+
+// all returns the fields.
+func (h *fields) all() []kv.Field {
+	if h.deleted > 0 {
+		h.list = slices.DeleteFunc(h.list, func(f kv.Field) bool { return f.Value == nil })
+		h.deleted, h.index, h.searches = 0, nil, 0
+	}
+	return h.list
+}
+
+func (h *fields) encode() []byte { return kv.AppendHash(nil, h.all()) }

@@ -1,0 +1,171 @@
+package redis
+
+import (
+	"slices"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/sharding"
+)
+
+// call is a command with its arguments.
+type call struct {
+	cmd    *command
+	args   [][]byte
+	keys   []string // in their stored form
+	blind  blindWrite
+	cached bool   // the client may cache what it reads
+	reply  []byte // once the call has been executed, unless its reply was sent at once
+}
+
+// act executes the call on the pairs of its keys.
+func (c *call) act(pairs []*pair, out *reply) {
+	var err error
+	switch {
+	case c.cmd.unpaired(c.args):
+		err = errArity(c.cmd.name)
+	case c.cmd.act != nil:
+		err = c.cmd.act(pairs, c.args, out)
+	}
+	if err != nil {
+		out.fail(err)
+	}
+}
+
+// undoes reports whether the call certainly creates the only key of the previous one, which deletes it.
+func (c *call) undoes(previous *call) bool {
+	creates := c.blind.kind == setsPairs || c.cmd.creates && len(c.args)%2 == 0
+	return creates && previous.blind.kind == removesKeys && len(c.keys) == 1 && slices.Equal(c.keys, previous.keys)
+}
+
+// operation is an entry of a pipeline: a command, a transaction, or something that only waits for its turn to reply.
+type operation struct {
+	task    // its keys are those of all calls, in order, followed by the watched ones
+	calls   []call
+	role    role
+	watched []watchedKey
+	text    span                // for a literal: its replies in window.text
+	divided *dividedTransaction // for an assembly
+
+	done bool
+	err  error // the reply instead of those of the calls
+	kept int64 // what the replies count in pipeline.kept
+}
+
+// role says how an operation replies.
+type role uint8
+
+const (
+	plainCommand role = iota
+	wholeTransaction
+	transactionPart // has no reply of its own
+	assembly        // replies for the parts before it
+	literal         // has replies that needed no keys
+)
+
+// classify sets what the planner needs to know.
+func (o *operation) classify(bucket uint64) {
+	for i := range o.calls {
+		switch c := &o.calls[i]; {
+		case c.cmd.deletes && (i+1 == len(o.calls) || !o.calls[i+1].undoes(c)):
+			o.effect |= deletes
+		case c.cmd.writes:
+			o.effect |= writes
+		}
+	}
+	if o.watched != nil {
+		o.effect |= writes // only the path of writes checks versions
+	}
+	o.tag = sharding.TagOf(bucket, o.keys[0])
+	// MSET and DEL are not atomic, so they may be larger than a combined write.
+	o.solo = o.solo || len(o.keys) > 1 && (o.blind().kind != readsFirst || !sameTag(bucket, o.keys))
+}
+
+// blind returns how to execute the operation without reading first.
+func (o *operation) blind() blindWrite {
+	if len(o.calls) != 1 || o.watched != nil || o.role != plainCommand && len(o.keys) > 1 {
+		return blindWrite{}
+	}
+	return o.calls[0].blind
+}
+
+// needs returns how much the calls must know about their pairs.
+func (o *operation) needs() (detail coordinator.Detail) {
+	for i := range o.calls {
+		switch c := &o.calls[i]; {
+		case c.cmd.writes && c.blind.kind != removesKeys:
+			return coordinator.WithTTL
+		default:
+			detail = max(detail, c.cmd.needs)
+		}
+	}
+	return detail
+}
+
+func (o *operation) finish(err error) { o.done, o.err = true, err }
+
+// act executes operations, and keeps their replies in out. pairs has the pairs of their keys.
+func act(ops []*operation, pairs []*pair, out *reply) {
+	for _, o := range ops {
+		for i := range o.calls {
+			c, from := &o.calls[i], len(out.b)
+			c.act(pairs[:len(c.keys)], out)
+			c.reply, pairs = slices.Clip(out.b[from:]), pairs[len(c.keys):]
+		}
+	}
+}
+
+// appendKeysOf appends the keys of operations.
+func appendKeysOf(dst []string, ops []*operation) []string {
+	for _, o := range ops {
+		dst = append(dst, o.keys...)
+	}
+	return dst
+}
+
+// sameTag reports whether keys share a slot because of their text, rather than by chance.
+func sameTag(bucket uint64, keys []string) bool {
+	tag := sharding.TagOf(bucket, keys[0])
+	return !slices.ContainsFunc(keys[1:], func(key string) bool { return sharding.TagOf(bucket, key) != tag })
+}
+
+// fewKeys is how many keys are compared with each other faster than a map is built.
+const fewKeys = 8
+
+// distinct returns keys without duplicates, and the index of each original key in that list.
+func distinct(all []string) (keys []string, places []int) {
+	keys, places = make([]string, 0, len(all)), make([]int, len(all))
+	var seen map[string]int
+	if len(all) > fewKeys {
+		seen = make(map[string]int, len(all))
+	}
+	for i, key := range all {
+		place, known := seen[key]
+		if seen == nil {
+			place = slices.Index(keys, key)
+			known = place >= 0
+		}
+		if !known {
+			if place, keys = len(keys), append(keys, key); seen != nil {
+				seen[key] = place
+			}
+		}
+		places[i] = place
+	}
+	return keys, places
+}
+
+// pairsAt returns pointers to the pairs at the given indexes, which may repeat.
+func pairsAt(pairs []pair, places []int) []*pair {
+	all := make([]*pair, len(places))
+	for i, place := range places {
+		all[i] = &pairs[place]
+	}
+	return all
+}
+
+func size(args [][]byte) (bytes int) {
+	for _, arg := range args {
+		bytes += len(arg)
+	}
+	return bytes
+}

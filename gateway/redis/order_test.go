@@ -1,0 +1,168 @@
+package redis_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/kv"
+)
+
+// spy is a real store that counts its reads, and lets a test act while it reads.
+type spy struct {
+	redis.Store
+	reads  atomic.Int32
+	during atomic.Pointer[func()] // runs once, after the next read has got all keys but its first
+}
+
+func spyOn(t *testing.T) (s *spy, spied, other *wire) {
+	s = &spy{Store: node(t)}
+	store := s.Store
+	store.Read = s
+	return s, dial(t, serve(t, redis.Config{Store: store}).Addr().String()), dial(t, serve(t, redis.Config{Store: s.Store}).Addr().String())
+}
+
+func (s *spy) States(ctx context.Context, bucket uint64, keys []string, detail coordinator.Detail) ([]coordinator.KeyState, error) {
+	s.reads.Add(1)
+	states, err := s.Read.States(ctx, bucket, keys, detail)
+	if during := s.during.Swap(nil); during != nil && err == nil {
+		(*during)()
+		late, err := s.Read.States(ctx, bucket, keys[:1], detail)
+		if err == nil && late[0].Version != states[0].Version {
+			states[0] = coordinator.KeyState{Item: late[0].Item, Recency: coordinator.Recent}
+		}
+		return states, err
+	}
+	return states, err
+}
+
+// TestReadsAreInOrder: the shard of the first key answers last, after another client has changed both keys.
+func TestReadsAreInOrder(t *testing.T) {
+	s, w, writer := spyOn(t)
+	for _, c := range []struct{ change, reply, flag string }{{"set flag new", "+OK", "$3\r\nnew"}, {"del flag", ":1", "$-1"}} {
+		writer.expect("mset flag old data old\r\n", "+OK")
+		change := func() {
+			writer.expect("set data new\r\n", "+OK")
+			writer.expect(c.change+"\r\n", c.reply)
+		}
+		s.during.Store(&change)
+		w.expect("get flag\r\nget data\r\n", c.flag, "$3\r\nnew")
+	}
+}
+
+// TestUnchangedKeysAreReadOnce: order costs nothing while keys don't change, whether they exist or not.
+func TestUnchangedKeysAreReadOnce(t *testing.T) {
+	s, w, writer := spyOn(t)
+	var fill, pipeline strings.Builder
+	var replies []string
+	for i := range 30 {
+		fmt.Fprintf(&fill, "hset h%d f v\r\n", i)
+		fmt.Fprintf(&pipeline, "hmget h%d f\r\nget none%d\r\n", i, i)
+		replies = append(replies, "*1\r\n$1\r\nv", "$-1")
+	}
+	writer.expect(fill.String(), strings.Fields(strings.Repeat(":1 ", 30))...)
+	for until := time.Now().Add(startTime); ; { // until the cluster has reached the newest format
+		before := s.reads.Load()
+		w.expect(pipeline.String(), replies...)
+		if n := s.reads.Load() - before; n == 1 {
+			break
+		} else if time.Now().After(until) {
+			t.Fatalf("%d rounds, want 1", n)
+		}
+	}
+}
+
+// TestCombinedWritesAreExact: clients whose pipelines change the same keys, so that shared commits conflict, lose no update.
+func TestCombinedWritesAreExact(t *testing.T) {
+	addr := serve(t, redis.Config{Store: node(t)}).Addr().String()
+	const clients, rounds, keys = 4, 3, 40
+	var pipeline strings.Builder
+	for i := range keys {
+		fmt.Fprintf(&pipeline, "incr n%d\r\nexpire n%d 1000\r\nhincrby h%d f 1\r\n", i, i, i)
+	}
+	var all sync.WaitGroup
+	var seen sync.Map
+	for range clients {
+		w := dial(t, addr)
+		all.Go(func() {
+			for range rounds {
+				w.send(pipeline.String())
+				for i := range 3 * keys {
+					got := w.answer()
+					if _, twice := seen.LoadOrStore(fmt.Sprint(i, got), true); got[0] != ':' || twice && i%3 != 1 {
+						t.Errorf("command %d: the reply %q is an error, or another command got it too", i, got)
+					}
+				}
+			}
+		})
+	}
+	all.Wait()
+	w, sum := dial(t, addr), fmt.Sprint("$2\r\n", clients*rounds)
+	for i := range keys {
+		w.expect(fmt.Sprintf("get n%d\r\nhget h%d f\r\n", i, i), sum, sum)
+	}
+}
+
+// TestDeletesWaitForWrites: the lock is still held when the counter is written, in a pipeline and in a transaction.
+func TestDeletesWaitForWrites(t *testing.T) {
+	m := newMemoryStore()
+	var unlocked atomic.Bool
+	m.before = func([]kv.Change) error { // the caller holds the store's lock
+		m.mu.Unlock()
+		time.Sleep(20 * time.Millisecond) // a delete that does not wait would be done by now
+		m.mu.Lock()
+		if _, held := m.row("lock"); !held {
+			unlocked.Store(true)
+		}
+		return nil
+	}
+	w := dial(t, serve(t, redis.Config{Store: m.store()}).Addr().String())
+	w.expect("set lock 1\r\n", "+OK")
+	w.expect("hset counter f 1\r\ndel lock\r\n", ":1", ":1")
+	w.expect("set lock 1\r\n", "+OK")
+	w.expect("multi\r\nhset counter f 2\r\ndel lock\r\nexec\r\n", "+OK", "+QUEUED", "+QUEUED", "*2\r\n:0\r\n:1")
+	if unlocked.Load() {
+		t.Error("the lock was released before the write")
+	}
+}
+
+// TestNothingOvertakesAnUnknownWrite: such a write may still be applied, so the lock stays until the client knows.
+func TestNothingOvertakesAnUnknownWrite(t *testing.T) {
+	m := newMemoryStore()
+	store := m.store()
+	store.Write = keyFailures{m}
+	w := dial(t, serve(t, redis.Config{Store: store}).Addr().String())
+	const (
+		unknown = "-ERR the write may or may not have been applied: set of 1 key: outcome unknown"
+		refused = "-TRYAGAIN an earlier write of this pipeline may still be applied, and this command must not overtake it; nothing was changed"
+	)
+	w.expect("set lock 1\r\n", "+OK")
+	w.expect("set unknown 1\r\ndel lock\r\nping\r\nset {unknown}2 1\r\nset other 1\r\n"+encode("eval", "return redis.call('del', 'lock')", "0")+"get lock\r\n",
+		unknown, refused, "+PONG", refused, "+OK", refused, "$1\r\n1")
+	w.expect("del lock\r\n", ":1")
+}
+
+func TestWhichTransactionsAreBatches(t *testing.T) {
+	for commands, batch := range map[string]bool{
+		"set a 1 ex 5;setex b 5 1;mset c 1 d 1;expire e 5;unlink f g;hset h f 1;ping": true, "get a;pttl b;mget c d;hgetall h": true,
+		"get a;set b 1": false, "incr a;expire b 5": false, "set a 1 nx;set b 1 nx": false, "set a 1 get;set b 1": false,
+	} {
+		for mode, accepted := range map[redis.Multi]bool{redis.MultiBatch: batch, redis.MultiAtomic: false, redis.MultiEach: true} {
+			var counted atomic.Int32
+			w := dial(t, serve(t, redis.Config{Store: newMemoryStore().store(), Multi: mode, CountRefusal: func() { counted.Add(1) }}).Addr().String())
+			w.send("multi\r\n" + strings.ReplaceAll(commands, ";", "\r\n") + "\r\nexec\r\n")
+			for range 2 + strings.Count(commands, ";") {
+				w.answer()
+			}
+			if got := w.answer(); (got[0] == '*') != accepted || strings.HasPrefix(got, "-EXECABORT") == accepted || (counted.Load() == 0) != accepted {
+				t.Errorf("mode %d, %s: got %q and %d refusals, want accepted = %v", mode, commands, got, counted.Load(), accepted)
+			}
+		}
+	}
+}

@@ -1,0 +1,122 @@
+package redis
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/manykv/manykv/sharding"
+)
+
+const taggedBucket = sharding.HashTags | 1
+
+// tasksOf returns the tasks of commands such as "set a 1; get a".
+func tasksOf(t *testing.T, commands string) []*task {
+	t.Helper()
+	s := &Server{table: newTable()}
+	s.cfg.Limits = s.cfg.Limits.WithDefaults()
+	p := &pipeline{c: &conn{s: s}}
+	p.c.in.budget = &memoryShare{of: newCommandMemory(1<<30, 0)}
+	for line := range strings.SplitSeq(strings.TrimSuffix(commands, ";"), ";") {
+		args, _ := splitWords([]byte(line))
+		cmd, err := s.table.find(args)
+		if err != nil {
+			t.Fatal(err)
+		}
+		p.add(cmd, args)
+	}
+	tasks := make([]*task, len(p.ops))
+	for i := range p.ops {
+		p.ops[i].classify(taggedBucket)
+		tasks[i] = &p.ops[i].task
+	}
+	return tasks
+}
+
+func TestPlans(t *testing.T) {
+	for pipeline, want := range map[string]string{
+		"set counter 1; del lock":                     "0 1",
+		"set {a}counter 1; del {a}lock":               "0 0",
+		"del data; del lock":                          "0 1",
+		"get data; del lock":                          "0 0",
+		"set {a}x 1; del lock; del {a}y":              "0 1 2",
+		"set lock 1 nx; get data":                     "0 1",
+		"incr a; get a; get b":                        "0 0 1",
+		"mset a 1 b 2; expire a 5; expire b 5":        "0 1 1",
+		"set a 1; del b; set b 1":                     "0 0 0",
+		"set a 1; del b; hset b f 1 g; set c 1":       "0 1 1 0",
+		"set a 1; del b; set b 1 xx":                  "0 1 1",
+		"incr a; incr b; mget a b; hgetall c; incr d": "0 0 1 1 0",
+	} {
+		tasks := tasksOf(t, pipeline)
+		plan(taggedBucket, tasks, false)
+		var steps []string
+		for _, task := range tasks {
+			steps = append(steps, fmt.Sprint(task.step))
+		}
+		if got := strings.Join(steps, " "); got != want {
+			t.Errorf("%s: steps %s, want %s", pipeline, got, want)
+		}
+	}
+}
+
+// TestIdiomsTakeFewSteps: the number of steps does not grow with the number of keys.
+func TestIdiomsTakeFewSteps(t *testing.T) {
+	for idiom, want := range map[string]int{
+		"set # v; expire # 5": 1, "incr #; expire # 5": 1, "del #; set # v": 1, "hset # f v; expire # 5": 1, "del #; hset # f v; expire # 5": 1,
+		"setbit bits 1 1; getbit bits 2": 1, "get #; expire # 5": 2, "incr #; expire # 5; ttl #": 2, "del #": 2, "set # v; get #x": 2, "set # v; del #x": 3,
+	} {
+		var pipeline strings.Builder
+		for i := range 1000 {
+			pipeline.WriteString(strings.ReplaceAll(idiom, "#", fmt.Sprint("key", i)) + ";")
+		}
+		if got := plan(taggedBucket, tasksOf(t, pipeline.String()), false); got != want {
+			t.Errorf("%s: %d steps, want %d", idiom, got, want)
+		}
+	}
+}
+
+// precedes reports whether the execution of a plan makes task a take effect before task b, which follows it.
+func precedes(a, b *task) bool {
+	readsFirst := func(t *task) bool { return t.effect == 0 && !t.combined }
+	if a.step != b.step {
+		return a.step < b.step
+	}
+	return readsFirst(a) || !readsFirst(b) && !a.solo && !b.solo && a.tag == b.tag
+}
+
+func randomTasks(r *rand.Rand) []*task {
+	tasks := make([]*task, 1+r.IntN(40))
+	for i := range tasks {
+		t := &task{effect: []effect{0, 0, 0, writes, writes, writes, deletes, writes | deletes}[r.IntN(8)]}
+		for range 1 + r.IntN(8)/7 {
+			t.keys = append(t.keys, []string{"a", "b", "c", "{a}x", "{t}1", "{t}2"}[r.IntN(6)])
+		}
+		t.tag, t.solo = sharding.TagOf(taggedBucket, t.keys[0]), !sameTag(taggedBucket, t.keys) || r.IntN(20) == 0
+		tasks[i] = t
+	}
+	return tasks
+}
+
+// TestPlanModel checks the rules of order for each pair of tasks in random plans.
+func TestPlanModel(t *testing.T) {
+	for seed := range uint64(5000) {
+		tasks, fullOrder := randomTasks(rand.New(rand.NewPCG(seed, 0))), seed%4 == 0
+		plan(taggedBucket, tasks, fullOrder)
+		deleting := slices.DeleteFunc(slices.Clone(tasks), func(t *task) bool { return t.effect&deletes == 0 })
+		for j, b := range tasks {
+			for i, a := range tasks[:j] {
+				sharesTag := slices.ContainsFunc(a.keys, func(key string) bool {
+					return slices.ContainsFunc(b.keys, func(other string) bool { return sameTag(taggedBucket, []string{key, other}) })
+				})
+				inSeries := a.effect == deletes && len(deleting) > mostOrderedDeletes && b != deleting[len(deleting)-1]
+				must := fullOrder || sharesTag || a.effect|b.effect == 0 || b.effect&deletes != 0 && !inSeries
+				if must && !precedes(a, b) {
+					t.Fatalf("seed %d: task %d %+v may overtake task %d %+v", seed, j, *b, i, *a)
+				}
+			}
+		}
+	}
+}

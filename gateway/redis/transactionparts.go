@@ -1,0 +1,175 @@
+package redis
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// dividedTransaction is a transaction that is executed as one atomic part for each tag.
+type dividedTransaction struct {
+	bucket uint64
+	calls  []call
+	shares [][]share // by call: one, or one for each key if these have several tags
+	before [][]*pair // by call with several shares: the state of its keys before it
+	parts  []*tagPart
+	byTag  map[string]*tagPart
+}
+
+// tagPart has the calls of a transaction on one tag.
+type tagPart struct {
+	calls      []call
+	keys       []string
+	lastDelete int // number of the last call that deletes, from 1
+	at         int // index of its operation in the pipeline
+}
+
+// share is a call in a part.
+type share struct {
+	part *tagPart
+	call int
+}
+
+// divide adds the parts of a transaction to the pipeline, followed by its reply. Parts that delete come last, so that
+// they wait for the others.
+func (p *pipeline) divide(calls []call) error {
+	d := &dividedTransaction{
+		bucket: p.bucket, calls: calls, shares: make([][]share, len(calls)), before: make([][]*pair, len(calls)), byTag: make(map[string]*tagPart),
+	}
+	for i := range calls {
+		if err := d.add(i); err != nil {
+			return err
+		}
+	}
+	slices.SortStableFunc(d.parts, func(a, b *tagPart) int { return cmp.Compare(a.lastDelete, b.lastDelete) })
+	for _, part := range d.parts {
+		part.at = len(p.ops)
+		p.ops = append(p.ops, operation{task: task{keys: part.keys}, calls: part.calls, role: transactionPart})
+	}
+	p.ops = append(p.ops, operation{role: assembly, divided: d, done: true})
+	return nil
+}
+
+// add assigns the i-th call to the part of its tag. If its keys have several tags and are independent of each other, it
+// divides the call.
+func (d *dividedTransaction) add(i int) error {
+	whole := &d.calls[i]
+	switch {
+	case len(whole.keys) == 0 || whole.cmd.unpaired(whole.args):
+		return nil
+	case sameTag(d.bucket, whole.keys):
+		d.share(i, *whole)
+		return nil
+	case whole.cmd.writes && whole.blind.kind == readsFirst:
+		return replyError("EXECABORT " + strings.TrimPrefix(errSlots(whole.cmd.name).Error(), "ERR "))
+	}
+	keys, places := distinct(whole.keys)
+	before, seen := make([]pair, len(keys)), 0
+	d.before[i] = pairsAt(before, places)
+	for k, place := range places {
+		one := call{cmd: &command{writes: whole.cmd.writes, deletes: whole.cmd.deletes, needs: whole.cmd.needs}, keys: whole.keys[k : k+1]}
+		if whole.blind.kind == setsPairs {
+			one.args, one.blind = whole.args[whole.blind.first+2*k:][:1], blindWrite{kind: setsPairs, ttl: whole.blind.ttl}
+		}
+		looks, ttl := place == seen && whole.blind.kind != setsPairs, whole.blind.ttl
+		seen = max(seen, place+1)
+		one.cmd.act = func(p []*pair, value [][]byte, out *reply) error {
+			if looks {
+				item := p[0].item()
+				if whole.cmd.needs == coordinator.WithVersion {
+					item.Value = nil
+				}
+				before[place].now = item
+				out.view.keep(len(item.Value)) // the part fails if that is too much
+			}
+			if whole.cmd.deletes {
+				p[0].remove()
+			} else if whole.cmd.writes {
+				p[0].set(value[0], ttl)
+			}
+			return nil
+		}
+		d.share(i, one)
+	}
+	return nil
+}
+
+func (d *dividedTransaction) share(i int, c call) {
+	tag := sharding.TagOf(d.bucket, c.keys[0])
+	part := d.byTag[tag]
+	if part == nil {
+		part = new(tagPart)
+		d.byTag[tag], d.parts = part, append(d.parts, part)
+	}
+	if c.cmd.deletes {
+		part.lastDelete = i + 1
+	}
+	d.shares[i] = append(d.shares[i], share{part, len(part.calls)})
+	part.calls, part.keys = append(part.calls, c), append(part.keys, c.keys...)
+}
+
+// reply replies to the transaction. Each call gets its own reply, or an error if it was not applied.
+func (d *dividedTransaction) reply(p *pipeline) {
+	for i := range d.calls {
+		whole, shares := &d.calls[i], d.shares[i]
+		out := reply{v3: p.c.out.v3, view: &view{kept: &p.kept, most: p.c.s.mostKept()}}
+		err := d.failure(p, i)
+		switch {
+		case err != nil:
+		case len(shares) == 1:
+			out.b = shares[0].part.calls[shares[0].call].reply
+		default: // computed from the state of each key before the call
+			whole.act(d.before[i], &out)
+			err = out.view.err
+		}
+		if err != nil {
+			out.view.restart()
+			out.b = nil
+			p.c.fail(&out, err)
+		}
+		whole.reply = out.b
+		p.ops[p.replied].kept += out.view.bytes
+	}
+	p.c.answerTransaction(d.calls)
+	for _, part := range d.parts {
+		p.release(&p.ops[part.at])
+	}
+}
+
+// failure returns why the i-th call was not applied to all of its keys, or may not have been.
+func (d *dividedTransaction) failure(p *pipeline, i int) error {
+	outcomes := make([]kv.Outcome, len(d.shares[i]))
+	var failed error
+	for k, s := range d.shares[i] {
+		err := p.ops[s.part.at].err
+		switch {
+		case err == nil:
+			outcomes[k] = kv.OutcomeApplied
+			continue
+		case errors.Is(err, kv.ErrUnknown):
+			outcomes[k] = kv.OutcomeUnknown
+		default:
+			outcomes[k] = kv.OutcomeNotApplied
+		}
+		if failed == nil || outcomes[k] == kv.OutcomeUnknown {
+			failed = err
+		}
+	}
+	if failed == nil || len(outcomes) == 1 || !d.calls[i].cmd.writes {
+		return failed
+	}
+	switch { // these errors say that nothing was changed, which is only true within a part
+	case errors.Is(failed, errConflicts):
+		failed = kv.ErrConflict
+	case errors.Is(failed, errReadTooMuch):
+		failed = kv.ErrTooLarge
+	case errors.Is(failed, errAfterUnknown):
+		failed = kv.ErrUnavailable
+	}
+	return &kv.BatchError{Op: d.calls[i].cmd.name, Outcomes: outcomes, Err: failed}
+}
