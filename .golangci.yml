@@ -320,6 +320,7 @@ linters:
           list-mode: lax
           files: ["${config-path}/client/**"]
           allow:
+            - github.com/manykv/manykv/internal/cause$
             - github.com/manykv/manykv/client$
             - github.com/manykv/manykv/internal/config$
             - github.com/manykv/manykv/internal/signal$
@@ -630,6 +631,7 @@ linters:
           list-mode: lax
           files: ["${config-path}/coordinator/**"]
           allow:
+            - github.com/manykv/manykv/internal/cause$
             - github.com/manykv/manykv/internal/group$
             - github.com/manykv/manykv/internal/memory$
             - github.com/manykv/manykv/internal/wait$
@@ -756,6 +758,7 @@ linters:
           list-mode: lax
           files: ["${config-path}/transport/*.go"]
           allow:
+            - github.com/manykv/manykv/internal/cause$
             - github.com/manykv/manykv/internal/memory$
             - github.com/manykv/manykv/internal/signal$
             - github.com/manykv/manykv/internal/wait$
@@ -767,7 +770,7 @@ linters:
             - github.com/manykv/manykv/internal/testtime$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: transport → internal/memory, internal/signal, internal/wait, transport/expiry
+              desc: transport → internal/cause, internal/memory, internal/signal, internal/wait, transport/expiry
         transport-pki:
           list-mode: lax
           files: ["${config-path}/transport/pki/**"]
@@ -806,10 +809,11 @@ linters:
           list-mode: lax
           files: ["${config-path}/kv/**"]
           allow:
+            - github.com/manykv/manykv/internal/cause$
             - github.com/manykv/manykv/kv$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: kv → nothing of ours
+              desc: kv → internal/cause
         kube:
           list-mode: lax
           files: ["${config-path}/internal/kube/**"]

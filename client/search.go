@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -62,7 +63,7 @@ func (b *Bucket) search(ctx context.Context, cursor uint64, f coordinator.Filter
 				}
 			}
 			if !left[0].whole { // the caller's ctx has ended
-				yield(coordinator.Page{}, fmt.Errorf("%w: %w", kv.ErrUnavailable, context.Cause(ctx)))
+				yield(coordinator.Page{}, fmt.Errorf("%w: %w", kv.ErrUnavailable, cause.Of(ctx)))
 				return
 			}
 		}

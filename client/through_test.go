@@ -10,6 +10,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/transport"
 )
 
 // With Through, the client tries another node if the first is unreachable, and stays
@@ -116,5 +117,37 @@ func TestThroughSendsAgain(t *testing.T) {
 	promptly(t, 400*time.Millisecond, func() { must(t, b.Set(ctx, "a", []byte("2"))) }) // without asking the lost node again
 	if value, _ := w.value("n"); string(value) != "2" {
 		t.Errorf("n is %q", value)
+	}
+}
+
+// TestACauseDoesNotDecideTheOutcome: errgroup cancels a write that is in flight with the error of one that was never sent.
+func TestACauseDoesNotDecideTheOutcome(t *testing.T) {
+	for _, through := range []bool{false, true} {
+		w := newTown(t, "test")
+		n1 := w.node("n1")
+		w.form(n1)
+		cfg := w.config(n1.addr)
+		cfg.Through = through
+		c := w.open(cfg)
+		must(t, c.CreateBucket(t.Context(), "files"))
+		b, err := c.Bucket(t.Context(), "files")
+		must(t, err)
+		must(t, b.Set(t.Context(), "k", []byte("old")))
+
+		other := &kv.BatchError{Op: "set", Outcomes: []kv.Outcome{kv.OutcomeNotApplied}, Err: errors.Join(kv.ErrConflict, transport.ErrNotSent)}
+		ctx, cancel := context.WithCancelCause(t.Context())
+		returned := make(chan struct{})
+		n1.applies(func(method byte) {
+			if method == wire.MethodBatch || method == wire.MethodParts {
+				cancel(other)
+				<-returned
+			}
+		})
+		err = b.Set(ctx, "k", []byte("new"))
+		close(returned)
+		batch, _ := errors.AsType[*kv.BatchError](err)
+		if value, _ := w.value("k"); string(value) != "new" || batch == nil || batch.Outcomes[0] != kv.OutcomeUnknown || errors.Is(err, kv.ErrConflict) || !errors.Is(err, other) {
+			t.Errorf("through %v: the key has %q, and the write returned %v; want an unknown outcome that names the cause", through, value, err)
+		}
 	}
 }

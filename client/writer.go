@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/kv"
 )
@@ -130,7 +131,7 @@ func (w *Writer) add(ctx context.Context, key string, value *[]byte) error {
 		select {
 		case <-full:
 		case <-ctx.Done():
-			return fmt.Errorf("%w: the writer is full: %w", kv.ErrBusy, context.Cause(ctx))
+			return fmt.Errorf("%w: the writer is full: %w", kv.ErrBusy, cause.Of(ctx))
 		}
 	}
 }
@@ -188,7 +189,7 @@ func (w *Writer) Flush(ctx context.Context) error {
 	case <-w.ended:
 		return w.takeFailed()
 	case <-ctx.Done():
-		return fmt.Errorf("%w: flushing: %w", kv.ErrUnknown, context.Cause(ctx))
+		return fmt.Errorf("%w: flushing: %w", kv.ErrUnknown, cause.Of(ctx))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -184,7 +185,7 @@ func (b *batch) timeUp(ctx context.Context) error {
 	if b.call != nil {
 		return b.call.timeUp(ctx, b.last)
 	}
-	e := &timeUpError{class: kv.ErrUnavailable, cause: context.Cause(ctx), last: b.last}
+	e := &timeUpError{class: kv.ErrUnavailable, cause: cause.Of(ctx), last: b.last}
 	if len(b.pending) < b.size {
 		e.left = fmt.Sprintf("%d of %d keys: ", len(b.pending), b.size)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -131,7 +132,7 @@ func (w *call) timeUp(ctx context.Context, last error) error {
 	if slices.Contains(w.known, wire.InDoubt) {
 		class = kv.ErrUnknown
 	}
-	return &timeUpError{class: class, cause: context.Cause(ctx), last: last}
+	return &timeUpError{class: class, cause: cause.Of(ctx), last: last}
 }
 
 // result returns the caller's error: nil if everything was applied, else a *kv.BatchError with the

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/internal/group"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -200,7 +201,7 @@ func (g *readGroup) get(ctx context.Context, bucket uint64, keys []string) group
 	}
 	r, err := g.group.Do(ctx, readKey{node, bucket}, slices.Clone(keys), len(keys)) // the caller may return first
 	if err != nil {
-		return groupedRead{served: true, err: &timeUpError{class: kv.ErrUnavailable, cause: context.Cause(ctx)}}
+		return groupedRead{served: true, err: &timeUpError{class: kv.ErrUnavailable, cause: cause.Of(ctx)}}
 	}
 	return r
 }

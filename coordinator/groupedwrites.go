@@ -14,6 +14,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/internal/group"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -111,9 +112,9 @@ func (b *batch) sendWrite(ctx context.Context, x *exchange, place trace.SpanCont
 	answer, err := b.c.writes.Do(ctx, key, r, size)
 	switch {
 	case errors.Is(err, group.ErrNotRun):
-		return nil, fmt.Errorf("%w: %w", transport.ErrNotSent, context.Cause(ctx))
+		return nil, fmt.Errorf("%w: %w", transport.ErrNotSent, cause.Of(ctx))
 	case errors.Is(err, group.ErrLeft):
-		return nil, fmt.Errorf("%w: %w", transport.ErrLost, context.Cause(ctx))
+		return nil, fmt.Errorf("%w: %w", transport.ErrLost, cause.Of(ctx))
 	case err != nil:
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -70,7 +71,7 @@ func (c *Coordinator) AskLeader(ctx context.Context, shard sharding.Shard, ask A
 			c.RefreshSoon() // the leader may be a node that only a newer map has
 		}
 		if !backoff.waitOr(ctx, redirected, replaced) {
-			return fmt.Errorf("%w: %s: %w; last: %w", kv.ErrUnavailable, groupName(shard), context.Cause(ctx), last)
+			return fmt.Errorf("%w: %s: %w; last: %w", kv.ErrUnavailable, groupName(shard), cause.Of(ctx), last)
 		}
 	}
 }

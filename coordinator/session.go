@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -186,7 +187,7 @@ func (s *Session) begin(ctx context.Context, w *call) error {
 		select {
 		case <-wait:
 		case <-ctx.Done():
-			return fmt.Errorf("%w: %d calls are under way: %w", kv.ErrUnavailable, kv.MaxOpenCalls, context.Cause(ctx))
+			return fmt.Errorf("%w: %d calls are under way: %w", kv.ErrUnavailable, kv.MaxOpenCalls, cause.Of(ctx))
 		}
 	}
 }
@@ -201,7 +202,7 @@ func (s *Session) id(ctx context.Context) (uint64, error) {
 	case s.asking <- struct{}{}:
 		defer func() { <-s.asking }()
 	case <-ctx.Done():
-		return 0, fmt.Errorf("%w: no client id yet: %w", kv.ErrUnavailable, context.Cause(ctx))
+		return 0, fmt.Errorf("%w: no client id yet: %w", kv.ErrUnavailable, cause.Of(ctx))
 	}
 	if id := s.client.Load(); id != 0 {
 		return id, nil

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -97,7 +98,7 @@ func (a *watchRequests) next(ctx context.Context) (served []wire.WatchedPart, er
 			}
 		case <-again:
 		case <-ctx.Done():
-			err = fmt.Errorf("%w: %w", kv.ErrUnavailable, context.Cause(ctx))
+			err = fmt.Errorf("%w: %w", kv.ErrUnavailable, cause.Of(ctx))
 		}
 	}
 	return served, err

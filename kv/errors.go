@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/manykv/manykv/internal/cause"
 )
 
 // Errors are named for how the caller should react. Compare with errors.Is: returned errors wrap
@@ -22,37 +24,32 @@ import (
 // with ErrUnavailable, or with ErrUnknown if a write had already been sent.
 var (
 	// ErrNoSuchStore means that the bucket does not exist. Do not retry.
-	ErrNoSuchStore = errors.New("no such store")
+	ErrNoSuchStore = cause.NewClass("no such store")
 	// ErrExists means that a bucket or node of that name already exists. Do not retry.
-	ErrExists = errors.New("already exists")
+	ErrExists = cause.NewClass("already exists")
 	// ErrAccessDenied means that the caller lacks the permission. Do not retry.
-	ErrAccessDenied = errors.New("access denied")
+	ErrAccessDenied = cause.NewClass("access denied")
 	// ErrInvalid means that the request is malformed, for example a key that is not UTF-8 or an
 	// invalid bucket name. Do not retry.
-	ErrInvalid = errors.New("invalid")
+	ErrInvalid = cause.NewClass("invalid")
 	// ErrTooLarge means that a key, value, batch or response exceeds its limit. Do not retry.
-	ErrTooLarge = errors.New("too large")
+	ErrTooLarge = cause.NewClass("too large")
 	// ErrBusy means that a node is at its memory limit. Back off and retry; for a write, check the
 	// Outcome of each key.
-	ErrBusy = errors.New("busy")
+	ErrBusy = cause.NewClass("busy")
 	// ErrUnavailable means that no leader or no majority answered before the context ended or was
 	// cancelled. For a write, check the Outcome of each key.
-	ErrUnavailable = errors.New("unavailable")
+	ErrUnavailable = cause.NewClass("unavailable")
 	// ErrNoSpace means that a write would add data, and the disks of too many nodes are nearly full.
 	// Check the Outcome of each key. Writes resume when there is room, so it also matches ErrUnavailable.
-	ErrNoSpace error = noSpaceError{}
+	ErrNoSpace error = &cause.Class{Text: "no space", Within: ErrUnavailable}
 	// ErrConflict means that the key does not have the expected version, and nothing was applied.
 	// Read the key again.
-	ErrConflict = errors.New("conflict")
+	ErrConflict = cause.NewClass("conflict")
 	// ErrUnknown means that the write may or may not have been applied. client.Client.Retry sends
 	// it again without applying it twice.
-	ErrUnknown = errors.New("outcome unknown")
+	ErrUnknown = cause.NewClass("outcome unknown")
 )
-
-type noSpaceError struct{}
-
-func (noSpaceError) Error() string        { return "no space" }
-func (noSpaceError) Is(target error) bool { return target == ErrUnavailable }
 
 // Code is the form in which an error is sent over the network. The numbers are part of the
 // protocol.

@@ -8,6 +8,8 @@ import (
 	"math"
 	"sync"
 	"time"
+
+	"github.com/manykv/manykv/internal/cause"
 )
 
 // errUnsent means that the connection ended before any part of the request was sent, so another
@@ -147,9 +149,9 @@ func (s *callStream) call(ctx context.Context, method byte, req []byte) (answer 
 		return s.conclude(m, <-done) // the outcome was decided while ctx ended
 	}
 	if s.out.abandon(m) {
-		return nil, lost(peer, context.Cause(ctx))
+		return nil, lost(peer, cause.Of(ctx))
 	}
-	return nil, notSent(peer, context.Cause(ctx))
+	return nil, notSent(peer, cause.Of(ctx))
 }
 
 // conclude converts an outcome to the results of a call.
@@ -168,7 +170,7 @@ func (s *callStream) conclude(m *outMessage, o outcome) ([]byte, error) {
 // because 0 means no deadline there.
 func deadlineMS(ctx context.Context) (uint32, error) {
 	if ctx.Err() != nil {
-		return 0, context.Cause(ctx)
+		return 0, cause.Of(ctx)
 	}
 	at, ok := ctx.Deadline()
 	if !ok {

@@ -8,15 +8,17 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"github.com/manykv/manykv/internal/cause"
 )
 
 var (
 	// ErrNotSent means that the request certainly did not reach the handler, and can be retried on
 	// this node or another one.
-	ErrNotSent = errors.New("not sent")
+	ErrNotSent = cause.NewClass("not sent")
 	// ErrLost means that the request may have reached the handler, but that no answer will arrive:
 	// the outcome is unknown.
-	ErrLost = errors.New("connection or deadline lost, outcome unknown")
+	ErrLost = cause.NewClass("connection or deadline lost, outcome unknown")
 	// ErrIdentity means that one side refused the other's certificate. Retrying does not help. The
 	// request was not sent, so such an error is also an ErrNotSent.
 	ErrIdentity = errors.New("identity refused")

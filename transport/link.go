@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/manykv/manykv/internal/cause"
 )
 
 // errLinkClosed means that the peer has another address now, and the caller must get its link
@@ -226,7 +228,7 @@ func (l *link) get(ctx context.Context) (*outboundConn, error) {
 			return nil, l.refusal
 		}
 		if ctx.Err() != nil { // the caller has left: do not connect for it
-			return nil, l.withLastFailure(context.Cause(ctx))
+			return nil, l.withLastFailure(cause.Of(ctx))
 		}
 		l.dial()
 		if l.t.cfg.ConnectWait > 0 && !l.absent.IsZero() && (l.name != "" || !l.t.cfg.Accept) {
@@ -242,7 +244,7 @@ func (l *link) get(ctx context.Context) (*outboundConn, error) {
 		}
 		l.mu.Lock()
 		if ctx.Err() != nil {
-			why := context.Cause(ctx)
+			why := cause.Of(ctx)
 			if errors.Is(why, errConnectWait) {
 				l.markAbsent()
 			}

@@ -2,7 +2,8 @@ package transport
 
 import (
 	"context"
-	"errors"
+
+	"github.com/manykv/manykv/internal/cause"
 )
 
 // Memory is a caller's budget for large answers. It is safe for concurrent use.
@@ -21,7 +22,7 @@ const LargeAnswer = 64 << 10
 
 // ErrNoMemory means that the caller's Memory refused the answer. Only reads should have a Memory,
 // because a write may have been applied.
-var ErrNoMemory = errors.New("not enough memory for the answer")
+var ErrNoMemory = cause.NewClass("not enough memory for the answer")
 
 type memoryKey struct{}
 

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/internal/memory"
 )
 
@@ -118,7 +119,7 @@ func (o *outbox) push(ctx context.Context, m *outMessage) error {
 	defer o.mu.Unlock()
 	if i := slices.Index(o.waiting, a); i >= 0 {
 		o.removeWaiting(i)
-		return context.Cause(ctx)
+		return cause.Of(ctx)
 	}
 	return <-a.decided // the outcome was decided while ctx ended
 }
