@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -115,10 +114,8 @@ func (r *reader) readMore(src io.Reader, most int, reserve func(bytes int64) boo
 
 // ahead reads until the source fails or memory runs out. Commands returned earlier stay valid.
 func (r *reader) ahead(src io.Reader) (err error) {
-	ended, end := context.WithCancel(context.Background())
-	end()
 	for read := true; read; {
-		read, err = r.readMore(src, r.maxBytes, func(bytes int64) bool { return r.budget.need(ended, bytes) })
+		read, err = r.readMore(src, r.maxBytes, r.budget.try)
 	}
 	return err
 }

@@ -40,15 +40,22 @@ func (s *memoryShare) take(bytes int64) bool {
 	return true
 }
 
-// need reserves memory that the connection needs to continue. It waits until ctx ends, unless waiting cannot help.
+// try is take, but also uses the remainder if no other connection does.
+func (s *memoryShare) try(bytes int64) bool {
+	if s.take(bytes) {
+		return true
+	}
+	if s.remainder+bytes > s.of.remainder || s.remainder == 0 && !s.takeTurn() {
+		return false
+	}
+	s.remainder += bytes
+	return true
+}
+
+// need is try, but waits until ctx ends, unless waiting cannot help.
 func (s *memoryShare) need(ctx context.Context, bytes int64) bool {
-	for !s.take(bytes) {
-		fits := s.remainder+bytes <= s.of.remainder
-		if fits && (s.remainder > 0 || s.takeTurn()) {
-			s.remainder += bytes
-			return true
-		}
-		if !fits && s.shared+bytes > s.of.shared.Most || !wait.For(ctx, memoryPoll) {
+	for !s.try(bytes) {
+		if s.remainder+bytes > s.of.remainder && s.shared+bytes > s.of.shared.Most || !wait.For(ctx, memoryPoll) {
 			return false
 		}
 	}

@@ -54,6 +54,7 @@ type conn struct {
 	unselected bool // the last SELECT failed: many libraries ignore that, so the client may assume another database
 	pipeline   pipeline
 	doubted    map[string]bool // tags with a write of unknown outcome, until the server waits for commands; may be nil
+	drained    bool            // all commands that were sent before that write's error have been received
 	multi      *transaction    // nil outside of MULTI
 	watch      watchedKeys
 
@@ -122,7 +123,10 @@ func (c *conn) answerArrived() error {
 			return err
 		}
 		if wait && c.in.known && c.moreFollows() {
-			c.gather(gatherBytes)
+			c.gather(gatherBytes, c.moreFollows)
+		}
+		if wait {
+			c.drain() // continues if there was no room for everything
 		}
 		c.handle(q)
 	}
@@ -135,11 +139,14 @@ func (c *conn) moreFollows() bool {
 }
 
 // gather receives the commands that the client is sending, up to a size, because each execution costs several rounds.
-func (c *conn) gather(most int) {
+// It stops when wanted returns false, and reports whether the client has paused.
+func (c *conn) gather(most int, wanted func() bool) (paused bool) {
 	c.timed = true
-	for more := true; more; more = more && c.moreFollows() {
+	for {
 		_ = c.net.SetReadDeadline(time.Now().Add(gatherPause)) // the next read reports a broken connection
-		more, _ = c.in.readMore(c.net, most, c.in.budget.take)
+		if more, err := c.in.readMore(c.net, most, c.in.budget.take); !more || !wanted() {
+			return err != nil
+		}
 	}
 }
 
@@ -170,7 +177,10 @@ type arrivals struct{ *conn }
 
 func (c arrivals) Read(b []byte) (int, error) {
 	var until time.Time
-	switch c.doubted = nil; {
+	if c.drained {
+		c.doubted = nil
+	}
+	switch {
 	case c.in.overflow != nil:
 		until = time.Now().Add(lingerTime)
 	case !c.in.known:

@@ -103,12 +103,16 @@ func (o *operation) needs() (detail coordinator.Detail) {
 
 func (o *operation) finish(err error) { o.done, o.err = true, err }
 
-// act executes operations, and keeps their replies in out. pairs has the pairs of their keys.
+// act executes operations, and keeps their replies in out. pairs has the pairs of their keys. It stops at an error
+// of out.view.
 func act(ops []*operation, pairs []*pair, out *reply) {
 	for _, o := range ops {
 		for i := range o.calls {
 			c, from := &o.calls[i], len(out.b)
 			c.act(pairs[:len(c.keys)], out)
+			if out.view != nil && !out.view.keepEdits(pairs[:len(c.keys)]) {
+				return
+			}
 			c.reply, pairs = slices.Clip(out.b[from:]), pairs[len(c.keys):]
 		}
 	}

@@ -166,3 +166,21 @@ func TestWhichTransactionsAreBatches(t *testing.T) {
 		}
 	}
 }
+
+// TestCombinedWritesDoNotStarve: another client changes the counter before every commit, which a plain INCR survives.
+func TestCombinedWritesDoNotStarve(t *testing.T) {
+	m := newMemoryStore()
+	m.before = func([]kv.Change) error { return kv.ErrConflict }
+	dial(t, serve(t, redis.Config{Store: m.store()}).Addr().String()).expect("incr n\r\nget n\r\nping\r\n", ":1", "$1\r\n1", "+PONG")
+}
+
+// TestAnExpiryThatPassesInAPipeline: the old value is gone even if the new one expires before it is written.
+func TestAnExpiryThatPassesInAPipeline(t *testing.T) {
+	s, w, _ := spyOn(t)
+	w.expect("set k old\r\n", "+OK")
+	end := time.Now().Add(100 * time.Millisecond)
+	wait := func() { time.Sleep(time.Until(end) + time.Millisecond) }
+	s.during.Store(&wait)
+	w.expect(fmt.Sprintf("get a\r\nappend a x\r\nset k new pxat %d\r\n", end.UnixMilli()), "$-1", ":1", "+OK")
+	w.expect("get k\r\n", "$-1")
+}

@@ -18,8 +18,9 @@ type pair struct {
 	does    kv.ChangeKind
 	keeps   bool // for kv.ChangeSet: keep the expiry
 
-	owned  bool    // nothing else refers to now.Value, so commands may change it in place
-	parsed *fields // of a hash, once a command has used it; if now.Value is nil, only these are current
+	owned   bool    // nothing else refers to now.Value, so commands may change it in place
+	counted int     // how many bytes of edited values a view has counted
+	parsed  *fields // of a hash, once a command has used it; if now.Value is nil, only these are current
 
 	// For pairs of a round:
 	unread  error // why the key could not be read
@@ -105,8 +106,13 @@ func (p *pair) remove() bool {
 	if !p.exists() {
 		return false
 	}
-	p.now, p.does, p.keeps, p.owned, p.parsed = kv.Item{}, kv.ChangeDelete, false, false, nil
+	p.erase()
 	return true
+}
+
+// erase deletes the pair without reading it.
+func (p *pair) erase() {
+	p.now, p.does, p.keeps, p.owned, p.parsed = kv.Item{}, kv.ChangeDelete, false, false, nil
 }
 
 // end sets the TTL of an existing pair; 0: no expiry.

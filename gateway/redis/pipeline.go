@@ -5,9 +5,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-
-	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/sharding"
 )
 
 const (
@@ -37,7 +34,8 @@ type window struct {
 
 	bucket uint64       // 0 until open has succeeded
 	kept   atomic.Int64 // bytes of values that wait for a commit or for their turn to be sent
-	held   int64        // reserved in the budget
+	held   int64        // reserved in the budget for these values
+	fixed  int64        // reserved in the budget for the operations
 }
 
 // windows keeps memory for reuse, so that idle connections hold none.
@@ -48,7 +46,7 @@ func (p *pipeline) empty() bool { return p.window == nil }
 // admit makes room for commands. It executes the earlier ones if all together would be too many.
 func (p *pipeline) admit(keys, bytes int) {
 	limits := &p.c.s.cfg.Limits
-	if !p.empty() && (len(p.keys)+keys > limits.BatchKeys || p.bytes+bytes > limits.BatchBytes || !p.afford()) {
+	if !p.empty() && (len(p.keys)+keys > limits.BatchKeys || p.bytes+bytes > limits.BatchBytes || !p.affordOperations()) {
 		p.execute()
 	}
 	if p.empty() {
@@ -57,13 +55,24 @@ func (p *pipeline) admit(keys, bytes int) {
 	p.bytes += bytes
 }
 
-// afford reserves as much memory as the pipeline needs now. It returns false if there is too little.
-func (p *pipeline) afford() bool {
-	need := max(p.kept.Load()-keptBuffer, 0) + int64(max(len(p.ops)-freeOperations, 0))*operationBytes
-	need = (need + budgetStep - 1) / budgetStep * budgetStep
+// affordOperations reserves memory for one more operation. It returns false if there is too little.
+func (p *pipeline) affordOperations() bool {
+	if int64(len(p.ops)-freeOperations)*operationBytes < p.fixed {
+		return true
+	}
+	taken := p.c.in.budget.take(budgetStep)
+	if taken {
+		p.fixed += budgetStep
+	}
+	return taken
+}
+
+// affordValues reserves as much memory as the kept values need now. It returns false if there is too little.
+func (p *pipeline) affordValues() bool {
+	need := (max(p.kept.Load()-keptBuffer, 0) + budgetStep - 1) / budgetStep * budgetStep
 	if need < p.held {
 		p.c.in.budget.give(p.held - need)
-	} else if need > p.held && !p.c.in.budget.take(need-p.held) {
+	} else if need > p.held && !p.c.in.budget.try(need-p.held) {
 		return false
 	}
 	p.held = need
@@ -220,6 +229,7 @@ func (p *pipeline) reply() {
 // release frees the replies of an operation.
 func (p *pipeline) release(o *operation) {
 	p.kept.Add(-o.kept)
+	o.kept = 0
 	for i := range o.calls {
 		o.calls[i].reply = nil
 	}
@@ -229,7 +239,7 @@ func (p *pipeline) release(o *operation) {
 func (p *pipeline) reset() {
 	w := p.window
 	p.window = nil
-	p.c.in.budget.give(w.held)
+	p.c.in.budget.give(w.held + w.fixed)
 	if max(cap(w.ops), cap(w.keys)) > 2*p.c.s.cfg.Limits.BatchKeys {
 		return
 	}
@@ -242,31 +252,3 @@ func (p *pipeline) reset() {
 
 // fail replies with an error of the store.
 func (c *conn) fail(out *reply, err error) { out.fail(c.s.failure(c.db, err)) }
-
-// A write with an unknown outcome may still be applied. So the commands that must follow it are refused, unless the
-// client has sent them after it received the error.
-
-const errAfterUnknown = replyError("TRYAGAIN an earlier write of this pipeline may still be applied, and this command must not overtake it; nothing was changed")
-
-// noteDoubt records the tags of a write's keys if its outcome is unknown.
-func (c *conn) noteDoubt(err error, bucket uint64, keys []string) {
-	if !errors.Is(err, kv.ErrUnknown) {
-		return
-	}
-	if c.doubted == nil {
-		c.doubted = make(map[string]bool)
-		c.gather(c.in.maxBytes) // what the client has sent while the write was waiting
-	}
-	for _, key := range keys {
-		c.doubted[sharding.TagOf(bucket, key)] = true
-	}
-}
-
-// overtakes reports whether an operation could take effect before a write that it must follow.
-func (p *pipeline) overtakes(o *operation) bool {
-	if p.c.doubted == nil || o.effect == 0 {
-		return false
-	}
-	return p.c.s.cfg.FullOrder || o.effect&deletes != 0 ||
-		slices.ContainsFunc(o.keys, func(key string) bool { return p.c.doubted[sharding.TagOf(p.bucket, key)] })
-}

@@ -53,16 +53,18 @@ func plan(bucket uint64, tasks []*task, fullOrder bool) (steps int) {
 			series++
 		}
 	}
-	left := series
+	left, long := series, series > mostOrderedDeletes && !fullOrder
 	for i, t := range tasks {
 		does := effectOf(i)
 		if does&deletes != 0 {
-			left--
+			if left--; long {
+				does = deletes // a transaction that also writes would make the next one wait
+			}
 		}
 		if does == 0 {
 			p.addRead(t)
 		} else {
-			p.addWrite(t, does, series <= mostOrderedDeletes || left == 0)
+			p.addWrite(t, does, !long || left == 0)
 		}
 		steps = max(steps, t.step+1)
 	}
@@ -106,7 +108,7 @@ func (p *planner) addWrite(t *task, does effect, afterDeletes bool) {
 	t.step, _ = p.earliest(t)
 	if p.fullOrder || does&deletes != 0 {
 		t.step = max(t.step, p.lastRead, p.combinedReads.after(t), p.written.after(t))
-		if p.fullOrder || afterDeletes {
+		if afterDeletes {
 			t.step = max(t.step, p.deleted.after(t))
 		}
 	}

@@ -113,6 +113,9 @@ func (s *step) fetch(keys []string, into []pair, detail coordinator.Detail) erro
 				return 0, err
 			}
 			size += fill(into[from:to], states, err)
+			for i := from; from > 0 && i < to; i++ {
+				into[i].recent, into[i].undated = true, false // this batch began after the round
+			}
 			if size > s.c.s.cfg.Limits.AnswerBytes {
 				return 0, errReadTooLarge
 			}
@@ -227,6 +230,7 @@ func (s *step) answer(ops []*operation, r *round) (answered int, inOrder, fits b
 // answerOne answers a read. mixed means that its pairs may be of different moments.
 func (s *step) answerOne(o *operation, pairs []*pair, mixed bool) (fits bool) {
 	s.reply()
+	s.release(o) // an earlier attempt may have left replies
 	switch out := &s.c.out; {
 	case o.role == plainCommand && o == &s.ops[s.replied]:
 		out.spill = s.c.spill
@@ -251,6 +255,7 @@ func (s *step) readLarge(o *operation, err error) bool {
 		return true
 	}
 	s.reply()
+	s.release(o)
 	out, most := &s.c.out, len(o.keys)/2
 	for keys := o.keys; len(keys) > 0 && s.c.broken == nil; {
 		pairs := make([]pair, min(max(most, 1), len(keys)))

@@ -40,8 +40,11 @@ func (r *reply) integer(n int64)    { r.number(':', n) }
 // flag appends a boolean, which is 0 or 1 in Redis.
 func (r *reply) flag(is bool) { r.integer(truth(is)) }
 
+// bulkFraming is the most that a bulk string has besides its bytes.
+const bulkFraming = len("$8388608\r\n\r\n")
+
 func (r *reply) bulk(b []byte) {
-	if r.view != nil && !r.view.keep(len(b)) {
+	if r.view != nil && !r.view.keep(len(b)+bulkFraming) {
 		return // the reply will be an error
 	}
 	r.number('$', int64(len(b)))

@@ -62,6 +62,7 @@ func eval(c *conn, args [][]byte) error {
 	defer r.release(0)
 	if err := r.atomically(ctx); err != nil {
 		c.noteDoubt(err, bucket, r.declared)
+		c.drain()
 		return err
 	}
 	c.sendAnswer(r.answer)
@@ -267,6 +268,7 @@ func (r *scriptRun) call(args [][]byte, protocol int) ([]byte, error) {
 		return nil, err
 	}
 	err = cmd.act(pairs, args, &out)
+	r.view.keepEdits(pairs)
 	if err := cmp.Or(r.view.err, out.view.err); err != nil {
 		return nil, err
 	}

@@ -52,6 +52,7 @@ func TestCombinedWritesHaveNoSizeLimit(t *testing.T) {
 	value := strings.Repeat("x", 140_000)
 	w.expect(encode("set", "{t}a", value)+"expire {t}a 100\r\n"+encode("hset", "{t}b", "f", value)+"get {t}none\r\ndel {t}a\r\nhstrlen {t}b f\r\n",
 		"+OK", ":1", ":1", "$-1", ":1", ":140000")
+	w.expect(encode("set", "{t}a", value+value)+"hlen {t}b\r\nping\r\n", "+OK", ":1", "+PONG") // the read runs twice, and replies once
 	bucket, err := store.Buckets.OpenBucket(t.Context(), "redis")
 	must(t, err)
 	slotOf := func(key string) uint16 { return sharding.SlotOf(sharding.HashString(bucket, key)) }
@@ -120,4 +121,14 @@ func TestStringsAreNeverHashes(t *testing.T) {
 	w.expect("hset h f 1\r\n"+encode("set", "s", encoded)+"ping\r\ntype h\r\ntype s\r\nhget s f\r\n", ":1", "+OK", "+PONG", "+hash", "+string",
 		"-WRONGTYPE Operation against a key holding the wrong kind of value")
 	w.expect("scan 0 type hash\r\nscan 0 type STRING\r\n", "*2\r\n$1\r\n0\r\n*1\r\n$1\r\nh", "*2\r\n$1\r\n0\r\n*1\r\n$1\r\ns")
+}
+
+// TestShortCommandsCannotBuildLargeStates: values that commands create, and replies of empty fields, count as well.
+func TestShortCommandsCannotBuildLargeStates(t *testing.T) {
+	w := dial(t, serve(t, redis.Config{Store: newMemoryStore().store(), Limits: kv.Limits{AnswerBytes: 10_000}}).Addr().String())
+	const tooMuch = "-ERR too large: the values that it reads and returns have too many bytes; nothing was changed"
+	grow := "setrange {t}a 15000 x\r\nsetrange {t}b 15000 x\r\n"
+	w.expect("multi\r\n"+grow+"exec\r\n"+grow, "+OK", "+QUEUED", "+QUEUED", tooMuch, ":15001", ":15001")
+	w.expect(encode(append([]string{"hset", "h"}, numbered("", 400, "")[1:]...)...), ":400")
+	w.expect("multi\r\n"+strings.Repeat("hvals h\r\n", 5)+"exec\r\n", "+OK", "+QUEUED", "+QUEUED", "+QUEUED", "+QUEUED", "+QUEUED", tooMuch)
 }

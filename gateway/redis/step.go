@@ -12,6 +12,8 @@ import (
 const (
 	// fewGroups is how many groups of a step are executed on their own, which lets them take turns with other clients.
 	fewGroups = 16
+	// combinedTries is how often several operations try to commit together. On their own, most need no read.
+	combinedTries = 3
 	// jobsAtOnce is how many writes of a step run concurrently.
 	jobsAtOnce = 128
 )
@@ -64,6 +66,7 @@ func (s *step) execute(ops []*operation) {
 	for _, o := range changing {
 		s.c.noteDoubt(o.err, s.bucket, o.keys)
 	}
+	s.c.drain()
 	s.reply()
 }
 
@@ -134,6 +137,9 @@ func (s *step) jobOf(g *group) func() {
 	}
 }
 
+// errContended stops a group whose commits keep meeting conflicts.
+var errContended = errors.New("other clients keep changing the keys")
+
 // atomically reads, executes and commits a group, and repeats that after a conflict. errWatched means that a watched
 // key has changed.
 func (s *step) atomically(g *group) error {
@@ -154,11 +160,15 @@ func (s *step) atomically(g *group) error {
 			out.view.restart()
 		}
 		v.kept, out.view, out.b = &s.kept, v, out.b[:0]
+		if tries++; tries > combinedTries && len(g.ops) > 1 {
+			v.err = errContended
+			return false
+		}
 		pairs := v.at(places)
 		for i, w := range first.watched {
 			pairs[len(pairs)-len(first.watched)+i].expect(w.version)
 		}
-		if tries++; first.watched != nil && tries > 1 {
+		if first.watched != nil && tries > 1 {
 			v.load() // finds out whether a watched key has changed
 		}
 		act(g.ops, pairs, &out)
@@ -178,7 +188,7 @@ func (s *step) atomically(g *group) error {
 func (s *step) settle(g *group, err error) {
 	switch several := len(g.ops) > 1; {
 	case err == nil, errors.Is(err, kv.ErrUnknown):
-	case errors.Is(err, errReadTooMuch) && !s.single, errors.Is(err, kv.ErrTooLarge) && several:
+	case errors.Is(err, errContended), errors.Is(err, errReadTooMuch) && !s.single, errors.Is(err, kv.ErrTooLarge) && several:
 		return
 	case errors.Is(err, kv.ErrNoSpace) && several && slices.ContainsFunc(g.ops, func(o *operation) bool { return o.effect&writes == 0 }):
 		return // reads and deletes need no disk space
@@ -194,7 +204,7 @@ func (s *step) buffer(ops []*operation, pairs []*pair) bool {
 	s.replies.v3, s.replies.view = s.c.out.v3, &s.meter
 	from := len(s.replies.b)
 	act(ops, pairs, &s.replies)
-	if s.meter.err != nil || !s.single && !s.afford() {
+	if s.meter.err != nil || !s.single && !s.affordValues() {
 		s.meter.restart()
 		s.replies.b = s.replies.b[:from]
 		return false

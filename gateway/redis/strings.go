@@ -117,7 +117,7 @@ func (o *options) store(p *pair, value []byte, ttl time.Duration) {
 	case o.keep:
 		p.replace(value)
 	case ttl < 0: // it has already expired
-		p.remove()
+		p.erase()
 	default:
 		p.set(value, ttl)
 	}

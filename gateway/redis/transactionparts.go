@@ -3,6 +3,7 @@ package redis
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -10,6 +11,9 @@ import (
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
+
+// partBytes is the approximate memory for each key of a divided transaction, besides what its command was charged.
+const partBytes = 640
 
 // dividedTransaction is a transaction that is executed as one atomic part for each tag.
 type dividedTransaction struct {
@@ -38,6 +42,16 @@ type share struct {
 // divide adds the parts of a transaction to the pipeline, followed by its reply. Parts that delete come last, so that
 // they wait for the others.
 func (p *pipeline) divide(calls []call) error {
+	keys := 0
+	for i := range calls {
+		keys += len(calls[i].keys)
+	}
+	if more := int64(keys-freeOperations) * partBytes; more > 0 {
+		if !p.c.in.await(more) {
+			return replyError(fmt.Sprintf("TRYAGAIN busy: request_bytes leaves no memory for a transaction with %d keys; nothing was done", keys))
+		}
+		p.fixed += more
+	}
 	d := &dividedTransaction{
 		bucket: p.bucket, calls: calls, shares: make([][]share, len(calls)), before: make([][]*pair, len(calls)), byTag: make(map[string]*tagPart),
 	}

@@ -38,6 +38,18 @@ func (v *view) keep(bytes int) bool {
 	return true
 }
 
+// keepEdits counts the values that commands have built in pairs: a short SETRANGE can make a large one. It returns
+// false if the view has an error.
+func (v *view) keepEdits(pairs []*pair) bool {
+	for _, p := range pairs {
+		if size := len(p.now.Value); p.owned && size > p.counted {
+			v.keep(size - p.counted)
+			p.counted = size
+		}
+	}
+	return v.err == nil
+}
+
 // restart forgets what commands have done, to run them again.
 func (v *view) restart() {
 	v.kept.Add(-v.bytes)
