@@ -649,6 +649,7 @@ linters:
           list-mode: lax
           files: ["${config-path}/fsm/**"]
           allow:
+            - github.com/manykv/manykv/internal/wait$
             - github.com/manykv/manykv/jepsen/failpoint$
             - github.com/manykv/manykv/jepsen/seededbug$
             - github.com/manykv/manykv/jepsen/disk$ # for a benchmark
@@ -662,7 +663,7 @@ linters:
             - github.com/manykv/manykv/internal/testtime$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: fsm → internal/diskspace, internal/group, internal/signal, kv, sharding
+              desc: fsm → internal/diskspace, internal/group, internal/signal, internal/wait, kv, sharding
         raftlog:
           list-mode: lax
           files: ["${config-path}/raftlog/**", "!$test"]

@@ -129,7 +129,7 @@ func (g *GroupedReader) Items(ctx context.Context, bucket uint64, keys []string)
 		return getItems(ctx, g.Reader, bucket, keys)
 	}
 	states, err := g.States(ctx, bucket, keys, WithTTL)
-	if states == nil || states[0].Version == 0 {
+	if len(states) == 0 || states[0].Version == 0 {
 		return make([]*kv.Item, len(states)), err
 	}
 	return []*kv.Item{&states[0].Item}, err
