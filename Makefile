@@ -253,7 +253,7 @@ test-exactly-once: ## check that 100,000 increments are exact despite kills, pau
 
 # What takes too long for every change, or shows again what .ci/run has shown with less.
 NIGHTLY := test-race-all test-crash test-upgrade test-large test-memory test-disks test-buckets test-guests test-jco test-clusters demo demo-growth test-s3 test-package test-docker \
-	test-restarts test-certificates test-exactly-once jepsen-storm jepsen-growth
+	test-feast test-restarts test-certificates test-exactly-once jepsen-storm jepsen-growth
 
 .PHONY: nightly
 nightly: ## run all slow tests, then jepsen-nightly for HOURS (8); continues after failures (root)
@@ -374,6 +374,16 @@ redis-clients: bin/interop/node_modules/.package-lock.json ## download Redis cli
 .PHONY: test-redis
 test-redis: build ## use a cluster with redis-cli and Redis libraries while its nodes are killed (a minute)
 	cd internal/interop && go test -vet=off -count=1 -v -timeout 15m -run Redis .
+
+bin/feast/created: examples/feast/environment.yml
+	rm -rf $(@D)
+	micromamba create --quiet --yes --prefix "$(CURDIR)/$(@D)" --file $<
+	touch $@
+
+.PHONY: test-feast
+ENTITIES ?= 100000
+test-feast: build bin/feast/created ## run Feast with ENTITIES (100,000) entities on a cluster and on Redis, and compare results and times (2 minutes; micromamba)
+	internal/scripts/test-feast.sh bin/manykv bin/feast --entities $(ENTITIES)
 
 .PHONY: test-http
 test-http: build ## generate a client from the OpenAPI document, and use it on a cluster
