@@ -452,6 +452,11 @@ bench-redis: build ## compare the Redis port with Redis, and update docs/perform
 	cd internal/bench && go build -o ../../bin/bench .
 	bin/bench --door --into docs/performance.md $(BENCHFLAGS)
 
+.PHONY: bench-pipelines
+bench-pipelines: build ## measure common Redis pipelines beside Redis, and update docs/performance.md (a minute)
+	cd internal/bench && go build -o ../../bin/bench .
+	bin/bench --pipelines --into docs/performance.md $(BENCHFLAGS)
+
 .PHONY: bench-backup
 bench-backup: build ## measure how much backups slow down get-many, at two rates (5 minutes)
 	cd internal/bench && go build -o ../../bin/bench .

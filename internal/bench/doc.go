@@ -17,6 +17,6 @@
 //
 // Other modes measure manykv alone: --large with more data than memory (large.go),
 // --each-shards with several numbers of shards, --door
-// its port for Redis clients (redisport.go), --watchers the cost of watches (watch.go),
+// its port for Redis clients (redisport.go), --pipelines Redis pipelines (pipelines.go), --watchers the cost of watches (watch.go),
 // --backups that of backups (backup.go), and --import the speed of import and restore (import.go).
 package main

@@ -30,6 +30,7 @@ type options struct {
 	shards        int
 	each          list
 	redisPort     bool
+	pipelines     bool
 	watchers      int
 	backups       list
 	pairs         int
@@ -115,6 +116,7 @@ func main() {
 	flag.IntVar(&o.shards, "shards", 0, "number of manykv's shards; 0 means the default, two per node")
 	flag.Var(&o.each, "each-shards", "instead, measure manykv alone with each of these numbers of shards, separated by commas: set-many, get-many and the CPU time of idle nodes")
 	flag.BoolVar(&o.redisPort, "door", false, "instead, compare manykv's port for Redis clients with Redis")
+	flag.BoolVar(&o.pipelines, "pipelines", false, "instead, measure common Redis pipelines on manykv and on Redis; by default with 10,000 keys of 100 bytes and 21 rounds")
 	flag.IntVar(&o.watchers, "watchers", 0, "instead, measure manykv alone, with and without this number of watchers")
 	flag.Var(&o.backups, "backups", "instead, measure manykv alone: get-many with and without a backup at each of these `rates`, separated by commas, such as 32MiB,16MiB")
 	flag.IntVar(&o.pairs, "import", 0, "instead, measure manykv alone: import and restore of this number of pairs")
@@ -146,6 +148,14 @@ func (o *options) mode() (measure func(context.Context, *options, *report) error
 	switch {
 	case o.redisPort:
 		measure, target = runRedisPort, "bench-redis"
+	case o.pipelines:
+		measure, target, keys = runPipelines, "bench-pipelines", 10_000
+		if !given("value-size") {
+			o.value = 100
+		}
+		if !given("rounds") {
+			o.rounds = 21 // a pipeline takes milliseconds, so single times vary widely
+		}
 	case o.watchers > 0:
 		measure, target = runWatch, "bench-watch"
 	case len(o.backups) > 0:
@@ -223,7 +233,7 @@ const callTimeout = 30 * time.Second
 func command(target string) string {
 	var flags []string
 	flag.Visit(func(f *flag.Flag) {
-		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "large", "dir", "into", "door", "watchers", "backups", "import"}, f.Name) {
+		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "large", "dir", "into", "door", "pipelines", "watchers", "backups", "import"}, f.Name) {
 			flags = append(flags, "--"+f.Name+" "+f.Value.String())
 		}
 	})

@@ -94,6 +94,9 @@ func runRedisPort(ctx context.Context, o *options, about *report) (err error) {
 	p := &processes{dir: dir}
 	defer func() { err = errors.Join(err, p.stop()) }()
 	targets, err := startPortTargets(ctx, p, o)
+	if err == nil {
+		err = targets.addLeaseNode(ctx, p, o)
+	}
 	if err != nil {
 		return fmt.Errorf("%w; %s", err, p.logTails())
 	}
@@ -123,7 +126,7 @@ func runRedisPort(ctx context.Context, o *options, about *report) (err error) {
 	return insert(o.into, "door", text)
 }
 
-// startPortTargets starts a cluster, whose second node uses lease reads, and a single Redis server, with the same data.
+// startPortTargets starts a cluster and a single Redis server, with the same data.
 func startPortTargets(ctx context.Context, p *processes, o *options) (*portTargets, error) {
 	alone, err := freeport.Row(1)
 	if err != nil {
@@ -140,21 +143,25 @@ func startPortTargets(ctx context.Context, p *processes, o *options) (*portTarge
 	if err := p.run(o.manykv, "up", "--dir", dir, "--shards", fmt.Sprint(o.shards), "--redis", fmt.Sprint(first)); err != nil {
 		return nil, err
 	}
-	t := &portTargets{names: []string{redisAlone, manykvPort, manykvLease}, ports: map[string]int{redisAlone: alone, manykvPort: first, manykvLease: first + 1}}
-	if err := t.fill(ctx, o); err != nil {
-		return nil, err
-	}
+	t := &portTargets{names: []string{redisAlone, manykvPort}, ports: map[string]int{redisAlone: alone, manykvPort: first}}
+	return t, t.fill(ctx, o)
+}
+
+// addLeaseNode restarts the second node with lease reads, and adds it as a target.
+func (t *portTargets) addLeaseNode(ctx context.Context, p *processes, o *options) error {
+	dir := filepath.Join(p.dir, "manykv")
 	if err := endByPID(ctx, filepath.Join(dir, "n2.pid")); err != nil {
-		return nil, err
+		return err
 	}
 	if err := p.run(o.manykv, "server", "--config", filepath.Join(dir, "n2.toml"), "--redis-read", "lease"); err != nil {
-		return nil, err
+		return err
 	}
 	out, err := exec.CommandContext(ctx, o.manykv, "status", "--config", filepath.Join(dir, "client.toml"), "--wait", startTime.String()).CombinedOutput()
 	if err != nil {
-		return nil, fmt.Errorf("status: %w: %s", err, out)
+		return fmt.Errorf("status: %w: %s", err, out)
 	}
-	return t, nil
+	t.names, t.ports[manykvLease] = append(t.names, manykvLease), t.ports[manykvPort]+1
+	return nil
 }
 
 // endByPID stops a node as an operator does, and waits until it has exited.

@@ -202,11 +202,16 @@ func connectRedis(ctx context.Context, p *processes, program string, port, repli
 	}); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
+	return &running{store: redisStore{c, replicas > 0}, version: redisVersion(ctx, program), close: c.Close}, nil
+}
+
+// redisVersion returns the name and version of a Redis, Valkey or Kvrocks program.
+func redisVersion(ctx context.Context, program string) string {
 	version := output(ctx, program, "--version")
 	if words := strings.Fields(version); len(words) > 2 { // "Valkey server v=9.1.0 …", "kvrocks version 2.14.0 …"
 		version = title(words[0]) + " " + strings.TrimPrefix(words[2], "v=")
 	}
-	return &running{store: redisStore{c, replicas > 0}, version: version, close: c.Close}, nil
+	return version
 }
 
 type redisStore struct {
