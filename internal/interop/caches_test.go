@@ -74,6 +74,11 @@ func checkCaches(t *testing.T, c *cluster) {
 		some, err := rueidis.MGetCache(r, t.Context(), time.Hour, []string{cacheKey(0), cacheKey(1), cacheKey(2), cacheKey(3)})
 		must(t, err)
 		equal(t, "several keys", len(some), 4)
+		hash := fmt.Sprint("rueidis:hash:", node)
+		must(t, r.Do(ctx, r.B().Hset().Key(hash).FieldValue().FieldValue("a", "ä").FieldValue("b", "2").Build()).Error())
+		fields, err := r.DoCache(ctx, r.B().Hgetall().Key(hash).Cache(), time.Hour).AsStrMap()
+		must(t, err)
+		equal(t, "hgetall", fmt.Sprint(fields), "map[a:ä b:2]")
 		all.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
 				caches[i].look(t, &w, n%cacheKeys)

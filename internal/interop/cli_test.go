@@ -42,7 +42,9 @@ func checkCLI(t *testing.T, c *cluster) {
 		{"mget cli:a cli:none cli:c", "1\n\n3\n"},
 		{"-3 mget cli:a cli:none cli:c", "1\n\n3\n"},
 		{"-r 3 incr cli:a", "2\n3\n4\n"},
-		{"del cli:a cli:b cli:c cli:none", "3\n"},
+		{"hset cli:hash a 1 b 2", "2\n"},
+		{"hgetall cli:hash", "a\n1\nb\n2\n"},
+		{"del cli:a cli:b cli:c cli:hash cli:none", "4\n"},
 		{"-e nosuch", ""},
 	} {
 		args := append(port(2), strings.Fields(one.command)...)

@@ -37,6 +37,7 @@ func (g goRedis) check(t *testing.T, e endpoint) {
 		r := g.open(t, e, redis.Options{Protocol: version})
 		g.values(t, r)
 		g.transactions(t, r)
+		g.hashes(t, r)
 		must(t, r.Close())
 	}
 }
@@ -104,13 +105,28 @@ func (goRedis) transactions(t *testing.T, r *redis.Client) {
 	})
 	must(t, err)
 	equal(t, "tag", counts[1].(*redis.IntCmd).Val(), 1)
+
+	_, err = r.TxPipelined(ctx, func(p redis.Pipeliner) error {
+		p.Set(ctx, "go:x", 1, 0)
+		return p.Set(ctx, "go:y", 2, time.Minute).Err()
+	})
+	must(t, err)
 	if _, err := r.TxPipelined(ctx, func(p redis.Pipeliner) error {
 		p.Incr(ctx, "go:x")
 		return p.Incr(ctx, "go:y").Err()
 	}); err == nil || !strings.HasPrefix(err.Error(), "EXECABORT") {
-		t.Errorf("several slots: got %v, want EXECABORT", err)
+		t.Errorf("increments in several slots: got %v, want EXECABORT", err)
 	}
-	must(t, r.Del(ctx, "{go}x", "{go}y", "go:a").Err())
+	equal(t, "only the batch was applied", fmt.Sprint(r.MGet(ctx, "go:x", "go:y").Val()), "[1 2]")
+	must(t, r.Del(ctx, "{go}x", "{go}y", "go:a", "go:x", "go:y").Err())
+}
+
+func (goRedis) hashes(t *testing.T, r *redis.Client) {
+	ctx := t.Context()
+	equal(t, "hset", r.HSet(ctx, "go:hash", "a", "ä", "b", 2).Val(), 2)
+	equal(t, "hmget", fmt.Sprint(r.HMGet(ctx, "go:hash", "b", "none").Val()), "[2 <nil>]")
+	equal(t, "hgetall", fmt.Sprint(r.HGetAll(ctx, "go:hash").Val()), "map[a:ä b:2]")
+	equal(t, "hdel", r.HDel(ctx, "go:hash", "a", "b").Val(), 2)
 }
 
 func equal[T comparable](t *testing.T, what string, got, want T) {

@@ -54,11 +54,14 @@ def everything():
             pass
     check("lock", r.transaction(lambda p: p.multi() or p.set("py:a", "mine").get("py:a"), "py:a"), [True, b"mine"])
     check("tag", r.pipeline().incr("{py}x").incr("{py}y").execute(), [1, 1])
+    check("a batch", r.pipeline().set("py:x", 1).set("py:y", 2, ex=60).execute(), [True, True])
     try:
-        check("several slots", r.pipeline().incr("py:x").incr("py:y").execute(), "an error")
+        check("increments in several slots", r.pipeline().incr("py:x").incr("py:y").execute(), "an error")
     except redis.exceptions.ExecAbortError:
         pass
+    check("only the batch was applied", r.pipeline().get("py:x").get("py:y").execute(), [b"1", b"2"])
 
+    hashes(r)
     scripts(r, other)
 
     p = other.pubsub(ignore_subscribe_messages=True)
@@ -76,8 +79,15 @@ def everything():
     r.pexpire("py:brief", 100)
     while r.exists("py:brief"):  # the test's deadline ends it
         time.sleep(0.02)
-    r.delete(*found, blob, "{py}x", "{py}y")
+    r.delete(*found, blob, "{py}x", "{py}y", "py:x", "py:y")
     print(checks, "checks passed")
+
+
+def hashes(r):
+    check("hset", r.hset("py:hash", mapping={"a": "ä", "b": 2}), 2)
+    check("hmget", r.hmget("py:hash", "b", "none"), [b"2", None])
+    check("hgetall", r.hgetall("py:hash"), {b"a": "ä".encode(), b"b": b"2"})
+    check("hdel", r.hdel("py:hash", "a", "b"), 2)
 
 
 def scripts(r, other):

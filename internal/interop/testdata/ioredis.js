@@ -33,7 +33,14 @@ async function everything(redis, other) {
 	await redis.watch('io:a');
 	check('lock', await redis.multi().set('io:a', 'mine').get('io:a').exec(), [[null, 'OK'], [null, 'mine']]);
 	check('tag', await redis.multi().incr('{io}x').incr('{io}y').exec(), [[null, 1], [null, 1]]);
-	await rejects('several slots', 'EXECABORT', () => redis.multi().incr('io:x').incr('io:y').exec());
+	check('a batch', await redis.multi().set('io:x', 1).set('io:y', 2, 'EX', 60).exec(), [[null, 'OK'], [null, 'OK']]);
+	await rejects('increments in several slots', 'EXECABORT', () => redis.multi().incr('io:x').incr('io:y').exec());
+	check('only the batch was applied', await redis.mget('io:x', 'io:y'), ['1', '2']);
+
+	check('hset', await redis.hset('io:hash', { a: 'ä', b: 2 }), 2);
+	check('hmget', await redis.hmget('io:hash', 'b', 'none'), ['2', null]);
+	check('hgetall', await redis.hgetall('io:hash'), { a: 'ä', b: '2' });
+	check('hdel', await redis.hdel('io:hash', 'a', 'b'), 2);
 
 	const messages = [], subscriber = redis.duplicate();
 	subscriber.on('message', (...message) => messages.push(message));

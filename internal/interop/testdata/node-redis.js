@@ -36,7 +36,14 @@ async function everything(redis, other) {
 	await redis.watch('node:a');
 	check('lock', await redis.multi().set('node:a', 'mine').get('node:a').exec(), ['OK', 'mine']);
 	check('tag', await redis.multi().incr('{node}x').incr('{node}y').exec(), [1, 1]);
-	await rejects('several slots', 'EXECABORT', () => redis.multi().incr('node:x').incr('node:y').exec());
+	check('a batch', await redis.multi().set('node:x', '1').setEx('node:y', 60, '2').exec(), ['OK', 'OK']);
+	await rejects('increments in several slots', 'EXECABORT', () => redis.multi().incr('node:x').incr('node:y').exec());
+	check('only the batch was applied', await redis.mGet(['node:x', 'node:y']), ['1', '2']);
+
+	check('hset', await redis.hSet('node:hash', { a: 'ä', b: '2' }), 2);
+	check('hmget', await redis.hmGet('node:hash', ['b', 'none']), ['2', null]);
+	check('hgetall', await redis.hGetAll('node:hash'), { a: 'ä', b: '2' });
+	check('hdel', await redis.hDel('node:hash', ['a', 'b']), 2);
 
 	const messages = [], subscriber = await redis.duplicate().connect();
 	await subscriber.pSubscribe('__keyspace@0__:node:t*', (text, channel) => messages.push([channel, text]));
