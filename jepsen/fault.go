@@ -90,6 +90,7 @@ const (
 	needsClock             // a build whose wall clock can be set
 	needsFive              // nodes
 	needsAdmin             // a client that changes the layout
+	needsProgram           // nodes that run manykv itself, which takes flags
 )
 
 // kinds returns all kinds of faults.
@@ -107,7 +108,7 @@ func kinds() []kind {
 		{ChangeCA, needsCertificates, 2, (*injection).changeCA},
 		{CrashPoint, needsPoints, 8, (*injection).crashPoint},
 		{ClockJump, needsClock, 3, (*injection).clockJump},
-		{CopiedDir, 0, 3, (*injection).copiedDir},
+		{CopiedDir, needsProgram, 3, (*injection).copiedDir},
 
 		{AddNode, needsAdmin, 7, (*injection).addNode},
 		{Split, needsAdmin, 12, (*injection).splitShard},

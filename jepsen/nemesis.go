@@ -191,6 +191,7 @@ func (n *Nemesis) can(needs need) bool {
 		(needs&needsCertificates == 0 || n.Certificates != nil) &&
 		(needs&needsClock == 0 || n.Clock) &&
 		(needs&needsAdmin == 0 || n.Admin != nil) &&
+		(needs&needsProgram == 0 || n.Nodes[0].Program.Path != "") &&
 		(needs&needsFive == 0 || len(n.Nodes) >= five)
 }
 
