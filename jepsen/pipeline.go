@@ -1,10 +1,13 @@
 package jepsen
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
+	"strings"
+	"sync/atomic"
 
 	"github.com/manykv/manykv/kv"
 )
@@ -51,12 +54,16 @@ func (p *pipeline) increment(k *privateKey) {
 func (p *pipeline) count(c *sharedCounter) {
 	p.use(c)
 	c.sending()
+	words := []string{"INCR", c.name}
+	if c.field != "" {
+		words = []string{"HINCRBY", c.name, c.field, "1"}
+	}
 	p.add(func(reply any, outcome kv.Outcome) error {
 		sum, _ := reply.(int64)
 		floor := p.floors[c]
 		p.floors[c] = max(floor, sum)
 		return c.incremented(sum, floor, outcome)
-	}, "INCR", c.name)
+	}, words...)
 }
 
 // use notes what is known about a counter before the pipeline is sent.
@@ -101,6 +108,47 @@ func (p *pipeline) get(keys []*privateKey, counters []*sharedCounter) {
 	}, words...)
 }
 
+// number adds a GET or an HGET.
+func (p *pipeline) number(c cell, read func(value int64) error) {
+	p.add(func(reply any, outcome kv.Outcome) error {
+		if outcome != kv.OutcomeApplied {
+			return nil
+		}
+		return readNumber(reply, read)
+	}, c.command("GET", "HGET")...)
+}
+
+// transaction adds the commands of another pipeline between MULTI and EXEC. A node must not refuse it for its keys.
+func (p *pipeline) transaction(queued *pipeline) {
+	for _, words := range append([][]string{{"MULTI"}}, queued.commands...) {
+		p.add(func(any, kv.Outcome) error { return nil }, words...) // EXEC fails if one of them does
+	}
+	p.add(func(reply any, outcome kv.Outcome) error {
+		replies, _ := reply.([]any)
+		failed, _ := reply.(error)
+		if outcome == kv.OutcomeApplied && len(replies) != len(queued.commands) || failed != nil && strings.Contains(failed.Error(), "must share") {
+			return fmt.Errorf("%w: %v", errAnswer, reply)
+		}
+		_, err := queued.check(replies, failed)
+		return err
+	}, "EXEC")
+}
+
+// send sends the pipeline, checks the replies, and counts the outcomes. answered is false if some replies are missing.
+func (p *pipeline) send(ctx context.Context, node *redisNode, counts *[kv.OutcomeApplied + 1]atomic.Int64) (answered bool, err error) {
+	ctx, done := context.WithTimeout(ctx, pipelineTime)
+	defer done()
+	replies, failed := node.do(ctx, p.commands...)
+	outcomes, err := p.check(replies, failed)
+	if err != nil {
+		return false, fmt.Errorf("via %s: %w", node.addr, err)
+	}
+	for outcome, n := range outcomes {
+		counts[outcome].Add(n)
+	}
+	return failed == nil, nil
+}
+
 // readNumber passes a value to read; nil counts as 0.
 func readNumber(value any, read func(int64) error) error {
 	if value == nil {
@@ -135,6 +183,9 @@ func (p *pipeline) check(replies []any, failed error) (outcomes [kv.OutcomeAppli
 // partlyApplied matches the error of an MSET that has set some of its keys. It does not say which ones.
 var partlyApplied = regexp.MustCompile(`keys: [1-9]\d* applied`)
 
+// wrongType is a command's result, not a failure: the command's check decides whether it is right.
+const wrongType = redisError("WRONGTYPE Operation against a key holding the wrong kind of value")
+
 // outcomeOf returns what a reply, or the error in its place, says about a command. It returns errors that no fault
 // explains.
 func outcomeOf(reply any) (kv.Outcome, error) {
@@ -142,7 +193,7 @@ func outcomeOf(reply any) (kv.Outcome, error) {
 		reply = refused.meaning()
 	}
 	switch err, failed := reply.(error); {
-	case !failed:
+	case !failed, errors.Is(err, wrongType):
 		return kv.OutcomeApplied, nil
 	case !explained(err):
 		return kv.OutcomeUnknown, err

@@ -53,9 +53,30 @@ func (k *privateKey) read(value int64) error {
 	return fmt.Errorf("%w: %s was %d, want %d; sets of unknown outcome: %d", errPiped, k.name, value, k.value, k.maybe)
 }
 
-// sharedCounter is a key that all callers increment. It is safe for concurrent use.
+// counterPool has the counters that callers share, and replaces those that are spent. The zero value is empty.
+type counterPool struct {
+	mu      sync.Mutex // guards the fields below, while callers run
+	current map[int]*sharedCounter
+	all     []*sharedCounter // all that were used
+}
+
+// counter returns the i-th current counter. place says where the n-th of all counters is stored.
+func (p *counterPool) counter(i int, place func(n int) cell) *sharedCounter {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.current == nil {
+		p.current = make(map[int]*sharedCounter)
+	}
+	if p.current[i] == nil || p.current[i].spent() {
+		p.current[i] = &sharedCounter{cell: place(len(p.all))}
+		p.all = append(p.all, p.current[i])
+	}
+	return p.current[i]
+}
+
+// sharedCounter is a key or a field that all callers increment. It is safe for concurrent use.
 type sharedCounter struct {
-	name string
+	cell
 
 	mu      sync.Mutex     // guards the fields below
 	most    int64          // increments that were sent and not refused
@@ -100,7 +121,7 @@ func (c *sharedCounter) incremented(sum, floor int64, outcome kv.Outcome) error 
 		c.doubted = true
 		return nil
 	case c.sums[sum]:
-		return fmt.Errorf("%w: two increments of %s returned %d", errPiped, c.name, sum)
+		return fmt.Errorf("%w: two increments of %v returned %d", errPiped, c.cell, sum)
 	case c.sums == nil:
 		c.sums = make(map[int64]bool)
 	}
@@ -117,7 +138,7 @@ func (c *sharedCounter) read(value, floor int64) error {
 // saw records a value. c.mu must be held.
 func (c *sharedCounter) saw(value, least int64) error {
 	if value < least || value > c.most {
-		return fmt.Errorf("%w: %s was %d, want %d to %d", errPiped, c.name, value, least, c.most)
+		return fmt.Errorf("%w: %v was %d, want %d to %d", errPiped, c.cell, value, least, c.most)
 	}
 	c.highest = max(c.highest, value)
 	return nil

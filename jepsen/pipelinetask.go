@@ -26,10 +26,10 @@ type Pipelines struct {
 	turn     atomic.Int64                        // selects the node that all callers use
 	outcomes [kv.OutcomeApplied + 1]atomic.Int64 // of commands
 
-	mu       sync.Mutex // guards the fields below, while callers run
-	current  [sharedCounters]*sharedCounter
-	counters []*sharedCounter // all that were used
-	keys     []*privateKey    // the same
+	counters counterPool
+
+	mu   sync.Mutex    // guards keys, while callers run
+	keys []*privateKey // all that were used
 }
 
 const (
@@ -77,17 +77,6 @@ func (t *Pipelines) newKeys() []*privateKey {
 	return slices.Clone(t.keys[len(t.keys)-privateKeys:])
 }
 
-// counter returns one of the current counters.
-func (t *Pipelines) counter(i int) *sharedCounter {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.current[i] == nil || t.current[i].spent() {
-		t.current[i] = &sharedCounter{name: fmt.Sprintf("shared-%d", len(t.counters))}
-		t.counters = append(t.counters, t.current[i])
-	}
-	return t.current[i]
-}
-
 // pipelineCaller is a client of the task, with a connection to each node.
 type pipelineCaller struct {
 	*Pipelines
@@ -106,7 +95,7 @@ func (c *pipelineCaller) run(ctx context.Context, until <-chan struct{}) error {
 		turn := c.turn.Load()
 		counters := make([]*sharedCounter, pipelineWrites/4)
 		for i := range counters {
-			counters[i] = c.counter(c.rand.IntN(sharedCounters))
+			counters[i] = c.counters.counter(c.rand.IntN(sharedCounters), func(n int) cell { return cell{name: fmt.Sprint("shared-", n)} })
 		}
 		answered, err := c.send(ctx, turn, c.compose(counters))
 		if err == nil && answered {
@@ -157,18 +146,7 @@ func (c *pipelineCaller) set(p *pipeline, n int) {
 
 // send sends a pipeline to the node of a turn, and checks the replies. answered is false if some are missing.
 func (c *pipelineCaller) send(ctx context.Context, turn int64, p *pipeline) (answered bool, err error) {
-	ctx, done := context.WithTimeout(ctx, pipelineTime)
-	defer done()
-	node := c.nodes[turn%int64(len(c.nodes))]
-	replies, failed := node.do(ctx, p.commands...)
-	outcomes, err := p.check(replies, failed)
-	if err != nil {
-		return false, fmt.Errorf("via %s: %w", node.addr, err)
-	}
-	for outcome, n := range outcomes {
-		c.outcomes[outcome].Add(n)
-	}
-	return failed == nil, nil
+	return p.send(ctx, c.nodes[turn%int64(len(c.nodes))], &c.outcomes)
 }
 
 // Judge reads all keys.
@@ -179,7 +157,7 @@ func (t *Pipelines) Judge(ctx context.Context, route Route) error {
 	for _, k := range t.keys {
 		names, reads = append(names, k.name), append(reads, k.read)
 	}
-	for _, c := range t.counters {
+	for _, c := range t.counters.all {
 		names, reads = append(names, c.name), append(reads, func(value int64) error { return c.read(value, c.floor()) })
 	}
 	for from := 0; from < len(names); from += page {

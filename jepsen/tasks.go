@@ -106,7 +106,7 @@ func (r *run) addTask(ctx context.Context, name string) error {
 	case "expiry":
 		r.tasks[name] = &Expiry{Access: access, Callers: 20}
 	case redisTask:
-		r.tasks[name] = &Redis{Addrs: r.redisAddrs(), Callers: 4, Seed: r.cfg.Seed}
+		r.tasks[name] = newRedisTask(r.redisAddrs(), r.cfg.Seed)
 	case pipelinesTask:
 		r.tasks[name] = &Pipelines{Addrs: r.redisAddrs(), Callers: 10, Seed: r.cfg.Seed}
 	case "ordered":
