@@ -189,13 +189,14 @@ linters:
             - github.com/manykv/manykv/internal/memory$
             - github.com/manykv/manykv/internal/signal$
             - github.com/manykv/manykv/internal/wait$
+            - github.com/manykv/manykv/jepsen/seededbug$
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/internal/records$
             - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/internal/freeport$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: gateway → coordinator, kv, memory, records, sharding, signal, wait
+              desc: gateway → coordinator, kv, memory, records, seededbug, sharding, signal, wait
         gateway-tests:
           list-mode: lax
           files: ["${config-path}/gateway/**/*_test.go"]

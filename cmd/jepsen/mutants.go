@@ -53,6 +53,12 @@ var faultMixes = map[seededbug.Name]faultMix{
 	seededbug.VersionShared:       {faults: leaders, tasks: []string{"watching"}},
 	seededbug.TimeByWallClock:     {faults: []string{jepsen.ClockJump}, tasks: []string{"expiry"}},
 	seededbug.IndexRowOmitted:     {tasks: []string{"ordered"}},
+
+	seededbug.ReadsNotRepeated:      {faults: leaders, tasks: []string{"redis"}},
+	seededbug.MissingKeySettled:     {faults: leaders, tasks: []string{"redis"}},
+	seededbug.DeletesDoNotWait:      {faults: leaders, tasks: []string{"redis"}},
+	seededbug.SharedCommitUnchecked: {faults: leaders, tasks: []string{"redis"}},
+	seededbug.HashStoredAsString:    {faults: leaders, tasks: []string{"redis"}},
 }
 
 type detection struct {

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -72,6 +73,9 @@ func (s *step) prepare(b *bulk) (jobs []func()) {
 			changed, sets = append(changed, g), append(sets, coordinator.ChangeSet{Changes: changes})
 			for i := range changes {
 				bytes += len(changes[i].Value)
+				if seededbug.On(seededbug.SharedCommitUnchecked) {
+					changes[i].Check = false
+				}
 			}
 		case len(g.pairs) > 1 && !g.settled(): // no commit proves that the pairs are of one moment
 			s.forgetReplies(g)

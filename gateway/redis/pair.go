@@ -3,6 +3,7 @@ package redis
 import (
 	"time"
 
+	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -133,6 +134,9 @@ func (p *pair) change() kv.Change {
 	case p.does == kv.ChangeSet:
 		item := p.item()
 		c.Do, c.Value, c.TTL, c.Type = p.does, item.Value, item.TTL, item.Type
+		if seededbug.On(seededbug.HashStoredAsString) {
+			c.Type = kv.TypeString
+		}
 		if p.keeps {
 			c.TTL = kv.KeepTTL
 		}

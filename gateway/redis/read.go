@@ -6,6 +6,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/admission"
+	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -148,6 +149,9 @@ func fill(pairs []pair, states []coordinator.KeyState, err error) (size int) {
 		}
 		state := &states[i]
 		pairs[i] = pair{now: state.Item, recent: state.Recency != coordinator.Settled, undated: state.Recency == coordinator.Undated}
+		if seededbug.On(seededbug.MissingKeySettled) && state.Version == 0 {
+			pairs[i].recent = false
+		}
 		size += len(state.Value)
 	}
 	if partly {
@@ -211,7 +215,7 @@ func (s *step) answer(ops []*operation, r *round) (answered int, inOrder, fits b
 			continue
 		}
 		oneKey := !slices.ContainsFunc(pairs, func(p *pair) bool { return p != pairs[0] })
-		if !inOrder && (!oneKey || pairs[0] != changed) {
+		if !inOrder && (!oneKey || pairs[0] != changed) && !seededbug.On(seededbug.ReadsNotRepeated) {
 			return i, false, true
 		}
 		recent := slices.ContainsFunc(pairs, func(p *pair) bool { return p.recent })

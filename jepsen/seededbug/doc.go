@@ -39,6 +39,15 @@ const (
 	VersionShared       Name = "version-shared"
 )
 
+// Defects of Redis pipelines and hashes.
+const (
+	ReadsNotRepeated      Name = "reads-not-repeated"
+	MissingKeySettled     Name = "missing-key-settled"
+	DeletesDoNotWait      Name = "deletes-do-not-wait"
+	SharedCommitUnchecked Name = "shared-commit-unchecked"
+	HashStoredAsString    Name = "hash-stored-as-string"
+)
+
 // Defects of splits. The tests that detect them are listed in caught_test.go (make sim-mutants).
 const (
 	NumbersByShard     Name = "numbers-by-shard"
@@ -134,4 +143,10 @@ var All = map[Name]string{
 	DeleteForgotten:     "every 50th delete of a key in a batch does nothing",
 	IndexRowOmitted:     "a key that is set again after its deletion gets no row in the index",
 	VersionShared:       "watchers receive values that the same log entry overwrote",
+
+	ReadsNotRepeated:      "the reads of a pipeline are not repeated after a key that has just changed",
+	MissingKeySettled:     "a missing key always counts as missing since before the read began",
+	DeletesDoNotWait:      "a delete does not wait for the earlier commands of its pipeline",
+	SharedCommitUnchecked: "the commit that the keys of a long pipeline share checks no versions",
+	HashStoredAsString:    "a hash is committed without its type",
 }
