@@ -55,7 +55,7 @@ var faultMixes = map[seededbug.Name]faultMix{
 	seededbug.IndexRowOmitted:     {tasks: []string{"ordered"}},
 
 	seededbug.ReadsNotRepeated:      {faults: leaders, tasks: []string{"redis"}},
-	seededbug.MissingKeySettled:     {faults: leaders, tasks: []string{"redis"}},
+	seededbug.MissingKeySettled:     {faults: []string{jepsen.Loss}, tasks: []string{"redis"}},
 	seededbug.DeletesDoNotWait:      {faults: leaders, tasks: []string{"redis"}},
 	seededbug.SharedCommitUnchecked: {faults: leaders, tasks: []string{"redis"}},
 	seededbug.HashStoredAsString:    {faults: leaders, tasks: []string{"redis"}},
