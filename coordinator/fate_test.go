@@ -170,9 +170,9 @@ func (f *fakeCluster) items(q *wire.Request, p *wire.Part, w *wire.AnswerWriter)
 		case !there:
 			w.Missing()
 		case q.Op == wire.OpExists:
-			w.Found(f.versions[key], nil)
+			w.Found(max(f.versions[key], 1), nil) // tests may set data without a version, which is never 0
 		default:
-			w.Found(f.versions[key], []byte(value))
+			w.Found(max(f.versions[key], 1), []byte(value))
 		}
 	}
 }
