@@ -57,7 +57,7 @@ type batch struct {
 	slow       int                      // rounds in which the time for one node ran out
 	failed     error                    // final
 	refused    error                    // of a write: why no more commands are started
-	full       []sharding.Shard         // of a write: shards without disk space, which are not asked again
+	full       []sharding.Shard         // the shards that have refused a write for lack of space; they are not asked again
 	last       error                    // why the last attempt did not complete the batch
 	rounds     int                      // done so far
 	redirected bool                     // the last round returned a newer map or another leader

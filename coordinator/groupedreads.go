@@ -61,8 +61,8 @@ func knownLarge(ctx context.Context) bool {
 	return m != nil && m.Held() > 0
 }
 
-// GroupedReader is a Reader for a gateway, whose clients read one or a few keys each. If it cannot
-// read all keys of a call, it returns what it has read together with an *UnreadError. It is safe
+// GroupedReader is a Reader for a gateway, whose clients read one or a few keys each. If States or
+// Items cannot read all keys, they return what they have read together with an *UnreadError. It is safe
 // for concurrent use. Its goroutines end with the calls that they serve.
 type GroupedReader struct {
 	*Reader
@@ -96,29 +96,6 @@ func (g *GroupedReader) States(ctx context.Context, bucket uint64, keys []string
 		}
 	}
 	return g.states(ctx, bucket, keys, detail)
-}
-
-// GetMany is Reader.GetMany with the errors of a GroupedReader.
-func (g *GroupedReader) GetMany(ctx context.Context, bucket uint64, keys []string) ([]*kv.Pair, error) {
-	if len(keys) > groupedKeys {
-		return getPairs(ctx, g.Reader, bucket, keys)
-	}
-	states, err := g.States(ctx, bucket, keys, WithValue)
-	if states == nil {
-		return nil, err
-	}
-	found := make([]*kv.Pair, len(states))
-	for i := range states {
-		if states[i].Version != 0 {
-			found[i] = &kv.Pair{Key: keys[i], Value: states[i].Value}
-		}
-	}
-	return found, err
-}
-
-// Exists is Reader.Exists with the errors of a GroupedReader.
-func (g *GroupedReader) Exists(ctx context.Context, bucket uint64, keys []string) ([]bool, error) {
-	return getExisting(ctx, g.Reader, bucket, keys)
 }
 
 // Items is Reader.Items with the errors of a GroupedReader. Only reads of one key share requests:

@@ -21,7 +21,7 @@ func TestSmallReadsShareRequests(t *testing.T) {
 		f.slowly = time.Millisecond
 		const callers = 50
 		g := GroupReads(f.coordinator(kv.Limits{}).Reader)
-		_, err := g.GetMany(t.Context(), testBucket, []string{"none"}) // fetches the map
+		_, err := g.pairs(t.Context(), testBucket, []string{"none"}) // fetches the map
 		must(t, err)
 		for i := range callers {
 			f.data[fmt.Sprintf("key-%d", i)] = fmt.Sprint(i)
@@ -30,7 +30,7 @@ func TestSmallReadsShareRequests(t *testing.T) {
 		for i := range callers {
 			all.Go(func() {
 				keys := []string{fmt.Sprintf("key-%d", i), "none", fmt.Sprintf("key-%d", (i+1)%callers)}
-				got, err := g.GetMany(t.Context(), testBucket, keys)
+				got, err := g.pairs(t.Context(), testBucket, keys)
 				must(t, err)
 				if len(got) != 3 || got[1] != nil || got[0].Key != keys[0] || string(got[0].Value) != fmt.Sprint(i) || string(got[2].Value) != fmt.Sprint((i+1)%callers) {
 					t.Errorf("caller %d read %v", i, got)
@@ -53,7 +53,7 @@ func TestGatheredCallersAreApart(t *testing.T) {
 		f.data["a"] = "1"
 		g := GroupReads(f.coordinator(kv.Limits{KeyBytes: 10}).Reader)
 		read := func(ctx context.Context, key string) error {
-			_, err := g.GetMany(ctx, testBucket, []string{key})
+			_, err := g.pairs(ctx, testBucket, []string{key})
 			return err
 		}
 		short, done := context.WithTimeout(t.Context(), 5*time.Millisecond)
@@ -119,7 +119,7 @@ func TestUnavailableShardsDelayOnlyTheirReads(t *testing.T) {
 				var all sync.WaitGroup
 				for range 4 {
 					all.Go(func() {
-						got, err := g.GetMany(ctx, testBucket, keys)
+						got, err := g.pairs(ctx, testBucket, keys)
 						unread, ok := errors.AsType[*UnreadError](err)
 						if !ok || !slices.Equal(unread.Keys, []int{0}) || !errors.Is(err, kv.ErrUnavailable) {
 							t.Fatalf("a read of all shards: %v, want only the first key unread", err)
@@ -141,7 +141,7 @@ func TestUnavailableShardsDelayOnlyTheirReads(t *testing.T) {
 				for range 1000 {
 					for _, key := range keys[1:] {
 						began := time.Now()
-						got, err := g.GetMany(ctx, testBucket, []string{key})
+						got, err := g.pairs(ctx, testBucket, []string{key})
 						must(t, err)
 						if took := time.Since(began); took > 3*f.slowly || string(got[0].Value) != key {
 							t.Fatalf("key %q of another shard: %v after %v", key, got[0], took)
@@ -152,4 +152,16 @@ func TestUnavailableShardsDelayOnlyTheirReads(t *testing.T) {
 			})
 		})
 	}
+}
+
+// pairs reads keys with States, and returns the pairs of those that exist.
+func (g *GroupedReader) pairs(ctx context.Context, bucket uint64, keys []string) ([]*kv.Pair, error) {
+	states, err := g.States(ctx, bucket, keys, WithValue)
+	var found []*kv.Pair
+	for i, s := range states {
+		if found = append(found, nil); s.Version != 0 {
+			found[i] = &kv.Pair{Key: keys[i], Value: s.Value}
+		}
+	}
+	return found, err
 }

@@ -35,7 +35,7 @@ func TestReadsNeedMemory(t *testing.T) {
 		c := f.node("n1", kv.Limits{})
 		g := GroupReads(c.Reader)
 		read := func(key string, most int64) error {
-			found, err := g.GetMany(WithMemory(t.Context(), &fixedMemory{most: most}), testBucket, []string{key})
+			found, err := g.pairs(WithMemory(t.Context(), &fixedMemory{most: most}), testBucket, []string{key})
 			if err == nil && string(found[0].Value) != f.data[key] {
 				t.Errorf("key %s has %d bytes", key, len(found[0].Value))
 			}

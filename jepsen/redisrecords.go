@@ -47,7 +47,7 @@ var (
 // recordState is the state of a key after a write.
 type recordState struct {
 	kind   string // as TYPE returns it
-	number int    // of the write
+	number int    // the number of the write that left this state
 }
 
 var noRecord = recordState{kind: "none"}

@@ -57,7 +57,7 @@ func (s *step) prepare(b *bulk) (jobs []func()) {
 	var sets []coordinator.ChangeSet
 	bytes := 0
 	for _, g := range b.groups {
-		if err := g.readError(); err != nil {
+		if err := readError(g.pairs); err != nil {
 			s.settle(g, err)
 			continue
 		}
@@ -112,10 +112,10 @@ func (s *step) forgetReplies(g *group) {
 	last.kept = 0
 }
 
-// readError returns why a pair of the group could not be read.
-func (g *group) readError() error {
-	for i := range g.pairs {
-		if err := g.pairs[i].unread; err != nil {
+// readError returns why one of the pairs could not be read.
+func readError(pairs []pair) error {
+	for i := range pairs {
+		if err := pairs[i].unread; err != nil {
 			return err
 		}
 	}

@@ -21,7 +21,7 @@ type pair struct {
 
 	owned   bool    // nothing else refers to now.Value, so commands may change it in place
 	counted int     // how many bytes of edited values a view has counted
-	parsed  *fields // of a hash, once a command has used it; if now.Value is nil, only these are current
+	parsed  *fields // the fields of a hash that a command has used; now.Value is nil if they have changed
 
 	// For pairs of a round:
 	unread  error // why the key could not be read

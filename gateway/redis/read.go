@@ -46,6 +46,9 @@ func (s *step) read(ops []*operation, b *bulk) bool {
 			r.give(with.wanted)
 			wants = false
 		}
+		if answered == len(ops) && !wants {
+			break
+		}
 		if most *= 2; !inOrder && previous != nil { // keys that keep changing must not make the rest be read each time
 			most = max(2*answered, len(some)/2, leastRound)
 		}
@@ -58,28 +61,25 @@ func (s *step) read(ops []*operation, b *bulk) bool {
 // load makes a round. It returns an error only if the values are too large for one batch, or for the remaining memory.
 // A single operation waits for memory.
 func (s *step) load(ops []*operation, b *bulk, previous *round) (*round, error) {
-	r, detail, places := &round{}, coordinator.WithVersion, []int(nil)
+	detail := coordinator.WithVersion
 	for _, o := range ops {
 		detail = max(detail, o.needs())
 	}
-	switch {
-	case len(ops) == 1 && ops[0].role == plainCommand && b == nil:
-		r.keys = ops[0].keys
-	case b == nil:
-		r.keys, places = distinct(appendKeysOf(nil, ops))
-	default:
-		all := appendKeysOf(nil, ops)
-		for _, p := range b.wanted {
-			all = append(all, p.key)
-		}
-		r.keys, places = distinct(all)
-		detail = max(detail, b.detail)
-	}
-	r.pairs = make([]pair, len(r.keys))
-	if places != nil {
-		r.uses = pairsAt(r.pairs, places)
-	} else {
+	var r *round
+	if len(ops) == 1 && ops[0].role == plainCommand && b == nil { // MGET's keys rarely repeat, so it skips the search for that
+		r = &round{keys: ops[0].keys, pairs: make([]pair, len(ops[0].keys))}
 		r.uses = pointersTo(r.pairs)
+	} else {
+		all := appendKeysOf(nil, ops)
+		if b != nil {
+			for _, p := range b.wanted {
+				all = append(all, p.key)
+			}
+			detail = max(detail, b.detail)
+		}
+		keys, places := distinct(all)
+		r = &round{keys: keys, pairs: make([]pair, len(keys))}
+		r.uses = pairsAt(r.pairs, places)
 	}
 	if err := s.fetch(r.keys, r.pairs, detail); err != nil {
 		return nil, err
@@ -268,8 +268,8 @@ func (s *step) readLarge(o *operation, err error) bool {
 			most = len(pairs) / 2
 			continue
 		}
-		if g := (group{pairs: pairs}); err == nil {
-			err = g.readError()
+		if err == nil {
+			err = readError(pairs)
 		}
 		switch begun := len(keys) < len(o.keys); {
 		case err != nil && begun: // clients would take an error in the middle of an array for a value

@@ -5,7 +5,6 @@ import (
 	"iter"
 	"math"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
@@ -34,7 +33,9 @@ const (
 var replyOK, replyOne = []byte("+OK\r\n"), []byte(":1\r\n")
 
 func integerReply(n int64) []byte {
-	return append(strconv.AppendInt([]byte{':'}, n, 10), '\r', '\n')
+	var out reply
+	out.integer(n)
+	return out.b
 }
 
 // shareOneSet reports whether operations only set pairs, all with the same TTL. One write then keeps the pairs of each

@@ -211,13 +211,11 @@ func given(name string) (found bool) {
 
 // serve starts three manykv nodes, calls use and stops them.
 func serve(ctx context.Context, o *options, use func(*running, *processes) error) (err error) {
-	dir, err := os.MkdirTemp("", "bench-manykv-")
+	nodes, err := newProcesses("manykv")
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	nodes := &processes{dir: dir}
-	defer func() { err = errors.Join(err, nodes.stop()) }()
+	defer func() { err = errors.Join(err, nodes.remove()) }()
 	s, err := startManykv(ctx, nodes, o)
 	if err != nil {
 		return fmt.Errorf("%w; %s", err, nodes.logTails())

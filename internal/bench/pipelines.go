@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"strings"
 	"time"
 
@@ -141,13 +140,11 @@ func runPipelines(ctx context.Context, o *options, about *report) (err error) {
 	if o.keys < 10 || o.keys > bitmapBytes {
 		return fmt.Errorf("--keys %d, want 10 to %d", o.keys, bitmapBytes)
 	}
-	dir, err := os.MkdirTemp("", "bench-pipelines-")
+	p, err := newProcesses("pipelines")
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	p := &processes{dir: dir}
-	defer func() { err = errors.Join(err, p.stop()) }()
+	defer func() { err = errors.Join(err, p.remove()) }()
 	targets, err := startPortTargets(ctx, p, o)
 	if err != nil {
 		return fmt.Errorf("%w; %s", err, p.logTails())

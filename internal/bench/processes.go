@@ -138,3 +138,12 @@ func await(ctx context.Context, ready func(context.Context) error) error {
 		}
 	}
 }
+
+// newProcesses returns processes with a temporary directory of their own. The caller must call remove.
+func newProcesses(name string) (*processes, error) {
+	dir, err := os.MkdirTemp("", "bench-"+name+"-")
+	return &processes{dir: dir}, err
+}
+
+// remove stops the processes and deletes their directory.
+func (p *processes) remove() error { return errors.Join(p.stop(), os.RemoveAll(p.dir)) }

@@ -86,13 +86,11 @@ func portRows(value string) (rows []*portRow) {
 }
 
 func runRedisPort(ctx context.Context, o *options, about *report) (err error) {
-	dir, err := os.MkdirTemp("", "bench-redis-")
+	p, err := newProcesses("redis")
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	p := &processes{dir: dir}
-	defer func() { err = errors.Join(err, p.stop()) }()
+	defer func() { err = errors.Join(err, p.remove()) }()
 	targets, err := startPortTargets(ctx, p, o)
 	if err == nil {
 		err = targets.addLeaseNode(ctx, p, o)

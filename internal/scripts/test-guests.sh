@@ -12,40 +12,8 @@ guests=$(realpath "${2:-bin/guests}")
 root=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
 smoke=${3:-}
 in_node=$root/examples/conformance/jco/guest.mjs
-work=$(mktemp -d "${TMPDIR:-/tmp}/manykv-guests.XXXXXX")
-pids=()
-
-# Ends the processes it started, by pid, and removes what they wrote.
-cleanup() {
-	local code=$?
-	trap - EXIT
-	for pid in "${pids[@]}"; do
-		kill "$pid" 2>/dev/null || true
-		wait "$pid" 2>/dev/null || true
-	done
-	if [ "$code" -ne 0 ]; then
-		tail -n 5 "$work"/*.log >&2 || true
-		echo "guests FAILED" >&2
-	fi
-	rm -rf "$work"
-	exit "$code"
-}
-trap cleanup EXIT
-trap 'exit 130' INT
-trap 'exit 143' TERM
-
-# Starts a command and waits until its output has a text, which it prints.
-start() { # log, text, command...
-	local log=$work/$1.log text=$2 deadline=$((SECONDS + 120))
-	shift 2
-	: >"$log"
-	"$@" >"$log" 2>&1 &
-	pids+=($!)
-	until grep -om1 "$text" "$log"; do
-		kill -0 $! && [ "$SECONDS" -lt "$deadline" ] || return 1
-		sleep 0.1
-	done
-}
+# shellcheck source=internal/scripts/processes.sh
+source "$root/internal/scripts/processes.sh" guests
 
 page() { # visitor, path, counts of the three pages
 	printf '<!DOCTYPE html>\n<html lang="en"><meta charset="utf-8"><title>Visitors</title>\n<h1>You are visitor %s of %s</h1>\n' "$1" "$2"
