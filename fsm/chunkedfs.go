@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"errors"
 	"strings"
 	"sync"
@@ -44,7 +45,7 @@ type chunkedFile struct {
 	admit  func(bytes int) error // called before each write
 	chunk  *[tableChunk]byte     // nil while nothing is pending
 	used   int
-	failed error // of a write, after which the file has a gap
+	failed error // of a write or sync; see fail
 }
 
 func (f *chunkedFile) Write(b []byte) (written int, _ error) {
@@ -63,32 +64,47 @@ func (f *chunkedFile) Write(b []byte) (written int, _ error) {
 
 func (f *chunkedFile) flush() {
 	if f.chunk != nil {
-		if f.failed = f.admit(f.used); f.failed == nil {
-			_, f.failed = f.File.Write(f.chunk[:f.used])
+		err := f.admit(f.used)
+		if err == nil {
+			_, err = f.File.Write(f.chunk[:f.used])
 		}
 		tableChunks.Put(f.chunk)
 		f.chunk, f.used = nil, 0
+		f.fail(err)
 	}
 }
 
-func (f *chunkedFile) Sync() error {
-	f.flush()
-	return errors.Join(f.failed, f.File.Sync())
+// fail closes the file if err is not nil. Pebble never closes a file that it cannot sync, and an open
+// file keeps its disk space even after it is removed.
+func (f *chunkedFile) fail(err error) {
+	if err != nil {
+		f.failed = errors.Join(err, f.File.Close())
+	}
 }
 
-func (f *chunkedFile) SyncData() error {
-	f.flush()
-	return errors.Join(f.failed, f.File.SyncData())
+// sync writes the pending chunk and calls how, unless the file has failed.
+func (f *chunkedFile) sync(how func() error) error {
+	if f.flush(); f.failed == nil {
+		f.fail(how())
+	}
+	return f.failed
 }
+
+func (f *chunkedFile) Sync() error     { return f.sync(f.File.Sync) }
+func (f *chunkedFile) SyncData() error { return f.sync(f.File.SyncData) }
 
 // SyncTo only starts the write-back of earlier chunks, so it leaves the pending one alone. It never
 // reports a full sync, which would have to include that chunk.
 func (f *chunkedFile) SyncTo(length int64) (fullSync bool, err error) {
-	_, err = f.File.SyncTo(length)
-	return false, err
+	if f.failed == nil {
+		_, err = f.File.SyncTo(length)
+	}
+	return false, cmp.Or(f.failed, err)
 }
 
 func (f *chunkedFile) Close() error {
-	f.flush()
-	return errors.Join(f.failed, f.File.Close())
+	if f.flush(); f.failed != nil {
+		return f.failed
+	}
+	return f.File.Close()
 }

@@ -141,12 +141,17 @@ func TestAFewDeletionsAreNotWorthACompaction(t *testing.T) {
 
 func TestACompactionWithoutRoomIsNotFatal(t *testing.T) {
 	var full atomic.Bool
-	s := openWith(t, vfs.NewMem(), Config{UseDisk: func(int64) bool { return !full.Load() }})
-	defer closeStore(t, s)
+	var open atomic.Int64
+	s := openWith(t, countingFS{vfs.NewMem(), &open}, Config{UseDisk: func(int64) bool { return !full.Load() }})
+	defer func() {
+		if closeStore(t, s); open.Load() != 0 {
+			t.Errorf("%d tables are still open and keep their disk space, want 0", open.Load())
+		}
+	}()
 	w := &shardWriter{t: t, d: leading(t, s, 1)}
 	full.Store(true)
 	for range 2 {
-		w.fill(1, "k", 10, 1<<10, 0)
+		w.fill(1, "k", 100, 4<<10, 0) // more than a chunk, so that a write fails in the middle of a table
 		if err := s.Flush(); err != nil {
 			t.Fatalf("a flush must continue: %v", err)
 		}
