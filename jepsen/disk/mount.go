@@ -72,8 +72,9 @@ func newMount(dir string, serve fuse.RawFileSystem) (*mount, error) {
 		// Nothing changes the files but what the kernel sends and what we tell it of.
 		ExplicitDataCacheControl: true,
 		DisableXAttrs:            true, DisableReadDirPlus: true,
-		Logger:       log.New(&m.log, "jepsen/disk: ", log.LstdFlags),
-		PanicHandler: func(p any) fuse.Status { panic(p) }, // a bug here must not look like an EIO of the disk
+		DisableSplice: true, // the largest reads do not fit into a pipe, and each would be logged
+		Logger:        log.New(&m.log, "jepsen/disk: ", log.LstdFlags),
+		PanicHandler:  func(p any) fuse.Status { panic(p) }, // a bug here must not look like an EIO of the disk
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("serve %s: %w", dir, err), unix.Unmount(dir, unix.MNT_DETACH))
