@@ -2,18 +2,26 @@ package replica
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/wait"
 )
 
 // HandOver transfers leadership to a server, or to any if to is empty. It waits until that is done
 // or ctx ends.
-func (r *Replica) HandOver(ctx context.Context, to raft.ServerID) error {
+func (r *Replica) HandOver(ctx context.Context, to raft.ServerID) (err error) {
 	group := r.raft.Load()
 	if group == nil || group.State() != raft.Leader {
 		return nil
+	}
+	if r.cautious.Load() {
+		if to, err = r.reachableSuccessor(ctx, group, to); err != nil {
+			return fmt.Errorf("no successor receives entries: %w", err)
+		}
 	}
 	resume := r.cfg.Confirmer.EndLease(ctx, r)
 	defer resume()
@@ -25,5 +33,27 @@ func (r *Replica) HandOver(ctx context.Context, to raft.ServerID) error {
 	} else {
 		future = group.LeadershipTransferToServer(to, raft.ServerAddress(to))
 	}
-	return wait.Until(ctx, future.Error) // it may block forever: hashicorp/raft#696
+	err = wait.Until(ctx, future.Error) // it may block forever: hashicorp/raft#696
+	r.cautious.Store(err != nil)
+	return err
+}
+
+// reachableSuccessor waits until a server, or any other voter if to is empty, has received a new entry.
+// Raft refuses writes during a transfer, and after repeated transfers to a follower that receives
+// nothing, the transfer never ends.
+func (r *Replica) reachableSuccessor(ctx context.Context, group *raft.Raft, to raft.ServerID) (raft.ServerID, error) {
+	ctx, done := context.WithTimeout(ctx, peer.ElectionTimeout)
+	defer done()
+	candidates := []raft.ServerID{to}
+	if to == "" {
+		candidates = slices.DeleteFunc(r.Voters(), func(id raft.ServerID) bool { return id == r.self })
+	}
+	fresh := group.LastIndex() + 1
+	// Raft reports a failed transfer a moment before it accepts proposals again.
+	for r.announce(ctx, group) != nil {
+		if !wait.For(ctx, childTick) {
+			return "", ctx.Err()
+		}
+	}
+	return r.awaitCommit(ctx, group, fresh, candidates...)
 }

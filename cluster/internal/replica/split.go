@@ -149,8 +149,10 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 		if !behind[i] {
 			continue
 		}
-		if err := r.awaitCommit(ctx, group, s.ID, commit); err != nil {
-			return nil, err
+		// The other voters' logs may begin after any committed entry, and one of them may lead after the
+		// split, when it must not send a snapshot.
+		if _, err := r.awaitCommit(ctx, group, commit, s.ID); err != nil {
+			return nil, fmt.Errorf("%w for %s: %w", errSplitWaits, s.ID, err)
 		}
 	}
 	self := slices.IndexFunc(have, func(s raft.Server) bool { return s.ID == r.self })
@@ -159,23 +161,6 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 	}
 	r.absences = absences{}
 	return slices.Concat(have[self:self+1], have[:self], have[self+1:]), nil
-}
-
-// awaitCommit waits until a voter knows that an entry is committed. The other voters' logs may begin after any
-// committed entry, and one of them may lead after the split, when it must not send a snapshot.
-func (r *Replica) awaitCommit(ctx context.Context, group *raft.Raft, voter raft.ServerID, commit uint64) error {
-	for announced := false; ; announced = true {
-		if p, err := r.cfg.Peers.Progress(ctx, voter, r.shard); err == nil && p.Commit >= commit {
-			return nil
-		}
-		if !announced { // in an idle shard, the voter would learn of the commit much later
-			if err := r.announce(ctx, group); err != nil {
-				return fmt.Errorf("%w for %s: %w", errSplitWaits, voter, err)
-			}
-		} else if !wait.For(ctx, childTick) {
-			return fmt.Errorf("%w until %s has entry %d", errSplitWaits, voter, commit)
-		}
-	}
 }
 
 // childLeads waits until a leader of a child has committed an entry, and returns the index with which the

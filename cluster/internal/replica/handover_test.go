@@ -1,0 +1,39 @@
+package replica
+
+import (
+	"testing"
+	"time"
+)
+
+func TestRepeatedHandOversDoNotBlockWrites(t *testing.T) {
+	inSim(t, func(t *testing.T, c *simCluster) {
+		r := c.leader(parentShard)
+		_, followers := c.others()
+		absent := followers[0]
+		successor := absent.set.Get(parentShard).self
+		c.connect(absent, false)
+		for attempt := range 4 {
+			must(t, r.announce(t.Context(), r.raft.Load()))
+			failed := make(chan error, 1)
+			go func() { failed <- r.HandOver(t.Context(), successor) }()
+			time.Sleep(100 * time.Millisecond)
+			if err := r.announce(t.Context(), r.raft.Load()); attempt > 0 && err != nil {
+				t.Errorf("a write during attempt %d: %v", attempt+1, err)
+			}
+			if <-failed == nil {
+				t.Fatal("a disconnected follower took over")
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		c.connect(absent, true)
+		c.eventually(func() string {
+			if err := r.HandOver(t.Context(), successor); err != nil {
+				return err.Error()
+			}
+			return ""
+		})
+		if got := c.leader(parentShard).self; got != successor {
+			t.Errorf("%s leads, want %s", got, successor)
+		}
+	})
+}
