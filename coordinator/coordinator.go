@@ -98,6 +98,11 @@ func (c *Coordinator) Leader(s sharding.Shard) sharding.NodeID {
 	return ""
 }
 
+// Supports reports whether the cluster is known to have at least the given format version.
+func (c *Coordinator) Supports(version int) bool {
+	return c.cfg.FormatVersion != nil && c.cfg.FormatVersion() >= version
+}
+
 func (c *Coordinator) limits() kv.Limits { return c.cfg.Limits }
 
 // send sends a request to a node, or serves it with a function call if it is for this node.

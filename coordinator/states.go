@@ -59,7 +59,7 @@ func (r *Reader) states(ctx context.Context, bucket uint64, keys []string, detai
 		states[i].Value = value
 		states[i].Version, states[i].Type = kv.SplitStamp(stamp)
 	})
-	if version := r.c.cfg.FormatVersion; version != nil && version() >= kv.PositionsVersion && r.level != kv.Stale {
+	if r.c.Supports(kv.PositionsVersion) && r.level != kv.Stale {
 		b.dating = &dating{states: states}
 	}
 	return states, b.read(ctx)

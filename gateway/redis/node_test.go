@@ -17,14 +17,16 @@ import (
 const startTime = testtime.Limit
 
 // node starts a cluster of one node and returns a store on it.
-func node(t testing.TB) redis.Store {
+func node(t testing.TB) redis.Store { return nodeWithFormat(t, kv.NewestVersion) }
+
+func nodeWithFormat(t testing.TB, version int) redis.Store {
 	t.Helper()
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, "certs", name) }
 	must(t, pki.NewCA(file(""), "test"))
 	must(t, pki.IssueNode(file(""), "n1", nil))
 	n, err := cluster.Open(cluster.Config{
-		DataDir: filepath.Join(dir, "data"), Listen: "127.0.0.1:0", BootstrapExpect: 1,
+		DataDir: filepath.Join(dir, "data"), Listen: "127.0.0.1:0", BootstrapExpect: 1, ClusterVersion: version,
 		CAFile: file("ca.crt"), CertFile: file("n1.crt"), KeyFile: file("n1.key"), GossipKeyFile: file("gossip.key"),
 	})
 	must(t, err)

@@ -11,8 +11,9 @@ func Over(c *coordinator.Coordinator, level kv.Level) Store {
 	write, read := coordinator.GroupWrites(c, c.NewSessions()), coordinator.GroupReads(c.Reading(level, nil))
 	return Store{
 		Read: read, State: read, Search: c, Write: write, Change: write, Buckets: c, Changes: c,
-		Replicas: func() int { return replicas(c.Map()) },
-		Map:      c.Map,
+		Replicas:  func() int { return replicas(c.Map()) },
+		Map:       c.Map,
+		OldFormat: func() bool { return !c.Supports(kv.ChangesVersion) },
 	}
 }
 

@@ -124,6 +124,8 @@ func (p *pipeline) execute() {
 	}
 	defer p.reset()
 	ops := make([]*operation, 0, len(p.ops))
+	old := p.c.s.cfg.Store.OldFormat
+	separate := old != nil && old() // combined commands are committed as changes
 	var err error
 	for i := range p.ops {
 		o := &p.ops[i]
@@ -138,7 +140,7 @@ func (p *pipeline) execute() {
 		case err != nil:
 			o.finish(err)
 		default:
-			o.solo = p.c.watch.awaits(o.keys) // only the path of reads tells the watch what it finds
+			o.solo = separate || p.c.watch.awaits(o.keys) // only the path of reads tells the watch what it finds
 			o.classify(p.bucket)
 			ops = append(ops, o)
 		}

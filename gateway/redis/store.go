@@ -22,6 +22,8 @@ type Store struct {
 	Replicas func() int
 	// Map returns the newest map of the shards. Only searches in ordered buckets use it.
 	Map func() *sharding.Map
+	// OldFormat reports whether the cluster's format version is too old for Change. It may be nil.
+	OldFormat func() bool
 }
 
 type reads interface {
