@@ -46,7 +46,7 @@ linters:
             - github.com/manykv/manykv/internal/config$
             - github.com/manykv/manykv/internal/durable$
             - github.com/manykv/manykv/internal/exitcode$
-            - github.com/manykv/manykv/jepsen/failpoint$
+            - github.com/manykv/manykv/internal/failpoint$
             - github.com/manykv/manykv/gateway
             - github.com/manykv/manykv/internal/kube
             - github.com/manykv/manykv/kv$
@@ -189,7 +189,7 @@ linters:
             - github.com/manykv/manykv/internal/memory$
             - github.com/manykv/manykv/internal/signal$
             - github.com/manykv/manykv/internal/wait$
-            - github.com/manykv/manykv/jepsen/seededbug$
+            - github.com/manykv/manykv/internal/seededbug$
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/internal/records$
             - github.com/manykv/manykv/sharding$
@@ -344,8 +344,8 @@ linters:
             - github.com/manykv/manykv/internal/memory$
             - github.com/manykv/manykv/internal/signal$
             - github.com/manykv/manykv/internal/wait$
-            - github.com/manykv/manykv/jepsen/failpoint$
-            - github.com/manykv/manykv/jepsen/seededbug$
+            - github.com/manykv/manykv/internal/failpoint$
+            - github.com/manykv/manykv/internal/seededbug$
             - github.com/manykv/manykv/cluster
             - github.com/manykv/manykv/coordinator
             - github.com/manykv/manykv/coordinator/wire$
@@ -394,15 +394,15 @@ linters:
             - github.com/manykv/manykv/cluster/internal/snapshot$
             - github.com/manykv/manykv/fsm$
             - github.com/manykv/manykv/internal/wait$
-            - github.com/manykv/manykv/jepsen/failpoint$
-            - github.com/manykv/manykv/jepsen/seededbug$
+            - github.com/manykv/manykv/internal/failpoint$
+            - github.com/manykv/manykv/internal/seededbug$
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/raftlog$
             - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/transport/raftnet$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: cluster/internal/snapshot → datadir, fsm, internal/wait, jepsen/failpoint, jepsen/seededbug, kv, raftlog, sharding, transport/raftnet
+              desc: cluster/internal/snapshot → datadir, fsm, internal/wait, internal/failpoint, internal/seededbug, kv, raftlog, sharding, transport/raftnet
         cluster-gossip:
           list-mode: lax
           files: ["${config-path}/cluster/internal/gossip/**", "!$test"]
@@ -458,14 +458,14 @@ linters:
             - github.com/manykv/manykv/cluster/internal/readindex$
             - github.com/manykv/manykv/internal/signal$
             - github.com/manykv/manykv/internal/wait$
-            - github.com/manykv/manykv/jepsen/failpoint$
-            - github.com/manykv/manykv/jepsen/seededbug$
+            - github.com/manykv/manykv/internal/failpoint$
+            - github.com/manykv/manykv/internal/seededbug$
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/transport/raftnet$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: cluster/internal/readindex → datadir, peer, internal/signal, internal/wait, jepsen/failpoint, jepsen/seededbug, kv, sharding, transport/raftnet
+              desc: cluster/internal/readindex → datadir, peer, internal/signal, internal/wait, internal/failpoint, internal/seededbug, kv, sharding, transport/raftnet
         cluster-replica:
           list-mode: lax
           files: ["${config-path}/cluster/internal/replica/**", "!$test"]
@@ -481,15 +481,15 @@ linters:
             - github.com/manykv/manykv/internal/memory$
             - github.com/manykv/manykv/internal/signal$
             - github.com/manykv/manykv/internal/wait$
-            - github.com/manykv/manykv/jepsen/failpoint$
-            - github.com/manykv/manykv/jepsen/seededbug$
+            - github.com/manykv/manykv/internal/failpoint$
+            - github.com/manykv/manykv/internal/seededbug$
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/raftlog$
             - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/transport/raftnet$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: cluster/internal/replica → datadir, logging, peer, readindex, snapshot, coordinator, fsm, internal/memory, internal/signal, internal/wait, jepsen/failpoint, jepsen/seededbug, kv, raftlog, sharding, transport/raftnet
+              desc: cluster/internal/replica → datadir, logging, peer, readindex, snapshot, coordinator, fsm, internal/memory, internal/signal, internal/wait, internal/failpoint, internal/seededbug, kv, raftlog, sharding, transport/raftnet
         cluster-leadership:
           list-mode: lax
           files: ["${config-path}/cluster/internal/leadership/**", "!$test"]
@@ -553,8 +553,8 @@ linters:
             - github.com/manykv/manykv/fsm$
             - github.com/manykv/manykv/internal/signal$
             - github.com/manykv/manykv/internal/wait$
-            - github.com/manykv/manykv/jepsen/failpoint$
-            - github.com/manykv/manykv/jepsen/seededbug$
+            - github.com/manykv/manykv/internal/failpoint$
+            - github.com/manykv/manykv/internal/seededbug$
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/transport$
@@ -575,13 +575,13 @@ linters:
             - github.com/manykv/manykv/internal/memory$
             - github.com/manykv/manykv/internal/signal$
             - github.com/manykv/manykv/internal/wait$
-            - github.com/manykv/manykv/jepsen/seededbug$
+            - github.com/manykv/manykv/internal/seededbug$
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/transport$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: cluster/internal/requests → internal/group, internal/signal, internal/wait, peer, readindex, replica, coordinator, fsm, internal/memory, jepsen/seededbug, kv, sharding, transport
+              desc: cluster/internal/requests → internal/group, internal/signal, internal/wait, peer, readindex, replica, coordinator, fsm, internal/memory, internal/seededbug, kv, sharding, transport
         coordinator-wire:
           list-mode: lax
           files: ["${config-path}/coordinator/wire/**"]
@@ -609,7 +609,7 @@ linters:
           files: ["${config-path}/cluster/*_test.go"]
           allow:
             - github.com/manykv/manykv/internal/diskspace$
-            - github.com/manykv/manykv/jepsen/failpoint$
+            - github.com/manykv/manykv/internal/failpoint$
             - github.com/manykv/manykv/client$
             - github.com/manykv/manykv/cluster
             - github.com/manykv/manykv/coordinator
@@ -636,10 +636,10 @@ linters:
             - github.com/manykv/manykv/internal/group$
             - github.com/manykv/manykv/internal/memory$
             - github.com/manykv/manykv/internal/wait$
-            - github.com/manykv/manykv/jepsen/failpoint$
+            - github.com/manykv/manykv/internal/failpoint$
             - github.com/manykv/manykv/coordinator
             - github.com/manykv/manykv/kv$
-            - github.com/manykv/manykv/jepsen/seededbug$
+            - github.com/manykv/manykv/internal/seededbug$
             - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/transport$
             - github.com/manykv/manykv/transport/pki$
@@ -651,8 +651,8 @@ linters:
           files: ["${config-path}/fsm/**"]
           allow:
             - github.com/manykv/manykv/internal/wait$
-            - github.com/manykv/manykv/jepsen/failpoint$
-            - github.com/manykv/manykv/jepsen/seededbug$
+            - github.com/manykv/manykv/internal/failpoint$
+            - github.com/manykv/manykv/internal/seededbug$
             - github.com/manykv/manykv/jepsen/disk$ # for a benchmark
             - github.com/manykv/manykv/fsm$
             - github.com/manykv/manykv/fsm/valuecache$
@@ -669,8 +669,8 @@ linters:
           list-mode: lax
           files: ["${config-path}/raftlog/**", "!$test"]
           allow:
-            - github.com/manykv/manykv/jepsen/failpoint$
-            - github.com/manykv/manykv/jepsen/seededbug$
+            - github.com/manykv/manykv/internal/failpoint$
+            - github.com/manykv/manykv/internal/seededbug$
             - github.com/manykv/manykv/raftlog$
             - github.com/manykv/manykv/internal/durable$
             - github.com/manykv/manykv/internal/group$
@@ -682,7 +682,7 @@ linters:
           list-mode: lax
           files: ["${config-path}/raftlog/*_test.go"]
           allow:
-            - github.com/manykv/manykv/jepsen/failpoint$
+            - github.com/manykv/manykv/internal/failpoint$
             - github.com/manykv/manykv/raftlog$
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/jepsen/sim$
@@ -788,7 +788,7 @@ linters:
           list-mode: lax
           files: ["${config-path}/transport/raftnet/**", "!**/powercut_test.go"] # which has raftlog's AsyncLog, too
           allow:
-            - github.com/manykv/manykv/jepsen/seededbug$
+            - github.com/manykv/manykv/internal/seededbug$
             - github.com/manykv/manykv/internal/signal$
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/transport$
@@ -851,17 +851,17 @@ linters:
               desc: sim → nothing of ours
         failpoint:
           list-mode: lax
-          files: ["${config-path}/jepsen/failpoint/**"]
+          files: ["${config-path}/internal/failpoint/**"]
           allow:
-            - github.com/manykv/manykv/jepsen/failpoint$
+            - github.com/manykv/manykv/internal/failpoint$
           deny:
             - pkg: github.com/manykv/manykv/
               desc: failpoint → nothing of ours
         seededbug:
           list-mode: lax
-          files: ["${config-path}/jepsen/seededbug/**"]
+          files: ["${config-path}/internal/seededbug/**"]
           allow:
-            - github.com/manykv/manykv/jepsen/seededbug$
+            - github.com/manykv/manykv/internal/seededbug$
           deny:
             - pkg: github.com/manykv/manykv/
               desc: seededbug → nothing of ours

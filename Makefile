@@ -245,7 +245,7 @@ sim-disk:
 
 .PHONY: sim-mutants
 sim-mutants: ## check that tests detect each defect of splits and caches that was added on purpose (a minute)
-	go test ./jepsen/seededbug -run Detected -count=1 -v -timeout 30m -args -plant
+	go test ./internal/seededbug -run Detected -count=1 -v -timeout 30m -args -plant
 
 .PHONY: test-exactly-once
 test-exactly-once: ## check that 100,000 increments are exact despite kills, pauses and retries (minutes)

@@ -17,7 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/jepsen/failpoint"
+	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/jepsen/failpoint"
+	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )

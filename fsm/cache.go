@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/manykv/manykv/fsm/valuecache"
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 )
 
 // Pebble takes several microseconds to find a key, even if everything is in memory. The value cache

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/valuecache"
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 )
 
 // Watch selects events of a bucket.

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )

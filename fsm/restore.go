@@ -9,8 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/jepsen/failpoint"
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/sharding"
 )
 

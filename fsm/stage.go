@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
 
-	"github.com/manykv/manykv/jepsen/failpoint"
+	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/sharding"
 )
 

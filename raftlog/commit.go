@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 )
 
 // batch is a record that is being built. Callers add to it under Log.mu while the previous one is

@@ -21,7 +21,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/manykv/manykv/internal/durable"
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/manykv/manykv/jepsen/failpoint"
+	"github.com/manykv/manykv/internal/failpoint"
 )
 
 // Full receives a token when a commit makes the journal larger than both Config.JournalBytes and

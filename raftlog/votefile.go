@@ -6,7 +6,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 )
 
 // voteBucket is the bucket in which raft-boltdb keeps the values of a StableStore.

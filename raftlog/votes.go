@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
+	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/internal/group"
-	"github.com/manykv/manykv/jepsen/failpoint"
 )
 
 // The keys that raft uses in a StableStore. It always writes the first two together, one after the

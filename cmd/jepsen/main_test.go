@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/jepsen"
-	"github.com/manykv/manykv/jepsen/seededbug"
 )
 
 // All names of faults and tasks must exist.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/jepsen"
-	"github.com/manykv/manykv/jepsen/seededbug"
 )
 
 // faultMix selects the faults and tasks that are most likely to reveal a defect. Every other

@@ -3,7 +3,7 @@ package valuecache
 import (
 	"sync/atomic"
 
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 )
 
 // A slot of an index is 0 if it is empty, and otherwise

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 )
 

@@ -3,7 +3,7 @@ package redis
 import (
 	"time"
 
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 )
 

@@ -1,7 +1,7 @@
 package redis
 
 import (
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/sharding"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/admission"
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 )
 

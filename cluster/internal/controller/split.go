@@ -10,7 +10,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )

@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/internal/signal"
-	"github.com/manykv/manykv/jepsen/failpoint"
-	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/kv"
 )
 

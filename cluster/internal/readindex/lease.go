@@ -7,8 +7,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/transport/raftnet"
 )
 

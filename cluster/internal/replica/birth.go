@@ -10,8 +10,8 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/jepsen/failpoint"
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"

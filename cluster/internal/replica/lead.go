@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/jepsen/failpoint"
 	"github.com/manykv/manykv/kv"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 )
 

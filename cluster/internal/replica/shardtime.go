@@ -8,7 +8,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/raftlog"
 )
 

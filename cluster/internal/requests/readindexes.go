@@ -12,8 +12,8 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/jepsen/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )

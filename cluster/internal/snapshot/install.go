@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
-	"github.com/manykv/manykv/jepsen/failpoint"
+	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/transport/raftnet"
 )
 

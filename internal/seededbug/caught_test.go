@@ -10,7 +10,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/manykv/manykv/jepsen/seededbug"
+	"github.com/manykv/manykv/internal/seededbug"
 )
 
 var plant = flag.Bool("plant", false, "enable each simulated defect, and run the test that must detect it")
