@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/admin"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -15,7 +16,7 @@ import (
 
 // ErrScanGone is returned by Scan.Next if the node has ended the scan, because it was restarted or
 // the scan was read too slowly. Start another one with ScanShard.
-var ErrScanGone = coordinator.ErrScanGone
+var ErrScanGone = admin.ErrScanGone
 
 // Scan reads the pairs of all buckets in a shard, as a snapshot.
 type Scan struct {

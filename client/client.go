@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -25,7 +26,7 @@ type catalogue interface {
 	BucketInfo(ctx context.Context, name string) (kv.BucketInfo, error)
 	DeleteBucket(ctx context.Context, name string) error
 	ListBuckets(ctx context.Context) ([]string, error)
-	Watch(ctx context.Context, o coordinator.WatchOptions) (*coordinator.Watcher, error)
+	Watch(ctx context.Context, o watch.Options) (*watch.Watcher, error)
 }
 
 type reads interface {
@@ -86,7 +87,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	c.store, c.write = c.coord, c.coord.NewSessions()
 	c.reading = func(level kv.Level, aged func(time.Duration)) reads { return c.coord.Reading(level, aged) }
 	if cfg.Through {
-		through := &coordinator.Through{Call: c.callThrough, Maps: c.coord, Limits: cfg.Limits, Tracer: cfg.Tracer}
+		through := c.coord.Through(c.callThrough)
 		c.store, c.write = through, through.NewSessions()
 		c.reading = func(level kv.Level, aged func(time.Duration)) reads { return through.Reading(level, aged) }
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -65,7 +66,7 @@ func (c *Client) refreshMap(ctx context.Context, epoch uint64) (*sharding.Map, e
 			nodes[i] = m.Nodes[i].ID
 		}
 		connected := func(id sharding.NodeID) bool { return c.trans.CarrierTo(string(id)) != "" }
-		if newer, err := coordinator.NewerMap(ctx, nodes, epoch, connected, c.call); err == nil {
+		if newer, err := route.NewerMap(ctx, nodes, epoch, connected, c.call); err == nil {
 			return newer, nil
 		}
 	}
@@ -141,7 +142,7 @@ const askTimeout = 2 * time.Second
 func (c *Client) askMap(ctx context.Context, addr string, epoch uint64) (*sharding.Map, error) {
 	ctx, done := context.WithTimeout(ctx, askTimeout)
 	defer done()
-	m, err := coordinator.AskMap(epoch, func(request []byte) ([]byte, error) {
+	m, err := route.AskMap(epoch, func(request []byte) ([]byte, error) {
 		b, _, err := c.trans.CallAddr(ctx, addr, wire.MethodMap, request)
 		return b, err
 	})

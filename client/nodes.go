@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/admin"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -50,7 +51,7 @@ func (c *Client) AddNode(ctx context.Context, addr string) error {
 // NodeMissing reports whether AddNode or ReplaceNode failed because no node answered at the
 // address. The node may still be starting, so try again.
 func NodeMissing(err error) bool {
-	return errors.Is(err, kv.ErrInvalid) && strings.Contains(err.Error(), coordinator.NoNodeAt)
+	return errors.Is(err, kv.ErrInvalid) && strings.Contains(err.Error(), admin.NoNodeAt)
 }
 
 // RemoveNode removes a node from the cluster. Its replicas move to other nodes after RemoveNode

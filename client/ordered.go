@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/scan"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -30,7 +30,7 @@ func (c *Client) BucketInfo(ctx context.Context, name string) (kv.BucketInfo, er
 
 // Ordered reports whether the bucket is ordered now. It costs as much as reading one key.
 func (b *Bucket) Ordered(ctx context.Context) (bool, error) {
-	return coordinator.IsOrdered(ctx, b.list)
+	return scan.IsOrdered(ctx, b.list)
 }
 
 // RangeKeys iterates over the keys of a range in byte order. It merges the keys of all shards as they
@@ -49,7 +49,7 @@ func (b *Bucket) RangePairs(ctx context.Context, r kv.Range) iter.Seq2[kv.Pair, 
 
 // CountRange returns the number of keys in a range. It returns kv.ErrInvalid if the bucket is not ordered.
 func (b *Bucket) CountRange(ctx context.Context, r kv.Range) (int, error) {
-	return b.count(ctx, coordinator.RangeFilter(r))
+	return b.count(ctx, scan.RangeFilter(r))
 }
 
 // DeleteRange is DeletePrefix for a range. It returns kv.ErrInvalid if the bucket is not ordered, or if r is
@@ -58,10 +58,10 @@ func (b *Bucket) DeleteRange(ctx context.Context, r kv.Range) (deleted int, err 
 	if r == (kv.Range{}) {
 		return 0, fmt.Errorf("%w range: it has no prefix and no bound; DeleteBucket deletes all keys", kv.ErrInvalid)
 	}
-	return b.deletePages(ctx, b.keyPages(ctx, coordinator.RangeFilter(r)))
+	return b.deletePages(ctx, b.keyPages(ctx, scan.RangeFilter(r)))
 }
 
 // RangePages is RangeKeys in pages of 1 to 1,000 keys.
 func (b *Bucket) RangePages(ctx context.Context, r kv.Range) iter.Seq2[[]string, error] {
-	return coordinator.Range(ctx, b.c.coord.Map(), b.list, r, 0)
+	return scan.Range(ctx, b.c.coord.Map(), b.list, r, 0)
 }

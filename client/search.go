@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/scan"
 	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -83,7 +84,7 @@ func (b *Bucket) searchShard(ctx context.Context, s *shardRange, f coordinator.F
 	}
 	var page coordinator.Page
 	bytes := 0
-	for walk := coordinator.NewWalk(b.list, f, s.from, s.to); !walk.Done(); {
+	for walk := scan.NewWalk(b.list, f, s.from, s.to); !walk.Done(); {
 		p, err := walk.Next(ctx)
 		if err != nil {
 			_ = (len(page.Keys) == 0 || send(searchResult{Page: page})) && send(searchResult{err: err})

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"iter"
 
-	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -63,7 +63,7 @@ func (b *Bucket) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Event, err
 var errStopped = errors.New("stopped")
 
 func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, error) bool) error {
-	w, err := b.c.store.Watch(ctx, coordinator.WatchOptions{Bucket: b.id, Prefix: o.Prefix, KeysOnly: o.KeysOnly, Token: o.From})
+	w, err := b.c.store.Watch(ctx, watch.Options{Bucket: b.id, Prefix: o.Prefix, KeysOnly: o.KeysOnly, Token: o.From})
 	if err != nil {
 		return err
 	}

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 )
@@ -27,7 +27,7 @@ func TestFollow(t *testing.T) {
 	keys, missed, shards, valued := make(map[string]bool), 0, 0, false
 	ended := make(chan error, 1)
 	go func() {
-		ended <- c.nodes[0].Coordinator().Follow(context.Background(), id, nil, func(n coordinator.ShardEvents) {
+		ended <- c.nodes[0].Coordinator().Follow(context.Background(), id, nil, func(n watch.ShardEvents) {
 			mu.Lock()
 			defer mu.Unlock()
 			shards = n.Shards

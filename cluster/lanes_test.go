@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
@@ -126,12 +127,12 @@ func listLanes(t *testing.T, released *coordinator.Coordinator, bucket uint64) (
 
 // watchLanes checks that a released client's watch reports all changes, in order for each key, and
 // resumes where it ended.
-func watchLanes(t *testing.T, bucket uint64, watch func(context.Context, coordinator.WatchOptions) (*coordinator.Watcher, error), session *coordinator.Sessions) {
+func watchLanes(t *testing.T, bucket uint64, watch func(context.Context, watch.Options) (*watch.Watcher, error), session *coordinator.Sessions) {
 	t.Helper()
 	const keys = 200
 	ctx, done := context.WithTimeout(t.Context(), testtime.Limit)
 	defer done()
-	o := coordinator.WatchOptions{Bucket: bucket, Prefix: "key-"}
+	o := watch.Options{Bucket: bucket, Prefix: "key-"}
 	w, err := watch(ctx, o)
 	must(t, err)
 	must(t, w.Begin(ctx))
@@ -305,7 +306,7 @@ func useDuringSplits(ctx context.Context, co *coordinator.Coordinator, session *
 
 // watchDuringSplits checks that the numbers of each key are reported once and in order until ctx ends.
 func watchDuringSplits(ctx context.Context, co *coordinator.Coordinator, bucket uint64, name string, ready chan struct{}) error {
-	w, err := co.Watch(ctx, coordinator.WatchOptions{Bucket: bucket, Prefix: name + " "})
+	w, err := co.Watch(ctx, watch.Options{Bucket: bucket, Prefix: name + " "})
 	if err == nil {
 		defer w.Close()
 		err = w.Begin(ctx)

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/admin"
 	"github.com/manykv/manykv/jepsen/sim/dns"
 )
 
@@ -148,7 +148,7 @@ func TestOneNameForAllNodesFoundsACluster(t *testing.T) {
 		if askAgain(err) {
 			return err
 		}
-		wantText(t, fmt.Sprint(err), coordinator.NoNodeAt)
+		wantText(t, fmt.Sprint(err), admin.NoNodeAt)
 		return nil
 	})
 	c.cfgs[2].Listen = fmt.Sprintf("%s:%d", hosts(4)[3], port)

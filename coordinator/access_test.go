@@ -32,7 +32,7 @@ func TestRefused(t *testing.T) {
 			}
 			c, err := New(cfg)
 			must(t, err)
-			through := &Through{Call: refuses, Maps: f.coordinator(kv.Limits{})}
+			through := f.coordinator(kv.Limits{}).Through(refuses)
 			stale := func(time.Duration) {}
 			for how, u := range map[string]user{
 				"a client":                {c, c.NewSession()},

@@ -91,7 +91,7 @@ func TestBackupLeavesANodeThatIsGone(t *testing.T) {
 		_, err := c.BackupFrom(ctx, wire.BackupRequest{Op: wire.BackupRead, Node: "n2"}, func(context.Context, *wire.BackupRequest) ([]byte, error) {
 			return nil, notSentErr("n2", errNetwork)
 		})
-		if took := time.Since(began); !errors.Is(err, ErrScanGone) || took > 2*scanPatience {
+		if took := time.Since(began); !errors.Is(err, ErrScanGone) || took > 4*time.Second {
 			t.Errorf("got %v after %v, want ErrScanGone", err, took)
 		}
 	})

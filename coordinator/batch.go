@@ -8,12 +8,13 @@ import (
 	"sync"
 	"time"
 
-	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/trace"
 
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
 )
 
 const (
@@ -23,146 +24,219 @@ const (
 	// slowShare: an answer in the last 1/slowShare of the time for a node counts as a time-out,
 	// since a node answers shortly before its callers give up.
 	slowShare = 4
-	// writeAttempts is how many times longer a write waits for one node than a read does. Sending a
-	// read twice costs little, but sending a write twice costs a log entry.
-	writeAttempts = 2
 )
 
-// batch is one call in progress. Only the calling goroutine uses it; the goroutines that send a
-// round's requests use only their own exchange.
+// batch is what a read and a write have in common while they run. Only the calling goroutine uses it; the
+// goroutines that send a round's requests use only their own exchange.
 type batch struct {
-	c      *Coordinator
-	op     wire.Op
-	bucket uint64
-	size   int
-	reader *Reader                                 // of a read
-	keys   []string                                // of a read
-	found  func(i int, value []byte, stamp uint64) // of a read
-	dating *dating                                 // set if a read asks for log positions
-	list   *listing                                // of a list
-	call   *call                                   // of a write
+	c       *Coordinator
+	op      wire.Op
+	bucket  uint64
+	size    int           // number of keys
+	attempt time.Duration // how long one node may take at first
 
-	level      kv.Level                 // of a read: its reader's, until a node does not support levels
-	age        time.Duration            // of the data that was read
-	avoided    map[sharding.NodeID]bool // of a stale read: nodes that did not serve it
-	pending    []int                    // of a read: positions that have no answer yet
-	toLeader   bool                     // a replica was behind: only ask leaders from now on
-	unreached  bool                     // of a read: a leader was not reached, so any replica may serve
-	once       bool                     // of a read: its reader's
-	alone      bool                     // don't share requests any more
-	wide       bool                     // new write to at least 3/4 of all shards (groupedwrites.go)
-	answered   int                      // bytes of values so far
-	pages      int                      // answers so far that had some of the keys
-	busy       int                      // rounds that met a busy node
-	slow       int                      // rounds in which the time for one node ran out
-	failed     error                    // final
-	refused    error                    // of a write: why no more commands are started
-	full       []sharding.Shard         // the shards that have refused a write for lack of space; they are not asked again
-	last       error                    // why the last attempt did not complete the batch
-	rounds     int                      // done so far
-	redirected bool                     // the last round returned a newer map or another leader
-	rest       int                      // positions that the last round left for the next page
-	progress   int                      // positions that the last round answered
-	busyErr    error                    // from a busy node in the last round
+	rounds int   // rounds so far
+	busy   int   // rounds that met a busy node
+	slow   int   // rounds in which the time for one node ran out
+	failed error // ends the batch
+	last   error // why the last attempt did not complete the batch
+
+	redirected bool  // the last round named another node to ask
+	busyErr    error // the last round met a busy node
 }
 
-// left reports whether any work remains.
-func (b *batch) left() bool {
-	if b.call == nil {
-		return len(b.pending) > 0
-	}
-	if b.call.parts == nil {
-		return true
-	}
-	for _, p := range b.call.parts {
-		if len(b.toSend(p)) > 0 {
-			return true
-		}
-	}
-	return false
+// work is what differs between a readBatch and a writeBatch.
+type work interface {
+	// next decides whether another round follows.
+	next() step
+	// split groups what is left by shard, and the shards by node.
+	split(t *route.Table) []*exchange
+	// send sends the request to one node. span is the context of the request's span.
+	send(ctx context.Context, x *exchange, span trace.SpanContext) (*wire.Answer, error)
+	// merge records what the answers have completed, and what the next round must repeat.
+	merge(t *route.Table, exchanges []*exchange)
 }
+
+// step says how a batch continues.
+type step uint8
+
+const (
+	stop     step = iota
+	retry         // after a pause, except in the first round
+	nextPage      // at once: nothing went wrong
+)
 
 // run repeats rounds until nothing is left, an error is final, or ctx ends. Each round looks up the
 // leaders in the newest map, so the next round recovers from a stale map, a redirect or a dead
 // node.
-func (b *batch) run(ctx context.Context) {
-	ctx, span := b.begin(ctx)
-	defer func() { span.end(b.ended()) }()
-	if b.call == nil {
-		b.pending = make([]int, b.size)
-		for i := range b.pending {
-			b.pending[i] = i
-		}
-	}
-	backoff := backoff{pause: firstBackoff}
-	var replaced <-chan struct{} // the map of the last round
-	for b.left() && b.failed == nil {
-		if b.call != nil && !b.call.began.IsZero() && b.call.pastRetryWindow() {
-			b.fail(errPastRetryWindow)
+func (b *batch) run(ctx context.Context, w work) {
+	var backoff route.Backoff
+	var replaced <-chan struct{} // closed when the map of the last round is outdated
+	for ; b.failed == nil; b.rounds++ {
+		step := w.next()
+		if step == stop || step == retry && b.rounds > 0 && !backoff.WaitOr(ctx, b.redirected, replaced) {
 			return
 		}
-		// Request the next page of answers at once: nothing went wrong.
-		if paged := b.rest > 0 && b.rest == len(b.pending); paged && b.reader.onePage {
-			return
-		} else if !paged {
-			if b.rounds > 0 && (b.once || !backoff.waitOr(ctx, b.redirected, replaced)) {
-				return
-			}
-			b.rounds++
-		}
-		t, err := b.c.table(ctx)
+		b.redirected, b.busyErr = false, nil
+		t, err := b.c.router.Table(ctx)
 		if err != nil {
-			b.last, b.redirected = err, false
+			b.last = err
 			continue
 		}
-		replaced = t.replaced
-		b.round(ctx, t)
+		replaced = t.Replaced
+		exchanges := w.split(t)
+		b.sendAll(ctx, t, w, exchanges)
+		w.merge(t, exchanges)
 	}
 }
 
-// round sends one request to each node that has to serve a part, and handles the answers.
-func (b *batch) round(ctx context.Context, t *table) {
-	exchanges := b.split(t)
-	if b.dating != nil && b.dating.known == nil {
-		b.dating.begin(b.c, exchanges)
+// part is the share of a batch that belongs to one shard, or to one lane of a write. A read has new
+// parts in each round; a write keeps its parts until shards are split.
+type part struct {
+	shard     sharding.Shard
+	slots     sharding.Range // the shard's slots, or the lane's
+	positions []int          // the indexes of its keys in the batch
+	commands  []*command     // all commands of a write
+	sent      []*command     // the commands of this round
+}
+
+// exchange is one request of a round and its answer.
+type exchange struct {
+	node   sharding.NodeID
+	epoch  uint64 // the epoch of the map that was used
+	splits bool   // that map has split shards
+	parts  []*part
+
+	answer          *wire.Answer
+	err             error
+	slow            bool          // the time for this node ran out
+	refusedTogether bool          // another write in the same request may have caused a final refusal
+	plain           bool          // the node does not support the requested consistency level
+	age             time.Duration // the age of the data in a stale read
+}
+
+// addPart adds a part to the exchange with a node. A batch involves few nodes, so a search is faster than a map.
+func addPart(exchanges []*exchange, node sharding.NodeID, p *part) []*exchange {
+	for _, x := range exchanges {
+		if x.node == node {
+			x.parts = append(x.parts, p)
+			return exchanges
+		}
 	}
-	b.pending, b.rest, b.progress = b.pending[:0], 0, 0
+	return append(exchanges, &exchange{node: node, parts: []*part{p}})
+}
+
+// sendAll sends the requests of a round in parallel, and waits for all answers.
+func (b *batch) sendAll(ctx context.Context, t *route.Table, w work, exchanges []*exchange) {
+	for _, x := range exchanges {
+		x.epoch, x.splits = t.Map.Epoch, t.Map.Lanes > 0
+	}
 	if len(exchanges) == 1 {
-		b.exchange(ctx, exchanges[0])
+		b.exchange(ctx, w, exchanges[0])
 	} else {
 		var all sync.WaitGroup
 		for _, x := range exchanges {
-			all.Go(func() { b.exchange(ctx, x) })
+			all.Go(func() { b.exchange(ctx, w, x) })
 		}
 		all.Wait()
 	}
-	b.redirected, b.busyErr = false, nil
-	slow := false
-	for _, x := range exchanges {
-		b.redirected = b.handleAnswer(t, x) || b.redirected
-		slow = slow || x.slow
-		b.alone = b.alone || x.refusedTogether
-		b.age = max(b.age, x.age)
-		if x.plain {
-			b.level = kv.Linearizable
-		}
-	}
-	if slow {
+	if slices.ContainsFunc(exchanges, func(x *exchange) bool { return x.slow }) {
 		b.slow++
 	}
-	if b.rest > 0 && b.progress == 0 { // avoid an endless loop: a node must answer at least one key
-		b.fail(fmt.Errorf("%w: answers of 0 items to %d keys", kv.ErrUnavailable, b.rest))
+}
+
+// exchange sends one request. The request gets only a part of the remaining time, so that a hanging
+// node does not use up all of it, and a longer one after each time-out, so that a large message
+// over a slow link arrives eventually.
+func (b *batch) exchange(ctx context.Context, w work, x *exchange) {
+	limit := b.attempt * time.Duration(b.slow+1)
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	ctx, span := x.begin(ctx, b.c.cfg.Tracer)
+	began := time.Now()
+	x.answer, x.err = w.send(ctx, x, span.place())
+	x.slow = ctx.Err() != nil || time.Since(began) > limit-limit/slowShare
+	if x.err == nil && len(x.answer.Parts) != len(x.parts) {
+		x.err = fmt.Errorf("node %s answered %d parts of %d", x.node, len(x.answer.Parts), len(x.parts))
 	}
-	if b.busyErr == nil {
-		return
+	span.end(x.err)
+}
+
+// noteAnswer returns the answer to the nth part of an exchange, and records what it says about the map and the
+// shard's leader. It returns nil if the node has answered for another shard.
+func (b *batch) noteAnswer(t *route.Table, x *exchange, n int) *wire.PartAnswer {
+	if n == 0 && x.answer.Map != nil {
+		b.c.UseMap(x.answer.Map)
 	}
-	if b.busy++; b.busy > busyRetries {
-		if b.call == nil {
-			b.fail(b.busyErr)
-		} else if b.refused == nil {
-			b.refused = b.busyErr
+	shard, a := x.parts[n].shard, &x.answer.Parts[n]
+	if a.Shard != shard {
+		b.last = fmt.Errorf("node %s answered for shard %d, want %d", x.node, a.Shard, shard)
+		return nil
+	}
+	switch a.Status {
+	case wire.StatusServed:
+		t.SetLeader(shard, a.Leader)
+	case wire.StatusNotLeader:
+		b.redirected = t.Redirect(shard, x.node, a.Leader) || b.redirected
+		b.last = route.NotLeading(shard, x.node, a.Leader)
+	case wire.StatusStaleMap:
+		b.redirected = x.answer.Map != nil || b.redirected
+		b.last = fmt.Errorf("shard %d: the map of epoch %d differs from that of node %s", shard, t.Map.Epoch, x.node)
+	default:
+		code := a.Code
+		if x.refusedTogether && route.IsFinalRefusal(a.Status, a.Code) {
+			code = kv.CodeUnavailable // retry it alone, in case the refusal was for another write
+		} else if code == kv.CodeUnavailable { // the node may have left the cluster: ask another one
+			t.Suspect(shard, x.node)
 		}
+		b.last = fmt.Errorf("shard %d on node %s: %w", shard, x.node, code.Err(a.Detail))
 	}
+	return a
+}
+
+// noteFailure records why a request got no answer. It returns false if the node is not to blame.
+func (b *batch) noteFailure(t *route.Table, x *exchange) (suspected bool) {
+	err := error(&nodeError{x.node, x.err})
+	b.last = err
+	b.redirected = b.redirected || errors.Is(err, transport.ErrNotSent) // another node may answer at once
+	_, remote := errors.AsType[*transport.RemoteError](err)
+	switch class := route.NoAnswer(err, kv.ErrUnknown); {
+	case errors.Is(err, transport.ErrNoMemory): // asking again at once would not help
+		b.fail(class)
+		return false
+	case errors.Is(class, kv.ErrAccessDenied):
+		b.fail(class)
+	case errors.Is(class, kv.ErrBusy):
+		b.busyErr = class
+	case errors.Is(err, transport.ErrClosed) && b.op.Reads():
+		b.fail(fmt.Errorf("%w: %w", kv.ErrUnavailable, err))
+	case errors.Is(err, transport.ErrClosed):
+		b.fail(class)
+	case lacksOperation(b.op, err), b.op.Reads() && remote:
+		b.fail(fmt.Errorf("%w: %w", kv.ErrInvalid, err))
+	}
+	for _, p := range x.parts {
+		t.Suspect(p.shard, x.node)
+	}
+	return true
+}
+
+// retryable reports whether a refused part may succeed later. Retries of busy nodes are counted per
+// round.
+func (b *batch) retryable(code kv.Code, detail string) bool {
+	if code == kv.CodeBusy {
+		b.busyErr = code.Err(detail)
+	}
+	return route.IsTemporary(code)
+}
+
+// tooBusy counts a round that met a busy node, and reports whether there have been too many.
+func (b *batch) tooBusy() bool {
+	if b.busyErr == nil {
+		return false
+	}
+	b.busy++
+	return b.busy > busyRetries
 }
 
 // fail ends the batch after this round. An unknown outcome replaces any other error.
@@ -173,79 +247,9 @@ func (b *batch) fail(err error) {
 }
 
 // ended returns why a batch ended early; nil if it is complete.
-func (b *batch) ended() error {
-	if b.failed == nil && b.left() {
+func (b *batch) ended(complete bool) error {
+	if b.failed == nil && !complete {
 		return b.last
 	}
 	return b.failed
-}
-
-// timeUp returns the error of a batch that ran out of time.
-func (b *batch) timeUp(ctx context.Context) error {
-	if b.call != nil {
-		return b.call.timeUp(ctx, b.last)
-	}
-	e := &timeUpError{class: kv.ErrUnavailable, cause: cause.Of(ctx), last: b.last}
-	if len(b.pending) < b.size {
-		e.left = fmt.Sprintf("%d of %d keys: ", len(b.pending), b.size)
-	}
-	return e
-}
-
-// begin starts the span of a whole call, as its caller sees it. Here and below, nothing is
-// allocated without a tracer, not even the attributes.
-func (b *batch) begin(ctx context.Context) (context.Context, span) {
-	if b.c.cfg.Tracer == nil {
-		return ctx, span{}
-	}
-	return begin(ctx, b.c.cfg.Tracer, b.op.String(), attribute.Int("manykv.keys", b.size))
-}
-
-// execute sends a call to its shards. It returns why the call ended before the outcome of every key
-// was final, or nil if all are.
-func (c *Coordinator) execute(ctx context.Context, w *call) error {
-	copied, err := c.reserveCopies(ctx, w)
-	if err != nil {
-		return err
-	}
-	if copied > 0 {
-		defer c.cfg.Copies.Give(copied)
-	}
-	b := &batch{c: c, op: w.Op, bucket: w.Bucket, size: w.size, call: w}
-	if w.resolveOnly {
-		b.refused = errNotBegun
-	}
-	b.run(ctx)
-	w.doubtPreceding()
-	w.short = w.counts && slices.ContainsFunc(w.parts, (*part).awaitsCount)
-	switch {
-	case b.failed != nil:
-		return b.failed
-	case w.resolveOnly && w.refusal != nil:
-		return w.refusal
-	case b.left() && (b.refused == nil || errors.Is(b.refused, errNotBegun)):
-		return b.timeUp(ctx)
-	default:
-		return b.refused
-	}
-}
-
-// read executes a read.
-func (b *batch) read(ctx context.Context) error {
-	b.level = b.reader.level
-	b.run(ctx)
-	if b.reader.aged != nil {
-		b.reader.aged(b.age)
-	}
-	switch {
-	case b.op != wire.OpList && errors.Is(b.failed, kv.ErrBusy): // no other error occurred
-		return &UnreadError{b.pending, b.failed}
-	case b.failed != nil:
-		return b.failed
-	case len(b.pending) == 0:
-		return nil
-	case b.op == wire.OpList:
-		return b.timeUp(ctx)
-	}
-	return &UnreadError{b.pending, b.timeUp(ctx)}
 }

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -216,7 +217,7 @@ func TestRedirectsAreFollowedAtOnceTwice(t *testing.T) {
 		if len(got) != 6 || got[0] != 0 || got[1] != 0 {
 			t.Fatalf("pauses of %v, want 6, the first two of nothing", got)
 		}
-		for i, want := 2, firstBackoff; i < len(got); i, want = i+1, min(2*want, lastBackoff) {
+		for i, want := 2, route.FirstBackoff; i < len(got); i, want = i+1, min(2*want, route.LastBackoff) {
 			if got[i] < want || got[i] >= 2*want {
 				t.Errorf("pause %d of %v is %v, want %v to %v", i, got, got[i], want, 2*want)
 			}
@@ -240,12 +241,12 @@ func TestBackoffIsBounded(t *testing.T) {
 		}
 		requests := f.seenBy("")
 		for i, pause := range pauses(requests) {
-			if pause < firstBackoff || pause >= 2*lastBackoff {
-				t.Errorf("pause %d is %v, want %v to %v", i, pause, firstBackoff, 2*lastBackoff)
+			if pause < route.FirstBackoff || pause >= 2*route.LastBackoff {
+				t.Errorf("pause %d is %v, want %v to %v", i, pause, route.FirstBackoff, 2*route.LastBackoff)
 			}
 			asked[requests[i].node]++
 		}
-		if least := int(callTime / (2 * lastBackoff)); len(requests) < least || len(asked) != 3 {
+		if least := int(callTime / (2 * route.LastBackoff)); len(requests) < least || len(asked) != 3 {
 			t.Errorf("%d requests to %d nodes in %v, want at least %d to all 3", len(requests), len(asked), callTime, least)
 		}
 	})

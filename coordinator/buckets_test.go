@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/coordinator/admin"
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -31,7 +33,7 @@ func eachCatalogue(t *testing.T, test func(t *testing.T, ctx context.Context, f 
 	t.Run("through", func(t *testing.T) {
 		within(t, func(t *testing.T, ctx context.Context) {
 			f := newFake(3, 1, 3)
-			test(t, ctx, f, &Through{Call: (&between{f: f, nodes: []*Coordinator{f.node("n1", kv.Limits{})}}).call})
+			test(t, ctx, f, f.coordinator(kv.Limits{}).Through((&between{f: f, nodes: []*Coordinator{f.node("n1", kv.Limits{})}}).call))
 		})
 	})
 }
@@ -141,7 +143,7 @@ func TestBucketRedirectsAreFollowedAtOnceTwice(t *testing.T) {
 		_, err := f.coordinator(kv.Limits{}).ListBuckets(ctx)
 		checkClass(t, "list", err, kv.ErrUnavailable)
 		got := pauses(f.seenBy(""))
-		if most := int(callTime / lastBackoff * 3 / 2); len(got) > most || got[0] != 0 || got[1] != 0 || got[2] < firstBackoff {
+		if most := int(callTime / route.LastBackoff * 3 / 2); len(got) > most || got[0] != 0 || got[1] != 0 || got[2] < route.FirstBackoff {
 			t.Errorf("%d requests with pauses of %v …, want at most %d, and a pause after two redirects", len(got), got[:3], most)
 		}
 	})
@@ -164,7 +166,7 @@ func TestBucketsThroughANodeThatFails(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			f := newFake(3, 1, 3)
 			node := &between{f: f, nodes: []*Coordinator{f.node("n1", kv.Limits{})}, fates: []fate{c.fate}}
-			th := &Through{Call: node.call, Maps: f.coordinator(kv.Limits{})}
+			th := f.coordinator(kv.Limits{}).Through(node.call)
 			if _, err := th.ListBuckets(t.Context()); err != nil || c.list != nil {
 				checkClass(t, "list", err, c.list)
 			}
@@ -172,12 +174,12 @@ func TestBucketsThroughANodeThatFails(t *testing.T) {
 			checkClass(t, "create", th.CreateBucket(t.Context(), "one"), c.create)
 		})
 	}
-	pointing := &Through{Call: func(context.Context, byte, []byte) ([]byte, error) {
+	pointing := admin.Through(func(context.Context, byte, []byte) ([]byte, error) {
 		return wire.BucketAnswer{Verdict: wire.Verdict{Status: wire.StatusNotLeader, Leader: "n2"}}.Append(nil), nil
-	}}
+	})
 	_, err := pointing.OpenBucket(t.Context(), "one")
 	checkClass(t, "a node that sends callers on", err, kv.ErrUnavailable)
-	if _, err := (&Coordinator{}).ServeBuckets(t.Context(), nil); !errors.Is(err, kv.ErrMalformed) {
+	if _, err := admin.New(nil).ServeBuckets(t.Context(), nil); !errors.Is(err, kv.ErrMalformed) {
 		t.Errorf("an empty request: %v", err)
 	}
 }

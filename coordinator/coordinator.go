@@ -2,11 +2,13 @@ package coordinator
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/manykv/manykv/coordinator/admin"
+	"github.com/manykv/manykv/coordinator/route"
+	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/group"
 	"github.com/manykv/manykv/internal/memory"
@@ -49,16 +51,30 @@ type Config struct {
 // Coordinator sends batches to the shards of one cluster. It is safe for concurrent use. Its
 // goroutines end with its calls, or up to a second later.
 type Coordinator struct {
-	*Reader     // for linearizable reads
+	*Reader // for linearizable reads
+	routing
+	*admin.Admin
+	*watch.Service
+
 	cfg         Config
-	routes      routes
+	router      *route.Router
 	writes      group.Group[writeKey, writeRequest, writeAnswer]
-	levels      MethodSupport // nodes that support MethodRead
-	filters     MethodSupport // nodes that support MethodList
+	levels      route.MethodSupport // nodes that support MethodRead
+	filters     route.MethodSupport // nodes that support MethodList
 	staleTarget staleTarget
-	refresher   refresher
 	positions   logPositions
-	saved       savedPositions // of clients that take lanes for shards
+}
+
+// routing has the methods of a route.Router that a Coordinator offers to its callers.
+type routing interface {
+	Map() *sharding.Map
+	UseMap(m *sharding.Map)
+	UseChild(m *sharding.Map, born uint64)
+	Refresh(ctx context.Context)
+	RefreshSoon()
+	Leader(s sharding.Shard) sharding.NodeID
+	AskLeader(ctx context.Context, shard sharding.Shard, ask route.AskFunc) error
+	AskLeaderOnce(ctx context.Context, shard sharding.Shard, first sharding.NodeID, ask route.AskFunc) error
 }
 
 // New returns a coordinator. It has no map until UseMap or the first call.
@@ -73,29 +89,14 @@ func New(cfg Config) (*Coordinator, error) {
 	if cfg.AttemptTimeout == 0 {
 		cfg.AttemptTimeout = 2 * time.Second
 	}
-	c := &Coordinator{cfg: cfg}
+	router := &route.Router{Config: route.Config{
+		Self: cfg.Self, Serve: cfg.Serve, Call: cfg.Call, FetchMap: cfg.FetchMap, AttemptTimeout: cfg.AttemptTimeout,
+	}}
+	c := &Coordinator{routing: router, Admin: admin.New(router), Service: watch.New(router, cfg.Limits), cfg: cfg, router: router}
 	c.Reader = c.Reading(kv.Linearizable, nil)
 	c.staleTarget.begin()
 	c.groupWrites()
 	return c, nil
-}
-
-// UseMap replaces the map if m is newer. Until the whole map has arrived, a view of it does.
-func (c *Coordinator) UseMap(m *sharding.Map) {
-	if c.routes.use(m).byEpoch.IsView() {
-		c.RefreshSoon()
-	}
-}
-
-// Map returns the newest known map, or nil if there is none yet.
-func (c *Coordinator) Map() *sharding.Map { return c.routes.load().m() }
-
-// Leader returns the presumed leader of a shard. It is "" if there is no map yet or no such shard.
-func (c *Coordinator) Leader(s sharding.Shard) sharding.NodeID {
-	if t := c.routes.load(); t != nil {
-		return t.leader(s)
-	}
-	return ""
 }
 
 // Supports reports whether the cluster is known to have at least the given format version.
@@ -105,36 +106,15 @@ func (c *Coordinator) Supports(version int) bool {
 
 func (c *Coordinator) limits() kv.Limits { return c.cfg.Limits }
 
-// send sends a request to a node, or serves it with a function call if it is for this node.
-func (c *Coordinator) send(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
-	if node == c.cfg.Self && (method == wire.MethodParts || method == wire.MethodRead || method == wire.MethodList || method == wire.MethodWatch) {
-		return c.serveOwn(ctx, method, request)
-	}
-	answer, err := c.cfg.Call(ctx, node, method, request)
-	c.noteUnreached(ctx, err)
-	return answer, err
+func (c *Coordinator) newClient(ctx context.Context) (uint64, error) {
+	return admin.NewClient(ctx, c.Buckets)
 }
 
 // ask sends a request for parts and returns its answer.
 func (c *Coordinator) ask(ctx context.Context, node sharding.NodeID, request []byte) (*wire.Answer, error) {
-	b, err := c.send(ctx, node, wire.MethodParts, request)
+	b, err := c.router.Send(ctx, node, wire.MethodParts, request)
 	if err != nil {
 		return nil, err
 	}
 	return wire.DecodeAnswer(b)
-}
-
-// table returns the routes, fetching a first map if there is none.
-func (c *Coordinator) table(ctx context.Context) (*table, error) {
-	if t := c.routes.load(); t != nil {
-		return t, nil
-	}
-	m, err := c.cfg.FetchMap(ctx, 0)
-	if err != nil {
-		return nil, fmt.Errorf("%w: no map of the cluster yet: %w", kv.ErrUnavailable, err)
-	}
-	if m == nil {
-		return nil, fmt.Errorf("%w: the cluster is not formed yet", kv.ErrUnavailable)
-	}
-	return c.routes.use(m), nil
 }

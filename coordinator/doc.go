@@ -1,23 +1,24 @@
 // Package coordinator routes batches: it splits a batch of any keys by shard, and sends each part
 // to a node that can serve it, usually the shard's leader. Clients and nodes use the same code.
 //
-// The path of one call, such as Session.SetMany:
+// Reads and writes share one loop, batch.run (batch.go). It repeats three steps until nothing is left
+// or time is up:
 //
-//	Session.SetMany (session.go)      checks limits, numbers the call, keeps it for Retry
-//	Coordinator.execute (batch.go)    repeats rounds until nothing is left or time is up
-//	└─ batch.round
-//	   ├─ batch.split (split.go)      groups the keys by shard, and the shards by node (target.go, routes.go)
-//	   │  └─ call.cut (commands.go)     makes a write's commands once: later rounds send the same bytes
-//	   ├─ batch.exchange (exchange.go) one request to each node, in parallel; small writes share some (groupedwrites.go)
-//	   └─ batch.handleAnswer (answers.go) records what is done and what the next round must repeat
+//	        Session.SetMany (session.go)         Reader.GetMany (read.go)
+//	        writeBatch (write_batch.go)          readBatch (read_batch.go)
+//	split   commands by lane, shard and leader   keys by shard and replica
+//	send    one request to each node, in parallel
+//	merge   the outcome of each command          the value of each key
 //
-// A gateway's small writes first pass a GroupedWriter (groupedwriter.go), which combines them into one call per shard.
-// A read begins in reader.go and takes the same path. Package wire defines the messages. Through
-// (through.go) replaces a Coordinator in clients that let a node coordinate their batches, which it
-// does in servebatch.go. Relay (relay.go) serves clients that don't know about split shards. AskLeader (leader.go) sends requests that aren't batches to a shard's
-// leader. Support for older nodes is in oldernodes.go.
+// A write's commands are made once (write_commands.go), so later rounds send the same bytes. Small writes
+// share requests (write_share.go). Gateways also combine their clients' calls into batches (write_group.go,
+// read_group.go). Through (through.go) replaces a Coordinator in clients that let a node coordinate their
+// batches, which the node does in serve.go. serve_relay.go serves clients that don't know about split shards.
 //
-// It guarantees that a read returns its results in the order of the caller's keys, and that a
+// Everything else is in packages below this one: route finds nodes, wire defines the messages, and watch, scan
+// and admin have the calls that are not batches. A Coordinator offers their methods too.
+//
+// A Coordinator guarantees that a read returns its results in the order of the caller's keys, and that a
 // failed write reports the outcome of every key: applied, not applied or unknown. It never reports
 // a write as not applied while a copy of it can still be applied. A write belongs to a Session and
 // is resent, as the same bytes, until its outcome is known or its time is up. Its number in the
@@ -35,7 +36,6 @@
 //
 // A batch belongs to the calling goroutine; the goroutines that send its requests write only to
 // their own exchange. A session's call belongs to the goroutine that executes it and, between two
-// executions, to Session.mu; no other lock is taken while that is held. The map is replaced, never
-// edited; leader hints are single atomic words. Only refreshes of the map outlive a call, by a
-// second at most. Only this package retries batches.
+// executions, to Session.mu; no other lock is taken while that is held. Only this package
+// retries batches.
 package coordinator

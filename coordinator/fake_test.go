@@ -141,7 +141,7 @@ func (f *fakeCluster) client(limits kv.Limits) user {
 // through returns the access of a client that sends its batches through nodes, each call through
 // the next one.
 func (f *fakeCluster) through(limits kv.Limits, fates []fate, nodes ...*Coordinator) user {
-	t := &Through{Call: (&between{f: f, nodes: nodes, fates: fates}).call, Maps: f.coordinator(kv.Limits{}), Limits: limits}
+	t := f.coordinator(limits).Through((&between{f: f, nodes: nodes, fates: fates}).call)
 	return user{t, t.NewSession()}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -67,7 +68,7 @@ func (f *fakeCluster) call(ctx context.Context, node sharding.NodeID, method byt
 	f.mu.Lock()
 	answer := f.serve(node, q, fate)
 	f.mu.Unlock()
-	if f.slowly > 0 && (f.slowUntil.IsZero() || time.Now().Before(f.slowUntil)) && !sleep(ctx, f.slowly, nil) {
+	if f.slowly > 0 && (f.slowUntil.IsZero() || time.Now().Before(f.slowUntil)) && !wait.For(ctx, f.slowly) {
 		return nil, lostErr(node, context.Cause(ctx))
 	}
 	return answer, nil
@@ -97,7 +98,7 @@ func commandsOf(q *wire.Request) (out []copied) {
 func (f *fakeCluster) callFails(ctx context.Context, node sharding.NodeID, q *wire.Request, fate fate) error {
 	switch fate {
 	case notConnected:
-		sleep(ctx, connectWait, nil)
+		wait.For(ctx, connectWait)
 	case hungBefore, hungAfter:
 		<-ctx.Done()
 	}

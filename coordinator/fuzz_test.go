@@ -23,7 +23,7 @@ func FuzzBatchAnswer(f *testing.F) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		calls := 0
-		th := &Through{Maps: maps, Call: func(_ context.Context, method byte, _ []byte) ([]byte, error) {
+		th := maps.Through(func(_ context.Context, method byte, _ []byte) ([]byte, error) {
 			if method == wire.MethodForwardBuckets {
 				return wire.BucketAnswer{ID: 1}.Append(nil), nil
 			}
@@ -31,7 +31,7 @@ func FuzzBatchAnswer(f *testing.F) {
 				cancel()
 			}
 			return b, nil
-		}}
+		})
 		keys := []string{"a", "b"}
 		pairs, err := th.GetMany(ctx, testBucket, keys)
 		if err == nil && len(pairs) != 2 || errors.Is(err, kv.ErrUnknown) {

@@ -31,7 +31,7 @@ func TestAskLeaderOnceAsksEachNodeOnce(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			coord := newFake(3, 1, 3).coordinator(kv.Limits{})
 			coord.UseMap(foundMap(1, 3, 1, 3))
-			coord.routes.load().setLeader(1, n1)
+			coord.router.Current().SetLeader(1, n1)
 			var asked []sharding.NodeID
 			err := coord.AskLeaderOnce(t.Context(), 1, c.first, func(_ context.Context, node sharding.NodeID) (wire.Status, sharding.NodeID, error) {
 				asked = append(asked, node)

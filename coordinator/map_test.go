@@ -111,7 +111,7 @@ func TestAMapIsLookedForWhenNobodyAnswers(t *testing.T) {
 		},
 		"a batch through a node": func(ctx context.Context, f *fakeCluster, c *Coordinator) (int, error) {
 			node := between{f: f, nodes: []*Coordinator{f.node("n1", kv.Limits{})}, fates: append([]fate{served}, lost...)}
-			err := (&Through{Call: node.call, Maps: c}).NewSession().SetMany(ctx, testBucket, pairsOf(someKeys(60), "1"))
+			err := c.Through(node.call).NewSession().SetMany(ctx, testBucket, pairsOf(someKeys(60), "1"))
 			return node.calls - 1, err // the first call was for the session
 		},
 	} {

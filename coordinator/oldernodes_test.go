@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
@@ -26,7 +27,7 @@ func TestRefusalsOfOlderNodes(t *testing.T) {
 		{transport.CodeDenied, kv.ErrMalformed.Error(), false, false, false},
 	} {
 		err := fmt.Errorf("node n1: %w", &transport.RemoteError{Code: c.code, Message: c.text})
-		if got := lacksMethod(err); got != c.method {
+		if got := route.LacksMethod(err); got != c.method {
 			t.Errorf("%v: lacks the method: %v, want %v", err, got, c.method)
 		}
 		if got := lacksOperation(wire.OpItems, err); got != c.read {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -22,47 +23,6 @@ func sentOutcome(op wire.Op, err error) kv.Outcome {
 	default:
 		return kv.OutcomeUnknown
 	}
-}
-
-// noAnswer classifies the error of a request that got no answer. lost is the class for requests
-// that may have run.
-func noAnswer(err, lost error) error {
-	var remote *transport.RemoteError
-	class := lost
-	switch {
-	case errors.As(err, &remote) && remote.Code == transport.CodeDenied:
-		class = kv.ErrAccessDenied
-	case errors.As(err, &remote) && remote.Code == transport.CodeRefused, errors.Is(err, transport.ErrNoMemory):
-		class = kv.ErrBusy
-	case errors.Is(err, transport.ErrNotSent):
-		class = kv.ErrUnavailable
-	}
-	return fmt.Errorf("%w: %w", class, err)
-}
-
-// readNoAnswer is noAnswer for reads. A node of an older version may consider a request malformed.
-func readNoAnswer(err error) error {
-	if cannotRead(err) {
-		return fmt.Errorf("%w: %w", kv.ErrInvalid, err)
-	}
-	return noAnswer(err, kv.ErrUnavailable)
-}
-
-// unknownOutcome returns the error of an operation that may have been done.
-func unknownOutcome(err error) error {
-	if errors.Is(err, kv.ErrUnknown) {
-		return err
-	}
-	return fmt.Errorf("%w: %w", kv.ErrUnknown, err)
-}
-
-// readError returns the error of a refused read. Reads have no unknown outcome, so kv.ErrUnknown
-// and unknown codes become kv.ErrUnavailable.
-func readError(code kv.Code, detail string) error {
-	if err := code.Err(detail); !errors.Is(err, kv.ErrUnknown) {
-		return err
-	}
-	return kv.CodeUnavailable.Err(detail)
 }
 
 // nodeError says why a node did not answer.
@@ -105,16 +65,6 @@ func (e *timeUpError) Unwrap() []error {
 	return []error{e.class, e.cause, e.last}
 }
 
-// isFinalRefusal reports whether an answer is a refusal that a retry would get again.
-func isFinalRefusal(s wire.Status, code kv.Code) bool {
-	return s == wire.StatusRefused && !isTemporary(code)
-}
-
-// isTemporary reports whether a request that was refused with this code may succeed later.
-func isTemporary(code kv.Code) bool {
-	return code == kv.CodeOK || code == kv.CodeUnavailable || code == kv.CodeBusy
-}
-
 // finalResult reports whether the state machine has applied or refused the command for good.
 func finalResult(r *wire.Result) bool {
 	return r.Outcome == kv.OutcomeApplied || r.Outcome == kv.OutcomeNotApplied && finalCode(r.Code)
@@ -130,3 +80,7 @@ func finalCode(c kv.Code) bool {
 		return false
 	}
 }
+
+// lacksOperation reports whether a node does not support an operation that was added after the
+// first release.
+func lacksOperation(op wire.Op, err error) bool { return op > wire.OpList && route.CannotRead(err) }

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/manykv/manykv/coordinator/route"
+	"github.com/manykv/manykv/coordinator/scan"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -62,7 +64,7 @@ func TestRangesAndWalksSurviveSplits(t *testing.T) {
 		s := &splitting{keys: keys, random: rand.New(rand.NewPCG(seed, 0))}
 		limit := []int{0, 1, 37}[seed%3]
 		var got []string
-		for page, err := range Range(t.Context(), nil, s.list, r, limit) {
+		for page, err := range scan.Range(t.Context(), nil, s.list, r, limit) {
 			if err != nil || len(page) == 0 {
 				t.Fatalf("seed %d: a page %q, %v", seed, page, err)
 			}
@@ -72,7 +74,7 @@ func TestRangesAndWalksSurviveSplits(t *testing.T) {
 			t.Errorf("seed %d, limit %d: got %q in pages of up to %d", seed, limit, got, s.asked)
 		}
 		got, s.firsts = nil, nil
-		for walk := NewWalk(s.list, RangeFilter(r), 0, 0); !walk.Done(); {
+		for walk := scan.NewWalk(s.list, scan.RangeFilter(r), 0, 0); !walk.Done(); {
 			p, _ := walk.Next(t.Context())
 			got = append(got, p.Keys...)
 		}
@@ -100,12 +102,12 @@ func beforeOrders(call func(context.Context, byte, []byte) ([]byte, error)) func
 func TestOlderNodesAndOrderedBuckets(t *testing.T) {
 	f, ctx := newFake(3, 2, 3), t.Context()
 	f.data["key"] = "value"
-	through := &Through{Call: beforeOrders((&between{f: f, nodes: []*Coordinator{f.node("n1", kv.Limits{})}}).call), Maps: f.coordinator(kv.Limits{})}
+	through := f.coordinator(kv.Limits{}).Through(beforeOrders((&between{f: f, nodes: []*Coordinator{f.node("n1", kv.Limits{})}}).call))
 	list := func(ctx context.Context, cursor uint64, f Filter) (Page, error) {
 		return through.ListFiltered(ctx, testBucket, cursor, f)
 	}
 	var got []string
-	for walk := NewWalk(list, Filter{Prefix: "k", Order: AnyOrder}, 0, 0); !walk.Done(); {
+	for walk := scan.NewWalk(list, Filter{Prefix: "k", Order: AnyOrder}, 0, 0); !walk.Done(); {
 		p, err := walk.Next(ctx)
 		if err != nil {
 			t.Fatal(err)
@@ -115,10 +117,10 @@ func TestOlderNodesAndOrderedBuckets(t *testing.T) {
 	if !slices.Equal(got, []string{"key"}) {
 		t.Errorf("in any order: %q, want the key", got)
 	}
-	_, ranged := list(ctx, 0, RangeFilter(kv.Range{}))
+	_, ranged := list(ctx, 0, scan.RangeFilter(kv.Range{}))
 	for i, err := range []error{ranged, through.SetOrdered(ctx, "b", true), through.CreateBucketWith(ctx, "b", kv.BucketOptions{Ordered: true})} {
-		if !errors.Is(err, errNoOrder) {
-			t.Errorf("call %d: %v, want %v", i, err, errNoOrder)
+		if !errors.Is(err, route.ErrNoOrder) {
+			t.Errorf("call %d: %v, want %v", i, err, route.ErrNoOrder)
 		}
 	}
 	if info, err := through.BucketInfo(ctx, "b"); err != nil || info != (kv.BucketInfo{BucketOptions: kv.BucketOptions{HashTags: true}}) {

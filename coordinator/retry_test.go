@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -139,7 +140,7 @@ func TestRetryOfOthersErrors(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		f.enter = func(context.Context, sharding.NodeID) { sleep(context.Background(), time.Second, nil) }
+		f.enter = func(context.Context, sharding.NodeID) { wait.For(context.Background(), time.Second) }
 		done := make(chan error, 1)
 		go func() {
 			_, err := u.Retry(ctx, failed)
@@ -173,11 +174,11 @@ func TestHeldCallsAreBounded(t *testing.T) {
 			f := newFake(1, 1, 1)
 			u := f.client(kv.Limits{})
 			failed := f.fails(t, u, "a")
-			sleep(t.Context(), retryWindow-time.Second, nil)
+			wait.For(t.Context(), retryWindow-time.Second)
 			if n := mark(t, f, u); n != 0 {
 				t.Errorf("%d calls are acknowledged, want 0", n)
 			}
-			sleep(t.Context(), time.Second, nil)
+			wait.For(t.Context(), time.Second)
 			if n := mark(t, f, u); n != 2 {
 				t.Errorf("%d calls are acknowledged, want 2", n)
 			}

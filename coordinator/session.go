@@ -144,8 +144,8 @@ func (s *Session) Retry(ctx context.Context, failed error) (value int64, err err
 	if err != nil {
 		return 0, err
 	}
-	ctx, done := context.WithDeadline(ctx, w.began.Add(retryWindow))
-	defer done()
+	ctx, cancel := context.WithDeadline(ctx, w.began.Add(retryWindow))
+	defer cancel()
 	v, err := s.end(w, s.path.execute(ctx, w))
 	return int64(v), err
 }
@@ -161,8 +161,8 @@ func (s *Session) start(ctx context.Context, w *call) (value uint64, err error) 
 		return 0, nil
 	}
 	w.began, w.known = time.Now(), make([]wire.State, w.size)
-	ctx, done := context.WithDeadline(ctx, w.began.Add(retryWindow))
-	defer done()
+	ctx, cancel := context.WithDeadline(ctx, w.began.Add(retryWindow))
+	defer cancel()
 	if err := s.begin(ctx, w); err != nil {
 		return 0, w.result(err)
 	}

@@ -14,9 +14,9 @@ const (
 	// new calls use another session. The remaining numbers are for callers that have already chosen
 	// the session.
 	roomyCalls = kv.MaxOpenCalls / 2
-	// mostSessions limits what the shards remember of a gateway or client. It is enough for 10,000
+	// maxSessions limits what the shards remember of a gateway or client. It is enough for 10,000
 	// writes a second while one of them waits for 10 s.
-	mostSessions = 200
+	maxSessions = 200
 )
 
 // Sessions sends the writes of a client, or of all clients of a gateway. Shards remember only a
@@ -56,7 +56,7 @@ func (p *Sessions) choose() *Session {
 		p.current = slices.IndexFunc(p.all, (*Session).hasRoom)
 	}
 	if p.current < 0 {
-		if len(p.all) < mostSessions {
+		if len(p.all) < maxSessions {
 			p.all = append(p.all, newSession(p.path, &p.retryable))
 		}
 		p.current = len(p.all) - 1

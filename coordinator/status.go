@@ -153,3 +153,18 @@ type ShardStatus struct {
 	Reads  uint64 `json:"reads_per_second,omitempty"`
 	Writes uint64 `json:"writes_per_second,omitempty"`
 }
+
+// StoredUser is a user with the stored digest of its secret. Programs that use package client see
+// this type.
+type StoredUser struct {
+	Name   string
+	Digest []byte // SHA-256; empty: the user has no secret
+	Grants kv.Grants
+}
+
+// StoredBucket is a bucket with its ID, to which the pairs of a scan refer.
+type StoredBucket struct {
+	Name    string
+	ID      uint64
+	Ordered bool
+}

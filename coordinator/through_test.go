@@ -41,7 +41,7 @@ func TestAFailingNodeInBetween(t *testing.T) {
 					th := f.through(kv.Limits{}, nil, f.node("n1", kv.Limits{}))
 					must(t, th.DeleteMany(ctx, testBucket, []string{"it has an id"}))
 					f.applied = nil
-					th.Session.path.(*Through).Call = (&between{
+					th.Session.path.(*Through).call = (&between{
 						f: f, nodes: []*Coordinator{f.node("n1", kv.Limits{})}, fates: slices.Repeat([]fate{c.fate}, 10_000),
 					}).call
 					err := call.do(ctx, th, keys)
@@ -140,7 +140,7 @@ func TestStrangeBatchAnswers(t *testing.T) {
 		{"refused as a whole", head + "00" + value, kv.ErrUnavailable, []wire.State{un, un}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			th := &Through{Call: func(context.Context, byte, []byte) ([]byte, error) { return golden(t, c.answer), nil }}
+			th := newFake(1, 1, 1).coordinator(kv.Limits{}).Through(func(context.Context, byte, []byte) ([]byte, error) { return golden(t, c.answer), nil })
 			_, err := th.GetMany(t.Context(), testBucket, []string{"a", "b"})
 			checkClass(t, "get-many", err, kv.ErrUnavailable)
 			_, err = th.Exists(t.Context(), testBucket, []string{"a", "b"})

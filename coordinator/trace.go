@@ -46,3 +46,28 @@ func ContextWithTrace(ctx context.Context, s trace.SpanContext) context.Context 
 	}
 	return trace.ContextWithRemoteSpanContext(ctx, s)
 }
+
+// begin starts the span of a whole call, as its caller sees it. Here and below, nothing is
+// allocated without a tracer, not even the attributes.
+func (b *batch) begin(ctx context.Context) (context.Context, span) {
+	if b.c.cfg.Tracer == nil {
+		return ctx, span{}
+	}
+	return begin(ctx, b.c.cfg.Tracer, b.op.String(), attribute.Int("manykv.keys", b.size))
+}
+
+// begin starts the span of one request.
+func (x *exchange) begin(ctx context.Context, tracer trace.Tracer) (context.Context, span) {
+	if tracer == nil {
+		return ctx, span{}
+	}
+	return begin(ctx, tracer, "request", attribute.String("manykv.node", string(x.node)), attribute.IntSlice("manykv.shards", x.shards()))
+}
+
+func (x *exchange) shards() []int {
+	shards := make([]int, len(x.parts))
+	for i, p := range x.parts {
+		shards[i] = int(p.shard)
+	}
+	return shards
+}

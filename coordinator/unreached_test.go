@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -154,8 +155,8 @@ func TestCallsContinueWithANewerMap(t *testing.T) {
 		f.fetchMap = func(context.Context, uint64) (*sharding.Map, error) { return nil, nil }
 		_, err = c.GetMany(ctx, testBucket, []string{"a"})
 		must(t, err)
-		if late := time.Since(moved); late > firstBackoff {
-			t.Errorf("read %v after the map had arrived, want at most %v", late, firstBackoff)
+		if late := time.Since(moved); late > route.FirstBackoff {
+			t.Errorf("read %v after the map had arrived, want at most %v", late, route.FirstBackoff)
 		}
 	})
 }

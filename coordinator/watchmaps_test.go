@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/coordinator/route"
+	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -28,7 +30,8 @@ func TestRefusedPositionIsNotTheFirst(t *testing.T) {
 	l.m, l.index[2] = m, l.index[parent]
 	l.nodes["n1"].UseMap(m)
 
-	q := &wire.WatchRequest{Bucket: testBucket, Most: 1 << 20, Parts: []wire.WatchPart{{Shard: 1, After: savedBy(sharding.NodeID("n2")) | 5}}}
+	savedByN2 := 0b10<<62 | sharding.HashString(0, "n2")>>42<<40 // see watch/lanes.go
+	q := &wire.WatchRequest{Bucket: testBucket, Most: 1 << 20, Parts: []wire.WatchPart{{Shard: 1, After: savedByN2 | 5}}}
 	b, err := l.nodes["n1"].ServeWatch(t.Context(), q)
 	must(t, err)
 	parts, err := wire.DecodeWatchAnswer(b)
@@ -52,12 +55,12 @@ func TestTokenOfASplitInProgress(t *testing.T) {
 			n.UseMap(reserved)
 		}
 		l.nodes["n1"].UseChild(reserved, 1)
-		w, err := l.nodes["n1"].Watch(t.Context(), WatchOptions{Bucket: testBucket})
+		w, err := l.nodes["n1"].Watch(t.Context(), watch.Options{Bucket: testBucket})
 		must(t, err)
 		token := w.Token()
 		w.Close()
-		w, err = l.nodes["n2"].Watch(t.Context(), WatchOptions{Bucket: testBucket, Token: token})
-		if err != nil && !Passes(err) {
+		w, err = l.nodes["n2"].Watch(t.Context(), watch.Options{Bucket: testBucket, Token: token})
+		if err != nil && !route.Passes(err) {
 			t.Errorf("%v (code %d): want an error that passes", err, kv.CodeOf(err))
 		}
 		if err == nil {
@@ -79,7 +82,7 @@ func TestWatchSurvivesAView(t *testing.T) {
 		must(t, err)
 		l.split(t)
 		c.UseMap(l.m)
-		w, err := c.Watch(t.Context(), WatchOptions{Bucket: testBucket})
+		w, err := c.Watch(t.Context(), watch.Options{Bucket: testBucket})
 		must(t, err)
 		must(t, w.Begin(t.Context()))
 

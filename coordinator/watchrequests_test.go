@@ -51,7 +51,7 @@ func TestServeWatchIsFair(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		r := &wire.WatchRequest{Bucket: testBucket, Wait: watchWait, Most: watchMost, Forwards: true, Parts: []wire.WatchPart{{Shard: 1}, {Shard: 2}, {Shard: 3}}}
+		r := &wire.WatchRequest{Bucket: testBucket, Wait: 5 * time.Second, Most: 1 << 20, Forwards: true, Parts: []wire.WatchPart{{Shard: 1}, {Shard: 2}, {Shard: 3}}}
 		for range 10 {
 			b, err := c.ServeWatch(t.Context(), r)
 			if err != nil {
@@ -101,15 +101,15 @@ func TestServeWatchIsBounded(t *testing.T) {
 		}
 		c, err := New(cfg)
 		must(t, err)
-		r := &wire.WatchRequest{Bucket: testBucket, Most: watchMost, Forwards: true}
+		r := &wire.WatchRequest{Bucket: testBucket, Most: 1 << 20, Forwards: true}
 		for i := range nodes {
 			r.Parts = append(r.Parts, wire.WatchPart{Shard: sharding.Shard(i + 1)})
 		}
 		for got, answers := 0, 0; got < nodes; answers++ {
 			b, err := c.ServeWatch(t.Context(), r)
 			must(t, err)
-			if len(b) > maxOthersBytes+2*size || answers > nodes {
-				t.Fatalf("answer %d has %d bytes, want at most %d", answers, len(b), maxOthersBytes+2*size)
+			if len(b) > 32<<20+2*size || answers > nodes {
+				t.Fatalf("answer %d has %d bytes, want at most %d", answers, len(b), 32<<20+2*size)
 			}
 			parts, err := wire.DecodeWatchAnswer(b)
 			must(t, err)

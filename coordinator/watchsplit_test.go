@@ -9,7 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -90,7 +92,7 @@ func (l *splitLogs) call(ctx context.Context, node sharding.NodeID, _ byte, requ
 		return c.ServeWatch(ctx, q)
 	}
 	newer := c.NewerShard(q)
-	for end := time.Now().Add(q.Wait); ; sleep(ctx, time.Millisecond, nil) {
+	for end := time.Now().Add(q.Wait); ; wait.For(ctx, time.Millisecond) {
 		parts, some := l.events(node, q)
 		if newer != 0 {
 			parts = append(parts, wire.WatchedPart{Shard: newer})
@@ -130,17 +132,17 @@ func (l *splitLogs) events(node sharding.NodeID, q *wire.WatchRequest) (parts []
 }
 
 // watchers returns the ways to watch: new and released clients, directly and through nodes.
-func (l *splitLogs) watchers(t *testing.T) map[string]func(context.Context, WatchOptions) (*Watcher, error) {
-	nodes, all := l.m.Nodes, make(map[string]func(context.Context, WatchOptions) (*Watcher, error))
+func (l *splitLogs) watchers(t *testing.T) map[string]func(context.Context, watch.Options) (*watch.Watcher, error) {
+	nodes, all := l.m.Nodes, make(map[string]func(context.Context, watch.Options) (*watch.Watcher, error))
 	for name, view := range map[string]func(*sharding.Map) *sharding.Map{"new": func(m *sharding.Map) *sharding.Map { return m }, "released": releasedView} {
 		c, err := New(Config{Call: l.call, FetchMap: func(ctx context.Context, epoch uint64) (*sharding.Map, error) {
 			m, err := l.fetch(ctx, epoch)
 			return view(m), err
 		}})
 		must(t, err)
-		through := &Through{Maps: c, Call: func(ctx context.Context, method byte, request []byte) ([]byte, error) {
+		through := c.Through(func(ctx context.Context, method byte, request []byte) ([]byte, error) {
 			return l.call(ctx, nodes[rand.N(len(nodes))].ID, method, request)
-		}}
+		})
 		all[name], all[name+" through nodes"] = c.Watch, through.Watch
 	}
 	return all
@@ -156,10 +158,10 @@ func TestWatchesSurviveSplits(t *testing.T) {
 			ctx, done := context.WithTimeout(t.Context(), time.Hour)
 			defer done()
 			var ready, all sync.WaitGroup
-			for name, watch := range l.watchers(t) {
+			for name, begin := range l.watchers(t) {
 				ready.Add(1)
 				all.Go(func() {
-					w, err := watch(ctx, WatchOptions{Bucket: testBucket})
+					w, err := begin(ctx, watch.Options{Bucket: testBucket})
 					must(t, err)
 					must(t, w.Begin(ctx))
 					ready.Done()
@@ -180,7 +182,7 @@ func TestWatchesSurviveSplits(t *testing.T) {
 						if rand.N(5) == 0 {
 							token := w.Token()
 							w.Close()
-							w, err = watch(ctx, WatchOptions{Bucket: testBucket, Token: token})
+							w, err = begin(ctx, watch.Options{Bucket: testBucket, Token: token})
 							must(t, err)
 						}
 					}
@@ -212,7 +214,7 @@ func TestAWatchCatchesUpAcrossASplit(t *testing.T) {
 		l := newSplitLogs(t, 1, 1)
 		l.page = 2
 		c := l.nodes[l.m.Nodes[0].ID]
-		w, err := c.Watch(t.Context(), WatchOptions{Bucket: testBucket})
+		w, err := c.Watch(t.Context(), watch.Options{Bucket: testBucket})
 		must(t, err)
 		must(t, w.Begin(t.Context()))
 		token := w.Token()
@@ -223,7 +225,7 @@ func TestAWatchCatchesUpAcrossASplit(t *testing.T) {
 			}
 		}
 		c.UseMap(l.m)
-		w, err = c.Watch(t.Context(), WatchOptions{Bucket: testBucket, Token: token})
+		w, err = c.Watch(t.Context(), watch.Options{Bucket: testBucket, Token: token})
 		must(t, err)
 		defer time.Sleep(time.Minute) // requests in the background end, too
 		defer w.Close()

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/scan"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -120,14 +121,14 @@ func count(c *request) error {
 	r, bounded, err := c.selected()
 	f := coordinator.Filter{Prefix: r.Prefix, Order: coordinator.AnyOrder}
 	if err == nil && bounded {
-		f, err = coordinator.RangeFilter(r), c.needOrder(list)
+		f, err = scan.RangeFilter(r), c.needOrder(list)
 	}
 	if err != nil {
 		return err
 	}
 	f.Count = true
 	n := 0
-	for walk := coordinator.NewWalk(list, f, 0, 0); !walk.Done(); {
+	for walk := scan.NewWalk(list, f, 0, 0); !walk.Done(); {
 		page, err := walk.Next(c.r.Context())
 		if err != nil {
 			return err

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/watch"
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
@@ -53,7 +53,7 @@ func (w *countedWatcher) Next(ctx context.Context) ([]kv.Event, bool, error) {
 	return events, gone, err
 }
 
-func (w *countedWatcher) Reset(ctx context.Context, reads coordinator.PresentReads, tell func([]kv.Event) error) error {
+func (w *countedWatcher) Reset(ctx context.Context, reads watch.PresentReads, tell func([]kv.Event) error) error {
 	w.drop()
 	return w.Watcher.Reset(ctx, reads, func(events []kv.Event) error {
 		size := sizeOf(events)
@@ -75,7 +75,7 @@ func TestEventsShareMemory(t *testing.T) {
 	cfg, use := apiOf(t), new(valuesInUse)
 	cfg.Answers = &memory.Budget{Most: most}
 	watch := cfg.Store.Watch
-	cfg.Store.Watch = func(ctx context.Context, o coordinator.WatchOptions) (httpapi.Watcher, error) {
+	cfg.Store.Watch = func(ctx context.Context, o watch.Options) (httpapi.Watcher, error) {
 		w, err := watch(ctx, o)
 		return &countedWatcher{Watcher: w, all: use}, err
 	}

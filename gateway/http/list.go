@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/scan"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -44,14 +45,14 @@ func listKeys(c *request) error {
 }
 
 // page returns the keys at a cursor. A listing begins in key order if the bucket is ordered, and then keeps its order.
-func (c *request) page(list coordinator.ListFunc, cursor string, limit int) (Keys, error) {
+func (c *request) page(list scan.ListFunc, cursor string, limit int) (Keys, error) {
 	r, sorted, err := c.selected()
 	switch {
 	case err != nil:
 	case sorted || strings.HasPrefix(cursor, keyCursor):
 		sorted, err = true, c.needOrder(list)
 	case cursor == "":
-		sorted, err = coordinator.IsOrdered(c.r.Context(), list)
+		sorted, err = scan.IsOrdered(c.r.Context(), list)
 	}
 	switch {
 	case err != nil:
@@ -67,7 +68,7 @@ func badCursor(cursor string) error {
 }
 
 // byHash returns a page of keys, ordered by their hashes. The cursor is the smallest hash of the page.
-func (c *request) byHash(list coordinator.ListFunc, prefix, cursor string, limit int) (Keys, error) {
+func (c *request) byHash(list scan.ListFunc, prefix, cursor string, limit int) (Keys, error) {
 	hash, err := strconv.ParseUint(cmp.Or(cursor, "0"), 16, 64)
 	if err != nil {
 		return Keys{}, badCursor(cursor)

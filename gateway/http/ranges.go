@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/scan"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -24,8 +25,8 @@ func (c *request) selected() (r kv.Range, bounded bool, err error) {
 }
 
 // needOrder returns an error unless the bucket is ordered.
-func (c *request) needOrder(list coordinator.ListFunc) error {
-	ordered, err := coordinator.IsOrdered(c.r.Context(), list)
+func (c *request) needOrder(list scan.ListFunc) error {
+	ordered, err := scan.IsOrdered(c.r.Context(), list)
 	if err == nil && !ordered {
 		return fmt.Errorf("%w: bucket %q is not ordered, so it has no ranges; PATCH it with ?ordered=true to make it ordered", kv.ErrInvalid, c.bucket)
 	}
@@ -33,7 +34,7 @@ func (c *request) needOrder(list coordinator.ListFunc) error {
 }
 
 // byKey returns a page of an ordered bucket's range. cursor is "" for the first page.
-func (c *request) byKey(list coordinator.ListFunc, r kv.Range, cursor string, limit int) (Keys, error) {
+func (c *request) byKey(list scan.ListFunc, r kv.Range, cursor string, limit int) (Keys, error) {
 	if cursor != "" {
 		encoded, ok := strings.CutPrefix(cursor, keyCursor)
 		from, err := base64.RawURLEncoding.DecodeString(encoded)
@@ -43,7 +44,7 @@ func (c *request) byKey(list coordinator.ListFunc, r kv.Range, cursor string, li
 		r.From = max(r.From, string(from))
 	}
 	found := Keys{Keys: []string{}, Sorted: true}
-	for keys, err := range coordinator.Range(c.r.Context(), c.h.cfg.Store.Map(), list, r, limit+1) {
+	for keys, err := range scan.Range(c.r.Context(), c.h.cfg.Store.Map(), list, r, limit+1) {
 		if err != nil {
 			return Keys{}, err
 		}
@@ -57,7 +58,7 @@ func (c *request) byKey(list coordinator.ListFunc, r kv.Range, cursor string, li
 
 // lister returns a function that reads a page from one shard, and may be called concurrently. Each page may take as
 // long as a call.
-func (c *request) lister(reads Reads) coordinator.ListFunc {
+func (c *request) lister(reads Reads) scan.ListFunc {
 	return func(wanted context.Context, cursor uint64, f coordinator.Filter) (page coordinator.Page, err error) {
 		err = c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
 			ctx, stop := context.WithCancel(ctx)

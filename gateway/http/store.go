@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -17,7 +18,7 @@ type Store struct {
 	Write   writes
 	Change  changes
 	Buckets buckets
-	Watch   func(ctx context.Context, o coordinator.WatchOptions) (Watcher, error)
+	Watch   func(ctx context.Context, o watch.Options) (Watcher, error)
 	// Map returns the newest map of the shards, so that a range can ask them in parallel.
 	Map func() *sharding.Map
 }
@@ -49,11 +50,11 @@ type buckets interface {
 	DeleteBucket(ctx context.Context, name string) error
 }
 
-// Watcher is a coordinator.Watcher.
+// Watcher is a watch.Watcher.
 type Watcher interface {
 	Begin(ctx context.Context) error
 	Next(ctx context.Context) (events []kv.Event, gone bool, err error)
-	Reset(ctx context.Context, reads coordinator.PresentReads, tell func(events []kv.Event) error) error
+	Reset(ctx context.Context, reads watch.PresentReads, tell func(events []kv.Event) error) error
 	Token() string
 	Close()
 }
@@ -74,7 +75,7 @@ func Over(c *coordinator.Coordinator) Store {
 			return coordinator.GroupReads(c.Reading(level, aged))
 		},
 		Write: coordinator.GroupWrites(c, sessions), Change: sessions, Buckets: c,
-		Watch: func(ctx context.Context, o coordinator.WatchOptions) (Watcher, error) {
+		Watch: func(ctx context.Context, o watch.Options) (Watcher, error) {
 			return c.Watch(ctx, o)
 		},
 	}

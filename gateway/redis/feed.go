@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -156,7 +157,7 @@ func (f *feed) find(ctx context.Context) (id uint64, after []coordinator.WatchPa
 		}
 		for _, p := range now { // the bucket did not exist at these positions, so there is nothing to report up to them
 			if p.After != coordinator.FromNow {
-				f.tell(coordinator.ShardEvents{Shard: p.Shard, Shards: len(now), Missed: after == nil})
+				f.tell(watch.ShardEvents{Shard: p.Shard, Shards: len(now), Missed: after == nil})
 			}
 		}
 		after = now
@@ -224,7 +225,7 @@ func (f *feed) await(ctx context.Context) bool {
 }
 
 // tell processes a report from a shard.
-func (f *feed) tell(n coordinator.ShardEvents) {
+func (f *feed) tell(n watch.ShardEvents) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if n.Missed {

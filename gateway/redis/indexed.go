@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/scan"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -19,14 +20,14 @@ func (c *conn) searchIndex(pattern []byte, most int) (found [][]byte, whole bool
 	if prefix == "" {
 		return nil, false, nil
 	}
-	if ordered, err := coordinator.IsOrdered(c.s.ctx, c.s.lister(c.db)); err != nil || !ordered {
+	if ordered, err := scan.IsOrdered(c.s.ctx, c.s.lister(c.db)); err != nil || !ordered {
 		return nil, false, err
 	}
 	limit, examined, size := 0, 0, 0
 	if most > 0 {
 		limit = most + 1
 	}
-	for keys, err := range coordinator.Range(c.s.ctx, c.s.cfg.Store.Map(), onlyIndexed(c.s.lister(c.db)), kv.Range{Prefix: prefix}, limit) {
+	for keys, err := range scan.Range(c.s.ctx, c.s.cfg.Store.Map(), onlyIndexed(c.s.lister(c.db)), kv.Range{Prefix: prefix}, limit) {
 		if examined += len(keys); errors.Is(err, errUnindexed) || most > 0 && examined > most {
 			return nil, false, nil
 		}
@@ -41,7 +42,7 @@ func (c *conn) searchIndex(pattern []byte, most int) (found [][]byte, whole bool
 }
 
 // onlyIndexed makes list return errUnindexed for a shard without the index.
-func onlyIndexed(list coordinator.ListFunc) coordinator.ListFunc {
+func onlyIndexed(list scan.ListFunc) scan.ListFunc {
 	return func(ctx context.Context, cursor uint64, f coordinator.Filter) (coordinator.Page, error) {
 		f.Order = coordinator.AnyOrder
 		page, err := list(ctx, cursor, f)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -22,7 +23,7 @@ type memoryStore struct {
 	version uint64
 	rows    map[string]row
 	before  func(changes []kv.Change) error // called before each change; may be nil
-	news    chan coordinator.ShardEvents    // what Follow reports; nil: nothing
+	news    chan watch.ShardEvents          // what Follow reports; nil: nothing
 	away    int                             // how many shards Follow cannot reach at first
 }
 
@@ -48,8 +49,8 @@ func (m *memoryStore) CreateBucketWith(context.Context, string, kv.BucketOptions
 func (m *memoryStore) Positions(context.Context) ([]coordinator.WatchPart, error) { return nil, nil }
 
 // Follow reports the events that a test sends. Events without shards mean that the bucket was deleted.
-func (m *memoryStore) Follow(ctx context.Context, _ uint64, _ []coordinator.WatchPart, tell func(coordinator.ShardEvents)) error {
-	tell(coordinator.ShardEvents{Shard: 1, Shards: 1 + m.away, Missed: true})
+func (m *memoryStore) Follow(ctx context.Context, _ uint64, _ []coordinator.WatchPart, tell func(watch.ShardEvents)) error {
+	tell(watch.ShardEvents{Shard: 1, Shards: 1 + m.away, Missed: true})
 	for {
 		select {
 		case n := <-m.news:

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/kv"
 )
@@ -91,7 +91,7 @@ func (p pipes) dial() net.Conn {
 func servePipes(t *testing.T) (m *memoryStore, listener pipes, closeServer func()) {
 	t.Helper()
 	m, listener = newMemoryStore(), make(pipes)
-	m.news = make(chan coordinator.ShardEvents)
+	m.news = make(chan watch.ShardEvents)
 	s, err := redis.Open(redis.Config{Store: m.store()}, listener)
 	must(t, err)
 	return m, listener, func() { must(t, s.Close()) }
@@ -152,11 +152,11 @@ func TestSubscribingWithoutAShard(t *testing.T) {
 			if got, err := readAnswer(answers); err != nil || !strings.Contains(got, "subscribe") {
 				t.Fatalf("%q, %v", got, err)
 			}
-			m.news <- coordinator.ShardEvents{Shard: 1, Shards: 2, Events: []kv.Event{set("a")}}
+			m.news <- watch.ShardEvents{Shard: 1, Shards: 2, Events: []kv.Event{set("a")}}
 			if got, err := readAnswer(answers); err != nil || !strings.Contains(got, "message") {
 				t.Errorf("a change of the other shard: %q, %v", got, err)
 			}
-			m.news <- coordinator.ShardEvents{Shard: 2, Shards: 2, Missed: true}
+			m.news <- watch.ShardEvents{Shard: 2, Shards: 2, Missed: true}
 			if got, err := readAnswer(answers); err == nil {
 				t.Errorf("the client is still connected, and got %q", got)
 			}
@@ -201,7 +201,7 @@ func TestDeafFeed(t *testing.T) {
 // mistake them for replies.
 func TestUnsubscribing(t *testing.T) {
 	m := newMemoryStore()
-	m.news = make(chan coordinator.ShardEvents)
+	m.news = make(chan watch.ShardEvents)
 	w := dial(t, serve(t, redis.Config{Store: m.store()}).Addr().String())
 	news := told(set("a"), set("b"))
 	for i := range 500 {

@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/scan"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
 var searchCommands = []command{
-	{name: "scan", arity: -2, stores: true, alone: true, run: scan, summary: "Returns a page of keys, and the cursor of the next one."},
+	{name: "scan", arity: -2, stores: true, alone: true, run: scanKeys, summary: "Returns a page of keys, and the cursor of the next one."},
 	{name: "keys", arity: 2, stores: true, alone: true, run: listKeys, summary: "Returns all keys that match a pattern."},
 	{name: "dbsize", arity: 1, stores: true, alone: true, run: countKeys, summary: "Returns the number of keys."},
 	{name: "randomkey", arity: 1, stores: true, alone: true, run: randomKey, summary: "Returns a random key."},
@@ -58,9 +59,9 @@ func hashOf(cursor uint64) uint64 {
 	return cursor
 }
 
-// scan returns a page of keys, and the cursor of the next one. COUNT is a hint, because a page with fewer than a
+// scanKeys returns a page of keys, and the cursor of the next one. COUNT is a hint, because a page with fewer than a
 // thousand keys costs as much as one with a thousand.
-func scan(c *conn, args [][]byte) error {
+func scanKeys(c *conn, args [][]byte) error {
 	cursor, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if err != nil {
 		return errCursor
@@ -203,7 +204,7 @@ func (c *conn) page(db int, cursor uint64, f coordinator.Filter) (coordinator.Pa
 
 // lister returns the function that requests pages of a database. Each page has its own timeout, so listing a large
 // database may take longer than a command.
-func (s *Server) lister(db int) coordinator.ListFunc {
+func (s *Server) lister(db int) scan.ListFunc {
 	return func(ctx context.Context, cursor uint64, f coordinator.Filter) (coordinator.Page, error) {
 		ctx, done := context.WithTimeout(ctx, s.cfg.Timeout)
 		defer done()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -56,7 +57,7 @@ type changes interface {
 type news interface {
 	// Positions and Follow are the methods of coordinator.Coordinator.
 	Positions(ctx context.Context) ([]coordinator.WatchPart, error)
-	Follow(ctx context.Context, bucket uint64, after []coordinator.WatchPart, tell func(coordinator.ShardEvents)) error
+	Follow(ctx context.Context, bucket uint64, after []coordinator.WatchPart, tell func(watch.ShardEvents)) error
 }
 
 type buckets interface {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -268,8 +268,8 @@ func (c *cache) take(key, answer string) bool {
 	return true
 }
 
-func told(events ...kv.Event) coordinator.ShardEvents {
-	return coordinator.ShardEvents{Shard: 1, Shards: 1, Events: events}
+func told(events ...kv.Event) watch.ShardEvents {
+	return watch.ShardEvents{Shard: 1, Shards: 1, Events: events}
 }
 
 func set(key string) kv.Event { return kv.Event{Kind: kv.EventSet, Key: key} }
@@ -277,16 +277,16 @@ func set(key string) kv.Event { return kv.Event{Kind: kv.EventSet, Key: key} }
 // TestMissedChanges: clients that may have missed a change are told to drop everything.
 func TestMissedChanges(t *testing.T) {
 	m := newMemoryStore()
-	m.news = make(chan coordinator.ShardEvents)
+	m.news = make(chan watch.ShardEvents)
 	s := serve(t, redis.Config{Store: m.store(), TrackedBytes: 2000})
 	w := tracker(t, s.Addr().String(), "")
 	w.expect("get a\r\n", "_")
-	m.news <- coordinator.ShardEvents{Shard: 1, Shards: 1, Missed: true}
+	m.news <- watch.ShardEvents{Shard: 1, Shards: 1, Missed: true}
 	w.expect("", dropAll)
 	m.news <- told(set("a")) // it has not been read again
 	m.news <- told()         // waits until the feed has handled it
 	w.expect("get a\r\n", "_")
-	m.news <- coordinator.ShardEvents{} // the bucket was deleted
+	m.news <- watch.ShardEvents{} // the bucket was deleted
 	w.expect("", dropAll, dropAll)
 	w.expect("get a\r\n", "_")
 	m.news <- told(set("a"))
@@ -310,12 +310,12 @@ func TestMissedChanges(t *testing.T) {
 // TestTrackingWhileShardsSplit: a new shard's changes are reported, too.
 func TestTrackingWhileShardsSplit(t *testing.T) {
 	m := newMemoryStore()
-	m.news = make(chan coordinator.ShardEvents)
+	m.news = make(chan watch.ShardEvents)
 	s := serve(t, redis.Config{Store: m.store()})
 	w := tracker(t, s.Addr().String(), "")
 	w.expect("get a\r\nget b\r\n", "_", "_")
 	for shard, key := range []string{"a", "b"} {
-		m.news <- coordinator.ShardEvents{Shard: sharding.Shard(shard + 1), Shards: 2, Events: []kv.Event{set(key)}}
+		m.news <- watch.ShardEvents{Shard: sharding.Shard(shard + 1), Shards: 2, Events: []kv.Event{set(key)}}
 		w.expect("", changed(key))
 	}
 }
@@ -323,7 +323,7 @@ func TestTrackingWhileShardsSplit(t *testing.T) {
 // TestTrackingRights: a client that may no longer read a bucket is disconnected instead of being notified.
 func TestTrackingRights(t *testing.T) {
 	m := newMemoryStore()
-	m.news = make(chan coordinator.ShardEvents)
+	m.news = make(chan watch.ShardEvents)
 	var strangers anonymous
 	strangers.state.Store(1)
 	s := serve(t, redis.Config{Store: m.store(), Anonymous: &strangers, Authenticate: func(context.Context, string, string) (redis.Access, error) {

@@ -11,7 +11,7 @@ var transactionCommands = []command{
 	{name: "multi", arity: 1, atOnce: true, local: true, run: thenOK(multi), summary: "Begins a transaction."},
 	{name: "exec", arity: 1, atOnce: true, run: execute, summary: "Runs the commands since MULTI atomically."},
 	{name: "discard", arity: 1, atOnce: true, run: thenOK(discard), summary: "Discards the commands since MULTI."},
-	{name: "watch", arity: -2, keys: allKeys, atOnce: true, run: thenOK(watch), summary: "Makes the next EXEC fail if one of the keys changes."},
+	{name: "watch", arity: -2, keys: allKeys, atOnce: true, run: thenOK(watchKeys), summary: "Makes the next EXEC fail if one of the keys changes."},
 	{name: "unwatch", arity: 1, run: thenOK(unwatch), summary: "Forgets the watched keys."},
 }
 
@@ -158,7 +158,7 @@ func unwatch(c *conn, _ [][]byte) error {
 	return nil
 }
 
-func watch(c *conn, args [][]byte) error {
+func watchKeys(c *conn, args [][]byte) error {
 	if c.multi != nil {
 		return replyError("ERR WATCH inside MULTI is not allowed")
 	}

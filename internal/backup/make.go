@@ -14,7 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -224,7 +224,7 @@ func (m *backupRun) shard(ctx context.Context, shard sharding.Shard) (Shard, err
 
 // isTemporary reports whether reading a shard may succeed later.
 func isTemporary(err error) bool {
-	return !errors.As(err, new(targetError)) && (errors.Is(err, client.ErrScanGone) || coordinator.Passes(err))
+	return !errors.As(err, new(targetError)) && (errors.Is(err, client.ErrScanGone) || route.Passes(err))
 }
 
 func (m *backupRun) count(buckets map[uint64]*tally) {

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/admin"
 	"github.com/manykv/manykv/jepsen"
 	"github.com/manykv/manykv/kv"
 )
@@ -69,7 +69,7 @@ func addNode(t *testing.T, version jepsen.Program, node *jepsen.Node, config str
 		if code == 0 {
 			return
 		}
-		if !strings.Contains(out, coordinator.NoNodeAt) || time.Now().After(end) {
+		if !strings.Contains(out, admin.NoNodeAt) || time.Now().After(end) {
 			t.Fatalf("%v: node add: exit code %d\n%s", version, code, out)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -56,7 +56,7 @@ func (b *Balancer) hasMap(ctx context.Context, id sharding.NodeID, epoch uint64)
 	if !alive || has == 0 || has >= epoch {
 		return true
 	}
-	newer, err := coordinator.AskMap(epoch-1, func(request []byte) ([]byte, error) { return b.cfg.Peers.Call(ctx, id, wire.MethodMap, request) })
+	newer, err := route.AskMap(epoch-1, func(request []byte) ([]byte, error) { return b.cfg.Peers.Call(ctx, id, wire.MethodMap, request) })
 	return err == nil && newer != nil
 }
 

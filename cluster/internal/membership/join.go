@@ -10,7 +10,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/logging"
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -60,7 +60,7 @@ func (n *Member) join(ctx context.Context, h discoveredNode, met []discoveredNod
 
 // mapFrom asks another node for its map. It returns nil if that node has none yet.
 func (n *Member) mapFrom(ctx context.Context, h discoveredNode) (*sharding.Map, error) {
-	m, err := coordinator.AskMap(0, func(request []byte) ([]byte, error) {
+	m, err := route.AskMap(0, func(request []byte) ([]byte, error) {
 		return n.callAt(ctx, helloTimeout, h.Node.ID, h.at, wire.MethodMap, request)
 	})
 	if m == nil {

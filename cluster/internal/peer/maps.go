@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
@@ -51,7 +51,7 @@ func (n *Nodes) FetchMap(ctx context.Context, epoch uint64) (*sharding.Map, erro
 		return m, nil
 	}
 	others := slices.DeleteFunc(n.Known(), func(id sharding.NodeID) bool { return id == n.cfg.Self.Name })
-	return coordinator.NewerMap(ctx, others, epoch, n.askFirst(others), n.cfg.Call)
+	return route.NewerMap(ctx, others, epoch, n.askFirst(others), n.cfg.Call)
 }
 
 // askFirst says which nodes to ask for the map first: two of the meta group, which has a new map before all

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/sharding"
 )
@@ -70,7 +71,7 @@ type Nodes struct {
 	updated []signal.Flag                // raised when the map is replaced
 	history mapHistory
 	settled settledView
-	support [MethodDisk - MethodLease + 1]coordinator.MethodSupport // nodes that support the newer methods
+	support [MethodDisk - MethodLease + 1]route.MethodSupport // nodes that support the newer methods
 }
 
 // New returns Nodes without a map.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/admin"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -113,7 +113,7 @@ func (s *Server) readElsewhere(ctx context.Context, q *wire.BackupRequest) (*wir
 	r := wire.BackupRequest{Op: wire.BackupRead, Node: at.node, Shard: at.shard, Scan: at.scan, From: at.from, Most: q.Most}
 	a, err := s.cfg.Coordinator.BackupFrom(ctx, r, s.callBackup)
 	switch {
-	case errors.Is(err, coordinator.ErrScanGone):
+	case errors.Is(err, admin.ErrScanGone):
 		return nil, fmt.Errorf("%w: %w", errNoScan, err)
 	case err != nil:
 		return nil, err

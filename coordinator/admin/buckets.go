@@ -1,0 +1,116 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/manykv/manykv/coordinator/route"
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
+)
+
+// Buckets has the operations on the catalogue of buckets.
+type Buckets struct {
+	ask func(context.Context, wire.BucketRequest) (wire.BucketAnswer, error)
+}
+
+// OpenBucket returns the ID of a bucket. It reads the catalogue linearizably, and returns
+// kv.ErrNoSuchStore if there is no such bucket.
+func (b Buckets) OpenBucket(ctx context.Context, name string) (uint64, error) {
+	a, err := b.ask(ctx, wire.BucketRequest{Op: wire.BucketOpen, Name: name, ID: wire.KnowsHashTags})
+	return a.ID, err
+}
+
+// FindBucket is OpenBucket without a majority: any node of the meta group answers from its own copy
+// of the catalogue.
+func (b Buckets) FindBucket(ctx context.Context, name string) (uint64, error) {
+	a, err := b.ask(ctx, wire.BucketRequest{Op: wire.BucketFind, Name: name, ID: wire.KnowsHashTags})
+	return a.ID, err
+}
+
+// CreateBucket creates a bucket. It returns kv.ErrExists if the name is taken, and kv.ErrUnknown if
+// the bucket may have been created.
+func (b Buckets) CreateBucket(ctx context.Context, name string) error {
+	return b.CreateBucketWith(ctx, name, kv.BucketOptions{})
+}
+
+// CreateBucketWith is CreateBucket with options. It returns kv.ErrInvalid if the cluster does not
+// support them.
+func (b Buckets) CreateBucketWith(ctx context.Context, name string, o kv.BucketOptions) error {
+	op := wire.BucketCreate // which the first release supports
+	switch {
+	case o.Ordered:
+		op = wire.BucketMakeOrdered
+	case o.HashTags:
+		op = wire.BucketMake
+	}
+	_, err := b.ask(ctx, wire.BucketRequest{Op: op, Name: name, ID: wire.OptionFlags(o)})
+	return err
+}
+
+// ListBuckets returns the names of all buckets, sorted.
+func (b Buckets) ListBuckets(ctx context.Context) ([]string, error) {
+	a, err := b.ask(ctx, wire.BucketRequest{Op: wire.BucketList})
+	return a.Names, err
+}
+
+// DeleteBucket deletes a bucket and all its keys, which disappear for every caller at once or soon
+// after. It returns kv.ErrNoSuchStore if the bucket does not exist, and kv.ErrUnknown if no answer
+// came in time. It deletes the bucket that had the name when the call began, never a later one of
+// the same name: after a lost answer it asks again by ID, and then a missing bucket counts as
+// success.
+func (b Buckets) DeleteBucket(ctx context.Context, name string) error {
+	id, err := b.OpenBucket(ctx, name)
+	if err != nil {
+		return err
+	}
+	r := wire.BucketRequest{Op: wire.BucketDelete, Name: name, ID: id}
+	var lost error
+	for backoff := (route.Backoff{}); ; {
+		_, err := b.ask(ctx, r)
+		switch {
+		case lost != nil && errors.Is(err, kv.ErrNoSuchStore):
+			return nil
+		case err == nil, lost == nil && !errors.Is(err, kv.ErrUnknown):
+			return err
+		case !errors.Is(err, kv.ErrUnknown) || errors.Is(err, transport.ErrClosed):
+			return route.UnknownOutcome(err)
+		}
+		lost = err
+		if !backoff.Wait(ctx, false) {
+			return lost
+		}
+	}
+}
+
+// NewClient returns a new client ID, which the meta group assigns.
+func NewClient(ctx context.Context, b Buckets) (uint64, error) {
+	a, err := b.ask(ctx, wire.BucketRequest{Op: wire.ClientNew})
+	if err == nil && a.ID == 0 {
+		err = fmt.Errorf("%w: the meta group returned 0 as a client id", kv.ErrUnavailable)
+	}
+	return a.ID, err
+}
+
+// SetOrdered makes a bucket ordered, or removes that option. When it returns nil, all shards know; their
+// replicas then build or remove the index in the background. It returns kv.ErrNoSuchStore if there is no such bucket,
+// and kv.ErrUnknown if the change may have been made, or some shards don't know yet. It is safe to call again.
+func (b Buckets) SetOrdered(ctx context.Context, name string, ordered bool) error {
+	_, err := b.ask(ctx, wire.BucketRequest{Op: wire.BucketOrder, Name: name, ID: wire.OptionFlags(kv.BucketOptions{Ordered: ordered})})
+	return err
+}
+
+// BucketInfo returns a bucket's options and, if it is ordered, the state of its index, for which it asks all
+// nodes. It returns kv.ErrNoSuchStore if there is no such bucket.
+func (b Buckets) BucketInfo(ctx context.Context, name string) (kv.BucketInfo, error) {
+	a, err := b.ask(ctx, wire.BucketRequest{Op: wire.BucketInfo, Name: name})
+	if !errors.Is(err, kv.ErrInvalid) {
+		return wire.InfoOf(a.ID), err
+	}
+	// A cluster with older nodes has no ordered buckets.
+	a, err = b.ask(ctx, wire.BucketRequest{Op: wire.BucketOpen, Name: name, ID: wire.KnowsHashTags})
+	return kv.BucketInfo{BucketOptions: kv.BucketOptions{HashTags: a.ID&sharding.HashTags != 0}}, err
+}

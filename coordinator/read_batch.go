@@ -1,0 +1,269 @@
+package coordinator
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/manykv/manykv/coordinator/route"
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/cause"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
+)
+
+// readBatch is a read of keys, or of one page of a list, in progress.
+type readBatch struct {
+	batch
+	reader *Reader
+	keys   []string
+	found  func(i int, value []byte, stamp uint64) // called for each key that has a value
+	list   *listing                                // set instead of keys and found for a list
+	dating *dating                                 // set if the read asks for log positions
+
+	level     kv.Level                 // the reader's level, until a node does not support levels
+	avoided   map[sharding.NodeID]bool // nodes that did not serve a stale read
+	toLeader  bool                     // this node's replica is behind, so only leaders are asked
+	unreached bool                     // a leader was not reached, so any replica may serve
+
+	pending  []int         // positions that have no answer yet
+	rest     int           // how many of them the last round left for the next page
+	progress int           // how many positions the last round answered
+	pages    int           // answers so far that had some of the keys
+	answered int           // bytes of values so far
+	age      time.Duration // the age of the oldest data so far
+}
+
+func (r *Reader) newBatch(op wire.Op, bucket uint64, keys []string, found func(i int, value []byte, stamp uint64)) *readBatch {
+	return &readBatch{
+		batch:  batch{c: r.c, op: op, bucket: bucket, size: len(keys), attempt: r.c.cfg.AttemptTimeout},
+		reader: r, keys: keys, found: found, level: r.level, toLeader: r.asksLeaders(op),
+	}
+}
+
+// read executes the read. If it reads only some of the keys, it returns an *UnreadError.
+func (b *readBatch) read(ctx context.Context) error {
+	b.pending = make([]int, b.size)
+	for i := range b.pending {
+		b.pending[i] = i
+	}
+	traced, span := b.begin(ctx)
+	b.run(traced, b)
+	span.end(b.ended(len(b.pending) == 0))
+	if b.reader.aged != nil {
+		b.reader.aged(b.age)
+	}
+	err := b.failed
+	if err == nil && len(b.pending) > 0 {
+		err = b.timeUp(ctx)
+	} else if !errors.Is(err, kv.ErrBusy) { // after a busy node, the keys that were read are still good
+		return err
+	}
+	if b.list != nil {
+		return err
+	}
+	return &UnreadError{b.pending, err}
+}
+
+func (b *readBatch) timeUp(ctx context.Context) error {
+	e := &timeUpError{class: kv.ErrUnavailable, cause: cause.Of(ctx), last: b.last}
+	if len(b.pending) < b.size {
+		e.left = fmt.Sprintf("%d of %d keys: ", len(b.pending), b.size)
+	}
+	return e
+}
+
+func (b *readBatch) next() step {
+	switch paged := b.rest == len(b.pending); {
+	case len(b.pending) == 0, paged && b.reader.onePage:
+		return stop
+	case paged:
+		return nextPage
+	case b.rounds > 0 && b.reader.once:
+		return stop
+	default:
+		return retry
+	}
+}
+
+func (b *readBatch) split(t *route.Table) (exchanges []*exchange) {
+	m := t.Map
+	byShard := make([]*part, len(m.Groups)+1)
+	for _, i := range b.pending {
+		s := b.shard(m, i)
+		p := byShard[s]
+		if p == nil {
+			p = &part{shard: s, slots: m.Group(s).Range, positions: make([]int, 0, 2*len(b.pending)/len(m.Groups)+1)}
+			byShard[s] = p
+			exchanges = addPart(exchanges, b.target(t, s), p)
+		}
+		p.positions = append(p.positions, i)
+	}
+	if b.dating != nil && b.dating.known == nil {
+		b.dating.begin(b.c, exchanges)
+	}
+	return exchanges
+}
+
+// shard returns the shard that serves a position.
+func (b *readBatch) shard(m *sharding.Map, i int) sharding.Shard {
+	if b.op == wire.OpList {
+		return m.GroupOf(sharding.SlotOf(b.list.cursor)).Shard
+	}
+	return m.ShardOfKey(b.bucket, b.keys[i])
+}
+
+func (b *readBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (a *wire.Answer, err error) {
+	request := wire.AppendTrace(b.encode(x), span)
+	if b.op == wire.OpList && !b.list.filter.IsZero() {
+		if a, known, err := b.askFiltered(ctx, x, request); known {
+			return a, err
+		}
+	}
+	if b.level == kv.Linearizable {
+		return b.c.ask(ctx, x.node, request)
+	}
+	a, x.age, x.plain, err = b.c.askAt(ctx, x.node, request, b.level)
+	return a, err
+}
+
+// encode encodes the request to one node.
+func (b *readBatch) encode(x *exchange) []byte {
+	head := wire.Request{Epoch: x.epoch, Op: b.op, KnowsSplits: x.splits, Positions: b.dating != nil, Bucket: b.bucket}
+	head.AnyReplica = b.unreached || !b.toLeader && x.node == b.c.cfg.Self
+	req := head.AppendHeader(make([]byte, 0, wire.HeaderBytes*(1+len(x.parts))), len(x.parts))
+	for _, p := range x.parts {
+		if b.op == wire.OpList {
+			req = binary.BigEndian.AppendUint32(req, uint32(p.shard))
+			req = binary.BigEndian.AppendUint64(req, b.list.cursor)
+			req = binary.AppendUvarint(req, uint64(b.list.most))
+			continue
+		}
+		req = wire.AppendPartHeader(req, p.shard, len(p.positions))
+		for _, i := range p.positions {
+			req = kv.AppendString(req, b.keys[i])
+		}
+	}
+	return req
+}
+
+// askAt is ask for a read at a consistency level. plain means that the node does not support
+// levels, and got the request without one.
+func (c *Coordinator) askAt(ctx context.Context, node sharding.NodeID, request []byte, level kv.Level) (a *wire.Answer, age time.Duration, plain bool, err error) {
+	b, known, err := c.levels.Call(node, func() ([]byte, error) {
+		return c.router.Send(ctx, node, wire.MethodRead, wire.AppendRead(level, wire.MethodParts, request))
+	})
+	if !known {
+		a, err = c.ask(ctx, node, request)
+		return a, 0, true, err
+	}
+	if err == nil {
+		age, b, err = wire.DecodeAge(b)
+	}
+	if err == nil {
+		a, err = wire.DecodeAnswer(b)
+	}
+	return a, age, false, err
+}
+
+func (b *readBatch) merge(t *route.Table, exchanges []*exchange) {
+	b.pending, b.rest, b.progress = b.pending[:0], 0, 0
+	for _, x := range exchanges {
+		if x.err != nil {
+			b.takeFailure(t, x)
+		} else {
+			b.takeAnswer(t, x)
+		}
+		if b.age = max(b.age, x.age); x.plain {
+			b.level = kv.Linearizable
+		}
+	}
+	if b.rest > 0 && b.progress == 0 { // avoid an endless loop: a node must answer at least one key
+		b.fail(fmt.Errorf("%w: answers of 0 items to %d keys", kv.ErrUnavailable, b.rest))
+	}
+	if b.tooBusy() {
+		b.fail(b.busyErr)
+	}
+}
+
+// takeFailure leaves the keys of an unanswered request for the next round, and chooses where to ask then.
+func (b *readBatch) takeFailure(t *route.Table, x *exchange) {
+	for _, p := range x.parts {
+		b.pending = append(b.pending, p.positions...)
+	}
+	if !b.noteFailure(t, x) {
+		return
+	}
+	if x.node == b.c.cfg.Self {
+		b.toLeader = true
+	} else if errors.Is(x.err, transport.ErrNotSent) {
+		b.unreached = !b.reader.asksLeaders(b.op)
+	}
+	if b.level == kv.Stale {
+		b.avoid(t.Map, x.node)
+	}
+}
+
+func (b *readBatch) takeAnswer(t *route.Table, x *exchange) {
+	if b.level == kv.Stale && slices.ContainsFunc(x.answer.Parts, func(a wire.PartAnswer) bool { return a.Status != wire.StatusServed }) {
+		b.avoid(t.Map, x.node)
+	}
+	for n, p := range x.parts {
+		switch a := b.noteAnswer(t, x, n); {
+		case a == nil:
+			b.pending = append(b.pending, p.positions...)
+		case a.Status == wire.StatusServed && b.list != nil:
+			b.takePage(p, a)
+		case a.Status == wire.StatusServed:
+			b.takeItems(p, a)
+		case a.Status == wire.StatusRefused && !b.retryable(a.Code, a.Detail):
+			b.fail(route.ReadError(a.Code, a.Detail))
+		default:
+			b.toLeader = b.toLeader || a.Status == wire.StatusNotLeader && x.node == b.c.cfg.Self
+			b.pending = append(b.pending, p.positions...)
+		}
+	}
+}
+
+// takeItems reads the items of a part. The node may have returned only the first few if all were
+// too large for one answer, or none if other parts took up the space.
+func (b *readBatch) takeItems(p *part, a *wire.PartAnswer) {
+	items := wire.ReadItems(a)
+	n := items.Count()
+	if n > len(p.positions) {
+		b.fail(fmt.Errorf("%w: the answer for shard %d: %d items of %d keys", kv.ErrUnavailable, p.shard, n, len(p.positions)))
+		return
+	}
+	for _, i := range p.positions[:n] {
+		value, stamp, found := items.Next()
+		if found {
+			b.found(i, value, stamp)
+			b.answered += len(value)
+		}
+		if b.dating != nil {
+			index, _ := kv.SplitStamp(stamp)
+			b.dating.note(i, p.shard, index)
+		}
+	}
+	if b.dating != nil {
+		b.datePart(p.shard, p.positions[:n], items.Position())
+	}
+	if err := items.Finish(); err != nil {
+		b.fail(fmt.Errorf("%w: the answer for shard %d: %w", kv.ErrUnavailable, p.shard, err))
+	}
+	if limit := b.c.cfg.Limits.AnswerBytes; b.answered > limit {
+		b.fail(fmt.Errorf("%w: the values of %d keys are over %d bytes", kv.ErrTooLarge, b.size, limit))
+	}
+	if n > 0 {
+		b.pages++
+	}
+	b.progress += n
+	b.rest += len(p.positions) - n
+	b.pending = append(b.pending, p.positions[n:]...)
+}

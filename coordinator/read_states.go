@@ -1,0 +1,132 @@
+package coordinator
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// The shards of a batch are read at different moments. Often that makes no difference: versions are log
+// indexes, so a key whose last change is no newer than a position that was known before the read began
+// was already in its state then (decision 0043).
+
+// Detail says how much a read returns of each key. Each level includes the previous ones.
+type Detail uint8
+
+// The levels of detail.
+const (
+	WithVersion Detail = iota // version and type
+	WithValue
+	WithTTL // only leaders know it
+)
+
+var detailOps = [...]wire.Op{WithVersion: wire.OpExists, WithValue: wire.OpGet, WithTTL: wire.OpItems}
+
+// Recency says whether a key may have changed during the read that returned it.
+type Recency uint8
+
+// The values of Recency.
+const (
+	// Undated means that the node did not say when the key changed.
+	Undated Recency = iota
+	// Recent means that the key may have changed since the read began.
+	Recent
+	// Settled means that the key was already in its state when the read began.
+	Settled
+)
+
+// KeyState is what a read has found for a key.
+type KeyState struct {
+	kv.Item // Version is 0 if the key is missing
+	Recency Recency
+}
+
+// states returns the state of each key. With an *UnreadError, it returns those that it has read.
+func (r *Reader) states(ctx context.Context, bucket uint64, keys []string, detail Detail) ([]KeyState, error) {
+	if err := r.limits().CheckKeys(keys); err != nil {
+		return nil, err
+	}
+	states := make([]KeyState, len(keys))
+	b := r.newBatch(detailOps[detail], bucket, keys, func(i int, value []byte, stamp uint64) {
+		if detail == WithTTL {
+			states[i].Item = *wire.DecodeItem(value, stamp)
+			return
+		}
+		states[i].Value = value
+		states[i].Version, states[i].Type = kv.SplitStamp(stamp)
+	})
+	if r.c.Supports(kv.PositionsVersion) && r.level != kv.Stale {
+		b.dating = &dating{states: states}
+	}
+	return states, b.read(ctx)
+}
+
+// dating finds the Recency of the keys of a read.
+type dating struct {
+	known  []uint64 // the positions before the read began, by shard
+	states []KeyState
+}
+
+// begin looks up the positions of the shards in the first round of a read, before it sends anything.
+func (d *dating) begin(c *Coordinator, exchanges []*exchange) {
+	d.known = c.positions.all()
+	for _, x := range exchanges {
+		for _, p := range x.parts {
+			for len(d.known) <= int(p.shard) {
+				d.known = append(d.known, 0)
+			}
+			if c.cfg.Applied != nil {
+				d.known[p.shard] = max(d.known[p.shard], c.cfg.Applied(p.shard))
+			}
+		}
+	}
+}
+
+// note records the index of a key's last change in a shard; 0 if it is unknown.
+func (d *dating) note(i int, shard sharding.Shard, index uint64) {
+	switch {
+	case index == 0:
+		d.states[i].Recency = Undated
+	case int(shard) < len(d.known) && index <= d.known[shard]:
+		d.states[i].Recency = Settled
+	default:
+		d.states[i].Recency = Recent
+	}
+}
+
+// datePart records the position in the answer for some keys of a shard. Without one, the keys may
+// have come from another shard's log.
+func (b *readBatch) datePart(shard sharding.Shard, keys []int, position uint64) {
+	if position != 0 {
+		b.c.positions.raise(shard, position)
+		return
+	}
+	for _, i := range keys {
+		b.dating.states[i].Recency = Undated
+	}
+}
+
+// logPositions has, for each shard, the highest index that an answer has reported as applied.
+type logPositions struct {
+	mu      sync.Mutex
+	byShard []uint64
+}
+
+func (p *logPositions) all() []uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.byShard)
+}
+
+func (p *logPositions) raise(shard sharding.Shard, index uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for len(p.byShard) <= int(shard) {
+		p.byShard = append(p.byShard, 0)
+	}
+	p.byShard[shard] = max(p.byShard[shard], index)
+}

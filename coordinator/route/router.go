@@ -1,0 +1,132 @@
+// Package route finds the node that can serve a shard. It keeps the newest map of the cluster and the
+// presumed leader of each shard, sends single requests, and classifies their errors.
+//
+// A map is replaced, never edited, and leader hints are single atomic words, so routing takes no lock.
+// Only refreshes of the map outlive a call, by a second at most.
+package route
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
+)
+
+// Config configures a Router. See coordinator.Config for the fields.
+type Config struct {
+	Self           sharding.NodeID
+	Serve          func(ctx context.Context, method byte, request []byte) ([]byte, error)
+	Call           func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
+	FetchMap       func(ctx context.Context, epoch uint64) (*sharding.Map, error)
+	AttemptTimeout time.Duration
+}
+
+// Router routes requests to the nodes of one cluster. It is safe for concurrent use.
+type Router struct {
+	Config
+	current   atomic.Pointer[Table]
+	refresher refresher
+}
+
+// Current returns the newest table, or nil if there is no map yet.
+func (r *Router) Current() *Table { return r.current.Load() }
+
+// Table returns the newest table, fetching a first map if there is none.
+func (r *Router) Table(ctx context.Context) (*Table, error) {
+	if t := r.Current(); t != nil {
+		return t, nil
+	}
+	m, err := r.FetchMap(ctx, 0)
+	if err != nil {
+		return nil, fmt.Errorf("%w: no map of the cluster yet: %w", kv.ErrUnavailable, err)
+	}
+	if m == nil {
+		return nil, fmt.Errorf("%w: the cluster is not formed yet", kv.ErrUnavailable)
+	}
+	return r.use(m), nil
+}
+
+// UseMap replaces the map if m is newer. If m is only a view, UseMap fetches the whole map.
+func (r *Router) UseMap(m *sharding.Map) {
+	if r.use(m).Map.IsView() {
+		r.RefreshSoon()
+	}
+}
+
+// Map returns the newest known map, or nil if there is none yet.
+func (r *Router) Map() *sharding.Map {
+	if t := r.Current(); t != nil {
+		return t.Map
+	}
+	return nil
+}
+
+// Leader returns the presumed leader of a shard. It is "" if there is no map yet or no such shard.
+func (r *Router) Leader(s sharding.Shard) sharding.NodeID {
+	if t := r.Current(); t != nil {
+		return t.Leader(s)
+	}
+	return ""
+}
+
+// UseChild makes the router use the child of the shard that is splitting before the map has it. born is the
+// child's birth (sharding.Group).
+func (r *Router) UseChild(m *sharding.Map, born uint64) {
+	next, err := m.WithPublished(m.Splitting().Shard, born)
+	if err == nil { // always: the map has reserved the split
+		next.Epoch = m.Epoch
+		r.use(next)
+	}
+}
+
+// Send sends a request to a node. It serves a request for this node's own replicas with a function call.
+func (r *Router) Send(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
+	if node == r.Self && (method == wire.MethodParts || method == wire.MethodRead || method == wire.MethodList || method == wire.MethodWatch) {
+		return r.serveOwn(ctx, method, request)
+	}
+	answer, err := r.Call(ctx, node, method, request)
+	r.noteUnreached(ctx, err)
+	return answer, err
+}
+
+// ownMemory is the memory for this node's answer to itself. Only the goroutine that builds the
+// answer uses it.
+type ownMemory struct {
+	transport.Memory
+	taken   int
+	refused bool
+}
+
+func (m *ownMemory) Take(bytes int) bool {
+	if !m.Memory.Take(bytes) {
+		m.refused = true
+		return false
+	}
+	m.taken += bytes
+	return true
+}
+
+// serveOwn serves a request to this node. The answer needs memory like those of other nodes.
+func (r *Router) serveOwn(ctx context.Context, method byte, request []byte) ([]byte, error) {
+	from := transport.MemoryOf(ctx)
+	if from == nil {
+		return r.Serve(ctx, method, request)
+	}
+	m := &ownMemory{Memory: from}
+	answer, err := r.Serve(transport.WithMemory(ctx, m), method, request)
+	if err == nil && !m.refused && len(answer) > max(transport.LargeAnswer, m.taken) {
+		m.Take(len(answer) - m.taken)
+	}
+	if m.refused {
+		return nil, fmt.Errorf("%w: this node's own", transport.ErrNoMemory)
+	}
+	if err != nil {
+		m.Give(m.taken)
+	}
+	return answer, err
+}

@@ -1,0 +1,121 @@
+package coordinator
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+)
+
+// ServeBatchAt coordinates a batch for another caller, and uses reads for its reads. It returns an
+// error only if the request is malformed; the outcome of the batch is in the answer.
+func (c *Coordinator) ServeBatchAt(ctx context.Context, reads *Reader, request []byte) ([]byte, error) {
+	r, err := wire.DecodeBatchRequest(request)
+	if err != nil {
+		return nil, err
+	}
+	ctx = ContextWithTrace(ctx, r.Trace)
+	if !r.Op.Reads() {
+		return c.serveWrite(ctx, r), nil
+	}
+	var items []byte
+	if r.Op == wire.OpList {
+		var keys []string
+		var next uint64
+		keys, next, err = reads.List(ctx, r.Bucket, r.Cursor)
+		items = binary.BigEndian.AppendUint64(kv.AppendKeys(nil, keys), next)
+	} else {
+		items, err = reads.serveGet(ctx, r)
+	}
+	if err != nil {
+		items = nil
+	}
+	return append(wire.AppendFailure(make([]byte, 0, len(items)+16), err), items...), nil
+}
+
+// serveGet reads keys and encodes the values found.
+func (s *Reader) serveGet(ctx context.Context, r *wire.BatchRequest) ([]byte, error) {
+	if err := s.c.cfg.Limits.CheckKeys(r.Keys); err != nil {
+		return nil, err
+	}
+	type item struct {
+		value   []byte
+		version uint64
+		found   bool
+	}
+	each := make([]item, len(r.Keys))
+	size, held, fits := 0, int64(0), true
+	defer func() { s.c.cfg.Release(held) }()
+	err := s.get(ctx, r.Op, r.Bucket, r.Keys, func(i int, value []byte, version uint64) {
+		need := 2 * int64(len(value)) // once as received, once in the answer
+		if fits = fits && s.c.cfg.Reserve(held, need); !fits {
+			return
+		}
+		held += need
+		each[i] = item{value, version, true}
+		size += len(value)
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case !fits:
+		return nil, fmt.Errorf("%w: the answers in progress on this node take too much memory", kv.ErrBusy)
+	}
+	const overhead = 1 + 8 + binary.MaxVarintLen32
+	items := make([]byte, 0, size+overhead*len(each))
+	for i := range each {
+		items = kv.AppendBool(items, each[i].found)
+		if each[i].found && r.Op != wire.OpExists {
+			items = binary.BigEndian.AppendUint64(items, each[i].version)
+			items = kv.AppendBytes(items, each[i].value)
+		}
+	}
+	return items, nil
+}
+
+// serveWrite executes a write of another process's session.
+func (c *Coordinator) serveWrite(ctx context.Context, r *wire.BatchRequest) []byte {
+	w := &call{BatchRequest: *r, size: r.Size(), pinned: true}
+
+	err := errors.Join(c.cfg.Limits.CheckKeys(r.Keys), c.cfg.Limits.CheckPairs(r.Pairs), c.cfg.Limits.CheckChanges(r.Changes))
+	if err == nil && w.size > 0 {
+		w.known, w.resolveOnly = make([]wire.State, w.size), len(r.Known) > 0
+		for i, s := range r.Known {
+			w.known[i] = wire.State(s)
+		}
+		ctx, cancel := context.WithTimeout(ctx, retryWindow)
+		defer cancel()
+		if err = w.result(c.execute(ctx, w)); err == nil && w.short {
+			err = errNoCount
+		}
+	}
+	answer := wire.AppendFailure(make([]byte, 0, len(w.known)+32), err)
+	if err == nil {
+		w.known = nil
+	}
+	answer = binary.AppendUvarint(answer, uint64(len(w.known)))
+	for _, s := range w.known {
+		answer = append(answer, byte(s))
+	}
+	return binary.BigEndian.AppendUint64(answer, w.value)
+}
+
+// ServeFiltered is ServeBatchAt for a list with a filter.
+func (c *Coordinator) ServeFiltered(ctx context.Context, reads *Reader, r *wire.FilteredRequest) ([]byte, error) {
+	q, err := wire.DecodeBatchRequest(r.Inner)
+	if err != nil {
+		return nil, err
+	}
+	if q.Op != wire.OpList {
+		return nil, fmt.Errorf("%w: a filter of %s", kv.ErrMalformed, q.Op)
+	}
+	page, err := reads.ListFiltered(ContextWithTrace(ctx, q.Trace), q.Bucket, q.Cursor, r.Filter)
+	answer := wire.AppendFailure(nil, err)
+	if err == nil {
+		answer = wire.AppendPage(answer, &page, r.Filter)
+	}
+	return answer, nil
+}

@@ -1,0 +1,291 @@
+package coordinator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/manykv/manykv/coordinator/route"
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// Clients that don't know about split shards treat each lane as one shard (sharding.Map.View). And while a shard
+// splits, all clients send requests for its child to the parent, until the map has the child. A node that
+// gets such requests relays them to the shards that the lane has now. It asks each of them once, and
+// merges the answers. The clients repeat what was not served: the numbers of their writes mean the
+// same keys in every shard, so nothing is applied twice.
+
+// Relay serves a request whose parts have keys of several shards. m is the node's map, which has the same
+// shards as that of the request. age is that of a stale read.
+func (c *Coordinator) Relay(ctx context.Context, m *sharding.Map, q *wire.Request) (answer []byte, age time.Duration) {
+	t, err := c.router.Table(ctx)
+	ranges := make([]sharding.Range, len(q.Parts)) // the shards' slots in the caller's map
+	for i := 0; i < len(q.Parts) && err == nil; i++ {
+		s := q.Parts[i].Shard
+		g := m.Group(s)
+		if g == nil && q.KnowsSplits { // a child that the map does not have yet
+			g = t.Map.Group(s)
+		}
+		switch {
+		case s == sharding.Meta || g == nil || !q.KnowsSplits && int(s) > m.LaneCount():
+			err = fmt.Errorf("%w: a request for shard %d", kv.ErrInvalid, s)
+		case q.KnowsSplits:
+			ranges[i] = g.Range
+		default:
+			ranges[i] = m.Lane(int(s) - 1)
+		}
+	}
+	w := wire.NewAnswer(nil, nil, len(q.Parts))
+	switch {
+	case err != nil:
+		for i := range q.Parts {
+			w.Part(&wire.PartAnswer{Shard: q.Parts[i].Shard, Verdict: route.RefusedBecause(err)})
+		}
+	case q.Op == wire.OpList:
+		age = c.relayLists(ctx, ranges, q, w)
+	case q.Op.Reads():
+		age = c.relayReads(ctx, q, w)
+	default:
+		c.relayWrites(ctx, t, ranges, q, w)
+	}
+	return w.Bytes(), age
+}
+
+// relayReads reads the keys of all parts at once. Each part is answered up to the first key that was
+// not read.
+func (c *Coordinator) relayReads(ctx context.Context, q *wire.Request, w *wire.AnswerWriter) (age time.Duration) {
+	type item struct {
+		value   []byte
+		version uint64
+	}
+	var keys []string
+	for i := range q.Parts {
+		keys = append(keys, q.Parts[i].Keys...)
+	}
+	items, held := make([]*item, len(keys)), int64(0)
+	defer func() { c.cfg.Release(held) }()
+	reads := &Reader{c: c, level: q.Level, aged: func(a time.Duration) { age = max(age, a) }, once: true, onePage: true}
+	crowded := false
+	err := reads.get(ctx, q.Op, q.Bucket, keys, func(i int, value []byte, version uint64) {
+		need := 2 * int64(len(value)) // once as received, once in the answer
+		if crowded = crowded || !c.cfg.Reserve(held, need); !crowded {
+			held += need
+			items[i] = &item{value, version}
+		}
+	})
+	unread, some := errors.AsType[*UnreadError](err)
+	if crowded {
+		err, some = fmt.Errorf("%w: the answers in progress on this node take too much memory", kv.ErrBusy), false
+	}
+	from := 0
+	for i := range q.Parts {
+		p := &q.Parts[i]
+		to := from + len(p.Keys)
+		end := to
+		if some {
+			for _, at := range unread.Keys {
+				if from <= at {
+					end = min(end, at)
+				}
+			}
+		}
+		if err != nil && (!some || end == from && to > from) {
+			w.Part(&wire.PartAnswer{Shard: p.Shard, Verdict: route.RefusedBecause(err)})
+			from = to
+			continue
+		}
+		w.OpenPart(&wire.PartAnswer{Shard: p.Shard, Verdict: wire.Verdict{Leader: c.cfg.Self}})
+		for _, found := range items[from:end] {
+			if found == nil {
+				w.Missing()
+			} else {
+				w.Found(found.version, found.value)
+			}
+		}
+		w.ClosePart()
+		from = to
+	}
+	return age
+}
+
+// relayLists lists keys of the shard that owns the cursor of each part. A page ends with that shard;
+// the client continues with the next one.
+func (c *Coordinator) relayLists(ctx context.Context, ranges []sharding.Range, q *wire.Request, w *wire.AnswerWriter) (age time.Duration) {
+	reads := &Reader{c: c, level: q.Level, aged: func(a time.Duration) { age = max(age, a) }, once: true}
+	for i := range q.Parts {
+		p := &q.Parts[i]
+		page, err := reads.listShard(ctx, q.Bucket, &listing{filter: q.Filter, cursor: p.Cursor, most: p.Max})
+		if err != nil {
+			w.Part(&wire.PartAnswer{Shard: p.Shard, Verdict: route.RefusedBecause(err)})
+			continue
+		}
+		if page.Next == afterSlot(ranges[i].Last) {
+			page.Next = 0
+		}
+		w.OpenPart(&wire.PartAnswer{Shard: p.Shard, Verdict: wire.Verdict{Leader: c.cfg.Self}})
+		w.Page(&page, q.Filter)
+		w.ClosePart()
+	}
+	return age
+}
+
+// relayWrites sends each shard its share of the commands, and merges the results.
+func (c *Coordinator) relayWrites(ctx context.Context, t *route.Table, ranges []sharding.Range, q *wire.Request, w *wire.AnswerWriter) {
+	results := make([][]laneResult, len(q.Parts))
+	verdicts := make([]wire.Verdict, len(q.Parts))
+	var shares []share
+	var exchanges []*exchange
+	for i := range q.Parts {
+		p := &q.Parts[i]
+		results[i] = make([]laneResult, len(p.Commands))
+		parts, err := shareOut(q.Op, p, t.Map.ShardsIn(ranges[i]))
+		if err != nil {
+			verdicts[i] = route.RefusedBecause(err)
+			continue
+		}
+		for _, s := range parts {
+			if len(s.commands) > 0 {
+				s.sent = s.commands
+				shares = append(shares, share{s, i})
+				exchanges = addPart(exchanges, t.Leader(s.shard), s)
+			}
+		}
+	}
+	answers := c.askShares(ctx, t, q, exchanges)
+	for _, s := range shares {
+		a := answers[s.part]
+		if a.Status == wire.StatusRefused && verdicts[s.of].Status == wire.StatusServed {
+			verdicts[s.of] = a.Verdict
+		}
+		for n, command := range s.commands {
+			if len(command.positions) == 0 { // a placeholder
+				continue
+			}
+			of := &results[s.of][command.positions[0]]
+			switch {
+			case n >= len(a.Results):
+				of.add(nil)
+			case command.counts:
+				of.addCount(&a.Results[n])
+			default:
+				of.add(&a.Results[n])
+			}
+		}
+	}
+	for i := range q.Parts {
+		a := wire.PartAnswer{Shard: q.Parts[i].Shard, Verdict: verdicts[i]}
+		for n := range results[i] {
+			if results[i][n].proposed {
+				a.Results = append(a.Results, slices.Repeat([]wire.Result{notProposed}, n-len(a.Results))...)
+				a.Results = append(a.Results, results[i][n].result())
+			}
+		}
+		if len(a.Results) > 0 {
+			a.Verdict = wire.Verdict{Leader: c.cfg.Self}
+		} else if a.Status == wire.StatusServed {
+			a.Verdict = route.RefusedBecause(fmt.Errorf("%w: no shard of the lane has a leader", kv.ErrUnavailable))
+		}
+		w.Part(&a)
+	}
+}
+
+// share is what one shard gets of the part of a request.
+type share struct {
+	*part
+	of int // index of that part
+}
+
+// maxPlaceholders limits the number with which a part may begin.
+const maxPlaceholders = 4096
+
+// shareOut divides a part among the shards of its lane. The positions of a share's command are the
+// index of the command that it was made from, once for each key.
+func shareOut(op wire.Op, p *wire.Part, shards []sharding.Group) ([]*part, error) {
+	lane, counts := &part{}, op == wire.OpRemove // may have been sent before
+	for n, bytes := range p.Commands {
+		w, err := kv.DecodeWrite(bytes)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", kv.ErrInvalid, err)
+		}
+		if n == 0 || !kv.SameCall(p.Commands[n-1], bytes) {
+			// The client does not repeat commands that all their shards have processed. Other shards have
+			// not got their numbers yet.
+			if w.Origin.Entry > maxPlaceholders {
+				return nil, fmt.Errorf("%w: a call that continues with command %d", kv.ErrInvalid, w.Origin.Entry)
+			}
+			for earlier := range w.Origin.Entry {
+				o := w.Origin
+				o.Entry = earlier
+				lane.commands = append(lane.commands, &command{bytes: kv.AppendSet(nil, o, w.Bucket, nil)})
+			}
+		}
+		lane.commands = append(lane.commands, &command{bytes: bytes, positions: slices.Repeat([]int{n}, w.Count)})
+		counts = counts || op == wire.OpChange && kv.CountsDeleted(bytes)
+	}
+	parts, err := lane.divide(shards, counts)
+	for _, p := range parts {
+		for i, c := range p.commands {
+			if c.counts {
+				c.positions = lane.commands[i].positions
+			}
+		}
+	}
+	return parts, err
+}
+
+// askShares sends one request to each node and returns the answer to each share.
+func (c *Coordinator) askShares(ctx context.Context, t *route.Table, q *wire.Request, exchanges []*exchange) map[*part]*wire.PartAnswer {
+	var all sync.WaitGroup
+	for _, x := range exchanges {
+		slices.SortFunc(x.parts, func(a, b *part) int { return cmp.Compare(a.shard, b.shard) })
+		all.Go(func() {
+			r := writeRequest{parts: make([]writePart, len(x.parts))}
+			for i, p := range x.parts {
+				r.parts[i] = writePart{shard: p.shard, commands: p.sent}
+			}
+			key := writeKey{node: x.node, epoch: t.Map.Epoch, splits: true, op: q.Op, bucket: q.Bucket}
+			answers, err := c.sendWrites(ctx, key, []writeRequest{r}, true)
+			if x.err = err; err == nil {
+				x.answer = answers[0].Answer
+			}
+		})
+	}
+	all.Wait()
+	of := make(map[*part]*wire.PartAnswer)
+	for _, x := range exchanges {
+		if x.answer != nil && x.answer.Map != nil {
+			c.UseMap(x.answer.Map)
+		}
+		for i, p := range x.parts {
+			of[p] = shareAnswer(t, q.Op, x, i)
+		}
+	}
+	return of
+}
+
+// shareAnswer returns the answer to a part of an exchange, and learns who leads its shard.
+func shareAnswer(t *route.Table, op wire.Op, x *exchange, i int) *wire.PartAnswer {
+	p := x.parts[i]
+	if x.err == nil && len(x.answer.Parts) == len(x.parts) && x.answer.Parts[i].Shard == p.shard && len(x.answer.Parts[i].Results) <= len(p.sent) {
+		a := &x.answer.Parts[i]
+		switch a.Status {
+		case wire.StatusServed:
+			t.SetLeader(p.shard, a.Leader)
+		case wire.StatusNotLeader:
+			t.Redirect(p.shard, x.node, a.Leader)
+		}
+		return a
+	}
+	t.Suspect(p.shard, x.node)
+	if x.err != nil && sentOutcome(op, x.err) == kv.OutcomeNotApplied {
+		return &wire.PartAnswer{Verdict: route.RefusedBecause(route.NoAnswer(x.err, kv.ErrUnknown))}
+	}
+	lost := wire.Result{Outcome: kv.OutcomeUnknown, Code: kv.CodeUnknown, Detail: fmt.Sprintf("shard %d: no answer from node %s", p.shard, x.node)}
+	return &wire.PartAnswer{Results: slices.Repeat([]wire.Result{lost}, len(p.sent))}
+}

@@ -1,0 +1,10 @@
+// Package watch follows the changes in a bucket.
+//
+// A watch sends requests to the leaders of all shards (requests.go), each of which answers when there
+// are events. The caller's position in a shard is the index of a log entry, which is the same on all
+// replicas. So a watch can resume from another leader, and in another process.
+//
+// A Watcher delivers the events of each key in order, or reports that some are gone; Reset then reports
+// the existing pairs. A node serves other callers' watches in serve.go, and those of clients that don't
+// know about split shards in lanes.go.
+package watch

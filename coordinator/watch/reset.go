@@ -1,0 +1,207 @@
+package watch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/manykv/manykv/coordinator/route"
+	"github.com/manykv/manykv/coordinator/scan"
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+)
+
+const (
+	// presentAttempt limits each request for pairs, so that one that hangs is sent again.
+	presentAttempt = 10 * time.Second
+	// presentBytes is the approximate size of the pairs that are read at a time. The number of keys
+	// in a request starts with firstReads and is adjusted to it.
+	presentBytes = 1 << 20
+	firstReads   = 8
+)
+
+// PresentReads is how a Watcher reads the existing pairs. The reads must be linearizable: older
+// results may lack changes that the watcher does not report any more.
+type PresentReads interface {
+	ListFiltered(ctx context.Context, bucket, cursor uint64, f wire.Filter) (wire.Page, error)
+	Items(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error)
+}
+
+// Reset reports all existing pairs, between kv.EventReset and kv.EventReady, together with changes
+// made meanwhile, so that nodes don't forget events before they are requested. It may report a pair
+// or a change twice. While nodes are unavailable or busy, or tell returns that it is busy, it waits
+// until ctx ends.
+func (w *Watcher) Reset(ctx context.Context, reads PresentReads, tell func(events []kv.Event) error) error {
+	w.reads = firstReads
+	for {
+		if err := w.begin(ctx, true); err != nil {
+			return err
+		}
+		if err := tell([]kv.Event{{Kind: kv.EventReset}}); err != nil {
+			return err
+		}
+		gone, err := w.present(ctx, reads, tell)
+		if err != nil {
+			return err
+		}
+		if !gone {
+			return tell([]kv.Event{{Kind: kv.EventReady}})
+		}
+	}
+}
+
+func (w *Watcher) present(ctx context.Context, reads PresentReads, tell func(events []kv.Event) error) (gone bool, err error) {
+	f := wire.Filter{Prefix: w.options.Prefix}
+	if f.Prefix != "" || w.options.KeysOnly { // all values are read faster in the order in which they are stored
+		f.Order = wire.AnyOrder
+	}
+	walk := scan.NewWalk(func(ctx context.Context, cursor uint64, f wire.Filter) (wire.Page, error) {
+		return reads.ListFiltered(ctx, w.options.Bucket, cursor, f)
+	}, f, 0, 0)
+	for {
+		var page wire.Page
+		err := untilServed(ctx, func(ctx context.Context) (err error) {
+			page, err = walk.Next(ctx)
+			return err
+		})
+		if err != nil {
+			return false, err
+		}
+		if gone, err := w.presentItems(ctx, reads, page.Keys, tell); gone || err != nil {
+			return gone, err
+		}
+		changes, gone, err := w.take(w.asks.ready(ctx))
+		if err == nil {
+			err = w.tellChanges(ctx, changes, tell)
+		}
+		if walk.Done() || gone || err != nil {
+			return gone, err
+		}
+	}
+}
+
+// presentItems reports the pairs of listed keys.
+func (w *Watcher) presentItems(ctx context.Context, reads PresentReads, keys []string, tell func(events []kv.Event) error) (gone bool, err error) {
+	var room Reservation
+	if w.options.Reserve != nil {
+		room = w.options.Reserve()
+		defer room.Close()
+	}
+	for len(keys) > 0 {
+		some := keys
+		if !w.options.KeysOnly {
+			some = keys[:min(w.reads, len(keys))]
+		}
+		events, err := w.readPresent(ctx, reads, room, some)
+		if errors.Is(err, kv.ErrTooLarge) && len(some) > 1 {
+			w.reads = len(some) / 2
+			continue
+		}
+		if errors.Is(err, errNoMemory) {
+			if gone, err := w.await(ctx, room, tell); gone || err != nil {
+				return gone, err
+			}
+			continue
+		}
+		if err == nil {
+			err = untilServed(ctx, func(context.Context) error { return tell(events) })
+		}
+		if err != nil {
+			return false, err
+		}
+		keys = keys[len(some):]
+	}
+	return false, nil
+}
+
+// readPresent returns an event for each of the keys that exists.
+func (w *Watcher) readPresent(ctx context.Context, reads PresentReads, room Reservation, keys []string) ([]kv.Event, error) {
+	events := make([]kv.Event, 0, len(keys))
+	if w.options.KeysOnly {
+		for _, key := range keys {
+			events = append(events, kv.Event{Kind: kv.EventSet, Key: key})
+		}
+		return events, nil
+	}
+	var items []*kv.Item
+	err := untilServed(ctx, func(ctx context.Context) (err error) {
+		fits := receive(ctx, room, func(ctx context.Context) (size int) {
+			items, err = reads.Items(ctx, w.options.Bucket, keys)
+			for _, item := range items {
+				if item != nil {
+					size += len(item.Value)
+				}
+			}
+			return size
+		})
+		if !fits {
+			return errNoMemory
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	size := 1
+	for i, item := range items {
+		if item != nil { // otherwise it was deleted meanwhile
+			events = append(events, kv.Event{Kind: kv.EventSet, Key: keys[i], Item: *item})
+			size += len(keys[i]) + len(item.Value)
+		}
+	}
+	w.reads = max(1, min(2*w.reads, len(keys)*presentBytes/size))
+	return events, nil
+}
+
+// untilServed repeats a request that fails temporarily.
+func untilServed(ctx context.Context, request func(ctx context.Context) error) error {
+	for backoff := (route.Backoff{}); ; {
+		attempt, cancel := context.WithTimeout(ctx, presentAttempt)
+		err := request(attempt)
+		cancel()
+		if err == nil || !route.Passes(err) || !backoff.Wait(ctx, false) {
+			return err
+		}
+	}
+}
+
+// errNoMemory means that there is not enough memory for the pairs. Fewer may fit.
+var errNoMemory = fmt.Errorf("%w: there is not enough memory for the values", kv.ErrTooLarge)
+
+// errMemoryAvailable ends a wait for memory, during which the watcher receives changes.
+var errMemoryAvailable = errors.New("there is memory")
+
+// await waits until room has memory for pairs, and reports changes meanwhile.
+func (w *Watcher) await(ctx context.Context, room Reservation, tell func(events []kv.Event) error) (gone bool, err error) {
+	waiting, stop := context.WithCancelCause(ctx)
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		room.Wait(waiting)
+		stop(errMemoryAvailable)
+	}()
+	defer func() {
+		stop(nil)
+		<-ended
+	}()
+	for !gone && err == nil {
+		var changes []kv.Event
+		if changes, gone, err = w.Next(waiting); err == nil {
+			err = w.tellChanges(ctx, changes, tell)
+		}
+	}
+	if errors.Is(context.Cause(waiting), errMemoryAvailable) && route.Passes(err) {
+		err = nil
+	}
+	return gone, err
+}
+
+// tellChanges reports changes during a Reset, and releases their memory.
+func (w *Watcher) tellChanges(ctx context.Context, changes []kv.Event, tell func(events []kv.Event) error) error {
+	defer w.asks.release()
+	if len(changes) == 0 {
+		return nil
+	}
+	return untilServed(ctx, func(context.Context) error { return tell(changes) })
+}

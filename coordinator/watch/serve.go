@@ -1,0 +1,75 @@
+package watch
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/manykv/manykv/coordinator/route"
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// Coordinates reports whether ServeWatch serves a watch. Others are for the node's own replicas.
+func (c *Service) Coordinates(r *wire.WatchRequest) bool {
+	return r.Forwards || r.Shards == 0 && splitShards(c.router.Map()) > 0 || hasSaved(r.Parts)
+}
+
+// NewerShard returns the newest shard if the map of a watch's caller lacks it, else 0. As a part of the
+// answer that was not asked for, it makes the caller fetch the map.
+func (c *Service) NewerShard(r *wire.WatchRequest) sharding.Shard {
+	if n := splitShards(c.router.Map()); n > r.Shards {
+		return sharding.Shard(n)
+	}
+	return 0
+}
+
+// ServeWatch serves another caller's watch with requests to the leaders.
+func (c *Service) ServeWatch(ctx context.Context, r *wire.WatchRequest) ([]byte, error) {
+	var parts []wire.WatchedPart
+	t, err := c.router.Table(ctx)
+	switch {
+	case err != nil:
+	case hasSaved(r.Parts) && t.Map.Lanes == 0:
+		err = c.lacksShards()
+	case r.Shards == 0 && t.Map.Lanes > 0:
+		parts, err = c.relayWatch(ctx, t.Map, r)
+	case hasSaved(r.Parts):
+		parts = c.serveSaved(ctx, t.Map, r)
+	default:
+		parts, err = c.forwardWatch(ctx, r)
+	}
+	if err != nil {
+		parts = parts[:0]
+		for _, p := range r.Parts {
+			parts = append(parts, wire.WatchedPart{Shard: p.Shard, Verdict: route.RefusedBecause(err)})
+		}
+	}
+	if s := c.NewerShard(r); s != 0 {
+		parts = append(parts, wire.WatchedPart{Shard: s})
+	}
+	return wire.AppendWatchAnswer(nil, parts), nil
+}
+
+// errLacksShards means that a watch has positions in shards that the map does not have yet.
+var errLacksShards = fmt.Errorf("%w: a shard has been split, and the map is older", kv.ErrUnavailable)
+
+func (c *Service) lacksShards() error {
+	c.router.RefreshSoon()
+	return errLacksShards
+}
+
+// forwardWatch forwards a watch to the leaders. When one has answered, it also asks the others for the
+// events that they already have. Otherwise a node whose shards change all the time would always be
+// first and hide them.
+func (c *Service) forwardWatch(ctx context.Context, r *wire.WatchRequest) ([]wire.WatchedPart, error) {
+	own := *r
+	own.Forwards = false
+	asks := newRequests(ctx, c, &own)
+	defer asks.stop()
+	parts, err := asks.next(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return asks.others(ctx, parts), nil
+}

@@ -1,0 +1,262 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/manykv/manykv/coordinator/route"
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/cause"
+	"github.com/manykv/manykv/kv"
+)
+
+// call is one write, from its first attempt until it can no longer be retried. It belongs to the
+// goroutine that executes it and, between two executions, to its session.
+type call struct {
+	// BatchRequest is the write, without Known and Trace. Keys, pairs and changes belong to the
+	// caller, and are not read after the first execution has begun.
+	wire.BatchRequest
+	size   int  // number of keys
+	pinned bool // the client chose the layout, and may have sent a copy to another node
+
+	lanes   []*part // the commands by lane; they are cut once, so that all copies of a command are equal
+	parts   []*part // the commands by shard
+	shards  uint64  // the Table.Shards for which parts was made
+	begun   bool    // a shard may have received commands before parts was last made
+	counts  bool    // value is the number of deleted pairs
+	request []byte  // the encoded call, which a Through sends instead of parts
+	bytes   int     // the size of the commands or the request
+
+	known   []wire.State // the state of each key
+	only    string       // the key of a failed call that has only one
+	value   uint64       // the result of an increment, swap or change, or the number of keys removed so far
+	short   bool         // value may lack some of the deleted pairs
+	refusal error        // the first refusal by a state machine
+
+	deltas, sums []int64 // the operands and results of several increments; a Through has none
+
+	began       time.Time
+	session     *Session // the session that has numbered the call
+	held        bool     // the session keeps the call for a Retry
+	resolveOnly bool     // don't start commands, only determine the outcome of those in doubt
+}
+
+// errNotBegun is the cause of a retried call of which some keys were not applied. A retry does not
+// start those: the caller knows that they were not applied, and may have written something else
+// since.
+var errNotBegun = fmt.Errorf("%w: what was not applied at first is not begun again", kv.ErrUnavailable)
+
+// errNoCount is the cause of a removal that was applied, but whose count is incomplete.
+var errNoCount = fmt.Errorf("%w: not every shard has reported how many pairs it deleted", kv.ErrUnknown)
+
+// retryWindow is how long after it began a call may be sent. No copy may be in flight when the
+// shards forget the session (after 1 h without an entry).
+const retryWindow = 5 * time.Minute
+
+// pastRetryWindow reports whether a call is too old to be sent. While a computer sleeps, only its
+// wall clock advances, so the clock that shows more time counts.
+func (w *call) pastRetryWindow() bool {
+	now := time.Now()
+	return now.Sub(w.began) >= retryWindow || now.Round(0).Sub(w.began.Round(0)) >= retryWindow
+}
+
+// errPastRetryWindow is the cause of a call whose outcome was not known in time.
+var errPastRetryWindow = fmt.Errorf("%w: the call began more than %v ago", kv.ErrUnavailable, retryWindow)
+
+// command is what a shard applies as a unit: a log entry, or one of several commands in an entry.
+type command struct {
+	bytes     []byte
+	positions []int // keys that become visible with it; none for a piece of a value that is not the last
+	counts    bool  // a placeholder that asks for the number of pairs that were deleted under its number
+	counted   bool  // the call's value includes the pairs that were deleted in the part's slots
+	state     wire.State
+}
+
+func (w *call) key(i int) string {
+	switch {
+	case w.Pairs != nil:
+		return w.Pairs[i].Key
+	case w.Changes != nil:
+		return w.Changes[i].Key
+	default:
+		return w.Keys[i]
+	}
+}
+
+// note records what an answer reported about a command.
+func (w *call) note(c *command, said wire.State) {
+	c.state = c.state.Merge(said)
+	for _, i := range c.positions {
+		w.known[i] = w.known[i].Merge(c.state) // a key may be final before the whole command is
+	}
+}
+
+// noteAll records the same state for every key.
+func (w *call) noteAll(said wire.State) {
+	for i := range w.known {
+		w.known[i] = w.known[i].Merge(said)
+	}
+}
+
+// neverSent reports whether no shard can have received any part of the call.
+func (w *call) neverSent() bool {
+	if w.begun {
+		return false
+	}
+	for _, p := range w.parts {
+		for _, c := range p.commands {
+			if c.state != wire.NotApplied {
+				return false
+			}
+		}
+	}
+	return !slices.ContainsFunc(w.known, func(s wire.State) bool { return s != wire.NotApplied })
+}
+
+// timeUp returns the error of a write that ran out of time.
+func (w *call) timeUp(ctx context.Context, last error) error {
+	class := kv.ErrUnavailable
+	if slices.Contains(w.known, wire.InDoubt) {
+		class = kv.ErrUnknown
+	}
+	return &timeUpError{class: class, cause: cause.Of(ctx), last: last}
+}
+
+// result returns the caller's error: nil if everything was applied, else a *kv.BatchError with the
+// given cause.
+func (w *call) result(cause error) error {
+	outcomes := make([]kv.Outcome, w.size)
+	for i, s := range w.known {
+		outcomes[i] = s.Outcome()
+	}
+	unknown := slices.Contains(outcomes, kv.OutcomeUnknown)
+	switch {
+	case !unknown && !slices.Contains(outcomes, kv.OutcomeNotApplied):
+		return nil
+	case cause == nil && w.refusal != nil:
+		cause = w.refusal
+	case cause == nil:
+		cause = fmt.Errorf("%w: the call is forgotten", kv.ErrUnknown)
+	}
+	switch {
+	case unknown:
+		cause = route.UnknownOutcome(cause)
+	case errors.Is(cause, kv.ErrUnknown): // the code is that of one copy, or of a later version
+		cause = fmt.Errorf("%w: %s", kv.ErrUnavailable, kv.Detail(kv.ErrUnavailable, cause.Error()))
+	}
+	if w.size == 1 && (w.Keys != nil || w.Pairs != nil || w.Changes != nil) {
+		w.only = w.key(0)
+	}
+	return &kv.BatchError{Op: w.Op.String(), Key: w.only, Outcomes: outcomes, Err: cause}
+}
+
+// restoreStates sets the states of newly made commands from the states of their keys, which are known
+// from copies that were sent before, perhaps by another node. A command without keys has the state of
+// the next one with some.
+func (p *part) restoreStates(known []wire.State) {
+	after := wire.NotApplied
+	for _, c := range slices.Backward(p.commands) {
+		if len(c.positions) > 0 {
+			after = stateOfKeys(c.positions, known)
+		}
+		c.state = after
+	}
+}
+
+// stateOfKeys returns the state of a command from those of its keys. They differ if parts of it were
+// sent to several shards: then it is final only if all are.
+func stateOfKeys(positions []int, known []wire.State) wire.State {
+	state := known[positions[0]]
+	for _, i := range positions[1:] {
+		switch {
+		case state == wire.InDoubt || known[i] == wire.InDoubt:
+			return wire.InDoubt
+		case !state.Final() || !known[i].Final():
+			state = wire.NotApplied
+		default:
+			state = max(state, known[i])
+		}
+	}
+	return state
+}
+
+// doubtPreceding also marks all commands before a command in doubt as in doubt. A shard takes
+// commands in order, so a retry of the later command sends the earlier ones, too.
+func (w *call) doubtPreceding() {
+	for _, p := range w.parts {
+		later := false
+		for _, c := range slices.Backward(p.commands) {
+			switch {
+			case c.state == wire.InDoubt:
+				later = true
+			case c.state == wire.NotApplied && later:
+				w.note(c, wire.InDoubt)
+			}
+		}
+	}
+}
+
+// toSend returns the commands of a part that are still to be sent, in order. If only is set, it
+// returns no more than are needed to determine the outcome of those in doubt. The last one has keys, or
+// asks for a count: pieces and other placeholders alone would change nothing.
+func (p *part) toSend(only bool) []*command {
+	var out []*command
+	end := 0
+	for _, c := range p.commands {
+		if c.state.Final() {
+			continue
+		}
+		out = append(out, c)
+		if c.state == wire.InDoubt {
+			end = len(out)
+		}
+	}
+	if only {
+		out = out[:end]
+	}
+	for len(out) > 0 {
+		if last := out[len(out)-1]; len(last.positions) > 0 || last.counts {
+			break
+		}
+		out = out[:len(out)-1]
+	}
+	return out
+}
+
+// takeAnswer records the answer to a write and returns the node's error; nil if everything was
+// applied.
+func (w *call) takeAnswer(b []byte) error {
+	d := wire.NewDecoder(b)
+	code, detail := wire.DecodeFailure(d)
+	states, value := d.Bytes(), d.U64()
+	err := d.Finish()
+	if n := len(states); err == nil && n != 0 && n != w.size {
+		err = fmt.Errorf("%d states of %d keys", n, w.size)
+	}
+	if err != nil {
+		w.noteAll(wire.InDoubt)
+		return fmt.Errorf("%w: the answer: %w", kv.ErrUnknown, err)
+	}
+	if code == kv.CodeOK {
+		w.noteAll(wire.Applied)
+		w.value = value
+		return nil
+	}
+	err = code.Err(detail)
+	if len(states) == 0 && errors.Is(err, kv.ErrUnknown) {
+		w.noteAll(wire.InDoubt)
+	}
+	for i, said := range states {
+		if said > byte(wire.Forgotten) { // from a later version
+			said = byte(wire.InDoubt)
+		}
+		w.known[i] = w.known[i].Merge(wire.State(said))
+		if w.known[i] == wire.Refused && w.refusal == nil {
+			w.refusal = err
+		}
+	}
+	return err
+}

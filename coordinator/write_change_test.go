@@ -1,0 +1,67 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
+)
+
+// Nodes of the first release cannot decode requests of later operations. Callers learn at once that
+// nothing was done.
+func TestOldNodesLackOperations(t *testing.T) {
+	f := newFake(1, 1, 1)
+	old := &transport.RemoteError{Code: transport.CodeFailed, Message: "malformed at byte 10 of 60: operation 9"}
+	cfg := f.config("")
+	cfg.Call = func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
+		if method == wire.MethodParts {
+			return nil, old
+		}
+		return f.call(ctx, node, method, request)
+	}
+	c, err := New(cfg)
+	must(t, err)
+	through := c.Through(func(ctx context.Context, method byte, request []byte) ([]byte, error) {
+		if method == wire.MethodBatch {
+			return nil, old
+		}
+		return c.ServeBuckets(ctx, request)
+	})
+	for name, s := range map[string]*Session{"routed": c.NewSession(), "through": through.NewSession()} {
+		began := time.Now()
+		err := s.SetManyFor(t.Context(), testBucket, pairsOf([]string{"a", "b"}, "v"), time.Minute)
+		var batch *kv.BatchError
+		if !errors.Is(err, kv.ErrInvalid) || !errors.As(err, &batch) || batch.Outcomes[0] != kv.OutcomeNotApplied || batch.Outcomes[1] != kv.OutcomeNotApplied {
+			t.Errorf("%s: %v, want that it is invalid and nothing applied", name, err)
+		}
+		if took := time.Since(began); took > 10*time.Second {
+			t.Errorf("%s: it took %v", name, took)
+		}
+	}
+}
+
+// Items that need several answers are read at the same moment, or the read fails.
+func TestItemsAtOnce(t *testing.T) {
+	for changes, want := range map[string]error{"": nil, "a": kv.ErrConflict, "c": kv.ErrConflict, "other": nil} {
+		f := newFake(1, 1, 1)
+		f.pageKeys = 1
+		f.data["a"], f.data["b"], f.versions["a"], f.versions["b"] = "1", "2", 5, 6
+		f.enter = func(context.Context, sharding.NodeID) {
+			if len(f.requests) == 3 && changes != "" { // the other two are read by then
+				f.data[changes], f.versions[changes] = "new", 9
+			}
+		}
+		items, err := f.coordinator(kv.Limits{}).ItemsAtOnce(t.Context(), testBucket, []string{"c", "a", "b"})
+		if !errors.Is(err, want) {
+			t.Errorf("%q changes meanwhile: %v, want %v", changes, err, want)
+		}
+		if err == nil && (items[0] != nil || string(items[1].Value) != "1" || items[2].Version != 6) {
+			t.Errorf("%q changes meanwhile: read %v", changes, items)
+		}
+	}
+}

@@ -1,0 +1,233 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// portionKey is what portions must have in common to share a call.
+type portionKey struct {
+	op     wire.Op
+	bucket uint64
+	ttl    time.Duration
+	shard  sharding.Shard
+	left   time.Duration // the callers' remaining time, rounded: the shared call uses the earliest deadline
+}
+
+// portion is what one caller writes to one shard. The caller waits until it has been written.
+type portion struct {
+	pairs      []kv.Pair   // all of the caller's, for a set
+	increments []Increment // all of the caller's, for increments
+	positions  []int       // of those that belong to the portion
+	deadline   time.Time
+
+	outcomes []kv.Outcome // by position in positions; nil if all were applied
+	cause    error
+}
+
+// maxKeys returns how many keys a shared call may have.
+func (g *GroupedWriter) maxKeys(op wire.Op) int {
+	if op == wire.OpIncrement {
+		return mostIncrements
+	}
+	return g.c.cfg.Limits.BatchKeys
+}
+
+// divide divides a write of n keys by shard. Its keys keep their order.
+func (g *GroupedWriter) divide(ctx context.Context, key portionKey, whole portion, n int, keyAt func(int) string) []group.Part[portionKey, *portion] {
+	whole.deadline, _ = ctx.Deadline()
+	key.left = time.Until(whole.deadline).Round(time.Second)
+	m, positions := g.c.Map(), make([]int, n)
+	for i := range positions {
+		positions[i] = int(m.ShardOfKey(key.bucket, keyAt(i)))*n + i // sorts by shard, then by position
+	}
+	slices.Sort(positions)
+	parts := make([]group.Part[portionKey, *portion], 0, min(n, len(m.Groups)))
+	for len(positions) > 0 {
+		shard, size := positions[0]/n, 0
+		for ; size < min(len(positions), g.maxKeys(key.op)) && positions[size]/n == shard; size++ {
+			positions[size] %= n
+		}
+		p := whole
+		p.positions, positions, key.shard = positions[:size], positions[size:], sharding.Shard(shard)
+		parts = append(parts, group.Part[portionKey, *portion]{Key: key, In: &p})
+	}
+	return parts
+}
+
+// writePortions writes the portions of a wave for one shard, in as few calls as the limits allow.
+func (g *GroupedWriter) writePortions(ctx context.Context, key portionKey, portions []*portion) {
+	first := slices.MinFunc(portions, func(a, b *portion) int { return a.deadline.Compare(b.deadline) })
+	ctx, cancel := context.WithDeadline(ctx, first.deadline)
+	defer cancel()
+	var calls [][]*portion
+	from, keys, size := 0, 0, 0
+	for i, p := range portions {
+		bytes := p.bytes()
+		if i > from && (keys+len(p.positions) > g.maxKeys(key.op) || size+bytes > g.c.cfg.Limits.BatchBytes) {
+			calls, from, keys, size = append(calls, portions[from:i]), i, 0, 0
+		}
+		keys, size = keys+len(p.positions), size+bytes
+	}
+	calls = append(calls, portions[from:])
+	concurrently(len(calls), func(i int) { g.write(ctx, key, calls[i]) })
+}
+
+// bytes returns the size of a portion's pairs.
+func (p *portion) bytes() (size int) {
+	if p.pairs == nil {
+		return 0
+	}
+	for _, i := range p.positions {
+		size += len(p.pairs[i].Key) + len(p.pairs[i].Value)
+	}
+	return size
+}
+
+// write writes portions with one call, and records their results.
+func (g *GroupedWriter) write(ctx context.Context, key portionKey, portions []*portion) {
+	w := sharedCall(key, portions)
+	_, err := g.next().start(ctx, w)
+	failed, _ := errors.AsType[*kv.BatchError](err) // start has no other errors
+	at := 0
+	for _, p := range portions {
+		end := at + len(p.positions)
+		if p.outcomes, p.cause = nil, nil; failed != nil && !allAre(failed.Outcomes[at:end], kv.OutcomeApplied) {
+			p.outcomes, p.cause = failed.Outcomes[at:end], failed.Err
+		}
+		if w.sums != nil {
+			p.setSums(w.sums[at:end])
+		}
+		at = end
+	}
+	if w.size > 1 && (errors.Is(err, kv.ErrInvalid) || errors.Is(err, kv.ErrTooLarge)) {
+		g.isolate(ctx, key, portions)
+	}
+}
+
+// sharedCall returns the call that writes portions.
+func sharedCall(key portionKey, portions []*portion) *call {
+	w, size := &call{BatchRequest: wire.BatchRequest{Op: key.op, Bucket: key.bucket, TTL: key.ttl}}, 0
+	for _, p := range portions {
+		size += len(p.positions)
+	}
+	if key.op == wire.OpIncrement {
+		w.Keys, w.deltas, w.sums = make([]string, 0, size), make([]int64, 0, size), make([]int64, size)
+	} else {
+		w.Pairs = make([]kv.Pair, 0, size)
+	}
+	for _, p := range portions {
+		for _, i := range p.positions {
+			if key.op == wire.OpIncrement {
+				w.Keys, w.deltas = append(w.Keys, p.increments[i].Key), append(w.deltas, p.increments[i].Delta)
+			} else {
+				w.Pairs = append(w.Pairs, p.pairs[i])
+			}
+		}
+	}
+	return w
+}
+
+// setSums sets the results of a portion's increments.
+func (p *portion) setSums(sums []int64) {
+	for n, i := range p.positions {
+		inc := &p.increments[i]
+		if inc.Sum = sums[n]; len(p.outcomes) > 0 && p.outcomes[n] != kv.OutcomeApplied {
+			inc.Err = ownError(wire.OpIncrement, inc.Key, p.outcomes[n:n+1], p.cause)
+		}
+	}
+}
+
+// isolate repeats, each on its own, the writes that were certainly not applied by a call that was refused: the
+// refusal may have been for another one.
+func (g *GroupedWriter) isolate(ctx context.Context, key portionKey, portions []*portion) {
+	var again []func()
+	for _, p := range portions {
+		if key.op != wire.OpIncrement {
+			if len(portions) > 1 && p.outcomes != nil && allAre(p.outcomes, kv.OutcomeNotApplied) {
+				again = append(again, func() { g.write(ctx, key, []*portion{p}) })
+			}
+			continue
+		}
+		for n, outcome := range p.outcomes {
+			if outcome == kv.OutcomeNotApplied {
+				again = append(again, func() { g.incrementAlone(ctx, key.bucket, &p.increments[p.positions[n]]) })
+			}
+		}
+	}
+	concurrently(len(again), func(i int) { again[i]() })
+}
+
+// setError returns the error of a set from the results of its portions.
+func setError(op wire.Op, pairs []kv.Pair, parts []group.Part[portionKey, *portion]) error {
+	var outcomes []kv.Outcome
+	var cause error
+	for _, part := range parts {
+		p := part.In
+		if p.outcomes == nil {
+			continue
+		}
+		if outcomes == nil {
+			outcomes = slices.Repeat([]kv.Outcome{kv.OutcomeApplied}, len(pairs))
+		}
+		for n, i := range p.positions {
+			outcomes[i] = p.outcomes[n]
+		}
+		if cause == nil || slices.Contains(p.outcomes, kv.OutcomeUnknown) {
+			cause = p.cause
+		}
+	}
+	if outcomes == nil {
+		return nil
+	}
+	return ownError(op, pairs[0].Key, outcomes, cause)
+}
+
+// ownError returns a caller's error for some of the outcomes of a shared call. Its class depends only on
+// these outcomes: the cause may be the refusal or the unknown outcome of another caller's key.
+func ownError(op wire.Op, firstKey string, outcomes []kv.Outcome, cause error) error {
+	e := &kv.BatchError{Op: op.String(), Outcomes: outcomes, Err: cause}
+	switch {
+	case slices.Contains(outcomes, kv.OutcomeUnknown):
+		e.Err = fmt.Errorf("%w: %s", kv.ErrUnknown, kv.Detail(kv.ErrUnknown, cause.Error()))
+	case errors.Is(cause, kv.ErrUnknown):
+		e.Err = fmt.Errorf("%w: %s", kv.ErrUnavailable, kv.Detail(kv.ErrUnknown, cause.Error()))
+	}
+	if len(outcomes) == 1 {
+		e.Key = firstKey
+	}
+	return e
+}
+
+func allAre(outcomes []kv.Outcome, are kv.Outcome) bool {
+	return !slices.ContainsFunc(outcomes, func(o kv.Outcome) bool { return o != are })
+}
+
+// mostConcurrent limits the goroutines and calls of one write.
+const mostConcurrent = 128
+
+// concurrently calls do for 0 to n-1, many of them at the same time.
+func concurrently(n int, do func(i int)) {
+	var next atomic.Int64
+	work := func() {
+		for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
+			do(i)
+		}
+	}
+	var all sync.WaitGroup
+	for range min(n, mostConcurrent) - 1 {
+		all.Go(work)
+	}
+	work()
+	all.Wait()
+}
