@@ -59,8 +59,8 @@ func (c *Certificates) makeCA(ctx context.Context, dir string) error {
 	return c.command(ctx, "ca", "--dir", dir, "--cluster", "jepsen")
 }
 
-// until returns when the newest certificate of a node expires.
-func (c *Certificates) until(node string) (time.Time, error) {
+// expiry returns when the newest certificate of a node expires.
+func (c *Certificates) expiry(node string) (time.Time, error) {
 	pair, err := tls.LoadX509KeyPair(filepath.Join(c.dir, node+".crt"), filepath.Join(c.dir, node+".key"))
 	if err != nil {
 		return time.Time{}, err
@@ -70,26 +70,26 @@ func (c *Certificates) until(node string) (time.Time, error) {
 
 // renewal replaces the certificate of a node, or of all clients, while they run.
 func (j *injection) renewal() error {
-	node, clients, told := j.node(), j.rand.IntN(3) == 0, j.rand.IntN(2) == 0
+	node, clients, signalled := j.node(), j.rand.IntN(3) == 0, j.rand.IntN(2) == 0
 	if err := j.holdNodes(node); err != nil {
 		return err
 	}
-	if err := j.hold(theCertificates); err != nil {
+	if err := j.hold(certificatesResource); err != nil {
 		return err
 	}
 	if clients {
 		j.fault.Nodes = []string{Clients}
-		return j.n.Certificates.command(j.life(), "renew", "--dir", j.n.Certificates.dir, clientPair)
+		return j.n.Certificates.command(j.uncancelled(), "renew", "--dir", j.n.Certificates.dir, clientPair)
 	}
-	if err := j.n.Certificates.command(j.life(), "renew", "--dir", j.n.Certificates.dir, node.Name); err != nil || !told {
-		return err // it finds them by itself
+	if err := j.n.Certificates.command(j.uncancelled(), "renew", "--dir", j.n.Certificates.dir, node.Name); err != nil || !signalled {
+		return err // the node notices the new files by itself
 	}
 	j.detail("and SIGHUP")
 	return reread(node)
 }
 
-// life returns a context for work that must be completed even if the run ends.
-func (j *injection) life() context.Context { return context.WithoutCancel(j.ctx) }
+// uncancelled returns a context for work that must be completed even if the run ends.
+func (j *injection) uncancelled() context.Context { return context.WithoutCancel(j.ctx) }
 
 // reread makes nodes reload their certificates immediately. Released versions only read them at
 // the start.
@@ -108,7 +108,7 @@ func reread(nodes ...*Node) error {
 // changeCA replaces the CA in the three steps of docs/security.md: trust both CAs, reissue all
 // certificates under the new one, stop trusting the old one.
 func (j *injection) changeCA() error {
-	if err := j.hold(theCertificates); err != nil {
+	if err := j.hold(certificatesResource); err != nil {
 		return err
 	}
 	if err := j.holdNodes(j.n.Nodes...); err != nil {
@@ -119,10 +119,10 @@ func (j *injection) changeCA() error {
 	trusted, ca := filepath.Join(c.dir, "ca.crt"), filepath.Join(next, "ca.crt")
 	for _, step := range []func() error{
 		func() error {
-			return errors.Join(c.makeCA(j.life(), next), join(trusted, trusted, ca))
+			return errors.Join(c.makeCA(j.uncancelled(), next), concatenate(trusted, trusted, ca))
 		},
 		func() error {
-			return c.command(j.life(), "renew", "--dir", c.dir, "--ca-cert", ca, "--ca-key", filepath.Join(next, "ca.key"))
+			return c.command(j.uncancelled(), "renew", "--dir", c.dir, "--ca-cert", ca, "--ca-key", filepath.Join(next, "ca.key"))
 		},
 		func() error {
 			return errors.Join(os.Rename(ca, trusted), os.Rename(filepath.Join(next, "ca.key"), filepath.Join(c.dir, "ca.key")))
@@ -136,8 +136,8 @@ func (j *injection) changeCA() error {
 	return nil
 }
 
-// join concatenates files into one, which is created atomically.
-func join(to string, from ...string) error {
+// concatenate joins files into one, which is created atomically.
+func concatenate(to string, from ...string) error {
 	var all []byte
 	for _, name := range from {
 		text, err := os.ReadFile(name)
@@ -152,14 +152,14 @@ func join(to string, from ...string) error {
 	return os.Rename(to+".next", to)
 }
 
-// lookTime is slightly longer than the interval at which nodes check their files for changes.
-const lookTime = 70 * time.Second
+// reloadTime is slightly longer than the interval at which nodes check their files for changes.
+const reloadTime = 70 * time.Second
 
 // inUse waits until every node uses its newest certificate. If one was replaced recently, it
 // makes the nodes reload theirs.
 func (c *Certificates) inUse(ctx context.Context, asking *client.Client, nodes []*Node) error {
 	c.mu.Lock()
-	fresh := time.Since(c.changed) < lookTime
+	fresh := time.Since(c.changed) < reloadTime
 	c.mu.Unlock()
 	if fresh {
 		if err := reread(nodes...); err != nil {
@@ -172,7 +172,7 @@ func (c *Certificates) inUse(ctx context.Context, asking *client.Client, nodes [
 			return err
 		}
 		for _, s := range statuses {
-			newest, err := c.until(string(s.Node))
+			newest, err := c.expiry(string(s.Node))
 			if err := errors.Join(err, s.Err); err != nil {
 				return fmt.Errorf("node %s: %w", s.Node, err)
 			}

@@ -18,7 +18,7 @@ const (
 	keyTime = 20 * time.Second
 	// checkTime limits the whole check, so that it ends for a broken run, too.
 	checkTime = time.Minute
-	// operationTime is added to checkTime for each operation, which takes a tenth of it.
+	// operationTime is added to checkTime for each operation. Checking one takes about a tenth of that.
 	operationTime = time.Millisecond
 )
 
@@ -37,13 +37,13 @@ func (v *Verdict) Err() error {
 		return nil
 	}
 	return fmt.Errorf("of %d keys %d are not linearizable %q, %d undecided %q; want none of either",
-		v.Keys, len(v.Broken), first(v.Broken), len(v.Undecided), first(v.Undecided))
+		v.Keys, len(v.Broken), firstFew(v.Broken), len(v.Undecided), firstFew(v.Undecided))
 }
 
-// first returns the first few keys: as many as people look at.
-func first(keys []string) []string {
-	const most = 5
-	return keys[:min(len(keys), most)]
+// firstFew returns as many keys as a person will look at.
+func firstFew(keys []string) []string {
+	const maxShown = 5
+	return keys[:min(len(keys), maxShown)]
 }
 
 // CheckHistory searches, for each key, for an order of its operations that a register
@@ -127,8 +127,7 @@ func Visualize(operations []Operation, key, path string) error {
 	return nil
 }
 
-// OfKeys returns the operations on some keys, one key after the other, by time
-// of call: what a person reads first.
+// OfKeys returns the operations on some keys, sorted by key and then by time of call.
 func OfKeys(operations []Operation, keys []string) []Operation {
 	byKey := make(map[string][]Operation)
 	for _, op := range operations {

@@ -18,8 +18,8 @@ import (
 // manykv's own code stays unchanged: a patched Go runtime adds variables to the vDSO's results, and an extra file in
 // the program sets them.
 
-// mostFast is how fast a node's monotonic clock may be, in 1024ths.
-const mostFast = 80
+// maxFast is how much too fast a node's monotonic clock may run, in 1024ths.
+const maxFast = 80
 
 const (
 	// clockVariables is the file with the variables that are added to the runtime.
@@ -32,7 +32,7 @@ import _ "unsafe"
 //go:linkname wallAhead
 var wallAhead int64
 
-// monoFast is by how many 1024ths the monotonic clock is fast since it said monoBase, in nanoseconds.
+// monoFast is by how many 1024ths the monotonic clock has been fast since it read monoBase nanoseconds.
 //
 //go:linkname monoFast
 var monoFast int64
@@ -130,9 +130,9 @@ func clockOverlay(ctx context.Context, dir, root string) (string, error) {
 	})
 }
 
-// overlay patches Go's runtime, adds further files, and returns the file list for go build -overlay.
-func overlay(dir, goroot string, patches []patch, further map[string]string) (string, error) {
-	texts := maps.Clone(further)
+// overlay patches Go's runtime, adds extra files, and returns the file list for go build -overlay.
+func overlay(dir, goroot string, patches []patch, extra map[string]string) (string, error) {
+	texts := maps.Clone(extra)
 	for _, p := range patches {
 		source := filepath.Join(goroot, p.file)
 		if texts[source] == "" {
@@ -148,10 +148,10 @@ func overlay(dir, goroot string, patches []patch, further map[string]string) (st
 		texts[source] = strings.Replace(texts[source], p.after, p.after+"\n\t"+p.add, 1)
 	}
 	replace := make(map[string]string)
-	for stands, text := range texts {
-		// No Go file: it is in no package.
-		replace[stands] = filepath.Join(dir, fmt.Sprintf("clock.%d.%s.txt", len(replace), filepath.Base(stands)))
-		if err := os.WriteFile(replace[stands], []byte(text), 0o644); err != nil {
+	for original, text := range texts {
+		// The suffix keeps the go command from treating it as part of a package.
+		replace[original] = filepath.Join(dir, fmt.Sprintf("clock.%d.%s.txt", len(replace), filepath.Base(original)))
+		if err := os.WriteFile(replace[original], []byte(text), 0o644); err != nil {
 			return "", err
 		}
 	}

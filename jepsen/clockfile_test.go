@@ -20,8 +20,8 @@ func TestClockSourcesCompile(t *testing.T) {
 		fset := token.NewFileSet()
 		file, err := parser.ParseFile(fset, name, source, parser.SkipObjectResolution)
 		must(t, err)
-		check := types.Config{Importer: importer.ForCompiler(fset, "source", nil)}
-		if _, err := check.Check(file.Name.Name, fset, []*ast.File{file}, nil); err != nil {
+		config := types.Config{Importer: importer.ForCompiler(fset, "source", nil)}
+		if _, err := config.Check(file.Name.Name, fset, []*ast.File{file}, nil); err != nil {
 			t.Error(err)
 		}
 	}

@@ -29,8 +29,8 @@ const (
 	// node until it has caught up: Raft waits up to 10 s before it contacts a follower again
 	// that was unreachable, and the machine may be busy.
 	catchUpTime = time.Minute
-	// replaceAttempt limits one request to replace a node, as in manykv.
-	replaceAttempt = 10 * time.Second
+	// RequestTime limits one request to change shards or nodes, as in the command manykv.
+	RequestTime = 10 * time.Second
 	// replaceTime is how long a node that lost its data may take to catch up.
 	replaceTime = 2 * time.Minute
 	nodePort    = 7400
@@ -83,7 +83,7 @@ type Cluster struct {
 	// Nodes are the members, and Spares the nodes that can be added.
 	Nodes, Spares []*Node
 
-	all   []*Node // members or not
+	all   []*Node // members and spares
 	setup Setup
 	net   *vnet.Network
 	disks []*disk.Disk
@@ -127,8 +127,8 @@ func Form(ctx context.Context, s Setup) (_ *Cluster, err error) {
 	if err := startTogether(c.Nodes...); err != nil {
 		return nil, err
 	}
-	ctx, done := context.WithTimeout(ctx, catchUpTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
+	defer cancel()
 	return c, c.founded(ctx)
 }
 
@@ -198,7 +198,7 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 		starts++
 		cmd := exec.Command(node.Program.Path, args...)
 		cmd.Env = append(os.Environ(), s.Env...)
-		if held := c.setup.ClusterVersion; held != 0 { // unlike s, as it is now
+		if held := c.setup.ClusterVersion; held != 0 { // s is a copy, which rise does not change
 			cmd.Env = append(cmd.Env, fmt.Sprintf("MANYKV_CLUSTER_VERSION=%d", held))
 		}
 		if s.Redis && node.Program.Release == "" {
@@ -211,7 +211,7 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 			cmd.Env = append(cmd.Env, "MANYKV_CARRIER="+s.Carrier)
 		}
 		if s.Clock {
-			cmd.Env = append(cmd.Env, "MANYKV_CLOCK_FILE="+node.ClockFile, fmt.Sprintf("MANYKV_CLOCK_FAST=%d", (i+starts)%3*mostFast/2))
+			cmd.Env = append(cmd.Env, "MANYKV_CLOCK_FILE="+node.ClockFile, fmt.Sprintf("MANYKV_CLOCK_FAST=%d", (i+starts)%3*maxFast/2))
 		}
 		cmd.Stdout, cmd.Stderr = log, log
 		return cmd

@@ -17,7 +17,7 @@ import (
 	"strings"
 )
 
-// copiedDir copies a node's data directory, lets the node run on, and then starts the copy with
+// copiedDir copies a node's data directory, restarts the node, and then starts the copy with
 // the node's advertised address: either beside the node, like a cloned machine, or in its place,
 // like a restored snapshot. The copy must stop by itself and say why, and the node must be unharmed.
 func (j *injection) copiedDir() (err error) {
@@ -25,7 +25,7 @@ func (j *injection) copiedDir() (err error) {
 	if j.n.Releases != nil || len(j.n.leaving) > 0 { // these nodes would not know that the copy is outdated
 		return errTaken
 	}
-	if err := j.hold(theCorrupted, diskOf(node)); err != nil { // nor would a node whose directory is emptied
+	if err := j.hold(corruptionResource, diskOf(node)); err != nil { // nor would a node whose directory is emptied
 		return err
 	}
 	if err := j.holdNodes(node); err != nil {
@@ -33,7 +33,7 @@ func (j *injection) copiedDir() (err error) {
 	}
 	dir := node.Dir + ".copy"
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	if err := j.copyAndRestart(j.life(), node, dir); err != nil {
+	if err := j.copyAndRestart(j.uncancelled(), node, dir); err != nil {
 		return err
 	}
 	if beside {
@@ -64,8 +64,8 @@ func (j *injection) copyAndRestart(ctx context.Context, node *Node, to string) e
 		return err
 	}
 	server, starts := fmt.Sprintf("%s@%016x", node.Name, copied.Storage), copied.Own[len(copied.Own)-1].Number
-	ctx, done := context.WithTimeout(ctx, catchUpTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
+	defer cancel()
 	return until(ctx, ask, func() error {
 		for _, other := range j.n.Nodes {
 			if other == node {

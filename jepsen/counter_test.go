@@ -38,8 +38,8 @@ func TestExactlyOnce(t *testing.T) {
 	must(t, err)
 	must(t, nemesisErr)
 
-	healing, done := context.WithTimeout(t.Context(), patience)
-	defer done()
+	healing, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
 	must(t, h.prober(NewHistory()).Await(healing))
 	must(t, Judge(healing, counters, append(h.throughEach(), h.routed())))
 	faults, _ := nemesis.Now()

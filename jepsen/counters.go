@@ -72,8 +72,8 @@ func (c *Counters) count(ctx context.Context, until <-chan struct{}, one *caller
 
 // increment adds 1, and retries until the outcome is known.
 func (c *Counters) increment(ctx context.Context, one *caller, key string) error {
-	settling, done := context.WithTimeout(ctx, settleTime)
-	defer done()
+	settling, cancel := context.WithTimeout(ctx, settleTime)
+	defer cancel()
 	for settling.Err() == nil {
 		err := within(settling, counterCall, func(ctx context.Context) error {
 			_, err := one.route.Bucket.Increment(ctx, key, 1)
@@ -99,8 +99,8 @@ func (c *Counters) increment(ctx context.Context, one *caller, key string) error
 }
 
 func within(ctx context.Context, d time.Duration, call func(context.Context) error) error {
-	ctx, done := context.WithTimeout(ctx, d)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
 	return call(ctx)
 }
 

@@ -120,8 +120,8 @@ func (r *demoRun) grow(ctx context.Context) error {
 			return err
 		}
 	}
-	within, done := context.WithTimeout(ctx, layoutTime)
-	defer done()
+	within, cancel := context.WithTimeout(ctx, layoutTime)
+	defer cancel()
 	if _, err := settle(within, r.client); err != nil {
 		return err
 	}
@@ -221,7 +221,7 @@ func (r *DemoResult) Text() string {
 		{fmt.Sprintf("%d nodes", demoFounders+len(r.adds)), last, r.length},
 	} {
 		calls := slices.DeleteFunc(slices.Clone(r.calls), func(op Operation) bool { return op.Return < period.begin })
-		all := buckets(calls, period.end, 1)[0]
+		all := intervals(calls, period.end, 1)[0]
 		const precision = 100 * time.Microsecond
 		fmt.Fprintf(&b, "%-16s %8.0f %10v %10v %10v\n", period.name, float64((all.reads+all.writes)*demoBatch)/time.Duration(period.end-period.begin).Seconds(),
 			all.p50.Round(precision), all.p99.Round(precision), all.max.Round(precision))

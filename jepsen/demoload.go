@@ -26,7 +26,7 @@ const (
 // steadyLoad makes set-many and get-many calls at a fixed rate. Unlike a Task, it tolerates no failure.
 type steadyLoad struct {
 	bucket  *client.Bucket
-	pace    int // of set-many, per second
+	pace    int // set-many calls per second
 	history *History
 	ledger  *Ledger
 

@@ -20,15 +20,15 @@ func (r *DemoResult) Plot() string {
 		height = plotTop + plotHeight + 46
 		margin = 14
 	)
-	all := buckets(r.calls, r.length, max(1, int(time.Duration(r.length).Seconds())))
+	all := intervals(r.calls, r.length, max(1, int(time.Duration(r.length).Seconds())))
 	keys := demoBatch * float64(len(all)) / time.Duration(r.length).Seconds()
 	throughput := []line{
-		{"get-many", "reads", series(all, func(b bucket) float64 { return float64(b.reads) * keys })},
-		{"set-many", "writes", series(all, func(b bucket) float64 { return float64(b.writes) * keys })},
+		{"get-many", "reads", series(all, func(b interval) float64 { return float64(b.reads) * keys })},
+		{"set-many", "writes", series(all, func(b interval) float64 { return float64(b.writes) * keys })},
 	}
 	latency := []line{
-		{"longest", "unknown", series(all, func(b bucket) float64 { return seconds(b.max) * 1000 })},
-		{"median", "reads", series(all, func(b bucket) float64 { return seconds(b.p50) * 1000 })},
+		{"longest", "unknown", series(all, func(b interval) float64 { return seconds(b.max) * 1000 })},
+		{"median", "reads", series(all, func(b interval) float64 { return seconds(b.p50) * 1000 })},
 	}
 	shards := r.shardLines()
 	var b strings.Builder
@@ -60,9 +60,9 @@ func (r *DemoResult) shardLines() []line {
 	if len(r.samples) == 0 {
 		return nil
 	}
-	layouts := make([]*sharding.Map, plotBuckets)
+	layouts := make([]*sharding.Map, plotIntervals)
 	for i := range layouts {
-		after, _ := slices.BinarySearchFunc(r.samples, r.length/plotBuckets*int64(i), func(s sample, at int64) int { return int(s.at - at) })
+		after, _ := slices.BinarySearchFunc(r.samples, r.length/plotIntervals*int64(i), func(s sample, at int64) int { return int(s.at - at) })
 		layouts[i] = r.samples[min(after, len(r.samples)-1)].layout
 	}
 	lines := []line{{"whole cluster", "unknown", series(layouts, func(m *sharding.Map) float64 { return float64(len(m.Groups)) })}}

@@ -40,15 +40,15 @@ func (j *injection) powerCut(nodes ...*Node) error {
 	if err := killTogether(nodes...); err != nil {
 		return err
 	}
-	var lots []string
+	var losses []string
 	for _, node := range nodes {
 		lost, err := node.Disk.PowerCut()
 		if err != nil {
 			return fmt.Errorf("power cut of node %s: %w", node.Name, err)
 		}
-		lots = append(lots, lost.String())
+		losses = append(losses, lost.String())
 	}
-	j.detail("%s", strings.Join(lots, "; "))
+	j.detail("%s", strings.Join(losses, "; "))
 	j.wait(shortestDown, longestDown)
 	return startTogether(nodes...)
 }
@@ -98,7 +98,7 @@ func (j *injection) syncError() error {
 	return j.failing(setting(disk.Fault{On: disk.OnSync, Err: syscall.EIO, First: j.rand.IntN(2)}))
 }
 
-// diskFull leaves a little room.
+// diskFull leaves less than 1 MiB free on a disk.
 func (j *injection) diskFull() error {
 	room := j.rand.Int64N(1 << 20)
 	return j.failing(func(d Disk) error { return d.SetLimit(d.Stats().Used + room) })
@@ -187,12 +187,12 @@ func (j *injection) killOnSlowDisks() error {
 // stop, or not serve a replica, but nobody may read wrong data. Afterwards its directory is
 // emptied and it replaces itself. Only one node at a time: a majority must be intact.
 func (j *injection) flippedBits() error {
-	const most = 8
+	const maxFlips = 8
 	node := j.node()
 	if j.n.leaving[node] { // it may have left before it can be replaced
 		return errTaken
 	}
-	if err := j.hold(theCorrupted, diskOf(node)); err != nil {
+	if err := j.hold(corruptionResource, diskOf(node)); err != nil {
 		return err
 	}
 	if err := j.holdNodes(node); err != nil {
@@ -202,7 +202,7 @@ func (j *injection) flippedBits() error {
 		return err
 	}
 	where := []string{"journal/*", "votes.db", "store/*"}[j.rand.IntN(3)]
-	flips, err := node.Disk.FlipBits(where, 1+j.rand.IntN(most))
+	flips, err := node.Disk.FlipBits(where, 1+j.rand.IntN(maxFlips))
 	if err != nil {
 		return err
 	}
@@ -224,7 +224,7 @@ func (j *injection) flippedBits() error {
 	if j.rand.IntN(2) == 0 {
 		return nil
 	}
-	// What it was given must be on its disk.
+	// The data that it received must survive a power cut.
 	if err := killTogether(node); err != nil {
 		return err
 	}

@@ -37,7 +37,7 @@ type RunSummary struct {
 	Skipped    int           `json:"faults_skipped"`
 	Growth     *Growth       `json:"growth,omitempty"`
 	Recovery   []Recovery    `json:"recovery"`
-	Broken     []string      `json:"broken,omitempty"` // keys
+	Broken     []string      `json:"broken,omitempty"` // keys that are not known to be linearizable
 }
 
 // Verdict returns the result of a run in one line.
@@ -72,7 +72,7 @@ func (r *Result) Save(dir string, cfg Config) error {
 		os.WriteFile(filepath.Join(dir, SummaryFile), append(text, '\n'), 0o644),
 		writeFile(filepath.Join(dir, PageFile), r.page(cfg, pictures).write),
 		writeFile(filepath.Join(dir, HistoryFile), func(w io.Writer) error {
-			z, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // which is a level
+			z, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // fails only for an invalid level
 			return errors.Join(WriteLines(z, r.history), z.Close())
 		}))
 }
@@ -92,7 +92,7 @@ func saveBroken(dir string, operations []Operation, keys []string) (pictures []s
 	if len(keys) > 0 {
 		err = writeHistory(filepath.Join(dir, brokenFile), OfKeys(operations, keys))
 	}
-	for _, key := range first(keys) { // a broken run may break every key
+	for _, key := range firstFew(keys) { // a broken run may break every key
 		name := key + ".html"
 		err = errors.Join(err, Visualize(operations, key, filepath.Join(dir, name)))
 		pictures = append(pictures, name)

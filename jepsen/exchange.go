@@ -46,8 +46,8 @@ func Update(node *Node, next Program, killed bool) error {
 	return node.Start()
 }
 
-// comeBack restarts nodes with their own version.
-func (n *Nemesis) comeBack() error {
+// restoreVersions restarts nodes with their own version.
+func (n *Nemesis) restoreVersions() error {
 	var errs []error
 	for _, node := range n.Nodes {
 		if node.Program.Path != n.own.Path {
@@ -67,8 +67,8 @@ func (n *Nemesis) upgrade(ctx context.Context, round int) error {
 		for _, node := range n.Nodes {
 			node.Program = n.own
 		}
-		ctx, done := context.WithTimeout(j.life(), catchUpTime+time.Duration(len(n.Nodes))*stopTime)
-		defer done()
+		ctx, cancel := context.WithTimeout(j.uncancelled(), catchUpTime+time.Duration(len(n.Nodes))*stopTime)
+		defer cancel()
 		return n.Upgrade(ctx, n.Nodes)
 	}}})
 	n.Releases, n.Upgrade = nil, nil

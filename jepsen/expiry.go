@@ -16,7 +16,7 @@ type Expiry struct {
 	Access
 	Callers int
 
-	pairs, reads, ended atomic.Int64
+	pairs, reads, expired atomic.Int64
 }
 
 const (
@@ -54,12 +54,12 @@ func (e *Expiry) Run(ctx context.Context, until <-chan struct{}) (err error) {
 
 // shortPair is a pair that expires.
 type shortPair struct {
-	e       *Expiry
-	c       *caller
-	routes  []Route
-	key     string
-	until   time.Time // it exists at least until then
-	missing int       // reads that did not find it
+	e        *Expiry
+	c        *caller
+	routes   []Route
+	key      string
+	earliest time.Time // the pair must exist until then
+	missing  int       // reads that did not find it
 }
 
 // seenGone is how often a pair is read again after it has expired.
@@ -70,8 +70,8 @@ func (p *shortPair) watch(ctx context.Context, until <-chan struct{}) error {
 	if known, err := p.set(ctx, ttl); err != nil || !known {
 		return err
 	}
-	prolong := time.Now().Add(time.Duration(p.c.rand.Int64N(int64(2 * ttl)))) // or not, if it has ended by then
-	for p.missing < seenGone && !ended(until) && ctx.Err() == nil && time.Since(p.until) < overdue {
+	prolong := time.Now().Add(time.Duration(p.c.rand.Int64N(int64(2 * ttl)))) // ignored if the pair has expired by then
+	for p.missing < seenGone && !ended(until) && ctx.Err() == nil && time.Since(p.earliest) < overdue {
 		rest(until, expiryPace)
 		if time.Now().After(prolong) && p.missing == 0 {
 			if known, err := p.set(ctx, ttl); err != nil || !known {
@@ -89,8 +89,8 @@ func (p *shortPair) watch(ctx context.Context, until <-chan struct{}) error {
 
 // call makes a call through any node; known is false if it failed because of a fault.
 func (p *shortPair) call(ctx context.Context, f func(context.Context, *client.Bucket) error) (known bool, err error) {
-	ctx, done := context.WithTimeout(ctx, longestCall)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, longestCall)
+	defer cancel()
 	p.c.route = p.routes[p.c.rand.IntN(len(p.routes))]
 	err = f(ctx, p.c.route.Bucket)
 	if tolerated(err) {
@@ -107,15 +107,15 @@ func (p *shortPair) set(ctx context.Context, ttl time.Duration) (known bool, err
 		return b.Expiring(ttl).Set(ctx, p.key, []byte(ttl.String()))
 	})
 	if known {
-		p.until = began.Add(ttl * 1024 / (1024 + mostFast)) // by the fastest clock of a node
+		p.earliest = began.Add(ttl * 1024 / (1024 + maxFast)) // by the fastest clock of a node
 		p.e.pairs.Add(1)
 	}
 	return known, err
 }
 
 var (
-	errEarly = errors.New("it expired early")
-	errBack  = errors.New("it reappeared after it had expired")
+	errEarly      = errors.New("it expired early")
+	errReappeared = errors.New("it reappeared after it had expired")
 )
 
 func (p *shortPair) read(ctx context.Context) error {
@@ -128,15 +128,15 @@ func (p *shortPair) read(ctx context.Context) error {
 		return err
 	}
 	p.e.reads.Add(1)
-	switch early := time.Until(p.until); {
+	switch early := time.Until(p.earliest); {
 	case there && p.missing > 0:
-		return errBack
+		return errReappeared
 	case there:
 	case early > 0:
 		return fmt.Errorf("%w, by %v or more", errEarly, early)
 	default:
 		if p.missing == 0 {
-			p.e.ended.Add(1)
+			p.e.expired.Add(1)
 		}
 		p.missing++
 	}
@@ -161,5 +161,5 @@ func (e *Expiry) Judge(ctx context.Context, route Route) error {
 func (e *Expiry) Done() int { return int(e.pairs.Load() + e.reads.Load()) }
 
 func (e *Expiry) String() string {
-	return fmt.Sprintf("expiry: %d pairs set with a TTL, %d seen to expire, in %d reads through all nodes", e.pairs.Load(), e.ended.Load(), e.reads.Load())
+	return fmt.Sprintf("expiry: %d pairs set with a TTL, %d seen to expire, in %d reads through all nodes", e.pairs.Load(), e.expired.Load(), e.reads.Load())
 }

@@ -57,9 +57,9 @@ type Fault struct {
 	Round  int      `json:"round"` // faults of one round overlap
 	Begin  int64    `json:"begin"` // nanoseconds since the history began
 	End    int64    `json:"end"`   // when the fault was undone
-	// Awaited: the next round started only when every shard accepted writes.
+	// Awaited is set if the next round started only when every shard accepted writes.
 	Awaited bool `json:"awaited,omitempty"`
-	// Void: the cluster refused the split.
+	// Void is set if the cluster refused the split.
 	Void bool `json:"void,omitempty"`
 }
 
@@ -83,12 +83,12 @@ type need uint16
 
 const (
 	needsNet          need = 1 << iota
-	needsDisks             // of the nodes, with faults
+	needsDisks             // disks that can fail
 	needsPoints            // a build that can be made to die at named places
-	needsReleases          // of manykv besides the nodes' own
-	needsCertificates      // that manykv can replace
+	needsReleases          // builds of other versions
+	needsCertificates      // certificates that manykv can replace
 	needsClock             // a build whose wall clock can be set
-	needsFive              // nodes
+	needsFive              // at least five nodes
 	needsAdmin             // a client that changes the layout
 	needsProgram           // nodes that run manykv itself, which takes flags
 )
@@ -142,7 +142,7 @@ func kinds() []kind {
 	}
 }
 
-// Times of faults. An election time-out is one second.
+// Durations of faults. An election timeout is one second.
 const (
 	// stuckTime is how long a shard may refuse writes between two rounds before it counts as
 	// stuck. The promised 10 s are checked at the end; between rounds, nodes may have much
@@ -157,15 +157,15 @@ const (
 	// latestInSplit replaces it in a round with a split, which takes about as long.
 	latestInSplit = 150 * time.Millisecond
 	// shortestPause and longestPause bound a pause: from well below an election
-	// time-out to several.
+	// timeout to several.
 	shortestPause, longestPause = 100 * time.Millisecond, 5 * time.Second
 	// shortestDown and longestDown bound the time before a killed node is started
 	// again.
 	shortestDown, longestDown = 300 * time.Millisecond, 2 * time.Second
 	// shortestCut and longestCut bound a fault of the network.
 	shortestCut, longestCut = 500 * time.Millisecond, 8 * time.Second
-	// newLeader limits the wait for the successor of a paused leader.
-	newLeader = 4 * time.Second
+	// electionTime limits the wait for the successor of a paused leader.
+	electionTime = 4 * time.Second
 	// ask is the interval and the timeout of requests for the current leaders: a paused
 	// node does not answer.
 	ask = 200 * time.Millisecond

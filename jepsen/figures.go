@@ -29,8 +29,8 @@ func (r *run) leaks(ctx context.Context) (string, error) {
 		errs = append(errs, one.Close())
 	}
 	r.clients = r.clients[:1]
-	ctx, done := context.WithTimeout(ctx, healTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, healTime)
+	defer cancel()
 	var now []client.Status
 	err := until(ctx, ask, func() (err error) {
 		if now, err = r.clients[0].Status(ctx); err != nil {

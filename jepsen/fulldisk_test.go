@@ -37,8 +37,8 @@ func TestFullDisk(t *testing.T) {
 	})
 	node := h.nodes[2]
 	b := h.routed().Bucket
-	ctx, done := context.WithTimeout(t.Context(), fillTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), fillTime)
+	defer cancel()
 	const batches = smallDisk * 5 / 4 / (loadBatch * loadValue)
 	for n := range int64(batches) {
 		must(t, setLoad(ctx, b, n))

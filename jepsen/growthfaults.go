@@ -20,8 +20,8 @@ import (
 const (
 	// spareNodes is how many nodes can be added. They can leave and be added again.
 	spareNodes = 2
-	// mostShards ends splits by hand, because all replicas share the machine's processors.
-	mostShards = 32
+	// maxShards is where faults stop requesting splits, because all replicas share the machine's processors.
+	maxShards = 32
 	// acceptTime is how long a cluster may take to accept a new or leaving node.
 	acceptTime = time.Minute
 	// replayPoint is reached only by a node that starts and has lost a new shard's state.
@@ -40,7 +40,7 @@ func (j *injection) splitShard() error {
 // crashInSplit makes a node crash at one of the steps of a split, and half of the time again when it restarts.
 func (j *injection) crashInSplit() error {
 	node, at := j.node(), j.rand.Uint64()
-	if m, err := j.layout(); err != nil || len(m.Groups) >= mostShards || !holdsData(m, node) || j.n.leaving[node] {
+	if m, err := j.layout(); err != nil || len(m.Groups) >= maxShards || !holdsData(m, node) || j.n.leaving[node] {
 		return errTaken
 	}
 	if err := j.hold(diskOf(node)); err != nil {
@@ -92,9 +92,9 @@ func switchOff(node *Node) error {
 // reserve begins to split a suitable shard, and returns its group as it was before. A cluster refuses
 // splits for a while after a fault and during other changes, so it retries. If that doesn't help, the fault is void.
 func (j *injection) reserve(suits func(*sharding.Group) bool) (*sharding.Group, error) {
-	ctx, done := context.WithTimeout(j.ctx, stuckTime)
-	defer done()
-	var asked *sharding.Group // as it was when a request was sent, whose answer may be lost
+	ctx, cancel := context.WithTimeout(j.ctx, stuckTime)
+	defer cancel()
+	var asked *sharding.Group // the group before the last request, whose answer may have been lost
 	err := until(ctx, ask, func() error {
 		m, err := j.layout()
 		switch {
@@ -102,7 +102,7 @@ func (j *injection) reserve(suits func(*sharding.Group) bool) (*sharding.Group, 
 			return err
 		case asked != nil && (m.Group(asked.Shard).Child != 0 || m.Group(asked.Shard).Range != asked.Range):
 			return nil
-		case len(m.Groups) >= mostShards:
+		case len(m.Groups) >= maxShards:
 			asked = nil
 			return nil
 		}
@@ -113,8 +113,8 @@ func (j *injection) reserve(suits func(*sharding.Group) bool) (*sharding.Group, 
 			return errors.New("no shard is suitable")
 		}
 		asked = &groups[j.rand.IntN(len(groups))]
-		attempt, done := context.WithTimeout(ctx, replaceAttempt)
-		defer done()
+		attempt, cancel := context.WithTimeout(ctx, RequestTime)
+		defer cancel()
 		_, err = j.n.Admin.SplitShard(attempt, asked.Shard)
 		return err
 	})
@@ -195,11 +195,11 @@ func (j *injection) removeNode() error {
 
 // request repeats a request about a node until the cluster accepts it, even if the run ends meanwhile.
 func (j *injection) request(send func(context.Context) error) error {
-	ctx, done := context.WithTimeout(j.life(), acceptTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(j.uncancelled(), acceptTime)
+	defer cancel()
 	err := until(ctx, ask, func() error {
-		attempt, done := context.WithTimeout(ctx, replaceAttempt)
-		defer done()
+		attempt, cancel := context.WithTimeout(ctx, RequestTime)
+		defer cancel()
 		return send(attempt)
 	})
 	if err == nil {
@@ -225,11 +225,11 @@ func (j *injection) follow(complete func(*sharding.Map) bool) {
 }
 
 // layout returns the cluster's map.
-func (j *injection) layout() (*sharding.Map, error) { return j.n.layout(j.life()) }
+func (j *injection) layout() (*sharding.Map, error) { return j.n.layout(j.uncancelled()) }
 
 func (n *Nemesis) layout(ctx context.Context) (*sharding.Map, error) {
-	ctx, done := context.WithTimeout(ctx, newLeader)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, electionTime)
+	defer cancel()
 	return n.Admin.Nodes(ctx)
 }
 

@@ -64,8 +64,8 @@ func startNodesWith(t *testing.T, edit func(cfg *cluster.Config)) *harness {
 	for _, p := range h.nodes {
 		must(t, p.Start())
 	}
-	ctx, done := context.WithTimeout(t.Context(), patience)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
 	must(t, createBucket(ctx, h.client(false), bucketName))
 	must(t, h.prober(NewHistory()).Await(ctx))
 	return h
@@ -174,8 +174,8 @@ func (h *harness) prober(history *History) *Prober {
 // awaitWhole waits until the cluster can lose another node, see Whole.
 func (h *harness) awaitWhole(c *client.Client) {
 	h.t.Helper()
-	ctx, done := context.WithTimeout(h.t.Context(), patience)
-	defer done()
+	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
+	defer cancel()
 	if err := Whole(ctx, c); err != nil {
 		h.t.Fatalf("after %v: %v", patience, err)
 	}
@@ -183,8 +183,8 @@ func (h *harness) awaitWhole(c *client.Client) {
 
 func (h *harness) sameHashes(c *client.Client) {
 	h.t.Helper()
-	ctx, done := context.WithTimeout(h.t.Context(), patience)
-	defer done()
+	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
+	defer cancel()
 	if err := SameHashes(ctx, c); err != nil {
 		h.t.Error(err)
 	}

@@ -33,9 +33,9 @@ func (r *run) heal(ctx context.Context) {
 	}...)
 	for i, state := range states {
 		began := time.Now()
-		within, done := context.WithTimeout(ctx, state.within)
+		within, cancel := context.WithTimeout(ctx, state.within)
 		err := state.await(within)
-		done()
+		cancel()
 		r.check(state.name, err, fmt.Sprintf("after %v, within the limit of %v", time.Since(began).Round(time.Millisecond), state.within))
 		if err != nil && i > 0 {
 			return // what follows needs it

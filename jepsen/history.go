@@ -17,7 +17,7 @@ import (
 type Kind string
 
 // The operations of a register. A swap that found another version is Conflict, which
-// tells something of the key as a read does.
+// counts as a read.
 const (
 	Get       Kind = "get"
 	Exists    Kind = "exists"
@@ -44,17 +44,17 @@ type Operation struct {
 	Via     string `json:"via"`     // name of the route
 	Kind    Kind   `json:"kind"`
 	Key     string `json:"key"`
-	Value   string `json:"value,omitempty"`  // of a set or a swap, what a get found, or the sum
-	Found   bool   `json:"found,omitempty"`  // of a read; of a swap or a conflict: the key was there
+	Value   string `json:"value,omitempty"`  // the value that was written or read, or the sum after an increment
+	Found   bool   `json:"found,omitempty"`  // a read found the key, or a swap expects it to exist
 	Expect  string `json:"expect,omitempty"` // the value that a swap is to replace, if Found
 	Delta   int64  `json:"delta,omitempty"`
-	Version uint64 `json:"version,omitempty"` // of Value, where it was told
+	Version uint64 `json:"version,omitempty"` // the version of Value, if the call returned it
 	Why     string `json:"why,omitempty"`     // why the outcome is unknown
 }
 
 // History records the operations of all callers, on one clock. It is safe for concurrent use.
 type History struct {
-	began time.Time // with its monotonic clock reading
+	began time.Time // includes a reading of the monotonic clock
 
 	mu         sync.Mutex // guards the fields below
 	operations []Operation

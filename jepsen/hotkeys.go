@@ -11,7 +11,7 @@ const (
 	// for them. counterCount is the same for counters.
 	hotCount     = 30
 	counterCount = 6
-	// keyOperations and keyUnknown are when a key is retired for a fresh one:
+	// keyOperations and keyUnknown are the limits at which a key is replaced:
 	// the checker's work grows with the square of a key's operations and with
 	// the power set of its unknown writes.
 	keyOperations = 300
@@ -21,7 +21,7 @@ const (
 // hotKeys is the set of keys in use; worn-out keys are replaced by fresh ones. It is
 // safe for concurrent use.
 type hotKeys struct {
-	prefix string // of the names
+	prefix string // begins the name of each key
 
 	mu    sync.Mutex // guards the fields below
 	names []string   // all keys so far

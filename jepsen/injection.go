@@ -26,11 +26,11 @@ type injection struct {
 // errTaken is returned if another fault holds what this one needs, or if there is nothing to do.
 var errTaken = errors.New("taken by another fault")
 
-// What can be held besides a node's process and disk.
+// The resources that a fault can hold besides a node's process and disk.
 const (
-	theNet          = "net"
-	theCertificates = "certificates"
-	theCorrupted    = "corrupted" // at most one node has wrong bytes at a time
+	netResource          = "net"
+	certificatesResource = "certificates"
+	corruptionResource   = "corrupted" // at most one node has wrong bytes at a time
 )
 
 func processOf(node *Node) string { return "process " + node.Name }
@@ -104,8 +104,8 @@ func (j *injection) leader() (shard uint32, node *Node) {
 }
 
 func (j *injection) leaders() map[uint32]string {
-	ctx, done := context.WithTimeout(j.ctx, ask)
-	defer done()
+	ctx, cancel := context.WithTimeout(j.ctx, ask)
+	defer cancel()
 	return j.n.Leaders(ctx)
 }
 

@@ -88,11 +88,11 @@ func (s *keySet) checkKeys(r kv.Range, began uint64, listed []string) error {
 	for i, key := range listed {
 		switch {
 		case i > 0 && key <= listed[i-1]:
-			return fmt.Errorf("%w: key %q follows %q", errListed, key, listed[i-1])
+			return fmt.Errorf("%w: key %q follows %q", errWrongListing, key, listed[i-1])
 		case !inRange(r, key):
-			return fmt.Errorf("%w: key %q is outside the range", errListed, key)
+			return fmt.Errorf("%w: key %q is outside the range", errWrongListing, key)
 		case s.keys[key].during(began) == absent:
-			return fmt.Errorf("%w: key %q was deleted before it began, or never set", errListed, key)
+			return fmt.Errorf("%w: key %q was deleted before it began, or never set", errWrongListing, key)
 		}
 	}
 	for key, state := range s.keys {
@@ -100,7 +100,7 @@ func (s *keySet) checkKeys(r kv.Range, began uint64, listed []string) error {
 			continue
 		}
 		if _, found := slices.BinarySearch(listed, key); !found {
-			return fmt.Errorf("%w: key %q is missing, although it was set before and not deleted", errListed, key)
+			return fmt.Errorf("%w: key %q is missing, although it was set before and not deleted", errWrongListing, key)
 		}
 	}
 	return nil
@@ -117,7 +117,7 @@ func (s *keySet) checkCount(r kv.Range, began uint64, count int) error {
 		}
 	}
 	if least, most := keys[present], keys[present]+keys[uncertain]; count < least || count > most {
-		return fmt.Errorf("%w: it counts %d keys, want %d to %d", errListed, count, least, most)
+		return fmt.Errorf("%w: it counts %d keys, want %d to %d", errWrongListing, count, least, most)
 	}
 	return nil
 }

@@ -69,8 +69,8 @@ func (l *load) end() {
 // audit checks every key that was ever written.
 func (l *load) audit(route Route) int {
 	l.t.Helper()
-	ctx, done := context.WithTimeout(l.t.Context(), patience)
-	defer done()
+	ctx, cancel := context.WithTimeout(l.t.Context(), patience)
+	defer cancel()
 	keys, err := l.ledger.Audit(ctx, route.Bucket)
 	if err != nil {
 		l.t.Errorf("via %s: %v", route.Name, err)
@@ -94,9 +94,9 @@ func TestKillAll(t *testing.T) {
 			must(t, p.Start())
 		}
 		began := time.Now()
-		ctx, done := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		err := prober.Await(ctx)
-		done()
+		cancel()
 		must(t, err)
 		took := time.Since(began)
 		keys := load.audit(h.routed())
@@ -118,9 +118,9 @@ func TestKillUnderLoad(t *testing.T) {
 		load.await(roundWrites)
 		killed := time.Now()
 		must(t, Kill(p.Process))
-		ctx, done := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		err := prober.Await(ctx)
-		done()
+		cancel()
 		if err != nil {
 			t.Fatalf("%v after node %s was killed: %v", patience, p.Name, err)
 		}

@@ -29,13 +29,13 @@ const (
 type Ledger struct {
 	mu           sync.Mutex // guards the fields below
 	accounts     map[string]*account
-	acknowledged int // writes of keys
+	acknowledged int // number of acknowledged writes of keys
 }
 
 // account holds the values that a key may have.
 type account struct {
-	acknowledged string   // the newest; "" if none ever was
-	maybe        []string // of unknown outcome: each may be applied at any time
+	acknowledged string   // the newest acknowledged value; "" if there is none
+	maybe        []string // values of writes of unknown outcome: each may be applied at any time
 }
 
 // NewLedger returns an empty ledger.
@@ -78,8 +78,8 @@ func (l *Ledger) Write(ctx context.Context, until <-chan struct{}, bucket *clien
 
 // write makes one call and records its outcome.
 func (l *Ledger) write(ctx context.Context, bucket *client.Bucket, pairs []kv.Pair) error {
-	ctx, done := context.WithTimeout(ctx, ledgerCall)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, ledgerCall)
+	defer cancel()
 	err := bucket.SetMany(ctx, pairs)
 	l.note(pairs, Outcomes(err, len(pairs)))
 	return err
@@ -129,7 +129,7 @@ func (l *Ledger) Audit(ctx context.Context, bucket *client.Bucket) (keys int, er
 
 // compare checks one page. l.mu must be held.
 func (l *Ledger) compare(names []string, pairs []*kv.Pair) error {
-	const mostNamed = 10 // a lost shard loses thousands
+	const maxNamed = 10 // a lost shard loses thousands
 	var wrong []error
 	for i, name := range names {
 		found := ""
@@ -140,7 +140,7 @@ func (l *Ledger) compare(names []string, pairs []*kv.Pair) error {
 		if a == nil {
 			a = &account{}
 		}
-		if found != a.acknowledged && !slices.Contains(a.maybe, found) && len(wrong) < mostNamed {
+		if found != a.acknowledged && !slices.Contains(a.maybe, found) && len(wrong) < maxNamed {
 			wrong = append(wrong, fmt.Errorf("key %s has value %q, want the acknowledged %q or one of unknown outcome %q",
 				name, found, a.acknowledged, a.maybe))
 		}

@@ -94,8 +94,8 @@ func (r *faultRun) execute(t *testing.T) {
 		r.evidence(t, r.history.Operations(), nil)
 		t.Fatal(err)
 	}
-	healing, done := context.WithTimeout(t.Context(), patience)
-	defer done()
+	healing, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
 	if err := r.prober.Await(healing); err != nil {
 		t.Errorf("%v after the last fault: %v", patience, err)
 	}

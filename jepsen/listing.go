@@ -101,14 +101,14 @@ func (l *Listing) list(ctx context.Context, until <-chan struct{}, c *caller) er
 				}
 			}
 		})
-		if err != nil && (!tolerated(err) || errors.Is(err, errListed)) {
+		if err != nil && (!tolerated(err) || errors.Is(err, errWrongListing)) {
 			return err
 		}
 	}
 	return nil
 }
 
-var errListed = errors.New("a listing is wrong")
+var errWrongListing = errors.New("a listing is wrong")
 
 // scan lists the bucket once, page by page, and checks the result.
 func (l *Listing) scan(page func(cursor uint64) ([]string, uint64, error)) error {
@@ -122,11 +122,11 @@ func (l *Listing) scan(page func(cursor uint64) ([]string, uint64, error)) error
 		for _, key := range keys {
 			switch {
 			case seen[key]:
-				return fmt.Errorf("%w: key %s is listed twice, again on the page of cursor %d", errListed, key, cursor)
+				return fmt.Errorf("%w: key %s is listed twice, again on the page of cursor %d", errWrongListing, key, cursor)
 			case strings.HasPrefix(key, "stable-"):
 				stable++
 			case !strings.HasPrefix(key, "churn-"):
-				return fmt.Errorf("%w: key %q was never written", errListed, key)
+				return fmt.Errorf("%w: key %q was never written", errWrongListing, key)
 			}
 			seen[key] = true
 		}
@@ -141,10 +141,10 @@ func (l *Listing) scan(page func(cursor uint64) ([]string, uint64, error)) error
 	}
 	for i := range stableKeys {
 		if key := stableKey(i); !seen[key] {
-			return fmt.Errorf("%w: only %d of %d permanent keys; %s is missing, for example", errListed, stable, stableKeys, key)
+			return fmt.Errorf("%w: only %d of %d permanent keys; %s is missing, for example", errWrongListing, stable, stableKeys, key)
 		}
 	}
-	return fmt.Errorf("%w: %d permanent keys, want %d", errListed, stable, stableKeys)
+	return fmt.Errorf("%w: %d permanent keys, want %d", errWrongListing, stable, stableKeys)
 }
 
 // Judge lists the bucket.

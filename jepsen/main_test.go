@@ -72,7 +72,7 @@ func runNode(spec string) error {
 	case <-ctx.Done():
 	case <-node.Done():
 	}
-	closing, done := context.WithTimeout(context.Background(), closeTime)
-	defer done()
+	closing, cancel := context.WithTimeout(context.Background(), closeTime)
+	defer cancel()
 	return errors.Join(node.Err(), node.Close(closing))
 }

@@ -29,7 +29,7 @@ func (r register) step(op *Operation) (bool, register) {
 		if r.is(op) {
 			return true, register{true, op.Value}
 		}
-		return op.Return == Never, r // if it is unknown it may have been a conflict
+		return op.Return == Never, r // a swap of unknown outcome may have been a conflict
 	case Conflict:
 		return !r.is(op), r
 	case Increment:

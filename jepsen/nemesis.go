@@ -37,7 +37,7 @@ type Nemesis struct {
 	Net Net
 	// Releases are other builds of manykv, which nodes can run too.
 	Releases []Program
-	// Clock reports whether the nodes' wall clocks can be set (Node.Clock).
+	// Clock reports whether the nodes' wall clocks can be set (Node.SetClock).
 	Clock bool
 	// Certificates are the nodes' and clients' certificates; if nil, they are not replaced.
 	Certificates *Certificates
@@ -61,19 +61,19 @@ type Nemesis struct {
 	FirstDone chan struct{}
 
 	possible []kind
-	owed     []kind  // come before random ones, so that short runs have them too
-	own      Program // of all nodes, at first
-	founders int     // the first ones of Nodes
+	owed     []kind  // kinds that come before random ones, so that short runs have them too
+	own      Program // what all nodes run at first
+	founders int     // the number of Nodes that founded the cluster; they come first
 
 	// These fields, Nodes and Spares change only while no fault, or the first of a round alone, is running.
 	leaving map[*Node]bool
-	targets []sharding.Shard // whose leaders the round's faults prefer
+	targets []sharding.Shard // shards whose leaders the round's faults prefer
 
 	mu     sync.Mutex // guards the fields below
 	held   map[string]bool
-	doing  map[*injection]string // the kinds that are being done
+	doing  map[*injection]string // faults in progress, and their kinds
 	faults []Fault
-	skips  int // faults for which nothing was free
+	skips  int // faults that were skipped with errTaken
 }
 
 // Net is what a nemesis needs of a network: see jepsen/vnet.
@@ -120,7 +120,7 @@ func (n *Nemesis) Run(ctx context.Context) ([]Fault, error) {
 		err := n.upgrade(ctx, round)
 		return n.faults, err
 	}
-	return n.faults, n.comeBack()
+	return n.faults, n.restoreVersions()
 }
 
 // awaited marks the faults of a round after which the nemesis waited until every shard
@@ -141,8 +141,8 @@ func (n *Nemesis) recovered(ctx context.Context) error {
 	if n.Recovered == nil {
 		return nil
 	}
-	within, done := context.WithTimeout(ctx, stuckTime)
-	defer done()
+	within, cancel := context.WithTimeout(ctx, stuckTime)
+	defer cancel()
 	before := cpuTimeNow()
 	if err := n.Recovered(within); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("%v after all faults were undone%s: %w", stuckTime, cpuTimeNow().stealSince(before), err)
@@ -198,7 +198,7 @@ func (n *Nemesis) can(needs need) bool {
 // planned is a fault to be injected.
 type planned struct {
 	kind  kind
-	after time.Duration // since the start of the round, or since its change of the layout was accepted
+	after time.Duration // delay from the start of the round, or from when its change of the layout was accepted
 	seed  uint64
 	// release lets the round's later faults begin.
 	release func()

@@ -17,7 +17,7 @@ var cut = vnet.Link{Cut: true}
 // change changes links for a while. f returns the quality of each link, in one direction; it
 // is not called for links from an endpoint to itself.
 func (j *injection) change(f func(from, to string) vnet.Link) error {
-	if err := j.hold(theNet); err != nil {
+	if err := j.hold(netResource); err != nil {
 		return err
 	}
 	j.links(f)
@@ -150,7 +150,7 @@ func (j *injection) oneWay() error {
 // flapping repeatedly cuts a node off and reconnects it.
 func (j *injection) flapping() error {
 	const shortest, longest, times = 50 * time.Millisecond, 600 * time.Millisecond, 16
-	if err := j.hold(theNet); err != nil {
+	if err := j.hold(netResource); err != nil {
 		return err
 	}
 	defer j.n.Net.Heal()

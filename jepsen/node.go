@@ -16,16 +16,16 @@ type Node struct {
 	// Program is what the node runs after its next start.
 	Program Program
 	Addr    string // host:port
-	Redis   string // the same, for Redis clients
-	Dir     string // of its data
-	Disk    Disk   // that holds Dir; nil for the machine's own, which must not fail
+	Redis   string // host:port for Redis clients
+	Dir     string // the data directory
+	Disk    Disk   // the disk that holds Dir; nil for the machine's own, which must not fail
 	// ClockFile is the file that sets how far the wall clock is ahead, for builds that read
 	// it; otherwise "".
 	ClockFile string
 }
 
-// Clock sets how far the node's wall clock is ahead.
-func (n *Node) Clock(ahead time.Duration) error {
+// SetClock sets how far the node's wall clock is ahead.
+func (n *Node) SetClock(ahead time.Duration) error {
 	next := n.ClockFile + ".next"
 	if err := os.WriteFile(next, fmt.Appendf(nil, "%d", ahead.Nanoseconds()), 0o644); err != nil {
 		return err

@@ -33,7 +33,7 @@ const (
 	// orderedPlaces is the number of keys in use. In each of six shards, they take several pages, and more than one
 	// step of building the index.
 	orderedPlaces = 20_000
-	// hotPlaces of them get half of the writes, so that keys are often deleted and set again.
+	// hotPlaces is how many of them get half of the writes, so that keys are often deleted and set again.
 	hotPlaces    = 400
 	orderedBatch = 40
 	// briefTTL is long enough for some keys to be written again before they expire.
@@ -322,7 +322,7 @@ func compareIndex(pairs, index func() ([]string, error)) error {
 			same++
 		}
 		return fmt.Errorf("%w: the replicas have %d pairs and their indexes %d keys; after %d equal keys, pairs continue with %q and indexes with %q",
-			errListed, len(after), len(indexed), same, after[same:min(same+1, len(after))], indexed[same:min(same+1, len(indexed))])
+			errWrongListing, len(after), len(indexed), same, after[same:min(same+1, len(after))], indexed[same:min(same+1, len(indexed))])
 	}
 }
 

@@ -82,10 +82,10 @@ func TestIndexesAreComparedWithPairs(t *testing.T) {
 	for story, want := range map[string]error{
 		"a b, a b, a b":             nil,
 		"a b, a b, a, a, a, a":      nil, // b expires
-		"a b, a, a b":               errListed,
-		"a, a b, a":                 errListed,
-		"a b, b a, a b":             errListed,
-		"a b c, a c, a b, a b,,a b": errListed,
+		"a b, a, a b":               errWrongListing,
+		"a, a b, a":                 errWrongListing,
+		"a b, b a, a b":             errWrongListing,
+		"a b c, a c, a b, a b,,a b": errWrongListing,
 	} {
 		results := strings.Split(story, ",")
 		next := func() (keys []string, _ error) {

@@ -25,7 +25,7 @@ type page struct {
 	RunSummary
 	Passed                        bool
 	Calls, Ended, Machine         string
-	Pictures                      []string // files with porcupine's
+	Pictures                      []string // files with Porcupine's pictures of broken keys
 	Throughput, Latency, Timeline template.HTML
 }
 

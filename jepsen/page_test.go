@@ -29,20 +29,20 @@ func checkXML(t *testing.T, text string) {
 	}
 }
 
-func TestBuckets(t *testing.T) {
+func TestIntervals(t *testing.T) {
 	operations := []Operation{
 		{Kind: Get, Call: 0, Return: 1 * second},
 		{Kind: Set, Call: 9 * second, Return: 10*second - 1},
 		{Kind: Set, Call: 5 * second, Return: Never},
 		{Kind: Conflict, Call: 2 * second, Return: 12 * second}, // after the end
 	}
-	var sum bucket
-	all := buckets(operations, 10*second, plotBuckets)
+	var sum interval
+	all := intervals(operations, 10*second, plotIntervals)
 	for _, b := range all {
 		sum.reads, sum.writes, sum.unknown = sum.reads+b.reads, sum.writes+b.writes, sum.unknown+b.unknown
 		sum.max = max(sum.max, b.max)
 	}
-	if sum.reads != 1 || sum.writes != 1 || sum.unknown != 1 || sum.max != time.Second || all[plotBuckets/10].reads != 1 || all[plotBuckets/2].unknown != 1 {
+	if sum.reads != 1 || sum.writes != 1 || sum.unknown != 1 || sum.max != time.Second || all[plotIntervals/10].reads != 1 || all[plotIntervals/2].unknown != 1 {
 		t.Errorf("got a total of %+v, want one read, one write and one unknown outcome", sum)
 	}
 }

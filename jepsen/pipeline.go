@@ -35,7 +35,7 @@ func (p *pipeline) set(first int64, keys ...*privateKey) {
 	}
 	p.add(func(reply any, outcome kv.Outcome) error {
 		if outcome == kv.OutcomeApplied && reply != "OK" {
-			return fmt.Errorf("%w: %v", errAnswer, reply)
+			return fmt.Errorf("%w: %v", errInvalidReply, reply)
 		}
 		for i, k := range keys {
 			k.set(first+int64(i)*setStep, outcome)
@@ -97,7 +97,7 @@ func (p *pipeline) get(keys []*privateKey, counters []*sharedCounter) {
 			values = []any{reply}
 		}
 		if len(values) != len(reads) {
-			return fmt.Errorf("%w: %v", errAnswer, reply)
+			return fmt.Errorf("%w: %v", errInvalidReply, reply)
 		}
 		for i, value := range values {
 			if err := readNumber(value, reads[i]); err != nil {
@@ -127,7 +127,7 @@ func (p *pipeline) transaction(queued *pipeline) {
 		replies, _ := reply.([]any)
 		failed, _ := reply.(error)
 		if outcome == kv.OutcomeApplied && len(replies) != len(queued.commands) || failed != nil && strings.Contains(failed.Error(), "must share") {
-			return fmt.Errorf("%w: %v", errAnswer, reply)
+			return fmt.Errorf("%w: %v", errInvalidReply, reply)
 		}
 		_, err := queued.check(replies, failed)
 		return err
@@ -136,8 +136,8 @@ func (p *pipeline) transaction(queued *pipeline) {
 
 // send sends the pipeline, checks the replies, and counts the outcomes. answered is false if some replies are missing.
 func (p *pipeline) send(ctx context.Context, node *redisNode, counts *[kv.OutcomeApplied + 1]atomic.Int64) (answered bool, err error) {
-	ctx, done := context.WithTimeout(ctx, pipelineTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, pipelineTime)
+	defer cancel()
 	replies, failed := node.do(ctx, p.commands...)
 	outcomes, err := p.check(replies, failed)
 	if err != nil {
@@ -156,7 +156,7 @@ func readNumber(value any, read func(int64) error) error {
 	}
 	n, err := strconv.ParseInt(fmt.Sprint(value), 10, 64)
 	if err != nil {
-		return fmt.Errorf("%w: %w", errPiped, err)
+		return fmt.Errorf("%w: %w", errWrongValue, err)
 	}
 	return read(n)
 }

@@ -11,7 +11,7 @@ import (
 
 // The keys of the task Pipelines, and the values that they may have. All values are numbers; a missing key is 0.
 
-var errPiped = errors.New("a write was lost, reordered or wrongly applied, or a read is stale")
+var errWrongValue = errors.New("a write was lost, reordered or wrongly applied, or a read is stale")
 
 // setStep is the distance between the values of sets. No key is incremented that often, so a value tells
 // which set it comes from.
@@ -20,7 +20,7 @@ const setStep = 1_000_000
 // privateKey is a key that only one caller sets and increments. Its methods are called in the order of the commands.
 type privateKey struct {
 	name    string
-	value   int64   // after the last acknowledged write
+	value   int64   // the value after the last acknowledged write
 	doubted bool    // a write has an unknown outcome, and may be applied at any time
 	maybe   []int64 // the values of such sets
 }
@@ -50,7 +50,7 @@ func (k *privateKey) read(value int64) error {
 	if value == k.value || k.doubted && (set <= k.value && k.value < value || slices.Contains(k.maybe, set)) {
 		return nil
 	}
-	return fmt.Errorf("%w: %s was %d, want %d; sets of unknown outcome: %d", errPiped, k.name, value, k.value, k.maybe)
+	return fmt.Errorf("%w: %s was %d, want %d; sets of unknown outcome: %d", errWrongValue, k.name, value, k.value, k.maybe)
 }
 
 // counterPool has the counters that callers share, and replaces those that are spent. The zero value is empty.
@@ -79,8 +79,8 @@ type sharedCounter struct {
 	cell
 
 	mu      sync.Mutex     // guards the fields below
-	most    int64          // increments that were sent and not refused
-	highest int64          // of all replies
+	ceiling int64          // increments that were sent and not refused
+	highest int64          // the highest value in any reply
 	sums    map[int64]bool // the replies to increments
 	doubted bool           // an increment has an unknown outcome
 }
@@ -92,7 +92,7 @@ const sharedIncrements = 200
 func (c *sharedCounter) spent() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.doubted || c.most >= sharedIncrements
+	return c.doubted || c.ceiling >= sharedIncrements
 }
 
 // floor returns the smallest value that a command sent from now on may find.
@@ -106,7 +106,7 @@ func (c *sharedCounter) floor() int64 {
 func (c *sharedCounter) sending() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.most++
+	c.ceiling++
 }
 
 // incremented records the result of an increment that must have found at least floor.
@@ -115,13 +115,13 @@ func (c *sharedCounter) incremented(sum, floor int64, outcome kv.Outcome) error 
 	defer c.mu.Unlock()
 	switch {
 	case outcome == kv.OutcomeNotApplied:
-		c.most--
+		c.ceiling--
 		return nil
 	case outcome == kv.OutcomeUnknown:
 		c.doubted = true
 		return nil
 	case c.sums[sum]:
-		return fmt.Errorf("%w: two increments of %v returned %d", errPiped, c.cell, sum)
+		return fmt.Errorf("%w: two increments of %v returned %d", errWrongValue, c.cell, sum)
 	case c.sums == nil:
 		c.sums = make(map[int64]bool)
 	}
@@ -137,8 +137,8 @@ func (c *sharedCounter) read(value, floor int64) error {
 
 // saw records a value. c.mu must be held.
 func (c *sharedCounter) saw(value, least int64) error {
-	if value < least || value > c.most {
-		return fmt.Errorf("%w: %v was %d, want %d to %d", errPiped, c.cell, value, least, c.most)
+	if value < least || value > c.ceiling {
+		return fmt.Errorf("%w: %v was %d, want %d to %d", errWrongValue, c.cell, value, least, c.ceiling)
 	}
 	c.highest = max(c.highest, value)
 	return nil

@@ -19,17 +19,17 @@ import (
 // so that the node combines their commands. Then they read through another node. Keys repeat within a pipeline. Each
 // caller has private keys, and all share some counters.
 type Pipelines struct {
-	Addrs   []string // of the nodes, for Redis clients
+	Addrs   []string // the nodes' addresses for Redis clients
 	Callers int
 	Seed    uint64
 
 	turn     atomic.Int64                        // selects the node that all callers use
-	outcomes [kv.OutcomeApplied + 1]atomic.Int64 // of commands
+	outcomes [kv.OutcomeApplied + 1]atomic.Int64 // number of commands with each outcome
 
 	counters counterPool
 
 	mu   sync.Mutex    // guards keys, while callers run
-	keys []*privateKey // all that were used
+	keys []*privateKey // all private keys that were used
 }
 
 const (

@@ -11,26 +11,26 @@ import (
 	"time"
 )
 
-// Plots of a run over time: SVG, drawn from buckets, so that their size does not grow
+// Plots of a run over time: SVG, drawn from intervals, so that their size does not grow
 // with the run.
 
 const (
 	plotWidth, plotHeight = 1000, 200
-	plotLeft, plotTop     = 190, 16 // for the names of faults
-	plotBuckets           = 500
-	laneHeight            = 18
+	plotLeft, plotTop     = 190, 16 // margins; the left one has the names of faults
+	plotIntervals         = 500
+	rowHeight             = 18
 )
 
-// bucket is a part of the run's time.
-type bucket struct {
+// interval summarizes the operations in a part of the run's time.
+type interval struct {
 	reads, writes, unknown int
 	p50, p99, max          time.Duration
 }
 
-// buckets groups operations by the time when they ended; for those of unknown outcome, by the time
+// intervals groups operations by the time when they ended; for those of unknown outcome, by the time
 // of the call. It omits operations after length, which are the final reads.
-func buckets(operations []Operation, length int64, count int) []bucket {
-	out := make([]bucket, count)
+func intervals(operations []Operation, length int64, count int) []interval {
+	out := make([]interval, count)
 	took := make([][]time.Duration, count)
 	for i := range operations {
 		op := &operations[i]
@@ -79,7 +79,7 @@ func series[T any](items []T, value func(T) float64) []float64 {
 	return values
 }
 
-// seconds returns NaN for the latencies of a bucket without operations.
+// seconds returns NaN for the latencies of a interval without operations.
 func seconds(d time.Duration) float64 {
 	if d == 0 {
 		return math.NaN()
@@ -96,17 +96,17 @@ type scale struct {
 
 // linear returns a scale with round ticks from 0, which leaves some room above the lines.
 func linear(unit string, lines []line) scale {
-	const mostTicks, room = 6, 1.15
+	const maxTicks, room = 6, 1.15
 	most := 1.0
 	for _, l := range lines {
 		for _, v := range l.values {
-			if v*room > most { // not NaN
+			if v*room > most { // false for NaN
 				most = v * room
 			}
 		}
 	}
 	step := 1.0
-	for i := 0; step*mostTicks < most; i++ {
+	for i := 0; step*maxTicks < most; i++ {
 		step *= []float64{2, 2.5, 2}[i%3]
 	}
 	s := scale{to: func(v float64) float64 { return v / most }, label: func(v float64) string { return fmt.Sprintf("%.0f%s", v, unit) }}
@@ -119,12 +119,12 @@ func linear(unit string, lines []line) scale {
 // PlotThroughput draws what clients got done, and PlotLatency how long it took, with
 // the faults behind.
 func PlotThroughput(operations []Operation, faults []Fault, length int64) string {
-	all := buckets(operations, length, plotBuckets)
-	perSecond := plotBuckets / (time.Duration(length).Seconds())
+	all := intervals(operations, length, plotIntervals)
+	perSecond := plotIntervals / (time.Duration(length).Seconds())
 	lines := []line{
-		{"reads", "reads", series(all, func(b bucket) float64 { return float64(b.reads) * perSecond })},
-		{"writes", "writes", series(all, func(b bucket) float64 { return float64(b.writes) * perSecond })},
-		{"outcome unknown", "unknown", series(all, func(b bucket) float64 { return float64(b.unknown) * perSecond })},
+		{"reads", "reads", series(all, func(b interval) float64 { return float64(b.reads) * perSecond })},
+		{"writes", "writes", series(all, func(b interval) float64 { return float64(b.writes) * perSecond })},
+		{"outcome unknown", "unknown", series(all, func(b interval) float64 { return float64(b.unknown) * perSecond })},
 	}
 	return plot("operations of the task registers", faults, length, linear("/s", lines), lines)
 }
@@ -137,11 +137,11 @@ func PlotLatency(operations []Operation, faults []Fault, length int64) string {
 		ticks: []float64{1e-4, 1e-3, 1e-2, 0.1, 1, 10},
 		label: func(v float64) string { return time.Duration(v * float64(time.Second)).String() },
 	}
-	all := buckets(operations, length, plotBuckets)
+	all := intervals(operations, length, plotIntervals)
 	return plot("latency of completed operations", faults, length, log, []line{
-		{"p50", "reads", series(all, func(b bucket) float64 { return seconds(b.p50) })},
-		{"p99", "writes", series(all, func(b bucket) float64 { return seconds(b.p99) })},
-		{"max", "unknown", series(all, func(b bucket) float64 { return seconds(b.max) })},
+		{"p50", "reads", series(all, func(b interval) float64 { return seconds(b.p50) })},
+		{"p99", "writes", series(all, func(b interval) float64 { return seconds(b.p99) })},
+		{"max", "unknown", series(all, func(b interval) float64 { return seconds(b.max) })},
 	})
 }
 
@@ -193,7 +193,7 @@ func path(values []float64, s scale) string {
 	return b.String()
 }
 
-// PlotTimeline draws a lane for each kind of fault.
+// PlotTimeline draws a row for each kind of fault.
 func PlotTimeline(faults []Fault, length int64) string {
 	kinds := make(map[string]bool)
 	for _, f := range faults {
@@ -201,22 +201,22 @@ func PlotTimeline(faults []Fault, length int64) string {
 	}
 	sorted := slices.Sorted(maps.Keys(kinds))
 	var b strings.Builder
-	open(&b, 0, plotTop+laneHeight*len(sorted)+30)
+	open(&b, 0, plotTop+rowHeight*len(sorted)+30)
 	for i, kind := range sorted {
-		y := plotTop + laneHeight*i
-		fmt.Fprintf(&b, `<path class="grid" d="M%d %dh%d"/><text x="%d" y="%d">%s</text>`+"\n", plotLeft, y+laneHeight, plotWidth, 0, y+13, html.EscapeString(kind))
+		y := plotTop + rowHeight*i
+		fmt.Fprintf(&b, `<path class="grid" d="M%d %dh%d"/><text x="%d" y="%d">%s</text>`+"\n", plotLeft, y+rowHeight, plotWidth, 0, y+13, html.EscapeString(kind))
 	}
 	for _, f := range faults {
-		y := plotTop + laneHeight*slices.Index(sorted, f.Kind)
+		y := plotTop + rowHeight*slices.Index(sorted, f.Kind)
 		fmt.Fprintf(&b, `<rect class="bar" x="%.1f" y="%d" width="%.1f" height="%d">%s</rect>`+"\n",
-			x(f.Begin, length), y+3, width(f, length), laneHeight-5, tooltip(f))
+			x(f.Begin, length), y+3, width(f, length), rowHeight-5, tooltip(f))
 	}
-	axis(&b, plotTop+laneHeight*len(sorted), length)
+	axis(&b, plotTop+rowHeight*len(sorted), length)
 	b.WriteString("</svg>\n")
 	return b.String()
 }
 
-// style makes an SVG readable by itself, on light and on dark.
+// style makes an SVG readable by itself, on light and dark backgrounds.
 const style = `<style>
 svg{font:11px sans-serif;background:#fff}text{fill:#333}.title{font-weight:bold}
 .grid{stroke:#ddd;fill:none}.fault{fill:#e4572e;fill-opacity:.13}.bar{fill:#e4572e;fill-opacity:.8}
@@ -236,9 +236,9 @@ func open(b *strings.Builder, left, height int) {
 
 // axis draws the times.
 func axis(b *strings.Builder, y int, length int64) {
-	const mostTicks = 12
+	const maxTicks = 12
 	step := int64(time.Second)
-	for i := 0; step*mostTicks < length; i++ {
+	for i := 0; step*maxTicks < length; i++ {
 		step *= []int64{5, 2, 3, 2}[i%4] // 5 s, 10 s, 30 s, 1 minute, and the same in minutes
 	}
 	for at := int64(0); at <= length; at += step {

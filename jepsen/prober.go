@@ -81,8 +81,8 @@ func (p *Prober) Await(ctx context.Context) error {
 }
 
 func (p *Prober) probe(ctx context.Context, within time.Duration) error {
-	ctx, done := context.WithTimeout(ctx, within)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
 	p.once.Do(func() {
 		_, bucket := p.Bucket.ID()
 		p.pairs = probePairs(bucket)

@@ -29,12 +29,12 @@ type Process struct {
 	deaths []error
 }
 
-// child is one life of a process.
+// child is a process from one start to its exit.
 type child struct {
-	cmd    *exec.Cmd
-	began  time.Time
-	exited chan struct{} // closed when the process is gone
-	ending chan struct{} // closed before it is told to exit, so that its exit is expected
+	cmd      *exec.Cmd
+	began    time.Time
+	exited   chan struct{} // closed when the process is gone
+	expected chan struct{} // closed before it is told to exit, so that its exit is expected
 }
 
 // Start starts the node. It must not be running.
@@ -45,7 +45,7 @@ func (p *Process) Start() error { return p.StartWith() }
 
 // StartWith starts the node with more variables in its environment, "NAME=value".
 func (p *Process) StartWith(env ...string) error {
-	c := &child{cmd: p.Command(), began: time.Now(), exited: make(chan struct{}), ending: make(chan struct{})}
+	c := &child{cmd: p.Command(), began: time.Now(), exited: make(chan struct{}), expected: make(chan struct{})}
 	c.cmd.SysProcAttr = childAttr(c.cmd.SysProcAttr)
 	if len(env) > 0 {
 		c.cmd.Env = append(c.cmd.Environ(), env...)
@@ -61,7 +61,7 @@ func (p *Process) StartWith(env ...string) error {
 	go func() {
 		err := c.cmd.Wait()
 		select {
-		case <-c.ending:
+		case <-c.expected:
 		default:
 			p.died(err)
 		}
@@ -99,7 +99,7 @@ func (p *Process) Signal(s syscall.Signal) error {
 // Signals that arrive earlier end it.
 const handlersTime = 3 * time.Second
 
-// Ask sends a signal that the process handles.
+// Ask sends a signal that the process handles, after giving it time to install its handlers.
 func (p *Process) Ask(s syscall.Signal) error {
 	time.Sleep(time.Until(p.child.began.Add(handlersTime)))
 	return p.Signal(s)
@@ -118,8 +118,8 @@ func Kill(processes ...*Process) error {
 	return errors.Join(errs...)
 }
 
-// lastWords is how long a process that hangs may take to print its goroutines.
-const lastWords = 2 * time.Second
+// stackDumpTime is how long a process that hangs may take to print its goroutines.
+const stackDumpTime = 2 * time.Second
 
 // Stop asks the process to exit. If it does not in time, Stop makes it print its goroutines'
 // stacks, and kills it.
@@ -131,7 +131,7 @@ func (p *Process) Stop(within time.Duration) error {
 	err := errors.Join(p.Signal(syscall.SIGCONT), p.Ask(syscall.SIGTERM))
 	if !p.gone(within) {
 		err = errors.Join(err, fmt.Errorf("node %s was killed because it was still running %v after SIGTERM", p.Name, within), p.Signal(syscall.SIGQUIT))
-		p.gone(lastWords)
+		p.gone(stackDumpTime)
 		return errors.Join(err, Kill(p))
 	}
 	if state := p.child.cmd.ProcessState; err == nil && !state.Success() && state.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
@@ -154,8 +154,8 @@ func (p *Process) gone(within time.Duration) bool {
 
 func (p *Process) expectEnd() {
 	select {
-	case <-p.child.ending:
+	case <-p.child.expected:
 	default:
-		close(p.child.ending)
+		close(p.child.expected)
 	}
 }

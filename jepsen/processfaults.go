@@ -73,7 +73,7 @@ func (j *injection) pauseTwo() error {
 		return err
 	}
 	paused := []*Node{first}
-	if second := j.follower(shard, first); second != nil && j.hold(processOf(second)) == nil {
+	if second := j.successor(shard, first); second != nil && j.hold(processOf(second)) == nil {
 		j.fault.Nodes = append(j.fault.Nodes, second.Name)
 		if err := second.Signal(syscall.SIGSTOP); err != nil {
 			return errors.Join(err, first.Signal(syscall.SIGCONT))
@@ -88,10 +88,9 @@ func (j *injection) pauseTwo() error {
 	return errors.Join(errs...)
 }
 
-// follower waits for the successor of a shard's leader; nil if there is none in
-// time.
-func (j *injection) follower(shard uint32, after *Node) *Node {
-	for end := time.Now().Add(newLeader); time.Now().Before(end); {
+// successor waits for the next leader of a shard. It returns nil if none is elected in time.
+func (j *injection) successor(shard uint32, after *Node) *Node {
+	for end := time.Now().Add(electionTime); time.Now().Before(end); {
 		name := j.leaders()[shard]
 		for _, node := range j.n.Nodes {
 			if node.Name == name && node != after {
@@ -127,9 +126,9 @@ func (j *injection) rolling() error {
 }
 
 const (
-	// mostPasses limits how often a node passes a crash point before it dies there, as a
+	// maxPasses limits how often a node passes a crash point before it dies there, as a
 	// power of two.
-	mostPasses = 8
+	maxPasses = 8
 	// pointTime is how long a node may take to reach a crash point.
 	pointTime = 5 * time.Second
 )
@@ -137,11 +136,11 @@ const (
 // crashPoint restarts a node so that it crashes at a named place in the code, then starts it
 // again normally.
 func (j *injection) crashPoint() error {
-	node, at, passes := j.node(), j.rand.Uint64(), 1<<j.rand.IntN(mostPasses)
+	node, at, passes := j.node(), j.rand.Uint64(), 1<<j.rand.IntN(maxPasses)
 	if err := j.holdNodes(node); err != nil {
 		return err
 	}
-	points := node.Program.Points // which no other fault exchanges now
+	points := node.Program.Points // no other fault changes the program of a node that is held
 	point := points[at%uint64(len(points))]
 	if err := arm(node, point, passes); err != nil {
 		return err
@@ -176,20 +175,20 @@ func reached(node *Node) string {
 
 // clockJump sets a node's wall clock ahead or back, and later corrects it.
 func (j *injection) clockJump() error {
-	const furthest = 300 * 24 * time.Hour // certificates end after a year
+	const furthest = 300 * 24 * time.Hour // certificates expire after a year
 	node := j.node()
 	if err := j.hold("clock " + node.Name); err != nil {
 		return err
 	}
 	j.fault.Nodes = []string{node.Name}
-	by := between(j.rand, -30*time.Minute, time.Hour) // certificates begin an hour before they are made
+	by := between(j.rand, -30*time.Minute, time.Hour) // certificates are valid from an hour before they were issued
 	if j.rand.IntN(2) == 0 {
 		by = between(j.rand, 0, furthest)
 	}
 	j.detail("by %v", by.Round(time.Second))
-	if err := node.Clock(by); err != nil {
+	if err := node.SetClock(by); err != nil {
 		return err
 	}
 	j.wait(shortestCut, longestCut)
-	return node.Clock(0)
+	return node.SetClock(0)
 }

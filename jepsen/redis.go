@@ -18,14 +18,14 @@ import (
 // time may use it.
 type redisNode struct {
 	addr     string
-	database string // its number
+	database string // the number to SELECT
 
 	conn net.Conn // nil: the next call connects
 	in   *bufio.Reader
 
-	calls    int    // every other one is a script
+	calls    int    // number of calls so far; every other one is a script
 	compares bool   // the next swap compares with expected by a script, and not by WATCH
-	expected string // empty: the key was missing
+	expected string // the value that was read for that swap; empty if the key was missing
 }
 
 // redisError is an error reply.
@@ -33,8 +33,8 @@ type redisError string
 
 func (e redisError) Error() string { return string(e) }
 
-// errAnswer is returned for a reply that Redis would not send.
-var errAnswer = errors.New("not a valid Redis reply")
+// errInvalidReply is returned for a reply that Redis would not send.
+var errInvalidReply = errors.New("not a valid Redis reply")
 
 // do sends commands in a pipeline and returns their replies: nil, string, int64, redisError or []any. It fails
 // with kv.ErrUnavailable if nothing was sent, and otherwise with kv.ErrUnknown and the replies so far.
@@ -65,7 +65,7 @@ func (n *redisNode) do(ctx context.Context, commands ...[]string) (answers []any
 			answers = append(answers, a)
 		}
 	}
-	if err != nil && !errors.Is(err, errAnswer) {
+	if err != nil && !errors.Is(err, errInvalidReply) {
 		err = fmt.Errorf("%w: %w", kv.ErrUnknown, err)
 	}
 	if err != nil {
@@ -87,7 +87,7 @@ func (n *redisNode) dial(ctx context.Context) error {
 	if refused, ok := answers[0].(redisError); ok {
 		return errors.Join(refused, n.close())
 	}
-	if n.conn == nil { // the time ended with the answer
+	if n.conn == nil { // ctx ended as the reply arrived
 		return context.Cause(ctx)
 	}
 	return nil
@@ -110,7 +110,7 @@ func readRedis(r *bufio.Reader) (any, error) {
 	}
 	line = strings.TrimSuffix(line, "\r\n")
 	if line == "" {
-		return nil, errAnswer
+		return nil, errInvalidReply
 	}
 	kind, text := line[0], line[1:]
 	switch kind {
@@ -121,7 +121,7 @@ func readRedis(r *bufio.Reader) (any, error) {
 	}
 	number, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %q", errAnswer, line)
+		return nil, fmt.Errorf("%w: %q", errInvalidReply, line)
 	}
 	switch {
 	case kind == ':':
@@ -143,7 +143,7 @@ func readRedis(r *bufio.Reader) (any, error) {
 		}
 		return all, nil
 	}
-	return nil, fmt.Errorf("%w: %q", errAnswer, line)
+	return nil, fmt.Errorf("%w: %q", errInvalidReply, line)
 }
 
 // meaning returns the corresponding error of package kv.

@@ -22,7 +22,7 @@ func TestRedisReplies(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"\r\n", "?1\r\n", "$x\r\n", "*-2\r\n"} {
-		if got, err := readRedis(bufio.NewReader(strings.NewReader(text))); !errors.Is(err, errAnswer) {
+		if got, err := readRedis(bufio.NewReader(strings.NewReader(text))); !errors.Is(err, errInvalidReply) {
 			t.Errorf("%q: got %v, %v", text, got, err)
 		}
 	}
@@ -55,11 +55,11 @@ func TestOutcomesOfRedisWrites(t *testing.T) {
 			}
 		}()
 		n := &redisNode{addr: l.Addr().String(), database: "end"}
-		ctx, done := context.WithTimeout(t.Context(), time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		if err := n.Set(ctx, "k", []byte("end")); !errors.Is(err, want) {
 			t.Errorf("%q: got %v, want %v", answer, err, want)
 		}
-		done()
+		cancel()
 		_ = n.close()
 		_ = l.Close()
 		if err := n.Set(t.Context(), "k", nil); !errors.Is(err, kv.ErrUnavailable) {

@@ -48,7 +48,7 @@ func (t *redisCounts) countExpiring(c *redisClient) *pipeline {
 		p.count(counter)
 		p.add(func(reply any, outcome kv.Outcome) error {
 			if outcome == kv.OutcomeApplied && p.floors[counter] > 0 && reply != int64(1) {
-				return fmt.Errorf("%w: EXPIRE did not find %s", errPiped, counter.name)
+				return fmt.Errorf("%w: EXPIRE did not find %s", errWrongValue, counter.name)
 			}
 			return nil
 		}, "EXPIRE", counter.name, counterTTL)

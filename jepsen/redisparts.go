@@ -65,7 +65,7 @@ func (t taskParts) String() string {
 type redisClients struct {
 	addrs    []string
 	seed     uint64
-	outcomes [kv.OutcomeApplied + 1]atomic.Int64 // of commands
+	outcomes [kv.OutcomeApplied + 1]atomic.Int64 // number of commands with each outcome
 }
 
 // redisClient is one of them. It changes its node after a failure, and sometimes at random.
@@ -140,7 +140,7 @@ func (c cell) value(item *kv.Item) (any, error) {
 	case item == nil:
 		return nil, nil
 	case (item.Type == kv.TypeHash) != (c.field != ""):
-		return nil, fmt.Errorf("%w: %s is a %v", errTyped, c.name, item.Type)
+		return nil, fmt.Errorf("%w: %s is a %v", errWrongRecord, c.name, item.Type)
 	case c.field == "":
 		return string(item.Value), nil
 	}

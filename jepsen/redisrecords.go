@@ -35,7 +35,7 @@ const (
 	recordWrites = 40
 )
 
-var errTyped = errors.New("a key has the wrong type, or not the value of one write")
+var errWrongRecord = errors.New("a key has the wrong type, or not the value of one write")
 
 var (
 	recordFields = []string{"a", "b", "c"}
@@ -46,7 +46,7 @@ var (
 
 // recordState is the state of a key after a write.
 type recordState struct {
-	kind   string // as TYPE returns it
+	kind   string // the key's type, as TYPE returns it
 	number int    // the number of the write that left this state
 }
 
@@ -102,7 +102,7 @@ func statesLike(value any) []recordState {
 type record struct {
 	name    string
 	writes  int
-	state   recordState // after the last acknowledged write
+	state   recordState // the state after the last acknowledged write
 	doubted bool        // a write has an unknown outcome, so state is unreliable
 }
 
@@ -113,7 +113,7 @@ func (r *record) write(p *pipeline, after recordState, want func(before recordSt
 			return nil
 		}
 		if reply != want(r.state) {
-			return fmt.Errorf("%w: got %v, want %v after %s", errTyped, reply, want(r.state), r.state.text())
+			return fmt.Errorf("%w: got %v, want %v after %s", errWrongRecord, reply, want(r.state), r.state.text())
 		}
 		if reply != wrongType {
 			r.state = after
@@ -163,7 +163,7 @@ func (r *record) read(p *pipeline, own bool, commands ...string) {
 					return nil
 				}
 			}
-			return fmt.Errorf("%w: got %q, want the replies for one of %v", errTyped, replies, r.possible(own, replies))
+			return fmt.Errorf("%w: got %q, want the replies for one of %v", errWrongRecord, replies, r.possible(own, replies))
 		}, words...)
 	}
 	if len(commands) > 1 {
@@ -192,7 +192,7 @@ func (r *record) judge(item *kv.Item) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: %s has type %s and value %q, want one of %v", errTyped, r.name, kind, value, r.possible(true, value))
+	return fmt.Errorf("%w: %s has type %s and value %q, want one of %v", errWrongRecord, r.name, kind, value, r.possible(true, value))
 }
 
 // Run writes and reads until until is closed.

@@ -65,7 +65,7 @@ func (n *redisNode) GetMany(ctx context.Context, keys []string) ([]*kv.Pair, err
 	}
 	values, ok := answer.([]any)
 	if !ok || len(values) != len(keys) {
-		return nil, fmt.Errorf("%w: %v for MGET of %d keys", errAnswer, answer, len(keys))
+		return nil, fmt.Errorf("%w: %v for MGET of %d keys", errInvalidReply, answer, len(keys))
 	}
 	pairs := make([]*kv.Pair, len(keys))
 	for i, value := range values {

@@ -56,8 +56,8 @@ type signalKeys struct {
 	// data is a string and a hash. A node reads a hash before it writes it, so that write is easier to overtake.
 	data [2]cell
 
-	generation atomic.Int64 // the one that is written now or next; its lock was set before
-	failed     bool         // only the writer uses it
+	generation atomic.Int64 // the generation that is written now or next; its lock was set before
+	failed     bool         // a write has failed; only the writer uses this field
 
 	mu      sync.Mutex // guards the fields below
 	reached [2]int64   // the highest generation that each data key is known to have had
@@ -83,7 +83,7 @@ func (k *signalKeys) signal(generation int64) string {
 	return fmt.Sprint(k.prefix, "lock-", generation)
 }
 
-// found records that a data key had a value after the signal of a generation; 0: of none. An older value is right only
+// found records that a data key had a value after the signal of a generation (0: no signal). An older value is right only
 // if the write of that generation never takes effect: a delete does not depend on a write that was refused.
 func (k *signalKeys) found(i int, value, signalled int64) error {
 	k.mu.Lock()
@@ -109,7 +109,7 @@ func (k *signalKeys) floor(i int) int64 {
 // read checks a value of a data key, which must be at least floor.
 func (k *signalKeys) read(i int, value, floor, signalled int64) error {
 	if most := k.generation.Load(); value < floor || value > most {
-		return fmt.Errorf("%w: %v was %d, want %d to %d", errPiped, k.data[i], value, floor, most)
+		return fmt.Errorf("%w: %v was %d, want %d to %d", errWrongValue, k.data[i], value, floor, most)
 	}
 	return k.found(i, value, signalled)
 }
@@ -144,7 +144,7 @@ func (k *signalKeys) writes() []*pipeline {
 		case doubted:
 			return fmt.Errorf("%w: it was applied after a write of unknown outcome", errOvertaken)
 		case reply != want:
-			return fmt.Errorf("%w: got %v, want %v", errPiped, reply, want)
+			return fmt.Errorf("%w: got %v, want %v", errWrongValue, reply, want)
 		}
 		return nil
 	}, words...)

@@ -20,7 +20,7 @@ import (
 // pipelines of INCR on keys in all shards, the others transactions on keys in one slot, which must be equal at all
 // times.
 type Redis struct {
-	Addrs   []string // of the nodes, for clients of Redis
+	Addrs   []string // the nodes' addresses for Redis clients
 	Callers int
 	Seed    uint64
 
@@ -34,7 +34,7 @@ const (
 	redisTask = "redis"
 	// countedTogether is how many keys are incremented at a time.
 	countedTogether = 5
-	// countsOfKeys is how often, before a caller uses fresh keys, so that all shards have some.
+	// countsOfKeys is how often a caller increments its keys before it takes new ones, so that all shards get some.
 	countsOfKeys = 100
 	redisPace    = 20 * time.Millisecond
 )
@@ -102,8 +102,8 @@ func (r *Redis) count(ctx context.Context, until <-chan struct{}, k *countedKeys
 
 // increment adds 1 to each key. known is false if an outcome is unknown.
 func (r *Redis) increment(ctx context.Context, k *countedKeys, node *redisNode) (known bool, err error) {
-	ctx, done := context.WithTimeout(ctx, longestCall)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, longestCall)
+	defer cancel()
 	var commands [][]string
 	for _, name := range k.names {
 		commands = append(commands, []string{"INCR", name})
@@ -112,7 +112,7 @@ func (r *Redis) increment(ctx context.Context, k *countedKeys, node *redisNode) 
 		commands = append(append([][]string{{"MULTI"}}, commands...), []string{"EXEC"})
 	}
 	answers, err := node.do(ctx, commands...)
-	if errors.Is(err, errAnswer) {
+	if errors.Is(err, errInvalidReply) {
 		return false, err
 	}
 	known = true
@@ -161,7 +161,7 @@ func (k *countedKeys) note(i int, answer any) error {
 	switch answer := answer.(type) {
 	case int64:
 		if k.made[i]++; answer != k.made[i] {
-			return fmt.Errorf("%w: INCR of %s answered %d, want %d", errCounted, k.names[i], answer, k.made[i])
+			return fmt.Errorf("%w: INCR of %s answered %d, want %d", errWrongCount, k.names[i], answer, k.made[i])
 		}
 		return nil
 	case error:
@@ -171,10 +171,10 @@ func (k *countedKeys) note(i int, answer any) error {
 		}
 		return answer
 	}
-	return fmt.Errorf("%w: %v for INCR of %s", errAnswer, answer, k.names[i])
+	return fmt.Errorf("%w: %v for INCR of %s", errInvalidReply, answer, k.names[i])
 }
 
-var errCounted = errors.New("an increment was lost or applied twice")
+var errWrongCount = errors.New("an increment was lost or applied twice")
 
 // Judge reads all keys.
 func (r *Redis) Judge(ctx context.Context, route Route) error {
@@ -209,13 +209,13 @@ func (k *countedKeys) judge(pairs []*kv.Pair) error {
 			}
 		}
 		if late := k.maybe[i] && n == k.made[i]+1; n != k.made[i] && !late {
-			return fmt.Errorf("%w: %s is %d, want %d; one more may have been applied: %v", errCounted, k.names[i], n, k.made[i], k.maybe[i])
+			return fmt.Errorf("%w: %s is %d, want %d; one more may have been applied: %v", errWrongCount, k.names[i], n, k.made[i], k.maybe[i])
 		}
 		if i == 0 {
 			first = n
 		}
 		if k.atomic && n != first {
-			return fmt.Errorf("%w: %s is %d and %s is %d, which were only changed together", errCounted, k.names[i], n, k.names[0], first)
+			return fmt.Errorf("%w: %s is %d and %s is %d, which were only changed together", errWrongCount, k.names[i], n, k.names[0], first)
 		}
 	}
 	return nil

@@ -20,17 +20,17 @@ const (
 	defaultPace = 1000
 	// paceTick is how often calls are let through.
 	paceTick = 10 * time.Millisecond
-	// saved is how many missed calls the workers may make up for at full speed after an
+	// maxBacklog is how many missed calls the workers may make up for at full speed after an
 	// outage: wrong responses are most likely in the seconds after a fault.
-	saved = 1000
+	maxBacklog = 1000
 )
 
-// Route is a way to the store.
+// Route is how a client reaches a bucket: through the shards' leaders or through one node.
 type Route struct {
 	Name   string // "leaders", or the node that coordinates
 	Bucket *client.Bucket
 
-	// redis is another way to the same bucket; nil: none.
+	// redis, if not nil, is used instead of Bucket.
 	redis *redisNode
 }
 
@@ -85,7 +85,7 @@ type Registers struct {
 // call fails for another reason than a fault.
 func (w *Registers) Run(ctx context.Context, until <-chan struct{}) error {
 	w.keys, w.counters = newHotKeys("k", hotCount), newHotKeys("c", counterCount)
-	turns := make(chan struct{}, saved)
+	turns := make(chan struct{}, maxBacklog)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		defer close(turns)

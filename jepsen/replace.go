@@ -13,8 +13,8 @@ import (
 
 // Replace makes a node with an emptied data directory replace itself.
 func (c *Cluster) Replace(ctx context.Context, node *Node) (err error) {
-	ctx, done := context.WithTimeout(ctx, replaceTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, replaceTime)
+	defer cancel()
 	one, err := c.Dial(ctx, anyNode)
 	if err != nil {
 		return err
@@ -34,8 +34,8 @@ func (c *Cluster) Replace(ctx context.Context, node *Node) (err error) {
 // replaceOnce makes one request, as an operator would, and after a timeout checks whether the change was
 // made: the leader of the meta group may be paused.
 func replaceOnce(ctx context.Context, c *client.Client, node *Node, before uint64) error {
-	attempt, done := context.WithTimeout(ctx, replaceAttempt)
-	defer done()
+	attempt, cancel := context.WithTimeout(ctx, RequestTime)
+	defer cancel()
 	err := c.ReplaceNode(attempt, node.Name, node.Addr)
 	if err == nil {
 		return nil

@@ -8,7 +8,7 @@ import (
 	"sync"
 )
 
-// result is how a call ended, for people.
+// result is how a call ended, for reports.
 type result int
 
 const (

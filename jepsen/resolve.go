@@ -35,9 +35,9 @@ type entry struct {
 // commitLog holds everything that may have been committed: all entries in any node's log, even
 // those that the node does not know to be committed.
 type commitLog struct {
-	writes map[[2]string]bool // key and value, of sets
-	shards map[string]uint32  // of keys
-	first  map[uint32]uint64  // index of each shard
+	writes map[[2]string]bool // key and value of each set
+	shards map[string]uint32  // the shard of each key
+	first  map[uint32]uint64  // the first index in each shard's log
 	layout *sharding.Map
 }
 
@@ -88,7 +88,7 @@ func (c *commitLog) read(ctx context.Context, binary, dir string) error {
 	}
 	err = c.lines(out)
 	if err != nil {
-		_, _ = io.Copy(io.Discard, out) // so that it ends
+		_, _ = io.Copy(io.Discard, out) // so that the command can exit
 	}
 	return errors.Join(err, cmd.Wait())
 }
@@ -121,7 +121,7 @@ func (c *commitLog) lines(r io.Reader) error {
 
 // lacks reports whether a set or swap was certainly never committed: the logs of its lane are complete and lack it.
 func (c *commitLog) lacks(op *Operation) bool {
-	const headBytes = 16 // of a value: all of ours
+	const headBytes = 16 // how much of a value the log shows; all values of the task are shorter
 	if op.Kind != Set && op.Kind != Swap || len(op.Value) > headBytes {
 		return false
 	}

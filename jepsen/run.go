@@ -46,7 +46,7 @@ type Config struct {
 }
 
 const (
-	// registerWorkers is how many call at a time; every other one through single nodes.
+	// registerWorkers is the number of concurrent callers in the task registers.
 	registerWorkers = 16
 	runPace         = 400
 	progressEvery   = 10 * time.Second
@@ -88,8 +88,8 @@ type run struct {
 	nemesis   *Nemesis
 	prober    *Prober
 	clients   []*client.Client
-	before    []client.Status // when nothing had happened
-	first     *sharding.Map   // at the same time
+	before    []client.Status // the nodes' status before the first call
+	first     *sharding.Map   // the cluster's map before the first call
 	growth    *Growth         // nil if no fault changes the layout
 	upgraded  chan struct{}   // closed when the late tasks can begin
 
@@ -111,9 +111,9 @@ type Check struct {
 // Result is the result of a run.
 type Result struct {
 	Checks     []Check
-	Operations int // of clients, checked
+	Operations int // client operations that were checked
 	Faults     []Fault
-	Skipped    int     // faults that found what they needed taken
+	Skipped    int     // faults that were skipped because another one held what they needed
 	Growth     *Growth // nil if no fault changes the layout
 	Took       time.Duration
 	history    []Operation
@@ -125,7 +125,7 @@ type Result struct {
 // Err returns the failed checks; nil if there are none.
 func (r *Result) Err() error { return failures(r.Checks) }
 
-// checkOf returns a check that has failed with err or, if that is nil, has found what good says.
+// checkOf returns a failed check or, if err is nil, a passed one with the detail good.
 func checkOf(name string, err error, good string) Check {
 	if err != nil {
 		return Check{Name: name, Detail: err.Error()}
@@ -163,7 +163,7 @@ func Run(ctx context.Context, cfg Config) (_ *Result, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.cluster.Close()) }()
-	defer func() { err = errors.Join(err, r.hangUp()) }()
+	defer func() { err = errors.Join(err, r.closeClients()) }()
 	if err := r.prepare(ctx); err != nil {
 		return nil, err
 	}
@@ -172,15 +172,15 @@ func Run(ctx context.Context, cfg Config) (_ *Result, err error) {
 	}
 	if !r.broken.Load() {
 		r.heal(ctx)
-		r.after(ctx)
+		r.checkFinalState(ctx)
 	}
 	result := r.judge(ctx)
 	result.Took = time.Since(began)
 	return result, nil
 }
 
-// hangUp closes the run's clients.
-func (r *run) hangUp() error {
+// closeClients closes the run's clients.
+func (r *run) closeClients() error {
 	var errs []error
 	for _, one := range r.clients {
 		errs = append(errs, one.Close())
@@ -189,7 +189,7 @@ func (r *run) hangUp() error {
 	return errors.Join(errs...)
 }
 
-// route opens a client for a bucket; hangUp closes it.
+// route opens a client for a bucket; closeClients closes it.
 func (r *run) route(ctx context.Context, node int, bucket string) (Route, error) {
 	one, route, err := Dial(r.cluster.Dial).route(ctx, node, bucket)
 	if err == nil {
@@ -198,7 +198,7 @@ func (r *run) route(ctx context.Context, node int, bucket string) (Route, error)
 	return route, err
 }
 
-// routes opens one to the leaders and one through each node.
+// routes opens a route to the leaders and one through each node.
 func (r *run) routes(ctx context.Context, bucket string) ([]Route, error) {
 	var routes []Route
 	for node := anyNode; node < len(r.cluster.Nodes); node++ {
@@ -258,7 +258,7 @@ func (r *run) load(ctx context.Context) error {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	all, ctx := errgroup.WithContext(ctx)
-	// A task that fails ends the run early: there is something to look at.
+	// A task that fails ends the run early, which keeps the evidence short.
 	judged := func(name string, err error) error {
 		if err != nil {
 			stop()
@@ -331,12 +331,12 @@ func (r *run) progress(ctx context.Context) {
 	}
 }
 
-// after makes each task check all of its data again, through each route, and checks the nodes
+// checkFinalState makes each task check all of its data again, through each route, and checks the nodes
 // for leaks.
-func (r *run) after(ctx context.Context) {
-	const afterTime = 2 * time.Minute
-	ctx, done := context.WithTimeout(ctx, afterTime)
-	defer done()
+func (r *run) checkFinalState(ctx context.Context) {
+	const finalTime = 2 * time.Minute
+	ctx, cancel := context.WithTimeout(ctx, finalTime)
+	defer cancel()
 	if r.registers != nil {
 		routes, err := r.routes(ctx, "registers")
 		for _, route := range routes {
@@ -358,7 +358,7 @@ func (r *run) after(ctx context.Context) {
 // judge stops the nodes and judges the history.
 func (r *run) judge(ctx context.Context) *Result {
 	last := r.lastMap(ctx)
-	r.check("nodes stopped cleanly", errors.Join(r.hangUp(), r.cluster.Stop()), "every node exited with status 0 on SIGTERM, and none unexpectedly")
+	r.check("nodes stopped cleanly", errors.Join(r.closeClients(), r.cluster.Stop()), "every node exited with status 0 on SIGTERM, and none unexpectedly")
 	operations := r.history.Operations()
 	resolved, note := r.resolve(ctx, last, operations)
 	result := &Result{Faults: r.nemesis.faults, Skipped: r.nemesis.Skipped(), Growth: r.growth, tally: r.tally, history: resolved, probes: r.prober.Succeeded(), Operations: len(operations)}

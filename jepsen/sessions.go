@@ -24,7 +24,7 @@ type Sessions struct {
 	Large bool
 
 	written, read, bytes, keys, connections atomic.Int64
-	last                                    []*ownKey // of each caller
+	last                                    []*ownKey // each caller's current key
 }
 
 const (
@@ -39,11 +39,11 @@ const (
 type ownKey struct {
 	name  string
 	large bool
-	tried uint64 // the newest number that was written, perhaps
-	least uint64 // the least that may be read: acknowledged, or read before
+	tried uint64 // the newest number that may have been written
+	least uint64 // the lowest number that may be read: acknowledged, or read before
 }
 
-// value returns the value number n of a key: the number, and in a large one bytes that follow from both.
+// value returns the n-th value of a key: n, and for a large key random bytes seeded by its name and n.
 func (k *ownKey) value(n uint64) []byte {
 	number := binary.BigEndian.AppendUint64(nil, n)
 	if !k.large {
@@ -82,13 +82,13 @@ var errStale = errors.New("a session does not see what it read or wrote before")
 // Run writes and reads until until is closed.
 func (s *Sessions) Run(ctx context.Context, until <-chan struct{}) error {
 	s.last = make([]*ownKey, s.Callers)
-	pace, longest, writes := sessionPace, longestCall, 3 // one call in so many writes
+	pace, longest, writes := sessionPace, longestCall, 3 // one call out of this many is a write
 	if s.Large {
 		pace, longest, writes = largePace, largeTime, 2
 	}
 	return s.each(ctx, s.Callers, func(ctx context.Context, c *caller, id int) error {
 		return c.repeat(ctx, until, pace, func() error {
-			if s.last[id] == nil { // the first, or the last write's outcome was unknown: it may come late
+			if s.last[id] == nil { // at the start, and after a write of unknown outcome, which may be applied late
 				s.last[id] = &ownKey{name: fmt.Sprintf("own-%d-%d", id, s.keys.Add(1)), large: s.Large}
 			}
 			again := c.client == nil || !s.Large && c.rand.IntN(4) == 0

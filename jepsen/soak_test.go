@@ -58,8 +58,8 @@ func TestSoak(t *testing.T) {
 	}
 	s := &soak{t: t, series: make(map[string][]figures)}
 	s.h = startNodesWith(t, func(cfg *cluster.Config) { cfg.JournalBytes = soakJournal })
-	ctx, done := context.WithTimeout(t.Context(), *soakTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), *soakTime)
+	defer cancel()
 	all, ctx := errgroup.WithContext(ctx)
 	var restarts int
 	for i := range soakCallers {

@@ -36,10 +36,10 @@ func Judge(ctx context.Context, task Task, routes []Route) error {
 	return nil
 }
 
-// Dial opens a client: of all nodes, or through one if node is 0 or more.
+// Dial opens a client that calls through a node, or the shards' leaders if node is anyNode.
 type Dial func(ctx context.Context, node int) (*client.Client, error)
 
-// anyNode selects all nodes for Dial.
+// anyNode makes Dial open a client that calls the shards' leaders.
 const anyNode = -1
 
 // nodeName returns the name of a node; the first one is 0.
@@ -147,8 +147,8 @@ func (c *caller) close() error {
 // call makes a call with a timeout. It reconnects first if again is set, and occasionally at random, more often after a
 // failed call.
 func (c *caller) call(ctx context.Context, within time.Duration, again bool, f func(context.Context, *client.Bucket) error) error {
-	ctx, done := context.WithTimeout(ctx, within)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
 	if c.client == nil || again || c.rand.IntN(callsOfAClient) == 0 {
 		if err := c.connect(ctx, c.rand.IntN(c.Nodes+1)-1); err != nil {
 			return err

@@ -77,8 +77,8 @@ func TestListingsAreJudged(t *testing.T) {
 		"an unknown key":    append(slices.Clone(all), "other"),
 		"an additional key": append(slices.Clone(all), "stable-x"),
 	} {
-		if err := new(Listing).scan(pages(keys...)); !errors.Is(err, errListed) {
-			t.Errorf("%s: got error %v, want %v", what, err, errListed)
+		if err := new(Listing).scan(pages(keys...)); !errors.Is(err, errWrongListing) {
+			t.Errorf("%s: got error %v, want %v", what, err, errWrongListing)
 		}
 	}
 	if err := new(Listing).scan(pages(append(slices.Clone(all), churnKey(1), churnKey(2))...)); err != nil {

@@ -21,7 +21,7 @@ type Watching struct {
 	Watchers int
 
 	written, seen, resets atomic.Int64
-	copies                []*chains // of the watchers
+	copies                []*chains // what each watcher has seen
 	versions              versions
 }
 
@@ -66,7 +66,7 @@ func (c *chains) take(e *client.Event) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("key %s has value %q, which was never written", e.Key, e.Value)
-	case e.Version <= last: // again
+	case e.Version <= last: // a repeated event
 		return nil
 	case before != last && !c.resetting:
 		return fmt.Errorf("%w: key %s has version %d after %d, and the watcher saw %d last", errGap, e.Key, e.Version, before, last)
@@ -109,7 +109,7 @@ func (w *Watching) write(ctx context.Context, until <-chan struct{}, c *caller, 
 			return nil
 		}
 		version = 0
-		if errors.Is(err, kv.ErrConflict) { // with its own write of unknown outcome
+		if errors.Is(err, kv.ErrConflict) { // the conflict is with its own write of unknown outcome
 			return nil
 		}
 		return err

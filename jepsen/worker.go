@@ -16,11 +16,11 @@ const (
 	// than an election, so that callers give up before, during and after one.
 	shortestCall = 500 * time.Millisecond
 	longestCall  = 3 * time.Second
-	// fewestKeys and mostKeys are the sizes of a batch.
-	fewestKeys, mostKeys = 2, 8
-	// stay is how many calls, on average, a worker makes before it changes its route. After
+	// minKeys and maxKeys bound the size of a batch.
+	minKeys, maxKeys = 2, 8
+	// callsOfARoute is how many calls, on average, a worker makes before it changes its route. After
 	// a failed call it changes it immediately.
-	stay = 20
+	callsOfARoute = 20
 )
 
 // worker makes one call after the other.
@@ -34,7 +34,7 @@ type worker struct {
 	id       int
 	process  int
 	rand     *rand.Rand
-	written  int // values so far, so that each is another
+	written  int // number of values so far, which makes each one unique
 }
 
 func (w *worker) run(ctx context.Context, turns <-chan struct{}) (err error) {
@@ -53,7 +53,7 @@ func (w *worker) run(ctx context.Context, turns <-chan struct{}) (err error) {
 			return context.Cause(ctx)
 		case err != nil && !explained(err):
 			return fmt.Errorf("worker %d via %s: %w", w.id, w.routes[route].Name, err)
-		case err != nil || w.rand.IntN(stay) == 0:
+		case err != nil || w.rand.IntN(callsOfARoute) == 0:
 			route = w.rand.IntN(len(w.routes))
 		}
 	}
@@ -67,10 +67,10 @@ func explained(err error) bool {
 
 // call makes one call of a random kind on random keys.
 func (w *worker) call(ctx context.Context, route Route) error {
-	ctx, done := context.WithTimeout(ctx, shortestCall+time.Duration(w.rand.Int64N(int64(longestCall-shortestCall))))
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, shortestCall+time.Duration(w.rand.Int64N(int64(longestCall-shortestCall))))
+	defer cancel()
 	one := w.keys.pick(w.rand, 1)
-	many := w.keys.pick(w.rand, fewestKeys+w.rand.IntN(mostKeys-fewestKeys+1))
+	many := w.keys.pick(w.rand, minKeys+w.rand.IntN(maxKeys-minKeys+1))
 	switch n := w.rand.IntN(100); {
 	case n < 18:
 		return w.get(ctx, route, one[0])

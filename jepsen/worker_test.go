@@ -77,10 +77,10 @@ func TestUsedUpKeysAreReplaced(t *testing.T) {
 	}
 	seen := make(map[string]int)
 	for range keyOperations * hotCount {
-		picked := k.pick(r, mostKeys)
+		picked := k.pick(r, maxKeys)
 		slices.Sort(picked)
-		if len(slices.Compact(picked)) != mostKeys {
-			t.Fatalf("picked %q, want %d different keys", picked, mostKeys)
+		if len(slices.Compact(picked)) != maxKeys {
+			t.Fatalf("picked %q, want %d different keys", picked, maxKeys)
 		}
 		for _, key := range picked {
 			seen[key]++
@@ -94,7 +94,7 @@ func TestUsedUpKeysAreReplaced(t *testing.T) {
 			t.Errorf("key %s was used %d times, want at most %d", key, n, keyOperations)
 		}
 	}
-	if all := k.all(); len(all) < (mostKeys-1)*hotCount || len(all) != len(seen)+1 {
+	if all := k.all(); len(all) < (maxKeys-1)*hotCount || len(all) != len(seen)+1 {
 		t.Errorf("got %d keys, of which %d were used; want many, and all but k00000 used", len(all), len(seen))
 	}
 }

@@ -118,8 +118,8 @@ func (k *kubernetes) scaleUpAndDown(l *load) {
 // awaitBalance waits until the cluster has so many nodes and has moved all shards to their places.
 func (k *kubernetes) awaitBalance(l *load, nodes int) {
 	k.t.Helper()
-	ctx, done := context.WithTimeout(k.t.Context(), patience)
-	defer done()
+	ctx, cancel := context.WithTimeout(k.t.Context(), patience)
+	defer cancel()
 	for {
 		m, err := l.clients[0].Nodes(ctx)
 		must(k.t, err)

@@ -128,8 +128,8 @@ func (p *pair) watchSplit(t *testing.T, config string) {
 // values, and returns the last token. A watch that resumes must not begin again with all pairs.
 func (p *pair) watch(t *testing.T, config string, round int, flags ...string) (token string) {
 	t.Helper()
-	ctx, done := context.WithTimeout(t.Context(), commandTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), commandTime)
+	defer cancel()
 	cmd := exec.CommandContext(ctx, p.release.Path, append([]string{"watch", "watched", "--config", config}, flags...)...)
 	out, err := cmd.StdoutPipe()
 	must(t, err)

@@ -39,9 +39,9 @@ func (p *pair) packages(t *testing.T) {
 	guests := []string{build(t, p.today, "guest"), build(t, p.release, "guest")}
 	for i, version := range []jepsen.Program{p.release, p.today} {
 		app := build(t, version, "app")
-		ctx, done := context.WithTimeout(t.Context(), 2*commandTime) // it bounds itself
+		ctx, cancel := context.WithTimeout(t.Context(), 2*commandTime) // it bounds itself
 		out, err := exec.CommandContext(ctx, app, "node", certs, data, guests[i], component).CombinedOutput()
-		done()
+		cancel()
 		if want := []string{"run 1 of node n1", "run 2 of node n1"}[i]; err != nil || !strings.Contains(string(out), want) {
 			t.Fatalf("a program with the packages of %v: %v, want %q\n%s", version, err, want, out)
 		}

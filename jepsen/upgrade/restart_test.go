@@ -18,9 +18,9 @@ import (
 const (
 	// forgotten is how many increments are applied, at least, whose callers do not know.
 	forgotten = 5
-	// mostTries bounds them with those that are not applied: a client keeps 256.
-	mostTries = 200
-	healTime  = 2 * time.Minute
+	// maxTries bounds them with those that are not applied: a client keeps 256.
+	maxTries = 200
+	healTime = 2 * time.Minute
 )
 
 // restart kills all nodes of the release at once while they are written to, and goes on
@@ -58,8 +58,8 @@ func (p *pair) restart(t *testing.T) {
 		node.Program = p.today
 		must(t, node.Start())
 	}
-	ctx, done := context.WithTimeout(t.Context(), healTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), healTime)
+	defer cancel()
 	must(t, (&jepsen.Prober{Bucket: bucket, Now: jepsen.NewHistory().Now}).Await(ctx))
 	keys, err := ledger.Audit(ctx, bucket)
 	must(t, err)
@@ -76,10 +76,10 @@ const counter = "counter"
 // until some of those were applied.
 func countWithoutAnswers(t *testing.T, b *client.Bucket) (acknowledged int64, unknown []error) {
 	t.Helper()
-	for try := range mostTries {
-		ctx, done := context.WithTimeout(t.Context(), time.Duration(1+try%10)*300*time.Microsecond)
+	for try := range maxTries {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(1+try%10)*300*time.Microsecond)
 		_, err := b.Increment(ctx, counter, 1)
-		done()
+		cancel()
 		switch {
 		case err == nil:
 			acknowledged++
@@ -93,7 +93,7 @@ func countWithoutAnswers(t *testing.T, b *client.Bucket) (acknowledged int64, un
 		}
 	}
 	t.Fatalf("of %d increments %d were acknowledged and %d have an unknown outcome, of which fewer than %d were applied: nothing is proved",
-		mostTries, acknowledged, len(unknown), forgotten)
+		maxTries, acknowledged, len(unknown), forgotten)
 	return 0, nil
 }
 

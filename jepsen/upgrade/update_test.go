@@ -205,7 +205,7 @@ func refuses(t *testing.T, release jepsen.Program, node *jepsen.Node) {
 
 func whole(t *testing.T, asking *client.Client) {
 	t.Helper()
-	ctx, done := context.WithTimeout(t.Context(), catchUpTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), catchUpTime)
+	defer cancel()
 	must(t, jepsen.Whole(ctx, asking))
 }

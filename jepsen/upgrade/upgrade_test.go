@@ -120,8 +120,8 @@ func run(t *testing.T, p jepsen.Program, args ...string) string {
 // try runs a command of manykv and returns what it prints, and its exit code.
 func try(t *testing.T, p jepsen.Program, args ...string) (out string, code int) {
 	t.Helper()
-	ctx, done := context.WithTimeout(t.Context(), commandTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), commandTime)
+	defer cancel()
 	cmd := exec.CommandContext(ctx, p.Path, args...)
 	text, err := cmd.CombinedOutput()
 	if cmd.ProcessState == nil || ctx.Err() != nil {

@@ -53,7 +53,7 @@ func Reexec() (child bool, code int, err error) {
 			_ = cmd.Process.Signal(s) // it may have ended
 		case err := <-ended:
 			if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-				return false, max(exit.ExitCode(), 1), nil // of one that a signal killed it is -1
+				return false, max(exit.ExitCode(), 1), nil // ExitCode is -1 if a signal killed the child
 			}
 			return false, 0, err
 		}
