@@ -23,8 +23,8 @@ type Adds struct {
 	ledger *Ledger
 }
 
-// Run writes until until is closed.
-func (a *Adds) Run(ctx context.Context, until <-chan struct{}) (err error) {
+// Run writes until running ends.
+func (a *Adds) Run(ctx, running context.Context) (err error) {
 	a.ledger = NewLedger()
 	shared, crowd, err := a.Dial.route(ctx, anyNode, a.Bucket)
 	if err != nil {
@@ -33,14 +33,14 @@ func (a *Adds) Run(ctx context.Context, until <-chan struct{}) (err error) {
 	defer func() { err = errors.Join(err, shared.Close()) }()
 	all, ctx := errgroup.WithContext(ctx)
 	for i := range a.Crowd {
-		all.Go(func() error { return a.ledger.Write(ctx, until, crowd.Bucket, fmt.Sprintf("c%d", i), 2*a.Pace) })
+		all.Go(func() error { return a.ledger.Write(ctx, running, crowd.Bucket, fmt.Sprintf("c%d", i), 2*a.Pace) })
 	}
 	all.Go(func() error {
 		return a.each(ctx, a.Callers, func(ctx context.Context, c *caller, i int) error {
 			if err := c.connect(ctx, i%(a.Nodes+1)-1); err != nil {
 				return err
 			}
-			return a.ledger.Write(ctx, until, c.route.Bucket, fmt.Sprintf("a%d", i), a.Pace)
+			return a.ledger.Write(ctx, running, c.route.Bucket, fmt.Sprintf("a%d", i), a.Pace)
 		})
 	})
 	return all.Wait()

@@ -3,6 +3,7 @@
 package jepsen
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -57,9 +58,10 @@ func TestClockAhead(t *testing.T) {
 	}
 	asking := h.client(false)
 	counters := &Counters{Access: h.access(), Callers: counterCallers}
-	until := make(chan struct{})
+	running, stop := context.WithCancel(t.Context())
+	defer stop()
 	var callers errgroup.Group
-	callers.Go(func() error { return counters.Run(t.Context(), until) })
+	callers.Go(func() error { return counters.Run(t.Context(), running) })
 	for _, command := range []func() *exec.Cmd{ahead, ordinary, ahead} {
 		must(t, Kill(node.Process))
 		node.Command = command
@@ -67,7 +69,7 @@ func TestClockAhead(t *testing.T) {
 		awaitLeading(t, h, asking, node.Name)
 		awaitMore(t, counters, phaseIncrements)
 	}
-	close(until)
+	stop()
 	must(t, callers.Wait())
 	must(t, counters.Judge(t.Context(), h.routed()))
 	if !loggedAhead(t, h.files[0]) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -44,7 +45,7 @@ func until(ctx context.Context, pause time.Duration, check func() error) error {
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		if !wait(ctx, pause) {
+		if !wait.For(ctx, pause) {
 			return last
 		}
 	}
@@ -202,7 +203,7 @@ func whole(m *sharding.Map, nodes []client.Status) error {
 func SameHashes(ctx context.Context, c *client.Client) error {
 	for {
 		err := sameHashes(ctx, c)
-		if err == nil || errors.Is(err, errDiverged) || !wait(ctx, ask) {
+		if err == nil || errors.Is(err, errDiverged) || !wait.For(ctx, ask) {
 			return err
 		}
 	}

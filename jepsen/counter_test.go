@@ -21,7 +21,9 @@ func TestExactlyOnce(t *testing.T) {
 	}
 	t.Logf("seed %d: -args -increments %d -seed %d", s, *increments, s)
 	h := startNodes(t)
-	nemesis := &Nemesis{Nodes: h.nodes, History: NewHistory(), Seed: s, Leaders: leadersBy(h.client(false)), First: KillAll, FirstDone: make(chan struct{})}
+	running, firstDone := context.WithCancel(t.Context())
+	defer firstDone()
+	nemesis := &Nemesis{Nodes: h.nodes, History: NewHistory(), Seed: s, Leaders: leadersBy(h.client(false)), First: KillAll, FirstDone: firstDone}
 	counters := &Counters{Access: h.access(), Callers: counterCallers, Increments: *increments}
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -31,7 +33,7 @@ func TestExactlyOnce(t *testing.T) {
 	)
 	background.Go(func() { _, nemesisErr = nemesis.Run(ctx) })
 	began := time.Now()
-	err := counters.Run(ctx, nemesis.FirstDone)
+	err := counters.Run(ctx, running)
 	took := time.Since(began)
 	stop()
 	background.Wait()

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -36,8 +37,8 @@ type Counters struct {
 
 func counterKey(i int) string { return fmt.Sprintf("counter-%d", i) }
 
-// Run increments until until is closed and there were at least Increments.
-func (c *Counters) Run(ctx context.Context, until <-chan struct{}) error {
+// Run increments until running ends and there were at least Increments.
+func (c *Counters) Run(ctx, running context.Context) error {
 	return c.each(ctx, c.Callers, func(ctx context.Context, one *caller, i int) error {
 		node := anyNode
 		if i%2 == 1 { // every other one through a node
@@ -46,15 +47,15 @@ func (c *Counters) Run(ctx context.Context, until <-chan struct{}) error {
 		if err := one.connect(ctx, node); err != nil {
 			return err
 		}
-		return c.count(ctx, until, one)
+		return c.count(ctx, running, one)
 	})
 }
 
-func (c *Counters) count(ctx context.Context, until <-chan struct{}, one *caller) error {
+func (c *Counters) count(ctx, running context.Context, one *caller) error {
 	for {
 		n := c.begun.Add(1)
 		switch {
-		case n > int64(c.Increments) && ended(until):
+		case n > int64(c.Increments) && running.Err() != nil:
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -65,7 +66,7 @@ func (c *Counters) count(ctx context.Context, until <-chan struct{}, one *caller
 		}
 		c.made.Add(1)
 		if c.Pace > 0 {
-			rest(until, c.Pace)
+			wait.For(running, c.Pace)
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -91,11 +92,11 @@ func (d Demo) Run(ctx context.Context) (_ *DemoResult, err error) {
 	}
 	r.history = NewHistory()
 	load := &steadyLoad{bucket: bucket, pace: d.Pace, history: r.history, ledger: NewLedger()}
-	grown := make(chan struct{})
-	all, running := errgroup.WithContext(ctx)
-	all.Go(func() error { load.run(running, grown); return nil })
-	all.Go(func() error { r.sample(running, grown); return nil })
-	all.Go(func() error { defer close(grown); return r.grow(running) })
+	running, stop := context.WithCancel(ctx)
+	all, growing := errgroup.WithContext(ctx)
+	all.Go(func() error { load.run(growing, running); return nil })
+	all.Go(func() error { r.sample(growing, running); return nil })
+	all.Go(func() error { defer stop(); return r.grow(growing) })
 	if err := all.Wait(); err != nil {
 		return nil, err
 	}
@@ -112,7 +113,7 @@ func (r *demoRun) grow(ctx context.Context) error {
 	}
 	next := time.Now().Add(r.Step)
 	for _, node := range r.cluster.Spares {
-		if !wait(ctx, time.Until(next)) {
+		if !wait.For(ctx, time.Until(next)) {
 			return context.Cause(ctx)
 		}
 		next = time.Now().Add(r.Step)
@@ -125,7 +126,7 @@ func (r *demoRun) grow(ctx context.Context) error {
 	if _, err := settle(within, r.client); err != nil {
 		return err
 	}
-	wait(ctx, r.Step)
+	wait.For(ctx, r.Step)
 	r.result.length = r.history.Now()
 	return context.Cause(ctx)
 }
@@ -151,9 +152,9 @@ func (r *demoRun) add(ctx context.Context, node *Node, config string) error {
 	return nil
 }
 
-// sample records the map until until is closed.
-func (r *demoRun) sample(ctx context.Context, until <-chan struct{}) {
-	for ; !ended(until); rest(until, sampleEvery) {
+// sample records the map until running ends.
+func (r *demoRun) sample(ctx, running context.Context) {
+	for ; running.Err() == nil; wait.For(running, sampleEvery) {
 		if m, err := r.client.Nodes(ctx); err == nil {
 			r.result.samples = append(r.result.samples, sample{r.history.Now(), m})
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -34,17 +35,17 @@ type steadyLoad struct {
 	failed []error
 }
 
-// run makes calls until until is closed. A caller that is late skips its turn, so that stalls show in the throughput.
-func (l *steadyLoad) run(ctx context.Context, until <-chan struct{}) {
+// run makes calls until running ends. A caller that is late skips its turn, so that stalls show in the throughput.
+func (l *steadyLoad) run(ctx, running context.Context) {
 	pause := time.Second * demoCallers / time.Duration(l.pace*(1+demoReads))
 	var callers sync.WaitGroup
 	for id := range demoCallers {
 		callers.Go(func() {
-			rest(until, pause*time.Duration(id)/demoCallers)
+			wait.For(running, pause*time.Duration(id)/demoCallers)
 			tick := time.NewTicker(max(1, pause))
 			defer tick.Stop()
 			random := rand.New(rand.NewPCG(uint64(id), 0))
-			for n := 0; !ended(until); n++ {
+			for n := 0; running.Err() == nil; n++ {
 				if written := n / (1 + demoReads); n%(1+demoReads) == 0 {
 					l.write(ctx, demoKeys(id, written%demoBatches), written)
 				} else {

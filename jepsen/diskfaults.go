@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/jepsen/disk"
 )
 
@@ -126,7 +127,7 @@ func (j *injection) allFill() error {
 			used := node.Disk.Stats().Used
 			err = errors.Join(err, node.Disk.SetLimit(used+used/freeShare))
 		}
-		wait(j.ctx, noticed)
+		wait.For(j.ctx, noticed)
 	}
 	j.wait(shortestCut, longestCut)
 	stopped := 0
@@ -179,7 +180,7 @@ func (j *injection) killOnSlowDisks() error {
 			return err
 		}
 	}
-	wait(j.ctx, before)
+	wait.For(j.ctx, before)
 	return j.killLeader()
 }
 

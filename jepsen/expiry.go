@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // Expiry has callers set pairs with a TTL, prolong some, and read them through any node. No pair may expire
@@ -29,8 +30,8 @@ const (
 	overdue = 10 * time.Second
 )
 
-// Run sets pairs and watches them until until is closed.
-func (e *Expiry) Run(ctx context.Context, until <-chan struct{}) (err error) {
+// Run sets pairs and watches them until running ends.
+func (e *Expiry) Run(ctx, running context.Context) (err error) {
 	// The callers share a client for each route: reconnecting as often as they change routes would overload the machine.
 	var routes []Route
 	for node := anyNode; node < e.Nodes; node++ {
@@ -42,9 +43,9 @@ func (e *Expiry) Run(ctx context.Context, until <-chan struct{}) (err error) {
 		routes = append(routes, route)
 	}
 	return e.each(ctx, e.Callers, func(ctx context.Context, c *caller, i int) error {
-		for n := 0; !ended(until) && ctx.Err() == nil; n++ {
+		for n := 0; running.Err() == nil && ctx.Err() == nil; n++ {
 			p := &shortPair{e: e, c: c, routes: routes, key: fmt.Sprintf("e%d-%d", i, n)}
-			if err := p.watch(ctx, until); err != nil {
+			if err := p.watch(ctx, running); err != nil {
 				return fmt.Errorf("expiry of %s via %s: %w", p.key, c.route.Name, err)
 			}
 		}
@@ -65,14 +66,14 @@ type shortPair struct {
 // seenGone is how often a pair is read again after it has expired.
 const seenGone = 3
 
-func (p *shortPair) watch(ctx context.Context, until <-chan struct{}) error {
+func (p *shortPair) watch(ctx, running context.Context) error {
 	ttl := shortestTTL + time.Duration(p.c.rand.Int64N(int64(longestTTL-shortestTTL)))
 	if known, err := p.set(ctx, ttl); err != nil || !known {
 		return err
 	}
 	prolong := time.Now().Add(time.Duration(p.c.rand.Int64N(int64(2 * ttl)))) // ignored if the pair has expired by then
-	for p.missing < seenGone && !ended(until) && ctx.Err() == nil && time.Since(p.earliest) < overdue {
-		rest(until, expiryPace)
+	for p.missing < seenGone && running.Err() == nil && ctx.Err() == nil && time.Since(p.earliest) < overdue {
+		wait.For(running, expiryPace)
 		if time.Now().After(prolong) && p.missing == 0 {
 			if known, err := p.set(ctx, ttl); err != nil || !known {
 				return err

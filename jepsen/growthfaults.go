@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -216,7 +217,7 @@ func (j *injection) accepted(targets ...sharding.Shard) {
 
 // follow waits until a change is complete, but no longer than other faults last.
 func (j *injection) follow(complete func(*sharding.Map) bool) {
-	for end := time.Now().Add(longestCut); time.Now().Before(end) && wait(j.ctx, ask/4); {
+	for end := time.Now().Add(longestCut); time.Now().Before(end) && wait.For(j.ctx, ask/4); {
 		if m, err := j.layout(); err == nil && complete(m) {
 			return
 		}

@@ -9,6 +9,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // injection is a fault in progress.
@@ -74,7 +76,7 @@ func (j *injection) holdDisks(nodes ...*Node) error {
 
 // wait waits for a random time within a range, or until the run ends.
 func (j *injection) wait(shortest, longest time.Duration) {
-	wait(j.ctx, between(j.rand, shortest, longest))
+	wait.For(j.ctx, between(j.rand, shortest, longest))
 }
 
 // node returns a random node.

@@ -24,23 +24,23 @@ const (
 // load runs writers.
 type load struct {
 	t      *testing.T
-	h      *harness
 	ledger *Ledger
-	stop   chan struct{}
+	stop   context.CancelFunc
 	all    *errgroup.Group
 }
 
 // startLoad starts writers, half of them through single nodes.
 func (h *harness) startLoad(ledger *Ledger, name string) *load {
 	h.t.Helper()
-	l := &load{t: h.t, h: h, ledger: ledger, stop: make(chan struct{}), all: &errgroup.Group{}}
+	running, stop := context.WithCancel(h.t.Context())
+	l := &load{t: h.t, ledger: ledger, stop: stop, all: &errgroup.Group{}}
 	for i := range writers {
 		route := h.routed()
 		if i%2 == 1 {
 			route = h.through(i % nodeCount)
 		}
 		l.all.Go(func() error {
-			return ledger.Write(h.t.Context(), l.stop, route.Bucket, fmt.Sprintf("%s-%d", name, i), 0)
+			return ledger.Write(h.t.Context(), running, route.Bucket, fmt.Sprintf("%s-%d", name, i), 0)
 		})
 	}
 	return l
@@ -62,7 +62,7 @@ func (l *load) await(n int) {
 
 func (l *load) end() {
 	l.t.Helper()
-	close(l.stop)
+	l.stop()
 	must(l.t, l.all.Wait())
 }
 

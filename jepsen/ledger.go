@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -48,11 +49,11 @@ func (l *Ledger) Acknowledged() int {
 	return l.acknowledged
 }
 
-// Write writes batches through a bucket until until is closed or ctx ends. With a pace, it
+// Write writes batches through a bucket until running ends or ctx ends. With a pace, it
 // starts one at each multiple of it. Every call of Write needs another name. It returns an error
 // if a write fails for another reason than a fault.
-func (l *Ledger) Write(ctx context.Context, until <-chan struct{}, bucket *client.Bucket, name string, pace time.Duration) error {
-	for n := 0; !ended(until); n++ {
+func (l *Ledger) Write(ctx, running context.Context, bucket *client.Bucket, name string, pace time.Duration) error {
+	for n := 0; running.Err() == nil; n++ {
 		pairs := make([]kv.Pair, ledgerBatch)
 		for round := range ledgerRounds {
 			for i := range pairs {
@@ -66,7 +67,7 @@ func (l *Ledger) Write(ctx context.Context, until <-chan struct{}, bucket *clien
 				return fmt.Errorf("writer %s: %w", name, err)
 			}
 			if pace > 0 {
-				rest(until, time.Until(time.Now().Truncate(pace).Add(pace)))
+				wait.For(running, time.Until(time.Now().Truncate(pace).Add(pace)))
 			}
 			if err != nil {
 				break // a key with an unknown write is never written again: only that one may come late

@@ -63,7 +63,7 @@ func (h *harness) newRun(s uint64) *faultRun {
 	asking := h.client(false)
 	r.nemesis = &Nemesis{
 		Nodes: h.nodes, History: r.history, Seed: s, Leaders: leadersBy(asking),
-		First: KillAll, FirstDone: make(chan struct{}),
+		First: KillAll,
 	}
 	r.workload = &Registers{History: r.history, Tally: r.tally, Seed: s, Calls: *calls}
 	for i := range registerWorkers {
@@ -83,11 +83,13 @@ func (r *faultRun) execute(t *testing.T) {
 	t.Helper()
 	began := time.Now()
 	ctx, stop := context.WithCancel(t.Context())
+	running, firstDone := context.WithCancel(ctx)
+	r.nemesis.FirstDone = firstDone
 	var background sync.WaitGroup
 	background.Go(func() { r.prober.Run(ctx) })
 	var nemesisErr error
 	background.Go(func() { r.faults, nemesisErr = r.nemesis.Run(ctx) })
-	err := r.workload.Run(ctx, r.nemesis.FirstDone)
+	err := r.workload.Run(ctx, running)
 	stop()
 	background.Wait()
 	if err := errors.Join(err, nemesisErr); err != nil {

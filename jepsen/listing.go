@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -33,16 +34,16 @@ const (
 func stableKey(i int) string { return fmt.Sprintf("stable-%05d", i) }
 func churnKey(i int) string  { return fmt.Sprintf("churn-%05d", i) }
 
-// Run fills the bucket, then lists it and changes it until until is closed.
-func (l *Listing) Run(ctx context.Context, until <-chan struct{}) error {
+// Run fills the bucket, then lists it and changes it until running ends.
+func (l *Listing) Run(ctx, running context.Context) error {
 	return l.each(ctx, 2, func(ctx context.Context, c *caller, i int) error {
 		if i == 1 {
-			return l.churn(ctx, until, c)
+			return l.churn(ctx, running, c)
 		}
 		if err := l.fill(ctx, c); err != nil {
 			return err
 		}
-		return l.list(ctx, until, c)
+		return l.list(ctx, running, c)
 	})
 }
 
@@ -66,8 +67,8 @@ func (l *Listing) fill(ctx context.Context, c *caller) error {
 }
 
 // churn sets and deletes keys.
-func (l *Listing) churn(ctx context.Context, until <-chan struct{}, c *caller) error {
-	return c.repeat(ctx, until, churnPace, func() error {
+func (l *Listing) churn(ctx, running context.Context, c *caller) error {
+	return c.repeat(ctx, running, churnPace, func() error {
 		pairs, keys := make([]kv.Pair, churnBatch), make([]string, churnBatch)
 		for i := range pairs {
 			keys[i] = churnKey(c.rand.IntN(churnKeys))
@@ -87,16 +88,16 @@ func (l *Listing) churn(ctx context.Context, until <-chan struct{}, c *caller) e
 }
 
 // list repeatedly lists the bucket.
-func (l *Listing) list(ctx context.Context, until <-chan struct{}, c *caller) error {
-	for !ended(until) && ctx.Err() == nil {
+func (l *Listing) list(ctx, running context.Context, c *caller) error {
+	for running.Err() == nil && ctx.Err() == nil {
 		err := l.scan(func(cursor uint64) (keys []string, next uint64, err error) {
 			for {
-				rest(until, listPace)
+				wait.For(running, listPace)
 				err = c.call(ctx, longestCall, false, func(ctx context.Context, b *client.Bucket) error {
 					keys, next, err = b.ListKeys(ctx, cursor)
 					return err
 				})
-				if err == nil || !tolerated(err) || ctx.Err() != nil || ended(until) {
+				if err == nil || !tolerated(err) || ctx.Err() != nil || running.Err() != nil {
 					return keys, next, err
 				}
 			}

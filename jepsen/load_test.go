@@ -17,6 +17,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -112,15 +113,8 @@ func (h *harness) load(t *testing.T, batches int64) error {
 	reporting, stop := context.WithCancel(ctx)
 	defer stop()
 	go func() {
-		tick := time.NewTicker(loadReport)
-		defer tick.Stop()
-		for {
-			select {
-			case <-tick.C:
-				t.Logf("%d of %d MiB", done.Load()*loadBatch*loadValue>>20, batches*loadBatch*loadValue>>20)
-			case <-reporting.Done():
-				return
-			}
+		for range wait.Every(reporting, loadReport) {
+			t.Logf("%d of %d MiB", done.Load()*loadBatch*loadValue>>20, batches*loadBatch*loadValue>>20)
 		}
 	}()
 	return all.Wait()

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/jepsen/vnet"
 	"github.com/manykv/manykv/sharding"
 )
@@ -57,8 +58,8 @@ type Nemesis struct {
 	AtOnce int
 	// First is a kind that is injected once, alone, in the first round; may be "".
 	First string
-	// FirstDone, if not nil, is closed after it.
-	FirstDone chan struct{}
+	// FirstDone, if not nil, is called after it.
+	FirstDone func()
 
 	possible []kind
 	owed     []kind  // kinds that come before random ones, so that short runs have them too
@@ -97,7 +98,7 @@ func (n *Nemesis) Run(ctx context.Context) ([]Fault, error) {
 		return nil, err
 	}
 	began, round := time.Now(), 0
-	for ; wait(ctx, between(random, quietTime, longestQuiet)); round++ {
+	for ; wait.For(ctx, between(random, quietTime, longestQuiet)); round++ {
 		if n.Upgrade != nil && time.Since(began) >= n.UpgradeAfter {
 			if err := n.upgrade(ctx, round); err != nil {
 				return n.faults, err
@@ -110,7 +111,7 @@ func (n *Nemesis) Run(ctx context.Context) ([]Fault, error) {
 			err = n.recovered(ctx)
 		}
 		if round == 0 && n.FirstDone != nil {
-			close(n.FirstDone)
+			n.FirstDone()
 		}
 		if err != nil {
 			return n.faults, err
@@ -264,7 +265,7 @@ func (n *Nemesis) round(ctx context.Context, round int, faults []planned) error 
 		p.release = sync.OnceFunc(func() { close(released) })
 		all.Go(func() error {
 			defer p.release()
-			if !wait(ctx, p.after) {
+			if !wait.For(ctx, p.after) {
 				return nil
 			}
 			return n.do(ctx, round, p)
@@ -319,16 +320,4 @@ func (n *Nemesis) Skipped() int {
 // between returns a random duration within a range.
 func between(random *rand.Rand, shortest, longest time.Duration) time.Duration {
 	return shortest + time.Duration(random.Int64N(int64(longest-shortest)))
-}
-
-// wait returns true after d, false as soon as ctx ends.
-func wait(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
 }

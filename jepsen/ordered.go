@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -49,19 +50,19 @@ func placeName(place int) string {
 	return fmt.Sprintf("%02d/%d/%02d/", place/1000, place/100%10, place%100)
 }
 
-// Run fills the bucket, then changes and lists it until until is closed.
-func (o *Ordered) Run(ctx context.Context, until <-chan struct{}) error {
+// Run fills the bucket, then changes and lists it until running ends.
+func (o *Ordered) Run(ctx, running context.Context) error {
 	filled := make(chan struct{})
 	return o.each(ctx, 3, func(ctx context.Context, c *caller, i int) error {
 		switch i {
 		case 0:
-			return o.change(ctx, until, c, filled)
+			return o.change(ctx, running, c, filled)
 		case 1:
-			return c.repeat(ctx, until, orderedPace, func() error { return o.list(ctx, c) })
+			return c.repeat(ctx, running, orderedPace, func() error { return o.list(ctx, c) })
 		}
 		select {
 		case <-filled:
-			return o.order(ctx, until, c)
+			return o.order(ctx, running, c)
 		case <-ctx.Done():
 			return nil
 		}
@@ -69,10 +70,10 @@ func (o *Ordered) Run(ctx context.Context, until <-chan struct{}) error {
 }
 
 // change is the only writer. It fills the bucket, closes filled, and then sets and deletes random keys.
-func (o *Ordered) change(ctx context.Context, until <-chan struct{}, c *caller, filled chan<- struct{}) error {
+func (o *Ordered) change(ctx, running context.Context, c *caller, filled chan<- struct{}) error {
 	const fillBatch = 1000
 	retired := make([]int, orderedPlaces) // how many keys each place has given up
-	for from := 0; from < orderedPlaces && !ended(until) && ctx.Err() == nil; {
+	for from := 0; from < orderedPlaces && running.Err() == nil && ctx.Err() == nil; {
 		places := make([]int, fillBatch)
 		for i := range places {
 			places[i] = from + i
@@ -84,7 +85,7 @@ func (o *Ordered) change(ctx context.Context, until <-chan struct{}, c *caller, 
 		}
 	}
 	close(filled)
-	return c.repeat(ctx, until, orderedPace, func() error {
+	return c.repeat(ctx, running, orderedPace, func() error {
 		places := make([]int, 0, orderedBatch)
 		for range orderedBatch / 2 {
 			places = append(places, c.rand.IntN(orderedPlaces), c.rand.IntN(hotPlaces)*(orderedPlaces/hotPlaces))
@@ -129,9 +130,9 @@ func (o *Ordered) write(ctx context.Context, c *caller, retired, places []int, t
 }
 
 // order makes the bucket ordered, repeatedly with Reindex. It is ordered in the end.
-func (o *Ordered) order(ctx context.Context, until <-chan struct{}, c *caller) error {
+func (o *Ordered) order(ctx, running context.Context, c *caller) error {
 	for {
-		last := !o.Reindex || ended(until)
+		last := !o.Reindex || running.Err() != nil
 		if err := o.setOrdered(ctx, c, true); err != nil {
 			return err
 		}
@@ -140,19 +141,19 @@ func (o *Ordered) order(ctx context.Context, until <-chan struct{}, c *caller) e
 		if last || ctx.Err() != nil {
 			return nil
 		}
-		if rest(until, time.Duration(c.rand.Int64N(int64(reindexPace)))); ended(until) {
+		if wait.For(running, time.Duration(c.rand.Int64N(int64(reindexPace)))); running.Err() != nil {
 			continue
 		}
 		if err := o.setOrdered(ctx, c, false); err != nil {
 			return err
 		}
-		rest(until, time.Duration(c.rand.Int64N(int64(reindexPace/8))))
+		wait.For(running, time.Duration(c.rand.Int64N(int64(reindexPace/8))))
 	}
 }
 
 // setOrdered repeats the call until it succeeds, also after the last fault, or until ctx ends.
 func (o *Ordered) setOrdered(ctx context.Context, c *caller, ordered bool) error {
-	for ; ctx.Err() == nil; rest(ctx.Done(), openPause) {
+	for ; ctx.Err() == nil; wait.For(ctx, openPause) {
 		err := c.call(ctx, longestCall, false, func(ctx context.Context, _ *client.Bucket) error {
 			return c.client.SetOrdered(ctx, o.Bucket, ordered)
 		})
@@ -298,7 +299,7 @@ func (o *Ordered) awaitIndexes(ctx context.Context) (err error) {
 		if err != nil || info.Ordered && info.Indexing == 0 {
 			return err
 		}
-		if rest(ctx.Done(), openPause); !info.Ordered || ctx.Err() != nil {
+		if wait.For(ctx, openPause); !info.Ordered || ctx.Err() != nil {
 			return fmt.Errorf("the bucket is %+v, want it ordered and all indexes complete", info)
 		}
 	}

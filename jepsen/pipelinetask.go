@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -48,8 +49,8 @@ const (
 	pipelineTime = 15 * time.Second
 )
 
-// Run sends pipelines until until is closed.
-func (t *Pipelines) Run(ctx context.Context, until <-chan struct{}) error {
+// Run sends pipelines until running ends.
+func (t *Pipelines) Run(ctx, running context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
 	for i := range t.Callers {
 		c := &pipelineCaller{Pipelines: t, rand: rand.New(rand.NewPCG(t.Seed, uint64(i)))}
@@ -57,7 +58,7 @@ func (t *Pipelines) Run(ctx context.Context, until <-chan struct{}) error {
 			c.nodes = append(c.nodes, &redisNode{addr: addr, database: "2"}) // see redisDatabases
 		}
 		all.Go(func() error {
-			err := c.run(ctx, until)
+			err := c.run(ctx, running)
 			for _, node := range c.nodes {
 				err = errors.Join(err, node.close())
 			}
@@ -86,9 +87,9 @@ type pipelineCaller struct {
 	next  int64 // the value of the next set
 }
 
-func (c *pipelineCaller) run(ctx context.Context, until <-chan struct{}) error {
+func (c *pipelineCaller) run(ctx, running context.Context) error {
 	c.next = setStep
-	for n := 0; !ended(until) && ctx.Err() == nil; n++ {
+	for n := 0; running.Err() == nil && ctx.Err() == nil; n++ {
 		if n%pipelinesOfKeys == 0 || slices.ContainsFunc(c.own, func(k *privateKey) bool { return k.doubted }) {
 			c.own = c.newKeys()
 		}
@@ -109,7 +110,7 @@ func (c *pipelineCaller) run(ctx context.Context, until <-chan struct{}) error {
 		if !answered || c.rand.IntN(pipelinesOfNode*c.Callers) == 0 {
 			c.turn.CompareAndSwap(turn, turn+1)
 		}
-		rest(until, time.Until(time.Now().Truncate(pipelinePace).Add(pipelinePace)))
+		wait.For(running, time.Until(time.Now().Truncate(pipelinePace).Add(pipelinePace)))
 	}
 	return nil
 }

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"syscall"
 	"time"
+
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // The faults of processes.
@@ -97,7 +99,7 @@ func (j *injection) successor(shard uint32, after *Node) *Node {
 				return node
 			}
 		}
-		if !wait(j.ctx, ask) {
+		if !wait.For(j.ctx, ask) {
 			return nil
 		}
 	}

@@ -28,9 +28,9 @@ const (
 	countedFields, fieldCounters, fieldsOfHash = 4, 12, 4
 )
 
-// Run increments until until is closed.
-func (t *redisCounts) Run(ctx context.Context, until <-chan struct{}) error {
-	return t.repeat(ctx, until, 2*countClients, countPace, func(ctx context.Context, c *redisClient) error {
+// Run increments until running ends.
+func (t *redisCounts) Run(ctx, running context.Context) error {
+	return t.repeat(ctx, running, 2*countClients, countPace, func(ctx context.Context, c *redisClient) error {
 		if c.id < countClients {
 			return c.send(ctx, t.countExpiring(c))
 		}

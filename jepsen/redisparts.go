@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -28,11 +29,11 @@ func newRedisTask(addrs []string, seed uint64) Task {
 // taskParts is a task that consists of others, which use different keys of one bucket.
 type taskParts []Task
 
-// Run runs all parts until until is closed or one has failed.
-func (t taskParts) Run(ctx context.Context, until <-chan struct{}) error {
+// Run runs all parts until running ends or one has failed.
+func (t taskParts) Run(ctx, running context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
 	for _, part := range t {
-		all.Go(func() error { return part.Run(ctx, until) })
+		all.Go(func() error { return part.Run(ctx, running) })
 	}
 	return all.Wait()
 }
@@ -76,15 +77,15 @@ type redisClient struct {
 	node redisNode
 }
 
-// repeat has n clients call work at each multiple of pace, so that their commands meet, until until is closed.
-func (r *redisClients) repeat(ctx context.Context, until <-chan struct{}, n int, pace time.Duration, work func(context.Context, *redisClient) error) error {
+// repeat has n clients call work at each multiple of pace, so that their commands meet, until running ends.
+func (r *redisClients) repeat(ctx, running context.Context, n int, pace time.Duration, work func(context.Context, *redisClient) error) error {
 	all, ctx := errgroup.WithContext(ctx)
 	for id := range n {
 		c := &redisClient{redisClients: r, id: id, rand: rand.New(rand.NewPCG(r.seed, uint64(id))), node: redisNode{database: "1"}} // see redisDatabases
 		all.Go(func() (err error) {
-			for err == nil && !ended(until) && ctx.Err() == nil {
+			for err == nil && running.Err() == nil && ctx.Err() == nil {
 				err = work(ctx, c)
-				rest(until, time.Until(time.Now().Truncate(pace).Add(pace)))
+				wait.For(running, time.Until(time.Now().Truncate(pace).Add(pace)))
 			}
 			return errors.Join(err, c.node.close())
 		})

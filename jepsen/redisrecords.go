@@ -195,9 +195,9 @@ func (r *record) judge(item *kv.Item) error {
 	return fmt.Errorf("%w: %s has type %s and value %q, want one of %v", errWrongRecord, r.name, kind, value, r.possible(true, value))
 }
 
-// Run writes and reads until until is closed.
-func (t *redisRecords) Run(ctx context.Context, until <-chan struct{}) error {
-	return t.repeat(ctx, until, recordClients, recordPace, func(ctx context.Context, c *redisClient) error {
+// Run writes and reads until running ends.
+func (t *redisRecords) Run(ctx, running context.Context) error {
+	return t.repeat(ctx, running, recordClients, recordPace, func(ctx context.Context, c *redisClient) error {
 		own := t.current[c.id].Load()
 		if own == nil || own.doubted || own.writes >= recordWrites {
 			t.mu.Lock()

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -195,10 +196,10 @@ func (k *signalKeys) reads(generation int64, signalled *int64) *pipeline {
 	return p
 }
 
-// Run writes and reads until until is closed.
-func (s *redisSignals) Run(ctx context.Context, until <-chan struct{}) error {
+// Run writes and reads until running ends.
+func (s *redisSignals) Run(ctx, running context.Context) error {
 	const kinds = int(signalKinds)
-	return s.repeat(ctx, until, kinds*(1+signalReaders), signalPace, func(ctx context.Context, c *redisClient) error {
+	return s.repeat(ctx, running, kinds*(1+signalReaders), signalPace, func(ctx context.Context, c *redisClient) error {
 		if c.id < kinds {
 			return s.write(ctx, c, signalKind(c.id))
 		}
@@ -245,7 +246,7 @@ func (s *redisSignals) read(ctx context.Context, c *redisClient, k *signalKeys) 
 			s.seen.Add(1)
 			break
 		}
-		rest(ctx.Done(), time.Duration(c.rand.Int64N(int64(signalPace/20))))
+		wait.For(ctx, time.Duration(c.rand.Int64N(int64(signalPace/20))))
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -59,20 +60,20 @@ func newCountedKeys(caller, n int) *countedKeys {
 	return k
 }
 
-// Run increments until until is closed.
-func (r *Redis) Run(ctx context.Context, until <-chan struct{}) error {
+// Run increments until running ends.
+func (r *Redis) Run(ctx, running context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
 	for i := range r.Callers {
 		all.Go(func() (err error) {
 			random := rand.New(rand.NewPCG(r.Seed, uint64(i)))
 			node := &redisNode{database: "1"} // see redisDatabases
 			defer func() { err = errors.Join(err, node.close()) }()
-			for n := 0; !ended(until) && ctx.Err() == nil; n++ {
+			for n := 0; running.Err() == nil && ctx.Err() == nil; n++ {
 				k := newCountedKeys(i, n)
 				r.mu.Lock()
 				r.sets = append(r.sets, k)
 				r.mu.Unlock()
-				if err := r.count(ctx, until, k, node, random); err != nil {
+				if err := r.count(ctx, running, k, node, random); err != nil {
 					return fmt.Errorf("redis: %s via %s: %w", k.names[0], node.addr, err)
 				}
 			}
@@ -83,9 +84,9 @@ func (r *Redis) Run(ctx context.Context, until <-chan struct{}) error {
 }
 
 // count increments keys until the outcome of an increment is unknown.
-func (r *Redis) count(ctx context.Context, until <-chan struct{}, k *countedKeys, node *redisNode, random *rand.Rand) error {
+func (r *Redis) count(ctx, running context.Context, k *countedKeys, node *redisNode, random *rand.Rand) error {
 	for range countsOfKeys {
-		if ended(until) || ctx.Err() != nil {
+		if running.Err() != nil || ctx.Err() != nil {
 			return nil
 		}
 		if node.conn == nil {
@@ -95,7 +96,7 @@ func (r *Redis) count(ctx context.Context, until <-chan struct{}, k *countedKeys
 		if err != nil || !known {
 			return err
 		}
-		rest(until, redisPace)
+		wait.For(running, redisPace)
 	}
 	return node.close() // the caller continues through another node
 }

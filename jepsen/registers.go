@@ -81,15 +81,15 @@ type Registers struct {
 	keys, counters *hotKeys
 }
 
-// Run makes calls until there were at least Calls and until is closed. It returns an error if a
+// Run makes calls until there were at least Calls and running has ended. It returns an error if a
 // call fails for another reason than a fault.
-func (w *Registers) Run(ctx context.Context, until <-chan struct{}) error {
+func (w *Registers) Run(ctx, running context.Context) error {
 	w.keys, w.counters = newHotKeys("k", hotCount), newHotKeys("c", counterCount)
 	turns := make(chan struct{}, maxBacklog)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		defer close(turns)
-		return w.pace(ctx, until, turns)
+		return w.pace(ctx, running, turns)
 	})
 	for i, routes := range w.Workers {
 		one := &worker{
@@ -103,19 +103,12 @@ func (w *Registers) Run(ctx context.Context, until <-chan struct{}) error {
 }
 
 // pace lets workers make a call each time it sends to turns, until there were enough.
-func (w *Registers) pace(ctx context.Context, until <-chan struct{}, turns chan<- struct{}) error {
+func (w *Registers) pace(ctx, running context.Context, turns chan<- struct{}) error {
 	pace := cmp.Or(w.Pace, defaultPace)
 	tick := time.NewTicker(paceTick)
 	defer tick.Stop()
-	handed, done, due := 0, false, 0
-	for !done || handed < w.Calls {
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-until:
-			done = true
-		default:
-		}
+	handed, due := 0, 0
+	for running.Err() == nil || handed < w.Calls {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -91,7 +92,9 @@ type run struct {
 	before    []client.Status // the nodes' status before the first call
 	first     *sharding.Map   // the cluster's map before the first call
 	growth    *Growth         // nil if no fault changes the layout
-	upgraded  chan struct{}   // closed when the late tasks can begin
+
+	upgraded   context.Context // ends when the late tasks can begin
+	endUpgrade context.CancelFunc
 
 	// broken is set if a fault could not be undone, or a node exited by itself: the run then ends
 	// early and is judged.
@@ -158,7 +161,8 @@ func Run(ctx context.Context, cfg Config) (_ *Result, err error) {
 		cfg.Spares = spareNodes
 	}
 	began := time.Now()
-	r := &run{cfg: cfg, history: NewHistory(), tally: NewTally(), tasks: make(map[string]Task), upgraded: make(chan struct{})}
+	r := &run{cfg: cfg, history: NewHistory(), tally: NewTally(), tasks: make(map[string]Task)}
+	r.upgraded, r.endUpgrade = context.WithCancel(context.Background())
 	if r.cluster, err = Form(ctx, cfg.Setup); err != nil {
 		return nil, err
 	}
@@ -254,7 +258,7 @@ func (r *run) load(ctx context.Context) error {
 	given := ctx
 	faulty, stop := context.WithTimeout(ctx, r.cfg.Length)
 	defer stop()
-	until := make(chan struct{}) // closed when all is well again: calls under way then end well
+	running, stopTasks := context.WithCancel(context.Background()) // ends when all faults are undone
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	all, ctx := errgroup.WithContext(ctx)
@@ -266,13 +270,13 @@ func (r *run) load(ctx context.Context) error {
 		return r.judged(given, name, err)
 	}
 	if r.registers != nil {
-		all.Go(func() error { return judged("registers: calls", r.registers.Run(ctx, until)) })
+		all.Go(func() error { return judged("registers: calls", r.registers.Run(ctx, running)) })
 	}
 	for name := range r.tasks {
-		all.Go(func() error { return judged(name+": calls", r.runTask(ctx, until, name)) })
+		all.Go(func() error { return judged(name+": calls", r.runTask(ctx, running, name)) })
 	}
 	all.Go(func() error {
-		defer close(until)
+		defer stopTasks()
 		_, err := r.nemesis.Run(faulty)
 		time.AfterFunc(endTime, func() { giveUp(errStuck) })
 		if err != nil {
@@ -318,7 +322,7 @@ func (r *run) check(name string, err error, good string) {
 // progress regularly writes a line about the state of the run.
 func (r *run) progress(ctx context.Context) {
 	began, before := time.Now(), cpuTimeNow()
-	for wait(ctx, progressEvery) {
+	for wait.For(ctx, progressEvery) {
 		operations := r.history.Len()
 		for _, t := range r.tasks {
 			operations += t.Done()

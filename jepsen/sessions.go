@@ -79,15 +79,15 @@ func (k *ownKey) is(value []byte, found bool) error {
 
 var errStale = errors.New("a session does not see what it read or wrote before")
 
-// Run writes and reads until until is closed.
-func (s *Sessions) Run(ctx context.Context, until <-chan struct{}) error {
+// Run writes and reads until running ends.
+func (s *Sessions) Run(ctx, running context.Context) error {
 	s.last = make([]*ownKey, s.Callers)
 	pace, longest, writes := sessionPace, longestCall, 3 // one call out of this many is a write
 	if s.Large {
 		pace, longest, writes = largePace, largeTime, 2
 	}
 	return s.each(ctx, s.Callers, func(ctx context.Context, c *caller, id int) error {
-		return c.repeat(ctx, until, pace, func() error {
+		return c.repeat(ctx, running, pace, func() error {
 			if s.last[id] == nil { // at the start, and after a write of unknown outcome, which may be applied late
 				s.last[id] = &ownKey{name: fmt.Sprintf("own-%d-%d", id, s.keys.Add(1)), large: s.Large}
 			}

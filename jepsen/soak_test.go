@@ -15,6 +15,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -144,14 +145,7 @@ func (s *soak) call(ctx context.Context, b *client.Bucket, random *rand.Rand) er
 
 // restart kills or stops one node after another, and starts it again.
 func (s *soak) restart(ctx context.Context) (restarts int, err error) {
-	tick := time.NewTicker(soakRestart)
-	defer tick.Stop()
-	for ; ; restarts++ {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return restarts, nil
-		}
+	for range wait.Every(ctx, soakRestart) {
 		p := s.h.nodes[restarts%nodeCount]
 		if restarts%2 == 0 {
 			err = Kill(p.Process)
@@ -161,21 +155,16 @@ func (s *soak) restart(ctx context.Context) (restarts int, err error) {
 		if err = errors.Join(err, p.Start()); err != nil {
 			return restarts, err
 		}
+		restarts++
 	}
+	return restarts, nil
 }
 
 // sample collects and logs the nodes' figures.
 func (s *soak) sample(ctx context.Context) error {
 	c := s.h.client(false)
 	began := time.Now()
-	tick := time.NewTicker(soakSample)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return nil
-		}
+	for range wait.Every(ctx, soakSample) {
 		nodes, err := c.Status(ctx)
 		if err != nil {
 			continue // ctx ended: errors of nodes are in their status
@@ -195,6 +184,7 @@ func (s *soak) sample(ctx context.Context) error {
 		}
 		s.t.Log(line)
 	}
+	return nil
 }
 
 func mib[T int64 | uint64](n T) float64 { return float64(n) / (1 << 20) }

@@ -10,14 +10,15 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // Task is a workload: its clients use the store during faults and know what they
 // must find.
 type Task interface {
-	// Run works until until is closed. It returns an error if it sees a wrong result, or if a
-	// call fails for another reason than a fault.
-	Run(ctx context.Context, until <-chan struct{}) error
+	// Run makes calls with ctx until running ends, and completes those in progress. It returns an
+	// error if it sees a wrong result, or if a call fails for another reason than a fault.
+	Run(ctx, running context.Context) error
 	// Judge checks all data through a route, after all faults are undone.
 	Judge(ctx context.Context, route Route) error
 	// Done returns the number of operations whose results were checked, or will be.
@@ -64,27 +65,7 @@ func (d Dial) route(ctx context.Context, node int, bucket string) (one *client.C
 		if !tolerated(err) || ctx.Err() != nil {
 			return nil, Route{}, err
 		}
-		rest(ctx.Done(), openPause)
-	}
-}
-
-// ended reports whether a channel is closed.
-func ended(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
-// rest waits for d, or until until is closed.
-func rest(until <-chan struct{}, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-until:
+		wait.For(ctx, openPause)
 	}
 }
 
@@ -164,10 +145,10 @@ func (c *caller) call(ctx context.Context, within time.Duration, again bool, f f
 	return err
 }
 
-// repeat makes a call every pace until until is closed. It returns an error if one fails for another reason than a
+// repeat makes a call every pace until running ends. It returns an error if one fails for another reason than a
 // fault.
-func (c *caller) repeat(ctx context.Context, until <-chan struct{}, pace time.Duration, call func() error) error {
-	for ; !ended(until) && ctx.Err() == nil; rest(until, pace) {
+func (c *caller) repeat(ctx, running context.Context, pace time.Duration, call func() error) error {
+	for ; running.Err() == nil && ctx.Err() == nil; wait.For(running, pace) {
 		if err := call(); err != nil && !tolerated(err) {
 			return fmt.Errorf("via %s: %w", c.route.Name, err)
 		}

@@ -49,22 +49,22 @@ func (r *run) upgrade(ctx context.Context, asking *client.Client, nodes []*Node)
 	if err := until(ctx, ask, func() error { return r.createBuckets(ctx, asking, true) }); err != nil {
 		return err
 	}
-	close(r.upgraded)
+	r.endUpgrade()
 	return nil
 }
 
 // runTask runs a task as soon as the cluster supports it.
-func (r *run) runTask(ctx context.Context, until <-chan struct{}, name string) error {
+func (r *run) runTask(ctx, running context.Context, name string) error {
 	if r.cfg.late(name) {
 		select {
-		case <-r.upgraded:
-		case <-until:
+		case <-r.upgraded.Done():
+		case <-running.Done():
 		}
-		if !ended(r.upgraded) { // the run is broken
+		if r.upgraded.Err() == nil { // the run is broken
 			return nil
 		}
 	}
-	return r.tasks[name].Run(ctx, until)
+	return r.tasks[name].Run(ctx, running)
 }
 
 // addTask creates the task with a name, which is also that of its bucket.

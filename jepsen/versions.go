@@ -36,10 +36,10 @@ func (v *versions) saw(version uint64, value []byte) error {
 	return nil
 }
 
-// contend writes contendedKey several times in one log entry, and reads it, until until is closed.
-func (v *versions) contend(ctx context.Context, until <-chan struct{}, c *caller) error {
+// contend writes contendedKey several times in one log entry, and reads it, until running ends.
+func (v *versions) contend(ctx, running context.Context, c *caller) error {
 	written := 0
-	return c.repeat(ctx, until, contendPace, func() error {
+	return c.repeat(ctx, running, contendPace, func() error {
 		return c.call(ctx, longestCall, false, func(ctx context.Context, b *client.Bucket) error {
 			var all errgroup.Group
 			for i := range contenders {

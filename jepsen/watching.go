@@ -75,27 +75,27 @@ func (c *chains) take(e *client.Event) error {
 	return nil
 }
 
-// Run writes and watches until until is closed.
-func (w *Watching) Run(ctx context.Context, until <-chan struct{}) error {
+// Run writes and watches until running ends.
+func (w *Watching) Run(ctx, running context.Context) error {
 	for range w.Watchers {
 		w.copies = append(w.copies, w.newChains())
 	}
 	return w.each(ctx, w.Writers+w.Watchers+1, func(ctx context.Context, c *caller, i int) error {
 		switch {
 		case i < w.Writers:
-			return w.write(ctx, until, c, i)
+			return w.write(ctx, running, c, i)
 		case i < w.Writers+w.Watchers:
-			return w.watch(ctx, until, c, w.copies[i-w.Writers])
+			return w.watch(ctx, running, c, w.copies[i-w.Writers])
 		default:
-			return w.versions.contend(ctx, until, c)
+			return w.versions.contend(ctx, running, c)
 		}
 	})
 }
 
 // write adds links to a chain, and starts another one after a write of unknown outcome.
-func (w *Watching) write(ctx context.Context, until <-chan struct{}, c *caller, id int) error {
+func (w *Watching) write(ctx, running context.Context, c *caller, id int) error {
 	version, key, n := uint64(0), "", 0
-	return c.repeat(ctx, until, chainPace, func() error {
+	return c.repeat(ctx, running, chainPace, func() error {
 		if version == 0 {
 			key = fmt.Sprintf("w%d-%d", id, n)
 			n++
@@ -117,16 +117,10 @@ func (w *Watching) write(ctx context.Context, until <-chan struct{}, c *caller, 
 }
 
 // watch follows all chains, with one client after the other.
-func (w *Watching) watch(ctx context.Context, until <-chan struct{}, c *caller, copied *chains) error {
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	go func() {
-		select {
-		case <-until:
-		case <-ctx.Done():
-		}
-		stop()
-	}()
+func (w *Watching) watch(ctx, running context.Context, c *caller, copied *chains) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(running, cancel)()
 	token := ""
 	for ctx.Err() == nil {
 		err := c.call(ctx, time.Duration(c.rand.Int64N(int64(2*watchTime))), true, func(ctx context.Context, b *client.Bucket) (err error) {

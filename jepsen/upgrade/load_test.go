@@ -26,8 +26,8 @@ type load struct {
 	t       *testing.T
 	cluster *jepsen.Cluster
 	tasks   map[string]jepsen.Task
-	until   chan struct{}
-	running errgroup.Group
+	stop    context.CancelFunc // tells the tasks to end
+	working errgroup.Group
 
 	app    *exec.Cmd
 	stdin  io.Closer
@@ -43,7 +43,8 @@ type load struct {
 func startLoad(t *testing.T, c *jepsen.Cluster, app, config string) *load {
 	t.Helper()
 	of := func(bucket string) jepsen.Access { return jepsen.Access{Dial: c.Dial, Nodes: nodes, Bucket: bucket} }
-	l := &load{t: t, cluster: c, until: make(chan struct{}), history: jepsen.NewHistory(), tasks: map[string]jepsen.Task{
+	running, stop := context.WithCancel(t.Context())
+	l := &load{t: t, cluster: c, stop: stop, history: jepsen.NewHistory(), tasks: map[string]jepsen.Task{
 		"adds":     &jepsen.Adds{Access: of("adds"), Callers: 4, Crowd: 4, Pace: 100 * time.Millisecond},
 		"counters": &jepsen.Counters{Access: of("counters"), Callers: 4, Pace: 20 * time.Millisecond},
 		"sessions": &jepsen.Sessions{Access: of("sessions"), Callers: 2},
@@ -53,7 +54,7 @@ func startLoad(t *testing.T, c *jepsen.Cluster, app, config string) *load {
 	must(t, asking.CreateBucket(t.Context(), "app"))
 	for name, task := range l.tasks {
 		must(t, asking.CreateBucket(t.Context(), name))
-		l.running.Go(func() error { return task.Run(t.Context(), l.until) })
+		l.working.Go(func() error { return task.Run(t.Context(), running) })
 	}
 	l.app = exec.CommandContext(t.Context(), app, "load", config, "app")
 	l.app.Stdout, l.app.Stderr = &l.output, &l.output
@@ -62,8 +63,8 @@ func startLoad(t *testing.T, c *jepsen.Cluster, app, config string) *load {
 	l.stdin = stdin
 	must(t, l.app.Start())
 	l.prober = &jepsen.Prober{Bucket: route(t, c, anyNode, "app").Bucket, Now: l.history.Now}
-	probing, stop := context.WithCancel(t.Context())
-	l.stopProbing = stop
+	probing, stopProbing := context.WithCancel(t.Context())
+	l.stopProbing = stopProbing
 	l.probing.Go(func() { l.prober.Run(probing) })
 	return l
 }
@@ -84,14 +85,14 @@ func (l *load) end() {
 	l.t.Helper()
 	l.stopProbing()
 	l.probing.Wait()
-	close(l.until)
+	l.stop()
 	err := l.stdin.Close()
 	if failed := l.app.Wait(); failed != nil || err != nil {
 		l.t.Errorf("the release's client: %v, %v\n%s", failed, err, l.output.String())
 	} else {
 		l.t.Log("the release's client:", strings.TrimPrefix(strings.TrimSpace(l.output.String()), "writing\n"))
 	}
-	must(l.t, l.running.Wait())
+	must(l.t, l.working.Wait())
 	for name, task := range l.tasks {
 		var routes []jepsen.Route
 		for node := anyNode; node < nodes; node++ {

@@ -18,7 +18,7 @@ import (
 const (
 	// forgotten is how many increments are applied, at least, whose callers do not know.
 	forgotten = 5
-	// maxTries bounds them with those that are not applied: a client keeps 256.
+	// maxTries limits the attempts, including those that are not applied: a client keeps 256.
 	maxTries = 200
 	healTime = 2 * time.Minute
 )
@@ -34,10 +34,12 @@ func (p *pair) restart(t *testing.T) {
 	counting, err := one.Bucket(t.Context(), "app")
 	must(t, err)
 
-	ledger, until := jepsen.NewLedger(), make(chan struct{})
+	ledger := jepsen.NewLedger()
+	running, stop := context.WithCancel(t.Context())
+	defer stop()
 	var writing sync.WaitGroup
 	writing.Go(func() {
-		if err := ledger.Write(t.Context(), until, bucket, "ledger", 0); err != nil {
+		if err := ledger.Write(t.Context(), running, bucket, "ledger", 0); err != nil {
 			t.Error(err)
 		}
 	})
@@ -47,7 +49,7 @@ func (p *pair) restart(t *testing.T) {
 		nodes[i] = node.Process
 	}
 	must(t, jepsen.Kill(nodes...))
-	close(until)
+	stop()
 	writing.Wait()
 
 	for _, node := range c.Nodes {
