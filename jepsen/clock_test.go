@@ -15,6 +15,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/jepsen/workload"
 )
 
 // phaseIncrements is the minimum number of increments between two changes of the clock.
@@ -28,10 +30,8 @@ const yearAhead = 363 * 24 * time.Hour
 // because Go reads the clock through the vDSO.
 func buildAhead(t *testing.T) string {
 	t.Helper()
-	goroot, err := goTool(t.Context(), "env", "GOROOT")
-	must(t, err)
 	dir := t.TempDir()
-	files, err := overlay(dir, goroot, []patch{wallClock(fmt.Sprintf("$%d", int(yearAhead.Seconds())))}, map[string]string{})
+	files, err := testbed.AheadOverlay(t.Context(), dir, yearAhead)
 	must(t, err)
 	binary := filepath.Join(dir, "ahead")
 	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-overlay", files, "-o", binary, ".")
@@ -57,13 +57,13 @@ func TestClockAhead(t *testing.T) {
 		return cmd
 	}
 	asking := h.client(false)
-	counters := &Counters{Access: h.access(), Callers: counterCallers}
+	counters := &workload.Counters{Access: h.access(), Callers: counterCallers}
 	running, stop := context.WithCancel(t.Context())
 	defer stop()
 	var callers errgroup.Group
 	callers.Go(func() error { return counters.Run(t.Context(), running) })
 	for _, command := range []func() *exec.Cmd{ahead, ordinary, ahead} {
-		must(t, Kill(node.Process))
+		must(t, testbed.Kill(node.Process))
 		node.Command = command
 		must(t, node.Start())
 		awaitLeading(t, h, asking, node.Name)
@@ -78,14 +78,14 @@ func TestClockAhead(t *testing.T) {
 	t.Log(counters)
 }
 
-func awaitMore(t *testing.T, c *Counters, more int) {
+func awaitMore(t *testing.T, c *workload.Counters, more int) {
 	t.Helper()
-	tick := time.NewTicker(ask / 10)
+	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	want := c.Done() + more
-	for end := time.Now().Add(catchUpTime); c.Done() < want; <-tick.C {
+	for end := time.Now().Add(testbed.CatchUpTime); c.Done() < want; <-tick.C {
 		if time.Now().After(end) {
-			t.Fatalf("%d increments too few in %v", want-c.Done(), catchUpTime)
+			t.Fatalf("%d increments too few in %v", want-c.Done(), testbed.CatchUpTime)
 		}
 	}
 }
@@ -93,10 +93,10 @@ func awaitMore(t *testing.T, c *Counters, more int) {
 func awaitLeading(t *testing.T, h *harness, asking *client.Client, name string) {
 	t.Helper()
 	const within = time.Minute // the node catches up first, and then gets its shards back one by one
-	tick := time.NewTicker(ask)
+	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
 	for end := time.Now().Add(within); ; <-tick.C {
-		for _, leader := range leadersBy(asking)(t.Context()) {
+		for _, leader := range testbed.LeadersBy(asking)(t.Context()) {
 			if leader == name {
 				return
 			}
@@ -155,7 +155,7 @@ func TestFastClock(t *testing.T) {
 	must(t, os.MkdirAll(program, 0o755))
 	must(t, os.WriteFile(filepath.Join(root, "go.mod"), []byte("module elapsed\n"), 0o644))
 	must(t, os.WriteFile(filepath.Join(program, "main.go"), []byte(elapsed), 0o644))
-	p, err := build(t.Context(), root, t.TempDir(), "", true)
+	p, err := testbed.BuildFrom(t.Context(), root, t.TempDir(), "", true)
 	must(t, err)
 	for fast, want := range map[string]int64{"0": 1000, "80": 1078} {
 		cmd := exec.CommandContext(t.Context(), p.Path)

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build linux
 
 package jepsen
 
@@ -7,6 +7,11 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/jepsen/check"
+	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/jepsen/workload"
 )
 
 const counterCallers = 8
@@ -23,8 +28,8 @@ func TestExactlyOnce(t *testing.T) {
 	h := startNodes(t)
 	running, firstDone := context.WithCancel(t.Context())
 	defer firstDone()
-	nemesis := &Nemesis{Nodes: h.nodes, History: NewHistory(), Seed: s, Leaders: leadersBy(h.client(false)), First: KillAll, FirstDone: firstDone}
-	counters := &Counters{Access: h.access(), Callers: counterCallers, Increments: *increments}
+	nemesis := &fault.Nemesis{Nodes: h.nodes, Now: check.NewHistory().Now, Seed: s, Leaders: testbed.LeadersBy(h.client(false)), First: fault.KillAll, FirstDone: firstDone}
+	counters := &workload.Counters{Access: h.access(), Callers: counterCallers, Increments: *increments}
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	var (
@@ -42,9 +47,9 @@ func TestExactlyOnce(t *testing.T) {
 
 	healing, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	must(t, h.prober(NewHistory()).Await(healing))
-	must(t, Judge(healing, counters, append(h.throughEach(), h.routed())))
-	faults, _ := nemesis.Now()
+	must(t, h.prober(check.NewHistory()).Await(healing))
+	must(t, workload.Judge(healing, counters, append(h.throughEach(), h.routed())))
+	faults, _ := nemesis.Progress()
 	t.Logf("%v; %v, %d faults", counters, took.Round(time.Millisecond), faults)
 	if faults == 0 || counters.Again() == 0 {
 		t.Error("without a fault and an increment of unknown outcome, the run proves nothing")

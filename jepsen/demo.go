@@ -1,4 +1,4 @@
-//go:build unix
+//go:build linux
 
 package jepsen
 
@@ -11,19 +11,24 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/jepsen/check"
+	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/report"
+	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/jepsen/workload"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
 // Demo grows a cluster on loopback under a steady load, without faults. All fields are required.
 type Demo struct {
-	Program Program
+	Program testbed.Program
 	// Dir is a folder for certificates, data and logs.
 	Dir string
 	// Nodes is the size to which the cluster grows from three nodes.
@@ -43,72 +48,55 @@ const (
 	sampleEvery = 250 * time.Millisecond
 )
 
-// DemoResult is what a demo has measured and checked.
-type DemoResult struct {
-	Checks []Check
-
-	calls   []Operation // one for each successful call, without keys
-	adds    []Fault     // while 'manykv node add' was running
-	samples []sample
-	length  int64
-}
-
-// sample is the cluster's map at a time.
-type sample struct {
-	at     int64
-	layout *sharding.Map
-}
-
 // demoRun is a demo in progress.
 type demoRun struct {
 	Demo
-	cluster *Cluster
+	cluster *testbed.Cluster
 	client  *client.Client
-	history *History
-	result  DemoResult
+	history *check.History
+	result  report.Demo
 }
 
 // Run runs the demo. An error means that the cluster did not grow; failed checks are in the result.
-func (d Demo) Run(ctx context.Context) (_ *DemoResult, err error) {
+func (d Demo) Run(ctx context.Context) (_ *report.Demo, err error) {
 	if d.Nodes <= demoFounders || d.Nodes > sharding.NodeLimit || d.Step <= 0 || d.Pace < 1 {
 		return nil, fmt.Errorf("%d nodes, a step of %v and a pace of %d: want %d to %d nodes, and both others above 0",
 			d.Nodes, d.Step, d.Pace, demoFounders+1, sharding.NodeLimit)
 	}
-	r := &demoRun{Demo: d}
-	if r.cluster, err = Form(ctx, Setup{Program: d.Program, Dir: d.Dir, Nodes: demoFounders, Spares: d.Nodes - demoFounders}); err != nil {
+	r := &demoRun{Demo: d, result: report.Demo{Founders: demoFounders, BatchKeys: workload.SteadyBatch, ValueBytes: workload.SteadyValue}}
+	if r.cluster, err = testbed.Form(ctx, testbed.Setup{Program: d.Program, Dir: d.Dir, Nodes: demoFounders, Spares: d.Nodes - demoFounders}); err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.cluster.Close()) }()
-	if r.client, err = r.cluster.Dial(ctx, anyNode); err != nil {
+	if r.client, err = r.cluster.Dial(ctx, testbed.AnyNode); err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.client.Close()) }()
-	if err := createBucket(ctx, r.client, demoBucket); err != nil {
+	if err := testbed.CreateBucket(ctx, r.client, demoBucket, kv.BucketOptions{}); err != nil {
 		return nil, err
 	}
 	bucket, err := r.client.Bucket(ctx, demoBucket)
 	if err != nil {
 		return nil, err
 	}
-	r.history = NewHistory()
-	load := &steadyLoad{bucket: bucket, pace: d.Pace, history: r.history, ledger: NewLedger()}
+	r.history = check.NewHistory()
+	load := &workload.Steady{Bucket: bucket, Pace: d.Pace, History: r.history, Ledger: workload.NewLedger()}
 	running, stop := context.WithCancel(ctx)
 	all, growing := errgroup.WithContext(ctx)
-	all.Go(func() error { load.run(growing, running); return nil })
+	all.Go(func() error { load.Run(growing, running); return nil })
 	all.Go(func() error { r.sample(growing, running); return nil })
 	all.Go(func() error { defer stop(); return r.grow(growing) })
 	if err := all.Wait(); err != nil {
 		return nil, err
 	}
-	r.result.calls = r.history.Operations()
+	r.result.Calls = r.history.Operations()
 	return &r.result, r.judge(ctx, load)
 }
 
 // grow starts and adds one node after the other.
 func (r *demoRun) grow(ctx context.Context) error {
 	config := filepath.Join(r.Dir, "operator.toml")
-	certificates := r.cluster.certificates
-	if err := certificates.command(ctx, "client", "operator", "--dir", certificates.dir, "--out", config, "--addr", r.cluster.Nodes[0].Addr); err != nil {
+	if err := r.cluster.Certificates.WriteConfig(ctx, config, r.cluster.Nodes[0].Addr); err != nil {
 		return err
 	}
 	next := time.Now().Add(r.Step)
@@ -123,16 +111,16 @@ func (r *demoRun) grow(ctx context.Context) error {
 	}
 	within, cancel := context.WithTimeout(ctx, layoutTime)
 	defer cancel()
-	if _, err := settle(within, r.client); err != nil {
+	if _, err := testbed.AwaitSettled(within, r.client); err != nil {
 		return err
 	}
 	wait.For(ctx, r.Step)
-	r.result.length = r.history.Now()
+	r.result.Length = r.history.Now()
 	return context.Cause(ctx)
 }
 
 // add starts a node and runs the only command that an operator needs, which returns when the node has its replicas.
-func (r *demoRun) add(ctx context.Context, node *Node, config string) error {
+func (r *demoRun) add(ctx context.Context, node *testbed.Node, config string) error {
 	begin := r.history.Now()
 	if err := node.Start(); err != nil {
 		return err
@@ -145,8 +133,8 @@ func (r *demoRun) add(ctx context.Context, node *Node, config string) error {
 	if err != nil {
 		return err
 	}
-	add := Fault{Kind: AddNode, Nodes: []string{node.Name}, Detail: fmt.Sprintf("%d shards", len(m.Groups)), Begin: begin, End: r.history.Now()}
-	r.result.adds = append(r.result.adds, add)
+	add := fault.Record{Kind: fault.AddNode, Nodes: []string{node.Name}, Detail: fmt.Sprintf("%d shards", len(m.Groups)), Begin: begin, End: r.history.Now()}
+	r.result.Adds = append(r.result.Adds, add)
 	fmt.Fprintf(r.Progress, "%6v  added %s in %v: %s\n", time.Duration(add.End).Round(time.Second), node.Name,
 		time.Duration(add.End-begin).Round(100*time.Millisecond), add.Detail)
 	return nil
@@ -156,29 +144,29 @@ func (r *demoRun) add(ctx context.Context, node *Node, config string) error {
 func (r *demoRun) sample(ctx, running context.Context) {
 	for ; running.Err() == nil; wait.For(running, sampleEvery) {
 		if m, err := r.client.Nodes(ctx); err == nil {
-			r.result.samples = append(r.result.samples, sample{r.history.Now(), m})
+			r.result.Samples = append(r.result.Samples, report.Sample{At: r.history.Now(), Layout: m})
 		}
 	}
 }
 
 // judge checks the calls, the data and the layout, and stops the nodes.
-func (r *demoRun) judge(ctx context.Context, load *steadyLoad) error {
+func (r *demoRun) judge(ctx context.Context, load *workload.Steady) error {
 	m, err := r.client.Nodes(ctx)
 	if err != nil {
 		return err
 	}
-	keys, lost := load.ledger.Audit(ctx, load.bucket)
+	keys, lost := load.Ledger.Audit(ctx, load.Bucket)
 	var number error
 	if want := sharding.ShardsPerNode * r.Nodes; len(m.Groups) != want || len(m.Nodes) != r.Nodes {
 		number = fmt.Errorf("%d shards on %d nodes, want %d on %d", len(m.Groups), len(m.Nodes), want, r.Nodes)
 	}
 	shares, uneven := evenSlots(m)
-	r.result.Checks = []Check{
-		checkOf("no call failed", load.err(), fmt.Sprintf("%d calls of %d keys each", len(r.result.calls), demoBatch)),
-		checkOf("every acknowledged write can be read", lost, fmt.Sprintf("%d writes of %d keys", load.ledger.Acknowledged(), keys)),
-		checkOf("there are two shards for each node", number, fmt.Sprintf("%d shards on %d nodes", len(m.Groups), len(m.Nodes))),
-		checkOf("each node has its share of slots", uneven, shares),
-		checkOf("nodes stopped cleanly", r.cluster.Stop(), "every node exited with status 0 on SIGTERM, and none unexpectedly"),
+	r.result.Checks = []report.Check{
+		report.CheckOf("no call failed", load.Err(), fmt.Sprintf("%d calls of %d keys each", len(r.result.Calls), workload.SteadyBatch)),
+		report.CheckOf("every acknowledged write can be read", lost, fmt.Sprintf("%d writes of %d keys", load.Ledger.Acknowledged(), keys)),
+		report.CheckOf("there are two shards for each node", number, fmt.Sprintf("%d shards on %d nodes", len(m.Groups), len(m.Nodes))),
+		report.CheckOf("each node has its share of slots", uneven, shares),
+		report.CheckOf("nodes stopped cleanly", r.cluster.Stop(), "every node exited with status 0 on SIGTERM, and none unexpectedly"),
 	}
 	return nil
 }
@@ -202,31 +190,4 @@ func evenSlots(m *sharding.Map) (string, error) {
 		return "", fmt.Errorf("the nodes have %v, want a difference of at most %d", slots, widest)
 	}
 	return fmt.Sprintf("%d to %d of %d", least, most, sharding.Slots), nil
-}
-
-// Err returns the failed checks; nil if there are none.
-func (r *DemoResult) Err() error { return failures(r.Checks) }
-
-// Text returns the checks and the main figures as text for a terminal.
-func (r *DemoResult) Text() string {
-	var b strings.Builder
-	b.WriteString(checksText(r.Checks))
-	first, last := r.adds[0].Begin, r.adds[len(r.adds)-1].End
-	fmt.Fprintf(&b, "\n%-16s %8s %10s %10s %10s\n", "", "keys/s", "p50", "p99", "longest")
-	for _, period := range []struct {
-		name       string
-		begin, end int64
-	}{
-		{fmt.Sprintf("%d nodes", demoFounders), 0, first},
-		{"while growing", first, last},
-		{fmt.Sprintf("%d nodes", demoFounders+len(r.adds)), last, r.length},
-	} {
-		calls := slices.DeleteFunc(slices.Clone(r.calls), func(op Operation) bool { return op.Return < period.begin })
-		all := intervals(calls, period.end, 1)[0]
-		const precision = 100 * time.Microsecond
-		fmt.Fprintf(&b, "%-16s %8.0f %10v %10v %10v\n", period.name, float64((all.reads+all.writes)*demoBatch)/time.Duration(period.end-period.begin).Seconds(),
-			all.p50.Round(precision), all.p99.Round(precision), all.max.Round(precision))
-	}
-	b.WriteString("The load is fixed: all nodes share this machine's processors, so more nodes cannot serve more.\n")
-	return b.String()
 }

@@ -1,11 +1,11 @@
-//go:build unix
+//go:build linux
 
 package jepsen
 
 import (
-	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -16,21 +16,19 @@ func TestDemoNoticesUnevenNodes(t *testing.T) {
 	}
 	m, err := m.WithNode(sharding.Node{ID: "n5", Storage: 5, Addr: "127.0.0.1:1"})
 	must(t, err)
-	if _, err := evenSlots(m); err == nil || settled(m) == nil {
+	if _, err := evenSlots(m); err == nil || testbed.Settled(m) == nil {
 		t.Error("a node without replicas was accepted")
 	}
 }
 
-func TestDemoReport(t *testing.T) {
-	r := &DemoResult{
-		adds:    []Fault{{Kind: AddNode, Nodes: []string{"n4"}, Begin: second, End: 2 * second}},
-		samples: []sample{{0, layoutOf(t, 3, 6)}, {2 * second, layoutOf(t, 4, 8)}},
-		calls:   []Operation{{Kind: Get, Return: second / 100}, {Kind: Set, Call: second, Return: second + second/4}},
-		length:  3 * second,
+// layoutOf returns the first map of a cluster.
+func layoutOf(t *testing.T, nodes, shards int) *sharding.Map {
+	t.Helper()
+	var all []sharding.Node
+	for i := range nodes {
+		all = append(all, sharding.Node{ID: sharding.NodeID(testbed.NodeName(i)), Storage: uint64(i + 1), Addr: "127.0.0.1:1"})
 	}
-	checkXML(t, r.Plot())
-	text := strings.Join(strings.Fields(r.Text()), " ")
-	if want := "3 nodes 100 10ms 10ms 10ms while growing 100 250ms 250ms 250ms 4 nodes 0 "; !strings.Contains(text, want) {
-		t.Errorf("got %q, want %q", text, want)
-	}
+	m, err := sharding.Found(1, all, shards, 0)
+	must(t, err)
+	return m
 }

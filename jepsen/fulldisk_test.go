@@ -45,7 +45,7 @@ func TestFullDisk(t *testing.T) {
 	}
 	said, err := os.ReadFile(h.files[2])
 	must(t, err)
-	if text := string(said); node.gone(0) || !strings.Contains(text, "the disk is exhausted") {
+	if text := string(said); node.Gone(0) || !strings.Contains(text, "the disk is exhausted") {
 		t.Fatalf("the node has stopped, or its log does not mention its full disk; it ends with %q", text[max(0, len(text)-500):])
 	}
 	must(t, syscall.Mount("manykv-test", dir, "tmpfs", syscall.MS_REMOUNT, fmt.Sprintf("size=%d", largeDisk)))

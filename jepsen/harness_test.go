@@ -1,4 +1,4 @@
-//go:build unix
+//go:build linux
 
 package jepsen
 
@@ -16,6 +16,10 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/jepsen/check"
+	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/jepsen/workload"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/pki"
 )
 
@@ -29,7 +33,7 @@ type harness struct {
 	t     *testing.T
 	dir   string
 	addrs []string
-	nodes []*Node
+	nodes []*testbed.Node
 	files []string // logs and evidence, kept if the test fails
 }
 
@@ -66,8 +70,8 @@ func startNodesWith(t *testing.T, edit func(cfg *cluster.Config)) *harness {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	must(t, createBucket(ctx, h.client(false), bucketName))
-	must(t, h.prober(NewHistory()).Await(ctx))
+	must(t, testbed.CreateBucket(ctx, h.client(false), bucketName, kv.BucketOptions{}))
+	must(t, h.prober(check.NewHistory()).Await(ctx))
 	return h
 }
 
@@ -81,7 +85,7 @@ func (h *harness) addNode(cfg cluster.Config) {
 	must(h.t, err)
 	h.t.Cleanup(func() { log.Close() })
 	h.files = append(h.files, path)
-	h.nodes = append(h.nodes, &Node{Addr: cfg.Listen, Dir: cfg.DataDir, Process: &Process{Name: cfg.Name, Command: func() *exec.Cmd {
+	h.nodes = append(h.nodes, &testbed.Node{Addr: cfg.Listen, Dir: cfg.DataDir, Process: &testbed.Process{Name: cfg.Name, Command: func() *exec.Cmd {
 		cmd := exec.Command(os.Args[0])
 		// A data race ends the node, and thereby fails the test.
 		cmd.Env = append(os.Environ(), nodeEnv+"="+string(spec), "GORACE=halt_on_error=1")
@@ -128,7 +132,7 @@ func (h *harness) client(through bool, addrs ...string) *client.Client {
 	if len(addrs) == 0 {
 		addrs = h.addrs
 	}
-	c, err := dial(h.t.Context(), h.dir, "", through, addrs...)
+	c, err := testbed.Dial(h.t.Context(), h.dir, "", through, addrs...)
 	must(h.t, err)
 	h.t.Cleanup(func() {
 		if err := c.Close(); err != nil {
@@ -146,37 +150,37 @@ func (h *harness) open(c *client.Client) *client.Bucket {
 }
 
 // routed returns a new client's route to the shards' leaders.
-func (h *harness) routed() Route {
+func (h *harness) routed() workload.Route {
 	h.t.Helper()
-	return Route{Name: "leaders", Bucket: h.open(h.client(false))}
+	return workload.Route{Name: "leaders", Bucket: h.open(h.client(false))}
 }
 
 // through returns a new client's route through one node.
-func (h *harness) through(i int) Route {
+func (h *harness) through(i int) workload.Route {
 	h.t.Helper()
-	return Route{Name: h.nodes[i].Name, Bucket: h.open(h.client(true, h.addrs[i]))}
+	return workload.Route{Name: h.nodes[i].Name, Bucket: h.open(h.client(true, h.addrs[i]))}
 }
 
-func (h *harness) throughEach() []Route {
+func (h *harness) throughEach() []workload.Route {
 	h.t.Helper()
-	var routes []Route
+	var routes []workload.Route
 	for i := range h.nodes {
 		routes = append(routes, h.through(i))
 	}
 	return routes
 }
 
-func (h *harness) prober(history *History) *Prober {
+func (h *harness) prober(history *check.History) *testbed.Prober {
 	h.t.Helper()
-	return &Prober{Bucket: h.routed().Bucket, Now: history.Now}
+	return &testbed.Prober{Bucket: h.routed().Bucket, Now: history.Now}
 }
 
-// awaitWhole waits until the cluster can lose another node, see Whole.
+// awaitWhole waits until the cluster can lose another node, see testbed.AwaitWhole.
 func (h *harness) awaitWhole(c *client.Client) {
 	h.t.Helper()
 	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
 	defer cancel()
-	if err := Whole(ctx, c); err != nil {
+	if err := testbed.AwaitWhole(ctx, c); err != nil {
 		h.t.Fatalf("after %v: %v", patience, err)
 	}
 }
@@ -185,19 +189,19 @@ func (h *harness) sameHashes(c *client.Client) {
 	h.t.Helper()
 	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
 	defer cancel()
-	if err := SameHashes(ctx, c); err != nil {
+	if err := testbed.SameHashes(ctx, c); err != nil {
 		h.t.Error(err)
 	}
 }
 
-// dial opens a client for a task, see Dial.
+// dial opens a client for a task, see workload.Dial.
 func (h *harness) dial(ctx context.Context, node int) (*client.Client, error) {
 	at := max(node, 0)
-	return dial(ctx, h.dir, "", node >= 0, slices.Concat(h.addrs[at:], h.addrs[:at])...)
+	return testbed.Dial(ctx, h.dir, "", node >= 0, slices.Concat(h.addrs[at:], h.addrs[:at])...)
 }
 
-func (h *harness) access() Access {
-	return Access{Dial: h.dial, Nodes: nodeCount, Bucket: bucketName}
+func (h *harness) access() workload.Access {
+	return workload.Access{Dial: h.dial, Nodes: nodeCount, Bucket: bucketName}
 }
 
 func must(t *testing.T, err error) {

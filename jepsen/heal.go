@@ -1,4 +1,4 @@
-//go:build unix
+//go:build linux
 
 package jepsen
 
@@ -6,12 +6,22 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/testbed"
+)
+
+const (
+	// healTime is how long every shard may take to accept writes again once all faults are undone.
+	healTime = 10 * time.Second
+	// layoutTime is how long a cluster may take to complete all splits and moves.
+	layoutTime = 3 * time.Minute
 )
 
 // heal waits until the cluster has recovered from all faults, and checks that it does.
 func (r *run) heal(ctx context.Context) {
 	asking := r.clients[0]
-	whole := func(ctx context.Context) error { return Whole(ctx, asking) }
+	whole := func(ctx context.Context) error { return testbed.AwaitWhole(ctx, asking) }
 	type state struct {
 		name   string
 		within time.Duration
@@ -22,14 +32,14 @@ func (r *run) heal(ctx context.Context) {
 		states = append(states, state{"splits and moves are complete", layoutTime, r.settle})
 	}
 	states = append(states, []state{
-		{"every node has caught up", catchUpTime, whole},
-		{"every node uses its newest certificate", catchUpTime, func(ctx context.Context) error {
-			return r.cluster.certificates.inUse(ctx, asking, r.cluster.Nodes)
+		{"every node has caught up", testbed.CatchUpTime, whole},
+		{"every node uses its newest certificate", testbed.CatchUpTime, func(ctx context.Context) error {
+			return r.cluster.Certificates.AwaitInUse(ctx, asking, r.cluster.Nodes)
 		}},
-		{"the cluster has the newest format version", catchUpTime, func(ctx context.Context) error {
-			return r.cluster.rise(ctx, asking, r.cluster.Nodes, whole)
+		{"the cluster has the newest format version", testbed.CatchUpTime, func(ctx context.Context) error {
+			return r.cluster.Upgrade(ctx, asking, r.cluster.Nodes, whole)
 		}},
-		{"replicas are identical", catchUpTime, func(ctx context.Context) error { return SameHashes(ctx, asking) }},
+		{"replicas are identical", testbed.CatchUpTime, func(ctx context.Context) error { return testbed.SameHashes(ctx, asking) }},
 	}...)
 	for i, state := range states {
 		began := time.Now()
@@ -41,4 +51,18 @@ func (r *run) heal(ctx context.Context) {
 			return // what follows needs it
 		}
 	}
+}
+
+// settle waits until the changes of the layout are complete, and checks that there were some.
+func (r *run) settle(ctx context.Context) error {
+	last, err := testbed.AwaitSettled(ctx, r.clients[0])
+	if err != nil {
+		return err
+	}
+	err = r.nemesis.Retire(ctx)
+	r.cluster.Nodes, r.cluster.Spares = r.nemesis.Nodes, r.nemesis.Spares
+	growth := fault.GrowthOf(r.first, last, r.faults)
+	r.growth = &growth
+	r.check("the layout has changed", growth.Missing(r.cfg.layoutFaults()), growth.String())
+	return err
 }

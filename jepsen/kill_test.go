@@ -1,4 +1,4 @@
-//go:build unix
+//go:build linux
 
 package jepsen
 
@@ -9,6 +9,10 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/manykv/manykv/jepsen/check"
+	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/jepsen/workload"
 )
 
 const (
@@ -24,13 +28,13 @@ const (
 // load runs writers.
 type load struct {
 	t      *testing.T
-	ledger *Ledger
+	ledger *workload.Ledger
 	stop   context.CancelFunc
 	all    *errgroup.Group
 }
 
 // startLoad starts writers, half of them through single nodes.
-func (h *harness) startLoad(ledger *Ledger, name string) *load {
+func (h *harness) startLoad(ledger *workload.Ledger, name string) *load {
 	h.t.Helper()
 	running, stop := context.WithCancel(h.t.Context())
 	l := &load{t: h.t, ledger: ledger, stop: stop, all: &errgroup.Group{}}
@@ -67,7 +71,7 @@ func (l *load) end() {
 }
 
 // audit checks every key that was ever written.
-func (l *load) audit(route Route) int {
+func (l *load) audit(route workload.Route) int {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(l.t.Context(), patience)
 	defer cancel()
@@ -83,12 +87,12 @@ func (l *load) audit(route Route) int {
 func TestKillAll(t *testing.T) {
 	t.Parallel()
 	h := startNodes(t)
-	prober := h.prober(NewHistory())
-	ledger := NewLedger()
+	prober := h.prober(check.NewHistory())
+	ledger := workload.NewLedger()
 	for round := range killAllRounds {
 		load := h.startLoad(ledger, fmt.Sprintf("r%d", round))
 		load.await(roundWrites)
-		must(t, killTogether(h.nodes...))
+		must(t, testbed.KillNodes(h.nodes...))
 		load.end()
 		for _, p := range h.nodes {
 			must(t, p.Start())
@@ -109,15 +113,15 @@ func TestKillAll(t *testing.T) {
 func TestKillUnderLoad(t *testing.T) {
 	t.Parallel()
 	h := startNodes(t)
-	prober := h.prober(NewHistory())
+	prober := h.prober(check.NewHistory())
 	asking := h.client(false)
-	ledger := NewLedger()
+	ledger := workload.NewLedger()
 	for _, p := range h.nodes {
 		h.awaitWhole(asking)
 		load := h.startLoad(ledger, p.Name)
 		load.await(roundWrites)
 		killed := time.Now()
-		must(t, Kill(p.Process))
+		must(t, testbed.Kill(p.Process))
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		err := prober.Await(ctx)
 		cancel()

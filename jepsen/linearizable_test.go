@@ -1,4 +1,4 @@
-//go:build unix
+//go:build linux
 
 package jepsen
 
@@ -12,6 +12,12 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/jepsen/check"
+	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/report"
+	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/jepsen/workload"
 )
 
 // TestLinearizable reads and writes a few keys from many clients while nodes are killed and
@@ -28,17 +34,17 @@ func TestLinearizable(t *testing.T) {
 	run.execute(t)
 
 	operations := run.history.Operations()
-	verdict := CheckHistory(operations)
+	verdict := check.Linearizable(operations)
 	t.Logf("%d operations on %d keys in %v, checked in %v; %d faults\n%s", verdict.Operations, verdict.Keys,
 		run.took.Round(time.Millisecond), verdict.Took.Round(time.Millisecond), len(run.faults), run.tally)
-	for _, recovery := range (&Result{Faults: run.faults, probes: run.prober.Succeeded()}).Recovery() {
+	for _, recovery := range (&report.Run{Faults: run.faults, Probes: run.prober.Succeeded()}).Recovery() {
 		t.Log(recovery)
 	}
-	if !slices.ContainsFunc(run.faults, func(f Fault) bool { return f.Kind == KillAll }) {
-		t.Errorf("faults were %v, want %q among them", run.faults, KillAll)
+	if !slices.ContainsFunc(run.faults, func(f fault.Record) bool { return f.Kind == fault.KillAll }) {
+		t.Errorf("faults were %v, want %q among them", run.faults, fault.KillAll)
 	}
 	run.evidence(t, operations, slices.Concat(verdict.Broken, verdict.Undecided))
-	must(t, errors.Join(verdict.Err(), Versions(operations)))
+	must(t, errors.Join(verdict.Err(), check.Versions(operations)))
 	t.Log("linearizable")
 }
 
@@ -46,28 +52,28 @@ func TestLinearizable(t *testing.T) {
 type faultRun struct {
 	h        *harness
 	seed     uint64
-	history  *History
-	tally    *Tally
-	workload *Registers
-	nemesis  *Nemesis
-	prober   *Prober
-	final    []Route
-	faults   []Fault
+	history  *check.History
+	tally    *workload.Tally
+	workload *workload.Registers
+	nemesis  *fault.Nemesis
+	prober   *testbed.Prober
+	final    []workload.Route
+	faults   []fault.Record
 	took     time.Duration
 }
 
 func (h *harness) newRun(s uint64) *faultRun {
 	h.t.Helper()
-	r := &faultRun{h: h, seed: s, history: NewHistory(), tally: NewTally()}
+	r := &faultRun{h: h, seed: s, history: check.NewHistory(), tally: workload.NewTally()}
 	r.prober = h.prober(r.history)
 	asking := h.client(false)
-	r.nemesis = &Nemesis{
-		Nodes: h.nodes, History: r.history, Seed: s, Leaders: leadersBy(asking),
-		First: KillAll,
+	r.nemesis = &fault.Nemesis{
+		Nodes: h.nodes, Now: r.history.Now, Seed: s, Leaders: testbed.LeadersBy(asking),
+		First: fault.KillAll,
 	}
-	r.workload = &Registers{History: r.history, Tally: r.tally, Seed: s, Calls: *calls}
+	r.workload = &workload.Registers{History: r.history, Tally: r.tally, Seed: s, Calls: *calls}
 	for i := range registerWorkers {
-		routes := []Route{h.routed()}
+		routes := []workload.Route{h.routed()}
 		if i%2 == 1 {
 			routes = h.throughEach()
 		}
@@ -110,7 +116,7 @@ func (r *faultRun) execute(t *testing.T) {
 }
 
 // evidence writes files that explain the run, and that are kept with the logs.
-func (r *faultRun) evidence(t *testing.T, operations []Operation, keys []string) {
+func (r *faultRun) evidence(t *testing.T, operations []check.Operation, keys []string) {
 	t.Helper()
 	file := func(name string) string {
 		path := filepath.Join(r.h.dir, name)
@@ -120,13 +126,13 @@ func (r *faultRun) evidence(t *testing.T, operations []Operation, keys []string)
 	about, err := json.MarshalIndent(map[string]any{"seed": r.seed, "ops": *calls, "broken": keys, "faults": r.faults}, "", "  ")
 	must(t, err)
 	must(t, os.WriteFile(file("run.json"), about, 0o644))
-	must(t, writeHistory(file("history.jsonl"), operations))
-	pictures, err := saveBroken(r.h.dir, operations, keys)
+	must(t, check.WritePlain(file("history.jsonl"), operations))
+	pictures, err := check.SaveBroken(r.h.dir, operations, keys)
 	must(t, err)
 	for _, name := range pictures {
 		file(name)
 	}
 	if len(keys) > 0 {
-		file(brokenFile)
+		file(check.BrokenFile)
 	}
 }

@@ -18,6 +18,8 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/jepsen/workload"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -72,7 +74,7 @@ func loadPairs(batch int64) []kv.Pair {
 func setLoad(ctx context.Context, b *client.Bucket, batch int64) error {
 	pairs := loadPairs(batch)
 	err := b.SetMany(ctx, pairs)
-	for err != nil && explained(err) && ctx.Err() == nil {
+	for err != nil && workload.Explained(err) && ctx.Err() == nil {
 		err = b.SetMany(ctx, pairs)
 	}
 	return err
@@ -121,9 +123,9 @@ func (h *harness) load(t *testing.T, batches int64) error {
 }
 
 // peakMemory returns the peak of a node's resident memory.
-func peakMemory(t *testing.T, p *Node) int64 {
+func peakMemory(t *testing.T, p *testbed.Node) int64 {
 	t.Helper()
-	f, err := os.Open(fmt.Sprintf("/proc/%d/status", p.child.cmd.Process.Pid))
+	f, err := os.Open(fmt.Sprintf("/proc/%d/status", p.Pid()))
 	must(t, err)
 	defer f.Close()
 	for lines := bufio.NewScanner(f); lines.Scan(); {

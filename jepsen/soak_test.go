@@ -1,4 +1,4 @@
-//go:build unix
+//go:build linux
 
 package jepsen
 
@@ -16,6 +16,8 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/jepsen/workload"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -87,7 +89,7 @@ func (s *soak) load(ctx context.Context, caller int) error {
 		c := s.h.client(caller%2 == 1)
 		b := s.h.open(c)
 		for range callsOfAClient {
-			if err := s.call(ctx, b, random); ctx.Err() == nil && err != nil && !explained(err) && !errors.Is(err, kv.ErrConflict) {
+			if err := s.call(ctx, b, random); ctx.Err() == nil && err != nil && !workload.Explained(err) && !errors.Is(err, kv.ErrConflict) {
 				return err
 			}
 			if ctx.Err() != nil {
@@ -148,7 +150,7 @@ func (s *soak) restart(ctx context.Context) (restarts int, err error) {
 	for range wait.Every(ctx, soakRestart) {
 		p := s.h.nodes[restarts%nodeCount]
 		if restarts%2 == 0 {
-			err = Kill(p.Process)
+			err = testbed.Kill(p.Process)
 		} else {
 			err = p.Stop(2 * closeTime)
 		}

@@ -18,7 +18,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/benchload"
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/vnet"
 	"github.com/manykv/manykv/kv"
 )
@@ -47,7 +47,7 @@ type comparison struct {
 	congestion string
 	binary     string
 
-	program  jepsen.Program
+	program  testbed.Program
 	dir      string
 	progress io.Writer
 	results  map[measurement][]benchload.Result // one for each round
@@ -118,10 +118,10 @@ func (c *comparison) run(ctx context.Context) (err error) {
 	if c.dir, err = os.MkdirTemp("", "jepsen-carriers-"); err != nil {
 		return err
 	}
-	c.program = jepsen.Program{Path: c.binary}
+	c.program = testbed.Program{Path: c.binary}
 	if c.binary == "" {
 		fmt.Fprintln(c.progress, "building manykv")
-		if c.program, err = jepsen.Build(ctx, c.dir, "", false); err != nil {
+		if c.program, err = testbed.Build(ctx, c.dir, "", false); err != nil {
 			return err
 		}
 	}
@@ -150,7 +150,7 @@ func (c *comparison) measure(ctx context.Context, network, carrier string) (err 
 	}
 	dir := filepath.Join(c.dir, "cluster")
 	began := time.Now()
-	cluster, err := jepsen.Form(ctx, jepsen.Setup{
+	cluster, err := testbed.Form(ctx, testbed.Setup{
 		Program: c.program, Dir: dir, Nodes: 3, Seed: 1, Network: true, Links: links, Congestion: c.congestion, Carrier: carrier,
 	})
 	if err != nil {
@@ -185,14 +185,14 @@ func (c *comparison) measure(ctx context.Context, network, carrier string) (err 
 	return nil
 }
 
-func (c *comparison) measureOp(ctx context.Context, what measurement, cluster *jepsen.Cluster, one *client.Client) error {
+func (c *comparison) measureOp(ctx context.Context, what measurement, cluster *testbed.Cluster, one *client.Client) error {
 	terms, err := termsOf(ctx, one)
 	if err != nil {
 		return err
 	}
-	before := cluster.Packets()
+	before := cluster.Net.Total()
 	r := c.Measure(ctx, what.op, new(benchload.Seen))
-	after := cluster.Packets()
+	after := cluster.Net.Total()
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}

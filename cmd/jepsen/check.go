@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/check"
 )
 
 func checkCommand() *cobra.Command {
@@ -20,12 +20,12 @@ func checkCommand() *cobra.Command {
 must be linearizable, and each value must have a single version.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			operations, err := jepsen.ReadHistory(filepath.Join(args[0], jepsen.HistoryFile))
+			operations, err := check.ReadHistory(filepath.Join(args[0], check.HistoryFile))
 			if err != nil {
 				return err
 			}
-			v := jepsen.CheckHistory(operations)
-			if err := errors.Join(v.Err(), jepsen.Versions(operations)); err != nil {
+			v := check.Linearizable(operations)
+			if err := errors.Join(v.Err(), check.Versions(operations)); err != nil {
 				fmt.Println("FAIL:", err)
 				return errVerdict
 			}

@@ -15,13 +15,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/vnet"
 )
 
 func main() {
 	if builds := len(os.Args) > 1 && slices.Contains([]string{"run", "nightly", "mutants", "carriers"}, os.Args[1]); builds && !vnet.Apart() {
-		if err := jepsen.Modules(context.Background()); err != nil {
+		if err := testbed.Modules(context.Background()); err != nil {
 			fmt.Fprintln(os.Stderr, "jepsen:", err, "\njepsen: continuing with the cached modules")
 		}
 	}

@@ -12,11 +12,13 @@ import (
 
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 // All names of faults and tasks must exist.
 func TestNamesAreKnown(t *testing.T) {
-	faults := jepsen.FaultNames()
+	faults := fault.Names()
 	known := func(where string, names, all []string) {
 		t.Helper()
 		for _, name := range names {
@@ -51,8 +53,8 @@ func TestNamesAreKnown(t *testing.T) {
 // The printed command to repeat a run must be valid.
 func TestReplay(t *testing.T) {
 	o := options{journalMiB: 8, Config: jepsen.Config{
-		Setup:  jepsen.Setup{Seed: 7, Nodes: 5, Carrier: "tcp"},
-		Length: time.Minute, AtOnce: 2, Faults: []string{jepsen.Halves, jepsen.KillAll}, Tasks: []string{"registers"}, First: jepsen.PowerAll, Pace: 100,
+		Setup:  testbed.Setup{Seed: 7, Nodes: 5, Carrier: "tcp"},
+		Length: time.Minute, AtOnce: 2, Faults: []string{fault.Halves, fault.KillAll}, Tasks: []string{"registers"}, First: fault.PowerAll, Pace: 100,
 	}}
 	var args []string
 	for _, m := range regexp.MustCompile(`'([^']*)'|(\S+)`).FindAllStringSubmatch(strings.TrimPrefix(o.replay(), "jepsen run "), -1) {

@@ -16,6 +16,8 @@ import (
 
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 // faultMix selects the faults and tasks that are most likely to reveal a defect. Every other
@@ -27,35 +29,35 @@ type faultMix struct {
 }
 
 var (
-	leaders = []string{jepsen.Isolate, jepsen.OneWay, jepsen.Pause, jepsen.PauseTwo, jepsen.Flapping, jepsen.KillLeader}
-	power   = []string{jepsen.PowerAll, jepsen.PowerOne}
+	leaders = []string{fault.Isolate, fault.OneWay, fault.Pause, fault.PauseTwo, fault.Flapping, fault.KillLeader}
+	power   = []string{fault.PowerAll, fault.PowerOne}
 )
 
 var faultMixes = map[seededbug.Name]faultMix{
 	seededbug.AckBeforeQuorum:     {faults: leaders},
-	seededbug.ReadUnconfirmed:     {faults: []string{jepsen.Refused}, tasks: []string{"registers", "sessions"}, pace: 800},
+	seededbug.ReadUnconfirmed:     {faults: []string{fault.Refused}, tasks: []string{"registers", "sessions"}, pace: 800},
 	seededbug.AnswerTooEarly:      {faults: power},
-	seededbug.LeaseForEver:        {faults: []string{jepsen.Refused}, tasks: []string{"registers"}, pace: 800},
-	seededbug.JoinSentMessage:     {faults: []string{jepsen.PauseTwo, jepsen.Pause, jepsen.Refused}, tasks: []string{"registers", "sessions"}, pace: 1500},
-	seededbug.ReadBeforeOwnTerm:   {faults: []string{jepsen.SlowKill}, tasks: []string{"registers", "sessions"}, pace: 800},
+	seededbug.LeaseForEver:        {faults: []string{fault.Refused}, tasks: []string{"registers"}, pace: 800},
+	seededbug.JoinSentMessage:     {faults: []string{fault.PauseTwo, fault.Pause, fault.Refused}, tasks: []string{"registers", "sessions"}, pace: 1500},
+	seededbug.ReadBeforeOwnTerm:   {faults: []string{fault.SlowKill}, tasks: []string{"registers", "sessions"}, pace: 800},
 	seededbug.ReadOwnReplica:      {faults: leaders},
 	seededbug.JournalNotSynced:    {faults: power},
 	seededbug.VotesNotSynced:      {faults: power},
-	seededbug.IgnoreLogError:      {faults: []string{jepsen.WriteError, jepsen.SyncError, jepsen.PowerAll}},
-	seededbug.SnapshotNotFlushed:  {faults: append([]string{jepsen.KillAll}, power...)},
-	seededbug.InstallNotFlushed:   {faults: []string{jepsen.FlippedBits}},
-	seededbug.SnapshotNoSessions:  {faults: []string{jepsen.KillNode, jepsen.Halves, jepsen.PauseTwo, jepsen.FlippedBits}},
+	seededbug.IgnoreLogError:      {faults: []string{fault.WriteError, fault.SyncError, fault.PowerAll}},
+	seededbug.SnapshotNotFlushed:  {faults: append([]string{fault.KillAll}, power...)},
+	seededbug.InstallNotFlushed:   {faults: []string{fault.FlippedBits}},
+	seededbug.SnapshotNoSessions:  {faults: []string{fault.KillNode, fault.Halves, fault.PauseTwo, fault.FlippedBits}},
 	seededbug.NoDedupe:            {faults: leaders},
 	seededbug.UnknownAsNotApplied: {faults: leaders},
 	seededbug.LostPart:            {faults: leaders},
 	seededbug.WatchBeginsAnew:     {faults: leaders, tasks: []string{"watching"}},
 	seededbug.EventsReversed:      {faults: leaders, tasks: []string{"watching"}},
 	seededbug.VersionShared:       {faults: leaders, tasks: []string{"watching"}},
-	seededbug.TimeByWallClock:     {faults: []string{jepsen.ClockJump}, tasks: []string{"expiry"}},
+	seededbug.TimeByWallClock:     {faults: []string{fault.ClockJump}, tasks: []string{"expiry"}},
 	seededbug.IndexRowOmitted:     {tasks: []string{"ordered"}},
 
 	seededbug.ReadsNotRepeated:      {faults: leaders, tasks: []string{"redis"}},
-	seededbug.MissingKeySettled:     {faults: []string{jepsen.Loss}, tasks: []string{"redis"}},
+	seededbug.MissingKeySettled:     {faults: []string{fault.Loss}, tasks: []string{"redis"}},
 	seededbug.DeletesDoNotWait:      {faults: leaders, tasks: []string{"redis"}},
 	seededbug.SharedCommitUnchecked: {faults: leaders, tasks: []string{"redis"}},
 	seededbug.HashStoredAsString:    {faults: leaders, tasks: []string{"redis"}},
@@ -67,7 +69,7 @@ type detection struct {
 }
 
 func mutantsCommand() *cobra.Command {
-	o := options{Config: jepsen.Config{Setup: jepsen.Setup{Nodes: 3}, AtOnce: 2}, journalMiB: 8, noReleases: true}
+	o := options{Config: jepsen.Config{Setup: testbed.Setup{Nodes: 3}, AtOnce: 2}, journalMiB: 8, noReleases: true}
 	var round, most time.Duration
 	cmd := &cobra.Command{
 		Use:   "mutants [NAME...]",
@@ -181,7 +183,7 @@ func (o *options) failedChecks(ctx context.Context, log *os.File) ([]string, err
 		}
 	}
 	fmt.Fprint(log, result.Text())
-	return failed, errors.Join(result.Save(o.dir, cfg), tidy(o.dir, cfg.Dir))
+	return failed, errors.Join(result.Save(o.dir), tidy(o.dir, cfg.Dir))
 }
 
 func firstLine(err error) string {

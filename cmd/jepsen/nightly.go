@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/check"
+	"github.com/manykv/manykv/jepsen/fault"
 )
 
 type runKind struct {
@@ -26,24 +28,24 @@ var runKinds = []runKind{
 	{"five nodes", func(o *options) { o.Nodes = 5 }},
 	{"growth", func(o *options) {
 		o.Faults = []string{
-			jepsen.Split, jepsen.SplitCrash, jepsen.AddNode, jepsen.RemoveNode, jepsen.KillLeader, jepsen.KillAll, jepsen.Pause,
-			jepsen.Halves, jepsen.Isolate, jepsen.OneWay, jepsen.PowerOne, jepsen.PowerAll, jepsen.SlowSync, jepsen.FlippedBits,
+			fault.Split, fault.SplitCrash, fault.AddNode, fault.RemoveNode, fault.KillLeader, fault.KillAll, fault.Pause,
+			fault.Halves, fault.Isolate, fault.OneWay, fault.PowerOne, fault.PowerAll, fault.SlowSync, fault.FlippedBits,
 		}
 		o.Releases, o.noReleases = nil, true // they would delay splits, and rule out some tasks
 	}},
-	{"power cuts", func(o *options) { o.Faults = []string{jepsen.PowerAll} }},
+	{"power cuts", func(o *options) { o.Faults = []string{fault.PowerAll} }},
 	{"disks", func(o *options) {
-		o.Faults, o.AtOnce = []string{jepsen.PowerAll, jepsen.PowerOne, jepsen.WriteError, jepsen.SyncError, jepsen.DiskFull, jepsen.AllFill, jepsen.SlowSync, jepsen.HungSync, jepsen.FlippedBits}, 2
+		o.Faults, o.AtOnce = []string{fault.PowerAll, fault.PowerOne, fault.WriteError, fault.SyncError, fault.DiskFull, fault.AllFill, fault.SlowSync, fault.HungSync, fault.FlippedBits}, 2
 	}},
 	{"network", func(o *options) {
-		o.Faults = []string{jepsen.Halves, jepsen.Isolate, jepsen.Bridge, jepsen.OneWay, jepsen.Flapping, jepsen.Latency, jepsen.Loss, jepsen.Reorder, jepsen.Corrupt, jepsen.SlowLinks}
+		o.Faults = []string{fault.Halves, fault.Isolate, fault.Bridge, fault.OneWay, fault.Flapping, fault.Latency, fault.Loss, fault.Reorder, fault.Corrupt, fault.SlowLinks}
 	}},
 	{"crashes", func(o *options) {
-		o.Faults = []string{jepsen.CrashPoint, jepsen.KillAll, jepsen.KillLeader, jepsen.Pause, jepsen.PauseTwo, jepsen.Rolling}
+		o.Faults = []string{fault.CrashPoint, fault.KillAll, fault.KillLeader, fault.Pause, fault.PauseTwo, fault.Rolling}
 	}},
-	{"clocks", func(o *options) { o.Faults = []string{jepsen.ClockJump, jepsen.KillLeader, jepsen.Pause} }},
+	{"clocks", func(o *options) { o.Faults = []string{fault.ClockJump, fault.KillLeader, fault.Pause} }},
 	{"one leader at a time", func(o *options) {
-		o.Faults, o.AtOnce = []string{jepsen.KillLeader, jepsen.Isolate}, 1
+		o.Faults, o.AtOnce = []string{fault.KillLeader, fault.Isolate}, 1
 	}},
 }
 
@@ -144,7 +146,7 @@ func (o *options) nightRun(ctx context.Context, kind runKind, seed uint64, all *
 		all.splits, all.added = all.splits+g.Splits, all.added+g.Added
 	}
 	for _, f := range result.Faults {
-		if f.Kind == jepsen.PowerAll {
+		if f.Kind == fault.PowerAll {
 			all.powerCuts++
 		}
 	}
@@ -152,7 +154,7 @@ func (o *options) nightRun(ctx context.Context, kind runKind, seed uint64, all *
 	fmt.Fprint(log, result.Text())
 	if result.Err() != nil {
 		all.failed++
-		return result.Save(one.dir, cfg)
+		return result.Save(one.dir)
 	}
-	return errors.Join(result.Save(one.dir, cfg), os.RemoveAll(cfg.Dir), os.Remove(filepath.Join(one.dir, jepsen.HistoryFile)))
+	return errors.Join(result.Save(one.dir), os.RemoveAll(cfg.Dir), os.Remove(filepath.Join(one.dir, check.HistoryFile)))
 }

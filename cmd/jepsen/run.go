@@ -17,6 +17,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 type options struct {
@@ -61,7 +63,7 @@ func runCommand() *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.listFaults {
-				for _, name := range jepsen.FaultNames() {
+				for _, name := range fault.Names() {
 					fmt.Println(name)
 				}
 				return nil
@@ -93,7 +95,7 @@ func (o *options) config(ctx context.Context, progress io.Writer) (cfg jepsen.Co
 	}
 	switch {
 	case o.binary != "":
-		o.Program = jepsen.Program{Path: o.binary, Points: jepsen.PointsOf(ctx, o.binary)}
+		o.Program = testbed.Program{Path: o.binary, Points: testbed.PointsOf(ctx, o.binary)}
 	case o.Program.Path == "":
 		if err := o.build(ctx, progress, faultTags); err != nil {
 			return cfg, err
@@ -111,18 +113,18 @@ func (o *options) config(ctx context.Context, progress io.Writer) (cfg jepsen.Co
 func (o *options) build(ctx context.Context, progress io.Writer, tags string) (err error) {
 	fmt.Fprintln(progress, "building manykv")
 	o.Clock = !o.noClock
-	o.Program, err = jepsen.Build(ctx, o.dir, tags, o.Clock)
+	o.Program, err = testbed.Build(ctx, o.dir, tags, o.Clock)
 	return err
 }
 
 // buildReleases builds the released versions, unless --no-releases is given.
 func (o *options) buildReleases(ctx context.Context, progress io.Writer) error {
-	if o.noReleases || o.Releases != nil || o.Faults != nil && !slices.Contains(append(o.Faults, o.First), jepsen.Exchange) {
+	if o.noReleases || o.Releases != nil || o.Faults != nil && !slices.Contains(append(o.Faults, o.First), fault.Exchange) {
 		return nil
 	}
-	for _, release := range jepsen.Releases {
+	for _, release := range testbed.Releases {
 		fmt.Fprintln(progress, "building release", release)
-		p, err := jepsen.BuildRelease(ctx, release, o.dir, faultTags, o.Clock)
+		p, err := testbed.BuildRelease(ctx, release, o.dir, faultTags, o.Clock)
 		if err != nil {
 			return err
 		}
@@ -202,7 +204,7 @@ func (o *options) run(ctx context.Context, progress io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("%w; logs and data are in %s", err, cfg.Dir)
 	}
-	err = result.Save(o.dir, cfg)
+	err = result.Save(o.dir)
 	fmt.Fprint(progress, result.Text())
 	fmt.Println(result.Verdict())
 	if result.Err() != nil {

@@ -11,7 +11,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/vnet"
 )
 
@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 	flag.Parse()
 	if *program != "" {
 		if *upgrade && !vnet.Apart() {
-			if err := jepsen.Modules(context.Background()); err != nil {
+			if err := testbed.Modules(context.Background()); err != nil {
 				fmt.Fprintln(os.Stderr, err, "\ncontinuing with the cached modules")
 			}
 		}

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/kube/kubetest"
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 const (
@@ -33,7 +33,7 @@ type pod struct {
 	container     container
 	env, args     []string
 
-	process *jepsen.Process
+	process *testbed.Process
 	log     *os.File
 	began   time.Time
 	ready   time.Duration // after began; 0: not yet
@@ -84,7 +84,7 @@ func (k *kubernetes) start(ordinal int) *pod {
 	var err error
 	p.log, err = os.OpenFile(filepath.Join(k.logs, p.name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	must(k.t, err)
-	p.process = &jepsen.Process{Name: p.name, Thread: func(f func() error) error { return k.net.Do(p.end, f) }, Command: func() *exec.Cmd {
+	p.process = &testbed.Process{Name: p.name, Thread: func(f func() error) error { return k.net.Do(p.end, f) }, Command: func() *exec.Cmd {
 		cmd := p.command(p.args...)
 		cmd.Stdout, cmd.Stderr = p.log, p.log
 		return cmd

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/kube/kubetest"
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 // TestPods takes a StatefulSet from its first pods through restarts, scaling and eviction to a lost volume.
@@ -44,7 +44,7 @@ func TestPods(t *testing.T) {
 	l.stop()
 	l.check()
 
-	must(t, jepsen.Kill(k.processes()...))
+	must(t, testbed.Kill(k.processes()...))
 	for _, p := range k.pods {
 		k.ended(p)
 	}
@@ -173,7 +173,7 @@ func (k *kubernetes) loseVolume(l *load) {
 
 // end kills all pods, and prints the end of their logs if the test failed.
 func (k *kubernetes) end() {
-	must(k.t, jepsen.Kill(k.processes()...))
+	must(k.t, testbed.Kill(k.processes()...))
 	if !k.t.Failed() || *logs != "" {
 		return
 	}
@@ -187,7 +187,7 @@ func (k *kubernetes) end() {
 	}
 }
 
-func (k *kubernetes) processes() (all []*jepsen.Process) {
+func (k *kubernetes) processes() (all []*testbed.Process) {
 	for _, p := range k.pods {
 		all = append(all, p.process)
 	}

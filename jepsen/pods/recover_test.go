@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 // TestRecover loses a majority, and then runs the commands of the manual as pasted.
@@ -56,7 +56,7 @@ func TestRecover(t *testing.T) {
 // loseVolumes restarts pods with empty volumes. If they are a majority, pods and status must point to the way out.
 func (k *kubernetes) loseVolumes(ordinals []int) {
 	for _, i := range ordinals {
-		must(k.t, jepsen.Kill(k.pods[i].process))
+		must(k.t, testbed.Kill(k.pods[i].process))
 		k.ended(k.pods[i])
 		must(k.t, os.RemoveAll(k.claim(fmt.Sprint("data-", k.pods[i].name))))
 	}

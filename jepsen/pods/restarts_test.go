@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 const (
@@ -63,7 +63,7 @@ func TestUpgrade(t *testing.T) {
 	if *program == "" || !*upgrade {
 		t.Skip("needs -pods and -upgrade")
 	}
-	old, err := jepsen.BuildRelease(t.Context(), jepsen.Releases[len(jepsen.Releases)-1], t.TempDir(), "", false)
+	old, err := testbed.BuildRelease(t.Context(), testbed.Releases[len(testbed.Releases)-1], t.TempDir(), "", false)
 	must(t, err)
 	k := open(t, filepath.Join(old.Source, plainManifests), 20)
 	t.Cleanup(k.end)
@@ -108,7 +108,7 @@ func (k *kubernetes) replacePods(l *load) {
 	k.measure(l, "kubectl delete pod --grace-period=0 --force", longestElection, func() []string {
 		p := k.pods[ordinal]
 		k.isolate(p)
-		must(k.t, jepsen.Kill(p.process))
+		must(k.t, testbed.Kill(p.process))
 		k.ended(p)
 		return []string{k.replace(ordinal)}
 	})

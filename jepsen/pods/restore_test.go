@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 // TestRestore loses all nodes with their volumes. The chart forms a new cluster with the same name and certificates, whose
@@ -28,7 +28,7 @@ func TestRestore(t *testing.T) {
 	k.exec(k.pods[0], "set", "files", "k", "precious", "--create")
 	k.backupJob("backup", "--keep=1")
 
-	must(t, jepsen.Kill(k.processes()...))
+	must(t, testbed.Kill(k.processes()...))
 	for _, p := range k.pods {
 		k.ended(p)
 		must(t, os.RemoveAll(filepath.Join(p.root, "data")))

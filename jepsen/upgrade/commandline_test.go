@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 // What --help shows of a command: its commands under headings, its flags with the
@@ -52,7 +52,7 @@ func (o option) value() string {
 }
 
 // commandsOf walks through a program's help.
-func commandsOf(t *testing.T, p jepsen.Program, path ...string) []command {
+func commandsOf(t *testing.T, p testbed.Program, path ...string) []command {
 	t.Helper()
 	c, all := command{path: path}, []command(nil)
 	_, lists, _ := strings.Cut(run(t, p, append(slices.Clone(path), "--help")...), "\nUsage:\n")
@@ -87,7 +87,7 @@ func (p *pair) commandLine(t *testing.T) {
 			}
 		}
 		args = append(args, "--help")
-		for _, program := range []jepsen.Program{p.release, p.today} {
+		for _, program := range []testbed.Program{p.release, p.today} {
 			if out, code := try(t, program, args...); code != 0 {
 				t.Errorf("%v does not accept: manykv %s\n%s", program, strings.Join(args, " "), out)
 			}
@@ -130,7 +130,7 @@ func (p *pair) settings(t *testing.T, flags []option) {
 	}
 	path := filepath.Join(t.TempDir(), "manykv.toml")
 	must(t, os.WriteFile(path, []byte(file.String()), 0o600))
-	for _, program := range []jepsen.Program{p.release, p.today} {
+	for _, program := range []testbed.Program{p.release, p.today} {
 		if out, code := try(t, program, "server", "--config", path); code != 1 {
 			t.Errorf("%v, server with these settings: exit code %d, want 1\n%s\n%s", program, code, file.String(), out)
 		}
@@ -139,7 +139,7 @@ func (p *pair) settings(t *testing.T, flags []option) {
 
 // useCommands runs the commands of a program as a script does, which relies on what they print and on
 // their exit codes.
-func useCommands(t *testing.T, p jepsen.Program, config, bucket string, except ...string) {
+func useCommands(t *testing.T, p testbed.Program, config, bucket string, except ...string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "pairs.ndjson")
 	for _, c := range []struct {

@@ -2,8 +2,8 @@
 // cluster in use can be updated node by node, and back; that data directories open; and that
 // programs and scripts written for a release keep working.
 //
-// `make test-upgrade` runs its tests, for each version of jepsen.Releases, which is built
+// `make test-upgrade` runs its tests, for each version of testbed.Releases, which is built
 // from the history of this repository. The nodes, clients and checks come
-// from package jepsen. app and guest are written as users write programs, with public packages
+// from packages testbed and workload. app and guest are written as users write programs, with public packages
 // only.
 package upgrade

@@ -19,7 +19,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/admin"
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -34,7 +34,7 @@ func (p *pair) splitShards(t *testing.T) {
 	}
 	app := build(t, p.release, "app")
 	c, config := p.form(t, p.today)
-	asking, spare := dial(t, c, anyNode), c.Spares[0]
+	asking, spare := dial(t, c, testbed.AnyNode), c.Spares[0]
 	rise(t, asking, kv.GrowthVersion)
 	load := startLoad(t, c, app, config)
 	load.await(someWrites)
@@ -62,7 +62,7 @@ func (p *pair) splitShards(t *testing.T) {
 const watchesSince = 3
 
 // addNode adds a node that is starting with a version's command.
-func addNode(t *testing.T, version jepsen.Program, node *jepsen.Node, config string, flags ...string) {
+func addNode(t *testing.T, version testbed.Program, node *testbed.Node, config string, flags ...string) {
 	t.Helper()
 	for end := time.Now().Add(catchUpTime); ; time.Sleep(100 * time.Millisecond) {
 		out, code := try(t, version, append([]string{"node", "add", node.Addr, "--config", config}, flags...)...)

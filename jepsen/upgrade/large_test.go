@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -16,14 +16,14 @@ func TestLargeCluster(t *testing.T) {
 	if *large == 0 {
 		t.Skip("starts many nodes: make test-large")
 	}
-	today, err := jepsen.Build(t.Context(), t.TempDir(), "", false)
+	today, err := testbed.Build(t.Context(), t.TempDir(), "", false)
 	must(t, err)
-	release, err := jepsen.BuildRelease(t.Context(), "3479519", t.TempDir(), "", false) // the last one that knows only 64 nodes
+	release, err := testbed.BuildRelease(t.Context(), "3479519", t.TempDir(), "", false) // the last one that knows only 64 nodes
 	must(t, err)
 	p := &pair{release: release, today: today}
 	t.Setenv("MANYKV_AUTO_SPLIT", "off")
 	c, config := p.formWith(t, today, *large-nodes)
-	asking, began := dial(t, c, anyNode), time.Now()
+	asking, began := dial(t, c, testbed.AnyNode), time.Now()
 	rise(t, asking, kv.GrowthVersion)
 	for _, node := range c.Spares {
 		must(t, node.Start())

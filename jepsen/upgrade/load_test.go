@@ -14,18 +14,17 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/check"
+	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/jepsen/workload"
 )
 
-// anyNode has the client choose the nodes.
-const anyNode = -1
-
-// load is clients at work: tasks of package jepsen with this version's library, and a
+// load is clients at work: tasks of package workload with this version's library, and a
 // program with the release's.
 type load struct {
 	t       *testing.T
-	cluster *jepsen.Cluster
-	tasks   map[string]jepsen.Task
+	cluster *testbed.Cluster
+	tasks   map[string]workload.Task
 	stop    context.CancelFunc // tells the tasks to end
 	working errgroup.Group
 
@@ -33,24 +32,26 @@ type load struct {
 	stdin  io.Closer
 	output bytes.Buffer // of app
 
-	history     *jepsen.History
-	prober      *jepsen.Prober
+	history     *check.History
+	prober      *testbed.Prober
 	stopProbing context.CancelFunc
 	probing     sync.WaitGroup
 }
 
 // startLoad starts all of it.
-func startLoad(t *testing.T, c *jepsen.Cluster, app, config string) *load {
+func startLoad(t *testing.T, c *testbed.Cluster, app, config string) *load {
 	t.Helper()
-	of := func(bucket string) jepsen.Access { return jepsen.Access{Dial: c.Dial, Nodes: nodes, Bucket: bucket} }
+	of := func(bucket string) workload.Access {
+		return workload.Access{Dial: c.Dial, Nodes: nodes, Bucket: bucket}
+	}
 	running, stop := context.WithCancel(t.Context())
-	l := &load{t: t, cluster: c, stop: stop, history: jepsen.NewHistory(), tasks: map[string]jepsen.Task{
-		"adds":     &jepsen.Adds{Access: of("adds"), Callers: 4, Crowd: 4, Pace: 100 * time.Millisecond},
-		"counters": &jepsen.Counters{Access: of("counters"), Callers: 4, Pace: 20 * time.Millisecond},
-		"sessions": &jepsen.Sessions{Access: of("sessions"), Callers: 2},
-		"large":    &jepsen.Sessions{Access: of("large"), Callers: 1, Large: true},
+	l := &load{t: t, cluster: c, stop: stop, history: check.NewHistory(), tasks: map[string]workload.Task{
+		"adds":     &workload.Adds{Access: of("adds"), Callers: 4, Crowd: 4, Pace: 100 * time.Millisecond},
+		"counters": &workload.Counters{Access: of("counters"), Callers: 4, Pace: 20 * time.Millisecond},
+		"sessions": &workload.Sessions{Access: of("sessions"), Callers: 2},
+		"large":    &workload.Sessions{Access: of("large"), Callers: 1, Large: true},
 	}}
-	asking := dial(t, c, anyNode)
+	asking := dial(t, c, testbed.AnyNode)
 	must(t, asking.CreateBucket(t.Context(), "app"))
 	for name, task := range l.tasks {
 		must(t, asking.CreateBucket(t.Context(), name))
@@ -62,7 +63,7 @@ func startLoad(t *testing.T, c *jepsen.Cluster, app, config string) *load {
 	must(t, err)
 	l.stdin = stdin
 	must(t, l.app.Start())
-	l.prober = &jepsen.Prober{Bucket: route(t, c, anyNode, "app").Bucket, Now: l.history.Now}
+	l.prober = &testbed.Prober{Bucket: route(t, c, testbed.AnyNode, "app").Bucket, Now: l.history.Now}
 	probing, stopProbing := context.WithCancel(t.Context())
 	l.stopProbing = stopProbing
 	l.probing.Go(func() { l.prober.Run(probing) })
@@ -94,11 +95,11 @@ func (l *load) end() {
 	}
 	must(l.t, l.working.Wait())
 	for name, task := range l.tasks {
-		var routes []jepsen.Route
-		for node := anyNode; node < nodes; node++ {
+		var routes []workload.Route
+		for node := testbed.AnyNode; node < nodes; node++ {
 			routes = append(routes, route(l.t, l.cluster, node, name))
 		}
-		if err := jepsen.Judge(l.t.Context(), task, routes); err != nil {
+		if err := workload.Judge(l.t.Context(), task, routes); err != nil {
 			l.t.Error(err)
 		}
 		l.t.Log(task)

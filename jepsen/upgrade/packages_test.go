@@ -10,12 +10,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 // build builds a program of this folder with the packages of a version: "app", or "guest"
 // as a WebAssembly guest.
-func build(t *testing.T, version jepsen.Program, name string) string {
+func build(t *testing.T, version testbed.Program, name string) string {
 	t.Helper()
 	folder := filepath.Join(version.Source, "jepsen", "upgrade", name)
 	if version.Release != "" {
@@ -37,7 +37,7 @@ func (p *pair) packages(t *testing.T) {
 	run(t, p.release, "cert", "client", "app", "--dir", certs, "--addr", "127.0.0.1:1") // which is not used
 	component := filepath.Join(p.release.Source, "examples", "conformance", "draft2.wasm")
 	guests := []string{build(t, p.today, "guest"), build(t, p.release, "guest")}
-	for i, version := range []jepsen.Program{p.release, p.today} {
+	for i, version := range []testbed.Program{p.release, p.today} {
 		app := build(t, version, "app")
 		ctx, cancel := context.WithTimeout(t.Context(), 2*commandTime) // it bounds itself
 		out, err := exec.CommandContext(ctx, app, "node", certs, data, guests[i], component).CombinedOutput()

@@ -8,13 +8,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 // prefixes are keys of a bucket, some of which have a prefix.
 const prefixes = 300
 
-func fillPrefixes(t *testing.T, p jepsen.Program, config string) {
+func fillPrefixes(t *testing.T, p testbed.Program, config string) {
 	t.Helper()
 	args := []string{"set-many", "prefixes", "--create", "--config", config}
 	for i := range prefixes {
@@ -25,7 +25,7 @@ func fillPrefixes(t *testing.T, p jepsen.Program, config string) {
 
 // checkPrefixes finds the keys with a prefix, and no others, whether the nodes of the cluster
 // can filter or not.
-func checkPrefixes(t *testing.T, p jepsen.Program, config string) {
+func checkPrefixes(t *testing.T, p testbed.Program, config string) {
 	t.Helper()
 	for _, through := range []string{"--through=false", "--through"} {
 		if n := run(t, p, "count", "prefixes", "--prefix", "a/", through, "--config", config); n != fmt.Sprintln(prefixes/3) {

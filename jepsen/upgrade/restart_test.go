@@ -11,7 +11,8 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/jepsen/workload"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -28,13 +29,13 @@ const (
 // write without an answer is applied once.
 func (p *pair) restart(t *testing.T) {
 	c, _ := p.form(t, p.release)
-	one := dial(t, c, anyNode)
+	one := dial(t, c, testbed.AnyNode)
 	must(t, one.CreateBucket(t.Context(), "app"))
-	bucket := route(t, c, anyNode, "app").Bucket
+	bucket := route(t, c, testbed.AnyNode, "app").Bucket
 	counting, err := one.Bucket(t.Context(), "app")
 	must(t, err)
 
-	ledger := jepsen.NewLedger()
+	ledger := workload.NewLedger()
 	running, stop := context.WithCancel(t.Context())
 	defer stop()
 	var writing sync.WaitGroup
@@ -44,11 +45,7 @@ func (p *pair) restart(t *testing.T) {
 		}
 	})
 	acknowledged, unknown := countWithoutAnswers(t, counting)
-	nodes := make([]*jepsen.Process, len(c.Nodes))
-	for i, node := range c.Nodes {
-		nodes[i] = node.Process
-	}
-	must(t, jepsen.Kill(nodes...))
+	must(t, testbed.KillNodes(c.Nodes...))
 	stop()
 	writing.Wait()
 
@@ -62,7 +59,7 @@ func (p *pair) restart(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), healTime)
 	defer cancel()
-	must(t, (&jepsen.Prober{Bucket: bucket, Now: jepsen.NewHistory().Now}).Await(ctx))
+	must(t, (&testbed.Prober{Bucket: bucket}).Await(ctx))
 	keys, err := ledger.Audit(ctx, bucket)
 	must(t, err)
 	want := acknowledged + settle(ctx, t, one, unknown)

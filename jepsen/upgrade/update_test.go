@@ -12,7 +12,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -28,7 +28,7 @@ const (
 // step is one node that goes on as another version.
 type step struct {
 	node   int
-	next   jepsen.Program
+	next   testbed.Program
 	killed bool // instead of stopped
 	// behind: it stays away until the others have cut their logs, so that it is caught up by
 	// snapshots of both versions.
@@ -40,7 +40,7 @@ type step struct {
 func (p *pair) update(t *testing.T) {
 	app := build(t, p.release, "app")
 	c, config := p.form(t, p.release)
-	asking := dial(t, c, anyNode)
+	asking := dial(t, c, testbed.AnyNode)
 	rise(t, asking, formats[p.release.Release])
 	must(t, asking.CreateBucket(t.Context(), "fill"))
 	fillPrefixes(t, p.release, config)
@@ -97,11 +97,11 @@ func (s step) String() string {
 }
 
 // make exchanges the node.
-func (s step) make(t *testing.T, c *jepsen.Cluster, asking *client.Client) {
+func (s step) make(t *testing.T, c *testbed.Cluster, asking *client.Client) {
 	t.Helper()
 	node := c.Nodes[s.node]
 	if !s.behind {
-		must(t, jepsen.Update(node, s.next, s.killed))
+		must(t, testbed.Update(node, s.next, s.killed))
 		return
 	}
 	must(t, node.Stop(commandTime))
@@ -186,7 +186,7 @@ func rise(t *testing.T, asking *client.Client, want int) {
 
 // refuses wants a release not to open the directory of a node of a cluster that has
 // risen, and to say why.
-func refuses(t *testing.T, release jepsen.Program, node *jepsen.Node) {
+func refuses(t *testing.T, release testbed.Program, node *testbed.Node) {
 	t.Helper()
 	must(t, node.Stop(commandTime))
 	node.Program = release
@@ -207,5 +207,5 @@ func whole(t *testing.T, asking *client.Client) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), catchUpTime)
 	defer cancel()
-	must(t, jepsen.Whole(ctx, asking))
+	must(t, testbed.AwaitWhole(ctx, asking))
 }

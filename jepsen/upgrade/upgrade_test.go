@@ -14,7 +14,8 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/jepsen/workload"
 )
 
 var (
@@ -33,7 +34,7 @@ const (
 
 // pair is a release and this version.
 type pair struct {
-	release, today jepsen.Program
+	release, today testbed.Program
 	// brief leaves out that nodes receive snapshots of the other version: their format is the same in all releases, and
 	// the newest one's test exchanges some. Fewer shards split, too.
 	brief bool
@@ -44,16 +45,16 @@ func TestReleases(t *testing.T) {
 	if !*all {
 		t.Skip("builds releases: make test-upgrade, or -args -releases")
 	}
-	today, err := jepsen.Build(t.Context(), t.TempDir(), "", false)
+	today, err := testbed.Build(t.Context(), t.TempDir(), "", false)
 	must(t, err)
-	for _, release := range jepsen.Releases {
-		newest := release == jepsen.Releases[len(jepsen.Releases)-1]
+	for _, release := range testbed.Releases {
+		newest := release == testbed.Releases[len(testbed.Releases)-1]
 		t.Run(release, func(t *testing.T) {
 			if testing.Short() && release == "28fa67f" {
 				t.Skip("only in the full test: it differs little from its neighbours")
 			}
 			t.Parallel()
-			old, err := jepsen.BuildRelease(t.Context(), release, t.TempDir(), "", false)
+			old, err := testbed.BuildRelease(t.Context(), release, t.TempDir(), "", false)
 			must(t, err)
 			p := &pair{release: old, today: today, brief: testing.Short() && !newest}
 			t.Run("Update", p.update)
@@ -69,16 +70,16 @@ func TestReleases(t *testing.T) {
 }
 
 // form makes a cluster of a version, and a client.toml for it.
-func (p *pair) form(t *testing.T, version jepsen.Program) (c *jepsen.Cluster, config string) {
+func (p *pair) form(t *testing.T, version testbed.Program) (c *testbed.Cluster, config string) {
 	t.Helper()
 	return p.formWith(t, version, 1)
 }
 
 // formWith is form with a number of further nodes that can be added.
-func (p *pair) formWith(t *testing.T, version jepsen.Program, spares int) (c *jepsen.Cluster, config string) {
+func (p *pair) formWith(t *testing.T, version testbed.Program, spares int) (c *testbed.Cluster, config string) {
 	t.Helper()
 	dir := t.TempDir()
-	c, err := jepsen.Form(t.Context(), jepsen.Setup{Program: version, Dir: dir, Nodes: nodes, Spares: spares, JournalBytes: journalBytes})
+	c, err := testbed.Form(t.Context(), testbed.Setup{Program: version, Dir: dir, Nodes: nodes, Spares: spares, JournalBytes: journalBytes})
 	must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -108,7 +109,7 @@ func keep(t *testing.T, dir string) {
 }
 
 // run runs a command of manykv, which must succeed, and returns what it prints.
-func run(t *testing.T, p jepsen.Program, args ...string) string {
+func run(t *testing.T, p testbed.Program, args ...string) string {
 	t.Helper()
 	out, code := try(t, p, args...)
 	if code != 0 {
@@ -118,7 +119,7 @@ func run(t *testing.T, p jepsen.Program, args ...string) string {
 }
 
 // try runs a command of manykv and returns what it prints, and its exit code.
-func try(t *testing.T, p jepsen.Program, args ...string) (out string, code int) {
+func try(t *testing.T, p testbed.Program, args ...string) (out string, code int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), commandTime)
 	defer cancel()
@@ -131,7 +132,7 @@ func try(t *testing.T, p jepsen.Program, args ...string) (out string, code int) 
 }
 
 // dial opens a client that is closed with the test.
-func dial(t *testing.T, c *jepsen.Cluster, node int) *client.Client {
+func dial(t *testing.T, c *testbed.Cluster, node int) *client.Client {
 	t.Helper()
 	one, err := c.Dial(t.Context(), node)
 	must(t, err)
@@ -144,11 +145,11 @@ func dial(t *testing.T, c *jepsen.Cluster, node int) *client.Client {
 }
 
 // route opens a bucket through one node, or, if node is below 0, through the leaders.
-func route(t *testing.T, c *jepsen.Cluster, node int, bucket string) jepsen.Route {
+func route(t *testing.T, c *testbed.Cluster, node int, bucket string) workload.Route {
 	t.Helper()
 	b, err := dial(t, c, node).Bucket(t.Context(), bucket)
 	must(t, err)
-	return jepsen.Route{Name: fmt.Sprintf("node %d", node), Bucket: b}
+	return workload.Route{Name: fmt.Sprintf("node %d", node), Bucket: b}
 }
 
 func must(t *testing.T, err error) {

@@ -1,0 +1,9 @@
+// Package check records what clients saw, and checks that this history is linearizable.
+//
+// It promises that a history is called linearizable only if Porcupine has found, for every
+// key, an order of the operations that explains all of them. A write of unknown outcome may
+// take effect at any later time, or never, unless the nodes' logs rule it out (CommitLog).
+//
+// It refuses to treat a timeout as a success, and to judge several keys at once: batches
+// are not atomic.
+package check

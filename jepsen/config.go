@@ -1,0 +1,98 @@
+//go:build linux
+
+package jepsen
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/testbed"
+)
+
+// Config configures a run. The zero value of a field is its default.
+type Config struct {
+	testbed.Setup
+	// Length is how long faults are injected; default 10 minutes.
+	Length time.Duration
+	// Faults are the names of the kinds to inject; default: all that are possible.
+	Faults []string
+	// AtOnce is the maximum number of overlapping faults; default 3.
+	AtOnce int
+	// First is the kind of the first fault; default any.
+	First string
+	// Tasks are the clients' tasks, some of TaskNames; default: all that the cluster supports. With Releases,
+	// those that need newer formats begin after the upgrade.
+	Tasks []string
+	// Pace is the number of calls per second of the task registers; default 400.
+	Pace int
+	// Releases are builds of other versions, which nodes also run; only for the first third of a run that changes the layout.
+	Releases []testbed.Program
+	// Progress receives a line every few seconds; default: none.
+	Progress io.Writer
+	// Replay is the command that repeats the run.
+	Replay string
+}
+
+const (
+	redisTask, pipelinesTask = "redis", "pipelines"
+	// registerWorkers is the number of concurrent callers in the task registers.
+	registerWorkers = 16
+	runPace         = 400
+	progressEvery   = 10 * time.Second
+	// spareNodes is how many nodes can be added. They can leave and be added again.
+	spareNodes = 2
+)
+
+func (c Config) withDefaults() (Config, error) {
+	c.Length = cmp.Or(c.Length, 10*time.Minute)
+	c.AtOnce = cmp.Or(c.AtOnce, 3)
+	c.Pace = cmp.Or(c.Pace, runPace)
+	if c.Tasks == nil {
+		c.Tasks = slices.DeleteFunc(slices.Clone(TaskNames), c.impossible)
+	}
+	if c.Progress == nil {
+		c.Progress = io.Discard
+	}
+	for _, name := range c.Tasks {
+		if !slices.Contains(TaskNames, name) {
+			return c, fmt.Errorf("jepsen: unknown task %q, want one of %q", name, TaskNames)
+		}
+		if c.impossible(name) {
+			return c, fmt.Errorf("jepsen: task %s needs a cluster without released versions, or faults that change the layout, for which it is upgraded", name)
+		}
+	}
+	if c.Length < 0 || c.AtOnce < 0 || c.Pace < 0 || c.Nodes < 1 {
+		return c, fmt.Errorf("jepsen: Length %v, AtOnce %d, Pace %d, Nodes %d: want none below 0, and at least one node", c.Length, c.AtOnce, c.Pace, c.Nodes)
+	}
+	return c, nil
+}
+
+// TaskNames are the names of all tasks.
+var TaskNames = []string{"registers", "adds", "counters", "sessions", "listing", "large", "expiry", "watching", redisTask, pipelinesTask, "ordered", "reindexing"}
+
+// needsNewest reports whether a task uses features that clusters with older formats lack.
+func needsNewest(task string) bool {
+	return slices.Contains([]string{"expiry", "watching", redisTask, "ordered", "reindexing"}, task)
+}
+
+// upgrades reports whether a run begins with released versions and leaves them behind, so that shards can split.
+func (c Config) upgrades() bool { return c.Releases != nil && len(c.layoutFaults()) > 0 }
+
+// late reports whether a task must wait for that upgrade.
+func (c Config) late(task string) bool { return c.Releases != nil && needsNewest(task) }
+
+// impossible reports whether a task would wait forever.
+func (c Config) impossible(task string) bool { return c.late(task) && !c.upgrades() }
+
+// layoutFaults returns the chosen kinds of faults that change the layout.
+func (c Config) layoutFaults() []string {
+	chosen := c.Faults
+	if chosen == nil {
+		chosen = fault.Names()
+	}
+	return slices.DeleteFunc(append(slices.Clone(chosen), c.First), func(kind string) bool { return !fault.ChangesLayout(kind) })
+}

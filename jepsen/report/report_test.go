@@ -1,0 +1,136 @@
+//go:build linux
+
+package report
+
+import (
+	"encoding/xml"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/manykv/manykv/jepsen/check"
+	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/sharding"
+)
+
+const second = int64(time.Second)
+
+func checkXML(t *testing.T, text string) {
+	t.Helper()
+	for d := xml.NewDecoder(strings.NewReader(text)); ; {
+		_, err := d.Token()
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		if err != nil {
+			t.Fatalf("%v in\n%.500s", err, text)
+		}
+	}
+}
+
+func TestIntervals(t *testing.T) {
+	operations := []check.Operation{
+		{Kind: check.Get, Call: 0, Return: 1 * second},
+		{Kind: check.Set, Call: 9 * second, Return: 10*second - 1},
+		{Kind: check.Set, Call: 5 * second, Return: check.Never},
+		{Kind: check.Conflict, Call: 2 * second, Return: 12 * second}, // after the end
+	}
+	var sum interval
+	all := intervals(operations, 10*second, plotIntervals)
+	for _, b := range all {
+		sum.reads, sum.writes, sum.unknown = sum.reads+b.reads, sum.writes+b.writes, sum.unknown+b.unknown
+		sum.max = max(sum.max, b.max)
+	}
+	if sum.reads != 1 || sum.writes != 1 || sum.unknown != 1 || sum.max != time.Second || all[plotIntervals/10].reads != 1 || all[plotIntervals/2].unknown != 1 {
+		t.Errorf("got a total of %+v, want one read, one write and one unknown outcome", sum)
+	}
+}
+
+// The page escapes all text, and stays small after long runs.
+func TestPage(t *testing.T) {
+	const hostile = `<script>alert("x")</script>`
+	r := &Run{
+		Length: 5 * time.Minute, Replay: hostile, Checks: []Check{{"linearizable", false, hostile}, {"leaders", true, "fine"}},
+		Faults: []fault.Record{{Kind: fault.KillLeader, Nodes: []string{hostile}, Detail: hostile, Begin: second, End: 3 * second}},
+	}
+	for i := range int64(300_000) {
+		r.History = append(r.History, check.Operation{Kind: check.Set, Call: i * second / 1000, Return: i*second/1000 + 5000})
+	}
+	var b strings.Builder
+	if err := r.page([]string{"k00001.html"}).write(&b); err != nil {
+		t.Fatal(err)
+	}
+	text := b.String()
+	if strings.Contains(text, "<script") || len(text) > 500_000 {
+		t.Errorf("the page has %d bytes, want at most 500,000 and all text escaped", len(text))
+	}
+	for _, want := range []string{"FAIL: ", "did not", `href="k00001.html"`, fault.KillLeader, "&lt;script&gt;"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the page lacks %q", want)
+		}
+	}
+	for _, svg := range []string{
+		plotThroughput(r.History, r.Faults, 300*second), plotLatency(r.History, r.Faults, 300*second), plotTimeline(r.Faults, 300*second),
+		plotThroughput(nil, nil, second), plotLatency(nil, nil, second), plotTimeline(nil, second),
+	} {
+		checkXML(t, svg)
+	}
+}
+
+func TestSave(t *testing.T) {
+	dir := t.TempDir()
+	r := &Run{Length: time.Minute, Seed: 7, History: []check.Operation{{Kind: check.Set, Key: "k", Value: "v", Return: second}}}
+	if err := r.Save(dir); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := check.ReadHistory(filepath.Join(dir, check.HistoryFile)); err != nil || !slices.Equal(got, r.History) {
+		t.Errorf("got %v (%v), want %v", got, err, r.History)
+	}
+	if about, err := os.ReadFile(filepath.Join(dir, summaryFile)); err != nil || !strings.Contains(string(about), `"seed": 7`) {
+		t.Errorf("got %s (%v), want the seed", about, err)
+	}
+}
+
+func TestRecovery(t *testing.T) {
+	r := &Run{
+		Probes: []int64{1 * second, 2 * second, 5 * second, 6 * second, 7 * second, 20 * second, 21 * second},
+		Faults: []fault.Record{
+			{Kind: fault.KillLeader, Round: 0, Begin: 2*second + 1, End: 10 * second, Awaited: true},
+			{Kind: fault.Halves, Round: 1, Begin: 8 * second, End: 15 * second, Awaited: true},
+			{Kind: fault.Loss, Round: 2, Begin: 16 * second, End: 17 * second, Awaited: true}, // ignored, because it overlaps another one
+			{Kind: fault.Halves, Round: 2, Begin: 16 * second, End: 17 * second, Awaited: true},
+			{Kind: fault.Halves, Round: 3, Begin: 1 * second, End: 2 * second}, // ignored, because the next round followed immediately
+		},
+	}
+	got := r.Recovery()
+	if len(got) != 2 || got[0].Kind != fault.KillLeader || got[0].Max.Round(time.Second) != 4*time.Second || got[1].Kind != fault.Halves || got[1].Times != 1 || got[1].P50 != 6*time.Second {
+		t.Errorf("got %v, want 4 s after %q and 6 s after %q", got, fault.KillLeader, fault.Halves)
+	}
+}
+
+func TestDemoReport(t *testing.T) {
+	layout := func(ids ...sharding.NodeID) *sharding.Map {
+		m := &sharding.Map{Groups: []sharding.Group{{Replicas: ids}}}
+		for _, id := range ids {
+			m.Nodes = append(m.Nodes, sharding.Node{ID: id})
+		}
+		return m
+	}
+	r := &Demo{
+		Founders: 3, BatchKeys: 100, ValueBytes: 256,
+		Adds:    []fault.Record{{Kind: fault.AddNode, Nodes: []string{"n4"}, Begin: second, End: 2 * second}},
+		Samples: []Sample{{0, layout("n1", "n2", "n3")}, {2 * second, layout("n1", "n2", "n3", "n4")}},
+		Calls:   []check.Operation{{Kind: check.Get, Return: second / 100}, {Kind: check.Set, Call: second, Return: second + second/4}},
+		Length:  3 * second,
+	}
+	checkXML(t, r.Plot())
+	text := strings.Join(strings.Fields(r.Text()), " ")
+	if want := "3 nodes 100 10ms 10ms 10ms while growing 100 250ms 250ms 250ms 4 nodes 0 "; !strings.Contains(text, want) {
+		t.Errorf("got %q, want %q", text, want)
+	}
+}

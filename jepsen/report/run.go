@@ -1,0 +1,156 @@
+//go:build linux
+
+package report
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/manykv/manykv/jepsen/check"
+	"github.com/manykv/manykv/jepsen/fault"
+)
+
+// Names of the files of a report, in the folder of a run.
+const (
+	summaryFile = "run.json"
+	pageFile    = "report.html"
+)
+
+// Run is the result of a run.
+type Run struct {
+	Replay string // the command that repeats the run
+	Seed   uint64
+	Nodes  int
+	Length time.Duration // how long faults were injected
+	Took   time.Duration
+
+	Checks     []Check
+	Operations int // client operations that were checked
+	Faults     []fault.Record
+	Skipped    int           // faults that were skipped because another one held what they needed
+	Growth     *fault.Growth // nil if no fault changes the layout
+	Probes     []int64       // the times at which a write reached all shards, sorted
+
+	History []check.Operation // the operations of the task registers
+	Calls   string            // a table of that task's calls and their results
+	Broken  []string          // its keys that are not known to be linearizable
+}
+
+// Err returns the failed checks; nil if there are none.
+func (r *Run) Err() error { return failures(r.Checks) }
+
+// runSummary is what run.json holds.
+type runSummary struct {
+	Verdict    string         `json:"verdict"`
+	Replay     string         `json:"replay"` // the command that repeats the run
+	Seed       uint64         `json:"seed"`
+	Nodes      int            `json:"nodes"`
+	Length     time.Duration  `json:"length_ns"`
+	Took       time.Duration  `json:"took_ns"`
+	Operations int            `json:"operations"`
+	Checks     []Check        `json:"checks"`
+	Faults     []fault.Record `json:"faults"`
+	Skipped    int            `json:"faults_skipped"`
+	Growth     *fault.Growth  `json:"growth,omitempty"`
+	Recovery   []Recovery     `json:"recovery"`
+	Broken     []string       `json:"broken,omitempty"` // keys that are not known to be linearizable
+}
+
+// Verdict returns the result of a run in one line.
+func (r *Run) Verdict() string {
+	kinds := make(map[string]bool)
+	for _, f := range r.Faults {
+		kinds[f.Kind] = true
+	}
+	word := "PASS"
+	failed := 0
+	for _, c := range r.Checks {
+		if !c.OK {
+			word = "FAIL"
+			failed++
+		}
+	}
+	grown := ""
+	if g := r.Growth; g != nil {
+		grown = fmt.Sprintf(", %d splits, %d nodes added", g.Splits, g.Added)
+	}
+	return fmt.Sprintf("%s: %d client operations checked, %d faults of %d kinds%s, %d of %d checks failed", word, r.Operations, len(r.Faults), len(kinds), grown, failed, len(r.Checks))
+}
+
+// Save writes what is needed to understand a run into a folder: the summary, the
+// history, the operations on broken keys with porcupine's pictures of the first, and the
+// page.
+func (r *Run) Save(dir string) error {
+	text, err := json.MarshalIndent(r.summary(), "", "  ")
+	pictures, brokenErr := check.SaveBroken(dir, r.History, r.Broken)
+	var html bytes.Buffer
+	pageErr := r.page(pictures).write(&html)
+	return errors.Join(err, brokenErr, pageErr,
+		os.WriteFile(filepath.Join(dir, summaryFile), append(text, '\n'), 0o644),
+		os.WriteFile(filepath.Join(dir, pageFile), html.Bytes(), 0o644),
+		check.WriteHistory(filepath.Join(dir, check.HistoryFile), r.History))
+}
+
+func (r *Run) summary() runSummary {
+	return runSummary{
+		Verdict: r.Verdict(), Replay: r.Replay, Seed: r.Seed, Nodes: r.Nodes, Length: r.Length, Took: r.Took,
+		Operations: r.Operations, Checks: r.Checks, Faults: r.Faults, Skipped: r.Skipped, Growth: r.Growth, Recovery: r.Recovery(),
+		Broken: r.Broken,
+	}
+}
+
+// checksText returns a line for each check.
+func checksText(checks []Check) string {
+	var b strings.Builder
+	for _, c := range checks {
+		mark := "ok    "
+		if !c.OK {
+			mark = "FAILED"
+		}
+		fmt.Fprintf(&b, "%s  %s: %s\n", mark, c.Name, c.Detail)
+	}
+	return b.String()
+}
+
+// Text returns the checks, the faults and the calls as text for a terminal.
+func (r *Run) Text() string {
+	var b strings.Builder
+	b.WriteString(checksText(r.Checks))
+	b.WriteString("time until every shard accepted writes, after single faults:\n")
+	for _, recovery := range r.Recovery() {
+		fmt.Fprintln(&b, " ", recovery)
+	}
+	b.WriteString(r.Calls)
+	return b.String()
+}
+
+// Check is one thing that must hold.
+type Check struct {
+	Name   string `json:"name"`
+	OK     bool   `json:"ok"`
+	Detail string `json:"detail"`
+}
+
+// CheckOf returns a failed check or, if err is nil, a passed one with the detail good.
+func CheckOf(name string, err error, good string) Check {
+	if err != nil {
+		return Check{Name: name, Detail: err.Error()}
+	}
+	return Check{Name: name, OK: true, Detail: good}
+}
+
+func failures(checks []Check) error {
+	var errs []error
+	for _, c := range checks {
+		if !c.OK {
+			errs = append(errs, fmt.Errorf("%s: %s", c.Name, c.Detail))
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,302 @@
+//go:build linux
+
+package testbed
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/jepsen/disk"
+	"github.com/manykv/manykv/jepsen/vnet"
+	"github.com/manykv/manykv/kv"
+)
+
+const (
+	// callTime bounds clients' calls without a deadline of their own.
+	callTime = 20 * time.Second
+	// CatchUpTime is how long a new cluster may take until every shard accepts writes, and a
+	// node until it has caught up: Raft waits up to 10 s before it contacts a follower again
+	// that was unreachable, and the machine may be busy.
+	CatchUpTime = time.Minute
+	// RequestTime limits one request to change shards or nodes, as in the command manykv.
+	RequestTime = 10 * time.Second
+	// replaceTime is how long a node that lost its data may take to catch up.
+	replaceTime = 2 * time.Minute
+	nodePort    = 7400
+	redisPort   = 6379
+)
+
+// Setup describes a cluster under test.
+type Setup struct {
+	// Program is what the nodes run.
+	Program Program
+	// Dir is a folder for everything: certificates, data, logs.
+	Dir   string
+	Nodes int
+	// Spares is the number of further nodes, which are prepared but not started.
+	Spares int
+	Seed   uint64
+	// Network gives every node a network of its own, and Disks a disk of its own, on which faults
+	// can be injected.
+	Network, Disks bool
+	// Links is the quality of the network's links until a fault changes them.
+	Links vnet.Link
+	// Congestion is the TCP congestion control algorithm on that network; "": the machine's.
+	Congestion string
+	// Clock reports that Program was built with clocks that can be wrong (clock.go). The monotonic clock is then
+	// fast by up to a twelfth, which differs by node and start.
+	Clock bool
+	// JournalBytes is the nodes' setting; 0: their default.
+	JournalBytes int64
+	// SmallCaches gives each node tiny caches and write buffers for three starts in four, so that reads hit,
+	// miss and evict. Released versions keep their defaults.
+	SmallCaches bool
+	// RedisDatabases, if not "", makes the nodes serve Redis clients with that setting, unless they run a
+	// released version.
+	RedisDatabases string
+	// ClusterVersion is the nodes' setting: the highest format version that their cluster may
+	// upgrade to; 0: the newest.
+	ClusterVersion int
+	// Carrier is the setting of nodes and clients; "": their default.
+	Carrier string
+	// Env are additional environment variables for the nodes.
+	Env []string
+}
+
+// valueCaches are the sizes that a node takes in turn with SmallCaches; "" is the default. A run has about 30 MiB of small pairs.
+var valueCaches = []string{"1MiB", "", "8MiB", "2MiB"}
+
+// Cluster is the nodes of a run.
+type Cluster struct {
+	// Nodes are the members, and Spares the nodes that can be added.
+	Nodes, Spares []*Node
+	// Net is their network; nil without Setup.Network.
+	Net *vnet.Network
+	// Certificates are those of the nodes and the clients.
+	Certificates *Certificates
+
+	all   []*Node // members and spares
+	setup Setup
+	disks []*disk.Disk
+	logs  []*os.File
+}
+
+// Form starts new nodes and waits until they have formed a cluster.
+func Form(ctx context.Context, s Setup) (_ *Cluster, err error) {
+	c := &Cluster{setup: s}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, c.Close())
+		}
+	}()
+	var names []string
+	for i := range s.Nodes + s.Spares {
+		names = append(names, NodeName(i))
+	}
+	c.Certificates = &Certificates{dir: filepath.Join(s.Dir, "certs"), program: s.Program}
+	if err := c.Certificates.make(ctx, names); err != nil {
+		return nil, err
+	}
+	if s.Network {
+		if c.Net, err = vnet.Open(vnet.Config{Here: Clients, Nodes: names, Seed: s.Seed, Congestion: s.Congestion}); err != nil {
+			return nil, err
+		}
+		c.Net.SetAll(s.Links)
+	}
+	addrs, err := c.addrs(names)
+	if err != nil {
+		return nil, err
+	}
+	for i, name := range names {
+		if err := c.add(name, addrs, i); err != nil {
+			return nil, err
+		}
+	}
+	c.Nodes, c.Spares = slices.Clone(c.all[:s.Nodes]), slices.Clone(c.all[s.Nodes:])
+	if err := StartNodes(c.Nodes...); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, CatchUpTime)
+	defer cancel()
+	return c, c.founded(ctx)
+}
+
+// addrs returns the addresses of nodes.
+func (c *Cluster) addrs(names []string) ([]string, error) {
+	if c.Net == nil {
+		return freeport.Addrs(len(names))
+	}
+	var addrs []string
+	for _, name := range names {
+		addrs = append(addrs, fmt.Sprintf("%s:%d", c.Net.Addr(name), nodePort))
+	}
+	return addrs, nil
+}
+
+// redisAddr returns the address at which a node serves Redis clients.
+func (c *Cluster) redisAddr(name string) (string, error) {
+	if c.Net != nil {
+		return fmt.Sprintf("%s:%d", c.Net.Addr(name), redisPort), nil
+	}
+	addrs, err := freeport.Addrs(1)
+	if err != nil {
+		return "", err
+	}
+	return addrs[0], nil
+}
+
+// add prepares a node.
+func (c *Cluster) add(name string, addrs []string, i int) error {
+	s := c.setup
+	redis, err := c.redisAddr(name)
+	if err != nil {
+		return err
+	}
+	node := &Node{Program: s.Program, Addr: addrs[i], Redis: redis, Dir: filepath.Join(s.Dir, name), ClockFile: filepath.Join(s.Dir, name+".clock")}
+	log, err := os.OpenFile(filepath.Join(s.Dir, name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	c.logs = append(c.logs, log)
+	if err := os.MkdirAll(node.Dir, 0o700); err != nil {
+		return err
+	}
+	if s.Disks {
+		d, err := disk.Open(disk.Config{Mount: node.Dir, Store: filepath.Join(s.Dir, name+".disk"), Seed: s.Seed + uint64(i)})
+		if err != nil {
+			return err
+		}
+		c.disks = append(c.disks, d)
+		node.Disk = d
+	}
+	certs := filepath.Join(s.Dir, "certs")
+	args := []string{
+		"server", "--data-dir", node.Dir, "--listen", node.Addr, "--join", strings.Join(addrs[:s.Nodes], ","),
+		"--ca-file", filepath.Join(certs, "ca.crt"), "--gossip-key-file", filepath.Join(certs, "gossip.key"),
+		"--cert-file", filepath.Join(certs, name+".crt"), "--key-file", filepath.Join(certs, name+".key"),
+		"--journal-bytes", fmt.Sprint(s.JournalBytes),
+	}
+	if i < s.Nodes {
+		args = append(args, "--bootstrap-expect", fmt.Sprint(s.Nodes))
+	}
+	starts := 0
+	node.Process = &Process{Name: name, Command: func() *exec.Cmd {
+		starts++
+		cmd := exec.Command(node.Program.Path, args...)
+		cmd.Env = append(os.Environ(), s.Env...)
+		if held := c.setup.ClusterVersion; held != 0 { // s is a copy, which Upgrade does not change
+			cmd.Env = append(cmd.Env, fmt.Sprintf("MANYKV_CLUSTER_VERSION=%d", held))
+		}
+		if s.RedisDatabases != "" && node.Program.Release == "" {
+			cmd.Env = append(cmd.Env, "MANYKV_REDIS="+node.Redis, "MANYKV_REDIS_OPEN=true", "MANYKV_REDIS_DATABASES="+s.RedisDatabases)
+		}
+		if size := valueCaches[(i+starts)%len(valueCaches)]; s.SmallCaches && node.Program.Release == "" && size != "" {
+			cmd.Env = append(cmd.Env, "MANYKV_VALUE_CACHE_BYTES="+size, "MANYKV_CACHE_BYTES=1MiB", "MANYKV_WRITE_BUFFER_BYTES=1MiB")
+		}
+		if s.Carrier != "" {
+			cmd.Env = append(cmd.Env, "MANYKV_CARRIER="+s.Carrier)
+		}
+		if s.Clock {
+			cmd.Env = append(cmd.Env, "MANYKV_CLOCK_FILE="+node.ClockFile, fmt.Sprintf("MANYKV_CLOCK_FAST=%d", (i+starts)%3*MaxClockDrift/2))
+		}
+		cmd.Stdout, cmd.Stderr = log, log
+		return cmd
+	}}
+	if c.Net != nil {
+		node.Thread = func(f func() error) error { return c.Net.Do(name, f) }
+	}
+	c.all = append(c.all, node)
+	return nil
+}
+
+// founded waits until every shard accepts writes.
+func (c *Cluster) founded(ctx context.Context) (err error) {
+	one, err := c.Dial(ctx, AnyNode)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, one.Close()) }()
+	if err := CreateBucket(ctx, one, ProbeBucket, kv.BucketOptions{}); err != nil {
+		return err
+	}
+	bucket, err := one.Bucket(ctx, ProbeBucket)
+	if err != nil {
+		return err
+	}
+	return (&Prober{Bucket: bucket}).Await(ctx)
+}
+
+// ProbeBucket is where probers write.
+const ProbeBucket = "probes"
+
+// Dial opens a client. If node is 0 or more, that node coordinates the client's calls, and the
+// others only do if it does not answer.
+func (c *Cluster) Dial(ctx context.Context, node int) (*client.Client, error) {
+	var addrs []string
+	for i := range c.Nodes {
+		addrs = append(addrs, c.Nodes[(i+max(node, 0))%len(c.Nodes)].Addr)
+	}
+	return Dial(ctx, c.setup.Dir, c.setup.Carrier, node >= 0, addrs...)
+}
+
+// Dial opens a client with the certificates in a folder's certs.
+func Dial(ctx context.Context, dir, carrier string, through bool, addrs ...string) (*client.Client, error) {
+	certs := filepath.Join(dir, "certs")
+	return client.Open(ctx, client.Config{
+		Addrs: addrs, Through: through, Timeout: callTime, Carrier: carrier,
+		CAFile: filepath.Join(certs, "ca.crt"), CertFile: filepath.Join(certs, "client.crt"), KeyFile: filepath.Join(certs, "client.key"),
+	})
+}
+
+// Stop stops all nodes as an operator does.
+func (c *Cluster) Stop() error {
+	var errs []error
+	for _, node := range c.all {
+		errs = append(errs, node.Stop(StopTime), node.Deaths())
+	}
+	return errors.Join(errs...)
+}
+
+// KeepData copies the nodes' data from their disks, which disappear with the run, into folders
+// beside them. It uses another process to read them: see package disk.
+func (c *Cluster) KeepData(ctx context.Context) error {
+	if !c.setup.Disks {
+		return nil
+	}
+	var errs []error
+	for _, node := range c.all {
+		if out, err := exec.CommandContext(ctx, "cp", "-r", node.Dir, node.Dir+".data").CombinedOutput(); err != nil {
+			errs = append(errs, fmt.Errorf("%w: %s", err, out))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// Close stops running nodes and removes the network and the disks.
+func (c *Cluster) Close() error {
+	var errs []error
+	for _, node := range c.all {
+		if node.child != nil {
+			errs = append(errs, Kill(node.Process))
+		}
+	}
+	for _, d := range c.disks {
+		errs = append(errs, d.Close())
+	}
+	if c.Net != nil {
+		errs = append(errs, c.Net.Close())
+	}
+	for _, l := range c.logs {
+		errs = append(errs, l.Close())
+	}
+	return errors.Join(errs...)
+}

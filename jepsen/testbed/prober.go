@@ -1,0 +1,106 @@
+//go:build linux
+
+package testbed
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+const (
+	// probeKeys is how many keys a probe writes: one in each of as many equal ranges of slots.
+	probeKeys = 128
+	// MinProbedSlots is the number of slots that a shard needs to be sure to have one of these keys.
+	MinProbedSlots = 2 * sharding.Slots / probeKeys
+	// probeTime is the timeout of a probe. A write to a dead or paused leader only ends
+	// with its timeout, and a long one would hide that another node has taken over
+	// meanwhile.
+	probeTime = 500 * time.Millisecond
+	// probePause is the pause between two probes.
+	probePause = 25 * time.Millisecond
+)
+
+// Prober repeatedly writes to all shards in one call, and records when that
+// succeeded.
+type Prober struct {
+	Bucket *client.Bucket
+	Now    func() int64 // the clock for Succeeded; only Run needs it
+
+	once  sync.Once // sets pairs
+	pairs []kv.Pair
+
+	mu        sync.Mutex // guards succeeded
+	succeeded []int64
+}
+
+// Run probes until ctx ends.
+func (p *Prober) Run(ctx context.Context) {
+	tick := time.NewTicker(probePause)
+	defer tick.Stop()
+	for ctx.Err() == nil {
+		if p.probe(ctx, probeTime) == nil {
+			p.mu.Lock()
+			p.succeeded = append(p.succeeded, p.Now())
+			p.mu.Unlock()
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// Succeeded returns when probes succeeded, sorted.
+func (p *Prober) Succeeded() []int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.succeeded)
+}
+
+// Await waits until a write that began after the call has reached all shards. When ctx ends,
+// it returns the last failure. Later probes get more time, so that a slow cluster is not taken for a stuck one.
+func (p *Prober) Await(ctx context.Context) error {
+	tick := time.NewTicker(probePause)
+	defer tick.Stop()
+	for began := time.Now(); ; {
+		err := p.probe(ctx, max(probeTime, time.Since(began)/3))
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return fmt.Errorf("not every shard accepts writes: %w", err)
+		}
+	}
+}
+
+func (p *Prober) probe(ctx context.Context, within time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	p.once.Do(func() {
+		_, bucket := p.Bucket.ID()
+		p.pairs = probePairs(bucket)
+	})
+	return p.Bucket.SetMany(ctx, p.pairs)
+}
+
+// probePairs returns pairs that are spread evenly over the slots.
+func probePairs(bucket uint64) []kv.Pair {
+	pairs := make([]kv.Pair, probeKeys)
+	for i, found := 0, 0; found < probeKeys; i++ {
+		key := fmt.Sprintf("probe-%d", i)
+		if at := int(sharding.SlotOf(sharding.HashString(bucket, key))) * probeKeys / sharding.Slots; pairs[at].Key == "" {
+			pairs[at] = kv.Pair{Key: key, Value: []byte("x")}
+			found++
+		}
+	}
+	return pairs
+}

@@ -1,0 +1,147 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/jepsen/check"
+	"github.com/manykv/manykv/kv"
+)
+
+const (
+	// defaultPace is the number of calls per second of all workers together. They could make
+	// several times as many, but a run's faults must fit between its first and last
+	// call.
+	defaultPace = 1000
+	// paceTick is how often calls are let through.
+	paceTick = 10 * time.Millisecond
+	// maxBacklog is how many missed calls the workers may make up for at full speed after an
+	// outage: wrong responses are most likely in the seconds after a fault.
+	maxBacklog = 1000
+)
+
+// Route is how a client reaches a bucket: through the shards' leaders or through one node.
+type Route struct {
+	Name   string // "leaders", or the node that coordinates
+	Bucket *client.Bucket
+
+	// redis, if not nil, is used instead of Bucket.
+	redis *redisNode
+}
+
+// calls returns the interface that the task registers uses.
+func (r Route) calls() registers {
+	if r.redis != nil {
+		return r.redis
+	}
+	return r.Bucket
+}
+
+// registers is a bucket, accessed by either protocol.
+type registers interface {
+	Get(ctx context.Context, key string) (value []byte, found bool, err error)
+	Exists(ctx context.Context, key string) (bool, error)
+	GetMany(ctx context.Context, keys []string) ([]*kv.Pair, error)
+	GetVersion(ctx context.Context, key string) (value []byte, version uint64, found bool, err error)
+	CompareAndSwap(ctx context.Context, key string, version uint64, value []byte) (uint64, error)
+	Increment(ctx context.Context, key string, delta int64) (int64, error)
+	Set(ctx context.Context, key string, value []byte) error
+	SetMany(ctx context.Context, pairs []kv.Pair) error
+	Delete(ctx context.Context, key string) error
+	DeleteMany(ctx context.Context, keys []string) error
+}
+
+// RedisRoute returns a route through a node's Redis port. Only Registers can use it.
+func RedisRoute(node, addr string) Route {
+	return Route{Name: node + " by Redis", redis: &redisNode{addr: addr, database: "0"}} // see RedisDatabases
+}
+
+// ByLease returns the same routes with lease reads.
+func ByLease(routes []Route) []Route {
+	leased := make([]Route, len(routes))
+	for i, r := range routes {
+		leased[i] = Route{Name: r.Name, Bucket: r.Bucket.Reading(kv.Lease)}
+	}
+	return leased
+}
+
+// Registers has workers read, write, compare-and-swap and increment the same few keys, alone
+// and in batches. It records what they see in a history for check.Linearizable.
+type Registers struct {
+	History *check.History
+	Tally   *Tally
+	Seed    uint64
+	// Calls is the minimum number of calls.
+	Calls int
+	// Pace is the maximum number of calls per second; default 1,000.
+	Pace int
+	// Workers has the routes of each worker, which uses one at a time.
+	Workers [][]Route
+
+	keys, counters *hotKeys
+}
+
+// Run makes calls until there were at least Calls and running has ended. It returns an error if a
+// call fails for another reason than a fault.
+func (w *Registers) Run(ctx, running context.Context) error {
+	w.keys, w.counters = newHotKeys("k", hotCount), newHotKeys("c", counterCount)
+	turns := make(chan struct{}, maxBacklog)
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error {
+		defer close(turns)
+		return w.pace(ctx, running, turns)
+	})
+	for i, routes := range w.Workers {
+		one := &worker{
+			history: w.History, tally: w.Tally, keys: w.keys, counters: w.counters, routes: routes,
+			id: i, process: w.History.NewProcess(),
+			rand: rand.New(rand.NewPCG(w.Seed, uint64(i)+1)),
+		}
+		g.Go(func() error { return one.run(ctx, turns) })
+	}
+	return g.Wait()
+}
+
+// pace lets workers make a call each time it sends to turns, until there were enough.
+func (w *Registers) pace(ctx, running context.Context, turns chan<- struct{}) error {
+	pace := cmp.Or(w.Pace, defaultPace)
+	tick := time.NewTicker(paceTick)
+	defer tick.Stop()
+	handed, due := 0, 0
+	for running.Err() == nil || handed < w.Calls {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-tick.C:
+		}
+		for due += pace; due >= int(time.Second/paceTick); due -= int(time.Second / paceTick) {
+			select {
+			case turns <- struct{}{}:
+				handed++
+			default: // the workers are that far behind
+			}
+		}
+	}
+	return nil
+}
+
+// ReadAll reads every key ever used through a route, as a process of its own, and adds
+// the results to the history. The nodes must be healthy, so a read that fails before ctx
+// ends is an error.
+func (w *Registers) ReadAll(ctx context.Context, route Route) error {
+	const page = 5000
+	keys := append(w.keys.all(), w.counters.all()...)
+	one := &worker{history: w.History, tally: w.Tally, keys: w.keys, counters: w.counters, process: w.History.NewProcess()}
+	for from := 0; from < len(keys); from += page {
+		if err := one.getMany(ctx, route, keys[from:min(len(keys), from+page)]); err != nil {
+			return fmt.Errorf("final read of %d keys via %s: %w", len(keys), route.Name, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,186 @@
+package workload
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/kv"
+)
+
+// Task is a workload: its clients use the store during faults and know what they
+// must find.
+type Task interface {
+	// Run makes calls with ctx until running ends, and completes those in progress. It returns an
+	// error if it sees a wrong result, or if a call fails for another reason than a fault.
+	Run(ctx, running context.Context) error
+	// Judge checks all data through a route, after all faults are undone.
+	Judge(ctx context.Context, route Route) error
+	// Done returns the number of operations whose results were checked, or will be.
+	Done() int
+	// String describes what the task did.
+	String() string
+}
+
+// Judge makes a task check all data through each route.
+func Judge(ctx context.Context, task Task, routes []Route) error {
+	for _, route := range routes {
+		if err := task.Judge(ctx, route); err != nil {
+			return fmt.Errorf("via %s: %w", route.Name, err)
+		}
+	}
+	return nil
+}
+
+// Dial opens a client that calls through a node, or the shards' leaders if node is testbed.AnyNode.
+type Dial func(ctx context.Context, node int) (*client.Client, error)
+
+// openPause is the time between attempts to open a bucket.
+const openPause = 100 * time.Millisecond
+
+// Route opens a client and a bucket. It retries errors that a fault may have caused.
+func (d Dial) Route(ctx context.Context, node int, bucket string) (one *client.Client, r Route, err error) {
+	r.Name = "leaders"
+	if node != testbed.AnyNode {
+		r.Name = testbed.NodeName(node)
+	}
+	for {
+		if one, err = d(ctx, node); err == nil {
+			if r.Bucket, err = one.Bucket(ctx, bucket); err == nil {
+				return one, r, nil
+			}
+			err = errors.Join(err, one.Close())
+		}
+		if !tolerated(err) || ctx.Err() != nil {
+			return nil, Route{}, err
+		}
+		wait.For(ctx, openPause)
+	}
+}
+
+// Access is how a task's callers reach the store.
+type Access struct {
+	Dial   Dial
+	Nodes  int
+	Bucket string
+	Seed   uint64
+}
+
+// caller is a client of a task. From time to time it reconnects, and may then use another
+// route.
+type caller struct {
+	*Access
+	rand *rand.Rand
+
+	client *client.Client
+	route  Route
+}
+
+// each runs work for a number of callers, until all have ended or one has failed.
+func (c *Access) each(ctx context.Context, callers int, work func(ctx context.Context, one *caller, id int) error) error {
+	all, ctx := errgroup.WithContext(ctx)
+	for i := range callers {
+		one := &caller{Access: c, rand: rand.New(rand.NewPCG(c.Seed, uint64(i)))}
+		all.Go(func() error { return errors.Join(work(ctx, one, i), one.close()) })
+	}
+	return all.Wait()
+}
+
+// callsOfAClient is how many calls a caller makes, on average, before it
+// reconnects.
+const callsOfAClient = 200
+
+// failuresOfAClient is the same for failed calls. If all callers reconnected after each failure, their handshakes
+// would overload the machine and cause further failures.
+const failuresOfAClient = 8
+
+// connect reconnects, to the leaders or through a node.
+func (c *caller) connect(ctx context.Context, node int) error {
+	next, route, err := c.Dial.Route(ctx, node, c.Bucket)
+	if err != nil {
+		return err
+	}
+	err = c.close()
+	c.client, c.route = next, route
+	return err
+}
+
+func (c *caller) close() error {
+	if c.client == nil {
+		return nil
+	}
+	err := c.client.Close()
+	c.client = nil
+	return err
+}
+
+// call makes a call with a timeout. It reconnects first if again is set, and occasionally at random, more often after a
+// failed call.
+func (c *caller) call(ctx context.Context, within time.Duration, again bool, f func(context.Context, *client.Bucket) error) error {
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	if c.client == nil || again || c.rand.IntN(callsOfAClient) == 0 {
+		if err := c.connect(ctx, c.rand.IntN(c.Nodes+1)-1); err != nil {
+			return err
+		}
+	}
+	err := f(ctx, c.route.Bucket)
+	if err == nil || c.rand.IntN(failuresOfAClient) != 0 {
+		return err
+	}
+	if failed := c.close(); failed != nil && tolerated(err) {
+		return failed
+	}
+	return err
+}
+
+// repeat makes a call every pace until running ends. It returns an error if one fails for another reason than a
+// fault.
+func (c *caller) repeat(ctx, running context.Context, pace time.Duration, call func() error) error {
+	for ; running.Err() == nil && ctx.Err() == nil; wait.For(running, pace) {
+		if err := call(); err != nil && !tolerated(err) {
+			return fmt.Errorf("via %s: %w", c.route.Name, err)
+		}
+	}
+	return nil
+}
+
+// tolerated reports whether a fault can explain an error of a call or a connection.
+func tolerated(err error) bool {
+	return Explained(err) || errors.Is(err, context.DeadlineExceeded)
+}
+
+// Explained reports whether a dead or paused node can explain why a call failed.
+func Explained(err error) bool {
+	return errors.Is(err, kv.ErrUnknown) || errors.Is(err, kv.ErrUnavailable) || errors.Is(err, kv.ErrBusy)
+}
+
+// writeOutcomes returns the outcome of each of the n keys of a write that returned err.
+func writeOutcomes(err error, n int) []kv.Outcome {
+	out := make([]kv.Outcome, n)
+	var batch *kv.BatchError
+	switch {
+	case err == nil:
+		fill(out, kv.OutcomeApplied)
+	case errors.As(err, &batch) && len(batch.Outcomes) == n:
+		copy(out, batch.Outcomes)
+	case errors.As(err, &batch) || kv.CodeOf(err) == kv.CodeUnknown:
+		fill(out, kv.OutcomeUnknown)
+	default: // refused before anything was sent
+		fill(out, kv.OutcomeNotApplied)
+	}
+	return out
+}
+
+func fill(out []kv.Outcome, outcome kv.Outcome) {
+	for i := range out {
+		out[i] = outcome
+	}
+}
