@@ -5,16 +5,17 @@ package jepsen
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
 )
@@ -66,8 +67,11 @@ func TestClockAhead(t *testing.T) {
 		must(t, testbed.Kill(node.Process))
 		node.Command = command
 		must(t, node.Start())
-		awaitLeading(t, h, asking, node.Name)
-		awaitMore(t, counters, phaseIncrements)
+		await(t, "the node to lead a shard", func() bool {
+			return slices.Contains(slices.Collect(maps.Values(testbed.LeadersBy(asking)(t.Context()))), node.Name)
+		})
+		want := counters.Done() + phaseIncrements
+		await(t, "more increments", func() bool { return counters.Done() >= want })
 	}
 	stop()
 	must(t, callers.Wait())
@@ -78,31 +82,12 @@ func TestClockAhead(t *testing.T) {
 	t.Log(counters)
 }
 
-func awaitMore(t *testing.T, c *workload.Counters, more int) {
+// await waits up to a minute: a node catches up first, and then gets its shards back one by one.
+func await(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	want := c.Done() + more
-	for end := time.Now().Add(testbed.CatchUpTime); c.Done() < want; <-tick.C {
+	for end := time.Now().Add(time.Minute); !done(); time.Sleep(200 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("%d increments too few in %v", want-c.Done(), testbed.CatchUpTime)
-		}
-	}
-}
-
-func awaitLeading(t *testing.T, h *harness, asking *client.Client, name string) {
-	t.Helper()
-	const within = time.Minute // the node catches up first, and then gets its shards back one by one
-	tick := time.NewTicker(200 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(within); ; <-tick.C {
-		for _, leader := range testbed.LeadersBy(asking)(t.Context()) {
-			if leader == name {
-				return
-			}
-		}
-		if time.Now().After(end) {
-			t.Fatalf("node %s leads no shard after %v", name, within)
+			t.Fatalf("still waiting for %s after a minute", what)
 		}
 	}
 }

@@ -3,6 +3,7 @@
 package jepsen
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"testing"
@@ -20,10 +21,7 @@ const counterCallers = 8
 // increments until their outcome is known. The sum must be exact.
 func TestExactlyOnce(t *testing.T) {
 	t.Parallel()
-	s := *seed
-	if s == 0 {
-		s = uint64(time.Now().UnixNano())
-	}
+	s := cmp.Or(*seed, uint64(time.Now().UnixNano()))
 	t.Logf("seed %d: -args -increments %d -seed %d", s, *increments, s)
 	h := startNodes(t)
 	running, firstDone := context.WithCancel(t.Context())

@@ -3,6 +3,7 @@
 package jepsen
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,10 +25,7 @@ import (
 // paused, and checks that every key's history is linearizable.
 func TestLinearizable(t *testing.T) {
 	t.Parallel()
-	s := *seed
-	if s == 0 {
-		s = uint64(time.Now().UnixNano())
-	}
+	s := cmp.Or(*seed, uint64(time.Now().UnixNano()))
 	t.Logf("seed %d: -args -ops %d -seed %d", s, *calls, s)
 	h := startNodes(t)
 	run := h.newRun(s)

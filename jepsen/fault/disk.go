@@ -15,18 +15,13 @@ import (
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
-// The faults of disks.
-
 func (j *injection) powerOne() error { return j.powerCut(j.node()) }
 
 func (j *injection) powerAll() error { return j.powerCut(j.n.Nodes...) }
 
 // powerCut kills nodes, discards unsynced data on their disks, and starts them again.
 func (j *injection) powerCut(nodes ...*testbed.Node) error {
-	if err := j.holdDisks(nodes...); err != nil {
-		return err
-	}
-	if err := j.holdNodes(nodes...); err != nil {
+	if err := j.holdNodesWithDisks(nodes...); err != nil {
 		return err
 	}
 	if err := testbed.KillNodes(nodes...); err != nil {
@@ -50,10 +45,7 @@ func (j *injection) powerCut(nodes ...*testbed.Node) error {
 // cut, the data that a failed sync left unsynced is lost, too.
 func (j *injection) failing(begin func(d *disk.Disk) error) error {
 	node := j.node()
-	if err := j.hold(diskOf(node)); err != nil {
-		return err
-	}
-	if err := j.holdNodes(node); err != nil {
+	if err := j.holdNodesWithDisks(node); err != nil {
 		return err
 	}
 	node.ExpectExit()
@@ -107,10 +99,7 @@ func (j *injection) allFill() error {
 		noticed   = 600 * time.Millisecond
 	)
 	nodes := j.n.Nodes
-	if err := j.holdDisks(nodes...); err != nil {
-		return err
-	}
-	if err := j.holdNodes(nodes...); err != nil {
+	if err := j.holdNodesWithDisks(nodes...); err != nil {
 		return err
 	}
 	var err error
@@ -219,10 +208,7 @@ func (j *injection) flippedBits() error {
 		return nil
 	}
 	// The data that it received must survive a power cut.
-	if err := testbed.KillNodes(node); err != nil {
-		return err
-	}
-	if _, err := node.Disk.PowerCut(); err != nil {
+	if err := switchOff(node); err != nil {
 		return err
 	}
 	j.detail("%s; power cut after it was replaced", j.record.Detail)

@@ -75,6 +75,14 @@ func (j *injection) holdDisks(nodes ...*testbed.Node) error {
 	return j.hold(what...)
 }
 
+// holdNodesWithDisks reserves the disks and the processes of nodes.
+func (j *injection) holdNodesWithDisks(nodes ...*testbed.Node) error {
+	if err := j.holdDisks(nodes...); err != nil {
+		return err
+	}
+	return j.holdNodes(nodes...)
+}
+
 // wait waits for a random time within a range, or until the run ends.
 func (j *injection) wait(shortest, longest time.Duration) {
 	wait.For(j.ctx, between(j.rand, shortest, longest))

@@ -144,14 +144,11 @@ func (n *Nemesis) recovered(ctx context.Context) error {
 
 // choose selects the kinds of faults that are possible.
 func (n *Nemesis) choose() error {
-	known := make(map[string]bool)
-	for _, k := range kinds() {
-		known[k.name] = true
-	}
+	known := slices.Sorted(slices.Values(Names()))
 	n.findPossible()
 	for _, name := range append(slices.Clone(n.Kinds), n.First) {
-		if name != "" && !known[name] {
-			return fmt.Errorf("nemesis: unknown fault %q, want one of %q", name, slices.Sorted(maps.Keys(known)))
+		if name != "" && !slices.Contains(known, name) {
+			return fmt.Errorf("nemesis: unknown fault %q, want one of %q", name, known)
 		}
 	}
 	if len(n.possible) == 0 && n.Upgrade == nil {

@@ -10,8 +10,6 @@ import (
 	"github.com/manykv/manykv/jepsen/vnet"
 )
 
-// The faults of the network.
-
 // cut is a link that lets nothing pass.
 var cut = vnet.Link{Cut: true}
 

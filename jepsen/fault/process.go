@@ -12,8 +12,6 @@ import (
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
-// The faults of processes.
-
 func (j *injection) killNode() error { return j.kill(j.node()) }
 
 func (j *injection) killLeader() error {

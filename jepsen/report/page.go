@@ -24,9 +24,9 @@ var pageTemplate = template.Must(template.New("page").Funcs(template.FuncMap{
 
 // page is what the report shows.
 type page struct {
-	runSummary
+	*Run
 	Passed                        bool
-	Calls, Ended, Machine         string
+	Ended, Machine                string
 	Pictures                      []string // files with Porcupine's pictures of broken keys
 	Throughput, Latency, Timeline template.HTML
 }
@@ -37,7 +37,7 @@ func (r *Run) page(pictures []string) page {
 		length = max(length, f.End)
 	}
 	return page{
-		runSummary: r.summary(), Passed: r.Err() == nil, Calls: r.Calls, Ended: time.Now().UTC().Format(time.RFC3339),
+		Run: r, Passed: r.Err() == nil, Ended: time.Now().UTC().Format(time.RFC3339),
 		Machine:  fmt.Sprintf("%s/%s, %d processors, %s", runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), runtime.Version()),
 		Pictures: pictures,
 		// The plots escape what they show.

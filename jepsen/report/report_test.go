@@ -84,15 +84,17 @@ func TestPage(t *testing.T) {
 
 func TestSave(t *testing.T) {
 	dir := t.TempDir()
-	r := &Run{Length: time.Minute, Seed: 7, History: []check.Operation{{Kind: check.Set, Key: "k", Value: "v", Return: second}}}
+	r := &Run{Length: time.Minute, Seed: 7, Broken: []string{"k"}, History: []check.Operation{{Kind: check.Set, Key: "k", Value: "v", Return: second}}}
 	if err := r.Save(dir); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := check.ReadHistory(filepath.Join(dir, check.HistoryFile)); err != nil || !slices.Equal(got, r.History) {
 		t.Errorf("got %v (%v), want %v", got, err, r.History)
 	}
-	if about, err := os.ReadFile(filepath.Join(dir, summaryFile)); err != nil || !strings.Contains(string(about), `"seed": 7`) {
-		t.Errorf("got %s (%v), want the seed", about, err)
+	const want = `{ "verdict": "PASS: 0 client operations checked, 0 faults of 0 kinds, 0 of 0 checks failed", "replay": "", "seed": 7, "nodes": 0, ` +
+		`"length_ns": 60000000000, "took_ns": 0, "operations": 0, "checks": null, "faults": null, "faults_skipped": 0, "recovery": null, "broken": [ "k" ] }`
+	if about, err := os.ReadFile(filepath.Join(dir, summaryFile)); err != nil || strings.Join(strings.Fields(string(about)), " ") != want {
+		t.Errorf("got %s (%v), want %s", about, err, want)
 	}
 }
 

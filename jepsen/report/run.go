@@ -24,43 +24,33 @@ const (
 
 // Run is the result of a run.
 type Run struct {
-	Replay string // the command that repeats the run
-	Seed   uint64
-	Nodes  int
-	Length time.Duration // how long faults were injected
-	Took   time.Duration
+	Replay     string         `json:"replay"` // the command that repeats the run
+	Seed       uint64         `json:"seed"`
+	Nodes      int            `json:"nodes"`
+	Length     time.Duration  `json:"length_ns"` // how long faults were injected
+	Took       time.Duration  `json:"took_ns"`
+	Operations int            `json:"operations"` // client operations that were checked
+	Checks     []Check        `json:"checks"`
+	Faults     []fault.Record `json:"faults"`
+	Skipped    int            `json:"faults_skipped"`   // faults that were skipped because another one held what they needed
+	Growth     *fault.Growth  `json:"growth,omitempty"` // nil if no fault changes the layout
 
-	Checks     []Check
-	Operations int // client operations that were checked
-	Faults     []fault.Record
-	Skipped    int           // faults that were skipped because another one held what they needed
-	Growth     *fault.Growth // nil if no fault changes the layout
-	Probes     []int64       // the times at which a write reached all shards, sorted
+	Probes  []int64           `json:"-"` // the times at which a write reached all shards, sorted
+	History []check.Operation `json:"-"` // the operations of the task registers
+	Calls   string            `json:"-"` // a table of that task's calls and their results
+	Broken  []string          `json:"-"` // its keys that are not known to be linearizable
+}
 
-	History []check.Operation // the operations of the task registers
-	Calls   string            // a table of that task's calls and their results
-	Broken  []string          // its keys that are not known to be linearizable
+// summary is what run.json holds.
+type summary struct {
+	Verdict string `json:"verdict"`
+	*Run
+	Recovery []Recovery `json:"recovery"`
+	Broken   []string   `json:"broken,omitempty"`
 }
 
 // Err returns the failed checks; nil if there are none.
 func (r *Run) Err() error { return failures(r.Checks) }
-
-// runSummary is what run.json holds.
-type runSummary struct {
-	Verdict    string         `json:"verdict"`
-	Replay     string         `json:"replay"` // the command that repeats the run
-	Seed       uint64         `json:"seed"`
-	Nodes      int            `json:"nodes"`
-	Length     time.Duration  `json:"length_ns"`
-	Took       time.Duration  `json:"took_ns"`
-	Operations int            `json:"operations"`
-	Checks     []Check        `json:"checks"`
-	Faults     []fault.Record `json:"faults"`
-	Skipped    int            `json:"faults_skipped"`
-	Growth     *fault.Growth  `json:"growth,omitempty"`
-	Recovery   []Recovery     `json:"recovery"`
-	Broken     []string       `json:"broken,omitempty"` // keys that are not known to be linearizable
-}
 
 // Verdict returns the result of a run in one line.
 func (r *Run) Verdict() string {
@@ -87,7 +77,7 @@ func (r *Run) Verdict() string {
 // history, the operations on broken keys with porcupine's pictures of the first, and the
 // page.
 func (r *Run) Save(dir string) error {
-	text, err := json.MarshalIndent(r.summary(), "", "  ")
+	text, err := json.MarshalIndent(summary{r.Verdict(), r, r.Recovery(), r.Broken}, "", "  ")
 	pictures, brokenErr := check.SaveBroken(dir, r.History, r.Broken)
 	var html bytes.Buffer
 	pageErr := r.page(pictures).write(&html)
@@ -95,14 +85,6 @@ func (r *Run) Save(dir string) error {
 		os.WriteFile(filepath.Join(dir, summaryFile), append(text, '\n'), 0o644),
 		os.WriteFile(filepath.Join(dir, pageFile), html.Bytes(), 0o644),
 		check.WriteHistory(filepath.Join(dir, check.HistoryFile), r.History))
-}
-
-func (r *Run) summary() runSummary {
-	return runSummary{
-		Verdict: r.Verdict(), Replay: r.Replay, Seed: r.Seed, Nodes: r.Nodes, Length: r.Length, Took: r.Took,
-		Operations: r.Operations, Checks: r.Checks, Faults: r.Faults, Skipped: r.Skipped, Growth: r.Growth, Recovery: r.Recovery(),
-		Broken: r.Broken,
-	}
 }
 
 // checksText returns a line for each check.

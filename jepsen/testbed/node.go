@@ -6,11 +6,181 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"sync"
+	"syscall"
 	"time"
 
 	"github.com/manykv/manykv/jepsen/disk"
 )
+
+// Process is one node: a child that can be killed, paused and started again.
+// Its methods may be called by one goroutine at a time, Deaths by any.
+type Process struct {
+	// Name is the node's name.
+	Name string
+	// Command returns the command that starts the node.
+	Command func() *exec.Cmd
+	// Thread runs f on a thread that outlives the node: the child is in that thread's
+	// namespaces and dies with it. If nil, any thread will do.
+	Thread func(f func() error) error
+
+	child *child // nil until the first start
+
+	mu     sync.Mutex // guards deaths
+	deaths []error
+}
+
+// child is a process from one start to its exit.
+type child struct {
+	cmd      *exec.Cmd
+	began    time.Time
+	exited   chan struct{} // closed when the process is gone
+	expected chan struct{} // closed before it is told to exit, so that its exit is expected
+}
+
+// Start starts the node. It must not be running.
+//
+// The kernel kills the child when the thread that started it ends, which is
+// when this process does: Go ends a thread only with a goroutine locked to it.
+func (p *Process) Start() error { return p.StartWith() }
+
+// StartWith starts the node with more variables in its environment, "NAME=value".
+func (p *Process) StartWith(env ...string) error {
+	c := &child{cmd: p.Command(), began: time.Now(), exited: make(chan struct{}), expected: make(chan struct{})}
+	c.cmd.SysProcAttr = childAttr(c.cmd.SysProcAttr)
+	if len(env) > 0 {
+		c.cmd.Env = append(c.cmd.Environ(), env...)
+	}
+	start := c.cmd.Start
+	if p.Thread != nil {
+		start = func() error { return p.Thread(c.cmd.Start) }
+	}
+	if err := start(); err != nil {
+		return fmt.Errorf("start node %s: %w", p.Name, err)
+	}
+	p.child = c
+	go func() {
+		err := c.cmd.Wait()
+		select {
+		case <-c.expected:
+		default:
+			p.died(err)
+		}
+		close(c.exited)
+	}()
+	return nil
+}
+
+// died records an unexpected exit of the process.
+func (p *Process) died(err error) {
+	if err == nil {
+		err = errors.New("exit status 0")
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.deaths = append(p.deaths, fmt.Errorf("node %s exited unexpectedly: %w", p.Name, err))
+}
+
+// Deaths returns the unexpected exits of the process; nil if there were none.
+func (p *Process) Deaths() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return errors.Join(p.deaths...)
+}
+
+// Signal sends a signal. It returns no error if the process is gone: Deaths does.
+func (p *Process) Signal(s syscall.Signal) error {
+	if err := p.child.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
+		return fmt.Errorf("node %s: %v: %w", p.Name, s, err)
+	}
+	return nil
+}
+
+// handlersTime is how long a process may take, on a busy machine, to install its signal handlers.
+// Signals that arrive earlier end it.
+const handlersTime = 3 * time.Second
+
+// Ask sends a signal that the process handles, after giving it time to install its handlers.
+func (p *Process) Ask(s syscall.Signal) error {
+	time.Sleep(time.Until(p.child.began.Add(handlersTime)))
+	return p.Signal(s)
+}
+
+// Kill kills processes simultaneously and waits until they are gone.
+func Kill(processes ...*Process) error {
+	var errs []error
+	for _, p := range processes {
+		p.ExpectExit()
+		errs = append(errs, p.Signal(syscall.SIGKILL))
+	}
+	for _, p := range processes {
+		<-p.child.exited
+	}
+	return errors.Join(errs...)
+}
+
+// stackDumpTime is how long a process that hangs may take to print its goroutines.
+const stackDumpTime = 2 * time.Second
+
+// Stop asks the process to exit. If it does not in time, Stop makes it print its goroutines'
+// stacks, and kills it.
+func (p *Process) Stop(within time.Duration) error {
+	if p.child == nil {
+		return nil
+	}
+	p.ExpectExit()
+	err := errors.Join(p.Signal(syscall.SIGCONT), p.Ask(syscall.SIGTERM))
+	if !p.Gone(within) {
+		err = errors.Join(err, fmt.Errorf("node %s was killed because it was still running %v after SIGTERM", p.Name, within), p.Signal(syscall.SIGQUIT))
+		p.Gone(stackDumpTime)
+		return errors.Join(err, Kill(p))
+	}
+	if state := p.child.cmd.ProcessState; err == nil && !state.Success() && state.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
+		err = fmt.Errorf("node %s: %v, want exit status 0", p.Name, state)
+	}
+	return err
+}
+
+// Gone waits until the process is gone, and reports whether this happened in time.
+func (p *Process) Gone(within time.Duration) bool {
+	timer := time.NewTimer(within)
+	defer timer.Stop()
+	select {
+	case <-p.child.exited:
+		return true
+	case <-timer.C:
+		return false
+	}
+}
+
+// Pid returns the process ID since the last start; 0 if the process has never been started.
+func (p *Process) Pid() int {
+	if p.child == nil {
+		return 0
+	}
+	return p.child.cmd.Process.Pid
+}
+
+// ExpectExit keeps the next exit from counting as unexpected.
+func (p *Process) ExpectExit() {
+	select {
+	case <-p.child.expected:
+	default:
+		close(p.child.expected)
+	}
+}
+
+// childAttr makes a child process die with this one, however this one ends, and protects it
+// from a terminal's Ctrl-C. It returns a with these attributes added; a may be nil.
+func childAttr(a *syscall.SysProcAttr) *syscall.SysProcAttr {
+	if a == nil {
+		a = new(syscall.SysProcAttr)
+	}
+	a.Setpgid, a.Pdeathsig = true, syscall.SIGKILL
+	return a
+}
 
 // Node is one node under test: a process with its address, its directory, and
 // perhaps a disk that can fail.

@@ -3,7 +3,6 @@
 // programs and scripts written for a release keep working.
 //
 // `make test-upgrade` runs its tests, for each version of testbed.Releases, which is built
-// from the history of this repository. The nodes, clients and checks come
-// from packages testbed and workload. app and guest are written as users write programs, with public packages
-// only.
+// from the history of this repository. The nodes, clients and checks come from packages testbed
+// and workload. app and guest are written as users write programs, with public packages only.
 package upgrade

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -164,23 +165,14 @@ func Explained(err error) bool {
 
 // writeOutcomes returns the outcome of each of the n keys of a write that returned err.
 func writeOutcomes(err error, n int) []kv.Outcome {
-	out := make([]kv.Outcome, n)
-	var batch *kv.BatchError
-	switch {
+	all := kv.OutcomeNotApplied // refused before anything was sent
+	switch batch, isBatch := errors.AsType[*kv.BatchError](err); {
 	case err == nil:
-		fill(out, kv.OutcomeApplied)
-	case errors.As(err, &batch) && len(batch.Outcomes) == n:
-		copy(out, batch.Outcomes)
-	case errors.As(err, &batch) || kv.CodeOf(err) == kv.CodeUnknown:
-		fill(out, kv.OutcomeUnknown)
-	default: // refused before anything was sent
-		fill(out, kv.OutcomeNotApplied)
+		all = kv.OutcomeApplied
+	case isBatch && len(batch.Outcomes) == n:
+		return slices.Clone(batch.Outcomes)
+	case isBatch || kv.CodeOf(err) == kv.CodeUnknown:
+		all = kv.OutcomeUnknown
 	}
-	return out
-}
-
-func fill(out []kv.Outcome, outcome kv.Outcome) {
-	for i := range out {
-		out[i] = outcome
-	}
+	return slices.Repeat([]kv.Outcome{all}, n)
 }
