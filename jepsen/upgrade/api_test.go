@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/jepsen"
+	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 // public are the packages that programs of users import, or whose types the others give
@@ -43,7 +43,7 @@ func (p *pair) api(t *testing.T) {
 }
 
 // tool runs a program of Go's in the sources of a version, and returns what it prints.
-func tool(t *testing.T, version jepsen.Program, pkg, name string, args ...string) string {
+func tool(t *testing.T, version testbed.Program, pkg, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), name, args...)
 	// As nodes are built, so that packages are compiled once.
