@@ -156,7 +156,7 @@ func (d *Data) putBuffered(b *rowBatch) {
 func (d *Data) putDirectly(b *rowBatch) error {
 	var deleted [][]byte
 	for _, r := range b.rows {
-		d.store.disk.largeBlock.note(len(r.value))
+		d.store.largeBlock.note(len(r.value))
 		if isPairDeletion(r.key, r.value) {
 			deleted = append(deleted, r.key)
 		}

@@ -79,11 +79,11 @@ func (l *largeBlock) turns() int64 {
 }
 
 // seekTurns returns the turns of a goroutine that reads small rows.
-func (s *Store) seekTurns() int64 { return min(s.disk.largeBlock.turns(), diskTurns/minReaders) }
+func (s *Store) seekTurns() int64 { return min(s.largeBlock.turns(), diskTurns/minReaders) }
 
 // listTurns returns the turns of a listing, which loads a block of every layer.
 func (s *Store) listTurns() int64 {
-	return min(typicalVersions*s.disk.largeBlock.turns(), listingTurns)
+	return min(typicalVersions*s.largeBlock.turns(), listingTurns)
 }
 
 // turnsWanted returns the turns of a read that copies so many bytes from memory.

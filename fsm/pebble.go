@@ -10,6 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
+
+	"github.com/manykv/manykv/fsm/internal/pebblefs"
 )
 
 const (
@@ -81,7 +83,7 @@ func (s *Store) options() *pebble.Options {
 		DisableConsistencyCheck:     s.cfg.ReadOnly, // see damaged
 		DisableWAL:                  true,
 		FormatMajorVersion:          storeFormat,
-		FS:                          chunkedFS{manifestFS{timedFS{s.fs, &s.disk}}, s},
+		FS:                          pebblefs.Chunked(pebblefs.SyncedManifest(pebblefs.Timed(s.fs, &s.disk)), s.awaitRoom),
 		L0CompactionThreshold:       2 * layers, // Pebble compacts at half of it
 		LBaseMaxBytes:               baseBytes,
 		L0StopWritesThreshold:       stopL0,

@@ -70,8 +70,8 @@ func (r *partRead) appendUnknown(keys [][]byte) [][]byte {
 // limit. It stops after as many bytes as a read returns. The caller meets any errors itself.
 func (s *Store) prefetch(keys [][]byte, helpers int) {
 	slices.SortFunc(keys, func(a, b []byte) int { return bytes.Compare(b, a) }) // see fromPebble
-	s.disk.readingAhead.Add(1)
-	defer s.disk.readingAhead.Add(-1)
+	s.disk.ReadingAhead.Add(1)
+	defer s.disk.ReadingAhead.Add(-1)
 	var next, loaded atomic.Int64
 	work := func() {
 		it, err := s.db.NewIter(s.forPairs())

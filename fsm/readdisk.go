@@ -121,7 +121,7 @@ func (r *partRead) seek(q *Read, part, i int) ([]byte, error) {
 	if q.pace.shouldReadAhead() {
 		r.readAhead(q, part)
 	}
-	waits := &r.Data.store.disk.waits
+	waits := &r.Data.store.disk.Waits
 	before := waits.Load()
 	row, err := seekRow(r.it, r.diskKey(i))
 	if err != nil {

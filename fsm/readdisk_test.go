@@ -116,7 +116,7 @@ func TestReadsOfTheDiskAreBounded(t *testing.T) {
 func TestListingsLeaveTurnsToReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, all, keys := coldShards(t, new(slowTables), 1, 20)
-		s.disk.largeBlock.note(diskTurns * turnBytes) // a listing takes as many turns as it may
+		s.largeBlock.note(diskTurns * turnBytes) // a listing takes as many turns as it may
 		count := &Listing{Bucket: 1, Count: true}
 		var listing sync.WaitGroup
 		defer listing.Wait()

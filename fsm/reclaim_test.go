@@ -298,3 +298,28 @@ func TestOpenReturnsOnAFullDisk(t *testing.T) {
 		os.Exit(0) // before the check for leaks
 	}
 }
+
+// countingFS counts the tables that are open for writing.
+type countingFS struct {
+	vfs.FS
+	open *atomic.Int64
+}
+
+func (fs countingFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.Create(name, category)
+	if err != nil || !strings.HasSuffix(name, ".sst") {
+		return f, err
+	}
+	fs.open.Add(1)
+	return countedFile{f, fs.open}, nil
+}
+
+type countedFile struct {
+	vfs.File
+	open *atomic.Int64
+}
+
+func (f countedFile) Close() error {
+	f.open.Add(-1)
+	return f.File.Close()
+}

@@ -19,9 +19,6 @@ const (
 	roomWait = 2 * time.Second
 	// roomPoll is how often it checks meanwhile.
 	roomPoll = 100 * time.Millisecond
-
-	// flushCategory is how Pebble labels the files that a flush writes.
-	flushCategory = "pebble-memtable-flush"
 )
 
 // ErrNoRoom ends a compaction or a staging.
@@ -40,10 +37,10 @@ func (c Config) topLevels() (layers int, baseBytes int64) {
 	return layers, int64(layers) * layer
 }
 
-// awaitRoom accounts for a write to a table that need not succeed. It returns ErrNoRoom if the disk stays
-// too full for it.
-func (s *Store) awaitRoom(bytes int) error {
-	for waited := time.Duration(0); !s.cfg.UseDisk(int64(bytes)); waited += roomPoll {
+// awaitRoom accounts for a write to a table. It returns ErrNoRoom if the disk stays too full for it, except for
+// a flush, which must succeed.
+func (s *Store) awaitRoom(bytes int, forFlush bool) error {
+	for waited := time.Duration(0); !s.cfg.UseDisk(int64(bytes)) && !forFlush; waited += roomPoll {
 		if waited >= roomWait {
 			return ErrNoRoom
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
 
+	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/sharding"
 )
@@ -83,7 +84,7 @@ func (s *Store) beginStaging(shard sharding.Shard) (*staging, error) {
 	}
 	old, _ := s.shardBytes(shard, func() ([]resident, error) { return all, nil }) // damaged rows must not prevent their replacement
 	st := &staging{store: s, shard: shard, replaces: int64(old), tables: tables{
-		fs: chunkedFS{s.fs, s}, dir: s.stagePath(strconv.FormatUint(uint64(shard), 10)),
+		fs: pebblefs.Chunked(s.fs, s.awaitRoom), dir: s.stagePath(strconv.FormatUint(uint64(shard), 10)),
 		options: s.tableOptions, most: s.cfg.tableBytes,
 	}}
 	st.settle(all)

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
+	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/group"
 	"github.com/manykv/manykv/internal/signal"
@@ -40,7 +41,8 @@ type Store struct {
 	values       *valuecache.Cache
 	valueHits    atomic.Uint64
 	valueMisses  atomic.Uint64
-	disk         diskActivity
+	disk         pebblefs.Activity
+	largeBlock   largeBlock
 	largeRows    [largeRowBuckets]largeRow
 	filtersFit   atomic.Bool // see reviewFilters
 	diskTurns    *semaphore.Weighted
@@ -115,11 +117,12 @@ func Open(cfg Config) (*Store, error) {
 		return nil, fmt.Errorf("fsm: %w", err)
 	}
 	s.blocks = newBlockCache(s.cfg)
+	s.disk.OnRead = s.largeBlock.note
 	s.filtersFit.Store(true)
 	s.failed, s.fail = context.WithCancelCause(context.Background())
 	s.done, s.stop = context.WithCancelCause(s.failed)
 	if s.cfg.ReadOnly {
-		s.cfg.fs = readOnlyFS{s.cfg.fs}
+		s.cfg.fs = pebblefs.ReadOnly(s.cfg.fs)
 	}
 	s.fs, s.closeFS = vfs.WithDiskHealthChecks(s.cfg.fs, s.cfg.slowDisk, nil, s.slow)
 	options := s.options()

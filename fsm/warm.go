@@ -65,11 +65,11 @@ func (s *Store) TendCache(ctx context.Context) error {
 	busy := false
 	for ; len(machines) > 0; machines = s.toWarm() { // in turns, so that the shards share a cache that is too small
 		for some := range slices.Chunk(machines, min(runtime.GOMAXPROCS(0), maxWarmers)) {
-			misses, waits := s.valueMisses.Load(), s.disk.waits.Load()
+			misses, waits := s.valueMisses.Load(), s.disk.Waits.Load()
 			if err := s.warmRound(ctx, some, busy); err != nil {
 				return err
 			}
-			busy = (s.disk.waits.Load()-waits)*slowShare < s.valueMisses.Load()-misses
+			busy = (s.disk.Waits.Load()-waits)*slowShare < s.valueMisses.Load()-misses
 		}
 	}
 	return nil

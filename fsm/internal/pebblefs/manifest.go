@@ -1,4 +1,4 @@
-package fsm
+package pebblefs
 
 import (
 	"errors"
@@ -7,9 +7,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// manifestFS makes the name of a new manifest durable at once. Pebble 2.1 syncs the directory only
+// SyncedManifest makes the name of a new manifest durable at once. Pebble 2.1 syncs the directory only
 // after it has also created the marker that names the manifest. A power cut in between could keep the
 // marker and lose the manifest, and the store would not open (cockroachdb/pebble#5825).
+func SyncedManifest(fs vfs.FS) vfs.FS { return manifestFS{fs} }
+
 type manifestFS struct{ vfs.FS }
 
 func (fs manifestFS) Unwrap() vfs.FS { return fs.FS }

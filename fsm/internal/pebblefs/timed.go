@@ -1,4 +1,4 @@
-package fsm
+package pebblefs
 
 import (
 	"runtime"
@@ -12,17 +12,19 @@ import (
 // tenth of it, and a fast SSD a little more.
 const diskWait = 60 * time.Microsecond
 
-// diskActivity connects reads of pairs with the files that Pebble reads.
-type diskActivity struct {
-	waits        atomic.Uint64 // reads that have waited for the disk
-	readingAhead atomic.Int64  // calls of Store.prefetch in progress
-	largeBlock   largeBlock
+// Activity connects a store's reads of pairs with the files that Pebble reads for them.
+type Activity struct {
+	Waits        atomic.Uint64   // number of reads that have waited for the disk
+	ReadingAhead atomic.Int64    // the store keeps it positive while it reads many keys in parallel
+	OnRead       func(bytes int) // called before each read; required
 }
 
-// timedFS maintains a diskActivity.
+// Timed reports the reads of files to an Activity.
+func Timed(fs vfs.FS, disk *Activity) vfs.FS { return timedFS{fs, disk} }
+
 type timedFS struct {
 	vfs.FS
-	disk *diskActivity
+	disk *Activity
 }
 
 func (fs timedFS) Unwrap() vfs.FS { return fs.FS }
@@ -37,12 +39,12 @@ func (fs timedFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error)
 
 type timedFile struct {
 	vfs.File
-	disk *diskActivity
+	disk *Activity
 }
 
 func (f *timedFile) ReadAt(b []byte, offset int64) (int, error) {
-	f.disk.largeBlock.note(len(b))
-	if f.disk.readingAhead.Load() > 0 {
+	f.disk.OnRead(len(b))
+	if f.disk.ReadingAhead.Load() > 0 {
 		// A goroutine that blocks in a read keeps its processor for about 0.1 ms, so a hundred reads
 		// would take 5 ms just to begin. This starts the read without blocking, and lets the others start theirs.
 		_ = f.Prefetch(offset, int64(len(b))) // only a hint
@@ -51,7 +53,7 @@ func (f *timedFile) ReadAt(b []byte, offset int64) (int, error) {
 	began := time.Now()
 	n, err := f.File.ReadAt(b, offset)
 	if time.Since(began) > diskWait+time.Duration(n) { // a nanosecond for copying each byte
-		f.disk.waits.Add(1)
+		f.disk.Waits.Add(1)
 	}
 	return n, err
 }

@@ -1,4 +1,4 @@
-package fsm
+package pebblefs
 
 import (
 	"bytes"
@@ -6,8 +6,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"slices"
-	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -19,7 +17,7 @@ type recordedFile struct {
 	content bytes.Buffer
 	writes  []int
 	synced  int
-	err     error // of writes
+	err     error // what writes return
 }
 
 func (f *recordedFile) Write(b []byte) (int, error) {
@@ -38,7 +36,7 @@ func TestTablesAreWrittenInChunks(t *testing.T) {
 	for name, end := range map[string]func(vfs.File) error{"Sync": vfs.File.Sync, "SyncData": vfs.File.SyncData, "Close": vfs.File.Close} {
 		for _, each := range []int{4097, tableChunk, len(content)} {
 			disk := &recordedFile{}
-			f := &chunkedFile{File: disk, admit: func(int) error { return nil }}
+			f := &chunkedFile{File: disk, admit: func(int, bool) error { return nil }}
 			for b := range slices.Chunk(content, each) {
 				if n, err := f.Write(b); n != len(b) || err != nil {
 					t.Fatalf("got %d, %v, want %d", n, err, len(b))
@@ -51,7 +49,7 @@ func TestTablesAreWrittenInChunks(t *testing.T) {
 		}
 		for _, size := range []int{5, tableChunk + 5} {
 			disk := &recordedFile{err: io.ErrShortWrite}
-			f := &chunkedFile{File: disk, admit: func(int) error { return nil }}
+			f := &chunkedFile{File: disk, admit: func(int, bool) error { return nil }}
 			_, _ = f.Write(content[:size]) // the end must fail in any case
 			disk.err = map[int]error{5: disk.err}[size]
 			if err := end(f); !errors.Is(err, io.ErrShortWrite) || len(disk.writes) != 1 {
@@ -59,29 +57,4 @@ func TestTablesAreWrittenInChunks(t *testing.T) {
 			}
 		}
 	}
-}
-
-// countingFS counts the tables that are open for writing.
-type countingFS struct {
-	vfs.FS
-	open *atomic.Int64
-}
-
-func (fs countingFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	f, err := fs.FS.Create(name, category)
-	if err != nil || !strings.HasSuffix(name, ".sst") {
-		return f, err
-	}
-	fs.open.Add(1)
-	return countedFile{f, fs.open}, nil
-}
-
-type countedFile struct {
-	vfs.File
-	open *atomic.Int64
-}
-
-func (f countedFile) Close() error {
-	f.open.Add(-1)
-	return f.File.Close()
 }

@@ -1,4 +1,4 @@
-package fsm
+package pebblefs
 
 import (
 	"cmp"
@@ -14,38 +14,44 @@ import (
 // large folios; 1 MiB gains little more.
 const tableChunk = 256 << 10
 
+// flushCategory is how Pebble labels the files that a flush writes.
+const flushCategory = "pebble-memtable-flush"
+
 var tableChunks = sync.Pool{New: func() any { return new([tableChunk]byte) }}
 
-// chunkedFS writes tables in chunks, and accounts for their space (room.go). Pebble reads a table only after
-// it has synced and closed it.
-type chunkedFS struct {
-	vfs.FS
-	store *Store
+// Admit is called before bytes are written to a table; forFlush tells whether a flush writes them. An error
+// fails the table.
+type Admit func(bytes int, forFlush bool) error
+
+// Chunked writes tables in chunks. That is safe because Pebble reads a table only after it has synced and
+// closed it.
+func Chunked(fs vfs.FS, admit Admit) vfs.FS {
+	return &chunkedFS{fs, admit} // a pointer, because Pebble compares file systems, and functions are not comparable
 }
 
-func (fs chunkedFS) Unwrap() vfs.FS { return fs.FS }
+type chunkedFS struct {
+	vfs.FS
+	admit Admit
+}
 
-func (fs chunkedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (fs *chunkedFS) Unwrap() vfs.FS { return fs.FS }
+
+func (fs *chunkedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fs.FS.Create(name, category)
 	if err != nil || !strings.HasSuffix(name, ".sst") {
 		return f, err
 	}
-	if category == flushCategory {
-		return &chunkedFile{File: f, admit: func(bytes int) error {
-			fs.store.cfg.UseDisk(int64(bytes))
-			return nil
-		}}, nil
-	}
-	return &chunkedFile{File: f, admit: fs.store.awaitRoom}, nil
+	return &chunkedFile{File: f, admit: fs.admit, forFlush: category == flushCategory}, nil
 }
 
 // chunkedFile is a table that is being written, by one goroutine at a time.
 type chunkedFile struct {
 	vfs.File
-	admit  func(bytes int) error // called before each write
-	chunk  *[tableChunk]byte     // nil while nothing is pending
-	used   int
-	failed error // of a write or sync; see fail
+	admit    Admit
+	forFlush bool
+	chunk    *[tableChunk]byte // nil while nothing is pending
+	used     int
+	failed   error // the first error of a write or sync; see fail
 }
 
 func (f *chunkedFile) Write(b []byte) (written int, _ error) {
@@ -64,7 +70,7 @@ func (f *chunkedFile) Write(b []byte) (written int, _ error) {
 
 func (f *chunkedFile) flush() {
 	if f.chunk != nil {
-		err := f.admit(f.used)
+		err := f.admit(f.used, f.forFlush)
 		if err == nil {
 			_, err = f.File.Write(f.chunk[:f.used])
 		}

@@ -1,0 +1,8 @@
+// Package pebblefs has the file systems that a store puts between Pebble and the disk. Each wraps
+// another one, and none changes the contents of a file.
+//
+//   - Chunked writes tables in aligned chunks, and asks for disk space before each.
+//   - Timed notices which reads wait for the disk, and lets reads ahead overlap.
+//   - SyncedManifest keeps a power cut from losing a new manifest.
+//   - ReadOnly creates no lock file.
+package pebblefs
