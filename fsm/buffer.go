@@ -106,6 +106,9 @@ func (s *Store) bufferShare() int {
 	return int(min(s.cfg.WriteBufferBytes/max(1, s.machines.Load()), maxShareBytes))
 }
 
+// largestMove returns the most that a shard moves to Pebble in one batch.
+func (c Config) largestMove() int { return int(min(c.WriteBufferBytes, maxShareBytes)) }
+
 // eventShare returns how many bytes of events one shard may keep.
 func (s *Store) eventShare() int {
 	return int(max(s.cfg.EventBytes/max(1, s.machines.Load()), 2*eventChunk))
@@ -167,7 +170,7 @@ func (d *Data) putDirectly(b *rowBatch) error {
 			return err
 		}
 	}
-	d.store.reads.awaitOld()
+	d.store.reads.AwaitOld()
 	d.bypass(func() { d.writeThrough(b, true) })
 	if err := errors.Join(d.commitIndexed(b), context.Cause(d.store.failed)); err != nil { // see pebbleLog
 		return err
@@ -248,7 +251,7 @@ func (d *Data) drainInTurn() error {
 
 func (d *Data) move(t *rowTable) error {
 	s := d.store
-	s.reads.awaitOld()
+	s.reads.AwaitOld()
 	large := t.pebbleSize() >= largeBatchBytes
 	if large {
 		s.largeMove <- struct{}{}
@@ -261,7 +264,7 @@ func (d *Data) move(t *rowTable) error {
 	}
 	s.noteDeleted(deleted)
 	if large {
-		s.blocks.lend()
+		s.blocks.Lend()
 	}
 	failpoint.Point("fsm.drain.before")
 	if err := b.Commit(pebble.NoSync); err != nil {
@@ -289,7 +292,7 @@ func (s *Store) endLargeMove() {
 		case <-flushed:
 		case <-s.failed.Done():
 		}
-		s.blocks.reclaim()
+		s.blocks.Reclaim()
 		<-s.largeMove
 	})
 }

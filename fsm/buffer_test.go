@@ -256,7 +256,7 @@ func TestLargeMoves(t *testing.T) {
 		}
 	}
 	s.largeMove <- struct{}{} // once the second one is flushed
-	if <-s.largeMove; s.blocks.release == nil {
+	if <-s.largeMove; s.blocks.Lent() {
 		t.Error("the block cache has kept the room of a large move")
 	}
 	crashed := openOn(t, fs.CrashClone(vfs.CrashCloneCfg{}))

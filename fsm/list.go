@@ -102,7 +102,7 @@ func (d *Data) List(ctx context.Context, l *Listing) (found Page, err error) {
 	if err != nil {
 		return Page{}, err
 	}
-	defer d.store.reads.end(d.store.reads.begin())
+	defer d.store.reads.End(d.store.reads.Begin())
 	defer func() {
 		if closeErr := it.Close(); err == nil && closeErr != nil { // includes the iterator's own error
 			err = fmt.Errorf("fsm: listing shard %d: %w", d.shard, closeErr)

@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/manykv/manykv/fsm/internal/openreads"
 )
 
 func TestWritesWaitForReadsThatOutlastFlushes(t *testing.T) {
-	for _, c := range []struct{ read, want time.Duration }{{time.Second, time.Second}, {time.Hour, readPatience}} {
+	for _, c := range []struct{ read, want time.Duration }{{time.Second, time.Second}, {time.Hour, openreads.Patience}} {
 		synctest.Test(t, func(t *testing.T) {
 			s := openWith(t, vfs.NewMem(), Config{ValueCacheBytes: 1})
 			defer closeStore(t, s)

@@ -26,6 +26,10 @@ const (
 	// slow disk writes in a second or two. Pebble counts a large batch too, so large write buffers raise it.
 	memTables = 3
 
+	// ResidentMemTableBytes is what a store's memtables take under ordinary load, whatever its Config: the
+	// one being written, and the one being flushed or kept for reuse. Pebble subtracts it from the block cache.
+	ResidentMemTableBytes = 2 * memTableBytes
+
 	// tableBlock is the size of a table's blocks. A key that is not in memory costs one block, which is
 	// read, checked, and allocated on Go's heap. With 2 KiB, reads are no faster and scans are slower.
 	tableBlock = 4 << 10
@@ -88,7 +92,7 @@ func (s *Store) options() *pebble.Options {
 		LBaseMaxBytes:               baseBytes,
 		L0StopWritesThreshold:       stopL0,
 		MemTableSize:                memTableBytes,
-		MemTableStopWritesThreshold: max(memTables, 1+s.blocks.spare/memTableBytes),
+		MemTableStopWritesThreshold: max(memTables, 1+s.cfg.largestMove()/memTableBytes),
 		CompactionConcurrencyRange:  func() (int, int) { return minCompactions, maxCompactions },
 		Logger:                      pebbleLog{s.cfg.Logger, s.pebbleFailed},
 		EventListener:               s.listener(),
@@ -106,7 +110,7 @@ func (s *Store) listener() *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError:  s.backgroundError,
 		TableStatsLoaded: func(pebble.TableStatsInfo) { s.cacheDue.Raise() }, // for reviewFilters
-		FlushEnd:         func(pebble.FlushInfo) { s.reads.flushed() },
+		FlushEnd:         func(pebble.FlushInfo) { s.reads.Flushed() },
 		CompactionEnd:    func(pebble.CompactionInfo) { s.cacheDue.Raise() },
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			s.damaged(fmt.Errorf("%s is corrupt: %w", info.Path, info.Details))

@@ -98,7 +98,7 @@ type partRead struct {
 	// These fields are set only if some keys are not in memory.
 	it     *pebble.Iterator // the state below the write buffer
 	epoch  uint64           // the write buffer's epoch when the iterator was opened
-	since  uint64           // from openReads.begin
+	since  uint64           // the result of openreads.Tracker.Begin
 	count  int              // keys to visit: all, unless their values exceed MaxReadBytes
 	turns  int64            // held; see diskTurns
 	wanted int64            // turns to wait for
@@ -139,7 +139,7 @@ func newPartRead(p Part, bucket uint64) *partRead {
 func (r *partRead) end() {
 	if r.it != nil {
 		_ = r.it.Close() // seek has returned its errors
-		r.Data.store.reads.end(r.since)
+		r.Data.store.reads.End(r.since)
 	}
 	if r.turns > 0 {
 		r.Data.store.diskTurns.Release(r.turns)

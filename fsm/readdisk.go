@@ -43,7 +43,7 @@ func (r *partRead) pin() (a *area, err error) {
 	clear(r.rows[r.count:])
 	r.epoch = d.buffer.epoch
 	if r.it, a, err = d.iterate(d.store.forPairs()); err == nil {
-		r.keys.space, r.since = a.space, d.store.reads.begin()
+		r.keys.space, r.since = a.space, d.store.reads.Begin()
 	}
 	return a, err
 }

@@ -17,6 +17,8 @@ import (
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
+	"github.com/manykv/manykv/fsm/internal/blockcache"
+	"github.com/manykv/manykv/fsm/internal/openreads"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/group"
@@ -47,9 +49,9 @@ type Store struct {
 	filtersFit   atomic.Bool // see reviewFilters
 	diskTurns    *semaphore.Weighted
 	listings     *semaphore.Weighted // see listingTurns; taken before diskTurns
-	reads        openReads
-	blocks       *blockCache
-	largeMove    chan struct{} // holds one token from the start of a large move until it is flushed
+	reads        openreads.Tracker
+	blocks       *blockcache.Cache // largeMove guards its spare room
+	largeMove    chan struct{}     // holds one token from the start of a large move until it is flushed
 	cacheDue     signal.Flag
 	machines     atomic.Int64   // number of machines in data
 	lastSpace    atomic.Uint32  // the newest number that newSpace returned
@@ -116,7 +118,7 @@ func Open(cfg Config) (*Store, error) {
 	if s.values, err = valuecache.New(s.cfg.ValueCacheBytes); err != nil {
 		return nil, fmt.Errorf("fsm: %w", err)
 	}
-	s.blocks = newBlockCache(s.cfg)
+	s.blocks = blockcache.New(s.cfg.CacheBytes+ResidentMemTableBytes, s.cfg.largestMove())
 	s.disk.OnRead = s.largeBlock.note
 	s.filtersFit.Store(true)
 	s.failed, s.fail = context.WithCancelCause(context.Background())
@@ -205,7 +207,7 @@ func (s *Store) Close() error {
 
 // free releases what the store needs besides Pebble.
 func (s *Store) free() error {
-	s.blocks.close()
+	s.blocks.Close()
 	return errors.Join(s.closeFS.Close(), s.values.Close())
 }
 

@@ -1,0 +1,39 @@
+package blockcache
+
+import "github.com/cockroachdb/pebble/v2"
+
+// Cache is a block cache with spare room for one large batch.
+type Cache struct {
+	*pebble.Cache
+	spare   int    // bytes for a large batch
+	release func() // ends the reservation of spare; nil while it is lent
+}
+
+// New returns a cache with a size for blocks and memtables, and spare bytes for a large batch.
+func New(size int64, spare int) *Cache {
+	c := &Cache{Cache: pebble.NewCache(size + int64(spare)), spare: spare}
+	c.Reclaim()
+	return c
+}
+
+// Lend makes room for a large batch. The room must not be lent already.
+func (c *Cache) Lend() {
+	c.release()
+	c.release = nil
+}
+
+// Lent reports whether Lend was called since the last Reclaim.
+func (c *Cache) Lent() bool { return c.release == nil }
+
+// Reclaim undoes Lend, if it was called.
+func (c *Cache) Reclaim() {
+	if c.Lent() {
+		c.release = c.Reserve(c.spare)
+	}
+}
+
+// Close releases the cache. The room must not be lent.
+func (c *Cache) Close() {
+	c.Lend()
+	c.Unref()
+}
