@@ -70,7 +70,7 @@ func (s *Store) restore(shard sharding.Shard) error {
 		}
 	}
 	failpoint.Point("fsm.ingest.before")
-	if err := s.replace(shard, st.tables.paths, rows); err != nil {
+	if err := s.replace(shard, st.tables.Paths, rows); err != nil {
 		return err
 	}
 	if err := s.reload(shard); err != nil {

@@ -109,7 +109,7 @@ func TestARestoreThatDropsABucket(t *testing.T) {
 			t.Errorf("a read of the bucket %s: %v, want ErrNoSuchStore", when, err)
 		}
 	}
-	if err := s.replace(1, s.staged(1).tables.paths, shardSpan(1)); err != nil {
+	if err := s.replace(1, s.staged(1).tables.Paths, shardSpan(1)); err != nil {
 		t.Fatal(err)
 	}
 	wantNone("between the rows and the machine")

@@ -78,7 +78,7 @@ func (s *Store) replacedBytes() (sum int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, st := range s.stagings {
-		sum += min(st.tables.written.Load(), st.replaces)
+		sum += min(st.tables.Written(), st.replaces)
 	}
 	return sum
 }

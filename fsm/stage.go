@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
+	"github.com/manykv/manykv/fsm/internal/sstwriter"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/sharding"
 )
@@ -22,15 +24,9 @@ import (
 // ingest.
 const stageDir = "stage"
 
-const (
-	// tableBytes is the size of a staging's tables before compression. It is that of Pebble's own
-	// tables in the last level, where they go.
-	tableBytes = 64 << 20
-
-	// syncEvery is after how many bytes the data of a table is written to disk. Writing all of it
-	// at once would delay the journal's next sync.
-	syncEvery = 512 << 10
-)
+// tableBytes is the size of a staging's tables before compression. It is that of Pebble's own
+// tables in the last level, where they go.
+const tableBytes = 64 << 20
 
 func (s *Store) stagePath(elem ...string) string {
 	return s.fs.PathJoin(append([]string{s.cfg.Dir, stageDir}, elem...)...)
@@ -43,8 +39,9 @@ type staging struct {
 	replaces int64 // the size of the shard's rows when the staging began
 
 	mu        sync.Mutex // guards the fields below; taken inside store.gate
-	residence            // from the restore on
-	tables    tables
+	residence            // where the shard's rows will be after the restore
+	tables    sstwriter.Writer
+	key       []byte // disk key of the newest row; its prefix is the shard at first, and later the space
 	position  Position
 	complete  bool  // Restore may use it
 	removed   error // why it was removed; nil while it exists
@@ -83,9 +80,9 @@ func (s *Store) beginStaging(shard sharding.Shard) (*staging, error) {
 		return nil, err
 	}
 	old, _ := s.shardBytes(shard, func() ([]resident, error) { return all, nil }) // damaged rows must not prevent their replacement
-	st := &staging{store: s, shard: shard, replaces: int64(old), tables: tables{
-		fs: pebblefs.Chunked(s.fs, s.awaitRoom), dir: s.stagePath(strconv.FormatUint(uint64(shard), 10)),
-		options: s.tableOptions, most: s.cfg.tableBytes,
+	st := &staging{store: s, shard: shard, replaces: int64(old), tables: sstwriter.Writer{
+		FS: pebblefs.Chunked(s.fs, s.awaitRoom), Dir: s.stagePath(strconv.FormatUint(uint64(shard), 10)),
+		Options: s.tableOptions, MaxBytes: s.cfg.tableBytes,
 	}}
 	st.settle(all)
 	s.mu.Lock()
@@ -103,7 +100,7 @@ func (st *staging) write(from io.Reader) error {
 	err := p.parse(st.locked)
 	return st.locked(func() error {
 		if err == nil {
-			err = st.tables.finish()
+			err = st.tables.Finish()
 		}
 		if err != nil {
 			return errors.Join(err, st.remove(err))
@@ -116,12 +113,11 @@ func (st *staging) write(from io.Reader) error {
 
 // settle chooses the space of the restored state, given the residents of the store.
 func (st *staging) settle(all []resident) {
-	st.tables.key = shardPrefix(st.shard)
+	st.key = shardPrefix(st.shard)
 	if st.residence = (residence{space: st.shard}); alone(all, st.shard) {
 		return
 	}
 	st.space = st.store.newSpace(all)
-	st.tables.space = st.space
 	if i := slices.IndexFunc(all, func(r resident) bool { return r.shard == st.shard }); i >= 0 {
 		st.left = all[i].space
 	}
@@ -129,16 +125,23 @@ func (st *staging) settle(all []resident) {
 
 // add writes a row of the stream and, after the record, the row that names the space.
 func (st *staging) add(key, value []byte) error {
-	err := st.tables.add(key, value)
+	if st.space != st.shard && string(key) >= firstExpiry && binary.BigEndian.Uint32(st.key) != uint32(st.space) {
+		if err := st.tables.Finish(); err != nil { // so that no table has the rows of shards in between
+			return err
+		}
+		st.key = shardPrefix(st.space)
+	}
+	st.key = append(st.key[:shardBytes], key...)
+	err := st.tables.Add(st.key, value)
 	if err == nil && st.space != st.shard && string(key) == recordKey {
-		err = st.tables.add(localKey(st.shard, localSpace)[shardBytes:], st.append(nil))
+		err = st.tables.Add(localKey(st.shard, localSpace), st.append(nil))
 	}
 	return err
 }
 
 // move writes the staged rows again for another space, because the shard was split after they were staged.
 func (st *staging) move(all []resident) (err error) {
-	staged := st.tables.paths
+	staged := st.tables.Paths
 	var files []sstable.ReadableFile
 	for _, path := range staged {
 		f, err := st.store.fs.Open(path)
@@ -163,8 +166,8 @@ func (st *staging) move(all []resident) (err error) {
 			return err
 		}
 	}
-	err = st.tables.finish()
-	st.tables.paths = st.tables.paths[len(staged):]
+	err = st.tables.Finish()
+	st.tables.Paths = st.tables.Paths[len(staged):]
 	return err
 }
 
@@ -195,8 +198,8 @@ func (st *staging) discard(cause error) error {
 // remove is discard for a caller that holds mu.
 func (st *staging) remove(cause error) error {
 	st.removed, st.complete = cause, false
-	st.tables.abort()
-	err := st.store.fs.RemoveAll(st.tables.dir)
+	st.tables.Abort()
+	err := st.store.fs.RemoveAll(st.tables.Dir)
 	st.store.mu.Lock()
 	defer st.store.mu.Unlock()
 	delete(st.store.stagings, st.shard)

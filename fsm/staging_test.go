@@ -245,7 +245,7 @@ func TestManyTables(t *testing.T) {
 	if err := stage(t, s, 1, streamed(t, from)); err != nil {
 		t.Fatal(err)
 	}
-	paths := s.staged(1).tables.paths
+	paths := s.staged(1).tables.Paths
 	if first, err := s.fs.Stat(paths[0]); err != nil || len(paths) != 4 || first.Size() > 1<<20 {
 		t.Errorf("staged %q, %v, want four tables of at most 1 MiB", paths, err)
 	}
