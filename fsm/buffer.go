@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/sharding"
 )
@@ -47,9 +48,9 @@ const (
 type writeBuffer struct {
 	turn sync.Mutex // held while rows are moved, and while pairs or indexes are written to Pebble; taken before mu
 
-	mu     sync.RWMutex // guards the fields below
-	rows   *rowTable    // changed by the apply goroutine; nil if there are none
-	moving *rowTable    // on their way to Pebble and no longer changed; nil if there are none
+	mu     sync.RWMutex    // guards the fields below
+	rows   *rowtable.Table // changed by the apply goroutine; nil if there are none
+	moving *rowtable.Table // on their way to Pebble and no longer changed; nil if there are none
 
 	// An iterator has the newest row of every key that is not in the buffer as long as epoch stays the
 	// same and bypassed is false.
@@ -61,15 +62,15 @@ type writeBuffer struct {
 }
 
 // tables returns the tables, newest first; either may be nil. The caller holds mu.
-func (w *writeBuffer) tables() [2]*rowTable { return [...]*rowTable{w.rows, w.moving} }
+func (w *writeBuffer) tables() [2]*rowtable.Table { return [...]*rowtable.Table{w.rows, w.moving} }
 
 // row returns the newest row with a key, or nil. The caller holds mu.
-func (w *writeBuffer) row(hash uint32, key []byte) bufferedRow {
+func (w *writeBuffer) row(hash uint32, key []byte) rowtable.Row {
 	for _, t := range w.tables() {
 		if t == nil {
 			continue
 		}
-		if _, r := t.find(hash, key); r != nil {
+		if r := t.Find(hash, key); r != nil {
 			return r
 		}
 	}
@@ -80,7 +81,7 @@ func (w *writeBuffer) row(hash uint32, key []byte) bufferedRow {
 func (w *writeBuffer) size() int {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
-	return w.rows.size()
+	return w.rows.Size()
 }
 
 // buffered returns the memory that the buffers of all shards use.
@@ -88,7 +89,7 @@ func (s *Store) buffered() (bytes uint64) {
 	for _, d := range s.machinesOfData() {
 		d.buffer.mu.RLock()
 		for _, t := range d.buffer.tables() {
-			bytes += uint64(t.size())
+			bytes += uint64(t.Size())
 		}
 		d.buffer.mu.RUnlock()
 	}
@@ -123,7 +124,7 @@ func (d *Data) put(b *rowBatch) error {
 	}
 	share := d.store.bufferShare()
 	buffered := b.bufferable(share)
-	if !buffered || d.buffer.size()+sizeOf(b.rows) > share {
+	if !buffered || d.buffer.size()+rowtable.SizeOf(b.rows) > share {
 		if err := d.drain(); err != nil {
 			return err
 		}
@@ -146,10 +147,10 @@ func (d *Data) putBuffered(b *rowBatch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.rows == nil {
-		w.rows = rowTables.Get().(*rowTable)
+		w.rows = rowtable.New()
 	}
-	w.rows.putAll(b.rows)
-	if slices.ContainsFunc(b.rows, func(r batchRow) bool { return isPairDeletion(r.key, r.value) }) {
+	w.rows.PutAll(b.rows)
+	if slices.ContainsFunc(b.rows, func(r rowtable.Write) bool { return isPairDeletion(r.Key, r.Value) }) {
 		w.hasDeletions.Store(true)
 	}
 	d.writeThrough(b, false)
@@ -159,9 +160,9 @@ func (d *Data) putBuffered(b *rowBatch) {
 func (d *Data) putDirectly(b *rowBatch) error {
 	var deleted [][]byte
 	for _, r := range b.rows {
-		d.store.largeBlock.note(len(r.value))
-		if isPairDeletion(r.key, r.value) {
-			deleted = append(deleted, r.key)
+		d.store.largeBlock.note(len(r.Value))
+		if isPairDeletion(r.Key, r.Value) {
+			deleted = append(deleted, r.Key)
 		}
 	}
 	d.store.noteDeleted(deleted)
@@ -244,20 +245,19 @@ func (d *Data) drainInTurn() error {
 	w.epoch++
 	w.mu.Unlock()
 	d.store.moves.Add(1)
-	t.reset()
-	rowTables.Put(t)
+	t.Release()
 	return nil
 }
 
-func (d *Data) move(t *rowTable) error {
+func (d *Data) move(t *rowtable.Table) error {
 	s := d.store
 	s.reads.AwaitOld()
-	large := t.pebbleSize() >= largeBatchBytes
+	large := t.PebbleSize() >= largeBatchBytes
 	if large {
 		s.largeMove <- struct{}{}
 		defer s.endLargeMove()
 	}
-	b := s.db.NewBatchWithSize(t.size())
+	b := s.db.NewBatchWithSize(t.Size())
 	deleted, err := d.writeIndexed(t, b)
 	if err != nil {
 		return err

@@ -2,8 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"maps"
-	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -12,77 +10,11 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
-
-// A table returns what a Go map does, in the order of keys, whatever the lengths.
-func TestRowTable(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		table, want := rowTables.New().(*rowTable), make(map[string]string)
-		const gone = "gone"
-		for i := range rapid.IntRange(0, 40).Draw(t, "writes") {
-			key := shardPrefix(1)
-			key = append(key, rapid.SampledFrom([]string{"", "a", "aa", "a\x00", strings.Repeat("k", 30), strings.Repeat("k", 31)}).Draw(t, "key")...)
-			value := fmt.Appendf(nil, "%d%s", i, strings.Repeat("v", rapid.SampledFrom([]int{0, 1, 100, bufferedBytes - 100}).Draw(t, "length")))
-			if rapid.IntRange(0, 3).Draw(t, "delete") == 0 {
-				table.put(hashRow(key), key, nil)
-				want[string(key)] = gone
-				continue
-			}
-			table.put(hashRow(key), key, value)
-			want[string(key)] = string(value)
-			if rapid.IntRange(0, 30).Draw(t, "reset") == 0 {
-				table.reset()
-				clear(want)
-			}
-		}
-		if least := len(want) * (rowHead + bufferedRowBytes); table.size() < least {
-			t.Errorf("a table of %d rows takes %v bytes, want at least %v", len(want), table.size(), least)
-		}
-		var got []string
-		for _, o := range table.sorted() {
-			key := string(table.row(o.at).key())
-			got = append(got, key)
-			_, r := table.find(hashRow([]byte(key)), []byte(key))
-			if gotten := r.state() == rowDeleted; gotten != (want[key] == gone) || !gotten && string(r.value()) != want[key] {
-				t.Errorf("key %q: %d bytes in state %d, want %d", key, len(r.value()), r.state(), len(want[key]))
-			}
-		}
-		if keys := slices.Sorted(maps.Keys(want)); !slices.Equal(got, keys) {
-			t.Errorf("rows %q, want %q", got, keys)
-		}
-		if _, r := table.find(hashRow([]byte("nobody's")), []byte("nobody's")); r != nil {
-			t.Error("found a key that was never written")
-		}
-	})
-}
-
-// Keys with the same hash have separate rows, also when one of the rows or the table grows.
-func TestRowsOfOneHash(t *testing.T) {
-	const hash = 7
-	table, want := rowTables.New().(*rowTable), make(map[string]string)
-	for _, length := range []int{1, 2, 1} {
-		for i := range leastSlots {
-			key := fmt.Sprint(i)
-			want[key] = strings.Repeat("v", i*length)
-			table.put(hash, []byte(key), []byte(want[key]))
-		}
-	}
-	for key, value := range want {
-		if _, r := table.find(hash, []byte(key)); r == nil || string(r.value()) != value {
-			t.Errorf("key %s: %q, want %q", key, r, value)
-		}
-	}
-	if _, r := table.find(hash, []byte("nobody's")); r != nil {
-		t.Error("found a key that was never written")
-	}
-	if n := len(table.sorted()); n != len(want) {
-		t.Errorf("%d rows, want %d", n, len(want))
-	}
-}
 
 // pebbleHas reports whether Pebble itself has a pair of bucket 1.
 func pebbleHas(t *testing.T, s *Store, d *Data, key string) bool {
@@ -107,7 +39,7 @@ func TestRowsWaitInTheBuffer(t *testing.T) {
 		"flush":  func(s *Store, _ *Data) error { return s.Flush() },
 		"shards": func(s *Store, _ *Data) error { _, err := s.Shards(); return err },
 		"large value": func(_ *Store, d *Data) error {
-			return d.Apply([]Entry{set(3, 1, "large", strings.Repeat("v", bufferedBytes))})[0].Err
+			return d.Apply([]Entry{set(3, 1, "large", strings.Repeat("v", rowtable.MaxRowBytes))})[0].Err
 		},
 		"drop of another bucket": func(_ *Store, d *Data) error {
 			return d.Apply([]Entry{{Index: 3, Term: 1, Command: kv.AppendDrop(nil, 2)}})[0].Err
@@ -162,11 +94,8 @@ func TestBuffersAreBounded(t *testing.T) {
 		for _, d := range all {
 			d.buffer.mu.RLock()
 			for _, table := range d.buffer.tables() {
-				if table == nil {
-					continue
-				}
-				if took := table.used + len(table.slots)*8; took > bound/shards {
-					t.Errorf("rows counted with %v bytes take %d, want at most %d", table.size(), took, bound/shards)
+				if table.Size() > bound/shards {
+					t.Errorf("a table takes %d bytes, want at most %d", table.Size(), bound/shards)
 				}
 			}
 			d.buffer.mu.RUnlock()
@@ -214,29 +143,6 @@ func TestCloseWaitsForMoves(t *testing.T) {
 		if d.buffer.soon.Load() {
 			t.Fatal("the store is closed, and a move is not over")
 		}
-	}
-}
-
-// The size computed for a batch is the one that Pebble computes, so that large moves are recognised.
-func TestBatchesAreCountedAsPebbleDoes(t *testing.T) {
-	s := openMem(t)
-	table := rowTables.New().(*rowTable)
-	for i := range 1000 {
-		value := make([]byte, i%50)
-		if i%3 == 0 {
-			value = nil
-		}
-		key := fmt.Appendf(nil, "%d", i)
-		table.put(hashRow(key), key, value)
-	}
-	b := s.db.NewBatch()
-	defer b.Close()
-	if err := table.writeTo(b, func(_, _ []byte) {}); err != nil {
-		t.Fatal(err)
-	}
-	counted := int(reflect.ValueOf(b).Elem().FieldByName("memTableSize").Uint())
-	if got := table.pebbleSize(); got < counted || got > counted*11/10 {
-		t.Errorf("a batch is counted with %d bytes, Pebble counts %d", got, counted)
 	}
 }
 

@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/binary"
 
+	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/seededbug"
 )
@@ -40,7 +41,7 @@ func (d *Data) writeThrough(b *rowBatch, remove bool) {
 	}
 	items := b.items[:0]
 	for i := range b.rows {
-		key, row := b.rows[i].key, b.rows[i].value
+		key, row := b.rows[i].Key, b.rows[i].Value
 		if binary.BigEndian.Uint64(key[shardBytes:]) == 0 { // the machine's own rows
 			continue
 		}
@@ -85,7 +86,7 @@ func (d *Data) cacheRows(items []valuecache.Item, keys *pairKeys, epoch uint64, 
 		newest = items[:0]
 		for _, item := range items {
 			at := keys.of(item)
-			if w.row(hashRow(at[shardBytes:]), at) == nil {
+			if w.row(rowtable.Hash(at), at) == nil {
 				newest = append(newest, item)
 			}
 		}

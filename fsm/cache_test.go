@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -72,7 +73,7 @@ func TestOutdatedRowsAreNotCached(t *testing.T) {
 			}
 		},
 		"bypassed": func(_ *Store, d *Data) {
-			apply(t, d, del(3, 1, "k"), set(4, 1, "large", strings.Repeat("v", bufferedBytes)))
+			apply(t, d, del(3, 1, "k"), set(4, 1, "large", strings.Repeat("v", rowtable.MaxRowBytes)))
 		},
 		"restored": func(s *Store, _ *Data) { install(t, s, 1, streamed(t, leading(t, openMem(t), 1))) },
 	} {
@@ -138,7 +139,7 @@ func TestOneStateWithASmallCache(t *testing.T) {
 	for index := uint64(3); (index < 100 || reads.Load() < 100) && !stop.Load(); index++ {
 		written := pairs
 		if index%5 == 0 {
-			written = append(slices.Clone(pairs), "large", strings.Repeat("v", bufferedBytes))
+			written = append(slices.Clone(pairs), "large", strings.Repeat("v", rowtable.MaxRowBytes))
 		}
 		if apply(t, d, set(index, 1, written...)); index%2 == 0 && d.Drain() != nil {
 			t.Error("not drained")

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"sync"
+
+	"github.com/manykv/manykv/fsm/internal/rowtable"
 )
 
 // The log has commands, but not their effects: a command may be a repeated write, a failed swap or
@@ -84,7 +86,7 @@ func (l *eventLog) add(b *rowBatch, to uint64, most int) {
 			entry++
 		}
 		r := &b.rows[i]
-		if bucket := binary.BigEndian.Uint64(r.key[shardBytes:]); bucket != 0 {
+		if bucket := binary.BigEndian.Uint64(r.Key[shardBytes:]); bucket != 0 {
 			l.append(index, bucket, r, most)
 		}
 	}
@@ -103,10 +105,10 @@ func (l *eventLog) add(b *rowBatch, to uint64, most int) {
 	}
 }
 
-func (l *eventLog) append(index, bucket uint64, r *batchRow, most int) {
-	key, row, flags := r.key[pairBytes:], r.value, byte(0)
+func (l *eventLog) append(index, bucket uint64, r *rowtable.Write, most int) {
+	key, row, flags := r.Key[pairBytes:], r.Value, byte(0)
 	switch {
-	case r.expired:
+	case r.Expired:
 		flags = eventExpired
 	case row == nil:
 		flags = eventDeleted

@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -123,9 +124,9 @@ func (m *indexModel) write(shard sharding.Shard) [][]byte {
 	case 6:
 		m.calls++
 		o := kv.Origin{Client: 1, Seq: m.calls, Acked: m.calls - 1}
-		first := kv.AppendPiece(nil, o, bucket, 0, kv.Pair{Key: keys[0], Value: make([]byte, bufferedBytes)})
+		first := kv.AppendPiece(nil, o, bucket, 0, kv.Pair{Key: keys[0], Value: make([]byte, rowtable.MaxRowBytes)})
 		o.Entry++
-		return [][]byte{first, kv.AppendLast(nil, o, bucket, bufferedBytes, false, 0, pairs[0])}
+		return [][]byte{first, kv.AppendLast(nil, o, bucket, rowtable.MaxRowBytes, false, 0, pairs[0])}
 	default:
 		return [][]byte{kv.AppendSet(nil, kv.Origin{}, bucket, pairs)}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/sharding"
 )
@@ -164,10 +165,10 @@ func (r *indexRow) writeTo(b *pebble.Batch) error {
 
 // writeIndexed adds the rows of a table to a batch, with their index rows. It returns the keys of the pairs
 // that they delete. The caller holds turn.
-func (d *Data) writeIndexed(t *rowTable, b *pebble.Batch) (deleted [][]byte, err error) {
+func (d *Data) writeIndexed(t *rowtable.Table, b *pebble.Batch) (deleted [][]byte, err error) {
 	rows := indexRowLists.Get().(*indexRows)
 	defer indexRowLists.Put(rows)
-	err = t.writeTo(b, func(key, value []byte) {
+	err = t.AddTo(b, func(key, value []byte) {
 		if isPairDeletion(key, value) {
 			deleted = append(deleted, key)
 		}
@@ -186,7 +187,7 @@ func (d *Data) commitIndexed(b *rowBatch) error {
 		rows := indexRowLists.Get().(*indexRows)
 		defer indexRowLists.Put(rows)
 		for i := range b.rows {
-			rows.derive(d, b.rows[i].key, b.rows[i].value)
+			rows.derive(d, b.rows[i].Key, b.rows[i].Value)
 		}
 		if err := rows.writeTo(b.Batch); err != nil {
 			return err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/sharding"
@@ -105,14 +106,14 @@ type partRead struct {
 	copies []byte           // memory for rows
 	items  []valuecache.Item
 
-	touched uint64 // receives what touch reads, so that the compiler keeps the reads
+	touched uint64 // receives what Touch reads, so that the compiler keeps the reads
 }
 
 // lookup is a key that the value cache does not have.
 type lookup struct {
 	index   int    // position in the part's keys
-	rowHash uint32 // see hashRow
-	first   uint64 // see rowTable.first
+	rowHash uint32 // see rowtable.Hash
+	first   uint64 // see rowtable.Table.First
 }
 
 // missingRow stands for a pair that is known to be missing.
@@ -182,7 +183,7 @@ func (r *partRead) inMemory(use func() error) error {
 	})
 }
 
-// inBuffer looks up the unknown keys in the write buffer. It touches their places first; see rowTable.first.
+// inBuffer looks up the unknown keys in the write buffer. It touches their places first; see rowtable.Table.First.
 func (r *partRead) inBuffer() {
 	hashed := false
 	for _, t := range r.Data.buffer.tables() {
@@ -190,24 +191,24 @@ func (r *partRead) inBuffer() {
 			continue
 		}
 		for i := 0; i < len(r.unknown) && !hashed; i++ {
-			r.unknown[i].rowHash = hashRow(r.diskKey(r.unknown[i].index)[shardBytes:])
+			r.unknown[i].rowHash = rowtable.Hash(r.diskKey(r.unknown[i].index))
 		}
 		hashed = true
 		for i := range r.unknown {
-			r.unknown[i].first = t.first(r.unknown[i].rowHash)
+			r.unknown[i].first = t.First(r.unknown[i].rowHash)
 		}
 		for i := range r.unknown {
-			r.touched += t.touch(r.unknown[i].first)
+			r.touched += t.Touch(r.unknown[i].first)
 		}
 		r.unknown = slices.DeleteFunc(r.unknown, func(l lookup) bool {
-			_, row := t.find(l.rowHash, r.diskKey(l.index))
+			row := t.Find(l.rowHash, r.diskKey(l.index))
 			switch {
 			case row == nil:
 				return false
-			case row.state() == rowDeleted:
+			case row.Deleted():
 				r.rows[l.index] = missingRow
 			default:
-				r.rows[l.index] = row.value()
+				r.rows[l.index] = row.Value()
 			}
 			return true
 		})

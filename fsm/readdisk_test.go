@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -139,7 +140,7 @@ func TestListingsLeaveTurnsToReads(t *testing.T) {
 func TestAReadCopiesNotMuch(t *testing.T) {
 	s := openCached(t, 1, 0)
 	d := leading(t, s, 1)
-	value := strings.Repeat("v", bufferedBytes-100)
+	value := strings.Repeat("v", rowtable.MaxRowBytes-100)
 	apply(t, d, set(2, 1, "large", value))
 	large := slices.Repeat([]string{"large"}, 2*MaxReadBytes/len(value))
 	for _, c := range []struct {

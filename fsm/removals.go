@@ -3,6 +3,8 @@ package fsm
 import (
 	"encoding/binary"
 	"sync/atomic"
+
+	"github.com/manykv/manykv/fsm/internal/rowtable"
 )
 
 // A pair's version shows since when it has existed. A missing key has none, so a replica remembers when
@@ -25,9 +27,9 @@ func (r *removals) restart(index uint64) {
 }
 
 // note records the removals in a batch that ends with an index.
-func (r *removals) note(rows []batchRow, index uint64) {
+func (r *removals) note(rows []rowtable.Write, index uint64) {
 	for i := range rows {
-		if key := rows[i].key; rows[i].value == nil && binary.BigEndian.Uint64(key[shardBytes:]) != 0 {
+		if key := rows[i].Key; isPairDeletion(key, rows[i].Value) {
 			r[binary.BigEndian.Uint64(key[bucketBytes:])%removalCells].Store(index)
 		}
 	}

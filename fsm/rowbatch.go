@@ -6,15 +6,19 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/valuecache"
 )
+
+// maxBatchRows is the maximum length of a list of rows that is kept for the next batch.
+const maxBatchRows = 4096
 
 // rowBatch is a Pebble batch that also lists its rows for the write buffer and the value cache,
 // because decoding them from the batch would take longer.
 type rowBatch struct {
 	*pebble.Batch
-	rows    []batchRow // their bytes are in Batch
-	ranges  bool       // it also deletes ranges
+	rows    []rowtable.Write // their bytes are in Batch
+	ranges  bool             // it also deletes ranges
 	entries []batchEntry
 	dropped []droppedPairs
 	split   bool // it gives slots to another shard
@@ -58,7 +62,7 @@ func (b *rowBatch) Delete(key []byte, _ *pebble.WriteOptions) error {
 // expire deletes the row of a pair that has expired.
 func (b *rowBatch) expire(key []byte) error {
 	err := b.Delete(key, nil)
-	b.rows[len(b.rows)-1].expired = true
+	b.rows[len(b.rows)-1].Expired = true
 	return err
 }
 
@@ -80,16 +84,16 @@ func (b *rowBatch) dropPairs(bucket uint64, rows pebble.KeyRange) error {
 
 // writesTo reports whether the batch has a row in a range.
 func (b *rowBatch) writesTo(rows pebble.KeyRange) bool {
-	return slices.ContainsFunc(b.rows, func(r batchRow) bool {
-		return bytes.Compare(r.key, rows.Start) >= 0 && bytes.Compare(r.key, rows.End) < 0
+	return slices.ContainsFunc(b.rows, func(r rowtable.Write) bool {
+		return bytes.Compare(r.Key, rows.Start) >= 0 && bytes.Compare(r.Key, rows.End) < 0
 	})
 }
 
 // finish completes a row whose key, and value if it is set, have been filled in.
 func (b *rowBatch) finish(op *pebble.DeferredBatchOp, set bool) error {
-	r := batchRow{key: op.Key}
+	r := rowtable.Write{Key: op.Key}
 	if set {
-		r.value = op.Value[:len(op.Value):len(op.Value)]
+		r.Value = op.Value[:len(op.Value):len(op.Value)]
 	}
 	b.rows = append(b.rows, r)
 	return op.Finish() // updates the index of an indexed batch
@@ -101,12 +105,12 @@ func (b *rowBatch) find(hash uint32, key []byte) (value []byte, found bool) {
 		b.newest = make(map[uint32]int)
 	}
 	for ; b.hashed < len(b.rows); b.hashed++ {
-		b.newest[hashRow(b.rows[b.hashed].key[shardBytes:])] = b.hashed
+		b.newest[rowtable.Hash(b.rows[b.hashed].Key)] = b.hashed
 	}
 	last, ok := b.newest[hash]
 	for i := last; ok && i >= 0; i-- { // continues only if two keys have the same hash
-		if bytes.Equal(b.rows[i].key, key) {
-			return b.rows[i].value, true
+		if bytes.Equal(b.rows[i].Key, key) {
+			return b.rows[i].Value, true
 		}
 	}
 	return nil, false
@@ -116,15 +120,15 @@ func (b *rowBatch) find(hash uint32, key []byte) (value []byte, found bool) {
 // none of them large. An indexed batch cannot, because the next one like it would have to
 // move the rows to Pebble.
 func (b *rowBatch) bufferable(share int) bool {
-	if b.Indexed() || b.ranges || b.Len() > share/2 || sizeOf(b.rows) > share {
+	if b.Indexed() || b.ranges || b.Len() > share/2 || rowtable.SizeOf(b.rows) > share {
 		return false
 	}
 	for i := range b.rows {
 		r := &b.rows[i]
-		if len(r.key)+len(r.value) > bufferedBytes {
+		if len(r.Key)+len(r.Value) > rowtable.MaxRowBytes {
 			return false
 		}
-		r.hash = hashRow(r.key[shardBytes:])
+		r.Hash = rowtable.Hash(r.Key)
 	}
 	return true
 }
@@ -132,7 +136,7 @@ func (b *rowBatch) bufferable(share int) bool {
 // forgetRows releases the memory of the rows, and keeps part of the list for the next batch.
 func (b *rowBatch) forgetRows() {
 	clear(b.items)
-	if clear(b.rows); cap(b.rows) > mostBatchRows {
+	if clear(b.rows); cap(b.rows) > maxBatchRows {
 		b.rows, b.items, b.newest = nil, nil, nil
 	}
 	if b.hashed > 0 {

@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -23,16 +23,15 @@ import (
 type rows struct {
 	store  *Store
 	shard  sharding.Shard
-	record record // of that state
-	area   area   // of that state; only for data shards
+	record record // the record of that state
+	area   area   // the area of that state; only for data shards
 
-	part  pebble.KeyRange // the rows that are being read: the machine's own, or its space
-	below *pebble.Iterator
-	above *rowTable   // the copy; nil if the buffer was empty
-	all   []rowOrder  // of above
-	order []rowOrder  // of the rows of above in part
-	next  int         // in order: the first row that is not before the current one
-	top   bufferedRow // the current row if it is from above, otherwise nil
+	part      pebble.KeyRange  // the rows that are being read: the machine's own, or its space
+	below     *pebble.Iterator // Pebble's rows
+	above     *rowtable.Table  // the copy of the write buffer; nil if that was empty
+	sorted    rowtable.Sorted  // the rows of the copy
+	next, end int              // the range of sorted that is in part and not before the current row
+	top       rowtable.Row     // the current row if it is from the copy, otherwise nil
 }
 
 // scan begins a scan. The caller has acquired the store.
@@ -85,11 +84,10 @@ func (r *rows) openBoth(d *Data) (copied bool, err error) {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
 	if w.rows != nil {
-		if !r.store.reserveCopy(w.rows.size()) {
+		if !r.store.reserveCopy(w.rows.Size()) {
 			return false, nil
 		}
-		r.above = rowTables.Get().(*rowTable)
-		r.above.copyRows(w.rows)
+		r.above = rowtable.Copy(w.rows)
 	}
 	if err := r.openBelow(d); err != nil {
 		r.release()
@@ -113,10 +111,9 @@ func (r *rows) release() {
 	if r.above == nil {
 		return
 	}
-	r.store.copied.Add(-int64(r.above.size()))
-	r.above.reset()
-	rowTables.Put(r.above)
-	r.above, r.all, r.order, r.top = nil, nil, nil, nil
+	r.store.copied.Add(-int64(r.above.Size()))
+	r.above.Release()
+	r.above, r.sorted, r.end, r.top = nil, rowtable.Sorted{}, 0, nil
 }
 
 func (r *rows) close() error {
@@ -128,7 +125,7 @@ func (r *rows) close() error {
 // nothing has no rows.
 func (r *rows) begin() error {
 	if r.above != nil {
-		r.all = r.above.sorted()
+		r.sorted = r.above.Sort()
 	}
 	r.enter(ownRows(r.shard), "")
 	if !r.valid() {
@@ -147,32 +144,22 @@ func (r *rows) begin() error {
 func (r *rows) enter(part pebble.KeyRange, key string) {
 	r.part = part
 	r.below.SetBounds(part.Start, part.End)
-	start, end := r.before(part.Start[shardBytes:]), len(r.all)
+	// The copy is sorted without regard to prefixes: all its rows are this machine's, and its own ones come first.
+	r.next, r.end = max(r.sorted.Before(part.Start[shardBytes:]), r.sorted.Before([]byte(key))), r.sorted.Len()
 	if len(part.End) > shardBytes {
-		end = r.before(part.End[shardBytes:])
+		r.end = r.sorted.Before(part.End[shardBytes:])
 	}
-	r.order = r.all[start:end]
 	r.below.SeekGE(append(part.Start[:shardBytes:shardBytes], key...))
-	r.next = max(0, r.before([]byte(key))-start)
 	r.settle()
-}
-
-// before returns the number of rows of above whose keys are smaller than key. Like the order of the rows,
-// it ignores the shard or space: all rows are of this machine, and its own ones come first.
-func (r *rows) before(key []byte) int {
-	n, _ := slices.BinarySearchFunc(r.all, key, func(o rowOrder, key []byte) int {
-		return bytes.Compare(r.above.row(o.at).key()[shardBytes:], key)
-	})
-	return n
 }
 
 // settle determines the current row: the smaller of the next ones. A row from above hides one with
 // the same key below.
 func (r *rows) settle() {
-	for r.top = nil; r.next < len(r.order); r.next++ {
-		row := r.above.row(r.order[r.next].at)
+	for r.top = nil; r.next < r.end; r.next++ {
+		row := r.sorted.Row(r.next)
 		if r.below.Valid() {
-			c := bytes.Compare(row.key(), r.below.Key())
+			c := bytes.Compare(row.Key(), r.below.Key())
 			if c > 0 {
 				return
 			}
@@ -182,7 +169,7 @@ func (r *rows) settle() {
 		} else if r.below.Error() != nil {
 			return // and end here
 		}
-		if row.state() != rowDeleted {
+		if !row.Deleted() {
 			r.top = row
 			return
 		}
@@ -242,14 +229,14 @@ func (r *rows) skip() {
 // key returns the current row's key, without its shard or space. It is valid until the scan continues.
 func (r *rows) key() []byte {
 	if r.top != nil {
-		return r.top.key()[shardBytes:]
+		return r.top.Key()[shardBytes:]
 	}
 	return r.below.Key()[shardBytes:]
 }
 
 func (r *rows) value() ([]byte, error) {
 	if r.top != nil {
-		return r.top.value(), nil
+		return r.top.Value(), nil
 	}
 	return r.below.ValueAndErr()
 }

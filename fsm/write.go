@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -194,7 +195,7 @@ func (d *Data) readPair(b *rowBatch, at []byte) (Pair, error) {
 // currentRow returns the row of a pair from the batch, memory or Pebble; nil if there is none. It
 // ignores ranges that the batch deletes, because no command reads a bucket that has been dropped.
 func (d *Data) currentRow(b *rowBatch, at []byte) ([]byte, error) {
-	if value, found := b.find(hashRow(at[shardBytes:]), at); found {
+	if value, found := b.find(rowtable.Hash(at), at); found {
 		return value, nil
 	}
 	keys := [...]string{string(at[pairBytes:])}
