@@ -110,11 +110,6 @@ func (s *Store) bufferShare() int {
 // largestMove returns the most that a shard moves to Pebble in one batch.
 func (c Config) largestMove() int { return int(min(c.WriteBufferBytes, maxShareBytes)) }
 
-// eventShare returns how many bytes of events one shard may keep.
-func (s *Store) eventShare() int {
-	return int(max(s.cfg.EventBytes/max(1, s.machines.Load()), 2*eventChunk))
-}
-
 // put writes a batch to where readers look for it: the buffer or, if the batch cannot be buffered,
 // Pebble, after the buffered rows.
 func (d *Data) put(b *rowBatch) error {
@@ -134,7 +129,7 @@ func (d *Data) put(b *rowBatch) error {
 	} else if err := d.putDirectly(b); err != nil {
 		return err
 	}
-	d.events.add(b, d.rec.Index, d.store.eventShare())
+	d.addEvents(b)
 	if d.shouldDrain() {
 		d.drainInBackground()
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/events"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
@@ -33,7 +34,7 @@ type Data struct {
 	replacing  atomic.Bool              // set while the rows may be ahead of droppedIDs
 	ingesting  sync.RWMutex             // held while Pebble replaces the rows: see iterate
 
-	events   eventLog
+	events   events.Log
 	removals removals
 
 	orders     atomic.Pointer[orders]
@@ -102,7 +103,7 @@ func (d *Data) load() error {
 	d.children.Store(&children)
 	d.area.Store(a)
 	d.due.Store(due)
-	d.events.restart(rec.Index)
+	d.events.Restart(rec.Index)
 	d.removals.restart(rec.Index)
 	d.droppedIDs.Store(&dropped)
 	d.replacing.Store(false)

@@ -81,7 +81,7 @@ func TestWritesOfAHash(t *testing.T) {
 
 func TestEventsAndSnapshotsHaveTheType(t *testing.T) {
 	d := leading(t, openMem(t), 1)
-	f, err := d.Follow(&Watch{Bucket: 1, After: 1, Most: 1 << 20}, func(bool) {})
+	f, err := d.Watch(&Watch{Bucket: 1, After: 1, MaxBytes: 1 << 20}, func(bool) {})
 	if err != nil {
 		t.Fatal(err)
 	}

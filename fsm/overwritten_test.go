@@ -15,7 +15,7 @@ import (
 // eventsAfter returns the events of a bucket after an index.
 func eventsAfter(t tb, d *Data, w Watch) []Event {
 	t.Helper()
-	w.Most = math.MaxInt
+	w.MaxBytes = math.MaxInt
 	events, _, err := eventsNow(d, &w)
 	if err != nil && !errors.Is(err, kv.ErrNoSuchStore) {
 		t.Fatalf("events of bucket %d after %d: %v", w.Bucket, w.After, err)
@@ -79,7 +79,7 @@ func TestOverwrittenValuesAreNotReported(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := leading(t, openMem(t), 1)
-			waiting := follow(t, d, "")
+			waiting := watch(t, d, "")
 			var entries []Entry
 			for i, command := range c.commands {
 				entries = append(entries, Entry{Index: uint64(2 + i), Term: 1, Command: command})

@@ -1,0 +1,129 @@
+package events
+
+import (
+	"encoding/binary"
+	"sync"
+)
+
+// ChunkBytes is the size of the chunks in which events are added and dropped.
+const ChunkBytes = 64 << 10
+
+// Kind tells what happened to a pair.
+type Kind byte
+
+// The kinds of events.
+const (
+	Set      Kind = iota
+	SetLarge      // the event has only the start of the row
+	Deleted
+	Expired // deleted because it had expired
+)
+
+// Event is a change of a pair. It is encoded as
+//
+//	index u64 · bucket u64 · kind u8 · key's length u32 · row's length u32 · key · row
+type Event struct {
+	Index    uint64 // the entry that made the change
+	Bucket   uint64
+	Kind     Kind
+	Key, Row []byte
+}
+
+// HeadBytes is the size of an encoded event without its key and row.
+const HeadBytes = 8 + 8 + 1 + 4 + 4
+
+func (e *Event) append(b []byte) []byte {
+	b = binary.BigEndian.AppendUint64(b, e.Index)
+	b = append(binary.BigEndian.AppendUint64(b, e.Bucket), byte(e.Kind))
+	b = binary.BigEndian.AppendUint32(b, uint32(len(e.Key)))
+	b = binary.BigEndian.AppendUint32(b, uint32(len(e.Row)))
+	return append(append(b, e.Key...), e.Row...)
+}
+
+// decode returns the first event in b, which points into b.
+func decode(b []byte) (e Event, rest []byte) {
+	e = Event{Index: binary.BigEndian.Uint64(b), Bucket: binary.BigEndian.Uint64(b[8:]), Kind: Kind(b[16])}
+	e.Key = b[HeadBytes:][:binary.BigEndian.Uint32(b[17:])]
+	e.Row = b[HeadBytes+len(e.Key):][:binary.BigEndian.Uint32(b[21:])]
+	return e, b[HeadBytes+len(e.Key)+len(e.Row):]
+}
+
+// Log has the most recent events of a shard, in the order of their entries. Its zero value is empty.
+type Log struct {
+	mu       sync.Mutex // guards the fields below, but not the contents of chunks, which are append-only
+	chunks   []chunk
+	bytes    int    // capacity of all chunks
+	from, to uint64 // the log has all events after the index from, up to the index to
+	shared   sharedIndex
+}
+
+// chunk has encoded events.
+type chunk struct {
+	last uint64 // index of its newest event
+	data []byte
+}
+
+// Newest returns the index up to which the log has all events.
+func (l *Log) Newest() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.to
+}
+
+// Restart drops all events, because the shard's state has been replaced by that of an index.
+func (l *Log) Restart(at uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.shared.endAll(l.to)
+	l.chunks, l.bytes, l.from, l.to = nil, 0, at, at
+}
+
+// WakeAll tells all subscribers that no more events will follow.
+func (l *Log) WakeAll() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.shared.endAll(l.to)
+}
+
+// Batch adds the events of whole entries. Subscribers see all of them or none.
+type Batch struct{ log *Log }
+
+// Begin starts the batch of the entries up to an index. The log is locked until Commit.
+func (l *Log) Begin(to uint64) Batch {
+	l.mu.Lock()
+	l.to = to
+	return Batch{l}
+}
+
+// Add copies an event into the log.
+func (b Batch) Add(e *Event) {
+	l, size := b.log, HeadBytes+len(e.Key)+len(e.Row)
+	n := len(l.chunks)
+	if n == 0 || cap(l.chunks[n-1].data)-len(l.chunks[n-1].data) < size {
+		l.chunks = append(l.chunks, chunk{data: make([]byte, 0, max(ChunkBytes, size))})
+		l.bytes += cap(l.chunks[n].data)
+		n++
+	}
+	c := &l.chunks[n-1]
+	begin := len(c.data)
+	c.last, c.data = e.Index, e.append(c.data)
+	l.shared.add(e.Bucket, e.Index, e.Key, c.data[begin:])
+}
+
+// DropBucket tells the subscribers of a bucket that no more events will follow. Call it after the last Add.
+func (b Batch) DropBucket(bucket uint64) { b.log.shared.endBucket(bucket, b.log.to) }
+
+// Commit ends the batch, and drops the oldest events until at most maxBytes are left.
+func (b Batch) Commit(maxBytes int) {
+	l := b.log
+	defer l.mu.Unlock()
+	if l.shared.tidy(); l.shared.bytes > sharedTimes*maxBytes {
+		l.shared.endAll(l.to) // the subscribers search all events again
+	}
+	for l.bytes > maxBytes {
+		l.from = l.chunks[0].last
+		l.bytes -= cap(l.chunks[0].data)
+		l.chunks[0] = chunk{}
+		l.chunks = l.chunks[1:]
+	}
+}

@@ -1,0 +1,75 @@
+package events
+
+import (
+	"bytes"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// write adds an entry that sets a key of bucket 1, to a log that keeps two chunks.
+func write(l *Log, key string, row []byte) {
+	index := l.Newest() + 1
+	b := l.Begin(index)
+	b.Add(&Event{Index: index, Bucket: 1, Key: []byte(key), Row: row})
+	b.Commit(2 * ChunkBytes)
+}
+
+var filler = bytes.Repeat([]byte("v"), 1000)
+
+// outrun writes other keys until the log has dropped all earlier events.
+func outrun(l *Log) {
+	for range 300 {
+		write(l, "others/a", filler)
+	}
+}
+
+// read returns the events of a prefix after an index; ok is false if they are gone.
+func read(l *Log, prefix string, after uint64) (found []Event, to uint64, ok bool) {
+	s := l.Subscribe(Request{Bucket: 1, Prefix: prefix, After: after, Wake: func(bool) {}, Visit: func(e Event) bool {
+		found = append(found, e)
+		return true
+	}})
+	if s == nil {
+		return nil, 0, false
+	}
+	to = s.End()
+	return found, to, true
+}
+
+func wantNoLists(t *testing.T, l *Log) {
+	t.Helper()
+	if len(l.shared.buckets) > 0 || l.shared.bytes != 0 {
+		t.Errorf("%d buckets have lists, with %d bytes, want none", len(l.shared.buckets), l.shared.bytes)
+	}
+}
+
+// A subscriber that is slow to return misses nothing, although all events of that time have been dropped,
+// unless it was away for too long.
+func TestSubscribersComeBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := new(Log)
+		read(l, "ann/", 0)
+		write(l, "ann/1", []byte("x"))
+		outrun(l)
+		if found, to, _ := read(l, "ann/", 0); len(found) != 1 || string(found[0].Row) != "x" || to != l.Newest() {
+			t.Errorf("after a short time: got %d events up to %d, want 1 up to %d", len(found), to, l.Newest())
+		}
+		time.Sleep(maxIdleTime + time.Second)
+		outrun(l)
+		if _, _, ok := read(l, "ann/", 0); ok {
+			t.Error("after a long time, the events are still there")
+		}
+		wantNoLists(t, l)
+	})
+}
+
+func TestADroppedBucketHasNoLists(t *testing.T) {
+	l := new(Log)
+	read(l, "", 0)
+	write(l, "a", []byte("x"))
+	b := l.Begin(2)
+	b.DropBucket(1)
+	b.Commit(2 * ChunkBytes)
+	wantNoLists(t, l)
+}

@@ -1,0 +1,166 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/manykv/manykv/fsm/internal/events"
+	"github.com/manykv/manykv/internal/seededbug"
+)
+
+// DefaultEventBytes is the default size of a node's recent events.
+const DefaultEventBytes = 16 << 20
+
+// largeEvents decides which values are omitted: those of more than 1/largeEvents of the shard's
+// events. They are read when the event is.
+const largeEvents = 8
+
+// ErrEventsGone means that some events after the given index are no longer kept. The watcher must read the
+// pairs and continue from there.
+var ErrEventsGone = errors.New("the events are gone")
+
+// Event is a change of a pair.
+type Event struct {
+	Index   uint64 // the entry that made the change
+	Key     []byte
+	Pair         // the new pair; Found is false if the pair was deleted or has expired
+	Large   bool // the value is omitted
+	Expired bool // the pair was deleted because it had expired
+}
+
+// Watch selects events of a bucket.
+type Watch struct {
+	Bucket   uint64
+	Prefix   string // selects keys that begin with it
+	After    uint64 // selects events of later entries
+	MaxBytes int    // size after which no events of further entries are returned; large values do not count
+	KeysOnly bool   // the watcher uses neither values nor versions, so values do not count at all
+}
+
+// addEvents records the changes of a batch. It runs after the rows are written, so whoever has received an
+// event reads that change or a later one.
+func (d *Data) addEvents(b *rowBatch) {
+	share := int(max(d.store.cfg.EventBytes/max(1, d.store.machines.Load()), 2*events.ChunkBytes))
+	batch, entries := d.events.Begin(d.rec.Index), b.entries
+	defer batch.Commit(share)
+	var e events.Event
+	for i := range b.rows {
+		for ; len(entries) > 0 && entries[0].row <= i; entries = entries[1:] {
+			e.Index = entries[0].index
+		}
+		r := &b.rows[i]
+		if e.Bucket = binary.BigEndian.Uint64(r.Key[shardBytes:]); e.Bucket == 0 { // the machine's own rows
+			continue
+		}
+		e.Kind, e.Key, e.Row = events.Set, r.Key[pairBytes:], r.Value
+		switch {
+		case r.Expired:
+			e.Kind = events.Expired
+		case r.Value == nil:
+			e.Kind = events.Deleted
+		case len(r.Value) > share/largeEvents:
+			e.Kind, e.Row = events.SetLarge, r.Value[:versionBytes+expiryBytes] // may include some of the value, which does no harm
+		}
+		batch.Add(&e)
+	}
+	for _, dropped := range b.dropped {
+		batch.DropBucket(dropped.bucket)
+	}
+}
+
+// FromEvents returns the index after which a new watch starts: it reports all changes that are not
+// yet visible.
+func (d *Data) FromEvents() uint64 { return d.events.Newest() }
+
+// WakeWatchers wakes all watchers, for example because another replica may be the leader now.
+func (d *Data) WakeWatchers() { d.events.WakeAll() }
+
+// Watcher collects the events that a watch selects, both existing and new ones.
+type Watcher struct {
+	watch        Watch
+	subscription *events.Subscription
+
+	found []Event
+	bytes int    // size of found, as Watch.MaxBytes counts it
+	until uint64 // the last index in found if later events were left out, otherwise 0
+	err   error
+}
+
+// Watch starts to collect events. It calls wake when there are some; now is true if no more will
+// follow. wake must return immediately. Watch returns ErrEventsGone if some events after
+// Watch.After are no longer kept, and kv.ErrNoSuchStore if the bucket was dropped.
+func (d *Data) Watch(watch *Watch, wake func(now bool)) (*Watcher, error) {
+	if err := d.exists(watch.Bucket); err != nil {
+		return nil, err
+	}
+	w := &Watcher{watch: *watch}
+	w.subscription = d.events.Subscribe(events.Request{Bucket: watch.Bucket, Prefix: watch.Prefix, After: watch.After, Visit: w.add, Wake: wake})
+	if w.subscription == nil {
+		return nil, fmt.Errorf("shard %d: %w", d.shard, ErrEventsGone)
+	}
+	return w, nil
+}
+
+// add collects an event, unless there are enough and it begins another entry.
+func (w *Watcher) add(from events.Event) (more bool) {
+	if n := len(w.found); w.bytes >= w.watch.MaxBytes && from.Index != w.found[n-1].Index {
+		w.until = w.found[n-1].Index
+		return false
+	}
+	e := Event{Index: from.Index, Key: from.Key, Large: from.Kind == events.SetLarge, Expired: from.Kind == events.Expired}
+	if from.Kind == events.Set || e.Large {
+		e.Pair, w.err = splitPair(from.Row)
+	}
+	if e.Large {
+		e.Value = nil
+	}
+	w.found = append(w.found, e)
+	if w.bytes += events.HeadBytes + len(e.Key); !w.watch.KeysOnly {
+		w.bytes += len(e.Value)
+	}
+	return w.err == nil
+}
+
+// End returns the events and the index after which the next watch continues. Unless the watch is
+// for keys only, it omits values that their own entry overwrote. It must be called once.
+func (w *Watcher) End() (found []Event, next uint64, err error) {
+	next = w.subscription.End()
+	if w.err != nil {
+		return nil, 0, w.err
+	}
+	if w.until != 0 {
+		next = w.until
+	}
+	next = max(next, w.watch.After) // this replica may lag behind the one that returned After
+	if !w.watch.KeysOnly && !seededbug.On(seededbug.VersionShared) {
+		w.found = withoutOverwritten(w.found)
+	}
+	if seededbug.On(seededbug.EventsReversed) {
+		slices.Reverse(w.found)
+	}
+	return w.found, next, nil
+}
+
+// withoutOverwritten removes, in place, each value whose key has a later event in the same entry. No
+// reader sees such a value, and it has no version of its own: a swap based on it would overwrite the
+// later one. The events must be whole entries of one bucket.
+//
+// Giving each write an entry instead would slow down hot keys, and cannot divide a single command
+// (decision 0021). Filtering here costs nothing while nobody watches.
+func withoutOverwritten(all []Event) []Event {
+	writtenBy := make(map[string]uint64) // the entry of each key's next event
+	first := len(all)                    // where the events that are kept begin
+	for i, e := range slices.Backward(all) {
+		if e.Found() && writtenBy[string(e.Key)] == e.Index {
+			continue
+		}
+		if i > 0 && all[i-1].Index == e.Index {
+			writtenBy[string(e.Key)] = e.Index
+		}
+		first--
+		all[first] = e
+	}
+	return all[first:]
+}
