@@ -102,6 +102,6 @@ func (r *Replica) announced(group *raft.Raft) bool {
 // wakeWatches ends the watches that wait on this replica, since another leader has to serve them.
 func (r *Replica) wakeWatches() {
 	if r.data != nil {
-		r.data.WakeFollowers()
+		r.data.WakeWatchers()
 	}
 }

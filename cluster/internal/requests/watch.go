@@ -37,7 +37,7 @@ func (s *Server) serveWatch(ctx context.Context, request []byte) ([]byte, error)
 	parts := make([]watchPart, len(q.Parts))
 	for i, p := range q.Parts {
 		parts[i] = watchPart{r: s.cfg.Replica(p.Shard), bucket: q.Bucket, answer: wire.WatchedPart{Shard: p.Shard, Next: p.After}}
-		if !parts[i].begin(&fsm.Watch{Bucket: q.Bucket, Prefix: q.Prefix, After: p.After, Most: max(1, q.Most/len(q.Parts)), KeysOnly: q.KeysOnly}, wake) {
+		if !parts[i].begin(&fsm.Watch{Bucket: q.Bucket, Prefix: q.Prefix, After: p.After, MaxBytes: max(1, q.Most/len(q.Parts)), KeysOnly: q.KeysOnly}, wake) {
 			wake(true)
 		}
 	}
@@ -83,7 +83,7 @@ func (s *Server) wakeWatches(ctx context.Context) {
 		}
 		for i := range m.Groups {
 			if r := s.cfg.Replica(m.Groups[i].Shard); r != nil && r.Data() != nil {
-				r.Data().WakeFollowers()
+				r.Data().WakeWatchers()
 			}
 		}
 	}
@@ -93,7 +93,7 @@ func (s *Server) wakeWatches(ctx context.Context) {
 type watchPart struct {
 	r      Replica
 	bucket uint64
-	events *fsm.Follower           // nil if the answer has no events
+	events *fsm.Watcher            // nil if the answer has no events
 	begun  *readindex.Confirmation // set if the watch begins now
 	answer wire.WatchedPart
 }
@@ -113,7 +113,7 @@ func (p *watchPart) begin(w *fsm.Watch, wake func(now bool)) bool {
 		return false
 	}
 	var err error
-	p.events, err = p.r.Data().Follow(w, wake)
+	p.events, err = p.r.Data().Watch(w, wake)
 	if errors.Is(err, fsm.ErrEventsGone) {
 		a.Gone = true
 	} else if err != nil {
