@@ -59,8 +59,29 @@ type Log struct {
 
 // chunk has encoded events.
 type chunk struct {
-	last uint64 // index of its newest event
-	data []byte
+	last     uint64 // index of its newest event
+	data     []byte
+	searched bool // a subscriber may still point into data
+}
+
+// spareChunks has the memory of dropped chunks that nobody has searched. Without it, every replica would
+// allocate as many bytes as it applies, even while nobody watches.
+var spareChunks = sync.Pool{New: func() any { return new([ChunkBytes]byte) }}
+
+// newChunk returns an empty chunk with room for an event of a size.
+func newChunk(size int) chunk {
+	if size > ChunkBytes {
+		return chunk{data: make([]byte, 0, size)}
+	}
+	return chunk{data: spareChunks.Get().(*[ChunkBytes]byte)[:0]}
+}
+
+// drop forgets a chunk's events.
+func (c *chunk) drop() {
+	if !c.searched && cap(c.data) == ChunkBytes {
+		spareChunks.Put((*[ChunkBytes]byte)(c.data[:ChunkBytes]))
+	}
+	*c = chunk{}
 }
 
 // Newest returns the index up to which the log has all events.
@@ -100,7 +121,7 @@ func (b Batch) Add(e *Event) {
 	l, size := b.log, HeadBytes+len(e.Key)+len(e.Row)
 	n := len(l.chunks)
 	if n == 0 || cap(l.chunks[n-1].data)-len(l.chunks[n-1].data) < size {
-		l.chunks = append(l.chunks, chunk{data: make([]byte, 0, max(ChunkBytes, size))})
+		l.chunks = append(l.chunks, newChunk(size))
 		l.bytes += cap(l.chunks[n].data)
 		n++
 	}
@@ -123,7 +144,7 @@ func (b Batch) Commit(maxBytes int) {
 	for l.bytes > maxBytes {
 		l.from = l.chunks[0].last
 		l.bytes -= cap(l.chunks[0].data)
-		l.chunks[0] = chunk{}
+		l.chunks[0].drop()
 		l.chunks = l.chunks[1:]
 	}
 }

@@ -73,3 +73,20 @@ func TestADroppedBucketHasNoLists(t *testing.T) {
 	b.Commit(2 * ChunkBytes)
 	wantNoLists(t, l)
 }
+
+// Chunks are reused, but not those from which a subscriber has received events.
+func TestReceivedEventsNeverChange(t *testing.T) {
+	l, row := new(Log), bytes.Repeat([]byte("x"), 1000)
+	for range 100 { // two chunks
+		write(l, "ann/1", row)
+	}
+	found, _, _ := read(l, "ann/", 0)
+	if outrun(l); len(found) != 100 {
+		t.Fatalf("got %d events, want 100", len(found))
+	}
+	for _, e := range found {
+		if string(e.Key) != "ann/1" || !bytes.Equal(e.Row, row) {
+			t.Fatalf("event %d has become %q = %.10q", e.Index, e.Key, e.Row)
+		}
+	}
+}

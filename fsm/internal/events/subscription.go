@@ -83,6 +83,9 @@ func (l *Log) enter(s *Subscription) (older []chunk, ok bool) {
 		return nil, true
 	}
 	first := sort.Search(len(l.chunks), func(i int) bool { return l.chunks[i].last > s.request.After })
+	for i := first; i < len(l.chunks); i++ {
+		l.chunks[i].searched = true
+	}
 	return slices.Clone(l.chunks[first:]), true
 }
 
