@@ -1,10 +1,10 @@
 package fsm
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -34,51 +34,6 @@ func splitAt(index uint64, first uint16) Entry {
 	return Entry{Index: index, Term: 7, Time: 5000, Command: kv.AppendSplit(nil, 2, first, []byte("servers"))}
 }
 
-// numbered sets a key as an entry of client 9's first call.
-func numbered(entry uint32, key, value string) []byte {
-	return kv.AppendSet(nil, by(9, 1, entry), 1, []kv.Pair{{Key: key, Value: []byte(value)}})
-}
-
-// Each half of a shard continues with its own keys, and knows what was done before the split.
-func TestSplit(t *testing.T) {
-	s := openMem(t)
-	parent := leading(t, s, 1)
-	apply(t, parent,
-		set(2, 1, lower[0], "a", upper[0], "b"),
-		Entry{Index: 3, Term: 7, Command: numbered(0, upper[1], "once")},
-		Entry{Index: 4, Term: 7, Command: kv.AppendDrop(nil, 5)},
-		set(5, 1, upper[2], "c"))
-	if r := apply(t, parent, splitAt(6, half), set(7, 1, lower[1], "d")); r[0].Value != 6 {
-		t.Errorf("the child began with %d, want 6", r[0].Value)
-	}
-	wantResult(t, "the same split again", parent.Apply([]Entry{splitAt(8, half)})[0], 6, nil)
-	wantResult(t, "a write of a key that moved", run1(t, parent, set(0, 1, upper[0], "x").Command), 0, ErrNotOwner)
-	if err := parent.Get(1, upper[:1], func(int, Pair) error { return nil }); !errors.Is(err, ErrNotOwner) {
-		t.Errorf("the parent reads a key that moved: %v, want ErrNotOwner", err)
-	}
-	if got, want := look(t, parent, 1, lower...), []string{"a@2", "d@7", "-"}; !slices.Equal(got, want) {
-		t.Errorf("the parent has %q, want %q", got, want)
-	}
-	if c := parent.Children(); len(c) != 1 || c[0].Shard != 2 || c[0].Slots != (sharding.Range{First: half, Last: sharding.Slots - 1}) || c[0].Born != 6 || string(c[0].Servers) != "servers" {
-		t.Errorf("the parent has the children %+v", c)
-	}
-
-	child := dataOf(t, s, 2)
-	if got, want := child.Position(), (Position{Index: 6, Term: 1}); got != want || child.Time() != 5000 {
-		t.Errorf("the child begins at %+v and %d ms, want %+v and 5000 ms", got, child.Time(), want)
-	}
-	if got, want := look(t, child, 1, upper...), []string{"b@2", "once@3", "c@5"}; !slices.Equal(got, want) {
-		t.Errorf("the child has %q, want %q", got, want)
-	}
-	apply(t, child, Entry{Index: 7, Term: 2, Command: kv.AppendLead(nil, half, sharding.Slots-1)})
-	apply(t, child, Entry{Index: 8, Term: 2, Command: numbered(0, upper[1], "twice")})
-	if got, want := look(t, child, 1, upper[1]), []string{"once@3"}; !slices.Equal(got, want) {
-		t.Errorf("a repeated write left %q, want %q", got, want)
-	}
-	wantResult(t, "a write of the parent's key", run1(t, child, set(0, 1, lower[0], "x").Command), 0, ErrNotOwner)
-	wantResult(t, "a write to a dropped bucket", run1(t, child, set(0, 5, "any", "x").Command), 0, kv.ErrNoSuchStore)
-}
-
 // A child's pairs are in the space of its parent, which has a smaller number. Its state has the same order
 // whether rows are in the buffer or on disk.
 func TestAChildsStateIsSorted(t *testing.T) {
@@ -104,25 +59,6 @@ func TestAChildsStateIsSorted(t *testing.T) {
 	flushed, again := child.Hash(t.Context())
 	if err != nil || again != nil || buffered != flushed || flushed.Rows < 40 {
 		t.Errorf("with buffered rows %+v, %v, without %+v, %v", buffered, err, flushed, again)
-	}
-}
-
-// Splits that make no sense are refused.
-func TestRefusedSplits(t *testing.T) {
-	s := openMem(t)
-	d := dataOf(t, s, 1)
-	wantResult(t, "a shard without slots", run1(t, d, kv.AppendSplit(nil, 2, half, nil)), 0, kv.ErrInvalid)
-	apply(t, d, Entry{Index: 2, Term: 1, Command: kv.AppendLead(nil, 100, 200)})
-	for _, c := range []struct {
-		child uint32
-		first uint16
-	}{{2, 100}, {2, 201}, {2, 0}, {0, 150}, {1, 150}} {
-		wantResult(t, fmt.Sprintf("shard %d at %d", c.child, c.first), run1(t, d, kv.AppendSplit(nil, c.child, c.first, nil)), 0, kv.ErrInvalid)
-	}
-	split := kv.AppendSplit(nil, 2, 150, nil)
-	wantResult(t, "a split cut short", run1(t, d, split[:len(split)-1]), 0, kv.ErrInvalid)
-	if c := d.Children(); len(c) != 0 {
-		t.Errorf("there are children: %+v", c)
 	}
 }
 
@@ -183,6 +119,32 @@ func TestChildlessSplit(t *testing.T) {
 	}
 	if hashes[0] != hashes[1] {
 		t.Errorf("the parents differ: %+v", hashes)
+	}
+}
+
+// A sweep removes the same pairs on all replicas, whether or not the sibling's rows are in the same space.
+func TestSweepsIgnoreTheSibling(t *testing.T) {
+	var hashes []StateHash
+	for _, siblingSweeps := range []bool{false, true} {
+		s := openMem(t)
+		parent := leading(t, s, 1)
+		for i := range lower { // the halves' expiries alternate
+			setFor(t, parent, 5000, time.Duration(2*i+1)*time.Second, lower[i], "v")
+			setFor(t, parent, 5000, time.Duration(2*i+2)*time.Second, upper[i], "v")
+		}
+		apply(t, parent, splitAt(parent.Position().Index+1, half))
+		if siblingSweeps {
+			runAt(t, dataOf(t, s, 2), 60_000, kv.AppendSweep(nil, 100))
+		}
+		runAt(t, parent, 60_000, kv.AppendSweep(nil, 2))
+		hash, err := parent.Hash(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		hashes = append(hashes, hash)
+	}
+	if hashes[0] != hashes[1] {
+		t.Errorf("the parent's state is %+v beside the child's expiries, and %+v without them", hashes[0], hashes[1])
 	}
 }
 
