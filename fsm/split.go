@@ -3,10 +3,12 @@ package fsm
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -136,4 +138,109 @@ func (d *Data) split(b *rowBatch, e *Entry) (Result, error) {
 	d.own(rest)
 	b.split = true
 	return Result{Value: e.Index}, nil
+}
+
+// maxChildPieces limits the pieces that a split copies.
+const maxChildPieces = 16 << 20
+
+// childRefusal returns why the shard cannot split now, or nil.
+func (d *Data) childRefusal(slots sharding.Range) error {
+	pieces := uint64(0)
+	for _, s := range d.sessions.of {
+		for i := range s.calls {
+			if s.calls[i].hasPieceIn(slots) {
+				pieces += s.calls[i].pieceBytes
+			}
+		}
+	}
+	if pieces > maxChildPieces {
+		return fmt.Errorf("%w: unfinished values have %d bytes, a split copies at most %d", kv.ErrBusy, pieces, maxChildPieces)
+	}
+	return nil
+}
+
+// hasPieceIn reports whether the call has stored pieces of a value whose key is in some slots.
+func (c *call) hasPieceIn(slots sharding.Range) bool {
+	return c.pieceBytes > 0 && slots.Contains(sharding.SlotOf(c.hash))
+}
+
+// childRows adds the rows with which a shard begins that gets some of this shard's slots: the
+// record, at the position and time of the current entry; the space, which both shards share; the
+// dropped and ordered buckets; the sessions, because the child must know which entries were processed; and the
+// pieces of unfinished values of its keys. The batch must be indexed, so that it is written to
+// Pebble and not to this shard's buffer. The caller then reduces this shard's slots with own.
+func (d *Data) childRows(b *rowBatch, child sharding.Shard, slots sharding.Range) error {
+	rec := record{Position: Position{Index: d.rec.Index, Term: 1}, time: d.rec.time, owns: true, owned: slots}
+	if seededbug.On(seededbug.InheritedLeadTerm) {
+		rec.LeadTerm = d.rec.LeadTerm
+	}
+	if err := b.Set(rowKey(child, tagRecord, ""), rec.append(nil), nil); err != nil {
+		return err
+	}
+	if err := b.Set(localKey(child, localSpace), residence{space: d.space()}.append(nil), nil); err != nil {
+		return err
+	}
+	for _, id := range *d.droppedIDs.Load() {
+		if err := b.Set(numberedKey(child, tagDropped, id), nil, nil); err != nil {
+			return err
+		}
+	}
+	for _, o := range *d.nextOrders {
+		if err := o.put(b, child); err != nil {
+			return err
+		}
+	}
+	if seededbug.On(seededbug.NoChildSessions) {
+		return nil
+	}
+	return d.childSessions(b, child, slots)
+}
+
+// childSessions copies the sessions. All writes of the shard wait for it, and there can be 65,536: so it
+// allocates nothing for each, and sorts them, since Pebble inserts sorted rows much faster.
+func (d *Data) childSessions(b *rowBatch, child sharding.Shard, slots sharding.Range) error {
+	clients := slices.AppendSeq(make([]uint64, 0, len(d.sessions.of)), maps.Keys(d.sessions.of))
+	slices.Sort(clients)
+	b.rows = slices.Grow(b.rows, len(clients)+1)
+	var copied session
+	var row []byte
+	key := numberedKey(child, tagSession, 0)
+	for _, client := range clients {
+		s := d.sessions.of[client]
+		copied = session{client: client, last: s.last, index: s.index, acked: s.acked, calls: append(copied.calls[:0], s.calls...)}
+		if err := d.inheritCalls(b, child, &copied, slots); err != nil {
+			return err
+		}
+		binary.BigEndian.PutUint64(key[rowBytes:], client)
+		row = copied.append(row[:0])
+		if err := b.Set(key, row, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// inheritCalls makes the calls in a copy of a session those of the child, and copies the pieces that it owns.
+func (d *Data) inheritCalls(b *rowBatch, child sharding.Shard, s *session, slots sharding.Range) error {
+	for i := range s.calls {
+		c := &s.calls[i]
+		if !seededbug.On(seededbug.CountToldTwice) {
+			c.inherited = c.next
+		}
+		if !c.hasPieceIn(slots) {
+			c.pieceBytes, c.hash = 0, 0
+			continue
+		}
+		for offset := uint64(0); offset < c.pieceBytes; {
+			part, err := d.readPiece(b, s.client, c, offset)
+			if err != nil {
+				return err
+			}
+			if err := b.Set(numberedKey(child, tagPiece, s.client, c.seq, offset), part, nil); err != nil {
+				return err
+			}
+			offset += uint64(len(part))
+		}
+	}
+	return nil
 }
