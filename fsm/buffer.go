@@ -49,8 +49,8 @@ type writeBuffer struct {
 	turn sync.Mutex // held while rows are moved, and while pairs or indexes are written to Pebble; taken before mu
 
 	mu     sync.RWMutex    // guards the fields below
-	rows   *rowtable.Table // changed by the apply goroutine; nil if there are none
-	moving *rowtable.Table // on their way to Pebble and no longer changed; nil if there are none
+	rows   *rowtable.Table // the newest rows, which the apply goroutine changes; nil if there are none
+	moving *rowtable.Table // rows on their way to Pebble, which no longer change; nil if there are none
 
 	// An iterator has the newest row of every key that is not in the buffer as long as epoch stays the
 	// same and bypassed is false.

@@ -22,13 +22,13 @@ import (
 type Data struct {
 	machine
 	area     atomic.Pointer[area]
-	unnamed  bool      // its space has yet to be stored; only the apply goroutine
+	unnamed  bool      // the row that names its space is not written yet; only the apply goroutine
 	sessions *sessions // only the apply goroutine
 	buffer   writeBuffer
 	batch    rowBatch // only the apply goroutine
 
-	droppedIDs atomic.Pointer[[]uint64] // of buckets: sorted, replaced and never edited
-	children   atomic.Pointer[[]Child]  // by number, replaced and never edited
+	droppedIDs atomic.Pointer[[]uint64] // ids of dropped buckets: sorted, replaced and never edited
+	children   atomic.Pointer[[]Child]  // sorted by shard, replaced and never edited
 	due        atomic.Uint64            // see Due
 	nextDue    uint64                   // like due, but only for the apply goroutine: ahead while it fills a batch
 	replacing  atomic.Bool              // set while the rows may be ahead of droppedIDs
@@ -39,9 +39,9 @@ type Data struct {
 
 	orders     atomic.Pointer[orders]
 	nextOrders *orders           // like orders, but only for the apply goroutine: ahead while it fills a batch
-	indexes    map[uint64]*index // by bucket; buffer.turn guards it
+	indexes    map[uint64]*index // the index of each ordered bucket; buffer.turn guards it
 	indexWork  indexWork         // buffer.turn guards it
-	complete   sync.Map          // bucket → indexMark, of complete indexes: Indexed must not wait for turn
+	complete   sync.Map          // the indexMark of each bucket with a complete index, for Indexed, which must not wait for turn
 	unreviewed atomic.Bool       // BuildIndexes may have something to do
 
 	cached   *valuecache.Table // see cache.go

@@ -37,8 +37,8 @@ const (
 	NoEnd = math.MaxUint64
 	// shortPeriod, in ms, is the period below which a row is filed at the expiry itself.
 	shortPeriod = 128
-	// mostForeign is how many expiries of other shards are passed in search of the next own one.
-	mostForeign = 10_000
+	// maxForeign is how many expiries of other shards a shard skips while it looks for its own next one.
+	maxForeign = 10_000
 )
 
 // Due returns the time, in ms of the shard's time, from which on a sweep has something to do.
@@ -191,7 +191,7 @@ func (d *Data) settle(b *rowBatch, f *filedExpiry) error {
 func ownDue(it *pebble.Iterator, a *area) (uint64, error) {
 	for foreign := 0; it.Valid(); it.Next() {
 		f, err := decodeFiled(it.Key(), it.Value())
-		if err != nil || foreign == mostForeign || a.owns(f.bucket, f.key) {
+		if err != nil || foreign == maxForeign || a.owns(f.bucket, f.key) {
 			return f.due, err
 		}
 		foreign++

@@ -10,7 +10,7 @@ import (
 
 // StateHash tells whether two replicas at the same index have the same state.
 type StateHash struct {
-	Position        // of the state
+	Position        // the position of the hashed state
 	Hash     uint64 // xxhash64 of all rows in key order, each  length u32 · key without the shard · length u32 · value
 	Rows     uint64
 }

@@ -62,7 +62,7 @@ func (m indexMark) covers(a *area) bool { return m.complete && m.slots == a.owne
 type index struct {
 	indexMark
 	prefix []byte
-	seed   maphash.Seed // for knownKeys; another one for each index voids the keys of its predecessor
+	seed   maphash.Seed // hashes keys for knownKeys; each index has its own, so that it ignores the keys of an earlier one
 }
 
 func newIndex(shard sharding.Shard, bucket uint64, m indexMark) *index {

@@ -344,8 +344,8 @@ func TestBuildingBesideWrites(t *testing.T) {
 	d := manyKeys(t, s, 200)
 	var builder sync.WaitGroup
 	defer builder.Wait()
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
 	builder.Go(func() {
 		for ctx.Err() == nil {
 			if worked, _ := s.BuildIndexes(false); !worked { // the store reports failures

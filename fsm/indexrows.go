@@ -48,7 +48,7 @@ func (k *knownKeys) note(pairHash, seeded uint64, plain bool) (unchanged bool) {
 // indexRow is a change of an index.
 type indexRow struct {
 	index   *index
-	key     []byte // of the pair
+	key     []byte // the pair's key
 	expiry  []byte // as in the pair's row; empty if it has none
 	deleted bool
 }
@@ -59,8 +59,8 @@ type indexRows struct {
 	bytes []byte // copies of their keys and expiries: close together, they are sorted without cache misses
 	order []indexOrder
 
-	bucket uint64 // of the previous row
-	index  *index // of that bucket
+	bucket uint64 // the bucket of the previous row
+	index  *index // that bucket's index; nil if it has none
 }
 
 var indexRowLists = sync.Pool{New: func() any { return new(indexRows) }}

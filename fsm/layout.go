@@ -132,7 +132,7 @@ type Pair struct {
 	Version uint64 // index of the entry that wrote it; never 0
 	End     uint64 // the shard's time from which on the pair has expired; 0 means never
 	Type    kv.Type
-	Gone    uint64 // of a missing key, if a Read asks: no later entry has removed a pair with this key; 0 if unknown
+	Gone    uint64 // for a missing key, if Read.Gone is set: an index after which no entry has removed it; 0 if unknown
 }
 
 // Stamp returns the pair's version and type as one number.
@@ -155,7 +155,7 @@ func (p Pair) seenAt(now uint64) Pair {
 const (
 	// expiryMark is set in the stamp of a pair if an expiry follows.
 	expiryMark  = 1 << 63
-	expiryBytes = 8 // of an expiry
+	expiryBytes = 8 // size of an expiry
 )
 
 // pairRowBytes returns the size of what precedes a pair's value.
@@ -250,15 +250,15 @@ func decodeRecord(b []byte) (record, error) {
 // checkRow returns an error if a row is too short: the key (without its shard) and the value must
 // have room for the fixed parts of their kind.
 func checkRow(key, value []byte) error {
-	const least = bucketBytes + 1 - shardBytes // a bucket and a tag
-	if len(key) < least {
-		return fmt.Errorf("key %x has %d bytes, want at least %d", key, len(key), least)
+	const minKey = bucketBytes + 1 - shardBytes // a bucket and a tag
+	if len(key) < minKey {
+		return fmt.Errorf("key %x has %d bytes, want at least %d", key, len(key), minKey)
 	}
 	if binary.BigEndian.Uint64(key) == 0 {
 		return nil
 	}
-	if least := pairBytes - shardBytes; len(key) < least {
-		return fmt.Errorf("key %.32x of a pair has %d bytes, want at least %d", key, len(key), least)
+	if minKey := pairBytes - shardBytes; len(key) < minKey {
+		return fmt.Errorf("key %.32x of a pair has %d bytes, want at least %d", key, len(key), minKey)
 	}
 	_, err := splitPair(value)
 	return err

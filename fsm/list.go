@@ -42,7 +42,7 @@ type Listing struct {
 	From, To string // as in kv.Range
 	Until    uint64 // selects only smaller hashes; 0 means no limit
 
-	MaxKeys, MaxBytes int // of the keys returned
+	MaxKeys, MaxBytes int // limits for the number and total size of the keys returned
 	MaxRows, MaxRead  int // pairs to examine, and their bytes including values; 0 means no limit
 }
 
@@ -50,7 +50,7 @@ type Listing struct {
 // the caller may expect the child's keys from it, too.
 type Page struct {
 	Keys  []string
-	Count int    // for Listing.Count
+	Count int    // number of keys, if Listing.Count is set
 	Next  uint64 // the cursor of the next page; 0 if the shard has no further key and was never split
 
 	// For Listing.Expiring: how many of the keys expire, and the sum of their remaining TTLs in ms.
@@ -194,7 +194,7 @@ type search struct {
 	now   uint64 // the shard's time
 	found Page
 
-	hash       uint64 // of the last pair examined
+	hash       uint64 // hash of the last pair examined
 	rows, read int    // number and bytes of the pairs examined
 	bytes      int    // total size of the keys found
 	whole      int    // how many of the keys found have smaller hashes than the last pair

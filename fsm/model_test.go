@@ -72,11 +72,11 @@ func (r *replica) check(t *rapid.T) {
 	if !r.unlisted { // reading rows moves what is buffered
 		checkSessions(t, r.d)
 	}
-	if got := len(r.d.sessions.of); got != len(want.sessions) {
+	if got := len(r.d.sessions.byClient); got != len(want.sessions) {
 		t.Fatalf("shard %d has %d sessions, want %d", r.shard, got, len(want.sessions))
 	}
 	for client, wanted := range want.sessions {
-		wanted.check(t, r.d.sessions.of[client])
+		wanted.check(t, r.d.sessions.byClient[client])
 	}
 }
 

@@ -25,7 +25,7 @@ type parser struct {
 	row   func(key, value []byte) error // key is without its shard; both are valid only until it returns
 
 	piece    bytes.Buffer  // the header or a frame
-	sum      xxhash.Digest // of the header and the blocks
+	sum      xxhash.Digest // checksum of the header and the blocks
 	position Position
 	rows     uint64
 	last     []byte // the previous key

@@ -10,7 +10,7 @@ import (
 
 // Position tells how far a machine has applied its log.
 type Position struct {
-	Index, Term uint64 // of the newest entry applied
+	Index, Term uint64 // index and term of the newest entry applied
 	LeadTerm    uint64 // term of the newest lead entry applied
 }
 
@@ -19,7 +19,7 @@ type progress struct {
 	position atomic.Pointer[Position]
 
 	mu      sync.Mutex // guards waiting
-	waiting list.List  // of *waiter, unordered: there are few, and each is checked once per batch
+	waiting list.List  // the *waiters, unordered: there are few, and each is checked once per batch
 }
 
 type waiter struct {

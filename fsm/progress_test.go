@@ -11,7 +11,7 @@ import (
 func idle() *machine {
 	s := &Store{}
 	s.failed, s.fail = context.WithCancelCause(context.Background())
-	s.done, s.stop = context.WithCancelCause(s.failed)
+	s.done, s.cancel = context.WithCancelCause(s.failed)
 	m := &machine{store: s, shard: 1}
 	m.advance(Position{})
 	return m
@@ -67,7 +67,7 @@ func TestWaitEnds(t *testing.T) {
 		want error
 	}{
 		{"with its context", func(_ *machine, cancel context.CancelFunc) { cancel() }, context.Canceled},
-		{"with the store", func(m *machine, _ context.CancelFunc) { m.store.stop(ErrClosed) }, ErrClosed},
+		{"with the store", func(m *machine, _ context.CancelFunc) { m.store.cancel(ErrClosed) }, ErrClosed},
 		{"with a failure", func(m *machine, _ context.CancelFunc) { m.store.fail(broken) }, broken},
 	} {
 		t.Run(c.name, func(t *testing.T) {

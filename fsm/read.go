@@ -91,8 +91,8 @@ type partRead struct {
 	noValues bool
 	gone     bool
 
-	rows    [][]byte // by key: nil if unknown, empty if the pair is missing
-	hashes  []uint64 // by key
+	rows    [][]byte // the row of each key: nil if unknown, empty if the pair is missing
+	hashes  []uint64 // the hash of each key
 	unknown []lookup // the keys that are not in memory
 	keys    pairKeys
 
@@ -101,7 +101,7 @@ type partRead struct {
 	epoch  uint64           // the write buffer's epoch when the iterator was opened
 	since  uint64           // the result of openreads.Tracker.Begin
 	count  int              // keys to visit: all, unless their values exceed MaxReadBytes
-	turns  int64            // held; see diskTurns
+	turns  int64            // turns that the read holds; see diskTurns
 	wanted int64            // turns to wait for
 	copies []byte           // memory for rows
 	items  []valuecache.Item

@@ -17,7 +17,7 @@ const maxBatchRows = 4096
 // because decoding them from the batch would take longer.
 type rowBatch struct {
 	*pebble.Batch
-	rows    []rowtable.Write // their bytes are in Batch
+	rows    []rowtable.Write // the rows in order; their bytes are in Batch
 	ranges  bool             // it also deletes ranges
 	entries []batchEntry
 	dropped []droppedPairs

@@ -40,24 +40,24 @@ const repeatedRefusal = "the entry was refused the first time"
 // sessions has what a shard remembers of its clients, so that it applies each entry of a call once.
 // Only the apply goroutine uses it. While a batch is filled, it is ahead of its rows.
 type sessions struct {
-	shard sharding.Shard
-	of    map[uint64]*session
-	order list.List // of *session, the least recently active one first
-	dirty []*session
-	row   []byte // reused for encoding
+	shard    sharding.Shard
+	byClient map[uint64]*session
+	order    list.List // the *sessions, the least recently active one first
+	dirty    []*session
+	row      []byte // reused for encoding
 }
 
 // session is what a shard remembers of one client.
 type session struct {
 	client uint64
 	last   uint64 // shard time of its newest entry
-	index  uint64 // of its newest entry; orders sessions with the same time
+	index  uint64 // index of its newest entry; orders sessions with the same time
 	acked  uint64 // all calls up to this one have been forgotten
 	calls  []call // sorted by seq, all of them greater than acked
 
-	place *list.Element // in sessions.order
-	dirty bool          // in sessions.dirty
-	gone  bool          // forgotten
+	place *list.Element // its element of sessions.order
+	dirty bool          // it is listed in sessions.dirty
+	gone  bool          // the shard has forgotten it
 }
 
 // call is what is remembered of a call that the client has not acknowledged.
@@ -66,7 +66,7 @@ type call struct {
 	next       uint64 // number of the next entry, which is also how many were processed
 	inherited  uint64 // how many of these the parent processed before the shard was split off
 	pieceBytes uint64 // bytes of an incomplete large value that are stored as pieces
-	hash       uint64 // of that value's key
+	hash       uint64 // hash of that value's key
 	answers    []answer
 }
 
@@ -85,7 +85,7 @@ func (ss *sessions) turn(b *rowBatch, o *kv.Origin, now, index uint64) (*call, R
 	if ahead := o.Seq - o.Acked; o.Seq <= o.Acked || ahead > kv.MaxOpenCalls {
 		return nil, Result{Err: fmt.Errorf("%w: call %d of a session that has acknowledged %d", kv.ErrInvalid, o.Seq, o.Acked)}, nil
 	}
-	s := ss.of[o.Client]
+	s := ss.byClient[o.Client]
 	if s == nil {
 		if o.Entry > 0 {
 			return nil, Result{Err: fmt.Errorf("%w: entry %d of call %d, want 0", ErrOutOfOrder, o.Entry, o.Seq)}, nil
@@ -130,7 +130,7 @@ func (s *session) turn(o *kv.Origin) (*call, Result) {
 
 // inherited reports whether the shard's parent processed an entry.
 func (ss *sessions) inherited(o *kv.Origin) bool {
-	s := ss.of[o.Client]
+	s := ss.byClient[o.Client]
 	return s != nil && slices.ContainsFunc(s.calls, func(c call) bool { return c.seq == o.Seq && uint64(o.Entry) < c.inherited })
 }
 
@@ -190,7 +190,7 @@ func (ss *sessions) dropPieces(b *rowBatch, client uint64, c *call) error {
 // add appends a session to the order.
 func (ss *sessions) add(s *session) *session {
 	s.place = ss.order.PushBack(s)
-	ss.of[s.client] = s
+	ss.byClient[s.client] = s
 	return s
 }
 
@@ -209,13 +209,13 @@ func (ss *sessions) touch(s *session, now, index uint64) {
 // may still send an entry again: a refused write is reported as not applied, but a forgotten one
 // could be applied twice.
 func (ss *sessions) makeRoom(b *rowBatch, now uint64) (refusal, err error) {
-	if len(ss.of) < maxSessions {
+	if len(ss.byClient) < maxSessions {
 		return nil, nil
 	}
 	oldest := ss.order.Front().Value.(*session)
 	if now-oldest.last < retryWindow {
 		return fmt.Errorf("%w: %d clients have written to the shard in the last %d ms, which is the maximum",
-			kv.ErrBusy, len(ss.of), retryWindow), nil
+			kv.ErrBusy, len(ss.byClient), retryWindow), nil
 	}
 	return nil, ss.forget(b, oldest)
 }
@@ -237,7 +237,7 @@ func (ss *sessions) expire(b *rowBatch, now uint64) error {
 // forget removes a session and its pieces.
 func (ss *sessions) forget(b *rowBatch, s *session) error {
 	ss.order.Remove(s.place)
-	delete(ss.of, s.client)
+	delete(ss.byClient, s.client)
 	s.gone = true
 	for i := range s.calls {
 		if err := ss.dropPieces(b, s.client, &s.calls[i]); err != nil {
@@ -290,7 +290,7 @@ func loadSessions(from pebble.Reader, shard sharding.Shard, now, index uint64) (
 		return nil, fmt.Errorf("fsm: the sessions of shard %d: %w", shard, err)
 	}
 	slices.SortFunc(all, func(a, b aged) int { return cmp.Compare(a.index, b.index) })
-	ss := &sessions{shard: shard, of: make(map[uint64]*session, len(all))}
+	ss := &sessions{shard: shard, byClient: make(map[uint64]*session, len(all))}
 	for _, s := range all {
 		ss.add(s.session)
 	}

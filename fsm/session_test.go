@@ -31,7 +31,7 @@ func TestAnswersOfACallAreBounded(t *testing.T) {
 	for i := range uint32(10 * maxAnswers) {
 		wantResult(t, "a set", run1(t, d, kv.AppendSet(nil, by(1, 3, i), 2, nil)), 0, kv.ErrNoSuchStore)
 	}
-	if got := len(d.sessions.of[1].calls[2].answers); got != 1 {
+	if got := len(d.sessions.byClient[1].calls[2].answers); got != 1 {
 		t.Errorf("equal answers are kept as %d, want 1", got)
 	}
 }
@@ -52,8 +52,8 @@ func TestTheShardHasRoomForSoManySessions(t *testing.T) {
 	wantResult(t, "its next entry", runAt(t, d, late, add(by(maxSessions+1, 1, 1), 1)), 0, ErrOutOfOrder)
 	wantResult(t, "no client", runAt(t, d, late, add(kv.Origin{}, 1)), 2, nil)
 	wantResult(t, "a new client, later", runAt(t, d, late+1, add(by(maxSessions+1, 1, 0), 1)), 3, nil)
-	if d.sessions.of[2] != nil || len(d.sessions.of) != maxSessions {
-		t.Errorf("%d sessions, want %d and that of client 2, who was heard of before all others, forgotten", len(d.sessions.of), maxSessions)
+	if d.sessions.byClient[2] != nil || len(d.sessions.byClient) != maxSessions {
+		t.Errorf("%d sessions, want %d and that of client 2, who was heard of before all others, forgotten", len(d.sessions.byClient), maxSessions)
 	}
 	wantResult(t, "client 1", runAt(t, d, 0, add(by(1, 1, 1), 1)), 1, nil)
 	if got := len(rowsOf(t, s, 1, tagSession)); got != maxSessions {

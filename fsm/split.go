@@ -24,7 +24,7 @@ import (
 // Child is a shard that was split off another one.
 type Child struct {
 	Shard   sharding.Shard
-	Slots   sharding.Range // with which it began
+	Slots   sharding.Range // the slots with which it began
 	Born    uint64         // index of the entry in the parent's log with which it began
 	Servers []byte         // its first voters, as in the entry
 }
@@ -146,7 +146,7 @@ const maxChildPieces = 16 << 20
 // childRefusal returns why the shard cannot split now, or nil.
 func (d *Data) childRefusal(slots sharding.Range) error {
 	pieces := uint64(0)
-	for _, s := range d.sessions.of {
+	for _, s := range d.sessions.byClient {
 		for i := range s.calls {
 			if s.calls[i].hasPieceIn(slots) {
 				pieces += s.calls[i].pieceBytes
@@ -199,14 +199,14 @@ func (d *Data) childRows(b *rowBatch, child sharding.Shard, slots sharding.Range
 // childSessions copies the sessions. All writes of the shard wait for it, and there can be 65,536: so it
 // allocates nothing for each, and sorts them, since Pebble inserts sorted rows much faster.
 func (d *Data) childSessions(b *rowBatch, child sharding.Shard, slots sharding.Range) error {
-	clients := slices.AppendSeq(make([]uint64, 0, len(d.sessions.of)), maps.Keys(d.sessions.of))
+	clients := slices.AppendSeq(make([]uint64, 0, len(d.sessions.byClient)), maps.Keys(d.sessions.byClient))
 	slices.Sort(clients)
 	b.rows = slices.Grow(b.rows, len(clients)+1)
 	var copied session
 	var row []byte
 	key := numberedKey(child, tagSession, 0)
 	for _, client := range clients {
-		s := d.sessions.of[client]
+		s := d.sessions.byClient[client]
 		copied = session{client: client, last: s.last, index: s.index, acked: s.acked, calls: append(copied.calls[:0], s.calls...)}
 		if err := d.inheritCalls(b, child, &copied, slots); err != nil {
 			return err

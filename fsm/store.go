@@ -39,7 +39,7 @@ type Store struct {
 	fs      vfs.FS
 	closeFS io.Closer
 
-	tableOptions sstable.WriterOptions // of tables that Pebble ingests
+	tableOptions sstable.WriterOptions // options for the tables that Pebble ingests
 	values       *valuecache.Cache
 	valueHits    atomic.Uint64
 	valueMisses  atomic.Uint64
@@ -74,9 +74,9 @@ type Store struct {
 	failed    context.Context
 	fail      context.CancelCauseFunc
 	done      context.Context
-	stop      context.CancelCauseFunc
-	failOnce  sync.Once // for the first fatal error
-	closeOnce sync.Once // for the first Close
+	cancel    context.CancelCauseFunc
+	failOnce  sync.Once // reports only the first fatal error
+	closeOnce sync.Once // only the first Close has an effect
 	closeErr  error     // what the first Close returned
 
 	// gate is held for reading by every call that uses db, and for writing by Close: Pebble panics
@@ -87,7 +87,7 @@ type Store struct {
 	data      map[sharding.Shard]*Data
 	catalogue *Catalogue
 	views     map[*view]struct{}          // open Streams and Scans
-	stagings  map[sharding.Shard]*staging // until they are restored or discarded
+	stagings  map[sharding.Shard]*staging // stagings that are neither restored nor discarded yet
 }
 
 // Open opens the store of a node, and creates it if it does not exist. If it has called Config.Fatal, Pebble may
@@ -122,7 +122,7 @@ func Open(cfg Config) (*Store, error) {
 	s.disk.OnRead = s.largeBlock.note
 	s.filtersFit.Store(true)
 	s.failed, s.fail = context.WithCancelCause(context.Background())
-	s.done, s.stop = context.WithCancelCause(s.failed)
+	s.done, s.cancel = context.WithCancelCause(s.failed)
 	if s.cfg.ReadOnly {
 		s.cfg.fs = pebblefs.ReadOnly(s.cfg.fs)
 	}
@@ -187,7 +187,7 @@ func (s *Store) fatal(err error) {
 // calls of Close return the same result as the first.
 func (s *Store) Close() error {
 	s.closeOnce.Do(func() {
-		s.stop(ErrClosed)
+		s.cancel(ErrClosed)
 		s.gate.Lock()
 		err := s.endOpen()
 		if failure := context.Cause(s.failed); failure != nil {
@@ -237,9 +237,9 @@ type Stats struct {
 	ValueHits, ValueMisses uint64 // keys read that were in the value cache or a write buffer, and that were in neither
 	ValueBytes, ValueLimit uint64 // memory that the value cache uses, and that it may use
 	ValuePairs             uint64 // pairs in the value cache
-	BufferBytes            uint64 // used by the write buffers
+	BufferBytes            uint64 // memory that the write buffers use
 	BufferMoves            uint64 // how often a shard's rows were moved from the write buffer to Pebble
-	IncompleteIndexes      uint64 // of ordered buckets, one for each shard
+	IncompleteIndexes      uint64 // indexes that are being built: one for each ordered bucket and shard
 }
 
 // Stats returns the statistics, or zeros once the store is closed.

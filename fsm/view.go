@@ -8,7 +8,7 @@ import (
 // view is one state of a shard that is open for reading. Closing the store ends it.
 type view struct {
 	machine *machine
-	record  record // of that state
+	record  record // the record of that state
 
 	mu   sync.Mutex // guards rows; taken inside store.gate
 	rows *rows      // nil once closed

@@ -49,7 +49,7 @@ type chunkedFile struct {
 	vfs.File
 	admit    Admit
 	forFlush bool
-	chunk    *[tableChunk]byte // nil while nothing is pending
+	chunk    *[tableChunk]byte // bytes that are not written yet; nil if there are none
 	used     int
 	failed   error // the first error of a write or sync; see fail
 }
