@@ -1,6 +1,8 @@
 // Package fsm implements the state machines of a node, on one Pebble store: a Data for each data
 // shard, and the Catalogue of shard 0.
 //
+// # Guarantees
+//
 // It promises that the same entries give the same state and the same results on every replica,
 // however they are divided into calls of Apply. A command is applied completely or not at all, and
 // readers see all of an entry or nothing of it. Readers and watchers see at most one value of a key
@@ -24,26 +26,53 @@
 // never a mixture. A stream is verified to its end before it is used, and cannot write outside its
 // shard. Replicas at the same position have the same Hash.
 //
-// No state depends on a clock, the network or randomness. It has no write-ahead log of its own, because
+// No replicated state depends on a clock, the network or randomness; clocks only pace the disk and decide
+// how long events are kept for an idle watcher. A store has no write-ahead log of its own, because
 // the Raft log is one. It does not check who may read, but refuses keys that a shard does not own.
 // It remembers 65,536 clients of each shard. A further client replaces the one that was
 // silent longest. If all of them were active in the last ten minutes, the new client is refused
 // (kv.ErrBusy) instead, because a forgotten client might send an entry again.
 //
-// Entries that Data applies are buffered in memory (buffer.go). All buffered rows of a shard are
-// written to Pebble in one batch when there are many, or when a flush or a listing needs them
-// there.
+// # One write
 //
-// A Read looks for its keys in the value cache (cache.go), then in the write buffer, and then in Pebble
-// (readdisk.go). If Pebble has to wait for the disk, the keys of all its shards are read in parallel
-// (readahead.go). Reads of Pebble take turns (diskturns.go), and slow ones delay writes (openreads.go); both
-// bound their memory. The store's owner calls TendCache to fill the cache in the background (warm.go).
+//	Data.Apply            data.go
+//	└ applyBatch          machine.go  collects the rows of several entries in a rowBatch
+//	  ├ Data.command      data.go     chooses by the kind of command
+//	  │ └ Data.write      write.go    checks slots and bucket, asks the session (session.go), adds the rows
+//	  ├ Data.put          buffer.go   writes the batch to the write buffer and the value cache, then adds its events
+//	  └ publishPosition   machine.go  wakes the callers of Wait
 //
-// A store derives an index of each ordered bucket from its own pairs (index.go), as fast as its owner
-// calls BuildIndexes. Listings find the same keys with and without it.
+// Later, all buffered rows of the shard move to Pebble in one batch: when there are many, or when a flush or a
+// listing needs them there. The other commands are in change.go, piece.go, expiry.go, order.go and split.go.
+// Those of the Catalogue start in catalogue.go.
 //
-// The owner also calls Reclaim, which frees the disk space of deleted pairs (garbage.go). Compactions leave
-// the last free space to flushes and the journal (room.go).
+// # One read
+//
+//	Read.Get              read.go
+//	├ inMemory            read.go      looks in the value cache (cache.go), then in the write buffer
+//	├ pin                 readdisk.go  if keys are left: takes turns at the disk (diskturns.go), opens an iterator
+//	└ fromPebble          readdisk.go  reads them, in parallel once it waits for the disk (readahead.go)
+//
+// Listings start in list.go, watches in watch.go, snapshots in snapshot.go, stage.go and restore.go.
+//
+// # Mechanisms
+//
+// The packages below fsm know nothing about commands:
+//
+//	valuecache           pairs in memory, outside Go's heap
+//	internal/rowtable    the hash tables of the write buffer
+//	internal/events      the recent changes from which watchers resume
+//	internal/sstwriter   the tables of a staging
+//	internal/pebblefs    the file systems between Pebble and the disk
+//	internal/blockcache  Pebble's block cache, with room for a large batch
+//	internal/openreads   delays writes while slow reads keep old memtables
+//
+// The store's owner runs the background work. TendCache fills the value cache (warm.go). BuildIndexes derives an
+// index of each ordered bucket from the store's own pairs (index.go); listings find the same keys with and
+// without it. Reclaim frees the disk space of deleted pairs (garbage.go). Compactions leave the last free space
+// to flushes and the journal (room.go).
+//
+// # Ownership and locks
 //
 // A Store owns the Pebble files and everything that Data and Catalogue keep there. For each
 // machine, one goroutine calls Apply, and Restore and Drop of the shard; everything else may be
