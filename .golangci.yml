@@ -39,29 +39,29 @@ linters:
           files: ["${config-path}/cmd/**", "!${config-path}/cmd/jepsen/**"]
           allow:
             - github.com/manykv/manykv/cmd/
-            - github.com/manykv/manykv/internal/address$
-            - github.com/manykv/manykv/internal/backup
+            - github.com/manykv/manykv/cmd/internal/address$
+            - github.com/manykv/manykv/cmd/internal/backup
             - github.com/manykv/manykv/client$
             - github.com/manykv/manykv/cluster$
             - github.com/manykv/manykv/internal/config$
             - github.com/manykv/manykv/internal/durable$
-            - github.com/manykv/manykv/internal/exitcode$
+            - github.com/manykv/manykv/cmd/internal/exitcode$
             - github.com/manykv/manykv/internal/failpoint$
             - github.com/manykv/manykv/gateway
             - github.com/manykv/manykv/internal/kube
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/internal/benchload$
-            - github.com/manykv/manykv/internal/local$
+            - github.com/manykv/manykv/cmd/internal/local$
             - github.com/manykv/manykv/internal/records$
-            - github.com/manykv/manykv/internal/podcerts$
-            - github.com/manykv/manykv/internal/recovery$
-            - github.com/manykv/manykv/internal/server$
-            - github.com/manykv/manykv/internal/status$
-            - github.com/manykv/manykv/internal/terminal$
+            - github.com/manykv/manykv/cmd/internal/podcerts$
+            - github.com/manykv/manykv/cmd/internal/recovery$
+            - github.com/manykv/manykv/cmd/internal/server$
+            - github.com/manykv/manykv/cmd/internal/status$
+            - github.com/manykv/manykv/cmd/internal/terminal$
             - github.com/manykv/manykv/internal/wait$
             - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/jepsen/sim/dns$
-            - github.com/manykv/manykv/internal/transfer
+            - github.com/manykv/manykv/cmd/internal/transfer
             - github.com/manykv/manykv/transport/pki$
             - github.com/manykv/manykv/wasi
             - github.com/manykv/manykv/transport/certtest$
@@ -92,94 +92,94 @@ linters:
               desc: config → nothing of ours
         address:
           list-mode: lax
-          files: ["${config-path}/internal/address/**"]
+          files: ["${config-path}/cmd/internal/address/**"]
           allow:
-            - github.com/manykv/manykv/internal/address$
+            - github.com/manykv/manykv/cmd/internal/address$
             - github.com/manykv/manykv/cluster$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: internal/address → cluster
+              desc: cmd/internal/address → cluster
         exitcode:
           list-mode: lax
-          files: ["${config-path}/internal/exitcode/**"]
+          files: ["${config-path}/cmd/internal/exitcode/**"]
           allow:
-            - github.com/manykv/manykv/internal/exitcode$
+            - github.com/manykv/manykv/cmd/internal/exitcode$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: internal/exitcode → nothing of ours
+              desc: cmd/internal/exitcode → nothing of ours
         terminal:
           list-mode: lax
-          files: ["${config-path}/internal/terminal/**"]
+          files: ["${config-path}/cmd/internal/terminal/**"]
           allow:
-            - github.com/manykv/manykv/internal/terminal$
-            - github.com/manykv/manykv/internal/exitcode$
+            - github.com/manykv/manykv/cmd/internal/terminal$
+            - github.com/manykv/manykv/cmd/internal/exitcode$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: internal/terminal → exitcode
+              desc: cmd/internal/terminal → exitcode
         status:
           list-mode: lax
-          files: ["${config-path}/internal/status/**"]
+          files: ["${config-path}/cmd/internal/status/**"]
           allow:
-            - github.com/manykv/manykv/internal/status$
+            - github.com/manykv/manykv/cmd/internal/status$
             - github.com/manykv/manykv/client$
             - github.com/manykv/manykv/coordinator
             - github.com/manykv/manykv/gateway/console$
-            - github.com/manykv/manykv/internal/terminal$
+            - github.com/manykv/manykv/cmd/internal/terminal$
             - github.com/manykv/manykv/internal/wait$
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/sharding$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: internal/status → client, coordinator, gateway/console, terminal, internal/wait, kv, sharding
+              desc: cmd/internal/status → client, coordinator, gateway/console, terminal, internal/wait, kv, sharding
         server:
           list-mode: lax
-          files: ["${config-path}/internal/server/**"]
+          files: ["${config-path}/cmd/internal/server/**"]
           allow:
-            - github.com/manykv/manykv/internal/server$
+            - github.com/manykv/manykv/cmd/internal/server$
             - github.com/manykv/manykv/client$
             - github.com/manykv/manykv/cluster$
             - github.com/manykv/manykv/gateway
-            - github.com/manykv/manykv/internal/address$
+            - github.com/manykv/manykv/cmd/internal/address$
             - github.com/manykv/manykv/internal/config$
-            - github.com/manykv/manykv/internal/exitcode$
+            - github.com/manykv/manykv/cmd/internal/exitcode$
             - github.com/manykv/manykv/internal/kube
             - github.com/manykv/manykv/internal/memory$
-            - github.com/manykv/manykv/internal/status$
+            - github.com/manykv/manykv/cmd/internal/status$
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/transport/certtest$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: internal/server → client, cluster, gateway, address, config, exitcode, kube, memory, status, kv
+              desc: cmd/internal/server → client, cluster, gateway, address, config, exitcode, kube, memory, status, kv
         local:
           list-mode: lax
-          files: ["${config-path}/internal/local/**"]
+          files: ["${config-path}/cmd/internal/local/**"]
           allow:
-            - github.com/manykv/manykv/internal/local$
+            - github.com/manykv/manykv/cmd/internal/local$
             - github.com/manykv/manykv/client$
-            - github.com/manykv/manykv/internal/address$
-            - github.com/manykv/manykv/internal/exitcode$
+            - github.com/manykv/manykv/cmd/internal/address$
+            - github.com/manykv/manykv/cmd/internal/exitcode$
             - github.com/manykv/manykv/internal/filelock$
-            - github.com/manykv/manykv/internal/server$
-            - github.com/manykv/manykv/internal/status$
-            - github.com/manykv/manykv/internal/terminal$
+            - github.com/manykv/manykv/cmd/internal/server$
+            - github.com/manykv/manykv/cmd/internal/status$
+            - github.com/manykv/manykv/cmd/internal/terminal$
             - github.com/manykv/manykv/internal/wait$
             - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/transport/pki$
             - github.com/manykv/manykv/internal/freeport$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: internal/local → client, address, exitcode, filelock, server, status, terminal, wait, sharding, transport/pki
+              desc: cmd/internal/local → client, address, exitcode, filelock, server, status, terminal, wait, sharding, transport/pki
         podcerts:
           list-mode: lax
-          files: ["${config-path}/internal/podcerts/**"]
+          files: ["${config-path}/cmd/internal/podcerts/**"]
           allow:
-            - github.com/manykv/manykv/internal/podcerts$
+            - github.com/manykv/manykv/cmd/internal/podcerts$
             - github.com/manykv/manykv/client$
             - github.com/manykv/manykv/internal/kube
             - github.com/manykv/manykv/transport/pki$
           deny:
             - pkg: github.com/manykv/manykv/
-              desc: internal/podcerts → client, kube, transport/pki
+              desc: cmd/internal/podcerts → client, kube, transport/pki
         gateway:
           list-mode: lax
           files: ["${config-path}/gateway/**", "!$test"]
@@ -623,7 +623,7 @@ linters:
             - github.com/manykv/manykv/transport/raftnet$
             - github.com/manykv/manykv/transport/certtest$
             - github.com/manykv/manykv/internal/freeport$
-            - github.com/manykv/manykv/internal/backup$
+            - github.com/manykv/manykv/cmd/internal/backup$
             - github.com/manykv/manykv/internal/testtime$
           deny:
             - pkg: github.com/manykv/manykv/
@@ -692,7 +692,7 @@ linters:
               desc: tests of raftlog → kv, sim
         transfer:
           list-mode: lax
-          files: ["${config-path}/internal/transfer/**"]
+          files: ["${config-path}/cmd/internal/transfer/**"]
           allow:
             - github.com/manykv/manykv/client$
             - github.com/manykv/manykv/internal/durable$
@@ -700,7 +700,7 @@ linters:
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/internal/records$
             - github.com/manykv/manykv/sharding$
-            - github.com/manykv/manykv/internal/transfer
+            - github.com/manykv/manykv/cmd/internal/transfer
             - github.com/manykv/manykv/gateway/redis/realredis$
             - github.com/manykv/manykv/internal/wait$
           deny:
@@ -708,34 +708,34 @@ linters:
               desc: transfer → client, durable, filelock, kv, records, sharding, wait, and realredis in tests
         backup:
           list-mode: lax
-          files: ["${config-path}/internal/backup/**", "!$test"]
+          files: ["${config-path}/cmd/internal/backup/**", "!$test"]
           allow:
-            - github.com/manykv/manykv/internal/backup
+            - github.com/manykv/manykv/cmd/internal/backup
             - github.com/manykv/manykv/client$
             - github.com/manykv/manykv/coordinator
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/sharding$
-            - github.com/manykv/manykv/internal/transfer$
+            - github.com/manykv/manykv/cmd/internal/transfer$
           deny:
             - pkg: github.com/manykv/manykv/
               desc: backup → client, coordinator, kv, sharding, transfer
         backup-tests:
           list-mode: lax
-          files: ["${config-path}/internal/backup/*_test.go", "${config-path}/internal/backup/s3/*_test.go"]
+          files: ["${config-path}/cmd/internal/backup/*_test.go", "${config-path}/cmd/internal/backup/s3/*_test.go"]
           allow:
-            - github.com/manykv/manykv/internal/backup
+            - github.com/manykv/manykv/cmd/internal/backup
             - github.com/manykv/manykv/client$
             - github.com/manykv/manykv/coordinator
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/kvtest$
             - github.com/manykv/manykv/sharding$
-            - github.com/manykv/manykv/internal/transfer$
+            - github.com/manykv/manykv/cmd/internal/transfer$
           deny:
             - pkg: github.com/manykv/manykv/
               desc: tests of backup → client, coordinator, kv, kvtest, sharding, transfer
         recovery:
           list-mode: lax
-          files: ["${config-path}/internal/recovery/**", "!$test"]
+          files: ["${config-path}/cmd/internal/recovery/**", "!$test"]
           allow:
             - github.com/manykv/manykv/client$
             - github.com/manykv/manykv/cluster$
@@ -743,7 +743,7 @@ linters:
             - github.com/manykv/manykv/internal/durable$
             - github.com/manykv/manykv/kv$
             - github.com/manykv/manykv/internal/diskspace$
-            - github.com/manykv/manykv/internal/recovery$
+            - github.com/manykv/manykv/cmd/internal/recovery$
             - github.com/manykv/manykv/sharding$
             - github.com/manykv/manykv/transport/pki$
             - github.com/manykv/manykv/internal/freeport$
@@ -754,8 +754,8 @@ linters:
           list-mode: lax
           files: ["$all", "!$test"]
           deny:
-            - pkg: github.com/manykv/manykv/internal/transfer/transfertest$
-              desc: internal/transfer/transfertest is for tests
+            - pkg: github.com/manykv/manykv/cmd/internal/transfer/transfertest$
+              desc: cmd/internal/transfer/transfertest is for tests
         transport:
           list-mode: lax
           files: ["${config-path}/transport/*.go"]
@@ -932,7 +932,7 @@ linters:
               desc: quic-go is for transport
         prometheus:
           list-mode: lax
-          files: ["$all", "!${config-path}/cluster/m*.go", "!${config-path}/cluster/node.go", "!${config-path}/internal/server/http.go"]
+          files: ["$all", "!${config-path}/cluster/m*.go", "!${config-path}/cluster/node.go", "!${config-path}/cmd/internal/server/http.go"]
           deny:
             - pkg: github.com/prometheus/client_golang
               desc: Prometheus is for cluster's metrics and what serves them
@@ -949,7 +949,7 @@ linters:
             - "!${config-path}/cluster/**"
             - "!${config-path}/raftlog/**"
             - "!${config-path}/transport/raftnet/**"
-            - "!${config-path}/internal/recovery/*_test.go"
+            - "!${config-path}/cmd/internal/recovery/*_test.go"
             - "!${config-path}/jepsen/disk/*_test.go"
           deny:
             - pkg: github.com/hashicorp/raft$
@@ -982,10 +982,10 @@ linters:
               desc: Pebble is for fsm
         aws:
           list-mode: lax
-          files: ["$all", "!${config-path}/internal/backup/s3/**"]
+          files: ["$all", "!${config-path}/cmd/internal/backup/s3/**"]
           deny:
             - pkg: github.com/aws/
-              desc: the AWS SDK is for internal/backup/s3
+              desc: the AWS SDK is for cmd/internal/backup/s3
         gateway-lua:
           list-mode: lax
           files: ["${config-path}/gateway/redis/lua/**"]

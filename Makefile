@@ -40,7 +40,7 @@ test-clusters: ## kill and pause the processes of clusters under load (half a mi
 # Where goroutines share the most data. Tests that mostly compute are left out: the race detector makes them up to ten
 # times slower.
 RACE         := ./client ./cluster/internal/... ./coordinator/... ./fsm/... ./gateway/admission ./gateway/http ./gateway/redis \
-	./internal/group ./internal/memory ./internal/server ./internal/status ./internal/terminal ./raftlog ./transport ./transport/raftnet
+	./internal/group ./internal/memory ./cmd/internal/server ./cmd/internal/status ./cmd/internal/terminal ./raftlog ./transport ./transport/raftnet
 RACE_SKIP    := Sim|Model|Fuzz|AsRedis|Manual|Crash|Large|FlippedBit|OnlyWholeSnapshots|EveryFault|Prefixes|RoomForSoMany|Bounded
 RACE_CLUSTER := StaleReads|Change|Follow|Watch|ThreeNodes|LeadershipMoves|NodeIsReplaced|BucketIsDeleted|MetricsCountWhatCallersDid|Scans
 
@@ -233,7 +233,7 @@ sim-log:
 sim-store:
 	go test ./fsm -run 'Model$$|TestCutsDoNotMatter' -count=1 -v -rapid.checks=$$(($(SEEDS) / 6))
 sim-recovery:
-	go test ./internal/recovery -run '^TestSimRecovery$$' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 10))
+	go test ./cmd/internal/recovery -run '^TestSimRecovery$$' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 10))
 sim-splits:
 	GOGC=400 go test ./cluster/internal/replica -run '^TestSimSplits$$' -count=1 -v -timeout 3h -args -sim.seeds $$(($(SEEDS) / 2)) | grep -v '^ *\(=== \|--- PASS\)'
 sim-failovers:
@@ -409,7 +409,7 @@ console-pictures: build browser-driver ## take the screenshots in docs/console.m
 .PHONY: test-s3
 test-s3: ## backups on a real S3 server, whose connections are cut (half a minute, and minutes to build the server once)
 	cd internal/interop/s3server && CGO_ENABLED=0 go build -trimpath -o ../../../bin/versitygw github.com/versity/versitygw/cmd/versitygw
-	go test ./internal/backup -vet=off -run '^TestServer$$' -count=1 -v -timeout 15m -args -s3server "$(CURDIR)/bin/versitygw"
+	go test ./cmd/internal/backup -vet=off -run '^TestServer$$' -count=1 -v -timeout 15m -args -s3server "$(CURDIR)/bin/versitygw"
 
 .PHONY: c-guests
 c-guests: $(JCO) ## rebuild the guests in C that are in the repository (clang, lld, node)

@@ -22,7 +22,7 @@ import (
 // ErrInUse means that another process has locked the data directory.
 var ErrInUse = datadir.ErrInUse
 
-// Package internal/recovery builds a new cluster with these types.
+// Package cmd/internal/recovery builds a new cluster with these types.
 type (
 	// StoppedNode is the data directory of a stopped node.
 	StoppedNode = datadir.StoppedNode

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/internal/backup"
-	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/transfer"
+	"github.com/manykv/manykv/cmd/internal/backup"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/transfer"
 )
 
 // testBackup backs up and restores the data that earlier tests have left in the cluster.

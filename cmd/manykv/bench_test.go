@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/cmd/internal/transfer/transfertest"
 	"github.com/manykv/manykv/internal/benchload"
-	"github.com/manykv/manykv/internal/transfer/transfertest"
 	"github.com/manykv/manykv/kv"
 )
 

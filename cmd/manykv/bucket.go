@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/terminal"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/kv"
 )
 

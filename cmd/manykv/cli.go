@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/internal/terminal"
+	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/kv"
 )
 

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster"
-	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/server"
-	"github.com/manykv/manykv/internal/status"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/server"
+	"github.com/manykv/manykv/cmd/internal/status"
 )
 
 // TestALocalCluster uses a cluster in the order in which a new user would.

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/transfer"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/kv"
 )
 

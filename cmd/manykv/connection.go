@@ -13,11 +13,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/internal/address"
+	"github.com/manykv/manykv/cmd/internal/address"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/local"
+	"github.com/manykv/manykv/cmd/internal/server"
 	"github.com/manykv/manykv/internal/config"
-	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/local"
-	"github.com/manykv/manykv/internal/server"
 	"github.com/manykv/manykv/kv"
 )
 

@@ -12,7 +12,7 @@
 //
 // Each command has a function in a file of its own, which adds the flags, calls the package that does the work, and
 // prints the result. The function's parameters are what the command uses: a cli is the selected cluster and the user's
-// terminal (internal/terminal); a service runs until a signal. Errors determine the exit code (internal/exitcode).
+// terminal (cmd/internal/terminal); a service runs until a signal. Errors determine the exit code (cmd/internal/exitcode).
 //
 // To add a command, add it to program.commands, and its examples to examples.go. cli.equip adds what all commands
 // share.

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
 )
 
 const existsHelp = `Check whether a key exists. Print true or false.` + exitsHelp + ` The answer false also exits with 1. To tell it from a

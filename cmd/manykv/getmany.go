@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/internal/records"
-	"github.com/manykv/manykv/internal/terminal"
-	"github.com/manykv/manykv/internal/transfer"
 )
 
 const getManyHelp = `Print the values of many keys, one line of JSON per key, in the order requested:

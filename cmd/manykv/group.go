@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
 )
 
 // group creates a command that only has subcommands. For a misspelt subcommand, cobra

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/manykv/manykv/internal/server"
+	"github.com/manykv/manykv/cmd/internal/server"
 )
 
 // inTerminal starts a command in its own terminal. closing closes the terminal, as the

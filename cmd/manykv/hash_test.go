@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
 )
 
 // TestHashesAreShownAndRestored follows a hash through the commands, and into a cluster that cannot store it.

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
 )
 
 // refusing returns an address that refuses connections until the test ends: the local end

@@ -6,9 +6,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/transfer/resp"
 	"github.com/manykv/manykv/gateway/redis"
-	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/transfer/resp"
 	"github.com/manykv/manykv/kv"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/transfer/resp"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/transfer/resp"
 )
 
 // TestImportFromRedis imports from a node's own port for Redis clients. Keys with any bytes must be stored as in the

@@ -7,8 +7,8 @@ import (
 	"net"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/transfer"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/transfer"
 )
 
 func importDir(ctx context.Context, t *cli, bucket, dir string, o *importOptions) error {

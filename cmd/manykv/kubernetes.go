@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/cluster"
-	"github.com/manykv/manykv/internal/address"
-	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/address"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/podcerts"
 	"github.com/manykv/manykv/internal/kube"
-	"github.com/manykv/manykv/internal/podcerts"
 	"github.com/manykv/manykv/sharding"
 )
 

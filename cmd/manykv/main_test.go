@@ -11,7 +11,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/manykv/manykv/internal/terminal"
+	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/jepsen/sim/dns"
 )
 

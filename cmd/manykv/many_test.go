@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/manykv/manykv/internal/transfer"
-	"github.com/manykv/manykv/internal/transfer/transfertest"
+	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/cmd/internal/transfer/transfertest"
 	"github.com/manykv/manykv/kv"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/manykv/manykv/internal/server"
+	"github.com/manykv/manykv/cmd/internal/server"
 )
 
 // pages of docs/ that are generated from the program: `make docs` writes them, and a test

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/cmd/internal/server"
 	"github.com/manykv/manykv/internal/kube/kubetest"
-	"github.com/manykv/manykv/internal/server"
 )
 
 // container is a container of the Helm chart; `make manifests` updates testdata/pods.json.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/manykv/manykv/internal/recovery"
-	"github.com/manykv/manykv/internal/terminal"
+	"github.com/manykv/manykv/cmd/internal/recovery"
+	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/sharding"
 )
 

@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/manykv/manykv/cmd/internal/server"
 	"github.com/manykv/manykv/internal/kube"
-	"github.com/manykv/manykv/internal/server"
 )
 
 const serverHelp = `Run one node until it receives SIGINT or SIGTERM.

@@ -5,9 +5,9 @@ package main
 import (
 	"errors"
 
-	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/terminal"
-	"github.com/manykv/manykv/internal/transfer"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/cmd/internal/transfer"
 )
 
 // transferConfig returns the options for transfers.

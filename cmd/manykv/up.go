@@ -7,12 +7,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/cluster"
-	"github.com/manykv/manykv/internal/address"
+	"github.com/manykv/manykv/cmd/internal/address"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/local"
+	"github.com/manykv/manykv/cmd/internal/server"
+	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/internal/config"
-	"github.com/manykv/manykv/internal/exitcode"
-	"github.com/manykv/manykv/internal/local"
-	"github.com/manykv/manykv/internal/server"
-	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/sharding"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
 )
 
 // testUsers adds the first users of a cluster. Later tests run their commands as an admin.

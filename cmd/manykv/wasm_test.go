@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
 )
 
 // conformanceGuest returns the file name of a checked-in component.

@@ -1,0 +1,321 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// batchKeys is the maximum number of pairs in a batch. The size of a block already limits its
+// bytes.
+const batchKeys = 1000
+
+// bucketsAtOnce is how many buckets are created concurrently, so that they share syncs.
+const bucketsAtOnce = 64
+
+// RestoreOptions select what is restored. The zero value restores everything into a cluster without
+// buckets.
+type RestoreOptions struct {
+	Bucket string // restore only this bucket, and no users
+	As     string // the new name of Bucket; default: unchanged
+	// Existing allows buckets to exist: pairs from the backup overwrite theirs, and other pairs
+	// stay. This is also how to continue an interrupted restore.
+	Existing bool
+	// SkipDamaged skips the parts of a damaged backup that cannot be read: see Restored.Missing.
+	SkipDamaged bool
+}
+
+// Restored tells what a restore did.
+type Restored struct {
+	Buckets int   `json:"buckets"`
+	Pairs   int64 `json:"pairs"`
+	Bytes   int64 `json:"bytes"` // of keys and values
+	Expired int64 `json:"expired,omitempty"`
+	Users   int   `json:"users"`
+	Missing int64 `json:"missing,omitempty"` // pairs that were damaged
+	// UsersKept are users that already existed. They keep their secrets and roles.
+	UsersKept []string `json:"users_kept,omitempty"`
+	Seconds   float64  `json:"seconds"`
+}
+
+// ErrHalfRestored means that pairs may be missing in the buckets that were created. Restore again
+// with Existing, or delete them.
+var ErrHalfRestored = errors.New("the restore is incomplete")
+
+// ErrBucketsExist means that the cluster has buckets into which only RestoreOptions.Existing would
+// allow writing.
+var ErrBucketsExist = errors.New("nothing was restored")
+
+// restoreRun is a restore in progress.
+type restoreRun struct {
+	Config
+	to      *client.Client
+	from    *Reader
+	buckets map[uint64]*client.Bucket // by their ids in the backup
+
+	pipeline              *transfer.Pipeline
+	pairs, bytes, expired atomic.Int64
+}
+
+// Restore writes a backup into a cluster.
+func (c Config) Restore(ctx context.Context, r *Reader, to *client.Client, o RestoreOptions) (*Restored, error) {
+	began := time.Now()
+	s := &restoreRun{Config: c.withDefaults(), to: to, from: r, buckets: make(map[uint64]*client.Bucket)}
+	chosen, err := choose(&r.Manifest, o)
+	if err == nil && haveHashes(chosen) {
+		err = s.checkHashes(ctx)
+	}
+	if err == nil {
+		err = s.create(ctx, chosen, o)
+	}
+	if err != nil {
+		return nil, err
+	}
+	read := newMeter(r)
+	defer s.Watch(func() string { return fmt.Sprintf("restore: %d pairs, %s", s.pairs.Load(), read) })()
+	if err := s.write(ctx, read, o.SkipDamaged); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrHalfRestored, err)
+	}
+	done := &Restored{Buckets: len(chosen), Pairs: s.pairs.Load(), Bytes: s.bytes.Load(), Expired: s.expired.Load()}
+	done.Missing = -done.Pairs - done.Expired
+	for i := range chosen {
+		done.Missing += chosen[i].Pairs
+	}
+	if o.Bucket == "" {
+		// Users come last: once they exist, this client may lack permission for everything else.
+		if err := s.users(ctx, done); err != nil {
+			return nil, fmt.Errorf("%w: all pairs are restored, but the users may not be: %w", ErrHalfRestored, err)
+		}
+	}
+	done.Seconds = time.Since(began).Seconds()
+	return done, nil
+}
+
+// choose returns the buckets to restore, with their new names.
+func choose(m *Manifest, o RestoreOptions) ([]Bucket, error) {
+	if o.Bucket == "" {
+		return m.Buckets, nil
+	}
+	i := slices.IndexFunc(m.Buckets, func(b Bucket) bool { return b.Name == o.Bucket })
+	if i < 0 {
+		names := make([]string, len(m.Buckets))
+		for i := range m.Buckets {
+			names[i] = m.Buckets[i].Name
+		}
+		return nil, fmt.Errorf("the backup has no bucket %q; it has %s", o.Bucket, abbreviate(names))
+	}
+	b := m.Buckets[i]
+	if o.As != "" {
+		b.Name = o.As
+	}
+	return []Bucket{b}, nil
+}
+
+// abbreviate lists names, but only the first if there are many.
+func abbreviate(names []string) string {
+	const most = 20
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}
+
+// checkHashes returns an error if a node keeps the cluster from storing hashes. If that node does not answer,
+// the write of the first hash fails instead.
+func (s *restoreRun) checkHashes(ctx context.Context) error {
+	nodes, err := s.to.Status(ctx)
+	for _, n := range nodes {
+		if is := n.Status; is != nil && max(is.ClusterVersion, is.AllowedVersion) < kv.HashesVersion {
+			return fmt.Errorf("%w: nothing was restored: the backup has hashes, which need format version %d, and node %s keeps the cluster below that: update it, or remove its setting cluster_version",
+				kv.ErrInvalid, kv.HashesVersion, n.Node)
+		}
+	}
+	return err
+}
+
+// create creates the buckets after checking that it may.
+func (s *restoreRun) create(ctx context.Context, chosen []Bucket, o RestoreOptions) error {
+	there, err := s.to.ListBuckets(ctx)
+	if err != nil {
+		return err
+	}
+	if !o.Existing {
+		if o.Bucket == "" && len(there) > 0 {
+			return fmt.Errorf("%w: the cluster has buckets (%s), and a whole backup needs a cluster without buckets", ErrBucketsExist, abbreviate(there))
+		}
+		if o.Bucket != "" && slices.Contains(there, chosen[0].Name) {
+			return fmt.Errorf("%w: there is a bucket %q", ErrBucketsExist, chosen[0].Name)
+		}
+	}
+	var existing, missing []Bucket
+	for _, b := range chosen {
+		if _, exists := slices.BinarySearch(there, b.Name); exists {
+			existing = append(existing, b)
+		} else {
+			missing = append(missing, b)
+		}
+	}
+	if err := s.openAll(ctx, existing, true); err != nil { // first: if options differ, nothing has changed yet
+		return err
+	}
+	if err = s.openAll(ctx, missing, false); err != nil && len(s.buckets) > len(existing) {
+		return fmt.Errorf("%w: %w", ErrHalfRestored, err)
+	}
+	return err
+}
+
+// openAll adds buckets to s.buckets, several at a time. After an error it begins no more.
+func (s *restoreRun) openAll(ctx context.Context, buckets []Bucket, exist bool) error {
+	var mu sync.Mutex // guards s.buckets
+	calls, failed := errgroup.WithContext(ctx)
+	calls.SetLimit(bucketsAtOnce)
+	for i := 0; i < len(buckets) && failed.Err() == nil; i++ {
+		calls.Go(func() error {
+			to, err := s.bucket(ctx, &buckets[i], exist)
+			if err != nil {
+				return fmt.Errorf("bucket %q: %w", buckets[i].Name, err)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			s.buckets[buckets[i].ID] = to
+			return nil
+		})
+	}
+	return cmp.Or(calls.Wait(), context.Cause(ctx))
+}
+
+// bucket returns a bucket of the cluster, and creates it unless it exists.
+func (s *restoreRun) bucket(ctx context.Context, b *Bucket, exists bool) (*client.Bucket, error) {
+	if !exists {
+		lost := false // the response to an earlier attempt, which may have created the bucket
+		err := transfer.Retry(ctx, s.Timeout, func(ctx context.Context) error {
+			err := s.to.CreateBucketWith(ctx, b.Name, kv.BucketOptions{HashTags: b.HashTags, Ordered: b.Ordered})
+			if lost && errors.Is(err, kv.ErrExists) {
+				return nil
+			}
+			lost = lost || errors.Is(err, kv.ErrUnknown)
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	to, err := s.to.Bucket(ctx, b.Name)
+	if err != nil {
+		return nil, err
+	}
+	if _, id := to.ID(); id&sharding.HashTags != 0 != b.HashTags {
+		return nil, fmt.Errorf("%w: the existing bucket and the one in the backup differ in whether keys have hash tags", ErrBucketsExist)
+	}
+	if exists && b.Ordered {
+		return to, s.to.SetOrdered(ctx, b.Name, true)
+	}
+	return to, nil
+}
+
+// users adds the users that do not exist yet.
+func (s *restoreRun) users(ctx context.Context, done *Restored) error {
+	all := s.from.Manifest.Users
+	if len(all) == 0 {
+		return nil
+	}
+	there, err := s.to.Catalogue(ctx)
+	if err != nil {
+		return err
+	}
+	var missing []coordinator.StoredUser
+	for i := range all {
+		if slices.ContainsFunc(there.Users, func(u coordinator.StoredUser) bool { return u.Name == all[i].Name }) {
+			done.UsersKept = append(done.UsersKept, all[i].Name)
+		} else {
+			missing = append(missing, coordinator.StoredUser(all[i]))
+		}
+	}
+	done.Users = len(missing)
+	return s.to.RestoreUsers(ctx, missing)
+}
+
+// write writes the pairs of the buckets. Each key is in only one block, so their order does not matter.
+func (s *restoreRun) write(ctx context.Context, read *meter, skipDamaged bool) error {
+	check := s.from.expected()
+	check.gaps = skipDamaged
+	s.pipeline = transfer.Config{Timeout: s.Timeout, Resend: s.to}.NewPipeline(ctx)
+	for b, err := range s.from.Blocks(ctx) {
+		if skipDamaged && errors.Is(err, ErrDamaged) {
+			s.Note(fmt.Sprintf("left out: %v", err))
+			continue
+		}
+		var counts bool
+		if err == nil {
+			read.add(b)
+			counts, err = check.counts(b)
+		}
+		if counts && s.buckets[b.Bucket] != nil {
+			err = s.block(b, s.buckets[b.Bucket])
+		}
+		if err != nil {
+			return s.pipeline.Wait(err)
+		}
+	}
+	return s.pipeline.Wait(check.finish())
+}
+
+// block starts the batches of a block.
+func (s *restoreRun) block(b *Block, to *client.Bucket) error {
+	pairs, err := s.from.Pairs(b)
+	if err != nil {
+		return err
+	}
+	for some := range slices.Chunk(pairs, batchKeys) {
+		batch := transfer.Batch{Write: func(ctx context.Context) error { return s.batch(ctx, some, to) }}
+		for i := range some {
+			batch.Bytes += int64(len(some[i].Key) + len(some[i].Value))
+		}
+		if err := s.pipeline.Send(batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// batch writes pairs, except expired ones.
+func (s *restoreRun) batch(ctx context.Context, some []Pair, to *client.Bucket) error {
+	changes := make([]kv.Change, 0, len(some))
+	bytes := int64(0)
+	for i := range some {
+		p := &some[i]
+		c := kv.Change{Key: string(p.Key), Do: kv.ChangeSet, Value: p.Value, Type: p.Type}
+		if !p.Expires.IsZero() {
+			if c.TTL = time.Until(p.Expires).Truncate(time.Millisecond); c.TTL <= 0 {
+				s.expired.Add(1)
+				continue
+			}
+			c.TTL = min(c.TTL, kv.MaxTTL)
+		}
+		changes = append(changes, c)
+		bytes += int64(len(p.Key) + len(p.Value))
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	if err := s.pipeline.Set(ctx, to, changes); err != nil {
+		return fmt.Errorf("bucket %q: %w", to.Name(), err)
+	}
+	s.pairs.Add(int64(len(changes)))
+	s.bytes.Add(bytes)
+	return nil
+}

@@ -1,0 +1,63 @@
+package backup_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"testing"
+	"time"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/backup"
+	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/kvtest"
+	"github.com/manykv/manykv/sharding"
+)
+
+// TestBackupWhileAShardSplits: a shard splits after a backup has listed the shards, and the client learns of it before it
+// scans that shard. The backup has the new shard's pairs.
+func TestBackupWhileAShardSplits(t *testing.T) {
+	ctx, c := t.Context(), kvtest.Start(t)
+	if err := c.CreateBucket(ctx, "files"); err != nil {
+		t.Fatal(err)
+	}
+	pairs := make([]kv.Pair, 2000)
+	for i := range pairs {
+		pairs[i] = kv.Pair{Key: fmt.Sprint("k", i), Value: []byte("x")}
+	}
+	if err := must[*client.Bucket](t)(c.Bucket(ctx, "files")).SetMany(ctx, pairs); err != nil {
+		t.Fatal(err)
+	}
+	cfg := backup.Config{Rate: 1 << 30}
+	cfg.Watch = func(func() string) func() { // is called when the backup has its list of shards
+		split(t, c, 1)
+		return func() {}
+	}
+	made := must[*backup.Manifest](t)(cfg.Make(ctx, c, io.Discard))
+	if got, _ := made.Pairs(); got != int64(len(pairs)) {
+		t.Errorf("the backup has %d pairs of %d, and no error", got, len(pairs))
+	}
+}
+
+// split splits a shard, and waits until the client's map has the new one. A new cluster refuses splits until it has
+// raised its format version.
+func split(t *testing.T, c *client.Client, shard sharding.Shard) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit)
+	defer cancel()
+	before := len(must[*sharding.Map](t)(c.Nodes(ctx)).Groups)
+	var refusal error
+	for wait.For(ctx, 10*time.Millisecond) {
+		m, err := c.Nodes(ctx)
+		switch {
+		case err != nil || m.Splitting() != nil:
+		case len(m.Groups) > before:
+			return
+		default:
+			_, refusal = c.SplitShard(ctx, shard)
+		}
+	}
+	t.Fatalf("shard %d did not split; the last request returned %v", shard, refusal)
+}

@@ -1,0 +1,205 @@
+package local
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/manykv/manykv/cmd/internal/server"
+	"github.com/manykv/manykv/internal/filelock"
+)
+
+const (
+	// tailLines and tailBytes limit how much lastWords returns of a dead node's log.
+	tailLines = 10
+	tailBytes = 8 << 10
+)
+
+// node is a node that runs in its own process.
+type node struct {
+	name    string
+	addr    string
+	config  string // configuration file
+	data    string // directory
+	log     string // file
+	pidFile string
+	nodes   int // how many nodes the cluster has, which share the default memory
+
+	cmd      *exec.Cmd
+	logStart int64         // offset in log at which this process's output begins
+	exited   chan struct{} // closed once the process is gone
+	err      error         // exit error; valid after exited is closed
+}
+
+func newNode(dir string, pl *plan, i int) *node {
+	at := func(suffix string) string { return filepath.Join(dir, nodeName(i)+suffix) }
+	return &node{
+		name: nodeName(i), addr: pl.addr(i),
+		config: at(".toml"), data: at(""), log: at(".log"), pidFile: at(".pid"), nodes: pl.Nodes,
+		exited: make(chan struct{}),
+	}
+}
+
+// start starts the node, and sends it on ended when its process exits. On Linux the node dies with
+// the calling thread, which must outlive it.
+func (n *node) start(binary string, ended chan<- *node) error {
+	log, err := os.OpenFile(n.log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = log.Close() }() // the process has its own descriptor
+	if n.logStart, err = log.Seek(0, io.SeekEnd); err != nil {
+		return err
+	}
+	n.cmd = exec.Command(binary, "server", "--config", n.config, "--pid-file", n.pidFile) // older configurations lack it
+	n.cmd.Stdout, n.cmd.Stderr = log, log
+	n.cmd.Env = append(withoutSettings(os.Environ()), server.SharedByVariable+"="+strconv.Itoa(n.nodes))
+	n.cmd.SysProcAttr = childAttr()
+	if err := n.cmd.Start(); err != nil {
+		return fmt.Errorf("start node %s: %w", n.name, err)
+	}
+	go func() {
+		n.err = n.cmd.Wait()
+		close(n.exited)
+		ended <- n
+	}()
+	return nil
+}
+
+// withoutSettings removes manykv's variables from an environment: they would override the
+// configuration files, and no value suits several nodes.
+func withoutSettings(environ []string) []string {
+	var out []string
+	for _, variable := range environ {
+		if !strings.HasPrefix(variable, "MANYKV_") {
+			out = append(out, variable)
+		}
+	}
+	return out
+}
+
+// pid returns the process ID.
+func (n *node) pid() int { return n.cmd.Process.Pid }
+
+// running reports whether the process is running.
+func (n *node) running() bool {
+	select {
+	case <-n.exited:
+		return false
+	default:
+		return true
+	}
+}
+
+// runsElsewhere reports whether another command runs the node, whose own process is not running: its data directory is
+// locked. That of a copied cluster is not, even if the original uses the same ports.
+func (n *node) runsElsewhere() bool {
+	lock, err := os.Open(filepath.Join(n.data, "LOCK"))
+	if err != nil {
+		return false
+	}
+	defer func() { _ = lock.Close() }() // it was not written to
+	return errors.Is(filelock.Shared(lock), filelock.ErrLocked)
+}
+
+// process returns the node's name and, if its pid file has it, the pid of the process that
+// currently runs it.
+func (n *node) process() string {
+	pid, err := os.ReadFile(n.pidFile)
+	if err != nil {
+		return n.name
+	}
+	return fmt.Sprintf("%s (pid %s)", n.name, strings.TrimSpace(string(pid)))
+}
+
+// end describes how the process ended.
+func (n *node) end() string {
+	if n.err != nil {
+		return n.err.Error()
+	}
+	return "exit status 0"
+}
+
+// forget removes the pid file that a killed process left, because the PID may be reused.
+func (n *node) forget() error { return server.RemovePID(n.pidFile, n.pid()) }
+
+// stop asks all nodes to stop, kills those that take longer than within, and waits
+// until all have exited. It returns how many had to be killed.
+func stop(nodes []*node, within time.Duration) (killed int, err error) {
+	for _, n := range nodes {
+		err = errors.Join(err, n.signal(syscall.SIGTERM))
+	}
+	deadline := time.After(within)
+	for _, n := range nodes {
+		select {
+		case <-n.exited:
+			continue
+		case <-deadline:
+		}
+		for _, late := range nodes {
+			if late.running() {
+				killed++
+				err = errors.Join(err, late.signal(syscall.SIGKILL))
+			}
+		}
+		break
+	}
+	for _, n := range nodes {
+		<-n.exited
+		err = errors.Join(err, n.forget())
+	}
+	return killed, err
+}
+
+func (n *node) signal(s os.Signal) error {
+	if err := n.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
+		return fmt.Errorf("signal node %s: %w", n.name, err)
+	}
+	return nil
+}
+
+// reason returns the last error that the process printed before it exited, or "" if there is none
+// or the process was stopped or killed.
+func (n *node) reason() string {
+	if exit, ok := errors.AsType[*exec.ExitError](n.err); !ok || exit.ExitCode() < 0 { // a signal
+		return ""
+	}
+	lines := n.lastWords()
+	for i := len(lines) - 1; i >= 0; i-- {
+		if why, ok := strings.CutPrefix(lines[i], "manykv: "); ok {
+			return strings.Join(append([]string{why}, lines[i+1:]...), "\n  ")
+		}
+	}
+	return ""
+}
+
+// lastWords returns the last lines of the process's log.
+func (n *node) lastWords() []string {
+	f, err := os.Open(n.log)
+	if err != nil {
+		return []string{err.Error()}
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	end, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return []string{err.Error()}
+	}
+	from := max(n.logStart, end-tailBytes)
+	text, err := io.ReadAll(io.NewSectionReader(f, from, end-from))
+	if err != nil {
+		return []string{err.Error()}
+	}
+	var lines []string
+	for line := range bytes.Lines(text) {
+		lines = append(lines, strings.TrimRight(string(line), "\r\n"))
+	}
+	return lines[max(0, len(lines)-tailLines):]
+}

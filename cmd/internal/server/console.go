@@ -1,0 +1,133 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/cmd/internal/status"
+	"github.com/manykv/manykv/gateway/console"
+	httpapi "github.com/manykv/manykv/gateway/http"
+	"github.com/manykv/manykv/kv"
+)
+
+// withConsole returns a handler that serves the console and the HTTP API.
+func (c *Config) withConsole(node *cluster.Node, api *httpapi.Handler) (pages *console.Handler, stop func() error) {
+	o := &observer{
+		cfg:  c.client(node.Addr()),
+		lock: make(chan struct{}, 1),
+	}
+	return console.New(console.Config{
+		API: api, Look: o.look, Buckets: node.Coordinator().ListBuckets, Users: o.users,
+		History: func() console.History { return history(node.History()) }, TLSSetting: c.chartValue("api_tls"),
+	}), o.Close
+}
+
+// observer sees the cluster as `manykv status` does on the node's host: through a client with the node's own
+// certificate. It connects on the first request for a page.
+type observer struct {
+	cfg  client.Config
+	lock chan struct{} // a lock with one place, for the fields below
+
+	client *client.Client
+	closed bool
+	view   console.Cluster
+	at     time.Time
+}
+
+const (
+	// viewLifetime is how long a view is reused, so that many browsers cost hardly more than one.
+	viewLifetime = 250 * time.Millisecond
+	// answerTime is how long a node may take to report its status. Slower ones are shown as unreachable.
+	answerTime = time.Second
+)
+
+// impatientClient is a client that does not wait long for nodes that hang.
+type impatientClient struct{ *client.Client }
+
+func (h impatientClient) Status(ctx context.Context) ([]client.Status, error) {
+	ctx, done := context.WithTimeout(ctx, answerTime)
+	defer done()
+	return h.Client.Status(ctx)
+}
+
+func (o *observer) look(ctx context.Context) (console.Cluster, error) {
+	select {
+	case o.lock <- struct{}{}:
+		defer func() { <-o.lock }()
+	case <-ctx.Done():
+		return console.Cluster{}, context.Cause(ctx)
+	}
+	if time.Since(o.at) < viewLifetime {
+		return o.view, nil
+	}
+	c, err := o.connect(ctx)
+	if err != nil {
+		return console.Cluster{}, err
+	}
+	v, err := status.Take(ctx, impatientClient{c})
+	if err != nil {
+		return console.Cluster{}, err
+	}
+	o.view, o.at = v.Console(), time.Now()
+	return o.view, nil
+}
+
+// connect returns the client. The caller must hold lock.
+func (o *observer) connect(ctx context.Context) (c *client.Client, err error) {
+	if o.closed {
+		return nil, errors.New("the node is stopping")
+	}
+	if o.client == nil {
+		o.client, err = client.Open(ctx, o.cfg)
+	}
+	return o.client, err
+}
+
+// users returns all users. It does not hold lock during the call.
+func (o *observer) users(ctx context.Context) ([]kv.User, error) {
+	select {
+	case o.lock <- struct{}{}:
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+	c, err := o.connect(ctx)
+	<-o.lock
+	if err != nil {
+		return nil, err
+	}
+	return c.Users(ctx)
+}
+
+// Close waits for a request in progress, then disconnects.
+func (o *observer) Close() error {
+	o.lock <- struct{}{}
+	defer func() { <-o.lock }()
+	o.closed = true
+	if o.client == nil {
+		return nil
+	}
+	return o.client.Close()
+}
+
+// history returns what the console plots.
+func history(h cluster.History) console.History {
+	p := console.History{Step: h.Step.Seconds(), Ended: h.Ended.Unix()}
+	add := func(to *console.Served, s *cluster.Served) {
+		to.Requests, to.Keys = append(to.Requests, s.Requests), append(to.Keys, s.Keys)
+		to.P50, to.P99 = append(to.P50, milliseconds(s.P50)), append(to.P99, milliseconds(s.P99))
+	}
+	for i := range h.Steps {
+		l := &h.Steps[i]
+		p.Nodes, p.Failed, p.Disk = append(p.Nodes, l.Nodes), append(p.Failed, l.Failed), append(p.Disk, l.Disk)
+		add(&p.Reads, &l.Reads)
+		add(&p.Writes, &l.Writes)
+	}
+	return p
+}
+
+func milliseconds(d time.Duration) float64 {
+	return float64(d.Round(time.Microsecond)) / float64(time.Millisecond)
+}

@@ -1,0 +1,207 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/gateway/console"
+	"github.com/manykv/manykv/sharding"
+)
+
+// Problems describes what makes data unavailable: nodes that do not answer, shards
+// without a leader or without disk space.
+func (v *View) Problems() []string { return texts(v.alerts(nil)) }
+
+func texts(alerts []console.Alert) (out []string) {
+	for _, a := range alerts {
+		out = append(out, a.Text)
+	}
+	return out
+}
+
+// alerts returns the problems with instructions to solve them. It omits nodes known to be dead.
+func (v *View) alerts(dead map[sharding.NodeID]bool) (out []console.Alert) {
+	var down alike
+	for _, n := range v.Nodes {
+		if n.State == Unreachable && !dead[n.Node] {
+			a := console.Alert{
+				Text:    fmt.Sprintf("node %s is %s: %s", n.Node, n.State, n.Error),
+				Help:    "Start it again. If its disk is lost, start it with an empty data directory, then run:",
+				Command: fmt.Sprintf("manykv node replace %s %s", n.Node, n.Addr),
+			}
+			if v.lacksMajority() { // a replacement needs one
+				a.Help, a.Command = "Start it again with its data directory, then wait:", "manykv status --wait 2m"
+			}
+			down.add(n.Node, a)
+		}
+	}
+	out = append(down.grouped("%d nodes are unreachable (%s)"), v.spaceAlerts()...)
+	if len(v.Shards) < 2 { // the meta group and one shard at least
+		out = append(out, console.Alert{Text: "no node reports any shard", Help: "The cluster may still be forming. To see what it is waiting for:", Command: "manykv node list"})
+	}
+	var leaderless []sharding.Shard
+	for _, s := range v.Shards {
+		if s.Leader == "" {
+			leaderless = append(leaderless, s.Shard)
+		}
+	}
+	if len(leaderless) == 0 {
+		return out
+	}
+	text := fmt.Sprintf("shard %d has no leader", leaderless[0])
+	if len(leaderless) > 1 {
+		text = fmt.Sprintf("shards %s have no leader", names(leaderless))
+	}
+	return append(out, console.Alert{
+		Text: text, Help: "Their keys are unavailable until a majority of the replicas responds. Start the nodes that are down, then wait:", Command: "manykv status --wait 2m",
+	})
+}
+
+// notes describes everything else that the tables do not show, with instructions where something must be done.
+func (v *View) notes() []console.Alert {
+	notes := append(v.diskNotes(), v.shardNotes()...)
+	if v.lacksMajority() {
+		notes = append(notes, console.Alert{Text: "A shard has lost its majority. Start the missing nodes with their data directories. " +
+			"If these are lost for good, 'manykv recover' builds a new cluster from those that are left"})
+	}
+	var about nodeNotes
+	for _, n := range v.Nodes {
+		about.add(n.Node, n.Reason, n.ending)
+	}
+	notes = append(notes, about.grouped()...)
+	for _, line := range v.Remarks() {
+		notes = append(notes, console.Alert{Text: line})
+	}
+	return notes
+}
+
+// lacksMajority reports whether a shard has no leader, and most of its voters do not answer or have no replica.
+func (v *View) lacksMajority() bool {
+	return slices.ContainsFunc(v.Shards, func(s Shard) bool {
+		ahead := 0 // voters that answer, minus those that don't
+		for _, r := range s.Replicas {
+			switch {
+			case r.Nonvoter:
+			case r.Role == Unreachable || r.Role == absent:
+				ahead--
+			default:
+				ahead++
+			}
+		}
+		return s.Leader == "" && ahead <= 0 && len(s.Replicas) > 0
+	})
+}
+
+// shardNotes describes moves, splits and quarantined replicas.
+func (v *View) shardNotes() []console.Alert {
+	var moves, quarantined alike
+	var splits []console.Alert
+	for _, s := range v.Shards {
+		if s.moving() {
+			moves.addText(s.Shard, s.move()+" is in progress")
+		}
+		if s.splitting() {
+			splits = append(splits, console.Alert{Text: fmt.Sprintf("shard %d is splitting", s.Shard)})
+		}
+	}
+	for _, a := range v.answers {
+		if a.Status == nil {
+			continue
+		}
+		for _, r := range a.Status.Shards {
+			if r.Reason != "" {
+				quarantined.add(a.Node, console.Alert{
+					Text: fmt.Sprintf("shard %d on %s is %s: %s", r.Shard, a.Node, r.Role, r.Reason),
+					Help: "Start the node with an empty data directory, then run:", Command: fmt.Sprintf("manykv node replace %s %s", a.Node, a.Addr),
+				})
+			}
+		}
+	}
+	return slices.Concat(quarantined.grouped("%d replicas are quarantined (on %s)"), moves.grouped("%d shards are moving (%s)"), splits)
+}
+
+// nodeNotes collects why nodes do not serve, and which of their certificates expire.
+type nodeNotes struct{ reasons, certificates alike }
+
+func (n *nodeNotes) add(id sharding.NodeID, reason string, ending []string) {
+	if reason != "" {
+		n.reasons.addText(id, fmt.Sprintf("%s: %s", id, reason))
+	}
+	for _, text := range ending {
+		n.certificates.add(id, console.Alert{
+			Text: fmt.Sprintf("%s: %s", id, text), Help: "'manykv cert renew' renews certificates, and 'manykv cert ca' creates a new CA. To see what expires, run this where the CA's key is:", Command: "manykv cert list",
+		})
+	}
+}
+
+func (n *nodeNotes) grouped() []console.Alert {
+	return slices.Concat(n.reasons.grouped("%d nodes are waiting (%s)"), n.certificates.grouped("%d certificates expire soon or have expired (on %s)"))
+}
+
+// unhealthy describes why the cluster is not healthy; it returns nothing if there are no problems, every
+// node serves, every replica has applied what is committed, and no shard moves or splits, or is about to.
+// Nodes known to be dead, their replicas, and moves to them do not count.
+//
+// Under load every replica appears some entries behind, because the nodes answer at
+// different times. So a replica counts as caught up once it has applied what was committed in
+// before, an earlier view, which may be empty.
+func (v *View) unhealthy(dead map[sharding.NodeID]bool, before *View) []string {
+	out := texts(v.alerts(dead))
+	for _, n := range v.Nodes {
+		if n.State != serving && n.State != Unreachable && !dead[n.Node] {
+			out = append(out, fmt.Sprintf("node %s is %s", n.Node, n.State))
+		}
+	}
+	away := v.Unreachable() // reported once, not for each shard
+	for _, s := range v.Shards {
+		if s.moving() && !dead[s.Adding] {
+			out = append(out, s.move()+" is in progress")
+		}
+		for _, r := range s.Replicas {
+			switch {
+			case dead[r.Node] || s.Leader == "" || slices.Contains(away, r.Node):
+			case r.Reason != "":
+				out = append(out, fmt.Sprintf("shard %d: the replica on %s is %s: %s", s.Shard, r.Node, r.Role, r.Reason))
+			case r.Lag == nil:
+				out = append(out, fmt.Sprintf("shard %d: the replica on %s is %s", s.Shard, r.Node, r.Role))
+			case *r.Lag > 0 && r.Applied < before.committed(&s):
+				out = append(out, fmt.Sprintf("shard %d: the replica on %s is %s behind", s.Shard, r.Node, terminal.Count(*r.Lag, "entry", "entries")))
+			case r.Nonvoter:
+				out = append(out, fmt.Sprintf("shard %d: the replica on %s does not vote", s.Shard, r.Node))
+			}
+		}
+	}
+	if len(out) > 0 {
+		return out
+	}
+	for _, n := range v.Nodes {
+		if n.NoLeader > 0 && !dead[n.Node] { // it has just started: it has all entries, but follows nobody yet
+			out = append(out, fmt.Sprintf("node %s knows no leader for %d of its %d shards", n.Node, n.NoLeader, n.Replicas))
+		}
+	}
+	if len(out) > 0 || v.m == nil || len(dead) > 0 {
+		return out
+	}
+	// Without sizes: a shard can become too large at any time, and is split up to half a minute later.
+	if next := cmp.Or(v.nextSplit(nil), v.nextMove()); next != "" {
+		return []string{next}
+	}
+	return nil
+}
+
+// committed returns the commit index of a shard in v. If it is unknown, because the view is
+// empty or had another leader than now, it returns the largest number.
+func (v *View) committed(now *Shard) uint64 {
+	s := v.shard(now.Shard)
+	if s == nil || s.Term != now.Term || s.Commit == nil {
+		return math.MaxUint64
+	}
+	most := *s.Commit
+	for _, r := range s.Replicas {
+		most = max(most, r.Applied)
+	}
+	return most
+}

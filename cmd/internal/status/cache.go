@@ -1,0 +1,61 @@
+package status
+
+import (
+	"fmt"
+
+	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/coordinator"
+)
+
+// Cache is the state of a node's value cache.
+type Cache struct {
+	Bytes uint64 `json:"bytes"`
+	Limit uint64 `json:"limit_bytes"`
+	Pairs uint64 `json:"pairs"`
+	// HitRate is the share of the keys read in the last minute that were in memory, from 0 to 1. It
+	// is null if none were read.
+	HitRate *float64 `json:"hit_rate"`
+}
+
+// newCache returns nil for a node whose program does not report its cache.
+func newCache(s coordinator.CacheStatus) *Cache {
+	if s.Limit == 0 {
+		return nil
+	}
+	c := &Cache{Bytes: s.Bytes, Limit: s.Limit, Pairs: s.Pairs}
+	if reads := s.RecentHits + s.RecentMisses; reads > 0 {
+		c.HitRate = new(float64(s.RecentHits) / float64(reads))
+	}
+	return c
+}
+
+// usage returns the size of the cache and its limit.
+func (c *Cache) usage() string { return size(c.Bytes) + " of " + size(c.Limit) }
+
+// hits returns the hit rate, rounded down so that 100% means no misses.
+func (c *Cache) hits() string {
+	if c.HitRate == nil {
+		return "-"
+	}
+	return fmt.Sprintf("%d%%", int(*c.HitRate*100))
+}
+
+// printCaches prints a table of the nodes that report their cache, if there are any. The table of
+// nodes has no room for these columns in 80 characters.
+func printCaches(w *terminal.Output, nodes []Node) {
+	rows := [][]string{{"CACHE", "SIZE", "PAIRS", "HITS", "MEMORY LIMIT"}}
+	for _, n := range nodes {
+		if n.Cache == nil {
+			continue
+		}
+		limit := "-"
+		if n.MemoryLimit > 0 {
+			limit = size(n.MemoryLimit)
+		}
+		rows = append(rows, []string{string(n.Node), n.Cache.usage(), fmt.Sprint(n.Cache.Pairs), n.Cache.hits(), limit})
+	}
+	if len(rows) > 1 {
+		w.Printf("\n")
+		w.Table(false, rows)
+	}
+}

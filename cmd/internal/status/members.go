@@ -1,0 +1,105 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/sharding"
+)
+
+// Member is a node that belongs to the cluster, or waits to be added.
+type Member struct {
+	Node        sharding.NodeID `json:"node"`
+	Addr        string          `json:"addr"`
+	Storage     string          `json:"storage"` // empty: unknown
+	State       string          `json:"state"`   // "active", "leaving" or "waiting"
+	Unreachable bool            `json:"unreachable"`
+	Reason      string          `json:"reason,omitempty"` // what it waits for, or why it does not serve
+	Replicas    int             `json:"replicas"`         // according to the map
+	Leads       int             `json:"leads"`
+	Zone        string          `json:"zone,omitempty"`
+	Version     string          `json:"version,omitempty"`    // of its binary
+	HoldsBack   string          `json:"holds_back,omitempty"` // why it holds back the cluster's next format version
+
+	reported string // the state that it reports, if it answers but does not serve
+
+	certificates
+}
+
+// Members returns the nodes in the map, and others that these have discovered.
+func (v *View) Members() []Member {
+	members := []Member{}
+	listed := make(map[sharding.NodeID]bool)
+	for _, known := range v.m.Nodes {
+		m := Member{Node: known.ID, Addr: known.Addr, Storage: storageName(known.Storage), State: "active", Unreachable: true, Replicas: replicaCount(v.m, known.ID)}
+		if known.Leaving {
+			m.State = "leaving"
+		}
+		if n := v.node(known.ID); n != nil {
+			m.Unreachable, m.Leads, m.Version, m.HoldsBack = n.State == Unreachable, n.Leads, n.Version, n.HoldsBack
+			m.Zone, m.certificates, m.Reason = n.Zone, n.certificates, n.Reason
+			if !m.Unreachable && n.State != serving {
+				m.reported = n.State
+			}
+		}
+		members, listed[m.Node] = append(members, m), true
+	}
+	for _, a := range v.answers {
+		if a.Status == nil {
+			continue
+		}
+		for _, seen := range a.Status.Members {
+			if seen.Alive && !listed[seen.Node] {
+				listed[seen.Node] = true
+				members = append(members, Member{Node: seen.Node, Addr: seen.Addr, State: "waiting"})
+			}
+		}
+	}
+	slices.SortFunc(members, func(a, b Member) int { return strings.Compare(string(a.Node), string(b.Node)) })
+	return members
+}
+
+func storageName(storage uint64) string { return fmt.Sprintf("%016x", storage) }
+
+// replicaCount counts the replicas of a node in the map, including that of the meta group.
+func replicaCount(m *sharding.Map, id sharding.NodeID) (n int) {
+	for s := range sharding.Shard(len(m.Groups) + 1) {
+		if m.Group(s).Holds(id) {
+			n++
+		}
+	}
+	return n
+}
+
+// PrintMembers prints a table of members, and below it remarks about them.
+func PrintMembers(w *terminal.Output, members []Member) {
+	rows := [][]string{{"NODE", "ADDRESS", "STORAGE", "STATE", "REPLICAS", "LEADS", "VERSION", "CERTIFICATE"}}
+	zoned := slices.ContainsFunc(members, func(m Member) bool { return m.Zone != "" })
+	if zoned {
+		rows[0] = append(rows[0], "ZONE")
+	}
+	var notes nodeNotes
+	for _, m := range members {
+		state := m.State
+		if m.Unreachable {
+			state += ", unreachable"
+		}
+		if m.reported != "" {
+			state += ", " + m.reported
+		}
+		notes.add(m.Node, m.Reason, m.ending)
+		row := []string{string(m.Node), m.Addr, cmp.Or(m.Storage, "-"), state, strconv.Itoa(m.Replicas), strconv.Itoa(m.Leads), cmp.Or(m.Version, "-"), m.until()}
+		if zoned {
+			row = append(row, cmp.Or(m.Zone, "-"))
+		}
+		rows = append(rows, row)
+	}
+	w.Table(false, rows)
+	for _, note := range notes.grouped() {
+		w.Printf("\n%s\n", note.Text)
+	}
+}

@@ -1,0 +1,161 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/gateway/console"
+	"github.com/manykv/manykv/sharding"
+)
+
+// Print prints tables of nodes, disks, caches and shards, and notes below them. Unless all is set, a long table is replaced
+// by a summary and the rows that need attention.
+func (v *View) Print(w *terminal.Output, all bool) {
+	nodes := v.nodeExcerpt(all)
+	nodes.print(w, nodeTable, "node list")
+	printDisks(w, nodes.rows)
+	printCaches(w, nodes.rows)
+	w.Printf("\n")
+	v.shardExcerpt(all).print(w, shardTable, "shard list")
+	for _, note := range v.notes() {
+		w.Printf("\n%s\n", note.Text)
+	}
+}
+
+func nodeTable(nodes []Node) [][]string {
+	rows := [][]string{{"NODE", "ADDRESS", "STATE", "EPOCH", "REPLICAS", "LEADS", "JOURNAL", "STORE", "MEMORY"}}
+	for _, n := range nodes {
+		row := []string{string(n.Node), n.Addr, n.describe(), "-", "-", "-", "-", "-", "-"}
+		if n.State != Unreachable {
+			row = append(row[:3], strconv.FormatUint(n.Epoch, 10), strconv.Itoa(n.Replicas), strconv.Itoa(n.Leads),
+				size(n.JournalBytes), size(n.StoreBytes), size(n.MemoryBytes))
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+func shardTable(shards []Shard) [][]string {
+	rows := [][]string{{"SHARD", "SLOTS", "LEADER", "TERM", "COMMIT", "SNAPSHOT", "LAG"}}
+	for _, s := range shards {
+		leader, commit, snapshot := cmp.Or(string(s.Leader), "none"), "-", "-"
+		if s.Commit != nil {
+			commit = strconv.FormatUint(*s.Commit, 10)
+		}
+		for _, r := range s.Replicas {
+			if r.Node == s.Leader {
+				snapshot = strconv.FormatUint(r.Snapshot, 10)
+			}
+		}
+		rows = append(rows, []string{fmt.Sprint(s.Shard), s.slots(), leader,
+			strconv.FormatUint(s.Term, 10), commit, snapshot, s.lags()})
+	}
+	return rows
+}
+
+// size formats a number of bytes for people.
+func size(bytes uint64) string {
+	if bytes < 10e6 {
+		return fmt.Sprintf("%.1f MB", float64(bytes)/1e6)
+	}
+	return fmt.Sprintf("%.0f MB", float64(bytes)/1e6)
+}
+
+// describe returns the node's state, short enough for a table of 80 columns.
+func (n *Node) describe() string {
+	state := n.State
+	if n.Leaving {
+		state += ", leaving"
+	}
+	if n.NoLeader > 0 {
+		state += fmt.Sprintf(", no leader for %d/%d shards", n.NoLeader, n.Replicas)
+	}
+	return state
+}
+
+// slots returns the range of a shard's slots, or "meta".
+func (s *Shard) slots() string {
+	if s.Shard == sharding.Meta {
+		return "meta"
+	}
+	return fmt.Sprintf("%d-%d", s.First, s.Last)
+}
+
+// lags returns one word for each replica: n1=0 n2=3 n3=?, and +n4=7 for one that
+// does not vote: it is catching up, or about to be removed.
+func (s *Shard) lags() string {
+	if s.Commit == nil {
+		return "-"
+	}
+	out := ""
+	for i, r := range s.Replicas {
+		if i > 0 {
+			out += " "
+		}
+		if r.Nonvoter {
+			out += "+"
+		}
+		if r.Lag == nil {
+			out += fmt.Sprintf("%s=?", r.Node)
+		} else {
+			out += fmt.Sprintf("%s=%d", r.Node, *r.Lag)
+		}
+	}
+	return out
+}
+
+// Console returns what the console shows.
+func (v *View) Console() console.Cluster {
+	c := console.Cluster{Alerts: v.alerts(nil), Notes: v.notes()}
+	for _, n := range v.Nodes {
+		row := console.Node{
+			Name: string(n.Node), Addr: n.Addr, Zone: n.Zone, State: n.describe(), Version: n.Version, Until: n.until(), Leads: n.Leads,
+			Bad: n.State != serving || n.Disk.State.Full(),
+		}
+		if n.State != Unreachable {
+			row.Disk, row.Memory = size(n.JournalBytes+n.StoreBytes), size(n.MemoryBytes)
+		}
+		if n.Disk.Size > 0 {
+			row.Free = diskSize(n.Disk.Free)
+		}
+		if n.MemoryLimit > 0 {
+			row.Memory += " of " + size(n.MemoryLimit)
+		}
+		if n.Cache != nil {
+			row.Cache, row.Hits = n.Cache.usage(), n.Cache.hits()
+		}
+		c.Nodes = append(c.Nodes, row)
+	}
+	if len(c.Nodes) > fullNodes { // the table scrolls, so nodes that do not serve come first
+		c.Nodes = slices.Concat(
+			slices.DeleteFunc(slices.Clone(c.Nodes), func(n console.Node) bool { return !n.Bad }),
+			slices.DeleteFunc(c.Nodes, func(n console.Node) bool { return n.Bad }))
+	}
+	shards := v.shardExcerpt(false)
+	c.ShardSummary, c.MoreShards = shards.summary, shards.more
+	for _, s := range shards.rows {
+		row := console.Shard{Name: fmt.Sprint(s.Shard), Slots: s.slots(), Leader: string(s.Leader)}
+		for _, r := range s.Replicas {
+			row.Replicas = append(row.Replicas, r.console())
+		}
+		c.Shards = append(c.Shards, row)
+	}
+	return c
+}
+
+func (r *Replica) console() console.Replica {
+	is := console.Replica{Node: string(r.Node), Bad: r.Reason != "" || r.Role == Unreachable}
+	switch {
+	case is.Bad || r.Role == absent:
+		is.Is = r.Role
+	case r.Lag != nil && *r.Lag > 0:
+		is.Is = fmt.Sprintf("%d behind", *r.Lag)
+	}
+	if r.Nonvoter {
+		is.Is += " (does not vote)"
+	}
+	return is
+}

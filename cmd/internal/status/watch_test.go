@@ -1,0 +1,85 @@
+package status
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/terminal"
+)
+
+// watched shows a cluster for a time that ends between two polls. The third poll gets no
+// answer.
+func watched(t *testing.T, screen, asJSON bool) (stdout, stderr *bytes.Buffer) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		c := &flaky{scripted{[][]client.Status{nodesSay(t, wholeN1, wholeN2), nodesSay(t, wholeN1, "silence")}}, 0}
+		stdout, stderr = new(bytes.Buffer), new(bytes.Buffer)
+		to := &terminal.Terminal{Out: &terminal.Output{Writer: stdout}, Err: &terminal.Output{Writer: stderr}}
+		if screen {
+			to.Out.Width = 80
+		}
+		ctx, done := context.WithTimeout(t.Context(), 5*time.Second)
+		defer done()
+		if err := Watch(ctx, c, 2*time.Second, asJSON, false, to); err != nil {
+			t.Errorf("got %v, want no error when it is interrupted", err)
+		}
+	})
+	return stdout, stderr
+}
+
+// flaky fails to answer the third request.
+type flaky struct {
+	scripted
+	asked int
+}
+
+func (f *flaky) Status(ctx context.Context) ([]client.Status, error) {
+	if f.asked++; f.asked == 3 {
+		return nil, errors.New("nobody answers")
+	}
+	return f.scripted.Status(ctx)
+}
+
+func TestAWatchDrawsInPlaceOnATerminal(t *testing.T) {
+	stdout, _ := watched(t, true, false)
+	frames := strings.Split(stdout.String(), cursorHome)
+	if len(frames) != 4 || frames[0] != clearScreen {
+		t.Fatalf("got %q, want the screen cleared and three frames", stdout)
+	}
+	for i, says := range []string{"n2    127.0.0.1:7401  serving", "node n2 is unreachable: silence", "nobody answers"} {
+		frame := frames[i+1]
+		if !strings.Contains(frame, says) || !strings.HasSuffix(frame, clearBelow) || strings.Count(frame, "\n") != strings.Count(frame, clearLine+"\n") {
+			t.Errorf("got\n%q\nwant %q, and each line and all below it cleared", frame, says)
+		}
+	}
+}
+
+func TestAWatchPrintsOneBelowTheOtherElsewhere(t *testing.T) {
+	stdout, _ := watched(t, false, false)
+	if got := strings.Count(stdout.String(), "\nNODE "); got != 2 || strings.Contains(stdout.String(), "\x1b") || !strings.HasSuffix(stdout.String(), "\n\nnobody answers\n") {
+		t.Errorf("got\n%s\nwant two tables and that nobody answers, without escapes", stdout)
+	}
+	stdout, stderr := watched(t, false, true)
+	if got := strings.Count(stdout.String(), "\n"); got != 2 || !strings.HasPrefix(stdout.String(), `{"nodes":`) || stderr.String() != "manykv: nobody answers\n" {
+		t.Errorf("got\n%s%s\nwant two lines of JSON and that nobody answers", stdout, stderr)
+	}
+}
+
+func TestAWatchEndsWhenItCannotPrint(t *testing.T) {
+	c := &scripted{[][]client.Status{nodesSay(t, wholeN1, wholeN2)}}
+	for _, asJSON := range []bool{false, true} {
+		nowhere, w := io.Pipe()
+		_ = nowhere.Close() // always nil
+		to := &terminal.Terminal{Out: &terminal.Output{Writer: w}}
+		if err := Watch(t.Context(), c, time.Hour, asJSON, false, to); !errors.Is(err, io.ErrClosedPipe) {
+			t.Errorf("got %v, want %v", err, io.ErrClosedPipe)
+		}
+	}
+}

@@ -1,0 +1,138 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/manykv/manykv/cmd/internal/transfer/transfertest"
+	"github.com/manykv/manykv/internal/records"
+	"github.com/manykv/manykv/kv"
+)
+
+// expiringLine is a pair that expires some time from now on, or has expired.
+func expiringLine(key string, in time.Duration) string {
+	return fmt.Sprintf("{\"key\":%q,\"value\":\"of %s\",\"expires\":%q}\n", key, key, time.Now().Add(in).UTC().Format(time.RFC3339Nano))
+}
+
+// about reports whether a TTL is the wanted one, rounded up to milliseconds, less what tests take.
+func about(got, want time.Duration) bool {
+	return got < want+time.Millisecond && got > want-time.Minute
+}
+
+func TestExpirySurvivesAnExport(t *testing.T) {
+	m, to := transfertest.New("a", "b", "c"), transfertest.New()
+	m.TTL["a"], m.TTL["b"] = time.Hour, 90*time.Minute
+	text := exported(t, m)
+	if n := strings.Count(text, `"expires":"`); n != 2 || !strings.Contains(text, `{"key":"c","value":"value of c"}`+"\n") {
+		t.Fatalf("got\n%s\nwant the ends of a and b, and the line of c as it was", text)
+	}
+	sum, err := importFrom(t.Context(), Config{Stdin: strings.NewReader(text)}, "-", to, StateFile{})
+	if err != nil || sum.Keys != 3 || !about(to.TTL["a"], time.Hour) || !about(to.TTL["b"], 90*time.Minute) || to.TTL["c"] != 0 {
+		t.Errorf("got %+v, %v and the ends %v, want those of %v", sum, err, to.TTL, m.TTL)
+	}
+	if !maps.Equal(textOf(to), textOf(m)) {
+		t.Errorf("got %v, want %v", textOf(to), textOf(m))
+	}
+}
+
+func TestWhatHasExpiredIsLeftOut(t *testing.T) {
+	text := expiringLine("gone", -time.Second) + expiringLine("left", time.Hour) + expiringLine("gone, too", -time.Hour)
+	m := transfertest.New()
+	sum, err := importFrom(t.Context(), Config{Stdin: strings.NewReader(text)}, "-", m, StateFile{})
+	if err != nil || sum.Keys != 1 || sum.Expired != 2 || len(m.Values) != 1 || !strings.HasSuffix(sum.String(), "; 2 others had expired") {
+		t.Errorf("import: got %v, %v and the keys %v, want one, and 2 that had expired", sum, err, m.Values)
+	}
+	m = transfertest.New()
+	tally, err := SetAll(t.Context(), m, ReadPairs(strings.NewReader(text), records.Options{}))
+	if err != nil || tally.Applied != 1 || tally.Expired != 2 || !about(m.TTL["left"], time.Hour) {
+		t.Errorf("SetAll: got %+v, %v and the ends %v, want one, and 2 that had expired", tally, err, m.TTL)
+	}
+	m = transfertest.New()
+	dir := t.TempDir()
+	writeFile(t, dir, "pairs", []byte(text))
+	m.Values["left"] = []byte("of left")
+	compared, err := Config{}.VerifyFile(t.Context(), filepath.Join(dir, "pairs"), m)
+	if err != nil || compared.Differing.Count != 0 || compared.Keys != 1 || compared.Expired != 2 {
+		t.Errorf("verify: got %+v, %v, want one equal pair, and 2 that have expired", compared, err)
+	}
+}
+
+// TestAnImportThatGoesOnCountsWhatHadExpired: the count includes pairs from before the
+// interruption.
+func TestAnImportThatGoesOnCountsWhatHadExpired(t *testing.T) {
+	m, state := transfertest.New(), filepath.Join(t.TempDir(), "state")
+	run := func(text string) (*PairFigures, error) {
+		return importFrom(t.Context(), Config{Stdin: strings.NewReader(text)}, "-", m, StateFile{state, "files", "1-1"})
+	}
+	text := expiringLine("gone", -time.Second) + expiringLine("a", time.Hour)
+	if _, err := run(text + "nonsense\n"); err == nil {
+		t.Fatal("got no error of the third line")
+	}
+	sum, err := run(text + expiringLine("gone, too", -time.Second) + expiringLine("b", time.Hour))
+	if err != nil || sum.Keys != 1 || sum.Earlier != 1 || sum.Expired != 2 {
+		t.Errorf("got %+v, %v, want one pair, one earlier and 2 that had expired", sum, err)
+	}
+}
+
+// first is a bucket of the first release, whose pairs never expire.
+type first struct{ *transfertest.Memory }
+
+func (first) Items(context.Context, []string) ([]*kv.Item, error) {
+	return nil, fmt.Errorf("%w: operation 8", kv.ErrInvalid)
+}
+
+func (first) ChangeMany(context.Context, []kv.Change) error {
+	return fmt.Errorf("%w: operation 12", kv.ErrInvalid)
+}
+
+func TestAClusterWithoutExpiryIsExportedAndCopied(t *testing.T) {
+	m, to := transfertest.New(transfertest.Keys(3*transfertest.PageKeys)...), transfertest.New()
+	var out strings.Builder
+	if _, _, err := (Config{}).Export(t.Context(), first{m}, &out, 0); err != nil || !maps.Equal(pairsIn(t, out.String()), textOf(m)) {
+		t.Errorf("export: got %v and\n%s", err, &out)
+	}
+	if n, err := (Config{}).Copy(t.Context(), first{m}, first{to}); err != nil || n != int64(len(m.Values)) || !maps.Equal(textOf(to), textOf(m)) {
+		t.Errorf("copy: got %d keys, %v, want %d", n, err, len(m.Values))
+	}
+}
+
+func TestACopyHasTheSameExpiry(t *testing.T) {
+	m, to := transfertest.New(transfertest.Keys(3*transfertest.PageKeys)...), transfertest.New()
+	m.TTL["k7"] = time.Hour
+	n, err := Config{Prefix: "k"}.Copy(t.Context(), m, to)
+	if err != nil || n != int64(len(m.Values)) || !maps.Equal(textOf(to), textOf(m)) || to.TTL["k7"] != time.Hour || to.TTL["k8"] != 0 {
+		t.Errorf("got %d keys, %v and the ends %v, want %d and that of k7", n, err, to.TTL, len(m.Values))
+	}
+	failure := errors.New("failure")
+	to.Before = func(int, int) error { return failure }
+	if _, err := (Config{}).Copy(t.Context(), m, to); !errors.Is(err, failure) {
+		t.Errorf("got %v, want %v", err, failure)
+	}
+}
+
+func TestADirectoryTellsHowManyFilesExpire(t *testing.T) {
+	m := transfertest.New("a", "b")
+	m.TTL["a"] = time.Hour
+	if sum, err := (Config{}).ExportDir(t.Context(), m, t.TempDir()); err != nil || sum.Files != 2 || sum.Expiring != 1 {
+		t.Errorf("got %+v, %v, want 2 files, one of a pair that expires", sum, err)
+	}
+}
+
+func TestMetadataThatIsLeftOutIsCounted(t *testing.T) {
+	text := `[{"key":"page","value":"PHA+","base64":true,"expiration_ttl":3600,"metadata":{"type":"text/html"}}, {"key":"plain","value":"1"}]`
+	m := transfertest.New()
+	sum, err := importFrom(t.Context(), Config{Stdin: strings.NewReader(text)}, "-", m, StateFile{})
+	if err != nil || string(m.Values["page"]) != "<p>" || !about(m.TTL["page"], time.Hour) || !strings.HasSuffix(sum.String(), "; the metadata of 1 pair was left out") {
+		t.Errorf("import: got %v, %v, %q until %v", sum, err, m.Values["page"], m.TTL["page"])
+	}
+	tally, err := SetAll(t.Context(), m, ReadPairs(strings.NewReader(text), records.Options{}))
+	if err != nil || tally.Applied != 2 || tally.Metadata != 1 {
+		t.Errorf("SetAll: got %+v, %v, want 2 pairs, one without its metadata", tally, err)
+	}
+}
