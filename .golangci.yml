@@ -1,4 +1,4 @@
-# golangci-lint v2; run by `make lint`. The linter itself is in internal/tools/go.mod.
+# golangci-lint v2; run by `make lint`. The linter itself is in tools/linter/go.mod.
 version: "2"
 
 issues:
@@ -898,7 +898,7 @@ linters:
               desc: transport/certtest is for tests
         freeport:
           list-mode: lax
-          files: ["$all", "!$test", "!${config-path}/jepsen/**", "!${config-path}/gateway/redis/realredis/**", "!${config-path}/internal/bench/**"]
+          files: ["$all", "!$test", "!${config-path}/jepsen/**", "!${config-path}/gateway/redis/realredis/**", "!${config-path}/tools/bench/**"]
           deny:
             - pkg: github.com/manykv/manykv/internal/freeport$
               desc: internal/freeport is for tests and benchmarks

@@ -2,8 +2,8 @@ SHELL       := bash
 .SHELLFLAGS := -euo pipefail -c
 
 FUZZTIME ?= 10s
-# Built from internal/tools/go.mod, so that it stays out of the module graph of our users.
-LINTER   ?= go tool -modfile=internal/tools/go.mod golangci-lint
+# Built from tools/linter/go.mod, so that it stays out of the module graph of our users.
+LINTER   ?= go tool -modfile=tools/linter/go.mod golangci-lint
 
 # What makes and runs WebAssembly components. jco is of the version that
 # examples/visitors-js names.
@@ -80,7 +80,7 @@ fuzz: ## run every fuzz target for FUZZTIME (10s)
 ARCHS     := amd64 arm64
 PLATFORMS := $(ARCHS:%=linux-%)
 RELEASED  := $(PLATFORMS) darwin-amd64 darwin-arm64 windows-amd64
-VERSION   ?= $(shell internal/scripts/version.sh)
+VERSION   ?= $(shell tools/scripts/version.sh)
 IMAGE     ?= manykv:latest
 # The time of the commit is that of all files, so that the same commit gives the same bytes.
 package images: export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct)
@@ -92,31 +92,31 @@ bin/%/manykv: FORCE
 
 .PHONY: image
 image: bin/linux-$(shell go env GOARCH)/manykv ## build the container image manykv:latest (Docker)
-	internal/scripts/image.sh manykv:latest $(shell go env GOARCH)
+	tools/scripts/image.sh manykv:latest $(shell go env GOARCH)
 
 .PHONY: images
 images: $(ARCHS:%=bin/linux-%/manykv) ## build bin/images.tar: the image IMAGE (manykv:latest) for amd64 and arm64
-	internal/scripts/images.sh $(IMAGE) bin/images.tar $(ARCHS)
+	tools/scripts/images.sh $(IMAGE) bin/images.tar $(ARCHS)
 
 .PHONY: test-image
 test-image: ## build an image and check what is in it
-	cd internal/image && go test -vet=off -count=1 .
+	cd tools/image && go test -vet=off -count=1 .
 
 .PHONY: package
 package: $(PLATFORMS:%=bin/%/manykv) ## build bin/packages: a .deb, an .rpm and a tar.gz for amd64 and arm64
-	VERSION=$(VERSION) internal/scripts/package.sh bin/packages $(PLATFORMS)
+	VERSION=$(VERSION) tools/scripts/package.sh bin/packages $(PLATFORMS)
 
 .PHONY: release
 release: ## build and check the release VERSION in bin/release; FAST=1: without the tests (an hour; Debian, root)
-	internal/scripts/release.sh "$(VERSION)" $(RELEASED)
+	tools/scripts/release.sh "$(VERSION)" $(RELEASED)
 
 .PHONY: test-package
 test-package: ## install, run, upgrade and remove the .deb and the .rpm in a copy of this Debian (a minute; root)
-	internal/scripts/test-package.sh
+	tools/scripts/test-package.sh
 
 .PHONY: test-docker
 test-docker: build ## run three containers, kill one and replace another (2 minutes; root or Docker)
-	internal/scripts/docker.sh bin/manykv
+	tools/scripts/docker.sh bin/manykv
 
 .PHONY: test-pods
 test-pods: build ## start, update, scale, pause, restore and recover the chart's pods without a Kubernetes cluster (3 minutes; root, TUN)
@@ -163,7 +163,7 @@ chart-schemas: ## update the schemas that the chart is checked with, from newer 
 .PHONY: demo
 DEMO_FILES ?= $(shell go env GOROOT)/src
 demo: build ## tour a local cluster with DEMO_FILES (Go's source code), checking every step
-	internal/scripts/demo.sh bin/manykv $(DEMO_FILES)
+	tools/scripts/demo.sh bin/manykv $(DEMO_FILES)
 
 .PHONY: demo-growth
 SVG ?= bin/growth.svg
@@ -356,15 +356,15 @@ bin/guests/wasmtime: deploy/wasm/test/wasmtime.c Makefile
 
 .PHONY: test-guests
 test-guests: build guests bin/guests/wasmtime ## run these guests with the in-memory store, on a cluster and in Node.js, and wasi:keyvalue in Node.js and wasmtime (a minute; gcc)
-	internal/scripts/test-guests.sh bin/manykv bin/guests
+	tools/scripts/test-guests.sh bin/manykv bin/guests
 
 .PHONY: test-guests-smoke
 test-guests-smoke: build bin/guests/jsguest.wasm ## short form of test-guests (half a minute)
-	internal/scripts/test-guests.sh bin/manykv bin/guests smoke
+	tools/scripts/test-guests.sh bin/manykv bin/guests smoke
 
-bin/interop/node_modules/.package-lock.json: internal/interop/testdata/package-lock.json
+bin/interop/node_modules/.package-lock.json: tools/interop/testdata/package-lock.json
 	mkdir -p bin/interop
-	cp internal/interop/testdata/package.json $< bin/interop
+	cp tools/interop/testdata/package.json $< bin/interop
 	npm --prefix bin/interop ci --no-audit --no-fund --ignore-scripts
 	touch $@
 
@@ -373,7 +373,7 @@ redis-clients: bin/interop/node_modules/.package-lock.json ## download Redis cli
 
 .PHONY: test-redis
 test-redis: build ## use a cluster with redis-cli and Redis libraries while its nodes are killed (a minute)
-	cd internal/interop && go test -vet=off -count=1 -v -timeout 15m -run Redis .
+	cd tools/interop && go test -vet=off -count=1 -v -timeout 15m -run Redis .
 
 bin/feast/created: examples/feast/environment.yml
 	rm -rf $(@D)
@@ -383,11 +383,11 @@ bin/feast/created: examples/feast/environment.yml
 .PHONY: test-feast
 ENTITIES ?= 100000
 test-feast: build bin/feast/created ## run Feast with ENTITIES (100,000) entities on a cluster and on Redis, and compare results and times (2 minutes; micromamba)
-	internal/scripts/test-feast.sh bin/manykv bin/feast --entities $(ENTITIES)
+	tools/scripts/test-feast.sh bin/manykv bin/feast --entities $(ENTITIES)
 
 .PHONY: test-http
 test-http: build ## generate a client from the OpenAPI document, and use it on a cluster
-	cd internal/interop && go test -vet=off -count=1 -v -timeout 15m -run HTTP .
+	cd tools/interop && go test -vet=off -count=1 -v -timeout 15m -run HTTP .
 
 bin/browser/node_modules/.package-lock.json: gateway/console/browser/package-lock.json
 	mkdir -p bin/browser
@@ -408,7 +408,7 @@ console-pictures: build browser-driver ## take the screenshots in docs/console.m
 
 .PHONY: test-s3
 test-s3: ## backups on a real S3 server, whose connections are cut (half a minute, and minutes to build the server once)
-	cd internal/interop/s3server && CGO_ENABLED=0 go build -trimpath -o ../../../bin/versitygw github.com/versity/versitygw/cmd/versitygw
+	cd tools/interop/s3server && CGO_ENABLED=0 go build -trimpath -o ../../../bin/versitygw github.com/versity/versitygw/cmd/versitygw
 	go test ./cmd/internal/backup -vet=off -run '^TestServer$$' -count=1 -v -timeout 15m -args -s3server "$(CURDIR)/bin/versitygw"
 
 .PHONY: c-guests
@@ -438,43 +438,43 @@ test-jco: $(JCO) ## run the conformance guests in Node.js, on correct and incorr
 
 .PHONY: bench-compare
 bench-compare: build ## compare manykv with Kvrocks, Valkey and etcd at 5 million pairs, and update docs/performance.md (20 minutes, 24 GiB of memory)
-	cd internal/bench/etcd && CGO_ENABLED=0 go build -trimpath -o ../../../bin/etcd go.etcd.io/etcd/server/v3
-	cd internal/bench && go build -o ../../bin/bench .
+	cd tools/bench/etcd && CGO_ENABLED=0 go build -trimpath -o ../../../bin/etcd go.etcd.io/etcd/server/v3
+	cd tools/bench && go build -o ../../bin/bench .
 	bin/bench --etcd bin/etcd --into docs/performance.md $(BENCHFLAGS)
 
 .PHONY: bench-large
 bench-large: build ## load 50 million pairs into one node with 1 GiB of memory, read, kill it and read again (20 minutes, 30 GB of disk)
-	cd internal/bench && go build -o ../../bin/bench .
+	cd tools/bench && go build -o ../../bin/bench .
 	bin/bench --large $(BENCHFLAGS)
 
 .PHONY: bench-redis
 bench-redis: build ## compare the Redis port with Redis, and update docs/performance.md (6 minutes)
-	cd internal/bench && go build -o ../../bin/bench .
+	cd tools/bench && go build -o ../../bin/bench .
 	bin/bench --door --into docs/performance.md $(BENCHFLAGS)
 
 .PHONY: bench-pipelines
 bench-pipelines: build ## measure common Redis pipelines beside Redis, and update docs/performance.md (a minute)
-	cd internal/bench && go build -o ../../bin/bench .
+	cd tools/bench && go build -o ../../bin/bench .
 	bin/bench --pipelines --into docs/performance.md $(BENCHFLAGS)
 
 .PHONY: bench-backup
 bench-backup: build ## measure how much backups slow down get-many, at two rates (5 minutes)
-	cd internal/bench && go build -o ../../bin/bench .
+	cd tools/bench && go build -o ../../bin/bench .
 	bin/bench --backups 32MiB,16MiB $(BENCHFLAGS)
 
 .PHONY: bench-import
 bench-import: build ## measure import and restore of PAIRS pairs, by default 5 million, and small writes beside them (half an hour, 30 GB of disk)
-	cd internal/bench && go build -o ../../bin/bench .
+	cd tools/bench && go build -o ../../bin/bench .
 	bin/bench --import $(or $(PAIRS),5000000) $(BENCHFLAGS)
 
 .PHONY: bench-watch
 bench-watch: build ## measure how much 1,000 watchers slow down writers, and how late events arrive (2 minutes)
-	cd internal/bench && go build -o ../../bin/bench .
+	cd tools/bench && go build -o ../../bin/bench .
 	bin/bench --watchers 1000 $(BENCHFLAGS)
 
 .PHONY: bench-shards
 bench-shards: build ## compare 6, 24 and 64 shards: set-many, get-many, idle nodes (7 minutes)
-	cd internal/bench && go build -o ../../bin/bench .
+	cd tools/bench && go build -o ../../bin/bench .
 	bin/bench --each-shards 6,24,64 $(BENCHFLAGS)
 
 .PHONY: bench-carriers

@@ -1,4 +1,4 @@
-# The .deb and the .rpm. internal/scripts/package.sh sets the variables and runs nfpm in the directory with the files.
+# The .deb and the .rpm. tools/scripts/package.sh sets the variables and runs nfpm in the directory with the files.
 name: manykv
 arch: ${ARCH}
 platform: linux

@@ -1,5 +1,5 @@
 // Package benchload benchmarks stores that read, write and delete many keys in one call.
-// `manykv bench` uses it for manykv; the module in ../bench also runs it on other stores.
+// `manykv bench` uses it for manykv; the module in tools/bench also runs it on other stores.
 //
 // The key space is filled first, in scattered order. Reads and writes draw their keys uniformly at
 // random, with a new seed for every measurement: a repeated seed would measure the cache. Deletions

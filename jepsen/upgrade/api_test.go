@@ -29,7 +29,7 @@ var newer = regexp.MustCompile(`(?m)^- NewestVersion: value changed from \d+ to 
 // program may use is gone, or is another.
 func (p *pair) api(t *testing.T) {
 	apidiff := filepath.Join(t.TempDir(), "apidiff")
-	tool(t, p.today, "", "go", "build", "-modfile=internal/tools/go.mod", "-o", apidiff, "golang.org/x/exp/cmd/apidiff")
+	tool(t, p.today, "", "go", "build", "-modfile=tools/linter/go.mod", "-o", apidiff, "golang.org/x/exp/cmd/apidiff")
 	for _, name := range public {
 		exported, pkg := filepath.Join(t.TempDir(), "exported"), "github.com/manykv/manykv/"+name
 		tool(t, p.release, name, apidiff, "-w", exported, pkg)

@@ -1,6 +1,6 @@
 // The S3 server that `make test-s3` builds, in a module of its own: it has hundreds of libraries. To take a
 // newer one: go get -tool github.com/versity/versitygw/cmd/versitygw@latest
-module github.com/manykv/manykv/internal/interop/s3server
+module github.com/manykv/manykv/tools/interop/s3server
 
 go 1.26.0
 

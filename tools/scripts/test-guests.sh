@@ -4,7 +4,7 @@
 # examples/conformance in node and in wasmtime, on the cluster through deploy/wasm/manykv-keyvalue.wasm.
 # With "smoke" it runs jsguest on the cluster, and the examples in node.
 #
-# usage: internal/scripts/test-guests.sh [path of the manykv binary] [folder of the guests] [smoke]
+# usage: tools/scripts/test-guests.sh [path of the manykv binary] [folder of the guests] [smoke]
 set -euo pipefail
 
 manykv=$(realpath "${1:-bin/manykv}")
@@ -12,8 +12,8 @@ guests=$(realpath "${2:-bin/guests}")
 root=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
 smoke=${3:-}
 in_node=$root/examples/conformance/jco/guest.mjs
-# shellcheck source=internal/scripts/processes.sh
-source "$root/internal/scripts/processes.sh" guests
+# shellcheck source=tools/scripts/processes.sh
+source "$root/tools/scripts/processes.sh" guests
 
 page() { # visitor, path, counts of the three pages
 	printf '<!DOCTYPE html>\n<html lang="en"><meta charset="utf-8"><title>Visitors</title>\n<h1>You are visitor %s of %s</h1>\n' "$1" "$2"

@@ -1,4 +1,4 @@
-module github.com/manykv/manykv/internal/tools
+module github.com/manykv/manykv/tools/linter
 
 go 1.26.0
 

@@ -2,7 +2,7 @@
 # Writes an archive with the container image of bin/linux-ARCH/manykv for each ARCH, without a Docker engine. The same
 # commit gives the same bytes. Needs GNU tar.
 #
-# usage: SOURCE_DATE_EPOCH=SECONDS internal/scripts/images.sh NAME:TAG FILE.tar ARCH...
+# usage: SOURCE_DATE_EPOCH=SECONDS tools/scripts/images.sh NAME:TAG FILE.tar ARCH...
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
@@ -16,5 +16,5 @@ for arch in "$@"; do
 	cp "bin/linux-$arch/manykv" "$work/$arch"
 	contexts+=("$arch=$work/$arch")
 done
-GOFLAGS='-trimpath -buildvcs=false' go run -C internal/image . "$PWD/deploy/Dockerfile" "$name" "$work/image" "${contexts[@]}"
+GOFLAGS='-trimpath -buildvcs=false' go run -C tools/image . "$PWD/deploy/Dockerfile" "$name" "$work/image" "${contexts[@]}"
 tar --sort=name --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX --mtime="@$SOURCE_DATE_EPOCH" -C "$work/image" -cf "$file" .

@@ -8,7 +8,7 @@
 # folder, and ends it afterwards; on Debian it installs docker.io and docker-compose if
 # they are missing. Otherwise it says that it cannot, and ends with status 1.
 #
-# usage: internal/scripts/docker.sh [path of the manykv binary]
+# usage: tools/scripts/docker.sh [path of the manykv binary]
 set -euo pipefail
 
 manykv=$(realpath "${1:-bin/manykv}")
@@ -36,7 +36,7 @@ if [[ -n ${MANYKV_DOCKER_OWN:-} ]]; then
 elif ! docker info >/dev/null 2>&1; then
 	((EUID == 0)) || fail "no Docker engine answers, and only root can start one"
 	install_missing
-	MANYKV_DOCKER_OWN=1 exec unshare --net internal/scripts/docker.sh "$manykv"
+	MANYKV_DOCKER_OWN=1 exec unshare --net tools/scripts/docker.sh "$manykv"
 fi
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/manykv-docker.XXXXXX")

@@ -2,7 +2,7 @@
 # Builds a container image of bin/linux-ARCH/manykv. Nothing runs while it is built, so
 # that any machine can build for any architecture.
 #
-# usage: internal/scripts/image.sh TAG ARCH
+# usage: tools/scripts/image.sh TAG ARCH
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 

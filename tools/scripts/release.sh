@@ -2,7 +2,7 @@
 # Prepares a release of the last commit in bin/release: builds everything twice from clean clones, compares both, and
 # installs the packages. It publishes nothing: RELEASING.md says how.
 #
-# usage: [FAST=1] [IMAGE=registry.example/manykv] internal/scripts/release.sh VERSION PLATFORM...
+# usage: [FAST=1] [IMAGE=registry.example/manykv] tools/scripts/release.sh VERSION PLATFORM...
 #   FAST=1  leaves out the tests, and lets both builds share compiled packages
 #   IMAGE   where the images will be published, for the chart and the manifests
 set -euo pipefail
@@ -14,7 +14,7 @@ fail() { # what is wrong, what to do
 	exit 1
 }
 
-VERSION=${1:?usage: internal/scripts/release.sh VERSION PLATFORM...}
+VERSION=${1:?usage: tools/scripts/release.sh VERSION PLATFORM...}
 IMAGE=${IMAGE:-manykv}
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 export VERSION SOURCE_DATE_EPOCH
@@ -90,7 +90,7 @@ build() { # clone, directory for the products
 	make images IMAGE="$IMAGE:$VERSION"
 	cp bin/images.tar "$work/$2/$name-images.tar"
 	chart "$work/$2"
-	GOFLAGS='-trimpath -buildvcs=false' go tool -modfile=internal/tools/release.mod cyclonedx-gomod app \
+	GOFLAGS='-trimpath -buildvcs=false' go tool -modfile=tools/linter/release.mod cyclonedx-gomod app \
 		-json -std -licenses -noserial -notimestamp -main cmd/manykv -output "$work/$2/$name-sbom.json" .
 	cd "$work/$2"
 	sha256sum manykv* >SHA256SUMS
@@ -140,7 +140,7 @@ diff -r "$work/products" "$work/again" ||
 	fail "two builds of the same commit differ" "Find out what depends on the time, the directory or an order: 'diffoscope' shows it."
 
 heading "Install, upgrade and remove the packages"
-internal/scripts/test-package.sh "$work/products" || fail "the packages don't work" "Repair what the lines above name."
+tools/scripts/test-package.sh "$work/products" || fail "the packages don't work" "Repair what the lines above name."
 
 rm -rf "$into"
 mkdir -p "$into"

@@ -8,7 +8,7 @@
 # own, which only notes what it is asked for. Needs Debian or Ubuntu, and root or sudo; installs man-db
 # and rpm if they are missing.
 #
-# usage: internal/scripts/test-package.sh [DIR]   # with the packages to test; otherwise it makes them
+# usage: tools/scripts/test-package.sh [DIR]   # with the packages to test; otherwise it makes them
 set -euo pipefail
 
 heading() { printf '\n== %s\n' "$*"; }
@@ -33,10 +33,10 @@ if [[ -z ${MANYKV_PACKAGE_INSIDE:-} ]]; then
 	arch=$(go env GOHOSTARCH)
 	package() { # version, directory
 		make -s "bin/linux-$arch/manykv" VERSION="$1"
-		VERSION=$1 SOURCE_DATE_EPOCH=1700000000 internal/scripts/package.sh "$work/$2" "linux-$arch"
+		VERSION=$1 SOURCE_DATE_EPOCH=1700000000 tools/scripts/package.sh "$work/$2" "linux-$arch"
 	}
 
-	version=$(internal/scripts/version.sh)
+	version=$(tools/scripts/version.sh)
 	heading "The last release, and the packages to test"
 	if last=$(git describe --tags --abbrev=0 --match 'v[0-9]*' --exclude '*-*' HEAD^ 2>/dev/null); then
 		git -c advice.detachedHead=false clone --quiet --branch "$last" . "$work/last"

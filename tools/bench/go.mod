@@ -1,4 +1,4 @@
-module github.com/manykv/manykv/internal/bench
+module github.com/manykv/manykv/tools/bench
 
 go 1.26.0
 

@@ -1,4 +1,4 @@
-module github.com/manykv/manykv/internal/image
+module github.com/manykv/manykv/tools/image
 
 go 1.26.8
 

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Gives a test script the directory $work and the function start, and cleans up when the script ends.
 #
-# usage: source internal/scripts/processes.sh NAME
+# usage: source tools/scripts/processes.sh NAME
 
 suite=$1
 work=$(mktemp -d "${TMPDIR:-/tmp}/manykv-$suite.XXXXXX")

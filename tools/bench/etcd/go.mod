@@ -1,7 +1,7 @@
 // The etcd that `make bench-compare` builds: Debian's is years older. In a module of its own
 // it has the libraries that it was released with, whatever the clients in .. need. To take a
 // newer one: go get -tool go.etcd.io/etcd/server/v3@latest
-module github.com/manykv/manykv/internal/bench/etcd
+module github.com/manykv/manykv/tools/bench/etcd
 
 go 1.26.0
 

@@ -1,4 +1,4 @@
-module github.com/manykv/manykv/internal/interop
+module github.com/manykv/manykv/tools/interop
 
 go 1.26.0
 

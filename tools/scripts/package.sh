@@ -2,7 +2,7 @@
 # Packages each bin/PLATFORM/manykv, such as bin/linux-amd64/manykv: a tar.gz (Windows: a zip), and for Linux a .deb and an
 # .rpm. This machine's platform must have been built, too. The same commit gives the same bytes with the same version of Go.
 #
-# usage: VERSION=1.2.3 SOURCE_DATE_EPOCH=SECONDS internal/scripts/package.sh DIR PLATFORM...
+# usage: VERSION=1.2.3 SOURCE_DATE_EPOCH=SECONDS tools/scripts/package.sh DIR PLATFORM...
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 umask 022
@@ -12,7 +12,7 @@ if [[ ! ${VERSION:-} =~ ^[0-9][0-9A-Za-z.+-]*$ || ! ${SOURCE_DATE_EPOCH:-} =~ ^[
 	echo "VERSION is '${VERSION:-}' and SOURCE_DATE_EPOCH '${SOURCE_DATE_EPOCH:-}'; want a version like 1.2.3 and the commit's time in seconds" >&2
 	exit 1
 fi
-mkdir -p "${1:?usage: internal/scripts/package.sh DIR PLATFORM...}"
+mkdir -p "${1:?usage: tools/scripts/package.sh DIR PLATFORM...}"
 into=$(realpath "$1")
 shift
 work=$(mktemp -d)
@@ -79,7 +79,7 @@ packages() { # platform, whose archive's files are there
 	done
 }
 
-nfpm=$(GOFLAGS= go tool -modfile=internal/tools/release.mod -n nfpm)
+nfpm=$(GOFLAGS= go tool -modfile=tools/linter/release.mod -n nfpm)
 for platform in "$@"; do
 	archive "$platform"
 	[[ $platform != linux-* ]] || packages "$platform"

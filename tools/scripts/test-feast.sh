@@ -2,13 +2,13 @@
 # Runs examples/feast on three manykv nodes and on a Redis server without persistence. Both must return the source
 # data. It prints the times of both.
 #
-# usage: internal/scripts/test-feast.sh MANYKV ENVIRONMENT [arguments of run.py]
+# usage: tools/scripts/test-feast.sh MANYKV ENVIRONMENT [arguments of run.py]
 set -euo pipefail
 
 manykv=$1 programs=$2/bin
 root=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
-# shellcheck source=internal/scripts/processes.sh
-source "$root/internal/scripts/processes.sh" feast
+# shellcheck source=tools/scripts/processes.sh
+source "$root/tools/scripts/processes.sh" feast
 
 port=$((30000 + RANDOM % 2000)) # below the ports that the system gives to connections
 redis=$((port + 6))

@@ -4,7 +4,7 @@
 # Ends with a status other than 0 if anything differed. On a terminal it waits
 # before it ends, so that you can look at the cluster in a browser.
 #
-# usage: internal/scripts/demo.sh [path of the manykv binary] [folder]
+# usage: tools/scripts/demo.sh [path of the manykv binary] [folder]
 set -euo pipefail
 
 manykv=$(realpath "${1:-bin/manykv}")
