@@ -54,7 +54,8 @@ test-race-all: ## run every test with the race detector (15 minutes; gcc)
 	CGO_ENABLED=1 go test -race -vet=off -p 1 -timeout 30m ./...
 
 .PHONY: lint
-lint: ## run golangci-lint
+lint: ## check imports against the layers in ARCHITECTURE.md, and run golangci-lint
+	go test -vet=off ./tools/layers
 	$(LINTER) run
 
 .PHONY: compile
