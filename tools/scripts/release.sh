@@ -109,7 +109,7 @@ chart() { # directory
 check_versions() { # directory
 	local got
 	got=$(tar -xOf "$1/$name-$(go env GOHOSTOS)-$(go env GOHOSTARCH).tar.gz" --wildcards '*/manykv' >"$work/manykv" && chmod +x "$work/manykv" && "$work/manykv" version)
-	[[ $got == "manykv v$VERSION "* ]] || fail "the program says '$got'" "Look at the target bin/%/manykv of the Makefile."
+	[[ $got == "manykv v$VERSION "* ]] || fail "the program says '$got'" "Look at the target bin/%/manykv in mk/release.mk."
 	got=$(sed -n 's/^ *image: //p' "$1/$name-kubernetes.yaml" | sort -u)
 	[[ $got == "\"$IMAGE:$VERSION\"" ]] || fail "the manifests name the images $got" "Look at the chart's 'manykv.image' and Chart.yaml."
 }

@@ -1,0 +1,59 @@
+# Benchmarks. They install no system packages.
+
+.PHONY: bench-compare
+bench-compare: build ## compare manykv with Kvrocks, Valkey and etcd at 5 million pairs, and update docs/performance.md (20 minutes, 24 GiB of memory)
+	cd tools/bench/etcd && CGO_ENABLED=0 go build -trimpath -o ../../../bin/etcd go.etcd.io/etcd/server/v3
+	cd tools/bench && go build -o ../../bin/bench .
+	bin/bench --etcd bin/etcd --into docs/performance.md $(BENCHFLAGS)
+
+.PHONY: bench-large
+bench-large: build ## load 50 million pairs into one node with 1 GiB of memory, read, kill it and read again (20 minutes, 30 GB of disk)
+	cd tools/bench && go build -o ../../bin/bench .
+	bin/bench --large $(BENCHFLAGS)
+
+.PHONY: bench-redis
+bench-redis: build ## compare the Redis port with Redis, and update docs/performance.md (6 minutes)
+	cd tools/bench && go build -o ../../bin/bench .
+	bin/bench --door --into docs/performance.md $(BENCHFLAGS)
+
+.PHONY: bench-pipelines
+bench-pipelines: build ## measure common Redis pipelines beside Redis, and update docs/performance.md (a minute)
+	cd tools/bench && go build -o ../../bin/bench .
+	bin/bench --pipelines --into docs/performance.md $(BENCHFLAGS)
+
+.PHONY: bench-backup
+bench-backup: build ## measure how much backups slow down get-many, at two rates (5 minutes)
+	cd tools/bench && go build -o ../../bin/bench .
+	bin/bench --backups 32MiB,16MiB $(BENCHFLAGS)
+
+.PHONY: bench-import
+bench-import: build ## measure import and restore of PAIRS pairs, by default 5 million, and small writes beside them (half an hour, 30 GB of disk)
+	cd tools/bench && go build -o ../../bin/bench .
+	bin/bench --import $(or $(PAIRS),5000000) $(BENCHFLAGS)
+
+.PHONY: bench-watch
+bench-watch: build ## measure how much 1,000 watchers slow down writers, and how late events arrive (2 minutes)
+	cd tools/bench && go build -o ../../bin/bench .
+	bin/bench --watchers 1000 $(BENCHFLAGS)
+
+.PHONY: bench-shards
+bench-shards: build ## compare 6, 24 and 64 shards: set-many, get-many, idle nodes (7 minutes)
+	cd tools/bench && go build -o ../../bin/bench .
+	bin/bench --each-shards 6,24,64 $(BENCHFLAGS)
+
+.PHONY: bench-carriers
+bench-carriers: ## compare TCP and QUIC on good, slow and lossy networks (8 minutes; root, TUN)
+	go run ./cmd/jepsen carriers $(BENCHFLAGS)
+
+.PHONY: bench-wasm
+bench-wasm: guests ## measure calls and instances of WebAssembly guests, compared with the first release (3 minutes)
+	@release=$$(mktemp -d); trap 'rm -rf "$$release"' EXIT; \
+	git archive 3fd9016 | tar -x -C $$release; \
+	(cd $$release && go test -c -vet=off -o first.test ./wasi); go test -c -vet=off -o $$release/this.test ./wasi; \
+	for round in 1 2 3; do for version in first this; do \
+		echo "$$version version:"; \
+		(if [[ $$version = first ]]; then cd $$release; fi; cd wasi; \
+			$$release/$$version.test -test.run '^$$' -test.bench 'Guest|Instantiate' -test.benchmem | grep ns/op); \
+	done; done
+	go test ./wasi -run '^$$' -bench Cluster -benchmem
+	go test ./wasi/web -run '^$$' -bench Request -args -component $(CURDIR)/bin/guests/visitors-js.wasm

@@ -1,0 +1,109 @@
+# WebAssembly guests, the tools that build them, and their tests.
+
+# What makes and runs WebAssembly components. jco is of the version that
+# examples/visitors-js names.
+CLANG    ?= clang
+RUSTC    ?= /usr/bin/rustc
+JCO      := $(CURDIR)/bin/guests/node_modules/.bin/jco
+# A Go module whose test data has programs in Rust, made for wasm32-wasip2, with what they print.
+RUST_GUESTS := github.com/samyfodil/wazy@v0.8.0
+# A Go module that has wasmtime as a library for C.
+WASMTIME := github.com/bytecodealliance/wasmtime-go/v48@v48.0.0
+
+.PHONY: test-wasm
+test-wasm: ## run guests in C, Go and Rust with the in-memory store and a cluster (half a minute)
+	rust=$$(go mod download -json $(RUST_GUESTS) | sed -n 's/.*"Dir": "\(.*\)".*/\1/p'); \
+	go test -count=1 -v -run 'Conformance|Go|Guestbook|Rust' ./wasi ./wasi/web -args -rust "$$rust/imports/wasip2/testdata"
+
+$(JCO): examples/visitors-js/package.json
+	mkdir -p bin/guests
+	cp $< bin/guests
+	npm --prefix bin/guests install --no-audit --no-fund --no-package-lock
+	touch $@
+
+.PHONY: jco
+jco: $(JCO) ## download the tools that build and run components in Node.js
+
+.PHONY: guest-tools
+guest-tools: $(JCO) bin/guests/wasmtime ## download all tools that build and run components (430 MB)
+
+.PHONY: guests
+guests: $(patsubst %,bin/guests/%.wasm,jsguest visitors-js visitors-rust) ## build bin/guests: components in JavaScript and Rust (node, and Debian's rustc, libstd-rust-dev-wasm32 and lld)
+
+wit = $(wildcard $(1)/wit/*.wit $(1)/wit/deps/*.wit $(1)/wit/deps/*/*.wit)
+
+bin/guests/jsguest.wasm: wasi/testdata/jsguest/jsguest.js $(call wit,wasi/testdata/jsguest) $(JCO)
+	$(JCO) componentize $< --wit $(<D)/wit --out $@
+
+bin/guests/visitors-js.wasm: examples/visitors-js/app.js $(call wit,examples/visitors-js) $(JCO)
+	$(JCO) componentize $< --wit $(<D)/wit --out $@
+
+bin/guests/visitors-rust.wasm: $(wildcard examples/visitors-rust/*.rs) $(call wit,examples/visitors-rust) $(JCO)
+	$(RUSTC) --edition 2021 --target wasm32-unknown-unknown --crate-type cdylib -O -C strip=symbols examples/visitors-rust/visitors.rs -o $(@:.wasm=.core)
+	$(JCO) embed --wit examples/visitors-rust/wit $(@:.wasm=.core) -o $(@:.wasm=.embedded)
+	$(JCO) new $(@:.wasm=.embedded) -o $@
+
+# wasi:keyvalue for other hosts than manykv: the objects in the order in which they are linked.
+ADAPTER := $(patsubst %,deploy/wasm/%.c,draft draft2 store ask http json memory)
+
+# In Spin's draft2 get-many returns a list of keys with optional values.
+bin/guests/adapter/manykv-keyvalue-spin.wasm: SPIN := -DSPIN
+bin/guests/adapter/manykv-keyvalue-spin.wasm: EDIT := s/list<option<tuple<string, list<u8>>>>/list<tuple<string, option<list<u8>>>>/
+ADAPTERS := $(patsubst %,bin/guests/adapter/%.wasm,manykv-keyvalue manykv-keyvalue-spin)
+
+$(ADAPTERS): $(ADAPTER) $(wildcard deploy/wasm/*.h) examples/conformance/keyvalue.h $(call wit,deploy/wasm) $(JCO)
+	rm -rf $(@:.wasm=.wit)
+	mkdir -p $(@D)
+	cp -RL deploy/wasm/wit $(@:.wasm=.wit)
+	sed -i '$(EDIT)' $(@:.wasm=.wit)/deps/draft2/batch.wit
+	$(CLANG) --target=wasm32 -mcpu=mvp -mbulk-memory -std=gnu11 -Os -Wall -Wextra -ffreestanding -nostdlib $(SPIN) \
+		-Wl,--no-entry -Wl,--strip-all -Wl,--stack-first -o $(@:.wasm=.core) $(ADAPTER)
+	$(JCO) embed --wit $(@:.wasm=.wit) $(@:.wasm=.core) -o $(@:.wasm=.embedded)
+	$(JCO) new $(@:.wasm=.embedded) -o $@
+
+.PHONY: adapter
+adapter: $(ADAPTERS) ## rebuild deploy/wasm/*.wasm (clang, lld, node)
+	cp $^ deploy/wasm
+
+.PHONY: lua
+lua: ## rebuild gateway/redis/lua/lua.wasm (clang, lld, wasi-libc, libclang-rt-dev-wasm32, dpkg-dev)
+	gateway/redis/lua/wasm/build.sh gateway/redis/lua/lua.wasm
+	go test -vet=off -count=1 ./wasi -run '^TestRewrite$$' -args -rewrite $(CURDIR)/gateway/redis/lua/lua.wasm
+
+bin/guests/wasmtime: deploy/wasm/test/wasmtime.c mk/guests.mk
+	mkdir -p $(@D)
+	library=$$(go mod download -json $(WASMTIME) | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')/build; \
+	$(CC) -std=gnu11 -O1 -Wall -Wextra -I$$library/include -o $@ $< $$library/linux-$$(uname -m)/libwasmtime.a -lm -ldl -lpthread
+
+.PHONY: test-guests
+test-guests: build guests bin/guests/wasmtime ## run these guests with the in-memory store, on a cluster and in Node.js, and wasi:keyvalue in Node.js and wasmtime (a minute; gcc)
+	tools/scripts/test-guests.sh bin/manykv bin/guests
+
+.PHONY: test-guests-smoke
+test-guests-smoke: build bin/guests/jsguest.wasm ## short form of test-guests (half a minute)
+	tools/scripts/test-guests.sh bin/manykv bin/guests smoke
+
+.PHONY: c-guests
+c-guests: $(JCO) ## rebuild the guests in C that are in the repository (clang, lld, node)
+	@work=$$(mktemp -d); trap 'rm -rf "$$work"' EXIT; \
+	cd examples/conformance; \
+	for draft in draft draft2; do \
+		$(CLANG) --target=wasm32 -mcpu=mvp -mbulk-memory -std=gnu11 -Os -Wall -Wextra -ffreestanding -nostdlib \
+			-Wl,--no-entry -Wl,--strip-all -Wl,--stack-first -D$${draft^^} -o $$work/core.wasm *.c; \
+		$(JCO) embed --wit wit/$$draft $$work/core.wasm -o $$work/embedded.wasm; \
+		$(JCO) new $$work/embedded.wasm -o $$draft.wasm; \
+	done; \
+	ls -l *.wasm; cd ../../wasi/web/testdata; \
+	for name in application answer sender; do \
+		$(CLANG) --target=wasm32 -mcpu=mvp -mbulk-memory -std=gnu11 -Os -Wall -Wextra -ffreestanding -fno-builtin -nostdlib \
+			-Wl,--no-entry -Wl,--strip-all -o $$name.wasm $$name.c; \
+	done
+
+.PHONY: test-jco
+test-jco: $(JCO) ## run the conformance guests in Node.js, on correct and incorrect hosts (node)
+	@work=$$(mktemp -d); trap 'rm -rf "$$work"' EXIT; \
+	echo '{"type": "module"}' >$$work/package.json; \
+	for draft in draft draft2; do \
+		$(JCO) transpile examples/conformance/$$draft.wasm --instantiation async --quiet -o $$work/$$draft; \
+	done; \
+	node examples/conformance/jco/run.mjs $$work

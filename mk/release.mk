@@ -1,0 +1,65 @@
+# Images, packages, the Helm chart and releases, with their tests.
+
+# What images and packages have in them, with the version of the release: ours or the caller's.
+ARCHS     := amd64 arm64
+PLATFORMS := $(ARCHS:%=linux-%)
+RELEASED  := $(PLATFORMS) darwin-amd64 darwin-arm64 windows-amd64
+VERSION   ?= $(shell tools/scripts/version.sh)
+IMAGE     ?= manykv:latest
+# The time of the commit is that of all files, so that the same commit gives the same bytes.
+package images: export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct)
+
+.PHONY: FORCE
+bin/%/manykv: FORCE
+	@version=$(VERSION); CGO_ENABLED=0 GOFLAGS= GOOS=$(firstword $(subst -, ,$*)) GOARCH=$(lastword $(subst -, ,$*)) \
+		go build -trimpath -buildvcs=false -ldflags "-w -X main.release=$${version:+v$$version}" -o $@ ./cmd/manykv
+
+.PHONY: image
+image: bin/linux-$(shell go env GOARCH)/manykv ## build the container image manykv:latest (Docker)
+	tools/scripts/image.sh manykv:latest $(shell go env GOARCH)
+
+.PHONY: images
+images: $(ARCHS:%=bin/linux-%/manykv) ## build bin/images.tar: the image IMAGE (manykv:latest) for amd64 and arm64
+	tools/scripts/images.sh $(IMAGE) bin/images.tar $(ARCHS)
+
+.PHONY: test-image
+test-image: ## build an image and check what is in it
+	cd tools/image && go test -vet=off -count=1 .
+
+.PHONY: package
+package: $(PLATFORMS:%=bin/%/manykv) ## build bin/packages: a .deb, an .rpm and a tar.gz for amd64 and arm64
+	VERSION=$(VERSION) tools/scripts/package.sh bin/packages $(PLATFORMS)
+
+.PHONY: release
+release: ## build and check the release VERSION in bin/release; FAST=1: without the tests (an hour; Debian, root)
+	tools/scripts/release.sh "$(VERSION)" $(RELEASED)
+
+.PHONY: test-package
+test-package: ## install, run, upgrade and remove the .deb and the .rpm in a copy of this Debian (a minute; root)
+	tools/scripts/test-package.sh
+
+.PHONY: test-docker
+test-docker: build ## run three containers, kill one and replace another (2 minutes; root or Docker)
+	tools/scripts/docker.sh bin/manykv
+
+.PHONY: test-pods
+test-pods: build ## start, update, scale, pause, restore and recover the chart's pods without a Kubernetes cluster (3 minutes; root, TUN)
+	@if [[ -n "$${MANYKV_CI_NO_JEPSEN:-}" ]]; then echo "left out: MANYKV_CI_NO_JEPSEN is set"; exit; fi; \
+	go test ./jepsen/pods -vet=off -run '^(TestPods|TestRestore|TestRecover)$$' -count=1 -v -timeout 15m -args -pods "$(CURDIR)/bin/manykv"
+
+.PHONY: test-restarts
+RESTARTS ?= 50
+test-restarts: build ## restart pods RESTARTS (50) times under load, upgrade them, renew certificates: no call is slow (9 minutes; root, TUN, nft)
+	go test ./jepsen/pods -vet=off -run '^(TestRestarts|TestUpgrade|TestRotation)$$' -count=1 -v -timeout 60m -args -pods "$(CURDIR)/bin/manykv" -restarts $(RESTARTS) -upgrade -limits
+
+.PHONY: test-chart
+test-chart: ## render the Helm chart and check the result; HELM=4 uses Helm 4
+	cd deploy/helm/check && go test -vet=off -count=1 -tags "helm$(HELM)" .
+
+.PHONY: manifests
+manifests: ## generate deploy/kubernetes/manykv.yaml and the table of values in docs/kubernetes.md from the chart
+	cd deploy/helm/check && go test -vet=off -count=1 -run 'Manifests|Pods|Table' . -args -update
+
+.PHONY: chart-schemas
+chart-schemas: ## update the schemas that the chart is checked with, from newer versions of Kubernetes and others
+	cd deploy/helm/check && go run ./schemas

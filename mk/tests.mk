@@ -1,0 +1,66 @@
+# Slow tests, and steps of .ci/run.
+
+.PHONY: compile
+compile: export GOGC := 400
+compile: ## compile what lint and test-race need (minutes if nothing is cached)
+	$(LINTER) version
+	CGO_ENABLED=1 go build -race $(RACE) ./cluster
+
+.PHONY: test-race-all
+test-race-all: ## run every test with the race detector (15 minutes; gcc)
+	CGO_ENABLED=1 go test -race -vet=off -p 1 -timeout 30m ./...
+
+.PHONY: test-upgrade-smoke
+test-upgrade-smoke: ## short form of test-upgrade (2 minutes)
+	$(MAKE) test-upgrade UPGRADEFLAGS=-short
+
+.PHONY: test-large
+NODES ?= 67
+test-large: ## grow a cluster to NODES (67) nodes, more than released clients can know, and use it with such a client (3 minutes)
+	go test ./jepsen/upgrade -vet=off -run '^TestLargeCluster$$' -count=1 -v -timeout 30m -args -nodes $(NODES)
+
+.PHONY: test-memory
+MEMORY_PAIRS ?= 2000000
+MEMORY_TIME  ?= 1m
+test-memory: ## overload a node that has 1 GiB, and check its peak memory (3 minutes; Linux)
+	env -u GOGC -u GOMEMLIMIT go test ./cmd/manykv -vet=off -run '^TestANodeStaysWithinItsMemory$$' -count=1 -v -timeout 30m -args -memory-pairs $(MEMORY_PAIRS) -memory-time $(MEMORY_TIME)
+
+.PHONY: test-disks
+test-disks: ## fill file systems of 2 GiB through the API, delete half, write again and verify every key (10 minutes; root, 16 GiB of memory)
+	go test ./cluster -vet=off -run '^Test(AllDisksFill|OneDiskFills|ANewNodeRelievesFullDisks|AnotherProgramFillsAllDisks)$$' -count=1 -v -parallel 1 -timeout 30m -args -disk-mib 2048
+
+.PHONY: test-buckets
+BUCKETS ?= 10000
+test-buckets: ## create, list, back up, restore and delete BUCKETS (10,000) ordered buckets, and print the times (2 minutes)
+	go test ./cmd/manykv -vet=off -run '^TestManyBuckets$$' -count=1 -v -timeout 30m -args -buckets $(BUCKETS)
+
+.PHONY: test-certificates
+GENERATIONS ?= 300
+test-certificates: ## replace certificates and CAs under load, GENERATIONS (300) times (10 minutes)
+	go test ./cluster -run '^TestGenerationsOfCertificates$$' -count=1 -v -timeout 0 -args -generations $(GENERATIONS)
+
+.PHONY: soak
+SOAK ?= 30m
+soak: ## run mixed load with restarts for SOAK (30m), and check that memory, disk use and open files stay flat
+	go test ./jepsen -run '^TestSoak$$' -count=1 -v -timeout 0 -args -soak $(SOAK)
+
+.PHONY: load
+load: ## write 2 GB of values, and check that every node stays under 512 MiB of memory (minutes)
+	go test ./jepsen -run '^TestLoad$$' -count=1 -v -timeout 30m -args -load 2147483648
+
+.PHONY: demo-growth
+SVG ?= bin/growth.svg
+demo-growth: build ## grow a local cluster from 3 to 12 nodes under load, check it, and plot it into SVG (2 minutes)
+	go run ./cmd/jepsen growth --binary bin/manykv --svg $(SVG)
+
+# What takes too long for every change, or shows again what .ci/run has shown with less.
+NIGHTLY := test-race-all test-crash test-upgrade test-large test-memory test-disks test-buckets test-guests test-jco test-clusters demo demo-growth test-s3 test-package test-docker \
+	test-feast test-restarts test-certificates test-exactly-once jepsen-storm jepsen-growth
+
+.PHONY: nightly
+nightly: ## run all slow tests, then jepsen-nightly for HOURS (8); continues after failures (root)
+	$(MAKE) --keep-going nightly-sim $(NIGHTLY) jepsen-nightly
+
+.PHONY: nightly-sim
+nightly-sim:
+	$(MAKE) sim SEEDS=20000
