@@ -16,7 +16,7 @@ import (
 
 // public are the packages that programs of users import, or whose types the others give
 // them.
-var public = []string{"client", "cluster", "kv", "sharding", "wasi", "wasi/cgi", "wasi/guest"}
+var public = []string{"client", "cluster", "kv", "kvtest", "sharding", "wasi", "wasi/cgi", "wasi/guest"}
 
 // moved are packages whose old names only have aliases, which apidiff takes for other types.
 // The program app is built with the old names.
