@@ -30,16 +30,16 @@ test: export GOGC := 400
 test: ## run the tests (4 minutes)
 	go test -vet=off -timeout 30m -p 3 -parallel 5 -skip '^($(GUEST_TESTS)|$(CLUSTER_TESTS))$$' ./cluster ./... # ./cluster mostly waits
 
-# Where goroutines share the most data. Tests that mostly compute are left out: the race detector makes them up to ten
-# times slower.
+# Where goroutines share the most data. Slow tests in these packages opt out with testtime.SkipIfShort, and fuzz
+# targets don't run. Most tests of ./cluster are slow, so it has a list of those that run.
 RACE         := ./client ./cluster/internal/... ./coordinator/... ./fsm/... ./gateway/admission ./gateway/http ./gateway/redis \
 	./internal/group ./internal/memory ./cmd/internal/server ./cmd/internal/status ./cmd/internal/terminal ./raftlog ./transport ./transport/raftnet
-RACE_SKIP    := Sim|Model|Fuzz|AsRedis|Manual|Crash|Large|FlippedBit|OnlyWholeSnapshots|EveryFault|Prefixes|RoomForSoMany|Bounded
 RACE_CLUSTER := StaleReads|Change|Follow|Watch|ThreeNodes|LeadershipMoves|NodeIsReplaced|BucketIsDeleted|MetricsCountWhatCallersDid|Scans
 
 .PHONY: test-race
 test-race: ## run the tests in which goroutines share data with the race detector (2 minutes; gcc)
-	CGO_ENABLED=1 go test -race -vet=off -timeout 30m -short -p 4 -skip '$(RACE_SKIP)' $(RACE)
+	@for name in $(subst |, ,$(RACE_CLUSTER)); do grep -q "^func Test$$name(" cluster/*_test.go || { echo "RACE_CLUSTER: ./cluster has no Test$$name" >&2; exit 1; }; done
+	CGO_ENABLED=1 go test -race -vet=off -timeout 30m -short -p 4 -run '^(Test|Example)' $(RACE)
 	CGO_ENABLED=1 go test -race -vet=off -timeout 30m -short -parallel 5 -run '^Test($(RACE_CLUSTER))$$' ./cluster
 
 .PHONY: lint

@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -59,6 +60,7 @@ func collect[T any](t *testing.T, all iter.Seq2[T, error]) (got []T) {
 
 // Keys and pairs with a prefix, in both orders, from nodes that filter and from older ones that do not.
 func TestPrefixes(t *testing.T) {
+	testtime.SkipIfShort(t)
 	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
 		ctx := t.Context()
 		cfg.Limits.BatchKeys = 700 // fewer than a page has

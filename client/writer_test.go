@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -79,6 +80,7 @@ func TestWriter(t *testing.T) {
 // client, and several calls run concurrently. More may build up than one call of the client can
 // have.
 func TestWriterDividesLargeBatches(t *testing.T) {
+	testtime.SkipIfShort(t)
 	ctx := t.Context()
 	w := newTown(t, "test")
 	w.limits = kv.Limits{BatchKeys: 1000, BatchBytes: 4 << 20}

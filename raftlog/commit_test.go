@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/internal/testtime"
 )
 
 // gatedJournal holds every write until the test lets it go.
@@ -152,6 +154,7 @@ func waitQueued(l *Log, calls int) {
 // A call larger than a commit is split in order and returns after the last
 // part; the largest entry always fits.
 func TestLargeCalls(t *testing.T) {
+	testtime.SkipIfShort(t)
 	const mib = 1 << 20
 	// The frames of the first three below have 1 MiB and entryFixedBytes each; the
 	// third entry has no extensions, the others 8 bytes.

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testtime"
 )
 
 func TestCallAnswersEverySize(t *testing.T) {
@@ -87,6 +89,7 @@ func TestThousandCallersShareOneConnection(t *testing.T) {
 }
 
 func TestSmallCallOvertakesLargeOneOnTheSameStream(t *testing.T) {
+	testtime.SkipIfShort(t)
 	w := newSteadyTown(t, "a")
 	const small, large = 1, 2
 	arrived := make(chan uint64, 2) // for each small call, how many calls had arrived by then

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testtime"
 )
 
 // crash ends a process as SIGKILL does: no peer is notified.
@@ -68,6 +70,7 @@ func (w *town) openAs(name string, change func(*Config)) *Transport {
 }
 
 func TestCrashedNodeIsFoundAgain(t *testing.T) {
+	testtime.SkipIfShort(t)
 	w := newTown(t, "a")
 	h := newWaiting()
 	key := [32]byte{1, 2, 3}

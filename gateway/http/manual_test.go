@@ -9,12 +9,15 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testtime"
 )
 
 var example = regexp.MustCompile("(?s)\n```\n(.*?)```")
 
 // TestManual runs the examples of docs/http.md, and compares what they print with what it says.
 func TestManual(t *testing.T) {
+	testtime.SkipIfShort(t)
 	for _, tool := range []string{"curl", "jq"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("%s is missing", tool)

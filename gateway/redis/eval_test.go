@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/gateway/redis/realredis"
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -39,6 +40,7 @@ func TestConcurrentScripts(t *testing.T) {
 
 // TestScriptsAsRedis: commands in scripts get the same replies as in Redis, including errors.
 func TestScriptsAsRedis(t *testing.T) {
+	testtime.SkipIfShort(t)
 	theirs := dial(t, realredis.Start(t))
 	ours := dial(t, serve(t, redis.Config{Store: node(t)}).Addr().String())
 	for seed := range uint64(2) {

@@ -19,6 +19,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -84,6 +85,7 @@ func TestLongPipelines(t *testing.T) {
 
 // What a large database does not answer at once: values of several pieces, and answers of many of them.
 func TestLargeValues(t *testing.T) {
+	testtime.SkipIfShort(t)
 	w := dial(t, serve(t, redis.Config{Store: node(t)}).Addr().String())
 	value := strings.Repeat("x", 1<<20)
 	w.expect(encode("set", "{a}1", value)+encode("append", "{a}1", value)+encode("setrange", "{a}1", "5000000", "y")+"strlen {a}1\r\n", "+OK", ":2097152", ":5000001", ":5000001")
@@ -331,6 +333,7 @@ func TestConfig(t *testing.T) {
 // TestAnswersAreBounded: memory stays reserved until clients have received their values. Meanwhile, other large values
 // are refused after a while, but not small ones.
 func TestAnswersAreBounded(t *testing.T) {
+	testtime.SkipIfShort(t)
 	m := newMemoryStore()
 	large := strings.Repeat("x", 8<<20) // more than the system's buffers hold
 	m.put("large", []byte(large), time.Time{})

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/internal/testtime"
 )
 
 // leftBehind runs a test in which n3 was away and is so far behind that it needs a snapshot.
@@ -69,6 +71,7 @@ func TestFollowerCatchesUpBySnapshot(t *testing.T) {
 
 // Incomplete snapshots leave the follower as it was, and the first complete one is installed.
 func TestFollowerTakesOnlyWholeSnapshots(t *testing.T) {
+	testtime.SkipIfShort(t)
 	const faults = 3
 	for _, c := range []struct {
 		name   string

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/internal/testtime"
 )
 
 func TestEveryCallIsAnswered(t *testing.T) {
@@ -186,6 +188,7 @@ func TestAnswerMustMatchItsCall(t *testing.T) {
 
 // If Raft hangs, the queue is bounded, in messages and in bytes.
 func TestInboxIsBounded(t *testing.T) {
+	testtime.SkipIfShort(t)
 	for _, c := range []struct {
 		name   string
 		size   int

@@ -10,10 +10,12 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/transport"
 )
 
 func TestLaneIsBounded(t *testing.T) {
+	testtime.SkipIfShort(t)
 	for _, c := range []struct {
 		name string
 		size int

@@ -7,6 +7,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -54,6 +55,7 @@ func TestANodeThatReplacesAnotherSplitsNothing(t *testing.T) {
 
 // A shard of 40 GiB becomes eight of 5 GiB: sizes from before a split don't lead to another one.
 func TestLargeShardsSplit(t *testing.T) {
+	testtime.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := growing(t, func(*testCluster) {})
 		large := c.first.Group(2).Range

@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -27,6 +28,7 @@ const (
 // a move that a follower has missed, and after the faults of TestSimSplits. It checks that a majority of the voters
 // always elects a leader, and that no shard's time runs faster than real time since any acknowledged write.
 func TestSimFailovers(t *testing.T) {
+	testtime.SkipIfShort(t)
 	simulate(t, 1, func(x *splitSim) {
 		x.calm.Store(true)
 		x.c.latency.Store(int64(simLatency))

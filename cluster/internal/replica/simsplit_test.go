@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/sharding"
 )
@@ -23,6 +24,7 @@ import (
 // each step of a birth, fall behind, learn of maps late and are replaced; shards move, truncate their logs and
 // change their leaders; and buckets are deleted. With -v it prints how often each of these happened.
 func TestSimSplits(t *testing.T) {
+	testtime.SkipIfShort(t)
 	simulate(t, 2, func(x *splitSim) {
 		x.c.pace = 150 * time.Millisecond
 		var buckets []uint64 // the first one also has the counters
