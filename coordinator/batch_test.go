@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/route"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -36,6 +37,7 @@ func within(t *testing.T, test func(t *testing.T, ctx context.Context)) {
 
 // The errors that callers get if every node always fails in the same way.
 func TestEveryFaultHasItsClass(t *testing.T) {
+	testtime.SkipIfShort(t)
 	const applied, not, unknown = kv.OutcomeApplied, kv.OutcomeNotApplied, kv.OutcomeUnknown
 	for _, c := range []struct {
 		name    string

@@ -10,6 +10,7 @@ import (
 	"github.com/manykv/manykv/coordinator/admin"
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -77,6 +78,7 @@ func TestBuckets(t *testing.T) {
 
 // The errors that callers get if the meta group always fails in the same way.
 func TestEveryFaultOfTheCatalogueHasItsClass(t *testing.T) {
+	testtime.SkipIfShort(t)
 	for _, c := range []struct {
 		name         string
 		fate         fate

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -181,6 +182,7 @@ func TestLargePartsAreCut(t *testing.T) {
 
 // The largest allowed pair is set and swapped in pieces that a node accepts.
 func TestTheLargestPair(t *testing.T) {
+	testtime.SkipIfShort(t)
 	f := newFake(1, 1, 1)
 	limits := kv.Limits{}.WithDefaults()
 	c := f.client(limits)

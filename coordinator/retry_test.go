@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -157,6 +158,7 @@ func TestRetryOfOthersErrors(t *testing.T) {
 // Held calls are limited in age, number and size. Those that are given up stay unknown and no
 // longer hold Acked back.
 func TestHeldCallsAreBounded(t *testing.T) {
+	testtime.SkipIfShort(t)
 	closed := func(t *testing.T, u user, failed error) {
 		t.Helper()
 		if _, err := u.Retry(t.Context(), failed); !errors.Is(err, kv.ErrInvalid) || !strings.Contains(err.Error(), "closed") {

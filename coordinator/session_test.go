@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -128,6 +129,7 @@ func TestCallsAreSentAgainAsTheyWere(t *testing.T) {
 // No more calls are open than the shards remember. Another one waits, unless a call that is only
 // held can make room.
 func TestOpenCallsAreBounded(t *testing.T) {
+	testtime.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(1, 1, 1)
 		u := f.client(kv.Limits{})

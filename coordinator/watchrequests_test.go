@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -80,6 +81,7 @@ func TestServeWatchIsFair(t *testing.T) {
 // TestServeWatchIsBounded: large events of many nodes are split among several answers, and none is
 // lost.
 func TestServeWatchIsBounded(t *testing.T) {
+	testtime.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) { // fake time, since building the answers may take long
 		const nodes, size = 9, 6 << 20
 		f := newFake(nodes, nodes, 1)

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/internal/openreads"
+	"github.com/manykv/manykv/internal/testtime"
 )
 
 func TestWritesWaitForReadsThatOutlastFlushes(t *testing.T) {
@@ -46,6 +47,7 @@ func TestWritesWaitForReadsThatOutlastFlushes(t *testing.T) {
 }
 
 func TestLargeBlocksLimitReadsOfSmallRows(t *testing.T) {
+	testtime.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		disk := new(slowTables)
 		s, all, keys := coldShards(t, disk, 1, 1+4*diskTurns)
