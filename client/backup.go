@@ -49,8 +49,8 @@ func (c *Client) ScanShard(ctx context.Context, shard sharding.Shard) (*Scan, er
 // ScanShardOf is ScanShard for the slots that the shard has in a map, even if it has been split since.
 // So the scans of all shards of one map have all pairs.
 func (c *Client) ScanShardOf(ctx context.Context, m *sharding.Map, shard sharding.Shard) (*Scan, error) {
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	r := wire.BackupRequest{Op: wire.BackupBegin, Shard: shard, Scan: wire.KnowsHashes}
 	if m.Lanes > 0 && m.Group(shard) != nil {
 		r.Until = int(m.Group(shard).Range.Last) + 1
@@ -80,8 +80,8 @@ func (s *Scan) Next(ctx context.Context, bytes int) ([]ScannedPair, error) {
 	if s.ended {
 		return nil, nil
 	}
-	ctx, done := s.c.deadline(ctx)
-	defer done()
+	ctx, cancel := s.c.deadline(ctx)
+	defer cancel()
 	r := wire.BackupRequest{Op: wire.BackupRead, Node: s.node, Shard: s.shard, Scan: s.id, From: s.next, Most: bytes}
 	a, err := s.c.coord.BackupFrom(ctx, r, s.c.callBackup)
 	if err != nil {
@@ -110,8 +110,8 @@ const scanCloseTimeout = time.Second
 
 // Close ends the scan, so that the node can release its resources.
 func (s *Scan) Close() {
-	ctx, done := context.WithTimeout(context.Background(), scanCloseTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(context.Background(), scanCloseTimeout)
+	defer cancel()
 	r := wire.BackupRequest{Op: wire.BackupEnd, Node: s.node, Shard: s.shard, Scan: s.id}
 	_, _ = s.c.callBackup(ctx, &r)
 }
@@ -125,8 +125,8 @@ type Catalogue struct {
 // Catalogue returns the cluster's buckets with their ids, and its users with the digests of their
 // secrets.
 func (c *Client) Catalogue(ctx context.Context) (*Catalogue, error) {
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	_, a, err := c.coord.Backup(ctx, wire.BackupRequest{Op: wire.BackupCatalogue, Scan: wire.KnowsOrder}, c.callBackup)
 	if err != nil {
 		return nil, err
@@ -147,8 +147,8 @@ func (c *Client) RestoreUsers(ctx context.Context, users []coordinator.StoredUse
 	if len(users) == 0 {
 		return nil
 	}
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	r := wire.BackupRequest{Op: wire.RestoreUsers}
 	for _, u := range users {
 		r.Users = append(r.Users, wire.StoredUser(u))

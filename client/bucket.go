@@ -47,8 +47,8 @@ func (b *Bucket) Get(ctx context.Context, key string) (value []byte, found bool,
 // GetVersion returns the value of key and its version. If the key does not exist, found is false
 // and the version is 0. Each write of a key gives it a greater version than any read before.
 func (b *Bucket) GetVersion(ctx context.Context, key string) (value []byte, version uint64, found bool, err error) {
-	ctx, done := b.c.deadline(ctx)
-	defer done()
+	ctx, cancel := b.c.deadline(ctx)
+	defer cancel()
 	return b.reads.GetVersion(ctx, b.id, key)
 }
 
@@ -68,8 +68,8 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 // the sum; a missing key counts from 0. It returns kv.ErrInvalid and changes nothing if the value
 // is not such a number or the sum would overflow. Other errors are as for Set.
 func (b *Bucket) Increment(ctx context.Context, key string, delta int64) (int64, error) {
-	ctx, done := b.c.deadline(ctx)
-	defer done()
+	ctx, cancel := b.c.deadline(ctx)
+	defer cancel()
 	return b.c.write.Increment(ctx, b.id, key, delta)
 }
 
@@ -78,8 +78,8 @@ func (b *Bucket) Increment(ctx context.Context, key string, delta int64) (int64,
 // not exist. It returns kv.ErrConflict and changes nothing if the version differs. Other errors
 // are as for Set.
 func (b *Bucket) CompareAndSwap(ctx context.Context, key string, version uint64, value []byte) (newVersion uint64, err error) {
-	ctx, done := b.c.deadline(ctx)
-	defer done()
+	ctx, cancel := b.c.deadline(ctx)
+	defer cancel()
 	if b.ttl != 0 {
 		return b.c.write.Change(ctx, b.id, []kv.Change{{Key: key, Check: true, Version: version, Do: kv.ChangeSet, Value: value, TTL: b.ttl}})
 	}
@@ -88,8 +88,8 @@ func (b *Bucket) CompareAndSwap(ctx context.Context, key string, version uint64,
 
 // Exists reports whether key exists, without fetching its value.
 func (b *Bucket) Exists(ctx context.Context, key string) (bool, error) {
-	ctx, done := b.c.deadline(ctx)
-	defer done()
+	ctx, cancel := b.c.deadline(ctx)
+	defer cancel()
 	there, err := b.reads.Exists(ctx, b.id, []string{key})
 	if err != nil {
 		return false, err
@@ -99,8 +99,8 @@ func (b *Bucket) Exists(ctx context.Context, key string) (bool, error) {
 
 // ExistsMany reports for each key whether it exists, without fetching values.
 func (b *Bucket) ExistsMany(ctx context.Context, keys []string) ([]bool, error) {
-	ctx, done := b.c.deadline(ctx)
-	defer done()
+	ctx, cancel := b.c.deadline(ctx)
+	defer cancel()
 	return b.reads.Exists(ctx, b.id, keys)
 }
 
@@ -111,8 +111,8 @@ func (b *Bucket) GetMany(ctx context.Context, keys []string) ([]*kv.Pair, error)
 	if err := b.c.checkOpen(); err != nil {
 		return nil, err
 	}
-	ctx, done := b.c.deadline(ctx)
-	defer done()
+	ctx, cancel := b.c.deadline(ctx)
+	defer cancel()
 	return b.reads.GetMany(ctx, b.id, keys)
 }
 
@@ -123,8 +123,8 @@ func (b *Bucket) GetManyAge(ctx context.Context, keys []string) (pairs []*kv.Pai
 	if err := b.c.checkOpen(); err != nil {
 		return nil, 0, err
 	}
-	ctx, done := b.c.deadline(ctx)
-	defer done()
+	ctx, cancel := b.c.deadline(ctx)
+	defer cancel()
 	pairs, err = b.c.reading(b.level, func(a time.Duration) { age = max(age, a) }).GetMany(ctx, b.id, keys)
 	return pairs, age, err
 }
@@ -137,8 +137,8 @@ func (b *Bucket) SetMany(ctx context.Context, pairs []kv.Pair) error {
 	if len(pairs) == 0 {
 		return b.c.checkOpen()
 	}
-	ctx, done := b.c.deadline(ctx)
-	defer done()
+	ctx, cancel := b.c.deadline(ctx)
+	defer cancel()
 	return b.c.write.SetManyFor(ctx, b.id, pairs, b.ttl)
 }
 
@@ -147,8 +147,8 @@ func (b *Bucket) DeleteMany(ctx context.Context, keys []string) error {
 	if len(keys) == 0 {
 		return b.c.checkOpen()
 	}
-	ctx, done := b.c.deadline(ctx)
-	defer done()
+	ctx, cancel := b.c.deadline(ctx)
+	defer cancel()
 	return b.c.write.DeleteMany(ctx, b.id, keys)
 }
 
@@ -157,7 +157,7 @@ func (b *Bucket) DeleteMany(ctx context.Context, keys []string) error {
 // page may have fewer keys, but only the last one can be empty. Keys that are set or deleted during
 // the listing may be missing; every other key is listed once. Keys and Pages are easier to use.
 func (b *Bucket) ListKeys(ctx context.Context, cursor uint64) (keys []string, next uint64, err error) {
-	ctx, done := b.c.deadline(ctx)
-	defer done()
+	ctx, cancel := b.c.deadline(ctx)
+	defer cancel()
 	return b.reads.List(ctx, b.id, cursor)
 }

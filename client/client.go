@@ -91,8 +91,8 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 		c.store, c.write = through, through.NewSessions()
 		c.reading = func(level kv.Level, aged func(time.Duration)) reads { return through.Reading(level, aged) }
 	}
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	if err := c.firstMap(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("open client: %w", err), c.trans.Close())
 	}
@@ -135,8 +135,8 @@ func (c *Client) Certificate() (own, ca transport.Validity) { return c.trans.Cer
 
 // CreateBucket creates a bucket. It returns kv.ErrExists if the name is taken.
 func (c *Client) CreateBucket(ctx context.Context, name string) error {
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	return c.store.CreateBucket(ctx, name)
 }
 
@@ -147,22 +147,22 @@ func (c *Client) CreateBucket(ctx context.Context, name string) error {
 // moment, then their calls fail with kv.ErrNoSuchStore. The name can be reused immediately, and the
 // deletion never affects the new bucket.
 func (c *Client) DeleteBucket(ctx context.Context, name string) error {
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	return c.store.DeleteBucket(ctx, name)
 }
 
 // ListBuckets returns the names of all buckets, sorted.
 func (c *Client) ListBuckets(ctx context.Context) ([]string, error) {
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	return c.store.ListBuckets(ctx)
 }
 
 // Bucket opens a bucket. It returns kv.ErrNoSuchStore if the bucket does not exist.
 func (c *Client) Bucket(ctx context.Context, name string) (*Bucket, error) {
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	id, err := c.openBucket(ctx, name)
 	switch {
 	case errors.Is(err, kv.ErrNoSuchStore):
@@ -181,8 +181,8 @@ func (c *Client) openBucket(ctx context.Context, name string) (uint64, error) {
 	if c.cfg.Read != kv.Stale {
 		return c.store.OpenBucket(ctx, name)
 	}
-	confirmed, done := context.WithTimeout(ctx, majorityWait)
-	defer done()
+	confirmed, cancel := context.WithTimeout(ctx, majorityWait)
+	defer cancel()
 	id, err := c.store.OpenBucket(confirmed, name)
 	if errors.Is(err, kv.ErrUnavailable) && ctx.Err() == nil {
 		id, err = c.store.FindBucket(ctx, name)
@@ -204,8 +204,8 @@ func (c *Client) Retry(ctx context.Context, failed error) (value int64, err erro
 	if err := c.checkOpen(); err != nil {
 		return 0, err
 	}
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	return c.write.Retry(ctx, failed)
 }
 

@@ -26,8 +26,8 @@ func (b *Bucket) Items(ctx context.Context, keys []string) ([]*kv.Item, error) {
 	if err := b.c.checkOpen(); err != nil {
 		return nil, err
 	}
-	ctx, done := b.c.deadline(ctx)
-	defer done()
+	ctx, cancel := b.c.deadline(ctx)
+	defer cancel()
 	return b.reads.Items(ctx, b.id, keys)
 }
 
@@ -46,8 +46,8 @@ func (b *Bucket) Change(ctx context.Context, changes ...kv.Change) (uint64, erro
 	if len(changes) == 0 {
 		return 0, b.c.checkOpen()
 	}
-	ctx, done := b.c.deadline(ctx)
-	defer done()
+	ctx, cancel := b.c.deadline(ctx)
+	defer cancel()
 	return b.c.write.Change(ctx, b.id, changes)
 }
 
@@ -58,14 +58,14 @@ func (b *Bucket) ChangeMany(ctx context.Context, changes []kv.Change) error {
 	if len(changes) == 0 {
 		return b.c.checkOpen()
 	}
-	ctx, done := b.c.deadline(ctx)
-	defer done()
+	ctx, cancel := b.c.deadline(ctx)
+	defer cancel()
 	return b.c.write.ChangeMany(ctx, b.id, changes)
 }
 
 // CreateBucketWith is CreateBucket with options.
 func (c *Client) CreateBucketWith(ctx context.Context, name string, o kv.BucketOptions) error {
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	return c.store.CreateBucketWith(ctx, name, o)
 }

@@ -102,8 +102,8 @@ func (w *town) config(addrs ...string) client.Config {
 // open opens a client of the town, whose time-out may be short.
 func (w *town) open(cfg client.Config) *client.Client {
 	w.t.Helper()
-	ctx, done := context.WithTimeout(w.t.Context(), long)
-	defer done()
+	ctx, cancel := context.WithTimeout(w.t.Context(), long)
+	defer cancel()
 	c, err := client.Open(ctx, cfg)
 	must(w.t, err)
 	w.t.Cleanup(func() { must(w.t, c.Close()) })

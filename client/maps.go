@@ -79,8 +79,8 @@ func (c *Client) refreshMap(ctx context.Context, epoch uint64) (*sharding.Map, e
 // It returns the most informative error: first a rejected certificate, then the error of a node
 // without a map, then the last one.
 func (c *Client) fetchMap(ctx context.Context, epoch uint64) (*sharding.Map, error) {
-	ctx, done := context.WithCancel(ctx)
-	defer done()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	type answer struct {
 		from int
 		m    *sharding.Map
@@ -112,13 +112,13 @@ func (c *Client) fetchMap(ctx context.Context, epoch uint64) (*sharding.Map, err
 		case m != nil || epoch > 0 && 2*none > len(addrs): // the other requests were cancelled
 		case a.m != nil:
 			m = a.m
-			done()
+			cancel()
 			if epoch == 0 && a.from < len(c.cfg.Addrs) {
 				c.lastAnswered.Store(uint32(a.from)) // the other nodes may hang
 			}
 		case a.err == nil:
 			if none++; epoch > 0 && 2*none > len(addrs) {
-				done()
+				cancel()
 			}
 		default:
 			others = others || !errors.Is(a.err, transport.ErrIdentity)
@@ -140,8 +140,8 @@ func (c *Client) fetchMap(ctx context.Context, epoch uint64) (*sharding.Map, err
 const askTimeout = 2 * time.Second
 
 func (c *Client) askMap(ctx context.Context, addr string, epoch uint64) (*sharding.Map, error) {
-	ctx, done := context.WithTimeout(ctx, askTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
 	m, err := route.AskMap(epoch, func(request []byte) ([]byte, error) {
 		b, _, err := c.trans.CallAddr(ctx, addr, wire.MethodMap, request)
 		return b, err

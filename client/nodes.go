@@ -21,8 +21,8 @@ import (
 // Nodes returns the current map of the cluster: its nodes, its shards and the nodes that hold them.
 // Do not modify the map.
 func (c *Client) Nodes(ctx context.Context) (*sharding.Map, error) {
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	for {
 		began := time.Now()
 		m, err := c.fetchMap(ctx, c.coord.Map().Epoch)
@@ -43,8 +43,8 @@ func (c *Client) Nodes(ctx context.Context) (*sharding.Map, error) {
 // been added. Calls about nodes ignore Config.Through: they need connections to the nodes
 // themselves.
 func (c *Client) AddNode(ctx context.Context, addr string) error {
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	return c.coord.AddNode(ctx, addr)
 }
 
@@ -57,8 +57,8 @@ func NodeMissing(err error) bool {
 // RemoveNode removes a node from the cluster. Its replicas move to other nodes after RemoveNode
 // returns; then the node disappears from Nodes. Errors are as for AddNode.
 func (c *Client) RemoveNode(ctx context.Context, name string) error {
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	return c.coord.RemoveNode(ctx, sharding.NodeID(name))
 }
 
@@ -66,24 +66,24 @@ func (c *Client) RemoveNode(ctx context.Context, name string) error {
 // empty data directory or another one. Its replicas are rebuilt after ReplaceNode returns. Errors
 // are as for AddNode.
 func (c *Client) ReplaceNode(ctx context.Context, name, addr string) error {
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	return c.coord.ReplaceNode(ctx, sharding.NodeID(name), addr)
 }
 
 // SplitShard splits a shard in halves, while it serves. It returns the number of the new shard, which
 // appears in Nodes a moment later. Errors are as for AddNode.
 func (c *Client) SplitShard(ctx context.Context, shard sharding.Shard) (child sharding.Shard, err error) {
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	return c.coord.SplitShard(ctx, shard)
 }
 
 // Hash returns the hash of a node's replica of a shard, the number of rows it covers and their log
 // position. Replicas of a shard at the same position must have the same hash.
 func (c *Client) Hash(ctx context.Context, node sharding.NodeID, shard sharding.Shard) (index, term, hash, rows uint64, err error) {
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	b, err := c.callNode(ctx, node, wire.MethodHash, wire.AppendHashRequest(nil, shard))
 	var a wire.HashAnswer
 	if err == nil {
@@ -129,8 +129,8 @@ func (c *Client) Status(ctx context.Context) ([]Status, error) {
 	if err := c.checkOpen(); err != nil {
 		return nil, err
 	}
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	c.coord.Refresh(ctx) // a node's address may have changed
 	nodes := c.coord.Map().Nodes
 	out := make([]Status, len(nodes))
@@ -142,8 +142,8 @@ func (c *Client) Status(ctx context.Context) ([]Status, error) {
 const statusTimeout = 2 * time.Second
 
 func (c *Client) nodeStatus(ctx context.Context, n sharding.Node) Status {
-	ctx, done := context.WithTimeout(ctx, statusTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
 	s := Status{Node: n.ID, Addr: n.Addr}
 	b, err := c.callNode(ctx, n.ID, wire.MethodStatus, nil)
 	if err == nil {

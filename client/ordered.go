@@ -15,16 +15,16 @@ import (
 //
 // It returns kv.ErrNoSuchStore if the bucket does not exist. After kv.ErrUnknown, call it again.
 func (c *Client) SetOrdered(ctx context.Context, name string, ordered bool) error {
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	return c.store.SetOrdered(ctx, name, ordered)
 }
 
 // BucketInfo returns the options of a bucket, and whether its index is complete. It returns
 // kv.ErrNoSuchStore if the bucket does not exist.
 func (c *Client) BucketInfo(ctx context.Context, name string) (kv.BucketInfo, error) {
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	return c.store.BucketInfo(ctx, name)
 }
 

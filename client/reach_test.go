@@ -54,13 +54,13 @@ func TestLogNamesLostNodes(t *testing.T) {
 		}
 		must(t, n.trans.Close())
 		for within := 300 * time.Millisecond; log.count("\n") == 0 && within < long; within *= 2 {
-			ctx, done := context.WithTimeout(t.Context(), within)
+			ctx, cancel := context.WithTimeout(t.Context(), within)
 			var all sync.WaitGroup
 			for range 5 {
 				all.Go(func() { _, _, _ = b.Get(ctx, "a") })
 			}
 			all.Wait()
-			done()
+			cancel()
 		}
 		name := "node=n1"
 		if through {

@@ -107,7 +107,7 @@ func (b *Bucket) searchShard(ctx context.Context, s *shardRange, f coordinator.F
 
 // list makes one request.
 func (b *Bucket) list(ctx context.Context, cursor uint64, f coordinator.Filter) (coordinator.Page, error) {
-	ctx, done := b.c.deadline(ctx)
-	defer done()
+	ctx, cancel := b.c.deadline(ctx)
+	defer cancel()
 	return b.reads.ListFiltered(ctx, b.id, cursor, f)
 }

@@ -83,7 +83,7 @@ func (c *Client) users(ctx context.Context, r wire.UserRequest) (wire.UserAnswer
 			return wire.UserAnswer{}, err
 		}
 	}
-	ctx, done := c.deadline(ctx)
-	defer done()
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
 	return c.coord.Users(ctx, r)
 }

@@ -35,9 +35,9 @@ const (
 	callKeys, callBytes = 1000, 4 << 20
 	// writerCalls limits the number of concurrent calls.
 	writerCalls = 4
-	// mostFailures and mostFailedBytes limit the failed writes that a Writer keeps. When they are
+	// maxFailures and maxFailedBytes limit the failed writes that a Writer keeps. When they are
 	// reached, it accepts no more writes.
-	mostFailures, mostFailedBytes = 10_000, 64 << 20
+	maxFailures, maxFailedBytes = 10_000, 64 << 20
 )
 
 // Writer batches single writes, possibly of many goroutines. The last write of a key wins.
@@ -144,7 +144,7 @@ func (w *Writer) tryAdd(key string, value *[]byte) (full chan struct{}, err erro
 	switch {
 	case w.closed:
 		return nil, closedError("writer")
-	case len(w.failed) >= mostFailures || w.kept >= mostFailedBytes:
+	case len(w.failed) >= maxFailures || w.kept >= maxFailedBytes:
 		return nil, fmt.Errorf("%w: %d writes have failed since the last Flush; the newest: %w", kv.ErrBusy, len(w.failed), w.failed[len(w.failed)-1].Err)
 	}
 	b := w.batch
@@ -268,13 +268,13 @@ func (w *Writer) send(b *writeBatch) {
 		}
 	}
 	limits := &w.b.c.cfg.Limits
-	mostKeys, mostBytes := min(callKeys, limits.BatchKeys), min(callBytes, limits.BatchBytes)
+	maxKeys, maxBytes := min(callKeys, limits.BatchKeys), min(callBytes, limits.BatchBytes)
 	var calls errgroup.Group
 	calls.SetLimit(writerCalls)
 	for len(pairs) > 0 {
 		n, bytes := 0, 0
-		for n < min(len(pairs), mostKeys) {
-			if bytes += len(pairs[n].Key) + len(pairs[n].Value); n > 0 && bytes > mostBytes {
+		for n < min(len(pairs), maxKeys) {
+			if bytes += len(pairs[n].Key) + len(pairs[n].Value); n > 0 && bytes > maxBytes {
 				break
 			}
 			n++
@@ -287,7 +287,7 @@ func (w *Writer) send(b *writeBatch) {
 			return nil
 		})
 	}
-	for some := range slices.Chunk(keys, mostKeys) {
+	for some := range slices.Chunk(keys, maxKeys) {
 		calls.Go(func() error {
 			err := w.resolve(w.b.DeleteMany(context.Background(), some))
 			w.note(len(some), func(i int) FailedWrite { return FailedWrite{Key: some[i], Delete: true} }, err)

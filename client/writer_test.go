@@ -120,8 +120,8 @@ func TestWriterDividesLargeBatches(t *testing.T) {
 		must(t, writer.Set(ctx, fmt.Sprint("small/", i), nil))
 		must(t, writer.Delete(ctx, fmt.Sprint("none/", i)))
 	}
-	full, done := context.WithTimeout(ctx, long/4)
-	defer done()
+	full, cancel := context.WithTimeout(ctx, long/4)
+	defer cancel()
 	for i := range large {
 		must(t, writer.Set(full, fmt.Sprint("large/", i), make([]byte, 1<<20)))
 	}
@@ -144,8 +144,8 @@ func writerOf(t *testing.T, timeout time.Duration, cfg client.WriterConfig) (*to
 	config := w.config(n.addr)
 	config.Timeout = timeout
 	c := w.open(config)
-	patient, done := context.WithTimeout(t.Context(), long) // instead of timeout
-	defer done()
+	patient, cancel := context.WithTimeout(t.Context(), long) // instead of timeout
+	defer cancel()
 	must(t, c.CreateBucket(patient, "files"))
 	b, err := c.Bucket(patient, "files")
 	must(t, err)
@@ -190,8 +190,8 @@ func TestWriterTellsWhatIsUnknown(t *testing.T) {
 	resume := make(chan struct{})
 	n.hangs(func(byte) { <-resume })
 	must(t, writer.Set(ctx, "a", []byte("1")))
-	brief, done := context.WithTimeout(ctx, 10*time.Millisecond)
-	defer done()
+	brief, cancel := context.WithTimeout(ctx, 10*time.Millisecond)
+	defer cancel()
 	if err := writer.Flush(brief); !errors.Is(err, kv.ErrUnknown) || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("flushed too briefly: %v", err)
 	}

@@ -92,8 +92,8 @@ func TestTooFewWouldStay(t *testing.T) {
 	// All nodes stop, and the last one has no other to ask.
 	c.stop(0)
 	c.stop(1)
-	ctx, done := context.WithTimeout(t.Context(), testtime.Limit)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit)
+	defer cancel()
 	if err := c.nodes[2].Leave(ctx, func(string) bool { return false }); !errors.Is(err, ErrTooFew) {
 		t.Errorf("the last one: got %v, want %v", err, ErrTooFew)
 	}

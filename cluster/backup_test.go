@@ -117,8 +117,8 @@ func TestScansEndWithTheirNode(t *testing.T) {
 	s, err := cl.ScanShard(t.Context(), 1)
 	must(t, err)
 	next := func(within time.Duration) error {
-		ctx, done := context.WithTimeout(t.Context(), within)
-		defer done()
+		ctx, cancel := context.WithTimeout(t.Context(), within)
+		defer cancel()
 		_, err := s.Next(ctx, 10)
 		return err
 	}

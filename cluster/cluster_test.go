@@ -112,8 +112,8 @@ func (c *testCluster) stop(i int) {
 	if c.nodes[i] == nil {
 		return
 	}
-	ctx, done := context.WithTimeout(context.Background(), 5*time.Second)
-	defer done()
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
 	if err := c.nodes[i].Close(ctx); err != nil {
 		c.t.Errorf("close n%d: %v", i+1, err)
 	}

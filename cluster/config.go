@@ -75,7 +75,7 @@ type Config struct {
 	// Shards is the number of shards with which a new cluster begins. 0: sharding.ShardsPerNode for
 	// each node.
 	Shards int
-	lanes  int // of a new cluster: tests found some with split shards; 0: as many as Shards
+	lanes  int // lets tests create a cluster whose shards are already split; 0: as many lanes as Shards
 	// Replicas is the number of replicas of each shard of a new cluster. 0:
 	// sharding.ReplicasPerShard.
 	Replicas int

@@ -125,8 +125,8 @@ func (n *Node) dropSurplusReplicas() error {
 		n.member.SetWaiting("")
 		return nil
 	}
-	ctx, done := context.WithTimeout(n.ctx, peer.RefreshEvery)
-	defer done()
+	ctx, cancel := context.WithTimeout(n.ctx, peer.RefreshEvery)
+	defer cancel()
 	if m, err = n.peers.ConfirmedMap(ctx); err != nil {
 		n.cfg.Logger.Debug("no confirmed map", "error", err)
 		return nil
@@ -158,8 +158,8 @@ func (n *Node) spreadMap() {
 		return
 	}
 	n.control.Go(func() {
-		ctx, done := context.WithTimeout(n.ctx, 2*peer.ElectionTimeout)
-		defer done()
+		ctx, cancel := context.WithTimeout(n.ctx, 2*peer.ElectionTimeout)
+		defer cancel()
 		meta.Announce(ctx)
 	})
 }

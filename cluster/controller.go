@@ -42,8 +42,8 @@ func (n *Node) zones(ctx context.Context) (sharding.Zones, error) {
 	if n.cfg.Zone == "" || n.replicas.Get(sharding.Meta) != nil { // without its own zone, this node is in a cluster that uses none
 		return n.catalog.Zones(), nil
 	}
-	ctx, done := context.WithTimeout(ctx, connectWait)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, connectWait)
+	defer cancel()
 	s, err := peer.DecodeStatus(n.peers.Call(ctx, n.peers.Leader(sharding.Meta), wire.MethodStatus, nil))
 	return s.Zones, err
 }

@@ -59,8 +59,8 @@ func runNode(spec string) error {
 	case <-orphaned:
 	case <-n.Done():
 	}
-	closing, done := context.WithTimeout(context.Background(), 5*time.Second)
-	defer done()
+	closing, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
 	return errors.Join(n.Err(), n.Close(closing))
 }
 
@@ -211,8 +211,8 @@ func writeUntilDead(t *testing.T, b, behind *client.Bucket, p *child, round int)
 			if dead = p.ended(t); dead {
 				return ""
 			}
-			call, done := context.WithTimeout(t.Context(), within)
-			defer done()
+			call, cancel := context.WithTimeout(t.Context(), within)
+			defer cancel()
 			within *= 2 // for a busy machine
 			if _, _, err := behind.Get(call, "block-00000"); err != nil {
 				return err.Error()

@@ -107,8 +107,8 @@ func TestACloneOfARunningNodeIsRefused(t *testing.T) {
 		t.Fatalf("the clone's lineage %v does not include %v", l, last)
 	}
 
-	ctx, done := context.WithTimeout(t.Context(), testtime.Limit)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit)
+	defer cancel()
 	wantText(t, fmt.Sprint(clone.member.Announce(ctx)), "refused by node n1", "this data directory is a copy")
 	if got := c.nodes[0].processes.Accepted(original.self.Server); got.ID != original.processes.ID() {
 		t.Errorf("n1 has accepted %+v, want the original", got)

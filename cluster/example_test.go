@@ -41,8 +41,8 @@ func run() error {
 		return err
 	}
 	defer func() { // transfers leaderships to other nodes, if there are any
-		closing, done := context.WithTimeout(context.Background(), 10*time.Second)
-		defer done()
+		closing, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		defer cancel()
 		if err := node.Close(closing); err != nil {
 			log.Print(err)
 		}

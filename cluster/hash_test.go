@@ -44,8 +44,8 @@ func TestHashesNeedTheirFormatVersion(t *testing.T) {
 func TestScansHaveTheType(t *testing.T) {
 	t.Parallel()
 	c, cl := clusterAt(t, kv.HashesVersion)
-	ctx, done := context.WithTimeout(t.Context(), testtime.Limit)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit)
+	defer cancel()
 	b := bucket(t, cl, "files")
 	before, err := cl.Nodes(ctx)
 	must(t, err)

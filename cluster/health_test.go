@@ -46,8 +46,8 @@ func (c *testCluster) seesAll(i int) {
 // readiness calls Ready with a timeout, like a probe. After a timeout, the error says what is
 // missing.
 func (c *testCluster) readiness(i int, timeout time.Duration) error {
-	ctx, done := context.WithTimeout(c.t.Context(), timeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(c.t.Context(), timeout)
+	defer cancel()
 	return c.nodes[i].Ready(ctx)
 }
 

@@ -130,8 +130,8 @@ func listLanes(t *testing.T, released *coordinator.Coordinator, bucket uint64) (
 func watchLanes(t *testing.T, bucket uint64, watch func(context.Context, watch.Options) (*watch.Watcher, error), session *coordinator.Sessions) {
 	t.Helper()
 	const keys = 200
-	ctx, done := context.WithTimeout(t.Context(), testtime.Limit)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit)
+	defer cancel()
 	o := watch.Options{Bucket: bucket, Prefix: "key-"}
 	w, err := watch(ctx, o)
 	must(t, err)

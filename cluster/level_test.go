@@ -88,11 +88,11 @@ func TestStaleReads(t *testing.T) {
 		buckets[name] = b
 	}
 	for name, b := range buckets {
-		ctx, done := context.WithTimeout(t.Context(), 3*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		if _, _, err := b.Reading(kv.Linearizable).Get(ctx, "a"); !errors.Is(err, kv.ErrUnavailable) {
 			t.Errorf("%s: a linearizable read without a majority: %v, want %v", name, err, kv.ErrUnavailable)
 		}
-		done()
+		cancel()
 		if asked, age := read(b); age < asked.Sub(stopped) || age == kv.AgeUnknown {
 			t.Errorf("%s: at most %v old, %v after the majority was stopped", name, age, asked.Sub(stopped))
 		}

@@ -47,8 +47,8 @@ func (c *testCluster) command(do func(ctx context.Context, n *Node) error) {
 			if n == nil || n.replica(sharding.Meta) == nil || !n.replica(sharding.Meta).Leads() {
 				continue
 			}
-			ctx, done := context.WithTimeout(c.t.Context(), 20*time.Second)
-			defer done()
+			ctx, cancel := context.WithTimeout(c.t.Context(), 20*time.Second)
+			defer cancel()
 			last = do(ctx, n)
 			if last == nil || unknown && !askAgain(last) && !client.NodeMissing(last) {
 				return ""
@@ -178,9 +178,9 @@ func write(t *testing.T, b *client.Bucket) *writer {
 		for i := 0; ctx.Err() == nil; i++ {
 			time.Sleep(writerPause)
 			pair := kv.Pair{Key: fmt.Sprintf("written-%06d", i), Value: fmt.Appendf(nil, "value %d", i)}
-			call, done := context.WithTimeout(context.Background(), testtime.Limit)
+			call, cancel := context.WithTimeout(context.Background(), testtime.Limit)
 			err := b.Set(call, pair.Key, pair.Value)
-			done()
+			cancel()
 			w.mu.Lock()
 			if err == nil {
 				w.acked = append(w.acked, pair)

@@ -31,8 +31,8 @@ func failure(t *testing.T, cfg Config) string {
 	case <-time.After(testtime.Limit):
 		t.Error("the node keeps running")
 	}
-	ctx, done := context.WithTimeout(context.Background(), time.Second)
-	defer done()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
 	must(t, n.Close(ctx))
 	return fmt.Sprint(err)
 }
@@ -191,8 +191,8 @@ func TestForeignCertificate(t *testing.T) {
 	c.cfgs[1].CAFile, c.cfgs[1].CertFile, c.cfgs[1].KeyFile = foreign.cfgs[1].CAFile, foreign.cfgs[1].CertFile, foreign.cfgs[1].KeyFile
 	c.start(0)
 	c.start(1)
-	ctx, done := context.WithTimeout(t.Context(), testtime.Limit)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit)
+	defer cancel()
 	_, _, err := c.nodes[1].trans.CallAddr(ctx, c.cfgs[0].Listen, peer.MethodHello, nil)
 	if err == nil || ctx.Err() != nil {
 		t.Errorf("a hello under another CA: %v; want a refusal at once", err)

@@ -26,9 +26,9 @@ func (n *Node) handle(ctx context.Context, from transport.Identity, method byte,
 		return nil, &transport.RemoteError{Code: transport.CodeRefused, Message: "the node is starting"}
 	}
 	if _, ok := ctx.Deadline(); !ok {
-		var done context.CancelFunc
-		ctx, done = context.WithTimeout(ctx, serveTimeout)
-		defer done()
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, serveTimeout)
+		defer cancel()
 	}
 	serve := n.serve
 	if from.Role != transport.RoleNode {

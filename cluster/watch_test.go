@@ -162,8 +162,8 @@ func TestWatchGoesOn(t *testing.T) {
 		}
 	}
 	write(3, 4) // only now: keys of different shards are reported in any order
-	ctx, done := context.WithTimeout(t.Context(), time.Minute)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
 	last := ""
 	for e, err := range b.Watch(ctx, client.WatchOptions{Prefix: "a/", From: token}) {
 		must(t, err)

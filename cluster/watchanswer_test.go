@@ -92,7 +92,7 @@ func TestWatchLargeValues(t *testing.T) {
 	}
 
 	for name, b := range map[string]*client.Bucket{"routed": b, "through": c.through(0, "files")} {
-		ctx, done := context.WithTimeout(t.Context(), time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		got := make(map[string]int)
 		for e, err := range b.Watch(ctx, client.WatchOptions{From: first}) {
 			must(t, err)
@@ -104,7 +104,7 @@ func TestWatchLargeValues(t *testing.T) {
 				break
 			}
 		}
-		done()
+		cancel()
 	}
 
 	// One entry changes three large values.

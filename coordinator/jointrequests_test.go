@@ -163,8 +163,8 @@ func TestAJointRequestHasTheTimeOfTheFirstCaller(t *testing.T) {
 		var all sync.WaitGroup
 		for i, timeout := range []time.Duration{3 * time.Second, 3500 * time.Millisecond, 2100 * time.Millisecond, 3 * time.Second, 1900 * time.Millisecond, 1100 * time.Millisecond} {
 			all.Go(func() {
-				ctx, done := context.WithTimeout(t.Context(), timeout)
-				defer done()
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
 				must(t, u.SetMany(ctx, testBucket, pairsOf([]string{fmt.Sprint(i)}, "1")))
 			})
 			synctest.Wait()

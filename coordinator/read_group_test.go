@@ -56,8 +56,8 @@ func TestGatheredCallersAreApart(t *testing.T) {
 			_, err := g.pairs(ctx, testBucket, []string{key})
 			return err
 		}
-		short, done := context.WithTimeout(t.Context(), 5*time.Millisecond)
-		defer done()
+		short, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
+		defer cancel()
 		var all sync.WaitGroup
 		for i := range 10 {
 			all.Go(func() {
@@ -80,8 +80,8 @@ func TestGatheredCallersAreApart(t *testing.T) {
 
 		// All callers leave a read that would never end.
 		f.slowly = time.Hour
-		short, done = context.WithTimeout(t.Context(), 5*time.Millisecond)
-		defer done()
+		short, cancel = context.WithTimeout(t.Context(), 5*time.Millisecond)
+		defer cancel()
 		for range 5 {
 			all.Go(func() { _ = read(short, "a") })
 		}
@@ -114,8 +114,8 @@ func TestUnavailableShardsDelayOnlyTheirReads(t *testing.T) {
 				}
 				fail(f)
 				g := GroupReads(f.node("n5", kv.Limits{}).Reader)
-				ctx, done := context.WithTimeout(t.Context(), 10*time.Second)
-				defer done()
+				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+				defer cancel()
 				var all sync.WaitGroup
 				for range 4 {
 					all.Go(func() {

@@ -23,7 +23,7 @@ func TestUnavailableShardsDelayOnlyTheirWrites(t *testing.T) {
 		keys := f.keysOf(1, 2, 3)
 		p := f.coordinator(kv.Limits{}).NewSessions()
 		for round := range 2 {
-			ctx, done := context.WithTimeout(t.Context(), 10*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			var all sync.WaitGroup
 			for range 4 {
 				all.Go(func() {
@@ -41,7 +41,7 @@ func TestUnavailableShardsDelayOnlyTheirWrites(t *testing.T) {
 				}
 			}
 			all.Wait()
-			done()
+			cancel()
 		}
 		if n := len(p.all); n > 3*kv.MaxOpenCalls/roomyCalls+1 {
 			t.Errorf("%d sessions", n)
@@ -61,8 +61,8 @@ func TestSessionsRetry(t *testing.T) {
 				p = f.through(kv.Limits{}, nil, f.node("n3", kv.Limits{})).reader.(*Through).NewSessions()
 			}
 			unknown := func(value string) error {
-				brief, done := context.WithTimeout(ctx, 3*time.Second)
-				defer done()
+				brief, cancel := context.WithTimeout(ctx, 3*time.Second)
+				defer cancel()
 				f.will(f.leader(1), slices.Repeat([]fate{lostLater}, 1000)...)
 				err := p.SetManyFor(brief, testBucket, pairsOf(keys[:1], value), 0)
 				checkClass(t, "set "+value, err, kv.ErrUnknown)
@@ -111,8 +111,8 @@ func TestSessionsWithoutAnID(t *testing.T) {
 		keys := f.keysOf(1, 2)
 		p := f.coordinator(kv.Limits{}).NewSessions()
 		increment := func() error {
-			brief, done := context.WithTimeout(ctx, time.Second)
-			defer done()
+			brief, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
 			_, err := p.Increment(brief, testBucket, keys[1], 1)
 			return err
 		}

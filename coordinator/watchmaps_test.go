@@ -95,8 +95,8 @@ func TestWatchSurvivesAView(t *testing.T) {
 			n.UseMap(&next)
 		}
 		c.UseMap(next.View()) // the late answer
-		ctx, done := context.WithTimeout(t.Context(), time.Minute)
-		defer done()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
 		for i := range 20 {
 			l.set(fmt.Sprint("key ", i))
 			if _, gone, err := w.Next(ctx); gone || err != nil {

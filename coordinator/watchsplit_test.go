@@ -155,8 +155,8 @@ func TestWatchesSurviveSplits(t *testing.T) {
 	for range 8 {
 		synctest.Test(t, func(t *testing.T) {
 			l := newSplitLogs(t, 3, 2)
-			ctx, done := context.WithTimeout(t.Context(), time.Hour)
-			defer done()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
 			var ready, all sync.WaitGroup
 			for name, begin := range l.watchers(t) {
 				ready.Add(1)

@@ -22,9 +22,9 @@ const (
 	fewWriters = 3
 	// wavePatience is the longest that a write waits for others.
 	wavePatience = 5 * time.Millisecond
-	// mostIncrements is how many increments one call may have, because a shard remembers only so many
+	// maxIncrements is how many increments one call may have, because a shard remembers only so many
 	// results of a call.
-	mostIncrements = kv.MaxCallResults
+	maxIncrements = kv.MaxCallResults
 )
 
 // GroupedWriter provides the write methods of Sessions for a gateway, whose clients write one or a few keys each. It

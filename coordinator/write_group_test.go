@@ -31,8 +31,8 @@ func callers(ctx context.Context, n int, call func(ctx context.Context, i int)) 
 	var all sync.WaitGroup
 	for i := range n {
 		all.Go(func() {
-			ctx, done := context.WithTimeout(ctx, 10*time.Second)
-			defer done()
+			ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+			defer cancel()
 			call(ctx, i)
 		})
 	}

@@ -38,7 +38,7 @@ type portion struct {
 // maxKeys returns how many keys a shared call may have.
 func (g *GroupedWriter) maxKeys(op wire.Op) int {
 	if op == wire.OpIncrement {
-		return mostIncrements
+		return maxIncrements
 	}
 	return g.c.cfg.Limits.BatchKeys
 }
@@ -213,8 +213,8 @@ func allAre(outcomes []kv.Outcome, are kv.Outcome) bool {
 	return !slices.ContainsFunc(outcomes, func(o kv.Outcome) bool { return o != are })
 }
 
-// mostConcurrent limits the goroutines and calls of one write.
-const mostConcurrent = 128
+// maxConcurrent limits the goroutines and calls of one write.
+const maxConcurrent = 128
 
 // concurrently calls do for 0 to n-1, many of them at the same time.
 func concurrently(n int, do func(i int)) {
@@ -225,7 +225,7 @@ func concurrently(n int, do func(i int)) {
 		}
 	}
 	var all sync.WaitGroup
-	for range min(n, mostConcurrent) - 1 {
+	for range min(n, maxConcurrent) - 1 {
 		all.Go(work)
 	}
 	work()

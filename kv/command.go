@@ -41,7 +41,7 @@ const (
 	KindLastFor Kind = 12 // KindLast for a value with a TTL
 	KindSweep   Kind = 13 // removes expired pairs and advances the shard's time
 
-	// KindSplit gives the upper slots of the shard to a new one. No cluster proposes it yet.
+	// KindSplit gives the upper slots of the shard to a new one.
 	KindSplit Kind = 14
 
 	// KindOrder tells the shard whether a bucket is ordered; from version 6 on. Package fsm defines its body.
@@ -95,7 +95,7 @@ const (
 //	last       origin · bucket u64 · offset u64 · swaps u8 · version u64 · key string · bytes string
 //	lead       first slot u16 · last slot u16
 //	drop       bucket u64
-//	bundle     count varint · count × command string, each a set, set-for or delete, all of one client
+//	bundle     count varint · count × command string, each a set, set-for, delete or increment, all of one client
 //	set-for    origin · bucket u64 · ttl u64 · count varint · count × (key string · value string)
 //	change     origin · bucket u64 · count varint · count × (see appendChange)
 //	last-for   origin · bucket u64 · offset u64 · flags u8 (1 swaps · 64 hash) · version u64 · ttl u64 · key string · bytes string

@@ -45,14 +45,14 @@ func Start(t testing.TB) *client.Client {
 		t.Fatalf("kvtest: %v", err)
 	}
 	t.Cleanup(func() {
-		ctx, done := context.WithTimeout(context.Background(), closeTime)
-		defer done()
+		ctx, cancel := context.WithTimeout(context.Background(), closeTime)
+		defer cancel()
 		if err := node.Close(ctx); err != nil {
 			t.Errorf("kvtest: %v", err)
 		}
 	})
-	ctx, done := context.WithTimeout(t.Context(), startTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), startTime)
+	defer cancel()
 	c, err := client.Open(ctx, client.Config{
 		Addrs: []string{node.Addr()}, CAFile: file("ca.crt"), CertFile: file("client.crt"), KeyFile: file("client.key"),
 		Timeout: callTime,

@@ -10,9 +10,9 @@ import (
 // gate counts the requests in progress on all connections: their handlers, so that Close can wait
 // for them, and their bytes.
 type gate struct {
-	bytes      memory.Budget  // requests being received or handled
-	answers    *memory.Budget // answers not yet written; may be bytes
-	mostUnsent int64          // bytes of answers beyond which requests are refused
+	bytes     memory.Budget  // requests being received or handled
+	answers   *memory.Budget // answers not yet written; may be bytes
+	maxUnsent int64          // bytes of answers beyond which requests are refused
 
 	mu      sync.Mutex
 	running int           // running handlers
@@ -25,7 +25,7 @@ func newGate(budget int64, answers *memory.Budget, largestAnswer int) *gate {
 	g.answers = cmp.Or(answers, &g.bytes)
 	// Answers that had a reservation can briefly count twice, because handlers release it just before
 	// they are charged. Others had none, and a single one must not stop the node.
-	g.mostUnsent = 2*g.answers.Most + int64(largestAnswer)
+	g.maxUnsent = 2*g.answers.Most + int64(largestAnswer)
 	return g
 }
 
@@ -37,7 +37,7 @@ func (g *gate) reserve(n int64) bool {
 }
 
 // congested reports whether so many answers wait to be sent that no request may add to them.
-func (g *gate) congested() bool { return g.answers != &g.bytes && g.answers.Used() > g.mostUnsent }
+func (g *gate) congested() bool { return g.answers != &g.bytes && g.answers.Used() > g.maxUnsent }
 
 // start admits a handler, unless the gate is closed. If it returns true, finish must follow.
 func (g *gate) start() bool {

@@ -27,7 +27,7 @@ func BenchmarkReconnect(b *testing.B) {
 	for b.Loop() {
 		addr := n1.Addr().String()
 		must(b, n1.Close())
-		ctx, done := context.WithCancel(testContext(b))
+		ctx, cancel := context.WithCancel(testContext(b))
 		var watching sync.WaitGroup
 		watching.Go(func() { slowest = max(slowest, slowestCall(ctx, bystander, "n3")) })
 		restart := time.Now().Add(time.Second)
@@ -46,7 +46,7 @@ func BenchmarkReconnect(b *testing.B) {
 		n1 = w.node("n1", func(c *Config) { c.Listen = addr })
 		calling.Wait()
 		must(b, ctx.Err())
-		done()
+		cancel()
 		watching.Wait()
 	}
 	slices.Sort(waited)

@@ -30,9 +30,9 @@ func nodeReturnsElsewhere(t *testing.T) time.Duration {
 	_, err = n1.Call(testContext(t), "n2", 1, nil)
 	must(t, err)
 	for { // data sent on the old connection is lost until the connection is given up
-		ctx, done := context.WithTimeout(testContext(t), 100*time.Millisecond)
+		ctx, cancel := context.WithTimeout(testContext(t), 100*time.Millisecond)
 		_, err := n2.Call(ctx, "n1", 1, nil)
-		done()
+		cancel()
 		if err == nil {
 			break
 		}
@@ -57,8 +57,8 @@ func TestPatientAttemptEndsWhenTheNodeCallsFromElsewhere(t *testing.T) {
 		n1, n2 := w.node("n1"), w.node("n2")
 		w.setAddr("n1", silence(t, "").String())
 		call := func() error {
-			ctx, done := context.WithTimeout(testContext(t), 100*time.Millisecond)
-			defer done()
+			ctx, cancel := context.WithTimeout(testContext(t), 100*time.Millisecond)
+			defer cancel()
 			_, err := n2.Call(ctx, "n1", 1, nil)
 			return err
 		}

@@ -117,7 +117,7 @@ func (t *Transport) overBudget() *RemoteError {
 		return &RemoteError{Code: CodeRefused, Message: "shutting down"}
 	}
 	if t.gate.congested() {
-		return &RemoteError{Code: CodeRefused, Message: fmt.Sprintf("%d bytes of answers wait to be sent, want at most %d", t.gate.answers.Used(), t.gate.mostUnsent)}
+		return &RemoteError{Code: CodeRefused, Message: fmt.Sprintf("%d bytes of answers wait to be sent, want at most %d", t.gate.answers.Used(), t.gate.maxUnsent)}
 	}
 	return &RemoteError{Code: CodeRefused, Message: fmt.Sprintf(
 		"%d bytes of requests at work, want at most %d", t.gate.bytes.Used(), t.cfg.InflightBytes)}

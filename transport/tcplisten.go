@@ -117,8 +117,8 @@ func (t *Transport) proveTCP(p *tcpPort, raw *gatherConn) (conn *tls.Conn, id se
 	limitSilence(raw.Conn, idleWait)
 	var spoke bool
 	turns := &turnConn{Conn: raw}
-	proving, done := context.WithTimeout(t.ctx, proveWait)
-	defer done()
+	proving, cancel := context.WithTimeout(t.ctx, proveWait)
+	defer cancel()
 	conn = tls.Server(turns, t.serverTLS(func(hello *tls.ClientHelloInfo) error {
 		client := needsTurns(hello.SupportedProtos)
 		if kept := p.unproven.keep(raw.Conn, client); client { // a node proceeds even without protection

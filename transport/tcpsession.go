@@ -317,7 +317,7 @@ func handshake(ctx context.Context, raw *gatherConn, config *tls.Config) (_ *tls
 	if err != nil {
 		_ = raw.Close() // the handshake has failed
 		if alert, ok := alertOf(err); ok && alert == alertNoApplicationProtocol {
-			err = errOtherProgram // or by a node of another version, which QUIC reports
+			err = errOtherProgram // if it is a node of another version, the attempt with QUIC says so
 		}
 		return nil, err
 	}

@@ -78,8 +78,8 @@ func TestConformance(t *testing.T) {
 		for _, name := range conformance {
 			t.Run(backend+"/"+name, func(t *testing.T) {
 				g := compile(t, h, readConformance(t, name))
-				ctx, done := context.WithTimeout(t.Context(), 2*time.Minute)
-				defer done()
+				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+				defer cancel()
 				must(t, b.SetMany(ctx, []kv.Pair{{Key: "someone else's", Value: []byte("v")}}))
 				text, err := g.Invoke(ctx, Process{Open: granted(b)}, "run", ReturnsKnown)
 				if err != nil || !strings.HasSuffix(text, " checks passed") {

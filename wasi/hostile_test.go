@@ -92,8 +92,8 @@ func FuzzHostileGuest(f *testing.F) {
 		f.Add([]byte{byte(i), 1, 0, 0, 0, 255, 255, 255, 255, 255, 255, 255, 255}, []byte{0x80})
 	}
 	f.Fuzz(func(t *testing.T, script, memory []byte) {
-		ctx, done := context.WithTimeout(ctx, 10*time.Second)
-		defer done()
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+		defer cancel()
 		store := NewMemory(h.cfg.Limits)
 		in, err := g.Instantiate(ctx, Process{Open: store.Open})
 		if err != nil {

@@ -46,10 +46,10 @@ const (
 	// textShift converts the code size of a loop or function to turns: one for 128 bytes,
 	// about forty instructions, so that small loops do not return to Go more often.
 	textShift = 7
-	// mostGrowth and leastRoom limit the size of the code with checks: a multiple of the
+	// maxGrowth and leastRoom limit the size of the code with checks: a multiple of the
 	// original size, or a number of bytes if that is more.
-	mostGrowth = 4
-	leastRoom  = 16 << 20
+	maxGrowth = 4
+	leastRoom = 16 << 20
 	// interrupted is the value of `interrupt` that stops the guest: the sign bit of an i32.
 	interrupted = 1 << 31
 )
@@ -264,7 +264,7 @@ func (w *rewriter) imported(r *wasmReader) []byte {
 func (w *rewriter) code(r *wasmReader) []byte {
 	checks := w.checks()
 	n := r.count()
-	room := max(leastRoom, mostGrowth*r.left())
+	room := max(leastRoom, maxGrowth*r.left())
 	out := appendU32(make([]byte, 0, 2*r.left()), uint32(n))
 	var function []byte
 	for range n {

@@ -47,13 +47,13 @@ func startCluster(t testing.TB, nodes int) *client.Client {
 		})
 		must(t, err)
 		t.Cleanup(func() {
-			ctx, done := context.WithTimeout(context.Background(), 5*time.Second)
-			defer done()
+			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+			defer cancel()
 			must(t, n.Close(ctx))
 		})
 	}
-	ctx, done := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
 	c, err := client.Open(ctx, client.Config{
 		Addrs: addrs, CAFile: filepath.Join(certs, "ca.crt"),
 		CertFile: filepath.Join(certs, "client.crt"), KeyFile: filepath.Join(certs, "client.key"), Timeout: time.Minute,

@@ -133,8 +133,8 @@ func TestStartFunction(t *testing.T) {
 		}
 	}
 	loops := compile(t, h, beginning([]byte{opLoop, formEmpty, 0x0c, 0, opEnd}))
-	ctx, done := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
 	if _, err := loops.Instantiate(ctx, Process{}); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a start function that never ends: %v", err)
 	}

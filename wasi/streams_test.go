@@ -70,8 +70,8 @@ func TestStreamsEndWithTheContext(t *testing.T) {
 // A stream that panics fails only one guest.
 func TestStreamThatPanics(t *testing.T) {
 	g := compile(t, openHost(t, Config{}), copying())
-	ctx, done := context.WithCancel(t.Context()) // so that a goroutine makes the call
-	defer done()
+	ctx, cancel := context.WithCancel(t.Context()) // so that a goroutine makes the call
+	defer cancel()
 	if err := g.Run(ctx, Process{Stdin: panicking{}}); err == nil || !strings.Contains(err.Error(), "no stream") {
 		t.Errorf("got %v", err)
 	}

@@ -74,8 +74,8 @@ func (t *cli) open(ctx context.Context, cfg client.Config) (*client.Client, erro
 		defer late.Stop()
 		return client.Open(ctx, cfg)
 	}
-	first, done := context.WithTimeout(ctx, answerWait)
-	defer done()
+	first, cancel := context.WithTimeout(ctx, answerWait)
+	defer cancel()
 	cl, err := client.Open(first, cfg)
 	if errors.Is(err, kv.ErrUnavailable) && !errors.Is(err, client.ErrNoAnswer) && ctx.Err() == nil {
 		return client.Open(ctx, cfg) // a node has answered: its cluster may be starting

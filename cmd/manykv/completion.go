@@ -94,8 +94,8 @@ func (t *cli) ask(question func(context.Context, *client.Client) ([]string, erro
 	if err != nil {
 		return nil
 	}
-	ctx, done := context.WithTimeout(context.Background(), completionWait)
-	defer done()
+	ctx, cancel := context.WithTimeout(context.Background(), completionWait)
+	defer cancel()
 	c, err := client.Open(ctx, cfg.Config)
 	if err != nil {
 		return nil

@@ -95,9 +95,9 @@ func hashesOf(ctx context.Context, c hasher, g *sharding.Group, timeout time.Dur
 	for i, node := range g.Replicas {
 		h := &hashes[i]
 		h.Node, h.Shard = node, g.Shard
-		calling, done := context.WithTimeout(ctx, timeout)
+		calling, cancel := context.WithTimeout(ctx, timeout)
 		index, term, hash, rows, err := c.Hash(calling, node, g.Shard)
-		done()
+		cancel()
 		if err != nil {
 			h.Error, h.err = err.Error(), err
 			continue

@@ -34,8 +34,8 @@ func healthCommand(t *cli) *cobra.Command {
 			if addr == "" {
 				return exitcode.Usagef("--http or MANYKV_HTTP is missing, want host:port as in the node's http setting; 'manykv up --http PORT' sets it for a local cluster")
 			}
-			ctx, done := context.WithTimeout(cmd.Context(), timeout)
-			defer done()
+			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
+			defer cancel()
 			text, err := server.CheckHealth(ctx, addr, ready)
 			if err != nil {
 				return err

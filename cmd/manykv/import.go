@@ -15,8 +15,8 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// mostParallel bounds --parallel: a comparison holds an answer for each batch in memory.
-const mostParallel = 64
+// maxParallel bounds --parallel: a comparison holds an answer for each batch in memory.
+const maxParallel = 64
 
 const importHelp = `Import a directory, a file of key-value pairs or, if SOURCE is "-", pairs from standard
 input. With --from, import the strings and hashes of a Redis server.
@@ -100,8 +100,8 @@ func importCommand(t *cli) *cobra.Command {
 				return exitcode.Usagef("want either SOURCE or --from")
 			case !given && o.from == "":
 				return exitcode.Usagef("SOURCE is missing; to import from Redis, use --from")
-			case cmd.Flags().Changed("parallel") && (o.parallel < 1 || o.parallel > mostParallel):
-				return exitcode.Usagef("--parallel %d, want 1 to %d", o.parallel, mostParallel)
+			case cmd.Flags().Changed("parallel") && (o.parallel < 1 || o.parallel > maxParallel):
+				return exitcode.Usagef("--parallel %d, want 1 to %d", o.parallel, maxParallel)
 			case o.from != "":
 				return importRedis(cmd, t, args[0], &o)
 			}

@@ -77,8 +77,8 @@ func kubernetesCertsCommand(t *cli, account string) *cobra.Command {
 				c.Addrs = []string{net.JoinHostPort(c.Cluster+"-headless."+c.Kube.Namespace()+".svc", cluster.DefaultPort)}
 			}
 			c.Did, c.Warn = t.Out.Printf, t.Err.Printf
-			ctx, done := context.WithTimeout(cmd.Context(), timeout)
-			defer done()
+			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
+			defer cancel()
 			return podcerts.Supply(ctx, c)
 		},
 	}

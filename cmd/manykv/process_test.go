@@ -153,8 +153,8 @@ func (s *site) exec(stdin string, args ...string) result {
 
 func (s *site) inNewProcess(stdin string, args []string) result {
 	s.t.Helper()
-	ctx, done := context.WithTimeout(s.t.Context(), commandTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(s.t.Context(), commandTime)
+	defer cancel()
 	cmd := s.command(ctx, args...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &stdout, &stderr

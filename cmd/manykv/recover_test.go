@@ -243,8 +243,8 @@ func installs(t *testing.T, dir string) {
 // filesOf opens the bucket of the test, and creates it if it does not exist.
 func filesOf(t *testing.T, cfg client.Config) (*client.Client, *client.Bucket) {
 	t.Helper()
-	ctx, done := context.WithTimeout(t.Context(), patience)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
 	cfg.Timeout = patience
 	c, err := client.Open(ctx, cfg)
 	if err != nil {

@@ -120,8 +120,8 @@ func (s *wasmServe) run(ctx context.Context, t *cli, until *service, file string
 			return err
 		}
 		defer func() { // aborted requests stop their guests
-			closing, done := context.WithTimeout(lasting, serveStopAfter)
-			defer done()
+			closing, cancel := context.WithTimeout(lasting, serveStopAfter)
+			defer cancel()
 			err = errors.Join(err, handler.Close(closing))
 		}()
 		logger.Info("serving", "url", fmt.Sprintf("http://%s/", l.Addr()), "guest", file)
@@ -148,8 +148,8 @@ func serveHTTP(ctx context.Context, l net.Listener, handler http.Handler, limit 
 	case <-ctx.Done():
 	}
 	logger.Info("stopping", "why", context.Cause(ctx))
-	stopping, done := context.WithTimeout(context.WithoutCancel(ctx), serveStopAfter)
-	defer done()
+	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), serveStopAfter)
+	defer cancel()
 	err := server.Shutdown(stopping)
 	if err != nil {
 		err = errors.Join(fmt.Errorf("requests in progress were aborted: %w", err), server.Close())

@@ -49,7 +49,7 @@ type Walk struct {
 	left   []stretch // the last one is next
 }
 
-// NewWalk returns a walk over the hashes in [cursor, until); until is 0 after the last hash. With wire.ByKey, each
+// NewWalk returns a walk over the hashes in [cursor, until); until is 0 after the last hash. With ByKey, each
 // page is sorted, but not their sequence: see Range.
 func NewWalk(list ListFunc, f wire.Filter, cursor, until uint64) *Walk {
 	return &Walk{list: list, filter: f, left: []stretch{{cursor: cursor, until: until, from: f.From}}}

@@ -23,8 +23,8 @@ func TestGuesses(t *testing.T) {
 		if took := time.Since(began).Round(time.Millisecond); took != time.Second {
 			t.Errorf("another address waits, too: %v", took)
 		}
-		late, done := context.WithCancel(t.Context())
-		done()
+		late, cancel := context.WithCancel(t.Context())
+		cancel()
 		g.Wait(late, one)
 	})
 }

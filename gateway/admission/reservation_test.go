@@ -71,8 +71,8 @@ func TestReadsGiveUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &memory.Budget{Most: 10 * mib}
 		b.Take(9 * mib)
-		ctx, done := context.WithTimeout(t.Context(), time.Second)
-		defer done()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
 		began, r := time.Now(), Reserve(b)
 		err := r.Read(ctx, func() (int, error) { return 2 * mib, nil })
 		if took := time.Since(began); !errors.Is(err, ErrFull) || took != time.Second {

@@ -156,13 +156,13 @@ const bucketsTimeout = 500 * time.Millisecond
 
 // fetchPage fetches the state of the cluster and the buckets concurrently, because either may wait for a dead node.
 func (h *Handler) fetchPage(ctx context.Context, access httpapi.Access) *page {
-	ctx, done := context.WithTimeoutCause(ctx, statusTimeout, errSlow)
-	defer done()
+	ctx, cancel := context.WithTimeoutCause(ctx, statusTimeout, errSlow)
+	defer cancel()
 	p := &page{At: time.Now().UTC().Format(time.TimeOnly)}
 	var both sync.WaitGroup
 	both.Go(func() {
-		ctx, done := context.WithTimeoutCause(ctx, bucketsTimeout, errSlow)
-		defer done()
+		ctx, cancel := context.WithTimeoutCause(ctx, bucketsTimeout, errSlow)
+		defer cancel()
 		names, err := h.cfg.Buckets(ctx)
 		if err != nil {
 			p.NoBuckets = "The list of buckets is not available: " + reasonOf(ctx, err)

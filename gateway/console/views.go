@@ -116,8 +116,8 @@ func (h *Handler) fillUsers(ctx context.Context, v *viewData) *httpapi.Problem {
 	if err := v.access.Needs(kv.RoleAdmin, kv.AllBuckets); err != nil {
 		return &httpapi.Problem{Status: http.StatusForbidden, Detail: "Only admins of all buckets can see the users: " + err.Error()}
 	}
-	ctx, done := context.WithTimeoutCause(ctx, usersTime, errSlow)
-	defer done()
+	ctx, cancel := context.WithTimeoutCause(ctx, usersTime, errSlow)
+	defer cancel()
 	var err error
 	if v.Users, err = h.cfg.Users(ctx); err != nil {
 		return &httpapi.Problem{Status: http.StatusServiceUnavailable, Detail: "The list of users is not available: " + reasonOf(ctx, err)}

@@ -34,8 +34,8 @@ func (c *request) identify() error {
 		}
 		return c.trusted()
 	}
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	if given != "" {
 		scheme, secret, _ := strings.Cut(given, " ")
 		if !strings.EqualFold(scheme, "Bearer") {

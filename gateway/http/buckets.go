@@ -26,8 +26,8 @@ type Bucket struct {
 
 // listBuckets responds with the buckets that the client may read.
 func listBuckets(c *request) error {
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	names, err := c.h.cfg.Store.Buckets.ListBuckets(ctx)
 	if err != nil {
 		return err
@@ -37,8 +37,8 @@ func listBuckets(c *request) error {
 }
 
 func showBucket(c *request) error {
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	info, err := c.h.cfg.Store.Buckets.BucketInfo(ctx, c.bucket)
 	if err != nil {
 		return err
@@ -56,8 +56,8 @@ func createBucket(c *request) error {
 	if err != nil {
 		return err
 	}
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	err = c.h.cfg.Store.Buckets.CreateBucketWith(ctx, c.bucket, kv.BucketOptions{HashTags: tags, Ordered: ordered})
 	if !errors.Is(err, kv.ErrExists) {
 		if err == nil {
@@ -87,8 +87,8 @@ func changeBucket(c *request) error {
 	if err != nil {
 		return err
 	}
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	if err = c.h.cfg.Store.Buckets.SetOrdered(ctx, c.bucket, ordered); err == nil {
 		c.w.WriteHeader(http.StatusNoContent)
 	}
@@ -96,8 +96,8 @@ func changeBucket(c *request) error {
 }
 
 func deleteBucket(c *request) error {
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	err := c.h.cfg.Store.Buckets.DeleteBucket(ctx, c.bucket)
 	if err == nil {
 		c.h.opened.Delete(c.bucket)

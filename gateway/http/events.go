@@ -89,8 +89,8 @@ func (c *request) wantsEvents() bool {
 // open starts the watch.
 func (w *eventStream) open() (err error) {
 	c := w.c
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	o := watch.Options{
 		Prefix: c.query.Get("prefix"), KeysOnly: w.keysOnly,
 		Reserve: func() watch.Reservation { return admission.Reserve(c.h.sending) },

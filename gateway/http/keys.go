@@ -75,8 +75,8 @@ func get(c *request) error {
 
 // readInto reads values of the request's bucket and reserves memory for them. It waits while there is too little.
 func (c *request) readInto(room *admission.Reservation, read func(ctx context.Context, bucket uint64) (size int, err error)) error {
-	wait, done := c.context()
-	defer done()
+	wait, cancel := c.context()
+	defer cancel()
 	return room.Read(wait, func() (size int, err error) {
 		err = c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
 			size, err = read(coordinator.WithMemory(ctx, room), bucket)

@@ -72,9 +72,9 @@ func startNode() (*cluster.Node, string, error) {
 		return nil, dir, err
 	}
 	for until := time.Now().Add(startTime); ; time.Sleep(10 * time.Millisecond) {
-		ctx, done := context.WithTimeout(context.Background(), startTime)
+		ctx, cancel := context.WithTimeout(context.Background(), startTime)
 		err := n.Coordinator().CreateBucketWith(ctx, "tagged", kv.BucketOptions{HashTags: true})
-		done()
+		cancel()
 		if err == nil || time.Now().After(until) {
 			return n, dir, err
 		}

@@ -88,8 +88,8 @@ const maxOpened = 10_000
 // deleted and recreated, it calls do again with the new id, which is safe: the first call cannot have changed
 // anything.
 func (c *request) inBucket(do func(ctx context.Context, bucket uint64) error) error {
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	if id, ok := c.h.opened.Load(c.bucket); ok {
 		err := do(ctx, id.(uint64))
 		if !errors.Is(err, kv.ErrNoSuchStore) {

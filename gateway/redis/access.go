@@ -88,8 +88,8 @@ func (c *conn) authenticate(user, secret string) error {
 		return errWrong
 	}
 	// Ask even if there seem to be no users: the first one may be new, and Authenticate looks for it.
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	access, err := c.s.cfg.Authenticate(ctx, user, secret)
 	switch {
 	case errors.Is(err, kv.ErrAccessDenied):

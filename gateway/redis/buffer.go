@@ -23,7 +23,7 @@ func (r *reader) fill() error {
 	r.buf = r.buf[:len(r.buf)+n]
 	r.filled = len(r.buf) == cap(r.buf)
 	if n > 0 {
-		return nil // a permanent error will return
+		return nil // the next read repeats a permanent error
 	}
 	if errors.Is(err, io.EOF) && !r.between() {
 		return io.ErrUnexpectedEOF
@@ -109,7 +109,7 @@ func (r *reader) readMore(src io.Reader, most int, reserve func(bytes int64) boo
 	n, err := src.Read(r.buf[len(r.buf):cap(r.buf)])
 	r.buf = r.buf[:len(r.buf)+n]
 	r.filled = len(r.buf) == cap(r.buf)
-	return err == nil, err // a permanent error will return
+	return err == nil, err // the next read repeats a permanent error
 }
 
 // ahead reads until the source fails or memory runs out. Commands returned earlier stay valid.

@@ -91,8 +91,8 @@ func (s *step) prepare(b *bulk) (jobs []func()) {
 }
 
 func (s *step) commit(groups []*group, sets []coordinator.ChangeSet) {
-	ctx, done := s.c.context()
-	defer done()
+	ctx, cancel := s.c.context()
+	defer cancel()
 	s.c.s.cfg.Store.Change.ChangeEach(ctx, s.bucket, sets)
 	for i, g := range groups {
 		err := sets[i].Err

@@ -35,8 +35,8 @@ func (c *conn) bucket() (uint64, error) {
 	if id, ok := c.s.opened.Load(c.db); ok {
 		return id.(uint64), nil
 	}
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	return c.s.bucket(ctx, c.db)
 }
 

@@ -76,8 +76,8 @@ func (c *conn) clear(db int) error {
 }
 
 func (c *conn) removePage(db int, keys []string) error {
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	bucket, err := c.s.bucket(ctx, db)
 	if err == nil {
 		_, err = c.s.cfg.Store.Write.Remove(ctx, bucket, keys)

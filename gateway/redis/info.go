@@ -138,8 +138,8 @@ const (
 
 // keyspaceFields has the number of keys in each database that is not empty.
 func keyspaceFields(c *conn) (all []field) {
-	ctx, done := context.WithTimeout(c.s.ctx, openTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(c.s.ctx, openTime)
+	defer cancel()
 	dbs := slices.Sorted(maps.Keys(c.s.cfg.Databases))
 	counts := make([]string, len(dbs))
 	var counting errgroup.Group
@@ -164,8 +164,8 @@ func keyspaceFields(c *conn) (all []field) {
 // estimate describes approximately how many keys a bucket has, and how many of them expire. It returns "" if the
 // bucket is empty or cannot be read. Hashes are uniform, so a part of their range is a fair sample.
 func (c *conn) estimate(bucket uint64) string {
-	ctx, done := context.WithTimeout(c.s.ctx, countTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(c.s.ctx, countTime)
+	defer cancel()
 	filter := coordinator.Filter{Count: true, Expiring: true}
 	var found coordinator.Page // the sum of all pages
 	share := 1.0               // of the range of hashes

@@ -32,9 +32,9 @@ func nodeWithFormat(t testing.TB, version int) redis.Store {
 	must(t, err)
 	t.Cleanup(func() { must(t, n.Close(context.Background())) })
 	for until := time.Now().Add(startTime); ; time.Sleep(10 * time.Millisecond) {
-		ctx, done := context.WithTimeout(t.Context(), startTime)
+		ctx, cancel := context.WithTimeout(t.Context(), startTime)
 		err := n.Ready(ctx) // notifications would begin without shards that have no leader yet
-		done()
+		cancel()
 		if err == nil {
 			return redis.Over(n.Coordinator(), kv.Linearizable)
 		}

@@ -16,9 +16,9 @@ import (
 // Steps run one after the other. A step first answers its reads, in order. Then it combines the other commands of
 // each tag into one write, and makes these writes concurrently.
 
-// mostOrderedDeletes is the longest series of deletes that wait for each other. Each takes a round of replication, so
+// maxOrderedDeletes is the longest series of deletes that wait for each other. Each takes a round of replication, so
 // clients that delete thousands of keys in a pipeline would time out.
-const mostOrderedDeletes = 8
+const maxOrderedDeletes = 8
 
 // effect says how a task changes keys. A task without any only reads.
 type effect uint8
@@ -56,7 +56,7 @@ func plan(bucket uint64, tasks []*task, fullOrder bool) (steps int) {
 			series++
 		}
 	}
-	left, long := series, series > mostOrderedDeletes && !fullOrder
+	left, long := series, series > maxOrderedDeletes && !fullOrder
 	for i, t := range tasks {
 		does := effectOf(i)
 		if does&deletes != 0 {

@@ -113,7 +113,7 @@ func TestPlanModel(t *testing.T) {
 				sharesTag := slices.ContainsFunc(a.keys, func(key string) bool {
 					return slices.ContainsFunc(b.keys, func(other string) bool { return sameTag(taggedBucket, []string{key, other}) })
 				})
-				inSeries := a.effect&deletes != 0 && len(deleting) > mostOrderedDeletes && b != deleting[len(deleting)-1]
+				inSeries := a.effect&deletes != 0 && len(deleting) > maxOrderedDeletes && b != deleting[len(deleting)-1]
 				must := fullOrder || sharesTag || a.effect|b.effect == 0 || b.effect&deletes != 0 && !inSeries
 				if must && !precedes(a, b) {
 					t.Fatalf("seed %d: task %d %+v may overtake task %d %+v", seed, j, *b, i, *a)

@@ -104,8 +104,8 @@ func (s *step) fetch(keys []string, into []pair, detail coordinator.Detail) erro
 	s.room = admission.Reserve(s.c.s.answers)
 	s.room.Forget = func() { clear(into) }
 	read := func() (size int, err error) {
-		ctx, done := s.c.context()
-		defer done()
+		ctx, cancel := s.c.context()
+		defer cancel()
 		ctx = coordinator.WithMemory(ctx, s.room)
 		clear(into)
 		for from, to := range s.c.s.batches(len(keys), func(i int) int { return len(keys[i]) }) {
@@ -125,8 +125,8 @@ func (s *step) fetch(keys []string, into []pair, detail coordinator.Detail) erro
 	}
 	var err error
 	if s.single {
-		ctx, done := s.c.context()
-		defer done()
+		ctx, cancel := s.c.context()
+		defer cancel()
 		err = s.room.Read(ctx, read)
 	} else {
 		err = s.room.Try(read)

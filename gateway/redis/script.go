@@ -45,8 +45,8 @@ func eval(c *conn, args [][]byte) error {
 	case n < 0:
 		return errKeyCount0
 	}
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	script, err := c.s.scriptOf(ctx, args)
 	if err != nil {
 		return err

@@ -141,8 +141,8 @@ func (s *Server) scriptOf(ctx context.Context, args [][]byte) (*cachedScript, er
 }
 
 func scriptLoad(c *conn, args [][]byte) error {
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	one, err := c.s.scripts.compile(ctx, args[2])
 	if err != nil {
 		return err
@@ -152,8 +152,8 @@ func scriptLoad(c *conn, args [][]byte) error {
 }
 
 func scriptExists(c *conn, args [][]byte) error {
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	c.out.array(len(args) - 2)
 	asked := 0
 	for _, arg := range args[2:] {
@@ -174,8 +174,8 @@ func scriptFlush(c *conn, args [][]byte) error {
 	}
 	c.s.scripts.forget()
 	if c.s.cfg.Peers != nil {
-		ctx, done := c.context()
-		defer done()
+		ctx, cancel := c.context()
+		defer cancel()
 		if err := c.s.cfg.Peers.ForgetScripts(ctx); err != nil {
 			return replyError("TRYAGAIN some nodes may still have scripts: " + err.Error())
 		}

@@ -97,8 +97,8 @@ func (c *conn) scanPage(cursor uint64, o scanOptions) (found [][]byte, next uint
 
 // withType returns the keys whose values have a type.
 func (c *conn) withType(keys [][]byte, name string) (kept [][]byte, err error) {
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	bucket, err := c.s.bucket(ctx, c.db)
 	if err != nil {
 		return nil, err
@@ -206,8 +206,8 @@ func (c *conn) page(db int, cursor uint64, f coordinator.Filter) (coordinator.Pa
 // database may take longer than a command.
 func (s *Server) lister(db int) scan.ListFunc {
 	return func(ctx context.Context, cursor uint64, f coordinator.Filter) (coordinator.Page, error) {
-		ctx, done := context.WithTimeout(ctx, s.cfg.Timeout)
-		defer done()
+		ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
+		defer cancel()
 		bucket, err := s.bucket(ctx, db)
 		if err != nil {
 			return coordinator.Page{}, err

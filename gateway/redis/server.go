@@ -160,8 +160,8 @@ func (c *conn) secure() error {
 		return nil
 	}
 	t := tls.Server(c.raw, c.s.cfg.TLS)
-	ctx, done := context.WithTimeout(c.s.ctx, handshakeTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(c.s.ctx, handshakeTime)
+	defer cancel()
 	if err := t.HandshakeContext(ctx); err != nil {
 		return fmt.Errorf("TLS handshake: %w", err)
 	}

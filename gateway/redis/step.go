@@ -152,8 +152,8 @@ func (s *step) atomically(g *group) error {
 	if first.watched != nil { // waiting is useless, because the watched keys would have changed by then
 		waitFor = nil
 	}
-	ctx, done := s.c.context()
-	defer done()
+	ctx, cancel := s.c.context()
+	defer cancel()
 	tries, out := 0, reply{v3: s.c.out.v3}
 	err := s.c.s.atomically(ctx, s.bucket, keys, waitFor, func(v *view) bool {
 		if out.view != nil {
@@ -200,7 +200,7 @@ func (s *step) settle(g *group, err error) {
 
 // buffer executes operations on their pairs, and keeps the replies. It returns false if there is no memory for them.
 func (s *step) buffer(ops []*operation, pairs []*pair) bool {
-	s.meter = view{kept: &s.kept, most: s.c.s.mostKept()}
+	s.meter = view{kept: &s.kept, most: s.c.s.maxKept()}
 	s.replies.v3, s.replies.view = s.c.out.v3, &s.meter
 	from := len(s.replies.b)
 	act(ops, pairs, &s.replies)

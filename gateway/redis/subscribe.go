@@ -71,8 +71,8 @@ func subscribe(c *conn, args [][]byte) error {
 		return errManySubscriptions
 	}
 	defer c.unfollowUnused() // has an effect only if subscribing fails
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	about := make([][]int, len(args))
 	for i, name := range args[1:] {
 		all := c.s.databasesOf(name, kind)

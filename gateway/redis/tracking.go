@@ -113,8 +113,8 @@ func (c *conn) broadcast(db int) error {
 // awaitReady waits briefly for the feed of a database. If the feed is not ready in time, it will later tell the client
 // to drop everything.
 func (c *conn) awaitReady(db int) *feed {
-	ctx, done := context.WithTimeout(c.s.ctx, readyWait)
-	defer done()
+	ctx, cancel := context.WithTimeout(c.s.ctx, readyWait)
+	defer cancel()
 	f := c.follow(db)
 	f.await(ctx)
 	return f

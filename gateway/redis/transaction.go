@@ -162,8 +162,8 @@ func watchKeys(c *conn, args [][]byte) error {
 	if c.multi != nil {
 		return replyError("ERR WATCH inside MULTI is not allowed")
 	}
-	ctx, done := c.context()
-	defer done()
+	ctx, cancel := c.context()
+	defer cancel()
 	bucket, err := c.s.bucket(ctx, c.db)
 	if err != nil {
 		return err

@@ -131,7 +131,7 @@ func (d *dividedTransaction) share(i int, c call) {
 func (d *dividedTransaction) reply(p *pipeline) {
 	for i := range d.calls {
 		whole, shares := &d.calls[i], d.shares[i]
-		out := reply{v3: p.c.out.v3, view: &view{kept: &p.kept, most: p.c.s.mostKept()}}
+		out := reply{v3: p.c.out.v3, view: &view{kept: &p.kept, most: p.c.s.maxKept()}}
 		err := d.failure(p, i)
 		switch {
 		case err != nil:

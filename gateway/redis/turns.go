@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// mostLanes is how many queues a call may join. More would delay too many other calls.
-	mostLanes = 16
+	// maxLanes is how many queues a call may join. More would delay too many other calls.
+	maxLanes = 16
 	// paceCount is the number of paces. Keys that share one by chance pause together, but have separate queues.
 	paceCount = 1024
 
@@ -83,7 +83,7 @@ type turn struct {
 func (t *turns) of(bucket uint64, keys []string) turn {
 	if len(keys) > 1 {
 		keys = slices.Compact(slices.Sorted(slices.Values(keys)))
-		keys = keys[:min(len(keys), mostLanes)]
+		keys = keys[:min(len(keys), maxLanes)]
 	}
 	return turn{all: t, bucket: bucket, keys: keys}
 }

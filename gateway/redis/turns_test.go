@@ -75,9 +75,9 @@ func TestTurnsAreFair(t *testing.T) {
 		for i := range clients {
 			all.Go(func() {
 				for time.Now().Before(end) {
-					ctx, done := context.WithTimeout(t.Context(), longest)
+					ctx, cancel := context.WithTimeout(t.Context(), longest)
 					err := nodes[i%len(nodes)].atomically(ctx, 1, []string{"hot"}, []string{"hot"}, touch)
-					done()
+					cancel()
 					if err != nil {
 						t.Errorf("a client of node %d after %v: %v", i%len(nodes), longest, err)
 					}
@@ -106,8 +106,8 @@ func TestTurnsEnd(t *testing.T) {
 		if two.all.contended(two.bucket, two.keys) || !one.take(t.Context()) || !two.all.contended(two.bucket, two.keys) {
 			t.Fatal("b is contended before another call has taken it, or is not afterwards")
 		}
-		ctx, done := context.WithTimeout(t.Context(), time.Second)
-		defer done()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
 		if two.awaitRetry(ctx, time.Millisecond) || two.taken {
 			t.Error("b was given to two calls")
 		}

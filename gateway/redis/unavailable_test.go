@@ -56,12 +56,12 @@ func startNodes(t *testing.T, n int) []*cluster.Node {
 func openBucket(t *testing.T, c *coordinator.Coordinator) (bucket uint64) {
 	t.Helper()
 	for until := time.Now().Add(startTime); ; time.Sleep(10 * time.Millisecond) {
-		ctx, done := context.WithTimeout(t.Context(), startTime)
+		ctx, cancel := context.WithTimeout(t.Context(), startTime)
 		err := c.CreateBucketWith(ctx, "redis", kv.BucketOptions{HashTags: true})
 		if err == nil || errors.Is(err, kv.ErrExists) {
 			bucket, err = c.OpenBucket(ctx, "redis")
 		}
-		done()
+		cancel()
 		if err == nil {
 			return bucket
 		}

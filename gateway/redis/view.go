@@ -173,14 +173,14 @@ func (s *Server) atomically(ctx context.Context, bucket uint64, keys, waitFor []
 	}
 }
 
-// mostKept limits the values that a connection keeps until a commit: one AnswerBytes for what is read, one for replies.
-func (s *Server) mostKept() int64 { return 2 * int64(s.cfg.Limits.AnswerBytes) }
+// maxKept limits the values that a connection keeps until a commit: one AnswerBytes for what is read, one for replies.
+func (s *Server) maxKept() int64 { return 2 * int64(s.cfg.Limits.AnswerBytes) }
 
 func (s *Server) newView(ctx context.Context, bucket uint64, keys []string) *view {
 	v := &view{
 		pairs:    make([]*pair, len(keys)),
 		kept:     new(atomic.Int64),
-		most:     s.mostKept(),
+		most:     s.maxKept(),
 		read:     func(keys []string) ([]*kv.Item, error) { return s.cfg.Store.State.ItemsAtOnce(ctx, bucket, keys) },
 		versions: func(keys []string) ([]uint64, error) { return s.cfg.Store.State.Versions(ctx, bucket, keys) },
 	}

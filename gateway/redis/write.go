@@ -65,8 +65,8 @@ func (s *step) set(ops []*operation) {
 		}
 	}
 	err := s.inBatches("set-many", len(pairs), func(i int) int { return len(pairs[i].Key) + len(pairs[i].Value) }, func(from, to int) error {
-		ctx, done := s.c.context()
-		defer done()
+		ctx, cancel := s.c.context()
+		defer cancel()
 		return s.c.s.cfg.Store.Write.SetManyFor(ctx, s.bucket, pairs[from:to], ops[0].calls[0].blind.ttl)
 	})
 	batch, partly := errors.AsType[*kv.BatchError](err)
@@ -98,8 +98,8 @@ func (s *step) remove(o *operation) {
 		keys = slices.DeleteFunc(slices.Clone(keys), s.c.s.tooLong)
 	}
 	err := s.inBatches("remove-many", len(keys), func(i int) int { return len(keys[i]) }, func(from, to int) error {
-		ctx, done := s.c.context()
-		defer done()
+		ctx, cancel := s.c.context()
+		defer cancel()
 		n, err := s.c.s.cfg.Store.Write.Remove(ctx, s.bucket, keys[from:to])
 		removed += n
 		return err
@@ -178,8 +178,8 @@ func (s *step) increment(groups []*group) {
 		each[i].Key = g.ops[0].keys[0]
 		each[i].Delta, _ = g.sum()
 	}
-	ctx, done := s.c.context()
-	defer done()
+	ctx, cancel := s.c.context()
+	defer cancel()
 	s.c.s.cfg.Store.Write.IncrementEach(ctx, s.bucket, each)
 	var refused []*group
 	for i, g := range groups {

@@ -78,8 +78,8 @@ func TestCallersLeave(t *testing.T) {
 		var all sync.WaitGroup
 		do := func(in int, timeout time.Duration, want error) {
 			all.Go(func() {
-				ctx, done := context.WithTimeout(t.Context(), timeout)
-				defer done()
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
 				if _, err := g.Do(ctx, "key", in, 1); !errors.Is(err, want) {
 					t.Errorf("%d got %v, want %v", in, err, want)
 				}
@@ -114,8 +114,8 @@ func TestKeysAreApart(t *testing.T) {
 			}
 			return in, ctx.Err()
 		}}
-		ctx, done := context.WithTimeout(t.Context(), time.Hour)
-		defer done()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
 		var all sync.WaitGroup
 		all.Go(func() { _, _ = g.Do(ctx, "hangs", 1, 1) })
 		synctest.Wait()
@@ -123,7 +123,7 @@ func TestKeysAreApart(t *testing.T) {
 		if _, err := g.Do(ctx, "answers", 2, 1); err != nil || time.Since(began) > 0 {
 			t.Errorf("another key: %v after %v", err, time.Since(began))
 		}
-		done()
+		cancel()
 		all.Wait()
 	})
 }

@@ -120,8 +120,8 @@ func TestAWaveEndsWithItsLastCaller(t *testing.T) {
 		began := time.Now()
 		for _, timeout := range []time.Duration{time.Microsecond, time.Second} {
 			all.Go(func() {
-				ctx, done := context.WithTimeout(t.Context(), timeout)
-				defer done()
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
 				if _, err := r.call(ctx, "stuck"); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != time.Second {
 					t.Errorf("%v after %v, want the end of the last caller's time", err, time.Since(began))
 				}

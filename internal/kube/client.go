@@ -121,8 +121,8 @@ func (c *Client) call(ctx context.Context, method, path string, body []byte) ([]
 }
 
 func (c *Client) attempt(ctx context.Context, method, path string, body []byte) (answer []byte, err error) {
-	ctx, done := context.WithTimeout(ctx, attemptTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
 	caller, token, err := c.credentials()
 	if err != nil {
 		return nil, transient{error: err} // the files are being replaced

@@ -233,8 +233,8 @@ func TestASlowServer(t *testing.T) {
 		<-r.Context().Done()
 		return nil
 	})
-	ctx, done := context.WithTimeout(t.Context(), 300*time.Millisecond)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	defer cancel()
 	began := time.Now()
 	_, err := c.StatefulSet(ctx, "manykv")
 	fails(t, err, context.DeadlineExceeded, "stateful set manykv", "the Kubernetes API")

@@ -37,8 +37,8 @@ func TestMemoryIsGivenInTurn(t *testing.T) {
 		first := make(chan bool)
 		go func() { first <- b.Wait(t.Context(), 8) }()
 		synctest.Wait()
-		short, done := context.WithTimeout(t.Context(), time.Second)
-		defer done()
+		short, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
 		if b.Wait(short, 1) {
 			t.Error("the second got memory before the first")
 		}

@@ -17,8 +17,8 @@ import (
 const (
 	// separators are tried in this order when looking for a header.
 	separators = ",;\t"
-	// mostTitles limits the rows above the header.
-	mostTitles = 20
+	// maxTitles limits the rows above the header.
+	maxTitles = 20
 )
 
 // table reads a file with a row of cells for each pair.

@@ -53,7 +53,7 @@ func (c *table) isHeaderAgain() bool {
 func findSeparator(head []byte, asked Options) byte {
 	for _, separator := range []byte(separators) {
 		c := table{t: lineText(head, 1), separator: separator, asked: asked}
-		for range mostTitles + 1 {
+		for range maxTitles + 1 {
 			if ok, err := c.next(); !ok || err != nil {
 				break
 			}
@@ -140,14 +140,14 @@ func (c *table) take(found column) (as string, err error) {
 	return name, nil
 }
 
-// mostListed limits the columns listed in an error.
-const mostListed = 30
+// maxListed limits the columns listed in an error.
+const maxListed = 30
 
 // nameList formats names for an error.
 func nameList(names []string) string {
 	odd := func(r rune) bool { return r == ',' || !unicode.IsPrint(r) }
 	var shown []string
-	for _, name := range names[:min(len(names), mostListed)] {
+	for _, name := range names[:min(len(names), maxListed)] {
 		if name = fmt.Sprintf("%.40s", name); strings.ContainsFunc(name, odd) {
 			name = fmt.Sprintf("%q", name)
 		}
@@ -168,7 +168,7 @@ func likelyHeader(head []byte) (names []string, line int) {
 		alike, cells, widest := 0, 0, 0
 		var found []string
 		foundAt := 0
-		for range mostTitles + 1 {
+		for range maxTitles + 1 {
 			if ok, err := c.next(); !ok || err != nil {
 				break
 			}

@@ -32,8 +32,8 @@ var reference = regexp.MustCompile(`^\$\{([^${}:\s]+)\}`)
 
 var errReference = errors.New("some programs expand '$': choose with --references expand or --references keep")
 
-// mostRemembered limits the memory for values to which references may refer.
-const mostRemembered = MaxRecord
+// maxRemembered limits the memory for values to which references may refer.
+const maxRemembered = MaxRecord
 
 // expander reads the references in values.
 type expander struct {
@@ -86,8 +86,8 @@ func (e *expander) remember(name string, value []byte) error {
 		return nil
 	}
 	const entry = 100 // bytes in the map
-	if e.bytes += len(name) + len(value) + entry; e.bytes > mostRemembered {
-		return fmt.Errorf("references can be expanded in files of at most %d MiB", mostRemembered>>20)
+	if e.bytes += len(name) + len(value) + entry; e.bytes > maxRemembered {
+		return fmt.Errorf("references can be expanded in files of at most %d MiB", maxRemembered>>20)
 	}
 	if e.values == nil {
 		e.values = make(map[string][]byte)

@@ -12,8 +12,8 @@ import (
 
 func TestForWaitsUnlessTheContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, done := context.WithTimeout(t.Context(), 90*time.Second)
-		defer done()
+		ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
+		defer cancel()
 		began := time.Now()
 		if !For(ctx, time.Minute) || time.Since(began) != time.Minute {
 			t.Errorf("waited %v, want 1m", time.Since(began))
@@ -26,8 +26,8 @@ func TestForWaitsUnlessTheContextEnds(t *testing.T) {
 
 func TestEveryYieldsUntilTheContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, done := context.WithTimeout(t.Context(), 3500*time.Millisecond)
-		defer done()
+		ctx, cancel := context.WithTimeout(t.Context(), 3500*time.Millisecond)
+		defer cancel()
 		began, at := time.Now(), []time.Duration(nil)
 		for now := range Every(ctx, time.Second) {
 			at = append(at, now.Sub(began))

@@ -39,12 +39,12 @@ const (
 )
 
 const (
-	// mostLate is the maximum delay of a reordered packet.
-	mostLate = 20 * time.Millisecond
+	// maxLate is the maximum delay of a reordered packet.
+	maxLate = 20 * time.Millisecond
 	// longestQueue is how long a packet may wait for a slow link.
 	longestQueue = 500 * time.Millisecond
-	// mostDelayed limits the delayed packets of a link, and so their memory.
-	mostDelayed = 10_000
+	// maxDelayed limits the delayed packets of a link, and so their memory.
+	maxDelayed = 10_000
 )
 
 // LinkStats counts a link's packets.
@@ -111,7 +111,7 @@ func (l *link) pass(s *Link, size int, now time.Time) (copies []passage) {
 	}
 	if l.chance(s.Reorder) {
 		l.count.Reordered++
-		p.at = p.at.Add(time.Duration(l.rand.Int64N(int64(mostLate))))
+		p.at = p.at.Add(time.Duration(l.rand.Int64N(int64(maxLate))))
 	}
 	if l.chance(s.Corrupt) && size > headerBytes {
 		l.count.Corrupted++

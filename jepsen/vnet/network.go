@@ -27,7 +27,7 @@ type Config struct {
 }
 
 const (
-	mostNodes = 200
+	maxNodes = 200
 	// headerBytes is the size of the IPv4 and UDP headers, in which no bits are flipped.
 	headerBytes = 28
 	// bufferBytes is more than a device's MTU.
@@ -57,8 +57,8 @@ type end struct {
 // Open creates a network with healthy links. It needs root and /dev/net/tun.
 func Open(cfg Config) (_ *Network, err error) {
 	names := append([]string{cfg.Here}, cfg.Nodes...)
-	if len(cfg.Nodes) > mostNodes {
-		return nil, fmt.Errorf("vnet: %d nodes, at most %d are allowed", len(cfg.Nodes), mostNodes)
+	if len(cfg.Nodes) > maxNodes {
+		return nil, fmt.Errorf("vnet: %d nodes, at most %d are allowed", len(cfg.Nodes), maxNodes)
 	}
 	if err := possible(); err != nil {
 		return nil, err
@@ -231,7 +231,7 @@ func (n *Network) route(l *link, packet []byte) {
 			l.deliver(packet)
 			continue
 		}
-		if l.delayed.Load() >= mostDelayed {
+		if l.delayed.Load() >= maxDelayed {
 			l.overflowed()
 			continue
 		}

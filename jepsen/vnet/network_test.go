@@ -310,7 +310,7 @@ func TestConfigIsChecked(t *testing.T) {
 	if err := possible(); err != nil {
 		t.Skip(err)
 	}
-	for _, cfg := range []Config{{}, {Here: "a", Nodes: []string{"a"}}, {Here: "a", Nodes: []string{""}}, {Here: "a", Nodes: make([]string, mostNodes+1)}} {
+	for _, cfg := range []Config{{}, {Here: "a", Nodes: []string{"a"}}, {Here: "a", Nodes: []string{""}}, {Here: "a", Nodes: make([]string, maxNodes+1)}} {
 		if n, err := Open(cfg); err == nil {
 			t.Errorf("%+v was accepted", cfg)
 			must(t, n.Close())

@@ -21,10 +21,10 @@ const (
 	// moreKeys is the ratio of all keys to recently written ones. Those are in the nodes' write buffers; all keys
 	// are more than write buffers and caches hold.
 	moreKeys = 10
-	// Warm-up reads the cluster until the speed improves by less than the factor steady, at most mostWarmUps
+	// Warm-up reads the cluster until the speed improves by less than the factor steady, at most maxWarmUps
 	// times: caches fill up, and compactions end.
-	steady      = 1.05
-	mostWarmUps = 10
+	steady     = 1.05
+	maxWarmUps = 10
 )
 
 // backupRow holds the measurements of a row, by round.
@@ -121,7 +121,7 @@ func (b *backupBench) row(ctx context.Context, r *backupRow) error {
 
 // warmUp reads until the speed no longer improves.
 func (b *backupBench) warmUp(ctx context.Context, l *benchload.Load) (last phase, err error) {
-	for range mostWarmUps {
+	for range maxWarmUps {
 		next, err := b.read(ctx, l)
 		if err != nil || next.speed < steady*last.speed {
 			return next, err

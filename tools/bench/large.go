@@ -49,7 +49,7 @@ func runLarge(ctx context.Context, o *options, about *report) (err error) {
 func (s *subject) fillInTenths(ctx context.Context) error {
 	const tenths = 10
 	var seen benchload.Seen
-	filling, done := context.WithCancel(ctx)
+	filling, cancel := context.WithCancel(ctx)
 	var printer sync.WaitGroup
 	printer.Go(func() {
 		since, had := time.Now(), int64(0)
@@ -65,7 +65,7 @@ func (s *subject) fillInTenths(ctx context.Context) error {
 		}
 	})
 	_, err := s.fill(ctx, oneNodeCallers, &seen)
-	done()
+	cancel()
 	printer.Wait()
 	return err
 }

@@ -279,7 +279,7 @@ func (s *subject) measureFromDisk(ctx context.Context) (r benchload.Result, err 
 	if err := eachTable(s.dir, func(f *os.File) error { return errors.Join(f.Sync(), evictFile(f)) }); err != nil { // dirty pages would stay
 		return r, err
 	}
-	measuring, done := context.WithCancel(ctx)
+	measuring, cancel := context.WithCancel(ctx)
 	var evictions errgroup.Group
 	evictions.Go(func() (err error) {
 		for err == nil && pause(measuring, evictEvery) == nil {
@@ -288,7 +288,7 @@ func (s *subject) measureFromDisk(ctx context.Context) (r benchload.Result, err 
 		return err
 	})
 	r, err = s.measure(ctx, "get-many", 1, s.o.duration)
-	done()
+	cancel()
 	return r, errors.Join(err, evictions.Wait())
 }
 

@@ -124,8 +124,8 @@ func (p *processes) logTails() string {
 
 // await calls ready until it returns nil.
 func await(ctx context.Context, ready func(context.Context) error) error {
-	ctx, done := context.WithTimeout(ctx, startTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, startTime)
+	defer cancel()
 	for {
 		err := ready(ctx)
 		if err == nil {

@@ -71,8 +71,8 @@ func startEtcd(ctx context.Context, p *processes, o *options) (*running, error) 
 		return nil, err
 	}
 	if err := p.await(ctx, func(ctx context.Context) error {
-		attempt, done := context.WithTimeout(ctx, time.Second)
-		defer done()
+		attempt, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
 		_, err := c.Put(attempt, "ready", "")
 		return err
 	}); err != nil {

@@ -45,8 +45,8 @@ func TestGeneratedClientOfHTTP(t *testing.T) {
 // run returns what a command prints.
 func run(t *testing.T, name string, args ...string) string {
 	t.Helper()
-	ctx, done := context.WithTimeout(t.Context(), 2*startTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*startTime)
+	defer cancel()
 	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
 	if err != nil {
 		t.Fatal(fmt.Errorf("%s %v: %w\n%s", name, args, err, out))

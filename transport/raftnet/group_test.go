@@ -270,7 +270,7 @@ func TestHeartbeatsAndVotesOvertakeEntries(t *testing.T) {
 			}
 			return follower("n2")(command)
 		})
-		for range mostInFlight {
+		for range maxInFlight {
 			p.n2.Receive(identity("n1"), frameOf(server("n1"), server("n2"), record{shard: 1}, entries("n1", 0, 1, 1)))
 		}
 		if _, err := p.append(beat("n1")); err != nil {

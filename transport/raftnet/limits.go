@@ -92,8 +92,8 @@ const (
 	// inFlightEvery is the response time for which one more message may be unanswered: long
 	// compared with the sync of a good disk.
 	inFlightEvery = 10 * time.Millisecond
-	// mostInFlight is the maximum for any response time.
-	mostInFlight = 32
+	// maxInFlight is the maximum for any response time.
+	maxInFlight = 32
 	// laneMessages limits the number of messages in a lane: thousands of groups, with a few
 	// messages each.
 	laneMessages = 4096
@@ -103,7 +103,7 @@ const (
 	// one node.
 	dataBytes = 32 << 20
 	// inboxMessages limits the messages that wait for one group's Raft. A leader has at most
-	// mostInFlight messages and a heartbeat in flight, so with 128 the replica already hangs.
+	// maxInFlight messages and a heartbeat in flight, so with 128 the replica already hangs.
 	inboxMessages = 128
 	// inboxBytes limits the same in bytes, so that a hanging replica does not collect inboxMessages
 	// times maxAppendBytes.

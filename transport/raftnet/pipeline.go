@@ -25,7 +25,7 @@ import (
 type pipeline struct {
 	group  *Group
 	target raft.ServerAddress
-	sent   chan flight            // in order; its capacity is mostInFlight, so sending never blocks
+	sent   chan flight            // in order; its capacity is maxInFlight, so sending never blocks
 	done   chan raft.AppendFuture // unbuffered: Raft takes answers in order
 	closed chan struct{}          // closed by Close
 	broken chan struct{}          // closed by collect when nothing more may be sent
@@ -50,7 +50,7 @@ func newPipeline(g *Group, target raft.ServerAddress) *pipeline {
 	return &pipeline{
 		group:    g,
 		target:   target,
-		sent:     make(chan flight, mostInFlight),
+		sent:     make(chan flight, maxInFlight),
 		done:     make(chan raft.AppendFuture),
 		closed:   make(chan struct{}),
 		broken:   make(chan struct{}),
@@ -92,7 +92,7 @@ func (p *pipeline) full(bytes int64) bool {
 	if n < nearInFlight {
 		return false
 	}
-	return n >= min(nearInFlight+p.soonest.Load()/int64(inFlightEvery), mostInFlight) || p.bytes.Load()+bytes > maxAppendBytes
+	return n >= min(nearInFlight+p.soonest.Load()/int64(inFlightEvery), maxInFlight) || p.bytes.Load()+bytes > maxAppendBytes
 }
 
 // send sends one message of f when there is room for it.

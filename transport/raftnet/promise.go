@@ -22,8 +22,8 @@ import (
 // stand for election, so that it does not delay elections when a leader dies.
 const PromiseTime = 500 * time.Millisecond
 
-// mostKept limits the requests that wait for the end of a promise: each candidate has one.
-const mostKept = 64
+// maxKept limits the requests that wait for the end of a promise: each candidate has one.
+const maxKept = 64
 
 // promise is a replica's latest promise.
 type promise struct {
@@ -68,7 +68,7 @@ func (g *Group) mayElect(in inbound) bool {
 		p.electing = true
 		return true
 	}
-	if p.kept == mostKept {
+	if p.kept == maxKept {
 		g.net.count.inboxFull.Add(1)
 		return false
 	}

@@ -14,8 +14,8 @@ import (
 // errOpened is the answer to a request that arrived before the replica was open.
 var errOpened = errors.New("the replica has just been opened")
 
-// mostMissed limits the shards in Net.missed. A cluster has fewer.
-const mostMissed = 1024
+// maxMissed limits the shards in Net.missed. A cluster has fewer.
+const maxMissed = 1024
 
 // ConnectionLost fails the calls that send entries to a node whose connection has ended.
 func (n *Net) ConnectionLost(node string) {
@@ -50,7 +50,7 @@ func (n *Net) miss(src raft.ServerAddress, rec record) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.groups[rec.shard] == nil && len(n.missed) < mostMissed {
+	if n.groups[rec.shard] == nil && len(n.missed) < maxMissed {
 		n.missed[rec.shard] = inbound{source: src, kind: rec.kind, seq: rec.seq, command: &raft.AppendEntriesRequest{}}
 	}
 }

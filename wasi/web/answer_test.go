@@ -49,8 +49,8 @@ func TestAnswers(t *testing.T) {
 func TestAnswerArrivesWhileGuestWaits(t *testing.T) {
 	s := openAnswer(t, nil)
 	body, client := io.Pipe()
-	ctx, done := context.WithTimeout(t.Context(), time.Minute)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
 	context.AfterFunc(ctx, func() { _ = client.Close() }) // net/http waits for it
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, s.server.URL+"/ping", body)
 	must(t, err)

@@ -40,8 +40,8 @@ func (h *Handler) prepareNext() {
 	}
 	h.preparing.Go(func() {
 		defer h.making.Store(false)
-		ctx, done := context.WithTimeout(context.Background(), h.cfg.Timeout) // a module's start function may never end
-		defer done()
+		ctx, cancel := context.WithTimeout(context.Background(), h.cfg.Timeout) // a module's start function may never end
+		defer cancel()
 		if next, err := h.prepare(ctx); err == nil { // otherwise the next request reports the error
 			h.next <- next // never blocks, because only one instance is created at a time
 		}
@@ -82,8 +82,8 @@ func (h *Handler) answer(ctx context.Context, w http.ResponseWriter, r *http.Req
 	defer closeBody(w, r.Body)
 	r = h.limited(r)
 	deadline, _ := ctx.Deadline() // serve has set one
-	own, done := context.WithDeadlineCause(context.WithoutCancel(ctx), deadline, h.late())
-	defer done()
+	own, cancel := context.WithDeadlineCause(context.WithoutCancel(ctx), deadline, h.late())
+	defer cancel()
 	sent, err := p.in.Answer(own, w, r)
 	err = errors.Join(err, p.in.Close(context.WithoutCancel(ctx)))
 	lines.end()

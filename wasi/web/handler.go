@@ -156,8 +156,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // serve calls run when a slot is free.
 func (h *Handler) serve(w http.ResponseWriter, r *http.Request, run func(ctx context.Context, w http.ResponseWriter, r *http.Request)) {
-	ctx, done := context.WithTimeoutCause(r.Context(), h.cfg.Timeout, h.late())
-	defer done()
+	ctx, cancel := context.WithTimeoutCause(r.Context(), h.cfg.Timeout, h.late())
+	defer cancel()
 	if !h.enter(ctx) {
 		w.Header().Set("Retry-After", "1")
 		if h.isClosed() {

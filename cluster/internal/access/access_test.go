@@ -27,8 +27,8 @@ func TestUsersAfterAStart(t *testing.T) {
 				g.cut.Store(true)
 				node, stop := g.start(newDir(kv.NewestVersion, users))
 				defer stop()
-				ctx, done := context.WithTimeout(t.Context(), usersGrace-time.Millisecond)
-				defer done()
+				ctx, cancel := context.WithTimeout(t.Context(), usersGrace-time.Millisecond)
+				defer cancel()
 				if _, err := node.knownUsers(ctx); !errors.Is(err, kv.ErrUnavailable) {
 					t.Errorf("before the leader has confirmed the users: %v, want %v", err, kv.ErrUnavailable)
 				}

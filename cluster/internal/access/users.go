@@ -44,8 +44,8 @@ func (c *Checker) knownUsers(ctx context.Context) (*fsm.Users, error) {
 	if u := c.users.Load(); u != nil {
 		return u, nil
 	}
-	ctx, done := context.WithTimeout(ctx, usersPatience)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, usersPatience)
+	defer cancel()
 	for range wait.Every(ctx, usersPoll) {
 		if u := c.users.Load(); u != nil {
 			return u, nil
@@ -65,8 +65,8 @@ func (c *Checker) servingUsers() (*fsm.Users, error) {
 	if upgraded == nil {
 		return nil, errNoUsers
 	}
-	ctx, done := context.WithDeadline(context.Background(), upgraded.Add(usersPatience))
-	defer done()
+	ctx, cancel := context.WithDeadline(context.Background(), upgraded.Add(usersPatience))
+	defer cancel()
 	return c.knownUsers(ctx)
 }
 
@@ -128,8 +128,8 @@ func (c *Checker) Run(ctx context.Context) error {
 // fetchFirstUsers asks the leader of the meta group for the first table. After some time without an
 // answer it uses the one on disk, unless this node has none although there are users.
 func (c *Checker) fetchFirstUsers(ctx context.Context, since time.Time) {
-	ctx, done := context.WithTimeout(ctx, usersGrace)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, usersGrace)
+	defer cancel()
 	err := c.confirm(ctx, &fsm.Users{})
 	if err == nil {
 		return
@@ -157,8 +157,8 @@ func (c *Checker) confirm(ctx context.Context, known *fsm.Users) error {
 // the known table.
 func (c *Checker) newerUsers(ctx context.Context, known *fsm.Users) *fsm.Users {
 	if c.recheck.Allow() {
-		ctx, done := context.WithTimeout(ctx, usersTick)
-		defer done()
+		ctx, cancel := context.WithTimeout(ctx, usersTick)
+		defer cancel()
 		if err := c.confirm(ctx, known); err != nil {
 			c.cfg.Logger.Debug("call refused with a user table that may be outdated", "error", err)
 		}
@@ -176,8 +176,8 @@ func (c *Checker) fetchNewerUsers(ctx context.Context) {
 	if m == nil || known == nil || c.cfg.HearsLeader() || c.cfg.Dir.Version() < kv.ChangesVersion {
 		return
 	}
-	ctx, done := context.WithTimeout(ctx, usersTick)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, usersTick)
+	defer cancel()
 	request := appendTableRequest(false, known.Version)
 	wait.Each(slices.All(m.Meta.Nodes()), func(_ int, id sharding.NodeID) {
 		b, err := c.cfg.Peers.Call(ctx, id, peer.MethodUserTable, request)

@@ -59,8 +59,8 @@ func (c *Controller) splitShards(ctx context.Context) {
 
 // step begins a split if one is due. The error says why it has to wait.
 func (s *splitter) step(ctx context.Context) (waits error) {
-	ctx, done := context.WithTimeout(ctx, placeTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, placeTimeout)
+	defer cancel()
 	m := s.c.cfg.Catalogue.Map()
 	if m == nil || m.Splitting() != nil || s.c.cfg.Catalogue.Version() < kv.GrowthVersion {
 		return nil
@@ -127,8 +127,8 @@ func (s *splitter) reserve(ctx context.Context) (waits error) {
 
 // survey asks the nodes that are alive for their status.
 func (s *splitter) survey(ctx context.Context, m *sharding.Map) {
-	ctx, done := context.WithTimeout(ctx, versionTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
+	defer cancel()
 	answers := make([]answer, len(m.Nodes))
 	s.surveyed = time.Now()
 	wait.Each(slices.All(m.Nodes), func(i int, node sharding.Node) {

@@ -39,7 +39,7 @@ func TestShardsSplitWhenNodesJoin(t *testing.T) {
 			must(t, controller.addNode(t.Context(), c.newNode(i).Addr))
 		}
 		c.settlesWith(14)
-		if c.mostMoves < 2 {
+		if c.maxMoves < 2 {
 			t.Error("the shards moved one at a time")
 		}
 	})
@@ -84,8 +84,8 @@ func TestWhatHoldsAutomaticSplitsBack(t *testing.T) {
 					must(t, controller.addNode(t.Context(), c.newNode(i).Addr))
 				}
 				c.settlesWith(6)
-				if name == "cluster_version" && c.mostMoves != 1 {
-					t.Errorf("%d moves at a time, which older programs refuse", c.mostMoves)
+				if name == "cluster_version" && c.maxMoves != 1 {
+					t.Errorf("%d moves at a time, which older programs refuse", c.maxMoves)
 				}
 				c.set(func() { hold(c.nodes["n3"], false) })
 				c.settlesWith(10)

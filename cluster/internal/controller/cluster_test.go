@@ -48,7 +48,7 @@ type testCluster struct {
 	unsplit    string                               // why a shard that splits has to wait
 	drops      map[sharding.Shard]int               // buckets that each shard has dropped
 	bytes      func(sharding.Range) uint64          // the size of a shard; nil: all are empty
-	mostMoves  int                                  // that were in progress at the same time
+	maxMoves   int                                  // that were in progress at the same time
 }
 
 // testNode is a node. Its version is the newest one that it has recorded.
@@ -167,7 +167,7 @@ func (c *testCluster) Propose(_ context.Context, commands [][]byte) ([]wire.Resu
 			c.checkNoted()
 		}
 		if m := c.catalogue.Map(); m != nil {
-			c.mostMoves = max(c.mostMoves, len(m.Moves()))
+			c.maxMoves = max(c.maxMoves, len(m.Moves()))
 		}
 		if r.Err != nil {
 			results[i] = wire.Result{Outcome: kv.OutcomeNotApplied, Code: kv.CodeOf(r.Err), Detail: r.Err.Error(), Value: r.Value}

@@ -20,8 +20,8 @@ const (
 	// the pause is a tenth of the time waited, so that it prolongs a move by at most that much.
 	firstRetry = 100 * time.Millisecond
 	lastRetry  = 2 * time.Second
-	// mostCalls limits the concurrent calls to leaders, of which an inspection makes one for each shard.
-	mostCalls = 64
+	// maxCalls limits the concurrent calls to leaders, of which an inspection makes one for each shard.
+	maxCalls = 64
 )
 
 // drive takes steps until a shard neither moves nor splits, and its group matches the map.
@@ -59,8 +59,8 @@ func (p *placer) advance(ctx context.Context, s sharding.Shard) (did string, err
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
 	}
-	ctx, done := context.WithTimeout(ctx, placeTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, placeTimeout)
+	defer cancel()
 	m, err := p.c.confirmedMap(ctx)
 	if err != nil { // the meta group is changing its leader, which is not worth a log line for each shard
 		return "", fmt.Errorf("%w: %w", peer.ErrNotLeader, err)

@@ -74,8 +74,8 @@ func (c *Controller) dropAll(ctx context.Context, dropping []fsm.Dropping) {
 
 // dropFrom drops a bucket from one shard and marks the shard as done.
 func (c *Controller) dropFrom(ctx context.Context, bucket uint64, s sharding.Shard) error {
-	ctx, done := context.WithTimeout(ctx, dropTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, dropTimeout)
+	defer cancel()
 	v, err := c.cfg.Peers.CallLeader(ctx, s, peer.MethodDrop, peer.AppendLeaderRequest(nil, s, bucket))
 	switch {
 	case err != nil:

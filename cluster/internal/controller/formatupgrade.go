@@ -73,8 +73,8 @@ func (c *Controller) reportedVersion(ctx context.Context) int {
 	if m == nil || c.cfg.HearsLeader() {
 		return 0
 	}
-	ctx, done := context.WithTimeout(ctx, versionTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
+	defer cancel()
 	for _, id := range m.Meta.Nodes() {
 		if id == c.cfg.Self {
 			continue
@@ -88,8 +88,8 @@ func (c *Controller) reportedVersion(ctx context.Context) int {
 
 // upgradeTo upgrades the cluster to a version, or returns what prevents it.
 func (c *Controller) upgradeTo(ctx context.Context, version int) error {
-	ctx, done := context.WithTimeout(ctx, 3*versionTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, 3*versionTimeout)
+	defer cancel()
 	m, err := c.confirmedMap(ctx)
 	if err != nil {
 		return err
@@ -136,8 +136,8 @@ func eachNode(m *sharding.Map, ask func(*sharding.Node) error) error {
 
 // checkSupport returns why a node cannot adopt a version, or nil if it can.
 func (c *Controller) checkSupport(ctx context.Context, node *sharding.Node, version int) error {
-	ctx, done := context.WithTimeout(ctx, versionTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
+	defer cancel()
 	s, err := c.status(ctx, node.ID)
 	switch {
 	case err != nil:
@@ -159,8 +159,8 @@ func (c *Controller) status(ctx context.Context, id sharding.NodeID) (coordinato
 //
 //	request: version u8 · the cluster's version u8
 func (c *Controller) callNoteVersion(ctx context.Context, id sharding.NodeID, version int) error {
-	ctx, done := context.WithTimeout(ctx, versionTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
+	defer cancel()
 	_, err := c.cfg.Peers.Call(ctx, id, peer.MethodNoteVersion, []byte{peer.WireVersion, byte(version)})
 	return err
 }

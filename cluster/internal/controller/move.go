@@ -48,8 +48,8 @@ func (p *placer) beginMoves(ctx context.Context, m *sharding.Map) (began bool, w
 // within seconds. A request for a step does that, also on nodes that don't lead.
 func (p *placer) notifyReceiver(ctx context.Context, m *sharding.Map, s sharding.Shard) {
 	if to := m.Group(s).Adding; to != "" {
-		ctx, done := context.WithTimeout(ctx, peer.ElectionTimeout)
-		defer done()
+		ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout)
+		defer cancel()
 		_, _ = p.c.cfg.Peers.Call(ctx, to, peer.MethodReconfigure, peer.AppendLeaderRequest(nil, s, m.Epoch))
 	}
 }

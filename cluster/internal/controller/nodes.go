@@ -104,8 +104,8 @@ func (c *Controller) ServeNodeAddr(ctx context.Context, from sharding.NodeID, re
 	if len(nodes) != 1 || nodes[0].ID != from {
 		return fmt.Errorf("node %s may report its own address only", from)
 	}
-	ctx, done := context.WithTimeout(ctx, decideTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, decideTimeout)
+	defer cancel()
 	_, err := c.decide(ctx, fsm.AppendNodeAddr(nil, from, nodes[0].Storage, nodes[0].Addr))
 	return err
 }

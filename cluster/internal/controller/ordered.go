@@ -79,10 +79,10 @@ func (c *Controller) tellShards(ctx context.Context, m *sharding.Map, orders []f
 }
 
 func (c *Controller) tellShard(ctx context.Context, s sharding.Shard, orders []fsm.Order) error {
-	for some := range slices.Chunk(orders, mostOrders) {
-		attempt, done := context.WithTimeout(ctx, orderTimeout)
+	for some := range slices.Chunk(orders, maxOrders) {
+		attempt, cancel := context.WithTimeout(ctx, orderTimeout)
 		v, err := c.cfg.Peers.CallLeader(attempt, s, peer.MethodOrder, appendOrderRequest(s, some))
-		done()
+		cancel()
 		if err != nil {
 			return err
 		}
@@ -152,8 +152,8 @@ func (c *Controller) bucketInfo(ctx context.Context, name string) (info kv.Bucke
 // indexingShards returns the number of shards with a reachable replica that lacks the index of a bucket, or with
 // no reachable replica.
 func (c *Controller) indexingShards(ctx context.Context, m *sharding.Map, bucket uint64) (n int) {
-	ctx, done := context.WithTimeout(ctx, orderTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
+	defer cancel()
 	var mu sync.Mutex // guards indexed
 	indexed := make(map[sharding.NodeID][]sharding.Shard)
 	wait.Each(slices.All(m.Nodes), func(_ int, node sharding.Node) {

@@ -8,8 +8,8 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// mostOrders limits the decisions in one request, each of which may become a log entry.
-const mostOrders = 256
+// maxOrders limits the decisions in one request, each of which may become a log entry.
+const maxOrders = 256
 
 // appendOrderRequest encodes the request of peer.MethodOrder:
 //
@@ -26,8 +26,8 @@ func appendOrderRequest(s sharding.Shard, orders []fsm.Order) []byte {
 func DecodeOrderRequest(b []byte) (s sharding.Shard, orders []fsm.Order, err error) {
 	d := peer.NewDecoder(b)
 	s, n := sharding.Shard(d.U32()), d.Count(fsm.OrderBytes)
-	if n > mostOrders {
-		d.Fail("%d ordered buckets, at most %d are allowed", n, mostOrders)
+	if n > maxOrders {
+		d.Fail("%d ordered buckets, at most %d are allowed", n, maxOrders)
 	}
 	for ; n > 0 && d.Err() == nil; n-- {
 		orders = append(orders, fsm.DecodeOrder(d))

@@ -80,8 +80,8 @@ func (c *Controller) places() bool {
 
 // foundCluster proposes the first map.
 func (c *Controller) foundCluster(ctx context.Context, first *sharding.Map) {
-	ctx, done := context.WithTimeout(ctx, decideTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, decideTimeout)
+	defer cancel()
 	if _, err := c.decide(ctx, fsm.AppendInit(nil, first)); err != nil {
 		c.cfg.Logger.Debug("the first map is not written yet", "error", err)
 	}
@@ -90,7 +90,7 @@ func (c *Controller) foundCluster(ctx context.Context, first *sharding.Map) {
 func (c *Controller) placeWhileLeading(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	p := &placer{
-		c: c, calls: make(chan struct{}, mostCalls), inspectedAt: time.Now(), cramped: make(map[sharding.NodeID]cramped),
+		c: c, calls: make(chan struct{}, maxCalls), inspectedAt: time.Now(), cramped: make(map[sharding.NodeID]cramped),
 		driven: make(map[sharding.Shard]bool), matched: make(map[sharding.Shard]uint64),
 	}
 	defer p.drivers.Wait()
@@ -159,8 +159,8 @@ func (p *placer) startDrivers(ctx context.Context, m *sharding.Map) (allMatch bo
 // begin forgets a node that has left, or begins moves. All groups that don't move match the map of this
 // epoch, so no configuration contains a server that the map does not place there.
 func (p *placer) begin(ctx context.Context, epoch uint64) (began bool, err error) {
-	ctx, done := context.WithTimeout(ctx, placeTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, placeTimeout)
+	defer cancel()
 	release, err := p.c.holdMap(ctx)
 	if err != nil {
 		return false, err

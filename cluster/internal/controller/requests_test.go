@@ -35,8 +35,8 @@ func TestBucketIsDeletedFromAllShards(t *testing.T) {
 		}
 		id := c.buckets(controller, wire.BucketRequest{Op: wire.BucketOpen, Name: "files"}).ID
 		c.set(func() { c.leaderless = 2 })
-		ctx, done := context.WithTimeout(t.Context(), time.Minute)
-		defer done()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
 		err := controller.deleteBucket(ctx, "files", id)
 		if left, _ := controller.undroppedShards(id); !errors.Is(err, kv.ErrUnknown) || left != 1 {
 			t.Errorf("without a leader of shard 2: %v, %d shards have the bucket; want %v and 1", err, left, kv.ErrUnknown)

@@ -61,8 +61,8 @@ func (c *Controller) hasRoom(ctx context.Context, mv sharding.Move) bool {
 	if mv.Shard == sharding.Meta {
 		return true
 	}
-	ctx, done := context.WithTimeout(ctx, peer.ConfirmTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, peer.ConfirmTimeout)
+	defer cancel()
 	receiver, err := c.status(ctx, mv.Adding)
 	if err != nil || receiver.Disk.Size == 0 {
 		return true

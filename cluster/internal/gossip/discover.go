@@ -31,9 +31,9 @@ func (a *Agent) discover(list *memberlist.Memberlist) {
 			continue
 		}
 		asked = now
-		ctx, done := context.WithTimeout(a.net.dialing, rejoinEvery)
+		ctx, cancel := context.WithTimeout(a.net.dialing, rejoinEvery)
 		addrs, err := a.cfg.Discover(ctx)
-		done()
+		cancel()
 		if err != nil && err.Error() != said && a.net.dialing.Err() == nil {
 			said = err.Error()
 			a.cfg.Logger.Warn("node discovery failed; using only the addresses to join", "error", err)

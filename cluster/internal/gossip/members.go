@@ -21,9 +21,9 @@ type member struct {
 	addrs []string        // reported addresses, newest first
 }
 
-// mostAddrs is how many addresses are kept for a node: its DNS name and IP address, each current
+// maxAddrs is how many addresses are kept for a node: its DNS name and IP address, each current
 // and previous.
-const mostAddrs = 4
+const maxAddrs = 4
 
 // memberLocked returns what is known about a node, and creates an empty record if nothing is.
 func (a *Agent) memberLocked(id sharding.NodeID) *member {
@@ -39,7 +39,7 @@ func (a *Agent) memberLocked(id sharding.NodeID) *member {
 func (m *member) useAddrs(addrs ...string) {
 	addrs = slices.Compact(addrs)
 	for _, old := range m.addrs {
-		if !slices.Contains(addrs, old) && len(addrs) < mostAddrs {
+		if !slices.Contains(addrs, old) && len(addrs) < maxAddrs {
 			addrs = append(addrs, old)
 		}
 	}

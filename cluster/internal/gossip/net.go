@@ -81,8 +81,8 @@ func (g *network) pump() {
 
 // locate resolves the advertised address, before memberlist asks for it.
 func (g *network) locate(advertised string) error {
-	ctx, done := context.WithTimeout(g.dialing, streamTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(g.dialing, streamTimeout)
+	defer cancel()
 	all, err := g.trans.Lookup(ctx, advertised)
 	if err != nil {
 		return err
@@ -113,8 +113,8 @@ func (g *network) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 // itself, which can take longer than a node may take to exit. A name that does not resolve in time
 // is omitted until the next attempt.
 func (g *network) lookUp(addr string, within time.Duration) (numbers []string) {
-	ctx, done := context.WithTimeout(g.dialing, within)
-	defer done()
+	ctx, cancel := context.WithTimeout(g.dialing, within)
+	defer cancel()
 	found, err := g.trans.Lookup(ctx, addr)
 	if err != nil {
 		g.logger.Debug("gossip: look up", "addr", addr, "error", err)
@@ -142,8 +142,8 @@ func (g *network) WriteToAddress(b []byte, a memberlist.Address) (time.Time, err
 func (g *network) PacketCh() <-chan *memberlist.Packet { return g.packets }
 
 func (g *network) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	ctx, done := context.WithTimeout(g.dialing, timeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(g.dialing, timeout)
+	defer cancel()
 	return g.trans.DialStream(ctx, addr)
 }
 

@@ -157,8 +157,8 @@ func shouldLead(m *sharding.Map, s sharding.Shard, voters []raft.ServerID) (raft
 
 // transfer moves the leadership of a shard to another server.
 func (b *Balancer) transfer(ctx context.Context, r *replica.Replica, to raft.ServerID) error {
-	ctx, done := context.WithTimeout(ctx, handOverTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+	defer cancel()
 	return r.HandOver(ctx, to)
 }
 

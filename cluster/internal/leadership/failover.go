@@ -88,8 +88,8 @@ func (b *Balancer) askOtherVoters(ctx context.Context, leader sharding.NodeID, l
 			}
 		}
 	}
-	ctx, done := context.WithTimeout(ctx, failoverWait)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, failoverWait)
+	defer cancel()
 	answers := make(map[sharding.Shard]map[raft.ServerID]leaderLoss)
 	for _, r := range leaderless {
 		answers[r.Shard()] = make(map[raft.ServerID]leaderLoss)

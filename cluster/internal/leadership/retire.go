@@ -72,8 +72,8 @@ func (b *Balancer) handOver(ctx context.Context, selected func(*replica.Replica)
 	if len(led) == 0 {
 		return false
 	}
-	ctx, done := context.WithTimeout(ctx, handOverTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+	defer cancel()
 	settled := b.settledSuccessors(ctx, led)
 	wait.Each(slices.All(led), func(_ int, r *replica.Replica) {
 		err := error(nil)

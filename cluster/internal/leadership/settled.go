@@ -33,8 +33,8 @@ func (b *Balancer) AddressKnown(ctx context.Context, m *sharding.Map, server raf
 		return fmt.Errorf("%s is not alive", server)
 	}
 	since := b.cfg.Peers.AddrSince(datadir.NodeOf(server))
-	ctx, done := context.WithTimeout(ctx, peer.ConfirmTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, peer.ConfirmTimeout)
+	defer cancel()
 	has := make([]bool, len(m.Nodes))
 	wait.Each(slices.All(m.Nodes), func(i int, other sharding.Node) {
 		if other.ID == b.cfg.Peers.Self().Name || other.ID == datadir.NodeOf(server) {
@@ -83,8 +83,8 @@ func (b *Balancer) settled(ctx context.Context, m *sharding.Map, server raft.Ser
 //
 //	answer: version u8 · address string
 func (b *Balancer) callReach(ctx context.Context, id sharding.NodeID, others []sharding.NodeID) (addr string, err error) {
-	ctx, done := context.WithTimeout(ctx, peer.ConfirmTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, peer.ConfirmTimeout)
+	defer cancel()
 	request := appendNodeIDs(nil, others)
 	answer, known, err := b.cfg.Peers.CallNewer(ctx, id, peer.MethodReach, request)
 	if !known {

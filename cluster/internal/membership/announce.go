@@ -80,8 +80,8 @@ func (n *Member) AcceptedBy(node sharding.NodeID) bool {
 func (n *Member) Announce(ctx context.Context) error {
 	var all sync.WaitGroup
 	defer all.Wait()
-	ctx, done := context.WithCancel(ctx)
-	defer done()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -128,8 +128,8 @@ func (a *approvals) begin(also []sharding.NodeID) (nodes []sharding.NodeID, refu
 // announceTo sends one announcement and records the answer. A failed call does not withdraw an
 // earlier acceptance: Raft's messages must get through when calls time out under load.
 func (n *Member) announceTo(ctx context.Context, node sharding.NodeID) {
-	ctx, done := context.WithTimeout(ctx, announceTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
+	defer cancel()
 	request := appendAnnouncement(nil, n.self().Storage, n.cfg.Processes.Lineage(n.cfg.LastRecord()))
 	b, known, err := n.cfg.Peers.CallNewer(ctx, node, peer.MethodAnnounce, request)
 	reason := ""

@@ -24,8 +24,8 @@ func wantError(t *testing.T, err error, text string) {
 // announce lets a node announce itself for two rounds.
 func (n *node) announce(t *testing.T) error {
 	t.Helper()
-	ctx, done := context.WithTimeout(t.Context(), announceEvery*3/2)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), announceEvery*3/2)
+	defer cancel()
 	return n.Announce(ctx)
 }
 
@@ -54,8 +54,8 @@ func TestASecondProcessIsRefused(t *testing.T) {
 		}
 		must(t, n2.announce(t))
 
-		ctx, done := context.WithTimeout(t.Context(), time.Second)
-		defer done()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
 		copied.report(ctx)
 		if got := n1.takeReports(); len(got) > 0 {
 			t.Errorf("the copy has reported its address: %v", got)
@@ -130,8 +130,8 @@ func TestProgressIsSavedWhateverTheMap(t *testing.T) {
 		must(t, n3.announce(t))
 		n2.record.Store(7)
 		must(t, n2.announce(t))
-		ctx, done := context.WithTimeout(t.Context(), saveEvery*3/2)
-		defer done()
+		ctx, cancel := context.WithTimeout(t.Context(), saveEvery*3/2)
+		defer cancel()
 		n1.SaveAnnounced(ctx)
 		member, stranger := n1.cfg.Processes.Saved(datadir.ServerOf(n2.self().Node())), n1.cfg.Processes.Saved(datadir.ServerOf(n3.self().Node()))
 		if member.Record != 7 || stranger.ID != n3.cfg.Processes.ID() {

@@ -47,10 +47,10 @@ func alreadyRuns(node sharding.NodeID, addr string) string {
 func (n *Member) findDuplicateOf(ctx context.Context, node sharding.Node, process uint64) (h Hello, found bool) {
 	var timer sync.WaitGroup
 	defer timer.Wait()
-	ctx, done := context.WithCancel(ctx)
-	defer done()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	timer.Go(func() {
-		defer done()
+		defer cancel()
 		n.awaitSilence(ctx, node)
 	})
 	for {
@@ -133,8 +133,8 @@ func (n *Member) formerAddrs(m *sharding.Map) (addrs []string) {
 
 // findDuplicate asks each address until it answers, for at most the given time.
 func (n *Member) findDuplicate(ctx context.Context, addrs []string, most time.Duration) error {
-	ctx, done := context.WithTimeout(ctx, most)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, most)
+	defer cancel()
 	self, found := n.self(), make([]error, len(addrs))
 	wait.Each(slices.All(addrs), func(i int, addr string) {
 		h, err := n.sayHello(ctx, addr)
@@ -143,7 +143,7 @@ func (n *Member) findDuplicate(ctx context.Context, addrs []string, most time.Du
 		}
 		if err == nil && h.duplicates(self.Name, self.Storage, n.cfg.Processes.ID()) {
 			found[i] = fmt.Errorf("%s. To try something out, restore a backup into a new cluster", alreadyRuns(self.Name, addr))
-			done()
+			cancel()
 		}
 	})
 	return cmp.Or(found...)

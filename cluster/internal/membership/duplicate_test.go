@@ -115,8 +115,8 @@ func TestDuplicateThatHasReportedItsAddress(t *testing.T) {
 		must(t, err)
 		moved := all.copyOf(n2)
 		moved.cfg.Peers.UseMap(m)
-		reporting, done := context.WithTimeout(t.Context(), time.Millisecond)
-		defer done()
+		reporting, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
 		moved.report(reporting)
 		moved.cfg.Peers.UseMap(m.WithAddr("n2", moved.self().Addr))
 		if err := moved.WatchForDuplicate(t.Context()); err == nil {

@@ -163,8 +163,8 @@ func TestGreet(t *testing.T) {
 			t.Errorf("among strangers: %v", err)
 		}
 		all.byAt = map[string]*node{at(1): n1}
-		ctx, done := context.WithTimeout(t.Context(), time.Minute)
-		defer done()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
 		if must(t, n1.Greet(ctx)); !errors.Is(ctx.Err(), context.DeadlineExceeded) || !strings.Contains(n1.log.String(), "too few nodes of the cluster found") {
 			t.Errorf("alone: it stopped to search, or said nothing:\n%s", n1.log.String())
 		}

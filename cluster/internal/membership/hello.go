@@ -87,8 +87,8 @@ func decodeHello(b []byte) (Hello, error) {
 
 // sayHello asks the node at an address.
 func (n *Member) sayHello(ctx context.Context, addr string) (Hello, error) {
-	ctx, done := context.WithTimeout(ctx, helloTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
+	defer cancel()
 	b, from, err := n.cfg.Network.CallAddr(ctx, addr, peer.MethodHello, helloRequest())
 	if err != nil {
 		return Hello{}, err

@@ -207,9 +207,9 @@ func (n *Member) rejoin(ctx context.Context) {
 		if leaving {
 			continue // else the node would be told that it cannot join
 		}
-		call, done := context.WithTimeout(ctx, peer.RefreshEvery)
+		call, cancel := context.WithTimeout(ctx, peer.RefreshEvery)
 		m, err := n.cfg.Peers.ConfirmedMap(call)
-		done()
+		cancel()
 		if err != nil {
 			continue
 		}

@@ -124,8 +124,8 @@ func TestRejoinsOnce(t *testing.T) {
 		founded(t, 1, n1, n2, n3)
 		n4 := all.open(4, func(cfg *Config) { cfg.AutoJoin = true })
 		n4.cfg.Peers.UseMap(n1.cfg.Peers.Map())
-		ctx, done := context.WithTimeout(t.Context(), time.Minute)
-		defer done()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
 		n4.rejoin(ctx)
 		if len(n1.asked) != 1 {
 			t.Errorf("it asked %d times to be added, want once", len(n1.asked))

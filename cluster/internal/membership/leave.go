@@ -77,8 +77,8 @@ func (n *Member) setLeaving(leaving bool) (asked bool) {
 
 // awaitMap waits for a map: the node may have just started or been added.
 func (n *Member) awaitMap(ctx context.Context) (*sharding.Map, error) {
-	ctx, done := context.WithTimeoutCause(ctx, mapWithin, errors.New("no map was received"))
-	defer done()
+	ctx, cancel := context.WithTimeoutCause(ctx, mapWithin, errors.New("no map was received"))
+	defer cancel()
 	for {
 		if m := n.cfg.Peers.Map(); m != nil {
 			return m, nil
@@ -92,8 +92,8 @@ func (n *Member) awaitMap(ctx context.Context) (*sharding.Map, error) {
 // leave checks the progress once, and tells the cluster that the node is leaving if it does not
 // know yet. left means that the node has left.
 func (n *Member) leave(ctx context.Context, stays func(name string) bool) (left bool, err error) {
-	call, done := context.WithTimeout(ctx, peer.RefreshEvery)
-	defer done()
+	call, cancel := context.WithTimeout(ctx, peer.RefreshEvery)
+	defer cancel()
 	m, err := n.cfg.Peers.ConfirmedMap(call)
 	if err != nil {
 		return false, err
@@ -115,8 +115,8 @@ func (n *Member) takeOff(ctx context.Context, m *sharding.Map, id sharding.NodeI
 	if staying(m, id, stays) < MinStaying {
 		return ErrTooFew
 	}
-	ctx, done := context.WithTimeout(ctx, nodeChangeTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, nodeChangeTimeout)
+	defer cancel()
 	return n.cfg.Remove(ctx, id)
 }
 

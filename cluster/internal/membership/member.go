@@ -101,8 +101,8 @@ func (n *Member) self() peer.Self { return n.cfg.Peers.Self() }
 
 // callAt calls the node that should be at an address.
 func (n *Member) callAt(ctx context.Context, most time.Duration, id sharding.NodeID, addr string, method byte, request []byte) ([]byte, error) {
-	ctx, done := context.WithTimeout(ctx, most)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, most)
+	defer cancel()
 	b, from, err := n.cfg.Network.CallAddr(ctx, addr, method, request)
 	if err == nil && (from.Role != transport.RoleNode || from.Name != string(id)) {
 		err = fmt.Errorf("%s answered at %s", from, addr)

@@ -70,12 +70,12 @@ func (n *Member) mayReport(m *sharding.Map) bool {
 // reportAddr reports this node's address to all nodes of the meta group, one of which leads it. It
 // returns when one has recorded the address, without waiting for the others.
 func (n *Member) reportAddr(ctx context.Context, meta []sharding.NodeID) {
-	ctx, done := context.WithTimeout(ctx, peer.ConfirmTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, peer.ConfirmTimeout)
+	defer cancel()
 	request := sharding.AppendNodes([]byte{peer.WireVersion}, []sharding.Node{n.self().Node()})
 	wait.Each(slices.All(meta), func(_ int, id sharding.NodeID) {
 		if _, err := n.cfg.Peers.Call(ctx, id, peer.MethodNodeAddr, request); err == nil {
-			done()
+			cancel()
 		}
 	})
 }
@@ -95,8 +95,8 @@ func (n *Member) reportZone(ctx context.Context, m *sharding.Map, last *zoneRepo
 	if n.cfg.Version() < kv.ZonesVersion || m.Epoch == last.epoch || n.self().WhyExcluded(m) != "" || time.Since(last.tried) < peer.RefreshEvery {
 		return
 	}
-	ctx, done := context.WithTimeout(ctx, peer.ConfirmTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, peer.ConfirmTimeout)
+	defer cancel()
 	request := kv.AppendString(binary.BigEndian.AppendUint64([]byte{peer.WireVersion}, n.self().Storage), n.cfg.Zone)
 	v, err := n.cfg.Peers.CallLeader(ctx, sharding.Meta, peer.MethodNodeZone, request)
 	if err == nil && v.Kind != peer.ReplyDone {

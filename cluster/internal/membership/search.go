@@ -21,8 +21,8 @@ const (
 	// addrKept is how long an address is tried after a name last resolved to it: a name server may
 	// return only some of many addresses at a time, or an outdated answer.
 	addrKept = time.Minute
-	// mostTried limits the addresses in a log line.
-	mostTried = 20
+	// maxTried limits the addresses in a log line.
+	maxTried = 20
 )
 
 // search finds other nodes. A name may resolve to several or all of them, including this one, and
@@ -84,8 +84,8 @@ func (s *search) ask(ctx context.Context, addrs []string) (met []discoveredNode,
 
 // lookUp resolves addrs, and drops addresses to which no name has resolved for addrKept.
 func (s *search) lookUp(ctx context.Context, addrs []string) {
-	ctx, done := context.WithTimeout(ctx, helloTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
+	defer cancel()
 	var mu sync.Mutex // guards places
 	wait.Each(slices.All(addrs), func(_ int, addr string) {
 		behind, err := s.n.cfg.Network.Lookup(ctx, addr)
@@ -121,8 +121,8 @@ func (s *search) silent() bool {
 func (s *search) tried() string {
 	var tried []string
 	for _, addr := range slices.Sorted(maps.Keys(s.places)) {
-		if len(tried) == mostTried {
-			tried = append(tried, fmt.Sprintf("and %d more", len(s.places)-mostTried))
+		if len(tried) == maxTried {
+			tried = append(tried, fmt.Sprintf("and %d more", len(s.places)-maxTried))
 			break
 		}
 		tried = append(tried, addr+": "+s.places[addr].found)

@@ -88,8 +88,8 @@ func (n *Nodes) PrepareSplit(ctx context.Context, server raft.ServerID, s shardi
 }
 
 func (n *Nodes) progress(ctx context.Context, method byte, server raft.ServerID, s sharding.Shard) (Progress, error) {
-	ctx, done := context.WithTimeout(ctx, ConfirmTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, ConfirmTimeout)
+	defer cancel()
 	b, err := n.Call(ctx, datadir.NodeOf(server), method, appendProgressRequest(nil, server, s))
 	if err != nil {
 		return Progress{}, err

@@ -79,8 +79,8 @@ func (n *Nodes) Refresh(ctx context.Context) {
 	if m := n.Map(); m != nil {
 		epoch = m.Epoch
 	}
-	ctx, done := context.WithTimeout(ctx, RefreshEvery)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, RefreshEvery)
+	defer cancel()
 	if m, err := n.FetchMap(ctx, epoch); err == nil {
 		n.UseMap(m)
 	}
@@ -92,8 +92,8 @@ func (n *Nodes) CatchUp(ctx context.Context, epoch uint64) *sharding.Map {
 	const poll = 5 * time.Millisecond
 	n.Behind.Raise()
 	n.cfg.Coordinator.RefreshSoon() // the control goroutine may be busy
-	ctx, done := context.WithTimeout(ctx, ElectionTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, ElectionTimeout)
+	defer cancel()
 	for {
 		n.UseMap(n.cfg.Coordinator.Map())
 		if m := n.Map(); m != nil && m.Epoch >= epoch {

@@ -207,9 +207,9 @@ func (c *Confirmer) serve(p *peerQueue) {
 			continue
 		}
 		failpoint.Point("cluster.confirm.sealed")
-		ctx, done := context.WithTimeout(c.ctx, peer.ConfirmTimeout)
+		ctx, cancel := context.WithTimeout(c.ctx, peer.ConfirmTimeout)
 		answers, err := c.call(ctx, p.id, checks)
-		done()
+		cancel()
 		failpoint.Point("cluster.confirm.answered")
 		c.handleAnswers(p.id, asked, checks, answers, err)
 	}

@@ -179,7 +179,7 @@ func (h *simHistory) client(name string, write bool) {
 		h.mu.Lock()
 		floor := h.floor
 		h.mu.Unlock()
-		ctx, done := context.WithTimeout(context.Background(), patience[rng.IntN(len(patience))])
+		ctx, cancel := context.WithTimeout(context.Background(), patience[rng.IntN(len(patience))])
 		time.Sleep(there)
 		if p.awake() {
 			var index uint64
@@ -194,7 +194,7 @@ func (h *simHistory) client(name string, write bool) {
 				h.saw(name, p, write, floor, index)
 			}
 		}
-		done()
+		cancel()
 	}
 }
 

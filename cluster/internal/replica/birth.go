@@ -172,7 +172,7 @@ func splitOf(command []byte) (child sharding.Shard, servers []byte, ok bool) {
 }
 
 // apply applies committed entries to a machine. The children of splits stay locked
-// meanwhile: one that was opened as a newcomer after bears would get a state that its log does not continue.
+// meanwhile. Otherwise a child could be opened with an empty log after hostsChild has decided to create its state.
 func (s *Set) apply(m fsm.Machine, entries []fsm.Entry) []fsm.Result {
 	var locked []sharding.Shard
 	defer func() {
@@ -189,17 +189,17 @@ func (s *Set) apply(m fsm.Machine, entries []fsm.Entry) []fsm.Result {
 			s.locks.lock(child)
 			locked = append(locked, child)
 		}
-		entries[i].Childless = !s.bears(child, servers)
+		entries[i].Childless = !s.hostsChild(child, servers)
 		s.cfg.reach("cluster.birth.decided")
 	}
 	return m.Apply(entries)
 }
 
-// bears reports whether this node gets a replica of the child of a split: if it is one of the
+// hostsChild reports whether this node gets a replica of the child of a split: if it is one of the
 // child's first voters, and has never had a replica of the child. It may have had one if its parent was
 // dropped and has returned, with a log that still has the split. A replica that votes with the old state
 // again could vote for a leader without acknowledged entries.
-func (s *Set) bears(child sharding.Shard, servers []byte) bool {
+func (s *Set) hostsChild(child sharding.Shard, servers []byte) bool {
 	config, err := datadir.DecodeConfiguration(servers)
 	if err != nil {
 		return false

@@ -54,8 +54,8 @@ func (r *Replica) campaignIfPreferred(ctx context.Context, group *raft.Raft, tic
 	if !r.isPreferredLeader() {
 		return
 	}
-	within, done := context.WithTimeout(ctx, majorityWait)
-	defer done()
+	within, cancel := context.WithTimeout(ctx, majorityWait)
+	defer cancel()
 	for within.Err() == nil && r.Leader() == "" && (!r.atAddr() || !r.majorityRuns(within)) {
 		wait.For(within, tick)
 	}

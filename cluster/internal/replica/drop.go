@@ -86,8 +86,8 @@ func (s *Set) dropSurplus(ctx context.Context, shard sharding.Shard) (done bool,
 }
 
 func (s *Set) confirmedMap(ctx context.Context) (*sharding.Map, error) {
-	ctx, done := context.WithTimeout(ctx, peer.RefreshEvery)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, peer.RefreshEvery)
+	defer cancel()
 	return s.cfg.Peers.ConfirmedMap(ctx)
 }
 

@@ -42,8 +42,8 @@ func (r *Replica) HandOver(ctx context.Context, to raft.ServerID) (err error) {
 // Raft refuses writes during a transfer, and after repeated transfers to a follower that receives
 // nothing, the transfer never ends.
 func (r *Replica) reachableSuccessor(ctx context.Context, group *raft.Raft, to raft.ServerID) (raft.ServerID, error) {
-	ctx, done := context.WithTimeout(ctx, peer.ElectionTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout)
+	defer cancel()
 	candidates := []raft.ServerID{to}
 	if to == "" {
 		candidates = slices.DeleteFunc(r.Voters(), func(id raft.ServerID) bool { return id == r.self })

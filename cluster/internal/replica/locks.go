@@ -40,7 +40,7 @@ func (l *shardLocks) unlock(shard sharding.Shard) {
 	l.unlocked.Broadcast()
 }
 
-// close waits until no shard is locked, and tells all who lock one later.
+// close waits until no shard is locked, and marks the locks as closed for later callers.
 func (l *shardLocks) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -28,8 +28,8 @@ func (r *Replica) Reconfigure(ctx context.Context, want []raft.ServerID, prepare
 		return "", ErrStepping
 	}
 	defer r.changing.Unlock()
-	ctx, done := context.WithTimeout(ctx, stepTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
 	group := r.raft.Load()
 	if group == nil || !r.announced(group) {
 		return "", peer.ErrNotReady

@@ -44,7 +44,7 @@ func (r *Replica) stuck(ctx context.Context) bool {
 		r.transferring.Store(0)
 		return false
 	}
-	ctx, done := context.WithTimeout(ctx, peer.ElectionTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout)
+	defer cancel()
 	return errors.Is(r.announce(ctx, group), raft.ErrLeadershipTransferInProgress)
 }

@@ -233,8 +233,8 @@ func (l *locks) take(r *Replica) {
 	for i := 0; k.key == "" || l.c.m.Load().ShardOfKey(1, k.key) != r.shard; i++ {
 		k.key = fmt.Sprint("lock ", k.asked.UnixNano(), " ", i)
 	}
-	ctx, done := context.WithTimeout(l.c.t.Context(), time.Second)
-	defer done()
+	ctx, cancel := context.WithTimeout(l.c.t.Context(), time.Second)
+	defer cancel()
 	wait, err := r.Propose(ctx, [][]byte{kv.AppendSetFor(nil, kv.Origin{}, 1, lockTTL, []kv.Pair{{Key: k.key, Value: []byte("held")}})})
 	must(l.c.t, err)
 	if results := wait(ctx); len(results) == 0 || results[0].Outcome != kv.OutcomeApplied {

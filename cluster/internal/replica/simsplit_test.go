@@ -204,9 +204,9 @@ func (x *splitSim) fault() {
 	case 4:
 		x.note("a node hands over", n.self.ID)
 		for _, r := range n.set.All() {
-			ctx, done := context.WithTimeout(c.t.Context(), time.Second)
+			ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
 			_ = r.HandOver(ctx, "") // there may be nobody
-			done()
+			cancel()
 		}
 	case 5:
 		x.move()

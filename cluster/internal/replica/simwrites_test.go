@@ -55,8 +55,8 @@ func (c *simCluster) propose(s sharding.Shard, command []byte) wire.Result {
 		if r == nil {
 			continue
 		}
-		ctx, done := context.WithTimeout(context.Background(), time.Second)
-		defer done()
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
 		wait, err := r.Propose(ctx, [][]byte{command})
 		if err != nil {
 			return wire.Result{}

@@ -41,8 +41,8 @@ func (r *Replica) Split(ctx context.Context, child sharding.Shard, first uint16)
 		return 0, "", ErrStepping
 	}
 	defer r.changing.Unlock()
-	ctx, done := context.WithTimeout(ctx, stepTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
 	group := r.raft.Load()
 	if group == nil || !r.announced(group) {
 		return 0, "", peer.ErrNotReady

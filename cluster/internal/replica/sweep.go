@@ -67,7 +67,7 @@ func (r *Replica) sweepOnce(ctx context.Context, command []byte) error {
 	if group == nil {
 		return peer.ErrNotLeader
 	}
-	ctx, done := context.WithTimeout(ctx, 2*peer.ElectionTimeout) // Raft may never answer
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, 2*peer.ElectionTimeout) // Raft may never answer
+	defer cancel()
 	return r.proposeOwn(ctx, group, command)
 }

@@ -111,8 +111,8 @@ func (r *Replica) qualify(ctx context.Context, group *raft.Raft, trans *raftnet.
 // qualifies reports whether the replica's log has caught up with catchUpTarget. The state machine does
 // not prove that, since a snapshot may have put it ahead of the log.
 func (r *Replica) qualifies(ctx context.Context, group *raft.Raft) bool {
-	ctx, done := context.WithTimeout(ctx, peer.ElectionTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout)
+	defer cancel()
 	due, err := r.catchUpTarget(ctx)
 	return err == nil && group.CommitIndex() >= due
 }

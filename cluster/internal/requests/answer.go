@@ -118,8 +118,8 @@ func (p *page) await(ctx context.Context) bool {
 		return false
 	}
 	p.waited = true
-	ctx, done := context.WithTimeout(ctx, answerWait)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, answerWait)
+	defer cancel()
 	if !p.budget.WaitOrExceed(ctx, p.wanted) {
 		return false
 	}

@@ -50,9 +50,9 @@ func (s *Server) serveReads(ctx context.Context, q *wire.Request, t *timing) []b
 	t.endStage(stageConfirm)
 	near := ctx
 	if len(following) > 0 {
-		var done context.CancelFunc
-		near, done = context.WithTimeout(ctx, followerWait) // shared by all parts
-		defer done()
+		var cancel context.CancelFunc
+		near, cancel = context.WithTimeout(ctx, followerWait) // shared by all parts
+		defer cancel()
 	}
 	p := page{AnswerWriter: wire.NewAnswer(s.readBuffer(q), nil, len(q.Parts)), reservation: reservation{budget: s.cfg.Answers}, memory: transport.MemoryOf(ctx)}
 	p.read = storeRead(q, reads)

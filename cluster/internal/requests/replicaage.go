@@ -69,8 +69,8 @@ func (s *Server) freshness(r Replica) *freshness {
 
 // refresh asks the leaders of all parts for which freshness.ask returns true.
 func (s *Server) refresh(ctx context.Context, reads []readPart) {
-	ctx, done := context.WithTimeout(ctx, refreshWait)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, refreshWait)
+	defer cancel()
 	asked := time.Now()
 	var own, following []*readPart
 	for i := range reads {

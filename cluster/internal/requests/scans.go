@@ -21,9 +21,9 @@ const (
 	// scanRate bytes a second on average, so a scan of a 100 GB shard is kept for a day at most.
 	scanGrace = 10 * time.Minute
 	scanRate  = 1 << 20
-	// mostScans is how many scans a node keeps at a time: those of two backups. Each may keep a
+	// maxScans is how many scans a node keeps at a time: those of two backups. Each may keep a
 	// memtable of 32 MiB.
-	mostScans = 4
+	maxScans = 4
 )
 
 // scan is a scan of a shard that a client reads in pages.
@@ -66,8 +66,8 @@ func (s *scans) add(c *scan, late func()) (id uint64, err error) {
 	if s.closed {
 		return 0, errClosed
 	}
-	if len(s.byID) >= mostScans {
-		return 0, fmt.Errorf("%w: this node serves %d scans for backups already", kv.ErrBusy, mostScans)
+	if len(s.byID) >= maxScans {
+		return 0, fmt.Errorf("%w: this node serves %d scans for backups already", kv.ErrBusy, maxScans)
 	}
 	if s.byID == nil {
 		s.byID = make(map[uint64]*scan)

@@ -67,12 +67,12 @@ func TestScansAreFew(t *testing.T) {
 	var all scans
 	defer all.close()
 	var last uint64
-	for i := range mostScans + 1 {
+	for i := range maxScans + 1 {
 		opened, err := data.Scan()
 		must(t, err)
 		defer opened.Close()
 		id, err := all.add(&scan{Scan: opened, began: time.Now()}, func() {})
-		if (i == mostScans) != errors.Is(err, kv.ErrBusy) {
+		if (i == maxScans) != errors.Is(err, kv.ErrBusy) {
 			t.Errorf("scan %d: got %v", i, err)
 		}
 		if err == nil {

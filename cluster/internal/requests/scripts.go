@@ -55,8 +55,8 @@ func (s *Server) ServeScripts(request []byte) ([]byte, error) {
 
 // FindScript returns the text of a script from another node, or nil if no node that answers has it.
 func (s *Server) FindScript(ctx context.Context, sha string) []byte {
-	ctx, done := context.WithTimeout(ctx, scriptWait)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, scriptWait)
+	defer cancel()
 	found := make(chan []byte, sharding.NodeLimit)
 	go func() {
 		defer close(found)
@@ -72,8 +72,8 @@ func (s *Server) FindScript(ctx context.Context, sha string) []byte {
 
 // ForgetScripts makes the other nodes delete their scripts.
 func (s *Server) ForgetScripts(ctx context.Context) error {
-	ctx, done := context.WithTimeout(ctx, scriptWait)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, scriptWait)
+	defer cancel()
 	return s.askForScripts(ctx, "", func([]byte) {})
 }
 

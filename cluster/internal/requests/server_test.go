@@ -169,8 +169,8 @@ func TestAnswersArePages(t *testing.T) {
 	q := get(keys[0])
 	q.Epoch, q.Bucket = s.cfg.Peers.Map().Epoch, 1
 	q.Level = kv.Stale // needs no confirmation, so only the wait for memory meets the deadline
-	ctx, done := context.WithTimeout(t.Context(), time.Millisecond)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
 	if got, err := wire.DecodeAnswer(s.serveReads(ctx, &q, s.begin(ctx, &q))); err != nil || got.Parts[0].Code != kv.CodeBusy {
 		t.Errorf("over the budget until the deadline: %+v, %v", got, err)
 	}

@@ -54,8 +54,8 @@ func TestStaleListWhileAFollowerLags(t *testing.T) {
 				FetchMap: func(context.Context, uint64) (*sharding.Map, error) { return m, nil },
 			})
 			must(t, err)
-			ctx, done := context.WithTimeout(t.Context(), 10*time.Second)
-			defer done()
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
 			seen := make(map[string]int)
 			twice := 0
 			for cursor := uint64(0); ; {

@@ -15,12 +15,12 @@ import (
 // all entries have at most 256 KiB of changes, or one large value. The exception is an entry that
 // changes the TTLs of many large values.
 
-// mostOfEntry is the maximum size of an entry's events that are sent together. If an entry has
+// maxOfEntry is the maximum size of an entry's events that are sent together. If an entry has
 // more, the watcher learns that events are gone, and reads the pairs instead, as many at a time as
 // fit.
-const mostOfEntry = 32 << 20
+const maxOfEntry = 32 << 20
 
-// errEntryTooLarge means that the events of an entry take more than mostOfEntry.
+// errEntryTooLarge means that the events of an entry take more than maxOfEntry.
 var errEntryTooLarge = errors.New("the events of one log entry are too large")
 
 // watchAnswer is the size of an answer to a watch that is being built.
@@ -48,7 +48,7 @@ func (a *watchAnswer) room(n int) error {
 	case a.bytes+entry <= a.most:
 	case a.bytes > 0:
 		return errPageFull
-	case a.entry > 0 && int64(entry) > min(mostOfEntry, a.budget.Most/2):
+	case a.entry > 0 && int64(entry) > min(maxOfEntry, a.budget.Most/2):
 		return errEntryTooLarge
 	}
 	if !a.take(2 * int64(eventOverhead+n)) { // for the event and its encoding

@@ -21,7 +21,7 @@ func TestRoomForEvents(t *testing.T) {
 		{"a large event behind others", 100 * large, few, []int{large}, errPageFull},
 		{"an entry with several large ones", 100 * large, 0, []int{large, large, large}, nil},
 		{"more of them than the node has memory for", 5 * large, 0, []int{large, large, large}, errEntryTooLarge},
-		{"more of them than are sent at once", 1 << 40, 0, []int{mostOfEntry / 2, mostOfEntry}, errEntryTooLarge},
+		{"more of them than are sent at once", 1 << 40, 0, []int{maxOfEntry / 2, maxOfEntry}, errEntryTooLarge},
 		{"a busy node", -1, 0, []int{few}, errAnswers},
 	} {
 		n := memory.Budget{Most: int64(c.budget)}

@@ -25,8 +25,8 @@ func (s *Store) Take(ctx context.Context, group *raft.Raft, prepare func() error
 		s.inRaft.Unlock()
 		return err
 	}
-	ctx, done := context.WithTimeout(ctx, takeTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
+	defer cancel()
 	err := wait.Until(ctx, func() error { // Snapshot and Error may block until Raft is shut down
 		defer s.inRaft.Unlock()
 		return group.Snapshot().Error()

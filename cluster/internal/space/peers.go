@@ -69,8 +69,8 @@ func (p *Peers) Run(ctx context.Context) {
 //
 //	version u8 · state string · free u64
 func (p *Peers) tellAll(ctx context.Context, s coordinator.DiskStatus) {
-	ctx, done := context.WithTimeout(ctx, reportEvery)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, reportEvery)
+	defer cancel()
 	b := binary.BigEndian.AppendUint64(kv.AppendString([]byte{peer.WireVersion}, string(s.State)), uint64(s.Free))
 	wait.Each(slices.All(p.Nodes()), func(_ int, node sharding.NodeID) {
 		if node != p.Self {

@@ -149,7 +149,7 @@ type packer struct {
 
 func newPacker() (p packer, err error) {
 	// The fastest level compresses text 10 % less, at three times the speed.
-	if p.out, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(mostParallel), zstd.WithEncoderCRC(false)); err != nil {
+	if p.out, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(maxParallel), zstd.WithEncoderCRC(false)); err != nil {
 		return p, err
 	}
 	p.in, err = newDecoder(maxData)
@@ -159,7 +159,7 @@ func newPacker() (p packer, err error) {
 // newDecoder returns a decoder that never returns more than most bytes at once, whatever size the
 // data claims.
 func newDecoder(most uint64) (*zstd.Decoder, error) {
-	return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(most), zstd.WithDecoderConcurrency(mostParallel))
+	return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(most), zstd.WithDecoderConcurrency(maxParallel))
 }
 
 func (p packer) close() {

@@ -25,10 +25,10 @@ const (
 	DefaultRate = 32 << 20
 	// LeastRate is the minimum rate. Nodes must keep the state that is being read, and end scans
 	// that are too slow.
-	LeastRate = 2 * mostParallel << 20
+	LeastRate = 2 * maxParallel << 20
 
-	// mostParallel is how many shards are read concurrently, which hides the round trips.
-	mostParallel = 2
+	// maxParallel is how many shards are read concurrently, which hides the round trips.
+	maxParallel = 2
 	// pageBytes is how much of a shard is read at once and compressed together.
 	pageBytes = 1 << 20
 	// attempts and firstPause, which doubles up to lastPause, bound how often a shard is started
@@ -157,7 +157,7 @@ func (c Config) make(ctx context.Context, from cluster, to io.Writer) (*Manifest
 	})()
 	shards := make([]Shard, len(nodes.Groups))
 	work, parts := errgroup.WithContext(ctx)
-	work.SetLimit(mostParallel)
+	work.SetLimit(maxParallel)
 	for i := range nodes.Groups {
 		work.Go(func() (err error) {
 			shards[i], err = m.shard(parts, nodes.Groups[i].Shard)

@@ -51,12 +51,12 @@ func (c *Cluster) Run(ctx context.Context, t *terminal.Terminal) error {
 		_, stopErr := stop(c.nodes, server.StopTimeout)
 		return errors.Join(err, stopErr)
 	}
-	waiting, done := context.WithCancel(ctx)
+	waiting, cancel := context.WithCancel(ctx)
 	ready := make(chan *status.View, 1)
 	var waits sync.WaitGroup
 	waits.Go(func() { c.awaitReady(waiting, t, c.poll, ready) })
 	err = c.attend(ctx, t, ready)
-	done()
+	cancel()
 	waits.Wait()
 	return errors.Join(err, c.stop(t))
 }
@@ -116,8 +116,8 @@ func (c *Cluster) awaitReady(ctx context.Context, t *terminal.Terminal, poll fun
 
 // poll waits up to startTimeout until all running nodes serve requests. The error says what is missing.
 func (c *Cluster) poll(ctx context.Context) (v *status.View, err error) {
-	ctx, done := context.WithTimeoutCause(ctx, startTimeout, fmt.Errorf("more than %v", startTimeout))
-	defer done()
+	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, fmt.Errorf("more than %v", startTimeout))
+	defer cancel()
 	cfg, err := c.client()
 	if err != nil {
 		return nil, err

@@ -99,8 +99,8 @@ func (c *testCluster) stop(i int) {
 	if c.nodes[i] == nil {
 		return
 	}
-	ctx, done := context.WithTimeout(context.Background(), 5*time.Second)
-	defer done()
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
 	if err := c.nodes[i].Close(ctx); err != nil {
 		c.t.Errorf("close n%d: %v", i+1, err)
 	}
@@ -125,8 +125,8 @@ func eventually(t testing.TB, ok func() string) {
 func (c *testCluster) caughtUp(i int) {
 	c.t.Helper()
 	eventually(c.t, func() string { // then it has opened its replicas
-		ctx, done := context.WithTimeout(c.t.Context(), time.Minute)
-		defer done()
+		ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+		defer cancel()
 		if err := c.nodes[i].Ready(ctx); err != nil {
 			return err.Error()
 		}
@@ -179,8 +179,8 @@ func (c *testCluster) client() *client.Client {
 func open(t testing.TB, cfg client.Config) *client.Client {
 	t.Helper()
 	cfg.Timeout = patience
-	ctx, done := context.WithTimeout(t.Context(), patience)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
 	cl, err := client.Open(ctx, cfg)
 	must(t, err)
 	t.Cleanup(func() { _ = cl.Close() })

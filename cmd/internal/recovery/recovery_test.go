@@ -48,8 +48,8 @@ func TestASurvivorBecomesACluster(t *testing.T) {
 	}
 	c.caughtUp(0)
 	c.stop(1)
-	lost, done := context.WithTimeout(t.Context(), time.Second)
-	defer done()
+	lost, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
 	_, unknown := files.Increment(lost, "counter", 1)
 	if unknown == nil {
 		t.Fatal("a minority has acknowledged a write")
@@ -116,8 +116,8 @@ func goesOn(t *testing.T, old *testCluster, n *recovered, unknown error, cl *cli
 // tokenOf returns the token of a change.
 func tokenOf(t testing.TB, b *client.Bucket) string {
 	t.Helper()
-	ctx, done := context.WithTimeout(t.Context(), patience)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
 	for e, err := range b.Watch(ctx, client.WatchOptions{Present: true}) {
 		must(t, err)
 		if e.Token() != "" {
@@ -130,8 +130,8 @@ func tokenOf(t testing.TB, b *client.Bucket) string {
 
 func firstEvent(t testing.TB, b *client.Bucket, from string) client.Event {
 	t.Helper()
-	ctx, done := context.WithTimeout(t.Context(), patience)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
 	for e, err := range b.Watch(ctx, client.WatchOptions{From: from}) {
 		must(t, err)
 		return e
@@ -149,8 +149,8 @@ func strangers(t *testing.T, old *testCluster, n *recovered) {
 	must(t, err)
 	defer func() { must(t, node.Close(t.Context())) }()
 	certs := filepath.Join(old.dir, "certs")
-	ctx, done := context.WithTimeout(t.Context(), 5*time.Second)
-	defer done()
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
 	_, err = client.Open(ctx, client.Config{
 		Addrs: []string{n.cfgs[0].Listen}, CAFile: filepath.Join(certs, "ca.crt"),
 		CertFile: filepath.Join(certs, "client.crt"), KeyFile: filepath.Join(certs, "client.key"),

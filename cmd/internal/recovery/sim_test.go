@@ -77,7 +77,7 @@ func (c *simCluster) disaster(r *rand.Rand) (dirs []string, undamaged []*simNode
 
 // randomStep lets something happen to a shard. One of its voters misses that, mostly the slow node.
 func (c *simCluster) randomStep(r *rand.Rand) {
-	const mostShards = 6
+	const maxShards = 6
 	s := c.shards[max(1+r.IntN(len(c.shards)-1), 1+r.IntN(len(c.shards)-1))] // young shards are more interesting
 	node, misses := r.IntN(len(c.nodes)), s.voters[r.IntN(len(s.voters))]
 	if slices.Contains(s.voters, slow) && r.IntN(4) > 0 {
@@ -85,7 +85,7 @@ func (c *simCluster) randomStep(r *rand.Rand) {
 	}
 	majority, votes := without(s.voters, misses), slices.Contains(s.voters, node)
 	switch step := r.IntN(16); {
-	case (step < 3 || len(c.shards) == 2 && step > 10) && len(c.shards) <= mostShards:
+	case (step < 3 || len(c.shards) == 2 && step > 10) && len(c.shards) <= maxShards:
 		if step == 0 { // another leader has proposed the split at the same index
 			c.fail(s.number, misses, c.stray(s.number), c.splitCommand(s.number))
 			c.write(s.number, majority...)

@@ -48,8 +48,8 @@ const (
 type impatientClient struct{ *client.Client }
 
 func (h impatientClient) Status(ctx context.Context) ([]client.Status, error) {
-	ctx, done := context.WithTimeout(ctx, answerTime)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	defer cancel()
 	return h.Client.Status(ctx)
 }
 

@@ -142,8 +142,8 @@ func monitorMux(node *cluster.Node, profiles bool) *http.ServeMux {
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: httpScrapes}))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { respond(w, healthy()) })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
-		ctx, done := context.WithTimeout(r.Context(), readyTime)
-		defer done()
+		ctx, cancel := context.WithTimeout(r.Context(), readyTime)
+		defer cancel()
 		respond(w, ready(ctx))
 	})
 	if profiles {

@@ -82,8 +82,8 @@ func (o *pod) isAmongFirst(ctx context.Context, n int) bool {
 	if o.ordinal < n || n == 0 {
 		return o.ordinal < n // whatever the lowest ordinal is
 	}
-	ctx, done := context.WithTimeout(ctx, replicasTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, replicasTimeout)
+	defer cancel()
 	set, err := o.kube.StatefulSet(ctx, o.set)
 	if err != nil {
 		o.logger.Warn("the node joins a cluster but does not form one: the first ordinal of its StatefulSet is unknown", "error", err)
@@ -138,8 +138,8 @@ func (o *pod) leave(ctx context.Context, node *cluster.Node) {
 	if o == nil {
 		return
 	}
-	asked, done := context.WithTimeout(ctx, replicasTimeout)
-	defer done()
+	asked, cancel := context.WithTimeout(ctx, replicasTimeout)
+	defer cancel()
 	set, err := o.kube.StatefulSet(asked, o.set)
 	switch {
 	case err != nil:
@@ -182,9 +182,9 @@ func untilGone(ctx context.Context, ask func(context.Context) error) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		asked, done := context.WithTimeout(ctx, replicasTimeout)
+		asked, cancel := context.WithTimeout(ctx, replicasTimeout)
 		err := ask(asked)
-		done()
+		cancel()
 		// The Role is deleted with the set, hence ErrForbidden. Other errors prove nothing.
 		if !errors.Is(err, kube.ErrNotFound) && !errors.Is(err, kube.ErrForbidden) {
 			seen = time.Now()
@@ -242,8 +242,8 @@ func (o *pod) sweep(ctx context.Context, node *cluster.Node) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	ctx, done := context.WithTimeout(ctx, sweepEvery)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, sweepEvery)
+	defer cancel()
 	set, err := o.kube.StatefulSet(ctx, o.set)
 	if err != nil {
 		return err

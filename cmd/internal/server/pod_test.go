@@ -90,8 +90,8 @@ func TestAPodGivesUpWhenItsStatefulSetIsGone(t *testing.T) {
 		if want := len(answers) + int(goneAfter/sweepEvery); !errors.Is(err, kube.ErrNotFound) || asked != want {
 			t.Errorf("got %v after %d answers, want %d", err, asked, want)
 		}
-		ctx, done := context.WithCancel(t.Context())
-		done()
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
 		if err := untilGone(ctx, func(context.Context) error { return there }); !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v, want it to end with the leaving", err)
 		}

@@ -94,8 +94,8 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	case <-node.Done():
 	}
 	// ctx is already cancelled; transferring leaderships needs its own time-out.
-	closing, done := context.WithTimeout(context.WithoutCancel(ctx), StopTimeout)
-	defer done()
+	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), StopTimeout)
+	defer cancel()
 	node.Retire(closing) // the gateways keep serving meanwhile
 	if err := errors.Join(stopGateways(), node.Err(), node.Close(closing), stopTraces(closing)); err != nil {
 		return fmt.Errorf("node %s: %w", node.Name(), err)

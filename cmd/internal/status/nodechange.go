@@ -131,9 +131,9 @@ const unreachablePatience = 10 * time.Second
 // done. It shows what is left, and retries failed requests. If within is 0, only ctx ends it.
 func (ch *NodeChange) Await(ctx context.Context, within time.Duration, c cluster, t *terminal.Terminal) error {
 	if within > 0 {
-		var done context.CancelFunc
-		ctx, done = context.WithTimeoutCause(ctx, within, fmt.Errorf("not complete after %v", within))
-		defer done()
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, within, fmt.Errorf("not complete after %v", within))
+		defer cancel()
 	}
 	var shown atomic.Value
 	shown.Store("waiting for the cluster to respond")

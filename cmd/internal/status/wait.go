@@ -46,8 +46,8 @@ func Check(ctx context.Context, c cluster) (*View, error) {
 // caught up, and no shard moves or splits. On a timeout, it returns the last view, nil if no node has answered,
 // and an error that describes what is missing. dead returns the nodes not to wait for; it may be nil.
 func AwaitHealthy(ctx context.Context, within time.Duration, c cluster, dead func(*View) map[sharding.NodeID]bool) (*View, error) {
-	waiting, done := context.WithTimeout(ctx, within)
-	defer done()
+	waiting, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
 	asking, answered := context.WithTimeout(ctx, max(within, firstAnswer))
 	defer answered()
 	if dead == nil {

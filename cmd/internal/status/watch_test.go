@@ -25,8 +25,8 @@ func watched(t *testing.T, screen, asJSON bool) (stdout, stderr *bytes.Buffer) {
 		if screen {
 			to.Out.Width = 80
 		}
-		ctx, done := context.WithTimeout(t.Context(), 5*time.Second)
-		defer done()
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
 		if err := Watch(ctx, c, 2*time.Second, asJSON, false, to); err != nil {
 			t.Errorf("got %v, want no error when it is interrupted", err)
 		}

@@ -62,8 +62,8 @@ func TestWritingStopsAtTheBatchThatFails(t *testing.T) {
 	if got.Calls != 2 || got.Applied != 1002 || got.NotApplied != 1 || got.Unknown != 997 {
 		t.Errorf("got %+v, want 2 calls, 1002 applied, 1 not applied, 997 unknown", got)
 	}
-	if len(got.Concerned) != mostConcerned || got.Concerned[0] != (Concerned{"k1001", "not applied"}) || got.Concerned[1] != (Concerned{"k1003", "unknown"}) {
-		t.Errorf("got %v, want the first %d from k1001 on", got.Concerned, mostConcerned)
+	if len(got.Concerned) != maxConcerned || got.Concerned[0] != (Concerned{"k1001", "not applied"}) || got.Concerned[1] != (Concerned{"k1003", "unknown"}) {
+		t.Errorf("got %v, want the first %d from k1001 on", got.Concerned, maxConcerned)
 	}
 }
 

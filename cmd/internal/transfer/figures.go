@@ -69,7 +69,7 @@ func quoted(keys []string) string {
 	for _, key := range keys {
 		text += fmt.Sprintf("%q, ", key)
 	}
-	if len(keys) == mostRepeated {
+	if len(keys) == maxRepeated {
 		return text + "…"
 	}
 	return strings.TrimSuffix(text, ", ")

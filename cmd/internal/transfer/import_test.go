@@ -145,11 +145,11 @@ func TestDifferencesAreNamed(t *testing.T) {
 
 func TestRemarksAreBounded(t *testing.T) {
 	var r Remarks
-	for i := range 3 * mostNamed {
+	for i := range 3 * maxNamed {
 		r.add(fmt.Sprint(i), "why")
 	}
-	if len(r.First) != mostNamed || r.First[0] != (Remark{File: "0", Why: "why"}) || r.Count != 3*mostNamed {
-		t.Errorf("got %+v, want the first %d", r, mostNamed)
+	if len(r.First) != maxNamed || r.First[0] != (Remark{File: "0", Why: "why"}) || r.Count != 3*maxNamed {
+		t.Errorf("got %+v, want the first %d", r, maxNamed)
 	}
 }
 

@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// mostInFlight is the default limit of batches in flight.
-	mostInFlight = 32
-	// mostBytesInFlight limits their keys and values. It is half of what a client keeps of writes
+	// maxInFlight is the default limit of batches in flight.
+	maxInFlight = 32
+	// maxBytesInFlight limits their keys and values. It is half of what a client keeps of writes
 	// with an unknown outcome, so that all of them can be retried as the same writes.
-	mostBytesInFlight = 32 << 20
+	maxBytesInFlight = 32 << 20
 )
 
 // Batch is a unit of work for a Pipeline. Only Write is required.
@@ -65,7 +65,7 @@ type flight struct {
 // NewPipeline returns a Pipeline whose writes end with ctx. The caller must call Wait.
 func (c Config) NewPipeline(ctx context.Context) *Pipeline {
 	p := &Pipeline{
-		cfg: c.withDefaults(), ctx: ctx, window: newWindow(cmp.Or(c.Parallel, mostInFlight)),
+		cfg: c.withDefaults(), ctx: ctx, window: newWindow(cmp.Or(c.Parallel, maxInFlight)),
 		seed: maphash.MakeSeed(), keys: make(map[uint64]struct{}),
 	}
 	p.open, p.stop = context.WithCancelCause(ctx)
@@ -113,7 +113,7 @@ func (p *Pipeline) admits(f *flight) bool {
 	if len(p.flights) == 0 {
 		return true
 	}
-	return len(p.flights) < p.window.batches() && p.bytes+f.Bytes <= mostBytesInFlight &&
+	return len(p.flights) < p.window.batches() && p.bytes+f.Bytes <= maxBytesInFlight &&
 		!slices.ContainsFunc(f.hashes, func(hash uint64) bool {
 			_, inFlight := p.keys[hash]
 			return inFlight

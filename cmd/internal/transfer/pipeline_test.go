@@ -20,7 +20,7 @@ import (
 // widePipeline returns a pipeline whose window has already grown.
 func widePipeline(ctx context.Context) *Pipeline {
 	p := Config{}.NewPipeline(ctx)
-	p.window.size = mostInFlight
+	p.window.size = maxInFlight
 	return p
 }
 
@@ -73,15 +73,15 @@ func TestBatchesAreDoneInOrder(t *testing.T) {
 }
 
 func TestWhatABatchWaitsFor(t *testing.T) {
-	first := Batch{Keys: []string{"a", "b"}, Bytes: mostBytesInFlight / 2}
+	first := Batch{Keys: []string{"a", "b"}, Bytes: maxBytesInFlight / 2}
 	for name, c := range map[string]struct {
 		second Batch
 		starts time.Duration
 	}{
-		"nothing":    {Batch{Keys: []string{"c", "c"}, Bytes: mostBytesInFlight / 2}, 0},
+		"nothing":    {Batch{Keys: []string{"c", "c"}, Bytes: maxBytesInFlight / 2}, 0},
 		"its key":    {Batch{Keys: []string{"c", "b"}}, time.Second},
-		"memory":     {Batch{Bytes: mostBytesInFlight/2 + 1}, time.Second},
-		"all memory": {Batch{Bytes: 2 * mostBytesInFlight}, time.Second},
+		"memory":     {Batch{Bytes: maxBytesInFlight/2 + 1}, time.Second},
+		"all memory": {Batch{Bytes: 2 * maxBytesInFlight}, time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p, began := widePipeline(t.Context()), time.Now()
@@ -113,7 +113,7 @@ func TestSlowSavesAreShared(t *testing.T) {
 		for p.Send(Batch{Write: func(context.Context) error { return nil }}) == nil {
 			sent++
 		}
-		if err := p.Wait(nil); !errors.Is(err, full) || sent < 4*mostInFlight {
+		if err := p.Wait(nil); !errors.Is(err, full) || sent < 4*maxInFlight {
 			t.Errorf("got %v after %d batches, want %v after many", err, sent, full)
 		}
 	})
@@ -185,7 +185,7 @@ func TestAPipelineAdaptsToTheCluster(t *testing.T) {
 
 func TestCallsThatFailTogetherHalveTheWindowOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, began := newWindow(mostInFlight), time.Now()
+		w, began := newWindow(maxInFlight), time.Now()
 		w.size = 16
 		time.Sleep(time.Second)
 		for _, step := range []struct {

@@ -157,7 +157,7 @@ func TestAnImportFromARedisGoesOn(t *testing.T) {
 	before := int64(len(m.Values))
 	m.Before = nil
 	other, _ := startRedis(t)
-	saved, err := readBounded(state.Name, mostStateBytes)
+	saved, err := readBounded(state.Name, maxStateBytes)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,8 +21,8 @@ type OnlyLinks struct{ error }
 
 var errNothing = errors.New("nothing to compare")
 
-// mostNamed limits how many skipped or differing files are listed.
-const mostNamed = 10
+// maxNamed limits how many skipped or differing files are listed.
+const maxNamed = 10
 
 // Remarks has the number of remarks and the first few of them.
 type Remarks struct {
@@ -41,7 +41,7 @@ func (r *Remarks) add(file, why string) { r.addRemark(Remark{File: file, Why: wh
 
 func (r *Remarks) addRemark(m Remark) {
 	r.Count++
-	if len(r.First) < mostNamed {
+	if len(r.First) < maxNamed {
 		r.First = append(r.First, m)
 	}
 }

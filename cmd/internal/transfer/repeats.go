@@ -6,10 +6,10 @@ import (
 )
 
 const (
-	// mostKnown limits how many keys are remembered, in about 80 MB. Repetitions of later keys are not noticed.
-	mostKnown = 4 << 20
-	// mostRepeated limits how many repeated keys are named.
-	mostRepeated = 3
+	// maxKnown limits how many keys are remembered, in about 80 MB. Repetitions of later keys are not noticed.
+	maxKnown = 4 << 20
+	// maxRepeated limits how many repeated keys are named.
+	maxRepeated = 3
 )
 
 // repeats counts the pairs whose key has occurred before. It remembers 64-bit hashes, of which two among millions are
@@ -28,13 +28,13 @@ func newRepeats() *repeats {
 func (r *repeats) add(key string) {
 	hash := maphash.String(r.seed, key)
 	if _, repeated := r.known[hash]; !repeated {
-		if len(r.known) < mostKnown {
+		if len(r.known) < maxKnown {
 			r.known[hash] = struct{}{}
 		}
 		return
 	}
 	r.pairs++
-	if len(r.keys) < mostRepeated && !slices.Contains(r.keys, key) {
+	if len(r.keys) < maxRepeated && !slices.Contains(r.keys, key) {
 		r.keys = append(r.keys, key)
 	}
 }

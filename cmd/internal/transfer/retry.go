@@ -19,9 +19,9 @@ const (
 // Retry retries a call on transient errors.
 func Retry(ctx context.Context, timeout time.Duration, call func(context.Context) error) error {
 	for failed := failures(0); ; {
-		attempt, done := context.WithTimeout(ctx, timeout)
+		attempt, cancel := context.WithTimeout(ctx, timeout)
 		err := call(attempt)
-		done()
+		cancel()
 		if err == nil {
 			return nil
 		}

@@ -29,8 +29,8 @@ const (
 	stateVersion  = 1
 	hashedVersion = 2
 	redisVersion  = 3
-	// mostStateBytes is the maximum size of a state file, which has a path, a name and the remarks.
-	mostStateBytes = 1 << 20
+	// maxStateBytes is the maximum size of a state file, which has a path, a name and the remarks.
+	maxStateBytes = 1 << 20
 )
 
 // place tells where a line of an input ends.
@@ -149,7 +149,7 @@ func openBookmark(f StateFile, source string) (*bookmark, error) {
 	if err := f.Check(source); err != nil {
 		return nil, err
 	}
-	b, err := readBounded(file, mostStateBytes)
+	b, err := readBounded(file, maxStateBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		_, err = os.Stat(filepath.Dir(file)) // fail now rather than after the first batch
 		return m, err

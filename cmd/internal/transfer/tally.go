@@ -9,9 +9,9 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// mostConcerned limits how many keys of a failed batch are listed: enough to see what they have in
+// maxConcerned limits how many keys of a failed batch are listed: enough to see what they have in
 // common.
-const mostConcerned = 10
+const maxConcerned = 10
 
 // Tally counts the outcomes of the keys of several calls.
 type Tally struct {
@@ -56,7 +56,7 @@ func (t *Tally) add(keys []string, err error) {
 		default:
 			t.Unknown++
 		}
-		if len(t.Concerned) < mostConcerned {
+		if len(t.Concerned) < maxConcerned {
 			t.Concerned = append(t.Concerned, Concerned{key, outcome.String()})
 		}
 	}

@@ -101,11 +101,11 @@ type PairComparison struct {
 	Differing Remarks `json:"differing"`
 }
 
-// mostDiffering is the maximum number of differing keys that are kept in memory. They are kept
+// maxDiffering is the maximum number of differing keys that are kept in memory. They are kept
 // because only the last pair of a key counts, and it may still follow.
-const mostDiffering = 100_000
+const maxDiffering = 100_000
 
-var errManyDiffer = fmt.Errorf("more than %d keys differ: the rest was not compared", mostDiffering)
+var errManyDiffer = fmt.Errorf("more than %d keys differ: the rest was not compared", maxDiffering)
 
 // VerifyFile compares the pairs of a file with those of a bucket, except those that have
 // expired.
@@ -153,7 +153,7 @@ func (c Config) VerifyFile(ctx context.Context, name string, from Getter) (*Pair
 			return nil, context.Cause(ctx)
 		case err != nil:
 			return nil, fmt.Errorf("%s: lines %d to %d: %w", name, batch[0].Line, batch[len(batch)-1].Line, err)
-		case len(differing) > mostDiffering:
+		case len(differing) > maxDiffering:
 			return nil, errManyDiffer
 		}
 	}

@@ -32,8 +32,8 @@ type meta struct {
 var (
 	dnsLabel   = regexp.MustCompile(`^[a-z]([-a-z0-9]*[a-z0-9])?$`)
 	labelValue = regexp.MustCompile(`^([A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?)?$`)
-	// mostName is the longest name of objects after which others are named.
-	mostName = map[string]int{"CronJob": 52, "StatefulSet": 52}
+	// maxName is the longest name of objects after which others are named.
+	maxName = map[string]int{"CronJob": 52, "StatefulSet": 52}
 )
 
 func documents(stream string) (all []string) {
@@ -70,7 +70,7 @@ func TestNames(t *testing.T) {
 			if err := yaml.Unmarshal([]byte(document), &o); err != nil {
 				t.Fatal(err)
 			}
-			if most := cmp.Or(mostName[o.Kind], 63); !dnsLabel.MatchString(o.Metadata.Name) || len(o.Metadata.Name) > most {
+			if most := cmp.Or(maxName[o.Kind], 63); !dnsLabel.MatchString(o.Metadata.Name) || len(o.Metadata.Name) > most {
 				t.Errorf("%s, %s: a %s named %q", g.release, g.values, o.Kind, o.Metadata.Name)
 			}
 			for _, m := range []meta{o.Metadata, o.Spec.Template.Metadata, o.Spec.JobTemplate.Spec.Template.Metadata} {

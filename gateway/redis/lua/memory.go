@@ -14,8 +14,8 @@ const (
 	keptMemory = 512 << 10
 	// sharedMemory is more than what an instance has before it runs a script.
 	sharedMemory = 4 << 20
-	// mostMemory limits an instance: the values of a script, as much garbage, and what all scripts have.
-	mostMemory = 2*DefaultMemory + sharedMemory
+	// maxMemory limits an instance: the values of a script, as much garbage, and what all scripts have.
+	maxMemory = 2*DefaultMemory + sharedMemory
 )
 
 // ErrReserved is returned when the caller has no more memory for a script.
@@ -37,7 +37,7 @@ func (m *memory) limit(r *Run) {
 }
 
 func newMemory() (*memory, error) {
-	all, err := reserveAddresses(mostMemory)
+	all, err := reserveAddresses(maxMemory)
 	return &memory{all: all}, err
 }
 
@@ -46,7 +46,7 @@ func (m *memory) Allocate(_, _ uint64) experimental.LinearMemory { return m }
 
 // Reallocate implements experimental.LinearMemory.
 func (m *memory) Reallocate(size uint64) []byte {
-	if size > mostMemory || m.most > 0 && size > m.most {
+	if size > maxMemory || m.most > 0 && size > m.most {
 		return nil
 	}
 	if m.reserve != nil && size > m.reserved {

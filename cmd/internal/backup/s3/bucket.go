@@ -96,8 +96,8 @@ const (
 // must be short.
 func (b *Bucket) do(ctx context.Context, r *request) (answer []byte, header http.Header, err error) {
 	err = b.retry(ctx, func(ctx context.Context) error {
-		ctx, done := context.WithTimeout(ctx, requestTimeout)
-		defer done()
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
 		resp, err := b.send(ctx, r)
 		if err != nil {
 			return err

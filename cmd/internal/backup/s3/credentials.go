@@ -89,8 +89,8 @@ var ErrNoCredentials = errors.New("no credentials for S3: set AWS_ACCESS_KEY_ID 
 type chain struct{}
 
 func (chain) Retrieve(ctx context.Context) (aws.Credentials, error) {
-	ctx, done := context.WithTimeout(ctx, lookupTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
 	found, err := load(ctx)
 	if err != nil {
 		return aws.Credentials{}, err

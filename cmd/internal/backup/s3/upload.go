@@ -182,7 +182,7 @@ const abortTimeout = 10 * time.Second
 func (u *Upload) Abort() {
 	u.stop()
 	_ = u.work.Wait() // the failure is already known
-	ctx, done := context.WithTimeout(context.Background(), abortTimeout)
-	defer done()
+	ctx, cancel := context.WithTimeout(context.Background(), abortTimeout)
+	defer cancel()
 	_, _, _ = u.b.do(ctx, &request{method: http.MethodDelete, object: u.name, query: url.Values{"uploadId": {u.id}}})
 }

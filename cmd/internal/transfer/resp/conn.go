@@ -48,8 +48,8 @@ func Dial(ctx context.Context, s Server, most int64) (c *Conn, err error) {
 	}
 	if s.TLS != nil {
 		secure := tls.Client(conn, s.TLS)
-		shaking, done := context.WithTimeout(ctx, s.Timeout)
-		defer done()
+		shaking, cancel := context.WithTimeout(ctx, s.Timeout)
+		defer cancel()
 		if err := secure.HandshakeContext(shaking); err != nil {
 			_ = conn.Close()
 			return nil, fmt.Errorf("TLS handshake: %w", err)
