@@ -77,10 +77,10 @@ func TestMoreShardsThanLanes(t *testing.T) {
 		t.Errorf("a released client lists %d keys, want %d", len(keys), len(pairs))
 	}
 	nodes := 0
-	through := &coordinator.Through{Maps: released, Call: func(ctx context.Context, method byte, request []byte) ([]byte, error) {
+	through := released.Through(func(ctx context.Context, method byte, request []byte) ([]byte, error) {
 		nodes++ // as behind a load balancer
 		return c.nodes[0].peers.Call(ctx, c.nodes[nodes%3].self.Name, method, request)
-	}}
+	})
 	watchLanes(t, id, released.Watch, session)
 	watchLanes(t, id, through.Watch, session)
 	scanned, err := c.scanLanes(t.Context(), released, id)
@@ -127,13 +127,13 @@ func listLanes(t *testing.T, released *coordinator.Coordinator, bucket uint64) (
 
 // watchLanes checks that a released client's watch reports all changes, in order for each key, and
 // resumes where it ended.
-func watchLanes(t *testing.T, bucket uint64, watch func(context.Context, watch.Options) (*watch.Watcher, error), session *coordinator.Sessions) {
+func watchLanes(t *testing.T, bucket uint64, begin func(context.Context, watch.Options) (*watch.Watcher, error), session *coordinator.Sessions) {
 	t.Helper()
 	const keys = 200
 	ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit)
 	defer cancel()
 	o := watch.Options{Bucket: bucket, Prefix: "key-"}
-	w, err := watch(ctx, o)
+	w, err := begin(ctx, o)
 	must(t, err)
 	must(t, w.Begin(ctx))
 	for round := range 6 {
@@ -144,7 +144,7 @@ func watchLanes(t *testing.T, bucket uint64, watch func(context.Context, watch.O
 		must(t, session.SetMany(ctx, bucket, somePairs(keys, fmt.Sprint(round))))
 		must(t, session.SetMany(ctx, bucket, somePairs(keys, fmt.Sprint(round, " again"))))
 		if round%2 == 1 {
-			w, err = watch(ctx, o)
+			w, err = begin(ctx, o)
 			must(t, err)
 		}
 		seen := make(map[string]int)

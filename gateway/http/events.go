@@ -19,9 +19,9 @@ import (
 // receives all of them again.
 const resetID = "reset"
 
-// eventStream is a response of server-sent events. Each event has its id in the same block, because some clients, such as
+// watchResponse is a response of server-sent events. Each event has its id in the same block, because some clients, such as
 // npm's eventsource, ignore an id elsewhere.
-type eventStream struct {
+type watchResponse struct {
 	c        *request
 	from     Watcher
 	keysOnly bool
@@ -35,7 +35,7 @@ func events(c *request) error {
 	if err != nil {
 		return err
 	}
-	w := eventStream{c: c, last: c.r.Header.Get("Last-Event-ID")}
+	w := watchResponse{c: c, last: c.r.Header.Get("Last-Event-ID")}
 	if w.keysOnly, err = c.flag("keys_only"); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func events(c *request) error {
 const retryTime = 2 * time.Second
 
 // end sends the client the reason why the stream ends. After a temporary error, an EventSource reconnects.
-func (w *eventStream) end(p *Problem) {
+func (w *watchResponse) end(p *Problem) {
 	if p.Status >= http.StatusInternalServerError {
 		fmt.Fprintf(&w.out, "retry: %d\n", retryTime.Milliseconds())
 	}
@@ -87,7 +87,7 @@ func (c *request) wantsEvents() bool {
 }
 
 // open starts the watch.
-func (w *eventStream) open() (err error) {
+func (w *watchResponse) open() (err error) {
 	c := w.c
 	ctx, cancel := c.context()
 	defer cancel()
@@ -124,7 +124,7 @@ func (c *request) beginStream() {
 const eventStream = "text/event-stream"
 
 // run sends events until the watch ends, and returns the reason.
-func (w *eventStream) run(ctx context.Context, reset bool) error {
+func (w *watchResponse) run(ctx context.Context, reset bool) error {
 	for quiet := true; ; {
 		if reset {
 			if err := w.reset(ctx); err != nil {
@@ -160,7 +160,7 @@ func (w *eventStream) run(ctx context.Context, reset bool) error {
 
 // changes sends changes that arrived together. Until the last one they have the previous id, so that a client that
 // resumes among them receives all of them again.
-func (w *eventStream) changes(events []kv.Event, after string) error {
+func (w *watchResponse) changes(events []kv.Event, after string) error {
 	for i := range events {
 		if i == len(events)-1 {
 			after = w.from.Token()
@@ -173,7 +173,7 @@ func (w *eventStream) changes(events []kv.Event, after string) error {
 }
 
 // reset sends all existing pairs.
-func (w *eventStream) reset(ctx context.Context) error {
+func (w *watchResponse) reset(ctx context.Context) error {
 	return w.from.Reset(ctx, w.c.h.cfg.Store.Reading(kv.Linearizable, nil), func(events []kv.Event) error {
 		for i := range events {
 			id := resetID
@@ -190,7 +190,7 @@ func (w *eventStream) reset(ctx context.Context) error {
 
 // tell sends an event. It drops the value, so that a slow client occupies memory only for the encoded one. An error
 // ends the watch.
-func (w *eventStream) tell(e *kv.Event, id string) error {
+func (w *watchResponse) tell(e *kv.Event, id string) error {
 	err := w.encode(e, id)
 	e.Value = nil
 	if err != nil || w.out.Len() < writeBytes {
@@ -199,7 +199,7 @@ func (w *eventStream) tell(e *kv.Event, id string) error {
 	return w.send()
 }
 
-func (w *eventStream) encode(e *kv.Event, id string) error {
+func (w *watchResponse) encode(e *kv.Event, id string) error {
 	if len(e.Value) > writeBytes { // encoding briefly takes several times the memory
 		w.c.h.encoding.Lock()
 		defer w.c.h.encoding.Unlock()
@@ -215,7 +215,7 @@ func (w *eventStream) encode(e *kv.Event, id string) error {
 }
 
 // add appends an event to the output buffer.
-func (w *eventStream) add(kind, id string, data any) error {
+func (w *watchResponse) add(kind, id string, data any) error {
 	fmt.Fprintf(&w.out, "event: %s\n", kind)
 	if w.last = id; id != "" {
 		fmt.Fprintf(&w.out, "id: %s\n", id)
@@ -228,7 +228,7 @@ func (w *eventStream) add(kind, id string, data any) error {
 	return err
 }
 
-func (w *eventStream) send() error {
+func (w *watchResponse) send() error {
 	err := w.c.write(w.out.Bytes())
 	if w.out.Reset(); w.out.Cap() > 2*writeBytes { // don't keep the memory of a large value
 		w.out = bytes.Buffer{}

@@ -74,9 +74,9 @@ func TestEventsShareMemory(t *testing.T) {
 	const size, values, most = 1 << 20, 4, 3 << 20
 	cfg, use := apiOf(t), new(valuesInUse)
 	cfg.Answers = &memory.Budget{Most: most}
-	watch := cfg.Store.Watch
+	begin := cfg.Store.Watch
 	cfg.Store.Watch = func(ctx context.Context, o watch.Options) (httpapi.Watcher, error) {
-		w, err := watch(ctx, o)
+		w, err := begin(ctx, o)
 		return &countedWatcher{Watcher: w, all: use}, err
 	}
 	s, b := serve(t, cfg), newBucket(t)

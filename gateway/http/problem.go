@@ -75,7 +75,7 @@ func (c *request) fail(err error) {
 	p := problemOf(err)
 	if p.Status >= http.StatusInternalServerError && c.wantsEvents() {
 		c.beginStream()
-		(&eventStream{c: c}).end(p)
+		(&watchResponse{c: c}).end(p)
 		return
 	}
 	head := c.w.Header()

@@ -30,7 +30,7 @@ import (
 // parent's log repeats the entry, or the child has a state without a note, and the next start continues
 // there.
 //
-// A node bears a child only once: see bears. If it gets the child later, it is a newcomer there. Until
+// A node creates a child only once: see hostsChild. If it gets the child later, it is a newcomer there. Until
 // the map has the child, the parent takes no snapshot and sends none (held). So a voter of the parent
 // that is late still applies the entry, and the child has as many voters as its parent.
 

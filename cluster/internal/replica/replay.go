@@ -89,7 +89,7 @@ func (s *Set) replay(parent, child sharding.Shard, born uint64) (did bool, err e
 			}
 			e := datadir.EntryOf(&l)
 			if c, servers, ok := splitOf(e.Command); ok && c != child {
-				e.Childless = !s.bears(c, servers)
+				e.Childless = !s.hostsChild(c, servers)
 			}
 			entries, bytes = append(entries, e), bytes+len(l.Data)
 		}
