@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -18,8 +19,13 @@ func (r *Replica) HandOver(ctx context.Context, to raft.ServerID) (err error) {
 	if group == nil || group.State() != raft.Leader {
 		return nil
 	}
-	if r.cautious.Load() {
-		if to, err = r.reachableSuccessor(ctx, group, to); err != nil {
+	term := group.CurrentTerm()
+	if r.failedHandover.Load() == term {
+		to, err = r.reachableSuccessor(ctx, group, to)
+		if group.State() != raft.Leader { // the failed transfer has succeeded after all
+			return nil
+		}
+		if err != nil {
 			return fmt.Errorf("no successor receives entries: %w", err)
 		}
 	}
@@ -34,7 +40,9 @@ func (r *Replica) HandOver(ctx context.Context, to raft.ServerID) (err error) {
 		future = group.LeadershipTransferToServer(to, raft.ServerAddress(to))
 	}
 	err = wait.Until(ctx, future.Error) // it may block forever: hashicorp/raft#696
-	r.cautious.Store(err != nil)
+	if err != nil {
+		r.failedHandover.Store(term)
+	}
 	return err
 }
 
@@ -51,8 +59,8 @@ func (r *Replica) reachableSuccessor(ctx context.Context, group *raft.Raft, to r
 	fresh := group.LastIndex() + 1
 	// Raft reports a failed transfer a moment before it accepts proposals again.
 	for r.announce(ctx, group) != nil {
-		if !wait.For(ctx, childTick) {
-			return "", ctx.Err()
+		if group.State() != raft.Leader || !wait.For(ctx, childTick) {
+			return "", cmp.Or(ctx.Err(), raft.ErrNotLeader)
 		}
 	}
 	return r.awaitCommit(ctx, group, fresh, candidates...)

@@ -82,9 +82,10 @@ type Replica struct {
 
 	pending      atomic.Int64 // proposals in progress
 	handovers    atomic.Int32 // calls of HandOver in progress
-	cautious     atomic.Bool  // the last leadership transfer has failed; see reachableSuccessor
 	leaderless   atomic.Int64 // when a request first found no leader: nanoseconds after started; 0: there is a leader
 	transferring atomic.Int64 // since when a transfer has blocked proposals: nanoseconds after started; 0: none does
+
+	failedHandover atomic.Uint64 // the last term in which a leadership transfer failed; see reachableSuccessor
 
 	load load
 
