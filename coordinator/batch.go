@@ -41,7 +41,7 @@ type batch struct {
 	failed error // ends the batch
 	last   error // why the last attempt did not complete the batch
 
-	redirected bool  // the last round named another node to ask
+	redirected bool  // after the last round, another node may answer at once
 	busyErr    error // the last round met a busy node
 }
 

@@ -53,8 +53,8 @@ type Config struct {
 type Coordinator struct {
 	*Reader // for linearizable reads
 	routing
-	*admin.Admin
-	*watch.Service
+	*administration
+	*watches
 
 	cfg         Config
 	router      *route.Router
@@ -64,6 +64,12 @@ type Coordinator struct {
 	staleTarget staleTarget
 	positions   logPositions
 }
+
+// These names let a Coordinator offer the methods of both types without exporting the fields.
+type (
+	administration = admin.Admin
+	watches        = watch.Service
+)
 
 // routing has the methods of a route.Router that a Coordinator offers to its callers.
 type routing interface {
@@ -92,7 +98,7 @@ func New(cfg Config) (*Coordinator, error) {
 	router := &route.Router{Config: route.Config{
 		Self: cfg.Self, Serve: cfg.Serve, Call: cfg.Call, FetchMap: cfg.FetchMap, AttemptTimeout: cfg.AttemptTimeout,
 	}}
-	c := &Coordinator{routing: router, Admin: admin.New(router), Service: watch.New(router, cfg.Limits), cfg: cfg, router: router}
+	c := &Coordinator{routing: router, administration: admin.New(router), watches: watch.New(router, cfg.Limits), cfg: cfg, router: router}
 	c.Reader = c.Reading(kv.Linearizable, nil)
 	c.staleTarget.begin()
 	c.groupWrites()

@@ -10,13 +10,13 @@
 //	send    one request to each node, in parallel
 //	merge   the outcome of each command          the value of each key
 //
-// A write's commands are made once (write_commands.go), so later rounds send the same bytes. Small writes
-// share requests (write_share.go). Gateways also combine their clients' calls into batches (write_group.go,
+// A write's commands are made once (write_commands.go), so later rounds send the same bytes. Its send is
+// in write_share.go, because small writes share requests. Gateways also combine their clients' calls into batches (write_group.go,
 // read_group.go). Through (through.go) replaces a Coordinator in clients that let a node coordinate their
 // batches, which the node does in serve.go. serve_relay.go serves clients that don't know about split shards.
 //
 // Everything else is in packages below this one: route finds nodes, wire defines the messages, and watch, scan
-// and admin have the calls that are not batches. A Coordinator offers their methods too.
+// and admin have the calls that are not batches.
 //
 // A Coordinator guarantees that a read returns its results in the order of the caller's keys, and that a
 // failed write reports the outcome of every key: applied, not applied or unknown. It never reports
@@ -36,6 +36,5 @@
 //
 // A batch belongs to the calling goroutine; the goroutines that send its requests write only to
 // their own exchange. A session's call belongs to the goroutine that executes it and, between two
-// executions, to Session.mu; no other lock is taken while that is held. Only this package
-// retries batches.
+// executions, to Session.mu; no other lock is taken while that is held.
 package coordinator

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -71,8 +72,11 @@ func (b *readBatch) read(ctx context.Context) error {
 	return &UnreadError{b.pending, err}
 }
 
+// errOneRound is the cause of a read that may not be repeated (Reader.once).
+var errOneRound = errors.New("the first attempt has failed")
+
 func (b *readBatch) timeUp(ctx context.Context) error {
-	e := &timeUpError{class: kv.ErrUnavailable, cause: cause.Of(ctx), last: b.last}
+	e := &timeUpError{class: kv.ErrUnavailable, cause: cmp.Or(cause.Of(ctx), errOneRound), last: b.last}
 	if len(b.pending) < b.size {
 		e.left = fmt.Sprintf("%d of %d keys: ", len(b.pending), b.size)
 	}

@@ -85,7 +85,7 @@ func (r *Reader) ListFiltered(ctx context.Context, bucket, cursor uint64, f wire
 
 func (r *Reader) listShard(ctx context.Context, bucket uint64, l *listing) (wire.Page, error) {
 	b := r.newBatch(wire.OpList, bucket, nil, nil)
-	b.size, b.list, b.toLeader = 1, l, false // a list always begins at this node's own replica
+	b.size, b.list, b.toLeader = 1, l, false // any replica can serve a list
 	err := b.read(ctx)
 	return l.page, err
 }

@@ -117,7 +117,7 @@ func (c *Coordinator) relayReads(ctx context.Context, q *wire.Request, w *wire.A
 // relayLists lists keys of the shard that owns the cursor of each part. A page ends with that shard;
 // the client continues with the next one.
 func (c *Coordinator) relayLists(ctx context.Context, ranges []sharding.Range, q *wire.Request, w *wire.AnswerWriter) (age time.Duration) {
-	reads := &Reader{c: c, level: q.Level, aged: func(a time.Duration) { age = max(age, a) }, once: true}
+	reads := &Reader{c: c, level: q.Level, aged: func(a time.Duration) { age = max(age, a) }}
 	for i := range q.Parts {
 		p := &q.Parts[i]
 		page, err := reads.listShard(ctx, q.Bucket, &listing{filter: q.Filter, cursor: p.Cursor, most: p.Max})

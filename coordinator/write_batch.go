@@ -123,7 +123,7 @@ func (b *writeBatch) merge(t *route.Table, exchanges []*exchange) {
 	for _, x := range exchanges {
 		b.alone = b.alone || x.refusedTogether
 		if x.err != nil {
-			if b.noteFailure(t, x) && sentOutcome(b.op, x.err) != kv.OutcomeNotApplied {
+			if b.noteFailure(t, x); sentOutcome(b.op, x.err) != kv.OutcomeNotApplied {
 				b.markInDoubt(x.parts...)
 			}
 			continue

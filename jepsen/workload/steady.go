@@ -15,8 +15,10 @@ import (
 
 const (
 	steadyCallers = 4
-	// SteadyBatch is the number of keys in a call, and SteadyValue the size of a value in bytes.
-	SteadyBatch, SteadyValue = 100, 256
+	// SteadyBatch is the number of keys in a call.
+	SteadyBatch = 100
+	// SteadyValue is the size of a value in bytes.
+	SteadyValue = 256
 	// steadyBatches is how many batches of keys a caller writes before it overwrites them.
 	steadyBatches = 100
 	// steadyReads is the number of get-many calls for each set-many.
