@@ -36,7 +36,7 @@ var (
 var faultMixes = map[seededbug.Name]faultMix{
 	seededbug.AckBeforeQuorum:     {faults: leaders},
 	seededbug.ReadUnconfirmed:     {faults: []string{fault.Refused}, tasks: []string{"registers", "sessions"}, pace: 800},
-	seededbug.AnswerTooEarly:      {faults: power},
+	seededbug.AnswerTooEarly:      {faults: []string{fault.PowerSlow}},
 	seededbug.LeaseForEver:        {faults: []string{fault.Refused}, tasks: []string{"registers"}, pace: 800},
 	seededbug.JoinSentMessage:     {faults: []string{fault.PauseTwo, fault.Pause, fault.Refused}, tasks: []string{"registers", "sessions"}, pace: 1500},
 	seededbug.ReadBeforeOwnTerm:   {faults: []string{fault.SlowKill}, tasks: []string{"registers", "sessions"}, pace: 800},

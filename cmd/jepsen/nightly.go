@@ -35,7 +35,7 @@ var runKinds = []runKind{
 	}},
 	{"power cuts", func(o *options) { o.Faults = []string{fault.PowerAll} }},
 	{"disks", func(o *options) {
-		o.Faults, o.AtOnce = []string{fault.PowerAll, fault.PowerOne, fault.WriteError, fault.SyncError, fault.DiskFull, fault.AllFill, fault.SlowSync, fault.HungSync, fault.FlippedBits}, 2
+		o.Faults, o.AtOnce = []string{fault.PowerAll, fault.PowerOne, fault.PowerSlow, fault.WriteError, fault.SyncError, fault.DiskFull, fault.AllFill, fault.SlowSync, fault.HungSync, fault.FlippedBits}, 2
 	}},
 	{"network", func(o *options) {
 		o.Faults = []string{fault.Halves, fault.Isolate, fault.Bridge, fault.OneWay, fault.Flapping, fault.Latency, fault.Loss, fault.Reorder, fault.Corrupt, fault.SlowLinks}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -24,6 +25,40 @@ func (j *injection) powerCut(nodes ...*testbed.Node) error {
 	if err := j.holdNodesWithDisks(nodes...); err != nil {
 		return err
 	}
+	if err := j.cutPower(nodes); err != nil {
+		return err
+	}
+	return testbed.StartNodes(nodes...)
+}
+
+// powerCutOnSlowDisks cuts the power of all nodes while only one of them syncs quickly, and starts that one last.
+// The others then elect leaders without it, and lose any write that was acknowledged before it was on two disks.
+func (j *injection) powerCutOnSlowDisks() error {
+	const before, election = time.Second, 4 * time.Second
+	if err := j.holdNodesWithDisks(j.n.Nodes...); err != nil {
+		return err
+	}
+	quick := j.node()
+	slow := slices.DeleteFunc(slices.Clone(j.n.Nodes), func(n *testbed.Node) bool { return n == quick })
+	delay := between(j.rand, 50*time.Millisecond, 250*time.Millisecond)
+	var err error
+	for _, node := range slow {
+		err = errors.Join(err, node.Disk.SetFault(disk.Fault{On: disk.OnSync, Delay: delay}))
+	}
+	wait.For(j.ctx, before)
+	err = errors.Join(err, j.cutPower(j.n.Nodes))
+	for _, node := range slow {
+		node.Disk.ClearFaults()
+	}
+	if err := errors.Join(err, testbed.StartNodes(slow...)); err != nil {
+		return err
+	}
+	wait.For(j.ctx, election)
+	return quick.Start()
+}
+
+// cutPower kills nodes that the injection holds, discards unsynced data on their disks, and leaves them down for a while.
+func (j *injection) cutPower(nodes []*testbed.Node) error {
 	if err := testbed.KillNodes(nodes...); err != nil {
 		return err
 	}
@@ -37,7 +72,7 @@ func (j *injection) powerCut(nodes ...*testbed.Node) error {
 	}
 	j.detail("%s", strings.Join(losses, "; "))
 	j.wait(shortestDown, longestDown)
-	return testbed.StartNodes(nodes...)
+	return nil
 }
 
 // failing makes a node's disk fail for a while. The node may stop, as it should when a

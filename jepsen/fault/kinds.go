@@ -41,6 +41,7 @@ const (
 
 	PowerOne    = "power cut: a node"
 	PowerAll    = "power cut: all nodes"
+	PowerSlow   = "power cut: all nodes during slow syncs"
 	WriteError  = "disk: failed write"
 	SyncError   = "disk: failed sync"
 	DiskFull    = "disk: full"
@@ -133,6 +134,7 @@ func kinds() []kind {
 
 		{PowerOne, needsDisks, 5, (*injection).powerOne},
 		{PowerAll, needsDisks, 9, (*injection).powerAll},
+		{PowerSlow, needsDisks, 3, (*injection).powerCutOnSlowDisks},
 		{WriteError, needsDisks, 2, (*injection).writeError},
 		{SyncError, needsDisks, 3, (*injection).syncError},
 		{DiskFull, needsDisks, 2, (*injection).diskFull},
