@@ -44,6 +44,8 @@ func TestSimFailovers(t *testing.T) {
 			f.failOver(s)
 			f.await(f.isSettled, nil)
 		}
+		f.locks.mu.Lock()
+		defer f.locks.mu.Unlock()
 		if len(f.locks.taken) == 0 {
 			x.c.t.Error("no lock was taken: the test shows nothing")
 		}
