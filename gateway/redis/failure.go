@@ -28,7 +28,7 @@ func (s *Server) failure(db int, err error) error {
 		return replyError("TRYAGAIN the database's bucket was deleted; the next write creates it again")
 	case errors.Is(err, kv.ErrNoSpace):
 		return replyError("OOM " + err.Error())
-	case errors.Is(err, kv.ErrBusy), errors.Is(err, kv.ErrUnavailable), errors.Is(err, kv.ErrConflict):
+	case errors.Is(err, kv.ErrBusy), errors.Is(err, kv.ErrUnavailable), errors.Is(err, kv.ErrConflict), errors.Is(err, ErrClosed):
 		return replyError("TRYAGAIN " + err.Error())
 	case errors.Is(err, kv.ErrAccessDenied):
 		return replyError("NOPERM " + kv.Detail(kv.ErrAccessDenied, err.Error()))
