@@ -70,7 +70,8 @@ type Config struct {
 	// as if by `manykv node replace`. The old directory cannot be used afterwards.
 	AutoReplace bool
 	// AutoSplit is "on" (default) or "off". While it is on on all running nodes, shards are halved if
-	// there are fewer than sharding.ShardsPerNode for each node, or if they exceed sharding.SplitBytes.
+	// there are fewer than sharding.ShardsPerNode for each node, or if they exceed sharding.SplitBytes
+	// and there are fewer than sharding.MaxShardsPerNode.
 	AutoSplit string
 	// Shards is the number of shards with which a new cluster begins. 0: sharding.ShardsPerNode for
 	// each node.

@@ -5,8 +5,14 @@ import (
 	"slices"
 )
 
-// SplitBytes is the size over which a shard should be split: moving it takes two minutes at 64 MiB/s.
-const SplitBytes = 8 << 30
+const (
+	// SplitBytes is the size over which a shard should be split, as long as the cluster has fewer than
+	// MaxShardsPerNode for each node. Moving it takes two minutes at 64 MiB/s.
+	SplitBytes = 8 << 30
+	// MaxShardsPerNode limits automatic splits. A batch pays for each shard that it touches, and on the
+	// same nodes more shards only make moves smaller.
+	MaxShardsPerNode = 4
+)
 
 // Split is a shard that should be halved.
 type Split struct {
@@ -31,8 +37,8 @@ func (m *Map) shardsAfterSplit() int {
 // are too large, the largest first, and then the widest ones until no shards are missing. sizes has the
 // bytes of each shard, as far as they are known. Hashed keys spread the load evenly, so load is no reason.
 //
-// A shard appears once, even if its halves will be due, too. The result is empty if the cluster has
-// ShardLimit shards, and never has a shard with a single slot.
+// A shard appears once, even if its halves will be due, too. The splits never lead to more than
+// MaxShardsPerNode shards for each node, nor to more than ShardLimit. A shard with a single slot is never due.
 func (m *Map) DueSplits(sizes map[Shard]uint64) (due []Split) {
 	var candidates []splitCandidate
 	for i := range m.Groups {
@@ -61,7 +67,8 @@ func (m *Map) DueSplits(sizes map[Shard]uint64) (due []Split) {
 		}
 		candidates = slices.Replace(candidates, widest, widest+1, halves(c.slots)...)
 	}
-	return due[:min(len(due), ShardLimit-m.shardsAfterSplit())]
+	room := min(ShardLimit, MaxShardsPerNode*len(m.Active())) - m.shardsAfterSplit()
+	return due[:min(len(due), max(0, room))]
 }
 
 // splitCandidate is a shard, or a part of one that an earlier split will create.

@@ -23,6 +23,8 @@ func TestDueSplits(t *testing.T) {
 		{"far too few", found(t, 8, 2, 3), nil, "[{1 false} {2 false}]"},
 		{"a leaving node does not count", must(t)(found(t, 3, 4, 3).WithLeaving("n02", "")), nil, "[]"},
 		{"the largest first", found(t, 3, 6, 3), sizes{2: large, 5: large + 1}, "[{5 true} {2 true}]"},
+		{"only up to four for each node", found(t, 3, 11, 3), sizes{2: large, 5: large + 1}, "[{5 true}]"},
+		{"a cluster with more keeps them", found(t, 3, 64, 3), sizes{2: 100 << 30}, "[]"},
 		{"a large shard also adds one", found(t, 3, 4, 3), sizes{4: large}, "[{4 true} {1 false}]"},
 		{"a split in progress counts", must(t)(found(t, 3, 4, 3).WithReserved(1, 2048)), sizes{1: large}, "[{2 false}]"},
 		{"one that moves comes last", must(t)(found(t, 3, 4, 3).WithMove(sharding.Move{Shard: 1, Removing: "n00"})), nil, "[{2 false} {3 false}]"},

@@ -28,7 +28,8 @@ func (p *plan) balance() {
 		total += p.held[id]
 	}
 	excess := func(id NodeID) int { return p.held[id]*len(p.active) - total }
-	for _, c := range p.unevenPairs() {
+	uneven := p.unevenPairs()
+	for _, c := range uneven {
 		if p.busy[c.from] || p.busy[c.to] || len(p.moving) > 0 && (excess(c.from) <= 0 || excess(c.to) >= 0) {
 			continue
 		}
@@ -36,6 +37,43 @@ func (p *plan) balance() {
 			p.add(Move{Shard: s, Adding: c.to, Removing: c.from})
 		}
 	}
+	if len(p.moving) == 0 && len(uneven) > 0 {
+		p.detour(uneven[0], on)
+	}
+}
+
+// detour helps a node none of whose shards can move to a node with fewer, because they all have a replica in
+// that node's zone. It plans a move from a third node that makes no difference greater, and after which the
+// third node can take a replica from the first.
+func (p *plan) detour(c pair, on map[NodeID][]*Group) {
+	for _, via := range p.active {
+		if p.isAway(via) > 0 {
+			continue
+		}
+		for _, g := range on[via] {
+			weight := p.m.weight(g)
+			if p.held[via]-p.held[c.to] != weight || !p.mayMove(g, via, c.to) {
+				continue
+			}
+			p.held[via] -= weight
+			next := p.movableShard(on[c.from], c.from, via)
+			p.held[via] += weight
+			if next != Meta {
+				p.add(Move{Shard: g.Shard, Adding: c.to, Removing: via})
+				return
+			}
+		}
+	}
+}
+
+// mayMove reports whether a replica can move to another node without bringing the shard's replicas closer together.
+func (p *plan) mayMove(g *Group, from, to NodeID) bool {
+	if g.Holds(to) || !p.movable(g) {
+		return false
+	}
+	old, next := p.zones.place(from), p.zones.place(to)
+	crowd := p.countPlaces(g)
+	return old == next || crowd[next] < crowd[old]
 }
 
 // unevenPairs returns the pairs of nodes whose weights differ, the greatest difference first.
@@ -57,11 +95,10 @@ func (p *plan) unevenPairs() (pairs []pair) {
 // replicas closer together, or Meta if there is none. It prefers the heaviest, then one whose move also
 // balances the leaders, to save a leadership transfer.
 func (p *plan) movableShard(groups []*Group, from, to NodeID) (chosen Shard) {
-	old, next := p.zones.place(from), p.zones.place(to)
 	var best [2]int
 	for _, g := range groups {
 		rank := [2]int{p.m.weight(g), 0}
-		if !worthMoving(rank[0], p.held[from], p.held[to]) || g.Holds(to) || !p.movable(g) {
+		if !worthMoving(rank[0], p.held[from], p.held[to]) {
 			continue
 		}
 		if (g.Replicas[0] == from) == (p.led[from] > p.led[to]) {
@@ -70,7 +107,7 @@ func (p *plan) movableShard(groups []*Group, from, to NodeID) (chosen Shard) {
 		if chosen != Meta && slices.Compare(rank[:], best[:]) <= 0 {
 			continue
 		}
-		if crowd := p.countPlaces(g); old == next || crowd[next] < crowd[old] {
+		if p.mayMove(g, from, to) {
 			chosen, best = g.Shard, rank
 		}
 	}

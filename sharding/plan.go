@@ -122,7 +122,8 @@ func (m *Map) NextMoveIn(zones Zones, away []NodeID) (Move, bool) {
 // receivers, so their effects add up. The first
 // kind lowers the number of replicas on leaving nodes, which no other kind raises, and the second
 // brings each shard to its number once. The third lowers the sum of the squares of the shards'
-// replicas in each zone, which the fourth does not raise, and the fourth lowers that of the nodes' replicas.
+// replicas in each zone, which the fourth does not raise, and the fourth lowers that of the nodes' replicas, or leaves it
+// unchanged so that the next move lowers it (detour).
 func (m *Map) NextMoves(zones Zones, away []NodeID) []Move {
 	p := newPlan(m, zones, away)
 	if !p.repair() && !p.spreadZones() {

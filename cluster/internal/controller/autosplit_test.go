@@ -53,7 +53,7 @@ func TestANodeThatReplacesAnotherSplitsNothing(t *testing.T) {
 	})
 }
 
-// A shard of 40 GiB becomes eight of 5 GiB: sizes from before a split don't lead to another one.
+// A shard of 20 GiB becomes four of 5 GiB: sizes from before a split don't lead to another one.
 func TestLargeShardsSplit(t *testing.T) {
 	testtime.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -62,13 +62,28 @@ func TestLargeShardsSplit(t *testing.T) {
 		c.set(func() {
 			c.bytes = func(r sharding.Range) uint64 {
 				if large.Contains(r.First) {
-					return 40 << 30 * uint64(r.Slots()) / uint64(large.Slots())
+					return 20 << 30 * uint64(r.Slots()) / uint64(large.Slots())
 				}
 				return sharding.SplitBytes
 			}
 		})
 		time.Sleep(5 * surveyEvery)
-		c.settlesWith(13)
+		c.settlesWith(9)
+	})
+}
+
+func TestShardsGrowOnceEachNodeHasFour(t *testing.T) {
+	testtime.SkipIfShort(t)
+	synctest.Test(t, func(t *testing.T) {
+		c, controller := growing(t, func(*testCluster) {})
+		c.set(func() {
+			c.bytes = func(r sharding.Range) uint64 { return 1200 << 30 / sharding.Slots * uint64(r.Slots()) }
+		})
+		time.Sleep(5 * surveyEvery)
+		c.settlesWith(12)
+		must(t, controller.addNode(t.Context(), c.newNode(4).Addr))
+		time.Sleep(5 * surveyEvery)
+		c.settlesWith(16)
 	})
 }
 

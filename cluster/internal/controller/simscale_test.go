@@ -21,7 +21,7 @@ import (
 var scale = flag.Bool("scale", false, "simulate a cluster of 128 nodes")
 
 // The real controller and catalogue place the shards of 128 simulated nodes in four zones, in virtual time.
-// The cluster is founded, grows to 1,024 shards, loses a zone, and gets 30 new nodes.
+// The cluster is founded, grows to 512 shards of 100 GiB, loses a zone, and gets 30 new nodes.
 func TestSimScale(t *testing.T) {
 	if !*scale {
 		t.Skip("takes a minute: make sim")
@@ -44,12 +44,13 @@ func TestSimScale(t *testing.T) {
 				c.reportZone(controller, i+1, string("abcd"[i/32]))
 			}
 		})
-		c.phase("6 TiB of data", sharding.ShardLimit, func() {
+		const shards = sharding.MaxShardsPerNode * sharding.NodeLimit
+		c.phase("50 TiB of data", shards, func() {
 			c.set(func() {
-				c.bytes = func(r sharding.Range) uint64 { return 6 << 40 / sharding.Slots * uint64(r.Slots()) }
+				c.bytes = func(r sharding.Range) uint64 { return 50 << 40 / sharding.Slots * uint64(r.Slots()) }
 			})
 		})
-		c.phase("idle", sharding.ShardLimit, func() { time.Sleep(10 * time.Minute) })
+		c.phase("idle", shards, func() { time.Sleep(10 * time.Minute) })
 
 		lost := slices.DeleteFunc(c.catalogue.Map().Active(), func(id sharding.NodeID) bool { return c.catalogue.Zones()[id] != "d" })
 		epoch := c.catalogue.Map().Epoch
@@ -59,12 +60,12 @@ func TestSimScale(t *testing.T) {
 		if time.Sleep(2 * abandonAfter); c.catalogue.Map().Epoch != epoch {
 			t.Error("the map changed before the lost nodes were removed")
 		}
-		c.phase("a lost zone is removed", sharding.ShardLimit, func() {
+		c.phase("a lost zone is removed", shards, func() {
 			for _, id := range lost {
 				must(t, controller.decideNodes(t.Context(), fsm.AppendRemoveNode(nil, id, "")))
 			}
 		})
-		c.phase("30 nodes join", sharding.ShardLimit, func() {
+		c.phase("30 nodes join", shards, func() {
 			for i := sharding.NodeLimit + 1; i <= sharding.NodeLimit+30; i++ {
 				must(t, controller.addNode(t.Context(), c.newNode(i).Addr))
 				c.reportZone(controller, i, "d")
@@ -96,6 +97,9 @@ func (c *simNodes) phase(name string, shards int, event func()) {
 		c.t.Logf("| %s | %d | %d | %v | %d | %d GiB | %d | %d | %.0f | %.1f s | %.0f kB |", name, len(m.Nodes), len(m.Groups), took.Round(time.Second),
 			c.moves, c.movedBytes>>30, c.transfers, c.entries, float64(c.calls)/took.Seconds(), (cpuTime(c.t) - cpu).Seconds(), float64(len(m.Append(nil)))/1e3)
 	})
+	if len(m.Groups) != shards {
+		c.t.Errorf("%s: %d shards, want %d", name, len(m.Groups), shards)
+	}
 	if risks := m.AtRisk(c.catalogue.Zones()); len(risks) > 0 {
 		c.t.Errorf("%s: shards depend on a zone: %v", name, risks)
 	}

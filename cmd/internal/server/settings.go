@@ -143,7 +143,7 @@ var help = map[string]string{
 	"auto_join":          "join the cluster without 'manykv node add', as a new node with an empty data directory or after having left",
 	"auto_replace":       "replace the node's own lost data directory without 'manykv node replace'; the old directory becomes invalid and must never be started again",
 	"stateful_set":       "`name` of the Kubernetes StatefulSet that this pod belongs to. On scale-down the node leaves the cluster before the pod ends, if at least " + strconv.Itoa(cluster.MinStaying) + " nodes remain; only the first bootstrap_expect pods form a new cluster",
-	"auto_split":         "on (default): halve shards while there are fewer than two per node, and those over 8 GiB; off: only 'manykv shard split' does, as long as any running node has this value",
+	"auto_split":         "on (default): halve shards while there are fewer than two per node, and those over 8 GiB while there are fewer than four; off: only 'manykv shard split' does, as long as any running node has this value",
 	"shards":             "number of shards with which a new cluster begins; 0 means two per node. Fewer are split at once, unless auto_split is off",
 	"replicas":           "number of replicas per shard in a new cluster; 0 means three",
 	"log_store":          "storage engine of the Raft log: wal (default) or boltdb",

@@ -53,7 +53,7 @@ func (v *View) splitReasons() map[sharding.Shard]string {
 		bytes = parent.Bytes + child.Bytes
 	}
 	switch automatic := v.autoSplitOff() == ""; {
-	case automatic && bytes > sharding.SplitBytes:
+	case automatic && bytes > sharding.SplitBytes && len(v.m.Groups) < sharding.MaxShardsPerNode*len(v.m.Active()):
 		reasons[g.Shard] = oversized
 	case automatic && len(v.m.Groups) < sharding.ShardsPerNode*len(v.m.Active()):
 		reasons[g.Shard] = tooFewShards

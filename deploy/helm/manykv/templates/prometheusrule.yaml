@@ -43,8 +43,11 @@ spec:
           annotations:
             summary: "{{`{{ $labels.pod }}`}} does not keep up with {{`{{ $value }}`}} of its shards"
         - alert: ManykvShardNotSplit
-          # Shards are split at 8 GiB.
-          expr: max by (job, namespace) (manykv_shard_bytes{ {{- $cluster -}} }) > 16 * 2^30
+          # Shards are split at 8 GiB, until there are four for each node. The count includes the meta group.
+          expr: >-
+            max by (job, namespace) (manykv_shard_bytes{ {{- $cluster -}} }) > 16 * 2^30
+            and count by (job, namespace) (group by (job, namespace, shard) (manykv_shard_bytes{ {{- $cluster -}} }))
+            <= 4 * count by (job, namespace) (group by (job, namespace, instance) (manykv_shard_bytes{ {{- $cluster -}} }))
           for: 1h
           labels: { severity: warning }
           annotations:
