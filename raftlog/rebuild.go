@@ -63,6 +63,7 @@ func (r *replay) apply(seq uint64, offset int, f frame) error {
 		s = &Shard{log: r.log, replica: f.replica}
 		r.log.shards[f.replica.shard] = s
 	}
+	s.noteType(f.index, f.logType)
 	where := position{record: seq, offset: uint32(offset), size: uint32(len(f.bytes))}
 	if _, err := s.apply(f.kind, f.index, where, r.whole); err != nil {
 		return err

@@ -25,6 +25,8 @@ type Shard struct {
 	positions positions
 	latest    uint64 // the last record with a frame of this generation, 0 = none
 	dropped   bool
+	// configurations has the indexes at which a configuration was stored. It may have been replaced since.
+	configurations map[uint64]bool
 }
 
 var _ raft.LogStore = (*Shard)(nil)
@@ -57,6 +59,26 @@ func (s *Shard) TrailingFit(bytes int64) uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.positions.fit(bytes)
+}
+
+// MayBeConfiguration reports, without reading the journal, whether the entry at index may be a configuration.
+func (s *Shard) MayBeConfiguration(index uint64) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.configurations[index]
+}
+
+// noteType records the type of an entry for MayBeConfiguration.
+func (s *Shard) noteType(index uint64, t raft.LogType) {
+	if t != raft.LogConfiguration {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.configurations == nil {
+		s.configurations = make(map[uint64]bool)
+	}
+	s.configurations[index] = true
 }
 
 // where returns the position of index. If there is none, it returns raft.ErrLogNotFound, not
@@ -147,6 +169,7 @@ func (s *Shard) StoreLogs(entries []*raft.Log) error {
 			return fmt.Errorf("raftlog: append to shard %d: entry %d has %d bytes, want at most %d",
 				s.replica.shard, e.Index, n, maxEntryBytes)
 		}
+		s.noteType(e.Index, e.Type)
 	}
 	s.write.Lock()
 	defer s.write.Unlock()

@@ -142,7 +142,7 @@ func (r *Replica) start() error {
 	}
 	trans := r.attach()
 	log := raftlog.NewAsyncLog(r.snapshots.Log(), r.leadsOthers, trans.Unsynced)
-	group, err := raft.NewRaft(cfg, r.snapshots.FSM(r.noteReceived, r.applied), stampingLog{log, r}, r.stableStore(), r.snapshots, trans)
+	group, err := r.newRaft(cfg, log, trans)
 	if err != nil {
 		return errors.Join(fmt.Errorf("shard %d: %w", r.shard, err), trans.Close())
 	}
@@ -164,6 +164,19 @@ func (r *Replica) start() error {
 		r.leading.Go(func() { r.qualify(ctx, group, trans) })
 	}
 	return nil
+}
+
+func (r *Replica) newRaft(cfg *raft.Config, log *raftlog.AsyncLog, trans *raftnet.Group) (*raft.Raft, error) {
+	covered, _ := r.snapshots.Covered()
+	start, err := newStartLog(stampingLog{log, r}, r.logs, covered)
+	if err != nil {
+		return nil, err
+	}
+	group, err := raft.NewRaft(cfg, r.snapshots.FSM(r.noteReceived, r.applied), start, r.stableStore(), r.snapshots, trans)
+	if err == nil {
+		start.mustBeScanned()
+	}
+	return group, err
 }
 
 // prepareLog writes the group's first configuration to the empty log of a founding replica, and
