@@ -68,5 +68,5 @@ sim-disk:
 	go test ./jepsen/disk -run Model -count=1 -v
 
 .PHONY: sim-mutants
-sim-mutants: ## check that tests detect each defect of splits and caches that was added on purpose (a minute)
+sim-mutants: ## check that tests detect each defect of splits, restores and caches that was added on purpose (a minute)
 	go test ./internal/seededbug -run Detected -count=1 -v -timeout 30m -args -plant

@@ -45,7 +45,6 @@ var faultMixes = map[seededbug.Name]faultMix{
 	seededbug.VotesNotSynced:      {faults: power},
 	seededbug.IgnoreLogError:      {faults: []string{fault.WriteError, fault.SyncError, fault.PowerAll}},
 	seededbug.SnapshotNotFlushed:  {faults: append([]string{fault.KillAll}, power...)},
-	seededbug.InstallNotFlushed:   {faults: []string{fault.FlippedBits}},
 	seededbug.SnapshotNoSessions:  {faults: []string{fault.KillNode, fault.Halves, fault.PauseTwo, fault.FlippedBits}},
 	seededbug.NoDedupe:            {faults: leaders},
 	seededbug.UnknownAsNotApplied: {faults: leaders},

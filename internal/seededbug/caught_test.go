@@ -39,6 +39,7 @@ var detectors = map[seededbug.Name]detector{
 	seededbug.DropWithoutRange:   {"fsm", "TestChildBeginsLikeItsParent"},
 	seededbug.ExciseTheSpace:     {"fsm", "TestReplayBesideChild"},
 	seededbug.InheritedLeadTerm:  {"fsm", "TestSplit"},
+	seededbug.InstallNotFlushed:  {"fsm", "TestCrashWhileRestoring"},
 	seededbug.ListSkipsChild:     {"fsm", "TestSplit"},
 	seededbug.NoChildSessions:    {"fsm", "TestSplit"},
 	seededbug.NoPlaceholders:     {"coordinator", "TestHarmlessFatesAreHealed"},

@@ -22,7 +22,6 @@ const (
 	IgnoreLogError      Name = "ignore-log-error"
 	SnapshotNotFlushed  Name = "snapshot-not-flushed"
 	SnapshotNoSessions  Name = "snapshot-without-sessions"
-	InstallNotFlushed   Name = "install-not-flushed"
 	NoDedupe            Name = "no-dedupe"
 	UnknownAsNotApplied Name = "unknown-as-not-applied"
 	LostPart            Name = "lost-part"
@@ -48,7 +47,7 @@ const (
 	HashStoredAsString    Name = "hash-stored-as-string"
 )
 
-// Defects of splits. The tests that detect them are listed in caught_test.go (make sim-mutants).
+// Defects of splits and restores. The tests that detect them are listed in caught_test.go (make sim-mutants).
 const (
 	NumbersByShard     Name = "numbers-by-shard"
 	NoPlaceholders     Name = "no-placeholders"
@@ -56,6 +55,7 @@ const (
 	ExciseTheSpace     Name = "excise-the-space"
 	DropWithoutRange   Name = "drop-without-range"
 	ReadWithoutRange   Name = "read-without-range"
+	InstallNotFlushed  Name = "install-not-flushed"
 	TidyBeforeFlush    Name = "tidy-before-flush"
 	SplitNotReplayed   Name = "split-not-replayed"
 	ChildOpenedByMap   Name = "child-opened-by-map"
@@ -101,6 +101,7 @@ var Simulated = map[Name]string{
 	ExciseTheSpace:     "restoring or dropping a shard removes the rows of other shards in its space",
 	DropWithoutRange:   "dropping a bucket in one shard also removes its pairs in other shards of the space",
 	ReadWithoutRange:   "reads do not check that the shard still owns their keys",
+	InstallNotFlushed:  "an installed snapshot is used before it is flushed",
 	TidyBeforeFlush:    "old rows of a restored shard are removed before its new state is durable",
 	SplitNotReplayed:   "a shard that was split off votes with a state that nothing restores after a crash",
 	ChildOpenedByMap:   "a node opens a new shard of the map although its own replica of the parent has yet to split",
@@ -128,7 +129,6 @@ var All = map[Name]string{
 	IgnoreLogError:      "a failed write of the journal counts as a success",
 	SnapshotNotFlushed:  "a snapshot is recorded, and the log truncated, without flushing the store",
 	SnapshotNoSessions:  "a snapshot sent to a follower has no sessions",
-	InstallNotFlushed:   "an installed snapshot is used before it is flushed",
 	NoDedupe:            "a retried entry is applied again",
 	UnknownAsNotApplied: "a write whose leader was deposed is reported as not applied",
 	LostPart:            "a part of a batch with an unknown outcome is reported as applied",
