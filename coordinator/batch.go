@@ -35,11 +35,11 @@ type batch struct {
 	size    int           // number of keys
 	attempt time.Duration // how long one node may take at first
 
-	rounds int   // rounds so far
-	busy   int   // rounds that met a busy node
-	slow   int   // rounds in which the time for one node ran out
-	failed error // ends the batch
-	last   error // why the last attempt did not complete the batch
+	rounds  int   // rounds so far
+	busy    int   // rounds that met a busy node
+	slow    int   // rounds in which the time for one node ran out
+	fatal   error // ends the batch after this round
+	lastErr error // why the last round did not complete the batch; reported if time runs out
 
 	redirected bool  // after the last round, another node may answer at once
 	busyErr    error // the last round met a busy node
@@ -72,7 +72,7 @@ const (
 func (b *batch) run(ctx context.Context, w work) {
 	var backoff route.Backoff
 	var replaced <-chan struct{} // closed when the map of the last round is outdated
-	for ; b.failed == nil; b.rounds++ {
+	for ; b.fatal == nil; b.rounds++ {
 		step := w.next()
 		if step == stop || step == retry && b.rounds > 0 && !backoff.WaitOr(ctx, b.redirected, replaced) {
 			return
@@ -80,7 +80,7 @@ func (b *batch) run(ctx context.Context, w work) {
 		b.redirected, b.busyErr = false, nil
 		t, err := b.c.router.Table(ctx)
 		if err != nil {
-			b.last = err
+			b.lastErr = err
 			continue
 		}
 		replaced = t.Replaced
@@ -170,7 +170,7 @@ func (b *batch) noteAnswer(t *route.Table, x *exchange, n int) *wire.PartAnswer 
 	}
 	shard, a := x.parts[n].shard, &x.answer.Parts[n]
 	if a.Shard != shard {
-		b.last = fmt.Errorf("node %s answered for shard %d, want %d", x.node, a.Shard, shard)
+		b.lastErr = fmt.Errorf("node %s answered for shard %d, want %d", x.node, a.Shard, shard)
 		return nil
 	}
 	switch a.Status {
@@ -178,10 +178,10 @@ func (b *batch) noteAnswer(t *route.Table, x *exchange, n int) *wire.PartAnswer 
 		t.SetLeader(shard, a.Leader)
 	case wire.StatusNotLeader:
 		b.redirected = t.Redirect(shard, x.node, a.Leader) || b.redirected
-		b.last = route.NotLeading(shard, x.node, a.Leader)
+		b.lastErr = route.NotLeading(shard, x.node, a.Leader)
 	case wire.StatusStaleMap:
 		b.redirected = x.answer.Map != nil || b.redirected
-		b.last = fmt.Errorf("shard %d: the map of epoch %d differs from that of node %s", shard, t.Map.Epoch, x.node)
+		b.lastErr = fmt.Errorf("shard %d: the map of epoch %d differs from that of node %s", shard, t.Map.Epoch, x.node)
 	default:
 		code := a.Code
 		if x.refusedTogether && route.IsFinalRefusal(a.Status, a.Code) {
@@ -189,7 +189,7 @@ func (b *batch) noteAnswer(t *route.Table, x *exchange, n int) *wire.PartAnswer 
 		} else if code == kv.CodeUnavailable { // the node may have left the cluster: ask another one
 			t.Suspect(shard, x.node)
 		}
-		b.last = fmt.Errorf("shard %d on node %s: %w", shard, x.node, code.Err(a.Detail))
+		b.lastErr = fmt.Errorf("shard %d on node %s: %w", shard, x.node, code.Err(a.Detail))
 	}
 	return a
 }
@@ -197,7 +197,7 @@ func (b *batch) noteAnswer(t *route.Table, x *exchange, n int) *wire.PartAnswer 
 // noteFailure records why a request got no answer. It returns false if the node is not to blame.
 func (b *batch) noteFailure(t *route.Table, x *exchange) (suspected bool) {
 	err := error(&nodeError{x.node, x.err})
-	b.last = err
+	b.lastErr = err
 	b.redirected = b.redirected || errors.Is(err, transport.ErrNotSent) // another node may answer at once
 	_, remote := errors.AsType[*transport.RemoteError](err)
 	switch class := route.NoAnswer(err, kv.ErrUnknown); {
@@ -241,15 +241,15 @@ func (b *batch) tooBusy() bool {
 
 // fail ends the batch after this round. An unknown outcome replaces any other error.
 func (b *batch) fail(err error) {
-	if b.failed == nil || errors.Is(err, kv.ErrUnknown) && !errors.Is(b.failed, kv.ErrUnknown) {
-		b.failed = err
+	if b.fatal == nil || errors.Is(err, kv.ErrUnknown) && !errors.Is(b.fatal, kv.ErrUnknown) {
+		b.fatal = err
 	}
 }
 
 // ended returns why a batch ended early; nil if it is complete.
 func (b *batch) ended(complete bool) error {
-	if b.failed == nil && !complete {
-		return b.last
+	if b.fatal == nil && !complete {
+		return b.lastErr
 	}
-	return b.failed
+	return b.fatal
 }

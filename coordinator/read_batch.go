@@ -60,7 +60,7 @@ func (b *readBatch) read(ctx context.Context) error {
 	if b.reader.aged != nil {
 		b.reader.aged(b.age)
 	}
-	err := b.failed
+	err := b.fatal
 	if err == nil && len(b.pending) > 0 {
 		err = b.timeUp(ctx)
 	} else if !errors.Is(err, kv.ErrBusy) { // after a busy node, the keys that were read are still good
@@ -76,7 +76,7 @@ func (b *readBatch) read(ctx context.Context) error {
 var errOneRound = errors.New("the first attempt has failed")
 
 func (b *readBatch) timeUp(ctx context.Context) error {
-	e := &timeUpError{class: kv.ErrUnavailable, cause: cmp.Or(cause.Of(ctx), errOneRound), last: b.last}
+	e := &timeUpError{class: kv.ErrUnavailable, cause: cmp.Or(cause.Of(ctx), errOneRound), last: b.lastErr}
 	if len(b.pending) < b.size {
 		e.left = fmt.Sprintf("%d of %d keys: ", len(b.pending), b.size)
 	}

@@ -1,10 +1,14 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
@@ -12,6 +16,10 @@ import (
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
+
+// The path of a write: Session.SetMany (session.go) numbers the call and passes it to execute. batch.run then
+// repeats next, split, send and merge, which follow here in that order. A node serves each request in
+// cluster/internal/requests/writes.go.
 
 // writeAttempts is how many times longer a write waits for one node than a read does. Sending a
 // read twice costs little, but sending a write twice costs a log entry.
@@ -22,10 +30,10 @@ type writeBatch struct {
 	batch
 	call *call
 
-	refused error            // why no more commands are started; those in doubt are still resolved
-	full    []sharding.Shard // shards that lack disk space, and are not asked again
-	alone   bool             // the write no longer shares requests with others (write_share.go)
-	wide    bool             // the write is new, and goes to at least 3/4 of all shards
+	halted error            // why no more commands are started; unlike after a fatal error, those in doubt are still resolved
+	full   []sharding.Shard // shards that lack disk space, and are not asked again
+	alone  bool             // the write no longer shares requests with others (write_share.go)
+	wide   bool             // the write is new, and goes to at least 3/4 of all shards
 }
 
 // execute sends a call to its shards. It returns why the call ended before the outcome of every key
@@ -40,7 +48,7 @@ func (c *Coordinator) execute(ctx context.Context, w *call) error {
 	}
 	b := &writeBatch{call: w, batch: batch{c: c, op: w.Op, bucket: w.Bucket, size: w.size, attempt: writeAttempts * c.cfg.AttemptTimeout}}
 	if w.resolveOnly {
-		b.refused = errNotBegun
+		b.halted = errNotBegun
 	}
 	traced, span := b.begin(ctx)
 	b.run(traced, b)
@@ -48,14 +56,14 @@ func (c *Coordinator) execute(ctx context.Context, w *call) error {
 	w.doubtPreceding()
 	w.short = w.counts && slices.ContainsFunc(w.parts, (*part).awaitsCount)
 	switch {
-	case b.failed != nil:
-		return b.failed
+	case b.fatal != nil:
+		return b.fatal
 	case w.resolveOnly && w.refusal != nil:
 		return w.refusal
-	case b.left() && (b.refused == nil || errors.Is(b.refused, errNotBegun)):
-		return w.timeUp(ctx, b.last)
+	case b.left() && (b.halted == nil || errors.Is(b.halted, errNotBegun)):
+		return w.timeUp(ctx, b.lastErr)
 	default:
-		return b.refused
+		return b.halted
 	}
 }
 
@@ -116,9 +124,37 @@ func (b *writeBatch) toSend(p *part) []*command {
 	if slices.Contains(b.full, p.shard) {
 		return nil
 	}
-	return p.toSend(b.refused != nil)
+	return p.toSend(b.halted != nil)
 }
 
+// send sends the commands for one node as one request. Small writes may share it (write_share.go).
+func (b *writeBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (*wire.Answer, error) {
+	slices.SortFunc(x.parts, func(a, b *part) int { return cmp.Compare(a.shard, b.shard) })
+	deadline, _ := ctx.Deadline() // exchange has set a deadline
+	r := writeRequest{parts: make([]writePart, len(x.parts)), deadline: deadline, span: span}
+	size := 0
+	for i, p := range x.parts {
+		r.parts[i] = writePart{shard: p.shard, commands: p.sent}
+		for _, c := range p.sent {
+			size += len(c.bytes)
+		}
+	}
+	key := writeKey{node: x.node, epoch: x.epoch, splits: x.splits, op: b.op, bucket: b.bucket}
+	left := time.Until(deadline)
+	// A traced request is sent alone, so that its span shows only its own work.
+	if b.alone || span.IsSampled() || size > maxGroupedBytes || left < minGroupingTime || x.node == b.c.cfg.Self {
+		return b.c.ask(ctx, x.node, wire.AppendTrace(encodeWrites(key, r.parts), span))
+	}
+	answer, err := b.sendShared(ctx, key, r, size, left)
+	if err != nil {
+		return nil, err
+	}
+	x.refusedTogether = answer.shared && slices.ContainsFunc(answer.Parts, func(a wire.PartAnswer) bool { return route.IsFinalRefusal(a.Status, a.Code) })
+	return answer.Answer, nil
+}
+
+// merge records the outcome of each command. A request that may have arrived, but got no answer, leaves its
+// commands in doubt, and the next round sends them again.
 func (b *writeBatch) merge(t *route.Table, exchanges []*exchange) {
 	for _, x := range exchanges {
 		b.alone = b.alone || x.refusedTogether
@@ -136,8 +172,8 @@ func (b *writeBatch) merge(t *route.Table, exchanges []*exchange) {
 			}
 		}
 	}
-	if b.tooBusy() && b.refused == nil {
-		b.refused = b.busyErr
+	if b.tooBusy() && b.halted == nil {
+		b.halted = b.busyErr
 	}
 }
 
@@ -146,7 +182,7 @@ func (b *writeBatch) merge(t *route.Table, exchanges []*exchange) {
 // for another write in the request, so this one is retried alone.
 func (b *writeBatch) takeResults(p *part, a *wire.PartAnswer, refusedTogether bool) {
 	if len(a.Results) > len(p.sent) {
-		b.last = fmt.Errorf("shard %d returned %d results for %d commands", p.shard, len(a.Results), len(p.sent))
+		b.lastErr = fmt.Errorf("shard %d returned %d results for %d commands", p.shard, len(a.Results), len(p.sent))
 		b.markInDoubt(p)
 		return
 	}
@@ -171,7 +207,7 @@ func (b *writeBatch) takeResults(p *part, a *wire.PartAnswer, refusedTogether bo
 			b.refuse(b.refusalOf(p, r))
 		case r.Outcome == kv.OutcomeNotApplied:
 			if err := r.Code.Err(r.Detail); err != nil {
-				b.last = fmt.Errorf("shard %d: %w", p.shard, err)
+				b.lastErr = fmt.Errorf("shard %d: %w", p.shard, err)
 			}
 			if !b.retryable(r.Code, r.Detail) {
 				b.fail(r.Code.Err(r.Detail))
@@ -183,13 +219,13 @@ func (b *writeBatch) takeResults(p *part, a *wire.PartAnswer, refusedTogether bo
 			b.call.note(p.sent[n], wire.Applied)
 		default:
 			b.call.note(p.sent[n], wire.InDoubt)
-			b.last = fmt.Errorf("shard %d: %s", p.shard, r.Detail)
+			b.lastErr = fmt.Errorf("shard %d: %s", p.shard, r.Detail)
 		}
 	}
 	switch {
 	case a.Status != wire.StatusRefused || len(a.Results) == len(p.sent) || b.retryable(a.Code, a.Detail) || refusedTogether:
 	case a.Code == kv.CodeNoSpace: // the other shards can still settle their commands in doubt
-		b.refused, b.full = a.Code.Err(a.Detail), append(b.full, p.shard)
+		b.halted, b.full = a.Code.Err(a.Detail), append(b.full, p.shard)
 	default:
 		b.fail(a.Code.Err(a.Detail))
 	}
@@ -206,8 +242,8 @@ func (b *writeBatch) refusalOf(p *part, r *wire.Result) error {
 // refuse records that no more commands may be started. The outcome of commands in doubt is still
 // determined.
 func (b *writeBatch) refuse(err error) {
-	if b.refused == nil {
-		b.refused = err
+	if b.halted == nil {
+		b.halted = err
 	}
 	if b.call.refusal == nil {
 		b.call.refusal = err

@@ -13,7 +13,6 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/internal/group"
@@ -84,28 +83,9 @@ func (c *Coordinator) groupWrites() {
 	c.writes.AtOnce, c.writes.Full, c.writes.Patience = writesAtOnce, fullWrites, writePatience
 }
 
-// send sends a write's request, alone or together with others.
-func (b *writeBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (*wire.Answer, error) {
-	slices.SortFunc(x.parts, func(a, b *part) int { return cmp.Compare(a.shard, b.shard) })
-	deadline, _ := ctx.Deadline() // exchange has set a deadline
-	r := writeRequest{parts: make([]writePart, len(x.parts)), deadline: deadline, span: span}
-	size := 0
-	for i, p := range x.parts {
-		r.parts[i] = writePart{shard: p.shard, commands: p.sent}
-		for _, c := range p.sent {
-			size += len(c.bytes)
-		}
-	}
-	key := writeKey{node: x.node, epoch: x.epoch, splits: x.splits, op: b.op, bucket: b.bucket}
-	left := time.Until(deadline)
-	// A traced request is sent alone, so that its span shows only its own work.
-	if b.alone || span.IsSampled() || size > maxGroupedBytes || left < minGroupingTime || x.node == b.c.cfg.Self {
-		answers, err := b.c.sendWrites(ctx, key, []writeRequest{r}, true)
-		if err != nil {
-			return nil, err
-		}
-		return answers[0].Answer, nil
-	}
+// sendShared sends a request together with those of other writes, unless few are in progress. left is the
+// caller's remaining time.
+func (b *writeBatch) sendShared(ctx context.Context, key writeKey, r writeRequest, size int, left time.Duration) (writeAnswer, error) {
 	key.time = bits.Len64(uint64(left / minGroupingTime))
 	if !b.wide {
 		key.shards = shardSet(r.parts)
@@ -113,14 +93,11 @@ func (b *writeBatch) send(ctx context.Context, x *exchange, span trace.SpanConte
 	answer, err := b.c.writes.Do(ctx, key, r, size)
 	switch {
 	case errors.Is(err, group.ErrNotRun):
-		return nil, fmt.Errorf("%w: %w", transport.ErrNotSent, cause.Of(ctx))
+		err = fmt.Errorf("%w: %w", transport.ErrNotSent, cause.Of(ctx))
 	case errors.Is(err, group.ErrLeft):
-		return nil, fmt.Errorf("%w: %w", transport.ErrLost, cause.Of(ctx))
-	case err != nil:
-		return nil, err
+		err = fmt.Errorf("%w: %w", transport.ErrLost, cause.Of(ctx))
 	}
-	x.refusedTogether = answer.shared && slices.ContainsFunc(answer.Parts, func(a wire.PartAnswer) bool { return route.IsFinalRefusal(a.Status, a.Code) })
-	return answer.Answer, nil
+	return answer, err
 }
 
 func shardSet(parts []writePart) string {
