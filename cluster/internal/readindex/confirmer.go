@@ -29,8 +29,8 @@ type Confirmer struct {
 	stop context.CancelFunc
 	all  sync.WaitGroup
 
-	mu    sync.Mutex               // guards the fields below
-	open  map[Leader]*Confirmation // confirmations that are not sealed yet
+	mu    sync.Mutex     // guards the fields below
+	spare []Confirmation // see newConfirmation
 	peers map[raft.ServerID]*peerQueue
 	count Stats
 }
@@ -64,7 +64,6 @@ func New(self raft.ServerID, call func(context.Context, raft.ServerID, []TermChe
 	ctx, stop := context.WithCancel(context.Background())
 	return &Confirmer{
 		self: self, call: call, clock: suspendedClock, ctx: ctx, stop: stop,
-		open:  make(map[Leader]*Confirmation),
 		peers: make(map[raft.ServerID]*peerQueue),
 	}
 }
@@ -100,14 +99,15 @@ func (c *Confirmer) start(r Leader, lease bool) *Confirmation {
 	if lease {
 		p.asked = c.clock()
 	}
-	if k := c.open[r]; k != nil {
+	if k := p.open; k != nil {
 		if lease && !k.promise {
 			k.promise, k.since = true, p.asked
 		}
 		return k
 	}
 	c.count.Confirmations++
-	k := &Confirmation{r: r, done: make(chan struct{}), promise: lease, since: p.asked}
+	k := c.newConfirmation(r)
+	k.promise, k.since = lease, p.asked
 	if seededbug.On(seededbug.ReadUnconfirmed) {
 		if c.seal(k) {
 			c.end(k, nil)
@@ -125,10 +125,11 @@ func (c *Confirmer) start(r Leader, lease bool) *Confirmation {
 			k.need-- // seal adds this node's own vote
 			continue
 		}
-		p := c.queue(id)
-		p.waiting = append(p.waiting, k)
+		q := c.queue(id)
+		if q.waiting = append(q.waiting, k); len(q.waiting) == 1 {
+			q.signal.Raise()
+		}
 		k.left++
-		p.signal.Raise()
 	}
 	switch {
 	case k.need > k.left: // too few peers: the configuration is unknown
@@ -138,8 +139,19 @@ func (c *Confirmer) start(r Leader, lease bool) *Confirmation {
 			c.end(k, nil)
 		}
 	default:
-		c.open[r] = k
+		p.open = k
 	}
+	return k
+}
+
+// newConfirmation allocates many confirmations at a time, since a read needs one for each shard. The
+// caller holds mu.
+func (c *Confirmer) newConfirmation(r Leader) *Confirmation {
+	if len(c.spare) == 0 {
+		c.spare = make([]Confirmation, 128)
+	}
+	k := &c.spare[0]
+	c.spare, k.c, k.r = c.spare[1:], c, r
 	return k
 }
 
@@ -161,7 +173,7 @@ func (c *Confirmer) queue(id raft.ServerID) *peerQueue {
 func (c *Confirmer) seal(k *Confirmation) bool {
 	k.sealed = true
 	if !seededbug.On(seededbug.JoinSentMessage) {
-		delete(c.open, k.r)
+		k.r.Promises().open = nil
 	}
 	at := k.r.State()
 	switch {
@@ -180,79 +192,92 @@ func (c *Confirmer) seal(k *Confirmation) bool {
 
 // end finishes a confirmation once.
 func (c *Confirmer) end(k *Confirmation, err error) {
-	if k.ended {
+	if k.ended.Load() {
 		return
 	}
-	k.ended, k.err = true, err
-	if err != nil {
+	if k.err = err; err != nil {
 		c.count.Failed++
 	}
-	if c.open[k.r] == k {
-		delete(c.open, k.r)
+	if p := k.r.Promises(); p.open == k {
+		p.open = nil
 	}
-	close(k.done)
+	if k.ended.Store(true); k.done != nil {
+		close(k.done)
+	}
 }
 
 // serve sends a peer its messages, one at a time. Confirmations that arrive meanwhile share the
 // next one.
 func (c *Confirmer) serve(p *peerQueue) {
+	m := inquiry{places: make(map[TermCheck]int)}
 	for {
 		select {
 		case <-p.signal:
 		case <-c.ctx.Done():
 			return
 		}
-		asked, checks := c.take(p)
-		if len(asked) == 0 {
+		if c.take(p, &m); len(m.asked) == 0 {
 			continue
 		}
 		failpoint.Point("cluster.confirm.sealed")
 		ctx, cancel := context.WithTimeout(c.ctx, peer.ConfirmTimeout)
-		answers, err := c.call(ctx, p.id, checks)
+		answers, err := c.call(ctx, p.id, m.checks)
 		cancel()
 		failpoint.Point("cluster.confirm.answered")
-		c.handleAnswers(p.id, asked, checks, answers, err)
+		if err != nil {
+			answers = nil
+		}
+		c.handleAnswers(p.id, m.asked, answers)
 	}
+}
+
+// inquiry is what a peer is asked in one message. The next inquiry reuses its memory, except for checks.
+type inquiry struct {
+	checks []TermCheck
+	places map[TermCheck]int // the index of each check
+	asked  []question
+}
+
+// question is a confirmation in a message.
+type question struct {
+	*Confirmation
+	place int // the index of its check
 }
 
 // take empties a queue, seals its confirmations, and builds the message.
-func (c *Confirmer) take(p *peerQueue) (asked []*Confirmation, checks []TermCheck) {
+func (c *Confirmer) take(p *peerQueue, m *inquiry) {
+	clear(m.places)
+	clear(m.asked)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	seen := make(map[TermCheck]bool)
+	m.asked, m.checks = m.asked[:0], make([]TermCheck, 0, len(p.waiting))
 	for _, k := range p.waiting {
-		if k.ended || !k.sealed && !c.seal(k) {
+		if k.ended.Load() || !k.sealed && !c.seal(k) {
 			continue
 		}
-		asked = append(asked, k)
-		if a := k.check(); !seen[a] {
-			seen[a] = true
-			checks = append(checks, a)
+		check := TermCheck{k.r.Shard(), k.term, k.promise}
+		place, seen := m.places[check]
+		if !seen {
+			place, m.checks = len(m.checks), append(m.checks, check)
+			m.places[check] = place
 		}
+		m.asked = append(m.asked, question{k, place})
 	}
-	p.waiting = nil
-	if len(asked) > 0 {
+	clear(p.waiting)
+	if p.waiting = p.waiting[:0]; len(m.asked) > 0 {
 		c.count.Messages++
 	}
-	return asked, checks
 }
 
-// check returns the TermCheck for a confirmation.
-func (k *Confirmation) check() TermCheck { return TermCheck{k.r.Shard(), k.term, k.promise} }
-
-// handleAnswers counts the answers of a peer.
-func (c *Confirmer) handleAnswers(from raft.ServerID, asked []*Confirmation, checks []TermCheck, answers []TermAnswer, err error) {
-	said := make(map[TermCheck]TermAnswer, len(checks)) // missing answers count as Denied
-	if err == nil {
-		for i, v := range answers {
-			said[checks[i]] = v
-		}
-	}
+// handleAnswers counts the answers of a peer. Missing answers count as Denied.
+func (c *Confirmer) handleAnswers(from raft.ServerID, asked []question, answers []TermAnswer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, k := range asked {
-		k.left--
-		v := said[k.check()]
+	for _, q := range asked {
+		k, v := q.Confirmation, Denied
+		if k.left--; q.place < len(answers) {
+			v = answers[q.place]
+		}
 		if v != Denied {
 			k.need--
 		}

@@ -39,6 +39,8 @@ type Promises struct {
 	asked  time.Duration                   // when a lease was last requested
 	given  time.Time                       // when the newest promise arrived
 	ending int                             // leadership transfers in progress, during which no promises are requested
+
+	open *Confirmation // the one that further reads of the shard may join; nil if there is none
 }
 
 // beginLease is Begin for a read that a lease may serve.
@@ -54,7 +56,10 @@ func (c *Confirmer) beginLease(r Leader) *Confirmation {
 	if c.clock()-r.Promises().asked >= renewAfter {
 		c.start(r, true)
 	}
-	return &Confirmation{done: closed, index: index}
+	k := c.newConfirmation(r)
+	k.index = index
+	k.ended.Store(true)
+	return k
 }
 
 // leased returns the read index, and whether the leader has a lease for it. It takes the index
@@ -66,13 +71,6 @@ func (c *Confirmer) leased(r Leader) (index uint64, ok bool) {
 		(now < p.end(c.self) || seededbug.On(seededbug.LeaseForEver))
 	return at.Commit, ok
 }
-
-// closed is the done channel of confirmations that are complete when they are created.
-var closed = func() chan struct{} {
-	c := make(chan struct{})
-	close(c)
-	return c
-}()
 
 // end returns the time until which a majority has promised.
 func (p *Promises) end(self raft.ServerID) time.Duration {

@@ -2,6 +2,7 @@ package readindex
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -43,11 +44,12 @@ type Leader interface {
 type Confirmation struct {
 	r      Leader
 	voters []raft.ServerID // servers that are asked
-	done   chan struct{}
+	c      *Confirmer
+	ended  atomic.Bool
 
-	// Below: guarded by Confirmer.mu until done is closed.
-	sealed  bool // accepts no more reads; term, index and promise are final
-	ended   bool
+	// Confirmer.mu guards the fields below until ended is set.
+	done    chan struct{} // closed at the end; only made for a read that has to wait
+	sealed  bool          // accepts no more reads; term, index and promise are final
 	promise bool          // also request promises
 	since   time.Duration // a time before the promises were requested, by Confirmer.clock
 	term    uint64
@@ -59,10 +61,26 @@ type Confirmation struct {
 
 // Wait returns the index that the state machine must have applied before the read.
 func (k *Confirmation) Wait(ctx context.Context) (uint64, error) {
-	select {
-	case <-k.done:
-		return k.index, k.err
-	case <-ctx.Done():
-		return 0, context.Cause(ctx)
+	if done := k.pending(); done != nil {
+		select {
+		case <-done:
+		case <-ctx.Done():
+			return 0, context.Cause(ctx)
+		}
 	}
+	return k.index, k.err
+}
+
+// pending returns a channel that is closed when the confirmation ends, or nil if it has. One answer ends
+// those of many shards, so a read rarely waits for more than the first.
+func (k *Confirmation) pending() <-chan struct{} {
+	if k.ended.Load() {
+		return nil
+	}
+	k.c.mu.Lock()
+	defer k.c.mu.Unlock()
+	if k.done == nil && !k.ended.Load() {
+		k.done = make(chan struct{})
+	}
+	return k.done
 }

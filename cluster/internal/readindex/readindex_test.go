@@ -95,12 +95,7 @@ func confirmerTest(t *testing.T, story func(t *testing.T, c *Confirmer, p post))
 }
 
 func ended(k *Confirmation) bool {
-	select {
-	case <-k.done:
-		return true
-	default:
-		return false
-	}
+	return k.ended.Load()
 }
 
 func TestOneVoterMakesAMajority(t *testing.T) {
