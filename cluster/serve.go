@@ -101,6 +101,8 @@ func (n *Node) servePeer(ctx context.Context, from transport.Identity, method by
 		return encodeReply(n.leadership.ServeReconfigure(ctx, request))
 	case peer.MethodProgress:
 		return n.replicas.ServeProgress(request)
+	case peer.MethodStaged:
+		return n.replicas.ServeStaged(request)
 	case peer.MethodPrepareSplit:
 		return n.replicas.ServePrepareSplit(request)
 	case peer.MethodSplit:

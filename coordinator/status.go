@@ -143,6 +143,8 @@ type ShardStatus struct {
 	Snapshot  uint64            `json:"snapshot"`            // index of the last snapshot
 	Nonvoters []sharding.NodeID `json:"nonvoters,omitempty"` // replicas that are still being filled
 	Reason    string            `json:"reason,omitempty"`    // why the replica is quarantined
+	// Received is how much of a snapshot has arrived so far, as its size on disk.
+	Received uint64 `json:"received_bytes,omitempty"`
 	// Voteless means that this replica knows that it has no vote. Voters lists nodes by name, and
 	// one of them may have got its vote with an earlier data directory.
 	Voteless bool `json:"voteless,omitempty"`

@@ -108,7 +108,6 @@ func TestMalformedBundles(t *testing.T) {
 		"bytes left over": append(slices.Clone(whole), 0),
 		"a swap":          kv.AppendBundle(nil, [][]byte{good, kv.AppendSwap(nil, by(7, 2, 0), 1, 0, kv.Pair{Key: "a"})}),
 		"a drop":          kv.AppendBundle(nil, [][]byte{good, kv.AppendDrop(nil, 1)}),
-		"two clients":     kv.AppendBundle(nil, [][]byte{good, setBy(by(8, 1, 0), "a", "1")}),
 		"no commands":     kv.AppendBundle(nil, nil),
 		"a bundle":        kv.AppendBundle(nil, [][]byte{good, whole}),
 	} {

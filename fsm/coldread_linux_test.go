@@ -20,7 +20,7 @@ import (
 // slowDiskMount names the variable that makes BenchmarkColdBatch serve the disk.
 const slowDiskMount = "MANYKV_TEST_SLOW_DISK"
 
-func must(b *testing.B, err error) {
+func must(b testing.TB, err error) {
 	if b.Helper(); err != nil {
 		b.Fatal(err)
 	}

@@ -121,6 +121,6 @@
 // written once for each batch with entries of its client.
 //
 // Next to Pebble's files, the directory stage/<shard> has the staging of a shard: its rows in
-// tables 000000.sst, 000001.sst and so on. It does not survive a restart. The format of a stream is
-// in snapshot.go.
+// tables 000000.sst, 000001.sst and so on. It survives a restart only up to its checkpoint (resume.go).
+// The format of a stream is in snapshot.go.
 package fsm

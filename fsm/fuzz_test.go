@@ -211,7 +211,10 @@ func sealRows(golden, rows []byte) []byte {
 // parse reads a stream of shard 5.
 func parse(stream []byte, row func(key, value []byte) error) error {
 	p := parser{from: bytes.NewReader(stream), shard: 5, row: row}
-	return p.parse(func(block func() error) error { return block() })
+	if err := p.header(); err != nil {
+		return err
+	}
+	return p.body(func(block func() error) error { return block() })
 }
 
 // checkParserMemory parses a stream and compares what that allocated with what

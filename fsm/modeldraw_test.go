@@ -37,7 +37,7 @@ func (r *replica) drawBundle(t *rapid.T, now expected) []byte {
 	var commands [][]byte
 	for range rapid.IntRange(1, 6).Draw(t, "commands") {
 		c := r.drawCommand(t, now)
-		if kv.BundlesWithIncrements(append(commands, c)[0], c) {
+		if kv.BundlesAcrossClients(append(commands, c)[0], c) {
 			commands = append(commands, c)
 		}
 	}

@@ -28,17 +28,14 @@ type parser struct {
 	sum      xxhash.Digest // checksum of the header and the blocks
 	position Position
 	rows     uint64
-	last     []byte // the previous key
+	last     []byte // the previous key, at first that after which a resumed stream continues
 }
 
-// parse reads the stream to its end. It calls row only within locked, and waits for the stream only
+// body reads the stream from its header to its end. It calls row only within locked, and waits for the stream only
 // outside of it.
-func (p *parser) parse(locked func(func() error) error) error {
-	if err := p.header(); err != nil {
-		return err
-	}
+func (p *parser) body(locked func(func() error) error) error {
 	for {
-		kind, err := p.frame()
+		kind, err := p.frame(frameBlock)
 		if err != nil {
 			return err
 		}
@@ -82,8 +79,8 @@ func (p *parser) header() error {
 	switch {
 	case magic != streamMagic:
 		return fmt.Errorf("%w: it begins with %08x, want %08x", errStream, magic, streamMagic)
-	case version != streamVersion:
-		return fmt.Errorf("%w: version %d, want %d", errStream, version, streamVersion)
+	case version != streamVersion && version != resumedVersion:
+		return fmt.Errorf("%w: version %d, want %d or %d", errStream, version, streamVersion, resumedVersion)
 	}
 	if err := p.checkCRC(); err != nil {
 		return err
@@ -93,18 +90,26 @@ func (p *parser) header() error {
 	}
 	p.position = position
 	p.sum.Write(p.piece.Bytes())
+	if version == streamVersion {
+		return nil
+	}
+	if _, err := p.frame(frameAfter); err != nil {
+		return err
+	}
+	p.sum.Write(p.piece.Bytes())
+	p.last = bytes.Clone(p.piece.Bytes()[frameHead : p.piece.Len()-crcBytes])
 	return nil
 }
 
-// frame reads the next frame into piece and returns its kind.
-func (p *parser) frame() (kind byte, err error) {
+// frame reads the next frame into piece and returns its kind: want or, instead of a block, the end.
+func (p *parser) frame(want byte) (kind byte, err error) {
 	p.piece.Reset()
 	if err := p.read(frameHead); err != nil {
 		return 0, err
 	}
 	kind, length := p.piece.Bytes()[0], binary.BigEndian.Uint32(p.piece.Bytes()[1:])
-	block := kind == frameBlock && 0 < length && length <= maxRowBytes
-	if end := kind == frameEnd && length == endBytes; !block && !end {
+	wanted := kind == want && 0 < length && length <= maxRowBytes
+	if end := want == frameBlock && kind == frameEnd && length == endBytes; !wanted && !end {
 		return 0, fmt.Errorf("%w: a frame of kind %d with %d bytes after %d rows", errStream, kind, length, p.rows)
 	}
 	if err := p.read(int(length) + crcBytes); err != nil {
@@ -139,7 +144,7 @@ func (p *parser) block() error {
 
 // check returns an error if a row is invalid or out of order.
 func (p *parser) check(key, value []byte) error {
-	if p.rows == 0 {
+	if p.last == nil {
 		rec, err := firstRecord(key, value)
 		if err == nil && rec.Position != p.position {
 			err = fmt.Errorf("the record is at %+v, the header says %+v", rec.Position, p.position)
@@ -166,7 +171,7 @@ func (p *parser) end() error {
 		return fmt.Errorf("%w: %d rows arrived, the end says %d", errStream, p.rows, rows)
 	case sum != p.sum.Sum64():
 		return fmt.Errorf("%w: its hash is %016x, the end says %016x", errStream, p.sum.Sum64(), sum)
-	case rows == 0 && p.position != Position{}:
+	case p.last == nil && p.position != Position{}:
 		return fmt.Errorf("%w: no rows, though it is at %+v", errStream, p.position)
 	}
 	switch n, err := io.CopyN(io.Discard, p.from, 1); {

@@ -202,6 +202,16 @@ func (r *rows) seekPair(key string) {
 	}
 }
 
+// seekAfter moves to the first row whose key, without its shard or space, is greater than key.
+func (r *rows) seekAfter(key string) {
+	part := ownRows(r.shard)
+	if r.shard != sharding.Meta && key >= firstExpiry {
+		part = spaceRows(r.area.space)
+	}
+	r.enter(part, key+"\x00")
+	r.skip()
+}
+
 // skip moves on to a row of the machine's state if the current one is not: because it is only for
 // this store, or belongs to another shard of the space.
 func (r *rows) skip() {

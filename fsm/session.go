@@ -195,14 +195,22 @@ func (ss *sessions) add(s *session) *session {
 }
 
 // touch records an entry of a session. now and index never go back, so sessions are ordered by both
-// last and index.
+// last and index. Those of one entry are ordered by client, as loadSessions orders them: all replicas must agree
+// on the oldest one.
 func (ss *sessions) touch(s *session, now, index uint64) {
 	s.last, s.index = now, index
 	ss.order.MoveToBack(s.place)
+	for before := s.place.Prev(); before != nil && s.compare(before.Value.(*session)) < 0; before = s.place.Prev() {
+		ss.order.MoveBefore(s.place, before)
+	}
 	if !s.dirty {
 		s.dirty = true
 		ss.dirty = append(ss.dirty, s)
 	}
+}
+
+func (s *session) compare(other *session) int {
+	return cmp.Or(cmp.Compare(s.index, other.index), cmp.Compare(s.client, other.client))
 }
 
 // makeRoom makes room for one more session. It refuses the new client rather than forget one that
@@ -266,11 +274,7 @@ func (ss *sessions) finish(b *rowBatch) error {
 
 // loadSessions reads a shard's sessions; now and index are those of its record.
 func loadSessions(from pebble.Reader, shard sharding.Shard, now, index uint64) (*sessions, error) {
-	type aged struct { // sorts without following a pointer
-		index uint64
-		*session
-	}
-	var all []aged
+	var all []*session
 	prefix := numberedKey(shard, tagSession)
 	err := eachRow(from, prefix, func(name, row []byte) error {
 		s, err := decodeSession(row)
@@ -283,16 +287,16 @@ func loadSessions(from pebble.Reader, shard sharding.Shard, now, index uint64) (
 			return fmt.Errorf("a session of time %d and index %d, the shard is at %d and %d", s.last, s.index, now, index)
 		}
 		s.client = binary.BigEndian.Uint64(name)
-		all = append(all, aged{s.index, &s})
+		all = append(all, &s)
 		return nil
 	})
 	if err != nil {
 		return nil, fmt.Errorf("fsm: the sessions of shard %d: %w", shard, err)
 	}
-	slices.SortFunc(all, func(a, b aged) int { return cmp.Compare(a.index, b.index) })
+	slices.SortFunc(all, (*session).compare)
 	ss := &sessions{shard: shard, byClient: make(map[uint64]*session, len(all))}
 	for _, s := range all {
-		ss.add(s.session)
+		ss.add(s)
 	}
 	return ss, nil
 }

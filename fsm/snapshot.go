@@ -25,9 +25,13 @@ import (
 // stream cannot write outside the shard that it restores. crc is the CRC-32C of the header or frame
 // before it. The hash in the end frame covers all bytes before that frame, and so detects missing
 // or repeated frames.
+//
+// A stream that continues after a Checkpoint has version 2, and a frame of kind 3 with the checkpoint's key
+// after its header. Its end frame covers only this stream.
 const (
-	streamMagic   = 0x6d6b7673 // "mkvs"
-	streamVersion = 1
+	streamMagic    = 0x6d6b7673 // "mkvs"
+	streamVersion  = 1
+	resumedVersion = 2
 
 	positionBytes = 3 * 8
 	crcBytes      = 4
@@ -37,6 +41,7 @@ const (
 
 	frameBlock byte = 1
 	frameEnd   byte = 2
+	frameAfter byte = 3
 )
 
 const (
@@ -113,8 +118,7 @@ func (m *machine) Stream() (*Stream, error) {
 		return nil, err
 	}
 	s := &Stream{view: v}
-	s.sum.Reset()
-	s.header()
+	s.begin("")
 	return s, nil
 }
 
@@ -151,14 +155,25 @@ func (s *Stream) fill() error {
 	return s.block()
 }
 
-func (s *Stream) header() {
-	s.frame = binary.BigEndian.AppendUint32(s.frame[:0], streamMagic)
-	s.frame = append(s.frame, streamVersion)
-	s.frame = binary.BigEndian.AppendUint32(s.frame, uint32(s.machine.shard))
-	s.frame = appendPosition(s.frame, s.record.Position)
-	s.frame = appendCRC(s.frame, s.frame)
-	s.sum.Write(s.frame)
-	s.left = s.frame
+// begin builds the header. after is the key after which the stream continues, or "".
+func (s *Stream) begin(after string) {
+	s.count, s.ended, s.failed = 0, false, nil
+	s.sum.Reset()
+	version := byte(streamVersion)
+	if after != "" {
+		version = resumedVersion
+	}
+	header := append(binary.BigEndian.AppendUint32(nil, streamMagic), version)
+	header = binary.BigEndian.AppendUint32(header, uint32(s.machine.shard))
+	header = appendPosition(header, s.record.Position)
+	header = appendCRC(header, header)
+	s.sum.Write(header)
+	if after != "" {
+		s.frame = append(append(s.frame[:0], frameAfter, 0, 0, 0, 0), after...)
+		s.seal()
+		header = append(header, s.frame...)
+	}
+	s.left = header
 }
 
 // block builds a frame with the next rows, as many as fit, or the end frame if there are none left.

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
@@ -17,6 +19,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/fsm/internal/sstwriter"
 	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -36,32 +39,52 @@ func (s *Store) stagePath(elem ...string) string {
 type staging struct {
 	store    *Store
 	shard    sharding.Shard
-	replaces int64 // the size of the shard's rows when the staging began
+	replaces int64                        // the size of the shard's rows when the staging began
+	saved    atomic.Pointer[savedStaging] // the last checkpoint; nil if there is none
 
 	mu        sync.Mutex // guards the fields below; taken inside store.gate
 	residence            // where the shard's rows will be after the restore
 	tables    sstwriter.Writer
 	key       []byte // disk key of the newest row; its prefix is the shard at first, and later the space
 	position  Position
-	complete  bool  // Restore may use it
-	removed   error // why it was removed; nil while it exists
+	complete  bool        // Restore may use it
+	removed   error       // why it was removed; nil while it exists
+	expiry    *time.Timer // set while it is interrupted; see resume.go
 }
 
 // Stage reads a stream to its end, verifies it, and keeps its rows for Restore. It returns the
-// position of the streamed state. After an error, nothing is kept. Stage replaces a complete
-// staging of the shard, but returns an error if one is still being written.
+// position of the streamed state. If the stream breaks off, the rows up to the last checkpoint are kept
+// for KeepInterrupted, even across a restart (resume.go). After other errors, nothing is kept. A new stream
+// replaces a complete or interrupted staging of the shard, but not one that is still being written.
 //
-// A staging does not outlive the store: Close removes it, and Open removes what a crash has left.
-// Dropping the shard also removes its staging; a Stage that is writing it then returns ErrDropped.
+// A complete staging does not outlive the store. Dropping the shard also removes its staging; a Stage
+// that is writing it then returns ErrDropped.
 func (s *Store) Stage(shard sharding.Shard, from io.Reader) (Position, error) {
-	st, err := s.beginStaging(shard)
+	p := &parser{from: from, shard: shard}
+	var st *staging
+	err := p.header()
+	switch {
+	case err != nil:
+	case p.last != nil:
+		st, err = s.resumeStaging(shard, Checkpoint{p.position, string(p.last)})
+	default:
+		st, err = s.beginStaging(shard)
+	}
 	if err == nil {
-		err = st.write(from)
+		err = st.write(p)
 	}
 	if err != nil {
 		return Position{}, fmt.Errorf("fsm: staging shard %d: %w", shard, err)
 	}
-	return st.position, nil
+	return p.position, nil
+}
+
+func (s *Store) newStaging(shard sharding.Shard, residents func() ([]resident, error)) *staging {
+	old, _ := s.shardBytes(shard, residents) // damaged rows must not prevent their replacement
+	return &staging{store: s, shard: shard, replaces: int64(old), tables: sstwriter.Writer{
+		FS: pebblefs.Chunked(s.fs, s.awaitRoom), Dir: s.stagePath(strconv.FormatUint(uint64(shard), 10)),
+		Options: s.tableOptions, MaxBytes: s.cfg.tableBytes,
+	}}
 }
 
 func (s *Store) beginStaging(shard sharding.Shard) (*staging, error) {
@@ -69,8 +92,10 @@ func (s *Store) beginStaging(shard sharding.Shard) (*staging, error) {
 		return nil, err
 	}
 	defer s.release()
-	if err := s.discardStaged(shard); err != nil {
-		return nil, err
+	if old := s.stagingOf(shard); old != nil && old.idle() {
+		if err := old.discard(fs.ErrClosed); err != nil {
+			return nil, err
+		}
 	}
 	if err := s.drainShard(shard); err != nil {
 		return nil, err
@@ -79,11 +104,7 @@ func (s *Store) beginStaging(shard sharding.Shard) (*staging, error) {
 	if err != nil {
 		return nil, err
 	}
-	old, _ := s.shardBytes(shard, func() ([]resident, error) { return all, nil }) // damaged rows must not prevent their replacement
-	st := &staging{store: s, shard: shard, replaces: int64(old), tables: sstwriter.Writer{
-		FS: pebblefs.Chunked(s.fs, s.awaitRoom), Dir: s.stagePath(strconv.FormatUint(uint64(shard), 10)),
-		Options: s.tableOptions, MaxBytes: s.cfg.tableBytes,
-	}}
+	st := s.newStaging(shard, func() ([]resident, error) { return all, nil })
 	st.settle(all)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,12 +116,23 @@ func (s *Store) beginStaging(shard sharding.Shard) (*staging, error) {
 }
 
 // write writes the rows of a stream. It holds no lock while it waits for the stream.
-func (st *staging) write(from io.Reader) error {
-	p := parser{from: from, shard: st.shard, row: st.add}
-	err := p.parse(st.locked)
+func (st *staging) write(p *parser) error {
+	p.row = st.add
+	err := p.body(func(block func() error) error {
+		return st.locked(func() error {
+			if err := block(); err != nil || !st.checkpointDue() {
+				return err
+			}
+			return st.save(p.position)
+		})
+	})
 	return st.locked(func() error {
 		if err == nil {
-			err = st.tables.Finish()
+			err = errors.Join(st.tables.Finish(), st.forgetCheckpoint())
+		}
+		resumable := st.saved.Load() != nil && !errors.Is(err, errStream) && !errors.Is(err, ErrNoRoom) && !errors.Is(err, kv.ErrNoSpace)
+		if resumable && st.interrupt() == nil {
+			return err
 		}
 		if err != nil {
 			return errors.Join(err, st.remove(err))
@@ -109,6 +141,16 @@ func (st *staging) write(from io.Reader) error {
 		failpoint.Point("fsm.stage.finished")
 		return nil
 	})
+}
+
+// checkpointDue reports whether the next block may fill the current table, or a table was finished since the last
+// checkpoint. Streams of a few blocks get no checkpoint.
+func (st *staging) checkpointDue() bool {
+	if st.tables.Written()+int64(st.tables.Pending()) < minTableBytes/2 {
+		return false
+	}
+	saved := st.saved.Load()
+	return st.tables.Pending()+blockBytes > st.tables.MaxBytes || saved != nil && len(st.tables.Paths) > saved.tables+1
 }
 
 // settle chooses the space of the restored state, given the residents of the store.
@@ -197,20 +239,39 @@ func (st *staging) discard(cause error) error {
 
 // remove is discard for a caller that holds mu.
 func (st *staging) remove(cause error) error {
-	st.removed, st.complete = cause, false
-	st.tables.Abort()
-	err := st.store.fs.RemoveAll(st.tables.Dir)
+	st.end(cause)
+	err := errors.Join(st.forgetCheckpoint(), st.store.fs.RemoveAll(st.tables.Dir))
 	st.store.mu.Lock()
 	defer st.store.mu.Unlock()
 	delete(st.store.stagings, st.shard)
 	return err
 }
 
+// end stops all work on the staging. The caller holds mu.
+func (st *staging) end(cause error) {
+	st.removed, st.complete = cause, false
+	if st.tables.Abort(); st.expiry != nil {
+		st.expiry.Stop()
+	}
+}
+
+// idle reports whether no stream is writing the staging.
+func (st *staging) idle() bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.complete || st.expiry != nil
+}
+
+// stagingOf returns the staging of a shard, or nil if there is none.
+func (s *Store) stagingOf(shard sharding.Shard) *staging {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stagings[shard]
+}
+
 // staged returns the complete staging of a shard, or nil if there is none.
 func (s *Store) staged(shard sharding.Shard) *staging {
-	s.mu.Lock()
-	st := s.stagings[shard]
-	s.mu.Unlock()
+	st := s.stagingOf(shard)
 	if st == nil {
 		return nil
 	}
@@ -223,21 +284,16 @@ func (s *Store) staged(shard sharding.Shard) *staging {
 }
 
 // DiscardStaged removes the complete staging of a shard, if any, but not one that is still being
-// written.
+// written or is interrupted.
 func (s *Store) DiscardStaged(shard sharding.Shard) error {
 	if err := s.acquire(); err != nil {
 		return err
 	}
 	defer s.release()
-	if err := s.discardStaged(shard); err != nil {
-		return fmt.Errorf("fsm: discarding the staging of shard %d: %w", shard, err)
-	}
-	return nil
-}
-
-func (s *Store) discardStaged(shard sharding.Shard) error {
 	if st := s.staged(shard); st != nil {
-		return st.discard(fs.ErrClosed)
+		if err := st.discard(fs.ErrClosed); err != nil {
+			return fmt.Errorf("fsm: discarding the staging of shard %d: %w", shard, err)
+		}
 	}
 	return nil
 }

@@ -138,8 +138,8 @@ func Open(cfg Config) (*Store, error) {
 	if s.cfg.ReadOnly {
 		return s, nil
 	}
-	if err := s.fs.RemoveAll(s.stagePath()); err != nil {
-		return nil, errors.Join(fmt.Errorf("fsm: removing stagings: %w", err), s.Close())
+	if err := s.loadStagings(); err != nil {
+		return nil, errors.Join(fmt.Errorf("fsm: looking for stagings: %w", err), s.Close())
 	}
 	if err := s.tidyLeft(); err != nil {
 		return nil, errors.Join(err, s.Close())
@@ -223,7 +223,7 @@ func (s *Store) endOpen() error {
 		err = errors.Join(err, v.drop())
 	}
 	for _, st := range stagings {
-		err = errors.Join(err, st.discard(ErrClosed))
+		err = errors.Join(err, st.suspend())
 	}
 	return err
 }

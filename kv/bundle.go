@@ -7,7 +7,7 @@ import (
 
 // BundlesWith reports whether two commands may share a bundle in every format version. Both must be
 // sets or deletes, because these neither check nor return a version, which all commands of an entry
-// share. Both must come from the same client, so that a bundle changes only one session.
+// share. Both must come from the same client.
 func BundlesWith(a, b []byte) bool {
 	return KindOf(a) != KindIncrement && KindOf(b) != KindIncrement && BundlesWithIncrements(a, b)
 }
@@ -18,6 +18,14 @@ func BundlesWithIncrements(a, b []byte) bool {
 	clientA, okA := bundles(a)
 	clientB, okB := bundles(b)
 	return okA && okB && clientA == clientB
+}
+
+// BundlesAcrossClients is BundlesWithIncrements for clusters that have SharedBundlesVersion, whose bundles
+// may have commands of several clients.
+func BundlesAcrossClients(a, b []byte) bool {
+	_, okA := bundles(a)
+	_, okB := bundles(b)
+	return okA && okB
 }
 
 // bundles reports whether a command may be part of a bundle, and which client sent it.
@@ -48,8 +56,7 @@ func AppendBundle(dst []byte, commands [][]byte) []byte {
 // bundledBytes is the minimum size of a command in a bundle: its length, header and client.
 const bundledBytes = 1 + headerBytes + 8
 
-// DecodeBundle returns the commands of a bundle, which alias it. It checks only their kinds and
-// client.
+// DecodeBundle returns the commands of a bundle, which alias it. It checks only their kinds.
 func DecodeBundle(bundle []byte) ([][]byte, error) {
 	kind, d, err := Header(bundle)
 	if err != nil {
@@ -65,8 +72,8 @@ func DecodeBundle(bundle []byte) ([][]byte, error) {
 	commands := make([][]byte, n)
 	for i := range commands {
 		commands[i] = d.Bytes()
-		if d.Err() == nil && !BundlesWithIncrements(commands[0], commands[i]) {
-			d.Fail("command %d of %d in a bundle has kind %d, want only sets, deletes and increments of one client", i, n, KindOf(commands[i]))
+		if d.Err() == nil && !BundlesAcrossClients(commands[0], commands[i]) {
+			d.Fail("command %d of %d in a bundle has kind %d, want only sets, deletes and increments", i, n, KindOf(commands[i]))
 		}
 	}
 	return commands, d.Finish()

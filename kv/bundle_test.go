@@ -55,7 +55,7 @@ func TestBundlesAreRefused(t *testing.T) {
 	const (
 		del     = "27 02 02 " + originBytes + "00 "
 		another = "27 02 02 0000000000000012 0000000000000022 0000000000000021 00000003 0102030405060708 00"
-		want    = " in a bundle has kind %d, want only sets, deletes and increments of one client"
+		want    = " in a bundle has kind %d, want only sets, deletes and increments"
 	)
 	for _, c := range []struct{ name, bytes, want string }{
 		{"nothing", "", "malformed at byte 0 of 0: u8 needs 1 bytes, 0 are left"},
@@ -67,7 +67,6 @@ func TestBundlesAreRefused(t *testing.T) {
 		{"bytes left over", "02 09 01 " + del + "00", "malformed at byte 43 of 44: 1 bytes are left over"},
 		{"a bundle", "02 09 01 0a 02 09 0000000000000000", "malformed at byte 14 of 14: command 0 of 1" + fmt.Sprintf(want, 9)},
 		{"a swap", "02 09 02 " + del + "0a 02 05 0000000000000011", "malformed at byte 54 of 54: command 1 of 2" + fmt.Sprintf(want, 5)},
-		{"two clients", "02 09 02 " + del + another, "malformed at byte 83 of 83: command 1 of 2" + fmt.Sprintf(want, 2)},
 		{"a command of another version", "02 09 01 0a 01 01 0000000000000000", "malformed at byte 14 of 14: command 0 of 1" + fmt.Sprintf(want, 0)},
 		{"a command cut short", "02 09 02 " + del + "09 02 02 00000000000000 00", "malformed at byte 53 of 54: command 1 of 2" + fmt.Sprintf(want, 2)},
 		{"an empty command", "02 09 01 00 00000000000000000000", "malformed at byte 4 of 14: command 0 of 1" + fmt.Sprintf(want, 0)},
@@ -75,6 +74,9 @@ func TestBundlesAreRefused(t *testing.T) {
 		if got, err := kv.DecodeBundle(golden(t, c.bytes)); !errors.Is(err, kv.ErrMalformed) || err.Error() != c.want {
 			t.Errorf("%s: got %x, %v, want %q", c.name, got, err, c.want)
 		}
+	}
+	if got, err := kv.DecodeBundle(golden(t, "02 09 02 "+del+another)); err != nil || len(got) != 2 {
+		t.Errorf("two clients: got %x, %v, want both commands", got, err)
 	}
 	if got, err := kv.DecodeBundle(golden(t, "02 09 01 0a 02 01 0000000000000011")); err != nil || len(got) != 1 {
 		t.Errorf("a set that ends badly: got %x, %v, want it unread", got, err)
@@ -98,7 +100,7 @@ func FuzzBundle(f *testing.F) {
 			t.Fatalf("%x, appended again %x, reads as %x, %v, want %x", bundle, again, twice, err, commands)
 		}
 		for _, c := range commands {
-			if !kv.BundlesWithIncrements(commands[0], c) {
+			if !kv.BundlesAcrossClients(commands[0], c) {
 				t.Fatalf("%x is in a bundle with %x", c, commands[0])
 			}
 		}

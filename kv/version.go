@@ -21,9 +21,10 @@ import (
 //	6  buckets can be ordered, and stores have their indexes; bundles can contain increments
 //	7  one log entry can add several users
 //	8  values can be hashes; answers to reads can have log positions
+//	9  a bundle can have commands of several clients
 const (
 	FirstVersion  = 1
-	NewestVersion = 8
+	NewestVersion = 9
 )
 
 const (
@@ -46,6 +47,8 @@ const (
 	HashesVersion = 8
 	// PositionsVersion is the first version whose nodes can add log positions to the answer to a read.
 	PositionsVersion = 8
+	// SharedBundlesVersion is the first version whose bundles can have commands of several clients.
+	SharedBundlesVersion = 9
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue

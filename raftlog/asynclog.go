@@ -1,7 +1,6 @@
 package raftlog
 
 import (
-	"bytes"
 	"slices"
 	"sync"
 
@@ -47,9 +46,9 @@ func NewAsyncLog(log raft.LogStore, leads func() bool, unsynced func(first uint6
 // StoreLog appends one entry.
 func (e *AsyncLog) StoreLog(entry *raft.Log) error { return e.StoreLogs([]*raft.Log{entry}) }
 
-// StoreLogs appends entries. On a leader it copies them and stores them in the background, except
-// for changes of the voters: if only one voter is left, everything before the change is committed
-// immediately.
+// StoreLogs appends entries. On a leader it stores them in the background, so their bytes must not
+// change. The exception are changes of the voters: if only one voter is left, everything before the
+// change is committed immediately.
 func (e *AsyncLog) StoreLogs(entries []*raft.Log) error {
 	changes := slices.ContainsFunc(entries, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
 	if len(entries) == 0 || changes || !e.Leads() {
@@ -65,7 +64,6 @@ func (e *AsyncLog) StoreLogs(entries []*raft.Log) error {
 	}
 	for _, l := range entries {
 		own := *l
-		own.Data, own.Extensions = bytes.Clone(l.Data), bytes.Clone(l.Extensions)
 		e.queue = append(e.queue, &own)
 	}
 	e.Unsynced(e.queue[0].Index)

@@ -58,8 +58,8 @@ func TestEarlyShowsWhatItStores(t *testing.T) {
 		began := time.Now()
 		mine := entriesAt(raft.LogCommand, 1, 2)
 		must(t, e.StoreLogs(mine))
-		synctest.Wait()      // they are being written
-		mine[0].Data[0] = 99 // raft's caller may reuse its buffers
+		synctest.Wait()           // they are being written
+		mine[0].Data = []byte{99} // raft may reuse its entries, but not their bytes
 		must(t, e.StoreLog(entriesAt(raft.LogCommand, 3)[0]))
 		if time.Since(began) != 0 {
 			t.Errorf("a leader waited %v for its own log", time.Since(began))

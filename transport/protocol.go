@@ -13,7 +13,10 @@ const protoClient = "manykv-client/1" // a client, or a tool with a node's certi
 // peerProtocols are the protocols between nodes, one for each format version (package kv).
 // They differ only in name. This lets a cluster whose formats have changed refuse nodes that do not
 // support them.
-var peerProtocols = []string{"manykv-peer/1", "manykv-peer/2", "manykv-peer/3", "manykv-peer/4", "manykv-peer/5", "manykv-peer/6", "manykv-peer/7", "manykv-peer/8"}
+var peerProtocols = []string{
+	"manykv-peer/1", "manykv-peer/2", "manykv-peer/3", "manykv-peer/4", "manykv-peer/5",
+	"manykv-peer/6", "manykv-peer/7", "manykv-peer/8", "manykv-peer/9",
+}
 
 // peerVersion returns the version of a protocol between nodes, or 0 for other protocols.
 func peerVersion(protocol string) int { return slices.Index(peerProtocols, protocol) + 1 }

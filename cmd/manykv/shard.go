@@ -34,8 +34,9 @@ meta group, has no keys. The state can be
   n3 quarantined          the replica was taken out of service; 'manykv status' shows why
 
 REASON says why a shard splits: the cluster has fewer than two shards for each node, the
-shard is over 8 GiB, or an operator requested it. Lines below the table say what prevents
-splits, such as a node with an older program. With JSON they go to standard error.` + exitsHelp,
+shard is over 8 GiB and there are fewer than four for each node, or an operator requested
+it. Lines below the table say what prevents splits, such as a node with an older program.
+With JSON they go to standard error.` + exitsHelp,
 		RunE: t.connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			v, err := status.Take(ctx, c)
 			if err != nil {

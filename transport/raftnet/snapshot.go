@@ -14,6 +14,14 @@ import (
 	"github.com/manykv/manykv/transport"
 )
 
+// Resumable is the data of a snapshot that a later attempt to the same server can continue.
+type Resumable interface {
+	// SendTo is called before the first Read.
+	SendTo(target raft.ServerAddress)
+	// Answered is called if the target's Raft has answered, so that there is nothing to continue.
+	Answered()
+}
+
 // InstallSnapshot sends data to target on a bulk stream, and waits until target has installed it.
 // The state may be larger or smaller than args.Size. If reading data fails, the stream is aborted
 // and target keeps its state.
@@ -22,6 +30,10 @@ func (g *Group) InstallSnapshot(_ raft.ServerID, target raft.ServerAddress, args
 		return raft.ErrTransportShutdown
 	}
 	defer g.work.Done()
+	resumable, resumes := data.(Resumable)
+	if resumes {
+		resumable.SendTo(target)
+	}
 	answer, err := g.sendSnapshot(target, args, data)
 	if err != nil {
 		select {
@@ -31,7 +43,9 @@ func (g *Group) InstallSnapshot(_ raft.ServerID, target raft.ServerAddress, args
 			return err
 		}
 	}
-	*resp = *answer
+	if *resp = *answer; resumes {
+		resumable.Answered()
+	}
 	return nil
 }
 

@@ -87,6 +87,17 @@ func (n *Nodes) PrepareSplit(ctx context.Context, server raft.ServerID, s shardi
 	return n.progress(ctx, MethodPrepareSplit, server, s)
 }
 
+// Staged asks a server how much of a shard's snapshot it has. The answer is nil if the server cannot resume snapshots.
+func (n *Nodes) Staged(ctx context.Context, server raft.ServerID, s sharding.Shard) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, ElectionTimeout)
+	defer cancel()
+	answer, known, err := n.CallNewer(ctx, datadir.NodeOf(server), MethodStaged, appendProgressRequest(nil, server, s))
+	if !known {
+		return nil, nil
+	}
+	return answer, err
+}
+
 func (n *Nodes) progress(ctx context.Context, method byte, server raft.ServerID, s sharding.Shard) (Progress, error) {
 	ctx, cancel := context.WithTimeout(ctx, ConfirmTimeout)
 	defer cancel()

@@ -50,6 +50,9 @@ const (
 
 	// Older nodes do not support this, and stop when their disk is full.
 	MethodDisk byte = 87 // the state of the caller's disk → empty
+
+	// Older nodes do not support this, and need an interrupted snapshot from its beginning.
+	MethodStaged byte = 88 // server, shard → how much of a snapshot it has
 )
 
 // WireVersion is the first byte of every message between nodes.

@@ -24,6 +24,9 @@ const (
 	// snapshot. It has to hold everything written meanwhile: a follower that needs another snapshot
 	// after each one never catches up.
 	catchUpRoom = 3
+	// catchUpShare gives large shards, which take longer to send, more room: this fraction of the shard's size,
+	// or of the free disk space if that is less.
+	catchUpShare = 4
 	// compactPause is the pause after a truncation that freed nothing. While the journal is over
 	// its limit, attempts continue with pauses that double up to longestCompactPause, even if
 	// nothing is written, since what blocked the first one may have passed. For example, a node
@@ -77,14 +80,14 @@ func (s *Set) Compact(ctx context.Context) {
 func (s *Set) snapshotAll(ctx context.Context) error {
 	set := s.All()
 	keep := min(maxTrailing, s.cfg.JournalBytes/int64(trailingShare*max(1, len(set))))
-	roomy := s.cfg.Logs.Stats().Live < catchUpRoom*s.cfg.JournalBytes
+	live := s.cfg.Logs.Stats().Live
 	var (
 		all  sync.WaitGroup
 		mu   sync.Mutex
 		errs []error
 	)
 	for _, r := range set {
-		if roomy && r.snapshots.Streaming() {
+		if r.snapshots.Streaming() && live < r.catchUpBytes() {
 			continue // a follower will need the entries in the log
 		}
 		all.Go(func() {
@@ -97,6 +100,20 @@ func (s *Set) snapshotAll(ctx context.Context) error {
 	}
 	all.Wait()
 	return errors.Join(errs...)
+}
+
+// catchUpBytes returns how much the journal may keep while a follower of this replica catches up.
+func (r *Replica) catchUpBytes() int64 {
+	size, _ := r.cfg.Store.ShardBytes(r.shard) // a size that cannot be read gives no more room
+	free := int64(math.MaxInt64)
+	if r.cfg.Free != nil {
+		free = r.cfg.Free()
+	}
+	return catchUpLimit(r.cfg.JournalBytes, int64(size), free)
+}
+
+func catchUpLimit(journal, shard, free int64) int64 {
+	return max(catchUpRoom*journal, min(shard, free)/catchUpShare)
 }
 
 // Snapshot takes a snapshot and makes Raft forget all but the last keep bytes of entries.

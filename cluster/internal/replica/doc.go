@@ -5,7 +5,7 @@
 //	      │                │
 //	      │                └─ committed ──► snapshot/apply.go ──► fsm.Data.Apply
 //	      ▼                                                             │
-//	Proposal.Wait ◄──────────────── outcome.go ◄────────────────────────┘
+//	its wait function ◄──────────── outcome.go ◄────────────────────────┘
 //
 // raftlog.AsyncLog lets a leader send entries to the others while it is still writing them to its
 // own disk.
@@ -24,10 +24,11 @@
 // The node's control goroutine opens, restarts and drops replicas; after a split, a goroutine of the
 // Set opens the new shard's. Other goroutines find them without a lock, behind an atomic pointer. A
 // running replica has a goroutine that announces its terms (lead), a newcomer also one that waits
-// until it has caught up (qualify), and each Proposal has one until Raft has answered. Close ends
+// until it has caught up (qualify), and each round of proposals has one until Raft has answered. Close ends
 // them all, and waits for proposals for at most drainTimeout.
 //
 // Lock order: Replica.changing, during one step of a configuration change or a split; Set.locks,
 // a parent's before its child's; Set.editing or Replica.mu, for opening and closing;
-// Replica.reloading, while Raft's settings are replaced. load.mu and Replica.stamping are held alone.
+// Replica.reloading, while Raft's settings are replaced. proposer.ordering comes before proposer.mu.
+// load.mu and Replica.stamping are held alone.
 package replica

@@ -54,7 +54,7 @@ func (r *Replica) reachableSuccessor(ctx context.Context, group *raft.Raft, to r
 	defer cancel()
 	candidates := []raft.ServerID{to}
 	if to == "" {
-		candidates = slices.DeleteFunc(r.Voters(), func(id raft.ServerID) bool { return id == r.self })
+		candidates = slices.DeleteFunc(slices.Clone(r.Voters()), func(id raft.ServerID) bool { return id == r.self })
 	}
 	fresh := group.LastIndex() + 1
 	// Raft reports a failed transfer a moment before it accepts proposals again.

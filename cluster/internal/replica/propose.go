@@ -4,180 +4,226 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/failpoint"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/sharding"
 )
 
-// enqueueTimeout is how long a proposal waits for Raft's queue before it is refused as not applied.
-const enqueueTimeout = time.Second
+// A round of Raft costs far more than applying a few pairs. So while a shard replicates small writes, further
+// ones wait, whichever clients send them, and then share a round and a log entry (decision 0021).
 
-// Proposal is a list of commands proposed to Raft.
-type Proposal struct {
-	given   int
-	results chan wire.Result // one for each proposed command, in order
-}
-
-// entry is a log entry to propose: a command, or a bundle of several.
-type entry struct {
-	data     []byte
-	commands int
-	future   raft.ApplyFuture
-}
+const (
+	// enqueueTimeout is how long a round waits for Raft's queue before it is refused as not applied.
+	enqueueTimeout = time.Second
+	// fullRound is the size at which waiting writes begin a round at once. Nobody waits for such a round.
+	fullRound = 32 << 10
+	// roundEvery is the commit time for which one more small round may be in Raft. With distant followers or
+	// slow disks, waiting would cost more time than it saves.
+	roundEvery = 5 * time.Millisecond
+)
 
 // errBusy means that the budget for writes is used up, and that nothing was proposed.
 var errBusy = fmt.Errorf("%w: too many bytes of writes are under way on this node", kv.ErrBusy)
 
-// Propose proposes commands to Raft in order, without waiting for their results. It stops when ctx
-// ends or Raft's queue has been full for enqueueTimeout. After a command that Raft refuses at once,
-// it does not propose the rest.
+// proposal is a list of commands on their way through Raft.
+type proposal struct {
+	commands [][]byte
+	size     int64
+	ended    <-chan struct{}  // closed when the commands must no longer be proposed
+	claimed  atomic.Bool      // set by the round that takes it, or by wait, which withdraws it
+	results  chan wire.Result // one for each proposed command, in order; closed if the rest were not proposed
+}
+
+// proposer passes the proposals of a replica to one instance of Raft.
+type proposer struct {
+	r     *Replica
+	group *raft.Raft
+
+	ordering sync.Mutex // held while a round is taken and passed to Raft, so that proposals stay in order
+
+	mu      sync.Mutex // guards the fields below; taken inside ordering
+	waiting []*proposal
+	bytes   int64         // the size of waiting
+	begun   bool          // a goroutine is about to take waiting
+	small   int           // small rounds in Raft
+	fastest time.Duration // the shortest time that a round took to commit; 0 before the first
+}
+
+// Propose proposes commands to Raft in order, without waiting for their results. It proposes no more of
+// them once ctx has ended, the replica no longer leads, or Raft's queue has been full for enqueueTimeout.
 func (r *Replica) Propose(ctx context.Context, commands [][]byte) (wait func(context.Context) []wire.Result, err error) {
-	var p Proposal
-	size := int64(0)
+	p := &proposal{commands: commands, ended: ctx.Done(), results: make(chan wire.Result, len(commands))}
 	for _, c := range commands {
-		size += int64(len(c))
+		p.size += int64(len(c))
 	}
-	if !r.cfg.Writes.TakeOrExceed(size) {
+	if !r.cfg.Writes.TakeOrExceed(p.size) {
 		return nil, errBusy
 	}
-	r.pending.Add(1) // before raft is loaded: Close waits for pending proposals
-	entries := bundled(commands, r.bundlingRule(commands))
+	if q := r.proposer.Load(); q != nil {
+		q.add(p)
+	} else {
+		r.withdraw(p)
+	}
+	return func(ctx context.Context) []wire.Result { return p.wait(ctx, r.withdraw) }, nil
+}
+
+// withdraw ends a proposal, unless a round has taken it. It reports whether it did.
+func (r *Replica) withdraw(p *proposal) bool {
+	if !p.claimed.CompareAndSwap(false, true) {
+		return false
+	}
+	r.finish(p)
+	return true
+}
+
+// finish is called once for each proposal, when no more results follow.
+func (r *Replica) finish(p *proposal) {
+	r.cfg.Writes.Give(p.size)
+	close(p.results)
+}
+
+func (q *proposer) add(p *proposal) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.waiting, q.bytes = append(q.waiting, p), q.bytes+p.size
+	if q.begin() {
+		go q.run()
+	}
+}
+
+// begin reports whether the caller must run a round. The caller holds mu.
+func (q *proposer) begin() bool {
+	due := q.bytes >= fullRound || q.small <= int(q.fastest/roundEvery) || q.r.proposer.Load() != q
+	if q.begun || len(q.waiting) == 0 || !due {
+		return false
+	}
+	q.begun = true
+	return true
+}
+
+// refuseWaiting is called when the replica closes, since Raft may never answer the rounds in progress.
+func (q *proposer) refuseWaiting() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, p := range q.waiting {
+		q.r.withdraw(p)
+	}
+}
+
+// run runs rounds until none is due.
+func (q *proposer) run() {
+	q.r.pending.Add(1) // before raft is loaded: Close waits for pending proposals
+	defer q.r.pending.Add(-1)
+	for more := true; more; {
+		began := time.Now()
+		q.ordering.Lock()
+		round, small := q.take()
+		entries := q.propose(round)
+		q.ordering.Unlock()
+		committed := q.answer(round, entries)
+
+		q.mu.Lock()
+		if small {
+			q.small--
+		}
+		if took := time.Since(began); committed && (q.fastest == 0 || took < q.fastest) {
+			q.fastest = took
+		}
+		more = q.begin()
+		q.mu.Unlock()
+	}
+}
+
+// take returns the waiting proposals that are still wanted.
+func (q *proposer) take() (round []*proposal, small bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	round, small = q.waiting, q.bytes < fullRound
+	if q.waiting, q.bytes, q.begun = nil, 0, false; small {
+		q.small++
+	}
+	return slices.DeleteFunc(round, func(p *proposal) bool {
+		select {
+		case <-p.ended:
+			q.r.withdraw(p)
+			return true
+		default:
+			return !p.claimed.CompareAndSwap(false, true)
+		}
+	}), small
+}
+
+// propose passes the commands of a round to Raft. It returns the entries that Raft has got.
+func (q *proposer) propose(round []*proposal) []entry {
+	var commands [][]byte
+	for _, p := range round {
+		commands = append(commands, p.commands...)
+	}
+	entries := bundled(commands, q.r.bundlingRule(commands))
 	given := 0
-	group := r.raft.Load()
-	for start := time.Now(); group != nil && given < len(entries); given++ {
+	for start := time.Now(); given < len(entries); given++ {
 		left := enqueueTimeout - time.Since(start)
-		if left <= 0 || ctx.Err() != nil || group.State() != raft.Leader {
+		if left <= 0 || q.r.raft.Load() != q.group || q.group.State() != raft.Leader {
 			break
 		}
 		failpoint.Point("cluster.propose.before")
-		e := &entries[given]
-		e.future = group.Apply(e.data, left)
-		p.given += e.commands
+		entries[given].future = q.group.Apply(entries[given].data, left)
 	}
 	failpoint.Point("cluster.propose.given")
-	p.results = make(chan wire.Result, p.given)
-	go func() {
-		defer r.pending.Add(-1)
-		defer r.cfg.Writes.Give(size)
-		for i := range entries[:given] {
-			entries[i].await(r, p.results)
-		}
-	}()
-	return p.Wait, nil
+	return entries[:given]
 }
 
-// bundlingRule returns which of the commands may share an entry in this cluster.
-func (r *Replica) bundlingRule(commands [][]byte) func(a, b []byte) bool {
-	isIncrement := func(c []byte) bool { return kv.KindOf(c) == kv.KindIncrement }
-	if len(commands) > 1 && slices.ContainsFunc(commands, isIncrement) && r.cfg.Supports(kv.IncrementsVersion) == nil {
-		return kv.BundlesWithIncrements
+// answer waits for the entries of a round, and passes each result to its proposal. It reports whether the
+// last command was applied.
+func (q *proposer) answer(round []*proposal, entries []entry) (applied bool) {
+	answered := 0 // commands of round[0]
+	for i := range entries {
+		entries[i].await(q.r, func(result wire.Result) {
+			for answered == len(round[0].commands) {
+				q.r.finish(round[0])
+				round, answered = round[1:], 0
+			}
+			round[0].results <- result
+			answered, applied = answered+1, result.Outcome == kv.OutcomeApplied
+		})
 	}
-	return kv.BundlesWith
+	for _, p := range round {
+		q.r.finish(p)
+	}
+	return applied
 }
 
-// bundled packs commands into entries: consecutive commands share an entry if the rule allows
-// it. The overhead of an entry in Raft's channels, records and messages is far greater than the
-// cost of a small command.
-func bundled(commands [][]byte, mayShare func(a, b []byte) bool) []entry {
-	entries, incremented := make([]entry, 0, 1), incrementedKeys{}
-	for len(commands) > 0 {
-		first, n, size := commands[0], 1, len(commands[0])
-		clear(incremented)
-		incremented.add(first)
-		for n < len(commands) && mayShare(first, commands[n]) && kv.BundleBytes(n+1, size+len(commands[n])) <= kv.MaxCommandBytes && incremented.add(commands[n]) {
-			size += len(commands[n])
-			n++
-		}
-		e := entry{data: first, commands: n}
-		if n > 1 {
-			e.data = kv.AppendBundle(make([]byte, 0, kv.BundleBytes(n, size)), commands[:n])
-		}
-		entries = append(entries, e)
-		commands = commands[n:]
-	}
-	return entries
-}
-
-// incrementedKeys has the hashes of the keys that an entry increments. A second increment of a key begins
-// another entry: callers see both sums, so each needs its own version and its own event.
-type incrementedKeys map[uint64]bool
-
-// add returns false if the command increments one of the keys again.
-func (k incrementedKeys) add(command []byte) bool {
-	if kv.KindOf(command) != kv.KindIncrement {
-		return true
-	}
-	w, err := kv.DecodeWrite(command)
-	if err != nil {
-		return false
-	}
-	key, _, _ := w.Next()
-	hash := sharding.Hash(w.Bucket, key)
-	again := k[hash]
-	k[hash] = true
-	return !again
-}
-
-// await sends the results of an entry's commands.
-func (e *entry) await(r *Replica, results chan<- wire.Result) {
-	if seededbug.On(seededbug.AckBeforeQuorum) && tooLong(e.future) {
-		for range e.commands {
-			results <- wire.Result{Outcome: kv.OutcomeApplied}
-		}
-		return
-	}
-	err := e.future.Error()
-	r.noteTransfer(err)
-	var response any
-	if err == nil {
-		response = e.future.Response()
-	}
-	failpoint.Point("cluster.propose.answered")
-	for i := range e.commands {
-		results <- outcomeOf(err, responseOf(response, i, e.commands))
-	}
-}
-
-// responseOf returns the state machine's response to the i-th command of an entry, or nil if there
-// is none.
-func responseOf(response any, i, commands int) any {
-	result, ok := response.(fsm.Result)
-	switch {
-	case !ok || commands == 1 || result.Err != nil:
-		return response // the response to the only command, or an error for all commands
-	case len(result.Each) == commands:
-		return result.Each[i]
-	default:
-		return nil
-	}
-}
-
-// Wait returns one result for each proposed command. If ctx ends first, all results from the first
+// wait returns one result for each proposed command. If ctx ends first, all results from the first
 // missing one on are unknown, even if later ones have arrived, since results are matched to
 // commands by position. A future may block forever (hashicorp/raft#498).
-func (p Proposal) Wait(ctx context.Context) []wire.Result {
-	results := make([]wire.Result, 0, p.given)
-	for range p.given {
+func (p *proposal) wait(ctx context.Context, withdraw func(*proposal) bool) []wire.Result {
+	results := make([]wire.Result, 0, len(p.commands))
+	for range p.commands {
+		var result wire.Result
+		var proposed bool
 		select {
-		case result := <-p.results: // use a result that has arrived, even if ctx has ended
-			results = append(results, result)
-			continue
+		case result, proposed = <-p.results: // use a result that has arrived, even if ctx has ended
 		default:
+			select {
+			case result, proposed = <-p.results:
+			case <-ctx.Done():
+				if withdraw(p) {
+					return nil
+				}
+				unknown := outcomeOf(context.Cause(ctx), nil)
+				return append(results, slices.Repeat([]wire.Result{unknown}, len(p.commands)-len(results))...)
+			}
 		}
-		select {
-		case result := <-p.results:
-			results = append(results, result)
-		case <-ctx.Done():
-			unknown := outcomeOf(context.Cause(ctx), nil)
-			return append(results, slices.Repeat([]wire.Result{unknown}, p.given-len(results))...)
+		if !proposed {
+			break
 		}
+		results = append(results, result)
 	}
 	return results
 }

@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -29,10 +32,10 @@ func (c lateContext) Err() error {
 func TestResultsStayWithTheirCommands(t *testing.T) {
 	ended, cancel := context.WithCancel(t.Context())
 	results := make(chan wire.Result, 10)
-	p := Proposal{given: 4, results: results}
+	p := proposal{commands: make([][]byte, 4), results: results}
 	results <- wire.Result{Outcome: kv.OutcomeApplied, Value: 7}
 	cancel()
-	got := p.Wait(lateContext{ended, results})
+	got := p.wait(lateContext{ended, results}, func(*proposal) bool { return false })
 	if len(got) != 4 || got[0].Outcome != kv.OutcomeApplied || got[0].Value != 7 {
 		t.Fatalf("got %+v, want four results, the first of them applied", got)
 	}
@@ -98,16 +101,82 @@ func TestIncrementsShareEntriesOnlyInNewClusters(t *testing.T) {
 		commands = append(commands, kv.AppendIncrement(nil, kv.Origin{}, 1, key, 1))
 	}
 	for cluster, want := range map[int]int{kv.IncrementsVersion - 1: 5, kv.IncrementsVersion: 2} {
-		r := &Replica{cfg: &Config{Supports: func(version int) error {
-			if version > cluster {
-				return kv.ErrInvalid
-			}
-			return nil
-		}}}
+		r := &Replica{cfg: &Config{Supports: func(version int) error { return supports(cluster, version) }}}
 		if got := len(bundled(commands, r.bundlingRule(commands))); got != want {
 			t.Errorf("version %d: %d entries, want %d", cluster, got, want)
 		}
 	}
+}
+
+// Clients share an entry only in new clusters, and only with different keys: watchers see the writes of each.
+func TestClientsShareEntries(t *testing.T) {
+	set := func(client uint64, keys ...string) []byte {
+		return kv.AppendDelete(nil, kv.Origin{Client: client, Seq: 1}, 1, keys)
+	}
+	var many [][]byte
+	for client := range uint64(100) {
+		many = append(many, set(client+1, fmt.Sprint(client)))
+	}
+	for _, c := range []struct {
+		name     string
+		cluster  int
+		commands [][]byte
+		want     []int
+	}{
+		{"an older cluster", kv.SharedBundlesVersion - 1, [][]byte{set(1, "a"), set(1, "b"), set(2, "c")}, []int{2, 1}},
+		{"different keys", kv.SharedBundlesVersion, [][]byte{set(1, "a"), set(2, "b"), set(1, "a")}, []int{3}},
+		{"the same key", kv.SharedBundlesVersion, [][]byte{set(1, "a", "b"), set(1, "c"), set(2, "d", "b"), set(3, "a")}, []int{2, 2}},
+		{"too many clients", kv.SharedBundlesVersion, many, []int{64, 36}},
+	} {
+		r := &Replica{cfg: &Config{Supports: func(version int) error { return supports(c.cluster, version) }}}
+		var got []int
+		for _, e := range bundled(c.commands, r.bundlingRule(c.commands)) {
+			got = append(got, e.commands)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: entries of %d commands, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+// Writes that arrive during a round share the next one. One that is given up meanwhile is never applied.
+func TestWaitingWritesShareAnEntry(t *testing.T) {
+	inSim(t, func(t *testing.T, c *simCluster) {
+		r := c.leader(parentShard)
+		c.latency.Store(int64(time.Millisecond))
+		time.Sleep(time.Second)
+		before := r.raft.Load().LastIndex()
+		increment := func(client uint64) func(context.Context) []wire.Result {
+			wait, err := r.Propose(t.Context(), [][]byte{kv.AppendIncrement(nil, kv.Origin{Client: client, Seq: 1}, 1, fmt.Sprint(client), int64(client))})
+			must(t, err)
+			synctest.Wait()
+			return wait
+		}
+		var waits []func(context.Context) []wire.Result
+		for client := range uint64(10) {
+			waits = append(waits, increment(client+1))
+		}
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		if results := increment(11)(ended); len(results) != 0 {
+			t.Errorf("a write that was given up has the results %+v, want none", results)
+		}
+		for i, wait := range waits {
+			if got := wait(t.Context()); len(got) != 1 || got[0].Outcome != kv.OutcomeApplied || got[0].Value != uint64(i+1) {
+				t.Errorf("client %d got %+v", i+1, got)
+			}
+		}
+		time.Sleep(time.Second)
+		if entries := r.raft.Load().LastIndex() - before; entries != 2 {
+			t.Errorf("%d entries, want one for the first write and one for the others", entries)
+		}
+		must(t, r.data.Get(1, []string{"11"}, func(_ int, p fsm.Pair) error {
+			if p.Found() {
+				t.Error("the write that was given up was applied")
+			}
+			return nil
+		}))
+	})
 }
 
 // decidedFuture is Raft's answer to an entry.
@@ -139,7 +208,7 @@ func TestEachCommandOfAnEntryHasAResult(t *testing.T) {
 		{"no results", decidedFuture{response: fsm.Result{}}, unknown},
 	} {
 		results := make(chan wire.Result, len(c.want))
-		(&entry{commands: len(c.want), future: c.future}).await(&Replica{}, results)
+		(&entry{commands: len(c.want), future: c.future}).await(&Replica{}, func(r wire.Result) { results <- r })
 		for i, want := range c.want {
 			if got := <-results; got.Outcome != want || want == kv.OutcomeApplied && got.Value != each[i].Value {
 				t.Errorf("%s, command %d: %+v, want outcome %d", c.name, i, got, want)

@@ -69,6 +69,7 @@ type Replica struct {
 	promises   readindex.Promises            // of the voters, while this replica leads
 	newcomer   atomic.Bool                   // see votingstatus.go
 	raft       atomic.Pointer[raft.Raft]     // replaced by restart; nil while closed or quarantined
+	proposer   atomic.Pointer[proposer]      // for that raft; nil while there is none
 	trans      atomic.Pointer[raftnet.Group] // the connection of the newest raft to its peers
 	clock      atomic.Pointer[shardClock]    // set when this replica last became the leader
 	quarantine atomic.Pointer[error]         // why the replica is quarantined; nil if it is not
@@ -86,6 +87,9 @@ type Replica struct {
 	transferring atomic.Int64 // since when a transfer has blocked proposals: nanoseconds after started; 0: none does
 
 	failedHandover atomic.Uint64 // the last term in which a leadership transfer failed; see reachableSuccessor
+
+	configured atomic.Uint64 // the index of the configuration that was stored last
+	voters     atomic.Pointer[leadersVoters]
 
 	load load
 
@@ -150,6 +154,7 @@ func (r *Replica) start() error {
 	r.trans.Store(trans)
 	r.asyncLog = log
 	r.raft.Store(group)
+	r.proposer.Store(&proposer{r: r, group: group})
 	ctx, stop := context.WithCancel(context.Background())
 	r.running, r.stop = ctx, stop
 	tick := campaignTick
@@ -230,13 +235,14 @@ func (r *Replica) Close() error {
 		return nil
 	}
 	r.raft.Store(nil) // no more proposals from here on
+	r.proposer.Swap(nil).refuseWaiting()
 	r.stop()
 	r.leading.Wait()
 	r.drain()
 	// Close the connections first: otherwise Raft waits for calls in progress, and for snapshots
 	// being sent or received, for as long as they take.
 	err := r.trans.Load().Close()
-	if err := errors.Join(err, group.Shutdown().Error(), r.asyncLog.Sync()); err != nil {
+	if err := errors.Join(err, group.Shutdown().Error(), r.asyncLog.Sync(), r.snapshots.CloseInterrupted()); err != nil {
 		return fmt.Errorf("shard %d: shut down: %w", r.shard, err)
 	}
 	return nil

@@ -5,8 +5,11 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/readindex"
+	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -39,6 +42,27 @@ func (s *Set) serveProgress(request []byte, prepare func(*Replica) error) ([]byt
 		}
 	}
 	return nil, fmt.Errorf("node %s has no replica of shard %d running", self.Name, shard)
+}
+
+// ServeStaged serves peer.Nodes.Staged.
+func (s *Set) ServeStaged(request []byte) ([]byte, error) {
+	_, shard, err := peer.DecodeProgressRequest(request)
+	if err != nil {
+		return nil, err
+	}
+	staged, _ := s.cfg.Store.Staged(shard)
+	return staged.Append([]byte{peer.WireVersion}), nil
+}
+
+// askStaged asks a follower how much of this replica's state it has received.
+func (r *Replica) askStaged(server raft.ServerID) (fsm.Checkpoint, error) {
+	answer, err := r.cfg.Peers.Staged(context.Background(), server, r.shard)
+	if err != nil || answer == nil {
+		return fsm.Checkpoint{}, err
+	}
+	d := peer.NewDecoder(answer)
+	staged := fsm.DecodeCheckpoint(d)
+	return staged, d.Finish()
 }
 
 // ServeReadIndexes confirms reads for replicas on other nodes.

@@ -57,6 +57,7 @@ type Peers interface {
 	ConfirmedMap(ctx context.Context) (*sharding.Map, error)
 	Progress(ctx context.Context, server raft.ServerID, s sharding.Shard) (peer.Progress, error)
 	PrepareSplit(ctx context.Context, server raft.ServerID, s sharding.Shard) (peer.Progress, error)
+	Staged(ctx context.Context, server raft.ServerID, s sharding.Shard) ([]byte, error)
 	ReadIndex(ctx context.Context, leader sharding.NodeID, s sharding.Shard) (uint64, error)
 }
 
@@ -249,7 +250,7 @@ func (s *Set) newReplica(g *sharding.Group, m fsm.Machine) *Replica {
 	}
 	r.snapshots = snapshot.New(snapshot.Config{
 		Shard: g.Shard, Machine: m, State: s.cfg.Store, Log: r.logs, Votes: r.votes, Fatal: s.cfg.Fatal, Held: r.held, Free: s.cfg.Free,
-		Apply: func(entries []fsm.Entry) []fsm.Result { return s.apply(m, entries) },
+		Staged: r.askStaged, Apply: func(entries []fsm.Entry) []fsm.Result { return s.apply(m, entries) },
 	})
 	return r
 }

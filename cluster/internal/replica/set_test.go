@@ -38,6 +38,10 @@ func (*fakePeers) Self() peer.Self {
 }
 func (p *fakePeers) Map() *sharding.Map                                  { return p.m.Load() }
 func (p *fakePeers) ConfirmedMap(context.Context) (*sharding.Map, error) { return p.m.Load(), nil }
+func (*fakePeers) Staged(context.Context, raft.ServerID, sharding.Shard) ([]byte, error) {
+	return nil, nil
+}
+
 func (p *fakePeers) PrepareSplit(ctx context.Context, server raft.ServerID, s sharding.Shard) (peer.Progress, error) {
 	return p.Progress(ctx, server, s)
 }
@@ -85,6 +89,7 @@ func newSet(t *testing.T) *Set {
 		Catalogue: catalogue, Store: store, Logs: logs, Votes: votes, JournalBytes: 1 << 30, Writes: &memory.Budget{Most: 1 << 20},
 		Net:   raftnet.Config{Self: raft.ServerAddress(datadir.ServerOf(self)), Sender: nobody{}, DialBulk: nobody{}.DialBulk},
 		Peers: peers, Confirmer: confirmer, Founded: func() *datadir.Founding { return first }, MetaApplied: func() {},
+		Supports:      func(int) error { return nil },
 		FormatVersion: func() int { return kv.NewestVersion },
 		Fatal:         fatal, Logger: slog.New(slog.DiscardHandler),
 	})

@@ -44,6 +44,11 @@ func (l stampingLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raf
 // the state machine later. A replica that is closing leaves them without a stamp, so they do not
 // advance shard time.
 func (l stampingLog) StoreLogs(entries []*raft.Log) error {
+	for _, e := range entries {
+		if e.Type == raft.LogConfiguration {
+			l.r.configured.Store(e.Index)
+		}
+	}
 	if !slices.ContainsFunc(entries, isCommand) {
 		return l.AsyncLog.StoreLogs(entries)
 	}

@@ -40,6 +40,9 @@ type simCluster struct {
 	latency atomic.Int64                 // of Raft's messages, in nanoseconds; it must never decrease
 	delayed atomic.Int64                 // number of messages that were sent with a latency
 
+	workBytes int64        // of the stores that are opened from now on; it limits the size of their tables
+	bulkBytes atomic.Int64 // how much of a snapshot a connection carries before it breaks; 0: all
+
 	mu    sync.Mutex // guards the fields below
 	nodes map[sharding.NodeID]*simNode
 	cut   map[sharding.NodeID]bool // nodes without a network
@@ -136,7 +139,7 @@ func (c *simCluster) startWith(self sharding.Node, dir string, m *sharding.Map) 
 	votes, err := raftlog.OpenVotes(raftlog.VotesConfig{Path: filepath.Join(dir, datadir.VotesFile), Fatal: fatal})
 	must(c.t, err)
 	n.closers = append(n.closers, votes.Close)
-	store, err := fsm.Open(fsm.Config{Dir: filepath.Join(dir, datadir.StoreDir), Fatal: fatal})
+	store, err := fsm.Open(fsm.Config{Dir: filepath.Join(dir, datadir.StoreDir), Fatal: fatal, WorkBytes: c.workBytes})
 	must(c.t, err)
 	n.closers = append(n.closers, store.Close)
 	catalogue, err := store.Catalogue()
@@ -148,6 +151,7 @@ func (c *simCluster) startWith(self sharding.Node, dir string, m *sharding.Map) 
 		Net:   raftnet.Config{Self: raft.ServerAddress(datadir.ServerOf(self)), Sender: n, DialBulk: n.DialBulk, Refuses: n.refuses},
 		Peers: n, Confirmer: confirmer, Founded: func() *datadir.Founding { return c.first }, MetaApplied: func() {},
 		FormatVersion: func() int { return cmp.Or(c.version, kv.NewestVersion) },
+		Supports:      func(version int) error { return supports(cmp.Or(c.version, kv.NewestVersion), version) },
 		Fatal:         fatal, Logger: slog.New(slog.DiscardHandler), reached: func(step string) { c.reached(n, step) },
 	})
 	must(c.t, err)
@@ -161,6 +165,13 @@ func (c *simCluster) startWith(self sharding.Node, dir string, m *sharding.Map) 
 		}
 	})
 	return n
+}
+
+func supports(cluster, version int) error {
+	if version > cluster {
+		return kv.ErrInvalid
+	}
+	return nil
 }
 
 // stop ends the process and its goroutines.

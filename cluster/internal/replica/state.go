@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -18,19 +19,7 @@ func (r *Replica) Leads() bool {
 }
 
 // leadsOthers reports whether this replica leads and there are other voters.
-func (r *Replica) leadsOthers() bool {
-	group := r.raft.Load()
-	if group == nil || group.State() != raft.Leader {
-		return false
-	}
-	voters := 0
-	for _, s := range group.GetConfiguration().Configuration().Servers {
-		if s.Suffrage == raft.Voter {
-			voters++
-		}
-	}
-	return voters > 1
-}
+func (r *Replica) leadsOthers() bool { return r.Leads() && len(r.Voters()) > 1 }
 
 // Shard returns the number of the replica's shard.
 func (r *Replica) Shard() sharding.Shard { return r.shard }
@@ -85,8 +74,31 @@ func (r *Replica) Leader() sharding.NodeID {
 	return datadir.NodeOf(id)
 }
 
-// Voters returns the current voters.
-func (r *Replica) Voters() []raft.ServerID { return r.serversWith(raft.Voter) }
+// leadersVoters has the voters of a leader, which every read needs twice. Within a term, they change only
+// after the leader has stored a configuration.
+type leadersVoters struct {
+	group            *raft.Raft
+	term, configured uint64
+	ids              []raft.ServerID
+}
+
+// Voters returns the current voters, sorted. The caller must not change them.
+func (r *Replica) Voters() []raft.ServerID {
+	group := r.raft.Load()
+	if group == nil {
+		return nil
+	}
+	term, configured := group.CurrentTerm(), r.configured.Load()
+	if v := r.voters.Load(); v != nil && v.group == group && v.term == term && v.configured == configured {
+		return v.ids
+	}
+	settled := group.State() == raft.Leader && group.CommitIndex() >= configured // Raft adopts it only after storing it
+	ids := slices.Clip(r.serversWith(raft.Voter))
+	if settled {
+		r.voters.Store(&leadersVoters{group, term, configured, ids})
+	}
+	return ids
+}
 
 // checkTerm answers a leader's TermCheck. It makes the promise first and reads the term after that.
 func (r *Replica) checkTerm(a readindex.TermCheck) readindex.TermAnswer {

@@ -23,6 +23,8 @@ func (r *Replica) Status() coordinator.ShardStatus {
 	}
 	s.Reads, s.Writes = r.load.rates()
 	s.Snapshot, _ = r.snapshots.Covered()
+	_, received := r.cfg.Store.Staged(r.shard)
+	s.Received = uint64(received)
 	if bad := r.quarantine.Load(); bad != nil {
 		s.Role, s.Reason = "quarantined", (*bad).Error()
 	}

@@ -6,7 +6,6 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -42,6 +41,8 @@ type Config struct {
 	Fatal   func(error)         // stops the node
 	Held    func() error        // returns why no snapshot may be taken or sent now, or nil
 	Free    func() int64        // returns the free disk space; may be nil
+	// Staged asks a server how much of a stream it has staged. Older servers have nothing.
+	Staged func(raft.ServerID) (fsm.Checkpoint, error)
 	// Apply applies entries to Machine, and decides for each split whether this node gets the child.
 	Apply func([]fsm.Entry) []fsm.Result
 }
@@ -63,12 +64,17 @@ type Store struct {
 	// noting is held while a note is written, together with the changes that belong to it.
 	noting sync.Mutex
 
-	streams  atomic.Int64 // number of open streams of the state
-	streamed atomic.Int64 // when the last one ended, in Unix milliseconds
+	streams atomic.Int64 // number of open streams of the state, including interrupted ones
+	needed  atomic.Int64 // when a follower last needed old entries, in Unix milliseconds; 0 once that is long ago
+
+	mu          sync.Mutex // guards interrupted
+	interrupted map[raft.ServerID]*interrupted
 }
 
 // New returns a replica's snapshots. Recover must be called before Raft uses them.
-func New(cfg Config) *Store { return &Store{cfg: cfg} }
+func New(cfg Config) *Store {
+	return &Store{cfg: cfg, interrupted: make(map[raft.ServerID]*interrupted)}
+}
 
 // Recover prepares the snapshot and the log for a start of Raft, which must not be running. It
 // finishes or discards an installation that a crash interrupted, and removes entries from the log
@@ -151,51 +157,7 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if id != idTaken || note == nil {
 		return nil, nil, fmt.Errorf("shard %d: no snapshot %q", s.cfg.Shard, id)
 	}
-	return meta(note, idTaken), &lazyStream{s: s, least: note.Index}, nil
-}
-
-// lazyStream opens the stream of the state at the first Read, since Raft calls Open before it knows
-// whether the follower is reachable.
-type lazyStream struct {
-	s      *Store
-	least  uint64 // the state must include this entry
-	stream *fsm.Stream
-}
-
-func (l *lazyStream) Read(p []byte) (int, error) {
-	if l.stream == nil {
-		stream, err := l.s.cfg.Machine.Stream()
-		if err != nil {
-			return 0, err
-		}
-		l.s.streams.Add(1)
-		l.stream = stream
-		if err := l.s.cfg.Held(); err != nil { // not earlier: the state may include a newer split
-			return 0, err
-		}
-		if at := stream.Position().Index; at < l.least {
-			return 0, fmt.Errorf("shard %d: the state is at entry %d, its snapshot at %d: it lost what was flushed", l.s.cfg.Shard, at, l.least)
-		}
-	}
-	return l.stream.Read(p)
-}
-
-func (l *lazyStream) Close() error {
-	if l.stream == nil {
-		return nil
-	}
-	l.s.streamed.Store(time.Now().UnixMilli())
-	l.s.streams.Add(-1)
-	err := l.stream.Close()
-	l.stream = nil
-	return err
-}
-
-// Streaming reports whether a follower is receiving the state, or will soon ask for the entries
-// after it. The log must keep these entries, or the follower needs another snapshot.
-func (s *Store) Streaming() bool {
-	const asksWithin = 15 * time.Second // a little longer than Raft's longest pause between two attempts
-	return s.streams.Load() > 0 || time.Since(time.UnixMilli(s.streamed.Load())) < asksWithin
+	return meta(note, idTaken), &transfer{s: s, least: note.Index}, nil
 }
 
 type emptyStream struct{}
@@ -259,6 +221,7 @@ func (s *Store) Log() Log { return Log{s.cfg.Log, s} }
 
 // GetLog returns the entry at an index.
 func (l Log) GetLog(index uint64, e *raft.Log) error {
+	l.snapshots.noteRead(index)
 	err := l.Shard.GetLog(index, e)
 	if !errors.Is(err, raft.ErrLogNotFound) {
 		return err

@@ -97,11 +97,14 @@ func (v *View) lacksMajority() bool {
 
 // shardNotes describes moves, splits and quarantined replicas.
 func (v *View) shardNotes() []console.Alert {
-	var moves, quarantined alike
+	var moves, transfers, quarantined alike
 	var splits []console.Alert
 	for _, s := range v.Shards {
 		if s.moving() {
 			moves.addText(s.Shard, s.move()+" is in progress")
+		}
+		for _, line := range s.transfers() {
+			transfers.addText(s.Shard, fmt.Sprintf("shard %d: %s", s.Shard, line))
 		}
 		if s.splitting() {
 			splits = append(splits, console.Alert{Text: fmt.Sprintf("shard %d is splitting", s.Shard)})
@@ -120,7 +123,8 @@ func (v *View) shardNotes() []console.Alert {
 			}
 		}
 	}
-	return slices.Concat(quarantined.grouped("%d replicas are quarantined (on %s)"), moves.grouped("%d shards are moving (%s)"), splits)
+	return slices.Concat(quarantined.grouped("%d replicas are quarantined (on %s)"), moves.grouped("%d shards are moving (%s)"),
+		transfers.grouped("%d shards are being copied (%s): 'manykv shard list' shows their progress"), splits)
 }
 
 // nodeNotes collects why nodes do not serve, and which of their certificates expire.

@@ -214,6 +214,9 @@ func (ch *NodeChange) check(v *View, p *progress, say func(lines ...string)) str
 func (ch *NodeChange) left(v *View, expected int) string {
 	if moves := v.m.Moves(); len(moves) > 0 {
 		text := "moving " + moves[0].String()
+		if s := v.shard(moves[0].Shard); s != nil {
+			text = strings.Join(append([]string{text}, s.transfers()...), ", ")
+		}
 		if len(moves) > 1 {
 			text = fmt.Sprintf("moving %d shards", len(moves))
 		}

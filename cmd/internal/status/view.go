@@ -92,7 +92,8 @@ type Replica struct {
 	Applied  uint64          `json:"applied"`
 	Lag      *uint64         `json:"lag"` // the leader's commit minus applied; null if either is unknown
 	Snapshot uint64          `json:"snapshot"`
-	Reason   string          `json:"reason,omitempty"` // why it is quarantined
+	Reason   string          `json:"reason,omitempty"`         // why it is quarantined
+	Received uint64          `json:"received_bytes,omitempty"` // how much of a snapshot has arrived
 }
 
 // Unreachable is the state of nodes, and the role of replicas, that do not answer.
@@ -263,7 +264,7 @@ func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.Sh
 			s.Replicas = append(s.Replicas, Replica{Node: node, Role: role, Nonvoter: members[node]})
 			continue
 		}
-		replica := Replica{Node: node, Role: r.Role, Nonvoter: members[node] || r.Voteless, Applied: r.Applied, Snapshot: r.Snapshot, Reason: r.Reason}
+		replica := Replica{Node: node, Role: r.Role, Nonvoter: members[node] || r.Voteless, Applied: r.Applied, Snapshot: r.Snapshot, Reason: r.Reason, Received: r.Received}
 		if s.Commit != nil && r.Reason == "" {
 			// The nodes answer at different times: a replica may be ahead of
 			// its leader's earlier answer.
@@ -289,6 +290,17 @@ func (s *Shard) moving() bool { return s.Adding != "" || s.Removing != "" }
 
 func (s *Shard) move() string {
 	return "the move of " + sharding.Move{Shard: s.Shard, Adding: s.Adding, Removing: s.Removing}.String()
+}
+
+// transfers describes the snapshots that a shard's replicas are receiving. Sizes on disk are estimates, and differ
+// between replicas.
+func (s *Shard) transfers() (lines []string) {
+	for _, r := range s.Replicas {
+		if r.Received > 0 {
+			lines = append(lines, fmt.Sprintf("%s has received %s of about %s", r.Node, size(r.Received), size(max(s.Bytes, r.Received))))
+		}
+	}
+	return lines
 }
 
 // Unreachable returns the nodes that do not answer.

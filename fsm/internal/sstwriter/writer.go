@@ -31,6 +31,27 @@ type Writer struct {
 // Written returns the size of the finished tables.
 func (w *Writer) Written() int64 { return w.written.Load() }
 
+// Pending returns the size of the rows in the current table.
+func (w *Writer) Pending() int { return w.bytes }
+
+func (w *Writer) path(table int) string { return w.FS.PathJoin(w.Dir, fmt.Sprintf("%06d.sst", table)) }
+
+// Rewind continues after the first tables in the directory, which an earlier Writer may have finished.
+func (w *Writer) Rewind(tables int) error {
+	w.Abort()
+	w.Paths, w.created, w.bytes = nil, tables, 0
+	var written int64
+	for i := range tables {
+		info, err := w.FS.Stat(w.path(i))
+		if err != nil {
+			return err
+		}
+		w.Paths, written = append(w.Paths, w.path(i)), written+info.Size()
+	}
+	w.written.Store(written)
+	return nil
+}
+
 // Add writes a row. Within a table, keys must ascend.
 func (w *Writer) Add(key, value []byte) error {
 	size := len(key) + len(value)
@@ -43,7 +64,7 @@ func (w *Writer) Add(key, value []byte) error {
 		if err := w.FS.MkdirAll(w.Dir, 0o755); err != nil {
 			return err
 		}
-		path := w.FS.PathJoin(w.Dir, fmt.Sprintf("%06d.sst", w.created))
+		path := w.path(w.created)
 		f, err := w.FS.Create(path, vfs.WriteCategoryUnspecified)
 		if err != nil {
 			return err

@@ -1,0 +1,98 @@
+package replica
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/manykv/manykv/kv"
+)
+
+// writeMiB writes values that cannot be compressed to the first shard.
+func (c *simCluster) writeMiB(mib int) {
+	c.t.Helper()
+	value, random := make([]byte, 128<<10), rand.NewChaCha8([32]byte{})
+	for i := range 8 * mib {
+		_, _ = random.Read(value)
+		command := kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: fmt.Sprint(i), Value: value}})
+		if r := c.propose(parentShard, command); r.Outcome != kv.OutcomeApplied {
+			c.t.Fatalf("write %d: %+v", i, r)
+		}
+	}
+}
+
+// interruptedTransfer leaves a follower 6 MiB behind, with connections that break after 2 MiB. It returns once
+// the follower has a part of the snapshot.
+func (c *simCluster) interruptedTransfer() (leader, late *simNode) {
+	leader, followers := c.others()
+	c.connect(followers[0], false)
+	c.workBytes = 16 << 20
+	c.crash(followers[0])
+	late = c.node(followers[0].self.ID)
+	c.writeMiB(6)
+	c.trim(late)
+	c.bulkBytes.Store(2 << 20)
+	c.connect(late, true)
+	c.eventually(func() string {
+		if late.set.Get(parentShard).Status().Received == 0 {
+			return "nothing of the snapshot has arrived"
+		}
+		return ""
+	})
+	return leader, late
+}
+
+// No connection carries the whole snapshot, and the follower loses power in between.
+func TestASnapshotArrivesInParts(t *testing.T) {
+	inSim(t, func(t *testing.T, c *simCluster) {
+		leader, late := c.interruptedTransfer()
+		c.crash(late)
+		follower := c.node(late.self.ID).set.Get(parentShard)
+		if follower.Status().Received == 0 {
+			t.Error("the follower has lost what it had received")
+		}
+		c.writeMiB(1)
+		time.Sleep(2 * time.Minute)
+		want, err := leader.set.Get(parentShard).machine.Hash(t.Context())
+		must(t, err)
+		if got, err := follower.machine.Hash(t.Context()); err != nil || got != want {
+			t.Errorf("the follower has %+v, %v, want %+v\n%s", got, err, want, c.describe())
+		}
+		if leader.set.Get(parentShard).snapshots.Streaming() {
+			t.Error("the leader still keeps its log for the follower")
+		}
+	})
+}
+
+// The leader keeps its log for an interrupted transfer, but only up to a limit.
+func TestAnInterruptedTransferHoldsALimitedJournal(t *testing.T) {
+	inSim(t, func(t *testing.T, c *simCluster) {
+		leader, late := c.interruptedTransfer()
+		c.connect(late, false)
+		time.Sleep(time.Minute)
+		kept := func() int64 {
+			must(t, leader.set.snapshotAll(t.Context()))
+			return leader.set.cfg.Logs.Stats().Live >> 20
+		}
+		if c.writeMiB(10); kept() < 10 {
+			t.Errorf("the journal keeps %d of 10 MiB", kept())
+		}
+		if c.writeMiB(15); kept() >= 8 {
+			t.Errorf("the journal keeps %d MiB, want it truncated beyond three times its limit of 8", kept())
+		}
+	})
+}
+
+func TestLargeShardsGetMoreRoomToCatchUp(t *testing.T) {
+	const journal, GiB = 512 << 20, 1 << 30
+	for _, c := range []struct{ shard, free, want int64 }{
+		{GiB, 1000 * GiB, 3 * journal},
+		{100 * GiB, 1000 * GiB, 25 * GiB},
+		{100 * GiB, 20 * GiB, 5 * GiB},
+	} {
+		if got := catchUpLimit(journal, c.shard, c.free); got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}

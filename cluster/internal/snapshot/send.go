@@ -1,0 +1,182 @@
+package snapshot
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/transport/raftnet"
+)
+
+// Raft opens the snapshot anew for each attempt to send it. After an attempt has failed, its stream stays open
+// here, and the next attempt continues after what the follower has staged (fsm/resume.go).
+
+const (
+	// keptAfter is how much of a stream must have been sent for it to be kept. An open stream keeps old tables
+	// from being deleted.
+	keptAfter = 1 << 20
+	// asksWithin is a little longer than Raft's longest pause between two attempts to reach a follower.
+	asksWithin = 15 * time.Second
+	// farBehind is the number of entries by which a follower that is catching up lags at least.
+	farBehind = 256
+)
+
+// interrupted is a stream that waits for the next attempt.
+type interrupted struct {
+	stream *fsm.Stream
+	expiry *time.Timer
+}
+
+// transfer is one attempt to send the state. It opens the stream at the first Read, since Raft calls Open
+// before it knows whether the follower is reachable.
+type transfer struct {
+	s      *Store
+	least  uint64 // the state must include this entry
+	target raft.ServerID
+	stream *fsm.Stream
+	sent   int  // bytes, or keptAfter and more for a resumed stream
+	final  bool // no later attempt can use the stream
+}
+
+var _ raftnet.Resumable = (*transfer)(nil)
+
+// SendTo names the follower.
+func (t *transfer) SendTo(target raft.ServerAddress) { t.target = raft.ServerID(target) }
+
+// Answered records that the follower needs no more of the stream.
+func (t *transfer) Answered() { t.final = true }
+
+func (t *transfer) Read(p []byte) (n int, err error) {
+	if t.stream == nil {
+		if err := t.open(); err != nil {
+			return 0, err
+		}
+	}
+	n, err = t.stream.Read(p)
+	t.sent += n
+	return n, err
+}
+
+func (t *transfer) open() (err error) {
+	if resumed, err := t.resume(); resumed || err != nil {
+		return err
+	}
+	if t.stream, err = t.s.cfg.Machine.Stream(); err != nil {
+		return err
+	}
+	t.s.streams.Add(1)
+	if err := t.s.cfg.Held(); err != nil { // not earlier: the state may include a newer split
+		return err
+	}
+	if at := t.stream.Position().Index; at < t.least {
+		return fmt.Errorf("shard %d: the state is at entry %d, its snapshot at %d: it lost what was flushed", t.s.cfg.Shard, at, t.least)
+	}
+	return nil
+}
+
+// resume continues the last attempt, if the follower has a part of it and the log still has the entries after it.
+func (t *transfer) resume() (resumed bool, err error) {
+	if !t.s.hasInterrupted(t.target) {
+		return false, nil
+	}
+	staged, err := t.s.cfg.Staged(t.target)
+	if err != nil {
+		return false, fmt.Errorf("shard %d: ask how much of the snapshot has arrived: %w", t.s.cfg.Shard, err)
+	}
+	stream := t.s.takeInterrupted(t.target, nil)
+	if stream == nil {
+		return false, nil
+	}
+	if stream.Position().Index < t.least || stream.Resume(staged) != nil {
+		return false, t.s.closeStream(stream)
+	}
+	t.stream, t.sent = stream, keptAfter
+	return true, nil
+}
+
+// Close ends the attempt.
+func (t *transfer) Close() error {
+	stream := t.stream
+	if t.stream = nil; stream == nil {
+		return nil
+	}
+	if t.final || t.target == "" || t.sent < keptAfter {
+		return t.s.closeStream(stream)
+	}
+	t.s.mu.Lock()
+	defer t.s.mu.Unlock()
+	if t.s.interrupted[t.target] != nil { // attempts of two terms have overlapped
+		return t.s.closeStream(stream)
+	}
+	t.s.interrupted[t.target] = &interrupted{stream, time.AfterFunc(fsm.KeepInterrupted, func() {
+		_ = t.s.closeStream(t.s.takeInterrupted(t.target, stream)) // nobody needs its rows any more
+	})}
+	return nil
+}
+
+func (s *Store) hasInterrupted(target raft.ServerID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.interrupted[target] != nil
+}
+
+// takeInterrupted removes and returns the stream that waits for a follower. It returns nil if there is none, or if
+// only is set and is another stream.
+func (s *Store) takeInterrupted(target raft.ServerID, only *fsm.Stream) *fsm.Stream {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	kept := s.interrupted[target]
+	if kept == nil || only != nil && kept.stream != only {
+		return nil
+	}
+	kept.expiry.Stop()
+	delete(s.interrupted, target)
+	return kept.stream
+}
+
+// CloseInterrupted ends all interrupted transfers. Raft must not be running.
+func (s *Store) CloseInterrupted() (err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for target, kept := range s.interrupted {
+		kept.expiry.Stop()
+		delete(s.interrupted, target)
+		err = errors.Join(err, s.closeStream(kept.stream))
+	}
+	return err
+}
+
+// closeStream closes a stream, if it is not nil.
+func (s *Store) closeStream(stream *fsm.Stream) error {
+	if stream == nil {
+		return nil
+	}
+	s.needed.Store(time.Now().UnixMilli())
+	s.streams.Add(-1)
+	return stream.Close()
+}
+
+// noteRead is called when Raft reads an entry. After a long transfer, the follower also takes long to catch up
+// from the log.
+func (s *Store) noteRead(index uint64) {
+	if s.needed.Load() != 0 && index+farBehind < s.cfg.Machine.Position().Index && s.Streaming() {
+		s.needed.Store(time.Now().UnixMilli())
+	}
+}
+
+// Streaming reports whether a follower is receiving the state, or the entries after it. The log must keep these
+// entries, or the follower needs another snapshot.
+func (s *Store) Streaming() bool {
+	if s.streams.Load() > 0 {
+		return true
+	}
+	needed := s.needed.Load()
+	if time.Since(time.UnixMilli(needed)) < asksWithin {
+		return true
+	}
+	s.needed.CompareAndSwap(needed, 0)
+	return false
+}
