@@ -63,7 +63,7 @@ func benchCommand(t *cli) *cobra.Command {
 	f.IntVar(&o.ValueSize, "value-size", 256, "size of a value in bytes")
 	f.IntVar(&o.Keys, "keys", 100_000, "number of keys in the key space")
 	f.IntVar(&o.Callers, "callers", 16, "number of calls in flight")
-	timeFlag(f, &o.Duration, "duration", 5*time.Second, "how long to measure each operation")
+	f.DurationVar(&o.Duration, "duration", 5*time.Second, "how long to measure each operation")
 	f.BoolVar(&o.keep, "keep", false, "keep the keys afterwards, for runs with --no-fill")
 	f.BoolVar(&o.noFill, "no-fill", false, "use the keys that a run with --keep has left, and keep them")
 	f.BoolVar(&t.AsJSON, "json", false, "print the results as JSON")

@@ -53,7 +53,7 @@ func bucketSetCommand(t *cli) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&ordered, "ordered", false, "keep an index of the keys in byte order; --ordered=false removes it")
-	timeFlag(cmd.Flags(), &patience, "wait", 0, "wait until the index is complete, for at most this long")
+	cmd.Flags().DurationVar(&patience, "wait", 0, "wait until the index is complete, for at most this long")
 	return t.connects(cmd)
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 // Features that all commands share: checked arguments, aliases and hints for the names used by other tools,
-// examples, -o as an alias of --json, completion.
+// examples, -o as an alias of --json, days in durations, completion.
 
 // aliases of commands, by their path below manykv.
 var aliases = map[string][]string{
@@ -40,6 +40,7 @@ func (t *cli) equip(cmd *cobra.Command) {
 		cmd.Args = asUsed
 	}
 	outputFlag(cmd)
+	durationFlags(cmd)
 	t.completes(cmd)
 	for _, c := range cmd.Commands() {
 		t.equip(c)

@@ -22,14 +22,14 @@ type ttl time.Duration
 func parseTTL(text string) (ttl, error) {
 	d, err := config.Duration(text)
 	if err == nil && (d <= 0 || d > kv.MaxTTL) {
-		err = fmt.Errorf("want more than 0 and at most %.0fh (100 years)", kv.MaxTTL.Hours())
+		err = fmt.Errorf("want more than 0 and at most %.0fd (100 years)", kv.MaxTTL.Hours()/24)
 	}
 	return ttl(d), err
 }
 
 // add adds the flag --ttl to a command that writes what, such as "the pair".
 func (t *ttl) add(f *pflag.FlagSet, what string) {
-	f.Var(&parsed{kind: "duration", set: parseTo(t, parseTTL)}, "ttl", "time to live of "+what+", such as 90s, 30m or 24h (default: no expiry)")
+	f.Var(&parsed{kind: "duration", set: parseTo(t, parseTTL)}, "ttl", "time to live of "+what+", such as 90s, 24h or 7d (default: no expiry)")
 }
 
 // of returns b for writing pairs with this time to live.
@@ -51,8 +51,8 @@ func (b expiring) ChangeMany(ctx context.Context, changes []kv.Change) error {
 	return b.Bucket.ChangeMany(ctx, changes)
 }
 
-const expireHelp = `Set the time to live (TTL) of a key, starting now. TTL is a duration, such as 90s, 30m or
-24h, and at most 100 years. The value stays the same but gets a new version. With --never,
+const expireHelp = `Set the time to live (TTL) of a key, starting now. TTL is a duration, such as 90s, 24h or
+7d, and at most 100 years. The value stays the same but gets a new version. With --never,
 the key no longer expires.
 
 Keys expire up to 0.1 s late, never early. Time during which the key's shard has no leader

@@ -59,6 +59,10 @@ func testExpiry(t *testing.T, s *site) {
 		t.Errorf("after import --ttl 10m: got %v and %v s, want almost 600", ann, eve)
 	}
 
+	s.must("", "set", "sessions", "ann", "x", "--ttl", "7d")
+	if got, week := ttlOf("get", "sessions", "ann", "--with-ttl"), 7*24*3600.0; got > week+1 || got < week-patience.Seconds() {
+		t.Errorf("after --ttl 7d: got %v s, want %v", got, week)
+	}
 	s.must("", "expire", "sessions", "ann", "--never")
 	if got := ttlOf("get", "sessions", "ann", "--with-ttl"); got != 0 {
 		t.Errorf("after expire --never: got %v s", got)
@@ -81,9 +85,10 @@ func testBadExpiry(s *site) {
 	t := s.t
 	s.run("", "expire", "sessions", "none", "5s").mustFail(t, exitcode.Failed, `key "none" of bucket "sessions": not found`)
 	s.run("", "expire", "sessions", "ann").mustFail(t, exitcode.Misused, "want either TTL or --never")
-	s.run("", "expire", "sessions", "ann", "0").mustFail(t, exitcode.Misused, "want more than 0 and at most 876000h (100 years)")
+	s.run("", "expire", "sessions", "ann", "0").mustFail(t, exitcode.Misused, "want more than 0 and at most 36500d (100 years)")
 	s.run("", "set", "sessions", "ann", "x", "--ttl", "200000d").mustFail(t, exitcode.Misused, "want a duration, such as")
-	s.run("", "set", "sessions", "ann", "x", "--ttl", "900000h").mustFail(t, exitcode.Misused, "at most 876000h")
+	s.run("", "set", "sessions", "ann", "x", "--ttl", "36501d").mustFail(t, exitcode.Misused, "at most 36500d")
+	s.run("", "set", "sessions", "ann", "x", "--ttl", "900000h").mustFail(t, exitcode.Misused, "at most 36500d")
 
 	s.must("", "bucket", "create", "tagged", "--hash-tags")
 	s.must("", "bucket", "create", "tagged", "--hash-tags", "--if-missing")

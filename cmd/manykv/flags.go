@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -29,14 +28,24 @@ func parseTo[T any](to *T, parse func(text string) (T, error)) func(text string)
 	}
 }
 
-// timeFlag adds a duration flag to f; a plain number is in seconds.
-func timeFlag(f *pflag.FlagSet, to *time.Duration, name string, usual time.Duration, usage string) {
-	*to = usual
-	value := &parsed{kind: "duration", set: parseTo(to, config.Duration)}
-	if usual != 0 {
-		value.usual = usual.String()
-	}
-	f.Var(value, name, usage)
+// durationFlags makes all duration flags of a command accept what config.Duration does: days, and plain numbers of seconds.
+func durationFlags(cmd *cobra.Command) {
+	cmd.Flags().VisitAll(func(flag *pflag.Flag) {
+		plain := flag.Value
+		if _, own := plain.(*parsed); own || plain.Type() != "duration" {
+			return
+		}
+		if flag.DefValue == "0s" {
+			flag.DefValue = "" // so that the help shows no default
+		}
+		flag.Value = &parsed{kind: "duration", usual: flag.DefValue, set: func(text string) error {
+			d, err := config.Duration(text)
+			if err != nil {
+				return err
+			}
+			return plain.Set(d.String())
+		}}
+	})
 }
 
 // outputFlag adds -o, an alias of --json, to a command that has --json.

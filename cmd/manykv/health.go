@@ -47,6 +47,6 @@ func healthCommand(t *cli) *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&addr, "http", "", "`host:port` of the node's metrics and health endpoints")
 	f.BoolVar(&ready, "ready", false, "check readiness instead of liveness")
-	timeFlag(f, &timeout, "timeout", 5*time.Second, "maximum time to wait for a response")
+	f.DurationVar(&timeout, "timeout", 5*time.Second, "maximum time to wait for a response")
 	return cmd
 }

@@ -124,7 +124,7 @@ Give each setting as a flag of ` + "`manykv server`" + ` (` + "`--data-dir`" + `
 by ` + "`--config`" + ` or ` + "`MANYKV_CONFIG`" + ` (` + "`data_dir`" + `). Flags override the environment, which overrides the file.
 
 - Sizes (` + "`memory` and `…_bytes`" + `) are numbers of bytes, or have a unit: ` + "`134217728`, `\"128MiB\"`" + `; ` + "`MB`" + ` is a million bytes.
-- Times have a unit: ` + "`\"250ms\"`, `\"5s\"`" + `.
+- Times have a unit: ` + "`\"250ms\"`, `\"5s\"`, `\"7d\"`" + `.
 - Relative paths in a file are resolved from its directory. ` + "`~/`" + ` is the home directory.
 - Files may be UTF-8 or UTF-16, with any line endings.
 - A node reads its settings when it starts: [restart](operations.md#restart) it after a change.

@@ -31,8 +31,6 @@ func flagMistake(cmd *cobra.Command, err error) error {
 		return fmt.Errorf("--%s %q, %w", wrong.GetFlag().Name, wrong.GetValue(), errors.Unwrap(wrong))
 	}
 	switch wrong.GetFlag().Value.Type() {
-	case "duration":
-		want = "a duration with its unit, such as 5s or 2m"
 	case "int", "int64":
 		want = "a whole number"
 	case "uint", "uint64":

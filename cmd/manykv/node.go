@@ -44,7 +44,7 @@ type waiting struct {
 
 func (w *waiting) flags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&w.wait, "wait", true, "wait until the change is complete")
-	timeFlag(cmd.Flags(), &w.within, "within", 0, "maximum time to wait; 0 means no limit")
+	cmd.Flags().DurationVar(&w.within, "within", 0, "maximum time to wait; 0 means no limit")
 }
 
 func (w *waiting) check() error {

@@ -41,7 +41,7 @@ func TestWrongUseExitsWith2AndAHelpfulLine(t *testing.T) {
 		{"help nothing", `unknown command "nothing"`},
 		{"help bucket nothing", `unknown command "bucket nothing"`},
 		{"get files k --nonsense", "unknown flag: --nonsense"},
-		{"get files k --timeout soon", `--timeout "soon", want a duration, such as 250ms, 5s or 2m`},
+		{"get files k --timeout soon", `--timeout "soon", want a duration, such as 250ms, 5s, 2m or 7d`},
 		{"get files k --timeout 0s", "--timeout 0s, want more than 0"},
 		{"get files k", "'manykv up' starts a cluster"},
 		{"get files k --addr 127.0.0.1:1", "--addr needs --ca-file, --cert-file and --key-file"},

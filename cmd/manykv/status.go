@@ -92,8 +92,8 @@ func statusCommand(t *cli) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the status as JSON")
 	cmd.Flags().BoolVar(&all, "all", false, "show every node and shard, even in a large cluster")
-	timeFlag(cmd.Flags(), &wait, "wait", 0, "wait until the cluster is healthy, for at most this long")
-	timeFlag(cmd.Flags(), &watch, "watch", 0, "refresh the output until Ctrl-C, at this `interval`, such as --watch=5s")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "wait until the cluster is healthy, for at most this long")
+	cmd.Flags().DurationVar(&watch, "watch", 0, "refresh the output until Ctrl-C, at this `interval`, such as --watch=5s")
 	cmd.Flags().Lookup("watch").NoOptDefVal = watchEvery.String()
 	return t.connects(cmd)
 }

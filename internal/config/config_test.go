@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 	"unicode/utf16"
 )
 
@@ -117,14 +118,33 @@ func TestSizes(t *testing.T) {
 }
 
 func TestTimes(t *testing.T) {
-	for text, want := range map[string]string{"5": "5s", "0.25": "250ms", "250ms": "250ms", "1h30m": "1h30m0s", "-1": "-1s"} {
+	for text, want := range map[string]string{
+		"5": "5s", "0.25": "250ms", "250ms": "250ms", "1h30m": "1h30m0s", "-1": "-1s",
+		"7d": "168h0m0s", "1.5d": "36h0m0s", "1d12h30m": "36h30m0s", "-1d1h": "-25h0m0s", "0d": "0s", "106751d23h": "2562047h0m0s",
+	} {
 		if got, err := Duration(text); err != nil || got.String() != want {
 			t.Errorf("%s: got %v, %v, want %s", text, got, err, want)
 		}
 	}
-	for _, text := range []string{"", "soon", "nan", "1e300"} {
+	for _, text := range []string{"", "soon", "nan", "1e300", "d", ".d", "1d2", "1d1d", "1d-1h", "1.2.3d", "7days", "106752d", "106751d24h", "213504d"} {
 		if got, err := Duration(text); err == nil {
 			t.Errorf("%q: got %v, want an error", text, got)
 		}
 	}
+}
+
+// FuzzDuration checks that days change nothing about Go's own syntax, and never overflow.
+func FuzzDuration(f *testing.F) {
+	for _, text := range []string{"5", "1h30m", "7d", "-1.5d12h", "106751d23h47m17s"} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		got, err := Duration(text)
+		if want, wrong := time.ParseDuration(text); wrong == nil && (err != nil || got != want) {
+			t.Errorf("%q: got %v, %v, want %v", text, got, err, want)
+		}
+		if got != 0 && got < 0 != strings.HasPrefix(text, "-") {
+			t.Errorf("%q: got %v, which has the wrong sign", text, got)
+		}
+	})
 }

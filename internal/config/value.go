@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // field is a struct field that belongs to a setting.
@@ -208,16 +207,4 @@ func Size(text string) (int64, error) {
 		return 0, errors.New("want " + sizes + ", not a part of a byte")
 	}
 	return int64(bytes), nil
-}
-
-// Duration parses a duration, such as 250ms, 5s, 2m or 1h30m. A plain number is in seconds.
-func Duration(text string) (time.Duration, error) {
-	if seconds, err := strconv.ParseFloat(text, 64); err == nil && math.Abs(seconds) < math.MaxInt64/float64(time.Second) {
-		return time.Duration(seconds * float64(time.Second)), nil
-	}
-	d, err := time.ParseDuration(text)
-	if err != nil {
-		return 0, errors.New("want a duration, such as 250ms, 5s or 2m")
-	}
-	return d, nil
 }

@@ -1,0 +1,45 @@
+package main
+
+import (
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+func TestEveryDurationFlagAcceptsDays(t *testing.T) {
+	checked := 0
+	for _, cmd := range runnable(printsTo(io.Discard).root()) {
+		cmd.Flags().VisitAll(func(flag *pflag.Flag) {
+			if flag.Value.Type() != "duration" {
+				return
+			}
+			checked++
+			if err := flag.Value.Set("7d"); err != nil {
+				t.Errorf("%s --%s 7d: %v", cmd.CommandPath(), flag.Name, err)
+			}
+		})
+	}
+	if checked == 0 {
+		t.Error("found no duration flags")
+	}
+}
+
+func TestDurationFlagsSetTheirVariables(t *testing.T) {
+	cmd := new(cobra.Command)
+	f := cmd.Flags()
+	days, seconds, unset := f.Duration("days", 0, ""), f.Duration("seconds", 0, ""), f.Duration("unset", time.Minute, "")
+	durationFlags(cmd)
+	if err := f.Parse([]string{"--days", "1d12h", "--seconds", "1.5"}); err != nil {
+		t.Fatal(err)
+	}
+	if *days != 36*time.Hour || *seconds != 1500*time.Millisecond || *unset != time.Minute {
+		t.Errorf("got %v, %v and %v, want 36h, 1.5s and 1m", *days, *seconds, *unset)
+	}
+	if help := f.FlagUsages(); strings.Count(help, "default") != 1 || !strings.Contains(help, "(default 1m0s)") {
+		t.Errorf("got\n%s\nwant only the default that is not 0", help)
+	}
+}
