@@ -36,7 +36,7 @@ func loadContexts(lookupEnv func(string) (string, bool)) (*contexts, error) {
 		return known, nil
 	}
 	known.path = filepath.Join(dir, "contexts.toml")
-	text, err := os.ReadFile(known.path)
+	text, err := config.ReadText(known.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return known, nil
 	}

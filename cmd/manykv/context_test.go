@@ -153,3 +153,12 @@ func TestNobodyIsWaitedForLong(t *testing.T) {
 		t.Errorf("got exit code %d after %v and\n%s\nwant %d after %v and\n%s", code, took, stderr, exitcode.Failed, answerWait, want)
 	}
 }
+
+func TestContextsMayHaveAnyLineEndings(t *testing.T) {
+	dir := t.TempDir()
+	writeFile(t, dir, "manykv/contexts.toml", []byte("\ufeffcurrent = 'prod'\r[contexts]\rprod = '/etc/prod.toml'\r"))
+	known, err := loadContexts(func(name string) (string, bool) { return dir, name == "XDG_CONFIG_HOME" })
+	if err != nil || known.Current != "prod" || known.Contexts["prod"] != "/etc/prod.toml" {
+		t.Errorf("got %+v, %v, want the context prod", known, err)
+	}
+}

@@ -56,6 +56,8 @@ func TestFilesAreReadAsEditorsSaveThem(t *testing.T) {
 	want := settings{Name: "größe", Join: []string{"a:1", "b:1"}, CAFile: "certs/ca.crt", Journal: 128 << 20, Shards: 6, PProf: true}
 	for name, saved := range map[string]string{
 		"CRLF": text, "LF": strings.ReplaceAll(text, "\r", ""), "a byte order mark": "\xef\xbb\xbf" + text,
+		"CR": strings.ReplaceAll(text, "\n", ""), "CR in UTF-16": inUTF16(strings.ReplaceAll(text, "\n", ""), true),
+		"CR after a comment": "# n1\r" + text, "CR twice": strings.ReplaceAll(text, "\r", "\r\r"),
 		"UTF-16": inUTF16(text, true), "big-endian UTF-16": inUTF16(text, false), "other case": strings.Replace(text, "shards", "Shards", 1),
 	} {
 		if got, err := load(t, saved); err != nil || !reflect.DeepEqual(got, want) {
@@ -76,6 +78,7 @@ func TestAMistakeIsNamedWithItsLineAndWhatIsAllowed(t *testing.T) {
 	for _, c := range []struct{ text, says string }{
 		{"name = 'a'\nname = 3", "line 2: "},
 		{"\nname = 3", `line 2: name = 3, want text in quotes`},
+		{"# a\r\r\nname = 3\r", `line 3: name = 3, want text in quotes`},
 		{"join = 'a:1'", `line 1: join = "a:1", want a list, such as ["a", "b"]`},
 		{"join = ['a:1', 2]", `, want a list, such as ["a", "b"]`},
 		{"pprof = 'yes'", `line 1: pprof = "yes", want true or false`},

@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/server"
+	"github.com/manykv/manykv/internal/config"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
 )
@@ -74,7 +75,7 @@ func (pl *plan) addrs() []string {
 // loadPlan returns the plan of an existing cluster, or nil if there is none.
 func loadPlan(dir string) (*plan, error) {
 	file := filepath.Join(dir, PlanFile)
-	b, err := os.ReadFile(file)
+	b, err := config.ReadText(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/manykv/manykv/cmd/internal/address"
 	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/config"
 )
 
 // freePorts returns n ports from base upwards that are free for both UDP and TCP.
@@ -104,7 +105,7 @@ func (pl *plan) move(dir string, o *Options, given func(option string) bool) err
 
 // editTOML changes settings in a file, in place or on a new line at the end. nil removes a setting.
 func editTOML(file string, settings map[string]any) error {
-	text, err := os.ReadFile(file)
+	text, err := config.ReadText(file)
 	if err != nil {
 		return err
 	}
