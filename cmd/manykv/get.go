@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -23,8 +25,10 @@ func getCommand(t *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get BUCKET KEY",
 		Short: "Print the value of a key",
-		Long: `Print the value of a key, byte for byte. On a terminal, a line break is added at the
-end. A missing key is a failure, unless --default gives a value to print instead. Other
+		Long: `Print the value of a key, byte for byte. A terminal gets text with a line break at the
+end, and only the beginning of binary data, escaped. Files and pipes get the exact bytes.
+
+A missing key is a failure, unless --default gives a value to print instead. Other
 failures still exit with 1, so a script can tell them from a missing key.
 
 --with-version, or -o json, prints one line of JSON that includes the version of the
@@ -62,7 +66,7 @@ With --default, a missing key has version 0.` + exitsHelp,
 				if item.Type == kv.TypeHash {
 					t.Err.Printf("hint: the value is a hash, printed as a RESP array; -o json prints its fields\n")
 				}
-				return printValue(t.Out, item.Value)
+				return printValue(t.Terminal, item.Value)
 			})
 		},
 	}
@@ -79,14 +83,35 @@ type pairLine struct {
 	TTL     float64 `json:"ttl,omitempty"` // remaining seconds
 }
 
-// printValue prints a value unchanged. On a terminal a newline follows, so that the
-// prompt starts on its own line.
-func printValue(out *terminal.Output, value []byte) error {
-	if out.Width > 0 && !bytes.HasSuffix(value, []byte("\n")) {
+// previewBytes is how much of a binary value a terminal shows: enough to recognize its format.
+const previewBytes = 64
+
+// printValue prints a value unchanged, except on a terminal. There, text ends with a newline, so that the prompt starts
+// on its own line, and binary data is escaped and shortened, because the terminal would obey its control codes.
+func printValue(t *terminal.Terminal, value []byte) error {
+	switch {
+	case t.Out.Width == 0:
+	case !isText(value):
+		more := ""
+		if len(value) > previewBytes {
+			more = "..."
+		}
+		_, err := fmt.Fprintf(t.Out, "%+q%s\n", value[:min(len(value), previewBytes)], more)
+		t.Err.Printf("hint: the value is binary (%s), so it is shown escaped; for the exact bytes, redirect the output to a file or a pipe\n",
+			terminal.Count(len(value), "byte", "bytes"))
+		return err
+	case !bytes.HasSuffix(value, []byte("\n")):
 		value = append(bytes.Clone(value), '\n')
 	}
-	_, err := out.Write(value)
+	_, err := t.Out.Write(value)
 	return err
+}
+
+// isText reports whether a value is UTF-8 without control characters other than tabs and line breaks. A CR alone is
+// not a line break: it would let the rest of the line hide its beginning.
+func isText(value []byte) bool {
+	return utf8.Valid(value) && bytes.Count(value, []byte("\r")) == bytes.Count(value, []byte("\r\n")) &&
+		!bytes.ContainsFunc(value, func(r rune) bool { return unicode.IsControl(r) && r != '\t' && r != '\n' && r != '\r' })
 }
 
 // getItem returns the value of a key with its details; nil if the key does not exist.
