@@ -91,7 +91,7 @@ func TestOutcomesComeThrough(t *testing.T) {
 		c := f.through(limits, nil, f.node("n1", limits))
 		f.will("n1", restNoStore)
 		err := c.DeleteMany(ctx, testBucket, []string{"a", "b", "a"})
-		want := "delete-many of 3 keys: 1 applied, 2 not applied, 0 unknown: no such store: shard 1: no such store: the machine refuses"
+		want := "delete-many of 3 keys: 1 applied, 2 not applied, 0 unknown: no such bucket: shard 1: no such bucket: the machine refuses"
 		var batch *kv.BatchError
 		if !errors.As(err, &batch) || !slices.Equal(batch.Outcomes, []kv.Outcome{2, 1, 1}) || err.Error() != want || batch.Call != 0 {
 			t.Errorf("got  %v\nwant %s", err, want)

@@ -241,7 +241,7 @@ func (c *Catalogue) deleteBucket(b *rowBatch, body *kv.Decoder) (Result, error) 
 		return Result{}, err
 	}
 	if !ok || want != 0 && want != id {
-		return Result{Err: fmt.Errorf("%w: no bucket %q with id %d", kv.ErrNoSuchStore, name, want)}, nil
+		return Result{Err: fmt.Errorf("%w: %q with id %d", kv.ErrNoSuchStore, name, want)}, nil
 	}
 	if err := errors.Join(b.Delete(rowKey(sharding.Meta, tagBucket, name), nil), b.Delete(orderKey(c.shard, id), nil)); err != nil {
 		return Result{}, err

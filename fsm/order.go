@@ -136,7 +136,7 @@ func (c *Catalogue) orderBucket(b *rowBatch, body *kv.Decoder) (Result, error) {
 		return Result{}, err
 	}
 	if !ok {
-		return Result{Err: fmt.Errorf("%w: no bucket %q", kv.ErrNoSuchStore, name)}, nil
+		return Result{Err: fmt.Errorf("%w: %q", kv.ErrNoSuchStore, name)}, nil
 	}
 	return Result{Value: id}, Order{Bucket: id, Since: c.rec.Index, Ordered: ordered}.put(b, c.shard)
 }

@@ -73,7 +73,7 @@ func DecodeBundle(bundle []byte) ([][]byte, error) {
 	for i := range commands {
 		commands[i] = d.Bytes()
 		if d.Err() == nil && !BundlesAcrossClients(commands[0], commands[i]) {
-			d.Fail("command %d of %d in a bundle has kind %d, want only sets, deletes and increments", i, n, KindOf(commands[i]))
+			d.Fail("command %d of %d in a bundle has kind %d, want only sets, deletes and increments", i+1, n, KindOf(commands[i]))
 		}
 	}
 	return commands, d.Finish()

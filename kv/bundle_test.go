@@ -65,11 +65,11 @@ func TestBundlesAreRefused(t *testing.T) {
 		{"no commands", "02 09 00", "malformed at byte 3 of 3: an empty bundle"},
 		{"one command too few", "02 09 02 " + del, "malformed at byte 43 of 43: a varint is cut short or overflows"},
 		{"bytes left over", "02 09 01 " + del + "00", "malformed at byte 43 of 44: 1 bytes are left over"},
-		{"a bundle", "02 09 01 0a 02 09 0000000000000000", "malformed at byte 14 of 14: command 0 of 1" + fmt.Sprintf(want, 9)},
-		{"a swap", "02 09 02 " + del + "0a 02 05 0000000000000011", "malformed at byte 54 of 54: command 1 of 2" + fmt.Sprintf(want, 5)},
-		{"a command of another version", "02 09 01 0a 01 01 0000000000000000", "malformed at byte 14 of 14: command 0 of 1" + fmt.Sprintf(want, 0)},
-		{"a command cut short", "02 09 02 " + del + "09 02 02 00000000000000 00", "malformed at byte 53 of 54: command 1 of 2" + fmt.Sprintf(want, 2)},
-		{"an empty command", "02 09 01 00 00000000000000000000", "malformed at byte 4 of 14: command 0 of 1" + fmt.Sprintf(want, 0)},
+		{"a bundle", "02 09 01 0a 02 09 0000000000000000", "malformed at byte 14 of 14: command 1 of 1" + fmt.Sprintf(want, 9)},
+		{"a swap", "02 09 02 " + del + "0a 02 05 0000000000000011", "malformed at byte 54 of 54: command 2 of 2" + fmt.Sprintf(want, 5)},
+		{"a command of another version", "02 09 01 0a 01 01 0000000000000000", "malformed at byte 14 of 14: command 1 of 1" + fmt.Sprintf(want, 0)},
+		{"a command cut short", "02 09 02 " + del + "09 02 02 00000000000000 00", "malformed at byte 53 of 54: command 2 of 2" + fmt.Sprintf(want, 2)},
+		{"an empty command", "02 09 01 00 00000000000000000000", "malformed at byte 4 of 14: command 1 of 1" + fmt.Sprintf(want, 0)},
 	} {
 		if got, err := kv.DecodeBundle(golden(t, c.bytes)); !errors.Is(err, kv.ErrMalformed) || err.Error() != c.want {
 			t.Errorf("%s: got %x, %v, want %q", c.name, got, err, c.want)

@@ -24,7 +24,7 @@ import (
 // with ErrUnavailable, or with ErrUnknown if a write had already been sent.
 var (
 	// ErrNoSuchStore means that the bucket does not exist. Do not retry.
-	ErrNoSuchStore = cause.NewClass("no such store")
+	ErrNoSuchStore = cause.NewClass("no such bucket")
 	// ErrExists means that a bucket or node of that name already exists. Do not retry.
 	ErrExists = cause.NewClass("already exists")
 	// ErrAccessDenied means that the caller lacks the permission. Do not retry.
@@ -102,6 +102,9 @@ func CodeOf(err error) Code {
 	return CodeUnknown
 }
 
+// olderNoSuchBucket is the text of ErrNoSuchStore on nodes of older versions.
+const olderNoSuchBucket = "no such store"
+
 // Err returns the error for a code, followed by detail if there is any. It returns nil for CodeOK
 // and ErrUnknown for codes that this version does not know.
 func (c Code) Err(detail string) error {
@@ -113,6 +116,9 @@ func (c Code) Err(detail string) error {
 		if e.code == c {
 			base = e.err
 		}
+	}
+	if c == CodeNoSuchStore && (detail == olderNoSuchBucket || strings.HasPrefix(detail, olderNoSuchBucket+": ")) {
+		detail = base.Error() + detail[len(olderNoSuchBucket):]
 	}
 	if detail == "" || detail == base.Error() {
 		return base

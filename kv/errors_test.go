@@ -16,7 +16,7 @@ var codes = []struct {
 	text string
 }{
 	{0, nil, ""},
-	{1, kv.ErrNoSuchStore, "no such store"},
+	{1, kv.ErrNoSuchStore, "no such bucket"},
 	{2, kv.ErrExists, "already exists"},
 	{3, kv.ErrAccessDenied, "access denied"},
 	{4, kv.ErrInvalid, "invalid"},
@@ -103,6 +103,18 @@ func TestErrorsDoNotRepeatTheirClass(t *testing.T) {
 		far = kv.CodeOf(far).Err(far.Error())
 		if far.Error() != err.Error() {
 			t.Errorf("%q arrives as %q", err, far)
+		}
+	}
+}
+
+func TestOlderNodesAlsoSayBucket(t *testing.T) {
+	for detail, want := range map[string]string{
+		"no such store":                      "no such bucket",
+		"no such store: bucket 7 of shard 2": "no such bucket: bucket 7 of shard 2",
+		`no such bucket: "no such store"`:    `no such bucket: "no such store"`,
+	} {
+		if got := kv.CodeNoSuchStore.Err(detail); !errors.Is(got, kv.ErrNoSuchStore) || got.Error() != want {
+			t.Errorf("%q arrives as %q, want %q", detail, got, want)
 		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/manykv/manykv/internal/ordinal"
 )
 
 const (
@@ -101,7 +103,7 @@ func (l Limits) CheckKeys(keys []string) error {
 	total := 0
 	for i, key := range keys {
 		if err := l.CheckKey(key); err != nil {
-			return fmt.Errorf("key %d of %d: %w", i, len(keys), err)
+			return ordinal.Wrap(err, "key", i, len(keys))
 		}
 		total += len(key)
 	}
@@ -116,12 +118,12 @@ func (l Limits) CheckPairs(pairs []Pair) error {
 	total := 0
 	for i := range pairs {
 		p := &pairs[i]
-		if err := l.CheckKey(p.Key); err != nil {
-			return fmt.Errorf("pair %d of %d: %w", i, len(pairs), err)
+		err := l.CheckKey(p.Key)
+		if err == nil && len(p.Value) > l.ValueBytes {
+			err = fmt.Errorf("%w: the value of key %q has %d bytes, at most %d are allowed", ErrTooLarge, clip(p.Key), len(p.Value), l.ValueBytes)
 		}
-		if len(p.Value) > l.ValueBytes {
-			return fmt.Errorf("pair %d of %d: %w: the value of key %q has %d bytes, at most %d are allowed",
-				i, len(pairs), ErrTooLarge, clip(p.Key), len(p.Value), l.ValueBytes)
+		if err != nil {
+			return ordinal.Wrap(err, "pair", i, len(pairs))
 		}
 		total += len(p.Key) + len(p.Value)
 	}

@@ -147,8 +147,9 @@ func TestBatchesAtTheirLimitsAndOnePast(t *testing.T) {
 		{"nothing", nil, ""},
 		{"an empty key", []kv.Pair{pair("", 0)}, ""},
 		{"the longest key", []kv.Pair{pair("kkkk", 0)}, ""},
-		{"a key one byte longer", []kv.Pair{pair("a", 0), pair("kkkkk", 0)}, "1 of 2: too large: a key of 5 bytes, at most 4 are allowed"},
-		{"a key not UTF-8", []kv.Pair{pair("k\xff", 0)}, `0 of 1: invalid: key "k\xff" is not valid UTF-8`},
+		{"a key one byte longer", []kv.Pair{pair("a", 0), pair("kkkkk", 0)}, "2 of 2: too large: a key of 5 bytes, at most 4 are allowed"},
+		{"a key not UTF-8", []kv.Pair{pair("k\xff", 0)}, `invalid: key "k\xff" is not valid UTF-8`},
+		{"the first of two", []kv.Pair{pair("kkkkk", 0), pair("a", 0)}, "1 of 2: too large: a key of 5 bytes, at most 4 are allowed"},
 		{"most keys", []kv.Pair{pair("a", 0), pair("b", 0), pair("c", 0)}, ""},
 		{"one key more", []kv.Pair{pair("a", 0), pair("b", 0), pair("c", 0), pair("d", 0)}, "too large: a batch of 4 keys, at most 3 are allowed"},
 		{"most bytes", []kv.Pair{pair("kkkk", 0), pair("kkkk", 0), pair("kk", 0)}, ""},
@@ -174,7 +175,7 @@ func TestBatchesAtTheirLimitsAndOnePast(t *testing.T) {
 		want  string
 	}{
 		{"the largest value", []kv.Pair{pair("kkkk", 6)}, ""},
-		{"a value one byte larger", []kv.Pair{pair("k", 7)}, `pair 0 of 1: too large: the value of key "k" has 7 bytes, at most 6 are allowed`},
+		{"a value one byte larger", []kv.Pair{pair("k", 7)}, `too large: the value of key "k" has 7 bytes, at most 6 are allowed`},
 		{"values count", []kv.Pair{pair("kkkk", 6), pair("", 1)}, "too large: a batch of 11 bytes, at most 10 are allowed"},
 	} {
 		if err := l.CheckPairs(c.pairs); fmt.Sprint(err) != c.want && (err != nil || c.want != "") {
@@ -184,7 +185,7 @@ func TestBatchesAtTheirLimitsAndOnePast(t *testing.T) {
 }
 
 func TestLongKeysAreShortenedBetweenCharacters(t *testing.T) {
-	const prefix = `pair 0 of 1: too large: the value of key "`
+	const prefix = `too large: the value of key "`
 	for _, c := range []struct{ name, key, want string }{
 		{"64 bytes", strings.Repeat("k", 64), strings.Repeat("k", 64)},
 		{"65 bytes", strings.Repeat("k", 65), strings.Repeat("k", 64) + "…"},

@@ -177,7 +177,7 @@ the bucket's name; --yes skips the question, and is required without a terminal.
 
 The name can be reused immediately. The nodes free the disk space within about a minute.
 A new bucket of the same name is a different one: clients that still have the deleted
-bucket open get "no such store" until they open it again.` + exitsHelp,
+bucket open get "no such bucket" until they open it again.` + exitsHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, name := cmd.Context(), args[0]
 			if !yes {

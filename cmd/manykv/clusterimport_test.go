@@ -66,7 +66,7 @@ func testExportAndImport(t *testing.T, s *site) {
 func testBadInput(t *testing.T, s *site) {
 	long := strings.Repeat("k", 5<<10)
 	r := s.run("", "get", "nowhere", "k")
-	if want := "manykv: no such store: no bucket \"nowhere\"\nhint: 'manykv bucket list' lists the buckets\n"; r.code != exitcode.Failed || r.stderr != want {
+	if want := "manykv: no such bucket: \"nowhere\"\nhint: 'manykv bucket list' lists the buckets\n"; r.code != exitcode.Failed || r.stderr != want {
 		t.Errorf("got exit code %d and\n%s\nwant %d and\n%s", r.code, r.stderr, exitcode.Failed, want)
 	}
 	s.run("", "set", "nowhere", "k", "v").mustFail(t, exitcode.Failed, "hint: use --create to create it, or run 'manykv bucket create nowhere'\n")
@@ -146,7 +146,7 @@ func testImport(t *testing.T, s *site) {
 		t.Errorf("got exit code %d and %q, want %q and no hint", r.code, r.stderr, says)
 	}
 	s.run("id;name;city\n1;Ana;Lima\n", "set-many", "people", "--create").mustFail(t, exitcode.Failed, says)
-	s.run("", "get", "people", "1").mustFail(t, exitcode.Failed, "no bucket")
+	s.run("", "get", "people", "1").mustFail(t, exitcode.Failed, "no such bucket")
 	s.must("id;name;city\n1;Ana;Lima\n", "import", "people", "-", "--create", "--key-column", "ID")
 	s.expect(0, `{"name":"Ana","city":"Lima"}`, "get", "people", "1")
 	if got := s.must("", "export", "people", "outdir"); !strings.HasSuffix(got, ", to the file outdir\n") {

@@ -158,7 +158,7 @@ func testListingAndDeleting(t *testing.T, s *site) {
 
 	s.run("listed\n", "bucket", "delete", "listed").mustFail(t, exitcode.Misused, "--yes is required")
 	s.expect(0, "", "bucket", "delete", "listed", "--yes")
-	s.run("", "keys", "listed").mustFail(t, exitcode.Failed, "no such store")
+	s.run("", "keys", "listed").mustFail(t, exitcode.Failed, "no such bucket")
 	s.run("", "bucket", "delete", "listed", "--yes").mustFail(t, exitcode.Failed, "hint: 'manykv bucket list'")
 	s.must("", "bucket", "create", "listed")
 	s.expect(0, "", "keys", "listed") // a new bucket of the same name

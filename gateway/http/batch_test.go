@@ -62,7 +62,7 @@ func TestWrongBatches(t *testing.T) {
 		{"get-many", `{"key":"a","value":"1"}` + "\n" + `{"name":"a"}`, 400, `or \"value_base64\""`},
 		{"set-many", `["a"]`, 400, "want a pair"},
 		{"set-many", "a,b\n1,2", 400, ""},
-		{"get-many", `["a","` + strings.Repeat("k", 4097) + `"]`, 413, "key 1 of 2"},
+		{"get-many", `["a","` + strings.Repeat("k", 4097) + `"]`, 413, "key 2 of 2"},
 		{"delete-many", "[\"" + strings.Repeat("k", 4097) + "\"]", 413, "at most 4096 are allowed"},
 	} {
 		s.expect("POST", b+":"+c.verb, c.body, c.status, c.says)

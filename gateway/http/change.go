@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/manykv/manykv/internal/ordinal"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -87,7 +88,7 @@ func change(c *request) error {
 	for i := range asked {
 		var err error
 		if changes[i], err = asked[i].parse(); err != nil {
-			return fmt.Errorf("change %d of %d: %w", i, len(asked), err)
+			return ordinal.Wrap(err, "change", i, len(asked))
 		}
 		deletes = deletes && changes[i].Do == kv.ChangeDelete
 		sets = sets || changes[i].Do == kv.ChangeSet || changes[i].Do == kv.ChangeTTL

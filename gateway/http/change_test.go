@@ -37,8 +37,8 @@ func TestChange(t *testing.T) {
 	s.expect("POST", b+":change", `[]`, 200, "{}\n")
 	for body, says := range map[string]string{
 		`[{"key":"a","value":"1"},{"key":"b","value":"1"}]`: "need a common hash tag",
-		`[{"value":"1"}]`: "change 0 of 1",
-		`[{"key":"a"}]`:   "want a value, delete, ttl or if_version",
+		`[{"value":"1"},{"key":"a","value":"1"}]`:           "change 1 of 2",
+		`[{"key":"a"}]`: "want a value, delete, ttl or if_version",
 		`[{"key":"a","value":"1","delete":true}]`: "want only one",
 		`[{"key":"a","value_base64":"?"}]`:        "value_base64",
 		`[{"key":"a","ttl":-1}]`:                  "0 for no expiry",

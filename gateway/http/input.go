@@ -10,6 +10,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"github.com/manykv/manykv/internal/ordinal"
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
 )
@@ -67,7 +68,7 @@ func (b *body) keys() (keys []string, err error) {
 	}
 	for i, key := range keys { // check all keys before processing any
 		if err := b.c.h.cfg.Limits.CheckKey(key); err != nil {
-			return nil, fmt.Errorf("key %d of %d: %w", i, len(keys), err)
+			return nil, ordinal.Wrap(err, "key", i, len(keys))
 		}
 	}
 	return keys, nil

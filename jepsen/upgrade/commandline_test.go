@@ -142,6 +142,10 @@ func (p *pair) settings(t *testing.T, flags []option) {
 func useCommands(t *testing.T, p testbed.Program, config, bucket string, except ...string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "pairs.ndjson")
+	noBucket := "no such bucket"
+	if p.Release != "" {
+		noBucket = "no such store"
+	}
 	for _, c := range []struct {
 		args string // $b is the bucket
 		code int
@@ -152,7 +156,7 @@ func useCommands(t *testing.T, p testbed.Program, config, bucket string, except 
 		{"set $b a 1", 0, ""},
 		{"get $b a", 0, "1"},
 		{"get $b none", 1, ""},
-		{"get none a", 1, "no such store"},
+		{"get none a", 1, noBucket},
 		{"set-many $b b=2 c=3", 0, ""},
 		{"get-many $b c none a", 0, `{"key":"c","value":"3"}` + "\nnull\n" + `{"key":"a","value":"1"}` + "\n"},
 		{"exists $b a", 0, "true"},

@@ -57,7 +57,7 @@ func (c *Checker) bucketName(ctx context.Context, id uint64) (string, error) {
 		return "", err
 	}
 	if name == "" {
-		return "", fmt.Errorf("%w: no bucket has id %d", kv.ErrNoSuchStore, id)
+		return "", fmt.Errorf("%w: id %d", kv.ErrNoSuchStore, id)
 	}
 	c.names.put(id, name)
 	return name, nil

@@ -123,7 +123,7 @@ func (c *Controller) lookUp(q wire.BucketRequest) (a wire.BucketAnswer, err erro
 func (c *Controller) bucketID(name string) (uint64, error) {
 	id, found, err := c.cfg.Catalogue.Bucket(name)
 	if err == nil && !found {
-		err = fmt.Errorf("%w: no bucket %q", kv.ErrNoSuchStore, name)
+		err = fmt.Errorf("%w: %q", kv.ErrNoSuchStore, name)
 	}
 	return id, err
 }

@@ -95,7 +95,7 @@ func (s *Server) checkCommands(op wire.Op, commands [][]byte) (keys int, err err
 			err = s.cfg.Supports(w.NeedsVersion())
 		}
 		if err != nil {
-			return 0, fmt.Errorf("command %d of %d: %w", i, len(commands), err)
+			return 0, fmt.Errorf("command %d of %d: %w", i+1, len(commands), err)
 		}
 		if w.Kind != kv.KindPiece {
 			keys += w.Count
