@@ -193,9 +193,9 @@ func measure(ctx context.Context, t *terminal.Terminal, l *benchload.Load, op st
 // sweep calls do for the whole key space and shows its progress.
 func sweep(t *terminal.Terminal, l *benchload.Load, what string, do func(*benchload.Seen) error) error {
 	var seen benchload.Seen
-	defer t.Progress(func() string {
-		done := seen.Keys.Load()
-		return fmt.Sprintf("%s %s: %d of %s", terminal.Bar(done, int64(l.Keys)), what, done, terminal.Count(l.Keys, "key", "keys"))
+	defer t.ProgressBar(func() (done, total int64, text string) {
+		done = seen.Keys.Load()
+		return done, int64(l.Keys), fmt.Sprintf("%s: %d of %s", what, done, terminal.Count(l.Keys, "key", "keys"))
 	})()
 	return do(&seen)
 }

@@ -125,8 +125,9 @@ func recoverCluster(ctx context.Context, t *terminal.Terminal, dirs []string, o 
 		return err
 	}
 	var copied recovery.Progress
-	stop = t.Progress(func() string {
-		return fmt.Sprintf("copied %d of %d shards, %.1f MB", copied.Shards.Load(), len(plan.Shards)-len(plan.Lost()), float64(copied.Bytes.Load())/1e6)
+	stop = t.ProgressBar(func() (done, total int64, text string) {
+		done, total = copied.Shards.Load(), int64(len(plan.Shards)-len(plan.Lost()))
+		return done, total, fmt.Sprintf("copied %d of %d shards, %.1f MB", done, total, float64(copied.Bytes.Load())/1e6)
 	})
 	err = plan.Build(ctx, *target, &copied)
 	stop()

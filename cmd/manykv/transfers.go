@@ -20,12 +20,9 @@ func (t *cli) note(text string) { t.Err.Printf("%s\n", text) }
 
 // watch shows the progress of a transfer until stop is called.
 func (t *cli) watch(progress func() transfer.Progress) (stop func()) {
-	return t.Progress(func() string {
+	return t.ProgressBar(func() (done, total int64, text string) {
 		now := progress()
-		if t.Attended && now.Total > 0 {
-			return terminal.Bar(now.Done, now.Total) + " " + now.Text
-		}
-		return now.Text
+		return now.Done, now.Total, now.Text
 	})
 }
 

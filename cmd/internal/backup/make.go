@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -45,9 +46,9 @@ type Config struct {
 	Timeout time.Duration // of each call of a restore; default 10 s
 	// Note receives messages for the user. By default they are dropped.
 	Note func(text string)
-	// Watch is called at the start with a function that returns the progress as text. The function
+	// Watch is called at the start of each phase with a function that returns the progress. The function
 	// that it returns is called at the end. By default there is none.
-	Watch func(progress func() string) (stop func())
+	Watch func(progress func() transfer.Progress) (stop func())
 }
 
 func (c Config) withDefaults() Config {
@@ -57,7 +58,7 @@ func (c Config) withDefaults() Config {
 		c.Note = func(string) {}
 	}
 	if c.Watch == nil {
-		c.Watch = func(func() string) func() { return func() {} }
+		c.Watch = func(func() transfer.Progress) func() { return func() {} }
 	}
 	return c
 }
@@ -152,8 +153,10 @@ func (c Config) make(ctx context.Context, from cluster, to io.Writer) (*Manifest
 	}
 	defer w.close()
 	m := &backupRun{Config: c, from: from, of: nodes, to: w, pace: c.limiter(), buckets: make(map[uint64]*tally)}
-	defer c.Watch(func() string {
-		return fmt.Sprintf("backup: %d of %d shards, %d pairs, %.1f MB, %.1f MB written", m.shards.Load(), len(nodes.Groups), m.pairs.Load(), megabytes(m.bytes.Load()), megabytes(w.size()))
+	defer c.Watch(func() transfer.Progress {
+		p := transfer.Progress{Done: m.shards.Load(), Total: int64(len(nodes.Groups))}
+		p.Text = fmt.Sprintf("backup: %d of %d shards, %d pairs, %.1f MB, %.1f MB written", p.Done, p.Total, m.pairs.Load(), megabytes(m.bytes.Load()), megabytes(w.size()))
+		return p
 	})()
 	shards := make([]Shard, len(nodes.Groups))
 	work, parts := errgroup.WithContext(ctx)

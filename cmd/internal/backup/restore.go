@@ -69,6 +69,7 @@ type restoreRun struct {
 
 	pipeline              *transfer.Pipeline
 	pairs, bytes, expired atomic.Int64
+	opened                atomic.Int64 // len(buckets), for the progress
 }
 
 // Restore writes a backup into a cluster.
@@ -85,16 +86,16 @@ func (c Config) Restore(ctx context.Context, r *Reader, to *client.Client, o Res
 	if err != nil {
 		return nil, err
 	}
-	read := newMeter(r)
-	defer s.Watch(func() string { return fmt.Sprintf("restore: %d pairs, %s", s.pairs.Load(), read) })()
+	read, all := newMeter(r), int64(0)
+	for i := range chosen {
+		all += chosen[i].Pairs
+	}
+	defer s.Watch(func() transfer.Progress { return read.restoring(s.pairs.Load()+s.expired.Load(), all) })()
 	if err := s.write(ctx, read, o.SkipDamaged); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrHalfRestored, err)
 	}
 	done := &Restored{Buckets: len(chosen), Pairs: s.pairs.Load(), Bytes: s.bytes.Load(), Expired: s.expired.Load()}
-	done.Missing = -done.Pairs - done.Expired
-	for i := range chosen {
-		done.Missing += chosen[i].Pairs
-	}
+	done.Missing = all - done.Pairs - done.Expired
 	if o.Bucket == "" {
 		// Users come last: once they exist, this client may lack permission for everything else.
 		if err := s.users(ctx, done); err != nil {
@@ -161,6 +162,11 @@ func (s *restoreRun) create(ctx context.Context, chosen []Bucket, o RestoreOptio
 			return fmt.Errorf("%w: there is a bucket %q", ErrBucketsExist, chosen[0].Name)
 		}
 	}
+	defer s.Watch(func() transfer.Progress {
+		p := transfer.Progress{Done: s.opened.Load(), Total: int64(len(chosen))}
+		p.Text = fmt.Sprintf("restore: %d of %d buckets", p.Done, p.Total)
+		return p
+	})()
 	var existing, missing []Bucket
 	for _, b := range chosen {
 		if _, exists := slices.BinarySearch(there, b.Name); exists {
@@ -192,6 +198,7 @@ func (s *restoreRun) openAll(ctx context.Context, buckets []Bucket, exist bool) 
 			mu.Lock()
 			defer mu.Unlock()
 			s.buckets[buckets[i].ID] = to
+			s.opened.Add(1)
 			return nil
 		})
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/backup"
+	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/kvtest"
 )
@@ -78,6 +79,20 @@ func same(t *testing.T, got, want *client.Bucket) {
 	}
 }
 
+// completes returns a Config.Watch that checks that each phase runs from nothing to its total, and collects the last texts.
+func completes(t *testing.T, texts *[]string) func(func() transfer.Progress) func() {
+	return func(progress func() transfer.Progress) func() {
+		first := progress()
+		return func() {
+			last := progress()
+			if first.Done != 0 || last.Total == 0 || last.Done != last.Total {
+				t.Errorf("got progress from %+v to %+v, want from 0 to the total", first, last)
+			}
+			*texts = append(*texts, last.Text)
+		}
+	}
+}
+
 func TestBackupAndRestore(t *testing.T) {
 	ctx := t.Context()
 	from, to := kvtest.Start(t), kvtest.Start(t)
@@ -89,7 +104,8 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 
 	at := must[*backup.Place](t)(backup.OpenPlace(t.Context(), filepath.Join(t.TempDir(), "a.backup")))
-	cfg := backup.Config{Rate: 1 << 30}
+	var phases []string
+	cfg := backup.Config{Rate: 1 << 30, Watch: completes(t, &phases)}
 	must[string](t)(at.Write(ctx, func(w io.Writer) error {
 		m, err := cfg.Make(ctx, from, w)
 		if err != nil {
@@ -113,6 +129,10 @@ func TestBackupAndRestore(t *testing.T) {
 	if sum.Buckets != 3 || sum.Pairs != 5005 || sum.Users != 2 || sum.Expired != 0 {
 		t.Errorf("got %+v", sum)
 	}
+	if len(phases) != 4 || !slices.Equal(phases[2:], []string{"restore: 3 of 3 buckets", "restore: 5005 of 5005 pairs"}) {
+		t.Errorf("got the progress %q, want that of the backup, the verification, the buckets and the pairs", phases)
+	}
+	cfg.Watch = nil // some of the restores below must fail
 	bucket := func(c *client.Client, name string) *client.Bucket {
 		return must[*client.Bucket](t)(c.Bucket(ctx, name))
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/backup"
+	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/internal/testtime"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -31,7 +32,7 @@ func TestBackupWhileAShardSplits(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := backup.Config{Rate: 1 << 30}
-	cfg.Watch = func(func() string) func() { // is called when the backup has its list of shards
+	cfg.Watch = func(func() transfer.Progress) func() { // is called when the backup has its list of shards
 		split(t, c, 1)
 		return func() {}
 	}

@@ -59,7 +59,7 @@ func (c *blocks) finish() error {
 func (c Config) Verify(ctx context.Context, r *Reader) error {
 	c = c.withDefaults()
 	read := newMeter(r)
-	defer c.Watch(func() string { return "verify: " + read.String() })()
+	defer c.Watch(read.verifying)()
 	check, buckets := r.expected(), make(map[uint64]int64)
 	for b, err := range r.Blocks(ctx) {
 		if err != nil {

@@ -1,9 +1,6 @@
 package terminal
 
-import (
-	"strings"
-	"time"
-)
+import "time"
 
 const (
 	// redrawEvery is the interval between updates on a terminal: shorter is not
@@ -12,8 +9,6 @@ const (
 	// reportEvery is the interval between lines where output is kept, as in a CI
 	// log.
 	reportEvery = 5 * time.Second
-	// barWidth leaves room for the figures on a terminal of 80 columns.
-	barWidth = 24
 )
 
 // Progress shows what line returns until stop is called: in a line that is updated in place on a terminal, in a
@@ -44,13 +39,4 @@ func (t *Terminal) Progress(line func() string) (stop func()) {
 		close(stopped)
 		<-done
 	}
-}
-
-// Bar returns a progress bar.
-func Bar(done, total int64) string {
-	full := 0
-	if total > 0 {
-		full = int(min(done, total) * barWidth / total)
-	}
-	return "[" + strings.Repeat("#", full) + strings.Repeat(".", barWidth-full) + "]"
 }

@@ -46,7 +46,7 @@ func Standard() *Terminal {
 	return &Terminal{
 		In:       os.Stdin,
 		Out:      &Output{Writer: os.Stdout, Width: columns(os.Stdout)},
-		Err:      &Output{Writer: os.Stderr, Typed: typedAs(os.Args[0])},
+		Err:      &Output{Writer: os.Stderr, Width: columns(os.Stderr), Typed: typedAs(os.Args[0])},
 		Attended: attended,
 		CanAsk:   attended && isatty.IsTerminal(os.Stdin.Fd()),
 	}
