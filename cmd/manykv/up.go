@@ -28,7 +28,10 @@ Run the command again to restart the cluster with the same data; --port moves it
 other ports. If a node dies, it is reported but not restarted. The others keep running;
 to restart the node, run 'manykv server' with its configuration. Nodes that are already
 running are left alone. Closing the terminal also stops the cluster, unless it was
-started with nohup. Certificates are renewed automatically, even while the cluster runs.`
+started with nohup. Certificates are renewed automatically, even while the cluster runs.
+
+Settings in the environment, such as MANYKV_LOG_LEVEL=debug, apply to all nodes for this
+run. Those that differ between nodes or have a flag here are ignored with a warning.`
 
 func upCommand(t *cli) *cobra.Command {
 	var dir string

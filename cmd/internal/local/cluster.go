@@ -90,12 +90,12 @@ func lockDir(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// start starts all nodes with the program binary. On Linux they die with the calling thread, so
-// that must outlive them. After an error, some of them may be running.
-func (c *Cluster) start(binary string) error {
+// start starts all nodes with the program binary and an environment. On Linux they die with the calling
+// thread, so that must outlive them. After an error, some of them may be running.
+func (c *Cluster) start(binary string, environ []string) error {
 	for i := range c.plan.Nodes {
 		n := newNode(c.dir, c.plan, i)
-		err := n.start(binary, c.ended)
+		err := n.start(binary, environ, c.ended)
 		if n.cmd != nil && n.cmd.Process != nil {
 			c.nodes = append(c.nodes, n)
 		}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -50,7 +51,7 @@ func newNode(dir string, pl *plan, i int) *node {
 
 // start starts the node, and sends it on ended when its process exits. On Linux the node dies with
 // the calling thread, which must outlive it.
-func (n *node) start(binary string, ended chan<- *node) error {
+func (n *node) start(binary string, environ []string, ended chan<- *node) error {
 	log, err := os.OpenFile(n.log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
 	if err != nil {
 		return err
@@ -61,7 +62,7 @@ func (n *node) start(binary string, ended chan<- *node) error {
 	}
 	n.cmd = exec.Command(binary, "server", "--config", n.config, "--pid-file", n.pidFile) // older configurations lack it
 	n.cmd.Stdout, n.cmd.Stderr = log, log
-	n.cmd.Env = append(withoutSettings(os.Environ()), server.SharedByVariable+"="+strconv.Itoa(n.nodes))
+	n.cmd.Env = append(slices.Clip(environ), server.SharedByVariable+"="+strconv.Itoa(n.nodes))
 	n.cmd.SysProcAttr = childAttr()
 	if err := n.cmd.Start(); err != nil {
 		return fmt.Errorf("start node %s: %w", n.name, err)
@@ -72,18 +73,6 @@ func (n *node) start(binary string, ended chan<- *node) error {
 		ended <- n
 	}()
 	return nil
-}
-
-// withoutSettings removes manykv's variables from an environment: they would override the
-// configuration files, and no value suits several nodes.
-func withoutSettings(environ []string) []string {
-	var out []string
-	for _, variable := range environ {
-		if !strings.HasPrefix(variable, "MANYKV_") {
-			out = append(out, variable)
-		}
-	}
-	return out
 }
 
 // pid returns the process ID.

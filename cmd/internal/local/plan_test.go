@@ -266,13 +266,6 @@ func TestADirectoryIsLockedOnce(t *testing.T) {
 	}
 }
 
-func TestSettingsInTheEnvironmentAreNotPassedOn(t *testing.T) {
-	got := withoutSettings([]string{"PATH=/bin", "MANYKV_NAME=n9", "GOMAXPROCS=2"})
-	if want := []string{"PATH=/bin", "GOMAXPROCS=2"}; !reflect.DeepEqual(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-}
-
 // TestAReasonIsWhatTheProgramSaidLast: restarting is pointless only if the program exited with an
 // error.
 func TestAReasonIsWhatTheProgramSaidLast(t *testing.T) {

@@ -47,7 +47,11 @@ func (c *Cluster) Run(ctx context.Context, t *terminal.Terminal) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	c.renewCertificates(t)
-	if err := c.start(binary); err != nil {
+	environ, notes := nodeEnvironment(os.Environ())
+	for _, note := range notes {
+		t.Err.Printf("%s\n", note)
+	}
+	if err := c.start(binary, environ); err != nil {
 		_, stopErr := stop(c.nodes, server.StopTimeout)
 		return errors.Join(err, stopErr)
 	}
