@@ -56,9 +56,9 @@ func (t *cli) dial(ctx context.Context) (*client.Client, error) {
 			return fmt.Sprintf("waiting for a node to respond: %.0f s", time.Since(start).Seconds())
 		})()
 	}
-	cl, err := t.open(ctx, cfg.Config)
+	cl, err := t.openChecked(ctx, cfg.Config, t.open)
 	t.client.Store(cl)
-	return cl, noAnswer(err, cfg.Addrs)
+	return cl, err
 }
 
 // open connects to the cluster. In interactive use without --timeout, it gives up early if no node answers. Scripts

@@ -77,5 +77,5 @@ func (t *cli) dialOther(ctx context.Context, config string) (*client.Client, err
 	if err != nil {
 		return nil, err
 	}
-	return client.Open(ctx, cfg.Config)
+	return t.openChecked(ctx, cfg.Config, client.Open)
 }

@@ -1,0 +1,36 @@
+package main
+
+import (
+	"net"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/manykv/manykv/cmd/internal/exitcode"
+)
+
+// TestFirstMistakesWithALocalCluster checks settings in the environment and wrong ports, which share a cluster to save time.
+func TestFirstMistakesWithALocalCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts real processes")
+	}
+	s := &site{t: t, dir: t.TempDir()}
+	node, http, redis := strconv.Itoa(takePorts(t, 1)), strconv.Itoa(takePorts(t, 1)), strconv.Itoa(takePorts(t, 1))
+	t.Setenv("MANYKV_ZONE", "rack-7")
+	t.Setenv("MANYKV_NAME", "other")
+	up := s.background("up", "--nodes", "1", "--port", node, "--http", http, "--redis", redis)
+	up.says("The cluster is ready.")
+	up.says("ignoring MANYKV_NAME: ")
+	up.says("all nodes use MANYKV_ZONE from the environment")
+	if got := s.must("", "node", "list"); !strings.Contains(got, "n1") || !strings.Contains(got, "rack-7") {
+		t.Errorf("got\n%s\nwant n1 in the zone rack-7", got)
+	}
+
+	http, redis = net.JoinHostPort(loopback, http), net.JoinHostPort(loopback, redis)
+	defer s.enter()()
+	p, stdout, stderr := newProgram("")
+	p.conn.patient = false
+	code := p.run(t.Context(), []string{"bucket", "list", "--addr", http, "--addr", redis})
+	says := http + " is an HTTP port; " + redis + " is a Redis port\nhint: " + wrongPortHint
+	result{code, stdout.String(), stderr.String()}.mustFail(t, exitcode.Failed, says)
+}
