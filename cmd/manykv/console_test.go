@@ -24,5 +24,5 @@ func TestTheConsoleShowsAKilledNode(t *testing.T) {
 	if err := kill(s.pid("n3")); err != nil {
 		t.Fatal(err)
 	}
-	shows(t, http.DefaultClient, page(0), "node n3 is unreachable")
+	shows(t, http.DefaultClient, page(0), "node n3 is unreachable: nothing is listening at its address<")
 }

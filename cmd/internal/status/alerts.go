@@ -28,7 +28,7 @@ func (v *View) alerts(dead map[sharding.NodeID]bool) (out []console.Alert) {
 	for _, n := range v.Nodes {
 		if n.State == Unreachable && !dead[n.Node] {
 			a := console.Alert{
-				Text:    fmt.Sprintf("node %s is %s: %s", n.Node, n.State, n.Error),
+				Text:    fmt.Sprintf("node %s is %s: %s", n.Node, n.State, n.failure),
 				Help:    "Start it again. If its disk is lost, start it with an empty data directory, then run:",
 				Command: fmt.Sprintf("manykv node replace %s %s", n.Node, n.Addr),
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
 )
 
 // View is the state of a cluster as reported by its nodes.
@@ -58,6 +59,8 @@ type Node struct {
 	// Carriers are the transports of its calls and data, by node.
 	Carriers map[sharding.NodeID]string `json:"carriers,omitempty"`
 	blocked  []sharding.NodeID          // nodes reached by QUIC although both ends allow TCP
+
+	failure string // Error in plain words
 
 	certificates
 }
@@ -212,6 +215,8 @@ func newNode(s *client.Status, m *sharding.Map) Node {
 	if s.Err != nil {
 		// Omit what the message already says: which node it is, and that there is no answer.
 		n.Error = strings.TrimPrefix(strings.TrimPrefix(s.Err.Error(), fmt.Sprintf("transport: node %s: ", s.Node)), "not sent: ")
+		plain, _ := transport.Describe(s.Err)
+		n.failure = cmp.Or(plain, n.Error)
 	}
 	if is := s.Status; is != nil {
 		n.State, n.Version, n.Epoch, n.Replicas = is.State, is.Version, is.Epoch, len(is.Shards)
