@@ -178,6 +178,7 @@ func TestUsers(t *testing.T) {
 		{"DELETE", "/v1/buckets/tagged/keys/k", 403},
 		{"GET", "/v1/buckets/others/keys/k", 403},
 		{"POST", "/v1/buckets/others:get-many", 403},
+		{"POST", "/v1/buckets/others:preview", 403},
 		{"GET", "/v1/buckets/others:count", 403},
 		{"GET", "/v1/buckets/others/events", 403},
 		{"GET", "/v1/buckets/others", 403},

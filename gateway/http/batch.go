@@ -27,11 +27,26 @@ const lines = "application/x-ndjson"
 
 // getMany responds with one element per key, in order: null if the key does not exist.
 func getMany(c *request) error {
-	reads, aged, err := c.reads()
+	details, err := c.flag("details")
 	if err != nil {
 		return err
 	}
-	details, err := c.flag("details")
+	detail := coordinator.WithValue
+	if details {
+		detail = coordinator.WithTTL
+	}
+	return readMany(c, detail, c.h.cfg.Limits.BatchKeys, func(key string, item *kv.Item) *Found {
+		found := &Found{Line: records.Encode(key, item)}
+		if details {
+			found.Version, found.TTL = item.Version, item.TTL.Seconds()
+		}
+		return found
+	})
+}
+
+// readMany reads the keys in the body, at most atOnce at a time, and responds with one element per key.
+func readMany[T any](c *request, detail coordinator.Detail, atOnce int, element func(key string, item *kv.Item) *T) error {
+	reads, aged, err := c.reads()
 	if err != nil {
 		return err
 	}
@@ -42,14 +57,20 @@ func getMany(c *request) error {
 		return err
 	}
 	out := &list{c: c, lines: strings.Contains(c.r.Header.Get("Accept"), lines)}
-	for len(keys) > 0 || !out.begun {
-		some := keys[:min(len(keys), c.h.cfg.Limits.BatchKeys)]
-		if err := c.getSome(reads, some, details, func(found []*Found) error {
-			if !out.begun {
-				aged.tell(c)
+	send := func(keys []string, states []coordinator.KeyState) error {
+		if !out.begun {
+			aged.tell(c)
+		}
+		return out.add(len(keys), func(i int) any {
+			if states[i].Version == 0 {
+				return nil
 			}
-			return out.add(found)
-		}); err != nil {
+			return element(keys[i], &states[i].Item)
+		})
+	}
+	for len(keys) > 0 || !out.begun {
+		some := keys[:min(len(keys), atOnce, c.h.cfg.Limits.BatchKeys)]
+		if err := c.getSome(reads, some, detail, send); err != nil {
 			return err
 		}
 		keys = keys[len(some):]
@@ -58,47 +79,31 @@ func getMany(c *request) error {
 }
 
 // getSome reads keys. If their values are too large for one response, it splits the keys in half and retries.
-func (c *request) getSome(reads Reads, keys []string, details bool, use func(found []*Found) error) error {
+func (c *request) getSome(reads Reads, keys []string, detail coordinator.Detail, use func(keys []string, states []coordinator.KeyState) error) error {
 	room := admission.Reserve(c.h.sending)
 	defer room.Close()
-	var found []*Found
-	room.Forget = func() { found = nil }
+	var states []coordinator.KeyState
+	room.Forget = func() { states = nil }
 	err := c.readInto(room, func(ctx context.Context, bucket uint64) (size int, err error) {
-		found, size, err = find(ctx, reads, bucket, keys, details)
+		states, err = reads.States(ctx, bucket, keys, detail)
+		for i := range states {
+			size += len(states[i].Value)
+		}
 		return size, err
 	})
 	if errors.Is(err, kv.ErrTooLarge) && len(keys) > 1 {
+		room.Forget()
 		room.Close()
 		half := len(keys) / 2
-		if err := c.getSome(reads, keys[:half], details, use); err != nil {
+		if err := c.getSome(reads, keys[:half], detail, use); err != nil {
 			return err
 		}
-		return c.getSome(reads, keys[half:], details, use)
+		return c.getSome(reads, keys[half:], detail, use)
 	}
 	if err != nil {
 		return err
 	}
-	return use(found)
-}
-
-func find(ctx context.Context, reads Reads, bucket uint64, keys []string, details bool) (found []*Found, size int, err error) {
-	detail := coordinator.WithValue
-	if details {
-		detail = coordinator.WithTTL
-	}
-	states, err := reads.States(ctx, bucket, keys, detail)
-	found = make([]*Found, len(keys))
-	for i := range states {
-		item := &states[i].Item
-		if item.Version == 0 {
-			continue
-		}
-		size += len(item.Value)
-		if found[i] = (&Found{Line: records.Encode(keys[i], item)}); details {
-			found[i].Version, found[i].TTL = item.Version, item.TTL.Seconds()
-		}
-	}
-	return found, size, err
+	return use(keys, states)
 }
 
 // list is a response that is streamed: a JSON array, or lines.
@@ -109,18 +114,18 @@ type list struct {
 	more  bool // an element has been sent
 }
 
-// add sends elements.
-func (l *list) add(found []*Found) error {
+// add sends n elements.
+func (l *list) add(n int, element func(i int) any) error {
 	l.begin()
 	var out bytes.Buffer
 	e := json.NewEncoder(&out)
 	e.SetEscapeHTML(false)
-	for _, f := range found {
+	for i := range n {
 		if l.more && !l.lines {
 			out.WriteString(",\n")
 		}
 		l.more = true
-		if err := e.Encode(f); err != nil {
+		if err := e.Encode(element(i)); err != nil {
 			return err
 		}
 		if !l.lines {

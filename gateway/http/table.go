@@ -92,6 +92,13 @@ var table = map[string]map[string]*operation{
 			answers: []answer{{status: http.StatusOK, says: "The pairs; null for a missing key.", body: []*Found{}, headers: []*parameter{aged}}},
 		},
 	},
+	bucketPath + ":preview": {
+		http.MethodPost: {
+			id: "preview", summary: "Returns the size, TTL and beginning of the values of many keys, in the same order.", role: kv.RoleRead, run: preview, long: true,
+			params: []*parameter{readLevel}, body: []string{},
+			answers: []answer{{status: http.StatusOK, says: "The previews; null for a missing key.", body: []*Preview{}, headers: []*parameter{aged}}},
+		},
+	},
 	bucketPath + ":set-many": {
 		http.MethodPost: {
 			id: "setMany", summary: "Sets many keys, not atomically.", role: kv.RoleWrite, run: setMany, long: true, params: []*parameter{ttl}, body: []Pair{},
