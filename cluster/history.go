@@ -4,9 +4,10 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/gossip"
+	"github.com/manykv/manykv/sharding"
 )
 
-// History is the load of the whole cluster during the last hour, as far as this node knows.
+// History is the load of the cluster, or of one node, during the last hour, as far as this node knows.
 type History struct {
 	Step  time.Duration // the length of each step
 	Ended time.Time     // end of the newest step
@@ -29,8 +30,13 @@ type Served struct {
 }
 
 // History returns the load of the cluster. It omits steps that some nodes have not reported yet.
-func (n *Node) History() History {
-	steps, ended := n.gossip.Loads()
+func (n *Node) History() History { return historyOf(n.gossip.Loads()) }
+
+// NodeHistory returns the load of one node, in the same steps as History. It has only what that
+// node has reported since this one started.
+func (n *Node) NodeHistory(node sharding.NodeID) History { return historyOf(n.gossip.LoadsOf(node)) }
+
+func historyOf(steps []gossip.Load, ended time.Time) History {
 	h := History{Step: gossip.StepTime, Ended: ended, Steps: make([]Load, len(steps))}
 	for i := range steps {
 		l := &steps[len(steps)-1-i]

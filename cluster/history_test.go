@@ -32,6 +32,9 @@ func TestEveryNodeKnowsTheLoadOfAll(t *testing.T) {
 	if h := c.nodes[2].History(); !slices.ContainsFunc(h.Steps, func(l Load) bool { return l.Writes.P99 > 0 && l.Disk > 0 }) {
 		t.Errorf("got the history %+v, want the writes and the disk in it", h)
 	}
+	if h := c.nodes[2].NodeHistory("n1"); !slices.ContainsFunc(h.Steps, func(l Load) bool { return l.Nodes == 1 && l.Disk > 0 }) {
+		t.Errorf("got the history %+v of n1, want its disk in it", h)
+	}
 	eventually(t, time.Minute, func() string {
 		c.stop(1)
 		c.start(1)

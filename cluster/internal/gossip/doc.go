@@ -1,6 +1,6 @@
 // Package gossip tells the nodes of a cluster which nodes are alive, at which addresses, and which
-// have the newest map. It also records the load of the whole cluster during the last hour. No other
-// package uses memberlist.
+// have the newest map. It also records the load of the cluster and of each node during the last
+// hour. No other package uses memberlist.
 //
 // All of this is only hints. Nothing waits for gossip or relies on it for safety: the meta group
 // decides which nodes are members, and certificates prove which node answers at an address. Without

@@ -80,6 +80,7 @@ type history struct {
 	steps     [historySteps]Load
 	next      int64 // steps[n%historySteps] is step n, for the historySteps numbers below this one
 	reporters map[sharding.NodeID]*reporter
+	byNode    map[sharding.NodeID][]nodeStep // oldest first; never empty
 }
 
 // reporter is a node that reports its load.
@@ -89,7 +90,10 @@ type reporter struct {
 }
 
 func newHistory() *history {
-	return &history{began: time.Now(), next: historySteps, reporters: make(map[sharding.NodeID]*reporter)}
+	return &history{
+		began: time.Now(), next: historySteps,
+		reporters: make(map[sharding.NodeID]*reporter), byNode: make(map[sharding.NodeID][]nodeStep),
+	}
 }
 
 // advanceLocked removes steps that are older than an hour, and returns the number of the current one.
@@ -125,12 +129,11 @@ func (h *history) add(t *report) {
 		newest = now
 		from.stepOffset = newest - int64(t.newest)
 	}
-	for i := range t.steps {
-		n := newest - int64(i)
-		if n <= from.last || n < h.next-historySteps {
-			break
+	for i := len(t.steps) - 1; i >= 0; i-- {
+		if n := newest - int64(i); n > from.last && n >= h.next-historySteps {
+			h.stepLocked(n).add(&t.steps[i])
+			h.keepLocked(t.node, n, &t.steps[i])
 		}
-		h.stepLocked(n).add(&t.steps[i])
 	}
 	from.last = max(from.last, newest)
 }
