@@ -14,12 +14,18 @@ async function ask(path, options, take) {
 			headers: { 'Manykv-Console': '1', ...options.headers }, // pages of other sites cannot send this header
 		})
 		said = await (answer.ok ? take(answer) : answer.json())
-	} catch (err) {
-		throw new Error(`This node does not respond (${err.message}). Try again, or open the console of another node.`)
+	} catch {
+		throw new Error('This node does not respond, or its response broke off. Try again, or open the console of another node.')
 	}
 	if (answer.ok) return said
 	if (answer.status === 401) said.detail = 'Your secret is no longer valid. Reload the page to sign in again.'
-	throw Object.assign(new Error(said.detail), said)
+	throw Object.assign(new Error(plainly[said.code] ?? said.detail), said)
+}
+
+// plainly has sentences for errors whose details describe the cluster's internals.
+const plainly = {
+	unavailable: 'The cluster cannot serve this request, probably because nodes are down. The first page shows their state.',
+	unknown: 'The cluster did not confirm this change in time, so it may or may not have been applied. Check before you repeat it.',
 }
 
 // call is like ask, for JSON. With a body, it is a batch.
@@ -30,6 +36,9 @@ function trouble(err) {
 	const box = byId('trouble')
 	box.hidden = !err
 	box.textContent = err?.message ?? ''
+	if (!plainly[err?.code]) return
+	const details = box.appendChild(document.createElement('details'))
+	details.append(Object.assign(document.createElement('summary'), { textContent: 'Details' }), err.detail)
 }
 
 // invisible matches characters that are invisible or change the direction of text.

@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"html/template"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/transport"
 )
 
 // Config configures a Handler. All fields are required.
@@ -26,8 +26,8 @@ type Config struct {
 	Buckets func(ctx context.Context) ([]string, error)
 	// Users returns all users.
 	Users func(ctx context.Context) ([]kv.User, error)
-	// History returns the load of the cluster.
-	History func() History
+	// History returns the load of a node, or of the whole cluster if the name is empty.
+	History func(node string) History
 	// TLSSetting is the name, in errors, of the setting that enables HTTPS for the pages; default "api_tls".
 	TLSSetting string
 }
@@ -38,10 +38,13 @@ type api interface {
 }
 
 // Handler serves the console's pages, and passes all other requests to the API. It is safe for concurrent use.
-type Handler struct{ cfg Config }
+type Handler struct {
+	cfg     Config
+	buckets bucketCache
+}
 
 // New returns a handler.
-func New(cfg Config) *Handler { return &Handler{cfg} }
+func New(cfg Config) *Handler { return &Handler{cfg: cfg} }
 
 // Path is the path of the first page.
 const Path = "/"
@@ -73,13 +76,18 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		v.serve(h, w, r, access)
 		return
 	case path == historyPath:
-		h.sendHistory(w)
+		h.sendHistory(w, r)
 		return
 	case path == plotsPath:
 		sendPlots(w)
 		return
 	}
-	p := h.fetchPage(r.Context(), access)
+	buckets, err := parseBucketPage(r.URL.Query())
+	if err != nil {
+		refuse(w, http.StatusBadRequest, "The URL is not valid: "+err.Error())
+		return
+	}
+	p := h.fetchPage(r.Context(), access, &buckets)
 	p.Admin = access.May(kv.RoleAdmin, kv.AllBuckets)
 	status := http.StatusOK
 	if p.Nodes == nil {
@@ -150,28 +158,16 @@ func private(r *http.Request) bool {
 // noticed within 3 s.
 const statusTimeout = 1500 * time.Millisecond
 
-// bucketsTimeout limits the wait for the list of buckets, which is less important, and unavailable while the meta group has
-// no leader.
-const bucketsTimeout = 500 * time.Millisecond
-
 // fetchPage fetches the state of the cluster and the buckets concurrently, because either may wait for a dead node.
-func (h *Handler) fetchPage(ctx context.Context, access httpapi.Access) *page {
+func (h *Handler) fetchPage(ctx context.Context, access httpapi.Access, buckets *bucketPage) *page {
 	ctx, cancel := context.WithTimeoutCause(ctx, statusTimeout, errSlow)
 	defer cancel()
-	p := &page{At: time.Now().UTC().Format(time.TimeOnly)}
+	p := &page{At: time.Now().UTC().Format(time.TimeOnly), Buckets: buckets}
 	var both sync.WaitGroup
 	both.Go(func() {
-		ctx, cancel := context.WithTimeoutCause(ctx, bucketsTimeout, errSlow)
-		defer cancel()
-		names, err := h.cfg.Buckets(ctx)
-		if err != nil {
-			p.NoBuckets = "The list of buckets is not available: " + reasonOf(ctx, err)
-			return
-		}
-		names = slices.DeleteFunc(names, func(name string) bool { return !access.May(kv.RoleRead, name) })
-		slices.Sort(names)
-		p.MoreBuckets = max(0, len(names)-maxBuckets)
-		p.Buckets = names[:len(names)-p.MoreBuckets]
+		var names []string
+		names, buckets.Failure = h.buckets.get(ctx, h.cfg.Buckets)
+		buckets.fill(names, access)
 	})
 	both.Go(func() {
 		var err error
@@ -185,10 +181,13 @@ func (h *Handler) fetchPage(ctx context.Context, access httpapi.Access) *page {
 
 var errSlow = errors.New("no response in time")
 
-// reasonOf returns the reason for a call's error: the context's cause if it ended.
+// reasonOf returns the reason for a call's error in plain words: the context's cause if it ended.
 func reasonOf(ctx context.Context, err error) string {
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
+	}
+	if plain, ok := transport.Describe(err); ok {
+		return "a node is unreachable: " + plain
 	}
 	return err.Error()
 }

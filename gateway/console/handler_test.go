@@ -38,6 +38,11 @@ func (r reader) Needs(role kv.Role, bucket string) error {
 // newConsole returns the console of a cluster, optionally with users.
 func newConsole(t *testing.T, users bool, cluster console.Cluster, buckets ...string) *console.Handler {
 	t.Helper()
+	return console.New(newConfig(t, users, cluster, buckets...))
+}
+
+func newConfig(t *testing.T, users bool, cluster console.Cluster, buckets ...string) console.Config {
+	t.Helper()
 	var cfg httpapi.Config
 	if users {
 		cfg.Anonymous = reader("")
@@ -53,13 +58,13 @@ func newConsole(t *testing.T, users bool, cluster console.Cluster, buckets ...st
 		t.Fatal(err)
 	}
 	t.Cleanup(api.Close)
-	return console.New(console.Config{
+	return console.Config{
 		API:     api,
 		Look:    func(context.Context) (console.Cluster, error) { return cluster, nil },
 		Buckets: func(context.Context) ([]string, error) { return buckets, nil },
 		Users:   func(context.Context) ([]kv.User, error) { return nil, nil },
-		History: func() console.History { return console.History{Step: 5, Nodes: []int{1}} },
-	})
+		History: func(string) console.History { return console.History{Step: 5, Nodes: []int{1}} },
+	}
 }
 
 func TestASummaryReplacesManyShards(t *testing.T) {
@@ -233,8 +238,8 @@ func TestThePageIsSmall(t *testing.T) {
 	}
 	const most = 30 << 10
 	_, page := answer(newConsole(t, false, c, buckets...), local("GET", "/"))
-	if len(page) > most || !strings.Contains(page, "and 900 more") {
-		t.Errorf("a page of 9 nodes, 64 shards and 1000 buckets has %d bytes, want %d at most and 100 buckets", len(page), most)
+	if len(page) > most || !strings.Contains(page, "1–24 of 1,000") {
+		t.Errorf("a page of 9 nodes, 64 shards and 1000 buckets has %d bytes, want %d at most and 24 buckets", len(page), most)
 	}
 	if _, page := answer(newConsole(t, false, oneNode(), "b"), local("GET", "/")); len(page) > 10<<10 {
 		t.Errorf("a page of one node has %d bytes, want 10 KiB at most", len(page))

@@ -1,7 +1,13 @@
 
-// The keys of a bucket, one page at a time.
-const pageKeys = 500
+// The keys of a bucket, one page at a time, with the size, TTL and beginning of each value.
+const pageKeys = 100
+const previewKeys = 10 // per request, so that the first rows fill quickly
+// The node reads whole values to preview them. After this many bytes, the page asks before it reads more.
+const previewBytes = 64 << 20
 const prefix = asked.get('prefix') ?? ''
+const rows = new Map() // by key
+const pending = [] // keys without a preview
+let allowance = previewBytes
 
 async function list() {
 	const keys = []
@@ -11,9 +17,9 @@ async function list() {
 		const page = await call('/keys?' + new URLSearchParams({ prefix, cursor: next, limit: pageKeys - keys.length }))
 		keys.push(...page.keys)
 		next = page.next
-		show(page.sorted ? keys : keys.sort(), first, next)
+		show(page.sorted ? keys : keys.sort(), first, next, page.sorted)
 		if (page.sorted) showOrder()
-		else byId('unordered').hidden = !next
+		await preview()
 	} while (next && keys.length < pageKeys)
 }
 
@@ -23,24 +29,86 @@ async function showOrder() {
 	byId('indexing').hidden = !indexing
 }
 
-function show(keys, first, next) {
-	byId('keys').replaceChildren(...keys.map(key => {
-		const item = document.createElement('li')
-		item.append(linkTo(key))
-		return item
-	}))
-	const some = `${number(keys.length)} ${keys.length === 1 ? 'key' : 'keys'}`
-	let says = first ? some : `${some} more`
-	if (next) says += ', and there are more'
-	if (!keys.length) says = next ? 'Searching…' : first ? 'No keys' : 'No more keys'
-	if (!keys.length && !next && first && !prefix) says = 'This bucket is empty'
-	byId('found').textContent = says
-	byId('count').hidden = !next
+// summary says which of the bucket's keys the page shows.
+function summary(count, first, next, sorted) {
+	if (!count) return next ? 'Searching…' : !first ? 'No more keys' : prefix ? 'No keys' : 'This bucket is empty'
+	const some = `${number(count)} ${count === 1 ? 'key' : 'keys'}`
+	if (first && !next) return some
+	if (!next) return `The ${sorted ? 'last' : 'remaining'} ${some}`
+	if (sorted) return `The ${first ? 'first' : 'next'} ${some}`
+	return `${first ? 'A' : 'Another'} sample of ${some}`
+}
+
+function show(keys, first, next, sorted) {
+	byId('keys').tBodies[0].replaceChildren(...keys.map(rowOf))
+	byId('keys').hidden = !keys.length
+	byId('found').textContent = summary(keys.length, first, next, sorted)
+	byId('sample').hidden = sorted || !keys.length || first && !next
+	byId('count').hidden = first && !next
 	byId('next').hidden = !next
 	byId('exact').hidden = !next || !prefix || keys.includes(prefix)
 	byId('exact').href = linkTo(prefix).href
 	byId('exact').replaceChildren('Open the key ', ...shown(prefix))
 	if (next) byId('next').href = '/keys?' + new URLSearchParams({ bucket, prefix, cursor: next })
+}
+
+function rowOf(key) {
+	if (!rows.has(key)) {
+		const row = byId('row').content.firstElementChild.cloneNode(true)
+		row.cells[0].append(linkTo(key))
+		rows.set(key, row)
+		pending.push(key)
+	}
+	return rows.get(key)
+}
+
+// preview fills the pending rows, as far as the allowance permits.
+let previewing = false
+async function preview() {
+	if (previewing) return
+	previewing = byId('paused').hidden = true
+	try {
+		while (pending.length && allowance > 0) {
+			const keys = pending.slice(0, previewKeys)
+			for (const [i, pair] of (await call(':preview', keys)).entries()) {
+				describe(rows.get(keys[i]), pair)
+				allowance -= pair?.size ?? 0
+			}
+			pending.splice(0, keys.length)
+		}
+	} finally {
+		previewing = false
+	}
+	byId('paused').hidden = !pending.length
+}
+
+function describe(row, pair) {
+	const [, bytes, ttl, value] = row.cells
+	if (!pair) return value.append(mark('deleted or expired'))
+	bytes.textContent = size(pair.size)
+	ttl.append(pair.ttl ? duration(pair.ttl) : mark('none'))
+	if (pair.ttl) ttl.title = `Expires ${new Date(Date.now() + pair.ttl * 1000).toLocaleString()}`
+	if (pair.start) return value.append(...pair.start.hex ? [mark('binary'), ' '] : [], ...excerpt(pair.start))
+	value.append(mark(`hash, ${number(pair.field_count)} ${pair.field_count === 1 ? 'field' : 'fields'}`))
+	pair.first_fields.forEach((field, i) => value.append(i ? ', ' : ' ', ...excerpt(field.name), ': ', ...excerpt(field.value)))
+	if (pair.field_count > pair.first_fields.length) value.append(mark(', …'))
+}
+
+function excerpt({ text, hex, truncated }) {
+	const start = hex ? [hex.match(/../g).join(' ')] : text ? shown(text) : [mark('(empty)')]
+	return truncated ? [...start, mark('…')] : start
+}
+
+// duration formats seconds in their two largest units, such as "2 h 5 min".
+function duration(seconds) {
+	const s = Math.ceil(seconds)
+	const parts = [[s / 86400, 'd'], [s / 3600 % 24, 'h'], [s / 60 % 60, 'min'], [s % 60, 's']].map(([n, unit]) => n >= 1 && `${number(Math.floor(n))} ${unit}`)
+	return parts.slice(parts.findIndex(Boolean)).slice(0, 2).filter(Boolean).join(' ')
+}
+
+byId('resume').onclick = () => {
+	allowance = previewBytes
+	preview().catch(trouble)
 }
 
 byId('count').onclick = async () => {
@@ -50,6 +118,8 @@ byId('count').onclick = async () => {
 		const { count } = await call(':count?' + new URLSearchParams({ prefix }))
 		byId('count').textContent = `${number(count)} in total`
 	} catch (err) {
+		byId('count').disabled = false
+		byId('count').textContent = 'Count all'
 		trouble(err)
 	}
 }
@@ -61,6 +131,6 @@ addEventListener('keydown', event => {
 })
 
 list().catch(err => {
-	byId('found').textContent = ''
+	if (!rows.size) byId('found').textContent = ''
 	trouble(err)
 })

@@ -55,18 +55,13 @@ type Replica struct {
 	Bad  bool   // not following its leader
 }
 
-// maxBuckets limits the list of buckets, to keep the page small.
-const maxBuckets = 100
-
 // page is the data for the template.
 type page struct {
 	Cluster
-	At          string // time of day
-	Buckets     []string
-	MoreBuckets int    // number of unlisted buckets
-	NoBuckets   string // why the list is missing
-	Admin       bool   // the user may see users
-	Refused     bool   // the page has only a message
+	At      string // time of day
+	Buckets *bucketPage
+	Admin   bool // the user may see users
+	Refused bool // the page has only a message
 }
 
 // Title returns the page's title. It shows alerts even while another tab is open.
@@ -130,7 +125,7 @@ var (
 	// policy allows only the page's own script and what it loads, and connections to the same node.
 	policy = strings.Join([]string{
 		"default-src 'none'", "style-src " + digest(style), "script-src 'strict-dynamic' " + digest(script), "connect-src 'self'", "img-src data:",
-		"base-uri 'none'", "form-action 'none'", "frame-ancestors 'none'",
+		"base-uri 'none'", "form-action 'self'", "frame-ancestors 'none'",
 	}, "; ")
 )
 

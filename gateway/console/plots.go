@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// History is the load of the cluster during the last hour, in steps, oldest first.
+// History is the load of the cluster, or of one node, during the last hour, in steps, oldest first.
 type History struct {
 	Step   float64   `json:"step"`   // seconds
 	Ended  int64     `json:"ended"`  // end of the latest step, in Unix seconds
@@ -37,10 +37,12 @@ var (
 	uplotScript string
 	//go:embed uplot/uPlot.min.css
 	uplotStyle string
+	//go:embed plots.css
+	plotsStyle string
 	//go:embed plots.js
 	plotsScript string
 
-	plots = uplotScript + "\nconst uplotStyle = " + quoted(uplotStyle) + "\n" + plotsScript
+	plots = uplotScript + "\nconst plotsStyle = " + quoted(uplotStyle+plotsStyle) + "\n" + plotsScript
 	// plotsURL depends on the script's contents, so that browsers can cache it.
 	plotsURL = plotsPath + "?" + strings.NewReplacer("+", "", "/", "", "'", "", "=", "", "sha256-", "").Replace(digest(plots))[:12]
 )
@@ -54,9 +56,9 @@ func quoted(text string) string {
 	return string(b)
 }
 
-// sendHistory responds with the data for the plots.
-func (h *Handler) sendHistory(w http.ResponseWriter) {
-	b, err := json.Marshal(h.cfg.History())
+// sendHistory responds with the data for the plots of the node in the query, or of all nodes together.
+func (h *Handler) sendHistory(w http.ResponseWriter, r *http.Request) {
+	b, err := json.Marshal(h.cfg.History(r.URL.Query().Get("node")))
 	if err != nil { // only a bug causes this: all numbers are finite
 		panic(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/gateway/console"
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 // withConsole returns a handler that serves the console and the HTTP API.
@@ -21,7 +22,7 @@ func (c *Config) withConsole(node *cluster.Node, api *httpapi.Handler) (pages *c
 	}
 	return console.New(console.Config{
 		API: api, Look: o.look, Buckets: node.Coordinator().ListBuckets, Users: o.users,
-		History: func() console.History { return history(node.History()) }, TLSSetting: c.chartValue("api_tls"),
+		History: func(of string) console.History { return history(node, of) }, TLSSetting: c.chartValue("api_tls"),
 	}), o.Close
 }
 
@@ -112,8 +113,14 @@ func (o *observer) Close() error {
 	return o.client.Close()
 }
 
-// history returns what the console plots.
-func history(h cluster.History) console.History {
+// history returns what the console plots for the named node, or for all nodes if the name is empty.
+func history(node *cluster.Node, of string) console.History {
+	var h cluster.History
+	if of == "" {
+		h = node.History()
+	} else {
+		h = node.NodeHistory(sharding.NodeID(of))
+	}
 	p := console.History{Step: h.Step.Seconds(), Ended: h.Ended.Unix()}
 	add := func(to *console.Served, s *cluster.Served) {
 		to.Requests, to.Keys = append(to.Requests, s.Requests), append(to.Keys, s.Keys)

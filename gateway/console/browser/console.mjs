@@ -70,6 +70,14 @@ class Cluster {
 		return stdout
 	}
 
+	// fill creates a bucket with pairs in the format of set-many.
+	async fill(bucket, pairs) {
+		const api = `${this.url()}/v1/buckets/${encodeURIComponent(bucket)}`
+		const check = async answer => assert(answer.ok, await answer.text())
+		await check(await fetch(api, { method: 'PUT' }))
+		if (pairs.length) await check(await fetch(api + ':set-many', { method: 'POST', body: JSON.stringify(pairs) }))
+	}
+
 	// kill kills a node, like a crash.
 	kill(node) {
 		process.kill(Number(readFileSync(join(this.#dir, `n${node}.pid`), 'utf8')), 'SIGKILL')
@@ -97,6 +105,9 @@ class Cluster {
 		return page
 	}
 }
+
+// overflows reports whether a page is wider than its window.
+export const overflows = page => page.evaluate(() => document.documentElement.scrollWidth > innerWidth)
 
 // quiet keeps the browser from checking for updates and the like.
 const quiet = [

@@ -207,7 +207,7 @@ test('a pair keeps its end unless it gets another one', async t => {
 })
 
 test('keys are found by their beginning, a page at a time', async t => {
-	await fetch(api + ':set-many', { method: 'POST', body: JSON.stringify(Array.from({ length: 700 }, (_, i) => ({ key: `page:${i}`, value: '' }))) })
+	await fetch(api + ':set-many', { method: 'POST', body: JSON.stringify(Array.from({ length: 140 }, (_, i) => ({ key: `page:${i}`, value: '' }))) })
 	const page = await cluster.open(t, '/keys?bucket=b')
 	await page.waitForSelector('#keys a')
 	await page.keyboard.press('/')
@@ -218,31 +218,35 @@ test('keys are found by their beginning, a page at a time', async t => {
 	for (const more of [true, false]) {
 		await page.waitForFunction(more => document.getElementById('next').hidden !== more && document.querySelector('#keys a'), more)
 		for (const key of await page.$$eval('#keys a', links => links.map(a => a.textContent))) seen.add(key)
+		assert.equal(await page.textContent('#found'), more ? 'A sample of 100 keys' : 'The remaining 40 keys')
+		assert.equal(await page.isVisible('#sample'), true)
 		if (more) {
 			await page.click('#count')
-			await page.waitForSelector('#count:text-is("700 in total")')
+			await page.waitForSelector('#count:text-is("140 in total")')
 			await page.click('#next')
 			await page.waitForURL(/cursor=\w/)
 		}
 	}
-	assert.equal(seen.size, 700)
+	assert.equal(seen.size, 140)
 	await page.goBack()
 	assert.doesNotMatch(page.url(), /cursor=\w/)
 })
 
 test('an ordered bucket shows its keys in byte order', async t => {
 	await cluster.manykv('bucket', 'create', 'ordered', '--ordered')
-	const keys = [...Array.from({ length: 600 }, (_, i) => `k${1000 + i}`), 'k\uff21', 'k😀'] // JavaScript sorts the last two the other way
+	const keys = [...Array.from({ length: 120 }, (_, i) => `k${1000 + i}`), 'k\uff21', 'k😀'] // JavaScript sorts the last two the other way
 	await fetch(cluster.url() + '/v1/buckets/ordered:set-many', { method: 'POST', body: JSON.stringify(keys.map(key => ({ key, value: '' }))) })
 	const page = await cluster.open(t, '/keys?bucket=ordered&prefix=k')
 	const listed = async () => {
 		await page.waitForSelector('#ordered:not([hidden])')
 		return page.$$eval('#keys a', links => links.map(a => a.textContent))
 	}
-	assert.deepEqual(await listed(), keys.slice(0, 500))
+	assert.deepEqual(await listed(), keys.slice(0, 100))
+	assert.equal(await page.textContent('#found'), 'The first 100 keys')
+	assert.equal(await page.isVisible('#sample'), false)
 	await page.click('#next')
 	await page.waitForURL(/cursor=\w/)
-	assert.deepEqual(await listed(), keys.slice(500))
+	assert.deepEqual(await listed(), keys.slice(100))
 })
 
 test('a batch tells the outcome of each key', async t => {

@@ -36,12 +36,26 @@ test('plots show what was served before the page was opened', async t => {
 	await new Promise(done => setTimeout(done, told))
 	const page = await cluster.open(t, '/')
 	await page.waitForSelector('#plots canvas')
-	await page.waitForSelector('#of:text-is("3 nodes together")', { timeout: 3 * told }) // a report may be late
+	await page.waitForSelector('#of:text-is("the last hour: 3 nodes together")', { timeout: 3 * told }) // a report may be late
 	assert.equal(await page.locator('#plots canvas').count(), 4)
 	await page.hover('#plots .u-over >> nth=1')
 	assert.match(await page.textContent('#of'), /^at \d\d:\d\d:\d\d UTC: /)
 	const history = await page.evaluate(() => fetch('/history').then(answer => answer.json()))
 	assert(history.writes.keys.some(n => n > 0), `got ${history.writes.keys}, want the key that was written`)
+})
+
+test('each node has its own plots', async t => {
+	const page = await cluster.open(t, '/')
+	await page.selectOption('#plotted', { label: 'Each node' })
+	await page.waitForFunction(() => document.querySelectorAll('#plots canvas').length === 12)
+	assert.deepEqual(await page.locator('#plots h3').allTextContents(), ['n1 ', 'n2 ', 'n3 '])
+	await page.selectOption('#plotted', 'n2')
+	await page.reload()
+	await page.waitForSelector('#plots figcaption:has-text("log and data") :text-matches("^[0-9.]+ [kM]?B$")')
+	assert.deepEqual(await page.locator('#plots h3').allTextContents(), ['n2 '])
+
+	const written = async node => (await (await fetch(`${cluster.url()}/history?node=${node}`)).json()).writes.keys.some(n => n > 0)
+	assert.equal((await Promise.all(['n1', 'n2', 'n3'].map(written))).filter(Boolean).length, 1, 'one node led the key that was written')
 })
 
 test('without scripts there are tables only', async t => {
@@ -75,4 +89,26 @@ test('a killed node turns red', async t => {
 	assert.notEqual(await colour(), calm)
 	assert.match(await page.textContent('#alerts'), /n3 is unreachable/)
 	assert.match(await page.title(), /^⚠/)
+	await page.waitForSelector('#alerts p:text-is("node n3 is unreachable: nothing is listening at its address")')
+
+	await page.selectOption('#plotted', 'n3')
+	await page.waitForSelector('#plots h3:has-text("has not reported since")', { timeout: 60_000 })
+	assert.equal(await page.locator('#plots canvas').count(), 4)
+})
+
+test('without a majority, the pages explain what is wrong', async t => {
+	const page = await cluster.open(t, '/', { expected: /status of 503|ERR_/ })
+	await page.waitForSelector('#buckets a')
+	cluster.kill(2)
+	await page.waitForSelector('#buckets:has-text("This list may be out of date")')
+	assert.doesNotMatch(await page.innerText('main'), /dial|tcp|transport|context/)
+
+	const keys = await cluster.open(t, '/keys?bucket=b', { expected: /status of 503/ })
+	await keys.waitForSelector('#trouble')
+	assert.match(await keys.innerText('#trouble'), /^The cluster cannot serve this request[^:]*Details$/)
+	assert.match(await keys.textContent('#trouble details'), /longer than 10s/)
+
+	cluster.kill(1)
+	await page.waitForSelector('#lost')
+	assert.equal(await page.title(), '⚠ no response')
 })
