@@ -48,7 +48,7 @@
         y: { range: () => [0, plot.top * 1.1 || 1] },
       },
       axes: [
-        { ...axis, size: 26, gap: 8, space: 60, values: (u, at) => at.map(t => clock(t, 5)), incrs: [30, 60, 120, 300, 600, 900, 1800] },
+        { ...axis, size: 26, gap: 8, space: 60, values: (u, at) => at.map(t => clock(t, 5)), incrs: [60, 120, 300, 600, 900, 1800] },
         { ...axis, size: 52, gap: 6, space: 28, values: (u, at) => at.map(plot.text) },
       ],
       series: [{}, ...plot.lines.map(line => ({ stroke: color(line.color), width: line.dash ? 1 : 1.5, dash: line.dash, points: { show: false, filter: alone, size: 4 } }))],
