@@ -54,7 +54,6 @@ func main() {
 // testProgramsOfTheManual builds and runs the programs that the documentation prints.
 func testProgramsOfTheManual(t *testing.T, s *site) {
 	s.must("", "bucket", "create", "greetings", "--if-missing") // created by the README's commands
-	s.must("", "bucket", "create", "redis", "--if-missing")     // and by the tutorial's first program
 	for doc, want := range map[string]string{
 		"README.md":         "pt: olá\nit: ciao\n",
 		"docs/go-client.md": "b=2\na=1\n",
