@@ -12,14 +12,14 @@ bench-large: build ## load 50 million pairs into one node with 1 GiB of memory, 
 	bin/bench --large $(BENCHFLAGS)
 
 .PHONY: bench-redis
-bench-redis: build ## compare the Redis port with Redis, and update docs/performance.md (6 minutes)
+bench-redis: build ## compare the Redis port with Redis, and update docs/benchmarks.md (6 minutes)
 	cd tools/bench && go build -o ../../bin/bench .
-	bin/bench --door --into docs/performance.md $(BENCHFLAGS)
+	bin/bench --door --into docs/benchmarks.md $(BENCHFLAGS)
 
 .PHONY: bench-pipelines
-bench-pipelines: build ## measure common Redis pipelines beside Redis, and update docs/performance.md (a minute)
+bench-pipelines: build ## measure common Redis pipelines beside Redis, and update docs/benchmarks.md (a minute)
 	cd tools/bench && go build -o ../../bin/bench .
-	bin/bench --pipelines --into docs/performance.md $(BENCHFLAGS)
+	bin/bench --pipelines --into docs/benchmarks.md $(BENCHFLAGS)
 
 .PHONY: bench-backup
 bench-backup: build ## measure how much backups slow down get-many, at two rates (5 minutes)

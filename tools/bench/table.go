@@ -180,8 +180,8 @@ func table(r *report) string {
 
 // heading describes what was measured, on which machine and how.
 func (r *report) heading() string {
-	return fmt.Sprintf("%s. On %s, %s, everything on one machine; commit %s; `%s`.\n",
-		strings.Join(r.Versions, ", "), r.Machine, r.Disk, r.Commit, r.Command)
+	return fmt.Sprintf("%s. On %s, %s, everything on one machine; `%s`.\n",
+		strings.Join(r.Versions, ", "), r.Machine, r.Disk, r.Command)
 }
 
 // ratio returns the ratio of manykv's keys per second to those of another store.
