@@ -57,8 +57,8 @@ test-chart: ## render the Helm chart and check the result; HELM=4 uses Helm 4
 	cd deploy/helm/check && go test -vet=off -count=1 -tags "helm$(HELM)" .
 
 .PHONY: manifests
-manifests: ## generate deploy/kubernetes/manykv.yaml and the table of values in docs/kubernetes.md from the chart
-	cd deploy/helm/check && go test -vet=off -count=1 -run 'Manifests|Pods|Table' . -args -update
+manifests: ## generate deploy/kubernetes/manykv.yaml from the chart
+	cd deploy/helm/check && go test -vet=off -count=1 -run 'Manifests|Pods' . -args -update
 
 .PHONY: chart-schemas
 chart-schemas: ## update the schemas that the chart is checked with, from newer versions of Kubernetes and others

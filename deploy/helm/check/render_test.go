@@ -1,11 +1,12 @@
 // Package check renders the chart with Helm's engine and checks what comes out: `make test-chart`. With -update it
-// writes what is made from the chart: deploy/kubernetes/manykv.yaml and the table of values in docs/kubernetes.md.
+// writes what is made from the chart: deploy/kubernetes/manykv.yaml.
 package check
 
 import (
 	"flag"
 	"io"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,7 +19,10 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-const chartDir = "../manykv"
+const (
+	chartDir = "../manykv"
+	manual   = "../../../docs/kubernetes.md"
+)
 
 var update = flag.Bool("update", false, "write the files that are made from the chart")
 
@@ -77,5 +81,16 @@ func conforms(t *testing.T, stream string) {
 	}
 	if valid == 0 {
 		t.Error("no objects")
+	}
+}
+
+// differs writes a file that is made from the chart, or says that it is out of date.
+func differs(t *testing.T, file, want string) {
+	t.Helper()
+	if !*update {
+		t.Fatalf("%s is out of date: run make manifests", file)
+	}
+	if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
+		t.Fatal(err)
 	}
 }

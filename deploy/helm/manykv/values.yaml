@@ -37,7 +37,7 @@ tls:
     # Secret with client.toml and the files it names, for `helm test`; empty: manykv-client.
     client: ""
 
-# Other [settings](settings.md) of a node, such as `{journal_bytes: 1073741824}`.
+# Other settings of a node (docs/settings.md), such as `{journal_bytes: 1073741824}`.
 settings: {}
 # Extra arguments of `manykv server`.
 extraArgs: []
@@ -45,7 +45,7 @@ extraArgs: []
 extraEnv: []
 
 persistence:
-  # Size of each node's volume: twice the data of its replicas, plus 2 GiB; more if most data is overwritten during a backup.
+  # Size of each node's volume: see docs/production.md#size-a-node.
   size: 10Gi
   # Empty: the cluster's default storage class.
   storageClass: ""
@@ -84,7 +84,7 @@ service:
   annotations: {}
 
 api:
-  # Serve the [HTTP API](http.md) and the [console](console.md), on port 8400 of the Service. Other pods have access only once the cluster has users.
+  # Serve the HTTP API and the console on port 8400 of the Service. Other pods have access only once the cluster has users.
   enabled: false
   # Use HTTPS, with the node's certificate. Browsers on other machines need it to log in.
   tls: false
@@ -102,7 +102,7 @@ redis:
   open: false
 
 backup:
-  # Back up the cluster [on a schedule](backup.md#kubernetes).
+  # Back up the cluster on a schedule (docs/backup.md#kubernetes).
   enabled: false
   # Cron schedule in the time zone of Kubernetes' controllers, usually UTC.
   schedule: 0 3 * * *
@@ -112,7 +112,7 @@ backup:
   keep: 7
   # Secret with environment variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   secret: ""
-  # Service account that has a [role](backup.md#kubernetes) on EKS, instead of keys; empty: the namespace's default.
+  # Service account that has a role on EKS, instead of keys; empty: the namespace's default.
   serviceAccount: ""
   # Claim of the volume for `/backups/`.
   persistentVolumeClaim: ""
