@@ -56,4 +56,5 @@ bench-wasm: guests ## measure calls and instances of WebAssembly guests, compare
 			$$release/$$version.test -test.run '^$$' -test.bench 'Guest|Instantiate' -test.benchmem | grep ns/op); \
 	done; done
 	go test ./wasi -run '^$$' -bench Cluster -benchmem
+	go test ./wasi -run '^$$' -bench BatchGain -benchtime 500x
 	go test ./wasi/web -run '^$$' -bench Request -args -component $(CURDIR)/bin/guests/visitors-js.wasm

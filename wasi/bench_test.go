@@ -2,7 +2,9 @@ package wasi
 
 import (
 	"fmt"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/manykv/manykv/kv"
 )
@@ -83,4 +85,28 @@ func BenchmarkCluster(b *testing.B) {
 			loop(b, in, "get-many-loop", 100)
 		})
 	}
+}
+
+// BenchmarkBatchGain compares a guest's get-many of 100 keys with 100 gets of the same keys, on a cluster of three nodes
+// in this process. The two alternate, so that other load on the machine affects both. It reports medians and their ratio.
+func BenchmarkBatchGain(b *testing.B) {
+	in := benchInstance(b, clusterBucket(b, startCluster(b, 3), "bench"))
+	timed := func(name string) float64 {
+		f := in.module.ExportedFunction(name)
+		began := time.Now()
+		_, err := in.run(b.Context(), f, 1, 100)
+		must(b, err)
+		return time.Since(began).Seconds() * 1000
+	}
+	var many, each []float64
+	for b.Loop() {
+		many, each = append(many, timed("get-many-loop")), append(each, timed("get-each-loop"))
+	}
+	slices.Sort(many)
+	slices.Sort(each)
+	median := len(many) / 2
+	b.ReportMetric(0, "ns/op") // the sum of both means nothing
+	b.ReportMetric(many[median], "ms/get-many")
+	b.ReportMetric(each[median], "ms/100-gets")
+	b.ReportMetric(each[median]/many[median], "times-faster")
 }

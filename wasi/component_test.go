@@ -28,6 +28,7 @@ func TestComponents(t *testing.T) {
 	loops := map[string]string{
 		"clean": "none func()", "fail": "result func() -> result<string, string>", "hello": "string func() -> string", "run": "result func() -> result<string, string>",
 		"fill": "none func(keys: u32, size: u32)", "get-many-loop": "none func(rounds: u32, keys: u32)",
+		"get-each-loop": "none func(rounds: u32, keys: u32)",
 		"set-many-loop": "none func(rounds: u32, keys: u32, size: u32)", "get-loop": "none func(rounds: u32)",
 		"set-loop": "none func(rounds: u32)", "exists-loop": "none func(rounds: u32)",
 	}

@@ -88,6 +88,23 @@ void get_many_loop(u32 rounds, u32 n)
 	bucket_drop(b);
 }
 
+// get_each_loop reads the same keys as get_many_loop, with one call for each.
+EXPORT("get-each-loop")
+void get_each_loop(u32 rounds, u32 n)
+{
+	bucket b = open_default();
+	load l = load_new(0, n, 0);
+	for (u32 i = 0; i < rounds; i++)
+		for (u32 k = 0; k < n; k++) {
+			get_result r = bucket_get(b, l.keys[k]);
+			if (r.failed || !r.value.some)
+				__builtin_trap();
+			maybe_free(r.value);
+		}
+	load_free(l);
+	bucket_drop(b);
+}
+
 EXPORT("set-many-loop")
 void set_many_loop(u32 rounds, u32 n, u32 size)
 {
