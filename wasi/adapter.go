@@ -144,7 +144,7 @@ func link() []byte {
 // guestModule is the name under which the link imports the guest.
 const guestModule = "guest"
 
-// moduleWriter writes a core module, limited to what the two modules here need
+// moduleWriter writes a core module, limited to what the modules of this package need
 // (https://webassembly.github.io/spec/core/binary/modules.html).
 type moduleWriter struct {
 	types, imports, funcs, exports, elements, codes [][]byte
@@ -154,8 +154,8 @@ type moduleWriter struct {
 
 // typeOf returns the index of a function type.
 func (m *moduleWriter) typeOf(params, results []api.ValueType) uint32 {
-	t := append([]byte{formFunc, byte(len(params))}, params...)
-	t = append(append(t, byte(len(results))), results...)
+	t := append(appendU32([]byte{formFunc}, uint32(len(params))), params...)
+	t = append(appendU32(t, uint32(len(results))), results...)
 	if at := slices.IndexFunc(m.types, func(o []byte) bool { return bytes.Equal(o, t) }); at >= 0 {
 		return uint32(at)
 	}

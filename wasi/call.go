@@ -21,6 +21,7 @@ type call struct {
 	answer  answer
 	keys    uint64 // of a listing
 	phase   phase
+	spin    bool // the function belongs to Spin's own interface
 }
 
 // phase is the state of a call.
@@ -60,7 +61,7 @@ var errReentered = errors.New("cabi_realloc called it")
 // trap is a panic in wazero.
 func (h *Host) serve(i int) api.GoModuleFunc {
 	f := &functions[i]
-	stats, params := h.cfg.Stats, len(f.params())
+	stats, params, spin := h.cfg.Stats, len(f.params()), f.of(spinStore)
 	return func(ctx context.Context, adapter api.Module, stack []uint64) {
 		var began time.Time
 		if stats != nil {
@@ -70,7 +71,7 @@ func (h *Host) serve(i int) api.GoModuleFunc {
 		if c.phase != outside {
 			panic(&Trap{f.label(), errReentered})
 		}
-		c.ctx, c.adapter, c.args, c.keys, c.phase = ctx, adapter, stack[:params], 0, inside
+		c.ctx, c.adapter, c.args, c.keys, c.phase, c.spin = ctx, adapter, stack[:params], 0, inside, spin
 		err := c.answer.begin(c, f.area)
 		if err == nil {
 			err = f.do(c)

@@ -268,7 +268,7 @@ func TestImportsOfGuests(t *testing.T) {
 		says   string
 	}{
 		"another signature": {coreOf(get, "run"), "it is (i32, i32, i32, i32)"},
-		"another version":   {coreOf([][2]string{{"wasi:keyvalue/batch@0.2.0", "get-many"}}), `"get-many" of "wasi:keyvalue/batch@0.2.0"`},
+		"another version":   {coreOf([][2]string{{"wasi:keyvalue/batch@0.2.0", "get-many"}}), "imports: wasi:keyvalue/batch@0.2.0;"},
 		"WASI 0.2":          {coreOf([][2]string{{"wasi:cli/stdout@0.2.0", "get-stdout"}}), `"get-stdout" of "wasi:cli/stdout@0.2.0"`},
 		"our own module":    {coreOf([][2]string{{hostModule, finishName}}), `"finish" of "manykv"`},
 		"a global":          {foreign("g", coreGlobal, i32, 0), `"g" of "env" (a global variable: a guest must have its own)`},

@@ -15,10 +15,12 @@
 // instance's handles are freed with it. A guest sees the directories of Process.Dirs and no
 // other files.
 //
-// Guests also have WASI preview 1 and 0.2, with the arguments, streams, directories and hosts
-// that a Process gives them: see package wasi/internal/preview2. It refuses guests that import
-// anything else, with an error that names the imports, and components of several linked
-// modules.
+// Spin's fermyon:spin/key-value@2.0.0 opens the same buckets. Guests also have WASI preview 1
+// and 0.2, wasi:logging and wasi:config, with the arguments, streams, directories, hosts, log
+// and configuration that a Process gives them: see package wasi/internal/preview2.
+//
+// It refuses components of several linked modules. It also refuses guests that import anything
+// else, with an error that names the interfaces, unless Config.TrapUnknownImports is set.
 //
 // A Host owns the compiled code. A Guest is compiled once and can be instantiated any
 // number of times, concurrently. An Instance has a guest's memory and handles, for one

@@ -7,28 +7,43 @@ import (
 	"github.com/tetratelabs/wazero/api"
 )
 
-// dialect is a version of the package wasi:keyvalue.
+// dialect is a version of the package wasi:keyvalue, or Spin's own interface.
 type dialect uint8
 
 // The dialects in use. They differ in the cursor of list-keys (u64, string) and the
 // number of increment (u64, s64). Only draft2 has compare-and-swap. Spin's draft2 has another
-// get-many, see componentspin.go.
+// get-many, see componentspin.go. For Spin's own interface, see spinstore.go.
 const (
 	draft dialect = iota
 	draft2
 	spin
+	spinStore
 	dialects = iota
 )
 
 func (d dialect) String() string {
-	return [dialects]string{"0.2.0-draft", "0.2.0-draft2", "0.2.0-draft2 (Spin)"}[d]
+	return [dialects]string{"0.2.0-draft", "0.2.0-draft2", "0.2.0-draft2 (Spin)", spinModule}[d]
 }
 
 // packageName is the prefix of the modules that the host provides.
 const packageName = "wasi:keyvalue/"
 
+// spinModule is the name under which guests import Spin's own interface.
+const spinModule = "fermyon:spin/key-value@2.0.0"
+
+// modules returns the names of a dialect's interfaces.
+func (d dialect) modules() []string {
+	if d == spinStore {
+		return []string{spinModule}
+	}
+	return []string{d.module("store"), d.module("batch"), d.module("atomics")}
+}
+
 // module returns the name under which a guest imports an interface.
 func (d dialect) module(iface string) string {
+	if d == spinStore {
+		return spinModule
+	}
 	return packageName + iface + "@" + [dialects]string{"0.2.0-draft", "0.2.0-draft2", "0.2.0-draft2"}[d]
 }
 
@@ -43,7 +58,7 @@ type function struct {
 	iface string
 	name  string               // according to the canonical ABI
 	in    []api.ValueType      // its parameters, flattened
-	only  []dialect            // the dialects that have it; nil: all, with these parameters
+	only  []dialect            // the dialects that have it; nil: all versions of wasi:keyvalue
 	area  area                 // memory for its result; the zero value: no result
 	do    func(c *call) error  // an error is a trap
 	keys  func(c *call) uint64 // number of keys in a call, for Stats; nil: none
@@ -52,7 +67,10 @@ type function struct {
 // area is the memory that a caller provides for a result: its last parameter.
 type area struct{ size, align uint32 }
 
-var newer = []dialect{draft2, spin}
+var (
+	newer    = []dialect{draft2, spin}
+	spinOnly = []dialect{spinStore}
+)
 
 // functions are all functions that a guest can import. Their results always take more than
 // one core value and so are passed in memory; the layouts are in lower.go.
@@ -77,6 +95,14 @@ var functions = []function{
 	{iface: "atomics", name: "[method]cas.current", in: []api.ValueType{i32}, only: newer, area: small, do: casCurrent, keys: oneKey},
 	{iface: "atomics", name: "swap", in: []api.ValueType{i32, i32, i32}, only: newer, area: swapped, do: casSwap, keys: oneKey},
 	{iface: "atomics", name: "[resource-drop]cas", in: []api.ValueType{i32}, only: newer, do: dropCas},
+
+	{iface: "key-value", name: "[static]store.open", in: []api.ValueType{i32, i32}, only: spinOnly, area: small, do: open},
+	{iface: "key-value", name: "[resource-drop]store", in: []api.ValueType{i32}, only: spinOnly, do: dropBucket},
+	{iface: "key-value", name: "[method]store.get", in: []api.ValueType{i32, i32, i32}, only: spinOnly, area: small, do: get, keys: oneKey},
+	{iface: "key-value", name: "[method]store.set", in: []api.ValueType{i32, i32, i32, i32, i32}, only: spinOnly, area: small, do: set, keys: oneKey},
+	{iface: "key-value", name: "[method]store.delete", in: []api.ValueType{i32, i32, i32}, only: spinOnly, area: small, do: remove, keys: oneKey},
+	{iface: "key-value", name: "[method]store.exists", in: []api.ValueType{i32, i32, i32}, only: spinOnly, area: small, do: exists, keys: oneKey},
+	{iface: "key-value", name: "[method]store.get-keys", in: []api.ValueType{i32}, only: spinOnly, area: small, do: getKeys, keys: listedKeys},
 }
 
 // of reports whether a dialect has the function.
@@ -86,7 +112,7 @@ func (f *function) of(d dialect) bool {
 			return true
 		}
 	}
-	return f.only == nil
+	return f.only == nil && d != spinStore
 }
 
 // params returns the function's parameters; the last one is the address for the result, if
@@ -101,7 +127,7 @@ func (f *function) params() []api.ValueType {
 // imported returns the function for an import; nil if there is none. newer is the dialect
 // that the guest means by 0.2.0-draft2.
 func imported(module, name string, newer dialect) (*function, dialect) {
-	for _, d := range []dialect{draft, newer} {
+	for _, d := range []dialect{draft, newer, spinStore} {
 		for i := range functions {
 			if f := &functions[i]; f.of(d) && f.name == name && d.module(f.iface) == module {
 				return f, d

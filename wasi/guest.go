@@ -9,8 +9,6 @@ import (
 
 	"github.com/tetratelabs/wazero"
 	"github.com/tetratelabs/wazero/api"
-
-	"github.com/manykv/manykv/wasi/internal/preview2"
 )
 
 // Guest is a compiled program. It is safe for concurrent use, and valid until it or its
@@ -18,9 +16,12 @@ import (
 type Guest struct {
 	host     *Host
 	code     wazero.CompiledModule
-	dialects []dialect            // dialects that it imports
-	newer    dialect              // the dialect that it calls 0.2.0-draft2: draft2 or spin
-	foreign  []Import             // imports other than functions, which the host cannot satisfy
+	dialects []dialect // dialects that it imports
+	newer    dialect   // the dialect that it calls 0.2.0-draft2: draft2 or spin
+	imports  []Import
+	broken   bool                 // an import is not a function, or has the wrong type
+	trapped  []Import             // unknown functions: see traps.go
+	traps    api.Module           // provides them; nil if there are none
 	types    map[string]signature // of a component's exports; nil: it is a core module
 	system   bool                 // it imports WASI 0.2
 	// instances are the interfaces that a component exports.
@@ -39,92 +40,37 @@ func (h *Host) Compile(ctx context.Context, binary []byte) (*Guest, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := g.check(); err != nil {
-		return nil, errors.Join(fmt.Errorf("wasi: %w", err), g.Close(ctx))
-	}
-	if err := g.linkSystem(ctx); err != nil {
+	if err := g.prepare(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("wasi: %w", err), g.Close(ctx))
 	}
 	return g, nil
 }
 
-// Close frees the compiled code. All instances must be closed.
-func (g *Guest) Close(ctx context.Context) error { return g.code.Close(ctx) }
-
-// ImportError lists the imports of a guest that cannot be satisfied.
-type ImportError struct{ Imports []string }
-
-func (e *ImportError) Error() string {
-	const most = 5
-	shown := e.Imports
-	more := ""
-	if len(shown) > most {
-		shown, more = shown[:most], fmt.Sprintf(" and %d more", len(e.Imports)-most)
+// prepare checks the guest and builds the modules that its instances share.
+func (g *Guest) prepare(ctx context.Context) error {
+	if err := g.check(); err != nil {
+		return err
 	}
-	return fmt.Sprintf("the guest has unsupported imports: %s%s; the host provides wasi:keyvalue/{store,batch,atomics} of %v and %v, %s and WASI 0.2",
-		strings.Join(shown, ", "), more, draft, draft2, preview1)
+	if err := g.linkSystem(ctx); err != nil {
+		return err
+	}
+	return g.linkTraps(ctx)
+}
+
+// Close frees the compiled code. All instances must be closed.
+func (g *Guest) Close(ctx context.Context) error {
+	if g.traps != nil {
+		return errors.Join(g.code.Close(ctx), g.traps.Close(ctx))
+	}
+	return g.code.Close(ctx)
 }
 
 // check returns an error if the guest cannot run.
 func (g *Guest) check() error {
-	var missing []string
-	allocates := false
-	for _, f := range g.code.ImportedFunctions() {
-		module, name, _ := f.Import()
-		by, why := g.served(module, name, f)
-		if why != "" {
-			missing = append(missing, why)
-		}
-		allocates = allocates || by == serverStore
-	}
-	for _, i := range g.foreign {
-		missing = append(missing, fmt.Sprintf("%q of %q (%s)", i.Name, i.Module, i.Missing))
-	}
-	if missing != nil {
-		return &ImportError{missing}
-	}
-	if !allocates {
-		return nil
+	if err := g.importError(); err != nil || len(g.dialects) == 0 {
+		return err
 	}
 	return g.checkMemory()
-}
-
-// Who serves an import.
-const (
-	serverStore    = "store" // wasi:keyvalue
-	serverPreview1 = "WASI preview 1"
-	serverPreview2 = "WASI 0.2"
-)
-
-// served reports who serves an imported function, or else describes what is missing.
-func (g *Guest) served(module, name string, f api.FunctionDefinition) (by, missing string) {
-	by = serverStore
-	params, results, found := []api.ValueType(nil), []api.ValueType(nil), false
-	if module == preview1 {
-		by = serverPreview1
-		if known := g.host.runtime.Module(preview1).ExportedFunctionDefinitions()[name]; known != nil {
-			params, results, found = known.ParamTypes(), known.ResultTypes(), true
-		}
-	} else if known := preview2.Find(module, name); known != nil {
-		by = serverPreview2
-		params, results, found = known.Params, known.Results, true
-	} else if known, d := imported(module, name, g.newer); known != nil {
-		params, found = known.params(), true
-		if !slices.Contains(g.dialects, d) {
-			g.dialects = append(g.dialects, d)
-		}
-	}
-	switch {
-	case !found:
-		return "", fmt.Sprintf("%q of %q", name, module)
-	case !slices.Equal(f.ParamTypes(), params) || !slices.Equal(f.ResultTypes(), results):
-		return "", otherType(module, name, f, coreType(params, results))
-	}
-	return by, ""
-}
-
-func otherType(module, name string, f api.FunctionDefinition, want string) string {
-	return fmt.Sprintf("%q of %q as %s, it is %s", name, module, coreType(f.ParamTypes(), f.ResultTypes()), want)
 }
 
 // checkMemory returns an error unless the guest exports what the host needs for answers: memory and cabi_realloc.

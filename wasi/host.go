@@ -27,6 +27,9 @@ type Config struct {
 	CacheDir string
 	// Stats counts the calls of all guests; default: no statistics.
 	Stats *Stats
+	// TrapUnknownImports lets guests run that import functions the host does not provide. Calling such a function stops
+	// the guest. By default, Compile refuses them.
+	TrapUnknownImports bool
 }
 
 const defaultMemoryBytes = 256 << 20
@@ -54,6 +57,7 @@ type Host struct {
 	adapters [dialects]wazero.CompiledModule
 	link     wazero.CompiledModule
 	system   *systemModules
+	preview1 map[string]api.FunctionDefinition // by name
 
 	closing sync.Once
 	closed  error
@@ -103,6 +107,7 @@ func (h *Host) build(ctx context.Context) error {
 		b = b.NewFunctionBuilder().WithGoModuleFunction(h.serve(i), f.params(), results).Export(hostName(i))
 	}
 	b = b.NewFunctionBuilder().WithGoModuleFunction(api.GoModuleFunc(serveFinish), nil, nil).Export(finishName)
+	b = b.NewFunctionBuilder().WithGoModuleFunction(api.GoModuleFunc(serveUnknown), oneWord, nil).Export(unknownName)
 	if _, err := b.Instantiate(ctx); err != nil {
 		return err
 	}

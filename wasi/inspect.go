@@ -21,14 +21,8 @@ type Report struct {
 	Exports   []Export
 	Program   bool  // it can be run: it exports _start or wasi:cli/run
 	HTTP      bool  // it answers requests: it exports wasi:http/incoming-handler
+	Watcher   bool  // it receives changes: it exports wasi:keyvalue/watcher
 	Problem   error // why it cannot run; nil if it can
-}
-
-// Import is an import of a guest: a function, or something unsupported.
-type Import struct {
-	Module, Name string
-	Missing      string // why the host cannot satisfy it; "" if it can
-	Server       string // who serves it: "store", "WASI preview 1" or "WASI 0.2"
 }
 
 // Export is a function that a guest exports, or an interface of a component.
@@ -46,29 +40,21 @@ func (h *Host) Inspect(ctx context.Context, binary []byte) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Report{Component: g.types != nil, Imports: g.imports(), Exports: g.exports(), Problem: g.check()}
+	r := &Report{Component: g.types != nil, Imports: g.imports, Exports: g.exports(), Problem: g.check()}
 	for _, d := range g.dialects {
-		r.Versions = append(r.Versions, d.String())
+		if d != spinStore {
+			r.Versions = append(r.Versions, d.String())
+		}
 	}
-	r.Program, r.HTTP = g.IsProgram(), g.AnswersHTTP()
-	if r.Problem == nil && !r.Program && !r.HTTP && len(g.invocable()) == 0 {
-		r.Problem = errNothingToRun
+	r.Program, r.HTTP, r.Watcher = g.IsProgram(), g.AnswersHTTP(), g.Watches()
+	if !r.Program && !r.HTTP && !r.Watcher && len(g.invocable()) == 0 {
+		r.Problem = errors.Join(r.Problem, ErrNothingToRun)
 	}
 	return r, g.Close(ctx)
 }
 
-var errNothingToRun = errors.New("it exports no program, no wasi:http/incoming-handler of WASI 0.2, and no function without parameters that returns nothing, a string or result<string, string>")
-
-// imports lists the guest's imports, in order.
-func (g *Guest) imports() []Import {
-	var all []Import
-	for _, f := range g.code.ImportedFunctions() {
-		module, name, _ := f.Import()
-		by, missing := g.served(module, name, f)
-		all = append(all, Import{module, name, missing, by})
-	}
-	return append(all, g.foreign...)
-}
+// ErrNothingToRun is the problem of a guest without an export that the host can call.
+var ErrNothingToRun = errors.New("it exports no program, no wasi:http/incoming-handler of WASI 0.2, no wasi:keyvalue/watcher, and no function without parameters that returns nothing, a string or result<string, string>")
 
 // exports lists the guest's exported functions, sorted by name.
 func (g *Guest) exports() []Export {
@@ -123,14 +109,19 @@ func (h *Host) load(ctx context.Context, binary []byte) (*Guest, error) {
 	if err != nil {
 		return nil, fmt.Errorf("wasi: not a valid module: %w", err)
 	}
-	code, err := compileModule(ctx, h.runtime, core)
-	if err != nil {
-		return nil, fmt.Errorf("wasi: not a valid module: %w", err)
-	}
-	g := &Guest{host: h, code: code, foreign: foreign, types: c.exports, instances: c.instances, newer: draft2}
+	g := &Guest{host: h, types: c.exports, instances: c.instances, newer: draft2}
 	if c.spin {
 		g.newer = spin
 	}
+	if h.cfg.TrapUnknownImports {
+		if core, err = g.divert(core); err != nil {
+			return nil, fmt.Errorf("wasi: %w", err)
+		}
+	}
+	if g.code, err = compileModule(ctx, h.runtime, core); err != nil {
+		return nil, fmt.Errorf("wasi: not a valid module: %w", err)
+	}
+	g.resolve(foreign)
 	return g, nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -34,6 +35,11 @@ type Process struct {
 	HTTP func(host string) http.RoundTripper
 	// Dirs are the directories that the guest may use. It sees no other files.
 	Dirs []Dir
+	// Log receives the messages of wasi:logging, which are discarded by default. Messages are truncated to 4 KiB. When
+	// the guest is stopped, a call may still be in progress.
+	Log func(level slog.Level, context, message string)
+	// Config has the keys and values of wasi:config. It must not change while an instance uses it.
+	Config map[string]string
 }
 
 // Instance is a guest with its own memory and handles. It may be used by one goroutine at
@@ -75,15 +81,15 @@ func (g *Guest) Instantiate(ctx context.Context, p Process) (_ *Instance, err er
 	in.running = ctx
 	// Creating wazero's own random source takes longer than instantiating the rest of a module.
 	config := wazero.NewModuleConfig().WithName("").WithStartFunctions().WithRandSource(random{in})
-	byName := make(map[string]api.Module, 3*len(g.dialects))
+	byName := map[string]api.Module{trapModule: g.traps}
 	for _, d := range g.dialects {
 		a, err := g.host.runtime.InstantiateModule(ctx, g.host.adapters[d], config)
 		if err != nil {
 			return nil, in.failure(ctx, err)
 		}
 		in.adapters = append(in.adapters, a)
-		for _, iface := range []string{"store", "batch", "atomics"} {
-			byName[d.module(iface)] = a
+		for _, module := range d.modules() {
+			byName[module] = a
 		}
 	}
 	if in.dirs, err = openDirs(p.Dirs, func() context.Context { return in.running }); err != nil {
@@ -214,6 +220,9 @@ func (in *Instance) run(ctx context.Context, f api.Function, params ...uint64) (
 func (in *Instance) failure(ctx context.Context, err error) error {
 	if trap, ok := errors.AsType[*Trap](err); ok {
 		return trap // without wazero's stack trace, which does not help users
+	}
+	if unknown, ok := errors.AsType[*unknownCall](err); ok {
+		return unknown
 	}
 	if cause := context.Cause(ctx); cause != nil {
 		return ended(cause)

@@ -47,11 +47,13 @@ func (c *call) identifier(i int) (id string, refused, trap error) {
 func (c *call) own(r resource) {
 	index := c.in.handles.put(r)
 	if index == 0 {
-		c.refuse(4, fmt.Errorf("%w: too many open handles, at most %d are allowed", kv.ErrTooLarge, maxHandles))
+		c.refuse(4, errHandles)
 		return
 	}
 	c.answer.word(4, index)
 }
+
+var errHandles = fmt.Errorf("%w: too many open handles, at most %d are allowed", kv.ErrTooLarge, maxHandles)
 
 func dropBucket(c *call) error {
 	_, err := c.in.handles.take(uint32(c.args[0]), resourceBucket)
@@ -241,6 +243,10 @@ func (c *call) listed(at int, keys []string) {
 func (c *call) refuse(at int, err error) {
 	if ctx := context.Cause(c.ctx); ctx != nil {
 		err = fmt.Errorf("%w (%w)", err, ctx)
+	}
+	if c.spin {
+		c.answer.refuseSpin(at, err)
+		return
 	}
 	c.answer.refuse(at, err)
 }

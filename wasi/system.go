@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 
 	"github.com/tetratelabs/wazero/api"
@@ -31,7 +32,10 @@ func (h *Host) buildPreview1(ctx context.Context) error {
 		refuse := func(_ context.Context, stack []uint64) { stack[0] = errno }
 		b = b.NewFunctionBuilder().WithGoFunction(api.GoFunc(refuse), oneWord, oneWord).Export(name)
 	}
-	_, err := b.Instantiate(ctx)
+	m, err := b.Instantiate(ctx)
+	if err == nil {
+		h.preview1 = m.ExportedFunctionDefinitions()
+	}
 	return err
 }
 
@@ -85,7 +89,28 @@ func (in *Instance) newSystem(p Process) *preview2.System {
 		Running: func() context.Context { return in.running },
 		Args:    p.Args, Env: p.Env,
 		Stdin: p.Stdin, Stdout: output{in, p.Stdout}, Stderr: output{in, p.Stderr}, HTTP: p.HTTP, Dirs: in.dirs,
+		Log: in.log(p.Log), Settings: p.Config,
 	})
+}
+
+// The levels of wasi:logging that package slog lacks.
+const (
+	LevelTrace    = preview2.LevelTrace
+	LevelCritical = preview2.LevelCritical
+)
+
+// log wraps Process.Log, so that a log that blocks cannot keep the guest from being stopped.
+func (in *Instance) log(to func(slog.Level, string, string)) func(slog.Level, string, string) error {
+	if to == nil {
+		return nil
+	}
+	return func(level slog.Level, about, message string) error {
+		_, err := in.await(func() (int, error) {
+			to(level, about, message)
+			return 0, nil
+		})
+		return err
+	}
 }
 
 // serveSystem returns the host's side of a function of WASI 0.2.

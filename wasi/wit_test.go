@@ -15,9 +15,14 @@ import (
 // results that the canonical ABI derives from their types.
 func TestFunctionsAreThoseOfTheWIT(t *testing.T) {
 	for d := range dialect(dialects) {
+		names, err := filepath.Glob(filepath.Join("wit", [dialects]string{"draft", "draft2", "draft2", "spin"}[d], "*.wit"))
+		must(t, err)
 		var files []string
-		for _, name := range []string{"store.wit", "batch.wit", "atomics.wit"} {
-			b, err := os.ReadFile(filepath.Join("wit", [dialects]string{"draft", "draft2", "draft2"}[d], name))
+		for _, name := range names {
+			if filepath.Base(name) == "world.wit" {
+				continue
+			}
+			b, err := os.ReadFile(name)
 			must(t, err)
 			text := string(b)
 			if d == spin {
@@ -27,7 +32,7 @@ func TestFunctionsAreThoseOfTheWIT(t *testing.T) {
 		}
 		p, err := wit.Read(files...)
 		must(t, err)
-		if want := packageName + "store@" + p.Version; d.module("store") != want {
+		if !strings.HasSuffix(d.module("store"), "@"+p.Version) {
 			t.Errorf("%v: the WIT is of version %q", d, p.Version)
 		}
 		want, got := make(map[string]string), make(map[string]string)
@@ -37,12 +42,12 @@ func TestFunctionsAreThoseOfTheWIT(t *testing.T) {
 				if f.InMemory() {
 					result = area{f.Result.Size, f.Result.Align}
 				}
-				want[iface+" "+name] = coreType(f.Core()) + fmt.Sprint(result)
+				want[iface+"@"+p.Version+" "+name] = coreType(f.Core()) + fmt.Sprint(result)
 			}
 		}
 		for i := range functions {
 			if f := &functions[i]; f.of(d) {
-				got[packageName+f.iface+" "+f.name] = coreType(f.params(), nil) + fmt.Sprint(f.area)
+				got[d.module(f.iface)+" "+f.name] = coreType(f.params(), nil) + fmt.Sprint(f.area)
 			}
 		}
 		if !maps.Equal(got, want) {

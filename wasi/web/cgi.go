@@ -21,10 +21,10 @@ import (
 func (h *Handler) run(ctx context.Context, w http.ResponseWriter, r *http.Request, body []byte) {
 	out := &response{w: w}
 	stderr := h.logLines(r)
-	err := h.cfg.Guest.Run(ctx, wasi.Process{
-		Open: h.cfg.Open, Args: []string{"guest"}, Env: append(environment(r, len(body)), h.cfg.Env...),
-		Stdin: bytes.NewReader(body), Stdout: out, Stderr: stderr, HTTP: h.cfg.HTTP, Dirs: h.cfg.Dirs,
-	})
+	p := h.process(&messages{logger: h.cfg.Logger, path: r.URL.Path})
+	p.Env = append(environment(r, len(body)), p.Env...)
+	p.Stdin, p.Stdout, p.Stderr = bytes.NewReader(body), out, stderr
+	err := h.cfg.Guest.Run(ctx, p)
 	err = errors.Join(err, out.end())
 	stderr.end()
 	if err == nil && !out.begun {

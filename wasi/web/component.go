@@ -19,6 +19,7 @@ import (
 type preparedInstance struct {
 	in     *wasi.Instance
 	stderr *console
+	log    *messages
 }
 
 // console is the standard error of an instance that has no request yet.
@@ -26,11 +27,11 @@ type console struct{ io.Writer }
 
 // prepare creates an instance.
 func (h *Handler) prepare(ctx context.Context) (*preparedInstance, error) {
-	stderr := &console{io.Discard}
-	in, err := h.cfg.Guest.Instantiate(ctx, wasi.Process{
-		Open: h.cfg.Open, Args: []string{"guest"}, Env: h.cfg.Env, Stdout: stderr, Stderr: stderr, HTTP: h.cfg.HTTP, Dirs: h.cfg.Dirs,
-	})
-	return &preparedInstance{in, stderr}, err
+	stderr, log := &console{io.Discard}, &messages{logger: h.cfg.Logger}
+	p := h.process(log)
+	p.Stdout, p.Stderr = stderr, stderr
+	in, err := h.cfg.Guest.Instantiate(ctx, p)
+	return &preparedInstance{in, stderr, log}, err
 }
 
 // prepareNext creates the instance for the next request, unless there already is one or it is being created.
@@ -75,7 +76,7 @@ func (h *Handler) answer(ctx context.Context, w http.ResponseWriter, r *http.Req
 		}
 	}
 	lines := h.logLines(r)
-	p.stderr.Writer = lines
+	p.stderr.Writer, p.log.path = lines, r.URL.Path
 	control := http.NewResponseController(w)
 	_ = control.SetReadDeadline(time.Now().Add(h.cfg.Timeout))
 	_ = control.EnableFullDuplex() // the guest may respond before it has read the body

@@ -38,7 +38,9 @@ type Config struct {
 	QueueWait  time.Duration
 	// HTTP returns the transport for the guests' requests; default: they may not send any. See wasi.AllowHTTP.
 	HTTP func(host string) http.RoundTripper
-	// Logger receives failures of guests, and their standard error; default: nothing is logged.
+	// Config has the keys and values of wasi:config.
+	Config map[string]string
+	// Logger receives failures of guests, their standard error and their wasi:logging messages; default: nothing is logged.
 	Logger *slog.Logger
 }
 
@@ -221,4 +223,31 @@ func (h *Handler) finish(w http.ResponseWriter, r *http.Request, sent wasi.Progr
 // logLines returns a writer for a guest's standard error that logs each line.
 func (h *Handler) logLines(r *http.Request) *lines {
 	return &lines{log: func(line string) { h.cfg.Logger.Info("guest", "path", r.URL.Path, "stderr", line) }}
+}
+
+// process returns what all instances have in common.
+func (h *Handler) process(log *messages) wasi.Process {
+	return wasi.Process{
+		Open: h.cfg.Open, Args: []string{"guest"}, Env: h.cfg.Env, HTTP: h.cfg.HTTP, Dirs: h.cfg.Dirs, Config: h.cfg.Config, Log: log.add,
+	}
+}
+
+// messages logs up to maxLines of an instance's wasi:logging messages. Only the instance uses it, one call at a time.
+type messages struct {
+	logger *slog.Logger
+	path   string // of the request; empty while the instance waits for one
+	logged int
+}
+
+func (m *messages) add(level slog.Level, about, message string) {
+	ctx := context.Background()
+	if !m.logger.Enabled(ctx, level) {
+		return
+	}
+	switch m.logged++; {
+	case m.logged <= maxLines:
+		m.logger.Log(ctx, level, "guest", "path", m.path, "context", about, "message", message)
+	case m.logged == maxLines+1:
+		m.logger.Warn("further messages of the guest are omitted", "path", m.path)
+	}
 }

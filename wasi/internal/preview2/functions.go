@@ -22,7 +22,7 @@ var declarations embed.FS
 type table map[string]map[string]any
 
 // tables has all functions that guests can import.
-var tables = []table{cliFunctions, clockFunctions, filesystemFunctions, httpFunctions, ioFunctions, randomFunctions, socketFunctions}
+var tables = []table{cliFunctions, clockFunctions, filesystemFunctions, httpFunctions, ioFunctions, proposalFunctions, randomFunctions, socketFunctions}
 
 // Function is a function of WASI 0.2.
 type Function struct {
@@ -35,11 +35,14 @@ type Function struct {
 // version matches the name under which components import an interface. All releases of WASI 0.2 are compatible.
 var version = regexp.MustCompile(`^(wasi:[a-z-]+/[a-z-]+)@0\.2\.\d+$`)
 
-// Interface returns the name of an interface without its version, or "" if the module is not a supported WASI 0.2
+// Interface returns the name of an interface without its version, or "" if the module is not a supported
 // interface.
 func Interface(module string) string {
+	if iface, ok := proposals[module]; ok {
+		return iface
+	}
 	m := version.FindStringSubmatch(module)
-	if len(m) == 0 || functions()[m[1]] == nil {
+	if len(m) == 0 || proposalFunctions[m[1]] != nil || functions()[m[1]] == nil {
 		return ""
 	}
 	return m[1]
@@ -119,6 +122,7 @@ func declared() (*wit.Package, error) {
 
 // failures convert errors to the error type that a function declares.
 var failures = map[string]func(error) any{
+	"wasi:config/store error":          configFailure,
 	"wasi:filesystem/types error-code": fileFailure,
 	"wasi:http/types error-code":       httpFailure,
 	"wasi:http/types header-error":     fieldFailure,

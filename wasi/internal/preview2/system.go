@@ -3,6 +3,7 @@ package preview2
 import (
 	"context"
 	"io"
+	"log/slog"
 	"net/http"
 	"sync/atomic"
 	"time"
@@ -23,6 +24,10 @@ type Config struct {
 	Dirs           []Dir
 	// HTTP returns the transport for requests to a host, or nil if the guest may not send any.
 	HTTP func(host string) http.RoundTripper
+	// Log receives the messages of wasi:logging; nil discards them. An error stops the guest.
+	Log func(level slog.Level, context, message string) error
+	// Settings are the keys and values of wasi:config.
+	Settings map[string]string
 }
 
 // System has the state of one guest in the host.

@@ -1,0 +1,109 @@
+package wasi
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/manykv/manykv/kv"
+)
+
+var (
+	spinOpen   = forwarded{"fermyon:spin/key-value@2.0.0", "[static]store.open", words(3), nil}
+	spinDrop   = forwarded{spinOpen.module, "[resource-drop]store", words(1), nil}
+	spinGet    = forwarded{spinOpen.module, "[method]store.get", words(4), nil}
+	spinSet    = forwarded{spinOpen.module, "[method]store.set", words(6), nil}
+	spinDelete = forwarded{spinOpen.module, "[method]store.delete", words(4), nil}
+	spinExists = forwarded{spinOpen.module, "[method]store.exists", words(4), nil}
+	spinKeys   = forwarded{spinOpen.module, "[method]store.get-keys", words(2), nil}
+	plainOpen  = forwarded{draft2.module("store"), "open", words(3), nil}
+)
+
+// spinPuppet returns a guest that has opened b as handle 1.
+func spinPuppet(t *testing.T, b Bucket) puppet {
+	t.Helper()
+	open := Fixed(map[string]Grant{"default": {Bucket: b}, "readonly": {Bucket: b, ReadOnly: true}}).Deny("forbidden")
+	p := newPuppet(t, Config{}, Process{Open: open}, spinOpen, spinDrop, spinGet, spinSet, spinDelete, spinExists, spinKeys, plainOpen)
+	p.do(spinOpen, "default", resultAt)
+	p.expect("open", 0, 1)
+	return p
+}
+
+func TestSpinStore(t *testing.T) {
+	b := NewMemory(kv.Limits{}).Bucket("b")
+	p := spinPuppet(t, b)
+	p.do(spinSet, 1, "k", "value", resultAt)
+	if got, _, err := b.Get(t.Context(), "k"); err != nil || string(got) != "value" {
+		t.Errorf("the bucket has %q, %v", got, err)
+	}
+	p.do(spinGet, 1, "k", resultAt)
+	if p.expect("get", 0, 1); p.text(resultAt+8) != "value" {
+		t.Errorf("get returned %q", p.text(resultAt+8))
+	}
+	p.do(spinExists, 1, "k", resultAt)
+	p.expect("exists", 0, 1)
+	p.do(spinDelete, 1, "k", resultAt)
+	p.do(spinGet, 1, "k", resultAt)
+	p.expect("get after delete", 0, 0)
+	p.do(spinDrop, 1)
+	expectTrap(t, p.try(t.Context(), spinGet, 1, "k", resultAt))
+}
+
+// The cases of Spin's error have other numbers than those of wasi:keyvalue, also within one guest.
+func TestSpinStoreErrors(t *testing.T) {
+	p := spinPuppet(t, NewMemory(kv.Limits{}).Bucket("b"))
+	p.do(spinOpen, "nothing", resultAt)
+	p.expect("no-such-store", 1, 1)
+	p.do(plainOpen, "nothing", resultAt)
+	p.expect("no-such-store of wasi:keyvalue", 1, 0)
+	p.do(spinOpen, "forbidden", resultAt)
+	p.expect("access-denied", 1, 2)
+	p.do(spinOpen, "readonly", resultAt)
+	p.do(spinSet, 2, "k", "v", resultAt)
+	p.expect("a write to a read-only bucket", 1, 2)
+	p.do(spinGet, 1, strings.Repeat("k", 5000), resultAt)
+	if p.expect("other", 1, 3); !strings.Contains(p.text(resultAt+8), "a key of 5000 bytes") {
+		t.Errorf("the error is %q", p.text(resultAt+8))
+	}
+	for range maxHandles - 1 {
+		p.do(spinOpen, "default", resultAt)
+	}
+	p.expect("store-table-full", 1, 0)
+}
+
+// paged is a bucket that lists the same keys on each of its pages.
+type paged struct {
+	Bucket
+	pages uint64
+	keys  []string
+}
+
+func (p paged) ListKeys(_ context.Context, cursor uint64) ([]string, uint64, error) {
+	return p.keys, (cursor + 1) % p.pages, nil
+}
+
+func TestSpinGetKeys(t *testing.T) {
+	b := NewMemory(kv.Limits{}).Bucket("b")
+	var want []string
+	for i := range 2500 { // several pages
+		want = append(want, fmt.Sprintf("%04d", i))
+		must(t, b.Set(t.Context(), want[i], nil))
+	}
+	p := spinPuppet(t, b)
+	p.do(spinKeys, 1, resultAt)
+	if got := slices.Sorted(slices.Values(p.texts(1))); !slices.Equal(got, want) {
+		t.Errorf("got %d keys, want %d", len(got), len(want))
+	}
+	for what, huge := range map[string]paged{
+		"too many keys":  {pages: 101, keys: make([]string, 1000)},
+		"too many bytes": {pages: 9000, keys: []string{strings.Repeat("k", 4000)}},
+	} {
+		p := spinPuppet(t, huge)
+		p.do(spinKeys, 1, resultAt)
+		if p.expect(what, 1, 3); !strings.Contains(p.text(resultAt+8), "at most 100000 keys and 33554432 bytes") {
+			t.Errorf("%s: the error is %q", what, p.text(resultAt+8))
+		}
+	}
+}
