@@ -43,6 +43,10 @@ bin/guests/visitors-rust.wasm: $(wildcard examples/visitors-rust/*.rs) $(call wi
 	$(JCO) embed --wit examples/visitors-rust/wit $(@:.wasm=.core) -o $(@:.wasm=.embedded)
 	$(JCO) new $(@:.wasm=.embedded) -o $@
 
+.PHONY: example-guest
+example-guest: bin/guests/visitors-rust.wasm ## rebuild the guest that `manykv wasm example` writes (node, and Debian's rustc, libstd-rust-dev-wasm32 and lld)
+	cp $< examples/visitors-rust/visitors.wasm
+
 # wasi:keyvalue for other hosts than manykv: the objects in the order in which they are linked.
 ADAPTER := $(patsubst %,deploy/wasm/%.c,draft draft2 store ask http json memory)
 

@@ -1,4 +1,4 @@
-//! The functions of wasi:keyvalue and wasi:http that this application calls, by hand: with
+//! The functions of WASI that this application calls, by hand: with
 //! cargo, wit-bindgen generates such bindings from wit/.
 //!
 //! A function whose answer is more than one number writes it to memory that the caller
@@ -134,9 +134,23 @@ fn write(stream: u32, text: &str) {
     unsafe { stream_drop(stream) };
 }
 
-/// Writes a line to the host's log.
-pub fn log(text: &str) {
-    write(unsafe { stderr() }, &format!("{text}\n"));
+/// The levels of wasi:logging that this application uses.
+pub enum Level {
+    Info = 2,
+    Error = 4,
+}
+
+/// Writes a message to the host's log.
+pub fn log(level: Level, text: &str) {
+    let context = "visitors";
+    unsafe { logging_log(level as u32, context.as_ptr(), context.len(), text.as_ptr(), text.len()) };
+}
+
+/// Returns a value of the host's configuration: nothing if it is not set or cannot be read.
+pub fn config(key: &str) -> Option<String> {
+    let mut answer = Answer::default();
+    unsafe { config_get(key.as_ptr(), key.len(), &mut answer) };
+    (answer.case(0) == 0 && answer.case(1) == 1).then(|| unsafe { text(answer.0[2], answer.0[3]) })
 }
 
 #[link(wasm_import_module = "wasi:keyvalue/store@0.2.0-draft2")]
@@ -191,10 +205,16 @@ extern "C" {
     fn outparam_set(out: u32, is_error: u32, response: u32, a: u32, b: u64, c: u32, d: u32, e: u32, f: u32);
 }
 
-#[link(wasm_import_module = "wasi:cli/stderr@0.2.10")]
+#[link(wasm_import_module = "wasi:logging/logging@0.1.0-draft")]
 extern "C" {
-    #[link_name = "get-stderr"]
-    fn stderr() -> u32;
+    #[link_name = "log"]
+    fn logging_log(level: u32, context: *const u8, context_len: usize, text: *const u8, text_len: usize);
+}
+
+#[link(wasm_import_module = "wasi:config/store@0.2.0-rc.1")]
+extern "C" {
+    #[link_name = "get"]
+    fn config_get(key: *const u8, key_len: usize, answer: &mut Answer);
 }
 
 #[link(wasm_import_module = "wasi:io/streams@0.2.10")]

@@ -1,8 +1,9 @@
-//! A site whose pages count their visitors: for any host of wasi:http and wasi:keyvalue.
+//! A site whose pages count their visitors: for any host of wasi:http, wasi:keyvalue, wasi:logging
+//! and wasi:config.
 
 mod bindings;
 
-use bindings::{log, Bucket, Error};
+use bindings::{config, log, Bucket, Error, Level};
 
 const PAGES: [&str; 3] = ["/", "/news", "/about"];
 
@@ -15,7 +16,7 @@ fn respond(path: &str) -> (u16, &'static str, String) {
     match page(path) {
         Ok(html) => (200, "text/html; charset=utf-8", html),
         Err(error) => {
-            log(&format!("wasi:keyvalue: {error:?}"));
+            log(Level::Error, &format!("wasi:keyvalue: {error:?}"));
             (503, TEXT, "The store has a problem.\n".into())
         }
     }
@@ -24,19 +25,26 @@ fn respond(path: &str) -> (u16, &'static str, String) {
 fn page(path: &str) -> Result<String, Error> {
     let bucket = Bucket::open("")?;
     let visitor = bucket.increment(path, 1)?;
+    log(Level::Info, &format!("visitor {visitor} of {path}"));
+    let title = escape(config("title").as_deref().unwrap_or("Visitors"));
     let counts = bucket.get_many(&PAGES)?; // one round trip, however many pages there are
     let items: String = PAGES
         .iter()
         .zip(counts)
         .map(|(name, found)| {
-            let count = found.map_or("0".into(), |(_, value)| String::from_utf8_lossy(&value).into_owned());
+            let count = found.map_or("0".into(), |(_, value)| escape(&String::from_utf8_lossy(&value)));
             format!("<li><a href=\"{name}\">{name}</a>: {count}\n")
         })
         .collect();
     Ok(format!(
         "<!DOCTYPE html>\n\
-        <html lang=\"en\"><meta charset=\"utf-8\"><title>Visitors</title>\n\
+        <html lang=\"en\"><meta charset=\"utf-8\"><title>{title}</title>\n\
         <h1>You are visitor {visitor} of {path}</h1>\n\
         <ul>\n{items}</ul>\n"
     ))
+}
+
+/// Escapes text for the content of an HTML element.
+fn escape(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;")
 }

@@ -63,6 +63,11 @@ fi
 	visit "$name in node" node "$in_node" "$guests" "$name" serve
 done
 
+# The prebuilt example must match its source. Other compilers produce other bytes.
+if [[ -z $smoke ]] && "${RUSTC:-/usr/bin/rustc}" --version | grep -q '^rustc 1\.63\.'; then
+	cmp "$guests/visitors-rust.wasm" "$root/examples/visitors-rust/visitors.wasm" || { echo "examples/visitors-rust has changed: make example-guest" >&2; exit 1; }
+fi
+
 # The adapters in the source are built from the source, as far as this can be told: other compilers make other bytes.
 if [[ -z $smoke ]] && "${CLANG:-clang}" --version 2>/dev/null | grep -q 'version 14\.'; then
 	for name in manykv-keyvalue manykv-keyvalue-spin; do

@@ -26,7 +26,12 @@ function compile(file) {
   return compiled.get(file);
 }
 
-const start = () => instantiate(compile, { ...new WASIShim().getImportObject(), ...host.imports() });
+const proposals = {
+  'wasi:logging/logging': { log: (level, context, message) => console.error(level, context, message) },
+  'wasi:config/store': { get: () => undefined },
+};
+
+const start = () => instantiate(compile, { ...new WASIShim().getImportObject(), ...proposals, ...host.imports() });
 
 if (action === 'run') {
   console.log(start().run());
