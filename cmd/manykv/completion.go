@@ -74,7 +74,7 @@ func (t *cli) candidates(cmd *cobra.Command, argument string) (values []string, 
 		if cmd.Name() != "add" {
 			values = t.ask(userNames)
 		}
-	case "context FILE", " FILE", " SOURCE", "wasm GUEST.wasm":
+	case "context FILE", " FILE", " SOURCE", "wasm GUEST.wasm", "wasm FILE":
 		return nil, cobra.ShellCompDirectiveDefault
 	}
 	return values, cobra.ShellCompDirectiveNoFileComp

@@ -109,7 +109,7 @@ func TestWrongUseExitsWith2AndAHelpfulLine(t *testing.T) {
 		{"node add n1:7400 --within -1s", "--within -1s, want 0 or more"},
 		{"node remove n1 --wait=false --within 1s", "--within with --wait=false"},
 		{"node replace n1", "ADDR is missing"},
-		{"wasm", "manykv wasm needs a command: inspect, run, serve"},
+		{"wasm", "manykv wasm needs a command: example, inspect, run, serve"},
 		{"wasm run", "GUEST.wasm is missing"},
 		{"wasm inspect a b", "wasm inspect takes GUEST.wasm, got 2 arguments"},
 		{"wasm run g --memory --bucket-map files", `--bucket-map "files", want ID=BUCKET`},

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"os"
 	"slices"
@@ -21,44 +22,47 @@ import (
 )
 
 func wasmCommand(t *cli, s *service) *cobra.Command {
-	return group("wasm", "Run WebAssembly guests that use wasi:keyvalue", wasmRunCommand(t), wasmServeCommand(t, s), wasmWatchCommand(t), wasmInspectCommand(t.Terminal))
+	return group("wasm", "Run WebAssembly guests that use wasi:keyvalue", wasmRunCommand(t), wasmServeCommand(t, s), wasmWatchCommand(t), wasmInspectCommand(t.Terminal), wasmExampleCommand(t.Terminal))
 }
 
 // maxGuestBytes limits the size of a guest's file.
 const maxGuestBytes = 256 << 20
 
-// readGuest reads a guest's file.
-func readGuest(name string) (_ []byte, err error) {
+// readLimited reads a file of up to limit bytes.
+func readLimited(name string, limit int) (_ []byte, err error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	b, err := io.ReadAll(io.LimitReader(f, maxGuestBytes+1))
+	b, err := io.ReadAll(io.LimitReader(f, int64(limit)+1))
 	if err != nil {
 		return nil, err
 	}
-	if len(b) > maxGuestBytes {
-		return nil, fmt.Errorf("%w: %s is larger than %d bytes", kv.ErrTooLarge, name, maxGuestBytes)
+	if len(b) > limit {
+		return nil, fmt.Errorf("%w: %s is larger than %d bytes", kv.ErrTooLarge, name, limit)
 	}
 	return b, nil
 }
 
 // guest holds the flags that set what a guest may use.
 type guest struct {
-	maps      []string // ID=BUCKET
-	readOnly  []string
-	denied    []string
-	env       []string
-	allowHTTP []string
-	dirs      []wasi.Dir
-	cache     string
-	inMemory  bool
-	create    bool
-	memoryMiB int64
+	maps        []string // ID=BUCKET
+	readOnly    []string
+	denied      []string
+	env         []string
+	allowHTTP   []string
+	dirs        []wasi.Dir
+	cache       string
+	inMemory    bool
+	create      bool
+	memoryMiB   int64
+	trapUnknown bool
+	config      guestConfig
+	level       slog.Level
 }
 
-// guestHelp is the help on buckets and files that the commands for guests share.
+// guestHelp is the help on buckets, files and other imports that the commands for guests share.
 const guestHelp = `
 --bucket-map ID=BUCKET maps the identifier that the guest opens to a bucket. Many guests
 use an empty identifier: --bucket-map =files. With --read-only ID, writes fail with
@@ -68,7 +72,25 @@ no-such-store.
 The guest can only access files in the directories that it is given: --dir data::/data lets
 it read the directory data as /data, and --writable-dir also lets it change files there.
 Without ::GUEST, the directory has the same name in the guest. Neither .. nor symbolic links
-lead out of a directory.`
+lead out of a directory.
+
+Messages sent to wasi:logging go to standard error. wasi:config returns the values of
+--guest-config-file, --guest-config-env and --guest-config; each of these overrides the ones
+before it. A guest that imports an unsupported interface is refused. With
+--trap-unknown-imports it runs, and is stopped if it calls such an import.`
+
+// trapFlag adds the flag --trap-unknown-imports.
+func trapFlag(cmd *cobra.Command, to *bool) {
+	cmd.Flags().BoolVar(to, "trap-unknown-imports", false, "accept imports of functions that manykv does not provide; calling one stops the guest")
+}
+
+// importHint names the flag that lets a guest run despite err; "" if the flag would not help.
+func importHint(err error) string {
+	if missing, ok := errors.AsType[*wasi.ImportError](err); ok && missing.Unknown && !errors.Is(err, wasi.ErrNothingToRun) {
+		return "with --trap-unknown-imports, the guest runs until it calls one of these imports"
+	}
+	return ""
+}
 
 // flags adds the flags of a guest and of a connection to cmd.
 func (g *guest) flags(t *cli, cmd *cobra.Command, memoryMiB int64) *cobra.Command {
@@ -84,6 +106,9 @@ func (g *guest) flags(t *cli, cmd *cobra.Command, memoryMiB int64) *cobra.Comman
 	f.BoolVar(&g.inMemory, "memory", false, "keep the buckets in this process instead of in a cluster; they are lost when it ends")
 	f.BoolVar(&g.create, "create", false, "create the buckets in --bucket-map that do not exist")
 	f.Int64Var(&g.memoryMiB, "max-memory", memoryMiB, "memory limit of an instance, in `MiB`")
+	f.Var(&parsed{kind: "level", usual: "info", set: parseTo(&g.level, parseGuestLevel)}, "log-level", "lowest level to log: "+guestLevelNames)
+	g.config.flags(f)
+	trapFlag(cmd, &g.trapUnknown)
 	return t.connects(cmd)
 }
 
@@ -164,6 +189,10 @@ func (g *guest) start(ctx, compiling context.Context, t *cli, file string, stats
 	if err != nil {
 		return err
 	}
+	config, err := g.config.load(t.lookupEnv)
+	if err != nil {
+		return err
+	}
 	granted := func(open wasi.Policy) (err error) {
 		if t.logger != nil {
 			t.logger.Info("compiling", "guest", file) // takes seconds if the code is not cached
@@ -175,6 +204,7 @@ func (g *guest) start(ctx, compiling context.Context, t *cli, file string, stats
 		defer func() { err = errors.Join(err, host.Close(context.WithoutCancel(compiling))) }()
 		return run(compiled, wasi.Process{
 			Open: g.permissions(t.Terminal, names, open), Args: []string{file}, Env: g.env, Stdout: t.Out, Stderr: t.Err, HTTP: g.http(t.Terminal), Dirs: g.dirs,
+			Config: config, Log: g.log(compiling, t.Err),
 		})
 	}
 	if g.inMemory {
@@ -219,11 +249,11 @@ func (g *guest) permissions(t *terminal.Terminal, names map[string]string, open 
 
 // compile creates a host and compiles a guest's file.
 func (g *guest) compile(ctx context.Context, lookupEnv func(string) (string, bool), file string, stats *wasi.Stats) (*wasi.Host, *wasi.Guest, error) {
-	binary, err := readGuest(file)
+	binary, err := readLimited(file, maxGuestBytes)
 	if err != nil {
 		return nil, nil, err
 	}
-	host, err := wasi.Open(ctx, wasi.Config{MemoryBytes: g.memoryMiB << 20, CacheDir: g.cacheDir(lookupEnv), Stats: stats})
+	host, err := wasi.Open(ctx, wasi.Config{MemoryBytes: g.memoryMiB << 20, CacheDir: g.cacheDir(lookupEnv), Stats: stats, TrapUnknownImports: g.trapUnknown})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -232,6 +262,8 @@ func (g *guest) compile(ctx context.Context, lookupEnv func(string) (string, boo
 		err = fmt.Errorf("%s: %w", file, err)
 		if strings.Contains(err.Error(), "over limit of") { // wazero has no error value for it
 			err = exitcode.Hint(err, fmt.Sprintf("--max-memory %d is less than the guest's initial memory", g.memoryMiB))
+		} else if hint := importHint(err); hint != "" {
+			err = exitcode.Hint(err, hint)
 		}
 		return nil, nil, errors.Join(err, host.Close(ctx))
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,30 +13,32 @@ import (
 	"github.com/manykv/manykv/wasi"
 )
 
-const wasmInspectHelp = `Show the imports and exports of a WebAssembly guest, and whether 'manykv wasm run' can
-run it. --json prints the same information as one JSON object.
+const wasmInspectHelp = `Show the interfaces that a WebAssembly guest imports, its exports, and whether manykv can
+run it. --json prints one JSON object, which also lists each imported function.
 
 Exit codes: 0 the guest can run; 1 it cannot run, or is not a guest; 2 usage error.`
 
 func wasmInspectCommand(t *terminal.Terminal) *cobra.Command {
+	var trapUnknown bool
 	cmd := &cobra.Command{
 		Use:   "inspect GUEST.wasm",
 		Short: "Show a guest's imports and exports, and whether it can run",
 		Long:  wasmInspectHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return inspectGuest(cmd.Context(), t, args[0])
+			return inspectGuest(cmd.Context(), t, args[0], trapUnknown)
 		},
 	}
 	cmd.Flags().BoolVar(&t.AsJSON, "json", false, "print JSON")
+	trapFlag(cmd, &trapUnknown)
 	return cmd
 }
 
-func inspectGuest(ctx context.Context, t *terminal.Terminal, file string) (err error) {
-	binary, err := readGuest(file)
+func inspectGuest(ctx context.Context, t *terminal.Terminal, file string, trapUnknown bool) (err error) {
+	binary, err := readLimited(file, maxGuestBytes)
 	if err != nil {
 		return err
 	}
-	host, err := wasi.Open(ctx, wasi.Config{MemoryBytes: wasi.MaxMemoryBytes})
+	host, err := wasi.Open(ctx, wasi.Config{MemoryBytes: wasi.MaxMemoryBytes, TrapUnknownImports: trapUnknown})
 	if err != nil {
 		return err
 	}
@@ -65,13 +68,15 @@ type guestJSON struct {
 	HTTP     bool         `json:"http"`    // it answers requests by wasi:http
 	Runs     bool         `json:"runs"`
 	Problem  string       `json:"problem,omitempty"`
+	Missing  []string     `json:"missing_interfaces,omitempty"`
+	Hint     string       `json:"hint,omitempty"`
 }
 
 type importJSON struct {
 	Module  string `json:"module"`
 	Name    string `json:"name"`
 	Missing string `json:"missing,omitempty"`
-	Server  string `json:"served_by,omitempty"` // store, WASI preview 1, WASI 0.2
+	Server  string `json:"served_by,omitempty"` // store, WASI preview 1, WASI 0.2, trap
 }
 
 type exportJSON struct {
@@ -90,7 +95,10 @@ func guestView(r *wasi.Report) guestJSON {
 		v.Exports = append(v.Exports, exportJSON(e))
 	}
 	if r.Problem != nil {
-		v.Problem = r.Problem.Error()
+		v.Problem, v.Hint = r.Problem.Error(), importHint(r.Problem)
+	}
+	if missing, ok := errors.AsType[*wasi.ImportError](r.Problem); ok {
+		v.Missing = missing.Interfaces
 	}
 	return v
 }
@@ -109,36 +117,70 @@ func showGuest(out *terminal.Output, r *wasi.Report) {
 		versions = strings.Join(r.Versions, ", ")
 	}
 	out.Printf("wasi:keyvalue: %s\nimports:\n", versions)
-	rows := [][]string{}
-	for _, i := range r.Imports {
-		state := "ok: " + i.Server
-		if strings.HasPrefix(i.Module, "wasi:sockets/") {
-			state += ", which refuses every socket"
-		}
-		if i.Missing != "" {
-			state = "missing: " + i.Missing
-		}
-		rows = append(rows, []string{"  " + i.Module, i.Name, state})
-	}
-	out.Table(false, rows)
+	out.Table(false, importRows(r.Imports))
 	out.Printf("exports:\n")
-	rows = rows[:0]
+	var rows [][]string
 	for _, e := range r.Exports {
 		how := ""
 		switch {
 		case e.Invocable:
-			how = "--invoke " + e.Name
+			how = "--invoke " + printable(e.Name)
 		case e.Name == "_start" || strings.HasPrefix(e.Name, "wasi:cli/run@"):
 			how = "the program"
 		case r.HTTP && strings.HasPrefix(e.Name, "wasi:http/incoming-handler@"):
 			how = "manykv wasm serve"
+		case r.Watcher && strings.HasPrefix(e.Name, "wasi:keyvalue/watcher@"):
+			how = "manykv wasm watch"
 		}
-		rows = append(rows, []string{"  " + e.Name, e.Type, how})
+		rows = append(rows, []string{"  " + printable(e.Name), e.Type, how})
 	}
 	out.Table(false, rows)
-	if r.Problem != nil {
-		out.Printf("cannot run: %v\n", r.Problem)
+	if r.Problem == nil {
+		out.Printf("can run\n")
 		return
 	}
-	out.Printf("can run\n")
+	for problem := range strings.SplitSeq(r.Problem.Error(), "\n") {
+		out.Printf("cannot run: %s\n", problem)
+	}
+	if hint := importHint(r.Problem); hint != "" {
+		out.Printf("hint: %s\n", hint)
+	}
+}
+
+// importRows returns a row for each imported interface, or several if its functions differ in their state.
+func importRows(imports []wasi.Import) (rows [][]string) {
+	type group struct{ module, state string }
+	var groups []group
+	count := make(map[group]int)
+	for _, i := range imports {
+		g := group{i.Module, importState(i)}
+		if count[g]++; count[g] == 1 {
+			groups = append(groups, g)
+		}
+	}
+	for _, g := range groups {
+		rows = append(rows, []string{"  " + printable(g.module), terminal.Count(count[g], "import", "imports"), g.state})
+	}
+	return rows
+}
+
+func importState(i wasi.Import) string {
+	switch {
+	case i.Missing != "":
+		return "missing"
+	case i.Server == wasi.ServerTrap:
+		return "traps when called"
+	case strings.HasPrefix(i.Module, "wasi:sockets/"):
+		return "ok, but refuses every socket"
+	default:
+		return "ok"
+	}
+}
+
+// printable quotes a name from a guest if it contains control characters.
+func printable(name string) string {
+	if strings.ContainsFunc(name, func(r rune) bool { return !strconv.IsPrint(r) }) {
+		return strconv.Quote(name)
+	}
+	return name
 }

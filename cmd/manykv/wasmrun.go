@@ -16,7 +16,7 @@ import (
 )
 
 const wasmRunHelp = `Run a WebAssembly guest that uses wasi:keyvalue, version 0.2.0-draft or 0.2.0-draft2,
-with its buckets stored in a cluster:
+or Spin's fermyon:spin/key-value@2.0.0, with its buckets stored in a cluster:
 
   manykv wasm run hello.wasm --bucket-map =files --invoke hello
   manykv wasm run program.wasm --bucket-map =files -- an argument

@@ -19,7 +19,8 @@ import (
 
 const wasmServeHelp = `Serve HTTP with a WebAssembly guest, with its buckets stored in a cluster:
 
-  manykv wasm serve guestbook.wasm --listen 127.0.0.1:8080 --bucket-map =guestbook
+  manykv wasm example
+  manykv wasm serve visitors.wasm --listen 127.0.0.1:8080 --bucket-map =visitors --create
 
 Every request gets a new instance of the guest. A component that exports
 wasi:http/incoming-handler receives the request by that interface: see
@@ -97,7 +98,7 @@ func (s *wasmServe) run(ctx context.Context, t *cli, until *service, file string
 	if err := s.check(); err != nil {
 		return err
 	}
-	logger := slog.New(slog.NewTextHandler(t.Err, nil))
+	logger := s.logger(t.Err)
 	t.logger = logger
 	until.serves(logger, func() error {
 		if c := t.client.Load(); c != nil {
@@ -114,7 +115,7 @@ func (s *wasmServe) run(ctx context.Context, t *cli, until *service, file string
 	return s.start(ctx, lasting, t, file, nil, func(guest *wasi.Guest, process wasi.Process) (err error) {
 		handler, err := web.New(web.Config{
 			Guest: guest, Open: process.Open, Env: process.Env, Timeout: s.limit, BodyBytes: s.maxBody << 20, Concurrent: s.concurrent, Logger: logger,
-			HTTP: process.HTTP, Dirs: process.Dirs,
+			HTTP: process.HTTP, Dirs: process.Dirs, Config: process.Config,
 		})
 		if err != nil {
 			return err
