@@ -214,6 +214,23 @@ func TestTrapUnknownImports(t *testing.T) {
 	}
 }
 
+// With traps, no module is refused for an unknown function.
+func FuzzDivert(f *testing.F) {
+	h, err := Open(context.Background(), Config{TrapUnknownImports: true})
+	must(f, err)
+	f.Cleanup(func() { must(f, h.Close(context.Background())) })
+	f.Add(forwarder(forwarded{"env", "f", oneWord, oneWord}, plainOpen, forwarded{trapModule, "0", nil, nil}))
+	f.Fuzz(func(t *testing.T, binary []byte) {
+		g, err := h.Compile(t.Context(), binary)
+		if missing, ok := errors.AsType[*ImportError](err); ok && missing.Unknown {
+			t.Fatal(err)
+		}
+		if err == nil {
+			must(t, g.Close(t.Context()))
+		}
+	})
+}
+
 // An interface with many functions does not hide the others.
 func TestRefusalsListInterfaces(t *testing.T) {
 	var imports [][2]string
