@@ -21,8 +21,8 @@ import (
 // Stream open, asks for that Checkpoint, and continues after it.
 
 const (
-	// KeepInterrupted is how long both sides keep an interrupted transfer. It is longer than a move waits
-	// for a node.
+	// KeepInterrupted is how long both sides keep an interrupted transfer after their last contact. It is
+	// longer than a move waits for a node.
 	KeepInterrupted = 5 * time.Minute
 
 	// checkpointFile is the name of a staging's savedStaging, in the directory of its tables.
@@ -78,16 +78,30 @@ func decodeSavedStaging(b []byte) (*savedStaging, error) {
 	return s, nil
 }
 
-// Staged returns how far the staging of a shard has got, and its size on disk. Both are zero if there is none.
-func (s *Store) Staged(shard sharding.Shard) (c Checkpoint, bytes int64) {
+// StagedBytes returns the size on disk of a shard's staging, or 0 if there is none.
+func (s *Store) StagedBytes(shard sharding.Shard) int64 {
+	if st := s.stagingOf(shard); st != nil {
+		return st.tables.Written()
+	}
+	return 0
+}
+
+// Staged tells a sender how far the staging of a shard has got. It keeps an interrupted staging for another
+// KeepInterrupted, since the sender may have to wait for other transfers.
+func (s *Store) Staged(shard sharding.Shard) (c Checkpoint) {
 	st := s.stagingOf(shard)
 	if st == nil {
-		return c, 0
+		return c
+	}
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.expiry != nil && st.expiry.Stop() {
+		st.expiry.Reset(KeepInterrupted)
 	}
 	if saved := st.saved.Load(); saved != nil {
 		c = saved.Checkpoint
 	}
-	return c, st.tables.Written()
+	return c
 }
 
 // Resume makes the stream start again, with the rows after a checkpoint of its own state.

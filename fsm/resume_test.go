@@ -41,7 +41,7 @@ func stageSome(t *testing.T, s *Store, stream io.Reader, bytes int64) Checkpoint
 	if _, err := s.Stage(1, io.MultiReader(io.LimitReader(stream, bytes), iotest.ErrReader(errCut))); !errors.Is(err, errCut) {
 		t.Fatalf("got %v, want %v", err, errCut)
 	}
-	c, size := s.Staged(1)
+	c, size := s.Staged(1), s.StagedBytes(1)
 	if c.Key == "" || size == 0 {
 		t.Fatalf("after %d bytes, the checkpoint is %+v with %d bytes", bytes, c, size)
 	}
@@ -69,7 +69,7 @@ func TestAnInterruptedTransferContinues(t *testing.T) {
 					fs = fs.CrashClone(vfs.CrashCloneCfg{})
 					s = openResuming(t, fs)
 				}
-				if after, _ := s.Staged(1); after != before {
+				if after := s.Staged(1); after != before {
 					t.Fatalf("the checkpoint is %+v, want %+v", after, before)
 				}
 				must(t, stream.Resume(before))
@@ -88,6 +88,20 @@ func TestAnInterruptedTransferContinues(t *testing.T) {
 	}
 }
 
+// Rows larger than a block end a table before it is nearly full.
+func TestLargeValuesGetCheckpoints(t *testing.T) {
+	d, random := leading(t, openResuming(t, vfs.NewMem()), 1), rand.NewChaCha8([32]byte{})
+	value := make([]byte, 600<<10)
+	for i := range uint64(5) {
+		_, _ = random.Read(value)
+		apply(t, d, set(2+i, 1, fmt.Sprint("key-", i), string(value)))
+	}
+	stream, err := d.Stream()
+	must(t, err)
+	defer stream.Close()
+	stageSome(t, openResuming(t, vfs.NewMem()), stream, 2500<<10)
+}
+
 func TestAStreamContinuesOnlyItsOwnCheckpoint(t *testing.T) {
 	source, s := largeSource(t), openResuming(t, vfs.NewMem())
 	stream, err := source.Stream()
@@ -100,7 +114,7 @@ func TestAStreamContinuesOnlyItsOwnCheckpoint(t *testing.T) {
 	if _, err := s.Stage(1, stream); !errors.Is(err, errOtherCheckpoint) {
 		t.Errorf("an outdated checkpoint: got %v", err)
 	}
-	if got, _ := s.Staged(1); got != second {
+	if got := s.Staged(1); got != second {
 		t.Errorf("the refused stream left %+v, want %+v", got, second)
 	}
 	apply(t, source, set(1000, 1, "key-1", "newer"))
@@ -143,7 +157,7 @@ func TestAnInterruptedStagingIsRemoved(t *testing.T) {
 				s := openResuming(t, fs)
 				stageSome(t, s, bytes.NewReader(whole), 1800<<10)
 				s = then(t, s, fs)
-				if c, _ := s.Staged(1); c.Key != "" || len(listStage(t, s)) > 0 {
+				if c := s.Staged(1); c.Key != "" || len(listStage(t, s)) > 0 {
 					t.Errorf("%+v and the files %q are left", c, listStage(t, s))
 				}
 			})

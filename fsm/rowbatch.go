@@ -21,6 +21,7 @@ type rowBatch struct {
 	ranges  bool             // it also deletes ranges
 	entries []batchEntry
 	dropped []droppedPairs
+	later   int  // estimated size of the rows that finish will add
 	split   bool // it gives slots to another shard
 
 	items []valuecache.Item // memory for writeThrough

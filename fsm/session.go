@@ -55,9 +55,10 @@ type session struct {
 	acked  uint64 // all calls up to this one have been forgotten
 	calls  []call // sorted by seq, all of them greater than acked
 
-	place *list.Element // its element of sessions.order
-	dirty bool          // it is listed in sessions.dirty
-	gone  bool          // the shard has forgotten it
+	place    *list.Element // its element of sessions.order
+	rowBytes int           // the size of its last row
+	dirty    bool          // it is listed in sessions.dirty
+	gone     bool          // the shard has forgotten it
 }
 
 // call is what is remembered of a call that the client has not acknowledged.
@@ -94,6 +95,9 @@ func (ss *sessions) turn(b *rowBatch, o *kv.Origin, now, index uint64) (*call, R
 			return nil, Result{Err: refusal}, err
 		}
 		s = ss.add(&session{client: o.Client})
+	}
+	if !s.dirty {
+		b.later += s.rowBytes
 	}
 	ss.touch(s, now, index)
 	if err := ss.acknowledge(b, s, o.Acked); err != nil {
@@ -263,6 +267,7 @@ func (ss *sessions) finish(b *rowBatch) error {
 			continue
 		}
 		ss.row = s.append(ss.row[:0])
+		s.rowBytes = len(ss.row)
 		if err := b.Set(numberedKey(ss.shard, tagSession, s.client), ss.row, nil); err != nil {
 			return err
 		}
@@ -286,7 +291,7 @@ func loadSessions(from pebble.Reader, shard sharding.Shard, now, index uint64) (
 		case s.last > now || s.index > index:
 			return fmt.Errorf("a session of time %d and index %d, the shard is at %d and %d", s.last, s.index, now, index)
 		}
-		s.client = binary.BigEndian.Uint64(name)
+		s.client, s.rowBytes = binary.BigEndian.Uint64(name), len(row)
 		all = append(all, &s)
 		return nil
 	})

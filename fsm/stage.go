@@ -143,14 +143,17 @@ func (st *staging) write(p *parser) error {
 	})
 }
 
-// checkpointDue reports whether the next block may fill the current table, or a table was finished since the last
-// checkpoint. Streams of a few blocks get no checkpoint.
+// checkpointDue reports whether the next block may fill the current table, or a large row has finished one
+// since the last checkpoint. Streams of a few blocks get no checkpoint.
 func (st *staging) checkpointDue() bool {
 	if st.tables.Written()+int64(st.tables.Pending()) < minTableBytes/2 {
 		return false
 	}
-	saved := st.saved.Load()
-	return st.tables.Pending()+blockBytes > st.tables.MaxBytes || saved != nil && len(st.tables.Paths) > saved.tables+1
+	begun := len(st.tables.Paths)
+	if saved := st.saved.Load(); saved != nil {
+		begun -= saved.tables
+	}
+	return st.tables.Pending()+blockBytes > st.tables.MaxBytes || begun > 1
 }
 
 // settle chooses the space of the restored state, given the residents of the store.

@@ -31,7 +31,7 @@ const (
 	KindLast Kind = 7
 	// KindDrop removes a bucket from the shard, which then refuses requests for the bucket.
 	KindDrop Kind = 8
-	// KindBundle is several sets, deletes and increments of one client, applied in order.
+	// KindBundle is several sets, deletes and increments, applied in order.
 	KindBundle Kind = 9
 
 	// From version 3 on:
@@ -95,7 +95,7 @@ const (
 //	last       origin · bucket u64 · offset u64 · swaps u8 · version u64 · key string · bytes string
 //	lead       first slot u16 · last slot u16
 //	drop       bucket u64
-//	bundle     count varint · count × command string, each a set, set-for, delete or increment, all of one client
+//	bundle     count varint · count × command string, each a set, set-for, delete or increment, all
 //	set-for    origin · bucket u64 · ttl u64 · count varint · count × (key string · value string)
 //	change     origin · bucket u64 · count varint · count × (see appendChange)
 //	last-for   origin · bucket u64 · offset u64 · flags u8 (1 swaps · 64 hash) · version u64 · ttl u64 · key string · bytes string

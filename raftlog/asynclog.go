@@ -47,7 +47,7 @@ func NewAsyncLog(log raft.LogStore, leads func() bool, unsynced func(first uint6
 func (e *AsyncLog) StoreLog(entry *raft.Log) error { return e.StoreLogs([]*raft.Log{entry}) }
 
 // StoreLogs appends entries. On a leader it stores them in the background, so their bytes must not
-// change. The exception are changes of the voters: if only one voter is left, everything before the
+// change. Changes of the voters are stored at once: if only one voter is left, everything before the
 // change is committed immediately.
 func (e *AsyncLog) StoreLogs(entries []*raft.Log) error {
 	changes := slices.ContainsFunc(entries, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })

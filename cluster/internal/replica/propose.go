@@ -21,11 +21,14 @@ import (
 const (
 	// enqueueTimeout is how long a round waits for Raft's queue before it is refused as not applied.
 	enqueueTimeout = time.Second
-	// fullRound is the size at which waiting writes begin a round at once. Nobody waits for such a round.
+	// fullRound is the size at which waiting writes begin a round at once. Such a round does not delay
+	// later ones.
 	fullRound = 32 << 10
-	// roundEvery is the commit time for which one more small round may be in Raft. With distant followers or
-	// slow disks, waiting would cost more time than it saves.
+	// roundEvery lets more small rounds overlap if followers are distant or disks are slow, where waiting
+	// would cost more time than it saves: one more for each roundEvery that the fastest commit takes.
 	roundEvery = 5 * time.Millisecond
+	// fastestLasts is how long the fastest commit counts, since the nearest follower may fail.
+	fastestLasts = time.Minute
 )
 
 // errBusy means that the budget for writes is used up, and that nothing was proposed.
@@ -47,16 +50,18 @@ type proposer struct {
 
 	ordering sync.Mutex // held while a round is taken and passed to Raft, so that proposals stay in order
 
-	mu      sync.Mutex // guards the fields below; taken inside ordering
-	waiting []*proposal
-	bytes   int64         // the size of waiting
-	begun   bool          // a goroutine is about to take waiting
-	small   int           // small rounds in Raft
-	fastest time.Duration // the shortest time that a round took to commit; 0 before the first
+	mu        sync.Mutex // guards the fields below; taken inside ordering
+	waiting   []*proposal
+	bytes     int64         // the size of waiting
+	begun     bool          // a goroutine is about to take waiting
+	small     int           // small rounds in Raft
+	fastest   time.Duration // the shortest time that a recent round took to commit
+	fastestAt time.Time
 }
 
-// Propose proposes commands to Raft in order, without waiting for their results. It proposes no more of
-// them once ctx has ended, the replica no longer leads, or Raft's queue has been full for enqueueTimeout.
+// Propose proposes commands to Raft in order, without waiting for their results. It proposes none if ctx
+// ends before their round begins, and stops if the replica no longer leads or Raft's queue has been full for
+// enqueueTimeout. The commands' bytes must never change, even after wait has returned.
 func (r *Replica) Propose(ctx context.Context, commands [][]byte) (wait func(context.Context) []wire.Result, err error) {
 	p := &proposal{commands: commands, ended: ctx.Done(), results: make(chan wire.Result, len(commands))}
 	for _, c := range commands {
@@ -132,8 +137,8 @@ func (q *proposer) run() {
 		if small {
 			q.small--
 		}
-		if took := time.Since(began); committed && (q.fastest == 0 || took < q.fastest) {
-			q.fastest = took
+		if took := time.Since(began); committed && (took < q.fastest || began.Sub(q.fastestAt) > fastestLasts) {
+			q.fastest, q.fastestAt = took, began
 		}
 		more = q.begin()
 		q.mu.Unlock()

@@ -50,8 +50,7 @@ func (s *Set) ServeStaged(request []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	staged, _ := s.cfg.Store.Staged(shard)
-	return staged.Append([]byte{peer.WireVersion}), nil
+	return s.cfg.Store.Staged(shard).Append([]byte{peer.WireVersion}), nil
 }
 
 // askStaged asks a follower how much of this replica's state it has received.

@@ -92,7 +92,7 @@ func (r *Replica) Voters() []raft.ServerID {
 	if v := r.voters.Load(); v != nil && v.group == group && v.term == term && v.configured == configured {
 		return v.ids
 	}
-	settled := group.State() == raft.Leader && group.CommitIndex() >= configured // Raft adopts it only after storing it
+	settled := group.State() == raft.Leader && group.CommitIndex() >= configured // Raft has certainly adopted a committed configuration
 	ids := slices.Clip(r.serversWith(raft.Voter))
 	if settled {
 		r.voters.Store(&leadersVoters{group, term, configured, ids})

@@ -23,8 +23,7 @@ func (r *Replica) Status() coordinator.ShardStatus {
 	}
 	s.Reads, s.Writes = r.load.rates()
 	s.Snapshot, _ = r.snapshots.Covered()
-	_, received := r.cfg.Store.Staged(r.shard)
-	s.Received = uint64(received)
+	s.Received = uint64(r.cfg.Store.StagedBytes(r.shard))
 	if bad := r.quarantine.Load(); bad != nil {
 		s.Role, s.Reason = "quarantined", (*bad).Error()
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -61,6 +62,20 @@ func TestASnapshotArrivesInParts(t *testing.T) {
 		}
 		if leader.set.Get(parentShard).snapshots.Streaming() {
 			t.Error("the leader still keeps its log for the follower")
+		}
+	})
+}
+
+// A transfer may have to wait long for its turn.
+func TestAnInterruptedTransferWaitsWhileTheFollowerAnswers(t *testing.T) {
+	inSim(t, func(t *testing.T, c *simCluster) {
+		_, late := c.interruptedTransfer()
+		c.bulkBytes.Store(1)
+		time.Sleep(time.Minute)
+		follower := late.set.Get(parentShard)
+		before := follower.Status().Received
+		if time.Sleep(fsm.KeepInterrupted); before == 0 || follower.Status().Received != before {
+			t.Errorf("the follower had %d bytes, and now has %d", before, follower.Status().Received)
 		}
 	})
 }

@@ -37,23 +37,29 @@ type transfer struct {
 	least  uint64 // the state must include this entry
 	target raft.ServerID
 	stream *fsm.Stream
-	sent   int  // bytes, or keptAfter and more for a resumed stream
-	final  bool // no later attempt can use the stream
+	err    error // why the attempt cannot begin
+	sent   int   // bytes, or keptAfter and more for a resumed stream
+	final  bool  // no later attempt can use the stream
 }
 
 var _ raftnet.Resumable = (*transfer)(nil)
 
-// SendTo names the follower.
-func (t *transfer) SendTo(target raft.ServerAddress) { t.target = raft.ServerID(target) }
+// SendTo prepares to continue the last attempt, if there is one. That also keeps it from expiring on both
+// sides while other transfers have all slots.
+func (t *transfer) SendTo(target raft.ServerAddress) {
+	t.target = raft.ServerID(target)
+	t.err = t.resume()
+}
 
 // Answered records that the follower needs no more of the stream.
 func (t *transfer) Answered() { t.final = true }
 
 func (t *transfer) Read(p []byte) (n int, err error) {
-	if t.stream == nil {
-		if err := t.open(); err != nil {
-			return 0, err
-		}
+	if t.stream == nil && t.err == nil {
+		t.err = t.open()
+	}
+	if t.err != nil {
+		return 0, t.err
 	}
 	n, err = t.stream.Read(p)
 	t.sent += n
@@ -61,9 +67,6 @@ func (t *transfer) Read(p []byte) (n int, err error) {
 }
 
 func (t *transfer) open() (err error) {
-	if resumed, err := t.resume(); resumed || err != nil {
-		return err
-	}
 	if t.stream, err = t.s.cfg.Machine.Stream(); err != nil {
 		return err
 	}
@@ -78,23 +81,23 @@ func (t *transfer) open() (err error) {
 }
 
 // resume continues the last attempt, if the follower has a part of it and the log still has the entries after it.
-func (t *transfer) resume() (resumed bool, err error) {
+func (t *transfer) resume() error {
 	if !t.s.hasInterrupted(t.target) {
-		return false, nil
+		return nil
 	}
 	staged, err := t.s.cfg.Staged(t.target)
 	if err != nil {
-		return false, fmt.Errorf("shard %d: ask how much of the snapshot has arrived: %w", t.s.cfg.Shard, err)
+		return fmt.Errorf("shard %d: ask how much of the snapshot has arrived: %w", t.s.cfg.Shard, err)
 	}
 	stream := t.s.takeInterrupted(t.target, nil)
 	if stream == nil {
-		return false, nil
+		return nil
 	}
 	if stream.Position().Index < t.least || stream.Resume(staged) != nil {
-		return false, t.s.closeStream(stream)
+		return t.s.closeStream(stream)
 	}
 	t.stream, t.sent = stream, keptAfter
-	return true, nil
+	return nil
 }
 
 // Close ends the attempt.
