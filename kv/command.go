@@ -95,7 +95,7 @@ const (
 //	last       origin · bucket u64 · offset u64 · swaps u8 · version u64 · key string · bytes string
 //	lead       first slot u16 · last slot u16
 //	drop       bucket u64
-//	bundle     count varint · count × command string, each a set, set-for, delete or increment, all
+//	bundle     count varint · count × command string, each a set, set-for, delete or increment
 //	set-for    origin · bucket u64 · ttl u64 · count varint · count × (key string · value string)
 //	change     origin · bucket u64 · count varint · count × (see appendChange)
 //	last-for   origin · bucket u64 · offset u64 · flags u8 (1 swaps · 64 hash) · version u64 · ttl u64 · key string · bytes string
