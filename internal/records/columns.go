@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -19,10 +21,33 @@ func (o *Options) keyColumn() string {
 	return o.KeyColumn
 }
 
+// isValue reports whether the column with a folded name has the values.
+func (o *Options) isValue(name string) bool {
+	if o.chosen() {
+		return o.ValueColumn != "" && name == folded(o.ValueColumn)
+	}
+	return name == "value" || name == encodedColumn
+}
+
+// missingColumn returns the error about a table that has these columns, but not the wanted ones.
+func (o *Options) missingColumn(names []string) error {
+	missing := o.keyColumn()
+	hasKey := slices.ContainsFunc(names, func(name string) bool { return folded(name) == folded(missing) })
+	switch {
+	case !o.chosen():
+		return fmt.Errorf("columns %s: want key and value%s", nameList(names), o.orColumn())
+	case hasKey:
+		missing = o.ValueColumn
+	case o.KeyColumn == "":
+		return fmt.Errorf("no column %q, and no --key-column NAME; the columns are %s", missing, nameList(names))
+	}
+	return fmt.Errorf("no column %q; the columns are %s", missing, nameList(names))
+}
+
 // Check returns an error if the options contradict each other.
 func (o Options) Check() error {
-	if o.chosen() && o.Format != "" && o.Format != NDJSON && o.Format != CSV {
-		return fmt.Errorf("the format %s has no columns to choose, want %s or %s", o.Format, CSV, NDJSON)
+	if o.chosen() && o.Format != "" && o.Format != NDJSON && o.Format != CSV && o.Format != Parquet {
+		return fmt.Errorf("the format %s has no columns to choose, want %s, %s or %s", o.Format, CSV, Parquet, NDJSON)
 	}
 	return nil
 }
@@ -89,27 +114,26 @@ func (o *jsonObject) end() []byte {
 	return o.Bytes()
 }
 
+// mongoID matches the objects in which MongoDB's Extended JSON wraps an ID.
+var mongoID = regexp.MustCompile(`^\{"\$(?:oid|uuid|numberLong|numberInt)":"([-\w]+)"\}$`)
+
 // chosenPair converts an object to a pair when the caller named fields.
 func (r *jsonReader) chosenPair(o *object) (string, []byte, error) {
 	key, err := o.named(r.asked.keyColumn())
 	if err != nil {
 		return "", nil, err
 	}
+	name := key.text
 	if strings.IndexByte("{[n", key.kind) >= 0 {
-		return "", nil, fmt.Errorf("%q is %.40s, want text, a number, true or false", key.name, key.text)
+		id := mongoID.FindSubmatch(name)
+		if id == nil {
+			return "", nil, fmt.Errorf("%q is %.40s, want text, a number, true or false", key.name, key.text)
+		}
+		name = id[1]
 	}
 	if r.asked.ValueColumn != "" {
-		value, err := o.named(r.asked.ValueColumn)
-		switch {
-		case err != nil:
-			return "", nil, err
-		case value.kind == 'n':
-			return "", nil, fmt.Errorf("%q: %w", value.name, errNull)
-		case folded(value.name) == encodedColumn:
-			decoded, err := value.base64()
-			return string(key.text), decoded, err
-		}
-		return string(key.text), value.text, nil
+		value, err := r.chosenValue(o, key)
+		return string(name), value, err
 	}
 	others := newJSONObject()
 	for i := range o.fields {
@@ -117,13 +141,57 @@ func (r *jsonReader) chosenPair(o *object) (string, []byte, error) {
 		if f == key {
 			continue
 		}
+		if isExpiry(folded(f.name)) && r.firstWarning(f.name) {
+			r.asked.warnIfExpiry(f.name)
+		}
 		if others.name(f.name); f.kind == '"' {
 			others.string(string(f.text))
 		} else {
 			others.Write(f.text)
 		}
 	}
-	return string(key.text), others.end(), nil
+	return string(name), others.end(), nil
+}
+
+// chosenValue returns the value in the field that the caller named, and warns about the fields that it leaves out.
+func (r *jsonReader) chosenValue(o *object, key *field) ([]byte, error) {
+	value, err := o.named(r.asked.ValueColumn)
+	if err != nil {
+		return nil, err
+	}
+	if value.kind == 'n' {
+		return nil, fmt.Errorf("%q: %w", value.name, errNull)
+	}
+	encoded := folded(value.name) == encodedColumn
+	var ignored []string
+	for i := range o.fields {
+		switch f := &o.fields[i]; {
+		case f == key, f == value, r.setsExpiry(f):
+		case f.name == base64Field && value.name == "value" && (f.kind == 't' || f.kind == 'f'): // as in Workers KV
+			encoded = f.kind == 't'
+		case r.firstWarning(f.name):
+			ignored = append(ignored, f.name)
+		}
+	}
+	if len(ignored) > 0 {
+		r.asked.warnf("line %d: ignoring the fields %s", o.line, nameList(ignored))
+	}
+	if encoded {
+		return value.base64()
+	}
+	return value.text, nil
+}
+
+// firstWarning reports whether a warning should mention a field: once, and only for the first few names.
+func (r *jsonReader) firstWarning(name string) bool {
+	if r.warned[name] || len(r.warned) > maxListed {
+		return false
+	}
+	if r.warned == nil {
+		r.warned = make(map[string]bool)
+	}
+	r.warned[name] = true
+	return true
 }
 
 // named returns the field with the given name, ignoring case.

@@ -27,7 +27,10 @@ var chosen = []struct {
 	{"rows above the header", "id", "", "People;2026;\n\nid;name;\n1;Ana;\n", `4 1={"name":"Ana"}`, ""},
 	{"row numbers without a name", "id", "", ",id,name\n0,a,Ana\n1,b,Ben\n", `2 a={"name":"Ana"}|3 b={"name":"Ben"}`, ""},
 	{"blank cells left out at the end", "id", "city", "id;name;city\n1;Ana\n", "2 1=", ""},
-	{"a formula that failed beside others", "id", "", "id,a,b\n1,#N/A,2\n", `2 1={"a":"#N/A","b":"2"}`, ""},
+	{"a formula that failed in an ignored column", "id", "b", "id,a,b\n1,#N/A,2\n", "2 1=2", ""},
+	{"IDs of MongoDB", "_id", "", `{"_id":{"$oid":"65a1"},"n":1} {"_id":{"$numberLong":"-7"}}`, `1 65a1={"n":1}|1 -7={}`, ""},
+	{"bytes of Workers KV", "", "value", `{"key":"a","value":"/wA=","base64":true} {"key":"b","value":"/wA=","base64":false}`, "1 a=\xff\x00|1 b=/wA=", ""},
+	{"an export", "key", "value", "key,value,expires,manykv_encoding\na,/wA=,,base64\n", "2 a=\xff\x00", ""},
 	{"a cell like the key's name", "id", "", "id,name\n1,id\n", `2 1={"name":"id"}`, ""},
 	{"columns ignored twice", "id", "name", "id,x,x,name\n1,a,b,Ana\n", "2 1=Ana", ""},
 	{"fields", "id", "", "[{\"id\":1,\"name\":\"Ana\"},\n{\"name\":\"Ben \\\"B\\\"\",\"ID\":\"x\",\"n\":[1, null],\"key\":1.0}]",
@@ -38,6 +41,10 @@ var chosen = []struct {
 	{"a key's field alone", "id", "", `{"id":1}`, "1 1={}", ""},
 	{"many fields", "id", "f7", `{"id":1` + manyMembers(200) + `}`, "1 1=7", ""},
 
+	{"a formula that failed beside others", "id", "", "id,a,b\n1,#N/A,2\n", "", `line 2: key "1", column "a": #N/A stands for a missing value`},
+	{"other columns of an export", "key", "", "key,value,expires,manykv_encoding\na,/wA=,,base64\n", "", "import it without --key-column"},
+	{"a key that is another object", "_id", "", `{"_id":{"$oid":"a","n":1}}`, "", "want text, a number"},
+	{"an expiry that is none", "id", "name", "id,name,expires\n1,Ana,soon\n", "", `"expires" is "soon", want a time like 2026-12-31T23:59:59Z; --no-expiry ignores it`},
 	{"no such key", "idd", "", people, "", "line 1: no column \"idd\"; the columns are id, name, city"},
 	{"no such value", "id", "town", people, "", "line 1: no column \"town\"; the columns are id, name, city"},
 	{"no column key", "", "name", people, "", `no column "key", and no --key-column NAME; the columns are id, name, city`},
@@ -73,7 +80,7 @@ func TestColumnsAreTheNamedOnes(t *testing.T) {
 		}
 	}
 	for _, f := range []Format{Object, Env, Consul, Etcd, RedisDump, WorkersKV} {
-		if _, err := readWith(people, Options{Format: f, KeyColumn: "id"}); err == nil || !strings.Contains(err.Error(), "want csv or ndjson") {
+		if _, err := readWith(people, Options{Format: f, KeyColumn: "id"}); err == nil || !strings.Contains(err.Error(), "want csv, parquet or ndjson") {
 			t.Errorf("%s: got %v, want the formats that have columns", f, err)
 		}
 	}

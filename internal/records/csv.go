@@ -2,13 +2,12 @@ package records
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
-
-	"github.com/manykv/manykv/kv"
 )
 
 // encoding/csv is not used, because it converts CR LF in a quoted cell to LF and does not limit the
@@ -29,16 +28,14 @@ type table struct {
 	buf       []byte
 	ends      []int // ends of the row's cells in buf
 
-	asked      Options
-	header     map[string]bool // the folded column names
-	key, value int             // indexes of the columns; value is -1 if the value consists of other columns
-	others     []column        // the columns of a value that is an object
-	expires    int             // index of the column with the expiry; -1 if there is none
-	expiresAs  string          // its name
-	named      int             // below this index, columns that were not requested are ignored
-	encoded    bool            // the values are base64
-	padded     bool            // a name in the header is surrounded by blanks
-	spaced     bool            // a blank after a separator belongs to it, as in the header
+	layout
+	header map[string]bool // the folded column names
+	named  []bool          // whether each column has a name, up to the last that does
+	// unnamed and total are true after a warning about a cell in a column without a name, and about a row of totals.
+	unnamed, total bool
+	numbered       bool // the previous key begins with a digit
+	padded         bool // a name in the header is surrounded by blanks
+	spaced         bool // a blank after a separator belongs to it, as in the header
 }
 
 // encodedColumn is the name of a column or field that holds base64.
@@ -56,8 +53,8 @@ func (c *table) next() (bool, error) {
 		if last, err = c.cell(); err != nil {
 			return false, err
 		}
-		if c.ends = append(c.ends, len(c.buf)); len(c.buf) > 2*maxText || len(c.ends) > maxText/16 {
-			return false, c.t.errorAt(c.line, "a row of more than %d MiB, or with millions of cells", 2*maxText>>20)
+		if c.ends = append(c.ends, len(c.buf)); len(c.buf) > 2*MaxText || len(c.ends) > MaxText/16 {
+			return false, c.t.errorAt(c.line, "a row of more than %d MiB, or with millions of cells", 2*MaxText>>20)
 		}
 	}
 	return true, nil
@@ -117,7 +114,7 @@ func (c *table) cell() (last bool, err error) {
 			return false, c.t.errorf(`got %q after the '"' that ends a cell; a '"' in a cell is written ""`, rest[0])
 		}
 		c.buf = append(c.buf, rest[:n]...)
-		if len(c.buf)-begins > maxText || i >= 0 {
+		if len(c.buf)-begins > MaxText || i >= 0 {
 			if err := c.t.check(c.t.line, c.buf[begins:]); err != nil {
 				return false, err
 			}
@@ -152,7 +149,7 @@ func (c *table) quoted() error {
 			n = len(rest)
 		}
 		c.buf = append(c.buf, rest[:n]...)
-		if len(c.buf)-begins > maxText {
+		if len(c.buf)-begins > MaxText {
 			return c.t.check(line, c.buf[begins:])
 		}
 		c.t.use(n)
@@ -187,49 +184,89 @@ func (c *table) cells() (cells []string) {
 	return cells
 }
 
-// pair converts the row to a pair.
-func (c *table) pair() (key string, value []byte, err error) {
-	for i := range c.ends {
-		if cell := c.at(i); i >= c.named && i != c.key && i != c.value && i != c.expires && len(cell) > 0 {
-			return "", nil, fmt.Errorf("%.40q in a column without a name; a cell that contains %q must be quoted", cell, c.separator)
-		}
+// record converts the row to a pair.
+func (c *table) record() (r Record, err error) {
+	if err := c.checkUnnamed(); err != nil {
+		return r, err
 	}
-	if key = string(c.at(c.key)); key == "" {
-		return "", nil, errors.New("a value without a key")
+	r.Key, r.Line = string(c.at(c.key)), c.line
+	switch {
+	case r.Key == "":
+		return r, errors.New("a value without a key")
+	case len(c.ends) == 1 && c.value != 0:
+		return r, fmt.Errorf("no cell for the value of %q", r.Key)
 	}
-	if len(c.ends) == 1 && c.value != 0 {
-		return "", nil, fmt.Errorf("no cell for the value of %q", key)
+	if err := suspectKey(r.Key); err != nil {
+		return r, err
 	}
 	if c.value < 0 {
-		value, err = c.object(key)
-		return key, value, err
+		r.Value, err = c.object(r.Key)
+	} else {
+		r.Value = bytes.Clone(c.at(c.value))
+		err = c.checkValue(r.Key, column{c.value, cmp.Or(c.asked.ValueColumn, "value")})
 	}
-	value = bytes.Clone(c.at(c.value))
-	if err := c.suspect(key, value); err != nil {
-		return "", nil, err
+	if err != nil {
+		return r, err
 	}
-	if c.encoded {
-		f := field{name: encodedColumn, kind: '"', text: value}
-		value, err = f.base64()
+	c.noteTotal(r.Key)
+	err = c.finish(&r, c.at)
+	return r, err
+}
+
+// checkUnnamed refuses a cell in a column without a name, unless it is a row number as pandas and R write it, or
+// the caller named columns.
+func (c *table) checkUnnamed() error {
+	for i := range c.ends {
+		cell := c.at(i)
+		switch {
+		case len(cell) == 0 || i < len(c.named) && c.named[i]:
+		case i >= len(c.named):
+			return fmt.Errorf("%.40q in a column without a name; a cell that contains %q must be quoted", cell, c.separator)
+		case !c.asked.chosen() && (i > 0 || len(bytes.Trim(cell, "0123456789")) > 0):
+			return fmt.Errorf("%.40q in a column without a name: remove column %d, or name it in the header", cell, i+1)
+		case !c.unnamed:
+			c.unnamed = true
+			c.asked.warnf("line %d: ignoring column %d, which has no name", c.line, i+1)
+		}
 	}
-	return key, value, err
+	return nil
+}
+
+// totals matches the label of a row that sums up others.
+var totals = regexp.MustCompile(`(?i)^((grand |sub-?)?totals?|sum):?$`)
+
+// noteTotal warns about the first row that has such a label and differs from the others: it follows a numeric key, or
+// has gaps.
+func (c *table) noteTotal(key string) {
+	afterNumber := c.numbered
+	c.numbered = key[0] >= '0' && key[0] <= '9'
+	if c.total || c.encoding >= 0 || len(key) > len("grand totals:") || !totals.MatchString(key) {
+		return
+	}
+	if c.total = afterNumber || c.asked.chosen() && c.filled() < len(c.header); c.total {
+		c.asked.warnf("line %d: %q is imported as a key, but its row looks like the totals of a spreadsheet", c.line, key)
+	}
 }
 
 // object returns a JSON object of all columns except the key.
 func (c *table) object(key string) ([]byte, error) {
-	if err := c.suspect(key, nil); err != nil {
-		return nil, err
-	}
 	o := newJSONObject()
 	for _, other := range c.others {
-		cell := c.at(other.at)
-		if err := c.checkBlanks(key, cell); err != nil {
+		if err := c.checkValue(key, other); err != nil {
 			return nil, err
 		}
 		o.name(other.name)
-		o.string(string(cell))
+		o.string(string(c.at(other.at)))
 	}
 	return o.end(), nil
+}
+
+// checkValue returns an error if a cell of a key's value probably does not contain what its author intended.
+func (c *table) checkValue(key string, of column) error {
+	if err := suspectValue(c.at(of.at)); err != nil {
+		return fmt.Errorf("key %q, column %q: %w", key, of.name, err)
+	}
+	return c.checkBlanks(key, c.at(of.at))
 }
 
 // checkBlanks rejects blanks that may be part of the value or of the table's layout.
@@ -246,25 +283,40 @@ var shortened = regexp.MustCompile(`^\d([.,]\d+)?E\+\d+$`)
 // failed lists the contents of cells whose value is missing.
 var failed = []string{`\N`, "#N/A", "#REF!", "#NAME?", "#VALUE!", "#DIV/0!", "#NUM!", "#NULL!"}
 
-// suspect returns an error if a cell probably does not contain what its author intended.
-func (c *table) suspect(key string, value []byte) error {
-	odd := func(r rune) bool { return r < ' ' && r != '\t' && r != '\n' && r != '\r' }
+// isControl reports whether a character has no place in a table.
+func isControl(r rune) bool { return r < ' ' && r != '\t' && r != '\n' && r != '\r' }
+
+// suspectKey returns an error if a cell is probably not the key that its author intended.
+func suspectKey(key string) error {
 	switch {
 	case strings.TrimSpace(key) != key:
 		return fmt.Errorf("blanks around the key %q: remove them, or write the pair as JSON", key)
-	case strings.ContainsFunc(key, odd), bytes.ContainsFunc(value, odd):
-		return fmt.Errorf("a control character in the key %q or its value: remove it, or write the pair as JSON", key)
+	case strings.ContainsFunc(key, isControl):
+		return fmt.Errorf("a control character in the key %q: remove it, or write the pair as JSON", key)
 	case shortened.MatchString(key):
 		return fmt.Errorf("the key %s looks like a long number that a spreadsheet has shortened: format the column as text, or write the pair as JSON", key)
-	case slices.Contains(failed, key), slices.Contains(failed, string(value)):
-		return fmt.Errorf("the cells %q and %q: one stands for a missing value or a formula that failed; remove the row, or write the pair as JSON", key, value)
+	case slices.Contains(failed, key):
+		return fmt.Errorf("the key %s %w", key, errFailed)
 	}
-	return c.checkBlanks(key, value)
+	return nil
+}
+
+var errFailed = errors.New("stands for a missing value or a formula that failed: correct the cell, or write the pair as JSON")
+
+// suspectValue is like suspectKey, for a cell of a value.
+func suspectValue(cell []byte) error {
+	switch {
+	case bytes.ContainsFunc(cell, isControl):
+		return errors.New("a control character: remove it, or write the pair as JSON")
+	case slices.ContainsFunc(failed, func(text string) bool { return text == string(cell) }):
+		return fmt.Errorf("%s %w", cell, errFailed)
+	}
+	return nil
 }
 
 // csv reads a table. The header determines the separator.
 func (r *reader) csv() error {
-	c := table{t: r.t, separator: findSeparator(r.t.ahead(readSize), r.asked), asked: r.asked}
+	c := table{t: r.t, separator: findSeparator(r.t.ahead(readSize), r.asked), layout: layout{asked: r.asked}}
 	if c.separator == 0 {
 		if r.t.broken() {
 			r.t.use(len(r.t.rest()))
@@ -285,15 +337,11 @@ func (r *reader) csv() error {
 		if c.isHeaderAgain() {
 			return r.t.errorAt(c.line, "a second header, as between two concatenated files: remove it; if it is a pair, write that as JSON")
 		}
-		key, value, err := c.pair()
+		record, err := c.record()
 		if err != nil {
 			return r.t.errorAt(c.line, "%w", err)
 		}
-		expiry, err := c.expiry()
-		if err != nil {
-			return r.t.errorAt(c.line, "key %q: %w", key, err)
-		}
-		if err := r.give(Record{Pair: kv.Pair{Key: key, Value: value}, Expiry: expiry, Line: c.line}, false); err != nil {
+		if err := r.give(record, false); err != nil {
 			return err
 		}
 	}

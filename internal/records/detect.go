@@ -2,6 +2,7 @@ package records
 
 import (
 	"bytes"
+	"encoding/json"
 	"regexp"
 	"unicode/utf8"
 )
@@ -20,10 +21,13 @@ func (r *reader) recognise() (Format, error) {
 	if separatorLine.Match(head) {
 		lines = ""
 	}
+	title, number := firstSection(head)
 	switch {
 	case r.t.broken():
 		r.t.use(len(head))
 		return "", r.t.failure()
+	case !table && number > 0 && (lines != "" || startsWithSection(head)):
+		return "", r.t.errorAt(number, "%w", errSection(title))
 	case table && lines != "":
 		return "", r.t.errorf("this may be a table or lines like NAME=VALUE: choose with --format %s or --format %s", CSV, lines)
 	case table:
@@ -40,6 +44,45 @@ func (r *reader) recognise() (Format, error) {
 	default:
 		return "", r.t.errorAt(number, `got %.40q, want JSON like {"key":"k","value":"v"}, a table with the header key,value, or lines like NAME=VALUE`, line)
 	}
+}
+
+// namedSection matches a section at the start of a file. Unlike a JSON array, it begins with a name.
+var namedSection = regexp.MustCompile(`^(\s*[#;].*\n)*\s*\[\[?[A-Za-z_][-\w. "']*\]\]?[ \t]*[\r\n]`)
+
+func startsWithSection(head []byte) bool {
+	found := namedSection.Find(head)
+	return found != nil && !json.Valid(found)
+}
+
+// firstSection returns the first line that begins a section, and its number; 0 if there is none. Such a file is
+// refused before its first pair, which may look like that of a .env file.
+func firstSection(head []byte) (title []byte, number int) {
+	t := lineText(head, 1)
+	var quote []byte // that ends a value of several lines
+	for continued := false; ; {
+		number = t.line
+		line, ok, err := t.nextLine()
+		if err != nil || !ok {
+			return nil, 0
+		}
+		line = bytes.TrimSpace(line)
+		switch parts := assignment.FindSubmatch(line); {
+		case quote != nil:
+			if closes(line, quote) {
+				quote = nil
+			}
+		case !continued && section.Match(line):
+			return line, number
+		case parts != nil && isQuoted(parts[4]) && !closes(parts[4][1:], parts[4][:1]):
+			quote = parts[4][:1]
+		}
+		continued = bytes.HasSuffix(line, []byte(`\`))
+	}
+}
+
+// closes reports whether a text has a quotation mark that is not escaped.
+func closes(text, quote []byte) bool {
+	return bytes.Count(text, quote) > bytes.Count(text, append([]byte(`\`), quote...))
 }
 
 // linesFormat tells a .env file from a .properties file. Names with a '.' or '-' suggest the

@@ -18,18 +18,6 @@ import (
 // zstd program accepts without --long.
 const maxWindow = 128 << 20
 
-// others are the magic numbers of unsupported files.
-var others = []struct{ magic, is string }{
-	{"PK\x03\x04", "a ZIP archive or a workbook (.xlsx, .ods); a workbook can be saved as CSV"},
-	{"\xd0\xcf\x11\xe0", "an Excel workbook (.xls), which can be saved as CSV"},
-	{"\xfd7zXZ\x00", "compressed with xz; want gzip, zstd or no compression"},
-	{"BZh91AY&SY", "compressed with bzip2; want gzip, zstd or no compression"},
-	{"\xff\xfe\x00\x00", "UTF-32 text, want UTF-8 or UTF-16"},
-	{"\x00\x00\xfe\xff", "UTF-32 text, want UTF-8 or UTF-16"},
-	{"\x1f\x8b", "compressed twice"},
-	{"\x28\xb5\x2f\xfd", "compressed twice"},
-}
-
 // source is an input converted to UTF-8.
 type source struct {
 	io.Reader
@@ -57,10 +45,8 @@ func decode(r io.Reader) (source, error) {
 		b, s.plain, s.close = bufio.NewReader(z), false, z.Close
 	}
 	head := peek(b)
-	for _, other := range others {
-		if bytes.HasPrefix(head, []byte(other.magic)) {
-			return s, fmt.Errorf("the file is %s", other.is)
-		}
+	if err := unsupported(head); err != nil {
+		return s, err
 	}
 	s.Reader = b
 	marks := 0
@@ -78,15 +64,18 @@ func decode(r io.Reader) (source, error) {
 		s.Reader, s.plain = utf16Reader{b, binary.LittleEndian}, false
 	case zeros == "0x0x":
 		s.Reader, s.plain = utf16Reader{b, binary.BigEndian}, false
+	case isBinary(head):
+		return s, errBinary
 	}
 	_, err := b.Discard(marks)
 	return s, err
 }
 
 // peek returns the first bytes of an input, or fewer if it is short. The next read returns any
-// error.
+// error. It waits for only a few bytes, because a pipe may be slow.
 func peek(b *bufio.Reader) []byte {
-	head, _ := b.Peek(16)
+	_, _ = b.Peek(16)
+	head, _ := b.Peek(min(b.Buffered(), magicBytes))
 	return head
 }
 

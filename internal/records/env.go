@@ -5,12 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strings"
 
 	"github.com/manykv/manykv/kv"
 )
 
+// withBlanks compiles a pattern in which \s also matches the no-break spaces of text that was copied from a web page.
+func withBlanks(pattern string) *regexp.Regexp {
+	return regexp.MustCompile(strings.ReplaceAll(pattern, `\s`, `[\s\p{Zs}]`))
+}
+
 // assignment matches a line of a .env file: "export", a name, blanks, and the rest.
-var assignment = regexp.MustCompile(`^\s*(export\s+)?([A-Za-z_][A-Za-z0-9_.-]*)\s*=(\s*)(.*)$`)
+var assignment = withBlanks(`^\s*(export\s+)?([A-Za-z_][A-Za-z0-9_.-]*)\s*=(\s*)(.*)$`)
 
 // env reads a .env file. It rejects lines that other programs interpret differently.
 func (r *reader) env() error {
@@ -73,7 +79,7 @@ func (r *reader) envPlain(text []byte, afterBlank bool) ([]byte, error) {
 	return r.references.expand(bytes.TrimSpace(text), "$")
 }
 
-var comment = regexp.MustCompile(`\s+#`)
+var comment = withBlanks(`\s+#`)
 
 // envQuoted reads a quoted value, which may span several lines. In double quotes, a backslash
 // starts an escape.
@@ -95,7 +101,7 @@ func (r *reader) envQuoted(text []byte) ([]byte, error) {
 				if err != nil {
 					return nil, err
 				}
-				if value = append(value, meant...); len(value) > maxText {
+				if value = append(value, meant...); len(value) > MaxText {
 					return nil, errLongValue
 				}
 				i = len(text) - len(rest) - 1
@@ -121,7 +127,7 @@ func (r *reader) envQuoted(text []byte) ([]byte, error) {
 		if !ok {
 			return nil, errors.New("the quote is not closed")
 		}
-		if value = append(value, '\n'); len(value) > maxText {
+		if value = append(value, '\n'); len(value) > MaxText {
 			return nil, errLongValue
 		}
 	}

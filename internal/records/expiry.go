@@ -2,7 +2,6 @@ package records
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -20,9 +19,42 @@ const (
 	expirationTTLField = "expiration_ttl"
 )
 
-// isExpiryField reports whether a field says when a pair expires.
-func isExpiryField(f field) bool {
-	return slices.Contains([]string{expiresField, ttlField, expirationField, expirationTTLField}, f.name)
+// isExpiry reports whether a field or column with this name says when a pair expires.
+func isExpiry(name string) bool {
+	return name == expiresField || name == ttlField || name == expirationField || name == expirationTTLField
+}
+
+// skipsExpiry reports whether an expiry column is not even parsed. In a table that was not made for manykv, it may
+// mean something else.
+func (o *Options) skipsExpiry() bool { return o.IgnoreExpiry && o.chosen() }
+
+// orNoExpiry adds the way out to an error about such a column.
+func (o *Options) orNoExpiry(err error) error {
+	if err == nil || !o.chosen() {
+		return err
+	}
+	return fmt.Errorf("%w; --no-expiry ignores it", err)
+}
+
+// warnIfExpiry warns if a column that becomes a part of the values looks as if it set their expiry.
+func (o *Options) warnIfExpiry(name string) {
+	if isExpiry(folded(name)) && !o.IgnoreExpiry {
+		o.warnf("%q becomes a part of each value and sets no expiry; with --value-column it does", name)
+	}
+}
+
+// overridden is true once IgnoreExpiry has removed an expiry.
+type overridden bool
+
+// override applies IgnoreExpiry to a record, with a warning the first time.
+func (done *overridden) override(r *Record, o *Options) {
+	if !o.IgnoreExpiry || r.Expiry.IsZero() {
+		return
+	}
+	if !*done {
+		o.warnf("%s %d: ignoring the expiry of this pair and of any later ones", r.Format.Unit(), r.Line)
+	}
+	r.Expiry, *done = time.Time{}, true
 }
 
 // timeLayouts are the common ways to write a time with its zone.
@@ -66,8 +98,6 @@ func parseExpiry(name, text string) (time.Time, error) {
 // expiry returns when the pair of an object expires; the zero time if it never does.
 func (r *jsonReader) expiry(o *object) (expiry time.Time, err error) {
 	switch {
-	case r.asked.chosen():
-		return expiry, nil
 	case r.format == RedisDump:
 		return redisExpiry(string(o.field(ttlField).text))
 	case r.format != NDJSON:
@@ -75,17 +105,32 @@ func (r *jsonReader) expiry(o *object) (expiry time.Time, err error) {
 	}
 	for i := range o.fields {
 		f := &o.fields[i]
-		if !isExpiryField(*f) || f.kind == 'n' {
+		if !r.setsExpiry(f) || f.kind == 'n' {
 			continue
 		}
-		if !expiry.IsZero() {
-			return expiry, fmt.Errorf("%q and another field say when the pair expires: want one of them", f.name)
+		switch {
+		case !expiry.IsZero():
+			err = fmt.Errorf("%q and another field say when the pair expires: want one of them", f.name)
+		case f.name == ttlField && o.format() == RedisDump: // read with chosen fields
+			expiry, err = redisExpiry(string(f.text))
+		default:
+			expiry, err = parseExpiry(folded(f.name), string(f.text))
 		}
-		if expiry, err = parseExpiry(f.name, string(f.text)); err != nil {
-			return expiry, err
+		if err != nil {
+			return expiry, r.asked.orNoExpiry(err)
 		}
 	}
 	return expiry, nil
+}
+
+// setsExpiry reports whether a field says when its pair expires. With a key field alone, it is a part of the value.
+func (r *jsonReader) setsExpiry(f *field) bool {
+	o := &r.asked
+	if !o.chosen() {
+		return isExpiry(f.name)
+	}
+	name := folded(f.name)
+	return isExpiry(name) && o.ValueColumn != "" && !o.skipsExpiry() && !o.isValue(name) && name != folded(o.keyColumn())
 }
 
 // redisExpiry converts the answer of Redis to TTL.
@@ -98,12 +143,4 @@ func redisExpiry(ttl string) (time.Time, error) {
 	default:
 		return parseExpiry(ttlField, ttl)
 	}
-}
-
-// expiry returns when the pair of the row expires; the zero time if it never does.
-func (c *table) expiry() (time.Time, error) {
-	if c.expires < 0 || len(strings.TrimSpace(string(c.at(c.expires)))) == 0 {
-		return time.Time{}, nil
-	}
-	return parseExpiry(c.expiresAs, string(c.at(c.expires)))
 }

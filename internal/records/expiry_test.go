@@ -31,7 +31,9 @@ var lasting = []struct {
 	{"key,expires,value\nk,2026-12-31T23:59:59Z,v\n", time.Date(2026, 12, 31, 23, 59, 59, 0, time.UTC), 0},
 	{"TTL;Key;Value\n90;k;v\n", time.Time{}, 90 * time.Second},
 	{"key,value,ttl\nk,v,\n", time.Time{}, 0},
+	{"key,value,expiration\nk,v,1999999999\n", time.Unix(1999999999, 0), 0},
 	{`{"db":0,"key":"k","ttl":90,"type":"string","value":"v","size":1}`, time.Time{}, 90 * time.Second},
+	{`{"db":0,"key":"k","ttl":-1,"type":"string","value":"v","size":1}`, time.Time{}, 0},
 	{`{"key":"k","value":"v","ttl":0}`, time.Time{}, -1},
 	{`{"key":"k","value":"v","ttl":3153600001}`, time.Time{}, -1},
 	{`{"key":"k","value":"v","ttl":"NaN"}`, time.Time{}, -1},
@@ -43,11 +45,12 @@ var lasting = []struct {
 
 func TestPairsExpireAsTheFileSays(t *testing.T) {
 	for _, c := range lasting {
-		for _, ignored := range []bool{false, true} {
+		for _, o := range []Options{{}, {IgnoreExpiry: true}, {ValueColumn: "value"}, {KeyColumn: "key", ValueColumn: "value"}} {
+			ignored := o.IgnoreExpiry
 			began := time.Now()
 			var got Record
 			var failed error
-			for record, err := range Pairs(strings.NewReader(c.text), Options{IgnoreExpiry: ignored}) {
+			for record, err := range Pairs(strings.NewReader(c.text), o) {
 				got, failed = record, err
 			}
 			least, most := c.at, c.at
@@ -65,7 +68,7 @@ func TestPairsExpireAsTheFileSays(t *testing.T) {
 					t.Errorf("%s: got %v, want the key and what is allowed", c.text, failed)
 				}
 			case got.Key != "k" || string(got.Value) != "v" || got.Expiry.Before(least) || got.Expiry.After(most):
-				t.Errorf("%s, ignored %t: got %+v, want an end from %v to %v", c.text, ignored, got, least, most)
+				t.Errorf("%s, %+v: got %+v, want an end from %v to %v", c.text, o, got, least, most)
 			}
 		}
 	}

@@ -26,7 +26,7 @@ func (c *Content) setHash(value []byte) bool {
 	}
 	if utf8.Valid(value) { // then every name and value is, because ASCII separates them
 		// Escapes can make the text too long to be read again, which base64 never is.
-		if text := objectOf(fields, func(b []byte) string { return string(b) }); len(text) <= maxText {
+		if text := objectOf(fields, func(b []byte) string { return string(b) }); len(text) <= MaxText {
 			c.Fields = text
 			return true
 		}

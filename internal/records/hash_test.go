@@ -47,7 +47,7 @@ func TestHashesAreWrittenAsDocumented(t *testing.T) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
-	roundTrip(t, hashOf("six bytes each as text", strings.Repeat("\x00", maxText/6+1)))
+	roundTrip(t, hashOf("six bytes each as text", strings.Repeat("\x00", MaxText/6+1)))
 }
 
 func FuzzHash(f *testing.F) {

@@ -1,18 +1,11 @@
 package records
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"unicode"
 )
-
-// column is a named column.
-type column struct {
-	at   int
-	name string
-}
 
 // names returns the row's folded cells if it is a header, with names for the columns of
 // keys and values; otherwise nil.
@@ -49,20 +42,21 @@ func (c *table) isHeaderAgain() bool {
 	return names != nil
 }
 
-// findSeparator returns the separator of the first rows' header; 0 if there is none.
-func findSeparator(head []byte, asked Options) byte {
+// findSeparator returns the separator that finds a header earliest in the first rows; 0 if none does.
+func findSeparator(head []byte, asked Options) (found byte) {
+	line := 0
 	for _, separator := range []byte(separators) {
-		c := table{t: lineText(head, 1), separator: separator, asked: asked}
+		c := table{t: lineText(head, 1), separator: separator, layout: layout{asked: asked}}
 		for range maxTitles + 1 {
-			if ok, err := c.next(); !ok || err != nil {
+			if ok, err := c.next(); !ok || err != nil || found != 0 && c.line >= line {
 				break
 			}
 			if c.names() != nil {
-				return separator
+				found, line = separator, c.line
 			}
 		}
 	}
-	return 0
+	return found
 }
 
 // readHeader reads the header. Rows above it are skipped if they have one cell, like a
@@ -75,69 +69,34 @@ func (c *table) readHeader() error {
 		if c.header = c.names(); c.header != nil {
 			break
 		}
-		if c.filled() > 1 && !c.asked.chosen() {
+		if c.filled() <= 1 {
+			continue
+		}
+		if !c.asked.chosen() {
 			return c.t.errorAt(c.line, "a row with several cells above the header with key and value: remove it, or the header if that is not one")
 		}
+		c.asked.warnf("line %d: ignoring a row above the header", c.line)
 	}
-	c.key, c.value, c.expires = -1, -1, -1
 	c.spaced = len(c.ends) > 1
-	seen := make(map[string]bool)
+	var columns []column
 	for i := range c.ends {
 		name := string(c.at(i))
 		c.spaced = c.spaced && (i == 0 || strings.HasPrefix(name, " "))
 		trimmed := strings.TrimSpace(name)
 		c.padded = c.padded || trimmed != name
-		if trimmed == "" {
-			continue
+		if trimmed != "" {
+			columns = append(columns, column{i, trimmed})
 		}
-		as, err := c.take(column{i, trimmed})
-		if err != nil {
-			return c.t.errorAt(c.line, "the column %q of the header: %w", name, err)
-		}
-		if as != "" && seen[as] {
-			return c.t.errorAt(c.line, "the column %q of the header is a duplicate", name)
-		}
-		seen[as] = true
+	}
+	c.named = make([]bool, columns[len(columns)-1].at+1)
+	for _, found := range columns {
+		c.named[found.at] = true
+	}
+	var err error
+	if c.layout, err = newLayout(c.asked, columns); err != nil {
+		return c.t.errorAt(c.line, "%w", err)
 	}
 	return nil
-}
-
-// take assigns a column its role and returns a name for it, which must be unique; "" for
-// an ignored column.
-func (c *table) take(found column) (as string, err error) {
-	name := folded(found.name)
-	if !c.asked.chosen() {
-		switch name {
-		case "key":
-			c.key = found.at
-			return name, nil
-		case "value", encodedColumn:
-			c.value, c.encoded = found.at, name == encodedColumn
-			return "value", nil
-		case expiresField, ttlField:
-			c.expires, c.expiresAs = found.at, name
-			return expiresField, nil
-		}
-		err = errors.New("want key, value or value_base64, maybe expires or ttl, and no others")
-		if !c.asked.keysOnly {
-			err = fmt.Errorf("%w; --value-column NAME takes one and leaves the others out", err)
-		}
-		return "", err
-	}
-	c.named = found.at + 1
-	isKey, isValue := name == folded(c.asked.keyColumn()), name == folded(c.asked.ValueColumn)
-	if isKey {
-		c.key = found.at
-	}
-	if isValue {
-		c.value, c.encoded = found.at, name == encodedColumn
-	}
-	if c.asked.ValueColumn == "" && !isKey {
-		c.others = append(c.others, found)
-	} else if !isKey && !isValue {
-		return "", nil
-	}
-	return name, nil
 }
 
 // maxListed limits the columns listed in an error.
@@ -192,9 +151,6 @@ func likelyHeader(head []byte) (names []string, line int) {
 // noHeader returns the error about a table without the wanted columns.
 func (r *reader) noHeader() error {
 	names, line := likelyHeader(r.t.ahead(readSize))
-	has := func(name string) bool {
-		return slices.ContainsFunc(names, func(other string) bool { return folded(other) == folded(name) })
-	}
 	nameless := func(name string) bool { return !strings.ContainsFunc(name, unicode.IsLetter) }
 	key := r.asked.keyColumn()
 	switch {
@@ -202,16 +158,9 @@ func (r *reader) noHeader() error {
 		return r.t.errorf("no table with the column %q and another one: want a header above the rows, with names separated by ',', ';' or a tab", key)
 	case len(names) == 0:
 		return r.t.errorf("a table without a header: want a first row like key,value (values alone, as redis-cli --csv mget prints them, have no keys)")
-	case r.asked.KeyColumn == "" && r.asked.chosen() && !has(key):
-		return r.t.errorAt(line, "no column %q, and no --key-column NAME; the columns are %s", key, nameList(names))
-	case r.asked.chosen():
-		if has(key) {
-			key = r.asked.ValueColumn
-		}
-		return r.t.errorAt(line, "no column %q; the columns are %s", key, nameList(names))
-	case slices.ContainsFunc(names, nameless):
+	case !r.asked.chosen() && slices.ContainsFunc(names, nameless):
 		return r.t.errorAt(line, "a table without a header, or with the columns %s: want key and value%s", nameList(names), r.asked.orColumn())
 	default:
-		return r.t.errorAt(line, "columns %s: want key and value%s", nameList(names), r.asked.orColumn())
+		return r.t.errorAt(line, "%w", r.asked.missingColumn(names))
 	}
 }

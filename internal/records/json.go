@@ -67,7 +67,7 @@ func (t *text) quoted(dst []byte, raw bool) ([]byte, error) {
 		n := plainBytes(rest)
 		dst = append(dst, rest[:n]...)
 		t.at += n
-		if len(dst)-begins > maxText {
+		if len(dst)-begins > MaxText {
 			return nil, t.check(t.line, dst[begins:])
 		}
 		if n == len(rest) && n > 0 {
@@ -163,7 +163,7 @@ func (t *text) compact(dst []byte, depth int) ([]byte, error) {
 	if depth > maxDepth {
 		return nil, t.errorf("arrays and objects more than %d deep", maxDepth)
 	}
-	if len(dst) > maxText {
+	if len(dst) > MaxText {
 		return nil, t.check(t.line, dst)
 	}
 	switch c := t.space(); c {

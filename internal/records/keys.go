@@ -155,7 +155,7 @@ func parseKey(line []byte) (string, error) {
 // pairIn parses a line that must be a pair.
 func pairIn(line []byte, number int, asked Options) (pair kv.Pair, err error) {
 	t := lineText(line, number)
-	r := jsonReader{format: NDJSON, reader: &reader{t: t, asked: asked, yield: func(found Record, _ error) bool {
+	r := jsonReader{reader: &reader{format: NDJSON, t: t, asked: asked, yield: func(found Record, _ error) bool {
 		pair = found.Pair
 		return true
 	}}}

@@ -72,8 +72,8 @@ func TestAKeyWithoutEndIsRefused(t *testing.T) {
 			t.Errorf("got %v, want %v", err, kv.ErrTooLarge)
 		}
 	}
-	if in.read > 2*maxText {
-		t.Errorf("got %d bytes read, want at most %d", in.read, 2*maxText)
+	if in.read > 2*MaxText {
+		t.Errorf("got %d bytes read, want at most %d", in.read, 2*MaxText)
 	}
 }
 

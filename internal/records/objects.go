@@ -2,6 +2,7 @@ package records
 
 import (
 	"bytes"
+	"encoding/json"
 	"slices"
 	"strings"
 
@@ -79,12 +80,13 @@ func (o *object) format() Format {
 // jsonReader reads the formats that are JSON.
 type jsonReader struct {
 	*reader
-	format Format // "" until the first object determines it
 	fields []field
 	name   []byte // memory for reading names
 	db     string // Redis database of the keys
 	// guessed: the input was detected as an etcd response, which its first pair must confirm.
 	guessed bool
+	entries int             // yielded so far, of an object of keys and values
+	warned  map[string]bool // the names of fields that a warning has mentioned
 }
 
 // read reads a sequence of objects or of arrays of objects.
@@ -256,9 +258,25 @@ func (r *jsonReader) giveEntries(o *object) error {
 	return nil
 }
 
+// isRedisEntry reports whether a field's value is an object of a Redis type, a value and perhaps an expiry.
+func (f *field) isRedisEntry() bool {
+	var entry struct {
+		Type                 string
+		Value, TTL, ExpireAt json.RawMessage
+	}
+	d := json.NewDecoder(bytes.NewReader(f.text))
+	d.DisallowUnknownFields()
+	return f.kind == '{' && d.Decode(&entry) == nil && entry.Value != nil &&
+		slices.Contains([]string{"string", "hash", "list", "set", "zset"}, entry.Type)
+}
+
 func (r *jsonReader) giveEntry(f *field) error {
 	if f.kind == 'n' {
 		return r.t.errorAt(f.line, "%q: %w", f.name, errNull)
+	}
+	if r.entries++; r.entries == 1 && r.asked.Format == "" && f.isRedisEntry() {
+		return r.t.errorAt(f.line, "%q looks like a key with its Redis type, as redis-dump-load writes it: "+
+			"import the output of jq -c 'to_entries[] | {key, ttl: -1} + .value' FILE, or use --format %s to store these objects as values", f.name, Object)
 	}
 	return r.give(Record{Pair: kv.Pair{Key: f.name, Value: f.text}, Line: f.line}, false)
 }

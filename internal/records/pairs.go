@@ -42,7 +42,7 @@ func (r *jsonReader) typeOf(o *object) kv.Type {
 }
 
 // plainPair converts an object in manykv's own format or that of Workers KV. It ignores the version
-// that `get --with-version` adds. For the other fields see end and hasMetadata.
+// that `get --with-version` adds. For the other fields see expiry and hasMetadata.
 func (r *jsonReader) plainPair(o *object) (string, []byte, error) {
 	var key, text, encoded *field
 	isBase64, isHash := false, o.isHash()
@@ -108,7 +108,7 @@ func (r *jsonReader) unknown(o *object, f *field) error {
 		return unknown
 	case o.top: // the only object of the input, perhaps
 		return fmt.Errorf("%w; with --format %s every field of one object is a key", unknown, Object)
-	case slices.ContainsFunc(o.fields, isExpiryField): // --key-column would ignore the expiry
+	case slices.ContainsFunc(o.fields, func(f field) bool { return isExpiry(f.name) }): // --key-column alone would not apply the expiry
 		return unknown
 	default:
 		return fmt.Errorf("fields %s: %s%s", nameList(o.names()), want, r.asked.orColumn())

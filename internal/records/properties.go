@@ -20,10 +20,14 @@ var property = regexp.MustCompile(`^(?:[^\s\\=:,;"'{}\[\]<>]|\[\d+\]|\\.)+\s*=`)
 
 // likeEnv matches, after a name, what .env and .properties files interpret differently: quotes,
 // comments and trailing blanks.
-var likeEnv = regexp.MustCompile("^\\s*[=:]\\s*[\"'`]|\\s#|\\s$")
+var likeEnv = withBlanks("^\\s*[=:]\\s*[\"'`]|\\s#|\\s$")
 
-// section matches the header of a section in an INI file, which Java would read as a name.
-var section = regexp.MustCompile(`^\[[^=:]*\]\s*$`)
+// section matches the header of a section in an INI or TOML file, which Java would read as a name.
+var section = regexp.MustCompile(`^\[[^=:]*\]\s*(#.*)?$`)
+
+func errSection(line []byte) error {
+	return fmt.Errorf("got %.40q, which looks like a section of an INI file or a TOML table: convert the file to JSON, or to lines like NAME=VALUE", line)
+}
 
 // properties reads a Java .properties file. If its format was detected, it rejects values that
 // would have another meaning in a .env file.
@@ -42,7 +46,7 @@ func (r *reader) properties(detected bool) error {
 		}
 		switch {
 		case section.Match(line):
-			return r.t.errorAt(number, "got %.40q, which looks like a section of an INI file, want NAME=VALUE", line)
+			return r.t.errorAt(number, "%w", errSection(line))
 		case len(name) == 0:
 			return r.t.errorAt(number, "a value without a name")
 		case detected && !separated:
@@ -100,7 +104,7 @@ func (r *reader) propertyLine() (line []byte, number int, err error) {
 		if continued {
 			next = next[:len(next)-1]
 		}
-		if line = append(line, next...); len(line) > maxText {
+		if line = append(line, next...); len(line) > MaxText {
 			return nil, at, r.t.errorAt(number, "%w", errLongValue)
 		}
 		if !continued {

@@ -18,7 +18,8 @@ type Record struct {
 	kv.Pair
 	Type   kv.Type   // of the value
 	Expiry time.Time // the zero time means never
-	Line   int       // the line on which it begins, from 1
+	Line   int       // the line on which it begins, or its row in Parquet, from 1
+	Format Format    // of the input
 	// Metadata reports whether the input has metadata for the pair, which is omitted.
 	Metadata bool
 	// Offset is the byte offset of the next line in the input, or 0 if reading cannot resume there.
@@ -38,6 +39,7 @@ const (
 	NDJSON     Format = "ndjson"     // objects with key and value, or fields: one a line, over several lines, or in an array
 	Object     Format = "object"     // one JSON object of keys and values
 	CSV        Format = "csv"        // a table with the columns key and value
+	Parquet    Format = "parquet"    // a table like CSV, which package parquet reads
 	Env        Format = "env"        // a .env file: NAME=VALUE
 	Properties Format = "properties" // a Java .properties file
 	Consul     Format = "consul"     // output of `consul kv export`
@@ -48,7 +50,15 @@ const (
 
 // Formats returns all formats.
 func Formats() []Format {
-	return []Format{NDJSON, Object, CSV, Env, Properties, Consul, Etcd, RedisDump, WorkersKV}
+	return []Format{NDJSON, Object, CSV, Parquet, Env, Properties, Consul, Etcd, RedisDump, WorkersKV}
+}
+
+// Unit returns what Record.Line counts in a format.
+func (f Format) Unit() string {
+	if f == Parquet {
+		return "row"
+	}
+	return "line"
 }
 
 // aliases are other common names of formats.
@@ -79,8 +89,16 @@ type Options struct {
 	IgnoreExpiry bool
 	// NoFlags keeps flags of commands out of the errors about JSON lines.
 	NoFlags bool
+	// Warn is told what is left out of the input, or looks like a mistake, once for each cause. It may be nil.
+	Warn func(text string)
 
 	keysOnly bool // set by Keys
+}
+
+func (o *Options) warnf(format string, args ...any) {
+	if o.Warn != nil {
+		o.Warn(fmt.Sprintf(format, args...))
+	}
 }
 
 // Pairs yields the pairs of an input in order. It stops at the first error.
@@ -112,6 +130,8 @@ type reader struct {
 	yield      func(Record, error) bool
 	asked      Options
 	references expander
+	format     Format // "" until it is known
+	overridden
 }
 
 func (r *reader) read() error {
@@ -126,13 +146,15 @@ func (r *reader) read() error {
 	}
 	isJSON := startsJSON.Match(head)
 	f := r.asked.format(isJSON)
-	if f == "" && !isJSON {
+	if f == "" && (!isJSON || startsWithSection(head)) {
 		var err error
 		if f, err = r.recognise(); err != nil {
 			return err
 		}
 	}
-	switch f {
+	switch r.format = f; f {
+	case Parquet:
+		return errors.New("the format is " + parquetOnly)
 	case CSV:
 		return r.csv()
 	case Env:
@@ -140,9 +162,9 @@ func (r *reader) read() error {
 	case Properties:
 		return r.properties(r.asked.Format == "")
 	case WorkersKV: // like NDJSON, but with more fields
-		f = NDJSON
+		r.format = NDJSON
 	}
-	objects := jsonReader{reader: r, format: f}
+	objects := jsonReader{reader: r}
 	return objects.read()
 }
 
@@ -152,9 +174,8 @@ func (r *reader) give(record Record, ownLine bool) error {
 	if len(record.Value) > kv.MaxValueBytes {
 		return r.t.errorAt(record.Line, "%w: a value of %d bytes, at most %d are allowed", kv.ErrTooLarge, len(record.Value), kv.MaxValueBytes)
 	}
-	if r.asked.IgnoreExpiry {
-		record.Expiry = time.Time{}
-	}
+	record.Format = r.format
+	r.override(&record, &r.asked)
 	if ownLine {
 		if r.t.endLine(); r.t.plain {
 			record.Offset = r.t.place()

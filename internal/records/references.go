@@ -74,7 +74,7 @@ func (e *expander) expand(text []byte, marker string) ([]byte, error) {
 			return nil, err
 		}
 		whole = append(append(whole, text[:i]...), value...)
-		if text = rest; len(whole) > maxText {
+		if text = rest; len(whole) > MaxText {
 			return nil, errLongValue
 		}
 	}

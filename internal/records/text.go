@@ -14,8 +14,8 @@ const (
 	// MaxRecord is the maximum size of a record in the input. The largest value has 8 MiB, and JSON
 	// may need six bytes for each.
 	MaxRecord = 64 << 20
-	// maxText is the maximum size of a key or value as read: base64 needs four bytes for three.
-	maxText = kv.MaxValueBytes/3*4 + 4
+	// MaxText is the maximum size of a key or value as read: base64 needs four bytes for three, and may be quoted.
+	MaxText = kv.MaxValueBytes/3*4 + 4 + len(`""`)
 	// readSize is the size of a read.
 	readSize = 64 << 10
 )
@@ -181,7 +181,7 @@ var errEncoding = errors.New("not UTF-8 text; if the file is in Latin-1 or Windo
 
 // check returns an error if a key or value read on a line is too long or not UTF-8.
 func (t *text) check(line int, read []byte) error {
-	if len(read) > maxText {
+	if len(read) > MaxText {
 		return t.errorAt(line, "%w", errLongValue)
 	}
 	if !utf8.Valid(read) {
@@ -213,7 +213,7 @@ func (t *text) nextLine() (line []byte, ok bool, err error) {
 		}
 		line = append(line, rest...)
 		t.use(len(rest))
-		if len(line) > maxText {
+		if len(line) > MaxText {
 			return nil, false, t.check(number, line)
 		}
 	}

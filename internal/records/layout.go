@@ -1,0 +1,122 @@
+package records
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// column is a named column.
+type column struct {
+	at   int
+	name string
+}
+
+// pandasIndex is the name of the column in which pandas saves row numbers to Parquet.
+const pandasIndex = "__index_level_0__"
+
+// layout assigns roles to the columns of a table.
+type layout struct {
+	asked Options
+	// The indexes of the columns with these roles; -1 if there is none.
+	key, value, expires, encoding int
+
+	expiresAs string   // the folded name of the expiry column
+	encoded   bool     // all values are base64
+	others    []column // the members of each value, if there is no value column
+	ignored   []string // the names of the columns without a role
+}
+
+// newLayout assigns the roles and warns about the columns that it leaves out.
+func newLayout(asked Options, columns []column) (layout, error) {
+	l := layout{asked: asked, key: -1, value: -1, expires: -1, encoding: -1}
+	seen := make(map[string]bool)
+	for _, found := range columns {
+		as, err := l.take(found)
+		if err != nil {
+			return l, fmt.Errorf("the column %q of the header: %w", found.name, err)
+		}
+		if as != "" && seen[as] {
+			return l, fmt.Errorf("the column %q of the header is a duplicate", found.name)
+		}
+		seen[as] = true
+	}
+	if len(l.ignored) > 0 {
+		asked.warnf("ignoring the columns %s", nameList(l.ignored))
+	}
+	for _, other := range l.others {
+		asked.warnIfExpiry(other.name)
+	}
+	return l, nil
+}
+
+// take assigns a column its role and returns a name for the role, which must be unique; "" for
+// an ignored column.
+func (l *layout) take(found column) (as string, err error) {
+	o, name := &l.asked, folded(found.name)
+	isKey, isValue := name == folded(o.keyColumn()), o.isValue(name)
+	if isKey {
+		l.key, as = found.at, name
+	}
+	if isValue {
+		l.value, l.encoded = found.at, name == encodedColumn
+		return "value", nil
+	}
+	switch {
+	case isKey:
+	case name == EncodingColumn:
+		if o.chosen() && (folded(o.keyColumn()) != "key" || folded(o.ValueColumn) != "value") {
+			return "", errors.New("'manykv export' wrote this file, so import it without --key-column and --value-column")
+		}
+		l.encoding, as = found.at, name
+	case name == pandasIndex:
+		l.ignored = append(l.ignored, found.name)
+	case o.chosen() && o.ValueColumn == "":
+		l.others, as = append(l.others, found), name
+	case isExpiry(name) && !o.skipsExpiry():
+		l.expires, l.expiresAs, as = found.at, name, expiresField
+	case o.chosen():
+		l.ignored = append(l.ignored, found.name)
+	case o.keysOnly:
+		return "", errColumn
+	default:
+		return "", fmt.Errorf("%w; --value-column NAME takes one and leaves the others out", errColumn)
+	}
+	return as, nil
+}
+
+var errColumn = errors.New("want key, value or value_base64, maybe expires or ttl, and no others")
+
+// uses reports whether a column has a role.
+func (l *layout) uses(at int) bool {
+	return at == l.key || at == l.value || at == l.expires || at == l.encoding ||
+		slices.ContainsFunc(l.others, func(c column) bool { return c.at == at })
+}
+
+// finish completes a record that has the text of a row's key and value. cell returns the text of the row's other cells.
+func (l *layout) finish(r *Record, cell func(at int) []byte) (err error) {
+	if l.encoded {
+		f := field{name: encodedColumn, kind: '"', text: r.Value}
+		r.Value, err = f.base64()
+	}
+	if err == nil && l.encoding >= 0 {
+		err = r.decode(string(cell(l.encoding)))
+	}
+	if err == nil && l.expires >= 0 {
+		r.Expiry, err = l.expiry(string(cell(l.expires)))
+	}
+	if err != nil {
+		return fmt.Errorf("key %q: %w", r.Key, err)
+	}
+	return nil
+}
+
+// expiry parses a cell of the expiry column. A blank one means never.
+func (l *layout) expiry(text string) (time.Time, error) {
+	if folded(text) == "" {
+		return time.Time{}, nil
+	}
+	expiry, err := parseExpiry(l.expiresAs, text)
+	return expiry, l.asked.orNoExpiry(err)
+}
