@@ -1,0 +1,10 @@
+// Package parquet reads and writes pairs as Parquet files. It is separate from package records so that the
+// gateways do not link the library.
+//
+// It reads one page of each needed column at a time. A file that is damaged, or whose pages would need too much
+// memory, gets an error. Damage inside a page can only be found for certain if the file has checksums.
+//
+// The library trusts the sizes in a file: a flipped bit can make it allocate gigabytes, or loop until memory runs out.
+// So every footer (footer.go) and page (pages.go, encoded.go) is checked before the library sees it, and its panics
+// become errors.
+package parquet

@@ -1,0 +1,154 @@
+package parquet
+
+// The checks in this file follow "Encodings" in the Parquet specification just far enough to count the values.
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/bits"
+
+	pq "github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/format"
+)
+
+// padding is how many values more than announced a page may have: writers fill up their last group of bits.
+const padding = 1024
+
+var (
+	errShort = errors.New("it ends too early")
+	errCount = errors.New("it has more values than its header says")
+)
+
+func isIndexed(e format.Encoding) bool {
+	return e == format.PlainDictionary || e == format.RLEDictionary
+}
+
+// levelsV1 checks the levels, each after its length, and returns the rest of the page.
+func (p *page) levelsV1(data []byte) ([]byte, error) {
+	h := &p.DataPageHeader.V
+	encodings := []format.Encoding{h.RepetitionLevelEncoding, h.DefinitionLevelEncoding}
+	for i, most := range []int{p.column.MaxRepetitionLevel(), p.column.MaxDefinitionLevel()} {
+		if most == 0 {
+			continue
+		}
+		if encodings[i] != format.RLE {
+			return nil, fmt.Errorf("its levels have the encoding %v, want RLE", encodings[i])
+		}
+		if len(data) < 4 {
+			return nil, errShort
+		}
+		var err error
+		if data, err = p.runs(data[4:], int64(binary.LittleEndian.Uint32(data)), bits.Len(uint(most))); err != nil {
+			return nil, err
+		}
+	}
+	return data, nil
+}
+
+// levelsV2 is like levelsV1, with the lengths in the header.
+func (p *page) levelsV2(data []byte) ([]byte, error) {
+	h := &p.DataPageHeaderV2.V
+	data, err := p.runs(data, int64(h.RepetitionLevelsByteLength), bits.Len(uint(p.column.MaxRepetitionLevel())))
+	if err != nil {
+		return nil, err
+	}
+	return p.runs(data, int64(h.DefinitionLevelsByteLength), bits.Len(uint(p.column.MaxDefinitionLevel())))
+}
+
+// runs checks n bytes of run-length encoded numbers of width bits, and returns the bytes after them.
+func (p *page) runs(data []byte, n int64, width int) ([]byte, error) {
+	if n < 0 || n > int64(len(data)) {
+		return nil, errShort
+	}
+	left := uint64(p.values + padding)
+	for runs := data[:n]; len(runs) > 0; {
+		header, used := binary.Uvarint(runs)
+		if used <= 0 {
+			return nil, errShort
+		}
+		count, size := min(header>>1, left+1), uint64(width+7)/8
+		if header&1 == 1 || count == 0 { // groups of eight packed numbers
+			count, size = 8*count, count*uint64(width)
+		}
+		if count > left {
+			return nil, errCount
+		}
+		left -= count
+		runs = runs[min(uint64(used)+size, uint64(len(runs))):]
+	}
+	return data[n:], nil
+}
+
+// checkValues checks the values of a page, and returns by how much decoding expands them.
+func (p *page) checkValues(data []byte) (expanded int64, err error) {
+	switch {
+	case p.Type == format.DictionaryPage && p.encoding != format.Plain && p.encoding != format.PlainDictionary:
+		err = fmt.Errorf("a dictionary with the encoding %v", p.encoding)
+	case p.Type == format.DictionaryPage, len(data) == 0:
+	case isIndexed(p.encoding):
+		_, err = p.runs(data[1:], int64(len(data)-1), int(data[0]))
+	case p.encoding == format.RLE && len(data) >= 4:
+		_, err = p.runs(data[4:], int64(binary.LittleEndian.Uint32(data)), 1)
+	case p.encoding == format.DeltaBinaryPacked && p.column.Type().Kind() == pq.Int64:
+		_, err = p.deltas(data, 64)
+	case p.encoding == format.DeltaBinaryPacked:
+		_, err = p.deltas(data, 32)
+	case p.encoding == format.DeltaLengthByteArray:
+		_, _, err = p.lengths(data, true)
+	case p.encoding == format.DeltaByteArray: // the lengths of shared prefixes, then those of the suffixes
+		if expanded, data, err = p.lengths(data, false); err == nil {
+			_, _, err = p.lengths(data, true)
+		}
+	}
+	return expanded, err
+}
+
+// lengths returns the sum of delta-encoded lengths and the bytes after them, which may have to contain that many.
+func (p *page) lengths(data []byte, contained bool) (sum int64, rest []byte, err error) {
+	if rest, err = p.deltas(data, 32); err != nil {
+		return 0, nil, err
+	}
+	lengths, err := pq.DeltaBinaryPacked.DecodeInt32(nil, data)
+	for _, n := range lengths {
+		if sum += int64(n); n < 0 || contained && sum > int64(len(rest)) {
+			return 0, nil, errShort
+		}
+	}
+	return sum, rest, err
+}
+
+// deltas checks delta-encoded numbers of at most widest bits, and returns the bytes after them.
+func (p *page) deltas(data []byte, widest byte) ([]byte, error) {
+	var header [4]uint64
+	for i := range header {
+		var n int
+		if header[i], n = binary.Uvarint(data); n <= 0 {
+			return nil, errShort
+		}
+		data = data[n:]
+	}
+	blockSize, miniBlocks, count := header[0], header[1], header[2]
+	if count > uint64(p.values) {
+		return nil, errCount
+	}
+	if miniBlocks == 0 || miniBlocks > blockSize || blockSize > 1<<16 {
+		return nil, fmt.Errorf("blocks of %d values in %d parts", blockSize, miniBlocks)
+	}
+	each := blockSize / miniBlocks
+	for seen := uint64(1); seen < count; { // the first value is in the header
+		_, n := binary.Uvarint(data)
+		if n <= 0 || uint64(len(data)-n) < miniBlocks {
+			return nil, errShort
+		}
+		widths := data[n:][:miniBlocks]
+		data = data[n+len(widths):]
+		for i := 0; i < len(widths) && seen < count; i, seen = i+1, seen+each {
+			if widths[i] > widest {
+				return nil, fmt.Errorf("numbers of %d bits", widths[i])
+			}
+			data = data[min(each*uint64(widths[i])/8, uint64(len(data))):]
+		}
+	}
+	return data, nil
+}
