@@ -14,6 +14,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -135,6 +136,7 @@ func openBucket(ctx context.Context, c *client.Client, name string, create bool,
 	if !create || !errors.Is(err, kv.ErrNoSuchStore) {
 		return b, err
 	}
+	o.HashTags = o.HashTags || redis.DefaultDatabase(name) >= 0 // Redis clients need them
 	err = createIfMissing(func() error { return c.CreateBucketWith(ctx, name, o) })
 	if err != nil && !errors.Is(err, kv.ErrExists) {
 		return nil, fmt.Errorf("create bucket %q: %w", name, err)

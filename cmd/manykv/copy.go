@@ -22,7 +22,7 @@ a key, the value from FROM wins. The copy is not a snapshot: a pair written whil
 runs may be copied with its old or new value, or not at all. After a failure, run the command
 again: it starts over.
 
---create makes a bucket without options. For an ordered one, create TO first.` + exitsHelp
+--create does not copy the options of FROM. For an ordered bucket, create TO first.` + exitsHelp
 
 func copyCommand(t *cli) *cobra.Command {
 	var prefix, toConfig string

@@ -101,6 +101,16 @@ func DefaultBucket(db int) string {
 	return "redis-" + strconv.Itoa(db)
 }
 
+// DefaultDatabase returns the database that has a bucket by default, or -1.
+func DefaultDatabase(bucket string) int {
+	for db := range defaultDatabases {
+		if DefaultBucket(db) == bucket {
+			return db
+		}
+	}
+	return -1
+}
+
 func (c Config) withDefaults() (Config, error) {
 	c.Clients = cmp.Or(c.Clients, 10_000)
 	c.CommandBytes = cmp.Or(c.CommandBytes, 128<<20)
