@@ -139,11 +139,14 @@ manykv copy files files --prefix logs/ --to-config other/client.toml`,
 manykv import files photos --create --verify
 manykv import files files.ndjson --resume state
 manykv import people people.csv --create --key-column id
+manykv import features features.parquet --create --key-column id --value-column score
 manykv import files - < pairs.csv
 manykv import redis --from redis://127.0.0.1:6379/0 --create`,
 	"export": `
 manykv export files files.ndjson
-manykv export files - | gzip > files.ndjson.gz
+manykv export files files.parquet
+manykv export files files.csv.gz
+manykv export files - --format csv
 manykv export files photos/ --prefix 2026/
 manykv export logs march.ndjson --from 2026-03 --to 2026-04`,
 

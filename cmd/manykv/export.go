@@ -7,8 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -19,8 +17,12 @@ import (
 )
 
 const exportHelp = `Export all key-value pairs of a bucket to a file or a directory. Without FILE, or with
-"-", they are written to standard output. Each pair is one line, ordered by the hash of
-its key, which differs between buckets. 'manykv import' reads this format:
+"-", they are written to standard output. Pairs are ordered by the hash of their keys,
+which differs between buckets. 'manykv import' reads every export without loss.
+
+The end of FILE's name selects the format: .csv, .tsv, .parquet, or otherwise ndjson.
+--format overrides it. An additional .gz or .zst compresses the file. In ndjson, each pair
+is one line:
 
   {"key":"k","value":"text"}            the value is valid UTF-8
   {"key":"k","value_base64":"AP8="}     the value is not valid UTF-8
@@ -32,12 +34,16 @@ Pairs that expire also have their expiry time, in UTC, by the clock of this mach
 
   {"key":"k","value":"text","expires":"2026-12-31T23:59:59.125Z"}
 
-It is not a snapshot: a key written or deleted while the export runs may appear with its
+Tables have the columns key, value, expires and manykv_encoding. The last one is empty
+unless the row has a hash, binary data in base64, or a cell that is written as a JSON string.
+That keeps text such as =1+1 in CSV from becoming a formula in a spreadsheet.
+
+An export is not a snapshot: a key written or deleted while the export runs may appear with its
 old or new value, or not at all. Every other key appears exactly once.
 
 The export is written to FILE.part, which is renamed to FILE when it is complete and
-synced to disk. An existing FILE is never overwritten. If an export fails, is interrupted
-or is killed, FILE.part remains, and --resume continues it:
+synced to disk. An existing FILE is never overwritten. If an export to uncompressed ndjson
+fails, is interrupted or is killed, FILE.part remains, and --resume continues it:
 
   manykv export files files.ndjson --resume
 
@@ -60,12 +66,14 @@ file names ('../x', '/x', 'a' next to 'a/b'), are reported and skipped, and the 
 1. To continue an incomplete export, run the same command again.
 
 If an export to standard output fails after several attempts, it prints a cursor. Use
---cursor to continue from there, and keep the output printed so far.` + exitsHelp
+--cursor to continue from there, and keep the output printed so far. Parquet must start over.` + exitsHelp
 
 // exportOptions are the flags of export.
 type exportOptions struct {
 	cursor uint64 // for standard output
 	resume bool   // for a file
+	format string
+	output transfer.Output
 	selection
 }
 
@@ -86,6 +94,27 @@ func (o *exportOptions) check(cmd *cobra.Command, json, file bool) error {
 	}
 }
 
+// chooseOutput sets the output for a file, or for standard output if name is "".
+func (o *exportOptions) chooseOutput(t *cli, name string) (err error) {
+	if name != "" && isDir(name) {
+		if o.format != "" {
+			return exitcode.Usagef("--format is for a file of pairs, %s is a directory", name)
+		}
+		return nil
+	}
+	switch o.output, err = transfer.OutputFor(name, o.format); {
+	case err != nil:
+		return exitcode.Usagef("%w", err)
+	case o.resume && !o.output.Resumable():
+		return exitcode.Usagef("--resume is for uncompressed NDJSON: other exports start over")
+	case o.cursor != 0 && !o.output.Streams():
+		return exitcode.Usagef("--cursor cannot continue Parquet or compressed output")
+	case name == "" && o.output.IsParquet() && t.Out.Width > 0:
+		return exitcode.Usagef("Parquet is binary: give a FILE, or redirect standard output")
+	}
+	return nil
+}
+
 func exportCommand(t *cli) *cobra.Command {
 	var o exportOptions
 	cmd := &cobra.Command{
@@ -98,10 +127,17 @@ func exportCommand(t *cli) *cobra.Command {
 			if err := o.check(cmd, t.AsJSON, file); err != nil {
 				return err
 			}
+			name := ""
+			if !standard {
+				name = args[1]
+			}
+			if err := o.chooseOutput(t, name); err != nil {
+				return err
+			}
 			return t.selecting(cmd.Context(), args[0], &o.selection, func(bucket *client.Bucket) error {
 				b := &source{Bucket: bucket, byKey: o.ranged, left: o.Range}
 				cfg := t.transferConfig()
-				cfg.Prefix = o.Prefix
+				cfg.Prefix, cfg.Output = o.Prefix, o.output
 				switch {
 				case standard:
 					return exportOut(cmd.Context(), t.Terminal, cfg, b, t.Out, o.cursor)
@@ -121,6 +157,7 @@ func exportCommand(t *cli) *cobra.Command {
 	}
 	cmd.Flags().Uint64Var(&o.cursor, "cursor", 0, "start at this cursor, printed by an earlier export to standard output")
 	o.addFlags(cmd)
+	cmd.Flags().StringVar(&o.format, "format", "", "`format` to write: "+transfer.OutputFormats+" (default: by the name of FILE, otherwise ndjson)")
 	cmd.Flags().BoolVar(&o.resume, "resume", false, "continue an incomplete export from its FILE.part")
 	cmd.Flags().BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")
 	return t.connects(cmd)
@@ -139,7 +176,7 @@ func exportOut(ctx context.Context, t *terminal.Terminal, cfg transfer.Config, b
 		cfg.Watch = nil
 	}
 	sum, next, err := cfg.Export(ctx, b, w, cursor)
-	if err != nil && b.byKey { // there is no cursor
+	if err != nil && (b.byKey || !cfg.Output.Streams()) { // no cursor can continue it
 		return err
 	}
 	if err != nil {
@@ -151,9 +188,6 @@ func exportOut(ctx context.Context, t *terminal.Terminal, cfg transfer.Config, b
 
 // exportFile writes the pairs to a file, or resumes writing it.
 func exportFile(ctx context.Context, t *terminal.Terminal, cfg transfer.Config, b *source, name string, resume bool) error {
-	if slices.Contains([]string{".gz", ".zst", ".bz2", ".xz"}, filepath.Ext(name)) {
-		t.Err.Printf("hint: %s will not be compressed; to compress, pipe the export: 'manykv export %s - | gzip > FILE.gz'\n", name, b.Name())
-	}
 	sum, err := cfg.ExportFile(ctx, b, hashIn(b.Bucket), name, resume)
 	if err != nil && b.byKey {
 		return hintStopped(err, "run the same command again: it starts over")

@@ -31,8 +31,8 @@ everything was skipped.
 
 File of pairs: the format is detected, or given by --format. Supported formats are
 %[4]s.
-The file may be compressed with gzip or zstd. The format that 'manykv export' writes is
-ndjson, one pair per line. A line may have up to %[3]d MiB:
+Text may be compressed with gzip or zstd. Parquet cannot be read from a pipe. In ndjson,
+each pair is one line of up to %[3]d MiB:
 
   {"key":"k","value":"text"}
   {"key":"k","value_base64":"AP8="}
@@ -40,7 +40,7 @@ ndjson, one pair per line. A line may have up to %[3]d MiB:
 
 --key-column selects the column of a table, or the field of JSON objects, that holds the
 keys, and --value-column the one that holds the values. With --key-column alone, each
-value is a JSON object of all other columns.
+value is a JSON object of all other columns. A warning names the columns that are left out.
 
 Some programs expand ${NAME} in .env and .properties files, others do not. If a file has
 such references, say with --references whether to expand them.
@@ -58,7 +58,8 @@ The import stops at the first invalid or oversized pair. All pairs before it are
 
 Pairs may have an expiry: "expires":"2026-12-31T23:59:59Z", or "ttl":90 in seconds from now.
 Pairs that have already expired are skipped and counted. --ttl applies to all pairs, and
-overrides the expiry in the file.
+overrides the expiry in the file; --no-expiry ignores it. With --key-column alone, such a
+column is a part of the value and sets no expiry.
 
 Pairs are sent in batches of at most 1,000 keys and 4 MiB. As many batches are in flight as
 the nodes can take, up to 32 MiB; --parallel sets a limit. A batch waits for earlier ones
@@ -131,7 +132,7 @@ func importCommand(t *cli) *cobra.Command {
 	f.BoolVar(&o.verifyOnly, "verify-only", false, "do not import; only read everything back and compare")
 	f.StringVar(&o.verifyAddr, "verify-addr", "", "`host:port` of the node to verify through (default: a node other than the one that the import used)")
 	f.BoolVar(&o.follow, "follow", false, "also follow links to directories and to files outside the directory")
-	o.input.add(f)
+	o.input.add(t, f)
 	f.IntVar(&o.parallel, "parallel", 0, "keep at most this `number` of batches in flight (default: as many as the nodes can take, up to 32)")
 	o.lasts.add(f, "all pairs")
 	f.StringVar(&o.resume, "resume", "", "`STATE-FILE` that records the progress, to resume from after a failure")

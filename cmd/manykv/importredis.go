@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/manykv/manykv/cmd/internal/transfer/resp"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 // redisPassword is the environment variable that redis-cli reads the password from.
@@ -18,7 +20,7 @@ const redisPassword = "REDISCLI_AUTH"
 // importRedis imports from the Redis server in --from. If it creates the bucket, it does so with hash tags,
 // which Redis clients need.
 func importRedis(cmd *cobra.Command, t *cli, bucket string, o *importOptions) error {
-	for _, name := range []string{"verify", "verify-only", "verify-addr", "follow", "format", "key-column", "value-column", "references"} {
+	for _, name := range []string{"verify", "verify-only", "verify-addr", "follow", "format", "key-column", "value-column", "references", "no-expiry"} {
 		if cmd.Flags().Changed(name) {
 			return exitcode.Usagef("--%s is for a SOURCE, not for --from", name)
 		}
@@ -42,6 +44,7 @@ func importRedis(cmd *cobra.Command, t *cli, bucket string, o *importOptions) er
 	defer from.Close()
 	t.created = kv.BucketOptions{HashTags: true}
 	return t.bucket(ctx, bucket, func(b *client.Bucket) error {
+		warnUntagged(t, b)
 		sum, err := o.config(t, t.client.Load()).ImportRedis(ctx, from, redis.StoredKey, o.lasts.forAll(b), o.state(b))
 		if err != nil {
 			return o.resumable(err)
@@ -52,4 +55,13 @@ func importRedis(cmd *cobra.Command, t *cli, bucket string, o *importOptions) er
 		}
 		return errors.Join(failed, err)
 	})
+}
+
+// warnUntagged warns about an import into a bucket that Redis clients cannot use although its name says so.
+// Database 0 accepts such a bucket.
+func warnUntagged(t *cli, b *client.Bucket) {
+	if _, id := b.ID(); id&sharding.HashTags == 0 && redis.DefaultDatabase(b.Name()) > 0 {
+		t.warn(fmt.Sprintf("Redis clients cannot use the bucket %q as database %d, because it has no hash tags: "+
+			"delete it and import with --create, or assign it in the setting redis_databases", b.Name(), redis.DefaultDatabase(b.Name())))
+	}
 }

@@ -38,6 +38,7 @@ func importFile(ctx context.Context, t *cli, bucket, name string, o *importOptio
 		if err := in.CheckFirst(); err != nil {
 			return err
 		}
+		t.created.HashTags = in.IsRedisDump() // as with --from
 	}
 	return o.run(ctx, t, bucket, "lines",
 		func(cfg transfer.Config, to *client.Bucket) (transfer.Figures, error) {
@@ -55,6 +56,7 @@ func (o *importOptions) run(ctx context.Context, t *cli, bucket, field string, l
 		summary := make(map[string]transfer.Figures)
 		var failed error
 		if !o.verifyOnly {
+			warnUntagged(t, b)
 			sum, err := load(o.config(t, t.client.Load()), b)
 			if err != nil {
 				return o.resumable(err)
@@ -125,6 +127,9 @@ func (o *importOptions) compare(ctx context.Context, t *cli, bucket string, comp
 	}
 	comparing := o.config(t, via)
 	comparing.Through = through
+	if !o.verifyOnly {
+		comparing.Input.Warn = nil // the import has warned
+	}
 	sum, err := compare(comparing, b)
 	return sum, through, err
 }

@@ -23,17 +23,25 @@ func formatNames() (names []string) {
 }
 
 // pairsFlags are the flags of commands that read pairs.
-type pairsFlags struct{ records.Options }
+type pairsFlags struct {
+	records.Options
+	noExpiry bool
+}
 
-const pairsFlagNames = "--format, --key-column, --value-column and --references"
+const pairsFlagNames = "--format, --key-column, --value-column, --no-expiry and --references"
 
-func (p *pairsFlags) add(f *pflag.FlagSet) {
+func (p *pairsFlags) add(t *cli, f *pflag.FlagSet) {
+	p.Warn = t.warn
 	formatFlag(f, &p.Format)
 	f.Func("key-column", "`name` of the column or JSON field that holds the keys (default: key)", parseTo(&p.KeyColumn, parseColumn))
 	f.Func("value-column", "`name` of the column or JSON field that holds the values (default: value; with --key-column, a JSON object of all other columns)", parseTo(&p.ValueColumn, parseColumn))
+	f.BoolVar(&p.noExpiry, "no-expiry", false, "ignore the expiry times in the input")
 	f.Func("references", "`how` to read ${NAME} in .env and .properties files: \"keep\" it as written, or \"expand\" it to the value of NAME on an earlier line (default: refuse it)",
 		parseTo(&p.References, records.ParseReferences))
 }
+
+// warn prints a warning about the input.
+func (t *cli) warn(text string) { t.Err.Printf("warning: %s\n", text) }
 
 // parseColumn rejects an empty name, as from an unset shell variable, because it would mean the default.
 func parseColumn(name string) (string, error) {
@@ -44,11 +52,12 @@ func parseColumn(name string) (string, error) {
 }
 
 func (p *pairsFlags) given() bool {
-	return p.Format != "" || p.KeyColumn != "" || p.ValueColumn != "" || p.References != ""
+	return p.Format != "" || p.KeyColumn != "" || p.ValueColumn != "" || p.References != "" || p.noExpiry
 }
 
-// check returns an error if the flags contradict each other.
+// check returns an error if the flags contradict each other. Call it before using the options.
 func (p *pairsFlags) check() error {
+	p.IgnoreExpiry = p.IgnoreExpiry || p.noExpiry
 	if err := p.Check(); err != nil {
 		return exitcode.Usagef("--key-column and --value-column: %w", err)
 	}

@@ -56,7 +56,7 @@ func setManyCommand(t *cli) *cobra.Command {
 			})
 		},
 	}
-	input.add(cmd.Flags())
+	input.add(t, cmd.Flags())
 	lasts.add(cmd.Flags(), "all pairs")
 	t.creates(cmd)
 	cmd.Flags().BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")

@@ -32,6 +32,9 @@ func (in *interruptible) Read(b []byte) (int, error) {
 	return in.r.Read(b)
 }
 
+// Source returns the underlying input, for a caller that needs random access to a file.
+func (in *interruptible) Source() io.Reader { return in.from }
+
 func (in *interruptible) Close() error {
 	in.stop()
 	return in.r.Close()

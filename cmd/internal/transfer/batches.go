@@ -10,7 +10,7 @@ import (
 const (
 	// batchKeys and batchBytes bound one call: large enough to amortize the round trip, and small
 	// enough that several calls in flight use little memory on either side. Both are well below the
-	// store's limits.
+	// cluster's limits.
 	batchKeys  = 1000
 	batchBytes = 4 << 20
 	// readers is how many batches are read at a time: an answer may have 64 MiB.

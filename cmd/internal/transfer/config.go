@@ -20,6 +20,8 @@ type Config struct {
 	Input records.Options // how to read files of pairs; default: detect the format
 	Stdin io.Reader       // read for the file name "-"
 
+	Output Output // how to write files of pairs; default: NDJSON
+
 	Through string // address of the node that a comparison reads from, for its result
 
 	// Resend retries a write of unknown outcome as the same write, like *client.Client. By default,

@@ -2,7 +2,7 @@
 // pairs, exports them, and compares both. It also copies buckets and imports from Redis.
 //
 // It promises bounded memory, whatever the number of keys. Imports with a state file and exports to
-// a file can be resumed, even after a crash, and an exported file gets its final name only when it
+// an NDJSON file can be resumed, even after a crash, and an exported file gets its final name only when it
 // is complete. Everything skipped is counted, and the first few items are listed with the reason.
 // Nothing outside the directory is read or written unless Follow is set.
 //

@@ -1,16 +1,13 @@
 package transfer
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"sync/atomic"
 	"time"
 
-	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -27,26 +24,32 @@ type export struct {
 // the cursor from which to resume; some pairs after it may already have been written.
 func (c Config) Export(ctx context.Context, from source, w io.Writer, cursor uint64) (sum *PairFigures, next uint64, err error) {
 	e := &export{Config: c.withDefaults(), from: from, cursor: cursor}
-	sum, err = e.lines(ctx, w, func() error { return nil })
+	sum, err = e.encode(ctx, w, func() error { return nil })
 	return sum, e.cursor, err
 }
 
 // ExportFile writes the pairs to a file that gets its final name when it is complete. With resume,
 // it appends the missing pairs to a partial file, which must have the same Prefix. hash is the hash
-// by which the bucket is ordered.
+// by which the bucket is ordered. A partial file that cannot be resumed is removed.
 func (c Config) ExportFile(ctx context.Context, from source, hash func(key string) uint64, name string, resume bool) (*PairFigures, error) {
 	e := &export{Config: c.withDefaults(), from: from}
 	var part *partFile
 	var err error
-	if resume {
+	switch {
+	case resume && !e.Output.Resumable():
+		err = errNotResumable
+	case resume:
 		part, e.cursor, err = resumePart(name, e.Prefix, hash)
-	} else {
+	default:
 		part, err = beginPart(name, e.Prefix)
 	}
 	if err != nil {
 		return nil, err
 	}
-	sum, err := e.lines(ctx, part, part.mark)
+	sum, err := e.encode(ctx, part, part.mark)
+	if err != nil && !e.Output.Resumable() {
+		return nil, errors.Join(err, part.discard())
+	}
 	if err != nil {
 		if keeping := part.keep(); keeping != nil {
 			return nil, errors.Join(err, keeping)
@@ -56,20 +59,34 @@ func (c Config) ExportFile(ctx context.Context, from source, hash func(key strin
 	return sum, part.complete()
 }
 
-// lines writes the pairs as lines of JSON and calls marked after each complete page.
-func (e *export) lines(ctx context.Context, w io.Writer, marked func() error) (*PairFigures, error) {
-	buffered := bufio.NewWriterSize(w, 1<<16)
-	lines := json.NewEncoder(buffered)
-	lines.SetEscapeHTML(false)
-	write := func(key string, item *kv.Item) error {
-		line := records.Encode(key, item)
-		line.Expires = expiryOf(item)
-		if err := lines.Encode(line); err != nil {
-			return fmt.Errorf("write the export: %w", err)
-		}
-		return nil
+// encode writes the pairs in the format of Output and calls marked after each complete page.
+func (e *export) encode(ctx context.Context, w io.Writer, marked func() error) (*PairFigures, error) {
+	to, err := e.Output.encoder(w, e.cursor != 0)
+	if err != nil {
+		return nil, err
 	}
-	return e.run(ctx, write, func() error { return errors.Join(buffered.Flush(), marked()) })
+	write := func(key string, item *kv.Item) error { return writeError(to.write(key, item, expiryOf(item))) }
+	flush := func() error {
+		if err := to.flush(); err != nil {
+			return writeError(err)
+		}
+		return marked()
+	}
+	sum, err := e.run(ctx, write, flush)
+	if err == nil {
+		err = flush() // a header, if there was no page
+	}
+	if err != nil {
+		return nil, err
+	}
+	return sum, writeError(to.end())
+}
+
+func writeError(err error) error {
+	if err != nil {
+		return fmt.Errorf("write the export: %w", err)
+	}
+	return nil
 }
 
 // writer writes a pair that was just read.

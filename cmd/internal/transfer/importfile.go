@@ -97,7 +97,7 @@ func (i *fileImport) batch(pairs []records.Record) Batch {
 			s.Expired += expired
 		},
 		Unfinished: func(err error) {
-			i.unfinished = append(i.unfinished, stretch{len(pairs), first.Line, last.Line, err == nil})
+			i.unfinished = append(i.unfinished, stretch{len(pairs), first.Format.Unit(), first.Line, last.Line, err == nil})
 		},
 	}
 }
@@ -128,8 +128,8 @@ func (c Config) afterMark(ctx context.Context, in *PairsFile, mark *bookmark, se
 				if n++; n < before.Keys {
 					continue
 				}
-				if err = mark.checkHash(in.name, seen); err == nil {
-					c.Note(fmt.Sprintf("resuming after line %d: %s imported before", record.Line, count(n, "key was", "keys were")))
+				if err = mark.checkHash(in.name, record.Format.Unit(), seen); err == nil {
+					c.Note(fmt.Sprintf("resuming after %s %d: %s imported before", record.Format.Unit(), record.Line, count(n, "key was", "keys were")))
 					continue
 				}
 			}
@@ -155,7 +155,7 @@ func sendBatch(ctx context.Context, to setter, batch []records.Record) error {
 		return sendBatch(ctx, to, batch[half:])
 	}
 	if err != nil {
-		return fmt.Errorf("import: %s: %w", lineRange(batch[0].Line, batch[len(batch)-1].Line), err)
+		return fmt.Errorf("import: %s: %w", spanOf(batch), err)
 	}
 	return nil
 }

@@ -2,7 +2,6 @@ package transfer
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"iter"
@@ -10,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/manykv/manykv/internal/records"
+	"github.com/manykv/manykv/internal/records/parquet"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -22,6 +22,8 @@ type PairsFile struct {
 	read   atomic.Int64 // bytes so far
 	from   io.Reader
 	input  records.Options
+	table  *parquet.File // instead of from, if the file is Parquet
+	redis  bool          // CheckFirst has found a dump of Redis
 
 	metadata int64    // pairs read so far that have metadata
 	repeated *repeats // in an import
@@ -29,18 +31,41 @@ type PairsFile struct {
 
 // OpenPairs opens a file of pairs, or Stdin for "-". The caller closes it.
 func (c Config) OpenPairs(name string) (*PairsFile, error) {
-	if name == "-" {
-		return &PairsFile{source: name, name: "standard input", from: c.Stdin, input: c.Input, repeated: newRepeats()}, nil
+	f := &PairsFile{source: name, name: "standard input", from: c.Stdin, input: c.Input, repeated: newRepeats()}
+	var err error
+	if name != "-" {
+		if f.file, err = os.Open(name); err != nil {
+			return nil, fmt.Errorf("file of pairs: %w", err)
+		}
+		f.name, f.from = name, f.file
+		f.info, err = f.file.Stat()
 	}
-	f, err := os.Open(name)
+	if err == nil {
+		f.table, err = openParquet(f.from, f.input.Format)
+	}
 	if err != nil {
-		return nil, fmt.Errorf("file of pairs: %w", err)
+		f.Close()
+		return nil, fmt.Errorf("%s: %w", f.name, err)
 	}
-	info, err := f.Stat()
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
+	return f, nil
+}
+
+// openParquet returns nil unless the input is a regular file in the Parquet format.
+func openParquet(r io.Reader, format records.Format) (table *parquet.File, err error) {
+	if stdin, ok := r.(interface{ Source() io.Reader }); ok { // see wait.Interruptible
+		r = stdin.Source()
 	}
-	return &PairsFile{source: name, name: name, file: f, info: info, from: f, input: c.Input, repeated: newRepeats()}, nil
+	file, ok := r.(*os.File)
+	if !ok {
+		return table, err
+	}
+	info, err := file.Stat()
+	if err == nil && info.Mode().IsRegular() {
+		if all := io.NewSectionReader(file, 0, info.Size()); format == records.Parquet || format == "" && parquet.Detect(all) {
+			table, err = parquet.Open(all)
+		}
+	}
+	return table, err
 }
 
 func (f *PairsFile) Read(b []byte) (int, error) {
@@ -60,12 +85,16 @@ func (f *PairsFile) size() int64 {
 // CheckFirst returns an error if the first pair is invalid, so that no bucket is created for such a
 // file. It consumes no input.
 func (f *PairsFile) CheckFirst() (err error) {
-	if f.from, err = CheckFirst(f.from, f.input); err != nil {
+	var first records.Record
+	if first, f.from, err = peekFirst(f.from, f.table, f.input); err != nil {
 		return fmt.Errorf("%s: %w", f.name, err)
 	}
-	f.read.Store(0)
+	f.redis = first.Format == records.RedisDump
 	return nil
 }
+
+// IsRedisDump reports whether CheckFirst has found a dump of Redis.
+func (f *PairsFile) IsRedisDump() bool { return f.redis }
 
 // Close ends reading.
 func (f *PairsFile) Close() {
@@ -77,9 +106,12 @@ func (f *PairsFile) Close() {
 // pairs yields the file's pairs. Errors name the file and the line.
 func (f *PairsFile) pairs() iter.Seq2[records.Record, error] {
 	return func(yield func(records.Record, error) bool) {
-		for record, err := range ReadPairs(f, f.input) {
+		for record, err := range readPairs(f, f.table, f.input) {
 			if err != nil {
 				err = fmt.Errorf("%s: %w", f.name, err)
+			}
+			if f.table != nil { // it is not read in order
+				f.read.Store(int64(float64(f.size()) * min(1, float64(record.Line)/float64(max(1, f.table.Rows())))))
 			}
 			if record.Metadata {
 				f.metadata++
@@ -94,12 +126,24 @@ func (f *PairsFile) pairs() iter.Seq2[records.Record, error] {
 // ReadPairs yields the pairs of an input up to the first that exceeds the limits. Errors
 // name the line.
 func ReadPairs(r io.Reader, o records.Options) iter.Seq2[records.Record, error] {
-	limits := kv.Limits{}.WithDefaults()
+	table, err := openParquet(r, o.Format)
+	if err != nil {
+		return func(yield func(records.Record, error) bool) { yield(records.Record{}, err) }
+	}
+	return readPairs(r, table, o)
+}
+
+// readPairs is like ReadPairs, and reads table instead of r unless it is nil.
+func readPairs(r io.Reader, table *parquet.File, o records.Options) iter.Seq2[records.Record, error] {
+	limits, pairs := kv.Limits{}.WithDefaults(), records.Pairs(r, o)
+	if table != nil {
+		pairs = table.Pairs(o)
+	}
 	return func(yield func(records.Record, error) bool) {
-		for record, err := range records.Pairs(r, o) {
+		for record, err := range pairs {
 			if err == nil {
 				if err = checkPair(limits, record.Key, int64(len(record.Value))); err != nil {
-					err = fmt.Errorf("line %d: %w", record.Line, err)
+					err = fmt.Errorf("%s %d: %w", record.Format.Unit(), record.Line, err)
 				}
 			}
 			if !yield(record, err) || err != nil {
@@ -111,12 +155,22 @@ func ReadPairs(r io.Reader, o records.Options) iter.Seq2[records.Record, error] 
 
 // CheckFirst checks the first pair of an input, if any, and returns a reader for the whole input.
 func CheckFirst(r io.Reader, o records.Options) (io.Reader, error) {
+	table, err := openParquet(r, o.Format)
+	if err == nil {
+		_, r, err = peekFirst(r, table, o)
+	}
+	return r, err
+}
+
+// peekFirst returns the first pair of readPairs, if any, and a reader for the whole input.
+func peekFirst(r io.Reader, table *parquet.File, o records.Options) (first records.Record, whole io.Reader, err error) {
 	var read bytes.Buffer
-	for _, err := range ReadPairs(io.TeeReader(r, &read), o) {
-		if err != nil {
-			return nil, err
-		}
+	o.Warn = nil // the second reading warns
+	for first, err = range readPairs(io.TeeReader(r, &read), table, o) {
 		break
 	}
-	return io.MultiReader(&read, r), nil
+	if table != nil {
+		return first, r, err
+	}
+	return first, io.MultiReader(&read, r), err
 }

@@ -170,6 +170,11 @@ func (f *partFile) keep() error {
 	return errors.Join(f.Truncate(f.whole), f.Sync(), f.Close())
 }
 
+// discard closes and removes the file.
+func (f *partFile) discard() error {
+	return errors.Join(f.savePrefix(""), f.Close(), os.Remove(f.Name()))
+}
+
 // complete gives the file its final name and removes the prefix.
 func (f *partFile) complete() error {
 	if err := f.Complete(); err != nil {

@@ -211,12 +211,12 @@ func (m *bookmark) checkRead(name string, info fs.FileInfo, input records.Option
 }
 
 // checkHash returns an error if the pairs imported earlier have changed.
-func (m *bookmark) checkHash(name string, seen *pairsHash) error {
+func (m *bookmark) checkHash(name, unit string, seen *pairsHash) error {
 	if m.state.Hash == "" || m.state.Hash == seen.sum() {
 		return nil
 	}
-	return changed{fmt.Errorf("%s has changed in the part already imported (up to line %d): remove the state file %s to start over",
-		name, m.state.Line, m.file)}
+	return changed{fmt.Errorf("%s has changed in the part already imported (up to %s %d): remove the state file %s to start over",
+		name, unit, m.state.Line, m.file)}
 }
 
 // stopped returns the error of an import that ended early because of err or ctx. After a

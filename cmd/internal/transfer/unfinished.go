@@ -3,12 +3,15 @@ package transfer
 import (
 	"fmt"
 	"strings"
+
+	"github.com/manykv/manykv/internal/records"
 )
 
 // stretch is consecutive pairs of a file.
 type stretch struct {
 	pairs       int
-	first, last int // lines
+	unit        string // of first and last: line or row
+	first, last int
 	written     bool
 }
 
@@ -36,14 +39,19 @@ func (u stretches) explain(err error, named int) error {
 		if s.written {
 			outcome = "imported"
 		}
-		fmt.Fprintf(&text, "%s on %s (%s), ", count(s.pairs, "pair", "pairs"), lineRange(s.first, s.last), outcome)
+		fmt.Fprintf(&text, "%s on %s (%s), ", count(s.pairs, "pair", "pairs"), span(s.unit, s.first, s.last), outcome)
 	}
 	return fmt.Errorf("%w; already sent: %sand nothing after that", err, &text)
 }
 
-func lineRange(first, last int) string {
+func span(unit string, first, last int) string {
 	if first == last {
-		return fmt.Sprintf("line %d", first)
+		return fmt.Sprintf("%s %d", unit, first)
 	}
-	return fmt.Sprintf("lines %d to %d", first, last)
+	return fmt.Sprintf("%ss %d to %d", unit, first, last)
+}
+
+// spanOf says where a batch is in its file.
+func spanOf(batch []records.Record) string {
+	return span(batch[0].Format.Unit(), batch[0].Line, batch[len(batch)-1].Line)
 }

@@ -142,7 +142,7 @@ func (c Config) VerifyFile(ctx context.Context, name string, from Getter) (*Pair
 			}
 			keys.Add(1)
 			if why := difference(batch[i].Value, batch[i].Type, stored); why != "" {
-				differing[names[i]] = finding{batch[i].Line, why}
+				differing[names[i]] = finding{batch[i].Line, spanOf(batch[i:i+1]) + ": " + why}
 			} else {
 				delete(differing, names[i])
 			}
@@ -152,7 +152,7 @@ func (c Config) VerifyFile(ctx context.Context, name string, from Getter) (*Pair
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
 		case err != nil:
-			return nil, fmt.Errorf("%s: lines %d to %d: %w", name, batch[0].Line, batch[len(batch)-1].Line, err)
+			return nil, fmt.Errorf("%s: %s: %w", name, spanOf(batch), err)
 		case len(differing) > maxDiffering:
 			return nil, errManyDiffer
 		}
@@ -160,7 +160,7 @@ func (c Config) VerifyFile(ctx context.Context, name string, from Getter) (*Pair
 	sum := &PairComparison{Through: c.Through, PairFigures: *newPairFigures(keys.Load(), bytes.Load(), time.Since(start))}
 	sum.Expired = expired.Load()
 	for _, key := range slices.SortedFunc(maps.Keys(differing), func(a, b string) int { return cmp.Compare(differing[a].line, differing[b].line) }) {
-		sum.Differing.addRemark(Remark{Key: key, Why: fmt.Sprintf("line %d: %s", differing[key].line, differing[key].why)})
+		sum.Differing.addRemark(Remark{Key: key, Why: differing[key].why})
 	}
 	return sum, nil
 }
