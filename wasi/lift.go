@@ -116,7 +116,7 @@ func (c *call) keyList(i int) (keys []string, refused, trap error) {
 	for at := uint32(0); at < n; at++ {
 		b, err := c.text(word(view, stringBytes*at), word(view, stringBytes*at+4))
 		if err != nil {
-			return nil, nil, fmt.Errorf("key %d of %d: %w", at, n, err)
+			return nil, nil, fmt.Errorf("key %d of %d: %w", at+1, n, err)
 		}
 		joined = append(joined, b...)
 	}
@@ -148,11 +148,11 @@ func (c *call) pairList(i int) (pairs []kv.Pair, refused, trap error) {
 		element := view[pairBytes*at:]
 		key, err := c.text(word(element, 0), word(element, 4))
 		if err != nil {
-			return nil, nil, fmt.Errorf("key %d of %d: %w", at, n, err)
+			return nil, nil, fmt.Errorf("key %d of %d: %w", at+1, n, err)
 		}
 		value, err := c.view(word(element, 8), word(element, 12))
 		if err != nil {
-			return nil, nil, fmt.Errorf("value %d of %d: %w", at, n, err)
+			return nil, nil, fmt.Errorf("value %d of %d: %w", at+1, n, err)
 		}
 		from := len(values)
 		values = append(values, value...)

@@ -113,7 +113,7 @@ func list(words int) (at unsafe.Pointer, n uint32) {
 
 // Errors of the store.
 var (
-	ErrNoSuchStore  = errors.New("no such store")
+	ErrNoSuchStore  = errors.New("no such bucket")
 	ErrAccessDenied = errors.New("access denied")
 )
 
