@@ -33,7 +33,7 @@ type writeBatch struct {
 	halted error            // why no more commands are started; unlike after a fatal error, those in doubt are still resolved
 	full   []sharding.Shard // shards that lack disk space, and are not asked again
 	alone  bool             // the write no longer shares requests with others (write_share.go)
-	wide   bool             // the write is new, and goes to at least 3/4 of all shards
+	wide   bool             // the write is new, and goes to several shards, at least 2/3 of all
 }
 
 // execute sends a call to its shards. It returns why the call ended before the outcome of every key
@@ -115,7 +115,7 @@ func (b *writeBatch) split(t *route.Table) []*exchange {
 			sent++
 		}
 	}
-	b.wide = 4*sent >= 3*len(t.Map.Groups) && w.neverSent()
+	b.wide = sent > 1 && 3*sent >= 2*len(t.Map.Groups) && w.neverSent()
 	return exchanges
 }
 

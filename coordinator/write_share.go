@@ -30,6 +30,9 @@ import (
 // shards, hardly any two such writes have the same set, and hardly any would avoid the shard
 // without a leader. Writes that may have been applied in part are excluded from the exception: they
 // may be retries for just that shard.
+//
+// A request to most of the shards costs a round of Raft in each, so it also waits briefly for the callers of
+// the previous one (group.Group.Gathers).
 
 const (
 	// writesAtOnce is how many requests to the same shards may be in progress before writes wait
@@ -80,6 +83,7 @@ type writeAnswer struct {
 
 func (c *Coordinator) groupWrites() {
 	c.writes.Run = c.sendWrites
+	c.writes.Gathers = func(key writeKey) bool { return key.shards == "" }
 	c.writes.AtOnce, c.writes.Full, c.writes.Patience = writesAtOnce, fullWrites, writePatience
 }
 

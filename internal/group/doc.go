@@ -8,6 +8,9 @@
 // and then runs together with all other waiting calls. When the waiting calls reach the size Full they
 // run at once, and no call waits longer than Patience.
 //
+// Keys for which Gathers is true have one run at a time. After a run that others shared or waited for, the next
+// one waits until as many calls are there again, but for at most half as long as that run took.
+//
 // With AtOnce 1, and without Full and Patience, the runs with a key follow one another, and calls
 // keep their order.
 //

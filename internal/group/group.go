@@ -9,6 +9,12 @@ import (
 	"time"
 )
 
+// A pause for callers takes at most 1/pauseShare of the run before it, and at most maxPause.
+const (
+	pauseShare = 2
+	maxPause   = 20 * time.Millisecond
+)
+
 var (
 	// ErrNotRun means that a call's context ended before its run began.
 	ErrNotRun = errors.New("not run")
@@ -25,6 +31,9 @@ type Group[K comparable, In, Out any] struct {
 	AtOnce   int           // runs with a key that may be in progress before calls wait
 	Full     int           // total size at which waiting calls run without waiting any longer; 0: no limit
 	Patience time.Duration // maximum time that a call waits for runs to end; 0: no limit
+	// Gathers reports whether runs with a key cost so much more than their calls that they should be as large as
+	// possible. They then follow one another, and each waits briefly for the callers of the previous one. May be nil.
+	Gathers func(key K) bool
 
 	mu     sync.Mutex // guards the fields below, and everything that they refer to
 	queues map[K]*queue[In, Out]
@@ -36,6 +45,12 @@ type queue[In, Out any] struct {
 	awaited int // how many of them waiting calls wait for
 	age     int // incremented when calls stop waiting for the runs in progress
 	next    *run[In, Out]
+	atOnce  int
+
+	// A pause for the callers of the last run counts as a run in progress.
+	gathers  bool
+	pause    *time.Timer // nil if there is none
+	expected int         // the number of waiting calls that ends it
 }
 
 // run is a set of calls that share a run, or wait for it.
@@ -58,7 +73,8 @@ type call[In, Out any] struct {
 func (g *Group[K, In, Out]) Do(ctx context.Context, key K, in In, size int) (out Out, err error) {
 	r, c, age := g.join(key, in, size)
 	if r == nil {
-		defer g.ended(key, age)
+		began := time.Now()
+		defer func() { g.ended(key, age, 1, began, err) }()
 		all, err := g.Run(ctx, key, []In{in}, true)
 		if err != nil {
 			return out, err
@@ -96,10 +112,13 @@ func (g *Group[K, In, Out]) join(key K, in In, size int) (r *run[In, Out], c *ca
 		if g.queues == nil {
 			g.queues = make(map[K]*queue[In, Out])
 		}
-		q = new(queue[In, Out])
+		q = &queue[In, Out]{atOnce: g.AtOnce}
+		if g.Gathers != nil && g.Gathers(key) {
+			q.atOnce, q.gathers = 1, true
+		}
 		g.queues[key] = q
 	}
-	if q.awaited < g.AtOnce {
+	if q.awaited < q.atOnce {
 		q.running++
 		q.awaited++
 		return nil, nil, q.age
@@ -112,6 +131,8 @@ func (g *Group[K, In, Out]) join(key K, in In, size int) (r *run[In, Out], c *ca
 	r.present++
 	if r.size += size; g.Full > 0 && r.size >= g.Full {
 		g.begin(key, q)
+	} else if q.pause != nil && len(r.calls) >= q.expected && q.pause.Stop() {
+		q.pause.Reset(0)
 	}
 	return r, c, 0
 }
@@ -133,8 +154,9 @@ func (g *Group[K, In, Out]) run(ctx context.Context, key K, age int, r *run[In, 
 	for i, c := range r.calls {
 		in[i] = c.in
 	}
+	began := time.Now()
 	out, err := g.Run(ctx, key, in, false)
-	g.ended(key, age)
+	g.ended(key, age, len(in), began, err)
 	if r.err = err; err == nil {
 		for i, c := range r.calls {
 			c.out = out[i]
@@ -143,17 +165,35 @@ func (g *Group[K, In, Out]) run(ctx context.Context, key K, age int, r *run[In, 
 	close(r.done)
 }
 
-// ended records that a run has ended, and begins the next one in its place.
-func (g *Group[K, In, Out]) ended(key K, age int) {
+// ended records that a run of some calls has ended, and begins the next one or a pause in its place.
+func (g *Group[K, In, Out]) ended(key K, age, calls int, began time.Time, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	q := g.queues[key]
+	if q.next != nil {
+		calls += len(q.next.calls)
+	}
+	if !q.gathers || calls == 1 || q.pause != nil || err != nil { // after an error, the callers will not return soon
+		g.release(key, q, age)
+		return
+	}
+	q.expected = calls
+	q.pause = time.AfterFunc(min(time.Since(began)/pauseShare, maxPause), func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		q.pause = nil
+		g.release(key, q, age)
+	})
+}
+
+// release frees the place of a run, and begins the next one. The caller holds mu.
+func (g *Group[K, In, Out]) release(key K, q *queue[In, Out], age int) {
 	q.running--
 	if age == q.age {
 		q.awaited--
 	}
 	switch {
-	case q.next != nil && len(q.next.calls) > 0 && q.awaited < g.AtOnce:
+	case q.next != nil && len(q.next.calls) > 0 && q.awaited < q.atOnce:
 		g.begin(key, q)
 	case q.running == 0:
 		delete(g.queues, key)
