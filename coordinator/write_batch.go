@@ -33,7 +33,7 @@ type writeBatch struct {
 	halted error            // why no more commands are started; unlike after a fatal error, those in doubt are still resolved
 	full   []sharding.Shard // shards that lack disk space, and are not asked again
 	alone  bool             // the write no longer shares requests with others (write_share.go)
-	wide   bool             // the write is new, and goes to several shards, at least 2/3 of all
+	wide   bool             // the write is new and goes to most shards, so it may share requests with writes to others
 }
 
 // execute sends a call to its shards. It returns why the call ended before the outcome of every key
@@ -224,6 +224,7 @@ func (b *writeBatch) takeResults(p *part, a *wire.PartAnswer, refusedTogether bo
 	}
 	switch {
 	case a.Status != wire.StatusRefused || len(a.Results) == len(p.sent) || b.retryable(a.Code, a.Detail) || refusedTogether:
+		// Nothing is final: the next round sends what remains.
 	case a.Code == kv.CodeNoSpace: // the other shards can still settle their commands in doubt
 		b.halted, b.full = a.Code.Err(a.Detail), append(b.full, p.shard)
 	default:

@@ -75,7 +75,7 @@ func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
 				return err
 			}
 			r.turns = r.wanted
-		case err != nil || r.it == nil:
+		case err != nil || r.it == nil: // without an iterator, all keys were in memory and have been visited
 			return err
 		default:
 			return r.fromPebble(q, part, visit)

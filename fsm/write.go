@@ -22,7 +22,7 @@ func (d *Data) write(b *rowBatch, e *Entry) (Result, error) {
 		return Result{Err: invalid(err)}, nil
 	}
 	refusal := d.check(&w)
-	if refusal != nil && errors.Is(refusal, ErrNotOwner) && !seededbug.On(seededbug.RefusalRemembered) { // the owner may get it as the call's first entry
+	if refusal != nil && errors.Is(refusal, ErrNotOwner) && !seededbug.On(seededbug.RefusalRemembered) { // not recorded: the command will be sent again to the owner
 		return Result{Err: refusal}, nil
 	}
 	if w.Origin.Client == 0 {

@@ -97,13 +97,13 @@ func (q *proposer) add(p *proposal) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting, q.bytes = append(q.waiting, p), q.bytes+p.size
-	if q.begin() {
+	if q.claimRound() {
 		go q.run()
 	}
 }
 
-// begin reports whether the caller must run a round. The caller holds mu.
-func (q *proposer) begin() bool {
+// claimRound reports whether a round is due, which the caller must then run. The caller holds mu.
+func (q *proposer) claimRound() bool {
 	due := q.bytes >= fullRound || q.small <= int(q.fastest/roundEvery) || q.r.proposer.Load() != q
 	if q.begun || len(q.waiting) == 0 || !due {
 		return false
@@ -140,7 +140,7 @@ func (q *proposer) run() {
 		if took := time.Since(began); committed && (took < q.fastest || began.Sub(q.fastestAt) > fastestLasts) {
 			q.fastest, q.fastestAt = took, began
 		}
-		more = q.begin()
+		more = q.claimRound()
 		q.mu.Unlock()
 	}
 }
@@ -164,7 +164,7 @@ func (q *proposer) take() (round []*proposal, small bool) {
 	}), small
 }
 
-// propose passes the commands of a round to Raft. It returns the entries that Raft has got.
+// propose passes the commands of a round to Raft. It returns the entries that it has passed.
 func (q *proposer) propose(round []*proposal) []entry {
 	var commands [][]byte
 	for _, p := range round {
