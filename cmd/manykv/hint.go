@@ -12,9 +12,14 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
+const makeRoom = "delete keys or buckets, enlarge the disks or add nodes; 'manykv status' shows the free space"
+
 // hint suggests what to try next, for errors that newcomers often meet.
 func (t *cli) hint(cmd *cobra.Command, err error) string {
 	if h, ok := errors.AsType[exitcode.Hinted](err); ok {
+		if errors.Is(err, kv.ErrNoSpace) { // repeating the command cannot help before that
+			return makeRoom + ". Then: " + h.Hint
+		}
 		return h.Hint
 	}
 	reached := t.client.Load() != nil
@@ -22,7 +27,7 @@ func (t *cli) hint(cmd *cobra.Command, err error) string {
 	case errors.Is(err, kv.ErrNoSuchStore):
 		return bucketHint(cmd)
 	case errors.Is(err, kv.ErrNoSpace):
-		return "delete keys or buckets, enlarge the disks or add nodes; 'manykv status' shows the free space"
+		return makeRoom
 	case reached && t.conn.timeout < defaultTimeout && errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("--timeout %v may be too short; the default is %v", t.conn.timeout, defaultTimeout)
 	case strings.Contains(err.Error(), kv.ErrMalformed.Error()+" at byte"):

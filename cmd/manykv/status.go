@@ -37,8 +37,8 @@ always waits for at least one response, which a hanging node may delay by a few 
 or as given by --watch=5s. On a terminal the output is updated in place; elsewhere each
 refresh is appended.
 
-Exit codes: 0 every node answers and every shard has a leader (with --wait: and the
-cluster is healthy as described above); 1 otherwise; 2 usage error.`
+Exit codes: 0 every node answers and every shard has a leader and room for data (with
+--wait: and the cluster is healthy as described above); 1 otherwise; 2 usage error.`
 
 func statusCommand(t *cli) *cobra.Command {
 	var asJSON, all bool

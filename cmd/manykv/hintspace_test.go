@@ -1,0 +1,16 @@
+package main
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/kv"
+)
+
+func TestAFullDiskIsMentionedBeforeARetry(t *testing.T) {
+	err := exitcode.Hint(fmt.Errorf("set 3 keys: %w", kv.ErrNoSpace), "run it again")
+	if got, want := new(cli).hint(nil, err), makeRoom+". Then: run it again"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
