@@ -21,8 +21,8 @@ type Bucket struct {
 	name  string
 	id    uint64
 	level kv.Level
-	reads reads         // at that level
-	ttl   time.Duration // of written pairs; 0: they never expire
+	reads reads         // the reads at that level
+	ttl   time.Duration // TTL of the pairs that it writes; 0: they never expire
 }
 
 // Name returns the bucket's name.

@@ -42,13 +42,13 @@ func must(t testing.TB, err error) {
 type town struct {
 	t      *testing.T
 	dir    string
-	limits kv.Limits // of its nodes; set before they start
+	limits kv.Limits // the nodes' limits; set before they start
 
 	mu      sync.Mutex
 	m       *sharding.Map // nil: not formed yet
 	data    map[string]item
-	done    map[applied]wire.Result // of each command
-	index   uint64                  // of the last one
+	done    map[applied]wire.Result // the result of each command
+	index   uint64                  // index of the last command
 	clients uint64
 	buckets []string // a bucket's ID is its index + 1; "" is a deleted one
 	changes []wire.NodeRequest

@@ -44,7 +44,7 @@ type Node struct {
 	logs      *raftlog.Log
 	votes     *raftlog.Votes
 	store     *fsm.Store
-	catalog   *fsm.Catalogue // of the meta group
+	catalog   *fsm.Catalogue // the meta group's state machine
 
 	// The packages that a node consists of; open.go connects them.
 	coord      *coordinator.Coordinator
@@ -63,7 +63,7 @@ type Node struct {
 	writes              memory.Budget // writes in progress
 	answers             memory.Budget // responses being built or sent
 	collected           memory.Budget // responses that this node's coordinator collects for other callers
-	refusedTransactions atomic.Uint64 // by the Redis gateway
+	refusedTransactions atomic.Uint64 // transactions that the Redis gateway refused
 	recent              recentReads   // counts from which the value cache's hit rate is computed
 	meter               *meter
 	collectors          []prometheus.Collector // the meter's metrics
@@ -75,7 +75,7 @@ type Node struct {
 
 	began   time.Time
 	opened  chan struct{}  // closed when open has returned; no request is served before
-	closers []func() error // of the open parts, in the order in which they were opened
+	closers []func() error // functions that close the open parts, in the order of opening
 
 	ctx      context.Context // ends when the node stops; its cause says why
 	stop     context.CancelCauseFunc

@@ -107,7 +107,7 @@ func DumpLog(dir string, o DumpOptions, w io.Writer) (left int, err error) {
 // hash.
 type ShardHash struct {
 	Shard sharding.Shard `json:"shard"`
-	Index uint64         `json:"index"` // of the last applied entry
+	Index uint64         `json:"index"` // index of the last applied entry
 	Term  uint64         `json:"term"`
 	Hash  string         `json:"hash"` // xxhash64 of all rows, in hex
 	Rows  uint64         `json:"rows"`

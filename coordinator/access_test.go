@@ -19,7 +19,7 @@ func TestRefused(t *testing.T) {
 	const why = `user "ann" lacks role admin`
 	refuses := func(_ context.Context, method byte, request []byte) ([]byte, error) {
 		if method == wire.MethodBuckets || method == wire.MethodForwardBuckets {
-			return wire.BucketAnswer{ID: 1}.Append(nil), nil // of a new client
+			return wire.BucketAnswer{ID: 1}.Append(nil), nil // a new client's ID
 		}
 		return wire.Refuse(method, request, kv.CodeAccessDenied.Err(why))
 	}

@@ -44,7 +44,7 @@ func TestEveryFaultHasItsClass(t *testing.T) {
 		fate    fate
 		read    error
 		write   error
-		outcome kv.Outcome // of the second of two commands
+		outcome kv.Outcome // outcome of the second of two commands
 	}{
 		{"nothing can be sent", notSent, kv.ErrUnavailable, kv.ErrUnavailable, not},
 		{"nobody can be reached", notConnected, kv.ErrUnavailable, kv.ErrUnavailable, not},

@@ -34,15 +34,15 @@ type fakeCluster struct {
 	mu       sync.Mutex
 	m        *sharding.Map
 	shown    *sharding.Map                    // without the child of a shard that has just been split; nil: m
-	relaying map[sharding.NodeID]*Coordinator // of nodes that have relayed requests of released clients
+	relaying map[sharding.NodeID]*Coordinator // coordinators of nodes that have relayed requests of released clients
 	leads    int                              // which replica of each shard leads
-	data     map[string]string                // of testBucket
-	fates    map[sharding.NodeID][]fate       // of the next requests to a node
+	data     map[string]string                // the pairs in testBucket
+	fates    map[sharding.NodeID][]fate       // fates of the next requests to each node
 	always   fate                             // after those in fates
 	requests []seen
 	machines map[machineKey]*machine
-	versions map[string]uint64 // of data, by key; 0 for keys that a test has set directly
-	index    uint64            // of the newest entry
+	versions map[string]uint64 // version of each key in data; 0 for keys that a test has set directly
+	index    uint64            // index of the newest entry
 	applied  []write           // in order
 	exposed  map[string]bool   // keys that the caller must regard as possibly written
 	forgot   bool              // a state machine has reported a call as forgotten

@@ -58,7 +58,7 @@ const (
 	partBusy
 	partInvalid
 	partNoSpace
-	partUnknownCode // of a later version
+	partUnknownCode // a code from a later version
 
 	// For writes: the first command of each part is applied. Reads are served.
 	restNotProposed

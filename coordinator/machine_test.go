@@ -29,7 +29,7 @@ type machine struct {
 type remembered struct {
 	results   []wire.Result
 	inherited int    // number of results from before the shard was split off
-	aside     []byte // of a large value
+	aside     []byte // the pieces of a large value so far
 }
 
 // clone returns a copy, for the new half of a shard that is split.

@@ -33,7 +33,7 @@ func TestRefusalsOfOlderNodes(t *testing.T) {
 		if got := lacksOperation(wire.OpItems, err); got != c.read {
 			t.Errorf("%v: lacks the operation: %v, want %v", err, got, c.read)
 		}
-		if got := lacksOperation(wire.OpSet, err); got != c.write { // of the first release: no node lacks it
+		if got := lacksOperation(wire.OpSet, err); got != c.write { // the first release has this operation, so no node lacks it
 			t.Errorf("%v: lacks set-many: %v, want %v", err, got, c.write)
 		}
 	}

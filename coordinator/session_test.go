@@ -276,7 +276,7 @@ func TestARefusalEndsWhatHasNotBegun(t *testing.T) {
 		if !errors.As(err, &batch) {
 			t.Fatalf("no outcomes: %v", err)
 		}
-		first := true // of shard 1: applied, the rest is refused
+		first := true // the first key of shard 1 is applied, and the rest are refused
 		for i, key := range keys {
 			want := kv.OutcomeApplied
 			if f.m.ShardOfKey(testBucket, key) == 1 && !first {

@@ -16,7 +16,7 @@ type NodeStatus struct {
 	Storage string          `json:"storage"` // identity of the data directory in hex
 	Addr    string          `json:"addr"`
 	State   string          `json:"state"` // "forming", "serving" or "stopping"
-	Epoch   uint64          `json:"epoch"` // of the node's map
+	Epoch   uint64          `json:"epoch"` // epoch of the node's map
 	Members []MemberStatus  `json:"members"`
 	Shards  []ShardStatus   `json:"shards"` // its replicas, by shard
 
@@ -34,10 +34,10 @@ type NodeStatus struct {
 	AllowedVersion int `json:"allowed_version,omitempty"` // the maximum that a setting allows; 0: none
 
 	Zone  string         `json:"zone,omitempty"`  // from the node's settings
-	Zones sharding.Zones `json:"zones,omitempty"` // of all nodes, if this one has a replica of the meta group
+	Zones sharding.Zones `json:"zones,omitempty"` // zones of all nodes, if this one has a replica of the meta group
 
 	Certificate transport.Validity `json:"certificate,omitzero"` // validity of the node's certificate
-	CA          transport.Validity `json:"ca,omitzero"`          // that of the CA that signed it
+	CA          transport.Validity `json:"ca,omitzero"`          // validity of the CA that signed the certificate
 
 	Carrier string `json:"carrier,omitempty"` // the node's setting; "" from programs that support only QUIC
 
@@ -135,7 +135,7 @@ type ShardStatus struct {
 	Commit   uint64            `json:"commit"`  // last index known to be committed
 	Applied  uint64            `json:"applied"` // last index that the state machine has applied
 	Voters   []sharding.NodeID `json:"voters"`
-	First    uint16            `json:"first_slot"` // of a data shard
+	First    uint16            `json:"first_slot"` // a data shard's first slot
 	LastSlot uint16            `json:"last_slot"`
 
 	Bytes     uint64            `json:"bytes,omitempty"`     // estimated size of its data on disk

@@ -22,7 +22,7 @@ type splitLogs struct {
 
 	mu    sync.Mutex // guards the fields below
 	m     *sharding.Map
-	index map[sharding.Shard]uint64 // of the newest entry
+	index map[sharding.Shard]uint64 // index of each shard's newest entry
 	logs  map[sharding.Shard][]kv.Event
 	sets  map[string]int // how often a key was set
 	page  int            // an answer has at most so many events of a shard; 0: all

@@ -105,7 +105,7 @@ func (p *part) divide(shards []sharding.Group, counts bool) ([]*part, error) {
 	for i := range shards {
 		parts[i] = &part{shard: shards[i].Shard, slots: shards[i].Range}
 	}
-	begin := 0 // of the call that command n belongs to
+	begin := 0 // first command of the call that command n belongs to
 	for n, c := range p.commands {
 		if !kv.SameCall(p.commands[begin].bytes, c.bytes) {
 			begin = n

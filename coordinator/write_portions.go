@@ -28,7 +28,7 @@ type portionKey struct {
 type portion struct {
 	pairs      []kv.Pair   // all of the caller's, for a set
 	increments []Increment // all of the caller's, for increments
-	positions  []int       // of those that belong to the portion
+	positions  []int       // positions of the pairs or increments that belong to the portion
 	deadline   time.Time
 
 	outcomes []kv.Outcome // by position in positions; nil if all were applied

@@ -129,7 +129,7 @@ func TestCutCatalogueCommandsAreRefused(t *testing.T) {
 		index++
 	}
 	for _, command := range catalogueCommands {
-		for n := 1; n < len(command.made); n++ { // of 0 bytes is an entry without a command
+		for n := 1; n < len(command.made); n++ { // 0 bytes would be an entry without a command
 			refused(command.name, command.made[:n])
 		}
 		refused(command.name, append(slices.Clone(command.made), 0))

@@ -203,7 +203,7 @@ func oneState(t *testing.T, s *Store, last int) {
 	const entries, flushEvery = 200, 50
 	d := leading(t, s, 1)
 	keys := strings.Split("a b c d e f g h i j", " ")
-	values := func(index uint64) []string { // of keys
+	values := func(index uint64) []string { // one value for each key
 		all := slices.Repeat([]string{fmt.Sprint(index)}, len(keys))
 		all[len(all)-1] = fmt.Sprintf("%*d", last, index)
 		return all

@@ -72,7 +72,7 @@ type indexModel struct {
 	cfg          Config
 	fs           *vfs.MemFS
 	store, plain *Store
-	logs         [][]Entry // of shards 1, 2 and so on
+	logs         [][]Entry // the logs of shards 1, 2 and so on
 	now, calls   uint64
 	buckets      []uint64
 	indexedLists int

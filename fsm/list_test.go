@@ -90,7 +90,7 @@ func listed(d *Data, bucket, cursor uint64, maxKeys, maxBytes int) (keys []strin
 // Keys with a prefix are found, or counted, by looking at a few pairs at a time.
 func TestListingsAreFiltered(t *testing.T) {
 	rows := map[uint64][]string{3: {"a/1"}, 5: {"b/1", "a/2"}, 7: {"b/2"}, 9: {"a"}, 11: {"b/3"}, 13: {"a/3"}}
-	const size = pairBytes + 3 + versionBytes // of a pair
+	const size = pairBytes + 3 + versionBytes // size of a pair
 	for _, c := range []struct {
 		name string
 		Listing

@@ -56,7 +56,7 @@ type refSession struct {
 
 type refCall struct {
 	results []refResult
-	bucket  uint64 // of aside, and key
+	bucket  uint64 // the bucket and key that aside belongs to
 	key     string
 	aside   string
 }

@@ -53,7 +53,7 @@ type crashing struct {
 	mem *vfs.MemFS
 
 	mu    sync.Mutex
-	phase string // of the clones made now; empty makes none
+	phase string // label for the clones made now; empty makes none
 	all   []crashClone
 	rng   *rand.Rand
 }
@@ -281,7 +281,7 @@ func TestCrashWhileDropping(t *testing.T) {
 const (
 	crashDirEnv = "FSM_CRASH_DIR"
 	crashDoEnv  = "FSM_CRASH_DO"
-	crashShares = " beside another shard" // of the space
+	crashShares = " beside another shard" // two shards share the space
 )
 
 // TestCrashPointChild is the process that dies at a crash point; it does nothing

@@ -92,7 +92,7 @@ func ignore(int, Pair) error { return nil }
 func TestChildBeginsLikeItsParent(t *testing.T) {
 	s := openMem(t)
 	parent := leading(t, s, 1)
-	var keys [2][]string // of each half
+	var keys [2][]string // the keys of each half
 	for i := 0; len(keys[0]) < 3 || len(keys[1]) < 3; i++ {
 		key := fmt.Sprint("key ", i)
 		side := int(sharding.SlotOf(sharding.HashString(1, key)) / half)

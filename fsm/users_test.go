@@ -181,7 +181,7 @@ func TestBucketNames(t *testing.T) {
 	for _, step := range []struct {
 		name    string
 		command []byte
-		want    []string // of the ids 1 to 4
+		want    []string // names of the buckets with ids 1 to 4
 	}{
 		{"found", AppendInit(nil, testMap(t)), []string{"", "", "", ""}},
 		{"create one", AppendCreateBucket(nil, "a"), []string{"", "", "", ""}},

@@ -32,10 +32,10 @@ type Change struct {
 	Check   bool   // apply the write only if the key has this Version
 	Version uint64 // 0: the key must not exist
 	Do      ChangeKind
-	Value   []byte // of ChangeSet
+	Value   []byte // the value that ChangeSet writes
 	// TTL is the time to live from now on, for ChangeSet and ChangeTTL; 0: the pair never expires.
 	TTL  time.Duration
-	Type Type // of the Value
+	Type Type // the type of Value
 }
 
 const (

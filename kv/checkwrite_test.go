@@ -14,7 +14,7 @@ func TestOriginsAreChecked(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		o    kv.Origin
-		want string // of a set; "" for none
+		want string // the expected error for a set; "" for none
 	}{
 		{"no session", kv.Origin{}, ""},
 		{"no session, and numbers nobody looks at", kv.Origin{Seq: 1, Acked: 9, Entry: 7}, ""},

@@ -29,6 +29,6 @@ func (k EventKind) String() string {
 type Event struct {
 	Kind    EventKind
 	Key     string
-	Item         // of EventSet
-	Expired bool // of EventDelete: the pair has expired
+	Item         // the item that an EventSet wrote
+	Expired bool // the pair of an EventDelete has expired
 }

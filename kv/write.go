@@ -13,16 +13,16 @@ type Write struct {
 	Origin  Origin
 	Bucket  uint64
 	Count   int    // number of keys
-	Delta   int64  // of an increment
-	Version uint64 // of a swap, and of a last command that swaps: the expected version
-	Swaps   bool   // of a last command: it swaps
-	Offset  uint64 // of a piece or last command: where its bytes start in the value
+	Delta   int64  // the amount that an increment adds
+	Version uint64 // the version that a swap, or a last command that swaps, expects
+	Swaps   bool   // set if a last command swaps
+	Offset  uint64 // where the bytes of a piece or last command start in the value
 	// TTL is the time to live of the pairs that a set, last or change command writes.
 	TTL time.Duration
 	// Do is what a change does with the key that Next returned last. Swaps, Version, TTL and Type also
 	// belong to that key.
 	Do   ChangeKind
-	Type Type // of the value that a change or last command sets
+	Type Type // type of the value that a change or last command sets
 	d    *Decoder
 	read int
 }

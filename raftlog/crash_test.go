@@ -66,7 +66,7 @@ func parseAck(line string) (a ack, err error) {
 
 // shardAcks is what was acknowledged for one shard.
 type shardAcks struct {
-	generation uint64            // of the last append
+	generation uint64            // generation of the last append
 	terms      map[uint64]uint64 // the term of each index that must be there
 	cut        uint64            // entries from here on may be cut, 0 = none
 	trim       uint64            // entries below may be trimmed

@@ -10,7 +10,7 @@ import (
 type position struct {
 	record uint64
 	offset uint32
-	size   uint32 // of its frame
+	size   uint32 // size of the entry's frame
 }
 
 // indexRun has the positions of consecutive indexes: at[i] is that of first+i. It is never empty.
@@ -26,7 +26,7 @@ func (s *indexRun) last() uint64 { return s.first + uint64(len(s.at)) - 1 }
 // carried entries come after newer ones. doc.go explains why the replay still ends with one.
 type positions struct {
 	runs  []indexRun // ascending; they do not overlap
-	bytes int64      // of the frames in them
+	bytes int64      // total size of the frames in runs
 }
 
 func (p *positions) bounds() (first, last uint64) {

@@ -86,7 +86,7 @@ func checkWAL(dir string) error {
 type salvage struct {
 	replay
 	damage   Damage
-	newest   time.Time // of the entries so far
+	newest   time.Time // when the newest entry so far was appended
 	tips     map[replica]logEnd
 	detached map[entryID]bool
 }

@@ -31,10 +31,10 @@ func (m *Map) evenLeaders() {
 type leaders struct {
 	m        *Map
 	replicas [][]int // the nodes of each group; the first one should lead
-	weight   []int   // of each group
-	weights  []int   // all that groups have, the greatest first
+	weight   []int   // each group's weight
+	weights  []int   // the distinct weights, greatest first
 	led      [][]int // the groups that each node should lead, sorted
-	leads    []int   // their weight
+	leads    []int   // total weight of the groups that each node should lead
 	via      []int   // set by chain: the group by which each node was reached
 }
 

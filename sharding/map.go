@@ -37,7 +37,7 @@ type Node struct {
 	Storage uint64 // id of its data directory; a node with a new directory gets another id
 	Addr    string // "host:port" that it advertised last
 	Leaving bool   `json:",omitempty"` // its replicas are moving away; then it is removed
-	Heir    NodeID `json:",omitempty"` // of a leaving node: the preferred receiver of its replicas; "" means any node
+	Heir    NodeID `json:",omitempty"` // preferred receiver of a leaving node's replicas; "" means any node
 }
 
 // Group is one shard: the slots it owns and the nodes that hold its replicas.
@@ -80,7 +80,7 @@ type Map struct {
 	Groups   []Group // sorted by Range, which cover all slots; numbered from 1, in this order unless some have been split
 	Lanes    int     // number of shards that the cluster was founded with; 0 until one splits, or there are more than MaxNodes nodes
 
-	places []int32 // of the shards in Groups, by number-1; nil if they are in order
+	places []int32 // index of each shard in Groups, by number-1; nil if they are in order
 }
 
 // errInvalidMap is wrapped by Validate's errors.

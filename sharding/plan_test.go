@@ -382,7 +382,7 @@ func TestLeadersAreEvenAlongChains(t *testing.T) {
 	if got, want := placement(m), "01 01 01 12 12 23"; got != want {
 		t.Errorf("after a move in vain replicas %s, want %s", got, want)
 	}
-	m = must(t)(m.WithMove(sharding.Move{Adding: "n03"})) // of the meta group: that a move ends is enough
+	m = must(t)(m.WithMove(sharding.Move{Adding: "n03"})) // a move of the meta group: any move that ends is enough
 	m = must(t)(m.WithMoved(sharding.Meta))
 	if got, want := placement(m), "10 10 01 21 21 32"; got != want {
 		t.Errorf("replicas %s, want %s", got, want)

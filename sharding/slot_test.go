@@ -43,7 +43,7 @@ func TestHashesAreGolden(t *testing.T) {
 // TestHashTags: the text in braces gives the slot, as Redis Cluster reads it, and the whole key the rest.
 func TestHashTags(t *testing.T) {
 	const tagged, rest = sharding.HashTags | 7, 1<<50 - 1
-	plain := func(s string) uint64 { // of a key without a tag
+	plain := func(s string) uint64 { // hash of a key without a tag
 		return sharding.HashString(tagged, s)
 	}
 	for key, tag := range map[string]string{

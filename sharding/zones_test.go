@@ -138,7 +138,7 @@ func TestZonesAreLostAndReplaced(t *testing.T) {
 func TestMovesForZonesAreGolden(t *testing.T) {
 	for _, c := range []struct {
 		name          string
-		nodes, shards int // of three replicas
+		nodes, shards int // each shard has three replicas
 		zones         string
 		moves, after  string
 	}{

@@ -61,9 +61,9 @@ const (
 // header is the fixed part of a frame, big endian on the wire.
 type header struct {
 	kind     frameKind
-	method   byte   // of a request; the code of an error
+	method   byte   // a request's method, or an error's code
 	length   uint32 // payload bytes of this frame
-	id       uint64 // of the message, unique on its stream; an answer has the ID of its request
+	id       uint64 // the message's ID, unique on its stream; an answer has the ID of its request
 	total    uint32 // payload bytes of the whole message; first frames only
 	deadline uint32 // how many milliseconds the caller will wait; 0: no limit; requests only
 }

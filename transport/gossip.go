@@ -16,7 +16,7 @@ const (
 	// of the two top bits is set. memberlist's own first bytes reach 0xF4, so its packets need a
 	// prefix.
 	gossipPrefix = 0x01
-	gossipMAC    = 16 // of HMAC-SHA256: forging one takes 2^128 tries
+	gossipMAC    = 16 // bytes of HMAC-SHA256: forging them takes 2^128 tries
 	gossipHeader = 1 + gossipMAC
 	// maxPacketBytes is the maximum size of a whole datagram: quic-go silently truncates longer
 	// ones.

@@ -52,7 +52,7 @@ var batches = sync.Pool{New: func() any { b := make([]byte, 0, batchBytes); retu
 
 // outMessage is an outgoing message. Its outbox's mutex guards the fields that change.
 type outMessage struct {
-	header header // of the first frame, without the length
+	header header // the first frame's header, without the length
 	body   []byte
 	held   int64 // bytes to return to the gate when the message is gone
 	// release, if set, is then called, so that the body can be reused.

@@ -16,7 +16,7 @@ import (
 type pageStream struct {
 	pages  [][]byte
 	closed bool
-	err    error // of the next write
+	err    error // the error that the next write returns
 }
 
 func (s *pageStream) Write(b []byte) (int, error) {

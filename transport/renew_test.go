@@ -330,7 +330,7 @@ func TestWarningsBeforeTheEnd(t *testing.T) {
 	own, above := n1.Certificate()
 	for _, step := range []struct {
 		at   time.Time
-		want []string // of the lines so far
+		want []string // text expected in the lines so far
 	}{
 		{own.Until.Add(-31 * day), nil},
 		{own.Until.Add(-30 * day), []string{"certificate expires soon"}},

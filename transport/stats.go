@@ -23,7 +23,7 @@ type Stats struct {
 
 	InflightBytes int64 // requests being received or handled, and unsent answers unless Config.Answers counts them
 	Dialled       int64 // connections; on TCP, those to one peer for one purpose count as one
-	DialledTCP    int64 // those on TCP
+	DialledTCP    int64 // dialled connections that use TCP
 	Accepted      int64 // connections, including handshakes in progress
 }
 

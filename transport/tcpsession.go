@@ -60,7 +60,7 @@ func (e *endError) Error() string {
 type tcpSession struct {
 	t      *Transport
 	id     sessionID
-	state  tls.ConnectionState // of the first connection
+	state  tls.ConnectionState // TLS state of the first connection
 	peer   Identity
 	local  net.Addr
 	remote netip.AddrPort // the address at which the other side accepts connections, if it does

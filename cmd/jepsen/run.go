@@ -25,7 +25,7 @@ type options struct {
 	jepsen.Config
 	journalMiB int64
 	binary     string
-	dir        string // for the report
+	dir        string // directory for the report
 	noNetwork  bool
 	noDisks    bool
 	noClock    bool

@@ -114,7 +114,7 @@ func (t *cli) backupConfig() backup.Config {
 type backupSummary struct {
 	Path     string           `json:"path"`
 	Pairs    int64            `json:"pairs"`
-	Bytes    int64            `json:"bytes"` // of keys and values
+	Bytes    int64            `json:"bytes"` // total size of keys and values
 	Verified bool             `json:"verified"`
 	Removed  []string         `json:"removed,omitempty"` // older backups
 	Manifest *backup.Manifest `json:"manifest"`

@@ -29,7 +29,7 @@ type cli struct {
 	conn    connection
 	create  bool                          // create a missing bucket
 	created kv.BucketOptions              // options of the created bucket
-	logger  *slog.Logger                  // of the connection; nil: no logging
+	logger  *slog.Logger                  // the connection's logger; nil: no logging
 	client  atomic.Pointer[client.Client] // the connection; nil until a node has answered
 }
 

@@ -104,7 +104,7 @@ func (t *cli) connectionFlags(of *pflag.FlagSet) {
 // configuration is a client's configuration and its source.
 type configuration struct {
 	client.Config
-	name string // of its source, for messages
+	name string // name of the source, for messages
 	file string // "": not from a file
 	node bool   // it belongs to a node
 }

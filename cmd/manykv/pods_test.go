@@ -35,7 +35,7 @@ type chartPods struct {
 	t    *testing.T
 	api  *kubetest.Server
 	dir  string
-	port []string // of each node, for UDP and for TCP
+	port []string // each node's port, for UDP and TCP
 }
 
 func (c *chartPods) at(i int) string { return net.JoinHostPort(loopback, c.port[i]) }

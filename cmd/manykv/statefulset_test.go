@@ -85,7 +85,7 @@ func (s *statefulSet) program(i int) (p *program, stdout, stderr *bytes.Buffer) 
 }
 
 func (s *statefulSet) start(i int) {
-	awaitRelease() // of the pod's earlier run
+	awaitRelease() // waits for the pod's earlier run
 	p, _, stderr := s.program(i)
 	ctx, stop := context.WithCancel(context.Background())
 	pod := &runningPod{stop: stop, ended: make(chan struct{}), stderr: stderr}

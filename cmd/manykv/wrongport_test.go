@@ -22,7 +22,7 @@ func TestAWrongPortEndsTheWaitOnlyIfNoNodeCanAnswer(t *testing.T) {
 		name       string
 		addrs      []string
 		patient    bool
-		stopped    error // of an open that is interrupted
+		stopped    error // the error that an interrupted open returns
 		opens      int
 		fails, say string
 	}{

@@ -52,7 +52,7 @@ type requests struct {
 // request is a request in progress.
 type request struct {
 	parts  []wire.WatchPart
-	shards int // of the map, if it has splits
+	shards int // number of shards in the map, if it has splits
 	cancel context.CancelFunc
 }
 

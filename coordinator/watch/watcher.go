@@ -27,7 +27,7 @@ type Options struct {
 	Bucket   uint64
 	Prefix   string // prefix of the keys
 	KeysOnly bool   // events have keys, but no values, versions or TTLs
-	Token    string // of another Watcher, from which to resume; "": changes after Begin was called
+	Token    string // another Watcher's token, from which to resume; "": changes after Begin was called
 	// Reserve returns the memory for the answer to a request. Large answers wait for it, and hold
 	// it until their events have been delivered. nil: answers need no reservation.
 	Reserve func() Reservation

@@ -42,8 +42,8 @@ type Answer struct {
 type PartAnswer struct {
 	Verdict
 	Shard   sharding.Shard
-	Results []Result // of a write, one for each command that was proposed; commands after them were not
-	Items   []byte   // of a served read: see ItemReader
+	Results []Result // a write's results, one for each command that was proposed; later commands were not
+	Items   []byte   // a served read's items: see ItemReader
 }
 
 // Result is the outcome of one command that was proposed to Raft. If it was not applied, the codes

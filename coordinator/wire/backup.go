@@ -27,11 +27,11 @@ type BackupRequest struct {
 	Op    BackupOp
 	Node  sharding.NodeID // the node that serves the request; others forward it
 	Shard sharding.Shard
-	Scan  uint64       // of read and end; of catalogue: KnowsOrder or 0; of begin: KnowsHashes or 0
-	From  string       // of read: BackupAnswer.Next of the previous page; "": from the first pair on
-	Most  int          // of read: size in bytes at which the page ends
-	Until int          // of begin: the scan ends before this slot, in whatever shard; 0: at the end of the shard's lane
-	Users []StoredUser // of RestoreUsers
+	Scan  uint64       // read and end: the scan's ID; catalogue: KnowsOrder or 0; begin: KnowsHashes or 0
+	From  string       // read: BackupAnswer.Next of the previous page; "": start at the first pair
+	Most  int          // read: size in bytes at which the page ends
+	Until int          // begin: the scan ends before this slot, in whatever shard; 0: at the end of the shard's lane
+	Users []StoredUser // RestoreUsers: the users to restore
 }
 
 // KnowsOrder, in a request for the catalogue, means that the caller can read which buckets are ordered.
@@ -110,11 +110,11 @@ type BackupAnswer struct {
 	Verdict
 	Gone    bool   // the node has no such scan, or has dropped it: begin another one
 	Scan    uint64 // ID of the scan that was begun
-	Index   uint64 // of the newest entry in the scan
-	Next    string // of read: where the next page begins; "" after the last pair
+	Index   uint64 // index of the newest entry in the scan
+	Next    string // read: where the next page begins; "" after the last pair
 	Buckets []StoredBucket
 	Users   []StoredUser
-	Pairs   []byte // of read: see ScannedPairs
+	Pairs   []byte // read: the page's pairs; see ScannedPairs
 }
 
 // ScannedPair is a pair of a scan.

@@ -37,18 +37,18 @@ import (
 type BatchRequest struct {
 	Op         Op
 	Bucket     uint64
-	Origin     kv.Origin     // of a write, without Entry
-	EntryBytes int           // of a write
-	Layout     uint64        // of a write
-	Keys       []string      // of get, exists, delete and increment
-	Pairs      []kv.Pair     // of set, swap and set-for
-	Changes    []kv.Change   // of change and each
-	TTL        time.Duration // of set-for
-	Cursor     uint64        // of list
-	Filter     Filter        // of list with MethodList; not in this encoding
-	Delta      int64         // of increment
-	Version    uint64        // of swap
-	Known      []byte        // of a write: the state of each key, or nil
+	Origin     kv.Origin     // a write's origin, without Entry
+	EntryBytes int           // writes only
+	Layout     uint64        // writes only
+	Keys       []string      // the keys of get, exists, delete and increment
+	Pairs      []kv.Pair     // the pairs of set, swap and set-for
+	Changes    []kv.Change   // the changes of change and each
+	TTL        time.Duration // set-for only
+	Cursor     uint64        // list only
+	Filter     Filter        // list with MethodList only; not in this encoding
+	Delta      int64         // increment only
+	Version    uint64        // the version that a swap expects
+	Known      []byte        // the state of each key of a write, or nil
 	Trace      trace.SpanContext
 }
 

@@ -65,7 +65,7 @@ func InfoOf(id uint64) kv.BucketInfo {
 type BucketRequest struct {
 	Op   BucketOp
 	Name string // empty for list and for a new client
-	ID   uint64 // of delete: the name may belong to another bucket by now; of others: the flags above
+	ID   uint64 // delete: the bucket's ID, as its name may have been reused; other operations: the flags above
 }
 
 // DecodeBucketRequest reads a bucket request.
@@ -88,8 +88,8 @@ func (r BucketRequest) Append(dst []byte) []byte {
 //	version u8 · status u8 · leader string · code u8 · detail string · id u64 · names
 type BucketAnswer struct {
 	Verdict
-	ID    uint64   // of open: the bucket's ID; of a new client: the client's ID
-	Names []string // of list, sorted
+	ID    uint64   // open: the bucket's ID; new client: the client's ID
+	Names []string // list: the bucket names, sorted
 }
 
 // DecodeBucketAnswer reads a bucket answer.

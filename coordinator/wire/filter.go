@@ -11,10 +11,10 @@ import (
 // Page is a page of a list.
 type Page struct {
 	Keys  []string
-	Count int    // of Filter.Count: number of keys
+	Count int    // number of keys, if Filter.Count is set
 	Next  uint64 // cursor of the next page; 0 at the end
 
-	// Of Filter.Expiring: how many keys expire, and the sum of their remaining TTLs in
+	// With Filter.Expiring: how many keys expire, and the sum of their remaining TTLs in
 	// milliseconds.
 	Expiring int
 	TTLs     uint64

@@ -25,7 +25,7 @@ func DecodeHashRequest(b []byte) (sharding.Shard, error) {
 //
 //	version u8 · index u64 · term u64 · hash u64 · rows u64
 type HashAnswer struct {
-	Index, Term uint64 // of the last applied entry
+	Index, Term uint64 // position of the last applied entry
 	Hash        uint64
 	Rows        uint64 // number of hashed rows
 }

@@ -22,9 +22,9 @@ const (
 //	version u8 · op u8 · node string · addr string · heir string
 type NodeRequest struct {
 	Op   NodeOp
-	Node sharding.NodeID // of remove and replace
-	Addr string          // of add and replace: "host:port"
-	Heir sharding.NodeID // of remove: preferred new node for its replicas; empty: any node
+	Node sharding.NodeID // the node to remove or replace
+	Addr string          // add and replace: the new node's "host:port"
+	Heir sharding.NodeID // remove: preferred new node for its replicas; empty: any node
 }
 
 // MaxAddr is the maximum length of an address: the longest DNS name, a colon and a port.

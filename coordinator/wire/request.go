@@ -18,7 +18,7 @@ import (
 //
 // and, if it is traced, the context of its span (trace.go).
 type Request struct {
-	Epoch      uint64 // of the map by which the batch was split
+	Epoch      uint64 // epoch of the map by which the batch was split
 	Op         Op
 	AnyReplica bool // a read that a follower may serve, after asking the leader for the read index
 	// KnowsSplits means that the caller's map has split shards. Callers without it take lanes for
@@ -26,20 +26,20 @@ type Request struct {
 	KnowsSplits bool
 	// Positions asks for log positions in the answer to a read of keys. It needs kv.PositionsVersion.
 	Positions bool
-	Bucket    uint64 // of a read; the commands of a write name their own
+	Bucket    uint64 // a read's bucket; the commands of a write name their own
 	Parts     []Part
 	Trace     trace.SpanContext // span that sent the request; the zero value: not traced
-	Level     kv.Level          // of a read with MethodRead or MethodList; not in this encoding
-	Filter    Filter            // of a list with MethodList; not in this encoding
+	Level     kv.Level          // a read's level, with MethodRead or MethodList; not in this encoding
+	Filter    Filter            // a list's filter, with MethodList; not in this encoding
 }
 
 // Part is the share of a batch that belongs to one shard.
 type Part struct {
 	Shard    sharding.Shard
-	Keys     []string // of a read
-	Cursor   uint64   // of a list: the lowest hash of a key
-	Max      int      // of a list: approximate number of keys
-	Commands [][]byte // of a write, proposed in order, each applied as a unit
+	Keys     []string // the keys to read
+	Cursor   uint64   // lowest key hash to list
+	Max      int      // approximate number of keys to list
+	Commands [][]byte // a write's commands, proposed in order, each applied as a unit
 }
 
 const (

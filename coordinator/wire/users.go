@@ -34,8 +34,8 @@ type UserRequest struct {
 	Op       UserOp
 	Name     string // empty for list
 	Secret   SecretChange
-	Regrants bool      // of set: replace the user's grants
-	Grants   kv.Grants // of add and set
+	Regrants bool      // set: replace the user's grants
+	Grants   kv.Grants // add and set: the user's grants
 }
 
 // DecodeUserRequest reads a user request.
@@ -64,7 +64,7 @@ func (r UserRequest) Append(dst []byte) []byte {
 type UserAnswer struct {
 	Verdict
 	Secret string    // if the request made one; it cannot be read again later
-	Users  []kv.User // of list, sorted by name
+	Users  []kv.User // list: the users, sorted by name
 }
 
 // DecodeUserAnswer reads a user answer.

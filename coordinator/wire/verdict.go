@@ -11,7 +11,7 @@ import (
 type Verdict struct {
 	Status Status
 	Leader sharding.NodeID // the leader, as far as the node knows; may be empty
-	Code   kv.Code         // of StatusRefused
+	Code   kv.Code         // the reason for StatusRefused
 	Detail string
 }
 

@@ -107,8 +107,8 @@ func (r *WatchRequest) Append(dst []byte) []byte {
 type WatchedPart struct {
 	Verdict
 	Shard  sharding.Shard
-	Gone   bool   // of a served part: some events after the index are no longer available
-	Next   uint64 // of a served part: resume after this index
+	Gone   bool   // the part was served, but some events after the index are no longer available
+	Next   uint64 // index after which to resume, if the part was served
 	Events []kv.Event
 }
 

@@ -28,7 +28,7 @@ const (
 type body struct {
 	c      *request
 	src    io.Reader
-	most   int64 // of bytes
+	most   int64 // size limit in bytes
 	read   int64
 	waited time.Duration // waiting for the client
 	taken  int           // reserved in the budget

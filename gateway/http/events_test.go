@@ -16,7 +16,7 @@ import (
 type listener struct {
 	t    *testing.T
 	in   *bufio.Scanner
-	id   string // of the last event, as a browser stores it
+	id   string // ID of the last event, as a browser stores it
 	stop func()
 }
 

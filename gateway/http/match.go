@@ -24,7 +24,7 @@ func etag(version uint64) string {
 type tags struct {
 	given    bool
 	any      bool     // *: any version
-	versions []uint64 // of the listed tags; others match nothing
+	versions []uint64 // versions that the listed tags name; other tags match nothing
 }
 
 // match reports whether a key's version is among the tags; 0: the key does not exist. Weak tags match, too, because

@@ -15,7 +15,7 @@ import (
 type operation struct {
 	id      string
 	summary string
-	role    kv.Role // that the client needs for the bucket; 0: run checks access itself
+	role    kv.Role // the role that the client needs for the bucket; 0: run checks access itself
 	public  bool
 	long    bool // has no overall time limit
 	params  []*parameter

@@ -41,7 +41,7 @@ func TestTLS(t *testing.T) {
 	must(t, pki.NewCA(others, "other"))
 	must(t, pki.IssueClient(others, "app"))
 	for _, c := range []struct {
-		dir    string // of the certificate
+		dir    string // the certificate's directory
 		status int    // 0: the connection is refused
 	}{{certs, 200}, {"", 401}, {others, 0}} {
 		own := &tls.Config{RootCAs: roots}

@@ -78,12 +78,12 @@ const maxStream = 1 << 40
 // group is a group of pairs that are written together.
 type group struct {
 	c       *request
-	ttl     time.Duration // of all pairs; 0: each has its own
+	ttl     time.Duration // TTL of all pairs; 0: each has its own
 	changes []kv.Change
 	own     bool // some pairs have a TTL or a type of their own
 	bytes   int
 
-	// Of the request:
+	// The state of the whole request:
 	whole   []byte // the body, if it is in memory; as pairs, it would take several times its share of the budget
 	total   int    // pairs that have been read
 	counted bool   // total includes all pairs

@@ -49,7 +49,7 @@ type conn struct {
 	done  chan struct{} // receives a value when reading ahead ends; capacity 1
 
 	client     client
-	access     Access // of an authenticated client
+	access     Access // the client's rights, once it has authenticated
 	db         int
 	unselected bool // the last SELECT failed: many libraries ignore that, so the client may assume another database
 	pipeline   pipeline

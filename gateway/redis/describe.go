@@ -86,7 +86,7 @@ func (q *command) describe() []any {
 	for i := range q.parts {
 		parts[i] = q.parts[i].describe()
 	}
-	tips, specifications := []any{}, []any{} // of the keys
+	tips, specifications := []any{}, []any{} // command tips and key specifications
 	return []any{q.name, q.arity, flags, q.keys.first, q.keys.last, q.keys.step, setReply{category}, tips, specifications, parts}
 }
 

@@ -168,7 +168,7 @@ func (c *conn) estimate(bucket uint64) string {
 	defer cancel()
 	filter := coordinator.Filter{Count: true, Expiring: true}
 	var found coordinator.Page // the sum of all pages
-	share := 1.0               // of the range of hashes
+	share := 1.0               // fraction of the hash range that was counted
 	for found.Count < countedKeys {
 		page, err := c.s.cfg.Store.Search.ListFiltered(ctx, bucket, found.Next, filter)
 		if errors.Is(err, kv.ErrInvalid) && filter.Expiring { // a node with an older version

@@ -11,7 +11,7 @@ import (
 // condition must be true for a command to change a key.
 type condition struct {
 	kind  conditionKind
-	value []byte // of ifEqual and ifDifferent
+	value []byte // the value that ifEqual and ifDifferent compare with
 }
 
 type conditionKind uint8

@@ -24,7 +24,7 @@ var errMessages = errors.New("there are messages")
 // notification that it has changed.
 type outbox struct {
 	mu     sync.Mutex // guards all fields
-	access Access     // of the client; nil: may read everything
+	access Access     // the client's rights; nil: it may read everything
 	b      []byte
 	held   int  // bytes reserved in the budget: those in b, and those being sent
 	rests  bool // the connection is waiting for a command and must be woken

@@ -29,7 +29,7 @@ type window struct {
 	calls   []call   // memory for those of ops
 	keys    []string // memory for those of calls
 	text    []byte   // replies that needed no keys
-	bytes   int      // of all arguments
+	bytes   int      // total size of the arguments
 	replied int      // how many operations have had their turn to reply
 
 	bucket uint64       // 0 until open has succeeded

@@ -32,7 +32,7 @@ const (
 type task struct {
 	keys   []string // at least one
 	effect effect
-	tag    string // of all its keys, unless it is solo
+	tag    string // the tag that all its keys share, unless it is solo
 	solo   bool   // it cannot be combined with others
 	undoes bool   // it creates the key that the previous task deletes, so nobody sees that key missing
 

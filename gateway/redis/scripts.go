@@ -37,7 +37,7 @@ const (
 type scripts struct {
 	mu    sync.Mutex // guards all fields
 	bySHA map[string]*list.Element
-	used  list.List // of *cachedScript, most recently used first
+	used  list.List // holds *cachedScript, most recently used first
 	bytes int
 }
 

@@ -122,8 +122,8 @@ func (c *conn) withType(keys [][]byte, name string) (kept [][]byte, err error) {
 type scanOptions struct {
 	pattern  []byte // nil: any
 	count    int
-	onlyType []byte // of SCAN; nil: any
-	noValues bool   // of HSCAN
+	onlyType []byte // SCAN's TYPE option; nil: any
+	noValues bool   // HSCAN's NOVALUES option
 }
 
 func parseScan(args [][]byte, command string) (o scanOptions, err error) {

@@ -32,7 +32,7 @@ type queuedCommand struct {
 // watchedKey is a key in a WATCH with its version at that time.
 type watchedKey struct {
 	db      int
-	bucket  uint64 // in which the key had the version
+	bucket  uint64 // the bucket in which the key had the version
 	key     string
 	version uint64
 }

@@ -59,7 +59,7 @@ type lane struct {
 // pace controls when the lanes of some keys pause. It outlives them, because a key is often contended again soon.
 type pace struct {
 	burst   int
-	commits int  // in the current burst
+	commits int  // number of commits in the current burst
 	met     bool // whether another node was faster since the last pause
 }
 

@@ -41,8 +41,8 @@ type Load struct {
 	Keys      int           // size of the key space
 	KeySize   int           // bytes to which shorter keys are padded with zeros
 	Callers   int           // calls in flight
-	Duration  time.Duration // of each operation
-	Timeout   time.Duration // of one call; 0: none
+	Duration  time.Duration // how long each operation is measured
+	Timeout   time.Duration // time limit for one call; 0: none
 	// DeleteOnce ends a measurement of delete-many early when no keys are left.
 	DeleteOnce bool
 	// Try makes a call of Fill, Restore or Clean and may retry it; nil: no retries.

@@ -28,7 +28,7 @@ type Waves[K comparable, In any] struct {
 	Patience time.Duration // maximum time that a call waits for its wave to begin
 
 	mu       sync.Mutex   // guards the fields below, and everything that they refer to
-	callers  int          // in Do
+	callers  int          // number of callers in Do
 	expected int          // the most callers that were in last and next together
 	last     *wave[K, In] // the newest wave that has begun; nil at first
 	next     *wave[K, In] // nil if no call waits
@@ -51,7 +51,7 @@ type wave[K comparable, In any] struct {
 // waveRun is what a wave has for one key.
 type waveRun[In any] struct {
 	in      []In
-	callers []*caller // of each In
+	callers []*caller // the caller of each In
 }
 
 type caller struct {

@@ -19,7 +19,7 @@ const (
 type recorder struct {
 	Waves[string, *error]
 	mu    sync.Mutex
-	sizes []int // of the runs with the key "a"
+	sizes []int // sizes of the runs with the key "a"
 }
 
 func newRecorder(few int) *recorder {

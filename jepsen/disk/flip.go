@@ -47,7 +47,7 @@ func (v *volume) flip(r *rand.Rand, match string, n int) ([]Flip, error) {
 	nodes := v.files(match)
 	v.mu.RLock() // keeps the files from being deleted
 	defer v.mu.RUnlock()
-	var ends []int64 // of each file, as if all were concatenated
+	var ends []int64 // where each file ends, as if all were concatenated
 	total := int64(0)
 	for _, node := range nodes {
 		total += node.file.size.Load()

@@ -16,7 +16,7 @@ const (
 type tree struct {
 	dirs   map[uint64]map[string]entry
 	links  map[uint64]int // the number of names of each file or directory; the root has none
-	cookie uint64         // of the next entry
+	cookie uint64         // cookie for the next entry
 }
 
 // entry is one name in a directory. Cookies increase from entry to entry, so that a

@@ -41,7 +41,7 @@ type kubernetes struct {
 
 	objects []object
 	set     object // the StatefulSet
-	pods    []*pod // of the StatefulSet, by ordinal
+	pods    []*pod // the StatefulSet's pods, by ordinal
 	jobs    []*pod
 	started int // number of pods so far, including those of jobs
 	most    int // limit of started, because addresses are not reused

@@ -25,7 +25,7 @@ const (
 type machine struct {
 	mu     sync.Mutex // guards the fields below
 	stalls []stall
-	began  time.Time // of the current measurement
+	began  time.Time // start of the current measurement
 }
 
 type stall struct{ began, ended time.Time }

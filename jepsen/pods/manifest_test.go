@@ -24,10 +24,10 @@ type object struct {
 	Metadata struct{ Name string }
 	Spec     struct {
 		Replicas                 int
-		PublishNotReadyAddresses bool // of a Service
+		PublishNotReadyAddresses bool // Services only
 		Template                 template
 
-		// Of a CronJob.
+		// Only a CronJob has these.
 		Schedule, ConcurrencyPolicy string
 		JobTemplate                 struct{ Spec struct{ Template template } }
 

@@ -157,7 +157,7 @@ func (k *kubernetes) paste(commands, input string) string {
 type tools struct {
 	*kubernetes
 	recovery *job
-	phase    string // of its pod
+	phase    string // its pod's phase
 	mounts   []string
 }
 

@@ -30,7 +30,7 @@ type Seed struct {
 	mu    sync.Mutex // guards what follows
 	notes []string   // a ring: the next one goes to place made
 	made  int
-	sum   uint64 // of all notes
+	sum   uint64 // hash of all notes
 }
 
 // Run runs a simulation with the seeds in failed, which have failed before, then with count

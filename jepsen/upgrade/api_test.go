@@ -48,7 +48,7 @@ func tool(t *testing.T, version testbed.Program, pkg, name string, args ...strin
 	cmd := exec.CommandContext(t.Context(), name, args...)
 	// As nodes are built, so that packages are compiled once.
 	cmd.Dir, cmd.Env = version.Source, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath -buildvcs=false")
-	if path.Base(pkg) == "guest" { // of WebAssembly
+	if path.Base(pkg) == "guest" { // this package builds only for WebAssembly
 		cmd.Env = append(cmd.Env, "GOOS=wasip1", "GOARCH=wasm")
 	}
 	out, err := cmd.CombinedOutput()

@@ -30,7 +30,7 @@ type load struct {
 
 	app    *exec.Cmd
 	stdin  io.Closer
-	output bytes.Buffer // of app
+	output bytes.Buffer // what app prints
 
 	history     *check.History
 	prober      *testbed.Prober

@@ -49,7 +49,7 @@ type Network struct {
 // end is a node, or this process.
 type end struct {
 	name   string
-	at     int // in Network.ends
+	at     int // index in Network.ends
 	device *os.File
 	thread *thread // nil: this process
 }

@@ -134,7 +134,7 @@ func (b *backupBench) warmUp(ctx context.Context, l *benchload.Load) (last phase
 // phase holds the measurements of one run of get-many.
 type phase struct {
 	speed float64 // keys per second
-	cpu   float64 // of all nodes, µs per key
+	cpu   float64 // CPU time of all nodes, in µs per key
 }
 
 func (b *backupBench) read(ctx context.Context, l *benchload.Load) (phase, error) {
@@ -158,7 +158,7 @@ func (b *backupBench) read(ctx context.Context, l *benchload.Load) (phase, error
 type backups struct {
 	cancel context.CancelFunc
 	file   string
-	bytes  int64      // of those that are complete
+	bytes  int64      // total size of the complete backups
 	ended  chan error // closed at the end
 }
 

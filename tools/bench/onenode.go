@@ -35,7 +35,7 @@ func compareOneNode(ctx context.Context, o options, r *report, largeValues bool)
 	o.withMemory(defaultMemory)
 	c := &oneNode{o: &o, report: r}
 	steps := []struct {
-		rows       list // that need the step
+		rows       list // the rows that need the step
 		run        func(context.Context) error
 		largeValue bool // set if the part large-values has the step too
 	}{

@@ -25,7 +25,7 @@ import (
 type running struct {
 	store   benchload.Store
 	version string
-	close   func() error // of the client
+	close   func() error // closes the client
 	urls    []string     // the HTTP addresses of manykv's nodes, if startServers has started them
 }
 

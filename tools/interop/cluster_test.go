@@ -33,7 +33,7 @@ const (
 type cluster struct {
 	t    *testing.T
 	dir  string
-	port int // of the first node for clients of Redis
+	port int // the first node's Redis port
 }
 
 // start starts a cluster that ends with the test.

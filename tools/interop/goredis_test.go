@@ -141,7 +141,7 @@ func (g goRedis) count(t *testing.T, e endpoint, keys string, once bool) func() 
 	if once {
 		o.MaxRetries = -1
 	}
-	finish := t.Context() // of calls: the last ones end well, too
+	finish := t.Context() // outlives ctx, so that the last calls succeed, too
 	ctx, stop := context.WithCancel(finish)
 	var c counted
 	var workers sync.WaitGroup

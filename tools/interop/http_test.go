@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"testing"
 
-	_ "github.com/oapi-codegen/runtime" // of the generated client
+	_ "github.com/oapi-codegen/runtime" // the generated client needs it
 )
 
 // TestGeneratedClientOfHTTP makes a client of the OpenAPI document that a node serves, and runs a program

@@ -43,7 +43,7 @@ func TestRenew(t *testing.T) {
 	overwrite(t, dir, "old.crt", readAll(t, newCA(t))["ca.crt"])
 	strange := newCA(t)
 	must(t, IssueNode(strange, "n9", nil))
-	overwrite(t, dir, "n9.crt", readAll(t, strange)["n9.crt"]) // of a CA that is not trusted here
+	overwrite(t, dir, "n9.crt", readAll(t, strange)["n9.crt"]) // signed by a CA that is not trusted here
 	must(t, os.Symlink("n1.crt", filepath.Join(dir, "n2.crt")))
 	before, files := load(t, dir, "n1"), readAll(t, dir)
 

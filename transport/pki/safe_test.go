@@ -172,7 +172,7 @@ func TestASafeMendsWhatItSupplied(t *testing.T) {
 		if want := []string{"n1.crt", "n2.crt", "n4.crt"}; !slices.Equal(made, want) || string(files["own"]) != "of somebody" {
 			t.Errorf("made %q, want %q", made, want)
 		}
-		time.Sleep(240 * oneDay) // of 365
+		time.Sleep(240 * oneDay) // the certificate lasts 365 days
 		made, err = s.SupplyNodes(files, nodes)
 		must(t, err)
 		if len(made) > 0 {

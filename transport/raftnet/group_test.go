@@ -330,7 +330,7 @@ func TestSkipCovered(t *testing.T) {
 	const index, term = 10, 3
 	for _, c := range []struct {
 		what             string
-		prev, from, to   uint64 // of the request
+		prev, from, to   uint64 // the request's indexes
 		wantPrev, wantOf uint64 // after it; the index of the first entry, 0 for none
 	}{
 		{"a heartbeat", 0, 1, 0, 0, 0},

@@ -132,7 +132,7 @@ func TestGroupIsReplaced(t *testing.T) {
 			p.g2.Close()
 			again := p.n2.Group(1)
 			answerAll(again, follower("n2"))
-			p.g2.Close() // of the old group: this must not detach the new one
+			p.g2.Close() // closing the old group must not detach the new one
 			if got, err := p.vote(); err != nil || !got.Granted {
 				t.Errorf("got %+v, %v; want the new group's vote", got, err)
 			}

@@ -255,7 +255,7 @@ func TestCloseEndsSnapshots(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name string
-		raft func(g *Group) // of the follower
+		raft func(g *Group) // what the follower's Raft does
 	}{
 		{"raft does not take it", func(*Group) {}},
 		{"raft does not read", func(g *Group) { holder(g) }},

@@ -19,8 +19,8 @@ import (
 
 // LogState describes the log of a local replica.
 type LogState struct {
-	Voters              []raft.ServerID // of its newest configuration
-	LastIndex, LastTerm uint64          // of its last entry, or of its snapshot if that is newer
+	Voters              []raft.ServerID // the voters in its newest configuration
+	LastIndex, LastTerm uint64          // position of its last entry, or of its snapshot if that is newer
 }
 
 // admitCandidate lets Raft consider a vote or pre-vote request from a server that may have become a voter by

@@ -10,7 +10,7 @@ import (
 func TestAdmitCandidate(t *testing.T) {
 	for _, c := range []struct {
 		name                string
-		lastIndex, lastTerm uint64 // of the candidate; the voter has entry 10 of term 5
+		lastIndex, lastTerm uint64 // the candidate's last entry; the voter has entry 10 of term 5
 		leaderCommit        uint64
 		admitted            bool
 	}{
@@ -55,7 +55,7 @@ func TestWithholdRemoval(t *testing.T) {
 	remaining := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(server("n3")), Address: server("n3")}}})
 	for _, c := range []struct {
 		name, target string
-		term, commit uint64 // of the leader; the removal is entry 6 of term 7
+		term, commit uint64 // the leader's term and commit index; the removal is entry 6 of term 7
 		want         int
 	}{
 		{"uncommitted", "n2", 7, 5, 1},

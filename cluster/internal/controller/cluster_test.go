@@ -28,11 +28,11 @@ import (
 type testCluster struct {
 	t          *testing.T
 	catalogue  *fsm.Catalogue
-	dir        *datadir.Dir // of n1
+	dir        *datadir.Dir // n1's data directory
 	first      *sharding.Map
 	allowed    int           // the setting cluster_version of n1
 	autoSplit  bool          // its setting auto_split
-	commitTime time.Duration // of a proposal to the meta group
+	commitTime time.Duration // how long a proposal to the meta group takes
 
 	mu         sync.Mutex
 	running    *Controller

@@ -14,7 +14,7 @@ import (
 // What the simulation of a large cluster assumes about networks and disks.
 const (
 	simRoundTrip = time.Millisecond
-	simCommit    = 5 * time.Millisecond   // of a log entry
+	simCommit    = 5 * time.Millisecond   // time to commit a log entry
 	simBirth     = 200 * time.Millisecond // until a new shard has a leader
 	simRate      = 64 << 20               // bytes of snapshots that a node sends in a second
 )

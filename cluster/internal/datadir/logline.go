@@ -23,7 +23,7 @@ type LogLine struct {
 	Committed  bool           `json:"committed"`
 	Time       uint64         `json:"time,omitempty"` // the shard's time in milliseconds
 	Kind       string         `json:"kind"`
-	Bytes      int            `json:"bytes"`             // of the command
+	Bytes      int            `json:"bytes"`             // size of the command
 	Command    int            `json:"command,omitempty"` // position in a bundle, beginning with 1
 	Commands   int            `json:"commands,omitempty"`
 
@@ -32,7 +32,7 @@ type LogLine struct {
 	Delta   *int64      `json:"delta,omitempty"`
 	Version *uint64     `json:"version,omitempty"` // the version that a swap expects
 	Offset  *uint64     `json:"offset,omitempty"`  // offset of a piece in its value
-	TTL     string      `json:"ttl,omitempty"`     // of the pairs; "kept": the existing expiry stays
+	TTL     string      `json:"ttl,omitempty"`     // the pairs' TTL; "kept": the existing expiry stays
 	Pairs   []pairLine  `json:"pairs,omitempty"`
 	Error   string      `json:"error,omitempty"` // why the command cannot be decoded
 }
@@ -51,7 +51,7 @@ type pairLine struct {
 	Value     *valueLine `json:"value,omitempty"`
 	Type      string     `json:"type,omitempty"` // unless the value is a string
 
-	// Of a change:
+	// Only the keys of a change have these:
 	Do      string  `json:"do,omitempty"`
 	Version *uint64 `json:"version,omitempty"` // the version that it expects
 	TTL     string  `json:"ttl,omitempty"`

@@ -175,7 +175,7 @@ type StoppedReplica struct {
 	Snapshot  fsm.Position // the end of the last snapshot; zero if none is known
 	Installed bool         // the snapshot has replaced the log up to its end
 	Newborn   bool         // the snapshot is the state with which the shard was split off
-	Voters    []string     // in the snapshot, as of entry VotersAt
+	Voters    []string     // the voters in the snapshot, as of entry VotersAt
 	VotersAt  uint64
 	Newcomer  bool // the replica may not vote, because it is catching up or being dropped
 }
@@ -255,7 +255,7 @@ func (n *StoppedNode) CheckLog(s sharding.Shard, first, last uint64) error {
 type StoppedEntry struct {
 	fsm.Entry
 	Written time.Time // when its leader wrote it; zero if unknown
-	Voters  []string  // of the shard from this entry on, if the entry changes them
+	Voters  []string  // the shard's new voters, if the entry changes them
 	// Detached means that the entry before it in the log may have been replaced later. Committed
 	// entries are never replaced.
 	Detached bool

@@ -26,7 +26,7 @@ func (a *Agent) discover(list *memberlist.Memberlist) {
 		if alone.IsZero() {
 			alone = now
 		}
-		const share = 10 // of the time that the node has been alone
+		const share = 10 // the pause is a tenth of the time that the node has been alone
 		if now.Sub(asked) < min(now.Sub(alone)/share, longestDiscovery) {
 			continue
 		}

@@ -16,7 +16,7 @@ import (
 type member struct {
 	addr  string
 	alive bool
-	epoch uint64          // of its map
+	epoch uint64          // epoch of the node's map
 	node  memberlist.Node // as last described by memberlist
 	addrs []string        // reported addresses, newest first
 }

@@ -20,7 +20,7 @@ import (
 type network struct {
 	trans    *transport.Transport
 	keys     *memberlist.Keyring
-	own      netip.AddrPort // of this node; set by locate
+	own      netip.AddrPort // this node's address; set by locate
 	logger   *slog.Logger
 	packets  chan *memberlist.Packet
 	streams  chan net.Conn

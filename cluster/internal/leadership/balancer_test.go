@@ -22,7 +22,7 @@ import (
 // fakeNode is n2 or n3 as n1 sees it.
 type fakeNode struct {
 	dead     bool
-	epoch    uint64 // of its map
+	epoch    uint64 // epoch of the node's map
 	reach    error  // its error for MethodReach
 	progress error  // its error for MethodProgress
 	commit   uint64

@@ -145,7 +145,7 @@ func TestTheSearchForTheOriginal(t *testing.T) {
 	const duplicateSilence = announceEvery + announceSlack
 	for _, c := range []struct {
 		name          string
-		delay         time.Duration // of the old process's answers
+		delay         time.Duration // how long the old process takes to answer
 		silence       time.Duration // since its last announcement
 		absent        bool
 		rival         string // see node

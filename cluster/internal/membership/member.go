@@ -23,9 +23,9 @@ type Config struct {
 	ExpectSetting string   // the name that messages use for Expect
 	AutoJoin      bool     // ask to be added to a cluster that does not know the node
 	AutoReplace   bool     // ask to replace the node's lost data directory
-	Shards        int      // of a new cluster; 0: the default
-	Replicas      int      // of each shard of a new cluster
-	Lanes         int      // of a new cluster: see datadir.Founding
+	Shards        int      // number of shards in a new cluster; 0: the default
+	Replicas      int      // replicas per shard in a new cluster
+	Lanes         int      // number of lanes in a new cluster: see datadir.Founding
 	Zone          string
 
 	Dir          *datadir.Dir
@@ -52,7 +52,7 @@ type gossip interface {
 	Addr(sharding.NodeID) (addr string, ok bool)
 	Addrs(sharding.NodeID) []string // newest first
 	Alive(sharding.NodeID) bool
-	PeerAddrs() []string      // of all nodes that are alive
+	PeerAddrs() []string      // addresses of all live nodes
 	UnresolvedReason() string // why the node's own address does not resolve; "" if it does
 }
 

@@ -55,11 +55,11 @@ type node struct {
 
 	record atomic.Uint64 // the last record of its journal
 	older  bool          // it does not support announcements
-	delay  time.Duration // of its answers
+	delay  time.Duration // how long the node takes to answer
 	absent bool          // calls by name fail without an attempt
 	rival  string        // the address that calls by name reach instead
 
-	reports []string // of addresses and zones, in hexadecimal digits
+	reports []string // reported addresses and zones, in hexadecimal digits
 	log     bytes.Buffer
 }
 

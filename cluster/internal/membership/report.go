@@ -82,7 +82,7 @@ func (n *Member) reportAddr(ctx context.Context, meta []sharding.NodeID) {
 
 // zoneReport is when a node last reported its zone.
 type zoneReport struct {
-	epoch uint64    // of the map when the meta group last confirmed the zone
+	epoch uint64    // the map's epoch when the meta group last confirmed the zone
 	tried time.Time // time of the last failed attempt
 }
 

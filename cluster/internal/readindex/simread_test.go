@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	simReadTime = 10 * time.Second // of virtual time
+	simReadTime = 10 * time.Second // virtual time
 	simReaders  = 4
 	simWriters  = 2
 )

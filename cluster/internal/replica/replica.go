@@ -66,7 +66,7 @@ type Replica struct {
 	logger   *slog.Logger
 
 	snapshots  *snapshot.Store
-	promises   readindex.Promises            // of the voters, while this replica leads
+	promises   readindex.Promises            // the voters' promises, while this replica leads
 	newcomer   atomic.Bool                   // see votingstatus.go
 	raft       atomic.Pointer[raft.Raft]     // replaced by restart; nil while closed or quarantined
 	proposer   atomic.Pointer[proposer]      // for that raft; nil while there is none
@@ -77,7 +77,7 @@ type Replica struct {
 	target     atomic.Uint64 // see catchUpTarget; 0: not known yet
 	received   atomic.Int64  // when the newest command or snapshot arrived: nanoseconds after started
 	sweeping   atomic.Bool
-	absences   absences     // of the voters for which a split waits; changing guards it
+	absences   absences     // absent voters for which a split waits; guarded by changing
 	children   atomic.Int64 // number of children at the last call of watchChildren
 	newborn    bool         // a child that has never run: it has made no promise
 

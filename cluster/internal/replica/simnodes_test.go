@@ -35,12 +35,12 @@ type simCluster struct {
 	gather  time.Duration // see raftlog.Config
 	pace    time.Duration // the longest pause between two writes of a client
 	first   *datadir.Founding
-	version int                          // of the formats; 0: the newest
+	version int                          // format version; 0: the newest
 	m       atomic.Pointer[sharding.Map] // the newest map
-	latency atomic.Int64                 // of Raft's messages, in nanoseconds; it must never decrease
+	latency atomic.Int64                 // delay of Raft's messages, in nanoseconds; it must never decrease
 	delayed atomic.Int64                 // number of messages that were sent with a latency
 
-	workBytes int64        // of the stores that are opened from now on; it limits the size of their tables
+	workBytes int64        // work memory of stores opened from now on; it limits the size of their tables
 	bulkBytes atomic.Int64 // how much of a snapshot a connection carries before it breaks; 0: all
 
 	mu    sync.Mutex // guards the fields below

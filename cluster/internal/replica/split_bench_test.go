@@ -33,7 +33,7 @@ type writeLoad struct {
 	pause          time.Duration // from the beginning of a client's call to that of its next one, at least
 
 	written atomic.Int64
-	longest atomic.Int64 // of the calls that have ended, in nanoseconds
+	longest atomic.Int64 // duration of the slowest finished call, in nanoseconds
 }
 
 // during returns the longest call that ends while f runs, or in the rest of a second.

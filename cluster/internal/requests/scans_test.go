@@ -20,7 +20,7 @@ func TestSlowScansAreGivenUp(t *testing.T) {
 	must(t, err)
 	for name, c := range map[string]struct {
 		every time.Duration // between two reads; 0: there are none
-		bytes int           // of each read
+		bytes int           // size of each read
 		lasts time.Duration // approximate duration
 	}{
 		"not read":     {0, 0, scanIdle},

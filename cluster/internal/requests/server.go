@@ -70,11 +70,11 @@ type Server struct {
 	indexes   indexRequests
 	ages      sync.Map // Replica → *freshness
 
-	bytesPerKey atomic.Int32 // in the last answer to a get-many
+	bytesPerKey atomic.Int32 // average in the last answer to a get-many
 
 	mapUpdated signal.Flag // raised whenever the map is replaced
 
-	scripts atomic.Pointer[Scripts] // of this node
+	scripts atomic.Pointer[Scripts] // this node's script cache
 }
 
 // New returns a Server. Run must be running while it serves requests.

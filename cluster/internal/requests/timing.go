@@ -71,12 +71,12 @@ type timing struct {
 	outcome Outcome
 	began   time.Time
 	lap     time.Time
-	age     time.Duration // of a stale read: the maximum age of its parts
+	age     time.Duration // maximum age of the parts of a stale read
 	stages  [stageCount]time.Duration
 
 	// Set if there is a tracer.
 	tracer trace.Tracer
-	ctx    context.Context // of the span
+	ctx    context.Context // the span's context
 	span   trace.Span
 }
 

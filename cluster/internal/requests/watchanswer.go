@@ -28,7 +28,7 @@ type watchAnswer struct {
 	most     int // bytes
 	keysOnly bool
 	reservation
-	memory transport.Memory // of this node's client, for a large answer; nil: no reservation needed
+	memory transport.Memory // where this node's client reserves a large answer; nil: no reservation needed
 	head   int              // size of the answer without events
 
 	bytes int  // size of the entries in the answer

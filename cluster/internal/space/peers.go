@@ -34,7 +34,7 @@ type Peers struct {
 	Tell  func(ctx context.Context, node sharding.NodeID, report []byte)
 
 	mu      sync.Mutex                                 // held while reports is replaced
-	reports atomic.Pointer[map[sharding.NodeID]report] // of full nodes; nil if there are none
+	reports atomic.Pointer[map[sharding.NodeID]report] // reports from full nodes; nil if there are none
 }
 
 // report is a node's account of its disk.

@@ -90,7 +90,7 @@ type Bucket struct {
 	HashTags bool   `json:"hash_tags,omitempty"`
 	Ordered  bool   `json:"ordered,omitempty"`
 	Pairs    int64  `json:"pairs"`
-	Bytes    int64  `json:"bytes"`            // of keys and values
+	Bytes    int64  `json:"bytes"`            // total size of keys and values
 	Hashes   int64  `json:"hashes,omitempty"` // how many of the pairs are hashes
 }
 
@@ -109,7 +109,7 @@ type User struct {
 type Shard struct {
 	Shard   sharding.Shard `json:"shard"`
 	Attempt uint32         `json:"attempt"`
-	Index   uint64         `json:"index"` // of the newest log entry that is included
+	Index   uint64         `json:"index"` // index of the newest log entry that is included
 	Blocks  uint64         `json:"blocks"`
 	Pairs   int64          `json:"pairs"`
 }

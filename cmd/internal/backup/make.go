@@ -43,7 +43,7 @@ const (
 type Config struct {
 	Rate    int           // bytes of keys and values per second; default DefaultRate
 	Program string        // the version of this program, for the manifest
-	Timeout time.Duration // of each call of a restore; default 10 s
+	Timeout time.Duration // time limit for each call of a restore; default 10 s
 	// Note receives messages for the user. By default they are dropped.
 	Note func(text string)
 	// Watch is called at the start of each phase with a function that returns the progress. The function
@@ -87,7 +87,7 @@ func (c scanClient) scan(ctx context.Context, of *sharding.Map, shard sharding.S
 type backupRun struct {
 	Config
 	from cluster
-	of   *sharding.Map // whose shards are read
+	of   *sharding.Map // the map whose shards are read
 	to   *writer
 	pace *rate.Limiter
 
@@ -255,7 +255,7 @@ func (m *backupRun) attempt(ctx context.Context, shard sharding.Shard, attempt u
 	defer from.Close()
 	s.Index = from.Index()
 	buckets := make(map[uint64]*tally)
-	var data, frame []byte // of the previous block, to reuse their memory
+	var data, frame []byte // the previous block's buffers, for reuse
 	for {
 		page, err := from.Next(ctx, pageBytes)
 		if err != nil || len(page) == 0 {

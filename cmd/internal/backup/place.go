@@ -20,7 +20,7 @@ import (
 // time. Both may be in an S3 bucket.
 type Place struct {
 	storage storage
-	name    string // of the file; "" for a directory
+	name    string // file name; "" for a directory
 	text    string // as given by the user
 }
 

@@ -43,7 +43,7 @@ type RestoreOptions struct {
 type Restored struct {
 	Buckets int   `json:"buckets"`
 	Pairs   int64 `json:"pairs"`
-	Bytes   int64 `json:"bytes"` // of keys and values
+	Bytes   int64 `json:"bytes"` // total size of keys and values
 	Expired int64 `json:"expired,omitempty"`
 	Users   int   `json:"users"`
 	Missing int64 `json:"missing,omitempty"` // pairs that were damaged

@@ -32,14 +32,14 @@ const (
 
 	certsDir   = "certs"
 	loopback   = "127.0.0.1" // not reachable from other machines
-	clientName = "client"    // of the client's certificate
+	clientName = "client"    // name of the client's certificate
 )
 
 // Options of a new cluster.
 type Options struct {
 	Nodes  int
 	Shards int // 0 means two for each node
-	Port   int // of the first node; the others get the next free ones
+	Port   int // the first node's port; the others get the next free ones
 	HTTP   int // port of the first node's metrics and health, the others get the next ones; 0 disables them
 	Redis  int // port of the first node for Redis clients, the others get the next ones; 0 disables it
 	// RedisMulti is the setting redis_multi; "" leaves it unchanged.
@@ -53,8 +53,8 @@ type plan struct {
 	Nodes  int   `toml:"nodes"`
 	Shards int   `toml:"shards"`
 	Ports  []int `toml:"ports"` // one for each node
-	HTTP   int   `toml:"http"`  // of the first node; 0 if disabled
-	Redis  int   `toml:"redis"` // of the first node; 0 if disabled
+	HTTP   int   `toml:"http"`  // the first node's HTTP port; 0 if disabled
+	Redis  int   `toml:"redis"` // the first node's Redis port; 0 if disabled
 
 	RedisMulti string `toml:"redis_multi,omitempty"`
 	Memory     int64  `toml:"memory,omitempty"` // memory of all nodes together; 0 for the default

@@ -30,9 +30,9 @@ type Config struct {
 	Nodes  string // name of the Secret with what the nodes need
 	Client string // name of the Secret with what a client needs; "": none
 
-	Names    []string // of the nodes
-	Hosts    []string // in the nodes' certificates
-	Addrs    []string // in the clients' configuration
+	Names    []string // node names
+	Hosts    []string // host names in the nodes' certificates
+	Addrs    []string // node addresses in the clients' configuration
 	ChangeCA bool     // start replacing the CA now
 
 	Did, Warn func(format string, args ...any) // print what was done, and warnings

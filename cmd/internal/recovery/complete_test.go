@@ -142,7 +142,7 @@ func TestAnAppliedEntryBeatsALaterTerm(t *testing.T) {
 	t.Parallel()
 	for name, story := range map[string]struct {
 		writes  int      // that only the first survivor has
-		terms   []uint64 // of the leader's uncommitted entries
+		terms   []uint64 // terms of the leader's uncommitted entries
 		damaged bool     // the first survivor's state and log cannot be used
 	}{
 		"at the same index":        {1, []uint64{3}, false},

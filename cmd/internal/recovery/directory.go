@@ -25,7 +25,7 @@ type replica struct {
 	applied    Entry            // its newest entry; zero if there is no state
 	bytes      int64            // its estimated size
 	slots      int              // the number of slots that it owns
-	children   []sharding.Shard // that were split off before applied
+	children   []sharding.Shard // shards that were split off before applied
 	checked    bool             // all of it has been read
 	unreadable error            // why it cannot be used
 
@@ -43,7 +43,7 @@ type run struct {
 	detached bool    // damage precedes it, so its predecessor is unknown
 	ends     []Entry // the last entry of each term
 	births   []birth
-	bytes    int64 // of the commands that follow the replica's state
+	bytes    int64 // size of the commands that follow the replica's state
 }
 
 // birth is an entry that splits off a child, unless the parent refuses it or has split already.

@@ -324,7 +324,7 @@ func TestTargets(t *testing.T) {
 		}
 	}
 	target := Target{Dir: dir, Nodes: []Node{{Name: "n1"}}}
-	must(t, os.MkdirAll(filepath.Join(dir, "n1", "lost+found"), 0o700)) // of a mounted volume
+	must(t, os.MkdirAll(filepath.Join(dir, "n1", "lost+found"), 0o700)) // as on a mounted volume
 	must(t, target.CheckEmpty())
 	must(t, target.checkRoom([]int64{1}))
 	if err := target.checkRoom([]int64{1 << 60}); err == nil || !strings.Contains(err.Error(), "MB free") {

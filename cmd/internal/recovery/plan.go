@@ -62,7 +62,7 @@ type Plan struct {
 	Shards      []Shard     `json:"shards"` // the meta group followed by the data shards
 
 	found   []*directory
-	first   *sharding.Map // of the lost cluster, with all its shards
+	first   *sharding.Map // the lost cluster's map, with all its shards
 	splits  splits
 	version int // the cluster's format version
 }

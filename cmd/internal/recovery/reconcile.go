@@ -15,7 +15,7 @@ import (
 
 // buckets are the ids of buckets that data shards know.
 type buckets struct {
-	filled  map[uint64]bool // with pairs in some shard
+	filled  map[uint64]bool // buckets that have pairs in some shard
 	dropped map[uint64]bool // deleted, and dropped by some shard
 }
 

@@ -43,7 +43,7 @@ const (
 
 	certsDir   = "certs"
 	clientFile = "client.toml"
-	clientName = "client" // of the client's certificate
+	clientName = "client" // name of the client's certificate
 
 	// spareBytes is the space that a node needs besides its shards: for its journal and for
 	// compactions.

@@ -23,7 +23,7 @@ const StopTimeout = 10 * time.Second
 // Server is a node with its gateways, metrics and health endpoints.
 type Server struct {
 	Config  *Config // from Load
-	Version string  // of the program
+	Version string  // the program's version
 	Logger  *slog.Logger
 	Kube    func() (*kube.Client, error) // connects to the API of Kubernetes, if the node is a pod
 	Host    Host                         // from ReadHost

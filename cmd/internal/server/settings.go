@@ -72,7 +72,7 @@ type Setting struct {
 	Name     string
 	Help     string
 	Required bool
-	field    int // of Config
+	field    int // index of the field in Config
 }
 
 // Settings returns all settings.

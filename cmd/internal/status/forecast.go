@@ -11,7 +11,7 @@ import (
 // forecast is the result of the splits and moves that are due. It is an estimate: it splits first, whereas the
 // cluster does both at once.
 type forecast struct {
-	m     *sharding.Map // in the end
+	m     *sharding.Map // the final map
 	moves int           // including those in progress
 }
 

@@ -22,7 +22,7 @@ type Member struct {
 	Replicas    int             `json:"replicas"`         // according to the map
 	Leads       int             `json:"leads"`
 	Zone        string          `json:"zone,omitempty"`
-	Version     string          `json:"version,omitempty"`    // of its binary
+	Version     string          `json:"version,omitempty"`    // version of the node's binary
 	HoldsBack   string          `json:"holds_back,omitempty"` // why it holds back the cluster's next format version
 
 	reported string // the state that it reports, if it answers but does not serve

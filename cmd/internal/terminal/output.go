@@ -14,7 +14,7 @@ import (
 // Output is where a command prints: standard output, standard error or, in tests, a buffer.
 type Output struct {
 	Writer io.Writer
-	Width  int    // of the terminal; 0: not a terminal
+	Width  int    // the terminal's width; 0: not a terminal
 	Typed  string // how users start this program; "": manykv
 
 	mu  sync.Mutex // one line at a time: progress is printed concurrently

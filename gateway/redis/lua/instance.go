@@ -87,8 +87,8 @@ type instance struct {
 	functions        map[string]api.Function
 	stack, interrupt api.MutableGlobal
 	memory           *memory
-	protected        []api.Function // for nested calls that may throw
-	depth            int            // of these calls
+	protected        []api.Function // functions for nested calls that may throw
+	depth            int            // nesting depth of these calls
 
 	Run
 	taken []byte // what the module copies next

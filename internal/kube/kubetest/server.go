@@ -39,7 +39,7 @@ type Server struct {
 
 	mu        sync.Mutex
 	token     string                    // the valid one; guarded by mu
-	version   int                       // of the last change; guarded by mu
+	version   int                       // version of the last change; guarded by mu
 	objects   map[string]map[string]any // by resource/name; guarded by mu
 	intercept func(*http.Request) *Answer
 	calls     []string // method and resource/name of each; guarded by mu

@@ -72,7 +72,7 @@ func TestFaults(t *testing.T) {
 	const complete = "POST uploadId"
 	for name, c := range map[string]struct {
 		fault func(s *server, n int, kind string, w http.ResponseWriter) bool
-		code  string // of the error; "": there is none
+		code  string // error code; "": no error
 	}{
 		"each connection is cut once": {func(_ *server, n int, _ string, w http.ResponseWriter) bool {
 			if n == 1 {

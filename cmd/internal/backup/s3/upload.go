@@ -39,7 +39,7 @@ type Upload struct {
 	ctx      context.Context // ends with the first failure, or Abort
 	stop     context.CancelFunc
 	work     *errgroup.Group
-	partSize int // of all parts but the last, because Cloudflare R2 requires equal sizes
+	partSize int // size of all parts but the last, because Cloudflare R2 requires equal sizes
 	part     []byte
 	parts    []*part
 }
