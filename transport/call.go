@@ -37,7 +37,6 @@ func (t *Transport) callVia(
 		return nil, Identity{}, notSent(peer, fmt.Errorf("request of %d bytes, want at most %d",
 			len(req), t.cfg.MaxMessageBytes))
 	}
-	t.stats.calls.Add(1)
 	for {
 		l, err := find()
 		if err != nil {

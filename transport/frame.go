@@ -52,9 +52,8 @@ const (
 	// maxFrameBytes limits the payload of one frame: the memory that a reader allocates before the
 	// data arrives, and how long one message may block a stream.
 	maxFrameBytes   = 256 << 10
-	shortHeader     = 16 // length 4, kind 1, method 1, zero 2, id 8
-	firstHeader     = 24 // and total 4, deadline 4
-	maxDeadlineMS   = 1<<32 - 1
+	shortHeader     = 16        // length 4, kind 1, method 1, zero 2, id 8
+	firstHeader     = 24        // and total 4, deadline 4
 	maxMessageLimit = 1<<32 - 1 // total has 4 bytes
 )
 

@@ -7,7 +7,6 @@ type Stats struct {
 	BytesIn, BytesOut     uint64 // frames of streams, with headers, without QUIC's overhead
 	FramesIn, FramesOut   uint64
 	WritesOut             uint64 // FramesOut / WritesOut is how many frames shared a write
-	Calls                 uint64 // calls that we made
 	Served                uint64 // handlers run
 	RefusedCalls          uint64 // calls of others that were not run: over budget, too many, too large, shutting down
 	RefusedSends          uint64 // one-way messages that we could not queue
@@ -30,7 +29,7 @@ type Stats struct {
 // counters is the live form of Stats.
 type counters struct {
 	bytesIn, bytesOut, framesIn, framesOut, writesOut atomic.Uint64
-	calls, served, refusedCalls, refusedSends         atomic.Uint64
+	served, refusedCalls, refusedSends                atomic.Uint64
 	dials, dialFailures, refusedPeers, badStreams     atomic.Uint64
 	packetsIn, packetsOut, forged                     atomic.Uint64
 	droppedPackets, droppedStreams                    atomic.Uint64
@@ -44,8 +43,7 @@ func (t *Transport) Stats() Stats {
 	return Stats{
 		BytesIn: c.bytesIn.Load(), BytesOut: c.bytesOut.Load(),
 		FramesIn: c.framesIn.Load(), FramesOut: c.framesOut.Load(), WritesOut: c.writesOut.Load(),
-		Calls: c.calls.Load(), Served: c.served.Load(),
-		RefusedCalls: c.refusedCalls.Load(), RefusedSends: c.refusedSends.Load(),
+		Served: c.served.Load(), RefusedCalls: c.refusedCalls.Load(), RefusedSends: c.refusedSends.Load(),
 		Dials: c.dials.Load(), DialFailures: c.dialFailures.Load(),
 		RefusedPeers: c.refusedPeers.Load(), BadStreams: c.badStreams.Load(),
 		PacketsIn: c.packetsIn.Load(), PacketsOut: c.packetsOut.Load(),

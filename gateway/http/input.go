@@ -17,17 +17,14 @@ import (
 
 // input is a body whose format is recognised by its first bytes. Content-Type is no help, because curl always sends
 // that of a form.
-type input struct {
-	*bufio.Reader
-	body *body
-}
+type input struct{ *bufio.Reader }
 
 // compressed has the magic numbers of gzip and zstd. A few compressed bytes could expand to any size.
 var compressed = [][]byte{{0x1f, 0x8b}, {0x28, 0xb5, 0x2f, 0xfd}}
 
 // open starts reading a JSON body.
 func (b *body) open() (*input, error) {
-	in := &input{bufio.NewReader(b), b}
+	in := &input{bufio.NewReader(b)}
 	head, err := in.Peek(4)
 	switch {
 	case len(head) == 0 && errors.Is(err, io.EOF):

@@ -48,7 +48,6 @@ type Network struct {
 
 // end is a node, or this process.
 type end struct {
-	name   string
 	at     int // index in Network.ends
 	device *os.File
 	thread *thread // nil: this process
@@ -73,7 +72,7 @@ func Open(cfg Config) (_ *Network, err error) {
 		if name == "" || n.byName[name] != nil {
 			return nil, fmt.Errorf("the name %q is empty, or of two", name)
 		}
-		e := &end{name: name, at: i}
+		e := &end{at: i}
 		if i == 0 {
 			e.device, err = openDevice(addrOf(i))
 		} else {

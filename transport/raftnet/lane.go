@@ -140,7 +140,6 @@ func (l *lane) send() bool {
 		return true
 	}
 	l.net.count.framesSent.Add(1)
-	l.net.count.bytesSent.Add(uint64(len(frame)))
 	l.net.count.messagesSent.Add(uint64(n))
 	l.net.count.coalesced.Add(uint64(n - 1))
 	return true

@@ -7,7 +7,6 @@ import "sync/atomic"
 type Stats struct {
 	MessagesSent     uint64 // messages passed to the transport
 	FramesSent       uint64 // frames into which they were packed
-	BytesSent        uint64 // bytes of those frames
 	Coalesced        uint64 // messages that shared the frame of another
 	Retries          uint64 // attempts to send a frame that the transport could not take yet
 	MessagesReceived uint64 // messages of accepted frames
@@ -33,20 +32,19 @@ type Stats struct {
 
 // counters is the live form of Stats.
 type counters struct {
-	messagesSent, framesSent, bytesSent, coalesced, retries atomic.Uint64
-	messagesReceived, framesReceived, shortened             atomic.Uint64
-	queueFull, expired, unsent                              atomic.Uint64
-	forged, malformed, noGroup, inboxFull, abstained, late  atomic.Uint64
-	snapshotsSent, snapshotBytesSent                        atomic.Uint64
-	snapshotsReceived, snapshotBytesReceived                atomic.Uint64
-	snapshotsRefused                                        atomic.Uint64
+	messagesSent, framesSent, coalesced, retries           atomic.Uint64
+	messagesReceived, framesReceived, shortened            atomic.Uint64
+	queueFull, expired, unsent                             atomic.Uint64
+	forged, malformed, noGroup, inboxFull, abstained, late atomic.Uint64
+	snapshotsSent, snapshotBytesSent                       atomic.Uint64
+	snapshotsReceived, snapshotBytesReceived               atomic.Uint64
+	snapshotsRefused                                       atomic.Uint64
 }
 
 func (c *counters) stats() Stats {
 	return Stats{
 		MessagesSent:     c.messagesSent.Load(),
 		FramesSent:       c.framesSent.Load(),
-		BytesSent:        c.bytesSent.Load(),
 		Coalesced:        c.coalesced.Load(),
 		Retries:          c.retries.Load(),
 		MessagesReceived: c.messagesReceived.Load(),
