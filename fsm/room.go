@@ -3,6 +3,8 @@ package fsm
 import (
 	"errors"
 	"time"
+
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // A compaction needs free space for its output until it ends, and only compactions free the space of deleted
@@ -44,9 +46,7 @@ func (s *Store) awaitRoom(bytes int, forFlush bool) error {
 		if waited >= roomWait {
 			return ErrNoRoom
 		}
-		select {
-		case <-time.After(roomPoll):
-		case <-s.done.Done():
+		if !wait.For(s.done, roomPoll) {
 			return ErrNoRoom
 		}
 	}

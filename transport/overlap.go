@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // A new CA should be trusted everywhere before it signs certificates. Some tools instead replace
@@ -58,10 +60,8 @@ func (c *credentials) succeeding(old *credentials, now time.Time) *credentials {
 // that still use their old certificates. It does not depend on any file: the old CA must not stay
 // trusted because a disk hangs.
 func (t *Transport) endOverlap(of *credentials) {
-	select {
-	case <-time.After(time.Until(of.overlap.ends)):
+	if wait.For(t.ctx, time.Until(of.overlap.ends)) {
 		t.forgetOldCA(of)
-	case <-t.ctx.Done():
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -81,9 +82,7 @@ func compareShard(ctx context.Context, c hasher, g *sharding.Group, timeout time
 		if doubt = judge(hashes); doubt == nil || errors.Is(doubt, errDiffer) || errors.Is(doubt, kv.ErrAccessDenied) {
 			break
 		}
-		select {
-		case <-time.After(comparePause):
-		case <-ctx.Done():
+		if !wait.For(ctx, comparePause) {
 			return hashes, context.Cause(ctx)
 		}
 	}

@@ -48,10 +48,8 @@ func (p *Backoff) Next(redirected bool) time.Duration {
 
 // sleep waits for d or until early is closed. It returns false if ctx ended first.
 func sleep(ctx context.Context, d time.Duration, early <-chan struct{}) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return true
 	case <-early:
 		return true

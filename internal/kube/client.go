@@ -16,6 +16,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // AccountDir is where Kubernetes mounts a pod's credentials for the API: token, ca.crt and namespace.
@@ -112,9 +114,7 @@ func (c *Client) call(ctx context.Context, method, path string, body []byte) ([]
 				return nil, again.error
 			}
 		}
-		select {
-		case <-time.After(max(pause, again.after)):
-		case <-ctx.Done():
+		if !wait.For(ctx, max(pause, again.after)) {
 			return nil, fmt.Errorf("the Kubernetes API: %w; last error: %w", context.Cause(ctx), again.error)
 		}
 	}

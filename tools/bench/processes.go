@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/manykv/manykv/internal/wait"
 )
 
 const (
@@ -131,9 +133,7 @@ func await(ctx context.Context, ready func(context.Context) error) error {
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-time.After(askEvery):
-		case <-ctx.Done():
+		if !wait.For(ctx, askEvery) {
 			return err
 		}
 	}

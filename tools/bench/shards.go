@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/benchload"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -159,12 +160,10 @@ func idleCPU(ctx context.Context, parent int, during time.Duration) (float64, er
 }
 
 func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
+	if !wait.For(ctx, d) {
 		return context.Cause(ctx)
 	}
+	return nil
 }
 
 // childrenCPU returns the CPU time that the children of a process have used so far.

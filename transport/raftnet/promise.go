@@ -107,10 +107,8 @@ func (g *Group) awaitPromise() error {
 
 // sleep waits for d. It returns false if the group ends first.
 func (g *Group) sleep(d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return true
 	case <-g.stop:
 		return false

@@ -16,6 +16,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/coordinator/route"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -216,9 +217,7 @@ func (m *backupRun) shard(ctx context.Context, shard sharding.Shard) (Shard, err
 			return s, fmt.Errorf("shard %d: %w", shard, err)
 		}
 		m.Note(fmt.Sprintf("reading shard %d from the beginning again: %v", shard, err))
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !wait.For(ctx, pause) {
 			return s, context.Cause(ctx)
 		}
 		pause = min(2*pause, lastPause)

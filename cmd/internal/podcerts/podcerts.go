@@ -15,6 +15,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/kube"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/transport/pki"
 )
 
@@ -53,9 +54,7 @@ func Supply(ctx context.Context, c Config) error {
 		if !errors.Is(err, kube.ErrConflict) {
 			return err
 		}
-		select {
-		case <-time.After(100*time.Millisecond + rand.N(400*time.Millisecond)): // random, to separate concurrent runs
-		case <-ctx.Done():
+		if !wait.For(ctx, 100*time.Millisecond+rand.N(400*time.Millisecond)) { // random, to separate concurrent runs
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/kube"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 const (
@@ -173,15 +174,8 @@ func (o *pod) exists(ctx context.Context) error {
 // untilGone polls until the StatefulSet has been deleted. No node is then left to take over the replicas, and waiting
 // for one would delay the deletion of the namespace by the whole grace period.
 func untilGone(ctx context.Context, ask func(context.Context) error) error {
-	tick := time.NewTicker(sweepEvery)
-	defer tick.Stop()
 	seen := time.Now()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	for range wait.Every(ctx, sweepEvery) {
 		asked, cancel := context.WithTimeout(ctx, replicasTimeout)
 		err := ask(asked)
 		cancel()
@@ -192,6 +186,7 @@ func untilGone(ctx context.Context, ask func(context.Context) error) error {
 			return fmt.Errorf("no StatefulSet found for %v: %w", goneAfter, err)
 		}
 	}
+	return ctx.Err()
 }
 
 // staying returns a function that reports whether a node stays a member; nodes outside the StatefulSet do.
@@ -212,15 +207,8 @@ func (o *pod) sweeps(ctx context.Context, node *cluster.Node) (stop func()) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		tick := time.NewTicker(sweepEvery)
-		defer tick.Stop()
 		said := ""
-		for {
-			select {
-			case <-tick.C:
-			case <-ctx.Done():
-				return
-			}
+		for range wait.Every(ctx, sweepEvery) {
 			err := o.sweep(ctx, node)
 			if err != nil && err.Error() != said {
 				said = err.Error()

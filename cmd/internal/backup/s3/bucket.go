@@ -19,6 +19,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/aws/smithy-go/encoding/httpbinding"
+
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // Config describes a bucket. Zero values select the documented defaults.
@@ -128,9 +130,7 @@ func (b *Bucket) retry(ctx context.Context, send func(ctx context.Context) error
 		case n == attempts:
 			return fmt.Errorf("after %d attempts: %w", n, err)
 		}
-		select {
-		case <-time.After(firstPause << (n - 1)):
-		case <-ctx.Done():
+		if !wait.For(ctx, firstPause<<(n-1)) {
 			return err
 		}
 	}
