@@ -54,7 +54,7 @@ func (l *Log) enqueue(fill func() *batch) (*batch, error) {
 	}
 	last := fill()
 	last.calls++
-	l.signal()
+	l.wake.Raise()
 	return last, nil
 }
 
@@ -94,14 +94,6 @@ const maxSpare = 1 << 20
 func (l *Log) push(b *batch) *batch {
 	l.queue = append(l.queue, b)
 	return b
-}
-
-// signal wakes the committer, or makes it check the queue once more.
-func (l *Log) signal() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
 }
 
 // commitLoop writes one batch after the other until the log is closed and the

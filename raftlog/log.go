@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/internal/signal"
 )
 
 // journal stores records: a raft.LogStore whose entries are our group commits,
@@ -43,8 +45,8 @@ type Log struct {
 	fullAt int64    // the size above which Full sends its next token; 0 after a Reclaim
 	yields int      // maxYields, except in tests
 
-	full chan struct{} // 1 slot; returned by Full
-	wake chan struct{} // 1 slot; signals that queue or closed has changed
+	full signal.Flag   // returned by Full
+	wake signal.Flag   // wakes the committer when queue or closed has changed
 	done chan struct{} // closed when the committer has ended
 	seq  uint64        // the last record written; used by rebuild, then only by the committer
 
@@ -78,8 +80,8 @@ func newLog(cfg Config, j journal) *Log {
 		cache:       newCache(cfg.CacheBytes),
 		shards:      make(map[uint32]*Shard),
 		yields:      maxYields,
-		full:        make(chan struct{}, 1),
-		wake:        make(chan struct{}, 1),
+		full:        signal.NewFlag(),
+		wake:        signal.NewFlag(),
 		done:        make(chan struct{}),
 	}
 	if cfg.Store == StoreBolt {
@@ -110,7 +112,7 @@ func (l *Log) Close() error {
 	l.mu.Lock()
 	l.closed = true
 	l.mu.Unlock()
-	l.signal()
+	l.wake.Raise()
 	<-l.done
 	l.closing.Do(func() {
 		l.reclaiming.Lock()

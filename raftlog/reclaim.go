@@ -21,10 +21,7 @@ func (l *Log) signalFull() {
 		return
 	}
 	l.fullAt = l.stats.Journal + l.limit/8
-	select {
-	case l.full <- struct{}{}:
-	default:
-	}
+	l.full.Raise()
 }
 
 // Reclaim deletes the oldest records of the journal and returns by how many bytes of frames the

@@ -6,6 +6,8 @@ import (
 	"container/heap"
 	"sync"
 	"time"
+
+	"github.com/manykv/manykv/internal/signal"
 )
 
 // lateQueue holds packets until their time has come.
@@ -14,7 +16,7 @@ type lateQueue struct {
 	packets lateHeap
 	added   uint64
 
-	wake chan struct{} // signals a packet that is due earlier than the one waited for
+	wake signal.Flag // signals a packet that is due earlier than the one waited for
 	stop chan struct{}
 	done chan struct{}
 }
@@ -43,7 +45,7 @@ func (h *lateHeap) Pop() any {
 }
 
 func newLateQueue() *lateQueue {
-	q := &lateQueue{wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
+	q := &lateQueue{wake: signal.NewFlag(), stop: make(chan struct{}), done: make(chan struct{})}
 	go q.run()
 	return q
 }
@@ -54,10 +56,7 @@ func (q *lateQueue) add(at time.Time, l *link, packet []byte) {
 	q.added++
 	heap.Push(&q.packets, latePacket{at, q.added, l, packet})
 	if q.packets[0].number == q.added {
-		select {
-		case q.wake <- struct{}{}:
-		default:
-		}
+		q.wake.Raise()
 	}
 }
 
