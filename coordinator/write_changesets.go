@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -56,7 +57,7 @@ func (g *GroupedWriter) ChangeEach(ctx context.Context, bucket uint64, sets []Ch
 		c.sets, c.changes, c.size = append(c.sets, set), append(c.changes, set.Changes...), c.size+size
 	}
 	if len(commands) > 0 {
-		concurrently(len(commands), func(i int) { g.change(ctx, bucket, commands[i]) })
+		wait.EachLimited(len(commands), maxConcurrent, func(i int) { g.change(ctx, bucket, commands[i]) })
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -91,12 +92,12 @@ func (g *GroupedWriter) Increment(ctx context.Context, bucket uint64, key string
 func (g *GroupedWriter) IncrementEach(ctx context.Context, bucket uint64, each []Increment) {
 	invalid := func(n Increment) bool { return g.c.cfg.Limits.CheckKey(n.Key) != nil }
 	if len(each) == 0 || slices.ContainsFunc(each, invalid) || !g.mayWait(ctx) {
-		concurrently(len(each), func(i int) { g.incrementAlone(ctx, bucket, &each[i]) })
+		wait.EachLimited(len(each), maxConcurrent, func(i int) { g.incrementAlone(ctx, bucket, &each[i]) })
 		return
 	}
 	parts := g.divide(ctx, portionKey{op: wire.OpIncrement, bucket: bucket}, portion{increments: each}, len(each), func(i int) string { return each[i].Key })
 	alone := func() {
-		concurrently(len(parts), func(i int) { g.write(ctx, parts[i].Key, []*portion{parts[i].In}) })
+		wait.EachLimited(len(parts), maxConcurrent, func(i int) { g.write(ctx, parts[i].Key, []*portion{parts[i].In}) })
 	}
 	g.waves.Do(ctx, alone, func() []group.Part[portionKey, *portion] { return parts })
 }

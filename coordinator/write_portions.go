@@ -5,12 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -80,7 +79,7 @@ func (g *GroupedWriter) writePortions(ctx context.Context, key portionKey, porti
 		keys, size = keys+len(p.positions), size+bytes
 	}
 	calls = append(calls, portions[from:])
-	concurrently(len(calls), func(i int) { g.write(ctx, key, calls[i]) })
+	wait.EachLimited(len(calls), maxConcurrent, func(i int) { g.write(ctx, key, calls[i]) })
 }
 
 // bytes returns the size of a portion's pairs.
@@ -165,7 +164,7 @@ func (g *GroupedWriter) isolate(ctx context.Context, key portionKey, portions []
 			}
 		}
 	}
-	concurrently(len(again), func(i int) { again[i]() })
+	wait.EachLimited(len(again), maxConcurrent, func(i int) { again[i]() })
 }
 
 // setError returns the error of a set from the results of its portions.
@@ -215,19 +214,3 @@ func allAre(outcomes []kv.Outcome, are kv.Outcome) bool {
 
 // maxConcurrent limits the goroutines and calls of one write.
 const maxConcurrent = 128
-
-// concurrently calls do for 0 to n-1, many of them at the same time.
-func concurrently(n int, do func(i int)) {
-	var next atomic.Int64
-	work := func() {
-		for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
-			do(i)
-		}
-	}
-	var all sync.WaitGroup
-	for range min(n, maxConcurrent) - 1 {
-		all.Go(work)
-	}
-	work()
-	all.Wait()
-}

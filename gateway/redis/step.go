@@ -62,7 +62,7 @@ func (s *step) execute(ops []*operation) {
 	}
 	s.reply()
 	jobs = append(jobs, s.prepare(together)...)
-	wait.EachLimited(jobs, jobsAtOnce, func(job func()) { job() })
+	wait.EachLimited(len(jobs), jobsAtOnce, func(i int) { jobs[i]() })
 	for _, o := range changing {
 		s.c.noteDoubt(o.err, s.bucket, o.keys)
 	}

@@ -195,5 +195,5 @@ func (s *step) increment(groups []*group) {
 			o.finish(err)
 		}
 	}
-	wait.EachLimited(refused, jobsAtOnce, func(g *group) { s.settle(g, s.atomically(g)) })
+	wait.EachLimited(len(refused), jobsAtOnce, func(i int) { s.settle(refused[i], s.atomically(refused[i])) })
 }

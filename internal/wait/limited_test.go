@@ -12,7 +12,7 @@ func TestEachLimited(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var calls atomic.Int64
 			began := time.Now()
-			EachLimited(make([]int, items), 3, func(int) {
+			EachLimited(items, 3, func(int) {
 				time.Sleep(time.Second)
 				calls.Add(1)
 			})

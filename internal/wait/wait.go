@@ -50,17 +50,17 @@ func Each[K, V any](items iter.Seq2[K, V], do func(K, V)) {
 	all.Wait()
 }
 
-// EachLimited is Each for a slice, with at most limit calls at a time. The caller's goroutine makes some of
-// them, so a single item needs no other.
-func EachLimited[T any](items []T, limit int, do func(T)) {
+// EachLimited calls do for 0 to n-1, with at most limit calls at a time, and waits for all of them. The
+// caller's goroutine makes some of the calls, so a single one needs no other.
+func EachLimited(n, limit int, do func(i int)) {
 	var taken atomic.Int64
 	work := func() {
-		for n := taken.Add(1); n <= int64(len(items)); n = taken.Add(1) {
-			do(items[n-1])
+		for i := int(taken.Add(1)) - 1; i < n; i = int(taken.Add(1)) - 1 {
+			do(i)
 		}
 	}
 	var all sync.WaitGroup
-	for range min(len(items), limit) - 1 {
+	for range min(n, limit) - 1 {
 		all.Go(work)
 	}
 	work()

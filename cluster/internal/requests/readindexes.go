@@ -46,8 +46,9 @@ func (s *Server) askLeaders(ctx context.Context, following []*readPart, level kv
 		leader := rd.r.Leader()
 		byLeader[leader] = append(byLeader[leader], rd)
 	}
-	wait.EachLimited(slices.Collect(maps.Keys(byLeader)), len(byLeader), func(leader sharding.NodeID) {
-		s.askLeader(ctx, leader, byLeader[leader], level)
+	leaders := slices.Collect(maps.Keys(byLeader))
+	wait.EachLimited(len(leaders), len(leaders), func(i int) {
+		s.askLeader(ctx, leaders[i], byLeader[leaders[i]], level)
 	})
 }
 
