@@ -40,11 +40,7 @@ func DecodeOrderRequest(b []byte) (s sharding.Shard, orders []fsm.Order, err err
 //
 //	version u8 · count varint · count × shard u32
 func AppendIndexed(shards []sharding.Shard) []byte {
-	b := binary.AppendUvarint([]byte{peer.WireVersion}, uint64(len(shards)))
-	for _, s := range shards {
-		b = binary.BigEndian.AppendUint32(b, uint32(s))
-	}
-	return b
+	return peer.AppendShards([]byte{peer.WireVersion}, shards)
 }
 
 func decodeIndexed(answer []byte, err error) ([]sharding.Shard, error) {
@@ -52,9 +48,6 @@ func decodeIndexed(answer []byte, err error) ([]sharding.Shard, error) {
 		return nil, err
 	}
 	d := peer.NewDecoder(answer)
-	shards := make([]sharding.Shard, d.Count(4))
-	for i := range shards {
-		shards[i] = sharding.Shard(d.U32())
-	}
+	shards := peer.DecodeShards(d)
 	return shards, d.Finish()
 }

@@ -140,10 +140,7 @@ func campaignOrder(self raft.ServerID, s sharding.Shard, voters []raft.ServerID,
 //	answer:  version u8 · count × (lost flag · term u64 · index u64)
 func (b *Balancer) callLeaderLost(ctx context.Context, server raft.ServerID, leader sharding.NodeID, shards []sharding.Shard) ([]leaderLoss, error) {
 	request := kv.AppendString(kv.AppendString([]byte{peer.WireVersion}, string(server)), string(leader))
-	request = binary.AppendUvarint(request, uint64(len(shards)))
-	for _, s := range shards {
-		request = binary.BigEndian.AppendUint32(request, uint32(s))
-	}
+	request = peer.AppendShards(request, shards)
 	reply, err := b.cfg.Peers.Call(ctx, datadir.NodeOf(server), peer.MethodLeaderLost, request)
 	if err != nil {
 		return nil, err
@@ -160,10 +157,7 @@ func (b *Balancer) callLeaderLost(ctx context.Context, server raft.ServerID, lea
 func (b *Balancer) ServeLeaderLost(ctx context.Context, request []byte) ([]byte, error) {
 	d := peer.NewDecoder(request)
 	server, leader := raft.ServerID(d.String()), sharding.NodeID(d.String())
-	shards := make([]sharding.Shard, d.Count(4))
-	for i := range shards {
-		shards[i] = sharding.Shard(d.U32())
-	}
+	shards := peer.DecodeShards(d)
 	if err := d.Finish(); err != nil {
 		return nil, err
 	}

@@ -121,10 +121,7 @@ type ReadIndex struct {
 //	request: version u8 · count varint · count × shard u32
 //	answer:  version u8 · count × (code u8 · index u64 · leader string)
 func (n *Nodes) ReadIndexes(ctx context.Context, leader sharding.NodeID, shards []sharding.Shard, level kv.Level) ([]ReadIndex, error) {
-	request := binary.AppendUvarint([]byte{WireVersion}, uint64(len(shards)))
-	for _, s := range shards {
-		request = binary.BigEndian.AppendUint32(request, uint32(s))
-	}
+	request := AppendShards([]byte{WireVersion}, shards)
 	var b []byte
 	var known bool
 	var err error

@@ -1,6 +1,11 @@
 package peer
 
-import "github.com/manykv/manykv/kv"
+import (
+	"encoding/binary"
+
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
 
 // Methods between nodes. Methods that clients may also use are in package wire. The numbers are
 // part of the protocol.
@@ -60,3 +65,23 @@ const WireVersion = 1
 
 // NewDecoder returns a decoder for the part of a message that follows its version.
 func NewDecoder(b []byte) *kv.Decoder { return kv.NewVersioned(b, "protocol", WireVersion) }
+
+// AppendShards appends a list of shards:
+//
+//	count varint · count × shard u32
+func AppendShards(dst []byte, shards []sharding.Shard) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(shards)))
+	for _, s := range shards {
+		dst = binary.BigEndian.AppendUint32(dst, uint32(s))
+	}
+	return dst
+}
+
+// DecodeShards reads what AppendShards wrote.
+func DecodeShards(d *kv.Decoder) []sharding.Shard {
+	shards := make([]sharding.Shard, d.Count(4))
+	for i := range shards {
+		shards[i] = sharding.Shard(d.U32())
+	}
+	return shards
+}

@@ -67,10 +67,7 @@ func (r *Replica) askStaged(server raft.ServerID) (fsm.Checkpoint, error) {
 // ServeReadIndexes confirms reads for replicas on other nodes.
 func (s *Set) ServeReadIndexes(ctx context.Context, request []byte, level kv.Level) ([]byte, error) {
 	d := peer.NewDecoder(request)
-	shards := make([]sharding.Shard, d.Count(4))
-	for i := range shards {
-		shards[i] = sharding.Shard(d.U32())
-	}
+	shards := peer.DecodeShards(d)
 	if err := d.Finish(); err != nil {
 		return nil, err
 	}
