@@ -273,6 +273,20 @@ func (n *Net) group(shard uint32) *Group {
 	return n.groups[shard]
 }
 
+// decode returns a record's message. It counts and rejects one that is malformed or names another sender than src.
+func (n *Net) decode(from transport.Identity, src raft.ServerAddress, rec record) (msg any, ok bool) {
+	msg, err := decodeMessage(rec.kind, rec.body)
+	if err != nil {
+		n.malformed(from, fmt.Errorf("shard %d: %w", rec.shard, err))
+		return nil, false
+	}
+	if !headerNames(msg, src) {
+		n.count.forged.Add(1)
+		return nil, false
+	}
+	return msg, true
+}
+
 func (n *Net) receive(from transport.Identity, src raft.ServerAddress, rec record) {
 	g := n.group(rec.shard)
 	if g == nil {
@@ -283,13 +297,8 @@ func (n *Net) receive(from transport.Identity, src raft.ServerAddress, rec recor
 		n.malformed(from, fmt.Errorf("shard %d: message of kind %d outside a bulk stream", rec.shard, rec.kind))
 		return
 	}
-	msg, err := decodeMessage(rec.kind, rec.body)
-	if err != nil {
-		n.malformed(from, fmt.Errorf("shard %d: %w", rec.shard, err))
-		return
-	}
-	if !headerNames(msg, src) {
-		n.count.forged.Add(1)
+	msg, ok := n.decode(from, src, rec)
+	if !ok {
 		return
 	}
 	if rec.kind.request() {

@@ -179,13 +179,8 @@ func (n *Net) ReceiveBulk(from transport.Identity, conn net.Conn) {
 		n.malformed(from, fmt.Errorf("message of kind %d on a bulk stream, want %d", rec.kind, kindInstallSnapshot))
 		return
 	}
-	msg, err := decodeMessage(rec.kind, rec.body)
-	if err != nil {
-		n.malformed(from, fmt.Errorf("shard %d: %w", rec.shard, err))
-		return
-	}
-	if !headerNames(msg, src) {
-		n.count.forged.Add(1)
+	msg, ok := n.decode(from, src, rec)
+	if !ok {
 		return
 	}
 	resp, err := n.install(from, rec.shard, msg.(*raft.InstallSnapshotRequest), in, conn)
