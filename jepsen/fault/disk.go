@@ -40,16 +40,10 @@ func (j *injection) powerCutOnSlowDisks() error {
 	}
 	quick := j.node()
 	slow := slices.DeleteFunc(slices.Clone(j.n.Nodes), func(n *testbed.Node) bool { return n == quick })
-	delay := between(j.rand, 50*time.Millisecond, 250*time.Millisecond)
-	var err error
-	for _, node := range slow {
-		err = errors.Join(err, node.Disk.SetFault(disk.Fault{On: disk.OnSync, Delay: delay}))
-	}
+	heal, err := j.slowSyncs(slow, 50*time.Millisecond, 250*time.Millisecond)
 	wait.For(j.ctx, before)
 	err = errors.Join(err, j.cutPower(j.n.Nodes))
-	for _, node := range slow {
-		node.Disk.ClearFaults()
-	}
+	heal()
 	if err := errors.Join(err, testbed.StartNodes(slow...)); err != nil {
 		return err
 	}
@@ -165,6 +159,20 @@ func (j *injection) hungSync() error {
 	return j.failing(setting(disk.Fault{On: disk.OnSync, Hang: true}))
 }
 
+// slowSyncs adds the same random delay to every sync of some nodes. The caller must call heal, even after an error.
+func (j *injection) slowSyncs(nodes []*testbed.Node, shortest, longest time.Duration) (heal func(), err error) {
+	delay := between(j.rand, shortest, longest)
+	j.detail("each sync takes %v longer", delay.Round(time.Millisecond))
+	for _, node := range nodes {
+		err = errors.Join(err, node.Disk.SetFault(disk.Fault{On: disk.OnSync, Delay: delay}))
+	}
+	return func() {
+		for _, node := range nodes {
+			node.Disk.ClearFaults()
+		}
+	}, err
+}
+
 // slowSync makes each sync of a node take long, but not so long that it gives up.
 func (j *injection) slowSync() error {
 	node := j.node()
@@ -172,13 +180,12 @@ func (j *injection) slowSync() error {
 		return err
 	}
 	j.record.Nodes = []string{node.Name}
-	delay := between(j.rand, time.Millisecond, 500*time.Millisecond)
-	j.detail("each sync takes %v longer", delay.Round(time.Millisecond))
-	if err := node.Disk.SetFault(disk.Fault{On: disk.OnSync, Delay: delay}); err != nil {
+	heal, err := j.slowSyncs([]*testbed.Node{node}, time.Millisecond, 500*time.Millisecond)
+	defer heal()
+	if err != nil {
 		return err
 	}
 	j.wait(shortestCut, longestCut)
-	node.Disk.ClearFaults()
 	return nil
 }
 
@@ -189,13 +196,10 @@ func (j *injection) killOnSlowDisks() error {
 	if err := j.holdDisks(j.n.Nodes...); err != nil {
 		return err
 	}
-	delay := between(j.rand, 50*time.Millisecond, 250*time.Millisecond)
-	j.detail("each sync takes %v longer", delay.Round(time.Millisecond))
-	for _, node := range j.n.Nodes {
-		defer node.Disk.ClearFaults()
-		if err := node.Disk.SetFault(disk.Fault{On: disk.OnSync, Delay: delay}); err != nil {
-			return err
-		}
+	heal, err := j.slowSyncs(j.n.Nodes, 50*time.Millisecond, 250*time.Millisecond)
+	defer heal()
+	if err != nil {
+		return err
 	}
 	wait.For(j.ctx, before)
 	return j.killLeader()
