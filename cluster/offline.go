@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -63,9 +64,7 @@ func (o *DumpOptions) wants(shard sharding.Shard, index uint64) bool {
 // crash, many more may be committed. It returns how many selected entries it omitted because they
 // are not known to be committed.
 func DumpLog(dir string, o DumpOptions, w io.Writer) (left int, err error) {
-	if o.LogStore == "" {
-		o.LogStore = raftlog.StoreWAL
-	}
+	o.LogStore = cmp.Or(o.LogStore, raftlog.StoreWAL)
 	store, err := datadir.OpenStoppedStore(dir)
 	if err != nil {
 		return 0, err

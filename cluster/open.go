@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -242,10 +243,7 @@ const connectWait = 250 * time.Millisecond
 // advertised returns the address to advertise. If the listen port is 0, it is the port that the
 // system chose.
 func (n *Node) advertised() (string, error) {
-	addr := n.cfg.Advertise
-	if addr == "" {
-		addr = n.cfg.Listen
-	}
+	addr := cmp.Or(n.cfg.Advertise, n.cfg.Listen)
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return "", fmt.Errorf("advertise address %q: %w", addr, err)

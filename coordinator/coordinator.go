@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -92,9 +93,7 @@ func New(cfg Config) (*Coordinator, error) {
 	if cfg.Reserve == nil {
 		cfg.Reserve, cfg.Release = func(int64, int64) bool { return true }, func(int64) {}
 	}
-	if cfg.AttemptTimeout == 0 {
-		cfg.AttemptTimeout = 2 * time.Second
-	}
+	cfg.AttemptTimeout = cmp.Or(cfg.AttemptTimeout, 2*time.Second)
 	router := &route.Router{Config: route.Config{
 		Self: cfg.Self, Serve: cfg.Serve, Call: cfg.Call, FetchMap: cfg.FetchMap, AttemptTimeout: cfg.AttemptTimeout,
 	}}

@@ -244,8 +244,7 @@ func (s *Session) end(w *call, cause error) (value uint64, err error) {
 	if err == nil {
 		return w.value, nil
 	}
-	var batch *kv.BatchError
-	if held && errors.As(err, &batch) {
+	if batch, ok := errors.AsType[*kv.BatchError](err); held && ok {
 		batch.Call, batch.Err = w.Origin.Seq, &heldError{batch.Err, s}
 	}
 	return 0, err

@@ -56,9 +56,7 @@ func (g *GroupedWriter) ChangeEach(ctx context.Context, bucket uint64, sets []Ch
 		}
 		c.sets, c.changes, c.size = append(c.sets, set), append(c.changes, set.Changes...), c.size+size
 	}
-	if len(commands) > 0 {
-		wait.EachLimited(len(commands), maxConcurrent, func(i int) { g.change(ctx, bucket, commands[i]) })
-	}
+	wait.EachLimited(len(commands), maxConcurrent, func(i int) { g.change(ctx, bucket, commands[i]) })
 }
 
 func classOf(shard sharding.Shard, changes []kv.Change) changeClass {

@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"fmt"
 	"unicode"
 	"unicode/utf8"
@@ -39,17 +40,12 @@ type Limits struct {
 
 // WithDefaults returns l with zero fields set to their defaults.
 func (l Limits) WithDefaults() Limits {
-	set := func(v *int, def int) {
-		if *v == 0 {
-			*v = def
-		}
-	}
-	set(&l.KeyBytes, 4<<10)
-	set(&l.ValueBytes, MaxValueBytes)
-	set(&l.BatchKeys, 10_000)
-	set(&l.BatchBytes, 32<<20)
-	set(&l.AnswerBytes, 64<<20)
-	set(&l.EntryBytes, MaxCommandBytes)
+	l.KeyBytes = cmp.Or(l.KeyBytes, 4<<10)
+	l.ValueBytes = cmp.Or(l.ValueBytes, MaxValueBytes)
+	l.BatchKeys = cmp.Or(l.BatchKeys, 10_000)
+	l.BatchBytes = cmp.Or(l.BatchBytes, 32<<20)
+	l.AnswerBytes = cmp.Or(l.AnswerBytes, 64<<20)
+	l.EntryBytes = cmp.Or(l.EntryBytes, MaxCommandBytes)
 	return l
 }
 

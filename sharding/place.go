@@ -1,6 +1,7 @@
 package sharding
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -48,18 +49,14 @@ func metaVoters(nodes int) int {
 // the shards of a small cluster get more replicas as it grows. If shards is 0, there are
 // ShardsPerNode for each node; if replicas is 0, it is ReplicasPerShard.
 func Found(cluster uint64, nodes []Node, shards, replicas int) (*Map, error) {
-	if shards == 0 {
-		shards = min(ShardsPerNode*len(nodes), MaxLanes)
-	}
+	shards = cmp.Or(shards, min(ShardsPerNode*len(nodes), MaxLanes))
 	if shards < 1 || shards > MaxLanes {
 		return nil, fmt.Errorf("%d shards, want 1 to %d", shards, MaxLanes)
 	}
 	if len(nodes) < 1 || len(nodes) > NodeLimit {
 		return nil, fmt.Errorf("%d nodes, want 1 to %d", len(nodes), NodeLimit)
 	}
-	if replicas == 0 {
-		replicas = ReplicasPerShard
-	}
+	replicas = cmp.Or(replicas, ReplicasPerShard)
 	if replicas < 1 || replicas > MaxReplicas {
 		return nil, fmt.Errorf("%d replicas of each shard, want 1 to %d", replicas, MaxReplicas)
 	}

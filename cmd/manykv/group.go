@@ -1,6 +1,8 @@
 package main
 
 import (
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
@@ -27,12 +29,9 @@ func group(use, short string, commands ...*cobra.Command) *cobra.Command {
 }
 
 func names(commands []*cobra.Command) string {
-	list := ""
-	for i, c := range commands {
-		if i > 0 {
-			list += ", "
-		}
-		list += c.Name()
+	var list []string
+	for _, c := range commands {
+		list = append(list, c.Name())
 	}
-	return list
+	return strings.Join(list, ", ")
 }

@@ -236,8 +236,7 @@ func DecodeFailure(d *kv.Decoder) (code kv.Code, detail string) {
 
 // Cause returns the cause of a failed batch without its counts, which the receiver adds itself.
 func Cause(err error) error {
-	var batch *kv.BatchError
-	if errors.As(err, &batch) {
+	if batch, ok := errors.AsType[*kv.BatchError](err); ok {
 		return batch.Err
 	}
 	return err

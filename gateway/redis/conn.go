@@ -101,8 +101,7 @@ func (c *conn) serve() {
 	}
 	for !c.closing {
 		err := c.answerArrived()
-		var broken protocolError
-		if errors.As(err, &broken) {
+		if broken, ok := errors.AsType[protocolError](err); ok {
 			c.out.fail(broken)
 		}
 		if c.broken != nil || c.flush() != nil || err != nil {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -104,12 +105,7 @@ func (f *File) Into(settings any) error {
 
 // inOrder returns the settings in the order of the file, so that the first mistake is reported.
 func (f *File) inOrder() []string {
-	names := make([]string, 0, len(f.values))
-	for name := range f.values {
-		names = append(names, name)
-	}
-	slices.SortFunc(names, func(a, b string) int { return f.lines[a] - f.lines[b] })
-	return names
+	return slices.SortedFunc(maps.Keys(f.values), func(a, b string) int { return f.lines[a] - f.lines[b] })
 }
 
 // meant suggests a known setting in place of an unknown one.

@@ -2,6 +2,7 @@ package lua
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha1"
 	"encoding/binary"
@@ -119,10 +120,7 @@ func execute(ctx context.Context, r Run, function string, input []byte, params .
 	if err != nil {
 		return nil, err
 	}
-	limit := r.Limits.Time
-	if limit == 0 {
-		limit = DefaultTime
-	}
+	limit := cmp.Or(r.Limits.Time, DefaultTime)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, &LimitError{Limit: "time", Allowed: limit.String()})
 	defer cancel()
 	in.Run, in.began, in.taken = r, time.Now(), input

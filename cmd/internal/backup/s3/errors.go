@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"crypto/tls"
 	"encoding/xml"
 	"errors"
@@ -21,10 +22,7 @@ type Error struct {
 }
 
 func (e *Error) Error() string {
-	text := e.Code
-	if text == "" {
-		text = http.StatusText(e.Status)
-	}
+	text := cmp.Or(e.Code, http.StatusText(e.Status))
 	if e.Message != "" {
 		text += ": " + e.Message
 	}
