@@ -120,7 +120,7 @@ func (m *moduleWriter) lowering(finish uint32) []byte {
 		opI32Const, 0, opCallTable,
 	}
 	code = appendU32(code, m.typeOf(reallocParams, oneWord))
-	code = append(code, 0, // of table 0
+	code = append(code, 0, // in table 0
 		0x36, 2, 0, // i32.store: the address
 		opLocalGet, 1, opI32Const, blockBytes, 0x6a, opLocalTee, 1, // p += 8
 		opLocalGet, 2, 0x47, // i32.ne

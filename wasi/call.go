@@ -19,7 +19,7 @@ type call struct {
 	adapter api.Module // the caller
 	args    []uint64   // invalid once the number of blocks has overwritten them
 	answer  answer
-	keys    uint64 // of a listing
+	keys    uint64 // keys that a listing has returned
 	phase   phase
 	spin    bool // the function belongs to Spin's own interface
 }

@@ -205,7 +205,7 @@ func (r *wasmReader) externName() string {
 // externType is the type of an import or export.
 type externType struct {
 	sort  externSort
-	index uint32 // of its type
+	index uint32 // index of its type
 	equal bool   // for a type: equal to the one at index, not a resource
 }
 

@@ -22,7 +22,7 @@ type Guest struct {
 	broken   bool                 // an import is not a function, or has the wrong type
 	trapped  []Import             // unknown functions: see traps.go
 	traps    api.Module           // provides them; nil if there are none
-	types    map[string]signature // of a component's exports; nil: it is a core module
+	types    map[string]signature // types of a component's exports; nil: it is a core module
 	system   bool                 // it imports WASI 0.2
 	// instances are the interfaces that a component exports.
 	instances []string

@@ -52,7 +52,7 @@ func (c Config) withDefaults() (Config, error) {
 // Host runs guests. It is safe for concurrent use.
 type Host struct {
 	cfg      Config
-	cache    io.Closer // of compiled code; may be nil
+	cache    io.Closer // cache of compiled code; may be nil
 	runtime  wazero.Runtime
 	adapters [dialects]wazero.CompiledModule
 	link     wazero.CompiledModule

@@ -103,7 +103,7 @@ var interfaceName = regexp.MustCompile(`^[\w-]{1,60}:[\w-]{1,60}/[\w-]{1,60}(@[\
 // importError returns an error if an import cannot be satisfied.
 func (g *Guest) importError() error {
 	e := &ImportError{Unknown: !g.broken}
-	var first []Import // of each module
+	var first []Import // the first import of each module
 	count := make(map[string]int)
 	for _, i := range g.imports {
 		if i.Missing == "" {

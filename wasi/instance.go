@@ -54,11 +54,11 @@ type Instance struct {
 	policy    Policy
 	handles   handles
 	dirs      []preview2.Dir
-	system    *preview2.System // of WASI 0.2; nil: the guest does not import it
+	system    *preview2.System // state of WASI 0.2; nil: the guest does not import it
 	realloc   api.Function     // the guest's cabi_realloc, for WASI 0.2
 	call      call
-	sizes     []byte          // of blocks, on their way to the adapter
-	running   context.Context // of the call in progress, for sleeps
+	sizes     []byte          // sizes of blocks, on their way to the adapter
+	running   context.Context // context of the call in progress, for sleeps
 	broken    atomic.Bool     // a call has failed
 	busy      atomic.Bool
 

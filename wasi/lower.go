@@ -39,7 +39,7 @@ var (
 )
 
 const (
-	foundBytes = 20 // of an element of get-many's list
+	foundBytes = 20 // size of an element of get-many's list
 
 	caseNoSuchStore  = 0
 	caseAccessDenied = 1
@@ -55,7 +55,7 @@ const (
 // answer is a result being written to a guest's memory.
 type answer struct {
 	ret    uint32  // address of the caller's area
-	area   area    // of the caller
+	area   area    // the caller's area
 	image  []byte  // the area, then the list's elements
 	blocks []block // to be allocated by the guest
 }

@@ -52,7 +52,7 @@ type MemoryBucket struct {
 
 	mu      sync.RWMutex
 	rows    map[string]row // values are immutable
-	version uint64         // of the last write
+	version uint64         // version of the last write
 	listed  []place        // all keys in the order of ListKeys; nil: outdated
 }
 

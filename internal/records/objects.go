@@ -95,7 +95,7 @@ func (r *jsonReader) read() error {
 		r.t.begin()
 		c := r.t.space()
 		switch seen := r.t.ahead(len(byteOrderMark)); {
-		case bytes.HasPrefix(seen, []byte(byteOrderMark)): // of a concatenated file
+		case bytes.HasPrefix(seen, []byte(byteOrderMark)): // another file begins here
 			r.t.use(len(byteOrderMark))
 			continue
 		case len(seen) == 0, len(seen) < len(byteOrderMark) && r.t.broken():

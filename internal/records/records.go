@@ -16,10 +16,10 @@ import (
 // Record is a pair and its position in the input.
 type Record struct {
 	kv.Pair
-	Type   kv.Type   // of the value
+	Type   kv.Type   // type of the value
 	Expiry time.Time // the zero time means never
 	Line   int       // the line on which it begins, or its row in Parquet, from 1
-	Format Format    // of the input
+	Format Format    // format of the input
 	// Metadata reports whether the input has metadata for the pair, which is omitted.
 	Metadata bool
 	// Offset is the byte offset of the next line in the input, or 0 if reading cannot resume there.

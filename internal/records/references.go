@@ -38,8 +38,8 @@ const maxRemembered = MaxRecord
 // expander reads the references in values.
 type expander struct {
 	asked  References
-	values map[string][]byte // of earlier lines; only if references are expanded
-	bytes  int               // of values, approximately
+	values map[string][]byte // values of earlier lines; only if references are expanded
+	bytes  int               // approximate size of values
 }
 
 // dollar returns what the '$' at the start of a text stands for, and the text after it.

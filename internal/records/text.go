@@ -28,7 +28,7 @@ type text struct {
 	base    int64 // offset of buf[0] in the input
 	begun   int64 // offset of the current record
 	end     error // the error that ended reading
-	line    int   // of the next byte, from 1
+	line    int   // line of the next byte, from 1
 	afterCR int64 // the offset after the last carriage return
 	lineEnd byte  // LF or CR, as on the first line; 0 while unknown
 	plain   bool  // offsets are those of the original input

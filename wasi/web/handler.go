@@ -235,7 +235,7 @@ func (h *Handler) process(log *messages) wasi.Process {
 // messages logs up to maxLines of an instance's wasi:logging messages. Only the instance uses it, one call at a time.
 type messages struct {
 	logger *slog.Logger
-	path   string // of the request; empty while the instance waits for one
+	path   string // path of the request; empty while the instance waits for one
 	logged int
 }
 

@@ -12,10 +12,10 @@ import (
 
 // Config has the options that all transfers share. Zero values select the defaults.
 type Config struct {
-	Timeout  time.Duration // of each call; default 10 s
+	Timeout  time.Duration // limit for each call; default 10 s
 	Parallel int           // the most batches in flight; default 32 for writes, 4 for reads
 	Follow   bool          // also follow links to directories and to files outside the source directory
-	Prefix   string        // of the keys to export; default: all keys
+	Prefix   string        // selects the keys to export; default: all keys
 
 	Input records.Options // how to read files of pairs; default: detect the format
 	Stdin io.Reader       // read for the file name "-"

@@ -16,7 +16,7 @@ type export struct {
 	Config
 	from   source
 	keys   atomic.Int64
-	bytes  atomic.Int64 // of keys and values
+	bytes  atomic.Int64 // size of keys and values
 	cursor uint64       // all pairs before it are written
 }
 

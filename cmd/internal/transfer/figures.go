@@ -27,7 +27,7 @@ func (f *FileFigures) String() string {
 // PairFigures are the statistics of a transfer of pairs.
 type PairFigures struct {
 	Keys       int64   `json:"keys"`  // number of pairs: a key that occurs twice counts twice
-	Bytes      int64   `json:"bytes"` // of keys and values
+	Bytes      int64   `json:"bytes"` // size of keys and values
 	Seconds    float64 `json:"seconds"`
 	KeysPerSec float64 `json:"keys_per_second"`
 	MBPerSec   float64 `json:"mb_per_second"`

@@ -51,7 +51,7 @@ type fileImport struct {
 	to       setter
 	mark     *bookmark
 	pipeline *Pipeline
-	seen     *pairsHash // of all pairs that were sent, now or before the import was resumed
+	seen     *pairsHash // hash of all pairs that were sent, now or before the import was resumed
 	imported
 	unfinished stretches
 }

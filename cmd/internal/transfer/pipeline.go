@@ -38,7 +38,7 @@ type Batch struct {
 // written. It is safe for concurrent use.
 type Pipeline struct {
 	cfg    Config
-	ctx    context.Context // of the writes
+	ctx    context.Context // context of the writes
 	open   context.Context // ends with ctx, or with the first failure
 	stop   context.CancelCauseFunc
 	window *window
@@ -49,7 +49,7 @@ type Pipeline struct {
 	mu       sync.Mutex          // guards the fields below; taken before window.mu
 	ended    sync.Cond           // a write has ended, or flights has become shorter
 	flights  []*flight           // the batches that are not done, in order
-	bytes    int64               // of flights
+	bytes    int64               // size of flights
 	keys     map[uint64]struct{} // hashes of their Keys; a collision only makes a batch wait
 	retiring bool                // a goroutine is calling Done or save
 }

@@ -55,7 +55,7 @@ type importState struct {
 	Modified time.Time `json:"modified,omitzero"`
 	Keys     int64     `json:"keys"`              // imported so far
 	Expired  int64     `json:"expired,omitempty"` // those of Keys that were omitted because they had expired
-	Hash     string    `json:"hash,omitempty"`    // of the imported keys and their values
+	Hash     string    `json:"hash,omitempty"`    // hash of the imported keys and their values
 	// Cursor is the cursor for the next SCAN. It is valid for the process with this run id.
 	Cursor string `json:"cursor,omitempty"`
 	RunID  string `json:"run_id,omitempty"`

@@ -10,7 +10,7 @@ import (
 // stretch is consecutive pairs of a file.
 type stretch struct {
 	pairs       int
-	unit        string // of first and last: line or row
+	unit        string // what first and last count: line or row
 	first, last int
 	written     bool
 }

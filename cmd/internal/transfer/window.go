@@ -27,7 +27,7 @@ type window struct {
 	mu      sync.Mutex // guards the fields below
 	size    float64
 	found   bool          // the cluster's limit has been met; until then, size doubles in each round trip
-	fastest time.Duration // of all successful calls
+	fastest time.Duration // shortest duration of a successful call
 	halved  time.Time
 }
 

@@ -114,7 +114,7 @@ func unmarshal(b []byte, into any, memory int64) (int, error) {
 // walker checks that Thrift's lists have the elements that they announce, because the decoder allocates them in advance.
 type walker struct {
 	thrift.Reader
-	size   int   // of the input
+	size   int   // size of the input
 	memory int64 // left for decoded elements
 }
 

@@ -34,7 +34,7 @@ const (
 type checker struct {
 	file       *io.SectionReader
 	memory     int64 // the limit
-	left       int64 // of memory, for the remaining columns of the row group
+	left       int64 // memory that is left for the remaining columns of the row group
 	raw, plain []byte
 	zstd       *zstd.Decoder
 }

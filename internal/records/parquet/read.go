@@ -100,7 +100,7 @@ type reader struct {
 	checker checker
 	rows    *records.Rows
 	columns []*node // nil for a column that is not needed
-	leaves  []*leaf // of all needed columns
+	leaves  []*leaf // the leaves of all needed columns
 	cells   []records.Cell
 
 	row   int   // the rows read so far
@@ -118,7 +118,7 @@ func (r *reader) open(o records.Options) (err error) {
 	if r.rows, err = records.NewRows(names, o); err != nil {
 		return err
 	}
-	var elements []*format.SchemaElement // of the leaves
+	var elements []*format.SchemaElement // one for each leaf
 	for i := range r.file.Metadata().Schema {
 		if e := &r.file.Metadata().Schema[i]; e.Type.Valid {
 			elements = append(elements, e)
@@ -213,7 +213,7 @@ type leaf struct {
 	scalar scalar
 	pages  pq.Pages // nil between row groups
 	page   pq.Page
-	from   pq.ValueReader // of page; nil after its last value
+	from   pq.ValueReader // the values of page; nil after its last value
 	ahead  []pq.Value     // read from page, and valid until it is released
 	buf    [32]pq.Value
 }

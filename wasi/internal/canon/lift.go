@@ -12,7 +12,7 @@ import (
 // Limits of what is copied from a guest for one parameter.
 const (
 	maxString   = 1 << 20 // bytes
-	maxElements = 1 << 16 // of a list that is not of bytes
+	maxElements = 1 << 16 // longest list, except for lists of bytes
 )
 
 // lift sets a Go value to a parameter whose core values begin at words[0]. Nested values are in memory.

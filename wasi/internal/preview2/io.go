@@ -89,7 +89,7 @@ func (s *System) poll(all []*pollable) ([]uint32, error) {
 func (s *System) wait(all ...*pollable) error {
 	ctx := s.cfg.Running()
 	for {
-		var next time.Time // of the pollables for a time
+		var next time.Time // the earliest deadline of the pollables
 		for _, p := range all {
 			if p.isReady() {
 				return nil
