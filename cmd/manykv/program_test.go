@@ -230,7 +230,7 @@ func TestHelpAndVersionExitWith0(t *testing.T) {
 		{"keys --help", "18446744073709551615"},
 		{"incr --help", "incr stats visits -5"},
 		{"cas --help", "3 the key has another version"},
-		{"export --help", "It is not a snapshot"},
+		{"export --help", "An export is not a snapshot"},
 		{"export --help", "--resume continues it"},
 		{"import --help", "A line may have up to 64 MiB"},
 		{"import --help", "removes STATE-FILE"},

@@ -70,7 +70,7 @@ func Open(cfg Config) (_ *Network, err error) {
 	}()
 	for i, name := range names {
 		if name == "" || n.byName[name] != nil {
-			return nil, fmt.Errorf("the name %q is empty, or belongs to two", name)
+			return nil, fmt.Errorf("the name %q is empty, or is used twice", name)
 		}
 		e := &end{at: i}
 		if i == 0 {
