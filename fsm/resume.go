@@ -61,7 +61,7 @@ type savedStaging struct {
 
 // append encodes it:  checkpoint · space u32 · left u32 · prefix u32 · tables u32 · bytes u64 · crc u32
 func (s *savedStaging) append(dst []byte) []byte {
-	dst = s.residence.append(s.Checkpoint.Append(dst))
+	dst = s.residence.append(s.Append(dst))
 	dst = binary.BigEndian.AppendUint32(dst, uint32(s.prefix))
 	dst = binary.BigEndian.AppendUint32(dst, uint32(s.tables))
 	dst = binary.BigEndian.AppendUint64(dst, uint64(s.bytes))

@@ -73,7 +73,7 @@ func firstSection(head []byte) (title []byte, number int) {
 			}
 		case !continued && section.Match(line):
 			return line, number
-		case parts != nil && isQuoted(parts[4]) && !closes(parts[4][1:], parts[4][:1]):
+		case len(parts) > 4 && isQuoted(parts[4]) && !closes(parts[4][1:], parts[4][:1]):
 			quote = parts[4][:1]
 		}
 		continued = bytes.HasSuffix(line, []byte(`\`))

@@ -12,6 +12,8 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 )
 
+const oldDictionary = format.PlainDictionary //nolint:staticcheck // deprecated for writers, but common in files
+
 // padding is how many values more than announced a page may have: writers fill up their last group of bits.
 const padding = 1024
 
@@ -21,7 +23,7 @@ var (
 )
 
 func isIndexed(e format.Encoding) bool {
-	return e == format.PlainDictionary || e == format.RLEDictionary
+	return e == oldDictionary || e == format.RLEDictionary
 }
 
 // levelsV1 checks the levels, each after its length, and returns the rest of the page.
@@ -83,7 +85,7 @@ func (p *page) runs(data []byte, n int64, width int) ([]byte, error) {
 // checkValues checks the values of a page, and returns by how much decoding expands them.
 func (p *page) checkValues(data []byte) (expanded int64, err error) {
 	switch {
-	case p.Type == format.DictionaryPage && p.encoding != format.Plain && p.encoding != format.PlainDictionary:
+	case p.Type == format.DictionaryPage && p.encoding != format.Plain && p.encoding != oldDictionary:
 		err = fmt.Errorf("a dictionary with the encoding %v", p.encoding)
 	case p.Type == format.DictionaryPage, len(data) == 0:
 	case isIndexed(p.encoding):
