@@ -37,9 +37,9 @@ bench-watch: build ## measure how much 1,000 watchers slow down writers, and how
 	bin/bench --watchers 1000 $(BENCHFLAGS)
 
 .PHONY: bench-shards
-bench-shards: build ## compare 6, 24 and 64 shards: set-many, get-many, idle nodes (7 minutes)
+bench-shards: build ## compare 6, 12 and 64 shards: set-many, get-many, idle nodes (7 minutes)
 	cd tools/bench && go build -o ../../bin/bench .
-	bin/bench --each-shards 6,24,64 $(BENCHFLAGS)
+	bin/bench --each-shards 6,12,64 $(BENCHFLAGS)
 
 .PHONY: bench-carriers
 bench-carriers: ## compare TCP and QUIC on good, slow and lossy networks (8 minutes; root, TUN)
