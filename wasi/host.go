@@ -57,7 +57,7 @@ type Host struct {
 	adapters [dialects]wazero.CompiledModule
 	link     wazero.CompiledModule
 	system   *systemModules
-	preview1 map[string]api.FunctionDefinition // by name
+	preview1 api.Module // the functions of WASI preview 1
 
 	closing sync.Once
 	closed  error

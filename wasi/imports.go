@@ -37,7 +37,7 @@ type provided struct {
 // provides returns the host's function for an import, or nil if there is none.
 func (g *Guest) provides(module, name string) *provided {
 	if module == preview1 {
-		if f := g.host.preview1[name]; f != nil {
+		if f := g.host.preview1.ExportedFunctionDefinitions()[name]; f != nil {
 			return &provided{server: serverPreview1, params: f.ParamTypes(), results: f.ResultTypes()}
 		}
 	} else if f := preview2.Find(module, name); f != nil {

@@ -32,10 +32,8 @@ func (h *Host) buildPreview1(ctx context.Context) error {
 		refuse := func(_ context.Context, stack []uint64) { stack[0] = errno }
 		b = b.NewFunctionBuilder().WithGoFunction(api.GoFunc(refuse), oneWord, oneWord).Export(name)
 	}
-	m, err := b.Instantiate(ctx)
-	if err == nil {
-		h.preview1 = m.ExportedFunctionDefinitions()
-	}
+	var err error
+	h.preview1, err = b.Instantiate(ctx)
 	return err
 }
 
