@@ -232,7 +232,7 @@ func TestHelpAndVersionExitWith0(t *testing.T) {
 		{"cas --help", "3 the key has another version"},
 		{"export --help", "An export is not a snapshot"},
 		{"export --help", "--resume continues it"},
-		{"import --help", "A line may have up to 64 MiB"},
+		{"import --help", "one line of up to 64 MiB"},
 		{"import --help", "removes STATE-FILE"},
 		{"bucket delete --help", "This cannot be undone."},
 		{"get --help", `{"key":"k","value":"text","version":17}`},
