@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -175,13 +176,7 @@ func (st *staging) checkpointPath() string {
 	return st.store.fs.PathJoin(st.tables.Dir, checkpointFile)
 }
 
-func (st *staging) syncDir(path string) error {
-	dir, err := st.store.fs.OpenDir(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
-}
+func (st *staging) syncDir(path string) error { return pebblefs.SyncDir(st.store.fs, path) }
 
 // interrupt returns to the last checkpoint, and waits KeepInterrupted for the rest. The caller holds mu.
 func (st *staging) interrupt() error {

@@ -45,7 +45,6 @@ type queue[In, Out any] struct {
 	awaited int // how many of them waiting calls wait for
 	age     int // incremented when calls stop waiting for the runs in progress
 	next    *run[In, Out]
-	atOnce  int
 
 	// A pause for the callers of the last run counts as a run in progress.
 	gathers  bool
@@ -112,13 +111,10 @@ func (g *Group[K, In, Out]) join(key K, in In, size int) (r *run[In, Out], c *ca
 		if g.queues == nil {
 			g.queues = make(map[K]*queue[In, Out])
 		}
-		q = &queue[In, Out]{atOnce: g.AtOnce}
-		if g.Gathers != nil && g.Gathers(key) {
-			q.atOnce, q.gathers = 1, true
-		}
+		q = &queue[In, Out]{gathers: g.Gathers != nil && g.Gathers(key)}
 		g.queues[key] = q
 	}
-	if q.awaited < q.atOnce {
+	if g.hasRoom(q) {
 		q.running++
 		q.awaited++
 		return nil, nil, q.age
@@ -135,6 +131,14 @@ func (g *Group[K, In, Out]) join(key K, in In, size int) (r *run[In, Out], c *ca
 		q.pause.Reset(0)
 	}
 	return r, c, 0
+}
+
+// hasRoom reports whether another run may begin. The caller holds mu.
+func (g *Group[K, In, Out]) hasRoom(q *queue[In, Out]) bool {
+	if q.gathers {
+		return q.awaited == 0
+	}
+	return q.awaited < g.AtOnce
 }
 
 // begin runs the waiting calls. The caller holds mu.
@@ -193,7 +197,7 @@ func (g *Group[K, In, Out]) release(key K, q *queue[In, Out], age int) {
 		q.awaited--
 	}
 	switch {
-	case q.next != nil && len(q.next.calls) > 0 && q.awaited < q.atOnce:
+	case q.next != nil && len(q.next.calls) > 0 && g.hasRoom(q):
 		g.begin(key, q)
 	case q.running == 0:
 		delete(g.queues, key)
