@@ -8,16 +8,14 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-const (
-	// controlTick is how often a node checks its leaders, its address and its Raft groups. User
-	// requests never wait for it.
-	controlTick = 500 * time.Millisecond
-)
+// controlTick is how often a node checks its leaders, its address and its Raft groups. User
+// requests never wait for it.
+const controlTick = 500 * time.Millisecond
 
 // run is the control goroutine: it waits for a valid certificate, founds or rejoins the cluster,
 // opens the replicas that the map places on this node, and keeps leaders where they belong.
 func (n *Node) run() {
-	n.control.Go(func() { n.member.SaveAnnounced(n.ctx) })
+	n.background(n.member.SaveAnnounced)
 	err := n.awaitCertificate(n.ctx)
 	switch {
 	case err != nil:
@@ -30,10 +28,10 @@ func (n *Node) run() {
 	if err == nil {
 		n.start(n.member.Announce)
 		n.start(n.member.WatchForDuplicate)
-		n.checkLayoutSettings()
 		first, err = n.dir.Founded().FirstMap()
 	}
 	if err == nil {
+		n.checkLayoutSettings(first)
 		err = n.replicas.ReplaySplits()
 	}
 	if err == nil {
@@ -45,13 +43,8 @@ func (n *Node) run() {
 		}
 		return
 	}
-	n.control.Go(func() { n.member.Run(n.ctx) })
-	n.control.Go(func() { n.requests.Run(n.ctx) })
+	n.background(n.member.Run, n.requests.Run, n.replicas.Sweep, n.buildIndexes, n.tendCache, n.reclaim)
 	n.start(n.access.Run)
-	n.control.Go(func() { n.replicas.Sweep(n.ctx) })
-	n.control.Go(func() { n.buildIndexes(n.ctx) })
-	n.control.Go(func() { n.tendCache(n.ctx) })
-	n.control.Go(func() { n.reclaim(n.ctx) })
 	n.start(func(ctx context.Context) error { return n.controller.Run(ctx, first) })
 	tick := time.NewTicker(controlTick)
 	defer tick.Stop()
@@ -77,6 +70,13 @@ func (n *Node) run() {
 			n.fail(err)
 			return
 		}
+	}
+}
+
+// background runs each task in its own goroutine, which Close waits for.
+func (n *Node) background(tasks ...func(context.Context)) {
+	for _, task := range tasks {
+		n.control.Go(func() { task(n.ctx) })
 	}
 }
 

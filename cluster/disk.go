@@ -29,17 +29,17 @@ const (
 var errExcused = fmt.Errorf("its disk is exhausted: %w", fsm.ErrNoRoom)
 
 // openDisk measures the disk, and adapts the default sizes to a small one. What the journal and the write
-// buffers hold must fit into its margin. explicit is the configuration without defaults.
-func (n *Node) openDisk(explicit Config) (err error) {
+// buffers hold must fit into its margin.
+func (n *Node) openDisk() (err error) {
 	n.disk, err = space.Open(space.Config{Path: n.dir.Path(datadir.ReserveFile), Kept: n.cfg.DiskReserveBytes, Logger: n.cfg.Logger})
 	if err != nil {
 		return err
 	}
 	n.margin = max(space.Margin(n.disk.Status().Size, n.cfg.DiskReserveBytes), MinDiskReserveBytes/2)
-	if explicit.JournalBytes == 0 {
+	if n.explicit.JournalBytes == 0 {
 		n.cfg.JournalBytes = min(n.cfg.JournalBytes, n.margin/2)
 	}
-	if explicit.WriteBufferBytes == 0 {
+	if n.explicit.WriteBufferBytes == 0 {
 		n.cfg.WriteBufferBytes = min(n.cfg.WriteBufferBytes, n.margin/2)
 	}
 	return nil

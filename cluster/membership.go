@@ -62,19 +62,12 @@ func (n *Node) Remove(ctx context.Context, name string, stays func(name string) 
 	return n.member.Remove(ctx, name, stays)
 }
 
-// layoutSettings holds the settings that cannot change after a cluster is founded.
-type layoutSettings struct{ shards, replicas int } // 0: the default
-
 // checkLayoutSettings warns about settings that differ from those with which the cluster was founded.
-func (n *Node) checkLayoutSettings() {
-	first, err := n.dir.Founded().FirstMap()
-	if err != nil {
-		return // openMeta reports it
-	}
+func (n *Node) checkLayoutSettings(first *sharding.Map) {
 	for _, s := range []struct {
 		name      string
 		want, has int
-	}{{"shards", n.layout.shards, len(first.Groups)}, {"replicas", n.layout.replicas, first.Replicas}} {
+	}{{"shards", n.explicit.Shards, len(first.Groups)}, {"replicas", n.explicit.Replicas, first.Replicas}} {
 		if s.want != 0 && s.want != s.has {
 			n.cfg.Logger.Warn("setting ignored: it was fixed when the cluster was formed", "setting", s.name, "configured", s.want, "cluster", s.has)
 		}

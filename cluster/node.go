@@ -32,9 +32,9 @@ import (
 
 // Node is a cluster member, or is about to become one.
 type Node struct {
-	cfg    Config
-	layout layoutSettings // configured shape of a new cluster
-	self   peer.Self
+	cfg      Config
+	explicit Config // cfg as it was given, without defaults
+	self     peer.Self
 
 	// Storage, from the lowest layer up.
 	dir       *datadir.Dir
@@ -96,28 +96,25 @@ func Open(cfg Config) (*Node, error) {
 	}
 	close(n.opened)
 	n.control.Go(n.run)
-	n.control.Go(func() { n.replicas.Compact(n.ctx) })
-	n.control.Go(func() { n.replicas.SampleLoad(n.ctx) })
 	n.control.Go(func() { n.disk.Run(n.ctx, n.diskUse) })
-	n.control.Go(func() { n.disks.Run(n.ctx) })
+	n.background(n.replicas.Compact, n.replicas.SampleLoad, n.disks.Run)
 	return n, nil
 }
 
 // openParts returns a node that is connected, but does not serve or run yet.
 func openParts(explicit Config) (*Node, error) {
-	layout := layoutSettings{explicit.Shards, explicit.Replicas}
 	cfg, err := explicit.withDefaults()
 	if err != nil {
 		return nil, fmt.Errorf("open node: %w", err)
 	}
 	n := &Node{
-		cfg: cfg, began: time.Now(), opened: make(chan struct{}), broken: signal.NewFlag(), layout: layout,
+		cfg: cfg, explicit: explicit, began: time.Now(), opened: make(chan struct{}), broken: signal.NewFlag(),
 		writes: memory.Budget{Most: cfg.RequestBytes}, answers: memory.Budget{Most: cfg.RequestBytes},
 		collected: memory.Budget{Most: cfg.RequestBytes, Alone: 2 * int64(cfg.Limits.AnswerBytes)}, // values count twice
 	}
 	n.meter, n.collectors = newMeter()
 	n.ctx, n.stop = context.WithCancelCause(context.Background())
-	if err := n.open(explicit); err != nil {
+	if err := n.open(); err != nil {
 		n.stop(err)
 		return nil, fmt.Errorf("open node: %w", errors.Join(err, n.closeAll()))
 	}

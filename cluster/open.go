@@ -37,16 +37,16 @@ import (
 //
 // Calls from other processes wait until open has returned: see handle. The control goroutine, which
 // starts next, opens the replicas.
-func (n *Node) open(explicit Config) error {
-	id, err := certIdentity(n.cfg.CertFile, n.cfg.KeyFile)
+func (n *Node) open() error {
+	name, err := NameIn(n.cfg.CertFile, n.cfg.KeyFile)
 	if err != nil {
 		return err
 	}
-	if n.cfg.Name != "" && n.cfg.Name != id.Name {
-		return fmt.Errorf("certificate %s belongs to node %q, this is node %q", n.cfg.CertFile, id.Name, n.cfg.Name)
+	if n.cfg.Name != "" && n.cfg.Name != name {
+		return fmt.Errorf("certificate %s belongs to node %q, this is node %q", n.cfg.CertFile, name, n.cfg.Name)
 	}
-	n.self.Name = sharding.NodeID(id.Name)
-	if err := n.openStores(explicit); err != nil {
+	n.self.Name = sharding.NodeID(name)
+	if err := n.openStores(); err != nil {
 		return err
 	}
 	if err := n.build(); err != nil {
@@ -57,34 +57,27 @@ func (n *Node) open(explicit Config) error {
 
 // NameIn returns the node name in a certificate.
 func NameIn(certFile, keyFile string) (string, error) {
-	id, err := certIdentity(certFile, keyFile)
-	return id.Name, err
-}
-
-// certIdentity returns the identity in a certificate. The node needs its name before it opens
-// anything.
-func certIdentity(certFile, keyFile string) (transport.Identity, error) {
 	pair, err := tls.LoadX509KeyPair(certFile, keyFile)
 	if err != nil {
-		return transport.Identity{}, fmt.Errorf("certificate: %w", err)
+		return "", fmt.Errorf("certificate: %w", err)
 	}
 	for _, uri := range pair.Leaf.URIs {
 		id, err := transport.ParseIdentity(uri.String())
 		if err == nil && id.Role == transport.RoleNode {
-			return id, nil
+			return id.Name, nil
 		}
 	}
-	return transport.Identity{}, fmt.Errorf("certificate %s is not a node certificate; `manykv cert node` makes one", certFile)
+	return "", fmt.Errorf("certificate %s is not a node certificate; `manykv cert node` makes one", certFile)
 }
 
-func (n *Node) openStores(explicit Config) (err error) {
+func (n *Node) openStores() (err error) {
 	if n.dir, err = datadir.Open(n.cfg.DataDir, n.self.Name); err != nil {
 		return err
 	}
 	n.closers = append(n.closers, n.dir.Close)
 	n.self.Storage = n.dir.Identity().Storage
-	n.self.Server = raft.ServerID(raftnet.Address(string(n.self.Name), n.self.Storage))
-	if err := n.openDisk(explicit); err != nil {
+	n.self.Server = datadir.ServerOf(n.self.Node())
+	if err := n.openDisk(); err != nil {
 		return err
 	}
 	n.logs, err = raftlog.Open(raftlog.Config{
