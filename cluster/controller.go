@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"strconv"
 
 	"github.com/manykv/manykv/cluster/internal/controller"
@@ -10,6 +11,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -59,14 +61,42 @@ func (r waitingReplica) Propose(ctx context.Context, commands [][]byte) ([]wire.
 	return wait(ctx), nil
 }
 
+// apply proposes commands, and returns nil if all of them were applied.
+func (r waitingReplica) apply(ctx context.Context, commands ...[]byte) error {
+	if len(commands) == 0 {
+		return nil
+	}
+	results, err := r.Propose(ctx, commands)
+	if err != nil {
+		return err
+	}
+	for i := range results {
+		if results[i].Outcome != kv.OutcomeApplied {
+			return errors.New(results[i].Detail)
+		}
+	}
+	if len(results) < len(commands) {
+		return peer.ErrNotLeader
+	}
+	return nil
+}
+
+// leading returns this node's replica of a data shard if it leads the shard, else nil.
+func (n *Node) leading(s sharding.Shard) *replica.Replica {
+	if r := n.replicas.Get(s); r != nil && r.Data() != nil && r.Leads() {
+		return r
+	}
+	return nil
+}
+
 // serveSplit takes the next step of a split of a shard that this node leads.
 func (n *Node) serveSplit(ctx context.Context, request []byte) ([]byte, error) {
 	s, child, first, err := peer.DecodeSplitRequest(request)
 	if err != nil {
 		return nil, err
 	}
-	r := n.replicas.Get(s)
-	if r == nil || r.Data() == nil || !r.Leads() {
+	r := n.leading(s)
+	if r == nil {
 		return n.peers.Answer(s, "", peer.ErrNotLeader)
 	}
 	born, did, err := r.Split(ctx, child, first)
@@ -82,9 +112,43 @@ func (n *Node) serveDrop(ctx context.Context, request []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := n.replicas.Get(s)
-	if r == nil || r.Data() == nil || !r.Leads() {
+	r := n.leading(s)
+	if r == nil {
 		return n.peers.Answer(s, "", peer.ErrNotLeader)
 	}
 	return n.peers.Answer(s, "", waitingReplica{r}.apply(ctx, kv.AppendDrop(nil, bucket)))
+}
+
+// serveOrder proposes the decisions on ordered buckets that a shard lacks, if this node leads it.
+func (n *Node) serveOrder(ctx context.Context, request []byte) ([]byte, error) {
+	s, orders, err := controller.DecodeOrderRequest(request)
+	if err != nil {
+		return nil, err
+	}
+	r := n.leading(s)
+	if r == nil {
+		return n.peers.Answer(s, "", peer.ErrNotLeader)
+	}
+	var commands [][]byte
+	for _, o := range orders {
+		if r.Data().Order(o.Bucket).Since < o.Since {
+			commands = append(commands, fsm.AppendOrder(nil, o))
+		}
+	}
+	return n.peers.Answer(s, "", waitingReplica{r}.apply(ctx, commands...))
+}
+
+// serveIndexed returns the shards for which this node has the complete index of a bucket.
+func (n *Node) serveIndexed(request []byte) ([]byte, error) {
+	_, bucket, err := peer.DecodeLeaderRequest(request)
+	if err != nil {
+		return nil, err
+	}
+	var shards []sharding.Shard
+	for _, r := range n.replicas.All() {
+		if d := r.Data(); d != nil && d.Indexed(bucket) {
+			shards = append(shards, r.Shard())
+		}
+	}
+	return controller.AppendIndexed(shards), nil
 }

@@ -11,19 +11,11 @@ import (
 	"github.com/manykv/manykv/cluster/internal/space"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
 // This file connects package space with the node's stores and replicas.
-
-const (
-	// reclaimEvery is how often the node looks for deleted data whose space it can free.
-	reclaimEvery = 5 * time.Second
-	// reclaimPause is how many times as long as that took it pauses afterwards, unless the disk is low.
-	reclaimPause = 4
-)
 
 // errExcused is why a node with an exhausted disk refuses entries, snapshots and writes.
 var errExcused = fmt.Errorf("its disk is exhausted: %w", fsm.ErrNoRoom)
@@ -111,26 +103,4 @@ func (n *Node) checkRoom(s sharding.Shard, commands [][]byte) error {
 		return err
 	}
 	return nil
-}
-
-// reclaim frees the disk space of deleted data until ctx ends.
-func (n *Node) reclaim(ctx context.Context) {
-	var notBefore time.Time
-	for range wait.Every(ctx, reclaimEvery) {
-		began, low := time.Now(), n.diskLow()
-		if began.Before(notBefore) && !low {
-			continue
-		}
-		freed, err := n.store.Reclaim(ctx)
-		switch took := time.Since(began); {
-		case ctx.Err() != nil:
-		case err != nil:
-			n.cfg.Logger.Warn("the space of deleted data is not free yet", "because", err)
-		case freed > 0:
-			n.cfg.Logger.Info("freed the space of deleted data", "bytes", freed, "took", took.Round(time.Millisecond))
-			if !low { // otherwise it may have spent the time waiting for a backup
-				notBefore = time.Now().Add(reclaimPause * took)
-			}
-		}
-	}
 }
