@@ -39,7 +39,8 @@ func (n *Node) openDisk() (err error) {
 
 // committed accounts for a record of the journal.
 func (n *Node) committed(bytes int, took time.Duration) {
-	n.meter.committed(bytes, took)
+	n.meter.commitBytes.Observe(float64(bytes))
+	n.meter.commitSeconds.Observe(took.Seconds())
 	n.disk.Use(int64(bytes))
 }
 

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,10 +82,5 @@ func (n *Node) awaitReplicas(ctx context.Context, m *sharding.Map) error {
 			errs[s] = fmt.Errorf("shard %d has not caught up since the start: %w", shard, err)
 		}
 	})
-	for _, err := range errs {
-		if err != nil {
-			return err // only one: there may be hundreds
-		}
-	}
-	return nil
+	return cmp.Or(errs...) // only one: there may be hundreds
 }

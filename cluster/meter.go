@@ -38,12 +38,6 @@ func (m *meter) Batch(op wire.Op, o requests.Outcome, took time.Duration) {
 	m.batches[op][o].Observe(took.Seconds())
 }
 
-// committed records the metrics of a write to the log.
-func (m *meter) committed(bytes int, took time.Duration) {
-	m.commitBytes.Observe(float64(bytes))
-	m.commitSeconds.Observe(took.Seconds())
-}
-
 // served returns what this node has served since it started.
 func (m *meter) served() (gossip.Load, error) {
 	l := gossip.Load{Nodes: 1}

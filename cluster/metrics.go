@@ -290,7 +290,7 @@ func shardLabel(s sharding.Shard) string { return strconv.FormatUint(uint64(s), 
 // collector exports the scraped metrics.
 type collector struct {
 	n     *Node
-	descs []*prometheus.Desc // descriptions, by index in scraped
+	descs []*prometheus.Desc // descriptions, by index in statusMetrics
 }
 
 // Metrics returns collectors for all metrics of the node. They may be used from any goroutine, even

@@ -71,21 +71,21 @@ func (n *Node) serve(ctx context.Context, from transport.Identity, method byte, 
 	case wire.MethodHash:
 		return n.serveHash(ctx, request)
 	default:
-		return n.servePeer(ctx, from, method, request)
+		return n.servePeer(ctx, sharding.NodeID(from.Name), method, request)
 	}
 }
 
 // servePeer serves the methods that only nodes may call.
-func (n *Node) servePeer(ctx context.Context, from transport.Identity, method byte, request []byte) ([]byte, error) {
+func (n *Node) servePeer(ctx context.Context, from sharding.NodeID, method byte, request []byte) ([]byte, error) {
 	switch method {
 	case peer.MethodHello:
 		return n.member.ServeHello(request), nil
 	case peer.MethodAnnounce:
-		return n.member.ServeAnnounce(ctx, sharding.NodeID(from.Name), request)
+		return n.member.ServeAnnounce(ctx, from, request)
 	case peer.MethodPromise:
-		return nil, n.member.ServePromise(sharding.NodeID(from.Name), request)
+		return nil, n.member.ServePromise(from, request)
 	case peer.MethodConfirm, peer.MethodLease:
-		if !n.member.AcceptedBy(sharding.NodeID(from.Name)) { // an outdated directory may have forgotten a later term
+		if !n.member.AcceptedBy(from) { // an outdated directory may have forgotten a later term
 			return nil, errNotAccepted
 		}
 		return readindex.ServeTermChecks(n.self.Server, method, request, n.replicas.CheckTerm)
@@ -96,7 +96,7 @@ func (n *Node) servePeer(ctx context.Context, from transport.Identity, method by
 	case peer.MethodLeaderLost:
 		return n.leadership.ServeLeaderLost(ctx, request)
 	case peer.MethodNodeAddr:
-		return nil, n.controller.ServeNodeAddr(ctx, sharding.NodeID(from.Name), request)
+		return nil, n.controller.ServeNodeAddr(ctx, from, request)
 	case peer.MethodReconfigure:
 		return encodeReply(n.leadership.ServeReconfigure(ctx, request))
 	case peer.MethodProgress:
@@ -118,7 +118,7 @@ func (n *Node) servePeer(ctx context.Context, from transport.Identity, method by
 	case peer.MethodNoteVersion:
 		return nil, n.controller.ServeNoteVersion(request)
 	case peer.MethodNodeZone:
-		return n.answerMeta("", n.controller.ServeNodeZone(ctx, sharding.NodeID(from.Name), request))
+		return n.answerMeta("", n.controller.ServeNodeZone(ctx, from, request))
 	case peer.MethodUserTable:
 		return n.answerMeta(n.access.ServeTable(ctx, request))
 	case peer.MethodBucketName:
@@ -126,7 +126,7 @@ func (n *Node) servePeer(ctx context.Context, from transport.Identity, method by
 	case peer.MethodScripts:
 		return n.requests.ServeScripts(request)
 	case peer.MethodDisk:
-		return nil, n.disks.ServeReport(sharding.NodeID(from.Name), request)
+		return nil, n.disks.ServeReport(from, request)
 	case peer.MethodReach:
 		return n.leadership.ServeReach(ctx, request)
 	default:

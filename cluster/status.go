@@ -14,10 +14,21 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// Status returns the node's status.
+// Status returns the node's status. Measures of resource usage that the system does not report are 0.
 func (n *Node) Status() coordinator.NodeStatus {
 	s := n.briefStatus()
-	n.sizes(&s)
+	journal := n.logs.Stats()
+	s.JournalBytes, s.JournalLive = uint64(journal.Journal), uint64(journal.Live)
+	store := n.store.Stats()
+	s.StoreBytes = store.DiskBytes
+	recent := n.recent.since(cacheReads{store.ValueHits, store.ValueMisses})
+	s.Cache = coordinator.CacheStatus{
+		Bytes: store.ValueBytes, Limit: store.ValueLimit, Pairs: store.ValuePairs, RecentHits: recent.hits, RecentMisses: recent.misses,
+	}
+	n.shardSizes(s.Shards)
+	s.MemoryBytes, s.MemoryLimit = residentBytes(), uint64(n.cfg.Memory)
+	s.Goroutines = runtime.NumGoroutine()
+	s.OpenFiles = openFiles()
 	return s
 }
 
@@ -60,23 +71,6 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 	slices.SortFunc(s.Shards, func(a, b coordinator.ShardStatus) int { return int(a.Shard) - int(b.Shard) })
 	slices.SortFunc(s.Members, func(a, b coordinator.MemberStatus) int { return strings.Compare(string(a.Node), string(b.Node)) })
 	return s
-}
-
-// sizes sets the resource usage of the node and its process. Values that the system does not report
-// stay 0.
-func (n *Node) sizes(s *coordinator.NodeStatus) {
-	journal := n.logs.Stats()
-	s.JournalBytes, s.JournalLive = uint64(journal.Journal), uint64(journal.Live)
-	store := n.store.Stats()
-	s.StoreBytes = store.DiskBytes
-	recent := n.recent.since(cacheReads{store.ValueHits, store.ValueMisses})
-	s.Cache = coordinator.CacheStatus{
-		Bytes: store.ValueBytes, Limit: store.ValueLimit, Pairs: store.ValuePairs, RecentHits: recent.hits, RecentMisses: recent.misses,
-	}
-	n.shardSizes(s.Shards)
-	s.MemoryBytes, s.MemoryLimit = residentBytes(), uint64(n.cfg.Memory)
-	s.Goroutines = runtime.NumGoroutine()
-	s.OpenFiles = openFiles()
 }
 
 // shardSizes sets the sizes of replicas.
