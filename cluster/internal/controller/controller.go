@@ -5,9 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
@@ -30,7 +29,7 @@ type Config struct {
 	Peers       peers
 	// Alive reports whether another node is reachable, as far as this one knows.
 	Alive func(sharding.NodeID) bool
-	// Exhausted reports whether a node has stopped taking data because of its disk. nil: none has.
+	// Exhausted reports whether a node has stopped taking data because of its disk.
 	Exhausted func(sharding.NodeID) bool
 	// JoinableNode returns the node at an address if it can join this cluster.
 	JoinableNode func(ctx context.Context, addr string) (sharding.Node, error)
@@ -93,27 +92,21 @@ func New(cfg Config) *Controller {
 // Run carries out decisions until ctx ends. first is the map with which the cluster was founded. An
 // error means that the node does not support the format version of its cluster.
 func (c *Controller) Run(ctx context.Context, first *sharding.Map) error {
-	all, ctx := errgroup.WithContext(ctx)
-	all.Go(func() error {
-		c.placeShards(ctx, first)
-		return nil
-	})
-	all.Go(func() error {
-		c.dropBuckets(ctx)
-		return nil
-	})
-	all.Go(func() error {
-		c.spreadOrders(ctx)
-		return nil
-	})
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	var all sync.WaitGroup
+	defer all.Wait()
+	all.Go(func() { c.placeShards(ctx, first) })
+	all.Go(func() { c.dropBuckets(ctx) })
+	all.Go(func() { c.spreadOrders(ctx) })
 	if c.cfg.AutoSplit {
-		all.Go(func() error {
-			c.splitShards(ctx)
-			return nil
-		})
+		all.Go(func() { c.splitShards(ctx) })
 	}
-	all.Go(func() error { return c.upgradeFormat(ctx) })
-	return all.Wait()
+	err := c.upgradeFormat(ctx)
+	if err != nil {
+		stop(err)
+	}
+	return err
 }
 
 // Applied is called when the catalogue has changed.
@@ -227,6 +220,15 @@ func (c *Controller) decideAll(ctx context.Context, commands [][]byte) ([]wire.R
 		err = errLostLead
 	}
 	return results, err
+}
+
+// callShard makes a shard's leader carry out an operation of a single step.
+func (c *Controller) callShard(ctx context.Context, s sharding.Shard, method byte, request []byte) error {
+	v, err := c.cfg.Peers.CallLeader(ctx, s, method, request)
+	if err == nil && v.Kind != peer.ReplyDone {
+		err = fmt.Errorf("shard %d: %s", s, v.Text)
+	}
+	return err
 }
 
 // errLostLead means that the replica refused a command, so the presumed leader does not lead any

@@ -18,8 +18,9 @@
 // To add another multi-step change of shards, add a file like move.go that takes the next step, and
 // a line to placer.advance.
 //
-// The node calls Run in its own goroutine; Run starts one each for placement, automatic splits, deleted
-// buckets and the format version. The placer starts one for each shard that has steps to take.
+// The node calls Run in its own goroutine; Run upgrades the format version, and starts one each for
+// placement, automatic splits, deleted buckets and ordered buckets. The placer starts one for each shard that
+// has steps to take.
 //
 // Lock order: holdVersion, which prevents upgrades while a node is being added; holdMap; placer.mu.
 package controller

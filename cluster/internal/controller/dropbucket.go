@@ -76,14 +76,10 @@ func (c *Controller) dropAll(ctx context.Context, dropping []fsm.Dropping) {
 func (c *Controller) dropFrom(ctx context.Context, bucket uint64, s sharding.Shard) error {
 	ctx, cancel := context.WithTimeout(ctx, dropTimeout)
 	defer cancel()
-	v, err := c.cfg.Peers.CallLeader(ctx, s, peer.MethodDrop, peer.AppendLeaderRequest(nil, s, bucket))
-	switch {
-	case err != nil:
+	if err := c.callShard(ctx, s, peer.MethodDrop, peer.AppendLeaderRequest(nil, s, bucket)); err != nil {
 		return err
-	case v.Kind != peer.ReplyDone:
-		return fmt.Errorf("shard %d: %s", s, v.Text)
 	}
-	_, err = c.decide(ctx, fsm.AppendDropped(nil, bucket, s))
+	_, err := c.decide(ctx, fsm.AppendDropped(nil, bucket, s))
 	return err
 }
 

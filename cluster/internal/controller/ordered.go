@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -30,6 +31,8 @@ const (
 	ordersAtOnce = 32
 	// orderTimeout limits a call to one shard or node.
 	orderTimeout = 2 * time.Second
+	// maxOrders limits the decisions in one request, each of which may become a log entry.
+	maxOrders = 256
 )
 
 // spreadOrders passes the decisions to shards that have missed them, while this node leads the meta group.
@@ -81,13 +84,10 @@ func (c *Controller) tellShards(ctx context.Context, m *sharding.Map, orders []f
 func (c *Controller) tellShard(ctx context.Context, s sharding.Shard, orders []fsm.Order) error {
 	for some := range slices.Chunk(orders, maxOrders) {
 		attempt, cancel := context.WithTimeout(ctx, orderTimeout)
-		v, err := c.cfg.Peers.CallLeader(attempt, s, peer.MethodOrder, appendOrderRequest(s, some))
+		err := c.callShard(attempt, s, peer.MethodOrder, appendOrderRequest(s, some))
 		cancel()
 		if err != nil {
 			return err
-		}
-		if v.Kind != peer.ReplyDone {
-			return fmt.Errorf("shard %d: %s", s, v.Text)
 		}
 	}
 	return nil
@@ -178,4 +178,45 @@ func (c *Controller) indexingShards(ctx context.Context, m *sharding.Map, bucket
 		}
 	}
 	return n
+}
+
+// appendOrderRequest encodes the request of peer.MethodOrder:
+//
+//	version u8 · shard u32 · count varint · count × order (fsm.Order)
+func appendOrderRequest(s sharding.Shard, orders []fsm.Order) []byte {
+	b := binary.AppendUvarint(binary.BigEndian.AppendUint32([]byte{peer.WireVersion}, uint32(s)), uint64(len(orders)))
+	for _, o := range orders {
+		b = o.Append(b)
+	}
+	return b
+}
+
+// DecodeOrderRequest decodes the request of peer.MethodOrder.
+func DecodeOrderRequest(b []byte) (s sharding.Shard, orders []fsm.Order, err error) {
+	d := peer.NewDecoder(b)
+	s, n := sharding.Shard(d.U32()), d.Count(fsm.OrderBytes)
+	if n > maxOrders {
+		d.Fail("%d ordered buckets, at most %d are allowed", n, maxOrders)
+	}
+	for ; n > 0 && d.Err() == nil; n-- {
+		orders = append(orders, fsm.DecodeOrder(d))
+	}
+	return s, orders, d.Finish()
+}
+
+// AppendIndexed encodes the answer to peer.MethodIndexed: the shards whose replicas on the node have the
+// bucket's complete index.
+//
+//	version u8 · count varint · count × shard u32
+func AppendIndexed(shards []sharding.Shard) []byte {
+	return peer.AppendShards([]byte{peer.WireVersion}, shards)
+}
+
+func decodeIndexed(answer []byte, err error) ([]sharding.Shard, error) {
+	if err != nil {
+		return nil, err
+	}
+	d := peer.NewDecoder(answer)
+	shards := peer.DecodeShards(d)
+	return shards, d.Finish()
 }

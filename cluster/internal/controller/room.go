@@ -82,7 +82,7 @@ func (p *placer) whyCancel(receiver sharding.NodeID) string {
 	switch {
 	case slices.Contains(p.abandonedNodes(), receiver):
 		return fmt.Sprintf("node %s is unreachable", receiver)
-	case p.c.cfg.Exhausted != nil && p.c.cfg.Exhausted(receiver):
+	case p.c.cfg.Exhausted(receiver):
 		return fmt.Sprintf("the disk of node %s is full", receiver)
 	}
 	return ""

@@ -78,7 +78,7 @@ func (c *Controller) maySplit(ctx context.Context, m *sharding.Map, g *sharding.
 		if !c.alive(id) {
 			return fmt.Errorf("%w: node %s, which has shard %d, is unreachable", kv.ErrUnavailable, id, g.Shard)
 		}
-		if c.cfg.Exhausted != nil && c.cfg.Exhausted(id) {
+		if c.cfg.Exhausted(id) {
 			return fmt.Errorf("%w: the disk of node %s, which has shard %d, is exhausted", kv.ErrUnavailable, id, g.Shard)
 		}
 	}
