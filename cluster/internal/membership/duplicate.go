@@ -116,14 +116,7 @@ func (n *Member) WatchForDuplicate(ctx context.Context) error {
 
 // formerAddrs returns the other addresses that the founding record and m have for this node.
 func (n *Member) formerAddrs(m *sharding.Map) (addrs []string) {
-	var recorded []sharding.Node
-	if m != nil {
-		recorded = m.Nodes
-	}
-	if f := n.cfg.Dir.Founded(); f != nil {
-		recorded = slices.Concat(recorded, f.Nodes)
-	}
-	for _, node := range recorded {
+	for _, node := range n.recordedNodes(m) {
 		if n.isSelf(node) && node.Addr != n.self().Addr && !slices.Contains(addrs, node.Addr) {
 			addrs = append(addrs, node.Addr)
 		}

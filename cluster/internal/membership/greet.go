@@ -52,12 +52,8 @@ func (n *Member) Greet(ctx context.Context) error {
 			return fmt.Errorf("the data directory belongs to cluster %s, but node %s to cluster %s",
 				datadir.FormatID(f.Cluster), strangers[0].Node.ID, datadir.FormatID(strangers[0].Founded.Cluster))
 		}
-		known, here := n.cfg.Peers.Known(), 0
-		for _, id := range known {
-			if answered[id] {
-				here++
-			}
-		}
+		known := n.cfg.Peers.Known()
+		here := count(known, func(id sharding.NodeID) bool { return answered[id] })
 		most := here > len(known)/2
 		switch {
 		case here == len(known) && !around.silent(), most && time.Since(began) > greetFor:
@@ -73,14 +69,7 @@ func (n *Member) Greet(ctx context.Context) error {
 // a name server, whose answer may date from when only the first node had started.
 func (n *Member) peerAddrs() []string {
 	addrs := append(n.cfg.Gossip.PeerAddrs(), n.cfg.Join...)
-	var nodes []sharding.Node
-	if m := n.cfg.Peers.Map(); m != nil {
-		nodes = m.Nodes
-	}
-	if f := n.cfg.Dir.Founded(); f != nil {
-		nodes = slices.Concat(nodes, f.Nodes)
-	}
-	for _, node := range nodes {
+	for _, node := range n.recordedNodes(n.cfg.Peers.Map()) {
 		addrs = append(addrs, node.Addr)
 	}
 	slices.Sort(addrs)

@@ -163,14 +163,11 @@ func (n *Member) requestReplace(ctx context.Context, m *sharding.Map, known shar
 
 // lostMetaNodes returns how many nodes of the meta group run with another data directory than the map has:
 // this one, and the others that it has met.
-func (n *Member) lostMetaNodes(m *sharding.Map, met []discoveredNode) (lost int) {
-	for _, id := range m.Meta.Replicas {
+func (n *Member) lostMetaNodes(m *sharding.Map, met []discoveredNode) int {
+	return count(m.Meta.Replicas, func(id sharding.NodeID) bool {
 		known, _ := m.Node(id)
-		if id == n.self().Name || slices.ContainsFunc(met, func(h discoveredNode) bool { return h.Node.ID == id && h.Node.Storage != known.Storage }) {
-			lost++
-		}
-	}
-	return lost
+		return id == n.self().Name || slices.ContainsFunc(met, func(h discoveredNode) bool { return h.Node.ID == id && h.Node.Storage != known.Storage })
+	})
 }
 
 // lostPatience is how long a node's old address must be silent before its data directory counts as lost. A busy

@@ -155,21 +155,10 @@ func (n *Member) Remove(ctx context.Context, name string, stays func(name string
 
 // majorityOf reports whether a majority of a group's nodes is alive.
 func (n *Member) majorityOf(g *sharding.Group) bool {
-	there := 0
-	for _, id := range g.Replicas {
-		if n.alive(id) {
-			there++
-		}
-	}
-	return 2*there > len(g.Replicas)
+	return 2*count(g.Replicas, n.alive) > len(g.Replicas)
 }
 
 // staying counts the nodes that remain, without the given one and all that are leaving.
-func staying(m *sharding.Map, without sharding.NodeID, stays func(name string) bool) (count int) {
-	for _, id := range m.Active() {
-		if id != without && stays(string(id)) {
-			count++
-		}
-	}
-	return count
+func staying(m *sharding.Map, without sharding.NodeID, stays func(name string) bool) int {
+	return count(m.Active(), func(id sharding.NodeID) bool { return id != without && stays(string(id)) })
 }

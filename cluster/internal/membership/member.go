@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -98,6 +99,27 @@ func (n *Member) SetWaiting(reason string) {
 }
 
 func (n *Member) self() peer.Self { return n.cfg.Peers.Self() }
+
+// recordedNodes returns the nodes in the map m, which may be nil, and then those in the founding record.
+func (n *Member) recordedNodes(m *sharding.Map) (nodes []sharding.Node) {
+	if m != nil {
+		nodes = m.Nodes
+	}
+	if f := n.cfg.Dir.Founded(); f != nil {
+		nodes = slices.Concat(nodes, f.Nodes)
+	}
+	return nodes
+}
+
+// count returns how many of the nodes match.
+func count(nodes []sharding.NodeID, match func(sharding.NodeID) bool) (n int) {
+	for _, id := range nodes {
+		if match(id) {
+			n++
+		}
+	}
+	return n
+}
 
 // callAt calls the node that should be at an address.
 func (n *Member) callAt(ctx context.Context, most time.Duration, id sharding.NodeID, addr string, method byte, request []byte) ([]byte, error) {

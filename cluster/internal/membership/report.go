@@ -3,7 +3,6 @@ package membership
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -29,7 +28,7 @@ func (n *Member) Run(ctx context.Context) {
 	if n.cfg.AutoJoin {
 		all.Go(func() { n.rejoin(ctx) })
 	}
-	all.Go(func() { n.report(ctx) })
+	n.report(ctx)
 	all.Wait()
 }
 
@@ -38,9 +37,7 @@ func (n *Member) report(ctx context.Context) {
 	var zone zoneReport
 	for again, next := firstReport, time.Duration(0); wait.For(ctx, next); {
 		switch m := n.cfg.Peers.Map(); {
-		case m == nil:
-			next = firstReport
-		case !n.self().AtAddr(m) && !n.mayReport(m):
+		case m == nil, !n.self().AtAddr(m) && !n.mayReport(m):
 			next = firstReport
 		case !n.self().AtAddr(m):
 			if slices.ContainsFunc(m.Nodes, n.isSelf) {
@@ -58,13 +55,7 @@ func (n *Member) report(ctx context.Context) {
 // mayReport reports whether a majority of the meta group has accepted this process. A copy must not
 // take over the address of its original, and the group cannot record one without a majority anyway.
 func (n *Member) mayReport(m *sharding.Map) bool {
-	accepted := 0
-	for _, id := range m.Meta.Nodes() {
-		if n.AcceptedBy(id) {
-			accepted++
-		}
-	}
-	return accepted > len(m.Meta.Replicas)/2
+	return count(m.Meta.Nodes(), n.AcceptedBy) > len(m.Meta.Replicas)/2
 }
 
 // reportAddr reports this node's address to all nodes of the meta group, one of which leads it. It
@@ -98,11 +89,7 @@ func (n *Member) reportZone(ctx context.Context, m *sharding.Map, last *zoneRepo
 	ctx, cancel := context.WithTimeout(ctx, peer.ConfirmTimeout)
 	defer cancel()
 	request := kv.AppendString(binary.BigEndian.AppendUint64([]byte{peer.WireVersion}, n.self().Storage), n.cfg.Zone)
-	v, err := n.cfg.Peers.CallLeader(ctx, sharding.Meta, peer.MethodNodeZone, request)
-	if err == nil && v.Kind != peer.ReplyDone {
-		err = errors.New(v.Text)
-	}
-	if err != nil {
+	if _, err := n.cfg.Peers.AskLeader(ctx, sharding.Meta, peer.MethodNodeZone, request); err != nil {
 		last.tried = time.Now()
 		n.cfg.Logger.Debug("zone not reported yet", "error", err)
 		return
