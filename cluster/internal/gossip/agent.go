@@ -52,7 +52,7 @@ type Agent struct {
 	renewing sync.Mutex // guards cfg.Keys
 
 	mu      sync.Mutex // guards members
-	members map[sharding.NodeID]*member
+	members map[sharding.NodeID]member
 	history *history
 }
 
@@ -76,7 +76,7 @@ const (
 
 // New returns an agent that does not know any nodes yet.
 func New() *Agent {
-	a := &Agent{members: make(map[sharding.NodeID]*member), history: newHistory()}
+	a := &Agent{members: make(map[sharding.NodeID]member), history: newHistory()}
 	a.ctx, a.stop = context.WithCancelCause(context.Background())
 	return a
 }
@@ -172,11 +172,12 @@ func (a *Agent) run() {
 			return
 		}
 	}
+	list := a.list.Load()
 	if a.cfg.Discover != nil {
-		a.all.Go(func() { a.discover(a.list.Load()) })
+		a.all.Go(func() { a.discover(list) })
 	}
-	a.all.Go(func() { a.announce(a.list.Load()) })
-	a.rejoin(a.list.Load())
+	a.all.Go(func() { a.announce(list) })
+	a.rejoin(list)
 }
 
 // rejoin keeps searching for missing nodes.

@@ -25,16 +25,6 @@ type member struct {
 // and previous.
 const maxAddrs = 4
 
-// memberLocked returns what is known about a node, and creates an empty record if nothing is.
-func (a *Agent) memberLocked(id sharding.NodeID) *member {
-	m := a.members[id]
-	if m == nil {
-		m = new(member)
-		a.members[id] = m
-	}
-	return m
-}
-
 // useAddrs records the addresses that a node reports.
 func (m *member) useAddrs(addrs ...string) {
 	addrs = slices.Compact(addrs)
@@ -46,14 +36,11 @@ func (m *member) useAddrs(addrs ...string) {
 	m.addrs = addrs
 }
 
-// get returns a copy of what is known about a node.
-func (a *Agent) get(id sharding.NodeID) (m member) {
+// get returns what is known about a node.
+func (a *Agent) get(id sharding.NodeID) member {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if known := a.members[id]; known != nil {
-		m = *known
-	}
-	return m
+	return a.members[id]
 }
 
 // Alive reports whether gossip considers a node alive.
@@ -80,7 +67,7 @@ func (a *Agent) others() (all []member) {
 	defer a.mu.Unlock()
 	for id, m := range a.members {
 		if m.alive && id != a.cfg.Peers.Self().Name {
-			all = append(all, *m)
+			all = append(all, m)
 		}
 	}
 	return all
@@ -110,12 +97,12 @@ func (a *Agent) note(n *memberlist.Node, alive bool) {
 	epoch, addr := decodeMeta(n)
 	id := sharding.NodeID(n.Name)
 	a.mu.Lock()
-	m := a.memberLocked(id)
-	before := *m
+	before := a.members[id]
+	m := member{addr: addr, alive: alive, epoch: epoch, node: *n, addrs: before.addrs}
 	if alive {
 		m.useAddrs(addr, n.Address())
 	}
-	m.addr, m.alive, m.epoch, m.node = addr, alive, epoch, *n
+	a.members[id] = m
 	a.mu.Unlock()
 	switch {
 	case id == a.cfg.Peers.Self().Name:
@@ -166,9 +153,12 @@ func (d delegate) NotifyLeave(m *memberlist.Node)  { d.note(m, false) }
 // node that was killed and returned elsewhere.
 func (d delegate) NotifyConflict(_, other *memberlist.Node) {
 	_, addr := decodeMeta(other)
+	id := sharding.NodeID(other.Name)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.memberLocked(sharding.NodeID(other.Name)).useAddrs(addr, other.Address())
+	m := d.members[id]
+	m.useAddrs(addr, other.Address())
+	d.members[id] = m
 }
 
 func (d delegate) GetBroadcasts(int, int) [][]byte { return nil }
