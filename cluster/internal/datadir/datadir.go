@@ -64,22 +64,22 @@ var storeFiles = []string{journalDir, VotesFile, StoreDir}
 
 // Open locks the directory and reads or creates its identity.
 func Open(path string, node sharding.NodeID) (*Dir, error) {
-	if err := os.MkdirAll(path, 0o700); err != nil {
-		return nil, fmt.Errorf("data directory: %w", err)
-	}
-	lock, err := lockDataDir(path)
+	d, err := lockDir(path)
 	if err != nil {
 		return nil, err
 	}
-	d := &Dir{path: path, lock: lock}
 	if err := d.load(node); err != nil {
-		return nil, errors.Join(err, lock.Close())
+		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
 }
 
-// lockDataDir keeps other processes out of the directory until the file is closed.
-func lockDataDir(path string) (*os.File, error) {
+// lockDir creates a directory if it is missing, and keeps other processes out of it until Close. The
+// result has no identity yet.
+func lockDir(path string) (*Dir, error) {
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return nil, fmt.Errorf("data directory: %w", err)
+	}
 	lock, err := os.OpenFile(filepath.Join(path, lockFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
@@ -87,7 +87,7 @@ func lockDataDir(path string) (*os.File, error) {
 	if err := filelock.Exclusive(lock); err != nil {
 		return nil, errors.Join(inUse(path, err), lock.Close())
 	}
-	return lock, nil
+	return &Dir{path: path, lock: lock}, nil
 }
 
 // ErrInUse means that a process has locked the data directory.
@@ -195,11 +195,14 @@ func (d *Dir) saveJSON(name string, v any) error {
 	if err != nil {
 		return err
 	}
-	b = append(b, fmt.Sprintf("\ncrc32c %08x\n", crc32.Checksum(b, castagnoli))...)
+	b = append(b, checksumLine(b)...)
 	return durable.Replace(d.Path(name), d.Path(name+".tmp"), b, 0o600)
 }
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+// checksumLine returns the line that follows the JSON in a file.
+func checksumLine(body []byte) string {
+	return fmt.Sprintf("\ncrc32c %08x\n", crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli)))
+}
 
 // trailer is the length of "\ncrc32c 01234567\n".
 const trailer = 17
@@ -210,7 +213,7 @@ func decodeJSON(b []byte, v any) error {
 		return fmt.Errorf("it has %d bytes: truncated", len(b))
 	}
 	body, sum := b[:len(b)-trailer], string(b[len(b)-trailer:])
-	if want := fmt.Sprintf("\ncrc32c %08x\n", crc32.Checksum(body, castagnoli)); sum != want {
+	if want := checksumLine(body); sum != want {
 		return fmt.Errorf("its checksum is %q, want %q: damaged", sum, want)
 	}
 	return json.Unmarshal(body, v)

@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/hashicorp/raft"
 
@@ -23,14 +22,11 @@ type NewDir struct {
 
 // CreateNew creates the data directory for a node of a new cluster. dir must be empty or not exist.
 func CreateNew(dir string, node sharding.NodeID, addr string) (*NewDir, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("data directory: %w", err)
-	}
-	lock, err := lockDataDir(dir)
+	locked, err := lockDir(dir)
 	if err != nil {
 		return nil, err
 	}
-	n := &NewDir{Node: sharding.Node{ID: node, Storage: RandomID(), Addr: addr}, dir: &Dir{path: dir, lock: lock}}
+	n := &NewDir{Node: sharding.Node{ID: node, Storage: RandomID(), Addr: addr}, dir: locked}
 	n.Store, err = fsm.Open(fsm.Config{Dir: n.dir.Path(StoreDir), Fatal: func(error) {}}) // later calls return it, too
 	if err != nil {
 		return nil, errors.Join(err, n.Close())
