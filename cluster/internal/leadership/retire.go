@@ -52,10 +52,7 @@ func (b *Balancer) awaitRedirects(ctx context.Context) {
 			last = began
 		}
 		left := redirectPause - time.Since(last)
-		if left <= 0 {
-			return
-		}
-		if !wait.For(ctx, left) {
+		if left <= 0 || !wait.For(ctx, left) {
 			return
 		}
 	}
@@ -76,7 +73,7 @@ func (b *Balancer) handOver(ctx context.Context, selected func(*replica.Replica)
 	defer cancel()
 	settled := b.settledSuccessors(ctx, led)
 	wait.Each(slices.All(led), func(_ int, r *replica.Replica) {
-		err := error(nil)
+		var err error
 		for _, heir := range b.successors(ctx, r.Shard(), r.Voters(), r.Status().Last, settled) {
 			if err = r.HandOver(ctx, heir); err == nil {
 				return

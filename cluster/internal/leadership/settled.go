@@ -37,11 +37,7 @@ func (b *Balancer) AddressKnown(ctx context.Context, m *sharding.Map, server raf
 	defer cancel()
 	has := make([]bool, len(m.Nodes))
 	wait.Each(slices.All(m.Nodes), func(i int, other sharding.Node) {
-		if other.ID == b.cfg.Peers.Self().Name || other.ID == datadir.NodeOf(server) {
-			has[i] = true
-			return
-		}
-		has[i] = b.hasMap(ctx, other.ID, since)
+		has[i] = other.ID == b.cfg.Peers.Self().Name || other.ID == datadir.NodeOf(server) || b.hasMap(ctx, other.ID, since)
 	})
 	if i := slices.Index(has, false); i >= 0 {
 		return fmt.Errorf("node %s may not know the address of %s yet: it is in the map since epoch %d", m.Nodes[i].ID, server, since)
