@@ -20,7 +20,6 @@ import (
 type catalogue interface {
 	OpenBucket(ctx context.Context, name string) (uint64, error)
 	FindBucket(ctx context.Context, name string) (uint64, error)
-	CreateBucket(ctx context.Context, name string) error
 	CreateBucketWith(ctx context.Context, name string, o kv.BucketOptions) error
 	SetOrdered(ctx context.Context, name string, ordered bool) error
 	BucketInfo(ctx context.Context, name string) (kv.BucketInfo, error)
@@ -135,9 +134,14 @@ func (c *Client) Certificate() (own, ca transport.Validity) { return c.trans.Cer
 
 // CreateBucket creates a bucket. It returns kv.ErrExists if the name is taken.
 func (c *Client) CreateBucket(ctx context.Context, name string) error {
+	return c.CreateBucketWith(ctx, name, kv.BucketOptions{})
+}
+
+// CreateBucketWith is CreateBucket with options.
+func (c *Client) CreateBucketWith(ctx context.Context, name string, o kv.BucketOptions) error {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return c.store.CreateBucket(ctx, name)
+	return c.store.CreateBucketWith(ctx, name, o)
 }
 
 // DeleteBucket deletes a bucket with all its keys. It returns kv.ErrNoSuchStore if the bucket does

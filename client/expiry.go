@@ -62,10 +62,3 @@ func (b *Bucket) ChangeMany(ctx context.Context, changes []kv.Change) error {
 	defer cancel()
 	return b.c.write.ChangeMany(ctx, b.id, changes)
 }
-
-// CreateBucketWith is CreateBucket with options.
-func (c *Client) CreateBucketWith(ctx context.Context, name string, o kv.BucketOptions) error {
-	ctx, cancel := c.deadline(ctx)
-	defer cancel()
-	return c.store.CreateBucketWith(ctx, name, o)
-}

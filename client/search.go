@@ -34,8 +34,7 @@ type searchResult struct {
 func shardRanges(m *sharding.Map, cursor uint64) []*shardRange {
 	var all []*shardRange
 	for _, g := range m.Groups {
-		const hashes = 1 << 64 / sharding.Slots // hashes per slot
-		s := &shardRange{from: uint64(g.Range.First) * hashes, to: (uint64(g.Range.Last) + 1) * hashes, found: make(chan searchResult)}
+		s := &shardRange{from: sharding.FirstHash(g.Range.First), to: g.Range.Next(), found: make(chan searchResult)}
 		if s.from = max(s.from, cursor); s.from < s.to || s.to == 0 {
 			all = append(all, s)
 		}

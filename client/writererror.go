@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/manykv/manykv/kv"
 )
@@ -69,16 +70,13 @@ func (w *Writer) forget(keys int, write func(i int) FailedWrite) {
 	for i := range keys {
 		newer[write(i).Key] = true
 	}
-	left := w.failed[:0]
-	for _, f := range w.failed {
-		if f.Outcome == kv.OutcomeNotApplied && newer[f.Key] {
+	w.failed = slices.DeleteFunc(w.failed, func(f FailedWrite) bool {
+		replaced := f.Outcome == kv.OutcomeNotApplied && newer[f.Key]
+		if replaced {
 			w.kept -= len(f.Key) + len(f.Value)
-			continue
 		}
-		left = append(left, f)
-	}
-	clear(w.failed[len(left):])
-	w.failed = left
+		return replaced
+	})
 }
 
 func (e *WriterError) Error() string {

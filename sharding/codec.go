@@ -161,10 +161,7 @@ func DecodeMap(b []byte) (*Map, error) {
 	if err := d.Finish(); err != nil {
 		return nil, err
 	}
-	if err := m.Validate(); err != nil {
-		return nil, err
-	}
-	return m, nil
+	return m.validated()
 }
 
 // countUpTo reads the number of items that follow: at most most, each of at least itemBytes bytes.

@@ -111,6 +111,6 @@ func (b Buckets) BucketInfo(ctx context.Context, name string) (kv.BucketInfo, er
 		return wire.InfoOf(a.ID), err
 	}
 	// A cluster with older nodes has no ordered buckets.
-	a, err = b.ask(ctx, wire.BucketRequest{Op: wire.BucketOpen, Name: name, ID: wire.KnowsHashTags})
-	return kv.BucketInfo{BucketOptions: kv.BucketOptions{HashTags: a.ID&sharding.HashTags != 0}}, err
+	id, err := b.OpenBucket(ctx, name)
+	return kv.BucketInfo{BucketOptions: kv.BucketOptions{HashTags: id&sharding.HashTags != 0}}, err
 }
