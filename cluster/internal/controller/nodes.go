@@ -59,6 +59,9 @@ func (c *Controller) admitNode(ctx context.Context, q wire.NodeRequest) error {
 // joins the cluster and gets the replicas of the old node, which leaves.
 func (c *Controller) replaceNode(ctx context.Context, id sharding.NodeID, addr string, node sharding.Node) error {
 	m := c.cfg.Catalogue.Map()
+	if m == nil { // the replica was dropped while the node at addr was asked
+		return peer.ErrNotLeader
+	}
 	known, ok := m.Node(id)
 	switch {
 	case !ok:

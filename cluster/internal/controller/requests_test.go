@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
@@ -111,6 +112,15 @@ func TestOnlyTheLeaderAnswers(t *testing.T) {
 		elsewhere("a leader that is dropped lists the buckets", list)
 		elsewhere("a node without a replica looks for a bucket", find)
 	})
+}
+
+// A leader may lose its replica, and with it the map, while it waits for the hello of a replacement.
+func TestReplacementWithoutAMap(t *testing.T) {
+	c := startCluster(t, 3)
+	q := wire.NodeRequest{Op: wire.NodeReplace, Node: "n2", Addr: c.newNode(4).Addr}
+	if err := New(c.config()).admitNode(t.Context(), q); !errors.Is(err, peer.ErrNotLeader) {
+		t.Errorf("got %v, want %v", err, peer.ErrNotLeader)
+	}
 }
 
 // The first user must be an admin of all buckets, wherever it is in a backup.
