@@ -43,5 +43,7 @@ func (g *Guesses) Wait(ctx context.Context, client string) {
 		g.by[from] = l
 	}
 	g.mu.Unlock()
-	_ = l.Wait(ctx) // the response is the same if ctx ends
+	if l.Wait(ctx) != nil { // it fails at once if the client's turn comes after the deadline
+		<-ctx.Done()
+	}
 }
