@@ -70,8 +70,13 @@ func addInteger(value []byte, exists bool, n int64, invalid error) (int64, error
 	return sum + n, nil
 }
 
-// floatBits is the precision with which Redis computes on most machines: x87's extended precision.
-const floatBits = 64
+// On most machines, Redis computes with x87's extended precision. Its range also bounds the time to add and format
+// numbers, which grows with their exponents.
+const (
+	floatBits                = 64
+	minExponent, maxExponent = -16444, 16384 // as returned by big.Float.MantExp
+	maxFloatBytes            = 5<<10 - 1     // enough for the digits of the largest number
+)
 
 const errNotFloat = replyError("ERR value is not a valid float")
 
@@ -101,18 +106,18 @@ func addFloat(value []byte, exists bool, n *big.Float, invalid error) ([]byte, e
 	switch {
 	case !ok:
 		return nil, invalid
-	case sum.IsInf() || n.IsInf():
+	case sum.IsInf() || n.IsInf() || sum.Add(sum, n).MantExp(nil) > maxExponent:
 		return nil, replyError("ERR increment would produce NaN or Infinity")
 	}
-	return []byte(formatFloat(sum.Add(sum, n))), nil
+	return []byte(formatFloat(sum)), nil
 }
 
 func parseFloat(b []byte) (*big.Float, bool) {
-	if len(b) == 0 || len(b) > 256 || bytes.ContainsAny(b, "_pP") {
+	if len(b) == 0 || len(b) > maxFloatBytes || bytes.ContainsAny(b, "_pP") {
 		return nil, false
 	}
 	n, _, err := big.ParseFloat(string(b), 10, floatBits, big.ToNearestEven)
-	return n, err == nil
+	return n, err == nil && minExponent <= n.MantExp(nil) && n.MantExp(nil) <= maxExponent
 }
 
 // formatFloat formats a number with up to 17 decimals, and never with an exponent.
