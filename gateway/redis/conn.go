@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"time"
 )
 
@@ -104,7 +105,7 @@ func (c *conn) serve() {
 		if broken, ok := errors.AsType[protocolError](err); ok {
 			c.out.fail(broken)
 		}
-		if c.broken != nil || c.flush() != nil || err != nil {
+		if c.flush(); c.broken != nil || err != nil {
 			return
 		}
 	}
@@ -211,56 +212,48 @@ func (c arrivals) Read(b []byte) (int, error) {
 
 // spill sends the replies so far, and then a value.
 func (c *conn) spill(value []byte) {
-	if c.broken == nil {
-		c.broken = c.flush()
+	c.flush()
+	if !c.muted {
+		c.send(value)
 	}
-	if c.broken == nil && !c.muted {
-		c.broken = c.send(value)
-	}
-	c.out.b = c.out.b[:0]
 }
 
 // flush sends the replies.
-func (c *conn) flush() error {
+func (c *conn) flush() {
 	if !c.muted {
-		if err := c.send(c.out.b); err != nil {
-			return err
-		}
+		c.send(c.out.b)
 	}
 	if cap(c.out.b) > keptBuffer {
 		c.out.b = nil
 	}
 	c.out.b = c.out.b[:0]
-	return nil
 }
 
-func (c *conn) send(b []byte) error {
-	for len(b) > 0 {
-		if err := c.net.SetWriteDeadline(time.Now().Add(writeTime)); err != nil {
-			return err
+// send sends bytes, unless the connection is broken. An error breaks it.
+func (c *conn) send(b []byte) {
+	for part := range slices.Chunk(b, writeBytes) {
+		if c.broken == nil {
+			c.broken = c.write(part)
 		}
-		n, err := c.write(b[:min(len(b), writeBytes)])
-		if err != nil {
-			return err
-		}
-		b = b[n:]
 	}
-	return nil
 }
 
 // write sends bytes. Many clients send a whole long pipeline before they read any reply. To avoid a deadlock, write
 // reads more of their commands meanwhile.
-func (c *conn) write(b []byte) (int, error) {
+func (c *conn) write(b []byte) error {
+	if err := c.net.SetWriteDeadline(time.Now().Add(writeTime)); err != nil {
+		return err
+	}
 	c.endReadDeadline()
 	c.ahead.Reset(readAheadDelay)
-	n, err := c.net.Write(b)
+	_, err := c.net.Write(b)
 	if !c.ahead.Stop() {
 		c.timed = true
 		c.sent <- struct{}{}
 		err = errors.Join(err, c.net.SetReadDeadline(time.Unix(1, 0)))
 		<-c.done
 	}
-	return n, err
+	return err
 }
 
 // readAhead receives commands while a write waits. If there is no room for more and the client still does not read,

@@ -23,8 +23,8 @@ func (c *conn) handle(q request) {
 		p.execute()
 		c.answer(cmd, q.args, refusal)
 	}
-	if c.broken == nil && len(c.out.b) > flushBytes { // don't accumulate the replies of a pipeline
-		c.broken = c.flush()
+	if len(c.out.b) > flushBytes { // don't accumulate the replies of a pipeline
+		c.flush()
 	}
 }
 
@@ -97,9 +97,7 @@ func thenOK(run func(c *conn, args [][]byte) error) func(c *conn, args [][]byte)
 
 // withoutReply runs a command and discards its reply, unless the command turns replies on.
 func (c *conn) withoutReply(run func()) {
-	if c.broken == nil {
-		c.broken = c.flush() // send earlier replies first
-	}
+	c.flush() // send earlier replies first
 	if c.silent == skipsNext {
 		c.silent = skipped
 	}

@@ -111,8 +111,8 @@ func (c *conn) sendMessages() error {
 		if sent = len(b); sent == 0 {
 			return nil
 		}
-		if err := c.send(b); err != nil {
-			return err
+		if c.send(b); c.broken != nil {
+			return c.broken
 		}
 	}
 }
