@@ -59,15 +59,17 @@ func (c *conn) answer(cmd *command, args [][]byte, refusal error) {
 	case refusal != nil && cmd != nil && cmd.name == "exec":
 		c.endTransaction()
 		refusal = replyError("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(refusal.Error(), "ERR "))
-	case queued && refusal == nil && cmd.alone:
-		refusal = errAlone
-		fallthrough
-	case queued && refusal != nil:
-		c.failTransaction()
 	case queued:
-		c.enqueue(cmd, args)
-	case refusal != nil:
-	case c.broken != nil:
+		if refusal == nil {
+			refusal = c.enqueue(cmd, args)
+		}
+		if refusal == nil {
+			c.out.simple("QUEUED")
+		} else {
+			c.multi.spoiled = errAborted
+			c.release(c.multi)
+		}
+	case refusal != nil, c.broken != nil:
 	case cmd.run != nil && c.doubted != nil && (cmd.writes || cmd.keys == scriptKeys):
 		refusal = errAfterUnknown
 	case cmd.run != nil:

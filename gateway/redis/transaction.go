@@ -87,40 +87,30 @@ const (
 
 // enqueue queues a command for EXEC. Like a command that is being received, a transaction counts towards the budget
 // once it is large.
-func (c *conn) enqueue(cmd *command, args [][]byte) {
+func (c *conn) enqueue(cmd *command, args [][]byte) error {
+	if cmd.alone {
+		return errAlone
+	}
 	t, most := c.multi, transactionBatches*c.s.cfg.Limits.BatchBytes
 	more := size(args) + max(queuedBytes, len(args)*argumentBytes)
 	t.bytes += more
 	switch {
 	case t.bytes > most:
-		c.failTransaction()
-		c.out.fail(replyError(fmt.Sprintf("ERR too large: the commands of a transaction take more than %d bytes", most)))
-		return
+		return replyError(fmt.Sprintf("ERR too large: the commands of a transaction take more than %d bytes", most))
 	case t.spoiled != nil: // EXEC will not need the command
-		c.out.simple("QUEUED")
-		return
+		return nil
 	case t.bytes <= keptBuffer:
 	case c.in.await(int64(more)):
 		t.held += int64(more)
 	default:
-		c.failTransaction()
-		c.out.fail(errReaderBusy)
-		return
+		return errReaderBusy
 	}
 	own, text := make([][]byte, len(args)), slices.Concat(args...)
 	for i, arg := range args {
 		own[i], text = text[:len(arg):len(arg)], text[len(arg):]
 	}
 	t.queued = append(t.queued, queuedCommand{cmd, own})
-	c.out.simple("QUEUED")
-}
-
-// failTransaction makes EXEC refuse the current transaction, if any.
-func (c *conn) failTransaction() {
-	if c.multi != nil {
-		c.multi.spoiled = errAborted
-		c.release(c.multi)
-	}
+	return nil
 }
 
 // release returns the memory of a transaction's commands.
