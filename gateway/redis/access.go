@@ -46,11 +46,7 @@ func (c *conn) permit(cmd *command) error {
 		if !cmd.usesDatabase() {
 			return nil
 		}
-		err := c.access.Allows(bucket, cmd.writes)
-		if errors.Is(err, kv.ErrAccessDenied) {
-			return replyError("NOPERM " + kv.Detail(kv.ErrAccessDenied, err.Error()))
-		}
-		return err
+		return c.access.Allows(bucket, cmd.writes)
 	case c.s.cfg.Authenticate == nil:
 		return nil
 	case c.s.cfg.Anonymous == nil:
@@ -67,12 +63,10 @@ func (c *conn) permit(cmd *command) error {
 	return nil
 }
 
-// mayRead returns an error unless the client may read a database.
-func (c *conn) mayRead(db int) error {
+// mayUse returns an error unless the client may read, or write, a database.
+func (c *conn) mayUse(db int, write bool) error {
 	if a := c.reader(); a != nil {
-		if err := a.Allows(c.s.cfg.Databases[db], false); err != nil {
-			return err
-		}
+		return a.Allows(c.s.cfg.Databases[db], write)
 	}
 	return nil
 }
@@ -96,7 +90,7 @@ func (c *conn) authenticate(user, secret string) error {
 		c.s.wrong.Wait(ctx, c.raw.RemoteAddr().String()) // delays the next guess
 		return errWrong
 	case err != nil:
-		return c.s.failure(c.db, err)
+		return err
 	}
 	c.access, c.client.user = access, user
 	c.box.use(access)

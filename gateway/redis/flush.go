@@ -33,13 +33,10 @@ func flushAll(c *conn, args [][]byte) error {
 	if err := checkFlush(args); err != nil {
 		return err
 	}
-	access, cleared := c.reader(), false
+	cleared := false
 	var refused error
 	for _, db := range slices.Sorted(maps.Keys(c.s.cfg.Databases)) {
-		var err error
-		if access != nil {
-			err = access.Allows(c.s.cfg.Databases[db], true)
-		}
+		err := c.mayUse(db, true)
 		if err == nil {
 			err = c.clear(db)
 		}

@@ -256,7 +256,7 @@ func (r *scriptRun) call(args [][]byte, protocol int) ([]byte, error) {
 		return out.b, nil
 	}
 	if err := r.c.permit(cmd); err != nil {
-		out.fail(r.c.s.failure(r.c.db, err))
+		r.c.fail(&out, err)
 		return out.b, nil
 	}
 	if cmd.act == nil {

@@ -102,7 +102,7 @@ func subscribe(c *conn, args [][]byte) error {
 func (c *conn) followAll(ctx context.Context, dbs []int) (followed []int, err error) {
 	var refused error
 	for _, db := range dbs {
-		err := c.mayRead(db)
+		err := c.mayUse(db, false)
 		if err == nil {
 			if _, err = c.s.bucket(ctx, db); err != nil && !errors.Is(err, errUntagged) {
 				return nil, err

@@ -103,7 +103,7 @@ func clientTracking(c *conn, args [][]byte) error {
 
 // broadcast notifies the client of changes to all keys of a database with its prefixes.
 func (c *conn) broadcast(db int) error {
-	if err := c.mayRead(db); err != nil {
+	if err := c.mayUse(db, false); err != nil {
 		return err
 	}
 	c.awaitReady(db).broadcast(c)
