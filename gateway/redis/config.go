@@ -27,6 +27,7 @@ type Config struct {
 	Databases map[int]string
 	assigned  map[int]bool     // databases whose bucket is a default
 	numbers   map[string][]int // databases by bucket
+	sorted    []int            // all database numbers
 	// Multi says which transactions EXEC accepts if their keys are in several slots.
 	Multi Multi
 	// CountRefusal is called for each transaction that is refused because of its slots; may be nil.
@@ -157,4 +158,5 @@ func (c *Config) assignBuckets() {
 			c.Databases[db], c.assigned[db], c.numbers[name] = name, true, []int{db}
 		}
 	}
+	c.sorted = slices.Sorted(maps.Keys(c.Databases))
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -39,9 +38,6 @@ func (c *conn) bucket() (uint64, error) {
 	defer cancel()
 	return c.s.bucket(ctx, c.db)
 }
-
-// databases returns the number of databases for CONFIG GET: the largest database number plus one.
-func (s *Server) databases() int { return slices.Max(slices.Collect(maps.Keys(s.cfg.Databases))) + 1 }
 
 // openBucket returns the id of a database's bucket, or kv.ErrNoSuchStore.
 func (s *Server) openBucket(ctx context.Context, db int) (uint64, error) {

@@ -139,7 +139,7 @@ func (q *command) document() mapReply {
 func configGet(c *conn, args [][]byte) error {
 	found := mapReply{}
 	for _, s := range [][2]string{
-		{"appendonly", "yes"}, {"databases", strconv.Itoa(c.s.databases())}, {"maxclients", strconv.Itoa(c.s.cfg.Clients)},
+		{"appendonly", "yes"}, {"databases", strconv.Itoa(slices.Max(c.s.cfg.sorted) + 1)}, {"maxclients", strconv.Itoa(c.s.cfg.Clients)},
 		{"maxmemory", "0"}, {"maxmemory-policy", "noeviction"}, {"notify-keyspace-events", notifies},
 		{"proto-max-bulk-len", strconv.Itoa(c.s.cfg.Limits.ValueBytes)}, {"save", ""}, {"timeout", "0"},
 	} {

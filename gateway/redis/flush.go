@@ -3,8 +3,6 @@ package redis
 import (
 	"cmp"
 	"errors"
-	"maps"
-	"slices"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/kv"
@@ -35,7 +33,7 @@ func flushAll(c *conn, args [][]byte) error {
 	}
 	cleared := false
 	var refused error
-	for _, db := range slices.Sorted(maps.Keys(c.s.cfg.Databases)) {
+	for _, db := range c.s.cfg.sorted {
 		err := c.mayUse(db, true)
 		if err == nil {
 			err = c.clear(db)

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"net"
 	"os"
@@ -16,9 +15,8 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -137,28 +135,17 @@ const (
 )
 
 // keyspaceFields has the number of keys in each database that is not empty.
-func keyspaceFields(c *conn) (all []field) {
+func keyspaceFields(c *conn) []field {
 	ctx, cancel := context.WithTimeout(c.s.ctx, openTime)
 	defer cancel()
-	dbs := slices.Sorted(maps.Keys(c.s.cfg.Databases))
-	counts := make([]string, len(dbs))
-	var counting errgroup.Group
-	counting.SetLimit(countsAtOnce)
-	for i, db := range dbs {
-		counting.Go(func() error {
-			if bucket, err := c.s.openBucket(ctx, db); err == nil {
-				counts[i] = c.estimate(bucket)
-			}
-			return nil
-		})
-	}
-	_ = counting.Wait()
-	for i, db := range dbs {
-		if counts[i] != "" {
-			all = append(all, field{fmt.Sprintf("db%d", db), counts[i]})
+	dbs := c.s.cfg.sorted
+	all := make([]field, len(dbs))
+	wait.EachLimited(len(dbs), countsAtOnce, func(i int) {
+		if bucket, err := c.s.openBucket(ctx, dbs[i]); err == nil {
+			all[i] = field{fmt.Sprintf("db%d", dbs[i]), c.estimate(bucket)}
 		}
-	}
-	return all
+	})
+	return slices.DeleteFunc(all, func(f field) bool { return f.value == nil || f.value == "" })
 }
 
 // estimate describes approximately how many keys a bucket has, and how many of them expire. It returns "" if the

@@ -50,7 +50,7 @@ func (s *Server) databasesOf(name []byte, kind int) (all []int) {
 	if kind == byPattern {
 		begin = string(literalPrefix(name))
 	}
-	for _, db := range slices.Sorted(maps.Keys(s.cfg.Databases)) {
+	for _, db := range s.cfg.sorted {
 		keys, events := keyspace(db), keyevent(db)
 		is := strings.HasPrefix(begin, keys) || kind == byPattern && strings.HasPrefix(keys, begin)
 		for _, event := range []string{eventSet, eventDelete, eventExpire} {
