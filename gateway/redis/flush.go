@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/coordinator/scan"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -56,18 +57,16 @@ func flushAll(c *conn, args [][]byte) error {
 
 // clear deletes the keys of a database, one page at a time. Keys that are set meanwhile may remain.
 func (c *conn) clear(db int) error {
-	for cursor := uint64(0); ; {
-		page, err := c.page(db, cursor, coordinator.Filter{})
+	for walk := scan.NewWalk(c.s.lister(db), coordinator.Filter{}, 0, 0); !walk.Done(); {
+		page, err := walk.Next(c.s.ctx)
 		if err == nil && len(page.Keys) > 0 {
 			err = c.removePage(db, page.Keys)
 		}
 		if err != nil {
 			return err
 		}
-		if cursor = page.Next; cursor == 0 {
-			return nil
-		}
 	}
+	return nil
 }
 
 func (c *conn) removePage(db int, keys []string) error {

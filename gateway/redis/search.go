@@ -171,7 +171,7 @@ func (c *conn) search(from uint64, pattern []byte, count int) (found [][]byte, n
 	filter := coordinator.Filter{Prefix: keyPrefix(literalPrefix(pattern))}
 	next, size := from, 0
 	for until := time.Now().Add(scanTime); ; {
-		page, err := c.page(c.db, next, filter)
+		page, err := c.s.lister(c.db)(c.s.ctx, next, filter)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -195,11 +195,6 @@ func appendMatches(found [][]byte, size int, pattern []byte, keys []string) ([][
 		}
 	}
 	return found, size
-}
-
-// page returns a page of a listing.
-func (c *conn) page(db int, cursor uint64, f coordinator.Filter) (coordinator.Page, error) {
-	return c.s.lister(db)(c.s.ctx, cursor, f)
 }
 
 // lister returns the function that requests pages of a database. Each page has its own timeout, so listing a large
@@ -227,15 +222,12 @@ func listKeys(c *conn, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	for cursor, size := uint64(0), 0; !whole; whole = cursor == 0 {
+	for cursor, bytes := uint64(0), 0; !whole; whole = cursor == 0 {
 		found, next, err := c.search(cursor, args[1], 1)
 		if err != nil {
 			return err
 		}
-		for _, key := range found {
-			size += len(key)
-		}
-		if size > c.s.cfg.Limits.AnswerBytes {
+		if bytes += size(found); bytes > c.s.cfg.Limits.AnswerBytes {
 			return errTooManyKeys
 		}
 		all, cursor = append(all, found...), next
@@ -246,17 +238,15 @@ func listKeys(c *conn, args [][]byte) error {
 
 func countKeys(c *conn, _ [][]byte) error {
 	n := 0
-	for cursor := uint64(0); ; {
-		page, err := c.page(c.db, cursor, coordinator.Filter{Count: true})
+	for walk := scan.NewWalk(c.s.lister(c.db), coordinator.Filter{Count: true}, 0, 0); !walk.Done(); {
+		page, err := walk.Next(c.s.ctx)
 		if err != nil {
 			return err
 		}
 		n += page.Count
-		if cursor = page.Next; cursor == 0 {
-			c.out.integer(int64(n))
-			return nil
-		}
 	}
+	c.out.integer(int64(n))
+	return nil
 }
 
 // randomKey returns a key from the first page after a random hash.
@@ -273,4 +263,48 @@ func randomKey(c *conn, _ [][]byte) error {
 	}
 	c.out.null()
 	return nil
+}
+
+// errUnindexed ends a search in the index: a shard is still building it, and would examine all its keys.
+var errUnindexed = errors.New("the index is incomplete")
+
+// searchIndex returns all keys that match a pattern, in one pass over the index of an ordered bucket. It returns
+// false if the index cannot help: there is none, the pattern has no prefix, or more than most keys have that prefix.
+// most is 0 for no limit. It returns errTooManyKeys if the keys don't fit in a reply.
+func (c *conn) searchIndex(pattern []byte, most int) (found [][]byte, whole bool, err error) {
+	prefix := keyPrefix(literalPrefix(pattern))
+	if prefix == "" {
+		return nil, false, nil
+	}
+	if ordered, err := scan.IsOrdered(c.s.ctx, c.s.lister(c.db)); err != nil || !ordered {
+		return nil, false, err
+	}
+	limit, examined, size := 0, 0, 0
+	if most > 0 {
+		limit = most + 1
+	}
+	for keys, err := range scan.Range(c.s.ctx, c.s.cfg.Store.Map(), onlyIndexed(c.s.lister(c.db)), kv.Range{Prefix: prefix}, limit) {
+		if examined += len(keys); errors.Is(err, errUnindexed) || most > 0 && examined > most {
+			return nil, false, nil
+		}
+		if err != nil {
+			return nil, false, err
+		}
+		if found, size = appendMatches(found, size, pattern, keys); size > c.s.cfg.Limits.AnswerBytes {
+			return nil, false, errTooManyKeys
+		}
+	}
+	return found, true, nil
+}
+
+// onlyIndexed makes list return errUnindexed for a shard without the index.
+func onlyIndexed(list scan.ListFunc) scan.ListFunc {
+	return func(ctx context.Context, cursor uint64, f coordinator.Filter) (coordinator.Page, error) {
+		f.Order = coordinator.AnyOrder
+		page, err := list(ctx, cursor, f)
+		if err == nil && !page.Sorted {
+			err = errUnindexed
+		}
+		return page, err
+	}
 }
