@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/internal/memory"
@@ -17,12 +18,12 @@ const memoryPoll = 2 * time.Millisecond
 type commandMemory struct {
 	shared    memory.Budget
 	remainder int64
-	turn      chan struct{} // capacity 1; full while a connection uses the remainder
+	taken     atomic.Bool // a connection uses the remainder
 }
 
 // newCommandMemory returns memory of the given size, or of the size lone if that is larger.
 func newCommandMemory(size, lone int64) *commandMemory {
-	return &commandMemory{shared: memory.Budget{Most: size / 2}, remainder: max(size, lone) - size/2, turn: make(chan struct{}, 1)}
+	return &commandMemory{shared: memory.Budget{Most: size / 2}, remainder: max(size, lone) - size/2}
 }
 
 // memoryShare is what one connection holds of a commandMemory.
@@ -45,7 +46,7 @@ func (s *memoryShare) try(bytes int64) bool {
 	if s.take(bytes) {
 		return true
 	}
-	if s.remainder+bytes > s.of.remainder || s.remainder == 0 && !s.takeTurn() {
+	if s.remainder+bytes > s.of.remainder || s.remainder == 0 && !s.of.taken.CompareAndSwap(false, true) {
 		return false
 	}
 	s.remainder += bytes
@@ -62,20 +63,11 @@ func (s *memoryShare) need(ctx context.Context, bytes int64) bool {
 	return true
 }
 
-func (s *memoryShare) takeTurn() bool {
-	select {
-	case s.of.turn <- struct{}{}:
-		return true
-	default:
-		return false
-	}
-}
-
 // give returns memory. If the connection keeps some, it keeps the shared part, so that others get their turn soon.
 func (s *memoryShare) give(bytes int64) {
 	if own := min(bytes, s.remainder); own > 0 {
 		if s.remainder, bytes = s.remainder-own, bytes-own; s.remainder == 0 {
-			<-s.of.turn
+			s.of.taken.Store(false)
 		}
 	}
 	if bytes > 0 {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 )
 
 const (
@@ -56,7 +55,7 @@ type reader struct {
 	budget    *memoryShare
 	patience  func() (context.Context, context.CancelFunc) // limits a wait for memory
 	known     bool                                         // the client is authenticated, so the smaller limits don't apply
-	authError func() error                                 // why the client is not known now; may be nil
+	authError func() error                                 // why the client is not known now
 	maxValue  int                                          // longest argument
 	maxBytes  int                                          // largest command
 
@@ -114,12 +113,9 @@ func (r *reader) parse() (request, bool, error) {
 			}
 			continue
 		}
-		n, ok, err := r.length("multibulk")
-		switch {
-		case !ok || err != nil:
+		n, ok, err := r.length("multibulk", maxArguments)
+		if !ok {
 			return request{}, false, err
-		case n > maxArguments:
-			return request{}, false, protocolError("invalid multibulk length")
 		}
 		r.left, r.bulk, r.spans, r.refused = max(n, 0), -1, r.spans[:0], nil
 		if n > maxStrangerArguments && !r.allowsLongCommand() {
@@ -140,8 +136,8 @@ func (r *reader) parse() (request, bool, error) {
 // allowsLongCommand reports whether the connection survives a command above the limits for strangers. While the node does not
 // know whether the client must authenticate, the command is skipped and refused.
 func (r *reader) allowsLongCommand() bool {
-	if r.known || r.authError == nil {
-		return r.known
+	if r.known {
+		return true
 	}
 	err := r.authError() // known may date from before a long wait for this command
 	if r.known = err == nil; errors.Is(err, errLoading) {
@@ -172,11 +168,11 @@ func (r *reader) argument() (ok bool, err error) {
 		if b := r.buf[r.at]; b != '$' {
 			return false, protocolError("expected '$', got '" + string([]byte{b}) + "'")
 		}
-		n, ok, err := r.length("bulk")
+		n, ok, err := r.length("bulk", maxSkipped)
 		switch {
-		case !ok || err != nil:
+		case !ok:
 			return false, err
-		case n < 0 || n > maxSkipped:
+		case n < 0:
 			return false, protocolError("invalid bulk length")
 		case n > maxStrangerBytes && !r.allowsLongCommand():
 			return false, protocolError("unauthenticated bulk length")
@@ -248,22 +244,20 @@ func (r *reader) skipped() bool {
 	return true
 }
 
-// length parses a line with a type byte and a number.
-func (r *reader) length(what string) (n int, ok bool, err error) {
+// length parses a line with a type byte and a number up to most.
+func (r *reader) length(what string, most int64) (n int, ok bool, err error) {
 	line := r.buf[r.at:]
 	end := bytes.IndexByte(line[:min(len(line), maxLength)], '\n')
 	switch {
-	case end < 0 && len(line) >= maxLength:
-		return 0, false, protocolError("invalid " + what + " length")
-	case end < 0:
+	case end >= 0:
+		r.at += end + 1
+		if long, valid := parseInteger(bytes.TrimSuffix(line[1:end], []byte("\r"))); valid && long <= most {
+			return int(max(long, -1)), true, nil
+		}
+	case len(line) < maxLength:
 		return 0, false, nil
 	}
-	r.at += end + 1
-	long, valid := parseInteger(bytes.TrimSuffix(line[1:end], []byte("\r")))
-	if !valid || long > math.MaxInt32 {
-		return 0, false, protocolError("invalid " + what + " length")
-	}
-	return int(max(long, -1)), true, nil
+	return 0, false, protocolError("invalid " + what + " length")
 }
 
 // inline parses a command that is a line of words. An empty line is a command without arguments.

@@ -14,7 +14,8 @@ import (
 
 func newReader(src io.Reader, known bool) *reader {
 	patience := func() (context.Context, context.CancelFunc) { return context.WithCancel(context.Background()) }
-	return &reader{src: src, budget: &memoryShare{of: newCommandMemory(1<<30, 0)}, patience: patience, known: known, maxValue: 1 << 20, maxBytes: 2 << 20}
+	stranger := func() error { return errNoAuth }
+	return &reader{src: src, authError: stranger, budget: &memoryShare{of: newCommandMemory(1<<30, 0)}, patience: patience, known: known, maxValue: 1 << 20, maxBytes: 2 << 20}
 }
 
 // readAll returns the commands of a reader, one per line, and the error that ended it.
