@@ -77,7 +77,7 @@ func (s *step) prepare(b *bulk) (jobs []func()) {
 					changes[i].Check = false
 				}
 			}
-		case len(g.pairs) > 1 && !g.settled(): // no commit proves that the pairs are of one moment
+		case len(g.pairs) > 1 && anyRecent(g.uses): // no commit proves that the pairs are of one moment
 			s.forgetReplies(g)
 			jobs = append(jobs, s.jobOf(g))
 		default:
@@ -106,11 +106,7 @@ func (s *step) commit(groups []*group, sets []coordinator.ChangeSet) {
 }
 
 // forgetReplies discards the replies of a group that was not committed.
-func (s *step) forgetReplies(g *group) {
-	last := g.ops[len(g.ops)-1]
-	s.kept.Add(-last.kept)
-	last.kept = 0
-}
+func (s *step) forgetReplies(g *group) { s.release(g.ops[len(g.ops)-1]) }
 
 // readError returns why one of the pairs could not be read.
 func readError(pairs []pair) error {
@@ -120,13 +116,4 @@ func readError(pairs []pair) error {
 		}
 	}
 	return nil
-}
-
-func (g *group) settled() bool {
-	for i := range g.pairs {
-		if g.pairs[i].recent {
-			return false
-		}
-	}
-	return true
 }

@@ -218,7 +218,7 @@ func (s *step) answer(ops []*operation, r *round) (answered int, inOrder, fits b
 		if !inOrder && (!oneKey || pairs[0] != changed) && !seededbug.On(seededbug.ReadsNotRepeated) {
 			return i, false, true
 		}
-		recent := slices.ContainsFunc(pairs, func(p *pair) bool { return p.recent })
+		recent := anyRecent(pairs)
 		if inOrder = inOrder && !recent; oneKey {
 			changed = pairs[0]
 		} else {
@@ -229,6 +229,11 @@ func (s *step) answer(ops []*operation, r *round) (answered int, inOrder, fits b
 		}
 	}
 	return len(ops), inOrder || !slices.ContainsFunc(uses, func(p *pair) bool { return p != changed }), true
+}
+
+// anyRecent reports whether one of the pairs may have changed since their round began.
+func anyRecent(pairs []*pair) bool {
+	return slices.ContainsFunc(pairs, func(p *pair) bool { return p.recent })
 }
 
 // answerOne answers a read. mixed means that its pairs may be of different moments.
