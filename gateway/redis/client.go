@@ -23,9 +23,9 @@ const (
 )
 
 var clientParts = append([]command{
-	{name: "client|id", arity: 2, run: clientID, summary: "Returns the connection's id."},
+	{name: "client|id", arity: 2, run: returning(clientID), summary: "Returns the connection's id."},
 	{name: "client|setname", arity: 3, run: thenOK(clientSetName), summary: "Names the connection."},
-	{name: "client|getname", arity: 2, run: clientGetName, summary: "Returns the connection's name."},
+	{name: "client|getname", arity: 2, run: returning(clientGetName), summary: "Returns the connection's name."},
 	{name: "client|setinfo", arity: 4, run: thenOK(clientSetInfo), summary: "Sets the name or version of the client library."},
 	{name: "client|info", arity: 2, run: clientInfo, summary: "Describes the connection."},
 	{name: "client|list", arity: -2, run: clientInfo, summary: "Describes the connection, not the others."},
@@ -34,10 +34,7 @@ var clientParts = append([]command{
 	{name: "client|reply", arity: 3, alone: true, run: clientReply, summary: "Turns replies on or off."},
 }, trackingParts...)
 
-func clientID(c *conn, _ [][]byte) error {
-	c.out.integer(c.id)
-	return nil
-}
+func clientID(c *conn) any { return c.id }
 
 // isWord reports whether Redis accepts a text as a client name.
 func isWord(s string) bool {
@@ -57,13 +54,11 @@ func clientSetName(c *conn, args [][]byte) error {
 	return nil
 }
 
-func clientGetName(c *conn, _ [][]byte) error {
+func clientGetName(c *conn) any {
 	if c.client.name == "" {
-		c.out.null()
-	} else {
-		c.out.text(c.client.name)
+		return nil
 	}
-	return nil
+	return c.client.name
 }
 
 func clientSetInfo(c *conn, args [][]byte) error {
@@ -97,7 +92,7 @@ func clientInfo(c *conn, _ [][]byte) error {
 		{"age", int(time.Since(c.began).Seconds())}, {"idle", 0}, {"flags", c.flags()}, {"db", c.db}, {"sub", len(c.subs[byChannel])}, {"psub", len(c.subs[byPattern])}, {"ssub", 0},
 		{"multi", multi}, {"watch", len(c.watch.keys)}, {"qbuf", len(c.in.buf) - c.in.at}, {"qbuf-free", cap(c.in.buf) - len(c.in.buf)},
 		{"argv-mem", 0}, {"multi-mem", 0}, {"rbs", cap(c.out.b)}, {"rbp", 0}, {"obl", len(c.out.b)}, {"oll", 0}, {"omem", 0},
-		{"tot-mem", cap(c.in.buf) + cap(c.out.b)}, {"events", "r"}, {"cmd", "client|info"}, {"user", cmp.Or(c.client.user, defaultUser)}, {"redir", c.caching.redirect()},
+		{"tot-mem", cap(c.in.buf) + cap(c.out.b)}, {"events", "r"}, {"cmd", "client|info"}, {"user", cmp.Or(c.client.user, defaultUser)}, {"redir", clientRedirect(c)},
 		{"resp", c.protocol()}, {"lib-name", c.client.library}, {"lib-ver", c.client.version},
 	} {
 		if text.Len() > 0 {

@@ -9,7 +9,7 @@ import (
 
 var serverCommands = []command{
 	{name: "command", arity: -1, run: describeCommands, parts: []command{
-		{name: "command|count", arity: 2, run: countCommands, summary: "Returns the number of commands."},
+		{name: "command|count", arity: 2, run: returning(countCommands), summary: "Returns the number of commands."},
 		{name: "command|docs", arity: -2, run: documentCommands, summary: "Describes what commands do."},
 		{name: "command|getkeys", arity: -3, run: commandKeys, summary: "Returns the keys in a command."},
 		{name: "command|info", arity: -2, run: describeCommands, summary: "Describes the arguments of commands."},
@@ -21,14 +21,11 @@ var serverCommands = []command{
 		{name: "config|set", arity: -4, run: thenOK(configSet), summary: "Accepts notify-keyspace-events, without effect: all subscribers are notified."},
 	}, summary: "A container for commands about settings."},
 	{name: "info", arity: -1, run: info, summary: "Describes the server."},
-	{name: "time", arity: 1, run: currentTime, summary: "Returns the node's Unix time as seconds and microseconds."},
+	{name: "time", arity: 1, run: returning(currentTime), summary: "Returns the node's Unix time as seconds and microseconds."},
 	{name: "wait", arity: 3, run: countReplicas, summary: "Returns how many other replicas have all previous writes."},
 }
 
-func countCommands(c *conn, _ [][]byte) error {
-	c.out.integer(int64(len(c.s.table)))
-	return nil
-}
+func countCommands(c *conn) any { return len(c.s.table) }
 
 func listCommands(c *conn, args [][]byte) error {
 	if len(args) > 2 {

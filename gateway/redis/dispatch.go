@@ -97,6 +97,14 @@ func thenOK(run func(c *conn, args [][]byte) error) func(c *conn, args [][]byte)
 	}
 }
 
+// returning makes a command without arguments that replies with a value.
+func returning(value func(c *conn) any) func(c *conn, args [][]byte) error {
+	return func(c *conn, _ [][]byte) error {
+		c.out.value(value(c))
+		return nil
+	}
+}
+
 // withoutReply runs a command and discards its reply, unless the command turns replies on.
 func (c *conn) withoutReply(run func()) {
 	c.flush() // send earlier replies first

@@ -110,12 +110,9 @@ func persist(p []*pair, _ [][]byte) (int64, error) {
 }
 
 // currentTime uses the same clock as EXPIREAT.
-func currentTime(c *conn, _ [][]byte) error {
-	c.out.time(time.Now())
-	return nil
-}
+func currentTime(*conn) any { return unixTime(time.Now()) }
 
-func (r *reply) time(now time.Time) {
-	us := now.UnixMicro()
-	r.value([]string{strconv.FormatInt(us/1_000_000, 10), strconv.FormatInt(us%1_000_000, 10)})
+// unixTime returns the reply to TIME: seconds and microseconds.
+func unixTime(now time.Time) []string {
+	return []string{strconv.FormatInt(now.Unix(), 10), strconv.Itoa(now.Nanosecond() / 1000)}
 }

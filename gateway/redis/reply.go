@@ -91,13 +91,12 @@ func (r *reply) nullArray() {
 // array starts an array of n elements.
 func (r *reply) array(n int) { r.number('*', int64(n)) }
 
-// set starts an array whose order has no meaning.
-func (r *reply) set(n int) {
-	if r.v3 {
-		r.number('~', int64(n))
-	} else {
-		r.array(n)
+// aggregate starts n elements of a type of protocol version 3. Version 2 has only arrays.
+func (r *reply) aggregate(kind byte, n int) {
+	if !r.v3 {
+		kind = '*'
 	}
+	r.number(kind, int64(n))
 }
 
 // dict starts n key-value pairs.
@@ -110,13 +109,7 @@ func (r *reply) dict(n int) {
 }
 
 // push starts a message of n elements that is not a reply, or the reply to a subscription command.
-func (r *reply) push(n int) {
-	if r.v3 {
-		r.number('>', int64(n))
-	} else {
-		r.array(n)
-	}
-}
+func (r *reply) push(n int) { r.aggregate('>', n) }
 
 // Types for parts of replies, besides arrays, texts and integers.
 type (
@@ -153,7 +146,7 @@ func (r *reply) value(v any) {
 		r.dict(len(v) / 2)
 		values(r, v)
 	case setReply:
-		r.set(len(v))
+		r.aggregate('~', len(v))
 		values(r, v)
 	}
 }

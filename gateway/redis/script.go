@@ -226,18 +226,14 @@ func (r *scriptRun) read(read func(keys []string) ([]*kv.Item, error), unreserve
 // once runs the script on what was read so far.
 func (r *scriptRun) once(ctx context.Context) {
 	r.pairs, r.bytes, r.used = make(map[string]*pair), 0, 0
-	run := lua.Run{
-		Keys: r.keys, Args: r.args, Protocol: 2, Call: r.call, Allowed: r.allowed, Reserve: r.reserve,
+	r.answer, r.ended = r.script.Run(ctx, lua.Run{
+		Keys: r.keys, Args: r.args, Protocol: r.c.protocol(), Call: r.call, Allowed: r.allowed, Reserve: r.reserve,
 		Limits: lua.Limits{Time: r.c.s.cfg.scriptTime},
 		Log: func(level int, message string) {
 			levels := []slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn}
 			r.c.s.cfg.Logger.Log(ctx, levels[level], "message from a script", "message", message, "script", r.script.SHA())
 		},
-	}
-	if r.c.out.v3 {
-		run.Protocol = 3
-	}
-	r.answer, r.ended = r.script.Run(ctx, run)
+	})
 }
 
 // call runs a command of the script. A Go error ends the script, even if the script handles errors.
@@ -249,18 +245,18 @@ func (r *scriptRun) call(args [][]byte, protocol int) ([]byte, error) {
 	case cmd == nil || cmd.act == nil && cmd.name != "time":
 		return nil, replyError("ERR '" + clip(args[0], 128) + "' is not supported in scripts: only commands on strings and hashes are. Nothing was changed")
 	case err != nil, cmd.unpaired(args):
-		out.fail(replyError("ERR Wrong number of args calling Redis command from script"))
-		return out.b, nil
+		err = replyError("ERR Wrong number of args calling Redis command from script")
 	case cmd.writes && r.readOnly:
-		out.fail(replyError("ERR Write commands are not allowed from read-only scripts."))
-		return out.b, nil
+		err = replyError("ERR Write commands are not allowed from read-only scripts.")
+	default:
+		err = r.c.permit(cmd)
 	}
-	if err := r.c.permit(cmd); err != nil {
+	if err != nil {
 		r.c.fail(&out, err)
 		return out.b, nil
 	}
 	if cmd.act == nil {
-		out.time(r.now)
+		out.value(unixTime(r.now))
 		return out.b, nil
 	}
 	pairs, err := r.use(cmd, args)

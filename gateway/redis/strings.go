@@ -10,7 +10,7 @@ import (
 var stringCommands = []command{
 	{name: "get", arity: 2, keys: oneKey, needs: coordinator.WithValue, act: get, summary: "Returns the value of a key."},
 	{name: "set", arity: -3, keys: oneKey, writes: true, batched: isUnconditional, act: set, blind: setBlindly, summary: "Sets the value of a key."},
-	{name: "setnx", arity: 3, keys: oneKey, writes: true, act: integer(setIfMissing), summary: "Sets the value of a key that does not exist."},
+	{name: "setnx", arity: 3, keys: oneKey, writes: true, act: integer(setManyIfMissing), summary: "Sets the value of a key that does not exist."},
 	{name: "setex", arity: 4, keys: oneKey, writes: true, batched: anyArguments, act: setFor, blind: setForBlindly, summary: "Sets a value that expires after a number of seconds."},
 	{name: "psetex", arity: 4, keys: oneKey, writes: true, batched: anyArguments, act: setFor, blind: setForBlindly, summary: "Sets a value that expires after a number of milliseconds."},
 	{name: "getset", arity: 3, keys: oneKey, writes: true, act: getSet, summary: "Sets a value and returns the previous one."},
@@ -123,14 +123,6 @@ func (o *options) store(p *pair, value []byte, ttl time.Duration) {
 	}
 }
 
-func setIfMissing(p []*pair, args [][]byte) (int64, error) {
-	missing := !p[0].exists()
-	if missing {
-		p[0].set(args[2], 0)
-	}
-	return truth(missing), nil
-}
-
 // setForTTL parses the time in SETEX and PSETEX.
 func setForTTL(args [][]byte) (time.Duration, error) {
 	end := expiry{value: args[2], seconds: len(args[0]) == len("setex")}
@@ -230,6 +222,7 @@ func setMany(p []*pair, args [][]byte, out *reply) error {
 	return nil
 }
 
+// setManyIfMissing implements SETNX and MSETNX.
 func setManyIfMissing(p []*pair, args [][]byte) (int64, error) {
 	for _, p := range p {
 		if p.exists() {

@@ -10,8 +10,8 @@ import (
 var trackingParts = []command{
 	{name: "client|tracking", arity: -3, alone: true, run: thenOK(clientTracking), summary: "Notifies the client when keys that it has read change, so that it can cache them."},
 	{name: "client|caching", arity: 3, alone: true, local: true, run: thenOK(clientCaching), summary: "Sets whether the keys of the next command are tracked."},
-	{name: "client|trackinginfo", arity: 2, run: clientTrackingInfo, summary: "Describes the settings of CLIENT TRACKING."},
-	{name: "client|getredir", arity: 2, run: clientGetRedirect, summary: "Returns 0, or -1 without CLIENT TRACKING."},
+	{name: "client|trackinginfo", arity: 2, run: returning(clientTrackingInfo), summary: "Describes the settings of CLIENT TRACKING."},
+	{name: "client|getredir", arity: 2, run: returning(clientRedirect), summary: "Returns 0, or -1 without CLIENT TRACKING."},
 }
 
 // caching has a client's settings for client-side caching.
@@ -201,27 +201,21 @@ func clientCaching(c *conn, args [][]byte) error {
 	return nil
 }
 
-func clientGetRedirect(c *conn, _ [][]byte) error {
-	c.out.integer(int64(c.caching.redirect()))
-	return nil
-}
-
-// redirect returns 0 if the client itself receives the notifications, and -1 without tracking.
-func (t *caching) redirect() int {
-	if t.on {
+// clientRedirect returns 0 if the client itself receives the notifications, and -1 without tracking.
+func clientRedirect(c *conn) any {
+	if c.caching.on {
 		return 0
 	}
 	return -1
 }
 
-func clientTrackingInfo(c *conn, _ [][]byte) error {
+func clientTrackingInfo(c *conn) any {
 	t := &c.caching
 	flags := wordsFor([]flag{
 		{!t.on, "off"}, {t.on, "on"}, {t.broadcast, "bcast"}, {t.optIn, "optin"}, {t.optIn && t.given, "caching-yes"},
 		{t.optOut, "optout"}, {t.optOut && t.given, "caching-no"}, {t.quiet, "noloop"},
 	})
-	c.out.value(mapReply{"flags", flags, "redirect", t.redirect(), "prefixes", t.prefixes})
-	return nil
+	return mapReply{"flags", flags, "redirect", clientRedirect(c), "prefixes", t.prefixes}
 }
 
 // useCaching resets the effect of CLIENT CACHING after the next command or transaction.
