@@ -104,14 +104,11 @@ func (t *caches) invalidate(events []kv.Event) {
 	if len(t.prefixes) == 0 {
 		return
 	}
-	seen := make(map[string]struct{}, len(events))
-	var keys []string
+	keys := make([]string, len(events))
 	for i := range events {
-		if _, twice := seen[events[i].Key]; !twice {
-			seen[events[i].Key] = struct{}{}
-			keys = append(keys, events[i].Key)
-		}
+		keys[i] = events[i].Key
 	}
+	keys, _ = distinct(keys)
 	for prefix, clients := range t.prefixes {
 		if some := beginning(prefix, keys); len(some) > 0 {
 			message := invalidation(some...)

@@ -37,13 +37,14 @@ type feed struct {
 	created signal.Flag // this node has created the bucket
 	clients int         // guarded by feeds.mu
 
-	mu     sync.Mutex // guards the fields below; locked before a client's outbox
-	heard  map[sharding.Shard]time.Time
-	ready  chan struct{} // closed while all shards are followed
-	partly chan struct{} // closed readyWait after the first shard was followed
-	quiet  time.Time     // when the feed started, or last told clients to drop everything
-	caches caches
-	news   listeners
+	mu       sync.Mutex // guards the fields below; locked before a client's outbox
+	heard    map[sharding.Shard]time.Time
+	complete bool          // all shards are followed
+	ready    chan struct{} // closed while complete is set
+	partly   chan struct{} // closed readyWait after the first shard was followed
+	quiet    time.Time     // when the feed started, or last told clients to drop everything
+	caches   caches
+	news     listeners
 }
 
 // feeds has the feeds of a server, by database.
@@ -122,7 +123,11 @@ func newFeed(s *Server, db int) *feed {
 	ctx, stop := context.WithCancel(s.ctx)
 	f.stop = stop
 	s.running.Go(func() { f.run(ctx) })
-	s.running.Go(func() { f.listen(ctx) })
+	s.running.Go(func() {
+		for range wait.Every(ctx, maxShardSilence/10) {
+			f.checkSilence()
+		}
+	})
 	return f
 }
 
@@ -182,28 +187,15 @@ func (all *feeds) created(db int) {
 	}
 }
 
-// listen tells clients to drop their caches while a shard is silent.
-func (f *feed) listen(ctx context.Context) {
-	for range wait.Every(ctx, maxShardSilence/10) {
-		f.check()
-	}
-}
-
-func (f *feed) check() {
+// checkSilence tells clients to drop their caches while a shard is silent.
+func (f *feed) checkSilence() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	last := time.Now()
-	select {
-	case <-f.ready:
-		for _, heard := range f.heard {
-			if heard.Before(last) {
-				last = heard
-			}
-		}
-	default:
-		last = f.quiet
+	silent := !f.complete
+	for _, heard := range f.heard {
+		silent = silent || time.Since(heard) > maxShardSilence
 	}
-	if time.Since(last) > maxShardSilence && time.Since(f.quiet) > maxShardSilence {
+	if silent && time.Since(f.quiet) > maxShardSilence {
 		f.dropCaches()
 	}
 }
@@ -238,12 +230,9 @@ func (f *feed) tell(n watch.ShardEvents) {
 		time.AfterFunc(readyWait, func() { close(partly) })
 	}
 	f.heard[n.Shard] = time.Now()
-	if len(f.heard) == n.Shards {
-		select {
-		case <-f.ready: // already, perhaps before a shard was split
-		default:
-			close(f.ready)
-		}
+	if !f.complete && len(f.heard) == n.Shards { // it stays complete when a shard splits
+		f.complete = true
+		close(f.ready)
 	}
 	if len(n.Events) > 0 {
 		f.caches.invalidate(n.Events)
@@ -255,10 +244,8 @@ func (f *feed) tell(n watch.ShardEvents) {
 func (f *feed) restart() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	select {
-	case <-f.ready:
-		f.ready = make(chan struct{})
-	default:
+	if f.complete {
+		f.complete, f.ready = false, make(chan struct{})
 	}
 	if f.heard != nil {
 		f.heard, f.partly = nil, make(chan struct{})

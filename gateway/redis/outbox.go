@@ -35,27 +35,21 @@ type outbox struct {
 // tell queues messages about a bucket for the client. If the client may not read that bucket, or does not read its
 // messages, it is disconnected, so that it drops its cache.
 func (c *conn) tell(bucket string, messages []byte) {
-	x := &c.box
+	x, budget := &c.box, &c.s.messages
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.over {
-		return
-	}
-	budget, why := &c.s.messages, ""
 	switch {
+	case x.over:
 	case x.access != nil && !x.access.May(kv.RoleRead, bucket):
-		why = "it may no longer read " + bucket + ""
+		c.disconnect("it may no longer read " + bucket)
 	case int64(x.held+len(messages)) > (budget.Most-budget.Used())/slowShare || !budget.Take(int64(len(messages))):
-		why = "it does not read its messages"
-	}
-	if why != "" {
-		c.disconnect(why)
-		return
-	}
-	x.b, x.held = append(x.b, messages...), x.held+len(messages)
-	if x.rests {
-		x.rests, x.woken = false, true
-		_ = c.net.SetReadDeadline(time.Unix(1, 0)) // an error means a broken connection, which its goroutine notices
+		c.disconnect("it does not read its messages")
+	default:
+		x.b, x.held = append(x.b, messages...), x.held+len(messages)
+		if x.rests {
+			x.rests, x.woken = false, true
+			_ = c.net.SetReadDeadline(time.Unix(1, 0)) // an error means a broken connection, which its goroutine notices
+		}
 	}
 }
 
