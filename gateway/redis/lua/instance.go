@@ -98,12 +98,12 @@ type instance struct {
 }
 
 func (e *engine) instantiate() (*instance, error) {
-	m, err := newMemory()
+	all, err := reserveAddresses(maxMemory)
 	if err != nil {
 		return nil, err
 	}
-	in := &instance{engine: e, memory: m}
-	ctx := experimental.WithMemoryAllocator(context.Background(), m)
+	in := &instance{engine: e, memory: &memory{all: all}}
+	ctx := experimental.WithMemoryAllocator(context.Background(), in.memory)
 	if in.module, err = e.runtime.InstantiateModule(ctx, e.code, wazero.NewModuleConfig().WithName("").WithStartFunctions()); err != nil {
 		return nil, err
 	}
@@ -227,9 +227,8 @@ var hostFunctions = []struct {
 	{"reply", 2, 0, func(in *instance, _ context.Context, stack []uint64) {
 		part := in.read(stack[0], stack[1])
 		in.reply = slices.Grow(in.reply, len(part))
-		for len(part) > 0 {
-			n := min(len(part), atOnce)
-			in.reply, part = append(in.reply, part[:n]...), part[n:]
+		for some := range slices.Chunk(part, atOnce) {
+			in.reply = append(in.reply, some...)
 		}
 	}},
 }

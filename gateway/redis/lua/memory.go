@@ -36,11 +36,6 @@ func (m *memory) limit(r *Run) {
 	m.reserve, m.reserved, m.refused, m.most = r.Reserve, freeMemory, false, uint64(2*r.memory()+sharedMemory)
 }
 
-func newMemory() (*memory, error) {
-	all, err := reserveAddresses(maxMemory)
-	return &memory{all: all}, err
-}
-
 // Allocate implements experimental.MemoryAllocator.
 func (m *memory) Allocate(_, _ uint64) experimental.LinearMemory { return m }
 

@@ -9,6 +9,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -107,12 +108,7 @@ func (s *Script) Run(ctx context.Context, r Run) (reply []byte, err error) {
 	return execute(ctx, r, runName, s.input(r), uint64(len(r.Keys)), uint64(len(r.Args)), uint64(r.Protocol), uint64(r.memory()))
 }
 
-func (r *Run) memory() int {
-	if r.Limits.Memory == 0 {
-		return DefaultMemory
-	}
-	return r.Limits.Memory
-}
+func (r *Run) memory() int { return cmp.Or(r.Limits.Memory, DefaultMemory) }
 
 // execute calls a function of the module with the size of its input and other parameters, and returns its reply.
 func execute(ctx context.Context, r Run, function string, input []byte, params ...uint64) (reply []byte, err error) {
@@ -144,19 +140,14 @@ func execute(ctx context.Context, r Run, function string, input []byte, params .
 
 // input returns the strings that the module's function run reads.
 func (s *Script) input(r Run) []byte {
-	size := len(s.code) + len(s.sha) + 8
-	for _, all := range [][][]byte{r.Keys, r.Args} {
-		for _, one := range all {
-			size += 4 + len(one)
-		}
+	all := slices.Concat([][]byte{s.code, []byte(s.sha)}, r.Keys, r.Args)
+	size := 0
+	for _, one := range all {
+		size += 4 + len(one)
 	}
 	b := make([]byte, 0, size)
-	b = append(binary.LittleEndian.AppendUint32(b, uint32(len(s.code))), s.code...)
-	b = append(binary.LittleEndian.AppendUint32(b, uint32(len(s.sha))), s.sha...)
-	for _, all := range [][][]byte{r.Keys, r.Args} {
-		for _, one := range all {
-			b = append(binary.LittleEndian.AppendUint32(b, uint32(len(one))), one...)
-		}
+	for _, one := range all {
+		b = append(binary.LittleEndian.AppendUint32(b, uint32(len(one))), one...)
 	}
 	return b
 }
