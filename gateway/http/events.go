@@ -39,11 +39,10 @@ func events(c *request) error {
 	if w.keysOnly, err = c.flag("keys_only"); err != nil {
 		return err
 	}
-	if c.h.watches.Add(1) > c.h.cfg.Watches {
-		c.h.watches.Add(-1)
+	if !c.h.watches.TryAcquire(1) {
 		return newProblem(http.StatusServiceUnavailable, "busy", "this node already serves the maximum of %d watches: use another node", c.h.cfg.Watches)
 	}
-	defer c.h.watches.Add(-1)
+	defer c.h.watches.Release(1)
 	if w.last == "" {
 		w.last = c.query.Get("from")
 	}

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/manykv/manykv/gateway/admission"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
@@ -28,16 +30,12 @@ type Handler struct {
 	patience  time.Duration  // bodyTime, shorter in tests
 	late      error          // the cause when a call of the store times out
 
-	ctx     context.Context // ends when the handler closes
-	stop    context.CancelCauseFunc
-	watches atomic.Int64
+	ctx      context.Context // ends when the handler closes
+	stop     context.CancelCauseFunc
+	requests *semaphore.Weighted
+	watches  *semaphore.Weighted
 
 	encoding sync.Mutex // held while encoding a large value of an event: one at a time
-
-	mu       sync.Mutex // guards the fields below
-	closed   bool
-	requests int64
-	idle     chan struct{} // closed after the last request
 }
 
 // New returns a handler. Don't mount it below an http.ServeMux, which redirects the paths of some keys: the handler
@@ -47,8 +45,8 @@ func New(cfg Config) (*Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Handler{cfg: cfg, foreign: http.NewCrossOriginProtection(), idle: make(chan struct{})}
-	h.patience = bodyTime
+	h := &Handler{cfg: cfg, foreign: http.NewCrossOriginProtection(), patience: bodyTime}
+	h.requests, h.watches = semaphore.NewWeighted(cfg.Requests), semaphore.NewWeighted(cfg.Watches)
 	h.receiving.Most = max(cfg.RequestBytes, int64(cfg.Limits.BatchBytes))
 	if h.sending = cfg.Answers; h.sending == nil {
 		h.sending = &memory.Budget{Most: max(cfg.RequestBytes, int64(cfg.Limits.AnswerBytes))}
@@ -67,38 +65,11 @@ const closeTime = 2 * time.Second
 
 // Close interrupts all requests and waits for them. An interrupted write may or may not have been applied.
 func (h *Handler) Close() {
-	h.mu.Lock()
-	if !h.closed && h.requests == 0 {
-		close(h.idle)
-	}
-	h.closed = true
-	h.mu.Unlock()
 	h.stop(errClosing)
-	select {
-	case <-h.idle:
-	case <-time.After(closeTime): // the remaining requests only write to their clients
-	}
-}
-
-// enter registers a request, unless there are too many or the handler is closing.
-func (h *Handler) enter() error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	switch {
-	case h.closed:
-		return newProblem(http.StatusServiceUnavailable, "unavailable", "%v", errClosing)
-	case h.requests >= h.cfg.Requests:
-		return newProblem(http.StatusServiceUnavailable, "busy", "this node already serves the maximum of %d requests", h.requests)
-	}
-	h.requests++
-	return nil
-}
-
-func (h *Handler) leave() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.requests--; h.closed && h.requests == 0 {
-		close(h.idle)
+	ctx, cancel := context.WithTimeout(context.Background(), closeTime) // later, requests only write to their clients
+	defer cancel()
+	if h.requests.Acquire(ctx, h.cfg.Requests) == nil {
+		h.requests.Release(h.cfg.Requests)
 	}
 }
 
@@ -120,13 +91,21 @@ type request struct {
 
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c := newRequest(h, w, r)
-	if err := h.enter(); err != nil {
-		c.fail(err)
-		return
+	admitted := h.requests.TryAcquire(1) // before the check below, so that Close cannot miss the request
+	if admitted {
+		defer h.requests.Release(1)
 	}
-	defer h.leave()
-	if err := c.serve(); err != nil {
+	c := newRequest(h, w, r)
+	var err error
+	switch {
+	case h.ctx.Err() != nil:
+		err = newProblem(http.StatusServiceUnavailable, "unavailable", "%v", errClosing)
+	case !admitted:
+		err = newProblem(http.StatusServiceUnavailable, "busy", "this node already serves the maximum of %d requests", h.cfg.Requests)
+	default:
+		err = c.serve()
+	}
+	if err != nil {
 		c.fail(err)
 	}
 }
