@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"strings"
 
@@ -27,11 +26,7 @@ const lines = "application/x-ndjson"
 
 // getMany responds with one element per key, in order: null if the key does not exist.
 func getMany(c *request) error {
-	details, err := c.flag("details")
-	if err != nil {
-		return err
-	}
-	detail := coordinator.WithValue
+	details, detail := c.flag("details"), coordinator.WithValue
 	if details {
 		detail = coordinator.WithTTL
 	}
@@ -46,10 +41,6 @@ func getMany(c *request) error {
 
 // readMany reads the keys in the body, at most atOnce at a time, and responds with one element per key.
 func readMany[T any](c *request, detail coordinator.Detail, atOnce int, element func(key string, item *kv.Item) *T) error {
-	reads, aged, err := c.reads()
-	if err != nil {
-		return err
-	}
 	b := c.body(int64(c.h.cfg.Limits.BatchBytes))
 	defer b.done()
 	keys, err := b.keys()
@@ -59,7 +50,7 @@ func readMany[T any](c *request, detail coordinator.Detail, atOnce int, element 
 	out := &list{c: c, lines: strings.Contains(c.r.Header.Get("Accept"), lines)}
 	send := func(keys []string, states []coordinator.KeyState) error {
 		if !out.begun {
-			aged.tell(c)
+			c.tellAge()
 		}
 		return out.add(len(keys), func(i int) any {
 			if states[i].Version == 0 {
@@ -70,7 +61,7 @@ func readMany[T any](c *request, detail coordinator.Detail, atOnce int, element 
 	}
 	for len(keys) > 0 || !out.begun {
 		some := keys[:min(len(keys), atOnce, c.h.cfg.Limits.BatchKeys)]
-		if err := c.getSome(reads, some, detail, send); err != nil {
+		if err := c.getSome(some, detail, send); err != nil {
 			return err
 		}
 		keys = keys[len(some):]
@@ -79,13 +70,13 @@ func readMany[T any](c *request, detail coordinator.Detail, atOnce int, element 
 }
 
 // getSome reads keys. If their values are too large for one response, it splits the keys in half and retries.
-func (c *request) getSome(reads Reads, keys []string, detail coordinator.Detail, use func(keys []string, states []coordinator.KeyState) error) error {
+func (c *request) getSome(keys []string, detail coordinator.Detail, use func(keys []string, states []coordinator.KeyState) error) error {
 	room := admission.Reserve(c.h.sending)
 	defer room.Close()
 	var states []coordinator.KeyState
 	room.Forget = func() { states = nil }
 	err := c.readInto(room, func(ctx context.Context, bucket uint64) (size int, err error) {
-		states, err = reads.States(ctx, bucket, keys, detail)
+		states, err = c.reads().States(ctx, bucket, keys, detail)
 		for i := range states {
 			size += len(states[i].Value)
 		}
@@ -95,10 +86,10 @@ func (c *request) getSome(reads Reads, keys []string, detail coordinator.Detail,
 		room.Forget()
 		room.Close()
 		half := len(keys) / 2
-		if err := c.getSome(reads, keys[:half], detail, use); err != nil {
+		if err := c.getSome(keys[:half], detail, use); err != nil {
 			return err
 		}
-		return c.getSome(reads, keys[half:], detail, use)
+		return c.getSome(keys[half:], detail, use)
 	}
 	if err != nil {
 		return err
@@ -162,15 +153,4 @@ func (l *list) end() error {
 		return nil
 	}
 	return l.c.write([]byte("]\n"))
-}
-
-func (c *request) flag(name string) (bool, error) {
-	switch text := c.query.Get(name); text {
-	case "", "false":
-		return false, nil
-	case "true":
-		return true, nil
-	default:
-		return false, fmt.Errorf("%w: %s=%.40q, want true or false", kv.ErrInvalid, name, text)
-	}
 }

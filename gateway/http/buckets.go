@@ -48,17 +48,10 @@ func showBucket(c *request) error {
 
 // createBucket creates a bucket. It succeeds if the bucket exists with the requested options.
 func createBucket(c *request) error {
-	tags, err := c.flag("hash_tags")
-	if err != nil {
-		return err
-	}
-	ordered, err := c.flag("ordered")
-	if err != nil {
-		return err
-	}
+	tags, ordered := c.flag("hash_tags"), c.flag("ordered")
 	ctx, cancel := c.context()
 	defer cancel()
-	err = c.h.cfg.Store.Buckets.CreateBucketWith(ctx, c.bucket, kv.BucketOptions{HashTags: tags, Ordered: ordered})
+	err := c.h.cfg.Store.Buckets.CreateBucketWith(ctx, c.bucket, kv.BucketOptions{HashTags: tags, Ordered: ordered})
 	if !errors.Is(err, kv.ErrExists) {
 		if err == nil {
 			c.w.WriteHeader(http.StatusCreated)
@@ -83,13 +76,10 @@ func changeBucket(c *request) error {
 	if c.query.Get("ordered") == "" {
 		return fmt.Errorf("%w: nothing to change, want ?ordered=true or ?ordered=false in the URL", kv.ErrInvalid)
 	}
-	ordered, err := c.flag("ordered")
-	if err != nil {
-		return err
-	}
 	ctx, cancel := c.context()
 	defer cancel()
-	if err = c.h.cfg.Store.Buckets.SetOrdered(ctx, c.bucket, ordered); err == nil {
+	err := c.h.cfg.Store.Buckets.SetOrdered(ctx, c.bucket, c.flag("ordered"))
+	if err == nil {
 		c.w.WriteHeader(http.StatusNoContent)
 	}
 	return err
@@ -113,11 +103,7 @@ type Count struct {
 
 // count counts the selected keys, one shard at a time.
 func count(c *request) error {
-	reads, aged, err := c.reads()
-	if err != nil {
-		return err
-	}
-	list := c.lister(reads)
+	list := c.lister()
 	r, bounded, err := c.selected()
 	f := coordinator.Filter{Prefix: r.Prefix, Order: coordinator.AnyOrder}
 	if err == nil && bounded {
@@ -135,6 +121,6 @@ func count(c *request) error {
 		}
 		n += page.Count
 	}
-	aged.tell(c)
+	c.tellAge()
 	return c.ok(Count{n})
 }

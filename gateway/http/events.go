@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -31,21 +32,11 @@ type watchResponse struct {
 
 // events streams changes until the client disconnects.
 func events(c *request) error {
-	present, err := c.flag("present")
-	if err != nil {
-		return err
-	}
-	w := watchResponse{c: c, last: c.r.Header.Get("Last-Event-ID")}
-	if w.keysOnly, err = c.flag("keys_only"); err != nil {
-		return err
-	}
 	if !c.h.watches.TryAcquire(1) {
 		return newProblem(http.StatusServiceUnavailable, "busy", "this node already serves the maximum of %d watches: use another node", c.h.cfg.Watches)
 	}
 	defer c.h.watches.Release(1)
-	if w.last == "" {
-		w.last = c.query.Get("from")
-	}
+	w := watchResponse{c: c, keysOnly: c.flag("keys_only"), last: cmp.Or(c.r.Header.Get("Last-Event-ID"), c.query.Get("from"))}
 	if err := w.open(); err != nil {
 		return err
 	}
@@ -57,7 +48,7 @@ func events(c *request) error {
 	if c.r.Method == http.MethodHead {
 		return nil
 	}
-	err = w.run(ctx, w.last == resetID || present && w.last == "")
+	err := w.run(ctx, w.last == resetID || c.flag("present") && w.last == "")
 	if c.h.ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", kv.ErrUnavailable, context.Cause(c.h.ctx))
 	}

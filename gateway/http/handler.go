@@ -83,6 +83,8 @@ type request struct {
 
 	target
 	query url.Values
+	level kv.Level // the consistency level of reads
+	age   age
 	long  bool // without a time limit
 	begun bool // the response has begun, so an error can no longer be sent
 
@@ -157,6 +159,9 @@ func (c *request) serve() error {
 		if err := c.access.Needs(operation.role, c.bucket); err != nil {
 			return err
 		}
+	}
+	if err := c.readOptions(operation); err != nil {
+		return err
 	}
 	return operation.run(c)
 }

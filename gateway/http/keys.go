@@ -24,16 +24,12 @@ const (
 
 // get responds with a value, its version as ETag, its type and its remaining TTL.
 func get(c *request) error {
-	reads, aged, err := c.reads()
-	if err != nil {
-		return err
-	}
 	room := admission.Reserve(c.h.sending)
 	defer room.Close()
 	var item *kv.Item
 	room.Forget = func() { item = nil }
-	err = c.readInto(room, func(ctx context.Context, bucket uint64) (size int, err error) {
-		items, err := reads.Items(ctx, bucket, []string{c.key})
+	err := c.readInto(room, func(ctx context.Context, bucket uint64) (size int, err error) {
+		items, err := c.reads().Items(ctx, bucket, []string{c.key})
 		if err == nil {
 			item = items[0]
 		}
@@ -45,7 +41,7 @@ func get(c *request) error {
 	if err != nil {
 		return err
 	}
-	aged.tell(c)
+	c.tellAge()
 	if item == nil {
 		return newProblem(http.StatusNotFound, "no-such-key", "bucket %q has no key %.100q%s", c.bucket, c.key, c.shortened())
 	}
@@ -149,16 +145,11 @@ func parseTTL(text string) (time.Duration, error) {
 }
 
 // reads returns the reads of the consistency level that the request asks for.
-func (c *request) reads() (Reads, *age, error) {
-	level, err := kv.ParseLevel(c.query.Get("read"))
-	if err != nil {
-		return nil, nil, err
+func (c *request) reads() Reads {
+	if c.level == kv.Stale {
+		return c.h.cfg.Store.Reading(c.level, c.age.add)
 	}
-	if level != kv.Stale {
-		return c.h.cfg.Store.Reading(level, nil), nil, nil
-	}
-	a := new(age)
-	return c.h.cfg.Store.Reading(level, a.add), a, nil
+	return c.h.cfg.Store.Reading(c.level, nil)
 }
 
 // age is the maximum age of the data in a stale read.
@@ -173,13 +164,13 @@ func (a *age) add(d time.Duration) {
 	a.Duration = max(a.Duration, d)
 }
 
-// tell sets the response header.
-func (a *age) tell(c *request) {
+// tellAge sets the response header of a stale read.
+func (c *request) tellAge() {
 	switch {
-	case a == nil:
-	case a.Duration == kv.AgeUnknown:
+	case c.level != kv.Stale:
+	case c.age.Duration == kv.AgeUnknown:
 		c.w.Header().Set(ageHeader, "unknown")
 	default:
-		c.w.Header().Set(ageHeader, seconds(a.Duration))
+		c.w.Header().Set(ageHeader, seconds(c.age.Duration))
 	}
 }

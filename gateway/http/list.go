@@ -26,21 +26,18 @@ const listTime = time.Second
 
 // listKeys responds with a page of keys.
 func listKeys(c *request) error {
-	reads, aged, err := c.reads()
-	if err != nil {
-		return err
-	}
 	limit := coordinator.PageKeys
 	if text := c.query.Get("limit"); text != "" {
+		var err error
 		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > coordinator.PageKeys {
 			return fmt.Errorf("%w: limit=%.40q, want 1 to %d", kv.ErrInvalid, text, coordinator.PageKeys)
 		}
 	}
-	found, err := c.page(c.lister(reads), c.query.Get("cursor"), limit)
+	found, err := c.page(c.lister(), c.query.Get("cursor"), limit)
 	if err != nil {
 		return err
 	}
-	aged.tell(c)
+	c.tellAge()
 	return c.ok(found)
 }
 

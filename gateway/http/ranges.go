@@ -58,7 +58,8 @@ func (c *request) byKey(list scan.ListFunc, r kv.Range, cursor string, limit int
 
 // lister returns a function that reads a page from one shard, and may be called concurrently. Each page may take as
 // long as a call.
-func (c *request) lister(reads Reads) scan.ListFunc {
+func (c *request) lister() scan.ListFunc {
+	reads := c.reads()
 	return func(wanted context.Context, cursor uint64, f coordinator.Filter) (page coordinator.Page, err error) {
 		err = c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
 			ctx, stop := context.WithCancel(ctx)

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -137,6 +138,20 @@ func (c *request) readQuery(o *operation) (err error) {
 	}
 	return nil
 }
+
+// readOptions checks the flags that the operation has in the table, and reads the consistency level.
+func (c *request) readOptions(o *operation) (err error) {
+	for _, p := range o.params {
+		if text := c.query.Get(p.name); p.kind == reflect.Bool && text != "" && text != "true" && text != "false" {
+			return fmt.Errorf("%w: %s=%.40q, want true or false", kv.ErrInvalid, p.name, text)
+		}
+	}
+	c.level, err = kv.ParseLevel(c.query.Get("read"))
+	return err
+}
+
+// flag returns the value of a boolean query parameter.
+func (c *request) flag(name string) bool { return c.query.Get(name) == "true" }
 
 // parameters returns the names that the query may contain.
 func (c *request) parameters(o *operation) (names []string) {
