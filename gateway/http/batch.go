@@ -49,9 +49,6 @@ func readMany[T any](c *request, detail coordinator.Detail, atOnce int, element 
 	}
 	out := &list{c: c, lines: strings.Contains(c.r.Header.Get("Accept"), lines)}
 	send := func(keys []string, states []coordinator.KeyState) error {
-		if !out.begun {
-			c.tellAge()
-		}
 		return out.add(len(keys), func(i int) any {
 			if states[i].Version == 0 {
 				return nil
@@ -59,7 +56,7 @@ func readMany[T any](c *request, detail coordinator.Detail, atOnce int, element 
 			return element(keys[i], &states[i].Item)
 		})
 	}
-	for len(keys) > 0 || !out.begun {
+	for len(keys) > 0 || !c.begun {
 		some := keys[:min(len(keys), atOnce, c.h.cfg.Limits.BatchKeys)]
 		if err := c.getSome(some, detail, send); err != nil {
 			return err
@@ -101,13 +98,14 @@ func (c *request) getSome(keys []string, detail coordinator.Detail, use func(key
 type list struct {
 	c     *request
 	lines bool
-	begun bool
 	more  bool // an element has been sent
 }
 
 // add sends n elements.
 func (l *list) add(n int, element func(i int) any) error {
-	l.begin()
+	if !l.c.begun {
+		l.begin()
+	}
 	var out bytes.Buffer
 	e := json.NewEncoder(&out)
 	e.SetEscapeHTML(false)
@@ -132,20 +130,15 @@ func (l *list) add(n int, element func(i int) any) error {
 	return l.c.write(out.Bytes())
 }
 
+// begin sends the header of the response, and opens the array.
 func (l *list) begin() {
-	if l.begun {
+	l.c.tellAge()
+	if l.lines {
+		l.c.begin(http.StatusOK, lines)
 		return
 	}
-	l.begun, l.c.begun = true, true
-	kind := "application/json"
-	if l.lines {
-		kind = lines
-	}
-	l.c.w.Header().Set("Content-Type", kind)
-	l.c.w.WriteHeader(http.StatusOK)
-	if !l.lines {
-		_ = l.c.write([]byte("[")) // the next write returns the error, too
-	}
+	l.c.begin(http.StatusOK, "application/json")
+	_ = l.c.write([]byte("[")) // the next write returns the error, too
 }
 
 func (l *list) end() error {

@@ -53,10 +53,7 @@ func createBucket(c *request) error {
 	defer cancel()
 	err := c.h.cfg.Store.Buckets.CreateBucketWith(ctx, c.bucket, kv.BucketOptions{HashTags: tags, Ordered: ordered})
 	if !errors.Is(err, kv.ErrExists) {
-		if err == nil {
-			c.w.WriteHeader(http.StatusCreated)
-		}
-		return err
+		return c.empty(http.StatusCreated, err)
 	}
 	has, err := c.h.cfg.Store.Buckets.BucketInfo(ctx, c.bucket)
 	switch {
@@ -78,11 +75,7 @@ func changeBucket(c *request) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	err := c.h.cfg.Store.Buckets.SetOrdered(ctx, c.bucket, c.flag("ordered"))
-	if err == nil {
-		c.w.WriteHeader(http.StatusNoContent)
-	}
-	return err
+	return c.empty(http.StatusNoContent, c.h.cfg.Store.Buckets.SetOrdered(ctx, c.bucket, c.flag("ordered")))
 }
 
 func deleteBucket(c *request) error {
@@ -91,9 +84,8 @@ func deleteBucket(c *request) error {
 	err := c.h.cfg.Store.Buckets.DeleteBucket(ctx, c.bucket)
 	if err == nil {
 		c.h.opened.Delete(c.bucket)
-		c.w.WriteHeader(http.StatusNoContent)
 	}
-	return err
+	return c.empty(http.StatusNoContent, err)
 }
 
 // Count is the response to :count.

@@ -104,11 +104,8 @@ func (w *watchResponse) open() (err error) {
 
 // beginStream sends the header of a stream of server-sent events.
 func (c *request) beginStream() {
-	head := c.w.Header()
-	head.Set("Content-Type", eventStream)
-	head.Set("X-Accel-Buffering", "no") // nginx would delay events
-	c.w.WriteHeader(http.StatusOK)
-	c.begun = true
+	c.w.Header().Set("X-Accel-Buffering", "no") // nginx would delay events
+	c.begin(http.StatusOK, eventStream)
 }
 
 const eventStream = "text/event-stream"

@@ -55,10 +55,7 @@ func get(c *request) error {
 		head.Set(typeHeader, item.Type.String())
 	}
 	if known, err := c.knows(item.Version); err != nil || known {
-		if known {
-			c.w.WriteHeader(http.StatusNotModified)
-		}
-		return err
+		return c.empty(http.StatusNotModified, err)
 	}
 	head["Content-Type"] = rawBytes
 	head["Content-Length"] = []string{strconv.Itoa(len(item.Value))}
@@ -121,10 +118,7 @@ func put(c *request) error {
 // succeeded.
 func remove(c *request) error {
 	_, err := c.change(kv.Change{Key: c.key, Do: kv.ChangeDelete})
-	if err == nil {
-		c.w.WriteHeader(http.StatusNoContent)
-	}
-	return err
+	return c.empty(http.StatusNoContent, err)
 }
 
 // seconds formats a duration in seconds, with up to three decimals.

@@ -181,8 +181,7 @@ func (s schemas) structure(t reflect.Type) object {
 }
 
 func sendDocument(c *request) error {
-	c.w.Header().Set("Content-Type", "application/json")
-	c.w.WriteHeader(http.StatusOK)
+	c.begin(http.StatusOK, "application/json")
 	_ = c.write(c.h.document)
 	return nil
 }

@@ -57,9 +57,6 @@ func problemOf(err error) *Problem {
 	if own, ok := errors.AsType[*Problem](err); ok {
 		return own
 	}
-	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return newProblem(http.StatusRequestEntityTooLarge, "too-large", "%v", err)
-	}
 	code := kv.CodeOf(err)
 	kind := kinds[code]
 	return newProblem(kind.status, kind.code, "%s", kv.Detail(code.Err(""), err.Error()))
@@ -93,9 +90,23 @@ func (c *request) sendJSON(status int, kind string, value any) {
 	if err != nil { // only a bug in our own types causes this
 		panic(err)
 	}
+	c.begin(status, kind)
+	_ = c.write(append(b, '\n'))
+}
+
+// begin sends the header of a response with a content type.
+func (c *request) begin(status int, kind string) {
 	c.w.Header().Set("Content-Type", kind)
 	c.w.WriteHeader(status)
-	_ = c.write(append(b, '\n'))
+	c.begun = true
+}
+
+// empty responds with a status and no body, unless there is an error, which it returns.
+func (c *request) empty(status int, err error) error {
+	if err == nil {
+		c.w.WriteHeader(status)
+	}
+	return err
 }
 
 // ok responds with status 200 and a JSON value.
