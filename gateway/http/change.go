@@ -101,13 +101,11 @@ func change(c *request) error {
 		result, err = c.h.cfg.Store.Change.Change(ctx, bucket, changes)
 		return err
 	})
-	if errors.Is(err, kv.ErrConflict) {
-		return newProblem(http.StatusPreconditionFailed, "conflict", "nothing was changed: %v", err)
-	}
-	if err != nil {
-		return err
-	}
 	switch {
+	case errors.Is(err, kv.ErrConflict):
+		return newProblem(http.StatusPreconditionFailed, "conflict", "nothing was changed: %v", err)
+	case err != nil:
+		return err
 	case deletes:
 		return c.ok(Changed{Deleted: int(result)})
 	case sets:

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,11 +44,12 @@ func parseTags(lines []string) (t tags, err error) {
 		t.any = true
 		return t, nil
 	}
-	listed := false
-	for rest := text; ; listed = true {
-		if rest = strings.TrimLeft(rest, " \t,"); rest == "" {
-			break
-		}
+	const separators = " \t,"
+	rest := strings.TrimLeft(text, separators)
+	if rest == "" {
+		return t, fmt.Errorf("%w: the condition has no ETag", kv.ErrInvalid)
+	}
+	for ; rest != ""; rest = strings.TrimLeft(rest, separators) {
 		var tag string
 		var ok bool
 		if tag, rest, ok = cutTag(rest); !ok {
@@ -57,9 +59,6 @@ func parseTags(lines []string) (t tags, err error) {
 		if version, err := strconv.ParseUint(tag, 10, 64); err == nil && version != 0 && etag(version) == `"`+tag+`"` {
 			t.versions = append(t.versions, version)
 		}
-	}
-	if !listed {
-		return t, fmt.Errorf("%w: the condition has no ETag", kv.ErrInvalid)
 	}
 	return t, nil
 }
@@ -81,14 +80,6 @@ func cutTag(list string) (tag, rest string, ok bool) {
 // conditions are a request's preconditions on a key's version.
 type conditions struct{ match, none tags }
 
-func (c *request) conditions() (on conditions, err error) {
-	if on.match, err = parseTags(c.r.Header.Values("If-Match")); err != nil {
-		return on, err
-	}
-	on.none, err = parseTags(c.r.Header.Values("If-None-Match"))
-	return on, err
-}
-
 // hold reports whether a key with this version may be changed.
 func (on *conditions) hold(version uint64) bool {
 	return (!on.match.given || on.match.match(version)) && !on.none.match(version)
@@ -109,8 +100,10 @@ func (c *request) knows(version uint64) (bool, error) {
 
 // change changes one key if the conditions in the request's headers hold.
 func (c *request) change(change kv.Change) (version uint64, err error) {
-	on, err := c.conditions()
-	switch {
+	match, matchErr := parseTags(c.r.Header.Values("If-Match"))
+	none, noneErr := parseTags(c.r.Header.Values("If-None-Match"))
+	on := conditions{match, none}
+	switch err := cmp.Or(matchErr, noneErr); {
 	case err != nil:
 		return 0, err
 	case on.match.given && on.none.given:
