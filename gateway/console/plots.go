@@ -3,6 +3,7 @@ package console
 import (
 	_ "embed"
 	"encoding/json"
+	"io"
 	"net/http"
 	"strings"
 )
@@ -42,15 +43,15 @@ var (
 	//go:embed plots.js
 	plotsScript string
 
-	plots = uplotScript + "\nconst plotsStyle = " + quoted(uplotStyle+plotsStyle) + "\n" + plotsScript
+	plots = uplotScript + "\nconst plotsStyle = " + toJSON(uplotStyle+plotsStyle) + "\n" + plotsScript
 	// plotsURL depends on the script's contents, so that browsers can cache it.
 	plotsURL = plotsPath + "?" + strings.NewReplacer("+", "", "/", "", "'", "", "=", "", "sha256-", "").Replace(digest(plots))[:12]
 )
 
-// quoted returns a text as a JavaScript literal.
-func quoted(text string) string {
-	b, err := json.Marshal(text)
-	if err != nil { // impossible for a string
+// toJSON encodes a value, also for use as a JavaScript literal.
+func toJSON(value any) string {
+	b, err := json.Marshal(value)
+	if err != nil { // only a bug causes this: all numbers are finite
 		panic(err)
 	}
 	return string(b)
@@ -58,12 +59,8 @@ func quoted(text string) string {
 
 // sendHistory responds with the data for the plots of the node in the query, or of all nodes together.
 func (h *Handler) sendHistory(w http.ResponseWriter, r *http.Request) {
-	b, err := json.Marshal(h.cfg.History(r.URL.Query().Get("node")))
-	if err != nil { // only a bug causes this: all numbers are finite
-		panic(err)
-	}
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(b) // fails only if the client is gone
+	_, _ = io.WriteString(w, toJSON(h.cfg.History(r.URL.Query().Get("node")))) // fails only if the client is gone
 }
 
 func sendPlots(w http.ResponseWriter) {

@@ -17,7 +17,7 @@ import (
 type view struct {
 	layout *template.Template
 	policy string
-	// fill adds the page's data; nil: the page is about a bucket that the user may read.
+	// fill adds the page's data.
 	fill func(h *Handler, ctx context.Context, v *viewData) *httpapi.Problem
 }
 
@@ -51,9 +51,9 @@ var (
 	batchScript string
 
 	views = map[string]*view{
-		"/keys":  newView("keys", apiScript+keysScript, nil),
-		"/value": newView("value", apiScript+pairsScript+formatsScript+valueScript, nil),
-		"/batch": newView("batch", apiScript+batchScript, nil),
+		"/keys":  newView("keys", apiScript+keysScript, (*Handler).fillBucket),
+		"/value": newView("value", apiScript+pairsScript+formatsScript+valueScript, (*Handler).fillBucket),
+		"/batch": newView("batch", apiScript+batchScript, (*Handler).fillBucket),
 		"/users": newView("users", "", (*Handler).fillUsers),
 	}
 )
@@ -83,11 +83,7 @@ func Serves(path string) bool {
 func (v *view) serve(h *Handler, w http.ResponseWriter, r *http.Request, access httpapi.Access) {
 	query := r.URL.Query()
 	p := &viewData{access: access, At: r.URL.Path, Bucket: query.Get("bucket"), Prefix: query.Get("prefix"), Admin: access.May(kv.RoleAdmin, kv.AllBuckets)}
-	fill := v.fill
-	if fill == nil {
-		fill = (*Handler).fillBucket
-	}
-	if problem := fill(h, r.Context(), p); problem != nil {
+	if problem := v.fill(h, r.Context(), p); problem != nil {
 		refuse(w, problem.Status, problem.Detail)
 		return
 	}
@@ -95,6 +91,7 @@ func (v *view) serve(h *Handler, w http.ResponseWriter, r *http.Request, access 
 	send(w, http.StatusOK, v.layout, p)
 }
 
+// fillBucket is for pages about a bucket, which the user must be allowed to read.
 func (h *Handler) fillBucket(_ context.Context, v *viewData) *httpapi.Problem {
 	if err := kv.CheckBucketName(v.Bucket); err != nil {
 		return &httpapi.Problem{Status: http.StatusBadRequest, Detail: "The URL names no bucket: " + err.Error()}
