@@ -66,14 +66,20 @@ func readMany[T any](c *request, detail coordinator.Detail, atOnce int, element 
 	return out.end()
 }
 
-// getSome reads keys. If their values are too large for one response, it splits the keys in half and retries.
+// getSome reads keys, and keeps memory reserved for their values until use returns. It waits while there is too little.
+// If the values are too large for one response, it splits the keys in half and retries.
 func (c *request) getSome(keys []string, detail coordinator.Detail, use func(keys []string, states []coordinator.KeyState) error) error {
 	room := admission.Reserve(c.h.sending)
 	defer room.Close()
 	var states []coordinator.KeyState
 	room.Forget = func() { states = nil }
-	err := c.readInto(room, func(ctx context.Context, bucket uint64) (size int, err error) {
-		states, err = c.reads().States(ctx, bucket, keys, detail)
+	wait, cancel := c.context()
+	defer cancel()
+	err := room.Read(wait, func() (size int, err error) {
+		err = c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
+			states, err = c.reads().States(coordinator.WithMemory(ctx, room), bucket, keys, detail)
+			return err
+		})
 		for i := range states {
 			size += len(states[i].Value)
 		}

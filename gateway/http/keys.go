@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -9,7 +8,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/gateway/admission"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -24,25 +22,14 @@ const (
 
 // get responds with a value, its version as ETag, its type and its remaining TTL.
 func get(c *request) error {
-	room := admission.Reserve(c.h.sending)
-	defer room.Close()
-	var item *kv.Item
-	room.Forget = func() { item = nil }
-	err := c.readInto(room, func(ctx context.Context, bucket uint64) (size int, err error) {
-		items, err := c.reads().Items(ctx, bucket, []string{c.key})
-		if err == nil {
-			item = items[0]
-		}
-		if item != nil {
-			size = len(item.Value)
-		}
-		return size, err
+	return c.getSome([]string{c.key}, coordinator.WithTTL, func(_ []string, states []coordinator.KeyState) error {
+		return c.sendItem(&states[0].Item)
 	})
-	if err != nil {
-		return err
-	}
+}
+
+func (c *request) sendItem(item *kv.Item) error {
 	c.tellAge()
-	if item == nil {
+	if item.Version == 0 {
 		return newProblem(http.StatusNotFound, "no-such-key", "bucket %q has no key %.100q%s", c.bucket, c.key, c.shortened())
 	}
 	head := c.w.Header()
@@ -64,19 +51,6 @@ func get(c *request) error {
 	}
 	_ = c.write(item.Value) // fails only if the client is gone
 	return nil
-}
-
-// readInto reads values of the request's bucket and reserves memory for them. It waits while there is too little.
-func (c *request) readInto(room *admission.Reservation, read func(ctx context.Context, bucket uint64) (size int, err error)) error {
-	wait, cancel := c.context()
-	defer cancel()
-	return room.Read(wait, func() (size int, err error) {
-		err = c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
-			size, err = read(coordinator.WithMemory(ctx, room), bucket)
-			return err
-		})
-		return size, err
-	})
 }
 
 // Caches must revalidate values.

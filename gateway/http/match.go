@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -132,13 +133,11 @@ func (c *request) change(change kv.Change) (version uint64, err error) {
 func (c *request) changeIf(ctx context.Context, bucket uint64, change kv.Change, on *conditions) (version uint64, err error) {
 	reads := c.h.cfg.Store.Reading(kv.Linearizable, nil)
 	for {
-		items, err := reads.Items(ctx, bucket, []string{change.Key})
+		states, err := reads.States(ctx, bucket, []string{change.Key}, coordinator.WithTTL)
 		if err != nil {
 			return 0, err
 		}
-		if change.Version = 0; items[0] != nil {
-			change.Version = items[0].Version
-		}
+		change.Version = states[0].Version
 		if !on.hold(change.Version) {
 			if change.Version == 0 {
 				return 0, fmt.Errorf("%w: the key does not exist", kv.ErrConflict)
