@@ -14,14 +14,13 @@ import (
 // view has the pairs of one slot that commands read and change atomically. After its first error, the replies of later
 // commands are meaningless.
 type view struct {
-	pairs    []*pair // with distinct keys
-	read     func(keys []string) ([]*kv.Item, error)
-	versions func(keys []string) ([]uint64, error)
-	reads    int           // number of reads so far
-	bytes    int64         // size of the values that were read, and of those in replies, which wait for the commit
-	kept     *atomic.Int64 // bytes of all views that contribute to one reply
-	most     int64         // maximum of kept
-	err      error
+	pairs []*pair // with distinct keys
+	read  func(keys []string) ([]*kv.Item, error)
+	reads int           // number of reads so far
+	bytes int64         // size of the values that were read, and of those in replies, which wait for the commit
+	kept  *atomic.Int64 // bytes of all views that contribute to one reply
+	most  int64         // maximum of kept
+	err   error
 }
 
 const errReadTooMuch = replyError("ERR too large: the values that it reads and returns have too many bytes; nothing was changed")
@@ -91,9 +90,9 @@ func (v *view) load() {
 	}
 }
 
-// confirm checks that the pairs are still as they were read or expected, as a commit would do. This is unnecessary if
-// a single read returned all of them.
-func (v *view) confirm() {
+// confirm checks that the pairs of a view are still as they were read or expected, as a commit would do. This is
+// unnecessary if a single read returned all of them.
+func (s *Server) confirm(ctx context.Context, bucket uint64, v *view) error {
 	var known []*pair
 	var keys []string
 	confirmed := v.reads <= 1
@@ -103,24 +102,23 @@ func (v *view) confirm() {
 			confirmed = confirmed && p.looked
 		}
 	}
-	if v.err != nil || confirmed {
-		return
+	if confirmed {
+		return nil
 	}
-	versions, err := v.versions(keys)
+	versions, err := s.cfg.Store.State.Versions(ctx, bucket, keys)
 	if err != nil {
-		v.err = err
-		return
+		return err
 	}
 	for i, p := range known {
 		switch {
 		case versions[i] == p.read:
 		case p.expects:
-			v.err = errWatched
-			return
+			return errWatched
 		default:
-			v.err = kv.ErrConflict
+			err = kv.ErrConflict
 		}
 	}
+	return err
 }
 
 // changesOf returns the changes to commit for n pairs, or nil if nothing changes.
@@ -178,11 +176,10 @@ func (s *Server) maxKept() int64 { return 2 * int64(s.cfg.Limits.AnswerBytes) }
 
 func (s *Server) newView(ctx context.Context, bucket uint64, keys []string) *view {
 	v := &view{
-		pairs:    make([]*pair, len(keys)),
-		kept:     new(atomic.Int64),
-		most:     s.maxKept(),
-		read:     func(keys []string) ([]*kv.Item, error) { return s.cfg.Store.State.ItemsAtOnce(ctx, bucket, keys) },
-		versions: func(keys []string) ([]uint64, error) { return s.cfg.Store.State.Versions(ctx, bucket, keys) },
+		pairs: make([]*pair, len(keys)),
+		kept:  new(atomic.Int64),
+		most:  s.maxKept(),
+		read:  func(keys []string) ([]*kv.Item, error) { return s.cfg.Store.State.ItemsAtOnce(ctx, bucket, keys) },
 	}
 	pairs := make([]pair, len(keys))
 	for i, key := range keys {
@@ -199,8 +196,7 @@ func (s *Server) commit(ctx context.Context, bucket uint64, v *view) (changed bo
 		return false, err
 	}
 	if changes == nil {
-		v.confirm()
-		return false, v.err
+		return false, s.confirm(ctx, bucket, v)
 	}
 	_, err = s.cfg.Store.Change.Change(ctx, bucket, changes)
 	return true, err
