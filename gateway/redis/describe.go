@@ -103,7 +103,7 @@ func commandKeys(c *conn, args [][]byte) error {
 	if len(keys) == 0 {
 		return replyError("ERR Invalid arguments specified for command")
 	}
-	c.out.array((len(keys) + q.keys.step - 1) / q.keys.step)
+	c.out.array(q.keys.count(args))
 	for i := 0; i < len(keys); i += q.keys.step {
 		c.out.bulk(keys[i])
 	}

@@ -9,7 +9,8 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// checkFlush checks the arguments of FLUSHDB and FLUSHALL. Both reply when everything is deleted, even with ASYNC.
+// checkFlush checks the arguments of FLUSHDB, FLUSHALL and SCRIPT FLUSH. They reply when everything is deleted, even
+// with ASYNC.
 func checkFlush(args [][]byte) error {
 	if len(args) > 2 || len(args) == 2 && lower(args[1]) != "sync" && lower(args[1]) != "async" {
 		return errSyntax

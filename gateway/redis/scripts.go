@@ -89,12 +89,12 @@ func (s *scripts) compile(ctx context.Context, source []byte) (*cachedScript, er
 	return one, nil
 }
 
-// forget removes all scripts from the cache.
-func (s *scripts) forget() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.bySHA, s.bytes = nil, 0
-	s.used.Init()
+// ForgetScripts removes all scripts from this node's cache.
+func (s *Server) ForgetScripts() {
+	s.scripts.mu.Lock()
+	defer s.scripts.mu.Unlock()
+	s.scripts.bySHA, s.scripts.bytes = nil, 0
+	s.scripts.used.Init()
 }
 
 // Script returns the text of a script in this node's cache; nil if it has none with this SHA-1.
@@ -104,9 +104,6 @@ func (s *Server) Script(sha string) []byte {
 	}
 	return nil
 }
-
-// ForgetScripts removes all scripts from this node's cache.
-func (s *Server) ForgetScripts() { s.scripts.forget() }
 
 // findScript returns a script, given its SHA-1, from this node or another one; nil if there is none.
 func (s *Server) findScript(ctx context.Context, sha string) *cachedScript {
@@ -169,10 +166,10 @@ func scriptExists(c *conn, args [][]byte) error {
 }
 
 func scriptFlush(c *conn, args [][]byte) error {
-	if len(args) > 3 || len(args) == 3 && lower(args[2]) != "sync" && lower(args[2]) != "async" {
+	if checkFlush(args[1:]) != nil {
 		return replyError("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 	}
-	c.s.scripts.forget()
+	c.s.ForgetScripts()
 	if c.s.cfg.Peers != nil {
 		ctx, cancel := c.context()
 		defer cancel()

@@ -160,18 +160,13 @@ func (d *dividedTransaction) failure(p *pipeline, i int) error {
 	outcomes := make([]kv.Outcome, len(d.shares[i]))
 	var failed error
 	for k, s := range d.shares[i] {
-		err := p.ops[s.part.at].err
-		switch {
+		switch err := p.ops[s.part.at].err; {
 		case err == nil:
 			outcomes[k] = kv.OutcomeApplied
-			continue
 		case errors.Is(err, kv.ErrUnknown):
-			outcomes[k] = kv.OutcomeUnknown
+			outcomes[k], failed = kv.OutcomeUnknown, err
 		default:
-			outcomes[k] = kv.OutcomeNotApplied
-		}
-		if failed == nil || outcomes[k] == kv.OutcomeUnknown {
-			failed = err
+			outcomes[k], failed = kv.OutcomeNotApplied, cmp.Or(failed, err)
 		}
 	}
 	if failed == nil || len(outcomes) == 1 || !d.calls[i].cmd.writes {
