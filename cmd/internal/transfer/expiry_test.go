@@ -136,3 +136,28 @@ func TestMetadataThatIsLeftOutIsCounted(t *testing.T) {
 		t.Errorf("SetAll: got %+v, %v, want 2 pairs, one without its metadata", tally, err)
 	}
 }
+
+func TestExpiredPairsHideNoDifference(t *testing.T) {
+	expired := expiringLine("a", -time.Second)
+	both := `{"key":"a","value":"earlier"}` + "\n" + expired
+	for _, c := range []struct{ name, file, stored, want string }{
+		{"the import skipped the later pair", both, "earlier", "<nil>"},
+		{"the later pair has expired in the bucket", both, "", "<nil>"},
+		{"it expires a little late", both, "of a", "<nil>"},
+		{"the file has no such value", both, "wrong", "1 key differs"},
+		{"all pairs have expired", expired, "", "nothing to compare"},
+	} {
+		m, dir := transfertest.New(), t.TempDir()
+		if c.stored != "" {
+			m.Values["a"] = []byte(c.stored)
+		}
+		writeFile(t, dir, "pairs", []byte(c.file))
+		sum, err := Config{}.VerifyFile(t.Context(), filepath.Join(dir, "pairs"), m)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(sum.Failure()); got != c.want {
+			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
+		}
+	}
+}

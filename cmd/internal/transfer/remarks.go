@@ -137,9 +137,9 @@ func (c *PairComparison) Remarks() string {
 	return c.Differing.list("key differs", "keys differ") + c.PairFigures.Remarks()
 }
 
-// Failure says whether keys differ, or there were none.
+// Failure says whether keys differ, or none were compared.
 func (c *PairComparison) Failure() error {
-	if c.Keys+c.Expired == 0 {
+	if c.Keys == 0 {
 		return errNothing
 	}
 	return c.Differing.failure("key differs", "keys differ")

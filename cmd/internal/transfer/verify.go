@@ -107,8 +107,9 @@ const maxDiffering = 100_000
 
 var errManyDiffer = fmt.Errorf("more than %d keys differ: the rest was not compared", maxDiffering)
 
-// VerifyFile compares the pairs of a file with those of a bucket, except those that have
-// expired.
+// VerifyFile compares the types and values of a file's pairs with those of a bucket, except for pairs
+// that have expired. It does not compare expiries: an import may override them, and a TTL in the file
+// counts from the time of reading.
 func (c Config) VerifyFile(ctx context.Context, name string, from Getter) (*PairComparison, error) {
 	c = c.withDefaults()
 	in, err := c.OpenPairs(name)
@@ -137,7 +138,10 @@ func (c Config) VerifyFile(ctx context.Context, name string, from Getter) (*Pair
 		err := eachValue(ctx, c.items(from), names, func(i int, stored *kv.Item) {
 			if hasExpired(batch[i]) {
 				expired.Add(1)
-				delete(differing, names[i]) // it may have replaced an earlier pair of the file
+				// It may have replaced an earlier pair of the file, but that explains no other value.
+				if stored == nil || difference(batch[i].Value, batch[i].Type, stored) == "" {
+					delete(differing, names[i])
+				}
 				return
 			}
 			keys.Add(1)
