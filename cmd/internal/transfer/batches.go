@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -58,6 +59,27 @@ func Each[T any](items []T) iter.Seq2[T, error] {
 	}
 }
 
+// forEach calls do for each item, and stops at the first error of either.
+func forEach[T any](items iter.Seq2[T, error], do func(T) error) error {
+	for item, err := range items {
+		if err == nil {
+			err = do(item)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func keysOf[T any](items []T, key func(T) string) []string {
+	keys := make([]string, len(items))
+	for i, item := range items {
+		keys[i] = key(item)
+	}
+	return keys
+}
+
 func totalSize[T any](items []T, size func(T) int64) (bytes int64) {
 	for _, item := range items {
 		bytes += size(item)
@@ -65,8 +87,10 @@ func totalSize[T any](items []T, size func(T) int64) (bytes int64) {
 	return bytes
 }
 
-func keySize(key string) int64 { return int64(len(key)) }
-func pairSize(p kv.Pair) int64 { return int64(len(p.Key) + len(p.Value)) }
+func keySize(key string) int64          { return int64(len(key)) }
+func pairSize(p kv.Pair) int64          { return int64(len(p.Key) + len(p.Value)) }
+func recordSize(r records.Record) int64 { return pairSize(r.Pair) }
+func recordKey(r records.Record) string { return r.Key }
 
 // checkPair returns an error if a key or the size of its value exceeds the limits.
 func checkPair(limits kv.Limits, key string, size int64) error {

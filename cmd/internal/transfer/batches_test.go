@@ -115,7 +115,7 @@ func TestAnAnswerThatIsTooLargeIsAskedForInHalves(t *testing.T) {
 	}
 	keys := append(transfertest.Keys(10), "none", "k0")
 	next := 0
-	err := eachValue(t.Context(), m.GetMany, keys, func(i int, pair *kv.Pair) {
+	err := eachValue(t.Context(), m.GetMany, keys, func(i int, pair *kv.Pair) error {
 		if i != next {
 			t.Errorf("got answer %d, want %d", i, next)
 		}
@@ -124,17 +124,18 @@ func TestAnAnswerThatIsTooLargeIsAskedForInHalves(t *testing.T) {
 			if pair != nil {
 				t.Errorf("got %v for a key that is not there", pair)
 			}
-			return
+			return nil
 		}
 		if pair == nil || pair.Key != keys[i] || string(pair.Value) != "value of "+keys[i] {
 			t.Errorf("answer %d: got %v, want that of %s", i, pair, keys[i])
 		}
+		return nil
 	})
 	if err != nil || next != len(keys) {
 		t.Fatalf("got %d answers, %v, want %d", next, err, len(keys))
 	}
 	m.Before = func(int, int) error { return kv.ErrTooLarge }
-	if err := eachValue(t.Context(), m.GetMany, keys, func(int, *kv.Pair) {}); !errors.Is(err, kv.ErrTooLarge) {
+	if err := eachValue(t.Context(), m.GetMany, keys, func(int, *kv.Pair) error { return nil }); !errors.Is(err, kv.ErrTooLarge) {
 		t.Errorf("got %v, want %v when one value is too large", err, kv.ErrTooLarge)
 	}
 }

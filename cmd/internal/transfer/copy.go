@@ -25,19 +25,13 @@ func (c Config) Copy(ctx context.Context, from source, to setter) (keys int64, e
 			break
 		}
 		reads.Go(func() error {
-			for changes, err := range batches(c.changes(ctx, from, page.Keys), changeSize) {
-				if err == nil {
-					err = p.Send(Batch{
-						Write: func(ctx context.Context) error { return p.Set(ctx, to, changes) },
-						Bytes: totalSize(changes, changeSize),
-						Done:  func() { copied.Add(int64(len(changes))) },
-					})
-				}
-				if err != nil {
-					return err
-				}
-			}
-			return nil
+			return forEach(batches(c.changes(ctx, from, page.Keys), changeSize), func(changes []kv.Change) error {
+				return p.Send(Batch{
+					Write: func(ctx context.Context) error { return p.Set(ctx, to, changes) },
+					Bytes: totalSize(changes, changeSize),
+					Done:  func() { copied.Add(int64(len(changes))) },
+				})
+			})
 		})
 	}
 	err = p.Wait(reads.Wait())

@@ -1,11 +1,11 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/kv"
@@ -15,16 +15,14 @@ import (
 type export struct {
 	Config
 	from   source
-	keys   atomic.Int64
-	bytes  atomic.Int64 // size of keys and values
-	cursor uint64       // all pairs before it are written
+	cursor uint64 // all pairs before it are written
 }
 
 // Export writes the pairs of a bucket from a cursor on; 0 means the beginning. If it fails, next is
 // the cursor from which to resume; some pairs after it may already have been written.
 func (c Config) Export(ctx context.Context, from source, w io.Writer, cursor uint64) (sum *PairFigures, next uint64, err error) {
 	e := &export{Config: c.withDefaults(), from: from, cursor: cursor}
-	sum, err = e.encode(ctx, w, func() error { return nil })
+	sum, err = e.encode(ctx, w, nothing)
 	return sum, e.cursor, err
 }
 
@@ -82,6 +80,15 @@ func (e *export) encode(ctx context.Context, w io.Writer, marked func() error) (
 	return sum, writeError(to.end())
 }
 
+// expiryOf returns when an item that was just read expires, to the millisecond; the zero time means
+// never.
+func expiryOf(item *kv.Item) time.Time {
+	if item.TTL == 0 {
+		return time.Time{}
+	}
+	return time.Now().Add(item.TTL + time.Millisecond - 1).UTC().Truncate(time.Millisecond)
+}
+
 func writeError(err error) error {
 	if err != nil {
 		return fmt.Errorf("write the export: %w", err)
@@ -89,51 +96,28 @@ func writeError(err error) error {
 	return nil
 }
 
-// writer writes a pair that was just read.
-type writer = func(key string, item *kv.Item) error
-
 // run calls write for each remaining pair of the bucket, and written after each page.
-func (e *export) run(ctx context.Context, write writer, written func() error) (*PairFigures, error) {
-	start := time.Now()
-	defer e.Watch(func() Progress { return Progress{Text: "export: " + e.figures(start).String()} })()
-	for page, err := range Pages(ctx, e.from, e.Prefix, e.cursor) {
-		if err == nil {
-			err = e.page(ctx, page.Keys, write)
-		}
-		if err == nil {
-			err = written()
-		}
-		if err != nil {
-			return nil, err
-		}
-		e.cursor = page.Next
-	}
-	return e.figures(start), nil
-}
-
-// page calls write for the pairs of keys, except those deleted since they were listed.
-func (e *export) page(ctx context.Context, keys []string, write writer) error {
-	for items, err := range getRuns(ctx, e.items(e.from), keys) {
-		for i, item := range items {
-			if err != nil || item == nil {
-				continue
+func (e *export) run(ctx context.Context, write func(key string, item *kv.Item) error, written func() error) (*PairFigures, error) {
+	done := newCounter()
+	defer e.Watch(func() Progress { return Progress{Text: "export: " + done.pairFigures().String()} })()
+	err := forEach(Pages(ctx, e.from, e.Prefix, e.cursor), func(page Page) error {
+		err := eachValue(ctx, e.items(e.from), page.Keys, func(i int, item *kv.Item) error {
+			if item == nil { // deleted since it was listed
+				return nil
 			}
-			if err = write(keys[i], item); err == nil {
-				e.keys.Add(1)
-				e.bytes.Add(int64(len(keys[i]) + len(item.Value)))
-			}
-		}
-		if err != nil && ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
+			done.add(1, int64(len(page.Keys[i])+len(item.Value)))
+			return write(page.Keys[i], item)
+		})
 		if err != nil {
-			return err
+			return cmp.Or(context.Cause(ctx), err)
 		}
-		keys = keys[len(items):]
+		if err = written(); err == nil {
+			e.cursor = page.Next
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
-	return nil
-}
-
-func (e *export) figures(start time.Time) *PairFigures {
-	return newPairFigures(e.keys.Load(), e.bytes.Load(), time.Since(start))
+	return done.pairFigures(), nil
 }

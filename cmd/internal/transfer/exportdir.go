@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/manykv/manykv/kv"
 )
@@ -34,32 +33,24 @@ func (c Config) ExportDir(ctx context.Context, from source, dir string) (*Export
 		return nil, err
 	}
 	defer func() { _ = root.Close() }() // the files are closed
-	out := &restored{root: root}
+	out := &restored{root: root, done: newCounter()}
 	if err := out.clean(); err != nil { // remains of a killed export
 		return nil, err
 	}
 	e := &export{Config: c.withDefaults(), from: from}
-	start := time.Now()
-	if _, err := e.run(ctx, out.write, func() error { return nil }); err != nil {
+	if _, err := e.run(ctx, out.write, nothing); err != nil {
 		return nil, Stopped{err}
 	}
-	took := time.Since(start)
-	return &ExportedFiles{FileFigures{
-		Files: out.files, Bytes: out.bytes, Seconds: took.Seconds(),
-		KeysPerSec: perSecond(float64(out.files), took), MBPerSec: perSecond(megabytes(out.bytes), took),
-		Skipped: out.skipped, Expiring: out.expiring,
-	}}, nil
+	return &ExportedFiles{FileFigures{Files: out.done.keys.Load(), throughput: out.done.throughput(), Skipped: out.skipped, Expiring: out.expiring}}, nil
 }
 
 // restored is the directory being written.
 type restored struct {
-	root    *os.Root
-	files   int64
-	bytes   int64
-	skipped Remarks
-	made    string // the last directory created, to avoid creating it again
-
-	expiring int64 // files of pairs with an expiry
+	root     *os.Root
+	done     *counter
+	skipped  Remarks
+	expiring int64  // files of pairs with an expiry
+	made     string // the last directory created, to avoid creating it again
 }
 
 // write writes a pair or records why it cannot. It returns an error only if that would affect every
@@ -79,8 +70,7 @@ func (r *restored) write(key string, item *kv.Item) error {
 		r.skipped.addRemark(Remark{Key: key, Why: err.Error()})
 		return nil
 	}
-	r.files++
-	r.bytes += int64(len(item.Value))
+	r.done.add(1, int64(len(item.Value)))
 	if item.TTL != 0 {
 		r.expiring++
 	}
@@ -153,9 +143,4 @@ func (r *restored) sameAs(name string, there fs.FileInfo, content []byte) error 
 }
 
 // clean removes the temporary file.
-func (r *restored) clean() error {
-	if err := r.root.Remove(unfinished); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
-}
+func (r *restored) clean() error { return ignoreMissing(r.root.Remove(unfinished)) }

@@ -104,14 +104,14 @@ func TestAFileThatCannotGetItsNameHoldsUpNoOther(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = root.Close() }()      // it has no more to write
-	r := &restored{root: root, made: "gone"} // it was made, and somebody removed it
+	defer func() { _ = root.Close() }()                          // it has no more to write
+	r := &restored{root: root, done: newCounter(), made: "gone"} // it was made, and somebody removed it
 	for _, key := range []string{"gone/a", "b"} {
 		if err := r.write(key, &kv.Item{Value: []byte(key)}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if r.files != 1 || r.skipped.Count != 1 {
-		t.Errorf("wrote %d files and skipped %+v, want b and gone/a", r.files, r.skipped)
+	if r.done.keys.Load() != 1 || r.skipped.Count != 1 {
+		t.Errorf("wrote %d files and skipped %+v, want b and gone/a", r.done.keys.Load(), r.skipped)
 	}
 }

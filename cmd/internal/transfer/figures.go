@@ -3,20 +3,26 @@ package transfer
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
-// FileFigures are the statistics of a transfer of files.
-type FileFigures struct {
-	Files      int64   `json:"files"`
-	Bytes      int64   `json:"bytes"`
+// throughput is what the statistics of files and of pairs have in common.
+type throughput struct {
+	Bytes      int64   `json:"bytes"` // size of the files, or of keys and values
 	Seconds    float64 `json:"seconds"`
 	KeysPerSec float64 `json:"keys_per_second"`
 	MBPerSec   float64 `json:"mb_per_second"`
-	Earlier    int64   `json:"earlier,omitempty"`  // files imported before the import was resumed
-	Skipped    Remarks `json:"skipped"`            // files that are unreadable or exceed the limits
-	LeftOut    Remarks `json:"left_out"`           // links, devices and other files that are not regular
-	Expiring   int64   `json:"expiring,omitempty"` // exported files of pairs with an expiry, which files cannot store
+	Earlier    int64   `json:"earlier,omitempty"` // keys imported before the import was resumed
+}
+
+// FileFigures are the statistics of a transfer of files.
+type FileFigures struct {
+	Files int64 `json:"files"`
+	throughput
+	Skipped  Remarks `json:"skipped"`            // files that are unreadable or exceed the limits
+	LeftOut  Remarks `json:"left_out"`           // links, devices and other files that are not regular
+	Expiring int64   `json:"expiring,omitempty"` // exported files of pairs with an expiry, which files cannot store
 }
 
 func (f *FileFigures) String() string {
@@ -26,26 +32,15 @@ func (f *FileFigures) String() string {
 
 // PairFigures are the statistics of a transfer of pairs.
 type PairFigures struct {
-	Keys       int64   `json:"keys"`  // number of pairs: a key that occurs twice counts twice
-	Bytes      int64   `json:"bytes"` // size of keys and values
-	Seconds    float64 `json:"seconds"`
-	KeysPerSec float64 `json:"keys_per_second"`
-	MBPerSec   float64 `json:"mb_per_second"`
-	Earlier    int64   `json:"earlier,omitempty"` // keys imported before the import was resumed
-	Expired    int64   `json:"expired,omitempty"` // pairs omitted because they had expired
+	Keys int64 `json:"keys"` // number of pairs: a key that occurs twice counts twice
+	throughput
+	Expired int64 `json:"expired,omitempty"` // pairs omitted because they had expired
 	// Metadata is the number of pairs in the file whose metadata was omitted.
 	Metadata int64 `json:"metadata_left_out,omitempty"`
 	// Repeated is the number of pairs in the file whose key had occurred before, as far as it is known, and
 	// RepeatedKeys has the first such keys.
 	Repeated     int64    `json:"repeated,omitempty"`
 	RepeatedKeys []string `json:"repeated_keys,omitempty"`
-}
-
-func newPairFigures(keys, bytes int64, took time.Duration) *PairFigures {
-	return &PairFigures{
-		Keys: keys, Bytes: bytes, Seconds: took.Seconds(),
-		KeysPerSec: perSecond(float64(keys), took), MBPerSec: perSecond(megabytes(bytes), took),
-	}
 }
 
 func (f *PairFigures) String() string {
@@ -75,15 +70,32 @@ func quoted(keys []string) string {
 	return strings.TrimSuffix(text, ", ")
 }
 
-func megabytes(bytes int64) float64 { return float64(bytes) / 1e6 }
-
-// perSecond returns a rate, or 0 if the duration is 0.
-func perSecond(n float64, d time.Duration) float64 {
-	if d <= 0 {
-		return 0
-	}
-	return n / d.Seconds()
+// counter counts the keys and bytes of a transfer. It is safe for concurrent use.
+type counter struct {
+	start       time.Time
+	keys, bytes atomic.Int64
 }
+
+func newCounter() *counter { return &counter{start: time.Now()} }
+
+func (c *counter) add(keys int, bytes int64) {
+	c.keys.Add(int64(keys))
+	c.bytes.Add(bytes)
+}
+
+func (c *counter) throughput() throughput {
+	t := throughput{Bytes: c.bytes.Load(), Seconds: time.Since(c.start).Seconds()}
+	if t.Seconds > 0 {
+		t.KeysPerSec, t.MBPerSec = float64(c.keys.Load())/t.Seconds, megabytes(t.Bytes)/t.Seconds
+	}
+	return t
+}
+
+func (c *counter) pairFigures() *PairFigures {
+	return &PairFigures{Keys: c.keys.Load(), throughput: c.throughput()}
+}
+
+func megabytes(bytes int64) float64 { return float64(bytes) / 1e6 }
 
 // count formats a number with its noun.
 func count[N int | int64](n N, one, many string) string {

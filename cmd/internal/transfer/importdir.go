@@ -3,10 +3,12 @@ package transfer
 import (
 	"context"
 	"fmt"
-	"slices"
+	"io/fs"
 	"strings"
+	"sync"
 	"sync/atomic"
-	"time"
+
+	"github.com/manykv/manykv/kv"
 )
 
 // ImportDir stores every regular file below a directory. The key is the file's path relative to the
@@ -27,10 +29,14 @@ func (c Config) ImportDir(ctx context.Context, dir string, to setter, state Stat
 		return nil, err
 	}
 	earlier := mark.state.Keys
-	sum, err := c.importFiles(ctx, t, to, mark)
+	stop := c.watch(ctx, "import", t)
+	p := mark.pipeline(ctx, c)
+	err = p.Wait(forEach(t.batches(ctx), func(files []file) error { return p.Send(t.batch(files, p.setter(to), &mark.state)) }))
+	stop()
 	if err != nil {
 		return nil, mark.stopped(ctx, err)
 	}
+	sum := t.figures()
 	sum.Earlier = earlier
 	return sum, mark.finished()
 }
@@ -41,11 +47,11 @@ func (c Config) findFile(t *tree, mark *bookmark) error {
 		return nil
 	}
 	last := mark.state.File
+	var info fs.FileInfo
 	path, err := t.resolve(last)
-	if err != nil {
-		return fmt.Errorf("the last file imported: %w; remove the state file to start over", err)
+	if err == nil {
+		info, err = t.stat(path)
 	}
-	info, err := t.stat(path)
 	if err != nil {
 		return fmt.Errorf("the last file imported: %w; remove the state file to start over", err)
 	}
@@ -57,95 +63,52 @@ func (c Config) findFile(t *tree, mark *bookmark) error {
 	return nil
 }
 
-func (c Config) importFiles(ctx context.Context, t *tree, to setter, mark *bookmark) (*FileFigures, error) {
-	took, err := c.watch(ctx, "import", t, func(ctx context.Context) error {
-		p := mark.pipeline(ctx, c)
-		for files, err := range t.batches(ctx) {
-			if err == nil {
-				err = p.Send(t.batch(files, p.setter(to), &mark.state))
-			}
-			if err != nil {
-				return p.Wait(err)
-			}
-		}
-		return p.Wait(nil)
-	})
-	if err != nil {
-		return nil, err
-	}
-	return t.figures(took), nil
-}
-
 // batch returns the batch that reads files, stores them and advances the state.
 func (t *tree) batch(files []file, to setter, s *importState) Batch {
 	sent := int64(0)
 	write := func(ctx context.Context) error {
 		// Split the batch again, because files may have grown since they were listed.
-		for pairs, err := range batches(t.pairs(files), pairSize) {
-			if err == nil {
-				err = to.SetMany(ctx, pairs)
-			}
-			if err != nil {
+		return forEach(batches(t.pairs(files), pairSize), func(pairs []kv.Pair) error {
+			if err := to.SetMany(ctx, pairs); err != nil {
 				return fmt.Errorf("import: files %q to %q: %w", pairs[0].Key, pairs[len(pairs)-1].Key, err)
 			}
-			for _, pair := range pairs {
-				t.bytes.Add(int64(len(pair.Value)))
-			}
-			t.files.Add(int64(len(pairs)))
+			t.done.add(len(pairs), totalSize(pairs, func(p kv.Pair) int64 { return int64(len(p.Value)) }))
 			sent += int64(len(pairs))
-		}
-		return nil
+			return nil
+		})
 	}
 	return Batch{Write: write, Bytes: totalSize(files, fileSize), Done: func() {
 		last := files[len(files)-1]
 		s.File, s.Size, s.Modified = last.key, last.size, last.modified
 		s.Keys += sent
-		s.Skipped = t.skippedSoFar()
+		s.Skipped = t.figures().Skipped
 	}}
 }
 
-func (t *tree) figures(took time.Duration) *FileFigures {
+// figures returns the statistics so far.
+func (t *tree) figures() *FileFigures {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return &FileFigures{
-		Files: t.files.Load(), Bytes: t.bytes.Load(), Seconds: took.Seconds(),
-		KeysPerSec: perSecond(float64(t.files.Load()), took),
-		MBPerSec:   perSecond(megabytes(t.bytes.Load()), took),
-		Skipped:    t.skipped,
-		LeftOut:    t.leftOut,
-	}
+	return &FileFigures{Files: t.done.keys.Load(), throughput: t.done.throughput(), Skipped: t.skipped.clone(), LeftOut: t.leftOut.clone()}
 }
 
-// skippedSoFar returns a copy of the remarks.
-func (t *tree) skippedSoFar() Remarks {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return Remarks{t.skipped.Count, slices.Clone(t.skipped.First)}
-}
-
-// watch runs work and reports its progress.
-func (c Config) watch(ctx context.Context, what string, t *tree, work func(context.Context) error) (time.Duration, error) {
+// watch reports the progress in a tree until stop is called.
+func (c Config) watch(ctx context.Context, what string, t *tree) (stop func()) {
 	var total atomic.Int64 // bytes; 0 until they are counted
-	counting, stop := context.WithCancel(ctx)
-	counted := make(chan struct{})
-	go func() {
-		defer close(counted)
-		if c.Measure { // a second walk computes the total for the progress bar
-			total.Store(t.again().count(counting))
-		}
-	}()
-	start := time.Now()
+	var counting sync.WaitGroup
+	ctx, cancel := context.WithCancel(ctx)
+	if c.Measure { // a second walk computes the total for the progress bar
+		counting.Go(func() { total.Store(t.again().count(ctx)) })
+	}
 	end := c.Watch(func() Progress {
-		done := t.bytes.Load()
-		return Progress{done, total.Load(), fmt.Sprintf("%s: %s, %.1f MB, %.1f MB/s", what, count(t.files.Load(), "file", "files"), megabytes(done),
-			perSecond(megabytes(done), time.Since(start)))}
+		f := t.figures()
+		return Progress{f.Bytes, total.Load(), fmt.Sprintf("%s: %s, %.1f MB, %.1f MB/s", what, count(f.Files, "file", "files"), megabytes(f.Bytes), f.MBPerSec)}
 	})
-	err := work(ctx)
-	took := time.Since(start)
-	end()
-	stop()
-	<-counted
-	return took, err
+	return func() {
+		end()
+		cancel()
+		counting.Wait()
+	}
 }
 
 // count returns the total size of all usable files, or 0 if interrupted.

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"iter"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/manykv/manykv/internal/records"
@@ -24,82 +27,51 @@ func (c Config) ImportFile(ctx context.Context, in *PairsFile, to setter, state 
 	if err := mark.checkRead(in.source, in.info, in.input); err != nil {
 		return nil, err
 	}
-	i := &fileImport{mark: mark, pipeline: mark.pipeline(ctx, c), seen: newPairsHash()}
-	i.to = i.pipeline.setter(to)
+	i := &fileImport{pairImport: c.newPairImport(ctx, mark, to), seen: newPairsHash(), repeated: newRepeats()}
 	if in.size() == 0 { // a pipe may be silent for long, which must not delay the error of a batch
 		pipe := wait.Interruptible(i.pipeline.open, in.from)
 		defer func() { _ = pipe.Close() }() // always nil
 		in.from = pipe
 	}
-	earlier, start := mark.state.Keys-mark.state.Expired, time.Now()
-	stop := c.Watch(func() Progress { return Progress{in.read.Load(), in.size(), "import: " + i.figures(start).String()} })
-	err = i.pipeline.Wait(i.send(c.afterMark(ctx, in, mark, i.seen)))
+	stop := c.Watch(func() Progress { return in.progress("import", i.done) })
+	err = i.pipeline.Wait(forEach(batches(i.afterMark(ctx, in, c.Note), recordSize), i.send))
 	stop()
 	if err != nil {
 		return nil, i.stopped(ctx, err)
 	}
-	sum := i.figures(start)
-	sum.Earlier, sum.Expired, sum.Metadata = earlier, mark.state.Expired, in.metadata
-	sum.Repeated, sum.RepeatedKeys = in.repeated.pairs, in.repeated.keys
+	sum := i.figures()
+	sum.Metadata, sum.Repeated, sum.RepeatedKeys = i.metadata, i.repeated.pairs, i.repeated.keys
 	return sum, mark.finished()
 }
 
-func recordSize(r records.Record) int64 { return pairSize(r.Pair) }
-
 // fileImport is an import of a file in progress.
 type fileImport struct {
-	to       setter
-	mark     *bookmark
-	pipeline *Pipeline
-	seen     *pairsHash // hash of all pairs that were sent, now or before the import was resumed
-	imported
+	pairImport
+	seen       *pairsHash // hash of all pairs that were sent, now or before the import was resumed
+	metadata   int64      // pairs read so far that have metadata
+	repeated   *repeats
 	unfinished stretches
 }
 
-// send reads pairs and starts their batches.
-func (i *fileImport) send(pairs iter.Seq2[records.Record, error]) error {
-	for batch, err := range batches(pairs, recordSize) {
-		if err == nil {
-			err = i.pipeline.Send(i.batch(batch))
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// batch returns the batch for the next pairs of the file.
-func (i *fileImport) batch(pairs []records.Record) Batch {
-	keys, hash := make([]string, len(pairs)), ""
-	for n := range pairs {
-		keys[n] = pairs[n].Key
-	}
+// send starts the batch for the next pairs of the file.
+func (i *fileImport) send(pairs []records.Record) error {
+	hash := ""
 	if i.mark.file != "" {
 		for n := range pairs {
 			i.seen.add(&pairs[n])
 		}
 		hash = i.seen.sum()
 	}
-	first, last, expired := &pairs[0], &pairs[len(pairs)-1], int64(0)
-	return Batch{
-		Write: func(ctx context.Context) (err error) {
-			expired, err = i.write(pairs, func(left []records.Record) error { return sendBatch(ctx, i.to, left) })
-			return err
-		},
-		Bytes: totalSize(pairs, recordSize),
-		Keys:  keys,
-		Done: func() {
-			s := &i.mark.state
-			s.Version, s.Hash, s.Size, s.Modified = hashedVersion, hash, 0, time.Time{}
-			s.Line, s.Offset = last.Line, last.Offset
-			s.Keys += int64(len(pairs))
-			s.Expired += expired
-		},
-		Unfinished: func(err error) {
-			i.unfinished = append(i.unfinished, stretch{len(pairs), first.Format.Unit(), first.Line, last.Line, err == nil})
-		},
+	first, last := &pairs[0], &pairs[len(pairs)-1]
+	b := i.batch(pairs, sendBatch, func(s *importState) {
+		s.Version, s.Hash, s.Size, s.Modified = hashedVersion, hash, 0, time.Time{}
+		s.Line, s.Offset = last.Line, last.Offset
+	})
+	b.Keys = keysOf(pairs, recordKey)
+	b.Unfinished = func(err error) {
+		i.unfinished = append(i.unfinished, stretch{len(pairs), first.Format.Unit(), first.Line, last.Line, err == nil})
 	}
+	return i.pipeline.Send(b)
 }
 
 // stopped returns the error of an import that ended early, with the outcome of all that was sent.
@@ -112,24 +84,27 @@ func (i *fileImport) stopped(ctx context.Context, err error) error {
 }
 
 // afterMark yields the pairs after those imported earlier, which must be unchanged.
-func (c Config) afterMark(ctx context.Context, in *PairsFile, mark *bookmark, seen *pairsHash) iter.Seq2[records.Record, error] {
-	before := mark.state // a copy, because the state changes while pairs are read
+func (i *fileImport) afterMark(ctx context.Context, in *PairsFile, note func(string)) iter.Seq2[records.Record, error] {
+	before := i.mark.state // a copy, because the state changes while pairs are read
 	return func(yield func(records.Record, error) bool) {
 		n := int64(0)
 		for record, err := range in.pairs() {
 			if err == nil {
-				in.repeated.add(record.Key)
+				i.repeated.add(record.Key)
+			}
+			if record.Metadata {
+				i.metadata++
 			}
 			if err == nil && n < before.Keys {
 				if ctx.Err() != nil {
 					return
 				}
-				seen.add(&record)
+				i.seen.add(&record)
 				if n++; n < before.Keys {
 					continue
 				}
-				if err = mark.checkHash(in.name, record.Format.Unit(), seen); err == nil {
-					c.Note(fmt.Sprintf("resuming after %s %d: %s imported before", record.Format.Unit(), record.Line, count(n, "key was", "keys were")))
+				if err = i.mark.checkHash(in.name, record.Format.Unit(), i.seen); err == nil {
+					note(fmt.Sprintf("resuming after %s %d: %s imported before", record.Format.Unit(), record.Line, count(n, "key was", "keys were")))
 					continue
 				}
 			}
@@ -139,7 +114,7 @@ func (c Config) afterMark(ctx context.Context, in *PairsFile, mark *bookmark, se
 		}
 		if n < before.Keys {
 			yield(records.Record{}, changed{fmt.Errorf("%s has %s, but %d were imported from it before: remove the state file %s to start over",
-				in.name, count(n, "pair", "pairs"), before.Keys, mark.file)})
+				in.name, count(n, "pair", "pairs"), before.Keys, i.mark.file)})
 		}
 	}
 }
@@ -147,15 +122,94 @@ func (c Config) afterMark(ctx context.Context, in *PairsFile, mark *bookmark, se
 // sendBatch sends pairs. If a batch is rejected for its content, it is split in halves, so that the
 // error names the line and all pairs before it are stored.
 func sendBatch(ctx context.Context, to setter, batch []records.Record) error {
-	err := setRecords(ctx, to, batch)
-	if half := len(batch) / 2; half > 0 && (errors.Is(err, kv.ErrTooLarge) || errors.Is(err, kv.ErrInvalid)) {
-		if err := sendBatch(ctx, to, batch[:half]); err != nil {
-			return err
+	rejected := func(err error) bool { return isTooLarge(err) || errors.Is(err, kv.ErrInvalid) }
+	return halved(batch, rejected, func(part []records.Record) error {
+		if err := setRecords(ctx, to, part); err != nil {
+			return fmt.Errorf("import: %s: %w", spanOf(part), err)
 		}
-		return sendBatch(ctx, to, batch[half:])
+		return nil
+	})
+}
+
+// stretch is consecutive pairs of a file.
+type stretch struct {
+	pairs       int
+	unit        string // what first and last count: line or row
+	first, last int
+	written     bool
+}
+
+// stretches is what an import had sent, in order, from the first batch that failed on.
+type stretches []stretch
+
+// explain adds to the error of an import what became of the batches that it does not name.
+// named is how many it does.
+func (u stretches) explain(err error, named int) error {
+	if len(u) <= named {
+		return err
 	}
-	if err != nil {
-		return fmt.Errorf("import: %s: %w", spanOf(batch), err)
+	var merged []stretch
+	for _, s := range u[named:] {
+		if last := len(merged) - 1; last >= 0 && merged[last].written == s.written {
+			merged[last].pairs += s.pairs
+			merged[last].last = s.last
+		} else {
+			merged = append(merged, s)
+		}
 	}
-	return nil
+	var text strings.Builder
+	for _, s := range merged {
+		outcome := "possibly imported"
+		if s.written {
+			outcome = "imported"
+		}
+		fmt.Fprintf(&text, "%s on %s (%s), ", count(s.pairs, "pair", "pairs"), span(s.unit, s.first, s.last), outcome)
+	}
+	return fmt.Errorf("%w; already sent: %sand nothing after that", err, &text)
+}
+
+func span(unit string, first, last int) string {
+	if first == last {
+		return fmt.Sprintf("%s %d", unit, first)
+	}
+	return fmt.Sprintf("%ss %d to %d", unit, first, last)
+}
+
+// spanOf says where a batch is in its file.
+func spanOf(batch []records.Record) string {
+	return span(batch[0].Format.Unit(), batch[0].Line, batch[len(batch)-1].Line)
+}
+
+const (
+	// maxKnown limits how many keys are remembered, in about 80 MB. Repetitions of later keys are not noticed.
+	maxKnown = 4 << 20
+	// maxRepeated limits how many repeated keys are named.
+	maxRepeated = 3
+)
+
+// repeats counts the pairs whose key has occurred before. It remembers 64-bit hashes, of which two among millions are
+// hardly ever equal.
+type repeats struct {
+	seed  maphash.Seed
+	known map[uint64]struct{}
+	pairs int64
+	keys  []string // the first repeated keys
+}
+
+func newRepeats() *repeats {
+	return &repeats{seed: maphash.MakeSeed(), known: make(map[uint64]struct{})}
+}
+
+func (r *repeats) add(key string) {
+	hash := maphash.String(r.seed, key)
+	if _, repeated := r.known[hash]; !repeated {
+		if len(r.known) < maxKnown {
+			r.known[hash] = struct{}{}
+		}
+		return
+	}
+	r.pairs++
+	if len(r.keys) < maxRepeated && !slices.Contains(r.keys, key) {
+		r.keys = append(r.keys, key)
+	}
 }

@@ -72,6 +72,40 @@ type Getter interface {
 	Items(ctx context.Context, keys []string) ([]*kv.Item, error)
 }
 
+// source is a bucket that can be listed and read, like a client.Bucket.
+type source interface {
+	Lister
+	Getter
+}
+
+// Items reads keys with their types and TTLs. If the cluster does not support that, its values are strings that
+// never expire.
+func Items(ctx context.Context, from Getter, keys []string) ([]*kv.Item, error) {
+	items, err := from.Items(ctx, keys)
+	if !errors.Is(err, kv.ErrInvalid) {
+		return items, err
+	}
+	pairs, err := from.GetMany(ctx, keys) // fails, too, if a key is invalid
+	items = make([]*kv.Item, len(pairs))
+	for i, p := range pairs {
+		if p != nil {
+			items[i] = &kv.Item{Value: p.Value}
+		}
+	}
+	return items, err
+}
+
+// items returns a function that calls Items and retries transient errors.
+func (c Config) items(from Getter) func(context.Context, []string) ([]*kv.Item, error) {
+	return func(ctx context.Context, keys []string) (items []*kv.Item, err error) {
+		err = Retry(ctx, c.Timeout, func(ctx context.Context) error {
+			items, err = Items(ctx, from, keys)
+			return err
+		})
+		return items, err
+	}
+}
+
 // Values calls get for any number of keys, in order. It reads them in batches, keeps only one batch
 // in memory, and stops at the first error.
 func Values[T any](ctx context.Context, get func(context.Context, []string) ([]T, error), keys iter.Seq2[string, error]) iter.Seq2[[]T, error] {
@@ -109,17 +143,17 @@ func getRuns[T any](ctx context.Context, get func(context.Context, []string) ([]
 	}
 }
 
-// eachValue calls use with the index of each key and its pair, or nil if the key is missing.
-func eachValue[T any](ctx context.Context, get func(context.Context, []string) ([]T, error), keys []string, use func(i int, stored T)) error {
+// eachValue calls use with the index of each key and its pair, or nil if the key is missing. It stops
+// at the first error.
+func eachValue[T any](ctx context.Context, get func(context.Context, []string) ([]T, error), keys []string, use func(i int, stored T) error) error {
 	i := 0
-	for values, err := range getRuns(ctx, get, keys) {
-		if err != nil {
-			return err
-		}
+	return forEach(getRuns(ctx, get, keys), func(values []T) error {
 		for _, stored := range values {
-			use(i, stored)
+			if err := use(i, stored); err != nil {
+				return err
+			}
 			i++
 		}
-	}
-	return nil
+		return nil
+	})
 }

@@ -82,9 +82,10 @@ type encoder struct {
 	end   func() error // after the last flush
 }
 
+func nothing() error { return nil }
+
 // encoder returns the encoder that writes to w. A table has a header unless it continues another export.
 func (o Output) encoder(w io.Writer, continues bool) (e encoder, err error) {
-	nothing := func() error { return nil }
 	e.flush, e.end = nothing, nothing
 	switch o.compression {
 	case ".gz":

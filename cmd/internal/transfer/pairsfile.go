@@ -24,14 +24,11 @@ type PairsFile struct {
 	input  records.Options
 	table  *parquet.File // instead of from, if the file is Parquet
 	redis  bool          // CheckFirst has found a dump of Redis
-
-	metadata int64    // pairs read so far that have metadata
-	repeated *repeats // in an import
 }
 
 // OpenPairs opens a file of pairs, or Stdin for "-". The caller closes it.
 func (c Config) OpenPairs(name string) (*PairsFile, error) {
-	f := &PairsFile{source: name, name: "standard input", from: c.Stdin, input: c.Input, repeated: newRepeats()}
+	f := &PairsFile{source: name, name: "standard input", from: c.Stdin, input: c.Input}
 	var err error
 	if name != "-" {
 		if f.file, err = os.Open(name); err != nil {
@@ -82,6 +79,11 @@ func (f *PairsFile) size() int64 {
 	return f.info.Size()
 }
 
+// progress returns the progress of an import or a comparison that reads the file.
+func (f *PairsFile) progress(what string, done *counter) Progress {
+	return Progress{f.read.Load(), f.size(), what + ": " + done.pairFigures().String()}
+}
+
 // CheckFirst returns an error if the first pair is invalid, so that no bucket is created for such a
 // file. It consumes no input.
 func (f *PairsFile) CheckFirst() (err error) {
@@ -112,9 +114,6 @@ func (f *PairsFile) pairs() iter.Seq2[records.Record, error] {
 			}
 			if f.table != nil { // it is not read in order
 				f.read.Store(int64(float64(f.size()) * min(1, float64(record.Line)/float64(max(1, f.table.Rows())))))
-			}
-			if record.Metadata {
-				f.metadata++
 			}
 			if !yield(record, err) {
 				return

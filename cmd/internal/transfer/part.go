@@ -41,14 +41,10 @@ func OpenPart(final string, flags int, mode fs.FileMode) (*Part, error) {
 
 // isFree returns an error if the complete file already exists.
 func (p *Part) isFree() error {
-	switch _, err := os.Lstat(p.final); {
-	case err == nil:
-		return fmt.Errorf("%s already exists: it is not overwritten", p.final)
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	default:
-		return err
+	if _, err := os.Lstat(p.final); err != nil {
+		return ignoreMissing(err)
 	}
+	return fmt.Errorf("%s already exists: it is not overwritten", p.final)
 }
 
 // claim locks the file, because a file that two programs have written may look complete. The lock
@@ -85,4 +81,12 @@ func (p *Part) Complete() error {
 		return err
 	}
 	return durable.Sync(filepath.Dir(p.final))
+}
+
+// ignoreMissing returns err unless it says that a file does not exist.
+func ignoreMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
 }

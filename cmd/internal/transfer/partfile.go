@@ -16,7 +16,6 @@ import (
 type partFile struct {
 	*Part
 	whole int64 // bytes up to the last mark
-	end   int64 // bytes written
 }
 
 // beginPart creates the partial file of an export, or truncates an existing one.
@@ -121,7 +120,7 @@ func (f *partFile) wholeLines() (int64, error) {
 
 // cut truncates the file to end, where writing then continues.
 func (f *partFile) cut(end int64) error {
-	f.whole, f.end = end, end
+	f.whole = end
 	_, err := f.Seek(end, io.SeekStart)
 	return errors.Join(f.Truncate(end), err)
 }
@@ -135,16 +134,13 @@ func (f *partFile) savePrefix(prefix string) error {
 	if prefix != "" {
 		return durable.Replace(f.prefixName(), f.prefixName()+".new", []byte(prefix), 0o644)
 	}
-	if err := os.Remove(f.prefixName()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return ignoreMissing(os.Remove(f.prefixName()))
 }
 
 // checkPrefix returns an error if the export was started with another prefix.
 func (f *partFile) checkPrefix(prefix string) error {
 	begun, err := os.ReadFile(f.prefixName())
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if ignoreMissing(err) != nil {
 		return err
 	}
 	if string(begun) != prefix {
@@ -153,16 +149,13 @@ func (f *partFile) checkPrefix(prefix string) error {
 	return nil
 }
 
-func (f *partFile) Write(b []byte) (int, error) {
-	n, err := f.Part.Write(b)
-	f.end += int64(n)
-	return n, err
-}
-
 // mark records that everything written so far is consistent.
 func (f *partFile) mark() error {
-	f.whole = f.end
-	return nil
+	end, err := f.Seek(0, io.SeekCurrent)
+	if err == nil {
+		f.whole = end
+	}
+	return err
 }
 
 // keep truncates the file to the last mark and closes it, to be resumed later.

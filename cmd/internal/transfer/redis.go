@@ -37,14 +37,27 @@ func (c Config) OpenRedis(ctx context.Context, server resp.Server) (*Redis, erro
 	return &Redis{conn, server.String()}, nil
 }
 
+// receiveNumber receives the reply to a command that returns a number.
+func (r *Redis) receiveNumber(command string) (int64, error) {
+	answer, err := r.Receive()
+	if err != nil {
+		return 0, fmt.Errorf("%s: %w", command, err)
+	}
+	n, ok := answer.(int64)
+	if !ok {
+		return 0, fmt.Errorf("%s: got %.80v, want a number", command, answer)
+	}
+	return n, nil
+}
+
 // redisImport is an import in progress.
 type redisImport struct {
+	pairImport
 	from         *Redis
 	name         func(key []byte) string
 	limits       kv.Limits
 	ignoreExpiry bool // do not read the remaining TTLs of keys
 
-	imported
 	listed  atomic.Int64
 	skipped Remarks // only for the goroutine that reads
 }
@@ -58,41 +71,35 @@ func (c Config) ImportRedis(ctx context.Context, from *Redis, name func(key []by
 	if err != nil {
 		return nil, err
 	}
-	i := &redisImport{
-		from: from, name: name,
-		limits: kv.Limits{}.WithDefaults(), ignoreExpiry: c.Input.IgnoreExpiry, skipped: mark.state.Skipped,
-	}
-	earlier := mark.state.Keys - mark.state.Expired
-	id, err := i.resume(state, &mark.state)
+	id, err := from.runID(mark)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", from.name, err)
 	}
-	if earlier > 0 {
-		c.Note(fmt.Sprintf("resuming: %s imported before", count(earlier, "key was", "keys were")))
+	i := &redisImport{
+		pairImport: c.newPairImport(ctx, mark, to), from: from, name: name,
+		limits: kv.Limits{}.WithDefaults(), ignoreExpiry: c.Input.IgnoreExpiry, skipped: mark.state.Skipped,
 	}
-	total, _ := i.from.Do("DBSIZE") // if this fails, there is no progress bar
+	if i.earlier > 0 {
+		c.Note(fmt.Sprintf("resuming: %s imported before", count(i.earlier, "key was", "keys were")))
+	}
+	total, _ := from.Do("DBSIZE") // if this fails, there is no progress bar
 	all, _ := total.(int64)
-	start := time.Now()
-	stop := c.Watch(func() Progress {
-		return Progress{i.listed.Load(), all, "import: " + i.figures(start).String()}
-	})
-	err = i.run(mark.pipeline(ctx, c), to, id, &mark.state)
+	stop := c.Watch(func() Progress { return Progress{i.listed.Load(), all, "import: " + i.done.pairFigures().String()} })
+	err = i.run(id)
 	stop()
 	if err != nil {
 		return nil, mark.stopped(ctx, fmt.Errorf("%s: %w", from.name, err))
 	}
-	sum := &RedisFigures{PairFigures: *i.figures(start), Skipped: i.skipped}
-	sum.Earlier, sum.Expired = earlier, mark.state.Expired
-	return sum, mark.finished()
+	return &RedisFigures{*i.figures(), i.skipped}, mark.finished()
 }
 
-// resume returns the server's run id if progress is saved. Cursors are valid only for one process
+// runID returns the server's run id if progress is saved. Cursors are valid only for one process
 // of the server, because each orders its keys differently.
-func (i *redisImport) resume(file StateFile, s *importState) (id string, err error) {
-	if file.Name == "" {
+func (r *Redis) runID(mark *bookmark) (id string, err error) {
+	if mark.file == "" {
 		return "", nil
 	}
-	answer, err := i.from.Do("INFO", "server")
+	answer, err := r.Do("INFO", "server")
 	if err != nil {
 		return "", fmt.Errorf("INFO, which a resumable import needs: %w", err)
 	}
@@ -105,8 +112,8 @@ func (i *redisImport) resume(file StateFile, s *importState) (id string, err err
 	switch {
 	case id == "":
 		return "", errors.New("INFO shows no run_id, which a resumable import needs")
-	case s.RunID != "" && s.RunID != id:
-		return "", fmt.Errorf("it was restarted since the import began, and lists its keys in another order: remove the state file %s to start over", file.Name)
+	case mark.state.RunID != "" && mark.state.RunID != id:
+		return "", fmt.Errorf("it was restarted since the import began, and lists its keys in another order: remove the state file %s to start over", mark.file)
 	default:
 		return id, nil
 	}
@@ -114,27 +121,17 @@ func (i *redisImport) resume(file StateFile, s *importState) (id string, err err
 
 // run reads page after page, and sets a few batches at a time. If SCAN returns a key twice that is
 // written meanwhile, either value may remain.
-func (i *redisImport) run(p *Pipeline, to setter, id string, s *importState) error {
+func (i *redisImport) run(id string) (err error) {
 	send := func(pairs []records.Record, cursor string) error {
-		skipped, expired := Remarks{i.skipped.Count, slices.Clone(i.skipped.First)}, int64(0)
-		return p.Send(Batch{
-			Write: func(ctx context.Context) (err error) {
-				expired, err = i.write(pairs, func(left []records.Record) error { return setRecords(ctx, p.setter(to), left) })
-				return err
-			},
-			Bytes: totalSize(pairs, recordSize),
-			Done: func() {
-				s.Version, s.Cursor, s.RunID, s.Skipped = redisVersion, cursor, id, skipped
-				s.Keys += int64(len(pairs))
-				s.Expired += expired
-			},
-		})
+		skipped := i.skipped.clone()
+		return i.pipeline.Send(i.batch(pairs, setRecords, func(s *importState) {
+			s.Version, s.Cursor, s.RunID, s.Skipped = redisVersion, cursor, id, skipped
+		}))
 	}
-	var err error
-	for cursor, next := cmp.Or(s.Cursor, "0"), ""; err == nil && next != "0"; cursor = next {
+	for cursor, next := cmp.Or(i.mark.state.Cursor, "0"), ""; err == nil && next != "0"; cursor = next {
 		next, err = i.page(cursor, send)
 	}
-	return p.Wait(err)
+	return i.pipeline.Wait(err)
 }
 
 // scan returns a page of keys and the cursor of the next one.
@@ -173,32 +170,22 @@ func (i *redisImport) page(cursor string, set func(pairs []records.Record, curso
 	if err != nil {
 		return "", err
 	}
-	fits := func(yield func(string, error) bool) {
-		for _, key := range keys {
-			if _, ok := sizes[key]; ok && !yield(key, nil) {
-				return
-			}
-		}
-	}
-	for batch, err := range batches(fits, func(key string) int64 { return int64(len(key)) + sizes[key] }) {
-		var pairs []records.Record
-		if err == nil {
-			pairs, err = i.pairs(batch)
-		}
-		if err == nil {
-			err = set(pairs, cursor)
-		}
+	fitting := slices.DeleteFunc(slices.Clone(keys), func(key string) bool {
+		_, fits := sizes[key]
+		return !fits
+	})
+	err = forEach(batches(Each(fitting), func(key string) int64 { return keySize(key) + sizes[key] }), func(batch []string) error {
+		pairs, err := i.pairs(batch)
 		if err != nil {
-			return "", err
+			return err
 		}
+		return set(pairs, cursor)
+	})
+	if err == nil {
+		err = forEach(batches(i.hashes(hashes), recordSize), func(pairs []records.Record) error { return set(pairs, cursor) })
 	}
-	for pairs, err := range batches(i.hashes(hashes), recordSize) {
-		if err == nil {
-			err = set(pairs, cursor)
-		}
-		if err != nil {
-			return "", err
-		}
+	if err != nil {
+		return "", err
 	}
 	i.listed.Add(int64(len(keys)))
 	return next, set(nil, next)
@@ -212,15 +199,11 @@ func (i *redisImport) sizes(keys []string) (sizes map[string]int64, others []str
 	}
 	sizes = make(map[string]int64)
 	for _, key := range keys {
-		answer, err := i.from.Receive()
-		size, ok := answer.(int64)
-		switch {
+		switch size, err := i.from.receiveNumber("STRLEN"); {
 		case isOtherType(err):
 			others = append(others, key)
 		case err != nil:
-			return nil, nil, fmt.Errorf("STRLEN: %w", err)
-		case !ok:
-			return nil, nil, fmt.Errorf("STRLEN: got %.80v, want a number", answer)
+			return nil, nil, err
 		default:
 			if err := checkPair(i.limits, i.name([]byte(key)), size); err != nil {
 				i.skip(key, err.Error())
@@ -293,13 +276,9 @@ const replaced = "it was replaced with another type meanwhile"
 
 // receiveExpiry receives the reply to PTTL. The zero time means never.
 func (i *redisImport) receiveExpiry() (expiry time.Time, exists bool, err error) {
-	left, err := i.from.Receive()
+	ms, err := i.from.receiveNumber("PTTL")
 	if err != nil {
-		return expiry, false, fmt.Errorf("PTTL: %w", err)
-	}
-	ms, ok := left.(int64)
-	if !ok {
-		return expiry, false, fmt.Errorf("PTTL: got %.80v, want a number", left)
+		return expiry, false, err
 	}
 	if ms >= 0 && !i.ignoreExpiry {
 		expiry = time.Now().Add(min(time.Duration(ms), kv.MaxTTL/time.Millisecond) * time.Millisecond)

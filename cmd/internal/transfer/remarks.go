@@ -3,6 +3,7 @@ package transfer
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -45,6 +46,8 @@ func (r *Remarks) addRemark(m Remark) {
 		r.First = append(r.First, m)
 	}
 }
+
+func (r *Remarks) clone() Remarks { return Remarks{r.Count, slices.Clone(r.First)} }
 
 // list returns a title followed by the first remarks, or "" if there are none.
 func (r *Remarks) list(one, many string) string {

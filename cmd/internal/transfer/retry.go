@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -48,18 +50,28 @@ func (n *failures) retry(ctx context.Context, err error) error {
 	if *n++; *n == retryAttempts {
 		return fmt.Errorf("after %d attempts: %w", *n, err)
 	}
-	select {
-	case <-time.After(retryPause << (*n - 1)):
-		return nil
-	case <-ctx.Done():
+	if !wait.For(ctx, retryPause<<(*n-1)) {
 		return err
 	}
+	return nil
 }
 
 // setter is a bucket to write to.
 type setter interface {
 	SetMany(ctx context.Context, pairs []kv.Pair) error
 	ChangeMany(ctx context.Context, changes []kv.Change) error
+}
+
+// set applies changes that set pairs.
+func set(ctx context.Context, to setter, changes []kv.Change) error {
+	if slices.ContainsFunc(changes, func(c kv.Change) bool { return c.TTL != 0 || c.Type != kv.TypeString }) {
+		return to.ChangeMany(ctx, changes)
+	}
+	pairs := make([]kv.Pair, len(changes)) // every version of the cluster supports SetMany
+	for i := range changes {
+		pairs[i] = kv.Pair{Key: changes[i].Key, Value: changes[i].Value}
+	}
+	return to.SetMany(ctx, pairs)
 }
 
 // resender retries a failed write as the same write, so that it is applied only once.
@@ -77,28 +89,30 @@ type retryingSetter struct {
 }
 
 func (s retryingSetter) SetMany(ctx context.Context, pairs []kv.Pair) error {
-	return halved(pairs, func(pairs []kv.Pair) error {
+	return halved(pairs, isTooLarge, func(pairs []kv.Pair) error {
 		return s.write(ctx, func(ctx context.Context) error { return s.to.SetMany(ctx, pairs) })
 	})
 }
 
 func (s retryingSetter) ChangeMany(ctx context.Context, changes []kv.Change) error {
-	return halved(changes, func(changes []kv.Change) error {
+	return halved(changes, isTooLarge, func(changes []kv.Change) error {
 		return s.write(ctx, func(ctx context.Context) error { return s.to.ChangeMany(ctx, changes) })
 	})
 }
 
-// halved calls write with all items, or with halves of them while they are too large together.
-func halved[T any](items []T, write func([]T) error) error {
+func isTooLarge(err error) bool { return errors.Is(err, kv.ErrTooLarge) }
+
+// halved calls write with all items, and then with halves of them as long as rejected matches its error.
+func halved[T any](items []T, rejected func(error) bool, write func([]T) error) error {
 	err := write(items)
 	half := len(items) / 2
-	if half == 0 || !errors.Is(err, kv.ErrTooLarge) {
+	if half == 0 || !rejected(err) {
 		return err
 	}
-	if err := halved(items[:half], write); err != nil {
+	if err := halved(items[:half], rejected, write); err != nil {
 		return err
 	}
-	return halved(items[half:], write)
+	return halved(items[half:], rejected, write)
 }
 
 // write sets pairs. A batch of unknown outcome is retried as the same write. If that is no longer

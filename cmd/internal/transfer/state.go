@@ -33,12 +33,6 @@ const (
 	maxStateBytes = 1 << 20
 )
 
-// place tells where a line of an input ends.
-type place struct {
-	Line   int   `json:"line"`   // its number, from 1
-	Offset int64 `json:"offset"` // bytes up to its end
-}
-
 // importState is the JSON content of a state file: the point up to which every write has been
 // acknowledged.
 type importState struct {
@@ -46,9 +40,11 @@ type importState struct {
 	Bucket   string `json:"bucket"`
 	BucketID string `json:"bucket_id"` // different for a recreated bucket of the same name
 	Source   string `json:"source"`    // absolute path of the directory or file, or address of the Redis server
-	// File is the last file imported from a directory. For a file of pairs, place is used instead.
+	// File is the last file imported from a directory.
 	File string `json:"file,omitempty"`
-	place
+	// Line and Offset are the number and the end of the last line imported from a file of pairs.
+	Line   int   `json:"line"`
+	Offset int64 `json:"offset"`
 	// Size and Modified are those of File or, in version 1, of the source. They must not
 	// have changed.
 	Size     int64     `json:"size"`
@@ -106,8 +102,7 @@ func (f StateFile) Check(source string) error {
 	if err != nil {
 		return err
 	}
-	below, err := filepath.Rel(source, file)
-	if err == nil && below != ".." && !strings.HasPrefix(below, ".."+string(filepath.Separator)) {
+	if below, err := filepath.Rel(source, file); err == nil && filepath.IsLocal(below) {
 		return fmt.Errorf("%s is below %s, which is imported", file, source)
 	}
 	return nil
@@ -141,8 +136,7 @@ func openBookmark(f StateFile, source string) (*bookmark, error) {
 			return nil, err
 		}
 	}
-	m := &bookmark{file: file}
-	m.state = importState{Version: stateVersion, Bucket: bucket, BucketID: bucketID, Source: source}
+	m := &bookmark{file, importState{Version: stateVersion, Bucket: bucket, BucketID: bucketID, Source: source}}
 	if file == "" {
 		return m, nil
 	}
@@ -280,8 +274,5 @@ func (m *bookmark) finished() error {
 	if m.file == "" {
 		return nil
 	}
-	if err := os.Remove(m.file); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return ignoreMissing(os.Remove(m.file))
 }

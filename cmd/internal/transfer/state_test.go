@@ -32,7 +32,7 @@ var goldenStates = []struct {
 	{
 		`{"version":1,"bucket":"files","bucket_id":"1f-2","source":"/f","line":7,"offset":300,"size":301,` +
 			`"modified":"2026-01-02T03:04:05Z","keys":7,"skipped":{"count":0}}`,
-		importState{Version: 1, Bucket: "files", BucketID: "1f-2", Source: "/f", place: place{7, 300}, Size: 301, Keys: 7,
+		importState{Version: 1, Bucket: "files", BucketID: "1f-2", Source: "/f", Line: 7, Offset: 300, Size: 301, Keys: 7,
 			Modified: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)},
 	},
 }

@@ -78,7 +78,7 @@ func SetAll(ctx context.Context, to setter, pairs iter.Seq2[records.Record, erro
 			}
 		}
 	}
-	t, err := writeAll(ctx, unexpired, recordSize, func(r records.Record) string { return r.Key }, func(ctx context.Context, batch []records.Record) error {
+	t, err := writeAll(ctx, unexpired, recordSize, recordKey, func(ctx context.Context, batch []records.Record) error {
 		return setRecords(ctx, to, batch)
 	})
 	t.Expired, t.Metadata = expired, metadata
@@ -120,19 +120,10 @@ func DeleteAll(ctx context.Context, from deleter, keys iter.Seq2[string, error])
 func writeAll[T any](ctx context.Context, items iter.Seq2[T, error], size func(T) int64, key func(T) string,
 	call func(context.Context, []T) error) (Tally, error) {
 	var t Tally
-	for batch, err := range batches(items, size) {
-		if err != nil {
-			return t, err
-		}
-		keys := make([]string, len(batch))
-		for i, item := range batch {
-			keys[i] = key(item)
-		}
+	err := forEach(batches(items, size), func(batch []T) error {
 		err := call(ctx, batch)
-		t.add(keys, err)
-		if err != nil {
-			return t, err
-		}
-	}
-	return t, nil
+		t.add(keysOf(batch, key), err)
+		return err
+	})
+	return t, err
 }

@@ -1,16 +1,15 @@
 package transfer
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
 	"iter"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/kv"
@@ -33,9 +32,7 @@ type tree struct {
 	follow bool // follow all links, not only those to files below dir
 	limits kv.Limits
 	after  []string // path of the last file to omit, together with all before it; nil omits none
-
-	files atomic.Int64 // done so far
-	bytes atomic.Int64
+	done   *counter
 
 	mu      sync.Mutex
 	skipped Remarks // files that are unreadable or exceed the limits; guarded by mu
@@ -55,7 +52,7 @@ func openTree(dir string, follow bool) (*tree, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &tree{dir: dir, root: root, follow: follow, limits: kv.Limits{}.WithDefaults()}, nil
+	return &tree{dir: dir, root: root, follow: follow, limits: kv.Limits{}.WithDefaults(), done: newCounter()}, nil
 }
 
 // again returns the same tree without progress.
@@ -115,22 +112,12 @@ func (t *tree) readAll(f file) (content []byte, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
+	b := bytes.NewBuffer(make([]byte, 0, f.size+bytes.MinRead))
 	// One byte above the limit detects a file that has grown since it was listed.
-	limited := io.LimitReader(r, int64(t.limits.ValueBytes)+1)
-	content = slices.Grow([]byte(nil), int(f.size)+1)
-	for {
-		n, err := limited.Read(content[len(content):cap(content)])
-		content = content[:len(content)+n]
-		if errors.Is(err, io.EOF) {
-			return content, checkPair(t.limits, f.key, int64(len(content)))
-		}
-		if err != nil {
-			return nil, err
-		}
-		if len(content) == cap(content) {
-			content = slices.Grow(content, len(content))
-		}
+	if _, err := b.ReadFrom(io.LimitReader(r, int64(t.limits.ValueBytes)+1)); err != nil {
+		return nil, err
 	}
+	return b.Bytes(), checkPair(t.limits, f.key, int64(b.Len()))
 }
 
 // pairs reads the files of a batch. It never yields an error.

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync/atomic"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -42,36 +40,33 @@ func (c Config) VerifyDir(ctx context.Context, dir string, from Getter) (*Compar
 			sum.Differing.add(f.key, why)
 			t.mu.Unlock()
 		}
-		t.bytes.Add(int64(len(content)))
-		t.files.Add(1)
+		t.done.add(1, int64(len(content)))
 	}
-	took, err := c.watch(ctx, "verify", t, func(ctx context.Context) error {
-		work, ctx := errgroup.WithContext(ctx)
-		work.SetLimit(cmp.Or(c.Parallel, readers))
-		for batch, err := range t.batches(ctx) {
-			work.Go(func() error {
-				if err != nil {
-					return err
-				}
-				return c.eachFile(ctx, from, batch, compare)
-			})
-		}
-		return work.Wait()
-	})
-	if err != nil {
+	defer c.watch(ctx, "verify", t)()
+	work, ctx := errgroup.WithContext(ctx)
+	work.SetLimit(cmp.Or(c.Parallel, readers))
+	for batch, err := range t.batches(ctx) {
+		work.Go(func() error {
+			if err != nil {
+				return err
+			}
+			return c.eachFile(ctx, from, batch, compare)
+		})
+	}
+	if err := work.Wait(); err != nil {
 		return nil, err
 	}
-	sum.FileFigures = *t.figures(took)
+	sum.FileFigures = *t.figures()
 	return &sum, nil
 }
 
 // eachFile calls use with each file and its pair, or nil if its key is missing.
 func (c Config) eachFile(ctx context.Context, from Getter, batch []file, use func(file, *kv.Item)) error {
-	keys := make([]string, len(batch))
-	for i, f := range batch {
-		keys[i] = f.key
-	}
-	err := eachValue(ctx, c.items(from), keys, func(i int, stored *kv.Item) { use(batch[i], stored) })
+	keys := keysOf(batch, func(f file) string { return f.key })
+	err := eachValue(ctx, c.items(from), keys, func(i int, stored *kv.Item) error {
+		use(batch[i], stored)
+		return nil
+	})
 	if err != nil {
 		return fmt.Errorf("files %q to %q: %w", keys[0], keys[len(keys)-1], err)
 	}
@@ -117,11 +112,8 @@ func (c Config) VerifyFile(ctx context.Context, name string, from Getter) (*Pair
 		return nil, err
 	}
 	defer in.Close()
-	var keys, bytes, expired atomic.Int64
-	start := time.Now()
-	defer c.Watch(func() Progress {
-		return Progress{in.read.Load(), in.size(), "verify: " + newPairFigures(keys.Load(), bytes.Load(), time.Since(start)).String()}
-	})()
+	done, expired := newCounter(), int64(0)
+	defer c.Watch(func() Progress { return in.progress("verify", done) })()
 	type finding struct {
 		line int
 		why  string
@@ -131,26 +123,24 @@ func (c Config) VerifyFile(ctx context.Context, name string, from Getter) (*Pair
 		if err != nil {
 			return nil, err
 		}
-		names := make([]string, len(batch))
-		for i := range batch {
-			names[i] = batch[i].Key
-		}
-		err := eachValue(ctx, c.items(from), names, func(i int, stored *kv.Item) {
-			if hasExpired(batch[i]) {
-				expired.Add(1)
+		err := eachValue(ctx, c.items(from), keysOf(batch, recordKey), func(i int, stored *kv.Item) error {
+			r := batch[i]
+			why := difference(r.Value, r.Type, stored)
+			if hasExpired(r) {
+				expired++
 				// It may have replaced an earlier pair of the file, but that explains no other value.
-				if stored == nil || difference(batch[i].Value, batch[i].Type, stored) == "" {
-					delete(differing, names[i])
+				if stored == nil || why == "" {
+					delete(differing, r.Key)
 				}
-				return
+				return nil
 			}
-			keys.Add(1)
-			if why := difference(batch[i].Value, batch[i].Type, stored); why != "" {
-				differing[names[i]] = finding{batch[i].Line, spanOf(batch[i:i+1]) + ": " + why}
+			done.add(1, recordSize(r))
+			if why != "" {
+				differing[r.Key] = finding{r.Line, spanOf(batch[i:i+1]) + ": " + why}
 			} else {
-				delete(differing, names[i])
+				delete(differing, r.Key)
 			}
-			bytes.Add(recordSize(batch[i]))
+			return nil
 		})
 		switch {
 		case ctx.Err() != nil:
@@ -161,8 +151,8 @@ func (c Config) VerifyFile(ctx context.Context, name string, from Getter) (*Pair
 			return nil, errManyDiffer
 		}
 	}
-	sum := &PairComparison{Through: c.Through, PairFigures: *newPairFigures(keys.Load(), bytes.Load(), time.Since(start))}
-	sum.Expired = expired.Load()
+	sum := &PairComparison{Through: c.Through, PairFigures: *done.pairFigures()}
+	sum.Expired = expired
 	for _, key := range slices.SortedFunc(maps.Keys(differing), func(a, b string) int { return cmp.Compare(differing[a].line, differing[b].line) }) {
 		sum.Differing.addRemark(Remark{Key: key, Why: differing[key].why})
 	}

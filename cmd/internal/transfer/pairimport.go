@@ -1,0 +1,79 @@
+package transfer
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/manykv/manykv/internal/records"
+	"github.com/manykv/manykv/kv"
+)
+
+// pairImport is the part of an import from a file or from Redis that writes the pairs.
+type pairImport struct {
+	mark     *bookmark
+	pipeline *Pipeline
+	to       setter
+	done     *counter
+	earlier  int64 // keys imported before the import was resumed
+}
+
+func (c Config) newPairImport(ctx context.Context, mark *bookmark, to setter) pairImport {
+	p := mark.pipeline(ctx, c)
+	return pairImport{mark: mark, pipeline: p, to: p.setter(to), done: newCounter(), earlier: mark.state.Keys - mark.state.Expired}
+}
+
+// batch returns a batch that calls write with the pairs that have not expired. When it is done,
+// advance records in the state where the source continues.
+func (i *pairImport) batch(pairs []records.Record, write func(context.Context, setter, []records.Record) error, advance func(*importState)) Batch {
+	expired := 0
+	return Batch{
+		Write: func(ctx context.Context) error {
+			left := unexpired(pairs)
+			if expired = len(pairs) - len(left); len(left) == 0 {
+				return nil
+			}
+			if err := write(ctx, i.to, left); err != nil {
+				return err
+			}
+			i.done.add(len(left), totalSize(left, recordSize))
+			return nil
+		},
+		Bytes: totalSize(pairs, recordSize),
+		Done: func() {
+			advance(&i.mark.state)
+			i.mark.state.Keys += int64(len(pairs))
+			i.mark.state.Expired += int64(expired)
+		},
+	}
+}
+
+// figures returns the statistics of an import that has ended.
+func (i *pairImport) figures() *PairFigures {
+	sum := i.done.pairFigures()
+	sum.Earlier, sum.Expired = i.earlier, i.mark.state.Expired
+	return sum
+}
+
+func hasExpired(r records.Record) bool { return !r.Expiry.IsZero() && time.Until(r.Expiry) <= 0 }
+
+// unexpired returns the pairs of a batch that have not expired, and leaves the batch unchanged.
+func unexpired(batch []records.Record) []records.Record {
+	if !slices.ContainsFunc(batch, hasExpired) {
+		return batch
+	}
+	return slices.DeleteFunc(slices.Clone(batch), hasExpired)
+}
+
+// setRecords sets pairs, each with its expiry.
+func setRecords(ctx context.Context, to setter, batch []records.Record) error {
+	changes := make([]kv.Change, len(batch))
+	for i := range batch {
+		r := &batch[i]
+		changes[i] = r.Change()
+		if !r.Expiry.IsZero() {
+			changes[i].TTL = max(time.Until(r.Expiry), time.Millisecond) // it may have expired since it was checked
+		}
+	}
+	return set(ctx, to, changes)
+}
