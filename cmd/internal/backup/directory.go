@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sync/errgroup"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // A directory can have the backups of several clusters, most often of a lost cluster and of its
@@ -36,23 +36,16 @@ func (p *Place) list(ctx context.Context, bucket string) ([]listed, error) {
 	}
 	slices.Reverse(names)
 	all := make([]listed, len(names))
-	var work errgroup.Group
-	work.SetLimit(parallelManifests)
-	for i, name := range names {
-		work.Go(func() error {
-			all[i] = p.describe(ctx, name, bucket)
-			return context.Cause(ctx)
-		})
-	}
-	return all, work.Wait()
+	wait.EachLimited(len(names), parallelManifests, func(i int) { all[i] = p.describe(ctx, names[i], bucket) })
+	return all, context.Cause(ctx)
 }
 
 func (p *Place) describe(ctx context.Context, name, bucket string) listed {
-	r, _, done, err := p.open(ctx, name)
+	r, err := p.open(ctx, name)
 	if err != nil {
 		return listed{name: name, err: err}
 	}
-	defer done()
+	defer r.Close()
 	l := listed{name: name, cluster: r.Manifest.Cluster, buckets: len(r.Manifest.Buckets)}
 	for _, b := range r.Manifest.Buckets {
 		l.pairs += b.Pairs

@@ -54,7 +54,7 @@ func (f file) Abort() {
 	_ = f.Close()
 }
 
-func (f folder) open(_ context.Context, name string) (stored, error) {
+func (f folder) open(_ context.Context, name string) (*stored, error) {
 	in, err := os.Open(filepath.Join(string(f), name))
 	if err != nil {
 		return nil, err
@@ -66,18 +66,10 @@ func (f folder) open(_ context.Context, name string) (stored, error) {
 	if err != nil {
 		return nil, errors.Join(err, in.Close())
 	}
-	return &storedFile{in, info.Size()}, nil
-}
-
-type storedFile struct {
-	*os.File
-	size int64
-}
-
-func (f *storedFile) Size() int64 { return f.size }
-
-func (f *storedFile) From(_ context.Context, offset int64) (io.ReadCloser, error) {
-	return io.NopCloser(io.NewSectionReader(f.File, offset, f.size-offset)), nil
+	from := func(_ context.Context, offset int64) (io.ReadCloser, error) {
+		return io.NopCloser(io.NewSectionReader(in, offset, info.Size()-offset)), nil
+	}
+	return &stored{size: info.Size(), from: from, close: func() { _ = in.Close() }}, nil // it is only read
 }
 
 func (f folder) list(context.Context) (names []string, err error) {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -80,6 +79,15 @@ type Manifest struct {
 	Shards  []Shard   `json:"shards"` // by number
 }
 
+// Pairs returns the number of pairs in a backup and their total size.
+func (m *Manifest) Pairs() (pairs, bytes int64) {
+	for i := range m.Buckets {
+		pairs += m.Buckets[i].Pairs
+		bytes += m.Buckets[i].Bytes
+	}
+	return pairs, bytes
+}
+
 // formatCluster returns a cluster's ID as manifests have it.
 func formatCluster(id uint64) string { return fmt.Sprintf("%x", id) }
 
@@ -141,39 +149,10 @@ func appendPair(dst []byte, p Pair) []byte {
 	return kv.AppendBytes(kv.AppendBytes(binary.AppendUvarint(dst, kv.Stamp(at, p.Type)), p.Key), p.Value)
 }
 
-// packer compresses and decompresses data. It is safe for concurrent use.
-type packer struct {
-	in  *zstd.Decoder // for blocks
-	out *zstd.Encoder
-}
-
-func newPacker() (p packer, err error) {
-	// The fastest level compresses text 10 % less, at three times the speed.
-	if p.out, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(maxParallel), zstd.WithEncoderCRC(false)); err != nil {
-		return p, err
-	}
-	p.in, err = newDecoder(maxData)
-	return p, err
-}
-
 // newDecoder returns a decoder that never returns more than most bytes at once, whatever size the
 // data claims.
 func newDecoder(most uint64) (*zstd.Decoder, error) {
 	return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(most), zstd.WithDecoderConcurrency(maxParallel))
-}
-
-func (p packer) close() {
-	p.in.Close()
-	_ = p.out.Close() // there is nothing left to write
-}
-
-// pack appends data, preceded by how it is packed.
-func (p packer) pack(dst, data []byte) []byte {
-	at := len(dst)
-	if dst = p.out.EncodeAll(data, append(dst, compressed)); len(dst)-at <= len(data) {
-		return dst
-	}
-	return append(append(dst[:at], uncompressed), data...)
 }
 
 func unpack(by *zstd.Decoder, packed byte, data []byte) ([]byte, error) {
@@ -244,8 +223,4 @@ func decodePairs(data []byte, n uint32) ([]Pair, error) {
 		return nil, damaged("the pairs of a block: %w", err)
 	}
 	return pairs, nil
-}
-
-func bucketOf(b *coordinator.StoredBucket) Bucket {
-	return Bucket{Name: b.Name, ID: b.ID, HashTags: b.ID&sharding.HashTags != 0, Ordered: b.Ordered}
 }

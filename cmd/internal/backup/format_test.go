@@ -16,15 +16,6 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// memory is a backup in memory.
-type memory []byte
-
-func (m memory) Size() int64 { return int64(len(m)) }
-
-func (m memory) From(_ context.Context, offset int64) (io.ReadCloser, error) {
-	return io.NopCloser(bytes.NewReader(m[offset:])), nil
-}
-
 // sample is a small backup of two buckets that includes a block of an abandoned attempt.
 func sample(t testing.TB) []byte {
 	t.Helper()
@@ -61,11 +52,29 @@ func sample(t testing.TB) []byte {
 
 func open(t testing.TB, b []byte) (*Reader, error) {
 	t.Helper()
-	r, err := newReader(t.Context(), memory(b))
+	from := func(_ context.Context, offset int64) (io.ReadCloser, error) {
+		return io.NopCloser(bytes.NewReader(b[offset:])), nil
+	}
+	r, err := newReader(t.Context(), &stored{size: int64(len(b)), from: from, close: func() {}})
 	if err == nil {
 		t.Cleanup(r.Close)
 	}
 	return r, err
+}
+
+// codec returns a writer and a reader for packing and unpacking single blocks.
+func codec(t testing.TB) (*writer, *Reader) {
+	t.Helper()
+	w, err := newWriter(io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(w.close)
+	r, err := open(t, sample(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return w, r
 }
 
 // TestGoldenFile: a backup made by an earlier version can be read completely.
@@ -182,16 +191,11 @@ func TestFramesInAnotherOrder(t *testing.T) {
 
 // TestBlocksOfAllSizes: data that compresses badly, and tiny blocks, can be read, too.
 func TestBlocksOfAllSizes(t *testing.T) {
-	p, err := newPacker()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer p.close()
-	r := &Reader{packer: p}
+	w, r := codec(t)
 	for n := 0; n < kv.MaxValueBytes; n += 1 + n/7 {
 		for _, of := range []string{"a", "some text that repeats after a while, "} {
 			value := []byte(strings.Repeat(of, n/len(of)+1)[:n])
-			b, err := decodeBlock(p.pack((&Block{Pairs: 1}).appendHead(nil), appendPair(nil, Pair{Key: []byte("k"), Value: value})))
+			b, err := decodeBlock(w.pack((&Block{Pairs: 1}).appendHead(nil), appendPair(nil, Pair{Key: []byte("k"), Value: value})))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -204,20 +208,15 @@ func TestBlocksOfAllSizes(t *testing.T) {
 
 // TestBombs: a few bytes that claim to be many are rejected before memory is allocated for them.
 func TestBombs(t *testing.T) {
-	p, err := newPacker()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer p.close()
-	r := &Reader{packer: p}
-	b, err := decodeBlock(p.pack((&Block{Pairs: 1}).appendHead(nil), make([]byte, maxData+1)))
+	w, r := codec(t)
+	b, err := decodeBlock(w.pack((&Block{Pairs: 1}).appendHead(nil), make([]byte, maxData+1)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := r.Pairs(b); !errors.Is(err, ErrDamaged) {
 		t.Errorf("got %v, want ErrDamaged", err)
 	}
-	b, err = decodeBlock(p.pack((&Block{Pairs: 1 << 31}).appendHead(nil), []byte("few")))
+	b, err = decodeBlock(w.pack((&Block{Pairs: 1 << 31}).appendHead(nil), []byte("few")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -241,15 +240,10 @@ func FuzzReader(f *testing.F) {
 
 // FuzzBlock decodes data with a correct checksum, which only protects data as it was written.
 func FuzzBlock(f *testing.F) {
-	p, err := newPacker()
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Cleanup(p.close)
-	r := &Reader{packer: p}
+	w, r := codec(f)
 	pair := appendPair(nil, Pair{Key: []byte("key"), Value: []byte("value"), Expires: time.UnixMilli(7)})
-	f.Add(p.pack((&Block{Shard: 1, Pairs: 1}).appendHead(nil), pair))
-	f.Add(p.pack((&Block{Shard: 1, Pairs: 100}).appendHead(nil), bytes.Repeat(pair, 100)))
+	f.Add(w.pack((&Block{Shard: 1, Pairs: 1}).appendHead(nil), pair))
+	f.Add(w.pack((&Block{Shard: 1, Pairs: 100}).appendHead(nil), bytes.Repeat(pair, 100)))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		b, err := decodeBlock(body)
 		if err != nil {

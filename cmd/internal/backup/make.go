@@ -95,7 +95,7 @@ type backupRun struct {
 	bytes, pairs, shards atomic.Int64 // bytes and pairs read, and completed shards
 
 	mu      sync.Mutex // guards buckets
-	buckets map[uint64]*tally
+	buckets map[uint64]tally
 }
 
 // tally counts the pairs of a bucket.
@@ -153,7 +153,7 @@ func (c Config) make(ctx context.Context, from cluster, to io.Writer) (*Manifest
 		return nil, err
 	}
 	defer w.close()
-	m := &backupRun{Config: c, from: from, of: nodes, to: w, pace: c.limiter(), buckets: make(map[uint64]*tally)}
+	m := &backupRun{Config: c, from: from, of: nodes, to: w, pace: c.limiter(), buckets: make(map[uint64]tally)}
 	defer c.Watch(func() transfer.Progress {
 		p := transfer.Progress{Done: m.shards.Load(), Total: int64(len(nodes.Groups))}
 		p.Text = fmt.Sprintf("backup: %d of %d shards, %d pairs, %.1f MB, %.1f MB written", p.Done, p.Total, m.pairs.Load(), megabytes(m.bytes.Load()), megabytes(w.size()))
@@ -187,12 +187,12 @@ func (c Config) limiter() *rate.Limiter { return rate.NewLimiter(rate.Limit(c.Ra
 
 func (m *backupRun) manifest(c *client.Catalogue) *Manifest {
 	manifest := &Manifest{Program: m.Program, Buckets: []Bucket{}}
-	for i := range c.Buckets {
-		b := bucketOf(&c.Buckets[i])
-		if t := m.buckets[b.ID]; t != nil {
-			b.Pairs, b.Bytes, b.Hashes = t.pairs, t.bytes, t.hashes
-		}
-		manifest.Buckets = append(manifest.Buckets, b)
+	for _, b := range c.Buckets {
+		t := m.buckets[b.ID]
+		manifest.Buckets = append(manifest.Buckets, Bucket{
+			Name: b.Name, ID: b.ID, HashTags: b.ID&sharding.HashTags != 0, Ordered: b.Ordered,
+			Pairs: t.pairs, Bytes: t.bytes, Hashes: t.hashes,
+		})
 	}
 	for i := range c.Users {
 		manifest.Users = append(manifest.Users, User(c.Users[i]))
@@ -229,23 +229,17 @@ func isTemporary(err error) bool {
 	return !errors.As(err, new(targetError)) && (errors.Is(err, client.ErrScanGone) || route.Passes(err))
 }
 
-func (m *backupRun) count(buckets map[uint64]*tally) {
+func (m *backupRun) count(buckets map[uint64]tally) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for id, t := range buckets {
 		all := m.buckets[id]
-		if all == nil {
-			all = &tally{}
-			m.buckets[id] = all
-		}
-		all.pairs += t.pairs
-		all.bytes += t.bytes
-		all.hashes += t.hashes
+		m.buckets[id] = tally{all.pairs + t.pairs, all.bytes + t.bytes, all.hashes + t.hashes}
 	}
 }
 
 // attempt writes a snapshot of a shard.
-func (m *backupRun) attempt(ctx context.Context, shard sharding.Shard, attempt uint32) (Shard, map[uint64]*tally, error) {
+func (m *backupRun) attempt(ctx context.Context, shard sharding.Shard, attempt uint32) (Shard, map[uint64]tally, error) {
 	s := Shard{Shard: shard, Attempt: attempt}
 	from, err := m.from.scan(ctx, m.of, shard)
 	if err != nil {
@@ -253,7 +247,7 @@ func (m *backupRun) attempt(ctx context.Context, shard sharding.Shard, attempt u
 	}
 	defer from.Close()
 	s.Index = from.Index()
-	buckets := make(map[uint64]*tally)
+	buckets := make(map[uint64]tally)
 	var data, frame []byte // the previous block's buffers, for reuse
 	for {
 		page, err := from.Next(ctx, pageBytes)
@@ -265,10 +259,6 @@ func (m *backupRun) attempt(ctx context.Context, shard sharding.Shard, attempt u
 			b := &Block{Shard: shard, Attempt: attempt, Number: s.Blocks, Bucket: page[0].Bucket}
 			data = data[:0]
 			t := buckets[b.Bucket]
-			if t == nil {
-				t = &tally{}
-				buckets[b.Bucket] = t
-			}
 			for len(page) > 0 && page[0].Bucket == b.Bucket {
 				p := &page[0]
 				data = appendPair(data, Pair{Key: p.Key, Value: p.Value, Type: p.Type, Expires: p.Expires})
@@ -282,6 +272,7 @@ func (m *backupRun) attempt(ctx context.Context, shard sharding.Shard, attempt u
 				b.Pairs++
 				page = page[1:]
 			}
+			buckets[b.Bucket] = t
 			if frame, err = m.to.block(b, data, frame); err != nil {
 				return s, nil, err
 			}

@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/manykv/manykv/cmd/internal/backup/s3"
@@ -52,7 +51,7 @@ func (o *object) Commit(ctx context.Context) error {
 	return o.Upload.Commit(ctx)
 }
 
-func (o objects) open(ctx context.Context, name string) (stored, error) {
+func (o objects) open(ctx context.Context, name string) (*stored, error) {
 	found, err := o.b.Stat(ctx, o.dir+name)
 	if s3.IsNotFound(err) {
 		return nil, fmt.Errorf("%w: the bucket has no object %s", ErrNone, o.dir+name)
@@ -60,23 +59,7 @@ func (o objects) open(ctx context.Context, name string) (stored, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &storedObject{found, o.b}, nil
-}
-
-type storedObject struct {
-	*s3.Object
-	b *s3.Bucket
-}
-
-func (o *storedObject) Size() int64 { return o.Object.Size }
-
-func (o *storedObject) From(ctx context.Context, offset int64) (io.ReadCloser, error) {
-	return o.Object.From(ctx, offset)
-}
-
-func (o *storedObject) Close() error {
-	o.b.Close()
-	return nil
+	return &stored{size: found.Size, from: found.From, close: o.b.Close}, nil
 }
 
 // list returns only names that backups can have, because the bucket may have thousands of other

@@ -27,7 +27,7 @@ type Place struct {
 // storage is a directory, or the S3 objects with a common prefix. Names contain no slashes.
 type storage interface {
 	create(ctx context.Context, name string) (target, error)
-	open(ctx context.Context, name string) (stored, error)
+	open(ctx context.Context, name string) (*stored, error)
 	list(ctx context.Context) ([]string, error)
 	remove(ctx context.Context, name string) error
 }
@@ -37,12 +37,6 @@ type target interface {
 	io.Writer
 	Commit(ctx context.Context) error
 	Abort()
-}
-
-// stored is a backup that is being read.
-type stored interface {
-	source
-	io.Closer
 }
 
 // OpenPlace returns the place that a user has named: s3://BUCKET/NAME or a path. A path is a
@@ -141,22 +135,23 @@ func (p *Place) Open(ctx context.Context) (r *Reader, path string, done func(), 
 		}
 		name = names[len(names)-1]
 	}
-	return p.open(ctx, name)
-}
-
-func (p *Place) open(ctx context.Context, name string) (r *Reader, path string, done func(), err error) {
-	from, err := p.storage.open(ctx, name)
-	if err != nil {
+	if r, err = p.open(ctx, name); err != nil {
 		return nil, "", nil, err
 	}
-	r, err = newReader(ctx, from)
+	return r, p.path(name), r.Close, nil
+}
+
+func (p *Place) open(ctx context.Context, name string) (*Reader, error) {
+	s, err := p.storage.open(ctx, name)
 	if err != nil {
-		return nil, "", nil, errors.Join(fmt.Errorf("%s: %w", p.path(name), err), from.Close())
+		return nil, err
 	}
-	return r, p.path(name), func() {
-		r.Close()
-		_ = from.Close() // it was only read
-	}, nil
+	r, err := newReader(ctx, s)
+	if err != nil {
+		s.close()
+		return nil, fmt.Errorf("%s: %w", p.path(name), err)
+	}
+	return r, nil
 }
 
 // backups returns the names of a directory's backups, sorted from old to new.

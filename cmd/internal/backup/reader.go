@@ -12,31 +12,36 @@ import (
 	"io"
 	"iter"
 	"strings"
+	"sync/atomic"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/manykv/manykv/cmd/internal/transfer"
 )
 
-// source gives access to a stored backup.
-type source interface {
-	Size() int64
-	// From returns the content starting at an offset.
-	From(ctx context.Context, offset int64) (io.ReadCloser, error)
+// stored is a backup in a file or an object that is open for reading.
+type stored struct {
+	size  int64
+	from  func(ctx context.Context, offset int64) (io.ReadCloser, error) // the content from an offset on
+	close func()
 }
 
 // Reader reads a backup. It must not be used concurrently.
 type Reader struct {
 	Manifest Manifest
-	packer
-	from   source
-	blocks int64 // offset at which the blocks end
+	stored   *stored
+	zstd     *zstd.Decoder // for blocks
+	blocks   int64         // offset at which the blocks end
 }
 
 // newReader reads the end of a backup and its manifest. It returns ErrDamaged if they are missing,
 // because the backup is incomplete.
-func newReader(ctx context.Context, from source) (*Reader, error) {
-	size := from.Size()
+func newReader(ctx context.Context, s *stored) (*Reader, error) {
+	size := s.size
 	if size < int64(len(magic)+endBytes) {
 		return nil, damaged("it has only %d bytes", size)
 	}
-	head, err := readAt(ctx, from, 0, len(magic))
+	head, err := s.readAt(ctx, 0, len(magic))
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +52,7 @@ func newReader(ctx context.Context, from source) (*Reader, error) {
 	default:
 		return nil, errors.New("this is not a manykv backup")
 	}
-	end, err := readAt(ctx, from, size-int64(endBytes), endBytes)
+	end, err := s.readAt(ctx, size-int64(endBytes), endBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +64,7 @@ func newReader(ctx context.Context, from source) (*Reader, error) {
 	case at < int64(len(magic)) || length < manifestHead+8 || length > maxManifest+manifestHead+8:
 		return nil, damaged("its manifest has %d bytes at %d", length, at)
 	}
-	frame, err := readAt(ctx, from, at, int(length))
+	frame, err := s.readAt(ctx, at, int(length))
 	if err != nil {
 		return nil, err
 	}
@@ -70,15 +75,12 @@ func newReader(ctx context.Context, from source) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{from: from, blocks: at}
-	if r.packer, err = newPacker(); err != nil {
-		return nil, err
-	}
+	r := &Reader{stored: s, blocks: at}
 	if err := r.Manifest.decode(body[1], body[2:]); err != nil {
-		r.close()
 		return nil, err
 	}
-	return r, nil
+	r.zstd, err = newDecoder(maxData)
+	return r, err
 }
 
 func (m *Manifest) decode(packed byte, data []byte) error {
@@ -97,12 +99,15 @@ func (m *Manifest) decode(packed byte, data []byte) error {
 	return nil
 }
 
-// Close releases memory.
-func (r *Reader) Close() { r.close() }
+// Close closes the backup and releases memory.
+func (r *Reader) Close() {
+	r.zstd.Close()
+	r.stored.close()
+}
 
-func readAt(ctx context.Context, from source, offset int64, n int) ([]byte, error) {
+func (s *stored) readAt(ctx context.Context, offset int64, n int) ([]byte, error) {
 	for failed := 0; ; {
-		body, err := from.From(ctx, offset)
+		body, err := s.from(ctx, offset)
 		if err != nil {
 			return nil, err
 		}
@@ -165,7 +170,7 @@ var errStopped = errors.New("stopped")
 // readBlocks yields blocks from an offset on until reading fails, and returns the offset of the next
 // block.
 func (r *Reader) readBlocks(ctx context.Context, at int64, yield func(*Block, error) bool) (next int64, err error) {
-	body, err := r.from.From(ctx, at)
+	body, err := r.stored.from(ctx, at)
 	if err != nil {
 		return at, err
 	}
@@ -213,9 +218,35 @@ func nextFrame(in io.Reader, most int64) ([]byte, error) {
 
 // Pairs returns the pairs of a block. It may be called from any goroutine.
 func (r *Reader) Pairs(b *Block) ([]Pair, error) {
-	data, err := unpack(r.in, b.packed, b.data)
+	data, err := unpack(r.zstd, b.packed, b.data)
 	if err != nil {
 		return nil, err
 	}
 	return decodePairs(data, b.Pairs)
+}
+
+// meter reports how much of a backup has been read.
+type meter struct {
+	read  atomic.Int64
+	total int64
+}
+
+func newMeter(r *Reader) *meter { return &meter{total: r.blocks - int64(len(magic))} }
+
+func (m *meter) add(b *Block) { m.read.Add(int64(len(b.data) + blockHead + 8)) }
+
+// verifying returns the progress of a verification.
+func (m *meter) verifying() transfer.Progress {
+	read := m.read.Load()
+	return transfer.Progress{Done: read, Total: m.total, Text: fmt.Sprintf("verify: %.1f of %.1f MB", megabytes(read), megabytes(m.total))}
+}
+
+// restoring returns the progress of a restore: that of reading or of writing, whichever is behind. A backup that compresses
+// well is read long before its pairs are written, and a single bucket may be written long before the rest is read.
+func (m *meter) restoring(pairs, allPairs int64) transfer.Progress {
+	done := m.read.Load()
+	if pairs < allPairs {
+		done = min(done, int64(float64(m.total)*float64(pairs)/float64(allPairs)))
+	}
+	return transfer.Progress{Done: done, Total: m.total, Text: fmt.Sprintf("restore: %d of %d pairs", pairs, allPairs)}
 }

@@ -120,9 +120,7 @@ func choose(m *Manifest, o RestoreOptions) ([]Bucket, error) {
 		return nil, fmt.Errorf("the backup has no bucket %q; it has %s", o.Bucket, abbreviate(names))
 	}
 	b := m.Buckets[i]
-	if o.As != "" {
-		b.Name = o.As
-	}
+	b.Name = cmp.Or(o.As, b.Name)
 	return []Bucket{b}, nil
 }
 

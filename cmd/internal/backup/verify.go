@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"fmt"
 	"unicode/utf8"
 
 	"github.com/manykv/manykv/sharding"
@@ -89,18 +88,4 @@ func (c Config) Verify(ctx context.Context, r *Reader) error {
 		}
 	}
 	return check.finish()
-}
-
-// Pairs returns the number of pairs in a backup and their total size.
-func (m *Manifest) Pairs() (pairs, bytes int64) {
-	for i := range m.Buckets {
-		pairs += m.Buckets[i].Pairs
-		bytes += m.Buckets[i].Bytes
-	}
-	return pairs, bytes
-}
-
-func (m *Manifest) String() string {
-	pairs, bytes := m.Pairs()
-	return fmt.Sprintf("%d buckets, %d pairs, %.1f MB, %d users", len(m.Buckets), pairs, megabytes(bytes), len(m.Users))
 }

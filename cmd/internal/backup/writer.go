@@ -5,11 +5,14 @@ import (
 	"fmt"
 	"io"
 	"sync"
+
+	"github.com/klauspost/compress/zstd"
 )
 
 // writer writes a backup, which is incomplete until finish.
 type writer struct {
-	packer
+	zstd *zstd.Encoder
+
 	mu      sync.Mutex // guards the fields below
 	to      io.Writer
 	written int64
@@ -17,12 +20,24 @@ type writer struct {
 }
 
 func newWriter(to io.Writer) (*writer, error) {
-	p, err := newPacker()
+	// The fastest level compresses text 10 % less, at three times the speed.
+	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(maxParallel), zstd.WithEncoderCRC(false))
 	if err != nil {
 		return nil, err
 	}
-	w := &writer{packer: p, to: to}
+	w := &writer{zstd: z, to: to}
 	return w, w.write([]byte(magic))
+}
+
+func (w *writer) close() { _ = w.zstd.Close() } // there is nothing left to write
+
+// pack appends data, preceded by how it is packed. It is safe for concurrent use.
+func (w *writer) pack(dst, data []byte) []byte {
+	at := len(dst)
+	if dst = w.zstd.EncodeAll(data, append(dst, compressed)); len(dst)-at <= len(data) {
+		return dst
+	}
+	return append(append(dst[:at], uncompressed), data...)
 }
 
 // targetError is the reason why the backup cannot be written any further.

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -88,7 +89,7 @@ const (
 	// attempts and firstPause, which doubles, bound the retries of a request: about 15 seconds.
 	attempts   = 7
 	firstPause = 250 * time.Millisecond
-	// requestTimeout bounds an attempt while data keeps flowing (conn.go).
+	// requestTimeout bounds an attempt while data keeps flowing: see conn.
 	requestTimeout = time.Hour
 	// maxAnswer is more than a list of 1,000 objects needs.
 	maxAnswer = 8 << 20
@@ -97,7 +98,7 @@ const (
 // do sends a request until it succeeds or fails permanently, and returns the whole response, which
 // must be short.
 func (b *Bucket) do(ctx context.Context, r *request) (answer []byte, header http.Header, err error) {
-	err = b.retry(ctx, func(ctx context.Context) error {
+	err = retry(ctx, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
 		resp, err := b.send(ctx, r)
@@ -121,7 +122,7 @@ func (b *Bucket) do(ctx context.Context, r *request) (answer []byte, header http
 }
 
 // retry calls send until it succeeds, fails permanently or too often, or ctx ends.
-func (b *Bucket) retry(ctx context.Context, send func(ctx context.Context) error) error {
+func retry(ctx context.Context, send func(ctx context.Context) error) error {
 	for n := 1; ; n++ {
 		err := send(ctx)
 		switch {
@@ -175,4 +176,37 @@ func (b *Bucket) send(ctx context.Context, r *request) (*http.Response, error) {
 	refused := &Error{Status: resp.StatusCode}
 	_ = xml.Unmarshal(text, refused) // the response may come from a proxy
 	return nil, refused
+}
+
+const (
+	connectTimeout = 10 * time.Second
+	// idleTimeout is how long a connection may be silent during a request: some servers send
+	// nothing while they complete a large upload.
+	idleTimeout = 2 * time.Minute
+)
+
+// conn is a connection that fails only when no data has passed for idleTimeout.
+type conn struct{ net.Conn }
+
+func dial(ctx context.Context, network, address string) (net.Conn, error) {
+	c, err := (&net.Dialer{Timeout: connectTimeout}).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return conn{c}, nil
+}
+
+func (c conn) Read(p []byte) (int, error) {
+	if err := c.SetDeadline(time.Now().Add(idleTimeout)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Read(p)
+}
+
+// Write also extends the deadline of the Read that waits for the response.
+func (c conn) Write(p []byte) (int, error) {
+	if err := c.SetDeadline(time.Now().Add(idleTimeout)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(p)
 }

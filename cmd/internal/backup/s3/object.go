@@ -47,7 +47,7 @@ func (o *Object) From(ctx context.Context, offset int64) (io.ReadCloser, error) 
 		r.header["If-Match"] = o.tag
 	}
 	var body io.ReadCloser
-	err := o.b.retry(ctx, func(ctx context.Context) error {
+	err := retry(ctx, func(ctx context.Context) error {
 		resp, err := o.b.send(ctx, r)
 		if err != nil {
 			return err
