@@ -3,8 +3,6 @@ package recovery
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -32,6 +30,7 @@ type builder struct {
 	plan    *Plan
 	members []*cluster.Member // in the order of Target.Nodes
 	at      []*cluster.Member // by shard
+	catalog *fsm.Catalogue    // set by reconcile
 	table   *sharding.Map
 	base    fsm.Position // the position from which all shards continue
 	copied  *Progress
@@ -237,11 +236,7 @@ func (b *builder) applyTo(store *fsm.Store, t *tail) error {
 
 // complete makes the directories those of cluster members.
 func (b *builder) complete() error {
-	catalog, err := b.members[0].Store.Catalogue()
-	if err != nil {
-		return err
-	}
-	version, users, founder := catalog.Version(), catalog.Users().Len() > 0, b.members[0].Node
+	version, users, founder := b.catalog.Version(), b.catalog.Users().Len() > 0, b.members[0].Node
 	for len(b.members) > 0 { // the founder comes last, because the others only wait without it
 		last := len(b.members) - 1
 		m := b.members[last]
@@ -251,10 +246,4 @@ func (b *builder) complete() error {
 		}
 	}
 	return nil
-}
-
-func randomID() uint64 {
-	var b [8]byte
-	rand.Read(b[:]) // never fails: it ends the process instead
-	return binary.BigEndian.Uint64(b[:])
 }

@@ -77,16 +77,6 @@ func (b *builder) replayParent(ctx context.Context, child *source, store *fsm.St
 	return failed
 }
 
-// split makes the parents from before their splits give up the slots of their children.
-func (b *builder) split() error {
-	for s := 1; s < len(b.at); s++ {
-		if err := b.splitOff(b.at[s].Store, sharding.Shard(s), sharding.Meta); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // splitOff applies the splits that a parent's state lacks, in their order. Only the child keep gets a state.
 func (b *builder) splitOff(store *fsm.Store, parent, keep sharding.Shard) error {
 	data, err := store.Data(parent)

@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 
 	"github.com/manykv/manykv/fsm"
@@ -13,45 +14,40 @@ import (
 // The replicas come from different nodes and may be from different points in time. If one of them
 // proves that something happened, it is also done in the others.
 
-// buckets are the ids of buckets that data shards know.
-type buckets struct {
-	filled  map[uint64]bool // buckets that have pairs in some shard
-	dropped map[uint64]bool // deleted, and dropped by some shard
-}
-
 // reconcile turns the shards into one cluster: it completes deletions of buckets, names the buckets
 // whose names are lost, writes the new map, and advances all shards.
-func (b *builder) reconcile() error {
-	if err := b.split(); err != nil {
+func (b *builder) reconcile() (err error) {
+	for s := 1; s < len(b.at); s++ { // parents from before their splits give up the slots of their children
+		if err := b.splitOff(b.at[s].Store, sharding.Shard(s), sharding.Meta); err != nil {
+			return err
+		}
+	}
+	if b.catalog, err = b.members[0].Store.Catalogue(); err != nil {
 		return err
 	}
 	if err := b.number(); err != nil {
 		return err
 	}
-	known, err := b.surveyBuckets()
+	filled, dropped, err := b.surveyBuckets()
 	if err != nil {
 		return err
 	}
-	nameless, err := b.settleBuckets(known)
+	nameless, err := b.settleBuckets(filled, dropped)
 	if err != nil {
 		return err
 	}
 	for s := 1; s < len(b.at); s++ {
-		if err := b.advance(sharding.Shard(s), known.dropped); err != nil {
+		if err := b.advance(sharding.Shard(s), dropped); err != nil {
 			return err
 		}
 	}
-	return b.refound(nameless, known.dropped)
+	return b.refound(nameless, dropped)
 }
 
 // number chooses the position from which all shards continue, and builds the first map.
-func (b *builder) number() error {
-	catalog, err := b.members[0].Store.Catalogue()
-	if err != nil {
-		return err
-	}
-	b.base.Index = catalog.LastBucket()
-	if m := catalog.Map(); m != nil {
+func (b *builder) number() (err error) {
+	b.base.Index = b.catalog.LastBucket()
+	if m := b.catalog.Map(); m != nil {
 		b.base.Index = max(b.base.Index, m.Epoch)
 	}
 	for i := range b.plan.Shards {
@@ -64,7 +60,7 @@ func (b *builder) number() error {
 		nodes[i] = m.Node
 	}
 	slices.SortFunc(nodes, func(x, y sharding.Node) int { return cmp.Compare(x.ID, y.ID) })
-	if b.table, err = sharding.Found(randomID(), nodes, b.plan.first.LaneCount(), b.plan.first.Replicas); err != nil {
+	if b.table, err = sharding.Found(rand.Uint64(), nodes, b.plan.first.LaneCount(), b.plan.first.Replicas); err != nil {
 		return err
 	}
 	if b.table, err = b.plan.withSplits(b.table); err != nil {
@@ -77,40 +73,38 @@ func (b *builder) number() error {
 	return b.table.Validate()
 }
 
-func (b *builder) surveyBuckets() (*buckets, error) {
-	known := &buckets{filled: make(map[uint64]bool), dropped: make(map[uint64]bool)}
+// surveyBuckets returns the IDs of the buckets that have pairs in some data shard, and of the deleted
+// ones that some shard has dropped.
+func (b *builder) surveyBuckets() (filled, dropped map[uint64]bool, err error) {
+	filled, dropped = make(map[uint64]bool), make(map[uint64]bool)
 	for s := 1; s < len(b.at); s++ {
 		data, err := b.at[s].Store.Data(sharding.Shard(s))
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		filled, dropped, err := data.Buckets()
+		has, gone, err := data.Buckets()
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		for _, id := range filled {
-			known.filled[id] = true
+		for _, id := range has {
+			filled[id] = true
 		}
-		for _, id := range dropped {
-			known.dropped[id] = true
+		for _, id := range gone {
+			dropped[id] = true
 		}
 	}
-	return known, nil
+	return filled, dropped, nil
 }
 
 // settleBuckets compares the buckets in the data shards with the catalogue. It returns names for
 // those that were created after the catalogue's last entry, and adds those that were deleted to
-// known.dropped.
-func (b *builder) settleBuckets(known *buckets) (nameless map[uint64]string, err error) {
-	catalog, err := b.members[0].Store.Catalogue()
+// dropped.
+func (b *builder) settleBuckets(filled, dropped map[uint64]bool) (nameless map[uint64]string, err error) {
+	names, err := b.catalog.BucketIDs()
 	if err != nil {
 		return nil, err
 	}
-	names, err := catalog.BucketIDs()
-	if err != nil {
-		return nil, err
-	}
-	dropping, err := catalog.Dropping()
+	dropping, err := b.catalog.Dropping()
 	if err != nil {
 		return nil, err
 	}
@@ -119,15 +113,15 @@ func (b *builder) settleBuckets(known *buckets) (nameless map[uint64]string, err
 		listed[id] = true
 	}
 	for _, d := range dropping {
-		known.dropped[d.Bucket] = true
+		dropped[d.Bucket] = true
 	}
 	nameless = make(map[uint64]string)
-	for id := range known.filled {
+	for id := range filled {
 		number := id &^ sharding.HashTags
 		switch {
-		case listed[id] || known.dropped[id]:
-		case number <= catalog.LastBucket():
-			known.dropped[id] = true // it was deleted and dropped everywhere
+		case listed[id] || dropped[id]:
+		case number <= b.catalog.LastBucket():
+			dropped[id] = true // it was deleted and dropped everywhere
 		default:
 			name := fmt.Sprintf("recovered-%d", number)
 			for _, taken := names[name]; taken; _, taken = names[name] {
@@ -149,11 +143,19 @@ func (b *builder) advance(s sharding.Shard, dropped map[uint64]bool) error {
 	if err := b.renewVersions(&b.plan.Shards[s], data); err != nil {
 		return err
 	}
-	at := data.Position().Index
-	t := tail{shard: s}
+	var commands [][]byte
 	for id := range dropped {
+		commands = append(commands, kv.AppendDrop(nil, id))
+	}
+	return b.applyUpToBase(s, data.Position().Index, commands)
+}
+
+// applyUpToBase applies commands to a shard that is at an index, and then an empty entry at the base.
+func (b *builder) applyUpToBase(s sharding.Shard, at uint64, commands [][]byte) error {
+	t := tail{shard: s}
+	for _, command := range commands {
 		at++
-		t.add(fsm.Entry{Index: at, Term: b.base.Term, Command: kv.AppendDrop(nil, id)})
+		t.add(fsm.Entry{Index: at, Term: b.base.Term, Command: command})
 	}
 	t.add(fsm.Entry{Index: b.base.Index, Term: b.base.Term})
 	return b.apply(&t)
@@ -161,31 +163,21 @@ func (b *builder) advance(s sharding.Shard, dropped map[uint64]bool) error {
 
 // refound writes the new map and the names into the catalogue.
 func (b *builder) refound(nameless map[uint64]string, dropped map[uint64]bool) error {
-	catalog, err := b.members[0].Store.Catalogue()
+	if err := b.catalog.Refound(b.table, b.base.Index, nameless); err != nil {
+		return err
+	}
+	names, err := b.catalog.BucketIDs()
 	if err != nil {
 		return err
 	}
-	if err := catalog.Refound(b.table, b.base.Index, nameless); err != nil {
-		return err
-	}
-	names, err := catalog.BucketIDs()
-	if err != nil {
-		return err
-	}
-	at := catalog.Position().Index
-	t := tail{shard: sharding.Meta}
-	add := func(command []byte) {
-		at++
-		t.add(fsm.Entry{Index: at, Term: b.base.Term, Command: command})
-	}
-	if b.plan.version > catalog.Version() {
-		add(fsm.AppendRise(nil, b.plan.version, b.table.Epoch))
+	var commands [][]byte
+	if b.plan.version > b.catalog.Version() {
+		commands = append(commands, fsm.AppendRise(nil, b.plan.version, b.table.Epoch))
 	}
 	for name, id := range names {
 		if dropped[id] {
-			add(fsm.AppendDeleteBucket(nil, name, id))
+			commands = append(commands, fsm.AppendDeleteBucket(nil, name, id))
 		}
 	}
-	t.add(fsm.Entry{Index: b.base.Index, Term: b.base.Term})
-	return b.apply(&t)
+	return b.applyUpToBase(sharding.Meta, b.catalog.Position().Index, commands)
 }

@@ -106,10 +106,8 @@ func mustBeEmpty(dir string, but ...string) error {
 	if err != nil {
 		return err
 	}
-	for _, e := range names {
-		if e.Name() == incompleteFile {
-			return fmt.Errorf("%s is left from a recovery that did not finish: delete it first", dir)
-		}
+	if slices.ContainsFunc(names, func(e fs.DirEntry) bool { return e.Name() == incompleteFile }) {
+		return fmt.Errorf("%s is left from a recovery that did not finish: delete it first", dir)
 	}
 	for _, e := range names {
 		if e.Name() != lostFound && !slices.Contains(but, e.Name()) {
@@ -162,14 +160,7 @@ func (t *Target) writeFiles() error {
 		addrs = append(addrs, n.Addr)
 	}
 	for _, n := range t.Nodes {
-		host, _, err := net.SplitHostPort(n.Addr)
-		if err != nil {
-			return fmt.Errorf("address of node %s: %w", n.Name, err)
-		}
-		if err := pki.IssueNode(certs, string(n.Name), []string{host}); err != nil {
-			return err
-		}
-		if err := t.writeSettings(n, addrs); err != nil {
+		if err := t.writeNode(n, addrs); err != nil {
 			return err
 		}
 	}
@@ -209,9 +200,13 @@ type settings struct {
 	GossipKeyFile string   `toml:"gossip_key_file"`
 }
 
-func (t *Target) writeSettings(n Node, addrs []string) error {
+// writeNode writes a node's certificate and configuration file.
+func (t *Target) writeNode(n Node, addrs []string) error {
 	host, port, err := net.SplitHostPort(n.Addr)
 	if err != nil {
+		return fmt.Errorf("address of node %s: %w", n.Name, err)
+	}
+	if err := pki.IssueNode(filepath.Join(t.Dir, certsDir), string(n.Name), []string{host}); err != nil {
 		return err
 	}
 	s := settings{
