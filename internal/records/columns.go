@@ -2,6 +2,7 @@ package records
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,12 +15,7 @@ import (
 func (o *Options) chosen() bool { return o.KeyColumn != "" || o.ValueColumn != "" }
 
 // keyColumn returns the name of the key column.
-func (o *Options) keyColumn() string {
-	if o.KeyColumn == "" {
-		return "key"
-	}
-	return o.KeyColumn
-}
+func (o *Options) keyColumn() string { return cmp.Or(o.KeyColumn, "key") }
 
 // isValue reports whether the column with a folded name has the values.
 func (o *Options) isValue(name string) bool {

@@ -263,18 +263,14 @@ func (c *table) object(key string) ([]byte, error) {
 
 // checkValue returns an error if a cell of a key's value probably does not contain what its author intended.
 func (c *table) checkValue(key string, of column) error {
-	if err := suspectValue(c.at(of.at)); err != nil {
+	cell := c.at(of.at)
+	if err := suspectValue(cell); err != nil {
 		return fmt.Errorf("key %q, column %q: %w", key, of.name, err)
 	}
-	return c.checkBlanks(key, c.at(of.at))
-}
-
-// checkBlanks rejects blanks that may be part of the value or of the table's layout.
-func (c *table) checkBlanks(key string, value []byte) error {
-	if !c.padded || len(bytes.TrimSpace(value)) == len(value) {
-		return nil
+	if c.padded && len(bytes.TrimSpace(cell)) != len(cell) { // they may be part of the value or of the table's layout
+		return fmt.Errorf("blanks around the value of %q, and around a name in the header: remove those of the header if these belong to the value", key)
 	}
-	return fmt.Errorf("blanks around the value of %q, and around a name in the header: remove those of the header if these belong to the value", key)
+	return nil
 }
 
 // shortened matches a long number in the abbreviated form of spreadsheets.

@@ -43,18 +43,15 @@ func (o *Options) warnIfExpiry(name string) {
 	}
 }
 
-// overridden is true once IgnoreExpiry has removed an expiry.
-type overridden bool
-
 // override applies IgnoreExpiry to a record, with a warning the first time.
-func (done *overridden) override(r *Record, o *Options) {
+func (o *Options) override(r *Record) {
 	if !o.IgnoreExpiry || r.Expiry.IsZero() {
 		return
 	}
-	if !*done {
+	if !o.overridden {
 		o.warnf("%s %d: ignoring the expiry of this pair and of any later ones", r.Format.Unit(), r.Line)
 	}
-	r.Expiry, *done = time.Time{}, true
+	r.Expiry, o.overridden = time.Time{}, true
 }
 
 // timeLayouts are the common ways to write a time with its zone.

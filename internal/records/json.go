@@ -45,12 +45,10 @@ func (t *text) expect(want byte, where string) error {
 
 // unexpected returns the error about a byte that is not valid JSON at this place.
 func (t *text) unexpected(got byte, want string, args ...any) error {
-	wanted := []any{got}
-	wanted = append(wanted, args...)
 	if len(t.rest()) == 0 {
 		return t.errorf("unexpected end of input, want "+want, args...)
 	}
-	return t.errorf("got %q, want "+want, wanted...)
+	return t.errorf("got %q, want "+want, append([]any{got}, args...)...)
 }
 
 // quoted reads a string and appends it to dst, decoded or, if raw, as written.

@@ -67,71 +67,56 @@ func Keys(r io.Reader, o Options) iter.Seq2[string, error] {
 			}
 			return
 		}
-		t, err := open(r)
-		if err != nil {
+		if err := readKeys(r, o, yield); err != nil {
 			yield("", err)
-			return
-		}
-		defer t.close()
-		l := keyList{t: t, asked: o}
-		for {
-			key, ok, err := l.next()
-			if err != nil {
-				yield("", err)
-				return
-			}
-			if !ok || !yield(key, nil) {
-				return
-			}
 		}
 	}
 }
 
-// keyList reads a list of keys.
-type keyList struct {
-	t     *text
-	asked Options
-	begun bool // whether pairs is known
-	pairs bool // the lines are pairs
-	null  int  // the line of a null before pairs was known; 0 if there is none
-}
-
-// next returns the next key; ok is false at the end.
-func (l *keyList) next() (key string, ok bool, err error) {
+// readKeys yields the keys of a list until the caller stops, or returns the first error.
+func readKeys(r io.Reader, asked Options, yield func(string, error) bool) error {
+	t, err := open(r)
+	if err != nil {
+		return err
+	}
+	defer t.close()
+	begun, pairs := false, false // whether a key was found, and whether the lines are pairs
+	null := 0                    // the line of the last null; 0 if there is none
 	for {
-		l.t.begin()
-		number := l.t.line
-		line, ok, err := l.t.nextLine()
+		t.begin()
+		number := t.line
+		line, ok, err := t.nextLine()
 		if err != nil || !ok {
-			return "", false, err
+			return err
 		}
 		line = bytes.TrimPrefix(line, []byte(byteOrderMark))
 		trimmed := bytes.TrimSpace(line)
 		if len(trimmed) == 0 {
 			continue
 		}
-		if string(trimmed) == "null" && (l.pairs || !l.begun) {
-			l.null = number
+		if string(trimmed) == "null" && (pairs || !begun) {
+			null = number
 			continue
 		}
-		if l.pairs || !l.begun && trimmed[0] == '{' {
-			pair, err := pairIn(line, number, l.asked)
-			if err == nil {
-				l.begun, l.pairs = true, true
-				return pair.Key, true, nil
+		var pair kv.Pair
+		if pairs || !begun && trimmed[0] == '{' {
+			if pair, err = pairIn(line, number, asked); err != nil && pairs {
+				return err
 			}
-			if l.pairs {
-				return "", false, err
+			pairs = err == nil
+		}
+		if !pairs {
+			if null > 0 {
+				return t.errorAt(null, "%w", oddLine("null"))
+			}
+			if pair.Key, err = parseKey(line); err != nil {
+				return t.errorAt(number, "%w", err)
 			}
 		}
-		if !l.begun && l.null > 0 {
-			return "", false, l.t.errorAt(l.null, "%w", oddLine("null"))
+		begun = true
+		if !yield(pair.Key, nil) {
+			return nil
 		}
-		l.begun = true
-		if key, err = parseKey(line); err != nil {
-			return "", false, l.t.errorAt(number, "%w", err)
-		}
-		return key, true, nil
 	}
 }
 

@@ -3,7 +3,6 @@ package records
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 )
 
@@ -87,12 +86,6 @@ func (l *layout) take(found column) (as string, err error) {
 }
 
 var errColumn = errors.New("want key, value or value_base64, maybe expires or ttl, and no others")
-
-// uses reports whether a column has a role.
-func (l *layout) uses(at int) bool {
-	return at == l.key || at == l.value || at == l.expires || at == l.encoding ||
-		slices.ContainsFunc(l.others, func(c column) bool { return c.at == at })
-}
 
 // finish completes a record that has the text of a row's key and value. cell returns the text of the row's other cells.
 func (l *layout) finish(r *Record, cell func(at int) []byte) (err error) {

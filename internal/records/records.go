@@ -92,7 +92,8 @@ type Options struct {
 	// Warn is told what is left out of the input, or looks like a mistake, once for each cause. It may be nil.
 	Warn func(text string)
 
-	keysOnly bool // set by Keys
+	keysOnly   bool // set by Keys
+	overridden bool // IgnoreExpiry has removed an expiry
 }
 
 func (o *Options) warnf(format string, args ...any) {
@@ -131,7 +132,6 @@ type reader struct {
 	asked      Options
 	references expander
 	format     Format // "" until it is known
-	overridden
 }
 
 func (r *reader) read() error {
@@ -175,7 +175,7 @@ func (r *reader) give(record Record, ownLine bool) error {
 		return r.t.errorAt(record.Line, "%w: a value of %d bytes, at most %d are allowed", kv.ErrTooLarge, len(record.Value), kv.MaxValueBytes)
 	}
 	record.Format = r.format
-	r.override(&record, &r.asked)
+	r.asked.override(&record)
 	if ownLine {
 		if r.t.endLine(); r.t.plain {
 			record.Offset = r.t.place()

@@ -50,7 +50,6 @@ func (c Cell) AppendJSON(dst []byte) ([]byte, error) {
 type Rows struct {
 	layout
 	names []string
-	overridden
 }
 
 // NewRows returns the converter for a table with these columns.
@@ -72,7 +71,10 @@ func NewRows(names []string, o Options) (*Rows, error) {
 }
 
 // Uses reports whether Record needs the cells of a column.
-func (r *Rows) Uses(column int) bool { return r.uses(column) }
+func (r *Rows) Uses(at int) bool {
+	return at == r.key || at == r.value || at == r.expires || at == r.encoding ||
+		slices.ContainsFunc(r.others, func(c column) bool { return c.at == at })
+}
 
 // Record converts a row, which has a cell for each column. The record does not share the memory of the cells.
 func (r *Rows) Record(row int, cells []Cell) (record Record, err error) {
@@ -94,7 +96,7 @@ func (r *Rows) Record(row int, cells []Cell) (record Record, err error) {
 		return record, fmt.Errorf("key %q: %w", record.Key, err)
 	}
 	err = r.finish(&record, func(at int) []byte { return cells[at].Text })
-	r.override(&record, &r.asked)
+	r.asked.override(&record)
 	return record, err
 }
 

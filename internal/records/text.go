@@ -35,16 +35,6 @@ type text struct {
 	close   func()
 }
 
-// open decodes an input.
-func open(r io.Reader) (*text, error) {
-	s, err := decode(r)
-	if err != nil {
-		return nil, err
-	}
-	base := int64(s.skipped)
-	return &text{r: s, base: base, begun: base, line: 1, afterCR: -1, plain: s.plain, close: s.close}, nil
-}
-
 // lineText returns a text of one line.
 func lineText(line []byte, number int) *text {
 	return &text{buf: line, end: io.EOF, line: number, afterCR: -1}

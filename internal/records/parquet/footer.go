@@ -32,41 +32,41 @@ func damaged(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", errDamaged, fmt.Errorf(format, args...))
 }
 
-// readFooter returns the metadata of a file, if the library can safely open it.
-func readFooter(file *io.SectionReader, memory int64) (*format.FileMetaData, error) {
+// checkFooter returns an error unless the library can safely open a file.
+func checkFooter(file *io.SectionReader, memory int64) error {
 	var trailer [trailerBytes]byte
 	end := file.Size() - int64(trailerBytes)
 	if end >= int64(len(magic)) {
 		if _, err := file.ReadAt(trailer[:], end); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	size := int64(binary.LittleEndian.Uint32(trailer[:]))
 	switch {
 	case string(trailer[4:]) == encryptedMagic:
-		return nil, errEncrypted
+		return errEncrypted
 	case string(trailer[4:]) != magic:
-		return nil, fmt.Errorf("the file does not end with %s: it is truncated, still being written, or not Parquet", magic)
+		return fmt.Errorf("the file does not end with %s: it is truncated, still being written, or not Parquet", magic)
 	case size > end:
-		return nil, damaged("a footer of %d bytes in a file of %d", size, file.Size())
+		return damaged("a footer of %d bytes in a file of %d", size, file.Size())
 	case size > maxFooter:
-		return nil, fmt.Errorf("%w: a Parquet footer of %d MiB, at most %d are allowed: split the file, or use larger row groups", kv.ErrTooLarge, size>>20, maxFooter>>20)
+		return fmt.Errorf("%w: a Parquet footer of %d MiB, at most %d are allowed: split the file, or use larger row groups", kv.ErrTooLarge, size>>20, maxFooter>>20)
 	}
 	footer := make([]byte, size)
 	if _, err := file.ReadAt(footer, end-size); err != nil {
-		return nil, err
+		return err
 	}
 	var meta format.FileMetaData
 	// The footer is decoded twice, here and by the library.
 	if _, err := unmarshal(footer, &meta, memory/2); errors.Is(err, kv.ErrTooLarge) {
-		return nil, fmt.Errorf("%w in the Parquet footer: split the file, or use larger row groups", err)
+		return fmt.Errorf("%w in the Parquet footer: split the file, or use larger row groups", err)
 	} else if err != nil {
-		return nil, damaged("footer: %w", err)
+		return damaged("footer: %w", err)
 	}
 	if meta.EncryptionAlgorithm.Value != nil {
-		return nil, errEncrypted
+		return errEncrypted
 	}
-	return &meta, checkSchema(&meta)
+	return checkSchema(&meta)
 }
 
 // checkSchema checks the numbers that the library multiplies to size its tables.

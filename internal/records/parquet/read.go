@@ -42,7 +42,7 @@ func Open(from *io.SectionReader) (*File, error) { return open(from, maxMemory) 
 func open(from *io.SectionReader, memory int64) (*File, error) {
 	f := &File{from: from, memory: memory}
 	return f, guard(func() error {
-		_, err := readFooter(from, memory)
+		err := checkFooter(from, memory)
 		if err != nil {
 			return err
 		}
