@@ -50,7 +50,7 @@ type fileImport struct {
 	seen       *pairsHash // hash of all pairs that were sent, now or before the import was resumed
 	metadata   int64      // pairs read so far that have metadata
 	repeated   *repeats
-	unfinished stretches
+	unfinished []stretch // what was sent, in order, from the first batch that failed on
 }
 
 // send starts the batch for the next pairs of the file.
@@ -72,15 +72,6 @@ func (i *fileImport) send(pairs []records.Record) error {
 		i.unfinished = append(i.unfinished, stretch{len(pairs), first.Format.Unit(), first.Line, last.Line, err == nil})
 	}
 	return i.pipeline.Send(b)
-}
-
-// stopped returns the error of an import that ended early, with the outcome of all that was sent.
-func (i *fileImport) stopped(ctx context.Context, err error) error {
-	named := 1 // err is that of the first unfinished batch
-	if ctx.Err() != nil {
-		named = 0
-	}
-	return i.unfinished.explain(i.mark.stopped(ctx, err), named)
 }
 
 // afterMark yields the pairs after those imported earlier, which must be unchanged.
@@ -139,17 +130,18 @@ type stretch struct {
 	written     bool
 }
 
-// stretches is what an import had sent, in order, from the first batch that failed on.
-type stretches []stretch
-
-// explain adds to the error of an import what became of the batches that it does not name.
-// named is how many it does.
-func (u stretches) explain(err error, named int) error {
-	if len(u) <= named {
+// stopped returns the error of an import that ended early, with the outcome of all that was sent.
+func (i *fileImport) stopped(ctx context.Context, err error) error {
+	err = i.mark.stopped(ctx, err)
+	unnamed := i.unfinished
+	if ctx.Err() == nil && len(unnamed) > 0 {
+		unnamed = unnamed[1:] // err is that of the first unfinished batch
+	}
+	if len(unnamed) == 0 {
 		return err
 	}
 	var merged []stretch
-	for _, s := range u[named:] {
+	for _, s := range unnamed {
 		if last := len(merged) - 1; last >= 0 && merged[last].written == s.written {
 			merged[last].pairs += s.pairs
 			merged[last].last = s.last

@@ -16,7 +16,7 @@ import (
 // PairsFile is an open file of pairs.
 type PairsFile struct {
 	source string   // the name under which it was opened
-	name   string   // for errors
+	name   string   // for errors; "" leaves it out
 	file   *os.File // nil: standard input
 	info   os.FileInfo
 	read   atomic.Int64 // bytes so far
@@ -38,31 +38,40 @@ func (c Config) OpenPairs(name string) (*PairsFile, error) {
 		f.info, err = f.file.Stat()
 	}
 	if err == nil {
-		f.table, err = openParquet(f.from, f.input.Format)
+		err = f.openParquet()
 	}
 	if err != nil {
 		f.Close()
-		return nil, fmt.Errorf("%s: %w", f.name, err)
+		return nil, f.named(err)
 	}
 	return f, nil
 }
 
-// openParquet returns nil unless the input is a regular file in the Parquet format.
-func openParquet(r io.Reader, format records.Format) (table *parquet.File, err error) {
+// named adds the file's name to an error.
+func (f *PairsFile) named(err error) error {
+	if err == nil || f.name == "" {
+		return err
+	}
+	return fmt.Errorf("%s: %w", f.name, err)
+}
+
+// openParquet sets table if the input is a regular file in the Parquet format.
+func (f *PairsFile) openParquet() error {
+	r, format := f.from, f.input.Format
 	if stdin, ok := r.(interface{ Source() io.Reader }); ok { // see wait.Interruptible
 		r = stdin.Source()
 	}
 	file, ok := r.(*os.File)
 	if !ok {
-		return table, err
+		return nil
 	}
 	info, err := file.Stat()
 	if err == nil && info.Mode().IsRegular() {
 		if all := io.NewSectionReader(file, 0, info.Size()); format == records.Parquet || format == "" && parquet.Detect(all) {
-			table, err = parquet.Open(all)
+			f.table, err = parquet.Open(all)
 		}
 	}
-	return table, err
+	return err
 }
 
 func (f *PairsFile) Read(b []byte) (int, error) {
@@ -87,12 +96,18 @@ func (f *PairsFile) progress(what string, done *counter) Progress {
 // CheckFirst returns an error if the first pair is invalid, so that no bucket is created for such a
 // file. It consumes no input.
 func (f *PairsFile) CheckFirst() (err error) {
+	var read bytes.Buffer
+	ahead := &PairsFile{name: f.name, from: io.TeeReader(f.from, &read), input: f.input, table: f.table}
+	ahead.input.Warn = nil // the second reading warns
 	var first records.Record
-	if first, f.from, err = peekFirst(f.from, f.table, f.input); err != nil {
-		return fmt.Errorf("%s: %w", f.name, err)
+	for first, err = range ahead.pairs() {
+		break
+	}
+	if f.table == nil {
+		f.from = io.MultiReader(&read, f.from)
 	}
 	f.redis = first.Format == records.RedisDump
-	return nil
+	return err
 }
 
 // IsRedisDump reports whether CheckFirst has found a dump of Redis.
@@ -105,17 +120,23 @@ func (f *PairsFile) Close() {
 	}
 }
 
-// pairs yields the file's pairs. Errors name the file and the line.
+// pairs yields the file's pairs up to the first that exceeds the limits. Errors name the file and the line.
 func (f *PairsFile) pairs() iter.Seq2[records.Record, error] {
+	limits, pairs := kv.Limits{}.WithDefaults(), records.Pairs(f, f.input)
+	if f.table != nil {
+		pairs = f.table.Pairs(f.input)
+	}
 	return func(yield func(records.Record, error) bool) {
-		for record, err := range readPairs(f, f.table, f.input) {
-			if err != nil {
-				err = fmt.Errorf("%s: %w", f.name, err)
+		for record, err := range pairs {
+			if err == nil {
+				if err = checkPair(limits, record.Key, int64(len(record.Value))); err != nil {
+					err = fmt.Errorf("%s %d: %w", record.Format.Unit(), record.Line, err)
+				}
 			}
 			if f.table != nil { // it is not read in order
 				f.read.Store(int64(float64(f.size()) * min(1, float64(record.Line)/float64(max(1, f.table.Rows())))))
 			}
-			if !yield(record, err) {
+			if !yield(record, f.named(err)) || err != nil {
 				return
 			}
 		}
@@ -125,51 +146,19 @@ func (f *PairsFile) pairs() iter.Seq2[records.Record, error] {
 // ReadPairs yields the pairs of an input up to the first that exceeds the limits. Errors
 // name the line.
 func ReadPairs(r io.Reader, o records.Options) iter.Seq2[records.Record, error] {
-	table, err := openParquet(r, o.Format)
-	if err != nil {
+	f := &PairsFile{from: r, input: o}
+	if err := f.openParquet(); err != nil {
 		return func(yield func(records.Record, error) bool) { yield(records.Record{}, err) }
 	}
-	return readPairs(r, table, o)
-}
-
-// readPairs is like ReadPairs, and reads table instead of r unless it is nil.
-func readPairs(r io.Reader, table *parquet.File, o records.Options) iter.Seq2[records.Record, error] {
-	limits, pairs := kv.Limits{}.WithDefaults(), records.Pairs(r, o)
-	if table != nil {
-		pairs = table.Pairs(o)
-	}
-	return func(yield func(records.Record, error) bool) {
-		for record, err := range pairs {
-			if err == nil {
-				if err = checkPair(limits, record.Key, int64(len(record.Value))); err != nil {
-					err = fmt.Errorf("%s %d: %w", record.Format.Unit(), record.Line, err)
-				}
-			}
-			if !yield(record, err) || err != nil {
-				return
-			}
-		}
-	}
+	return f.pairs()
 }
 
 // CheckFirst checks the first pair of an input, if any, and returns a reader for the whole input.
 func CheckFirst(r io.Reader, o records.Options) (io.Reader, error) {
-	table, err := openParquet(r, o.Format)
+	f := &PairsFile{from: r, input: o}
+	err := f.openParquet()
 	if err == nil {
-		_, r, err = peekFirst(r, table, o)
+		err = f.CheckFirst()
 	}
-	return r, err
-}
-
-// peekFirst returns the first pair of readPairs, if any, and a reader for the whole input.
-func peekFirst(r io.Reader, table *parquet.File, o records.Options) (first records.Record, whole io.Reader, err error) {
-	var read bytes.Buffer
-	o.Warn = nil // the second reading warns
-	for first, err = range readPairs(io.TeeReader(r, &read), table, o) {
-		break
-	}
-	if table != nil {
-		return first, r, err
-	}
-	return first, io.MultiReader(&read, r), err
+	return f.from, err
 }
