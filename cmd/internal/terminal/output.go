@@ -74,16 +74,3 @@ func Count[N int | int64 | uint64](n N, one, many string) string {
 	}
 	return fmt.Sprintf("%d %s", n, many)
 }
-
-// Table prints rows of cells in columns, and nothing if there are none; right aligns them to the
-// right, for numbers.
-func (o *Output) Table(right bool, rows [][]string) {
-	if len(rows) == 0 {
-		return
-	}
-	if right {
-		o.Printf("%s", inColumns(rows, "", func(int) bool { return true }, func(width int, cell string) string { return fmt.Sprintf("  %*s", width, cell) }))
-		return
-	}
-	o.Printf("%s", fitted(rows, o.Width))
-}

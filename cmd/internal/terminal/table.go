@@ -10,14 +10,42 @@ import (
 // usualWidth is the usual width of a terminal, and so of logs.
 const usualWidth = 80
 
-// fitted formats rows as a table of at most width characters. Columns that do not fit get
-// their own lines: the first column above its row, others below. If width is 0, for
-// programs, each row is one line.
-func fitted(rows [][]string, width int) string {
-	gap, apart := 2, make(map[int]bool)
+// Table prints rows of cells in columns, and nothing if there are none; right aligns them to the
+// right, for numbers.
+func (o *Output) Table(right bool, rows [][]string) {
+	if len(rows) == 0 {
+		return
+	}
+	columns := widths(rows)
+	gap, apart := fit(columns, o.Width)
+	var out strings.Builder
+	for _, row := range rows {
+		above, line, below := "", "", ""
+		for column, cell := range row {
+			switch {
+			case right:
+				line += fmt.Sprintf("  %*s", columns[column], cell)
+			case !apart[column]:
+				line += fmt.Sprintf("%-*s", columns[column]+gap, cell)
+			case column == 0:
+				above, line = cell+"\n", indent
+			case cell != "":
+				below += wrapped(cell, o.Width)
+			}
+		}
+		out.WriteString(above + strings.TrimRight(line, " ") + "\n" + below)
+	}
+	o.Printf("%s", out.String())
+}
+
+// fit lays out columns in at most width characters. Those that do not fit are set apart on their own lines: the first
+// column above its row, others below. If width is 0, for programs, each row is one line.
+func fit(columns []int, width int) (gap int, apart map[int]bool) {
+	gap, apart = 2, make(map[int]bool)
+	limit := cmp.Or(width, usualWidth)
 	for {
 		total, widest, most := -gap, 0, 0
-		for column, w := range widths(rows) {
+		for column, w := range columns {
 			if apart[column] {
 				continue
 			}
@@ -29,58 +57,20 @@ func fitted(rows [][]string, width int) string {
 		if apart[0] {
 			total += len(indent)
 		}
-		limit := cmp.Or(width, usualWidth)
 		switch {
-		case total <= limit || len(apart) == len(rows[0])-1:
-		case gap == 2 && (width > 0 || total-len(rows[0])+1 <= limit):
+		case total <= limit || len(apart) == len(columns)-1:
+			return gap, apart
+		case gap == 2 && (width > 0 || total-len(columns)+1 <= limit):
 			gap = 1
-			continue
 		case width > 0:
 			apart[widest] = true
-			continue
-		}
-		break
-	}
-	before := ""
-	if apart[0] {
-		before = indent
-	}
-	left := func(w int, cell string) string { return fmt.Sprintf("%-*s", w+gap, cell) }
-	var out strings.Builder
-	for i, line := range strings.SplitAfter(inColumns(rows, before, func(column int) bool { return !apart[column] }, left), "\n") {
-		if i == len(rows) {
-			break
-		}
-		if apart[0] {
-			out.WriteString(rows[i][0] + "\n")
-		}
-		out.WriteString(line)
-		for column, cell := range rows[i] {
-			if column > 0 && apart[column] && cell != "" {
-				out.WriteString(wrapped(cell, width))
-			}
+		default:
+			return gap, apart
 		}
 	}
-	return out.String()
 }
 
 const indent = "  "
-
-// inColumns aligns the columns selected by shown, padding cells with pad.
-func inColumns(rows [][]string, before string, shown func(column int) bool, pad func(width int, cell string) string) string {
-	all := widths(rows)
-	var out strings.Builder
-	for _, row := range rows {
-		line := before
-		for column, cell := range row {
-			if shown(column) {
-				line += pad(all[column], cell)
-			}
-		}
-		out.WriteString(strings.TrimRight(line, " ") + "\n")
-	}
-	return out.String()
-}
 
 // widths returns the widths of the columns.
 func widths(rows [][]string) []int {

@@ -18,3 +18,12 @@ func TestTablesWithoutRowsPrintNothing(t *testing.T) {
 		}
 	}
 }
+
+// An error that joins several has a line for each.
+func TestACellWithLineBreaksHidesNoRows(t *testing.T) {
+	var shown strings.Builder
+	(&Output{Writer: &shown}).Table(false, [][]string{{"NODE", "PROBLEM"}, {"n1", "one\ntwo"}, {"n2", "three"}})
+	if want := "NODE  PROBLEM\nn1    one\ntwo\nn2    three\n"; shown.String() != want {
+		t.Errorf("got %q, want %q", &shown, want)
+	}
+}
