@@ -110,15 +110,12 @@ func (v *View) shardNotes() []console.Alert {
 			splits = append(splits, console.Alert{Text: fmt.Sprintf("shard %d is splitting", s.Shard)})
 		}
 	}
-	for _, a := range v.answers {
-		if a.Status == nil {
-			continue
-		}
-		for _, r := range a.Status.Shards {
+	for n, report := range v.reports() {
+		for _, r := range report.Shards {
 			if r.Reason != "" {
-				quarantined.add(a.Node, console.Alert{
-					Text: fmt.Sprintf("shard %d on %s is %s: %s", r.Shard, a.Node, r.Role, r.Reason),
-					Help: "Start the node with an empty data directory, then run:", Command: fmt.Sprintf("manykv node replace %s %s", a.Node, a.Addr),
+				quarantined.add(n.Node, console.Alert{
+					Text: fmt.Sprintf("shard %d on %s is %s: %s", r.Shard, n.Node, r.Role, r.Reason),
+					Help: "Start the node with an empty data directory, then run:", Command: fmt.Sprintf("manykv node replace %s %s", n.Node, n.Addr),
 				})
 			}
 		}

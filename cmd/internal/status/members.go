@@ -48,11 +48,8 @@ func (v *View) Members() []Member {
 		}
 		members, listed[m.Node] = append(members, m), true
 	}
-	for _, a := range v.answers {
-		if a.Status == nil {
-			continue
-		}
-		for _, seen := range a.Status.Members {
+	for _, report := range v.reports() {
+		for _, seen := range report.Members {
 			if seen.Alive && !listed[seen.Node] {
 				listed[seen.Node] = true
 				members = append(members, Member{Node: seen.Node, Addr: seen.Addr, State: "waiting"})

@@ -251,11 +251,10 @@ func (v *View) nextMove() string {
 // withoutKnownZone returns a node whose zone the cluster does not know yet, which delays moving shards
 // between zones; "" if there is none.
 func (v *View) withoutKnownZone() sharding.NodeID {
-	for _, a := range v.answers {
-		known, ok := v.m.Node(a.Node)
-		if ok && a.Status != nil && a.Status.ClusterVersion >= kv.ZonesVersion &&
-			a.Status.Storage == storageName(known.Storage) && a.Status.Zone != v.zones[a.Node] {
-			return a.Node
+	for n, report := range v.reports() {
+		known, ok := v.m.Node(n.Node)
+		if ok && report.ClusterVersion >= kv.ZonesVersion && n.Storage == storageName(known.Storage) && n.Zone != v.zones[n.Node] {
+			return n.Node
 		}
 	}
 	return ""

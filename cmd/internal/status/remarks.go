@@ -28,23 +28,17 @@ func (v *View) Remarks() (lines []string) {
 // addCarriers fills in the carriers between nodes.
 func (v *View) addCarriers() {
 	setting := make(map[sharding.NodeID]string)
-	for _, a := range v.answers {
-		if a.Status != nil {
-			setting[a.Node] = a.Status.Carrier
-		}
+	for n, report := range v.reports() {
+		setting[n.Node] = report.Carrier
 	}
-	for i, a := range v.answers {
-		if a.Status == nil {
-			continue
-		}
-		n := &v.Nodes[i]
+	for n, report := range v.reports() {
 		n.Carriers = make(map[sharding.NodeID]string)
-		for _, m := range a.Status.Members {
+		for _, m := range report.Members {
 			if m.Carrier == "" {
 				continue
 			}
 			n.Carriers[m.Node] = m.Carrier
-			if m.Carrier == "quic" && setting[a.Node] == "auto" && setting[m.Node] == "auto" {
+			if m.Carrier == "quic" && report.Carrier == "auto" && setting[m.Node] == "auto" {
 				n.blocked = append(n.blocked, m.Node)
 			}
 		}
@@ -56,59 +50,60 @@ func (v *View) addCarriers() {
 func (v *View) addVersions() {
 	v.ClusterVersion = kv.FirstVersion
 	newest := kv.FirstVersion
-	for _, a := range v.answers {
-		if a.Status != nil {
-			v.ClusterVersion = max(v.ClusterVersion, a.Status.ClusterVersion)
-			newest = max(newest, a.Status.NewestVersion)
-		}
+	for _, report := range v.reports() {
+		v.ClusterVersion = max(v.ClusterVersion, report.ClusterVersion)
+		newest = max(newest, report.NewestVersion)
 	}
 	if newest == v.ClusterVersion {
 		return
 	}
-	for i, a := range v.answers {
-		if a.Status == nil {
-			v.Nodes[i].HoldsBack = "not responding"
-		} else {
-			v.Nodes[i].HoldsBack = a.Status.HoldsBack(v.ClusterVersion + 1)
+	for i := range v.Nodes {
+		v.Nodes[i].HoldsBack = v.Nodes[i].holdsBack(v.ClusterVersion + 1)
+	}
+}
+
+// holdsBack says why the node keeps the cluster from a format version; "" if it does not.
+func (n *Node) holdsBack(version int) string {
+	if n.report == nil {
+		return "not responding"
+	}
+	return n.report.HoldsBack(version)
+}
+
+// holdingBack names the nodes that keep the cluster from a format version, with their reasons.
+func (v *View) holdingBack(version int) string {
+	var who []string
+	for _, n := range v.Nodes {
+		if why := n.holdsBack(version); why != "" {
+			who = append(who, fmt.Sprintf("%s (%s)", n.Node, why))
 		}
 	}
+	return abridged(who, ", ", maxAlike)
 }
 
 // heldBack describes what prevents a higher format version; "" if nothing does.
 func (v *View) heldBack() string {
-	var who []string
-	for _, n := range v.Nodes {
-		if n.HoldsBack != "" {
-			who = append(who, fmt.Sprintf("%s (%s)", n.Node, n.HoldsBack))
-		}
-	}
-	if len(who) == 0 {
+	if !slices.ContainsFunc(v.Nodes, func(n Node) bool { return n.HoldsBack != "" }) {
 		return ""
 	}
-	return fmt.Sprintf("cluster format version %d; the upgrade to version %d waits for %s",
-		v.ClusterVersion, v.ClusterVersion+1, abridged(who, ", ", maxAlike))
+	next := v.ClusterVersion + 1
+	return fmt.Sprintf("cluster format version %d; the upgrade to version %d waits for %s", v.ClusterVersion, next, v.holdingBack(next))
 }
 
-// addZones fills in the zones of the nodes, as reported by themselves if they answer, and
-// which zones are needed for a majority. Nodes know the zones of others from the meta group:
-// the replica that has applied the most entries has the latest ones.
+// addZones fills in the zones of the nodes that do not answer, and which zones are needed for a majority. Nodes know the
+// zones of others from the meta group: the replica that has applied the most entries has the latest ones.
 func (v *View) addZones() {
 	newest := uint64(0)
-	for _, a := range v.answers {
-		if a.Status == nil {
-			continue
-		}
-		for _, r := range a.Status.Shards {
+	for _, report := range v.reports() {
+		for _, r := range report.Shards {
 			if r.Shard == sharding.Meta && (v.zones == nil || r.Applied > newest) {
-				v.zones, newest = a.Status.Zones, r.Applied
+				v.zones, newest = report.Zones, r.Applied
 			}
 		}
 	}
-	for i, a := range v.answers {
-		if a.Status != nil {
-			v.Nodes[i].Zone = a.Status.Zone
-		} else {
-			v.Nodes[i].Zone = v.zones[a.Node]
+	for i := range v.Nodes {
+		if n := &v.Nodes[i]; n.report == nil {
+			n.Zone = v.zones[n.Node]
 		}
 	}
 	if v.m != nil {

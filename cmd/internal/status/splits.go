@@ -23,10 +23,8 @@ var oversized = fmt.Sprintf("over %d GiB", sharding.SplitBytes>>30)
 // sizes returns the sizes of the shards that decide about splits.
 func (v *View) sizes() map[sharding.Shard]uint64 {
 	var nodes []*coordinator.NodeStatus
-	for _, a := range v.answers {
-		if a.Status != nil {
-			nodes = append(nodes, a.Status)
-		}
+	for _, report := range v.reports() {
+		nodes = append(nodes, report)
 	}
 	return coordinator.ShardSizes(v.m, nodes)
 }
@@ -111,28 +109,19 @@ func (v *View) versionObstacle() string {
 	if v.ClusterVersion >= kv.GrowthVersion {
 		return ""
 	}
-	var who []string
-	for _, a := range v.answers {
-		why := "not responding"
-		if a.Status != nil {
-			why = a.Status.HoldsBack(kv.GrowthVersion)
-		}
-		if why != "" {
-			who = append(who, fmt.Sprintf("%s (%s)", a.Node, why))
-		}
-	}
-	if len(who) == 0 {
+	who := v.holdingBack(kv.GrowthVersion)
+	if who == "" {
 		return ""
 	}
-	return fmt.Sprintf("splits need format version %d, which waits for %s", kv.GrowthVersion, abridged(who, ", ", maxAlike))
+	return fmt.Sprintf("splits need format version %d, which waits for %s", kv.GrowthVersion, who)
 }
 
 // autoSplitOff names the nodes whose setting prevents automatic splits.
 func (v *View) autoSplitOff() string {
 	var off []sharding.NodeID
-	for _, a := range v.answers {
-		if a.Status != nil && a.Status.AutoSplit == coordinator.AutoSplitOff {
-			off = append(off, a.Node)
+	for n, report := range v.reports() {
+		if report.AutoSplit == coordinator.AutoSplitOff {
+			off = append(off, n.Node)
 		}
 	}
 	return names(off)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -24,9 +25,8 @@ type View struct {
 
 	AtRisk []sharding.ZoneRisk `json:"zones_at_risk,omitempty"` // zones whose loss takes a majority
 
-	answers []client.Status
-	m       *sharding.Map  // nil: unknown
-	zones   sharding.Zones // zones of the nodes, as known to the cluster
+	m     *sharding.Map  // nil: unknown
+	zones sharding.Zones // zones of the nodes, as known to the cluster
 }
 
 // Node is the state of a node.
@@ -60,7 +60,8 @@ type Node struct {
 	Carriers map[sharding.NodeID]string `json:"carriers,omitempty"`
 	blocked  []sharding.NodeID          // nodes reached by QUIC although both ends allow TCP
 
-	failure string // Error in plain words
+	failure string                  // Error in plain words
+	report  *coordinator.NodeStatus // nil if it has not answered
 
 	certificates
 }
@@ -129,36 +130,44 @@ func Take(ctx context.Context, c cluster) (*View, error) {
 
 // newView combines the nodes' answers with the map, which may be nil.
 func newView(answers []client.Status, m *sharding.Map) *View {
-	v := &View{Nodes: []Node{}, Shards: []Shard{}, answers: answers, m: m}
-	byShard := make(map[sharding.Shard]map[sharding.NodeID]*coordinator.ShardStatus)
+	v := &View{Nodes: []Node{}, Shards: []Shard{}, m: m}
 	for i := range answers {
-		n := newNode(&answers[i], m)
-		if s := answers[i].Status; s != nil {
-			for i := range s.Shards {
-				replica := &s.Shards[i]
-				if replica.Leader == "" {
-					n.NoLeader++
-				}
-				if byShard[replica.Shard] == nil {
-					byShard[replica.Shard] = make(map[sharding.NodeID]*coordinator.ShardStatus)
-				}
-				byShard[replica.Shard][n.Node] = replica
-			}
-		}
-		v.Nodes = append(v.Nodes, n)
+		v.Nodes = append(v.Nodes, newNode(&answers[i], m))
 	}
-	v.addShards(byShard)
+	v.addShards()
 	v.addCarriers()
 	v.addVersions()
 	v.addZones()
 	return v
 }
 
+// reports yields the nodes that have answered, each with its report.
+func (v *View) reports() iter.Seq2[*Node, *coordinator.NodeStatus] {
+	return func(yield func(*Node, *coordinator.NodeStatus) bool) {
+		for i := range v.Nodes {
+			if n := &v.Nodes[i]; n.report != nil && !yield(n, n.report) {
+				return
+			}
+		}
+	}
+}
+
 // addShards fills in the shards from what each node reports about its replica.
-func (v *View) addShards(byShard map[sharding.Shard]map[sharding.NodeID]*coordinator.ShardStatus) {
+func (v *View) addShards() {
+	byShard := make(map[sharding.Shard]map[sharding.NodeID]*coordinator.ShardStatus)
 	answered := make(map[sharding.NodeID]bool)
-	for _, a := range v.answers {
-		answered[a.Node] = a.Status != nil
+	for n, report := range v.reports() {
+		answered[n.Node] = true
+		for i := range report.Shards {
+			replica := &report.Shards[i]
+			if replica.Leader == "" {
+				n.NoLeader++
+			}
+			if byShard[replica.Shard] == nil {
+				byShard[replica.Shard] = make(map[sharding.NodeID]*coordinator.ShardStatus)
+			}
+			byShard[replica.Shard][n.Node] = replica
+		}
 	}
 	for shard, replicas := range byShard {
 		v.Shards = append(v.Shards, newShard(shard, replicas, answered))
@@ -206,7 +215,7 @@ func (v *View) node(id sharding.NodeID) *Node {
 }
 
 func newNode(s *client.Status, m *sharding.Map) Node {
-	n := Node{Node: s.Node, Addr: s.Addr, State: Unreachable}
+	n := Node{Node: s.Node, Addr: s.Addr, State: Unreachable, report: s.Status}
 	if m != nil {
 		if known, ok := m.Node(s.Node); ok {
 			n.Leaving = known.Leaving
@@ -220,7 +229,7 @@ func newNode(s *client.Status, m *sharding.Map) Node {
 	}
 	if is := s.Status; is != nil {
 		n.State, n.Version, n.Epoch, n.Replicas = is.State, is.Version, is.Epoch, len(is.Shards)
-		n.Storage, n.Reason = is.Storage, is.Reason
+		n.Storage, n.Reason, n.Zone = is.Storage, is.Reason, is.Zone
 		n.JournalBytes, n.JournalLive, n.StoreBytes, n.MemoryBytes = is.JournalBytes, is.JournalLive, is.StoreBytes, is.MemoryBytes
 		n.MemoryLimit, n.Cache, n.Disk = is.MemoryLimit, newCache(is.Cache), is.Disk
 		n.certificates = newCertificates(is, time.Now())
