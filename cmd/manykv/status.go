@@ -41,13 +41,12 @@ Exit codes: 0 every node answers and every shard has a leader and room for data 
 --wait: and the cluster is healthy as described above); 1 otherwise; 2 usage error.`
 
 func statusCommand(t *cli) *cobra.Command {
-	var asJSON, all bool
+	var all bool
 	var wait, watch time.Duration
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the state of nodes, shards and replicas",
 		Long:  statusHelp,
-		Args:  asUsed,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			switch {
 			case wait < 0:
@@ -69,7 +68,7 @@ func statusCommand(t *cli) *cobra.Command {
 			}
 			defer func() { err = errors.Join(err, c.Close()) }()
 			if watch > 0 {
-				return status.Watch(ctx, c, watch, asJSON, all, t.Terminal)
+				return status.Watch(ctx, c, watch, all, t.Terminal)
 			}
 			var v *status.View
 			if wait > 0 {
@@ -79,7 +78,7 @@ func statusCommand(t *cli) *cobra.Command {
 			}
 			switch {
 			case v == nil: // no node has answered
-			case asJSON:
+			case t.AsJSON:
 				return errors.Join(err, t.Out.JSON(v))
 			default:
 				v.Print(t.Out, all)
@@ -90,7 +89,7 @@ func statusCommand(t *cli) *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print the status as JSON")
+	cmd.Flags().BoolVar(&t.AsJSON, "json", false, "print the status as JSON")
 	cmd.Flags().BoolVar(&all, "all", false, "show every node and shard, even in a large cluster")
 	cmd.Flags().DurationVar(&wait, "wait", 0, "wait until the cluster is healthy, for at most this long")
 	cmd.Flags().DurationVar(&watch, "watch", 0, "refresh the output until Ctrl-C, at this `interval`, such as --watch=5s")

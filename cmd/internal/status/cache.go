@@ -3,7 +3,6 @@ package status
 import (
 	"fmt"
 
-	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/coordinator"
 )
 
@@ -40,9 +39,8 @@ func (c *Cache) hits() string {
 	return fmt.Sprintf("%d%%", int(*c.HitRate*100))
 }
 
-// printCaches prints a table of the nodes that report their cache, if there are any. The table of
-// nodes has no room for these columns in 80 characters.
-func printCaches(w *terminal.Output, nodes []Node) {
+// cacheTable lists the nodes that report their cache. The table of nodes has no room for these columns in 80 characters.
+func cacheTable(nodes []Node) [][]string {
 	rows := [][]string{{"CACHE", "SIZE", "PAIRS", "HITS", "MEMORY LIMIT"}}
 	for _, n := range nodes {
 		if n.Cache == nil {
@@ -54,8 +52,5 @@ func printCaches(w *terminal.Output, nodes []Node) {
 		}
 		rows = append(rows, []string{string(n.Node), n.Cache.usage(), fmt.Sprint(n.Cache.Pairs), n.Cache.hits(), limit})
 	}
-	if len(rows) > 1 {
-		w.Printf("\n")
-		w.Table(false, rows)
-	}
+	return rows
 }

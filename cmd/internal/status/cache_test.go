@@ -16,14 +16,13 @@ func TestCachesOfNewAndOldNodes(t *testing.T) {
 		{Node: "old", Status: &coordinator.NodeStatus{}},
 	}, nil)
 	var shown strings.Builder
-	printCaches(&terminal.Output{Writer: &shown}, v.Nodes)
-	want := `
-CACHE  SIZE              PAIRS  HITS  MEMORY LIMIT
+	(&terminal.Output{Writer: &shown}).Table(false, cacheTable(v.Nodes))
+	want := `CACHE  SIZE              PAIRS  HITS  MEMORY LIMIT
 busy   250 MB of 260 MB  7      99%   1000 MB
 idle   0.0 MB of 32 MB   0      -     -
 `
 	if shown.String() != want {
-		t.Errorf("got%swant%s", &shown, want)
+		t.Errorf("got\n%swant\n%s", &shown, want)
 	}
 	if rows := v.Console().Nodes; rows[0].Cache != "250 MB of 260 MB" || rows[0].Hits != "99%" || rows[2].Cache != "" {
 		t.Errorf("the console shows %+v", rows)

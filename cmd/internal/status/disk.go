@@ -21,18 +21,15 @@ var diskWarnings = map[coordinator.DiskState]string{
 
 func diskSize(bytes int64) string { return roughSize(uint64(bytes)) }
 
-// printDisks prints a table of the nodes that report their disk, if there are any.
-func printDisks(w *terminal.Output, nodes []Node) {
+// diskTable lists the nodes that report their disk.
+func diskTable(nodes []Node) [][]string {
 	rows := [][]string{{"DISK", "FREE", "ROOM FOR DATA", "STATE"}}
 	for _, n := range nodes {
 		if d := n.Disk; d.Size > 0 {
 			rows = append(rows, []string{string(n.Node), diskSize(d.Free) + " of " + diskSize(d.Size), diskSize(d.Room), string(d.State)})
 		}
 	}
-	if len(rows) > 1 {
-		w.Printf("\n")
-		w.Table(false, rows)
-	}
+	return rows
 }
 
 // diskNotes describes the disks that are low or full.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/gateway/console"
@@ -16,8 +17,12 @@ import (
 func (v *View) Print(w *terminal.Output, all bool) {
 	nodes := v.nodeExcerpt(all)
 	nodes.print(w, nodeTable, "node list")
-	printDisks(w, nodes.rows)
-	printCaches(w, nodes.rows)
+	for _, rows := range [][][]string{diskTable(nodes.rows), cacheTable(nodes.rows)} {
+		if len(rows) > 1 {
+			w.Printf("\n")
+			w.Table(false, rows)
+		}
+	}
 	w.Printf("\n")
 	v.shardExcerpt(all).print(w, shardTable, "shard list")
 	for _, note := range v.notes() {
@@ -90,21 +95,18 @@ func (s *Shard) lags() string {
 	if s.Commit == nil {
 		return "-"
 	}
-	out := ""
-	for i, r := range s.Replicas {
-		if i > 0 {
-			out += " "
-		}
+	var words []string
+	for _, r := range s.Replicas {
+		mark, lag := "", "?"
 		if r.Nonvoter {
-			out += "+"
+			mark = "+"
 		}
-		if r.Lag == nil {
-			out += fmt.Sprintf("%s=?", r.Node)
-		} else {
-			out += fmt.Sprintf("%s=%d", r.Node, *r.Lag)
+		if r.Lag != nil {
+			lag = strconv.FormatUint(*r.Lag, 10)
 		}
+		words = append(words, mark+string(r.Node)+"="+lag)
 	}
-	return out
+	return strings.Join(words, " ")
 }
 
 // Console returns what the console shows.

@@ -82,11 +82,8 @@ func PrintShards(w *terminal.Output, shards []ShardSummary) {
 		rows[0] = append(rows[0], "REASON")
 	}
 	for _, s := range shards {
-		var on []string
-		for _, id := range s.Replicas {
-			on = append(on, string(id))
-		}
-		row := []string{fmt.Sprint(s.Shard), s.slots, size(s.Bytes), fmt.Sprint(s.Reads), fmt.Sprint(s.Writes), cmp.Or(string(s.Leader), "none"), strings.Join(on, " "), s.State}
+		on := abridged(s.Replicas, " ", len(s.Replicas))
+		row := []string{fmt.Sprint(s.Shard), s.slots, size(s.Bytes), fmt.Sprint(s.Reads), fmt.Sprint(s.Writes), cmp.Or(string(s.Leader), "none"), on, s.State}
 		if reasons {
 			row = append(row, s.Reason)
 		}

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,10 +59,7 @@ func AwaitHealthy(ctx context.Context, within time.Duration, c cluster, dead fun
 	for {
 		v, err := Take(asking, c)
 		if err == nil && asking.Err() == nil {
-			before := last
-			if before == nil {
-				before = &View{}
-			}
+			before := cmp.Or(last, &View{})
 			last = v
 			if missing = v.unhealthy(dead(v), before); len(missing) == 0 {
 				return v, nil

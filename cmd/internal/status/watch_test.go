@@ -21,13 +21,13 @@ func watched(t *testing.T, screen, asJSON bool) (stdout, stderr *bytes.Buffer) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &flaky{scripted{[][]client.Status{nodesSay(t, wholeN1, wholeN2), nodesSay(t, wholeN1, "silence")}}, 0}
 		stdout, stderr = new(bytes.Buffer), new(bytes.Buffer)
-		to := &terminal.Terminal{Out: &terminal.Output{Writer: stdout}, Err: &terminal.Output{Writer: stderr}}
+		to := &terminal.Terminal{Out: &terminal.Output{Writer: stdout}, Err: &terminal.Output{Writer: stderr}, AsJSON: asJSON}
 		if screen {
 			to.Out.Width = 80
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		if err := Watch(ctx, c, 2*time.Second, asJSON, false, to); err != nil {
+		if err := Watch(ctx, c, 2*time.Second, false, to); err != nil {
 			t.Errorf("got %v, want no error when it is interrupted", err)
 		}
 	})
@@ -77,8 +77,8 @@ func TestAWatchEndsWhenItCannotPrint(t *testing.T) {
 	for _, asJSON := range []bool{false, true} {
 		nowhere, w := io.Pipe()
 		_ = nowhere.Close() // always nil
-		to := &terminal.Terminal{Out: &terminal.Output{Writer: w}}
-		if err := Watch(t.Context(), c, time.Hour, asJSON, false, to); !errors.Is(err, io.ErrClosedPipe) {
+		to := &terminal.Terminal{Out: &terminal.Output{Writer: w}, AsJSON: asJSON}
+		if err := Watch(t.Context(), c, time.Hour, false, to); !errors.Is(err, io.ErrClosedPipe) {
 			t.Errorf("got %v, want %v", err, io.ErrClosedPipe)
 		}
 	}
