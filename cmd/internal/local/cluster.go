@@ -95,13 +95,10 @@ func lockDir(dir string) (*os.File, error) {
 func (c *Cluster) start(binary string, environ []string) error {
 	for i := range c.plan.Nodes {
 		n := newNode(c.dir, c.plan, i)
-		err := n.start(binary, environ, c.ended)
-		if n.cmd != nil && n.cmd.Process != nil {
-			c.nodes = append(c.nodes, n)
-		}
-		if err != nil {
+		if err := n.start(binary, environ, c.ended); err != nil {
 			return err
 		}
+		c.nodes = append(c.nodes, n)
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package local
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -126,20 +127,17 @@ func stop(nodes []*node, within time.Duration) (killed int, err error) {
 	for _, n := range nodes {
 		err = errors.Join(err, n.signal(syscall.SIGTERM))
 	}
-	deadline := time.After(within)
+	patience, cancel := context.WithTimeout(context.Background(), within)
+	defer cancel()
 	for _, n := range nodes {
 		select {
 		case <-n.exited:
-			continue
-		case <-deadline:
+		case <-patience.Done():
 		}
-		for _, late := range nodes {
-			if late.running() {
-				killed++
-				err = errors.Join(err, late.signal(syscall.SIGKILL))
-			}
+		if n.running() {
+			killed++
+			err = errors.Join(err, n.signal(syscall.SIGKILL))
 		}
-		break
 	}
 	for _, n := range nodes {
 		<-n.exited
@@ -162,8 +160,8 @@ func (n *node) reason() string {
 		return ""
 	}
 	lines := n.lastWords()
-	for i := len(lines) - 1; i >= 0; i-- {
-		if why, ok := strings.CutPrefix(lines[i], "manykv: "); ok {
+	for i, line := range slices.Backward(lines) {
+		if why, ok := strings.CutPrefix(line, "manykv: "); ok {
 			return strings.Join(append([]string{why}, lines[i+1:]...), "\n  ")
 		}
 	}

@@ -94,22 +94,16 @@ func loadPlan(dir string) (*plan, error) {
 
 // checkSame returns an error if the options set by the user do not match the plan.
 func (pl *plan) checkSame(dir string, o *Options, given func(option string) bool) error {
-	for _, f := range []struct {
-		flag      string
-		got, want int
-		change    string
-	}{
-		{"nodes", o.Nodes, pl.Nodes, "; 'manykv node add' and 'manykv node remove' change that"},
-		{"shards", o.Shards, pl.Shards, ", which cannot be changed"},
-	} {
-		if given(f.flag) && f.got != f.want {
-			want := strconv.Itoa(f.want)
-			if f.flag == "shards" && f.want == 0 {
-				want = "two shards for each node"
-			}
-			return exitcode.Usagef("--%s %d, but the cluster in %s was made with %s%s; --dir names another directory",
-				f.flag, f.got, dir, want, f.change)
+	const differs = "--%s %d, but the cluster in %s was made with %v%s; --dir names another directory"
+	if given("nodes") && o.Nodes != pl.Nodes {
+		return exitcode.Usagef(differs, "nodes", o.Nodes, dir, pl.Nodes, "; 'manykv node add' and 'manykv node remove' change that")
+	}
+	if given("shards") && o.Shards != pl.Shards {
+		had := "two shards for each node"
+		if pl.Shards != 0 {
+			had = strconv.Itoa(pl.Shards)
 		}
+		return exitcode.Usagef(differs, "shards", o.Shards, dir, had, ", which cannot be changed")
 	}
 	return nil
 }
@@ -125,7 +119,8 @@ func checkMemory(total int64, nodes int) error {
 // makePlan creates the certificates and configurations of a new cluster. It writes the plan last:
 // after a crash before that, the next start repeats everything.
 func makePlan(dir string, o *Options) (*plan, error) {
-	if data := filepath.Join(dir, nodeName(0)); exists(data) { // the data directory is created after the plan
+	data := filepath.Join(dir, nodeName(0))
+	if _, err := os.Stat(data); err == nil { // the data directory is created after the plan
 		return nil, fmt.Errorf("%s exists, but no %s: start its node with 'manykv server --config %s.toml'", data, PlanFile, data)
 	}
 	if err := checkMemory(o.Memory, o.Nodes); err != nil {
@@ -153,11 +148,6 @@ func makePlan(dir string, o *Options) (*plan, error) {
 		return nil, err
 	}
 	return pl, writeTOML(filepath.Join(dir, PlanFile), pl)
-}
-
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
 }
 
 // nodeConfig returns a node's configuration, with paths relative to its directory.

@@ -92,7 +92,7 @@ func (c *Cluster) awaitReady(ctx context.Context, t *terminal.Terminal, poll fun
 	stop := t.Progress(func() string {
 		return fmt.Sprintf("waiting for %s to be ready: %.0f s", terminal.Count(len(c.nodes), "node", "nodes"), time.Since(start).Seconds())
 	})
-	defer func() { stop() }()
+	defer stop()
 	for reported := ""; ; wait.For(ctx, pollPause) {
 		v, err := poll(ctx)
 		if ctx.Err() != nil {
@@ -106,7 +106,6 @@ func (c *Cluster) awaitReady(ctx context.Context, t *terminal.Terminal, poll fun
 			report += fmt.Sprintf("%v. The nodes keep running\n", err)
 		}
 		stop()
-		stop = func() {}
 		if report != reported {
 			t.Err.Printf("%s", report)
 			reported = report
