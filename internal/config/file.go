@@ -96,7 +96,7 @@ func (f *File) Into(settings any) error {
 		if err := fields[i].assign(f.values[name]); err != nil {
 			return fmt.Errorf("%s: %w", f.Where(name), err)
 		}
-		if path, ok := fields[i].to.(*string); ok && isPath(fields[i].name) && *path != "" && !filepath.IsAbs(*path) {
+		if path, ok := fields[i].to.(*string); ok && IsPath(fields[i].name) && *path != "" && !filepath.IsAbs(*path) {
 			*path = filepath.Join(filepath.Dir(f.path), *path)
 		}
 	}

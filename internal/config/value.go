@@ -30,8 +30,8 @@ func fieldsOf(settings any) (fields []field) {
 	return fields
 }
 
-// The suffix of a setting's name determines its kind.
-func isPath(setting string) bool {
+// IsPath reports whether a setting names a file or a directory.
+func IsPath(setting string) bool {
 	return strings.HasSuffix(setting, "_file") || strings.HasSuffix(setting, "_dir")
 }
 
@@ -112,7 +112,7 @@ func Set(setting string, into any, text string) (err error) {
 	switch to := into.(type) {
 	case *string:
 		*to = text
-		if isPath(setting) {
+		if IsPath(setting) {
 			*to, err = Path(text)
 		} else if isSwitch(setting) {
 			*to = onOrOff(text)
@@ -207,4 +207,33 @@ func Size(text string) (int64, error) {
 		return 0, errors.New("want " + sizes + ", not a part of a byte")
 	}
 	return int64(bytes), nil
+}
+
+// Flag makes a setting usable as a flag (pflag.Value). To is a pointer, as for Set.
+type Flag struct {
+	Setting string
+	To      any
+}
+
+// Set parses text.
+func (v *Flag) Set(text string) error { return Set(v.Setting, v.To, text) }
+
+// Type returns the kind of value, for help texts.
+func (v *Flag) Type() string {
+	switch {
+	case IsSize(v.Setting):
+		return "size"
+	case reflect.TypeOf(v.To) == reflect.TypeFor[*string]():
+		return "string"
+	default:
+		return "int"
+	}
+}
+
+// String returns the value, or "" if it is not set.
+func (v *Flag) String() string {
+	if value := reflect.ValueOf(v.To); value.IsValid() && !value.Elem().IsZero() {
+		return fmt.Sprint(value.Elem())
+	}
+	return ""
 }

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/pprof"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -80,17 +81,15 @@ func serveHTTP(l net.Listener, handler http.Handler, secure *tls.Config, logger 
 	if secure != nil {
 		serve = func() error { return server.ServeTLS(l, "", "") }
 	}
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
+	var serving sync.WaitGroup
+	serving.Go(func() {
 		if err := serve(); !errors.Is(err, http.ErrServerClosed) {
 			logger.Error(failed, "error", err)
 		}
-	}()
+	})
 	return func() error {
-		err := server.Close()
-		<-ended
-		return err
+		defer serving.Wait()
+		return server.Close()
 	}
 }
 

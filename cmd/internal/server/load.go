@@ -96,27 +96,20 @@ func merge(f *Flags, lookupEnv LookupEnv, file string) (c *Config, places map[st
 
 // complete returns an error that lists the missing required settings.
 func (c *Config) complete() error {
-	var missing []Setting
-	for _, s := range Settings() {
-		if s.Required && *s.in(c).(*string) == "" {
-			missing = append(missing, s)
-		}
-	}
+	missing := slices.DeleteFunc(Settings(), func(s Setting) bool { return !s.Required || *s.in(c).(*string) != "" })
 	if len(missing) == 0 {
 		return nil
 	}
-	names, makers := "", ""
-	for i, s := range missing {
-		if i > 0 {
-			names += ", "
-		}
-		names += s.Name
+	var names []string
+	makers := ""
+	for _, s := range missing {
+		names = append(names, s.Name)
 		if strings.HasSuffix(s.Name, "_file") {
 			makers = "; " + filesHint
 		}
 	}
 	return exitcode.Usagef("missing: %s; set each as a flag (--%s), in the environment (%s) or in the --config file (%s)%s",
-		names, missing[0].Flag(), missing[0].Variable(), missing[0].Name, makers)
+		strings.Join(names, ", "), missing[0].Flag(), missing[0].Variable(), missing[0].Name, makers)
 }
 
 // ConfiguresNode reports whether a file has settings that only nodes have, not clients.
@@ -139,9 +132,6 @@ func ClientOf(file string, lookupEnv LookupEnv) (client.Config, error) {
 		return client.Config{}, err
 	}
 	for _, text := range []string{c.Advertise, c.Listen} {
-		if text == "" {
-			continue
-		}
 		if addr, err := address.Node(text); err == nil && !cluster.Wildcard(addr) {
 			return c.client(addr), nil
 		}

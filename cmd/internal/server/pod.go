@@ -204,9 +204,8 @@ func (o *pod) sweeps(ctx context.Context, node *cluster.Node) (stop func()) {
 		return func() {}
 	}
 	ctx, end := context.WithCancel(ctx)
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
+	var sweeping sync.WaitGroup
+	sweeping.Go(func() {
 		said := ""
 		for range wait.Every(ctx, sweepEvery) {
 			err := o.sweep(ctx, node)
@@ -215,10 +214,10 @@ func (o *pod) sweeps(ctx context.Context, node *cluster.Node) (stop func()) {
 				o.logger.Warn("nodes without a pod remain members of the cluster", "error", err)
 			}
 		}
-	}()
+	})
 	return func() {
 		end()
-		<-ended
+		sweeping.Wait()
 	}
 }
 

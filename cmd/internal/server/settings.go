@@ -106,7 +106,7 @@ func (s *Setting) Kind() string {
 	case *bool:
 		return "true or false"
 	case *string:
-		if strings.HasSuffix(s.Name, "_file") || strings.HasSuffix(s.Name, "_dir") {
+		if config.IsPath(s.Name) {
 			return "path"
 		}
 		return "text"
