@@ -28,10 +28,10 @@ func (c *Client) StatefulSet(ctx context.Context, name string) (StatefulSet, err
 		return StatefulSet{}, err
 	}
 	b, err := c.call(ctx, http.MethodGet, "/apis/apps/v1/namespaces/"+c.namespace+"/statefulsets/"+name, nil)
-	if err != nil {
-		return StatefulSet{}, fmt.Errorf("stateful set %s: %w", name, err)
+	var s StatefulSet
+	if err == nil {
+		s, err = decodeStatefulSet(b)
 	}
-	s, err := decodeStatefulSet(b)
 	if err != nil {
 		return StatefulSet{}, fmt.Errorf("stateful set %s: %w", name, err)
 	}
@@ -103,6 +103,9 @@ type Secret struct {
 	object map[string]json.RawMessage // the whole object as read, to preserve other fields
 }
 
+// Stored reports whether the Secret was read from the server, or has been created there.
+func (s *Secret) Stored() bool { return s.object != nil }
+
 // Secret reads a Secret. The error is ErrNotFound if it does not exist.
 func (c *Client) Secret(ctx context.Context, name string) (*Secret, error) {
 	s := &Secret{Name: name}
@@ -125,20 +128,10 @@ func (c *Client) CreateSecret(ctx context.Context, s *Secret) error {
 	if err := checkName("secret", s.Name); err != nil {
 		return err
 	}
-	b, err := json.Marshal(map[string]any{
+	return c.store(ctx, "create", http.MethodPost, c.secrets(), s, map[string]any{
 		"apiVersion": "v1", "kind": "Secret", "type": "Opaque",
 		"metadata": map[string]any{"name": s.Name, "labels": s.Labels}, "data": s.Data,
 	})
-	if err == nil {
-		b, err = c.call(ctx, http.MethodPost, c.secrets(), b)
-	}
-	if err == nil {
-		err = s.take(b)
-	}
-	if err != nil {
-		return fmt.Errorf("create secret %s: %w", s.Name, err)
-	}
-	return nil
 }
 
 // UpdateSecret replaces the data of a Secret that was read. The error is ErrConflict if it has changed since,
@@ -150,15 +143,20 @@ func (c *Client) UpdateSecret(ctx context.Context, s *Secret) error {
 	}
 	object := maps.Clone(s.object)
 	object["data"] = data
+	return c.store(ctx, "update", http.MethodPut, c.secrets()+"/"+s.Name, s, object)
+}
+
+// store sends the object of a Secret, and updates s from the answer. verb is for errors.
+func (c *Client) store(ctx context.Context, verb, method, path string, s *Secret, object any) error {
 	b, err := json.Marshal(object)
 	if err == nil {
-		b, err = c.call(ctx, http.MethodPut, c.secrets()+"/"+s.Name, b)
+		b, err = c.call(ctx, method, path, b)
 	}
 	if err == nil {
 		err = s.take(b)
 	}
 	if err != nil {
-		return fmt.Errorf("update secret %s: %w", s.Name, err)
+		return fmt.Errorf("%s secret %s: %w", verb, s.Name, err)
 	}
 	return nil
 }

@@ -94,7 +94,7 @@ func (k *supplyRun) once(ctx context.Context) error {
 	news, err := safe.Supplied()
 	if err == nil && news {
 		held.Data = safe.Files
-		err = k.Kube.UpdateSecret(ctx, held.Secret)
+		err = k.Kube.UpdateSecret(ctx, held)
 	}
 	if err == nil && !k.wrote {
 		err = k.reportNothingDue(nodes.Data)
@@ -120,9 +120,9 @@ func (k *supplyRun) reportNothingDue(files map[string][]byte) error {
 }
 
 // open returns the CA, after creating it or taking the next step of its replacement if needed.
-func (k *supplyRun) open(ctx context.Context, held, nodes *optionalSecret) (*pki.Safe, error) {
-	if held.missing {
-		if !nodes.missing {
+func (k *supplyRun) open(ctx context.Context, held, nodes *kube.Secret) (*pki.Safe, error) {
+	if !held.Stored() {
+		if nodes.Stored() {
 			return nil, fmt.Errorf("secret %s exists, but the CA that signed it is missing: restore secret %s, or delete both to start with a new CA, which running nodes will not trust", k.Nodes, k.CA)
 		}
 		safe, err := pki.NewSafe(k.Cluster)
@@ -148,7 +148,7 @@ func (k *supplyRun) open(ctx context.Context, held, nodes *optionalSecret) (*pki
 	return safe, k.write(ctx, held, []string{did})
 }
 
-func (k *supplyRun) supplyClient(ctx context.Context, safe *pki.Safe, into *optionalSecret) error {
+func (k *supplyRun) supplyClient(ctx context.Context, safe *pki.Safe, into *kube.Secret) error {
 	if k.Client == "" {
 		return nil
 	}
@@ -168,37 +168,32 @@ func (k *supplyRun) supplyClient(ctx context.Context, safe *pki.Safe, into *opti
 	return k.write(ctx, into, made)
 }
 
-// optionalSecret is a Secret that may not exist yet.
-type optionalSecret struct {
-	*kube.Secret
-	missing bool
-}
-
-func (k *supplyRun) read(ctx context.Context, name string) (*optionalSecret, error) {
+// read returns an empty Secret if there is none of this name yet, and nil for the name "".
+func (k *supplyRun) read(ctx context.Context, name string) (*kube.Secret, error) {
 	if name == "" {
 		return nil, nil
 	}
 	s, err := k.Kube.Secret(ctx, name)
 	if errors.Is(err, kube.ErrNotFound) {
 		labels := map[string]string{"app.kubernetes.io/name": "manykv", "app.kubernetes.io/instance": k.Cluster}
-		return &optionalSecret{&kube.Secret{Name: name, Labels: labels, Data: make(map[string][]byte)}, true}, nil
+		return &kube.Secret{Name: name, Labels: labels, Data: make(map[string][]byte)}, nil
 	}
-	return &optionalSecret{s, false}, err
+	return s, err
 }
 
 // write stores a Secret and prints what was made; it does nothing if made is empty.
-func (k *supplyRun) write(ctx context.Context, s *optionalSecret, made []string) error {
+func (k *supplyRun) write(ctx context.Context, s *kube.Secret, made []string) error {
 	if len(made) == 0 {
 		return nil
 	}
 	write := k.Kube.UpdateSecret
-	if s.missing {
+	if !s.Stored() {
 		write = k.Kube.CreateSecret
 	}
-	if err := write(ctx, s.Secret); err != nil {
+	if err := write(ctx, s); err != nil {
 		return err
 	}
-	s.missing, k.wrote = false, true
+	k.wrote = true
 	const most = 5
 	if len(made) > most {
 		made = append(slices.Clone(made[:most]), fmt.Sprintf("and %d more", len(made)-most))

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -86,16 +85,12 @@ func (s *Server) write(name, text string) {
 
 // Env looks up a variable in the environment that a pod would have.
 func (s *Server) Env(name string) (string, bool) {
-	at, err := url.Parse(s.http.URL)
-	if err != nil {
-		s.t.Error(err)
-		return "", false
-	}
+	at := s.http.Listener.Addr().(*net.TCPAddr)
 	switch name {
 	case "KUBERNETES_SERVICE_HOST":
-		return at.Hostname(), true
+		return at.IP.String(), true
 	case "KUBERNETES_SERVICE_PORT":
-		return at.Port(), true
+		return strconv.Itoa(at.Port), true
 	}
 	return "", false
 }
@@ -174,16 +169,10 @@ func (s *Server) Delete(object string) {
 
 // Secret returns the data of a Secret; nil if there is none.
 func (s *Server) Secret(name string) map[string][]byte {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	var o struct {
 		Data map[string][]byte `json:"data"`
 	}
-	b, err := json.Marshal(s.objects["secrets/"+name])
-	if err == nil {
-		err = json.Unmarshal(b, &o)
-	}
-	if err != nil {
+	if err := json.Unmarshal([]byte(s.Object("secrets/"+name)), &o); err != nil {
 		s.t.Error(err)
 	}
 	return o.Data
