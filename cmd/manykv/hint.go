@@ -65,7 +65,8 @@ func bucketHint(cmd *cobra.Command) string {
 	if kv.CheckBucketName(name) != nil {
 		return "" // no such bucket can exist
 	}
-	if cmd.Flags().Lookup("create") == nil || cmd.Flags().Changed("verify-only") {
+	// The --create of copy is for its second bucket.
+	if cmd.Flags().Lookup("create") == nil || cmd.Flags().Changed("verify-only") || cmd.Name() == "copy" {
 		return "'manykv bucket list' lists the buckets"
 	}
 	return fmt.Sprintf("use --create to create it, or run 'manykv bucket create %s'", name)

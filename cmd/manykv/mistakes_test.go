@@ -26,3 +26,14 @@ func TestMistakesInConfigurationFiles(t *testing.T) {
 		})
 	}
 }
+
+func TestCopyDoesNotOfferToCreateItsSource(t *testing.T) {
+	p, _, _ := newProgram("")
+	cmd := copyCommand(p.cli)
+	if err := cmd.ParseFlags([]string{"misspelt", "backup", "--create"}); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := bucketHint(cmd), "'manykv bucket list' lists the buckets"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
