@@ -145,3 +145,12 @@ func TestWasmQuickStart(t *testing.T) {
 		t.Errorf("exit code %d after SIGTERM, want 0", code)
 	}
 }
+
+func TestWasmExamplePrintsACommandThatCanBePasted(t *testing.T) {
+	p, stdout, _ := newProgram("")
+	p.Err.Typed = "bin/manykv"
+	code := p.run(t.Context(), []string{"wasm", "example", filepath.Join(t.TempDir(), "guest.wasm")})
+	if want := "  bin/manykv wasm serve "; code != 0 || !strings.Contains(stdout.String(), want) {
+		t.Errorf("got exit code %d and %q, want %q", code, stdout, want)
+	}
+}
