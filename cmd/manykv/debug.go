@@ -68,10 +68,7 @@ func (s *shardFlag) only(cmd *cobra.Command) (*sharding.Shard, error) {
 	if !cmd.Flags().Changed("shard") {
 		return nil, nil
 	}
-	if s.number < 0 || s.number > sharding.ShardLimit {
-		return nil, exitcode.Usagef("--shard %d, want 0 to %d", s.number, sharding.ShardLimit)
-	}
-	return new(sharding.Shard(s.number)), nil
+	return new(sharding.Shard(s.number)), inRange("shard", s.number, 0, sharding.ShardLimit)
 }
 
 func debugLogCommand(t *cli) *cobra.Command {

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/internal/config"
 )
 
@@ -68,4 +69,12 @@ func outputFlag(cmd *cobra.Command) {
 	if addr := f.Lookup("addr"); addr != nil {
 		f.Lookup("output").Annotations = addr.Annotations
 	}
+}
+
+// inRange returns a usage error unless a flag's value is from least to most.
+func inRange[N int | int64](flag string, value, least, most N) error {
+	if value < least || value > most {
+		return exitcode.Usagef("--%s %d, want %d to %d", flag, value, least, most)
+	}
+	return nil
 }

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -46,7 +48,7 @@ func upCommand(t *cli) *cobra.Command {
 		Long:  upHelp,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if err := checkUp(&o); err != nil {
-				return err
+				return exitcode.Usage(err)
 			}
 			c, err := local.Open(dir, &o, cmd.Flags().Changed)
 			if err != nil {
@@ -68,26 +70,20 @@ func upCommand(t *cli) *cobra.Command {
 	return cmd
 }
 
+// checkUp returns an error about the first invalid option.
 func checkUp(o *local.Options) error {
-	if o.Nodes < 1 || o.Nodes > local.MaxNodes {
-		return exitcode.Usagef("--nodes %d, want 1 to %d", o.Nodes, local.MaxNodes)
-	}
-	if o.Shards < 0 || o.Shards > sharding.MaxLanes {
-		return exitcode.Usagef("--shards %d, want 0 to %d", o.Shards, sharding.MaxLanes)
-	}
-	if o.Port < 1 || o.Port > address.LastPort {
-		return exitcode.Usagef("--port %d, want 1 to %d", o.Port, address.LastPort)
-	}
-	for _, f := range []struct {
-		flag string
-		port int
-	}{{"http", o.HTTP}, {"redis", o.Redis}} {
-		if last := address.LastPort - o.Nodes + 1; f.port < 0 || f.port > last {
-			return exitcode.Usagef("--%s %d with %s, want 1 to %d, or 0 for none", f.flag, f.port, terminal.Count(o.Nodes, "node", "nodes"), last)
+	firstPort := func(flag string, port int) error {
+		if last := address.LastPort - o.Nodes + 1; port < 0 || port > last {
+			return fmt.Errorf("--%s %d with %s, want 1 to %d, or 0 for none", flag, port, terminal.Count(o.Nodes, "node", "nodes"), last)
 		}
+		return nil
 	}
-	if err := server.CheckRedisMulti(o.RedisMulti); err != nil {
-		return exitcode.Usage(err)
-	}
-	return nil
+	return cmp.Or(
+		inRange("nodes", o.Nodes, 1, local.MaxNodes),
+		inRange("shards", o.Shards, 0, sharding.MaxLanes),
+		inRange("port", o.Port, 1, address.LastPort),
+		firstPort("http", o.HTTP),
+		firstPort("redis", o.Redis),
+		server.CheckRedisMulti(o.RedisMulti),
+	)
 }

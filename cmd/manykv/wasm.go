@@ -176,10 +176,7 @@ func (g *guest) names() (map[string]string, error) {
 			return nil, exitcode.Usagef("--env %q, want NAME=VALUE", e)
 		}
 	}
-	if most := int64(wasi.MaxMemoryBytes >> 20); g.memoryMiB < 1 || g.memoryMiB > most {
-		return nil, exitcode.Usagef("--max-memory %d, want 1 to %d", g.memoryMiB, most)
-	}
-	return names, nil
+	return names, inRange("max-memory", g.memoryMiB, 1, wasi.MaxMemoryBytes>>20)
 }
 
 // start compiles a guest, and calls run with it and with what its processes may use. Without --create, the buckets must

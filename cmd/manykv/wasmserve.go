@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,13 +81,8 @@ func (s *wasmServe) check() error {
 	if _, _, err := address.Split(s.listen); err != nil {
 		return exitcode.Usagef("--listen %q, want host:port: %w", s.listen, err)
 	}
-	for _, f := range []struct {
-		flag      string
-		got, most int64
-	}{{"max-body", s.maxBody, 1 << 10}, {"concurrent", int64(s.concurrent), 10_000}} {
-		if f.got < 1 || f.got > f.most {
-			return exitcode.Usagef("--%s %d, want 1 to %d", f.flag, f.got, f.most)
-		}
+	if err := cmp.Or(inRange("max-body", s.maxBody, 1, 1<<10), inRange("concurrent", s.concurrent, 1, 10_000)); err != nil {
+		return err
 	}
 	if s.limit <= 0 {
 		return exitcode.Usagef("--request-timeout %v, want more than 0", s.limit)
