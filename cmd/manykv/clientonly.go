@@ -16,11 +16,7 @@ the client.toml, certificate, key and ca.crt that 'manykv cert client' created t
 save them as a context:
 
   manykv context add prod C:\certs\client.toml --use
-  manykv set files readme.txt "hello" --create
-
-Exit codes: 0 success; 1 failure, including an invalid bucket name, key or value; 2
-usage error: an unknown, missing or invalid command, flag, argument or setting. A
-command with other exit codes lists them in its help.`
+  manykv set files readme.txt "hello" --create` + rootExitsHelp
 
 // firstStep says what to do without a cluster.
 func firstStep() string {

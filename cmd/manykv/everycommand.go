@@ -45,7 +45,7 @@ func (t *cli) equip(cmd *cobra.Command) {
 	for _, c := range cmd.Commands() {
 		t.equip(c)
 		// To find the subcommand after flags, cobra needs the flags on the parent command, too.
-		if c.Flags().Lookup("addr") != nil && isShared(c.Flags().Lookup("addr")) && cmd.Flags().Lookup("addr") == nil {
+		if connectsToCluster(c) && cmd.Flags().Lookup("addr") == nil {
 			t.connectionFlags(cmd.Flags())
 			outputFlag(cmd)
 		}
@@ -73,15 +73,29 @@ func isShared(flag *pflag.Flag) bool {
 	return shared
 }
 
+// connectsToCluster reports whether a command has the flags of a connection.
+func connectsToCluster(cmd *cobra.Command) bool {
+	addr := cmd.Flags().Lookup("addr")
+	return addr != nil && isShared(addr)
+}
+
+// partition divides flags into the shared ones and the command's own.
+func partition(flags *pflag.FlagSet) (shared, own *pflag.FlagSet) {
+	shared, own = pflag.NewFlagSet("", pflag.ContinueOnError), pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.VisitAll(func(flag *pflag.Flag) {
+		if isShared(flag) {
+			shared.AddFlag(flag)
+		} else {
+			own.AddFlag(flag)
+		}
+	})
+	return shared, own
+}
+
 // usageApart makes usage texts list the shared flags separately, below the command's own.
 func usageApart(usual func(*cobra.Command) error) func(*cobra.Command) error {
 	return func(cmd *cobra.Command) error {
-		shared := pflag.NewFlagSet("", pflag.ContinueOnError)
-		cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
-			if isShared(flag) {
-				shared.AddFlag(flag)
-			}
-		})
+		shared, _ := partition(cmd.LocalFlags())
 		hide := func(hidden bool) { shared.VisitAll(func(flag *pflag.Flag) { flag.Hidden = hidden }) }
 		hide(true)
 		err := usual(cmd)

@@ -46,27 +46,23 @@ func manual(root *cobra.Command) string {
 	fmt.Fprintf(&page, ".SH NAME\nmanykv \\- %s\n", roff(root.Short))
 	fmt.Fprintf(&page, ".SH SYNOPSIS\n.B manykv\n.I COMMAND\n[arguments] [flags]\n")
 	page.WriteString(".SH DESCRIPTION\n" + manualText(root.Long) + ".SH CONNECTION\n" + manualText(connectionHelp))
-	manualFlags(&page, root.Flags(), isShared)
+	shared, _ := partition(root.Flags())
+	manualFlags(&page, shared)
 	page.WriteString(".SH COMMANDS\n")
 	for _, c := range runnable(root) {
 		fmt.Fprintf(&page, ".SS %s\n%s", roff(c.UseLine()), manualText(cmp.Or(c.Long, c.Short+".")))
 		if c.Example != "" {
 			page.WriteString(".PP\n" + manualText(c.Example))
 		}
-		manualFlags(&page, c.NonInheritedFlags(), func(flag *pflag.Flag) bool { return !isShared(flag) })
+		_, own := partition(c.NonInheritedFlags())
+		manualFlags(&page, own)
 	}
 	return page.String()
 }
 
-// manualFlags writes a paragraph for each flag that wanted selects.
-func manualFlags(page *strings.Builder, flags *pflag.FlagSet, wanted func(*pflag.Flag) bool) {
-	some := pflag.NewFlagSet("", pflag.ContinueOnError)
-	flags.VisitAll(func(flag *pflag.Flag) {
-		if wanted(flag) {
-			some.AddFlag(flag)
-		}
-	})
-	for line := range strings.Lines(some.FlagUsages()) {
+// manualFlags writes a paragraph for each flag.
+func manualFlags(page *strings.Builder, flags *pflag.FlagSet) {
+	for line := range strings.Lines(flags.FlagUsages()) {
 		// pflag separates flag and usage by at least three spaces.
 		flag, usage, _ := strings.Cut(strings.TrimSpace(line), "   ")
 		fmt.Fprintf(page, ".TP\n.B %s\n%s\n", roff(flag), roff(strings.TrimSpace(usage)))

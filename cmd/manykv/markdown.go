@@ -29,8 +29,8 @@ func commandsPage(root *cobra.Command) string {
 	}
 	page.WriteString(exitCodesAndCompletion)
 	page.WriteString("\n## Connection\n\n" + inMarkdown(connectionHelp) + "\n")
-	own := func(flag *pflag.Flag) bool { return !isShared(flag) && flag.Name != "help" }
-	page.WriteString(flagTable(root.Flags(), isShared))
+	shared, _ := partition(root.Flags())
+	page.WriteString(flagTable(shared))
 	for _, c := range all {
 		fmt.Fprintf(&page, "\n## %s\n\n", c.CommandPath())
 		fmt.Fprintf(&page, "```\n%s\n```\n\n", c.UseLine())
@@ -41,10 +41,11 @@ func commandsPage(root *cobra.Command) string {
 		if len(c.Aliases) > 0 {
 			fmt.Fprintf(&page, "\nAliases: `%s`.\n", strings.Join(c.Aliases, "`, `"))
 		}
-		if table := flagTable(c.NonInheritedFlags(), own); table != "" {
+		_, own := partition(c.NonInheritedFlags())
+		if table := flagTable(own); table != "" {
 			page.WriteString("\n" + table)
 		}
-		if c.Flags().Lookup("addr") != nil && isShared(c.Flags().Lookup("addr")) {
+		if connectsToCluster(c) {
 			page.WriteString("\nAnd the flags of a [connection](#connection).\n")
 		}
 	}
@@ -72,11 +73,11 @@ func anchor(heading string) string {
 	return strings.ReplaceAll(strings.ToLower(heading), " ", "-")
 }
 
-// flagTable returns a table of the flags that wanted selects; "" if there are none.
-func flagTable(flags *pflag.FlagSet, wanted func(*pflag.Flag) bool) string {
+// flagTable returns a table of flags, without --help; "" if there are none.
+func flagTable(flags *pflag.FlagSet) string {
 	var table strings.Builder
 	flags.VisitAll(func(flag *pflag.Flag) {
-		if !wanted(flag) || flag.Hidden {
+		if flag.Name == "help" || flag.Hidden {
 			return
 		}
 		kind, usage := pflag.UnquoteUsage(flag)

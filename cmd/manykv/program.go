@@ -61,7 +61,9 @@ Start a cluster on this machine, then use it from the same directory:
 
   manykv up
   manykv set files readme.txt "hello" --create
-  manykv get files readme.txt
+  manykv get files readme.txt` + rootExitsHelp
+
+const rootExitsHelp = `
 
 Exit codes: 0 success; 1 failure, including an invalid bucket name, key or value; 2
 usage error: an unknown, missing or invalid command, flag, argument or setting. A
