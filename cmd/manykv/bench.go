@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,12 +77,8 @@ func (o *benchOptions) left() string {
 }
 
 func (o *benchOptions) check() error {
-	err := o.Check(kv.Limits{}.WithDefaults())
-	if err == nil {
-		err = benchload.CheckOps(o.ops)
-	}
-	if err != nil {
-		return exitcode.Usagef("%w", err)
+	if err := cmp.Or(o.Check(kv.Limits{}.WithDefaults()), benchload.CheckOps(o.ops)); err != nil {
+		return exitcode.Usage(err)
 	}
 	return nil
 }

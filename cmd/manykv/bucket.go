@@ -84,11 +84,11 @@ func bucketListCommand(t *cli) *cobra.Command {
 
 --long prints a table with their options. For an ordered bucket, INDEX is "complete", or
 says how many shards are still building it. In JSON, that number is "indexing".` + exitsHelp,
-		RunE: t.connected(func(ctx context.Context, c *client.Client, args []string) error {
+		RunE: t.connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			if long {
 				return describeBuckets(ctx, t.Terminal, c)
 			}
-			return listBuckets(t.Terminal)(ctx, c, args)
+			return listBuckets(ctx, t.Terminal, c)
 		}),
 	}
 	cmd.Flags().BoolVar(&t.AsJSON, "json", false, "print one JSON array")
@@ -151,20 +151,18 @@ func describeBuckets(ctx context.Context, t *terminal.Terminal, c *client.Client
 	return t.ResultTable(all, table)
 }
 
-func listBuckets(t *terminal.Terminal) func(context.Context, *client.Client, []string) error {
-	return func(ctx context.Context, c *client.Client, _ []string) error {
-		names, err := c.ListBuckets(ctx)
-		if err != nil {
-			return err
-		}
-		if t.AsJSON {
-			return t.Out.JSON(names)
-		}
-		for _, name := range names {
-			t.Out.Printf("%s\n", name)
-		}
-		return nil
+func listBuckets(ctx context.Context, t *terminal.Terminal, c *client.Client) error {
+	names, err := c.ListBuckets(ctx)
+	if err != nil {
+		return err
 	}
+	if t.AsJSON {
+		return t.Out.JSON(names)
+	}
+	for _, name := range names {
+		t.Out.Printf("%s\n", name)
+	}
+	return nil
 }
 
 func bucketDeleteCommand(t *cli) *cobra.Command {

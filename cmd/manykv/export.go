@@ -104,7 +104,7 @@ func (o *exportOptions) chooseOutput(t *cli, name string) (err error) {
 	}
 	switch o.output, err = transfer.OutputFor(name, o.format); {
 	case err != nil:
-		return exitcode.Usagef("%w", err)
+		return exitcode.Usage(err)
 	case o.resume && !o.output.Resumable():
 		return exitcode.Usagef("--resume is for uncompressed NDJSON: other exports start over")
 	case o.cursor != 0 && !o.output.Streams():

@@ -18,20 +18,17 @@ func group(use, short string, commands ...*cobra.Command) *cobra.Command {
 
 		DisableFlagsInUseLine: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return exitcode.Usagef("%s needs a command: %s", cmd.CommandPath(), names(cmd.Commands()))
+			var names []string
+			for _, c := range cmd.Commands() {
+				names = append(names, c.Name())
 			}
-			return exitcode.Usagef("unknown command %q of %s, want one of: %s", args[0], cmd.CommandPath(), names(cmd.Commands()))
+			list := strings.Join(names, ", ")
+			if len(args) == 0 {
+				return exitcode.Usagef("%s needs a command: %s", cmd.CommandPath(), list)
+			}
+			return exitcode.Usagef("unknown command %q of %s, want one of: %s", args[0], cmd.CommandPath(), list)
 		},
 	}
 	g.AddCommand(commands...)
 	return g
-}
-
-func names(commands []*cobra.Command) string {
-	var list []string
-	for _, c := range commands {
-		list = append(list, c.Name())
-	}
-	return strings.Join(list, ", ")
 }

@@ -11,9 +11,14 @@ import (
 	"github.com/manykv/manykv/internal/config"
 )
 
-// Plain error messages for common mistakes, instead of those that libraries write for programmers.
+// wantedValues describes what pflag's types of flags accept.
+var wantedValues = map[string]string{
+	"int": "a whole number", "int64": "a whole number",
+	"uint": "a whole number, 0 or more", "uint64": "a whole number, 0 or more",
+	"bool": "true or false",
+}
 
-// flagMistake rewrites cobra's error about a flag.
+// flagMistake rewrites cobra's error about a flag, which is written for programmers.
 func flagMistake(cmd *cobra.Command, err error) error {
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		if many := manyOf(cmd); many != nil && many.Flags().Lookup(unknown.GetSpecifiedName()) != nil {
@@ -25,19 +30,12 @@ func flagMistake(cmd *cobra.Command, err error) error {
 	if !ok || errors.Is(err, strconv.ErrRange) {
 		return err
 	}
-	want := ""
 	switch wrong.GetFlag().Value.(type) {
 	case *config.Flag, *parsed: // their errors say what is allowed
 		return fmt.Errorf("--%s %q, %w", wrong.GetFlag().Name, wrong.GetValue(), errors.Unwrap(wrong))
 	}
-	switch wrong.GetFlag().Value.Type() {
-	case "int", "int64":
-		want = "a whole number"
-	case "uint", "uint64":
-		want = "a whole number, 0 or more"
-	case "bool":
-		want = "true or false"
-	default:
+	want, ok := wantedValues[wrong.GetFlag().Value.Type()]
+	if !ok {
 		return err
 	}
 	return fmt.Errorf("--%s %q, want %s", wrong.GetFlag().Name, wrong.GetValue(), want)

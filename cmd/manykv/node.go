@@ -42,9 +42,11 @@ type waiting struct {
 	within time.Duration
 }
 
-func (w *waiting) flags(cmd *cobra.Command) {
+// flags adds the flags for waiting and those of a connection to cmd.
+func (w *waiting) flags(t *cli, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&w.wait, "wait", true, "wait until the change is complete")
 	cmd.Flags().DurationVar(&w.within, "within", 0, "maximum time to wait; 0 means no limit")
+	return t.connects(cmd)
 }
 
 func (w *waiting) check() error {
@@ -117,8 +119,7 @@ directory, a member's address in join, and no bootstrap_expect:
 			return t.changeNodes(cmd.Context(), &w, func(m *sharding.Map) (*status.NodeChange, error) { return status.Adding(m, addr), nil })
 		},
 	}
-	w.flags(cmd)
-	return t.connects(cmd)
+	return w.flags(t, cmd)
 }
 
 func nodeRemoveCommand(t *cli) *cobra.Command {
@@ -146,9 +147,8 @@ each shard has one replica less afterwards.` + waitsHelp,
 			})
 		},
 	}
-	w.flags(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
-	return t.connects(cmd)
+	return w.flags(t, cmd)
 }
 
 func nodeReplaceCommand(t *cli) *cobra.Command {
@@ -175,8 +175,7 @@ from the other replicas. The old data directory becomes invalid: never start it 
 			return t.changeNodes(cmd.Context(), &w, func(m *sharding.Map) (*status.NodeChange, error) { return status.Replacing(m, id, addr), nil })
 		},
 	}
-	w.flags(cmd)
-	return t.connects(cmd)
+	return w.flags(t, cmd)
 }
 
 // startWait is how long a new node may take to start, unless --timeout is set. A pod waits for its volume first.

@@ -82,14 +82,13 @@ func (t *cli) ordered(ctx context.Context, b *client.Bucket) (ordered bool, err 
 // selecting is cli.bucket, but fails if s is a range and the bucket is not ordered.
 func (t *cli) selecting(ctx context.Context, name string, s *selection, use func(*client.Bucket) error) error {
 	return t.bucket(ctx, name, func(b *client.Bucket) error {
-		if !s.ranged {
-			return use(b)
-		}
-		switch ordered, err := t.ordered(ctx, b); {
-		case err != nil:
-			return err
-		case !ordered:
-			return exitcode.Hint(fmt.Errorf("--from and --to need an ordered bucket, and %q is not ordered", name), orderHint(name))
+		if s.ranged {
+			switch ordered, err := t.ordered(ctx, b); {
+			case err != nil:
+				return err
+			case !ordered:
+				return exitcode.Hint(fmt.Errorf("--from and --to need an ordered bucket, and %q is not ordered", name), orderHint(name))
+			}
 		}
 		return use(b)
 	})

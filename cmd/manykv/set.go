@@ -54,14 +54,14 @@ func setCommand(t *cli) *cobra.Command {
 				return err
 			}
 			return t.bucket(cmd.Context(), args[0], func(b *client.Bucket) error {
-				err := lasts.of(b).Set(cmd.Context(), args[1], value)
-				if err == nil && file == "" {
+				if err := lasts.of(b).Set(cmd.Context(), args[1], value); err != nil {
+					return err
+				}
+				if file == "" {
 					hintMisread(t.Err, args[1], args[2])
 				}
-				if err == nil {
-					hintHash(t.Err, value)
-				}
-				return err
+				hintHash(t.Err, value)
+				return nil
 			})
 		},
 	}

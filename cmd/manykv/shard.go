@@ -82,6 +82,5 @@ While the shard is moving or another one is splitting, the command waits for up 
 			})
 		},
 	}
-	w.flags(cmd)
-	return t.connects(cmd)
+	return w.flags(t, cmd)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -112,11 +113,7 @@ func kindOf(r *wasi.Report) string {
 
 func showGuest(out *terminal.Output, r *wasi.Report) {
 	out.Printf("kind: %s\n", kindOf(r))
-	versions := "none"
-	if len(r.Versions) > 0 {
-		versions = strings.Join(r.Versions, ", ")
-	}
-	out.Printf("wasi:keyvalue: %s\nimports:\n", versions)
+	out.Printf("wasi:keyvalue: %s\nimports:\n", cmp.Or(strings.Join(r.Versions, ", "), "none"))
 	out.Table(false, importRows(r.Imports))
 	out.Printf("exports:\n")
 	var rows [][]string
