@@ -2,10 +2,16 @@ package main
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/internal/records"
+	"github.com/manykv/manykv/kv"
 )
 
 func deleteCommand(t *cli) *cobra.Command {
@@ -17,4 +23,105 @@ func deleteCommand(t *cli) *cobra.Command {
 			return b.Delete(ctx, args[1])
 		}),
 	})
+}
+
+const deleteManyHelp = `Delete many keys. Missing keys are skipped and counted. To read the keys from standard
+input, one per line, pass "-" as the only argument. A line that begins with '"' is a
+JSON string, and empty lines are skipped. There is no limit on the number of keys: they
+are sent in calls of at most 1,000 keys, one after the other, until one fails.
+
+With --prefix instead of keys, the command deletes all keys that begin with the prefix.
+This cannot be undone. On a terminal it first shows the number of keys and asks for the
+bucket's name, unless --yes is given. Without a terminal --yes is required. Keys set
+while the command runs may remain.
+
+In an ordered bucket, --from and --to delete a range in the same way: from the first key up
+to, but not including, the second. Omit one of them to leave that end open.` + exitsHelp
+
+func deleteManyCommand(t *cli) *cobra.Command {
+	var format records.Format
+	var keys selection
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "delete-many BUCKET KEY...",
+		Short: "Delete many keys; missing keys are skipped",
+		Long:  deleteManyHelp,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if err := keys.check(cmd); err != nil {
+				return err
+			}
+			if !keys.ranged && !cmd.Flags().Changed("prefix") {
+				return asUsed(cmd, args)
+			}
+			unmark(args)
+			return checkDeletion(cmd, args)
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ctx := cmd.Context()
+			return t.selecting(ctx, args[0], &keys, func(b *client.Bucket) error {
+				if keys.Range != (kv.Range{}) {
+					return deleteSelected(ctx, t.Terminal, b, &keys, yes)
+				}
+				tally, err := transfer.DeleteAll(ctx, b, keyArgs(args[1:], t.In, format))
+				return reportTally(t.Terminal, &tally, err, deletedKeys)
+			})
+		},
+	}
+	formatFlag(cmd.Flags(), &format)
+	keys.addFlags(cmd)
+	cmd.Flags().Lookup("prefix").Usage = "delete the keys that begin with `text`, instead of KEY..."
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation with --prefix, --from or --to")
+	cmd.Flags().BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")
+	return t.connects(cmd)
+}
+
+// checkDeletion checks a deletion by prefix or range. An empty flag is probably an unset variable of a script.
+func checkDeletion(cmd *cobra.Command, args []string) error {
+	for _, name := range []string{"prefix", "from", "to"} {
+		switch flag := cmd.Flags().Lookup(name); {
+		case !flag.Changed:
+		case len(args) != 1:
+			return exitcode.Usagef("delete-many --%s takes BUCKET alone, got %d arguments", name, len(args))
+		case flag.Value.String() != "":
+		case name == "prefix":
+			return exitcode.Usagef("--prefix is empty and matches every key; to delete them all, use 'manykv bucket delete'")
+		default:
+			return exitcode.Usagef("--%s is empty; to leave that end of the range open, omit it", name)
+		}
+	}
+	return nil
+}
+
+// deletedKeys describes how many keys were deleted and, if known, how many existed.
+func deletedKeys(t *transfer.Tally) string {
+	calls := terminal.Count(t.Calls, "call", "calls")
+	switch {
+	case t.Found == nil:
+		return fmt.Sprintf("deleted all that existed of %s in %s", terminal.Count(t.Applied, "key", "keys"), calls)
+	case *t.Found == t.Applied:
+		return fmt.Sprintf("deleted %s in %s", terminal.Count(t.Applied, "key", "keys"), calls)
+	default:
+		return fmt.Sprintf("deleted %d of %s in %s: the others did not exist", *t.Found, terminal.Count(t.Applied, "key", "keys"), calls)
+	}
+}
+
+func deleteSelected(ctx context.Context, t *terminal.Terminal, b *client.Bucket, keys *selection, yes bool) error {
+	if !yes {
+		what := fmt.Sprintf("This deletes the keys of bucket %q that %s.", b.Name(), keys.conditions())
+		if t.CanAsk {
+			n, err := keys.count(ctx, b)
+			if err != nil {
+				return err
+			}
+			what = fmt.Sprintf("This deletes %s of bucket %q that %s.", terminal.Count(n, "key", "keys"), b.Name(), keys.conditions())
+		}
+		if err := t.Confirm(ctx, what, b.Name()); err != nil {
+			return err
+		}
+	}
+	n, err := keys.delete(ctx, b)
+	if err != nil {
+		return exitcode.Hint(fmt.Errorf("%s deleted, then: %w", terminal.Count(n, "key", "keys"), err), "run the same command again to continue")
+	}
+	return t.Result(map[string]int{"applied": n}, "deleted %s\n", terminal.Count(n, "key", "keys"))
 }
