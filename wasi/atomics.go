@@ -10,124 +10,97 @@ import (
 
 // The functions of the interface atomics.
 
-// increment adds a signed 64-bit number, like the store's increment.
-func increment(c *call) error { return c.increment(nil) }
-
-// incrementUnsigned is the increment of draft, which uses unsigned numbers. If the sum is negative, because other
-// clients have subtracted from it, its bits are returned as they are: the increment has been applied.
-func incrementUnsigned(c *call) error {
-	if delta := c.args[3]; delta > math.MaxInt64 {
-		return c.increment(fmt.Errorf("%w: an increment by %d, at most %d is allowed", kv.ErrInvalid, delta, int64(math.MaxInt64)))
-	}
-	return c.increment(nil)
-}
-
-func (c *call) increment(refused error) error {
-	g, key, denied, err := c.keyed(true)
+// increment adds a 64-bit number, which is unsigned only in draft. There, a sum that is negative because other clients
+// have subtracted from it is returned with its bits unchanged: the increment has been applied.
+func increment(c *call) error {
+	g, key, err := c.keyed(true)
 	if err != nil {
 		return err
 	}
-	if denied != nil {
-		refused = denied
+	delta := c.args[3]
+	if delta > math.MaxInt64 && c.function.of(draft) {
+		return fmt.Errorf("%w: an increment by %d, at most %d is allowed", kv.ErrInvalid, delta, int64(math.MaxInt64))
 	}
-	var sum int64
-	if refused == nil {
-		sum, refused = g.Bucket.Increment(c.ctx, key, int64(c.args[3]))
+	sum, err := g.Bucket.Increment(c.ctx, key, int64(delta))
+	if err == nil {
+		c.answer.number(8, uint64(sum))
 	}
-	if refused != nil {
-		c.refuse(8, refused)
-		return nil
-	}
-	c.answer.number(8, uint64(sum))
-	return nil
+	return err
 }
 
-// expect reads a key and returns a swap that expects its current state.
-func (c *call) expect(b Bucket, key string) (swap, error) {
-	value, version, found, err := b.GetVersion(c.ctx, key)
+// expect reads a key and returns a cas that expects its current state.
+func (c *call) expect(g Grant, key string) (resource, error) {
+	value, version, found, err := g.Bucket.GetVersion(c.ctx, key)
 	if err != nil {
-		return swap{}, err
+		return resource{}, err
 	}
 	s := swap{key: key, version: version, found: found}
 	if c.in.handles.room(value) {
 		s.known, s.value = true, append([]byte(nil), value...)
 	}
-	return s, nil
+	return resource{kind: resourceCas, grant: g, swap: s}, nil
 }
 
 // casNew records the key's current version.
 func casNew(c *call) error {
-	g, key, refused, err := c.keyed(false)
+	g, key, err := c.keyed(false)
 	if err != nil {
 		return err
 	}
-	var s swap
-	if refused == nil {
-		s, refused = c.expect(g.Bucket, key)
+	cas, err := c.expect(g, key)
+	if err != nil {
+		return err
 	}
-	if refused != nil {
-		c.refuse(4, refused)
-		return nil
-	}
-	c.own(resource{kind: resourceCas, grant: g, swap: s})
-	return nil
+	return c.own(cas)
 }
 
 // casCurrent returns the value that the swap will replace. If the host has not kept it, it reads the key again, and
 // the swap then expects the version just read.
 func casCurrent(c *call) error {
-	h, err := c.in.handles.at(uint32(c.args[0]), resourceCas)
-	if err != nil {
-		return err
-	}
-	value := h.swap.value
-	if !h.swap.known {
-		v, version, found, refused := h.grant.Bucket.GetVersion(c.ctx, h.swap.key)
-		if refused != nil {
-			c.refuse(4, refused)
-			return nil
+	cas := c.borrow(resourceCas)
+	c.keys = 1
+	value := cas.swap.value
+	if !cas.swap.known {
+		v, version, found, err := cas.grant.Bucket.GetVersion(c.ctx, cas.swap.key)
+		if err != nil {
+			return err
 		}
-		value, h.swap.version, h.swap.found = v, version, found
+		value, cas.swap.version, cas.swap.found = v, version, found
 	}
-	c.option(value, h.swap.found, nil)
+	if cas.swap.found {
+		c.answer.some(4, value)
+	}
 	return nil
 }
 
 // casSwap always consumes its cas. If the key was written in the meantime, the swap fails and returns a new cas that
-// expects the current state.
+// expects the current state. It writes its errors itself, because their type is cas-error.
 func casSwap(c *call) error {
-	value, refused, err := c.value(1)
-	if err != nil {
-		return err
+	value, err := c.value(1)
+	cas := c.take(resourceCas)
+	c.keys = 1
+	if cas.grant.ReadOnly {
+		err = errReadOnly
 	}
-	h, err := c.in.handles.take(uint32(c.args[0]), resourceCas)
-	if err != nil {
-		return err
+	if err == nil {
+		_, err = cas.grant.Bucket.CompareAndSwap(c.ctx, cas.swap.key, cas.swap.version, value)
 	}
-	if h.grant.ReadOnly {
-		refused = errReadOnly
-	}
-	if refused == nil {
-		_, refused = h.grant.Bucket.CompareAndSwap(c.ctx, h.swap.key, h.swap.version, value)
-	}
-	if refused == nil {
-		return nil
-	}
-	if errors.Is(refused, kv.ErrConflict) && !errors.Is(refused, kv.ErrUnknown) {
-		var s swap
-		if s, refused = c.expect(h.grant.Bucket, h.swap.key); refused == nil {
+	if errors.Is(err, kv.ErrConflict) && !errors.Is(err, kv.ErrUnknown) {
+		var next resource
+		if next, err = c.expect(cas.grant, cas.swap.key); err == nil {
 			c.answer.byte(0, 1)
 			c.answer.byte(4, caseCasFailed)
-			c.answer.word(8, c.in.handles.put(resource{kind: resourceCas, grant: h.grant, swap: s})) // cannot fail: a handle was just removed
-			return nil
+			c.answer.word(8, c.in.handles.put(next)) // cannot fail: a handle was just removed
 		}
 	}
-	c.answer.byte(4, caseStoreError)
-	c.refuse(8, refused)
+	if err != nil {
+		c.answer.byte(4, caseStoreError)
+		c.refuse(8, err)
+	}
 	return nil
 }
 
 func dropCas(c *call) error {
-	_, err := c.in.handles.take(uint32(c.args[0]), resourceCas)
-	return err
+	c.take(resourceCas)
+	return nil
 }

@@ -14,14 +14,14 @@ import (
 // call is a call from a guest. An instance makes one call at a time, so it reuses a
 // single call.
 type call struct {
-	in      *Instance
-	ctx     context.Context
-	adapter api.Module // the caller
-	args    []uint64   // invalid once the number of blocks has overwritten them
-	answer  answer
-	keys    uint64 // keys that a listing has returned
-	phase   phase
-	spin    bool // the function belongs to Spin's own interface
+	in       *Instance
+	function *function
+	ctx      context.Context
+	adapter  api.Module // the caller
+	args     []uint64   // invalid once the number of blocks has overwritten them
+	answer   answer
+	keys     uint64 // keys that the call passes, or that a listing returns, for Stats
+	phase    phase
 }
 
 // phase is the state of a call.
@@ -47,6 +47,13 @@ func (t *Trap) Error() string {
 
 func (t *Trap) Unwrap() error { return t.Reason }
 
+// trap stops the guest unless err is nil. In wazero, a trap is a panic; the instance is never used again.
+func (c *call) trap(err error) {
+	if err != nil {
+		panic(&Trap{c.function.label(), err})
+	}
+}
+
 type instanceKey struct{}
 
 // instanceOf returns the instance whose call ctx belongs to.
@@ -57,11 +64,10 @@ func instanceOf(ctx context.Context) *Instance {
 
 var errReentered = errors.New("cabi_realloc called it")
 
-// serve returns the host's side of functions[i], which returns the number of blocks. A
-// trap is a panic in wazero.
+// serve returns the host's side of functions[i], which returns the number of blocks.
 func (h *Host) serve(i int) api.GoModuleFunc {
 	f := &functions[i]
-	stats, params, spin := h.cfg.Stats, len(f.params()), f.of(spinStore)
+	stats, params := h.cfg.Stats, len(f.params())
 	return func(ctx context.Context, adapter api.Module, stack []uint64) {
 		var began time.Time
 		if stats != nil {
@@ -71,37 +77,32 @@ func (h *Host) serve(i int) api.GoModuleFunc {
 		if c.phase != outside {
 			panic(&Trap{f.label(), errReentered})
 		}
-		c.ctx, c.adapter, c.args, c.keys, c.phase, c.spin = ctx, adapter, stack[:params], 0, inside, spin
-		err := c.answer.begin(c, f.area)
-		if err == nil {
-			err = f.do(c)
+		c.function, c.ctx, c.adapter, c.args, c.keys, c.phase = f, ctx, adapter, stack[:params], 0, inside
+		c.trap(c.begin())
+		if err := f.do(c); err != nil {
+			c.refuse(int(f.area.align), err) // a result's payload follows its aligned tag
 		}
-		if err == nil && f.area.size > 0 {
-			err = c.request(&c.answer)
-		}
-		if err != nil {
-			panic(&Trap{f.label(), err}) // the instance is never used again
+		if len(c.answer.blocks) > 0 {
+			c.trap(c.request())
 		}
 		if stats != nil {
-			stats.add(i, f.count(c), time.Since(began))
+			stats.add(i, c.keys, time.Since(began))
 		}
-		c.settle(f, stack)
+		c.settle(stack)
 	}
 }
 
 // settle returns the number of blocks to the adapter. If it is 0, the adapter does not
 // call finish.
-func (c *call) settle(f *function, stack []uint64) {
+func (c *call) settle(stack []uint64) {
 	c.phase = outside
-	if f.area.size == 0 {
-		return
-	}
-	if n := len(c.answer.blocks); n > 0 {
+	switch n := len(c.answer.blocks); {
+	case n > 0:
 		stack[0], c.phase = uint64(n), allocating
-		return
+	case c.function.area.size > 0:
+		stack[0] = 0
+		c.in.memory.Write(c.answer.ret, c.answer.image) // begin has checked the address
 	}
-	stack[0] = 0
-	c.in.memory.Write(c.answer.ret, c.answer.image) // begin has checked the address
 }
 
 // serveFinish fills the blocks that the guest has allocated.
@@ -110,7 +111,7 @@ func serveFinish(ctx context.Context, _ api.Module, _ []uint64) {
 	if c.phase != allocating {
 		panic(&Trap{finishName, errors.New("there is no answer to finish")})
 	}
-	if err := c.finish(&c.answer); err != nil {
+	if err := c.finish(); err != nil {
 		panic(&Trap{"cabi_realloc", err})
 	}
 	c.phase = outside

@@ -2,6 +2,7 @@ package wasi
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tetratelabs/wazero/api"
@@ -12,7 +13,8 @@ type dialect uint8
 
 // The dialects in use. They differ in the cursor of list-keys (u64, string) and the
 // number of increment (u64, s64). Only draft2 has compare-and-swap. Spin's draft2 has another
-// get-many, see componentspin.go. For Spin's own interface, see spinstore.go.
+// get-many, see componentspin.go. Spin's own interface is that of store with other names,
+// get-keys instead of list-keys, and an additional case of error.
 const (
 	draft dialect = iota
 	draft2
@@ -56,12 +58,11 @@ const (
 // function is a function that a guest can import.
 type function struct {
 	iface string
-	name  string               // according to the canonical ABI
-	in    []api.ValueType      // its parameters, flattened
-	only  []dialect            // the dialects that have it; nil: all versions of wasi:keyvalue
-	area  area                 // memory for its result; the zero value: no result
-	do    func(c *call) error  // an error is a trap
-	keys  func(c *call) uint64 // number of keys in a call, for Stats; nil: none
+	name  string              // according to the canonical ABI
+	in    []api.ValueType     // its parameters, flattened
+	only  []dialect           // the dialects that have it; nil: all versions of wasi:keyvalue
+	area  area                // memory for its result; the zero value: no result
+	do    func(c *call) error // the guest receives an error as its result
 }
 
 // area is the memory that a caller provides for a result: its last parameter.
@@ -77,42 +78,37 @@ var (
 var functions = []function{
 	{iface: "store", name: "open", in: []api.ValueType{i32, i32}, area: small, do: open},
 	{iface: "store", name: "[resource-drop]bucket", in: []api.ValueType{i32}, do: dropBucket},
-	{iface: "store", name: "[method]bucket.get", in: []api.ValueType{i32, i32, i32}, area: small, do: get, keys: oneKey},
-	{iface: "store", name: "[method]bucket.set", in: []api.ValueType{i32, i32, i32, i32, i32}, area: small, do: set, keys: oneKey},
-	{iface: "store", name: "[method]bucket.delete", in: []api.ValueType{i32, i32, i32}, area: small, do: remove, keys: oneKey},
-	{iface: "store", name: "[method]bucket.exists", in: []api.ValueType{i32, i32, i32}, area: small, do: exists, keys: oneKey},
-	{iface: "store", name: "[method]bucket.list-keys", in: []api.ValueType{i32, i32, i64}, only: []dialect{draft}, area: pageNumbered, do: listNumbered, keys: listedKeys},
-	{iface: "store", name: "[method]bucket.list-keys", in: []api.ValueType{i32, i32, i32, i32}, only: newer, area: pageNamed, do: listNamed, keys: listedKeys},
+	{iface: "store", name: "[method]bucket.get", in: []api.ValueType{i32, i32, i32}, area: small, do: get},
+	{iface: "store", name: "[method]bucket.set", in: []api.ValueType{i32, i32, i32, i32, i32}, area: small, do: set},
+	{iface: "store", name: "[method]bucket.delete", in: []api.ValueType{i32, i32, i32}, area: small, do: remove},
+	{iface: "store", name: "[method]bucket.exists", in: []api.ValueType{i32, i32, i32}, area: small, do: exists},
+	{iface: "store", name: "[method]bucket.list-keys", in: []api.ValueType{i32, i32, i64}, only: []dialect{draft}, area: pageNumbered, do: listNumbered},
+	{iface: "store", name: "[method]bucket.list-keys", in: []api.ValueType{i32, i32, i32, i32}, only: newer, area: pageNamed, do: listNamed},
 
-	{iface: "batch", name: "get-many", in: []api.ValueType{i32, i32, i32}, only: []dialect{draft, draft2}, area: small, do: getMany, keys: manyKeys},
-	{iface: "batch", name: "get-many", in: []api.ValueType{i32, i32, i32}, only: []dialect{spin}, area: small, do: getManyPairs, keys: manyKeys},
-	{iface: "batch", name: "set-many", in: []api.ValueType{i32, i32, i32}, area: small, do: setMany, keys: manyKeys},
-	{iface: "batch", name: "delete-many", in: []api.ValueType{i32, i32, i32}, area: small, do: deleteMany, keys: manyKeys},
+	{iface: "batch", name: "get-many", in: []api.ValueType{i32, i32, i32}, only: []dialect{draft, draft2}, area: small, do: getMany},
+	{iface: "batch", name: "get-many", in: []api.ValueType{i32, i32, i32}, only: []dialect{spin}, area: small, do: getMany},
+	{iface: "batch", name: "set-many", in: []api.ValueType{i32, i32, i32}, area: small, do: setMany},
+	{iface: "batch", name: "delete-many", in: []api.ValueType{i32, i32, i32}, area: small, do: deleteMany},
 
-	{iface: "atomics", name: "increment", in: []api.ValueType{i32, i32, i32, i64}, only: []dialect{draft}, area: number, do: incrementUnsigned, keys: oneKey},
-	{iface: "atomics", name: "increment", in: []api.ValueType{i32, i32, i32, i64}, only: newer, area: number, do: increment, keys: oneKey},
-	{iface: "atomics", name: "[static]cas.new", in: []api.ValueType{i32, i32, i32}, only: newer, area: small, do: casNew, keys: oneKey},
-	{iface: "atomics", name: "[method]cas.current", in: []api.ValueType{i32}, only: newer, area: small, do: casCurrent, keys: oneKey},
-	{iface: "atomics", name: "swap", in: []api.ValueType{i32, i32, i32}, only: newer, area: swapped, do: casSwap, keys: oneKey},
+	{iface: "atomics", name: "increment", in: []api.ValueType{i32, i32, i32, i64}, only: []dialect{draft}, area: number, do: increment},
+	{iface: "atomics", name: "increment", in: []api.ValueType{i32, i32, i32, i64}, only: newer, area: number, do: increment},
+	{iface: "atomics", name: "[static]cas.new", in: []api.ValueType{i32, i32, i32}, only: newer, area: small, do: casNew},
+	{iface: "atomics", name: "[method]cas.current", in: []api.ValueType{i32}, only: newer, area: small, do: casCurrent},
+	{iface: "atomics", name: "swap", in: []api.ValueType{i32, i32, i32}, only: newer, area: swapped, do: casSwap},
 	{iface: "atomics", name: "[resource-drop]cas", in: []api.ValueType{i32}, only: newer, do: dropCas},
 
 	{iface: "key-value", name: "[static]store.open", in: []api.ValueType{i32, i32}, only: spinOnly, area: small, do: open},
 	{iface: "key-value", name: "[resource-drop]store", in: []api.ValueType{i32}, only: spinOnly, do: dropBucket},
-	{iface: "key-value", name: "[method]store.get", in: []api.ValueType{i32, i32, i32}, only: spinOnly, area: small, do: get, keys: oneKey},
-	{iface: "key-value", name: "[method]store.set", in: []api.ValueType{i32, i32, i32, i32, i32}, only: spinOnly, area: small, do: set, keys: oneKey},
-	{iface: "key-value", name: "[method]store.delete", in: []api.ValueType{i32, i32, i32}, only: spinOnly, area: small, do: remove, keys: oneKey},
-	{iface: "key-value", name: "[method]store.exists", in: []api.ValueType{i32, i32, i32}, only: spinOnly, area: small, do: exists, keys: oneKey},
-	{iface: "key-value", name: "[method]store.get-keys", in: []api.ValueType{i32}, only: spinOnly, area: small, do: getKeys, keys: listedKeys},
+	{iface: "key-value", name: "[method]store.get", in: []api.ValueType{i32, i32, i32}, only: spinOnly, area: small, do: get},
+	{iface: "key-value", name: "[method]store.set", in: []api.ValueType{i32, i32, i32, i32, i32}, only: spinOnly, area: small, do: set},
+	{iface: "key-value", name: "[method]store.delete", in: []api.ValueType{i32, i32, i32}, only: spinOnly, area: small, do: remove},
+	{iface: "key-value", name: "[method]store.exists", in: []api.ValueType{i32, i32, i32}, only: spinOnly, area: small, do: exists},
+	{iface: "key-value", name: "[method]store.get-keys", in: []api.ValueType{i32}, only: spinOnly, area: small, do: getKeys},
 }
 
 // of reports whether a dialect has the function.
 func (f *function) of(d dialect) bool {
-	for _, o := range f.only {
-		if o == d {
-			return true
-		}
-	}
-	return f.only == nil && d != spinStore
+	return slices.Contains(f.only, d) || f.only == nil && d != spinStore
 }
 
 // params returns the function's parameters; the last one is the address for the result, if

@@ -57,7 +57,6 @@ type Instance struct {
 	system    *preview2.System // state of WASI 0.2; nil: the guest does not import it
 	realloc   api.Function     // the guest's cabi_realloc, for WASI 0.2
 	call      call
-	sizes     []byte          // sizes of blocks, on their way to the adapter
 	running   context.Context // context of the call in progress, for sleeps
 	broken    atomic.Bool     // a call has failed
 	busy      atomic.Bool

@@ -9,11 +9,10 @@ import (
 )
 
 // Lifting reads arguments from a guest's memory. Everything returned is a copy, since the
-// memory may move and the guest may change it. Errors are traps: the guest has violated the
-// canonical ABI
-// (https://github.com/WebAssembly/component-model/blob/main/design/mvp/CanonicalABI.md).
-// Exceeding a limit is not a trap: a batch that is too large is answered with an error,
-// before anything is allocated for it.
+// memory may move and the guest may change it. A guest that violates the canonical ABI
+// (https://github.com/WebAssembly/component-model/blob/main/design/mvp/CanonicalABI.md)
+// is stopped by a trap. Exceeding a limit is not a trap: a batch that is too large is
+// answered with an error, before anything is allocated for it.
 
 // Bytes of a list's elements.
 const (
@@ -39,124 +38,133 @@ func (c *call) text(ptr, n uint32) ([]byte, error) {
 	return b, err
 }
 
-// key lifts the key of arguments i and i+1. refused is an error to return to the guest.
-func (c *call) key(i int) (key string, refused, trap error) {
-	b, err := c.text(uint32(c.args[i]), uint32(c.args[i+1]))
-	if err != nil {
-		return "", nil, err
+// span returns the address and the length in arguments i and i+1.
+func (c *call) span(i int) (ptr, n uint32) { return uint32(c.args[i]), uint32(c.args[i+1]) }
+
+// present reports whether the option that begins at argument i has a value.
+func (c *call) present(i int) bool {
+	which := uint32(c.args[i])
+	if which > 1 {
+		c.trap(fmt.Errorf("an option of case %d", which))
 	}
-	if most := c.limits().KeyBytes; len(b) > most {
-		return "", fmt.Errorf("%w: a key of %d bytes, at most %d are allowed", kv.ErrTooLarge, len(b), most), nil
+	return which == 1
+}
+
+// borrow returns the resource of the handle in the first argument.
+func (c *call) borrow(kind resourceKind) *resource {
+	r, err := c.in.handles.at(uint32(c.args[0]), kind)
+	c.trap(err)
+	return r
+}
+
+// take is like borrow, but closes the handle.
+func (c *call) take(kind resourceKind) *resource {
+	r, err := c.in.handles.take(uint32(c.args[0]), kind)
+	c.trap(err)
+	return r
+}
+
+// grant returns the bucket in the first argument.
+func (c *call) grant() Grant { return c.borrow(resourceBucket).grant }
+
+func tooLarge(what string, size, most int) error {
+	return fmt.Errorf("%w: %s of %d bytes, at most %d are allowed", kv.ErrTooLarge, what, size, most)
+}
+
+// name lifts the key or identifier of arguments i and i+1.
+func (c *call) name(i int, what string, most int) (string, error) {
+	b, err := c.text(c.span(i))
+	c.trap(err)
+	if len(b) > most {
+		return "", tooLarge(what, len(b), most)
 	}
-	return string(b), nil, nil
+	return string(b), nil
 }
 
 // value lifts the list<u8> of arguments i and i+1.
-func (c *call) value(i int) (value []byte, refused, trap error) {
-	b, err := c.view(uint32(c.args[i]), uint32(c.args[i+1]))
-	if err != nil {
-		return nil, nil, err
-	}
+func (c *call) value(i int) ([]byte, error) {
+	b, err := c.view(c.span(i))
+	c.trap(err)
 	if most := c.limits().ValueBytes; len(b) > most {
-		return nil, fmt.Errorf("%w: a value of %d bytes, at most %d are allowed", kv.ErrTooLarge, len(b), most), nil
+		return nil, tooLarge("a value", len(b), most)
 	}
-	return append([]byte{}, b...), nil, nil
-}
-
-// list returns a view of the list in arguments i and i+1; element is the size of an
-// element. An empty list may have any address.
-func (c *call) list(i int, element uint32) (view []byte, n uint32, err error) {
-	ptr, n := uint32(c.args[i]), uint32(c.args[i+1])
-	switch {
-	case n == 0:
-		return nil, 0, nil
-	case ptr%4 != 0:
-		return nil, 0, fmt.Errorf("a list at %#x, want a multiple of 4", ptr)
-	case uint64(n)*uint64(element) > uint64(c.in.memory.Size()):
-		return nil, 0, fmt.Errorf("a list of %d elements of %d bytes is larger than the memory of %d bytes", n, element, c.in.memory.Size())
-	}
-	view, err = c.view(ptr, n*element)
-	return view, n, err
+	return append([]byte{}, b...), nil
 }
 
 // word reads a u32 in a view.
 func word(view []byte, at uint32) uint32 { return binary.LittleEndian.Uint32(view[at:]) }
 
-// batch is like list, for keys or pairs. refused is the error to return to the guest if there are too many.
-func (c *call) batch(i int, element uint32) (view []byte, n uint32, refused, trap error) {
-	view, n, trap = c.list(i, element)
-	if most := c.limits().BatchKeys; trap == nil && uint64(n) > uint64(most) {
-		refused = fmt.Errorf("%w: a batch of %d keys, at most %d are allowed", kv.ErrTooLarge, n, most)
+// batch returns a view of the n keys or pairs in arguments i and i+1, and the total size of their keys and values.
+// element is the size of an element.
+func (c *call) batch(i int, element uint32) (view []byte, n uint32, total uint64, err error) {
+	ptr, n := c.span(i)
+	switch {
+	case n == 0: // an empty list may have any address
+		return nil, 0, 0, nil
+	case ptr%4 != 0:
+		c.trap(fmt.Errorf("a list at %#x, want a multiple of 4", ptr))
+	case uint64(n)*uint64(element) > uint64(c.in.memory.Size()):
+		c.trap(fmt.Errorf("a list of %d elements of %d bytes is larger than the memory of %d bytes", n, element, c.in.memory.Size()))
 	}
-	return view, n, refused, trap
+	view, err = c.view(ptr, n*element)
+	c.trap(err)
+	c.keys = uint64(n)
+	if most := c.limits().BatchKeys; uint64(n) > uint64(most) {
+		return nil, 0, 0, fmt.Errorf("%w: a batch of %d keys, at most %d are allowed", kv.ErrTooLarge, n, most)
+	}
+	for at := uint32(0); at < n*element; at += stringBytes {
+		total += uint64(word(view, at+4))
+	}
+	if most := c.limits().BatchBytes; total > uint64(most) {
+		return nil, 0, 0, fmt.Errorf("%w: a batch larger than the maximum of %d bytes", kv.ErrTooLarge, most)
+	}
+	return view, n, total, nil
 }
 
-// tooLarge returns an error for the guest if a batch exceeds the size limit.
-func (c *call) tooLarge(n uint64) error {
-	if most := c.limits().BatchBytes; n > uint64(most) {
-		return fmt.Errorf("%w: a batch larger than the maximum of %d bytes", kv.ErrTooLarge, most)
-	}
-	return nil
-}
-
-// keyList lifts the list<string> of arguments i and i+1. refused is an error to return to the guest.
-func (c *call) keyList(i int) (keys []string, refused, trap error) {
-	view, n, refused, err := c.batch(i, stringBytes)
-	if refused != nil || err != nil {
-		return nil, refused, err
-	}
-	total := uint64(0)
-	for at := uint32(0); at < n; at++ {
-		total += uint64(word(view, stringBytes*at+4))
-	}
-	if refused := c.tooLarge(total); refused != nil {
-		return nil, refused, nil
+// keyList lifts the list<string> of arguments i and i+1.
+func (c *call) keyList(i int) ([]string, error) {
+	view, n, total, err := c.batch(i, stringBytes)
+	if err != nil {
+		return nil, err
 	}
 	joined := make([]byte, 0, total) // one allocation for all
-	for at := uint32(0); at < n; at++ {
+	for at := range n {
 		b, err := c.text(word(view, stringBytes*at), word(view, stringBytes*at+4))
 		if err != nil {
-			return nil, nil, fmt.Errorf("key %d of %d: %w", at+1, n, err)
+			c.trap(fmt.Errorf("key %d of %d: %w", at+1, n, err))
 		}
 		joined = append(joined, b...)
 	}
 	rest := string(joined)
-	keys = make([]string, n)
+	keys := make([]string, n)
 	for at := range keys {
 		size := word(view, stringBytes*uint32(at)+4)
 		keys[at], rest = rest[:size], rest[size:]
 	}
-	return keys, nil, nil
+	return keys, nil
 }
 
 // pairList lifts the list<tuple<string, list<u8>>> of arguments i and i+1.
-func (c *call) pairList(i int) (pairs []kv.Pair, refused, trap error) {
-	view, n, refused, err := c.batch(i, pairBytes)
-	if refused != nil || err != nil {
-		return nil, refused, err
+func (c *call) pairList(i int) ([]kv.Pair, error) {
+	view, n, total, err := c.batch(i, pairBytes)
+	if err != nil {
+		return nil, err
 	}
-	total := uint64(0)
-	for at := uint32(0); at < n; at++ {
-		total += uint64(word(view, pairBytes*at+4)) + uint64(word(view, pairBytes*at+12))
-	}
-	if refused := c.tooLarge(total); refused != nil {
-		return nil, refused, nil
-	}
-	pairs = make([]kv.Pair, n)
+	pairs := make([]kv.Pair, n)
 	values := make([]byte, 0, total)
 	for at := range pairs {
 		element := view[pairBytes*at:]
 		key, err := c.text(word(element, 0), word(element, 4))
 		if err != nil {
-			return nil, nil, fmt.Errorf("key %d of %d: %w", at+1, n, err)
+			c.trap(fmt.Errorf("key %d of %d: %w", at+1, n, err))
 		}
 		value, err := c.view(word(element, 8), word(element, 12))
 		if err != nil {
-			return nil, nil, fmt.Errorf("value %d of %d: %w", at+1, n, err)
+			c.trap(fmt.Errorf("value %d of %d: %w", at+1, n, err))
 		}
 		from := len(values)
 		values = append(values, value...)
 		pairs[at] = kv.Pair{Key: string(key), Value: values[from:len(values):len(values)]}
 	}
-	return pairs, nil, nil
+	return pairs, nil
 }

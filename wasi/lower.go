@@ -1,6 +1,7 @@
 package wasi
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -45,6 +46,9 @@ const (
 	caseAccessDenied = 1
 	caseOther        = 2
 
+	// caseTableFull is the additional first case in Spin's own interface, store-table-full.
+	caseTableFull = 0
+
 	caseStoreError = 0
 	caseCasFailed  = 1
 
@@ -58,6 +62,7 @@ type answer struct {
 	area   area    // the caller's area
 	image  []byte  // the area, then the list's elements
 	blocks []block // to be allocated by the guest
+	sizes  []byte  // sizes and alignments of the blocks, on their way to the adapter
 }
 
 // block is memory that the guest allocates. Its content is the part of image after the area
@@ -78,7 +83,8 @@ func (b *block) align() uint32 {
 
 // begin starts the answer to a call. It checks the area first, so that a call that traps has
 // no effect.
-func (a *answer) begin(c *call, want area) error {
+func (c *call) begin() error {
+	a, want := &c.answer, c.function.area
 	a.blocks, a.image, a.area = a.blocks[:0], a.image[:0], want
 	if want.size == 0 {
 		return nil
@@ -109,6 +115,12 @@ func (a *answer) data(at int, b []byte) {
 	a.blocks = append(a.blocks, block{slot: at, data: b})
 }
 
+// some writes an option<list<u8>> that has a value.
+func (a *answer) some(at int, b []byte) {
+	a.byte(at, 1)
+	a.data(at+4, b)
+}
+
 // text writes a string at an offset.
 func (a *answer) text(at int, s string) {
 	a.word(at+4, uint32(len(s)))
@@ -133,44 +145,46 @@ func (a *answer) size(b *block) int {
 }
 
 // refuse turns the answer into the error err, whose variant is at an offset.
-func (a *answer) refuse(at int, err error) {
-	a.byte(0, 1)
-	switch {
-	case errors.Is(err, kv.ErrUnknown):
-		// First, because an error may be both: the store of a write of unknown outcome may be gone.
-	case errors.Is(err, kv.ErrNoSuchStore):
-		a.byte(at, caseNoSuchStore)
-		return
-	case errors.Is(err, kv.ErrAccessDenied):
-		a.byte(at, caseAccessDenied)
-		return
+func (c *call) refuse(at int, err error) {
+	if cause := context.Cause(c.ctx); cause != nil {
+		err = fmt.Errorf("%w (%w)", err, cause)
 	}
-	a.byte(at, caseOther)
-	a.text(at+4, clip(err.Error()))
-}
-
-// clip returns an error's text as valid UTF-8 of limited length.
-func clip(text string) string {
-	return strings.ToValidUTF8(text[:min(len(text), maxErrorText)], "")
+	a, first := &c.answer, byte(0)
+	if c.function.of(spinStore) {
+		first = caseTableFull + 1 // the other cases follow in the same order
+	}
+	a.byte(0, 1)
+	// A write of unknown outcome must be reported as such, even if its store is gone.
+	switch known := !errors.Is(err, kv.ErrUnknown); {
+	case c.function.of(spinStore) && errors.Is(err, errHandles):
+		a.byte(at, caseTableFull)
+	case known && errors.Is(err, kv.ErrNoSuchStore):
+		a.byte(at, first+caseNoSuchStore)
+	case known && errors.Is(err, kv.ErrAccessDenied):
+		a.byte(at, first+caseAccessDenied)
+	default:
+		text := err.Error()
+		a.byte(at, first+caseOther)
+		a.text(at+4, strings.ToValidUTF8(text[:min(len(text), maxErrorText)], ""))
+	}
 }
 
 // request writes the sizes and alignments of the blocks into the adapter's memory.
-func (c *call) request(a *answer) error {
-	sizes := c.in.sizes[:0]
+func (c *call) request() error {
+	a := &c.answer
+	a.sizes = a.sizes[:0]
 	for i := range a.blocks {
 		b := &a.blocks[i]
-		sizes = binary.LittleEndian.AppendUint32(sizes, uint32(a.size(b)))
-		sizes = binary.LittleEndian.AppendUint32(sizes, b.align())
+		a.sizes = binary.LittleEndian.AppendUint32(a.sizes, uint32(a.size(b)))
+		a.sizes = binary.LittleEndian.AppendUint32(a.sizes, b.align())
 	}
-	c.in.sizes = sizes
 	memory := c.adapter.Memory()
-	if lack := len(sizes) - int(memory.Size()); lack > 0 {
-		const page = 64 << 10
-		if _, ok := memory.Grow(uint32(lack+page-1) / page); !ok {
+	if lack := len(a.sizes) - int(memory.Size()); lack > 0 {
+		if _, ok := memory.Grow(uint32(lack+pageBytes-1) / pageBytes); !ok {
 			return fmt.Errorf("an answer of %d blocks does not fit the limit of memory", len(a.blocks))
 		}
 	}
-	if !memory.Write(0, sizes) {
+	if !memory.Write(0, a.sizes) {
 		return errors.New("the adapter has no memory")
 	}
 	return nil
@@ -178,7 +192,8 @@ func (c *call) request(a *answer) error {
 
 // finish fills the blocks that the guest has allocated, and the caller's area. It checks
 // every address, because the guest chose them.
-func (c *call) finish(a *answer) error {
+func (c *call) finish() error {
+	a := &c.answer
 	addresses, ok := c.adapter.Memory().Read(0, uint32(len(a.blocks)*blockBytes))
 	if !ok {
 		return errors.New("the adapter has no memory")

@@ -45,15 +45,3 @@ func (s *Stats) Counts() []Count {
 	}
 	return all
 }
-
-// count returns the number of keys in a call.
-func (f *function) count(c *call) uint64 {
-	if f.keys == nil {
-		return 0
-	}
-	return f.keys(c)
-}
-
-func oneKey(*call) uint64       { return 1 }
-func manyKeys(c *call) uint64   { return uint64(uint32(c.args[2])) }
-func listedKeys(c *call) uint64 { return c.keys }

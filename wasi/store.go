@@ -1,188 +1,112 @@
 package wasi
 
 import (
-	"context"
+	"cmp"
 	"fmt"
 	"strconv"
 
 	"github.com/manykv/manykv/kv"
 )
 
-// The functions of the interface store. Each lifts its arguments, calls the bucket and writes the answer. A returned
-// error is a trap.
-
-func open(c *call) error {
-	id, refused, err := c.identifier(0)
-	if err != nil {
-		return err
-	}
-	var g Grant
-	if refused == nil {
-		g, refused = c.in.policy(c.ctx, id)
-	}
-	if refused != nil {
-		c.refuse(4, refused)
-		return nil
-	}
-	c.own(resource{kind: resourceBucket, grant: g})
-	return nil
-}
+// The functions of the interface store. Each lifts its arguments, calls the bucket and writes the answer. The guest
+// receives a returned error as its result.
 
 // maxIdentifier is longer than any bucket name.
 const maxIdentifier = 4 << 10
 
-// identifier lifts the identifier for `open`.
-func (c *call) identifier(i int) (id string, refused, trap error) {
-	b, err := c.text(uint32(c.args[i]), uint32(c.args[i+1]))
+var (
+	errHandles  = fmt.Errorf("%w: too many open handles, at most %d are allowed", kv.ErrTooLarge, maxHandles)
+	errReadOnly = fmt.Errorf("%w: the bucket was opened for reading only", kv.ErrAccessDenied)
+)
+
+func open(c *call) error {
+	id, err := c.name(0, "an identifier", maxIdentifier)
 	if err != nil {
-		return "", nil, err
+		return err
 	}
-	if len(b) > maxIdentifier {
-		return "", fmt.Errorf("%w: an identifier of %d bytes, at most %d are allowed", kv.ErrTooLarge, len(b), maxIdentifier), nil
+	g, err := c.in.policy(c.ctx, id)
+	if err != nil {
+		return err
 	}
-	return string(b), nil, nil
+	return c.own(resource{kind: resourceBucket, grant: g})
 }
 
 // own returns a new handle to the guest.
-func (c *call) own(r resource) {
+func (c *call) own(r resource) error {
 	index := c.in.handles.put(r)
 	if index == 0 {
-		c.refuse(4, errHandles)
-		return
+		return errHandles
 	}
 	c.answer.word(4, index)
+	return nil
 }
 
-var errHandles = fmt.Errorf("%w: too many open handles, at most %d are allowed", kv.ErrTooLarge, maxHandles)
-
 func dropBucket(c *call) error {
-	_, err := c.in.handles.take(uint32(c.args[0]), resourceBucket)
+	c.take(resourceBucket)
+	return nil
+}
+
+// keyed returns the bucket in the first argument, and the key in the second and third. It refuses writes to a read-only
+// bucket.
+func (c *call) keyed(write bool) (g Grant, key string, err error) {
+	g, c.keys = c.grant(), 1
+	key, err = c.name(1, "a key", c.limits().KeyBytes)
+	if write && g.ReadOnly {
+		err = errReadOnly
+	}
+	return g, key, err
+}
+
+func get(c *call) error {
+	g, key, err := c.keyed(false)
+	if err != nil {
+		return err
+	}
+	value, found, err := g.Bucket.Get(c.ctx, key)
+	if err == nil && found {
+		c.answer.some(4, value)
+	}
 	return err
 }
 
-// bucket returns the grant of the handle in the first argument.
-func (c *call) bucket() (Grant, error) {
-	h, err := c.in.handles.at(uint32(c.args[0]), resourceBucket)
-	if err != nil {
-		return Grant{}, err
-	}
-	return h.grant, nil
-}
-
-// keyed returns the grant in the first argument, and the key in the second and third. It refuses writes to a read-only
-// bucket.
-func (c *call) keyed(write bool) (g Grant, key string, refused, trap error) {
-	if g, trap = c.bucket(); trap != nil {
-		return g, "", nil, trap
-	}
-	key, refused, trap = c.key(1)
-	if write && g.ReadOnly {
-		refused = errReadOnly
-	}
-	return g, key, refused, trap
-}
-
-var errReadOnly = fmt.Errorf("%w: the bucket was opened for reading only", kv.ErrAccessDenied)
-
-func get(c *call) error {
-	g, key, refused, err := c.keyed(false)
-	if err != nil {
-		return err
-	}
-	var value []byte
-	var found bool
-	if refused == nil {
-		value, found, refused = g.Bucket.Get(c.ctx, key)
-	}
-	c.option(value, found, refused)
-	return nil
-}
-
-// option returns a result<option<list<u8>>, error> to the guest.
-func (c *call) option(value []byte, found bool, refused error) {
-	switch {
-	case refused != nil:
-		c.refuse(4, refused)
-	case found:
-		c.answer.byte(4, 1)
-		c.answer.data(8, value)
-	}
-}
-
 func set(c *call) error {
-	g, key, refused, err := c.keyed(true)
-	if err != nil {
+	g, key, keyErr := c.keyed(true)
+	value, valueErr := c.value(3) // traps even if the key is refused
+	if err := cmp.Or(keyErr, valueErr); err != nil {
 		return err
 	}
-	value, tooLarge, err := c.value(3)
-	if err != nil {
-		return err
-	}
-	if refused == nil {
-		refused = tooLarge
-	}
-	if refused == nil {
-		refused = g.Bucket.Set(c.ctx, key, value)
-	}
-	c.unit(refused)
-	return nil
-}
-
-// unit returns a result<_, error> to the guest.
-func (c *call) unit(refused error) {
-	if refused != nil {
-		c.refuse(4, refused)
-	}
+	return g.Bucket.Set(c.ctx, key, value)
 }
 
 func remove(c *call) error {
-	g, key, refused, err := c.keyed(true)
+	g, key, err := c.keyed(true)
 	if err != nil {
 		return err
 	}
-	if refused == nil {
-		refused = g.Bucket.Delete(c.ctx, key)
-	}
-	c.unit(refused)
-	return nil
+	return g.Bucket.Delete(c.ctx, key)
 }
 
 func exists(c *call) error {
-	g, key, refused, err := c.keyed(false)
+	g, key, err := c.keyed(false)
 	if err != nil {
 		return err
 	}
-	var there bool
-	if refused == nil {
-		there, refused = g.Bucket.Exists(c.ctx, key)
-	}
-	switch {
-	case refused != nil:
-		c.refuse(4, refused)
-	case there:
+	found, err := g.Bucket.Exists(c.ctx, key)
+	if err == nil && found {
 		c.answer.byte(4, 1)
 	}
-	return nil
+	return err
 }
 
 // listNumbered is list-keys in draft, where the cursor is an option<u64>.
 func listNumbered(c *call) error {
-	g, err := c.bucket()
+	g, cursor := c.grant(), uint64(0)
+	if c.present(1) {
+		cursor = c.args[2]
+	}
+	keys, next, err := g.Bucket.ListKeys(c.ctx, cursor)
 	if err != nil {
 		return err
-	}
-	cursor := uint64(0)
-	switch uint32(c.args[1]) {
-	case 0:
-	case 1:
-		cursor = c.args[2]
-	default:
-		return fmt.Errorf("an option of case %d", uint32(c.args[1]))
-	}
-	keys, next, refused := g.Bucket.ListKeys(c.ctx, cursor)
-	if refused != nil {
-		c.refuse(8, refused)
-		return nil
 	}
 	c.listed(8, keys)
 	if next != 0 {
@@ -197,30 +121,18 @@ const maxCursor = 20
 
 // listNamed is the list-keys of draft2, where the cursor is an option<string> with the number in decimal.
 func listNamed(c *call) error {
-	g, err := c.bucket()
-	if err != nil {
-		return err
-	}
-	cursor := uint64(0)
-	switch uint32(c.args[1]) {
-	case 0:
-	case 1:
-		text, err := c.text(uint32(c.args[2]), uint32(c.args[3]))
-		if err != nil {
-			return err
-		}
+	g, cursor := c.grant(), uint64(0)
+	if c.present(1) {
+		text, err := c.text(c.span(2))
+		c.trap(err)
 		shown := text[:min(len(text), maxCursor+1)]
 		if cursor, err = strconv.ParseUint(string(shown), 10, 64); err != nil {
-			c.refuse(4, fmt.Errorf("%w: %q is not a cursor from list-keys", kv.ErrInvalid, shown))
-			return nil
+			return fmt.Errorf("%w: %q is not a cursor from list-keys", kv.ErrInvalid, shown)
 		}
-	default:
-		return fmt.Errorf("an option of case %d", uint32(c.args[1]))
 	}
-	keys, next, refused := g.Bucket.ListKeys(c.ctx, cursor)
-	if refused != nil {
-		c.refuse(4, refused)
-		return nil
+	keys, next, err := g.Bucket.ListKeys(c.ctx, cursor)
+	if err != nil {
+		return err
 	}
 	c.listed(4, keys)
 	if next != 0 {
@@ -230,6 +142,35 @@ func listNamed(c *call) error {
 	return nil
 }
 
+// maxAllKeys limits the result of get-keys, which has no pages. The host needs about 100 bytes for each key, besides the
+// key itself.
+const maxAllKeys = 100_000
+
+// getKeys returns all keys of a bucket as a list<string>. Only Spin's own interface has it.
+func getKeys(c *call) error {
+	g, size, most := c.grant(), 0, c.limits().BatchBytes
+	var all []string
+	for cursor := uint64(0); ; {
+		page, next, err := g.Bucket.ListKeys(c.ctx, cursor)
+		if err != nil {
+			return err
+		}
+		for _, key := range page {
+			size += len(key)
+		}
+		if len(all)+len(page) > maxAllKeys || size > most {
+			return fmt.Errorf("%w: get-keys returns at most %d keys and %d bytes; list-keys of wasi:keyvalue returns any number in pages",
+				kv.ErrTooLarge, maxAllKeys, most)
+		}
+		all = append(all, page...)
+		if next == 0 {
+			c.listed(4, all)
+			return nil
+		}
+		cursor = next
+	}
+}
+
 // listed writes a list<string> at an offset of the answer.
 func (c *call) listed(at int, keys []string) {
 	from := c.answer.list(at, len(keys), stringBytes)
@@ -237,16 +178,4 @@ func (c *call) listed(at int, keys []string) {
 		c.answer.text(from+i*stringBytes, key)
 	}
 	c.keys = uint64(len(keys))
-}
-
-// refuse turns the answer into an error.
-func (c *call) refuse(at int, err error) {
-	if ctx := context.Cause(c.ctx); ctx != nil {
-		err = fmt.Errorf("%w (%w)", err, ctx)
-	}
-	if c.spin {
-		c.answer.refuseSpin(at, err)
-		return
-	}
-	c.answer.refuse(at, err)
 }
