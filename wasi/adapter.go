@@ -1,11 +1,6 @@
 package wasi
 
-import (
-	"bytes"
-	"slices"
-
-	"github.com/tetratelabs/wazero/api"
-)
+import "github.com/tetratelabs/wazero/api"
 
 // The adapter is a small WebAssembly module between a guest and the host's functions. Strings and lists in an answer
 // must be written to memory allocated by the guest, with one call of its cabi_realloc for each: 201 for a get-many of
@@ -20,32 +15,13 @@ import (
 
 // Names between our modules; guests cannot import them.
 const (
-	hostModule           = "manykv"
-	finishName           = "finish"
-	reallocName          = "cabi_realloc"
-	tableName            = "table"
-	memoryName           = "memory"
-	blockBytes           = 8 // in the adapter's memory: u32 size, then the address; u32 alignment
-	opI32Const           = 0x41
-	opLocalGet           = 0x20
-	opLocalSet           = 0x21
-	opLocalTee           = 0x22
-	opCall               = 0x10
-	opCallTable          = 0x11
-	opEnd                = 0x0b
-	formEmpty            = 0x40
-	formFunc             = 0x60
-	formFuncRef          = 0x70
-	coreTypeSection      = 1
-	coreFuncSection      = 3
-	coreTableSection     = 4
-	coreMemorySection    = 5
-	coreStartSection     = 8
-	coreElementSection   = 9
-	coreGlobalSection    = 6
-	coreCodeSection      = 10
-	coreDataSection      = 11
-	coreDataCountSection = 12 // between the elements and the code, whatever its number
+	hostModule  = "manykv"
+	guestModule = "guest" // the link imports the guest under this name
+	finishName  = "finish"
+	reallocName = "cabi_realloc"
+	tableName   = "table"
+	memoryName  = "memory"
+	blockBytes  = 8 // in the adapter's memory: u32 size, then the address; u32 alignment
 )
 
 // Signatures of the functions between our modules.
@@ -70,11 +46,7 @@ func adapter(d dialect) []byte {
 		}
 	}
 	for _, i := range ours {
-		var results []api.ValueType
-		if functions[i].area.size > 0 {
-			results = oneWord // the number of blocks
-		}
-		m.importFunc(hostModule, hostName(i), m.typeOf(functions[i].params(), results))
+		m.importFunc(hostModule, hostName(i), m.typeOf(functions[i].params(), functions[i].results()))
 	}
 	finish := uint32(len(ours))
 	m.importFunc(hostModule, finishName, m.typeOf(nil, nil))
@@ -110,9 +82,9 @@ func (m *moduleWriter) lowering(finish uint32) []byte {
 	code := []byte{
 		1, 2, i32, // locals: two of i32
 		opLocalGet, 0, 0x45, // i32.eqz
-		0x04, formEmpty, 0x0f, opEnd, // if return end
+		opIf, formEmpty, 0x0f, opEnd, // if return end
 		opLocalGet, 0, opI32Const, 3, 0x74, opLocalSet, 2, // end = n << 3
-		0x03, formEmpty, // loop
+		opLoop, formEmpty,
 		opLocalGet, 1,
 		opI32Const, 0, opI32Const, 0,
 		opLocalGet, 1, 0x28, 2, 4, // i32.load offset=4: the alignment
@@ -129,9 +101,6 @@ func (m *moduleWriter) lowering(finish uint32) []byte {
 	return append(appendU32(append(code, opCall), finish), opEnd)
 }
 
-// body returns the body of a function without locals.
-func body(code []byte) []byte { return append(append([]byte{0}, code...), opEnd) }
-
 // link returns the module that puts a guest's cabi_realloc into an adapter's table.
 func link() []byte {
 	var m moduleWriter
@@ -139,87 +108,4 @@ func link() []byte {
 	m.imports = append(m.imports, entry(hostModule, tableName, coreTable, formFuncRef, 1, 1, 1))
 	m.elements = [][]byte{{0, opI32Const, 0, opEnd, 1, 0}} // table 0 from 0 on: function 0
 	return m.bytes()
-}
-
-// guestModule is the name under which the link imports the guest.
-const guestModule = "guest"
-
-// moduleWriter writes a core module, limited to what the modules of this package need
-// (https://webassembly.github.io/spec/core/binary/modules.html).
-type moduleWriter struct {
-	types, imports, funcs, exports, elements, codes [][]byte
-	imported                                        uint32
-	table, memory                                   bool
-}
-
-// typeOf returns the index of a function type.
-func (m *moduleWriter) typeOf(params, results []api.ValueType) uint32 {
-	t := append(appendU32([]byte{formFunc}, uint32(len(params))), params...)
-	t = append(appendU32(t, uint32(len(results))), results...)
-	if at := slices.IndexFunc(m.types, func(o []byte) bool { return bytes.Equal(o, t) }); at >= 0 {
-		return uint32(at)
-	}
-	m.types = append(m.types, t)
-	return uint32(len(m.types) - 1)
-}
-
-// importFunc imports a function; all imports come before the first define.
-func (m *moduleWriter) importFunc(module, name string, typ uint32) {
-	m.imports = append(m.imports, appendU32(entry(module, name, coreFunc), typ))
-	m.imported++
-}
-
-// define adds a function and returns its index.
-func (m *moduleWriter) define(typ uint32, code []byte) uint32 {
-	m.funcs = append(m.funcs, appendU32(nil, typ))
-	m.codes = append(m.codes, append(appendU32(nil, uint32(len(code))), code...))
-	return m.imported + uint32(len(m.funcs)) - 1
-}
-
-func (m *moduleWriter) export(name string, kind byte, index uint32) {
-	m.exports = append(m.exports, appendU32(append(appendName(nil, name), kind), index))
-}
-
-func (m *moduleWriter) bytes() []byte {
-	out := []byte(corePreamble)
-	section := func(id byte, items [][]byte) {
-		if len(items) == 0 {
-			return
-		}
-		body := appendU32(nil, uint32(len(items)))
-		for _, item := range items {
-			body = append(body, item...)
-		}
-		out = append(appendU32(append(out, id), uint32(len(body))), body...)
-	}
-	section(coreTypeSection, m.types)
-	section(coreImportSection, m.imports)
-	section(coreFuncSection, m.funcs)
-	if m.table {
-		section(coreTableSection, [][]byte{{formFuncRef, 1, 1, 1}}) // one element, for good
-	}
-	if m.memory {
-		section(coreMemorySection, [][]byte{{0, 1}}) // a page, and as many as the runtime allows
-	}
-	section(coreExportSection, m.exports)
-	section(coreElementSection, m.elements)
-	section(coreCodeSection, m.codes)
-	return out
-}
-
-// entry is an import: two names, then what it is.
-func entry(module, name string, description ...byte) []byte {
-	return append(appendName(appendName(nil, module), name), description...)
-}
-
-func appendName(dst []byte, name string) []byte {
-	return append(appendU32(dst, uint32(len(name))), name...)
-}
-
-// appendU32 appends a number as LEB128.
-func appendU32(dst []byte, n uint32) []byte {
-	for ; n >= 0x80; n >>= 7 {
-		dst = append(dst, byte(n)|0x80)
-	}
-	return append(dst, byte(n))
 }

@@ -47,11 +47,11 @@ type component struct {
 // necessary parts of the component are read. A type that it cannot read makes only the
 // function uncallable, not the component.
 func unwrap(binary []byte) (*component, error) {
-	switch layer, err := preamble(binary); {
-	case err != nil:
-		return nil, err
-	case layer == 0:
+	switch {
+	case bytes.HasPrefix(binary, []byte(corePreamble)):
 		return &component{core: binary}, nil
+	case !bytes.HasPrefix(binary, []byte(componentPreamble)):
+		return nil, preambleError(binary)
 	}
 	c := componentReader{binary: binary, found: component{exports: make(map[string]signature)}}
 	if err := c.read(&wasmReader{data: binary, at: preambleSize}); err != nil {
@@ -65,24 +65,20 @@ func unwrap(binary []byte) (*component, error) {
 	return &c.found, nil
 }
 
-// preamble returns the layer of a binary.
-func preamble(binary []byte) (layer int, err error) {
+// preambleError says why a binary is neither a core module nor a component.
+func preambleError(binary []byte) error {
 	start := binary[:min(len(binary), preambleSize)]
 	switch {
-	case string(start) == corePreamble:
-		return 0, nil
-	case string(start) == componentPreamble:
-		return 1, nil
 	case isText(binary):
-		return 0, errors.New("this is WebAssembly's text format, want a binary: translate it with wasm-tools parse or wat2wasm")
+		return errors.New("this is WebAssembly's text format, want a binary: translate it with wasm-tools parse or wat2wasm")
 	case len(binary) > 0 && utf8.Valid(start) && !bytes.ContainsFunc(start, func(r rune) bool { return r < ' ' && r != '\n' && r != '\r' && r != '\t' }):
-		return 0, fmt.Errorf("this is a text file, beginning with %q: build a WebAssembly component or module of it first", start)
+		return fmt.Errorf("this is a text file, beginning with %q: build a WebAssembly component or module of it first", start)
 	case len(start) < preambleSize:
-		return 0, fmt.Errorf("not WebAssembly: got %d bytes, want at least the %d of a preamble", len(start), preambleSize)
+		return fmt.Errorf("not WebAssembly: got %d bytes, want at least the %d of a preamble", len(start), preambleSize)
 	case !bytes.HasPrefix(start, []byte(coreMagic)):
-		return 0, fmt.Errorf("not WebAssembly: got % x, want % x", start[:4], coreMagic)
+		return fmt.Errorf("not WebAssembly: got % x, want % x", start[:4], coreMagic)
 	default:
-		return 0, fmt.Errorf("unknown version of WebAssembly: got % x, want % x (core module) or % x (component)",
+		return fmt.Errorf("unknown version of WebAssembly: got % x, want % x (core module) or % x (component)",
 			start[4:], corePreamble[4:], componentPreamble[4:])
 	}
 }
@@ -222,7 +218,11 @@ func (c *componentReader) importItem(r *wasmReader) {
 	case r.err != nil:
 		return
 	case what.sort == sortType:
-		c.types.add(typeDef{at: c.bound(what), name: name})
+		t := typeDef{name: name}
+		if what.equal { // otherwise it is a resource
+			t.at = c.types.get(what.index).at
+		}
+		c.types.add(t)
 		return
 	case what.sort == sortFunc:
 		c.funcs.add(funcDef{at: c.types.get(what.index).at})
@@ -230,15 +230,6 @@ func (c *componentReader) importItem(r *wasmReader) {
 		c.found.spin = c.returnsPairs(c.types.get(what.index).at)
 	}
 	c.found.imports = append(c.found.imports, name)
-}
-
-// bound returns the position of the definition to which an imported or exported type is
-// equal; 0 for a resource.
-func (c *componentReader) bound(what externType) int {
-	if !what.equal {
-		return 0
-	}
-	return c.types.get(what.index).at
 }
 
 // exportItem reads an export, which adds an index to the space of its sort.

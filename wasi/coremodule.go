@@ -13,22 +13,6 @@ type coreModule struct {
 	nested bool // in a nested component
 }
 
-// Core modules: sections, kinds of imports and exports, and the subsection with the
-// module's name.
-const (
-	coreCustomSection = 0
-	coreImportSection = 2
-	coreExportSection = 7
-
-	coreFunc   = 0
-	coreTable  = 1
-	coreMemory = 2
-	coreGlobal = 3
-	coreTag    = 4
-
-	coreModuleName = 0
-)
-
 // mainModule returns the module of a component that is the guest.
 //
 // Tools add other modules that only connect it to the component's imports, which the host
@@ -161,46 +145,4 @@ func (m coreModule) section(id byte, visit func(*wasmReader)) {
 		}
 		return nil
 	})
-}
-
-// coreImportType skips the type of an import.
-func (r *wasmReader) coreImportType() {
-	switch kind := r.byte(); kind {
-	case coreFunc:
-		r.u32()
-	case coreTable:
-		r.coreValueType()
-		r.coreLimits()
-	case coreMemory:
-		r.coreLimits()
-	case coreGlobal:
-		r.coreValueType()
-		r.byte() // mutable
-	case coreTag:
-		r.byte()
-		r.u32()
-	default:
-		r.fail("import of %#02x is unknown", kind)
-	}
-}
-
-// coreValueType skips a value type: one byte, followed by a heap type for typed
-// references.
-func (r *wasmReader) coreValueType() {
-	if b := r.byte(); b == 0x63 || b == 0x64 {
-		r.leb(33)
-	}
-}
-
-// coreLimits skips the limits of a memory or table.
-func (r *wasmReader) coreLimits() {
-	const hasMax, hasPageSize = 0x01, 0x08
-	flags := r.byte()
-	r.leb(64)
-	if flags&hasMax != 0 {
-		r.leb(64)
-	}
-	if flags&hasPageSize != 0 {
-		r.u32()
-	}
 }

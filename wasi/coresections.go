@@ -1,5 +1,34 @@
 package wasi
 
+// Core modules: sections, kinds of imports and exports, forms of types, and the subsection with the module's name.
+const (
+	coreCustomSection    = 0
+	coreTypeSection      = 1
+	coreImportSection    = 2
+	coreFuncSection      = 3
+	coreTableSection     = 4
+	coreMemorySection    = 5
+	coreGlobalSection    = 6
+	coreExportSection    = 7
+	coreStartSection     = 8
+	coreElementSection   = 9
+	coreCodeSection      = 10
+	coreDataSection      = 11
+	coreDataCountSection = 12 // between the elements and the code, whatever its number
+
+	coreFunc   = 0
+	coreTable  = 1
+	coreMemory = 2
+	coreGlobal = 3
+	coreTag    = 4
+
+	formEmpty   = 0x40
+	formFunc    = 0x60
+	formFuncRef = 0x70
+
+	coreModuleName = 0
+)
+
 // wazero trusts the counts in a module and allocates memory before it reads the items, and
 // it does not limit the growth of tables. So the whole module is checked before wazero gets
 // it: every count against the remaining bytes, or against a limit if its items take no
@@ -153,7 +182,7 @@ func (r *wasmReader) names() bool {
 		id := r.byte()
 		sub := wasmReader{data: r.bytes()}
 		switch id {
-		case 0: // module name
+		case coreModuleName:
 			sub.bytes()
 		case 1: // function names
 			sub.skip("*un")
@@ -167,4 +196,60 @@ func (r *wasmReader) names() bool {
 		}
 	}
 	return true
+}
+
+// renameImports copies the import section, with the names that rename returns for each import.
+func (r *wasmReader) renameImports(rename func(module, name string, kind byte) (string, string)) []byte {
+	out := appendU32(nil, r.peekU32())
+	r.each(func() {
+		module, name, kind := string(r.bytes()), string(r.bytes()), r.peek()
+		from := r.at
+		if r.coreImportType(); r.err == nil {
+			module, name = rename(module, name, kind)
+			out = append(out, entry(module, name, r.data[from:r.at]...)...)
+		}
+	})
+	return out
+}
+
+// coreImportType skips the type of an import.
+func (r *wasmReader) coreImportType() {
+	switch kind := r.byte(); kind {
+	case coreFunc:
+		r.u32()
+	case coreTable:
+		r.coreValueType()
+		r.coreLimits()
+	case coreMemory:
+		r.coreLimits()
+	case coreGlobal:
+		r.coreValueType()
+		r.byte() // mutable
+	case coreTag:
+		r.byte()
+		r.u32()
+	default:
+		r.fail("import of %#02x is unknown", kind)
+	}
+}
+
+// coreValueType skips a value type: one byte, followed by a heap type for typed
+// references.
+func (r *wasmReader) coreValueType() {
+	if b := r.byte(); b == 0x63 || b == 0x64 {
+		r.leb(33)
+	}
+}
+
+// coreLimits skips the limits of a memory or table.
+func (r *wasmReader) coreLimits() {
+	const hasMax, hasPageSize = 0x01, 0x08
+	flags := r.byte()
+	r.leb(64)
+	if flags&hasMax != 0 {
+		r.leb(64)
+	}
+	if flags&hasPageSize != 0 {
+		r.u32()
+	}
 }

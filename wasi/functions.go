@@ -120,6 +120,14 @@ func (f *function) params() []api.ValueType {
 	return append(f.in[:len(f.in):len(f.in)], i32)
 }
 
+// results returns what the host's side returns to the adapter: the number of blocks, if the function has a result.
+func (f *function) results() []api.ValueType {
+	if f.area.size == 0 {
+		return nil
+	}
+	return oneWord
+}
+
 // imported returns the function for an import; nil if there is none. newer is the dialect
 // that the guest means by 0.2.0-draft2.
 func imported(module, name string, newer dialect) (*function, dialect) {

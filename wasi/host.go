@@ -100,11 +100,7 @@ func (h *Host) build(ctx context.Context) error {
 	b := h.runtime.NewHostModuleBuilder(hostModule)
 	for i := range functions {
 		f := &functions[i]
-		var results []api.ValueType
-		if f.area.size > 0 {
-			results = oneWord
-		}
-		b = b.NewFunctionBuilder().WithGoModuleFunction(h.serve(i), f.params(), results).Export(hostName(i))
+		b = b.NewFunctionBuilder().WithGoModuleFunction(h.serve(i), f.params(), f.results()).Export(hostName(i))
 	}
 	b = b.NewFunctionBuilder().WithGoModuleFunction(api.GoModuleFunc(serveFinish), nil, nil).Export(finishName)
 	b = b.NewFunctionBuilder().WithGoModuleFunction(api.GoModuleFunc(serveUnknown), oneWord, nil).Export(unknownName)

@@ -10,16 +10,23 @@ func (r *wasmReader) anyLEB() {
 	r.fail("a number of more than 64 bits")
 }
 
-// Instructions that are not just skipped.
+// Instructions that are written, or not just skipped.
 const (
 	opUnreachable = 0x00
 	opBlock       = 0x02
 	opLoop        = 0x03
 	opIf          = 0x04
+	opEnd         = 0x0b
+	opCall        = 0x10
+	opCallTable   = 0x11
 	opDrop        = 0x1a
+	opLocalGet    = 0x20
+	opLocalSet    = 0x21
+	opLocalTee    = 0x22
 	opGlobalGet   = 0x23
 	opGlobalSet   = 0x24
 	opMemoryGrow  = 0x40
+	opI32Const    = 0x41
 	opI32LeS      = 0x4c
 	opI32Sub      = 0x6b
 	opI32Or       = 0x72
@@ -41,12 +48,13 @@ func (r *wasmReader) checked(dst []byte, c *checks) []byte {
 		case opLoop:
 			long, text, extents = true, extents[0], extents[1:]
 		case opGlobalGet, opGlobalSet:
-			r.ownGlobal(c.globals)
+			if index := r.peekU32(); index >= c.globals { // the added ones are out of the guest's reach
+				r.fail("global %d, there are %d", index, c.globals)
+			}
 		case opCall:
-			ahead := *r
-			long = ahead.u32() < c.imports
+			long = r.peekU32() < c.imports
 		case opBulk:
-			weighed = r.left() > 0 && sized(r.peek())
+			weighed = sized(r.peek())
 			long = weighed
 		}
 		r.immediates(op)
@@ -103,14 +111,6 @@ func sized(op byte) bool {
 	return op == 8 || op == 10 || op == 11 || op == 12 || op == 14 || op == 15 || op == 17
 }
 
-// ownGlobal checks that the next index is one of the module's own globals, not of those added.
-func (r *wasmReader) ownGlobal(globals uint32) {
-	ahead := *r
-	if index := ahead.u32(); index >= globals {
-		r.fail("global %d, there are %d", index, globals)
-	}
-}
-
 // immediates skips what follows an opcode in WebAssembly 2.0, which wazero
 // supports.
 func (r *wasmReader) immediates(op byte) {
@@ -134,13 +134,13 @@ func (r *wasmReader) immediates(op byte) {
 	case op == 0x44: // f64.const
 		r.take(8)
 	case op == opBulk:
-		r.bulk(uint32(r.byte())) // each has one byte
+		r.bulk(r.byte()) // each has one byte
 	case op == 0xfd:
 		second := r.byte()
 		if second >= 0x80 && r.byte() != 1 { // only the shortest encoding: wazero supports no other
 			r.fail("an instruction that is not in its shortest form")
 		}
-		r.vector(uint32(second))
+		r.vector(second)
 	case op <= 0x01, op == 0x05, op == opEnd, op == 0x0f, op == 0x1a, op == 0x1b, op >= 0x45 && op <= 0xc4, op == 0xd1:
 	default:
 		r.fail("unknown instruction %#x", op)
@@ -148,7 +148,7 @@ func (r *wasmReader) immediates(op byte) {
 }
 
 // bulk skips the rest of an instruction that begins with 0xfc.
-func (r *wasmReader) bulk(op uint32) {
+func (r *wasmReader) bulk(op byte) {
 	switch {
 	case op <= 7: // saturating conversions
 	case op == 8, op == 10, op == 12, op == 14: // memory.init, memory.copy, table.init, table.copy
@@ -161,7 +161,7 @@ func (r *wasmReader) bulk(op uint32) {
 }
 
 // vector skips the rest of an instruction that begins with 0xfd.
-func (r *wasmReader) vector(op uint32) {
+func (r *wasmReader) vector(op byte) {
 	switch {
 	case op <= 11, op == 92, op == 93: // loads and stores
 		r.skip("uu")
@@ -172,8 +172,5 @@ func (r *wasmReader) vector(op uint32) {
 	case op >= 84 && op <= 91: // loads and stores of a lane
 		r.skip("uu")
 		r.byte()
-	case op <= 255:
-	default:
-		r.fail("unknown instruction 0xfd %d", op)
 	}
 }

@@ -60,8 +60,7 @@ func interruptible(module []byte) ([]byte, []Import, error) {
 	if !bytes.HasPrefix(module, []byte(corePreamble)) {
 		return nil, nil, errors.New("no core module")
 	}
-	w := rewriter{out: make([]byte, 0, 2*len(module))}
-	w.out = append(w.out, corePreamble...)
+	w := rewriter{out: append(make([]byte, 0, 2*len(module)), corePreamble...)}
 	r := wasmReader{data: module, at: preambleSize}
 	ahead := r
 	if err := ahead.sections(w.findStart); err != nil {
@@ -160,27 +159,16 @@ func (w *rewriter) checks() checks {
 	return checks{w.functions, w.globals, check, weigh}
 }
 
-// appendS32 appends a number as signed LEB128.
-func appendS32(dst []byte, n int32) []byte {
-	for n < -64 || n > 63 {
-		dst = append(dst, byte(n&0x7f)|0x80)
-		n >>= 7
-	}
-	return append(dst, byte(n&0x7f))
-}
-
 // exported returns the export section with the added exports.
 func (w *rewriter) exported(body []byte) []byte {
-	n, ours := uint32(1), appendU32(append(appendName(nil, interruptName), coreGlobal), w.globals)
+	n, ours := uint32(1), appendU32(append(appendSized(nil, interruptName), coreGlobal), w.globals)
 	if w.starts {
-		n, ours = 2, appendU32(append(appendName(ours, beginName), coreFunc), w.start)
+		n, ours = 2, appendU32(append(appendSized(ours, beginName), coreFunc), w.start)
 	}
 	return extended(body, n, ours)
 }
 
-func (w *rewriter) emit(id byte, body []byte) {
-	w.out = append(appendU32(append(w.out, id), uint32(len(body))), body...)
-}
+func (w *rewriter) emit(id byte, body []byte) { w.out = appendSection(w.out, id, body) }
 
 // extended returns the body of a section, a vector, with n more elements.
 func extended(body []byte, n uint32, elements []byte) []byte {
@@ -202,17 +190,16 @@ func (w *rewriter) section(id byte, r *wasmReader) error {
 	default:
 		w.before(id)
 	}
-	whole := *r
 	switch id {
 	case coreImportSection:
 		body = w.imported(r)
 	case coreTableSection:
 		body = r.tables()
 	case coreMemorySection:
-		w.memory = w.memory || whole.u32() > 0
+		w.memory = w.memory || r.peekU32() > 0
 		r.coreSection(id)
 	case coreGlobalSection:
-		w.globals += whole.u32()
+		w.globals += r.peekU32()
 		r.coreSection(id)
 		body, w.global = extended(body, ourGlobals, variables()), true
 	case coreExportSection:
@@ -238,10 +225,7 @@ var numbered = regexp.MustCompile(` \[v\d+\]$`)
 
 // imported counts the imports by kind. It returns the section with the functions' own names.
 func (w *rewriter) imported(r *wasmReader) []byte {
-	out := appendU32(make([]byte, 0, r.left()+1), r.peekCount())
-	r.each(func() {
-		module, name, kind := r.bytes(), r.bytes(), r.peek()
-		description := r.at
+	return r.renameImports(func(module, name string, kind byte) (string, string) {
 		switch kind {
 		case coreFunc:
 			w.functions++
@@ -250,14 +234,12 @@ func (w *rewriter) imported(r *wasmReader) []byte {
 		case coreMemory:
 			w.memory = true
 		}
-		if r.coreImportType(); kind != coreFunc && r.err == nil {
+		if kind != coreFunc {
 			why := map[byte]string{coreTable: "a table", coreMemory: "a memory", coreGlobal: "a global variable"}[kind]
-			w.foreign = append(w.foreign, Import{Module: string(module), Name: string(name), Missing: why + ": a guest must have its own"})
+			w.foreign = append(w.foreign, Import{Module: module, Name: name, Missing: why + ": a guest must have its own"})
 		}
-		out = appendName(appendName(out, string(module)), string(numbered.ReplaceAll(name, nil)))
-		out = append(out, r.data[description:r.at]...)
+		return module, numbered.ReplaceAllString(name, "")
 	})
-	return out
 }
 
 // code returns the code section with the checks inserted.
@@ -278,7 +260,7 @@ func (w *rewriter) code(r *wasmReader) []byte {
 		if r.err != nil {
 			return nil
 		}
-		out = append(appendU32(out, uint32(len(function))), function...)
+		out = appendSized(out, function)
 	}
 	return out
 }

@@ -31,7 +31,7 @@ func (g *Guest) divert(core []byte) ([]byte, error) {
 		if s.id == coreImportSection {
 			body = g.divertImports(s.body)
 		}
-		out = append(appendU32(append(out, s.id), uint32(len(body))), body...)
+		out = appendSection(out, s.id, body)
 		return s.body.err
 	})
 	return out, err
@@ -39,22 +39,16 @@ func (g *Guest) divert(core []byte) ([]byte, error) {
 
 // divertImports returns the import section with the new names.
 func (g *Guest) divertImports(r *wasmReader) []byte {
-	out := appendU32(nil, r.peekCount())
-	r.each(func() {
-		module, name, kind := string(r.bytes()), string(r.bytes()), r.peek()
-		description := r.at
-		r.coreImportType()
-		if kind == coreFunc && g.provides(module, name) == nil {
-			if len(g.trapped) == maxTraps {
-				r.fail("more than %d unknown functions are imported", maxTraps)
-				return
-			}
-			g.trapped = append(g.trapped, Import{Module: module, Name: name, Server: ServerTrap})
-			module, name = trapModule, strconv.Itoa(len(g.trapped)-1)
+	return r.renameImports(func(module, name string, kind byte) (string, string) {
+		if kind != coreFunc || g.provides(module, name) != nil {
+			return module, name
 		}
-		out = append(out, entry(module, name, r.data[description:r.at]...)...)
+		if len(g.trapped) == maxTraps {
+			r.fail("more than %d unknown functions are imported", maxTraps)
+		}
+		g.trapped = append(g.trapped, Import{Module: module, Name: name, Server: ServerTrap})
+		return trapModule, strconv.Itoa(len(g.trapped) - 1)
 	})
-	return out
 }
 
 // linkTraps creates the guest's trapModule. It has no state, so all instances share it.
@@ -62,7 +56,6 @@ func (g *Guest) linkTraps(ctx context.Context) (err error) {
 	if len(g.trapped) == 0 {
 		return nil
 	}
-	const opUnreachable = 0x00
 	var m moduleWriter
 	m.importFunc(hostModule, unknownName, m.typeOf(oneWord, nil))
 	i := int32(0)

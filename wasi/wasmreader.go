@@ -102,8 +102,8 @@ func (r *wasmReader) count() int {
 	return int(n)
 }
 
-// peekCount returns the number of items that follow, without reading it.
-func (r *wasmReader) peekCount() uint32 {
+// peekU32 returns the next integer without reading it.
+func (r *wasmReader) peekU32() uint32 {
 	ahead := *r
 	return ahead.u32()
 }
