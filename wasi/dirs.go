@@ -38,10 +38,7 @@ func CheckDirs(dirs []Dir) error {
 
 // openDirs opens directories. If it returns an error, it also returns the directories that are already open.
 func openDirs(dirs []Dir, running func() context.Context) (open []preview2.Dir, err error) {
-	if len(dirs) == 0 {
-		return nil, nil
-	}
-	hosts := make(map[string]string, len(dirs)) // by guest path
+	hosts := make(map[string]string) // by guest path
 	for _, d := range dirs {
 		guest, err := d.guestPath()
 		if err != nil {

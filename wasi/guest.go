@@ -65,16 +65,11 @@ func (g *Guest) Close(ctx context.Context) error {
 	return g.code.Close(ctx)
 }
 
-// check returns an error if the guest cannot run.
+// check returns an error if the guest cannot run. Answers of wasi:keyvalue need its memory and its cabi_realloc.
 func (g *Guest) check() error {
 	if err := g.importError(); err != nil || len(g.dialects) == 0 {
 		return err
 	}
-	return g.checkMemory()
-}
-
-// checkMemory returns an error unless the guest exports what the host needs for answers: memory and cabi_realloc.
-func (g *Guest) checkMemory() error {
 	if len(g.code.ExportedMemories()) == 0 {
 		return errors.New(`the guest exports no memory: what it imports of wasi:keyvalue needs one, as "memory"`)
 	}

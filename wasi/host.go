@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"sync"
 
 	"github.com/tetratelabs/wazero"
@@ -52,12 +51,13 @@ func (c Config) withDefaults() (Config, error) {
 // Host runs guests. It is safe for concurrent use.
 type Host struct {
 	cfg      Config
-	cache    io.Closer // cache of compiled code; may be nil
+	cache    wazero.CompilationCache // may be nil
 	runtime  wazero.Runtime
 	adapters [dialects]wazero.CompiledModule
 	link     wazero.CompiledModule
-	system   *systemModules
 	preview1 api.Module // the functions of WASI preview 1
+
+	building sync.Mutex // held while a module of WASI 0.2 is added to the runtime
 
 	closing sync.Once
 	closed  error
@@ -68,17 +68,15 @@ func Open(ctx context.Context, cfg Config) (_ *Host, err error) {
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return nil, fmt.Errorf("wasi: %w", err)
 	}
-	h := &Host{cfg: cfg, system: &systemModules{built: make(map[string]bool)}}
+	h := &Host{cfg: cfg}
 	run := wazero.NewRuntimeConfig().
 		WithDebugInfoEnabled(false). // offsets would be wrong after interruptible has rewritten the code
 		WithMemoryLimitPages(uint32(cfg.MemoryBytes / pageBytes))
 	if cfg.CacheDir != "" {
-		cache, err := wazero.NewCompilationCacheWithDir(cfg.CacheDir)
-		if err != nil {
+		if h.cache, err = wazero.NewCompilationCacheWithDir(cfg.CacheDir); err != nil {
 			return nil, fmt.Errorf("wasi: cannot cache compiled code in %s: %w", cfg.CacheDir, err)
 		}
-		h.cache = closer(func() error { return cache.Close(context.Background()) })
-		run = run.WithCompilationCache(cache)
+		run = run.WithCompilationCache(h.cache)
 	}
 	h.runtime = wazero.NewRuntimeWithConfig(ctx, run)
 	if err := h.build(ctx); err != nil {
@@ -87,13 +85,9 @@ func Open(ctx context.Context, cfg Config) (_ *Host, err error) {
 	return h, nil
 }
 
-type closer func() error
-
-func (c closer) Close() error { return c() }
-
 // build creates what all guests share: WASI preview 1, the host's functions, and the code
 // of the adapters and the link.
-func (h *Host) build(ctx context.Context) error {
+func (h *Host) build(ctx context.Context) (err error) {
 	if err := h.buildPreview1(ctx); err != nil {
 		return err
 	}
@@ -108,14 +102,11 @@ func (h *Host) build(ctx context.Context) error {
 		return err
 	}
 	for d := range dialect(dialects) {
-		compiled, err := h.runtime.CompileModule(ctx, adapter(d))
-		if err != nil {
+		if h.adapters[d], err = h.runtime.CompileModule(ctx, adapter(d)); err != nil {
 			return fmt.Errorf("adapter of %v: %w", d, err)
 		}
-		h.adapters[d] = compiled
 	}
-	compiled, err := h.runtime.CompileModule(ctx, link())
-	h.link = compiled
+	h.link, err = h.runtime.CompileModule(ctx, link())
 	return err
 }
 
@@ -124,7 +115,7 @@ func (h *Host) Close(ctx context.Context) error {
 	h.closing.Do(func() {
 		h.closed = h.runtime.Close(ctx)
 		if h.cache != nil {
-			h.closed = errors.Join(h.closed, h.cache.Close())
+			h.closed = errors.Join(h.closed, h.cache.Close(context.Background()))
 		}
 	})
 	return h.closed

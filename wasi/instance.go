@@ -16,6 +16,7 @@ import (
 	"github.com/tetratelabs/wazero/experimental"
 	"github.com/tetratelabs/wazero/sys"
 
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/wasi/internal/preview2"
 )
 
@@ -84,7 +85,7 @@ func (g *Guest) Instantiate(ctx context.Context, p Process) (_ *Instance, err er
 	for _, d := range g.dialects {
 		a, err := g.host.runtime.InstantiateModule(ctx, g.host.adapters[d], config)
 		if err != nil {
-			return nil, in.failure(ctx, err)
+			return nil, failure(ctx, err)
 		}
 		in.adapters = append(in.adapters, a)
 		for _, module := range d.modules() {
@@ -96,7 +97,7 @@ func (g *Guest) Instantiate(ctx context.Context, p Process) (_ *Instance, err er
 	}
 	resolve := experimental.WithImportResolver(ctx, func(name string) api.Module { return byName[name] })
 	if in.module, err = g.host.runtime.InstantiateModule(resolve, g.code, in.wasiConfig(config, p)); err != nil {
-		return nil, in.failure(ctx, err)
+		return nil, failure(ctx, err)
 	}
 	in.memory = in.module.Memory()
 	in.interrupt = in.module.ExportedGlobal(interruptName).(api.MutableGlobal) // added by interruptible
@@ -122,7 +123,7 @@ func (in *Instance) link(ctx context.Context, config wazero.ModuleConfig) error 
 		})
 		l, err := in.guest.host.runtime.InstantiateModule(ctx, in.guest.host.link, config)
 		if err != nil {
-			return in.failure(ctx, err)
+			return failure(ctx, err)
 		}
 		in.adapters = append(in.adapters, l)
 	}
@@ -131,7 +132,8 @@ func (in *Instance) link(ctx context.Context, config wazero.ModuleConfig) error 
 
 // wasiConfig configures what the guest sees through WASI.
 func (in *Instance) wasiConfig(config wazero.ModuleConfig, p Process) wazero.ModuleConfig {
-	config = config.WithArgs(p.Args...).WithSysWalltime().WithSysNanotime().WithNanosleep(in.sleep)
+	sleep := func(ns int64) { wait.For(in.running, time.Duration(ns)) } // wazero does not pass on the call's context
+	config = config.WithArgs(p.Args...).WithSysWalltime().WithSysNanotime().WithNanosleep(sleep)
 	for _, e := range p.Env {
 		name, value, _ := strings.Cut(e, "=")
 		config = config.WithEnv(name, value)
@@ -148,16 +150,6 @@ func (in *Instance) wasiConfig(config wazero.ModuleConfig, p Process) wazero.Mod
 		return config.WithStdin(stdin{in, p.Stdin})
 	}
 	return config
-}
-
-// sleep ends with the call's context, because wazero does not pass it on.
-func (in *Instance) sleep(ns int64) {
-	timer := time.NewTimer(time.Duration(ns))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-in.running.Done():
-	}
 }
 
 // Close frees the instance with all its handles.
@@ -210,13 +202,13 @@ func (in *Instance) run(ctx context.Context, f api.Function, params ...uint64) (
 	}
 	if err != nil {
 		in.broken.Store(true)
-		return nil, in.failure(ctx, err)
+		return nil, failure(ctx, err)
 	}
 	return results, nil
 }
 
 // failure translates an error of wazero.
-func (in *Instance) failure(ctx context.Context, err error) error {
+func failure(ctx context.Context, err error) error {
 	if trap, ok := errors.AsType[*Trap](err); ok {
 		return trap // without wazero's stack trace, which does not help users
 	}

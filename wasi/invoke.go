@@ -31,8 +31,7 @@ func (in *Instance) Start(ctx context.Context) error {
 	if len(results) > 0 && results[0] != 0 { // the result of wasi:cli/run
 		return &ExitError{1}
 	}
-	var exit *ExitError
-	if errors.As(err, &exit) && exit.Code == 0 {
+	if exit, ok := errors.AsType[*ExitError](err); ok && exit.Code == 0 {
 		return nil
 	}
 	return err
@@ -75,15 +74,13 @@ func (in *Instance) Invoke(ctx context.Context, name string, returns Returns) (s
 	if err := in.initialize(ctx); err != nil {
 		return "", err
 	}
-	f := in.module.ExportedFunction(name)
-	results, err := in.run(ctx, f)
+	results, err := in.run(ctx, in.module.ExportedFunction(name))
 	if err != nil || kind == resultNone {
 		return "", err
 	}
 	at := uint32(results[0])
 	text, err := in.result(at, kind)
-	var failed *Failed
-	if err != nil && !errors.As(err, &failed) {
+	if _, failed := errors.AsType[*Failed](err); err != nil && !failed {
 		in.broken.Store(true)
 		return "", err
 	}
@@ -132,7 +129,7 @@ func (g *Guest) returns(name string, returns Returns) (resultKind, error) {
 	switch {
 	case core == nil || g.types != nil && !typed:
 		return 0, fmt.Errorf("%w: the guest exports no function %q; it exports %v", kv.ErrInvalid, name, g.invocable())
-	case typed && (t.params > 0 || t.result == resultOther):
+	case typed && !t.invocable():
 		return 0, fmt.Errorf("%w: %s is %s; functions without parameters that return nothing, a string or result<string, string> can be invoked", kv.ErrInvalid, name, t.text)
 	}
 	shape := coreType(core.ParamTypes(), core.ResultTypes())

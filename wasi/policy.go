@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -94,12 +95,9 @@ func Buckets(c *client.Client, names map[string]string) Policy {
 
 // Deny returns a Policy that fails with access-denied for some identifiers, and otherwise behaves like p.
 func (p Policy) Deny(identifiers ...string) Policy {
-	denied := make(map[string]bool, len(identifiers))
-	for _, id := range identifiers {
-		denied[id] = true
-	}
+	denied := slices.Clone(identifiers)
 	return func(ctx context.Context, identifier string) (Grant, error) {
-		if denied[identifier] {
+		if slices.Contains(denied, identifier) {
 			return Grant{}, fmt.Errorf("%w: %q", kv.ErrAccessDenied, identifier)
 		}
 		return p(ctx, identifier)
@@ -108,13 +106,10 @@ func (p Policy) Deny(identifiers ...string) Policy {
 
 // ReadOnly returns p with read-only access for some identifiers.
 func (p Policy) ReadOnly(identifiers ...string) Policy {
-	restricted := make(map[string]bool, len(identifiers))
-	for _, id := range identifiers {
-		restricted[id] = true
-	}
+	restricted := slices.Clone(identifiers)
 	return func(ctx context.Context, identifier string) (Grant, error) {
 		g, err := p(ctx, identifier)
-		g.ReadOnly = g.ReadOnly || restricted[identifier]
+		g.ReadOnly = g.ReadOnly || slices.Contains(restricted, identifier)
 		return g, err
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"sync"
 
 	"github.com/tetratelabs/wazero/api"
 	"github.com/tetratelabs/wazero/imports/wasi_snapshot_preview1"
@@ -37,13 +36,6 @@ func (h *Host) buildPreview1(ctx context.Context) error {
 	return err
 }
 
-// systemModules has the host's modules for WASI 0.2 interfaces, by the names under which guests import them. Each is
-// built when the first guest imports it.
-type systemModules struct {
-	mu    sync.Mutex
-	built map[string]bool
-}
-
 // linkSystem builds the modules of WASI 0.2 that the guest imports.
 func (g *Guest) linkSystem(ctx context.Context) error {
 	for _, f := range g.code.ImportedFunctions() {
@@ -63,22 +55,19 @@ func (g *Guest) linkSystem(ctx context.Context) error {
 	return nil
 }
 
+// buildSystem builds the module for an interface when the first guest imports it under this name.
 func (h *Host) buildSystem(ctx context.Context, module, iface string) error {
-	m := h.system
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.built[module] {
+	h.building.Lock()
+	defer h.building.Unlock()
+	if h.runtime.Module(module) != nil {
 		return nil
 	}
 	b := h.runtime.NewHostModuleBuilder(module)
 	for _, f := range preview2.Functions(iface) {
 		b = b.NewFunctionBuilder().WithGoModuleFunction(serveSystem(f), f.Params, f.Results).Export(f.Name)
 	}
-	if _, err := b.Instantiate(ctx); err != nil {
-		return err
-	}
-	m.built[module] = true
-	return nil
+	_, err := b.Instantiate(ctx)
+	return err
 }
 
 // newSystem returns the instance's state for WASI 0.2.
