@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/textproto"
 	"strconv"
@@ -39,15 +40,13 @@ func (o *response) end() error {
 }
 
 // Write processes the next bytes.
-func (o *response) Write(b []byte) (int, error) {
+func (o *response) Write(b []byte) (n int, _ error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.err != nil {
-		return 0, o.err
+	if o.err == nil {
+		n, o.err = o.write(b)
 	}
-	n, err := o.write(b)
-	o.err = err
-	return n, err
+	return n, o.err
 }
 
 func (o *response) write(b []byte) (int, error) {
@@ -118,9 +117,7 @@ func (o *response) begin(head []byte) error {
 	for _, name := range hopByHop {
 		h.Del(name)
 	}
-	for name, values := range h {
-		o.w.Header()[name] = values
-	}
+	maps.Copy(o.w.Header(), h)
 	o.begun = true
 	o.w.WriteHeader(status)
 	return nil

@@ -32,6 +32,7 @@ type Function struct {
 	wit     *wit.Function
 	call    reflect.Value
 	host    int  // 1: the first parameter is the host
+	words   int  // number of core values of the parameters
 	traps   bool // it returns an error although its result is no result<T, E>
 	failure Failure
 }
@@ -59,6 +60,7 @@ func Bind(f *wit.Function, call any, host reflect.Type, failure Failure) (*Funct
 		if err := fits(p.Type, t.In(i+bound.host)); err != nil {
 			return nil, fmt.Errorf("%s %s: parameter %s: %w", f.Interface, f.Name, p.Name, err)
 		}
+		bound.words += len(p.Type.Flat)
 	}
 	var err error
 	if bound.traps, err = returns(f.Result, t); err != nil {

@@ -18,7 +18,7 @@ func (f *Function) Call(g *Guest, stack []uint64) error {
 	}
 	var result uint32
 	if f.wit.InMemory() { // checked first, so that a call that traps has no effect
-		result = uint32(stack[f.words()])
+		result = uint32(stack[f.words])
 		if t := f.wit.Result; result%t.Align != 0 || uint64(result)+uint64(t.Size) > uint64(g.Memory.Size()) {
 			return fmt.Errorf("the result's address is %#x, want a multiple of %d inside the memory", result, t.Align)
 		}
@@ -56,14 +56,6 @@ func (f *Function) Call(g *Guest, stack []uint64) error {
 	return err
 }
 
-// words returns the number of core values of the parameters.
-func (f *Function) words() (n int) {
-	for _, p := range f.wit.Params {
-		n += len(p.Type.Flat)
-	}
-	return n
-}
-
 // result returns the function's result as one value: a result<T, E> is a variant.
 func (f *Function) result(out []reflect.Value) (reflect.Value, error) {
 	t := f.wit.Result
@@ -74,12 +66,6 @@ func (f *Function) result(out []reflect.Value) (reflect.Value, error) {
 	if trap, ok := errors.AsType[*Trap](err); ok {
 		return reflect.Value{}, trap.Reason
 	}
-	if t.IsEnum() { // no payloads
-		if err != nil {
-			return reflect.ValueOf(uint8(1)), nil
-		}
-		return reflect.ValueOf(uint8(0)), nil
-	}
 	var v Variant
 	switch {
 	case err != nil && t.Fields[1].Type == nil:
@@ -88,6 +74,9 @@ func (f *Function) result(out []reflect.Value) (reflect.Value, error) {
 		v = Variant{1, f.failure(t.Fields[1].Type, err)}
 	case len(out) == 2:
 		v.Value = out[0].Interface()
+	}
+	if t.IsEnum() { // no payloads
+		return reflect.ValueOf(v.Case), nil
 	}
 	return reflect.ValueOf(v), nil
 }

@@ -111,11 +111,7 @@ func (f *File) Pwrite(buf []byte, off int64) (int, sys.Errno) {
 	if err := f.appends(false); err != nil {
 		return 0, errnoOf(err)
 	}
-	return f.transfer(buf, func(piece []byte) (int, error) {
-		n, err := f.file.WriteAt(piece, off)
-		off += int64(n)
-		return n, err
-	})
+	return f.transfer(buf, io.NewOffsetWriter(f.file, off).Write)
 }
 
 // offset is another name for int64. Otherwise, vet expects every Seek(int64, int) to match io.Seeker, which returns an

@@ -145,15 +145,12 @@ func (d *descriptor) both(from string, to *descriptor, name string, change func(
 	if errno != 0 {
 		return errno
 	}
-	at, errno := to.at(name)
-	switch {
-	case errno != 0:
-	case to.fs != d.fs:
-		errno = hostfs.EXDEV
-	default:
-		errno = change(old, at)
-	}
-	return failed(errno)
+	return to.do(name, func(at string) sys.Errno {
+		if to.fs != d.fs {
+			return hostfs.EXDEV
+		}
+		return change(old, at)
+	})
 }
 
 func (d *descriptor) readlink(name string) (string, error) {

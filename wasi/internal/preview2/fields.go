@@ -31,14 +31,14 @@ func (f *fields) Drop() {
 	f.size = 0
 }
 
-// The cases of header-error.
+// errField is a case of header-error.
+type errField uint8
+
 const (
-	invalidSyntax uint8 = iota
+	invalidSyntax errField = iota
 	forbidden
 	immutable
 )
-
-type errField uint8
 
 func (e errField) Error() string {
 	return [...]string{"no valid header field", "the host sets this header field itself", "the header fields cannot be changed"}[e]
@@ -81,11 +81,11 @@ func (f *fields) named(name string) (string, error) {
 	canonical := http.CanonicalHeaderKey(name)
 	switch {
 	case !httpguts.ValidHeaderFieldName(name):
-		return "", errField(invalidSyntax)
+		return "", invalidSyntax
 	case slices.Contains(hopByHop, canonical):
-		return "", errField(forbidden)
+		return "", forbidden
 	case f.immutable:
-		return "", errField(immutable)
+		return "", immutable
 	}
 	return canonical, nil
 }
@@ -104,7 +104,7 @@ func (f *fields) has(name string) bool { return len(f.h.Values(name)) > 0 }
 func fieldValue(b []byte) (string, error) {
 	v := string(bytes.Trim(b, " \t"))
 	if !httpguts.ValidHeaderFieldValue(v) {
-		return "", errField(invalidSyntax)
+		return "", invalidSyntax
 	}
 	return v, nil
 }

@@ -1,6 +1,7 @@
 package preview2
 
 import (
+	"cmp"
 	"embed"
 	"fmt"
 	"maps"
@@ -59,12 +60,7 @@ func Find(module, name string) *Function {
 
 // Functions returns the functions of an interface, sorted by name.
 func Functions(iface string) []*Function {
-	all := functions()[iface]
-	var sorted []*Function
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		sorted = append(sorted, all[name])
-	}
-	return sorted
+	return slices.SortedFunc(maps.Values(functions()[iface]), func(a, b *Function) int { return cmp.Compare(a.Name, b.Name) })
 }
 
 // functions reads the declarations and binds the tables to them, once.

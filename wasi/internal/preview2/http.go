@@ -149,12 +149,12 @@ func httpFailure(err error) any {
 		return variant{Case: codeDNS, Value: dnsError{RCode: &dns.Err}}
 	}
 	text := err.Error()
-	switch {
+	switch network, _ := errors.AsType[net.Error](err); {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return variant{Case: codeHTTPProtocol}
 	case strings.Contains(text, "connection refused"):
 		return variant{Case: codeConnectionRefused}
-	case isTimeout(err):
+	case network != nil && network.Timeout():
 		return variant{Case: codeConnectionTimeout}
 	}
 	return variant{Case: codeInternal, Value: &text}
@@ -167,11 +167,6 @@ func httpErrorCode(e *ioError) *variant {
 		return nil
 	}
 	return &variant{Case: known.code}
-}
-
-func isTimeout(err error) bool {
-	t, ok := errors.AsType[net.Error](err)
-	return ok && t.Timeout()
 }
 
 var errTwice = errors.New("it has already been taken")

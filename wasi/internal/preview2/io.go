@@ -50,7 +50,7 @@ func streamFailure(err error) any {
 
 // pollable is an event that a guest can wait for.
 type pollable struct {
-	// ready reports whether the event has happened. Whatever triggers it must call System.wake, unless the event is
+	// ready reports whether the event has happened. Whatever triggers it must raise System.woken, unless the event is
 	// the time at.
 	ready func() bool
 	at    time.Time

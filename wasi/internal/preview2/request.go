@@ -210,8 +210,6 @@ func (b *requestBody) Write(p []byte) (int, error) {
 	return b.pipe.Write(p)
 }
 
-func (b *requestBody) Flush() error { return nil }
-
 // end ends the body, or aborts the request if there is an error.
 func (b *requestBody) end(trailers http.Header, err error) error {
 	b.trailers = trailers
@@ -275,7 +273,7 @@ func (f *futureResponse) fetch(transport http.RoundTripper, r *http.Request) {
 	f.mu.Lock()
 	f.done, f.response, f.err = true, response, err
 	f.mu.Unlock()
-	f.s.wake()
+	f.s.woken.Raise()
 }
 
 func (f *futureResponse) ready() bool {

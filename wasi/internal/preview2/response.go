@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 
 	"github.com/manykv/manykv/wasi/internal/wit"
@@ -70,7 +71,11 @@ func (x *exchange) set(result variant) error {
 		return x.err
 	}
 	if result.Case == 1 {
-		x.err = fmt.Errorf("the guest answered with error-code %d%s", codeOf(result.Value), textOf(result.Value))
+		code, _ := result.Value.(variant)
+		x.err = fmt.Errorf("the guest answered with error-code %d", code.Case)
+		if text, _ := code.Value.(*string); text != nil {
+			x.err = fmt.Errorf("%w: %s", x.err, *text)
+		}
 		return nil
 	}
 	x.sent = result.Value.(*outgoingResponse)
@@ -89,9 +94,7 @@ func (x *exchange) head() {
 	x.begun = true
 	h := x.w.Header()
 	h["Content-Type"] = nil // keeps net/http from guessing one
-	for name, values := range x.sent.headers.h {
-		h[name] = values
-	}
+	maps.Copy(h, x.sent.headers.h)
 	x.sent.headers.Drop()
 	x.w.WriteHeader(int(x.sent.status))
 }
@@ -128,20 +131,6 @@ func (x *exchange) end(trailers http.Header, err error) error {
 	}
 	x.finished()
 	return nil
-}
-
-// codeOf and textOf describe an error-code of a guest.
-func codeOf(value any) uint8 {
-	v, _ := value.(variant)
-	return v.Case
-}
-
-func textOf(value any) string {
-	v, _ := value.(variant)
-	if text, ok := v.Value.(*string); ok && text != nil {
-		return ": " + *text
-	}
-	return ""
 }
 
 // Exchange gives the guest a request to answer. It returns the two parameters for wasi:http/incoming-handler's handle.
@@ -212,8 +201,7 @@ func newBody(s *System) outgoingBody { return outgoingBody{early: earlyBody{s: s
 
 // bodyWriter is the destination of a body.
 type bodyWriter interface {
-	Write(p []byte) (int, error)
-	Flush() error
+	io.Writer
 	// end ends the body, or aborts it if there is an error.
 	end(trailers http.Header, err error) error
 }

@@ -58,7 +58,7 @@ func (i *input) fetch() {
 	i.mu.Lock()
 	i.reading, i.ahead, i.err = false, piece[:n], err
 	i.mu.Unlock()
-	i.s.wake()
+	i.s.woken.Raise()
 }
 
 // read returns up to n of the available bytes.
@@ -84,11 +84,10 @@ func (i *input) read(n uint64) ([]byte, error) {
 
 // blockingRead waits for at least one byte, or the end.
 func (i *input) blockingRead(n uint64) ([]byte, error) {
-	if i.prompt {
-		return i.read(n)
-	}
-	if err := i.s.wait(&pollable{ready: i.ready}); err != nil {
-		return nil, &canon.Trap{Reason: err}
+	if !i.prompt {
+		if err := i.s.wait(&pollable{ready: i.ready}); err != nil {
+			return nil, &canon.Trap{Reason: err}
+		}
 	}
 	return i.read(n)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tetratelabs/wazero/api"
 
+	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/wasi/internal/canon"
 )
 
@@ -44,13 +45,13 @@ type System struct {
 	life           context.Context // ends with the guest; its requests end with it
 	end            context.CancelFunc
 
-	// woken receives a value when a goroutine has changed what a pollable waits for.
-	woken chan struct{}
+	// woken makes a waiting guest check its pollables again. Any goroutine may raise it.
+	woken signal.Flag
 }
 
 // New returns the state for a new guest.
 func New(cfg Config) *System {
-	s := &System{cfg: cfg, began: time.Now(), woken: make(chan struct{}, 1)}
+	s := &System{cfg: cfg, began: time.Now(), woken: signal.NewFlag()}
 	s.life, s.end = context.WithCancel(context.Background())
 	s.stdin = s.read(cfg.Stdin)
 	s.stdout, s.stderr = &output{w: cfg.Stdout}, &output{w: cfg.Stderr}
@@ -74,11 +75,3 @@ func (f *Function) Call(s *System, m api.Memory, allocate func(size, align uint3
 
 // variant is a case of any variant, with its payload.
 type variant = canon.Variant
-
-// wake makes a waiting guest check its pollables again. Any goroutine may call it.
-func (s *System) wake() {
-	select {
-	case s.woken <- struct{}{}:
-	default: // it has been woken already
-	}
-}

@@ -82,7 +82,7 @@ func (t *Type) layout() {
 // variant lays out the case's number, followed by the largest payload. As parameters, all payloads share their core
 // values.
 func (t *Type) variant() {
-	tag := discriminant(len(t.Fields))
+	tag := t.Tag()
 	t.Align, t.Flat = tag, []api.ValueType{i32}
 	payload := uint32(0)
 	for _, c := range t.Fields {
