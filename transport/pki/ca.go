@@ -4,9 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"crypto"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"errors"
@@ -14,7 +11,6 @@ import (
 	"io/fs"
 	"net"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -107,12 +103,15 @@ func issuersOf(cert *x509.Certificate, known []*x509.Certificate) []*x509.Certif
 
 func selfSigned(cert *x509.Certificate) bool { return bytes.Equal(cert.RawSubject, cert.RawIssuer) }
 
+// chain returns the CA's certificate, followed by its issuers.
+func (ca *CA) chain() []*x509.Certificate { return append([]*x509.Certificate{ca.cert}, ca.above...) }
+
 // check returns clearer errors than the verification of a new certificate would.
 func (ca *CA) check() error {
 	if ca.cert.KeyUsage != 0 && ca.cert.KeyUsage&x509.KeyUsageCertSign == 0 {
 		return fmt.Errorf("pki: the CA in %s may not sign certificates: its key usage lacks keyCertSign", ca.certFile)
 	}
-	for _, cert := range append([]*x509.Certificate{ca.cert}, ca.above...) {
+	for _, cert := range ca.chain() {
 		switch now := time.Now(); {
 		case now.After(cert.NotAfter):
 			return fmt.Errorf("pki: the CA %q in %s expired on %s", cert.Subject, ca.certFile, day(cert.NotAfter))
@@ -147,13 +146,7 @@ func (ca *CA) namesNoCluster() error {
 
 // Ends returns when the CA expires. Certificates that it signs expire at that time at the latest.
 func (ca *CA) Ends() time.Time {
-	end := ca.cert.NotAfter
-	for _, cert := range ca.above {
-		if cert.NotAfter.Before(end) {
-			end = cert.NotAfter
-		}
-	}
-	return end
+	return slices.MinFunc(ca.chain(), func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
 }
 
 // EndsEarly reports whether a certificate made now would be valid for less than the usual time,
@@ -177,17 +170,22 @@ func (ca *CA) issue(dir, role, name string, hosts []string) error {
 	if err := ca.mayIssue(role, name); err != nil {
 		return err
 	}
-	if err := pairMustNotExist(dir, name); err != nil {
+	return ca.write(dir, name, ca.template(role, name, hosts))
+}
+
+// write signs a certificate and writes it with its key to dir, which must not have a pair of that name.
+func (ca *CA) write(dir, name string, template *x509.Certificate) error {
+	if err := mustNotExist(dir, name+certSuffix, name+keySuffix); err != nil {
 		return err
 	}
-	made, err := ca.newPair(role, name, hosts)
+	made, err := ca.sign(template)
 	if err != nil {
 		return err
 	}
 	if err := ca.introduce(dir, made.leaf); err != nil {
 		return err
 	}
-	return writePair(dir, name, made.cert, made.key)
+	return writePair(dir, name, made)
 }
 
 func (ca *CA) mayIssue(role, name string) error {
@@ -203,12 +201,9 @@ func (ca *CA) mayIssue(role, name string) error {
 	return nil
 }
 
-// newPair makes the certificate and key of a node or client.
-func (ca *CA) newPair(role, name string, hosts []string) (*signed, error) {
-	template, err := newTemplate(leafLife)
-	if err != nil {
-		return nil, err
-	}
+// template returns the template for the certificate of a node or client.
+func (ca *CA) template(role, name string, hosts []string) *x509.Certificate {
+	template := newTemplate(leafLife)
 	template.Subject = pkix.Name{CommonName: name, Organization: []string{ca.cluster}}
 	template.KeyUsage = x509.KeyUsageDigitalSignature
 	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
@@ -223,34 +218,19 @@ func (ca *CA) newPair(role, name string, hosts []string) (*signed, error) {
 		}
 		template.DNSNames = append(template.DNSNames, host)
 	}
-	return ca.sign(template)
-}
-
-// signed is a new certificate and its key.
-type signed struct {
-	leaf      *x509.Certificate
-	cert, key []byte // as PEM; cert includes the intermediates
+	return template
 }
 
 // sign makes a key and a certificate, and checks that the certificate will be trusted.
 func (ca *CA) sign(template *x509.Certificate) (*signed, error) {
-	template.BasicConstraintsValid = true
 	if end := ca.Ends(); template.NotAfter.After(end) {
 		template.NotAfter = end // if a leaf outlives its CA, the resulting error is puzzling
 	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return nil, fmt.Errorf("pki: key of %s: %w", template.URIs[0], err)
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, ca.cert, key.Public(), ca.key)
+	made, err := certify(template, ca)
 	if err != nil {
 		return nil, fmt.Errorf("pki: certificate of %s: %w", template.URIs[0], err)
 	}
-	made := &signed{cert: encodeDER(der)}
-	if made.leaf, err = x509.ParseCertificate(der); err != nil {
-		return nil, fmt.Errorf("pki: certificate of %s: %w", template.URIs[0], err)
-	}
-	chain := append([]*x509.Certificate{ca.cert}, ca.above...)
+	chain := ca.chain()
 	// Trust only the top of the chain here, so that the constraints of all CAs below it are
 	// checked.
 	if err := believe(made.leaf, chain, chain[len(chain)-1:]); err != nil {
@@ -261,8 +241,7 @@ func (ca *CA) sign(template *x509.Certificate) (*signed, error) {
 			made.cert = append(made.cert, encodeCerts(cert)...)
 		}
 	}
-	made.key, err = encodeKey(key)
-	return made, err
+	return made, nil
 }
 
 // believe verifies a certificate as nodes and clients do.
@@ -293,15 +272,12 @@ func (ca *CA) introduce(dir string, leaf *x509.Certificate) error {
 	file := filepath.Join(dir, caCertFile)
 	there, err := readCerts(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err := os.MkdirAll(dir, dirMode); err != nil {
-			return fmt.Errorf("pki: %w", err)
-		}
 		return writeNew(file, encodeCerts(ca.trusted...), certMode)
 	}
 	if err != nil {
 		return err
 	}
-	if err := believe(leaf, append([]*x509.Certificate{ca.cert}, ca.above...), there); err != nil {
+	if err := believe(leaf, ca.chain(), there); err != nil {
 		return fmt.Errorf("pki: %s does not trust the CA in %s; first add its certificate there and on every machine: %w", file, ca.certFile, err)
 	}
 	return nil

@@ -38,10 +38,7 @@ func newECKey(t testing.TB) *ecdsa.PrivateKey {
 // permissions.
 func newForeign(t testing.TB, name string, key crypto.Signer, parent *foreign, edit func(*x509.Certificate)) *foreign {
 	t.Helper()
-	template, err := newTemplate(20 * leafLife)
-	if err != nil {
-		t.Fatal(err)
-	}
+	template := newTemplate(20 * leafLife)
 	template.Subject = pkix.Name{CommonName: name, Organization: []string{"Acme Corp."}}
 	template.IsCA, template.BasicConstraintsValid = true, true
 	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature

@@ -70,9 +70,9 @@ func (x *exchange) steps() []func() error {
 	return []func() error{
 		x.cleanUp,
 		x.prepare,
-		func() error { return x.redirect(keySuffix) },
-		func() error { return x.redirect(certSuffix) },
-		x.flip,
+		func() error { return x.point(x.file(keySuffix), x.link(keySuffix)) },
+		func() error { return x.point(x.file(certSuffix), x.link(certSuffix)) },
+		func() error { return x.point(x.below("now"), "new") },
 		x.cleanUp,
 	}
 }
@@ -129,26 +129,15 @@ func (x *exchange) writeLike(suffix, file string, content []byte) error {
 	return os.Chmod(file, info.Mode().Perm())
 }
 
-// redirect replaces a file of the pair with a link to its copy.
-func (x *exchange) redirect(suffix string) error {
-	if err := os.Symlink(x.link(suffix), x.below("link")); err != nil {
+// point replaces a file with a link to target, atomically and durably.
+func (x *exchange) point(file, target string) error {
+	if err := os.Symlink(target, x.below("link")); err != nil {
 		return err
 	}
-	if err := os.Rename(x.below("link"), x.file(suffix)); err != nil {
+	if err := os.Rename(x.below("link"), file); err != nil {
 		return err
 	}
-	return durable.Sync(x.dir)
-}
-
-// flip switches from the old pair to the new one.
-func (x *exchange) flip() error {
-	if err := os.Symlink("new", x.below("next")); err != nil {
-		return err
-	}
-	if err := os.Rename(x.below("next"), x.below("now")); err != nil {
-		return err
-	}
-	return durable.Sync(x.below())
+	return durable.Sync(filepath.Dir(file))
 }
 
 // cleanUp replaces the links with files and removes everything else, whether the exchange was

@@ -11,16 +11,19 @@ import (
 )
 
 // writePair writes the key first, because a certificate without its key looks complete but is not.
-func writePair(dir, name string, cert, key []byte) error {
-	if err := writeNew(filepath.Join(dir, name+keySuffix), key, keyMode); err != nil {
+func writePair(dir, name string, pair *signed) error {
+	if err := writeNew(filepath.Join(dir, name+keySuffix), pair.key, keyMode); err != nil {
 		return err
 	}
-	return writeNew(filepath.Join(dir, name+certSuffix), cert, certMode)
+	return writeNew(filepath.Join(dir, name+certSuffix), pair.cert, certMode)
 }
 
 // writeNew never follows or replaces an existing file (O_EXCL), even if it was created after the
-// caller's check.
+// caller's check. It creates the file's directory if necessary.
 func writeNew(file string, content []byte, mode os.FileMode) error {
+	if err := os.MkdirAll(filepath.Dir(file), dirMode); err != nil {
+		return fmt.Errorf("pki: %w", err)
+	}
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return fmt.Errorf("pki: %w", err)
@@ -49,23 +52,16 @@ func replaceFile(file string, content []byte, mode os.FileMode) error {
 	return durable.Sync(filepath.Dir(file))
 }
 
-func pairMustNotExist(dir, name string) error {
-	for _, suffix := range []string{certSuffix, keySuffix} {
-		if err := mustNotExist(filepath.Join(dir, name+suffix)); err != nil {
-			return err
+// mustNotExist returns an error if dir has one of the files.
+func mustNotExist(dir string, names ...string) error {
+	for _, name := range names {
+		file := filepath.Join(dir, name)
+		switch _, err := os.Lstat(file); {
+		case err == nil:
+			return fmt.Errorf("pki: %s: %w, and is never overwritten", file, fs.ErrExist)
+		case !errors.Is(err, fs.ErrNotExist):
+			return fmt.Errorf("pki: %w", err)
 		}
 	}
 	return nil
-}
-
-func mustNotExist(file string) error {
-	_, err := os.Lstat(file)
-	switch {
-	case err == nil:
-		return fmt.Errorf("pki: %s: %w, and is never overwritten", file, fs.ErrExist)
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	default:
-		return fmt.Errorf("pki: %w", err)
-	}
 }

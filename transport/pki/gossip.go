@@ -23,14 +23,10 @@ const maxGossipKeys = 4
 // NewGossipKey writes gossip.key to dir: a secret that all nodes of a cluster share. NewCA also
 // does that.
 func NewGossipKey(dir string) error {
-	file := filepath.Join(dir, gossipKeyFile)
-	if err := mustNotExist(file); err != nil {
+	if err := mustNotExist(dir, gossipKeyFile); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(dir, dirMode); err != nil {
-		return fmt.Errorf("pki: %w", err)
-	}
-	return writeNew(file, makeGossipKey(), keyMode)
+	return writeNew(filepath.Join(dir, gossipKeyFile), makeGossipKey(), keyMode)
 }
 
 // makeGossipKey returns the content of a new key file.
@@ -58,9 +54,6 @@ func ShareGossipKey(from, to string) error {
 		return err
 	case there != nil:
 		return fmt.Errorf("pki: %s differs from the gossip key in %s, and is never overwritten", file, from)
-	}
-	if err := os.MkdirAll(to, dirMode); err != nil {
-		return fmt.Errorf("pki: %w", err)
 	}
 	var text []byte
 	for _, key := range keys {

@@ -42,16 +42,16 @@ func succeedCA(dir string, ca *CA) (*CA, error) {
 	if ca.cluster == "" {
 		return nil, ca.namesNoCluster()
 	}
-	cert, key, err := makeCA(ca.cluster)
+	next, err := makeCA(ca.cluster)
 	if err != nil {
 		return nil, err
 	}
 	// A crash between the two writes leaves a CA without a key, which does no harm. The other order
 	// could leave a key without a CA.
-	if err := replaceFile(filepath.Join(dir, caCertFile), append(encodeCerts(ca.trusted...), cert...), certMode); err != nil {
+	if err := replaceFile(filepath.Join(dir, caCertFile), append(encodeCerts(ca.trusted...), next.cert...), certMode); err != nil {
 		return nil, err
 	}
-	if err := replaceFile(filepath.Join(dir, caKeyFile), key, keyMode); err != nil {
+	if err := replaceFile(filepath.Join(dir, caKeyFile), next.key, keyMode); err != nil {
 		return nil, err
 	}
 	return OpenCA(CAFiles{Dir: dir})

@@ -44,21 +44,16 @@ func read[T any](file string, parse func(text []byte) ([]T, error)) ([]T, error)
 // parseCerts parses PEM as tools and people write it: with text before and between the blocks, a
 // byte order mark, Windows line endings, and keys among the certificates.
 func parseCerts(text []byte) ([]*x509.Certificate, error) {
-	return parse(text, certBlock, func(block *pem.Block) (cert *x509.Certificate, ok bool, err error) {
-		if ok = block.Type == certBlock; ok {
-			cert, err = x509.ParseCertificate(block.Bytes)
+	return parse(text, certBlock, func(block *pem.Block) (*x509.Certificate, error) {
+		if block.Type != certBlock {
+			return nil, nil
 		}
-		return cert, ok, err
+		return x509.ParseCertificate(block.Bytes)
 	})
 }
 
 // parseKeys parses private keys, in any of the forms that openssl writes without a password.
-func parseKeys(text []byte) ([]crypto.Signer, error) {
-	return parse(text, keyBlock, func(block *pem.Block) (crypto.Signer, bool, error) {
-		key, err := parseKey(block)
-		return key, key != nil, err
-	})
-}
+func parseKeys(text []byte) ([]crypto.Signer, error) { return parse(text, keyBlock, parseKey) }
 
 // parseKey returns nil for a block that is not a private key.
 func parseKey(block *pem.Block) (crypto.Signer, error) {
@@ -87,20 +82,16 @@ func parseKey(block *pem.Block) (crypto.Signer, error) {
 }
 
 // parse applies take to the blocks of a PEM file and returns the results, at least one. take
-// returns false for other blocks; the error names the first of them.
-func parse[T any](text []byte, want string, take func(*pem.Block) (T, bool, error)) (all []T, err error) {
+// returns nil for other blocks; the error names the first of them.
+func parse[T comparable](text []byte, want string, take func(*pem.Block) (T, error)) (all []T, err error) {
 	text = bytes.TrimPrefix(text, []byte("\uFEFF"))
 	others := ""
-	for {
-		var block *pem.Block
-		if block, text = pem.Decode(text); block == nil {
-			break
-		}
-		one, ok, err := take(block)
-		switch {
+	var none T
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		switch one, err := take(block); {
 		case err != nil:
 			return nil, err
-		case ok:
+		case one != none:
 			all = append(all, one)
 		case others == "":
 			others = fmt.Sprintf(", but %q", block.Type)
@@ -118,14 +109,10 @@ func fits(key crypto.Signer, cert *x509.Certificate) bool {
 	return ok && public.Equal(cert.PublicKey)
 }
 
-func encodeDER(der []byte) []byte {
-	return pem.EncodeToMemory(&pem.Block{Type: certBlock, Bytes: der})
-}
-
 func encodeCerts(certs ...*x509.Certificate) []byte {
 	var text []byte
 	for _, cert := range certs {
-		text = append(text, encodeDER(cert.Raw)...)
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: certBlock, Bytes: cert.Raw})...)
 	}
 	return text
 }
@@ -133,7 +120,7 @@ func encodeCerts(certs ...*x509.Certificate) []byte {
 func encodeKey(key *ecdsa.PrivateKey) ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
-		return nil, fmt.Errorf("pki: %w", err)
+		return nil, err
 	}
 	return pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: der}), nil
 }

@@ -7,9 +7,6 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"fmt"
-	"math/big"
-	"os"
-	"path/filepath"
 	"time"
 )
 
@@ -47,47 +44,58 @@ func NewCA(dir, cluster string) error {
 	if err := checkName("cluster", cluster); err != nil {
 		return err
 	}
-	for _, name := range []string{caCertFile, caKeyFile, gossipKeyFile} {
-		if err := mustNotExist(filepath.Join(dir, name)); err != nil {
-			return err
-		}
+	if err := mustNotExist(dir, caCertFile, caKeyFile, gossipKeyFile); err != nil {
+		return err
 	}
-	cert, key, err := makeCA(cluster)
+	made, err := makeCA(cluster)
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(dir, dirMode); err != nil {
-		return fmt.Errorf("pki: %w", err)
-	}
-	if err := writePair(dir, "ca", cert, key); err != nil {
+	if err := writePair(dir, "ca", made); err != nil {
 		return err
 	}
 	return NewGossipKey(dir)
 }
 
-// makeCA returns a CA's certificate and key as PEM.
-func makeCA(cluster string) (cert, key []byte, err error) {
-	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return nil, nil, fmt.Errorf("pki: CA key: %w", err)
-	}
-	template, err := newTemplate(caLife)
-	if err != nil {
-		return nil, nil, err
-	}
+// makeCA makes the certificate and key of a CA.
+func makeCA(cluster string) (*signed, error) {
+	template := newTemplate(caLife)
 	template.Subject = pkix.Name{CommonName: ownCA + cluster, Organization: []string{cluster}}
 	template.IsCA = true
-	template.BasicConstraintsValid = true
 	template.MaxPathLenZero = true
 	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
-	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
+	made, err := certify(template, nil)
 	if err != nil {
-		return nil, nil, fmt.Errorf("pki: CA certificate: %w", err)
+		return nil, fmt.Errorf("pki: CA certificate: %w", err)
 	}
-	if key, err = encodeKey(private); err != nil {
-		return nil, nil, err
+	return made, nil
+}
+
+// signed is a new certificate and its key.
+type signed struct {
+	leaf      *x509.Certificate
+	cert, key []byte // as PEM; cert includes the intermediates
+}
+
+// certify makes a key and its certificate, which is self-signed if ca is nil.
+func certify(template *x509.Certificate, ca *CA) (*signed, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, err
 	}
-	return encodeDER(der), key, nil
+	if ca == nil {
+		ca = &CA{cert: template, key: key}
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, ca.cert, key.Public(), ca.key)
+	if err != nil {
+		return nil, err
+	}
+	leaf, err := x509.ParseCertificate(der)
+	if err != nil {
+		return nil, err
+	}
+	text, err := encodeKey(key)
+	return &signed{leaf, encodeCerts(leaf), text}, err
 }
 
 // IssueNode writes <name>.crt and <name>.key to dir, signed by the CA there. See CA.IssueNode.
@@ -108,18 +116,11 @@ func IssueClient(dir, name string) error {
 	return ca.IssueClient(dir, name)
 }
 
-// newTemplate returns the template of a certificate that is valid from now on.
-func newTemplate(life time.Duration) (*x509.Certificate, error) {
-	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
-	if err != nil {
-		return nil, fmt.Errorf("pki: serial number: %w", err)
-	}
+// newTemplate returns the template of a certificate that is valid from now on. Package x509 gives
+// it a random serial number.
+func newTemplate(life time.Duration) *x509.Certificate {
 	now := time.Now()
-	return &x509.Certificate{
-		SerialNumber: serial.Add(serial, big.NewInt(1)), // must be positive (RFC 5280)
-		NotBefore:    now.Add(-backdate),
-		NotAfter:     now.Add(life),
-	}, nil
+	return &x509.Certificate{NotBefore: now.Add(-backdate), NotAfter: now.Add(life), BasicConstraintsValid: true}
 }
 
 func checkName(what, name string) error {

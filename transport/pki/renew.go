@@ -143,10 +143,7 @@ func due(leaf *x509.Certificate) bool {
 // for a year. In the pair's own directory they replace the old ones; in another directory nothing
 // is overwritten.
 func (ca *CA) Renew(p *Pair, dir string) error {
-	template, err := newTemplate(leafLife)
-	if err != nil {
-		return err
-	}
+	template := newTemplate(leafLife)
 	template.RawSubject = p.leaf.RawSubject
 	template.KeyUsage = p.leaf.KeyUsage
 	template.ExtKeyUsage = p.leaf.ExtKeyUsage
@@ -155,21 +152,15 @@ func (ca *CA) Renew(p *Pair, dir string) error {
 	template.DNSNames = p.leaf.DNSNames
 	template.IPAddresses = p.leaf.IPAddresses
 	template.EmailAddresses = p.leaf.EmailAddresses
+	if filepath.Clean(dir) != filepath.Clean(p.Dir) {
+		return ca.write(dir, p.Name, template)
+	}
 	made, err := ca.sign(template)
 	if err != nil {
 		return err
 	}
-	elsewhere := filepath.Clean(dir) != filepath.Clean(p.Dir)
-	if elsewhere {
-		if err := pairMustNotExist(dir, p.Name); err != nil {
-			return err
-		}
-	}
 	if err := ca.introduce(dir, made.leaf); err != nil {
 		return err
-	}
-	if elsewhere {
-		return writePair(dir, p.Name, made.cert, made.key)
 	}
 	return (&exchange{dir: dir, name: p.Name, cert: made.cert, key: made.key}).run()
 }

@@ -124,8 +124,7 @@ func TestCrashWhileAPairIsExchanged(t *testing.T) {
 	steps := len((&exchange{}).steps())
 	for done := range steps + 1 {
 		old := load(t, dir, "n1")
-		template, err := newTemplate(leafLife)
-		must(t, err)
+		template := newTemplate(leafLife)
 		template.URIs = old.URIs
 		made, err := ca.sign(template)
 		must(t, err)

@@ -41,11 +41,11 @@ func NewSafe(cluster string) (*Safe, error) {
 	if err := checkName("cluster", cluster); err != nil {
 		return nil, err
 	}
-	cert, key, err := makeCA(cluster)
+	ca, err := makeCA(cluster)
 	if err != nil {
 		return nil, err
 	}
-	return &Safe{cluster: cluster, Files: map[string][]byte{caCertFile: cert, caKeyFile: key, gossipKeyFile: makeGossipKey()}}, nil
+	return &Safe{cluster: cluster, Files: map[string][]byte{caCertFile: ca.cert, caKeyFile: ca.key, gossipKeyFile: makeGossipKey()}}, nil
 }
 
 // OpenSafe opens a Safe from its stored files. It refuses those of another cluster.
@@ -108,11 +108,11 @@ func (s *Safe) ChangeCA(asked bool) (did string, err error) {
 		s.Files[caCertFile] = encodeCerts(ca.cert)
 		did = "the old CA is trusted no more"
 	case asked || ca.EndsEarly():
-		cert, key, err := makeCA(ca.cluster)
+		next, err := makeCA(ca.cluster)
 		if err != nil {
 			return "", err
 		}
-		s.Files[caCertFile], s.Files[nextKeyFile] = append(encodeCerts(ca.cert), cert...), key
+		s.Files[caCertFile], s.Files[nextKeyFile] = encodeCerts(ca.cert, next.leaf), next.key
 		did = "there is a new CA, trusted beside the old one"
 	default:
 		return "", nil
@@ -165,7 +165,7 @@ func (s *Safe) supply(files map[string][]byte, role string, names, hosts []strin
 		if ca.vouches(files[name+certSuffix], files[name+keySuffix], identity{ca.cluster, role, name}, hosts) {
 			continue
 		}
-		pair, err := ca.newPair(role, name, hosts)
+		pair, err := ca.sign(ca.template(role, name, hosts))
 		if err != nil {
 			return nil, err
 		}
