@@ -36,15 +36,16 @@ func (h *Handler) prepare(ctx context.Context) (*preparedInstance, error) {
 
 // prepareNext creates the instance for the next request, unless there already is one or it is being created.
 func (h *Handler) prepareNext() {
-	if len(h.next) > 0 || h.isClosed() || !h.making.CompareAndSwap(false, true) {
+	if h.isClosed() || !h.reserved.CompareAndSwap(false, true) {
 		return
 	}
 	h.preparing.Go(func() {
-		defer h.making.Store(false)
 		ctx, cancel := context.WithTimeout(context.Background(), h.cfg.Timeout) // a module's start function may never end
 		defer cancel()
-		if next, err := h.prepare(ctx); err == nil { // otherwise the next request reports the error
-			h.next <- next // never blocks, because only one instance is created at a time
+		if next, err := h.prepare(ctx); err == nil {
+			h.next <- next // never blocks, because the place is reserved
+		} else {
+			h.reserved.Store(false) // the next request reports the error
 		}
 	})
 }
@@ -69,6 +70,7 @@ func (h *Handler) answer(ctx context.Context, w http.ResponseWriter, r *http.Req
 	var err error
 	select {
 	case p = <-h.next:
+		h.reserved.Store(false)
 	default:
 		if p, err = h.prepare(ctx); err != nil {
 			h.finish(w, r, wasi.ResponseNone, err)

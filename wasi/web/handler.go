@@ -87,7 +87,7 @@ type Handler struct {
 
 	next      chan *preparedInstance // at most one
 	preparing sync.WaitGroup
-	making    atomic.Bool // the next one
+	reserved  atomic.Bool // the instance for next is being created, or waits there
 }
 
 // New returns a handler.
