@@ -259,3 +259,18 @@ func TestInspectAcceptsWatchers(t *testing.T) {
 		t.Errorf("got %+v, want a watcher without a problem", r)
 	}
 }
+
+// Compile checks cabi_realloc only if a guest imports wasi:keyvalue, which a watcher need not do.
+func TestWatcherWithAWrongRealloc(t *testing.T) {
+	var m moduleWriter
+	m.export("wasi:keyvalue/watcher@0.2.0-draft2#on-set", coreFunc, m.define(m.typeOf(words(5), nil), body(nil)))
+	m.export("wasi:keyvalue/watcher@0.2.0-draft2#on-delete", coreFunc, m.define(m.typeOf(words(3), nil), body(nil)))
+	m.export(reallocName, coreFunc, m.define(m.typeOf(reallocParams, nil), body(nil)))
+	in, err := compile(t, openHost(t, Config{}), m.bytes()).Instantiate(t.Context(), Process{Open: NewMemory(kv.Limits{}).Open})
+	must(t, err)
+	defer in.Close(t.Context())
+	err = in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventDelete, Key: "a"})
+	if !errors.Is(err, kv.ErrInvalid) || !strings.Contains(err.Error(), "want (i32, i32, i32, i32) -> i32") {
+		t.Errorf("got %v, want an error that gives the type of cabi_realloc", err)
+	}
+}

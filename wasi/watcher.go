@@ -64,6 +64,9 @@ func (in *Instance) copyIn(ctx context.Context, b []byte) (at uint32, err error)
 	if f == nil {
 		return 0, fmt.Errorf("%w: the guest exports no %s", kv.ErrInvalid, reallocName)
 	}
+	if err := in.guest.checkRealloc(); err != nil {
+		return 0, fmt.Errorf("%w: %w", kv.ErrInvalid, err)
+	}
 	in.call.phase = allocating
 	results, err := in.run(ctx, f, 0, 0, 1, uint64(len(b)))
 	in.call.phase = outside
