@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/manykv/manykv/internal/benchload"
 	"github.com/manykv/manykv/kv"
 )
@@ -44,15 +46,7 @@ func runBackups(ctx context.Context, o *options, about *report) error {
 			rows = append(rows, &backupRow{keys: keys, rate: rate})
 		}
 	}
-	err := serve(ctx, o, func(s *running, nodes *processes) error {
-		about.Versions = []string{s.version}
-		b := &backupBench{options: o, nodes: nodes, store: s.store}
-		err := b.measure(ctx, rows)
-		if err != nil {
-			err = fmt.Errorf("%w; %s", err, nodes.logTails())
-		}
-		return err
-	})
+	err := serve(ctx, o, about, func(c cluster) error { return c.withLogs(backupBench{c, o}.measure(ctx, rows)) })
 	if err != nil {
 		return err
 	}
@@ -62,36 +56,35 @@ func runBackups(ctx context.Context, o *options, about *report) error {
 }
 
 type backupBench struct {
-	*options
-	nodes *processes
-	store benchload.Store
+	cluster
+	o *options
 }
 
-func (b *backupBench) load(keys int) *benchload.Load {
-	return &benchload.Load{Store: b.store, Batch: b.batch, ValueSize: b.value, Keys: keys, Callers: backupCallers, Duration: b.duration, Timeout: callTimeout}
+func (b backupBench) load(keys int) *benchload.Load {
+	l := b.o.load(b.store, backupCallers)
+	l.Keys = keys
+	return l
 }
 
-func (b *backupBench) measure(ctx context.Context, rows []*backupRow) error {
-	all := b.load(moreKeys * b.keys)
+func (b backupBench) measure(ctx context.Context, rows []*backupRow) error {
+	all := b.load(moreKeys * b.o.keys)
 	if err := all.Check(kv.Limits{}.WithDefaults()); err != nil {
 		return err
 	}
 	if err := all.Fill(ctx, new(benchload.Seen)); err != nil {
 		return err
 	}
-	for round := range b.rounds {
-		for i := range rows {
-			if err := b.row(ctx, rows[(round+i)%len(rows)]); err != nil {
-				return err
-			}
+	for _, r := range inTurn(b.o.rounds, rows) {
+		if err := b.row(ctx, r); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-func (b *backupBench) row(ctx context.Context, r *backupRow) error {
+func (b backupBench) row(ctx context.Context, r *backupRow) error {
 	for range 2 { // once may leave older keys in the write buffers, too, which are then flushed
-		if err := b.load(b.keys).Fill(ctx, new(benchload.Seen)); err != nil {
+		if err := b.load(b.o.keys).Fill(ctx, new(benchload.Seen)); err != nil {
 			return err
 		}
 	}
@@ -100,10 +93,8 @@ func (b *backupBench) row(ctx context.Context, r *backupRow) error {
 	if err != nil {
 		return err
 	}
-	running := b.start(ctx, r.rate)
-	with, err := b.read(ctx, l)
-	bytes, failed := running.stop()
-	if err := errors.Join(err, failed); err != nil {
+	with, bytes, err := b.readDuringBackups(ctx, l, r.rate)
+	if err != nil {
 		return err
 	}
 	after, err := b.read(ctx, l)
@@ -112,7 +103,7 @@ func (b *backupBench) row(ctx context.Context, r *backupRow) error {
 	}
 	without := (before.speed + after.speed) / 2
 	r.without, r.with = append(r.without, without), append(r.with, with.speed)
-	r.read = append(r.read, float64(bytes)/1e6/b.duration.Seconds())
+	r.read = append(r.read, float64(bytes)/1e6/b.o.duration.Seconds())
 	r.cpu = append(r.cpu, 2*with.cpu/(before.cpu+after.cpu))
 	fmt.Fprintf(os.Stderr, "%7d keys: %.0f keys/s, with a backup at %.0f MB/s %.0f, then %.0f; CPU time for a key ×%.2f\n",
 		r.keys, before.speed, r.read[len(r.read)-1], with.speed, after.speed, r.cpu[len(r.cpu)-1])
@@ -120,7 +111,7 @@ func (b *backupBench) row(ctx context.Context, r *backupRow) error {
 }
 
 // warmUp reads until the speed no longer improves.
-func (b *backupBench) warmUp(ctx context.Context, l *benchload.Load) (last phase, err error) {
+func (b backupBench) warmUp(ctx context.Context, l *benchload.Load) (last phase, err error) {
 	for range maxWarmUps {
 		next, err := b.read(ctx, l)
 		if err != nil || next.speed < steady*last.speed {
@@ -137,63 +128,45 @@ type phase struct {
 	cpu   float64 // CPU time of all nodes, in µs per key
 }
 
-func (b *backupBench) read(ctx context.Context, l *benchload.Load) (phase, error) {
-	parent := b.nodes.all[0].Process.Pid
-	before, err := childrenCPU(parent)
-	if err != nil {
-		return phase{}, err
-	}
-	got := l.Measure(ctx, "get-many", new(benchload.Seen))
-	switch {
-	case ctx.Err() != nil:
-		return phase{}, context.Cause(ctx)
-	case got.Errors > 0:
-		return phase{}, fmt.Errorf("%d calls failed, the first: %s", got.Errors, got.FirstError)
-	}
-	after, err := childrenCPU(parent)
-	return phase{got.KeysPerSec, float64((after - before).Microseconds()) / float64(got.Keys)}, err
+func (b backupBench) read(ctx context.Context, l *benchload.Load) (phase, error) {
+	var got benchload.Result
+	cpu, err := b.cpuDuring(func() (err error) {
+		got, err = measureOp(ctx, l, "get-many")
+		return err
+	})
+	return phase{got.KeysPerSec, float64(cpu.Microseconds()) / float64(got.Keys)}, err
 }
 
-// backups makes backups one after the other until it is stopped.
-type backups struct {
-	cancel context.CancelFunc
-	file   string
-	bytes  int64      // total size of the complete backups
-	ended  chan error // closed at the end
-}
-
-func (b *backupBench) start(ctx context.Context, rate string) *backups {
-	s := &backups{file: filepath.Join(b.nodes.dir, "backup"), ended: make(chan error, 1)}
-	ctx, s.cancel = context.WithCancel(ctx)
-	go func() {
-		defer close(s.ended)
-		for ctx.Err() == nil {
-			if err := s.make(ctx, b.manykv, rate, filepath.Join(b.nodes.dir, "manykv", "client.toml")); err != nil && ctx.Err() == nil {
-				s.ended <- err
-				return
+// readDuringBackups reads while it makes one backup after the other. It also returns the size of the backups, which is
+// how much they have read: random values are not compressed.
+func (b backupBench) readDuringBackups(ctx context.Context, l *benchload.Load, rate string) (_ phase, bytes int64, _ error) {
+	file := filepath.Join(b.dir, "backup")
+	reading, stop := context.WithCancel(ctx)
+	var backups errgroup.Group
+	backups.Go(func() error {
+		for reading.Err() == nil {
+			size, err := b.backUp(reading, file, rate)
+			if bytes += size; err != nil && reading.Err() == nil {
+				return err
 			}
 		}
-	}()
-	return s
+		return nil
+	})
+	with, err := b.read(ctx, l)
+	partial := sizeOf(file + ".part")
+	stop()
+	err = errors.Join(err, backups.Wait())
+	return with, bytes + partial, err
 }
 
-// make makes a backup as the manual recommends on the host of a node.
-func (s *backups) make(ctx context.Context, program, rate, config string) error {
-	cmd := exec.CommandContext(ctx, "nice", program, "backup", s.file, "--rate", rate, "--config", config)
+// backUp makes a backup as the manual recommends on the host of a node, and deletes it again.
+func (b backupBench) backUp(ctx context.Context, file, rate string) (size int64, err error) {
+	cmd := exec.CommandContext(ctx, "nice", b.o.manykv, "backup", file, "--rate", rate, "--config", b.clientConfig())
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, stopTime
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("backup: %w: %s", err, strings.TrimSpace(string(out)))
+		return 0, fmt.Errorf("backup: %w: %s", err, strings.TrimSpace(string(out)))
 	}
-	s.bytes += sizeOf(s.file)
-	return os.Remove(s.file)
-}
-
-// stop stops the backups and returns how much they have read: random values are not compressed.
-func (s *backups) stop() (bytes int64, err error) {
-	partial := sizeOf(s.file + ".part")
-	s.cancel()
-	err = <-s.ended
-	return s.bytes + partial, err
+	return sizeOf(file), os.Remove(file)
 }
 
 // sizeOf returns 0 if there is no such file.

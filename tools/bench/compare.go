@@ -157,6 +157,15 @@ func (o *options) save(r *report, marker, text, svg string) error {
 	return errors.Join(errs...)
 }
 
+// publish prints a table, and puts it between the markers of a name in --into.
+func (o *options) publish(name, text string) error {
+	fmt.Println(text)
+	if o.into == "" {
+		return nil
+	}
+	return insert(o.into, name, text)
+}
+
 // insert replaces the part of a Markdown file between <!-- name --> and <!-- /name -->.
 func insert(file, name, text string) error {
 	before, after, err := cutAtMarkers(file, name)

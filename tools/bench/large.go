@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/benchload"
+	"github.com/manykv/manykv/internal/wait"
 )
 
 // largeMemory is the default of the Helm chart: far less than the data set of --large.
@@ -31,11 +32,11 @@ func runLarge(ctx context.Context, o *options, about *report) (err error) {
 	if err := s.printReads(ctx, "before `kill -9`"); err != nil {
 		return err
 	}
-	if err := errors.Join(s.kill(0), s.shutDown()); err != nil {
+	if err := s.kill(0); err != nil {
 		return err
 	}
-	started := time.Now()
-	if err := s.start(ctx); err != nil {
+	started, err := s.restart(ctx)
+	if err != nil {
 		return err
 	}
 	if _, err := s.measure(ctx, "get-many", 1, askEvery); err != nil {
@@ -55,7 +56,7 @@ func (s *subject) fillInTenths(ctx context.Context) error {
 		since, had := time.Now(), int64(0)
 		for tenth := int64(1); tenth <= tenths; tenth++ {
 			for seen.Keys.Load() < tenth*int64(s.o.keys)/tenths {
-				if pause(filling, askEvery) != nil {
+				if !wait.For(filling, askEvery) {
 					return
 				}
 			}

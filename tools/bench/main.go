@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"iter"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -209,22 +210,35 @@ func given(name string) (found bool) {
 	return found
 }
 
-// serve starts three manykv nodes, calls use and stops them.
-func serve(ctx context.Context, o *options, use func(*running, *processes) error) (err error) {
-	nodes, err := newProcesses("manykv")
-	if err != nil {
-		return err
+// inTurn yields the round and each item, for a number of rounds. Each round begins with another item, because the
+// machine's speed changes over time.
+func inTurn[T any](rounds int, items []T) iter.Seq2[int, T] {
+	return func(yield func(int, T) bool) {
+		for round := range rounds {
+			for i := range items {
+				if !yield(round, items[(round+i)%len(items)]) {
+					return
+				}
+			}
+		}
 	}
-	defer func() { err = errors.Join(err, nodes.remove()) }()
-	s, err := startManykv(ctx, nodes, o)
-	if err != nil {
-		return fmt.Errorf("%w; %s", err, nodes.logTails())
-	}
-	defer func() { err = errors.Join(err, s.close()) }()
-	return use(s, nodes)
 }
 
 const callTimeout = 30 * time.Second
+
+// load returns the load that the flags describe.
+func (o *options) load(store benchload.Store, callers int) *benchload.Load {
+	return &benchload.Load{Store: store, Batch: o.batch, ValueSize: o.value, Keys: o.keys, Callers: callers, Duration: o.duration, Timeout: callTimeout}
+}
+
+// measureOp measures one operation. Any failed call is an error.
+func measureOp(ctx context.Context, l *benchload.Load, op string) (benchload.Result, error) {
+	r := l.Measure(ctx, op, new(benchload.Seen))
+	if r.Errors > 0 && ctx.Err() == nil {
+		return r, fmt.Errorf("%d calls failed, the first: %s", r.Errors, r.FirstError)
+	}
+	return r, context.Cause(ctx)
+}
 
 // command returns the command that repeats the measurement, without flags that only name
 // programs and files.

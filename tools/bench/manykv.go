@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/freeport"
@@ -20,20 +22,60 @@ import (
 // defaultMemory is the value of --memory that leaves the setting to the nodes.
 const defaultMemory = "default"
 
-// startManykv starts `manykv up` with its defaults.
-func startManykv(ctx context.Context, p *processes, o *options) (*running, error) {
-	dir := filepath.Join(p.dir, "manykv")
-	if err := p.run(o.manykv, "up", "--dir", dir, "--shards", fmt.Sprint(o.shards)); err != nil {
-		return nil, err
+// manykvPath returns the path of manykv's directory, or of a file in it.
+func (p *processes) manykvPath(file string) string { return filepath.Join(p.dir, "manykv", file) }
+
+// clientConfig returns the path of the configuration for manykv's clients.
+func (p *processes) clientConfig() string { return p.manykvPath("client.toml") }
+
+// up starts `manykv up`, with more flags if any are given.
+func (p *processes) up(o *options, flags ...string) error {
+	return p.run(o.manykv, append([]string{"up", "--dir", p.manykvPath(""), "--shards", fmt.Sprint(o.shards)}, flags...)...)
+}
+
+// cluster is three manykv nodes with default settings, for the modes that measure manykv alone.
+type cluster struct {
+	*processes
+	*running
+}
+
+// serve starts a cluster, calls use and stops the cluster.
+func serve(ctx context.Context, o *options, about *report, use func(cluster) error) (err error) {
+	p, err := newProcesses("manykv")
+	if err != nil {
+		return err
 	}
-	return connectManykv(ctx, o, dir)
+	defer func() { err = errors.Join(err, p.remove()) }()
+	if err := p.up(o); err != nil {
+		return p.withLogs(err)
+	}
+	s, err := connectManykv(ctx, p, o)
+	if err != nil {
+		return p.withLogs(err)
+	}
+	defer func() { err = errors.Join(err, s.close()) }()
+	about.addVersion(s.version)
+	return use(cluster{p, s})
+}
+
+// cpuDuring returns the CPU time that the nodes use while work runs.
+func (c cluster) cpuDuring(work func() error) (time.Duration, error) {
+	parent := c.all[0].Process.Pid
+	before, err := childrenCPU(parent)
+	if err != nil {
+		return 0, err
+	}
+	if err := work(); err != nil {
+		return 0, err
+	}
+	after, err := childrenCPU(parent)
+	return after - before, err
 }
 
 // startServers starts each node with `manykv server`, so that it can have settings, and be restarted or killed.
 func startServers(ctx context.Context, p *processes, o *options, count int, smallCaches bool) (*running, error) {
-	dir := filepath.Join(p.dir, "manykv")
-	if _, err := os.Stat(dir); err != nil {
-		if err := createCluster(ctx, p, o, dir, count); err != nil {
+	if _, err := os.Stat(p.manykvPath("")); err != nil {
+		if err := createCluster(ctx, p, o, count); err != nil {
 			return nil, err
 		}
 	}
@@ -44,7 +86,7 @@ func startServers(ctx context.Context, p *processes, o *options, count int, smal
 	var urls []string
 	for i := range count {
 		addr := fmt.Sprintf("127.0.0.1:%d", first+i)
-		args := []string{"server", "--config", filepath.Join(dir, fmt.Sprintf("n%d.toml", i+1)), "--http", addr, "--pprof"}
+		args := []string{"server", "--config", p.manykvPath(fmt.Sprintf("n%d.toml", i+1)), "--http", addr, "--pprof"}
 		if o.memory != defaultMemory {
 			args = append(args, "--memory", o.memory)
 		}
@@ -66,7 +108,7 @@ func startServers(ctx context.Context, p *processes, o *options, count int, smal
 		}
 	}
 	progress("manykv  has processes %v, with metrics and profiles at %v", p.pids(), urls)
-	r, err := connectManykv(ctx, o, dir)
+	r, err := connectManykv(ctx, p, o)
 	if err != nil {
 		return nil, err
 	}
@@ -74,13 +116,13 @@ func startServers(ctx context.Context, p *processes, o *options, count int, smal
 	return r, nil
 }
 
-// createCluster runs `manykv up` until it has founded a cluster in dir.
-func createCluster(ctx context.Context, p *processes, o *options, dir string, count int) error {
+// createCluster runs `manykv up` until it has founded a cluster.
+func createCluster(ctx context.Context, p *processes, o *options, count int) error {
 	first, err := freeport.Row(count)
 	if err != nil {
 		return err
 	}
-	if err := p.run(o.manykv, "up", "--dir", dir, "--nodes", fmt.Sprint(count), "--port", fmt.Sprint(first), "--shards", fmt.Sprint(o.shards)); err != nil {
+	if err := p.up(o, "--nodes", fmt.Sprint(count), "--port", fmt.Sprint(first)); err != nil {
 		return err
 	}
 	err = p.await(ctx, func(context.Context) error {
@@ -93,31 +135,43 @@ func createCluster(ctx context.Context, p *processes, o *options, dir string, co
 	return errors.Join(err, p.stop())
 }
 
-// connectManykv opens the benchmark's bucket in the cluster in dir, and creates it if necessary.
-func connectManykv(ctx context.Context, o *options, dir string) (*running, error) {
+// bucketName is the bucket of all measurements through the Go client.
+const bucketName = "bench"
+
+// openClient opens a manykv client. A timeout of 0 keeps that of the configuration.
+func (p *processes) openClient(ctx context.Context, timeout time.Duration) (*client.Client, error) {
+	cfg, err := client.LoadConfig(p.clientConfig())
+	if err != nil {
+		return nil, err
+	}
+	cfg.Timeout = cmp.Or(timeout, cfg.Timeout)
+	return client.Open(ctx, cfg)
+}
+
+// connectManykv opens the benchmark's bucket, and creates it if necessary.
+func connectManykv(ctx context.Context, p *processes, o *options) (*running, error) {
 	var c *client.Client
 	var b *client.Bucket
-	err := await(ctx, func(ctx context.Context) error {
-		cfg, err := client.LoadConfig(filepath.Join(dir, "client.toml"))
-		if err != nil {
-			return err
-		}
-		cfg.Timeout = callTimeout
+	err := await(ctx, func(ctx context.Context) (err error) {
 		if c == nil {
-			if c, err = client.Open(ctx, cfg); err != nil {
+			if c, err = p.openClient(ctx, callTimeout); err != nil {
 				return err
 			}
 		}
-		if err := c.CreateBucket(ctx, "bench"); err != nil && !errors.Is(err, kv.ErrExists) {
+		if err := c.CreateBucket(ctx, bucketName); err != nil && !errors.Is(err, kv.ErrExists) {
 			return err
 		}
-		b, err = c.Bucket(ctx, "bench")
+		b, err = c.Bucket(ctx, bucketName)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &running{store: b, version: "manykv " + strings.TrimPrefix(output(ctx, o.manykv, "version"), "manykv "), close: c.Close}, nil
+	return &running{store: b, version: manykvVersion(ctx, o.manykv), close: c.Close}, nil
+}
+
+func manykvVersion(ctx context.Context, program string) string {
+	return "manykv " + strings.TrimPrefix(output(ctx, program, "version"), "manykv ")
 }
 
 // memoryNote describes the memory setting of manykv's nodes.

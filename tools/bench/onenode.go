@@ -112,16 +112,13 @@ func (c *oneNode) load(ctx context.Context) error {
 // alternate measures the stores in turn, beginning each round with another one, and records the medians.
 func (c *oneNode) alternate(label string, stores []*subject, measure func(*subject) (benchload.Result, error)) error {
 	speeds := make(map[*subject][]float64)
-	for round := range c.o.rounds {
-		for i := range stores {
-			s := stores[(round+i)%len(stores)]
-			r, err := measure(s)
-			if err != nil {
-				return err
-			}
-			progress("%-7s   round %d: %s", s.name, round+1, summary(r))
-			speeds[s] = append(speeds[s], r.KeysPerSec)
+	for round, s := range inTurn(c.o.rounds, stores) {
+		r, err := measure(s)
+		if err != nil {
+			return err
 		}
+		progress("%-7s   round %d: %s", s.name, round+1, summary(r))
+		speeds[s] = append(speeds[s], r.KeysPerSec)
 	}
 	for _, s := range stores {
 		c.record(label+", keys/s", s, median(speeds[s]))
@@ -132,7 +129,7 @@ func (c *oneNode) alternate(label string, stores []*subject, measure func(*subje
 // warmReads warms the stores up and measures get-many.
 func (c *oneNode) warmReads(ctx context.Context, label string, stores []*subject) error {
 	for _, s := range stores {
-		if err := s.warmUp(ctx, oneNodeCallers, c.o.warmUp); err != nil {
+		if err := s.warmUp(ctx, oneNodeCallers); err != nil {
 			return err
 		}
 	}
@@ -155,11 +152,8 @@ func (c *oneNode) restart(ctx context.Context) error {
 		return nil
 	}
 	s := c.all[0]
-	if err := s.shutDown(); err != nil {
-		return err
-	}
-	started := time.Now()
-	if err := s.start(ctx); err != nil {
+	started, err := s.restart(ctx)
+	if err != nil {
 		return err
 	}
 	r, err := s.measureRecovery(ctx, oneNodeCallers, started)
@@ -221,20 +215,17 @@ func (c *oneNode) smallCaches(ctx context.Context) error {
 
 // resize restarts a store with small or with default caches.
 func (s *subject) resize(ctx context.Context, small bool) error {
-	if err := s.shutDown(); err != nil {
-		return err
-	}
 	s.smallCaches = small
-	if err := s.start(ctx); err != nil {
+	if _, err := s.restart(ctx); err != nil {
 		return err
 	}
 	return s.settle(ctx)
 }
 
 func (c *oneNode) disk(ctx context.Context, stores []*subject) error {
-	for _, s := range stores {
-		if !c.o.rows.has("small-cache") { // which has loaded the tables' indexes
-			if err := s.warmUp(ctx, oneNodeCallers, c.o.warmUp); err != nil {
+	if !c.o.rows.has("small-cache") { // which has loaded the tables' indexes
+		for _, s := range stores {
+			if err := s.warmUp(ctx, oneNodeCallers); err != nil {
 				return err
 			}
 		}
@@ -302,7 +293,7 @@ func (c *oneNode) writes(op, label string) func(context.Context) error {
 				}
 			}
 			if op == "half" {
-				if err := s.warmUp(ctx, oneNodeCallers, c.o.warmUp); err != nil {
+				if err := s.warmUp(ctx, oneNodeCallers); err != nil {
 					return err
 				}
 			}

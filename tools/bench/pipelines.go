@@ -147,7 +147,7 @@ func runPipelines(ctx context.Context, o *options, about *report) (err error) {
 	defer func() { err = errors.Join(err, p.remove()) }()
 	targets, err := startPortTargets(ctx, p, o)
 	if err != nil {
-		return fmt.Errorf("%w; %s", err, p.logTails())
+		return p.withLogs(err)
 	}
 	value := strings.Repeat("x", o.value)
 	clients := make(map[string]*redis.Client)
@@ -166,14 +166,10 @@ func runPipelines(ctx context.Context, o *options, about *report) (err error) {
 			return err
 		}
 	}
-	about.Versions = []string{"manykv " + strings.TrimPrefix(output(ctx, o.manykv, "version"), "manykv "), redisVersion(ctx, o.redis)}
+	about.Versions = []string{manykvVersion(ctx, o.manykv), redisVersion(ctx, o.redis)}
 	text := fmt.Sprintf("%s%s keys, values of %d bytes; medians of %d rounds.\n\n%s",
 		about.heading(), thousands(float64(o.keys)), o.value, o.rounds, idiomTable(append(writes, reads...)))
-	fmt.Println(text)
-	if o.into == "" {
-		return nil
-	}
-	return insert(o.into, "pipelines", text)
+	return o.publish("pipelines", text)
 }
 
 // measureIdioms measures each idiom on each server in turn, because the machine's speed changes over time.

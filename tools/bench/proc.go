@@ -52,6 +52,15 @@ func cpuTime(field int, pids ...int) (total time.Duration, found int, err error)
 	return total, found, nil
 }
 
+// childrenCPU returns the CPU time that the children of a process have used so far.
+func childrenCPU(parent int) (time.Duration, error) {
+	total, found, err := cpuTime(statParent, parent)
+	if err == nil && found != nodes {
+		err = fmt.Errorf("process %d has %d children, want %d nodes", parent, found, nodes)
+	}
+	return total, err
+}
+
 // bytes returns the sum of a figure of all processes, such as read_bytes in /proc/PID/io or VmRSS in
 // /proc/PID/status.
 func (p *processes) bytes(file, name string) (sum float64, err error) {

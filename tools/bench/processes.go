@@ -124,6 +124,14 @@ func (p *processes) logTails() string {
 	return text
 }
 
+// withLogs adds the last part of each log to an error, unless it is nil.
+func (p *processes) withLogs(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w; %s", err, p.logTails())
+}
+
 // await calls ready until it returns nil.
 func await(ctx context.Context, ready func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, startTime)
@@ -137,6 +145,13 @@ func await(ctx context.Context, ready func(context.Context) error) error {
 			return err
 		}
 	}
+}
+
+func pause(ctx context.Context, d time.Duration) error {
+	if !wait.For(ctx, d) {
+		return context.Cause(ctx)
+	}
+	return nil
 }
 
 // newProcesses returns processes with a temporary directory of their own. The caller must call remove.

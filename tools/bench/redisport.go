@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -96,14 +95,14 @@ func runRedisPort(ctx context.Context, o *options, about *report) (err error) {
 		err = targets.addLeaseNode(ctx, p, o)
 	}
 	if err != nil {
-		return fmt.Errorf("%w; %s", err, p.logTails())
+		return p.withLogs(err)
 	}
 	primary, err := startRedis(ctx, p, o.redis, nodes)
 	if err != nil {
-		return fmt.Errorf("%w; %s", err, p.logTails())
+		return p.withLogs(err)
 	}
 	defer func() { err = errors.Join(err, primary.close()) }()
-	about.Versions = []string{"manykv " + strings.TrimPrefix(output(ctx, o.manykv, "version"), "manykv "), primary.version}
+	about.Versions = []string{manykvVersion(ctx, o.manykv), primary.version}
 
 	rows := portRows(strings.Repeat("x", o.value))
 	for _, r := range rows {
@@ -117,11 +116,7 @@ func runRedisPort(ctx context.Context, o *options, about *report) (err error) {
 	}
 	text := fmt.Sprintf("%s%d connections, values of %d bytes, %d keys; %v of each store in turn, %d rounds. Requests per second, and medians of the ratios.\n\n%s\n%s",
 		about.heading(), benchmarkClients, o.value, o.keys, o.duration, o.rounds, portTable(rows), waiting)
-	fmt.Println(text)
-	if o.into == "" {
-		return nil
-	}
-	return insert(o.into, "door", text)
+	return o.publish("door", text)
 }
 
 // startPortTargets starts a cluster and a single Redis server, with the same data.
@@ -137,8 +132,7 @@ func startPortTargets(ctx context.Context, p *processes, o *options) (*portTarge
 	if err != nil {
 		return nil, err
 	}
-	dir := filepath.Join(p.dir, "manykv")
-	if err := p.run(o.manykv, "up", "--dir", dir, "--shards", fmt.Sprint(o.shards), "--redis", fmt.Sprint(first)); err != nil {
+	if err := p.up(o, "--redis", fmt.Sprint(first)); err != nil {
 		return nil, err
 	}
 	t := &portTargets{names: []string{redisAlone, manykvPort}, ports: map[string]int{redisAlone: alone, manykvPort: first}}
@@ -147,14 +141,13 @@ func startPortTargets(ctx context.Context, p *processes, o *options) (*portTarge
 
 // addLeaseNode restarts the second node with lease reads, and adds it as a target.
 func (t *portTargets) addLeaseNode(ctx context.Context, p *processes, o *options) error {
-	dir := filepath.Join(p.dir, "manykv")
-	if err := endByPID(ctx, filepath.Join(dir, "n2.pid")); err != nil {
+	if err := endByPID(ctx, p.manykvPath("n2.pid")); err != nil {
 		return err
 	}
-	if err := p.run(o.manykv, "server", "--config", filepath.Join(dir, "n2.toml"), "--redis-read", "lease"); err != nil {
+	if err := p.run(o.manykv, "server", "--config", p.manykvPath("n2.toml"), "--redis-read", "lease"); err != nil {
 		return err
 	}
-	out, err := exec.CommandContext(ctx, o.manykv, "status", "--config", filepath.Join(dir, "client.toml"), "--wait", startTime.String()).CombinedOutput()
+	out, err := exec.CommandContext(ctx, o.manykv, "status", "--config", p.clientConfig(), "--wait", startTime.String()).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("status: %w: %s", err, out)
 	}
@@ -207,24 +200,18 @@ func (t *portTargets) fill(ctx context.Context, o *options) error {
 // measure runs redis-benchmark with the command on each server in turn.
 func (r *portRow) measure(ctx context.Context, o *options, t *portTargets) error {
 	requests := make(map[string]int)
-	for round := range o.rounds + 1 { // the first one is a warm-up
-		for i := range t.names {
-			name := t.names[(round+i)%len(t.names)]
-			if name == manykvLease && !r.reads {
-				continue
-			}
-			if round == 0 {
-				requests[name] = firstRequests
-			}
-			speed, err := r.benchmark(ctx, o, t.ports[name], requests[name])
-			if err != nil {
-				return fmt.Errorf("%s on %s: %w", r.name, name, err)
-			}
-			requests[name] = max(firstRequests, int(speed*o.duration.Seconds()))
-			if round > 0 {
-				r.speed[name] = append(r.speed[name], speed)
-				fmt.Fprintf(os.Stderr, "%-12s pipeline %2d  %-20s %9.0f requests/s\n", r.name, r.pipeline, name, speed)
-			}
+	for round, name := range inTurn(o.rounds+1, t.names) { // the first round is a warm-up
+		if name == manykvLease && !r.reads {
+			continue
+		}
+		speed, err := r.benchmark(ctx, o, t.ports[name], max(firstRequests, requests[name]))
+		if err != nil {
+			return fmt.Errorf("%s on %s: %w", r.name, name, err)
+		}
+		requests[name] = int(speed * o.duration.Seconds())
+		if round > 0 {
+			r.speed[name] = append(r.speed[name], speed)
+			fmt.Fprintf(os.Stderr, "%-12s pipeline %2d  %-20s %9.0f requests/s\n", r.name, r.pipeline, name, speed)
 		}
 	}
 	return nil
@@ -250,7 +237,6 @@ func compareWithWait(ctx context.Context, o *options, primary benchload.Store, p
 	c := redis.NewClient(&redis.Options{Addr: fmt.Sprintf("127.0.0.1:%d", port), PoolSize: 2 * benchmarkClients, ReadTimeout: callTimeout, WriteTimeout: callTimeout})
 	defer func() { _ = c.Close() }() // no calls are in progress
 	stores := map[string]benchload.Store{redisWait: primary, manykvPort: redisStore{c: c}}
-	names := []string{redisWait, manykvPort}
 	var b strings.Builder
 	fmt.Fprintf(&b, "| writes by go-redis | %s | %s | ÷ |\n|---|--:|--:|--:|\n", redisWait, manykvPort)
 	for _, row := range []struct {
@@ -258,23 +244,18 @@ func compareWithWait(ctx context.Context, o *options, primary benchload.Store, p
 		batch    int
 	}{{"SET", "set", 1}, {"MSET of 10", "set-many", 10}, {"MSET of 100", "set-many", 100}} {
 		speed := make(map[string][]float64)
-		for round := range o.rounds + 1 {
-			for i := range names {
-				name := names[(round+i)%len(names)]
-				l := &benchload.Load{Store: stores[name], Batch: row.batch, ValueSize: o.value, Keys: o.keys, Callers: benchmarkClients, Duration: o.duration, Timeout: callTimeout}
-				if err := l.Check(kv.Limits{}.WithDefaults()); err != nil {
-					return "", err
-				}
-				got := l.Measure(ctx, row.op, new(benchload.Seen))
-				if ctx.Err() != nil {
-					return "", context.Cause(ctx)
-				}
-				if got.Errors > 0 {
-					return "", fmt.Errorf("%s on %s: %d calls failed, the first: %s", row.name, name, got.Errors, got.FirstError)
-				}
-				if round > 0 {
-					speed[name] = append(speed[name], got.KeysPerSec/float64(row.batch))
-				}
+		for round, name := range inTurn(o.rounds+1, []string{redisWait, manykvPort}) {
+			l := o.load(stores[name], benchmarkClients)
+			l.Batch = row.batch
+			if err := l.Check(kv.Limits{}.WithDefaults()); err != nil {
+				return "", err
+			}
+			got, err := measureOp(ctx, l, row.op)
+			if err != nil {
+				return "", fmt.Errorf("%s on %s: %w", row.name, name, err)
+			}
+			if round > 0 {
+				speed[name] = append(speed[name], got.KeysPerSec/float64(row.batch))
 			}
 		}
 		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", row.name, thousands(median(speed[redisWait])), thousands(median(speed[manykvPort])), ratioOf(speed[manykvPort], speed[redisWait]))
@@ -294,13 +275,4 @@ func portTable(rows []*portRow) string {
 		}
 	}
 	return b.String()
-}
-
-// ratioOf returns the median of the rounds' ratios.
-func ratioOf(mine, theirs []float64) string {
-	ratios := make([]float64, len(mine))
-	for i := range mine {
-		ratios[i] = mine[i] / theirs[i]
-	}
-	return fmt.Sprintf("**%.2f**", median(ratios))
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/benchload"
-	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -25,39 +24,33 @@ var shardOps = list{"set-many", "get-many"}
 
 const shardCallers = 16
 
-// shardRun holds the measurements of a cluster in one round.
-type shardRun struct {
-	idle  float64   // CPU usage of all nodes without calls, in percent of one core
-	speed []float64 // keys per second of each of shardOps
+// shardRow holds the measurements with a number of shards, by round.
+type shardRow struct {
+	shards int
+	idle   []float64            // CPU usage of all nodes without calls, in percent of one core
+	speed  map[string][]float64 // keys per second, by operation
 }
 
-// runShards measures manykv with each number of shards in turn, starting with another one in
-// each round, and prints a table.
+// runShards measures manykv with each number of shards in turn, and prints a table.
 func runShards(ctx context.Context, o *options, about *report) error {
-	counts, err := shardCounts(o)
+	rows, err := shardRows(o)
 	if err != nil {
 		return err
 	}
-	runs := make([][]shardRun, len(counts)) // by number of shards, by round
-	for round := range o.rounds {
-		for i := range counts {
-			at := (round + i) % len(counts)
-			one := *o
-			one.shards = counts[at]
-			r, version, err := measureShards(ctx, &one)
-			if err != nil {
-				return fmt.Errorf("%d shards: %w", one.shards, err)
-			}
-			runs[at], about.Versions = append(runs[at], r), []string{version}
+	for _, r := range inTurn(o.rounds, rows) {
+		one := *o
+		one.shards = r.shards
+		if err := serve(ctx, &one, about, func(c cluster) error { return r.measure(ctx, o, c) }); err != nil {
+			return fmt.Errorf("%d shards: %w", r.shards, err)
 		}
 	}
 	fmt.Printf("%sThree nodes: %v without calls, then %v of each operation by %d callers, batches of %d keys, random values of %d bytes, %d keys; medians of %d.\n\n%s",
-		about.heading(), o.idle, o.duration, shardCallers, o.batch, o.value, o.keys, o.rounds, shardTable(counts, runs))
+		about.heading(), o.idle, o.duration, shardCallers, o.batch, o.value, o.keys, o.rounds, shardTable(rows))
 	return nil
 }
 
-// shardCounts returns the numbers in --each-shards, or an error if other flags conflict with it.
-func shardCounts(o *options) (counts []int, err error) {
+// shardRows returns a row for each number in --each-shards, or an error if other flags conflict with it.
+func shardRows(o *options) (rows []*shardRow, err error) {
 	flag.Visit(func(f *flag.Flag) {
 		if slices.Contains([]string{"stores", "callers", "rows", "shards", "dir", "into"}, f.Name) {
 			err = errors.Join(err, fmt.Errorf("--%s cannot be used with --each-shards", f.Name))
@@ -71,60 +64,53 @@ func shardCounts(o *options) (counts []int, err error) {
 		if notNumber != nil || n < 1 {
 			err = errors.Join(err, fmt.Errorf("--each-shards %q, want numbers from 1, separated by commas", word))
 		}
-		counts = append(counts, n)
+		rows = append(rows, &shardRow{shards: n, speed: make(map[string][]float64)})
 	}
-	return counts, err
+	return rows, err
 }
 
-func measureShards(ctx context.Context, o *options) (r shardRun, version string, err error) {
-	err = serve(ctx, o, func(s *running, nodes *processes) error {
-		version = s.version
-		if r.idle, err = idleCPU(ctx, nodes.all[0].Process.Pid, o.idle); err != nil {
-			return err
+func (r *shardRow) measure(ctx context.Context, o *options, c cluster) error {
+	idle, err := c.idleCPU(ctx, o.idle)
+	if err != nil {
+		return err
+	}
+	r.idle = append(r.idle, idle)
+	fmt.Fprintf(os.Stderr, "%d shards: idle nodes take %.1f %% of a core\n", r.shards, idle)
+	l := o.load(c.store, shardCallers)
+	if err := l.Check(kv.Limits{}.WithDefaults()); err != nil {
+		return err
+	}
+	if err := l.Fill(ctx, new(benchload.Seen)); err != nil {
+		return fmt.Errorf("fill: %w", c.withLogs(err))
+	}
+	for _, op := range shardOps {
+		got, err := measureOp(ctx, l, op)
+		if err != nil {
+			return fmt.Errorf("%s: %w", op, c.withLogs(err))
 		}
-		fmt.Fprintf(os.Stderr, "%d shards: idle nodes take %.1f %% of a core\n", o.shards, r.idle)
-		l := &benchload.Load{Store: s.store, Batch: o.batch, ValueSize: o.value, Keys: o.keys, Callers: shardCallers, Duration: o.duration, Timeout: callTimeout}
-		if err := l.Check(kv.Limits{}.WithDefaults()); err != nil {
-			return err
-		}
-		if err := l.Fill(ctx, new(benchload.Seen)); err != nil {
-			return fmt.Errorf("fill: %w; %s", err, nodes.logTails())
-		}
-		for _, op := range shardOps {
-			got := l.Measure(ctx, op, new(benchload.Seen))
-			if got.Errors > 0 {
-				return fmt.Errorf("%s: %d calls failed, the first: %s; %s", op, got.Errors, got.FirstError, nodes.logTails())
-			}
-			progress("%d shards: %s: %s", o.shards, op, summary(got))
-			r.speed = append(r.speed, got.KeysPerSec)
-		}
-		return context.Cause(ctx)
-	})
-	return r, version, err
+		progress("%d shards: %s: %s", r.shards, op, summary(got))
+		r.speed[op] = append(r.speed[op], got.KeysPerSec)
+	}
+	return nil
 }
 
 // shardTable returns a table of medians, with the cost per key relative to the first number of
 // shards in the same round: the machine's speed varies more between rounds.
-func shardTable(counts []int, runs [][]shardRun) string {
+func shardTable(rows []*shardRow) string {
 	var b strings.Builder
 	b.WriteString("| shards | idle nodes, of one core |")
 	for _, op := range shardOps {
 		fmt.Fprintf(&b, " %s keys/s | cost per key |", op)
 	}
 	fmt.Fprintf(&b, "\n|--:|--:|%s\n", strings.Repeat("--:|--:|", len(shardOps)))
-	for at, count := range counts {
-		var idle []float64
-		for _, r := range runs[at] {
-			idle = append(idle, r.idle)
-		}
-		fmt.Fprintf(&b, "| %d | %.1f %% |", count, median(idle))
-		for op := range shardOps {
-			var speed, more []float64
-			for round, r := range runs[at] {
-				speed = append(speed, r.speed[op])
-				more = append(more, 100*(runs[0][round].speed[op]/r.speed[op]-1))
+	for at, r := range rows {
+		fmt.Fprintf(&b, "| %d | %.1f %% |", r.shards, median(r.idle))
+		for _, op := range shardOps {
+			var more []float64
+			for round, speed := range r.speed[op] {
+				more = append(more, 100*(rows[0].speed[op][round]/speed-1))
 			}
-			fmt.Fprintf(&b, " %s |", thousands(median(speed)))
+			fmt.Fprintf(&b, " %s |", thousands(median(r.speed[op])))
 			switch {
 			case at == 0:
 				b.WriteString(" |")
@@ -139,38 +125,15 @@ func shardTable(counts []int, runs [][]shardRun) string {
 	return b.String()
 }
 
-func median(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
-
-// idleCPU returns the CPU usage of idle nodes, in percent of one core. The nodes are the children of
-// the process parent.
-func idleCPU(ctx context.Context, parent int, during time.Duration) (float64, error) {
+// idleCPU returns the CPU usage of idle nodes, in percent of one core.
+func (c cluster) idleCPU(ctx context.Context, during time.Duration) (float64, error) {
 	if err := pause(ctx, settleTime); err != nil {
 		return 0, err
 	}
-	before, err := childrenCPU(parent)
-	if err != nil {
-		return 0, err
-	}
-	began := time.Now()
-	if err := pause(ctx, during); err != nil {
-		return 0, err
-	}
-	after, err := childrenCPU(parent)
-	return 100 * (after - before).Seconds() / time.Since(began).Seconds(), err
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	if !wait.For(ctx, d) {
-		return context.Cause(ctx)
-	}
-	return nil
-}
-
-// childrenCPU returns the CPU time that the children of a process have used so far.
-func childrenCPU(parent int) (time.Duration, error) {
-	total, found, err := cpuTime(statParent, parent)
-	if err == nil && found != nodes {
-		err = fmt.Errorf("process %d has %d children, want %d nodes", parent, found, nodes)
-	}
-	return total, err
+	var began time.Time
+	cpu, err := c.cpuDuring(func() error {
+		began = time.Now()
+		return pause(ctx, during)
+	})
+	return 100 * cpu.Seconds() / time.Since(began).Seconds(), err
 }

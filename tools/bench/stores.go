@@ -52,15 +52,15 @@ func startEtcd(ctx context.Context, p *processes, o *options) (*running, error) 
 	if err != nil {
 		return nil, err
 	}
-	var cluster, endpoints []string
+	var members, endpoints []string
 	for i := range nodes {
-		cluster = append(cluster, fmt.Sprintf("m%d=http://127.0.0.1:%d", i, first+i))
+		members = append(members, fmt.Sprintf("m%d=http://127.0.0.1:%d", i, first+i))
 		endpoints = append(endpoints, fmt.Sprintf("http://127.0.0.1:%d", first+nodes+i))
 	}
 	for i := range nodes {
 		peer := fmt.Sprintf("http://127.0.0.1:%d", first+i)
 		if err := p.run(o.etcd, "--name", fmt.Sprintf("m%d", i), "--data-dir", filepath.Join(p.dir, fmt.Sprintf("m%d", i)),
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(cluster, ","),
+			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(members, ","),
 			"--listen-client-urls", endpoints[i], "--advertise-client-urls", endpoints[i],
 			"--quota-backend-bytes", fmt.Sprint(quota), "--log-level", "error", "--logger", "zap"); err != nil {
 			return nil, err

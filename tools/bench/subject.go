@@ -31,15 +31,13 @@ type subject struct {
 	name        string
 	count       int  // number of nodes
 	smallCaches bool // set to start the store with 128 MiB of cache
-	load        benchload.Load
+	load        *benchload.Load
 }
 
 // openSubject starts a store, in a directory that is temporary unless --keep is set.
 func openSubject(ctx context.Context, o *options, name string, count int) (s *subject, err error) {
-	s = &subject{processes: new(processes), o: o, name: name, count: count}
-	s.load = benchload.Load{
-		Batch: o.batch, ValueSize: o.value, Keys: o.keys, KeySize: keySize, Callers: 1, Duration: o.duration, Timeout: callTimeout, DeleteOnce: true,
-	}
+	s = &subject{processes: new(processes), o: o, name: name, count: count, load: o.load(nil, 1)}
+	s.load.KeySize, s.load.DeleteOnce = keySize, true
 	if err := s.load.Check(kv.Limits{}.WithDefaults()); err != nil {
 		return nil, err
 	}
@@ -87,6 +85,15 @@ func (s *subject) shutDown() (err error) {
 	return nil
 }
 
+// restart stops the store and starts it again. It returns when that start began.
+func (s *subject) restart(ctx context.Context) (started time.Time, err error) {
+	if err := s.shutDown(); err != nil {
+		return started, err
+	}
+	started = time.Now()
+	return started, s.start(ctx)
+}
+
 // remove stops the store and deletes its directory, unless --keep is set.
 func (s *subject) remove() error {
 	err := s.shutDown()
@@ -125,15 +132,16 @@ func (s *subject) fill(ctx context.Context, callers int, seen *benchload.Seen) (
 // measure measures one operation. Any failed call is an error.
 func (s *subject) measure(ctx context.Context, op string, callers int, d time.Duration) (benchload.Result, error) {
 	s.load.Callers, s.load.Duration = callers, d
-	r := s.load.Measure(ctx, op, new(benchload.Seen))
-	if r.Errors > 0 && ctx.Err() == nil {
-		return r, s.failed(op, fmt.Errorf("%d calls failed, the first: %s", r.Errors, r.FirstError))
+	r, err := measureOp(ctx, s.load, op)
+	if err != nil && ctx.Err() == nil {
+		err = s.failed(op, err)
 	}
-	return r, context.Cause(ctx)
+	return r, err
 }
 
 // warmUp reads the store's tables into the page cache, reads keys to fill its own caches, and lets it settle.
-func (s *subject) warmUp(ctx context.Context, callers int, d time.Duration) error {
+func (s *subject) warmUp(ctx context.Context, callers int) error {
+	d := s.o.warmUp
 	if !s.onDisk() {
 		d = min(d, time.Second) // only to open connections
 	}

@@ -33,7 +33,7 @@ func (r *report) addVersion(version string) { r.Versions = appendNew(r.Versions,
 // note adds a sentence to the caption.
 func (r *report) note(sentence string) { r.Notes = appendNew(r.Notes, sentence) }
 
-func appendNew(all []string, one string) []string {
+func appendNew[T comparable](all []T, one T) []T {
 	if slices.Contains(all, one) {
 		return all
 	}
@@ -59,20 +59,27 @@ func (r *report) caption() string {
 		r.heading(), thousands(float64(r.KeySpace)), keySize, r.ValueSize, r.Batch, r.Rounds, r.Seconds, r.WriteSeconds, strings.Join(r.Notes, " "))
 }
 
+// columns returns a column heading for each store. format has a verb for its title.
+func columns(format string, stores []string) (text string) {
+	for _, store := range stores {
+		text += " " + fmt.Sprintf(format, title(store)) + " |"
+	}
+	return text
+}
+
+// peers returns the stores other than manykv.
+func peers(stores []string) []string {
+	return slices.DeleteFunc(slices.Clone(stores), func(name string) bool { return name == "manykv" })
+}
+
 // oneNodeTable returns the comparison of single nodes as Markdown.
 func oneNodeTable(r *report) string {
 	names := slices.DeleteFunc(slices.Clone(allStores), func(name string) bool {
 		return !slices.ContainsFunc(r.Figures, func(f figure) bool { _, has := f.Values[name]; return has })
 	})
-	others := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "manykv" })
+	others := peers(names)
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s| one node, %d callers |", r.caption(), oneNodeCallers)
-	for _, name := range names {
-		fmt.Fprintf(&b, " %s |", title(name))
-	}
-	for _, name := range others {
-		fmt.Fprintf(&b, " ÷ %s |", title(name))
-	}
+	fmt.Fprintf(&b, "%s| one node, %d callers |%s%s", r.caption(), oneNodeCallers, columns("%s", names), columns("÷ %s", others))
 	fmt.Fprintf(&b, "\n|---|%s\n", strings.Repeat("--:|", len(names)+len(others)))
 	for _, f := range r.Figures {
 		fmt.Fprintf(&b, "| %s |", f.Label)
@@ -97,12 +104,9 @@ type row struct {
 	callers int
 }
 
-func (r *report) rows() []row {
-	var rows []row
-	for i := range r.Cells {
-		if one := (row{r.Cells[i].Op, r.Cells[i].Callers}); !slices.Contains(rows, one) {
-			rows = append(rows, one)
-		}
+func (r *report) rows() (rows []row) {
+	for _, c := range r.Cells {
+		rows = appendNew(rows, row{c.Op, c.Callers})
 	}
 	slices.SortStableFunc(rows, func(a, b row) int {
 		at := func(x row) int { return slices.IndexFunc(r.Cells, func(c measurement) bool { return c.Op == x.op }) }
@@ -111,12 +115,9 @@ func (r *report) rows() []row {
 	return rows
 }
 
-func (r *report) stores() []string {
-	var names []string
-	for i := range r.Cells {
-		if name := r.Cells[i].Store; !slices.Contains(names, name) {
-			names = append(names, name)
-		}
+func (r *report) stores() (names []string) {
+	for _, c := range r.Cells {
+		names = appendNew(names, c.Store)
 	}
 	return names
 }
@@ -141,39 +142,25 @@ func (r *report) cell(store string, at row) (measurement, bool) {
 func table(r *report) string {
 	var b strings.Builder
 	names := r.stores()
-	b.WriteString(r.caption())
-	fmt.Fprint(&b, "| | callers |")
-	for _, name := range names {
-		fmt.Fprintf(&b, " %s keys/s |", title(name))
-	}
-	for _, name := range names {
-		fmt.Fprintf(&b, " %s p50 / p99 ms |", title(name))
-	}
-	others := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "manykv" })
-	for _, name := range others {
-		fmt.Fprintf(&b, " ÷ %s |", title(name))
-	}
+	others := peers(names)
+	fmt.Fprintf(&b, "%s| | callers |%s%s%s", r.caption(), columns("%s keys/s", names), columns("%s p50 / p99 ms", names), columns("÷ %s", others))
 	fmt.Fprintf(&b, "\n|---|--:|%s\n", strings.Repeat("--:|", 2*len(names)+len(others)))
 	for _, at := range r.rows() {
-		fmt.Fprintf(&b, "| %s | %d |", at.op, at.callers)
+		mine, _ := r.cell("manykv", at)
+		var speeds, latencies, ratios string
 		for _, name := range names {
-			if c, measured := r.cell(name, at); measured {
-				fmt.Fprintf(&b, " %s |", thousands(c.KeysPerSec))
+			c, measured := r.cell(name, at)
+			if measured {
+				speeds += fmt.Sprintf(" %s |", thousands(c.KeysPerSec))
+				latencies += fmt.Sprintf(" %.2f / %.2f |", c.P50, c.P99)
 			} else {
-				b.WriteString(" - |")
+				speeds, latencies = speeds+" - |", latencies+" - |"
+			}
+			if name != "manykv" {
+				ratios += fmt.Sprintf(" %s |", quotient(mine.KeysPerSec, c.KeysPerSec))
 			}
 		}
-		for _, name := range names {
-			if c, measured := r.cell(name, at); measured {
-				fmt.Fprintf(&b, " %.2f / %.2f |", c.P50, c.P99)
-			} else {
-				b.WriteString(" - |")
-			}
-		}
-		for _, name := range others {
-			fmt.Fprintf(&b, " %s |", r.ratio(at, name))
-		}
-		b.WriteByte('\n')
+		fmt.Fprintf(&b, "| %s | %d |%s%s%s\n", at.op, at.callers, speeds, latencies, ratios)
 	}
 	return b.String()
 }
@@ -184,11 +171,15 @@ func (r *report) heading() string {
 		strings.Join(r.Versions, ", "), r.Machine, r.Disk, r.Command)
 }
 
-// ratio returns the ratio of manykv's keys per second to those of another store.
-func (r *report) ratio(at row, other string) string {
-	mine, _ := r.cell("manykv", at)
-	theirs, _ := r.cell(other, at)
-	return quotient(mine.KeysPerSec, theirs.KeysPerSec)
+func median(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
+
+// ratioOf returns the median of the rounds' ratios.
+func ratioOf(mine, theirs []float64) string {
+	ratios := make([]float64, len(mine))
+	for i := range mine {
+		ratios[i] = mine[i] / theirs[i]
+	}
+	return fmt.Sprintf("**%.2f**", median(ratios))
 }
 
 // quotient formats the ratio of two results, of which 0 means not measured.

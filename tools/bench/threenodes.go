@@ -59,7 +59,7 @@ func (s *subject) measureReplicated(ctx context.Context, r *report, callers []in
 		return err
 	}
 	most := slices.Max(callers)
-	if err := s.warmUp(ctx, most, s.o.warmUp); err != nil {
+	if err := s.warmUp(ctx, most); err != nil {
 		return err
 	}
 	leader := s.name == "manykv" && s.o.rows.has("leader")

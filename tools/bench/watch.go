@@ -1,16 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/benchload"
@@ -48,24 +50,20 @@ func watchRows() []*watchRow {
 
 func runWatch(ctx context.Context, o *options, about *report) error {
 	rows := watchRows()
-	err := serve(ctx, o, func(s *running, nodes *processes) error {
-		about.Versions = []string{s.version}
-		l := &benchload.Load{Store: s.store, Batch: o.batch, ValueSize: o.value, Keys: o.keys, Callers: watchCallers, Duration: o.duration, Timeout: callTimeout}
+	err := serve(ctx, o, about, func(c cluster) error {
+		l := o.load(c.store, watchCallers)
 		if err := l.Check(kv.Limits{}.WithDefaults()); err != nil {
 			return err
 		}
 		if err := l.Fill(ctx, new(benchload.Seen)); err != nil {
 			return err
 		}
-		for round := range o.rounds + 1 { // the first one is to warm up
-			for i := range rows {
-				row := rows[(round+i)%len(rows)]
-				if err := row.measure(ctx, o, l, filepath.Join(nodes.dir, "manykv", "client.toml")); err != nil {
-					return fmt.Errorf("watchers %s: %w; %s", row.name, err, nodes.logTails())
-				}
-				if round == 0 {
-					row.speed, row.quiet, row.loaded = nil, nil, nil
-				}
+		for round, row := range inTurn(o.rounds+1, rows) {
+			if err := row.measure(ctx, o, l, c); err != nil {
+				return fmt.Errorf("watchers %s: %w", row.name, c.withLogs(err))
+			}
+			if round == 0 { // a warm-up
+				row.speed, row.quiet, row.loaded = nil, nil, nil
 			}
 		}
 		return nil
@@ -73,25 +71,24 @@ func runWatch(ctx context.Context, o *options, about *report) error {
 	if err != nil {
 		return err
 	}
-	text := fmt.Sprintf("%sset-many by %d callers for %v, batches of %d keys, values of %d bytes, %d keys; medians of %d.\n\n%s",
+	fmt.Printf("%sset-many by %d callers for %v, batches of %d keys, values of %d bytes, %d keys; medians of %d.\n\n%s\n",
 		about.heading(), watchCallers, o.duration, o.batch, o.value, o.keys, o.rounds, watchTable(o.watchers, rows))
-	fmt.Println(text)
 	return nil
 }
 
-func (r *watchRow) measure(ctx context.Context, o *options, l *benchload.Load, config string) (err error) {
+func (r *watchRow) measure(ctx context.Context, o *options, l *benchload.Load, c cluster) (err error) {
 	w := &watchers{ended: make(chan error, 1)}
 	defer func() { err = errors.Join(err, w.close()) }()
 	ctx, w.stop = context.WithCancel(ctx)
 	heard := make(chan string, 1)
-	writer, err := w.open(ctx, config)
+	writer, err := w.open(ctx, c)
 	if err != nil {
 		return err
 	}
 	w.start(ctx, writer, eventPrefix, heard)
 	for i := 0; r.prefix != nil && i < o.watchers; i++ {
 		if i%watchesOfClient == 0 {
-			if writer, err = w.open(ctx, config); err != nil {
+			if writer, err = w.open(ctx, c); err != nil {
 				return err
 			}
 		}
@@ -101,17 +98,16 @@ func (r *watchRow) measure(ctx context.Context, o *options, l *benchload.Load, c
 	if r.quiet, err = w.measureDelays(ctx, writer, heard, eventTimes, r.quiet); err != nil {
 		return err
 	}
-	measured := make(chan benchload.Result, 1)
-	go func() { measured <- l.Measure(ctx, "set-many", new(benchload.Seen)) }()
-	for end := time.Now().Add(l.Duration); time.Now().Before(end); {
-		if r.loaded, err = w.measureDelays(ctx, writer, heard, 1, r.loaded); err != nil {
-			break
-		}
+	var got benchload.Result
+	var writes errgroup.Group
+	writes.Go(func() (err error) {
+		got, err = measureOp(ctx, l, "set-many")
+		return err
+	})
+	for end := time.Now().Add(l.Duration); err == nil && time.Now().Before(end); {
+		r.loaded, err = w.measureDelays(ctx, writer, heard, 1, r.loaded)
 	}
-	got := <-measured
-	if err == nil && got.Errors > 0 {
-		err = fmt.Errorf("%d calls failed, the first: %s", got.Errors, got.FirstError)
-	}
+	err = cmp.Or(err, writes.Wait())
 	r.speed = append(r.speed, got.KeysPerSec)
 	fmt.Fprintf(os.Stderr, "watchers %-28s %9.0f keys/s\n", r.name, got.KeysPerSec)
 	return err
@@ -126,18 +122,13 @@ type watchers struct {
 	ended   chan error // error of the first watch that ended too early
 }
 
-func (w *watchers) open(ctx context.Context, config string) (*client.Bucket, error) {
-	cfg, err := client.LoadConfig(config)
+func (w *watchers) open(ctx context.Context, c cluster) (*client.Bucket, error) {
+	one, err := c.openClient(ctx, callTimeout)
 	if err != nil {
 		return nil, err
 	}
-	cfg.Timeout = callTimeout
-	c, err := client.Open(ctx, cfg)
-	if err != nil {
-		return nil, err
-	}
-	w.clients = append(w.clients, c)
-	return c.Bucket(ctx, "bench")
+	w.clients = append(w.clients, one)
+	return one.Bucket(ctx, bucketName)
 }
 
 // start watches a prefix, and sends the values that are set to heard, unless it is nil.
