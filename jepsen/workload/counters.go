@@ -89,11 +89,7 @@ func (c *Counters) increment(ctx context.Context, one *caller, key string) error
 				return err
 			})
 		}
-		switch {
-		case err == nil:
-			return nil
-		case errors.Is(err, kv.ErrUnavailable) || errors.Is(err, kv.ErrBusy): // not applied
-		default:
+		if notApplied := errors.Is(err, kv.ErrUnavailable) || errors.Is(err, kv.ErrBusy); !notApplied {
 			return err
 		}
 	}

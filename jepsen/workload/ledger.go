@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -29,7 +28,7 @@ const (
 // check many more keys than a checker of histories. It is safe for concurrent use.
 type Ledger struct {
 	mu           sync.Mutex // guards the fields below
-	accounts     map[string]*account
+	accounts     map[string]account
 	acknowledged int // number of acknowledged writes of keys
 }
 
@@ -40,7 +39,7 @@ type account struct {
 }
 
 // NewLedger returns an empty ledger.
-func NewLedger() *Ledger { return &Ledger{accounts: make(map[string]*account)} }
+func NewLedger() *Ledger { return &Ledger{accounts: make(map[string]account)} }
 
 // Acknowledged returns how many writes of keys have been acknowledged.
 func (l *Ledger) Acknowledged() int {
@@ -67,7 +66,7 @@ func (l *Ledger) Write(ctx, running context.Context, bucket *client.Bucket, name
 				return fmt.Errorf("writer %s: %w", name, err)
 			}
 			if pace > 0 {
-				wait.For(running, time.Until(time.Now().Truncate(pace).Add(pace)))
+				awaitMultiple(running, pace)
 			}
 			if err != nil {
 				break // a key with an unknown write is never written again: only that one may come late
@@ -95,16 +94,13 @@ func (l *Ledger) note(pairs []kv.Pair, outcomes []kv.Outcome) {
 			continue
 		}
 		a := l.accounts[pairs[i].Key]
-		if a == nil {
-			a = &account{}
-			l.accounts[pairs[i].Key] = a
-		}
 		if outcomes[i] == kv.OutcomeApplied {
 			a.acknowledged = string(pairs[i].Value)
 			l.acknowledged++
 		} else {
 			a.maybe = append(a.maybe, string(pairs[i].Value))
 		}
+		l.accounts[pairs[i].Key] = a
 	}
 }
 
@@ -138,9 +134,6 @@ func (l *Ledger) compare(names []string, pairs []*kv.Pair) error {
 			found = string(pairs[i].Value)
 		}
 		a := l.accounts[name] // no value is empty: "" stands for none
-		if a == nil {
-			a = &account{}
-		}
 		if found != a.acknowledged && !slices.Contains(a.maybe, found) && len(wrong) < maxNamed {
 			wrong = append(wrong, fmt.Errorf("key %s has value %q, want the acknowledged %q or one of unknown outcome %q",
 				name, found, a.acknowledged, a.maybe))

@@ -56,7 +56,7 @@ func (l *Listing) fill(ctx context.Context, c *caller) error {
 		for i := range pairs {
 			pairs[i] = kv.Pair{Key: stableKey(from + i), Value: []byte("stays")}
 		}
-		err := c.call(ctx, longestCall, false, func(ctx context.Context, b *client.Bucket) error { return b.SetMany(ctx, pairs) })
+		err := c.call(ctx, func(ctx context.Context, b *client.Bucket) error { return b.SetMany(ctx, pairs) })
 		if err == nil {
 			from += batch
 		} else if !tolerated(err) {
@@ -74,7 +74,7 @@ func (l *Listing) churn(ctx, running context.Context, c *caller) error {
 			keys[i] = churnKey(c.rand.IntN(churnKeys))
 			pairs[i] = kv.Pair{Key: keys[i], Value: []byte("goes")}
 		}
-		err := c.call(ctx, longestCall, false, func(ctx context.Context, b *client.Bucket) error {
+		err := c.call(ctx, func(ctx context.Context, b *client.Bucket) error {
 			if c.rand.IntN(2) == 0 {
 				return b.SetMany(ctx, pairs)
 			}
@@ -93,16 +93,16 @@ func (l *Listing) list(ctx, running context.Context, c *caller) error {
 		err := l.scan(func(cursor uint64) (keys []string, next uint64, err error) {
 			for {
 				wait.For(running, listPace)
-				err = c.call(ctx, longestCall, false, func(ctx context.Context, b *client.Bucket) error {
+				err = c.call(ctx, func(ctx context.Context, b *client.Bucket) error {
 					keys, next, err = b.ListKeys(ctx, cursor)
 					return err
 				})
-				if err == nil || !tolerated(err) || ctx.Err() != nil || running.Err() != nil {
+				if !tolerated(err) || ctx.Err() != nil || running.Err() != nil {
 					return keys, next, err
 				}
 			}
 		})
-		if err != nil && (!tolerated(err) || errors.Is(err, errWrongListing)) {
+		if err != nil && !tolerated(err) {
 			return err
 		}
 	}

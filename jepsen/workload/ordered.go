@@ -105,7 +105,7 @@ func (o *Ordered) write(ctx context.Context, c *caller, retired, places []int, t
 		keys[i] = fmt.Sprint(placeName(place), retired[place])
 		pairs[i] = kv.Pair{Key: keys[i], Value: []byte("listed")}
 	}
-	return c.call(ctx, longestCall, false, func(ctx context.Context, b *client.Bucket) (err error) {
+	return c.call(ctx, func(ctx context.Context, b *client.Bucket) (err error) {
 		end := o.keys.write(keys, to)
 		switch to {
 		case absent:
@@ -155,7 +155,7 @@ func (o *Ordered) order(ctx, running context.Context, c *caller) error {
 // setOrdered repeats the call until it succeeds, also after the last fault, or until ctx ends.
 func (o *Ordered) setOrdered(ctx context.Context, c *caller, ordered bool) error {
 	for ; ctx.Err() == nil; wait.For(ctx, openPause) {
-		err := c.call(ctx, longestCall, false, func(ctx context.Context, _ *client.Bucket) error {
+		err := c.call(ctx, func(ctx context.Context, _ *client.Bucket) error {
 			return c.client.SetOrdered(ctx, o.Bucket, ordered)
 		})
 		if !tolerated(err) {
@@ -171,7 +171,7 @@ func (o *Ordered) list(ctx context.Context, c *caller) error {
 	if !l.ranged {
 		r = kv.Range{Prefix: r.Prefix}
 	}
-	return c.call(ctx, longestCall, false, func(ctx context.Context, b *client.Bucket) error {
+	return c.call(ctx, func(ctx context.Context, b *client.Bucket) error {
 		mayRefuse := l.ranged && (o.Reindex || !o.ordered.Load())
 		err := l.check(ctx, b, &o.keys, r)
 		if err == nil {

@@ -26,6 +26,16 @@ func (p *pipeline) add(check func(reply any, outcome kv.Outcome) error, words ..
 	p.commands, p.checks = append(p.commands, words), append(p.checks, check)
 }
 
+// read adds a command that changes nothing, so that its reply is checked only if it succeeds.
+func (p *pipeline) read(check func(reply any) error, words ...string) {
+	p.add(func(reply any, outcome kv.Outcome) error {
+		if outcome != kv.OutcomeApplied {
+			return nil
+		}
+		return check(reply)
+	}, words...)
+}
+
 // set adds a SET, or an MSET if there are several keys. They get first and the following multiples of setStep.
 func (p *pipeline) set(first int64, keys ...*privateKey) {
 	words := []string{"SET"}
@@ -90,10 +100,7 @@ func (p *pipeline) get(keys []*privateKey, counters []*sharedCounter) {
 	if len(reads) == 1 {
 		words[0] = "GET"
 	}
-	p.add(func(reply any, outcome kv.Outcome) error {
-		if outcome != kv.OutcomeApplied {
-			return nil
-		}
+	p.read(func(reply any) error {
 		values, _ := reply.([]any)
 		if len(reads) == 1 {
 			values = []any{reply}
@@ -112,12 +119,7 @@ func (p *pipeline) get(keys []*privateKey, counters []*sharedCounter) {
 
 // number adds a GET or an HGET.
 func (p *pipeline) number(c cell, read func(value int64) error) {
-	p.add(func(reply any, outcome kv.Outcome) error {
-		if outcome != kv.OutcomeApplied {
-			return nil
-		}
-		return readNumber(reply, read)
-	}, c.command("GET", "HGET")...)
+	p.read(func(reply any) error { return readNumber(reply, read) }, c.command("GET", "HGET")...)
 }
 
 // transaction adds the commands of another pipeline between MULTI and EXEC. A node must not refuse it for its keys.
@@ -136,8 +138,20 @@ func (p *pipeline) transaction(queued *pipeline) {
 	}, "EXEC")
 }
 
+// outcomeCounts has the number of commands with each outcome. It is safe for concurrent use.
+type outcomeCounts [kv.OutcomeApplied + 1]atomic.Int64
+
+// Done returns the number of commands that succeeded.
+func (c *outcomeCounts) Done() int { return int(c[kv.OutcomeApplied].Load()) }
+
+// figures describes the outcomes; commands says what was sent.
+func (c *outcomeCounts) figures(commands string) string {
+	return fmt.Sprintf("%d %s succeeded, %d were refused or not sent, %d of unknown outcome",
+		c.Done(), commands, c[kv.OutcomeNotApplied].Load(), c[kv.OutcomeUnknown].Load())
+}
+
 // send sends the pipeline, checks the replies, and counts the outcomes. answered is false if some replies are missing.
-func (p *pipeline) send(ctx context.Context, node *redisNode, counts *[kv.OutcomeApplied + 1]atomic.Int64) (answered bool, err error) {
+func (p *pipeline) send(ctx context.Context, node *redisNode, counts *outcomeCounts) (answered bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, pipelineTime)
 	defer cancel()
 	replies, failed := node.do(ctx, p.commands...)
@@ -324,6 +338,9 @@ func (c *sharedCounter) incremented(sum, floor int64, outcome kv.Outcome) error 
 	c.sums[sum] = true
 	return c.saw(sum, floor+1)
 }
+
+// final checks a value that was read after all increments.
+func (c *sharedCounter) final(value int64) error { return c.read(value, c.floor()) }
 
 func (c *sharedCounter) read(value, floor int64) error {
 	c.mu.Lock()

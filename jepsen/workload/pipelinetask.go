@@ -6,14 +6,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/errgroup"
-
-	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/kv"
 )
 
 // Pipelines has Redis clients send pipelines of SET, MSET, INCR, GET and MGET to the same node at the same moment,
@@ -24,13 +18,10 @@ type Pipelines struct {
 	Callers int
 	Seed    uint64
 
-	turn     atomic.Int64                        // selects the node that all callers use
-	outcomes [kv.OutcomeApplied + 1]atomic.Int64 // number of commands with each outcome
-
+	outcomeCounts
+	turn     atomic.Int64 // selects the node that all callers use
 	counters counterPool
-
-	mu   sync.Mutex    // guards keys, while callers run
-	keys []*privateKey // all private keys that were used
+	keys     used[*privateKey]
 }
 
 const (
@@ -50,31 +41,17 @@ const (
 
 // Run sends pipelines until running ends.
 func (t *Pipelines) Run(ctx, running context.Context) error {
-	all, ctx := errgroup.WithContext(ctx)
-	for i := range t.Callers {
-		c := &pipelineCaller{Pipelines: t, rand: rand.New(rand.NewPCG(t.Seed, uint64(i)))}
+	return eachCaller(ctx, t.Callers, t.Seed, func(ctx context.Context, _ int, random *rand.Rand) error {
+		c := &pipelineCaller{Pipelines: t, rand: random, next: setStep}
 		for _, addr := range t.Addrs {
 			c.nodes = append(c.nodes, &redisNode{addr: addr, database: "2"}) // see RedisDatabases
 		}
-		all.Go(func() error {
-			err := c.run(ctx, running)
-			for _, node := range c.nodes {
-				err = errors.Join(err, node.close())
-			}
-			return err
-		})
-	}
-	return all.Wait()
-}
-
-// newKeys returns private keys that have never been used.
-func (t *Pipelines) newKeys() []*privateKey {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for range privateKeys {
-		t.keys = append(t.keys, &privateKey{name: fmt.Sprintf("private-%d", len(t.keys))})
-	}
-	return slices.Clone(t.keys[len(t.keys)-privateKeys:])
+		err := c.run(ctx, running)
+		for _, node := range c.nodes {
+			err = errors.Join(err, node.close())
+		}
+		return err
+	})
 }
 
 // pipelineCaller is a client of the task, with a connection to each node.
@@ -87,10 +64,12 @@ type pipelineCaller struct {
 }
 
 func (c *pipelineCaller) run(ctx, running context.Context) error {
-	c.next = setStep
 	for n := 0; running.Err() == nil && ctx.Err() == nil; n++ {
 		if n%pipelinesOfKeys == 0 || slices.ContainsFunc(c.own, func(k *privateKey) bool { return k.doubted }) {
-			c.own = c.newKeys()
+			c.own = make([]*privateKey, privateKeys)
+			for i := range c.own {
+				c.own[i] = c.keys.add(func(n int) *privateKey { return &privateKey{name: fmt.Sprint("private-", n)} })
+			}
 		}
 		turn := c.turn.Load()
 		counters := make([]*sharedCounter, pipelineWrites/4)
@@ -109,7 +88,7 @@ func (c *pipelineCaller) run(ctx, running context.Context) error {
 		if !answered || c.rand.IntN(pipelinesOfNode*c.Callers) == 0 {
 			c.turn.CompareAndSwap(turn, turn+1)
 		}
-		wait.For(running, time.Until(time.Now().Truncate(pipelinePace).Add(pipelinePace)))
+		awaitMultiple(running, pipelinePace)
 	}
 	return nil
 }
@@ -146,19 +125,19 @@ func (c *pipelineCaller) set(p *pipeline, n int) {
 
 // send sends a pipeline to the node of a turn, and checks the replies. answered is false if some are missing.
 func (c *pipelineCaller) send(ctx context.Context, turn int64, p *pipeline) (answered bool, err error) {
-	return p.send(ctx, c.nodes[turn%int64(len(c.nodes))], &c.outcomes)
+	return p.send(ctx, c.nodes[turn%int64(len(c.nodes))], &c.outcomeCounts)
 }
 
-// Judge reads all keys.
+// Judge reads all keys. It does not use finalReads, which needs the newest format version.
 func (t *Pipelines) Judge(ctx context.Context, route Route) error {
 	const page = 1000
 	var names []string
 	var reads []func(int64) error
-	for _, k := range t.keys {
+	for _, k := range t.keys.all {
 		names, reads = append(names, k.name), append(reads, k.read)
 	}
 	for _, c := range t.counters.all {
-		names, reads = append(names, c.name), append(reads, func(value int64) error { return c.read(value, c.floor()) })
+		names, reads = append(names, c.name), append(reads, c.final)
 	}
 	for from := 0; from < len(names); from += page {
 		pairs, err := route.Bucket.GetMany(ctx, names[from:min(from+page, len(names))])
@@ -178,10 +157,6 @@ func (t *Pipelines) Judge(ctx context.Context, route Route) error {
 	return nil
 }
 
-// Done returns the number of commands that succeeded.
-func (t *Pipelines) Done() int { return int(t.outcomes[kv.OutcomeApplied].Load()) }
-
 func (t *Pipelines) String() string {
-	return fmt.Sprintf("pipelines: %d commands of %d connections to one node succeeded, %d were refused or not sent, %d of unknown outcome",
-		t.Done(), t.Callers, t.outcomes[kv.OutcomeNotApplied].Load(), t.outcomes[kv.OutcomeUnknown].Load())
+	return "pipelines: " + t.figures(fmt.Sprintf("commands of %d connections to one node", t.Callers))
 }

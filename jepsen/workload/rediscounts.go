@@ -3,6 +3,7 @@ package workload
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/manykv/manykv/kv"
@@ -76,12 +77,10 @@ func (t *redisCounts) countFields(c *redisClient) *pipeline {
 // Judge reads all counters.
 func (t *redisCounts) Judge(ctx context.Context, route Route) error {
 	var reads finalReads
-	for _, pool := range []*counterPool{&t.expiring, &t.fields} {
-		for _, c := range pool.all {
-			reads.number(c.cell, func(value int64) error { return c.read(value, c.floor()) })
-		}
+	for _, c := range slices.Concat(t.expiring.all, t.fields.all) {
+		reads.number(c.cell, c.final)
 	}
 	return reads.judge(ctx, route)
 }
 
-func (t *redisCounts) String() string { return "shared counters and fields: " + t.figures() }
+func (t *redisCounts) String() string { return "shared counters and fields: " + t.figures("commands") }

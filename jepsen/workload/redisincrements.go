@@ -4,14 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strconv"
-	"sync"
-	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -21,17 +16,12 @@ import (
 // pipelines of INCR on keys in all shards, the others transactions on keys in one slot, which must be equal at all
 // times.
 type redisIncrements struct {
-	Addrs   []string // the nodes' addresses for Redis clients
-	Callers int
-	Seed    uint64
-
-	made, lost atomic.Int64
-
-	mu   sync.Mutex // guards sets, while callers run
-	sets []*countedKeys
+	redisClients
+	sets used[*countedKeys]
 }
 
 const (
+	incrementClients = 4
 	// countedTogether is how many keys are incremented at a time.
 	countedTogether = 5
 	// countsOfKeys is how often a caller increments its keys before it takes new ones, so that all shards get some.
@@ -61,43 +51,30 @@ func newCountedKeys(caller, n int) *countedKeys {
 
 // Run increments until running ends.
 func (r *redisIncrements) Run(ctx, running context.Context) error {
-	all, ctx := errgroup.WithContext(ctx)
-	for i := range r.Callers {
-		all.Go(func() (err error) {
-			random := rand.New(rand.NewPCG(r.Seed, uint64(i)))
-			node := &redisNode{database: "1"} // see RedisDatabases
-			defer func() { err = errors.Join(err, node.close()) }()
-			for n := 0; running.Err() == nil && ctx.Err() == nil; n++ {
-				k := newCountedKeys(i, n)
-				r.mu.Lock()
-				r.sets = append(r.sets, k)
-				r.mu.Unlock()
-				if err := r.count(ctx, running, k, node, random); err != nil {
-					return fmt.Errorf("redis: %s via %s: %w", k.names[0], node.addr, err)
-				}
+	return r.each(ctx, incrementClients, func(ctx context.Context, c *redisClient) error {
+		for n := 0; running.Err() == nil && ctx.Err() == nil; n++ {
+			k := r.sets.add(func(int) *countedKeys { return newCountedKeys(c.id, n) })
+			if err := r.count(ctx, running, k, c); err != nil {
+				return fmt.Errorf("redis: %s via %s: %w", k.names[0], c.node.addr, err)
 			}
-			return nil
-		})
-	}
-	return all.Wait()
+		}
+		return nil
+	})
 }
 
 // count increments keys until the outcome of an increment is unknown.
-func (r *redisIncrements) count(ctx, running context.Context, k *countedKeys, node *redisNode, random *rand.Rand) error {
+func (r *redisIncrements) count(ctx, running context.Context, k *countedKeys, c *redisClient) error {
 	for range countsOfKeys {
 		if running.Err() != nil || ctx.Err() != nil {
 			return nil
 		}
-		if node.conn == nil {
-			node.addr = r.Addrs[random.IntN(len(r.Addrs))]
-		}
-		known, err := r.increment(ctx, k, node)
+		known, err := r.increment(ctx, k, c.anyNode())
 		if err != nil || !known {
 			return err
 		}
 		wait.For(running, redisPace)
 	}
-	return node.close() // the caller continues through another node
+	return c.node.close() // the caller continues through another node
 }
 
 // increment adds 1 to each key. known is false if an outcome is unknown.
@@ -121,10 +98,10 @@ func (r *redisIncrements) increment(ctx context.Context, k *countedKeys, node *r
 			return false, err
 		}
 		if k.maybe[i] {
-			r.lost.Add(1)
+			r.outcomeCounts[kv.OutcomeUnknown].Add(1)
 			known = false
 		} else if _, ok := answer.(int64); ok {
-			r.made.Add(1)
+			r.outcomeCounts[kv.OutcomeApplied].Add(1)
 		}
 	}
 	return known, nil
@@ -179,7 +156,7 @@ var errWrongCount = errors.New("an increment was lost or applied twice")
 // Judge reads all keys.
 func (r *redisIncrements) Judge(ctx context.Context, route Route) error {
 	const page = 200
-	for some := range slices.Chunk(r.sets, page) {
+	for some := range slices.Chunk(r.sets.all, page) {
 		var names []string
 		for _, k := range some {
 			names = append(names, k.names...)
@@ -221,9 +198,6 @@ func (k *countedKeys) judge(pairs []*kv.Pair) error {
 	return nil
 }
 
-// Done returns the number of increments.
-func (r *redisIncrements) Done() int { return int(r.made.Load()) }
-
 func (r *redisIncrements) String() string {
-	return fmt.Sprintf("redis: %d increments, each answered with the next number; %d of unknown outcome", r.made.Load(), r.lost.Load())
+	return fmt.Sprintf("redis: %d increments, each answered with the next number; %d of unknown outcome", r.Done(), r.outcomeCounts[kv.OutcomeUnknown].Load())
 }

@@ -7,19 +7,17 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
 // NewRedis returns the task redis. Released versions have neither hashes nor its rules of order.
 func NewRedis(addrs []string, seed uint64) Task {
 	return taskParts{
-		&redisIncrements{Addrs: addrs, Callers: 4, Seed: seed},
+		&redisIncrements{redisClients: redisClients{addrs: addrs, seed: seed}},
 		&redisSignals{redisClients: redisClients{addrs: addrs, seed: seed + 1}},
 		&redisCounts{redisClients: redisClients{addrs: addrs, seed: seed + 2}},
 		&redisRecords{redisClients: redisClients{addrs: addrs, seed: seed + 3}},
@@ -64,9 +62,9 @@ func (t taskParts) String() string {
 
 // redisClients are the clients of a part of the task redis.
 type redisClients struct {
-	addrs    []string
-	seed     uint64
-	outcomes [kv.OutcomeApplied + 1]atomic.Int64 // number of commands with each outcome
+	addrs []string
+	seed  uint64
+	outcomeCounts
 }
 
 // redisClient is one of them. It changes its node after a failure, and sometimes at random.
@@ -77,20 +75,31 @@ type redisClient struct {
 	node redisNode
 }
 
-// repeat has n clients call work at each multiple of pace, so that their commands meet, until running ends.
+// each runs work for n clients, until all have ended or one has failed.
+func (r *redisClients) each(ctx context.Context, n int, work func(context.Context, *redisClient) error) error {
+	return eachCaller(ctx, n, r.seed, func(ctx context.Context, id int, random *rand.Rand) error {
+		c := &redisClient{redisClients: r, id: id, rand: random, node: redisNode{database: "1"}} // see RedisDatabases
+		return errors.Join(work(ctx, c), c.node.close())
+	})
+}
+
+// repeat has n clients call work at each multiple of pace, until running ends.
 func (r *redisClients) repeat(ctx, running context.Context, n int, pace time.Duration, work func(context.Context, *redisClient) error) error {
-	all, ctx := errgroup.WithContext(ctx)
-	for id := range n {
-		c := &redisClient{redisClients: r, id: id, rand: rand.New(rand.NewPCG(r.seed, uint64(id))), node: redisNode{database: "1"}} // see RedisDatabases
-		all.Go(func() (err error) {
-			for err == nil && running.Err() == nil && ctx.Err() == nil {
-				err = work(ctx, c)
-				wait.For(running, time.Until(time.Now().Truncate(pace).Add(pace)))
-			}
-			return errors.Join(err, c.node.close())
-		})
+	return r.each(ctx, n, func(ctx context.Context, c *redisClient) (err error) {
+		for err == nil && running.Err() == nil && ctx.Err() == nil {
+			err = work(ctx, c)
+			awaitMultiple(running, pace)
+		}
+		return err
+	})
+}
+
+// anyNode returns the node that the client is connected to, or else a random one.
+func (c *redisClient) anyNode() *redisNode {
+	if c.node.conn == nil {
+		c.node.addr = c.addrs[c.rand.IntN(len(c.addrs))]
 	}
-	return all.Wait()
+	return &c.node
 }
 
 // send sends a pipeline and checks the replies.
@@ -103,20 +112,8 @@ func (c *redisClient) send(ctx context.Context, p *pipeline) error {
 			return err
 		}
 	}
-	if c.node.conn == nil {
-		c.node.addr = c.addrs[c.rand.IntN(len(c.addrs))]
-	}
-	_, err := p.send(ctx, &c.node, &c.outcomes)
+	_, err := p.send(ctx, c.anyNode(), &c.outcomeCounts)
 	return err
-}
-
-// Done returns the number of commands that succeeded.
-func (r *redisClients) Done() int { return int(r.outcomes[kv.OutcomeApplied].Load()) }
-
-// figures describes the outcomes of the commands.
-func (r *redisClients) figures() string {
-	return fmt.Sprintf("%d commands succeeded, %d were refused or not sent, %d of unknown outcome",
-		r.Done(), r.outcomes[kv.OutcomeNotApplied].Load(), r.outcomes[kv.OutcomeUnknown].Load())
 }
 
 // cell is where a number is stored: in a string, or in a field of a hash.

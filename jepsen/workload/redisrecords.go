@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,9 +20,7 @@ import (
 type redisRecords struct {
 	redisClients
 	current [recordClients]atomic.Pointer[record]
-
-	mu  sync.Mutex // guards all, while clients run
-	all []*record
+	records used[*record]
 }
 
 const (
@@ -153,10 +150,7 @@ func (r *record) read(p *pipeline, own bool, commands ...string) {
 		if command == "HMGET" {
 			words = append(words, recordFields...)
 		}
-		reads.add(func(reply any, outcome kv.Outcome) error {
-			if outcome != kv.OutcomeApplied {
-				return nil
-			}
+		reads.read(func(reply any) error {
 			replies = append(replies, reply)
 			for _, state := range r.possible(own, replies) {
 				if slices.EqualFunc(commands[:len(replies)], replies, func(c string, got any) bool { return reflect.DeepEqual(got, state.reply(c)) }) {
@@ -200,10 +194,7 @@ func (t *redisRecords) Run(ctx, running context.Context) error {
 	return t.repeat(ctx, running, recordClients, recordPace, func(ctx context.Context, c *redisClient) error {
 		own := t.current[c.id].Load()
 		if own == nil || own.doubted || own.writes >= recordWrites {
-			t.mu.Lock()
-			own = &record{name: fmt.Sprint("record-", len(t.all)), state: noRecord}
-			t.all = append(t.all, own)
-			t.mu.Unlock()
+			own = t.records.add(func(n int) *record { return &record{name: fmt.Sprint("record-", n), state: noRecord} })
 			t.current[c.id].Store(own)
 		}
 		return c.send(ctx, t.compose(c, own))
@@ -239,10 +230,10 @@ func (t *redisRecords) compose(c *redisClient, own *record) *pipeline {
 // Judge reads all keys.
 func (t *redisRecords) Judge(ctx context.Context, route Route) error {
 	var reads finalReads
-	for _, r := range t.all {
+	for _, r := range t.records.all {
 		reads.add(r.name, r.judge)
 	}
 	return reads.judge(ctx, route)
 }
 
-func (t *redisRecords) String() string { return "strings and hashes: " + t.figures() }
+func (t *redisRecords) String() string { return "strings and hashes: " + t.figures("commands") }

@@ -26,13 +26,19 @@ func (n *redisNode) ask(ctx context.Context, words ...string) (any, error) {
 	return answers[0], nil
 }
 
-// read runs a command that changes nothing.
-func (n *redisNode) read(ctx context.Context, words ...string) (any, error) {
-	answer, err := n.ask(ctx, words...)
+// harmless passes on the result of a command that changes nothing, whose outcome is therefore never unknown.
+func harmless(answer any, err error) (any, error) {
 	if errors.Is(err, kv.ErrUnknown) {
 		err = fmt.Errorf("%w: %w", kv.ErrUnavailable, err)
 	}
 	return answer, err
+}
+
+// valueOf returns the result of a command that reads a value.
+func valueOf(answer any, err error) (value []byte, found bool, _ error) {
+	answer, err = harmless(answer, err)
+	text, found := answer.(string)
+	return []byte(text), found, err
 }
 
 // writeMany runs a command that changes several keys, but not atomically. If it fails, some of them may have changed.
@@ -47,22 +53,20 @@ func (n *redisNode) writeMany(ctx context.Context, words []string) error {
 // Get returns a key's value.
 func (n *redisNode) Get(ctx context.Context, key string) (value []byte, found bool, err error) {
 	if n.scripted() {
-		return n.getByScript(ctx, key)
+		return valueOf(n.script(ctx, getScript, key))
 	}
-	answer, err := n.read(ctx, "GET", key)
-	text, found := answer.(string)
-	return []byte(text), found, err
+	return valueOf(n.ask(ctx, "GET", key))
 }
 
 // Exists reports whether a key exists.
 func (n *redisNode) Exists(ctx context.Context, key string) (bool, error) {
-	answer, err := n.read(ctx, "EXISTS", key)
+	answer, err := harmless(n.ask(ctx, "EXISTS", key))
 	return answer == int64(1), err
 }
 
 // GetMany returns pairs in the order of their keys, nil for those that are missing.
 func (n *redisNode) GetMany(ctx context.Context, keys []string) ([]*kv.Pair, error) {
-	answer, err := n.read(ctx, append([]string{"MGET"}, keys...)...)
+	answer, err := harmless(n.ask(ctx, append([]string{"MGET"}, keys...)...))
 	if err != nil {
 		return nil, err
 	}
@@ -82,11 +86,11 @@ func (n *redisNode) GetMany(ctx context.Context, keys []string) ([]*kv.Pair, err
 // GetVersion watches a key, for CompareAndSwap, and returns its value. Redis has no versions.
 func (n *redisNode) GetVersion(ctx context.Context, key string) (value []byte, version uint64, found bool, err error) {
 	if n.compares = n.scripted(); n.compares {
-		value, found, err = n.getByScript(ctx, key)
+		value, found, err = valueOf(n.script(ctx, getScript, key))
 		n.expected = string(value)
 		return value, 0, found, err
 	}
-	if _, err := n.read(ctx, "WATCH", key); err != nil {
+	if _, err := harmless(n.ask(ctx, "WATCH", key)); err != nil {
 		return nil, 0, false, err
 	}
 	value, found, err = n.Get(ctx, key)
@@ -176,15 +180,6 @@ func (n *redisNode) script(ctx context.Context, text, key string, args ...string
 		return n.ask(ctx, append([]string{"EVAL", text, "1", key}, args...)...)
 	}
 	return answer, err
-}
-
-func (n *redisNode) getByScript(ctx context.Context, key string) (value []byte, found bool, err error) {
-	answer, err := n.script(ctx, getScript, key)
-	if errors.Is(err, kv.ErrUnknown) {
-		err = fmt.Errorf("%w: %w", kv.ErrUnavailable, err)
-	}
-	text, found := answer.(string)
-	return []byte(text), found, err
 }
 
 // swapByScript sets a key that has the expected value.

@@ -20,9 +20,7 @@ type redisSignals struct {
 	redisClients
 	current [signalKinds]atomic.Pointer[signalKeys]
 	seen    atomic.Int64 // reads that found the signal of the generation in progress
-
-	mu  sync.Mutex // guards all, while clients run
-	all []*signalKeys
+	keys    used[*signalKeys]
 }
 
 // signalKind is how a writer signals. Each kind has one writer.
@@ -179,9 +177,8 @@ func (k *signalKeys) advance() *pipeline {
 // reads returns a reader's pipeline for a generation. Its check sets signalled to the generation whose signal it saw.
 func (k *signalKeys) reads(generation int64, signalled *int64) *pipeline {
 	p := new(pipeline)
-	p.add(func(reply any, outcome kv.Outcome) error {
+	p.read(func(reply any) error {
 		switch {
-		case outcome != kv.OutcomeApplied:
 		case k.flags():
 			return readNumber(reply, func(flag int64) error { *signalled = flag; return nil })
 		case reply == nil:
@@ -221,10 +218,7 @@ func (s *redisSignals) write(ctx context.Context, c *redisClient, kind signalKin
 		}
 	}
 	if k == nil || k.failed || k.generation.Load() == signalGenerations {
-		s.mu.Lock()
-		k = newSignalKeys(kind, len(s.all))
-		s.all = append(s.all, k)
-		s.mu.Unlock()
+		k = s.keys.add(func(n int) *signalKeys { return newSignalKeys(kind, n) })
 	}
 	err := c.send(ctx, k.advance())
 	s.current[kind].Store(k)
@@ -254,7 +248,7 @@ func (s *redisSignals) read(ctx context.Context, c *redisClient, k *signalKeys) 
 // Judge reads all data keys, which also shows which writes of unknown outcome have taken effect.
 func (s *redisSignals) Judge(ctx context.Context, route Route) error {
 	var reads finalReads
-	for _, k := range s.all {
+	for _, k := range s.keys.all {
 		for i, c := range k.data {
 			reads.number(c, func(value int64) error { return k.read(i, value, k.floor(i), 0) })
 		}
@@ -263,5 +257,5 @@ func (s *redisSignals) Judge(ctx context.Context, route Route) error {
 }
 
 func (s *redisSignals) String() string {
-	return fmt.Sprintf("order: %d reads saw a new flag or a deleted lock, and %s", s.seen.Load(), s.figures())
+	return fmt.Sprintf("order: %d reads saw a new flag or a deleted lock, and %s", s.seen.Load(), s.figures("commands"))
 }

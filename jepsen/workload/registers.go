@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -139,8 +140,8 @@ func (w *Registers) ReadAll(ctx context.Context, route Route) error {
 	const page = 5000
 	keys := append(w.keys.all(), w.counters.all()...)
 	one := &worker{history: w.History, tally: w.Tally, keys: w.keys, counters: w.counters, process: w.History.NewProcess()}
-	for from := 0; from < len(keys); from += page {
-		if err := one.getMany(ctx, route, keys[from:min(len(keys), from+page)]); err != nil {
+	for some := range slices.Chunk(keys, page) {
+		if err := one.getMany(ctx, route, some); err != nil {
 			return fmt.Errorf("final read of %d keys via %s: %w", len(keys), route.Name, err)
 		}
 	}
@@ -220,5 +221,5 @@ func (k *hotKeys) unknown(name string) {
 func (k *hotKeys) all() []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return append([]string(nil), k.names...)
+	return slices.Clone(k.names)
 }

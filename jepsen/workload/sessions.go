@@ -95,7 +95,7 @@ func (s *Sessions) Run(ctx, running context.Context) error {
 			if again {
 				s.connections.Add(1)
 			}
-			return c.call(ctx, longest, again, func(ctx context.Context, b *client.Bucket) error {
+			return c.callWithin(ctx, longest, again, func(ctx context.Context, b *client.Bucket) error {
 				if c.rand.IntN(writes) == 0 {
 					return s.set(ctx, b, id)
 				}

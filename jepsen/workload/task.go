@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -84,14 +85,21 @@ type caller struct {
 	route  Route
 }
 
-// each runs work for a number of callers, until all have ended or one has failed.
-func (c *Access) each(ctx context.Context, callers int, work func(ctx context.Context, one *caller, id int) error) error {
+// eachCaller runs work for n callers, until all have ended or one has failed. Each has its own random numbers.
+func eachCaller(ctx context.Context, n int, seed uint64, work func(ctx context.Context, id int, random *rand.Rand) error) error {
 	all, ctx := errgroup.WithContext(ctx)
-	for i := range callers {
-		one := &caller{Access: c, rand: rand.New(rand.NewPCG(c.Seed, uint64(i)))}
-		all.Go(func() error { return errors.Join(work(ctx, one, i), one.close()) })
+	for id := range n {
+		all.Go(func() error { return work(ctx, id, rand.New(rand.NewPCG(seed, uint64(id)))) })
 	}
 	return all.Wait()
+}
+
+// each is eachCaller for callers with a client.
+func (c *Access) each(ctx context.Context, callers int, work func(ctx context.Context, one *caller, id int) error) error {
+	return eachCaller(ctx, callers, c.Seed, func(ctx context.Context, id int, random *rand.Rand) error {
+		one := &caller{Access: c, rand: random}
+		return errors.Join(work(ctx, one, id), one.close())
+	})
 }
 
 // callsOfAClient is how many calls a caller makes, on average, before it
@@ -122,9 +130,14 @@ func (c *caller) close() error {
 	return err
 }
 
-// call makes a call with a timeout. It reconnects first if again is set, and occasionally at random, more often after a
-// failed call.
-func (c *caller) call(ctx context.Context, within time.Duration, again bool, f func(context.Context, *client.Bucket) error) error {
+// call is callWithin with the usual timeout.
+func (c *caller) call(ctx context.Context, f func(context.Context, *client.Bucket) error) error {
+	return c.callWithin(ctx, longestCall, false, f)
+}
+
+// callWithin makes a call with a timeout. It reconnects first if again is set, and occasionally at random, more often
+// after a failed call.
+func (c *caller) callWithin(ctx context.Context, within time.Duration, again bool, f func(context.Context, *client.Bucket) error) error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	if c.client == nil || again || c.rand.IntN(callsOfAClient) == 0 {
@@ -151,6 +164,26 @@ func (c *caller) repeat(ctx, running context.Context, pace time.Duration, call f
 		}
 	}
 	return nil
+}
+
+// awaitMultiple waits for the next multiple of pace, so that the calls of several callers meet.
+func awaitMultiple(running context.Context, pace time.Duration) {
+	wait.For(running, time.Until(time.Now().Truncate(pace).Add(pace)))
+}
+
+// used collects what callers have used, for Judge. The zero value is empty.
+type used[T any] struct {
+	mu  sync.Mutex // guards all, while callers run
+	all []T
+}
+
+// add creates an item, which gets a unique number.
+func (u *used[T]) add(create func(n int) T) T {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	item := create(len(u.all))
+	u.all = append(u.all, item)
+	return item
 }
 
 // tolerated reports whether a fault can explain an error of a call or a connection.

@@ -103,7 +103,7 @@ func (w *Watching) write(ctx, running context.Context, c *caller, id int) error 
 			key = fmt.Sprintf("w%d-%d", id, n)
 			n++
 		}
-		err := c.call(ctx, longestCall, false, func(ctx context.Context, b *client.Bucket) (err error) {
+		err := c.call(ctx, func(ctx context.Context, b *client.Bucket) (err error) {
 			version, err = b.CompareAndSwap(ctx, key, version, strconv.AppendUint(nil, version, 10))
 			return err
 		})
@@ -126,7 +126,7 @@ func (w *Watching) watch(ctx, running context.Context, c *caller, copied *chains
 	defer context.AfterFunc(running, cancel)()
 	token := ""
 	for ctx.Err() == nil {
-		err := c.call(ctx, time.Duration(c.rand.Int64N(int64(2*watchTime))), true, func(ctx context.Context, b *client.Bucket) (err error) {
+		err := c.callWithin(ctx, time.Duration(c.rand.Int64N(int64(2*watchTime))), true, func(ctx context.Context, b *client.Bucket) (err error) {
 			token, err = w.follow(ctx, b, copied, token)
 			return err
 		})
@@ -220,7 +220,7 @@ func (v *versions) saw(version uint64, value []byte) error {
 func (v *versions) contend(ctx, running context.Context, c *caller) error {
 	written := 0
 	return c.repeat(ctx, running, contendPace, func() error {
-		return c.call(ctx, longestCall, false, func(ctx context.Context, b *client.Bucket) error {
+		return c.call(ctx, func(ctx context.Context, b *client.Bucket) error {
 			var all errgroup.Group
 			for i := range contenders {
 				batch := make([]kv.Pair, 1+i%2) // some name the key twice

@@ -147,8 +147,7 @@ func (w *worker) swap(ctx context.Context, route Route, key string) error {
 	if err := w.hasRead("get-version", route, err, op); err != nil {
 		return err
 	}
-	w.written++
-	swap := check.Operation{Kind: check.Swap, Key: key, Found: found, Expect: op.Value, Value: fmt.Sprintf("w%d-%06d", w.id, w.written)}
+	swap := check.Operation{Kind: check.Swap, Key: key, Found: found, Expect: op.Value, Value: w.newValue()}
 	call := w.history.Now()
 	swap.Version, err = route.calls().CompareAndSwap(ctx, key, version, []byte(swap.Value))
 	if errors.Is(err, kv.ErrConflict) && !errors.Is(err, kv.ErrUnknown) {
@@ -175,13 +174,18 @@ func (w *worker) count(ctx context.Context, route Route, key string) error {
 	return w.hasWritten("increment", route, call, err, []check.Operation{op})
 }
 
+// newValue returns a value that no worker has written before.
+func (w *worker) newValue() string {
+	w.written++
+	return fmt.Sprintf("w%d-%06d", w.id, w.written)
+}
+
 // set writes a unique value to each key.
 func (w *worker) set(ctx context.Context, route Route, keys []string) error {
 	pairs := make([]kv.Pair, len(keys))
 	operations := make([]check.Operation, len(keys))
 	for i, key := range keys {
-		w.written++
-		value := fmt.Sprintf("w%d-%06d", w.id, w.written)
+		value := w.newValue()
 		pairs[i] = kv.Pair{Key: key, Value: []byte(value)}
 		operations[i] = check.Operation{Kind: check.Set, Key: key, Value: value}
 	}
@@ -212,15 +216,12 @@ func (w *worker) delete(ctx context.Context, route Route, keys []string) error {
 // new process number, because this process's operation never returned.
 func (w *worker) hasWritten(name string, route Route, call int64, err error, operations []check.Operation) error {
 	end := w.history.Now()
-	happened := operations[:0]
-	lost := false
-	applied := 0
+	happened, lost := operations[:0], false
 	for i, outcome := range writeOutcomes(err, len(operations)) {
 		op := operations[i]
 		op.Call, op.Return = call, end
 		switch outcome {
 		case kv.OutcomeApplied:
-			applied++
 		case kv.OutcomeNotApplied:
 			continue
 		default:
@@ -230,7 +231,7 @@ func (w *worker) hasWritten(name string, route Route, call int64, err error, ope
 		}
 		happened = append(happened, op)
 	}
-	w.tally.count(name, writeResult(err, lost, applied))
+	w.tally.count(name, writeResult(err, lost, len(happened)))
 	w.record(route, happened)
 	if lost {
 		w.process = w.history.NewProcess()
