@@ -6,10 +6,11 @@ import (
 	"maps"
 	"runtime"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/anishathalye/porcupine"
+
+	"github.com/manykv/manykv/internal/wait"
 )
 
 const (
@@ -58,32 +59,20 @@ func checkWithin(operations []Operation, each, all time.Duration) Verdict {
 	began := time.Now()
 	byKey := partition(operations)
 	v := Verdict{Keys: len(byKey), Operations: len(operations)}
-	keys := make(chan string)
-	var mu sync.Mutex // guards v
-	var workers sync.WaitGroup
-	for range runtime.GOMAXPROCS(0) {
-		workers.Go(func() {
-			for key := range keys {
-				result := checkKey(byKey[key], min(each, all-time.Since(began)))
-				mu.Lock()
-				switch result {
-				case porcupine.Ok:
-				case porcupine.Illegal:
-					v.Broken = append(v.Broken, key)
-				default:
-					v.Undecided = append(v.Undecided, key)
-				}
-				mu.Unlock()
-			}
-		})
+	keys := slices.Sorted(maps.Keys(byKey))
+	results := make([]porcupine.CheckResult, len(keys))
+	wait.EachLimited(len(keys), runtime.GOMAXPROCS(0), func(i int) {
+		results[i] = checkKey(byKey[keys[i]], min(each, all-time.Since(began)))
+	})
+	for i, key := range keys {
+		switch results[i] {
+		case porcupine.Ok:
+		case porcupine.Illegal:
+			v.Broken = append(v.Broken, key)
+		default:
+			v.Undecided = append(v.Undecided, key)
+		}
 	}
-	for key := range byKey {
-		keys <- key
-	}
-	close(keys)
-	workers.Wait()
-	slices.Sort(v.Broken)
-	slices.Sort(v.Undecided)
 	v.Took = time.Since(began)
 	return v
 }
@@ -129,18 +118,8 @@ func visualize(operations []Operation, key, path string) error {
 
 // ofKeys returns the operations on some keys, sorted by key and then by time of call.
 func ofKeys(operations []Operation, keys []string) []Operation {
-	byKey := make(map[string][]Operation)
-	for _, op := range operations {
-		if slices.Contains(keys, op.Key) {
-			byKey[op.Key] = append(byKey[op.Key], op)
-		}
-	}
-	var out []Operation
-	for _, key := range slices.Sorted(maps.Keys(byKey)) {
-		one := byKey[key]
-		slices.SortStableFunc(one, func(a, b Operation) int { return cmp.Compare(a.Call, b.Call) })
-		out = append(out, one...)
-	}
+	out := slices.DeleteFunc(slices.Clone(operations), func(op Operation) bool { return !slices.Contains(keys, op.Key) })
+	slices.SortStableFunc(out, func(a, b Operation) int { return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Call, b.Call)) })
 	return out
 }
 
