@@ -30,7 +30,7 @@ func (j *injection) copiedDir() (err error) {
 	if err := j.hold(corruptionResource, diskOf(node)); err != nil { // nor would a node whose directory is emptied
 		return err
 	}
-	if err := j.holdNodes(node); err != nil {
+	if err := j.holdAndKill(node); err != nil {
 		return err
 	}
 	dir := node.Dir + ".copy"
@@ -49,12 +49,9 @@ func (j *injection) copiedDir() (err error) {
 	return errors.Join(startCopy(node, dir), node.Start())
 }
 
-// copyAndRestart kills a node, copies its data directory and starts the node again. It returns when
+// copyAndRestart copies the data directory of a killed node, and starts the node again. It returns when
 // all other nodes know of that start.
 func (j *injection) copyAndRestart(ctx context.Context, node *testbed.Node, to string) error {
-	if err := testbed.KillNodes(node); err != nil {
-		return err
-	}
 	if out, err := exec.CommandContext(ctx, "cp", "-r", node.Dir, to).CombinedOutput(); err != nil {
 		return fmt.Errorf("copy %s: %w: %s", node.Dir, err, out)
 	}

@@ -3,7 +3,6 @@
 package fault
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -179,7 +178,7 @@ func (j *injection) slowSync() error {
 	if err := j.hold(diskOf(node)); err != nil {
 		return err
 	}
-	j.record.Nodes = []string{node.Name}
+	j.names(node)
 	heal, err := j.slowSyncs([]*testbed.Node{node}, time.Millisecond, 500*time.Millisecond)
 	defer heal()
 	if err != nil {
@@ -193,7 +192,7 @@ func (j *injection) slowSync() error {
 // anything.
 func (j *injection) killOnSlowDisks() error {
 	const before = time.Second // by then there are writes that the next leader does not know to be committed
-	if err := j.holdDisks(j.n.Nodes...); err != nil {
+	if err := j.holdEach(diskOf, j.n.Nodes); err != nil {
 		return err
 	}
 	heal, err := j.slowSyncs(j.n.Nodes, 50*time.Millisecond, 250*time.Millisecond)
@@ -217,10 +216,7 @@ func (j *injection) flippedBits() error {
 	if err := j.hold(corruptionResource, diskOf(node)); err != nil {
 		return err
 	}
-	if err := j.holdNodes(node); err != nil {
-		return err
-	}
-	if err := testbed.KillNodes(node); err != nil {
+	if err := j.holdAndKill(node); err != nil {
 		return err
 	}
 	where := []string{"journal/*", "votes.db", "store/*"}[j.rand.IntN(3)]
@@ -240,7 +236,7 @@ func (j *injection) flippedBits() error {
 	if err := errors.Join(node.Wipe(), node.Start()); err != nil {
 		return err
 	}
-	if err := j.n.Replace(context.WithoutCancel(j.ctx), node); err != nil {
+	if err := j.n.Replace(j.uncancelled(), node); err != nil {
 		return err
 	}
 	if j.rand.IntN(2) == 0 {

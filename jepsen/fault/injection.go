@@ -58,29 +58,33 @@ func (j *injection) hold(what ...string) error {
 
 // holdNodes reserves the processes of the nodes that the fault affects.
 func (j *injection) holdNodes(nodes ...*testbed.Node) error {
-	var what []string
-	for _, node := range nodes {
-		what = append(what, processOf(node))
-	}
 	j.names(nodes...)
-	return j.hold(what...)
+	return j.holdEach(processOf, nodes)
 }
 
-// holdDisks reserves the disks of nodes.
-func (j *injection) holdDisks(nodes ...*testbed.Node) error {
+// holdEach reserves one resource of each node.
+func (j *injection) holdEach(resource func(*testbed.Node) string, nodes []*testbed.Node) error {
 	var what []string
 	for _, node := range nodes {
-		what = append(what, diskOf(node))
+		what = append(what, resource(node))
 	}
 	return j.hold(what...)
 }
 
 // holdNodesWithDisks reserves the disks and the processes of nodes.
 func (j *injection) holdNodesWithDisks(nodes ...*testbed.Node) error {
-	if err := j.holdDisks(nodes...); err != nil {
+	if err := j.holdEach(diskOf, nodes); err != nil {
 		return err
 	}
 	return j.holdNodes(nodes...)
+}
+
+// holdAndKill reserves the processes of nodes, and kills them simultaneously.
+func (j *injection) holdAndKill(nodes ...*testbed.Node) error {
+	if err := j.holdNodes(nodes...); err != nil {
+		return err
+	}
+	return testbed.KillNodes(nodes...)
 }
 
 // wait waits for a random time within a range, or until the run ends.

@@ -10,9 +10,6 @@ import (
 	"github.com/manykv/manykv/jepsen/vnet"
 )
 
-// cut is a link that lets nothing pass.
-var cut = vnet.Link{Cut: true}
-
 // change changes links for a while. f returns the quality of each link, in one direction; it
 // is not called for links from an endpoint to itself.
 func (j *injection) change(f func(from, to string) vnet.Link) error {
@@ -26,7 +23,7 @@ func (j *injection) change(f func(from, to string) vnet.Link) error {
 }
 
 func (j *injection) links(f func(from, to string) vnet.Link) {
-	ends := j.ends()
+	ends := append(namesOf(j.n.Nodes), testbed.Clients)
 	for _, from := range ends {
 		for _, to := range ends {
 			if from != to {
@@ -36,10 +33,7 @@ func (j *injection) links(f func(from, to string) vnet.Link) {
 	}
 }
 
-// ends returns the names of all endpoints: the nodes and the clients.
-func (j *injection) ends() []string {
-	return append(namesOf(j.n.Nodes), testbed.Clients)
-}
+func betweenNodes(from, to string) bool { return from != testbed.Clients && to != testbed.Clients }
 
 // names returns the names of nodes, and records that the fault affects them.
 func (j *injection) names(nodes ...*testbed.Node) []string {
@@ -64,10 +58,8 @@ func (j *injection) apart(groups ...[]string) error {
 		}
 	}
 	return j.change(func(from, to string) vnet.Link {
-		if a, b := group[from], group[to]; a != 0 && b != 0 && a != b {
-			return cut
-		}
-		return vnet.Link{}
+		a, b := group[from], group[to]
+		return vnet.Link{Cut: a != 0 && b != 0 && a != b}
 	})
 }
 
@@ -100,7 +92,7 @@ func (j *injection) refused() error {
 	_, leader := j.leader()
 	name := j.names(leader)[0]
 	return j.change(func(from, to string) vnet.Link {
-		return vnet.Link{Refused: from != testbed.Clients && to != testbed.Clients && (from == name || to == name)}
+		return vnet.Link{Refused: betweenNodes(from, to) && (from == name || to == name)}
 	})
 }
 
@@ -113,14 +105,8 @@ func (j *injection) ring() error {
 		at[name] = i
 	}
 	return j.change(func(from, to string) vnet.Link {
-		if from == testbed.Clients || to == testbed.Clients {
-			return vnet.Link{}
-		}
 		distance := (at[from] - at[to] + len(all)) % len(all)
-		if distance == 1 || distance == len(all)-1 {
-			return vnet.Link{}
-		}
-		return cut
+		return vnet.Link{Cut: betweenNodes(from, to) && distance != 1 && distance != len(all)-1}
 	})
 }
 
@@ -139,10 +125,7 @@ func (j *injection) oneWay() error {
 	deaf := j.rand.IntN(2) == 0
 	j.detail("%s", map[bool]string{true: "hears nobody", false: "is heard by nobody"}[deaf])
 	return j.change(func(from, to string) vnet.Link {
-		if from != testbed.Clients && to != testbed.Clients && (deaf && to == name || !deaf && from == name) {
-			return cut
-		}
-		return vnet.Link{}
+		return vnet.Link{Cut: betweenNodes(from, to) && (deaf && to == name || !deaf && from == name)}
 	})
 }
 
@@ -156,10 +139,7 @@ func (j *injection) flapping() error {
 	name := j.names(j.node())[0]
 	for i := range times {
 		j.links(func(from, to string) vnet.Link {
-			if i%2 == 0 && (from == name || to == name) {
-				return cut
-			}
-			return vnet.Link{}
+			return vnet.Link{Cut: i%2 == 0 && (from == name || to == name)}
 		})
 		j.wait(shortest, longest)
 	}

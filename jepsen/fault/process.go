@@ -25,10 +25,7 @@ func (j *injection) killAll() error { return j.kill(j.n.Nodes...) }
 
 // kill kills nodes simultaneously and starts them again.
 func (j *injection) kill(nodes ...*testbed.Node) error {
-	if err := j.holdNodes(nodes...); err != nil {
-		return err
-	}
-	if err := testbed.KillNodes(nodes...); err != nil {
+	if err := j.holdAndKill(nodes...); err != nil {
 		return err
 	}
 	j.wait(shortestDown, longestDown)
@@ -37,10 +34,7 @@ func (j *injection) kill(nodes ...*testbed.Node) error {
 
 func (j *injection) pauseLeader() error {
 	_, leader := j.leader()
-	if err := j.holdNodes(leader); err != nil {
-		return err
-	}
-	if err := leader.Signal(syscall.SIGSTOP); err != nil {
+	if err := j.pause(leader); err != nil {
 		return err
 	}
 	j.wait(shortestPause, longestPause)
@@ -51,26 +45,28 @@ func (j *injection) pauseLeader() error {
 // time: two nodes that believe they lead.
 func (j *injection) pauseTwo() error {
 	shard, first := j.leader()
-	if err := j.holdNodes(first); err != nil {
+	if err := j.pause(first); err != nil {
 		return err
 	}
-	if err := first.Signal(syscall.SIGSTOP); err != nil {
-		return err
+	second := j.successor(shard, first)
+	if second == nil || j.hold(processOf(second)) != nil {
+		j.wait(shortestPause, longestPause/2)
+		return first.Signal(syscall.SIGCONT)
 	}
-	paused := []*testbed.Node{first}
-	if second := j.successor(shard, first); second != nil && j.hold(processOf(second)) == nil {
-		j.record.Nodes = append(j.record.Nodes, second.Name)
-		if err := second.Signal(syscall.SIGSTOP); err != nil {
-			return errors.Join(err, first.Signal(syscall.SIGCONT))
-		}
-		paused = append(paused, second)
+	j.names(second)
+	if err := second.Signal(syscall.SIGSTOP); err != nil {
+		return errors.Join(err, first.Signal(syscall.SIGCONT))
 	}
 	j.wait(shortestPause, longestPause/2)
-	var errs []error
-	for _, node := range paused {
-		errs = append(errs, node.Signal(syscall.SIGCONT))
+	return errors.Join(first.Signal(syscall.SIGCONT), second.Signal(syscall.SIGCONT))
+}
+
+// pause reserves the process of a node, and stops it.
+func (j *injection) pause(node *testbed.Node) error {
+	if err := j.holdNodes(node); err != nil {
+		return err
 	}
-	return errors.Join(errs...)
+	return node.Signal(syscall.SIGSTOP)
 }
 
 // successor waits for the next leader of a shard. It returns nil if none is elected in time.
@@ -161,7 +157,7 @@ func (j *injection) clockJump() error {
 	if err := j.hold("clock " + node.Name); err != nil {
 		return err
 	}
-	j.record.Nodes = []string{node.Name}
+	j.names(node)
 	by := between(j.rand, -30*time.Minute, time.Hour) // certificates are valid from an hour before they were issued
 	if j.rand.IntN(2) == 0 {
 		by = between(j.rand, 0, furthest)
