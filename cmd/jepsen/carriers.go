@@ -162,7 +162,7 @@ func (c *comparison) measure(ctx context.Context, network, carrier string) (err 
 			err = os.RemoveAll(dir)
 		}
 	}()
-	one, err := cluster.Dial(ctx, -1)
+	one, err := cluster.Dial(ctx, testbed.AnyNode)
 	if err != nil {
 		return err
 	}
@@ -221,23 +221,17 @@ func (c *comparison) measureOp(ctx context.Context, what measurement, cluster *t
 
 // termsOf returns the sum of all shards' terms, which grows with each election.
 func termsOf(ctx context.Context, one *client.Client) (sum uint64, err error) {
-	nodes, err := one.Status(ctx)
-	if err != nil {
-		return 0, err
-	}
 	newest := make(map[uint32]uint64)
-	for _, n := range nodes {
-		if n.Err != nil {
-			return 0, fmt.Errorf("node %s: %w", n.Node, n.Err)
-		}
+	err = testbed.EachStatus(ctx, one, func(n client.Status) error {
 		for _, s := range n.Status.Shards {
 			newest[uint32(s.Shard)] = max(newest[uint32(s.Shard)], s.Term)
 		}
-	}
+		return nil
+	})
 	for _, term := range newest {
 		sum += term
 	}
-	return sum, nil
+	return sum, err
 }
 
 // table formats the medians in Markdown.

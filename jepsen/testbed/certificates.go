@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/durable"
 )
 
 // ClientCertificate is the name of the certificate that all clients use.
@@ -128,10 +129,7 @@ func concatenate(to string, from ...string) error {
 		}
 		all = append(all, text...)
 	}
-	if err := os.WriteFile(to+".next", all, 0o644); err != nil {
-		return err
-	}
-	return os.Rename(to+".next", to)
+	return durable.Replace(to, to+".next", all, 0o644)
 }
 
 // reloadTime is slightly longer than the interval at which nodes check their files for changes.
@@ -149,19 +147,15 @@ func (c *Certificates) AwaitInUse(ctx context.Context, asking *client.Client, no
 		}
 	}
 	return Poll(ctx, func() error {
-		statuses, err := asking.Status(ctx)
-		if err != nil {
-			return err
-		}
-		for _, s := range statuses {
+		return EachStatus(ctx, asking, func(s client.Status) error {
 			newest, err := c.expiry(string(s.Node))
-			if err := errors.Join(err, s.Err); err != nil {
+			if err != nil {
 				return fmt.Errorf("node %s: %w", s.Node, err)
 			}
 			if used := s.Status.Certificate.Until; !used.Equal(newest) {
 				return fmt.Errorf("node %s uses a certificate that ends at %v, its newest ends at %v", s.Node, used, newest)
 			}
-		}
-		return nil
+			return nil
+		})
 	})
 }

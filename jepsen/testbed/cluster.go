@@ -86,7 +86,6 @@ type Cluster struct {
 
 	all   []*Node // members and spares
 	setup Setup
-	disks []*disk.Disk
 	logs  []*os.File
 }
 
@@ -112,7 +111,7 @@ func Form(ctx context.Context, s Setup) (_ *Cluster, err error) {
 		}
 		c.Net.SetAll(s.Links)
 	}
-	addrs, err := c.addrs(names)
+	addrs, err := c.addrs(nodePort, names...)
 	if err != nil {
 		return nil, err
 	}
@@ -130,38 +129,26 @@ func Form(ctx context.Context, s Setup) (_ *Cluster, err error) {
 	return c, c.founded(ctx)
 }
 
-// addrs returns the addresses of nodes.
-func (c *Cluster) addrs(names []string) ([]string, error) {
+// addrs returns an address for each node: with the port if nodes have their own networks, otherwise with any free one.
+func (c *Cluster) addrs(port int, names ...string) ([]string, error) {
 	if c.Net == nil {
 		return freeport.Addrs(len(names))
 	}
 	var addrs []string
 	for _, name := range names {
-		addrs = append(addrs, fmt.Sprintf("%s:%d", c.Net.Addr(name), nodePort))
+		addrs = append(addrs, fmt.Sprintf("%s:%d", c.Net.Addr(name), port))
 	}
 	return addrs, nil
-}
-
-// redisAddr returns the address at which a node serves Redis clients.
-func (c *Cluster) redisAddr(name string) (string, error) {
-	if c.Net != nil {
-		return fmt.Sprintf("%s:%d", c.Net.Addr(name), redisPort), nil
-	}
-	addrs, err := freeport.Addrs(1)
-	if err != nil {
-		return "", err
-	}
-	return addrs[0], nil
 }
 
 // add prepares a node.
 func (c *Cluster) add(name string, addrs []string, i int) error {
 	s := c.setup
-	redis, err := c.redisAddr(name)
+	redis, err := c.addrs(redisPort, name)
 	if err != nil {
 		return err
 	}
-	node := &Node{Program: s.Program, Addr: addrs[i], Redis: redis, Dir: filepath.Join(s.Dir, name), ClockFile: filepath.Join(s.Dir, name+".clock")}
+	node := &Node{Program: s.Program, Addr: addrs[i], Redis: redis[0], Dir: filepath.Join(s.Dir, name), ClockFile: filepath.Join(s.Dir, name+".clock")}
 	log, err := os.OpenFile(filepath.Join(s.Dir, name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
@@ -171,14 +158,12 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 		return err
 	}
 	if s.Disks {
-		d, err := disk.Open(disk.Config{Mount: node.Dir, Store: filepath.Join(s.Dir, name+".disk"), Seed: s.Seed + uint64(i)})
+		node.Disk, err = disk.Open(disk.Config{Mount: node.Dir, Store: filepath.Join(s.Dir, name+".disk"), Seed: s.Seed + uint64(i)})
 		if err != nil {
 			return err
 		}
-		c.disks = append(c.disks, d)
-		node.Disk = d
 	}
-	certs := filepath.Join(s.Dir, "certs")
+	certs := c.Certificates.dir
 	args := []string{
 		"server", "--data-dir", node.Dir, "--listen", node.Addr, "--join", strings.Join(addrs[:s.Nodes], ","),
 		"--ca-file", filepath.Join(certs, "ca.crt"), "--gossip-key-file", filepath.Join(certs, "gossip.key"),
@@ -289,8 +274,10 @@ func (c *Cluster) Close() error {
 			errs = append(errs, Kill(node.Process))
 		}
 	}
-	for _, d := range c.disks {
-		errs = append(errs, d.Close())
+	for _, node := range c.all {
+		if node.Disk != nil {
+			errs = append(errs, node.Disk.Close())
+		}
 	}
 	if c.Net != nil {
 		errs = append(errs, c.Net.Close())

@@ -57,6 +57,23 @@ func caughtUp(ctx context.Context, c *client.Client, name string) error {
 	return nil
 }
 
+// EachStatus calls check with the status of each node. It fails if a node does not report one.
+func EachStatus(ctx context.Context, c *client.Client, check func(client.Status) error) error {
+	nodes, err := c.Status(ctx)
+	if err != nil {
+		return err
+	}
+	for _, n := range nodes {
+		if n.Err != nil {
+			return fmt.Errorf("node %s: %w", n.Node, n.Err)
+		}
+		if err := check(n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // look asks for the map and for every node's status.
 func look(ctx context.Context, c *client.Client) (*sharding.Map, []client.Status, error) {
 	m, err := c.Nodes(ctx)
@@ -101,25 +118,23 @@ func lacks(m *sharding.Map, nodes []client.Status, name string, target map[uint3
 	if err != nil {
 		return err
 	}
-	votes := votesOf(nodes, name)
-	for _, n := range nodes {
-		if string(n.Node) != name {
-			continue
-		}
-		if n.Err != nil {
-			return n.Err
-		}
-		if len(n.Status.Shards) < len(want) {
-			return fmt.Errorf("it has %d replicas, want %d", len(n.Status.Shards), len(want))
-		}
-		for _, s := range n.Status.Shards {
-			if want := target[uint32(s.Shard)]; s.Applied < want || !votes[uint32(s.Shard)] {
-				return fmt.Errorf("its replica of shard %d has applied %d, want %d and a vote", s.Shard, s.Applied, want)
-			}
-		}
-		return nil
+	at := slices.IndexFunc(nodes, func(n client.Status) bool { return string(n.Node) == name })
+	if at < 0 {
+		return errors.New("it is not a node of the cluster")
 	}
-	return errors.New("it is not a node of the cluster")
+	n, votes := nodes[at], votesOf(nodes, name)
+	if n.Err != nil {
+		return n.Err
+	}
+	if len(n.Status.Shards) < len(want) {
+		return fmt.Errorf("it has %d replicas, want %d", len(n.Status.Shards), len(want))
+	}
+	for _, s := range n.Status.Shards {
+		if want := target[uint32(s.Shard)]; s.Applied < want || !votes[uint32(s.Shard)] {
+			return fmt.Errorf("its replica of shard %d has applied %d, want %d and a vote", s.Shard, s.Applied, want)
+		}
+	}
+	return nil
 }
 
 // votesOf returns the shards in which a node votes with its current data directory only. While
@@ -219,16 +234,9 @@ func SameHashes(ctx context.Context, c *client.Client) error {
 var errDiverged = errors.New("the replicas differ")
 
 func sameHashes(ctx context.Context, c *client.Client) error {
-	nodes, err := c.Status(ctx)
-	if err != nil {
-		return err
-	}
 	type state struct{ index, hash uint64 }
 	first := make(map[uint32]state)
-	for _, n := range nodes {
-		if n.Err != nil {
-			return fmt.Errorf("node %s: %w", n.Node, n.Err)
-		}
+	return EachStatus(ctx, c, func(n client.Status) error {
 		for _, s := range n.Status.Shards {
 			index, _, hash, _, err := c.Hash(ctx, n.Node, s.Shard)
 			if err != nil {
@@ -243,8 +251,8 @@ func sameHashes(ctx context.Context, c *client.Client) error {
 			}
 			first[uint32(s.Shard)] = state{index, hash}
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // LeadersBy returns a function that asks which node leads each shard. Shards without a known leader are left out.

@@ -3,15 +3,18 @@
 package testbed
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/manykv/manykv/internal/durable"
 	"github.com/manykv/manykv/jepsen/disk"
 )
 
@@ -37,7 +40,7 @@ type child struct {
 	cmd      *exec.Cmd
 	began    time.Time
 	exited   chan struct{} // closed when the process is gone
-	expected chan struct{} // closed before it is told to exit, so that its exit is expected
+	expected atomic.Bool   // set before it is told to exit, so that its exit is expected
 }
 
 // Start starts the node. It must not be running.
@@ -48,8 +51,10 @@ func (p *Process) Start() error { return p.StartWith() }
 
 // StartWith starts the node with more variables in its environment, "NAME=value".
 func (p *Process) StartWith(env ...string) error {
-	c := &child{cmd: p.Command(), began: time.Now(), exited: make(chan struct{}), expected: make(chan struct{})}
-	c.cmd.SysProcAttr = childAttr(c.cmd.SysProcAttr)
+	c := &child{cmd: p.Command(), began: time.Now(), exited: make(chan struct{})}
+	// The child dies with this process, however that ends, and does not get a terminal's Ctrl-C.
+	c.cmd.SysProcAttr = cmp.Or(c.cmd.SysProcAttr, new(syscall.SysProcAttr))
+	c.cmd.SysProcAttr.Setpgid, c.cmd.SysProcAttr.Pdeathsig = true, syscall.SIGKILL
 	if len(env) > 0 {
 		c.cmd.Env = append(c.cmd.Environ(), env...)
 	}
@@ -62,10 +67,7 @@ func (p *Process) StartWith(env ...string) error {
 	}
 	p.child = c
 	go func() {
-		err := c.cmd.Wait()
-		select {
-		case <-c.expected:
-		default:
+		if err := c.cmd.Wait(); !c.expected.Load() {
 			p.died(err)
 		}
 		close(c.exited)
@@ -164,23 +166,7 @@ func (p *Process) Pid() int {
 }
 
 // ExpectExit keeps the next exit from counting as unexpected.
-func (p *Process) ExpectExit() {
-	select {
-	case <-p.child.expected:
-	default:
-		close(p.child.expected)
-	}
-}
-
-// childAttr makes a child process die with this one, however this one ends, and protects it
-// from a terminal's Ctrl-C. It returns a with these attributes added; a may be nil.
-func childAttr(a *syscall.SysProcAttr) *syscall.SysProcAttr {
-	if a == nil {
-		a = new(syscall.SysProcAttr)
-	}
-	a.Setpgid, a.Pdeathsig = true, syscall.SIGKILL
-	return a
-}
+func (p *Process) ExpectExit() { p.child.expected.Store(true) }
 
 // Node is one node under test: a process with its address, its directory, and
 // perhaps a disk that can fail.
@@ -199,11 +185,7 @@ type Node struct {
 
 // SetClock sets how far the node's wall clock is ahead.
 func (n *Node) SetClock(ahead time.Duration) error {
-	next := n.ClockFile + ".next"
-	if err := os.WriteFile(next, fmt.Appendf(nil, "%d", ahead.Nanoseconds()), 0o644); err != nil {
-		return err
-	}
-	return os.Rename(next, n.ClockFile)
+	return durable.Replace(n.ClockFile, n.ClockFile+".next", fmt.Append(nil, ahead.Nanoseconds()), 0o644)
 }
 
 // Wipe empties the node's data directory. The node must not be running.

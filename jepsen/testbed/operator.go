@@ -54,30 +54,21 @@ func replaceOnce(ctx context.Context, c *client.Client, node *Node, before uint6
 // Upgrade waits until the cluster has the newest format version. If the nodes' setting holds it
 // back, it restarts them without the setting, one after the other, and calls recovered after each.
 func (c *Cluster) Upgrade(ctx context.Context, asking *client.Client, nodes []*Node, recovered func(context.Context) error) error {
-	held := c.setup.ClusterVersion != 0
-	c.setup.ClusterVersion = 0
-	for _, node := range nodes {
-		if !held {
-			break
-		}
-		if err := errors.Join(Update(node, node.Program, false), recovered(ctx)); err != nil {
-			return err
+	if c.setup.ClusterVersion != 0 {
+		c.setup.ClusterVersion = 0
+		for _, node := range nodes {
+			if err := errors.Join(Update(node, node.Program, false), recovered(ctx)); err != nil {
+				return err
+			}
 		}
 	}
 	return Poll(ctx, func() error {
-		statuses, err := asking.Status(ctx)
-		if err != nil {
-			return err
-		}
-		for _, n := range statuses {
-			if n.Err != nil {
-				return fmt.Errorf("node %s: %w", n.Node, n.Err)
-			}
+		return EachStatus(ctx, asking, func(n client.Status) error {
 			if got := n.Status.ClusterVersion; got != kv.NewestVersion {
 				return fmt.Errorf("node %s has format version %d, want %d", n.Node, got, kv.NewestVersion)
 			}
-		}
-		return nil
+			return nil
+		})
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -42,17 +43,11 @@ type Prober struct {
 
 // Run probes until ctx ends.
 func (p *Prober) Run(ctx context.Context) {
-	tick := time.NewTicker(probePause)
-	defer tick.Stop()
-	for ctx.Err() == nil {
+	for range wait.Every(ctx, probePause) {
 		if p.probe(ctx, probeTime) == nil {
 			p.mu.Lock()
 			p.succeeded = append(p.succeeded, p.Now())
 			p.mu.Unlock()
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
 		}
 	}
 }
