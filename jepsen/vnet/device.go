@@ -43,15 +43,13 @@ func configure(tun int, addr netip.Addr) error {
 	if err := unix.IoctlIfreq(tun, unix.TUNSETIFF, ifr); err != nil {
 		return err
 	}
-	return withSocket(func(s int) error {
-		return setDevice(s, deviceName,
-			setting{unix.SIOCSIFADDR, func(ifr *unix.Ifreq) error { return ifr.SetInet4Addr(addr.AsSlice()) }},
-			setting{unix.SIOCSIFNETMASK, func(ifr *unix.Ifreq) error { return ifr.SetInet4Addr([]byte{255, 255, 255, 0}) }},
-			setting{unix.SIOCSIFMTU, func(ifr *unix.Ifreq) error { ifr.SetUint32(mtu); return nil }},
-			setting{unix.SIOCSIFTXQLEN, func(ifr *unix.Ifreq) error { ifr.SetUint32(queuePackets); return nil }},
-			setting{unix.SIOCSIFFLAGS, up},
-		)
-	})
+	return setDevice(deviceName,
+		setting{unix.SIOCSIFADDR, func(ifr *unix.Ifreq) error { return ifr.SetInet4Addr(addr.AsSlice()) }},
+		setting{unix.SIOCSIFNETMASK, func(ifr *unix.Ifreq) error { return ifr.SetInet4Addr([]byte{255, 255, 255, 0}) }},
+		setting{unix.SIOCSIFMTU, func(ifr *unix.Ifreq) error { ifr.SetUint32(mtu); return nil }},
+		setting{unix.SIOCSIFTXQLEN, func(ifr *unix.Ifreq) error { ifr.SetUint32(queuePackets); return nil }},
+		setting{unix.SIOCSIFFLAGS, up},
+	)
 }
 
 func up(ifr *unix.Ifreq) error {
@@ -60,9 +58,7 @@ func up(ifr *unix.Ifreq) error {
 }
 
 // loopbackUp brings up the loopback device, which is down in a new namespace.
-func loopbackUp() error {
-	return withSocket(func(s int) error { return setDevice(s, "lo", setting{unix.SIOCSIFFLAGS, up}) })
-}
+func loopbackUp() error { return setDevice("lo", setting{unix.SIOCSIFFLAGS, up}) }
 
 // setting is one ioctl on a device.
 type setting struct {
@@ -70,7 +66,12 @@ type setting struct {
 	fill    func(*unix.Ifreq) error
 }
 
-func setDevice(socket int, name string, settings ...setting) error {
+func setDevice(name string, settings ...setting) error {
+	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = unix.Close(socket) }()
 	for _, s := range settings {
 		ifr, err := unix.NewIfreq(name)
 		if err != nil {
@@ -86,15 +87,6 @@ func setDevice(socket int, name string, settings ...setting) error {
 	return nil
 }
 
-func withSocket(f func(socket int) error) error {
-	s, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = unix.Close(s) }()
-	return f(s)
-}
-
 // thread is an OS thread in a network namespace of its own.
 type thread struct {
 	calls chan func()
@@ -102,34 +94,30 @@ type thread struct {
 }
 
 // newThread starts a thread with a device in its namespace.
-func newThread(addr netip.Addr) (*thread, *os.File, error) {
+func newThread(addr netip.Addr) (_ *thread, device *os.File, _ error) {
 	t := &thread{calls: make(chan func()), ended: make(chan struct{})}
-	type made struct {
-		device *os.File
-		err    error
-	}
-	ready := make(chan made)
 	go func() {
 		defer close(t.ended)
 		runtime.LockOSThread() // and never unlocked: the thread ends with its goroutine
-		m := made{err: unix.Unshare(unix.CLONE_NEWNET)}
-		if m.err == nil {
-			m.err = loopbackUp()
-		}
-		if m.err == nil {
-			m.device, m.err = openDevice(addr)
-		}
-		ready <- m
 		for call := range t.calls {
 			call()
 		}
 	}()
-	m := <-ready
-	if m.err != nil {
+	err := t.do(func() error {
+		err := unix.Unshare(unix.CLONE_NEWNET)
+		if err == nil {
+			err = loopbackUp()
+		}
+		if err == nil {
+			device, err = openDevice(addr)
+		}
+		return err
+	})
+	if err != nil {
 		t.close()
-		return nil, nil, fmt.Errorf("network namespace: %w", m.err)
+		return nil, nil, fmt.Errorf("network namespace: %w", err)
 	}
-	return t, m.device, nil
+	return t, device, nil
 }
 
 // do runs f on the thread.

@@ -176,11 +176,6 @@ func (n *Network) SetAll(like Link) {
 // Heal makes all links healthy.
 func (n *Network) Heal() { n.SetAll(Link{}) }
 
-// Stats returns the packet counts of the link from one endpoint to another; both must exist.
-func (n *Network) Stats(from, to string) LinkStats {
-	return n.links[n.byName[from].at][n.byName[to].at].stats()
-}
-
 // Total returns the packet counts of all links together.
 func (n *Network) Total() (sum LinkStats) {
 	for _, row := range n.links {

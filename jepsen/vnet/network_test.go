@@ -377,3 +377,8 @@ func TestCongestion(t *testing.T) {
 		t.Error("an algorithm that there is not was taken")
 	}
 }
+
+// Stats returns the packet counts of the link from one endpoint to another; both must exist.
+func (n *Network) Stats(from, to string) LinkStats {
+	return n.links[n.byName[from].at][n.byName[to].at].stats()
+}
