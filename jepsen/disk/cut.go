@@ -29,15 +29,6 @@ type Lost struct {
 // Tally counts what was lost and what was kept.
 type Tally struct{ Lost, Kept int64 }
 
-// count counts n as kept or lost.
-func (t *Tally) count(n int64, kept bool) {
-	if kept {
-		t.Kept += n
-	} else {
-		t.Lost += n
-	}
-}
-
 // String formats the figures for a test's log.
 func (l Lost) String() string {
 	return fmt.Sprintf("lost %d names, %d truncations, %d blocks (%d B); kept %d, %d, %d (%d B); %d blocks torn",
@@ -206,11 +197,14 @@ func survivors(r *rand.Rand, chance float64) uint8 {
 func (l *Lost) countBlock(kept, all int64) {
 	l.Bytes.Kept += kept
 	l.Bytes.Lost += all - kept
-	if kept > 0 && kept < all {
+	switch kept {
+	case 0:
+		l.Blocks.Lost++
+	case all:
+		l.Blocks.Kept++
+	default:
 		l.Torn++
-		return
 	}
-	l.Blocks.count(1, kept > 0)
 }
 
 // showDurable makes readers see the durable data. If a truncation was lost, the truncated
