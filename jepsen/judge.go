@@ -45,7 +45,7 @@ func (r *run) checkFinalState(ctx context.Context) {
 // judge stops the nodes, judges the history, and completes the result.
 func (r *run) judge(ctx context.Context, result *report.Run) {
 	last := r.lastMap(ctx)
-	r.check("nodes stopped cleanly", errors.Join(r.closeClients(), r.cluster.Stop()), "every node exited with status 0 on SIGTERM, and none unexpectedly")
+	r.check("nodes stopped cleanly", errors.Join(r.closeClients(0), r.cluster.Stop()), "every node exited with status 0 on SIGTERM, and none unexpectedly")
 	operations := r.history.Operations()
 	resolved, note := r.resolve(ctx, last, operations)
 	result.Faults, result.Skipped, result.Growth, result.Probes = r.faults, r.nemesis.Skipped(), r.growth, r.prober.Succeeded()
@@ -103,11 +103,7 @@ const (
 // leaks closes all clients but the first, because connections count too, and waits until the nodes' figures are back
 // to normal. It returns these as text.
 func (r *run) leaks(ctx context.Context) (string, error) {
-	var errs []error
-	for _, one := range r.clients[1:] {
-		errs = append(errs, one.Close())
-	}
-	r.clients = r.clients[:1]
+	closed := r.closeClients(1)
 	ctx, cancel := context.WithTimeout(ctx, healTime)
 	defer cancel()
 	var now []client.Status
@@ -117,7 +113,7 @@ func (r *run) leaks(ctx context.Context) (string, error) {
 		}
 		return leaked(r.before, now)
 	})
-	return figuresOf(now), errors.Join(append(errs, err)...)
+	return figuresOf(now), errors.Join(closed, err)
 }
 
 // leaked returns an error that names the nodes with more goroutines or open files than allowed. A node that was

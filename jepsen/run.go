@@ -75,7 +75,7 @@ func Run(ctx context.Context, cfg Config) (_ *report.Run, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.cluster.Close()) }()
-	defer func() { err = errors.Join(err, r.closeClients()) }()
+	defer func() { err = errors.Join(err, r.closeClients(0)) }()
 	if err := r.prepare(ctx); err != nil {
 		return nil, err
 	}
@@ -91,14 +91,13 @@ func Run(ctx context.Context, cfg Config) (_ *report.Run, err error) {
 	return result, nil
 }
 
-// closeClients closes the run's clients.
-func (r *run) closeClients() error {
-	var errs []error
-	for _, one := range r.clients {
-		errs = append(errs, one.Close())
+// closeClients closes the run's clients, except for the first ones to keep.
+func (r *run) closeClients(keep int) (err error) {
+	for _, one := range r.clients[keep:] {
+		err = errors.Join(err, one.Close())
 	}
-	r.clients = nil
-	return errors.Join(errs...)
+	r.clients = r.clients[:keep]
+	return err
 }
 
 // route opens a client for a bucket; closeClients closes it.
@@ -170,12 +169,16 @@ func (r *run) load(ctx context.Context) error {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	all, ctx := errgroup.WithContext(ctx)
-	// A task that fails ends the run early, which keeps the evidence short.
+	// judged records the result of a task as a check, unless the run itself has failed.
 	judged := func(name string, err error) error {
 		if err != nil {
-			stop()
+			stop() // which keeps the evidence short
+			if given.Err() != nil || r.broken.Load() {
+				return err
+			}
 		}
-		return r.judged(given, name, err)
+		r.check(name, err, "every failed call is explained by a fault, and no call returned wrong data")
+		return nil
 	}
 	if r.registers != nil {
 		all.Go(func() error { return judged("registers: calls", r.registers.Run(ctx, running)) })
@@ -208,15 +211,6 @@ func (r *run) load(ctx context.Context) error {
 const endTime = time.Minute
 
 var errStuck = errors.New("no response a minute after the last fault")
-
-// judged records the result of a running task as a check.
-func (r *run) judged(ctx context.Context, name string, err error) error {
-	if err != nil && (ctx.Err() != nil || r.broken.Load()) {
-		return err
-	}
-	r.check(name, err, "every failed call is explained by a fault, and no call returned wrong data")
-	return nil
-}
 
 // check records the result of a check.
 func (r *run) check(name string, err error, good string) {

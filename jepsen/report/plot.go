@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"fmt"
 	"html"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -84,7 +83,7 @@ func series[T any](items []T, value func(T) float64) []float64 {
 	return values
 }
 
-// seconds returns NaN for the latencies of a interval without operations.
+// seconds returns NaN for the latencies of an interval without operations.
 func seconds(d time.Duration) float64 {
 	if d == 0 {
 		return math.NaN()
@@ -200,11 +199,7 @@ func path(values []float64, s scale) string {
 
 // plotTimeline draws a row for each kind of fault.
 func plotTimeline(faults []fault.Record, length int64) string {
-	kinds := make(map[string]bool)
-	for _, f := range faults {
-		kinds[f.Kind] = true
-	}
-	sorted := slices.Sorted(maps.Keys(kinds))
+	sorted := kindsOf(faults)
 	var b strings.Builder
 	open(&b, 0, plotTop+rowHeight*len(sorted)+30)
 	for i, kind := range sorted {

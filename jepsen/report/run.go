@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -54,10 +55,6 @@ func (r *Run) Err() error { return failures(r.Checks) }
 
 // Verdict returns the result of a run in one line.
 func (r *Run) Verdict() string {
-	kinds := make(map[string]bool)
-	for _, f := range r.Faults {
-		kinds[f.Kind] = true
-	}
 	word := "PASS"
 	failed := 0
 	for _, c := range r.Checks {
@@ -70,7 +67,16 @@ func (r *Run) Verdict() string {
 	if g := r.Growth; g != nil {
 		grown = fmt.Sprintf(", %d splits, %d nodes added", g.Splits, g.Added)
 	}
-	return fmt.Sprintf("%s: %d client operations checked, %d faults of %d kinds%s, %d of %d checks failed", word, r.Operations, len(r.Faults), len(kinds), grown, failed, len(r.Checks))
+	return fmt.Sprintf("%s: %d client operations checked, %d faults of %d kinds%s, %d of %d checks failed", word, r.Operations, len(r.Faults), len(kindsOf(r.Faults)), grown, failed, len(r.Checks))
+}
+
+// kindsOf returns the different kinds of faults, sorted.
+func kindsOf(faults []fault.Record) (kinds []string) {
+	for _, f := range faults {
+		kinds = append(kinds, f.Kind)
+	}
+	slices.Sort(kinds)
+	return slices.Compact(kinds)
 }
 
 // Save writes what is needed to understand a run into a folder: the summary, the
