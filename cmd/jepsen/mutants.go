@@ -139,15 +139,12 @@ func (o *options) mutants(ctx context.Context, names []seededbug.Name, round, mo
 func (o *options) detect(ctx context.Context, name seededbug.Name, round, most time.Duration) (d detection, err error) {
 	began := time.Now()
 	for i := uint64(0); d.checks == nil && time.Since(began) < most; i++ {
-		one, log, err := o.single(fmt.Sprintf("%s-%d", name, o.Seed+i))
-		if err != nil {
-			return d, err
-		}
+		one := *o
 		one.Seed, one.Length, one.Env = o.Seed+i, round, []string{"MANYKV_MUTANT=" + string(name)}
 		if mix := faultMixes[name]; i%2 == 0 {
 			one.Faults, one.Tasks, one.Pace = mix.faults, mix.tasks, mix.pace
 		}
-		d.checks, err = one.failedChecks(ctx, log)
+		d.checks, err = one.failedChecks(ctx, fmt.Sprintf("%s-%d", name, one.Seed))
 		d.after = time.Since(began)
 		if err != nil {
 			return d, err
@@ -158,21 +155,14 @@ func (o *options) detect(ctx context.Context, name seededbug.Name, round, most t
 
 // failedChecks makes a run and returns the failed checks; nil if there are none. It counts as a
 // failure, too, if the cluster does not form or a node cannot be replaced.
-func (o *options) failedChecks(ctx context.Context, log *os.File) ([]string, error) {
-	defer func() { _ = log.Close() }() // all of it is written unbuffered
-	cfg, err := o.config(ctx, log)
-	if err != nil {
-		return nil, err
-	}
-	result, err := jepsen.Run(ctx, cfg)
+func (o *options) failedChecks(ctx context.Context, name string) ([]string, error) {
+	result, failure, err := o.runInSeries(ctx, name)
 	switch {
-	case ctx.Err() != nil:
-		return nil, context.Cause(ctx)
 	case err != nil:
-		fmt.Fprintln(log, err)
-		return []string{"the run: " + firstLine(err)}, nil
-	}
-	if result.Err() == nil {
+		return nil, err
+	case failure != nil:
+		return []string{"the run: " + firstLine(failure)}, nil
+	case result.Err() == nil:
 		return nil, os.RemoveAll(o.dir)
 	}
 	var failed []string
@@ -181,8 +171,7 @@ func (o *options) failedChecks(ctx context.Context, log *os.File) ([]string, err
 			failed = append(failed, c.Name)
 		}
 	}
-	fmt.Fprint(log, result.Text())
-	return failed, errors.Join(result.Save(o.dir), tidy(o.dir, cfg.Dir))
+	return failed, errors.Join(result.Save(o.dir), tidy(o.dir, o.Dir))
 }
 
 func firstLine(err error) string {

@@ -118,26 +118,17 @@ func (o *options) nightly(ctx context.Context, kinds []runKind, length time.Dura
 
 // nightRun makes one run and adds it to the totals.
 func (o *options) nightRun(ctx context.Context, kind runKind, seed uint64, all *totals) error {
-	one, log, err := o.single(fmt.Sprintf("%04d", seed))
-	if err != nil {
-		return err
-	}
-	defer func() { _ = log.Close() }() // all of it is written unbuffered
+	one := *o
 	one.Seed, one.Nodes, one.journalMiB = seed, 3, 8
 	kind.set(&one)
-	cfg, err := one.config(ctx, log)
+	result, failure, err := one.runInSeries(ctx, fmt.Sprintf("%04d", seed))
 	if err != nil {
 		return err
 	}
-	result, err := jepsen.Run(ctx, cfg)
 	all.runs++
-	switch {
-	case ctx.Err() != nil:
-		return context.Cause(ctx)
-	case err != nil:
+	if failure != nil {
 		all.failed++
-		fmt.Printf("seed %d, %s: FAIL: %v\n", seed, kind.name, err)
-		fmt.Fprintln(log, err)
+		fmt.Printf("seed %d, %s: FAIL: %v\n", seed, kind.name, failure)
 		return nil
 	}
 	all.operations += result.Operations
@@ -151,10 +142,9 @@ func (o *options) nightRun(ctx context.Context, kind runKind, seed uint64, all *
 		}
 	}
 	fmt.Printf("seed %d, %s: %s\n", seed, kind.name, result.Verdict())
-	fmt.Fprint(log, result.Text())
 	if result.Err() != nil {
 		all.failed++
 		return result.Save(one.dir)
 	}
-	return errors.Join(result.Save(one.dir), os.RemoveAll(cfg.Dir), os.Remove(filepath.Join(one.dir, check.HistoryFile)))
+	return errors.Join(result.Save(one.dir), os.RemoveAll(one.Dir), os.Remove(filepath.Join(one.dir, check.HistoryFile)))
 }

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/manykv/manykv/jepsen"
 	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/report"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
@@ -78,15 +80,23 @@ func runCommand() *cobra.Command {
 // faultTags are the build tags that a program needs for all faults.
 const faultTags = "crashpoints"
 
+// dirTime is the format of times in the names of folders.
+const dirTime = "20060102-150405"
+
+// makeDir creates the folder for reports. It has the given name, unless --dir is set.
+func (o *options) makeDir(name string) (err error) {
+	if o.dir, err = filepath.Abs(cmp.Or(o.dir, filepath.Join("jepsen-runs", name))); err != nil {
+		return err
+	}
+	return os.MkdirAll(o.dir, 0o755)
+}
+
 // config creates the report's folder, builds the programs, and returns the configuration of the run.
 func (o *options) config(ctx context.Context, progress io.Writer) (cfg jepsen.Config, err error) {
 	if o.Seed == 0 {
 		o.Seed = uint64(time.Now().UnixNano())
 	}
-	if o.dir == "" {
-		o.dir = filepath.Join("jepsen-runs", fmt.Sprintf("%s-%d", time.Now().Format("20060102-150405"), o.Seed%100_000))
-	}
-	if o.dir, err = filepath.Abs(o.dir); err != nil {
+	if err := o.makeDir(fmt.Sprintf("%s-%d", time.Now().Format(dirTime), o.Seed%100_000)); err != nil {
 		return cfg, err
 	}
 	work := filepath.Join(o.dir, "work")
@@ -137,14 +147,8 @@ func (o *options) buildReleases(ctx context.Context, progress io.Writer) error {
 }
 
 // series creates the folder for several runs of one program, and builds the program.
-func (o *options) series(ctx context.Context, name, tags string) (err error) {
-	if o.dir == "" {
-		o.dir = filepath.Join("jepsen-runs", name+"-"+time.Now().Format("20060102-150405"))
-	}
-	if o.dir, err = filepath.Abs(o.dir); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(o.dir, 0o755); err != nil {
+func (o *options) series(ctx context.Context, name, tags string) error {
+	if err := o.makeDir(name + "-" + time.Now().Format(dirTime)); err != nil {
 		return err
 	}
 	fmt.Fprintln(os.Stderr, "reports:", o.dir)
@@ -154,16 +158,32 @@ func (o *options) series(ctx context.Context, name, tags string) (err error) {
 	return o.buildReleases(ctx, os.Stderr)
 }
 
-// single returns the options for one run of a series, with its own folder, and opens a log
-// there.
-func (o *options) single(name string) (one options, log *os.File, err error) {
-	one = *o
-	one.dir = filepath.Join(o.dir, name)
-	if err := os.MkdirAll(one.dir, 0o755); err != nil {
-		return one, nil, err
+// runInSeries makes one run of a series in a folder of its own, with a log. It changes o, which should be a copy.
+// failure is why the run has no result; err ends the series.
+func (o *options) runInSeries(ctx context.Context, name string) (result *report.Run, failure, err error) {
+	o.dir = filepath.Join(o.dir, name)
+	if err := os.MkdirAll(o.dir, 0o755); err != nil {
+		return nil, nil, err
 	}
-	log, err = os.Create(filepath.Join(one.dir, "run.log"))
-	return one, log, err
+	log, err := os.Create(filepath.Join(o.dir, "run.log"))
+	if err != nil {
+		return nil, nil, err
+	}
+	defer func() { _ = log.Close() }() // all of it is written unbuffered
+	cfg, err := o.config(ctx, log)
+	if err != nil {
+		return nil, nil, err
+	}
+	result, failure = jepsen.Run(ctx, cfg)
+	switch {
+	case ctx.Err() != nil:
+		return nil, nil, context.Cause(ctx)
+	case failure != nil:
+		fmt.Fprintln(log, failure)
+	default:
+		fmt.Fprint(log, result.Text())
+	}
+	return result, failure, nil
 }
 
 // replay returns the command that repeats the same faults and calls.
