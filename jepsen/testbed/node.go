@@ -147,12 +147,14 @@ func (p *Process) Stop(within time.Duration) error {
 
 // Gone waits until the process is gone, and reports whether this happened in time.
 func (p *Process) Gone(within time.Duration) bool {
-	timer := time.NewTimer(within)
-	defer timer.Stop()
 	select {
 	case <-p.child.exited:
+	case <-time.After(within):
+	}
+	select { // both may have been ready
+	case <-p.child.exited:
 		return true
-	case <-timer.C:
+	default:
 		return false
 	}
 }
