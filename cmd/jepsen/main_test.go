@@ -71,3 +71,14 @@ func TestReplay(t *testing.T) {
 		t.Errorf("%s\nwas parsed as\n%s", o.replay(), again.replay())
 	}
 }
+
+// Flags that rule out faults change which ones a seed chooses.
+func TestReplayRulesOutTheSameFaults(t *testing.T) {
+	for flag, o := range map[string]options{
+		"--no-network": {noNetwork: true}, "--no-disks": {noDisks: true}, "--no-clock": {noClock: true}, "--no-releases": {noReleases: true},
+	} {
+		if got := o.replay(); !strings.HasSuffix(got, " "+flag) || strings.Count(got, "--no-") != 1 {
+			t.Errorf("got %s, want it with %s alone", got, flag)
+		}
+	}
+}

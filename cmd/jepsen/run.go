@@ -204,8 +204,13 @@ func (o *options) replay() string {
 	if o.Carrier != "" {
 		args = append(args, "--carrier", o.Carrier)
 	}
-	if o.noReleases {
-		args = append(args, "--no-releases")
+	for _, option := range []struct {
+		flag string
+		set  bool
+	}{{"--no-network", o.noNetwork}, {"--no-disks", o.noDisks}, {"--no-clock", o.noClock}, {"--no-releases", o.noReleases}} {
+		if option.set {
+			args = append(args, option.flag)
+		}
 	}
 	if o.Pace != 0 {
 		args = append(args, "--pace", fmt.Sprint(o.Pace))
