@@ -2,8 +2,9 @@ package recovery
 
 import (
 	"cmp"
+	"crypto/rand"
+	"encoding/binary"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 
 	"github.com/manykv/manykv/fsm"
@@ -60,7 +61,7 @@ func (b *builder) number() (err error) {
 		nodes[i] = m.Node
 	}
 	slices.SortFunc(nodes, func(x, y sharding.Node) int { return cmp.Compare(x.ID, y.ID) })
-	if b.table, err = sharding.Found(rand.Uint64(), nodes, b.plan.first.LaneCount(), b.plan.first.Replicas); err != nil {
+	if b.table, err = sharding.Found(randomID(), nodes, b.plan.first.LaneCount(), b.plan.first.Replicas); err != nil {
 		return err
 	}
 	if b.table, err = b.plan.withSplits(b.table); err != nil {
@@ -71,6 +72,13 @@ func (b *builder) number() (err error) {
 		b.table.Group(sharding.Shard(s)).Replicas = []sharding.NodeID{at.Node.ID}
 	}
 	return b.table.Validate()
+}
+
+// randomID returns the ID of a new cluster.
+func randomID() uint64 {
+	var b [8]byte
+	rand.Read(b[:]) // never fails: it ends the process instead
+	return binary.BigEndian.Uint64(b[:])
 }
 
 // surveyBuckets returns the IDs of the buckets that have pairs in some data shard, and of the deleted
