@@ -23,12 +23,13 @@ type fields struct {
 	h         http.Header
 	immutable bool
 	size      int // share of System.fieldBytes
+	removed   int // values deleted from h since it was made
 }
 
-// Drop releases the memory.
+// Drop releases the memory, even if a handle of a body still refers to the fields' message.
 func (f *fields) Drop() {
 	f.s.fieldBytes -= f.size
-	f.size = 0
+	f.h, f.size = nil, 0
 }
 
 // errField is a case of header-error.
@@ -63,8 +64,11 @@ func (s *System) received(h http.Header) *fields {
 	return &fields{s: s, h: h, immutable: true}
 }
 
-// fixed returns a read-only version of the fields.
-func (f *fields) fixed() *fields { return &fields{s: f.s, h: f.h, immutable: true} }
+// fixed returns a read-only version of the fields. It counts like a copy, because it may outlive them.
+func (f *fields) fixed() (*fields, error) {
+	view := &fields{s: f.s, h: f.h, immutable: true}
+	return view, view.hold(f.size)
+}
 
 // hold counts bytes added by the guest.
 func (f *fields) hold(n int) error {
@@ -150,8 +154,12 @@ func (f *fields) remove(name string) error {
 	}
 	for _, v := range f.h[name] {
 		_ = f.hold(-len(name) - len(v)) // cannot fail, because it releases memory
+		f.removed++
 	}
 	delete(f.h, name)
+	if f.removed > len(f.h) { // maps never shrink
+		f.h, f.removed = maps.Collect(maps.All(f.h)), 0
+	}
 	return nil
 }
 

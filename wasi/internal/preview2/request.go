@@ -32,8 +32,9 @@ func newRequest(h *fields) *outgoingRequest { return &outgoingRequest{headers: h
 
 var errInvalid = errors.New("invalid")
 
-// Drop releases the memory of a request that was not sent.
+// Drop releases the memory of a request, even if the guest keeps its body.
 func (r *outgoingRequest) Drop() {
+	r.method, r.scheme, r.authority, r.path = variantText{}, nil, nil, nil
 	r.headers.Drop()
 	r.body.discard()
 }
@@ -274,6 +275,19 @@ func (f *futureResponse) fetch(transport http.RoundTripper, r *http.Request) {
 	f.done, f.response, f.err = true, response, err
 	f.mu.Unlock()
 	f.s.woken.Raise()
+	if err == nil {
+		context.AfterFunc(f.ctx, f.release)
+	}
+}
+
+// release closes the response's body. Handles may outlive the request, whose fields are not counted, so it also removes
+// what refers to them.
+func (f *futureResponse) release() {
+	f.mu.Lock()
+	body := f.response.Body
+	f.response.Body, f.response.Request = http.NoBody, nil
+	f.mu.Unlock()
+	_ = body.Close()
 }
 
 func (f *futureResponse) ready() bool {
@@ -298,12 +312,9 @@ func (f *futureResponse) get() *variant {
 	}
 	r := &incomingResponse{Response: f.response, headers: f.s.received(f.response.Header)}
 	r.body = incomingBody{
-		in:       f.s.read(&patientReader{f.response.Body, f}),
+		in:       f.s.read(patientReader{f}),
 		trailers: func() http.Header { return f.response.Trailer },
-		close: func() {
-			f.stop(errUnwanted)
-			_ = f.response.Body.Close()
-		},
+		close:    func() { f.stop(errUnwanted) },
 	}
 	return &variant{Value: variant{Value: r}}
 }
@@ -318,17 +329,17 @@ func (f *futureResponse) Drop() {
 var errUnwanted = errors.New("the guest dropped the response")
 
 // patientReader reads a response's body as long as its parts arrive in time.
-type patientReader struct {
-	r io.Reader
-	f *futureResponse
-}
+type patientReader struct{ f *futureResponse }
 
-func (p *patientReader) Read(b []byte) (int, error) {
+func (p patientReader) Read(b []byte) (int, error) {
 	if p.f.betweenBytes > 0 {
 		late := time.AfterFunc(p.f.betweenBytes, func() { p.f.stop(errSlow) })
 		defer late.Stop()
 	}
-	n, err := p.r.Read(b)
+	p.f.mu.Lock()
+	body := p.f.response.Body
+	p.f.mu.Unlock()
+	n, err := body.Read(b)
 	if err != nil {
 		p.f.stop(err)
 		err = context.Cause(p.f.ctx) // the first cause, if there are several

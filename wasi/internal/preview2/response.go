@@ -192,12 +192,14 @@ type outgoingBody struct {
 	streamed bool
 	ended    bool
 	failure  error      // why it ended incomplete; nil: it did not
-	to       bodyWriter // nil: not begun
-	trailers http.Header
+	to       bodyWriter // nil: not begun, or closed
+	trailers fields     // counted until they are sent or discarded
 }
 
 // newBody returns the body of a new message.
-func newBody(s *System) outgoingBody { return outgoingBody{early: earlyBody{s: s}} }
+func newBody(s *System) outgoingBody {
+	return outgoingBody{early: earlyBody{s: s}, trailers: fields{s: s}}
+}
 
 // bodyWriter is the destination of a body.
 type bodyWriter interface {
@@ -244,7 +246,7 @@ func (b *outgoingBody) stream() (*output, error) { return &b.out, takeOnce(&b.st
 
 // complete returns the whole body if the guest has finished it before the message is sent.
 func (b *outgoingBody) complete() io.Reader {
-	if b.ended && b.failure == nil && len(b.trailers) == 0 {
+	if b.ended && b.failure == nil && len(b.trailers.h) == 0 {
 		return bytes.NewReader(b.early.take())
 	}
 	return nil
@@ -265,6 +267,7 @@ func (b *outgoingBody) begin(to bodyWriter) {
 func (b *outgoingBody) discard() {
 	if b.to == nil {
 		b.early.take()
+		b.trailers.Drop()
 		b.out.w = nil
 	}
 }
@@ -272,8 +275,7 @@ func (b *outgoingBody) discard() {
 // finish ends the body.
 func (b *outgoingBody) finish(trailers *fields) error {
 	if trailers != nil {
-		b.trailers = trailers.h
-		trailers.Drop()
+		b.trailers = *trailers
 	}
 	b.close()
 	return b.failure
@@ -291,8 +293,12 @@ func (b *outgoingBody) Drop() {
 func (b *outgoingBody) close() {
 	b.ended, b.failure = true, cmp.Or(b.failure, b.out.err)
 	if b.to != nil {
-		b.failure = cmp.Or(b.failure, b.to.end(b.trailers, b.failure))
-		b.out.err = errClosed // for a stream that the guest still has
+		b.failure = cmp.Or(b.failure, b.to.end(b.trailers.h, b.failure))
+		// A stream that the guest still has must not keep the sent message in memory.
+		b.to, b.out.w, b.out.err = nil, nil, errClosed
+	}
+	if b.out.w == nil { // sent or discarded
+		b.trailers.Drop()
 	}
 }
 
