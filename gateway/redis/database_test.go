@@ -19,6 +19,7 @@ func TestDatabases(t *testing.T) {
 	store := node(t)
 	t.Run("writes create buckets", func(t *testing.T) { checkCreation(t, store) })
 	t.Run("FLUSHALL", func(t *testing.T) { checkFlushAll(t, store) })
+	t.Run("INFO with grants", func(t *testing.T) { checkKeyspaceGrants(t, store) })
 	t.Run("ordered", func(t *testing.T) { checkOrderedSearch(t, store) })
 }
 
@@ -104,6 +105,34 @@ func checkFlushAll(t *testing.T, store redis.Store) {
 	}}).Addr().String())
 	w.expect("auth a b\r\nflushall sync\r\nget a\r\n", "+OK", "+OK", "$1\r\n0")
 	all.expect("get a\r\nselect 1\r\nget a\r\n", "$1\r\n2", "+OK", "$-1")
+}
+
+// silentAccess fails the test if a refusal would be counted and logged.
+type silentAccess struct {
+	access
+	t *testing.T
+}
+
+func (a silentAccess) Allows(bucket string, write bool) error {
+	err := a.access.Allows(bucket, write)
+	if err != nil {
+		a.t.Errorf("a refusal is logged: %v", err)
+	}
+	return err
+}
+
+// checkKeyspaceGrants: INFO leaves out the databases that the user may not read.
+func checkKeyspaceGrants(t *testing.T, store redis.Store) {
+	cfg := redis.Config{Store: store, Databases: map[int]string{0: "hidden", 1: "shown"}}
+	dial(t, serve(t, cfg).Addr().String()).expect("set a 0\r\nselect 1\r\nset a 1\r\n", "+OK", "+OK", "+OK")
+	cfg.Authenticate = func(context.Context, string, string) (redis.Access, error) {
+		return silentAccess{access{kv.Grants{{Role: kv.RoleRead, Bucket: "shown"}}}, t}, nil
+	}
+	w := dial(t, serve(t, cfg).Addr().String())
+	w.expect("auth a b\r\n", "+OK")
+	if rest := w.keyspaceAfter("# Keyspace\r\ndb1:keys=1,"); strings.Contains(rest, "db") {
+		t.Errorf("got %q after the only readable database", rest)
+	}
 }
 
 // TestRunID: each process has its own run id, so that clients notice a restart.

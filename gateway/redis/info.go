@@ -134,11 +134,14 @@ const (
 	countsAtOnce = 16
 )
 
-// keyspaceFields has the number of keys in each database that is not empty.
+// keyspaceFields has the number of keys in each database that is not empty and that the client may read.
 func keyspaceFields(c *conn) []field {
 	ctx, cancel := context.WithTimeout(c.s.ctx, openTime)
 	defer cancel()
 	dbs := c.s.cfg.sorted
+	if a := c.reader(); a != nil { // unlike mayUse, May logs no refusals
+		dbs = slices.DeleteFunc(slices.Clone(dbs), func(db int) bool { return !a.May(kv.RoleRead, c.s.cfg.Databases[db]) })
+	}
 	all := make([]field, len(dbs))
 	wait.EachLimited(len(dbs), countsAtOnce, func(i int) {
 		if bucket, err := c.s.openBucket(ctx, dbs[i]); err == nil {
