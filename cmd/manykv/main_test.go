@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -108,5 +109,20 @@ func TestHintsNameTheProgramAsItWasStarted(t *testing.T) {
 	p.Err.Typed = "bin/manykv"
 	if p.run(t.Context(), []string{"get", "files", "k"}); !strings.Contains(stderr.String(), "'bin/manykv up' starts a cluster") {
 		t.Errorf("got\n%s\nwant a command that can be typed", stderr)
+	}
+}
+
+func TestStatusNamesTheProgramAsItWasStarted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts real processes")
+	}
+	t.Parallel()
+	s := &site{t: t, dir: t.TempDir()}
+	s.background("up", "--nodes", "1", "--shards", "49", "--port", strconv.Itoa(takePorts(t, 1))).says("The cluster is ready")
+	defer s.enter()()
+	p, stdout, _ := newProgram("")
+	p.Err.Typed = "bin/manykv"
+	if p.run(t.Context(), []string{"status", "--wait", patience.String()}); !strings.Contains(stdout.String(), "'bin/manykv shard list' shows all") {
+		t.Errorf("got\n%s\nwant a command that can be typed", stdout)
 	}
 }

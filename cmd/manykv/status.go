@@ -67,6 +67,7 @@ func statusCommand(t *cli) *cobra.Command {
 				return err
 			}
 			defer func() { err = errors.Join(err, c.Close()) }()
+			t.Out.Typed = t.Err.Typed // this output has hints; that of other commands may be data
 			if watch > 0 {
 				return status.Watch(ctx, c, watch, all, t.Terminal)
 			}
