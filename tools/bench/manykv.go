@@ -28,9 +28,19 @@ func (p *processes) manykvPath(file string) string { return filepath.Join(p.dir,
 // clientConfig returns the path of the configuration for manykv's clients.
 func (p *processes) clientConfig() string { return p.manykvPath("client.toml") }
 
-// up starts `manykv up`, with more flags if any are given.
-func (p *processes) up(o *options, flags ...string) error {
-	return p.run(o.manykv, append([]string{"up", "--dir", p.manykvPath(""), "--shards", fmt.Sprint(o.shards)}, flags...)...)
+// up starts `manykv up`, with more flags if any are given, and waits until it reports that the cluster is ready. The
+// nodes serve before that, but `manykv up` fails if it is stopped then.
+func (p *processes) up(ctx context.Context, o *options, flags ...string) error {
+	if err := p.run(o.manykv, append([]string{"up", "--dir", p.manykvPath(""), "--shards", fmt.Sprint(o.shards)}, flags...)...); err != nil {
+		return err
+	}
+	return p.await(ctx, func(context.Context) error {
+		log, err := os.ReadFile(p.logs[len(p.logs)-1])
+		if err == nil && !bytes.Contains(log, []byte("The cluster is ready")) {
+			err = errors.New("manykv up has not reported that the cluster is ready")
+		}
+		return err
+	})
 }
 
 // cluster is three manykv nodes with default settings, for the modes that measure manykv alone.
@@ -46,7 +56,7 @@ func serve(ctx context.Context, o *options, about *report, use func(cluster) err
 		return err
 	}
 	defer func() { err = errors.Join(err, p.remove()) }()
-	if err := p.up(o); err != nil {
+	if err := p.up(ctx, o); err != nil {
 		return p.withLogs(err)
 	}
 	s, err := connectManykv(ctx, p, o)
@@ -122,16 +132,7 @@ func createCluster(ctx context.Context, p *processes, o *options, count int) err
 	if err != nil {
 		return err
 	}
-	if err := p.up(o, "--nodes", fmt.Sprint(count), "--port", fmt.Sprint(first)); err != nil {
-		return err
-	}
-	err = p.await(ctx, func(context.Context) error {
-		log, err := os.ReadFile(p.logs[len(p.logs)-1])
-		if err == nil && !bytes.Contains(log, []byte("The cluster is ready")) {
-			err = errors.New("manykv up has not reported that the cluster is ready")
-		}
-		return err
-	})
+	err = p.up(ctx, o, "--nodes", fmt.Sprint(count), "--port", fmt.Sprint(first))
 	return errors.Join(err, p.stop())
 }
 

@@ -70,7 +70,9 @@ func (p *processes) stop() error {
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGTERM {
 			err = nil
 		}
-		errs = append(errs, err)
+		if err != nil {
+			errs = append(errs, p.withLogs(fmt.Errorf("%s: %w", cmd, err)))
+		}
 	}
 	p.all = nil
 	return errors.Join(errs...)

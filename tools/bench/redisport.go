@@ -132,7 +132,7 @@ func startPortTargets(ctx context.Context, p *processes, o *options) (*portTarge
 	if err != nil {
 		return nil, err
 	}
-	if err := p.up(o, "--redis", fmt.Sprint(first)); err != nil {
+	if err := p.up(ctx, o, "--redis", fmt.Sprint(first)); err != nil {
 		return nil, err
 	}
 	t := &portTargets{names: []string{redisAlone, manykvPort}, ports: map[string]int{redisAlone: alone, manykvPort: first}}
