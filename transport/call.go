@@ -122,11 +122,11 @@ func (s *callStream) call(ctx context.Context, method byte, req []byte) (answer 
 	done := make(chan outcome, 1)
 	memory := reservedFor(ctx)
 	defer func() { memory.end(err) }()
-	id, ok := s.register(waitingCall{done, memory})
+	id, alone, ok := s.register(waitingCall{done, memory})
 	if !ok {
 		return nil, errUnsent
 	}
-	m := &outMessage{body: req, header: header{
+	m := &outMessage{body: req, alone: alone, header: header{
 		kind: frameRequest, method: method, id: id, total: uint32(len(req)), deadline: deadline,
 	}}
 	if err := s.out.push(ctx, m); err != nil {
@@ -179,15 +179,16 @@ func deadlineMS(ctx context.Context) (uint32, error) {
 	return uint32(min(max(left, 1), int64(math.MaxUint32))), nil
 }
 
-func (s *callStream) register(w waitingCall) (id uint64, ok bool) {
+// register adds a call, unless the stream has ended. alone means that no other call is in progress.
+func (s *callStream) register(w waitingCall) (id uint64, alone, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ended {
-		return 0, false
+		return 0, false, false
 	}
 	s.lastID++
 	s.pending[s.lastID] = w
-	return s.lastID, true
+	return s.lastID, len(s.pending) == 1, true
 }
 
 // forget removes a call and reports whether it was still waiting. If not, its outcome is in its

@@ -21,9 +21,12 @@ func (d *outboundConn) callStreams() []*callStream {
 	return nil
 }
 
-// callOn selects a stream, round robin.
+// callOn selects a stream: the last one again if a request can still share its next write, otherwise the next one.
 func (d *outboundConn) callOn() *callStream {
 	streams := d.callStreams()
+	if last := streams[d.turn.Load()%uint32(len(streams))]; last.out.gathering() {
+		return last
+	}
 	return streams[d.turn.Add(1)%uint32(len(streams))]
 }
 

@@ -14,8 +14,8 @@ const (
 	// readBuffer has room for some ten packets, so that not every header needs a read from the
 	// stream; larger payloads bypass it.
 	readBuffer = 16 << 10
-	// expectedBytes is how much is allocated for the answer to a call of ours before its bytes arrive.
-	// It spares a batch of 100 values of some KiB from being copied as it grows.
+	// expectedBytes is how much is allocated for a message before its bytes arrive, unless it is a
+	// request. It spares a batch of 100 values of some KiB from being copied as it grows.
 	expectedBytes = 1 << 20
 	// frameWait is how long the next bytes of an unfinished message may take, since it occupies a
 	// budget that others need. It is longer than any pause of a living peer, which the idle timeout
@@ -177,7 +177,7 @@ func (in *inbox) place(h header) (*partial, error) {
 func (in *inbox) readInto(p *partial, n int) error {
 	have := len(p.body)
 	if need := have + n; need > cap(p.body) {
-		if p.header.kind == frameResponse {
+		if p.header.kind != frameRequest { // only nodes send these, one at a time or when we have asked
 			need = max(need, expectedBytes)
 		}
 		room := min(int(p.header.total), max(need, 2*have))

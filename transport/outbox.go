@@ -3,27 +3,14 @@ package transport
 import (
 	"context"
 	"errors"
-	"io"
-	"runtime"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/internal/memory"
 )
 
 const (
-	// batchBytes is the size of one write to a stream: some 45 packets, so that small messages of
-	// many callers share writes. A new message waits at most for one such write before its turn.
-	batchBytes = 64 << 10
-	// framePayload is the payload of one frame of a large message, so that two frames share a batch. It
-	// is well below maxFrameBytes, which limits what others may send us.
-	framePayload = 32 << 10
-	// minFramePayload is the minimum room in a batch for a piece of a large message. With less, the
-	// message waits for the next batch instead of being cut into tiny frames.
-	minFramePayload = 4 << 10
-
 	// callQueueBytes limits the messages that wait on one call stream. Their callers wait, too, so
 	// this limits the delay, not the memory.
 	callQueueBytes = 64 << 20
@@ -37,18 +24,12 @@ const (
 	// messages of the largest size that Raft groups send (1 MiB).
 	controlQueueBytes = 4 << 20
 	dataQueueBytes    = 32 << 20
-
-	// writeWait is how long a batch may wait for a peer to read. A healthy peer's readers only ever
-	// wait for their own memory, and answers to a peer that does not read occupy the budget of all.
-	writeWait = 10 * time.Second
 )
 
 var (
 	errOutboxClosed = errors.New("connection ended")
 	errOutboxFull   = errors.New("queue full")
 )
-
-var batches = sync.Pool{New: func() any { b := make([]byte, 0, batchBytes); return &b }}
 
 // outMessage is an outgoing message. Its outbox's mutex guards the fields that change.
 type outMessage struct {
@@ -57,6 +38,8 @@ type outMessage struct {
 	held   int64 // bytes to return to the gate when the message is gone
 	// release, if set, is then called, so that the body can be reused.
 	release func()
+	// alone means that no other call is in progress on the stream, so no message is about to share its write.
+	alone bool
 
 	weight  int
 	sent    int // bytes of the body passed to the network
@@ -74,7 +57,10 @@ type outbox struct {
 	stats   *counters
 
 	mu      sync.Mutex
-	work    sync.Cond // signals the writer that queue, ending or err has changed
+	work    sync.Cond  // signals the writer that queue, ending or err has changed
+	stream  sendStream // set by run
+	writing bool       // a goroutine is writing a batch
+	failed  error      // the error of a write
 	queue   []*outMessage
 	used    int // bytes that the queue counts
 	waiting []*admission
@@ -98,7 +84,8 @@ func newOutbox(limit, share int, fifo bool, answers *memory.Budget, stats *count
 // it will be sent.
 func (o *outbox) push(ctx context.Context, m *outMessage) error {
 	o.mu.Lock()
-	if o.admit(m) {
+	if o.fits(m) {
+		o.enqueue(m)
 		o.mu.Unlock()
 		return nil
 	}
@@ -136,7 +123,8 @@ func (o *outbox) removeWaiting(i int) {
 func (o *outbox) tryPush(m *outMessage) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.admit(m) {
+	if o.fits(m) {
+		o.enqueue(m)
 		return nil
 	}
 	if err := o.closedFor(m); err != nil {
@@ -145,14 +133,10 @@ func (o *outbox) tryPush(m *outMessage) error {
 	return errOutboxFull
 }
 
-// admit queues m if there is room and no other message waits. The caller holds mu.
-func (o *outbox) admit(m *outMessage) bool {
+// fits weighs m, and reports whether there is room for it and no other message waits. The caller holds mu.
+func (o *outbox) fits(m *outMessage) bool {
 	m.weight = min(len(m.body)+firstHeader, o.share)
-	if o.err != nil || o.ending || len(o.waiting) > 0 || o.used+m.weight > o.limit {
-		return false
-	}
-	o.enqueue(m)
-	return true
+	return o.err == nil && !o.ending && len(o.waiting) == 0 && o.used+m.weight <= o.limit
 }
 
 // closedFor ends m if the outbox accepts no more messages, and returns why. The caller holds mu.
@@ -253,6 +237,13 @@ func (o *outbox) cancel(id uint64) {
 	}
 }
 
+// gathering reports whether messages are queued, and leave room in their batch.
+func (o *outbox) gathering() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return 0 < o.used && o.used < batchBytes/2
+}
+
 // hasStarted reports whether any part of m may have been sent.
 func (o *outbox) hasStarted(m *outMessage) bool {
 	o.mu.Lock()
@@ -290,108 +281,4 @@ func (o *outbox) finish() {
 	}
 	o.waiting = nil
 	o.work.Signal()
-}
-
-// sendStream is the part of a stream that the writer needs.
-type sendStream interface {
-	io.WriteCloser
-	SetWriteDeadline(time.Time) error
-}
-
-// run writes until the outbox is closed (nil), finished (nil, and the stream is ended) or a write fails.
-func (o *outbox) run(s sendStream) error {
-	for o.await() {
-		runtime.Gosched() // let others queue messages that can share the write
-		buf := batches.Get().(*[]byte)
-		batch, frames := o.fill((*buf)[:0])
-		err := o.write(s, batch, frames)
-		*buf = batch
-		batches.Put(buf)
-		if err != nil {
-			return err
-		}
-	}
-	o.mu.Lock()
-	closed := o.err != nil
-	o.mu.Unlock()
-	if closed {
-		return nil
-	}
-	return s.Close()
-}
-
-func (o *outbox) write(s sendStream, batch []byte, frames int) error {
-	if len(batch) == 0 {
-		return nil // all queued messages had been dropped
-	}
-	if err := s.SetWriteDeadline(time.Now().Add(writeWait)); err != nil {
-		return err
-	}
-	if _, err := s.Write(batch); err != nil {
-		return err
-	}
-	o.stats.writesOut.Add(1)
-	o.stats.framesOut.Add(uint64(frames))
-	o.stats.bytesOut.Add(uint64(len(batch)))
-	return nil
-}
-
-// await returns true when there is something to write, and false at the end.
-func (o *outbox) await() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for len(o.queue) == 0 && !o.ending && o.err == nil {
-		o.work.Wait()
-	}
-	return len(o.queue) > 0
-}
-
-// fill packs queued messages into one batch. It copies the bodies with the mutex held, so that a
-// caller that gave up can reuse its request's memory at once.
-func (o *outbox) fill(batch []byte) (_ []byte, frames int) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for len(o.queue) > 0 {
-		m := o.queue[0]
-		if m.gone {
-			o.pop()
-			continue
-		}
-		left := len(m.body) - m.sent
-		room := batchBytes - len(batch) - firstHeader
-		if room < min(left, minFramePayload) {
-			break
-		}
-		n := min(left, room, framePayload)
-		batch = m.nextHeader(n).append(batch)
-		batch = append(batch, m.body[m.sent:m.sent+n]...)
-		frames++
-		m.started = true
-		m.sent += n
-		switch {
-		case m.sent == len(m.body):
-			o.pop()
-			o.used -= m.weight
-			o.end(m)
-		case !o.fifo:
-			o.pop()
-			o.queue = append(o.queue, m)
-		}
-	}
-	o.admitWaiting()
-	return batch, frames
-}
-
-func (o *outbox) pop() {
-	o.queue[0] = nil
-	o.queue = o.queue[1:]
-}
-
-func (m *outMessage) nextHeader(n int) header {
-	h := m.header
-	if m.started {
-		h = header{kind: frameMore, id: m.header.id}
-	}
-	h.length = uint32(n)
-	return h
 }

@@ -5,12 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
-var (
-	errCallerGone = errors.New("the caller gave up")
-)
+var errCallerGone = errors.New("the caller gave up")
 
 // callServer answers the calls of one stream.
 type callServer struct {
@@ -23,9 +22,10 @@ type callServer struct {
 
 // inboundCall is a call, from its first frame until its answer is queued.
 type inboundCall struct {
-	reserved int64                   // bytes of the gate's budget for the request
-	deadline time.Time               // zero: none
-	cancel   context.CancelCauseFunc // nil while the request is being received
+	reserved int64              // bytes of the gate's budget for the request
+	deadline time.Time          // zero: none
+	cancel   context.CancelFunc // nil while the request is being received
+	unwanted atomic.Bool        // the caller has given up
 }
 
 func (a *inboundConn) serveCalls(stream stream) error {
@@ -131,28 +131,63 @@ func (s *callServer) dispatch(h header, req []byte) {
 		s.refuse(h.id, &RemoteError{Code: CodeRefused, Message: "shutting down"})
 		return
 	}
-	ctx, cancel := context.WithCancelCause(s.conn.session.Context())
 	s.mu.Lock()
 	call := s.calls[h.id] // exists: admit added it, and until now only this goroutine can remove it
-	call.cancel = cancel
+	ctx := call.begin(s.conn.session.Context())
 	s.mu.Unlock()
 	t.stats.served.Add(1)
-	t.group.Go(func() {
+	t.work(func() {
 		defer t.gate.finish()
-		defer cancel(nil)
-		s.handle(ctx, h, call.deadline, req)
+		s.handle(ctx, h, call, req)
 	})
 }
 
-func (s *callServer) handle(ctx context.Context, h header, deadline time.Time, req []byte) {
-	t := s.conn.t
-	handling, cancel := ctx, context.CancelFunc(func() {})
-	if !deadline.IsZero() {
-		handling, cancel = context.WithDeadline(ctx, deadline)
+// begin returns the context of the call's handler. The caller holds callServer.mu.
+func (c *inboundCall) begin(session context.Context) (ctx context.Context) {
+	if c.deadline.IsZero() {
+		ctx, c.cancel = context.WithCancel(session)
+	} else {
+		ctx, c.cancel = context.WithDeadline(session, c.deadline)
 	}
-	answer, err := t.cfg.Handle(handling, s.conn.peer, h.method, req)
-	cancel()
-	unwanted := errors.Is(context.Cause(ctx), errCallerGone)
+	return ctx
+}
+
+// idleHandlers is how many goroutines may wait for another call after handling one. A new goroutine would copy
+// its stack several times as it grows.
+const idleHandlers = 32
+
+// work runs a handler in an idle goroutine, or in a new one.
+func (t *Transport) work(handler func()) {
+	select {
+	case t.handlers <- handler:
+	default:
+		t.group.Go(func() {
+			for ; handler != nil; handler = t.nextHandler() {
+				handler()
+			}
+		})
+	}
+}
+
+// nextHandler waits for a handler to run. It returns nil if enough goroutines wait, or the transport is closed.
+func (t *Transport) nextHandler() func() {
+	defer t.idle.Add(-1)
+	if t.idle.Add(1) > idleHandlers {
+		return nil
+	}
+	select {
+	case handler := <-t.handlers:
+		return handler
+	case <-t.ctx.Done():
+		return nil
+	}
+}
+
+func (s *callServer) handle(ctx context.Context, h header, call *inboundCall, req []byte) {
+	t := s.conn.t
+	defer s.conn.calls.Add(-1)
+	answer, err := t.cfg.Handle(ctx, s.conn.peer, h.method, req)
+	call.cancel()
 	// The answer is counted before the request is released, and until it is written.
 	m := answerMessage(h.id, answer, err, t.cfg.MaxMessageBytes)
 	if m.header.kind == frameResponse && t.cfg.Release != nil {
@@ -161,13 +196,17 @@ func (s *callServer) handle(ctx context.Context, h header, deadline time.Time, r
 	m.held = int64(len(m.body))
 	t.gate.answers.Charge(m.held)
 	s.forget(h.id)
-	if unwanted {
+	if call.unwanted.Load() {
 		t.gate.answers.Give(m.held)
-	} else if err := s.out.push(s.conn.session.Context(), m); err != nil {
+		return
+	}
+	if m.alone = s.idle(); s.out.writeAlone(m) {
+		return
+	}
+	if err := s.out.push(s.conn.session.Context(), m); err != nil {
 		// The connection has ended or the caller gave up; the message has been released.
 		t.cfg.Logger.Debug("answer not sent", "peer", s.conn.peer.String(), "reason", err)
 	}
-	s.conn.calls.Add(-1)
 }
 
 func answerMessage(id uint64, answer []byte, err error, limit int) *outMessage {
@@ -233,7 +272,8 @@ func (s *callServer) cancel(id uint64) {
 	case call.cancel == nil:
 		s.forgetUnhandled(id)
 	default:
-		call.cancel(errCallerGone)
+		call.unwanted.Store(true)
+		call.cancel()
 	}
 }
 

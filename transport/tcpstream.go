@@ -32,9 +32,11 @@ const (
 	// maxChunk limits the payload of a data chunk, maxWord that of the others.
 	maxChunk = 1 << 20
 	maxWord  = 1 << 10
-	// maxRecord is the size of one TLS record. The first record of a chunk also contains the
-	// chunk's header.
+	// maxRecord is the size of one TLS record.
 	maxRecord = 16 << 10
+	// firstRecord is how much of a chunk is copied behind its header, to share a record with it.
+	// Copying more would take longer than another record.
+	firstRecord = 1 << 10
 	// reasonWait is how long the closing side waits for the other one to read the reason.
 	reasonWait = 250 * time.Millisecond
 )
@@ -224,7 +226,7 @@ func (s *tcpStream) unsent() error {
 // chunk writes one chunk with one system call. The caller holds writing.
 func (s *tcpStream) chunk(kind chunkKind, body []byte) error {
 	s.first = binary.BigEndian.AppendUint32(s.first[:0], uint32(kind)<<24|uint32(len(body)))
-	n := min(len(body), maxRecord-chunkHeader)
+	n := min(len(body), firstRecord)
 	s.first = append(s.first, body[:n]...)
 	s.raw.gather()
 	_, err := s.tls.Write(s.first)

@@ -30,6 +30,9 @@ type Transport struct {
 	pace   *rate.Limiter // rate limit of data sent on bulk streams
 	stats  counters
 
+	handlers chan func()  // unbuffered: idle goroutines receive from it; see work
+	idle     atomic.Int32 // the number of these goroutines
+
 	gossipKeys atomic.Pointer[[][]byte] // the first key is for sent packets; nil: no gossip
 
 	packets  chan Packet
@@ -64,6 +67,7 @@ func Open(cfg Config) (*Transport, error) {
 		cfg:      cfg,
 		gate:     newGate(cfg.InflightBytes, cfg.Answers, cfg.MaxMessageBytes),
 		pace:     rate.NewLimiter(bulkRate, bulkBurst),
+		handlers: make(chan func()),
 		links:    make(map[linkKey]*link),
 		accepted: make(map[*inboundConn]struct{}),
 		callers:  make(map[string]*inboundConn),

@@ -1,0 +1,68 @@
+package transport
+
+import (
+	"errors"
+	"io"
+	"testing"
+	"testing/synctest"
+)
+
+// slowStream is a pageStream whose writes each wait for an error to return.
+type slowStream struct {
+	pageStream
+	results chan error
+}
+
+func (s *slowStream) Write(b []byte) (int, error) {
+	s.err = <-s.results
+	return s.pageStream.Write(b)
+}
+
+// writingAlone runs a test while a goroutine is blocked in writeAlone. ran receives the result of run.
+func writingAlone(t *testing.T, story func(t *testing.T, o *outbox, s *slowStream, ran <-chan error)) {
+	synctest.Test(t, func(t *testing.T) {
+		o, s, ran := callOutbox(), &slowStream{results: make(chan error)}, make(chan error, 1)
+		go func() { ran <- o.run(s) }()
+		synctest.Wait()
+		if o.writeAlone(message(1, 10)) || o.writeAlone(alone(message(1, framePayload+1))) {
+			t.Fatal("a message in company, or a large one, was written by its caller")
+		}
+		go o.writeAlone(alone(message(1, 10)))
+		synctest.Wait()
+		story(t, o, s, ran)
+	})
+}
+
+func alone(m *outMessage) *outMessage {
+	m.alone = true
+	return m
+}
+
+func TestWriterWaitsForAWriteOfACaller(t *testing.T) {
+	writingAlone(t, func(t *testing.T, o *outbox, s *slowStream, ran <-chan error) {
+		if o.writeAlone(alone(message(2, 20))) {
+			t.Fatal("two goroutines write at once")
+		}
+		must(t, o.tryPush(message(2, 20)))
+		o.finish()
+		s.results <- nil
+		s.results <- nil
+		must(t, <-ran)
+		if len(s.pages) != 2 || len(s.pages[0]) != firstHeader+10 || len(s.pages[1]) != firstHeader+20 || !s.closed {
+			t.Errorf("got the writes %v, closed %v; want both messages in order, then the end", s.pages, s.closed)
+		}
+	})
+}
+
+// Half a frame may have been sent, so the connection must end.
+func TestFailedWriteOfACallerEndsTheWriter(t *testing.T) {
+	writingAlone(t, func(t *testing.T, o *outbox, s *slowStream, ran <-chan error) {
+		s.results <- io.ErrShortWrite
+		if err := <-ran; !errors.Is(err, io.ErrShortWrite) || s.closed {
+			t.Errorf("got %v, closed %v; want the error, and no proper end", err, s.closed)
+		}
+		if o.writeAlone(alone(message(2, 20))) {
+			t.Error("a message was written after the failure")
+		}
+	})
+}
