@@ -1,7 +1,6 @@
 package raftlog
 
 import (
-	"bytes"
 	"fmt"
 	"runtime"
 	"time"
@@ -14,7 +13,7 @@ import (
 // batch is a record that is being built. Callers add to it under Log.mu while the previous one is
 // being synced. Once the committer has taken it, only the committer uses it.
 type batch struct {
-	buf    []byte
+	size   int // the size of the record
 	frames []pendingFrame
 	delete uint64        // if not 0, write nothing but delete the records up to this one
 	calls  int           // how many callers wait for this batch
@@ -29,6 +28,23 @@ type pendingFrame struct {
 	offset uint32
 	size   uint32
 	kind   byte
+
+	// The frame's contents: an entry, or the whole encoded frame. They must not change until the batch is done.
+	entry   *raft.Log
+	encoded []byte
+}
+
+// encode returns the record. Its size is known only now, and the cache keeps it, so each entry is copied once.
+func (b *batch) encode() []byte {
+	record := make([]byte, 0, b.size)
+	for i := range b.frames {
+		if f := &b.frames[i]; f.entry != nil {
+			record = appendEntry(record, f.shard.replica, f.entry)
+		} else {
+			record = append(record, f.encoded...)
+		}
+	}
+	return record
 }
 
 // submit queues the frames that fill places and waits until they are durable. The callers bound the
@@ -69,27 +85,26 @@ func (l *Log) await(b *batch) error {
 	}
 }
 
-// place reserves size bytes for a frame in a batch that has room for it, and returns the batch. The
-// caller appends the frame's bytes.
-func (l *Log) place(s *Shard, kind byte, index uint64, size int) *batch {
+// place adds a frame to a batch that has room for it, and returns the batch.
+func (l *Log) place(f pendingFrame) *batch {
+	size := len(f.encoded)
+	if f.entry != nil {
+		size = entryBytes(f.entry)
+	}
 	b := l.room(size)
-	b.frames = append(b.frames, pendingFrame{shard: s, kind: kind, index: index, offset: uint32(len(b.buf)), size: uint32(size)})
+	f.offset, f.size = uint32(b.size), uint32(size)
+	b.frames, b.size = append(b.frames, f), b.size+size
 	return b
 }
 
 // room returns the last batch of the queue, or a new one if that has no room
 // for size bytes.
 func (l *Log) room(size int) *batch {
-	if n := len(l.queue); n > 0 && l.queue[n-1].delete == 0 && len(l.queue[n-1].buf)+size <= l.commitBytes {
+	if n := len(l.queue); n > 0 && l.queue[n-1].delete == 0 && l.queue[n-1].size+size <= l.commitBytes {
 		return l.queue[n-1]
 	}
-	b := &batch{buf: l.spare, done: make(chan struct{})}
-	l.spare = nil
-	return l.push(b)
+	return l.push(&batch{done: make(chan struct{})})
 }
-
-// maxSpare is the maximum size of a buffer that is kept for the next record.
-const maxSpare = 1 << 20
 
 func (l *Log) push(b *batch) *batch {
 	l.queue = append(l.queue, b)
@@ -158,12 +173,12 @@ func (l *Log) commit(b *batch) {
 		b.err = l.deleteRecords(b.delete)
 		return
 	}
-	seq := l.seq + 1
+	seq, record := l.seq+1, b.encode()
 	b.crashPoint(crashWrite)
 	began := time.Now()
 	b.err = l.fail.guard(func() error {
-		if err := l.journal.StoreLog(&raft.Log{Index: seq, Data: b.buf}); err != nil && !seededbug.On(seededbug.IgnoreLogError) {
-			return fmt.Errorf("raftlog: write record %d (%d bytes): %w", seq, len(b.buf), err)
+		if err := l.journal.StoreLog(&raft.Log{Index: seq, Data: record}); err != nil && !seededbug.On(seededbug.IgnoreLogError) {
+			return fmt.Errorf("raftlog: write record %d (%d bytes): %w", seq, b.size, err)
 		}
 		return nil
 	})
@@ -173,7 +188,7 @@ func (l *Log) commit(b *batch) {
 	took := time.Since(began)
 	b.crashPoint(crashWritten)
 	l.seq = seq
-	l.cache.put(seq, bytes.Clone(b.buf))
+	l.cache.put(seq, record)
 	live := int64(0)
 	for _, f := range b.frames {
 		if f.shard != nil {
@@ -181,7 +196,7 @@ func (l *Log) commit(b *batch) {
 		}
 	}
 	l.account(b, live)
-	l.committed(len(b.buf), took)
+	l.committed(b.size, took)
 	b.crashPoint(crashVisible)
 }
 
@@ -200,12 +215,8 @@ func (l *Log) account(b *batch, live int64) {
 			l.nextGeneration(f.shard)
 		}
 	}
-	size := len(b.buf)
-	l.stats.Journal += int64(size)
+	l.stats.Journal += int64(b.size)
 	l.stats.Live += live
-	l.sizes = append(l.sizes, uint32(size))
-	if cap(b.buf) <= maxSpare {
-		l.spare = b.buf[:0]
-	}
+	l.sizes = append(l.sizes, uint32(b.size))
 	l.signalFull()
 }

@@ -127,9 +127,7 @@ func (l *Log) deleteOldest(first uint64, live []uint32) (freed int64, err error)
 	failpoint.Point(crashReclaimCarried)
 	last := first + uint64(len(live)) - 1
 	err = l.submit(func() *batch {
-		b := l.place(nil, kindHead, last, markBytes)
-		b.buf = appendMark(b.buf, kindHead, replica{}, last)
-		return b
+		return l.place(pendingFrame{kind: kindHead, index: last, encoded: appendMark(nil, kindHead, replica{}, last)})
 	})
 	if err != nil {
 		return 0, err
@@ -250,8 +248,7 @@ func (s *Shard) enqueueCarry(entries []carriedEntry) (*batch, int64, error) {
 	size := int64(0)
 	b, err := s.log.enqueue(func() (b *batch) {
 		for _, m := range entries {
-			b = s.log.place(s, kindCarry, m.index, len(m.frame))
-			b.buf = append(b.buf, m.frame...)
+			b = s.log.place(pendingFrame{shard: s, kind: kindCarry, index: m.index, encoded: m.frame})
 			size += int64(len(m.frame))
 		}
 		return b

@@ -189,8 +189,7 @@ func (s *Shard) StoreLogs(entries []*raft.Log) error {
 			s.placeMark(kindTrim, next.Index)
 		}
 		for _, e := range entries {
-			b = s.log.place(s, kindEntry, e.Index, entryBytes(e))
-			b.buf = appendEntry(b.buf, s.replica, e)
+			b = s.log.place(pendingFrame{shard: s, kind: kindEntry, index: e.Index, entry: e})
 		}
 		return b
 	})
@@ -234,9 +233,7 @@ func (s *Shard) mark(kind byte, index uint64) error {
 
 // placeMark places a cut, a trim or a drop. Log.mu is held.
 func (s *Shard) placeMark(kind byte, index uint64) *batch {
-	b := s.log.place(s, kind, index, markBytes)
-	b.buf = appendMark(b.buf, kind, s.replica, index)
-	return b
+	return s.log.place(pendingFrame{shard: s, kind: kind, index: index, encoded: appendMark(nil, kind, s.replica, index)})
 }
 
 // applied makes a durable frame of record seq visible and returns the change in the size of the
