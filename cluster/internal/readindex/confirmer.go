@@ -56,7 +56,13 @@ type peerQueue struct {
 	id      raft.ServerID
 	waiting []*Confirmation // guarded by Confirmer.mu
 	signal  signal.Flag     // 1 slot: something is waiting
+	standby bool            // its last answer was not needed; guarded by Confirmer.mu
+	needed  signal.Flag     // 1 slot: ends the wait of a standby
 }
+
+// standbyDelay is how long a peer whose answers are not needed waits before it is asked. By then, a faster peer has
+// usually ended the confirmation. If that one fails, reads are delayed by this much, once.
+const standbyDelay = 2 * time.Millisecond
 
 // New returns the confirmer of a server. call sends checks to a peer and returns one answer for
 // each.
@@ -120,17 +126,7 @@ func (c *Confirmer) start(r Leader, lease bool) *Confirmation {
 	}
 	k.voters = r.Voters()
 	k.need = len(k.voters)/2 + 1
-	for _, id := range k.voters {
-		if id == c.self {
-			k.need-- // seal adds this node's own vote
-			continue
-		}
-		q := c.queue(id)
-		if q.waiting = append(q.waiting, k); len(q.waiting) == 1 {
-			q.signal.Raise()
-		}
-		k.left++
-	}
+	c.enqueue(k)
 	switch {
 	case k.need > k.left: // too few peers: the configuration is unknown
 		c.end(k, peer.ErrUnconfirmed)
@@ -142,6 +138,37 @@ func (c *Confirmer) start(r Leader, lease bool) *Confirmation {
 		p.open = k
 	}
 	return k
+}
+
+// enqueue gives a confirmation to the queues of its voters. The caller holds mu.
+func (c *Confirmer) enqueue(k *Confirmation) {
+	prompt := 0 // peers that are asked without a delay
+	for _, id := range k.voters {
+		if id == c.self {
+			k.need-- // seal adds this node's own vote
+			continue
+		}
+		q := c.queue(id)
+		if q.waiting = append(q.waiting, k); len(q.waiting) == 1 {
+			q.signal.Raise()
+		}
+		if k.left++; !q.standby {
+			prompt++
+		}
+	}
+	if prompt < k.need || k.promise {
+		c.wakeStandbys(k)
+	}
+}
+
+// wakeStandbys has all voters of a confirmation asked without a delay. The caller holds mu.
+func (c *Confirmer) wakeStandbys(k *Confirmation) {
+	for _, id := range k.voters {
+		if q := c.peers[id]; q != nil && q.standby {
+			q.standby = false
+			q.needed.Raise()
+		}
+	}
 }
 
 // newConfirmation allocates many confirmations at a time, since a read needs one for each shard. The
@@ -159,7 +186,7 @@ func (c *Confirmer) newConfirmation(r Leader) *Confirmation {
 func (c *Confirmer) queue(id raft.ServerID) *peerQueue {
 	p := c.peers[id]
 	if p == nil {
-		p = &peerQueue{id: id, signal: signal.NewFlag()}
+		p = &peerQueue{id: id, signal: signal.NewFlag(), needed: signal.NewFlag()}
 		c.peers[id] = p
 		c.all.Go(func() { c.serve(p) })
 	}
@@ -216,6 +243,7 @@ func (c *Confirmer) serve(p *peerQueue) {
 		case <-c.ctx.Done():
 			return
 		}
+		c.standBy(p)
 		if c.take(p, &m); len(m.asked) == 0 {
 			continue
 		}
@@ -227,7 +255,24 @@ func (c *Confirmer) serve(p *peerQueue) {
 		if err != nil {
 			answers = nil
 		}
-		c.handleAnswers(p.id, m.asked, answers)
+		c.handleAnswers(p, m.asked, answers)
+	}
+}
+
+// standBy waits for standbyDelay if a peer is a standby, or until it is needed.
+func (c *Confirmer) standBy(p *peerQueue) {
+	select {
+	case <-p.needed: // left from an earlier wait
+	default:
+	}
+	c.mu.Lock()
+	standby := p.standby
+	c.mu.Unlock()
+	if standby {
+		select {
+		case <-p.needed:
+		case <-time.After(standbyDelay):
+		}
 	}
 }
 
@@ -270,19 +315,24 @@ func (c *Confirmer) take(p *peerQueue, m *inquiry) {
 }
 
 // handleAnswers counts the answers of a peer. Missing answers count as Denied.
-func (c *Confirmer) handleAnswers(from raft.ServerID, asked []question, answers []TermAnswer) {
+func (c *Confirmer) handleAnswers(from *peerQueue, asked []question, answers []TermAnswer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	from.standby = true
 	for _, q := range asked {
 		k, v := q.Confirmation, Denied
 		if k.left--; q.place < len(answers) {
 			v = answers[q.place]
 		}
-		if v != Denied {
+		switch {
+		case v != Denied:
 			k.need--
+			from.standby = from.standby && k.ended.Load()
+		case !k.ended.Load():
+			c.wakeStandbys(k)
 		}
 		if v == Promised {
-			k.r.Promises().note(k, from)
+			k.r.Promises().note(k, from.id)
 		}
 		switch {
 		case k.need == 0:

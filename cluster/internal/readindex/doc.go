@@ -11,6 +11,9 @@
 //     elect another leader. lease.go explains why that is safe, and what it requires of clocks.
 //   - Every confirmation ends, with an index or with the reason why there is none.
 //
+// A peer whose last answer was not needed is a standby. It is asked only if the others cannot form a majority, or
+// have not done so within 2 ms. That saves half of the messages, and does not affect safety.
+//
 // A Confirmer has one goroutine for each peer, until Close. Confirmer.mu guards its confirmations
 // and the Promises of all Leaders. While it is held, only methods of Leader are called, which must
 // not block.
