@@ -14,71 +14,62 @@ type dispatch struct {
 	lane    transport.Lane
 	timeout time.Duration
 	lazy    bool
-	beats   chan beatAnswer // set for a heartbeat
+	beat    bool // the request is a heartbeat
+	// complete receives the answer. It is called at most once, with the group's mu held, and must not block.
+	complete func(c *call, answer any)
 }
 
 // call is one request that waits for its answer.
 type call struct {
-	group   *Group
-	seq     uint64
-	target  raft.ServerAddress
-	answer  kind
-	sent    time.Time // when Raft made the call, not when a frame was sent; by the monotonic clock
-	timeout time.Duration
-	last    uint64   // index of the last entry in the request; 0: none
-	reply   chan any // capacity 1: deliver never blocks
-
-	// Set for a heartbeat, whose answer goes to beats instead of reply.
-	beats chan beatAnswer
-	term  uint64
-}
-
-// complete passes the answer on without blocking. The caller holds the group's mu.
-func (c *call) complete(msg any) {
-	if c.beats == nil {
-		c.reply <- msg
-		return
-	}
-	select {
-	case <-c.beats: // an older answer
-	default:
-	}
-	c.beats <- beatAnswer{c, msg}
+	dispatch
+	group  *Group
+	seq    uint64
+	target raft.ServerAddress
+	kind   kind      // the kind of the request
+	sent   time.Time // when Raft made the call, not when a frame was sent; by the monotonic clock
+	term   uint64    // set for an AppendEntries
+	last   uint64    // index of the last entry in the request; 0: none
 }
 
 func (f *failure) errorFrom(server raft.ServerAddress) error {
 	return fmt.Errorf("raftnet: %s refused: %q", server, f.text)
 }
 
-// start registers a call and queues its request. msg is encoded before start
-// returns, so raft may use it again.
+// start registers a call and sends its request.
 func (g *Group) start(target raft.ServerAddress, msg any, d dispatch) (*call, error) {
-	node, ok := Node(target)
-	if !ok {
-		return nil, fmt.Errorf("raftnet: bad server address: got %q, want <node>@<%d hex digits>", target, storageDigits)
-	}
-	k := messageKind(msg)
-	c := &call{
-		group: g, seq: g.net.seq.Add(1), target: target, answer: k.answer(),
-		sent: time.Now(), timeout: d.timeout, reply: make(chan any, 1), beats: d.beats,
-	}
-	if m, ok := msg.(*raft.AppendEntriesRequest); ok {
-		if c.term = m.Term; len(m.Entries) > 0 {
-			c.last = m.Entries[len(m.Entries)-1].Index
-		}
-	}
 	g.mu.Lock()
 	if g.closed {
 		g.mu.Unlock()
 		return nil, raft.ErrTransportShutdown
 	}
-	g.calls[c.seq] = c
+	c := g.register(target, msg, d)
 	g.mu.Unlock()
-	frame, head := g.net.encode(target, record{kind: k, lazy: d.lazy, shard: g.shard, seq: c.seq}, msg)
-	g.net.send(node, d.lane, outgoing{
-		destination: target, frame: frame, head: head, lazy: d.lazy, expires: c.sent.Add(d.timeout),
-	})
-	return c, nil
+	return c, c.request(msg)
+}
+
+// register adds a call. The caller holds mu.
+func (g *Group) register(target raft.ServerAddress, msg any, d dispatch) *call {
+	c := &call{dispatch: d, group: g, seq: g.net.seq.Add(1), target: target, kind: messageKind(msg), sent: time.Now()}
+	if m, ok := msg.(*raft.AppendEntriesRequest); ok {
+		if c.term = m.Term; len(m.Entries) > 0 {
+			c.last = m.Entries[len(m.Entries)-1].Index
+		}
+	}
+	g.calls[c.seq] = c
+	return c
+}
+
+// request sends the request of a call. It encodes msg before it returns, so Raft may use msg again.
+func (c *call) request(msg any) error {
+	g := c.group
+	node, ok := Node(c.target)
+	if !ok {
+		c.forget()
+		return fmt.Errorf("raftnet: bad server address: got %q, want <node>@<%d hex digits>", c.target, storageDigits)
+	}
+	frame, head := g.net.encode(c.target, record{kind: c.kind, lazy: c.lazy, shard: g.shard, seq: c.seq}, msg)
+	g.net.send(node, c.lane, outgoing{destination: c.target, frame: frame, head: head, lazy: c.lazy, expires: c.sent.Add(c.timeout)})
+	return nil
 }
 
 // deliver passes an answer to its call. It ignores answers from a server, or of a kind, other than
@@ -86,7 +77,7 @@ func (g *Group) start(target raft.ServerAddress, msg any, d dispatch) (*call, er
 func (g *Group) deliver(src raft.ServerAddress, k kind, seq uint64, msg any) {
 	g.mu.Lock()
 	c := g.calls[seq]
-	if c == nil || c.target != src || (k != c.answer && k != kindFailure) {
+	if c == nil || c.target != src || (k != c.kind.answer() && k != kindFailure) {
 		g.mu.Unlock()
 		g.net.count.late.Add(1)
 		return
@@ -97,34 +88,20 @@ func (g *Group) deliver(src raft.ServerAddress, k kind, seq uint64, msg any) {
 		g.held = append(g.held, heldAnswer{c, msg})
 		return
 	}
-	c.complete(msg)
+	c.complete(c, msg)
 }
 
-// wait returns the answer, or why there is none. cancel is closed with the pipeline; it is nil for
-// other calls.
-func (c *call) wait(cancel <-chan struct{}) (any, error) {
-	defer c.forget()
-	timer := time.NewTimer(time.Until(c.sent.Add(c.timeout)))
-	defer timer.Stop()
-	select {
-	case msg := <-c.reply:
-		// The clock decides, not the selected case: after a pause of the whole process, both the
-		// timer and an old answer are ready.
-		if age := time.Since(c.sent); age > c.timeout {
-			c.group.net.count.late.Add(1)
-			return nil, fmt.Errorf("raftnet: answer from %s is %v old, want at most %v", c.target, age, c.timeout)
-		}
-		if f, refused := msg.(*failure); refused {
-			return nil, f.errorFrom(c.target)
-		}
-		return msg, nil
-	case <-timer.C:
-		return nil, fmt.Errorf("raftnet: no answer from %s within %v", c.target, c.timeout)
-	case <-cancel:
-		return nil, raft.ErrPipelineShutdown
-	case <-c.group.stop:
-		return nil, raft.ErrTransportShutdown
+// check returns an answer, or an error if it is a refusal or has come too late. The clock decides, not a
+// timer: after a pause of the whole process, both the timer and an old answer are ready.
+func (c *call) check(msg any) (any, error) {
+	if age := time.Since(c.sent); age > c.timeout {
+		c.group.net.count.late.Add(1)
+		return nil, fmt.Errorf("raftnet: answer from %s is %v old, want at most %v", c.target, age, c.timeout)
 	}
+	if f, refused := msg.(*failure); refused {
+		return nil, f.errorFrom(c.target)
+	}
+	return msg, nil
 }
 
 func (c *call) forget() {
@@ -136,14 +113,24 @@ func (c *call) forget() {
 // do makes one call and copies its answer to resp, which stays unchanged after an error. T is the
 // answer type of msg; deliver accepts no other.
 func do[T any](g *Group, target raft.ServerAddress, msg any, d dispatch, resp *T) error {
+	reply := make(chan any, 1)
+	d.complete = func(_ *call, answer any) { reply <- answer }
 	c, err := g.start(target, msg, d)
 	if err != nil {
 		return err
 	}
-	answer, err := c.wait(nil)
-	if err != nil {
+	defer c.forget()
+	timer := time.NewTimer(d.timeout)
+	defer timer.Stop()
+	select {
+	case answer := <-reply:
+		if answer, err = c.check(answer); err == nil {
+			*resp = *answer.(*T)
+		}
 		return err
+	case <-timer.C:
+		return fmt.Errorf("raftnet: no answer from %s within %v", target, d.timeout)
+	case <-g.stop:
+		return raft.ErrTransportShutdown
 	}
-	*resp = *answer.(*T)
-	return nil
 }

@@ -5,7 +5,7 @@
 // of one pipeline arrive in the order in which they were sent. An answer is matched to its call,
 // never to another call, group, server or run of this process, and Raft does not see answers that
 // arrive after their call's time-out. Messages that Raft limits only by the number of entries are
-// also limited in bytes. Messages of all groups to one node share frames, so idle groups cost few
+// also limited in bytes. Lazy messages of all groups to one node share frames, so idle groups cost few
 // packets. If a node is away for less than a call's time-out, the call is delayed but does not
 // fail. Raft gets a snapshot only when it is complete, with every byte as the leader sent it. Only
 // a few snapshots are sent at a time, whatever their size, on their own connections. A replica that
@@ -29,10 +29,10 @@
 // of them ends its goroutines and waits for them. Net.mu, Group.mu and lane.mu are never held
 // together. Unsynced is called with a lock of the log held, so it must not call the log.
 //
-// The path of a call: Group.start encodes the request and queues it on a lane; the lane's goroutine
-// packs a frame and sends it; Net.Receive of the other node decodes it into the group's inbox;
-// Group.serve passes it to Raft and queues the answer; Net.Receive here passes that to the waiting
-// call.
+// The path of a call: Group.start encodes the request and passes it to the transport. If it is lazy or cannot
+// be sent yet, it waits in a lane, whose goroutine packs frames. Net.Receive of the other node decodes it into the group's inbox;
+// Group.serve passes it to Raft and sends the answer; Net.Receive here passes that to the waiting
+// call or its pipeline.
 //
 // The path of a snapshot: Group.InstallSnapshot dials a bulk stream and writes what stream.go
 // describes; Net.ReceiveBulk of the other node checks its head, and Config.Stage receives the rest;

@@ -24,7 +24,7 @@ type Group struct {
 	abstains atomic.Bool  // see Net.Newcomer
 	promise  promise
 	stop     chan struct{}  // closed by end
-	work     sync.WaitGroup // serve, the pipelines, and snapshots in progress
+	work     sync.WaitGroup // serve, and snapshots in progress
 
 	leaderCommit uint64 // the highest commit index that a leader has sent; only for serve
 
@@ -36,7 +36,8 @@ type Group struct {
 	beats      map[raft.ServerAddress]chan beatAnswer // see beatAnswers
 	unsynced   uint64                                 // see Unsynced
 	held       []heldAnswer
-	synced     *sync.Cond // signals that unsynced or closed has changed
+	pipelines  map[*pipeline]bool // those that have not ended
+	changed    *sync.Cond         // signals that unsynced, closed or a pipeline has changed
 }
 
 var (
@@ -73,9 +74,10 @@ func newGroup(n *Net, shard uint32) *Group {
 		calls:     make(map[uint64]*call),
 		committed: make(map[raft.ServerAddress]uint64),
 		beats:     make(map[raft.ServerAddress]chan beatAnswer),
+		pipelines: make(map[*pipeline]bool),
 		promise:   promise{until: time.Now().Add(PromiseTime)},
 	}
-	g.synced = sync.NewCond(&g.mu)
+	g.changed = sync.NewCond(&g.mu)
 	return g
 }
 
@@ -93,7 +95,10 @@ func (g *Group) end() {
 	if !g.closed {
 		g.closed = true
 		close(g.stop)
-		g.synced.Broadcast()
+		for p := range g.pipelines {
+			p.abandon()
+		}
+		g.changed.Broadcast()
 	}
 	g.mu.Unlock()
 	g.work.Wait()
@@ -166,12 +171,13 @@ func (g *Group) AppendEntries(_ raft.ServerID, target raft.ServerAddress, args *
 
 // AppendEntriesPipeline starts a pipeline to target.
 func (g *Group) AppendEntriesPipeline(_ raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	if !g.enter() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.closed {
 		return nil, raft.ErrTransportShutdown
 	}
-	defer g.work.Done()
 	p := newPipeline(g, target)
-	g.work.Go(p.collect)
+	g.pipelines[p] = true
 	return p, nil
 }
 

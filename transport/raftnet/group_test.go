@@ -124,39 +124,33 @@ func TestUnreachableNodeIsRetried(t *testing.T) {
 	})
 }
 
-// An answer that arrived in time but is read too late, because the process was paused, does not
-// count. The test makes many calls, because select chooses at random between the answer and the
-// timer.
+// ask starts a call, and returns the channel of its answer.
+func (p *pair) ask(t *testing.T, timeout time.Duration) (*call, chan any) {
+	t.Helper()
+	reply := make(chan any, 1)
+	c, err := p.g1.start(server("n2"), beat("n1"), dispatch{timeout: timeout, complete: func(_ *call, answer any) { reply <- answer }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c, reply
+}
+
+// An answer that arrived in time but is read too late, because the process was paused, does not count.
 func TestOldAnswerIsDropped(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		answerAll(p.g2, follower("n2"))
-		var calls []*call
-		for range 20 {
-			c, err := p.g1.start(server("n2"), beat("n1"), dispatch{timeout: heartbeatTimeout})
-			if err != nil {
-				t.Fatal(err)
-			}
-			calls = append(calls, c)
-		}
+		c, reply := p.ask(t, heartbeatTimeout)
+		answer := <-reply
 		time.Sleep(heartbeatTimeout + 1)
-		synctest.Wait()
-		for i, c := range calls {
-			if len(c.reply) != 1 {
-				t.Fatalf("call %d: the answer has not arrived", i)
-			}
-			if msg, err := c.wait(nil); err == nil {
-				t.Fatalf("call %d: got %+v, want an error", i, msg)
-			}
+		if msg, err := c.check(answer); err == nil {
+			t.Fatalf("got %+v, want an error", msg)
 		}
 	})
 }
 
 func TestAnswerMustMatchItsCall(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
-		c, err := p.g1.start(server("n2"), beat("n1"), dispatch{timeout: appendTimeout})
-		if err != nil {
-			t.Fatal(err)
-		}
+		c, reply := p.ask(t, appendTimeout)
 		yes, _ := follower("n2")(beat("n1"))
 		other := Address("n2", 2)
 		elsewhere := *yes.(*raft.AppendEntriesResponse)
@@ -172,7 +166,7 @@ func TestAnswerMustMatchItsCall(t *testing.T) {
 			{"another kind", server("n2"), c.seq, &raft.RequestVoteResponse{RPCHeader: header("n2"), Granted: true}},
 		} {
 			p.n1.Receive(identity("n2"), frameOf(wrong.source, server("n1"), record{shard: 1, seq: wrong.seq}, wrong.msg))
-			if len(c.reply) != 0 {
+			if len(reply) != 0 {
 				t.Fatalf("%s: the call was answered", wrong.name)
 			}
 		}
@@ -180,7 +174,7 @@ func TestAnswerMustMatchItsCall(t *testing.T) {
 			t.Errorf("got %d late answers, want 3", got)
 		}
 		p.n1.Receive(identity("n2"), frameOf(server("n2"), server("n1"), record{shard: 1, seq: c.seq}, yes))
-		if _, err := c.wait(nil); err != nil {
+		if _, err := c.check(<-reply); err != nil {
 			t.Errorf("the right answer: %v", err)
 		}
 	})

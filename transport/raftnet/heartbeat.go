@@ -24,7 +24,14 @@ type beatAnswer struct {
 // beat sends a heartbeat, and waits for the answer to it or to an earlier one of the same term.
 func (g *Group) beat(target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	answers := g.beatAnswers(target)
-	d := dispatch{lane: transport.LaneControl, timeout: heartbeatTimeout, lazy: true, beats: answers}
+	d := dispatch{lane: transport.LaneControl, timeout: heartbeatTimeout, lazy: true, beat: true}
+	d.complete = func(c *call, msg any) {
+		select {
+		case <-answers: // an older answer
+		default:
+		}
+		answers <- beatAnswer{c, msg}
+	}
 	own, err := g.start(target, args, d)
 	if err != nil {
 		return err
@@ -68,5 +75,5 @@ func (g *Group) beatAnswers(target raft.ServerAddress) chan beatAnswer {
 func (g *Group) forgetOldBeats() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	maps.DeleteFunc(g.calls, func(_ uint64, c *call) bool { return c.beats != nil && time.Since(c.sent) > lateBeatTimeout })
+	maps.DeleteFunc(g.calls, func(_ uint64, c *call) bool { return c.beat && time.Since(c.sent) > lateBeatTimeout })
 }

@@ -44,9 +44,12 @@ func newLane(n *Net, node string, id transport.Lane, limit int) *lane {
 	return &lane{net: n, node: node, id: id, limit: limit, wake: signal.NewFlag()}
 }
 
-// push queues m, or drops it when the queue is full. It never blocks. If the queue is empty, it
+// push sends or queues m, or drops it when the queue is full. It never blocks. If the queue is empty, it
 // accepts a message that is larger than the limit, which Raft would otherwise retry forever.
 func (l *lane) push(m outgoing) {
+	if !m.lazy && l.empty() && l.transmit(m.frame, 1) {
+		return
+	}
 	l.mu.Lock()
 	if len(l.queue) >= laneMessages || (len(l.queue) > 0 && l.bytes+len(m.frame) > l.limit) {
 		l.mu.Unlock()
@@ -68,6 +71,13 @@ func (l *lane) push(m outgoing) {
 	if wake {
 		l.wake.Raise()
 	}
+}
+
+// empty reports whether all earlier messages have been passed to the transport.
+func (l *lane) empty() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.queue) == 0
 }
 
 // nextBeat returns when lazy messages queued now are sent: at the next multiple of lazyDelay by the
@@ -124,15 +134,20 @@ func (l *lane) delay() (d time.Duration, queued bool) {
 // start Raft's back-off.
 func (l *lane) send() bool {
 	frame, n := l.pack(time.Now())
-	if n == 0 {
-		return true
+	if n > 0 && !l.transmit(frame, n) {
+		return false
 	}
+	l.remove(n)
+	return true
+}
+
+// transmit passes a frame of n messages to the transport. It returns false if that may be retried.
+func (l *lane) transmit(frame []byte, n int) bool {
 	err := l.net.cfg.Sender.Send(l.node, l.id, frame)
 	if errors.Is(err, transport.ErrNotSent) {
 		l.net.count.retries.Add(1)
 		return false
 	}
-	l.remove(n)
 	if err != nil {
 		l.net.count.unsent.Add(uint64(n))
 		l.net.cfg.Logger.Warn("cannot send raft messages", slog.String("node", l.node), slog.Int("messages", n),

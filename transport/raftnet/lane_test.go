@@ -3,6 +3,7 @@ package raftnet
 import (
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -30,7 +31,7 @@ func TestLaneIsBounded(t *testing.T) {
 				p.isolate("n2", cut)
 				msg := entries("n1", 0, 1, c.size)
 				for range c.fits + 2 {
-					if _, err := p.g1.start(server("n2"), msg, dispatch{lane: transport.LaneData, timeout: appendTimeout}); err != nil {
+					if _, err := p.g1.start(server("n2"), msg, dispatch{lane: transport.LaneData, timeout: appendTimeout, complete: ignore}); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -82,8 +83,8 @@ func (r *refusing) Send(string, transport.Lane, []byte) error {
 // are sent at once with an urgent one.
 func TestLazyMessagesWait(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
-		lazy := dispatch{lane: transport.LaneControl, timeout: heartbeatTimeout, lazy: true}
-		urgent := dispatch{lane: transport.LaneControl, timeout: voteTimeout}
+		lazy := dispatch{lane: transport.LaneControl, timeout: heartbeatTimeout, lazy: true, complete: ignore}
+		urgent := dispatch{lane: transport.LaneControl, timeout: voteTimeout, complete: ignore}
 		sent := func(messages, frames uint64) {
 			t.Helper()
 			synctest.Wait()
@@ -119,7 +120,7 @@ func TestLazyMessagesLeaveTogether(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		start := func(lane transport.Lane) {
 			t.Helper()
-			if _, err := p.g1.start(server("n2"), beat("n1"), dispatch{lane: lane, timeout: heartbeatTimeout, lazy: true}); err != nil {
+			if _, err := p.g1.start(server("n2"), beat("n1"), dispatch{lane: lane, timeout: heartbeatTimeout, lazy: true, complete: ignore}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -257,6 +258,36 @@ func TestIdleGroupsShareFrames(t *testing.T) {
 				t.Errorf("%s: got %d frames for %d messages, want at most a quarter", name, s.FramesSent, s.MessagesSent)
 			}
 			t.Logf("%s: %.0f messages/s in %.0f frames/s", name, float64(s.MessagesSent)/seconds, float64(s.FramesSent)/seconds)
+		}
+	})
+}
+
+// ignore is the receiver of answers that a test does not need.
+func ignore(*call, any) {}
+
+// An urgent message goes to the transport in its caller's goroutine, but never past queued ones.
+func TestUrgentMessageIsSentAtOnce(t *testing.T) {
+	inPair(t, func(t *testing.T, p *pair) {
+		var prev []uint64
+		answerAll(p.g2, func(command any) (any, error) {
+			prev = append(prev, command.(*raft.AppendEntriesRequest).PrevLogEntry)
+			return follower("n2")(command)
+		})
+		start := func(after uint64, lazy bool) {
+			t.Helper()
+			d := dispatch{lane: transport.LaneData, timeout: appendTimeout, lazy: lazy, complete: ignore}
+			if _, err := p.g1.start(server("n2"), entries("n1", after, 1, 1), d); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if start(1, false); p.n1.Stats().MessagesSent != 1 {
+			t.Error("the message waits for the lane's goroutine")
+		}
+		start(2, true)
+		start(3, false)
+		synctest.Wait()
+		if !slices.Equal(prev, []uint64{1, 2, 3}) {
+			t.Errorf("got the messages after entries %v, want 1, 2, 3", prev)
 		}
 	})
 }

@@ -1,13 +1,12 @@
 package raftnet
 
 import (
-	"sync"
-	"sync/atomic"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -22,41 +21,32 @@ import (
 // Raft would continue after the last entry sent (pipelineSend reads args.Entries after the call):
 // pipelineReplicate sends only once per trigger, so the rest of a burst would wait for
 // CommitTimeout after every MiB.
+//
+// A pipeline has no goroutine: whoever receives an answer passes it to Raft.
 type pipeline struct {
 	group  *Group
 	target raft.ServerAddress
-	sent   chan flight            // in order; its capacity is maxInFlight, so sending never blocks
-	done   chan raft.AppendFuture // unbuffered: Raft takes answers in order
-	closed chan struct{}          // closed by Close
-	broken chan struct{}          // closed by collect when nothing more may be sent
-	ended  chan struct{}          // closed when collect has returned
-	once   sync.Once              // guards closed
+	done   chan raft.AppendFuture // answered futures, in order; send makes sure that they fit
 
-	answered   signal.Flag  // capacity 1: raised when there are fewer unanswered messages
-	unanswered atomic.Int64 // number of unanswered messages
-	bytes      atomic.Int64 // size of their entries
-	soonest    atomic.Int64 // the shortest response time; 0: no answer yet
+	// The group's mu guards the fields below, and its changed signals that there may be room.
+	flights []*flight     // the unanswered messages, in order
+	bytes   int           // size of their entries
+	soonest time.Duration // the shortest response time; 0: no answer yet
+	timer   *time.Timer   // calls expire; nil if it is not running
+	broken  bool          // nothing more may be sent
 }
 
-// flight is one unanswered message and the future to which its answer belongs.
+// flight is one message and the future to which its answer belongs.
 type flight struct {
-	call   *call
+	*call
 	future *future
-	bytes  int64
+	bytes  int
 	last   bool // the last message of its future
+	answer any  // nil until it has arrived
 }
 
 func newPipeline(g *Group, target raft.ServerAddress) *pipeline {
-	return &pipeline{
-		group:    g,
-		target:   target,
-		sent:     make(chan flight, maxInFlight),
-		done:     make(chan raft.AppendFuture),
-		closed:   make(chan struct{}),
-		broken:   make(chan struct{}),
-		ended:    make(chan struct{}),
-		answered: signal.NewFlag(),
-	}
+	return &pipeline{group: g, target: target, done: make(chan raft.AppendFuture, 2*maxInFlight)}
 }
 
 // AppendEntries sends args and returns the future of its answer. It blocks
@@ -87,121 +77,116 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 // the other server is nearby, a third message would only queue behind the syncs of two. If it is
 // far away, a limit of two would make every write wait for answers in transit, so one more is
 // allowed for each inFlightEvery, unless the messages are large.
-func (p *pipeline) full(bytes int64) bool {
-	n := p.unanswered.Load()
+func (p *pipeline) full(bytes int) bool {
+	n := len(p.flights)
 	if n < nearInFlight {
 		return false
 	}
-	return n >= min(nearInFlight+p.soonest.Load()/int64(inFlightEvery), maxInFlight) || p.bytes.Load()+bytes > maxAppendBytes
+	return n >= min(nearInFlight+int(p.soonest/inFlightEvery), maxInFlight) || p.bytes+bytes > maxAppendBytes
 }
 
 // send sends one message of f when there is room for it.
 func (p *pipeline) send(part *raft.AppendEntriesRequest, f *future, last bool) error {
-	fl := flight{future: f, last: last}
+	g, fl := p.group, &flight{future: f, last: last}
 	for _, e := range part.Entries {
-		fl.bytes += int64(len(e.Data) + len(e.Extensions))
+		fl.bytes += len(e.Data) + len(e.Extensions)
 	}
-	for p.full(fl.bytes) {
-		select {
-		case <-p.answered:
-		case <-p.broken:
-			return raft.ErrPipelineShutdown
-		}
+	d := dispatch{lane: transport.LaneData, timeout: appendTimeout, lazy: g.lazy(p.target, part)}
+	d.complete = func(_ *call, answer any) {
+		fl.answer = answer
+		p.advance()
 	}
-	d := dispatch{lane: transport.LaneData, timeout: appendTimeout, lazy: p.group.lazy(p.target, part)}
-	var err error
-	if fl.call, err = p.group.start(p.target, part, d); err != nil {
-		return err
+	g.mu.Lock()
+	for !p.broken && p.full(fl.bytes) {
+		g.changed.Wait()
 	}
-	p.unanswered.Add(1)
-	p.bytes.Add(fl.bytes)
-	p.sent <- fl
-	// collect closes broken before it fails the sent messages, so if broken is not closed here,
-	// collect will still see this one.
-	select {
-	case <-p.broken:
-		fl.call.forget()
+	if len(p.done)+len(p.flights) >= cap(p.done) { // Raft has stopped reading
+		p.fail(raft.ErrPipelineShutdown)
+	}
+	if p.broken {
+		g.mu.Unlock()
 		return raft.ErrPipelineShutdown
-	default:
-		return nil
 	}
+	fl.call = g.register(p.target, part, d)
+	p.flights, p.bytes = append(p.flights, fl), p.bytes+fl.bytes
+	if p.timer == nil {
+		p.timer = time.AfterFunc(appendTimeout, p.expire)
+	}
+	g.mu.Unlock()
+	return fl.request(part)
 }
 
-// collect waits for the answers in order. It ends with the pipeline, or with the first answer that
-// is not a success: Raft then stops reading and returns to single calls.
-func (p *pipeline) collect() {
-	defer close(p.ended)
-	defer p.abandon()
-	for {
-		select {
-		case fl := <-p.sent:
-			if !p.answer(fl) {
-				return
-			}
-		case <-p.closed:
-			return
-		case <-p.group.stop:
+// advance passes the answers that have arrived to Raft, in order. The first one that is not a success ends the
+// pipeline: Raft then stops reading and returns to single calls. The caller holds the group's mu.
+func (p *pipeline) advance() {
+	for len(p.flights) > 0 && p.flights[0].answer != nil {
+		fl := p.flights[0]
+		msg, err := fl.check(fl.answer)
+		if err != nil {
+			p.fail(err)
 			return
 		}
-	}
-}
-
-// answer waits for one answer, and passes its future to Raft when that is complete.
-func (p *pipeline) answer(fl flight) (ok bool) {
-	msg, err := fl.call.wait(p.closed)
-	var resp raft.AppendEntriesResponse
-	if err == nil {
-		resp = *msg.(*raft.AppendEntriesResponse)
-	}
-	if !resp.Success {
-		close(p.broken)
-	}
-	if took := int64(time.Since(fl.call.sent)); err == nil && fl.bytes > 0 { // messages without entries may be lazy
-		if soonest := p.soonest.Load(); soonest == 0 || took < soonest {
-			p.soonest.Store(took)
+		if took := time.Since(fl.sent); fl.bytes > 0 && (p.soonest == 0 || took < p.soonest) { // messages without entries may be lazy
+			p.soonest = took
 		}
+		p.flights, p.bytes = slices.Delete(p.flights, 0, 1), p.bytes-fl.bytes
+		resp := msg.(*raft.AppendEntriesResponse)
+		if fl.last || !resp.Success {
+			fl.future.complete(*resp, nil)
+			p.done <- fl.future
+		}
+		if !resp.Success {
+			p.abandon()
+		}
+		p.group.changed.Broadcast()
 	}
-	p.unanswered.Add(-1)
-	p.bytes.Add(-fl.bytes)
-	p.answered.Raise()
-	if resp.Success && !fl.last {
-		return true
-	}
-	fl.future.complete(resp, err)
-	select {
-	case p.done <- fl.future:
-	case <-p.closed:
-	case <-p.group.stop:
-	}
-	return resp.Success
 }
 
-// abandon fails all unanswered messages when collect ends, so that nothing waits for a future that
-// no answer will complete.
+// expire ends the pipeline if the oldest message has had no answer in time.
+func (p *pipeline) expire() {
+	p.group.mu.Lock()
+	defer p.group.mu.Unlock()
+	if len(p.flights) == 0 {
+		p.timer = nil
+	} else if left := appendTimeout - time.Since(p.flights[0].sent); left > 0 {
+		p.timer.Reset(left)
+	} else {
+		p.fail(fmt.Errorf("raftnet: no answer from %s within %v", p.target, appendTimeout))
+	}
+}
+
+// fail ends the pipeline, and passes err to Raft as the answer to the oldest message. The caller holds the group's mu.
+func (p *pipeline) fail(err error) {
+	if len(p.flights) > 0 {
+		p.flights[0].future.complete(raft.AppendEntriesResponse{}, err)
+		p.done <- p.flights[0].future
+	}
+	p.abandon()
+}
+
+// abandon ends the pipeline and fails its unanswered messages, so that nothing waits for a future that
+// no answer will complete. The caller holds the group's mu.
 func (p *pipeline) abandon() {
-	select {
-	case <-p.broken:
-	default:
-		close(p.broken)
+	for _, fl := range p.flights {
+		delete(p.group.calls, fl.seq)
+		fl.future.complete(raft.AppendEntriesResponse{}, raft.ErrPipelineShutdown)
 	}
-	for {
-		select {
-		case fl := <-p.sent:
-			fl.call.forget()
-			fl.future.complete(raft.AppendEntriesResponse{}, raft.ErrPipelineShutdown)
-		default:
-			return
-		}
+	if p.timer != nil {
+		p.timer.Stop()
 	}
+	p.flights, p.broken = nil, true
+	delete(p.group.pipelines, p)
+	p.group.changed.Broadcast()
 }
 
 // Consumer returns the channel from which Raft takes answered futures, in order.
 func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.done }
 
-// Close fails unanswered messages and waits for the pipeline's goroutine.
+// Close fails unanswered messages.
 func (p *pipeline) Close() error {
-	p.once.Do(func() { close(p.closed) })
-	<-p.ended
+	p.group.mu.Lock()
+	defer p.group.mu.Unlock()
+	p.abandon()
 	return nil
 }
 
@@ -214,7 +199,7 @@ type future struct {
 	ready chan struct{} // closed by complete
 }
 
-// complete is called by the pipeline's collect goroutine. If several messages share a future, only
+// complete is called with the group's mu held. If several messages share a future, only
 // the first call counts.
 func (f *future) complete(resp raft.AppendEntriesResponse, err error) {
 	select {

@@ -308,3 +308,36 @@ func TestPipelineSplitIsRefusedOnce(t *testing.T) {
 func zero(r raft.AppendEntriesResponse) bool {
 	return len(r.ID) == 0 && len(r.Addr) == 0 && r.Term == 0 && r.LastLog == 0 && !r.Success && !r.NoRetryBackoff
 }
+
+// Answers that Raft does not take must never block the goroutine that receives messages for all groups.
+func TestPipelineEndsIfRaftStopsReading(t *testing.T) {
+	inPair(t, func(t *testing.T, p *pair) {
+		answerAll(p.g2, follower("n2"))
+		pipe := p.pipeline(t)
+		defer pipe.Close()
+		for i := range uint64(2*maxInFlight + 1) {
+			s := send(pipe, entries("n1", i, 1, 1))
+			if s.blocked() || errors.Is(s.err, raft.ErrPipelineShutdown) != (i == 2*maxInFlight) {
+				t.Fatalf("AppendEntries %d: blocked %v, error %v; want only the last one to fail", i, s.blocked(), s.err)
+			}
+		}
+	})
+}
+
+// Each message has its own time, however long the pipeline has existed.
+func TestPipelineTimesEachMessage(t *testing.T) {
+	inPair(t, func(t *testing.T, p *pair) {
+		pipe := p.pipeline(t)
+		defer pipe.Close()
+		send(pipe, entries("n1", 0, 1, 1))
+		rpc := <-p.g2.Consumer()
+		rpc.Respond(follower("n2")(rpc.Command))
+		<-pipe.Consumer()
+		time.Sleep(appendTimeout / 2)
+		began := time.Now()
+		send(pipe, entries("n1", 1, 1, 1))
+		if f := <-pipe.Consumer(); f.Error() == nil || time.Since(began) != appendTimeout {
+			t.Errorf("got %v after %v, want an error after %v", f.Error(), time.Since(began), appendTimeout)
+		}
+	})
+}

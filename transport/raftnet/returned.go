@@ -30,9 +30,9 @@ func (g *Group) connectionLost(node string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for seq, c := range g.calls {
-		if to, _ := Node(c.target); to == node && c.answer == kindAppendEntriesAnswer {
+		if to, _ := Node(c.target); to == node && c.kind == kindAppendEntries {
 			delete(g.calls, seq) // removed, so that a late answer is ignored
-			c.complete(&failure{text: "the connection has ended"})
+			c.complete(c, &failure{text: "the connection has ended"})
 		}
 	}
 }

@@ -25,10 +25,10 @@ func (g *Group) Unsynced(first uint64) {
 		if g.hasUnsynced(h.call.last) {
 			return false
 		}
-		h.call.reply <- h.msg
+		h.call.complete(h.call, h.msg)
 		return true
 	})
-	g.synced.Broadcast()
+	g.changed.Broadcast()
 }
 
 // hasUnsynced reports whether the log shows an entry at or before index that is not durable yet.
@@ -40,6 +40,6 @@ func (g *Group) awaitSynced(index uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for g.hasUnsynced(index) && !g.closed {
-		g.synced.Wait()
+		g.changed.Wait()
 	}
 }
