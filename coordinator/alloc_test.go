@@ -4,17 +4,19 @@ package coordinator
 
 import "testing"
 
-// TestAllocations checks that calls of 100 keys on 6 shards of 3 nodes allocate by shard and by
-// node, not by key.
+// TestAllocations checks that calls of 100 keys to 3 nodes allocate nothing for each key, and reads nothing for
+// each shard either.
 func TestAllocations(t *testing.T) {
-	get, set := benchCalls(t)
+	get, set := benchCalls(t, 6)
+	wideGet, _ := benchCalls(t, 64)
 	for _, op := range []struct {
 		name string
 		do   func() error
 		most float64
 	}{
-		{"get-many", get, 110}, // measured: 93
-		{"set-many", set, 210}, // measured: 186
+		{"get-many", get, 50}, // measured: 42
+		{"get-many of 64 shards", wideGet, 50},
+		{"set-many", set, 100}, // measured: 86
 	} {
 		n := testing.AllocsPerRun(50, func() {
 			if err := op.do(); err != nil {

@@ -109,53 +109,87 @@ type exchange struct {
 
 	answer          *wire.Answer
 	err             error
-	slow            bool          // the time for this node ran out
 	refusedTogether bool          // another write in the same request may have caused a final refusal
 	plain           bool          // the node does not support the requested consistency level
 	age             time.Duration // the age of the data in a stale read
 }
 
-// addPart adds a part to the exchange with a node. A batch involves few nodes, so a search is faster than a map.
-func addPart(exchanges []*exchange, node sharding.NodeID, p *part) []*exchange {
-	for _, x := range exchanges {
-		if x.node == node {
-			x.parts = append(x.parts, p)
-			return exchanges
-		}
+// upTo returns the positions of n keys.
+func upTo(n int) []int {
+	positions := make([]int, n)
+	for i := range positions {
+		positions[i] = i
 	}
-	return append(exchanges, &exchange{node: node, parts: []*part{p}})
+	return positions
 }
 
-// sendAll sends the requests of a round in parallel, and waits for all answers.
-func (b *batch) sendAll(ctx context.Context, t *route.Table, w work, exchanges []*exchange) {
-	for _, x := range exchanges {
-		x.epoch, x.splits = t.Map.Epoch, t.Map.Lanes > 0
-	}
-	if len(exchanges) == 1 {
-		b.exchange(ctx, w, exchanges[0])
-	} else {
-		var all sync.WaitGroup
-		for _, x := range exchanges {
-			all.Go(func() { b.exchange(ctx, w, x) })
+// divideKeys makes a part for each of n shards or lanes that has some of the keys at positions. placeOf
+// returns a key's shard or lane, and describe completes a part. Keys keep their order. All parts share their
+// memory, so that more shards need no more allocations.
+func divideKeys(positions []int, n int, placeOf func(i int) int, describe func(p *part, place int)) []*part {
+	memory := make([]int, n+2*len(positions))
+	counts, places, sorted := memory[:n], memory[n:n+len(positions)], memory[n+len(positions):]
+	used := 0
+	for k, i := range positions {
+		places[k] = placeOf(i)
+		if counts[places[k]]++; counts[places[k]] == 1 {
+			used++
 		}
-		all.Wait()
 	}
-	if slices.ContainsFunc(exchanges, func(x *exchange) bool { return x.slow }) {
+	all, parts := make([]part, used), make([]*part, 0, used)
+	for k, i := range positions {
+		place := places[k]
+		if count := counts[place]; count > 0 { // from now on, counts has the part's index, complemented
+			p := &all[len(parts)]
+			p.positions, sorted = sorted[:0:count], sorted[count:]
+			describe(p, place)
+			counts[place], parts = ^len(parts), append(parts, p)
+		}
+		p := parts[^counts[place]]
+		p.positions = append(p.positions, i)
+	}
+	return parts
+}
+
+// byNode groups parts into an exchange for each node. A batch involves few nodes, so a search is faster than a map.
+func byNode(parts []*part, nodeOf func(sharding.Shard) sharding.NodeID) (exchanges []*exchange) {
+	for n, p := range parts {
+		node := nodeOf(p.shard)
+		i := slices.IndexFunc(exchanges, func(x *exchange) bool { return x.node == node })
+		if i < 0 {
+			i, exchanges = len(exchanges), append(exchanges, &exchange{node: node, parts: make([]*part, 0, len(parts)-n)})
+		}
+		exchanges[i].parts = append(exchanges[i].parts, p)
+	}
+	return exchanges
+}
+
+// sendAll sends the requests of a round in parallel, and waits for all answers. They get only a part of
+// the remaining time, so that a hanging node does not use up all of it, and a longer one after each
+// time-out, so that a large message over a slow link arrives eventually.
+func (b *batch) sendAll(ctx context.Context, t *route.Table, w work, exchanges []*exchange) {
+	limit := b.attempt * time.Duration(b.slow+1)
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	late := time.Now().Add(limit - limit/slowShare)
+	var others sync.WaitGroup
+	for i, x := range exchanges {
+		x.epoch, x.splits = t.Map.Epoch, t.Map.Lanes > 0
+		if i < len(exchanges)-1 {
+			others.Go(func() { b.exchange(ctx, w, x) })
+		} else {
+			b.exchange(ctx, w, x)
+		}
+	}
+	if others.Wait(); ctx.Err() != nil || time.Now().After(late) {
 		b.slow++
 	}
 }
 
-// exchange sends one request. The request gets only a part of the remaining time, so that a hanging
-// node does not use up all of it, and a longer one after each time-out, so that a large message
-// over a slow link arrives eventually.
+// exchange sends one request.
 func (b *batch) exchange(ctx context.Context, w work, x *exchange) {
-	limit := b.attempt * time.Duration(b.slow+1)
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
 	ctx, span := x.begin(ctx, b.c.cfg.Tracer)
-	began := time.Now()
 	x.answer, x.err = w.send(ctx, x, span.place())
-	x.slow = ctx.Err() != nil || time.Since(began) > limit-limit/slowShare
 	if x.err == nil && len(x.answer.Parts) != len(x.parts) {
 		x.err = fmt.Errorf("node %s answered %d parts of %d", x.node, len(x.answer.Parts), len(x.parts))
 	}

@@ -49,11 +49,11 @@ func (c *canned) call(_ context.Context, node sharding.NodeID, method byte, requ
 }
 
 // benchCalls are a get-many and a set-many of 100 × 256 B on 6 shards of 3 nodes.
-func benchCalls(tb testing.TB) (get, set func() error) {
+func benchCalls(tb testing.TB, shards int) (get, set func() error) {
 	const size, bytes = 100, 256
 	value := make([]byte, bytes)
 	reads, writes := &canned{answers: make(map[sharding.NodeID][]byte), value: value}, &canned{answers: make(map[sharding.NodeID][]byte)}
-	m := newFake(3, 6, 3).m
+	m := newFake(3, shards, 3).m
 	fetch := func(context.Context, uint64) (*sharding.Map, error) { return m, nil }
 	reader, err := New(Config{Call: reads.call, FetchMap: fetch})
 	if err != nil {
@@ -82,7 +82,7 @@ func benchCalls(tb testing.TB) (get, set func() error) {
 
 // BenchmarkSplitAndMerge measures a call without the network: split, encode, decode, merge.
 func BenchmarkSplitAndMerge(b *testing.B) {
-	get, set := benchCalls(b)
+	get, set := benchCalls(b, 6)
 	for _, op := range []struct {
 		name string
 		do   func() error

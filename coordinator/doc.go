@@ -4,8 +4,7 @@
 // Reads and writes share one loop, batch.run (batch.go). It repeats three steps until nothing is left
 // or time is up:
 //
-//	        Session.SetMany (session.go)         Reader.GetMany (read.go)
-//	        writeBatch (write_batch.go)          readBatch (read_batch.go)
+//	        Session.SetMany (write.go)           Reader.GetMany (read.go)
 //	split   commands by lane, shard and leader   keys by shard and replica
 //	send    one request to each node, in parallel
 //	merge   the outcome of each command          the value of each key

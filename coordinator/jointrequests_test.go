@@ -235,7 +235,7 @@ func TestResultsAreDistributed(t *testing.T) {
 		{"too few parts", answer([]uint64{1, 2, 3}), 2, nil},
 		{"too many parts", answer([]uint64{1}, nil, nil), 2, nil},
 	} {
-		answers, err := distribute(c.answer, mergeParts(writes[:c.writes]), c.writes)
+		answers, err := distribute(c.answer, mergeParts(writes[:c.writes]), make([]writeRequest, c.writes))
 		var got []string
 		for _, a := range answers {
 			var parts []string

@@ -1,46 +1,33 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
 )
 
-// Reader reads keys at one consistency level. The methods of a Coordinator itself are linearizable.
-type Reader struct {
-	c       *Coordinator
-	level   kv.Level
-	aged    func(age time.Duration) // may be nil
-	leaders bool                    // ask only leaders, not the node's own replicas
-	once    bool                    // don't repeat failed requests
-	onePage bool                    // don't request the rest if an answer has only some of the keys
-}
-
-// Reading returns a reader with a consistency level. Before a stale read returns, it passes the
-// maximum age of the answer to aged, if that is not nil. It may do so several times: the greatest
-// age counts.
-func (c *Coordinator) Reading(level kv.Level, aged func(age time.Duration)) *Reader {
-	return &Reader{c: c, level: level, aged: aged}
-}
+// The path of a read, from top to bottom: GetMany checks the limits and prepares the results, and
+// readBatch.read has batch.run (batch.go) repeat next, split, send and merge. A node serves each request in
+// cluster/internal/requests/reads.go.
 
 // GetMany returns the pair of each key in the caller's order, or nil if the key has no value.
 // Duplicate keys are answered in each position. It returns either all pairs or an error. The values
 // of one answer share memory.
 func (r *Reader) GetMany(ctx context.Context, bucket uint64, keys []string) ([]*kv.Pair, error) {
 	return withoutPartial(getPairs(ctx, r, bucket, keys))
-}
-
-// keyReader reads keys; it is a Reader or a Through.
-type keyReader interface {
-	limits() kv.Limits
-	// get calls found for each key that has a value. If it reads only some of the keys, it returns
-	// an *UnreadError.
-	get(ctx context.Context, op wire.Op, bucket uint64, keys []string, found func(i int, value []byte, stamp uint64)) error
 }
 
 // getPairs is GetMany, but returns the pairs that it has read even with an *UnreadError.
@@ -57,123 +44,262 @@ func getPairs(ctx context.Context, r keyReader, bucket uint64, keys []string) ([
 	return out, err
 }
 
-// getVersion implements GetVersion.
-func getVersion(ctx context.Context, r keyReader, bucket uint64, key string) (value []byte, version uint64, found bool, err error) {
-	keys := []string{key}
-	if err := r.limits().CheckKeys(keys); err != nil {
-		return nil, 0, false, err
-	}
-	err = r.get(ctx, wire.OpGet, bucket, keys, func(_ int, v []byte, stamp uint64) { value, version, found = v, stamp, true })
-	version, _ = kv.SplitStamp(version)
-	found, err = withoutPartial(found, err)
-	return value, version, found, err
-}
-
-// getExisting is to Exists what getPairs is to GetMany.
-func getExisting(ctx context.Context, r keyReader, bucket uint64, keys []string) ([]bool, error) {
-	if err := r.limits().CheckKeys(keys); err != nil {
-		return nil, err
-	}
-	out := make([]bool, len(keys))
-	err := r.get(ctx, wire.OpExists, bucket, keys, func(i int, _ []byte, _ uint64) { out[i] = true })
-	return out, err
-}
-
-// getItems is to Items what getPairs is to GetMany.
-func getItems(ctx context.Context, r keyReader, bucket uint64, keys []string) ([]*kv.Item, error) {
-	if err := r.limits().CheckKeys(keys); err != nil {
-		return nil, err
-	}
-	out := make([]*kv.Item, len(keys))
-	err := r.get(ctx, wire.OpItems, bucket, keys, func(i int, value []byte, stamp uint64) { out[i] = wire.DecodeItem(value, stamp) })
-	return out, err
-}
-
-// UnreadError is the error of a read that could not read some of its keys.
-type UnreadError struct {
-	Keys []int // their positions among the keys, in any order
-	Err  error
-}
-
-func (e *UnreadError) Error() string { return e.Err.Error() }
-func (e *UnreadError) Unwrap() error { return e.Err }
-
-// Any reports whether any key in the range from (inclusive) to to (exclusive) is unread.
-func (e *UnreadError) Any(from, to int) bool {
-	return slices.ContainsFunc(e.Keys, func(i int) bool { return from <= i && i < to })
-}
-
-// withoutPartial discards partial results.
-func withoutPartial[T any](found T, err error) (T, error) {
-	if err == nil {
-		return found, nil
-	}
-	if unread, ok := errors.AsType[*UnreadError](err); ok {
-		err = unread.Err
-	}
-	var none T
-	return none, err
-}
-
-// GetVersion returns the value of a key and its version, which no other value of the key ever has.
-// The version is 0 if the key has no value.
-func (r *Reader) GetVersion(ctx context.Context, bucket uint64, key string) (value []byte, version uint64, found bool, err error) {
-	return getVersion(ctx, r, bucket, key)
-}
-
-// Exists reports for each key whether it has a value.
-func (r *Reader) Exists(ctx context.Context, bucket uint64, keys []string) ([]bool, error) {
-	return withoutPartial(getExisting(ctx, r, bucket, keys))
-}
-
-// Versions returns for each key the version of its value, or 0 if it has none.
-func (r *Reader) Versions(ctx context.Context, bucket uint64, keys []string) ([]uint64, error) {
-	if err := r.c.cfg.Limits.CheckKeys(keys); err != nil {
-		return nil, err
-	}
-	out := make([]uint64, len(keys))
-	return withoutPartial(out, r.get(ctx, wire.OpExists, bucket, keys, func(i int, _ []byte, stamp uint64) { out[i], _ = kv.SplitStamp(stamp) }))
-}
-
-// Items returns each key's pair with its version and TTL, or nil if the key has no value. Unlike
-// GetMany it asks the shards' leaders, which know the time, unless the read may be stale. Keys of
-// one shard are read at the same moment.
-func (r *Reader) Items(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error) {
-	return withoutPartial(getItems(ctx, r, bucket, keys))
-}
-
-// ItemsAtOnce is Items for keys of one slot. It reads them at the same moment even if their values
-// need several answers, and returns kv.ErrConflict if they changed meanwhile.
-func (r *Reader) ItemsAtOnce(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error) {
-	if err := r.c.cfg.Limits.CheckKeys(keys); err != nil {
-		return nil, err
-	}
-	out := make([]*kv.Item, len(keys))
-	b := r.newBatch(wire.OpItems, bucket, keys, func(i int, value []byte, stamp uint64) { out[i] = wire.DecodeItem(value, stamp) })
-	if err := b.read(ctx); err != nil {
-		return nil, err
-	}
-	if b.pages <= 1 {
-		return out, nil
-	}
-	versions, err := r.Versions(ctx, bucket, keys)
-	if err != nil {
-		return nil, err
-	}
-	for i, item := range out {
-		if item == nil && versions[i] != 0 || item != nil && versions[i] != item.Version {
-			return nil, fmt.Errorf("%w: key %q was changed while it was read with others", kv.ErrConflict, keys[i])
-		}
-	}
-	return out, nil
-}
-
-func (r *Reader) limits() kv.Limits { return r.c.cfg.Limits }
-
 // get reads keys.
 func (r *Reader) get(ctx context.Context, op wire.Op, bucket uint64, keys []string, found func(i int, value []byte, stamp uint64)) error {
 	return r.newBatch(op, bucket, keys, found).read(ctx)
 }
 
-// asksLeaders reports whether a read begins at the leaders, which know the remaining TTL of a key.
-func (r *Reader) asksLeaders(op wire.Op) bool { return r.leaders || op == wire.OpItems }
+// readBatch is a read of keys, or of one page of a list, in progress.
+type readBatch struct {
+	batch
+	reader *Reader
+	keys   []string
+	found  func(i int, value []byte, stamp uint64) // called for each key that has a value
+	list   *listing                                // set instead of keys and found for a list
+	dating *dating                                 // set if the read asks for log positions
+
+	level     kv.Level                 // the reader's level, until a node does not support levels
+	avoided   map[sharding.NodeID]bool // nodes that did not serve a stale read
+	toLeader  bool                     // this node's replica is behind, so only leaders are asked
+	unreached bool                     // a leader was not reached, so any replica may serve
+
+	pending  []int         // positions that have no answer yet
+	rest     int           // how many of them the last round left for the next page
+	progress int           // how many positions the last round answered
+	pages    int           // answers so far that had some of the keys
+	answered int           // bytes of values so far
+	age      time.Duration // the age of the oldest data so far
+}
+
+func (r *Reader) newBatch(op wire.Op, bucket uint64, keys []string, found func(i int, value []byte, stamp uint64)) *readBatch {
+	return &readBatch{
+		batch:  batch{c: r.c, op: op, bucket: bucket, size: len(keys), attempt: r.c.cfg.AttemptTimeout},
+		reader: r, keys: keys, found: found, level: r.level, toLeader: r.asksLeaders(op),
+	}
+}
+
+// read executes the read. If it reads only some of the keys, it returns an *UnreadError.
+func (b *readBatch) read(ctx context.Context) error {
+	b.pending = upTo(b.size)
+	traced, span := b.begin(ctx)
+	b.run(traced, b)
+	span.end(b.ended(len(b.pending) == 0))
+	if b.reader.aged != nil {
+		b.reader.aged(b.age)
+	}
+	err := b.fatal
+	if err == nil && len(b.pending) > 0 {
+		err = b.timeUp(ctx)
+	} else if !errors.Is(err, kv.ErrBusy) { // after a busy node, the keys that were read are still good
+		return err
+	}
+	if b.list != nil {
+		return err
+	}
+	return &UnreadError{b.pending, err}
+}
+
+// errOneRound is the cause of a read that may not be repeated (Reader.once).
+var errOneRound = errors.New("the first attempt has failed")
+
+func (b *readBatch) timeUp(ctx context.Context) error {
+	e := &timeUpError{class: kv.ErrUnavailable, cause: cmp.Or(cause.Of(ctx), errOneRound), last: b.lastErr}
+	if len(b.pending) < b.size {
+		e.left = fmt.Sprintf("%d of %d keys: ", len(b.pending), b.size)
+	}
+	return e
+}
+
+func (b *readBatch) next() step {
+	switch paged := b.rest == len(b.pending); {
+	case len(b.pending) == 0, paged && b.reader.onePage:
+		return stop
+	case paged:
+		return nextPage
+	case b.rounds > 0 && b.reader.once:
+		return stop
+	default:
+		return retry
+	}
+}
+
+// split groups the keys without an answer by shard, and the shards by node. A client asks their presumed
+// leaders; a node asks itself first, and a stale read asks any replica (target).
+func (b *readBatch) split(t *route.Table) []*exchange {
+	m := t.Map
+	parts := divideKeys(b.pending, len(m.Groups)+1, func(i int) int { return int(b.shard(m, i)) }, func(p *part, shard int) {
+		p.shard, p.slots = sharding.Shard(shard), m.Group(sharding.Shard(shard)).Range
+	})
+	exchanges := byNode(parts, func(s sharding.Shard) sharding.NodeID { return b.target(t, s) })
+	if b.dating != nil && b.dating.known == nil {
+		b.dating.begin(b.c, exchanges)
+	}
+	return exchanges
+}
+
+// shard returns the shard that serves a position.
+func (b *readBatch) shard(m *sharding.Map, i int) sharding.Shard {
+	if b.op == wire.OpList {
+		return m.GroupOf(sharding.SlotOf(b.list.cursor)).Shard
+	}
+	return m.ShardOfKey(b.bucket, b.keys[i])
+}
+
+func (b *readBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (a *wire.Answer, err error) {
+	request := wire.AppendTrace(b.encode(x), span)
+	if b.op == wire.OpList && !b.list.filter.IsZero() {
+		if a, known, err := b.askFiltered(ctx, x, request); known {
+			return a, err
+		}
+	}
+	if b.level == kv.Linearizable {
+		return b.c.ask(ctx, x.node, request)
+	}
+	a, x.age, x.plain, err = b.c.askAt(ctx, x.node, request, b.level)
+	return a, err
+}
+
+// encode encodes the request to one node.
+func (b *readBatch) encode(x *exchange) []byte {
+	head := wire.Request{Epoch: x.epoch, Op: b.op, KnowsSplits: x.splits, Positions: b.dating != nil, Bucket: b.bucket}
+	head.AnyReplica = b.unreached || !b.toLeader && x.node == b.c.cfg.Self
+	size := wire.HeaderBytes
+	for _, p := range x.parts {
+		size += wire.PartHeaderBytes
+		for _, i := range p.positions {
+			if b.list == nil {
+				size += binary.MaxVarintLen16 + len(b.keys[i])
+			}
+		}
+	}
+	req := head.AppendHeader(make([]byte, 0, size), len(x.parts))
+	for _, p := range x.parts {
+		if b.op == wire.OpList {
+			req = binary.BigEndian.AppendUint32(req, uint32(p.shard))
+			req = binary.BigEndian.AppendUint64(req, b.list.cursor)
+			req = binary.AppendUvarint(req, uint64(b.list.most))
+			continue
+		}
+		req = wire.AppendPartHeader(req, p.shard, len(p.positions))
+		for _, i := range p.positions {
+			req = kv.AppendString(req, b.keys[i])
+		}
+	}
+	return req
+}
+
+// askAt is ask for a read at a consistency level. plain means that the node does not support
+// levels, and got the request without one.
+func (c *Coordinator) askAt(ctx context.Context, node sharding.NodeID, request []byte, level kv.Level) (a *wire.Answer, age time.Duration, plain bool, err error) {
+	b, known, err := c.levels.Call(node, func() ([]byte, error) {
+		return c.router.Send(ctx, node, wire.MethodRead, wire.AppendRead(level, wire.MethodParts, request))
+	})
+	if !known {
+		a, err = c.ask(ctx, node, request)
+		return a, 0, true, err
+	}
+	if err == nil {
+		age, b, err = wire.DecodeAge(b)
+	}
+	if err == nil {
+		a, err = wire.DecodeAnswer(b)
+	}
+	return a, age, false, err
+}
+
+// merge passes each value to found, with the position of its key. Other keys are left for the next round.
+func (b *readBatch) merge(t *route.Table, exchanges []*exchange) {
+	b.pending, b.rest, b.progress = b.pending[:0], 0, 0
+	for _, x := range exchanges {
+		if x.err != nil {
+			b.takeFailure(t, x)
+		} else {
+			b.takeAnswer(t, x)
+		}
+		if b.age = max(b.age, x.age); x.plain {
+			b.level = kv.Linearizable
+		}
+	}
+	if b.rest > 0 && b.progress == 0 { // avoid an endless loop: a node must answer at least one key
+		b.fail(fmt.Errorf("%w: answers of 0 items to %d keys", kv.ErrUnavailable, b.rest))
+	}
+	if b.tooBusy() {
+		b.fail(b.busyErr)
+	}
+}
+
+// takeFailure leaves the keys of an unanswered request for the next round, and chooses where to ask then.
+func (b *readBatch) takeFailure(t *route.Table, x *exchange) {
+	for _, p := range x.parts {
+		b.pending = append(b.pending, p.positions...)
+	}
+	if !b.noteFailure(t, x) {
+		return
+	}
+	if x.node == b.c.cfg.Self {
+		b.toLeader = true
+	} else if errors.Is(x.err, transport.ErrNotSent) {
+		b.unreached = !b.reader.asksLeaders(b.op)
+	}
+	if b.level == kv.Stale {
+		b.avoid(t.Map, x.node)
+	}
+}
+
+func (b *readBatch) takeAnswer(t *route.Table, x *exchange) {
+	if b.level == kv.Stale && slices.ContainsFunc(x.answer.Parts, func(a wire.PartAnswer) bool { return a.Status != wire.StatusServed }) {
+		b.avoid(t.Map, x.node)
+	}
+	for n, p := range x.parts {
+		switch a := b.noteAnswer(t, x, n); {
+		case a == nil:
+			b.pending = append(b.pending, p.positions...)
+		case a.Status == wire.StatusServed && b.list != nil:
+			b.takePage(p, a)
+		case a.Status == wire.StatusServed:
+			b.takeItems(p, a)
+		case a.Status == wire.StatusRefused && !b.retryable(a.Code, a.Detail):
+			b.fail(route.ReadError(a.Code, a.Detail))
+		default:
+			b.toLeader = b.toLeader || a.Status == wire.StatusNotLeader && x.node == b.c.cfg.Self
+			b.pending = append(b.pending, p.positions...)
+		}
+	}
+}
+
+// takeItems reads the items of a part. The node may have returned only the first few if all were
+// too large for one answer, or none if other parts took up the space.
+func (b *readBatch) takeItems(p *part, a *wire.PartAnswer) {
+	items := wire.ReadItems(a)
+	n := items.Count()
+	if n > len(p.positions) {
+		b.fail(fmt.Errorf("%w: the answer for shard %d: %d items of %d keys", kv.ErrUnavailable, p.shard, n, len(p.positions)))
+		return
+	}
+	for _, i := range p.positions[:n] {
+		value, stamp, found := items.Next()
+		if found {
+			b.found(i, value, stamp)
+			b.answered += len(value)
+		}
+		if b.dating != nil {
+			index, _ := kv.SplitStamp(stamp)
+			b.dating.note(i, p.shard, index)
+		}
+	}
+	if b.dating != nil {
+		b.datePart(p.shard, p.positions[:n], items.Position())
+	}
+	if err := items.Finish(); err != nil {
+		b.fail(fmt.Errorf("%w: the answer for shard %d: %w", kv.ErrUnavailable, p.shard, err))
+	}
+	if limit := b.c.cfg.Limits.AnswerBytes; b.answered > limit {
+		b.fail(fmt.Errorf("%w: the values of %d keys are over %d bytes", kv.ErrTooLarge, b.size, limit))
+	}
+	if n > 0 {
+		b.pages++
+	}
+	b.progress += n
+	b.rest += len(p.positions) - n
+	b.pending = append(b.pending, p.positions[n:]...)
+}

@@ -140,7 +140,7 @@ func (c *Coordinator) relayWrites(ctx context.Context, t *route.Table, ranges []
 	results := make([][]laneResult, len(q.Parts))
 	verdicts := make([]wire.Verdict, len(q.Parts))
 	var shares []share
-	var exchanges []*exchange
+	var sent []*part
 	for i := range q.Parts {
 		p := &q.Parts[i]
 		results[i] = make([]laneResult, len(p.Commands))
@@ -153,11 +153,11 @@ func (c *Coordinator) relayWrites(ctx context.Context, t *route.Table, ranges []
 			if len(s.commands) > 0 {
 				s.sent = s.commands
 				shares = append(shares, share{s, i})
-				exchanges = addPart(exchanges, t.Leader(s.shard), s)
+				sent = append(sent, s)
 			}
 		}
 	}
-	answers := c.askShares(ctx, t, q, exchanges)
+	answers := c.askShares(ctx, t, q, byNode(sent, t.Leader))
 	for _, s := range shares {
 		a := answers[s.part]
 		if a.Status == wire.StatusRefused && verdicts[s.of].Status == wire.StatusServed {

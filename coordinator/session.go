@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/cause"
@@ -65,37 +64,12 @@ func newSession(p callRoute, r *retryable) *Session {
 	return s
 }
 
-// SetMany sets all pairs. If a key occurs several times, the last pair wins. An error is a
-// *kv.BatchError unless the call was refused before anything was sent.
-func (w *writes) SetMany(ctx context.Context, bucket uint64, pairs []kv.Pair) error {
-	if err := w.path.limits().CheckPairs(pairs); err != nil {
-		return err
-	}
-	_, err := w.next().do(ctx, wire.BatchRequest{Op: wire.OpSet, Bucket: bucket, Pairs: pairs})
-	return err
-}
-
 // DeleteMany deletes all keys and ignores missing ones. Errors are as for SetMany.
 func (w *writes) DeleteMany(ctx context.Context, bucket uint64, keys []string) error {
 	if err := w.path.limits().CheckKeys(keys); err != nil {
 		return err
 	}
 	_, err := w.next().do(ctx, wire.BatchRequest{Op: wire.OpDelete, Bucket: bucket, Keys: keys})
-	return err
-}
-
-// SetManyFor is SetMany for pairs that expire after ttl. 0: they don't expire.
-func (w *writes) SetManyFor(ctx context.Context, bucket uint64, pairs []kv.Pair, ttl time.Duration) error {
-	if ttl == 0 {
-		return w.SetMany(ctx, bucket, pairs)
-	}
-	if err := kv.CheckTTL(ttl); err != nil {
-		return err
-	}
-	if err := w.path.limits().CheckPairs(pairs); err != nil {
-		return err
-	}
-	_, err := w.next().do(ctx, wire.BatchRequest{Op: wire.OpSetFor, Bucket: bucket, Pairs: pairs, TTL: ttl})
 	return err
 }
 
@@ -146,7 +120,7 @@ func (s *Session) Retry(ctx context.Context, failed error) (value int64, err err
 	}
 	ctx, cancel := context.WithDeadline(ctx, w.began.Add(retryWindow))
 	defer cancel()
-	v, err := s.end(w, s.path.execute(ctx, w))
+	v, err := s.execute(ctx, w)
 	return int64(v), err
 }
 
@@ -155,25 +129,8 @@ func (s *Session) do(ctx context.Context, r wire.BatchRequest) (value uint64, er
 	return s.start(ctx, &call{BatchRequest: r})
 }
 
-// start executes a call that has only its contents set.
-func (s *Session) start(ctx context.Context, w *call) (value uint64, err error) {
-	if w.size = w.Size(); w.size == 0 {
-		return 0, nil
-	}
-	w.began, w.known = time.Now(), make([]wire.State, w.size)
-	ctx, cancel := context.WithDeadline(ctx, w.began.Add(retryWindow))
-	defer cancel()
-	if err := s.begin(ctx, w); err != nil {
-		return 0, w.result(err)
-	}
-	if value, err = s.end(w, s.path.execute(ctx, w)); err == nil && w.short {
-		return 0, &kv.BatchError{Op: w.Op.String(), Outcomes: slices.Repeat([]kv.Outcome{kv.OutcomeUnknown}, w.size), Err: errNoCount}
-	}
-	return value, err
-}
-
-// begin gives a call its number, and waits until one is free.
-func (s *Session) begin(ctx context.Context, w *call) error {
+// number sets the Origin of a call. It waits if too many calls are open.
+func (s *Session) number(ctx context.Context, w *call) error {
 	client, err := s.id(ctx)
 	if err != nil {
 		return err
@@ -235,19 +192,6 @@ func (s *Session) enter(w *call, client uint64) (wait <-chan struct{}) {
 	w.Origin = kv.Origin{Client: client, Seq: s.last, Acked: s.lowest - 1}
 	w.session, s.open[s.last] = s, w
 	return nil
-}
-
-// end closes a call or holds it for a Retry, and returns its result.
-func (s *Session) end(w *call, cause error) (value uint64, err error) {
-	err = w.result(cause)
-	held := s.finish(w)
-	if err == nil {
-		return w.value, nil
-	}
-	if batch, ok := errors.AsType[*kv.BatchError](err); held && ok {
-		batch.Call, batch.Err = w.Origin.Seq, &heldError{batch.Err, s}
-	}
-	return 0, err
 }
 
 // heldError is the cause of a write that its session holds. It identifies the session.

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/kv"
@@ -48,6 +47,9 @@ type call struct {
 // start those: the caller knows that they were not applied, and may have written something else
 // since.
 var errNotBegun = fmt.Errorf("%w: what was not applied at first is not begun again", kv.ErrUnavailable)
+
+// errForgotten is the cause of an unknown outcome that has no other one.
+var errForgotten = fmt.Errorf("%w: the call is forgotten", kv.ErrUnknown)
 
 // errNoCount is the cause of a removal that was applied, but whose count is incomplete.
 var errNoCount = fmt.Errorf("%w: not every shard has reported how many pairs it deleted", kv.ErrUnknown)
@@ -125,34 +127,6 @@ func (w *call) timeUp(ctx context.Context, last error) error {
 	return &timeUpError{class: class, cause: cause.Of(ctx), last: last}
 }
 
-// result returns the caller's error: nil if everything was applied, else a *kv.BatchError with the
-// given cause.
-func (w *call) result(cause error) error {
-	outcomes := make([]kv.Outcome, w.size)
-	for i, s := range w.known {
-		outcomes[i] = s.Outcome()
-	}
-	unknown := slices.Contains(outcomes, kv.OutcomeUnknown)
-	switch {
-	case !unknown && !slices.Contains(outcomes, kv.OutcomeNotApplied):
-		return nil
-	case cause == nil && w.refusal != nil:
-		cause = w.refusal
-	case cause == nil:
-		cause = fmt.Errorf("%w: the call is forgotten", kv.ErrUnknown)
-	}
-	switch {
-	case unknown:
-		cause = route.UnknownOutcome(cause)
-	case errors.Is(cause, kv.ErrUnknown): // the code is that of one copy, or of a later version
-		cause = fmt.Errorf("%w: %s", kv.ErrUnavailable, kv.Detail(kv.ErrUnavailable, cause.Error()))
-	}
-	if w.size == 1 && (w.Keys != nil || w.Pairs != nil || w.Changes != nil) {
-		w.only = w.key(0)
-	}
-	return &kv.BatchError{Op: w.Op.String(), Key: w.only, Outcomes: outcomes, Err: cause}
-}
-
 // restoreStates sets the states of newly made commands from the states of their keys, which are known
 // from copies that were sent before, perhaps by another node. A command without keys has the state of
 // the next one with some.
@@ -203,19 +177,16 @@ func (w *call) doubtPreceding() {
 // returns no more than are needed to determine the outcome of those in doubt. The last one has keys, or
 // asks for a count: pieces and other placeholders alone would change nothing.
 func (p *part) toSend(only bool) []*command {
-	var out []*command
-	end := 0
-	for _, c := range p.commands {
-		if c.state.Final() {
-			continue
-		}
-		out = append(out, c)
-		if c.state == wire.InDoubt {
-			end = len(out)
-		}
+	final := func(c *command) bool { return c.state.Final() }
+	out := p.commands
+	for len(out) > 0 && final(out[0]) {
+		out = out[1:]
 	}
-	if only {
-		out = out[:end]
+	if slices.ContainsFunc(out, final) {
+		out = slices.DeleteFunc(slices.Clone(out), final)
+	}
+	for only && len(out) > 0 && out[len(out)-1].state != wire.InDoubt {
+		out = out[:len(out)-1]
 	}
 	for len(out) > 0 {
 		if last := out[len(out)-1]; len(last.positions) > 0 || last.counts {

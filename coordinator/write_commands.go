@@ -13,23 +13,13 @@ import (
 // number means the same keys whatever shards the map has.
 func (w *call) cut(m *sharding.Map, limits kv.Limits) {
 	limits.EntryBytes = w.EntryBytes
-	byLane := make([]*part, m.LaneCount())
-	w.lanes, w.bytes = nil, 0
-	w.counts = w.onlyRemoves()
-	for i := range w.size {
-		lane := m.LaneOf(slotOf(w.Bucket, w.key(i)))
-		p := byLane[lane]
-		if p == nil {
-			p = &part{slots: m.Lane(lane), positions: make([]int, 0, 2*w.size/len(byLane)+1)}
-			byLane[lane] = p
-			w.lanes = append(w.lanes, p)
-		}
-		p.positions = append(p.positions, i)
-	}
-	for _, p := range w.lanes {
-		packer := packer{call: w, part: p, limits: limits}
-		packer.pack()
-		p.restoreStates(w.known)
+	w.bytes, w.counts = 0, w.onlyRemoves()
+	w.lanes = divideKeys(upTo(w.size), m.LaneCount(), func(i int) int { return m.LaneOf(slotOf(w.Bucket, w.key(i))) },
+		func(p *part, lane int) { p.slots = m.Lane(lane) })
+	k := packer{call: w, limits: limits}
+	for _, k.part = range w.lanes {
+		k.pack()
+		k.part.restoreStates(w.known)
 	}
 }
 
@@ -45,8 +35,10 @@ type packer struct {
 	call   *call
 	part   *part
 	limits kv.Limits
+	spare  []command // memory for the next commands
 
-	// For a set, a delete or independent changes: the contents of the next command.
+	// For a set, a delete or independent changes: the contents of the next command. positions is a
+	// run of the part's positions.
 	pairs     []kv.Pair
 	changes   []kv.Change
 	keys      []string
@@ -65,17 +57,17 @@ func (k *packer) pack() {
 		case w.Op == wire.OpIncrement:
 			k.increment(n)
 		case w.Op == wire.OpDelete || w.Op == wire.OpRemove:
-			k.gather(i, len(w.Keys[i]))
+			k.gather(n, len(w.Keys[i]))
 			k.keys = append(k.keys, w.Keys[i])
 		case w.Op == wire.OpEach:
-			k.changeAlone(i)
+			k.changeAlone(n)
 		case !k.limits.PairFits(w.Pairs[i]):
 			k.flush()
 			k.pieces(i)
 		case w.Op == wire.OpSwap:
 			k.add(kv.AppendSwap(nil, k.origin(), w.Bucket, w.Version, w.Pairs[i]), []int{i})
 		default:
-			k.gather(i, len(w.Pairs[i].Key)+len(w.Pairs[i].Value))
+			k.gather(n, len(w.Pairs[i].Key)+len(w.Pairs[i].Value))
 			k.pairs = append(k.pairs, w.Pairs[i])
 		}
 	}
@@ -90,19 +82,23 @@ func (k *packer) origin() kv.Origin {
 }
 
 func (k *packer) add(bytes []byte, positions []int) {
-	k.part.commands = append(k.part.commands, &command{bytes: bytes, positions: positions})
+	if len(k.spare) == 0 {
+		k.spare = make([]command, len(k.call.lanes))
+	}
+	k.spare[0] = command{bytes: bytes, positions: positions}
+	k.part.commands, k.spare = append(k.part.commands, &k.spare[0]), k.spare[1:]
 	k.call.bytes += len(bytes)
 }
 
-// gather adds a position to the next command, which holds at most Limits.EntryBytes or a single
-// pair.
-func (k *packer) gather(i, bytes int) {
+// gather adds the n-th key of the part to the next command, which holds at most Limits.EntryBytes or a
+// single pair.
+func (k *packer) gather(n, bytes int) {
 	bytes += 2 * binary.MaxVarintLen32
 	if k.size > 0 && k.size+bytes > k.limits.EntryBytes-kv.CommandOverhead {
 		k.flush()
 	}
 	k.size += bytes
-	k.positions = append(k.positions, i)
+	k.positions = k.part.positions[n-len(k.positions) : n+1 : n+1]
 }
 
 // flush turns the gathered positions into a command.
@@ -157,13 +153,14 @@ func (k *packer) change() {
 	k.add(kv.AppendChange(nil, k.origin(), w.Bucket, w.Changes), k.part.positions)
 }
 
-// changeAlone packs a change that may be applied independently.
-func (k *packer) changeAlone(i int) {
+// changeAlone packs the n-th change of the part, which may be applied independently.
+func (k *packer) changeAlone(n int) {
+	i := k.part.positions[n]
 	c := &k.call.Changes[i]
 	if k.largeChange(i) {
 		return
 	}
-	k.gather(i, len(c.Key)+len(c.Value)+changeOverhead)
+	k.gather(n, len(c.Key)+len(c.Value)+changeOverhead)
 	k.changes = append(k.changes, *c)
 }
 

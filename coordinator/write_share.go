@@ -129,7 +129,7 @@ func (c *Coordinator) sendWrites(ctx context.Context, key writeKey, writes []wri
 	if len(writes) == 1 {
 		return []writeAnswer{{Answer: answer}}, nil
 	}
-	return distribute(answer, all, len(writes))
+	return distribute(answer, all, writes)
 }
 
 // mergeParts returns the portions of all writes, ordered by shard and then by write.
@@ -137,7 +137,7 @@ func mergeParts(writes []writeRequest) []writePart {
 	if len(writes) == 1 {
 		return writes[0].parts
 	}
-	var all []writePart
+	all := make([]writePart, 0, len(writes)*len(writes[0].parts))
 	for i, w := range writes {
 		for _, p := range w.parts {
 			p.write = i
@@ -169,7 +169,7 @@ func encodeWrites(key writeKey, all []writePart) []byte {
 	size, parts := wire.HeaderBytes, 0
 	for same := range byShard(all) {
 		parts++
-		size += wire.HeaderBytes
+		size += wire.PartHeaderBytes
 		for _, p := range same {
 			for _, c := range p.commands {
 				size += binary.MaxVarintLen32 + len(c.bytes)
@@ -193,12 +193,12 @@ func encodeWrites(key writeKey, all []writePart) []byte {
 	return req
 }
 
-// distribute gives each of n writes its parts of the answer. The results are in the order of the
+// distribute gives each write its parts of the answer. The results are in the order of the
 // commands, and those of the last commands may be missing.
-func distribute(answer *wire.Answer, all []writePart, n int) ([]writeAnswer, error) {
-	answers := make([]writeAnswer, n)
-	for i := range answers {
-		answers[i] = writeAnswer{&wire.Answer{Map: answer.Map}, true}
+func distribute(answer *wire.Answer, all []writePart, writes []writeRequest) ([]writeAnswer, error) {
+	answers := make([]writeAnswer, len(writes))
+	for i, w := range writes {
+		answers[i] = writeAnswer{&wire.Answer{Map: answer.Map, Parts: make([]wire.PartAnswer, 0, len(w.parts))}, true}
 	}
 	parts := answer.Parts
 	for same := range byShard(all) {

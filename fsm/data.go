@@ -186,26 +186,6 @@ func (d *Data) command(b *rowBatch, e *Entry) (Result, error) {
 	}
 }
 
-// bundle applies the commands that share an entry.
-func (d *Data) bundle(b *rowBatch, e *Entry) (r Result, err error) {
-	commands, err := kv.DecodeBundle(e.Command)
-	if err != nil {
-		return Result{Err: invalid(err)}, nil
-	}
-	r.Each = make([]Result, len(commands))
-	one := *e
-	for i, c := range commands {
-		if i > 1 && i == len(commands)-1 && seededbug.On(seededbug.BundleCutShort) {
-			continue
-		}
-		one.Command = c
-		if r.Each[i], err = d.write(b, &one); err != nil {
-			return Result{}, err
-		}
-	}
-	return r, nil
-}
-
 // lead starts a leader's term. The first lead entry fixes the shard's slots. Later ones contain
 // them too, but only their term is used.
 func (d *Data) lead(e *Entry) error {

@@ -38,12 +38,12 @@
 //	Data.Apply            data.go
 //	└ applyBatch          machine.go  collects the rows of several entries in a rowBatch
 //	  ├ Data.command      data.go     chooses by the kind of command
-//	  │ └ Data.write      write.go    checks slots and bucket, asks the session (session.go), adds the rows
+//	  │ └ Data.write      write.go    checks slots and bucket, asks the session, adds the rows
 //	  ├ Data.put          buffer.go   writes the batch to the write buffer and the value cache, then adds its events
 //	  └ publishPosition   machine.go  wakes the callers of Wait
 //
 // Later, all buffered rows of the shard move to Pebble in one batch: when there are many, or when a flush or a
-// listing needs them there. The other commands are in change.go, piece.go, expiry.go, order.go and split.go.
+// listing needs them there. The other commands are in update.go, change.go, piece.go, expiry.go, order.go and split.go.
 // Those of the Catalogue start in catalogue.go.
 //
 // # One read

@@ -10,7 +10,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -77,59 +76,6 @@ type answer struct {
 	first, count uint64
 	code         kv.Code
 	value        uint64
-}
-
-// turn decides what happens to an entry. If the entry is next in its call, turn returns the call,
-// which is valid until the next turn; the caller processes the entry and makes the call remember
-// the result. Otherwise call is nil and the Result is final.
-func (ss *sessions) turn(b *rowBatch, o *kv.Origin, now, index uint64) (*call, Result, error) {
-	if ahead := o.Seq - o.Acked; o.Seq <= o.Acked || ahead > kv.MaxOpenCalls {
-		return nil, Result{Err: fmt.Errorf("%w: call %d of a session that has acknowledged %d", kv.ErrInvalid, o.Seq, o.Acked)}, nil
-	}
-	s := ss.byClient[o.Client]
-	if s == nil {
-		if o.Entry > 0 {
-			return nil, Result{Err: fmt.Errorf("%w: entry %d of call %d, want 0", ErrOutOfOrder, o.Entry, o.Seq)}, nil
-		}
-		if refusal, err := ss.makeRoom(b, now); refusal != nil || err != nil {
-			return nil, Result{Err: refusal}, err
-		}
-		s = ss.add(&session{client: o.Client})
-	}
-	if !s.dirty {
-		b.later += s.rowBytes
-	}
-	ss.touch(s, now, index)
-	if err := ss.acknowledge(b, s, o.Acked); err != nil {
-		return nil, Result{}, err
-	}
-	if o.Seq <= s.acked {
-		return nil, Result{Err: fmt.Errorf("%w: call %d, all up to %d are", ErrForgotten, o.Seq, s.acked)}, nil
-	}
-	c, r := s.turn(o)
-	return c, r, nil
-}
-
-// turn is sessions.turn for one session.
-func (s *session) turn(o *kv.Origin) (*call, Result) {
-	at, open := slices.BinarySearchFunc(s.calls, o.Seq, func(c call, seq uint64) int { return cmp.Compare(c.seq, seq) })
-	var next uint64
-	if open {
-		next = s.calls[at].next
-	}
-	switch entry := uint64(o.Entry); {
-	case entry > next:
-		return nil, Result{Err: fmt.Errorf("%w: entry %d of call %d, want %d", ErrOutOfOrder, entry, o.Seq, next)}
-	case entry < next && seededbug.On(seededbug.NoDedupe):
-		s.calls[at].next = entry
-	case entry < next:
-		return nil, s.calls[at].recall(entry)
-	case !open:
-		s.calls = slices.Insert(s.calls, at, call{seq: o.Seq})
-	case len(s.calls[at].answers) == maxAnswers:
-		return nil, Result{Err: fmt.Errorf("%w: call %d has %d different answers, no more are remembered", kv.ErrInvalid, o.Seq, maxAnswers)}
-	}
-	return &s.calls[at], Result{}
 }
 
 // inherited reports whether the shard's parent processed an entry.

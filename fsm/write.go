@@ -1,19 +1,42 @@
 package fsm
 
 import (
-	"encoding/binary"
+	"cmp"
 	"errors"
 	"fmt"
-	"math"
-	"strconv"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
+
+// Every replica applies the committed entries of its shard in order. Data.Apply passes each client's command
+// to write, which adds its rows to a batch. The batch, with the changed sessions and the position in the log,
+// then goes into the write buffer and the value cache in one step (Data.put), where readers find it. It moves
+// to Pebble later; until then, the Raft log keeps it durable.
+
+// bundle applies the commands that share an entry.
+func (d *Data) bundle(b *rowBatch, e *Entry) (r Result, err error) {
+	commands, err := kv.DecodeBundle(e.Command)
+	if err != nil {
+		return Result{Err: invalid(err)}, nil
+	}
+	r.Each = make([]Result, len(commands))
+	one := *e
+	for i, c := range commands {
+		if i > 1 && i == len(commands)-1 && seededbug.On(seededbug.BundleCutShort) {
+			continue
+		}
+		one.Command = c
+		if r.Each[i], err = d.write(b, &one); err != nil {
+			return Result{}, err
+		}
+	}
+	return r, nil
+}
 
 // write applies a client's command if it is the next one in the client's session.
 func (d *Data) write(b *rowBatch, e *Entry) (Result, error) {
@@ -45,6 +68,59 @@ func (d *Data) write(b *rowBatch, e *Entry) (Result, error) {
 		r.Value = e.Index
 	}
 	return r, nil
+}
+
+// turn decides what happens to an entry. If the entry is next in its call, turn returns the call,
+// which is valid until the next turn; the caller processes the entry and makes the call remember
+// the result. Otherwise call is nil and the Result is final.
+func (ss *sessions) turn(b *rowBatch, o *kv.Origin, now, index uint64) (*call, Result, error) {
+	if ahead := o.Seq - o.Acked; o.Seq <= o.Acked || ahead > kv.MaxOpenCalls {
+		return nil, Result{Err: fmt.Errorf("%w: call %d of a session that has acknowledged %d", kv.ErrInvalid, o.Seq, o.Acked)}, nil
+	}
+	s := ss.byClient[o.Client]
+	if s == nil {
+		if o.Entry > 0 {
+			return nil, Result{Err: fmt.Errorf("%w: entry %d of call %d, want 0", ErrOutOfOrder, o.Entry, o.Seq)}, nil
+		}
+		if refusal, err := ss.makeRoom(b, now); refusal != nil || err != nil {
+			return nil, Result{Err: refusal}, err
+		}
+		s = ss.add(&session{client: o.Client})
+	}
+	if !s.dirty {
+		b.later += s.rowBytes
+	}
+	ss.touch(s, now, index)
+	if err := ss.acknowledge(b, s, o.Acked); err != nil {
+		return nil, Result{}, err
+	}
+	if o.Seq <= s.acked {
+		return nil, Result{Err: fmt.Errorf("%w: call %d, all up to %d are", ErrForgotten, o.Seq, s.acked)}, nil
+	}
+	c, r := s.turn(o)
+	return c, r, nil
+}
+
+// turn is sessions.turn for one session.
+func (s *session) turn(o *kv.Origin) (*call, Result) {
+	at, open := slices.BinarySearchFunc(s.calls, o.Seq, func(c call, seq uint64) int { return cmp.Compare(c.seq, seq) })
+	var next uint64
+	if open {
+		next = s.calls[at].next
+	}
+	switch entry := uint64(o.Entry); {
+	case entry > next:
+		return nil, Result{Err: fmt.Errorf("%w: entry %d of call %d, want %d", ErrOutOfOrder, entry, o.Seq, next)}
+	case entry < next && seededbug.On(seededbug.NoDedupe):
+		s.calls[at].next = entry
+	case entry < next:
+		return nil, s.calls[at].recall(entry)
+	case !open:
+		s.calls = slices.Insert(s.calls, at, call{seq: o.Seq})
+	case len(s.calls[at].answers) == maxAnswers:
+		return nil, Result{Err: fmt.Errorf("%w: call %d has %d different answers, no more are remembered", kv.ErrInvalid, o.Seq, maxAnswers)}
+	}
+	return &s.calls[at], Result{}
 }
 
 // check decodes a client's command to its end and returns an error if it must not be applied.
@@ -127,99 +203,6 @@ func (d *Data) setOrDelete(b *rowBatch, e *Entry, w *kv.Write) error {
 			}
 		}
 	}
-}
-
-// maxNumber is the maximum length of a 64-bit number in decimal.
-const maxNumber = len("-9223372036854775808")
-
-// increment adds to a number, which must be in canonical decimal form.
-func (d *Data) increment(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
-	key, _, _ := w.Next()
-	at := d.pairKey(w.Bucket, key)
-	old, err := d.readPair(b, at)
-	if err != nil {
-		return Result{}, err
-	}
-	var n int64
-	if old.Found() {
-		if len(old.Value) <= maxNumber {
-			n, err = strconv.ParseInt(string(old.Value), 10, 64)
-		}
-		if err != nil || strconv.FormatInt(n, 10) != string(old.Value) {
-			return Result{Err: fmt.Errorf("%w: a value of %d bytes is not a decimal number of 64 bits", kv.ErrInvalid, len(old.Value))}, nil
-		}
-	}
-	if w.Delta > 0 && n > math.MaxInt64-w.Delta || w.Delta < 0 && n < math.MinInt64-w.Delta {
-		return Result{Err: fmt.Errorf("%w: %d and %d overflow 64 bits", kv.ErrInvalid, n, w.Delta)}, nil
-	}
-	n += w.Delta
-	return Result{Value: uint64(n)}, setPair(b, at, e.Index, old.End, strconv.AppendInt(nil, n, 10))
-}
-
-func (d *Data) swap(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
-	key, value, _ := w.Next()
-	at := d.pairKey(w.Bucket, key)
-	if conflict, err := d.expect(b, at, w.Version); conflict.Err != nil || err != nil {
-		return conflict, err
-	}
-	return Result{Value: e.Index}, setPair(b, at, e.Index, 0, value)
-}
-
-// expect returns kv.ErrConflict and the current version if the pair at a disk key does not have the
-// version want.
-func (d *Data) expect(b *rowBatch, at []byte, want uint64) (Result, error) {
-	p, err := d.readPair(b, at)
-	if err != nil || p.Version == want || p.Stamp() == want { // released clients take a stamp for the version
-		return Result{}, err
-	}
-	return Result{Value: p.Version, Err: fmt.Errorf("%w: the key has version %d, want %d", kv.ErrConflict, p.Version, want)}, nil
-}
-
-// pairKey returns the disk key of a pair.
-func (d *Data) pairKey(bucket uint64, key []byte) []byte {
-	at := make([]byte, pairBytes+len(key))
-	putPairKey(at, d.space(), bucket, sharding.Hash(bucket, key), key)
-	return at
-}
-
-// readPair reads a pair, including the changes of the batch.
-func (d *Data) readPair(b *rowBatch, at []byte) (Pair, error) {
-	stored, err := d.currentRow(b, at)
-	if err != nil || stored == nil {
-		return Pair{}, err
-	}
-	p, err := splitPair(stored)
-	return p.seenAt(d.rec.time), err
-}
-
-// currentRow returns the row of a pair from the batch, memory or Pebble; nil if there is none. It
-// ignores ranges that the batch deletes, because no command reads a bucket that has been dropped.
-func (d *Data) currentRow(b *rowBatch, at []byte) ([]byte, error) {
-	if value, found := b.find(rowtable.Hash(at), at); found {
-		return value, nil
-	}
-	keys := [...]string{string(at[pairBytes:])}
-	r := newPartRead(Part{d, keys[:]}, binary.BigEndian.Uint64(at[shardBytes:]))
-	defer r.end()
-	var value []byte
-	err := r.inMemory(func() error {
-		value = append(value, r.rows[0]...)
-		return nil
-	})
-	if len(r.unknown) == 0 {
-		return value, err
-	}
-	return row(d.store.db, at)
-}
-
-// setPair writes a pair. The caller must also store a new expiry (putExpiry).
-func setPair(b *rowBatch, at []byte, stamp, expiry uint64, value []byte) error {
-	head := pairRowBytes(expiry)
-	op := b.SetDeferred(len(at), head+len(value))
-	copy(op.Key, at)
-	putPairHead(op.Value, stamp, expiry)
-	copy(op.Value[head:], value)
-	return b.finish(op, true)
 }
 
 // readsPebble reports whether an entry's command reads more than single pairs, so that it needs all rows

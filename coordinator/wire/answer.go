@@ -69,10 +69,12 @@ func DecodeAnswer(b []byte) (*Answer, error) {
 	}
 	parts, results := maxParts, maxItems
 	a.Parts = make([]PartAnswer, countUpTo(d, &parts, 13, "parts"))
+	var leader sharding.NodeID
 	for i := range a.Parts {
 		p := &a.Parts[i]
 		p.Shard = sharding.Shard(d.U32())
-		p.Verdict = decodeVerdict(d)
+		p.Verdict = decodeVerdict(d, leader)
+		leader = p.Leader
 		p.Results = decodeResults(d, &results)
 		p.Items = d.Take32()
 	}
@@ -208,7 +210,7 @@ func (w *AnswerWriter) Bytes() []byte { return w.buf }
 
 // ItemReader reads the items of a served read, in the order of its keys.
 type ItemReader struct {
-	d *kv.Decoder
+	d kv.Decoder
 	n int
 }
 
@@ -216,22 +218,22 @@ type ItemReader struct {
 func ReadItems(p *PartAnswer) ItemReader {
 	d := kv.NewDecoder(p.Items)
 	if len(p.Items) == 0 {
-		return ItemReader{d, 0}
+		return ItemReader{*d, 0}
 	}
 	n := d.U32()
 	if uint64(n) > uint64(d.Left()) {
 		d.Fail("%d items, %d bytes are left", n, d.Left())
 		n = 0
 	}
-	return ItemReader{d, int(n)}
+	return ItemReader{*d, int(n)}
 }
 
 // Count returns how many of the part's keys have an item: all, only the first few, or none.
-func (r ItemReader) Count() int { return r.n }
+func (r *ItemReader) Count() int { return r.n }
 
 // Next returns the next key's value, which aliases the answer, and its stamp. For a missing key, it
 // returns the index given to AnswerWriter.MissingSince instead.
-func (r ItemReader) Next() (value []byte, stamp uint64, found bool) {
+func (r *ItemReader) Next() (value []byte, stamp uint64, found bool) {
 	switch kind := r.d.U8(); kind {
 	case itemMissing:
 	case itemFound:
@@ -247,7 +249,7 @@ func (r ItemReader) Next() (value []byte, stamp uint64, found bool) {
 
 // Position returns the position that follows the last item, or 0. A node that relays a part to other
 // shards sends none.
-func (r ItemReader) Position() uint64 {
+func (r *ItemReader) Position() uint64 {
 	if r.d.Left() == 0 {
 		return 0
 	}
@@ -255,7 +257,7 @@ func (r ItemReader) Position() uint64 {
 }
 
 // Finish returns an error unless exactly all items were read.
-func (r ItemReader) Finish() error { return r.d.Finish() }
+func (r *ItemReader) Finish() error { return r.d.Finish() }
 
 // ttlBytes is the size of the TTL before the value of an item: the remaining time in ms, or 0 if
 // the key does not expire.

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"go.opentelemetry.io/otel/trace"
 
@@ -60,18 +61,20 @@ func DecodeRequest(b []byte) (*Request, error) {
 	if r.Op < OpGet || r.Op >= OpCount {
 		d.Fail("operation %d", r.Op)
 	}
-	parts, items := maxParts, maxItems
+	parts := maxParts
 	r.Parts = make([]Part, countUpTo(d, &parts, 5, "parts"))
-	for i := range r.Parts {
-		p := &r.Parts[i]
-		p.Shard = sharding.Shard(d.U32())
-		switch {
-		case r.Op == OpList:
-			p.Cursor, p.Max = d.U64(), decodeMax(d)
-		case r.Op.Reads():
-			p.Keys = decodeKeys(d, &items)
-		default:
-			p.Commands = make([][]byte, countUpTo(d, &items, 1, "commands"))
+	switch {
+	case r.Op == OpList:
+		for i := range r.Parts {
+			r.Parts[i] = Part{Shard: sharding.Shard(d.U32()), Cursor: d.U64(), Max: decodeMax(d)}
+		}
+	case r.Op.Reads():
+		decodeReadParts(d, b, r.Parts)
+	default:
+		left := maxItems
+		for i := range r.Parts {
+			p := &r.Parts[i]
+			p.Shard, p.Commands = sharding.Shard(d.U32()), make([][]byte, countUpTo(d, &left, 1, "commands"))
 			for j := range p.Commands {
 				p.Commands[j] = d.Bytes()
 			}
@@ -79,6 +82,33 @@ func DecodeRequest(b []byte) (*Request, error) {
 	}
 	r.Trace = decodeTrace(d)
 	return r, d.Finish()
+}
+
+// decodeReadParts reads the parts of a read from d, which decodes b. It counts their keys first, so that all
+// parts share two allocations.
+func decodeReadParts(d *kv.Decoder, b []byte, parts []Part) {
+	ahead, left := *d, maxItems
+	for range parts {
+		ahead.U32()
+		for range countUpTo(&ahead, &left, 1, "keys") {
+			ahead.Bytes()
+		}
+	}
+	if ahead.Err() != nil {
+		*d = ahead
+		return
+	}
+	text, keys := string(b), make([]string, 0, maxItems-left)
+	for i := range parts {
+		p, from := &parts[i], len(keys)
+		p.Shard = sharding.Shard(d.U32())
+		for range d.Uvarint() {
+			size := len(d.Bytes())
+			end := len(b) - d.Left()
+			keys = append(keys, text[end-size:end])
+			p.Keys = slices.Clip(keys[from:])
+		}
+	}
 }
 
 // decodeMax reads the maximum number of keys of a list.
@@ -137,5 +167,9 @@ func AppendPartHeader(dst []byte, s sharding.Shard, n int) []byte {
 	return binary.AppendUvarint(binary.BigEndian.AppendUint32(dst, uint32(s)), uint64(n))
 }
 
-// HeaderBytes is an upper bound for the header of a part, and for that of a request with its trace.
-const HeaderBytes = 64
+const (
+	// HeaderBytes is an upper bound for the header of a request, with its trace.
+	HeaderBytes = 64
+	// PartHeaderBytes is an upper bound for the header of a part.
+	PartHeaderBytes = 4 + binary.MaxVarintLen32
+)

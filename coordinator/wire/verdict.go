@@ -25,8 +25,13 @@ func (v *Verdict) appendVerdict(dst []byte) []byte {
 
 // decodeVerdict refuses an unknown status: if callers took it for "not proposed", they would send a
 // write again.
-func decodeVerdict(d *kv.Decoder) Verdict {
-	v := Verdict{Status: Status(d.U8()), Leader: sharding.NodeID(d.String()), Code: kv.Code(d.U8()), Detail: d.String()}
+// If the leader is the likely one, its name is not allocated again.
+func decodeVerdict(d *kv.Decoder, likely sharding.NodeID) Verdict {
+	v := Verdict{Status: Status(d.U8()), Leader: likely}
+	if leader := d.Bytes(); string(leader) != string(likely) {
+		v.Leader = sharding.NodeID(leader)
+	}
+	v.Code, v.Detail = kv.Code(d.U8()), d.String()
 	if v.Status > StatusRefused || v.Status == StatusRefused && v.Code == kv.CodeOK {
 		d.Fail("status %d with code %d", v.Status, v.Code)
 	}
@@ -35,7 +40,7 @@ func decodeVerdict(d *kv.Decoder) Verdict {
 
 // decodeMetaVerdict also refuses StatusStaleMap, which is only for parts of batches.
 func decodeMetaVerdict(d *kv.Decoder) Verdict {
-	v := decodeVerdict(d)
+	v := decodeVerdict(d, "")
 	if v.Status == StatusStaleMap {
 		d.Fail("status %d of the meta group", v.Status)
 	}

@@ -38,7 +38,7 @@ type indexRequests = group.Group[indexKey, []sharding.Shard, []peer.ReadIndex]
 
 // askLeaders gets the read indexes of shards that other nodes lead.
 func (s *Server) askLeaders(ctx context.Context, following []*readPart, level kv.Level) {
-	if len(following) == 0 || seededbug.On(seededbug.ReadOwnReplica) {
+	if seededbug.On(seededbug.ReadOwnReplica) {
 		return
 	}
 	byLeader := make(map[sharding.NodeID][]*readPart)

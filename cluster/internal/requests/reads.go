@@ -17,11 +17,32 @@ import (
 // answers instead.
 const followerWait = 2 * time.Millisecond
 
-// serveReads confirms all parts at once, then reads each from this node's
-// replica.
+// serveReads serves the parts of a read in three steps, each for all parts: it gets the index up to which writes may have
+// been acknowledged, waits until the replica has applied that index, and copies the values into the answer.
 func (s *Server) serveReads(ctx context.Context, q *wire.Request, t *timing) []byte {
-	reads := make([]readPart, len(q.Parts))
-	var following []*readPart
+	reads, following := s.beginReads(q)
+	if q.Level == kv.Stale {
+		s.refresh(ctx, reads)
+		t.endStage(stageConfirm)
+	} else {
+		s.await(ctx, reads, following, q.Level, t)
+	}
+	p := page{AnswerWriter: wire.NewAnswer(s.readBuffer(q), nil, len(q.Parts)), reservation: reservation{budget: s.cfg.Answers}, memory: transport.MemoryOf(ctx)}
+	p.read = storeRead(q, reads)
+	defer p.end()
+	for i := range reads {
+		s.read(ctx, &reads[i], q, &p, t)
+	}
+	t.endStage(stageRead)
+	t.done = p.keys
+	s.noteAnswerSize(q, &p)
+	return p.Bytes()
+}
+
+// beginReads refuses the parts that this node cannot serve, and begins to confirm those that it leads
+// (readindex/readindex.go). following are the parts for which it must ask the leader.
+func (s *Server) beginReads(q *wire.Request) (reads []readPart, following []*readPart) {
+	reads = make([]readPart, len(q.Parts))
 	for i := range q.Parts {
 		rd := &reads[i]
 		rd.part, rd.number, rd.r = &q.Parts[i], i, s.cfg.Replica(q.Parts[i].Shard)
@@ -42,36 +63,48 @@ func (s *Server) serveReads(ctx context.Context, q *wire.Request, t *timing) []b
 			rd.refuse(s.notLeader(rd.r))
 		}
 	}
-	if q.Level == kv.Stale {
-		s.refresh(ctx, reads)
-	} else {
-		s.askLeaders(ctx, following, q.Level)
-	}
-	t.endStage(stageConfirm)
+	return reads, following
+}
+
+// await waits for the read indexes, and then until the state machines have applied them.
+func (s *Server) await(ctx context.Context, reads []readPart, following []*readPart, level kv.Level, t *timing) {
 	near := ctx
 	if len(following) > 0 {
+		s.askLeaders(ctx, following, level)
 		var cancel context.CancelFunc
 		near, cancel = context.WithTimeout(ctx, followerWait) // shared by all parts
 		defer cancel()
 	}
-	p := page{AnswerWriter: wire.NewAnswer(s.readBuffer(q), nil, len(q.Parts)), reservation: reservation{budget: s.cfg.Answers}, memory: transport.MemoryOf(ctx)}
-	p.read = storeRead(q, reads)
-	defer func() {
-		t.done = p.keys
-		s.noteAnswerSize(q, &p)
-		p.end()
-	}()
 	for i := range reads {
-		rd, wait := &reads[i], ctx
-		if rd.follow {
-			wait = near
+		if rd := &reads[i]; rd.begun != nil {
+			var err error
+			rd.index, err = rd.begun.Wait(ctx)
+			s.refuseFor(ctx, rd, err)
 		}
-		if rd.answer == nil && q.Level != kv.Stale {
-			s.await(wait, rd, t)
-		}
-		s.read(ctx, rd, q, &p, t)
 	}
-	return p.Bytes()
+	t.endStage(stageConfirm)
+	for i := range reads {
+		switch rd := &reads[i]; {
+		case rd.answer != nil:
+		case !rd.follow:
+			s.refuseFor(ctx, rd, rd.r.Data().Wait(ctx, rd.index))
+		case rd.r.Data().Wait(near, rd.index) != nil:
+			s.refuseFor(near, rd, peer.ErrNotLeader) // the caller will ask the leader instead
+		}
+	}
+	t.endStage(stageApply)
+}
+
+// refuseFor refuses a part for which a wait has failed. It does nothing if err is nil.
+func (s *Server) refuseFor(ctx context.Context, rd *readPart, err error) {
+	switch {
+	case err == nil:
+	case errors.Is(err, peer.ErrNotLeader), rd.begun != nil && !rd.r.Leads(): // a new term leaves the read unconfirmed
+		rd.r.AwaitLeader(ctx)
+		rd.refuse(s.notLeader(rd.r))
+	default:
+		rd.refuse(refusal(kv.CodeUnavailable, err))
+	}
 }
 
 // storeRead returns the read of all parts that this node may serve.
@@ -91,19 +124,23 @@ func (s *Server) beforeSplit(r Replica, shard sharding.Shard) bool {
 	return m.Lanes > 0 && m.Group(shard) != nil && r.Data().Slots().Last > m.Group(shard).Range.Last
 }
 
-// read answers a part.
+// read answers a part. page.fill passes its keys to fsm.Read.Get (fsm/read.go), and appends the values until
+// the answer has 4 MiB; the caller asks again for the rest.
 func (s *Server) read(ctx context.Context, rd *readPart, q *wire.Request, p *page, t *timing) {
 	if rd.answer != nil {
 		t.recordAnswer(rd.answer)
 		p.Part(rd.answer)
 		return
 	}
-	defer t.endStage(stageRead)
 	before, keysBefore := p.Len(), p.keys
 	if q.Level == kv.Stale {
 		t.age = max(t.age, s.Age(rd.r)) // before the read, which can then only return newer data
 	}
-	p.OpenPart(&wire.PartAnswer{Shard: rd.part.Shard, Verdict: wire.Verdict{Leader: rd.r.Leader()}})
+	leader := s.cfg.Name
+	if rd.begun == nil || q.Level == kv.Stale {
+		leader = rd.r.Leader()
+	}
+	p.OpenPart(&wire.PartAnswer{Shard: rd.part.Shard, Verdict: wire.Verdict{Leader: leader}})
 	err := p.fill(ctx, rd, q)
 	if err == nil {
 		p.ClosePart()
@@ -118,28 +155,4 @@ func (s *Server) read(ctx context.Context, rd *readPart, q *wire.Request, p *pag
 	rd.refuse(refusal(code, err))
 	t.recordAnswer(rd.answer)
 	p.Part(rd.answer)
-}
-
-// await waits for the read index, and then until the state machine has applied it.
-func (s *Server) await(ctx context.Context, rd *readPart, t *timing) {
-	var err error
-	if rd.begun != nil {
-		rd.index, err = rd.begun.Wait(ctx)
-		t.endStage(stageConfirm)
-	}
-	if err == nil {
-		err = rd.r.Data().Wait(ctx, rd.index)
-		t.endStage(stageApply)
-		if err != nil && rd.follow {
-			err = peer.ErrNotLeader // the caller will ask the leader instead
-		}
-	}
-	switch {
-	case err == nil:
-	case errors.Is(err, peer.ErrNotLeader), rd.begun != nil && !rd.r.Leads(): // a new term leaves the read unconfirmed
-		rd.r.AwaitLeader(ctx)
-		rd.refuse(s.notLeader(rd.r))
-	default:
-		rd.refuse(refusal(kv.CodeUnavailable, err))
-	}
 }

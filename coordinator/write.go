@@ -17,9 +17,69 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// The path of a write: Session.SetMany (session.go) numbers the call and passes it to execute. batch.run then
-// repeats next, split, send and merge, which follow here in that order. A node serves each request in
-// cluster/internal/requests/writes.go.
+// The path of a write, from top to bottom:
+//
+//	SetManyFor           checks the limits
+//	Session.start        numbers the call, so that shards apply it only once
+//	Coordinator.execute  has batch.run (batch.go) repeat next, split, send and merge
+//	call.result          turns the state of each key into nil or a *kv.BatchError
+//
+// A node serves each request in cluster/internal/requests/writes.go.
+
+// SetMany sets all pairs. If a key occurs several times, the last pair wins. An error is a
+// *kv.BatchError unless the call was refused before anything was sent.
+func (w *writes) SetMany(ctx context.Context, bucket uint64, pairs []kv.Pair) error {
+	return w.SetManyFor(ctx, bucket, pairs, 0)
+}
+
+// SetManyFor is SetMany for pairs that expire after ttl. 0: they don't expire.
+func (w *writes) SetManyFor(ctx context.Context, bucket uint64, pairs []kv.Pair, ttl time.Duration) error {
+	op := wire.OpSet
+	if ttl != 0 {
+		if err := kv.CheckTTL(ttl); err != nil {
+			return err
+		}
+		op = wire.OpSetFor
+	}
+	if err := w.path.limits().CheckPairs(pairs); err != nil {
+		return err
+	}
+	_, err := w.next().start(ctx, &call{BatchRequest: wire.BatchRequest{Op: op, Bucket: bucket, Pairs: pairs, TTL: ttl}})
+	return err
+}
+
+// start executes a new call. Each of its commands carries the call's Origin: the client's ID, the call's
+// number (Seq), and the number up to which the client's calls have ended (Acked). A shard remembers the
+// results of later calls, and answers a repeated command with its first result (fsm/write.go).
+func (s *Session) start(ctx context.Context, w *call) (value uint64, err error) {
+	if w.size = w.Size(); w.size == 0 {
+		return 0, nil
+	}
+	w.began, w.known = time.Now(), make([]wire.State, w.size) // no key is applied yet
+	ctx, cancel := context.WithDeadline(ctx, w.began.Add(retryWindow))
+	defer cancel()
+	if err := s.number(ctx, w); err != nil {
+		return 0, w.result(err)
+	}
+	if value, err = s.execute(ctx, w); err == nil && w.short {
+		return 0, &kv.BatchError{Op: w.Op.String(), Outcomes: slices.Repeat([]kv.Outcome{kv.OutcomeUnknown}, w.size), Err: errNoCount}
+	}
+	return value, err
+}
+
+// execute executes a numbered call. If keys remain in doubt, the session holds the call for a Retry under
+// the same number. Otherwise the call ends, and later calls tell the shards to forget it.
+func (s *Session) execute(ctx context.Context, w *call) (value uint64, err error) {
+	err = w.result(s.path.execute(ctx, w)) // Coordinator.execute, unless a node coordinates for the client
+	held := s.finish(w)
+	if err == nil {
+		return w.value, nil
+	}
+	if batch, ok := errors.AsType[*kv.BatchError](err); held && ok {
+		batch.Call, batch.Err = w.Origin.Seq, &heldError{batch.Err, s}
+	}
+	return 0, err
+}
 
 // writeAttempts is how many times longer a write waits for one node than a read does. Sending a
 // read twice costs little, but sending a write twice costs a log entry.
@@ -84,9 +144,10 @@ func (b *writeBatch) left() bool {
 	return b.call.parts == nil || slices.ContainsFunc(b.call.parts, func(p *part) bool { return len(b.toSend(p)) > 0 })
 }
 
-// split groups the rest of a write by the nodes that lead its shards. Commands are numbered
-// within their lane: with other lanes they would be new, and could be applied a second time. So a
-// write is cut again only while no shard can have received any part of it.
+// split groups the rest of a write by the nodes that lead its shards. A lane is the range of slots that a
+// shard had when the cluster was founded, so splits don't change it. Commands are numbered within
+// their lane: with other lanes they would be new, and could be applied a second time. So a write is
+// cut again only while no shard can have received any part of it.
 func (b *writeBatch) split(t *route.Table) []*exchange {
 	w := b.call
 	if w.Layout != t.Layout && !w.pinned && w.neverSent() {
@@ -97,26 +158,24 @@ func (b *writeBatch) split(t *route.Table) []*exchange {
 		return nil
 	}
 	if w.lanes == nil {
-		w.cut(t.Map, b.c.cfg.Limits)
+		w.cut(t.Map, b.c.cfg.Limits) // hashes the keys, and encodes those of each lane as commands of at most 256 KiB
 		w.parts, w.shards = nil, 0
 	}
 	if w.shards != t.Shards {
-		if err := w.assign(t.Map); err != nil { // cannot happen: these are its own commands
-			b.fail(err)
+		if err := w.assign(t.Map); err != nil { // makes a part for each shard from the commands of its lane
+			b.fail(err) // cannot happen: it has decoded the call's own commands
 			return nil
 		}
 		w.shards = t.Shards
 	}
-	var exchanges []*exchange
-	sent := 0
+	parts := make([]*part, 0, len(w.parts))
 	for _, p := range w.parts {
 		if p.sent = b.toSend(p); len(p.sent) > 0 {
-			exchanges = addPart(exchanges, t.Leader(p.shard), p)
-			sent++
+			parts = append(parts, p)
 		}
 	}
-	b.wide = sent > 1 && 3*sent >= 2*len(t.Map.Groups) && w.neverSent()
-	return exchanges
+	b.wide = len(parts) > 1 && 3*len(parts) >= 2*len(t.Map.Groups) && w.neverSent()
+	return byNode(parts, t.Leader)
 }
 
 // toSend returns the commands of a part for the next round.
@@ -130,7 +189,7 @@ func (b *writeBatch) toSend(p *part) []*command {
 // send sends the commands for one node as one request. Small writes may share it (write_share.go).
 func (b *writeBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (*wire.Answer, error) {
 	slices.SortFunc(x.parts, func(a, b *part) int { return cmp.Compare(a.shard, b.shard) })
-	deadline, _ := ctx.Deadline() // exchange has set a deadline
+	deadline, _ := ctx.Deadline() // sendAll has set a deadline
 	r := writeRequest{parts: make([]writePart, len(x.parts)), deadline: deadline, span: span}
 	size := 0
 	for i, p := range x.parts {
@@ -154,7 +213,8 @@ func (b *writeBatch) send(ctx context.Context, x *exchange, span trace.SpanConte
 }
 
 // merge records the outcome of each command. A request that may have arrived, but got no answer, leaves its
-// commands in doubt, and the next round sends them again.
+// commands in doubt, and the next round sends them again. A command in doubt stays so until its shard reports it as
+// applied or refused: "not applied" says nothing about an earlier copy (call.note).
 func (b *writeBatch) merge(t *route.Table, exchanges []*exchange) {
 	for _, x := range exchanges {
 		b.alone = b.alone || x.refusedTogether
@@ -258,4 +318,26 @@ func (b *writeBatch) markInDoubt(parts ...*part) {
 			b.call.note(c, wire.InDoubt)
 		}
 	}
+}
+
+// result returns the caller's error: nil if everything was applied, else a *kv.BatchError with the
+// given cause.
+func (w *call) result(cause error) error {
+	if !slices.ContainsFunc(w.known, func(s wire.State) bool { return s.Outcome() != kv.OutcomeApplied }) {
+		return nil
+	}
+	outcomes := make([]kv.Outcome, w.size)
+	for i, s := range w.known {
+		outcomes[i] = s.Outcome()
+	}
+	switch cause = cmp.Or(cause, w.refusal, errForgotten); {
+	case slices.Contains(outcomes, kv.OutcomeUnknown):
+		cause = route.UnknownOutcome(cause)
+	case errors.Is(cause, kv.ErrUnknown): // the code is that of one copy, or of a later version
+		cause = fmt.Errorf("%w: %s", kv.ErrUnavailable, kv.Detail(kv.ErrUnavailable, cause.Error()))
+	}
+	if w.size == 1 && (w.Keys != nil || w.Pairs != nil || w.Changes != nil) {
+		w.only = w.key(0)
+	}
+	return &kv.BatchError{Op: w.Op.String(), Key: w.only, Outcomes: outcomes, Err: cause}
 }
