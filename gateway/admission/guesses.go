@@ -30,7 +30,7 @@ type Guesses struct {
 }
 
 // Wait returns when a client with the given address (host:port) may be told that its secret is wrong, or when ctx
-// ends.
+// ends. It returns at once if that turn comes after the deadline: otherwise one client could occupy all request slots.
 func (g *Guesses) Wait(ctx context.Context, client string) {
 	from := hostOf(client)
 	g.mu.Lock()
@@ -43,7 +43,5 @@ func (g *Guesses) Wait(ctx context.Context, client string) {
 		g.by[from] = l
 	}
 	g.mu.Unlock()
-	if l.Wait(ctx) != nil { // it fails at once if the client's turn comes after the deadline
-		<-ctx.Done()
-	}
+	_ = l.Wait(ctx) // the response is the same if ctx ends
 }

@@ -2,8 +2,6 @@ package admission
 
 import (
 	"context"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,27 +26,5 @@ func TestGuesses(t *testing.T) {
 		late, cancel := context.WithCancel(t.Context())
 		cancel()
 		g.Wait(late, one)
-	})
-}
-
-// TestManyGuessesAtOnce: a guess whose turn comes after its deadline waits until then.
-func TestManyGuessesAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var g Guesses
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-		defer cancel()
-		var answered atomic.Int32
-		var all sync.WaitGroup
-		for range 200 {
-			all.Go(func() {
-				g.Wait(ctx, "10.0.0.1:1")
-				answered.Add(1)
-			})
-		}
-		synctest.Wait()
-		if got := answered.Load(); got != wrongSecrets {
-			t.Errorf("%d wrong secrets were answered at once, want %d", got, wrongSecrets)
-		}
-		all.Wait()
 	})
 }
