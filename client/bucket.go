@@ -21,7 +21,7 @@ type Bucket struct {
 	name  string
 	id    uint64
 	level kv.Level
-	reads reads         // the reads at that level
+	reads reads         // a coordinator.Reader at that level (coordinator/read.go), or a Through
 	ttl   time.Duration // TTL of the pairs that it writes; 0: they never expire
 }
 
@@ -130,8 +130,8 @@ func (b *Bucket) GetManyAge(ctx context.Context, keys []string) (pairs []*kv.Pai
 }
 
 // SetMany sets all pairs. If a key occurs more than once, its last value wins. SetMany is not
-// atomic: if it fails, the error is a *kv.BatchError with the outcome of each pair, or another
-// error if nothing was sent. If outcomes are unknown, pass the error to Client.Retry; then call
+// atomic: if it fails, the error is a *kv.BatchError with the outcome of each pair. Any other
+// error means that nothing was sent. If outcomes are unknown, pass the error to Client.Retry; then call
 // SetMany again with the pairs that were not applied.
 func (b *Bucket) SetMany(ctx context.Context, pairs []kv.Pair) error {
 	if len(pairs) == 0 {
@@ -139,7 +139,7 @@ func (b *Bucket) SetMany(ctx context.Context, pairs []kv.Pair) error {
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
-	return b.c.write.SetManyFor(ctx, b.id, pairs, b.ttl)
+	return b.c.write.SetManyFor(ctx, b.id, pairs, b.ttl) // continues in coordinator/write.go
 }
 
 // DeleteMany deletes all keys and skips missing ones. Errors are as for SetMany.

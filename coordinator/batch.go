@@ -61,9 +61,9 @@ type work interface {
 type step uint8
 
 const (
-	stop     step = iota
-	retry         // after a pause, except in the first round
-	nextPage      // at once: nothing went wrong
+	stop      step = iota
+	nextRound      // after a pause, except in the first round
+	nextPage       // at once: nothing went wrong
 )
 
 // run repeats rounds until nothing is left, an error is final, or ctx ends. Each round looks up the
@@ -74,7 +74,7 @@ func (b *batch) run(ctx context.Context, w work) {
 	var replaced <-chan struct{} // closed when the map of the last round is outdated
 	for ; b.fatal == nil; b.rounds++ {
 		step := w.next()
-		if step == stop || step == retry && b.rounds > 0 && !backoff.WaitOr(ctx, b.redirected, replaced) {
+		if step == stop || step == nextRound && b.rounds > 0 && !backoff.WaitOr(ctx, b.redirected, replaced) {
 			return
 		}
 		b.redirected, b.busyErr = false, nil

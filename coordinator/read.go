@@ -87,12 +87,20 @@ func (b *readBatch) read(ctx context.Context) error {
 	if b.reader.aged != nil {
 		b.reader.aged(b.age)
 	}
-	err := b.fatal
-	if err == nil && len(b.pending) > 0 {
-		err = b.timeUp(ctx)
-	} else if !errors.Is(err, kv.ErrBusy) { // after a busy node, the keys that were read are still good
-		return err
+	switch {
+	case b.fatal == nil && len(b.pending) == 0:
+		return nil
+	case b.fatal == nil:
+		return b.unread(b.timeUp(ctx))
+	case errors.Is(b.fatal, kv.ErrBusy): // the keys that were read are still good
+		return b.unread(b.fatal)
+	default:
+		return b.fatal
 	}
+}
+
+// unread adds the keys without an answer to an error. Gateways use the other keys; GetMany does not.
+func (b *readBatch) unread(err error) error {
 	if b.list != nil {
 		return err
 	}
@@ -111,7 +119,8 @@ func (b *readBatch) timeUp(ctx context.Context) error {
 }
 
 func (b *readBatch) next() step {
-	switch paged := b.rest == len(b.pending); {
+	paged := b.rest == len(b.pending) // all that is left did not fit into the last answers
+	switch {
 	case len(b.pending) == 0, paged && b.reader.onePage:
 		return stop
 	case paged:
@@ -119,7 +128,7 @@ func (b *readBatch) next() step {
 	case b.rounds > 0 && b.reader.once:
 		return stop
 	default:
-		return retry
+		return nextRound
 	}
 }
 
@@ -162,6 +171,7 @@ func (b *readBatch) send(ctx context.Context, x *exchange, span trace.SpanContex
 // encode encodes the request to one node.
 func (b *readBatch) encode(x *exchange) []byte {
 	head := wire.Request{Epoch: x.epoch, Op: b.op, KnowsSplits: x.splits, Positions: b.dating != nil, Bucket: b.bucket}
+	// A follower may serve the read, with the leader's read index, if the leader is unreachable or the follower is this node.
 	head.AnyReplica = b.unreached || !b.toLeader && x.node == b.c.cfg.Self
 	size := wire.HeaderBytes
 	for _, p := range x.parts {

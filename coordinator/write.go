@@ -85,12 +85,13 @@ func (s *Session) execute(ctx context.Context, w *call) (value uint64, err error
 // read twice costs little, but sending a write twice costs a log entry.
 const writeAttempts = 2
 
-// writeBatch is one execution of a call. The call itself may outlive it, for a Retry.
+// writeBatch is one execution of a call. The call itself may outlive it, for a Retry. It ends early in one of two
+// ways: a fatal error stops it after this round, while a halted one goes on until no command is in doubt.
 type writeBatch struct {
 	batch
 	call *call
 
-	halted error            // why no more commands are started; unlike after a fatal error, those in doubt are still resolved
+	halted error            // why no more commands are started
 	full   []sharding.Shard // shards that lack disk space, and are not asked again
 	alone  bool             // the write no longer shares requests with others (write_share.go)
 	wide   bool             // the write is new and goes to most shards, so it may share requests with writes to others
@@ -135,7 +136,7 @@ func (b *writeBatch) next() step {
 		b.fail(errPastRetryWindow)
 		return stop
 	default:
-		return retry
+		return nextRound
 	}
 }
 
@@ -159,14 +160,14 @@ func (b *writeBatch) split(t *route.Table) []*exchange {
 	}
 	if w.lanes == nil {
 		w.cut(t.Map, b.c.cfg.Limits) // hashes the keys, and encodes those of each lane as commands of at most 256 KiB
-		w.parts, w.shards = nil, 0
+		w.parts, w.assignedFor = nil, 0
 	}
-	if w.shards != t.Shards {
+	if w.assignedFor != t.Shards {
 		if err := w.assign(t.Map); err != nil { // makes a part for each shard from the commands of its lane
 			b.fail(err) // cannot happen: it has decoded the call's own commands
 			return nil
 		}
-		w.shards = t.Shards
+		w.assignedFor = t.Shards
 	}
 	parts := make([]*part, 0, len(w.parts))
 	for _, p := range w.parts {

@@ -21,13 +21,13 @@ type call struct {
 	size   int  // number of keys
 	pinned bool // the client chose the layout, and may have sent a copy to another node
 
-	lanes   []*part // the commands by lane; they are cut once, so that all copies of a command are equal
-	parts   []*part // the commands by shard
-	shards  uint64  // the Table.Shards for which parts was made
-	begun   bool    // a shard may have received commands before parts was last made
-	counts  bool    // value is the number of deleted pairs
-	request []byte  // the encoded call, which a Through sends instead of parts
-	bytes   int     // the size of the commands or the request
+	lanes       []*part // the commands by lane; they are cut once, so that all copies of a command are equal
+	parts       []*part // the commands by shard
+	assignedFor uint64  // the Table.Shards for which parts was made
+	begun       bool    // a shard may have received commands before parts was last made
+	counts      bool    // value is the number of deleted pairs
+	request     []byte  // the encoded call, which a Through sends instead of parts
+	bytes       int     // the size of the commands or the request
 
 	known   []wire.State // the state of each key
 	only    string       // the key of a failed call that has only one
@@ -173,10 +173,10 @@ func (w *call) doubtPreceding() {
 	}
 }
 
-// toSend returns the commands of a part that are still to be sent, in order. If only is set, it
+// toSend returns the commands of a part that are still to be sent, in order. If resolveOnly is set, it
 // returns no more than are needed to determine the outcome of those in doubt. The last one has keys, or
 // asks for a count: pieces and other placeholders alone would change nothing.
-func (p *part) toSend(only bool) []*command {
+func (p *part) toSend(resolveOnly bool) []*command {
 	final := func(c *command) bool { return c.state.Final() }
 	out := p.commands
 	for len(out) > 0 && final(out[0]) {
@@ -185,7 +185,7 @@ func (p *part) toSend(only bool) []*command {
 	if slices.ContainsFunc(out, final) {
 		out = slices.DeleteFunc(slices.Clone(out), final)
 	}
-	for only && len(out) > 0 && out[len(out)-1].state != wire.InDoubt {
+	for resolveOnly && len(out) > 0 && out[len(out)-1].state != wire.InDoubt {
 		out = out[:len(out)-1]
 	}
 	for len(out) > 0 {

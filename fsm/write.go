@@ -70,9 +70,10 @@ func (d *Data) write(b *rowBatch, e *Entry) (Result, error) {
 	return r, nil
 }
 
-// turn decides what happens to an entry. If the entry is next in its call, turn returns the call,
-// which is valid until the next turn; the caller processes the entry and makes the call remember
-// the result. Otherwise call is nil and the Result is final.
+// turn makes sure that a command is applied only once. Origin.Entry numbers the commands of a call. If this
+// one is next, turn returns the call, which is valid until the next turn; the caller applies the command and
+// makes the call remember the result. Otherwise the call is nil, and the Result is a refusal or, for a repeated
+// command, its first result. Sessions are replicated, and a shard that is split off inherits them.
 func (ss *sessions) turn(b *rowBatch, o *kv.Origin, now, index uint64) (*call, Result, error) {
 	if ahead := o.Seq - o.Acked; o.Seq <= o.Acked || ahead > kv.MaxOpenCalls {
 		return nil, Result{Err: fmt.Errorf("%w: call %d of a session that has acknowledged %d", kv.ErrInvalid, o.Seq, o.Acked)}, nil
@@ -97,12 +98,12 @@ func (ss *sessions) turn(b *rowBatch, o *kv.Origin, now, index uint64) (*call, R
 	if o.Seq <= s.acked {
 		return nil, Result{Err: fmt.Errorf("%w: call %d, all up to %d are", ErrForgotten, o.Seq, s.acked)}, nil
 	}
-	c, r := s.turn(o)
+	c, r := s.callFor(o)
 	return c, r, nil
 }
 
-// turn is sessions.turn for one session.
-func (s *session) turn(o *kv.Origin) (*call, Result) {
+// callFor compares the number of a command with the next one of its call. Its results are those of turn.
+func (s *session) callFor(o *kv.Origin) (*call, Result) {
 	at, open := slices.BinarySearchFunc(s.calls, o.Seq, func(c call, seq uint64) int { return cmp.Compare(c.seq, seq) })
 	var next uint64
 	if open {

@@ -164,7 +164,9 @@ func (q *proposer) take() (round []*proposal, small bool) {
 	}), small
 }
 
-// propose passes the commands of a round to Raft. It returns the entries that it has passed.
+// propose passes the commands of a round to Raft, and returns the entries that it has passed. The future of an
+// entry completes when it is synced on a majority and applied here. The leader's disk works in parallel
+// with the followers', but counts only once it has synced (raftlog.AsyncLog).
 func (q *proposer) propose(round []*proposal) []entry {
 	var commands [][]byte
 	for _, p := range round {
