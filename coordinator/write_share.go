@@ -61,8 +61,8 @@ type writeKey struct {
 	time   int    // logarithm of the callers' remaining time, so that these differ by less than a factor of two
 }
 
-// writeRequest is what a write sends to one node. It has its own list of commands, since a caller
-// that gave up may already be choosing new ones.
+// writeRequest is what a write sends to one node. It does not refer to the write's parts, since a caller
+// that gave up may already be choosing new commands for them.
 type writeRequest struct {
 	parts    []writePart // by shard
 	deadline time.Time

@@ -155,7 +155,7 @@ func (s *Shard) StoreLog(e *raft.Log) error {
 }
 
 // StoreLogs appends consecutive entries and returns once they are durable. It
-// copies them. If it fails, some of them, from the first on, may be durable.
+// copies them. If it fails, some of them, from the first on, may be durable, and the log may still read them.
 func (s *Shard) StoreLogs(entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return s.log.fail.failure()

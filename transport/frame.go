@@ -49,8 +49,8 @@ const (
 func (k frameKind) first() bool { return k >= frameRequest && k <= frameOneWay }
 
 const (
-	// maxFrameBytes limits the payload of one frame: the memory that a reader allocates before the
-	// data arrives, and how long one message may block a stream.
+	// maxFrameBytes limits the payload of one frame: the memory that a node allocates for a request
+	// before the data arrives, and how long one message may block a stream.
 	maxFrameBytes   = 256 << 10
 	shortHeader     = 16        // length 4, kind 1, method 1, zero 2, id 8
 	firstHeader     = 24        // and total 4, deadline 4

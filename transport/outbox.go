@@ -237,11 +237,12 @@ func (o *outbox) cancel(id uint64) {
 	}
 }
 
-// gathering reports whether messages are queued, and leave room in their batch.
+// gathering reports whether messages are about to be written, and leave room in their batch. A stream
+// with a write in progress may have stalled.
 func (o *outbox) gathering() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return 0 < o.used && o.used < batchBytes/2
+	return !o.writing && 0 < o.used && o.used < batchBytes/2
 }
 
 // hasStarted reports whether any part of m may have been sent.

@@ -36,7 +36,6 @@ func (o *outbox) run(s sendStream) error {
 	o.mu.Lock()
 	o.stream = s
 	for o.await() {
-		o.writing = true
 		if !o.queue[0].alone {
 			o.mu.Unlock()
 			runtime.Gosched() // let others queue messages that can share the write
@@ -60,9 +59,9 @@ func (o *outbox) await() bool {
 	return len(o.queue) > 0 && o.failed == nil
 }
 
-// writeAlone writes a small message in the caller's goroutine, which saves waking the writer. It may block
-// for writeWait. It returns false, and does nothing, unless the message is alone and the outbox is idle.
-func (o *outbox) writeAlone(m *outMessage) bool {
+// claim queues a small message for its caller to write, which saves waking the writer; writeClaimed must follow.
+// It returns false, and does nothing, unless the message is alone and the outbox is idle.
+func (o *outbox) claim(m *outMessage) bool {
 	if !m.alone || len(m.body) > framePayload {
 		return false
 	}
@@ -72,14 +71,21 @@ func (o *outbox) writeAlone(m *outMessage) bool {
 		return false
 	}
 	o.writing, o.used, o.queue = true, o.used+m.weight, append(o.queue, m)
-	if o.writeBatch(); len(o.queue) > 0 || o.ending || o.err != nil || o.failed != nil {
-		o.work.Signal()
-	}
 	return true
 }
 
-// writeBatch writes one batch, and clears writing. The caller holds mu, which is released meanwhile.
+// writeClaimed writes the message of claim. It may block for writeWait.
+func (o *outbox) writeClaimed() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.writeBatch(); len(o.queue) > 0 || o.ending || o.err != nil || o.failed != nil {
+		o.work.Signal()
+	}
+}
+
+// writeBatch writes one batch. The caller holds mu, which is released meanwhile.
 func (o *outbox) writeBatch() {
+	o.writing = true
 	buf := batches.Get().(*[]byte)
 	batch, frames := o.fill((*buf)[:0])
 	o.mu.Unlock()

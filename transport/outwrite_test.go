@@ -3,8 +3,10 @@ package transport
 import (
 	"errors"
 	"io"
+	"runtime"
 	"testing"
 	"testing/synctest"
+	"weak"
 )
 
 // slowStream is a pageStream whose writes each wait for an error to return.
@@ -18,16 +20,19 @@ func (s *slowStream) Write(b []byte) (int, error) {
 	return s.pageStream.Write(b)
 }
 
-// writingAlone runs a test while a goroutine is blocked in writeAlone. ran receives the result of run.
+// writingAlone runs a test while a goroutine is blocked in writeClaimed. ran receives the result of run.
 func writingAlone(t *testing.T, story func(t *testing.T, o *outbox, s *slowStream, ran <-chan error)) {
 	synctest.Test(t, func(t *testing.T) {
 		o, s, ran := callOutbox(), &slowStream{results: make(chan error)}, make(chan error, 1)
 		go func() { ran <- o.run(s) }()
 		synctest.Wait()
-		if o.writeAlone(message(1, 10)) || o.writeAlone(alone(message(1, framePayload+1))) {
+		if o.claim(message(1, 10)) || o.claim(alone(message(1, framePayload+1))) {
 			t.Fatal("a message in company, or a large one, was written by its caller")
 		}
-		go o.writeAlone(alone(message(1, 10)))
+		if !o.claim(alone(message(1, 10))) {
+			t.Fatal("an idle outbox cannot be claimed")
+		}
+		go o.writeClaimed()
 		synctest.Wait()
 		story(t, o, s, ran)
 	})
@@ -40,10 +45,13 @@ func alone(m *outMessage) *outMessage {
 
 func TestWriterWaitsForAWriteOfACaller(t *testing.T) {
 	writingAlone(t, func(t *testing.T, o *outbox, s *slowStream, ran <-chan error) {
-		if o.writeAlone(alone(message(2, 20))) {
+		if o.claim(alone(message(2, 20))) {
 			t.Fatal("two goroutines write at once")
 		}
 		must(t, o.tryPush(message(2, 20)))
+		if o.gathering() {
+			t.Error("a stalled stream attracts further calls")
+		}
 		o.finish()
 		s.results <- nil
 		s.results <- nil
@@ -61,8 +69,23 @@ func TestFailedWriteOfACallerEndsTheWriter(t *testing.T) {
 		if err := <-ran; !errors.Is(err, io.ErrShortWrite) || s.closed {
 			t.Errorf("got %v, closed %v; want the error, and no proper end", err, s.closed)
 		}
-		if o.writeAlone(alone(message(2, 20))) {
+		if o.claim(alone(message(2, 20))) {
 			t.Error("a message was written after the failure")
+		}
+	})
+}
+
+func TestIdleHandlerKeepsNoRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tr := &Transport{ctx: t.Context(), handlers: make(chan func())}
+		for range 2 { // in a new goroutine, then in the idle one
+			request := new([1 << 10]byte)
+			kept := weak.Make(request)
+			tr.work(func() { request[0]++ })
+			synctest.Wait()
+			if runtime.GC(); kept.Value() != nil || tr.idle.Load() != 1 {
+				t.Errorf("request kept: %v, %d idle goroutines; want false and 1", kept.Value() != nil, tr.idle.Load())
+			}
 		}
 	})
 }

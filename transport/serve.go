@@ -137,8 +137,10 @@ func (s *callServer) dispatch(h header, req []byte) {
 	s.mu.Unlock()
 	t.stats.served.Add(1)
 	t.work(func() {
-		defer t.gate.finish()
-		s.handle(ctx, h, call, req)
+		claimed := s.handle(ctx, h, call, req)
+		if t.gate.finish(); claimed { // only now: a caller that does not read must not delay Close for the others
+			s.out.writeClaimed()
+		}
 	})
 }
 
@@ -164,6 +166,7 @@ func (t *Transport) work(handler func()) {
 		t.group.Go(func() {
 			for ; handler != nil; handler = t.nextHandler() {
 				handler()
+				handler = nil // releases the request
 			}
 		})
 	}
@@ -183,7 +186,8 @@ func (t *Transport) nextHandler() func() {
 	}
 }
 
-func (s *callServer) handle(ctx context.Context, h header, call *inboundCall, req []byte) {
+// handle runs the handler of a call and queues its answer. It returns the result of outbox.claim.
+func (s *callServer) handle(ctx context.Context, h header, call *inboundCall, req []byte) (claimed bool) {
 	t := s.conn.t
 	defer s.conn.calls.Add(-1)
 	answer, err := t.cfg.Handle(ctx, s.conn.peer, h.method, req)
@@ -198,15 +202,16 @@ func (s *callServer) handle(ctx context.Context, h header, call *inboundCall, re
 	s.forget(h.id)
 	if call.unwanted.Load() {
 		t.gate.answers.Give(m.held)
-		return
+		return false
 	}
-	if m.alone = s.idle(); s.out.writeAlone(m) {
-		return
+	if m.alone = s.idle(); s.out.claim(m) {
+		return true
 	}
 	if err := s.out.push(s.conn.session.Context(), m); err != nil {
 		// The connection has ended or the caller gave up; the message has been released.
 		t.cfg.Logger.Debug("answer not sent", "peer", s.conn.peer.String(), "reason", err)
 	}
+	return false
 }
 
 func answerMessage(id uint64, answer []byte, err error, limit int) *outMessage {

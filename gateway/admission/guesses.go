@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// wrongSecrets is how many wrong secrets from one address are answered per second: more than a misconfigured
+	// wrongSecrets is how many wrong secrets from one address get a turn per second: more than a misconfigured
 	// program needs. Secrets are too long to guess, but each attempt costs the node work and a line in its log.
 	wrongSecrets = 5
 	// wrongAddresses is the maximum number of addresses that are tracked.

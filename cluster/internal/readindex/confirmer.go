@@ -58,11 +58,8 @@ type peerQueue struct {
 	signal  signal.Flag     // 1 slot: something is waiting
 	standby bool            // its last answer was not needed; guarded by Confirmer.mu
 	needed  signal.Flag     // 1 slot: ends the wait of a standby
+	hurried time.Time       // when it was last asked without a delay; only for its goroutine
 }
-
-// standbyDelay is how long a peer whose answers are not needed waits before it is asked. By then, a faster peer has
-// usually ended the confirmation. If that one fails, reads are delayed by this much, once.
-const standbyDelay = 2 * time.Millisecond
 
 // New returns the confirmer of a server. call sends checks to a peer and returns one answer for
 // each.
@@ -142,7 +139,6 @@ func (c *Confirmer) start(r Leader, lease bool) *Confirmation {
 
 // enqueue gives a confirmation to the queues of its voters. The caller holds mu.
 func (c *Confirmer) enqueue(k *Confirmation) {
-	prompt := 0 // peers that are asked without a delay
 	for _, id := range k.voters {
 		if id == c.self {
 			k.need-- // seal adds this node's own vote
@@ -152,22 +148,10 @@ func (c *Confirmer) enqueue(k *Confirmation) {
 		if q.waiting = append(q.waiting, k); len(q.waiting) == 1 {
 			q.signal.Raise()
 		}
-		if k.left++; !q.standby {
-			prompt++
-		}
+		k.left++
 	}
-	if prompt < k.need || k.promise {
+	if k.promise || c.needsStandby(k) {
 		c.wakeStandbys(k)
-	}
-}
-
-// wakeStandbys has all voters of a confirmation asked without a delay. The caller holds mu.
-func (c *Confirmer) wakeStandbys(k *Confirmation) {
-	for _, id := range k.voters {
-		if q := c.peers[id]; q != nil && q.standby {
-			q.standby = false
-			q.needed.Raise()
-		}
 	}
 }
 
@@ -259,23 +243,6 @@ func (c *Confirmer) serve(p *peerQueue) {
 	}
 }
 
-// standBy waits for standbyDelay if a peer is a standby, or until it is needed.
-func (c *Confirmer) standBy(p *peerQueue) {
-	select {
-	case <-p.needed: // left from an earlier wait
-	default:
-	}
-	c.mu.Lock()
-	standby := p.standby
-	c.mu.Unlock()
-	if standby {
-		select {
-		case <-p.needed:
-		case <-time.After(standbyDelay):
-		}
-	}
-}
-
 // inquiry is what a peer is asked in one message. The next inquiry reuses its memory, except for checks.
 type inquiry struct {
 	checks []TermCheck
@@ -339,6 +306,11 @@ func (c *Confirmer) handleAnswers(from *peerQueue, asked []question, answers []T
 			c.end(k, nil)
 		case k.need > k.left:
 			c.end(k, peer.ErrUnconfirmed)
+		}
+	}
+	for _, k := range from.waiting { // they may have relied on this peer
+		if from.standby && !k.ended.Load() && c.needsStandby(k) {
+			c.wakeStandbys(k)
 		}
 	}
 }

@@ -1,6 +1,6 @@
 // Package readindex confirms that a leader still leads, so that it may answer a linearizable read.
 //
-//	read ──► Confirmer.Begin ──► one message to each peer, for all shards and reads that wait
+//	read ──► Confirmer.Begin ──► one message to each peer that is needed (standby.go), for all waiting reads
 //	                                  │
 //	         Confirmation.Wait ◄── a majority is still in the leader's term: the index to apply first
 //
@@ -10,9 +10,6 @@
 //   - A lease, for reads at the level kv.Lease, is used only while a majority has promised not to
 //     elect another leader. lease.go explains why that is safe, and what it requires of clocks.
 //   - Every confirmation ends, with an index or with the reason why there is none.
-//
-// A peer whose last answer was not needed is a standby. It is asked only if the others cannot form a majority, or
-// have not done so within 2 ms. That saves half of the messages, and does not affect safety.
 //
 // A Confirmer has one goroutine for each peer, until Close. Confirmer.mu guards its confirmations
 // and the Promises of all Leaders. While it is held, only methods of Leader are called, which must

@@ -388,3 +388,34 @@ func TestShardThatNeedsAStandbyDoesNotWait(t *testing.T) {
 		}
 	})
 }
+
+// Otherwise a peer that was late once would never be asked again while a slower one answers in time.
+func TestStandbyGetsAnotherChance(t *testing.T) {
+	confirmerTest(t, func(t *testing.T, c *Confirmer, p post) {
+		withStandby(t, c, p)
+		time.Sleep(standbyRetry)
+		began := time.Now()
+		c.Begin(three(4, 18), kv.Linearizable)
+		if p.from(t, "b", "c"); time.Since(began) != 0 {
+			t.Errorf("c was asked after %v, want at once", time.Since(began))
+		}
+	})
+}
+
+func TestPeerThatIsReliedOnBecomesNoStandby(t *testing.T) {
+	confirmerTest(t, func(t *testing.T, c *Confirmer, p post) {
+		withStandby(t, c, p)
+		began, other := time.Now(), three(4, 17)
+		other.reconfigure("a", "b", "d")
+		c.Begin(other, kv.Linearizable)
+		m := p.from(t, "b", "d")
+		c.Begin(three(4, 18), kv.Linearizable) // relies on b
+		for _, id := range []raft.ServerID{"d", "b"} {
+			m[id].answer <- []TermAnswer{Confirmed}
+			synctest.Wait()
+		}
+		if <-p; time.Since(began) != 0 {
+			t.Errorf("a peer was asked after %v, want at once", time.Since(began))
+		}
+	})
+}
