@@ -178,6 +178,8 @@ type StoppedReplica struct {
 	Voters    []string     // the voters in the snapshot, as of entry VotersAt
 	VotersAt  uint64
 	Newcomer  bool // the replica may not vote, because it is catching up or being dropped
+
+	CurrentTerm uint64 // the latest term that the replica knows of; 0 if it has stored none
 }
 
 // Replica returns the state and the last snapshot of a shard.
@@ -193,7 +195,9 @@ func (n *StoppedNode) Replica(s sharding.Shard) (r StoppedReplica, err error) {
 		r.Snapshot, r.Installed, r.Newborn = fsm.Position{Index: note.Index, Term: note.Term}, note.Installed, n.newborn(s, note)
 		r.Voters, r.VotersAt = votersOf(note.Config), note.ConfigIndex
 	}
-	status, err := ReadVotingStatus(n.votes.Shard(uint32(s)))
+	votes := n.votes.Shard(uint32(s))
+	r.CurrentTerm, _ = votes.GetUint64(CurrentTerm) // CheckLog returns the error
+	status, err := ReadVotingStatus(votes)
 	r.Newcomer = err != nil || status != VotingFull
 	return r, nil
 }

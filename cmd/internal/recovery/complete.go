@@ -32,13 +32,13 @@ func (p *Plan) describe(s sharding.Shard, from *source) Shard {
 	}
 	all.From, all.Last, all.Bytes = from.dir().node.Dir, from.last, from.bytes
 	newest := p.newestWitness(s)
-	ends := p.witnesses(s, newest)
-	all.Replicas, all.Survivors = len(newest.voters), len(ends)
+	witnesses := p.witnesses(s, newest)
+	all.Replicas, all.Survivors = len(newest.voters), len(witnesses)
 	if from.doubtful { // even its first state may have values that were never committed
 		return all
 	}
-	all.Committed = p.committed(from, ends, len(newest.voters))
-	all.Complete = 2*len(ends) > len(newest.voters) && from.has(newest.end()) &&
+	all.Committed = p.committed(from, witnesses, len(newest.voters))
+	all.Complete = 2*len(witnesses) > len(newest.voters) && from.has(newest.end()) &&
 		!slices.ContainsFunc(p.found, func(d *directory) bool { return d.replicas[s].committed() > from.last.Index })
 	return all
 }
@@ -65,40 +65,37 @@ func (p *Plan) newestWitness(s sharding.Shard) *replica {
 	return witness
 }
 
-// witnesses returns where the logs of the witnesses among a replica's voters end, newest first.
-func (p *Plan) witnesses(s sharding.Shard, newest *replica) (ends []Entry) {
+// witnesses returns the witnesses among a replica's voters, the most recent one first.
+func (p *Plan) witnesses(s sharding.Shard, newest *replica) (all []*replica) {
 	// One of a child's first voters may not have applied the split yet. Any other voter had entries
 	// when it got its vote, so a directory without them is an old copy.
 	firstVoters := newest.stored.Newborn && newest.votersAt == newest.stored.VotersAt
 	for _, server := range newest.voters {
-		if end, ok := p.endOn(server, s); ok && (end.Index > 0 || firstVoters) {
-			ends = append(ends, end)
+		if r := p.witnessOn(server, s); r != nil && (r.end().Index > 0 || firstVoters) {
+			all = append(all, r)
 		}
 	}
-	slices.SortFunc(ends, func(a, b Entry) int { return compare(b, a) })
-	return ends
+	slices.SortFunc(all, func(a, b *replica) int { return compare(b.end(), a.end()) })
+	return all
 }
 
-// endOn returns where a server's log of a shard ends, and whether the server is a witness. If there are
+// witnessOn returns a server's most recent replica of a shard, or nil if the server is no witness. If there are
 // several copies of its directory, all must be witnesses, because a damaged one may be the latest.
-func (p *Plan) endOn(server string, s sharding.Shard) (end Entry, witness bool) {
+func (p *Plan) witnessOn(server string, s sharding.Shard) (latest *replica) {
 	for _, d := range p.found {
-		if d.node.Server != server {
-			continue
-		}
-		r := d.replicas[s]
-		if witness = r.witness(); !witness {
-			break
-		}
-		if laterThan(r.end(), end) {
-			end = r.end()
+		switch r := d.replicas[s]; {
+		case d.node.Server != server:
+		case !r.witness():
+			return nil
+		case latest == nil || laterThan(r.end(), latest.end()):
+			latest = r
 		}
 	}
-	return end, witness
+	return latest
 }
 
-// committed returns the newest entry of a source that is known to be committed. ends are those of the witnesses.
-func (p *Plan) committed(from *source, ends []Entry, voters int) Entry {
+// committed returns the newest entry of a source that is known to be committed.
+func (p *Plan) committed(from *source, witnesses []*replica, voters int) Entry {
 	newest := from.start
 	for _, d := range p.found {
 		applied := d.replicas[from.shard].applied
@@ -106,8 +103,14 @@ func (p *Plan) committed(from *source, ends []Entry, voters int) Entry {
 			newest = applied
 		}
 	}
-	// Entries of the last term that a majority has are committed.
-	ends = slices.DeleteFunc(slices.Clone(ends), func(end Entry) bool { return end.Term != from.last.Term })
+	// Entries of the last term are committed if a majority has got them in that term. A replica that knows a later
+	// term may have got them from a later leader, and they can then still be replaced (figure 8 of the Raft paper).
+	var ends []Entry
+	for _, r := range witnesses {
+		if r.end().Term == from.last.Term && r.stored.CurrentTerm <= from.last.Term {
+			ends = append(ends, r.end())
+		}
+	}
 	if most := voters / 2; len(ends) > most && ends[most].Index > newest.Index && from.has(ends[most]) {
 		return ends[most]
 	}

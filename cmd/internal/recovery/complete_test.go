@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -175,5 +176,31 @@ func TestAnAppliedEntryBeatsALaterTerm(t *testing.T) {
 				t.Errorf("got %+v without %v, want the entries of term 2 up to %d", s, missing, want)
 			}
 		})
+	}
+}
+
+// A majority may have an entry that is not committed, if a later leader has spread it (figure 8 of the Raft paper).
+// If the directories are snapshots, the cluster may have replaced it afterwards, so its version must not be kept.
+func TestAnEntrySpreadInALaterTermIsNotCommitted(t *testing.T) {
+	t.Parallel()
+	for _, later := range []uint64{0, 2} {
+		c := newSimCluster(t, 3)
+		c.write(1, 0, 1, 2)
+		s := c.shards[1]
+		entry := &raft.Log{Index: s.end() + 1, Term: s.term, Data: c.stray(1)}
+		for _, n := range c.nodes[:2] {
+			n.replicas[1].uncommitted = []*raft.Log{entry}
+		}
+		c.crash(false)
+		for _, n := range c.nodes[:2] {
+			votes, err := raftlog.OpenVotes(raftlog.VotesConfig{Path: filepath.Join(n.dir, "votes.db")})
+			must(t, err)
+			must(t, votes.Shard(1).SetUint64([]byte("CurrentTerm"), s.term+later))
+			must(t, votes.Close())
+		}
+		got := examine(t, c.dirs(0, 1)).Shards[1]
+		if committed := got.Committed.Index == entry.Index; got.Last.Index != entry.Index || !got.Complete || committed != (later == 0) {
+			t.Errorf("%d terms later: got %+v, want a complete shard up to entry %d, committed: %v", later, got, entry.Index, later == 0)
+		}
 	}
 }
