@@ -20,14 +20,14 @@ import (
 type mapChange func(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error)
 
 var mapChanges = map[kv.Kind]mapChange{
-	kv.KindNodeAddr:    nodeAddr,
-	kv.KindAddNode:     addNode,
+	kv.KindNodeAddr:    nodeChange(refuseNode),
+	kv.KindAddNode:     nodeChange(addNode),
 	kv.KindRemoveNode:  removeNode,
-	kv.KindReplaceNode: replaceNode,
+	kv.KindReplaceNode: nodeChange(replaceNode),
 	kv.KindForgetNode:  forgetNode,
-	kv.KindMove:        move,
-	kv.KindMoved:       endMove((*sharding.Map).WithMoved),
-	kv.KindAbort:       endMove((*sharding.Map).WithAbort),
+	kv.KindMove:        shardChange(move),
+	kv.KindMoved:       shardChange(completeMove),
+	kv.KindAbort:       shardChange(abortMove),
 }
 
 func (c *Catalogue) changeMap(b *rowBatch, body *kv.Decoder, change mapChange) (Result, error) {
@@ -79,24 +79,22 @@ func appendNode(dst []byte, kind kv.Kind, id sharding.NodeID, storage uint64, ad
 	return kv.AppendString(dst, addr)
 }
 
-// readNode reads what appendNode wrote. known is the node's record in the map; ok is false if the
-// node is not a member of the cluster.
-func readNode(m *sharding.Map, body *kv.Decoder) (n, known sharding.Node, ok bool, err error) {
-	n = sharding.Node{ID: sharding.NodeID(body.String()), Storage: body.U64(), Addr: body.String()}
-	if n.Addr == "" || len(n.Addr) > maxAddrBytes {
-		return n, known, false, fmt.Errorf("an address of %d bytes, want 1 to %d", len(n.Addr), maxAddrBytes)
+// nodeChange returns the change for a command that appendNode wrote. For a member with the same data
+// directory, it records the address. For any other node, stranger decides.
+func nodeChange(stranger func(*sharding.Map, sharding.Node) (*sharding.Map, error)) mapChange {
+	return func(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
+		n := sharding.Node{ID: sharding.NodeID(body.String()), Storage: body.U64(), Addr: body.String()}
+		switch known, ok := m.Node(n.ID); {
+		case n.Addr == "" || len(n.Addr) > maxAddrBytes:
+			return nil, fmt.Errorf("an address of %d bytes, want 1 to %d", len(n.Addr), maxAddrBytes)
+		case !ok || known.Storage != n.Storage:
+			return stranger(m, n)
+		case known.Addr == n.Addr:
+			return m, nil
+		}
+		next := m.WithAddr(n.ID, n.Addr)
+		return next, next.Validate() // the epoch can overflow, because an init command may set any
 	}
-	known, ok = m.Node(n.ID)
-	return n, known, ok, nil
-}
-
-// withAddr changes a node's address if it differs.
-func withAddr(m *sharding.Map, n sharding.Node, addr string) (*sharding.Map, error) {
-	if n.Addr == addr {
-		return m, nil
-	}
-	next := m.WithAddr(n.ID, addr)
-	return next, next.Validate() // the epoch can overflow, because an init command may set any
 }
 
 // AppendNodeAddr appends the command that records a node's address. It fails with kv.ErrInvalid if
@@ -108,17 +106,11 @@ func AppendNodeAddr(dst []byte, id sharding.NodeID, storage uint64, addr string)
 	return appendNode(dst, kv.KindNodeAddr, id, storage, addr)
 }
 
-func nodeAddr(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
-	n, known, ok, err := readNode(m, body)
-	switch {
-	case err != nil:
-		return nil, err
-	case !ok:
-		return nil, fmt.Errorf("node %q is not a member of the cluster", n.ID)
-	case known.Storage != n.Storage:
+func refuseNode(m *sharding.Map, n sharding.Node) (*sharding.Map, error) {
+	if known, ok := m.Node(n.ID); ok {
 		return nil, fmt.Errorf("%w: node %q with storage %016x, want %016x", kv.ErrAccessDenied, n.ID, n.Storage, known.Storage)
 	}
-	return withAddr(m, known, n.Addr)
+	return nil, fmt.Errorf("node %q is not a member of the cluster", n.ID)
 }
 
 // AppendAddNode appends the command that adds a node to the cluster; moves then bring it replicas.
@@ -130,17 +122,11 @@ func AppendAddNode(dst []byte, n sharding.Node) []byte {
 	return appendNode(dst, kv.KindAddNode, n.ID, n.Storage, n.Addr)
 }
 
-func addNode(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
-	n, known, ok, err := readNode(m, body)
-	switch {
-	case err != nil:
-		return nil, err
-	case !ok:
-		return m.WithNode(n)
-	case known.Storage != n.Storage:
+func addNode(m *sharding.Map, n sharding.Node) (*sharding.Map, error) {
+	if known, ok := m.Node(n.ID); ok {
 		return nil, fmt.Errorf("%w: node %q with storage %016x, not %016x; to give it another data directory, replace it", kv.ErrExists, n.ID, known.Storage, n.Storage)
 	}
-	return withAddr(m, known, n.Addr)
+	return m.WithNode(n)
 }
 
 // AppendReplaceNode appends the command that gives a node another data directory. The node's
@@ -152,14 +138,8 @@ func AppendReplaceNode(dst []byte, id sharding.NodeID, storage uint64, addr stri
 	return appendNode(dst, kv.KindReplaceNode, id, storage, addr)
 }
 
-func replaceNode(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
-	n, known, ok, err := readNode(m, body)
-	switch {
-	case err != nil:
-		return nil, err
-	case ok && known.Storage == n.Storage:
-		return withAddr(m, known, n.Addr)
-	case seededbug.On(seededbug.SplitCancelled):
+func replaceNode(m *sharding.Map, n sharding.Node) (*sharding.Map, error) {
+	if seededbug.On(seededbug.SplitCancelled) {
 		m = withoutReservation(m)
 	}
 	return m.WithStorage(n.ID, n.Storage, n.Addr)
@@ -206,12 +186,17 @@ func appendAt(dst []byte, kind kv.Kind, epoch uint64, shard sharding.Shard) []by
 	return binary.BigEndian.AppendUint32(dst, uint32(shard))
 }
 
-// at returns kv.ErrConflict if a command was decided on another map.
-func at(m *sharding.Map, epoch uint64) error {
-	if epoch != m.Epoch {
-		return fmt.Errorf("%w: decided on the map of epoch %d, this is %d", kv.ErrConflict, epoch, m.Epoch)
+// shardChange returns the change for a command that appendAt began; change reads the rest. It returns
+// kv.ErrConflict if the command was decided on another map.
+func shardChange(change func(*sharding.Map, sharding.Shard, *kv.Decoder) (*sharding.Map, error)) mapChange {
+	return func(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
+		epoch, shard := body.U64(), sharding.Shard(body.U32())
+		next, err := change(m, shard, body) // even after a conflict, because changeMap refuses unread bytes
+		if epoch != m.Epoch {
+			return nil, fmt.Errorf("%w: decided on the map of epoch %d, this is %d", kv.ErrConflict, epoch, m.Epoch)
+		}
+		return next, err
 	}
-	return nil
 }
 
 // AppendMove appends the command that starts a move. It fails with kv.ErrConflict if the map has
@@ -223,13 +208,8 @@ func AppendMove(dst []byte, epoch uint64, mv sharding.Move) []byte {
 	return kv.AppendString(kv.AppendString(dst, string(mv.Adding)), string(mv.Removing))
 }
 
-func move(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
-	epoch := body.U64()
-	mv := sharding.Move{Shard: sharding.Shard(body.U32()), Adding: sharding.NodeID(body.String()), Removing: sharding.NodeID(body.String())}
-	if err := at(m, epoch); err != nil {
-		return nil, err
-	}
-	return m.WithMove(mv)
+func move(m *sharding.Map, shard sharding.Shard, body *kv.Decoder) (*sharding.Map, error) {
+	return m.WithMove(sharding.Move{Shard: shard, Adding: sharding.NodeID(body.String()), Removing: sharding.NodeID(body.String())})
 }
 
 // AppendMoved appends the command that completes a shard's move. It fails with kv.ErrConflict as
@@ -240,6 +220,10 @@ func AppendMoved(dst []byte, epoch uint64, shard sharding.Shard) []byte {
 	return appendAt(dst, kv.KindMoved, epoch, shard)
 }
 
+func completeMove(m *sharding.Map, shard sharding.Shard, _ *kv.Decoder) (*sharding.Map, error) {
+	return m.WithMoved(shard)
+}
+
 // AppendAbort appends the command that cancels a shard's move. It fails with kv.ErrConflict as for
 // AppendMove, and with kv.ErrInvalid if the shard is not moving.
 //
@@ -248,13 +232,6 @@ func AppendAbort(dst []byte, epoch uint64, shard sharding.Shard) []byte {
 	return appendAt(dst, kv.KindAbort, epoch, shard)
 }
 
-// endMove returns the change that reads the epoch and shard of a move and ends the move.
-func endMove(end func(*sharding.Map, sharding.Shard) (*sharding.Map, error)) mapChange {
-	return func(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
-		epoch, shard := body.U64(), sharding.Shard(body.U32())
-		if err := at(m, epoch); err != nil {
-			return nil, err
-		}
-		return end(m, shard)
-	}
+func abortMove(m *sharding.Map, shard sharding.Shard, _ *kv.Decoder) (*sharding.Map, error) {
+	return m.WithAbort(shard)
 }

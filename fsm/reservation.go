@@ -26,13 +26,9 @@ func (c *Catalogue) reserve(b *rowBatch, body *kv.Decoder) (Result, error) {
 	if c.next == nil || c.nextVersion < kv.SplitsVersion {
 		return Result{Err: fmt.Errorf("%w: a split before the cluster has format version %d", kv.ErrInvalid, kv.SplitsVersion)}, nil
 	}
-	return c.changeMap(b, body, func(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
-		epoch, shard, first := body.U64(), sharding.Shard(body.U32()), body.U16()
-		if err := at(m, epoch); err != nil {
-			return nil, err
-		}
-		return m.WithReserved(shard, first)
-	})
+	return c.changeMap(b, body, shardChange(func(m *sharding.Map, shard sharding.Shard, body *kv.Decoder) (*sharding.Map, error) {
+		return m.WithReserved(shard, body.U16())
+	}))
 }
 
 // AppendPublish appends the command that completes a split: the new shard appears in the map, and drops
@@ -49,17 +45,10 @@ func (c *Catalogue) publishChild(b *rowBatch, body *kv.Decoder) (Result, error) 
 	if c.next == nil {
 		return Result{Err: fmt.Errorf("%w: a split before the cluster was founded", kv.ErrInvalid)}, nil
 	}
-	var parent, child sharding.Shard
-	r, err := c.changeMap(b, body, func(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
-		epoch, shard, born := body.U64(), sharding.Shard(body.U32()), body.U64()
-		if err := at(m, epoch); err != nil {
-			return nil, err
-		}
-		if g := m.Splitting(); g != nil {
-			parent, child = g.Shard, g.Child
-		}
-		return m.WithPublished(shard, born)
-	})
+	parent := c.next.Splitting() // not nil if the command succeeds
+	r, err := c.changeMap(b, body, shardChange(func(m *sharding.Map, shard sharding.Shard, body *kv.Decoder) (*sharding.Map, error) {
+		return m.WithPublished(shard, body.U64())
+	}))
 	if err != nil || r.Err != nil {
 		return r, err
 	}
@@ -68,10 +57,10 @@ func (c *Catalogue) publishChild(b *rowBatch, body *kv.Decoder) (Result, error) 
 		return Result{}, err
 	}
 	for _, d := range dropping {
-		if !slices.Contains(d.Shards, parent) || seededbug.On(seededbug.ChildKeepsBucket) {
+		if !slices.Contains(d.Shards, parent.Shard) || seededbug.On(seededbug.ChildKeepsBucket) {
 			continue // the child inherited this
 		}
-		d.Shards = append(d.Shards, child) // the highest number
+		d.Shards = append(d.Shards, parent.Child) // the highest number
 		if err := b.Set(droppingKey(d.Bucket), d.append(nil), nil); err != nil {
 			return Result{}, err
 		}
