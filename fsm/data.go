@@ -70,7 +70,7 @@ func (d *Data) load() error {
 	if err != nil {
 		return err
 	}
-	dropped, err := loadDropped(d.store.db, d.shard)
+	dropped, err := loadRows(d.store.db, d.shard, "dropped buckets", numberedKey(d.shard, tagDropped), decodeNumber)
 	if err != nil {
 		return err
 	}
@@ -115,18 +115,12 @@ func (d *Data) load() error {
 	return nil
 }
 
-func loadDropped(from pebble.Reader, shard sharding.Shard) (ids []uint64, err error) {
-	err = eachRow(from, numberedKey(shard, tagDropped), func(name, _ []byte) error {
-		if len(name) != 8 {
-			return fmt.Errorf("a name of %d bytes, want 8", len(name))
-		}
-		ids = append(ids, binary.BigEndian.Uint64(name))
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("fsm: the dropped buckets of shard %d: %w", shard, err)
+// decodeNumber returns the number by which a row is named.
+func decodeNumber(name, _ []byte) (uint64, error) {
+	if len(name) != 8 {
+		return 0, fmt.Errorf("a name of %d bytes, want 8", len(name))
 	}
-	return ids, nil
+	return binary.BigEndian.Uint64(name), nil
 }
 
 // Apply applies committed entries in the order of the log, and returns a Result for each. It skips

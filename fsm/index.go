@@ -75,11 +75,11 @@ func (d *Data) loadIndexes() error {
 	defer d.buffer.turn.Unlock()
 	d.forgetIndexes()
 	err := eachRow(d.store.db, localKey(d.shard, localMark), func(name, row []byte) error {
-		if len(name) != 8 {
-			return fmt.Errorf("a name of %d bytes, want 8", len(name))
+		bucket, err := decodeNumber(name, row)
+		if err != nil {
+			return err
 		}
 		m, err := decodeMark(row)
-		bucket := binary.BigEndian.Uint64(name)
 		if d.indexes[bucket] = newIndex(d.shard, bucket, m); m.complete {
 			d.complete.Store(bucket, m)
 		}

@@ -52,16 +52,13 @@ func (o Order) put(b *rowBatch, shard sharding.Shard) error {
 // orders is sorted by bucket. Once published, it is replaced and never edited.
 type orders []Order
 
-func loadOrders(from pebble.Reader, shard sharding.Shard) (all orders, err error) {
-	err = eachRow(from, orderKey(shard, 0)[:rowBytes], func(_, row []byte) error {
-		d := kv.NewDecoder(row)
-		all = append(all, DecodeOrder(d))
-		return d.Finish()
-	})
-	if err != nil {
-		return nil, fmt.Errorf("fsm: the ordered buckets of shard %d: %w", shard, err)
-	}
-	return all, nil
+func loadOrders(from pebble.Reader, shard sharding.Shard) (orders, error) {
+	return loadRows(from, shard, "ordered buckets", orderKey(shard, 0)[:rowBytes], decodeOrderRow)
+}
+
+func decodeOrderRow(_, row []byte) (Order, error) {
+	d := kv.NewDecoder(row)
+	return DecodeOrder(d), d.Finish()
 }
 
 func (all orders) find(bucket uint64) (at int, found bool) {
@@ -113,9 +110,7 @@ func (c *Catalogue) Order(bucket uint64) (Order, error) {
 	if err != nil || b == nil {
 		return Order{}, err
 	}
-	d := kv.NewDecoder(b)
-	o := DecodeOrder(d)
-	return o, d.Finish()
+	return decodeOrderRow(nil, b)
 }
 
 // AppendOrderBucket appends the command that decides whether a bucket is ordered. The Result has the bucket's

@@ -3,7 +3,6 @@ package fsm
 import (
 	"cmp"
 	"container/list"
-	"encoding/binary"
 	"fmt"
 	"slices"
 	"time"
@@ -225,24 +224,22 @@ func (ss *sessions) finish(b *rowBatch) error {
 
 // loadSessions reads a shard's sessions; now and index are those of its record.
 func loadSessions(from pebble.Reader, shard sharding.Shard, now, index uint64) (*sessions, error) {
-	var all []*session
-	prefix := numberedKey(shard, tagSession)
-	err := eachRow(from, prefix, func(name, row []byte) error {
+	all, err := loadRows(from, shard, "sessions", numberedKey(shard, tagSession), func(name, row []byte) (*session, error) {
 		s, err := decodeSession(row)
-		switch {
-		case err != nil:
-			return err
-		case len(name) != 8:
-			return fmt.Errorf("a name of %d bytes, want 8", len(name))
-		case s.last > now || s.index > index:
-			return fmt.Errorf("a session of time %d and index %d, the shard is at %d and %d", s.last, s.index, now, index)
+		if err != nil {
+			return nil, err
 		}
-		s.client, s.rowBytes = binary.BigEndian.Uint64(name), len(row)
-		all = append(all, &s)
-		return nil
+		if s.client, err = decodeNumber(name, row); err != nil {
+			return nil, err
+		}
+		if s.last > now || s.index > index {
+			return nil, fmt.Errorf("a session of time %d and index %d, the shard is at %d and %d", s.last, s.index, now, index)
+		}
+		s.rowBytes = len(row)
+		return &s, nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("fsm: the sessions of shard %d: %w", shard, err)
+		return nil, err
 	}
 	slices.SortFunc(all, (*session).compare)
 	ss := &sessions{shard: shard, byClient: make(map[uint64]*session, len(all))}

@@ -54,16 +54,8 @@ func childKey(parent, child sharding.Shard) []byte {
 	return rowKey(parent, tagChild, string(shardPrefix(child)))
 }
 
-func loadChildren(from pebble.Reader, shard sharding.Shard) (all []Child, err error) {
-	err = eachRow(from, rowKey(shard, tagChild, ""), func(name, row []byte) error {
-		c, err := decodeChild(name, row)
-		all = append(all, c)
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("fsm: the children of shard %d: %w", shard, err)
-	}
-	return all, nil
+func loadChildren(from pebble.Reader, shard sharding.Shard) ([]Child, error) {
+	return loadRows(from, shard, "children", rowKey(shard, tagChild, ""), decodeChild)
 }
 
 // Children returns the shards that were split off this one, by number. A state that includes an entry

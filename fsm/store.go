@@ -350,6 +350,19 @@ func row(r pebble.Reader, key []byte) ([]byte, error) {
 	return value, nil
 }
 
+// loadRows decodes a shard's rows whose keys begin with prefix. Errors call them what.
+func loadRows[T any](from pebble.Reader, shard sharding.Shard, what string, prefix []byte, decode func(name, row []byte) (T, error)) (all []T, err error) {
+	err = eachRow(from, prefix, func(name, row []byte) error {
+		v, err := decode(name, row)
+		all = append(all, v)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("fsm: the %s of shard %d: %w", what, shard, err)
+	}
+	return all, nil
+}
+
 // eachRow calls visit, in order, for the rows of a machine whose keys begin with prefix. It passes
 // the rest of the key and the value, which are valid only until visit returns. The caller has
 // acquired the store.
