@@ -11,11 +11,7 @@ func (d *Data) change(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 	if err != nil { // cannot happen: check has decoded it
 		return Result{}, err
 	}
-	for {
-		key, _, ok := checking.Next()
-		if !ok {
-			break
-		}
+	for key, _, ok := checking.Next(); ok; key, _, ok = checking.Next() {
 		if !checking.Swaps {
 			continue
 		}
@@ -24,11 +20,7 @@ func (d *Data) change(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 		}
 	}
 	deleted, deletes := uint64(0), true
-	for {
-		key, value, ok := w.Next()
-		if !ok {
-			break
-		}
+	for key, value, ok := w.Next(); ok; key, value, ok = w.Next() {
 		found, err := d.changeOne(b, e, w, key, value)
 		if err != nil {
 			return Result{}, err

@@ -180,13 +180,16 @@ func (d *Data) command(b *rowBatch, e *Entry) (Result, error) {
 	}
 }
 
+// body returns what follows the header of a command whose kind kv.KindOf has recognized.
+func (e *Entry) body() *kv.Decoder {
+	_, body, _ := kv.Header(e.Command) // KindOf has checked the header
+	return body
+}
+
 // lead starts a leader's term. The first lead entry fixes the shard's slots. Later ones contain
 // them too, but only their term is used.
 func (d *Data) lead(e *Entry) error {
-	_, body, err := kv.Header(e.Command)
-	if err != nil {
-		return invalid(err)
-	}
+	body := e.body()
 	r := sharding.Range{First: body.U16(), Last: body.U16()}
 	if err := body.Finish(); err != nil {
 		return invalid(err)
@@ -205,10 +208,7 @@ func (d *Data) lead(e *Entry) error {
 // commits the batch: a reader opens its iterator first and checks the id afterwards, so it never
 // mistakes the dropped bucket for an empty one.
 func (d *Data) drop(b *rowBatch, e *Entry) (Result, error) {
-	_, body, err := kv.Header(e.Command)
-	if err != nil {
-		return Result{Err: invalid(err)}, nil
-	}
+	body := e.body()
 	bucket := body.U64()
 	if err := body.Finish(); err != nil {
 		return Result{Err: invalid(err)}, nil

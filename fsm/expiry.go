@@ -10,7 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/internal/seededbug"
-	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -92,10 +91,7 @@ func expiryKey(space sharding.Shard, due, bucket uint64, key []byte) []byte {
 
 // sweep removes expired pairs: those of the first rows that are due.
 func (d *Data) sweep(b *rowBatch, e *Entry) (r Result, err error) {
-	_, body, err := kv.Header(e.Command)
-	if err != nil {
-		return Result{Err: invalid(err)}, nil
-	}
+	body := e.body()
 	rows := body.U32()
 	if err := body.Finish(); err != nil {
 		return Result{Err: invalid(err)}, nil

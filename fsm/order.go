@@ -157,10 +157,7 @@ func AppendOrder(dst []byte, o Order) []byte { return o.Append(kv.AppendHeader(d
 func (d *Data) Order(bucket uint64) Order { return d.orders.Load().of(bucket) }
 
 func (d *Data) order(b *rowBatch, e *Entry) (Result, error) {
-	_, body, err := kv.Header(e.Command)
-	if err != nil {
-		return Result{Err: invalid(err)}, nil
-	}
+	body := e.body()
 	o := DecodeOrder(body)
 	if err := body.Finish(); err != nil {
 		return Result{Err: invalid(err)}, nil

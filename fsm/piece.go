@@ -82,26 +82,31 @@ func (d *Data) completeValue(b *rowBatch, e *Entry, w *kv.Write, c *call, key, r
 // by one: after each new range tombstone, Pebble has to fragment all range tombstones of the
 // memtable again, and every large value ends this way.
 func (d *Data) takePieces(b *rowBatch, client uint64, c *call, dst []byte) ([]byte, error) {
-	for offset := uint64(0); offset < c.pieceBytes; {
-		part, err := d.readPiece(b, client, c, offset)
-		if err != nil {
-			return nil, err
-		}
-		if err := b.Delete(numberedKey(d.shard, tagPiece, client, c.seq, offset), nil); err != nil {
-			return nil, err
-		}
+	err := d.eachPiece(b, client, c, func(offset uint64, part []byte) error {
 		dst = append(dst, part...)
-		offset += uint64(len(part))
+		return b.Delete(numberedKey(d.shard, tagPiece, client, c.seq, offset), nil)
+	})
+	if err != nil {
+		return nil, err
 	}
 	c.pieceBytes, c.hash = 0, 0
 	return dst, nil
 }
 
-// readPiece returns the stored piece of a call's value that begins at an offset.
-func (d *Data) readPiece(b *rowBatch, client uint64, c *call, offset uint64) ([]byte, error) {
-	part, err := row(b, numberedKey(d.shard, tagPiece, client, c.seq, offset))
-	if err == nil && (len(part) == 0 || uint64(len(part)) > c.pieceBytes-offset) {
-		err = fmt.Errorf("the piece of client %d, call %d, byte %d has %d bytes, want 1 to %d", client, c.seq, offset, len(part), c.pieceBytes-offset)
+// eachPiece visits the stored pieces of a call's value in order.
+func (d *Data) eachPiece(b *rowBatch, client uint64, c *call, visit func(offset uint64, part []byte) error) error {
+	for offset := uint64(0); offset < c.pieceBytes; {
+		part, err := row(b, numberedKey(d.shard, tagPiece, client, c.seq, offset))
+		if err != nil {
+			return err
+		}
+		if len(part) == 0 || uint64(len(part)) > c.pieceBytes-offset {
+			return fmt.Errorf("the piece of client %d, call %d, byte %d has %d bytes, want 1 to %d", client, c.seq, offset, len(part), c.pieceBytes-offset)
+		}
+		if err := visit(offset, part); err != nil {
+			return err
+		}
+		offset += uint64(len(part))
 	}
-	return part, err
+	return nil
 }

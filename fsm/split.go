@@ -223,15 +223,11 @@ func (d *Data) inheritCalls(b *rowBatch, child sharding.Shard, s *session, slots
 			c.pieceBytes, c.hash = 0, 0
 			continue
 		}
-		for offset := uint64(0); offset < c.pieceBytes; {
-			part, err := d.readPiece(b, s.client, c, offset)
-			if err != nil {
-				return err
-			}
-			if err := b.Set(numberedKey(child, tagPiece, s.client, c.seq, offset), part, nil); err != nil {
-				return err
-			}
-			offset += uint64(len(part))
+		err := d.eachPiece(b, s.client, c, func(offset uint64, part []byte) error {
+			return b.Set(numberedKey(child, tagPiece, s.client, c.seq, offset), part, nil)
+		})
+		if err != nil {
+			return err
 		}
 	}
 	return nil
