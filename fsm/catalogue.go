@@ -29,14 +29,6 @@ type Catalogue struct {
 	nextVersion int
 }
 
-func openCatalogue(s *Store) (*Catalogue, error) {
-	c := &Catalogue{machine: machine{store: s, shard: sharding.Meta}}
-	if err := c.load(); err != nil {
-		return nil, err
-	}
-	return c, nil
-}
-
 // load reads everything that the catalogue keeps in memory, and publishes it to readers.
 func (c *Catalogue) load() (err error) {
 	if c.rec, err = readRecord(c.store.db, c.shard); err != nil {

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -50,16 +49,8 @@ type Data struct {
 	warming  warming
 }
 
-func openData(s *Store, shard sharding.Shard) (*Data, error) {
-	d := &Data{machine: machine{store: s, shard: shard}, cached: s.values.NewTable()}
-	if err := d.load(); err != nil {
-		return nil, err
-	}
-	return d, nil
-}
-
 // load builds everything that is kept in memory from the rows, and publishes it to readers. If it
-// fails, nothing has changed. Except for openData, only the apply goroutine may call it. A reader
+// fails, nothing has changed. Once the machine is open, only the apply goroutine may call it. A reader
 // that sees the new position also sees the rest.
 func (d *Data) load() error {
 	rec, err := readRecord(d.store.db, d.shard)
@@ -113,14 +104,6 @@ func (d *Data) load() error {
 	d.reviewIndexes()
 	d.publishPosition()
 	return nil
-}
-
-// decodeNumber returns the number by which a row is named.
-func decodeNumber(name, _ []byte) (uint64, error) {
-	if len(name) != 8 {
-		return 0, fmt.Errorf("a name of %d bytes, want 8", len(name))
-	}
-	return binary.BigEndian.Uint64(name), nil
 }
 
 // Apply applies committed entries in the order of the log, and returns a Result for each. It skips

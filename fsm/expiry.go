@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -104,11 +105,7 @@ func (d *Data) sweep(b *rowBatch, e *Entry) (r Result, err error) {
 	if err != nil {
 		return Result{}, err
 	}
-	defer func() {
-		if closeErr := it.Close(); err == nil { // includes the iterator's own error
-			err = closeErr
-		}
-	}()
+	defer func() { err = cmp.Or(err, it.Close()) }() // includes the iterator's own error
 	d.nextDue = NoEnd
 	for it.First(); it.Valid(); it.Next() {
 		f, err := decodeFiled(it.Key(), it.Value())
@@ -203,10 +200,7 @@ func firstDue(from pebble.Reader, a *area) (uint64, error) {
 	}
 	it.First()
 	due, err := ownDue(it, a)
-	if closeErr := it.Close(); err == nil { // includes the iterator's own error
-		err = closeErr
-	}
-	if err != nil {
+	if err := cmp.Or(err, it.Close()); err != nil { // includes the iterator's own error
 		return 0, fmt.Errorf("fsm: the expiries of space %d: %w", a.space, err)
 	}
 	return due, nil

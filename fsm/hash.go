@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -38,10 +39,7 @@ func (m *machine) Hash(ctx context.Context) (StateHash, error) {
 		return StateHash{}, err
 	}
 	h, err := m.hash(ctx, r)
-	if closeErr := r.close(); err == nil {
-		err = closeErr // includes the scan's own error
-	}
-	if err != nil {
+	if err := cmp.Or(err, r.close()); err != nil { // includes the scan's own error
 		return StateHash{}, fmt.Errorf("fsm: hashing shard %d: %w", m.shard, err)
 	}
 	return h, nil
@@ -77,8 +75,5 @@ func (m *machine) hash(ctx context.Context, r *rows) (StateHash, error) {
 // interrupted returns why a scan must end: its caller has gone, or the store is closing and waits
 // for the scan.
 func (m *machine) interrupted(ctx context.Context) error {
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	return context.Cause(m.store.done)
+	return cmp.Or(ctx.Err(), context.Cause(m.store.done))
 }

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -104,6 +105,65 @@ type state interface {
 	// load builds everything that the machine keeps in memory from its rows, when it is opened and
 	// when Restore or Drop has replaced them.
 	load() error
+}
+
+// row returns a copy of one of a machine's own rows, or nil if it does not exist. The caller has
+// acquired the store.
+func row(r pebble.Reader, key []byte) ([]byte, error) {
+	value, closer, err := r.Get(key)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("fsm: reading row %x: %w", key, err)
+	}
+	value = append(make([]byte, 0, len(value)), value...)
+	if err := closer.Close(); err != nil {
+		return nil, fmt.Errorf("fsm: reading row %x: %w", key, err)
+	}
+	return value, nil
+}
+
+// loadRows decodes a shard's rows whose keys begin with prefix. Errors call them what.
+func loadRows[T any](from pebble.Reader, shard sharding.Shard, what string, prefix []byte, decode func(name, row []byte) (T, error)) (all []T, err error) {
+	err = eachRow(from, prefix, func(name, row []byte) error {
+		v, err := decode(name, row)
+		all = append(all, v)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("fsm: the %s of shard %d: %w", what, shard, err)
+	}
+	return all, nil
+}
+
+// eachRow calls visit, in order, for the rows of a machine whose keys begin with prefix. It passes
+// the rest of the key and the value, which are valid only until visit returns. The caller has
+// acquired the store.
+func eachRow(r pebble.Reader, prefix []byte, visit func(name, value []byte) error) (err error) {
+	it, err := r.NewIter(span(prefix))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, it.Close()) }() // includes the iterator's own error
+	for it.First(); it.Valid(); it.Next() {
+		value, err := it.ValueAndErr()
+		if err != nil {
+			return err
+		}
+		if err := visit(it.Key()[len(prefix):], value); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// decodeNumber returns the number by which a row is named.
+func decodeNumber(name, _ []byte) (uint64, error) {
+	if len(name) != 8 {
+		return 0, fmt.Errorf("a name of %d bytes, want 8", len(name))
+	}
+	return binary.BigEndian.Uint64(name), nil
 }
 
 // readRecord reads a machine's record. It returns the zero record if the machine has applied

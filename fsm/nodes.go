@@ -71,15 +71,14 @@ func checkOlderLimits(before, m *sharding.Map) error {
 // port.
 const maxAddrBytes = 253 + 1 + 5
 
-// appendNode appends the body that three of the commands share: id string · storage u64 · addr
-// string.
-func appendNode(dst []byte, kind kv.Kind, id sharding.NodeID, storage uint64, addr string) []byte {
+// appendNode appends a command about a node: id string · storage u64 · its address or zone string.
+func appendNode(dst []byte, kind kv.Kind, id sharding.NodeID, storage uint64, value string) []byte {
 	dst = kv.AppendString(kv.AppendHeader(dst, kind), string(id))
 	dst = binary.BigEndian.AppendUint64(dst, storage)
-	return kv.AppendString(dst, addr)
+	return kv.AppendString(dst, value)
 }
 
-// nodeChange returns the change for a command that appendNode wrote. For a member with the same data
+// nodeChange returns the change for a command with a node and its address. For a member with the same data
 // directory, it records the address. For any other node, stranger decides.
 func nodeChange(stranger func(*sharding.Map, sharding.Node) (*sharding.Map, error)) mapChange {
 	return func(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {

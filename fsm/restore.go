@@ -147,11 +147,8 @@ func (s *Store) reload(shard sharding.Shard) error {
 func (s *Store) machineOf(shard sharding.Shard) state {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if shard == sharding.Meta {
-		if s.catalogue != nil {
-			return s.catalogue
-		}
-		return nil
+	if shard == sharding.Meta && s.catalogue != nil {
+		return s.catalogue
 	}
 	if d := s.data[shard]; d != nil {
 		return d

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/internal/seededbug"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -137,7 +138,7 @@ func (s *Stream) Read(p []byte) (int, error) {
 		return 0, fs.ErrClosed
 	}
 	if len(s.left) == 0 && s.failed == nil {
-		s.failed = s.fill()
+		s.failed = s.block()
 	}
 	if len(s.left) == 0 {
 		return 0, s.failed
@@ -145,14 +146,6 @@ func (s *Stream) Read(p []byte) (int, error) {
 	n := copy(p, s.left)
 	s.left = s.left[n:]
 	return n, nil
-}
-
-// fill prepares the next frame.
-func (s *Stream) fill() error {
-	if s.ended {
-		return io.EOF
-	}
-	return s.block()
 }
 
 // begin builds the header. after is the key after which the stream continues, or "".
@@ -177,7 +170,11 @@ func (s *Stream) begin(after string) {
 }
 
 // block builds a frame with the next rows, as many as fit, or the end frame if there are none left.
+// After that it returns io.EOF.
 func (s *Stream) block() error {
+	if s.ended {
+		return io.EOF
+	}
 	r := s.rows
 	if !r.valid() {
 		if err := r.below.Error(); err != nil {
@@ -212,8 +209,7 @@ func (s *Stream) block() error {
 }
 
 func appendRow(dst, key, value []byte) []byte {
-	dst = append(binary.AppendUvarint(dst, uint64(len(key))), key...)
-	return append(binary.AppendUvarint(dst, uint64(len(value))), value...)
+	return kv.AppendBytes(kv.AppendBytes(dst, key), value)
 }
 
 func (s *Stream) end() {

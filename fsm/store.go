@@ -281,8 +281,8 @@ func (s *Store) Data(shard sharding.Shard) (*Data, error) {
 	if d := s.data[shard]; d != nil {
 		return d, nil
 	}
-	d, err := openData(s, shard)
-	if err != nil {
+	d := &Data{machine: machine{store: s, shard: shard}, cached: s.values.NewTable()}
+	if err := d.load(); err != nil {
 		return nil, err
 	}
 	s.data[shard] = d
@@ -305,8 +305,8 @@ func (s *Store) Catalogue() (*Catalogue, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.catalogue == nil {
-		c, err := openCatalogue(s)
-		if err != nil {
+		c := &Catalogue{machine: machine{store: s, shard: sharding.Meta}}
+		if err := c.load(); err != nil {
 			return nil, err
 		}
 		s.catalogue = c
@@ -331,55 +331,4 @@ func (s *Store) Shards() (shards []sharding.Shard, err error) {
 		}
 	}
 	return shards, err
-}
-
-// row returns a copy of one of a machine's own rows, or nil if it does not exist. The caller has
-// acquired the store.
-func row(r pebble.Reader, key []byte) ([]byte, error) {
-	value, closer, err := r.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("fsm: reading row %x: %w", key, err)
-	}
-	value = append(make([]byte, 0, len(value)), value...)
-	if err := closer.Close(); err != nil {
-		return nil, fmt.Errorf("fsm: reading row %x: %w", key, err)
-	}
-	return value, nil
-}
-
-// loadRows decodes a shard's rows whose keys begin with prefix. Errors call them what.
-func loadRows[T any](from pebble.Reader, shard sharding.Shard, what string, prefix []byte, decode func(name, row []byte) (T, error)) (all []T, err error) {
-	err = eachRow(from, prefix, func(name, row []byte) error {
-		v, err := decode(name, row)
-		all = append(all, v)
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("fsm: the %s of shard %d: %w", what, shard, err)
-	}
-	return all, nil
-}
-
-// eachRow calls visit, in order, for the rows of a machine whose keys begin with prefix. It passes
-// the rest of the key and the value, which are valid only until visit returns. The caller has
-// acquired the store.
-func eachRow(r pebble.Reader, prefix []byte, visit func(name, value []byte) error) (err error) {
-	it, err := r.NewIter(span(prefix))
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, it.Close()) }() // includes the iterator's own error
-	for it.First(); it.Valid(); it.Next() {
-		value, err := it.ValueAndErr()
-		if err != nil {
-			return err
-		}
-		if err := visit(it.Key()[len(prefix):], value); err != nil {
-			return err
-		}
-	}
-	return nil
 }

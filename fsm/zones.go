@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"fmt"
 	"maps"
 
@@ -20,9 +19,7 @@ func (c *Catalogue) Zones() sharding.Zones { return *c.zones.Load() }
 //
 //	node-zone  id string · storage u64 · zone string
 func AppendNodeZone(dst []byte, id sharding.NodeID, storage uint64, zone string) []byte {
-	dst = kv.AppendString(kv.AppendHeader(dst, kv.KindNodeZone), string(id))
-	dst = binary.BigEndian.AppendUint64(dst, storage)
-	return kv.AppendString(dst, zone)
+	return appendNode(dst, kv.KindNodeZone, id, storage, zone)
 }
 
 func (c *Catalogue) nodeZone(b *rowBatch, body *kv.Decoder) (Result, error) {
