@@ -195,10 +195,10 @@ func (l *Log) record(seq uint64) ([]byte, error) {
 // read reads a record from the journal and calls visit for each verified frame.
 func (l *Log) read(seq uint64, visit func(offset int, f frame) error) ([]byte, error) {
 	record, err := l.bytes(seq)
-	if err != nil {
-		return nil, fmt.Errorf("record %d: %w", seq, err)
+	if err == nil {
+		err = walk(record, visit)
 	}
-	if err := walk(record, visit); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("record %d: %w", seq, err)
 	}
 	return record, nil

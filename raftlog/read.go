@@ -74,16 +74,17 @@ func openReadOnlyJournal(cfg Config) (journal, error) {
 	if err := checkKind(dir, cfg.Store); err != nil {
 		return nil, err
 	}
-	options := &bbolt.Options{ReadOnly: true, Timeout: boltLockWait}
 	if cfg.Store == StoreBolt {
 		path := filepath.Join(dir, journalBolt)
 		if _, err := os.Stat(path); err != nil {
 			return nil, err
 		}
-		return raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options})
+		return raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: readOnlyOptions()})
 	}
-	return openWALReader(dir, options)
+	return openWALReader(dir)
 }
+
+func readOnlyOptions() *bbolt.Options { return &bbolt.Options{ReadOnly: true, Timeout: boltLockWait} }
 
 // walReader reads a raft-wal. raft-wal's own Open creates and deletes segments
 // and keeps the files open for writing.
@@ -101,8 +102,8 @@ type walSegment struct {
 	err    error               // why it cannot be opened
 }
 
-func openWALReader(dir string, options *bbolt.Options) (_ *walReader, err error) {
-	state, err := loadState(filepath.Join(dir, metadb.FileName), options)
+func openWALReader(dir string) (_ *walReader, err error) {
+	state, err := loadState(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -155,16 +156,17 @@ func openSegment(filer *segment.Filer, info types.SegmentInfo) (types.SegmentRea
 }
 
 // loadState reads the metadata of a raft-wal in the same way as its MetaStore.
-func loadState(path string, options *bbolt.Options) (state types.PersistentState, err error) {
+func loadState(dir string) (state types.PersistentState, err error) {
+	path := filepath.Join(dir, metadb.FileName)
 	if _, err := os.Stat(path); err != nil {
 		return state, err
 	}
-	db, err := bbolt.Open(path, 0, options)
+	db, err := bbolt.Open(path, 0, readOnlyOptions())
 	if err != nil {
 		return state, fmt.Errorf("open %s: %w", filepath.Base(path), err)
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	return state, db.View(func(tx *bbolt.Tx) error {
+	err = db.View(func(tx *bbolt.Tx) error {
 		bucket := tx.Bucket([]byte(metadb.MetaBucket))
 		if bucket == nil {
 			return fmt.Errorf("%s has no bucket %s", filepath.Base(path), metadb.MetaBucket)
@@ -175,6 +177,7 @@ func loadState(path string, options *bbolt.Options) (state types.PersistentState
 		}
 		return json.Unmarshal(raw, &state)
 	})
+	return state, err
 }
 
 func (w *walReader) FirstIndex() (uint64, error) { return w.first, nil }

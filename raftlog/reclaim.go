@@ -133,16 +133,13 @@ func (l *Log) deleteOldest(first uint64, live []uint32) (freed int64, err error)
 		return 0, err
 	}
 	before := l.Stats().Reclaimed
-	for done := false; !done; {
-		to := last
-		if last-first >= l.deletePiece {
-			to = first + l.deletePiece - 1
-		}
+	for first <= last {
+		to := first + min(last-first, l.deletePiece-1)
 		err := l.submit(func() *batch { return l.push(&batch{delete: to, done: make(chan struct{})}) })
 		if err != nil {
 			return 0, err
 		}
-		first, done = to+1, to == last
+		first = to + 1
 	}
 	return int64(l.Stats().Reclaimed-before) - carried, nil
 }

@@ -11,9 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/segment"
-	"go.etcd.io/bbolt"
 )
 
 // Damage is the error of Salvage when parts of the journal cannot be read.
@@ -60,7 +58,7 @@ func Salvage(cfg Config, visit func(shard uint32, e *raft.Log, detached bool) er
 // checkWAL returns an error if anything follows the last intact record of the last segment, which
 // raft-wal takes for the end. Even a single record may have been acknowledged and damaged later.
 func checkWAL(dir string) error {
-	state, err := loadState(filepath.Join(dir, metadb.FileName), &bbolt.Options{ReadOnly: true, Timeout: boltLockWait})
+	state, err := loadState(dir)
 	if err != nil || len(state.Segments) == 0 {
 		return err
 	}

@@ -26,7 +26,7 @@ func StoreIn(dir string) (string, error) {
 // ReadVotes opens the vote file of a stopped node without changing it. Any damage in it is an
 // error.
 func ReadVotes(path string) (*Votes, error) {
-	if err := verifyVotes(path, &bbolt.Options{ReadOnly: true, Timeout: boltLockWait}); err != nil {
+	if err := verifyVotes(path); err != nil {
 		return nil, fmt.Errorf("raftlog: read votes %s: %w", path, err)
 	}
 	store, err := openVoteFile(path, true)
@@ -38,8 +38,8 @@ func ReadVotes(path string) (*Votes, error) {
 
 // verifyVotes reads all values. bbolt panics on a broken page, and causes a memory fault if the
 // file is too short.
-func verifyVotes(path string, options *bbolt.Options) (err error) {
-	db, err := bbolt.Open(path, 0, options)
+func verifyVotes(path string) (err error) {
+	db, err := bbolt.Open(path, 0, readOnlyOptions())
 	if err != nil {
 		return err
 	}
