@@ -2,10 +2,8 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -81,25 +79,15 @@ func (s *Set) snapshotAll(ctx context.Context) error {
 	set := s.All()
 	keep := min(maxTrailing, s.cfg.JournalBytes/int64(trailingShare*max(1, len(set))))
 	live := s.cfg.Logs.Stats().Live
-	var (
-		all  sync.WaitGroup
-		mu   sync.Mutex
-		errs []error
-	)
-	for _, r := range set {
+	return inParallel(set, func(r *Replica) error {
 		if r.snapshots.Streaming() && live < r.catchUpBytes() {
-			continue // a follower will need the entries in the log
+			return nil // a follower will need the entries in the log
 		}
-		all.Go(func() {
-			if err := r.Snapshot(ctx, keep); err != nil {
-				mu.Lock()
-				defer mu.Unlock()
-				errs = append(errs, fmt.Errorf("shard %d: %w", r.shard, err))
-			}
-		})
-	}
-	all.Wait()
-	return errors.Join(errs...)
+		if err := r.Snapshot(ctx, keep); err != nil {
+			return fmt.Errorf("shard %d: %w", r.shard, err)
+		}
+		return nil
+	})
 }
 
 // catchUpBytes returns how much the journal may keep while a follower of this replica catches up.
@@ -122,14 +110,20 @@ func (r *Replica) Snapshot(ctx context.Context, keep int64) error {
 	if group == nil || r.held() != nil {
 		return nil
 	}
-	return r.snapshots.Take(ctx, group, func() error { return r.reloadTrailing(group, max(1, r.logs.TrailingFit(keep))) })
+	return r.snapshots.Take(ctx, group, func() error {
+		r.trailing.Store(max(1, r.logs.TrailingFit(keep)))
+		return r.reload(group)
+	})
 }
 
-// reloadable returns the part of Raft's configuration that can change while it runs. Raft never
-// takes snapshots on its own: the size of the journal decides.
-func reloadable(trailing uint64, patience time.Duration) raft.ReloadableConfig {
-	return raft.ReloadableConfig{
-		TrailingLogs: trailing, SnapshotInterval: snapshotInterval, SnapshotThreshold: math.MaxUint64,
-		HeartbeatTimeout: patience, ElectionTimeout: patience,
-	}
+// reload passes the settings that change while Raft runs: the election time-out, and how many entries to keep
+// behind a snapshot. Raft never takes snapshots on its own: the size of the journal decides.
+func (r *Replica) reload(group *raft.Raft) error {
+	r.reloading.Lock()
+	defer r.reloading.Unlock()
+	timeout := r.currentElectionTimeout()
+	return group.ReloadConfig(raft.ReloadableConfig{
+		TrailingLogs: r.trailing.Load(), SnapshotInterval: snapshotInterval, SnapshotThreshold: math.MaxUint64,
+		HeartbeatTimeout: timeout, ElectionTimeout: timeout,
+	})
 }

@@ -48,11 +48,8 @@ func (r *Replica) AwaitLeader(ctx context.Context) sharding.NodeID {
 	for tick := firstLeaderTick; !r.leaderKnown(); tick = min(2*tick, lastLeaderTick) {
 		now := time.Since(r.started)
 		r.leaderless.CompareAndSwap(0, int64(now))
-		if now-time.Duration(r.leaderless.Load()) >= leaderWait {
+		if now-time.Duration(r.leaderless.Load()) >= leaderWait || !wait.For(ctx, tick) {
 			break
-		}
-		if !wait.For(ctx, tick) {
-			return r.Leader()
 		}
 	}
 	return r.Leader()

@@ -98,8 +98,8 @@ type Replica struct {
 	changing         sync.Mutex              // held during a configuration change; guards committedServers
 	committedServers *committedConfiguration // nil: no configuration is known to be committed
 
-	reloading sync.Mutex // held while Raft's reloadable configuration is replaced as a whole
-	trailing  uint64     // guarded by reloading: entries to keep behind a snapshot
+	reloading sync.Mutex    // held while Raft's reloadable configuration is replaced as a whole
+	trailing  atomic.Uint64 // entries to keep behind a snapshot; takes effect with the next reload
 
 	mu       sync.Mutex        // held by open, restart and close
 	asyncLog *raftlog.AsyncLog // the log of the current raft
@@ -194,7 +194,11 @@ func (r *Replica) prepareLog() error {
 	if err := r.snapshots.Recover(); err != nil {
 		return err
 	}
-	first, last, err := r.logBounds()
+	first, err := r.logs.FirstIndex()
+	if err != nil {
+		return err
+	}
+	last, err := r.logs.LastIndex()
 	if err != nil {
 		return err
 	}
@@ -216,14 +220,6 @@ func (r *Replica) prepareLog() error {
 		return r.votes.SetUint64(datadir.CurrentTerm, 1)
 	}
 	return nil
-}
-
-func (r *Replica) logBounds() (first, last uint64, err error) {
-	if first, err = r.logs.FirstIndex(); err != nil {
-		return 0, 0, err
-	}
-	last, err = r.logs.LastIndex()
-	return first, last, err
 }
 
 // Close waits for proposals in progress and shuts Raft down.

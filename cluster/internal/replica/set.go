@@ -21,6 +21,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/snapshot"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/raftnet"
@@ -98,16 +99,14 @@ func (s *Set) Get(shard sharding.Shard) *Replica { return s.All()[shard] }
 func (s *Set) Close() error {
 	s.locks.close()
 	defer s.births.Wait() // after the replicas, which start them, are closed
-	set := s.All()
-	errs := make(chan error, len(set))
-	for _, r := range set {
-		go func() { errs <- r.Close() }()
-	}
-	var all []error
-	for range set {
-		all = append(all, <-errs)
-	}
-	return errors.Join(append(all, s.Net.Close())...)
+	return errors.Join(inParallel(s.All(), (*Replica).Close), s.Net.Close())
+}
+
+// inParallel calls do for all replicas at once, and joins the errors.
+func inParallel(set map[sharding.Shard]*Replica, do func(*Replica) error) error {
+	errs := make([]error, len(set))
+	wait.Each(slices.All(slices.Collect(maps.Values(set))), func(i int, r *Replica) { errs[i] = do(r) })
+	return errors.Join(errs...)
 }
 
 // covered, holds, stage and logState are raftnet's callbacks for the replicas.
@@ -246,8 +245,9 @@ func (s *Set) newReplica(g *sharding.Group, m fsm.Machine) *Replica {
 		shard: g.Shard, group: *g, servers: s.firstServers(g.Shard), machine: m, applied: func() {},
 		logs:   s.cfg.Logs.Shard(uint32(g.Shard)),
 		votes:  s.cfg.Votes.Shard(uint32(g.Shard)),
-		logger: s.cfg.Logger.With("shard", g.Shard), started: time.Now(), trailing: raft.DefaultConfig().TrailingLogs,
+		logger: s.cfg.Logger.With("shard", g.Shard), started: time.Now(),
 	}
+	r.trailing.Store(raft.DefaultConfig().TrailingLogs)
 	r.snapshots = snapshot.New(snapshot.Config{
 		Shard: g.Shard, Machine: m, State: s.cfg.Store, Log: r.logs, Votes: r.votes, Fatal: s.cfg.Fatal, Held: r.held, Free: s.cfg.Free,
 		Staged: r.askStaged, Apply: func(entries []fsm.Entry) []fsm.Result { return s.apply(m, entries) },

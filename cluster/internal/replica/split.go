@@ -47,8 +47,10 @@ func (r *Replica) Split(ctx context.Context, child sharding.Shard, first uint16)
 	if group == nil || !r.announced(group) {
 		return 0, "", peer.ErrNotReady
 	}
-	if c := r.child(child); c != nil {
-		return r.childLeads(ctx, c)
+	for _, c := range r.data.Children() {
+		if c.Shard == child {
+			return r.childLeads(ctx, &c)
+		}
 	}
 	servers, err := r.splittable(ctx, group)
 	if err != nil {
@@ -79,15 +81,6 @@ func (r *Replica) prepareSplit() error {
 	return errors.Join(r.data.Drain(), r.data.Drain()) // the second one moves what has arrived during the first
 }
 
-// child returns a child of the shard, or nil.
-func (r *Replica) child(shard sharding.Shard) *fsm.Child {
-	children := r.data.Children()
-	if i := slices.IndexFunc(children, func(c fsm.Child) bool { return c.Shard == shard }); i >= 0 {
-		return &children[i]
-	}
-	return nil
-}
-
 // absences records since when voters have failed all attempts to prepare a split, in one term.
 type absences struct {
 	term  uint64
@@ -110,7 +103,7 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 		return nil, err
 	}
 	commit := group.CommitIndex()
-	first, _, err := r.logBounds()
+	first, err := r.logs.FirstIndex()
 	if err != nil {
 		return nil, err
 	}

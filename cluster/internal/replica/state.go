@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/readindex"
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/sharding"
 )
@@ -116,3 +117,40 @@ func (r *Replica) checkTerm(a readindex.TermCheck) readindex.TermAnswer {
 
 // Promises returns the promises of the voters.
 func (r *Replica) Promises() *readindex.Promises { return &r.promises }
+
+// Status returns the replica's status.
+func (r *Replica) Status() coordinator.ShardStatus {
+	s := coordinator.ShardStatus{
+		Shard: r.shard, Role: "stopped",
+		First: r.group.Range.First, LastSlot: r.group.Range.Last,
+		Applied: r.machine.Position().Index,
+	}
+	if r.data != nil {
+		for _, c := range r.data.Children() {
+			s.LastSlot = min(s.LastSlot, c.Slots.First-1)
+		}
+	}
+	s.Reads, s.Writes = r.load.rates()
+	s.Snapshot, _ = r.snapshots.Covered()
+	s.Received = uint64(r.cfg.Store.StagedBytes(r.shard))
+	if err := r.Quarantined(); err != nil {
+		s.Role, s.Reason = "quarantined", err.Error()
+	}
+	group := r.raft.Load()
+	if group == nil {
+		return s
+	}
+	switch group.State() {
+	case raft.Leader:
+		s.Role = "leader"
+	case raft.Follower:
+		s.Role = "follower"
+	case raft.Candidate:
+		s.Role = "candidate"
+	}
+	s.Leader, s.Term, s.Voters = r.Leader(), group.CurrentTerm(), datadir.NodesOf(r.Voters())
+	s.Nonvoters = datadir.NodesOf(r.serversWith(raft.Nonvoter))
+	s.Voteless = !slices.Contains(r.Voters(), r.self)
+	s.Last, s.Commit = group.LastIndex(), group.CommitIndex()
+	return s
+}

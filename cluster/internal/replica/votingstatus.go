@@ -50,7 +50,7 @@ func (r *Replica) prepareVotingStatus() error {
 
 // fresh reports whether this replica has never written anything.
 func (r *Replica) fresh() (bool, error) {
-	_, last, err := r.logBounds()
+	last, err := r.logs.LastIndex()
 	if err != nil || last > 0 || r.machine.Position().Index > 0 {
 		return false, err
 	}
@@ -115,19 +115,4 @@ func (r *Replica) qualifies(ctx context.Context, group *raft.Raft) bool {
 	defer cancel()
 	due, err := r.catchUpTarget(ctx)
 	return err == nil && group.CommitIndex() >= due
-}
-
-// reload passes the replica's election time-out to Raft.
-func (r *Replica) reload(group *raft.Raft) error {
-	r.reloading.Lock()
-	defer r.reloading.Unlock()
-	return group.ReloadConfig(reloadable(r.trailing, r.currentElectionTimeout()))
-}
-
-// reloadTrailing sets how many entries Raft keeps behind a snapshot.
-func (r *Replica) reloadTrailing(group *raft.Raft, entries uint64) error {
-	r.reloading.Lock()
-	defer r.reloading.Unlock()
-	r.trailing = entries
-	return group.ReloadConfig(reloadable(r.trailing, r.currentElectionTimeout()))
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -151,7 +152,7 @@ func (s *Store) List() ([]*raft.SnapshotMeta, error) {
 // is empty: Restore finds the state in the staging area.
 func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if id == idStaged {
-		return meta(s.staged, idStaged), io.NopCloser(emptyStream{}), nil
+		return meta(s.staged, idStaged), io.NopCloser(strings.NewReader("")), nil
 	}
 	note := s.taken.Load()
 	if id != idTaken || note == nil {
@@ -159,10 +160,6 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	}
 	return meta(note, idTaken), &transfer{s: s, least: note.Index}, nil
 }
-
-type emptyStream struct{}
-
-func (emptyStream) Read([]byte) (int, error) { return 0, io.EOF }
 
 // takeLocal makes a snapshot of this node the current one.
 func (s *Store) takeLocal(note *datadir.SnapshotNote) error {
