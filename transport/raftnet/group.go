@@ -2,6 +2,7 @@ package raftnet
 
 import (
 	"errors"
+	"io"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -26,18 +27,18 @@ type Group struct {
 	stop     chan struct{}  // closed by end
 	work     sync.WaitGroup // serve, and snapshots in progress
 
-	leaderCommit uint64 // the highest commit index that a leader has sent; only for serve
+	leaderCommit uint64      // the highest commit index that a leader has sent; only for serve
+	installing   atomic.Bool // a snapshot is being received
 
-	mu         sync.Mutex
-	closed     bool
-	installing bool                                   // a snapshot is being received
-	calls      map[uint64]*call                       // calls waiting for an answer, by sequence number
-	committed  map[raft.ServerAddress]uint64          // highest commit index sent to each server
-	beats      map[raft.ServerAddress]chan beatAnswer // see beatAnswers
-	unsynced   uint64                                 // see Unsynced
-	held       []heldAnswer
-	pipelines  map[*pipeline]bool // those that have not ended
-	changed    *sync.Cond         // signals that unsynced, closed or a pipeline has changed
+	mu        sync.Mutex
+	closed    bool
+	calls     map[uint64]*call                       // calls waiting for an answer, by sequence number
+	committed map[raft.ServerAddress]uint64          // highest commit index sent to each server
+	beats     map[raft.ServerAddress]chan heldAnswer // see beatAnswers
+	unsynced  uint64                                 // see Unsynced
+	held      []heldAnswer
+	pipelines map[*pipeline]bool // those that have not ended
+	changed   *sync.Cond         // signals that unsynced, closed or a pipeline has changed
 }
 
 var (
@@ -73,7 +74,7 @@ func newGroup(n *Net, shard uint32) *Group {
 		stop:      make(chan struct{}),
 		calls:     make(map[uint64]*call),
 		committed: make(map[raft.ServerAddress]uint64),
-		beats:     make(map[raft.ServerAddress]chan beatAnswer),
+		beats:     make(map[raft.ServerAddress]chan heldAnswer),
 		pipelines: make(map[*pipeline]bool),
 		promise:   promise{until: time.Now().Add(PromiseTime)},
 	}
@@ -292,21 +293,31 @@ func (g *Group) serve() {
 			continue
 		}
 		g.admitCandidate(in.command)
-		answer := make(chan raft.RPCResponse, 1) // buffered, so that Raft never waits
-		select {
-		case g.consumer <- raft.RPC{Command: in.command, RespChan: answer}:
-		case <-g.stop:
+		resp, err := g.askRaft(in.command, nil)
+		if err != nil {
 			return
 		}
-		select {
-		case resp := <-answer:
-			if electoral(in.kind) {
-				g.elected()
-			}
-			g.reply(in, resp)
-		case <-g.stop:
-			return
+		if electoral(in.kind) {
+			g.elected()
 		}
+		g.reply(in, resp)
+	}
+}
+
+// askRaft passes a request to Raft and waits for its answer. It fails only if the group ends. Only
+// snapshots have data.
+func (g *Group) askRaft(command any, data io.Reader) (raft.RPCResponse, error) {
+	answer := make(chan raft.RPCResponse, 1) // buffered, so that Raft never waits
+	select {
+	case g.consumer <- raft.RPC{Command: command, Reader: data, RespChan: answer}:
+	case <-g.stop:
+		return raft.RPCResponse{}, raft.ErrTransportShutdown
+	}
+	select {
+	case resp := <-answer:
+		return resp, nil
+	case <-g.stop:
+		return raft.RPCResponse{}, raft.ErrTransportShutdown
 	}
 }
 

@@ -15,12 +15,6 @@ import (
 // heartbeat also succeeds with the late answer to an earlier one, and a leader stays as long as
 // answers keep arriving. Reads do not rely on heartbeats: package readindex confirms them.
 
-// beatAnswer is the answer to a heartbeat.
-type beatAnswer struct {
-	call *call
-	msg  any
-}
-
 // beat sends a heartbeat, and waits for the answer to it or to an earlier one of the same term.
 func (g *Group) beat(target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	answers := g.beatAnswers(target)
@@ -30,7 +24,7 @@ func (g *Group) beat(target raft.ServerAddress, args *raft.AppendEntriesRequest,
 		case <-answers: // an older answer
 		default:
 		}
-		answers <- beatAnswer{c, msg}
+		answers <- heldAnswer{c, msg}
 	}
 	own, err := g.start(target, args, d)
 	if err != nil {
@@ -62,11 +56,11 @@ func (g *Group) beat(target raft.ServerAddress, args *raft.AppendEntriesRequest,
 
 // beatAnswers returns the channel for a server's answers to heartbeats. It holds one, which may
 // arrive between two heartbeats.
-func (g *Group) beatAnswers(target raft.ServerAddress) chan beatAnswer {
+func (g *Group) beatAnswers(target raft.ServerAddress) chan heldAnswer {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.beats[target] == nil {
-		g.beats[target] = make(chan beatAnswer, 1)
+		g.beats[target] = make(chan heldAnswer, 1)
 	}
 	return g.beats[target]
 }

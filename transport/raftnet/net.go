@@ -1,13 +1,13 @@
 package raftnet
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -94,9 +94,7 @@ func (c *Config) validate() error {
 	if c.Refuses == nil {
 		c.Refuses = func(uint32) error { return nil }
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return nil
 }
 
@@ -138,9 +136,7 @@ func Open(cfg Config) (*Net, error) {
 	// Sequence numbers begin with a random 64-bit number. Raft counts a granted vote without
 	// checking its term, so an answer to a call from before a restart must not match a call of this
 	// process.
-	var start [8]byte
-	rand.Read(start[:]) // never fails: see crypto/rand
-	n.seq.Store(binary.BigEndian.Uint64(start[:]))
+	n.seq.Store(rand.Uint64())
 	return n, nil
 }
 
@@ -220,9 +216,6 @@ func (n *Net) detach(g *Group) {
 		delete(n.groups, g.shard)
 	}
 }
-
-// Stats is a copy of the counters.
-func (n *Net) Stats() Stats { return n.count.stats() }
 
 // Receive handles one message from an authenticated peer; it is the transport's Config.Receive. It
 // does not block, and keeps msg, because the entries that Raft gets are slices of it. Messages that

@@ -92,17 +92,12 @@ func (g *Group) elected() {
 
 // awaitPromise waits until no promise prevents this replica from asking for votes.
 func (g *Group) awaitPromise() error {
-	for {
-		g.promise.mu.Lock()
-		d := g.promise.left()
-		g.promise.mu.Unlock()
-		if d <= 0 {
-			return nil
-		}
+	for d := g.Promised(); d > 0; d = g.Promised() {
 		if !g.sleep(d) {
 			return raft.ErrTransportShutdown
 		}
 	}
+	return nil
 }
 
 // sleep waits for d. It returns false if the group ends first.
@@ -113,4 +108,14 @@ func (g *Group) sleep(d time.Duration) bool {
 	case <-g.stop:
 		return false
 	}
+}
+
+// Campaign makes the replica stand for election at once, as in a leadership transfer: without an
+// election time-out or a pre-vote. It waits until a promise has ended. The caller must have made
+// sure that the leader is gone, and that this replica is a voting follower.
+func (g *Group) Campaign() {
+	self := []byte(g.net.cfg.Self)
+	g.accept(inbound{source: g.net.cfg.Self, kind: kindTimeoutNow, command: &raft.TimeoutNowRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self},
+	}})
 }

@@ -74,7 +74,7 @@ func (g *Group) sendSnapshot(target raft.ServerAddress, args *raft.InstallSnapsh
 	msg, err := g.awaitAnswer(conn, target, seq, wait)
 	switch f, refused := msg.(*failure); {
 	case refused:
-		return nil, fmt.Errorf("raftnet: %s refused: %q", target, f.text)
+		return nil, f.errorFrom(target)
 	case err != nil && sendErr != nil:
 		return nil, fmt.Errorf("raftnet: snapshot for %s: %w", target, sendErr)
 	case err != nil:
@@ -138,7 +138,7 @@ func (g *Group) awaitAnswer(conn net.Conn, target raft.ServerAddress, seq uint64
 	if err != nil {
 		return nil, err
 	}
-	if age := time.Since(sent); age > wait { // see call.wait
+	if age := time.Since(sent); age > wait { // see call.check
 		g.net.count.late.Add(1)
 		return nil, fmt.Errorf("it is %v old, want at most %v", age, wait)
 	}
@@ -246,10 +246,16 @@ func (r refusable) Read(b []byte) (int, error) {
 
 // install receives a snapshot and makes Raft install it. When the group ends, conn is closed.
 func (g *Group) install(req *raft.InstallSnapshotRequest, data io.Reader, conn net.Conn) (raft.RPCResponse, error) {
-	if err := g.beginInstall(); err != nil {
-		return raft.RPCResponse{}, err
+	if !g.enter() {
+		return raft.RPCResponse{}, raft.ErrTransportShutdown
 	}
-	defer g.endInstall()
+	defer g.work.Done()
+	// Two streams for one replica are from two leaders, one of which has been deposed, or from one
+	// leader that has given up the first stream.
+	if !g.installing.CompareAndSwap(false, true) {
+		return raft.RPCResponse{}, fmt.Errorf("busy: another snapshot of shard %d is being installed", g.shard)
+	}
+	defer g.installing.Store(false)
 	defer g.atEnd(func() { closeStream(conn) })()
 	staged, err := g.net.cfg.Stage(g.shard, req.LastLogIndex, req.LastLogTerm, refusable{data, g})
 	if err != nil {
@@ -257,7 +263,10 @@ func (g *Group) install(req *raft.InstallSnapshotRequest, data io.Reader, conn n
 	}
 	defer staged.Release()
 	for {
-		resp, err := g.offer(req, staged.Token)
+		local := *req
+		local.Size = int64(len(staged.Token))
+		g.awaitSynced(req.LastLogIndex)
+		resp, err := g.askRaft(&local, bytes.NewReader(staged.Token)) // bypasses the inbox
 		answer, ok := resp.Response.(*raft.InstallSnapshotResponse)
 		if err != nil || resp.Error != nil || !ok || answer.Success || answer.Term <= req.Term {
 			return resp, err
@@ -273,48 +282,6 @@ func (g *Group) install(req *raft.InstallSnapshotRequest, data io.Reader, conn n
 		later.Term, later.Leader, later.ID, later.Addr = answer.Term, nil, nil, nil
 		req = &later
 	}
-}
-
-// offer passes a staged snapshot to Raft, bypassing the inbox, and waits for its answer.
-func (g *Group) offer(req *raft.InstallSnapshotRequest, token []byte) (raft.RPCResponse, error) {
-	local := *req
-	local.Size = int64(len(token))
-	g.awaitSynced(req.LastLogIndex)
-	answer := make(chan raft.RPCResponse, 1) // buffered, so that Raft never waits
-	select {
-	case g.consumer <- raft.RPC{Command: &local, Reader: bytes.NewReader(token), RespChan: answer}:
-	case <-g.stop:
-		return raft.RPCResponse{}, raft.ErrTransportShutdown
-	}
-	select {
-	case resp := <-answer:
-		return resp, nil
-	case <-g.stop:
-		return raft.RPCResponse{}, raft.ErrTransportShutdown
-	}
-}
-
-// beginInstall admits one snapshot at a time. Two streams for one replica are from two leaders, one
-// of which has been deposed, or from one leader that has given up the first stream.
-func (g *Group) beginInstall() error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.closed {
-		return raft.ErrTransportShutdown
-	}
-	if g.installing {
-		return fmt.Errorf("busy: another snapshot of shard %d is being installed", g.shard)
-	}
-	g.installing = true
-	g.work.Add(1)
-	return nil
-}
-
-func (g *Group) endInstall() {
-	g.mu.Lock()
-	g.installing = false
-	g.mu.Unlock()
-	g.work.Done()
 }
 
 func (n *Net) answerSnapshot(conn net.Conn, to raft.ServerAddress, rec record, resp raft.RPCResponse) {

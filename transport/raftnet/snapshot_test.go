@@ -216,9 +216,7 @@ func TestFailedSnapshotIsNotInstalled(t *testing.T) {
 		if s := p.n2.Stats(); s.SnapshotsReceived != 0 || s.DroppedMalformed != 0 {
 			t.Errorf("n2 counted %d snapshots and %d malformed", s.SnapshotsReceived, s.DroppedMalformed)
 		}
-		p.g2.mu.Lock()
-		defer p.g2.mu.Unlock()
-		if p.g2.installing || len(p.n2.taking) != 0 {
+		if p.g2.installing.Load() || len(p.n2.taking) != 0 {
 			t.Error("the places of failed snapshots are still taken")
 		}
 	})

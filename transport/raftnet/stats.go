@@ -41,7 +41,9 @@ type counters struct {
 	snapshotsRefused                                       atomic.Uint64
 }
 
-func (c *counters) stats() Stats {
+// Stats returns a copy of the counters.
+func (n *Net) Stats() Stats {
+	c := &n.count
 	return Stats{
 		MessagesSent:     c.messagesSent.Load(),
 		FramesSent:       c.framesSent.Load(),

@@ -9,7 +9,8 @@ import "slices"
 // machine gets ahead of its log, another leader's entries are withheld until the local entries at
 // the same indexes are durable.
 
-// heldAnswer is an answer that waits until the entries of its call are durable.
+// heldAnswer is an answer that waits until the entries of its call are durable or, if it answers a
+// heartbeat, until Group.beat takes it.
 type heldAnswer struct {
 	call *call
 	msg  any
