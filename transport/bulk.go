@@ -156,12 +156,10 @@ func (d *outboundConn) retireUnused() {
 // serveBulk accepts a bulk stream and passes it to the handler, or resets it.
 func (a *inboundConn) serveBulk(s stream) {
 	draining, ok := a.claim(streamBulk, maxBulkStreams, nil)
+	code := resetTooMany
 	if ok {
 		defer a.unclaim(streamBulk)
-	}
-	code := resetUnwanted
-	if !ok {
-		code = resetTooMany
+		code = resetUnwanted
 	}
 	if !ok || draining || a.t.cfg.Bulk == nil {
 		a.t.stats.refusedBulk.Add(1)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/manykv/manykv/internal/wait"
@@ -55,12 +56,8 @@ func (c *Config) readCertFiles(ctx context.Context) (certFiles, error) {
 func (c *Config) readSteady(ctx context.Context, known ...certFiles) (certFiles, error) {
 	files, err := c.readCertFiles(ctx)
 	for range settleTries {
-		if err == nil {
-			for _, k := range known {
-				if files == k {
-					return files, nil
-				}
-			}
+		if err == nil && slices.Contains(known, files) {
+			return files, nil
 		}
 		if !wait.For(ctx, settleTime) {
 			return certFiles{}, context.Cause(ctx)

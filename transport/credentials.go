@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -24,16 +23,6 @@ type credentials struct {
 
 	overlap *overlap // with the previous credentials; nil: none
 	older   bool     // for peers that may still have old files: see forOldFiles
-}
-
-// loadCredentials reads credentials from files. The certificates may have expired: see usable.
-func loadCredentials(caFile, certFile, keyFile string) (*credentials, error) {
-	cfg := Config{CAFile: caFile, CertFile: certFile, KeyFile: keyFile}
-	files, err := cfg.readCertFiles(context.Background())
-	if err != nil {
-		return nil, err
-	}
-	return cfg.parseCredentials(files)
 }
 
 // parseCredentials makes the checks that peers would make, because an error message is most helpful
@@ -278,13 +267,9 @@ func (c *credentials) verifyChain(chain []*x509.Certificate, usage x509.ExtKeyUs
 
 // paths returns the chains from a certificate to our CAs that are valid at a time, at least one.
 func (c *credentials) paths(chain []*x509.Certificate, usage x509.ExtKeyUsage, at time.Time) ([][]*x509.Certificate, error) {
-	intermediates := x509.NewCertPool()
-	for _, cert := range chain[1:] {
-		intermediates.AddCert(cert)
-	}
 	return chain[0].Verify(x509.VerifyOptions{
 		Roots:         c.ca,
-		Intermediates: intermediates,
+		Intermediates: poolOf(chain[1:]),
 		KeyUsages:     []x509.ExtKeyUsage{usage},
 		CurrentTime:   at,
 	})

@@ -80,11 +80,9 @@ func (a *inboundConn) streams(kind streamKind) int {
 // dropIfUntrusted gives up the connection if our CAs do not vouch for the node at its other end. The next
 // caller dials a new one.
 func (l *link) dropIfUntrusted() (ending bool) {
-	l.mu.Lock()
-	conn := l.conn
-	l.mu.Unlock()
+	conn := l.up()
 	creds := l.t.creds.Load()
-	if conn == nil || !conn.alive() || conn.creds == creds {
+	if conn == nil || conn.creds == creds {
 		return false
 	}
 	if _, err := creds.everValid(conn.session.TLS().PeerCertificates, x509.ExtKeyUsageServerAuth); err == nil {

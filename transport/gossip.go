@@ -124,19 +124,6 @@ func (t *Transport) readPackets(s *socket) {
 	}
 }
 
-// ConnectedAt returns the address at which we are connected to a node, or "" if we are not.
-func (t *Transport) ConnectedAt(node string) string {
-	t.mu.Lock()
-	links := t.linksTo(node)
-	t.mu.Unlock()
-	for _, l := range links {
-		if conn := l.up(); conn != nil {
-			return unmapped(conn.session.RemoteAddr().String())
-		}
-	}
-	return ""
-}
-
 // DialStream opens a gossip stream to the node of our cluster at addr.
 func (t *Transport) DialStream(ctx context.Context, addr string) (net.Conn, error) {
 	if t.cfg.GossipKey == nil {
@@ -161,12 +148,11 @@ func (t *Transport) DialStream(ctx context.Context, addr string) (net.Conn, erro
 }
 
 // offerGossip sends a stream to the channel that Streams returns, or resets it.
-func (a *inboundConn) offerGossip(s stream) error {
+func (a *inboundConn) offerGossip(s stream) {
 	select {
 	case a.t.streams <- &streamConn{stream: s, session: a.session}: // without gossip the channel is nil, so the default is taken
 	default:
 		a.t.stats.droppedStreams.Add(1)
 		s.reset(resetPlain)
 	}
-	return nil
 }

@@ -178,10 +178,10 @@ func (a *inboundConn) serveKind(s stream) error {
 		return a.serveLane(s)
 	case streamBulk:
 		a.serveBulk(s)
-		return nil
 	default:
-		return a.offerGossip(s)
+		a.offerGossip(s)
 	}
+	return nil
 }
 
 func readHello(s stream) (streamKind, error) {

@@ -66,9 +66,7 @@ func newInbox(r io.Reader, stats *counters, admit func(header) (bool, error), ki
 		stats: stats,
 		open:  make(map[uint64]*partial),
 	}
-	if stream, ok := r.(readDeadliner); ok {
-		in.stream = stream
-	}
+	in.stream, _ = r.(readDeadliner)
 	return in
 }
 

@@ -130,7 +130,7 @@ func (t *Transport) relink(key linkKey, addr string, old *link) *link {
 // isAt reports whether the link is connected to an address.
 func (l *link) isAt(addr string) bool {
 	conn := l.up()
-	return conn != nil && unmapped(conn.session.RemoteAddr().String()) == addr
+	return conn != nil && peerAddr(conn.session) == addr
 }
 
 // linkAt returns the link to any node at an address.
@@ -189,16 +189,31 @@ func (t *Transport) Carrier() Carrier { return t.cfg.Carrier }
 // CarrierTo returns the carrier of calls and data to a node, or "" while there is no connection to
 // it.
 func (t *Transport) CarrierTo(node string) Carrier {
-	t.mu.Lock()
-	l := t.links[linkKey{purpose: forCalls, node: node}]
-	t.mu.Unlock()
-	if l == nil {
-		return ""
-	}
-	if conn := l.up(); conn != nil {
+	if conn := t.connTo(forCalls, node); conn != nil {
 		return conn.session.carrier()
 	}
 	return ""
+}
+
+// ConnectedAt returns the address at which we are connected to a node, or "" if we are not.
+func (t *Transport) ConnectedAt(node string) string {
+	for p := forCalls; p <= forBulk; p++ {
+		if conn := t.connTo(p, node); conn != nil {
+			return peerAddr(conn.session)
+		}
+	}
+	return ""
+}
+
+// connTo returns the connection to a node for a purpose, or nil if there is none. It does not dial.
+func (t *Transport) connTo(p purpose, node string) *outboundConn {
+	t.mu.Lock()
+	l := t.links[linkKey{purpose: p, node: node}]
+	t.mu.Unlock()
+	if l == nil {
+		return nil
+	}
+	return l.up()
 }
 
 func (l *link) String() string {

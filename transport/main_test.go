@@ -274,3 +274,13 @@ func (t *Transport) Forget(node string) {
 		l.close(codeForgotten, "address changed")
 	}
 }
+
+// loadCredentials reads credentials from files. The certificates may have expired: see usable.
+func loadCredentials(caFile, certFile, keyFile string) (*credentials, error) {
+	cfg := Config{CAFile: caFile, CertFile: certFile, KeyFile: keyFile}
+	files, err := cfg.readCertFiles(context.Background())
+	if err != nil {
+		return nil, err
+	}
+	return cfg.parseCredentials(files)
+}

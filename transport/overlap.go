@@ -133,13 +133,7 @@ func (t *Transport) credsFor(l *link) *credentials {
 	if l.purpose != forBulk || creds.overlap == nil {
 		return creds
 	}
-	t.mu.Lock()
-	calls := t.links[linkKey{purpose: forCalls, node: l.name}]
-	t.mu.Unlock()
-	if calls == nil {
-		return creds
-	}
-	if conn := calls.up(); conn != nil {
+	if conn := t.connTo(forCalls, l.name); conn != nil {
 		return creds.forPeer(conn.session.TLS().PeerCertificates)
 	}
 	return creds

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -209,7 +210,11 @@ func (t *Transport) warn(now time.Time) {
 // openCredentials reads the first credentials. A transport that only dials needs a valid
 // certificate, because nobody would notice that it waits for one.
 func (c *Config) openCredentials() (*credentials, error) {
-	creds, err := loadCredentials(c.CAFile, c.CertFile, c.KeyFile)
+	files, err := c.readCertFiles(context.Background())
+	if err != nil {
+		return nil, err
+	}
+	creds, err := c.parseCredentials(files)
 	if err != nil {
 		return nil, err
 	}

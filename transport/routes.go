@@ -148,15 +148,13 @@ func (t *Transport) callerAddr(node string) string {
 	if a == nil {
 		return ""
 	}
-	return a.listenAddr()
+	return peerAddr(a.session)
 }
 
-// listenAddr returns the address at which the caller accepts connections: nodes dial from there, or
-// announce it.
-func (a *inboundConn) listenAddr() string { return unmapped(a.session.RemoteAddr().String()) }
-
-// unmapped converts an IPv4-mapped IPv6 address to the IPv4 address.
-func unmapped(addr string) string {
+// peerAddr returns the address at which the other side of a session accepts connections: nodes dial
+// from there, or announce it. An IPv4-mapped IPv6 address is converted to the IPv4 address.
+func peerAddr(s session) string {
+	addr := s.RemoteAddr().String()
 	if a, err := netip.ParseAddrPort(addr); err == nil {
 		return netip.AddrPortFrom(a.Addr().Unmap(), a.Port()).String()
 	}
@@ -169,16 +167,16 @@ func unmapped(addr string) string {
 // running.
 func (t *Transport) recheckConnections(a *inboundConn) {
 	t.mu.Lock()
-	last, from := t.callers[a.peer.Name], a.listenAddr()
+	last, from := t.callers[a.peer.Name], peerAddr(a.session)
 	t.callers[a.peer.Name] = a
 	links := t.linksTo(a.peer.Name)
 	t.mu.Unlock()
-	moved := last == nil || last.listenAddr() != from
+	moved := last == nil || peerAddr(last.session) != from
 	for _, l := range links {
 		switch conn := l.up(); {
 		case conn == nil && moved && *l.addr.Load() != from:
 			l.restartAttempt()
-		case conn != nil && unmapped(conn.session.RemoteAddr().String()) != from:
+		case conn != nil && peerAddr(conn.session) != from:
 			t.group.Go(func() { conn.prove(proofWait, "silent, and you called from another address") })
 		}
 	}

@@ -57,10 +57,7 @@ func (t *Transport) serveTCP(listener *net.TCPListener) {
 func (t *Transport) awaitTCP(taken error) {
 	t.cfg.Logger.Warn("TCP port in use by another program: peers use QUIC, which uses more CPU time",
 		"addr", t.Addr().String(), "reason", taken, "do", "free the port, or listen on another one")
-	for {
-		if !wait.For(t.ctx, portEvery) {
-			return
-		}
+	for wait.For(t.ctx, portEvery) {
 		if listener, err := listenTCP(t.Addr()); err == nil {
 			t.cfg.Logger.Info("TCP port available: peers use it from now on", "addr", t.Addr().String())
 			t.serveTCP(listener)

@@ -318,9 +318,8 @@ func (s *tcpStream) drain() {
 // separately; gatherConn sends the records of one chunk together.
 type gatherConn struct {
 	net.Conn
-	mu      sync.Mutex
-	holding bool
-	held    *[]byte
+	mu   sync.Mutex
+	held *[]byte // the records between gather and flush; otherwise nil
 }
 
 var gathered = sync.Pool{New: func() any { b := make([]byte, 0, batchBytes+4<<10); return &b }}
@@ -328,13 +327,13 @@ var gathered = sync.Pool{New: func() any { b := make([]byte, 0, batchBytes+4<<10
 func (c *gatherConn) gather() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.holding, c.held = true, gathered.Get().(*[]byte)
+	c.held = gathered.Get().(*[]byte)
 }
 
 func (c *gatherConn) Write(b []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.holding {
+	if c.held == nil {
 		return c.Conn.Write(b)
 	}
 	*c.held = append(*c.held, b...)
@@ -349,7 +348,7 @@ func (c *gatherConn) flush() error {
 		*c.held = (*c.held)[:0]
 		gathered.Put(c.held)
 	}
-	c.holding, c.held = false, nil
+	c.held = nil
 	return err
 }
 

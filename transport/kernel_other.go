@@ -15,3 +15,6 @@ func unacknowledged(net.Conn) int { return 0 }
 
 // hungUp returns false for unknown.
 func hungUp(net.Conn) bool { return false }
+
+// receiveBuffer returns 0 for unknown: the advice on what to set is for Linux.
+func receiveBuffer(net.Conn) int { return 0 }

@@ -38,9 +38,20 @@ func hungUp(conn net.Conn) (gone bool) {
 	return gone
 }
 
+// receiveBuffer returns the size of a socket's receive buffer in the kernel, including the kernel's
+// own overhead, or 0 if it is unknown.
+func receiveBuffer(conn net.Conn) (bytes int) {
+	withSocket(conn, func(fd int) {
+		if n, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF); err == nil {
+			bytes = n
+		}
+	})
+	return bytes
+}
+
 func withSocket(conn net.Conn, f func(fd int)) {
-	if tcp, ok := conn.(syscall.Conn); ok {
-		if raw, err := tcp.SyscallConn(); err == nil {
+	if sys, ok := conn.(syscall.Conn); ok {
+		if raw, err := sys.SyscallConn(); err == nil {
 			_ = raw.Control(func(fd uintptr) { f(int(fd)) }) // this fails if the connection has ended
 		}
 	}
