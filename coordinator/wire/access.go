@@ -88,9 +88,5 @@ func refuse(method byte, request []byte, why error) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := NewAnswer(nil, nil, len(q.Parts))
-	for i := range q.Parts {
-		w.Part(&PartAnswer{Shard: q.Parts[i].Shard, Verdict: Verdict{Status: StatusRefused, Code: kv.CodeOf(why), Detail: why.Error()}})
-	}
-	return w.Bytes(), nil
+	return RefuseParts(nil, q, nil, Verdict{Status: StatusRefused, Code: kv.CodeOf(why), Detail: why.Error()}), nil
 }

@@ -121,6 +121,15 @@ func NewAnswer(buf []byte, m *sharding.Map, n int) *AnswerWriter {
 	return w
 }
 
+// RefuseParts returns an answer that gives every part of a request the same verdict. buf and m are as in NewAnswer.
+func RefuseParts(buf []byte, q *Request, m *sharding.Map, v Verdict) []byte {
+	w := NewAnswer(buf, m, len(q.Parts))
+	for i := range q.Parts {
+		w.Part(&PartAnswer{Shard: q.Parts[i].Shard, Verdict: v})
+	}
+	return w.Bytes()
+}
+
 // Part appends a part without items.
 func (w *AnswerWriter) Part(p *PartAnswer) {
 	w.OpenPart(p)

@@ -223,8 +223,10 @@ func BatchOutcome(request, answer []byte) (op Op, code kv.Code, ok bool) {
 func AppendFailure(dst []byte, err error) []byte {
 	dst = append(dst, Version, byte(kv.CodeOf(err)))
 	detail := ""
-	if err != nil {
-		detail = Cause(err).Error()
+	if batch, ok := errors.AsType[*kv.BatchError](err); ok {
+		detail = batch.Err.Error() // without the counts, which the receiver adds itself
+	} else if err != nil {
+		detail = err.Error()
 	}
 	return kv.AppendString(dst, detail)
 }
@@ -232,12 +234,4 @@ func AppendFailure(dst []byte, err error) []byte {
 // DecodeFailure reads what AppendFailure wrote.
 func DecodeFailure(d *kv.Decoder) (code kv.Code, detail string) {
 	return kv.Code(d.U8()), d.String()
-}
-
-// Cause returns the cause of a failed batch without its counts, which the receiver adds itself.
-func Cause(err error) error {
-	if batch, ok := errors.AsType[*kv.BatchError](err); ok {
-		return batch.Err
-	}
-	return err
 }

@@ -39,14 +39,8 @@ const (
 )
 
 // OptionFlags returns the flags for a bucket's options.
-func OptionFlags(o kv.BucketOptions) (flags uint64) {
-	if o.HashTags {
-		flags |= WithHashTags
-	}
-	if o.Ordered {
-		flags |= WithOrder
-	}
-	return flags
+func OptionFlags(o kv.BucketOptions) uint64 {
+	return uint64(flagIf(o.HashTags, WithHashTags) | flagIf(o.Ordered, WithOrder))
 }
 
 // InfoID returns the ID of the answer to info: shards that are indexing u32 · flags of the options u32.

@@ -65,3 +65,11 @@ func decodeKeys(d *kv.Decoder, most *int) []string {
 
 // NoSuchMethod begins a node's error for a method that it does not support.
 const NoSuchMethod = "no such method"
+
+// flagIf returns flag if set is true, and otherwise 0.
+func flagIf(set bool, flag byte) byte {
+	if set {
+		return flag
+	}
+	return 0
+}

@@ -125,16 +125,7 @@ func decodeMax(d *kv.Decoder) int {
 func (r *Request) AppendHeader(dst []byte, n int) []byte {
 	dst = append(dst, Version)
 	dst = binary.BigEndian.AppendUint64(dst, r.Epoch)
-	flags := byte(0)
-	if r.AnyReplica {
-		flags |= anyReplica
-	}
-	if r.KnowsSplits {
-		flags |= knowsSplits
-	}
-	if r.Positions {
-		flags |= positions
-	}
+	flags := flagIf(r.AnyReplica, anyReplica) | flagIf(r.KnowsSplits, knowsSplits) | flagIf(r.Positions, positions)
 	dst = append(dst, byte(r.Op), flags)
 	dst = binary.BigEndian.AppendUint64(dst, r.Bucket)
 	return binary.AppendUvarint(dst, uint64(n))

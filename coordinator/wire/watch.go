@@ -80,17 +80,8 @@ func (r *WatchRequest) Append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(append(dst, Version), r.Bucket)
 	dst = kv.AppendString(dst, r.Prefix)
 	dst = binary.BigEndian.AppendUint32(dst, uint32(r.Wait.Milliseconds()))
-	most := uint32(r.Most) &^ keysOnly
-	if r.KeysOnly {
-		most |= keysOnly
-	}
-	flags := byte(0)
-	if r.Forwards {
-		flags |= watchForwards
-	}
-	if r.Shards > 0 {
-		flags |= watchShards
-	}
+	most := uint32(r.Most)&^keysOnly | uint32(flagIf(r.KeysOnly, keysOnly))
+	flags := flagIf(r.Forwards, watchForwards) | flagIf(r.Shards > 0, watchShards)
 	dst = append(binary.BigEndian.AppendUint32(dst, most), flags)
 	dst = binary.AppendUvarint(dst, uint64(len(r.Parts)))
 	for _, p := range r.Parts {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
@@ -37,13 +38,13 @@ func (s *Server) serveRequest(ctx context.Context, q *wire.Request, t *timing) [
 	switch {
 	case m == nil:
 		t.record(OutcomeUnavailable)
-		return refuseAll(q, nil, wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeUnavailable, Detail: "node " + string(s.cfg.Name) + " has no map of that epoch yet"})
+		return wire.RefuseParts(takeAnswerBuffer(), q, nil, wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeUnavailable, Detail: "node " + string(s.cfg.Name) + " has no map of that epoch yet"})
 	case m.Epoch > q.Epoch && !s.routedRight(q):
 		t.record(OutcomeRedirected)
 		if !q.KnowsSplits {
 			m = m.View()
 		}
-		return refuseAll(q, m, wire.Verdict{Status: wire.StatusStaleMap})
+		return wire.RefuseParts(takeAnswerBuffer(), q, m, wire.Verdict{Status: wire.StatusStaleMap})
 	case m.Lanes > 0 && (!q.KnowsSplits || s.ownedByChild(m, q)):
 		answer, age := s.cfg.Coordinator.Relay(ctx, m, q)
 		t.age = age
@@ -107,4 +108,35 @@ func (s *Server) awaitLeaders(ctx context.Context, q *wire.Request) {
 			r.AwaitLeader(ctx)
 		}
 	}
+}
+
+// readPart is a part of a read being served.
+type readPart struct {
+	r      Replica
+	part   *wire.Part
+	number int                     // position of the part in the request
+	begun  *readindex.Confirmation // set if this node leads
+	index  uint64
+	follow bool             // this node is a follower, and answers only if it is close behind the leader
+	answer *wire.PartAnswer // set if this node does not serve the part
+}
+
+func (rd *readPart) refuse(a wire.PartAnswer) {
+	a.Shard = rd.part.Shard
+	rd.answer = &a
+}
+
+// refusal returns the answer for a refused part, for which nothing was done.
+func refusal(code kv.Code, why error) wire.PartAnswer {
+	return wire.PartAnswer{Verdict: wire.Verdict{Status: wire.StatusRefused, Code: code, Detail: why.Error()}}
+}
+
+// notLeader returns the answer for a part whose shard this node cannot serve.
+func (s *Server) notLeader(r Replica) wire.PartAnswer {
+	s.cfg.Redirected()
+	a := wire.PartAnswer{Verdict: wire.Verdict{Status: wire.StatusNotLeader}}
+	if r != nil {
+		a.Shard, a.Leader = r.Shard(), r.Leader()
+	}
+	return a
 }

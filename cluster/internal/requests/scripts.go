@@ -86,12 +86,11 @@ func (s *Server) askForScripts(ctx context.Context, sha string, answered func(so
 	}
 	request := kv.AppendString([]byte{peer.WireVersion}, sha)
 	errs := make([]error, len(m.Nodes))
-	wait.Each(slices.All(m.Nodes), func(i int, _ sharding.Node) {
-		id := m.Nodes[i].ID
-		if id == s.cfg.Name {
+	wait.Each(slices.All(m.Nodes), func(i int, node sharding.Node) {
+		if node.ID == s.cfg.Name {
 			return
 		}
-		b, known, err := s.cfg.Peers.CallNewer(ctx, id, peer.MethodScripts, request)
+		b, known, err := s.cfg.Peers.CallNewer(ctx, node.ID, peer.MethodScripts, request)
 		if !known {
 			return
 		}
@@ -103,7 +102,7 @@ func (s *Server) askForScripts(ctx context.Context, sha string, answered func(so
 			}
 		}
 		if err != nil {
-			errs[i] = fmt.Errorf("node %s: %w", id, err)
+			errs[i] = fmt.Errorf("node %s: %w", node.ID, err)
 		}
 	})
 	return errors.Join(errs...)
