@@ -99,10 +99,7 @@ const (
 // NewerMap asks nodes for a map newer than epoch, a few at a time, until one answers. It begins
 // with connected nodes. It returns nil if the nodes that answered have none, and an error if no
 // node answered.
-func NewerMap(
-	ctx context.Context, nodes []sharding.NodeID, epoch uint64, connected func(sharding.NodeID) bool,
-	call func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error),
-) (*sharding.Map, error) {
+func NewerMap(ctx context.Context, nodes []sharding.NodeID, epoch uint64, connected func(sharding.NodeID) bool, call CallFunc) (*sharding.Map, error) {
 	var near, far []sharding.NodeID
 	for _, i := range rand.Perm(len(nodes)) {
 		if connected(nodes[i]) {
@@ -135,10 +132,7 @@ func AskMap(epoch uint64, call func(request []byte) ([]byte, error)) (*sharding.
 }
 
 // newerMapOf asks some nodes at the same time.
-func newerMapOf(
-	ctx context.Context, nodes []sharding.NodeID, epoch uint64,
-	call func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error),
-) (*sharding.Map, error) {
+func newerMapOf(ctx context.Context, nodes []sharding.NodeID, epoch uint64, call CallFunc) (*sharding.Map, error) {
 	ctx, cancel := context.WithTimeout(ctx, mapTimeout)
 	defer cancel()
 	type answer struct {

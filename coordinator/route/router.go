@@ -17,11 +17,14 @@ import (
 	"github.com/manykv/manykv/transport"
 )
 
+// CallFunc sends a request to a node and returns its answer.
+type CallFunc = func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
+
 // Config configures a Router. See coordinator.Config for the fields.
 type Config struct {
 	Self           sharding.NodeID
 	Serve          func(ctx context.Context, method byte, request []byte) ([]byte, error)
-	Call           func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
+	Call           CallFunc
 	FetchMap       func(ctx context.Context, epoch uint64) (*sharding.Map, error)
 	AttemptTimeout time.Duration
 }
