@@ -27,7 +27,7 @@ func NewDecoder(b []byte) *Decoder { return &Decoder{b: b} }
 func NewVersioned(b []byte, what string, want uint8) *Decoder {
 	d := NewDecoder(b)
 	if v := d.U8(); v != want {
-		d.fail("%s version %d, want %d", what, v, want)
+		d.Fail("%s version %d, want %d", what, v, want)
 	}
 	return d
 }
@@ -38,7 +38,7 @@ func (d *Decoder) Err() error { return d.err }
 // Finish returns the first error, or an error if bytes are left over.
 func (d *Decoder) Finish() error {
 	if d.err == nil && d.off != len(d.b) {
-		d.fail("%d bytes are left over", len(d.b)-d.off)
+		d.Fail("%d bytes are left over", len(d.b)-d.off)
 	}
 	return d.err
 }
@@ -50,9 +50,7 @@ func (d *Decoder) Left() int { return len(d.b) - d.off }
 func (d *Decoder) Rest() []byte { return d.take(d.Left(), "rest") }
 
 // Fail records an error at the current offset, for checks that the caller makes.
-func (d *Decoder) Fail(format string, args ...any) { d.fail(format, args...) }
-
-func (d *Decoder) fail(format string, args ...any) {
+func (d *Decoder) Fail(format string, args ...any) {
 	if d.err == nil {
 		d.err = fmt.Errorf("%w at byte %d of %d: %s", ErrMalformed, d.off, len(d.b), fmt.Sprintf(format, args...))
 	}
@@ -61,7 +59,7 @@ func (d *Decoder) fail(format string, args ...any) {
 
 func (d *Decoder) take(n int, what string) []byte {
 	if n > d.Left() {
-		d.fail("%s needs %d bytes, %d are left", what, n, d.Left())
+		d.Fail("%s needs %d bytes, %d are left", what, n, d.Left())
 	}
 	if d.err != nil {
 		return nil
@@ -107,7 +105,7 @@ func (d *Decoder) U64() uint64 {
 func (d *Decoder) Bool() bool {
 	v := d.U8()
 	if v > 1 {
-		d.fail("a flag is %d, want 0 or 1", v)
+		d.Fail("a flag is %d, want 0 or 1", v)
 	}
 	return v == 1
 }
@@ -116,7 +114,7 @@ func (d *Decoder) Bool() bool {
 func (d *Decoder) Uvarint() uint64 {
 	v, n := binary.Uvarint(d.b[d.off:])
 	if n <= 0 {
-		d.fail("a varint is cut short or overflows")
+		d.Fail("a varint is cut short or overflows")
 		return 0
 	}
 	d.off += n
@@ -127,7 +125,7 @@ func (d *Decoder) Uvarint() uint64 {
 func (d *Decoder) Bytes() []byte {
 	n := d.Uvarint()
 	if n > uint64(d.Left()) {
-		d.fail("a string of %d bytes, %d are left", n, d.Left())
+		d.Fail("a string of %d bytes, %d are left", n, d.Left())
 		return nil
 	}
 	return d.take(int(n), "string")
@@ -164,7 +162,7 @@ func (d *Decoder) Strings(n int) []string {
 func (d *Decoder) Count(itemBytes int) int {
 	n := d.Uvarint()
 	if n > uint64(d.Left()/itemBytes) {
-		d.fail("%d items of at least %d bytes, %d bytes are left", n, itemBytes, d.Left())
+		d.Fail("%d items of at least %d bytes, %d bytes are left", n, itemBytes, d.Left())
 		return 0
 	}
 	return int(n)
@@ -206,7 +204,7 @@ func (d *Decoder) Keys() []string {
 func (d *Decoder) Take32() []byte {
 	n := d.U32()
 	if uint64(n) > uint64(d.Left()) {
-		d.fail("a block of %d bytes, %d are left", n, d.Left())
+		d.Fail("a block of %d bytes, %d are left", n, d.Left())
 		return nil
 	}
 	return d.take(int(n), "block")

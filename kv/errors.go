@@ -129,9 +129,8 @@ func (c Code) Err(detail string) error {
 // Detail removes the text of base from the start of an error's text, so that an error received from
 // another node does not repeat it.
 func Detail(base error, text string) string {
-	prefix := base.Error() + ": "
-	if len(text) > len(prefix) && text[:len(prefix)] == prefix {
-		return text[len(prefix):]
+	if rest, ok := strings.CutPrefix(text, base.Error()+": "); ok && rest != "" {
+		return rest
 	}
 	return text
 }

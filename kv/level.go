@@ -3,6 +3,7 @@ package kv
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 )
 
@@ -41,10 +42,8 @@ func nameOf(names []string, n uint8, what string) string {
 
 // ParseLevel returns the level with the given name: "linearizable" (or ""), "lease" or "stale".
 func ParseLevel(name string) (Level, error) {
-	for l, n := range levels {
-		if n == name {
-			return Level(l), nil
-		}
+	if i := slices.Index(levels, name); i >= 0 {
+		return Level(i), nil
 	}
 	if name == "" {
 		return Linearizable, nil

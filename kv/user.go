@@ -122,7 +122,7 @@ func AppendGrants(dst []byte, grants Grants) []byte {
 func (d *Decoder) Grants() Grants {
 	n := d.Count(2)
 	if n > MaxGrants {
-		d.fail("%d grants of a user, at most %d are allowed", n, MaxGrants)
+		d.Fail("%d grants of a user, at most %d are allowed", n, MaxGrants)
 	}
 	if d.err != nil || n == 0 {
 		return nil
