@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
@@ -233,4 +234,23 @@ func (f rottenFile) ReadAt(b []byte, off int64) (int, error) {
 		}
 	}
 	return n, err
+}
+
+// If a shard's space is unknown after a restore, readers must fail, and not report its pairs as missing.
+func TestUnreadableSpaceIsFatal(t *testing.T) {
+	s, err := Open(Config{Dir: testDir, fs: vfs.NewMem(), Fatal: func(error) {}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := leading(t, s, 1)
+	if err := errors.Join(d.Drain(), s.db.Set(localKey(1, localSpace), []byte("?"), pebble.NoSync)); err != nil {
+		t.Fatal(err)
+	}
+	broken := d.locate()
+	if _, _, err := d.iterate(nil); broken == nil || !errors.Is(err, broken) || d.area.Load() == nil {
+		t.Fatalf("got %v with the area %v, want the error of locate (%v) and the old area", err, d.area.Load(), broken)
+	}
+	if err := s.Close(); !errors.Is(err, broken) {
+		t.Errorf("close: %v, want %v", err, broken)
+	}
 }

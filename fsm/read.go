@@ -280,6 +280,9 @@ func (d *Data) readable(bucket uint64) error {
 func (d *Data) iterate(o *pebble.IterOptions) (*pebble.Iterator, *area, error) {
 	d.ingesting.RLock()
 	defer d.ingesting.RUnlock()
+	if d.store.failed.Err() != nil { // see locate
+		return nil, nil, context.Cause(d.store.failed)
+	}
 	it, err := d.store.db.NewIter(o)
 	if err != nil {
 		return nil, nil, fmt.Errorf("fsm: reading shard %d: %w", d.shard, err)

@@ -113,13 +113,17 @@ func readArea(from pebble.Reader, shard sharding.Shard, rec *record) (*area, err
 	return a, nil
 }
 
-// locate finds the shard's area after its rows were replaced.
+// locate finds the shard's area after its rows were replaced. An error stops the store, because readers would
+// look for pairs in the wrong space, and take them for missing.
 func (d *Data) locate() error {
+	var a *area
 	rec, err := readRecord(d.store.db, d.shard)
-	if err != nil {
-		return err
+	if err == nil {
+		a, err = readArea(d.store.db, d.shard, &rec)
 	}
-	a, err := readArea(d.store.db, d.shard, &rec)
+	if err != nil {
+		return d.broken(err)
+	}
 	d.area.Store(a)
-	return err
+	return nil
 }

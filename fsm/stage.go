@@ -191,6 +191,9 @@ func (st *staging) move(all []resident) (err error) {
 	for _, path := range staged {
 		f, err := st.store.fs.Open(path)
 		if err != nil {
+			for _, opened := range files {
+				err = errors.Join(err, opened.Close())
+			}
 			return err
 		}
 		files = append(files, f) // closed by the iterator
