@@ -246,7 +246,7 @@ func (n *node) handle(ctx context.Context, _ transport.Identity, method byte, re
 	case wire.MethodNodes:
 		return n.serveNodes(request)
 	case wire.MethodHash:
-		shard, err := wire.DecodeHashRequest(request)
+		shard, err := wire.DecodeShardRequest(request)
 		return wire.HashAnswer{Index: 1, Term: 2, Hash: 3, Rows: uint64(shard)}.Append(nil), err
 	case wire.MethodStatus:
 		if n.status != nil {

@@ -84,7 +84,7 @@ func (c *Client) SplitShard(ctx context.Context, shard sharding.Shard) (child sh
 func (c *Client) Hash(ctx context.Context, node sharding.NodeID, shard sharding.Shard) (index, term, hash, rows uint64, err error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	b, err := c.callNode(ctx, node, wire.MethodHash, wire.AppendHashRequest(nil, shard))
+	b, err := c.callNode(ctx, node, wire.MethodHash, wire.AppendShardRequest(nil, shard))
 	var a wire.HashAnswer
 	if err == nil {
 		a, err = wire.DecodeHashAnswer(b)

@@ -154,7 +154,7 @@ func (n *Node) serveData(ctx context.Context, method byte, request []byte) ([]by
 
 // serveHash returns the hash of one replica's state, for which it reads all of that state.
 func (n *Node) serveHash(ctx context.Context, request []byte) ([]byte, error) {
-	shard, err := wire.DecodeHashRequest(request)
+	shard, err := wire.DecodeShardRequest(request)
 	if err != nil {
 		return nil, err
 	}

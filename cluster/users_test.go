@@ -257,8 +257,8 @@ func TestEveryMethodIsChecked(t *testing.T) {
 		wire.MethodBuckets:        wire.BucketRequest{Op: wire.ClientNew}.Append(nil),
 		wire.MethodForwardBuckets: wire.BucketRequest{Op: wire.BucketList}.Append(nil),
 		wire.MethodNodes:          wire.NodeRequest{Op: wire.NodeRemove, Node: "n1"}.Append(nil),
-		wire.MethodHash:           wire.AppendHashRequest(nil, sharding.Meta),
-		wire.MethodSplit:          wire.AppendSplitRequest(nil, 1),
+		wire.MethodHash:           wire.AppendShardRequest(nil, sharding.Meta),
+		wire.MethodSplit:          wire.AppendShardRequest(nil, 1),
 		wire.MethodUsers:          wire.UserRequest{Op: wire.UserList}.Append(nil),
 		wire.MethodBackup:         (&wire.BackupRequest{Op: wire.BackupCatalogue}).Append(nil),
 	}

@@ -1,16 +1,15 @@
 package coordinator
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -241,25 +240,13 @@ func shareOut(op wire.Op, p *wire.Part, shards []sharding.Group) ([]*part, error
 
 // askShares sends one request to each node and returns the answer to each share.
 func (c *Coordinator) askShares(ctx context.Context, t *route.Table, q *wire.Request, exchanges []*exchange) map[*part]*wire.PartAnswer {
-	var all sync.WaitGroup
-	for _, x := range exchanges {
-		slices.SortFunc(x.parts, func(a, b *part) int { return cmp.Compare(a.shard, b.shard) })
-		all.Go(func() {
-			r := writeRequest{parts: make([]writePart, len(x.parts))}
-			for i, p := range x.parts {
-				r.parts[i] = writePart{shard: p.shard, commands: p.sent}
-			}
-			key := writeKey{node: x.node, epoch: t.Map.Epoch, splits: true, op: q.Op, bucket: q.Bucket}
-			answers, err := c.sendWrites(ctx, key, []writeRequest{r}, true)
-			if x.err = err; err == nil {
-				x.answer = answers[0].Answer
-			}
-		})
-	}
-	all.Wait()
+	wait.Each(slices.All(exchanges), func(_ int, x *exchange) {
+		parts, _ := x.writeParts()
+		x.answer, x.err = c.ask(ctx, x.node, encodeWrites(writeKey{epoch: t.Map.Epoch, splits: true, op: q.Op, bucket: q.Bucket}, parts))
+	})
 	of := make(map[*part]*wire.PartAnswer)
 	for _, x := range exchanges {
-		if x.answer != nil && x.answer.Map != nil {
+		if x.err == nil && x.answer.Map != nil {
 			c.UseMap(x.answer.Map)
 		}
 		for i, p := range x.parts {

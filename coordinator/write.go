@@ -189,16 +189,9 @@ func (b *writeBatch) toSend(p *part) []*command {
 
 // send sends the commands for one node as one request. Small writes may share it (write_share.go).
 func (b *writeBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (*wire.Answer, error) {
-	slices.SortFunc(x.parts, func(a, b *part) int { return cmp.Compare(a.shard, b.shard) })
 	deadline, _ := ctx.Deadline() // sendAll has set a deadline
-	r := writeRequest{parts: make([]writePart, len(x.parts)), deadline: deadline, span: span}
-	size := 0
-	for i, p := range x.parts {
-		r.parts[i] = writePart{shard: p.shard, commands: p.sent}
-		for _, c := range p.sent {
-			size += len(c.bytes)
-		}
-	}
+	parts, size := x.writeParts()
+	r := writeRequest{parts: parts, deadline: deadline, span: span}
 	key := writeKey{node: x.node, epoch: x.epoch, splits: x.splits, op: b.op, bucket: b.bucket}
 	left := time.Until(deadline)
 	// A traced request is sent alone, so that its span shows only its own work.

@@ -76,6 +76,19 @@ type writePart struct {
 	write    int // index of the write within the shared request
 }
 
+// writeParts sorts the parts of an exchange by shard, and returns the commands of this round and their size.
+func (x *exchange) writeParts() (parts []writePart, size int) {
+	slices.SortFunc(x.parts, func(a, b *part) int { return cmp.Compare(a.shard, b.shard) })
+	parts = make([]writePart, len(x.parts))
+	for i, p := range x.parts {
+		parts[i] = writePart{shard: p.shard, commands: p.sent}
+		for _, c := range p.sent {
+			size += len(c.bytes)
+		}
+	}
+	return parts, size
+}
+
 type writeAnswer struct {
 	*wire.Answer
 	shared bool

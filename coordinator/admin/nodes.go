@@ -43,7 +43,7 @@ func (c *Admin) changeNodes(ctx context.Context, r wire.NodeRequest) error {
 // SplitShard begins to split a shard in halves. It returns the number of the new shard once that is recorded; the map
 // shows it as soon as it works. Errors are as for AddNode.
 func (c *Admin) SplitShard(ctx context.Context, s sharding.Shard) (child sharding.Shard, err error) {
-	a, err := askMeta(ctx, c, wire.MethodSplit, wire.AppendSplitRequest(nil, s), kv.ErrUnknown, true, wire.DecodeSplitAnswer)
+	a, err := askMeta(ctx, c, wire.MethodSplit, wire.AppendShardRequest(nil, s), kv.ErrUnknown, true, wire.DecodeSplitAnswer)
 	return a.Child, err
 }
 

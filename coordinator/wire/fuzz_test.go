@@ -123,7 +123,7 @@ func FuzzUsers(f *testing.F) {
 func FuzzHash(f *testing.F) {
 	seed(f)
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if s, err := DecodeHashRequest(b); err == nil && !bytes.Equal(AppendHashRequest(nil, s), b) {
+		if s, err := DecodeShardRequest(b); err == nil && !bytes.Equal(AppendShardRequest(nil, s), b) {
 			t.Errorf("%x reads as shard %d", b, s)
 		}
 		if a, err := DecodeHashAnswer(b); err == nil && !bytes.Equal(a.Append(nil), b) {

@@ -30,7 +30,7 @@ func decodeSplitAnswer(b []byte) (any, error)   { return DecodeSplitAnswer(b) }
 func decodeNodeAnswer(b []byte) (any, error)    { return DecodeNodeAnswer(b) }
 func decodeUserRequest(b []byte) (any, error)   { return DecodeUserRequest(b) }
 func decodeUserAnswer(b []byte) (any, error)    { return DecodeUserAnswer(b) }
-func decodeHashRequest(b []byte) (any, error)   { return DecodeHashRequest(b) }
+func decodeShardRequest(b []byte) (any, error)  { return DecodeShardRequest(b) }
 func decodeHashAnswer(b []byte) (any, error)    { return DecodeHashAnswer(b) }
 func decodeWatchRequest(b []byte) (any, error)  { return DecodeWatchRequest(b) }
 func decodeWatchAnswer(b []byte) (any, error)   { return DecodeWatchAnswer(b) }
@@ -193,7 +193,7 @@ func messages(t testing.TB) []message {
 		},
 		{
 			"hash request", "01 00000102",
-			sharding.Shard(258), func() []byte { return AppendHashRequest(nil, 258) }, decodeHashRequest,
+			sharding.Shard(258), func() []byte { return AppendShardRequest(nil, 258) }, decodeShardRequest,
 		},
 		{
 			"hash answer", "01 0000000000000001 0000000000000002 0000000000000003 0000000000000004",

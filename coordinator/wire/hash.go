@@ -6,15 +6,15 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// AppendHashRequest appends a request for the hash of a shard's state:
+// AppendShardRequest appends a request for the hash of a shard's state, or to split the shard:
 //
 //	version u8 · shard u32
-func AppendHashRequest(dst []byte, s sharding.Shard) []byte {
+func AppendShardRequest(dst []byte, s sharding.Shard) []byte {
 	return binary.BigEndian.AppendUint32(append(dst, Version), uint32(s))
 }
 
-// DecodeHashRequest returns the shard of a hash request.
-func DecodeHashRequest(b []byte) (sharding.Shard, error) {
+// DecodeShardRequest reads what AppendShardRequest wrote.
+func DecodeShardRequest(b []byte) (sharding.Shard, error) {
 	d := NewDecoder(b)
 	s := sharding.Shard(d.U32())
 	return s, d.Finish()

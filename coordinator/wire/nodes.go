@@ -64,20 +64,6 @@ func DecodeNodeAnswer(b []byte) (NodeAnswer, error) {
 // Append appends the answer's encoding.
 func (a NodeAnswer) Append(dst []byte) []byte { return a.appendVerdict(append(dst, Version)) }
 
-// AppendSplitRequest encodes a request to split a shard, which goes to the leader of the meta group:
-//
-//	version u8 · shard u32
-func AppendSplitRequest(dst []byte, s sharding.Shard) []byte {
-	return binary.BigEndian.AppendUint32(append(dst, Version), uint32(s))
-}
-
-// DecodeSplitRequest reads a request to split a shard.
-func DecodeSplitRequest(b []byte) (sharding.Shard, error) {
-	d := NewDecoder(b)
-	s := sharding.Shard(d.U32())
-	return s, d.Finish()
-}
-
 // A SplitAnswer is
 //
 //	version u8 · status u8 · leader string · code u8 · detail string · child u32

@@ -22,7 +22,7 @@ import (
 
 // ServeSplit serves an operator's request to split a shard.
 func (c *Controller) ServeSplit(ctx context.Context, request []byte) ([]byte, error) {
-	s, err := wire.DecodeSplitRequest(request)
+	s, err := wire.DecodeShardRequest(request)
 	if err != nil {
 		return nil, err
 	}
