@@ -86,13 +86,26 @@ func (c *Confirmer) Close() {
 
 // Begin joins or starts a confirmation for a read that has just arrived.
 func (c *Confirmer) Begin(r Leader, level kv.Level) *Confirmation {
-	if level == kv.Lease && c.clock != nil {
-		return c.beginLease(r)
-	}
+	return c.BeginAll([]Leader{r}, level)[0]
+}
+
+// BeginAll is Begin for a read of several shards; it skips nil leaders. No message is built meanwhile,
+// so one round trip confirms them all.
+func (c *Confirmer) BeginAll(leaders []Leader, level kv.Level) []*Confirmation {
+	begun := make([]*Confirmation, len(leaders))
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.count.Reads++
-	return c.start(r, false)
+	for i, r := range leaders {
+		if r == nil {
+			continue
+		}
+		if c.count.Reads++; level == kv.Lease && c.clock != nil {
+			begun[i] = c.startLease(r)
+		} else {
+			begun[i] = c.start(r, false)
+		}
+	}
+	return begun
 }
 
 // start joins or starts a confirmation, with promises if a lease is wanted. The caller holds mu.

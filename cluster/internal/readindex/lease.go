@@ -43,11 +43,8 @@ type Promises struct {
 	open *Confirmation // the one that further reads of the shard may join; nil if there is none
 }
 
-// beginLease is Begin for a read that a lease may serve.
-func (c *Confirmer) beginLease(r Leader) *Confirmation {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.count.Reads++
+// startLease is start for a read that a lease may serve. The caller holds mu.
+func (c *Confirmer) startLease(r Leader) *Confirmation {
 	index, ok := c.leased(r)
 	if !ok {
 		return c.start(r, true)

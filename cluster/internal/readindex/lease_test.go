@@ -18,7 +18,7 @@ func leaseTest(t *testing.T, story func(t *testing.T, c *Confirmer, p post, shar
 		began := time.Now()
 		c.clock = func() time.Duration { return time.Since(began) }
 		shard := three(4, 17)
-		k := c.beginLease(shard)
+		k := c.Begin(shard, kv.Lease)
 		for id, m := range p.from(t, "b", "c") {
 			if len(m.asks) != 1 || !m.asks[0].Promise {
 				t.Fatalf("%s was asked %+v, want a promise", id, m.asks)
@@ -46,7 +46,7 @@ func nobodyIsAsked(t *testing.T, p post) {
 func TestLeaderAnswersAloneWhileALeaseHolds(t *testing.T) {
 	leaseTest(t, func(t *testing.T, c *Confirmer, p post, shard *fakeShard) {
 		shard.set(State{Leading: true, Term: 4, LeadTerm: 4, Commit: 18})
-		k := c.beginLease(shard)
+		k := c.Begin(shard, kv.Lease)
 		if !ended(k) || k.index != 18 || k.err != nil {
 			t.Fatalf("a read waits: index %d, %v", k.index, k.err)
 		}
@@ -61,7 +61,7 @@ func TestLeaderAnswersAloneWhileALeaseHolds(t *testing.T) {
 func TestLeaseIsRenewed(t *testing.T) {
 	leaseTest(t, func(t *testing.T, c *Confirmer, p post, shard *fakeShard) {
 		time.Sleep(renewAfter)
-		if !ended(c.beginLease(shard)) {
+		if !ended(c.Begin(shard, kv.Lease)) {
 			t.Fatal("a read waits although the lease holds")
 		}
 		for _, m := range p.from(t, "b", "c") {
@@ -69,7 +69,7 @@ func TestLeaseIsRenewed(t *testing.T) {
 		}
 		synctest.Wait()
 		time.Sleep(leaseTime - time.Millisecond) // the first one has ended
-		if !ended(c.beginLease(shard)) {
+		if !ended(c.Begin(shard, kv.Lease)) {
 			t.Error("the lease was not renewed")
 		}
 	})
@@ -88,7 +88,7 @@ func TestWhatEndsALease(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			leaseTest(t, func(t *testing.T, c *Confirmer, _ post, shard *fakeShard) {
 				end(c, shard)
-				if k := c.beginLease(shard); ended(k) && k.err == nil {
+				if k := c.Begin(shard, kv.Lease); ended(k) && k.err == nil {
 					t.Error("a read was answered by the lease")
 				}
 			})
@@ -105,7 +105,7 @@ func TestTransferWaitsForPromises(t *testing.T) {
 			t.Errorf("waited %v, want %v", waited, raftnet.PromiseTime)
 		}
 		for _, transferred := range []bool{false, true} {
-			c.beginLease(shard)
+			c.Begin(shard, kv.Lease)
 			for _, m := range p.from(t, "b", "c") {
 				if m.asks[0].Promise != transferred {
 					t.Errorf("a promise was asked for: %v; the transfer has ended: %v", m.asks[0].Promise, transferred)

@@ -3,6 +3,7 @@ package readindex
 import (
 	"context"
 	"errors"
+	"runtime"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -416,6 +417,29 @@ func TestPeerThatIsReliedOnBecomesNoStandby(t *testing.T) {
 		}
 		if <-p; time.Since(began) != 0 {
 			t.Errorf("a peer was asked after %v, want at once", time.Since(began))
+		}
+	})
+}
+
+// slowShard lets other goroutines run whenever it is asked for its state.
+type slowShard struct{ *fakeShard }
+
+func (s slowShard) State() State {
+	runtime.Gosched()
+	return s.fakeShard.State()
+}
+
+// If the first message left with only some of a read's shards, the others would wait for a second round trip.
+func TestShardsOfAReadShareTheFirstMessage(t *testing.T) {
+	confirmerTest(t, func(t *testing.T, c *Confirmer, p post) {
+		leaders := make([]Leader, 101) // the first is skipped
+		for i := 1; i < len(leaders); i++ {
+			shard := three(4, 17)
+			shard.shard, leaders[i] = sharding.Shard(i), slowShard{shard}
+		}
+		begun := c.BeginAll(leaders, kv.Linearizable)
+		if asked := len(p.from(t, "b", "c")["b"].asks); asked != 100 || begun[0] != nil {
+			t.Errorf("the first message has %d shards, and the skipped one has %v; want 100 and nil", asked, begun[0])
 		}
 	})
 }

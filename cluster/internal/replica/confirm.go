@@ -9,15 +9,10 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// Confirm begins to confirm that this replica leads, for a read at a consistency level.
-func (r *Replica) Confirm(level kv.Level) *readindex.Confirmation {
-	return r.cfg.Confirmer.Begin(r, level)
-}
-
 // Confirmed waits until a leading replica has applied everything acknowledged before the call, and
 // returns the index of the last such entry.
 func (r *Replica) Confirmed(ctx context.Context) (index uint64, err error) {
-	if index, err = r.Confirm(kv.Linearizable).Wait(ctx); err == nil {
+	if index, err = r.cfg.Confirmer.Begin(r, kv.Linearizable).Wait(ctx); err == nil {
 		err = r.machine.Wait(ctx, index)
 	}
 	return index, err
@@ -55,7 +50,7 @@ func (r *Replica) committed(ctx context.Context) (uint64, error) {
 	case "":
 		return 0, errors.New("no leader has reached it")
 	case r.cfg.Peers.Self().Name:
-		return r.Confirm(kv.Linearizable).Wait(ctx)
+		return r.cfg.Confirmer.Begin(r, kv.Linearizable).Wait(ctx)
 	default:
 		return r.cfg.Peers.ReadIndex(ctx, leader, r.shard)
 	}

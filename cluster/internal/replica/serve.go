@@ -71,15 +71,14 @@ func (s *Set) ServeReadIndexes(ctx context.Context, request []byte, level kv.Lev
 	if err := d.Finish(); err != nil {
 		return nil, err
 	}
-	begun := make([]*readindex.Confirmation, len(shards))
-	replicas := make([]*Replica, len(shards))
+	replicas, leaders := make([]*Replica, len(shards)), make([]readindex.Leader, len(shards))
 	for i, shard := range shards {
 		if replicas[i] = s.Get(shard); replicas[i] != nil {
-			begun[i] = replicas[i].Confirm(level)
+			leaders[i] = replicas[i]
 		}
 	}
 	answer := []byte{peer.WireVersion}
-	for i, k := range begun {
+	for i, k := range s.cfg.Confirmer.BeginAll(leaders, level) {
 		code, index, leader := kv.CodeUnavailable, uint64(0), sharding.NodeID("")
 		if k != nil {
 			var err error

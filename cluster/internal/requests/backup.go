@@ -91,7 +91,7 @@ func (s *Server) beginScan(ctx context.Context, q *wire.BackupRequest) (*wire.Ba
 	if r == nil || r.Data() == nil || !r.Leads() {
 		return nil, peer.ErrNotLeader
 	}
-	index, err := r.Confirm(kv.Linearizable).Wait(ctx)
+	index, err := s.cfg.Confirmer.Begin(r, kv.Linearizable).Wait(ctx)
 	if err == nil {
 		err = r.Data().Wait(ctx, index)
 	}

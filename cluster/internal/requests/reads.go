@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
@@ -42,7 +43,7 @@ func (s *Server) serveReads(ctx context.Context, q *wire.Request, t *timing) []b
 // beginReads refuses the parts that this node cannot serve, and begins to confirm those that it leads
 // (readindex/readindex.go). following are the parts for which it must ask the leader.
 func (s *Server) beginReads(q *wire.Request) (reads []readPart, following []*readPart) {
-	reads = make([]readPart, len(q.Parts))
+	reads, leading := make([]readPart, len(q.Parts)), make([]readindex.Leader, len(q.Parts))
 	for i := range q.Parts {
 		rd := &reads[i]
 		rd.part, rd.number, rd.r = &q.Parts[i], i, s.cfg.Replica(q.Parts[i].Shard)
@@ -55,13 +56,16 @@ func (s *Server) beginReads(q *wire.Request) (reads []readPart, following []*rea
 			rd.refuse(s.notLeader(rd.r))
 		case q.Level == kv.Stale: // answer with the replica's current state
 		case rd.r.Leads():
-			rd.begun = rd.r.Confirm(q.Level)
+			leading[i] = rd.r
 		case q.AnyReplica && rd.r.Leader() != "":
 			rd.follow = true
 			following = append(following, rd)
 		default:
 			rd.refuse(s.notLeader(rd.r))
 		}
+	}
+	for i, begun := range s.cfg.Confirmer.BeginAll(leading, q.Level) {
+		reads[i].begun = begun
 	}
 	return reads, following
 }

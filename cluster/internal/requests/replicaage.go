@@ -78,7 +78,7 @@ func (s *Server) refresh(ctx context.Context, reads []readPart) {
 		switch {
 		case reads[i].answer != nil || !s.freshness(rd.r).ask():
 		case rd.r.Leads():
-			rd.begun = rd.r.Confirm(kv.Linearizable)
+			rd.begun = s.cfg.Confirmer.Begin(rd.r, kv.Linearizable)
 			own = append(own, &rd)
 		case rd.r.Leader() != "":
 			following = append(following, &rd)

@@ -33,6 +33,7 @@ type Config struct {
 
 	Replica     func(sharding.Shard) Replica // returns nil if this node has none
 	Peers       *peer.Nodes
+	Confirmer   *readindex.Confirmer
 	Coordinator *coordinator.Coordinator
 	Supports    func(version int) error // returns nil if the cluster has this format version
 	// CheckRoom returns why a shard that this node leads has no disk space for commands, or nil.
@@ -42,14 +43,12 @@ type Config struct {
 
 // Replica is this node's replica of a shard.
 type Replica interface {
-	Shard() sharding.Shard
+	readindex.Leader
 	Data() *fsm.Data // nil for the meta group
 	Leads() bool
 	Leader() sharding.NodeID // the known leader, or ""
 	// AwaitLeader waits for a leader while the leadership moves.
 	AwaitLeader(ctx context.Context) sharding.NodeID
-	// Confirm begins to prove that the replica still leads.
-	Confirm(level kv.Level) *readindex.Confirmation
 	// Propose proposes commands in order, without waiting for their results. An error means that nothing was proposed.
 	Propose(ctx context.Context, commands [][]byte) (wait func(context.Context) []wire.Result, err error)
 	Now() uint64            // the current shard time in ms

@@ -49,15 +49,11 @@ func (r *fakeReplica) Left(end uint64) uint64                      { return fsm.
 func (r *fakeReplica) CountRead(keys int)                          { r.read += keys }
 func (r *fakeReplica) CountWritten(keys int)                       { r.written += keys }
 
-// Confirm sends no messages: the replica is its shard's only voter, or knows none.
-func (r *fakeReplica) Confirm(kv.Level) *readindex.Confirmation {
-	return readindex.New("n1", nil).Begin(r, kv.Linearizable)
-}
-
 func (r *fakeReplica) State() readindex.State {
 	return readindex.State{Leading: !errors.Is(r.unconfirmed, peer.ErrNotLeader), Commit: r.index}
 }
 
+// Voters makes sure that no messages are sent: the replica is its shard's only voter, or knows none.
 func (r *fakeReplica) Voters() []raft.ServerID {
 	if r.unconfirmed != nil {
 		return nil
@@ -118,7 +114,8 @@ func serving(t *testing.T, peers func(method byte) ([]byte, error)) (*Server, *f
 	must(t, err)
 	nodes.UseMap(m)
 	s := New(Config{
-		Name: "n1", Limits: kv.Limits{}.WithDefaults(), Answers: &memory.Budget{Most: 64 << 20}, Logger: slog.New(slog.DiscardHandler),
+		Confirmer: readindex.New("n1", nil),
+		Name:      "n1", Limits: kv.Limits{}.WithDefaults(), Answers: &memory.Budget{Most: 64 << 20}, Logger: slog.New(slog.DiscardHandler),
 		Meter: &counts{}, Peers: nodes, Coordinator: router, Supports: func(int) error { return nil }, Redirected: func() {},
 		CheckRoom: func(sharding.Shard, [][]byte) error { return nil },
 		Replica: func(shard sharding.Shard) Replica {

@@ -37,7 +37,7 @@ func (s *Server) serveWatch(ctx context.Context, request []byte) ([]byte, error)
 	parts := make([]watchPart, len(q.Parts))
 	for i, p := range q.Parts {
 		parts[i] = watchPart{r: s.cfg.Replica(p.Shard), bucket: q.Bucket, answer: wire.WatchedPart{Shard: p.Shard, Next: p.After}}
-		if !parts[i].begin(&fsm.Watch{Bucket: q.Bucket, Prefix: q.Prefix, After: p.After, MaxBytes: max(1, q.Most/len(q.Parts)), KeysOnly: q.KeysOnly}, wake) {
+		if !parts[i].begin(s.cfg.Confirmer, &fsm.Watch{Bucket: q.Bucket, Prefix: q.Prefix, After: p.After, MaxBytes: max(1, q.Most/len(q.Parts)), KeysOnly: q.KeysOnly}, wake) {
 			wake(true)
 		}
 	}
@@ -99,7 +99,7 @@ type watchPart struct {
 }
 
 // begin begins to watch the shard. It returns false if there are no events to wait for.
-func (p *watchPart) begin(w *fsm.Watch, wake func(now bool)) bool {
+func (p *watchPart) begin(confirmer *readindex.Confirmer, w *fsm.Watch, wake func(now bool)) bool {
 	a := &p.answer
 	if p.r == nil || p.r.Data() == nil || !p.r.Leads() {
 		a.Status = wire.StatusNotLeader
@@ -109,7 +109,7 @@ func (p *watchPart) begin(w *fsm.Watch, wake func(now bool)) bool {
 		return false
 	}
 	if w.After == wire.FromNow {
-		p.begun = p.r.Confirm(kv.Linearizable)
+		p.begun = confirmer.Begin(p.r, kv.Linearizable)
 		return false
 	}
 	var err error
