@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -86,6 +87,12 @@ type machine struct {
 
 	rec     record      // only for the apply goroutine: ahead of progress while it fills a batch
 	dropped atomic.Bool // the shard's rows have been removed, and it may have a new machine
+
+	// These fields are only for the apply goroutine; see culprit.go.
+	entryIndex uint64    // the index of the entry that is being applied
+	entryKind  kv.Kind   // the kind of that entry
+	traceUntil time.Time // until when entries are recorded in the trace file; zero before the first one
+	traced     bool      // the trace file has an entry of this shard
 }
 
 // state is the part of a machine that differs between Data and Catalogue.
@@ -222,9 +229,22 @@ func fillError(results []Result, err error) {
 // applyBatch applies the first of entries, as many as fit into a batch, and returns their number.
 // After an error, the store has failed.
 func (m *machine) applyBatch(st state, entries []Entry, results []Result) (n int, err error) {
+	defer m.leaveEntry()
+	err = m.catchPanic(func() error {
+		n, err = m.fillAndCommit(st, entries, results)
+		return err
+	})
+	if err != nil {
+		return n, m.broken(fmt.Errorf("%s: %w", m.describeEntry(), err))
+	}
+	return n, nil
+}
+
+func (m *machine) fillAndCommit(st state, entries []Entry, results []Result) (n int, err error) {
+	m.enterEntry(&entries[0])
 	b, err := st.newBatch(entries)
 	if err != nil {
-		return 0, m.broken(err)
+		return 0, err
 	}
 	before := m.rec.Index
 	for ; n < len(entries); n++ {
@@ -239,26 +259,23 @@ func (m *machine) applyBatch(st state, entries []Entry, results []Result) (n int
 		if len(e.Command) == 0 {
 			continue
 		}
+		m.enterEntry(e)
 		b.begin(e.Index)
-		if err = kv.CheckKnown(e.Command); err == nil {
-			results[n], err = st.command(b, e)
+		if err := kv.CheckKnown(e.Command); err != nil {
+			return n, err
 		}
-		if err != nil {
-			err = fmt.Errorf("entry %d: %w", e.Index, err)
-			break
+		if results[n], err = st.command(b, e); err != nil {
+			return n, err
 		}
 	}
 	if m.rec.Index == before {
 		return n, b.Close()
 	}
-	if err == nil {
-		err = st.finish(b)
+	if err := st.finish(b); err != nil {
+		return n, err
 	}
-	if err == nil {
-		err = m.commit(st, b)
-	}
-	if err != nil {
-		return n, m.broken(err)
+	if err := m.commit(st, b); err != nil {
+		return n, err
 	}
 	st.publish()
 	m.publishPosition()

@@ -64,6 +64,7 @@ type Store struct {
 	indexesDue   signal.Flag
 	knownKeys    func() *knownKeys
 	garbage      garbage
+	trace        vfs.File       // see culprit.go; nil unless the previous process ended abruptly
 	opening      atomic.Bool    // set until Pebble is open
 	noRoom       rate.Sometimes // limits warnings about compactions without room
 
@@ -138,6 +139,7 @@ func Open(cfg Config) (*Store, error) {
 	if s.cfg.ReadOnly {
 		return s, nil
 	}
+	s.openTrace()
 	if err := s.loadStagings(); err != nil {
 		return nil, errors.Join(fmt.Errorf("fsm: looking for stagings: %w", err), s.Close())
 	}
@@ -198,6 +200,7 @@ func (s *Store) Close() error {
 		if closeErr := s.db.Close(); closeErr != nil {
 			err = errors.Join(err, fmt.Errorf("fsm: closing Pebble: %w", closeErr))
 		}
+		s.closeTrace()
 		s.gate.Unlock()
 		s.background.Wait() // after the gate is open, because they may be waiting for it
 		s.closeErr = errors.Join(err, s.free())

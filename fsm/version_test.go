@@ -76,7 +76,7 @@ func TestNewerEntriesStopTheStore(t *testing.T) {
 			if last := results[2].Err; !errors.Is(last, kv.ErrNewer) {
 				t.Errorf("an entry behind it: %v, want %v", last, kv.ErrNewer)
 			}
-			for _, words := range []string{"applying to shard 0: entry 3: ", "update this node", test.words} {
+			for _, words := range []string{"applying to shard 0: entry 3 (", "update this node", test.words} {
 				if fatal == nil || !strings.Contains(fatal.Error(), words) {
 					t.Errorf("the store stops with %v, want %q in it", fatal, words)
 				}

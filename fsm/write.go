@@ -185,6 +185,9 @@ func (d *Data) setOrDelete(b *rowBatch, e *Entry, w *kv.Write) error {
 		}
 		var op *pebble.DeferredBatchOp
 		if sets {
+			if seededbug.On(seededbug.PoisonKey) && string(key) == "poison" {
+				panic("seeded bug: a poisoned key")
+			}
 			op = b.SetDeferred(pairBytes+len(key), head+len(value))
 			putPairHead(op.Value, e.Index, expiry)
 			copy(op.Value[head:], value)

@@ -45,6 +45,7 @@ var detectors = map[seededbug.Name]detector{
 	seededbug.NoPlaceholders:     {"coordinator", "TestHarmlessFatesAreHealed"},
 	seededbug.NumbersByShard:     {"coordinator", "TestWritesAreHonest"},
 	seededbug.ParentTrimsEarly:   {replica, "TestSplitWithALateFollower"},
+	seededbug.PoisonKey:          {"fsm", "TestAnyKeyCanBeSet"},
 	seededbug.PublishBeforeSplit: {controller, "TestTheNextLeaderFinishesASplit"},
 	seededbug.ReadWithoutRange:   {"fsm", "TestSplit"},
 	seededbug.RefusalRemembered:  {"fsm", "TestSessions"},

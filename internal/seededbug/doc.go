@@ -84,6 +84,11 @@ const (
 	CacheKeepsOldValue Name = "cache-keeps-old-value"
 )
 
+// Defects of applying an entry. They are listed in caught_test.go too.
+const (
+	PoisonKey Name = "poison-key"
+)
+
 // Simulated describes each defect that only simulations and unit tests detect.
 var Simulated = map[Name]string{
 	CacheIgnoresBucket: "the value cache confuses equal keys of different buckets if their hashes collide",
@@ -91,6 +96,7 @@ var Simulated = map[Name]string{
 	CacheIgnoresEpoch:  "a reader caches a value although a newer one has reached the tables",
 	CacheIndexGap:      "removing a pair from the value cache hides the pairs after it in the index",
 	CacheKeepsOldValue: "the value cache keeps the old value if the new one is too large for it",
+	PoisonKey:          "a replica panics when a command sets the key \"poison\"",
 	NumbersByShard:     "after a split, the commands of a write are numbered by shard instead of by lane",
 	NoPlaceholders:     "a shard does not get the numbers of commands without keys for it",
 	RefusalRemembered:  "a shard remembers that it refused a command with keys of another shard",

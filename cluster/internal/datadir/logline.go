@@ -100,10 +100,7 @@ func newLogLine(e *raft.Log, values bool) *LogLine {
 		line.Kind, line.Error = "unreadable", err.Error()
 		return line
 	}
-	line.Kind = kindNames[kind]
-	if line.Kind == "" {
-		line.Kind = fmt.Sprintf("kind %d", kind)
-	}
+	line.Kind = kind.String()
 	w, err := kv.DecodeWrite(e.Data)
 	if err == nil {
 		line.describe(&w)
@@ -183,18 +180,4 @@ func (line *LogLine) addPairs(w *kv.Write, values bool) error {
 		}
 		line.Pairs = append(line.Pairs, p)
 	}
-}
-
-// kindNames are the printed names of the kinds of commands.
-var kindNames = map[kv.Kind]string{
-	kv.KindSet: "set", kv.KindDelete: "delete", kv.KindLead: "lead", kv.KindIncrement: "increment", kv.KindSwap: "swap",
-	kv.KindPiece: "piece", kv.KindLast: "last", kv.KindDrop: "drop", kv.KindBundle: "bundle",
-	kv.KindSetFor: "set-for", kv.KindChange: "change", kv.KindLastFor: "last-for", kv.KindSweep: "sweep", kv.KindSplit: "split", kv.KindMakeBucket: "make-bucket",
-	kv.KindInit: "init", kv.KindCreateBucket: "create-bucket", kv.KindNodeAddr: "node-addr", kv.KindAddNode: "add-node",
-	kv.KindRemoveNode: "remove-node", kv.KindReplaceNode: "replace-node", kv.KindMove: "move", kv.KindMoved: "moved",
-	kv.KindForgetNode: "forget-node", kv.KindDeleteBucket: "delete-bucket", kv.KindDropped: "dropped", kv.KindNewClient: "new-client",
-	kv.KindAbort: "abort", kv.KindRise: "rise", kv.KindNodeZone: "node-zone", kv.KindAddUser: "add-user", kv.KindSetUser: "set-user", kv.KindRemoveUser: "remove-user",
-	kv.KindReserve: "reserve", kv.KindPublish: "publish",
-	kv.KindOrder: "order", kv.KindMakeOrdered: "make-ordered", kv.KindOrderBucket: "order-bucket",
-	kv.KindUsersPiece: "users-piece", kv.KindAddUsers: "add-users",
 }

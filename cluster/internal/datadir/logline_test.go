@@ -3,6 +3,7 @@ package datadir
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -102,14 +103,16 @@ func TestEveryKindHasAWord(t *testing.T) {
 	}
 	words := make(map[string]kv.Kind)
 	for kind, name := range kinds {
-		word := kindNames[kind]
-		if _, twice := words[word]; word == "" || twice {
+		word := kind.String()
+		if _, twice := words[word]; strings.HasPrefix(word, "kind ") || twice {
 			t.Errorf("kv.%s: got the word %q, want one of its own", name, word)
 		}
 		words[word] = kind
 	}
-	if len(kindNames) != len(kinds) {
-		t.Errorf("got words for %d kinds, want %d", len(kindNames), len(kinds))
+	for kind := range kv.Kind(255) {
+		if want := fmt.Sprintf("kind %d", kind); kinds[kind] == "" && kind.String() != want {
+			t.Errorf("got the word %q for an unknown kind, want %q", kind, want)
+		}
 	}
 }
 

@@ -1,0 +1,116 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"fmt"
+	"io"
+	"runtime/debug"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// If a bug lets an entry end the process, it does so on every replica and at every start. The operator then
+// needs to know which entry it is, to recover the state before it.
+//
+// An error or a panic names the entry at once. A process that is killed, for example for lack of memory, cannot
+// report anything. So after an abrupt end, the next process records in a trace file which entry each shard is
+// applying, for as long as it may be repeating the log. If it is killed too, the third one reports the entry.
+// The file is only a hint: it is never synced, and its errors are ignored.
+
+const (
+	// traceFile exists while a process has the store open. It has a slot for each shard: index u64 · kind u8.
+	traceFile      = "APPLYING"
+	traceSlotBytes = 8 + 1
+	// traceLasts is how long a shard records its entries, from its first one. Repeating a full journal takes less.
+	traceLasts = time.Minute
+)
+
+// enterEntry records that the machine begins to apply an entry.
+func (m *machine) enterEntry(e *Entry) {
+	m.entryIndex, m.entryKind = e.Index, kv.KindOf(e.Command)
+	if m.store.trace == nil {
+		return
+	}
+	now := time.Now()
+	if m.traceUntil.IsZero() {
+		m.traceUntil = now.Add(traceLasts)
+	}
+	if m.traced || now.Before(m.traceUntil) {
+		m.writeTrace(m.entryIndex, m.entryKind)
+	}
+}
+
+// leaveEntry records that the machine has finished a batch.
+func (m *machine) leaveEntry() {
+	if m.traced {
+		m.writeTrace(0, 0)
+	}
+}
+
+func (m *machine) writeTrace(index uint64, kind kv.Kind) {
+	slot := append(binary.BigEndian.AppendUint64(make([]byte, 0, traceSlotBytes), index), byte(kind))
+	_, _ = m.store.trace.WriteAt(slot, int64(m.shard)*traceSlotBytes)
+	m.traced = index != 0
+}
+
+// describeEntry names the entry that the machine is applying.
+func (m *machine) describeEntry() string {
+	return fmt.Sprintf("entry %d (%s)", m.entryIndex, m.entryKind)
+}
+
+// catchPanic turns a panic of apply into an error that tells the operator what to do.
+func (m *machine) catchPanic(apply func() error) (err error) {
+	defer func() {
+		if reason := recover(); reason != nil {
+			err = fmt.Errorf("panic: %v; %s\n%s", reason, wayOut(m.shard, m.entryIndex), debug.Stack())
+		}
+	}()
+	return apply()
+}
+
+func wayOut(shard sharding.Shard, index uint64) string {
+	return fmt.Sprintf("if every start ends in this entry, see manykv recover --stop-before %d:%d", shard, index)
+}
+
+// openTrace reports the entries in which the previous process ended, and creates an empty trace file.
+func (s *Store) openTrace() {
+	path := s.cfg.fs.PathJoin(s.cfg.Dir, traceFile)
+	left, err := s.cfg.fs.Open(path)
+	abrupt := err == nil
+	if abrupt {
+		s.reportTrace(left)
+		_ = left.Close()
+	}
+	switch f, err := s.cfg.fs.Create(path, vfs.WriteCategoryUnspecified); {
+	case err != nil:
+	case abrupt:
+		s.trace = f
+	default:
+		_ = f.Close()
+	}
+}
+
+func (s *Store) reportTrace(trace io.Reader) {
+	slots, _ := io.ReadAll(io.LimitReader(trace, (sharding.ShardLimit+1)*traceSlotBytes))
+	for shard := sharding.Shard(0); len(slots) >= traceSlotBytes; shard++ {
+		if index := binary.BigEndian.Uint64(slots); index != 0 {
+			s.cfg.Logger.Warn("the previous process ended while it was applying an entry",
+				"shard", shard, "index", index, "kind", kv.Kind(slots[8]).String(), "advice", wayOut(shard, index))
+		}
+		slots = slots[traceSlotBytes:]
+	}
+}
+
+// closeTrace records that the process has not ended abruptly.
+func (s *Store) closeTrace() {
+	if s.trace != nil {
+		_ = s.trace.Close()
+	}
+	if !s.cfg.ReadOnly {
+		_ = s.cfg.fs.Remove(s.cfg.fs.PathJoin(s.cfg.Dir, traceFile))
+	}
+}
