@@ -37,6 +37,20 @@ func Read(cfg Config, visit func(shard uint32, generation uint64, e *raft.Log) e
 	return errors.Join(err, l.journal.Close())
 }
 
+// LastRecordIn is Log.LastRecord for the data directory of a stopped node.
+func LastRecordIn(dir string) (uint64, error) {
+	kind, err := StoreIn(dir)
+	if err != nil {
+		return 0, err
+	}
+	l, err := openReadOnly(Config{Dir: dir, Store: kind})
+	if err != nil {
+		return 0, err
+	}
+	last, err := l.journal.LastIndex()
+	return last, errors.Join(err, l.journal.Close())
+}
+
 // each calls visit for the entries of all current replicas, shard by shard and sorted by index.
 func (l *Log) each(visit func(s *Shard, e *raft.Log) error) error {
 	for _, shard := range l.Shards() {

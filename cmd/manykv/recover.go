@@ -27,8 +27,9 @@ back the lost nodes or their disks, do that instead.
 Pass the data directories of all surviving nodes as DIR. Stop the nodes first. The command
 only reads the directories, which may be copies made after the nodes stopped, and checks all
 data in them. Without --out, it only shows what it would use: for each shard the most recent
-replica, its last log entry, and its last entry known to be committed, with the times when
-they were written.
+replica, its last log entry, and its last entry known to be committed. WRITTEN is the time of
+the last client write up to that entry, or "unknown" if the log has none. A directory is out
+of date if a node has refused it, or if another directory knows a later state of its node.
 
 With --out, it asks for confirmation and then writes to a new directory:
 
@@ -203,7 +204,16 @@ func printPlan(out *terminal.Output, plan *recovery.Plan) {
 		rows = append(rows, row)
 	}
 	out.Table(false, rows)
-	out.Printf("\n%s", missing(plan))
+	out.Printf("\n%s%s", lastWrite(plan), missing(plan))
+}
+
+// lastWrite says how recent the data is.
+func lastWrite(plan *recovery.Plan) string {
+	last := slices.MaxFunc(plan.Shards, func(a, b recovery.Shard) int { return a.Last.Written.Compare(b.Last.Written) }).Last
+	if last.Written.IsZero() {
+		return "The logs contain no client write, so the age of the data is unknown.\n"
+	}
+	return fmt.Sprintf("The last client write in the logs is from %s.\n", last.Written.Local().Format(time.DateTime+" MST"))
 }
 
 func written(e recovery.Entry) string {
@@ -229,10 +239,17 @@ func missing(plan *recovery.Plan) string {
 		}
 	}
 	var text strings.Builder
+	if old := plan.OutOfDate(); len(old) > 0 {
+		fmt.Fprintf(&text, `OUT OF DATE: %s.
+The other directories may be old copies, too: nothing can expose the most recent copy. All writes
+after the copies were made are then missing. If nodes have run on the copies, WRITTEN may be the
+time of a write after that gap. Leave out these directories only if the others are the nodes' own.
+`, strings.Join(old, ", "))
+	}
 	if len(complete) > 0 {
-		fmt.Fprintf(&text, `Nothing is missing in %s, because a majority of the replicas is left. This holds only
-for the nodes' own directories, and for copies made after the nodes stopped. Older copies, such
-as volume snapshots, lack all later writes.
+		fmt.Fprintf(&text, `A majority of the replicas is left of %s.
+If these are the nodes' own directories, or copies made after the nodes stopped, nothing is missing
+there. Older copies, such as volume snapshots, can look the same, but lack all later writes.
 `, shards(complete))
 	}
 	damaged := slices.ContainsFunc(plan.Directories, func(d recovery.Directory) bool { return d.Problem != "" })
@@ -243,7 +260,7 @@ others. NEVER start nodes with older copies: acknowledged writes would be lost o
 	}
 	if len(partial) > 0 {
 		fmt.Fprintf(&text, `All writes up to the last entry are left in %s.
-Writes acknowledged later may be missing, because only lost nodes or damaged files had them.
+Writes acknowledged later may be missing, because only lost or damaged files had them.
 COMMITTED is the last entry that a node flushed or that a majority is known to hold. Later
 entries were probably acknowledged, too, and are kept.
 `, shards(partial))

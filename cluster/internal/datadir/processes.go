@@ -77,16 +77,9 @@ type Processes struct {
 // that earlier processes left in the journal. It fails if another node has refused the directory.
 // fatal is called once if a write fails or hangs; nothing is written after that.
 func (d *Dir) StartProcess(lastRecord uint64, fatal func(error)) (*Processes, error) {
-	var state processState
-	b, err := os.ReadFile(d.Path(processFile))
-	if err == nil {
-		err = decodeJSON(b, &state)
-	}
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("%s: %w", d.Path(processFile), err)
-	}
-	if state.Storage != d.Identity().Storage { // the file was left behind when the directory was emptied
-		state = processState{}
+	state, err := readProcesses(d.path, d.Identity().Storage)
+	if err != nil {
+		return nil, err
 	}
 	if state.Refused != "" {
 		return nil, d.refusal(state.Refused)
@@ -105,7 +98,8 @@ func (d *Dir) StartProcess(lastRecord uint64, fatal func(error)) (*Processes, er
 // refusal tells the operator what to do about a refused directory.
 func (d *Dir) refusal(reason string) error {
 	return fmt.Errorf("%s. Do not use %s again. If node %s runs elsewhere or has a newer directory, keep that one. Otherwise start the "+
-		"node with an empty directory and run `manykv node replace`. If most nodes are refused, use `manykv recover`",
+		"node with an empty directory and run `manykv node replace`. But if the other nodes were restored from copies too, "+
+		"they may be serving old data: stop them all and use `manykv recover`",
 		reason, d.path, d.Identity().Node)
 }
 

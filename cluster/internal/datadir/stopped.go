@@ -124,6 +124,9 @@ type StoppedNode struct {
 
 	states *StoppedStore
 	votes  *raftlog.Votes // nil if the votes cannot be read
+
+	processes    processState
+	processesErr error // why processes cannot be read
 }
 
 // OpenStopped opens the data directory of a stopped node.
@@ -145,6 +148,7 @@ func OpenStopped(dir string) (n *StoppedNode, err error) {
 	}
 	n.Store = n.states.Store
 	n.votes, n.Unsure = raftlog.ReadVotes(filepath.Join(dir, VotesFile))
+	n.processes, n.processesErr = readProcesses(dir, id.Storage)
 	return n, nil
 }
 

@@ -31,9 +31,10 @@ const (
 	announcePerNode = 100 * time.Millisecond
 	// announceTimeout limits one announcement. The other node may have to sync a slow disk.
 	announceTimeout = 10 * time.Second
-	// saveEvery is how often a node saves the progress that others have announced. New processes
-	// are saved at once.
-	saveEvery = 10 * time.Second
+	// saveEvery is how often a node saves the progress that others have announced. A snapshot of its
+	// disk can expose only those older copies that lack what it has saved, and snapshots of a cluster's
+	// volumes are often just seconds apart. New processes are saved at once.
+	saveEvery = announceEvery
 )
 
 // announceInterval returns how often a process with so many other nodes repeats its announcement.

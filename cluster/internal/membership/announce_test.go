@@ -130,7 +130,7 @@ func TestProgressIsSavedWhateverTheMap(t *testing.T) {
 		must(t, n3.announce(t))
 		n2.record.Store(7)
 		must(t, n2.announce(t))
-		ctx, cancel := context.WithTimeout(t.Context(), saveEvery*3/2)
+		ctx, cancel := context.WithTimeout(t.Context(), announceEvery*3/2) // snapshots may be only seconds apart
 		defer cancel()
 		n1.SaveAnnounced(ctx)
 		member, stranger := n1.cfg.Processes.Saved(datadir.ServerOf(n2.self().Node())), n1.cfg.Processes.Saved(datadir.ServerOf(n3.self().Node()))

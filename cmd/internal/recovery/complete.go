@@ -13,6 +13,8 @@ import (
 //     so by Raft's rules it has all committed entries.
 //   - The source is at least as recent as that witness, and as any entry known to be committed.
 //   - The first state of the source is not in doubt.
+//   - No directory is known to be out of date, unless a later copy of it is given, too. One old copy suggests
+//     that the others are copies as well, and nothing can expose the most recent of them.
 //
 // Each shard needs its own evidence. A complete parent says nothing about the writes of its child.
 

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -130,7 +130,7 @@ func (d *directory) readState(s sharding.Shard) *replica {
 
 // examine processes the next entry of the log.
 func (d *directory) examine(s sharding.Shard, e *cluster.StoppedEntry) error {
-	r, entry := d.replicas[s], Entry{Index: e.Index, Term: e.Term, Written: e.Written}
+	r, entry := d.replicas[s], Entry{Index: e.Index, Term: e.Term}
 	if r.stored.Installed && e.Index <= r.stored.Snapshot.Index {
 		return nil // left by an interrupted installation, and perhaps never committed
 	}
@@ -138,6 +138,10 @@ func (d *directory) examine(s sharding.Shard, e *cluster.StoppedEntry) error {
 		r.runs = append(r.runs, &run{first: e.Index, detached: last > 0 || e.Detached, ends: []Entry{entry}})
 	}
 	run := r.runs[len(r.runs)-1]
+	entry.Written = run.last().Written
+	if byClient(e.Command) {
+		entry.Written = e.Written
+	}
 	if run.last().Term == e.Term {
 		run.ends = run.ends[:len(run.ends)-1]
 	}
@@ -153,9 +157,20 @@ func (d *directory) examine(s sharding.Shard, e *cluster.StoppedEntry) error {
 	case e.Index > r.applied.Index:
 		run.bytes += int64(len(e.Command))
 	case compare(entry, r.applied) == 0:
-		r.applied.Written = e.Written
+		r.applied.Written = entry.Written
 	}
 	return nil
+}
+
+// byClient reports whether a command changes pairs, buckets or users at a client's request.
+func byClient(command []byte) bool {
+	switch kind := kv.KindOf(command); kind {
+	case kv.KindBundle, kv.KindCreateBucket, kv.KindMakeBucket, kv.KindMakeOrdered, kv.KindOrderBucket, kv.KindDeleteBucket,
+		kv.KindAddUser, kv.KindAddUsers, kv.KindSetUser, kv.KindRemoveUser:
+		return true
+	default:
+		return kind.OfClient()
+	}
 }
 
 // checkState reads all of a shard's state on disk, unless it has done so before. It reports whether the
@@ -204,9 +219,8 @@ func (r *replica) newest() Entry {
 	return r.applied
 }
 
-// problem describes what part of the directory cannot be used and why; "" if all of it can.
-func (d *directory) problem(shards []Shard) string {
-	var found []string
+// problems describes which parts of the directory cannot be used, and why.
+func (d *directory) problems(shards []Shard) (found []string) {
 	if d.damage != nil {
 		found = append(found, fmt.Sprintf("a part of its log cannot be used: %v", d.damage))
 	}
@@ -225,5 +239,5 @@ func (d *directory) problem(shards []Shard) string {
 			found = append(found, fmt.Sprintf("shard %d: its entries up to %d cannot be used, because no directory has what precedes them or they contradict committed entries", s, r.end().Index))
 		}
 	}
-	return strings.Join(found, "; ")
+	return found
 }

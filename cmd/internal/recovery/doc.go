@@ -18,7 +18,7 @@
 //     state is split off again, from its parent in any directory. Its own log is then applied, if the
 //     parent's log reaches the split;
 //   - a shard that the plan calls complete has every acknowledged write, provided that the directories
-//     are the nodes' latest ones (complete.go);
+//     are the nodes' latest ones. If one is known not to be, no shard is called complete (complete.go);
 //   - the new cluster has its own CA, gossip key and ids, so that nodes of the lost one cannot
 //     connect to it;
 //   - damage costs only the contents of the damaged part of the log, or the shard whose state is

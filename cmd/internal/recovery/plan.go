@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/manykv/manykv/cluster"
@@ -14,9 +15,11 @@ import (
 
 // Entry is an entry of a shard's log.
 type Entry struct {
-	Index   uint64    `json:"index"`
-	Term    uint64    `json:"term"`
-	Written time.Time `json:"written,omitzero"` // when its leader wrote it; zero if unknown
+	Index uint64 `json:"index"`
+	Term  uint64 `json:"term"`
+	// Written is the time of the last client write up to this entry, by the leader's clock. It is zero if
+	// the log has no such write. The cluster's own entries don't count, because every start adds some.
+	Written time.Time `json:"written,omitzero"`
 }
 
 // Shard describes what is left of a shard.
@@ -37,8 +40,8 @@ type Shard struct {
 	Survivors int `json:"survivors"`
 	// Unreadable is the number of directories whose replica cannot be read.
 	Unreadable int `json:"unreadable,omitempty"`
-	// Complete means that no acknowledged write is missing: a majority survived, and the newest
-	// entries of that majority can be used.
+	// Complete means that no acknowledged write is missing: a majority survived, the newest
+	// entries of that majority can be used, and no directory shows that they are old copies.
 	Complete bool  `json:"complete"`
 	Bytes    int64 `json:"bytes"` // estimated size on disk
 
@@ -53,6 +56,8 @@ type Directory struct {
 	Problem string `json:"problem,omitempty"`
 	// Newer is a later copy of the same node's directory, or "".
 	Newer string `json:"newer,omitempty"`
+	// OutOfDate means that the node is known to have written more than the directory has. Problem has the evidence.
+	OutOfDate bool `json:"out_of_date,omitempty"`
 }
 
 // Plan describes what a new cluster will be built from.
@@ -75,6 +80,16 @@ func (p *Plan) Lost() (lost []sharding.Shard) {
 		}
 	}
 	return lost
+}
+
+// OutOfDate returns the directories that are known to be out of date, unless a later copy is given, too.
+func (p *Plan) OutOfDate() (paths []string) {
+	for _, d := range p.Directories {
+		if d.OutOfDate && d.Newer == "" {
+			paths = append(paths, d.Path)
+		}
+	}
+	return paths
 }
 
 // Close closes the directories.
@@ -127,15 +142,36 @@ func (p *Plan) examine(ctx context.Context, dirs []string, checked *Progress) er
 		checked.Shards.Add(1)
 	}
 	for _, d := range p.found {
-		found := Directory{Path: d.node.Dir, Server: d.node.Server, Problem: d.problem(p.Shards)}
-		for _, other := range p.found {
-			if d.olderThan(other) {
-				found.Newer = other.node.Dir
-			}
+		p.Directories = append(p.Directories, p.describeDirectory(d))
+	}
+	if len(p.OutOfDate()) > 0 { // see complete.go
+		for i := range p.Shards {
+			p.Shards[i].Complete = false
 		}
-		p.Directories = append(p.Directories, found)
 	}
 	return nil
+}
+
+// describeDirectory returns what is wrong with a directory. The shards must have their sources.
+func (p *Plan) describeDirectory(d *directory) Directory {
+	found := Directory{Path: d.node.Dir, Server: d.node.Server}
+	var nodes []*cluster.StoppedNode
+	for _, other := range p.found {
+		nodes = append(nodes, other.node)
+		if d.olderThan(other) {
+			found.Newer = other.node.Dir
+		}
+	}
+	var problems []string
+	switch evidence, err := d.node.OutOfDate(nodes, d.damage == nil); {
+	case err != nil:
+		problems = append(problems, fmt.Sprintf("it is unknown whether it is out of date: %v", err))
+	case evidence != "":
+		found.OutOfDate = true
+		problems = append(problems, "out of date: "+evidence)
+	}
+	found.Problem = strings.Join(append(problems, d.problems(p.Shards)...), "; ")
+	return found
 }
 
 // add opens and reads a directory.

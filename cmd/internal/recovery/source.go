@@ -143,6 +143,9 @@ func (p *Plan) continuedIn(s *source, d *directory) *source {
 			continue
 		}
 		if last := p.usableEnd(s, run); last.Index >= next {
+			if last.Written.IsZero() && last.Index == run.last().Index { // the run has no client write
+				last.Written = s.start.Written
+			}
 			longer := *s
 			longer.log, longer.run, longer.last, longer.bytes = d, run, last, s.bytes+run.bytes
 			return &longer

@@ -1,0 +1,96 @@
+package recovery
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/manykv/manykv/cluster"
+)
+
+// TestRestoredCopies: n1's directory is restored from an older copy than those of the others.
+func TestRestoredCopies(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3, func(cfg *cluster.Config) { cfg.Shards, cfg.AutoSplit = 2, "off" })
+	began := time.Now()
+	files := create(t, c.client(), "files")
+	c.caughtUp(0)
+	c.stop(0)
+	old := copyOf(t, c.cfgs[0].DataDir)
+	c.start(0)
+	c.caughtUp(0)
+	c.stop(2) // so that the writes need n1
+	must(t, files.SetMany(t.Context(), pairs(100, "late")))
+	ended := time.Now()
+	c.stop(0)
+	c.stop(1)
+
+	wantOutOfDate := func(evidence string, dirs ...string) {
+		t.Helper()
+		p := examine(t, dirs)
+		if got := p.OutOfDate(); !slices.Equal(got, dirs[:1]) || !strings.Contains(p.Directories[0].Problem, evidence) {
+			t.Errorf("got %+v, want that only the first is out of date: %s", p.Directories, evidence)
+		}
+		if i := slices.IndexFunc(p.Shards, func(s Shard) bool { return s.Complete }); i >= 0 {
+			t.Errorf("got %+v, want no complete shard", p.Shards[i])
+		}
+		must(t, p.Close())
+	}
+	wantOutOfDate("knows a later state", old, c.cfgs[1].DataDir, c.cfgs[2].DataDir)
+
+	// The nodes restart, and add entries of their own. The copy is refused.
+	own := c.cfgs[0].DataDir
+	c.start(1)
+	c.start(2)
+	c.caughtUp(1)
+	c.cfgs[0].DataDir = old
+	if node, err := cluster.Open(c.cfgs[0]); err == nil {
+		eventually(t, func() string {
+			if node.Err() == nil {
+				return "the copy still runs"
+			}
+			return ""
+		})
+		_ = node.Close(t.Context()) // it returns the refusal
+	}
+	c.stop(1)
+	c.stop(2)
+	wantOutOfDate("refused by node", old)
+
+	p := examine(t, append(c.dirs(1, 2), own))
+	for _, s := range p.Shards {
+		for _, e := range []Entry{s.Last, s.Committed} {
+			if !s.Complete || e.Written.Before(began) || e.Written.After(ended) {
+				t.Errorf("got %+v, want a complete shard whose last write was between %v and %v", s, began, ended)
+			}
+		}
+	}
+	if i := slices.IndexFunc(p.Directories, func(d Directory) bool { return d.Problem != "" }); i >= 0 {
+		t.Errorf("got %+v of a node's own directory", p.Directories[i])
+	}
+}
+
+// TestOnlyTheJournalIsBehind: a copy from a node's last run knows all its starts.
+func TestOnlyTheJournalIsBehind(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 2, func(cfg *cluster.Config) { cfg.Shards = 1 })
+	files := create(t, c.client(), "files")
+	c.stop(0)
+	old := copyOf(t, c.cfgs[0].DataDir)
+	c.start(0)
+	must(t, files.SetMany(t.Context(), pairs(10, "late")))
+	c.stop(0)
+	c.start(0) // announces a journal that has the write
+	c.caughtUp(0)
+	c.stop(0)
+	c.stop(1)
+	processes, err := os.ReadFile(filepath.Join(c.cfgs[0].DataDir, "processes.json"))
+	must(t, err)
+	must(t, os.WriteFile(filepath.Join(old, "processes.json"), processes, 0o600))
+	if p := examine(t, []string{old, c.cfgs[1].DataDir}); !slices.Equal(p.OutOfDate(), []string{old}) {
+		t.Errorf("got %+v, want that the first is out of date", p.Directories)
+	}
+}
