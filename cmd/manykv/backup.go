@@ -107,7 +107,7 @@ func backupCommand(t *cli) *cobra.Command {
 }
 
 func (t *cli) backupConfig() backup.Config {
-	return backup.Config{Program: version(), Timeout: t.conn.timeout, Note: t.note, Watch: t.watch}
+	return backup.Config{Program: version(), Timeout: t.conn.timeout, SpaceWait: t.spaceWait, Note: t.note, Watch: t.watch}
 }
 
 // backupSummary is a backup as JSON.

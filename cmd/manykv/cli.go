@@ -31,6 +31,8 @@ type cli struct {
 	created kv.BucketOptions              // options of the created bucket
 	logger  *slog.Logger                  // the connection's logger; nil: no logging
 	client  atomic.Pointer[client.Client] // the connection; nil until a node has answered
+
+	spaceWait time.Duration // how long bulk writes wait if disks are full
 }
 
 // connects adds the flags of commands that connect to a cluster.

@@ -67,6 +67,7 @@ func copyCommand(t *cli) *cobra.Command {
 	cmd.Flags().StringVar(&prefix, "prefix", "", "only keys that begin with `text`")
 	cmd.Flags().BoolVar(&create, "create", false, "create TO if it does not exist")
 	cmd.Flags().StringVar(&toConfig, "to-config", "", "client.toml of the cluster that has TO (default: the cluster of FROM)")
+	t.waitsForSpace(cmd)
 	return t.connects(cmd)
 }
 

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/cmd/internal/exitcode"
 )
 
 // refusalForSpace matches the reason that every protocol gives when the disk is full.
@@ -35,6 +37,8 @@ func TestGatewaysOnAFullDisk(t *testing.T) {
 	s.awaitFormat()
 	web, redis := expectOfHTTP(t, port+1), expectOfRedis(t, port+2)
 	redis("MSET a 1 b 2 c 3 d 4", `\+OK`)
+	input := t.TempDir()
+	s.must("", "backup", input+"/")
 
 	other := s.occupyAllBut(12 << 20) // a disk of this size is full with less than 16 MiB
 	s.awaitStatus("disks are full")
@@ -53,9 +57,35 @@ func TestGatewaysOnAFullDisk(t *testing.T) {
 	redis("DEL c\r\nSET d 9\r\nDEL d\r\nSET a 9\r\nGET a", ":1", oom, ":1", oom, `\$1`, "1")
 	redis("EXISTS b c d new", ":0")
 
+	// Bulk commands wait, and continue when there is room.
+	if err := os.WriteFile(filepath.Join(input, "pairs.ndjson"), []byte(`{"key":"imported","value":"1"}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.run("", "set-many", "redis", "k=v").mustFail(t, exitcode.Failed, "no space")
+	s.run(`{"key":"k","value":"v"}`, "set-many", "redis", "--space-wait=1s").mustFail(t, exitcode.Failed, "after waiting 1s for disk space")
+	bulk := [][]string{
+		{"import", "redis", filepath.Join(input, "pairs.ndjson")},
+		{"copy", "redis", "copied", "--create"},
+		{"restore", input + "/", "--bucket=redis", "--as=restored"},
+	}
+	var waiting []*process
+	for _, args := range bulk {
+		p := s.background(args...)
+		p.says("waiting up to 2m0s for disk space")
+		waiting = append(waiting, p)
+	}
+
 	if err := os.Remove(other); err != nil {
 		t.Fatal(err)
 	}
+	for i, p := range waiting {
+		if code := p.wait(); code != 0 {
+			t.Errorf("%s ended with %d", bulk[i][0], code)
+		}
+	}
+	redis("GET imported", `\$1`, "1")
+	s.must("", "get", "copied", "a")
+	s.must("", "get", "restored", "d")
 	s.awaitStatus(" ok\n")
 	redis("INCR a", ":2")
 	web("PUT", "keys/a", "9", http.StatusNoContent, "^$")

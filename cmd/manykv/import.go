@@ -69,6 +69,9 @@ harmless. The cluster may have lower limits (see max_value_bytes of 'manykv serv
 batch fails for good, all before it are imported, and some after it may be; for a file of
 pairs, the error lists their lines. With --parallel 1, nothing after it is sent.
 
+If the cluster's disks are full, which may last only for a compaction, the import says so and
+waits for up to --space-wait.
+
 --resume records the progress in STATE-FILE as batches complete. If the import fails or is
 killed, run the same command again to continue. It removes STATE-FILE when the import is
 complete. In a file of pairs, you may change the part not yet imported, for example to fix
@@ -127,6 +130,7 @@ func importCommand(t *cli) *cobra.Command {
 	}
 	f := cmd.Flags()
 	t.creates(cmd)
+	t.waitsForSpace(cmd)
 	f.StringVar(&o.from, "from", "", "`URL` of a Redis server, such as redis://host:6379/0, instead of SOURCE")
 	f.BoolVar(&o.verify, "verify", false, "read everything back after the import and compare it")
 	f.BoolVar(&o.verifyOnly, "verify-only", false, "do not import; only read everything back and compare")

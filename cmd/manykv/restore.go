@@ -61,6 +61,7 @@ func restoreCommand(t *cli) *cobra.Command {
 	f.BoolVar(&o.Existing, "existing", false, "also write into existing buckets, and overwrite pairs with the same keys")
 	f.BoolVar(&o.SkipDamaged, "skip-damaged", false, "restore what can be read of a damaged backup; exit code 1 if pairs are missing")
 	f.BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")
+	t.waitsForSpace(cmd)
 	return t.connects(cmd)
 }
 

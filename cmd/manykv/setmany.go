@@ -35,7 +35,9 @@ objects, as in 'manykv import'.
 If a key occurs more than once, the last value wins. Standard input may be of any
 length. It is sent in calls of at most 1,000 keys and 4 MiB, one after the other, until
 one fails. A batch is not atomic: after a failure, the command reports how many keys
-were applied, were not applied or have an unknown outcome, and names the first ones.` + exitsHelp
+were applied, were not applied or have an unknown outcome, and names the first ones.
+If the cluster's disks are full, it waits for up to --space-wait; with KEY=VALUE arguments,
+only if that flag is given.` + exitsHelp
 
 func setManyCommand(t *cli) *cobra.Command {
 	var input pairsFlags
@@ -50,8 +52,11 @@ func setManyCommand(t *cli) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if !fromInput(args[1:]) && !cmd.Flags().Changed("space-wait") { // a few pairs are easy to send again
+				t.spaceWait = 0
+			}
 			return t.bucket(cmd.Context(), args[0], func(b *client.Bucket) error {
-				tally, err := transfer.SetAll(cmd.Context(), lasts.forAll(b), pairs)
+				tally, err := t.transferConfig().SetAll(cmd.Context(), lasts.forAll(b), pairs)
 				return reportTally(t.Terminal, &tally, err, setKeys)
 			})
 		},
@@ -59,14 +64,18 @@ func setManyCommand(t *cli) *cobra.Command {
 	input.add(t, cmd.Flags())
 	lasts.add(cmd.Flags(), "all pairs")
 	t.creates(cmd)
+	t.waitsForSpace(cmd)
 	cmd.Flags().BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")
 	return t.connects(cmd)
 }
 
+// fromInput reports whether the arguments say that the pairs are on standard input.
+func fromInput(args []string) bool { return len(args) == 0 || slices.Equal(args, []string{"-"}) }
+
 // pairArgs yields the pairs given as arguments or, without any, on standard input. If create
 // is set it checks the first one, so that no bucket is created for invalid input.
 func pairArgs(args []string, in io.Reader, input *pairsFlags, create bool) (_ iter.Seq2[records.Record, error], err error) {
-	if len(args) > 0 && !slices.Equal(args, []string{"-"}) {
+	if !fromInput(args) {
 		if input.given() {
 			return nil, exitcode.Usagef("%s are for standard input, not for KEY=VALUE arguments", pairsFlagNames)
 		}

@@ -4,15 +4,37 @@ package main
 
 import (
 	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/internal/config"
 )
+
+// defaultSpaceWait outlasts a compaction, and the minute that nodes need to free the space of deleted data.
+const defaultSpaceWait = 2 * time.Minute
+
+// waitsForSpace adds the flag --space-wait to a command that writes many pairs.
+func (t *cli) waitsForSpace(cmd *cobra.Command) {
+	t.spaceWait = defaultSpaceWait
+	parse := func(text string) (time.Duration, error) {
+		d, err := config.Duration(text)
+		if err == nil && d < 0 {
+			err = errors.New("want 0 or more")
+		}
+		return d, err
+	}
+	usage := fmt.Sprintf("how long to wait for room if the cluster's disks are full; 0 fails at once (default %.0fm)", defaultSpaceWait.Minutes())
+	cmd.Flags().Var(&parsed{kind: "duration", set: parseTo(&t.spaceWait, parse)}, "space-wait", usage)
+}
 
 // transferConfig returns the options for transfers.
 func (t *cli) transferConfig() transfer.Config {
-	return transfer.Config{Timeout: t.conn.timeout, Watch: t.watch, Measure: t.Attended, Note: t.note}
+	return transfer.Config{Timeout: t.conn.timeout, SpaceWait: t.spaceWait, Watch: t.watch, Measure: t.Attended, Note: t.note}
 }
 
 // note prints a message of a transfer or a backup.

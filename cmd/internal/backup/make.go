@@ -45,6 +45,8 @@ type Config struct {
 	Rate    int           // bytes of keys and values per second; default DefaultRate
 	Program string        // the version of this program, for the manifest
 	Timeout time.Duration // time limit for each call of a restore; default 10 s
+	// SpaceWait is how long a restore waits for room if the cluster's disks are full. By default it fails at once.
+	SpaceWait time.Duration
 	// Note receives messages for the user. By default they are dropped.
 	Note func(text string)
 	// Watch is called at the start of each phase with a function that returns the progress. The function

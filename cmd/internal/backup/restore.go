@@ -258,7 +258,7 @@ func (s *restoreRun) users(ctx context.Context, done *Restored) error {
 func (s *restoreRun) write(ctx context.Context, read *meter, skipDamaged bool) error {
 	check := s.from.expected()
 	check.gaps = skipDamaged
-	s.pipeline = transfer.Config{Timeout: s.Timeout, Resend: s.to}.NewPipeline(ctx)
+	s.pipeline = transfer.Config{Timeout: s.Timeout, Resend: s.to, SpaceWait: s.SpaceWait, Note: s.Note}.NewPipeline(ctx)
 	for b, err := range s.from.Blocks(ctx) {
 		if skipDamaged && errors.Is(err, ErrDamaged) {
 			s.Note(fmt.Sprintf("left out: %v", err))

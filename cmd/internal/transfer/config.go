@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/client"
@@ -16,6 +17,9 @@ type Config struct {
 	Parallel int           // the most batches in flight; default 32 for writes, 4 for reads
 	Follow   bool          // also follow links to directories and to files outside the source directory
 	Prefix   string        // selects the keys to export; default: all keys
+
+	// SpaceWait is how long a batch waits for room if the cluster's disks are full. By default it fails at once.
+	SpaceWait time.Duration
 
 	Input records.Options // how to read files of pairs; default: detect the format
 	Stdin io.Reader       // read for the file name "-"
@@ -35,6 +39,8 @@ type Config struct {
 	Measure bool
 	// Note receives messages for the user. By default they are dropped.
 	Note func(text string)
+
+	waiting *atomic.Int64 // the number of batches that wait for room; they share one note
 }
 
 // Progress of a transfer.
@@ -51,6 +57,7 @@ func (c Config) withDefaults() Config {
 	if c.Note == nil {
 		c.Note = func(string) {}
 	}
+	c.waiting = cmp.Or(c.waiting, new(atomic.Int64))
 	return c
 }
 

@@ -82,7 +82,7 @@ func TestParquetIsReadFromRedirectedInput(t *testing.T) {
 	defer func() { _ = stdin.Close() }()
 	in, err := CheckFirst(stdin, records.Options{})
 	if err == nil {
-		_, err = SetAll(t.Context(), to, ReadPairs(in, records.Options{}))
+		_, err = (Config{}).SetAll(t.Context(), to, ReadPairs(in, records.Options{}))
 	}
 	if err != nil || !maps.EqualFunc(to.Values, from.Values, bytes.Equal) {
 		t.Errorf("got %q, %v, want %q", to.Values, err, from.Values)

@@ -80,7 +80,7 @@ func (p *Pipeline) Set(ctx context.Context, to setter, changes []kv.Change) erro
 
 // setter returns to, with retries, and with calls to which the window adapts.
 func (p *Pipeline) setter(to setter) setter {
-	return retryingSetter{to, p.cfg.Resend, p.cfg.Timeout, p.window}
+	return retryingSetter{to, p.cfg, p.window}
 }
 
 // Send starts a batch as soon as there is room for it. It returns an error, and does not start the

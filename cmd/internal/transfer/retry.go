@@ -80,23 +80,28 @@ type resender interface {
 }
 
 // retryingSetter writes to a bucket and retries transient errors. If the cluster has smaller limits
-// for a batch, it writes smaller batches.
+// for a batch, it writes smaller batches. If its disks are full, it waits.
 type retryingSetter struct {
-	to      setter
-	again   resender // nil: retry as a new write
-	timeout time.Duration
-	window  *window // observes the calls
+	to     setter
+	cfg    Config  // with its defaults
+	window *window // observes the calls
 }
 
 func (s retryingSetter) SetMany(ctx context.Context, pairs []kv.Pair) error {
 	return halved(pairs, isTooLarge, func(pairs []kv.Pair) error {
-		return s.write(ctx, func(ctx context.Context) error { return s.to.SetMany(ctx, pairs) })
+		return awaitRoom(ctx, s.cfg, pairs, func(pairs []kv.Pair) error {
+			return s.write(ctx, func(ctx context.Context) error { return s.to.SetMany(ctx, pairs) })
+		})
 	})
 }
 
 func (s retryingSetter) ChangeMany(ctx context.Context, changes []kv.Change) error {
+	began := time.Now()
 	return halved(changes, isTooLarge, func(changes []kv.Change) error {
-		return s.write(ctx, func(ctx context.Context) error { return s.to.ChangeMany(ctx, changes) })
+		return awaitRoom(ctx, s.cfg, changes, func(changes []kv.Change) error {
+			changes = aged(changes, time.Since(began))
+			return s.write(ctx, func(ctx context.Context) error { return s.to.ChangeMany(ctx, changes) })
+		})
 	})
 }
 
@@ -119,9 +124,9 @@ func halved[T any](items []T, rejected func(error) bool, write func([]T) error) 
 // possible, it is sent as a new write: setting the same pairs twice is harmless.
 func (s retryingSetter) write(ctx context.Context, set func(context.Context) error) error {
 	var failed error
-	return Retry(ctx, s.timeout, func(ctx context.Context) error {
-		if batch, ok := errors.AsType[*kv.BatchError](failed); ok && batch.Call != 0 && s.again != nil {
-			if _, failed = s.again.Retry(ctx, failed); !errors.Is(failed, kv.ErrInvalid) {
+	return Retry(ctx, s.cfg.Timeout, func(ctx context.Context) error {
+		if batch, ok := errors.AsType[*kv.BatchError](failed); ok && batch.Call != 0 && s.cfg.Resend != nil {
+			if _, failed = s.cfg.Resend.Retry(ctx, failed); !errors.Is(failed, kv.ErrInvalid) {
 				return failed
 			}
 		}

@@ -20,7 +20,7 @@ func TestSmallerBatches(t *testing.T) {
 			}
 			return nil
 		}
-		to := retryingSetter{m, nil, time.Minute, newWindow(1)}
+		to := retryingSetter{m, Config{Timeout: time.Minute}, newWindow(1)}
 		changes := make([]kv.Change, 1000)
 		for i := range changes {
 			changes[i] = kv.Change{Key: fmt.Sprint(i), Do: kv.ChangeSet, TTL: ttl}

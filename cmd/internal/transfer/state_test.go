@@ -289,7 +289,7 @@ func TestABatchIsSentAgainAsTheSame(t *testing.T) {
 					return nil
 				}
 				a := &again{answer: c.answer}
-				err := retryingSetter{m, a, time.Second, newWindow(1)}.SetMany(t.Context(), []kv.Pair{{Key: "k"}})
+				err := retryingSetter{m, Config{Resend: a, Timeout: time.Second}, newWindow(1)}.SetMany(t.Context(), []kv.Pair{{Key: "k"}})
 				if !errors.Is(err, c.fails) || m.Calls != c.calls || len(a.failed) != c.again {
 					t.Errorf("got %v, %d calls and %d again, want %v, %d and %d", err, m.Calls, len(a.failed), c.fails, c.calls, c.again)
 				}

@@ -63,8 +63,9 @@ func (t *Tally) add(keys []string, err error) {
 }
 
 // SetAll sets pairs in batches, one at a time, so that the last occurrence of a key
-// wins. It stops at the first failure and reads no further input.
-func SetAll(ctx context.Context, to setter, pairs iter.Seq2[records.Record, error]) (Tally, error) {
+// wins. It waits while disks are full, but stops at any other failure and reads no further input.
+func (c Config) SetAll(ctx context.Context, to setter, pairs iter.Seq2[records.Record, error]) (Tally, error) {
+	c = c.withDefaults()
 	expired, metadata := 0, 0
 	unexpired := func(yield func(records.Record, error) bool) {
 		for record, err := range pairs {
@@ -79,7 +80,7 @@ func SetAll(ctx context.Context, to setter, pairs iter.Seq2[records.Record, erro
 		}
 	}
 	t, err := writeAll(ctx, unexpired, recordSize, recordKey, func(ctx context.Context, batch []records.Record) error {
-		return setRecords(ctx, to, batch)
+		return awaitRoom(ctx, c, batch, func(left []records.Record) error { return setRecords(ctx, to, left) })
 	})
 	t.Expired, t.Metadata = expired, metadata
 	return t, err
