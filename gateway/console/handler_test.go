@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -274,6 +276,40 @@ func TestADeadClusterIsShownInTime(t *testing.T) {
 			if got.StatusCode != http.StatusServiceUnavailable || !strings.Contains(page, want) {
 				t.Errorf("got status %d, want 503 and %q:\n%s", got.StatusCode, want, page)
 			}
+		}
+	})
+}
+
+// Beyond the wrong secrets that may wait, the pages and the API tell clients to retry. Authenticated connections
+// continue.
+func TestTooManyWrongSecrets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newConsole(t, true, oneNode())
+		ask := func(path string, port int, secret string) (*http.Response, string) {
+			r := local("GET", path)
+			r.RemoteAddr = fmt.Sprint("127.0.0.1:", port)
+			r.Header.Set("Authorization", "Bearer "+secret)
+			return answer(h, r)
+		}
+		const known, fresh = 1, 2
+		ask("/", known, secret)
+		var guesses sync.WaitGroup
+		defer guesses.Wait()
+		for i := range 100 {
+			guesses.Go(func() { ask("/", 1000+i, "guess") })
+		}
+		synctest.Wait()
+		for _, path := range []string{"/", "/v1/buckets"} {
+			right, says := ask(path, fresh, secret)
+			if right.StatusCode != http.StatusServiceUnavailable || !strings.Contains(says, "not checked") {
+				t.Errorf("%s: got %d, want 503: %s", path, right.StatusCode, says)
+			}
+			if wrong, same := ask(path, fresh, "guess"); same != says || !reflect.DeepEqual(wrong.Header, right.Header) {
+				t.Errorf("%s: a wrong secret gets another answer: %v %s", path, wrong.Header, same)
+			}
+		}
+		if got, says := ask("/", known, secret); got.StatusCode != http.StatusOK {
+			t.Errorf("an authenticated connection gets %d: %s", got.StatusCode, says)
 		}
 	})
 }

@@ -41,10 +41,11 @@ func (c *request) identify() error {
 		if !strings.EqualFold(scheme, "Bearer") {
 			return c.unauthorized("the Authorization header has scheme %.20q, want Bearer and a user's secret", scheme)
 		}
-		var err error
-		c.access, err = cfg.Authenticate(ctx, strings.TrimSpace(secret))
+		err := c.h.wrong.Check(ctx, c.r.RemoteAddr, secret, func() (err error) {
+			c.access, err = cfg.Authenticate(ctx, strings.TrimSpace(secret))
+			return err
+		})
 		if errors.Is(err, kv.ErrAccessDenied) {
-			c.h.wrong.Wait(ctx, c.r.RemoteAddr)
 			return c.unauthorized("no user has this secret; 'manykv user set NAME --secret' creates a new one")
 		}
 		return err

@@ -84,10 +84,13 @@ func (c *conn) authenticate(user, secret string) error {
 	// Ask even if there seem to be no users: the first one may be new, and Authenticate looks for it.
 	ctx, cancel := c.context()
 	defer cancel()
-	access, err := c.s.cfg.Authenticate(ctx, user, secret)
+	var access Access
+	err := c.s.wrong.Check(ctx, c.raw.RemoteAddr().String(), user+" "+secret, func() (err error) {
+		access, err = c.s.cfg.Authenticate(ctx, user, secret)
+		return err
+	})
 	switch {
 	case errors.Is(err, kv.ErrAccessDenied):
-		c.s.wrong.Wait(ctx, c.raw.RemoteAddr().String()) // delays the next guess
 		return errWrong
 	case err != nil:
 		return err

@@ -249,6 +249,32 @@ func TestWrongSecrets(t *testing.T) {
 	}
 }
 
+// Beyond the wrong secrets that may wait, a client is told to retry. Authenticated connections continue.
+func TestTooManyWrongSecrets(t *testing.T) {
+	s := serve(t, redis.Config{Store: newMemoryStore().store(), Authenticate: func(_ context.Context, _, secret string) (redis.Access, error) {
+		if secret != "right" {
+			return nil, kv.ErrAccessDenied
+		}
+		return allowed{}, nil
+	}, Timeout: time.Millisecond})
+	known, guesser := dial(t, s.Addr().String()), dial(t, s.Addr().String())
+	known.expect("auth a right\r\n", "+OK")
+	for _, command := range []string{"auth a wrong\r\n", "hello 3 auth a wrong\r\n"} {
+		got := "-WRONGPASS"
+		for i := 0; i < 1000 && strings.HasPrefix(got, "-WRONGPASS"); i++ {
+			guesser.send(command)
+			got = guesser.answer()
+		}
+		if !strings.HasPrefix(got, "-TRYAGAIN") || !strings.Contains(got, "not checked") {
+			t.Errorf("%q: got %q, want TRYAGAIN", command, got)
+		}
+	}
+	known.expect("ping\r\nauth a right\r\n", "+PONG", "+OK")
+}
+
+// allowed is the access of a user with all roles.
+type allowed struct{ redis.Access }
+
 func TestBrokenCommands(t *testing.T) {
 	addr := serve(t, redis.Config{Store: newMemoryStore().store()}).Addr().String()
 	w := dial(t, addr)
