@@ -44,7 +44,7 @@ var detectors = map[seededbug.Name]detector{
 	seededbug.NoChildSessions:    {"fsm", "TestSplit"},
 	seededbug.NoPlaceholders:     {"coordinator", "TestHarmlessFatesAreHealed"},
 	seededbug.NumbersByShard:     {"coordinator", "TestWritesAreHonest"},
-	seededbug.ParentTrimsEarly:   {replica, "TestSplitWithALateFollower"},
+	seededbug.ParentTrimsEarly:   {replica, "TestAMajorityAppliesASplit"},
 	seededbug.PoisonKey:          {"fsm", "TestAnyKeyCanBeSet"},
 	seededbug.PublishBeforeSplit: {controller, "TestTheNextLeaderFinishesASplit"},
 	seededbug.ReadWithoutRange:   {"fsm", "TestSplit"},

@@ -87,6 +87,9 @@ func (c *CommitLog) lines(r io.Reader) error {
 		case err != nil:
 			return err
 		}
+		if g := c.layout.Group(sharding.Shard(e.Shard)); g != nil && e.Index <= g.Born {
+			continue // the placeholder of a voter that has skipped a split: the child's log begins after it
+		}
 		if first, known := c.first[e.Shard]; !known || e.Index < first {
 			c.first[e.Shard] = e.Index
 		}

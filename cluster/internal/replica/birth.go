@@ -30,9 +30,16 @@ import (
 // parent's log repeats the entry, or the child has a state without a note, and the next start continues
 // there.
 //
-// A node creates a child only once: see hostsChild. If it gets the child later, it is a newcomer there. Until
-// the map has the child, the parent takes no snapshot and sends none (held). So a voter of the parent
-// that is late still applies the entry, and the child has as many voters as its parent.
+// A node creates a child only once: see hostsChild. Until the map has the child, the parent takes no snapshot
+// (held). So the majority that has committed the entry also applies it, and has the child's state.
+//
+// Any other voter may skip the entry, because it gets a later state of the parent in a snapshot, or because the
+// parent moves away from it. The child may need its vote before it can send it a state. So that voter begins
+// like a founder, but with an empty configuration as its first entry (skippedBirth):
+//
+//   - It may vote, because it has never acknowledged an entry of the child.
+//   - It cannot stand for election, because it knows no voters. So each candidate has the child's state.
+//   - It acknowledges no entry before it has that state, because no leader's log reaches back to its own.
 
 // firstElection is the term of a child's first election.
 const firstElection = 2
@@ -70,7 +77,7 @@ func (s *Set) openChild(parent *Replica, c *fsm.Child) error {
 			return s.open(g)
 		}
 	}
-	if here, err := s.cfg.Store.Holds(c.Shard); !here || err != nil {
+	if has, err := s.hasChild(c); !has || err != nil {
 		return err
 	}
 	config, err := datadir.DecodeConfiguration(c.Servers)
@@ -82,6 +89,16 @@ func (s *Set) openChild(parent *Replica, c *fsm.Child) error {
 		g.Replicas = append(g.Replicas, datadir.NodeOf(server.ID))
 	}
 	return s.open(g)
+}
+
+// hasChild reports whether this node has a child that its map lacks: it has the child's state, or is a first voter that
+// has not dropped it.
+func (s *Set) hasChild(c *fsm.Child) (bool, error) {
+	if here, err := s.cfg.Store.Holds(c.Shard); here || err != nil {
+		return here, err
+	}
+	status, err := datadir.ReadVotingStatus(s.cfg.Votes.Shard(uint32(c.Shard)))
+	return status == datadir.VotingFull && s.isAmong(c.Servers), err
 }
 
 // bear makes the state with which a child began on this node the snapshot of its replica, unless the
@@ -119,6 +136,31 @@ func (s *Set) bear(g *sharding.Group) (born bool, err error) {
 	}
 	s.cfg.reach("cluster.birth.noted")
 	return true, nil
+}
+
+// skippedBirth reports whether this server is a first voter of a child, and has never run it. The map doesn't say who
+// the first voters were. But a server that got the child by a move has run it, and one that replaces a lost server
+// is no voter of the parent yet.
+func (s *Set) skippedBirth(g *sharding.Group) (bool, error) {
+	if g.Born == 0 || !slices.Contains(g.Replicas, s.cfg.Peers.Self().Name) {
+		return false, nil
+	}
+	if ran, err := datadir.HasRun(s.cfg.Votes.Shard(uint32(g.Shard))); ran || err != nil {
+		return false, err
+	}
+	for g != nil && g.Parent != sharding.Meta {
+		votes := s.cfg.Votes.Shard(uint32(g.Parent))
+		ran, err := datadir.HasRun(votes)
+		if err != nil {
+			return false, err
+		}
+		if ran {
+			status, err := datadir.ReadVotingStatus(votes)
+			return status == datadir.VotingFull, err
+		}
+		g = s.cfg.Peers.Map().Group(g.Parent) // it may have missed the parent's birth, too
+	}
+	return false, nil
 }
 
 // firstCandidate is the stable store of the newborn replica for which all others have voted in advance.
@@ -200,12 +242,7 @@ func (s *Set) apply(m fsm.Machine, entries []fsm.Entry) []fsm.Result {
 // dropped and has returned, with a log that still has the split. A replica that votes with the old state
 // again could vote for a leader without acknowledged entries.
 func (s *Set) hostsChild(child sharding.Shard, servers []byte) bool {
-	config, err := datadir.DecodeConfiguration(servers)
-	if err != nil {
-		return false
-	}
-	self := s.cfg.Peers.Self().Server
-	if !slices.ContainsFunc(config.Servers, func(v raft.Server) bool { return v.ID == self }) {
+	if !s.isAmong(servers) {
 		return false
 	}
 	ran, err := datadir.HasRun(s.cfg.Votes.Shard(uint32(child)))
@@ -214,6 +251,13 @@ func (s *Set) hostsChild(child sharding.Shard, servers []byte) bool {
 		return false
 	}
 	return !ran || seededbug.On(seededbug.BornTwice)
+}
+
+// isAmong reports whether this server is one of a child's first voters.
+func (s *Set) isAmong(servers []byte) bool {
+	self := s.cfg.Peers.Self().Server
+	config, err := datadir.DecodeConfiguration(servers)
+	return err == nil && slices.ContainsFunc(config.Servers, func(v raft.Server) bool { return v.ID == self })
 }
 
 // awaitsParent reports whether this node's replica of the parent will still apply the entry with which a
@@ -233,7 +277,7 @@ func (s *Set) awaitsParent(m *sharding.Map, g *sharding.Group) bool {
 	return err == nil && !ran
 }
 
-// held returns why the replica must take no snapshot and send none, or nil.
+// held returns why the replica must take no snapshot, or nil.
 func (r *Replica) held() error {
 	if r.data == nil || seededbug.On(seededbug.ParentTrimsEarly) {
 		return nil

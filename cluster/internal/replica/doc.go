@@ -12,14 +12,14 @@
 //
 // It guarantees:
 //   - A write is reported as not applied only if Raft can never commit it.
-//   - A replica that starts without a log takes no part in elections until it has caught up
-//     (votingstatus.go).
+//   - A replica that starts without a log takes no part in elections until it has caught up,
+//     unless its group began with it (votingstatus.go).
 //   - Shard time never runs faster than real time, so nothing expires early (shardtime.go).
 //   - A replica whose log or state has lost data takes no part in its group at all.
 //   - Data is dropped only after the leader of the meta group has confirmed that it belongs
 //     elsewhere.
-//   - A shard that is split off another one begins with all of the other's voters, and with a state
-//     that survives a crash from the moment that they vote (birth.go, replay.go).
+//   - A shard that is split off another one begins with all of the other's voters. Its state
+//     survives a crash on each of them that stands for election or acknowledges entries (birth.go, replay.go).
 //
 // The node's control goroutine opens, restarts and drops replicas; after a split, a goroutine of the
 // Set opens the new shard's. Other goroutines find them without a lock, behind an atomic pointer. A

@@ -2,25 +2,177 @@ package replica
 
 import (
 	"errors"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
-func TestASplitWaitsForEachAbsentVoter(t *testing.T) {
+// withMeta is inSim with a catalogue and a bucket, whose pairs must be on all replicas in the end.
+func withMeta(t *testing.T, test func(c *simCluster, meta *simMeta)) {
+	t.Helper()
 	inSim(t, func(t *testing.T, c *simCluster) {
-		leader, followers := c.others()
-		for _, absent := range followers {
-			c.connect(absent, false)
-			if _, _, err := leader.set.Get(parentShard).Split(t.Context(), childShard, firstMoved); !errors.Is(err, errSplitWaits) {
-				t.Errorf("%s has just gone, and the split returns %v", absent.self.ID, err)
-			}
-			c.connect(absent, true)
-			time.Sleep(absentVoter + time.Minute)
-		}
+		meta, done := newSimMeta(c, t.Logf)
+		defer done()
+		bucket := meta.fill("b")
+		test(c, meta)
+		meta.checkBucket("b", bucket)
 	})
 }
 
-// A voter misses two splits in a row. It gets both shards from its own log, and so can vote in them at once.
+// reserve begins to split the parent in halves.
+func (meta *simMeta) reserve() {
+	meta.c.t.Helper()
+	must(meta.c.t, meta.decide(fsm.AppendReserve(nil, meta.c.m.Load().Epoch, parentShard, firstMoved)).Err)
+}
+
+// fallBehindAtSplit disconnects a node when the leader has checked the voters for a split. Before the split follows, the
+// others truncate entries that the node lacks.
+func (c *simCluster) fallBehindAtSplit(late *simNode) {
+	c.reached = func(leader *simNode, step string) {
+		if step == "cluster.split.ready" {
+			c.connect(late, false)
+			for range 5 {
+				leader.replica().Announce(c.t.Context())
+			}
+			time.Sleep(time.Second) // until the others have applied these entries
+			c.trim(late)
+		}
+	}
+}
+
+// A voter falls behind the others' snapshots just before a split, and the leader dies after it. The two remaining
+// voters complete the split and serve both shards.
+func TestASplitSurvivesItsLeaderWithALateVoter(t *testing.T) {
+	for name, afterSplit := range map[string]func(c *simCluster, meta *simMeta){
+		"before the map has the child": func(*simCluster, *simMeta) {},
+		"after the map has the child": func(c *simCluster, meta *simMeta) {
+			c.eventually(func() string {
+				if err := meta.step(); err != nil {
+					return err.Error()
+				}
+				return ""
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMeta(t, func(c *simCluster, meta *simMeta) {
+				leader, followers := c.others()
+				late := followers[0]
+				c.fallBehindAtSplit(late)
+				c.underWrites(func() {
+					meta.reserve()
+					born := c.begin()
+					afterSplit(c, meta)
+					c.connect(leader, false)
+					c.without(leader, func() bool { return meta.step() == nil })
+					if _, state := late.replica().snapshots.Covered(); state < born {
+						c.t.Error("the late voter did not skip the split: the test shows nothing")
+					}
+					c.revive(leader)
+				})
+			})
+		})
+	}
+}
+
+// A voter that has skipped a split keeps its vote in the child if it restarts before it has the child's state.
+func TestAVoterWithoutAStateRestarts(t *testing.T) {
+	withMeta(t, func(c *simCluster, meta *simMeta) {
+		leader, followers := c.others()
+		late := followers[0]
+		c.fallBehindAtSplit(late)
+		c.underWrites(func() {
+			meta.reserve()
+			c.begin()
+			c.connect(leader, false)
+			late.refused.Store(uint32(childShard))
+			c.connect(late, true)
+			c.caughtUp(late.set, childShard)
+			time.Sleep(5 * time.Second)
+			if s := late.set.Get(childShard).Status(); s.Applied != 0 || s.Term <= firstElection {
+				c.t.Errorf("the voter has applied entry %d and is in term %d: the test shows nothing", s.Applied, s.Term)
+			}
+			if voters := late.set.Get(childShard).Voters(); len(voters) > 0 {
+				c.t.Errorf("without a state, it could ask %s for their votes", voters)
+			}
+			c.crash(followers...)
+			c.without(leader, func() bool { return meta.step() == nil })
+			c.revive(leader)
+		})
+	})
+}
+
+// One voter skips a split, and another one has its entry but learns late that it is committed. That one must still apply
+// it. Otherwise only the leader would have the child's pairs.
+func TestAMajorityAppliesASplit(t *testing.T) {
+	withMeta(t, func(c *simCluster, meta *simMeta) {
+		leader, followers := c.others()
+		skips, applies := followers[0], followers[1]
+		skips.refused.Store(uint32(childShard)) // or it would get the child's state from the leader
+		c.fallBehindAtSplit(skips)
+		fallBehind := c.reached
+		c.reached = func(n *simNode, step string) {
+			fallBehind(n, step)
+			if n == leader && step == "cluster.birth.decided" {
+				c.connect(applies, false)
+			}
+		}
+		meta.reserve()
+		_ = meta.step() // it proposes the split
+		time.Sleep(5 * time.Second) // until the leader has given up the entries that it was sending
+		c.connect(skips, true)
+		c.caughtUp(skips.set, childShard)
+		c.leader(parentShard)
+		for range 5 {
+			leader.replica().Announce(c.t.Context())
+		}
+		c.trim(applies)
+		time.Sleep(5 * time.Second) // likewise
+		c.connect(applies, true)
+		c.caughtUp(applies.set, childShard)
+		c.connect(leader, false)
+		skips.refused.Store(0)
+		c.underWrites(func() {
+			c.without(leader, func() bool { return meta.step() == nil })
+			c.revive(leader)
+		})
+	})
+}
+
+// A voter misses two splits in a row, and the shard that it had moves away. It never applies either split, and
+// still votes in both children.
+func TestALateVoterLosesTheParent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSimCluster(t, 4)
+		defer c.stop()
+		meta, done := newSimMeta(c, t.Logf)
+		defer done()
+		leader, _ := c.others()
+		voters := c.m.Load().Group(parentShard).Replicas
+		late := c.node(voters[slices.IndexFunc(voters, func(id sharding.NodeID) bool { return id != leader.self.ID })])
+		settle := func(lost *simNode) { c.without(lost, func() bool { return meta.step() == nil }) }
+		c.connect(late, false)
+		c.underWrites(func() {
+			for _, s := range []sharding.Shard{parentShard, childShard} {
+				m := c.m.Load()
+				must(t, meta.decide(fsm.AppendReserve(nil, m.Epoch, s, m.Group(s).Range.Middle())).Err)
+				settle(late)
+				meta.move(s, late)
+				settle(late)
+			}
+			c.connect(leader, false)
+			settle(leader)
+			c.revive(leader)
+		})
+	})
+}
+
+// A voter misses two splits in a row. It gets both shards from its own log, and so needs no snapshot.
 func TestALateVoterBearsAGrandchild(t *testing.T) {
 	inSim(t, func(t *testing.T, c *simCluster) {
 		const child, grandchild = childShard + 1, childShard + 2
@@ -29,12 +181,6 @@ func TestALateVoterBearsAGrandchild(t *testing.T) {
 		c.split()
 		c.cutAt("cluster.split.ready", leader, late)
 		c.splitShard(parentShard)
-		for range 4 { // the split goes ahead without the late voter after absentVoter
-			if _, _, err := c.leader(child).Split(t.Context(), grandchild, c.m.Load().Group(child).Range.Middle()); err == nil {
-				break
-			}
-			time.Sleep(absentVoter / 2)
-		}
 		c.splitShard(child)
 		if late.set.Get(grandchild) != nil {
 			t.Error("the grandchild is open before its parent")
@@ -44,25 +190,54 @@ func TestALateVoterBearsAGrandchild(t *testing.T) {
 	})
 }
 
-// A split waits for a voter that is behind another voter's snapshot, although the leader still has the entries. If
-// the leader failed after the split, its successor could send that voter neither entries nor a snapshot.
-func TestASplitWaitsForAVoterBehindASnapshot(t *testing.T) {
+// A voter of the parent that has dropped the child has lost entries, and so returns as a newcomer.
+func TestADroppedChildReturnsAsANewcomer(t *testing.T) {
+	inSim(t, func(t *testing.T, c *simCluster) {
+		_, followers := c.others()
+		back := followers[0]
+		c.split()
+		c.caughtUp(back.set, childShard)
+		c.connect(back, false)
+		must(t, back.set.drop(childShard))
+		must(t, back.set.OpenPlaced(c.m.Load()))
+		if !back.set.Get(childShard).Newcomer() {
+			t.Error("it votes without the entries that it has acknowledged")
+		}
+	})
+}
+
+// A node that replaces a lost one is no first voter of a child, and so begins there as a newcomer.
+func TestAReplacementIsANewcomerInAChild(t *testing.T) {
+	withMeta(t, func(c *simCluster, meta *simMeta) {
+		_, followers := c.others()
+		lost := followers[0]
+		meta.reserve()
+		c.without(nil, func() bool { return meta.step() == nil })
+		c.halt(lost)
+		must(c.t, meta.decide(fsm.AppendReplaceNode(nil, lost.self.ID, 9, lost.self.Addr)).Err)
+		self, _ := c.m.Load().Node(lost.self.ID)
+		if !c.start(self).set.Get(childShard).Newcomer() {
+			c.t.Error("the new node votes without a log")
+		}
+		c.without(nil, func() bool { return meta.step() == nil })
+	})
+}
+
+// A split waits until a majority has emptied its write buffers, since writes to the shard would wait for that.
+func TestASplitWaitsForAMajority(t *testing.T) {
 	inSim(t, func(t *testing.T, c *simCluster) {
 		leader, followers := c.others()
-		trimmed, late := followers[0], followers[1]
-		c.connect(late, false)
-		for range 5 {
-			leader.replica().Announce(t.Context())
+		_, _, err := leader.replica().Split(t.Context(), childShard, 0) // refused, but it confirms the voters
+		if !errors.Is(err, kv.ErrInvalid) {
+			t.Fatalf("a split at slot 0: %v", err)
 		}
-		time.Sleep(time.Second)
-		must(t, trimmed.replica().Snapshot(t.Context(), 0))
-		covered, _ := trimmed.replica().snapshots.Covered()
-		c.reached = func(_ *simNode, step string) {
-			if has := late.replica().Status().Last; step == "cluster.split.ready" && has < covered {
-				t.Errorf("the shard splits while a voter has %d of the %d entries in another one's snapshot", has, covered)
+		for _, unprepared := range [][]*simNode{followers, {leader}} {
+			for _, n := range c.all() {
+				n.full.Store(slices.Contains(unprepared, n))
+			}
+			if _, _, err := leader.replica().Split(t.Context(), childShard, firstMoved); !errors.Is(err, errSplitWaits) {
+				t.Errorf("%d voters are not prepared, and the split returns %v", len(unprepared), err)
 			}
 		}
-		c.connect(late, true) // it answers calls at once, but Raft resends entries only after a timeout
-		c.split()
 	})
 }

@@ -53,7 +53,7 @@ type Replica struct {
 	shard   sharding.Shard
 	group   sharding.Group     // immutable
 	servers raft.Configuration // the group's first configuration if it includes this server, else empty
-	// founding means that an empty log gets the first configuration. Otherwise the replica waits
+	// founding means that an empty log gets servers as its first configuration. Otherwise the replica waits
 	// until the leader sends one.
 	founding bool
 	self     raft.ServerID
@@ -77,9 +77,9 @@ type Replica struct {
 	target     atomic.Uint64 // see catchUpTarget; 0: not known yet
 	received   atomic.Int64  // when the newest command or snapshot arrived: nanoseconds after started
 	sweeping   atomic.Bool
-	absences   absences     // absent voters for which a split waits; guarded by changing
 	children   atomic.Int64 // number of children at the last call of watchChildren
 	newborn    bool         // a child that has never run: it has made no promise
+	unborn     bool         // a child that has never run, and whose split this voter has skipped: see skippedBirth
 
 	pending      atomic.Int64 // proposals in progress
 	handovers    atomic.Int32 // calls of HandOver in progress

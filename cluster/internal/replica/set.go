@@ -225,12 +225,16 @@ func (s *Set) open(g *sharding.Group) error {
 	if err != nil {
 		return err
 	}
+	unborn, err := s.skippedBirth(g)
+	if err != nil {
+		return err
+	}
 	data, err := s.cfg.Store.Data(g.Shard)
 	if err != nil {
 		return err
 	}
 	r := s.newReplica(g, data)
-	r.data, r.newborn = data, born
+	r.data, r.newborn, r.unborn = data, born, unborn
 	r.applied = func() { s.watchChildren(r) }
 	if err := s.add(r); err != nil {
 		return err

@@ -58,8 +58,7 @@ type failoverSim struct {
 	locks *locks
 }
 
-// isSettled reports whether the controller has nothing to do, and all replicas vote. A node that gets a child by
-// a snapshot does not vote there until it has caught up.
+// isSettled reports whether the controller has nothing to do, and all replicas vote.
 func (f *failoverSim) isSettled() bool {
 	m := f.c.m.Load()
 	for _, g := range m.Groups {

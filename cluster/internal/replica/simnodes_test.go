@@ -63,6 +63,7 @@ type simNode struct {
 	seen    atomic.Pointer[sharding.Map] // the map that the node knows
 	down    atomic.Bool                  // the process is gone, as far as the others can tell
 	full    atomic.Bool                  // its replicas refuse entries and snapshots
+	refused atomic.Uint32                // the same for one data shard; 0: none
 	gone    chan struct{}                // closed once the process counts as killed
 	set     *Set
 	closers []func() error

@@ -22,7 +22,8 @@ import (
 
 // TestSimSplits splits shards three times on four nodes while clients write. Meanwhile nodes lose power, also at
 // each step of a birth, fall behind, learn of maps late and are replaced; shards move, truncate their logs and
-// change their leaders; and buckets are deleted. With -v it prints how often each of these happened.
+// change their leaders; and buckets are deleted. Sometimes a node stays away until the others have completed a split
+// and written to all shards. With -v it prints how often each of these happened.
 func TestSimSplits(t *testing.T) {
 	testtime.SkipIfShort(t)
 	simulate(t, 2, func(x *splitSim) {
@@ -92,7 +93,8 @@ func (x *splitSim) note(event string, detail any) {
 	x.events.counts[event]++
 }
 
-// reached sometimes stops a node at a step of a split, or disconnects one.
+// reached sometimes stops a node at a step of a split, or disconnects one. Before a split, the others may then truncate
+// entries that this node lacks.
 func (x *splitSim) reached(n *simNode, step string) {
 	if step == "cluster.birth.replayed" {
 		x.note("a log is replayed", n.self.ID)
@@ -109,6 +111,20 @@ func (x *splitSim) reached(n *simNode, step string) {
 		late := nodes[rand.IntN(len(nodes))]
 		x.note("a node is disconnected at "+step, late.self.ID)
 		x.c.connect(late, false)
+		if step == "cluster.split.ready" && rand.IntN(2) == 0 {
+			time.Sleep(2 * commitTimeout) // clients write meanwhile
+			x.truncate(nodes[rand.IntN(len(nodes)):])
+		}
+	}
+}
+
+// truncate makes some nodes forget as much of their logs as they may.
+func (x *splitSim) truncate(nodes []*simNode) {
+	x.note("logs are truncated", fmt.Sprintf("%d nodes, %s first", len(nodes), nodes[0].self.ID))
+	for _, n := range nodes {
+		for _, r := range n.set.All() {
+			_ = r.Snapshot(x.c.t.Context(), 0) // it may be busy with another one
+		}
 	}
 }
 
@@ -152,6 +168,9 @@ func (x *splitSim) run() {
 	}
 	for range 3 {
 		until(0, x.reserve)
+		if x.rng.IntN(2) == 0 {
+			x.loseNode()
+		}
 		until(1+x.rng.IntN(5), func(m *sharding.Map) bool { return m.Splitting() == nil })
 		until(x.rng.IntN(3), func(*sharding.Map) bool { return true })
 	}
@@ -163,6 +182,49 @@ func (x *splitSim) run() {
 		return err == nil && len(dropping) == 0 && x.settled.Load() == m.Epoch
 	})
 	x.heal(true)
+}
+
+// loseNode disconnects one of the nodes that can be reached while a shard splits, and revives all others. They are a
+// majority of each shard, so they must complete the split and commit entries without it.
+func (x *splitSim) loseNode() {
+	c := x.c
+	time.Sleep(time.Duration(x.rng.Int64N(int64(2 * time.Second))))
+	if x.settled.Load() < x.replaced {
+		return
+	}
+	if x.rng.IntN(2) == 0 {
+		x.truncate(c.all())
+	}
+	nodes := c.all()
+	x.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+	lost := nodes[max(0, slices.IndexFunc(nodes, c.connected))]
+	x.note("a node stays away", lost.self.ID)
+	x.calm.Store(true)
+	defer x.calm.Store(false)
+	c.connect(lost, false)
+	c.without(lost, func() bool { return c.m.Load().Splitting() == nil })
+}
+
+// without keeps all nodes running, except one if lost is not nil, until done returns true and each shard has a leader
+// that has committed an entry.
+func (c *simCluster) without(lost *simNode, done func() bool) {
+	c.t.Helper()
+	c.eventually(func() string {
+		time.Sleep(100 * time.Millisecond)
+		others := slices.DeleteFunc(c.all(), func(n *simNode) bool { return n == lost })
+		for _, n := range others {
+			c.revive(n)
+		}
+		if !done() {
+			return "the running nodes are not done"
+		}
+		for _, g := range c.m.Load().Groups {
+			if !slices.ContainsFunc(others, func(n *simNode) bool { return n.leads(g.Shard) != nil }) {
+				return fmt.Sprintf("shard %d has no leader among the running nodes", g.Shard)
+			}
+		}
+		return ""
+	})
 }
 
 // reserve begins to split any shard, and reports whether it could.
@@ -192,15 +254,7 @@ func (x *splitSim) fault() {
 		x.note("a node is disconnected", n.self.ID)
 		c.connect(n, false)
 	case 3:
-		if x.settled.Load() < x.replaced {
-			return // a voter that needs a snapshot is a newcomer in the child, which would be a second loss
-		}
-		x.note("logs are truncated", which)
-		for _, n := range some {
-			for _, r := range n.set.All() {
-				_ = r.Snapshot(c.t.Context(), 0) // it may be busy with another one
-			}
-		}
+		x.truncate(some)
 	case 4:
 		x.note("a node hands over", n.self.ID)
 		for _, r := range n.set.All() {
@@ -250,21 +304,12 @@ func (x *splitSim) replace(lost *simNode) {
 	x.c.start(self)
 }
 
-// survives reports whether all replicas of a group but one vote and can catch up without a snapshot.
+// survives reports whether all replicas of a group vote, apart from one node's.
 func (x *splitSim) survives(g *sharding.Group, lost *simNode) bool {
-	var covered, applied []uint64
-	for _, id := range g.Replicas {
-		if id == lost.self.ID {
-			continue
-		}
+	return !slices.ContainsFunc(g.Replicas, func(id sharding.NodeID) bool {
 		r := x.c.node(id).set.Get(g.Shard)
-		if r == nil || r.Newcomer() {
-			return false
-		}
-		index, _ := r.snapshots.Covered()
-		covered, applied = append(covered, index), append(applied, r.machine.Position().Index)
-	}
-	return slices.Min(applied) >= slices.Max(covered)
+		return id != lost.self.ID && (r == nil || r.Newcomer())
+	})
 }
 
 // heal revives nodes. Unless all is set, it leaves some behind.

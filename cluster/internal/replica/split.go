@@ -16,16 +16,8 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-const (
-	// splitLag is how many entries a voter may be behind when its shard splits: it applies them within
-	// milliseconds.
-	splitLag = 1000
-	// absentVoter is how long a split waits for a voter that doesn't answer: longer than a restart takes.
-	// The voter's node may be lost, and the shard can only move away from it after the split.
-	absentVoter = 3 * time.Minute
-	// childTick is the pause between two checks whether a voter has caught up, or a child has a leader.
-	childTick = 5 * time.Millisecond
-)
+// childTick is the pause between two checks whether a voter has caught up, or a child has a leader.
+const childTick = 5 * time.Millisecond
 
 // errSplitWaits means that a shard cannot split yet, or that its child has no leader yet. The wrapping
 // error says why.
@@ -68,7 +60,7 @@ func (r *Replica) Split(ctx context.Context, child sharding.Shard, first uint16)
 }
 
 // prepareSplit empties the write buffer. Otherwise the split's entry would do that, and all writes to the shard
-// would wait. A replica that refuses entries fails, so that it counts as absent: it would never catch up.
+// would wait. A replica that refuses entries fails, since it cannot help to commit the split.
 func (r *Replica) prepareSplit() error {
 	if r.data == nil {
 		return fmt.Errorf("shard %d cannot split", r.shard)
@@ -81,78 +73,36 @@ func (r *Replica) prepareSplit() error {
 	return errors.Join(r.data.Drain(), r.data.Drain()) // the second one moves what has arrived during the first
 }
 
-// absences records since when voters have failed all attempts to prepare a split, in one term.
-type absences struct {
-	term  uint64
-	since map[raft.ServerID]time.Time
-}
-
-// of returns since when a voter that has just failed to answer is absent.
-func (a *absences) of(id raft.ServerID) time.Time {
-	if since, ok := a.since[id]; ok {
-		return since
-	}
-	return time.Now()
-}
-
-// splittable returns the voters, this one first because it should also lead the child. All of them must
-// be able to apply the split soon, except those that have been absent for long.
+// splittable returns the voters, this one first because it should also lead the child. This one and a majority must
+// be prepared, since writes wait until they have applied the split. The others may be absent or behind: they vote
+// in the child however they catch up (birth.go).
 func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Server, error) {
 	have := r.configuration()
 	if err := r.confirmServers(ctx, group, have); err != nil {
 		return nil, err
 	}
-	commit := group.CommitIndex()
-	first, err := r.logs.FirstIndex()
-	if err != nil {
-		return nil, err
-	}
-	if term := group.CurrentTerm(); r.absences.term != term {
-		r.absences = absences{term: term}
-	}
-	late, absentSince := make([]error, len(have)), make([]time.Time, len(have))
-	behind := make([]bool, len(have))
-	wait.Each(slices.All(have), func(i int, s raft.Server) {
-		p, err := r.cfg.Peers.PrepareSplit(ctx, s.ID, r.shard)
-		if err != nil {
-			absentSince[i] = r.absences.of(s.ID)
-		}
-		switch {
-		case err != nil && time.Since(absentSince[i]) > absentVoter:
-		case err != nil:
-			late[i] = fmt.Errorf("%w for %s: %w", errSplitWaits, s.ID, err)
-		case s.Suffrage != raft.Voter || p.Newcomer:
-			late[i] = fmt.Errorf("%w until %s votes", errSplitWaits, s.ID)
-		case p.Commit+splitLag < commit || p.Commit+1 < first: // after the split it would get no snapshot
-			late[i] = fmt.Errorf("%w for %s, which has %d of %d entries", errSplitWaits, s.ID, p.Commit, commit)
-		default:
-			behind[i] = p.Commit < commit
-		}
-	})
-	r.absences.since = make(map[raft.ServerID]time.Time)
-	for i, since := range absentSince {
-		if !since.IsZero() {
-			r.absences.since[have[i].ID] = since
-		}
-	}
-	if err := errors.Join(late...); err != nil {
-		return nil, err
-	}
-	for i, s := range have {
-		if !behind[i] {
-			continue
-		}
-		// The other voters' logs may begin after any committed entry, and one of them may lead after the
-		// split, when it must not send a snapshot.
-		if _, err := r.awaitCommit(ctx, group, commit, s.ID); err != nil {
-			return nil, fmt.Errorf("%w for %s: %w", errSplitWaits, s.ID, err)
-		}
-	}
 	self := slices.IndexFunc(have, func(s raft.Server) bool { return s.ID == r.self })
 	if self < 0 {
 		return nil, peer.ErrNotLeader
 	}
-	r.absences = absences{}
+	progress, failures := make([]peer.Progress, len(have)), make([]error, len(have))
+	wait.Each(slices.All(have), func(i int, s raft.Server) {
+		progress[i], failures[i] = r.cfg.Peers.PrepareSplit(ctx, s.ID, r.shard)
+	})
+	prepared := 0
+	for i, s := range have {
+		switch {
+		case failures[i] != nil:
+			failures[i] = fmt.Errorf("%w for %s: %w", errSplitWaits, s.ID, failures[i])
+		case s.Suffrage != raft.Voter || progress[i].Newcomer:
+			return nil, fmt.Errorf("%w until %s votes", errSplitWaits, s.ID)
+		default:
+			prepared++
+		}
+	}
+	if failures[self] != nil || prepared <= len(r.Voters())/2 {
+		return nil, errors.Join(failures...)
+	}
 	return slices.Concat(have[self:self+1], have[:self], have[self+1:]), nil
 }
 

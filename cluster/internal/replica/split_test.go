@@ -181,17 +181,12 @@ func TestSplitWithALateFollower(t *testing.T) {
 	})
 }
 
-// A node is lost just before its shard splits. The split must not wait for it forever, because the shard can
-// only move away from the node after it.
+// A node is lost just before its shard splits. The split must not wait for it, because the shard can only move away
+// from the node after it.
 func TestSplitWithoutALostVoter(t *testing.T) {
 	inSim(t, func(t *testing.T, c *simCluster) {
 		_, followers := c.others()
 		c.connect(followers[0], false)
-		for began := time.Now(); time.Since(began) < absentVoter; time.Sleep(time.Second) {
-			if _, did, err := c.leader(parentShard).Split(t.Context(), childShard, firstMoved); err == nil {
-				t.Fatalf("after %v the split did not wait for a voter: %s", time.Since(began), did)
-			}
-		}
 		c.underWrites(func() {
 			born := c.begin()
 			c.connect(followers[0], true)
@@ -200,27 +195,20 @@ func TestSplitWithoutALostVoter(t *testing.T) {
 	})
 }
 
-// A voter that answers calls but refuses entries delays a split no longer than a lost one.
+// A voter that answers calls but refuses entries does not delay a split either.
 func TestSplitWithoutAnExhaustedVoter(t *testing.T) {
 	inSim(t, func(t *testing.T, c *simCluster) {
-		leader, followers := c.others()
+		_, followers := c.others()
 		followers[0].full.Store(true)
-		k := c.newCounters(1)
-		for key := range k.counts {
-			k.increment(key)
-		}
-		if _, did, err := leader.set.Get(parentShard).Split(t.Context(), childShard, firstMoved); err == nil {
-			t.Fatalf("the split did not wait for a voter: %s", did)
-		}
-		time.Sleep(absentVoter)
-		born := c.begin()
-		followers[0].full.Store(false)
-		c.publish(born)
-		c.caughtUp(followers[0].set, childShard)
+		c.underWrites(func() {
+			born := c.begin()
+			followers[0].full.Store(false)
+			c.publish(born)
+		})
 	})
 }
 
-// A voter of the parent that misses the split and gets a later state is a newcomer in the child.
+// A voter of the parent that misses the split and gets a later state also gets the child in a snapshot.
 func TestSplitBeforeASnapshot(t *testing.T) {
 	inSim(t, func(t *testing.T, c *simCluster) {
 		leader, followers := c.others()

@@ -23,6 +23,9 @@ import (
 //   - A replica that starts with an empty log is a newcomer. It neither votes nor stands for
 //     election until its log has everything that was committed when it first asked, by a confirmed
 //     read of its leader. From then on it is equivalent to a replica that never lost anything.
+//
+// The servers with which a group began are exempt until they drop their replica, because they have lost nothing:
+// its founders, and the first voters of a child (birth.go).
 
 // prepareVotingStatus determines whether the replica is a newcomer. A replica without a log, a term
 // and a first configuration becomes one before anything else is written.
@@ -31,7 +34,7 @@ func (r *Replica) prepareVotingStatus() error {
 	if err != nil {
 		return err
 	}
-	if t == datadir.VotingFull && len(r.servers.Servers) == 0 {
+	if t == datadir.VotingFull && len(r.servers.Servers) == 0 && !r.unborn {
 		fresh, err := r.fresh()
 		if err != nil {
 			return err

@@ -71,9 +71,6 @@ func (t *transfer) open() (err error) {
 		return err
 	}
 	t.s.streams.Add(1)
-	if err := t.s.cfg.Held(); err != nil { // not earlier: the state may include a newer split
-		return err
-	}
 	if at := t.stream.Position().Index; at < t.least {
 		return fmt.Errorf("shard %d: the state is at entry %d, its snapshot at %d: it lost what was flushed", t.s.cfg.Shard, at, t.least)
 	}

@@ -40,7 +40,7 @@ type Config struct {
 	Log     *raftlog.Shard
 	Votes   *raftlog.ShardVotes // the notes are stored with them
 	Fatal   func(error)         // stops the node
-	Held    func() error        // returns why no snapshot may be taken or sent now, or nil
+	Held    func() error        // returns why no snapshot may be taken now, or nil
 	Free    func() int64        // returns the free disk space; may be nil
 	// Staged asks a server how much of a stream it has staged. Older servers have nothing.
 	Staged func(raft.ServerID) (fsm.Checkpoint, error)
