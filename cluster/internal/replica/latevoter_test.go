@@ -123,7 +123,7 @@ func TestAMajorityAppliesASplit(t *testing.T) {
 			}
 		}
 		meta.reserve()
-		_ = meta.step() // it proposes the split
+		_ = meta.step()             // it proposes the split
 		time.Sleep(5 * time.Second) // until the leader has given up the entries that it was sending
 		c.connect(skips, true)
 		c.caughtUp(skips.set, childShard)
