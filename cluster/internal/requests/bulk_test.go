@@ -2,6 +2,7 @@ package requests
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -80,6 +81,57 @@ func TestSmallWritesGoAheadOfBulkWrites(t *testing.T) {
 			}
 		})
 	}
+}
+
+// stuckReplica leads shard 2, but commits nothing.
+type stuckReplica struct{ *queuedReplica }
+
+func (stuckReplica) Shard() sharding.Shard { return 2 }
+
+func (stuckReplica) Propose(_ context.Context, commands [][]byte) (func(context.Context) []wire.Result, error) {
+	return func(ctx context.Context) []wire.Result {
+		<-ctx.Done()
+		return slices.Repeat([]wire.Result{{Outcome: kv.OutcomeUnknown}}, len(commands))
+	}, nil
+}
+
+// Bulk writes to a shard that cannot commit delay neither other requests nor the other parts of their own.
+func TestAStuckShardDoesNotBlockBulkWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, fake := serving(t, nil)
+		healthy := &queuedReplica{fakeReplica: fake, roundTrip: time.Millisecond}
+		replicas := []Replica{1: healthy, 2: stuckReplica{healthy}}
+		s.cfg.Replica, s.cfg.Meter = func(shard sharding.Shard) Replica { return replicas[shard] }, noMeter{}
+		bulk := set(kv.Pair{Key: "k", Value: make([]byte, bulkWindow)}).Parts[0].Commands
+		write := func(shards ...sharding.Shard) wire.PartAnswer {
+			q := wire.Request{Op: wire.OpSet, Bucket: 1}
+			for _, shard := range shards {
+				q.Parts = append(q.Parts, wire.Part{Shard: shard, Commands: slices.Repeat(bulk, 3)})
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			a, err := wire.DecodeAnswer(s.serveWrites(ctx, &q, s.begin(ctx, &q)))
+			must(t, err)
+			return a.Parts[len(shards)-1]
+		}
+		ask(t, s, set(kv.Pair{Key: "small"}))
+		var stuck sync.WaitGroup
+		defer stuck.Wait()
+		for range 100 {
+			stuck.Go(func() { write(2) })
+		}
+		synctest.Wait()
+		for _, shards := range [][]sharding.Shard{{1}, {2, 1}} {
+			began := time.Now()
+			got := write(shards...)
+			if len(got.Results) != 3 || got.Results[2].Outcome != kv.OutcomeApplied {
+				t.Errorf("a write to the shards %v: shard 1 answers %+v", shards, got)
+			}
+			if took := time.Since(began); len(shards) == 1 && took > 100*time.Millisecond {
+				t.Errorf("a write to the healthy shard takes %v", took)
+			}
+		}
+	})
 }
 
 type noMeter struct{}

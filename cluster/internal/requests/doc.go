@@ -10,7 +10,8 @@
 //   - Calls over the node's budget are refused, and do nothing.
 //   - A crowd of requests does not delay heartbeats and votes, and those whose callers have left are
 //     dropped before they begin (turnstile.go).
-//   - Small writes go ahead of bulk writes (bulk.go).
+//   - Small writes go ahead of bulk writes, and a shard that cannot commit delays those of other
+//     shards only briefly (bulk.go).
 //
 // The path of a request for parts:
 //

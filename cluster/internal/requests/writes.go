@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -17,35 +18,44 @@ func (s *Server) serveWrites(ctx context.Context, q *wire.Request, t *timing) []
 	proposals := make([]struct {
 		wait func(context.Context) []wire.Result
 		r    Replica
+		keys int
 	}, len(q.Parts))
 	size := callBytes(q)
-	for i := range q.Parts {
-		p := &q.Parts[i]
+	limited := size >= bulkBytes && s.bulk.applies()
+	proposePart := func(i int) {
+		p, own := &q.Parts[i], &proposals[i]
 		r := s.cfg.Replica(p.Shard)
-		keys, err := s.checkCommands(q.Op, p.Commands)
-		t.asked += keys
+		var err error
+		own.keys, err = s.checkCommands(q.Op, p.Commands)
 		switch {
 		case err != nil:
 			answers[i] = refusal(kv.CodeOf(err), err)
 		case r == nil || r.Data() == nil || !r.Leads():
 			answers[i] = s.notLeader(r)
 		default:
-			answers[i].Leader = s.cfg.Name
-			proposals[i].r = r
-			if proposals[i].wait, err = s.propose(ctx, r, p.Commands, size); err != nil {
+			answers[i].Leader, own.r = s.cfg.Name, r
+			own.wait, err = s.propose(ctx, r, p.Commands, limited)
+			if err != nil {
 				answers[i] = refusal(kv.CodeOf(err), err)
-			} else {
-				t.done += keys
-				r.CountWritten(keys)
 			}
 		}
 		answers[i].Shard = p.Shard
+	}
+	if limited { // a part may wait for its shard, which must not delay the others
+		wait.EachLimited(len(q.Parts), len(q.Parts), proposePart)
+	} else {
+		for i := range q.Parts {
+			proposePart(i)
+		}
 	}
 	t.endStage(stagePropose)
 	w := wire.NewAnswer(takeAnswerBuffer(), nil, len(q.Parts))
 	for i := range q.Parts {
 		a := &answers[i]
+		t.asked += proposals[i].keys
 		if a.Status == wire.StatusServed {
+			t.done += proposals[i].keys
+			proposals[i].r.CountWritten(proposals[i].keys)
 			a.Results = proposals[i].wait(ctx)
 			s.noteWrite(ctx, a, proposals[i].r, len(q.Parts[i].Commands))
 		}
@@ -59,12 +69,13 @@ func (s *Server) serveWrites(ctx context.Context, q *wire.Request, t *timing) []
 	return w.Bytes()
 }
 
-// propose proposes the commands of a part, if there is disk space for them. size is the result of callBytes.
-func (s *Server) propose(ctx context.Context, r Replica, commands [][]byte, size int) (wait func(context.Context) []wire.Result, err error) {
+// propose proposes the commands of a part, if there is disk space for them. If limited is set, they wait for
+// the bulk window.
+func (s *Server) propose(ctx context.Context, r Replica, commands [][]byte, limited bool) (wait func(context.Context) []wire.Result, err error) {
 	if err := s.cfg.CheckRoom(r.Shard(), commands); err != nil {
 		return nil, err
 	}
-	if size >= bulkBytes && s.bulk.applies() {
+	if limited {
 		return s.bulk.propose(ctx, r, commands)
 	}
 	return r.Propose(ctx, commands)
