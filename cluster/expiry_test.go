@@ -146,3 +146,19 @@ func testChangeMany(t *testing.T, b *client.Bucket) {
 		t.Errorf("a change with a version: %v", err)
 	}
 }
+
+// The limit of an answer counts values, but not the TTLs that items carry.
+func TestItemsAtTheLimitOfAnAnswer(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1)
+	cfg := c.clientConfig()
+	cfg.Limits.AnswerBytes = 40
+	b := bucket(t, c.client(cfg), "files")
+	must(t, b.SetMany(t.Context(), []kv.Pair{{Key: "a", Value: make([]byte, 20)}, {Key: "b", Value: make([]byte, 1)}}))
+	if _, err := b.Items(t.Context(), []string{"a", "a"}); err != nil {
+		t.Errorf("40 bytes: %v", err)
+	}
+	if _, err := b.Items(t.Context(), []string{"a", "b", "a"}); !errors.Is(err, kv.ErrTooLarge) {
+		t.Errorf("41 bytes: got %v, want %v", err, kv.ErrTooLarge)
+	}
+}

@@ -290,7 +290,7 @@ func (b *readBatch) takeItems(p *part, a *wire.PartAnswer) {
 		value, stamp, found := items.Next()
 		if found {
 			b.found(i, value, stamp)
-			b.answered += len(value)
+			b.answered += b.op.ValueBytes(value)
 		}
 		if b.dating != nil {
 			index, _ := kv.SplitStamp(stamp)

@@ -280,6 +280,14 @@ func (w *AnswerWriter) Item(stamp, ttl uint64, value []byte) {
 	w.buf = append(binary.BigEndian.AppendUint64(w.buf, ttl), value...)
 }
 
+// ValueBytes returns the size of the value in an item of this operation, without the TTL that may precede it.
+func (op Op) ValueBytes(item []byte) int {
+	if op == OpItems && len(item) >= ttlBytes {
+		return len(item) - ttlBytes
+	}
+	return len(item)
+}
+
 // DecodeItem decodes the value that AnswerWriter.Item wrote. If it is too short for a TTL, the key
 // does not expire.
 func DecodeItem(b []byte, stamp uint64) *kv.Item {
