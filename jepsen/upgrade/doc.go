@@ -1,6 +1,7 @@
 // Package upgrade tests that this version of manykv is compatible with released ones: that a
-// cluster in use can be updated node by node, and back; that data directories open; and that
-// programs and scripts written for a release keep working.
+// cluster in use can be updated node by node, and back; that data directories open, even
+// those in which a release is stuck; and that programs and scripts written for a release keep
+// working.
 //
 // `make test-upgrade` runs its tests, for each version of testbed.Releases, which is built
 // from the history of this repository. The nodes, clients and checks come from packages testbed

@@ -50,7 +50,7 @@ func TestReleases(t *testing.T) {
 	for _, release := range testbed.Releases {
 		newest := release == testbed.Releases[len(testbed.Releases)-1]
 		t.Run(release, func(t *testing.T) {
-			if testing.Short() && release == "28fa67f" {
+			if testing.Short() && (release == "28fa67f" || release == "f02c88c0") {
 				t.Skip("only in the full test: it differs little from its neighbours")
 			}
 			t.Parallel()
@@ -64,6 +64,10 @@ func TestReleases(t *testing.T) {
 			if newest { // which has all that those before it have
 				t.Run("API", p.api)
 				t.Run("CommandLine", p.commandLine)
+			}
+			if release == unbounded && !testing.Short() {
+				t.Run("Stuck", p.stuck)
+				t.Run("LargeChanges", p.largeChanges)
 			}
 		})
 	}
@@ -79,20 +83,27 @@ func (p *pair) form(t *testing.T, version testbed.Program) (c *testbed.Cluster, 
 func (p *pair) formWith(t *testing.T, version testbed.Program, spares int) (c *testbed.Cluster, config string) {
 	t.Helper()
 	dir := t.TempDir()
-	c, err := testbed.Form(t.Context(), testbed.Setup{Program: version, Dir: dir, Nodes: nodes, Spares: spares, JournalBytes: journalBytes})
-	must(t, err)
-	t.Cleanup(func() {
-		if t.Failed() {
-			keep(t, dir)
-		}
-		must(t, c.Close())
-	})
+	c = formIn(t, testbed.Setup{Program: version, Dir: dir, Nodes: nodes, Spares: spares, JournalBytes: journalBytes})
 	args := []string{"cert", "client", "app", "--dir", filepath.Join(dir, "certs"), "--out", filepath.Join(dir, "app.toml")}
 	for _, node := range c.Nodes {
 		args = append(args, "--addr", node.Addr)
 	}
 	run(t, p.release, args...)
 	return c, filepath.Join(dir, "app.toml")
+}
+
+// formIn makes a cluster that ends with the test.
+func formIn(t *testing.T, setup testbed.Setup) *testbed.Cluster {
+	t.Helper()
+	c, err := testbed.Form(t.Context(), setup)
+	must(t, err)
+	t.Cleanup(func() {
+		if t.Failed() {
+			keep(t, setup.Dir)
+		}
+		must(t, c.Close())
+	})
+	return c
 }
 
 // keep prints the last lines of the nodes' logs.

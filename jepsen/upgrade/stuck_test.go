@@ -1,0 +1,333 @@
+//go:build linux
+
+package upgrade
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/kv"
+)
+
+// unbounded is the newest release that applies any change of TTLs in one step, however many bytes it rewrites.
+const unbounded = "02f154fd"
+
+const (
+	day = 24 * time.Hour
+	// nodeMemory is the documented need for large values.
+	nodeMemory = 1 << 30
+	// smallDisk is the documented minimum.
+	smallDisk = 256 << 20
+	// stopTime is how long a node of the release may take to stop on a full disk.
+	stopTime = time.Minute
+)
+
+// stuck has the release stop on entries that it cannot apply, and this version continue with the same directories.
+func (p *pair) stuck(t *testing.T) {
+	t.Run("Memory", p.stuckOnMemory)
+	t.Run("Disk", func(t *testing.T) { p.stuckOnDisk(t, "", 100_000) })
+	t.Run("DiskInOneChange", func(t *testing.T) { p.stuckOnDisk(t, "{a}", 1<<20) })
+}
+
+// stuckOnMemory commits a change that rewrites more than the 4 GiB that fit into a batch of the store. It kills the
+// release as soon as that applies the change, which would take 9 GiB of memory and end in a panic.
+func (p *pair) stuckOnMemory(t *testing.T) {
+	const values, changes = 24, 520
+	c := formIn(t, testbed.Setup{Program: p.release, Dir: t.TempDir(), Nodes: 1, Env: []string{fmt.Sprint("MANYKV_MEMORY=", nodeMemory)}})
+	node, b := c.Nodes[0], taggedBucket(t, c)
+	keys := storeLarge(t, b, "{a}", values)
+	before := peakMemory(t, node.Process)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	answered := make(chan error, 1)
+	go func() {
+		_, err := b.Change(ctx, expire(slices.Repeat(keys, changes/values+1)[:changes], day)...)
+		answered <- err
+	}()
+	for peakMemory(t, node.Process) < before+nodeMemory/2 {
+		select {
+		case err := <-answered:
+			t.Fatalf("%v has answered the change: %v", p.release, err)
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
+	must(t, testbed.KillNodes(node))
+	cancel()
+	<-answered
+
+	continues := func(t *testing.T, process *testbed.Process, asking *client.Client) {
+		b := awaitBucket(t, asking, process)
+		for i, ttl := range readBack(t, b, keys, kv.MaxValueBytes) {
+			if ttl != day {
+				t.Errorf("key %s has a TTL of %v, want the %v of the committed change", keys[i], ttl, day)
+			}
+		}
+		must(t, b.Set(t.Context(), "new", nil))
+		peak := peakMemory(t, process)
+		if peak > nodeMemory {
+			t.Errorf("the node took %d MiB of memory, want at most %d", peak>>20, nodeMemory>>20)
+		}
+		t.Logf("the node took %d MiB of memory", peak>>20)
+		must(t, errors.Join(process.Stop(commandTime), process.Deaths()))
+	}
+	t.Run("Recover", func(t *testing.T) { // which only reads the directory
+		process, asking := recovered(t, p.today, node.Dir)
+		continues(t, process, asking)
+	})
+	t.Run("Start", func(t *testing.T) {
+		node.Program = p.today
+		must(t, node.Start())
+		continues(t, node.Process, dial(t, c, testbed.AnyNode))
+	})
+}
+
+// recovered builds a new cluster of one node from a directory, and starts it.
+func recovered(t *testing.T, version testbed.Program, dir string) (*testbed.Process, *client.Client) {
+	t.Helper()
+	addrs, err := freeport.Addrs(1)
+	must(t, err)
+	out := filepath.Join(t.TempDir(), "recovered")
+	t.Log(run(t, version, "recover", dir, "--out", out, "--node", "n1="+addrs[0], "--yes"))
+	process := &testbed.Process{Name: "recovered", Command: func() *exec.Cmd {
+		return exec.Command(version.Path, "server", "--config", filepath.Join(out, "n1.toml"), "--memory", fmt.Sprint(nodeMemory))
+	}}
+	must(t, process.Start())
+	t.Cleanup(func() { must(t, testbed.Kill(process)) })
+	run(t, version, "status", "--wait", "1m", "--config", filepath.Join(out, "client.toml"))
+	cfg, err := client.LoadConfig(filepath.Join(out, "client.toml"))
+	must(t, err)
+	asking, err := client.Open(t.Context(), cfg)
+	must(t, err)
+	t.Cleanup(func() { must(t, asking.Close()) })
+	return process, asking
+}
+
+// stuckOnDisk fills the disks of the release and gives all values a TTL: with a hash tag in one atomic change, and
+// otherwise each on its own. This version must continue on the same disks, and deleting must make room.
+func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes int) {
+	c := formIn(t, testbed.Setup{Program: p.release, Dir: withSmallDisks(t), Nodes: nodes, Env: []string{"MANYKV_MEMORY=512MiB"}})
+	b := taggedBucket(t, c)
+	keys := fillDisks(t, b, tag, valueBytes)
+	for _, node := range c.Nodes {
+		node.ExpectExit()
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), testbed.RequestTime)
+	defer cancel()
+	var err error
+	if tag == "" {
+		err = b.ChangeMany(ctx, expire(keys, day))
+	} else {
+		_, err = b.Change(ctx, expire(keys, day)...)
+	}
+	t.Logf("a TTL for %d values of %d bytes: %v", len(keys), valueBytes, err)
+	outcomes := slices.Repeat([]kv.Outcome{kv.OutcomeApplied}, len(keys))
+	if batch, ok := errors.AsType[*kv.BatchError](err); ok {
+		outcomes = batch.Outcomes
+	} else {
+		must(t, err)
+	}
+	awaitStop(t, c)
+	for _, node := range c.Nodes {
+		must(t, node.Start())
+		node.ExpectExit()
+	}
+	awaitStop(t, c) // a restart does not help
+
+	var processes []*testbed.Process
+	for _, node := range c.Nodes {
+		node.Program, processes = p.today, append(processes, node.Process)
+		must(t, node.Start())
+	}
+	asking := dial(t, c, testbed.AnyNode)
+	b = awaitBucket(t, asking, processes...)
+	ttls := readBack(t, b, keys, valueBytes)
+	for i, ttl := range ttls {
+		if ttl != day && outcomes[i] == kv.OutcomeApplied || ttl != 0 && outcomes[i] == kv.OutcomeNotApplied || tag != "" && ttl != ttls[0] {
+			t.Fatalf("key %s has a TTL of %v after a change that was %v; the first key has %v", keys[i], ttl, outcomes[i], ttls[0])
+		}
+	}
+	deleted, kept := keys[:len(keys)/2], keys[len(keys)/2:]
+	eventually(t, processes, func(ctx context.Context) error { return b.DeleteMany(ctx, deleted) })
+	eventually(t, processes, (&testbed.Prober{Bucket: b}).Await)
+	sameHashes(t, asking)
+	readBack(t, b, kept, valueBytes)
+	must(t, c.Stop())
+}
+
+// withSmallDisks returns a folder for a cluster in which each node has a small file system.
+func withSmallDisks(t *testing.T) string {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("needs root, to mount small file systems")
+	}
+	dir := t.TempDir()
+	for i := range nodes {
+		disk := filepath.Join(dir, testbed.NodeName(i))
+		must(t, os.Mkdir(disk, 0o700))
+		must(t, syscall.Mount("manykv-test", disk, "tmpfs", 0, fmt.Sprintf("size=%d,mode=700", smallDisk)))
+		t.Cleanup(func() { must(t, syscall.Unmount(disk, syscall.MNT_DETACH)) })
+	}
+	return dir
+}
+
+// fillDisks sets values until the disks stay full, and returns the keys that were acknowledged.
+func fillDisks(t *testing.T, b *client.Bucket, tag string, valueBytes int) (keys []string) {
+	t.Helper()
+	const batchBytes, refusals, pause = 2 << 20, 3, 2 * time.Second // compactions make room for a while
+	for n, refused := 0, 0; refused < refusals; {
+		pairs := make([]kv.Pair, max(1, batchBytes/valueBytes))
+		for i := range pairs {
+			key := fmt.Sprint(tag, n)
+			pairs[i] = kv.Pair{Key: key, Value: valueOf(key, valueBytes)}
+			n++
+		}
+		err := b.SetMany(t.Context(), pairs)
+		if errors.Is(err, kv.ErrNoSpace) {
+			refused++
+			time.Sleep(pause)
+			continue
+		}
+		must(t, err)
+		refused = 0
+		for _, pair := range pairs {
+			keys = append(keys, pair.Key)
+		}
+	}
+	return keys
+}
+
+// awaitStop waits until a majority of the nodes has stopped, and kills the others.
+func awaitStop(t *testing.T, c *testbed.Cluster) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), stopTime)
+	defer cancel()
+	must(t, testbed.Poll(ctx, func() error {
+		running := slices.DeleteFunc(slices.Clone(c.Nodes), func(node *testbed.Node) bool { return node.Gone(0) })
+		if 2*len(running) > len(c.Nodes) {
+			return fmt.Errorf("%d nodes of the release still run after %v: nothing is proved", len(running), stopTime)
+		}
+		return nil
+	}))
+	must(t, testbed.KillNodes(c.Nodes...))
+}
+
+// eventually repeats a call until it succeeds. None of the processes may stop meanwhile.
+func eventually(t *testing.T, processes []*testbed.Process, call func(context.Context) error) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), catchUpTime)
+	defer cancel()
+	must(t, testbed.Poll(ctx, func() error {
+		attempt, cancel := context.WithTimeout(ctx, testbed.RequestTime)
+		defer cancel()
+		err := call(attempt)
+		for _, process := range processes {
+			must(t, process.Deaths())
+		}
+		return err
+	}))
+}
+
+// awaitBucket opens the bucket of taggedBucket once the nodes have applied their logs.
+func awaitBucket(t *testing.T, asking *client.Client, processes ...*testbed.Process) (b *client.Bucket) {
+	t.Helper()
+	eventually(t, processes, func(ctx context.Context) (err error) {
+		b, err = asking.Bucket(ctx, "tagged")
+		if err != nil {
+			return err
+		}
+		keys := make([]string, 100) // enough to reach every shard
+		for i := range keys {
+			keys[i] = fmt.Sprint(i)
+		}
+		_, err = b.ExistsMany(ctx, keys)
+		return err
+	})
+	return b
+}
+
+func taggedBucket(t *testing.T, c *testbed.Cluster) *client.Bucket {
+	t.Helper()
+	asking := dial(t, c, testbed.AnyNode)
+	rise(t, asking, formats[unbounded])
+	eventually(t, nil, func(ctx context.Context) error { // nodes refuse calls for a moment after the upgrade
+		return testbed.CreateBucket(ctx, asking, "tagged", kv.BucketOptions{HashTags: true})
+	})
+	return awaitBucket(t, asking)
+}
+
+// valueOf returns random bytes that depend on a key.
+func valueOf(key string, size int) []byte {
+	var seed [32]byte
+	copy(seed[:], key)
+	value := make([]byte, size)
+	rand.NewChaCha8(seed).Read(value)
+	return value
+}
+
+// storeLarge sets n values of the maximum size, and returns their keys.
+func storeLarge(t *testing.T, b *client.Bucket, tag string, n int) (keys []string) {
+	t.Helper()
+	for i := range n {
+		key := fmt.Sprint(tag, i)
+		must(t, b.Set(t.Context(), key, valueOf(key, kv.MaxValueBytes)))
+		keys = append(keys, key)
+	}
+	return keys
+}
+
+func expire(keys []string, ttl time.Duration) (changes []kv.Change) {
+	for _, key := range keys {
+		changes = append(changes, kv.Change{Key: key, Do: kv.ChangeTTL, TTL: ttl})
+	}
+	return changes
+}
+
+// readBack checks the values of keys, and returns their TTLs in whole days.
+func readBack(t *testing.T, b *client.Bucket, keys []string, valueBytes int) (ttls []time.Duration) {
+	t.Helper()
+	for some := range slices.Chunk(keys, kv.MaxValueBytes/valueBytes) {
+		items, err := b.Items(t.Context(), some)
+		must(t, err)
+		for i, item := range items {
+			if item == nil || !bytes.Equal(item.Value, valueOf(some[i], valueBytes)) {
+				t.Fatalf("key %s has lost its value (found: %v)", some[i], item != nil)
+			}
+			ttls = append(ttls, item.TTL.Round(day))
+		}
+	}
+	return ttls
+}
+
+// sameHashes waits until all replicas have caught up, and compares them.
+func sameHashes(t *testing.T, asking *client.Client) {
+	t.Helper()
+	whole(t, asking)
+	ctx, cancel := context.WithTimeout(t.Context(), catchUpTime)
+	defer cancel()
+	must(t, testbed.SameHashes(ctx, asking))
+}
+
+// peakMemory returns the most resident memory that a process has had.
+func peakMemory(t *testing.T, process *testbed.Process) (peak int64) {
+	t.Helper()
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", process.Pid()))
+	must(t, err)
+	_, line, _ := strings.Cut(string(status), "VmHWM:")
+	_, err = fmt.Sscan(line, &peak)
+	must(t, err)
+	return peak << 10
+}
