@@ -38,7 +38,7 @@ type Config struct {
 }
 
 const (
-	redisTask, pipelinesTask = "redis", "pipelines"
+	redisTask, pipelinesTask, limitsTask = "redis", "pipelines", "limits"
 	// registerWorkers is the number of concurrent callers in the task registers.
 	registerWorkers = 16
 	runPace         = 400
@@ -72,11 +72,11 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 // TaskNames are the names of all tasks.
-var TaskNames = []string{"registers", "adds", "counters", "sessions", "listing", "large", "expiry", "watching", redisTask, pipelinesTask, "ordered", "reindexing"}
+var TaskNames = []string{"registers", "adds", "counters", "sessions", "listing", "large", "expiry", "watching", redisTask, pipelinesTask, "ordered", "reindexing", limitsTask}
 
 // needsNewest reports whether a task uses features that clusters with older formats lack.
 func needsNewest(task string) bool {
-	return slices.Contains([]string{"expiry", "watching", redisTask, "ordered", "reindexing"}, task)
+	return slices.Contains([]string{"expiry", "watching", redisTask, "ordered", "reindexing", limitsTask}, task)
 }
 
 // upgrades reports whether a run begins with released versions and leaves them behind, so that shards can split.

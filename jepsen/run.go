@@ -153,6 +153,9 @@ func (r *run) prepare(ctx context.Context) error {
 		Admin: asking, Leaders: testbed.LeadersBy(asking), Replace: r.cluster.Replace, Recovered: r.prober.Await, Now: r.history.Now,
 		Releases: r.cfg.Releases, Clock: r.cfg.Clock, Seed: r.cfg.Seed, Kinds: r.cfg.Faults, AtOnce: r.cfg.AtOnce, First: r.cfg.First,
 	}
+	if limits, ok := r.tasks[limitsTask].(*workload.Sessions); ok {
+		r.nemesis.Burst = limits.Burst
+	}
 	if r.cfg.upgrades() {
 		r.nemesis.UpgradeAfter = r.cfg.Length / 3
 		r.nemesis.Upgrade = func(ctx context.Context, nodes []*testbed.Node) error { return r.upgrade(ctx, asking, nodes) }

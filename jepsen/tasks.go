@@ -18,7 +18,7 @@ func (r *run) createBuckets(ctx context.Context, asking *client.Client, late boo
 		if r.cfg.late(name) != late {
 			continue
 		}
-		if err := testbed.CreateBucket(ctx, asking, name, kv.BucketOptions{HashTags: name == redisTask}); err != nil {
+		if err := testbed.CreateBucket(ctx, asking, name, kv.BucketOptions{HashTags: name == redisTask || name == limitsTask}); err != nil {
 			return err
 		}
 	}
@@ -100,6 +100,8 @@ func (r *run) addTask(ctx context.Context, name string) error {
 		r.tasks[name] = &workload.Ordered{Access: access, Reindex: true}
 	case "large":
 		r.tasks[name] = &workload.Sessions{Access: access, Callers: 2, Large: true}
+	case limitsTask:
+		r.tasks[name] = &workload.Sessions{Access: access, Limits: true}
 	}
 	return nil
 }

@@ -37,6 +37,10 @@ var runKinds = []runKind{
 	{"disks", func(o *options) {
 		o.Faults, o.AtOnce = []string{fault.PowerAll, fault.PowerOne, fault.PowerSlow, fault.WriteError, fault.SyncError, fault.DiskFull, fault.AllFill, fault.SlowSync, fault.HungSync, fault.FlippedBits}, 2
 	}},
+	{"limits", func(o *options) {
+		o.Faults = []string{fault.CrashAtLimits, fault.OneFullAtLimits, fault.AllFullAtLimits, fault.KillLeader, fault.PowerAll, fault.Isolate}
+		o.Releases, o.noReleases = nil, true // they rule out these faults
+	}},
 	{"network", func(o *options) {
 		o.Faults = []string{fault.Halves, fault.Isolate, fault.Bridge, fault.OneWay, fault.Flapping, fault.Latency, fault.Loss, fault.Reorder, fault.Corrupt, fault.SlowLinks}
 	}},
@@ -61,8 +65,9 @@ func nightlyCommand() *cobra.Command {
 		Use:   "nightly",
 		Short: "Make different kinds of runs in turn, for hours",
 		Long: `Make different kinds of runs in turn: mixed faults, logs that are never truncated, five
-nodes, growth, power cuts, disks, the network, crashes at named places, clocks, one leader at
-a time. Only failed runs keep their histories and data. The last line has the totals.`,
+nodes, growth, power cuts, disks, calls at the limits, the network, crashes at named places,
+clocks, one leader at a time. Only failed runs keep their histories and data. The last
+line has the totals.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			kinds, err := o.kindsOfRuns(only)

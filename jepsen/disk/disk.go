@@ -189,6 +189,10 @@ func (d *Disk) SetLimit(bytes int64) error {
 	return nil
 }
 
+// SetOccupied sets how much of a disk with a limit is not free although no file uses it, as if another program
+// had filled it. Power cuts don't change that.
+func (d *Disk) SetOccupied(bytes int64) { d.vol.space.setOccupied(bytes) }
+
 // Stats are figures about the disk.
 type Stats struct {
 	Faults int64 // operations that were delayed, held or failed by faults, since Open
@@ -197,7 +201,7 @@ type Stats struct {
 
 // Stats returns the current figures.
 func (d *Disk) Stats() Stats {
-	used, _ := d.vol.space.state()
+	used, _, _ := d.vol.space.state()
 	return Stats{Faults: d.faults.hit.Load(), Used: used}
 }
 

@@ -278,6 +278,22 @@ func TestFull(t *testing.T) {
 	await(t, "the room of what was removed is free", func() bool { return d.Stats().Used == 0 })
 }
 
+func TestOccupiedSpaceIsNotFree(t *testing.T) {
+	d := openDisk(t, Config{Limit: 64 * blockSize})
+	f := d.create("f", "")
+	d.SetOccupied(60 * blockSize)
+	var stat syscall.Statfs_t
+	must(t, syscall.Statfs(d.mount, &stat))
+	if stat.Bfree != 3 || stat.Blocks != 64 { // the file itself takes a block
+		t.Errorf("%d of %d blocks are free, want 3 of 64", stat.Bfree, stat.Blocks)
+	}
+	if err := f.Truncate(4 * blockSize); !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("beyond the free space: %v, want %v", err, syscall.ENOSPC)
+	}
+	d.SetOccupied(0)
+	must(t, errors.Join(f.Truncate(4*blockSize), f.Close()))
+}
+
 // TestFlipBits: readers see the flipped bits, also those that had the file open
 // and its pages cached, and a power cut leaves them.
 func TestFlipBits(t *testing.T) {

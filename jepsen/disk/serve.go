@@ -199,13 +199,13 @@ func (s *serving) StatFs(_ <-chan struct{}, _ *fuse.InHeader, out *fuse.StatfsOu
 		return status(err)
 	}
 	out.FromStatfsT(&below)
-	used, limit := s.v.space.state()
+	used, occupied, limit := s.v.space.state()
 	if limit == 0 {
 		return fuse.OK
 	}
 	out.Bsize, out.Frsize = blockSize, blockSize
 	out.Blocks = uint64(limit / blockSize)
-	out.Bfree = uint64(max(limit-used, 0) / blockSize)
+	out.Bfree = uint64(max(limit-used-occupied, 0) / blockSize)
 	out.Bavail = out.Bfree
 	return fuse.OK
 }

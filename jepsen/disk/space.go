@@ -7,9 +7,10 @@ import "sync"
 // space is the space on the disk. Every file uses its size in whole blocks, holes
 // included, and every file or directory uses one more block.
 type space struct {
-	mu    sync.Mutex
-	used  int64
-	limit int64 // 0: none
+	mu       sync.Mutex
+	used     int64
+	occupied int64 // what other programs use of the limit
+	limit    int64 // 0: none
 }
 
 // take takes n bytes, and reports whether there was space for them.
@@ -21,7 +22,7 @@ func (s *space) takeUpTo(n, least int64) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.limit > 0 {
-		n = min(n, max(s.limit-s.used, 0)/blockSize*blockSize)
+		n = min(n, max(s.limit-s.used-s.occupied, 0)/blockSize*blockSize)
 	}
 	if n < least {
 		return 0
@@ -51,11 +52,18 @@ func (s *space) setLimit(limit int64) {
 	s.limit = limit
 }
 
-// state returns the used space and the limit.
-func (s *space) state() (used, limit int64) {
+// setOccupied sets the space that other programs use.
+func (s *space) setOccupied(occupied int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.used, s.limit
+	s.occupied = occupied
+}
+
+// state returns the space that files use, the space that other programs use, and the limit.
+func (s *space) state() (used, occupied, limit int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.used, s.occupied, s.limit
 }
 
 // wholeBlocks returns the space that n bytes of a file use.

@@ -199,7 +199,7 @@ func (s *story) checkStore() {
 			want += n.bytes()
 		}
 	}
-	if got, _ := s.v.space.state(); got != want {
+	if got, _, _ := s.v.space.state(); got != want {
 		s.t.Fatalf("%d bytes are taken, want %d", got, want)
 	}
 }

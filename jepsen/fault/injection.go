@@ -33,6 +33,7 @@ var errTaken = errors.New("taken by another fault")
 const (
 	netResource          = "net"
 	certificatesResource = "certificates"
+	burstResource        = "burst"
 	corruptionResource   = "corrupted" // at most one node has wrong bytes at a time
 )
 

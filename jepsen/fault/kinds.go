@@ -50,6 +50,10 @@ const (
 	SlowKill    = "disk: slow syncs and a killed leader"
 	HungSync    = "disk: hung sync"
 	FlippedBits = "disk: flipped bits"
+
+	CrashAtLimits   = "limits: a crash during a large change"
+	OneFullAtLimits = "limits: one disk is full"
+	AllFullAtLimits = "limits: all disks are full"
 )
 
 // Record describes a fault that was injected.
@@ -94,6 +98,7 @@ const (
 	needsFive              // at least five nodes
 	needsAdmin             // a client that changes the layout
 	needsProgram           // nodes that run manykv itself, which takes flags
+	needsBurst             // clients that work at the documented limits, and no released versions
 )
 
 // kinds returns all kinds of faults.
@@ -143,6 +148,10 @@ func kinds() []kind {
 		{SlowKill, needsDisks, 3, (*injection).killOnSlowDisks},
 		{HungSync, needsDisks, 2, (*injection).hungSync},
 		{FlippedBits, needsDisks, 2, (*injection).flippedBits},
+
+		{AllFullAtLimits, needsBurst | needsDisks | needsAdmin, 1, (*injection).allFullAtLimits},
+		{OneFullAtLimits, needsBurst | needsDisks | needsAdmin, 1, (*injection).oneFullAtLimits},
+		{CrashAtLimits, needsBurst | needsDisks, 1, (*injection).crashAtLimits},
 	}
 }
 

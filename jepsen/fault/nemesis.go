@@ -51,6 +51,9 @@ type Nemesis struct {
 	// Recovered waits until every shard accepts writes. When its context ends, it returns why
 	// they do not. If nil, the nemesis never waits for this.
 	Recovered func(ctx context.Context) error
+	// Burst makes clients store data at the documented limits, and calls stored. The clients then change and delete
+	// that data. It fails if they see a wrong result or cannot delete. It needs Recovered; if nil, no fault uses it.
+	Burst func(ctx context.Context, stored func() error) error
 	// Now is the clock for the times in records.
 	Now  func() int64
 	Seed uint64
@@ -165,7 +168,7 @@ func (n *Nemesis) findPossible() {
 			continue
 		}
 		n.possible = append(n.possible, k)
-		if ChangesLayout(k.name) && k.name != RemoveNode {
+		if ChangesLayout(k.name) && k.name != RemoveNode || k.needs&needsBurst != 0 {
 			n.owed = append(n.owed, k)
 		}
 	}
@@ -181,6 +184,7 @@ func (n *Nemesis) can(needs need) bool {
 		(needs&needsClock == 0 || n.Clock) &&
 		(needs&needsAdmin == 0 || n.Admin != nil) &&
 		(needs&needsProgram == 0 || n.Nodes[0].Program.Path != "") &&
+		(needs&needsBurst == 0 || n.Burst != nil && n.Releases == nil) &&
 		(needs&needsFive == 0 || len(n.Nodes) >= five)
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/jepsen/disk"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/sharding"
 )
@@ -104,6 +105,25 @@ func TestChangesOfTheLayoutComeFirstAndNotAlone(t *testing.T) {
 		}
 		if firsts[0] != AddNode || releases == nil && firsts[1] != Split || releases != nil && slices.Contains(firsts, Split) {
 			t.Errorf("with releases %v, the rounds begin with %q", releases, firsts)
+		}
+	}
+}
+
+func TestEveryRunMeetsTheLimitsAfterItsUpgrade(t *testing.T) {
+	want := []string{AllFullAtLimits, OneFullAtLimits, CrashAtLimits}
+	for _, releases := range [][]testbed.Program{nil, {{Release: "old"}}} {
+		n := &Nemesis{
+			Nodes: []*testbed.Node{{Disk: new(disk.Disk)}}, Admin: new(client.Client), Releases: releases,
+			Burst: func(context.Context, func() error) error { return nil }, Kinds: append([]string{KillAll}, want...),
+		}
+		if err := n.choose(); err != nil {
+			t.Fatal(err)
+		}
+		random := rand.New(rand.NewPCG(1, 0))
+		for round, name := range want {
+			if got := n.plan(random, round)[0].kind.name; (got == name) != (releases == nil) {
+				t.Errorf("with releases %v, round %d begins with %q", releases, round, got)
+			}
 		}
 	}
 }

@@ -2,11 +2,13 @@ package workload
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -22,9 +24,23 @@ type Sessions struct {
 	// Large makes values of up to a few MiB. They are split across log entries and make the nodes
 	// truncate their journals. Without Large, callers often reconnect through other nodes.
 	Large bool
+	// Limits replaces the callers by one that works at the documented limits (limits.go). The bucket
+	// must have hash tags.
+	Limits bool
 
 	written, read, bytes, keys, connections atomic.Int64
 	last                                    []*ownKey // each caller's current key
+
+	// The remaining fields are for Limits.
+	changes, refused atomic.Int64 // atomic changes that were applied, and writes that found no space
+
+	turn    sync.Mutex  // held during a step or a burst; guards the fields below
+	batch   []*ownKey   // the keys of the last batch
+	batches int         // the number of batches so far
+	group   []*ownKey   // keys with the sizes groupSizes
+	tag     string      // the group's hash tag
+	retired [][]*ownKey // earlier keys that a write in doubt may set
+	days    int         // the last TTL; each write sets a longer one
 }
 
 const (
@@ -33,6 +49,8 @@ const (
 	sessionPace, largePace = 30 * time.Millisecond, 400 * time.Millisecond
 	// largeTime is how long a call with a large value may take.
 	largeTime = 10 * time.Second
+	// numberBytes is the size of the number at the beginning of each value.
+	numberBytes = 8
 )
 
 // ownKey is a key that one caller writes.
@@ -41,19 +59,27 @@ type ownKey struct {
 	large bool
 	tried uint64 // the newest number that may have been written
 	least uint64 // the lowest number that may be read: acknowledged, or read before
+
+	// The remaining fields are for Sessions.Limits.
+	size                 int    // the size of the value
+	triedDays, leastDays int    // like tried and least, for the TTL; 0: none
+	version              uint64 // the version that was read last
 }
 
-// value returns the n-th value of a key: n, and for a large key random bytes seeded by its name and n.
+// String returns the name of the key, or the beginning of a long one.
+func (k *ownKey) String() string { return k.name[:min(len(k.name), 2*idBytes)] }
+
+// value returns the n-th value of a key: n, and for a large key or one with a size, random bytes seeded by its name and n.
 func (k *ownKey) value(n uint64) []byte {
 	number := binary.BigEndian.AppendUint64(nil, n)
-	if !k.large {
+	if !k.large && k.size == 0 {
 		return number
 	}
 	var seed [32]byte
 	copy(seed[:24], k.name)
 	copy(seed[24:], number)
 	random := rand.NewChaCha8(seed)
-	v := make([]byte, smallestLarge+int(random.Uint64()%(largestLarge-smallestLarge)))
+	v := make([]byte, cmp.Or(k.size, smallestLarge+int(random.Uint64()%(largestLarge-smallestLarge))))
 	_, _ = random.Read(v[copy(v, number):]) // never fails
 	return v
 }
@@ -62,16 +88,16 @@ func (k *ownKey) value(n uint64) []byte {
 func (k *ownKey) is(value []byte, found bool) error {
 	n := uint64(0)
 	if found {
-		if len(value) < 8 {
-			return fmt.Errorf("key %s has value %q, which was never written", k.name, value)
+		if len(value) < numberBytes {
+			return fmt.Errorf("key %v has value %q, which was never written", k, value)
 		}
 		n = binary.BigEndian.Uint64(value)
 	}
 	if n < k.least || n > k.tried {
-		return fmt.Errorf("%w: key %s has value %d, want %d (acknowledged, or read before) to %d (written)", errStale, k.name, n, k.least, k.tried)
+		return fmt.Errorf("%w: key %v has value %d, want %d (acknowledged, or read before) to %d (written)", errStale, k, n, k.least, k.tried)
 	}
 	if found && !bytes.Equal(value, k.value(n)) {
-		return fmt.Errorf("key %s has another value than the one that was written as number %d", k.name, n)
+		return fmt.Errorf("key %v has another value than the one that was written as number %d", k, n)
 	}
 	k.least = n
 	return nil
@@ -81,6 +107,9 @@ var errStale = errors.New("a session does not see what it read or wrote before")
 
 // Run writes and reads until running ends.
 func (s *Sessions) Run(ctx, running context.Context) error {
+	if s.Limits {
+		return s.runAtLimits(ctx, running)
+	}
 	s.last = make([]*ownKey, s.Callers)
 	pace, longest, writes := sessionPace, longestCall, 3 // one call out of this many is a write
 	if s.Large {
@@ -133,6 +162,9 @@ func (s *Sessions) check(ctx context.Context, b *client.Bucket, id int) error {
 
 // Judge reads the last keys.
 func (s *Sessions) Judge(ctx context.Context, route Route) error {
+	if s.Limits {
+		return s.judgeAtLimits(ctx, route.Bucket)
+	}
 	for id, key := range s.last {
 		if key == nil {
 			continue
@@ -148,6 +180,10 @@ func (s *Sessions) Judge(ctx context.Context, route Route) error {
 func (s *Sessions) Done() int { return int(s.written.Load() + s.read.Load()) }
 
 func (s *Sessions) String() string {
+	if s.Limits {
+		return fmt.Sprintf("%s: %d values written (%d MiB), %d keys read back, %d atomic changes applied, %d writes refused for lack of space",
+			s.Bucket, s.written.Load(), s.bytes.Load()>>20, s.read.Load(), s.changes.Load(), s.refused.Load())
+	}
 	return fmt.Sprintf("%s: %d values written (%d MiB) to %d keys, %d read back, %d connections",
 		s.Bucket, s.written.Load(), s.bytes.Load()>>20, s.keys.Load(), s.read.Load(), s.connections.Load())
 }

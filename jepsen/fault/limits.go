@@ -1,0 +1,193 @@
+//go:build linux
+
+package fault
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/jepsen/testbed"
+)
+
+// The faults in this file meet calls at the documented limits (Nemesis.Burst). No node may stop by itself.
+
+const (
+	// burstTime limits a burst. It takes some seconds, but the round's other faults delay it.
+	burstTime = 3 * time.Minute
+	// freeTime is how long full disks may take to accept writes after deletions: twice the documented minute.
+	freeTime = 2 * time.Minute
+	// smallestDisk is the documented minimum.
+	smallestDisk = 256 << 20
+	// fillPause is how long a node may take to measure its disk again.
+	fillPause = 600 * time.Millisecond
+	// overfillShare is the share of a disk that is occupied beyond its room: too little to exhaust it.
+	overfillShare = 128
+	// earliestCut and latestCut bound the time from the start of a large change to a crash: about as long as
+	// the nodes take to apply and flush it.
+	earliestCut, latestCut = 20 * time.Millisecond, time.Second
+)
+
+// holdForBurst reserves the clients of a burst, and the disks and processes of nodes.
+func (j *injection) holdForBurst(nodes []*testbed.Node) error {
+	if !j.n.can(needsBurst | needsDisks) { // as the first fault
+		return errTaken
+	}
+	if err := j.hold(burstResource); err != nil {
+		return err
+	}
+	return j.holdNodesWithDisks(nodes...)
+}
+
+// whileAlive runs f to its end even if the run ends, but at most for a time, and only until a node exits by itself.
+func (j *injection) whileAlive(within time.Duration, f func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(j.uncancelled(), within)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		defer cancel()
+		for j.n.deaths() == nil && wait.For(ctx, ask) {
+		}
+	})
+	defer watching.Wait()
+	defer cancel()
+	return f(ctx)
+}
+
+// burst runs a burst. It calls prepare when the data is stored. If crashing is not empty, these nodes then crash
+// during the first large change.
+func (j *injection) burst(prepare func(context.Context) error, crashing []*testbed.Node) error {
+	var crash errgroup.Group
+	err := j.whileAlive(burstTime, func(ctx context.Context) error {
+		return j.n.Burst(ctx, func() error {
+			if err := prepare(ctx); err != nil || len(crashing) == 0 {
+				return err
+			}
+			crash.Go(func() error {
+				j.wait(earliestCut, latestCut)
+				return j.crash(crashing)
+			})
+			return nil
+		})
+	})
+	return errors.Join(err, crash.Wait())
+}
+
+// crash kills nodes that the injection holds, with or without a power cut, and starts them again.
+func (j *injection) crash(nodes []*testbed.Node) error {
+	var err error
+	if j.rand.IntN(2) == 0 {
+		err = j.cutPower(nodes)
+	} else {
+		j.detail("killed")
+		err = testbed.KillNodes(nodes...)
+	}
+	if err != nil {
+		return err
+	}
+	return testbed.StartNodes(nodes...)
+}
+
+// crashAtLimits crashes one or all nodes while they apply a large change.
+func (j *injection) crashAtLimits() error {
+	nodes := j.n.Nodes
+	if j.rand.IntN(3) == 0 {
+		nodes = j.some(1)
+	}
+	if err := j.holdForBurst(nodes); err != nil {
+		return err
+	}
+	return j.burst(func(context.Context) error { return nil }, nodes)
+}
+
+func (j *injection) oneFullAtLimits() error { return j.fullAtLimits(j.some(1)) }
+
+func (j *injection) allFullAtLimits() error { return j.fullAtLimits(j.n.Nodes) }
+
+// fullAtLimits runs a burst while the disks of nodes are full. Half of the time, the nodes also crash and must start
+// on these disks. After the burst's deletions, every shard must accept writes before the disks get more space.
+func (j *injection) fullAtLimits(nodes []*testbed.Node) (err error) {
+	if err := j.holdForBurst(nodes); err != nil {
+		return err
+	}
+	defer func() {
+		for _, node := range nodes {
+			node.Disk.SetOccupied(0)
+			err = errors.Join(err, node.Disk.SetLimit(0))
+		}
+	}()
+	var crashing []*testbed.Node
+	if j.rand.IntN(2) == 0 {
+		crashing = nodes
+	}
+	fill := func(ctx context.Context) error {
+		if err := moveToSmallDisks(nodes); err != nil {
+			return err
+		}
+		return j.occupy(ctx, nodes)
+	}
+	if err := j.burst(fill, crashing); err != nil {
+		return err
+	}
+	deleted := time.Now()
+	if err := j.whileAlive(freeTime, j.n.Recovered); err != nil {
+		return fmt.Errorf("%v after the deletions: %w", time.Since(deleted).Round(time.Second), err)
+	}
+	j.detail("crash: %v; writes resumed %v after the deletions", crashing != nil, time.Since(deleted).Round(time.Millisecond))
+	return nil
+}
+
+// moveToSmallDisks restarts nodes on disks that their data fills to two thirds at most. A node adapts its buffers
+// and tables to the size of its disk only when it starts.
+func moveToSmallDisks(nodes []*testbed.Node) error {
+	if err := testbed.KillNodes(nodes...); err != nil {
+		return err
+	}
+	for _, node := range nodes {
+		err := os.Remove(filepath.Join(node.Dir, "reserve")) // its size suits the large disk
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		if err := node.Disk.SetLimit(max(smallestDisk, node.Disk.Stats().Used*3/2)); err != nil {
+			return err
+		}
+	}
+	return testbed.StartNodes(nodes...)
+}
+
+// occupy takes the room that nodes report, as another program would, until all report a full disk and their
+// shards have leaders. A node that has left the cluster meanwhile does not count.
+func (j *injection) occupy(ctx context.Context, nodes []*testbed.Node) error {
+	occupied := make([]int64, len(nodes))
+	for wait.For(ctx, fillPause) {
+		statuses, err := j.n.Admin.Status(ctx)
+		full := err == nil
+		for _, s := range statuses {
+			i := slices.IndexFunc(nodes, func(node *testbed.Node) bool { return node.Name == string(s.Node) })
+			switch {
+			case i < 0:
+			case s.Err != nil || slices.ContainsFunc(s.Status.Shards, leaderless):
+				full = false
+			case !s.Status.Disk.State.Full():
+				full = false
+				occupied[i] += s.Status.Disk.Room + s.Status.Disk.Size/overfillShare
+				nodes[i].Disk.SetOccupied(occupied[i])
+			}
+		}
+		if full {
+			return nil
+		}
+	}
+	return fmt.Errorf("the nodes do not report full disks: %w", context.Cause(ctx))
+}
+
+func leaderless(s coordinator.ShardStatus) bool { return s.Leader == "" }
