@@ -97,7 +97,7 @@ func Open(cfg Config) (*Node, error) {
 	close(n.opened)
 	n.control.Go(n.run)
 	n.control.Go(func() { n.disk.Run(n.ctx, n.diskUse) })
-	n.background(n.replicas.Compact, n.replicas.SampleLoad, n.disks.Run)
+	n.background(n.replicas.Compact, n.replicas.SampleLoad, n.disks.Run, n.reclaim)
 	return n, nil
 }
 

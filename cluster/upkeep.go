@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -17,7 +19,8 @@ const (
 	tendPause = time.Second
 	// reclaimEvery is how often the node looks for deleted data whose space it can free.
 	reclaimEvery = 5 * time.Second
-	// reclaimPause is how many times as long as that took it pauses afterwards, unless the disk is low.
+	// reclaimPause is how many times as long as that took it pauses afterwards. On a low disk, noted deletions
+	// do not wait.
 	reclaimPause = 4
 )
 
@@ -59,22 +62,40 @@ func (n *Node) tendCache(ctx context.Context) {
 
 // reclaim frees the disk space of deleted data until ctx ends.
 func (n *Node) reclaim(ctx context.Context) {
-	var notBefore time.Time
-	for range wait.Every(ctx, reclaimEvery) {
-		began, low := time.Now(), n.diskLow()
-		if began.Before(notBefore) && !low {
-			continue
+	var nextReclaim, nextCompaction time.Time
+	warnings := rate.Sometimes{Interval: time.Minute}
+	for ; ctx.Err() == nil; wait.For(ctx, reclaimEvery) {
+		var err error
+		if n.disk.Status().State.Full() && !time.Now().Before(nextCompaction) {
+			nextCompaction, err = n.compactStore(ctx)
 		}
-		freed, err := n.store.Reclaim(ctx)
-		switch took := time.Since(began); {
-		case ctx.Err() != nil:
-		case err != nil:
-			n.cfg.Logger.Warn("the space of deleted data is not free yet", "because", err)
-		case freed > 0:
-			n.cfg.Logger.Info("freed the space of deleted data", "bytes", freed, "took", took.Round(time.Millisecond))
-			if !low { // otherwise it may have spent the time waiting for a backup
-				notBefore = time.Now().Add(reclaimPause * took)
-			}
+		if err == nil && (n.diskLow() || !time.Now().Before(nextReclaim)) {
+			nextReclaim, err = n.reclaimDeleted(ctx)
+		}
+		if err != nil && ctx.Err() == nil {
+			warnings.Do(func() { n.cfg.Logger.Warn("the space of deleted data is not free yet", "because", err) })
 		}
 	}
+}
+
+// reclaimDeleted compacts where the store has noted deletions, and returns when that is due again.
+func (n *Node) reclaimDeleted(ctx context.Context) (next time.Time, err error) {
+	began := time.Now()
+	freed, err := n.store.Reclaim(ctx)
+	if err != nil || freed == 0 {
+		return began, err
+	}
+	took := time.Since(began)
+	n.cfg.Logger.Info("freed the space of deleted data", "bytes", freed, "took", took.Round(time.Millisecond))
+	return time.Now().Add(reclaimPause * took), nil
+}
+
+// compactStore compacts the whole store, and returns when that is due again. The store's notes miss overwritten
+// values and what was deleted before a restart, and a full disk needs that space, too.
+func (n *Node) compactStore(ctx context.Context) (next time.Time, err error) {
+	began := time.Now()
+	if err := n.store.CompactAll(ctx); err != nil {
+		return began, err
+	}
+	return time.Now().Add(reclaimPause * time.Since(began)), nil
 }

@@ -65,6 +65,10 @@ const (
 	// runs, and a second one only when Pebble falls behind.
 	minCompactions, maxCompactions = 1, 2
 
+	// manifestBytes is the size at which Pebble replaces its manifest, which grows with every compaction. It is
+	// Pebble's default, which would take half of a small disk.
+	manifestBytes = 128 << 20
+
 	// storeFormat is Pebble's format for version 1. Stores cannot return to an older format, so a
 	// newer one needs a newer version of the cluster (kv.NewestVersion), even with a newer Pebble.
 	storeFormat = pebble.FormatValueSeparation
@@ -87,13 +91,14 @@ func (s *Store) options() *pebble.Options {
 		DisableConsistencyCheck:     s.cfg.ReadOnly, // see damaged
 		DisableWAL:                  true,
 		FormatMajorVersion:          storeFormat,
-		FS:                          pebblefs.Chunked(pebblefs.SyncedManifest(pebblefs.Timed(s.fs, &s.disk)), s.awaitRoom),
+		FS:                          pebblefs.Chunked(pebblefs.SyncedManifest(pebblefs.Timed(s.fs, &s.disk)), s.admit),
 		L0CompactionThreshold:       2 * layers, // Pebble compacts at half of it
 		LBaseMaxBytes:               baseBytes,
 		L0StopWritesThreshold:       stopL0,
 		MemTableSize:                memTableBytes,
 		MemTableStopWritesThreshold: max(memTables, 1+s.cfg.largestMove()/memTableBytes),
-		CompactionConcurrencyRange:  func() (int, int) { return minCompactions, maxCompactions },
+		CompactionConcurrencyRange:  s.concurrency,
+		MaxManifestFileSize:         s.cfg.tableSize(manifestBytes),
 		Logger:                      pebbleLog{s.cfg.Logger, s.pebbleFailed},
 		EventListener:               s.listener(),
 	}
@@ -110,8 +115,18 @@ func (s *Store) listener() *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError:  s.backgroundError,
 		TableStatsLoaded: func(pebble.TableStatsInfo) { s.cacheDue.Raise() }, // for reviewFilters
-		FlushEnd:         func(pebble.FlushInfo) { s.reads.Flushed() },
-		CompactionEnd:    func(pebble.CompactionInfo) { s.cacheDue.Raise() },
+		FlushEnd: func(pebble.FlushInfo) {
+			s.reads.Flushed()
+			s.steerCompactions()
+		},
+		CompactionBegin: func(pebble.CompactionInfo) { s.stepping.Store(s.stepsOnly.Load()) },
+		CompactionEnd: func(info pebble.CompactionInfo) {
+			if errors.Is(info.Err, ErrNoRoom) {
+				s.refusedAt.Store(new(time.Now()))
+			}
+			s.cacheDue.Raise()
+			s.steerCompactions()
+		},
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			s.damaged(fmt.Errorf("%s is corrupt: %w", info.Path, info.Details))
 		},

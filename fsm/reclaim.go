@@ -1,15 +1,11 @@
 package fsm
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/manykv/manykv/internal/wait"
 )
 
 const (
@@ -20,7 +16,7 @@ const (
 )
 
 // Reclaim frees the disk space of deleted pairs wherever they take a tenth of it, or a hundredth if the disk
-// is low. On a low disk it also waits while scans or streams are open. It returns how much it expects to have
+// is low. On a low disk it returns ErrNoRoom if scans or streams stay open. It returns how much it expects to have
 // freed. Only one goroutine may call it.
 func (s *Store) Reclaim(ctx context.Context) (freed int64, err error) {
 	if err := s.acquire(); err != nil {
@@ -42,30 +38,29 @@ func (s *Store) Reclaim(ctx context.Context) (freed int64, err error) {
 	}
 	notes := s.garbage.notes()
 	places := s.worthCompacting(notes, share)
-	for at, bytes := range notes {
-		if slices.Contains(places, at) || slices.Contains(places, spaceBucket{space: at.space}) {
-			freed += bytes
-			s.garbage.add(at, -bytes) // after an error, fromTombstones finds them again
-		}
-	}
-	var ranges []pebble.KeyRange
-	for _, at := range places {
-		ranges = append(ranges, at.rows())
-	}
-	if len(ranges) == 0 {
-		if ranges, freed, err = s.fromTombstones(share); err != nil || len(ranges) == 0 {
-			return 0, err
-		}
+	if len(places) == 0 {
+		return s.reclaimTombstones(ctx, share)
 	}
 	if err := s.sharedFlush(); err != nil {
 		return 0, err
 	}
-	for _, r := range ranges {
-		if err := s.compact(ctx, r); err != nil {
-			return 0, fmt.Errorf("fsm: freeing the space of deleted pairs: %w", err)
+	var failed error
+	for _, place := range places {
+		if err := s.compact(ctx, place.rows()); err != nil { // its notes stay, and other places may need less room
+			failed = fmt.Errorf("fsm: freeing the space of deleted pairs: %w", err)
+			if s.hasViews() { // each place would wait for them
+				break
+			}
+			continue
+		}
+		for at, bytes := range notes {
+			if at == place || place == (spaceBucket{space: at.space}) {
+				freed += bytes
+				s.garbage.add(at, -bytes)
+			}
 		}
 	}
-	return freed, nil
+	return freed, failed
 }
 
 // worthCompacting returns the places in which at least one in share bytes is deleted: whole spaces, or
@@ -95,63 +90,27 @@ func (s *Store) worthCompacting(notes map[spaceBucket]int64, share int64) (place
 	return places
 }
 
-// fromTombstones returns the range of all tables with tombstones, if Pebble estimates that they delete one
-// in share bytes of the store. That finds the deletions whose notes a restart has lost.
-func (s *Store) fromTombstones(share int64) (ranges []pebble.KeyRange, deleted int64, err error) {
+// reclaimTombstones compacts the range of all tables with tombstones, if Pebble estimates that they delete one
+// in share bytes of the store. That finds most deletions whose notes a restart has lost.
+func (s *Store) reclaimTombstones(ctx context.Context, share int64) (freed int64, err error) {
 	levels, err := s.db.SSTables()
-	var all pebble.KeyRange
-	for _, level := range levels[:max(len(levels)-1, 0)] { // Pebble itself drops those in the last level
-		for i := range level {
-			t := &level[i]
-			if n := int64(t.TableStats.PointDeletionsBytesEstimate + t.TableStats.RangeDeletionsBytesEstimate); n > 0 {
-				deleted += n
-				if all.Start == nil || bytes.Compare(t.Smallest.UserKey, all.Start) < 0 {
-					all.Start = t.Smallest.UserKey
-				}
-				if end := append(slices.Clip(t.Largest.UserKey), 0); bytes.Compare(end, all.End) > 0 {
-					all.End = end
-				}
-			}
-		}
-	}
-	if size := int64(s.db.Metrics().DiskSpaceUsage()); err != nil || deleted < minGarbageBytes || deleted*share < size {
-		return nil, 0, err
-	}
-	return []pebble.KeyRange{all}, deleted, nil
-}
-
-// compact moves a range to the last level. It proceeds table by table, so that each step needs little free
-// space and leaves more for the next.
-func (s *Store) compact(ctx context.Context, r pebble.KeyRange) error {
-	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(r.Start, r.End))
 	if err != nil {
-		return err
+		return 0, err
 	}
-	var ends [][]byte
-	for _, t := range levels[len(levels)-1] {
-		if end := t.Largest.UserKey; bytes.Compare(end, r.End) < 0 {
-			ends = append(ends, end)
+	var tables []pebble.SSTableInfo
+	for _, t := range slices.Concat(levels[:len(levels)-1]...) { // Pebble itself drops those in the last level
+		if n := int64(t.TableStats.PointDeletionsBytesEstimate + t.TableStats.RangeDeletionsBytesEstimate); n > 0 {
+			freed += n
+			tables = append(tables, t)
 		}
 	}
-	start, skipped := r.Start, error(nil)
-	for _, end := range append(ends, r.End) {
-		if bytes.Compare(start, end) >= 0 {
-			continue
-		}
-		for s.cfg.DiskLow() && s.hasViews() { // they keep the old tables, so the step would only use space
-			if !wait.For(ctx, roomPoll) {
-				return context.Cause(ctx)
-			}
-		}
-		switch err := s.db.Compact(ctx, start, end, false); {
-		case errors.Is(err, ErrNoRoom): // a later step may need less
-			skipped = err
-		case err != nil:
-			return err
-		}
-		start = append(slices.Clip(end), 0)
+	if freed < minGarbageBytes || freed*share < int64(s.db.Metrics().DiskSpaceUsage()) {
+		return 0, nil
 	}
-	return skipped
+	if err := s.compact(ctx, spanOf(tables)); err != nil {
+		return 0, fmt.Errorf("fsm: freeing the space of deleted pairs: %w", err)
+	}
+	return freed, nil
 }
 
 // untilClosed returns a context that also ends with the store, because Close waits for calls in progress.

@@ -82,7 +82,7 @@ func (s *Store) Stage(shard sharding.Shard, from io.Reader) (Position, error) {
 func (s *Store) newStaging(shard sharding.Shard, residents func() ([]resident, error)) *staging {
 	old, _ := s.shardBytes(shard, residents) // damaged rows must not prevent their replacement
 	return &staging{store: s, shard: shard, replaces: int64(old), tables: sstwriter.Writer{
-		FS: pebblefs.Chunked(s.fs, s.awaitRoom), Dir: s.stagePath(strconv.FormatUint(uint64(shard), 10)),
+		FS: pebblefs.Chunked(s.fs, s.admitOptional), Dir: s.stagePath(strconv.FormatUint(uint64(shard), 10)),
 		Options: s.tableOptions, MaxBytes: s.cfg.tableBytes,
 	}}
 }

@@ -70,6 +70,15 @@ type Store struct {
 
 	stalled atomic.Pointer[time.Time] // since when Pebble has blocked writes; nil if it does not
 
+	// How compactions share little free space; see room.go.
+	liveOptions atomic.Pointer[pebble.Options] // those that Pebble uses; nil until it is open
+	compacting  atomic.Int64                   // calls of compactSteps in progress
+	gapTables   atomic.Int64                   // numbers the tables of rewriteBetween
+	stepsOnly   atomic.Bool                    // Pebble starts no compactions of its own
+	stepping    atomic.Bool                    // the running compaction is a step, and the only one
+	admittedAt  atomic.Pointer[time.Time]      // when a compaction or a staging last got room
+	refusedAt   atomic.Pointer[time.Time]      // when a compaction last failed for lack of room
+
 	// failed ends with the first fatal error. done is its child, and ends with that error or with
 	// ErrClosed. Both carry the cause.
 	failed    context.Context
@@ -135,6 +144,7 @@ func Open(cfg Config) (*Store, error) {
 		return nil, errors.Join(fmt.Errorf("fsm: opening Pebble in %s: %w", cfg.Dir, err), s.free())
 	}
 	s.db = db
+	s.liveOptions.Store(optionsOf(db))
 	s.tableOptions = options.MakeWriterOptions(len(options.Levels)-1, db.TableFormat())
 	if s.cfg.ReadOnly {
 		return s, nil

@@ -19,9 +19,9 @@ const flushCategory = "pebble-memtable-flush"
 
 var tableChunks = sync.Pool{New: func() any { return new([tableChunk]byte) }}
 
-// Admit is called before bytes are written to a table; forFlush tells whether a flush writes them. An error
+// Admit is called before bytes are written to a table. They are essential if a flush writes them. An error
 // fails the table.
-type Admit func(bytes int, forFlush bool) error
+type Admit func(bytes int, essential bool) error
 
 // Chunked writes tables in chunks. That is safe because Pebble reads a table only after it has synced and
 // closed it.

@@ -1,0 +1,252 @@
+package fsm
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// smallDisk is a disk in memory whose last 4 MiB are only for essential writes, as on a node with 256 MiB.
+type smallDisk struct {
+	t    *testing.T
+	fs   vfs.FS
+	size atomic.Int64
+}
+
+func newSmallDisk(t *testing.T) *smallDisk {
+	d := &smallDisk{t: t, fs: vfs.NewMem()}
+	d.size.Store(math.MaxInt64)
+	return d
+}
+
+func (d *smallDisk) used() (bytes int64) {
+	names, _ := d.fs.List(testDir) // it does not exist at first
+	for _, name := range names {
+		if info, err := d.fs.Stat(d.fs.PathJoin(testDir, name)); err == nil {
+			bytes += info.Size()
+		}
+	}
+	return bytes
+}
+
+func (d *smallDisk) free() int64 { return d.size.Load() - d.used() }
+
+func (d *smallDisk) open(useDisk func(int64) bool) *Store {
+	return openWith(d.t, d.fs, Config{
+		WorkBytes: 16 << 20, DiskLow: func() bool { return true }, UseDisk: useDisk,
+		measure: func(string) (diskspace.Usage, error) { return diskspace.Usage{Free: d.free()}, nil },
+	})
+}
+
+func (d *smallDisk) use(bytes int64) bool {
+	if d.free() < 0 {
+		d.t.Errorf("the disk has overflowed by %d bytes", -d.free())
+	}
+	return d.free()-bytes >= 4<<20
+}
+
+// Each shard has 8 MiB in the last level, and layers of new copies that each span all of it. After a restart it
+// has no notes, and there are no tombstones.
+func TestAStoreCompactsItsWayOut(t *testing.T) {
+	const shards, values, valueBytes, parts, layers = 3, 256, 32 << 10, 8, 6
+	for name, compact := range map[string]func(*testing.T, *Store) error{
+		"everything": func(t *testing.T, s *Store) error { return s.CompactAll(t.Context()) },
+		"a range": func(t *testing.T, s *Store) error {
+			return s.compact(t.Context(), pebble.KeyRange{Start: spaceRows(1).Start, End: spaceRows(shards).End})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var full atomic.Bool
+				disk := newSmallDisk(t)
+				s := disk.open(func(int64) bool { return !full.Load() })
+				var writers []*shardWriter
+				for shard := range sharding.Shard(shards) {
+					w := &shardWriter{t: t, d: leading(t, s, 1+shard)}
+					for part := range parts {
+						w.fill(1, fmt.Sprint(part, "/"), values/parts, valueBytes, 0)
+					}
+					writers = append(writers, w)
+				}
+				if err := s.CompactAll(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				full.Store(true)
+				for part := range layers {
+					for _, w := range writers {
+						w.fill(1, fmt.Sprint(part, "/"), values/parts, valueBytes, 0)
+						if err := s.Flush(); err != nil {
+							t.Fatal(err)
+						}
+					}
+				}
+				want := dump(t, s)
+				closeStore(t, s)
+
+				disk.size.Store(disk.used() + 7<<19)
+				s = disk.open(disk.use)
+				defer closeStore(t, s)
+				time.Sleep(time.Minute)
+				if disk.free() > 4<<20 {
+					t.Fatal("Pebble has freed the space by itself: the test shows nothing")
+				}
+				err := compact(t, s)
+				if synctest.Wait(); err != nil || disk.used() > shards*values*valueBytes+1<<20 {
+					t.Errorf("the store has %d bytes, want about %d; error %v", disk.used(), shards*values*valueBytes, err)
+				}
+				if s.stepsOnly.Load() {
+					t.Error("Pebble's own compactions are still suspended")
+				}
+				if !slices.Equal(dump(t, s), want) {
+					t.Error("the rows have changed")
+				}
+			})
+		})
+	}
+}
+
+// A part of a table that overlaps nothing in the last level moves there without being rewritten.
+func TestCutTablesLeaveNoFilesBehind(t *testing.T) {
+	s := newSmallDisk(t).open(nil)
+	defer closeStore(t, s)
+	w := &shardWriter{t: t, d: leading(t, s, 1)}
+	for _, prefix := range []string{"a", "b"} {
+		w.fill(1, prefix, 32, 300<<10, 0)
+		if err := s.CompactAll(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if m := s.db.Metrics(); m.Table.BackingTableCount != 0 {
+		t.Errorf("%d files with %d bytes remain for parts of tables", m.Table.BackingTableCount, m.Table.BackingTableSize)
+	}
+}
+
+func TestNoRowHasTheKeyOfAGap(t *testing.T) {
+	s := openMem(t)
+	d := manyKeys(t, s, 1)
+	run1(t, d, kv.AppendSetFor(nil, by(1, 1, 0), 1, time.Hour, []kv.Pair{{Key: "\x00", Value: []byte("v")}}))
+	buildAll(t, s)
+	keys := [][]byte{[]byte(string(shardPrefix(sharding.Meta)) + recordKey), indexPrefix(1, 1), appendPairKey(nil, 1, 1, math.MaxUint64, "")}
+	for _, row := range dump(t, s) {
+		var key []byte
+		if _, err := fmt.Sscanf(row, "%x", &key); err != nil {
+			t.Fatal(err)
+		}
+		keys = append(keys, key)
+	}
+	for _, key := range keys {
+		before, after := gapBefore(key), gapAfter(key)
+		if bytes.Compare(before, key) >= 0 || bytes.Compare(after, key) <= 0 {
+			t.Fatalf("%x is not between its gaps %x and %x", key, before, after)
+		}
+		if !bytes.Equal(gapBefore(before), before) || !bytes.Equal(gapBefore(after), after) {
+			t.Fatalf("the gaps %x and %x of %x could be keys of rows", before, after, key)
+		}
+	}
+}
+
+func TestCutsKeepDeletionsAndConcurrentWrites(t *testing.T) {
+	s, plain := newSmallDisk(t).open(nil), openMem(t)
+	defer closeStore(t, s)
+	writers := []*shardWriter{{t: t, d: leading(t, s, 1)}, {t: t, d: leading(t, plain, 1)}}
+	random := rand.New(rand.NewPCG(1, 1))
+	compacted := make(chan error, 1)
+	compacted <- nil
+	for round := range uint64(8) {
+		n, ttl := 50+random.IntN(100), time.Duration(random.IntN(2))*time.Hour
+		for _, w := range writers {
+			keys := w.fill(1, fmt.Sprint(round%3), n, 8<<10, ttl)
+			w.fill(2+round, "k", n, 8<<10, 0)
+			w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, keys[:n/3]))
+			if round%2 == 1 {
+				w.apply(kv.AppendDrop(nil, 1+round))
+			}
+		}
+		if err := errors.Join(<-compacted, s.Flush()); err != nil {
+			t.Fatal(err)
+		}
+		go func() { compacted <- s.CompactAll(t.Context()) }()
+	}
+	if err := <-compacted; err != nil || !slices.Equal(dump(t, s), dump(t, plain)) {
+		t.Errorf("the rows differ from those of a store without cuts; error %v", err)
+	}
+}
+
+func TestNotesOutlastAFailedCompaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var full atomic.Bool
+		s := openWith(t, vfs.NewMem(), Config{UseDisk: func(int64) bool { return !full.Load() }})
+		defer closeStore(t, s)
+		w := &shardWriter{t: t, d: leading(t, s, 1)}
+		w.fill(1, "small", 2000, 10, 0) // so that Pebble underestimates what the tombstone deletes
+		large := w.fill(1, "large", 1, 4<<20, 0)
+		if err := s.CompactAll(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		full.Store(true)
+		w.apply(kv.AppendDelete(nil, kv.Origin{}, 1, large))
+		if _, err := s.Reclaim(t.Context()); !errors.Is(err, ErrNoRoom) {
+			t.Fatalf("without room: %v", err)
+		}
+		full.Store(false)
+		if _, err := s.Reclaim(t.Context()); err != nil || tableBytesOf(s) > 1<<20 {
+			t.Errorf("with room, the tables still have %d bytes; error %v", tableBytesOf(s), err)
+		}
+	})
+}
+
+func TestCompactingDoesNotWaitForeverForAScan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSmallDisk(t).open(nil)
+		defer closeStore(t, s) // ends the scan
+		if _, err := leading(t, s, 1).Scan(); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.compact(t.Context(), spaceRows(1)); !errors.Is(err, ErrNoRoom) {
+			t.Errorf("got %v, want %v", err, ErrNoRoom)
+		}
+	})
+}
+
+func TestAFlushWaitsForTheSpaceOfAFailingCompaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := newSmallDisk(t)
+		s := disk.open(disk.use)
+		defer closeStore(t, s)
+		w := &shardWriter{t: t, d: leading(t, s, 1)}
+		w.fill(1, "old", 512, 32<<10, 0)
+		if err := s.CompactAll(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		disk.size.Store(disk.used() + 10<<20)
+		w.fill(1, "few", 16, 32<<10, 0)
+		if err := s.Flush(); err != nil {
+			t.Fatal(err)
+		}
+		compacted, all := make(chan error), spaceRows(1)
+		go func() { compacted <- s.db.Compact(t.Context(), all.Start, all.End, false) }()
+		synctest.Wait()
+		w.fill(1, "many", 192, 32<<10, 0)
+		if err := s.Flush(); err != nil {
+			t.Error(err)
+		}
+		if err := <-compacted; !errors.Is(err, ErrNoRoom) {
+			t.Errorf("the compaction ended with %v, want %v", err, ErrNoRoom)
+		}
+	})
+}
