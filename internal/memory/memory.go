@@ -114,6 +114,13 @@ func (b *Budget) Used() int64 {
 	return b.used
 }
 
+// Free returns how many bytes are left. It is negative while the budget is exceeded.
+func (b *Budget) Free() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.limitFor(0) - b.used
+}
+
 // Wait is Take for a caller that waits for its turn. It returns false if ctx ends first. The caller
 // must not hold any of the budget meanwhile, because callers could then wait for each other
 // forever.

@@ -31,7 +31,7 @@ const (
 	fastestLasts = time.Minute
 )
 
-// errBusy means that the budget for writes is used up, and that nothing was proposed.
+// errBusy means that the budget for writes, or the shard's share of it, is used up, and that nothing was proposed.
 var errBusy = fmt.Errorf("%w: too many bytes of writes are under way on this node", kv.ErrBusy)
 
 // proposal is a list of commands on their way through Raft.
@@ -57,6 +57,10 @@ type proposer struct {
 	small     int           // small rounds in Raft
 	fastest   time.Duration // the shortest time that a recent round took to commit
 	fastestAt time.Time
+
+	charging   sync.Mutex // guards the fields below; may be taken inside mu
+	charged    int64      // bytes of the budget for writes that the proposals hold: see stall.go
+	progressed time.Time  // when Raft last answered an entry, or charged was last 0
 }
 
 // Propose proposes commands to Raft in order, without waiting for their results. It proposes none if ctx
@@ -67,29 +71,32 @@ func (r *Replica) Propose(ctx context.Context, commands [][]byte) (wait func(con
 	for _, c := range commands {
 		p.size += int64(len(c))
 	}
-	if !r.cfg.Writes.TakeOrExceed(p.size) {
+	q := r.proposer.Load()
+	if q == nil {
+		return func(context.Context) []wire.Result { return nil }, nil
+	}
+	if err := q.checkProgress(); err != nil {
+		return nil, err
+	}
+	if !q.charge(p.size) {
 		return nil, errBusy
 	}
-	if q := r.proposer.Load(); q != nil {
-		q.add(p)
-	} else {
-		r.withdraw(p)
-	}
-	return func(ctx context.Context) []wire.Result { return p.wait(ctx, r.withdraw) }, nil
+	q.add(p)
+	return func(ctx context.Context) []wire.Result { return p.wait(ctx, q.withdraw) }, nil
 }
 
 // withdraw ends a proposal, unless a round has taken it. It reports whether it did.
-func (r *Replica) withdraw(p *proposal) bool {
+func (q *proposer) withdraw(p *proposal) bool {
 	if !p.claimed.CompareAndSwap(false, true) {
 		return false
 	}
-	r.finish(p)
+	q.finish(p)
 	return true
 }
 
 // finish is called once for each proposal, when no more results follow.
-func (r *Replica) finish(p *proposal) {
-	r.cfg.Writes.Give(p.size)
+func (q *proposer) finish(p *proposal) {
+	q.discharge(p.size)
 	close(p.results)
 }
 
@@ -117,7 +124,7 @@ func (q *proposer) refuseWaiting() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, p := range q.waiting {
-		q.r.withdraw(p)
+		q.withdraw(p)
 	}
 }
 
@@ -156,7 +163,7 @@ func (q *proposer) take() (round []*proposal, small bool) {
 	return slices.DeleteFunc(round, func(p *proposal) bool {
 		select {
 		case <-p.ended:
-			q.r.withdraw(p)
+			q.withdraw(p)
 			return true
 		default:
 			return !p.claimed.CompareAndSwap(false, true)
@@ -193,15 +200,16 @@ func (q *proposer) answer(round []*proposal, entries []entry) (applied bool) {
 	for i := range entries {
 		entries[i].await(q.r, func(result wire.Result) {
 			for answered == len(round[0].commands) {
-				q.r.finish(round[0])
+				q.finish(round[0])
 				round, answered = round[1:], 0
 			}
 			round[0].results <- result
 			answered, applied = answered+1, result.Outcome == kv.OutcomeApplied
 		})
+		q.noteProgress()
 	}
 	for _, p := range round {
-		q.r.finish(p)
+		q.finish(p)
 	}
 	return applied
 }
