@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -46,7 +45,7 @@ func CreateMember(dir string, node sharding.NodeID, addr string) (*Member, error
 // DumpOptions selects the entries that DumpLog prints. The zero value selects all entries known to
 // be committed, and prints the lengths and hashes of their values.
 type DumpOptions struct {
-	LogStore string          // as Config.LogStore
+	LogStore string          // as Config.LogStore; default: the one that the directory has
 	Shard    *sharding.Shard // only this shard; nil: all
 	From, To uint64          // range of indexes, both inclusive; To 0: to the end
 	All      bool            // include entries not known to be committed
@@ -64,12 +63,16 @@ func (o *DumpOptions) wants(shard sharding.Shard, index uint64) bool {
 // crash, many more may be committed. It returns how many selected entries it omitted because they
 // are not known to be committed.
 func DumpLog(dir string, o DumpOptions, w io.Writer) (left int, err error) {
-	o.LogStore = cmp.Or(o.LogStore, raftlog.StoreWAL)
 	store, err := datadir.OpenStoppedStore(dir)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
+	if o.LogStore == "" {
+		if o.LogStore, err = raftlog.StoreIn(dir); err != nil {
+			return 0, err
+		}
+	}
 	buffered := bufio.NewWriterSize(w, 1<<16)
 	lines := json.NewEncoder(buffered)
 	lines.SetEscapeHTML(false)

@@ -57,7 +57,7 @@ func TestARestingNodeIsRead(t *testing.T) {
 
 			keys := make(map[string]bool)
 			bounds := make(map[sharding.Shard]uint64)
-			for _, line := range dump(t, dir, DumpOptions{LogStore: store}) {
+			for _, line := range dump(t, dir, DumpOptions{}) { // it finds the log store
 				if !line.Committed || line.Index != bounds[line.Shard]+1 || line.Error != "" {
 					t.Errorf("after entry %d of shard %d: got %+v, want the next, committed", bounds[line.Shard], line.Shard, line)
 				}

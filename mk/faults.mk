@@ -57,7 +57,7 @@ sim-log:
 sim-store:
 	go test ./fsm -run 'Model$$|TestCutsDoNotMatter' -count=1 -v -rapid.checks=$$(($(SEEDS) / 6))
 sim-recovery:
-	go test ./cmd/internal/recovery -run '^TestSimRecovery$$' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 10))
+	go test ./cmd/internal/recovery -run '^TestSimRecovery' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 10))
 sim-splits:
 	GOGC=400 go test ./cluster/internal/replica -run '^TestSimSplits$$' -count=1 -v -timeout 3h -args -sim.seeds $$(($(SEEDS) / 2)) | grep -v '^ *\(=== \|--- PASS\)'
 sim-failovers:
@@ -70,3 +70,4 @@ sim-disk:
 .PHONY: sim-mutants
 sim-mutants: ## check that tests detect each defect of splits, restores and caches that was added on purpose (a minute)
 	go test ./internal/seededbug -run Detected -count=1 -v -timeout 30m -args -plant
+	go test ./cmd/manykv -tags mutants -vet=off -run '^TestRecoveryFromAPoisonedEntry$$' -count=1 -v

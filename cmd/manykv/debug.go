@@ -91,7 +91,7 @@ func debugLogCommand(t *cli) *cobra.Command {
 				return exitcode.Usagef("--data-dir is missing")
 			case o.To != 0 && o.To < o.From:
 				return exitcode.Usagef("--from %d --to %d, want no less than --from", o.From, o.To)
-			case o.LogStore != "wal" && o.LogStore != "boltdb":
+			case o.LogStore != "" && o.LogStore != "wal" && o.LogStore != "boltdb":
 				return exitcode.Usagef("--log-store %q, want wal or boltdb", o.LogStore)
 			}
 			if o.Shard, err = shard.only(cmd); err != nil {
@@ -111,7 +111,7 @@ func debugLogCommand(t *cli) *cobra.Command {
 	f.Uint64Var(&o.To, "to", 0, "last index; 0 means the end of the log")
 	f.BoolVar(&o.All, "all", false, "also print entries that are not known to be committed")
 	f.BoolVar(&o.Values, "values", false, "print whole values, in base64")
-	f.StringVar(&o.LogStore, "log-store", "wal", "storage engine of the Raft log: wal or boltdb")
+	f.StringVar(&o.LogStore, "log-store", "", "storage engine of the Raft log: wal or boltdb (default: the one in the directory)")
 	return cmd
 }
 

@@ -41,13 +41,19 @@ By default there is one node, which holds everything. Add others with 'manykv no
 cluster then creates the missing replicas. If the data does not fit on one machine, repeat
 --node: the shards are divided among the nodes.
 
+If all nodes die in the same log entry at every start, their messages name its shard and index.
+--stop-before SHARD:INDEX rebuilds that shard as it was just before the entry. All later entries
+of the shard are left out too, as are those of shards that were split off it later. The command
+lists what is left out. It fails if the stores have already applied the entry, unless an older
+state and a log lead up to it.
+
 Nodes and clients of the old cluster cannot connect to the new one. Disconnect clients from
 the old nodes before you start, and never start the old nodes again.` + exitsHelp
 
 // recovering holds the flags of recover.
 type recovering struct {
 	out, cluster string
-	nodes        []string
+	nodes, stops []string
 	yes          bool
 	lost         string // the shards whose loss is accepted
 }
@@ -72,6 +78,7 @@ func recoverCommand(t *terminal.Terminal) *cobra.Command {
 	f.StringVar(&o.cluster, "cluster", "recovered", "name of the new cluster in its certificates")
 	f.BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
 	f.StringVar(&o.lost, "lost-shards", "", "accept the loss of all data in these shards, such as 3,5; they must be exactly those without a readable replica")
+	f.StringArrayVar(&o.stops, "stop-before", nil, "leave out the log entry `SHARD:INDEX` and all later ones of that shard; repeatable")
 	f.BoolVar(&t.AsJSON, "json", false, "print the plan as JSON")
 	return cmd
 }
@@ -97,6 +104,10 @@ func (o *recovering) target() (*recovery.Target, error) {
 }
 
 func recoverCluster(ctx context.Context, t *terminal.Terminal, dirs []string, o *recovering, target *recovery.Target) (err error) {
+	stops, err := parseStops(o.stops)
+	if err != nil {
+		return exitcode.Usage(err)
+	}
 	if target != nil {
 		if !o.yes && !t.CanAsk {
 			return exitcode.Usagef("without a terminal to confirm on, --yes is required")
@@ -109,7 +120,7 @@ func recoverCluster(ctx context.Context, t *terminal.Terminal, dirs []string, o 
 	stop := t.Progress(func() string {
 		return fmt.Sprintf("checked %d shards, %.1f MB", checked.Shards.Load(), float64(checked.Bytes.Load())/1e6)
 	})
-	plan, err := recovery.Examine(ctx, dirs, &checked)
+	plan, err := recovery.Examine(ctx, dirs, stops, &checked)
 	stop()
 	if err != nil {
 		return err
@@ -137,7 +148,7 @@ func recoverCluster(ctx context.Context, t *terminal.Terminal, dirs []string, o 
 	if err != nil {
 		return exitcode.Hint(fmt.Errorf("the new cluster is incomplete: %w", err), fmt.Sprintf("delete %s before you try again", target.Dir))
 	}
-	t.Err.Printf("The new cluster is in %s. Start it and check its state:\n", target.Dir)
+	t.Err.Printf("%sThe new cluster is in %s. Start it and check its state:\n", leftOut(plan), target.Dir)
 	for _, n := range target.Nodes {
 		t.Err.Printf("  %s server --config %s\n", t.Err.Command(), filepath.Join(target.Dir, string(n.Name)+".toml"))
 	}
@@ -232,6 +243,7 @@ func missing(plan *recovery.Plan) string {
 		switch {
 		case s.From == "":
 			lost = append(lost, number)
+		case s.StopBefore > 0: // leftOut describes it
 		case s.Complete:
 			complete = append(complete, number)
 		default:
@@ -247,15 +259,17 @@ time of a write after that gap. Leave out these directories only if the others a
 `, strings.Join(old, ", "))
 	}
 	if len(complete) > 0 {
-		fmt.Fprintf(&text, `A majority of the replicas is left of %s.
-If these are the nodes' own directories, or copies made after the nodes stopped, nothing is missing
-there. Older copies, such as volume snapshots, can look the same, but lack all later writes.
+		fmt.Fprintf(&text, `A majority of the replicas is left for %s.
+If these are the nodes' own directories, or copies made after the nodes stopped, they have all
+acknowledged writes of these shards. Older copies, such as volume snapshots, can look the same,
+but lack all later writes.
 `, shards(complete))
 	}
 	damaged := slices.ContainsFunc(plan.Directories, func(d recovery.Directory) bool { return d.Problem != "" })
 	if len(complete) == len(plan.Shards) && !damaged { // a node cannot use what other directories add
-		text.WriteString(`If nothing is missing, you do not need a new cluster: start these nodes again, and replace the
-others. NEVER start nodes with older copies: acknowledged writes would be lost on all nodes.
+		text.WriteString(`With the nodes' own directories, you do not need a new cluster: start these nodes again, and replace
+the others. NEVER start nodes with older copies: acknowledged writes would be lost on all nodes.
+If the nodes die in a log entry at every start, see --stop-before.
 `)
 	}
 	if len(partial) > 0 {
@@ -273,7 +287,7 @@ entries were probably acknowledged, too, and are kept.
 recovered-1, recovered-2 and so on. There are no users: every client certificate has full access.
 `)
 	}
-	return text.String()
+	return text.String() + leftOut(plan)
 }
 
 func shards(numbers []string) string {

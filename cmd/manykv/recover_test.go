@@ -59,8 +59,8 @@ func TestAnOutOfDateDirectoryIsNamed(t *testing.T) {
 		Directories: []recovery.Directory{{Path: "/mnt/n1", OutOfDate: true, Problem: "out of date"}, {Path: "/mnt/n2"}},
 		Shards:      []recovery.Shard{{From: "/mnt/n2"}},
 	}
-	if got := missing(plan); !strings.Contains(got, "OUT OF DATE: /mnt/n1.") || strings.Contains(got, "othing is missing") {
-		t.Errorf("got\n%s\nwant a warning about /mnt/n1, and no claim that nothing is missing", got)
+	if got := missing(plan); !strings.Contains(got, "OUT OF DATE: /mnt/n1.") || strings.Contains(got, "start these") {
+		t.Errorf("got\n%s\nwant a warning about /mnt/n1, and no advice to start the nodes", got)
 	}
 	if got := lastWrite(plan); !strings.Contains(got, "unknown") {
 		t.Errorf("got %q, want that the age is unknown", got)

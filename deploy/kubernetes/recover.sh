@@ -9,7 +9,7 @@ if (($# < 3)); then
 usage: $0 OLD NEW ORDINAL... [FLAG...]
 
 OLD and NEW are names of StatefulSets. Each ORDINAL is a pod of OLD whose volume is left.
-Flags, such as --lost-shards=3,5, are passed to 'manykv recover'.
+Flags, such as --lost-shards=3,5 or --stop-before=3:1500, are passed to 'manykv recover'.
 END
 	exit 2
 fi
@@ -21,6 +21,9 @@ while [[ ${1:-} =~ ^[0-9]+$ ]]; do
 	shift
 done
 ((${#ordinals[@]} > 0)) || { echo "$0: name the ordinal of at least one surviving volume, such as 0" >&2 && exit 2; }
+
+flags=
+for flag in "$@"; do flags+=", \"$flag\""; done
 
 field() { kubectl get "$1" "$2" -o "jsonpath={$3}"; }
 
@@ -57,8 +60,8 @@ spec:
       imagePullPolicy: IfNotPresent
       args: [recover$dirs$1]
       securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
-      volumeMounts: [$mounts$2]
-  volumes: [$volumes$3]
+      volumeMounts: [{ name: tmp, mountPath: /tmp }, $mounts$2]
+  volumes: [{ name: tmp, emptyDir: {} }, $volumes$3]
 END
 	echo "Waiting for the pod. If it stays Pending, 'kubectl describe pod $pod' says why."
 	local phase
@@ -72,7 +75,7 @@ kubectl scale statefulset "$old" --replicas=0
 for i in "${ordinals[@]}"; do
 	while [[ -n $(kubectl get pod "$old-$i" --ignore-not-found -o name) ]]; do sleep 1; done
 done
-run "" "" ""
+run "$flags" "" ""
 
 answer=
 while [[ -z $answer ]]; do
@@ -93,8 +96,6 @@ spec:
   ${class:+storageClassName: $class}
   resources: { requests: { storage: $size } }
 END
-flags=
-for flag in "$@"; do flags+=", \"$flag\""; done
 # /new receives certificates, which the chart does not need.
 run ", --out, /new, --node, \"$new-0=$new-0.$new-headless:7400\", --yes$flags" \
 	"{ name: new, mountPath: /new }, { name: data, mountPath: /new/$new-0 }" \

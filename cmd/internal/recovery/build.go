@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -123,7 +124,6 @@ func (b *builder) copyShards(ctx context.Context) error {
 
 // copyLog applies the entries of the log that the plan has chosen.
 func (b *builder) copyLog(ctx context.Context, d *directory) error {
-	var tail tail
 	var failed error // the error of applying; the plan has already allowed for errors of reading
 	damage := d.node.ReadLog(func(s sharding.Shard, e *cluster.StoppedEntry) error {
 		if int(s) >= len(b.plan.Shards) {
@@ -133,19 +133,10 @@ func (b *builder) copyLog(ctx context.Context, d *directory) error {
 		if from == nil || from.log != d || e.Index <= from.start.Index || e.Index > from.last.Index {
 			return nil
 		}
-		if tail.shard != s || tail.full() {
-			if failed = errors.Join(context.Cause(ctx), b.apply(&tail)); failed != nil {
-				return failed
-			}
-			tail.shard = s
-		}
 		e.Childless = true // each child has its own source
-		tail.add(e.Entry)
-		return nil
+		failed = b.applyLogged(ctx, b.at[s].Store, s, e.Entry)
+		return failed
 	})
-	if failed == nil {
-		failed = b.apply(&tail)
-	}
 	for i := 0; failed == nil && i < len(b.at); i++ {
 		if s := &b.plan.Shards[i]; s.from != nil && s.from.log == d {
 			failed = b.reached(s, damage)
@@ -193,44 +184,30 @@ func (c *counted) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// tail is the part of a shard's log that is applied next.
-type tail struct {
-	shard   sharding.Shard
-	entries []fsm.Entry
-	bytes   int
-}
-
-// tailEntries and tailBytes limit how much is applied at once.
-const (
-	tailEntries = 10_000
-	tailBytes   = 4 << 20
-)
-
-func (t *tail) full() bool { return len(t.entries) >= tailEntries || t.bytes >= tailBytes }
-
-func (t *tail) add(e fsm.Entry) {
-	t.entries = append(t.entries, e)
-	t.bytes += len(e.Command)
-}
-
-// apply applies a part of the log and empties it.
-func (b *builder) apply(t *tail) error { return b.applyTo(b.at[t.shard].Store, t) }
-
-func (b *builder) applyTo(store *fsm.Store, t *tail) error {
-	if len(t.entries) == 0 {
-		return nil
+// applyLogged applies an entry of a lost cluster's log. Entries are applied one by one, so that a failure can
+// be blamed on the right one.
+func (b *builder) applyLogged(ctx context.Context, store *fsm.Store, s sharding.Shard, e fsm.Entry) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
 	}
-	m, err := store.Machine(t.shard)
+	if err := apply(store, s, e); err != nil {
+		return fmt.Errorf("entry %d (%s) of shard %d cannot be applied. Unless the new disk is at fault, leave it out with --stop-before %d:%d: %w",
+			e.Index, kv.KindOf(e.Command), s, s, e.Index, err)
+	}
+	b.copied.Bytes.Add(int64(len(e.Command)))
+	return nil
+}
+
+// apply applies entries to a shard. It fails only if the store does, not if the shard refuses a command.
+func apply(store *fsm.Store, s sharding.Shard, entries ...fsm.Entry) error {
+	m, err := store.Machine(s)
 	if err != nil {
 		return err
 	}
-	results := m.Apply(t.entries)
-	last := len(t.entries) - 1
-	if m.Position().Index < t.entries[last].Index { // only an error of the store can prevent that
-		return fmt.Errorf("apply the log of shard %d: %w", t.shard, results[last].Err)
+	results := m.Apply(entries)
+	if last := len(entries) - 1; m.Position().Index < entries[last].Index {
+		return results[last].Err
 	}
-	b.copied.Bytes.Add(int64(t.bytes))
-	t.entries, t.bytes = t.entries[:0], 0
 	return nil
 }
 

@@ -39,7 +39,7 @@ func (b *builder) restoreState(ctx context.Context, s *source, store *fsm.Store)
 	if err := b.restoreState(ctx, s.parent, store); err != nil {
 		return err
 	}
-	if err := b.replayParent(ctx, s, store); err != nil {
+	if err := b.replay(ctx, s.parent, s.start.Index, s.shard, store); err != nil {
 		return err
 	}
 	if s.inherited { // the parent may end before the split
@@ -52,27 +52,24 @@ func (b *builder) restoreState(ctx context.Context, s *source, store *fsm.Store)
 	return store.Drop(s.parent.shard)
 }
 
-// replayParent applies the entries of a child's parent up to the child's start.
-func (b *builder) replayParent(ctx context.Context, child *source, store *fsm.Store) error {
-	parent := child.parent
-	if parent.log == nil {
+// replay applies the entries of a source up to an index. Of the children that they split off, only keep gets a state.
+func (b *builder) replay(ctx context.Context, from *source, last uint64, keep sharding.Shard, store *fsm.Store) error {
+	if from.log == nil {
 		return nil
 	}
-	t, reached := tail{shard: parent.shard}, false
+	reached := false
 	var failed error // the error of applying, as in copyLog
-	damage := parent.log.node.ReadLog(func(s sharding.Shard, e *cluster.StoppedEntry) error {
-		if s != parent.shard || e.Index <= parent.start.Index || e.Index > child.start.Index {
+	damage := from.log.node.ReadLog(func(s sharding.Shard, e *cluster.StoppedEntry) error {
+		if s != from.shard || e.Index <= from.start.Index || e.Index > last {
 			return nil
 		}
 		born, _ := splitOf(e.Command)
-		e.Childless, reached = born != child.shard, e.Index == child.start.Index
-		if t.add(e.Entry); t.full() || reached {
-			failed = errors.Join(context.Cause(ctx), b.applyTo(store, &t))
-		}
+		e.Childless, reached = born != keep, e.Index == last
+		failed = b.applyLogged(ctx, store, s, e.Entry)
 		return failed
 	})
 	if failed == nil && !reached {
-		return fmt.Errorf("the log of shard %d ends before entry %d: %w", parent.shard, child.start.Index, cmp.Or(damage, io.ErrUnexpectedEOF))
+		return fmt.Errorf("the log of shard %d ends before entry %d: %w", from.shard, last, cmp.Or(damage, io.ErrUnexpectedEOF))
 	}
 	return failed
 }

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/manykv/manykv/sharding"
@@ -39,7 +40,10 @@ func (p *Plan) describe(s sharding.Shard, from *source) Shard {
 	if from.doubtful { // even its first state may have values that were never committed
 		return all
 	}
-	all.Committed = p.committed(from, witnesses, len(newest.voters))
+	all.Committed = p.committed(cmp.Or(from.uncut, from), witnesses, len(newest.voters))
+	if all.Committed.Index > from.last.Index {
+		all.Committed = from.last
+	}
 	all.Complete = 2*len(witnesses) > len(newest.voters) && from.has(newest.end()) &&
 		!slices.ContainsFunc(p.found, func(d *directory) bool { return d.replicas[s].committed() > from.last.Index })
 	return all

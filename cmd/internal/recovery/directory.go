@@ -17,6 +17,7 @@ type directory struct {
 	replicas []*replica // by shard
 	damage   error      // why part of the log cannot be used
 	splits   splits
+	stops    map[sharding.Shard]uint64 // as in Plan
 }
 
 // replica is what a directory has of a shard.
@@ -44,6 +45,8 @@ type run struct {
 	ends     []Entry // the last entry of each term
 	births   []birth
 	bytes    int64 // size of the commands that follow the replica's state
+
+	beforeStop Entry // the entry before the shard's stop, if the run has it
 }
 
 // birth is an entry that splits off a child, unless the parent refuses it or has split already.
@@ -146,6 +149,9 @@ func (d *directory) examine(s sharding.Shard, e *cluster.StoppedEntry) error {
 		run.ends = run.ends[:len(run.ends)-1]
 	}
 	run.ends = append(run.ends, entry)
+	if e.Index+1 == d.stops[s] {
+		run.beforeStop = entry
+	}
 	if child, first := splitOf(e.Command); child > s {
 		d.splits[child] = first
 		run.births = append(run.births, birth{child, entry})
@@ -235,7 +241,7 @@ func (d *directory) problems(shards []Shard) (found []string) {
 			found = append(found, fmt.Sprintf("shard %d is unreadable: %v", s, r.unreadable))
 		case r.damage != nil && !errors.Is(r.damage, d.damage) && !errors.Is(r.damage, d.node.Unsure):
 			found = append(found, fmt.Sprintf("shard %d: %v", s, r.damage))
-		case len(r.runs) > 0 && !from.has(r.end()):
+		case len(r.runs) > 0 && !from.has(r.end()) && shards[s].StopBefore == 0:
 			found = append(found, fmt.Sprintf("shard %d: its entries up to %d cannot be used, because no directory has what precedes them or they contradict committed entries", s, r.end().Index))
 		}
 	}

@@ -102,7 +102,7 @@ func TestDirectories(t *testing.T) {
 	} {
 		dir := copyOf(t, late)
 		bad.make(dir)
-		if _, err := Examine(t.Context(), []string{late, dir}, &Progress{}); err == nil || !strings.Contains(err.Error(), bad.want) {
+		if _, err := Examine(t.Context(), []string{late, dir}, nil, &Progress{}); err == nil || !strings.Contains(err.Error(), bad.want) {
 			t.Errorf("%s: got %v, want %q", bad.name, err, bad.want)
 		}
 	}
@@ -268,11 +268,9 @@ func TestReplicasOfDifferentMoments(t *testing.T) {
 	}
 	apply := func(s sharding.Shard, commands ...[]byte) {
 		t.Helper()
-		entries := tail{shard: s}
 		for i, c := range commands {
-			entries.add(fsm.Entry{Index: uint64(i + 1), Term: 1, Command: c})
+			must(t, apply(m.Store, s, fsm.Entry{Index: uint64(i + 1), Term: 1, Command: c}))
 		}
-		must(t, b.apply(&entries))
 	}
 	set := func(bucket uint64) []byte {
 		return kv.AppendSet(nil, kv.Origin{}, bucket, []kv.Pair{{Key: "k", Value: []byte("v")}})

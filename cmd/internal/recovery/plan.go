@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
@@ -45,6 +46,16 @@ type Shard struct {
 	Complete bool  `json:"complete"`
 	Bytes    int64 `json:"bytes"` // estimated size on disk
 
+	// StopBefore is the first entry that is left out on request, or 0. A shard that was split off by an entry
+	// that is left out has its parent's value. The fields below describe what is left out.
+	StopBefore     uint64         `json:"stop_before,omitempty"`
+	LeftOutTo      uint64         `json:"left_out_to,omitempty"`      // the shard's last entry
+	LeftOutIn      string         `json:"left_out_in,omitempty"`      // the directory with the most recent log
+	LeftOut        int            `json:"left_out,omitempty"`         // how many of the entries its log has
+	LeftOutKinds   map[string]int `json:"left_out_kinds,omitempty"`   // their commands, counted by kind
+	LeftOutBuckets []string       `json:"left_out_buckets,omitempty"` // names, or "#" and the ID if the name is unknown
+	LeftOutKeys    []string       `json:"left_out_keys,omitempty"`    // only the first ones
+
 	from *source
 }
 
@@ -69,7 +80,8 @@ type Plan struct {
 	found   []*directory
 	first   *sharding.Map // the lost cluster's map, with all its shards
 	splits  splits
-	version int // the cluster's format version
+	stops   map[sharding.Shard]uint64 // the first entry that is left out of a shard: see stop.go
+	version int                       // the cluster's format version
 }
 
 // Lost returns the shards without any readable replica.
@@ -106,8 +118,10 @@ func (p *Plan) Close() (err error) {
 // error if a directory cannot be opened, is in use by a running node or was written by a newer
 // version, or if the directories belong to different clusters: the user must decide which ones to
 // leave out. Close the plan after use.
-func Examine(ctx context.Context, dirs []string, checked *Progress) (*Plan, error) {
-	p := &Plan{}
+//
+// stopBefore may have an index above 1 for some shards. That entry and all later ones are left out.
+func Examine(ctx context.Context, dirs []string, stopBefore map[sharding.Shard]uint64, checked *Progress) (*Plan, error) {
+	p := &Plan{stops: maps.Clone(stopBefore)}
 	if err := p.examine(ctx, dirs, checked); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
@@ -130,17 +144,21 @@ func (p *Plan) examine(ctx context.Context, dirs []string, checked *Progress) er
 	if err := p.findShards(); err != nil {
 		return err
 	}
+	if err := p.checkStoppedShards(); err != nil {
+		return err
+	}
 	for _, d := range p.found {
 		d.replicas = d.replicas[:len(p.first.Groups)+1]
 	}
 	for s := range sharding.Shard(len(p.first.Groups) + 1) {
-		from, err := p.choose(ctx, s, checked)
+		from, err := p.chooseStopped(ctx, s, checked)
 		if err != nil {
 			return err
 		}
 		p.Shards = append(p.Shards, p.describe(s, from))
 		checked.Shards.Add(1)
 	}
+	p.describeLeftOut(ctx)
 	for _, d := range p.found {
 		p.Directories = append(p.Directories, p.describeDirectory(d))
 	}
@@ -183,7 +201,7 @@ func (p *Plan) add(path string) error {
 	if err != nil {
 		return withoutIt(path, err)
 	}
-	d := &directory{node: node}
+	d := &directory{node: node, stops: p.stops}
 	p.found = append(p.found, d)
 	switch {
 	case node.First == nil:

@@ -160,13 +160,12 @@ func (b *builder) advance(s sharding.Shard, dropped map[uint64]bool) error {
 
 // applyUpToBase applies commands to a shard that is at an index, and then an empty entry at the base.
 func (b *builder) applyUpToBase(s sharding.Shard, at uint64, commands [][]byte) error {
-	t := tail{shard: s}
+	var entries []fsm.Entry
 	for _, command := range commands {
 		at++
-		t.add(fsm.Entry{Index: at, Term: b.base.Term, Command: command})
+		entries = append(entries, fsm.Entry{Index: at, Term: b.base.Term, Command: command})
 	}
-	t.add(fsm.Entry{Index: b.base.Index, Term: b.base.Term})
-	return b.apply(&t)
+	return apply(b.at[s].Store, s, append(entries, fsm.Entry{Index: b.base.Index, Term: b.base.Term})...)
 }
 
 // refound writes the new map and the names into the catalogue.

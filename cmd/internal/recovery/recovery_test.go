@@ -19,7 +19,7 @@ import (
 
 func examine(t testing.TB, dirs []string) *Plan {
 	t.Helper()
-	p, err := Examine(t.Context(), dirs, &Progress{})
+	p, err := Examine(t.Context(), dirs, nil, &Progress{})
 	must(t, err)
 	t.Cleanup(func() { must(t, p.Close()) })
 	return p
@@ -43,7 +43,7 @@ func TestASurvivorBecomesACluster(t *testing.T) {
 	must(t, err)
 	c.stop(2)
 	must(t, files.SetMany(t.Context(), after))
-	if _, err := Examine(t.Context(), c.dirs(0), &Progress{}); !errors.Is(err, cluster.ErrInUse) {
+	if _, err := Examine(t.Context(), c.dirs(0), nil, &Progress{}); !errors.Is(err, cluster.ErrInUse) {
 		t.Errorf("a running node: got %v, want that it is in use", err)
 	}
 	c.caughtUp(0)

@@ -196,7 +196,7 @@ func flipEach(t *testing.T, pattern string, at func(used int) int) {
 // not enough for a plan.
 func examineUsable(t *testing.T, dirs []string) *Plan {
 	for len(dirs) > 0 {
-		p, err := Examine(t.Context(), dirs, &Progress{})
+		p, err := Examine(t.Context(), dirs, nil, &Progress{})
 		if err == nil {
 			t.Cleanup(func() { must(t, p.Close()) })
 			return p

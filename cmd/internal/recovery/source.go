@@ -23,6 +23,8 @@ type source struct {
 	log  *directory // has the entries after start, or is nil
 	run  *run       // the part of that log with these entries
 	last Entry
+	// uncut is the same source with the entries that its shard's stop leaves out, or nil if there are none.
+	uncut *source
 
 	// inherited means that nothing of the child's own is used. It gets the pairs that its parent had in
 	// its slots, and last is an entry of the parent.
@@ -103,6 +105,9 @@ func (p *Plan) sources(s sharding.Shard) []*source {
 	}
 	all := slices.Concat(own, mixed)
 	slices.SortStableFunc(all, func(a, b *source) int { return compare(b.last, a.last) })
+	for i := range all {
+		all[i] = p.cut(all[i])
+	}
 	if len(parents) == 0 {
 		return all
 	}
@@ -117,14 +122,14 @@ func (p *Plan) sources(s sharding.Shard) []*source {
 // firstStates returns the states with which a source of a shard can begin.
 func (p *Plan) firstStates(s sharding.Shard, parents []*source) (all []*source) {
 	for _, d := range p.found {
-		if r := d.replicas[s]; r.applied.Index > 0 && r.unreadable == nil {
+		if r := d.replicas[s]; r.applied.Index > 0 && r.unreadable == nil && p.precedesStop(s, r.applied.Index) {
 			all = append(all, &source{shard: s, state: d, start: r.applied, last: r.applied, bytes: r.bytes, slots: r.slots})
 		}
 	}
 	if p.parentOf(s) == sharding.Meta {
 		return append(all, &source{shard: s, slots: sharding.Slots / p.first.LaneCount()})
 	}
-	if born := p.firstState(s, parents); born != nil {
+	if born := p.firstState(s, parents); born != nil && p.precedesStop(s, born.start.Index) {
 		all = append(all, born)
 	}
 	return all

@@ -74,6 +74,7 @@ func (p *Plan) findShards() error {
 	for _, d := range p.found {
 		maps.Copy(p.splits, d.splits)
 	}
+	p.forgetStoppedSplit()
 	if len(p.splits) == 0 {
 		return nil
 	}
