@@ -37,7 +37,8 @@ func (b *Bucket) Items(ctx context.Context, keys []string) ([]*kv.Item, error) {
 //
 // All keys must share a slot. In a bucket with hash tags (kv.BucketOptions), keys with the same text
 // in braces do, such as "{user7}:name" and "{user7}:mail". Several changes may have up to 256 KiB in
-// total; a single one may have a value of the maximum size.
+// total; a single one may have a value of the maximum size. The stored values that they check, delete
+// or give a TTL may have kv.MaxTouchedBytes in total; otherwise the error is kv.ErrTooLarge.
 //
 // The result is the new version of the keys that were set or, if all changes delete, the number of
 // deleted pairs. It is 0 if an unchecked value of about 256 KiB or more had to be sent again after a
@@ -53,7 +54,8 @@ func (b *Bucket) Change(ctx context.Context, changes ...kv.Change) (uint64, erro
 
 // ChangeMany applies changes to any number of keys, each on its own. Unlike with Change, the keys
 // need not share a slot, and versions cannot be checked. Use it, for example, to set pairs with
-// different TTLs. Errors are as for SetMany.
+// different TTLs. Errors are as for SetMany. A call that deletes or gives a TTL to more than
+// kv.MaxTouchedBytes of values in one shard is sent in several parts, and Client.Retry cannot repeat it.
 func (b *Bucket) ChangeMany(ctx context.Context, changes []kv.Change) error {
 	if len(changes) == 0 {
 		return b.c.checkOpen()

@@ -79,7 +79,7 @@ func (w *writes) Remove(ctx context.Context, bucket uint64, keys []string) (remo
 	if err := w.path.limits().CheckKeys(keys); err != nil {
 		return 0, err
 	}
-	n, err := w.next().do(ctx, wire.BatchRequest{Op: wire.OpRemove, Bucket: bucket, Keys: keys})
+	n, err := w.doDivisible(ctx, wire.BatchRequest{Op: wire.OpRemove, Bucket: bucket, Keys: keys})
 	return int(n), err
 }
 

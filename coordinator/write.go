@@ -62,7 +62,7 @@ func (s *Session) start(ctx context.Context, w *call) (value uint64, err error) 
 		return 0, w.result(err)
 	}
 	if value, err = s.execute(ctx, w); err == nil && w.short {
-		return 0, &kv.BatchError{Op: w.Op.String(), Outcomes: slices.Repeat([]kv.Outcome{kv.OutcomeUnknown}, w.size), Err: errNoCount}
+		return 0, w.uncounted()
 	}
 	return value, err
 }
@@ -91,10 +91,10 @@ type writeBatch struct {
 	batch
 	call *call
 
-	halted error            // why no more commands are started
-	full   []sharding.Shard // shards that lack disk space, and are not asked again
-	alone  bool             // the write no longer shares requests with others (write_share.go)
-	wide   bool             // the write is new and goes to most shards, so it may share requests with writes to others
+	halted   error            // why no more commands are started
+	refusing []sharding.Shard // shards that lack disk space or find their part too large, and are not asked again
+	alone    bool             // the write no longer shares requests with others (write_share.go)
+	wide     bool             // the write is new and goes to most shards, so it may share requests with writes to others
 }
 
 // execute sends a call to its shards. It returns why the call ended before the outcome of every key
@@ -181,7 +181,7 @@ func (b *writeBatch) split(t *route.Table) []*exchange {
 
 // toSend returns the commands of a part for the next round.
 func (b *writeBatch) toSend(p *part) []*command {
-	if slices.Contains(b.full, p.shard) {
+	if slices.Contains(b.refusing, p.shard) {
 		return nil
 	}
 	return p.toSend(b.halted != nil)
@@ -279,8 +279,8 @@ func (b *writeBatch) takeResults(p *part, a *wire.PartAnswer, refusedTogether bo
 	switch {
 	case a.Status != wire.StatusRefused || len(a.Results) == len(p.sent) || b.retryable(a.Code, a.Detail) || refusedTogether:
 		// Nothing is final: the next round sends what remains.
-	case a.Code == kv.CodeNoSpace: // the other shards can still settle their commands in doubt
-		b.halted, b.full = a.Code.Err(a.Detail), append(b.full, p.shard)
+	case a.Code == kv.CodeNoSpace, a.Code == kv.CodeTooLarge: // the other shards can still settle their commands in doubt
+		b.halted, b.refusing = a.Code.Err(a.Detail), append(b.refusing, p.shard)
 	default:
 		b.fail(a.Code.Err(a.Detail))
 	}

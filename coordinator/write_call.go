@@ -54,6 +54,11 @@ var errForgotten = fmt.Errorf("%w: the call is forgotten", kv.ErrUnknown)
 // errNoCount is the cause of a removal that was applied, but whose count is incomplete.
 var errNoCount = fmt.Errorf("%w: not every shard has reported how many pairs it deleted", kv.ErrUnknown)
 
+// uncounted returns the error of such a removal.
+func (w *call) uncounted() error {
+	return &kv.BatchError{Op: w.Op.String(), Outcomes: slices.Repeat([]kv.Outcome{kv.OutcomeUnknown}, w.size), Err: errNoCount}
+}
+
 // retryWindow is how long after it began a call may be sent. No copy may be in flight when the
 // shards forget the session (after 1 h without an entry).
 const retryWindow = 5 * time.Minute

@@ -13,7 +13,8 @@ import (
 // Change makes all changes atomically, or none. It returns kv.ErrConflict if a checked key has
 // another version; otherwise the new version of the keys that it sets or, if it only deletes, the
 // number of deleted keys. All keys must have the same slot (see sharding.HashTags). All changes
-// together may take 256 KiB; a single one may be larger. Other errors are as for SetMany.
+// together may take 256 KiB; a single one may be larger. The stored values that they read may take
+// kv.MaxTouchedBytes. Other errors are as for SetMany.
 func (w *writes) Change(ctx context.Context, bucket uint64, changes []kv.Change) (uint64, error) {
 	if _, err := checkAtomic(w.path.limits(), bucket, changes); err != nil {
 		return 0, err
@@ -49,7 +50,7 @@ func (w *writes) ChangeMany(ctx context.Context, bucket uint64, changes []kv.Cha
 			return fmt.Errorf("%w: key %q is checked, which changes on their own cannot be", kv.ErrInvalid, changes[i].Key)
 		}
 	}
-	_, err := w.next().do(ctx, wire.BatchRequest{Op: wire.OpEach, Bucket: bucket, Changes: changes})
+	_, err := w.doDivisible(ctx, wire.BatchRequest{Op: wire.OpEach, Bucket: bucket, Changes: changes})
 	return err
 }
 

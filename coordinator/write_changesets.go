@@ -64,14 +64,14 @@ func classOf(shard sharding.Shard, changes []kv.Change) changeClass {
 	for i := range changes {
 		c := &changes[i]
 		class.checks = class.checks || c.Check
-		class.adds = class.adds || c.Do == kv.ChangeSet
+		class.adds = class.adds || c.Do.AddsData()
 		class.hashes = class.hashes || c.Type == kv.TypeHash
 	}
 	return class
 }
 
 // change makes one command. If its shard is split meanwhile, each successor applies its own share or
-// none of it, which keeps the keys of a slot together.
+// none of it, which keeps the keys of a slot together. A command that is too large is divided (write_halves.go).
 func (g *GroupedWriter) change(ctx context.Context, bucket uint64, c *sharedChange) {
 	_, err := g.next().do(ctx, wire.BatchRequest{Op: wire.OpChange, Bucket: bucket, Changes: c.changes})
 	failed, ok := errors.AsType[*kv.BatchError](err) // do has no other errors
@@ -79,10 +79,23 @@ func (g *GroupedWriter) change(ctx context.Context, bucket uint64, c *sharedChan
 		return
 	}
 	outcomes := failed.Outcomes
+	var refused []*ChangeSet
 	for _, set := range c.sets {
 		if own := outcomes[:len(set.Changes)]; !allAre(own, kv.OutcomeApplied) {
 			set.Err = ownError(wire.OpChange, set.Changes[0].Key, own, failed.Err)
+			refused = append(refused, set)
 		}
 		outcomes = outcomes[len(set.Changes):]
+	}
+	if len(c.sets) == 1 || !mayDivide(failed) {
+		return
+	}
+	for half := range halves(refused) {
+		smaller := &sharedChange{sets: half}
+		for _, set := range half {
+			set.Err = nil
+			smaller.changes = append(smaller.changes, set.Changes...)
+		}
+		g.change(ctx, bucket, smaller)
 	}
 }

@@ -117,6 +117,9 @@ func (d *Data) put(b *rowBatch) error {
 	if d.store.cfg.ReadOnly {
 		return pebble.ErrReadOnly
 	}
+	if b.copied > 0 {
+		d.store.makeRoomForCopies(b.copied)
+	}
 	share := d.store.bufferShare()
 	buffered := b.bufferable(share)
 	if !buffered || d.buffer.size()+rowtable.SizeOf(b.rows) > share {
@@ -168,7 +171,7 @@ func (d *Data) putDirectly(b *rowBatch) error {
 	}
 	d.store.reads.AwaitOld()
 	d.bypass(func() { d.writeThrough(b, true) })
-	if err := errors.Join(d.commitIndexed(b), context.Cause(d.store.failed)); err != nil { // see pebbleLog
+	if err := d.commitDirectly(b); err != nil {
 		return err
 	}
 	d.endBypass(func() { d.writeThrough(b, false) })
@@ -176,6 +179,30 @@ func (d *Data) putDirectly(b *rowBatch) error {
 		d.schedulePurge()
 	}
 	return nil
+}
+
+// commitDirectly commits a batch that bypasses the write buffer, and rewrites the pairs that did not fit into it.
+func (d *Data) commitDirectly(b *rowBatch) error {
+	unfinished := d.rec.unfinished != ""
+	d.buffer.turn.Lock()
+	if unfinished {
+		d.buffer.mu.Lock() // so that no read of pairs waits for the steps while it holds mu (partRead.pin)
+		d.ingesting.Lock() // not deferred: readers must not see a part of the entry after a panic either
+		d.buffer.mu.Unlock()
+	}
+	err := errors.Join(d.commitIndexed(b), context.Cause(d.store.failed)) // see pebbleLog
+	d.buffer.turn.Unlock()
+	if !unfinished {
+		return err
+	}
+	if err == nil {
+		err = d.store.finishEntry(d.shard, d.space(), &d.rec)
+	}
+	if err != nil {
+		err = d.broken(fmt.Errorf("%s: %w", d.describeEntry(), err)) // before readers continue
+	}
+	d.ingesting.Unlock()
+	return err
 }
 
 // shouldDrain reports whether rows should move soon.

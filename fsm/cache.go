@@ -45,7 +45,7 @@ func (d *Data) writeThrough(b *rowBatch, remove bool) {
 		if binary.BigEndian.Uint64(key[shardBytes:]) == 0 { // the machine's own rows
 			continue
 		}
-		if remove {
+		if remove || b.rows[i].HeadOnly {
 			row = nil
 		}
 		items = append(items, cacheItem(key, row))

@@ -61,12 +61,16 @@ func (d *Data) changeOne(b *rowBatch, e *Entry, w *kv.Write, key, value []byte) 
 
 // setFor writes a pair with the entry's version and the expiry that the command sets, which may be p.End.
 func (d *Data) setFor(b *rowBatch, e *Entry, w *kv.Write, key, at []byte, p Pair) error {
+	write := setPair
+	if w.Do == kv.ChangeTTL {
+		write = rewritePair
+	}
 	stamp := kv.Stamp(e.Index, p.Type)
 	if w.TTL == kv.KeepTTL {
-		return setPair(b, at, stamp, p.End, p.Value)
+		return write(b, at, stamp, p.End, p.Value)
 	}
 	expiry := d.expiryAfter(w.TTL)
-	if err := setPair(b, at, stamp, expiry, p.Value); err != nil || expiry == 0 {
+	if err := write(b, at, stamp, expiry, p.Value); err != nil || expiry == 0 {
 		return err
 	}
 	return d.putExpiry(b, w.Bucket, key, expiry)

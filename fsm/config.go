@@ -57,6 +57,7 @@ type Config struct {
 	slowDisk, hungDisk time.Duration
 	tableBytes         int
 	indexStepRows      int
+	maxCopiedBytes     int
 }
 
 // withDefaults returns the effective configuration. The sizes come from cluster.Config, which
@@ -83,5 +84,6 @@ func (c Config) withDefaults() Config {
 	}
 	c.slowDisk, c.hungDisk = cmp.Or(c.slowDisk, slowDisk), cmp.Or(c.hungDisk, hungDisk)
 	c.tableBytes, c.indexStepRows = cmp.Or(c.tableBytes, int(c.tableSize(tableBytes))), cmp.Or(c.indexStepRows, indexStepRows)
+	c.maxCopiedBytes = cmp.Or(c.maxCopiedBytes, maxCopiedBytes)
 	return c
 }

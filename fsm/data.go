@@ -26,12 +26,13 @@ type Data struct {
 	buffer   writeBuffer
 	batch    rowBatch // only the apply goroutine
 
-	droppedIDs atomic.Pointer[[]uint64] // ids of dropped buckets: sorted, replaced and never edited
-	children   atomic.Pointer[[]Child]  // sorted by shard, replaced and never edited
-	due        atomic.Uint64            // see Due
-	nextDue    uint64                   // like due, but only for the apply goroutine: ahead while it fills a batch
-	replacing  atomic.Bool              // set while the rows may be ahead of droppedIDs
-	ingesting  sync.RWMutex             // held while Pebble replaces the rows: see iterate
+	droppedIDs   atomic.Pointer[[]uint64] // ids of dropped buckets: sorted, replaced and never edited
+	children     atomic.Pointer[[]Child]  // sorted by shard, replaced and never edited
+	due          atomic.Uint64            // see Due
+	nextDue      uint64                   // like due, but only for the apply goroutine: ahead while it fills a batch
+	sessionBytes atomic.Int64             // see SessionBytes
+	replacing    atomic.Bool              // set while the rows may be ahead of droppedIDs
+	ingesting    sync.RWMutex             // held while Pebble's rows are not a state of the shard: see iterate
 
 	events   events.Log
 	removals removals
@@ -94,6 +95,7 @@ func (d *Data) load() error {
 	d.children.Store(&children)
 	d.area.Store(a)
 	d.due.Store(due)
+	d.sessionBytes.Store(int64(sessions.bytes))
 	d.events.Restart(rec.Index)
 	d.removals.restart(rec.Index)
 	d.droppedIDs.Store(&dropped)
@@ -114,6 +116,7 @@ func (d *Data) Apply(entries []Entry) []Result { return d.apply(d, entries) }
 // emptied for it, and the index costs a write for each key.
 func (d *Data) newBatch(entries []Entry) (*rowBatch, error) {
 	d.batch = rowBatch{rows: d.batch.rows[:0], entries: d.batch.entries[:0], items: d.batch.items[:0], newest: d.batch.newest}
+	d.batch.maxCopied = d.store.cfg.maxCopiedBytes
 	if !slices.ContainsFunc(entries, readsPebble) {
 		d.batch.Batch = d.store.db.NewBatch()
 		return &d.batch, nil
@@ -127,6 +130,7 @@ func (d *Data) newBatch(entries []Entry) (*rowBatch, error) {
 
 func (d *Data) finish(b *rowBatch) error {
 	d.removals.note(b.rows, d.rec.Index)
+	d.rec.unfinished = encodeHeads(b.heads)
 	if d.unnamed {
 		d.unnamed = false
 		if err := b.Set(localKey(d.shard, localSpace), residence{space: d.space()}.append(nil), nil); err != nil {
@@ -138,6 +142,7 @@ func (d *Data) finish(b *rowBatch) error {
 
 func (d *Data) publish() {
 	d.due.Store(d.nextDue)
+	d.sessionBytes.Store(int64(d.sessions.bytes))
 	d.publishOrders()
 }
 

@@ -98,8 +98,7 @@ func (d *Data) awaitTurns(ctx context.Context, turns int64) error {
 }
 
 func (d *Data) awaitTurnsOf(ctx context.Context, limit *semaphore.Weighted, turns int64) error {
-	d.ingesting.RLock()
-	d.ingesting.RUnlock() //nolint:gocritic,staticcheck // it only waits for a restore
+	d.awaitRows()
 	ctx, cancel := d.store.untilClosed(ctx)
 	defer cancel()
 	if limit.Acquire(ctx, turns) != nil {

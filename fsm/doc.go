@@ -33,6 +33,43 @@
 // silent longest. If all of them were active in the last ten minutes, the new client is refused
 // (kv.ErrBusy) instead, because a forgotten client might send an entry again.
 //
+// # The work of an entry
+//
+// Replicas must apply every committed entry, so an entry that is too much for one node stops them all.
+// The table has the most that each kind takes, with any data within the limits. Memory is what the entry holds
+// besides the store's caches, buffers and memtables. Disk is what it writes before compactions, including index
+// rows. Time grows with the bytes that it reads and writes; a lookup reads one block of each table that may
+// have the key. Sizes are in MiB.
+//
+//	entry                       memory  disk  reads                      bounded by
+//	set, delete                     32     8  32 deleted pairs, 24 MiB   kv.MaxCommandBytes
+//	increment, swap                 16     1  one value                  kv.MaxValueBytes
+//	change: checks, deletes         32     8  values of 64 MiB           TouchedBytes
+//	change: new TTLs                32    72  values of 64 MiB           TouchedBytes; steps of 12 MiB (rewrite.go)
+//	piece                            1     1  nothing                    kv.MaxCommandBytes
+//	last piece                      32     9  8,192 pieces, one value    kv.MinPieceBytes
+//	bundle                          32     8  values of 64 MiB           kv.MaxCommandBytes; TouchedBytes
+//	sweep                           16     4  values of 64 MiB           SweepRows
+//	lead, order                      8     1  nothing                    kv.MaxBuckets
+//	drop                             4     1  32 pairs                   one range deletion for the rest
+//	split                           96    48  pieces of 16 MiB           maxChildPieces; SessionBytes
+//	+ the sessions of its clients   32    16  nothing                    SessionBytes; 1.4 MiB for one client
+//	+ the sessions that expire      32     8  nothing                    maxSessions; one range deletion each
+//	bucket, client, node, move       1     1  a few rows                 sharding.ShardLimit
+//	publish                         64    18  4,096 deleted buckets      package controller
+//	user                             1     1  nothing                    maxUsers
+//	add-users                       64    17  pieces of 16 MiB           maxUserBytes
+//
+// Three costs depend on a cluster's history instead. Each bucket that was ever deleted adds 8 bytes to a drop and
+// a row to a split. A sweep passes once over the due expiries of other shards in its space, without keeping them.
+// The upgrade to format version 3 writes a row for each bucket.
+//
+// TouchedBytes, SweepRows and SessionBytes are for the leader, which proposes only what is within the bounds
+// (touched.go). Replicas refuse nothing for its size, so they agree with those of other versions. If an older
+// leader has committed a larger change, it takes more time, but no more memory, and on a full disk no more space.
+//
+// An entry that stops the store anyway is named in the error (culprit.go).
+//
 // # One write
 //
 //	Data.Apply            data.go
@@ -81,8 +118,8 @@
 // them; closing the store ends those that are still open.
 //
 // Locks are taken in this order: Store.gate, view.mu or staging.mu, Store.mu, Store.drainingSoon,
-// writeBuffer.turn, Store.largeMove, writeBuffer.mu, the value cache's locks, Data.ingesting. Nobody
-// waits for Store.diskTurns with any of them except the gate.
+// writeBuffer.turn, Store.largeMove, writeBuffer.mu, the value cache's locks, Data.ingesting, Store.rewriting,
+// Store.copying. Nobody waits for Store.diskTurns with any of them except the gate.
 //
 // # Layout
 //
@@ -122,5 +159,5 @@
 //
 // Next to Pebble's files, the directory stage/<shard> has the staging of a shard: its rows in
 // tables 000000.sst, 000001.sst and so on. It survives a restart only up to its checkpoint (resume.go).
-// The format of a stream is in snapshot.go.
+// The format of a stream is in snapshot.go. The file APPLYING is described in culprit.go.
 package fsm

@@ -28,6 +28,11 @@ func (s *Store) flush() error {
 	if err := s.drain(); err != nil {
 		return err
 	}
+	return s.flushMemTables()
+}
+
+// flushMemTables is flush without the write buffers.
+func (s *Store) flushMemTables() error {
 	flushed, err := s.db.AsyncFlush()
 	if err != nil {
 		return fmt.Errorf("fsm: flushing: %w", err)

@@ -46,6 +46,9 @@ func (m *machine) Hash(ctx context.Context) (StateHash, error) {
 }
 
 func (m *machine) hash(ctx context.Context, r *rows) (StateHash, error) {
+	if r.record.unfinished != "" {
+		return StateHash{}, fmt.Errorf("the node stopped in the middle of entry %d, and finishes it when it starts", r.record.Index)
+	}
 	h := StateHash{Position: r.record.Position}
 	sum := xxhash.New()
 	var length [4]byte

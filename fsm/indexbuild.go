@@ -180,7 +180,7 @@ func (d *Data) beginIndex(bucket uint64, a *area) (added int, err error) {
 // rows when they move.
 func (d *Data) extendIndex(bucket uint64, ix *index, a *area) (added int, err error) {
 	start, end := a.pairs(bucket)
-	it, err := d.store.db.NewIter(&pebble.IterOptions{LowerBound: binary.BigEndian.AppendUint64(start[:bucketBytes], ix.next), UpperBound: end})
+	it, _, err := d.iterate(&pebble.IterOptions{LowerBound: binary.BigEndian.AppendUint64(start[:bucketBytes], ix.next), UpperBound: end})
 	if err != nil {
 		return 0, err
 	}

@@ -179,10 +179,8 @@ func (d *Data) writeIndexed(t *rowtable.Table, b *pebble.Batch) (deleted [][]byt
 	return deleted, errors.Join(err, rows.writeTo(b))
 }
 
-// commitIndexed commits a batch that bypasses the write buffer, with its index rows.
+// commitIndexed commits a batch that bypasses the write buffer, with its index rows. The caller holds turn.
 func (d *Data) commitIndexed(b *rowBatch) error {
-	d.buffer.turn.Lock()
-	defer d.buffer.turn.Unlock()
 	if len(d.indexes) > 0 {
 		rows := indexRowLists.Get().(*indexRows)
 		defer indexRowLists.Put(rows)

@@ -194,13 +194,17 @@ func splitPair(row []byte) (p Pair, err error) {
 	return p, nil
 }
 
-// recordFormat is the version of the record's format.
-const recordFormat = 1
+// The formats of a record. It has the second one only while an entry is written in steps, so that a program that
+// cannot finish the entry refuses the store.
+const (
+	recordFormat           = 1
+	unfinishedRecordFormat = 2
+)
 
 // record is a machine's state other than its rows. It is written with every batch:
 //
-//	format u8 = 1 · index u64 · term u64 · lead term u64 · time u64 · owns u8 · first u16 · last u16 ·
-//	last bucket id u64 · last client id u64
+//	format u8 = 1 or 2 · index u64 · term u64 · lead term u64 · time u64 · owns u8 · first u16 · last u16 ·
+//	last bucket id u64 · last client id u64 · in format 2, heads (see encodeHeads)
 type record struct {
 	Position
 	time       uint64         // the shard's time in ms: the latest of its entries' times
@@ -208,6 +212,7 @@ type record struct {
 	owned      sharding.Range // slots of the shard
 	lastBucket uint64         // the newest bucket id that was assigned (catalogue)
 	lastClient uint64         // the newest client id that was assigned (catalogue)
+	unfinished string         // the heads that the last entry has yet to write; see rewrite.go
 }
 
 // slots returns the slots that the shard owns. Until the first lead entry, it may be any.
@@ -219,7 +224,11 @@ func (r *record) slots() sharding.Range {
 }
 
 func (r *record) append(dst []byte) []byte {
-	dst = append(dst, recordFormat)
+	format := byte(recordFormat)
+	if r.unfinished != "" {
+		format = unfinishedRecordFormat
+	}
+	dst = append(dst, format)
 	dst = binary.BigEndian.AppendUint64(dst, r.Index)
 	dst = binary.BigEndian.AppendUint64(dst, r.Term)
 	dst = binary.BigEndian.AppendUint64(dst, r.LeadTerm)
@@ -228,13 +237,15 @@ func (r *record) append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint16(dst, r.owned.First)
 	dst = binary.BigEndian.AppendUint16(dst, r.owned.Last)
 	dst = binary.BigEndian.AppendUint64(dst, r.lastBucket)
-	return binary.BigEndian.AppendUint64(dst, r.lastClient)
+	dst = binary.BigEndian.AppendUint64(dst, r.lastClient)
+	return append(dst, r.unfinished...)
 }
 
 func decodeRecord(b []byte) (record, error) {
 	d := kv.NewDecoder(b)
-	if format := d.U8(); format != recordFormat {
-		d.Fail("record format %d, want %d", format, recordFormat)
+	format := d.U8()
+	if format != recordFormat && format != unfinishedRecordFormat {
+		d.Fail("record format %d, want %d or %d", format, recordFormat, unfinishedRecordFormat)
 	}
 	r := record{
 		Position:   Position{Index: d.U64(), Term: d.U64(), LeadTerm: d.U64()},
@@ -243,6 +254,16 @@ func decodeRecord(b []byte) (record, error) {
 		owned:      sharding.Range{First: d.U16(), Last: d.U16()},
 		lastBucket: d.U64(),
 		lastClient: d.U64(),
+	}
+	if format == unfinishedRecordFormat && d.Err() == nil {
+		r.unfinished = string(d.Rest())
+		list := kv.NewDecoder([]byte(r.unfinished))
+		for more := true; more; more = list.Left() > 0 {
+			decodeHead(list)
+		}
+		if err := list.Err(); err != nil {
+			return record{}, fmt.Errorf("the heads of an unfinished entry: %w", err)
+		}
 	}
 	return r, d.Finish()
 }

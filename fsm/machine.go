@@ -252,7 +252,7 @@ func (m *machine) fillAndCommit(st state, entries []Entry, results []Result) (n 
 		if e.Index <= m.rec.Index {
 			continue // after a restart, the log repeats entries that the store still has
 		}
-		if m.rec.Index != before && b.Len()+b.later+len(e.Command) > commitBytes {
+		if m.rec.Index != before && b.full(len(e.Command)) {
 			break
 		}
 		m.rec.Index, m.rec.Term, m.rec.time = e.Index, e.Term, max(m.rec.time, e.Time)

@@ -29,7 +29,8 @@ type Read struct {
 	NoValues bool // the caller needs only versions and expiries, so values may be cut short
 	Gone     bool // the caller needs Pair.Gone
 
-	pace pace
+	expiredToo bool // the caller also wants pairs that have expired but are still stored
+	pace       pace
 }
 
 // Part has the keys that a Read wants from one shard.
@@ -66,7 +67,9 @@ func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
 	defer r.end()
 	r.noValues, r.gone = q.NoValues, q.Gone
 	for {
-		r.now = d.Time() // first: a later time could expire a pair that was extended meanwhile
+		if !q.expiredToo {
+			r.now = d.Time() // first: a later time could expire a pair that was extended meanwhile
+		}
 		switch err := r.inMemory(func() error { return r.visitOrPin(visit) }); {
 		case errors.Is(err, errNoTurn):
 			d.store.diskTurns.Release(r.turns)
@@ -274,9 +277,15 @@ func (d *Data) readable(bucket uint64) error {
 	return err
 }
 
+// awaitRows waits as iterate does, for a caller that will then hold locks or turns which others need.
+func (d *Data) awaitRows() {
+	d.ingesting.RLock()
+	d.ingesting.RUnlock() //nolint:gocritic,staticcheck // it only waits
+}
+
 // iterate opens an iterator, and returns the shard's area in that state. It waits while Pebble replaces the
 // shard's rows: an iterator that is opened just then may have neither the old rows, which are cut out already,
-// nor the new ones, which are not visible yet.
+// nor the new ones, which are not visible yet. It also waits while an entry is written in steps (rewrite.go).
 func (d *Data) iterate(o *pebble.IterOptions) (*pebble.Iterator, *area, error) {
 	d.ingesting.RLock()
 	defer d.ingesting.RUnlock()

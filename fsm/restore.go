@@ -73,6 +73,9 @@ func (s *Store) restore(shard sharding.Shard) error {
 	if err := s.replace(shard, st.tables.Paths, rows); err != nil {
 		return err
 	}
+	if err := s.finishStoredEntry(shard); err != nil { // only the stream of a crashed node can have an unfinished one
+		return err
+	}
 	if err := s.reload(shard); err != nil {
 		return err
 	}

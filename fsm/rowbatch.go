@@ -24,6 +24,10 @@ type rowBatch struct {
 	later   int  // estimated size of the rows that finish will add
 	split   bool // it gives slots to another shard
 
+	copied    int               // size of the stored values that it writes again; see rewrite.go
+	maxCopied int               // the limit of copied
+	heads     map[string][]byte // new heads, by disk key, of pairs that are rewritten after the batch; usually nil
+
 	items []valuecache.Item // memory for writeThrough
 
 	newest map[uint32]int // the last of rows[:hashed] with each hash; only filled when a command reads
@@ -97,7 +101,16 @@ func (b *rowBatch) finish(op *pebble.DeferredBatchOp, set bool) error {
 		r.Value = op.Value[:len(op.Value):len(op.Value)]
 	}
 	b.rows = append(b.rows, r)
+	if b.heads != nil {
+		delete(b.heads, string(op.Key))
+	}
 	return op.Finish() // updates the index of an indexed batch
+}
+
+// full reports whether the batch must end before an entry with a command of the given size. That leaves each
+// entry most of what a batch may copy.
+func (b *rowBatch) full(command int) bool {
+	return b.Len()+b.later+command > commitBytes || b.heads != nil || b.copied > b.maxCopied/4
 }
 
 // find returns the value that the batch gives a row, which is nil if it deletes the row.
@@ -121,7 +134,7 @@ func (b *rowBatch) find(hash uint32, key []byte) (value []byte, found bool) {
 // none of them large. An indexed batch cannot, because the next one like it would have to
 // move the rows to Pebble.
 func (b *rowBatch) bufferable(share int) bool {
-	if b.Indexed() || b.ranges || b.Len() > share/2 || rowtable.SizeOf(b.rows) > share {
+	if b.Indexed() || b.ranges || b.heads != nil || b.Len() > share/2 || rowtable.SizeOf(b.rows) > share {
 		return false
 	}
 	for i := range b.rows {
@@ -136,6 +149,7 @@ func (b *rowBatch) bufferable(share int) bool {
 
 // forgetRows releases the memory of the rows, and keeps part of the list for the next batch.
 func (b *rowBatch) forgetRows() {
+	b.heads = nil
 	clear(b.items)
 	if clear(b.rows); cap(b.rows) > maxBatchRows {
 		b.rows, b.items, b.newest = nil, nil, nil

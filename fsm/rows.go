@@ -54,6 +54,7 @@ func (r *rows) open() error {
 		r.below, err = r.store.db.NewIter(nil)
 		return err
 	}
+	d.awaitRows()
 	copied, err := r.openBoth(d)
 	if copied || err != nil {
 		return err

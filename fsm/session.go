@@ -42,6 +42,7 @@ type sessions struct {
 	byClient map[uint64]*session
 	order    list.List // the *sessions, the least recently active one first
 	dirty    []*session
+	bytes    int    // the size of all rows
 	row      []byte // reused for encoding
 }
 
@@ -117,10 +118,11 @@ func (ss *sessions) acknowledge(b *rowBatch, s *session, acked uint64) error {
 	}
 	s.acked = acked
 	n := 0
-	for ; n < len(s.calls) && s.calls[n].seq <= acked; n++ {
-		if err := ss.dropPieces(b, s.client, &s.calls[n]); err != nil {
-			return err
-		}
+	for n < len(s.calls) && s.calls[n].seq <= acked {
+		n++
+	}
+	if err := ss.dropPiecesOfAll(b, s.client, s.calls[:n]); err != nil {
+		return err
 	}
 	s.calls = slices.Delete(s.calls, 0, n)
 	return nil
@@ -136,10 +138,21 @@ func (ss *sessions) dropPieces(b *rowBatch, client uint64, c *call) error {
 	return b.DeleteRange(pieces, successor(pieces), nil)
 }
 
+// dropPiecesOfAll deletes the stored pieces of consecutive calls that are being forgotten. It uses a single
+// range, because one entry may forget millions of calls.
+func (ss *sessions) dropPiecesOfAll(b *rowBatch, client uint64, calls []call) error {
+	if !slices.ContainsFunc(calls, func(c call) bool { return c.pieceBytes > 0 }) {
+		return nil
+	}
+	first, last := numberedKey(ss.shard, tagPiece, client, calls[0].seq), numberedKey(ss.shard, tagPiece, client, calls[len(calls)-1].seq)
+	return b.DeleteRange(first, successor(last), nil)
+}
+
 // add appends a session to the order.
 func (ss *sessions) add(s *session) *session {
 	s.place = ss.order.PushBack(s)
 	ss.byClient[s.client] = s
+	ss.bytes += s.rowBytes
 	return s
 }
 
@@ -196,10 +209,9 @@ func (ss *sessions) forget(b *rowBatch, s *session) error {
 	ss.order.Remove(s.place)
 	delete(ss.byClient, s.client)
 	s.gone = true
-	for i := range s.calls {
-		if err := ss.dropPieces(b, s.client, &s.calls[i]); err != nil {
-			return err
-		}
+	ss.bytes -= s.rowBytes
+	if err := ss.dropPiecesOfAll(b, s.client, s.calls); err != nil {
+		return err
 	}
 	return b.Delete(numberedKey(ss.shard, tagSession, s.client), nil)
 }
@@ -212,6 +224,7 @@ func (ss *sessions) finish(b *rowBatch) error {
 			continue
 		}
 		ss.row = s.append(ss.row[:0])
+		ss.bytes += len(ss.row) - s.rowBytes
 		s.rowBytes = len(ss.row)
 		if err := b.Set(numberedKey(ss.shard, tagSession, s.client), ss.row, nil); err != nil {
 			return err

@@ -64,6 +64,10 @@ type Store struct {
 	indexesDue   signal.Flag
 	knownKeys    func() *knownKeys
 	garbage      garbage
+	copiesWait   rate.Sometimes // limits warnings about copies that wait for compactions
+	rewriting    sync.Mutex     // held during a step of finishEntry
+	copying      sync.Mutex     // held by makeRoomForCopies
+	copyCredit   int64          // bytes that may be copied before the free space is measured again; copying guards it
 	trace        vfs.File       // see culprit.go; nil unless the previous process ended abruptly
 	opening      atomic.Bool    // set until Pebble is open
 	noRoom       rate.Sometimes // limits warnings about compactions without room
@@ -114,6 +118,7 @@ func Open(cfg Config) (*Store, error) {
 		diskTurns:  semaphore.NewWeighted(diskTurns),
 		listings:   semaphore.NewWeighted(listingTurns),
 		noRoom:     rate.Sometimes{Interval: time.Minute},
+		copiesWait: rate.Sometimes{Interval: time.Minute},
 		largeMove:  make(chan struct{}, 1),
 		knownKeys:  sync.OnceValue(func() *knownKeys { return new(knownKeys) }),
 		data:       make(map[sharding.Shard]*Data),
@@ -152,6 +157,9 @@ func Open(cfg Config) (*Store, error) {
 	s.openTrace()
 	if err := s.loadStagings(); err != nil {
 		return nil, errors.Join(fmt.Errorf("fsm: looking for stagings: %w", err), s.Close())
+	}
+	if err := s.finishEntries(); err != nil {
+		return nil, errors.Join(err, s.Close())
 	}
 	if err := s.tidyLeft(); err != nil {
 		return nil, errors.Join(err, s.Close())

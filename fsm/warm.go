@@ -147,9 +147,9 @@ func (d *Data) warmStep() error {
 	}
 	defer d.store.release()
 	d.buffer.mu.RLock()
-	epoch := d.buffer.epoch
-	it, a, err := d.iterate(nil)
+	epoch := d.buffer.epoch // may be older than the iterator, which only keeps its rows out of the cache
 	d.buffer.mu.RUnlock()
+	it, a, err := d.iterate(nil)
 	if err != nil {
 		return err
 	}

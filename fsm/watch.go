@@ -60,7 +60,7 @@ func (d *Data) addEvents(b *rowBatch) {
 			e.Kind = events.Expired
 		case r.Value == nil:
 			e.Kind = events.Deleted
-		case len(r.Value) > share/largeEvents:
+		case len(r.Value) > share/largeEvents || r.HeadOnly:
 			e.Kind, e.Row = events.SetLarge, r.Value[:versionBytes+expiryBytes] // may include some of the value, which does no harm
 		}
 		batch.Add(&e)

@@ -18,13 +18,17 @@ const (
 	// MaxValueBytes is the maximum size of a value: the store writes each value as a whole.
 	MaxValueBytes = 8 << 20
 
+	// MaxTouchedBytes is the maximum total size of the stored values that an atomic change may check, delete, or
+	// keep with a new TTL. A shard reads these values, and its other writes wait meanwhile.
+	MaxTouchedBytes = 64 << 20
+
 	// CommandOverhead is an upper bound for what a command with one pair needs besides its key and
 	// value: version, kind, origin, bucket, numbers and the two lengths.
 	CommandOverhead = 96
 
-	// minPiece is the minimum size of a piece of a large value, even if Limits.EntryBytes is
-	// smaller.
-	minPiece = 1 << 10
+	// MinPieceBytes is the minimum size of each piece of a large value but the last, even if
+	// Limits.EntryBytes is smaller. It limits the rows that one entry joins.
+	MinPieceBytes = 1 << 10
 )
 
 // Limits apply to each call. A field that is 0 has its default value. The client checks the limits
@@ -72,12 +76,12 @@ func (l Limits) Validate() error {
 // PairFits reports whether a pair fits into one command. Otherwise its value is sent in pieces of
 // PieceBytes.
 func (l Limits) PairFits(p Pair) bool {
-	return len(p.Key)+len(p.Value) <= l.EntryBytes-CommandOverhead || len(p.Value) <= minPiece
+	return len(p.Key)+len(p.Value) <= l.EntryBytes-CommandOverhead || len(p.Value) <= MinPieceBytes
 }
 
 // PieceBytes returns how many bytes of a large value fit into one command, next to the key.
 func (l Limits) PieceBytes(key string) int {
-	return max(l.EntryBytes-CommandOverhead-len(key), minPiece)
+	return max(l.EntryBytes-CommandOverhead-len(key), MinPieceBytes)
 }
 
 // CheckKey returns an error if key is too long or not valid UTF-8.

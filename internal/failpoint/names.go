@@ -33,6 +33,7 @@ var Names = []string{
 	"fsm.ingest.after",
 	"fsm.ingest.before",
 	"fsm.restore.done",
+	"fsm.rewrite.step",
 	"fsm.stage.finished",
 	"fsm.tidy.after",
 	"fsm.tidy.before",

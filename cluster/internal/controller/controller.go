@@ -73,14 +73,16 @@ type Controller struct {
 	newVersion  signal.Flag   // the catalogue has a newer format version
 	versionHeld chan struct{} // 1 slot, taken by holdVersion
 	mapHeld     chan struct{} // 1 slot, taken by holdMap
-	maxBuckets  int           // lower in tests
+	undropped   atomic.Int64  // the unfinished deletions of buckets when they were last listed, plus the calls since
+
+	maxBuckets, maxUndropped int // lower in tests
 }
 
 // New returns a Controller that serves requests. Run carries out what was decided.
 func New(cfg Config) *Controller {
 	c := &Controller{
 		cfg: cfg, work: signal.NewFlag(), reshaped: signal.NewFlag(), deleted: signal.NewFlag(), newVersion: signal.NewFlag(),
-		versionHeld: make(chan struct{}, 1), mapHeld: make(chan struct{}, 1), maxBuckets: kv.MaxBuckets,
+		versionHeld: make(chan struct{}, 1), mapHeld: make(chan struct{}, 1), maxBuckets: kv.MaxBuckets, maxUndropped: maxUndropped,
 	}
 	c.version.Store(int64(max(cfg.Dir.Identity().Risen, cfg.Catalogue.Version())))
 	if cfg.AllowedVersion < c.Version() {

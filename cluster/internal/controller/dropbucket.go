@@ -30,6 +30,9 @@ const (
 	dropTimeout = 10 * time.Second
 	// dropPoll is how often a caller waiting for a deletion checks whether it is done.
 	dropPoll = 20 * time.Millisecond
+	// maxUndropped limits the deleted buckets that some shard has not dropped, for example because it has no
+	// majority. The entry that completes a split rewrites the row of each, which has up to 4 KiB.
+	maxUndropped = 4096
 )
 
 // dropBuckets makes shards drop deleted buckets while this node leads the meta group.
@@ -51,6 +54,7 @@ func (c *Controller) dropBuckets(ctx context.Context) {
 			c.cfg.Logger.Warn("could not list deleted buckets", "error", err)
 			continue
 		}
+		c.undropped.Store(int64(len(dropping)))
 		c.dropAll(ctx, dropping)
 	}
 }
@@ -91,6 +95,9 @@ func (c *Controller) deleteBucket(ctx context.Context, name string, id uint64) e
 	if id == 0 {
 		return fmt.Errorf("%w: bucket %q has no id 0", kv.ErrInvalid, name)
 	}
+	if err := c.checkUndropped(name, id); err != nil {
+		return err
+	}
 	_, err := c.decide(ctx, fsm.AppendDeleteBucket(nil, name, id))
 	left, unread := c.undroppedShards(id)
 	if err != nil && (!errors.Is(err, kv.ErrNoSuchStore) || left == 0) {
@@ -104,6 +111,22 @@ func (c *Controller) deleteBucket(ctx context.Context, name string, id uint64) e
 		left, unread = c.undroppedShards(id)
 	}
 	return unread
+}
+
+// checkUndropped returns an error if too many deletions are unfinished to begin one more. It reads their list
+// only when there may be that many. Concurrent calls may exceed the limit slightly.
+func (c *Controller) checkUndropped(name string, id uint64) error {
+	if c.undropped.Add(1) <= int64(c.maxUndropped) {
+		return nil
+	}
+	if current, _, err := c.cfg.Catalogue.Bucket(name); err != nil || current != id { // the call begins no deletion
+		return err
+	}
+	dropping, err := c.cfg.Catalogue.Dropping()
+	if err != nil || len(dropping) < c.maxUndropped {
+		return err
+	}
+	return fmt.Errorf("%w: shards have yet to drop %d deleted buckets, which is the limit", kv.ErrBusy, len(dropping))
 }
 
 // undroppedShards returns how many shards have not dropped a deleted bucket.

@@ -163,3 +163,33 @@ func TestBucketsAreLimited(t *testing.T) {
 		create("c", kv.CodeOK)
 	})
 }
+
+func TestUnfinishedDeletionsAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		controller, stop := c.founded()
+		defer stop()
+		controller.maxUndropped = 2
+		ids := make(map[string]uint64)
+		for _, name := range []string{"a", "b", "c"} {
+			c.buckets(controller, wire.BucketRequest{Op: wire.BucketCreate, Name: name})
+			ids[name] = c.buckets(controller, wire.BucketRequest{Op: wire.BucketOpen, Name: name}).ID
+		}
+		remove := func(name string, want error) {
+			t.Helper()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			if err := controller.deleteBucket(ctx, name, ids[name]); !errors.Is(err, want) {
+				t.Errorf("deleting %s: %v, want %v", name, err, want)
+			}
+		}
+		c.set(func() { c.leaderless = 2 })
+		remove("a", kv.ErrUnknown)
+		remove("b", kv.ErrUnknown)
+		remove("c", kv.ErrBusy)
+		remove("b", kv.ErrUnknown) // a repeated call is not refused, because that would mean "not applied"
+		c.set(func() { c.leaderless = math.MaxUint32 })
+		remove("b", nil)
+		remove("c", nil)
+	})
+}

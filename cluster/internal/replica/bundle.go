@@ -25,7 +25,7 @@ type entry struct {
 func (r *Replica) bundlingRule(commands [][]byte) func(a, b []byte) bool {
 	switch {
 	case len(commands) < 2:
-	case r.cfg.Supports(kv.SharedBundlesVersion) == nil:
+	case r.cfg.Supports(kv.SharedBundlesVersion) == nil && r.checkSessions() == nil:
 		return kv.BundlesAcrossClients
 	case r.cfg.Supports(kv.IncrementsVersion) == nil:
 		return kv.BundlesWithIncrements

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/failpoint"
@@ -38,6 +39,7 @@ var errBusy = fmt.Errorf("%w: too many bytes of writes are under way on this nod
 type proposal struct {
 	commands [][]byte
 	size     int64
+	dismiss  func()           // see proposer.admit
 	ended    <-chan struct{}  // closed when the commands must no longer be proposed
 	claimed  atomic.Bool      // set by the round that takes it, or by wait, which withdraws it
 	results  chan wire.Result // one for each proposed command, in order; closed if the rest were not proposed
@@ -45,8 +47,9 @@ type proposal struct {
 
 // proposer passes the proposals of a replica to one instance of Raft.
 type proposer struct {
-	r     *Replica
-	group *raft.Raft
+	r       *Replica
+	group   *raft.Raft
+	touched *semaphore.Weighted // see admit
 
 	ordering sync.Mutex // held while a round is taken and passed to Raft, so that proposals stay in order
 
@@ -63,9 +66,14 @@ type proposer struct {
 	progressed time.Time  // when Raft last answered an entry, or charged was last 0
 }
 
+func newProposer(r *Replica, group *raft.Raft) *proposer {
+	return &proposer{r: r, group: group, touched: semaphore.NewWeighted(kv.MaxTouchedBytes)}
+}
+
 // Propose proposes commands to Raft in order, without waiting for their results. It proposes none if ctx
 // ends before their round begins, and stops if the replica no longer leads or Raft's queue has been full for
-// enqueueTimeout. The commands' bytes must never change, even after wait has returned.
+// enqueueTimeout. The commands' bytes must never change, even after wait has returned. Commands that read
+// large stored values first wait for their turn, or are refused (admit.go).
 func (r *Replica) Propose(ctx context.Context, commands [][]byte) (wait func(context.Context) []wire.Result, err error) {
 	p := &proposal{commands: commands, ended: ctx.Done(), results: make(chan wire.Result, len(commands))}
 	for _, c := range commands {
@@ -78,7 +86,11 @@ func (r *Replica) Propose(ctx context.Context, commands [][]byte) (wait func(con
 	if err := q.checkProgress(); err != nil {
 		return nil, err
 	}
+	if p.dismiss, err = q.admit(ctx, commands); err != nil {
+		return nil, err
+	}
 	if !q.charge(p.size) {
+		p.dismiss()
 		return nil, errBusy
 	}
 	q.add(p)
@@ -97,6 +109,7 @@ func (q *proposer) withdraw(p *proposal) bool {
 // finish is called once for each proposal, when no more results follow.
 func (q *proposer) finish(p *proposal) {
 	q.discharge(p.size)
+	p.dismiss()
 	close(p.results)
 }
 

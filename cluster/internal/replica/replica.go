@@ -154,7 +154,7 @@ func (r *Replica) start() error {
 	r.trans.Store(trans)
 	r.asyncLog = log
 	r.raft.Store(group)
-	r.proposer.Store(&proposer{r: r, group: group})
+	r.proposer.Store(newProposer(r, group))
 	ctx, stop := context.WithCancel(context.Background())
 	r.running, r.stop = ctx, stop
 	tick := campaignTick

@@ -48,7 +48,8 @@ type Config struct {
 	Fatal         func(error)              // stops the node after a failed write
 	Logger        *slog.Logger
 
-	reached func(step string) // for tests: called at each step of a birth; may be nil
+	reached         func(step string) // for tests: called at each step of a birth; may be nil
+	maxSessionBytes int               // lower in tests; 0 means the constant
 }
 
 // Peers gives access to the other nodes; it is a *peer.Nodes.

@@ -25,7 +25,7 @@ func TestOutageDoesNotShortenLaterKeys(t *testing.T) {
 		c.connect(c.node(second.Leader()), false)
 		c.connect(first, true)
 		c.leader(parentShard)
-		c.propose(parentShard, kv.AppendSweep(nil, sweepRows))
+		c.propose(parentShard, kv.AppendSweep(nil, maxSweepRows))
 		l.check()
 	})
 }

@@ -44,6 +44,9 @@ func (r *Replica) Split(ctx context.Context, child sharding.Shard, first uint16)
 			return r.childLeads(ctx, &c)
 		}
 	}
+	if err := r.checkSessions(); err != nil { // the child gets a copy of them
+		return 0, "", errors.Join(err, r.announce(ctx, group)) // without entries, they would never expire
+	}
 	servers, err := r.splittable(ctx, group)
 	if err != nil {
 		return 0, "", err

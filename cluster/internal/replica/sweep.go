@@ -19,9 +19,9 @@ const (
 	// sweepEvery is how often leaders check whether an expiry is due. Keys expire at most that much
 	// late, plus the time that an entry takes.
 	sweepEvery = 50 * time.Millisecond
-	// sweepRows is how many rows a sweep handles. It takes a few milliseconds, for which writes
-	// wait.
-	sweepRows = 1000
+	// maxSweepRows is how many rows a sweep handles if their values are small. It takes a few
+	// milliseconds, for which writes wait.
+	maxSweepRows = 1000
 	// longestEntryPause, in ms, is the maximum time between entries in a shard with keys that expire. If the
 	// next leader has restarted since the last entry, keys may last longer by that much.
 	longestEntryPause = uint64(time.Hour / time.Millisecond)
@@ -54,9 +54,9 @@ func (r *Replica) sweepDue() bool {
 
 // sweep proposes sweeps until none is due.
 func (r *Replica) sweep(ctx context.Context) {
-	command := kv.AppendSweep(nil, sweepRows)
 	for ctx.Err() == nil && r.sweepDue() {
-		if r.sweepOnce(ctx, command) != nil {
+		rows, err := r.data.SweepRows(ctx, r.Now(), maxSweepRows)
+		if err != nil || r.sweepOnce(ctx, kv.AppendSweep(nil, uint32(rows))) != nil {
 			return // the next check of the shard tries again
 		}
 	}

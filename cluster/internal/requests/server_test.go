@@ -290,3 +290,14 @@ func (s *Server) knownAges() (n int) {
 	s.ages.Range(func(any, any) bool { n++; return true })
 	return n
 }
+
+// The entry that completes a value reads and deletes a row for each piece.
+func TestTinyPiecesAreRefused(t *testing.T) {
+	s, _ := serving(t, nil)
+	for size, want := range map[int]kv.Code{kv.MinPieceBytes - 1: kv.CodeInvalid, kv.MinPieceBytes: kv.CodeOK} {
+		piece := kv.AppendPiece(nil, kv.Origin{Client: 1, Seq: 1}, 1, 0, kv.Pair{Key: "k", Value: make([]byte, size)})
+		if got := ask(t, s, wire.Request{Op: wire.OpSet, Parts: []wire.Part{{Shard: 1, Commands: [][]byte{piece}}}}); got.Code != want {
+			t.Errorf("a piece of %d bytes: got %+v, want the code %d", size, got, want)
+		}
+	}
+}

@@ -104,6 +104,10 @@ func (s *Server) checkCommands(op wire.Op, commands [][]byte) (keys int, err err
 		case err != nil:
 		case !op.Carries(&w) || w.Bucket == 0:
 			err = fmt.Errorf("%w: command kind %d on bucket %d in a request to %s", kv.ErrInvalid, w.Kind, w.Bucket, op)
+		case w.Kind == kv.KindPiece:
+			if _, piece, _ := w.Next(); len(piece) < kv.MinPieceBytes {
+				err = fmt.Errorf("%w: a piece of %d bytes that is not the last, want at least %d", kv.ErrInvalid, len(piece), kv.MinPieceBytes)
+			}
 		case w.Kind >= kv.KindSetFor:
 			err = s.cfg.Supports(w.NeedsVersion())
 		}

@@ -196,6 +196,7 @@ type Write struct {
 	Key, Value []byte // a nil Value deletes the row
 	Hash       uint32 // Hash(Key); only PutAll needs it
 	Expired    bool   // the row is deleted because its pair has expired; a table ignores it
+	HeadOnly   bool   // Value is only the beginning of the row; a table must not get such a row
 	slot       uint64
 }
 

@@ -1,0 +1,46 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/manykv/manykv/kv"
+)
+
+// Every replica must apply what the log has, so only the leader can keep the work of an entry within bounds
+// (see "The work of an entry" in package fsm). What it refuses never reaches the log, so replicas of all
+// versions agree.
+
+// maxSessionBytes is the size of a shard's session rows up to which one entry may write them all.
+const maxSessionBytes = 16 << 20
+
+// admit waits until the shard can take commands that read stored values. All of a shard's proposals together
+// touch at most kv.MaxTouchedBytes, which bounds each bundle, and how long other writes wait behind them. The
+// caller must call dismiss when the proposal has ended.
+func (q *proposer) admit(ctx context.Context, commands [][]byte) (dismiss func(), err error) {
+	bytes := 0
+	if q.r.data != nil {
+		bytes, err = q.r.data.TouchedBytes(ctx, commands)
+	}
+	touched := int64(bytes)
+	switch {
+	case err != nil:
+		return nil, err
+	case touched == 0:
+		return func() {}, nil
+	case q.touched.Acquire(ctx, touched) != nil:
+		return nil, fmt.Errorf("%w: shard %d is busy with changes of large values", kv.ErrUnavailable, q.r.shard)
+	}
+	return func() { q.touched.Release(touched) }, nil
+}
+
+// checkSessions returns an error if the shard's sessions are too large for an entry that writes many of them.
+// That takes thousands of clients that stopped with their calls open, and ends when their sessions expire.
+func (r *Replica) checkSessions() error {
+	limit := cmp.Or(r.cfg.maxSessionBytes, maxSessionBytes)
+	if r.data == nil || r.data.SessionBytes() <= limit {
+		return nil
+	}
+	return fmt.Errorf("%w: the sessions of shard %d have %d bytes, an entry writes at most %d", kv.ErrBusy, r.shard, r.data.SessionBytes(), limit)
+}

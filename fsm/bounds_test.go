@@ -1,0 +1,337 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// These tests check the table "The work of an entry" in doc.go.
+
+const mib = 1 << 20
+
+// work is what applying an entry took, in bytes.
+type work struct {
+	memory    int // the most that was in use at once, without Pebble's caches and memtables
+	written   int // the size of the tables that a flush wrote for it
+	allocated int // grows with each value that is read, so it stands for time
+}
+
+// meter is a store on a real disk that measures the work of entries.
+type meter struct {
+	*Store
+	applying bool
+	peak     int
+}
+
+func openMeter(t *testing.T) *meter {
+	testtime.SkipIfShort(t)
+	m := new(meter)
+	s, err := Open(Config{Dir: t.TempDir(), Fatal: func(err error) { t.Error(err) }, measure: func(string) (diskspace.Usage, error) {
+		m.sample() // each step of an entry gets here
+		m.copyCredit = 0
+		return diskspace.Usage{}, nil
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { closeStore(t, s) })
+	m.Store = s
+	return m
+}
+
+func (m *meter) sample() {
+	if m.applying {
+		inUse, _ := heapOfApply()
+		m.peak = max(m.peak, inUse)
+	}
+}
+
+// heapOfApply returns the memory that calls of Apply have allocated, and how much of it is still in use.
+func heapOfApply() (inUse, allocated int) {
+	runtime.GC()
+	n, _ := runtime.MemProfile(nil, true)
+	records := make([]runtime.MemProfileRecord, n+100)
+	n, _ = runtime.MemProfile(records, true)
+	for _, r := range records[:n] {
+		var stack strings.Builder
+		for _, pc := range r.Stack() {
+			stack.WriteString(runtime.FuncForPC(pc - 1).Name())
+		}
+		if r.AllocObjects > 0 && strings.Contains(stack.String(), "fsm.(*machine).") && !strings.Contains(stack.String(), "internal/manual") {
+			sampled := 1 - math.Exp(-float64(r.AllocBytes)/float64(r.AllocObjects)/float64(runtime.MemProfileRate))
+			inUse += int(float64(r.InUseBytes()) / sampled)
+			allocated += int(float64(r.AllocBytes) / sampled)
+		}
+	}
+	return inUse, allocated
+}
+
+// sampled is a state machine that is sampled when its batch is complete.
+type sampled struct {
+	state
+	meter *meter
+}
+
+func (s sampled) put(b *rowBatch) error {
+	s.meter.sample()
+	return s.state.put(b)
+}
+
+// measure applies a command as the next entry of a shard, at a time.
+func (m *meter) measure(t tb, shard sharding.Shard, now uint64, command []byte) work {
+	t.Helper()
+	flushed := func() int {
+		if err := m.Flush(); err != nil {
+			t.Fatalf("flush: %v", err)
+		}
+		return int(m.db.Metrics().Levels[0].TableBytesFlushed)
+	}
+	st := m.machineOf(shard)
+	applier := st.(interface {
+		apply(state, []Entry) []Result
+		Position() Position
+	})
+	written := flushed()
+	inUse, allocated := heapOfApply()
+	m.applying, m.peak, m.copyCredit = true, inUse, 0
+	r := applier.apply(sampled{st, m}, []Entry{{Index: applier.Position().Index + 1, Term: 1, Time: now, Command: command}})[0]
+	m.applying = false
+	if r.Err != nil {
+		t.Fatalf("%s: %v", kv.KindOf(command), r.Err)
+	}
+	_, after := heapOfApply()
+	return work{memory: m.peak - inUse, written: flushed() - written, allocated: after - allocated}
+}
+
+func (w work) within(t tb, limit work) {
+	t.Helper()
+	if w.memory > limit.memory || w.written > limit.written || w.allocated > limit.allocated {
+		t.Errorf("the entry took %v, want at most %v", w, limit)
+	}
+}
+
+func (w work) String() string {
+	return fmt.Sprintf("%.1f MiB of memory, %.1f written, %.1f allocated", float64(w.memory)/mib, float64(w.written)/mib, float64(w.allocated)/mib)
+}
+
+// orderedShard returns shard 1, in which bucket 1 has an index.
+func (m *meter) orderedShard(t tb) *Data {
+	d := leading(t, m.Store, 1)
+	run1(t, d, order(1, 1, true))
+	buildAll(t, m.Store)
+	return d
+}
+
+// drawKeys stores values at one of the limits, unless they are there, and returns keys for a command, which may repeat.
+func drawKeys(t *rapid.T, d *Data, stored map[string]int) (keys []string, distinctBytes, allBytes int) {
+	shape := rapid.SampledFrom([]struct{ keys, keyBytes, valueBytes int }{
+		{9, 1, kv.MaxValueBytes}, {8, 2, kv.MaxValueBytes}, {700, 3, 100_000}, {10_000, 4, 1000}, {60, 4<<10 - 2, mib},
+	}).Draw(t, "data")
+	prefix := strings.Repeat("k", shape.keyBytes-1) + ":"
+	if stored[prefix] == 0 {
+		stored[prefix] = len(storeValues(t, d, prefix, shape.keys, noise(shape.valueBytes)))
+	}
+	n := shape.keys
+	if shape.keys < 20 {
+		n *= rapid.SampledFrom([]int{1, 2}).Draw(t, "repetitions")
+	}
+	for i := range n {
+		keys = append(keys, fmt.Sprint(prefix, i%shape.keys))
+	}
+	return keys, shape.keys * shape.valueBytes, n * shape.valueBytes
+}
+
+// A leader refuses exactly the changes that touch too much. Whether it does or not, as a leader of an older
+// version, applying them takes little memory, and writes each value once.
+func TestWorkOfChangesIsBounded(t *testing.T) {
+	m := openMeter(t)
+	d, stored := m.orderedShard(t), make(map[string]int)
+	rapid.Check(t, func(t *rapid.T) {
+		keys, distinctBytes, allBytes := drawKeys(t, d, stored)
+		c := rapid.SampledFrom([]kv.Change{
+			newTTL, {Do: kv.ChangeTTL}, {Do: kv.ChangeTTL, TTL: kv.MaxTTL}, {Do: kv.ChangeDelete}, {Do: kv.ChangeSet, TTL: kv.KeepTTL},
+		}).Draw(t, "change")
+		command := changeAll(keys, c)
+		if _, err := (kv.Limits{}).WithDefaults().CheckWrite(command); err != nil {
+			t.Fatal(err)
+		}
+		touched, err := d.TouchedBytes(t.Context(), [][]byte{command})
+		if tooLarge := allBytes > kv.MaxTouchedBytes; errors.Is(err, kv.ErrTooLarge) != tooLarge || !tooLarge && touched != allBytes {
+			t.Fatalf("a change of %d bytes of values: touches %d, error %v", allBytes, touched, err)
+		}
+		limit := work{memory: 32 * mib, written: 4 * mib, allocated: 64*mib + 6*distinctBytes}
+		if c.Do == kv.ChangeTTL {
+			limit.written += distinctBytes
+		} else {
+			delete(stored, strings.TrimSuffix(keys[0], "0"))
+		}
+		m.measure(t, 1, 0, command).within(t, limit)
+	})
+}
+
+func TestWhatIsTouched(t *testing.T) {
+	d := leading(t, openMem(t), 1)
+	keys := storeValues(t, d, "k", 3, noise(1000))
+	run1(t, d, changeAll(keys[2:], kv.Change{Do: kv.ChangeTTL, TTL: time.Millisecond}))
+	runAt(t, d, 100, nil)
+	increment := kv.AppendIncrement(nil, kv.Origin{}, 1, keys[0], 1)
+	for name, c := range map[string]struct {
+		commands [][]byte
+		want     int
+	}{
+		"checks, one of them of an expired pair": {[][]byte{changeAll(keys, kv.Change{Check: true})}, 3000},
+		"a single check":                         {[][]byte{changeAll(keys[:1], kv.Change{Check: true})}, 0},
+		"a single TTL":                           {[][]byte{changeAll(keys[:1], newTTL)}, 1000},
+		"sets":                                   {[][]byte{changeAll(keys, kv.Change{Do: kv.ChangeSet})}, 0},
+		"a blind delete":                         {[][]byte{del(0, 1, keys...).Command}, 0},
+		"missing keys":                           {[][]byte{changeAll([]string{"x", "y"}, newTTL)}, 0},
+		"several commands":                       {[][]byte{increment, increment, changeAll(keys[:2], newTTL)}, 4000},
+	} {
+		if got, err := d.TouchedBytes(t.Context(), c.commands); got != c.want || err != nil {
+			t.Errorf("%s: touches %d bytes, error %v, want %d", name, got, err, c.want)
+		}
+	}
+}
+
+func TestSweepsAreDivided(t *testing.T) {
+	for name, c := range map[string]struct {
+		keys, keyBytes, valueBytes int
+		want                       []int
+	}{
+		"small pairs":  {1500, 1, 10, []int{1000, 500}},
+		"large values": {10, 1, kv.MaxValueBytes, []int{8, 2}},
+		"long keys":    {20, 64 << 10, 10, []int{16, 4}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := openMeter(t)
+			d := m.orderedShard(t)
+			keys := storeValues(t, d, strings.Repeat("k", c.keyBytes), c.keys, make([]byte, c.valueBytes))
+			run1(t, d, changeAll(keys, kv.Change{Do: kv.ChangeTTL, TTL: time.Millisecond}))
+			var got []int
+			for d.Due() != NoEnd {
+				rows, err := d.SweepRows(t.Context(), 100, 1000)
+				if err != nil {
+					t.Fatal(err)
+				}
+				got = append(got, rows)
+				m.measure(t, 1, 100, kv.AppendSweep(nil, uint32(rows))).within(t, work{16 * mib, 4 * mib, 80 * mib})
+			}
+			if !slices.Equal(got, c.want) || pairsOf(t, d, keys[:1])[0].Found() {
+				t.Errorf("got sweeps of %v rows, want %v", got, c.want)
+			}
+		})
+	}
+}
+
+// tinyPairs returns distinct pairs that fill so many bytes of a command.
+func tinyPairs(bytes, from int) (pairs []kv.Pair) {
+	for i := from; len(pairs) < bytes/5; i++ {
+		pairs = append(pairs, kv.Pair{Key: string([]byte{byte(i & 127), byte(i >> 7 & 127), byte(i >> 14)})})
+	}
+	return pairs
+}
+
+// leaveCallsOpen makes clients begin calls with an unfinished value each.
+func leaveCallsOpen(t tb, d *Data, clients, calls int) {
+	var entries []Entry
+	for i := range uint64(clients * calls) {
+		command := kv.AppendPiece(nil, by(1+i/uint64(calls), 1+i%uint64(calls), 0), 1, 0, kv.Pair{Key: "k", Value: []byte("v")})
+		entries = append(entries, Entry{Index: d.Position().Index + 1 + i, Term: 1, Command: command})
+	}
+	apply(t, d, entries...)
+}
+
+// worstEntries has, for each other kind of entry, a function that prepares the worst data and returns the command.
+var worstEntries = map[string]struct {
+	now     uint64
+	prepare func(t tb, d *Data) []byte
+	limit   work
+}{
+	"set with a TTL": {0, func(tb, *Data) []byte {
+		return kv.AppendSetFor(nil, by(1, 1, 0), 1, time.Hour, tinyPairs(kv.MaxCommandBytes-100, 0))
+	}, work{32 * mib, 8 * mib, 128 * mib}},
+	"bundle": {0, func(tb, *Data) []byte {
+		var commands [][]byte
+		for client := range 64 {
+			commands = append(commands, kv.AppendSetFor(nil, by(uint64(1+client), 1, 0), 1, time.Hour, tinyPairs(4000, 1000*client)))
+		}
+		return kv.AppendBundle(nil, commands)
+	}, work{32 * mib, 8 * mib, 128 * mib}},
+	"last piece": {0, func(t tb, d *Data) []byte {
+		piece, entries := kv.Pair{Key: "k", Value: noise(kv.MinPieceBytes)}, []Entry(nil)
+		const last = kv.MaxValueBytes/kv.MinPieceBytes - 1
+		for i := range uint64(last) {
+			command := kv.AppendPiece(nil, by(1, 1, uint32(i)), 1, i*kv.MinPieceBytes, piece)
+			entries = append(entries, Entry{Index: d.Position().Index + 1 + i, Term: 1, Command: command})
+		}
+		apply(t, d, entries...)
+		return kv.AppendLast(nil, by(1, 1, last), 1, last*kv.MinPieceBytes, false, 0, piece)
+	}, work{32 * mib, 9 * mib, 64 * mib}},
+	"drop": {0, func(t tb, d *Data) []byte {
+		storeValues(t, d, strings.Repeat("k", 4000), 5000, nil)
+		return kv.AppendDrop(nil, 1)
+	}, work{4 * mib, mib, 8 * mib}},
+	"expiry of all sessions": {sessionTTL, func(t tb, d *Data) []byte {
+		leaveCallsOpen(t, d, maxSessions, 3)
+		return set(0, 1, "k", "v").Command
+	}, work{32 * mib, 8 * mib, 128 * mib}},
+	"split": {0, func(t tb, d *Data) []byte {
+		leaveCallsOpen(t, d, maxSessions, 1)
+		return kv.AppendSplit(nil, 2, 1, nil)
+	}, work{64 * mib, 32 * mib, 192 * mib}},
+}
+
+func TestWorkOfOtherEntriesIsBounded(t *testing.T) {
+	for name, c := range worstEntries {
+		t.Run(name, func(t *testing.T) {
+			m := openMeter(t)
+			got := m.measure(t, 1, c.now, c.prepare(t, m.orderedShard(t)))
+			t.Log(got)
+			got.within(t, c.limit)
+		})
+	}
+}
+
+func TestWorkOfAddingUsersIsBounded(t *testing.T) {
+	m := openMeter(t)
+	c := catalogueOf(t, m.Store)
+	commands := addUsersCommands(t, manyAdmins("", 1000))
+	for _, command := range commands[:len(commands)-1] {
+		apply(t, c, Entry{Index: c.Position().Index + 1, Term: 1, Command: command})
+	}
+	got := m.measure(t, sharding.Meta, 0, commands[len(commands)-1])
+	t.Log(got)
+	got.within(t, work{64 * mib, 17 * mib, 320 * mib})
+}
+
+func TestSessionBytesFollowTheRows(t *testing.T) {
+	s := openMem(t)
+	d := leading(t, s, 1)
+	leaveCallsOpen(t, d, 3, 5)
+	want := 0
+	for _, session := range d.sessions.byClient {
+		want += len(session.append(nil))
+	}
+	restored := openMem(t)
+	install(t, restored, 1, streamed(t, d))
+	if got, loaded := d.SessionBytes(), dataOf(t, restored, 1).SessionBytes(); got != want || loaded != want {
+		t.Errorf("got %d bytes, and %d after a restore, want %d", got, loaded, want)
+	}
+	runAt(t, d, sessionTTL, set(0, 1, "k", "v").Command)
+	if got, pieces := d.SessionBytes(), rowsOf(t, s, 1, tagPiece); got != 0 || len(pieces) > 0 {
+		t.Errorf("after all sessions have expired, got %d bytes and the pieces %q, want none", got, pieces)
+	}
+}

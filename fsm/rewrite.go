@@ -1,0 +1,190 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/fsm/internal/rowtable"
+	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// A row begins with the pair's head, which is its version and expiry, and Pebble cannot change part of a row.
+// So a new TTL writes the value again, and a command of a few kilobytes can name gigabytes of values. Leaders
+// limit that (touched.go), but a replica must also apply what an older program has committed.
+//
+// A batch therefore copies only a few MiB of values. For the other pairs, it lists the new heads in the shard's
+// record, and so decides the whole entry at once. Further batches then rewrite these pairs, and each removes
+// its own from the list. Readers wait until the list is empty. After a crash, Open continues with the rest.
+// The resulting rows are the same as those of a single batch.
+//
+// The old copies take space until a compaction removes them. On a disk that is short of space, copying waits
+// for that, so an entry never needs room for a second copy of all its values.
+
+const (
+	// maxCopiedBytes is how much of the stored values a batch may copy. A batch of finishEntry exceeds it by
+	// at most one value.
+	maxCopiedBytes = 4 << 20
+	// maxCopyCredit is how much a store copies between two measurements of the free space.
+	maxCopyCredit = 64 << 20
+	// ampleFreeBytes has room for a credit, all memtables and the largest ordinary compaction.
+	ampleFreeBytes = 1 << 30
+)
+
+// rewritePair is setPair for a value that is already stored.
+func rewritePair(b *rowBatch, at []byte, stamp, expiry uint64, value []byte) error {
+	_, listed := b.heads[string(at)] // then the batch has returned only the head, and value is wrong
+	if !listed && b.copied+len(value) <= b.maxCopied {
+		b.copied += len(value)
+		return setPair(b, at, stamp, expiry, value)
+	}
+	if b.heads == nil {
+		b.heads = make(map[string][]byte)
+	}
+	head := make([]byte, versionBytes+expiryBytes) // the length that events expect
+	putPairHead(head, stamp, expiry)
+	b.heads[string(at)] = head[:pairRowBytes(expiry)]
+	b.rows = append(b.rows, rowtable.Write{Key: at, Value: head, HeadOnly: true})
+	return nil
+}
+
+// encodeHeads encodes new heads for a record, in the order of their keys:
+//
+//	n × (disk key without the space string · head string)
+func encodeHeads(heads map[string][]byte) string {
+	if len(heads) == 0 {
+		return ""
+	}
+	var b []byte
+	for _, at := range slices.Sorted(maps.Keys(heads)) {
+		b = kv.AppendBytes(kv.AppendString(b, at[shardBytes:]), heads[at])
+	}
+	return string(b)
+}
+
+// decodeHead reads the next head of a record's list.
+func decodeHead(list *kv.Decoder) (key, head []byte) {
+	key, head = list.Bytes(), list.Bytes()
+	if p, err := splitPair(head); err != nil || len(p.Value) > 0 || len(key) < pairBytes-shardBytes || binary.BigEndian.Uint64(key) == 0 {
+		list.Fail("the head %.32x for the key %.32x, want those of a pair", head, key)
+	}
+	return key, head
+}
+
+// finishEntries finishes the entries that were interrupted by a crash. No machine may be open.
+func (s *Store) finishEntries() error {
+	all, err := s.residents()
+	for _, r := range all {
+		if len(r.record) > 0 && r.record[0] == unfinishedRecordFormat {
+			err = errors.Join(err, s.finishStoredEntry(r.shard))
+		}
+	}
+	return err
+}
+
+// finishStoredEntry is finishEntry for a shard that nobody reads.
+func (s *Store) finishStoredEntry(shard sharding.Shard) error {
+	rec, err := readRecord(s.db, shard)
+	if err != nil || rec.unfinished == "" {
+		return err
+	}
+	s.cfg.Logger.Info("finishing an entry that was interrupted", "shard", shard, "index", rec.Index)
+	a, err := readArea(s.db, shard, &rec)
+	if err == nil {
+		err = s.finishEntry(shard, a.space, &rec)
+	}
+	if err != nil {
+		return fmt.Errorf("fsm: finishing entry %d of shard %d: %w", rec.Index, shard, err)
+	}
+	return nil
+}
+
+// finishEntry rewrites the pairs that a shard's record lists. The shard's write buffer must be empty.
+func (s *Store) finishEntry(shard, space sharding.Shard, rec *record) error {
+	for rec.unfinished != "" {
+		failpoint.Point("fsm.rewrite.step")
+		if err := s.rewriteNext(shard, space, rec); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rewriteNext rewrites the first pairs of the list in one batch. Shards take turns, so that a store needs memory
+// for only one such batch.
+func (s *Store) rewriteNext(shard, space sharding.Shard, rec *record) error {
+	s.rewriting.Lock()
+	defer s.rewriting.Unlock()
+	b, list := s.db.NewBatch(), kv.NewDecoder([]byte(rec.unfinished))
+	for more := true; more; more = list.Left() > 0 && b.Len() < s.cfg.maxCopiedBytes {
+		key, head := decodeHead(list) // decodeRecord has checked the list, unless this process made it
+		if err := s.replaceHead(b, append(shardPrefix(space), key...), head); err != nil {
+			return err
+		}
+	}
+	rec.unfinished = rec.unfinished[len(rec.unfinished)-list.Left():]
+	if err := b.Set(rowKey(shard, tagRecord, ""), rec.append(nil), nil); err != nil {
+		return err
+	}
+	s.makeRoomForCopies(b.Len())
+	s.reads.AwaitOld()
+	if err := s.commitTo(b); err != nil {
+		return err
+	}
+	return b.Close()
+}
+
+// replaceHead adds a stored pair to a batch, with another head.
+func (s *Store) replaceHead(b *pebble.Batch, at, head []byte) (err error) {
+	stored, closer, err := s.db.Get(at)
+	if err != nil {
+		return fmt.Errorf("reading pair %.64x: %w", at, err)
+	}
+	defer func() { err = errors.Join(err, closer.Close()) }()
+	p, err := splitPair(stored)
+	if err != nil {
+		return err
+	}
+	op := b.SetDeferred(len(at), len(head)+len(p.Value))
+	copy(op.Key, at)
+	copy(op.Value, head)
+	copy(op.Value[len(head):], p.Value)
+	return op.Finish()
+}
+
+// makeRoomForCopies is called before copies of stored values are written. If the disk would be left without
+// room for a compaction, it first removes the old copies. If that does not help, something else has filled
+// the disk, and the write goes ahead like any other.
+func (s *Store) makeRoomForCopies(bytes int) {
+	s.copying.Lock()
+	defer s.copying.Unlock()
+	s.copyCredit -= int64(bytes)
+	if s.copyCredit >= 0 {
+		return
+	}
+	credit := min(s.cfg.WorkBytes/4, maxCopyCredit)
+	s.copyCredit = credit - int64(bytes)
+	needed := min(s.cfg.WorkBytes/2, ampleFreeBytes) + max(credit, int64(bytes))
+	if !s.isShortOf(needed + int64(s.db.Metrics().MemTable.Size)) {
+		return
+	}
+	if s.flushMemTables() != nil || !s.isShortOf(needed) { // after an error, the commit fails too
+		return
+	}
+	s.copiesWait.Do(func() { s.cfg.Logger.Warn("new TTLs wait for compactions, because the disk is nearly full") })
+	if err := s.compactUpperLevels(s.done); err != nil {
+		s.cfg.Logger.Debug("old copies of values were not all removed", "error", err)
+	}
+}
+
+// isShortOf reports whether the disk is known to have fewer bytes free. Some file systems report no size.
+func (s *Store) isShortOf(bytes int64) bool {
+	usage, err := s.cfg.measure(s.cfg.Dir)
+	return err == nil && usage.Size > 0 && usage.Free < bytes
+}
