@@ -98,10 +98,22 @@ func (n *Node) excused(s sharding.Shard) error {
 func (n *Node) checkRoom(s sharding.Shard, commands [][]byte) error {
 	err := n.disks.CheckRoom(n.voters(s))
 	if err == nil && n.excused(s) != nil {
-		err = fmt.Errorf("%w: node %s is handing the shard over: %w", kv.ErrUnavailable, n.self.Name, errExcused)
+		err = n.handingOver()
 	}
 	if err != nil && slices.ContainsFunc(commands, kv.AddsData) {
 		return err
 	}
 	return nil
+}
+
+// checkCopies returns why a shard that this node leads must not write so many bytes for new TTLs, or nil.
+func (n *Node) checkCopies(s sharding.Shard, bytes int64) error {
+	if n.excused(s) != nil {
+		return n.handingOver()
+	}
+	return n.disks.CheckCopies(n.voters(s), bytes)
+}
+
+func (n *Node) handingOver() error {
+	return fmt.Errorf("%w: node %s is handing the shard over: %w", kv.ErrUnavailable, n.self.Name, errExcused)
 }

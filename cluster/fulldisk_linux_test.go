@@ -140,6 +140,18 @@ func (f *filler) bytes() int64 {
 	return int64(len(f.stored)) * fillValueBytes
 }
 
+// expireMany gives as many keys a long TTL as one call can. On small disks, copies of their values do not fit.
+func (f *filler) expireMany() {
+	f.t.Helper()
+	var changes []kv.Change
+	for _, key := range f.stored[:min(len(f.stored), 10_000)] {
+		changes = append(changes, kv.Change{Key: key, Do: kv.ChangeTTL, TTL: time.Hour})
+	}
+	if err := f.bucket.ChangeMany(f.t.Context(), changes); err != nil && !errors.Is(err, kv.ErrNoSpace) || errors.Is(err, kv.ErrUnknown) {
+		f.t.Errorf("new TTLs for %d keys: %v, want them applied or no space", len(changes), err)
+	}
+}
+
 // deleteHalf deletes every second key.
 func (f *filler) deleteHalf() {
 	f.t.Helper()
@@ -238,6 +250,7 @@ func TestAllDisksFill(t *testing.T) {
 	}
 	f.bucket = direct
 	must(t, f.bucket.ChangeMany(t.Context(), []kv.Change{{Key: f.stored[0], Do: kv.ChangeTTL, TTL: time.Hour}}))
+	f.expireMany()
 	f.verify()
 
 	f.deleteHalf()

@@ -135,7 +135,7 @@ func (n *Node) build() (err error) {
 	n.confirm = readindex.New(n.self.Server, readindex.AskPeers(n.peers))
 	n.replicas, err = replica.NewSet(replica.Config{
 		Catalogue: n.catalog, Store: n.store, Logs: n.logs, Votes: n.votes, JournalBytes: n.cfg.JournalBytes, Writes: &n.writes,
-		Free: n.freeDisk,
+		Free: n.freeDisk, CheckCopies: n.checkCopies,
 		Net: raftnet.Config{
 			Self: raft.ServerAddress(n.self.Server), Sender: network{n}, DialBulk: network{n}.DialBulk, Logger: n.cfg.Logger,
 			Refuses: func(shard uint32) error { return n.excused(sharding.Shard(shard)) },

@@ -22,6 +22,7 @@ type changeClass struct {
 	shard   sharding.Shard
 	checks  bool // may conflict
 	adds    bool // needs disk space
+	copies  bool // needs disk space for a while
 	hashes  bool // needs a newer format version
 	waiting int  // tells sets apart while there is no map
 }
@@ -64,7 +65,8 @@ func classOf(shard sharding.Shard, changes []kv.Change) changeClass {
 	for i := range changes {
 		c := &changes[i]
 		class.checks = class.checks || c.Check
-		class.adds = class.adds || c.Do.AddsData()
+		class.adds = class.adds || c.Do == kv.ChangeSet
+		class.copies = class.copies || c.Do == kv.ChangeTTL
 		class.hashes = class.hashes || c.Type == kv.TypeHash
 	}
 	return class

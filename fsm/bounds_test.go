@@ -168,7 +168,7 @@ func TestWorkOfChangesIsBounded(t *testing.T) {
 		if _, err := (kv.Limits{}).WithDefaults().CheckWrite(command); err != nil {
 			t.Fatal(err)
 		}
-		touched, err := d.TouchedBytes(t.Context(), [][]byte{command})
+		touched, _, err := d.TouchedBytes(t.Context(), [][]byte{command})
 		if tooLarge := allBytes > kv.MaxTouchedBytes; errors.Is(err, kv.ErrTooLarge) != tooLarge || !tooLarge && touched != allBytes {
 			t.Fatalf("a change of %d bytes of values: touches %d, error %v", allBytes, touched, err)
 		}
@@ -189,19 +189,19 @@ func TestWhatIsTouched(t *testing.T) {
 	runAt(t, d, 100, nil)
 	increment := kv.AppendIncrement(nil, kv.Origin{}, 1, keys[0], 1)
 	for name, c := range map[string]struct {
-		commands [][]byte
-		want     int
+		commands     [][]byte
+		want, copied int
 	}{
-		"checks, one of them of an expired pair": {[][]byte{changeAll(keys, kv.Change{Check: true})}, 3000},
-		"a single check":                         {[][]byte{changeAll(keys[:1], kv.Change{Check: true})}, 0},
-		"a single TTL":                           {[][]byte{changeAll(keys[:1], newTTL)}, 1000},
-		"sets":                                   {[][]byte{changeAll(keys, kv.Change{Do: kv.ChangeSet})}, 0},
-		"a blind delete":                         {[][]byte{del(0, 1, keys...).Command}, 0},
-		"missing keys":                           {[][]byte{changeAll([]string{"x", "y"}, newTTL)}, 0},
-		"several commands":                       {[][]byte{increment, increment, changeAll(keys[:2], newTTL)}, 4000},
+		"checks, one of them of an expired pair": {[][]byte{changeAll(keys, kv.Change{Check: true})}, 3000, 0},
+		"a single check":                         {[][]byte{changeAll(keys[:1], kv.Change{Check: true})}, 0, 0},
+		"a single TTL":                           {[][]byte{changeAll(keys[:1], newTTL)}, 1000, 1077},
+		"sets":                                   {[][]byte{changeAll(keys, kv.Change{Do: kv.ChangeSet})}, 0, 0},
+		"a blind delete":                         {[][]byte{del(0, 1, keys...).Command}, 0, 0},
+		"missing keys":                           {[][]byte{changeAll([]string{"x", "y"}, newTTL)}, 0, 150},
+		"several commands":                       {[][]byte{increment, increment, changeAll(keys[:2], newTTL)}, 4000, 2154},
 	} {
-		if got, err := d.TouchedBytes(t.Context(), c.commands); got != c.want || err != nil {
-			t.Errorf("%s: touches %d bytes, error %v, want %d", name, got, err, c.want)
+		if got, copied, err := d.TouchedBytes(t.Context(), c.commands); got != c.want || copied != c.copied || err != nil {
+			t.Errorf("%s: touches %d bytes and copies %d, error %v, want %d and %d", name, got, copied, err, c.want, c.copied)
 		}
 	}
 }

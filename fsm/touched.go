@@ -16,17 +16,43 @@ import (
 //
 // Writes that are in the log but not applied yet are not measured. They can add only the bytes that they carry.
 
-// maxSweptKeyBytes limits the keys of a sweep, each of which it writes up to three times.
-const maxSweptKeyBytes = 1 << 20
+const (
+	// maxSweptKeyBytes limits the keys of a sweep, each of which it writes up to three times.
+	maxSweptKeyBytes = 1 << 20
+	// ttlRowBytes is the size of the two rows that a new TTL writes, without their keys and the value.
+	ttlRowBytes = pairBytes + versionBytes + expiryBytes + expiryKeyBytes + expiryBytes
+)
 
 // errMeasured ends a read that has exceeded kv.MaxTouchedBytes.
 var errMeasured = errors.New("enough was measured")
 
-// TouchedBytes returns the size of the stored values that applying clients' commands would read now. It returns
-// kv.ErrTooLarge if that exceeds kv.MaxTouchedBytes. It leaves out commands that read one value at most, don't
-// write it again, and have an entry of their own.
-func (d *Data) TouchedBytes(ctx context.Context, commands [][]byte) (int, error) {
-	var keys map[uint64][]string // by bucket
+// TouchedBytes returns the size of the stored values that applying clients' commands would read now, and how many
+// bytes their new TTLs would write. It returns kv.ErrTooLarge if the first exceeds kv.MaxTouchedBytes. It leaves out
+// commands that read one value at most, don't write it again, and have an entry of their own.
+func (d *Data) TouchedBytes(ctx context.Context, commands [][]byte) (touched, copied int, err error) {
+	onlyRead, rewritten := touchedKeys(commands)
+	err = d.measureAll(ctx, rewritten, &touched)
+	copied = touched
+	for _, keys := range rewritten {
+		for _, key := range keys {
+			copied += ttlRowBytes + 2*len(key)
+		}
+	}
+	if err == nil {
+		err = d.measureAll(ctx, onlyRead, &touched)
+	}
+	switch {
+	case errors.Is(err, errMeasured):
+		return 0, 0, fmt.Errorf("%w: the keys to check, delete or give a TTL have more than %d bytes of stored values, which is the limit of one change",
+			kv.ErrTooLarge, kv.MaxTouchedBytes)
+	case err != nil:
+		return 0, 0, fmt.Errorf("%w: %w", kv.ErrUnavailable, err)
+	}
+	return touched, copied, nil
+}
+
+// touchedKeys returns the keys that TouchedBytes counts, by bucket. For most commands, both maps are nil.
+func touchedKeys(commands [][]byte) (onlyRead, rewritten map[uint64][]string) {
 	for _, command := range commands {
 		if kind := kv.KindOf(command); kind != kv.KindChange && kind != kv.KindIncrement {
 			continue
@@ -36,35 +62,34 @@ func (d *Data) TouchedBytes(ctx context.Context, commands [][]byte) (int, error)
 			continue // applying it reads nothing
 		}
 		for key, _, ok := w.Next(); ok; key, _, ok = w.Next() {
-			if !touchesMuch(&w) {
-				continue
+			switch reads := w.Swaps || w.Do == kv.ChangeDelete || w.TTL == kv.KeepTTL; {
+			case w.Do == kv.ChangeTTL:
+				rewritten = withKey(rewritten, w.Bucket, key)
+			case w.Kind == kv.KindIncrement, reads && w.Count > 1:
+				onlyRead = withKey(onlyRead, w.Bucket, key)
 			}
-			if keys == nil {
-				keys = make(map[uint64][]string)
-			}
-			keys[w.Bucket] = append(keys[w.Bucket], string(key))
 		}
 	}
-	total := 0
-	for bucket, keys := range keys {
-		switch _, err := d.measure(ctx, bucket, keys, &total); {
-		case errors.Is(err, errMeasured):
-			return 0, fmt.Errorf("%w: the keys to check, delete or give a TTL have more than %d bytes of stored values, which is the limit of one change",
-				kv.ErrTooLarge, kv.MaxTouchedBytes)
-		case errors.Is(err, ErrNotOwner), errors.Is(err, kv.ErrNoSuchStore): // applying refuses the command before it reads
-		case err != nil:
-			return 0, fmt.Errorf("%w: %w", kv.ErrUnavailable, err)
-		}
-	}
-	return total, nil
+	return onlyRead, rewritten
 }
 
-// touchesMuch reports whether TouchedBytes counts the current key of an increment or a change.
-func touchesMuch(w *kv.Write) bool {
-	if w.Kind == kv.KindIncrement || w.Do == kv.ChangeTTL {
-		return true
+func withKey(keys map[uint64][]string, bucket uint64, key []byte) map[uint64][]string {
+	if keys == nil {
+		keys = make(map[uint64][]string)
 	}
-	return w.Count > 1 && (w.Swaps || w.Do == kv.ChangeDelete || w.TTL == kv.KeepTTL)
+	keys[bucket] = append(keys[bucket], string(key))
+	return keys
+}
+
+// measureAll is measure for keys of several buckets.
+func (d *Data) measureAll(ctx context.Context, byBucket map[uint64][]string, total *int) error {
+	for bucket, keys := range byBucket {
+		_, err := d.measure(ctx, bucket, keys, total)
+		if err != nil && !errors.Is(err, ErrNotOwner) && !errors.Is(err, kv.ErrNoSuchStore) { // applying refuses those before it reads
+			return err
+		}
+	}
+	return nil
 }
 
 // measure adds the sizes of stored values, including expired ones, to total. It returns errMeasured at the first

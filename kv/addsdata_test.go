@@ -22,7 +22,7 @@ func TestAllWritesButDeletesAddData(t *testing.T) {
 	}
 }
 
-func TestAChangeAddsDataIfItSetsAValueOrATTL(t *testing.T) {
+func TestAChangeAddsDataIfItSetsAKey(t *testing.T) {
 	check := kv.Change{Key: "a", Check: true, Version: 7}
 	remove := kv.Change{Key: "b", Do: kv.ChangeDelete}
 	expire := kv.Change{Key: "c", Do: kv.ChangeTTL, TTL: time.Second}
@@ -34,9 +34,8 @@ func TestAChangeAddsDataIfItSetsAValueOrATTL(t *testing.T) {
 		"nothing":             {nil, false},
 		"a check":             {[]kv.Change{check}, false},
 		"a delete":            {[]kv.Change{remove}, false},
-		"a new TTL":           {[]kv.Change{expire}, true},
-		"checks and deletes":  {[]kv.Change{check, remove}, false},
-		"all but a set":       {[]kv.Change{check, remove, expire}, true},
+		"a new TTL":           {[]kv.Change{expire}, false},
+		"all but a set":       {[]kv.Change{check, remove, expire}, false},
 		"a set first":         {[]kv.Change{set, remove}, true},
 		"a set in the middle": {[]kv.Change{check, set, remove}, true},
 		"a set last":          {[]kv.Change{check, remove, expire, set}, true},

@@ -25,9 +25,6 @@ const (
 	ChangeTTL     ChangeKind = 3 // sets the TTL of a pair if it exists, and keeps its value
 )
 
-// AddsData reports whether a change of this kind may need disk space.
-func (k ChangeKind) AddsData() bool { return k == ChangeSet || k == ChangeTTL }
-
 // Change is what an atomic write does with one key. The write is applied only if every checked key
 // has the expected version.
 type Change struct {

@@ -88,17 +88,17 @@ func (w *Write) OfPiece() bool { return w.Kind == KindPiece || w.Completes() }
 // Completes reports whether a command has the last piece of a value.
 func (w *Write) Completes() bool { return w.Kind == KindLast || w.Kind == KindLastFor }
 
-// AddsData reports whether a command may need disk space. Checks and deletions do not. A new TTL does,
-// because the value is written again.
+// AddsData reports whether a command may make a shard larger. Deletions and new TTLs do not. A new TTL needs
+// room for a while, though, which depends on the stored value.
 func AddsData(command []byte) bool {
 	if KindOf(command) != KindChange {
 		return KindOf(command) != KindDelete
 	}
 	w, err := DecodeWrite(command)
-	for more := err == nil; more && !w.Do.AddsData(); {
+	for more := err == nil; more && w.Do != ChangeSet; {
 		_, _, more = w.Next()
 	}
-	return w.Do.AddsData()
+	return w.Do == ChangeSet
 }
 
 // NeedsVersion returns the format version that a cluster must have for the command. Call it before Next.

@@ -19,9 +19,12 @@ const maxSessionBytes = 16 << 20
 // touch at most kv.MaxTouchedBytes, which bounds each bundle, and how long other writes wait behind them. The
 // caller must call dismiss when the proposal has ended.
 func (q *proposer) admit(ctx context.Context, commands [][]byte) (dismiss func(), err error) {
-	bytes := 0
+	bytes, copied := 0, 0
 	if q.r.data != nil {
-		bytes, err = q.r.data.TouchedBytes(ctx, commands)
+		bytes, copied, err = q.r.data.TouchedBytes(ctx, commands)
+	}
+	if copied > 0 && q.r.cfg.CheckCopies != nil {
+		err = q.r.cfg.CheckCopies(q.r.shard, int64(copied))
 	}
 	touched := int64(bytes)
 	switch {

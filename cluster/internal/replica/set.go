@@ -38,6 +38,8 @@ type Config struct {
 	JournalBytes int64          // size of the log at which the replicas take snapshots
 	Writes       *memory.Budget // for writes in progress
 	Free         func() int64   // returns the free disk space; may be nil
+	// CheckCopies returns why a shard has no disk space to write so many bytes for new TTLs. It may be nil.
+	CheckCopies func(s sharding.Shard, bytes int64) error
 
 	Peers         Peers
 	Confirmer     *readindex.Confirmer

@@ -62,6 +62,7 @@ type Disk struct {
 	mu      sync.Mutex // guards the fields below
 	limits  limits
 	reserve reserve
+	room    int64 // for more data, at the last measurement; negative if the disk is full
 }
 
 // Open measures the disk. If little is free, it frees the reserve so that the node can start.
@@ -164,6 +165,7 @@ func (d *Disk) publish(usage diskspace.Usage, soon int64) {
 		return
 	}
 	room := usage.Free + d.reserve.size - soon - d.limits.margin - d.limits.reserve
+	d.room = room
 	s := coordinator.DiskStatus{Size: usage.Size, Free: usage.Free, Reserve: d.reserve.size}
 	if s.State = d.limits.state(d.Status().State, room, usage.Size); !s.State.Full() {
 		s.Room = room
