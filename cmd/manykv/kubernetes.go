@@ -18,7 +18,22 @@ import (
 )
 
 func kubernetesCommand(t *cli, account string) *cobra.Command {
-	return group("kubernetes", "Commands that the Helm chart runs in Kubernetes", kubernetesCertsCommand(t, account))
+	return group("kubernetes", "Commands that the Helm chart runs in Kubernetes", kubernetesCertsCommand(t, account), kubernetesIdleCommand())
+}
+
+const kubernetesIdleHelp = `Do nothing until the process is told to stop. This keeps a pod running, so that you can run
+other commands in it with 'kubectl exec'. The image has no shell and no 'sleep'.`
+
+func kubernetesIdleCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "idle",
+		Short: "Keep a pod for other commands running",
+		Long:  kubernetesIdleHelp,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			<-cmd.Context().Done()
+			return nil
+		},
+	}
 }
 
 const kubernetesCertsHelp = `Manage the certificates of a cluster whose nodes are Kubernetes pods. The command runs in

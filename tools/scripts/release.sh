@@ -41,6 +41,8 @@ check_source() {
 		fail "CHANGELOG.md has no section '## $VERSION'" "Put this heading above the entries of this release, and commit."
 	[[ -z $(section Unreleased) ]] ||
 		fail "CHANGELOG.md has entries under 'Unreleased'" "They are part of this commit: move them to '## $VERSION', and commit."
+	[[ $(grep -cFx -e "version: $VERSION" -e "appVersion: $VERSION" deploy/helm/manykv/Chart.yaml) == 2 ]] ||
+		fail "the chart has another version" "Set version and appVersion in deploy/helm/manykv/Chart.yaml to $VERSION, run 'make manifests', and commit."
 	! git grep -nE 'no (published )?(release|version) yet' -- '*.md' ':!RELEASING.md' ||
 		fail "these pages say that nothing is published" "Say how to get a release instead, and commit."
 }
@@ -98,8 +100,7 @@ build() { # clone, directory for the products
 
 # The chart and the manifests, which in the source have the image that you build yourself.
 chart() { # directory
-	sed -i "s/^version: .*/version: $VERSION/; s/^appVersion: .*/appVersion: $VERSION/" deploy/helm/manykv/Chart.yaml
-	sed -i "s,^  repository: manykv$,  repository: $IMAGE," deploy/helm/manykv/values.yaml
+	sed -i "s,^  repository: manykv$,  repository: $IMAGE,; s,^  tag: latest$,  tag: \"\"," deploy/helm/manykv/values.yaml
 	make manifests
 	cp deploy/kubernetes/manykv.yaml "$1/$name-kubernetes.yaml"
 	tar --sort=name --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX --mtime="@$SOURCE_DATE_EPOCH" --exclude='.*' \

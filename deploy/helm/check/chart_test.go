@@ -61,6 +61,10 @@ topologySpreadConstraints: [{topologyKey: rack, maxSkew: 1, whenUnsatisfiable: D
 		has: "claimName: backups", hasNot: "--keep"},
 	{name: "backups by a role", values: "backup: {enabled: true, target: s3://b/kv/, serviceAccount: backup, extraEnv: [{name: GOMEMLIMIT, value: 1GiB}]}",
 		has: "serviceAccountName: backup\n"},
+	{name: "a pod for commands", values: "commands: {enabled: true}", has: "name: GOMEMLIMIT", hasNot: "claimName"},
+	{name: "commands with files and secrets", values: "commands: {enabled: true, persistentVolumeClaim: files, clientSecret: admin, secret: s3, serviceAccount: ops, extraEnv: [{name: GOMEMLIMIT, value: 1GiB}]}",
+		has: "claimName: files", hasNot: "MEMORY_MIB"},
+	{name: "a way back", values: "settings: {cluster_version: 9}", has: "name: MANYKV_CLUSTER_VERSION\n              value: \"9\""},
 	{name: "a part of another chart", values: "enabled: true\nglobal: {region: eu}", has: "kind: StatefulSet"},
 }
 

@@ -57,6 +57,7 @@ networkPolicy:
   monitoring: [{podSelector: {matchLabels: {app: prometheus}}}]
 api: {enabled: true, open: true}
 redis: {enabled: true, open: true}
+commands: {enabled: true}
 backup: {enabled: true, target: /backups/, persistentVolumeClaim: backups}`)
 	if err != nil {
 		t.Fatal(err)

@@ -7,7 +7,7 @@ image:
   # Image built by `make image`, with its registry.
   repository: manykv
   # Tag; empty: the chart's appVersion.
-  tag: ""
+  tag: latest
   pullPolicy: IfNotPresent
 # Pull secrets, such as `[{name: registry}]`.
 imagePullSecrets: []
@@ -120,6 +120,21 @@ backup:
   clientSecret: ""
   # Extra arguments of `manykv backup`, such as `[--verify, --rate=100MiB]`.
   extraArgs: []
+  # Extra environment variables, such as `[{name: AWS_REGION, value: eu-central-1}]`.
+  extraEnv: []
+  resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {cpu: "2", memory: 1Gi}}
+
+commands:
+  # Run an idle pod for commands such as `manykv import`, so that they don't use a node's memory (docs/kubernetes.md#run-commands).
+  enabled: false
+  # Claim of the volume for the working directory /work; empty: its files end with the pod.
+  persistentVolumeClaim: ""
+  # Secret with client.toml and the files it names; empty: that of `helm test`.
+  clientSecret: ""
+  # Secret with environment variables, such as AWS_ACCESS_KEY_ID or REDISCLI_AUTH.
+  secret: ""
+  # Service account that has a role on EKS; empty: the namespace's default.
+  serviceAccount: ""
   # Extra environment variables, such as `[{name: AWS_REGION, value: eu-central-1}]`.
   extraEnv: []
   resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {cpu: "2", memory: 1Gi}}

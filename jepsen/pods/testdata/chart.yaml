@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-0.1.0
+    helm.sh/chart: manykv-1.1.0-dev
     app.kubernetes.io/component: backup
 spec:
   schedule: "0 3 * * *"
@@ -89,7 +89,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-0.1.0
+    helm.sh/chart: manykv-1.1.0-dev
     app.kubernetes.io/component: certificates
 spec:
   schedule: "17 3 * * *"
@@ -155,7 +155,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-0.1.0
+    helm.sh/chart: manykv-1.1.0-dev
     app.kubernetes.io/component: certificates
 spec:
   backoffLimit: 20
@@ -213,7 +213,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-0.1.0
+    helm.sh/chart: manykv-1.1.0-dev
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -224,7 +224,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-0.1.0
+    helm.sh/chart: manykv-1.1.0-dev
 rules:
   - apiGroups: [""]
     resources: [secrets]
@@ -243,7 +243,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-0.1.0
+    helm.sh/chart: manykv-1.1.0-dev
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -251,6 +251,84 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: manykv-certs
+---
+# An idle pod for `kubectl exec`. In a node's pod, a command would count against the node's memory limit.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: manykv-commands
+  labels:
+    app.kubernetes.io/name: manykv
+    app.kubernetes.io/instance: manykv
+    app.kubernetes.io/version: "latest"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: manykv-1.1.0-dev
+    app.kubernetes.io/component: commands
+spec:
+  replicas: 1
+  strategy: { type: Recreate } # its volume may allow only one machine at a time
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: manykv
+      app.kubernetes.io/instance: manykv
+      app.kubernetes.io/component: commands
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: manykv
+        app.kubernetes.io/instance: manykv
+        app.kubernetes.io/component: commands
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: commands
+          image: "manykv:latest"
+          imagePullPolicy: IfNotPresent
+          args: [kubernetes, idle]
+          workingDir: /work
+          env:
+            - name: MANYKV_CONFIG
+              value: /client/client.toml
+            # A million bytes for each MiB of the limit, which is 95 % of it.
+            - name: MEMORY_MIB
+              valueFrom: { resourceFieldRef: { resource: limits.memory, divisor: 1Mi } }
+            - name: GOMEMLIMIT
+              value: $(MEMORY_MIB)000000
+          resources:
+            limits:
+              cpu: "2"
+              memory: 1Gi
+            requests:
+              cpu: 100m
+              memory: 256Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - name: client
+              mountPath: /client
+            - name: work
+              mountPath: /work
+      volumes:
+        - name: client
+          projected:
+            defaultMode: 0440
+            sources:
+              - secret:
+                  name: manykv-client
+        - name: work
+          emptyDir: {}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -261,7 +339,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-0.1.0
+    helm.sh/chart: manykv-1.1.0-dev
 spec:
   podSelector:
     matchLabels:
@@ -304,7 +382,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-0.1.0
+    helm.sh/chart: manykv-1.1.0-dev
 spec:
   maxUnavailable: 1
   selector:
@@ -322,7 +400,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-0.1.0
+    helm.sh/chart: manykv-1.1.0-dev
 ---
 # A stopping pod reads its StatefulSet, to see whether it will return or must leave the cluster. A starting pod finds the others
 # by the endpoints of the headless Service, because DNS may not have them yet.
@@ -335,7 +413,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-0.1.0
+    helm.sh/chart: manykv-1.1.0-dev
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -354,7 +432,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-0.1.0
+    helm.sh/chart: manykv-1.1.0-dev
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -373,7 +451,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-0.1.0
+    helm.sh/chart: manykv-1.1.0-dev
     app.kubernetes.io/component: node
 spec:
   clusterIP: None
@@ -400,7 +478,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-0.1.0
+    helm.sh/chart: manykv-1.1.0-dev
 spec:
   type: ClusterIP
   selector:
@@ -427,7 +505,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-0.1.0
+    helm.sh/chart: manykv-1.1.0-dev
 spec:
   replicas: 3
   serviceName: manykv-headless
@@ -598,7 +676,7 @@ metadata:
     app.kubernetes.io/instance: manykv
     app.kubernetes.io/version: "latest"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: manykv-0.1.0
+    helm.sh/chart: manykv-1.1.0-dev
     app.kubernetes.io/component: test
   annotations:
     helm.sh/hook: test
