@@ -14,10 +14,8 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-const maxTouchedBytes = 64 << 20
-
 // allowedValues is how many values of the maximum size one change may touch under a leader of this version.
-const allowedValues = maxTouchedBytes / kv.MaxValueBytes
+const allowedValues = kv.MaxTouchedBytes / kv.MaxValueBytes
 
 // largeChanges gives large values a TTL in a cluster of both versions. Only the leader decides whether a change is
 // too large, so the replicas must agree whichever version leads. A node of this version must be able to go back,

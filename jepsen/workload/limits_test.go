@@ -52,7 +52,7 @@ func TestAnswersToChangesAreJudged(t *testing.T) {
 		"a deletion in doubt":      {kv.ErrUnknown, kv.ChangeDelete, 0, true},
 		"a conflict":               {kv.ErrConflict, kv.ChangeTTL, 0, false},
 	} {
-		err := checkAnswer(c.err, writeOutcomes(c.err, 1)[0], c.do, maxTouchedBytes+c.over)
+		err := checkAnswer(c.err, writeOutcomes(c.err, 1)[0], c.do, kv.MaxTouchedBytes+c.over)
 		if (err == nil) != c.right || tolerated(err) {
 			t.Errorf("%s: got error %v, want valid: %v", what, err, c.right)
 		}

@@ -14,13 +14,11 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-const maxTouchedBytes = 64 << 20
-
 // groupSizes are the sizes of the group's values. The first withinLimit of them add up to what one atomic change
 // may touch, and the last one exceeds that. The small ones at both ends are cheap to read during a change.
 var groupSizes = slices.Concat(
 	[]int{numberBytes},
-	slices.Repeat([]int{kv.MaxValueBytes}, maxTouchedBytes/kv.MaxValueBytes-1),
+	slices.Repeat([]int{kv.MaxValueBytes}, kv.MaxTouchedBytes/kv.MaxValueBytes-1),
 	[]int{kv.MaxValueBytes - 2*numberBytes, numberBytes, numberBytes},
 )
 
@@ -129,9 +127,9 @@ func (s *Sessions) noteChange(keys []*ownKey, do kv.ChangeKind) {
 
 // checkAnswer returns an error if a change that touches so many bytes, and checks the right versions, must not end so.
 func checkAnswer(err error, outcome kv.Outcome, do kv.ChangeKind, touched int) error {
-	switch tooLarge := touched > maxTouchedBytes; {
+	switch tooLarge := touched > kv.MaxTouchedBytes; {
 	case tooLarge && outcome == kv.OutcomeApplied:
-		return fmt.Errorf("it was applied, but the limit is %d bytes", maxTouchedBytes)
+		return fmt.Errorf("it was applied, but the limit is %d bytes", kv.MaxTouchedBytes)
 	case tooLarge && errors.Is(err, kv.ErrTooLarge):
 		return nil
 	case err == nil, tolerated(err) && (do == kv.ChangeTTL || !errors.Is(err, kv.ErrNoSpace)):
