@@ -68,6 +68,9 @@ func Run(ctx context.Context, cfg Config) (_ *report.Run, err error) {
 	if slices.Contains(cfg.layoutFaults(), fault.AddNode) {
 		cfg.Spares = spareNodes
 	}
+	if slices.Contains(cfg.Tasks, limitsTask) {
+		cfg.DiskReserveBytes = fault.DiskReserve
+	}
 	began := time.Now()
 	r := &run{cfg: cfg, history: check.NewHistory(), tally: workload.NewTally(), tasks: make(map[string]workload.Task)}
 	r.upgraded, r.endUpgrade = context.WithCancel(context.Background())

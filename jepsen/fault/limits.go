@@ -6,9 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -22,17 +19,22 @@ import (
 
 // The faults in this file meet calls at the documented limits (Nemesis.Burst). No node may stop by itself.
 
+// DiskReserve is the setting disk_reserve_bytes that these faults need, as on a disk of 512 MiB. With the reserve
+// of a large disk, any call would fit into a full one. Nodes need it from their first start, because it also
+// determines the size of their tables.
+const DiskReserve = 64 << 20
+
 const (
 	// burstTime limits a burst. It takes some seconds, but the round's other faults delay it.
 	burstTime = 3 * time.Minute
 	// freeTime is how long full disks may take to accept writes after deletions: twice the documented minute.
 	freeTime = 2 * time.Minute
-	// smallestDisk is the documented minimum.
-	smallestDisk = 256 << 20
+	// spareBytes is the free space of a disk before it is filled. Its size does not matter: DiskReserve is fixed.
+	spareBytes = 1 << 30
 	// fillPause is how long a node may take to measure its disk again.
 	fillPause = 600 * time.Millisecond
-	// overfillShare is the share of a disk that is occupied beyond its room: too little to exhaust it.
-	overfillShare = 128
+	// overfillBytes is how much of a disk is occupied beyond its room: too little to exhaust it.
+	overfillBytes = DiskReserve / 16
 	// earliestCut and latestCut bound the time from the start of a large change to a crash: about as long as
 	// the nodes take to apply and flush it.
 	earliestCut, latestCut = 20 * time.Millisecond, time.Second
@@ -129,12 +131,7 @@ func (j *injection) fullAtLimits(nodes []*testbed.Node) (err error) {
 	if j.rand.IntN(2) == 0 {
 		crashing = nodes
 	}
-	fill := func(ctx context.Context) error {
-		if err := moveToSmallDisks(nodes); err != nil {
-			return err
-		}
-		return j.occupy(ctx, nodes)
-	}
+	fill := func(ctx context.Context) error { return j.occupy(ctx, nodes) }
 	if err := j.burst(fill, crashing); err != nil {
 		return err
 	}
@@ -146,27 +143,14 @@ func (j *injection) fullAtLimits(nodes []*testbed.Node) (err error) {
 	return nil
 }
 
-// moveToSmallDisks restarts nodes on disks that their data fills to two thirds at most. A node adapts its buffers
-// and tables to the size of its disk only when it starts.
-func moveToSmallDisks(nodes []*testbed.Node) error {
-	if err := testbed.KillNodes(nodes...); err != nil {
-		return err
-	}
-	for _, node := range nodes {
-		err := os.Remove(filepath.Join(node.Dir, "reserve")) // its size suits the large disk
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		if err := node.Disk.SetLimit(max(smallestDisk, node.Disk.Stats().Used*3/2)); err != nil {
-			return err
-		}
-	}
-	return testbed.StartNodes(nodes...)
-}
-
 // occupy takes the room that nodes report, as another program would, until all report a full disk and their
 // shards have leaders. A node that has left the cluster meanwhile does not count.
 func (j *injection) occupy(ctx context.Context, nodes []*testbed.Node) error {
+	for _, node := range nodes {
+		if err := node.Disk.SetLimit(node.Disk.Stats().Used + spareBytes); err != nil {
+			return err
+		}
+	}
 	occupied := make([]int64, len(nodes))
 	for wait.For(ctx, fillPause) {
 		statuses, err := j.n.Admin.Status(ctx)
@@ -177,9 +161,11 @@ func (j *injection) occupy(ctx context.Context, nodes []*testbed.Node) error {
 			case i < 0:
 			case s.Err != nil || slices.ContainsFunc(s.Status.Shards, leaderless):
 				full = false
+			case s.Status.Disk.Room > spareBytes: // it has not measured the smaller disk yet
+				full = false
 			case !s.Status.Disk.State.Full():
 				full = false
-				occupied[i] += s.Status.Disk.Room + s.Status.Disk.Size/overfillShare
+				occupied[i] += s.Status.Disk.Room + overfillBytes
 				nodes[i].Disk.SetOccupied(occupied[i])
 			}
 		}

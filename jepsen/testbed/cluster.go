@@ -57,6 +57,8 @@ type Setup struct {
 	Clock bool
 	// JournalBytes is the nodes' setting; 0: their default.
 	JournalBytes int64
+	// DiskReserveBytes is the nodes' setting, unless they run a released version; 0: their default.
+	DiskReserveBytes int64
 	// SmallCaches gives each node tiny caches and write buffers for three starts in four, so that reads hit,
 	// miss and evict. Released versions keep their defaults.
 	SmallCaches bool
@@ -186,6 +188,9 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 		}
 		if size := valueCaches[(i+starts)%len(valueCaches)]; s.SmallCaches && node.Program.Release == "" && size != "" {
 			cmd.Env = append(cmd.Env, "MANYKV_VALUE_CACHE_BYTES="+size, "MANYKV_CACHE_BYTES=1MiB", "MANYKV_WRITE_BUFFER_BYTES=1MiB")
+		}
+		if s.DiskReserveBytes != 0 && node.Program.Release == "" {
+			cmd.Env = append(cmd.Env, fmt.Sprintf("MANYKV_DISK_RESERVE_BYTES=%d", s.DiskReserveBytes))
 		}
 		if s.Carrier != "" {
 			cmd.Env = append(cmd.Env, "MANYKV_CARRIER="+s.Carrier)
