@@ -28,7 +28,7 @@ func (p *pair) largeChanges(t *testing.T) {
 		must(t, testbed.Update(node, p.today, false))
 		whole(t, asking)
 	}
-	g := &group{t: t, asking: asking, bucket: b}
+	g := &group{t: t, asking: asking, bucket: b, updated: updated.Process}
 	g.storeAt(updated)
 	must(t, g.expireAt(updated, allowedValues))
 	if err := g.expireAt(updated, allowedValues+1); !errors.Is(err, kv.ErrTooLarge) {
@@ -57,9 +57,10 @@ func (p *pair) largeChanges(t *testing.T) {
 
 // group is large values that share a slot.
 type group struct {
-	t      *testing.T
-	asking *client.Client
-	bucket *client.Bucket
+	t       *testing.T
+	asking  *client.Client
+	bucket  *client.Bucket
+	updated *testbed.Process // the node that changes its version
 
 	tags int // the number of hash tags that were tried
 	keys []string
@@ -142,7 +143,7 @@ func (g *group) apply(changes []kv.Change) error {
 // check compares the replicas, and reads the values.
 func (g *group) check() {
 	g.t.Helper()
-	sameHashes(g.t, g.asking)
+	sameHashes(g.t, g.asking, g.updated)
 	for i, ttl := range readBack(g.t, g.bucket, g.keys, kv.MaxValueBytes) {
 		if ttl != g.ttls[i] {
 			g.t.Fatalf("key %s has a TTL of %v, want %v", g.keys[i], ttl, g.ttls[i])

@@ -121,10 +121,10 @@ func recovered(t *testing.T, version testbed.Program, dir string) (*testbed.Proc
 func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes int) {
 	c := formIn(t, testbed.Setup{Program: p.release, Dir: withSmallDisks(t), Nodes: nodes, Env: []string{"MANYKV_MEMORY=512MiB"}})
 	b := taggedBucket(t, c)
-	keys := fillDisks(t, b, tag, valueBytes)
 	for _, node := range c.Nodes {
-		node.ExpectExit()
+		node.ExpectExit() // one of the release may not even survive the filling
 	}
+	keys := fillDisks(t, b, tag, valueBytes)
 	ctx, cancel := context.WithTimeout(t.Context(), testbed.RequestTime)
 	defer cancel()
 	var err error
@@ -163,7 +163,7 @@ func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes int) {
 	deleted, kept := keys[:len(keys)/2], keys[len(keys)/2:]
 	eventually(t, processes, func(ctx context.Context) error { return b.DeleteMany(ctx, deleted) })
 	eventually(t, processes, (&testbed.Prober{Bucket: b}).Await)
-	sameHashes(t, asking)
+	sameHashes(t, asking, processes...)
 	readBack(t, b, kept, valueBytes)
 	must(t, c.Stop())
 }
@@ -313,9 +313,9 @@ func readBack(t *testing.T, b *client.Bucket, keys []string, valueBytes int) (tt
 }
 
 // sameHashes waits until all replicas have caught up, and compares them.
-func sameHashes(t *testing.T, asking *client.Client) {
+func sameHashes(t *testing.T, asking *client.Client, processes ...*testbed.Process) {
 	t.Helper()
-	whole(t, asking)
+	eventually(t, processes, func(ctx context.Context) error { return testbed.AwaitWhole(ctx, asking) })
 	ctx, cancel := context.WithTimeout(t.Context(), catchUpTime)
 	defer cancel()
 	must(t, testbed.SameHashes(ctx, asking))
