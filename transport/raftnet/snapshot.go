@@ -18,8 +18,8 @@ import (
 type Resumable interface {
 	// SendTo is called before the first Read.
 	SendTo(target raft.ServerAddress)
-	// Answered is called if the target's Raft has answered, so that there is nothing to continue.
-	Answered()
+	// Answered is called if the target has answered. Unless it has refused the snapshot, there is nothing to continue.
+	Answered(refused bool)
 }
 
 // InstallSnapshot sends data to target on a bulk stream, and waits until target has installed it.
@@ -44,7 +44,7 @@ func (g *Group) InstallSnapshot(_ raft.ServerID, target raft.ServerAddress, args
 		}
 	}
 	if *resp = *answer; resumes {
-		resumable.Answered()
+		resumable.Answered(false)
 	}
 	return nil
 }
@@ -74,6 +74,9 @@ func (g *Group) sendSnapshot(target raft.ServerAddress, args *raft.InstallSnapsh
 	msg, err := g.awaitAnswer(conn, target, seq, wait)
 	switch f, refused := msg.(*failure); {
 	case refused:
+		if resumable, resumes := data.(Resumable); resumes {
+			resumable.Answered(true)
+		}
 		return nil, f.errorFrom(target)
 	case err != nil && sendErr != nil:
 		return nil, fmt.Errorf("raftnet: snapshot for %s: %w", target, sendErr)

@@ -40,6 +40,8 @@ type transfer struct {
 	err    error // why the attempt cannot begin
 	sent   int   // bytes, or keptAfter and more for a resumed stream
 	final  bool  // no later attempt can use the stream
+
+	unwanted bool // the follower has refused the stream, and has no part of it
 }
 
 var _ raftnet.Resumable = (*transfer)(nil)
@@ -51,8 +53,16 @@ func (t *transfer) SendTo(target raft.ServerAddress) {
 	t.err = t.resume()
 }
 
-// Answered records that the follower needs no more of the stream.
-func (t *transfer) Answered() { t.final = true }
+// Answered records whether the follower needs more of the stream. One without room refuses each attempt and keeps
+// nothing. Its stream would always be open, and this node could neither free deleted rows nor truncate its log.
+func (t *transfer) Answered(refused bool) {
+	if !refused || t.stream == nil {
+		t.final = true
+		return
+	}
+	staged, err := t.s.cfg.Staged(t.target)
+	t.unwanted = err == nil && staged.Position != t.stream.Position()
+}
 
 func (t *transfer) Read(p []byte) (n int, err error) {
 	if t.stream == nil && t.err == nil {
@@ -103,6 +113,10 @@ func (t *transfer) Close() error {
 	if t.stream = nil; stream == nil {
 		return nil
 	}
+	if t.unwanted { // nor does the follower need the log
+		t.s.streams.Add(-1)
+		return stream.Close()
+	}
 	if t.final || t.target == "" || t.sent < keptAfter {
 		return t.s.closeStream(stream)
 	}
@@ -137,7 +151,7 @@ func (s *Store) takeInterrupted(target raft.ServerID, only *fsm.Stream) *fsm.Str
 	return kept.stream
 }
 
-// CloseInterrupted ends all interrupted transfers. Raft must not be running.
+// CloseInterrupted ends all interrupted transfers. They start over if Raft tries again.
 func (s *Store) CloseInterrupted() (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
