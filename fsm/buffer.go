@@ -289,13 +289,10 @@ func (d *Data) move(t *rowtable.Table) error {
 		s.blocks.Lend()
 	}
 	failpoint.Point("fsm.drain.before")
-	if err := b.Commit(pebble.NoSync); err != nil {
+	if err := s.commitTo(b); err != nil {
 		return err
 	}
 	failpoint.Point("fsm.drain.after")
-	if err := context.Cause(s.failed); err != nil {
-		return err // the commit may have failed without an error: see pebbleLog
-	}
 	return b.Close()
 }
 

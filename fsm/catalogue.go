@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -70,7 +68,7 @@ func (c *Catalogue) newBatch([]Entry) (*rowBatch, error) {
 	return &rowBatch{Batch: c.store.db.NewIndexedBatch()}, nil
 }
 
-func (c *Catalogue) put(b *rowBatch) error { return b.Commit(pebble.NoSync) }
+func (c *Catalogue) put(b *rowBatch) error { return c.store.commitTo(b.Batch) }
 
 func (c *Catalogue) finish(*rowBatch) error { return nil } // every command writes its own rows
 

@@ -259,5 +259,6 @@ func (s *Store) cutTables(ctx context.Context, gap []byte) error {
 	if err != nil || len(gap) == 0 || len(slices.Concat(levels[:len(levels)-1]...)) == 0 {
 		return err
 	}
+	s.admitManifest()
 	return errors.Join(s.db.Excise(ctx, span), context.Cause(s.failed)) // see pebbleLog
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -249,4 +251,58 @@ func TestAFlushWaitsForTheSpaceOfAFailingCompaction(t *testing.T) {
 			t.Errorf("the compaction ended with %v, want %v", err, ErrNoRoom)
 		}
 	})
+}
+
+func TestAFlushedStoreNeedsNoRoomForAFlush(t *testing.T) {
+	s := openMem(t)
+	w := &shardWriter{t: t, d: leading(t, s, 1)}
+	for range 2 {
+		w.fill(1, "k", 64, 32<<10, 0)
+		if err := w.d.Drain(); err != nil || s.DiskUse().Unflushed < 2<<20 {
+			t.Errorf("with 2 MiB in memtables: %+v, error %v", s.DiskUse(), err)
+		}
+		if err := s.Flush(); err != nil || s.DiskUse().Unflushed != 0 {
+			t.Errorf("after a flush: %+v, error %v", s.DiskUse(), err)
+		}
+	}
+}
+
+func TestOnlyLeftoversAreRemoved(t *testing.T) {
+	dir := t.TempDir()
+	s, err := Open(Config{Dir: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	(&shardWriter{t: t, d: leading(t, s, 1)}).fill(1, "k", 64, 1<<10, 0)
+	if err := errors.Join(s.Flush(), s.cutTables(t.Context(), appendBucketPrefix(nil, 1, 1))); err != nil { // parts have numbers without files
+		t.Fatal(err)
+	}
+	want, leftover := dump(t, s), filepath.Join(dir, "009999.sst")
+	if err := errors.Join(s.Close(), os.WriteFile(leftover, nil, 0o600), RemoveLeftovers(dir)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(leftover); err == nil {
+		t.Error("the leftover still exists")
+	}
+	if s, err = Open(Config{Dir: dir}); err != nil {
+		t.Fatal(err)
+	}
+	defer closeStore(t, s)
+	if !slices.Equal(dump(t, s), want) {
+		t.Error("the rows have changed")
+	}
+}
+
+func TestAChangeOfTheManifestUsesTheReserve(t *testing.T) {
+	var used atomic.Int64
+	s := newSmallDisk(t).open(func(bytes int64) bool { return used.Add(bytes) > 0 })
+	defer closeStore(t, s)
+	leading(t, s, 1)
+	if err := s.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	before := used.Load()
+	if err := s.Drop(1); err != nil || used.Load() == before {
+		t.Errorf("dropping a shard has accounted for %d bytes; error %v", used.Load()-before, err)
+	}
 }

@@ -33,12 +33,14 @@ func (s *Store) flush() error {
 
 // flushMemTables is flush without the write buffers.
 func (s *Store) flushMemTables() error {
+	committed := s.committed.Load()
 	flushed, err := s.db.AsyncFlush()
 	if err != nil {
 		return fmt.Errorf("fsm: flushing: %w", err)
 	}
 	select {
 	case <-flushed:
+		s.flushed.Store(committed)
 		return nil
 	case <-s.failed.Done():
 		return context.Cause(s.failed)

@@ -191,5 +191,5 @@ func (d *Data) commitIndexed(b *rowBatch) error {
 			return err
 		}
 	}
-	return b.Commit(pebble.NoSync)
+	return d.store.commitTo(b.Batch)
 }

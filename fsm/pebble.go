@@ -119,7 +119,10 @@ func (s *Store) listener() *pebble.EventListener {
 			s.reads.Flushed()
 			s.steerCompactions()
 		},
-		CompactionBegin: func(pebble.CompactionInfo) { s.stepping.Store(s.stepsOnly.Load()) },
+		CompactionBegin: func(pebble.CompactionInfo) {
+			s.stepping.Store(s.stepsOnly.Load())
+			s.admitManifest()
+		},
 		CompactionEnd: func(info pebble.CompactionInfo) {
 			if errors.Is(info.Err, ErrNoRoom) {
 				s.refusedAt.Store(new(time.Now()))

@@ -108,6 +108,7 @@ func (s *Store) replace(shard sharding.Shard, tables []string, rows pebble.KeyRa
 	if d != nil {
 		d.ingesting.Lock()
 	}
+	s.admitManifest()
 	_, err := s.db.IngestAndExcise(context.Background(), tables, nil, nil, rows)
 	if d != nil {
 		if err == nil {

@@ -33,6 +33,8 @@ const (
 	stepWait = 3 * roomPoll
 	// lastBytes is the free space that even a step leaves, for the manifest and the node's small files.
 	lastBytes = 256 << 10
+	// manifestEditBytes is about what one change of the tables adds to the manifest.
+	manifestEditBytes = 4 << 10
 	// crampedFor is how long a failed compaction counts. Pebble avoids its tables for as long.
 	crampedFor = 30 * time.Second
 )
@@ -63,7 +65,7 @@ func (s *Store) admit(bytes int, essential bool) error {
 	case s.stepping.Load():
 		return s.admitStep(bytes, false)
 	default:
-		return s.admitOptional(bytes, false)
+		return s.admitOptional(bytes)
 	}
 }
 
@@ -73,8 +75,14 @@ func (s *Store) admitStep(bytes int, _ bool) error {
 }
 
 // admitOptional is admit for a staging, or for a compaction that Pebble has chosen.
-func (s *Store) admitOptional(bytes int, _ bool) error {
+func (s *Store) admitOptional(bytes int) error {
 	return s.awaitRoom(roomWait, func() bool { return s.cfg.UseDisk(int64(bytes)) })
+}
+
+// account is admit for bytes that have been admitted in advance.
+func (s *Store) account(bytes int, _ bool) error {
+	s.cfg.UseDisk(int64(bytes))
+	return nil
 }
 
 func (s *Store) awaitRoom(limit time.Duration, hasRoom func() bool) error {
@@ -103,6 +111,9 @@ func (s *Store) hasFree(bytes int64) bool {
 	disk, err := s.cfg.measure(s.cfg.Dir)
 	return err == nil && disk.Free >= bytes
 }
+
+// admitManifest accounts for a change of Pebble's manifest that may follow no write to a table.
+func (s *Store) admitManifest() { s.cfg.UseDisk(manifestEditBytes) }
 
 // within reports whether something has happened in the last period.
 func within(last *atomic.Pointer[time.Time], period time.Duration) bool {
@@ -167,7 +178,7 @@ func (s *Store) DiskUse() DiskUse {
 	m := s.db.Metrics()
 	return DiskUse{
 		Files: int64(m.DiskSpaceUsage()), Transient: m.Compact.InProgressBytes + int64(m.Table.ObsoleteSize) + s.replacedBytes(),
-		Unflushed: int64(s.buffered() + m.MemTable.Size),
+		Unflushed: int64(s.buffered()) + min(int64(m.MemTable.Size), s.committed.Load()-s.flushed.Load()), // even an empty memtable has its size
 	}
 }
 

@@ -82,7 +82,7 @@ func (s *Store) Stage(shard sharding.Shard, from io.Reader) (Position, error) {
 func (s *Store) newStaging(shard sharding.Shard, residents func() ([]resident, error)) *staging {
 	old, _ := s.shardBytes(shard, residents) // damaged rows must not prevent their replacement
 	return &staging{store: s, shard: shard, replaces: int64(old), tables: sstwriter.Writer{
-		FS: pebblefs.Chunked(s.fs, s.admitOptional), Dir: s.stagePath(strconv.FormatUint(uint64(shard), 10)),
+		FS: pebblefs.Chunked(s.fs, s.account), Dir: s.stagePath(strconv.FormatUint(uint64(shard), 10)),
 		Options: s.tableOptions, MaxBytes: s.cfg.tableBytes,
 	}}
 }
@@ -115,10 +115,13 @@ func (s *Store) beginStaging(shard sharding.Shard) (*staging, error) {
 	return st, nil
 }
 
-// write writes the rows of a stream. It holds no lock while it waits for the stream.
+// write writes the rows of a stream. It holds no lock while it waits for the stream or for room.
 func (st *staging) write(p *parser) error {
 	p.row = st.add
 	err := p.body(func(block func() error) error {
+		if err := st.store.admitOptional(p.piece.Len()); err != nil {
+			return err
+		}
 		return st.locked(func() error {
 			if err := block(); err != nil || !st.checkpointDue() {
 				return err

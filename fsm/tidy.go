@@ -211,9 +211,11 @@ func (s *Store) tidy(space sharding.Shard, all []resident) (err error) {
 
 // commitTo writes a batch to Pebble, not durably.
 func (s *Store) commitTo(b *pebble.Batch) error {
+	size := int64(b.Len())
 	if err := b.Commit(pebble.NoSync); err != nil {
 		return err
 	}
+	s.committed.Add(size)
 	return context.Cause(s.failed) // the commit may have failed without an error: see pebbleLog
 }
 

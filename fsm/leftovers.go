@@ -1,0 +1,50 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/manykv/manykv/internal/durable"
+)
+
+// RemoveLeftovers removes the tables that a closed store does not use, such as those of a flush that filled the disk.
+// Open does so too, but only after it has written a new manifest. RemoveLeftovers needs no free space.
+func RemoveLeftovers(dir string) (err error) {
+	s, err := Open(Config{Dir: dir, ReadOnly: true, Fatal: func(error) {}})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	levels, err := s.db.SSTables()
+	if err != nil {
+		return fmt.Errorf("fsm: listing tables: %w", err)
+	}
+	used := make(map[uint64]bool)
+	for _, level := range levels {
+		for i := range level {
+			used[uint64(level[i].BackingSSTNum)] = true
+		}
+	}
+	names, err := s.fs.List(dir)
+	if err != nil {
+		return err
+	}
+	for _, name := range names { // the last process may have died before it synced the change that made a table obsolete
+		if strings.HasPrefix(name, "MANIFEST-") {
+			err = errors.Join(err, durable.Sync(filepath.Join(dir, name)))
+		}
+	}
+	if err := errors.Join(err, durable.Sync(dir)); err != nil {
+		return err
+	}
+	for _, name := range names {
+		digits, isTable := strings.CutSuffix(name, ".sst")
+		if number, malformed := strconv.ParseUint(digits, 10, 64); isTable && malformed == nil && !used[number] {
+			err = errors.Join(err, s.fs.Remove(filepath.Join(dir, name)))
+		}
+	}
+	return err
+}
