@@ -17,6 +17,10 @@ import (
 
 // This file connects package space with the node's stores and replicas.
 
+// startBytes is the free space with which a node certainly gets as far as opening its store, which then removes
+// what it no longer needs.
+const startBytes = 4 << 20
+
 // errExcused is why a node with an exhausted disk refuses entries, snapshots and writes.
 var errExcused = fmt.Errorf("its disk is exhausted: %w", fsm.ErrNoRoom)
 
@@ -26,6 +30,12 @@ func (n *Node) openDisk() (err error) {
 	n.disk, err = space.Open(space.Config{Path: n.dir.Path(datadir.ReserveFile), Kept: n.cfg.DiskReserveBytes, Logger: n.cfg.Logger})
 	if err != nil {
 		return err
+	}
+	n.dir.MakeRoom = n.disk.MakeRoom
+	if s := n.disk.Status(); s.Size > 0 && s.Free < startBytes {
+		if err := fsm.RemoveLeftovers(n.dir.Path(datadir.StoreDir)); err != nil { // the start may succeed anyway
+			n.cfg.Logger.Warn("could not remove the store's unfinished tables", "error", err)
+		}
 	}
 	n.margin = max(space.Margin(n.disk.Status().Size, n.cfg.DiskReserveBytes), MinDiskReserveBytes/2)
 	if n.explicit.JournalBytes == 0 {
@@ -37,11 +47,16 @@ func (n *Node) openDisk() (err error) {
 	return nil
 }
 
-// committed accounts for a record of the journal.
+// keepDisk starts the goroutines that measure the disk and free its space. They do not wait for the cluster.
+func (n *Node) keepDisk() {
+	n.control.Go(func() { n.disk.Run(n.ctx, n.diskUse) })
+	n.background(n.disks.Run, n.replicas.Compact, n.reclaim)
+}
+
+// committed measures a record of the journal.
 func (n *Node) committed(bytes int, took time.Duration) {
 	n.meter.commitBytes.Observe(float64(bytes))
 	n.meter.commitSeconds.Observe(took.Seconds())
-	n.disk.Use(int64(bytes))
 }
 
 // diskUse returns what the node's stores need of its disk.

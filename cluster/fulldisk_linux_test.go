@@ -34,16 +34,22 @@ func skipUnlessLarge(t *testing.T) {
 	}
 }
 
+// mountSmall returns an empty file system in memory.
+func mountSmall(t *testing.T, bytes int64) (dir string) {
+	dir = t.TempDir()
+	if err := syscall.Mount("manykv-test", dir, "tmpfs", 0, fmt.Sprint("size=", bytes)); err != nil {
+		t.Skipf("cannot mount a small file system: %v", err)
+	}
+	t.Cleanup(func() { must(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
+	return dir
+}
+
 // smallDisks returns a cluster whose nodes have file systems of the given multiples of -disk-mib. The first
 // three found it, and none has started.
 func smallDisks(t *testing.T, sizes ...int64) *testCluster {
 	dirs := make([]string, len(sizes))
 	for i, size := range sizes {
-		dirs[i] = t.TempDir()
-		if err := syscall.Mount("manykv-test", dirs[i], "tmpfs", 0, fmt.Sprintf("size=%dm", size**diskMiB)); err != nil {
-			t.Skipf("cannot mount a small file system: %v", err)
-		}
-		t.Cleanup(func() { must(t, syscall.Unmount(dirs[i], syscall.MNT_DETACH)) })
+		dirs[i] = mountSmall(t, size**diskMiB<<20)
 	}
 	return newCluster(t, len(sizes), func(i int, cfg *Config) {
 		cfg.DataDir, cfg.BootstrapExpect = filepath.Join(dirs[i], "data"), 3

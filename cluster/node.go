@@ -70,6 +70,7 @@ type Node struct {
 
 	newMap       signal.Flag // set when the map may be newer than the control goroutine's
 	surplus      bool        // for the control goroutine only: there may be replicas to drop
+	nextRelief   time.Time   // for the control goroutine only: when relieveDisk acts; zero while no replica lacks room
 	caughtUpOnce atomic.Bool // all replicas have caught up since the start; see Ready
 	broken       signal.Flag // raised when a write to disk has failed; only Close receives it
 
@@ -96,8 +97,8 @@ func Open(cfg Config) (*Node, error) {
 	}
 	close(n.opened)
 	n.control.Go(n.run)
-	n.control.Go(func() { n.disk.Run(n.ctx, n.diskUse) })
-	n.background(n.replicas.Compact, n.replicas.SampleLoad, n.disks.Run, n.reclaim)
+	n.keepDisk()
+	n.background(n.replicas.SampleLoad)
 	return n, nil
 }
 

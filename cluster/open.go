@@ -82,7 +82,7 @@ func (n *Node) openStores() (err error) {
 	}
 	n.logs, err = raftlog.Open(raftlog.Config{
 		Dir: n.dir.Path(""), Store: n.cfg.LogStore, JournalBytes: n.cfg.JournalBytes, Fatal: n.failDisk, Logger: n.cfg.Logger,
-		Committed: n.committed,
+		Committed: n.committed, MakeRoom: func(bytes int64) { n.disk.Use(bytes) },
 	})
 	if err != nil {
 		return err
@@ -92,7 +92,7 @@ func (n *Node) openStores() (err error) {
 		return err
 	}
 	n.closers = append(n.closers, n.processes.Close)
-	n.votes, err = raftlog.OpenVotes(raftlog.VotesConfig{Path: n.dir.Path(datadir.VotesFile), Fatal: n.failDisk})
+	n.votes, err = raftlog.OpenVotes(raftlog.VotesConfig{Path: n.dir.Path(datadir.VotesFile), Fatal: n.failDisk, MakeRoom: n.disk.MakeRoom})
 	if err != nil {
 		return err
 	}

@@ -174,6 +174,7 @@ func (l *Log) commit(b *batch) {
 		return
 	}
 	seq, record := l.seq+1, b.encode()
+	l.makeRoom(int64(len(record)))
 	b.crashPoint(crashWrite)
 	began := time.Now()
 	b.err = l.fail.guard(func() error {

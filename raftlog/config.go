@@ -82,6 +82,10 @@ type Config struct {
 	// Committed, if set, is called for each record that became durable, with its
 	// size and how long writing and syncing took. Callers wait until it returns.
 	Committed func(bytes int, took time.Duration)
+
+	// MakeRoom, if set, is called before a record of so many bytes is written. The write may also create the
+	// journal's next file.
+	MakeRoom func(bytes int64)
 }
 
 func (c Config) withDefaults() (Config, error) {
@@ -101,6 +105,9 @@ func (c Config) withDefaults() (Config, error) {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Committed == nil {
 		c.Committed = func(int, time.Duration) {}
+	}
+	if c.MakeRoom == nil {
+		c.MakeRoom = func(int64) {}
 	}
 	return c, nil
 }

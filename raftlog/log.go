@@ -25,6 +25,7 @@ type journal interface {
 // Log is the journal of one node, shared by the logs of all its replicas.
 type Log struct {
 	gather      time.Duration
+	makeRoom    func(bytes int64)
 	committed   func(bytes int, took time.Duration)
 	limit       int64  // Config.JournalBytes
 	commitBytes int    // maximum size of a record
@@ -72,6 +73,7 @@ func newLog(cfg Config, j journal) *Log {
 	l := &Log{
 		gather:      cfg.Gather,
 		committed:   cfg.Committed,
+		makeRoom:    cfg.MakeRoom,
 		limit:       cfg.JournalBytes,
 		commitBytes: cfg.commitBytes(),
 		deletePiece: math.MaxUint64,

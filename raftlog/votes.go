@@ -50,6 +50,9 @@ type VotesConfig struct {
 	// Fatal is called once, when a write fails or hangs; the process must then stop. It must not
 	// call Close. If it is nil, the failure panics.
 	Fatal func(error)
+
+	// MakeRoom, if set, is called before values of so many bytes are written.
+	MakeRoom func(bytes int64)
 }
 
 // stable is the store behind Votes. Set returns once all values are durable. Get returns
@@ -63,8 +66,9 @@ type stable interface {
 // Votes stores the terms and votes of all shards of one node in one file. They are kept when a
 // replica is dropped.
 type Votes struct {
-	store stable
-	fail  *failStop
+	store    stable
+	fail     *failStop
+	makeRoom func(bytes int64) // may be nil
 
 	// When a node returns, all its shards hold elections at once. If each vote had its own syncs, the
 	// last ones would arrive after the election time-out, and so would those of the next election.
@@ -95,7 +99,9 @@ func OpenVotes(cfg VotesConfig) (*Votes, error) {
 	if err != nil {
 		return nil, fmt.Errorf("raftlog: open votes %s: %w", cfg.Path, err)
 	}
-	return startVotes(store, cfg.Fatal), nil
+	v := startVotes(store, cfg.Fatal)
+	v.makeRoom = cfg.MakeRoom
+	return v, nil
 }
 
 func startVotes(store stable, fatal func(error)) *Votes {
@@ -145,6 +151,13 @@ func (v *Votes) commit(values []stableValue) error {
 	defer v.write.Unlock()
 	if v.closed {
 		return ErrClosed // not a failed write, so the process need not stop
+	}
+	if v.makeRoom != nil {
+		var bytes int64
+		for _, each := range values {
+			bytes += int64(len(each.key) + len(each.value))
+		}
+		v.makeRoom(bytes)
 	}
 	failpoint.Point(crashVoteWrite)
 	err := v.fail.guard(func() error {

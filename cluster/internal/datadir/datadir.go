@@ -42,6 +42,9 @@ type Identity struct {
 
 // Dir is the locked directory of a running node.
 type Dir struct {
+	// MakeRoom, if set, is called before a file is written. Set it before the directory is shared.
+	MakeRoom func(bytes int64)
+
 	path string
 	lock *os.File
 	mu   sync.Mutex               // held while the identity changes
@@ -196,6 +199,9 @@ func (d *Dir) saveJSON(name string, v any) error {
 		return err
 	}
 	b = append(b, checksumLine(b)...)
+	if d.MakeRoom != nil {
+		d.MakeRoom(int64(len(b)))
+	}
 	return durable.Replace(d.Path(name), d.Path(name+".tmp"), b, 0o600)
 }
 

@@ -29,6 +29,8 @@ const (
 	logPause = 10 * time.Second
 	// growStep is how much the reserve grows at a time, so that writers hardly wait for the lock.
 	growStep = 64 << 20
+	// smallFileSlack covers whole blocks, the pages of a bbolt transaction, and other small writes at the same time.
+	smallFileSlack = 256 << 10
 )
 
 // Config is what a Disk needs from its node.
@@ -94,6 +96,14 @@ func (d *Disk) usage() (diskspace.Usage, error) { return d.cfg.measure(filepath.
 // Status returns the result of the last measurement.
 func (d *Disk) Status() coordinator.DiskStatus { return *d.status.Load() }
 
+// HasRoomWithout reports whether the disk would not be exhausted with so many bytes fewer, which may be negative.
+func (d *Disk) HasRoomWithout(bytes int64) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	s := d.Status()
+	return d.limits.state(coordinator.DiskExhausted, d.room+bytes, s.Size) != coordinator.DiskExhausted
+}
+
 // Use accounts for bytes that the node writes, and shrinks the reserve if they need its space. It returns false
 // if so little is left that only essential writes should continue.
 func (d *Disk) Use(bytes int64) (hasRoom bool) {
@@ -115,6 +125,17 @@ func (d *Disk) Use(bytes int64) (hasRoom bool) {
 	}
 	d.spare.Store(free - floor)
 	return free >= floor/2
+}
+
+// MakeRoom is called before a small file is written. Another program may have just taken all free space, so it
+// measures the disk. It frees no more of the reserve than such a write needs, because that program would get the rest.
+func (d *Disk) MakeRoom(bytes int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	usage, err := d.usage()
+	if missing := min(bytes+smallFileSlack-usage.Free, d.reserve.size); err == nil && usage.Size > 0 && missing > 0 {
+		_ = d.reserve.resize(d.reserve.size - missing) // the write reports a lack of space
+	}
 }
 
 // Run measures the disk and maintains the reserve until ctx ends.
