@@ -143,6 +143,9 @@ func (n *Node) maintain() error {
 		return err
 	}
 	n.leadership.TransferLeadership(n.ctx)
+	if err := n.relieveDisk(); err != nil {
+		return err
+	}
 	if n.surplus && n.peers.Map() != nil {
 		return n.dropSurplusReplicas()
 	}

@@ -2,10 +2,12 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"golang.org/x/time/rate"
 
+	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -71,6 +73,9 @@ func (n *Node) reclaim(ctx context.Context) {
 		}
 		if err == nil && (n.diskLow() || !time.Now().Before(nextReclaim)) {
 			nextReclaim, err = n.reclaimDeleted(ctx)
+		}
+		if errors.Is(err, fsm.ErrNoRoom) && n.disk.Status().State.Full() { // they keep old tables for minutes
+			err = errors.Join(err, n.replicas.EndInterruptedTransfers())
 		}
 		if err != nil && ctx.Err() == nil {
 			warnings.Do(func() { n.cfg.Logger.Warn("the space of deleted data is not free yet", "because", err) })

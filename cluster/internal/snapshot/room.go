@@ -25,6 +25,9 @@ type cramped struct {
 	until time.Time
 }
 
+// Cramped reports whether the last snapshot did not fit.
+func (s *Store) Cramped() bool { return s.cramped.Load() != nil }
+
 // stageIfRoom is stage, unless the snapshot is unlikely to fit.
 func (s *Store) stageIfRoom(at entryID, data io.Reader) (state uint64, err error) {
 	var free int64

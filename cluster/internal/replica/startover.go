@@ -1,0 +1,94 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/sharding"
+)
+
+// A replica without room receives no deletions: they follow entries that it cannot store, and a snapshot needs room
+// beside the state that it replaces. Its way out is to drop that state first, and to return as a newcomer
+// (votingstatus.go).
+
+// Cramped reports whether the last snapshot that this replica received did not fit.
+func (r *Replica) Cramped() bool { return r.snapshots.Cramped() }
+
+// EndInterruptedTransfers closes the streams that wait for followers to return.
+func (s *Set) EndInterruptedTransfers() (err error) {
+	for _, r := range s.All() {
+		err = errors.Join(err, r.snapshots.CloseInterrupted())
+	}
+	return err
+}
+
+// StartOver replaces this node's replica of a data shard with an empty one, and reports whether it has done so. It
+// does only if a majority of the shard's replicas has all of its entries, so that an acknowledged write stays on
+// a majority's disks.
+func (s *Set) StartOver(ctx context.Context, shard sharding.Shard) (done bool, err error) {
+	m, r := s.cfg.Peers.Map(), s.Get(shard)
+	if r == nil || !s.mayStartOver(m, r) || !s.othersHaveLog(ctx, m, r) {
+		return false, nil
+	}
+	s.locks.lock(shard)
+	err = s.remove(shard)
+	s.locks.unlock(shard)
+	if err != nil {
+		return false, err
+	}
+	// Until now it could acknowledge more entries, and another replica that starts over could count on it.
+	done = s.mayStartOver(m, r) && s.othersHaveLog(ctx, m, r)
+	s.locks.lock(shard)
+	defer s.locks.unlock(shard)
+	if s.Get(shard) != nil { // its parent has opened it again
+		return false, nil
+	}
+	if done {
+		if err := s.drop(shard); err != nil {
+			return false, err
+		}
+	}
+	return done, s.open(m.Group(shard))
+}
+
+// mayStartOver reports whether a replica's shard is neither moving nor splitting. A child that has never run
+// here cannot begin without its parent.
+func (s *Set) mayStartOver(m *sharding.Map, r *Replica) bool {
+	g := m.Group(r.shard)
+	if r.data == nil || g == nil || g.Adding != "" || g.Removing != "" || m.Splitting() != nil || r.Leads() {
+		return false
+	}
+	for _, c := range r.data.Children() {
+		if child := m.Group(c.Shard); child == nil || s.Placed(m, child) && s.Get(c.Shard) == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// othersHaveLog reports whether a majority of a shard's replicas, without this one, has committed as far as its log
+// and its snapshot reach.
+func (s *Set) othersHaveLog(ctx context.Context, m *sharding.Map, r *Replica) bool {
+	last, err := r.logs.LastIndex()
+	if err != nil {
+		return false
+	}
+	_, state := r.snapshots.Covered()
+	replicas := m.Group(r.shard).Replicas
+	var have atomic.Int64
+	wait.Each(slices.All(replicas), func(_ int, id sharding.NodeID) {
+		node, known := m.Node(id)
+		if !known || id == s.cfg.Peers.Self().Name {
+			return
+		}
+		p, err := s.cfg.Peers.Progress(ctx, datadir.ServerOf(node), r.shard)
+		if err == nil && !p.Newcomer && p.Commit >= max(last, state) {
+			have.Add(1)
+		}
+	})
+	return 2*int(have.Load()) > len(replicas)
+}

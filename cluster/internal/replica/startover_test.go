@@ -1,0 +1,35 @@
+package replica
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+func TestAReplicaStartsOverOnlyIfAMajorityHasItsEntries(t *testing.T) {
+	inSim(t, func(t *testing.T, c *simCluster) {
+		followers := slices.DeleteFunc(c.all(), func(n *simNode) bool { return n.leads(parentShard) != nil })
+		full, late := followers[0], followers[1]
+		startOver := func() bool {
+			time.Sleep(patience)
+			done, err := full.set.StartOver(t.Context(), parentShard)
+			must(t, err)
+			return done
+		}
+		late.full.Store(true) // it answers, but takes no entries
+		c.writeMiB(1)
+		if startOver() {
+			t.Fatal("acknowledged writes are left on one disk of three")
+		}
+		late.full.Store(false)
+		full.full.Store(true)
+		if !startOver() {
+			t.Fatalf("the replica has not started over\n%s", c.describe())
+		}
+		if r := full.set.Get(parentShard); !r.Newcomer() || r.machine.Position().Index != 0 {
+			t.Fatalf("the replica should be empty, and have no vote\n%s", c.describe())
+		}
+		full.full.Store(false)
+		c.underWrites(func() {}) // checks that all replicas are equal, and that none is a newcomer
+	})
+}
