@@ -33,8 +33,9 @@ func TestSmallFilesUseTheReserve(t *testing.T) {
 			n.processes.Accept("n9@0000000000000009", datadir.Lineage{{Number: 1, ID: 1}})
 			return n.processes.Save()
 		},
-		"identity.json": func(n *Node) error { return n.dir.NoteUsers() },
-		"votes.db":      func(n *Node) error { return n.votes.Shard(9).Set(datadir.KeySnapshot, make([]byte, 60<<10)) },
+		"identity.json":          func(n *Node) error { return n.dir.NoteUsers() },
+		"the store's last bytes": func(n *Node) error { return n.store.Close() },
+		"votes.db":               func(n *Node) error { return n.votes.Shard(9).Set(datadir.KeySnapshot, make([]byte, 60<<10)) },
 		"the journal's next file": func(n *Node) error {
 			var entries []*raft.Log
 			for i := range uint64(4) {

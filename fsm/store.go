@@ -217,6 +217,7 @@ func (s *Store) Close() error {
 		} else if !s.cfg.ReadOnly {
 			err = errors.Join(err, s.flush())
 		}
+		s.admitManifest() // Pebble also writes a few bytes when it closes
 		if closeErr := s.db.Close(); closeErr != nil {
 			err = errors.Join(err, fmt.Errorf("fsm: closing Pebble: %w", closeErr))
 		}

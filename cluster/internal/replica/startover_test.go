@@ -33,3 +33,19 @@ func TestAReplicaStartsOverOnlyIfAMajorityHasItsEntries(t *testing.T) {
 		c.underWrites(func() {}) // checks that all replicas are equal, and that none is a newcomer
 	})
 }
+
+func TestARefusedSnapshotHoldsNeitherTablesNorTheLog(t *testing.T) {
+	inSim(t, func(t *testing.T, c *simCluster) {
+		leader, followers := c.others()
+		followers[0].full.Store(true)
+		c.writeMiB(6)
+		c.trim(followers[0])
+		time.Sleep(time.Minute)
+		if followers[0].set.Net.Stats().SnapshotsRefused == 0 {
+			t.Fatal("no snapshot was refused: the test shows nothing")
+		}
+		if leader.set.Get(parentShard).snapshots.Streaming() {
+			t.Error("the leader keeps a stream or its log for the follower")
+		}
+	})
+}
