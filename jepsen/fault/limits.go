@@ -19,14 +19,14 @@ import (
 
 // The faults in this file meet calls at the documented limits (Nemesis.Burst). No node may stop by itself.
 
-// DiskReserve is the setting disk_reserve_bytes that these faults need, as on a disk of 512 MiB. With the reserve
+// DiskReserve is the setting disk_reserve_bytes that these faults need, as on a disk of 384 MiB. With the reserve
 // of a large disk, any call would fit into a full one. Nodes need it from their first start, because it also
 // determines the size of their tables.
-const DiskReserve = 64 << 20
+const DiskReserve = 48 << 20
 
 const (
-	// burstTime limits a burst. It takes some seconds, but the round's other faults delay it.
-	burstTime = 3 * time.Minute
+	// burstTime limits a burst. It takes about half a minute, but other faults and a busy machine delay it.
+	burstTime = 5 * time.Minute
 	// freeTime is how long full disks may take to accept writes after deletions: twice the documented minute.
 	freeTime = 2 * time.Minute
 	// spareBytes is the free space of a disk before it is filled. Its size does not matter: DiskReserve is fixed.
