@@ -31,7 +31,7 @@ func TestChangesOfLargeValues(t *testing.T) {
 	through := c.through(0, "files")
 	value := bytes.Repeat([]byte("v"), kv.MaxValueBytes)
 	var large []string
-	for i := range kv.MaxTouchedBytes/kv.MaxValueBytes + 1 {
+	for i := range kv.MaxTouchedBytes/kv.MaxValueBytes/2 + 1 { // the writes name each key twice, which counts twice
 		large = append(large, fmt.Sprint("{a}", i))
 		must(t, b.Set(ctx, large[i], value))
 	}
@@ -40,7 +40,8 @@ func TestChangesOfLargeValues(t *testing.T) {
 	all := slices.Concat(large, keysOf(small))
 	ttls := func(keys []string, ttl time.Duration) (changes []kv.Change) {
 		for _, key := range keys {
-			changes = append(changes, kv.Change{Key: key, Do: kv.ChangeTTL, TTL: ttl})
+			change := kv.Change{Key: key, Do: kv.ChangeTTL, TTL: ttl}
+			changes = append(changes, change, change)
 		}
 		return changes
 	}
@@ -85,7 +86,7 @@ func TestChangesOfLargeValues(t *testing.T) {
 	}
 	wantTTL("a pipeline", large, 3*time.Hour)
 
-	if removed, err := gateway.Remove(ctx, id, append(all, "missing")); removed != len(all) || err != nil {
+	if removed, err := gateway.Remove(ctx, id, slices.Concat(all, large, []string{"missing"})); removed != len(all) || err != nil {
 		t.Errorf("removed %d keys, error %v, want %d", removed, err, len(all))
 	}
 }

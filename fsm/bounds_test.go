@@ -145,8 +145,8 @@ func drawKeys(t *rapid.T, d *Data, stored map[string]int) (keys []string, distin
 		stored[prefix] = len(storeValues(t, d, prefix, shape.keys, noise(shape.valueBytes)))
 	}
 	n := shape.keys
-	if shape.keys < 20 {
-		n *= rapid.SampledFrom([]int{1, 2}).Draw(t, "repetitions")
+	if shape.valueBytes >= 100_000 && shape.keyBytes < 100 {
+		n *= rapid.SampledFrom([]int{1, 2, 10}).Draw(t, "repetitions")
 	}
 	for i := range n {
 		keys = append(keys, fmt.Sprint(prefix, i%shape.keys))
@@ -162,8 +162,12 @@ func TestWorkOfChangesIsBounded(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		keys, distinctBytes, allBytes := drawKeys(t, d, stored)
 		c := rapid.SampledFrom([]kv.Change{
-			newTTL, {Do: kv.ChangeTTL}, {Do: kv.ChangeTTL, TTL: kv.MaxTTL}, {Do: kv.ChangeDelete}, {Do: kv.ChangeSet, TTL: kv.KeepTTL},
+			newTTL, {Do: kv.ChangeTTL}, {Do: kv.ChangeTTL, TTL: kv.MaxTTL}, {Check: true, Do: kv.ChangeTTL}, {Do: kv.ChangeDelete}, {Do: kv.ChangeSet, TTL: kv.KeepTTL},
 		}).Draw(t, "change")
+		if c.Check {
+			apply(t, d, Entry{Index: d.Position().Index + 1, Term: 1, Command: changeAll(keys, kv.Change{Do: kv.ChangeTTL})})
+			c.Version = d.Position().Index
+		}
 		command := changeAll(keys, c)
 		if _, err := (kv.Limits{}).WithDefaults().CheckWrite(command); err != nil {
 			t.Fatal(err)
@@ -206,13 +210,22 @@ func TestWhatIsTouched(t *testing.T) {
 	}
 }
 
+// Applying refuses only the command with the foreign key, so the others must not go unmeasured.
+func TestForeignKeysCannotBeMeasured(t *testing.T) {
+	d := dataOf(t, openMem(t), 1)
+	run1(t, d, kv.AppendLead(nil, 0, 0))
+	if _, _, err := d.TouchedBytes(t.Context(), [][]byte{changeAll([]string{"a"}, newTTL)}); !errors.Is(err, kv.ErrUnavailable) {
+		t.Errorf("got %v, want %v", err, kv.ErrUnavailable)
+	}
+}
+
 func TestSweepsAreDivided(t *testing.T) {
 	for name, c := range map[string]struct {
 		keys, keyBytes, valueBytes int
 		want                       []int
 	}{
 		"small pairs":  {1500, 1, 10, []int{1000, 500}},
-		"large values": {10, 1, kv.MaxValueBytes, []int{8, 2}},
+		"large values": {18, 1, kv.MaxValueBytes, []int{16, 2}},
 		"long keys":    {20, 64 << 10, 10, []int{16, 4}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -227,7 +240,7 @@ func TestSweepsAreDivided(t *testing.T) {
 					t.Fatal(err)
 				}
 				got = append(got, rows)
-				m.measure(t, 1, 100, kv.AppendSweep(nil, uint32(rows))).within(t, work{16 * mib, 4 * mib, 80 * mib})
+				m.measure(t, 1, 100, kv.AppendSweep(nil, uint32(rows))).within(t, work{16 * mib, 4 * mib, 16*mib + kv.MaxTouchedBytes})
 			}
 			if !slices.Equal(got, c.want) || pairsOf(t, d, keys[:1])[0].Found() {
 				t.Errorf("got sweeps of %v rows, want %v", got, c.want)

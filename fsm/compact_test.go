@@ -50,7 +50,9 @@ func (d *smallDisk) free() int64 { return d.size.Load() - d.used() }
 func (d *smallDisk) open(useDisk func(int64) bool) *Store {
 	return openWith(d.t, d.fs, Config{
 		WorkBytes: 16 << 20, DiskLow: func() bool { return true }, UseDisk: useDisk,
-		measure: func(string) (diskspace.Usage, error) { return diskspace.Usage{Free: d.free()}, nil },
+		measure: func(string) (diskspace.Usage, error) {
+			return diskspace.Usage{Size: d.size.Load(), Free: d.free()}, nil
+		},
 	})
 }
 

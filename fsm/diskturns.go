@@ -98,10 +98,9 @@ func (d *Data) awaitTurns(ctx context.Context, turns int64) error {
 }
 
 func (d *Data) awaitTurnsOf(ctx context.Context, limit *semaphore.Weighted, turns int64) error {
-	d.awaitRows()
 	ctx, cancel := d.store.untilClosed(ctx)
 	defer cancel()
-	if limit.Acquire(ctx, turns) != nil {
+	if d.awaitRows(ctx) != nil || limit.Acquire(ctx, turns) != nil {
 		return fmt.Errorf("fsm: reading shard %d: %w: %w", d.shard, errNoTurn, context.Cause(ctx))
 	}
 	return nil

@@ -38,18 +38,18 @@
 // Replicas must apply every committed entry, so an entry that is too much for one node stops them all.
 // The table has the most that each kind takes, with any data within the limits. Memory is what the entry holds
 // besides the store's caches, buffers and memtables. Disk is what it writes before compactions, including index
-// rows. Time grows with the bytes that it reads and writes; a lookup reads one block of each table that may
-// have the key. Sizes are in MiB.
+// rows. Time grows with the bytes that it reads and writes. A lookup reads one block of each table that may
+// have the key, and a new TTL looks its key up as often as three times. Sizes are in MiB.
 //
 //	entry                       memory  disk  reads                      bounded by
 //	set, delete                     32     8  32 deleted pairs, 24 MiB   kv.MaxCommandBytes
 //	increment, swap                 16     1  one value                  kv.MaxValueBytes
-//	change: checks, deletes         32     8  values of 64 MiB           TouchedBytes
-//	change: new TTLs                32    72  values of 64 MiB           TouchedBytes; steps of 12 MiB (rewrite.go)
+//	change: checks, deletes         32     8  values of 128 MiB          TouchedBytes
+//	change: new TTLs                32   136  values of 128 MiB          TouchedBytes; steps of 12 MiB (rewrite.go)
 //	piece                            1     1  nothing                    kv.MaxCommandBytes
 //	last piece                      32     9  8,192 pieces, one value    kv.MinPieceBytes
-//	bundle                          32     8  values of 64 MiB           kv.MaxCommandBytes; TouchedBytes
-//	sweep                           16     4  values of 64 MiB           SweepRows
+//	bundle                          32     8  values of 128 MiB          kv.MaxCommandBytes; TouchedBytes
+//	sweep                           16     4  values of 128 MiB          SweepRows
 //	lead, order                      8     1  nothing                    kv.MaxBuckets
 //	drop                             4     1  32 pairs                   one range deletion for the rest
 //	split                           96    48  pieces of 16 MiB           maxChildPieces; SessionBytes

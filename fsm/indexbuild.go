@@ -90,6 +90,9 @@ func (d *Data) findIndexWork(all *orders, slots sharding.Range) {
 
 // buildStep removes and begins as many indexes as fit into a step, or else continues one.
 func (d *Data) buildStep(onlyRemove bool) (worked bool, err error) {
+	if err := d.awaitRows(d.store.done); err != nil {
+		return false, err
+	}
 	d.buffer.turn.Lock()
 	defer d.buffer.turn.Unlock()
 	if d.replacing.Load() || d.dropped.Load() {

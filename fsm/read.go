@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/seededbug"
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -278,9 +279,17 @@ func (d *Data) readable(bucket uint64) error {
 }
 
 // awaitRows waits as iterate does, for a caller that will then hold locks or turns which others need.
-func (d *Data) awaitRows() {
-	d.ingesting.RLock()
-	d.ingesting.RUnlock() //nolint:gocritic,staticcheck // it only waits
+// It returns the cause of ctx if that ends first.
+func (d *Data) awaitRows(ctx context.Context) error {
+	if d.ingesting.TryRLock() {
+		d.ingesting.RUnlock()
+		return nil
+	}
+	return wait.Until(ctx, func() error {
+		d.ingesting.RLock()
+		d.ingesting.RUnlock() //nolint:gocritic,staticcheck // it only waits
+		return nil
+	})
 }
 
 // iterate opens an iterator, and returns the shard's area in that state. It waits while Pebble replaces the

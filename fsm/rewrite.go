@@ -22,20 +22,12 @@ import (
 // A batch therefore copies only a few MiB of values. For the other pairs, it lists the new heads in the shard's
 // record, and so decides the whole entry at once. Further batches then rewrite these pairs, and each removes
 // its own from the list. Readers wait until the list is empty. After a crash, Open continues with the rest.
-// The resulting rows are the same as those of a single batch.
-//
-// The old copies take space until a compaction removes them. On a disk that is short of space, copying waits
-// for that, so an entry never needs room for a second copy of all its values.
+// The resulting rows are the same as those of a single batch. On a full disk, compactions remove the old copies
+// between the batches (copyroom.go).
 
-const (
-	// maxCopiedBytes is how much of the stored values a batch may copy. A batch of finishEntry exceeds it by
-	// at most one value.
-	maxCopiedBytes = 4 << 20
-	// maxCopyCredit is how much a store copies between two measurements of the free space.
-	maxCopyCredit = 64 << 20
-	// ampleFreeBytes has room for a credit, all memtables and the largest ordinary compaction.
-	ampleFreeBytes = 1 << 30
-)
+// maxCopiedBytes is how much of the stored values a batch may copy. A batch of finishEntry exceeds it by at most
+// one value.
+const maxCopiedBytes = 4 << 20
 
 // rewritePair is setPair for a value that is already stored.
 func rewritePair(b *rowBatch, at []byte, stamp, expiry uint64, value []byte) error {
@@ -47,6 +39,7 @@ func rewritePair(b *rowBatch, at []byte, stamp, expiry uint64, value []byte) err
 	if b.heads == nil {
 		b.heads = make(map[string][]byte)
 	}
+	delete(b.large, string(at))
 	head := make([]byte, versionBytes+expiryBytes) // the length that events expect
 	putPairHead(head, stamp, expiry)
 	b.heads[string(at)] = head[:pairRowBytes(expiry)]
@@ -156,35 +149,4 @@ func (s *Store) replaceHead(b *pebble.Batch, at, head []byte) (err error) {
 	copy(op.Value, head)
 	copy(op.Value[len(head):], p.Value)
 	return op.Finish()
-}
-
-// makeRoomForCopies is called before copies of stored values are written. If the disk would be left without
-// room for a compaction, it first removes the old copies. If that does not help, something else has filled
-// the disk, and the write goes ahead like any other.
-func (s *Store) makeRoomForCopies(bytes int) {
-	s.copying.Lock()
-	defer s.copying.Unlock()
-	s.copyCredit -= int64(bytes)
-	if s.copyCredit >= 0 {
-		return
-	}
-	credit := min(s.cfg.WorkBytes/4, maxCopyCredit)
-	s.copyCredit = credit - int64(bytes)
-	needed := min(s.cfg.WorkBytes/2, ampleFreeBytes) + max(credit, int64(bytes))
-	if !s.isShortOf(needed + int64(s.db.Metrics().MemTable.Size)) {
-		return
-	}
-	if s.flushMemTables() != nil || !s.isShortOf(needed) { // after an error, the commit fails too
-		return
-	}
-	s.copiesWait.Do(func() { s.cfg.Logger.Warn("new TTLs wait for compactions, because the disk is nearly full") })
-	if err := s.compactUpperLevels(s.done); err != nil {
-		s.cfg.Logger.Debug("old copies of values were not all removed", "error", err)
-	}
-}
-
-// isShortOf reports whether the disk is known to have fewer bytes free. Some file systems report no size.
-func (s *Store) isShortOf(bytes int64) bool {
-	usage, err := s.cfg.measure(s.cfg.Dir)
-	return err == nil && usage.Size > 0 && usage.Free < bytes
 }

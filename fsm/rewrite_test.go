@@ -2,13 +2,16 @@ package fsm
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -74,7 +77,7 @@ func TestStepsDoNotMatter(t *testing.T) {
 		return kv.Change{
 			Key:   rapid.SampledFrom(keys).Draw(t, "key"),
 			Do:    rapid.SampledFrom([]kv.ChangeKind{kv.ChangeSet, kv.ChangeTTL, kv.ChangeTTL, kv.ChangeDelete}).Draw(t, "do"),
-			Value: noise(rapid.IntRange(0, 20).Draw(t, "size")),
+			Value: noise(rapid.SampledFrom([]int{0, 1, 8, 20, 2 * tableBlock}).Draw(t, "size")),
 			TTL:   rapid.SampledFrom([]time.Duration{0, kv.KeepTTL, 3 * time.Millisecond, time.Hour}).Draw(t, "ttl"),
 			Type:  rapid.SampledFrom([]kv.Type{kv.TypeString, kv.TypeHash}).Draw(t, "type"),
 		}
@@ -149,22 +152,25 @@ func TestReadersSeeAllStepsOrNone(t *testing.T) {
 func TestACrashBetweenStepsLosesNothing(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	var crashes []*vfs.MemFS
-	s := openWith(t, fs, Config{maxCopiedBytes: 200, WorkBytes: 4, measure: func(string) (diskspace.Usage, error) {
+	s := openWith(t, fs, Config{maxCopiedBytes: 2 * minCopyCredit, WorkBytes: 16 << 20, measure: func(string) (diskspace.Usage, error) {
 		crashes = append(crashes, fs.CrashClone(vfs.CrashCloneCfg{}))
-		return diskspace.Usage{Size: 1}, nil // on a full disk, each step flushes the previous one
+		return diskspace.Usage{Size: 1 << 30, Free: 5 << 20}, nil // so little that each step flushes the previous one
 	}})
 	defer closeStore(t, s)
 	d := leading(t, s, 1)
-	keys := storeValues(t, d, "k", 8, noise(100))
+	keys := storeValues(t, d, "k", 8, noise(minCopyCredit))
+	run1(t, d, changeAll(keys, kv.Change{Do: kv.ChangeTTL}))
+	version := d.Position().Index
 	if err := s.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	entry := Entry{Index: 3, Term: 1, Command: changeAll(keys, kv.Change{Check: true, Version: 2, Do: kv.ChangeTTL, TTL: time.Hour})}
+	crashes = nil
+	entry := Entry{Index: version + 1, Term: 1, Command: changeAll(keys, kv.Change{Check: true, Version: version, Do: kv.ChangeTTL, TTL: time.Hour})}
 	apply(t, d, entry)
 	want, interrupted := hashOf(t, d), 0
 	for _, crashed := range crashes {
 		stopped := openWith(t, crashed, Config{ReadOnly: true})
-		if _, err := dataOf(t, stopped, 1).Hash(t.Context()); err != nil && strings.Contains(err.Error(), "in the middle of entry 3") {
+		if _, err := dataOf(t, stopped, 1).Hash(t.Context()); err != nil && strings.Contains(err.Error(), "in the middle of entry") {
 			interrupted++
 		}
 		recovered := openMem(t) // as by manykv recover
@@ -186,45 +192,58 @@ func TestACrashBetweenStepsLosesNothing(t *testing.T) {
 
 func TestNewTTLsNeedNoRoomForASecondCopy(t *testing.T) {
 	testtime.SkipIfShort(t)
-	const dataBytes, freeBytes = 48 << 20, 20 << 20
 	for name, keysInAnEntry := range map[string]int{"one entry": 480, "many entries": 10} {
 		t.Run(name, func(t *testing.T) {
-			fs := vfs.NewMem()
-			var peak atomic.Int64
-			used := func() (bytes int64) {
-				names, _ := fs.List(testDir)
-				for _, name := range names {
-					if info, err := fs.Stat(fs.PathJoin(testDir, name)); err == nil {
-						bytes += info.Size()
-					}
-				}
-				peak.Store(max(peak.Load(), bytes))
-				return bytes
-			}
-			s := openWith(t, fs, Config{WorkBytes: 16 << 20, measure: func(string) (diskspace.Usage, error) {
-				return diskspace.Usage{Size: dataBytes + freeBytes, Free: dataBytes + freeBytes - used()}, nil
-			}})
-			defer closeStore(t, s)
-			d := leading(t, s, 1)
-			keys := storeValues(t, d, "k", 480, noise(dataBytes/480))
-			if err := s.db.Compact(t.Context(), []byte{0}, []byte{0xff}, false); err != nil {
-				t.Fatal(err)
-			}
-			for some := range slices.Chunk(keys, keysInAnEntry) {
-				run1(t, d, changeAll(some, newTTL))
-			}
-			if err := s.Flush(); err != nil {
-				t.Fatal(err)
-			}
-			if used(); peak.Load() > dataBytes+freeBytes {
-				t.Errorf("the store took %d MiB, the disk has %d", peak.Load()>>20, (dataBytes+freeBytes)>>20)
-			}
-			for key := range slices.Chunk(keys, 1) {
-				if p := pairsOf(t, d, key)[0]; p.End == 0 || len(p.Value) != dataBytes/480 {
-					t.Fatalf("key %s has the expiry %d and %d bytes, want an expiry and %d", key, p.End, len(p.Value), dataBytes/480)
-				}
-			}
+			synctest.Test(t, func(t *testing.T) { expireOnASmallDisk(t, keysInAnEntry) })
 		})
+	}
+}
+
+func expireOnASmallDisk(t *testing.T, keysInAnEntry int) {
+	const dataBytes, freeBytes = 48 << 20, 20 << 20
+	disk := newSmallDisk(t)
+	s := disk.open(disk.use) // fails the test if the disk overflows
+	defer closeStore(t, s)
+	d := leading(t, s, 1)
+	keys := storeValues(t, d, "k", 480, noise(dataBytes/480))
+	if err := s.db.Compact(t.Context(), []byte{0}, []byte{0xff}, false); err != nil {
+		t.Fatal(err)
+	}
+	disk.size.Store(dataBytes + freeBytes)
+	backup, err := d.Scan() // keeps the old tables
+	if err != nil {
+		t.Fatal(err)
+	}
+	for some := range slices.Chunk(keys, keysInAnEntry) {
+		run1(t, d, changeAll(some, newTTL))
+	}
+	if err := s.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := backup.From("", func(uint64, []byte, Pair) bool { return false }); !errors.Is(err, os.ErrClosed) {
+		t.Errorf("the backup continues with %v, want %v", err, os.ErrClosed)
+	}
+	for key := range slices.Chunk(keys, 1) {
+		if p := pairsOf(t, d, key)[0]; p.End == 0 || len(p.Value) != dataBytes/480 {
+			t.Fatalf("key %s has the expiry %d and %d bytes, want an expiry and %d", key, p.End, len(p.Value), dataBytes/480)
+		}
+	}
+}
+
+func TestNewTTLsThatFitDoNotWaitForCompactions(t *testing.T) {
+	s := openWith(t, vfs.NewMem(), Config{WorkBytes: 16 << 20, measure: func(string) (diskspace.Usage, error) {
+		return diskspace.Usage{Size: 256 << 20, Free: 6 << 20}, nil // exhausted
+	}})
+	defer closeStore(t, s)
+	d := leading(t, s, 1)
+	keys := storeValues(t, d, "k", 10, noise(100_000))
+	backup, err := d.Scan()
+	if err != nil {
+		t.Fatal(err)
+	}
+	run1(t, d, changeAll(keys, newTTL))
+	if _, err := backup.From("", func(uint64, []byte, Pair) bool { return true }); err != nil { // a compaction would end it
+		t.Errorf("the backup ends with %v", err)
 	}
 }
 

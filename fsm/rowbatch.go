@@ -27,6 +27,7 @@ type rowBatch struct {
 	copied    int               // size of the stored values that it writes again; see rewrite.go
 	maxCopied int               // the limit of copied
 	heads     map[string][]byte // new heads, by disk key, of pairs that are rewritten after the batch; usually nil
+	large     map[string]Pair   // large pairs that commands have read, without their values; see readHead
 
 	items []valuecache.Item // memory for writeThrough
 
@@ -101,8 +102,9 @@ func (b *rowBatch) finish(op *pebble.DeferredBatchOp, set bool) error {
 		r.Value = op.Value[:len(op.Value):len(op.Value)]
 	}
 	b.rows = append(b.rows, r)
-	if b.heads != nil {
+	if b.heads != nil || b.large != nil {
 		delete(b.heads, string(op.Key))
+		delete(b.large, string(op.Key))
 	}
 	return op.Finish() // updates the index of an indexed batch
 }
@@ -149,7 +151,7 @@ func (b *rowBatch) bufferable(share int) bool {
 
 // forgetRows releases the memory of the rows, and keeps part of the list for the next batch.
 func (b *rowBatch) forgetRows() {
-	b.heads = nil
+	b.heads, b.large = nil, nil
 	clear(b.items)
 	if clear(b.rows); cap(b.rows) > maxBatchRows {
 		b.rows, b.items, b.newest = nil, nil, nil

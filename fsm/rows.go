@@ -54,7 +54,9 @@ func (r *rows) open() error {
 		r.below, err = r.store.db.NewIter(nil)
 		return err
 	}
-	d.awaitRows()
+	if err := d.awaitRows(r.store.done); err != nil {
+		return err
+	}
 	copied, err := r.openBoth(d)
 	if copied || err != nil {
 		return err

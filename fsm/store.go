@@ -121,6 +121,7 @@ func Open(cfg Config) (*Store, error) {
 		listings:   semaphore.NewWeighted(listingTurns),
 		noRoom:     rate.Sometimes{Interval: time.Minute},
 		copiesWait: rate.Sometimes{Interval: time.Minute},
+		copyCredit: minCopyCredit,
 		largeMove:  make(chan struct{}, 1),
 		knownKeys:  sync.OnceValue(func() *knownKeys { return new(knownKeys) }),
 		data:       make(map[sharding.Shard]*Data),
@@ -238,14 +239,10 @@ func (s *Store) free() error {
 // endOpen ends the streams and stagings that are open. Close holds the gate, so nobody is using
 // them.
 func (s *Store) endOpen() error {
+	err := s.endViews() // before Pebble closes, because they have its iterators
 	s.mu.Lock()
-	views, stagings := slices.Collect(maps.Keys(s.views)), slices.Collect(maps.Values(s.stagings))
-	clear(s.views)
+	stagings := slices.Collect(maps.Values(s.stagings))
 	s.mu.Unlock()
-	var err error
-	for _, v := range views { // before Pebble closes, because they have its iterators
-		err = errors.Join(err, v.drop())
-	}
 	for _, st := range stagings {
 		err = errors.Join(err, st.suspend())
 	}

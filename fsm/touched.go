@@ -45,7 +45,7 @@ func (d *Data) TouchedBytes(ctx context.Context, commands [][]byte) (touched, co
 	case errors.Is(err, errMeasured):
 		return 0, 0, fmt.Errorf("%w: the keys to check, delete or give a TTL have more than %d bytes of stored values, which is the limit of one change",
 			kv.ErrTooLarge, kv.MaxTouchedBytes)
-	case err != nil:
+	case err != nil: // also ErrNotOwner: the shard has just split, and the caller will find the child
 		return 0, 0, fmt.Errorf("%w: %w", kv.ErrUnavailable, err)
 	}
 	return touched, copied, nil
@@ -85,7 +85,7 @@ func withKey(keys map[uint64][]string, bucket uint64, key []byte) map[uint64][]s
 func (d *Data) measureAll(ctx context.Context, byBucket map[uint64][]string, total *int) error {
 	for bucket, keys := range byBucket {
 		_, err := d.measure(ctx, bucket, keys, total)
-		if err != nil && !errors.Is(err, ErrNotOwner) && !errors.Is(err, kv.ErrNoSuchStore) { // applying refuses those before it reads
+		if err != nil && !errors.Is(err, kv.ErrNoSuchStore) { // a dropped bucket has no values
 			return err
 		}
 	}

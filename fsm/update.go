@@ -52,7 +52,7 @@ func (d *Data) swap(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 // expect returns kv.ErrConflict and the current version if the pair at a disk key does not have the
 // version want.
 func (d *Data) expect(b *rowBatch, at []byte, want uint64) (Result, error) {
-	p, err := d.readPair(b, at)
+	p, err := d.readHead(b, at)
 	if err != nil || p.Version == want || p.Stamp() == want { // released clients take a stamp for the version
 		return Result{}, err
 	}
@@ -64,6 +64,27 @@ func (d *Data) pairKey(bucket uint64, key []byte) []byte {
 	at := make([]byte, pairBytes+len(key))
 	putPairKey(at, d.space(), bucket, sharding.Hash(bucket, key), key)
 	return at
+}
+
+// readHead is readPair without the value. It reads a large value only once for each batch, however often a
+// command names its key.
+func (d *Data) readHead(b *rowBatch, at []byte) (Pair, error) {
+	if p, read := b.large[string(at)]; read {
+		return p.seenAt(d.rec.time), nil
+	}
+	stored, err := d.currentRow(b, at)
+	if err != nil || stored == nil {
+		return Pair{}, err
+	}
+	p, err := splitPair(stored)
+	p.Value = nil
+	if len(stored) > tableBlock && err == nil {
+		if b.large == nil {
+			b.large = make(map[string]Pair)
+		}
+		b.large[string(at)] = p
+	}
+	return p.seenAt(d.rec.time), err
 }
 
 // readPair reads a pair, including the changes of the batch.

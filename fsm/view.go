@@ -1,7 +1,10 @@
 package fsm
 
 import (
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 )
 
@@ -35,6 +38,18 @@ func (s *Store) hasViews() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.views) > 0
+}
+
+// endViews closes the open scans and streams, whose readers then get fs.ErrClosed. The caller holds the gate.
+func (s *Store) endViews() (err error) {
+	s.mu.Lock()
+	views := slices.Collect(maps.Keys(s.views))
+	clear(s.views)
+	s.mu.Unlock()
+	for _, v := range views {
+		err = errors.Join(err, v.drop())
+	}
+	return err
 }
 
 // Position returns the position of the state that is read.

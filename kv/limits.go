@@ -19,8 +19,9 @@ const (
 	MaxValueBytes = 8 << 20
 
 	// MaxTouchedBytes is the maximum total size of the stored values that an atomic change may check, delete, or
-	// keep with a new TTL. A shard reads these values, and its other writes wait meanwhile.
-	MaxTouchedBytes = 64 << 20
+	// keep with a new TTL. A shard reads these values, and its other writes wait meanwhile. It is as much as a
+	// Redis script may read.
+	MaxTouchedBytes = 128 << 20
 
 	// CommandOverhead is an upper bound for what a command with one pair needs besides its key and
 	// value: version, kind, origin, bucket, numbers and the two lengths.

@@ -19,7 +19,7 @@ import (
 // undo a later one. Each step reads back all keys that it wrote, whatever the outcome.
 
 const (
-	// limitsPace is the pause between two steps. A step moves up to 64 MiB on every node, and the other tasks need
+	// limitsPace is the pause between two steps. A step moves up to 128 MiB on every node, and the other tasks need
 	// the processors too.
 	limitsPace = 6 * time.Second
 	// limitsCall is the timeout of a call of that size.

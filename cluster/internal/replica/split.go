@@ -16,8 +16,13 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// childTick is the pause between two checks whether a voter has caught up, or a child has a leader.
-const childTick = 5 * time.Millisecond
+const (
+	// splitLag is how many entries a voter may be behind when its shard splits: it applies them within
+	// milliseconds.
+	splitLag = 1000
+	// childTick is the pause between two checks whether a voter has caught up, or a child has a leader.
+	childTick = 5 * time.Millisecond
+)
 
 // errSplitWaits means that a shard cannot split yet, or that its child has no leader yet. The wrapping
 // error says why.
@@ -77,8 +82,9 @@ func (r *Replica) prepareSplit() error {
 }
 
 // splittable returns the voters, this one first because it should also lead the child. This one and a majority must
-// be prepared, since writes wait until they have applied the split. The others may be absent or behind: they vote
-// in the child however they catch up (birth.go).
+// be prepared, since writes wait until they have applied the split. The others may be absent: they vote in the
+// child however they catch up (birth.go). Older programs vote only once they have caught up, so the split waits for
+// a voter that answers but is far behind.
 func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Server, error) {
 	have := r.configuration()
 	if err := r.confirmServers(ctx, group, have); err != nil {
@@ -88,6 +94,7 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 	if self < 0 {
 		return nil, peer.ErrNotLeader
 	}
+	commit := group.CommitIndex()
 	progress, failures := make([]peer.Progress, len(have)), make([]error, len(have))
 	wait.Each(slices.All(have), func(i int, s raft.Server) {
 		progress[i], failures[i] = r.cfg.Peers.PrepareSplit(ctx, s.ID, r.shard)
@@ -99,6 +106,8 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 			failures[i] = fmt.Errorf("%w for %s: %w", errSplitWaits, s.ID, failures[i])
 		case s.Suffrage != raft.Voter || progress[i].Newcomer:
 			return nil, fmt.Errorf("%w until %s votes", errSplitWaits, s.ID)
+		case progress[i].Commit+splitLag < commit:
+			return nil, fmt.Errorf("%w for %s, which has %d of %d entries", errSplitWaits, s.ID, progress[i].Commit, commit)
 		default:
 			prepared++
 		}

@@ -41,7 +41,8 @@ func (s *Server) serveWrites(ctx context.Context, q *wire.Request, t *timing) []
 		}
 		answers[i].Shard = p.Shard
 	}
-	if limited { // a part may wait for its shard, which must not delay the others
+	readsValues := q.Op == wire.OpChange || q.Op == wire.OpEach || q.Op == wire.OpRemove
+	if limited || readsValues { // a part may wait for its shard, which must not delay the others
 		wait.EachLimited(len(q.Parts), len(q.Parts), proposePart)
 	} else {
 		for i := range q.Parts {
