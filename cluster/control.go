@@ -37,6 +37,9 @@ func (n *Node) run() {
 	if err == nil {
 		err = n.openMeta(first)
 	}
+	if err == nil {
+		err = n.trimJournal()
+	}
 	if err != nil {
 		if n.ctx.Err() == nil {
 			n.fail(err)

@@ -132,3 +132,15 @@ func (n *Node) checkCopies(s sharding.Shard, bytes int64) error {
 func (n *Node) handingOver() error {
 	return fmt.Errorf("%w: node %s is handing the shard over: %w", kv.ErrUnavailable, n.self.Name, errExcused)
 }
+
+// trimJournal frees what it can of the journal if the node starts with too little space for its compactions.
+func (n *Node) trimJournal() error {
+	if n.disk.Status().Size == 0 || n.freeDisk() >= n.margin/4 {
+		return nil
+	}
+	freed, err := n.replicas.TrimJournal()
+	if err == nil {
+		n.cfg.Logger.Warn("the disk is full: the node has truncated its journal to start", "freed", freed)
+	}
+	return err
+}

@@ -30,8 +30,8 @@ func (s *Store) makeRoomForCopies(bytes int) {
 	needed := 2*int64(bytes) + (stepTables+1)*s.cfg.tableSize(compactedTableBytes)
 	spare := s.freeBytes() - needed - int64(s.db.Metrics().MemTable.Size)
 	if spare < 0 && s.flushMemTables() == nil { // after an error, the commit fails too
-		if s.freeBytes() < needed {
-			s.compactUntilFree(needed + min(s.cfg.WorkBytes/2, 2*maxCopyCredit))
+		for before, free := int64(-1), s.freeBytes(); free < needed && free > before; before, free = free, s.freeBytes() {
+			s.compactUntilFree(needed + min(s.cfg.WorkBytes/2, 2*maxCopyCredit)) // steps that had no room may have it next time
 		}
 		spare = s.freeBytes() - needed
 	}

@@ -92,6 +92,9 @@ func (s *Store) finishStoredEntry(shard sharding.Shard) error {
 	if err == nil {
 		err = s.finishEntry(shard, a.space, &rec)
 	}
+	if err == nil {
+		err = s.flushMemTables() // so that an older program can open the store, however soon this one ends
+	}
 	if err != nil {
 		return fmt.Errorf("fsm: finishing entry %d of shard %d: %w", rec.Index, shard, err)
 	}

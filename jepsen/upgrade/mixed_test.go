@@ -3,9 +3,11 @@
 package upgrade
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"os/exec"
 	"testing"
 	"time"
 
@@ -46,10 +48,19 @@ func (p *pair) largeChanges(t *testing.T) {
 		whole(t, asking)
 		g.follow(old)
 		changes, killed := g.changes(len(g.keys)), make(chan error, 1)
-		time.AfterFunc(after, func() { killed <- testbed.Update(updated, p.release, true) })
+		time.AfterFunc(after, func() { killed <- testbed.KillNodes(updated) })
 		err := g.apply(changes)
 		must(t, <-killed)
-		t.Logf("killed after %v; the change: %v", after, err)
+		hashed, _ := exec.CommandContext(t.Context(), p.today.Path, "debug", "hash", "--data-dir", updated.Dir).CombinedOutput()
+		interrupted := bytes.Contains(hashed, []byte("in the middle of entry"))
+		if interrupted { // as docs/operations.md says
+			must(t, updated.Start())
+			whole(t, asking)
+			must(t, testbed.KillNodes(updated))
+		}
+		updated.Program = p.release
+		must(t, updated.Start())
+		t.Logf("killed after %v, between two steps: %v; the change: %v", after, interrupted, err)
 		g.check()
 	}
 	must(t, c.Stop())

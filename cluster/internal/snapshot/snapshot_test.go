@@ -93,3 +93,34 @@ func TestLogShowsTheSnapshotsTerm(t *testing.T) {
 		t.Errorf("term %d at a snapshot beyond the log, want 8", term(9))
 	}
 }
+
+func TestASnapshotOfTheStoredState(t *testing.T) {
+	t.Parallel()
+	configuration := func(index uint64, server raft.ServerID) *raft.Log {
+		data := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: server, Address: "a"}}})
+		return &raft.Log{Index: index, Term: 1, Type: raft.LogConfiguration, Data: data}
+	}
+	for name, c := range map[string]struct {
+		applied   fsm.Entry
+		wantFirst uint64 // 1: no snapshot
+	}{
+		"a state in the log":       {fsm.Entry{Index: 3, Term: 1}, 3},
+		"a state ahead of the log": {fsm.Entry{Index: 9, Term: 1}, 1},
+		"a state of another term":  {fsm.Entry{Index: 3, Term: 2}, 1},
+	} {
+		r := alone(t)
+		must(t, r.Recover())
+		must(t, r.cfg.Log.StoreLogs([]*raft.Log{configuration(1, "first"), configuration(2, "applied"), {Index: 3, Term: 1}, configuration(4, "later")}))
+		must(t, r.data.Apply([]fsm.Entry{c.applied})[0].Err)
+		must(t, r.TakeStored())
+		must(t, r.Recover())
+		first, last := r.bounds(t)
+		note := r.Note()
+		if first != c.wantFirst || last != 4 || (note == nil) != (first == 1) {
+			t.Errorf("%s: got the entries %d to %d and the snapshot %+v, want %d to 4", name, first, last, note, c.wantFirst)
+		}
+		if note != nil && (note.Index != 3 || note.Term != 1 || note.ConfigIndex != 2 || note.Config.Servers[0].ID != "applied") {
+			t.Errorf("%s: got the snapshot %+v, want one at entry 3 with the configuration of entry 2", name, note)
+		}
+	}
+}
