@@ -220,6 +220,21 @@ func (c *testCluster) awaitRoom(bytes int64) {
 	}
 }
 
+// awaitNoneExhausted waits until no node knows of an exhausted one. A burst of writes can exhaust a full disk for a moment.
+func (c *testCluster) awaitNoneExhausted() {
+	c.t.Helper()
+	eventually(c.t, time.Minute, func() string {
+		for _, n := range c.nodes {
+			for _, other := range c.nodes {
+				if n.disks.Exhausted(other.self.Name) {
+					return fmt.Sprintf("%s considers %s exhausted, whose disk is %+v", n.Name(), other.Name(), other.disk.Status())
+				}
+			}
+		}
+		return ""
+	})
+}
+
 // occupy fills the rest of a node's disk with a file, as another program would.
 func (c *testCluster) occupy(i int) (file string) {
 	file = filepath.Join(filepath.Dir(c.cfgs[i].DataDir), "other")
@@ -255,6 +270,7 @@ func TestAllDisksFill(t *testing.T) {
 		t.Errorf("through a node: %v, want no space", err)
 	}
 	f.bucket = direct
+	c.awaitNoneExhausted()
 	must(t, f.bucket.ChangeMany(t.Context(), []kv.Change{{Key: f.stored[0], Do: kv.ChangeTTL, TTL: time.Hour}}))
 	f.expireMany()
 	f.verify()

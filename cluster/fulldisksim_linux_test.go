@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/replica"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
@@ -30,8 +31,9 @@ const (
 	simRoom = 40 << 20
 	// simOverhead is what a store may take beyond its values: manifests, and deleted values that are not worth a compaction.
 	simOverhead = 4 << 20
-	// simSlack is the room that deletions leave at least: for the journal, and because a disk stays full until it has some to spare.
-	simSlack = 12 << 20
+	// simSlack is the room that deletions leave at least: 4 MiB that a disk must have to spare before it is no longer
+	// full, 6 MiB for the journal and its files, and simOverhead.
+	simSlack = 10<<20 + simOverhead
 	// simRecovery is how long nodes may take to free their space after the last fault, in virtual time.
 	simRecovery = 3 * time.Minute
 )
@@ -51,6 +53,10 @@ func TestSimFullDisks(t *testing.T) {
 			x.valueBytes = []int{4 << 10, 32 << 10, 200 << 10}[rng.IntN(3)]
 			x.faultEvery = 30 + rng.IntN(100)
 			x.fill()
+			if rng.IntN(2) == 0 {
+				x.heal()
+				x.await(simRecovery, x.fullOfGarbage)
+			}
 			x.faultEvery = 10
 			x.deleteEnough()
 			x.awaitRecovery()
@@ -308,7 +314,8 @@ func (x *diskSim) occupy(d *simDisk, bytes int64) {
 func (x *diskSim) heal() {
 	if d := x.away; d != nil {
 		x.s.Note("%s returns", d.name)
-		if x.away = nil; !d.cut.Swap(false) {
+		x.away = nil
+		if !d.cut.Swap(false) {
 			d.start()
 		}
 	}
@@ -363,6 +370,25 @@ func (x *diskSim) unrecovered(nodes []*simDisk) string {
 		}
 		if s := n.disk.Status(); s.State.Full() {
 			return fmt.Sprintf("the disk of %s is %s", d.name, s.State)
+		}
+	}
+	return ""
+}
+
+// fullOfGarbage says which node is full although it stores overwritten values, or returns "".
+func (x *diskSim) fullOfGarbage() string {
+	for _, d := range x.nodes {
+		n := d.node.Load()
+		var got int64
+		tables, err := filepath.Glob(filepath.Join(n.dir.Path(datadir.StoreDir), "*.sst"))
+		must(x.t, err)
+		for _, table := range tables {
+			if info, err := os.Stat(table); err == nil { // it may just have been removed
+				got += info.Size()
+			}
+		}
+		if most := x.liveBytes()*103/100 + 256<<10; n.disk.Status().State.Full() && got > most { // with keys, indexes and filters
+			return fmt.Sprintf("the disk of %s is full, and its tables have %d bytes, want at most %d", d.name, got, most)
 		}
 	}
 	return ""

@@ -266,7 +266,8 @@ type simBulk struct {
 
 func (b *simBulk) Read(p []byte) (int, error) {
 	n, err := b.Conn.Read(p)
-	if time.Sleep(time.Second * time.Duration(n) / simBulkRate); !b.connected() {
+	time.Sleep(time.Second * time.Duration(n) / simBulkRate)
+	if !b.connected() {
 		return 0, errors.Join(errUnreachable, b.Conn.Close())
 	}
 	return n, err

@@ -47,7 +47,12 @@ func (s *Store) CompactAll(ctx context.Context) error {
 	if err := s.sharedFlush(); err != nil {
 		return err
 	}
-	return s.compactUpperLevels(ctx)
+	if err := s.compactUpperLevels(ctx); err != nil {
+		return err
+	}
+	s.compacting.Add(1)
+	defer s.endCompacting()
+	return s.rewriteParts(ctx) // those that cuts, restores and drops have left beside their ranges
 }
 
 func (s *Store) compactUpperLevels(ctx context.Context) error {
@@ -156,7 +161,8 @@ func (s *Store) stepEnds(r pebble.KeyRange) (ends [][]byte, err error) {
 		if i, _ := slices.BinarySearchFunc(ends[:len(levels[last])], t.Largest.UserKey, bytes.Compare); i != step {
 			size, step = 0, i
 		}
-		if size += int64(t.Size); size >= stepTables*s.cfg.tableSize(compactedTableBytes) {
+		size += int64(t.Size)
+		if size >= stepTables*s.cfg.tableSize(compactedTableBytes) {
 			ends, size = append(ends, t.Largest.UserKey), 0
 		}
 	}
@@ -187,14 +193,23 @@ func (s *Store) cutAndCompact(ctx context.Context, step pebble.KeyRange, before,
 	if err := s.db.Compact(ctx, step.Start, step.End, false); err != nil {
 		return err
 	}
-	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(step.Start, keyAfter(step.End)))
+	return s.rewriteParts(ctx, pebble.WithKeyRangeFilter(step.Start, keyAfter(step.End)))
+}
+
+// rewriteParts rewrites the parts of tables in the last level, each of which keeps a whole file.
+func (s *Store) rewriteParts(ctx context.Context, filter ...pebble.SSTablesOption) error {
+	levels, err := s.db.SSTables(filter...)
 	if err != nil {
 		return err
 	}
 	for _, t := range levels[len(levels)-1] {
-		if t.Virtual {
-			err = errors.Join(err, s.rewriteBetween(ctx, gapBefore(t.Smallest.UserKey), gapAfter(t.Largest.UserKey)))
+		if !t.Virtual {
+			continue
 		}
+		if err := s.awaitViews(ctx); err != nil {
+			return err
+		}
+		err = errors.Join(err, s.rewriteBetween(ctx, gapBefore(t.Smallest.UserKey), gapAfter(t.Largest.UserKey)))
 	}
 	return err
 }

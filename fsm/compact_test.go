@@ -109,7 +109,8 @@ func TestAStoreCompactsItsWayOut(t *testing.T) {
 					t.Fatal("Pebble has freed the space by itself: the test shows nothing")
 				}
 				err := compact(t, s)
-				if synctest.Wait(); err != nil || disk.used() > shards*values*valueBytes+1<<20 {
+				synctest.Wait()
+				if err != nil || disk.used() > shards*values*valueBytes+1<<20 {
 					t.Errorf("the store has %d bytes, want about %d; error %v", disk.used(), shards*values*valueBytes, err)
 				}
 				if s.stepsOnly.Load() {
@@ -307,4 +308,25 @@ func TestAChangeOfTheManifestUsesTheReserve(t *testing.T) {
 	if err := s.Drop(1); err != nil || used.Load() == before {
 		t.Errorf("dropping a shard has accounted for %d bytes; error %v", used.Load()-before, err)
 	}
+}
+
+func TestAFlushInProgressCountsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var written atomic.Int64
+		resume := make(chan struct{})
+		s := openWith(t, vfs.NewMem(), Config{UseDisk: func(bytes int64) bool {
+			if written.Add(bytes) > 3<<20 {
+				<-resume
+			}
+			return true
+		}})
+		defer closeStore(t, s)
+		defer close(resume)
+		(&shardWriter{t: t, d: leading(t, s, 1)}).fill(1, "k", 128, 32<<10, 0)
+		go func() { _ = s.Flush() }() // the store reports failures
+		synctest.Wait()
+		if s.DiskUse().Unflushed > 3<<19 {
+			t.Errorf("after 3 of 4 MiB, %d bytes count as unflushed", s.DiskUse().Unflushed)
+		}
+	})
 }

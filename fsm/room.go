@@ -61,6 +61,7 @@ func (s *Store) admit(bytes int, essential bool) error {
 	switch {
 	case essential:
 		s.awaitEssentialRoom(int64(bytes))
+		s.flushed.Add(int64(bytes)) // or they would count twice until the flush ends, and a full disk would seem exhausted
 		return nil
 	case s.stepping.Load():
 		return s.admitStep(bytes, false)
@@ -178,7 +179,7 @@ func (s *Store) DiskUse() DiskUse {
 	m := s.db.Metrics()
 	return DiskUse{
 		Files: int64(m.DiskSpaceUsage()), Transient: m.Compact.InProgressBytes + int64(m.Table.ObsoleteSize) + s.replacedBytes(),
-		Unflushed: int64(s.buffered()) + min(int64(m.MemTable.Size), s.committed.Load()-s.flushed.Load()), // even an empty memtable has its size
+		Unflushed: int64(s.buffered()) + min(int64(m.MemTable.Size), max(s.committed.Load()-s.flushed.Load(), 0)), // even an empty memtable has its size
 	}
 }
 

@@ -77,7 +77,7 @@ type Store struct {
 	// How flushes and compactions share little free space; see room.go.
 	liveOptions atomic.Pointer[pebble.Options] // those that Pebble uses; nil until it is open
 	committed   atomic.Int64                   // bytes of the batches that Pebble has taken
-	flushed     atomic.Int64                   // how many of them are known to be flushed
+	flushed     atomic.Int64                   // about how many of them are in tables
 	compacting  atomic.Int64                   // calls of compactSteps in progress
 	gapTables   atomic.Int64                   // numbers the tables of rewriteBetween
 	stepsOnly   atomic.Bool                    // Pebble starts no compactions of its own

@@ -143,7 +143,7 @@ func (d *Disk) Run(ctx context.Context, use func() Use) {
 	tick := time.NewTicker(measureEvery)
 	defer tick.Stop()
 	for {
-		if err := d.measure(use()); err != nil {
+		if err := d.measure(d.steady(use)); err != nil {
 			d.failures.Do(func() { d.cfg.Logger.Warn("could not measure or reserve disk space", "error", err) })
 		}
 		select {
@@ -153,6 +153,18 @@ func (d *Disk) Run(ctx context.Context, use func() Use) {
 			return
 		}
 	}
+}
+
+// steady returns the stores' use, to which the measurement that follows can be compared. A compaction may write
+// many megabytes while the stores answer. They must not count as data, or a full disk would seem exhausted.
+func (d *Disk) steady(use func() Use) Use {
+	before, errBefore := d.usage()
+	u := use()
+	after, errAfter := d.usage()
+	if errBefore == nil && errAfter == nil { // measure reports errors
+		u.Soon -= max(before.Free-after.Free, 0)
+	}
+	return u
 }
 
 func (d *Disk) measure(use Use) error {

@@ -107,6 +107,21 @@ func TestTheReserveIsOnlyForTheNode(t *testing.T) {
 	}
 }
 
+func TestACompactionDuringAMeasurementDoesNotExhaustTheDisk(t *testing.T) {
+	d := newTestDisk(t)
+	d.take(200, 200)
+	d.take(225, 225)
+	ctx, stop := context.WithCancel(t.Context())
+	d.Run(ctx, func() Use {
+		stop()
+		d.taken += 10 * mib // after the store has looked at its compactions
+		return Use{Files: 225 * mib}
+	})
+	if s := d.Status(); s.State != coordinator.DiskFull {
+		t.Errorf("the disk is %s, want it full", s.State)
+	}
+}
+
 func TestADiskWithoutASizeIsNeverFull(t *testing.T) {
 	d, err := Open(Config{
 		Path: filepath.Join(t.TempDir(), "reserve"), Logger: slog.New(slog.DiscardHandler),
