@@ -38,6 +38,7 @@ func (n *Node) openDisk() (err error) {
 		}
 	}
 	n.margin = max(space.Margin(n.disk.Status().Size, n.cfg.DiskReserveBytes), MinDiskReserveBytes/2)
+	n.startsCramped = n.disk.Status().Size > 0 && n.freeDisk() < n.margin/4
 	if n.explicit.JournalBytes == 0 {
 		n.cfg.JournalBytes = min(n.cfg.JournalBytes, n.margin/2)
 	}
@@ -50,7 +51,10 @@ func (n *Node) openDisk() (err error) {
 // keepDisk starts the goroutines that measure the disk and free its space. They do not wait for the cluster.
 func (n *Node) keepDisk() {
 	n.control.Go(func() { n.disk.Run(n.ctx, n.diskUse) })
-	n.background(n.disks.Run, n.replicas.Compact, n.reclaim)
+	n.background(n.disks.Run, n.replicas.Compact)
+	if !n.startsCramped {
+		n.background(n.reclaim)
+	}
 }
 
 // committed measures a record of the journal.
@@ -134,13 +138,16 @@ func (n *Node) handingOver() error {
 }
 
 // trimJournal frees what it can of the journal if the node starts with too little space for its compactions.
+// Those begin only afterwards, because they would take the space that the journal needs to do so.
 func (n *Node) trimJournal() error {
-	if n.disk.Status().Size == 0 || n.freeDisk() >= n.margin/4 {
+	if !n.startsCramped {
 		return nil
 	}
 	freed, err := n.replicas.TrimJournal()
-	if err == nil {
-		n.cfg.Logger.Warn("the disk is full: the node has truncated its journal to start", "freed", freed)
+	if err != nil {
+		return err
 	}
-	return err
+	n.cfg.Logger.Warn("the disk is full: the node has truncated its journal to start", "freed", freed)
+	n.background(n.reclaim)
+	return nil
 }

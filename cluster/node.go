@@ -37,14 +37,15 @@ type Node struct {
 	self     peer.Self
 
 	// Storage, from the lowest layer up.
-	dir       *datadir.Dir
-	disk      *space.Disk
-	margin    int64 // the free space that the stores are sized for
-	processes *datadir.Processes
-	logs      *raftlog.Log
-	votes     *raftlog.Votes
-	store     *fsm.Store
-	catalog   *fsm.Catalogue // the meta group's state machine
+	dir           *datadir.Dir
+	disk          *space.Disk
+	margin        int64 // the free space that the stores are sized for
+	startsCramped bool  // the disk had too little space for compactions when the node was opened
+	processes     *datadir.Processes
+	logs          *raftlog.Log
+	votes         *raftlog.Votes
+	store         *fsm.Store
+	catalog       *fsm.Catalogue // the meta group's state machine
 
 	// The packages that a node consists of; open.go connects them.
 	coord      *coordinator.Coordinator

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/manykv/manykv/internal/failpoint"
@@ -31,14 +32,17 @@ func (l *Log) signalFull() {
 // At most the live bytes are carried.
 //
 // An unreadable live entry or a failed deletion stops the log: see failStop.
-func (l *Log) Reclaim() (freed int64, err error) {
+func (l *Log) Reclaim() (freed int64, err error) { return l.ReclaimWithin(math.MaxInt64) }
+
+// ReclaimWithin is Reclaim for a full disk: it deletes only as many records as it can by carrying maxCarried bytes.
+func (l *Log) ReclaimWithin(maxCarried int64) (freed int64, err error) {
 	l.reclaiming.Lock()
 	defer l.reclaiming.Unlock()
 	t, err := l.tally()
 	if err != nil {
 		return 0, err
 	}
-	if n := t.deletable(l.limit); n > 0 {
+	if n := t.within(maxCarried).deletable(l.limit); n > 0 {
 		freed, err = l.deleteOldest(t.first, t.live[:n])
 	}
 	l.mu.Lock()
@@ -87,6 +91,17 @@ func (s *Shard) addLive(t tally) {
 			}
 		}
 	}
+}
+
+// within returns the first records, as far as they have at most so many live bytes.
+func (t tally) within(liveBytes int64) tally {
+	for i, live := range t.live {
+		liveBytes -= int64(live)
+		if liveBytes < 0 {
+			return tally{first: t.first, sizes: t.sizes[:i], live: t.live[:i]}
+		}
+	}
+	return t
 }
 
 // deletable returns how many records to delete: as many as possible while at most a quarter of the

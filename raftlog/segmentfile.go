@@ -1,7 +1,9 @@
 package raftlog
 
 import (
+	"errors"
 	"io/fs"
+	"syscall"
 
 	"github.com/hashicorp/raft-wal/types"
 )
@@ -22,9 +24,14 @@ var zeros [aheadBytes]byte
 // segmentFiles are raft-wal's files, with zeros written ahead and without syncing timestamps.
 type segmentFiles struct{ types.VFS }
 
-// Create makes a segment of size bytes.
+// Create makes a segment of size bytes. If the disk lacks that space, the segment grows with its records instead:
+// the few that delete older segments may be all that a full disk needs.
 func (s segmentFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	f, err := s.VFS.Create(dir, name, size)
+	if errors.Is(err, syscall.ENOSPC) && s.Delete(dir, name) == nil {
+		size = 0
+		f, err = s.VFS.Create(dir, name, size)
+	}
 	if err != nil {
 		return nil, err
 	}

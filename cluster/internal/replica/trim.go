@@ -22,7 +22,13 @@ func (s *Set) TrimJournal() (freed int64, err error) {
 			return 0, fmt.Errorf("trim the log of shard %d: %w", shard, err)
 		}
 	}
-	return s.cfg.Logs.Reclaim()
+	for { // each round makes room to carry more entries forward in the next
+		more, err := s.cfg.Logs.ReclaimWithin(s.cfg.Free() / 2)
+		if err != nil || more <= 0 {
+			return freed, err
+		}
+		freed += more
+	}
 }
 
 func (s *Set) trimLog(shard sharding.Shard) error {

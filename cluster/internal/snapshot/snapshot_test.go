@@ -104,7 +104,7 @@ func TestASnapshotOfTheStoredState(t *testing.T) {
 		applied   fsm.Entry
 		wantFirst uint64 // 1: no snapshot
 	}{
-		"a state in the log":       {fsm.Entry{Index: 3, Term: 1}, 3},
+		"a state in the log":       {fsm.Entry{Index: 3, Term: 1}, 4},
 		"a state ahead of the log": {fsm.Entry{Index: 9, Term: 1}, 1},
 		"a state of another term":  {fsm.Entry{Index: 3, Term: 2}, 1},
 	} {

@@ -38,40 +38,57 @@ func (s *Store) Take(ctx context.Context, group *raft.Raft, prepare func() error
 	return err
 }
 
-// TakeStored takes a snapshot without Raft and without a flush, and removes the entries before it. The machine's state
-// must be durable, and Raft must not be running. It does nothing unless the log leads from the current snapshot to
-// that state.
+// TakeStored takes a snapshot without Raft and without a flush, and removes all entries that it covers. The
+// machine's state must be durable, and Raft must not be running. If the log does not lead from the current snapshot to
+// that state, the current one stays.
 func (s *Store) TakeStored() error {
-	applied := s.cfg.Machine.Position()
-	note := &datadir.SnapshotNote{Index: applied.Index, Term: applied.Term}
-	covered, _ := s.Covered()
-	if current := s.Note(); current != nil {
-		note.ConfigIndex, note.Config = current.ConfigIndex, current.Config
+	note, err := s.noteOfState()
+	if err == nil && note != nil {
+		err = s.takeLocal(note)
 	}
+	if err != nil {
+		return err
+	}
+	first, firstErr := s.cfg.Log.FirstIndex()
+	last, lastErr := s.cfg.Log.LastIndex()
+	covered, _ := s.Covered()
+	stateLost := s.cfg.Machine.Position().Index < covered // then recovery may need the entries
+	if err := errors.Join(firstErr, lastErr); err != nil || first == last || first > covered || stateLost {
+		return err
+	}
+	return s.cfg.Log.DeleteRange(first, min(covered, last-1)) // an empty log would count as lost
+}
+
+// noteOfState returns a note for the machine's position, or nil if the log does not lead there from the current
+// snapshot.
+func (s *Store) noteOfState() (*datadir.SnapshotNote, error) {
+	applied := s.cfg.Machine.Position()
+	covered, _ := s.Covered()
 	first, err := s.cfg.Log.FirstIndex()
 	if err != nil || applied.Index <= covered || first > covered+1 {
-		return err
+		return nil, err
 	}
 	var e raft.Log
 	switch err := s.cfg.Log.GetLog(applied.Index, &e); {
 	case errors.Is(err, raft.ErrLogNotFound), err == nil && e.Term != applied.Term: // an installed state is ahead of the log
-		return nil
+		return nil, nil
 	case err != nil:
-		return err
+		return nil, err
+	}
+	note := &datadir.SnapshotNote{Index: applied.Index, Term: applied.Term}
+	if current := s.Note(); current != nil {
+		note.ConfigIndex, note.Config = current.ConfigIndex, current.Config
 	}
 	for index := covered + 1; index <= applied.Index; index++ {
 		if !s.cfg.Log.MayBeConfiguration(index) {
 			continue
 		}
 		if err := s.cfg.Log.GetLog(index, &e); err != nil {
-			return err
+			return nil, err
 		}
 		if e.Type == raft.LogConfiguration {
 			note.ConfigIndex, note.Config = index, raft.DecodeConfiguration(e.Data)
 		}
 	}
-	if err := s.takeLocal(note); err != nil || first == applied.Index {
-		return err
-	}
-	return s.cfg.Log.DeleteRange(first, applied.Index-1)
+	return note, nil
 }
