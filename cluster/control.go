@@ -38,7 +38,7 @@ func (n *Node) run() {
 		err = n.openMeta(first)
 	}
 	if err == nil {
-		err = n.trimJournal()
+		err = n.makeRoomToStart()
 	}
 	if err != nil {
 		if n.ctx.Err() == nil {

@@ -38,7 +38,7 @@ func (n *Node) openDisk() (err error) {
 		}
 	}
 	n.margin = max(space.Margin(n.disk.Status().Size, n.cfg.DiskReserveBytes), MinDiskReserveBytes/2)
-	n.startsCramped = n.disk.Status().Size > 0 && n.freeDisk() < n.margin/4
+	n.startsCramped = n.freeDisk() < n.margin/4
 	if n.explicit.JournalBytes == 0 {
 		n.cfg.JournalBytes = min(n.cfg.JournalBytes, n.margin/2)
 	}
@@ -52,7 +52,7 @@ func (n *Node) openDisk() (err error) {
 func (n *Node) keepDisk() {
 	n.control.Go(func() { n.disk.Run(n.ctx, n.diskUse) })
 	n.background(n.disks.Run, n.replicas.Compact)
-	if !n.startsCramped {
+	if !n.startsCramped { // see makeRoomToStart
 		n.background(n.reclaim)
 	}
 }
@@ -78,6 +78,9 @@ func (n *Node) diskLow() bool { return n.disk.Status().State != coordinator.Disk
 // freeDisk returns the free disk space, including the reserve.
 func (n *Node) freeDisk() int64 {
 	s := n.disk.Status()
+	if s.Size == 0 { // the file system does not tell
+		return hugeBytes
+	}
 	return s.Free + s.Reserve
 }
 
@@ -137,17 +140,19 @@ func (n *Node) handingOver() error {
 	return fmt.Errorf("%w: node %s is handing the shard over: %w", kv.ErrUnavailable, n.self.Name, errExcused)
 }
 
-// trimJournal frees what it can of the journal if the node starts with too little space for its compactions.
-// Those begin only afterwards, because they would take the space that the journal needs to do so.
-func (n *Node) trimJournal() error {
+// makeRoomToStart frees space if the node starts with hardly any: first in the journal, which makes room for
+// compactions, and then in the store, which makes room for the entries that the replicas will apply again.
+func (n *Node) makeRoomToStart() error {
 	if !n.startsCramped {
 		return nil
 	}
-	freed, err := n.replicas.TrimJournal()
-	if err != nil {
+	n.cfg.Logger.Warn("the disk is full: the node truncates its journal and compacts its store before it opens its shards")
+	if err := n.replicas.TrimJournal(); err != nil {
 		return err
 	}
-	n.cfg.Logger.Warn("the disk is full: the node has truncated its journal to start", "freed", freed)
+	if err := n.store.CompactUntilFree(n.ctx, n.margin/2+n.logs.Stats().Live); err != nil {
+		return err
+	}
 	n.background(n.reclaim)
 	return nil
 }

@@ -30,18 +30,30 @@ func (s *Store) makeRoomForCopies(bytes int) {
 	needed := 2*int64(bytes) + (stepTables+1)*s.cfg.tableSize(compactedTableBytes)
 	spare := s.freeBytes() - needed - int64(s.db.Metrics().MemTable.Size)
 	if spare < 0 && s.flushMemTables() == nil { // after an error, the commit fails too
-		for before, free := int64(-1), s.freeBytes(); free < needed && free > before; before, free = free, s.freeBytes() {
-			s.compactUntilFree(needed + min(s.cfg.WorkBytes/2, 2*maxCopyCredit)) // steps that had no room may have it next time
+		if s.freeBytes() < needed {
+			s.copiesWait.Do(func() { s.cfg.Logger.Warn("new TTLs wait for a compaction, because the disk is full") })
+			s.compactUntilFree(s.done, needed+min(s.cfg.WorkBytes/2, 2*maxCopyCredit))
 		}
 		spare = s.freeBytes() - needed
 	}
 	s.copyCredit = min(max(spare/2, minCopyCredit), maxCopyCredit) // other writes need some, too
 }
 
-// compactUntilFree compacts the store until the disk has so many bytes free, or nothing is left to compact.
-func (s *Store) compactUntilFree(bytes int64) {
-	s.copiesWait.Do(func() { s.cfg.Logger.Warn("new TTLs wait for a compaction, because the disk is full") })
-	ctx, cancel := context.WithCancel(s.done)
+// CompactUntilFree compacts the store until the disk has so many bytes free, nothing more can be freed, or ctx ends.
+// It ends open scans and streams.
+func (s *Store) CompactUntilFree(ctx context.Context, bytes int64) error {
+	if err := s.acquire(); err != nil {
+		return err
+	}
+	defer s.release()
+	ctx, cancel := s.untilClosed(ctx)
+	defer cancel()
+	s.compactUntilFree(ctx, bytes)
+	return nil
+}
+
+func (s *Store) compactUntilFree(ctx context.Context, bytes int64) {
+	ctx, cancel := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer cancel()
@@ -54,8 +66,16 @@ func (s *Store) compactUntilFree(bytes int64) {
 			}
 		}
 	})
-	if err := s.compactUpperLevels(ctx); err != nil && ctx.Err() == nil {
-		s.cfg.Logger.Warn("could not remove the old copies of values with new TTLs", "error", err)
+	for {
+		before := s.freeBytes()
+		err := s.compactUpperLevels(ctx)
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		if s.freeBytes() <= before { // otherwise the steps that had no room may have it now
+			s.cfg.Logger.Warn("a compaction could not free disk space", "error", err)
+			return
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/manykv/manykv/sharding"
 )
@@ -10,25 +11,35 @@ import (
 // journal has space to give. The usual snapshots cannot truncate it then, because they flush the store and wait for
 // entries that have no room. But at a start, all that the store has applied is durable already.
 
-// TrimJournal removes from the journal all entries of data shards that the store has, and returns the number of bytes
-// freed. It must be called after ReplaySplits, and before the replica of any data shard is opened.
-func (s *Set) TrimJournal() (freed int64, err error) {
+// carriedShare is the fraction of the free space that truncating the journal may use. A compaction may need the rest.
+const carriedShare = 4
+
+// TrimJournal removes from the journal all entries of data shards that the store has. It must be called after
+// ReplaySplits, and before the replica of any data shard is opened.
+func (s *Set) TrimJournal() error {
 	for _, number := range s.cfg.Logs.Shards() {
 		shard := sharding.Shard(number)
 		if shard == sharding.Meta {
 			continue
 		}
 		if err := s.trimLog(shard); err != nil {
-			return 0, fmt.Errorf("trim the log of shard %d: %w", shard, err)
+			return fmt.Errorf("trim the log of shard %d: %w", shard, err)
 		}
 	}
 	for { // each round makes room to carry more entries forward in the next
-		more, err := s.cfg.Logs.ReclaimWithin(s.cfg.Free() / 2)
-		if err != nil || more <= 0 {
-			return freed, err
+		freed, err := s.cfg.Logs.ReclaimWithin(s.maxCarried())
+		if err != nil || freed <= 0 {
+			return err
 		}
-		freed += more
 	}
+}
+
+// maxCarried returns how many bytes of live entries the journal may write again in order to free older ones.
+func (s *Set) maxCarried() int64 {
+	if s.cfg.Free == nil {
+		return math.MaxInt64
+	}
+	return s.cfg.Free() / carriedShare
 }
 
 func (s *Set) trimLog(shard sharding.Shard) error {
