@@ -38,7 +38,7 @@ func (n *Node) openDisk() (err error) {
 		}
 	}
 	n.margin = max(space.Margin(n.disk.Status().Size, n.cfg.DiskReserveBytes), MinDiskReserveBytes/2)
-	n.startsCramped = n.freeDisk() < n.margin/4
+	n.startsCramped = n.freeDisk() < n.margin/crampedShare
 	if n.explicit.JournalBytes == 0 {
 		n.cfg.JournalBytes = min(n.cfg.JournalBytes, n.margin/2)
 	}
@@ -138,21 +138,4 @@ func (n *Node) checkCopies(s sharding.Shard, bytes int64) error {
 
 func (n *Node) handingOver() error {
 	return fmt.Errorf("%w: node %s is handing the shard over: %w", kv.ErrUnavailable, n.self.Name, errExcused)
-}
-
-// makeRoomToStart frees space if the node starts with hardly any: first in the journal, which makes room for
-// compactions, and then in the store, which makes room for the entries that the replicas will apply again.
-func (n *Node) makeRoomToStart() error {
-	if !n.startsCramped {
-		return nil
-	}
-	n.cfg.Logger.Warn("the disk is full: the node truncates its journal and compacts its store before it opens its shards")
-	if err := n.replicas.TrimJournal(); err != nil {
-		return err
-	}
-	if err := n.store.CompactUntilFree(n.ctx, n.margin/2+n.logs.Stats().Live); err != nil {
-		return err
-	}
-	n.background(n.reclaim)
-	return nil
 }

@@ -40,16 +40,16 @@ func (s *Store) makeRoomForCopies(bytes int) {
 }
 
 // CompactUntilFree compacts the store until the disk has so many bytes free, nothing more can be freed, or ctx ends.
-// It ends open scans and streams.
-func (s *Store) CompactUntilFree(ctx context.Context, bytes int64) error {
+// It ends open scans and streams, and returns the free space.
+func (s *Store) CompactUntilFree(ctx context.Context, bytes int64) (free int64, err error) {
 	if err := s.acquire(); err != nil {
-		return err
+		return 0, err
 	}
 	defer s.release()
 	ctx, cancel := s.untilClosed(ctx)
 	defer cancel()
 	s.compactUntilFree(ctx, bytes)
-	return nil
+	return s.freeBytes(), nil
 }
 
 func (s *Store) compactUntilFree(ctx context.Context, bytes int64) {

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"fmt"
 	"math"
 
@@ -18,12 +19,8 @@ const carriedShare = 4
 // ReplaySplits, and before the replica of any data shard is opened.
 func (s *Set) TrimJournal() error {
 	for _, number := range s.cfg.Logs.Shards() {
-		shard := sharding.Shard(number)
-		if shard == sharding.Meta {
-			continue
-		}
-		if err := s.trimLog(shard); err != nil {
-			return fmt.Errorf("trim the log of shard %d: %w", shard, err)
+		if err := s.trimLog(sharding.Shard(number)); err != nil {
+			return fmt.Errorf("trim the log of shard %d: %w", number, err)
 		}
 	}
 	for { // each round makes room to carry more entries forward in the next
@@ -43,20 +40,45 @@ func (s *Set) maxCarried() int64 {
 }
 
 func (s *Set) trimLog(shard sharding.Shard) error {
-	if here, err := s.cfg.Store.Holds(shard); !here {
-		return err
-	}
-	data, err := s.cfg.Store.Data(shard)
-	if err != nil {
-		return err
-	}
-	r := s.newReplica(&sharding.Group{Shard: shard}, data)
-	r.data = data
-	if r.held() != nil {
-		return nil //nolint:nilerr // its log is still needed
-	}
-	if err := r.snapshots.Recover(); err != nil {
+	r, err := s.unopened(shard)
+	if r == nil || r.held() != nil {
 		return err
 	}
 	return r.snapshots.TakeStored()
+}
+
+// unopened returns the replica of a data shard without starting it, or nil if the store has no such shard.
+func (s *Set) unopened(shard sharding.Shard) (*Replica, error) {
+	if here, err := s.cfg.Store.Holds(shard); !here || shard == sharding.Meta {
+		return nil, err
+	}
+	data, err := s.cfg.Store.Data(shard)
+	if err != nil {
+		return nil, err
+	}
+	r := s.newReplica(&sharding.Group{Shard: shard}, data)
+	r.data = data
+	if err := r.snapshots.Recover(); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// DropOneForRoom is StartOver for a node that has not opened its data shards, because it has no room for their logs.
+// It drops the first replica that the others can replace, and returns its shard, or sharding.Meta if there is none.
+func (s *Set) DropOneForRoom(ctx context.Context) (sharding.Shard, error) {
+	m := s.cfg.Peers.Map()
+	for _, number := range s.cfg.Logs.Shards() {
+		r, err := s.unopened(sharding.Shard(number))
+		if err != nil {
+			return sharding.Meta, err
+		}
+		if r != nil && m != nil && s.mayStartOver(m, r) && s.othersHaveLog(ctx, m, r) {
+			s.locks.lock(r.shard)
+			err := s.drop(r.shard)
+			s.locks.unlock(r.shard)
+			return r.shard, err
+		}
+	}
+	return sharding.Meta, nil
 }
