@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"github.com/manykv/manykv/internal/wait"
@@ -45,12 +46,16 @@ func (n *Node) makeRoomToStart() error {
 // free space.
 func (n *Node) compactWhileItHelps(wanted int64) (free int64, err error) {
 	for before := int64(-1); err == nil && free > before && free < wanted; {
-		ctx, cancel := context.WithTimeout(n.ctx, compactionRound)
 		before = max(free, n.freeDisk())
-		free, err = n.store.CompactUntilFree(ctx, wanted)
-		cancel()
+		free, err = n.compactRound(wanted)
 	}
 	return free, err
+}
+
+func (n *Node) compactRound(wanted int64) (free int64, err error) {
+	ctx, cancel := context.WithTimeout(n.ctx, compactionRound)
+	defer cancel()
+	return n.store.CompactUntilFree(ctx, wanted)
 }
 
 func (n *Node) dropForRoom() error {
@@ -66,7 +71,8 @@ func (n *Node) dropForRoom() error {
 		}
 		if shard != sharding.Meta {
 			n.cfg.Logger.Warn("a replica had no room to apply its log, and starts over", "shard", shard)
-			return nil
+			_, err := n.compactRound(math.MaxInt64) // before the shard returns and takes the space again
+			return err
 		}
 	}
 	return nil

@@ -102,7 +102,7 @@ func TestStepsDoNotMatter(t *testing.T) {
 			for i, d := range replicas {
 				seen[i] = fmt.Sprint(d.Apply(entries), pairsOf(t, d, keys), dump(t, d.store))
 				for _, e := range eventsAfter(t, d, Watch{Bucket: 1, After: entries[0].Index - 1}) {
-					seen[i] += fmt.Sprint(e.Index, e.Key, e.Stamp(), e.End)
+					seen[i] += fmt.Sprint(e.Index, string(e.Key), e.Stamp(), e.End)
 					if i > 0 && e.Found() && !e.Large && e.Version == pairsOf(t, d, []string{string(e.Key)})[0].Version {
 						if want := pairsOf(t, d, []string{string(e.Key)})[0].Value; !bytes.Equal(e.Value, want) {
 							t.Fatalf("an event of key %s has the value %x, want %x", e.Key, e.Value, want)

@@ -112,7 +112,7 @@ func awaitDeaths(t *testing.T, nodes []*process) (stop string) {
 			case <-n.exited:
 				text, _ := n.out.read()
 				found := named.FindStringSubmatch(text)
-				if found == nil || found[1]+":"+found[2] != found[3] {
+				if len(found) < 4 || found[1]+":"+found[2] != found[3] {
 					t.Fatalf("a node ended without naming the entry:\n%s", text)
 				}
 				dead, stop = dead+1, found[3]
