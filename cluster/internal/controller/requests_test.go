@@ -189,7 +189,8 @@ func TestUnfinishedDeletionsAreLimited(t *testing.T) {
 		remove("c", kv.ErrBusy)
 		remove("b", kv.ErrUnknown) // a repeated call is not refused, because that would mean "not applied"
 		c.set(func() { c.leaderless = math.MaxUint32 })
-		remove("b", nil)
+		time.Sleep(time.Minute)
+		remove("b", kv.ErrNoSuchStore)
 		remove("c", nil)
 	})
 }
