@@ -107,7 +107,7 @@
 // The store's owner runs the background work. TendCache fills the value cache (warm.go). BuildIndexes derives an
 // index of each ordered bucket from the store's own pairs (index.go); listings find the same keys with and
 // without it. Reclaim frees the disk space of deleted pairs (garbage.go). Compactions leave the last free space
-// to flushes and the journal (room.go).
+// to flushes and the journal (room.go), and proceed in small steps on a full disk (compact.go).
 //
 // # Ownership and locks
 //

@@ -235,14 +235,29 @@ func (s *Sessions) retire(keys []*ownKey) {
 	}
 }
 
-// verify reads keys in one call, and repeats that until it succeeds.
+// verify reads keys, and repeats that until it succeeds.
 func (s *Sessions) verify(ctx context.Context, c *caller, keys []*ownKey) error {
 	return c.insist(ctx, fmt.Sprintf("read %d keys", len(keys)), func(ctx context.Context, b *client.Bucket) error {
 		return s.checkItems(ctx, b, keys)
 	})
 }
 
+// checkItems reads keys in as few calls as the limit of an answer allows.
 func (s *Sessions) checkItems(ctx context.Context, b *client.Bucket, keys []*ownKey) error {
+	from, bytes := 0, 0
+	for i, k := range keys {
+		if bytes+k.size > limits.AnswerBytes {
+			if err := s.checkAnswerOf(ctx, b, keys[from:i]); err != nil {
+				return err
+			}
+			from, bytes = i, 0
+		}
+		bytes += k.size
+	}
+	return s.checkAnswerOf(ctx, b, keys[from:])
+}
+
+func (s *Sessions) checkAnswerOf(ctx context.Context, b *client.Bucket, keys []*ownKey) error {
 	items, err := b.Items(ctx, namesOf(keys))
 	if err != nil {
 		return err
