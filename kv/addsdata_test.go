@@ -45,3 +45,11 @@ func TestAChangeAddsDataIfItSetsAKey(t *testing.T) {
 		}
 	}
 }
+
+// Otherwise a full cluster whose shards have split would refuse deletions.
+func TestAPlaceholderAddsNoData(t *testing.T) {
+	placeholder, err := kv.Placeholder(kv.AppendDelete(nil, origin, bucket, []string{"k"}))
+	if err != nil || kv.AddsData(placeholder) {
+		t.Errorf("it adds data: %v, error %v; want neither", kv.AddsData(placeholder), err)
+	}
+}

@@ -91,10 +91,14 @@ func (w *Write) Completes() bool { return w.Kind == KindLast || w.Kind == KindLa
 // AddsData reports whether a command may make a shard larger. Deletions and new TTLs do not. A new TTL needs
 // room for a while, though, which depends on the stored value.
 func AddsData(command []byte) bool {
-	if KindOf(command) != KindChange {
-		return KindOf(command) != KindDelete
+	kind := KindOf(command)
+	if kind != KindChange && kind != KindSet {
+		return kind != KindDelete
 	}
 	w, err := DecodeWrite(command)
+	if kind == KindSet {
+		return w.Count > 0 // deletions send empty sets to the other shards of their lane: see Placeholder
+	}
 	for more := err == nil; more && w.Do != ChangeSet; {
 		_, _, more = w.Next()
 	}
