@@ -35,6 +35,7 @@ type option struct{ name, kind string }
 // chosen are values of flags that have only some.
 var chosen = map[string]string{
 	"ttl": "1h", "output": "json", "read": "stale", "format": "csv", "references": "keep", "dir": ".", "writable-dir": ".::/out",
+	"log-level": "info",
 }
 
 // value is one that the flag can have.
@@ -143,7 +144,7 @@ func useCommands(t *testing.T, p testbed.Program, config, bucket string, except 
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "pairs.ndjson")
 	noBucket := "no such bucket"
-	if p.Release != "" {
+	if slices.Contains([]string{"3fd9016", "28fa67f", "3479519", "f02c88c0"}, p.Release) {
 		noBucket = "no such store"
 	}
 	for _, c := range []struct {
