@@ -9,7 +9,7 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// This file gets a node going whose disk has hardly any free space and no reserve.
+// This file starts a node whose disk has hardly any free space and no reserve.
 
 const (
 	// crampedShare is the fraction of the margin below which even the smallest compactions may not fit.

@@ -61,7 +61,7 @@ func TestAnswersToChangesAreJudged(t *testing.T) {
 
 func TestTornChangesAreSeen(t *testing.T) {
 	for _, c := range []struct {
-		versions []uint64 // of the two keys in turn; 1: unchanged, 0: deleted
+		versions []uint64 // the versions that reads of the two keys return in turn; 1: unchanged, 0: deleted
 		want     error
 	}{
 		{[]uint64{1, 1, 1, 2, 2, 2}, nil},
