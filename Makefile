@@ -30,7 +30,7 @@ test: export GOGC := 400
 test: ## run the tests (4 minutes)
 	go test -vet=off -timeout 30m -p 3 -parallel 5 -skip '^($(GUEST_TESTS)|$(CLUSTER_TESTS))$$' ./cluster ./... # ./cluster mostly waits
 
-# Where goroutines share the most data. Slow tests in these packages opt out with testtime.SkipIfShort, and fuzz
+# Where goroutines share the most data. Slow tests in these packages opt out with testkit.SkipIfShort, and fuzz
 # targets don't run. Most tests of ./cluster are slow, so it has a list of those that run.
 RACE         := ./client ./cluster/internal/... ./coordinator/... ./fsm/... ./gateway/admission ./gateway/http ./gateway/redis \
 	./internal/group ./internal/memory ./cmd/internal/server ./cmd/internal/status ./cmd/internal/terminal ./raftlog ./transport ./transport/raftnet

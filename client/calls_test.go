@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -19,10 +20,10 @@ func TestCallsEndInTime(t *testing.T) {
 		c := w.open(cfg)
 		patient, done := context.WithTimeout(ctx, long)
 		defer done()
-		must(t, c.CreateBucket(patient, "files"))
+		testkit.Must(t, c.CreateBucket(patient, "files"))
 		b, err := c.Bucket(patient, "files")
-		must(t, err)
-		must(t, b.Set(patient, "a", nil)) // begins the session
+		testkit.Must(t, err)
+		testkit.Must(t, b.Set(patient, "a", nil)) // begins the session
 		resume := make(chan struct{})
 		defer close(resume)
 		n.hangs(func(byte) { <-resume })
@@ -56,9 +57,9 @@ func TestTheContextsDeadlineCounts(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), long)
 		defer cancel()
 		c, err := client.Open(ctx, cfg)
-		must(t, err)
+		testkit.Must(t, err)
 		defer c.Close()
-		must(t, c.CreateBucket(ctx, "files"))
+		testkit.Must(t, c.CreateBucket(ctx, "files"))
 		if names, err := c.ListBuckets(t.Context()); !errors.Is(err, kv.ErrUnavailable) || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("listed in a nanosecond: %q, %v", names, err)
 		}
@@ -69,12 +70,12 @@ func TestTheContextsDeadlineCounts(t *testing.T) {
 func TestClose(t *testing.T) {
 	eachWay(t, func(t *testing.T, w *town, _ *node, cfg client.Config) {
 		c, err := client.Open(t.Context(), cfg)
-		must(t, err)
-		must(t, c.CreateBucket(t.Context(), "files"))
+		testkit.Must(t, err)
+		testkit.Must(t, c.CreateBucket(t.Context(), "files"))
 		b, err := c.Bucket(t.Context(), "files")
-		must(t, err)
-		must(t, c.Close())
-		must(t, c.Close())
+		testkit.Must(t, err)
+		testkit.Must(t, c.Close())
+		testkit.Must(t, c.Close())
 		if took := elapsed(func() { err = b.Set(t.Context(), "a", nil) }); took > long/2 {
 			t.Errorf("a set after Close failed after %v", took)
 		}
@@ -94,10 +95,10 @@ func TestCancelledCalls(t *testing.T) {
 	n := w.node("n1")
 	w.form(n)
 	c := w.open(w.config(n.addr))
-	must(t, c.CreateBucket(t.Context(), "files"))
+	testkit.Must(t, c.CreateBucket(t.Context(), "files"))
 	b, err := c.Bucket(t.Context(), "files")
-	must(t, err)
-	must(t, b.Set(t.Context(), "a", nil))
+	testkit.Must(t, err)
+	testkit.Must(t, b.Set(t.Context(), "a", nil))
 	resume := make(chan struct{})
 	defer close(resume)
 	for _, call := range []struct {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 )
@@ -35,33 +36,33 @@ func TestBatches(t *testing.T) {
 		ctx := t.Context()
 		cfg.Limits.BatchKeys = 4
 		c := w.open(cfg)
-		must(t, c.CreateBucket(ctx, "files"))
+		testkit.Must(t, c.CreateBucket(ctx, "files"))
 		b, err := c.Bucket(ctx, "files")
-		must(t, err)
+		testkit.Must(t, err)
 		if b.Name() != "files" {
 			t.Errorf("the bucket is called %q", b.Name())
 		}
-		must(t, b.SetMany(ctx, []kv.Pair{{Key: "a", Value: []byte("1")}, {Key: "", Value: nil}, {Key: "a", Value: []byte("2")}}))
+		testkit.Must(t, b.SetMany(ctx, []kv.Pair{{Key: "a", Value: []byte("1")}, {Key: "", Value: nil}, {Key: "a", Value: []byte("2")}}))
 		pairs, err := b.GetMany(ctx, []string{"a", "none", "", "a"})
-		must(t, err)
+		testkit.Must(t, err)
 		if len(pairs) != 4 || string(pairs[0].Value) != "2" || pairs[1] != nil || pairs[2].Key != "" || string(pairs[3].Value) != "2" {
 			t.Errorf("got %v", pairs)
 		}
-		must(t, b.Delete(ctx, "a"))
+		testkit.Must(t, b.Delete(ctx, "a"))
 		if value, found, err := b.Get(ctx, "a"); value != nil || found || err != nil {
 			t.Errorf("a deleted key: %q, %v, %v", value, found, err)
 		}
 		if there, err := b.Exists(ctx, "a"); there || err != nil {
 			t.Errorf("a deleted key exists: %v, %v", there, err)
 		}
-		must(t, b.Set(ctx, "b", []byte("3")))
+		testkit.Must(t, b.Set(ctx, "b", []byte("3")))
 		if value, found, err := b.Get(ctx, "b"); string(value) != "3" || !found || err != nil {
 			t.Errorf("b is %q, %v, %v", value, found, err)
 		}
 		if there, err := b.Exists(ctx, "b"); !there || err != nil {
 			t.Errorf("b exists: %v, %v", there, err)
 		}
-		must(t, b.DeleteMany(ctx, []string{"b", "none"}))
+		testkit.Must(t, b.DeleteMany(ctx, []string{"b", "none"}))
 		if _, err := b.GetMany(ctx, make([]string, 5)); !errors.Is(err, kv.ErrTooLarge) {
 			t.Errorf("five keys: %v", err)
 		}
@@ -72,8 +73,8 @@ func TestBuckets(t *testing.T) {
 	eachWay(t, func(t *testing.T, w *town, _ *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
-		must(t, c.CreateBucket(ctx, "one"))
-		must(t, c.CreateBucket(ctx, "two"))
+		testkit.Must(t, c.CreateBucket(ctx, "one"))
+		testkit.Must(t, c.CreateBucket(ctx, "two"))
 		if err := c.CreateBucket(ctx, "two"); !errors.Is(err, kv.ErrExists) {
 			t.Errorf("create it again: %v", err)
 		}
@@ -86,7 +87,7 @@ func TestBuckets(t *testing.T) {
 		if _, err := c.Bucket(ctx, "three"); !errors.Is(err, kv.ErrNoSuchStore) || !strings.Contains(err.Error(), "three") {
 			t.Errorf("open what is not there: %v", err)
 		}
-		must(t, c.DeleteBucket(ctx, "one"))
+		testkit.Must(t, c.DeleteBucket(ctx, "one"))
 		if _, err := c.Bucket(ctx, "one"); !errors.Is(err, kv.ErrNoSuchStore) {
 			t.Errorf("open what was deleted: %v", err)
 		}
@@ -98,9 +99,9 @@ func TestAtomics(t *testing.T) {
 	eachWay(t, func(t *testing.T, w *town, _ *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
-		must(t, c.CreateBucket(ctx, "files"))
+		testkit.Must(t, c.CreateBucket(ctx, "files"))
 		b, err := c.Bucket(ctx, "files")
-		must(t, err)
+		testkit.Must(t, err)
 		for _, want := range []int64{7, 14} {
 			if n, err := b.Increment(ctx, "n", 7); n != want || err != nil {
 				t.Errorf("the sum is %d, %v, want %d", n, err, want)
@@ -110,9 +111,9 @@ func TestAtomics(t *testing.T) {
 			t.Errorf("a missing key has version %d, %v, %v", version, found, err)
 		}
 		first, err := b.CompareAndSwap(ctx, "v", 0, []byte("1"))
-		must(t, err)
+		testkit.Must(t, err)
 		second, err := b.CompareAndSwap(ctx, "v", first, []byte("2"))
-		must(t, err)
+		testkit.Must(t, err)
 		var batch *kv.BatchError
 		if _, err = b.CompareAndSwap(ctx, "v", first, []byte("3")); !errors.Is(err, kv.ErrConflict) || !errors.As(err, &batch) || batch.Outcomes[0] != kv.OutcomeNotApplied {
 			t.Errorf("swap of an old version: %v", err)
@@ -120,7 +121,7 @@ func TestAtomics(t *testing.T) {
 		if value, version, found, err := b.GetVersion(ctx, "v"); string(value) != "2" || version != second || !found || err != nil {
 			t.Errorf("v is %q of %d, %v, %v", value, version, found, err)
 		}
-		must(t, b.SetMany(ctx, []kv.Pair{{Key: "a"}, {Key: "b"}, {Key: ""}}))
+		testkit.Must(t, b.SetMany(ctx, []kv.Pair{{Key: "a"}, {Key: "b"}, {Key: ""}}))
 		keys, next, err := b.ListKeys(ctx, 0)
 		if slices.Sort(keys); !slices.Equal(keys, []string{"", "a", "b", "n", "v"}) || next != 0 || err != nil {
 			t.Errorf("keys %q, next %d, %v", keys, next, err)
@@ -133,9 +134,9 @@ func TestRetry(t *testing.T) {
 	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
-		must(t, c.CreateBucket(ctx, "files"))
+		testkit.Must(t, c.CreateBucket(ctx, "files"))
 		b, err := c.Bucket(ctx, "files")
-		must(t, err)
+		testkit.Must(t, err)
 		if sum, err := b.Increment(ctx, "n", 1); sum != 1 || err != nil {
 			t.Fatalf("the sum is %d, %v", sum, err)
 		}
@@ -170,10 +171,10 @@ func TestWritesPassOneThatWaits(t *testing.T) {
 	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
-		must(t, c.CreateBucket(ctx, "files"))
+		testkit.Must(t, c.CreateBucket(ctx, "files"))
 		b, err := c.Bucket(ctx, "files")
-		must(t, err)
-		must(t, b.Set(ctx, "other", nil))
+		testkit.Must(t, err)
+		testkit.Must(t, b.Set(ctx, "other", nil))
 		waits, resume := make(chan struct{}), make(chan struct{})
 		arrived := sync.OnceFunc(func() { close(waits) })
 		n.holds("that waits", func() { // also when the client sends it again
@@ -184,13 +185,13 @@ func TestWritesPassOneThatWaits(t *testing.T) {
 		go func() { ended <- b.Set(ctx, "that waits", nil) }()
 		<-waits
 		for range kv.MaxOpenCalls + 1 {
-			must(t, b.Set(ctx, "other", nil))
+			testkit.Must(t, b.Set(ctx, "other", nil))
 		}
 		if len(ended) > 0 {
 			t.Error("the others have waited for it")
 		}
 		close(resume)
-		must(t, <-ended)
+		testkit.Must(t, <-ended)
 	})
 }
 
@@ -222,9 +223,9 @@ func TestNodes(t *testing.T) {
 		if again, err := c.Nodes(ctx); err != nil || again.Epoch != m.Epoch+1 {
 			t.Errorf("the map is of epoch %d, %v, want %d", again.Epoch, err, m.Epoch+1)
 		}
-		must(t, c.AddNode(ctx, "h:1"))
-		must(t, c.RemoveNode(ctx, "n2"))
-		must(t, c.ReplaceNode(ctx, "n3", "h:3"))
+		testkit.Must(t, c.AddNode(ctx, "h:1"))
+		testkit.Must(t, c.RemoveNode(ctx, "n2"))
+		testkit.Must(t, c.ReplaceNode(ctx, "n3", "h:3"))
 		if err := c.RemoveNode(ctx, "stranger"); !errors.Is(err, kv.ErrInvalid) || !strings.Contains(err.Error(), "no node stranger") {
 			t.Errorf("a stranger: %v", err)
 		}
@@ -263,7 +264,7 @@ func TestStatus(t *testing.T) {
 	for began := time.Now(); ; { // a busy machine may need several attempts to connect
 		var err error
 		all, err = c.Status(t.Context())
-		must(t, err)
+		testkit.Must(t, err)
 		if len(all) != 4 {
 			t.Fatalf("%d nodes, want 4", len(all))
 		}

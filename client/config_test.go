@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -36,7 +37,7 @@ func TestLoadConfig(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			file := filepath.Join(dir, "client.toml")
-			must(t, os.WriteFile(file, []byte(c.text), 0o600))
+			testkit.Must(t, os.WriteFile(file, []byte(c.text), 0o600))
 			got, err := client.LoadConfig(file)
 			if (err != nil) != (c.err != "") || err != nil && !strings.Contains(err.Error(), c.err) {
 				t.Fatalf("error %v, want one with %q", err, c.err)
@@ -59,9 +60,9 @@ func TestLoadConfigFindsTheFile(t *testing.T) {
 	if !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "manykv up") || !strings.Contains(err.Error(), "MANYKV_CONFIG") {
 		t.Errorf("no file: %v", err)
 	}
-	must(t, os.Mkdir(".manykv", 0o700))
-	must(t, client.Config{Addrs: []string{"here:1"}}.Save(filepath.Join(".manykv", "client.toml")))
-	must(t, client.Config{Addrs: []string{"named:1"}}.Save("other.toml"))
+	testkit.Must(t, os.Mkdir(".manykv", 0o700))
+	testkit.Must(t, client.Config{Addrs: []string{"here:1"}}.Save(filepath.Join(".manykv", "client.toml")))
+	testkit.Must(t, client.Config{Addrs: []string{"named:1"}}.Save("other.toml"))
 	for _, c := range []struct{ environment, want string }{{"", "here:1"}, {"other.toml", "named:1"}} {
 		t.Setenv("MANYKV_CONFIG", c.environment)
 		if cfg, err := client.LoadConfig(""); err != nil || len(cfg.Addrs) != 1 || cfg.Addrs[0] != c.want {

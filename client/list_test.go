@@ -13,7 +13,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -52,7 +52,7 @@ func (n *node) serveList(ctx context.Context, request []byte) ([]byte, error) {
 func collect[T any](t *testing.T, all iter.Seq2[T, error]) (got []T) {
 	t.Helper()
 	for one, err := range all {
-		must(t, err)
+		testkit.Must(t, err)
 		got = append(got, one)
 	}
 	return got
@@ -60,24 +60,24 @@ func collect[T any](t *testing.T, all iter.Seq2[T, error]) (got []T) {
 
 // Keys and pairs with a prefix, in both orders, from nodes that filter and from older ones that do not.
 func TestPrefixes(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
 		ctx := t.Context()
 		cfg.Limits.BatchKeys = 700 // fewer than a page has
 		c := w.open(cfg)
-		must(t, c.CreateBucket(ctx, "files"))
+		testkit.Must(t, c.CreateBucket(ctx, "files"))
 		b, err := c.Bucket(ctx, "files")
-		must(t, err)
+		testkit.Must(t, err)
 		writer := b.NewWriter(client.WriterConfig{})
 		var some []string
 		for i := range 3000 {
-			must(t, writer.Set(ctx, fmt.Sprintf("other/%d", i), []byte("x")))
+			testkit.Must(t, writer.Set(ctx, fmt.Sprintf("other/%d", i), []byte("x")))
 			if i%30 == 0 {
 				some = append(some, fmt.Sprintf("some/%04d", i))
-				must(t, writer.Set(ctx, some[i/30], []byte(some[i/30])))
+				testkit.Must(t, writer.Set(ctx, some[i/30], []byte(some[i/30])))
 			}
 		}
-		must(t, writer.Close())
+		testkit.Must(t, writer.Close())
 		for _, old := range []bool{false, true} {
 			n.old = old
 			keys := collect(t, b.Keys(ctx, "some/"))
@@ -102,7 +102,7 @@ func TestPrefixes(t *testing.T) {
 		var paged []string
 		for cursor, more := uint64(0), true; more; more = cursor != 0 { // each time from where the first page ended
 			for page, err := range b.Pages(ctx, "other/", cursor) {
-				must(t, err)
+				testkit.Must(t, err)
 				paged, cursor = append(paged, page.Keys...), page.Next
 				break
 			}
@@ -131,10 +131,10 @@ func TestListingsEndWithTheirContext(t *testing.T) {
 	n := w.node("n1")
 	w.form(n)
 	c := w.open(w.config(n.addr))
-	must(t, c.CreateBucket(t.Context(), "files"))
+	testkit.Must(t, c.CreateBucket(t.Context(), "files"))
 	b, err := c.Bucket(t.Context(), "files")
-	must(t, err)
-	must(t, b.Set(t.Context(), "a", nil))
+	testkit.Must(t, err)
+	testkit.Must(t, b.Set(t.Context(), "a", nil))
 	interrupted := errors.New("interrupted")
 	ctx, stop := context.WithCancelCause(t.Context())
 	n.hangs(func(method byte) {
@@ -158,18 +158,18 @@ func TestClosedClients(t *testing.T) {
 		ctx, done := context.WithTimeout(t.Context(), time.Minute)
 		defer done()
 		c, err := client.Open(ctx, cfg)
-		must(t, err)
-		must(t, c.CreateBucket(ctx, "files"))
+		testkit.Must(t, err)
+		testkit.Must(t, c.CreateBucket(ctx, "files"))
 		b, err := c.Bucket(ctx, "files")
-		must(t, err)
+		testkit.Must(t, err)
 		resume := make(chan struct{})
 		n.hangs(func(byte) { <-resume })
 		unknown, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 		defer cancel()
 		failed := b.Set(unknown, "a", nil)
 		late := b.NewWriter(client.WriterConfig{Delay: time.Hour})
-		must(t, late.Set(ctx, "a", nil))
-		must(t, c.Close())
+		testkit.Must(t, late.Set(ctx, "a", nil))
+		testkit.Must(t, c.Close())
 		close(resume)
 		first := func(all iter.Seq2[string, error]) (err error) {
 			for _, err = range all {
@@ -208,7 +208,11 @@ func TestClosedClients(t *testing.T) {
 			"Count":          func() error { _, err := b.Count(ctx, ""); return err },
 			"DeletePrefix":   func() error { _, err := b.DeletePrefix(ctx, "a"); return err },
 			"Writer.Close":   late.Close,
-			"Writer.Set":     func() error { w := b.NewWriter(client.WriterConfig{}); must(t, w.Close()); return w.Set(ctx, "a", nil) },
+			"Writer.Set": func() error {
+				w := b.NewWriter(client.WriterConfig{})
+				testkit.Must(t, w.Close())
+				return w.Set(ctx, "a", nil)
+			},
 		} {
 			if err := call(); !errors.Is(err, client.ErrClosed) {
 				t.Errorf("%s: %v", name, err)

@@ -18,7 +18,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/freeport"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -28,14 +28,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // long is far more than anything here takes: reaching it is a failure.
-const long = testtime.Limit
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+const long = testkit.Limit
 
 // town is a fake cluster: real certificates and sockets for each node, and one map in
 // memory as their data.
@@ -68,8 +61,8 @@ type item struct {
 func newTown(t *testing.T, name string) *town {
 	t.Helper()
 	w := &town{t: t, dir: t.TempDir(), data: make(map[string]item), done: make(map[applied]wire.Result)}
-	must(t, pki.NewCA(w.dir, name))
-	must(t, pki.IssueClient(w.dir, "client"))
+	testkit.Must(t, pki.NewCA(w.dir, name))
+	testkit.Must(t, pki.IssueClient(w.dir, "client"))
 	return w
 }
 
@@ -82,7 +75,7 @@ func (w *town) form(nodes ...*node) {
 		all = append(all, sharding.Node{ID: sharding.NodeID(n.name), Addr: n.addr})
 	}
 	m, err := sharding.Found(1, all, 2, len(all))
-	must(w.t, err)
+	testkit.Must(w.t, err)
 	for i := range m.Groups {
 		m.Groups[i].Replicas = m.Meta.Replicas
 	}
@@ -105,8 +98,8 @@ func (w *town) open(cfg client.Config) *client.Client {
 	ctx, cancel := context.WithTimeout(w.t.Context(), long)
 	defer cancel()
 	c, err := client.Open(ctx, cfg)
-	must(w.t, err)
-	w.t.Cleanup(func() { must(w.t, c.Close()) })
+	testkit.Must(w.t, err)
+	w.t.Cleanup(func() { testkit.Must(w.t, c.Close()) })
 	return c
 }
 
@@ -160,7 +153,7 @@ func (n *node) holds(text string, f func()) {
 // node starts a node.
 func (w *town) node(name string) *node {
 	w.t.Helper()
-	must(w.t, pki.IssueNode(w.dir, name, nil))
+	testkit.Must(w.t, pki.IssueNode(w.dir, name, nil))
 	n := &node{town: w, name: name, hang: func(byte) {}, late: func(byte) {}}
 	var err error
 	n.coord, err = coordinator.New(coordinator.Config{
@@ -173,11 +166,11 @@ func (w *town) node(name string) *node {
 		Call:     func(context.Context, sharding.NodeID, byte, []byte) ([]byte, error) { return nil, transport.ErrNotSent },
 		FetchMap: func(context.Context, uint64) (*sharding.Map, error) { return w.currentMap(), nil },
 	})
-	must(w.t, err)
+	testkit.Must(w.t, err)
 	addrs, err := freeport.Addrs(1) // which it can use again after a restart
-	must(w.t, err)
+	testkit.Must(w.t, err)
 	n.listen(addrs[0])
-	w.t.Cleanup(func() { must(w.t, n.trans.Close()) })
+	w.t.Cleanup(func() { testkit.Must(w.t, n.trans.Close()) })
 	n.addr = n.trans.Addr().String()
 	return n
 }
@@ -191,7 +184,7 @@ func (n *node) listen(addr string) {
 		CAFile: filepath.Join(dir, "ca.crt"), CertFile: filepath.Join(dir, n.name+".crt"), KeyFile: filepath.Join(dir, n.name+".key"),
 		Accept: true, Handle: n.handle,
 	})
-	must(n.town.t, err)
+	testkit.Must(n.town.t, err)
 	n.trans = trans
 }
 
@@ -199,10 +192,10 @@ func (n *node) listen(addr string) {
 func silence(t *testing.T) string {
 	t.Helper()
 	addrs, err := freeport.Addrs(1) // nobody else answers at its TCP port either
-	must(t, err)
+	testkit.Must(t, err)
 	c, err := net.ListenPacket("udp4", addrs[0])
-	must(t, err)
-	t.Cleanup(func() { must(t, c.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, c.Close()) })
 	return c.LocalAddr().String()
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -15,12 +16,12 @@ import (
 // Kubernetes pod.
 func (w *town) move(n *node) {
 	w.t.Helper()
-	must(w.t, n.trans.Close())
+	testkit.Must(w.t, n.trans.Close())
 	udp, err := net.ListenPacket("udp", n.addr)
-	must(w.t, err)
+	testkit.Must(w.t, err)
 	tcp, err := net.Listen("tcp", n.addr)
-	must(w.t, err)
-	w.t.Cleanup(func() { must(w.t, errors.Join(udp.Close(), tcp.Close())) })
+	testkit.Must(w.t, err)
+	w.t.Cleanup(func() { testkit.Must(w.t, errors.Join(udp.Close(), tcp.Close())) })
 	n.listen("127.0.0.1:0")
 	n.addr = n.trans.Addr().String()
 	w.changeMap(func(m *sharding.Map) {
@@ -51,9 +52,9 @@ func TestANodeThatMovesIsFoundAtOnce(t *testing.T) {
 	w.form(n1, n2)
 	n2.refuses(wire.Verdict{Status: wire.StatusNotLeader})
 	c := w.open(w.config(n2.addr))
-	must(t, c.CreateBucket(t.Context(), "files"))
+	testkit.Must(t, c.CreateBucket(t.Context(), "files"))
 	b, err := c.Bucket(t.Context(), "files")
-	must(t, err)
+	testkit.Must(t, err)
 	for name, call := range map[string]func() error{
 		"write": func() error { return b.Set(t.Context(), "a", nil) },
 		"read":  func() error { _, _, err := b.Get(t.Context(), "a"); return err },
@@ -61,7 +62,7 @@ func TestANodeThatMovesIsFoundAtOnce(t *testing.T) {
 		prompt := 0
 		for range moves {
 			w.move(n1)
-			if elapsed(func() { must(t, call()) }) < time.Second { // two attempts at a silent address take longer
+			if elapsed(func() { testkit.Must(t, call()) }) < time.Second { // two attempts at a silent address take longer
 				prompt++
 			}
 		}
@@ -87,5 +88,5 @@ func TestANodeThatJoinedIsFoundAtOnce(t *testing.T) {
 			break
 		}
 	}
-	must(t, err)
+	testkit.Must(t, err)
 }

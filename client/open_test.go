@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -92,7 +93,7 @@ func TestOpenWithTheWrongCertificate(t *testing.T) {
 	// A node of another cluster among the addresses does no harm while another node answers.
 	foreign := newTown(t, "other").node("n1")
 	c := w.open(w.config(foreign.addr, n.addr))
-	must(t, c.CreateBucket(t.Context(), "files"))
+	testkit.Must(t, c.CreateBucket(t.Context(), "files"))
 
 	// Nor if the other node is busy, and answers only the second request.
 	var requests atomic.Int32
@@ -129,11 +130,11 @@ func TestOpenWaitsForTheCluster(t *testing.T) {
 		case <-asked:
 			continue
 		case err := <-done:
-			must(t, err)
+			testkit.Must(t, err)
 		}
 		break
 	}
-	must(t, c.Close())
+	testkit.Must(t, c.Close())
 }
 
 // Open uses the first map it gets and does not wait for a node that hangs.

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // lines is a log for several goroutines.
@@ -44,15 +46,15 @@ func TestLogNamesLostNodes(t *testing.T) {
 		cfg := w.config(n.addr)
 		cfg.Through, cfg.Logger = through, slog.New(slog.NewTextHandler(&log, nil))
 		c := w.open(cfg)
-		must(t, c.CreateBucket(t.Context(), "files"))
+		testkit.Must(t, c.CreateBucket(t.Context(), "files"))
 		b, err := c.Bucket(t.Context(), "files")
-		must(t, err)
+		testkit.Must(t, err)
 		log.reset() // a node counts as lost while its first connection is slow
-		must(t, b.Set(t.Context(), "a", nil))
+		testkit.Must(t, b.Set(t.Context(), "a", nil))
 		if log.count("\n") != 0 {
 			t.Errorf("all is well, and the log has %s", log.text.String())
 		}
-		must(t, n.trans.Close())
+		testkit.Must(t, n.trans.Close())
 		for within := 300 * time.Millisecond; log.count("\n") == 0 && within < long; within *= 2 {
 			ctx, cancel := context.WithTimeout(t.Context(), within)
 			var all sync.WaitGroup
@@ -70,7 +72,7 @@ func TestLogNamesLostNodes(t *testing.T) {
 			t.Errorf("through %v: the log has %s", through, log.text.String())
 		}
 		n.listen(n.addr)
-		must(t, b.Set(t.Context(), "a", nil))
+		testkit.Must(t, b.Set(t.Context(), "a", nil))
 		if got := log.count("level=INFO msg=\"node answers again\" " + name); got != 1 || log.count("\n") != 2 {
 			t.Errorf("through %v: the log has %s", through, log.text.String())
 		}

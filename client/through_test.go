@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 )
@@ -23,13 +24,13 @@ func TestThroughFailsOver(t *testing.T) {
 	cfg.Through = true
 	c := w.open(cfg)
 	ctx := t.Context()
-	must(t, c.CreateBucket(ctx, "files")) // finds the node that answers
+	testkit.Must(t, c.CreateBucket(ctx, "files")) // finds the node that answers
 	var b *client.Bucket
 	promptly(t, 400*time.Millisecond, func() { // without asking the dead node again
 		var err error
 		b, err = c.Bucket(ctx, "files")
-		must(t, err)
-		must(t, b.Set(ctx, "a", []byte("1")))
+		testkit.Must(t, err)
+		testkit.Must(t, b.Set(ctx, "a", []byte("1")))
 	})
 	if value, found, err := b.Get(ctx, "a"); string(value) != "1" || !found || err != nil {
 		t.Errorf("a is %q, %v, %v", value, found, err)
@@ -46,10 +47,10 @@ func TestThroughWaitsForANode(t *testing.T) {
 	cfg.Through = true
 	c := w.open(cfg)
 	ctx := t.Context()
-	must(t, c.CreateBucket(ctx, "files"))
+	testkit.Must(t, c.CreateBucket(ctx, "files"))
 	b, err := c.Bucket(ctx, "files")
-	must(t, err)
-	must(t, n.trans.Close())
+	testkit.Must(t, err)
+	testkit.Must(t, n.trans.Close())
 	brief, cancel := context.WithTimeout(ctx, 700*time.Millisecond) // longer than the wait for a connection
 	defer cancel()
 	var batch *kv.BatchError
@@ -59,7 +60,7 @@ func TestThroughWaitsForANode(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- b.Set(ctx, "a", []byte("1")) }()
 	n.listen(n.addr)
-	must(t, <-done)
+	testkit.Must(t, <-done)
 	if value, _ := w.value("a"); string(value) != "1" {
 		t.Errorf("a is %q", value)
 	}
@@ -79,9 +80,9 @@ func TestThroughSendsAgain(t *testing.T) {
 	c := w.open(cfg)
 	close(opened)
 	ctx := t.Context()
-	must(t, c.CreateBucket(ctx, "files"))
+	testkit.Must(t, c.CreateBucket(ctx, "files"))
 	b, err := c.Bucket(ctx, "files")
-	must(t, err)
+	testkit.Must(t, err)
 	var batches atomic.Int32
 	if n, err := b.Increment(ctx, "n", 1); n != 1 || err != nil {
 		t.Fatalf("the sum is %d, %v", n, err)
@@ -108,13 +109,13 @@ func TestThroughSendsAgain(t *testing.T) {
 	<-arrived
 	closed := make(chan error, 1)
 	go func() { closed <- n1.trans.Close() }() // it returns when the handler does
-	must(t, <-done)
+	testkit.Must(t, <-done)
 	close(ended)
-	must(t, <-closed)
+	testkit.Must(t, <-closed)
 	if n := batches.Load(); n != 1 {
 		t.Errorf("the write was sent to the other node %d times, want once", n)
 	}
-	promptly(t, 400*time.Millisecond, func() { must(t, b.Set(ctx, "a", []byte("2"))) }) // without asking the lost node again
+	promptly(t, 400*time.Millisecond, func() { testkit.Must(t, b.Set(ctx, "a", []byte("2"))) }) // without asking the lost node again
 	if value, _ := w.value("n"); string(value) != "2" {
 		t.Errorf("n is %q", value)
 	}
@@ -129,10 +130,10 @@ func TestACauseDoesNotDecideTheOutcome(t *testing.T) {
 		cfg := w.config(n1.addr)
 		cfg.Through = through
 		c := w.open(cfg)
-		must(t, c.CreateBucket(t.Context(), "files"))
+		testkit.Must(t, c.CreateBucket(t.Context(), "files"))
 		b, err := c.Bucket(t.Context(), "files")
-		must(t, err)
-		must(t, b.Set(t.Context(), "k", []byte("old")))
+		testkit.Must(t, err)
+		testkit.Must(t, b.Set(t.Context(), "k", []byte("old")))
 
 		other := &kv.BatchError{Op: "set", Outcomes: []kv.Outcome{kv.OutcomeNotApplied}, Err: errors.Join(kv.ErrConflict, transport.ErrNotSent)}
 		ctx, cancel := context.WithCancelCause(t.Context())

@@ -12,7 +12,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -23,9 +23,9 @@ func TestWriter(t *testing.T) {
 	w.form(n)
 	ctx := t.Context()
 	c := w.open(w.config(n.addr))
-	must(t, c.CreateBucket(ctx, "files"))
+	testkit.Must(t, c.CreateBucket(ctx, "files"))
 	b, err := c.Bucket(ctx, "files")
-	must(t, err)
+	testkit.Must(t, err)
 	var mu sync.Mutex
 	calls := 0
 	n.hangs(func(method byte) {
@@ -53,7 +53,7 @@ func TestWriter(t *testing.T) {
 		})
 	}
 	all.Wait()
-	must(t, writer.Flush(ctx))
+	testkit.Must(t, writer.Flush(ctx))
 	if n, err := b.Count(ctx, ""); n != writers*(1+each/2) || err != nil {
 		t.Errorf("there are %d keys, %v, want %d", n, err, writers*(1+each/2))
 	}
@@ -68,9 +68,9 @@ func TestWriter(t *testing.T) {
 	if err := writer.Set(ctx, "large", make([]byte, kv.MaxValueBytes+1)); !errors.Is(err, kv.ErrTooLarge) {
 		t.Errorf("a value that is too large: %v", err)
 	}
-	must(t, writer.Delete(ctx, "own/0"))
-	must(t, writer.Close())
-	must(t, writer.Close())
+	testkit.Must(t, writer.Delete(ctx, "own/0"))
+	testkit.Must(t, writer.Close())
+	testkit.Must(t, writer.Close())
 	if _, found := w.value("own/0"); found {
 		t.Error("Close has not written what was waiting")
 	}
@@ -80,7 +80,7 @@ func TestWriter(t *testing.T) {
 // client, and several calls run concurrently. More may build up than one call of the client can
 // have.
 func TestWriterDividesLargeBatches(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	ctx := t.Context()
 	w := newTown(t, "test")
 	w.limits = kv.Limits{BatchKeys: 1000, BatchBytes: 4 << 20}
@@ -90,10 +90,10 @@ func TestWriterDividesLargeBatches(t *testing.T) {
 	cfg.Through = true
 	cfg.Limits.BatchBytes = 8 << 20
 	c := w.open(cfg)
-	must(t, c.CreateBucket(ctx, "files"))
+	testkit.Must(t, c.CreateBucket(ctx, "files"))
 	b, err := c.Bucket(ctx, "files")
-	must(t, err)
-	must(t, b.Set(ctx, "begins the session", nil))
+	testkit.Must(t, err)
+	testkit.Must(t, b.Set(ctx, "begins the session", nil))
 	begun, gathered, several := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	resume := sync.OnceFunc(func() { close(gathered) })
 	defer resume()
@@ -113,20 +113,20 @@ func TestWriterDividesLargeBatches(t *testing.T) {
 		}
 	})
 	writer := b.NewWriter(client.WriterConfig{Bytes: 16 << 20})
-	must(t, writer.Set(ctx, "first", nil))
+	testkit.Must(t, writer.Set(ctx, "first", nil))
 	<-begun
 	const small, large = 2500, 9
 	for i := range small {
-		must(t, writer.Set(ctx, fmt.Sprint("small/", i), nil))
-		must(t, writer.Delete(ctx, fmt.Sprint("none/", i)))
+		testkit.Must(t, writer.Set(ctx, fmt.Sprint("small/", i), nil))
+		testkit.Must(t, writer.Delete(ctx, fmt.Sprint("none/", i)))
 	}
 	full, cancel := context.WithTimeout(ctx, long/4)
 	defer cancel()
 	for i := range large {
-		must(t, writer.Set(full, fmt.Sprint("large/", i), make([]byte, 1<<20)))
+		testkit.Must(t, writer.Set(full, fmt.Sprint("large/", i), make([]byte, 1<<20)))
 	}
 	resume()
-	must(t, writer.Close())
+	testkit.Must(t, writer.Close())
 	for key, many := range map[string]int{"small/": small, "large/": large} {
 		for i := range many {
 			if _, found := w.value(fmt.Sprint(key, i)); !found {
@@ -146,10 +146,10 @@ func writerOf(t *testing.T, timeout time.Duration, cfg client.WriterConfig) (*to
 	c := w.open(config)
 	patient, cancel := context.WithTimeout(t.Context(), long) // instead of timeout
 	defer cancel()
-	must(t, c.CreateBucket(patient, "files"))
+	testkit.Must(t, c.CreateBucket(patient, "files"))
 	b, err := c.Bucket(patient, "files")
-	must(t, err)
-	must(t, b.Set(patient, "first", nil)) // begins the session
+	testkit.Must(t, err)
+	testkit.Must(t, b.Set(patient, "first", nil)) // begins the session
 	return w, n, b.NewWriter(cfg)
 }
 
@@ -171,9 +171,9 @@ func TestWriterFindsOutWhatWasWritten(t *testing.T) {
 	n.hangs(func(byte) { <-resume })
 	began := time.Now()
 	time.AfterFunc(timeout+50*time.Millisecond, func() { close(resume) })
-	must(t, writer.Set(t.Context(), "a", []byte("1")))
-	must(t, writer.Delete(t.Context(), "first"))
-	must(t, writer.Close())
+	testkit.Must(t, writer.Set(t.Context(), "a", []byte("1")))
+	testkit.Must(t, writer.Delete(t.Context(), "first"))
+	testkit.Must(t, writer.Close())
 	if took := time.Since(began); took < timeout {
 		t.Errorf("the writes took %v: no call has failed", took)
 	}
@@ -189,13 +189,13 @@ func TestWriterTellsWhatIsUnknown(t *testing.T) {
 	_, n, writer := writerOf(t, 500*time.Millisecond, client.WriterConfig{Bytes: 200})
 	resume := make(chan struct{})
 	n.hangs(func(byte) { <-resume })
-	must(t, writer.Set(ctx, "a", []byte("1")))
+	testkit.Must(t, writer.Set(ctx, "a", []byte("1")))
 	brief, cancel := context.WithTimeout(ctx, 10*time.Millisecond)
 	defer cancel()
 	if err := writer.Flush(brief); !errors.Is(err, kv.ErrUnknown) || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("flushed too briefly: %v", err)
 	}
-	must(t, writer.Set(ctx, "b", []byte(strings.Repeat("x", 200))))
+	testkit.Must(t, writer.Set(ctx, "b", []byte(strings.Repeat("x", 200))))
 	if err := writer.Set(brief, "c", nil); !errors.Is(err, kv.ErrBusy) {
 		t.Errorf("a full writer: %v", err)
 	}
@@ -210,8 +210,8 @@ func TestWriterTellsWhatIsUnknown(t *testing.T) {
 			t.Errorf("failed: %+v, want %s of unknown outcome", f, key)
 		}
 	}
-	must(t, writer.Flush(ctx)) // already reported
-	must(t, writer.Close())
+	testkit.Must(t, writer.Flush(ctx)) // already reported
+	testkit.Must(t, writer.Close())
 	err := writer.Set(ctx, "a", nil)
 	if !errors.Is(err, client.ErrClosed) || !errors.Is(err, kv.ErrUnavailable) || err.Error() != "writer is closed" {
 		t.Errorf("a closed writer: %v", err)
@@ -225,8 +225,8 @@ func TestWriterReturnsWhatWasNotApplied(t *testing.T) {
 	town, n, writer := writerOf(t, long, client.WriterConfig{})
 	// Not a time-out: if it ends a request in transit, the outcome is unknown.
 	n.refuses(wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeAccessDenied})
-	must(t, writer.Set(ctx, "a", []byte("1")))
-	must(t, writer.Delete(ctx, "first"))
+	testkit.Must(t, writer.Set(ctx, "a", []byte("1")))
+	testkit.Must(t, writer.Delete(ctx, "first"))
 	failed := failures(t, writer, 2)
 	refused := make(chan struct{})
 	answered := sync.OnceFunc(func() { close(refused) })
@@ -235,7 +235,7 @@ func TestWriterReturnsWhatWasNotApplied(t *testing.T) {
 			answered()
 		}
 	})
-	must(t, writer.Set(ctx, "b", []byte("old")))
+	testkit.Must(t, writer.Set(ctx, "b", []byte("old")))
 	<-refused // it fails, but nothing reports it yet
 	n.refuses(wire.Verdict{})
 	for _, f := range failed {
@@ -243,13 +243,13 @@ func TestWriterReturnsWhatWasNotApplied(t *testing.T) {
 			t.Errorf("%s: %v, want not applied", f.Key, f.Outcome)
 		}
 		if f.Delete {
-			must(t, writer.Delete(ctx, f.Key))
+			testkit.Must(t, writer.Delete(ctx, f.Key))
 		} else {
-			must(t, writer.Set(ctx, f.Key, f.Value))
+			testkit.Must(t, writer.Set(ctx, f.Key, f.Value))
 		}
 	}
-	must(t, writer.Set(ctx, "b", []byte("new")))
-	must(t, writer.Close())
+	testkit.Must(t, writer.Set(ctx, "b", []byte("new")))
+	testkit.Must(t, writer.Close())
 	a, _ := town.value("a")
 	b, _ := town.value("b")
 	if _, found := town.value("first"); found || string(a) != "1" || string(b) != "new" {

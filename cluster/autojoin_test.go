@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -22,11 +22,11 @@ func TestANodeComesAndGoesByItself(t *testing.T) {
 	c := newCluster(t, 3, autoJoin)
 	c.startAll()
 	b := bucket(t, c.client(c.clientConfig()), "files")
-	must(t, b.SetMany(t.Context(), somePairs(300, "before")))
+	testkit.Must(t, b.SetMany(t.Context(), somePairs(300, "before")))
 	w := write(t, b)
 	fourth := c.join("n4")
 	c.placed(60*time.Second, "n1", "n2", "n3", "n4")
-	must(t, c.nodes[fourth].Leave(t.Context(), func(string) bool { return true }))
+	testkit.Must(t, c.nodes[fourth].Leave(t.Context(), func(string) bool { return true }))
 	c.stop(fourth)
 	c.placed(60*time.Second, "n1", "n2", "n3")
 	w.end(t, b)
@@ -92,7 +92,7 @@ func TestTooFewWouldStay(t *testing.T) {
 	// All nodes stop, and the last one has no other to ask.
 	c.stop(0)
 	c.stop(1)
-	ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Limit)
 	defer cancel()
 	if err := c.nodes[2].Leave(ctx, func(string) bool { return false }); !errors.Is(err, ErrTooFew) {
 		t.Errorf("the last one: got %v, want %v", err, ErrTooFew)
@@ -106,7 +106,7 @@ func TestNodesThatAreNeededAreNotRemoved(t *testing.T) {
 	c := newCluster(t, 5, autoJoin)
 	c.startAll()
 	b := bucket(t, c.client(c.clientConfig()), "files")
-	must(t, b.SetMany(t.Context(), somePairs(300, "before")))
+	testkit.Must(t, b.SetMany(t.Context(), somePairs(300, "before")))
 	c.stop(3)
 	c.stop(4)
 	var lead *Node
@@ -157,7 +157,7 @@ func TestANodeEntersWhatOthersFound(t *testing.T) {
 		}
 		return ""
 	})
-	must(t, c.nodes[3].Leave(t.Context(), func(string) bool { return true }))
+	testkit.Must(t, c.nodes[3].Leave(t.Context(), func(string) bool { return true }))
 	c.stop(3)
 	c.start(3)
 	c.start(1)
@@ -173,7 +173,7 @@ func TestANodeTakesTheLostOnesPlace(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	b := bucket(t, c.client(c.clientConfig()), "files")
-	must(t, b.SetMany(t.Context(), somePairs(300, "before")))
+	testkit.Must(t, b.SetMany(t.Context(), somePairs(300, "before")))
 	twin := c.join("n4") // with the certificate of n3
 	c.stop(twin)
 	c.wipe(twin)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -21,7 +22,7 @@ func scanned(t testing.TB, s *client.Scan) map[string]string {
 	pairs := make(map[string]string)
 	for {
 		page, err := s.Next(t.Context(), 10_000)
-		must(t, err)
+		testkit.Must(t, err)
 		if len(page) == 0 {
 			return pairs
 		}
@@ -39,7 +40,7 @@ func TestScans(t *testing.T) {
 	cl := c.client(c.clientConfig())
 	b := bucket(t, cl, "files")
 	pairs := somePairs(3000, "before")
-	must(t, b.SetMany(t.Context(), pairs))
+	testkit.Must(t, b.SetMany(t.Context(), pairs))
 
 	// There is one writer, which waits for each acknowledgement before the next write. If a scan
 	// has one of its writes, it has all earlier ones in the same shard.
@@ -70,9 +71,9 @@ func TestScans(t *testing.T) {
 			})
 			before := acked.Load()
 			s, err := by.ScanShard(t.Context(), g.Shard)
-			must(t, err)
+			testkit.Must(t, err)
 			first, err := s.Next(t.Context(), 1000)
-			must(t, err)
+			testkit.Must(t, err)
 			for _, n := range c.nodes { // a scan stays on its node
 				if r := n.replica(g.Shard); r != nil && r.Leads() && round == 0 {
 					_ = r.HandOver(t.Context(), "")
@@ -112,17 +113,17 @@ func TestScans(t *testing.T) {
 func TestScansEndWithTheirNode(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	must(t, bucket(t, c.client(c.clientConfig()), "files").SetMany(t.Context(), somePairs(3000, "v")))
+	testkit.Must(t, bucket(t, c.client(c.clientConfig()), "files").SetMany(t.Context(), somePairs(3000, "v")))
 	cl := c.client(c.clientConfig())
 	s, err := cl.ScanShard(t.Context(), 1)
-	must(t, err)
+	testkit.Must(t, err)
 	next := func(within time.Duration) error {
 		ctx, cancel := context.WithTimeout(t.Context(), within)
 		defer cancel()
 		_, err := s.Next(ctx, 10)
 		return err
 	}
-	must(t, next(time.Minute))
+	testkit.Must(t, next(time.Minute))
 	var without error
 	gone := false
 	for i := 0; !gone && i < len(c.nodes); i++ { // one of them has the scan
@@ -141,7 +142,7 @@ func TestScansEndWithTheirNode(t *testing.T) {
 		t.Errorf("gone: %v; without the node: got %v, want ErrUnavailable", gone, without)
 	}
 	s, err = cl.ScanShard(t.Context(), 1)
-	must(t, err)
+	testkit.Must(t, err)
 	defer s.Close()
 	if got := scanned(t, s); len(got) == 0 {
 		t.Error("the next scan has no pairs")
@@ -167,7 +168,7 @@ func TestUsersAreRestoredTogether(t *testing.T) {
 		}
 		return
 	}
-	must(t, err)
+	testkit.Must(t, err)
 	for i, n := range c.nodes {
 		eventually(t, 10*time.Second, func() string {
 			if got := len(n.catalog.Users().List()); got != len(users) {

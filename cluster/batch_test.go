@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -32,16 +33,16 @@ func TestThreeNodes(t *testing.T) {
 			for reader, r := range views {
 				round++
 				pairs := somePairs(200, fmt.Sprintf("round %d", round))
-				must(t, w.SetMany(t.Context(), pairs))
+				testkit.Must(t, w.SetMany(t.Context(), pairs))
 				expect(t, writer+" then "+reader, r, pairs)
 			}
 		}
 	})
 	t.Run("order, duplicates, missing", func(t *testing.T) {
-		must(t, b.SetMany(t.Context(), []kv.Pair{{Key: "d", Value: []byte("1")}, {Key: "", Value: []byte("empty key")}, {Key: "d", Value: []byte("2")}, {Key: "e"}}))
+		testkit.Must(t, b.SetMany(t.Context(), []kv.Pair{{Key: "d", Value: []byte("1")}, {Key: "", Value: []byte("empty key")}, {Key: "d", Value: []byte("2")}, {Key: "e"}}))
 		for name, v := range views {
 			got, err := v.GetMany(t.Context(), []string{"missing", "d", "", "d", "e", "missing"})
-			must(t, err)
+			testkit.Must(t, err)
 			if got[0] != nil || got[5] != nil || got[4] == nil || len(got[4].Value) != 0 ||
 				string(got[1].Value) != "2" || string(got[3].Value) != "2" || string(got[2].Value) != "empty key" {
 				t.Errorf("%s: %v", name, got)
@@ -50,8 +51,8 @@ func TestThreeNodes(t *testing.T) {
 	})
 	t.Run("delete skips the missing", func(t *testing.T) {
 		for name, v := range views {
-			must(t, b.Set(t.Context(), "gone", []byte("x")))
-			must(t, v.DeleteMany(t.Context(), []string{"gone", "never there", "gone"}))
+			testkit.Must(t, b.Set(t.Context(), "gone", []byte("x")))
+			testkit.Must(t, v.DeleteMany(t.Context(), []string{"gone", "never there", "gone"}))
 			if there, err := v.Exists(t.Context(), "gone"); err != nil || there {
 				t.Errorf("%s: exists %v, %v", name, there, err)
 			}
@@ -79,7 +80,7 @@ func TestThreeNodes(t *testing.T) {
 			throwGarbage(t, cfg.Listen)
 		}
 		pairs := somePairs(100, "after garbage")
-		must(t, b.SetMany(t.Context(), pairs))
+		testkit.Must(t, b.SetMany(t.Context(), pairs))
 		expect(t, "after garbage", b, pairs)
 	})
 }
@@ -100,7 +101,7 @@ func TestLargeValues(t *testing.T) {
 		most /= 4
 	}
 	pairs[0].Value = bytes.Repeat([]byte{7}, most)
-	must(t, b.SetMany(t.Context(), pairs))
+	testkit.Must(t, b.SetMany(t.Context(), pairs))
 	expect(t, "routed", b, pairs)
 	for i := range c.cfgs {
 		expect(t, "through "+c.cfgs[i].Name, c.through(i, "files"), pairs)
@@ -145,7 +146,7 @@ func bucketStory(t *testing.T, c *testCluster, cl *client.Client) {
 	cfg := c.clientConfig(1)
 	cfg.Through = true
 	for name, cl := range map[string]*client.Client{"routed": cl, "through": c.client(cfg)} {
-		must(t, decided(kv.ErrExists, func() error { return cl.CreateBucket(t.Context(), name) }))
+		testkit.Must(t, decided(kv.ErrExists, func() error { return cl.CreateBucket(t.Context(), name) }))
 		if err := decided(nil, func() error { return cl.CreateBucket(t.Context(), name) }); !errors.Is(err, kv.ErrExists) {
 			t.Errorf("%s: made twice: %v", name, err)
 		}
@@ -157,13 +158,13 @@ func bucketStory(t *testing.T, c *testCluster, cl *client.Client) {
 		}
 		// The same key in another bucket is independent.
 		b, err := cl.Bucket(t.Context(), name)
-		must(t, err)
+		testkit.Must(t, err)
 		if _, found, err := b.Get(t.Context(), "d"); err != nil || found {
 			t.Errorf("%s: a new bucket has a key: %v", name, err)
 		}
 	}
 	names, err := cl.ListBuckets(t.Context())
-	must(t, err)
+	testkit.Must(t, err)
 	if got := strings.Join(names, " "); got != "files routed through" {
 		t.Errorf("buckets: %s", got)
 	}
@@ -193,9 +194,9 @@ func rawRequests(t *testing.T, c *testCluster) {
 			r.q.Parts = []wire.Part{{Shard: 99, Keys: []string{"k"}}}
 		}
 		b, err := n.requests.Serve(t.Context(), wire.MethodParts, r.q.Append(nil))
-		must(t, err)
+		testkit.Must(t, err)
 		a, err := wire.DecodeAnswer(b)
-		must(t, err)
+		testkit.Must(t, err)
 		if got := a.Parts[0]; got.Status != r.want || got.Code != r.code {
 			t.Errorf("%s: status %d, code %d (%s); want %d, %d", r.name, got.Status, got.Code, got.Detail, r.want, r.code)
 		}
@@ -212,7 +213,7 @@ func rawRequests(t *testing.T, c *testCluster) {
 
 func throwGarbage(t *testing.T, addr string) {
 	conn, err := net.Dial("udp", addr)
-	must(t, err)
+	testkit.Must(t, err)
 	defer conn.Close()
 	packet := make([]byte, 1400)
 	for range 2000 {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 )
@@ -24,7 +25,7 @@ func BenchmarkBatch(b *testing.B) {
 		for j := range batches[i] {
 			batches[i][j] = kv.Pair{Key: fmt.Sprintf("key-%d", (i*batch+j)*7919%keys), Value: make([]byte, size)}
 		}
-		must(b, bucket.SetMany(b.Context(), batches[i]))
+		testkit.Must(b, bucket.SetMany(b.Context(), batches[i]))
 	}
 	for _, op := range []struct {
 		name string
@@ -63,15 +64,15 @@ func BenchmarkBackup(b *testing.B) {
 			rand.NewChaCha8([32]byte{byte(i), byte(j)}).Read(value)
 			pairs[j] = kv.Pair{Key: fmt.Sprintf("key-%d-%d", i, j), Value: slices.Clone(value)}
 		}
-		must(b, bucket.SetMany(b.Context(), pairs))
+		testkit.Must(b, bucket.SetMany(b.Context(), pairs))
 	}
 	n := c.nodes[0]
 	ask := func(q *wire.BackupRequest) *wire.BackupAnswer {
 		text, err := n.serve(b.Context(), transport.Identity{}, wire.MethodBackup, q.Append(nil))
-		must(b, err)
+		testkit.Must(b, err)
 		defer n.requests.Release(wire.MethodBackup, text)
 		a, err := wire.DecodeBackupAnswer(text)
-		must(b, err)
+		testkit.Must(b, err)
 		if a.Status != wire.StatusServed {
 			b.Fatal(a.Detail)
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/certtest"
 )
@@ -43,7 +44,7 @@ func (c *testCluster) cert(file string) string { return filepath.Join(c.dir, "ce
 // renew makes the client and all nodes reload the certificate files now, not within a minute.
 func (c *testCluster) renew(cl *client.Client) {
 	c.t.Helper()
-	must(c.t, c.tryRenew(cl))
+	testkit.Must(c.t, c.tryRenew(cl))
 }
 
 func (c *testCluster) tryRenew(cl *client.Client) error {
@@ -64,7 +65,7 @@ type steady struct {
 
 func keepWriting(t *testing.T, b *client.Bucket) *steady {
 	t.Helper()
-	must(t, b.SetMany(t.Context(), somePairs(20, "first"))) // so that the shards have leaders
+	testkit.Must(t, b.SetMany(t.Context(), somePairs(20, "first"))) // so that the shards have leaders
 	ctx, stop := context.WithCancel(t.Context())
 	s := &steady{stop: stop, ended: make(chan error, 1)}
 	go func() {
@@ -99,7 +100,7 @@ func (s *steady) end(t *testing.T) {
 		return ""
 	})
 	s.stop()
-	must(t, <-s.ended)
+	testkit.Must(t, <-s.ended)
 	if s.longest > 45*time.Second {
 		t.Errorf("the longest of %d rounds took %v", s.done.Load(), s.longest)
 	}
@@ -144,7 +145,7 @@ func TestCertificatesEndWhileTheClusterRuns(t *testing.T) {
 		}
 		return ""
 	})
-	must(t, late.Err())
+	testkit.Must(t, late.Err())
 
 	c.certify(ca, time.Hour, ca)
 	eventually(t, 30*time.Second, func() string {
@@ -154,7 +155,7 @@ func TestCertificatesEndWhileTheClusterRuns(t *testing.T) {
 		return ""
 	})
 	_, err := c.client(c.clientConfig()).Bucket(t.Context(), "b")
-	must(t, err)
+	testkit.Must(t, err)
 	writing.end(t)
 }
 
@@ -167,9 +168,9 @@ func TestCAIsChangedWhileTheClusterRuns(t *testing.T) {
 	cl := c.client(c.clientConfig())
 	writing := keepWriting(t, bucket(t, cl, "b"))
 	pair, err := tls.LoadX509KeyPair(c.cert("client.crt"), c.cert("client.key"))
-	must(t, err)
+	testkit.Must(t, err)
 	overHTTP, err := c.nodes[0].Certified(&tls.ConnectionState{PeerCertificates: []*x509.Certificate{pair.Leaf}})
-	must(t, err)
+	testkit.Must(t, err)
 	eventually(t, 5*time.Second, func() string { // the node may not know yet whether there are users
 		if err := overHTTP.Needs(kv.RoleRead, "b"); err != nil {
 			return err.Error()
@@ -196,6 +197,6 @@ func TestCAIsChangedWhileTheClusterRuns(t *testing.T) {
 		t.Errorf("an HTTP client that connected with a certificate of the old CA: got %v, want it refused", err)
 	}
 	_, err = c.client(c.clientConfig()).Bucket(t.Context(), "b")
-	must(t, err)
+	testkit.Must(t, err)
 	writing.end(t)
 }

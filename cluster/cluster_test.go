@@ -12,7 +12,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/freeport"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/pki"
 )
@@ -30,7 +30,7 @@ func freePorts(t testing.TB, n int) (ports []int) {
 	t.Helper()
 	for range n {
 		port, err := freeport.Row(1)
-		must(t, err)
+		testkit.Must(t, err)
 		ports = append(ports, port)
 	}
 	return ports
@@ -41,15 +41,15 @@ func newCluster(t testing.TB, n int, edit func(i int, cfg *Config)) *testCluster
 	t.Helper()
 	c := &testCluster{t: t, dir: t.TempDir(), nodes: make([]*Node, n)}
 	certs := filepath.Join(c.dir, "certs")
-	must(t, pki.NewCA(certs, "test"))
-	must(t, pki.IssueClient(certs, "client"))
+	testkit.Must(t, pki.NewCA(certs, "test"))
+	testkit.Must(t, pki.IssueClient(certs, "client"))
 	var join []string
 	for _, port := range freePorts(t, n) {
 		join = append(join, fmt.Sprintf("127.0.0.1:%d", port))
 	}
 	for i := range n {
 		name := fmt.Sprintf("n%d", i+1)
-		must(t, pki.IssueNode(certs, name, nil))
+		testkit.Must(t, pki.IssueNode(certs, name, nil))
 		cfg := Config{
 			Name: name, DataDir: filepath.Join(c.dir, name), Listen: join[i],
 			CAFile: filepath.Join(certs, "ca.crt"), GossipKeyFile: filepath.Join(certs, "gossip.key"),
@@ -132,7 +132,7 @@ func (c *testCluster) clientConfig(nodes ...int) client.Config {
 	certs := filepath.Join(c.dir, "certs")
 	cfg := client.Config{
 		CAFile: filepath.Join(certs, "ca.crt"), CertFile: filepath.Join(certs, "client.crt"), KeyFile: filepath.Join(certs, "client.key"),
-		Timeout: testtime.Limit,
+		Timeout: testkit.Limit,
 	}
 	for i := range c.cfgs {
 		if len(nodes) == 0 || i == nodes[0] {
@@ -154,7 +154,7 @@ func (c *testCluster) client(cfg client.Config) *client.Client {
 	c.t.Helper()
 	began := time.Now()
 	cl, err := client.Open(c.t.Context(), cfg)
-	for errors.Is(err, kv.ErrUnavailable) && time.Since(began) < testtime.Limit { // the cluster is still being founded
+	for errors.Is(err, kv.ErrUnavailable) && time.Since(began) < testkit.Limit { // the cluster is still being founded
 		cl, err = client.Open(c.t.Context(), cfg)
 	}
 	if err != nil {
@@ -169,7 +169,7 @@ func (c *testCluster) client(cfg client.Config) *client.Client {
 func decided(whenApplied error, change func() error) error {
 	began := time.Now()
 	err := change()
-	for errors.Is(err, kv.ErrUnknown) && time.Since(began) < testtime.Limit {
+	for errors.Is(err, kv.ErrUnknown) && time.Since(began) < testkit.Limit {
 		if err = change(); errors.Is(err, whenApplied) {
 			return nil
 		}
@@ -180,17 +180,10 @@ func decided(whenApplied error, change func() error) error {
 // bucket creates a bucket and opens it.
 func bucket(t testing.TB, cl *client.Client, name string) *client.Bucket {
 	t.Helper()
-	must(t, decided(kv.ErrExists, func() error { return cl.CreateBucket(t.Context(), name) }))
+	testkit.Must(t, decided(kv.ErrExists, func() error { return cl.CreateBucket(t.Context(), name) }))
 	b, err := cl.Bucket(t.Context(), name)
-	must(t, err)
+	testkit.Must(t, err)
 	return b
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // somePairs returns n pairs, whose values contain the round and their number.
@@ -216,7 +209,7 @@ func (c *testCluster) through(i int, name string) *client.Bucket {
 	cfg := c.clientConfig(i)
 	cfg.Through = true
 	b, err := c.client(cfg).Bucket(c.t.Context(), name)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	return b
 }
 
@@ -224,7 +217,7 @@ func (c *testCluster) through(i int, name string) *client.Bucket {
 func expect(t *testing.T, who string, b *client.Bucket, pairs []kv.Pair) {
 	t.Helper()
 	got, err := b.GetMany(t.Context(), keysOf(pairs))
-	must(t, err)
+	testkit.Must(t, err)
 	for i, p := range got {
 		if p == nil || p.Key != pairs[i].Key || string(p.Value) != string(pairs[i].Value) {
 			t.Fatalf("%s: position %d is %v, want %s = %q", who, i, p, pairs[i].Key, pairs[i].Value)
@@ -233,10 +226,10 @@ func expect(t *testing.T, who string, b *client.Bucket, pairs []kv.Pair) {
 }
 
 // eventually waits until ok returns "". within is how long that may take on an idle machine; a busy one
-// gets testtime.Limit more. After that, eventually fails the test with the last result.
+// gets testkit.Limit more. After that, eventually fails the test with the last result.
 func eventually(t testing.TB, within time.Duration, ok func() string) {
 	t.Helper()
-	within += testtime.Limit
+	within += testkit.Limit
 	deadline := time.NewTimer(within)
 	defer deadline.Stop()
 	tick := time.NewTicker(20 * time.Millisecond)

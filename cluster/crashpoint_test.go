@@ -18,6 +18,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -76,16 +77,16 @@ func (c *testCluster) startChild(i int, point string) *child {
 	cfg := c.cfgs[i]
 	cfg.Logger = nil
 	spec, err := json.Marshal(cfg)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	log, err := os.OpenFile(filepath.Join(c.dir, cfg.Name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	defer log.Close() // the child has its own descriptor
 	p := &child{cmd: exec.Command(os.Args[0]), exited: make(chan error, 1)}
 	p.cmd.Env = append(os.Environ(), nodeEnv+"="+string(spec), "MANYKV_CRASH="+point)
 	p.cmd.Stdout, p.cmd.Stderr = log, log
 	_, err = p.cmd.StdinPipe() // the pipe stays open while this process runs
-	must(c.t, err)
-	must(c.t, p.cmd.Start())
+	testkit.Must(c.t, err)
+	testkit.Must(c.t, p.cmd.Start())
 	go func() { p.exited <- p.cmd.Wait() }()
 	return p
 }
@@ -276,7 +277,7 @@ func TestDropCrashPoints(t *testing.T) {
 	for round, point := range []string{"cluster.drop.recorded", "cluster.drop.store", "cluster.drop.log"} {
 		t.Run(point, func(t *testing.T) {
 			pairs := somePairs(200, fmt.Sprintf("round %d", round))
-			must(t, b.SetMany(t.Context(), pairs))
+			testkit.Must(t, b.SetMany(t.Context(), pairs))
 			p.kill()
 			p = c.startChild(2, point)
 			retryUntilDone(t, func() error { return cl.RemoveNode(t.Context(), "n3") })

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -20,7 +20,7 @@ func TestACopyOfANodeDoesNotStart(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
 	b, pairs := bucket(t, c.client(c.clientConfig()), "b"), somePairs(10, "first")
-	must(t, b.SetMany(t.Context(), pairs))
+	testkit.Must(t, b.SetMany(t.Context(), pairs))
 	c.stop(0)
 	cfg := c.copyDir(0)
 	c.start(0)
@@ -35,7 +35,7 @@ func (c *testCluster) copyDir(i int) Config {
 	c.t.Helper()
 	cfg := c.cfgs[i]
 	cfg.DataDir = c.t.TempDir()
-	must(c.t, os.CopyFS(cfg.DataDir, os.DirFS(c.cfgs[i].DataDir)))
+	testkit.Must(c.t, os.CopyFS(cfg.DataDir, os.DirFS(c.cfgs[i].DataDir)))
 	return cfg
 }
 
@@ -64,7 +64,7 @@ func TestOnlyOneCopyOfADirectoryRuns(t *testing.T) {
 
 	clone.Advertise, clone.Listen = clone.Listen, fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])
 	wantText(t, failure(t, clone), "this data directory is") // a copy, or out of date if n3 answers late
-	must(t, c.nodes[2].Err())
+	testkit.Must(t, c.nodes[2].Err())
 
 	c.stopAll()
 	c.start(1)
@@ -94,27 +94,27 @@ func TestACloneOfARunningNodeIsRefused(t *testing.T) {
 
 	cfg.Advertise, cfg.Listen = cfg.Listen, fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])
 	clone, err := openParts(cfg) // it does not look for its original itself
-	must(t, err)
-	defer func() { must(t, clone.Close(t.Context())) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, clone.Close(t.Context())) }()
 	b, err := os.ReadFile(original.dir.Path("processes.json"))
-	must(t, err)
-	must(t, os.WriteFile(clone.dir.Path("processes.json"), b, 0o600))
+	testkit.Must(t, err)
+	testkit.Must(t, os.WriteFile(clone.dir.Path("processes.json"), b, 0o600))
 	clone.processes, err = clone.dir.StartProcess(math.MaxUint32, clone.failDisk) // the original never gets ahead
-	must(t, err)
+	testkit.Must(t, err)
 	clone.member = clone.newMember()
 	close(clone.opened)
 	if l, last := clone.processes.Lineage(0), c.nodes[0].processes.Accepted(original.self.Server); !l.Includes(last) {
 		t.Fatalf("the clone's lineage %v does not include %v", l, last)
 	}
 
-	ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Limit)
 	defer cancel()
 	wantText(t, fmt.Sprint(clone.member.Announce(ctx)), "refused by node n1", "this data directory is a copy")
 	if got := c.nodes[0].processes.Accepted(original.self.Server); got.ID != original.processes.ID() {
 		t.Errorf("n1 has accepted %+v, want the original", got)
 	}
 	bucket(t, c.client(c.clientConfig()), "b") // needs the original
-	must(t, original.Err())
+	testkit.Must(t, original.Err())
 }
 
 // TestARestoredSnapshotIsRefused: the snapshot is from the node's last run, so only its journal is behind.
@@ -126,12 +126,12 @@ func TestARestoredSnapshotIsRefused(t *testing.T) {
 	c.start(1)
 	const processes = "processes.json"
 	b, err := os.ReadFile(filepath.Join(c.cfgs[1].DataDir, processes))
-	must(t, err)
-	must(t, os.WriteFile(filepath.Join(snapshot.DataDir, processes), b, 0o600))
+	testkit.Must(t, err)
+	testkit.Must(t, os.WriteFile(filepath.Join(snapshot.DataDir, processes), b, 0o600))
 	bucket(t, c.client(c.clientConfig()), "b") // needs n2's journal
 	written := c.nodes[1].logs.LastRecord()
 	eventually(t, 5*time.Second, func() string {
-		must(t, c.nodes[0].processes.Save())
+		testkit.Must(t, c.nodes[0].processes.Save())
 		if got := c.nodes[0].processes.Saved(c.nodes[1].self.Server).Record; got < written {
 			return fmt.Sprintf("n1 knows record %d of n2, want %d", got, written)
 		}
@@ -167,8 +167,8 @@ func TestACopyFromBeforeJoiningEnds(t *testing.T) {
 	cfg := c.cfgs[second]
 	cfg.DataDir = t.TempDir()
 	identity, err := os.ReadFile(filepath.Join(c.cfgs[second].DataDir, "identity.json"))
-	must(t, err)
-	must(t, os.WriteFile(filepath.Join(cfg.DataDir, "identity.json"), identity, 0o600))
+	testkit.Must(t, err)
+	testkit.Must(t, os.WriteFile(filepath.Join(cfg.DataDir, "identity.json"), identity, 0o600))
 	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.cfgs[second].Listen) })
 	c.placed(time.Minute, "n1", "n2")
 

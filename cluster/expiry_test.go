@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -22,9 +23,9 @@ func TestPairsEnd(t *testing.T) {
 	const ttl = 2500 * time.Millisecond
 	for i, v := range views {
 		began := time.Now()
-		must(t, v.Expiring(ttl).SetMany(t.Context(), pairs))
+		testkit.Must(t, v.Expiring(ttl).SetMany(t.Context(), pairs))
 		items, err := v.Items(t.Context(), keysOf(pairs))
-		must(t, err)
+		testkit.Must(t, err)
 		busy := time.Since(began) >= ttl // on a busy machine, the pairs may have expired
 		for j, item := range items {
 			if item == nil && busy {
@@ -46,7 +47,7 @@ func TestPairsEnd(t *testing.T) {
 			reader := views[(i+1)%len(views)]
 			asked := time.Since(began)
 			there, err := reader.ExistsMany(t.Context(), keysOf(pairs))
-			must(t, err)
+			testkit.Must(t, err)
 			left := 0
 			for _, exists := range there {
 				if exists {
@@ -76,17 +77,17 @@ func TestChange(t *testing.T) {
 	c := startCluster(t, 3)
 	cl := c.client(c.clientConfig())
 	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })
-	must(t, decided(kv.ErrExists, func() error {
+	testkit.Must(t, decided(kv.ErrExists, func() error {
 		return cl.CreateBucketWith(t.Context(), "tagged", kv.BucketOptions{HashTags: true})
 	}))
 	b, err := cl.Bucket(t.Context(), "tagged")
-	must(t, err)
+	testkit.Must(t, err)
 	for i, v := range []*client.Bucket{b, c.through(0, "tagged")} {
 		name, mail := fmt.Sprintf("{user%d}:name", i), fmt.Sprintf("{user%d}:mail", i)
 		at, err := v.Change(t.Context(),
 			kv.Change{Key: name, Check: true, Do: kv.ChangeSet, Value: []byte("Ann")},
 			kv.Change{Key: mail, Do: kv.ChangeSet, Value: []byte("ann@example.org"), TTL: time.Hour})
-		must(t, err)
+		testkit.Must(t, err)
 		_, err = v.Change(t.Context(),
 			kv.Change{Key: mail, Do: kv.ChangeDelete},
 			kv.Change{Key: name, Check: true, Version: at + 1})
@@ -94,7 +95,7 @@ func TestChange(t *testing.T) {
 			t.Errorf("a change with a wrong version: %v", err)
 		}
 		items, err := v.Items(t.Context(), []string{name, mail, "none"})
-		must(t, err)
+		testkit.Must(t, err)
 		if items[0].Version != at || items[0].TTL != 0 || items[1].Version != at || items[1].TTL > time.Hour || items[1].TTL < time.Minute || items[2] != nil {
 			t.Errorf("the items are %+v, %+v, %+v, want two of version %d", items[0], items[1], items[2], at)
 		}
@@ -104,9 +105,9 @@ func TestChange(t *testing.T) {
 		large := make([]byte, 3<<20)
 		large[len(large)-1] = 1
 		_, err = v.Change(t.Context(), kv.Change{Key: name, Check: true, Version: at, Do: kv.ChangeSet, Value: large, TTL: time.Hour})
-		must(t, err)
+		testkit.Must(t, err)
 		items, err = v.Items(t.Context(), []string{name})
-		must(t, err)
+		testkit.Must(t, err)
 		if string(items[0].Value) != string(large) || items[0].TTL == 0 {
 			t.Errorf("a value of %d bytes with %v to live, want %d bytes", len(items[0].Value), items[0].TTL, len(large))
 		}
@@ -128,9 +129,9 @@ func testChangeMany(t *testing.T, b *client.Bucket) {
 		keys = append(keys, fmt.Sprintf("key %d", i))
 		changes = append(changes, kv.Change{Key: keys[i], Do: kv.ChangeSet, Value: []byte(keys[i]), TTL: time.Duration(i) * time.Hour})
 	}
-	must(t, b.ChangeMany(t.Context(), changes))
+	testkit.Must(t, b.ChangeMany(t.Context(), changes))
 	items, err := b.Items(t.Context(), append(keys, "large", "gone"))
-	must(t, err)
+	testkit.Must(t, err)
 	for i := range keys {
 		if it, ttl := items[i], time.Duration(i)*time.Hour; it == nil || string(it.Value) != keys[i] || it.TTL > ttl || it.TTL < ttl-time.Minute {
 			t.Errorf("%s is %+v, want one that lasts %v", keys[i], it, ttl)
@@ -154,7 +155,7 @@ func TestItemsAtTheLimitOfAnAnswer(t *testing.T) {
 	cfg := c.clientConfig()
 	cfg.Limits.AnswerBytes = 40
 	b := bucket(t, c.client(cfg), "files")
-	must(t, b.SetMany(t.Context(), []kv.Pair{{Key: "a", Value: make([]byte, 20)}, {Key: "b", Value: make([]byte, 1)}}))
+	testkit.Must(t, b.SetMany(t.Context(), []kv.Pair{{Key: "a", Value: make([]byte, 20)}, {Key: "b", Value: make([]byte, 1)}}))
 	if _, err := b.Items(t.Context(), []string{"a", "a"}); err != nil {
 		t.Errorf("40 bytes: %v", err)
 	}

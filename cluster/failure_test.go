@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // After a failed write Close must not wait for goroutines that may be blocked by the disk.
@@ -26,10 +28,10 @@ func TestCloseAfterAFailedWrite(t *testing.T) {
 	if err := n.Err(); !errors.Is(err, broken) {
 		t.Errorf("the node stopped because of %v, want %v", err, broken)
 	}
-	must(t, n.Close(t.Context()))
+	testkit.Must(t, n.Close(t.Context()))
 	close(hung) // a real process would have ended; here the test cleans up
 	n.control.Wait()
-	must(t, n.closeAll())
+	testkit.Must(t, n.closeAll())
 }
 
 func TestAWriteFailsDuringClose(t *testing.T) {

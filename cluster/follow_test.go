@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/watch"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -22,7 +22,7 @@ func TestFollow(t *testing.T) {
 	cl := c.client(c.clientConfig())
 	b := bucket(t, cl, "files")
 	id, err := c.nodes[0].Coordinator().OpenBucket(t.Context(), "files")
-	must(t, err)
+	testkit.Must(t, err)
 	var mu sync.Mutex
 	keys, missed, shards, valued := make(map[string]bool), 0, 0, false
 	ended := make(chan error, 1)
@@ -61,8 +61,8 @@ func TestFollow(t *testing.T) {
 		for i := range pairs {
 			pairs[i].Key = round + pairs[i].Key
 		}
-		must(t, b.SetMany(t.Context(), pairs))
-		must(t, b.Delete(t.Context(), pairs[0].Key))
+		testkit.Must(t, b.SetMany(t.Context(), pairs))
+		testkit.Must(t, b.Delete(t.Context(), pairs[0].Key))
 		for _, p := range pairs[1:] {
 			want[p.Key] = true
 		}
@@ -75,13 +75,13 @@ func TestFollow(t *testing.T) {
 	c.start(2)
 	write("and back")
 	same("with the node", want)
-	must(t, decided(kv.ErrNoSuchStore, func() error { return cl.DeleteBucket(t.Context(), "files") }))
+	testkit.Must(t, decided(kv.ErrNoSuchStore, func() error { return cl.DeleteBucket(t.Context(), "files") }))
 	select {
 	case err := <-ended:
 		if !errors.Is(err, kv.ErrNoSuchStore) {
 			t.Errorf("after the bucket was deleted: %v", err)
 		}
-	case <-time.After(testtime.Limit):
+	case <-time.After(testkit.Limit):
 		t.Error("nobody is told that the bucket was deleted")
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -40,7 +41,7 @@ func mountSmall(t *testing.T, bytes int64) (dir string) {
 	if err := syscall.Mount("manykv-test", dir, "tmpfs", 0, fmt.Sprint("size=", bytes)); err != nil {
 		t.Skipf("cannot mount a small file system: %v", err)
 	}
-	t.Cleanup(func() { must(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
+	t.Cleanup(func() { testkit.Must(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
 	return dir
 }
 
@@ -162,7 +163,7 @@ func (f *filler) expireMany() {
 func (f *filler) deleteHalf() {
 	f.t.Helper()
 	_, err := f.bucket.DeletePrefix(f.t.Context(), "0/")
-	must(f.t, err)
+	testkit.Must(f.t, err)
 	f.stored = slices.DeleteFunc(f.stored, func(key string) bool {
 		if strings.HasPrefix(key, "0/") {
 			f.absent = append(f.absent, key)
@@ -176,7 +177,7 @@ func (f *filler) verify() {
 	f.t.Helper()
 	for some := range slices.Chunk(f.stored, 500) {
 		pairs, err := f.bucket.GetMany(f.t.Context(), some)
-		must(f.t, err)
+		testkit.Must(f.t, err)
 		for i, p := range pairs {
 			if p == nil || !bytes.Equal(p.Value, fillValue(some[i])) {
 				f.t.Fatalf("the acknowledged key %s is missing or wrong", some[i])
@@ -185,7 +186,7 @@ func (f *filler) verify() {
 	}
 	for some := range slices.Chunk(f.absent, 500) {
 		pairs, err := f.bucket.GetMany(f.t.Context(), some)
-		must(f.t, err)
+		testkit.Must(f.t, err)
 		if i := slices.IndexFunc(pairs, func(p *kv.Pair) bool { return p != nil }); i >= 0 {
 			f.t.Fatalf("%s exists, but was deleted or not applied", some[i])
 		}
@@ -196,7 +197,7 @@ func (f *filler) verify() {
 func (c *testCluster) awaitDisk(i int, want string, is func(coordinator.DiskStatus) bool) {
 	c.t.Helper()
 	eventually(c.t, time.Minute, func() string {
-		must(c.t, c.nodes[i].Err())
+		testkit.Must(c.t, c.nodes[i].Err())
 		if s := c.nodes[i].disk.Status(); !is(s) {
 			return fmt.Sprintf("the disk of n%d is %+v, want %s", i+1, s, want)
 		}
@@ -239,14 +240,14 @@ func (c *testCluster) awaitNoneExhausted() {
 func (c *testCluster) occupy(i int) (file string) {
 	file = filepath.Join(filepath.Dir(c.cfgs[i].DataDir), "other")
 	usage, err := diskspace.Of(filepath.Dir(file))
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE, 0o600)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	defer f.Close()
 	info, err := f.Stat()
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	if usage.Free > 0 {
-		must(c.t, syscall.Fallocate(int(f.Fd()), 0, info.Size(), usage.Free))
+		testkit.Must(c.t, syscall.Fallocate(int(f.Fd()), 0, info.Size(), usage.Free))
 	}
 	return file
 }
@@ -271,13 +272,13 @@ func TestAllDisksFill(t *testing.T) {
 	}
 	f.bucket = direct
 	c.awaitNoneExhausted()
-	must(t, f.bucket.ChangeMany(t.Context(), []kv.Change{{Key: f.stored[0], Do: kv.ChangeTTL, TTL: time.Hour}}))
+	testkit.Must(t, f.bucket.ChangeMany(t.Context(), []kv.Change{{Key: f.stored[0], Do: kv.ChangeTTL, TTL: time.Hour}}))
 	f.expireMany()
 	f.verify()
 
 	f.deleteHalf()
 	c.awaitRoom(full * 4 / 10)
-	must(t, f.fill(full*6/10))
+	testkit.Must(t, f.fill(full*6/10))
 	c.stopAll()
 	c.startAll()
 	f.verify()
@@ -296,7 +297,7 @@ func TestANewNodeRelievesFullDisks(t *testing.T) {
 	full := f.bytes()
 	c.start(3)
 	c.awaitRoom(full / 6)
-	must(t, f.fill(full*11/10))
+	testkit.Must(t, f.fill(full*11/10))
 	f.verify()
 }
 
@@ -306,12 +307,12 @@ func TestOneDiskFills(t *testing.T) {
 	c := smallDisks(t, 1, 2, 2)
 	c.startAll()
 	f := &filler{t: t, bucket: bucket(t, c.client(c.clientConfig()), "b")}
-	must(t, f.fill(*diskMiB<<20*5/4))
+	testkit.Must(t, f.fill(*diskMiB<<20*5/4))
 	c.awaitDisk(0, "full", func(s coordinator.DiskStatus) bool { return s.State.Full() })
 	f.verify()
 
 	dir := filepath.Dir(c.cfgs[0].DataDir)
-	must(t, syscall.Mount("manykv-test", dir, "tmpfs", syscall.MS_REMOUNT, fmt.Sprintf("size=%dm", 2**diskMiB)))
+	testkit.Must(t, syscall.Mount("manykv-test", dir, "tmpfs", syscall.MS_REMOUNT, fmt.Sprintf("size=%dm", 2**diskMiB)))
 	c.stop(1) // so that writes need n1 to catch up
 	eventually(t, time.Minute, func() string {
 		if err := f.write(); err != nil {
@@ -327,7 +328,7 @@ func TestAnotherProgramFillsAllDisks(t *testing.T) {
 	c := smallDisks(t, 1, 1, 1)
 	c.startAll()
 	f := &filler{t: t, bucket: bucket(t, c.client(c.clientConfig()), "b")}
-	must(t, f.fill(*diskMiB<<20*4/10))
+	testkit.Must(t, f.fill(*diskMiB<<20*4/10))
 	for i := range c.nodes {
 		c.awaitDisk(i, "a whole reserve", func(s coordinator.DiskStatus) bool { return s.Reserve == *diskMiB<<20/16 })
 	}
@@ -338,11 +339,11 @@ func TestAnotherProgramFillsAllDisks(t *testing.T) {
 
 	// Without its reserve, a node says why it cannot start.
 	reserve := filepath.Join(c.cfgs[0].DataDir, datadir.ReserveFile)
-	must(t, os.Rename(reserve, reserve+".away"))
+	testkit.Must(t, os.Rename(reserve, reserve+".away"))
 	if _, err := Open(c.cfgs[0]); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("a start without any space: %v, want %v", err, syscall.ENOSPC)
 	}
-	must(t, os.Rename(reserve+".away", reserve))
+	testkit.Must(t, os.Rename(reserve+".away", reserve))
 
 	c.startAll()
 	if err := f.fill(2 * f.bytes()); !errors.Is(err, kv.ErrNoSpace) {
@@ -352,6 +353,6 @@ func TestAnotherProgramFillsAllDisks(t *testing.T) {
 	before := f.bytes()
 	f.deleteHalf()
 	c.awaitRoom(before / 5)
-	must(t, f.write())
+	testkit.Must(t, f.write())
 	f.verify()
 }

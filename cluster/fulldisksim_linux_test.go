@@ -20,7 +20,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/diskspace"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -42,7 +42,7 @@ const (
 // nodes restart, are killed, lose their network or a part of their disk. Then keys are deleted, among more faults.
 // No node may stop. Each must end with all acknowledged writes, and must have freed the space of the deleted keys.
 func TestSimFullDisks(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	sim.Run(t, 1, nil, func(t *testing.T, s *sim.Seed) {
 		rng := s.Source("faults")
 		var sizes []int64
@@ -66,7 +66,7 @@ func TestSimFullDisks(t *testing.T) {
 
 // The smallest disk is exhausted long before the others are full. The deletions follow entries that it has no room for.
 func TestAnExhaustedNodeRecoversAfterDeletions(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	sim.Run(t, 1, nil, func(t *testing.T, s *sim.Seed) {
 		const small, large = MinDiskReserveBytes + simRoom/2, MinDiskReserveBytes + simRoom + 8<<20
 		inSimDisks(t, s, 2, []int64{small, large, large}, func(x *diskSim) {
@@ -85,7 +85,7 @@ func TestAnExhaustedNodeRecoversAfterDeletions(t *testing.T) {
 
 // A follower without room refuses each snapshot, and one that is cut off never asks for the rest of its own.
 func TestFollowersDoNotKeepOthersFromFreeingSpace(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	for name, hinder := range map[string]func(x *diskSim){
 		"exhausted": func(x *diskSim) {
 			x.occupy(x.nodes[0], simRoom+16<<20)
@@ -302,11 +302,11 @@ func (x *diskSim) occupy(d *simDisk, bytes int64) {
 	file := filepath.Join(d.dir, "other")
 	synctest.Wait()
 	usage, err := diskspace.Of(d.dir)
-	must(x.t, err)
+	testkit.Must(x.t, err)
 	if _, err := os.Stat(file); err != nil && !x.deleting {
 		x.occupied = max(x.occupied, bytes)
 		x.s.Note("another program takes %d of the %d free bytes of %s", bytes, usage.Free, d.name)
-		must(x.t, os.WriteFile(file, make([]byte, min(bytes, usage.Free)), 0o600))
+		testkit.Must(x.t, os.WriteFile(file, make([]byte, min(bytes, usage.Free)), 0o600))
 		time.Sleep(time.Second)
 	}
 }
@@ -331,7 +331,7 @@ func (x *diskSim) awaitRecovery() {
 	for _, d := range x.nodes {
 		for _, key := range x.keys {
 			r := d.node.Load().replicas.Get(x.m.ShardOfKey(1, key))
-			must(x.t, r.Data().Get(1, []string{key}, func(_ int, p fsm.Pair) error {
+			testkit.Must(x.t, r.Data().Get(1, []string{key}, func(_ int, p fsm.Pair) error {
 				if sum, exists := x.sums[key]; exists != p.Found() || exists && sum != crc32.ChecksumIEEE(p.Value) {
 					return fmt.Errorf("%s has the wrong value of %s; found: %t", d.name, key, p.Found())
 				}
@@ -381,7 +381,7 @@ func (x *diskSim) fullOfGarbage() string {
 		n := d.node.Load()
 		var got int64
 		tables, err := filepath.Glob(filepath.Join(n.dir.Path(datadir.StoreDir), "*.sst"))
-		must(x.t, err)
+		testkit.Must(x.t, err)
 		for _, table := range tables {
 			if info, err := os.Stat(table); err == nil { // it may just have been removed
 				got += info.Size()

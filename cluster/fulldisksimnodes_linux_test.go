@@ -28,6 +28,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -63,14 +64,14 @@ func newSimDisks(t *testing.T, shards int, sizes []int64) *simDisks {
 	for i, size := range sizes {
 		d := &simDisk{c: c, name: sharding.NodeID(fmt.Sprint("n", i+1)), dir: mountSmall(t, size)}
 		dir, err := datadir.Open(filepath.Join(d.dir, "data"), d.name)
-		must(t, err)
+		testkit.Must(t, err)
 		c.first.Nodes = append(c.first.Nodes, sharding.Node{ID: d.name, Storage: dir.Identity().Storage, Addr: string(d.name) + ":1"})
-		must(t, dir.Close())
+		testkit.Must(t, dir.Close())
 		c.nodes = append(c.nodes, d)
 	}
 	var err error
 	c.m, err = c.first.FirstMap()
-	must(t, err)
+	testkit.Must(t, err)
 	return c
 }
 
@@ -90,7 +91,7 @@ func (d *simDisk) start() {
 		Logger: testLogger(t, string(d.name)),
 	}
 	cfg, err := explicit.withDefaults()
-	must(t, err)
+	testkit.Must(t, err)
 	cfg.Logger = slog.New(fatalLog{cfg.Logger.Handler(), t})
 	n := &Node{cfg: cfg, explicit: explicit, broken: signal.NewFlag(), writes: memory.Budget{Most: cfg.RequestBytes}}
 	n.self.Name = d.name
@@ -101,7 +102,7 @@ func (d *simDisk) start() {
 	}
 	d.node.Store(n)
 	n.keepDisk()
-	must(t, n.replicas.OpenPlaced(d.c.m))
+	testkit.Must(t, n.replicas.OpenPlaced(d.c.m))
 	n.background(n.replicas.Sweep, func(ctx context.Context) {
 		for range wait.Every(ctx, controlTick) {
 			if err := n.maintain(); err != nil && ctx.Err() == nil {
@@ -188,9 +189,9 @@ func (d *simDisk) kill() {
 	defer d.cut.Store(false)
 	data, saved := filepath.Join(d.dir, "data"), t.TempDir()
 	synctest.Wait() // nothing is being written now
-	must(t, os.CopyFS(saved, os.DirFS(data)))
+	testkit.Must(t, os.CopyFS(saved, os.DirFS(data)))
 	d.stop()
-	must(t, errors.Join(os.RemoveAll(data), os.CopyFS(data, os.DirFS(saved)), os.RemoveAll(saved)))
+	testkit.Must(t, errors.Join(os.RemoveAll(data), os.CopyFS(data, os.DirFS(saved)), os.RemoveAll(saved)))
 }
 
 // reach returns a node for a message, or nil if none arrives there.

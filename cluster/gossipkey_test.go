@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport/certtest"
 	"github.com/manykv/manykv/transport/pki"
 )
@@ -20,7 +21,7 @@ func TestANodeWithAnotherGossipKeySaysSo(t *testing.T) {
 	c := newCluster(t, 2, func(i int, cfg *Config) {
 		if i == 1 {
 			other := filepath.Join(t.TempDir(), "other")
-			must(t, pki.NewGossipKey(other))
+			testkit.Must(t, pki.NewGossipKey(other))
 			cfg.GossipKeyFile, cfg.Logger = filepath.Join(other, "gossip.key"), log.logger()
 		}
 	})
@@ -40,19 +41,19 @@ func TestGossipKeyIsChanged(t *testing.T) {
 	bucket(t, c.client(c.clientConfig()), "b")
 	file := c.cert("gossip.key")
 	old, err := os.ReadFile(file)
-	must(t, err)
+	testkit.Must(t, err)
 	dir := t.TempDir()
-	must(t, pki.NewGossipKey(dir))
+	testkit.Must(t, pki.NewGossipKey(dir))
 	next, err := os.ReadFile(filepath.Join(dir, "gossip.key"))
-	must(t, err)
+	testkit.Must(t, err)
 	for step, text := range []string{string(old) + string(next), string(next) + string(old), string(next)} {
 		certtest.Replace(t, map[string]string{file: text})
 		for _, renewed := range c.nodes {
-			must(t, renewed.RenewCertificates())
+			testkit.Must(t, renewed.RenewCertificates())
 			for i, n := range c.nodes {
 				peer := c.nodes[1-i]
 				addr, err := net.ResolveUDPAddr("udp", peer.cfg.Listen)
-				must(t, err)
+				testkit.Must(t, err)
 				list := n.gossip.List()
 				eventually(t, 5*time.Second, func() string { // a busy machine answers some pings too late
 					_, err := list.Ping(string(peer.self.Name), addr)

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -19,7 +19,7 @@ func hashChange(key string, size int) kv.Change {
 func clusterAt(t *testing.T, version int) (*testCluster, *client.Client) {
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.ClusterVersion = version })
 	c.startAll()
-	eventually(t, testtime.Limit, func() string { return c.versions(version) })
+	eventually(t, testkit.Limit, func() string { return c.versions(version) })
 	return c, c.client(c.clientConfig())
 }
 
@@ -44,25 +44,25 @@ func TestHashesNeedTheirFormatVersion(t *testing.T) {
 func TestScansHaveTheType(t *testing.T) {
 	t.Parallel()
 	c, cl := clusterAt(t, kv.HashesVersion)
-	ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Limit)
 	defer cancel()
 	b := bucket(t, cl, "files")
 	before, err := cl.Nodes(ctx)
-	must(t, err)
+	testkit.Must(t, err)
 	_, err = cl.SplitShard(ctx, before.Groups[0].Shard)
-	must(t, err)
+	testkit.Must(t, err)
 	var changes []kv.Change
 	for _, p := range somePairs(200, "") {
 		changes = append(changes, hashChange(p.Key, 1))
 	}
-	must(t, b.ChangeMany(ctx, changes))
+	testkit.Must(t, b.ChangeMany(ctx, changes))
 	hashes := 0
 	for _, g := range before.Groups {
 		scan, err := cl.ScanShardOf(ctx, before, g.Shard)
-		must(t, err)
+		testkit.Must(t, err)
 		for more := true; more; {
 			page, err := scan.Next(ctx, 1<<20)
-			must(t, err)
+			testkit.Must(t, err)
 			for _, p := range page {
 				if p.Type == kv.TypeHash && p.Expires.IsZero() {
 					hashes++

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // ready waits until a node is ready.
@@ -61,7 +63,7 @@ func TestANodeIsReadyOnceItHasCaughtUp(t *testing.T) {
 	// A ready node stays ready if one shard has no leader, since it serves the others.
 	const shard = 1
 	for _, n := range c.nodes[:2] {
-		must(t, n.replica(shard).Close())
+		testkit.Must(t, n.replica(shard).Close())
 	}
 	eventually(t, 10*time.Second, func() string {
 		if leader := c.nodes[2].replica(shard).Leader(); leader != "" {
@@ -80,7 +82,7 @@ func TestANodeIsReadyOnceItHasCaughtUp(t *testing.T) {
 		return ""
 	})
 	for _, n := range c.nodes[:2] {
-		must(t, n.replica(shard).Open())
+		testkit.Must(t, n.replica(shard).Open())
 	}
 	c.ready(2)
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/gossip"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestEveryNodeKnowsTheLoadOfAll also checks a node that starts later. Gossip may be lost, so each part begins again if
@@ -18,7 +19,7 @@ func TestEveryNodeKnowsTheLoadOfAll(t *testing.T) {
 	written := func() uint64 { return uint64(c.sum(t, "manykv_request_keys_total", "operation=set-many")) }
 	eventually(t, time.Minute, func() string {
 		before, knew := written(), c.knownWrites()
-		must(t, b.SetMany(t.Context(), somePairs(300, "first")))
+		testkit.Must(t, b.SetMany(t.Context(), somePairs(300, "first")))
 		return afterGossip(func() string {
 			want := written() - before // attempts that timed out count later
 			for i, now := range c.knownWrites() {

@@ -14,7 +14,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -37,7 +37,7 @@ func (c *testCluster) releasedClient(i int) *coordinator.Coordinator {
 			return m, err
 		},
 	})
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	return co
 }
 
@@ -53,15 +53,15 @@ func TestMoreShardsThanLanes(t *testing.T) {
 		t.Fatalf("%d shards on %d lanes, want 24 on 6", len(m.Groups), m.LaneCount())
 	}
 	id, err := c.nodes[0].coord.OpenBucket(t.Context(), "b")
-	must(t, err)
+	testkit.Must(t, err)
 	released := c.releasedClient(0)
 	session := released.NewSessions()
 
 	pairs := somePairs(3000, "first")
 	pairs[7].Value = make([]byte, 1<<20) // several commands
-	must(t, b.SetMany(t.Context(), pairs))
+	testkit.Must(t, b.SetMany(t.Context(), pairs))
 	got, err := released.GetMany(t.Context(), id, keysOf(pairs))
-	must(t, err)
+	testkit.Must(t, err)
 	for i, p := range got {
 		if p == nil || string(p.Value) != string(pairs[i].Value) {
 			t.Fatalf("a released client reads %.40v for %s", p, pairs[i].Key)
@@ -69,7 +69,7 @@ func TestMoreShardsThanLanes(t *testing.T) {
 	}
 	pairs = somePairs(3000, "second")
 	pairs[8].Value = make([]byte, 1<<20)
-	must(t, session.SetMany(t.Context(), id, pairs))
+	testkit.Must(t, session.SetMany(t.Context(), id, pairs))
 	expect(t, "a new client", b, pairs)
 	expect(t, "a client through a node", c.through(1, "b"), pairs)
 
@@ -84,7 +84,7 @@ func TestMoreShardsThanLanes(t *testing.T) {
 	watchLanes(t, id, released.Watch, session)
 	watchLanes(t, id, through.Watch, session)
 	scanned, err := c.scanLanes(t.Context(), released, id)
-	must(t, err)
+	testkit.Must(t, err)
 	if len(scanned) != len(pairs) {
 		t.Errorf("scans of all lanes have %d pairs, want %d", len(scanned), len(pairs))
 	}
@@ -116,7 +116,7 @@ func listLanes(t *testing.T, released *coordinator.Coordinator, bucket uint64) (
 	t.Helper()
 	for cursor := uint64(0); ; {
 		page, next, err := released.List(t.Context(), bucket, cursor)
-		must(t, err)
+		testkit.Must(t, err)
 		if keys = append(keys, page...); next == 0 {
 			slices.Sort(keys)
 			return keys
@@ -130,27 +130,27 @@ func listLanes(t *testing.T, released *coordinator.Coordinator, bucket uint64) (
 func watchLanes(t *testing.T, bucket uint64, begin func(context.Context, watch.Options) (*watch.Watcher, error), session *coordinator.Sessions) {
 	t.Helper()
 	const keys = 200
-	ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Limit)
 	defer cancel()
 	o := watch.Options{Bucket: bucket, Prefix: "key-"}
 	w, err := begin(ctx, o)
-	must(t, err)
-	must(t, w.Begin(ctx))
+	testkit.Must(t, err)
+	testkit.Must(t, w.Begin(ctx))
 	for round := range 6 {
 		if round%2 == 1 { // the watch resumes after the changes
 			o.Token = w.Token()
 			w.Close()
 		}
-		must(t, session.SetMany(ctx, bucket, somePairs(keys, fmt.Sprint(round))))
-		must(t, session.SetMany(ctx, bucket, somePairs(keys, fmt.Sprint(round, " again"))))
+		testkit.Must(t, session.SetMany(ctx, bucket, somePairs(keys, fmt.Sprint(round))))
+		testkit.Must(t, session.SetMany(ctx, bucket, somePairs(keys, fmt.Sprint(round, " again"))))
 		if round%2 == 1 {
 			w, err = begin(ctx, o)
-			must(t, err)
+			testkit.Must(t, err)
 		}
 		seen := make(map[string]int)
 		for n := 0; n < 2*keys; {
 			events, gone, err := w.Next(ctx)
-			must(t, err)
+			testkit.Must(t, err)
 			for i := range events {
 				e := &events[i]
 				want := []string{fmt.Sprint(round, " of"), fmt.Sprint(round, " again of")}[min(seen[e.Key], 1)]
@@ -214,7 +214,7 @@ func TestClientsWhileShardsSplit(t *testing.T) {
 	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })
 	_, id := b.ID()
 	released, own := c.releasedClient(0), c.nodes[1].Coordinator()
-	must(t, b.SetMany(t.Context(), somePairs(keys, "steady")))
+	testkit.Must(t, b.SetMany(t.Context(), somePairs(keys, "steady")))
 
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()

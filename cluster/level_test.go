@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -25,7 +26,7 @@ func levelClients(t *testing.T, c *testCluster, level kv.Level) map[string]*clie
 		}
 		var err error
 		buckets[name], err = cl.Bucket(t.Context(), "files")
-		must(t, err)
+		testkit.Must(t, err)
 	}
 	return buckets
 }
@@ -38,14 +39,14 @@ func TestStaleReads(t *testing.T) {
 	keys := []string{"a", "b", "c", "none"}
 	began := time.Now()
 	for _, key := range keys[:3] {
-		must(t, buckets["client"].Expiring(time.Hour).Set(t.Context(), key, []byte(key)))
+		testkit.Must(t, buckets["client"].Expiring(time.Hour).Set(t.Context(), key, []byte(key)))
 	}
 	written := time.Now()
 	read := func(b *client.Bucket) (asked time.Time, age time.Duration) {
 		t.Helper()
 		asked = time.Now()
 		pairs, age, err := b.GetManyAge(t.Context(), keys)
-		must(t, err)
+		testkit.Must(t, err)
 		for i, key := range keys[:3] {
 			if age < asked.Sub(written) && (pairs[i] == nil || string(pairs[i].Value) != key) {
 				t.Errorf("%s: %+v, at most %v old", key, pairs[i], age)
@@ -84,7 +85,7 @@ func TestStaleReads(t *testing.T) {
 		cfg := c.clientConfig()
 		cfg.Through, cfg.Read = through, kv.Stale
 		b, err := c.client(cfg).Bucket(t.Context(), "files")
-		must(t, err)
+		testkit.Must(t, err)
 		buckets[name] = b
 	}
 	for name, b := range buckets {
@@ -102,7 +103,7 @@ func TestStaleReads(t *testing.T) {
 			t.Errorf("%s: exists: %v, %v; list: %q, %v", name, there, err, listed, errList)
 		}
 		items, err := b.Items(t.Context(), []string{"a"})
-		must(t, err)
+		testkit.Must(t, err)
 		if items[0] == nil || items[0].TTL > time.Hour || items[0].TTL < time.Hour-time.Since(began)-time.Second {
 			t.Errorf("%s: the item is %+v, want one that lasts an hour from %v ago on", name, items[0], time.Since(began))
 		}
@@ -124,7 +125,7 @@ func TestLeaseReads(t *testing.T) {
 	moved := 0
 	for i := range 400 {
 		value := fmt.Sprint(i)
-		must(t, buckets["client"].Set(t.Context(), "k", []byte(value)))
+		testkit.Must(t, buckets["client"].Set(t.Context(), "k", []byte(value)))
 		for name, b := range buckets {
 			if got, _, err := b.Get(t.Context(), "k"); err != nil || string(got) != value {
 				t.Fatalf("%s: read %q, %v after %s was written", name, got, err, value)

@@ -15,7 +15,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/leadership"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
@@ -25,7 +25,7 @@ import (
 func (c *testCluster) join(name string) int {
 	c.t.Helper()
 	certs := filepath.Join(c.dir, "certs")
-	must(c.t, pki.IssueNode(certs, name, nil))
+	testkit.Must(c.t, pki.IssueNode(certs, name, nil))
 	cfg := c.cfgs[0]
 	cfg.Name, cfg.DataDir = name, filepath.Join(c.dir, name)
 	cfg.Listen = fmt.Sprintf("127.0.0.1:%d", freePorts(c.t, 1)[0])
@@ -178,7 +178,7 @@ func write(t *testing.T, b *client.Bucket) *writer {
 		for i := 0; ctx.Err() == nil; i++ {
 			time.Sleep(writerPause)
 			pair := kv.Pair{Key: fmt.Sprintf("written-%06d", i), Value: fmt.Appendf(nil, "value %d", i)}
-			call, cancel := context.WithTimeout(context.Background(), testtime.Limit)
+			call, cancel := context.WithTimeout(context.Background(), testkit.Limit)
 			err := b.Set(call, pair.Key, pair.Value)
 			cancel()
 			w.mu.Lock()
@@ -215,7 +215,7 @@ func TestNodeJoins(t *testing.T) {
 	cl := c.client(c.clientConfig())
 	b := bucket(t, cl, "files")
 	before := somePairs(300, "before")
-	must(t, b.SetMany(t.Context(), before))
+	testkit.Must(t, b.SetMany(t.Context(), before))
 	fourth := c.join("n4")
 	waits(t, c.nodes[fourth], "manykv node add "+c.cfgs[fourth].Listen)
 
@@ -249,7 +249,7 @@ func TestNodeLeaves(t *testing.T) {
 	c := startCluster(t, 4)
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	before := somePairs(300, "before")
-	must(t, b.SetMany(t.Context(), before))
+	testkit.Must(t, b.SetMany(t.Context(), before))
 	w := write(t, b)
 	c.command(func(ctx context.Context, n *Node) error { return n.removeNode(ctx, "n1") })
 	c.placed(60*time.Second, "n2", "n3", "n4")
@@ -269,7 +269,7 @@ func TestNodeLeaves(t *testing.T) {
 	c.stop(0)
 	c.start(0)
 	after := somePairs(300, "after")
-	must(t, b.SetMany(t.Context(), after))
+	testkit.Must(t, b.SetMany(t.Context(), after))
 	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.cfgs[0].Listen) })
 	c.placed(60*time.Second, "n1", "n2", "n3", "n4")
 	c.serves(0)
@@ -280,7 +280,7 @@ func TestNodeLeaves(t *testing.T) {
 // wipe empties a node's directory.
 func (c *testCluster) wipe(i int) {
 	c.t.Helper()
-	must(c.t, os.RemoveAll(c.cfgs[i].DataDir))
+	testkit.Must(c.t, os.RemoveAll(c.cfgs[i].DataDir))
 }
 
 // A node loses its disk, and the others continue. It returns with an empty directory under the same
@@ -289,7 +289,7 @@ func TestNodeIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	b := bucket(t, c.client(c.clientConfig()), "files")
-	must(t, b.SetMany(t.Context(), somePairs(300, "before")))
+	testkit.Must(t, b.SetMany(t.Context(), somePairs(300, "before")))
 	w := write(t, b)
 	c.stop(2)
 	c.wipe(2)
@@ -312,7 +312,7 @@ func TestNodeIsReplaced(t *testing.T) {
 	// The node votes: the cluster works with it and without another node.
 	c.stop(0)
 	pairs := somePairs(300, "without n1")
-	must(t, b.SetMany(t.Context(), pairs))
+	testkit.Must(t, b.SetMany(t.Context(), pairs))
 	expect(t, "through n3", c.through(2, "files"), pairs)
 }
 
@@ -342,8 +342,8 @@ func TestBucketIsDeleted(t *testing.T) {
 	cl := c.client(c.clientConfig())
 	b := bucket(t, cl, "files")
 	pairs := somePairs(300, "before")
-	must(t, b.SetMany(t.Context(), pairs))
-	must(t, decided(kv.ErrNoSuchStore, func() error { return cl.DeleteBucket(t.Context(), "files") }))
+	testkit.Must(t, b.SetMany(t.Context(), pairs))
+	testkit.Must(t, decided(kv.ErrNoSuchStore, func() error { return cl.DeleteBucket(t.Context(), "files") }))
 	if _, _, err := b.Get(t.Context(), "key-00001"); !errors.Is(err, kv.ErrNoSuchStore) {
 		t.Errorf("a read of a deleted bucket: %v", err)
 	}
@@ -351,7 +351,7 @@ func TestBucketIsDeleted(t *testing.T) {
 		t.Errorf("deleted twice: %v", err)
 	}
 	again := bucket(t, cl, "files")
-	must(t, again.Set(t.Context(), "k", []byte("v")))
+	testkit.Must(t, again.Set(t.Context(), "k", []byte("v")))
 	if _, found, err := again.Get(t.Context(), "key-00001"); err != nil || found {
 		t.Errorf("the new bucket has a key of the old one: %v, %v", found, err)
 	}

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strconv"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestSharesFitAndGrowWithMemory(t *testing.T) {
@@ -16,7 +18,7 @@ func TestSharesFitAndGrowWithMemory(t *testing.T) {
 	var before MemoryPlan
 	for memory := int64(MinMemory); memory < 4<<40; memory += memory / 16 {
 		c := Config{Memory: memory}
-		must(t, c.checkMemory())
+		testkit.Must(t, c.checkMemory())
 		p := c.MemoryPlan()
 		if heap := p.CacheBytes + p.WriteBufferBytes + p.EventBytes + p.RequestBytes; heap >= p.GoLimit || p.GoLimit+p.ValueCacheBytes >= memory {
 			t.Errorf("%+v does not fit into %d", p, memory)
@@ -40,7 +42,7 @@ func TestExplicitSizesWin(t *testing.T) {
 	}
 	plain := Config{Memory: 8 * gib}.MemoryPlan()
 	c := Config{Memory: 8 * gib, CacheBytes: plain.CacheBytes + gib}
-	must(t, c.checkMemory())
+	testkit.Must(t, c.checkMemory())
 	if p := c.MemoryPlan(); p.ValueCacheBytes > plain.ValueCacheBytes-gib {
 		t.Errorf("a block cache that is 1 GiB larger changes the value cache from %d to %d", plain.ValueCacheBytes, p.ValueCacheBytes)
 	}
@@ -62,9 +64,9 @@ func TestTheErrorNamesEnoughMemory(t *testing.T) {
 			t.Fatalf("%+v: got %v, want an error about Memory", c.MemoryPlan(), wrong)
 		}
 		least, err := strconv.ParseInt(regexp.MustCompile(`(\d+)MiB`).FindStringSubmatch(wrong.Says)[1], 10, 64)
-		must(t, err)
+		testkit.Must(t, err)
 		c.Memory = least * mib
-		must(t, c.checkMemory())
+		testkit.Must(t, c.checkMemory())
 	}
 	if (Config{Memory: gib, CacheBytes: math.MaxInt64, WriteBufferBytes: math.MaxInt64}).checkMemory() == nil {
 		t.Error("sizes whose sum overflows fit into 1 GiB")

@@ -16,6 +16,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // registered returns a registry with a node's metrics.
@@ -23,7 +24,7 @@ func registered(t *testing.T, n *Node) *prometheus.Registry {
 	t.Helper()
 	r := prometheus.NewPedanticRegistry()
 	for _, c := range n.Metrics() {
-		must(t, r.Register(c))
+		testkit.Must(t, r.Register(c))
 	}
 	return r
 }
@@ -34,7 +35,7 @@ func (c *testCluster) sum(t *testing.T, family string, labels ...string) (total 
 	t.Helper()
 	for _, n := range c.nodes {
 		families, err := registered(t, n).Gather()
-		must(t, err)
+		testkit.Must(t, err)
 		for _, f := range families {
 			if f.GetName() != family {
 				continue
@@ -67,7 +68,7 @@ func TestMetricsCountWhatCallersDid(t *testing.T) {
 	c := startCluster(t, 3)
 	b := bucket(t, c.client(c.clientConfig()), "b")
 	pairs := somePairs(300, "first")
-	must(t, b.SetMany(t.Context(), pairs)) // so that there are leaders
+	testkit.Must(t, b.SetMany(t.Context(), pairs)) // so that there are leaders
 	through := c.through(1, "b")
 
 	type value struct {
@@ -90,10 +91,10 @@ func TestMetricsCountWhatCallersDid(t *testing.T) {
 		for i, v := range counted {
 			before[i] = c.sum(t, v.family, v.labels...)
 		}
-		must(t, b.SetMany(t.Context(), pairs))
+		testkit.Must(t, b.SetMany(t.Context(), pairs))
 		expect(t, "routed", b, pairs)
 		expect(t, "through", through, pairs)
-		must(t, through.DeleteMany(t.Context(), keysOf(pairs)[:40]))
+		testkit.Must(t, through.DeleteMany(t.Context(), keysOf(pairs)[:40]))
 		for i, v := range counted {
 			if got := c.sum(t, v.family, v.labels...) - before[i]; got != v.want {
 				return fmt.Sprintf("%s%v has grown by %v, want %v", v.family, v.labels, got, v.want)
@@ -144,7 +145,7 @@ func TestMetricsAreNamedAsPrometheusWants(t *testing.T) {
 	c.start(0)
 	registry := registered(t, c.nodes[0])
 	problems, err := testutil.GatherAndLint(registry)
-	must(t, err)
+	testkit.Must(t, err)
 	for _, p := range problems {
 		t.Errorf("%s: %s", p.Metric, p.Text)
 	}
@@ -154,7 +155,7 @@ func TestMetricsAreNamedAsPrometheusWants(t *testing.T) {
 	}
 	eventually(t, 10*time.Second, func() string { // some have no value until the cluster is formed
 		families, err := registry.Gather()
-		must(t, err)
+		testkit.Must(t, err)
 		var got []MetricInfo
 		for _, f := range families {
 			m := MetricInfo{Name: f.GetName(), Help: f.GetHelp(), Type: strings.ToLower(f.GetType().String())}
@@ -209,12 +210,12 @@ func TestSlowCallsAreTold(t *testing.T) {
 	c.start(0)
 	b := bucket(t, c.client(c.clientConfig()), "b")
 	pairs := somePairs(50, "first")
-	must(t, b.SetMany(t.Context(), pairs)) // it waits for leaders
+	testkit.Must(t, b.SetMany(t.Context(), pairs)) // it waits for leaders
 	for _, call := range []struct {
 		do   func()
 		want []string
 	}{
-		{func() { must(t, b.SetMany(t.Context(), pairs)) }, []string{"operation=set-many", "keys=50", "outcome=ok", "took=", " propose=", " commit="}},
+		{func() { testkit.Must(t, b.SetMany(t.Context(), pairs)) }, []string{"operation=set-many", "keys=50", "outcome=ok", "took=", " propose=", " commit="}},
 		{func() { expect(t, "routed", b, pairs) }, []string{"operation=get-many", "keys=50", "outcome=ok", "took=", " confirm=", " apply=", " read="}},
 	} {
 		var told []string

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -17,7 +18,7 @@ func TestNodeMissesAReplacement(t *testing.T) {
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards = 1 })
 	c.startAll()
 	pairs := somePairs(10, "before")
-	must(t, bucket(t, c.client(c.clientConfig()), "files").SetMany(t.Context(), pairs))
+	testkit.Must(t, bucket(t, c.client(c.clientConfig()), "files").SetMany(t.Context(), pairs))
 	c.stop(2)
 	fourth := c.join("n4")
 	c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n2", c.cfgs[fourth].Listen) })

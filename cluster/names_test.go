@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/admin"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim/dns"
 )
 
@@ -20,11 +21,11 @@ import (
 func serveNames(t *testing.T) *dns.Server {
 	t.Helper()
 	s, err := dns.Serve()
-	must(t, err)
+	testkit.Must(t, err)
 	restore := dns.Use(s.Addr())
 	t.Cleanup(func() {
 		restore()
-		must(t, s.Close())
+		testkit.Must(t, s.Close())
 	})
 	return s
 }
@@ -103,7 +104,7 @@ func TestOneNameForAllNodesFoundsACluster(t *testing.T) {
 	c.startAll()
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	pairs := somePairs(100, "one name")
-	must(t, b.SetMany(t.Context(), pairs))
+	testkit.Must(t, b.SetMany(t.Context(), pairs))
 	for i := range c.nodes {
 		expect(t, c.cfgs[i].Name, c.through(i, "files"), pairs)
 	}
@@ -119,7 +120,7 @@ func TestOneNameForAllNodesFoundsACluster(t *testing.T) {
 
 	// Clients skip an address that does not respond, such as that of a deleted pod.
 	silent, err := net.Listen("tcp4", fmt.Sprintf("%s:%d", hosts(4)[3], port))
-	must(t, err)
+	testkit.Must(t, err)
 	server.Set("service.example", append(hosts(4)[3:], hosts(3)...)...)
 	const opens = 10
 	prompt := 0
@@ -133,7 +134,7 @@ func TestOneNameForAllNodesFoundsACluster(t *testing.T) {
 	if prompt == 0 { // a busy machine may delay some reads
 		t.Errorf("none of %d clients opened within a second", opens)
 	}
-	must(t, silent.Close())
+	testkit.Must(t, silent.Close())
 
 	// A pod that lost its volume returns with a new address. Name servers still return its old one,
 	// which another pod has now.
@@ -187,7 +188,7 @@ func TestANodeWaitsForItsOwnName(t *testing.T) {
 	log := new(nodeLog)
 	c := newCluster(t, 1, func(_ int, cfg *Config) {
 		_, port, err := net.SplitHostPort(cfg.Listen)
-		must(t, err)
+		testkit.Must(t, err)
 		cfg.Advertise, cfg.Join, cfg.Logger = "n1.example:"+port, nil, log.logger()
 	})
 	c.start(0)
@@ -205,7 +206,7 @@ func TestGossipFollowsAName(t *testing.T) {
 	server := serveNames(t)
 	c := newCluster(t, 2, nil)
 	before, err := net.ResolveUDPAddr("udp", c.cfgs[1].Listen)
-	must(t, err)
+	testkit.Must(t, err)
 	c.cfgs[1].Advertise = fmt.Sprintf("n2.example:%d", before.Port)
 	before.IP = net.IPv4(127, 0, 0, 9) // nobody listens there any more
 	server.Set("n2.example", before.IP.String())
@@ -230,12 +231,12 @@ func TestNodesAtIPv4AndIPv6Addresses(t *testing.T) {
 	if c, err := net.ListenPacket("udp6", "[::1]:0"); err != nil {
 		t.Skipf("no IPv6 here: %v", err)
 	} else {
-		must(t, c.Close())
+		testkit.Must(t, c.Close())
 	}
 	c := newCluster(t, 3, nil)
 	for i, host := range []string{"127.0.0.1", "[::1]", "[::1]"} {
 		_, port, err := net.SplitHostPort(c.cfgs[i].Listen)
-		must(t, err)
+		testkit.Must(t, err)
 		c.cfgs[i].Listen, c.cfgs[i].Advertise = ":"+port, host+":"+port
 		c.cfgs[0].Join[i] = c.cfgs[i].Advertise // which all share
 	}

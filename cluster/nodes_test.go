@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -35,10 +35,10 @@ func TestNodeAwayAndBack(t *testing.T) {
 	c := startCluster(t, 3)
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	before := somePairs(300, "before")
-	must(t, b.SetMany(t.Context(), before))
+	testkit.Must(t, b.SetMany(t.Context(), before))
 	c.stop(2)
 	away := somePairs(400, "while away")
-	must(t, b.SetMany(t.Context(), away))
+	testkit.Must(t, b.SetMany(t.Context(), away))
 	expect(t, "survivors", b, away)
 
 	// The node returns at another address, as pods do.
@@ -63,11 +63,11 @@ func TestWholeClusterRestarts(t *testing.T) {
 			c.startAll()
 			b := bucket(t, c.client(c.clientConfig()), "files")
 			pairs := somePairs(500, "kept")
-			must(t, b.SetMany(t.Context(), pairs))
+			testkit.Must(t, b.SetMany(t.Context(), pairs))
 			c.stopAll()
 			c.startAll()
 			b, err := c.client(c.clientConfig()).Bucket(t.Context(), "files")
-			must(t, err)
+			testkit.Must(t, err)
 			expect(t, "after restart", b, pairs)
 		})
 	}
@@ -130,7 +130,7 @@ func TestOneNode(t *testing.T) {
 	c.start(0)
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	pairs := somePairs(100, "alone")
-	must(t, b.SetMany(t.Context(), pairs))
+	testkit.Must(t, b.SetMany(t.Context(), pairs))
 	expect(t, "alone", b, pairs)
 }
 
@@ -140,7 +140,7 @@ func TestANodeEndsWhileNamesAreLookedUp(t *testing.T) {
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })
 	c.start(0)
 	c.stop(0)
-	const silent = testtime.Limit // the resolver
+	const silent = testkit.Limit // the resolver
 	asked, answer := make(chan struct{}, 100), make(chan struct{})
 	timer := time.AfterFunc(silent, func() { close(answer) })
 	before := net.DefaultResolver
@@ -157,7 +157,7 @@ func TestANodeEndsWhileNamesAreLookedUp(t *testing.T) {
 	c.start(0)
 	select {
 	case <-asked:
-	case <-time.After(testtime.Limit):
+	case <-time.After(testkit.Limit):
 		t.Fatal("no name was looked up")
 	}
 	c.stop(0)
@@ -174,7 +174,7 @@ func TestNodeWithoutMetaReplica(t *testing.T) {
 	c := startCluster(t, 4)
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	pairs := somePairs(300, "four nodes")
-	must(t, b.SetMany(t.Context(), pairs))
+	testkit.Must(t, b.SetMany(t.Context(), pairs))
 	expect(t, "through n4", c.through(3, "files"), pairs)
 	if c.nodes[3].replica(sharding.Meta) != nil {
 		t.Error("n4 has a replica of the meta group")

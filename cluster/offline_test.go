@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -18,13 +19,13 @@ func dump(t *testing.T, dir string, o DumpOptions) (lines []datadir.LogLine) {
 	t.Helper()
 	var out bytes.Buffer
 	left, err := DumpLog(dir, o, &out)
-	must(t, err)
+	testkit.Must(t, err)
 	if o.All && left > 0 {
 		t.Errorf("%d entries are left out of all", left)
 	}
 	for d := json.NewDecoder(&out); d.More(); {
 		var line datadir.LogLine
-		must(t, d.Decode(&line))
+		testkit.Must(t, d.Decode(&line))
 		lines = append(lines, line)
 	}
 	return lines
@@ -39,7 +40,7 @@ func TestARestingNodeIsRead(t *testing.T) {
 			c.start(0)
 			b := bucket(t, c.client(c.clientConfig()), "files")
 			pairs := somePairs(100, "alone")
-			must(t, b.SetMany(t.Context(), pairs))
+			testkit.Must(t, b.SetMany(t.Context(), pairs))
 			dir := c.cfgs[0].DataDir
 			if _, err := DumpLog(dir, DumpOptions{}, os.Stderr); err == nil || !strings.Contains(err.Error(), "in use by another process") {
 				t.Errorf("a running node: %v, want that it is in use", err)
@@ -50,7 +51,7 @@ func TestARestingNodeIsRead(t *testing.T) {
 			var live []ShardHash
 			for s := range sharding.Shard(3) {
 				h, err := c.nodes[0].replica(s).Machine().Hash(t.Context())
-				must(t, err)
+				testkit.Must(t, err)
 				live = append(live, ShardHash{Shard: s, Index: h.Index, Rows: h.Rows})
 			}
 			c.stop(0)
@@ -77,7 +78,7 @@ func TestARestingNodeIsRead(t *testing.T) {
 			}
 
 			hashes, err := HashStore(t.Context(), dir, nil)
-			must(t, err)
+			testkit.Must(t, err)
 			if len(hashes) != len(live) {
 				t.Fatalf("got %+v, want the hashes of %d shards", hashes, len(live))
 			}
@@ -103,18 +104,18 @@ func TestEntriesBeyondTheStateAreNotKnownToBeCommitted(t *testing.T) {
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join, cfg.Shards = nil, 1 })
 	c.start(0)
 	b := bucket(t, c.client(c.clientConfig()), "files")
-	must(t, b.SetMany(t.Context(), somePairs(10, "flushed")))
+	testkit.Must(t, b.SetMany(t.Context(), somePairs(10, "flushed")))
 	c.stop(0)
 	committed := len(dump(t, c.cfgs[0].DataDir, DumpOptions{}))
 	store := filepath.Join(c.dir, "store")
-	must(t, os.CopyFS(store, os.DirFS(filepath.Join(c.cfgs[0].DataDir, datadir.StoreDir))))
+	testkit.Must(t, os.CopyFS(store, os.DirFS(filepath.Join(c.cfgs[0].DataDir, datadir.StoreDir))))
 	c.start(0)
 	b, err := c.client(c.clientConfig()).Bucket(t.Context(), "files")
-	must(t, err)
-	must(t, b.SetMany(t.Context(), somePairs(10, "lost by the state")))
+	testkit.Must(t, err)
+	testkit.Must(t, b.SetMany(t.Context(), somePairs(10, "lost by the state")))
 	c.stop(0)
 	// Restore the earlier state, as if the node had crashed before it flushed anything.
-	must(t, errors.Join(os.RemoveAll(filepath.Join(c.cfgs[0].DataDir, datadir.StoreDir)), os.Rename(store, filepath.Join(c.cfgs[0].DataDir, datadir.StoreDir))))
+	testkit.Must(t, errors.Join(os.RemoveAll(filepath.Join(c.cfgs[0].DataDir, datadir.StoreDir)), os.Rename(store, filepath.Join(c.cfgs[0].DataDir, datadir.StoreDir))))
 	if got := len(dump(t, c.cfgs[0].DataDir, DumpOptions{})); got != committed {
 		t.Errorf("got %d entries known to be committed, want the %d of before", got, committed)
 	}
@@ -134,7 +135,7 @@ func TestWhatIsNoNodesDirectoryIsRefused(t *testing.T) {
 	if _, err := DumpLog(dir, DumpOptions{}, os.Stderr); err == nil || !strings.Contains(err.Error(), "has no identity.json") {
 		t.Errorf("of an empty directory: %v", err)
 	}
-	must(t, os.WriteFile(filepath.Join(dir, "identity.json"), []byte("nonsense that is long enough"), 0o600))
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, "identity.json"), []byte("nonsense that is long enough"), 0o600))
 	if _, err := HashStore(t.Context(), dir, nil); err == nil || !strings.Contains(err.Error(), "damaged") {
 		t.Errorf("of a damaged identity: %v", err)
 	}

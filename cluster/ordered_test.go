@@ -14,13 +14,14 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
 func collect[T any](t testing.TB, all iter.Seq2[T, error]) (got []T) {
 	t.Helper()
 	for v, err := range all {
-		must(t, err)
+		testkit.Must(t, err)
 		got = append(got, v)
 	}
 	return got
@@ -57,7 +58,7 @@ func expectOrdered(t *testing.T, b *client.Bucket, keys []string) {
 	}
 	same("pages", slices.Sorted(slices.Values(paged)), some)
 	for e, err := range b.Watch(ctx, client.WatchOptions{Prefix: prefix, Present: true}) {
-		if must(t, err); e.Kind == kv.EventReady {
+		if testkit.Must(t, err); e.Kind == kv.EventReady {
 			break
 		} else if e.Kind == kv.EventSet {
 			watched = append(watched, e.Key)
@@ -83,19 +84,19 @@ func TestOrderedBucket(t *testing.T) {
 		pairs[i].Key = fmt.Sprintf("k%04d", i)
 	}
 	keys := keysOf(pairs)
-	must(t, b.SetMany(ctx, pairs[:3000]))
+	testkit.Must(t, b.SetMany(ctx, pairs[:3000]))
 	if _, err := b.CountRange(ctx, kv.Range{}); !errors.Is(err, kv.ErrInvalid) || !strings.Contains(err.Error(), "not ordered") {
 		t.Errorf("a range of a bucket that is not ordered: %v", err)
 	}
 	setOrdered := func(ordered bool) error {
 		return decided(nil, func() error { return cl.SetOrdered(ctx, "files", ordered) })
 	}
-	must(t, setOrdered(true))
-	must(t, b.SetMany(ctx, pairs[3000:]))
+	testkit.Must(t, setOrdered(true))
+	testkit.Must(t, b.SetMany(ctx, pairs[3000:]))
 
 	var got []string
 	for key, err := range b.RangeKeys(ctx, kv.Range{}) {
-		if must(t, err); len(got) == 0 {
+		if testkit.Must(t, err); len(got) == 0 {
 			c.beginSplit(1)
 			c.hasShards(3)
 		}
@@ -122,7 +123,7 @@ func TestOrderedBucket(t *testing.T) {
 	if n, err := b.DeletePrefix(ctx, "k49"); n != 100 || err != nil {
 		t.Errorf("deleted %d keys, %v, want 100", n, err)
 	}
-	must(t, setOrdered(false))
+	testkit.Must(t, setOrdered(false))
 	if got := collect(t, b.SortedKeys(ctx, "k4")); !slices.Equal(got, keys[4000:4900]) {
 		t.Errorf("without the option, there are %d sorted keys, want 900", len(got))
 	}
@@ -146,7 +147,7 @@ func BenchmarkOrderedSet(b *testing.B) {
 				bucket := benchBucket(b, ordered)
 				var next atomic.Uint64
 				for next.Load() < load.existing {
-					must(b, setNext(b.Context(), bucket, &next, load.key))
+					testkit.Must(b, setNext(b.Context(), bucket, &next, load.key))
 				}
 				b.SetParallelism(8)
 				b.ResetTimer()
@@ -167,9 +168,9 @@ func BenchmarkOrderedSet(b *testing.B) {
 func benchBucket(b *testing.B, ordered bool) *client.Bucket {
 	c := startCluster(b, 3)
 	cl := c.client(c.clientConfig())
-	must(b, cl.CreateBucketWith(b.Context(), "bench", kv.BucketOptions{Ordered: ordered}))
+	testkit.Must(b, cl.CreateBucketWith(b.Context(), "bench", kv.BucketOptions{Ordered: ordered}))
 	bucket, err := cl.Bucket(b.Context(), "bench")
-	must(b, err)
+	testkit.Must(b, err)
 	return bucket
 }
 
@@ -191,7 +192,7 @@ func BenchmarkPrefix(b *testing.B) {
 	cl := c.client(c.clientConfig())
 	bucket := bucket(b, cl, "bench")
 	for next := new(atomic.Uint64); next.Load() < keys; {
-		must(b, setNext(b.Context(), bucket, next, func(i uint64) uint64 { return i }))
+		testkit.Must(b, setNext(b.Context(), bucket, next, func(i uint64) uint64 { return i }))
 	}
 	search := func(list func(context.Context, string) iter.Seq2[string, error]) func(*testing.B) {
 		return func(b *testing.B) {
@@ -204,7 +205,7 @@ func BenchmarkPrefix(b *testing.B) {
 	}
 	b.Run("unordered", search(bucket.Keys))
 	began := time.Now()
-	must(b, cl.SetOrdered(b.Context(), "bench", true))
+	testkit.Must(b, cl.SetOrdered(b.Context(), "bench", true))
 	indexed(b, cl, "bench")
 	b.Logf("indexed in %v", time.Since(began))
 	b.Run("ordered", search(bucket.Keys))

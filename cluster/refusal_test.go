@@ -13,7 +13,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/pki"
 )
@@ -28,12 +28,12 @@ func failure(t *testing.T, cfg Config) string {
 	select {
 	case <-n.Done():
 		err = n.Err()
-	case <-time.After(testtime.Limit):
+	case <-time.After(testkit.Limit):
 		t.Error("the node keeps running")
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	must(t, n.Close(ctx))
+	testkit.Must(t, n.Close(ctx))
 	return fmt.Sprint(err)
 }
 
@@ -80,33 +80,33 @@ func TestNodesThatMayNotJoin(t *testing.T) {
 	})
 	t.Run("wiped directory under the old name", func(t *testing.T) {
 		c.stop(2)
-		must(t, os.Rename(c.cfgs[2].DataDir, c.cfgs[2].DataDir+".away"))
+		testkit.Must(t, os.Rename(c.cfgs[2].DataDir, c.cfgs[2].DataDir+".away"))
 		c.start(2)
 		waits(t, c.nodes[2], "refused", "must not come back under the old name", "n3")
 		if len(c.nodes[2].replicaSet()) > 0 || c.nodes[2].founded() != nil {
 			t.Error("it takes part in the cluster")
 		}
 		c.stop(2)
-		must(t, os.RemoveAll(c.cfgs[2].DataDir))
-		must(t, os.Rename(c.cfgs[2].DataDir+".away", c.cfgs[2].DataDir))
+		testkit.Must(t, os.RemoveAll(c.cfgs[2].DataDir))
+		testkit.Must(t, os.Rename(c.cfgs[2].DataDir+".away", c.cfgs[2].DataDir))
 	})
 	t.Run("damaged directory", func(t *testing.T) {
 		votes := filepath.Join(c.cfgs[2].DataDir, datadir.VotesFile)
-		must(t, os.Rename(votes, votes+".away"))
+		testkit.Must(t, os.Rename(votes, votes+".away"))
 		wantText(t, failure(t, c.cfgs[2]), "has lost votes.db")
-		must(t, os.Rename(votes+".away", votes))
+		testkit.Must(t, os.Rename(votes+".away", votes))
 		c.start(2)
 	})
 	t.Run("a node nobody expected", func(t *testing.T) {
 		certs := filepath.Join(c.dir, "certs")
-		must(t, pki.IssueNode(certs, "n9", nil))
+		testkit.Must(t, pki.IssueNode(certs, "n9", nil))
 		cfg := c.cfgs[0]
 		cfg.Name, cfg.DataDir, cfg.Listen = "n9", t.TempDir(), "127.0.0.1:0"
 		cfg.CertFile, cfg.KeyFile = filepath.Join(certs, "n9.crt"), filepath.Join(certs, "n9.key")
 		n, err := Open(cfg)
-		must(t, err)
+		testkit.Must(t, err)
 		waits(t, n, "does not know node n9", "manykv node add "+n.Addr())
-		must(t, n.Close(t.Context()))
+		testkit.Must(t, n.Close(t.Context()))
 	})
 	t.Run("a node of another cluster is not added", func(t *testing.T) {
 		other := newCluster(t, 1, func(_ int, cfg *Config) {
@@ -179,8 +179,8 @@ func TestOneNodeOfAnotherClusterEndsNobody(t *testing.T) {
 	c.start(0)
 	log.says(t, 10*time.Second, "node belongs to another cluster", "node=n3")
 	c.ready(0)
-	must(t, c.nodes[0].Err())
-	must(t, b.SetMany(t.Context(), somePairs(10, "without n3")))
+	testkit.Must(t, c.nodes[0].Err())
+	testkit.Must(t, b.SetMany(t.Context(), somePairs(10, "without n3")))
 }
 
 // Nodes reject a node whose certificate is from another CA.
@@ -191,7 +191,7 @@ func TestForeignCertificate(t *testing.T) {
 	c.cfgs[1].CAFile, c.cfgs[1].CertFile, c.cfgs[1].KeyFile = foreign.cfgs[1].CAFile, foreign.cfgs[1].CertFile, foreign.cfgs[1].KeyFile
 	c.start(0)
 	c.start(1)
-	ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Limit)
 	defer cancel()
 	_, _, err := c.nodes[1].trans.CallAddr(ctx, c.cfgs[0].Listen, peer.MethodHello, nil)
 	if err == nil || ctx.Err() != nil {
@@ -208,7 +208,7 @@ func TestBusy(t *testing.T) {
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })
 	c.start(0)
 	b := bucket(t, c.client(c.clientConfig()), "files")
-	must(t, b.Set(t.Context(), "begins the session", nil))
+	testkit.Must(t, b.Set(t.Context(), "begins the session", nil))
 	all := c.nodes[0].writes.Most
 	eventually(t, 5*time.Second, func() string {
 		if !c.nodes[0].writes.Take(all) {
@@ -222,7 +222,7 @@ func TestBusy(t *testing.T) {
 		t.Errorf("over the budget: %v", err)
 	}
 	c.nodes[0].writes.Give(all)
-	must(t, b.Set(t.Context(), "k", []byte("v")))
+	testkit.Must(t, b.Set(t.Context(), "k", []byte("v")))
 	eventually(t, 5*time.Second, func() string {
 		if left := c.nodes[0].writes.Used(); left != 0 {
 			return fmt.Sprintf("%d bytes were not released", left)

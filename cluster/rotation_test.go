@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport"
 	"github.com/manykv/manykv/transport/certtest"
 )
@@ -79,7 +80,7 @@ func TestGenerationsOfCertificates(t *testing.T) {
 			ca = newCA()
 			c.certify(ca, time.Hour, ca)
 			for _, n := range c.nodes {
-				must(t, n.RenewCertificates())
+				testkit.Must(t, n.RenewCertificates())
 				c.reconnect(cfg)
 			}
 			writing.end(t)
@@ -91,10 +92,10 @@ func TestGenerationsOfCertificates(t *testing.T) {
 func (c *testCluster) reconnect(cfg client.Config) {
 	c.t.Helper()
 	cl, err := client.Open(c.t.Context(), cfg)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	_, err = cl.Bucket(c.t.Context(), "b")
-	must(c.t, err)
-	must(c.t, cl.Close())
+	testkit.Must(c.t, err)
+	testkit.Must(c.t, cl.Close())
 	for i, n := range c.nodes {
 		peer := c.nodes[(i+1)%len(c.nodes)]
 		eventually(c.t, 2*time.Second, func() string { // an attempt may time out; nothingRefused finds refusals
@@ -105,7 +106,7 @@ func (c *testCluster) reconnect(cfg client.Config) {
 			if err != nil {
 				return fmt.Sprintf("bulk stream from %s to %s: %v", n.self.Name, peer.self.Name, err)
 			}
-			must(c.t, bulk.Close())
+			testkit.Must(c.t, bulk.Close())
 			return ""
 		})
 	}

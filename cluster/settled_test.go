@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/replica"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -54,7 +55,7 @@ func TestLeadershipMoves(t *testing.T) {
 func (c *testCluster) aRetiredNodeServes(t *testing.T, log *lines) {
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	pairs := somePairs(100, "before")
-	must(t, b.SetMany(t.Context(), pairs))
+	testkit.Must(t, b.SetMany(t.Context(), pairs))
 	through, n := c.through(0, "files"), c.nodes[0]
 	eventually(t, 10*time.Second, func() string {
 		for _, next := range c.nodes[1:] {
@@ -82,7 +83,7 @@ func (c *testCluster) aRetiredNodeServes(t *testing.T, log *lines) {
 		}
 		return ""
 	})
-	must(t, through.SetMany(t.Context(), pairs))
+	testkit.Must(t, through.SetMany(t.Context(), pairs))
 	expect(t, "through the retired node", through, pairs)
 	expect(t, "with a client that knew it as a leader", b, pairs)
 }

@@ -11,13 +11,14 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // takeAllSpace appends to a file until its disk has no free block.
 func takeAllSpace(t *testing.T, file string) {
 	t.Helper()
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
-	must(t, err)
+	testkit.Must(t, err)
 	defer f.Close()
 	for block := make([]byte, 1<<20); err == nil; {
 		_, err = f.Write(block)
@@ -52,7 +53,7 @@ func TestSmallFilesUseTheReserve(t *testing.T) {
 			c.awaitDisk(0, "a reserve", func(s coordinator.DiskStatus) bool { return s.Reserve > 0 })
 			takeAllSpace(t, filepath.Join(filepath.Dir(c.cfgs[0].DataDir), "other"))
 			c.awaitDisk(0, "nothing free", func(s coordinator.DiskStatus) bool { return s.Free == 0 })
-			must(t, errors.Join(write(n), n.Err()))
+			testkit.Must(t, errors.Join(write(n), n.Err()))
 		})
 	}
 }
@@ -63,9 +64,9 @@ func TestANodeStartsBesideAnUnfinishedTable(t *testing.T) {
 	c.cfgs[0].BootstrapExpect = 1
 	c.startAll()
 	f := &filler{t: t, bucket: bucket(t, c.client(c.clientConfig()), "b")}
-	must(t, f.write())
+	testkit.Must(t, f.write())
 	c.stopAll()
-	must(t, os.Remove(filepath.Join(c.cfgs[0].DataDir, datadir.ReserveFile)))
+	testkit.Must(t, os.Remove(filepath.Join(c.cfgs[0].DataDir, datadir.ReserveFile)))
 	takeAllSpace(t, filepath.Join(c.cfgs[0].DataDir, datadir.StoreDir, "009999.sst"))
 	c.startAll()
 	f.verify()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -33,7 +34,7 @@ func fill(t *testing.T, b *client.Bucket, n int, round string) {
 	t.Helper()
 	const batch = 32
 	for from := 0; from < n; from += batch {
-		must(t, b.SetMany(t.Context(), blocks(from, min(batch, n-from), round)))
+		testkit.Must(t, b.SetMany(t.Context(), blocks(from, min(batch, n-from), round)))
 	}
 }
 
@@ -77,7 +78,7 @@ func (c *testCluster) differ(shard sharding.Shard) string {
 			continue
 		}
 		h, err := n.replica(shard).Data().Hash(c.t.Context())
-		must(c.t, err)
+		testkit.Must(c.t, err)
 		switch {
 		case first == nil:
 			first = &h
@@ -141,7 +142,7 @@ func TestNodeAwayWhileTheJournalIsCut(t *testing.T) {
 			c.stopAll()
 			c.startAll()
 			b, err := c.client(c.clientConfig()).Bucket(t.Context(), "files")
-			must(t, err)
+			testkit.Must(t, err)
 			expectBlocks(t, "after a restart of all", b, away, "while away")
 			c.sameHashes()
 		})
@@ -160,7 +161,7 @@ func TestJournalStaysBounded(t *testing.T) {
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	one := blocks(0, 1, "x")
 	for range 6 * MinJournalBytes / (64 << 10) { // six times the limit, into one shard
-		must(t, b.SetMany(t.Context(), one))
+		testkit.Must(t, b.SetMany(t.Context(), one))
 	}
 	n := c.nodes[0]
 	eventually(t, 20*time.Second, func() string {
@@ -198,7 +199,7 @@ func TestJournalIsCutAfterAStart(t *testing.T) {
 		return ""
 	})
 	b, err := c.client(c.clientConfig()).Bucket(t.Context(), "files")
-	must(t, err)
+	testkit.Must(t, err)
 	expectBlocks(t, "after the cut", b, most, "x")
 }
 
@@ -206,13 +207,13 @@ func TestJournalIsCutAfterAStart(t *testing.T) {
 func dirBytes(t *testing.T, dir string) (sum int64) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
-	must(t, err)
+	testkit.Must(t, err)
 	for _, e := range entries {
 		info, err := e.Info()
 		if errors.Is(err, os.ErrNotExist) { // deleted meanwhile
 			continue
 		}
-		must(t, err)
+		testkit.Must(t, err)
 		sum += info.Size()
 	}
 	return sum

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -60,7 +61,7 @@ func TestShardsSplitUnderLoad(t *testing.T) {
 	c := startSplittable(t, 3, founded)
 	b := bucket(t, c.client(c.clientConfig()), "files")
 	steady := somePairs(1500, "steady")
-	must(t, b.SetMany(t.Context(), steady))
+	testkit.Must(t, b.SetMany(t.Context(), steady))
 
 	watching, stopWatching := context.WithCancel(t.Context())
 	defer stopWatching()
@@ -168,7 +169,7 @@ func TestShardsSplitWhileNodesComeAndGo(t *testing.T) {
 	cl := c.client(c.clientConfig())
 	b, other := bucket(t, cl, "files"), bucket(t, cl, "deleted")
 	fill(t, b, 300, "first")
-	must(t, other.SetMany(t.Context(), somePairs(500, "deleted")))
+	testkit.Must(t, other.SetMany(t.Context(), somePairs(500, "deleted")))
 	w := write(t, b)
 	shards := 2
 	split := func() {
@@ -184,7 +185,7 @@ func TestShardsSplitWhileNodesComeAndGo(t *testing.T) {
 	fill(t, b, 300, "second")
 	c.hasShards(shards)
 	split()
-	must(t, decided(kv.ErrNoSuchStore, func() error { return cl.DeleteBucket(t.Context(), "deleted") }))
+	testkit.Must(t, decided(kv.ErrNoSuchStore, func() error { return cl.DeleteBucket(t.Context(), "deleted") }))
 	c.hasShards(shards)
 
 	c.stop(2)

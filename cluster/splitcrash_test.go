@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/failpoint"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -26,7 +27,7 @@ func TestSplitCrashPoints(t *testing.T) {
 	cl := c.client(c.clientConfig())
 	b := bucket(t, cl, "files")
 	pairs := somePairs(200, "before all splits")
-	must(t, b.SetMany(t.Context(), pairs))
+	testkit.Must(t, b.SetMany(t.Context(), pairs))
 	for i, point := range []string{"cluster.birth.decided", "cluster.birth.applied", "cluster.birth.noted"} {
 		t.Run(point, func(t *testing.T) {
 			p.kill()

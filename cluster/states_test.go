@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -13,19 +14,19 @@ func TestReadsAreDated(t *testing.T) {
 	c, writer := clusterAt(t, kv.NewestVersion)
 	n, b := c.nodes[0], bucket(t, writer, "b")
 	id, err := n.coord.OpenBucket(t.Context(), "b")
-	must(t, err)
+	testkit.Must(t, err)
 	remote, err := coordinator.New(coordinator.Config{Self: n.self.Name, Serve: n.serveData, Call: network{n}.Call, FormatVersion: n.controller.Version})
-	must(t, err) // it knows positions only from answers, like a node without replicas
+	testkit.Must(t, err) // it knows positions only from answers, like a node without replicas
 	remote.UseMap(n.coord.Map())
 	reader := coordinator.GroupReads(remote.Reader)
 	for _, write := range []func() error{
 		func() error { return b.Set(t.Context(), "k", []byte("v")) },
 		func() error { return b.Delete(t.Context(), "k") },
 	} {
-		must(t, write())
+		testkit.Must(t, write())
 		for _, want := range []coordinator.Recency{coordinator.Recent, coordinator.Settled} {
 			states, err := reader.States(t.Context(), id, []string{"k"}, coordinator.WithValue)
-			if must(t, err); states[0].Recency != want {
+			if testkit.Must(t, err); states[0].Recency != want {
 				t.Errorf("got %+v, want recency %d", states[0], want)
 			}
 		}

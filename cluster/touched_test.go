@@ -12,31 +12,31 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
 // An atomic change that touches more stored bytes than the limit is refused, and other writes are divided.
 func TestChangesOfLargeValues(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	c := startCluster(t, 1)
 	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	cl := c.client(c.clientConfig())
-	must(t, cl.CreateBucketWith(ctx, "files", kv.BucketOptions{HashTags: true}))
+	testkit.Must(t, cl.CreateBucketWith(ctx, "files", kv.BucketOptions{HashTags: true}))
 	b, err := cl.Bucket(ctx, "files")
-	must(t, err)
+	testkit.Must(t, err)
 	through := c.through(0, "files")
 	value := bytes.Repeat([]byte("v"), kv.MaxValueBytes)
 	var large []string
 	for i := range kv.MaxTouchedBytes/kv.MaxValueBytes/2 + 1 { // the writes name each key twice, which counts twice
 		large = append(large, fmt.Sprint("{a}", i))
-		must(t, b.Set(ctx, large[i], value))
+		testkit.Must(t, b.Set(ctx, large[i], value))
 	}
 	small := somePairs(50, "small") // in all shards, which apply their parts at the first attempt
-	must(t, b.SetMany(ctx, small))
+	testkit.Must(t, b.SetMany(ctx, small))
 	all := slices.Concat(large, keysOf(small))
 	ttls := func(keys []string, ttl time.Duration) (changes []kv.Change) {
 		for _, key := range keys {
@@ -49,7 +49,7 @@ func TestChangesOfLargeValues(t *testing.T) {
 		t.Helper()
 		for key := range slices.Chunk(keys, 1) {
 			items, err := b.Items(ctx, key)
-			must(t, err)
+			testkit.Must(t, err)
 			if got := items[0]; got.TTL > ttl || got.TTL < ttl-time.Minute*10 || slices.Contains(large, key[0]) && !bytes.Equal(got.Value, value) {
 				t.Fatalf("%s: %s has %d bytes and a TTL of %v, want its value and %v", step, key, len(got.Value), got.TTL, ttl)
 			}
@@ -65,16 +65,16 @@ func TestChangesOfLargeValues(t *testing.T) {
 	}
 	wantTTL("refused", large, 0)
 	_, err = b.Change(ctx, ttls(large[1:], time.Hour)...)
-	must(t, err)
+	testkit.Must(t, err)
 	wantTTL("at the limit", large[1:], time.Hour)
 
-	must(t, through.ChangeMany(ctx, slices.Concat(ttls(all, 5*time.Hour), ttls(large[:1], 2*time.Hour))))
+	testkit.Must(t, through.ChangeMany(ctx, slices.Concat(ttls(all, 5*time.Hour), ttls(large[:1], 2*time.Hour))))
 	wantTTL("independent changes", all[1:], 5*time.Hour)
 	wantTTL("the later change of a key", all[:1], 2*time.Hour)
 
 	coord := c.nodes[0].coord
 	id, err := coord.OpenBucket(ctx, "files")
-	must(t, err)
+	testkit.Must(t, err)
 	gateway := coordinator.GroupWrites(coord, coord.NewSessions())
 	var sets []coordinator.ChangeSet
 	for _, key := range large {
@@ -82,7 +82,7 @@ func TestChangesOfLargeValues(t *testing.T) {
 	}
 	gateway.ChangeEach(ctx, id, sets)
 	for _, set := range sets {
-		must(t, set.Err)
+		testkit.Must(t, set.Err)
 	}
 	wantTTL("a pipeline", large, 3*time.Hour)
 

@@ -8,6 +8,8 @@ import (
 
 	"go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // tree returns the names of spans, each as "parent/child".
@@ -38,9 +40,9 @@ func TestSpansFromClientToApply(t *testing.T) {
 	through.Tracer, through.Through = tracer, true
 	b := bucket(t, c.client(routed), "b")
 	pairs := somePairs(100, "first")
-	must(t, b.SetMany(t.Context(), pairs)) // it waits for leaders
+	testkit.Must(t, b.SetMany(t.Context(), pairs)) // it waits for leaders
 	by, err := c.client(through).Bucket(t.Context(), "b")
-	must(t, err)
+	testkit.Must(t, err)
 	expect(t, "through", by, pairs)
 
 	for _, call := range []struct {
@@ -48,11 +50,11 @@ func TestSpansFromClientToApply(t *testing.T) {
 		do   func()
 		want []string
 	}{
-		{"a write to the leaders", func() { must(t, b.SetMany(t.Context(), pairs)) },
+		{"a write to the leaders", func() { testkit.Must(t, b.SetMany(t.Context(), pairs)) },
 			[]string{"/set-many", "request/serve set-many", "serve set-many/commit", "serve set-many/propose", "set-many/request"}},
 		{"a read from the leaders", func() { expect(t, "routed", b, pairs) },
 			[]string{"/get-many", "get-many/request", "request/serve get-many", "serve get-many/apply", "serve get-many/confirm", "serve get-many/read"}},
-		{"a write through a node", func() { must(t, by.SetMany(t.Context(), pairs)) },
+		{"a write through a node", func() { testkit.Must(t, by.SetMany(t.Context(), pairs)) },
 			[]string{"/set-many", "request/serve set-many", "serve set-many/commit", "serve set-many/propose", "set-many/request", "set-many/set-many"}},
 	} {
 		var spans tracetest.SpanStubs

@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
@@ -34,7 +35,7 @@ func startUsers(t testing.TB, names ...string) *testCluster {
 	t.Helper()
 	c := startCluster(t, 4)
 	for _, name := range names {
-		must(t, pki.IssueClient(filepath.Join(c.dir, "certs"), name))
+		testkit.Must(t, pki.IssueClient(filepath.Join(c.dir, "certs"), name))
 	}
 	eventually(t, 20*time.Second, func() string { return c.versions(kv.NewestVersion) })
 	return c
@@ -61,7 +62,7 @@ func TestUsers(t *testing.T) {
 	c := startUsers(t, "root", "ann", "eve")
 	free := c.client(c.clientConfig())
 	for _, name := range []string{"files", "team-a", "old"} {
-		must(t, bucket(t, free, name).Set(t.Context(), "k", []byte(name)))
+		testkit.Must(t, bucket(t, free, name).Set(t.Context(), "k", []byte(name)))
 	}
 	if users, err := free.Users(t.Context()); err != nil || len(users) > 0 {
 		t.Errorf("the users are %v, %v, want none", users, err)
@@ -71,7 +72,7 @@ func TestUsers(t *testing.T) {
 		t.Errorf("a first user who cannot add others: %v", err)
 	}
 
-	must(t, decided(kv.ErrExists, func() error {
+	testkit.Must(t, decided(kv.ErrExists, func() error {
 		secret, err := free.AddUser(t.Context(), client.NewUser{Name: "root", Grants: may(kv.RoleAdmin, "*")})
 		if err == nil && secret != "" {
 			t.Errorf("root has the secret %q, want none", secret)
@@ -92,7 +93,7 @@ func TestUsers(t *testing.T) {
 		}
 		return ""
 	})
-	must(t, decided(kv.ErrExists, func() error {
+	testkit.Must(t, decided(kv.ErrExists, func() error {
 		_, err := root.AddUser(t.Context(), client.NewUser{Name: "ann", Grants: kv.Grants{{Role: kv.RoleRead, Bucket: "files"}, {Role: kv.RoleWrite, Bucket: "team-*"}}})
 		return err
 	}))
@@ -110,11 +111,11 @@ func TestUsers(t *testing.T) {
 	var open []*client.Bucket
 	for _, cl := range anns {
 		b, err := cl.Bucket(t.Context(), "team-a")
-		must(t, err)
+		testkit.Must(t, err)
 		open = append(open, b)
 	}
 	of := func(cl *client.Client) *client.Bucket { return open[slices.Index(anns, cl)] }
-	must(t, decided(nil, func() error {
+	testkit.Must(t, decided(nil, func() error {
 		_, err := root.SetUser(t.Context(), "ann", client.UserChange{Grants: may(kv.RoleRead, "team-a")})
 		return err
 	}))
@@ -126,19 +127,19 @@ func TestUsers(t *testing.T) {
 	})
 	for _, b := range open {
 		_, _, err := b.Get(t.Context(), "k")
-		must(t, err)
+		testkit.Must(t, err)
 	}
 	watched, err := root.Bucket(t.Context(), "team-a")
-	must(t, err)
+	testkit.Must(t, err)
 	watch := watchAs(t, watched, open[3])
-	must(t, decided(kv.ErrInvalid, func() error { return root.RemoveUser(t.Context(), "ann") }))
+	testkit.Must(t, decided(kv.ErrInvalid, func() error { return root.RemoveUser(t.Context(), "ann") }))
 	c.soon(anns, "a user less", func(cl *client.Client) string {
 		if _, _, err := of(cl).Get(t.Context(), "k"); !errors.Is(err, kv.ErrAccessDenied) {
 			return fmt.Sprintf("ann reads: %v", err)
 		}
 		return ""
 	})
-	must(t, watched.Set(t.Context(), "secret", nil))
+	testkit.Must(t, watched.Set(t.Context(), "secret", nil))
 	last := <-watch
 	for last.err == nil && last.event.Key == "watched" { // events from before the change
 		last = <-watch
@@ -174,10 +175,10 @@ func watchAs(t *testing.T, writer, reader *client.Bucket) <-chan seen {
 		}
 	}()
 	for i := 0; ; i++ {
-		must(t, writer.Set(t.Context(), "watched", fmt.Append(nil, i)))
+		testkit.Must(t, writer.Set(t.Context(), "watched", fmt.Append(nil, i)))
 		select {
 		case first := <-all:
-			must(t, first.err)
+			testkit.Must(t, first.err)
 			return all
 		case <-time.After(100 * time.Millisecond):
 		}
@@ -188,19 +189,19 @@ func watchAs(t *testing.T, writer, reader *client.Bucket) <-chan seen {
 func (c *testCluster) checkAnn(t *testing.T, ann, stranger *client.Client) {
 	ctx := t.Context()
 	files, err := ann.Bucket(ctx, "files")
-	must(t, err)
+	testkit.Must(t, err)
 	team, err := ann.Bucket(ctx, "team-a")
-	must(t, err)
+	testkit.Must(t, err)
 	if value, _, err := files.Get(ctx, "k"); err != nil || string(value) != "files" {
 		t.Errorf("read %q, %v", value, err)
 	}
-	must(t, team.SetMany(ctx, somePairs(50, "ann's")))
+	testkit.Must(t, team.SetMany(ctx, somePairs(50, "ann's")))
 	_, err = team.Increment(ctx, "n", 1)
-	must(t, err)
+	testkit.Must(t, err)
 	_, err = files.Exists(ctx, "k")
-	must(t, err)
+	testkit.Must(t, err)
 	_, err = files.Count(ctx, "k")
-	must(t, err)
+	testkit.Must(t, err)
 
 	for what, do := range map[string]func() error{
 		"set":            func() error { return files.Set(ctx, "k", nil) },
@@ -248,7 +249,7 @@ func TestEveryMethodIsChecked(t *testing.T) {
 		_, err := root.AddUser(t.Context(), client.NewUser{Name: "client", Grants: may(kv.RoleAdmin, "*")})
 		return err
 	})
-	must(t, err)
+	testkit.Must(t, err)
 	eve := n.trans.Self()
 	eve.Role, eve.Name = "client", "eve"
 	requests := map[byte][]byte{

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -70,11 +71,11 @@ func TestWatch(t *testing.T) {
 	write := func(round string, n int) {
 		t.Helper()
 		pairs := somePairs(n, round)
-		must(t, b.SetMany(t.Context(), pairs))
+		testkit.Must(t, b.SetMany(t.Context(), pairs))
 		for _, p := range pairs {
 			want[p.Key] = string(p.Value)
 		}
-		must(t, b.Delete(t.Context(), pairs[0].Key))
+		testkit.Must(t, b.Delete(t.Context(), pairs[0].Key))
 		delete(want, pairs[0].Key)
 	}
 	write("before", 50)
@@ -122,7 +123,7 @@ func TestWatch(t *testing.T) {
 	c.start(2)
 	write("and back", 140)
 	same("after a restart")
-	must(t, decided(kv.ErrNoSuchStore, func() error { return cl.DeleteBucket(t.Context(), "files") }))
+	testkit.Must(t, decided(kv.ErrNoSuchStore, func() error { return cl.DeleteBucket(t.Context(), "files") }))
 	for name, of := range copies {
 		eventually(t, 10*time.Second, func() string {
 			of.mu.Lock()
@@ -143,13 +144,13 @@ func TestWatchGoesOn(t *testing.T) {
 	var token string
 	write := func(numbers ...int) {
 		for _, i := range numbers {
-			must(t, b.Set(t.Context(), fmt.Sprintf("a/%d", i), []byte("x")))
-			must(t, b.Set(t.Context(), fmt.Sprintf("b/%d", i), []byte("x")))
+			testkit.Must(t, b.Set(t.Context(), fmt.Sprintf("a/%d", i), []byte("x")))
+			testkit.Must(t, b.Set(t.Context(), fmt.Sprintf("b/%d", i), []byte("x")))
 		}
 	}
 	seen := 0
 	for e, err := range b.Watch(t.Context(), client.WatchOptions{Prefix: "a/", Present: true}) {
-		must(t, err)
+		testkit.Must(t, err)
 		if e.Kind == kv.EventReady {
 			write(0, 1, 2)
 		}
@@ -166,7 +167,7 @@ func TestWatchGoesOn(t *testing.T) {
 	defer cancel()
 	last := ""
 	for e, err := range b.Watch(ctx, client.WatchOptions{Prefix: "a/", From: token}) {
-		must(t, err)
+		testkit.Must(t, err)
 		if last = e.Key; last == "a/4" {
 			break
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -18,9 +19,9 @@ import (
 func watchNow(t *testing.T, n *Node, q *wire.WatchRequest) (events []kv.Event, size int) {
 	t.Helper()
 	b, err := n.requests.Serve(t.Context(), wire.MethodWatch, q.Append(nil))
-	must(t, err)
+	testkit.Must(t, err)
 	parts, err := wire.DecodeWatchAnswer(b)
-	must(t, err)
+	testkit.Must(t, err)
 	for _, p := range parts {
 		if p.Status != wire.StatusServed || p.Gone {
 			t.Fatalf("shard %d: status %d, %s, gone: %v", p.Shard, p.Status, p.Detail, p.Gone)
@@ -39,14 +40,14 @@ func TestWatchLargeValues(t *testing.T) {
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.EventBytes = MinCacheBytes })
 	c.start(0)
 	cl := c.client(c.clientConfig())
-	must(t, cl.CreateBucketWith(t.Context(), "files", kv.BucketOptions{HashTags: true}))
+	testkit.Must(t, cl.CreateBucketWith(t.Context(), "files", kv.BucketOptions{HashTags: true}))
 	b, err := cl.Bucket(t.Context(), "files")
-	must(t, err)
+	testkit.Must(t, err)
 	id, err := c.nodes[0].Coordinator().OpenBucket(t.Context(), "files")
-	must(t, err)
+	testkit.Must(t, err)
 	first := func() string {
 		for e, err := range b.Watch(t.Context(), client.WatchOptions{Present: true}) {
-			must(t, err)
+			testkit.Must(t, err)
 			if e.Kind == kv.EventReady {
 				return e.Token()
 			}
@@ -58,8 +59,8 @@ func TestWatchLargeValues(t *testing.T) {
 	var want []string
 	for i := range 14 {
 		key := fmt.Sprintf("{%d}", i)
-		must(t, b.Set(t.Context(), key, value(i)))
-		must(t, b.Set(t.Context(), key+"small", []byte(key)))
+		testkit.Must(t, b.Set(t.Context(), key, value(i)))
+		testkit.Must(t, b.Set(t.Context(), key+"small", []byte(key)))
 		want = append(want, key, key+"small")
 	}
 	slices.Sort(want)
@@ -95,7 +96,7 @@ func TestWatchLargeValues(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		got := make(map[string]int)
 		for e, err := range b.Watch(ctx, client.WatchOptions{From: first}) {
-			must(t, err)
+			testkit.Must(t, err)
 			i := 0
 			if _, err := fmt.Sscanf(e.Key, "{%d}", &i); err != nil || len(e.Value) > 10 && !bytes.Equal(e.Value, value(i)) {
 				t.Errorf("%s: key %q has a value of %d bytes (%v)", name, e.Key, len(e.Value), err)
@@ -108,15 +109,15 @@ func TestWatchLargeValues(t *testing.T) {
 	}
 
 	// One entry changes three large values.
-	must(t, b.Set(t.Context(), "{1}a", value(1)))
-	must(t, b.Set(t.Context(), "{1}b", value(1)))
+	testkit.Must(t, b.Set(t.Context(), "{1}a", value(1)))
+	testkit.Must(t, b.Set(t.Context(), "{1}b", value(1)))
 	q := watch(false)
 	for i := range q.Parts {
 		q.Parts[i].After = c.nodes[0].replica(q.Parts[i].Shard).Data().FromEvents()
 	}
 	_, err = b.Change(t.Context(),
 		kv.Change{Key: "{1}", Do: kv.ChangeTTL, TTL: time.Hour}, kv.Change{Key: "{1}a", Do: kv.ChangeTTL, TTL: time.Hour}, kv.Change{Key: "{1}b", Do: kv.ChangeTTL, TTL: time.Hour})
-	must(t, err)
+	testkit.Must(t, err)
 	if events, _ := watchNow(t, c.nodes[0], q); len(events) != 3 {
 		t.Errorf("an entry that changes three values has %d events, want all of them in an answer", len(events))
 	}

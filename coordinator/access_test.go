@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -31,7 +32,7 @@ func TestRefused(t *testing.T) {
 				return refuses(ctx, method, request)
 			}
 			c, err := New(cfg)
-			must(t, err)
+			testkit.Must(t, err)
 			through := f.coordinator(kv.Limits{}).Through(refuses)
 			stale := func(time.Duration) {}
 			for how, u := range map[string]user{

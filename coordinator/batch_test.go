@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/route"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -37,7 +37,7 @@ func within(t *testing.T, test func(t *testing.T, ctx context.Context)) {
 
 // The errors that callers get if every node always fails in the same way.
 func TestEveryFaultHasItsClass(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	const applied, not, unknown = kv.OutcomeApplied, kv.OutcomeNotApplied, kv.OutcomeUnknown
 	for _, c := range []struct {
 		name    string
@@ -172,7 +172,7 @@ func TestOneRequestPerNodeInParallel(t *testing.T) {
 					asked[<-arrived] = true // no node answers before all have been asked
 				}
 				close(answer)
-				must(t, <-done)
+				testkit.Must(t, <-done)
 				shards := make(map[sharding.Shard]bool)
 				for _, s := range f.seenBy("") {
 					for i := range s.q.Parts {
@@ -191,7 +191,7 @@ func TestOneRequestPerNodeInParallel(t *testing.T) {
 func TestEmptyBatchesCostNothing(t *testing.T) {
 	f := newFake(3, 6, 3)
 	for _, call := range calls {
-		must(t, call.do(t.Context(), f.client(kv.Limits{}), nil))
+		testkit.Must(t, call.do(t.Context(), f.client(kv.Limits{}), nil))
 	}
 	if n := len(f.seenBy("")); n != 0 {
 		t.Errorf("%d requests, want none", n)
@@ -214,7 +214,7 @@ func TestRedirectsAreFollowedAtOnceTwice(t *testing.T) {
 		for _, id := range f.m.Groups[0].Replicas {
 			f.will(id, pointsRight, pointsRight) // each node has just lost the leadership to the next
 		}
-		must(t, f.client(kv.Limits{}).SetMany(ctx, testBucket, pairsOf([]string{"a"}, "1")))
+		testkit.Must(t, f.client(kv.Limits{}).SetMany(ctx, testBucket, pairsOf([]string{"a"}, "1")))
 		got := pauses(f.seenBy(""))
 		if len(got) != 6 || got[0] != 0 || got[1] != 0 {
 			t.Fatalf("pauses of %v, want 6, the first two of nothing", got)
@@ -263,7 +263,7 @@ func TestBusyIsCountedByRound(t *testing.T) {
 			c := f.client(kv.Limits{EntryBytes: kv.CommandOverhead + 1})
 			pairs := pairsOf(someKeys(120), "1")
 			f.will("n1", slices.Repeat([]fate{busy}, busyRetries)...)
-			must(t, c.SetMany(ctx, testBucket, pairs))
+			testkit.Must(t, c.SetMany(ctx, testBucket, pairs))
 			if n := len(f.seenBy("")); n != busyRetries+1 {
 				t.Errorf("fate %d: %d requests, want %d", busy, n, busyRetries+1)
 			}
@@ -297,7 +297,7 @@ func TestPagesOfAnswersAreReadAtOnce(t *testing.T) {
 			c.UseMap(f.m)
 			began := time.Now()
 			pairs, err := c.GetMany(ctx, testBucket, keys)
-			must(t, err)
+			testkit.Must(t, err)
 			for i, p := range pairs {
 				if p == nil || string(p.Value) != "value of "+keys[i] {
 					t.Errorf("key %s: %v", keys[i], p)

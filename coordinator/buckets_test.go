@@ -10,7 +10,7 @@ import (
 	"github.com/manykv/manykv/coordinator/admin"
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -42,8 +42,8 @@ func eachCatalogue(t *testing.T, test func(t *testing.T, ctx context.Context, f 
 func TestBuckets(t *testing.T) {
 	eachCatalogue(t, func(t *testing.T, ctx context.Context, f *fakeCluster, c catalogue) {
 		f.leads = 1 // one redirect away
-		must(t, c.CreateBucket(ctx, "one"))
-		must(t, c.CreateBucket(ctx, "two"))
+		testkit.Must(t, c.CreateBucket(ctx, "one"))
+		testkit.Must(t, c.CreateBucket(ctx, "two"))
 		id, err := c.OpenBucket(ctx, "two")
 		if err != nil || id != 2 {
 			t.Errorf("bucket two is %d, %v, want 2", id, err)
@@ -56,9 +56,9 @@ func TestBuckets(t *testing.T) {
 		_, err = c.OpenBucket(ctx, "three")
 		checkClass(t, "open what is not there", err, kv.ErrNoSuchStore)
 
-		must(t, c.DeleteBucket(ctx, "two"))
+		testkit.Must(t, c.DeleteBucket(ctx, "two"))
 		checkClass(t, "delete it again", c.DeleteBucket(ctx, "two"), kv.ErrNoSuchStore)
-		must(t, c.CreateBucket(ctx, "two"))
+		testkit.Must(t, c.CreateBucket(ctx, "two"))
 		if id, err := c.OpenBucket(ctx, "two"); err != nil || id != 3 {
 			t.Errorf("the new bucket two is %d, %v, want 3", id, err)
 		}
@@ -78,7 +78,7 @@ func TestBuckets(t *testing.T) {
 
 // The errors that callers get if the meta group always fails in the same way.
 func TestEveryFaultOfTheCatalogueHasItsClass(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	for _, c := range []struct {
 		name         string
 		fate         fate
@@ -124,7 +124,7 @@ func TestTheMetaLeaderIsFound(t *testing.T) {
 		for i, id := range []sharding.NodeID{"n1", "n2", "n3"} {
 			f.will(id, []fate{notSent, pointsNowhere, pointsAway}[i], partBusy, pointsRight, pointsBack, mapIsNew)
 		}
-		must(t, c.CreateBucket(ctx, "one"))
+		testkit.Must(t, c.CreateBucket(ctx, "one"))
 		for _, id := range []sharding.NodeID{"n1", "n2", "n3"} {
 			f.will(id, lostBefore, hungBefore, garbage, partBusy)
 		}
@@ -193,15 +193,15 @@ func TestDeletesOfBucketsAreAskedForAgain(t *testing.T) {
 		f.m = foundMap(1, 1, 1, 1)
 		leader := f.leader(sharding.Meta)
 		for _, lost := range []fate{lostAfter, failedAfter, lostBefore} {
-			must(t, c.CreateBucket(ctx, "one"))
+			testkit.Must(t, c.CreateBucket(ctx, "one"))
 			f.will(leader, served, lost) // open, delete
-			must(t, c.DeleteBucket(ctx, "one"))
+			testkit.Must(t, c.DeleteBucket(ctx, "one"))
 			if slices.Contains(f.buckets, "one") {
 				t.Errorf("fate %d: it is still there", lost)
 			}
 		}
 
-		must(t, c.CreateBucket(ctx, "one"))
+		testkit.Must(t, c.CreateBucket(ctx, "one"))
 		f.will(leader, served, lostAfter)
 		created := false
 		c2 := f.coordinator(kv.Limits{})
@@ -211,7 +211,7 @@ func TestDeletesOfBucketsAreAskedForAgain(t *testing.T) {
 				f.buckets = append(f.buckets, "one") // by another client, immediately
 			}
 		}
-		must(t, c.DeleteBucket(ctx, "one"))
+		testkit.Must(t, c.DeleteBucket(ctx, "one"))
 		if _, err := c2.OpenBucket(ctx, "one"); err != nil || !created {
 			t.Errorf("the other's bucket: %v", err)
 		}
@@ -224,7 +224,7 @@ func TestDeletesOfBucketsWithoutAnAnswer(t *testing.T) {
 		within(t, func(t *testing.T, ctx context.Context) {
 			f := newFake(1, 1, 1)
 			c := f.coordinator(kv.Limits{})
-			must(t, c.CreateBucket(ctx, "one"))
+			testkit.Must(t, c.CreateBucket(ctx, "one"))
 			f.will("n1", served, lostBefore) // open, delete
 			f.always = always
 			ctx, cancel := context.WithTimeout(ctx, callTime/2)
@@ -233,7 +233,7 @@ func TestDeletesOfBucketsWithoutAnAnswer(t *testing.T) {
 				t.Errorf("fate %d after a lost answer: %v, want it unknown", always, err)
 			}
 			f.heal()
-			must(t, c.DeleteBucket(t.Context(), "one"))
+			testkit.Must(t, c.DeleteBucket(t.Context(), "one"))
 		})
 	}
 }
@@ -243,7 +243,7 @@ func TestABusyMetaGroupIsToldFromALateOne(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		f := newFake(1, 1, 1)
 		c := f.coordinator(kv.Limits{})
-		must(t, c.CreateBucket(ctx, "one"))
+		testkit.Must(t, c.CreateBucket(ctx, "one"))
 		f.will("n1", partBusy)
 		f.always = hungBefore
 		ctx, cancel := context.WithTimeout(ctx, time.Second) // less than an attempt's

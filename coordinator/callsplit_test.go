@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -64,7 +65,7 @@ func removeDespite(t *testing.T, of func(*sharding.Map) *sharding.Map) {
 		f.splitShard()
 		u := f.client(kv.Limits{})
 		keys := someKeys(40)
-		must(t, u.SetMany(ctx, testBucket, pairsOf(keys, "1")))
+		testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf(keys, "1")))
 		f.leaderless = map[sharding.Shard]bool{2: true}
 		f.fetchMap = func(context.Context, uint64) (*sharding.Map, error) { return nil, nil } // slow
 		c := u.reader.(*Coordinator)
@@ -94,7 +95,7 @@ func TestRemovalsAreCountedOnceIfAMapLacksTheChild(t *testing.T) {
 		u := f.client(kv.Limits{})
 		c := u.reader.(*Coordinator)
 		keys := someKeys(40)
-		must(t, u.SetMany(ctx, testBucket, pairsOf(keys, "1")))
+		testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf(keys, "1")))
 		f.mu.Lock()
 		f.beginSplit()
 		reserved := f.shown

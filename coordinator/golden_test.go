@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
@@ -36,12 +37,12 @@ func TestNodeStatusHasGoldenJSON(t *testing.T) {
 	)
 	for want, s := range map[string]NodeStatus{full: status, empty: {}} {
 		b, err := json.Marshal(s)
-		must(t, err)
+		testkit.Must(t, err)
 		if string(b) != want {
 			t.Errorf("got\n%s, want\n%s", b, want)
 		}
 		var again NodeStatus
-		if must(t, json.Unmarshal([]byte(want), &again)); !reflect.DeepEqual(again, s) {
+		if testkit.Must(t, json.Unmarshal([]byte(want), &again)); !reflect.DeepEqual(again, s) {
 			t.Errorf("read %+v, want %+v", again, s)
 		}
 	}

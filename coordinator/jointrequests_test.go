@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -48,7 +49,9 @@ func TestWritesToMostShardsShareRequests(t *testing.T) {
 			{2, []sharding.Shard{1, 2, 3, 4, 5}},
 			{3, []sharding.Shard{8}},
 		} {
-			all.Go(func() { must(t, u.SetMany(t.Context(), testBucket, pairsOf(f.keysOf(c.shards...), fmt.Sprint(i)))) })
+			all.Go(func() {
+				testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf(f.keysOf(c.shards...), fmt.Sprint(i))))
+			})
 			synctest.Wait()
 			if n := len(f.seenBy("")) - 1; n != c.requests {
 				t.Errorf("after a write to shards %d: %d requests were sent, want %d", c.shards, n, c.requests)
@@ -79,7 +82,7 @@ func TestAJointRequestThatHangsIsNotSharedAgain(t *testing.T) {
 		var all sync.WaitGroup
 		for n := range 4 {
 			shards := slices.DeleteFunc([]sharding.Shard{1, 2, 3, 4, 5, 6, 7, 8}, func(s sharding.Shard) bool { return s == sharding.Shard(n) })
-			all.Go(func() { must(t, u.SetMany(t.Context(), testBucket, pairsOf(f.keysOf(shards...), "1"))) })
+			all.Go(func() { testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf(f.keysOf(shards...), "1"))) })
 			synctest.Wait()
 		}
 		all.Wait()
@@ -109,7 +112,7 @@ func TestWhatMayHangAgainIsNotSharedWidely(t *testing.T) {
 		write := func(after time.Duration, value string) {
 			all.Go(func() {
 				time.Sleep(after)
-				must(t, u.SetMany(t.Context(), testBucket, pairsOf(keys, value)))
+				testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf(keys, value)))
 			})
 		}
 		write(0, "is lost")
@@ -135,7 +138,7 @@ func TestManyAskAgainTogether(t *testing.T) {
 		const callers = 500
 		var all sync.WaitGroup
 		for i := range callers {
-			all.Go(func() { must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{fmt.Sprint(i)}, "1"))) })
+			all.Go(func() { testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{fmt.Sprint(i)}, "1"))) })
 		}
 		all.Wait()
 		if n := len(f.seenBy("")) - 1; n > 12 || len(f.applied) != 1+callers || len(f.problems) > 0 {
@@ -165,7 +168,7 @@ func TestAJointRequestHasTheTimeOfTheFirstCaller(t *testing.T) {
 			all.Go(func() {
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
-				must(t, u.SetMany(ctx, testBucket, pairsOf([]string{fmt.Sprint(i)}, "1")))
+				testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf([]string{fmt.Sprint(i)}, "1")))
 			})
 			synctest.Wait()
 		}
@@ -191,7 +194,7 @@ func TestFullRequestsGo(t *testing.T) {
 		const each = maxGroupedBytes / 2
 		for i := range 1 + 2*fullWrites/each {
 			all.Go(func() {
-				must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{fmt.Sprint(i)}, strings.Repeat("x", each))))
+				testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{fmt.Sprint(i)}, strings.Repeat("x", each))))
 			})
 		}
 		synctest.Wait()

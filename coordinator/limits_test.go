@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -74,7 +74,7 @@ func TestLimits(t *testing.T) {
 func checkRefused(t *testing.T, f *fakeCluster, what string, err, want error) {
 	t.Helper()
 	if want == nil {
-		must(t, err)
+		testkit.Must(t, err)
 		return
 	}
 	var batch *kv.BatchError
@@ -133,13 +133,13 @@ func TestLargePartsAreCut(t *testing.T) {
 		}
 		pairs = append(pairs, kv.Pair{Key: key, Value: []byte(strings.Repeat(string(rune('a'+i%26)), size))})
 	}
-	must(t, c.SetMany(t.Context(), testBucket, pairs))
+	testkit.Must(t, c.SetMany(t.Context(), testBucket, pairs))
 	for _, p := range pairs {
 		if f.data[p.Key] != string(p.Value) {
 			t.Errorf("key %s has %d bytes, want %d", p.Key, len(f.data[p.Key]), len(p.Value))
 		}
 	}
-	must(t, c.DeleteMany(t.Context(), testBucket, someKeys(40)))
+	testkit.Must(t, c.DeleteMany(t.Context(), testBucket, someKeys(40)))
 	requests := f.seenBy("")
 	if len(requests) != 2 {
 		t.Fatalf("%d requests, want 2", len(requests))
@@ -182,12 +182,12 @@ func TestLargePartsAreCut(t *testing.T) {
 
 // The largest allowed pair is set and swapped in pieces that a node accepts.
 func TestTheLargestPair(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	f := newFake(1, 1, 1)
 	limits := kv.Limits{}.WithDefaults()
 	c := f.client(limits)
 	pair := kv.Pair{Key: strings.Repeat("k", limits.KeyBytes), Value: make([]byte, limits.ValueBytes)}
-	must(t, c.SetMany(t.Context(), testBucket, []kv.Pair{{Key: "a"}, pair, {Key: "b"}}))
+	testkit.Must(t, c.SetMany(t.Context(), testBucket, []kv.Pair{{Key: "a"}, pair, {Key: "b"}}))
 	pair.Value[8_000_000] = 1
 	version, err := c.CompareAndSwap(t.Context(), testBucket, f.versions[pair.Key], pair)
 	if err != nil || version != f.versions[pair.Key] || f.data[pair.Key] != string(pair.Value) {

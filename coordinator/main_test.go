@@ -25,13 +25,6 @@ func TestMain(m *testing.M) {
 // (2 s).
 const callTime = 60 * time.Second
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // golden converts hex with blanks to bytes.
 func golden(t testing.TB, text string) []byte {
 	t.Helper()

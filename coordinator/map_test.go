@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -32,7 +33,7 @@ func TestTheFirstMap(t *testing.T) {
 		if c.Map() != nil || c.Leader(1) != "" {
 			t.Fatalf("map %v and leader %q before anything was asked", c.Map(), c.Leader(1))
 		}
-		must(t, session.SetMany(ctx, testBucket, pairsOf(someKeys(10), "1")))
+		testkit.Must(t, session.SetMany(ctx, testBucket, pairsOf(someKeys(10), "1")))
 		if c.Map() != f.m || c.Leader(1) != f.leader(1) {
 			t.Errorf("map %v, leader %q", c.Map(), c.Leader(1))
 		}
@@ -60,7 +61,7 @@ func TestAMapThatCameIsUsed(t *testing.T) {
 			return nil, errNetwork
 		}
 		began := time.Now()
-		must(t, session.SetMany(ctx, testBucket, pairsOf(someKeys(60), "1")))
+		testkit.Must(t, session.SetMany(ctx, testBucket, pairsOf(someKeys(60), "1")))
 		if n := len(f.seenBy("")); n != 6 || c.Map() == nil || c.Map().Epoch != 2 || time.Since(began) != 0 {
 			t.Errorf("%d requests in %v, the map is of epoch %d; want 6 in no time, 2", n, time.Since(began), c.Map().Epoch)
 		}
@@ -87,7 +88,7 @@ func TestItemsMustMatchTheKeys(t *testing.T) {
 			return w.Bytes(), nil
 		}
 		c, err := New(cfg)
-		must(t, err)
+		testkit.Must(t, err)
 		pairs, err := c.GetMany(t.Context(), testBucket, []string{"a", "b"})
 		if !errors.Is(err, kv.ErrUnavailable) {
 			t.Errorf("%d items for 2 keys: %v, %v", items, pairs, err)
@@ -122,7 +123,7 @@ func TestAMapIsLookedForWhenNobodyAnswers(t *testing.T) {
 				c.UseMap(foundMap(1, 1, 1, 1))
 				f.m = foundMap(2, 3, 6, 3)
 				rounds, err := call(ctx, f, c)
-				must(t, err)
+				testkit.Must(t, err)
 				if rounds != 4 || c.Map().Epoch != 2 {
 					t.Errorf("%d rounds, the map is of epoch %d; want 4 and 2", rounds, c.Map().Epoch)
 				}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 )
@@ -41,7 +42,7 @@ func TestReadsNeedMemory(t *testing.T) {
 			}
 			return err
 		}
-		must(t, read("large", 6<<20))
+		testkit.Must(t, read("large", 6<<20))
 		before := len(f.seenBy("n1"))
 		if err := read("large", 1<<20); !errors.Is(err, kv.ErrBusy) || !errors.Is(err, transport.ErrNoMemory) {
 			t.Errorf("too little memory: %v", err)
@@ -51,8 +52,8 @@ func TestReadsNeedMemory(t *testing.T) {
 		}
 		var all sync.WaitGroup
 		for range 10 {
-			all.Go(func() { must(t, read("large", 6<<20)) })
-			all.Go(func() { must(t, read("small", 0)) })
+			all.Go(func() { testkit.Must(t, read("large", 6<<20)) })
+			all.Go(func() { testkit.Must(t, read("small", 0)) })
 		}
 		all.Wait()
 	})

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -22,7 +23,7 @@ func TestSmallReadsShareRequests(t *testing.T) {
 		const callers = 50
 		g := GroupReads(f.coordinator(kv.Limits{}).Reader)
 		_, err := g.pairs(t.Context(), testBucket, []string{"none"}) // fetches the map
-		must(t, err)
+		testkit.Must(t, err)
 		for i := range callers {
 			f.data[fmt.Sprintf("key-%d", i)] = fmt.Sprint(i)
 		}
@@ -31,7 +32,7 @@ func TestSmallReadsShareRequests(t *testing.T) {
 			all.Go(func() {
 				keys := []string{fmt.Sprintf("key-%d", i), "none", fmt.Sprintf("key-%d", (i+1)%callers)}
 				got, err := g.pairs(t.Context(), testBucket, keys)
-				must(t, err)
+				testkit.Must(t, err)
 				if len(got) != 3 || got[1] != nil || got[0].Key != keys[0] || string(got[0].Value) != fmt.Sprint(i) || string(got[2].Value) != fmt.Sprint((i+1)%callers) {
 					t.Errorf("caller %d read %v", i, got)
 				}
@@ -72,7 +73,7 @@ func TestGatheredCallersAreApart(t *testing.T) {
 						t.Errorf("a long key: %v", err)
 					}
 				default:
-					must(t, read(t.Context(), "a"))
+					testkit.Must(t, read(t.Context(), "a"))
 				}
 			})
 		}
@@ -142,7 +143,7 @@ func TestUnavailableShardsDelayOnlyTheirReads(t *testing.T) {
 					for _, key := range keys[1:] {
 						began := time.Now()
 						got, err := g.pairs(ctx, testBucket, []string{key})
-						must(t, err)
+						testkit.Must(t, err)
 						if took := time.Since(began); took > 3*f.slowly || string(got[0].Value) != key {
 							t.Fatalf("key %q of another shard: %v after %v", key, got[0], took)
 						}

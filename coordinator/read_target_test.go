@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -67,7 +68,7 @@ func TestWritesMoveOnFromADeadNode(t *testing.T) {
 		f.leads = 1
 		f.will(replicas[0], notConnected)
 		began := time.Now()
-		must(t, f.client(kv.Limits{}).SetMany(ctx, testBucket, pairsOf([]string{"a"}, "1")))
+		testkit.Must(t, f.client(kv.Limits{}).SetMany(ctx, testBucket, pairsOf([]string{"a"}, "1")))
 		if took := time.Since(began); len(f.seenBy("")) != 2 || took > 2*connectWait {
 			t.Errorf("%d requests in %v, want 2 in at most %v", len(f.seenBy("")), took, 2*connectWait)
 		}
@@ -80,7 +81,7 @@ func TestSlowWritesAreAskedForAgain(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		f := newFake(1, 1, 1)
 		f.slowly = 11 * time.Second
-		must(t, f.client(kv.Limits{}).SetMany(ctx, testBucket, pairsOf([]string{"a"}, "1")))
+		testkit.Must(t, f.client(kv.Limits{}).SetMany(ctx, testBucket, pairsOf([]string{"a"}, "1")))
 		requests := f.seenBy("")
 		if got := pauses(requests); len(got) != 2 || got[0] < 4*time.Second || got[0] > 5*time.Second || got[1] < 8*time.Second || got[1] > 9*time.Second {
 			t.Errorf("asked again after %v, want 4 s and 8 s", got)
@@ -101,7 +102,7 @@ func TestUnfinishedWritesGetMoreTime(t *testing.T) {
 			wait.For(ctx, time.Until(at)*9/10)
 		}
 		u := f.client(kv.Limits{EntryBytes: kv.CommandOverhead + 1}) // every pair alone
-		must(t, u.SetMany(ctx, testBucket, pairsOf([]string{"a", "b", "c"}, "1")))
+		testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf([]string{"a", "b", "c"}, "1")))
 		if got := pauses(f.seenBy("")); len(got) != 2 || got[0] > 4*time.Second || got[1] < 7*time.Second || got[1] > 8*time.Second {
 			t.Errorf("asked again after %v, want about 3.6 s and 7.2 s", got)
 		}
@@ -136,7 +137,7 @@ func TestANodeWhoseReplicaHangsReadsElsewhere(t *testing.T) {
 		self := f.m.Groups[0].Replicas[0]
 		f.will(self, slices.Repeat([]fate{hungBefore}, 100)...)
 		_, err := f.node(self, kv.Limits{}).GetMany(ctx, testBucket, []string{"a"})
-		must(t, err)
+		testkit.Must(t, err)
 		if n := len(f.seenBy(self)); n > 2 { // once for itself, and perhaps once more as the presumed leader
 			t.Errorf("the own replica was asked %d times", n)
 		}
@@ -153,11 +154,11 @@ func TestANodeWhoseReplicaIsBehindAsksTheLeader(t *testing.T) {
 		f.leads = 2
 		f.will(other, pointsRight)
 		_, err := f.node(self, kv.Limits{}).GetMany(ctx, testBucket, []string{"a"})
-		must(t, err)
+		testkit.Must(t, err)
 		f.leads = 0
 		f.will(self, pointsWrong)
 		_, err = f.node(self, kv.Limits{}).GetMany(ctx, testBucket, []string{"a"})
-		must(t, err)
+		testkit.Must(t, err)
 		var got []string
 		for _, s := range f.seenBy("") {
 			got = append(got, fmt.Sprint(s.node, s.q.AnyReplica))
@@ -181,7 +182,7 @@ func TestWhereReadsGo(t *testing.T) {
 	for _, self := range []sharding.NodeID{"", "n2"} {
 		f.requests = nil
 		_, err := f.node(self, kv.Limits{}).GetMany(t.Context(), testBucket, keys)
-		must(t, err)
+		testkit.Must(t, err)
 		for _, s := range f.seenBy("") {
 			if s.q.AnyReplica != (s.node == self) {
 				t.Errorf("self %q, node %s: any replica is %v", self, s.node, s.q.AnyReplica)

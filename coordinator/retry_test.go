@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -41,7 +41,7 @@ func TestRetry(t *testing.T) {
 			f.heal()
 			f.requests = nil
 			_, again = u.Retry(ctx, fmt.Errorf("wrapped: %w", errors.Join(err)))
-			must(t, again)
+			testkit.Must(t, again)
 			if name == "client" {
 				for _, r := range f.seenBy("") {
 					if p := r.q.Parts; len(p) != 1 || p[0].Shard != 1 {
@@ -105,7 +105,7 @@ func TestSwapsAreHonest(t *testing.T) {
 		f.will("n1", lostLater, served)
 		_, err = u.CompareAndSwap(ctx, testBucket, 0, kv.Pair{Key: "a", Value: []byte("2")})
 		checkClass(t, "swap", err, kv.ErrConflict)
-		must(t, u.DeleteMany(ctx, testBucket, []string{"a"}))
+		testkit.Must(t, u.DeleteMany(ctx, testBucket, []string{"a"}))
 		f.arrive() // the key is missing now, but the swap was refused
 		if f.data["a"] != "" || callOf(t, err) != 0 || !strings.Contains(err.Error(), fmt.Sprint("version ", version)) {
 			t.Errorf("the data is %q; %v", f.data, err)
@@ -115,7 +115,7 @@ func TestSwapsAreHonest(t *testing.T) {
 			t.Errorf("a deleted key: %q of %d, %v, %v", value, v, found, err)
 		}
 		version, err = u.CompareAndSwap(ctx, testBucket, 0, kv.Pair{Key: "a", Value: []byte("3")})
-		must(t, err)
+		testkit.Must(t, err)
 		if value, v, found, err := u.GetVersion(ctx, testBucket, "a"); string(value) != "3" || v != version || !found || err != nil {
 			t.Errorf("%q of %d, %v, %v, want version %d", value, v, found, err, version)
 		}
@@ -151,14 +151,14 @@ func TestRetryOfOthersErrors(t *testing.T) {
 		if _, err := u.Retry(ctx, failed); !errors.Is(err, kv.ErrInvalid) || !strings.Contains(err.Error(), "already") {
 			t.Errorf("while it is retried: %v", err)
 		}
-		must(t, <-done)
+		testkit.Must(t, <-done)
 	})
 }
 
 // Held calls are limited in age, number and size. Those that are given up stay unknown and no
 // longer hold Acked back.
 func TestHeldCallsAreBounded(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	closed := func(t *testing.T, u user, failed error) {
 		t.Helper()
 		if _, err := u.Retry(t.Context(), failed); !errors.Is(err, kv.ErrInvalid) || !strings.Contains(err.Error(), "closed") {
@@ -167,7 +167,7 @@ func TestHeldCallsAreBounded(t *testing.T) {
 	}
 	mark := func(t *testing.T, f *fakeCluster, u user) uint64 {
 		t.Helper()
-		must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"mark"}, "1")))
+		testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"mark"}, "1")))
 		all := f.origins(t)
 		return all[len(all)-1].Acked
 	}
@@ -204,7 +204,7 @@ func TestHeldCallsAreBounded(t *testing.T) {
 			}
 			closed(t, u, failed[0])
 			_, err := u.Retry(t.Context(), failed[1])
-			must(t, err)
+			testkit.Must(t, err)
 		})
 	})
 	t.Run("bytes", func(t *testing.T) {
@@ -227,7 +227,7 @@ func TestHeldCallsAreBounded(t *testing.T) {
 			closed(t, u, first)
 			for _, err := range []error{second, third} {
 				_, err = u.Retry(t.Context(), err)
-				must(t, err)
+				testkit.Must(t, err)
 			}
 		})
 	})
@@ -267,7 +267,7 @@ func TestRetryBeginsNothing(t *testing.T) {
 				t.Fatalf("%s: %v, want one unknown and one not applied", name, err)
 			}
 			f.heal()
-			must(t, u.SetMany(ctx, testBucket, pairsOf(key[2:], name+" new")))
+			testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf(key[2:], name+" new")))
 			_, err = u.Retry(ctx, err)
 			if !errors.As(err, &batch) || !slices.Equal(batch.Outcomes, []kv.Outcome{kv.OutcomeApplied, kv.OutcomeNotApplied}) || !errors.Is(err, kv.ErrUnavailable) {
 				t.Errorf("%s: after the retry %v, want one applied and one not", name, err)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -106,7 +107,7 @@ func TestRelayedCommandsAreAppliedInParts(t *testing.T) {
 		}
 		u := f.released(kv.Limits{})
 		keys := someKeys(40)
-		must(t, u.SetMany(ctx, testBucket, pairsOf(keys, "1")))
+		testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf(keys, "1")))
 		f.leaderless = map[sharding.Shard]bool{2: true}
 		brief, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
@@ -117,7 +118,7 @@ func TestRelayedCommandsAreAppliedInParts(t *testing.T) {
 		}
 		f.leaderless = nil
 		_, err = u.Retry(ctx, err)
-		must(t, err)
+		testkit.Must(t, err)
 		for _, key := range keys {
 			if n := f.count(write{key, "2"}); n != 1 {
 				t.Errorf("key %q was set %d times", key, n)

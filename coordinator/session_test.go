@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -31,7 +31,7 @@ func (f *fakeCluster) origins(t *testing.T) (out []kv.Origin) {
 	for _, s := range f.seenBy("") {
 		for _, c := range commandsOf(s.q) {
 			w, err := kv.DecodeWrite(c.bytes)
-			must(t, err)
+			testkit.Must(t, err)
 			out = append(out, w.Origin)
 		}
 	}
@@ -69,11 +69,11 @@ func TestCallsAreNumberedAndAcknowledged(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		f := newFake(1, 2, 1)
 		u := f.client(kv.Limits{EntryBytes: kv.CommandOverhead + 1}) // every pair alone
-		must(t, u.SetMany(ctx, testBucket, pairsOf(someKeys(8), "1")))
+		testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf(someKeys(8), "1")))
 		next := make(map[sharding.Shard]uint32)
 		for _, c := range commandsOf(f.seenBy("")[0].q) {
 			w, err := kv.DecodeWrite(c.bytes)
-			must(t, err)
+			testkit.Must(t, err)
 			if want := (kv.Origin{Client: 1, Seq: 1, Entry: next[c.shard]}); w.Origin != want {
 				t.Errorf("shard %d was sent %+v, want %+v", c.shard, w.Origin, want)
 			}
@@ -84,13 +84,13 @@ func TestCallsAreNumberedAndAcknowledged(t *testing.T) {
 		}
 
 		f.requests = nil
-		must(t, u.SetMany(ctx, testBucket, pairsOf([]string{"a"}, "1")))
+		testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf([]string{"a"}, "1")))
 		failed := f.fails(t, u, "a")
-		must(t, u.SetMany(ctx, testBucket, pairsOf([]string{"a"}, "2")))
-		must(t, u.SetMany(ctx, testBucket, pairsOf([]string{"a"}, "3")))
+		testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf([]string{"a"}, "2")))
+		testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf([]string{"a"}, "3")))
 		_, err := u.Retry(ctx, failed)
-		must(t, err)
-		must(t, u.SetMany(ctx, testBucket, pairsOf([]string{"a"}, "4")))
+		testkit.Must(t, err)
+		testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf([]string{"a"}, "4")))
 		f.arrive()
 		want := []kv.Origin{
 			{Client: 1, Seq: 2, Acked: 1}, {Client: 1, Seq: 3, Acked: 2}, // this call is lost
@@ -112,7 +112,7 @@ func TestCallsAreSentAgainAsTheyWere(t *testing.T) {
 		f := newFake(1, 1, 1)
 		u := f.client(kv.Limits{EntryBytes: kv.CommandOverhead + 1}) // every pair alone
 		f.will("n1", restLost, lostBefore, restLost, lostAfter)
-		must(t, u.SetMany(ctx, testBucket, pairsOf([]string{"a", "b", "c", "d"}, "1")))
+		testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf([]string{"a", "b", "c", "d"}, "1")))
 		requests := f.seenBy("")
 		all := requests[0].q.Parts[0].Commands
 		for i, from := range []int{0, 1, 1, 2, 2} {
@@ -129,7 +129,7 @@ func TestCallsAreSentAgainAsTheyWere(t *testing.T) {
 // No more calls are open than the shards remember. Another one waits, unless a call that is only
 // held can make room.
 func TestOpenCallsAreBounded(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(1, 1, 1)
 		u := f.client(kv.Limits{})
@@ -140,7 +140,7 @@ func TestOpenCallsAreBounded(t *testing.T) {
 		var all sync.WaitGroup
 		for i := range kv.MaxOpenCalls + 5 {
 			all.Go(func() {
-				must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{fmt.Sprint(i)}, "1")))
+				testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{fmt.Sprint(i)}, "1")))
 				ended.Add(1)
 			})
 		}
@@ -162,7 +162,7 @@ func TestOpenCallsAreBounded(t *testing.T) {
 		if n := ended.Load(); n != kv.MaxOpenCalls+5 || len(f.problems) > 0 { // the machines check every origin
 			t.Errorf("%d calls ended: %v", n, f.problems)
 		}
-		must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"last"}, "1")))
+		testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"last"}, "1")))
 		origins := f.origins(t)
 		if o := origins[len(origins)-1]; o.Acked != o.Seq-1 {
 			t.Errorf("the last call is %+v, want all before it acknowledged", o)
@@ -185,7 +185,7 @@ func TestAClientGetsOneId(t *testing.T) {
 		for _, u := range []user{f.client(kv.Limits{}), f.through(kv.Limits{}, []fate{lostAfter, notSent, garbage}, f.node("n1", kv.Limits{}))} {
 			var all sync.WaitGroup
 			for i := range 10 {
-				all.Go(func() { must(t, u.SetMany(ctx, testBucket, pairsOf([]string{fmt.Sprint(i)}, "1"))) })
+				all.Go(func() { testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf([]string{fmt.Sprint(i)}, "1"))) })
 			}
 			all.Wait()
 		}
@@ -227,7 +227,7 @@ func TestAClientWithoutAnId(t *testing.T) {
 				t.Errorf("%d requests were sent", n)
 			}
 			f.newClient = nil
-			must(t, u.SetMany(ctx, testBucket, pairsOf([]string{"a"}, "1")))
+			testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf([]string{"a"}, "1")))
 		})
 	}
 }
@@ -244,7 +244,7 @@ func TestWritesStayInTheirShards(t *testing.T) {
 			}
 			keys := someKeys(40)
 			f.will("n1", mapIsSplit)
-			must(t, u.SetMany(ctx, testBucket, pairsOf(keys, "1")))
+			testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf(keys, "1")))
 			brief, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
 			f.will("n1", lostAfter, mapIsSplit)
@@ -252,7 +252,7 @@ func TestWritesStayInTheirShards(t *testing.T) {
 			if !errors.Is(err, kv.ErrUnknown) || !strings.Contains(err.Error(), "ranges have changed") {
 				t.Errorf("%v, want it unknown", err)
 			}
-			must(t, u.SetMany(ctx, testBucket, pairsOf(keys, "3")))
+			testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf(keys, "3")))
 			f.arrive()
 			if len(f.applied) != 120 || len(f.problems) > 0 {
 				t.Errorf("%d writes were applied, want 120: %v", len(f.applied), f.problems)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -116,7 +117,7 @@ func TestSessionsWithoutAnID(t *testing.T) {
 			_, err := p.Increment(brief, testBucket, keys[1], 1)
 			return err
 		}
-		must(t, increment())
+		testkit.Must(t, increment())
 		f.newClient = func(ctx context.Context) error {
 			<-ctx.Done()
 			return kv.ErrUnavailable
@@ -126,13 +127,13 @@ func TestSessionsWithoutAnID(t *testing.T) {
 		waiting.Go(func() { _ = p.DeleteMany(waits, testBucket, keys[:1]) })
 		synctest.Wait()
 		for range roomyCalls {
-			must(t, increment())
+			testkit.Must(t, increment())
 		}
 		if err := increment(); !errors.Is(err, kv.ErrUnavailable) {
 			t.Errorf("a write in a session without an id: %v", err)
 		}
 		stop()
 		waiting.Wait()
-		must(t, increment())
+		testkit.Must(t, increment())
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -39,7 +40,7 @@ func TestAFailingNodeInBetween(t *testing.T) {
 						f.data[key] = "old"
 					}
 					th := f.through(kv.Limits{}, nil, f.node("n1", kv.Limits{}))
-					must(t, th.DeleteMany(ctx, testBucket, []string{"it has an id"}))
+					testkit.Must(t, th.DeleteMany(ctx, testBucket, []string{"it has an id"}))
 					f.applied = nil
 					th.Session.path.(*Through).call = (&between{
 						f: f, nodes: []*Coordinator{f.node("n1", kv.Limits{})}, fates: slices.Repeat([]fate{c.fate}, 10_000),
@@ -72,7 +73,7 @@ func TestWritesThroughAreSentAgain(t *testing.T) {
 			c := f.through(smallEntries, []fate{served, lost, lost}, f.node("n1", kv.Limits{}), f.node("n2", kv.Limits{EntryBytes: 500}))
 			pairs := pairsOf(someKeys(60), "value")
 			pairs[20].Value = make([]byte, 5000)
-			must(t, c.SetMany(ctx, testBucket, pairs))
+			testkit.Must(t, c.SetMany(ctx, testBucket, pairs))
 			if n := len(f.applied); n != 60 || len(f.problems) > 0 {
 				t.Errorf("fate %d: %d keys were set, want 60: %v", lost, n, f.problems)
 			}
@@ -97,7 +98,7 @@ func TestOutcomesComeThrough(t *testing.T) {
 			t.Errorf("got  %v\nwant %s", err, want)
 		}
 
-		must(t, c.SetMany(ctx, testBucket, pairsOf([]string{"a"}, "1")))
+		testkit.Must(t, c.SetMany(ctx, testBucket, pairsOf([]string{"a"}, "1")))
 		_, err = c.CompareAndSwap(ctx, testBucket, 99, kv.Pair{Key: "a"})
 		want = fmt.Sprintf(`compare-and-swap "a" not applied: conflict: the key has version %d, want 99`, f.versions["a"])
 		if !errors.Is(err, kv.ErrConflict) || err.Error() != want {
@@ -188,7 +189,7 @@ func TestAnswersForOthersAreCounted(t *testing.T) {
 		}
 		c.cfg.Release = func(n int64) { used -= n }
 		answer, err := c.ServeBatch(t.Context(), request)
-		must(t, err)
+		testkit.Must(t, err)
 		want := kv.CodeOK
 		if most < 6 {
 			want = kv.CodeBusy

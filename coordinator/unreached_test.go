@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -24,7 +25,7 @@ func (f *fakeCluster) withoutNode(t *testing.T, lost sharding.NodeID) *Coordinat
 			return nil, notSentErr(node, errNetwork)
 		case method == wire.MethodRead:
 			_, inner, request, err := wire.DecodeRead(request)
-			must(t, err)
+			testkit.Must(t, err)
 			answer, err := f.call(ctx, node, inner, request)
 			return wire.AppendAge(0, answer), err
 		case method == wire.MethodUsers:
@@ -33,7 +34,7 @@ func (f *fakeCluster) withoutNode(t *testing.T, lost sharding.NodeID) *Coordinat
 			return (&wire.BackupAnswer{}).Append(nil), nil
 		case method == wire.MethodWatch:
 			r, err := wire.DecodeWatchRequest(request)
-			must(t, err)
+			testkit.Must(t, err)
 			parts := make([]wire.WatchedPart, len(r.Parts))
 			for i := range parts {
 				parts[i] = wire.WatchedPart{Shard: r.Parts[i].Shard, Next: 1}
@@ -43,7 +44,7 @@ func (f *fakeCluster) withoutNode(t *testing.T, lost sharding.NodeID) *Coordinat
 		return f.call(ctx, node, method, request)
 	}
 	c, err := New(cfg)
-	must(t, err)
+	testkit.Must(t, err)
 	return c
 }
 
@@ -85,7 +86,7 @@ func TestANodeThatIsNotReachedDelaysNothing(t *testing.T) {
 					f.leads = 1
 				}
 				began := time.Now()
-				must(t, call(ctx, f.withoutNode(t, lost)))
+				testkit.Must(t, call(ctx, f.withoutNode(t, lost)))
 				if took := time.Since(began); took != 0 {
 					t.Errorf("it took %v, want no time", took)
 				}
@@ -119,13 +120,13 @@ func TestALeaderOfANewerMapIsFound(t *testing.T) {
 					return wire.AppendWatchAnswer(nil, []wire.WatchedPart{{Shard: 1, Verdict: wire.Verdict{Status: status, Leader: "n4"}, Next: 1}}), nil
 				}
 				c, err := New(cfg)
-				must(t, err)
+				testkit.Must(t, err)
 				c.UseMap(f.m)
 				f.m = foundMap(2, 4, 1, 3)
 				f.m.Meta.Replicas = []sharding.NodeID{"n4", "n2", "n3"}
 				f.m.Groups[0].Replicas = f.m.Meta.Replicas
 				began := time.Now()
-				must(t, call(ctx, c))
+				testkit.Must(t, call(ctx, c))
 				if took := time.Since(began); took > time.Second {
 					t.Errorf("it took %v", took)
 				}
@@ -148,13 +149,13 @@ func TestCallsContinueWithANewerMap(t *testing.T) {
 			return f.call(ctx, node, method, request)
 		}
 		c, err := New(cfg)
-		must(t, err)
+		testkit.Must(t, err)
 		c.UseMap(f.m)
 		time.AfterFunc(time.Until(moved), func() { c.UseMap(foundMap(2, 1, 1, 1)) })
 		f.m = foundMap(2, 1, 1, 1)
 		f.fetchMap = func(context.Context, uint64) (*sharding.Map, error) { return nil, nil }
 		_, err = c.GetMany(ctx, testBucket, []string{"a"})
-		must(t, err)
+		testkit.Must(t, err)
 		if late := time.Since(moved); late > route.FirstBackoff {
 			t.Errorf("read %v after the map had arrived, want at most %v", late, route.FirstBackoff)
 		}

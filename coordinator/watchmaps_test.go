@@ -10,6 +10,7 @@ import (
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -23,19 +24,19 @@ func TestRefusedPositionIsNotTheFirst(t *testing.T) {
 	}
 	parent, middle := l.m.Widest()
 	m, err := l.m.WithReserved(parent, middle)
-	must(t, err)
+	testkit.Must(t, err)
 	l.index[parent]++
 	m, err = m.WithPublished(parent, l.index[parent])
-	must(t, err)
+	testkit.Must(t, err)
 	l.m, l.index[2] = m, l.index[parent]
 	l.nodes["n1"].UseMap(m)
 
 	savedByN2 := 0b10<<62 | sharding.HashString(0, "n2")>>42<<40 // see watch/lanes.go
 	q := &wire.WatchRequest{Bucket: testBucket, Most: 1 << 20, Parts: []wire.WatchPart{{Shard: 1, After: savedByN2 | 5}}}
 	b, err := l.nodes["n1"].ServeWatch(t.Context(), q)
-	must(t, err)
+	testkit.Must(t, err)
 	parts, err := wire.DecodeWatchAnswer(b)
-	must(t, err)
+	testkit.Must(t, err)
 	if a := parts[0]; len(a.Events) > 0 {
 		t.Errorf("%d old events are repeated, want that the position is gone or unavailable: %+v", len(a.Events), a)
 	}
@@ -49,14 +50,14 @@ func TestTokenOfASplitInProgress(t *testing.T) {
 		l.set("key")
 		parent, middle := l.m.Widest()
 		reserved, err := l.m.WithReserved(parent, middle)
-		must(t, err)
+		testkit.Must(t, err)
 		l.m = reserved
 		for _, n := range l.nodes {
 			n.UseMap(reserved)
 		}
 		l.nodes["n1"].UseChild(reserved, 1)
 		w, err := l.nodes["n1"].Watch(t.Context(), watch.Options{Bucket: testBucket})
-		must(t, err)
+		testkit.Must(t, err)
 		token := w.Token()
 		w.Close()
 		w, err = l.nodes["n2"].Watch(t.Context(), watch.Options{Bucket: testBucket, Token: token})
@@ -79,12 +80,12 @@ func TestWatchSurvivesAView(t *testing.T) {
 			time.Sleep(50 * time.Millisecond) // a round trip
 			return l.fetch(ctx, epoch)
 		}})
-		must(t, err)
+		testkit.Must(t, err)
 		l.split(t)
 		c.UseMap(l.m)
 		w, err := c.Watch(t.Context(), watch.Options{Bucket: testBucket})
-		must(t, err)
-		must(t, w.Begin(t.Context()))
+		testkit.Must(t, err)
+		testkit.Must(t, w.Begin(t.Context()))
 
 		l.mu.Lock()
 		next := *l.m // any later change of the map

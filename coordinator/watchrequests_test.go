@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -81,7 +81,7 @@ func TestServeWatchIsFair(t *testing.T) {
 // TestServeWatchIsBounded: large events of many nodes are split among several answers, and none is
 // lost.
 func TestServeWatchIsBounded(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) { // fake time, since building the answers may take long
 		const nodes, size = 9, 6 << 20
 		f := newFake(nodes, nodes, 1)
@@ -102,19 +102,19 @@ func TestServeWatchIsBounded(t *testing.T) {
 			return cfg.Call(ctx, "n1", method, request)
 		}
 		c, err := New(cfg)
-		must(t, err)
+		testkit.Must(t, err)
 		r := &wire.WatchRequest{Bucket: testBucket, Most: 1 << 20, Forwards: true}
 		for i := range nodes {
 			r.Parts = append(r.Parts, wire.WatchPart{Shard: sharding.Shard(i + 1)})
 		}
 		for got, answers := 0, 0; got < nodes; answers++ {
 			b, err := c.ServeWatch(t.Context(), r)
-			must(t, err)
+			testkit.Must(t, err)
 			if len(b) > 32<<20+2*size || answers > nodes {
 				t.Fatalf("answer %d has %d bytes, want at most %d", answers, len(b), 32<<20+2*size)
 			}
 			parts, err := wire.DecodeWatchAnswer(b)
-			must(t, err)
+			testkit.Must(t, err)
 			for _, p := range parts {
 				r.Parts[p.Shard-1].After = p.Next
 				got += len(p.Events)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -38,7 +39,7 @@ func newSplitLogs(t *testing.T, nodes, shards int) *splitLogs {
 			return l.call(ctx, n.ID, method, request)
 		}
 		c, err := New(Config{Self: n.ID, Serve: serve, Call: l.call, FetchMap: l.fetch})
-		must(t, err)
+		testkit.Must(t, err)
 		c.UseMap(l.m)
 		l.nodes[n.ID] = c
 	}
@@ -70,10 +71,10 @@ func (l *splitLogs) split(t *testing.T) {
 	defer l.mu.Unlock()
 	parent, middle := l.m.Widest()
 	m, err := l.m.WithReserved(parent, middle)
-	must(t, err)
+	testkit.Must(t, err)
 	l.index[parent]++
 	l.m, err = m.WithPublished(parent, l.index[parent])
-	must(t, err)
+	testkit.Must(t, err)
 	l.index[sharding.Shard(len(l.m.Groups))] = l.index[parent]
 	for _, c := range l.nodes {
 		if rand.N(2) == 0 {
@@ -139,7 +140,7 @@ func (l *splitLogs) watchers(t *testing.T) map[string]func(context.Context, watc
 			m, err := l.fetch(ctx, epoch)
 			return view(m), err
 		}})
-		must(t, err)
+		testkit.Must(t, err)
 		through := c.Through(func(ctx context.Context, method byte, request []byte) ([]byte, error) {
 			return l.call(ctx, nodes[rand.N(len(nodes))].ID, method, request)
 		})
@@ -162,8 +163,8 @@ func TestWatchesSurviveSplits(t *testing.T) {
 				ready.Add(1)
 				all.Go(func() {
 					w, err := begin(ctx, watch.Options{Bucket: testBucket})
-					must(t, err)
-					must(t, w.Begin(ctx))
+					testkit.Must(t, err)
+					testkit.Must(t, w.Begin(ctx))
 					ready.Done()
 					seen := make(map[string]int)
 					for total := 0; total < keys*rounds; {
@@ -183,7 +184,7 @@ func TestWatchesSurviveSplits(t *testing.T) {
 							token := w.Token()
 							w.Close()
 							w, err = begin(ctx, watch.Options{Bucket: testBucket, Token: token})
-							must(t, err)
+							testkit.Must(t, err)
 						}
 					}
 					w.Close()
@@ -215,8 +216,8 @@ func TestAWatchCatchesUpAcrossASplit(t *testing.T) {
 		l.page = 2
 		c := l.nodes[l.m.Nodes[0].ID]
 		w, err := c.Watch(t.Context(), watch.Options{Bucket: testBucket})
-		must(t, err)
-		must(t, w.Begin(t.Context()))
+		testkit.Must(t, err)
+		testkit.Must(t, w.Begin(t.Context()))
 		token := w.Token()
 		w.Close()
 		for n := range keys * rounds {
@@ -226,7 +227,7 @@ func TestAWatchCatchesUpAcrossASplit(t *testing.T) {
 		}
 		c.UseMap(l.m)
 		w, err = c.Watch(t.Context(), watch.Options{Bucket: testBucket, Token: token})
-		must(t, err)
+		testkit.Must(t, err)
 		defer time.Sleep(time.Minute) // requests in the background end, too
 		defer w.Close()
 		seen := make(map[string]int)

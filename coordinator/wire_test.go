@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -20,12 +21,12 @@ func TestRequestsSentAreGolden(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := c.NewSession()
-	must(t, s.SetMany(t.Context(), testBucket, pairsOf([]string{"a"}, "v")))
-	must(t, s.DeleteMany(t.Context(), testBucket, []string{"a"}))
+	testkit.Must(t, s.SetMany(t.Context(), testBucket, pairsOf([]string{"a"}, "v")))
+	testkit.Must(t, s.DeleteMany(t.Context(), testBucket, []string{"a"}))
 	_, err := s.Increment(t.Context(), testBucket, "a", -1)
-	must(t, err)
+	testkit.Must(t, err)
 	_, err = s.CompareAndSwap(t.Context(), testBucket, 3, kv.Pair{Key: "a", Value: []byte("v")})
-	must(t, err)
+	testkit.Must(t, err)
 	write := func(op wire.Op, command string) *wire.Request {
 		return &wire.Request{Epoch: 1, Op: op, Bucket: testBucket, Parts: []wire.Part{{Shard: 1, Commands: [][]byte{golden(t, command)}}}}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -50,7 +51,7 @@ func newRemoval(t *testing.T, entryBytes int) *removal {
 
 func (r *removal) split() {
 	r.f.splitShard()
-	must(r.t, r.call.assign(r.f.m))
+	testkit.Must(r.t, r.call.assign(r.f.m))
 }
 
 // answer gives a result to everything that a shard would be sent now.

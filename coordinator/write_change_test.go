@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -25,7 +26,7 @@ func TestOldNodesLackOperations(t *testing.T) {
 		return f.call(ctx, node, method, request)
 	}
 	c, err := New(cfg)
-	must(t, err)
+	testkit.Must(t, err)
 	through := c.Through(func(ctx context.Context, method byte, request []byte) ([]byte, error) {
 		if method == wire.MethodBatch {
 			return nil, old

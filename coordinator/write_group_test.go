@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -46,7 +47,7 @@ func TestSingleWritesBecomeOneCommandForEachShard(t *testing.T) {
 		g := f.gateway(kv.Limits{})
 		callers(ctx, 100, func(ctx context.Context, i int) {
 			key := fmt.Sprint("key", i)
-			must(t, g.SetManyFor(ctx, testBucket, []kv.Pair{{Key: key, Value: []byte("first")}, {Key: key, Value: []byte("last")}}, 0))
+			testkit.Must(t, g.SetManyFor(ctx, testBucket, []kv.Pair{{Key: key, Value: []byte("first")}, {Key: key, Value: []byte("last")}}, 0))
 		})
 		for i := range 100 {
 			if got := f.data[fmt.Sprint("key", i)]; got != "last" {
@@ -70,16 +71,16 @@ func TestSharedCallsKeepTheLimits(t *testing.T) {
 		f.slowly = time.Millisecond
 		g := f.gateway(kv.Limits{BatchKeys: 10})
 		callers(ctx, 200, func(ctx context.Context, i int) {
-			must(t, g.SetManyFor(ctx, testBucket, pairsOf([]string{fmt.Sprint("key", i)}, "1"), 0))
+			testkit.Must(t, g.SetManyFor(ctx, testBucket, pairsOf([]string{fmt.Sprint("key", i)}, "1"), 0))
 			_, err := g.Increment(ctx, testBucket, "counter", 1)
-			must(t, err)
+			testkit.Must(t, err)
 		})
 		perCall := make(map[uint64]int)
 		for _, s := range f.seenBy("") {
 			most := map[wire.Op]int{wire.OpSet: 10, wire.OpIncrement: kv.MaxCallResults}[s.q.Op]
 			for _, c := range commandsOf(s.q) {
 				w, err := kv.DecodeWrite(c.bytes)
-				must(t, err)
+				testkit.Must(t, err)
 				if perCall[w.Origin.Seq] += w.Count; perCall[w.Origin.Seq] > most {
 					t.Fatalf("a call of %s has more than %d keys", s.q.Op, most)
 				}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -20,7 +21,7 @@ import (
 func (f *fakeCluster) joining(t *testing.T) user {
 	t.Helper()
 	u := f.client(kv.Limits{})
-	must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"a"}, "1")))
+	testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"a"}, "1")))
 	join(u)
 	return u
 }
@@ -58,12 +59,12 @@ func TestFewWritesDoNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(1, 1, 1)
 		u := f.client(kv.Limits{})
-		must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"a"}, "1")))
+		testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"a"}, "1")))
 		resume := make(chan struct{})
 		f.enter = func(context.Context, sharding.NodeID) { <-resume }
 		var all sync.WaitGroup
 		for i := range 2*writesAtOnce + 1 {
-			all.Go(func() { must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{fmt.Sprint(i)}, "1"))) })
+			all.Go(func() { testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{fmt.Sprint(i)}, "1"))) })
 			synctest.Wait()
 			if n := len(f.seenBy("")) - 1; n != min(i+1, writesAtOnce) {
 				t.Errorf("%d requests for %d writes, want %d at most", n, i+1, writesAtOnce)
@@ -123,7 +124,7 @@ func TestRefusalsAreNotShared(t *testing.T) {
 		var all sync.WaitGroup
 		f.will("n1", served, partInvalid)
 		for i := range 4 {
-			all.Go(func() { must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{fmt.Sprint(i)}, "1"))) })
+			all.Go(func() { testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{fmt.Sprint(i)}, "1"))) })
 			synctest.Wait()
 		}
 		close(resume)
@@ -145,7 +146,7 @@ func TestPartOfAJointRequestIsRefused(t *testing.T) {
 				return f.call(ctx, node, method, request)
 			}
 			q, err := wire.DecodeRequest(request)
-			must(t, err)
+			testkit.Must(t, err)
 			switch {
 			case joint: // refused keys are retried in vain
 				return nil, notSentErr(node, errNetwork)
@@ -156,19 +157,19 @@ func TestPartOfAJointRequestIsRefused(t *testing.T) {
 			served := *q
 			served.Parts = q.Parts[1:]
 			b, err := f.call(ctx, node, method, served.Append(nil))
-			must(t, err)
+			testkit.Must(t, err)
 			a, err := wire.DecodeAnswer(b)
-			must(t, err)
+			testkit.Must(t, err)
 			w := wire.NewAnswer(nil, nil, 2)
 			w.Part(&wire.PartAnswer{Shard: q.Parts[0].Shard, Verdict: wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeTooLarge, Detail: "somebody's key"}})
 			w.Part(&a.Parts[0])
 			return w.Bytes(), nil
 		}
 		c, err := New(cfg)
-		must(t, err)
+		testkit.Must(t, err)
 		u := user{c, c.NewSession()}
 		keys := f.keysOfTwoShards(4)
-		must(t, u.SetMany(t.Context(), testBucket, pairsOf(keys[1][3:4], "1")))
+		testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf(keys[1][3:4], "1")))
 		join(u)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
@@ -200,11 +201,11 @@ func TestAnswersThatDoNotComeAreNotWaitedFor(t *testing.T) {
 		u := f.joining(t)
 		f.will("n1", hungBefore)
 		var hung sync.WaitGroup
-		hung.Go(func() { must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"b"}, "1"))) })
+		hung.Go(func() { testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"b"}, "1"))) })
 		synctest.Wait()
 		for i, want := range []time.Duration{writePatience, 0, 0} {
 			began := time.Now()
-			must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"c"}, "1")))
+			testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"c"}, "1")))
 			if took := time.Since(began); took != want {
 				t.Errorf("write %d took %v, want %v", i, took, want)
 			}
@@ -224,7 +225,7 @@ func TestWhichWritesWait(t *testing.T) {
 		var all sync.WaitGroup
 		sent := func() int { synctest.Wait(); return len(f.seenBy("")) - 1 }
 		write := func(ctx context.Context, want int, value string, keys ...string) {
-			all.Go(func() { must(t, u.SetMany(ctx, testBucket, pairsOf(keys, value))) })
+			all.Go(func() { testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf(keys, value))) })
 			if n := sent(); n != want {
 				t.Errorf("after writing %q: %d requests were sent, want %d", keys, n, want)
 			}

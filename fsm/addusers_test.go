@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -94,7 +94,7 @@ func TestUsersInPieces(t *testing.T) {
 }
 
 func TestTheLargestTableOfUsersCanBeAdded(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	c := catalogueOf(t, openMem(t))
 	most := maxUserBytes / (len("1000") + len(manyAdmins("", 1)["0"].append(nil)))
 	for i, r := range run(c, 1, addUsersCommands(t, manyAdmins("", most))...) {

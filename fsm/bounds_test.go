@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/manykv/manykv/internal/diskspace"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -37,7 +37,7 @@ type meter struct {
 }
 
 func openMeter(t *testing.T) *meter {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	m := new(meter)
 	s, err := Open(Config{Dir: t.TempDir(), Fatal: func(err error) { t.Error(err) }, measure: func(string) (diskspace.Usage, error) {
 		m.sample() // each step of an entry gets here

@@ -14,7 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -196,7 +196,7 @@ func (m *bucketsModel) check(t *rapid.T, c *Catalogue) {
 // TestBucketsModel creates, deletes and drops buckets at random, in batches and
 // over restarts, and compares with Go maps.
 func TestBucketsModel(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	rapid.Check(t, func(t *rapid.T) {
 		fs := vfs.NewMem()
 		s := openOn(t, fs)

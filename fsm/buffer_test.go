@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/internal/rowtable"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -75,7 +75,7 @@ func TestRowsWaitInTheBuffer(t *testing.T) {
 
 // All shards' buffers together stay within their limit, and within twice that while rows move.
 func TestBuffersAreBounded(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	const bound, shards = 1 << 20, 4
 	s := openCached(t, 1, bound)
 	value := strings.Repeat("v", 1000)
@@ -150,7 +150,7 @@ func TestCloseWaitsForMoves(t *testing.T) {
 
 // Pebble flushes a large move by itself. Each needs memory until then, and lends it to the next.
 func TestLargeMoves(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	fs := vfs.NewCrashableMem()
 	s := openWith(t, fs, Config{ValueCacheBytes: 1, WriteBufferBytes: 4 * largeBatchBytes})
 	defer func() { closeStore(t, s) }()

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/disk"
 	"github.com/manykv/manykv/sharding"
 )
@@ -20,20 +21,14 @@ import (
 // slowDiskMount names the variable that makes BenchmarkColdBatch serve the disk.
 const slowDiskMount = "MANYKV_TEST_SLOW_DISK"
 
-func must(b testing.TB, err error) {
-	if b.Helper(); err != nil {
-		b.Fatal(err)
-	}
-}
-
 // serveSlowDisk serves a disk whose reads take a millisecond, until standard input ends.
 func serveSlowDisk(b *testing.B, mount string) {
 	slow, err := disk.Open(disk.Config{Mount: mount, Store: b.TempDir()})
-	must(b, err)
-	must(b, slow.SetFault(disk.Fault{On: disk.OnRead, Delay: time.Millisecond}))
+	testkit.Must(b, err)
+	testkit.Must(b, slow.SetFault(disk.Fault{On: disk.OnRead, Delay: time.Millisecond}))
 	fmt.Println("mounted")
 	_, _ = io.Copy(io.Discard, os.Stdin)
-	must(b, slow.Close())
+	testkit.Must(b, slow.Close())
 	b.SkipNow()
 }
 
@@ -43,12 +38,12 @@ func mountSlowDisk(b *testing.B) (mount string) {
 	server := exec.Command(os.Args[0], "-test.run=^$", "-test.bench=ColdBatch") //nolint:noctx // it must outlive the store
 	server.Env = append(os.Environ(), slowDiskMount+"="+mount)
 	in, err := server.StdinPipe()
-	must(b, err)
+	testkit.Must(b, err)
 	out, err := server.StdoutPipe()
-	must(b, err)
-	must(b, server.Start())
+	testkit.Must(b, err)
+	testkit.Must(b, server.Start())
 	b.Cleanup(func() {
-		must(b, in.Close())
+		testkit.Must(b, in.Close())
 		_ = server.Wait() // it has failed only if the benchmark is skipped
 	})
 	for lines := bufio.NewScanner(out); lines.Scan(); {
@@ -62,12 +57,12 @@ func mountSlowDisk(b *testing.B) (mount string) {
 
 func evictTables(b *testing.B, dir string) {
 	paths, err := filepath.Glob(filepath.Join(dir, "*.sst"))
-	must(b, err)
+	testkit.Must(b, err)
 	for _, path := range paths {
 		f, err := os.Open(path)
-		must(b, err)
-		must(b, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
-		must(b, f.Close())
+		testkit.Must(b, err)
+		testkit.Must(b, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
+		testkit.Must(b, f.Close())
 	}
 }
 
@@ -79,18 +74,18 @@ func BenchmarkColdBatch(b *testing.B) {
 	}
 	dir := mountSlowDisk(b)
 	s, err := Open(Config{Dir: dir, CacheBytes: 4 << 20, ValueCacheBytes: 1})
-	must(b, err)
+	testkit.Must(b, err)
 	defer closeStore(b, s)
 	commands, _ := benchCommands()
 	read := Read{Bucket: 1}
 	for shard := range sharding.Shard(2) {
 		d := leading(b, s, 1+shard)
 		for _, command := range commands {
-			must(b, run1(b, d, command).Err)
+			testkit.Must(b, run1(b, d, command).Err)
 		}
 		read.Parts = append(read.Parts, Part{d, make([]string, benchBatch/2)})
 	}
-	must(b, s.Flush())
+	testkit.Must(b, s.Flush())
 	found, before := 0, s.Stats()
 	for b.Loop() {
 		b.StopTimer()
@@ -103,7 +98,7 @@ func BenchmarkColdBatch(b *testing.B) {
 		b.StartTimer()
 		read.pace = pace{}
 		for part := range read.Parts {
-			must(b, read.Get(b.Context(), part, func(_ int, p Pair) error {
+			testkit.Must(b, read.Get(b.Context(), part, func(_ int, p Pair) error {
 				found += len(p.Value) / benchValue
 				return nil
 			}))

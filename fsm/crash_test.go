@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -28,7 +28,7 @@ func TestCrashWhileMoving(t *testing.T) {
 }
 
 func crashWhileApplying(t *testing.T, sizes Config, counts bool) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	const shards, crashes = 3, 10
 	fs := vfs.NewCrashableMem()
 	s := openWith(t, fs, sizes)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -269,7 +269,7 @@ func (c *countingState) newBatch(entries []Entry) (*rowBatch, error) {
 // queues such a batch as a table of its own. With the write-ahead log off it
 // must survive a crash after a flush, and no key may be too long.
 func TestLargeBatch(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	const pairs = 160_000
 	fs := vfs.NewCrashableMem()
 	s := openOn(t, fs)

@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -189,7 +189,7 @@ func (r *replica) restore(t *rapid.T, s *Store) {
 // more at random and compares it with Go maps. After a crash each shard must be at a position of its log,
 // not before what was flushed, with exactly the state of that position.
 func TestModel(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	rapid.Check(t, func(t *rapid.T) {
 		fs := vfs.NewCrashableMem()
 		// A third of it is a shard's: none, a few rows, some entries, all.

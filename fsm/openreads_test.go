@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/internal/openreads"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestWritesWaitForReadsThatOutlastFlushes(t *testing.T) {
@@ -47,7 +47,7 @@ func TestWritesWaitForReadsThatOutlastFlushes(t *testing.T) {
 }
 
 func TestLargeBlocksLimitReadsOfSmallRows(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		disk := new(slowTables)
 		s, all, keys := coldShards(t, disk, 1, 1+4*diskTurns)

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -50,7 +50,7 @@ func TestOpenWhileScanning(t *testing.T) {
 	})
 	select {
 	case <-opened:
-	case <-time.After(testtime.Limit): // the store cannot even be closed any more
+	case <-time.After(testkit.Limit): // the store cannot even be closed any more
 		panic("a scan, a write and Store.Data wait for each other")
 	}
 	stop.Store(true)

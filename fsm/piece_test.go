@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -207,7 +207,7 @@ func largest(client uint64, key string, more int) (commands [][]byte, value []by
 // TestTheLargestValues applies some, entries of all mixed, in one call of Apply,
 // and one that is a byte too large.
 func TestTheLargestValues(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	keys := []string{"one", "two"}
 	fs := vfs.NewMem()
 	s := openOn(t, fs)

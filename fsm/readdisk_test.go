@@ -16,7 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/manykv/manykv/fsm/internal/rowtable"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -85,7 +85,7 @@ func TestAReadWaitsForTheDiskInParallel(t *testing.T) {
 }
 
 func TestReadsOfTheDiskAreBounded(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		const readers, each = 2 * diskTurns, 5
 		disk := new(slowTables)

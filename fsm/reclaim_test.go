@@ -18,7 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -104,7 +104,7 @@ func TestDeletedDataFreesItsSpace(t *testing.T) {
 			remove()
 			low = false
 			// Pebble's estimates arrive in the background.
-			for end := time.Now().Add(testtime.Limit); tableBytesOf(s) > kept+deleted/8; time.Sleep(10 * time.Millisecond) {
+			for end := time.Now().Add(testkit.Limit); tableBytesOf(s) > kept+deleted/8; time.Sleep(10 * time.Millisecond) {
 				if _, err := s.Reclaim(t.Context()); err != nil || time.Now().After(end) {
 					t.Fatalf("the tables have %d bytes, want about %d; error %v", tableBytesOf(s), kept, err)
 				}
@@ -267,7 +267,7 @@ func TestAStagingCountsOnlyForWhatItAdds(t *testing.T) {
 func TestOpenReturnsOnAFullDisk(t *testing.T) {
 	const apart = "MANYKV_TEST_APART"
 	if os.Getenv(apart) == "" {
-		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout="+testtime.Limit.String())
+		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout="+testkit.Limit.String())
 		cmd.Env = append(os.Environ(), apart+"=1")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)

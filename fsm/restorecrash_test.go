@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/manykv/manykv/internal/failpoint"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -177,7 +177,7 @@ func checkNeighbour(t tb, s *Store) {
 // the first byte staged on. The shard then has its old state or the new one, and
 // the new one from the return of Restore on. Nothing is left of the staging.
 func TestCrashWhileRestoring(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	for _, c := range crashCases {
 		want := newCrashStates(t, c.shares)
 		t.Run(c.String(), func(t *testing.T) {
@@ -235,7 +235,7 @@ func checkRestoreCrash(t *testing.T, clone crashClone, want crashStates) StateHa
 
 // TestCrashWhileDropping crashes before every change: all rows are there or none.
 func TestCrashWhileDropping(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	var none StateHash
 	for _, c := range crashCases {
 		want := newCrashStates(t, c.shares)

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 var errCut = errors.New("the connection broke")
@@ -30,7 +32,7 @@ func largeSource(t *testing.T) *Data {
 
 func openResuming(t *testing.T, fs vfs.FS) *Store {
 	s, err := Open(Config{Dir: testDir, fs: fs, tableBytes: 1 << 20})
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(func() { closeStore(t, s) })
 	return s
 }
@@ -54,7 +56,7 @@ func TestAnInterruptedTransferContinues(t *testing.T) {
 			source, fs := largeSource(t), vfs.NewCrashableMem()
 			want := hashOf(t, source)
 			stream, err := source.Stream()
-			must(t, err)
+			testkit.Must(t, err)
 			defer stream.Close()
 			apply(t, source, set(1000, 1, "key-1", "too late for the stream"))
 			s := openResuming(t, fs)
@@ -72,15 +74,15 @@ func TestAnInterruptedTransferContinues(t *testing.T) {
 				if after := s.Staged(1); after != before {
 					t.Fatalf("the checkpoint is %+v, want %+v", after, before)
 				}
-				must(t, stream.Resume(before))
+				testkit.Must(t, stream.Resume(before))
 			}
 			rest, err := io.ReadAll(stream)
-			must(t, err)
+			testkit.Must(t, err)
 			if len(rest) > 2500<<10 {
 				t.Errorf("%d bytes are left of 4 MiB, want about two tables less", len(rest))
 			}
 			_, err = s.Stage(1, bytes.NewReader(rest))
-			must(t, errors.Join(err, s.Restore(1)))
+			testkit.Must(t, errors.Join(err, s.Restore(1)))
 			if got := hashOf(t, dataOf(t, s, 1)); got != want || len(listStage(t, s)) > 0 {
 				t.Errorf("got %+v and the files %q, want %+v and none", got, listStage(t, s), want)
 			}
@@ -97,7 +99,7 @@ func TestLargeValuesGetCheckpoints(t *testing.T) {
 		apply(t, d, set(2+i, 1, fmt.Sprint("key-", i), string(value)))
 	}
 	stream, err := d.Stream()
-	must(t, err)
+	testkit.Must(t, err)
 	defer stream.Close()
 	stageSome(t, openResuming(t, vfs.NewMem()), stream, 2500<<10)
 }
@@ -105,12 +107,12 @@ func TestLargeValuesGetCheckpoints(t *testing.T) {
 func TestAStreamContinuesOnlyItsOwnCheckpoint(t *testing.T) {
 	source, s := largeSource(t), openResuming(t, vfs.NewMem())
 	stream, err := source.Stream()
-	must(t, err)
+	testkit.Must(t, err)
 	defer stream.Close()
 	first := stageSome(t, s, stream, 1800<<10)
-	must(t, stream.Resume(first))
+	testkit.Must(t, stream.Resume(first))
 	second := stageSome(t, s, stream, 1800<<10)
-	must(t, stream.Resume(first))
+	testkit.Must(t, stream.Resume(first))
 	if _, err := s.Stage(1, stream); !errors.Is(err, errOtherCheckpoint) {
 		t.Errorf("an outdated checkpoint: got %v", err)
 	}
@@ -119,13 +121,13 @@ func TestAStreamContinuesOnlyItsOwnCheckpoint(t *testing.T) {
 	}
 	apply(t, source, set(1000, 1, "key-1", "newer"))
 	newer, err := source.Stream()
-	must(t, err)
+	testkit.Must(t, err)
 	defer newer.Close()
 	if err := newer.Resume(second); !errors.Is(err, errOtherCheckpoint) {
 		t.Errorf("a checkpoint of another state: got %v", err)
 	}
 	_, err = s.Stage(1, newer)
-	must(t, errors.Join(err, s.Restore(1)))
+	testkit.Must(t, errors.Join(err, s.Restore(1)))
 	if got, want := hashOf(t, dataOf(t, s, 1)), hashOf(t, source); got != want {
 		t.Errorf("after a new stream: got %+v, want %+v", got, want)
 	}
@@ -138,20 +140,20 @@ func TestAnInterruptedStagingIsRemoved(t *testing.T) {
 			return s
 		},
 		"with its shard": func(t *testing.T, s *Store, _ vfs.FS) *Store {
-			must(t, s.Drop(1))
+			testkit.Must(t, s.Drop(1))
 			return s
 		},
 		"if a table is missing": func(t *testing.T, s *Store, fs vfs.FS) *Store {
 			closeStore(t, s)
-			must(t, fs.Remove(s.stagePath("1", "000000.sst")))
+			testkit.Must(t, fs.Remove(s.stagePath("1", "000000.sst")))
 			return openResuming(t, fs)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			stream, err := largeSource(t).Stream()
-			must(t, err)
+			testkit.Must(t, err)
 			whole, err := io.ReadAll(stream)
-			must(t, errors.Join(err, stream.Close()))
+			testkit.Must(t, errors.Join(err, stream.Close()))
 			synctest.Test(t, func(t *testing.T) {
 				fs := vfs.NewMem()
 				s := openResuming(t, fs)

@@ -18,7 +18,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/manykv/manykv/internal/diskspace"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -191,7 +191,7 @@ func TestACrashBetweenStepsLosesNothing(t *testing.T) {
 }
 
 func TestNewTTLsNeedNoRoomForASecondCopy(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	for name, keysInAnEntry := range map[string]int{"one entry": 480, "many entries": 10} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { expireOnASmallDisk(t, keysInAnEntry) })

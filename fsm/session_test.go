@@ -10,13 +10,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
 // TestAnswersOfACallAreBounded fills a call with answers that are all different.
 func TestAnswersOfACallAreBounded(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	d := leading(t, openMem(t), 1)
 	for i := range uint64(maxAnswers) {
 		wantResult(t, "an increment", run1(t, d, add(by(1, 1, uint32(i)), 1)), i+1, nil)
@@ -41,7 +41,7 @@ func TestAnswersOfACallAreBounded(t *testing.T) {
 // TestTheShardHasRoomForSoManySessions fills it. A client that may still send an entry again is not
 // forgotten for a new one.
 func TestTheShardHasRoomForSoManySessions(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	s := openMem(t)
 	d := leading(t, s, 1)
 	fill := make([]Entry, maxSessions)

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -209,7 +209,7 @@ func TestStreamIsOneState(t *testing.T) {
 
 // TestStreamIsBounded: no frame is larger than a block, unless one row is.
 func TestStreamIsBounded(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	s := openMem(t)
 	d, most := filled(t, s, 1), kv.Limits{}.WithDefaults().ValueBytes
 	apply(t, d, set(5, 2, "large", strings.Repeat("L", most)))

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
 )
@@ -33,7 +34,7 @@ func buildAhead(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	files, err := testbed.AheadOverlay(t.Context(), dir, yearAhead)
-	must(t, err)
+	testkit.Must(t, err)
 	binary := filepath.Join(dir, "ahead")
 	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-overlay", files, "-o", binary, ".")
 	if out, err := build.CombinedOutput(); err != nil {
@@ -64,9 +65,9 @@ func TestClockAhead(t *testing.T) {
 	var callers errgroup.Group
 	callers.Go(func() error { return counters.Run(t.Context(), running) })
 	for _, command := range []func() *exec.Cmd{ahead, ordinary, ahead} {
-		must(t, testbed.Kill(node.Process))
+		testkit.Must(t, testbed.Kill(node.Process))
 		node.Command = command
-		must(t, node.Start())
+		testkit.Must(t, node.Start())
 		await(t, "the node to lead a shard", func() bool {
 			return slices.Contains(slices.Collect(maps.Values(testbed.LeadersBy(asking)(t.Context()))), node.Name)
 		})
@@ -74,8 +75,8 @@ func TestClockAhead(t *testing.T) {
 		await(t, "more increments", func() bool { return counters.Done() >= want })
 	}
 	stop()
-	must(t, callers.Wait())
-	must(t, counters.Judge(t.Context(), h.routed()))
+	testkit.Must(t, callers.Wait())
+	testkit.Must(t, counters.Judge(t.Context(), h.routed()))
 	if !loggedAhead(t, h.files[0]) {
 		t.Error("no log line of the node has next year's time: its clock was never ahead")
 	}
@@ -96,7 +97,7 @@ func await(t *testing.T, what string, done func() bool) {
 func loggedAhead(t *testing.T, path string) bool {
 	t.Helper()
 	text, err := os.ReadFile(path)
-	must(t, err)
+	testkit.Must(t, err)
 	for line := range strings.Lines(string(text)) {
 		stamp, _, _ := strings.Cut(strings.TrimPrefix(line, "time="), " ")
 		if at, err := time.Parse(time.RFC3339, stamp); err == nil && time.Until(at) > yearAhead/2 {
@@ -137,16 +138,16 @@ func TestFastClock(t *testing.T) {
 	}
 	root := t.TempDir()
 	program := filepath.Join(root, "cmd", "manykv")
-	must(t, os.MkdirAll(program, 0o755))
-	must(t, os.WriteFile(filepath.Join(root, "go.mod"), []byte("module elapsed\n"), 0o644))
-	must(t, os.WriteFile(filepath.Join(program, "main.go"), []byte(elapsed), 0o644))
+	testkit.Must(t, os.MkdirAll(program, 0o755))
+	testkit.Must(t, os.WriteFile(filepath.Join(root, "go.mod"), []byte("module elapsed\n"), 0o644))
+	testkit.Must(t, os.WriteFile(filepath.Join(program, "main.go"), []byte(elapsed), 0o644))
 	p, err := testbed.BuildFrom(t.Context(), root, t.TempDir(), "", true)
-	must(t, err)
+	testkit.Must(t, err)
 	for fast, want := range map[string]int64{"0": 1000, "80": 1078} {
 		cmd := exec.CommandContext(t.Context(), p.Path)
 		cmd.Env = append(os.Environ(), "MANYKV_CLOCK_FAST="+fast)
 		out, err := cmd.Output()
-		must(t, err)
+		testkit.Must(t, err)
 		var since, until int64
 		if _, err := fmt.Sscan(string(out), &since, &until); err != nil {
 			t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/check"
 	"github.com/manykv/manykv/jepsen/fault"
 	"github.com/manykv/manykv/jepsen/testbed"
@@ -40,13 +41,13 @@ func TestExactlyOnce(t *testing.T) {
 	took := time.Since(began)
 	stop()
 	background.Wait()
-	must(t, err)
-	must(t, nemesisErr)
+	testkit.Must(t, err)
+	testkit.Must(t, nemesisErr)
 
 	healing, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	must(t, h.prober(check.NewHistory()).Await(healing))
-	must(t, workload.Judge(healing, counters, append(h.throughEach(), h.routed())))
+	testkit.Must(t, h.prober(check.NewHistory()).Await(healing))
+	testkit.Must(t, workload.Judge(healing, counters, append(h.throughEach(), h.routed())))
 	faults, _ := nemesis.Progress()
 	t.Logf("%v; %v, %d faults", counters, took.Round(time.Millisecond), faults)
 	if faults == 0 || counters.Again() == 0 {

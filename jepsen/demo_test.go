@@ -5,6 +5,7 @@ package jepsen
 import (
 	"testing"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/sharding"
 )
@@ -15,7 +16,7 @@ func TestDemoNoticesUnevenNodes(t *testing.T) {
 		t.Errorf("got %q (%v), want equal shares", got, err)
 	}
 	m, err := m.WithNode(sharding.Node{ID: "n5", Storage: 5, Addr: "127.0.0.1:1"})
-	must(t, err)
+	testkit.Must(t, err)
 	if _, err := evenSlots(m); err == nil || testbed.Settled(m) == nil {
 		t.Error("a node without replicas was accepted")
 	}
@@ -29,6 +30,6 @@ func layoutOf(t *testing.T, nodes, shards int) *sharding.Map {
 		all = append(all, sharding.Node{ID: sharding.NodeID(testbed.NodeName(i)), Storage: uint64(i + 1), Addr: "127.0.0.1:1"})
 	}
 	m, err := sharding.Found(1, all, shards, 0)
-	must(t, err)
+	testkit.Must(t, err)
 	return m
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 const (
@@ -41,14 +42,14 @@ func TestFullDisk(t *testing.T) {
 	defer cancel()
 	const batches = smallDisk * 5 / 4 / (loadBatch * loadValue)
 	for n := range int64(batches) {
-		must(t, setLoad(ctx, b, n))
+		testkit.Must(t, setLoad(ctx, b, n))
 	}
 	said, err := os.ReadFile(h.files[2])
-	must(t, err)
+	testkit.Must(t, err)
 	if text := string(said); node.Gone(0) || !strings.Contains(text, "the disk is exhausted") {
 		t.Fatalf("the node has stopped, or its log does not mention its full disk; it ends with %q", text[max(0, len(text)-500):])
 	}
-	must(t, syscall.Mount("manykv-test", dir, "tmpfs", syscall.MS_REMOUNT, fmt.Sprintf("size=%d", largeDisk)))
+	testkit.Must(t, syscall.Mount("manykv-test", dir, "tmpfs", syscall.MS_REMOUNT, fmt.Sprintf("size=%d", largeDisk)))
 	asking := h.client(false)
 	h.awaitWhole(asking)
 	through := h.through(2).Bucket
@@ -60,8 +61,8 @@ func TestFullDisk(t *testing.T) {
 
 func mountSmall(t *testing.T, dir string) {
 	t.Helper()
-	must(t, os.MkdirAll(dir, 0o700))
-	must(t, syscall.Mount("manykv-test", dir, "tmpfs", 0, fmt.Sprintf("size=%d", smallDisk)))
+	testkit.Must(t, os.MkdirAll(dir, 0o700))
+	testkit.Must(t, syscall.Mount("manykv-test", dir, "tmpfs", 0, fmt.Sprintf("size=%d", smallDisk)))
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
 			t.Error(err)

@@ -16,6 +16,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/check"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
@@ -47,14 +48,14 @@ func startNodes(t *testing.T) *harness {
 func startNodesWith(t *testing.T, edit func(cfg *cluster.Config)) *harness {
 	t.Helper()
 	addrs, err := freeport.Addrs(nodeCount)
-	must(t, err)
+	testkit.Must(t, err)
 	h := &harness{t: t, dir: t.TempDir(), addrs: addrs}
 	certs := filepath.Join(h.dir, "certs")
-	must(t, pki.NewCA(certs, "jepsen"))
-	must(t, pki.IssueClient(certs, "client"))
+	testkit.Must(t, pki.NewCA(certs, "jepsen"))
+	testkit.Must(t, pki.IssueClient(certs, "client"))
 	for i := range nodeCount {
 		name := fmt.Sprintf("n%d", i+1)
-		must(t, pki.IssueNode(certs, name, nil))
+		testkit.Must(t, pki.IssueNode(certs, name, nil))
 		cfg := cluster.Config{
 			Name: name, DataDir: filepath.Join(h.dir, name), Listen: h.addrs[i],
 			CAFile: filepath.Join(certs, "ca.crt"), GossipKeyFile: filepath.Join(certs, "gossip.key"),
@@ -66,12 +67,12 @@ func startNodesWith(t *testing.T, edit func(cfg *cluster.Config)) *harness {
 	}
 	t.Cleanup(h.end)
 	for _, p := range h.nodes {
-		must(t, p.Start())
+		testkit.Must(t, p.Start())
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	must(t, testbed.CreateBucket(ctx, h.client(false), bucketName, kv.BucketOptions{}))
-	must(t, h.prober(check.NewHistory()).Await(ctx))
+	testkit.Must(t, testbed.CreateBucket(ctx, h.client(false), bucketName, kv.BucketOptions{}))
+	testkit.Must(t, h.prober(check.NewHistory()).Await(ctx))
 	return h
 }
 
@@ -79,10 +80,10 @@ func startNodesWith(t *testing.T, edit func(cfg *cluster.Config)) *harness {
 func (h *harness) addNode(cfg cluster.Config) {
 	h.t.Helper()
 	spec, err := json.Marshal(cfg)
-	must(h.t, err)
+	testkit.Must(h.t, err)
 	path := filepath.Join(h.dir, cfg.Name+".log")
 	log, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	must(h.t, err)
+	testkit.Must(h.t, err)
 	h.t.Cleanup(func() { log.Close() })
 	h.files = append(h.files, path)
 	h.nodes = append(h.nodes, &testbed.Node{Addr: cfg.Listen, Dir: cfg.DataDir, Process: &testbed.Process{Name: cfg.Name, Command: func() *exec.Cmd {
@@ -109,7 +110,7 @@ func (h *harness) end() {
 // keep copies logs and evidence to a folder that outlives the test.
 func (h *harness) keep() {
 	dir, err := os.MkdirTemp("", "manykv-jepsen-")
-	must(h.t, err)
+	testkit.Must(h.t, err)
 	for _, path := range h.files {
 		if err := copyFile(filepath.Join(dir, filepath.Base(path)), path); err != nil {
 			h.t.Error(err)
@@ -133,7 +134,7 @@ func (h *harness) client(through bool, addrs ...string) *client.Client {
 		addrs = h.addrs
 	}
 	c, err := testbed.Dial(h.t.Context(), h.dir, "", through, addrs...)
-	must(h.t, err)
+	testkit.Must(h.t, err)
 	h.t.Cleanup(func() {
 		if err := c.Close(); err != nil {
 			h.t.Error(err)
@@ -145,7 +146,7 @@ func (h *harness) client(through bool, addrs ...string) *client.Client {
 func (h *harness) open(c *client.Client) *client.Bucket {
 	h.t.Helper()
 	b, err := c.Bucket(h.t.Context(), bucketName)
-	must(h.t, err)
+	testkit.Must(h.t, err)
 	return b
 }
 
@@ -202,11 +203,4 @@ func (h *harness) dial(ctx context.Context, node int) (*client.Client, error) {
 
 func (h *harness) access() workload.Access {
 	return workload.Access{Dial: h.dial, Nodes: nodeCount, Bucket: bucketName}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

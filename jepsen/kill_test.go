@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/check"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
@@ -67,7 +68,7 @@ func (l *load) await(n int) {
 func (l *load) end() {
 	l.t.Helper()
 	l.stop()
-	must(l.t, l.all.Wait())
+	testkit.Must(l.t, l.all.Wait())
 }
 
 // audit checks every key that was ever written.
@@ -92,16 +93,16 @@ func TestKillAll(t *testing.T) {
 	for round := range killAllRounds {
 		load := h.startLoad(ledger, fmt.Sprintf("r%d", round))
 		load.await(roundWrites)
-		must(t, testbed.KillNodes(h.nodes...))
+		testkit.Must(t, testbed.KillNodes(h.nodes...))
 		load.end()
 		for _, p := range h.nodes {
-			must(t, p.Start())
+			testkit.Must(t, p.Start())
 		}
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		err := prober.Await(ctx)
 		cancel()
-		must(t, err)
+		testkit.Must(t, err)
 		took := time.Since(began)
 		keys := load.audit(h.routed())
 		t.Logf("round %d: all shards accept writes %v after the start; %d writes acknowledged so far, %d keys audited",
@@ -121,7 +122,7 @@ func TestKillUnderLoad(t *testing.T) {
 		load := h.startLoad(ledger, p.Name)
 		load.await(roundWrites)
 		killed := time.Now()
-		must(t, testbed.Kill(p.Process))
+		testkit.Must(t, testbed.Kill(p.Process))
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		err := prober.Await(ctx)
 		cancel()
@@ -131,7 +132,7 @@ func TestKillUnderLoad(t *testing.T) {
 		took := time.Since(killed)
 		load.await(roundWrites)
 		load.end()
-		must(t, p.Start())
+		testkit.Must(t, p.Start())
 		keys := load.audit(h.routed())
 		t.Logf("node %s killed: all shards accept writes after %v, want %v; %d writes acknowledged so far, %d keys audited",
 			p.Name, took.Round(time.Millisecond), resumeTime, ledger.Acknowledged(), keys)

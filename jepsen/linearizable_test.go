@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/check"
 	"github.com/manykv/manykv/jepsen/fault"
 	"github.com/manykv/manykv/jepsen/report"
@@ -42,7 +43,7 @@ func TestLinearizable(t *testing.T) {
 		t.Errorf("faults were %v, want %q among them", run.faults, fault.KillAll)
 	}
 	run.evidence(t, operations, slices.Concat(verdict.Broken, verdict.Undecided))
-	must(t, errors.Join(verdict.Err(), check.Versions(operations)))
+	testkit.Must(t, errors.Join(verdict.Err(), check.Versions(operations)))
 	t.Log("linearizable")
 }
 
@@ -122,11 +123,11 @@ func (r *faultRun) evidence(t *testing.T, operations []check.Operation, keys []s
 		return path
 	}
 	about, err := json.MarshalIndent(map[string]any{"seed": r.seed, "ops": *calls, "broken": keys, "faults": r.faults}, "", "  ")
-	must(t, err)
-	must(t, os.WriteFile(file("run.json"), about, 0o644))
-	must(t, check.WritePlain(file("history.jsonl"), operations))
+	testkit.Must(t, err)
+	testkit.Must(t, os.WriteFile(file("run.json"), about, 0o644))
+	testkit.Must(t, check.WritePlain(file("history.jsonl"), operations))
 	pictures, err := check.SaveBroken(r.h.dir, operations, keys)
-	must(t, err)
+	testkit.Must(t, err)
 	for _, name := range pictures {
 		file(name)
 	}

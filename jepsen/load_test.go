@@ -17,6 +17,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
@@ -40,7 +41,7 @@ func TestLoad(t *testing.T) {
 	h := startNodesWith(t, func(cfg *cluster.Config) { cfg.Memory = loadMemory })
 	batches := *loadBytes / (loadBatch * loadValue)
 	began := time.Now()
-	must(t, h.load(t, batches))
+	testkit.Must(t, h.load(t, batches))
 	took := time.Since(began)
 	for _, p := range h.nodes {
 		peak := peakMemory(t, p)
@@ -89,7 +90,7 @@ func checkLoad(t *testing.T, b *client.Bucket, batch int64) {
 		keys[i] = pairs[i].Key
 	}
 	got, err := b.GetMany(t.Context(), keys)
-	must(t, err)
+	testkit.Must(t, err)
 	for i, p := range got {
 		if p == nil || string(p.Value) != string(pairs[i].Value) {
 			t.Fatalf("key %s does not have the value that was written", keys[i])
@@ -126,13 +127,13 @@ func (h *harness) load(t *testing.T, batches int64) error {
 func peakMemory(t *testing.T, p *testbed.Node) int64 {
 	t.Helper()
 	f, err := os.Open(fmt.Sprintf("/proc/%d/status", p.Pid()))
-	must(t, err)
+	testkit.Must(t, err)
 	defer f.Close()
 	for lines := bufio.NewScanner(f); lines.Scan(); {
 		if rest, found := strings.CutPrefix(lines.Text(), "VmHWM:"); found {
 			var kib int64
 			_, err := fmt.Sscanf(rest, "%d kB", &kib)
-			must(t, err)
+			testkit.Must(t, err)
 			return kib << 10
 		}
 	}

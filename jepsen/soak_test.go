@@ -15,6 +15,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
@@ -70,7 +71,7 @@ func TestSoak(t *testing.T) {
 	}
 	all.Go(func() (err error) { restarts, err = s.restart(ctx); return err })
 	all.Go(func() error { return s.sample(ctx) })
-	must(t, all.Wait())
+	testkit.Must(t, all.Wait())
 	t.Logf("%v of load, %d restarts", *soakTime, restarts)
 	asking := s.h.client(false)
 	s.h.awaitWhole(asking)

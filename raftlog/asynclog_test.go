@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // slowStore takes a second for every write, or fails.
@@ -37,13 +39,6 @@ func (h *heard) unsynced(first uint64) {
 	h.first = append(h.first, first)
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func entriesAt(kind raft.LogType, indexes ...uint64) (all []*raft.Log) {
 	for _, i := range indexes {
 		all = append(all, &raft.Log{Index: i, Term: 1, Type: kind, Data: []byte{byte(i)}})
@@ -57,20 +52,20 @@ func TestEarlyShowsWhatItStores(t *testing.T) {
 		e := NewAsyncLog(store, func() bool { return true }, h.unsynced)
 		began := time.Now()
 		mine := entriesAt(raft.LogCommand, 1, 2)
-		must(t, e.StoreLogs(mine))
+		testkit.Must(t, e.StoreLogs(mine))
 		synctest.Wait()           // they are being written
 		mine[0].Data = []byte{99} // raft may reuse its entries, but not their bytes
-		must(t, e.StoreLog(entriesAt(raft.LogCommand, 3)[0]))
+		testkit.Must(t, e.StoreLog(entriesAt(raft.LogCommand, 3)[0]))
 		if time.Since(began) != 0 {
 			t.Errorf("a leader waited %v for its own log", time.Since(began))
 		}
 		var got raft.Log
 		first, _ := e.FirstIndex()
 		last, _ := e.LastIndex()
-		if must(t, e.GetLog(1, &got)); first != 1 || last != 3 || got.Data[0] != 1 {
+		if testkit.Must(t, e.GetLog(1, &got)); first != 1 || last != 3 || got.Data[0] != 1 {
 			t.Errorf("entries %d to %d, the first is %+v; want 1 to 3, as they were", first, last, got)
 		}
-		must(t, e.Sync())
+		testkit.Must(t, e.Sync())
 		if took := time.Since(began); took != 2*time.Second {
 			t.Errorf("stored after %v, want 2 s: the third entry came while the others were being written", took)
 		}
@@ -95,8 +90,8 @@ func TestWhatIsNotEarly(t *testing.T) {
 			leads = true
 			e := NewAsyncLog(&slowStore{InmemStore: raft.NewInmemStore()}, func() bool { return leads }, func(uint64) {})
 			began := time.Now()
-			must(t, e.StoreLogs(entriesAt(raft.LogCommand, 1)))
-			must(t, write(e))
+			testkit.Must(t, e.StoreLogs(entriesAt(raft.LogCommand, 1)))
+			testkit.Must(t, write(e))
 			if took := time.Since(began); name != "a deletion" && took != 2*time.Second || took < time.Second {
 				t.Errorf("%s: took %v, want the time of both writes", name, took)
 			}
@@ -110,7 +105,7 @@ func TestEarlyStopsAtAnError(t *testing.T) {
 		broken := errors.New("broken")
 		h := &heard{}
 		e := NewAsyncLog(&slowStore{raft.NewInmemStore(), broken}, func() bool { return true }, h.unsynced)
-		must(t, e.StoreLogs(entriesAt(raft.LogCommand, 1)))
+		testkit.Must(t, e.StoreLogs(entriesAt(raft.LogCommand, 1)))
 		for name, err := range map[string]error{"Sync": e.Sync(), "StoreLogs": e.StoreLogs(entriesAt(raft.LogCommand, 2)), "DeleteRange": e.DeleteRange(1, 1)} {
 			if !errors.Is(err, broken) {
 				t.Errorf("%s: %v, want %v", name, err, broken)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // gatedJournal holds every write until the test lets it go.
@@ -154,7 +154,7 @@ func waitQueued(l *Log, calls int) {
 // A call larger than a commit is split in order and returns after the last
 // part; the largest entry always fits.
 func TestLargeCalls(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	const mib = 1 << 20
 	// The frames of the first three below have 1 MiB and entryFixedBytes each; the
 	// third entry has no extensions, the others 8 bytes.

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/internal/failpoint"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 const (
@@ -215,7 +215,7 @@ func (c *crashDir) check(t *testing.T) {
 
 // Whenever the process is killed, everything it acknowledged is still there.
 func TestCrash(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	for _, store := range []string{StoreWAL, StoreBolt} {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()

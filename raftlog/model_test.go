@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // modelLog is what the log of one replica should hold.
@@ -283,7 +283,7 @@ func wantDropped(t failer, s *Shard) {
 
 // A Shard behaves as a plain list of entries, across reopening and Reclaim.
 func TestModel(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	// Weights: the stores share all but a few lines with memory, and sync.
 	stores := []string{"memory", "memory", "memory", "memory", "memory", "memory", "memory", "memory", StoreWAL, StoreBolt}

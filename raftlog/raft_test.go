@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // recorder is a state machine that keeps the commands it was given. A command
@@ -66,7 +66,7 @@ func (r recording) Persist(sink raft.SnapshotSink) error {
 func (r recording) Release() {}
 
 // patience is far more than anything here takes, even on a busy machine.
-const patience = testtime.Limit
+const patience = testkit.Limit
 
 // wait returns once the machine applied exactly these commands.
 func (r *recorder) wait(t *testing.T, who string, commands []string) {

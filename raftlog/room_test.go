@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestRoomIsMadeBeforeARecordIsWritten(t *testing.T) {
@@ -14,9 +16,9 @@ func TestRoomIsMadeBeforeARecordIsWritten(t *testing.T) {
 			asked += bytes
 		}
 	}})
-	must(t, err)
-	must(t, l.Shard(1).StoreLog(&raft.Log{Index: 1, Term: 1, Data: make([]byte, 1000)}))
-	must(t, l.Close())
+	testkit.Must(t, err)
+	testkit.Must(t, l.Shard(1).StoreLog(&raft.Log{Index: 1, Term: 1, Data: make([]byte, 1000)}))
+	testkit.Must(t, l.Close())
 	if asked < 1000 {
 		t.Errorf("room was made for %d bytes before an entry of 1000 was written", asked)
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim"
 )
 
@@ -94,7 +94,7 @@ type simNode struct {
 // Whatever a node acknowledged survives a kill or a power failure at any step, even during a
 // restart, and nothing that was cut reappears.
 func TestSimCrash(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	sim.Run(t, 80, simFailed, func(t *testing.T, s *sim.Seed) {
 		n := &simNode{seed: s, rng: s.Source("changes")}
 		n.disk = newSimDisk(s.Source("disk"), s.Note)

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/segment"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // The frames of a raft-wal segment are parsed by us too, so its layout is
@@ -232,7 +232,7 @@ func TestTornAppendWithItsEnd(t *testing.T) {
 // One flipped bit anywhere: the log does not open, or nothing is missing; only
 // the last record may go, since it cannot be told from a torn one.
 func TestFlippedBit(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	s := save(t, 40, 50, 60, 70, 80, 90)
 	used := len(bytes.TrimRight(s.content, "\x00"))

@@ -13,7 +13,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"pgregory.net/rapid"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // memStable is a stable store in memory that survives Close.
@@ -315,7 +315,7 @@ func TestVotesAfterClose(t *testing.T) {
 
 // Votes behave as a map per shard, across reopening the file.
 func TestVotesModel(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	type vote struct {
 		term      uint64

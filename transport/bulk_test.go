@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // mirror reads everything, then sends it back.
@@ -48,7 +50,7 @@ func (h *held) take(from Identity, conn net.Conn) {
 func (w *town) bulk(from *Transport, to string) net.Conn {
 	w.t.Helper()
 	conn, err := from.DialBulk(testContext(w.t), to)
-	must(w.t, err)
+	testkit.Must(w.t, err)
 	return conn
 }
 
@@ -56,7 +58,7 @@ func TestBulkCarriesBothWaysOnAConnectionOfItsOwn(t *testing.T) {
 	w := newSteadyTown(t, "a")
 	n1, n2 := w.node("n1", func(c *Config) { c.Bulk = mirror }), w.node("n2")
 	_, err := n2.Call(testContext(t), "n1", 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	var group sync.WaitGroup
 	for i := range 2 {
 		conn := w.bulk(n2, "n1")
@@ -69,8 +71,8 @@ func TestBulkCarriesBothWaysOnAConnectionOfItsOwn(t *testing.T) {
 			if err != nil || !bytes.Equal(got, sent) {
 				t.Errorf("got %d bytes and %v, want what was sent", len(got), err)
 			}
-			must(t, conn.Close())
-			must(t, conn.Close()) // again
+			testkit.Must(t, conn.Close())
+			testkit.Must(t, conn.Close()) // again
 		})
 	}
 	group.Wait()
@@ -92,8 +94,8 @@ func TestBulkHandlerKnowsWhoSends(t *testing.T) {
 	if from := receive(t, "stream", h.froms); from != n2.Self() {
 		t.Fatalf("stream from %s, want %s", from, n2.Self())
 	}
-	must(t, conn.Close())
-	must(t, receive(t, "handler reads to the end", h.ended))
+	testkit.Must(t, conn.Close())
+	testkit.Must(t, receive(t, "handler reads to the end", h.ended))
 	if _, err := conn.Write([]byte("x")); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("write after Close: got %v, want %v", err, net.ErrClosed)
 	}
@@ -122,7 +124,7 @@ func TestBulkAnswerOutlivesItsHandler(t *testing.T) {
 	if got, err := io.ReadAll(conn); err != nil || string(got) != "no" {
 		t.Errorf("got %q, %v, want the handler's answer", got, err)
 	}
-	must(t, conn.Close())
+	testkit.Must(t, conn.Close())
 }
 
 func TestFullBulkStreamHoldsUpNobody(t *testing.T) {
@@ -149,9 +151,9 @@ func TestFullBulkStreamHoldsUpNobody(t *testing.T) {
 		return sent == before && sent >= firstStreamWindow
 	})
 	_, err := n2.Call(testContext(t), "n1", 1, fill(1<<20))
-	must(t, err)
+	testkit.Must(t, err)
 	connect(t, n2, "n1")
-	must(t, n2.Send("n1", LaneControl, []byte("beat")))
+	testkit.Must(t, n2.Send("n1", LaneControl, []byte("beat")))
 	eventually(t, "the message arrives", func() bool { return box.count() == 1 })
 }
 
@@ -194,7 +196,7 @@ func TestBulkToAnotherCAIsRefusedByTheListener(t *testing.T) {
 	n2 := theirs.node("n2") // trusts our CA, but has a certificate of another one
 	trusting, err := loadCredentials(filepath.Join(ours.dir, "ca.crt"), filepath.Join(ours.dir, "n1.crt"),
 		filepath.Join(ours.dir, "n1.key"))
-	must(t, err)
+	testkit.Must(t, err)
 	n2.trust(trusting)
 	theirs.setAddr("n1", n1.Addr().String())
 	refused(t, n2, func(ctx context.Context) error {
@@ -209,7 +211,7 @@ func TestBulkToAnotherCAIsRefusedByTheListener(t *testing.T) {
 func TestDialBulkEndsWithItsContext(t *testing.T) {
 	w := newTown(t, "a")
 	n1 := w.openAs("n1", func(*Config) {})
-	must(t, n1.Close())
+	testkit.Must(t, n1.Close())
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
 	_, err := w.node("n2").DialBulk(ctx, "n1")
@@ -232,15 +234,15 @@ func TestBulkStreamsAreBounded(t *testing.T) {
 		t.Fatalf("got %v, want ErrNotSent because there are 4", err)
 	}
 	// Another node's streams are counted separately.
-	must(t, w.bulk(w.node("n3"), "n1").Close())
-	must(t, conns[0].Close())
+	testkit.Must(t, w.bulk(w.node("n3"), "n1").Close())
+	testkit.Must(t, conns[0].Close())
 	for range 2 {
 		receive(t, "a handler ends", h.ended)
 	}
 	eventually(t, "the place is free", func() bool {
 		conn, err := n2.DialBulk(testContext(t), "n1")
 		if err == nil {
-			must(t, conn.Close())
+			testkit.Must(t, conn.Close())
 		}
 		return err == nil
 	})
@@ -248,7 +250,7 @@ func TestBulkStreamsAreBounded(t *testing.T) {
 		t.Fatalf("refused %d streams and ended %d connections, want some and none", s.RefusedBulk, s.BadStreams)
 	}
 	for _, conn := range conns {
-		must(t, conn.Close())
+		testkit.Must(t, conn.Close())
 	}
 }
 
@@ -259,26 +261,26 @@ func TestStrangeWelcomeIsRefused(t *testing.T) {
 	n2 := w.node("n2")
 	cfg := w.config("n1", RoleNode)
 	creds, err := loadCredentials(cfg.CAFile, cfg.CertFile, cfg.KeyFile)
-	must(t, err)
+	testkit.Must(t, err)
 	udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	must(t, err)
+	testkit.Must(t, err)
 	qt := &quic.Transport{Conn: udp}
 	listener, err := qt.Listen(creds.server(peerProtocols[:1]), acceptConfig())
-	must(t, err)
+	testkit.Must(t, err)
 	w.setAddr("n1", udp.LocalAddr().String())
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer func() {
-		must(t, qt.Close())
-		must(t, udp.Close())
+		testkit.Must(t, qt.Close())
+		testkit.Must(t, udp.Close())
 	}()
 	group.Go(func() {
 		qc, err := listener.Accept(testContext(t))
-		must(t, err)
+		testkit.Must(t, err)
 		s, err := qc.AcceptStream(testContext(t))
-		must(t, err)
+		testkit.Must(t, err)
 		_, err = s.Write([]byte("hello"))
-		must(t, err)
+		testkit.Must(t, err)
 		<-qc.Context().Done()
 	})
 	_, err = n2.DialBulk(testContext(t), "n1")

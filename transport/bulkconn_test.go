@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // pipe makes a bulk connection from one end of a pipe. The test reads and writes the other end.
@@ -33,7 +35,7 @@ func TestBulkRateIsShared(t *testing.T) {
 				if n, err := conn.Write(fill(each)); n != each || err != nil {
 					t.Errorf("wrote %d bytes, %v, want %d", n, err, each)
 				}
-				must(t, conn.Close())
+				testkit.Must(t, conn.Close())
 			})
 			group.Go(func() {
 				if got, err := io.ReadAll(theirs); err != nil || !bytes.Equal(got, fill(each)) {
@@ -59,24 +61,24 @@ func TestBulkWithoutProgressFails(t *testing.T) {
 		{"read", func(c *bulkConn) error { _, err := c.Read(buf); return err }, bulkWait},
 		{"write", func(c *bulkConn) error { _, err := c.Write(buf); return err }, bulkWait},
 		{"read with a deadline", func(c *bulkConn) error {
-			must(t, c.SetReadDeadline(time.Now().Add(10*time.Minute)))
+			testkit.Must(t, c.SetReadDeadline(time.Now().Add(10*time.Minute)))
 			_, err := c.Read(buf)
 			return err
 		}, 10 * time.Minute},
 		{"write with a deadline", func(c *bulkConn) error {
-			must(t, c.SetDeadline(time.Now().Add(time.Second)))
+			testkit.Must(t, c.SetDeadline(time.Now().Add(time.Second)))
 			_, err := c.Write(buf)
 			return err
 		}, time.Second},
 		{"read with a deadline taken back", func(c *bulkConn) error {
-			must(t, c.SetDeadline(time.Now().Add(time.Second)))
-			must(t, c.SetDeadline(time.Time{}))
+			testkit.Must(t, c.SetDeadline(time.Now().Add(time.Second)))
+			testkit.Must(t, c.SetDeadline(time.Time{}))
 			_, err := c.Read(buf)
 			return err
 		}, bulkWait},
 		{"deadline taken back meanwhile", func(c *bulkConn) error {
-			must(t, c.SetDeadline(time.Now().Add(time.Hour)))
-			time.AfterFunc(time.Minute, func() { must(t, c.SetReadDeadline(time.Time{})) })
+			testkit.Must(t, c.SetDeadline(time.Now().Add(time.Hour)))
+			time.AfterFunc(time.Minute, func() { testkit.Must(t, c.SetReadDeadline(time.Time{})) })
 			_, err := c.Read(buf)
 			return err
 		}, time.Minute + bulkWait},
@@ -92,7 +94,7 @@ func TestBulkWithoutProgressFails(t *testing.T) {
 				if took := time.Since(began); took != test.want {
 					t.Errorf("failed after %s, want %s", took, test.want)
 				}
-				must(t, conn.Close())
+				testkit.Must(t, conn.Close())
 			})
 		})
 	}
@@ -108,7 +110,7 @@ func TestSlowBulkGoesOn(t *testing.T) {
 			if _, err := conn.Write(fill(pieces * bulkPiece)); err != nil {
 				t.Error(err)
 			}
-			must(t, conn.Close())
+			testkit.Must(t, conn.Close())
 		})
 		piece := make([]byte, bulkPiece)
 		for i := range pieces {
@@ -142,7 +144,7 @@ func TestBulkCloseEndsWhatIsUnderWay(t *testing.T) {
 				go func() { failed <- test.use(conn) }()
 				synctest.Wait()
 				began := time.Now()
-				must(t, conn.Close())
+				testkit.Must(t, conn.Close())
 				if err := <-failed; err == nil {
 					t.Error("got no error, want one")
 				}
@@ -169,5 +171,5 @@ func TestBulkOutlastsAPauseOfItsReceiver(t *testing.T) {
 	conn := w.bulk(w.node("n2"), "n1")
 	defer conn.Close()
 	_, err := conn.Write(make([]byte, 4*bulkSize)) // more than the sockets buffer
-	must(t, errors.Join(err, <-received))
+	testkit.Must(t, errors.Join(err, <-received))
 }

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestUnusedBulkConnectionIsClosed(t *testing.T) {
@@ -13,12 +15,12 @@ func TestUnusedBulkConnectionIsClosed(t *testing.T) {
 	n1 := w.node("n1", func(c *Config) { c.Bulk = mirror })
 	n2 := w.node("n2")
 	_, err := n2.Call(testContext(t), "n1", 1, nil)
-	must(t, err)
-	must(t, w.bulk(n2, "n1").Close())
+	testkit.Must(t, err)
+	testkit.Must(t, w.bulk(n2, "n1").Close())
 	eventually(t, "only the connection for calls is left", func() bool {
 		return n2.Stats().Dialled == 1 && n1.Stats().Accepted == 1
 	})
-	must(t, w.bulk(n2, "n1").Close())
+	testkit.Must(t, w.bulk(n2, "n1").Close())
 	if n := n2.Stats().connected(); n != 3 {
 		t.Fatalf("dialled %d times, want 3: for calls, and twice for bulk", n)
 	}
@@ -31,21 +33,21 @@ func TestBulkConnectionInUseIsKept(t *testing.T) {
 	n2 := w.node("n2")
 	conn := w.bulk(n2, "n1")
 	l, err := n2.linkTo(forBulk, "n1")
-	must(t, err)
+	testkit.Must(t, err)
 	d := l.up()
 	for range 3 {
 		if d.retire() {
 			t.Fatal("retired with an open stream")
 		}
 	}
-	must(t, conn.Close())
+	testkit.Must(t, conn.Close())
 	if d.retire() {
 		t.Fatal("retired as soon as its stream was closed")
 	}
 	if !d.retire() || d.enter() || l.up() != nil {
 		t.Fatal("unused twice in a row: want it retired, and nobody let in")
 	}
-	must(t, w.bulk(n2, "n1").Close()) // on another connection
+	testkit.Must(t, w.bulk(n2, "n1").Close()) // on another connection
 }
 
 func TestCloseEndsBulk(t *testing.T) {
@@ -64,18 +66,18 @@ func TestCloseEndsBulk(t *testing.T) {
 				_, err = conn.Write(fill(bulkPiece))
 			}
 			failed <- err
-			must(t, conn.Close())
+			testkit.Must(t, conn.Close())
 		})
 	}
 	eventually(t, "both send", func() bool { return n2.Stats().BulkOut > 1<<20 && n3.Stats().BulkOut > 1<<20 })
-	must(t, n2.Close()) // the sender
+	testkit.Must(t, n2.Close()) // the sender
 	if err := receive(t, "n2's write ends", failed); err == nil {
 		t.Error("n2 went on writing")
 	}
 	if err := receive(t, "n2's handler at n1 ends", h.ended); err == nil {
 		t.Error("n1 read a proper end, want an error")
 	}
-	must(t, n1.Close()) // the receiver
+	testkit.Must(t, n1.Close()) // the receiver
 	select {
 	case err := <-h.ended:
 		if err == nil {
@@ -101,9 +103,9 @@ func TestCloseIsNotHeldUpByBulk(t *testing.T) {
 		n1 := w.openAs("n1", func(c *Config) { c.Bulk = h.take })
 		conn := w.bulk(w.node("n2"), "n1")
 		began := time.Now()
-		must(t, n1.Close())
+		testkit.Must(t, n1.Close())
 		took := time.Since(began)
-		must(t, conn.Close())
+		testkit.Must(t, conn.Close())
 		return took
 	})
 }
@@ -135,7 +137,7 @@ func TestPeerKilledDuringBulk(t *testing.T) {
 			t.Error("handler read a proper end, want an error")
 		}
 	}
-	must(t, out.Close())
+	testkit.Must(t, out.Close())
 }
 
 func TestNewAddressEndsBulk(t *testing.T) {
@@ -149,6 +151,6 @@ func TestNewAddressEndsBulk(t *testing.T) {
 		t.Errorf("got %v, want the stream to fail", err)
 	}
 	receive(t, "handler ends", h.ended)
-	must(t, conn.Close())
-	must(t, w.bulk(n2, "n1").Close()) // on another connection
+	testkit.Must(t, conn.Close())
+	testkit.Must(t, w.bulk(n2, "n1").Close()) // on another connection
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestCallAnswersEverySize(t *testing.T) {
@@ -45,7 +45,7 @@ func TestCallTellsHandlerWhoAndWhat(t *testing.T) {
 		}
 	})
 	answer, err := w.client("c1").Call(testContext(t), "n1", 200, []byte("hello"))
-	must(t, err)
+	testkit.Must(t, err)
 	if got, want := string(answer), "manykv://a/client/c1 200 hello"; got != want {
 		t.Fatalf("got %q, want %q", got, want)
 	}
@@ -56,7 +56,7 @@ func TestCallAddrTellsWhoAnswered(t *testing.T) {
 	n1 := w.node("n1")
 	addr := fmt.Sprintf("localhost:%d", n1.Addr().Port)
 	answer, who, err := w.client("c1").CallAddr(testContext(t), addr, 1, []byte("x"))
-	must(t, err)
+	testkit.Must(t, err)
 	if who != n1.Self() || string(answer) != "x" {
 		t.Fatalf("got %q from %s, want \"x\" from %s", answer, who, n1.Self())
 	}
@@ -89,7 +89,7 @@ func TestThousandCallersShareOneConnection(t *testing.T) {
 }
 
 func TestSmallCallOvertakesLargeOneOnTheSameStream(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	w := newSteadyTown(t, "a")
 	const small, large = 1, 2
 	arrived := make(chan uint64, 2) // for each small call, how many calls had arrived by then
@@ -105,7 +105,7 @@ func TestSmallCallOvertakesLargeOneOnTheSameStream(t *testing.T) {
 	c := w.client("c1")
 	ctx := testContext(t)
 	_, err := c.Call(ctx, "n1", small, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	receive(t, "first call", arrived)
 	conn := c.links[linkKey{node: "n1"}].conn
 	stream := conn.callStreams()[0]
@@ -126,7 +126,7 @@ func TestSmallCallOvertakesLargeOneOnTheSameStream(t *testing.T) {
 	})
 	n1.gate.mu.Unlock()
 	for range 2 {
-		must(t, receive(t, "an answer", done))
+		testkit.Must(t, receive(t, "an answer", done))
 	}
 	if n := <-arrived; n != 2 {
 		t.Fatalf("the small call arrived as number %d, want 2: before the large one", n)
@@ -231,12 +231,12 @@ func TestDeadlineReachesTheHandler(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
 	defer cancel()
 	_, err := c.Call(ctx, "n1", 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	if left := <-deadlines; left < 59*time.Minute || left > time.Hour+time.Second {
 		t.Fatalf("handler has %s left, want an hour", left)
 	}
 	_, err = c.Call(context.Background(), "n1", 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	if left := <-deadlines; left != 0 {
 		t.Fatalf("handler has %s left, want no deadline", left)
 	}
@@ -249,7 +249,7 @@ func TestHandlerEndsAtTheDeadlineItself(t *testing.T) {
 	// A caller that never sends a cancel frame.
 	_, stream := mute(t, w, n1)
 	_, err := stream.Write(header{kind: frameRequest, id: 1, deadline: 20}.append(nil))
-	must(t, err)
+	testkit.Must(t, err)
 	if err := receive(t, "handler ends", h.ended); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("handler's context ended with %v, want context.DeadlineExceeded", err)
 	}
@@ -317,7 +317,7 @@ func TestCancelDropsHalfARequest(t *testing.T) {
 	})
 	c := w.client("c1")
 	_, err := c.Call(testContext(t), "n1", 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	ctx, cancel := context.WithCancel(testContext(t))
 	done := make(chan error, 1)
 	go func() {
@@ -332,7 +332,7 @@ func TestCancelDropsHalfARequest(t *testing.T) {
 	eventually(t, "the node lets go of the request", func() bool { return n1.Stats().InflightBytes == 0 })
 	for range callStreams { // every stream still works
 		_, err = c.Call(testContext(t), "n1", 1, fill(1000))
-		must(t, err)
+		testkit.Must(t, err)
 	}
 }
 
@@ -370,8 +370,8 @@ func TestCallsAfterClose(t *testing.T) {
 	w.node("n1")
 	c := w.client("c1")
 	_, err := c.Call(testContext(t), "n1", 1, nil)
-	must(t, err)
-	must(t, c.Close())
+	testkit.Must(t, err)
+	testkit.Must(t, c.Close())
 	_, err = c.Call(testContext(t), "n1", 1, nil)
 	if !errors.Is(err, ErrNotSent) || !errors.Is(err, ErrClosed) {
 		t.Fatalf("got %v, want ErrNotSent and ErrClosed", err)

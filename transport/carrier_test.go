@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // silentPort opens the TCP port with a node's port number and never sends anything, like a program
@@ -22,9 +23,9 @@ import (
 func silentPort(t *testing.T) (l net.Listener, free func()) {
 	t.Helper()
 	addrs, err := freeport.Addrs(1) // free for UDP, too
-	must(t, err)
+	testkit.Must(t, err)
 	l, err = net.Listen("tcp", addrs[0])
-	must(t, err)
+	testkit.Must(t, err)
 	var mu sync.Mutex
 	var conns []net.Conn
 	var accepting sync.WaitGroup
@@ -40,7 +41,7 @@ func silentPort(t *testing.T) (l net.Listener, free func()) {
 		}
 	})
 	free = sync.OnceFunc(func() {
-		must(t, l.Close())
+		testkit.Must(t, l.Close())
 		accepting.Wait()
 		for _, c := range conns {
 			_ = c.Close() // the other side may have closed it
@@ -73,7 +74,7 @@ func TestTakenTCPPort(t *testing.T) {
 		n2 = w.node(fmt.Sprint("n", node))
 		began := time.Now()
 		_, err := n2.Call(testContext(t), "n1", 1, nil)
-		must(t, err)
+		testkit.Must(t, err)
 		return time.Since(began)
 	})
 	if got := n2.CarrierTo("n1"); got != CarrierQUIC {
@@ -84,7 +85,7 @@ func TestTakenTCPPort(t *testing.T) {
 	lines.await(t, "TCP port available")
 	eventually(t, "calls travel by TCP", func() bool {
 		_, err := n2.Call(testContext(t), "n1", 1, nil)
-		must(t, err)
+		testkit.Must(t, err)
 		return n2.CarrierTo("n1") == CarrierTCP
 	})
 	eventually(t, "the other connection is gone", func() bool { return n2.Stats().Dialled == 1 && n2.Stats().DialledTCP == 1 })
@@ -97,7 +98,7 @@ func TestTCPAloneNeedsItsPort(t *testing.T) {
 	cfg.Listen, cfg.Carrier = l.Addr().String(), CarrierTCP
 	if n, err := Open(cfg); err == nil || !strings.Contains(err.Error(), "address already in use") {
 		t.Errorf("got %v, want that the port is taken", err)
-		must(t, n.Close())
+		testkit.Must(t, n.Close())
 	}
 	cfg.Carrier = "pigeon"
 	if _, err := Open(cfg); err == nil || !strings.Contains(err.Error(), `carrier "pigeon", want auto, tcp or quic`) {
@@ -114,7 +115,7 @@ func TestBehindALoadBalancer(t *testing.T) {
 	w := newTown(t, "a")
 	nodes := []*Transport{w.node("n1"), w.node("n2"), w.node("n3")}
 	balancer, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	testkit.Must(t, err)
 	var all sync.WaitGroup
 	var turn atomic.Int32
 	all.Go(func() {
@@ -124,7 +125,7 @@ func TestBehindALoadBalancer(t *testing.T) {
 				return
 			}
 			out, err := net.Dial("tcp", nodes[int(turn.Add(1))%len(nodes)].Addr().String())
-			must(t, err)
+			testkit.Must(t, err)
 			for _, c := range [][2]net.Conn{{in, out}, {out, in}} {
 				all.Go(func() {
 					_, _ = io.Copy(c[0], c[1])
@@ -134,20 +135,20 @@ func TestBehindALoadBalancer(t *testing.T) {
 		}
 	})
 	defer all.Wait()
-	defer func() { must(t, balancer.Close()) }()
+	defer func() { testkit.Must(t, balancer.Close()) }()
 	cfg := w.config("c1", RoleClient)
 	c, err := Open(cfg)
-	must(t, err)
-	defer func() { must(t, c.Close()) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, c.Close()) }()
 	var who []string
 	l, err := c.linkAt(forCalls, balancer.Addr().String())
-	must(t, err)
+	testkit.Must(t, err)
 	conn, err := l.get(testContext(t))
-	must(t, err)
+	testkit.Must(t, err)
 	conn.widen()
 	for range 20 {
 		_, peer, err := c.CallAddr(testContext(t), balancer.Addr().String(), 1, fill(100_000))
-		must(t, err)
+		testkit.Must(t, err)
 		who = append(who, peer.Name)
 	}
 	if slices.Sort(who); who[0] != who[len(who)-1] {
@@ -175,11 +176,11 @@ func TestAStreamCutOffHasNoEnd(t *testing.T) {
 		if ended {
 			s.cancel(errCut)
 		}
-		must(t, stream.Close())
+		testkit.Must(t, stream.Close())
 		if got := sent.Len() > 0; got == ended {
 			t.Errorf("the session has ended: %v; the stream has got a proper end: %v", ended, got)
 		}
-		must(t, here.Close())
+		testkit.Must(t, here.Close())
 		<-reading
 	}
 }
@@ -198,7 +199,7 @@ func FuzzChunks(f *testing.F) {
 		s := &tcpSession{t: new(Transport), streams: make(map[*tcpStream]struct{})}
 		s.begins()
 		here, there := net.Pipe()
-		must(t, there.Close())
+		testkit.Must(t, there.Close())
 		stream := &tcpStream{t: s.t, session: s, raw: &gatherConn{Conn: here}, tls: struct {
 			io.Reader
 			io.Writer

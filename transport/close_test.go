@@ -5,6 +5,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestCloseLetsHandlersFinish(t *testing.T) {
@@ -43,7 +45,7 @@ func handlerFinishes(t *testing.T) time.Duration {
 	close(release)
 	r := receive(t, "answer", done)
 	took := time.Since(closing)
-	must(t, receive(t, "Close returns", closed))
+	testkit.Must(t, receive(t, "Close returns", closed))
 	if took <= closeWait {
 		wantRemote(t, refusal, CodeRefused, "shutting down")
 		if r.err != nil || len(r.answer) != 1<<20 {
@@ -64,7 +66,7 @@ func TestCloseCutsOffHandlersThatStay(t *testing.T) {
 		done <- err
 	}()
 	receive(t, "handler begins", h.began)
-	must(t, n1.Close())
+	testkit.Must(t, n1.Close())
 	select {
 	case <-h.ended:
 	default:

@@ -12,14 +12,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // crash ends a process as SIGKILL does: no peer is notified.
 func crash(t *testing.T, n *Transport) {
 	t.Helper()
 	n.cancel(ErrClosed) // otherwise it opens another socket
-	must(t, n.socket.Load().udp.Close())
+	testkit.Must(t, n.socket.Load().udp.Close())
 	n.cutTCP()
 	if err := n.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 		t.Fatal(err)
@@ -64,13 +64,13 @@ func (w *town) openAs(name string, change func(*Config)) *Transport {
 	cfg := w.config(name, RoleNode)
 	change(&cfg)
 	n, err := Open(cfg)
-	must(w.t, err)
+	testkit.Must(w.t, err)
 	w.setAddr(name, n.Addr().String())
 	return n
 }
 
 func TestCrashedNodeIsFoundAgain(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	w := newTown(t, "a")
 	h := newWaiting()
 	key := [32]byte{1, 2, 3}
@@ -90,7 +90,7 @@ func TestCrashedNodeIsFoundAgain(t *testing.T) {
 		t.Fatalf("call in flight: got %v, want ErrLost", err)
 	}
 	answer, err := n2.Call(testContext(t), "n1", 1, []byte("x"))
-	must(t, err)
+	testkit.Must(t, err)
 	if string(answer) != "x" {
 		t.Fatalf("got %q, want \"x\"", answer)
 	}
@@ -100,7 +100,7 @@ func TestCallWaitsForANodeToStart(t *testing.T) {
 	w := newTown(t, "a")
 	n1 := w.openAs("n1", func(*Config) {})
 	addr := n1.Addr().String()
-	must(t, n1.Close())
+	testkit.Must(t, n1.Close())
 	c := w.client("c1")
 	done := make(chan error, 1)
 	go func() {
@@ -109,13 +109,13 @@ func TestCallWaitsForANodeToStart(t *testing.T) {
 	}()
 	eventually(t, "it dials", func() bool { return c.Stats().Dials > 0 })
 	w.node("n1", func(c *Config) { c.Listen = addr })
-	must(t, receive(t, "call is answered", done))
+	testkit.Must(t, receive(t, "call is answered", done))
 }
 
 func TestDeadNodeEndsCallsAtTheirDeadline(t *testing.T) {
 	w := newTown(t, "a")
 	n1 := w.openAs("n1", func(*Config) {})
-	must(t, n1.Close())
+	testkit.Must(t, n1.Close())
 	c := w.client("c1")
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
@@ -128,7 +128,7 @@ func TestDeadNodeEndsCallsAtTheirDeadline(t *testing.T) {
 func TestConnectWaitEndsBeforeTheCallersDeadline(t *testing.T) {
 	w := newTown(t, "a")
 	n1 := w.openAs("n1", func(*Config) {})
-	must(t, n1.Close())
+	testkit.Must(t, n1.Close())
 	for wait := 50 * time.Millisecond; ; wait *= 2 { // on a busy machine, the first attempt may take longer
 		c := w.client("c1", func(cfg *Config) { cfg.ConnectWait = wait })
 		_, err := c.Call(context.Background(), "n1", 1, nil)
@@ -150,7 +150,7 @@ func TestConnectWaitDoesNotBoundTheAnswer(t *testing.T) {
 	c := w.client("c1", func(cfg *Config) { cfg.ConnectWait = 1 }) // a nanosecond
 	connect(t, c, "n1")
 	_, err := c.Call(testContext(t), "n1", 1, fill(1<<20))
-	must(t, err)
+	testkit.Must(t, err)
 }
 
 // relay forwards traffic between one dialler and a node until it is told to discard it. The kernel
@@ -172,20 +172,20 @@ func newRelay(t *testing.T, to *net.UDPAddr) *relay {
 	eventually(t, "a port is free for both", func() (ok bool) {
 		var err error
 		r.front, err = net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-		must(t, err)
+		testkit.Must(t, err)
 		if r.tcp, err = listenTCP(r.front.LocalAddr().(*net.UDPAddr)); err != nil {
-			must(t, r.front.Close())
+			testkit.Must(t, r.front.Close())
 		}
 		return err == nil
 	})
 	var err error
 	r.back, err = net.DialUDP("udp", nil, to)
-	must(t, err)
+	testkit.Must(t, err)
 	r.all.Go(func() { r.pump(r.front, func(b []byte) { _, _ = r.back.Write(b) }) })
 	r.all.Go(func() { r.pump(r.back, func(b []byte) { _, _ = r.front.WriteToUDP(b, r.caller) }) })
 	r.all.Go(func() { r.accept(to) })
 	t.Cleanup(func() {
-		must(t, errors.Join(r.front.Close(), r.back.Close(), r.tcp.Close()))
+		testkit.Must(t, errors.Join(r.front.Close(), r.back.Close(), r.tcp.Close()))
 		r.mu.Lock()
 		for _, c := range r.conns {
 			_ = c.Close() // the other side may have closed it
@@ -297,7 +297,7 @@ func TestNewAddressDropsTheOldConnection(t *testing.T) {
 	receive(t, "handler begins", h.began)
 	w.node("n1") // at another address now
 	_, err := c.Call(testContext(t), "n1", 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	if err := receive(t, "call in flight ends", done); !errors.Is(err, ErrLost) {
 		t.Fatalf("call in flight: got %v, want ErrLost", err)
 	}
@@ -309,10 +309,10 @@ func TestGarbageIsIgnored(t *testing.T) {
 	n1 := w.node("n1", func(c *Config) { c.GossipKey = fill(gossipKeyBytes) })
 	c := w.client("c1")
 	_, err := c.Call(testContext(t), "n1", 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	udp, err := net.DialUDP("udp", nil, n1.Addr())
-	must(t, err)
-	defer func() { must(t, udp.Close()) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, udp.Close()) }()
 	source := rand.NewChaCha8([32]byte{})
 	random := rand.New(source)
 	for i := range 20000 {
@@ -331,7 +331,7 @@ func TestGarbageIsIgnored(t *testing.T) {
 		}
 	}
 	_, err = c.Call(testContext(t), "n1", 1, fill(1<<20))
-	must(t, err)
+	testkit.Must(t, err)
 	if s := n1.Stats(); s.ForgedPackets == 0 || s.PacketsIn != 0 || len(n1.Packets()) != 0 {
 		t.Fatalf("got %d packets under our key and %d forged, want none and some", s.PacketsIn, s.ForgedPackets)
 	}

@@ -13,15 +13,17 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // forge makes a certificate that pki would not make: signed by this CA, with any identities.
 func forge(t testing.TB, caFile, caKeyFile string, uris ...string) (certFile, keyFile string) {
 	t.Helper()
 	ca, err := tls.LoadX509KeyPair(caFile, caKeyFile)
-	must(t, err)
+	testkit.Must(t, err)
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(t, err)
+	testkit.Must(t, err)
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1),
 		NotBefore:    time.Now().Add(-time.Hour),
@@ -30,16 +32,16 @@ func forge(t testing.TB, caFile, caKeyFile string, uris ...string) (certFile, ke
 	}
 	for _, uri := range uris {
 		parsed, err := url.Parse(uri)
-		must(t, err)
+		testkit.Must(t, err)
 		template.URIs = append(template.URIs, parsed)
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, ca.Leaf, key.Public(), ca.PrivateKey)
-	must(t, err)
+	testkit.Must(t, err)
 	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
-	must(t, err)
+	testkit.Must(t, err)
 	dir := t.TempDir()
 	certFile, keyFile = filepath.Join(dir, "x.crt"), filepath.Join(dir, "x.key")
-	must(t, os.WriteFile(certFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
-	must(t, os.WriteFile(keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600))
+	testkit.Must(t, os.WriteFile(certFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
+	testkit.Must(t, os.WriteFile(keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600))
 	return certFile, keyFile
 }

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // Golden bytes: the format on the wire between versions of the product. A round trip would hide an
@@ -41,7 +43,7 @@ func TestHeaderGolden(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", g.name, got, g.hex)
 		}
 		wire, err := hex.DecodeString(g.hex)
-		must(t, err)
+		testkit.Must(t, err)
 		got, err := readerOf(wire).readHeader()
 		if err != nil || got != g.header {
 			t.Errorf("%s: read %+v, %v, want %+v", g.name, got, err, g.header)
@@ -181,7 +183,7 @@ func TestInboxGivesUpOnStalledMessages(t *testing.T) {
 				var sender sync.WaitGroup
 				sender.Go(func() { trickle(theirs, begin, test.more, test.every) })
 				defer sender.Wait()
-				defer func() { must(t, ours.Close()) }()
+				defer func() { testkit.Must(t, ours.Close()) }()
 				in := newInbox(ours, new(counters), admitSmall, frameRequest)
 				began := time.Now()
 				_, _, err := in.next()
@@ -226,7 +228,7 @@ func TestInboxIsPatientBetweenMessages(t *testing.T) {
 				t.Fatalf("got %q, %v, want \"xy\"", body, err)
 			}
 		}
-		must(t, ours.Close())
+		testkit.Must(t, ours.Close())
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // silence listens at an address, or a free one if addr is "", without ever answering there, like
@@ -15,14 +16,14 @@ func silence(t *testing.T, addr string) net.Addr {
 	t.Helper()
 	if addr == "" {
 		free, err := freeport.Addrs(1)
-		must(t, err)
+		testkit.Must(t, err)
 		addr = free[0]
 	}
 	udp, err := net.ListenPacket("udp", addr)
-	must(t, err)
+	testkit.Must(t, err)
 	tcp, err := net.Listen("tcp", udp.LocalAddr().String())
-	must(t, err)
-	t.Cleanup(func() { must(t, errors.Join(udp.Close(), tcp.Close())) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, errors.Join(udp.Close(), tcp.Close())) })
 	return udp.LocalAddr()
 }
 
@@ -37,7 +38,7 @@ func TestASilentAddressDelaysOneCall(t *testing.T) {
 		c := w.client("c-"+node, func(c *Config) { c.ConnectWait = wait })
 		if node == "n1" {
 			connect(t, c, "n1")
-			must(t, n1.Close())
+			testkit.Must(t, n1.Close())
 			silence(t, n1.Addr().String())
 		}
 		began := time.Now()
@@ -74,7 +75,7 @@ func TestProcessThatHasEnded(t *testing.T) {
 	if n2.Gone(t.Context(), "n1") {
 		t.Error("n1 is taken for gone")
 	}
-	must(t, n1.Close())
+	testkit.Must(t, n1.Close())
 	if node := <-lost; node != "n1" {
 		t.Errorf("the connection with %s ended, want n1", node)
 	}
@@ -92,7 +93,7 @@ func TestAPeerIsNotAbsentForEver(t *testing.T) {
 	c := w.client("c1", func(c *Config) { c.ConnectWait = testWait })
 	connect(t, c, "n1")
 	l, err := c.linkTo(forCalls, "n1")
-	must(t, err)
+	testkit.Must(t, err)
 	l.up().end(codeClosed, "test")
 	eventually(t, "the connection is lost, and nobody dials", func() bool {
 		l.mu.Lock()

@@ -8,6 +8,8 @@ import (
 	"net"
 	"strings"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func (w *town) gossiper(name string, change ...func(*Config)) *Transport {
@@ -19,7 +21,7 @@ func TestPackets(t *testing.T) {
 	w := newTown(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	for _, size := range []int{0, 1, maxPacketBytes - gossipHeader} {
-		must(t, n2.WritePacket(fill(size), n1.Addr().String()))
+		testkit.Must(t, n2.WritePacket(fill(size), n1.Addr().String()))
 		p := receive(t, "packet", n1.Packets())
 		if !bytes.Equal(p.Data, fill(size)) || p.From.String() != n2.Addr().String() || p.At.IsZero() {
 			t.Fatalf("got %d bytes from %s at %s, want %d from %s", len(p.Data), p.From, p.At, size, n2.Addr())
@@ -35,7 +37,7 @@ func TestPacketsUnderAnotherKeyAreDropped(t *testing.T) {
 	w := newTown(t, "a")
 	n1 := w.gossiper("n1")
 	n2 := w.node("n2", func(c *Config) { c.GossipKey = make([]byte, gossipKeyBytes) })
-	must(t, n2.WritePacket([]byte("x"), n1.Addr().String()))
+	testkit.Must(t, n2.WritePacket([]byte("x"), n1.Addr().String()))
 	eventually(t, "it is counted", func() bool { return n1.Stats().ForgedPackets == 1 })
 	if len(n1.Packets()) != 0 {
 		t.Fatal("it was delivered")
@@ -48,7 +50,7 @@ func TestPacketsNobodyReadsAreDropped(t *testing.T) {
 	// One by one: the kernel and quic-go also drop packets when many arrive at once.
 	for i := range uint64(packetQueue + 10) {
 		eventually(t, "packet is taken or dropped", func() bool {
-			must(t, n2.WritePacket([]byte("x"), n1.Addr().String()))
+			testkit.Must(t, n2.WritePacket([]byte("x"), n1.Addr().String()))
 			return n1.Stats().PacketsIn > i
 		})
 	}
@@ -68,11 +70,11 @@ func TestWithoutGossipKey(t *testing.T) {
 	}
 	// In the other direction the stream is reset.
 	s, err := n2.DialStream(testContext(t), n1.Addr().String())
-	must(t, err)
+	testkit.Must(t, err)
 	if _, err := s.Read(make([]byte, 1)); err == nil || errors.Is(err, io.EOF) {
 		t.Fatalf("read: got %v, want a reset", err)
 	}
-	must(t, s.Close())
+	testkit.Must(t, s.Close())
 	if n := n1.Stats().DroppedStreams; n != 1 {
 		t.Fatalf("counted %d dropped streams, want 1", n)
 	}
@@ -84,7 +86,7 @@ func TestStreams(t *testing.T) {
 	// Many more than a connection has slots for: closing returns them.
 	for range 2 * maxIncomingStreams {
 		out, err := n2.DialStream(testContext(t), n1.Addr().String())
-		must(t, err)
+		testkit.Must(t, err)
 		in := receive(t, "stream", n1.Streams())
 		if in.RemoteAddr().String() != n2.Addr().String() || out.RemoteAddr().String() != n1.Addr().String() ||
 			out.LocalAddr().String() != n2.Addr().String() {
@@ -92,8 +94,8 @@ func TestStreams(t *testing.T) {
 		}
 		exchange(t, out, in)
 		exchange(t, in, out)
-		must(t, out.Close())
-		must(t, in.Close())
+		testkit.Must(t, out.Close())
+		testkit.Must(t, in.Close())
 	}
 	if n := n2.Stats().connected(); n != 1 {
 		t.Fatalf("dialled %d times, want streams to share a connection", n)
@@ -104,9 +106,9 @@ func exchange(t *testing.T, from io.Writer, to io.Reader) {
 	t.Helper()
 	sent, got := fill(3000), make([]byte, 3000)
 	_, err := from.Write(sent)
-	must(t, err)
+	testkit.Must(t, err)
 	_, err = io.ReadFull(to, got)
-	must(t, err)
+	testkit.Must(t, err)
 	if !bytes.Equal(got, sent) {
 		t.Fatal("stream delivered something else")
 	}
@@ -116,14 +118,14 @@ func TestStreamCloseEndsAWriteUnderWay(t *testing.T) {
 	w := newTown(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	out, err := n2.DialStream(testContext(t), n1.Addr().String())
-	must(t, err)
+	testkit.Must(t, err)
 	done := make(chan error, 1)
 	go func() {
 		_, err := out.Write(fill(2 * maxConnWindow)) // nobody reads
 		done <- err
 	}()
 	receive(t, "stream", n1.Streams())
-	must(t, out.Close())
+	testkit.Must(t, out.Close())
 	if err := receive(t, "write ends", done); err == nil {
 		t.Fatal("write succeeded, want it cut off")
 	}
@@ -134,7 +136,7 @@ func TestStreamsNobodyTakesAreReset(t *testing.T) {
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	for range streamQueue + 1 {
 		_, err := n2.DialStream(testContext(t), n1.Addr().String())
-		must(t, err)
+		testkit.Must(t, err)
 	}
 	eventually(t, "one is reset", func() bool { return n1.Stats().DroppedStreams == 1 })
 	if n := len(n1.Streams()); n != streamQueue {
@@ -145,7 +147,7 @@ func TestStreamsNobodyTakesAreReset(t *testing.T) {
 func TestCloseClosesTheChannels(t *testing.T) {
 	w := newTown(t, "a")
 	n1 := w.gossiper("n1")
-	must(t, n1.Close())
+	testkit.Must(t, n1.Close())
 	if _, ok := <-n1.Packets(); ok {
 		t.Fatal("Packets delivered, want it closed")
 	}

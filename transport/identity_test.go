@@ -10,14 +10,16 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/transport/pki"
 	"github.com/quic-go/quic-go"
+
+	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/pki"
 )
 
 func TestIdentityIsAURI(t *testing.T) {
 	const uri = "manykv://prod-1/node/n1"
 	id, err := ParseIdentity(uri)
-	must(t, err)
+	testkit.Must(t, err)
 	if want := (Identity{"prod-1", RoleNode, "n1"}); id != want || id.String() != uri {
 		t.Fatalf("got %#v and %q, want %#v", id, id.String(), want)
 	}
@@ -65,11 +67,11 @@ func TestOtherCAIsRefusedByTheListener(t *testing.T) {
 	// A client that trusts our CA, with a certificate of another one.
 	cfg := theirs.config("c1", RoleClient)
 	c, err := Open(cfg)
-	must(t, err)
-	defer func() { must(t, c.Close()) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, c.Close()) }()
 	trusting, err := loadCredentials(filepath.Join(ours.dir, "ca.crt"), filepath.Join(ours.dir, "n1.crt"),
 		filepath.Join(ours.dir, "n1.key"))
-	must(t, err)
+	testkit.Must(t, err)
 	c.trust(trusting)
 	refused(t, c, func(ctx context.Context) error {
 		_, _, err := c.CallAddr(ctx, n1.Addr().String(), 1, nil)
@@ -96,8 +98,8 @@ func TestOtherClusterIsRefused(t *testing.T) {
 	w := newTown(t, "a")
 	n1 := w.node("n1")
 	n2, err := Open(w.otherCluster("b", "n2"))
-	must(t, err)
-	defer func() { must(t, n2.Close()) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, n2.Close()) }()
 	refused(t, n1, func(ctx context.Context) error {
 		_, _, err := n1.CallAddr(ctx, n2.Addr().String(), 1, nil)
 		return err
@@ -132,7 +134,7 @@ func TestRefusedPeerIsTriedAgainLater(t *testing.T) {
 		_, err := c.Call(ctx, "n2", 1, nil)
 		return err
 	})
-	must(t, n1.Close())
+	testkit.Must(t, n1.Close())
 	w.node("n2", func(cfg *Config) { cfg.Listen = addr })
 	eventually(t, "the right node is accepted", func() bool {
 		_, err := c.Call(testContext(t), "n2", 1, nil)
@@ -146,11 +148,11 @@ func stranger(t *testing.T, to *Transport, config *tls.Config) (session, error) 
 	config.InsecureSkipVerify = true
 	if to.cfg.Carrier == CarrierQUIC {
 		udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-		must(t, err)
+		testkit.Must(t, err)
 		qt := &quic.Transport{Conn: udp}
 		t.Cleanup(func() {
-			must(t, qt.Close())
-			must(t, udp.Close())
+			testkit.Must(t, qt.Close())
+			testkit.Must(t, udp.Close())
 		})
 		conn, err := qt.Dial(testContext(t), to.Addr(), config, dialConfig())
 		if err != nil {
@@ -162,7 +164,7 @@ func stranger(t *testing.T, to *Transport, config *tls.Config) (session, error) 
 	from := &Transport{}
 	t.Cleanup(from.closers.wait)
 	raw, err := from.connectTCP(testContext(t), to.Addr().AddrPort())
-	must(t, err)
+	testkit.Must(t, err)
 	s, err := from.openTCPSession(testContext(t), raw, config, "")
 	if err != nil {
 		return nil, err
@@ -207,7 +209,7 @@ func TestStrangersAreRefused(t *testing.T) {
 	lines := newLogLines()
 	n1 := w.node("n1", func(c *Config) { c.Logger = lines.logger() })
 	client, err := loadCredentials(filepath.Join(w.dir, "ca.crt"), clientCert(t, w, ".crt"), clientCert(t, w, ".key"))
-	must(t, err)
+	testkit.Must(t, err)
 
 	s, err := stranger(t, n1, &tls.Config{NextProtos: []string{protoClient}})
 	turnedAway(t, s, err, alertCertificateRequired)
@@ -232,15 +234,15 @@ func TestClientMayOnlyCall(t *testing.T) {
 	w := newTown(t, "a")
 	n1 := w.node("n1", func(c *Config) { c.GossipKey = fill(gossipKeyBytes) })
 	creds, err := loadCredentials(filepath.Join(w.dir, "ca.crt"), clientCert(t, w, ".crt"), clientCert(t, w, ".key"))
-	must(t, err)
+	testkit.Must(t, err)
 	for _, kind := range []streamKind{streamControl, streamData, streamGossip, streamBulk} {
 		s, err := stranger(t, n1, creds.client([]string{protoClient}, ""))
-		must(t, err)
+		testkit.Must(t, err)
 		opened, err := s.openStream(testContext(t))
-		must(t, err)
+		testkit.Must(t, err)
 		hello := kind.hello()
 		_, err = opened.Write(hello[:])
-		must(t, err)
+		testkit.Must(t, err)
 		badEnd(t, s, `client "c1" opens a stream that only nodes may`)
 	}
 }
@@ -269,7 +271,7 @@ func told(err error) (endCode, string, bool) {
 func TestOpenRefuses(t *testing.T) {
 	w, other := newTown(t, "a"), newTown(t, "a")
 	n1 := w.node("n1")
-	must(t, pki.IssueClient(other.dir, "c9"))
+	testkit.Must(t, pki.IssueClient(other.dir, "c9"))
 	for what, test := range map[string]struct {
 		change func(*Config)
 		words  []string
@@ -300,7 +302,7 @@ func TestOpenRefuses(t *testing.T) {
 		test.change(&cfg)
 		got, err := Open(cfg)
 		if err == nil {
-			must(t, got.Close())
+			testkit.Must(t, got.Close())
 			t.Errorf("%s: opened, want an error", what)
 			continue
 		}

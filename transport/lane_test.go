@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // mailbox stores one-way messages in the order of their arrival.
@@ -32,9 +34,9 @@ func connect(t *testing.T, from *Transport, to string) {
 	t.Helper()
 	eventually(t, "connections", func() bool {
 		calls, err := from.linkTo(forCalls, to)
-		must(t, err)
+		testkit.Must(t, err)
 		control, err := from.linkTo(forControl, to)
-		must(t, err)
+		testkit.Must(t, err)
 		return calls.peek() != nil && (!from.cfg.Accept || control.peek() != nil)
 	})
 }
@@ -59,7 +61,7 @@ func TestLanesKeepTheirOrder(t *testing.T) {
 			}
 			binary.BigEndian.PutUint64(msg, uint64(lane))
 			binary.BigEndian.PutUint64(msg[8:], i)
-			must(t, n2.Send("n1", lane, msg))
+			testkit.Must(t, n2.Send("n1", lane, msg))
 		}
 	}
 	eventually(t, "all arrive", func() bool { return box.count() == 2*messages })
@@ -100,9 +102,9 @@ func TestFullLaneRefuses(t *testing.T) {
 	if sent < dataQueueBytes/len(msg)-1 || sent > most {
 		t.Fatalf("%d MiB queued before the lane refused, want about %d", sent, dataQueueBytes>>20)
 	}
-	must(t, n2.Send("n1", LaneControl, []byte("passes"))) // the other lane is not full
+	testkit.Must(t, n2.Send("n1", LaneControl, []byte("passes"))) // the other lane is not full
 	_, err := n2.Call(testContext(t), "n1", 1, fill(1000))
-	must(t, err)
+	testkit.Must(t, err)
 }
 
 func TestWhoMayNotSend(t *testing.T) {

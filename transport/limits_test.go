@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestOverBudgetIsRefusedAtOnce(t *testing.T) {
@@ -69,7 +70,7 @@ func TestTooManyCallsOfOneClient(t *testing.T) {
 	wantRemote(t, err, CodeRefused, fmt.Sprint(maxClientCalls))
 	close(release)
 	_, err = other.Call(testContext(t), "n1", 1, nil) // never full
-	must(t, err)
+	testkit.Must(t, err)
 	group.Wait()
 	eventually(t, "all are done", func() bool { return n1.Stats().Served == maxClientCalls+1 })
 }
@@ -80,7 +81,7 @@ func TestMessageLimit(t *testing.T) {
 	n1 := w.node("n1", func(c *Config) { c.MaxMessageBytes, c.Receive = 1000, box.receive })
 	c, n2 := w.client("c1"), w.node("n2")
 	_, err := c.Call(testContext(t), "n1", 1, fill(1000))
-	must(t, err)
+	testkit.Must(t, err)
 	// The other side's limit is lower than ours: it returns an error, and the connection stays.
 	_, err = c.Call(testContext(t), "n1", 1, fill(200<<10))
 	wantRemote(t, err, CodeDenied, "204800", "1000")
@@ -104,7 +105,7 @@ func TestMessageLimit(t *testing.T) {
 	// For one-way messages, there is no caller to which an error could be returned: the connection
 	// ends.
 	connect(t, n2, "n1")
-	must(t, n2.Send("n1", LaneData, fill(1001)))
+	testkit.Must(t, n2.Send("n1", LaneData, fill(1001)))
 	eventually(t, "the connection ends", func() bool { return n1.Stats().BadStreams == 1 })
 	if box.count() != 0 {
 		t.Fatal("the message was received, want it refused")
@@ -123,7 +124,7 @@ func TestTooManyConnections(t *testing.T) {
 	}
 	n2 := w.node("n2")
 	connect(t, n2, "n1") // clients cannot lock out a node
-	must(t, n2.Close())
+	testkit.Must(t, n2.Close())
 	n1.stats.accepted.Add(-maxAccepted)
 	eventually(t, "a call succeeds", func() bool { // an attempt in progress may have been partly refused
 		_, err := c.Call(testContext(t), "n1", 1, nil)
@@ -136,14 +137,14 @@ func TestTooManyConnections(t *testing.T) {
 func mute(t *testing.T, w *town, to *Transport) (session, stream) {
 	t.Helper()
 	creds, err := loadCredentials(filepath.Join(w.dir, "ca.crt"), clientCert(t, w, ".crt"), clientCert(t, w, ".key"))
-	must(t, err)
+	testkit.Must(t, err)
 	caller, err := stranger(t, to, creds.client([]string{protoClient}, ""))
-	must(t, err)
+	testkit.Must(t, err)
 	s, err := caller.openStream(testContext(t))
-	must(t, err)
+	testkit.Must(t, err)
 	hello := streamCall.hello()
 	_, err = s.Write(hello[:])
-	must(t, err)
+	testkit.Must(t, err)
 	return caller, s
 }
 
@@ -157,11 +158,11 @@ func TestClientThatDoesNotReadHurtsOnlyItself(t *testing.T) {
 	const calls = 100 // more than its windows and the stream's queue can hold
 	for i := range uint64(calls) {
 		_, err := s.Write(header{kind: frameRequest, id: i}.append(nil))
-		must(t, err)
+		testkit.Must(t, err)
 	}
 	eventually(t, "its unread answers count", func() bool { return n1.Stats().InflightBytes > callQueueBytes })
 	_, err := w.client("c2").Call(testContext(t), "n1", 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	caller.end(codeClosed, "")
 	eventually(t, "its answers are let go", func() bool { return n1.Stats().InflightBytes == 0 })
 }
@@ -184,7 +185,7 @@ func TestBadFramesEndTheConnection(t *testing.T) {
 	} {
 		caller, s := mute(t, w, n1)
 		_, err := s.Write(test.bytes)
-		must(t, err)
+		testkit.Must(t, err)
 		badEnd(t, caller, "bad frame", test.words)
 		eventually(t, what+" leaves nothing behind", func() bool { return n1.Stats().InflightBytes == 0 })
 	}

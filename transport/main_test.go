@@ -13,10 +13,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/internal/freeport"
-	"github.com/manykv/manykv/internal/testtime"
-	"github.com/manykv/manykv/transport/pki"
 	"go.uber.org/goleak"
+
+	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/pki"
 )
 
 // carrier is the carrier with which the processes in tests dial.
@@ -36,7 +37,7 @@ func byQUIC(t *testing.T) {
 }
 
 // testWait is far longer than anything here takes: reaching it is a failure, not a measurement.
-const testWait = testtime.Limit
+const testWait = testkit.Limit
 
 func testContext(t testing.TB) context.Context {
 	t.Helper()
@@ -58,7 +59,7 @@ type town struct {
 func newTown(t testing.TB, cluster string) *town {
 	t.Helper()
 	dir := t.TempDir()
-	must(t, pki.NewCA(dir, cluster))
+	testkit.Must(t, pki.NewCA(dir, cluster))
 	return &town{t: t, dir: dir, carrier: Carrier(*carrier), where: make(map[string]string)}
 }
 
@@ -71,13 +72,6 @@ func newSteadyTown(t testing.TB, cluster string) *town {
 		w.carrier = CarrierTCP
 	}
 	return w
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func (w *town) resolve(node string) (string, bool) {
@@ -109,7 +103,7 @@ func (w *town) config(name string, role Role) Config {
 	if role == RoleNode { // a node may be restarted at its address
 		var err error
 		listen, err = freeport.Addrs(1)
-		must(w.t, err)
+		testkit.Must(w.t, err)
 	}
 	return Config{
 		Listen:   listen[0],
@@ -133,8 +127,8 @@ func (w *town) open(name string, role Role, change ...func(*Config)) *Transport 
 		f(&cfg)
 	}
 	t, err := Open(cfg)
-	must(w.t, err)
-	w.t.Cleanup(func() { must(w.t, t.Close()) })
+	testkit.Must(w.t, err)
+	w.t.Cleanup(func() { testkit.Must(w.t, t.Close()) })
 	if role == RoleNode {
 		w.setAddr(name, t.Addr().String())
 	}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // gossipTransport runs memberlist over our transport, in a simplified form of what package cluster
@@ -75,14 +77,14 @@ func TestMemberlistConverges(t *testing.T) {
 		config.TCPTimeout = testWait
 		config.Logger = log.New(io.Discard, "", 0)
 		list, err := memberlist.Create(config)
-		must(t, err)
-		t.Cleanup(func() { must(t, list.Shutdown()) })
+		testkit.Must(t, err)
+		t.Cleanup(func() { testkit.Must(t, list.Shutdown()) })
 		members = append(members, list)
 	}
 	first, _ := w.resolve("n1")
 	for _, list := range members[1:] {
 		_, err := list.Join([]string{first})
-		must(t, err)
+		testkit.Must(t, err)
 	}
 	eventually(t, "all see all", func() bool {
 		for _, list := range members {
@@ -92,7 +94,7 @@ func TestMemberlistConverges(t *testing.T) {
 		}
 		return true
 	})
-	must(t, members[2].Leave(testWait))
+	testkit.Must(t, members[2].Leave(testWait))
 	eventually(t, "one has left", func() bool {
 		return members[0].NumMembers() == 2 && members[1].NumMembers() == 2
 	})

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // testMemory is a Memory with a fixed number of bytes.
@@ -36,7 +36,7 @@ func (m *testMemory) Held() int {
 
 // Large answers are received only if the caller has memory for them. Others on the same connection still arrive.
 func TestLargeAnswersNeedMemory(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	w := newTown(t, "a")
 	w.node("n1", func(c *Config) {
 		c.Handle = func(_ context.Context, _ Identity, size byte, _ []byte) ([]byte, error) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // pageStream stores what is written, one page per write.
@@ -39,7 +40,7 @@ func flush(t *testing.T, o *outbox) (ids []uint64, pages int) {
 	t.Helper()
 	o.finish()
 	var s pageStream
-	must(t, o.run(&s))
+	testkit.Must(t, o.run(&s))
 	if !s.closed {
 		t.Fatal("stream not ended")
 	}
@@ -78,10 +79,10 @@ func wantIDs(t *testing.T, got []uint64, want ...uint64) {
 
 func TestOutboxTakesTurns(t *testing.T) {
 	o := callOutbox()
-	must(t, o.tryPush(message(1, 1<<20)))
-	must(t, o.tryPush(message(2, 200<<10)))
-	must(t, o.tryPush(message(3, 100)))
-	must(t, o.tryPush(message(4, 0)))
+	testkit.Must(t, o.tryPush(message(1, 1<<20)))
+	testkit.Must(t, o.tryPush(message(2, 200<<10)))
+	testkit.Must(t, o.tryPush(message(3, 100)))
+	testkit.Must(t, o.tryPush(message(4, 0)))
 	ids, _ := flush(t, o)
 	wantIDs(t, ids, 3, 4, 2, 1)
 }
@@ -89,7 +90,7 @@ func TestOutboxTakesTurns(t *testing.T) {
 func TestOutboxInOrder(t *testing.T) {
 	o := newOutbox(callQueueBytes, callQueueBytes, true, nil, new(counters))
 	for id, n := range []int{1 << 20, 0, 200 << 10, 100} {
-		must(t, o.tryPush(message(uint64(id), n)))
+		testkit.Must(t, o.tryPush(message(uint64(id), n)))
 	}
 	ids, _ := flush(t, o)
 	wantIDs(t, ids, 0, 1, 2, 3)
@@ -99,7 +100,7 @@ func TestOutboxPacksSmallMessages(t *testing.T) {
 	o := callOutbox()
 	const messages, size = 1000, 100
 	for id := range uint64(messages) {
-		must(t, o.tryPush(message(id, size)))
+		testkit.Must(t, o.tryPush(message(id, size)))
 	}
 	ids, pages := flush(t, o)
 	if want := messages*(size+firstHeader)/batchBytes + 1; len(ids) != messages || pages != want {
@@ -110,8 +111,8 @@ func TestOutboxPacksSmallMessages(t *testing.T) {
 func TestOutboxBoundsBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutbox(1000, 500, false, nil, new(counters))
-		must(t, o.tryPush(message(1, 400)))
-		must(t, o.tryPush(message(2, 1<<20))) // counts 500
+		testkit.Must(t, o.tryPush(message(1, 400)))
+		testkit.Must(t, o.tryPush(message(2, 1<<20))) // counts 500
 		if err := o.tryPush(message(3, 100)); !errors.Is(err, errOutboxFull) {
 			t.Fatalf("got %v, want the outbox to be full", err)
 		}
@@ -119,7 +120,7 @@ func TestOutboxBoundsBytes(t *testing.T) {
 		pushed := make(chan uint64, 2)
 		for _, m := range []*outMessage{message(4, 300), message(5, 1)} {
 			go func() {
-				must(t, o.push(t.Context(), m))
+				testkit.Must(t, o.push(t.Context(), m))
 				pushed <- m.header.id
 			}()
 			synctest.Wait()
@@ -146,10 +147,10 @@ func TestOutboxBoundsBytes(t *testing.T) {
 func TestOutboxAbandon(t *testing.T) {
 	o := callOutbox()
 	untouched, begun, written := message(1, 100), message(2, 1<<20), message(3, 10)
-	must(t, o.tryPush(begun))
-	must(t, o.tryPush(written))
+	testkit.Must(t, o.tryPush(begun))
+	testkit.Must(t, o.tryPush(written))
 	o.fill(nil)
-	must(t, o.tryPush(untouched))
+	testkit.Must(t, o.tryPush(untouched))
 	for what, test := range map[string]struct {
 		m    *outMessage
 		want bool
@@ -201,7 +202,7 @@ func TestOutboxReleasesWhatItHolds(t *testing.T) {
 			m := message(id+1, 200<<10)
 			m.held = 200 << 10
 			g.Charge(m.held)
-			must(t, o.tryPush(m))
+			testkit.Must(t, o.tryPush(m))
 		}
 		finish(o)
 		if n := g.Used(); n != 0 {
@@ -224,7 +225,7 @@ func TestOutboxDropsAnAnswerThatWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &memory.Budget{Most: 1 << 30}
 		o := newOutbox(200, 200, false, g, new(counters))
-		must(t, o.tryPush(message(1, 100)))
+		testkit.Must(t, o.tryPush(message(1, 100)))
 		unwanted, behind := make(chan error, 1), make(chan error, 1)
 		m := message(2, 150)
 		m.held = 150
@@ -237,7 +238,7 @@ func TestOutboxDropsAnAnswerThatWaits(t *testing.T) {
 		if err := <-unwanted; !errors.Is(err, errCallerGone) || g.Used() != 0 {
 			t.Errorf("got %v and %d bytes held, want %v and none", err, g.Used(), errCallerGone)
 		}
-		must(t, <-behind)
+		testkit.Must(t, <-behind)
 		ids, _ := flush(t, o)
 		wantIDs(t, ids, 1, 3)
 	})
@@ -246,7 +247,7 @@ func TestOutboxDropsAnAnswerThatWaits(t *testing.T) {
 func TestOutboxCloseWakesEverybody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutbox(100, 100, false, nil, new(counters))
-		must(t, o.tryPush(message(1, 76)))
+		testkit.Must(t, o.tryPush(message(1, 76)))
 		gone := errors.New("gone")
 		pushed, ran := make(chan error, 1), make(chan error, 1)
 		go func() { pushed <- o.push(t.Context(), message(2, 76)) }()
@@ -264,7 +265,7 @@ func TestOutboxCloseWakesEverybody(t *testing.T) {
 
 func TestOutboxReportsAStall(t *testing.T) {
 	o := callOutbox()
-	must(t, o.tryPush(message(1, 10)))
+	testkit.Must(t, o.tryPush(message(1, 10)))
 	err := o.run(&pageStream{err: os.ErrDeadlineExceeded})
 	if code, reason := stallCode(err); code != codeStalled || reason != "you did not read for 10s" {
 		t.Fatalf("got code %d, %q", code, reason)

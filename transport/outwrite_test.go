@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"weak"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // slowStream is a pageStream whose writes each wait for an error to return.
@@ -48,14 +50,14 @@ func TestWriterWaitsForAWriteOfACaller(t *testing.T) {
 		if o.claim(alone(message(2, 20))) {
 			t.Fatal("two goroutines write at once")
 		}
-		must(t, o.tryPush(message(2, 20)))
+		testkit.Must(t, o.tryPush(message(2, 20)))
 		if o.gathering() {
 			t.Error("a stalled stream attracts further calls")
 		}
 		o.finish()
 		s.results <- nil
 		s.results <- nil
-		must(t, <-ran)
+		testkit.Must(t, <-ran)
 		if len(s.pages) != 2 || len(s.pages[0]) != firstHeader+10 || len(s.pages[1]) != firstHeader+20 || !s.closed {
 			t.Errorf("got the writes %v, closed %v; want both messages in order, then the end", s.pages, s.closed)
 		}

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/quic-go/quic-go"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestRequiredPeers: nodes of two versions communicate until the newer one is required. That closes
@@ -22,17 +24,17 @@ func TestRequiredPeers(t *testing.T) {
 	}
 	cfg := w.config("old", RoleNode)
 	creds, err := loadCredentials(cfg.CAFile, cfg.CertFile, cfg.KeyFile)
-	must(t, err)
-	must(t, errors.Join(call(n1, "n2"), call(n2, "n1"), call(client, "n1")))
+	testkit.Must(t, err)
+	testkit.Must(t, errors.Join(call(n1, "n2"), call(n2, "n1"), call(client, "n1")))
 	old, err := stranger(t, n1, creds.client(peerProtocols[:1], "n1"))
-	must(t, err)
+	testkit.Must(t, err)
 	eventually(t, "the old node's connection is accepted", func() bool { return n1.Stats().Accepted == 3 })
 	if got, want := n1.offeredProtocols(), []string{"manykv-peer/9", "manykv-peer/8", "manykv-peer/7", "manykv-peer/6", "manykv-peer/5", "manykv-peer/4", "manykv-peer/3", "manykv-peer/2", "manykv-peer/1"}; !slices.Equal(got, want) {
 		t.Errorf("n1 speaks %q, want %q", got, want)
 	}
 
-	must(t, n1.RequirePeers(2))
-	must(t, n1.RequirePeers(1))
+	testkit.Must(t, n1.RequirePeers(2))
+	testkit.Must(t, n1.RequirePeers(1))
 	if got := n1.offeredProtocols(); !slices.Equal(got, []string{"manykv-peer/9", "manykv-peer/8", "manykv-peer/7", "manykv-peer/6", "manykv-peer/5", "manykv-peer/4", "manykv-peer/3", "manykv-peer/2"}) {
 		t.Errorf("n1 speaks %q, want the newer ones only, also after a lower version was required", got)
 	}
@@ -42,18 +44,18 @@ func TestRequiredPeers(t *testing.T) {
 	}
 	again, err := stranger(t, n1, creds.client(peerProtocols[:1], "n1"))
 	turnedAway(t, again, err, alertNoApplicationProtocol)
-	must(t, errors.Join(call(n1, "n2"), call(n2, "n1"), call(client, "n1")))
+	testkit.Must(t, errors.Join(call(n1, "n2"), call(n2, "n1"), call(client, "n1")))
 	if err := n1.RequirePeers(len(peerProtocols) + 1); err == nil {
 		t.Error("a version that nobody knows was accepted")
 	}
 
 	// The same in the other direction, for calls to an old node.
 	udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	must(t, err)
+	testkit.Must(t, err)
 	qt := &quic.Transport{Conn: udp}
-	defer func() { must(t, errors.Join(qt.Close(), udp.Close())) }()
+	defer func() { testkit.Must(t, errors.Join(qt.Close(), udp.Close())) }()
 	_, err = qt.Listen(creds.server([]string{"manykv-peer/1", protoClient}), acceptConfig())
-	must(t, err)
+	testkit.Must(t, err)
 	w.setAddr("old", udp.LocalAddr().String())
 	if err := call(n1, "old"); !errors.Is(err, ErrIdentity) || !strings.Contains(err.Error(), "speaks another version of the protocol") {
 		t.Errorf("calling an old node: %v, want %v", err, ErrIdentity)

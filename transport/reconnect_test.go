@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -20,13 +21,13 @@ func BenchmarkReconnect(b *testing.B) {
 	for i := range clients {
 		clients[i] = w.client("c1")
 		_, err := clients[i].Call(testContext(b), "n1", 1, nil)
-		must(b, err)
+		testkit.Must(b, err)
 	}
 	var slowest time.Duration
 	waited := make([]time.Duration, len(clients))
 	for b.Loop() {
 		addr := n1.Addr().String()
-		must(b, n1.Close())
+		testkit.Must(b, n1.Close())
 		ctx, cancel := context.WithCancel(testContext(b))
 		var watching sync.WaitGroup
 		watching.Go(func() { slowest = max(slowest, slowestCall(ctx, bystander, "n3")) })
@@ -45,7 +46,7 @@ func BenchmarkReconnect(b *testing.B) {
 		time.Sleep(time.Until(restart))
 		n1 = w.node("n1", func(c *Config) { c.Listen = addr })
 		calling.Wait()
-		must(b, ctx.Err())
+		testkit.Must(b, ctx.Err())
 		cancel()
 		watching.Wait()
 	}

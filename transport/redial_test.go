@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // delayed forwards TCP connections to an address, and the first bytes of each only after a delay, as a process does that rarely
@@ -17,7 +19,7 @@ import (
 func delayed(t *testing.T, to net.Addr, delay time.Duration) (addr string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	testkit.Must(t, err)
 	var all sync.WaitGroup
 	all.Go(func() {
 		for {
@@ -42,7 +44,7 @@ func delayed(t *testing.T, to net.Addr, delay time.Duration) (addr string) {
 		}
 	})
 	t.Cleanup(func() {
-		must(t, l.Close())
+		testkit.Must(t, l.Close())
 		all.Wait()
 	})
 	return l.Addr().String()
@@ -57,7 +59,7 @@ func TestSlowPeerIsReachedAtTheFirstAttempt(t *testing.T) {
 		c := w.client("c1", func(c *Config) { c.Carrier = CarrierTCP })
 		began := time.Now()
 		_, err := c.Call(testContext(t), "n1", 1, nil)
-		must(t, err)
+		testkit.Must(t, err)
 		if c.Stats().Dials > 1 {
 			return testWait
 		}
@@ -90,7 +92,7 @@ func TestAnOverloadedProcessDoesNotBlameItsPeers(t *testing.T) {
 	w.node("n1")
 	c := w.client("c1", func(c *Config) { c.Carrier = CarrierTCP })
 	l, err := c.linkTo(forCalls, "n1")
-	must(t, err)
+	testkit.Must(t, err)
 	overslept, cancel := context.WithDeadline(t.Context(), time.Now().Add(-2*ownLag))
 	defer cancel()
 
@@ -99,7 +101,7 @@ func TestAnOverloadedProcessDoesNotBlameItsPeers(t *testing.T) {
 	}
 
 	conn, err := l.get(testContext(t))
-	must(t, err)
+	testkit.Must(t, err)
 	s := conn.session.(*tcpSession)
 	failed, fail := context.WithCancel(t.Context())
 	fail()
@@ -157,7 +159,7 @@ func TestRefusalBeforeARenewalIsNotFinal(t *testing.T) {
 	})
 	user.put(user.issue(ca, year/2), ca, other)
 	l, err := c.linkTo(forCalls, "n1")
-	must(t, err)
+	testkit.Must(t, err)
 	for tries := 0; ctx.Err() == nil && tries < 10; tries++ { // a refusal may be lost with its connection
 		_, err = (&attempt{link: l}).run(ctx)
 	}
@@ -175,7 +177,7 @@ func TestAnAttemptWithoutAResponseEndsEarly(t *testing.T) {
 		c.Carrier, c.OtherAddrs = CarrierQUIC, func(string) []string { return addrs } // one route is always under way
 	})
 	l, err := c.linkTo(forCalls, "n1")
-	must(t, err)
+	testkit.Must(t, err)
 	quickly(t, maxDialWait/2, func(t *testing.T) time.Duration {
 		began := time.Now()
 		_, err := (&attempt{link: l}).run(t.Context())
@@ -194,7 +196,7 @@ func TestARejectionEndsTheOtherRoutesToItsAddress(t *testing.T) {
 	w.node("n1", func(c *Config) { c.Listen = silent.Addr().String() })
 	w.setAddr("n2", silent.Addr().String())
 	l, err := w.client("c1").linkTo(forCalls, "n2")
-	must(t, err)
+	testkit.Must(t, err)
 	quickly(t, maxDialWait/2, func(t *testing.T) time.Duration {
 		began := time.Now()
 		if _, err := (&attempt{link: l}).run(t.Context()); !errors.Is(err, ErrIdentity) {

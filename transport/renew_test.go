@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport/certtest"
 )
 
@@ -85,22 +86,22 @@ func TestRenewedFilesAreUsedForNewConnections(t *testing.T) {
 		_, err := c.Call(ctx, "n1", 1, nil)
 		return err
 	}
-	must(t, call(testContext(t)))
+	testkit.Must(t, call(testContext(t)))
 	node.endSoon(n1, ca)
 	user.endSoon(c, ca)
 	ended(t, n1)
 	ended(t, c)
-	must(t, call(testContext(t))) // on the existing connection
+	testkit.Must(t, call(testContext(t))) // on the existing connection
 	c.Forget("n1")
 	refused(t, c, call, "expired")
 
 	node.put(node.issue(ca, time.Hour), ca)
-	must(t, n1.Renew())
+	testkit.Must(t, n1.Renew())
 	c.Forget("n1") // and the refusal
 	refused(t, c, call, "the server refused our certificate", "expired on")
 	user.put(user.issue(ca, time.Hour), ca)
 	c.Forget("n1")
-	must(t, call(testContext(t))) // a refused caller checks the files before it fails
+	testkit.Must(t, call(testContext(t))) // a refused caller checks the files before it fails
 	if n := c.Stats().Dialled; n != 1 {
 		t.Errorf("got %d connections, want 1", n)
 	}
@@ -119,7 +120,7 @@ func TestFilesAreLookedAt(t *testing.T) {
 	})
 	for lifetime, want := range map[time.Duration]time.Duration{10 * time.Minute: 10 * time.Second, year: checkEvery} {
 		node.put(ca.Issue(t, node.id.String(), now, now.Add(lifetime)), ca)
-		must(t, n1.Renew())
+		testkit.Must(t, n1.Renew())
 		if got := n1.untilCheck(); got != want {
 			t.Errorf("a certificate for %v is checked every %v, want %v", lifetime, got, want)
 		}
@@ -179,7 +180,7 @@ func TestNewCAIsTakenBesideAWrongPair(t *testing.T) {
 		t.Error("an empty pair was taken")
 	}
 	_, err := c.Call(testContext(t), "n1", 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 }
 
 // TestAllFilesAtOnce replaces the files as Kubernetes does, by changing the target of a link.
@@ -189,15 +190,15 @@ func TestAllFilesAtOnce(t *testing.T) {
 	mount := node.dir
 	for version, from := range []*certtest.CA{ca, next} {
 		node.dir = filepath.Join(mount, []string{"..1", "..2"}[version])
-		must(t, os.Mkdir(node.dir, 0o700))
+		testkit.Must(t, os.Mkdir(node.dir, 0o700))
 		node.put(node.issue(from, time.Hour), from)
 	}
-	must(t, os.Symlink("..1", filepath.Join(mount, "..data")))
+	testkit.Must(t, os.Symlink("..1", filepath.Join(mount, "..data")))
 	node.dir = filepath.Join(mount, "..data")
 	n1 := newTown(t, "a").node("n1", node.use)
-	must(t, os.Symlink("..2", filepath.Join(mount, "..data_tmp")))
-	must(t, os.Rename(filepath.Join(mount, "..data_tmp"), node.dir))
-	must(t, n1.Renew())
+	testkit.Must(t, os.Symlink("..2", filepath.Join(mount, "..data_tmp")))
+	testkit.Must(t, os.Rename(filepath.Join(mount, "..data_tmp"), node.dir))
+	testkit.Must(t, n1.Renew())
 	if got := n1.creds.Load().cas[0].Subject.CommonName; got != "two" {
 		t.Errorf("trusts CA %q, want two", got)
 	}
@@ -269,7 +270,7 @@ func TestCAIsChanged(t *testing.T) {
 		for i, o := range offices {
 			pairs[i] = pair(i)
 			o.put(pairs[i], trusted...)
-			must(t, ends[i].Renew())
+			testkit.Must(t, ends[i].Renew())
 			before := rounds.Load()
 			eventually(t, "all have called since", func() bool { return rounds.Load() > before+1 })
 		}

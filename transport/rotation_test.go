@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport/certtest"
 )
 
@@ -21,12 +22,12 @@ func (w *town) certified(o *office) *Transport {
 func gossip(t *testing.T, from, to *Transport) {
 	t.Helper()
 	out, err := from.DialStream(testContext(t), to.Addr().String())
-	must(t, err)
+	testkit.Must(t, err)
 	in := receive(t, "stream", to.Streams())
 	exchange(t, out, in)
 	exchange(t, in, out)
-	must(t, out.Close())
-	must(t, in.Close())
+	testkit.Must(t, out.Close())
+	testkit.Must(t, in.Close())
 }
 
 // TestSessionOutlivesItsCertificates: on TCP each stream is another connection, which needs the current certificates.
@@ -40,19 +41,19 @@ func TestSessionOutlivesItsCertificates(t *testing.T) {
 	n1, n2 := w.certified(offices[0]), w.certified(offices[1])
 	gossip(t, n2, n1)
 	_, err := n2.Call(testContext(t), "n1", 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	for i, n := range []*Transport{n1, n2} {
 		offices[i].endSoon(n, old)
 	}
 	for i, n := range []*Transport{n1, n2} {
 		ended(t, n)
 		offices[i].put(offices[i].issue(next, time.Hour), old, next)
-		must(t, n.Renew())
+		testkit.Must(t, n.Renew())
 	}
 
 	gossip(t, n2, n1)
 	calls, err := n2.linkTo(forCalls, "n1")
-	must(t, err)
+	testkit.Must(t, err)
 	conn := calls.up()
 	probe(conn)
 	if calls.up() != conn {
@@ -77,11 +78,11 @@ func TestUntrustedPeerIsAlive(t *testing.T) {
 	}
 	n1, n2 := w.certified(offices[0]), w.certified(offices[1])
 	_, err := n2.Call(testContext(t), "n1", 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	offices[0].put(offices[0].issue(next, time.Hour), old, next)
-	must(t, n1.Renew())
+	testkit.Must(t, n1.Renew())
 	calls, err := n2.linkTo(forCalls, "n1")
-	must(t, err)
+	testkit.Must(t, err)
 	conn := calls.up()
 	probe(conn)
 	if calls.up() != conn {
@@ -108,28 +109,28 @@ func TestCAReplacedInOneStep(t *testing.T) {
 			peer := nodes[1-i]
 			gossip(t, n, peer)
 			stream, err := n.DialBulk(testContext(t), peer.Self().Name)
-			must(t, err)
-			must(t, stream.Close())
+			testkit.Must(t, err)
+			testkit.Must(t, stream.Close())
 			for _, from := range []*Transport{peer, ends[2]} {
 				_, err = from.Call(testContext(t), n.Self().Name, 1, nil)
-				must(t, err)
+				testkit.Must(t, err)
 			}
 		}
 	}
 	everyKind()
 	kept := w.bulk(nodes[1], "n1") // or the connection is retired after bulkIdle
 	gossips, err := nodes[1].linkAt(forControl, nodes[0].Addr().String())
-	must(t, err)
+	testkit.Must(t, err)
 	first := gossips.up().session // Forget leaves it
 	for i, o := range offices {
 		o.put(o.issue(next, time.Hour), next)
-		must(t, ends[i].Renew())
+		testkit.Must(t, ends[i].Renew())
 		everyKind() // on existing connections, where there are any
 		if s := ends[1].Stats(); s.connected() != 3 {
 			t.Errorf("%s has new files: n2 opened %d connections, want its first three", o.id.Name, s.connected())
 		}
 	}
-	must(t, kept.Close())
+	testkit.Must(t, kept.Close())
 	for i := range offices {
 		for _, end := range ends {
 			end.Forget("n1")
@@ -160,7 +161,7 @@ func TestOverlapEnds(t *testing.T) {
 		t.Helper()
 		node.put(node.issue(from, time.Hour), trusted...)
 		creds, err := loadCredentials(node.file("ca.crt"), node.file("x.crt"), node.file("x.key"))
-		must(t, err)
+		testkit.Must(t, err)
 		return creds
 	}
 	first := load(old, old)
@@ -204,7 +205,7 @@ func TestCARenewedWithItsKey(t *testing.T) {
 	n1, n2 := w.certified(offices[0]), w.certified(offices[1])
 	gossip(t, n1, n2)
 	offices[0].put(offices[0].issue(next, time.Hour), next)
-	must(t, n1.Renew())
+	testkit.Must(t, n1.Renew())
 	if n1.creds.Load().overlap != nil {
 		t.Error("it was taken for another CA")
 	}
@@ -224,7 +225,7 @@ func TestCallerOfARemovedCA(t *testing.T) {
 		t.Helper()
 		user.put(user.issue(from, left), from)
 		creds, err := loadCredentials(user.file("ca.crt"), user.file("x.crt"), user.file("x.key"))
-		must(t, err)
+		testkit.Must(t, err)
 		return &tls.ConnectionState{PeerCertificates: creds.chain}
 	}
 	node.put(node.issue(next, time.Hour), old, next)
@@ -236,7 +237,7 @@ func TestCallerOfARemovedCA(t *testing.T) {
 		}
 	}
 	node.put(node.issue(next, time.Hour), next)
-	must(t, n1.Renew())
+	testkit.Must(t, n1.Renew())
 	for _, state := range []*tls.ConnectionState{after, expired} {
 		if _, err := n1.Caller(state); err != nil {
 			t.Errorf("a client of the CA that is left: %v", err)

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // A node is killed and restarted at another address, while Resolve still returns the old one.
@@ -21,14 +23,14 @@ func nodeReturnsElsewhere(t *testing.T) time.Duration {
 	before := n1.Addr().String()
 	n2 := w.node("n2")
 	_, err := n2.Call(testContext(t), "n1", 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	crash(t, n1)
 
 	n1 = w.node("n1", func(c *Config) { c.Listen = "127.0.0.2:0" })
 	w.setAddr("n1", before)
 	began := time.Now()
 	_, err = n1.Call(testContext(t), "n2", 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	for { // data sent on the old connection is lost until the connection is given up
 		ctx, cancel := context.WithTimeout(testContext(t), 100*time.Millisecond)
 		_, err := n2.Call(ctx, "n1", 1, nil)
@@ -41,7 +43,7 @@ func nodeReturnsElsewhere(t *testing.T) time.Duration {
 
 	// The connection stays when Resolve returns its address.
 	l, err := n2.linkTo(forCalls, "n1")
-	must(t, err)
+	testkit.Must(t, err)
 	conn := l.up()
 	w.setAddr("n1", n1.Addr().String())
 	if l, err = n2.linkTo(forCalls, "n1"); err != nil || l.up() != conn || conn == nil {
@@ -67,7 +69,7 @@ func TestPatientAttemptEndsWhenTheNodeCallsFromElsewhere(t *testing.T) {
 		}
 		began := time.Now()
 		_, err := n1.Call(testContext(t), "n2", 1, nil)
-		must(t, err)
+		testkit.Must(t, err)
 		for call() != nil {
 		}
 		return time.Since(began)
@@ -86,7 +88,7 @@ func TestNodeIsFoundAtOneOfItsAddresses(t *testing.T) {
 		})
 		began := time.Now()
 		_, err := c.Call(testContext(t), "n1", 1, nil)
-		must(t, err)
+		testkit.Must(t, err)
 		return time.Since(began)
 	})
 	if n := n3.Stats().Served; n > 0 {
@@ -99,9 +101,9 @@ func TestUnknownCallerIsReached(t *testing.T) {
 	w := newTown(t, "a")
 	n1 := w.node("n1", func(c *Config) { c.Resolve = func(string) (string, bool) { return "", false } })
 	_, err := w.node("n2").Call(testContext(t), "n1", 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	_, err = n1.Call(testContext(t), "n2", 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 }
 
 // If a node calls from another address than the one at which it is reached, as with two networks,
@@ -111,9 +113,9 @@ func TestConnectionThatLivesIsKept(t *testing.T) {
 	w.node("n1")
 	n2 := w.node("n2")
 	_, err := n2.Call(testContext(t), "n1", 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	l, err := n2.linkTo(forCalls, "n1")
-	must(t, err)
+	testkit.Must(t, err)
 	conn := l.up()
 	probe(conn)
 	if l.up() != conn {
@@ -160,7 +162,7 @@ func TestAddressesThatAreGoneAreForgotten(t *testing.T) {
 		return true
 	})
 	_, _, err := c.CallAddr(testContext(t), n1.Addr().String(), 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	if n := len(links()); n != 1 {
 		t.Errorf("%d addresses are kept, want 1", n)
 	}

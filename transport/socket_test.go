@@ -4,6 +4,8 @@ import (
 	"errors"
 	"net"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestAFailedSocketIsOpenedAgain tests a node, whose address others know, and a client.
@@ -16,7 +18,7 @@ func TestAFailedSocketIsOpenedAgain(t *testing.T) {
 	c := w.client("c1")
 	for _, failing := range []*Transport{n1, c, n1} {
 		old, failed := failing.Addr(), failing.socket.Load()
-		must(t, failed.udp.Close())
+		testkit.Must(t, failed.udp.Close())
 		eventually(t, "the socket is opened again", func() bool { return failing.socket.Load() != failed })
 		eventually(t, "the client calls n1", func() bool {
 			_, err := c.Call(testContext(t), "n1", 1, nil)
@@ -30,7 +32,7 @@ func TestAFailedSocketIsOpenedAgain(t *testing.T) {
 			t.Errorf("the node is at %s, want %s", failing.Addr(), old)
 		}
 	}
-	must(t, n2.WritePacket([]byte("hello"), n1.Addr().String()))
+	testkit.Must(t, n2.WritePacket([]byte("hello"), n1.Addr().String()))
 	if p := receive(t, "a gossip packet", n1.Packets()); string(p.Data) != "hello" {
 		t.Errorf("got %q, want hello", p.Data)
 	}
@@ -54,8 +56,8 @@ func TestASocketThatCannotBeOpenedAgainIsFatal(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	failed := n1.socket.Load()
-	must(t, other.Close())
+	testkit.Must(t, other.Close())
 	eventually(t, "the port is taken again", func() bool { return n1.socket.Load() != failed })
 	_, err = w.client("c1").Call(testContext(t), "n1", 1, nil)
-	must(t, err)
+	testkit.Must(t, err)
 }

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // After a fault, all clients connect again while the nodes are slow. These tests count the handshakes
@@ -56,7 +58,7 @@ func TestAClientNeedsOneHandshakeWithASlowNode(t *testing.T) {
 		connect(t, c, "n1")
 		count := handshakes(n1)
 		l, err := c.linkTo(forCalls, "n1")
-		must(t, err)
+		testkit.Must(t, err)
 		time.AfterFunc(dialWait, takeAllTurns(t))
 		l.up().end(codeClosed, "a fault")
 		connect(t, c, "n1")
@@ -102,10 +104,10 @@ func TestASlowCallCostsNoHandshake(t *testing.T) {
 		})
 		c := w.client("c1")
 		_, err := c.Call(testContext(t), "n1", 1, nil)
-		must(t, err)
+		testkit.Must(t, err)
 		count := handshakes(n1)
 		_, err = c.Call(testContext(t), "n1", 1, fill(3))
-		must(t, err)
+		testkit.Must(t, err)
 		return count.Load()
 	})
 }
@@ -116,7 +118,7 @@ func TestAHandshakeWhoseCallerHasLeftIsDropped(t *testing.T) {
 	n1, c := w.node("n1"), w.client("c1")
 	count, release := handshakes(n1), takeAllTurns(t)
 	conn, err := net.Dial("tcp", n1.Addr().String())
-	must(t, err)
+	testkit.Must(t, err)
 	if hungUp(conn) {
 		t.Error("an open connection counts as closed")
 	}
@@ -129,7 +131,7 @@ func TestAHandshakeWhoseCallerHasLeftIsDropped(t *testing.T) {
 		}
 	}
 	eventually(t, "the handshake waits for its turn", queued(1))
-	must(t, conn.Close())
+	testkit.Must(t, conn.Close())
 	release()
 	eventually(t, "the handshake ends", queued(0))
 	if n := count.Load(); n != 0 && runtime.GOOS == "linux" {
@@ -201,16 +203,16 @@ func TestOnlyBusyConnectionsHaveSeveralStreams(t *testing.T) {
 	w.node("n1")
 	c := w.client("c1")
 	l, err := c.linkTo(forCalls, "n1")
-	must(t, err)
+	testkit.Must(t, err)
 	conn, err := l.get(testContext(t))
-	must(t, err)
+	testkit.Must(t, err)
 	if n := len(conn.callStreams()); n != 1 {
 		t.Errorf("a new connection has %d call streams, want 1", n)
 	}
 	eventually(t, "a busy connection has all streams", func() bool {
 		for range busyTraffic {
 			_, err := c.Call(testContext(t), "n1", 1, nil)
-			must(t, err)
+			testkit.Must(t, err)
 		}
 		return len(conn.callStreams()) == callStreams
 	})
@@ -226,9 +228,9 @@ func TestARefusedStreamDoesNotEndItsConnection(t *testing.T) {
 	w := newSteadyTown(t, "a")
 	n1, c := w.node("n1", node.use), w.client("c1", user.use)
 	l, err := c.linkTo(forCalls, "n1")
-	must(t, err)
+	testkit.Must(t, err)
 	conn, err := l.get(testContext(t))
-	must(t, err)
+	testkit.Must(t, err)
 	user.endSoon(c, ca)
 	ended(t, c)
 	conn.widen()

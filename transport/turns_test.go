@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // takeAllTurns makes all handshakes that take turns wait until release is called.
@@ -33,7 +35,7 @@ func TestOnlyNewClientConnectionsWaitForATurn(t *testing.T) {
 	connected := w.client("c2")
 	connect(t, connected, "n1")
 	l, err := connected.linkTo(forCalls, "n1")
-	must(t, err)
+	testkit.Must(t, err)
 	release := takeAllTurns(t)
 
 	connect(t, n2, "n1")
@@ -85,15 +87,15 @@ func TestNoTurnIsKeptWhileWaitingForThePeer(t *testing.T) {
 	read := func(wantTurn bool) {
 		t.Helper()
 		_, err := c.Read(make([]byte, 1))
-		must(t, err)
+		testkit.Must(t, err)
 		if c.hasTurn != wantTurn {
 			t.Errorf("after a read, hasTurn = %v, want %v", c.hasTurn, wantTurn)
 		}
 	}
-	must(t, c.startTurns(t.Context()))
+	testkit.Must(t, c.startTurns(t.Context()))
 	read(true)
 	_, err := c.Write([]byte{1})
-	must(t, err)
+	testkit.Must(t, err)
 	read(true)
 	c.stopTurns()
 	read(false)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -17,10 +18,10 @@ func benchInstance(b *testing.B, bucket Bucket) *Instance {
 	b.Helper()
 	g := compile(b, openHost(b, Config{}), readConformance(b, "draft2.wasm"))
 	in, err := g.Instantiate(b.Context(), Process{Open: granted(bucket)})
-	must(b, err)
-	b.Cleanup(func() { must(b, in.Close(b.Context())) })
+	testkit.Must(b, err)
+	b.Cleanup(func() { testkit.Must(b, in.Close(b.Context())) })
 	_, err = in.run(b.Context(), in.module.ExportedFunction("fill"), 100, 100)
-	must(b, err)
+	testkit.Must(b, err)
 	return in
 }
 
@@ -29,11 +30,11 @@ func loop(b *testing.B, in *Instance, name string, args ...uint64) {
 	b.Helper()
 	f := in.module.ExportedFunction(name)
 	_, err := in.run(b.Context(), f, append([]uint64{1}, args...)...) // warm up
-	must(b, err)
+	testkit.Must(b, err)
 	b.ReportAllocs()
 	b.ResetTimer()
 	_, err = in.run(b.Context(), f, append([]uint64{uint64(b.N)}, args...)...)
-	must(b, err)
+	testkit.Must(b, err)
 }
 
 func BenchmarkGuest(b *testing.B) {
@@ -59,8 +60,8 @@ func BenchmarkInstantiate(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		in, err := g.Instantiate(b.Context(), p)
-		must(b, err)
-		must(b, in.Close(b.Context()))
+		testkit.Must(b, err)
+		testkit.Must(b, in.Close(b.Context()))
 	}
 }
 
@@ -70,7 +71,7 @@ func BenchmarkCluster(b *testing.B) {
 	bucket := clusterBucket(b, startCluster(b, 3), "bench")
 	in := benchInstance(b, bucket)
 	keys, _, err := bucket.ListKeys(b.Context(), 0)
-	must(b, err)
+	testkit.Must(b, err)
 	if len(keys) != 100 {
 		b.Fatalf("%d keys, want 100", len(keys))
 	}
@@ -78,7 +79,7 @@ func BenchmarkCluster(b *testing.B) {
 		b.Run(fmt.Sprintf("client get-many 100 #%d", round), func(b *testing.B) {
 			for b.Loop() {
 				_, err := bucket.GetMany(b.Context(), keys)
-				must(b, err)
+				testkit.Must(b, err)
 			}
 		})
 		b.Run(fmt.Sprintf("guest get-many 100 #%d", round), func(b *testing.B) {
@@ -95,7 +96,7 @@ func BenchmarkBatchGain(b *testing.B) {
 		f := in.module.ExportedFunction(name)
 		began := time.Now()
 		_, err := in.run(b.Context(), f, 1, 100)
-		must(b, err)
+		testkit.Must(b, err)
 		return time.Since(began).Seconds() * 1000
 	}
 	var many, each []float64

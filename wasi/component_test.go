@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -18,7 +19,7 @@ import (
 func readComponent(t testing.TB, name string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join("testdata", "components", name))
-	must(t, err)
+	testkit.Must(t, err)
 	return b
 }
 
@@ -60,7 +61,7 @@ func TestComponents(t *testing.T) {
 		}},
 	} {
 		got, err := unwrap(c.binary)
-		must(t, err)
+		testkit.Must(t, err)
 		if !slices.Equal(slices.Sorted(slices.Values(got.imports)), slices.Sorted(slices.Values(c.imports))) {
 			t.Errorf("%s imports %q, want %q", c.name, got.imports, c.imports)
 		}
@@ -152,7 +153,7 @@ func TestMainModule(t *testing.T) {
 	binary := componentOf(section(sectionModule, adapter), section(sectionModule, main), section(sectionModule, fixup),
 		section(sectionComponent, componentOf()))
 	c, err := unwrap(binary)
-	must(t, err)
+	testkit.Must(t, err)
 	if !bytes.Equal(c.core, main) {
 		t.Error("another module than the main one was picked")
 	}
@@ -196,7 +197,7 @@ func TestCutComponents(t *testing.T) {
 	h := openHost(t, Config{})
 	for _, name := range []string{"spin.wasm", "shop.wasm"} {
 		whole, ends := readComponent(t, name), make(map[int]bool)
-		must(t, (&wasmReader{data: whole, at: preambleSize}).sections(func(s wasmSection) error {
+		testkit.Must(t, (&wasmReader{data: whole, at: preambleSize}).sections(func(s wasmSection) error {
 			ends[len(s.body.data)] = true
 			return nil
 		}))
@@ -212,7 +213,7 @@ func TestCutComponents(t *testing.T) {
 func TestSpin(t *testing.T) {
 	g := compile(t, openHost(t, Config{}), readComponent(t, "spin.wasm"))
 	b := NewMemory(kv.Limits{}).Bucket("")
-	must(t, b.Set(t.Context(), "a", []byte("1")))
+	testkit.Must(t, b.Set(t.Context(), "a", []byte("1")))
 	text, err := g.Invoke(t.Context(), Process{Open: granted(b)}, "found", ReturnsKnown)
 	if err != nil || text != "a=1 none" {
 		t.Errorf("%q, %v", text, err)

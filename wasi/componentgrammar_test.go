@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // Helpers to write components by hand, which add the lengths of vectors and names.
@@ -50,7 +52,7 @@ func signatureOf(t *testing.T, sections ...[]byte) signature {
 	t.Helper()
 	main := section(sectionModule, coreOf(nil, "run"))
 	c, err := unwrap(componentOf(append([][]byte{main}, sections...)...))
-	must(t, err)
+	testkit.Must(t, err)
 	s, there := c.exports["f"]
 	if !there {
 		t.Fatalf("got exports %v, want one of f", c.exports)
@@ -61,7 +63,7 @@ func signatureOf(t *testing.T, sections ...[]byte) signature {
 // The whole grammar, in a component built from text by other tools, is read to the last byte.
 func TestGrammar(t *testing.T) {
 	c, err := unwrap(readComponent(t, "grammar.wasm"))
-	must(t, err)
+	testkit.Must(t, err)
 	want := map[string]signature{
 		"plain":    {0, resultNone, "func()"},
 		"string":   {1, resultStringOrString, "func(a: string) -> result<string, string>"},

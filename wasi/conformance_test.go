@@ -13,6 +13,7 @@ import (
 	"github.com/tetratelabs/wazero/api"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -23,7 +24,7 @@ var conformance = []string{"draft.wasm", "draft2.wasm"}
 func readConformance(t testing.TB, name string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join("..", "examples", "conformance", name))
-	must(t, err)
+	testkit.Must(t, err)
 	return b
 }
 
@@ -31,15 +32,15 @@ func readConformance(t testing.TB, name string) []byte {
 func openHost(t testing.TB, cfg Config) *Host {
 	t.Helper()
 	h, err := Open(t.Context(), cfg)
-	must(t, err)
-	t.Cleanup(func() { must(t, h.Close(context.Background())) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, h.Close(context.Background())) })
 	return h
 }
 
 func compile(t testing.TB, h *Host, binary []byte) *Guest {
 	t.Helper()
 	g, err := h.Compile(t.Context(), binary)
-	must(t, err)
+	testkit.Must(t, err)
 	return g
 }
 
@@ -66,7 +67,7 @@ func clusterBucket(t testing.TB, c *client.Client, name string) *client.Bucket {
 		t.Fatal(err)
 	}
 	b, err := c.Bucket(t.Context(), name)
-	must(t, err)
+	testkit.Must(t, err)
 	return b
 }
 
@@ -80,7 +81,7 @@ func TestConformance(t *testing.T) {
 				g := compile(t, h, readConformance(t, name))
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 				defer cancel()
-				must(t, b.SetMany(ctx, []kv.Pair{{Key: "someone else's", Value: []byte("v")}}))
+				testkit.Must(t, b.SetMany(ctx, []kv.Pair{{Key: "someone else's", Value: []byte("v")}}))
 				text, err := g.Invoke(ctx, Process{Open: granted(b)}, "run", ReturnsKnown)
 				if err != nil || !strings.HasSuffix(text, " checks passed") {
 					t.Fatalf("%q, %v", text, err)
@@ -251,16 +252,16 @@ func TestImportsOfGuests(t *testing.T) {
 		t.Errorf("shop: %v, want an import error of log", err)
 	}
 	report, err := h.Inspect(t.Context(), readComponent(t, "shop.wasm"))
-	must(t, err)
+	testkit.Must(t, err)
 	if !report.Component || report.Program || !errors.As(report.Problem, &missing) || !slices.Equal(report.Versions, []string{"0.2.0-draft2"}) {
 		t.Errorf("shop: %+v", report)
 	}
 	g := compile(t, h, readComponent(t, "adapted.wasm"))
 	in, err := g.Instantiate(t.Context(), Process{})
-	must(t, err)
-	defer func() { must(t, in.Close(t.Context())) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, in.Close(t.Context())) }()
 	_, err = in.run(t.Context(), in.module.ExportedFunction(initializeName)) // calls random_get
-	must(t, err)
+	testkit.Must(t, err)
 
 	get := [][2]string{{draft2.module("store"), "[method]bucket.get"}}
 	for what, c := range map[string]struct {

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // nameOf gives a module a name, in its last section.
@@ -59,7 +61,7 @@ func TestModulesThatAreMain(t *testing.T) {
 			sections = append(sections, section(sectionModule, m))
 		}
 		got, err := unwrap(componentOf(sections...))
-		must(t, err)
+		testkit.Must(t, err)
 		if !bytes.Equal(got.core, c.main) {
 			t.Errorf("%s: got the module % x, want % x", what, got.core, c.main)
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -16,13 +17,13 @@ func TestGoFiles(t *testing.T) {
 	binary := buildGo(t, "./testdata/gofiles")
 	top := t.TempDir()
 	in := func(name string) string { return filepath.Join(top, name) }
-	must(t, os.MkdirAll(in("data/sub"), 0o755))
-	must(t, os.MkdirAll(in("out"), 0o755))
+	testkit.Must(t, os.MkdirAll(in("data/sub"), 0o755))
+	testkit.Must(t, os.MkdirAll(in("out"), 0o755))
 	for name, text := range map[string]string{"data/hello.txt": "hello", "data/sub/inner.txt": "inner", "out/secret": "S"} {
-		must(t, os.WriteFile(in(name), []byte(text), 0o644))
+		testkit.Must(t, os.WriteFile(in(name), []byte(text), 0o644))
 	}
-	must(t, os.Symlink("hello.txt", in("data/link")))
-	must(t, os.Symlink("../out", in("data/out")))
+	testkit.Must(t, os.Symlink("hello.txt", in("data/link")))
+	testkit.Must(t, os.Symlink("../out", in("data/out")))
 
 	g := compile(t, openHost(t, Config{}), binary)
 	var stdout, stderr bytes.Buffer
@@ -44,8 +45,8 @@ func TestGoFiles(t *testing.T) {
 func TestCheckDirs(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
-	must(t, os.Mkdir("data", 0o755))
-	must(t, os.WriteFile("file", nil, 0o644))
+	testkit.Must(t, os.Mkdir("data", 0o755))
+	testkit.Must(t, os.WriteFile("file", nil, 0o644))
 	for _, c := range []struct {
 		dirs []Dir
 		want string // of the error; "": none

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -27,7 +28,7 @@ func buildGo(t *testing.T, folder string, flags ...string) []byte {
 		t.Fatalf("go build %s: %v\n%s", folder, err, text)
 	}
 	binary, err := os.ReadFile(out)
-	must(t, err)
+	testkit.Must(t, err)
 	return binary
 }
 
@@ -38,7 +39,7 @@ func TestGoGuest(t *testing.T) {
 	for backend, bucket := range backends(t) {
 		t.Run(backend, func(t *testing.T) {
 			b := bucket("go")
-			must(t, b.SetMany(t.Context(), []kv.Pair{{Key: "someone else's", Value: []byte("v")}, {Key: "conformance-go/left", Value: nil}}))
+			testkit.Must(t, b.SetMany(t.Context(), []kv.Pair{{Key: "someone else's", Value: []byte("v")}, {Key: "conformance-go/left", Value: nil}}))
 			var stdout, stderr bytes.Buffer
 			err := g.Run(t.Context(), Process{Open: granted(b), Args: []string{"goguest"}, Stdout: &stdout, Stderr: &stderr})
 			if err != nil || !strings.HasSuffix(stdout.String(), " checks passed\n") || stderr.Len() > 0 {
@@ -65,8 +66,8 @@ func TestGoFunctions(t *testing.T) {
 	binary := buildGo(t, "./testdata/goguest", "-buildmode=c-shared")
 	g := compile(t, openHost(t, Config{}), binary)
 	in, err := g.Instantiate(t.Context(), Process{Open: granted(NewMemory(kv.Limits{}).Bucket("go"))})
-	must(t, err)
-	defer func() { must(t, in.Close(t.Context())) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, in.Close(t.Context())) }()
 	for _, want := range []string{"hello 1, <nil>", "hello 2, <nil>"} {
 		if text, err := in.Invoke(t.Context(), "hello", ReturnsString); err != nil || text != want {
 			t.Errorf("%q, %v; want %q", text, err, want)
@@ -93,16 +94,16 @@ func TestGoWatcher(t *testing.T) {
 	}
 	b := NewMemory(kv.Limits{}).Bucket("go")
 	in, err := g.Instantiate(t.Context(), Process{Open: granted(b)})
-	must(t, err)
-	defer func() { must(t, in.Close(t.Context())) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, in.Close(t.Context())) }()
 	large := bytes.Repeat([]byte("v"), 1<<20)
 	for range 2000 { // more than the maximum number of handles
-		must(t, in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventSet, Key: "a", Item: kv.Item{Value: []byte("1")}}))
+		testkit.Must(t, in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventSet, Key: "a", Item: kv.Item{Value: []byte("1")}}))
 	}
-	must(t, in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventSet, Key: "b", Item: kv.Item{Value: large}}))
-	must(t, in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventSet}))
-	must(t, in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventReset}))
-	must(t, in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventDelete, Key: "a"}))
+	testkit.Must(t, in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventSet, Key: "b", Item: kv.Item{Value: large}}))
+	testkit.Must(t, in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventSet}))
+	testkit.Must(t, in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventReset}))
+	testkit.Must(t, in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventDelete, Key: "a"}))
 	pairs, err := b.GetMany(t.Context(), []string{"copy of a", "copy of b", "copy of "})
 	if err != nil || pairs[0] != nil || pairs[1] == nil || !bytes.Equal(pairs[1].Value, large) || pairs[2] == nil || len(pairs[2].Value) > 0 {
 		t.Errorf("the copies are %.100v, %v", pairs, err)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -140,13 +141,13 @@ func hostileInstance(t *testing.T) *Instance {
 	t.Helper()
 	ctx := t.Context()
 	h, err := Open(ctx, Config{MemoryBytes: 4 << 20})
-	must(t, err)
-	t.Cleanup(func() { must(t, h.Close(context.WithoutCancel(ctx))) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, h.Close(context.WithoutCancel(ctx))) })
 	g, err := h.Compile(ctx, hostile())
-	must(t, err)
+	testkit.Must(t, err)
 	in, err := g.Instantiate(ctx, Process{Open: NewMemory(kv.Limits{}).Open})
-	must(t, err)
-	must(t, callHostile(t, in, "open", draft2, 0, 0, 0x100))
+	testkit.Must(t, err)
+	testkit.Must(t, callHostile(t, in, "open", draft2, 0, 0, 0x100))
 	if got := readWord(in, 0x104); got != 1 {
 		t.Fatalf("the first handle is %d, want 1", got)
 	}
@@ -209,7 +210,7 @@ func TestTraps(t *testing.T) {
 				in.memory.WriteUint32Le(at, n)
 			}
 			in.memory.WriteByte(0x400, 'k')
-			must(t, in.handles.table.Get(1).grant.Bucket.Set(t.Context(), "k", []byte("value")))
+			testkit.Must(t, in.handles.table.Get(1).grant.Bucket.Set(t.Context(), "k", []byte("value")))
 			err := callHostile(t, in, c.name, c.d, c.args...)
 			if err == nil {
 				t.Fatal("it was answered")
@@ -243,7 +244,7 @@ func TestLimitsAreAnswered(t *testing.T) {
 		{"open", []uint64{0, 5000, 0x100}},
 	} {
 		before := allocated()
-		must(t, callHostile(t, in, c.name, draft2, c.args...))
+		testkit.Must(t, callHostile(t, in, c.name, draft2, c.args...))
 		if tag, kind := in.bytes(0x100), in.bytes(0x104); tag != 1 || kind != caseOther {
 			t.Errorf("%s: result %d of case %d, want an error of case other", c.name, tag, kind)
 		}
@@ -272,17 +273,17 @@ func TestHandlesAreBounded(t *testing.T) {
 	in.memory.WriteUint32Le(reallocs, 0x600)
 	in.memory.WriteUint32Le(0x600, 0x1000)
 	for i := 2; i <= maxHandles; i++ {
-		must(t, callHostile(t, in, "open", draft2, 0, 0, 0x100))
+		testkit.Must(t, callHostile(t, in, "open", draft2, 0, 0, 0x100))
 	}
 	if in.bytes(0x100) != 0 {
 		t.Fatal("a handle was refused too early")
 	}
-	must(t, callHostile(t, in, "open", draft2, 0, 0, 0x100))
+	testkit.Must(t, callHostile(t, in, "open", draft2, 0, 0, 0x100))
 	if in.bytes(0x100) != 1 || in.bytes(0x104) != caseOther {
 		t.Error("more handles than there may be")
 	}
-	must(t, callHostile(t, in, "[resource-drop]bucket", draft2, 17))
-	must(t, callHostile(t, in, "open", draft2, 0, 0, 0x100))
+	testkit.Must(t, callHostile(t, in, "[resource-drop]bucket", draft2, 17))
+	testkit.Must(t, callHostile(t, in, "open", draft2, 0, 0, 0x100))
 	if in.bytes(0x100) != 0 || readWord(in, 0x104) != 17 {
 		t.Errorf("after a drop: result %d, handle %d, want 0 and 17", in.bytes(0x100), readWord(in, 0x104))
 	}

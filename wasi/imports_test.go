@@ -11,6 +11,7 @@ import (
 
 	"github.com/tetratelabs/wazero/api"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -62,8 +63,8 @@ type puppet struct {
 func newPuppet(t *testing.T, cfg Config, p Process, imports ...forwarded) puppet {
 	t.Helper()
 	in, err := compile(t, openHost(t, cfg), forwarder(imports...)).Instantiate(t.Context(), p)
-	must(t, err)
-	t.Cleanup(func() { must(t, in.Close(context.Background())) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, in.Close(context.Background())) })
 	in.memory.WriteUint32Le(heapTop, heapAt)
 	return puppet{in, t}
 }
@@ -89,7 +90,7 @@ func (p puppet) try(ctx context.Context, f forwarded, args ...any) error {
 // do is try for calls that must succeed.
 func (p puppet) do(f forwarded, args ...any) {
 	p.t.Helper()
-	must(p.t, p.try(p.t.Context(), f, args...))
+	testkit.Must(p.t, p.try(p.t.Context(), f, args...))
 }
 
 // text returns the string whose address and length are at an address.
@@ -217,8 +218,8 @@ func TestTrapUnknownImports(t *testing.T) {
 // With traps, no module is refused for an unknown function.
 func FuzzDivert(f *testing.F) {
 	h, err := Open(context.Background(), Config{TrapUnknownImports: true})
-	must(f, err)
-	f.Cleanup(func() { must(f, h.Close(context.Background())) })
+	testkit.Must(f, err)
+	f.Cleanup(func() { testkit.Must(f, h.Close(context.Background())) })
 	f.Add(forwarder(forwarded{"env", "f", oneWord, oneWord}, plainOpen, forwarded{trapModule, "0", nil, nil}))
 	f.Fuzz(func(t *testing.T, binary []byte) {
 		g, err := h.Compile(t.Context(), binary)
@@ -226,7 +227,7 @@ func FuzzDivert(f *testing.F) {
 			t.Fatal(err)
 		}
 		if err == nil {
-			must(t, g.Close(t.Context()))
+			testkit.Must(t, g.Close(t.Context()))
 		}
 	})
 }
@@ -254,7 +255,7 @@ func TestInspectAcceptsWatchers(t *testing.T) {
 	m.export("wasi:keyvalue/watcher@0.2.0-draft2#on-set", coreFunc, m.define(m.typeOf(words(5), nil), body(nil)))
 	m.export("wasi:keyvalue/watcher@0.2.0-draft2#on-delete", coreFunc, m.define(m.typeOf(words(3), nil), body(nil)))
 	r, err := openHost(t, Config{}).Inspect(t.Context(), m.bytes())
-	must(t, err)
+	testkit.Must(t, err)
 	if !r.Watcher || r.Problem != nil {
 		t.Errorf("got %+v, want a watcher without a problem", r)
 	}
@@ -267,7 +268,7 @@ func TestWatcherWithAWrongRealloc(t *testing.T) {
 	m.export("wasi:keyvalue/watcher@0.2.0-draft2#on-delete", coreFunc, m.define(m.typeOf(words(3), nil), body(nil)))
 	m.export(reallocName, coreFunc, m.define(m.typeOf(reallocParams, nil), body(nil)))
 	in, err := compile(t, openHost(t, Config{}), m.bytes()).Instantiate(t.Context(), Process{Open: NewMemory(kv.Limits{}).Open})
-	must(t, err)
+	testkit.Must(t, err)
 	defer in.Close(t.Context())
 	err = in.Tell(t.Context(), "", &kv.Event{Kind: kv.EventDelete, Key: "a"})
 	if !errors.Is(err, kv.ErrInvalid) || !strings.Contains(err.Error(), "want (i32, i32, i32, i32) -> i32") {

@@ -11,6 +11,8 @@ import (
 
 	"github.com/tetratelabs/wazero"
 	"github.com/tetratelabs/wazero/api"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // The instructions of WebAssembly 2.0 with their operands, from the specification's index of
@@ -130,7 +132,7 @@ func TestCodeThatIsRefused(t *testing.T) {
 // emptyRuntime compiles and runs nothing.
 func emptyRuntime(t testing.TB) wazero.Runtime {
 	rt := wazero.NewRuntime(context.Background())
-	t.Cleanup(func() { must(t, rt.Close(context.Background())) })
+	t.Cleanup(func() { testkit.Must(t, rt.Close(context.Background())) })
 	return rt
 }
 
@@ -157,7 +159,7 @@ func TestInterruptVariable(t *testing.T) {
 			t.Fatalf("%s: the module itself: %v", name, err)
 		}
 		rewritten, _, err := interruptible(module)
-		must(t, err)
+		testkit.Must(t, err)
 		m, err := rt.InstantiateWithConfig(t.Context(), rewritten, wazero.NewModuleConfig().WithName(""))
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -254,7 +256,7 @@ func FuzzInterruptible(f *testing.F) {
 	f.Add(adapter(draft2))
 	f.Add(link())
 	application, err := os.ReadFile(filepath.Join("web", "testdata", "application.wasm"))
-	must(f, err)
+	testkit.Must(f, err)
 	f.Add(application)
 	f.Fuzz(func(t *testing.T, module []byte) {
 		ctx := t.Context()
@@ -272,7 +274,7 @@ func FuzzInterruptible(f *testing.F) {
 		for _, binary := range [][]byte{module, rewritten} {
 			var compiled wazero.CompiledModule
 			if compiled, err = compileModule(ctx, rt, binary); err == nil {
-				must(t, compiled.Close(ctx))
+				testkit.Must(t, compiled.Close(ctx))
 			}
 			valid = append(valid, err)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport/pki"
 )
 
@@ -21,35 +22,28 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // startCluster runs nodes in this process, on loopback, and connects to them.
 func startCluster(t testing.TB, nodes int) *client.Client {
 	t.Helper()
 	dir := t.TempDir()
 	certs := filepath.Join(dir, "certs")
-	must(t, pki.NewCA(certs, "test"))
-	must(t, pki.IssueClient(certs, "client"))
+	testkit.Must(t, pki.NewCA(certs, "test"))
+	testkit.Must(t, pki.IssueClient(certs, "client"))
 	addrs, err := freeport.Addrs(nodes)
-	must(t, err)
+	testkit.Must(t, err)
 	for i, addr := range addrs {
 		name := fmt.Sprintf("n%d", i+1)
-		must(t, pki.IssueNode(certs, name, nil))
+		testkit.Must(t, pki.IssueNode(certs, name, nil))
 		n, err := cluster.Open(cluster.Config{
 			Name: name, DataDir: filepath.Join(dir, name), Listen: addr, Join: addrs, BootstrapExpect: nodes,
 			CAFile: filepath.Join(certs, "ca.crt"), GossipKeyFile: filepath.Join(certs, "gossip.key"),
 			CertFile: filepath.Join(certs, name+".crt"), KeyFile: filepath.Join(certs, name+".key"),
 		})
-		must(t, err)
+		testkit.Must(t, err)
 		t.Cleanup(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 			defer cancel()
-			must(t, n.Close(ctx))
+			testkit.Must(t, n.Close(ctx))
 		})
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -58,7 +52,7 @@ func startCluster(t testing.TB, nodes int) *client.Client {
 		Addrs: addrs, CAFile: filepath.Join(certs, "ca.crt"),
 		CertFile: filepath.Join(certs, "client.crt"), KeyFile: filepath.Join(certs, "client.key"), Timeout: time.Minute,
 	})
-	must(t, err)
-	t.Cleanup(func() { must(t, c.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, c.Close()) })
 	return c
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -14,7 +15,7 @@ func TestBucketsAreFoundAgain(t *testing.T) {
 		t.Skip("starts a cluster: it runs without the race detector")
 	}
 	c := startCluster(t, 1) // a change of leaders could leave the outcome of CreateBucket unknown
-	must(t, c.CreateBucket(t.Context(), "b"))
+	testkit.Must(t, c.CreateBucket(t.Context(), "b"))
 	open := Buckets(c, map[string]string{"": "b"})
 	set := func() error {
 		g, err := open(t.Context(), "")
@@ -23,12 +24,12 @@ func TestBucketsAreFoundAgain(t *testing.T) {
 		}
 		return g.Bucket.Set(t.Context(), "k", []byte("v"))
 	}
-	must(t, set())
-	must(t, c.DeleteBucket(t.Context(), "b"))
+	testkit.Must(t, set())
+	testkit.Must(t, c.DeleteBucket(t.Context(), "b"))
 	if err := set(); !errors.Is(err, kv.ErrNoSuchStore) {
 		t.Errorf("without the bucket: %v, want %v", err, kv.ErrNoSuchStore)
 	}
-	must(t, c.CreateBucket(t.Context(), "b"))
+	testkit.Must(t, c.CreateBucket(t.Context(), "b"))
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(lookupAge / 10) {
 		err := set()
 		if err == nil {

@@ -4,6 +4,8 @@ import (
 	"flag"
 	"os"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 var rewrite = flag.String("rewrite", "", "a core module to insert the checks of interrupt.go into")
@@ -14,11 +16,11 @@ func TestRewrite(t *testing.T) {
 		t.Skip("no -rewrite")
 	}
 	module, err := os.ReadFile(*rewrite)
-	must(t, err)
+	testkit.Must(t, err)
 	module, foreign, err := interruptible(module)
-	must(t, err)
+	testkit.Must(t, err)
 	if len(foreign) > 0 {
 		t.Fatalf("the module imports %v", foreign)
 	}
-	must(t, os.WriteFile(*rewrite, module, 0o644))
+	testkit.Must(t, os.WriteFile(*rewrite, module, 0o644))
 }

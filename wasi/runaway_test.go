@@ -11,6 +11,7 @@ import (
 
 	"github.com/tetratelabs/wazero/api"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -91,8 +92,8 @@ func TestContextEndsDuringACall(t *testing.T) {
 		}
 		return Grant{}, kv.ErrAccessDenied
 	}})
-	must(t, err)
-	defer func() { must(t, in.Close(context.Background())) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, in.Close(context.Background())) }()
 	if _, err := in.Invoke(ctx, "knock", ReturnsKnown); !errors.Is(err, enough) {
 		t.Errorf("got %v, want %v", err, enough)
 	}
@@ -122,11 +123,11 @@ func TestStartFunction(t *testing.T) {
 	h := openHost(t, Config{})
 	opens := compile(t, h, beginning([]byte{opI32Const, 0, opI32Const, 0, opI32Const, 16, opCall, 0}))
 	in, err := opens.Instantiate(t.Context(), Process{Open: NewMemory(kv.Limits{}).Open})
-	must(t, err)
+	testkit.Must(t, err)
 	if openHandles(in) != 1 {
 		t.Errorf("%d handles, want the start function's one", openHandles(in))
 	}
-	must(t, in.Close(t.Context()))
+	testkit.Must(t, in.Close(t.Context()))
 	for _, e := range opens.exports() {
 		if e.Name == beginName {
 			t.Errorf("%s is shown", beginName)
@@ -144,7 +145,7 @@ func TestStartFunction(t *testing.T) {
 func TestReentry(t *testing.T) {
 	g := compile(t, openHost(t, Config{}), looping())
 	store := NewMemory(kv.Limits{})
-	must(t, store.Bucket("").Set(t.Context(), "", []byte("value")))
+	testkit.Must(t, store.Bucket("").Set(t.Context(), "", []byte("value")))
 	_, err := g.Invoke(t.Context(), Process{Open: store.Open}, "reenter", ReturnsKnown)
 	if !errors.Is(err, errReentered) {
 		t.Errorf("got %v, want %v", err, errReentered)

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // rustDir has components built with rustc for wasm32-wasip2, each with its output on wasmtime; `make test-rust`
@@ -38,7 +40,7 @@ func TestRustPrograms(t *testing.T) {
 		t.Skip("-rust is not set")
 	}
 	files, err := filepath.Glob(filepath.Join(*rustDir, "conformance", "*.component.wasm"))
-	must(t, err)
+	testkit.Must(t, err)
 	if len(files) < 35 {
 		t.Fatalf("%d components in %s, want at least 35", len(files), *rustDir)
 	}
@@ -47,26 +49,26 @@ func TestRustPrograms(t *testing.T) {
 		base := strings.TrimSuffix(file, ".component.wasm")
 		t.Run(filepath.Base(base), func(t *testing.T) {
 			binary, err := os.ReadFile(file)
-			must(t, err)
+			testkit.Must(t, err)
 			want, err := os.ReadFile(base + ".stdout.golden")
-			must(t, err)
+			testkit.Must(t, err)
 			var input []byte
 			dir := t.TempDir()
 			inputs, err := filepath.Glob(base + ".input.*")
-			must(t, err)
+			testkit.Must(t, err)
 			for _, path := range inputs {
 				b, err := os.ReadFile(path)
-				must(t, err)
+				testkit.Must(t, err)
 				if name := strings.TrimPrefix(path, base+".input."); name == "stdin.data" {
 					input = b
 				} else {
-					must(t, os.WriteFile(filepath.Join(dir, name), b, 0o600))
+					testkit.Must(t, os.WriteFile(filepath.Join(dir, name), b, 0o600))
 				}
 			}
 			with := rustInputs[filepath.Base(base)]
 			for name, text := range with.files {
-				must(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
-				must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+				testkit.Must(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
+				testkit.Must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 			}
 			var stdout, stderr bytes.Buffer
 			err = compile(t, h, binary).Run(t.Context(), Process{
@@ -90,9 +92,9 @@ func TestGoComponent(t *testing.T) {
 		t.Skip("-rust is not set")
 	}
 	binary, err := os.ReadFile(filepath.Join(*rustDir, "real_gowrite.component.wasm"))
-	must(t, err)
+	testkit.Must(t, err)
 	var stdout bytes.Buffer
-	must(t, compile(t, openHost(t, Config{}), binary).Run(t.Context(), Process{Stdout: &stdout, Dirs: []Dir{{Host: t.TempDir(), Guest: "/", Writable: true}}}))
+	testkit.Must(t, compile(t, openHost(t, Config{}), binary).Run(t.Context(), Process{Stdout: &stdout, Dirs: []Dir{{Host: t.TempDir(), Guest: "/", Writable: true}}}))
 	if want := "size=1 ok\nsize=8 ok\nsize=4096 ok\nsize=70000 ok\n"; stdout.String() != want {
 		t.Errorf("%q, want %q", &stdout, want)
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -89,7 +90,7 @@ func TestSpinGetKeys(t *testing.T) {
 	var want []string
 	for i := range 2500 { // several pages
 		want = append(want, fmt.Sprintf("%04d", i))
-		must(t, b.Set(t.Context(), want[i], nil))
+		testkit.Must(t, b.Set(t.Context(), want[i], nil))
 	}
 	p := spinPuppet(t, b)
 	p.do(spinKeys, 1, resultAt)

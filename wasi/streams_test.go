@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/tetratelabs/wazero/api"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // copying returns a program that copies its input to its output, 1,000 bytes at a time. At 0
@@ -40,7 +42,7 @@ func TestStreams(t *testing.T) {
 	g := compile(t, openHost(t, Config{}), copying())
 	text := strings.Repeat("0123456789", 12345)
 	var out bytes.Buffer
-	must(t, g.Run(t.Context(), Process{Stdin: strings.NewReader(text), Stdout: &out}))
+	testkit.Must(t, g.Run(t.Context(), Process{Stdin: strings.NewReader(text), Stdout: &out}))
 	if out.String() != text {
 		t.Errorf("%d bytes came of %d, or others", out.Len(), len(text))
 	}

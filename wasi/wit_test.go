@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/wasi/internal/wit"
 )
 
@@ -16,14 +17,14 @@ import (
 func TestFunctionsAreThoseOfTheWIT(t *testing.T) {
 	for d := range dialect(dialects) {
 		names, err := filepath.Glob(filepath.Join("wit", [dialects]string{"draft", "draft2", "draft2", "spin"}[d], "*.wit"))
-		must(t, err)
+		testkit.Must(t, err)
 		var files []string
 		for _, name := range names {
 			if filepath.Base(name) == "world.wit" {
 				continue
 			}
 			b, err := os.ReadFile(name)
-			must(t, err)
+			testkit.Must(t, err)
 			text := string(b)
 			if d == spin {
 				text = strings.ReplaceAll(text, "list<option<tuple<string, list<u8>>>>", "list<tuple<string, option<list<u8>>>>")
@@ -31,7 +32,7 @@ func TestFunctionsAreThoseOfTheWIT(t *testing.T) {
 			files = append(files, text)
 		}
 		p, err := wit.Read(files...)
-		must(t, err)
+		testkit.Must(t, err)
 		if !strings.HasSuffix(d.module("store"), "@"+p.Version) {
 			t.Errorf("%v: the WIT is of version %q", d, p.Version)
 		}

@@ -17,12 +17,12 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/freeport"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // patience bounds every wait for real processes: far more than they need, on a
 // busy machine and with the race detector.
-const patience = testtime.Limit
+const patience = testkit.Limit
 
 // commandTime bounds a command. It exceeds the limits that tests pass to commands, so that these report
 // their own errors.

@@ -13,13 +13,6 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // routerOf returns a router with a map of shards, each on its own node.
 func routerOf(shards int) *route.Router {
 	nodes := make([]sharding.Node, shards)

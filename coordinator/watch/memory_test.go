@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -171,7 +172,7 @@ func TestWatchesShareMemory(t *testing.T) {
 			w, err := newWatcher(t.Context(), shards, kv.Limits{}.WithDefaults(), Options{
 				Bucket: 1, Reserve: func() Reservation { return &pooled{pool: memory} },
 			})
-			must(t, err)
+			testkit.Must(t, err)
 			last, pairs, reset := make(map[string]uint64), 0, i%2 == 0
 			tell := func(events []kv.Event) error {
 				size := 0
@@ -197,7 +198,7 @@ func TestWatchesShareMemory(t *testing.T) {
 				defer w.Close()
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
-				must(t, w.Begin(ctx))
+				testkit.Must(t, w.Begin(ctx))
 				if reset {
 					if err := w.Reset(ctx, shards, tell); err != nil || pairs != 6+2 {
 						t.Errorf("watch %d: %d pairs, %v", i, pairs, err)
@@ -209,7 +210,7 @@ func TestWatchesShareMemory(t *testing.T) {
 						t.Errorf("watch %d ends after %v: gone: %t, %v", i, last, gone, err)
 						return
 					}
-					must(t, tell(events))
+					testkit.Must(t, tell(events))
 					n = 0
 					for _, version := range last {
 						n += int(version / largeChanges)
@@ -242,7 +243,7 @@ func TestSmallEventsNeedNoMemory(t *testing.T) {
 		w, err := newWatcher(t.Context(), &smallEvents{}, kv.Limits{}.WithDefaults(), Options{
 			Bucket: 1, Reserve: func() Reservation { return &pooled{pool: &pool{}} },
 		})
-		must(t, err)
+		testkit.Must(t, err)
 		defer w.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

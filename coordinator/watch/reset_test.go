@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -151,12 +152,12 @@ func TestWatchOfKeys(t *testing.T) {
 		}
 		defer w.Close()
 		var got []kv.Event
-		must(t, w.Reset(t.Context(), keysOnlyReads{reads}, func(events []kv.Event) error {
+		testkit.Must(t, w.Reset(t.Context(), keysOnlyReads{reads}, func(events []kv.Event) error {
 			got = append(got, events...)
 			return nil
 		}))
 		changes, _, err := w.Next(t.Context())
-		must(t, err)
+		testkit.Must(t, err)
 		keys := make(map[string]bool)
 		for _, e := range append(got, changes...) {
 			if e.Kind != kv.EventSet {
@@ -217,11 +218,11 @@ func TestWatchBeginsWithoutAShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := &withoutShard2{}
 		w, err := newWatcher(t.Context(), path, kv.Limits{}.WithDefaults(), Options{Bucket: 1})
-		must(t, err)
+		testkit.Must(t, err)
 		defer w.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		must(t, w.Begin(ctx))
+		testkit.Must(t, w.Begin(ctx))
 		for range 100 {
 			if events, gone, err := w.Next(ctx); err != nil || gone || len(events) == 0 {
 				t.Fatalf("without the shard: %d events, gone: %t, %v", len(events), gone, err)
@@ -230,14 +231,14 @@ func TestWatchBeginsWithoutAShard(t *testing.T) {
 		path.back.Store(true)
 		for gone := false; !gone; {
 			_, gone, err = w.Next(ctx)
-			must(t, err)
+			testkit.Must(t, err)
 			later, err := newWatcher(ctx, path, kv.Limits{}.WithDefaults(), Options{Bucket: 1, Token: w.Token()})
-			must(t, err)
+			testkit.Must(t, err)
 			if later.Close(); later.parts[0] != w.parts[0] || later.parts[1].After != 0 {
 				t.Fatalf("the token of %v continues after %v", w.parts, later.parts)
 			}
 		}
-		must(t, w.begin(ctx, true))
+		testkit.Must(t, w.begin(ctx, true))
 		for range 100 {
 			if _, gone, err := w.Next(ctx); err != nil || gone {
 				t.Fatalf("with the shard, gone: %t, %v", gone, err)

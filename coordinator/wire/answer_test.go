@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -20,7 +21,7 @@ func TestItemsHaveGoldenBytes(t *testing.T) {
 		t.Fatalf("got %x, want %x", w.Bytes(), want)
 	}
 	a, err := DecodeAnswer(want)
-	must(t, err)
+	testkit.Must(t, err)
 	items := ReadItems(&a.Parts[0])
 	value, version, found := items.Next()
 	item := DecodeItem(value, version)

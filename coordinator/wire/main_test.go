@@ -5,15 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // golden converts hex with blanks to bytes.
 func golden(t testing.TB, text string) []byte {
@@ -29,7 +23,7 @@ func golden(t testing.TB, text string) []byte {
 func foundMap(t testing.TB) *sharding.Map {
 	t.Helper()
 	m, err := sharding.Found(1, []sharding.Node{{ID: "n1", Addr: "host:1"}}, 1, 1)
-	must(t, err)
+	testkit.Must(t, err)
 	m.Epoch = 2
 	return m
 }

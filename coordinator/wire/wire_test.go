@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -135,7 +136,7 @@ func TestStrangeItemsAreMalformed(t *testing.T) {
 		t.Errorf("a list is %x, want %x", w.Bytes(), want)
 	}
 	a, err := DecodeAnswer(w.Bytes())
-	must(t, err)
+	testkit.Must(t, err)
 	if page, err := ReadPage(&a.Parts[0], Filter{}); err != nil || page.Next != 258 || len(page.Keys) != 2 || page.Keys[0] != "a" {
 		t.Errorf("page %+v, %v", page, err)
 	}

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func open(t testing.TB, size int64) *Cache {
@@ -103,7 +103,7 @@ func audit(t *testing.T, c *Cache, tables ...*Table) {
 // TestModel compares tables with Go maps. A small cache may lose pairs but never returns a wrong row;
 // a large one loses nothing. With few hash bits, most lookups meet other keys.
 func TestModel(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	for _, c := range []struct {
 		size     int64
 		mask     uint64

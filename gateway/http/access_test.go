@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	httpapi "github.com/manykv/manykv/gateway/http"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -36,7 +37,7 @@ func (unknown) Needs(kv.Role, string) error { return kv.ErrUnavailable }
 func answer(t *testing.T, cfg httpapi.Config, from, to string, change func(r *http.Request)) (status int, says string) {
 	t.Helper()
 	h, err := httpapi.New(cfg)
-	must(t, err)
+	testkit.Must(t, err)
 	defer h.Close()
 	server := &http.Server{Addr: to}
 	r := httptest.NewRequestWithContext(context.WithValue(t.Context(), http.ServerContextKey, server), "GET", "/v1/buckets/tagged/keys/none", nil)
@@ -111,7 +112,7 @@ func TestPagesOfOtherSitesAreRefused(t *testing.T) {
 	cfg.Authenticate = func(context.Context, string) (httpapi.Access, error) { return nil, kv.ErrAccessDenied }
 	cfg.Certified = func(*tls.ConnectionState) (httpapi.Access, error) { return anyone{}, nil }
 	h, err := httpapi.New(cfg)
-	must(t, err)
+	testkit.Must(t, err)
 	defer h.Close()
 	for _, from := range []struct {
 		headers http.Header

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestBatches(t *testing.T) {
@@ -31,7 +33,7 @@ func TestBatchDetails(t *testing.T) {
 		Version    uint64
 		TTL        float64
 	}
-	must(t, json.Unmarshal([]byte(s.ask("POST", b+":get-many?details=true&read=lease", `["a","b","c"]`).body), &found))
+	testkit.Must(t, json.Unmarshal([]byte(s.ask("POST", b+":get-many?details=true&read=lease", `["a","b","c"]`).body), &found))
 	if a, b := found[0], found[1]; a.TTL < 60 || a.TTL > 90 || b.TTL != 0 || fmt.Sprintf(`"%d"`, b.Version) != s.ask("GET", "/v1/buckets/TestBatchDetails/keys/b", "").Header.Get("ETag") || found[2] != nil {
 		t.Errorf("got %+v, %+v, %+v", found[0], found[1], found[2])
 	}

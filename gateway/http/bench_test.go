@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // BenchmarkGet reads one key repeatedly over one connection.
@@ -17,14 +19,14 @@ func BenchmarkGet(b *testing.B) {
 	request := fmt.Sprintf("GET %s/keys/k HTTP/1.1\r\nHost: localhost\r\nUser-Agent: benchmark\r\n\r\n", path)
 	b.RunParallel(func(pb *testing.PB) {
 		c, err := net.Dial("tcp", strings.TrimPrefix(s.url, "http://"))
-		must(b, err)
+		testkit.Must(b, err)
 		defer c.Close()
 		in := bufio.NewReader(c)
 		for pb.Next() {
 			_, err := io.WriteString(c, request)
-			must(b, err)
+			testkit.Must(b, err)
 			answer, err := http.ReadResponse(in, nil)
-			must(b, err)
+			testkit.Must(b, err)
 			if n, err := io.Copy(io.Discard, answer.Body); n != 100 || err != nil {
 				b.Errorf("got %s and %d bytes (%v), want 100", answer.Status, n, err)
 			}

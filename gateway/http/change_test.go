@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestIncrement(t *testing.T) {
@@ -76,8 +78,8 @@ func TestBuckets(t *testing.T) {
 func TestBucketMadeAgain(t *testing.T) {
 	s, b := withBucket(t)
 	s.expect("PUT", b+"/keys/k", "old", 204, "")
-	must(t, node.Coordinator().DeleteBucket(t.Context(), t.Name()))
-	must(t, node.Coordinator().CreateBucket(t.Context(), t.Name()))
+	testkit.Must(t, node.Coordinator().DeleteBucket(t.Context(), t.Name()))
+	testkit.Must(t, node.Coordinator().CreateBucket(t.Context(), t.Name()))
 	s.expect("GET", b+"/keys/k", "", 404, "no-such-key")
 	s.expect("PUT", b+"/keys/k", "new", 204, "")
 	s.expect("GET", b+"/keys/k", "", 200, "new")
@@ -102,7 +104,7 @@ func TestListKeys(t *testing.T) {
 				Keys []string
 				Next string
 			}
-			must(t, json.Unmarshal([]byte(s.ask("GET", b+"/keys?"+query+"&cursor="+next, "").body), &page))
+			testkit.Must(t, json.Unmarshal([]byte(s.ask("GET", b+"/keys?"+query+"&cursor="+next, "").body), &page))
 			for _, key := range page.Keys {
 				if all[key] {
 					t.Errorf("%s: key %q comes twice", query, key)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	httpapi "github.com/manykv/manykv/gateway/http"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -24,12 +25,12 @@ func (s *site) listen(t *testing.T, path, after string) *listener {
 	t.Helper()
 	ctx, stop := context.WithTimeout(t.Context(), 2*startTime)
 	r, err := http.NewRequestWithContext(ctx, "GET", s.url+path, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	if after != "" {
 		r.Header.Set("Last-Event-ID", after)
 	}
 	answer, err := http.DefaultTransport.RoundTrip(r)
-	must(t, err)
+	testkit.Must(t, err)
 	if kind := answer.Header.Get("Content-Type"); answer.StatusCode != 200 || kind != "text/event-stream" {
 		t.Fatalf("%s: %s, %s", path, answer.Status, kind)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -43,9 +44,9 @@ func TestKeysAreBytesOfThePath(t *testing.T) {
 		s.expect("PUT", b+"/keys/"+path, "the value of "+key, 204, "")
 		s.expect("GET", b+"/keys/"+path, "", 200, "the value of "+key)
 		found, err := node.Coordinator().OpenBucket(t.Context(), strings.TrimPrefix(b, "/v1/buckets/"))
-		must(t, err)
+		testkit.Must(t, err)
 		pairs, err := node.Coordinator().GetMany(t.Context(), found, []string{key})
-		must(t, err)
+		testkit.Must(t, err)
 		if pairs[0] == nil || string(pairs[0].Value) != "the value of "+key {
 			t.Errorf("path %.40q: the store does not have key %.40q", path, key)
 		}

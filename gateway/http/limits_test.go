@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -55,7 +56,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	half := strings.Repeat("x", 700<<10)
 	body, more := io.Pipe()
 	r, err := http.NewRequestWithContext(t.Context(), "PUT", s.url+k, body)
-	must(t, err)
+	testkit.Must(t, err)
 	ended := make(chan error, 1)
 	go func() {
 		answer, err := http.DefaultTransport.RoundTrip(r)
@@ -65,7 +66,7 @@ func TestMemoryIsBounded(t *testing.T) {
 		ended <- err
 	}()
 	_, err = io.WriteString(more, half)
-	must(t, err)
+	testkit.Must(t, err)
 	for until := time.Now().Add(startTime); ; time.Sleep(time.Millisecond) {
 		if h.Receiving() == int64(len(half)) {
 			break
@@ -76,8 +77,8 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 	s.expect("PUT", k, half, 503, `"code":"busy"`)
 	s.expect("PUT", "/v1/buckets/tagged/keys/small", "x", 204, "")
-	must(t, more.Close())
-	must(t, <-ended)
+	testkit.Must(t, more.Close())
+	testkit.Must(t, <-ended)
 	if n := h.Receiving(); n != 0 {
 		t.Errorf("%d bytes are not given back", n)
 	}
@@ -112,7 +113,7 @@ func TestCloseEndsWatches(t *testing.T) {
 	l.expect(`end {"status":503`)
 	for l.in.Scan() {
 	}
-	must(t, l.in.Err())
+	testkit.Must(t, l.in.Err())
 	s.expect("GET", "/v1/buckets/tagged", "", 503, "closing")
 }
 
@@ -120,15 +121,15 @@ func TestCloseEndsWatches(t *testing.T) {
 func TestBodiesArriveAsTheyAre(t *testing.T) {
 	s, b := withBucket(t)
 	c, err := net.Dial("tcp", strings.TrimPrefix(s.url, "http://"))
-	must(t, err)
+	testkit.Must(t, err)
 	defer c.Close()
 	in := bufio.NewReader(c)
 	expect := func(request string, status int) {
 		t.Helper()
 		_, err := io.WriteString(c, request)
-		must(t, err)
+		testkit.Must(t, err)
 		answer, err := http.ReadResponse(in, nil)
-		must(t, err)
+		testkit.Must(t, err)
 		if answer.StatusCode != status {
 			t.Errorf("%q: got %s, want %d", request, answer.Status, status)
 		}
@@ -146,13 +147,13 @@ func TestSlowBodies(t *testing.T) {
 	h.SetPatience(100 * time.Millisecond)
 	for _, begin := range []string{"", "x"} {
 		c, err := net.Dial("tcp", strings.TrimPrefix(s.url, "http://"))
-		must(t, err)
+		testkit.Must(t, err)
 		defer c.Close()
-		must(t, c.SetDeadline(time.Now().Add(startTime)))
+		testkit.Must(t, c.SetDeadline(time.Now().Add(startTime)))
 		_, err = io.WriteString(c, "PUT /v1/buckets/tagged/keys/slow HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\n"+begin)
-		must(t, err)
+		testkit.Must(t, err)
 		answer, err := http.ReadResponse(bufio.NewReader(c), nil)
-		must(t, err)
+		testkit.Must(t, err)
 		if answer.StatusCode != http.StatusRequestTimeout || h.Receiving() != 0 {
 			t.Errorf("after %q: got %s, %d bytes are held, want status 408", begin, answer.Status, h.Receiving())
 		}

@@ -18,13 +18,13 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	httpapi "github.com/manykv/manykv/gateway/http"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/pki"
 )
 
 // startTime is far more than a node needs on a busy machine.
-const startTime = testtime.Limit
+const startTime = testkit.Limit
 
 // node is a cluster of one node, started by the first test that needs it. Each test has its own bucket.
 var node struct {
@@ -46,13 +46,6 @@ func TestMain(m *testing.M) {
 		log.Fatal(err)
 	}
 	os.Exit(code)
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func startNode() (*cluster.Node, string, error) {
@@ -85,7 +78,7 @@ func startNode() (*cluster.Node, string, error) {
 func store(t testing.TB) httpapi.Store {
 	t.Helper()
 	node.Do(func() { node.Node, node.dir, node.err = startNode() })
-	must(t, node.err)
+	testkit.Must(t, node.err)
 	return httpapi.Over(node.Coordinator())
 }
 
@@ -105,7 +98,7 @@ func serve(t testing.TB, cfg httpapi.Config) *site {
 func open(t testing.TB, cfg httpapi.Config) (*site, *httpapi.Handler) {
 	t.Helper()
 	h, err := httpapi.New(cfg)
-	must(t, err)
+	testkit.Must(t, err)
 	s := httptest.NewServer(h)
 	t.Cleanup(func() {
 		h.Close()
@@ -123,10 +116,10 @@ func withBucket(t testing.TB) (s *site, bucket string) {
 
 // newBucket creates a bucket for a test, and returns its path.
 func newBucket(t testing.TB) string {
-	must(t, node.Coordinator().CreateBucket(t.Context(), t.Name()))
+	testkit.Must(t, node.Coordinator().CreateBucket(t.Context(), t.Name()))
 	t.Cleanup(func() {
 		if err := node.Coordinator().DeleteBucket(context.Background(), t.Name()); !errors.Is(err, kv.ErrNoSuchStore) {
-			must(t, err)
+			testkit.Must(t, err)
 		}
 	})
 	return "/v1/buckets/" + t.Name()
@@ -142,7 +135,7 @@ type answered struct {
 func (s *site) ask(method, path, body string, headers ...string) answered {
 	s.t.Helper()
 	r, err := http.NewRequestWithContext(s.t.Context(), method, s.url, strings.NewReader(body))
-	must(s.t, err)
+	testkit.Must(s.t, err)
 	// Keep the path as it is, like curl --path-as-is.
 	r.URL.Opaque = "//" + r.URL.Host + path
 	for _, h := range headers {
@@ -155,10 +148,10 @@ func (s *site) ask(method, path, body string, headers ...string) answered {
 		}
 	}
 	answer, err := http.DefaultTransport.RoundTrip(r)
-	must(s.t, err)
+	testkit.Must(s.t, err)
 	defer answer.Body.Close()
 	b, err := io.ReadAll(answer.Body)
-	must(s.t, err)
+	testkit.Must(s.t, err)
 	return answered{answer, string(b)}
 }
 

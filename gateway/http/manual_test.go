@@ -10,14 +10,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 var example = regexp.MustCompile("(?s)\n```\n(.*?)```")
 
 // TestManual runs the examples of docs/http.md, and compares what they print with what it says.
 func TestManual(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	for _, tool := range []string{"curl", "jq"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("%s is missing", tool)
@@ -25,11 +25,11 @@ func TestManual(t *testing.T) {
 	}
 	s := serve(t, apiOf(t))
 	home := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(home, ".curlrc"), []byte("silent\nshow-error\nfail-with-body\nmax-time = 240\nnoproxy = *\n"), 0o600))
+	testkit.Must(t, os.WriteFile(filepath.Join(home, ".curlrc"), []byte("silent\nshow-error\nfail-with-body\nmax-time = 240\nnoproxy = *\n"), 0o600))
 	text, err := os.ReadFile("../../docs/http.md")
-	must(t, err)
+	testkit.Must(t, err)
 	for _, bucket := range []string{"greetings", "users", "logs"} {
-		t.Cleanup(func() { must(t, node.Coordinator().DeleteBucket(context.Background(), bucket)) })
+		t.Cleanup(func() { testkit.Must(t, node.Coordinator().DeleteBucket(context.Background(), bucket)) })
 	}
 	ran := 0
 	for _, block := range example.FindAllStringSubmatch(string(text), -1) {
@@ -61,8 +61,8 @@ func TestManual(t *testing.T) {
 func printsUntil(t *testing.T, cmd *exec.Cmd, want string) {
 	t.Helper()
 	out, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
+	testkit.Must(t, err)
+	testkit.Must(t, cmd.Start())
 	var got []string
 	for lines := bufio.NewScanner(out); len(got) == 0 || got[len(got)-1] != want; got = append(got, lines.Text()) {
 		if !lines.Scan() {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	httpapi "github.com/manykv/manykv/gateway/http"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -36,7 +37,7 @@ func TestPreviews(t *testing.T) {
 	s.expect("POST", b+":set-many", `{"key":"h","fields":{"a":"","b":"","c":"","d":"","e":"","f":"","g":""}}`, 200, `{"applied":1}`+"\n", "Manykv-TTL: 1000")
 	text := s.ask("POST", b+":preview", `["h"]`).body
 	var got []httpapi.Preview
-	must(t, json.Unmarshal([]byte(text), &got))
+	testkit.Must(t, json.Unmarshal([]byte(text), &got))
 	if p := got[0]; p.FieldCount != 7 || len(p.Fields) != 6 || p.TTL < 700 || p.TTL > 1000 {
 		t.Errorf("got %s, want 6 of 7 fields, and a TTL of up to 1000 s", text)
 	}
@@ -66,7 +67,7 @@ func TestPreviewsHoldFewValuesAtOnce(t *testing.T) {
 		want = append(want, httpapi.Preview{Key: keys[i], Size: 8 << 20, Start: &httpapi.Excerpt{Hex: strings.Repeat("ff", 24), Truncated: true}})
 	}
 	text := serve(t, cfg).ask("POST", "/v1/buckets/tagged:preview", strings.Join(keys, "\n")).body
-	must(t, json.Unmarshal([]byte(text), &got))
+	testkit.Must(t, json.Unmarshal([]byte(text), &got))
 	if !reflect.DeepEqual(got, want) || most != 4 {
 		t.Errorf("got %.300s from reads of up to %d keys, want 101 previews from reads of 4", text, most)
 	}

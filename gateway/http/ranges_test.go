@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	httpapi "github.com/manykv/manykv/gateway/http"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestOrderedOption(t *testing.T) {
@@ -36,7 +38,7 @@ func TestRanges(t *testing.T) {
 	}
 	s.expect("POST", b+":set-many", pairs.String(), 200, `{"applied":1200}`+"\n")
 	page := func(query string) (p httpapi.Keys) {
-		must(t, json.Unmarshal([]byte(s.expect("GET", b+"/keys?"+query, "", 200, "…").body), &p))
+		testkit.Must(t, json.Unmarshal([]byte(s.expect("GET", b+"/keys?"+query, "", 200, "…").body), &p))
 		return p
 	}
 	byHash := page("limit=900")

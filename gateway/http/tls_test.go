@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	httpapi "github.com/manykv/manykv/gateway/http"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport/pki"
 )
 
@@ -23,7 +24,7 @@ func TestTLS(t *testing.T) {
 	cfg.Authenticate = func(context.Context, string) (httpapi.Access, error) { return nil, nil }
 	cfg.Certified = func(state *tls.ConnectionState) (httpapi.Access, error) { return node.Certified(state) }
 	h, err := httpapi.New(cfg)
-	must(t, err)
+	testkit.Must(t, err)
 	s := httptest.NewUnstartedServer(h)
 	s.Config.ErrorLog = log.New(io.Discard, "", 0)
 	s.TLS = node.UserTLS()
@@ -34,12 +35,12 @@ func TestTLS(t *testing.T) {
 
 	certs := filepath.Join(node.dir, "certs")
 	ca, err := os.ReadFile(filepath.Join(certs, "ca.crt"))
-	must(t, err)
+	testkit.Must(t, err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca)
 	others := t.TempDir()
-	must(t, pki.NewCA(others, "other"))
-	must(t, pki.IssueClient(others, "app"))
+	testkit.Must(t, pki.NewCA(others, "other"))
+	testkit.Must(t, pki.IssueClient(others, "app"))
 	for _, c := range []struct {
 		dir    string // the certificate's directory
 		status int    // 0: the connection is refused
@@ -47,7 +48,7 @@ func TestTLS(t *testing.T) {
 		own := &tls.Config{RootCAs: roots}
 		if c.dir != "" {
 			cert, err := tls.LoadX509KeyPair(filepath.Join(c.dir, "app.crt"), filepath.Join(c.dir, "app.key"))
-			must(t, err)
+			testkit.Must(t, err)
 			own.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }
 		}
 		client := http.Client{Transport: &http.Transport{TLSClientConfig: own, ForceAttemptHTTP2: true}}
@@ -58,8 +59,8 @@ func TestTLS(t *testing.T) {
 			}
 			continue
 		}
-		must(t, err)
-		must(t, answer.Body.Close())
+		testkit.Must(t, err)
+		testkit.Must(t, answer.Body.Close())
 		if answer.StatusCode != c.status || answer.ProtoMajor != 2 {
 			t.Errorf("certificate in %q: got %s by %s, want %d by HTTP/2", c.dir, answer.Status, answer.Proto, c.status)
 		}

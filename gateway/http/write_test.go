@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -26,9 +27,9 @@ func pairLines(n int) string {
 func (s *site) stream(path, body, want string) {
 	s.t.Helper()
 	r, err := http.NewRequestWithContext(s.t.Context(), "POST", s.url+path, io.MultiReader(strings.NewReader(body)))
-	must(s.t, err)
+	testkit.Must(s.t, err)
 	answer, err := http.DefaultTransport.RoundTrip(r)
-	must(s.t, err)
+	testkit.Must(s.t, err)
 	defer answer.Body.Close()
 	if got, err := io.ReadAll(answer.Body); err != nil || !strings.Contains(string(got), want) {
 		s.t.Errorf("%s: got %.500s, %v, want %s", path, got, err, want)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/gateway/redis/realredis"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -20,7 +20,7 @@ var compareSeed = flag.Uint64("compare.seed", 0, "seed of the commands that are 
 
 // TestAnswersAsRedis: the same commands get the same replies as from Redis, byte for byte.
 func TestAnswersAsRedis(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	theirs := realredis.Start(t)
 	ours := serve(t, redis.Config{Store: node(t), Multi: redis.MultiEach}).Addr().String()
 	t.Run("one slot", func(t *testing.T) { compare(t, theirs, ours, "{t}") })
@@ -30,7 +30,7 @@ func TestAnswersAsRedis(t *testing.T) {
 // TestPipelinesAsRedis: long pipelines on many keys and tags, which the planner combines and reorders, get the same
 // replies and leave the same data.
 func TestPipelinesAsRedis(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	theirs, store := realredis.Start(t), node(t)
 	for seed, cfg := range []redis.Config{{}, {}, {FullOrder: true}, {Limits: kv.Limits{BatchKeys: 50}}} {
 		cfg.Store, cfg.Multi = store, redis.MultiEach

@@ -10,7 +10,7 @@ import (
 
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/gateway/redis/realredis"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // watcher is a client that tracks keys of a server, and another one that changes them.
@@ -37,7 +37,7 @@ func (w *watcher) answer() string {
 // TestTrackingAsRedis: commands about tracking get the same replies as from Redis, and whenever Redis sends a
 // notification for a key, so does manykv, which may send more.
 func TestTrackingAsRedis(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	theirs := realredis.Start(t)
 	ours := serve(t, redis.Config{Store: node(t)}).Addr().String()
 	awaitFeed(t, ours, 0)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -87,7 +88,7 @@ func checkCreation(t *testing.T, store redis.Store) {
 
 	// A bucket without hash tags contains other data, unless it was configured or belongs to database 0.
 	for _, name := range []string{"redis", "redis-4", "chosen"} {
-		must(t, store.Buckets.CreateBucketWith(t.Context(), name, kv.BucketOptions{}))
+		testkit.Must(t, store.Buckets.CreateBucketWith(t.Context(), name, kv.BucketOptions{}))
 	}
 	refused := `-ERR bucket "redis-4" of database 4 has no hash tags, so it was not created for Redis clients: choose another one in the setting redis_databases`
 	w.expect("select 4\r\nget a\r\nset a 1\r\nflushdb\r\n", "+OK", refused, refused, refused)

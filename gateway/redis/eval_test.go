@@ -14,7 +14,7 @@ import (
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/gateway/redis/realredis"
 	"github.com/manykv/manykv/internal/memory"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -40,7 +40,7 @@ func TestConcurrentScripts(t *testing.T) {
 
 // TestScriptsAsRedis: commands in scripts get the same replies as in Redis, including errors.
 func TestScriptsAsRedis(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	theirs := dial(t, realredis.Start(t))
 	ours := dial(t, serve(t, redis.Config{Store: node(t)}).Addr().String())
 	for seed := range uint64(2) {
@@ -126,12 +126,12 @@ func TestScriptsEnd(t *testing.T) {
 	w.expect("set b 1\r\nexists a\r\n", "+OK", ":0")
 	began := time.Now()
 	for _, w := range busy {
-		must(t, w.Close())
+		testkit.Must(t, w.Close())
 	}
 	w.expect(encode("eval", "return redis.call('get', KEYS[1])", "1", "b"), "$1\r\n1")
 	w.expect("exists a\r\n", ":0")
 	w.send(endless)
-	must(t, s.Close())
+	testkit.Must(t, s.Close())
 	if took := time.Since(began); took > startTime/2 {
 		t.Errorf("scripts have ended only after %v, want long before their limit of %v", took, startTime)
 	}

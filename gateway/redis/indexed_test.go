@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -35,10 +36,10 @@ func (o *observedSearch) ListFiltered(ctx context.Context, bucket, cursor uint64
 func checkOrderedSearch(t *testing.T, store redis.Store) {
 	search := &observedSearch{Coordinator: store.Search.(*coordinator.Coordinator)}
 	store.Search = search
-	must(t, search.CreateBucketWith(t.Context(), "ordered", kv.BucketOptions{HashTags: true, Ordered: true}))
+	testkit.Must(t, search.CreateBucketWith(t.Context(), "ordered", kv.BucketOptions{HashTags: true, Ordered: true}))
 	for ; ; time.Sleep(time.Millisecond) {
 		info, err := search.BucketInfo(t.Context(), "ordered")
-		if must(t, err); info.Indexing == 0 {
+		if testkit.Must(t, err); info.Indexing == 0 {
 			break
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/memory"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -112,7 +112,7 @@ func TestTransactionsAreBounded(t *testing.T) {
 
 // TestLargeTransactionsShareMemory: what all clients have queued together is limited.
 func TestLargeTransactionsShareMemory(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	addr := serve(t, redis.Config{Store: newMemoryStore().store(), CommandBytes: 260_000, Timeout: 200 * time.Millisecond}).Addr().String()
 	first, second := dial(t, addr), dial(t, addr)
 	set := encode("set", "k", strings.Repeat("x", 60_000))

@@ -10,19 +10,12 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/manykv/manykv/gateway/redis"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestMain(m *testing.M) {
 	// memberlist's Shutdown does not wait for a probe in progress, which ends with its time-out.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // serve starts a server on a free port of this machine. Its default time limits are long enough for a busy machine.
@@ -31,10 +24,10 @@ func serve(t testing.TB, cfg redis.Config) *redis.Server {
 	cfg.Timeout = cmp.Or(cfg.Timeout, startTime)
 	cfg.SetScriptTime(startTime)
 	listen, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	testkit.Must(t, err)
 	s, err := redis.Open(cfg, listen)
-	must(t, err)
-	t.Cleanup(func() { must(t, s.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, s.Close()) })
 	return s
 }
 
@@ -46,29 +39,29 @@ type wire struct {
 }
 
 // answerTime is how long a test waits for a server after it has sent something.
-const answerTime = testtime.Limit
+const answerTime = testkit.Limit
 
 func dial(t testing.TB, addr string) *wire {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(func() { _ = c.Close() })
-	must(t, c.SetDeadline(time.Now().Add(answerTime)))
+	testkit.Must(t, c.SetDeadline(time.Now().Add(answerTime)))
 	return &wire{t, c, bufio.NewReader(c)}
 }
 
 // send sends bytes.
 func (w *wire) send(text string) {
 	w.t.Helper()
-	must(w.t, w.SetDeadline(time.Now().Add(answerTime)))
+	testkit.Must(w.t, w.SetDeadline(time.Now().Add(answerTime)))
 	_, err := w.Write([]byte(text))
-	must(w.t, err)
+	testkit.Must(w.t, err)
 }
 
 // answer reads one reply as raw bytes.
 func (w *wire) answer() string {
 	w.t.Helper()
 	text, err := readAnswer(w.in)
-	must(w.t, err)
+	testkit.Must(w.t, err)
 	return text
 }

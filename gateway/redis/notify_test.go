@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -93,8 +94,8 @@ func servePipes(t *testing.T) (m *memoryStore, listener pipes, closeServer func(
 	m, listener = newMemoryStore(), make(pipes)
 	m.news = make(chan watch.ShardEvents)
 	s, err := redis.Open(redis.Config{Store: m.store()}, listener)
-	must(t, err)
-	return m, listener, func() { must(t, s.Close()) }
+	testkit.Must(t, err)
+	return m, listener, func() { testkit.Must(t, s.Close()) }
 }
 
 // TestSlowSubscriber: a client that does not read its messages is disconnected, and others still receive theirs.
@@ -105,9 +106,9 @@ func TestSlowSubscriber(t *testing.T) {
 		subscribe := func() net.Conn {
 			c := listener.dial()
 			_, err := io.WriteString(c, "subscribe __keyevent@0__:set\r\n")
-			must(t, err)
+			testkit.Must(t, err)
 			_, err = io.ReadFull(c, make([]byte, len("*3\r\n$9\r\nsubscribe\r\n$18\r\n__keyevent@0__:set\r\n:1\r\n")))
-			must(t, err)
+			testkit.Must(t, err)
 			return c
 		}
 		slow, fast := subscribe(), subscribe()
@@ -120,7 +121,7 @@ func TestSlowSubscriber(t *testing.T) {
 		for range 30 { // 30 MB in total
 			m.news <- told(events...)
 			_, err := io.ReadFull(fast, make([]byte, one*len(events)))
-			must(t, err)
+			testkit.Must(t, err)
 		}
 		if n, err := io.Copy(io.Discard, slow); err != nil || n > 1<<20 {
 			t.Errorf("the slow client got %d bytes, %v", n, err)
@@ -147,7 +148,7 @@ func TestSubscribingWithoutAShard(t *testing.T) {
 		for range 2 {
 			c := listener.dial()
 			_, err := io.WriteString(c, "subscribe __keyevent@0__:set\r\n")
-			must(t, err)
+			testkit.Must(t, err)
 			answers := bufio.NewReader(c)
 			if got, err := readAnswer(answers); err != nil || !strings.Contains(got, "subscribe") {
 				t.Fatalf("%q, %v", got, err)
@@ -171,11 +172,11 @@ func TestDeafFeed(t *testing.T) {
 		defer closeServer()
 		c := listener.dial()
 		_, err := io.WriteString(c, "hello 3\r\nclient tracking on\r\nget a\r\n")
-		must(t, err)
+		testkit.Must(t, err)
 		answers := make([]byte, 1000)
 		for at := 0; !strings.HasSuffix(string(answers[:at]), "+OK\r\n_\r\n"); {
 			n, err := c.Read(answers[at:])
-			must(t, err)
+			testkit.Must(t, err)
 			at += n
 		}
 		began := time.Now()
@@ -185,7 +186,7 @@ func TestDeafFeed(t *testing.T) {
 		}
 		for i := range 3 {
 			n, err := c.Read(answers)
-			must(t, err)
+			testkit.Must(t, err)
 			if got := string(answers[:n]); got != dropAll+"\r\n" {
 				t.Errorf("got %q, want %q", got, dropAll)
 			}
@@ -193,7 +194,7 @@ func TestDeafFeed(t *testing.T) {
 				t.Errorf("message %d came after %v", i, took)
 			}
 		}
-		must(t, c.Close())
+		testkit.Must(t, c.Close())
 	})
 }
 

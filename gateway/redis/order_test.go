@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -188,7 +189,7 @@ func TestAnExpiryThatPassesInAPipeline(t *testing.T) {
 // TestPipelinesDuringAnUpgrade: commands that the first format supports still work when a pipeline combines them.
 func TestPipelinesDuringAnUpgrade(t *testing.T) {
 	store := nodeWithFormat(t, kv.FirstVersion)
-	must(t, store.Buckets.CreateBucketWith(t.Context(), "redis", kv.BucketOptions{}))
+	testkit.Must(t, store.Buckets.CreateBucketWith(t.Context(), "redis", kv.BucketOptions{}))
 	w := dial(t, serve(t, redis.Config{Store: store}).Addr().String())
 	w.expect("set a 1\r\nincr a\r\nget a\r\nmset a 5 b 6\r\nincr b\r\nget b\r\n", "+OK", ":2", "$1\r\n2", "+OK", ":7", "$1\r\n7")
 	var pipeline strings.Builder

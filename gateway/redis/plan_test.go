@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -103,7 +103,7 @@ func randomTasks(r *rand.Rand) []*task {
 
 // TestPlanModel checks the rules of order for each pair of tasks in random plans.
 func TestPlanModel(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	for seed := range uint64(5000) {
 		tasks, fullOrder := randomTasks(rand.New(rand.NewPCG(seed, 0))), seed%4 == 0
 		plan(taggedBucket, tasks, fullOrder)

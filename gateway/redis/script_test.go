@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // The scripts in testdata have the commands of clients and the exact replies:
@@ -22,7 +23,7 @@ import (
 // Each runs twice: with inline commands, as people type them, and with arrays, as libraries send them.
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
-	must(t, err)
+	testkit.Must(t, err)
 	if len(files) == 0 {
 		t.Fatal("no scripts")
 	}
@@ -35,7 +36,7 @@ func TestScripts(t *testing.T) {
 		} {
 			t.Run(name+" as "+form, func(t *testing.T) {
 				script, err := os.ReadFile(file)
-				must(t, err)
+				testkit.Must(t, err)
 				buckets := map[int]string{0: name + "-" + form, 5: "five-" + form}
 				addr := serve(t, redis.Config{Store: store, Databases: buckets}).Addr().String()
 				play(t, addr, string(script), line)

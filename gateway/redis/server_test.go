@@ -19,7 +19,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/memory"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -85,7 +85,7 @@ func TestLongPipelines(t *testing.T) {
 
 // What a large database does not answer at once: values of several pieces, and answers of many of them.
 func TestLargeValues(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	w := dial(t, serve(t, redis.Config{Store: node(t)}).Addr().String())
 	value := strings.Repeat("x", 1<<20)
 	w.expect(encode("set", "{a}1", value)+encode("append", "{a}1", value)+encode("setrange", "{a}1", "5000000", "y")+"strlen {a}1\r\n", "+OK", ":2097152", ":5000001", ":5000001")
@@ -106,7 +106,7 @@ func TestTLS(t *testing.T) {
 	defer web.Close()
 	s := serve(t, redis.Config{Store: newMemoryStore().store(), TLS: &tls.Config{Certificates: web.TLS.Certificates}})
 	c, err := tls.Dial("tcp", s.Addr().String(), web.Client().Transport.(*http.Transport).TLSClientConfig)
-	must(t, err)
+	testkit.Must(t, err)
 	w := &wire{t, c, bufio.NewReader(c)}
 	defer func() { _ = w.Close() }()
 	long := strings.Repeat("x", 1<<20)
@@ -285,7 +285,7 @@ func TestBrokenCommands(t *testing.T) {
 	w.ended()
 	w = dial(t, addr)
 	w.send("*3\r\n$3\r\nSET\r\n$1\r\na\r\n$5\r\nab") // and disconnect
-	must(t, w.Close())
+	testkit.Must(t, w.Close())
 	w = dial(t, addr)
 	w.expect(encode("set", "large", strings.Repeat("x", 9<<20))+"get a\r\n", "-ERR too large: an argument of 9437184 bytes, at most 8388608 are allowed", "$1\r\n1")
 }
@@ -328,7 +328,7 @@ func TestClose(t *testing.T) {
 	silent.expect("ping\r\n", "+PONG")
 	busy.expect("ping\r\n", "+PONG")
 	busy.send("get a\r\n")
-	must(t, s.Close())
+	testkit.Must(t, s.Close())
 	silent.ended()
 	if _, err := net.Dial("tcp", s.Addr().String()); err == nil {
 		t.Error("a closed server accepts clients")
@@ -359,7 +359,7 @@ func TestConfig(t *testing.T) {
 // TestAnswersAreBounded: memory stays reserved until clients have received their values. Meanwhile, other large values
 // are refused after a while, but not small ones.
 func TestAnswersAreBounded(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	m := newMemoryStore()
 	large := strings.Repeat("x", 8<<20) // more than the system's buffers hold
 	m.put("large", []byte(large), time.Time{})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -54,7 +55,7 @@ func TestCombinedWritesHaveNoSizeLimit(t *testing.T) {
 		"+OK", ":1", ":1", "$-1", ":1", ":140000")
 	w.expect(encode("set", "{t}a", value+value)+"hlen {t}b\r\nping\r\n", "+OK", ":1", "+PONG") // the read runs twice, and replies once
 	bucket, err := store.Buckets.OpenBucket(t.Context(), "redis")
-	must(t, err)
+	testkit.Must(t, err)
 	slotOf := func(key string) uint16 { return sharding.SlotOf(sharding.HashString(bucket, key)) }
 	neighbour := 0
 	for slotOf(fmt.Sprint(neighbour)) != slotOf("a") {

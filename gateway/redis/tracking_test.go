@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -106,8 +107,8 @@ func TestTracking(t *testing.T) {
 	end("a") // it has not read them again since
 	w.gets("exists b\r\nmget a \xff\r\n", ":1", "*2\r\n$1\r\n2\r\n_")
 	bucket, err := store.Buckets.OpenBucket(t.Context(), "redis")
-	must(t, err)
-	must(t, store.Write.SetManyFor(t.Context(), bucket, []kv.Pair{{Key: "a", Value: []byte("3")}}, 0)) // not through a gateway
+	testkit.Must(t, err)
+	testkit.Must(t, store.Write.SetManyFor(t.Context(), bucket, []kv.Pair{{Key: "a", Value: []byte("3")}}, 0)) // not through a gateway
 	other.expect("set \xff 1\r\ndel b\r\n", "+OK", ":1")
 	w.hears("", "a", "\xff", "b")
 	end("")
@@ -239,9 +240,9 @@ func (c *cache) get(key string) {
 	}
 	for {
 		if has {
-			must(c.w.t, c.w.SetReadDeadline(time.Now().Add(time.Millisecond)))
+			testkit.Must(c.w.t, c.w.SetReadDeadline(time.Now().Add(time.Millisecond)))
 			_, err := c.w.in.Peek(1)
-			must(c.w.t, c.w.SetReadDeadline(time.Now().Add(time.Minute)))
+			testkit.Must(c.w.t, c.w.SetReadDeadline(time.Now().Add(time.Minute)))
 			if err != nil {
 				return
 			}

@@ -19,6 +19,7 @@ import (
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
@@ -29,22 +30,22 @@ import (
 func startNodes(t *testing.T, n int) []*cluster.Node {
 	t.Helper()
 	dir := t.TempDir()
-	must(t, pki.NewCA(dir, "test"))
+	testkit.Must(t, pki.NewCA(dir, "test"))
 	addrs, err := freeport.Addrs(n)
-	must(t, err)
+	testkit.Must(t, err)
 	nodes := make([]*cluster.Node, n)
 	for i, addr := range addrs {
 		name := fmt.Sprintf("n%d", i+1)
-		must(t, pki.IssueNode(dir, name, nil))
+		testkit.Must(t, pki.IssueNode(dir, name, nil))
 		file := func(name string) string { return filepath.Join(dir, name) }
 		node, err := cluster.Open(cluster.Config{
 			DataDir: file(name), Listen: addr, Join: addrs, BootstrapExpect: n, Shards: n, Replicas: 1, AutoSplit: coordinator.AutoSplitOff,
 			CAFile: file("ca.crt"), CertFile: file(name + ".crt"), KeyFile: file(name + ".key"), GossipKeyFile: file("gossip.key"),
 		})
-		must(t, err)
+		testkit.Must(t, err)
 		t.Cleanup(func() {
 			if nodes[i] != nil {
-				must(t, nodes[i].Close(context.Background()))
+				testkit.Must(t, nodes[i].Close(context.Background()))
 			}
 		})
 		nodes[i] = node
@@ -75,7 +76,7 @@ func openBucket(t *testing.T, c *coordinator.Coordinator) (bucket uint64) {
 func serveHTTP(t *testing.T, c *coordinator.Coordinator) string {
 	t.Helper()
 	h, err := httpapi.New(httpapi.Config{Store: httpapi.Over(c), Timeout: startTime})
-	must(t, err)
+	testkit.Must(t, err)
 	s := httptest.NewServer(h)
 	t.Cleanup(func() {
 		h.Close()
@@ -133,7 +134,7 @@ func TestOneShardIsUnavailable(t *testing.T) {
 	}
 	lost := string(c.Map().Group(3).Replicas[0])
 	i := slices.IndexFunc(nodes, func(n *cluster.Node) bool { return n.Name() == lost })
-	must(t, nodes[i].Close(t.Context()))
+	testkit.Must(t, nodes[i].Close(t.Context()))
 	nodes[i] = nil
 
 	gone, here := keys[3], keys[2]
@@ -153,8 +154,8 @@ func TestOneShardIsUnavailable(t *testing.T) {
 		w.expect("set "+here+" 1\r\n", "+OK")
 		w.expect("incrby "+here+" 0\r\n", ":1")
 		answer, err := http.Get(api + "/v1/buckets/redis/keys/" + here)
-		must(t, err)
-		must(t, answer.Body.Close())
+		testkit.Must(t, err)
+		testkit.Must(t, answer.Body.Close())
 		if answer.StatusCode != http.StatusOK {
 			t.Fatalf("GET of a key of another shard: %s", answer.Status)
 		}
@@ -170,7 +171,7 @@ func TestOneShardIsUnavailable(t *testing.T) {
 		t.Fatalf("SUBSCRIBE: %q", got)
 	}
 	watch, err := http.Get(api + "/v1/buckets/redis/events?keys_only=true")
-	must(t, err)
+	testkit.Must(t, err)
 	defer watch.Body.Close()
 	dial(t, addr).expect("set "+here+" 2\r\n", "+OK")
 	w.expect("", message("*", "message", "__keyspace@0__:"+here, "set"))

@@ -17,14 +17,14 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 const (
 	// childEnv names what a child does, one of children; its directory is its argument.
 	childEnv = "MANYKV_DISK_CHILD"
 	// patience bounds what ends at once on an idle machine.
-	patience = testtime.Limit
+	patience = testkit.Limit
 )
 
 // children are the programs that tests run on a disk. They are processes of

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestCommands runs the manual's commands in the chart's pod for commands.
@@ -24,18 +26,18 @@ func TestCommands(t *testing.T) {
 	o := one(t, k.objects, "Deployment")
 	idle := k.begin(o, o.Spec.Template)
 	image, err := os.ReadFile("../../deploy/Dockerfile")
-	must(t, err)
+	testkit.Must(t, err)
 	idle.env = append(idle.env, regexp.MustCompile(`MANYKV_\w+=\S+`).FindAllString(string(image), -1)...) // they describe a node
 
 	const pair = `{"key":"k","value":"precious"}`
 	manual, err := os.ReadFile("../../docs/kubernetes.md")
-	must(t, err)
+	testkit.Must(t, err)
 	typed := regexp.MustCompile(`(?m)^kubectl exec (?:-i )?deploy/`+o.Metadata.Name+` -- /manykv ([^<>#\n]+)`).FindAllStringSubmatch(string(manual), -1)
 	var printed strings.Builder
 	for _, line := range typed {
 		cmd := idle.command(strings.Fields(line[1])...)
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(pair), &printed, &printed
-		must(t, k.net.Do(idle.end, cmd.Start))
+		testkit.Must(t, k.net.Do(idle.end, cmd.Start))
 		if err := cmd.Wait(); err != nil {
 			t.Fatalf("%s: %v\n%s", line[0], err, &printed)
 		}
@@ -49,7 +51,7 @@ func TestCommands(t *testing.T) {
 	if len(idle.ended) > 0 {
 		t.Fatalf("the pod has ended by itself:\n%s", &idle.out)
 	}
-	must(t, idle.cmd.Process.Signal(syscall.SIGTERM))
+	testkit.Must(t, idle.cmd.Process.Signal(syscall.SIGTERM))
 	k.finish(idle)
 	k.stop(k.pods...)
 }

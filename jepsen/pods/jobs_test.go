@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // job is a process in a pod that runs to its end.
@@ -26,7 +28,7 @@ func (k *kubernetes) run(p *pod, args ...string) *job {
 	j := &job{pod: p, cmd: p.command(args...), ended: make(chan error, 1)}
 	j.cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	j.cmd.Stdout, j.cmd.Stderr = &j.out, &j.out
-	must(k.t, k.net.Do(p.end, j.cmd.Start))
+	testkit.Must(k.t, k.net.Do(p.end, j.cmd.Start))
 	go func() { j.ended <- j.cmd.Wait() }()
 	return j
 }
@@ -108,7 +110,7 @@ func (k *kubernetes) fire(o object, last *job) *job {
 	case o.Spec.ConcurrencyPolicy == "Forbid":
 		return last
 	case o.Spec.ConcurrencyPolicy == "Replace":
-		must(k.t, last.cmd.Process.Kill())
+		testkit.Must(k.t, last.cmd.Process.Kill())
 		<-last.ended
 		k.t.Logf("%s: replaced while running", last.name)
 		k.remove(last)

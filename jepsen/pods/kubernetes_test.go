@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/kube/kubetest"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim/dns"
 	"github.com/manykv/manykv/jepsen/vnet"
 )
@@ -52,7 +53,7 @@ func open(t *testing.T, file string, pods int) *kubernetes {
 	t.Helper()
 	k := &kubernetes{t: t, dir: t.TempDir(), objects: manifests(t, file), most: pods}
 	k.logs = cmp.Or(*logs, k.dir)
-	must(t, os.MkdirAll(k.logs, 0o755))
+	testkit.Must(t, os.MkdirAll(k.logs, 0o755))
 	k.set = one(t, k.objects, "StatefulSet")
 	k.install(*program)
 	ends := []string{echo}
@@ -66,12 +67,12 @@ func open(t *testing.T, file string, pods int) *kubernetes {
 	}
 	var err error
 	k.net, err = vnet.Open(vnet.Config{Here: here, Nodes: ends})
-	must(t, err)
-	t.Cleanup(func() { must(t, k.net.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, k.net.Close()) })
 	at := k.net.Addr(here).String()
 	k.names, err = dns.ServeAt(net.JoinHostPort(at, "53"))
-	must(t, err)
-	t.Cleanup(func() { must(t, k.names.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, k.names.Close()) })
 	t.Cleanup(dns.Use(k.names.Addr()))
 	k.api = kubetest.StartAt(t, net.JoinHostPort(at, "0"))
 	k.names.Set(kubetest.Host, at)
@@ -83,11 +84,11 @@ func open(t *testing.T, file string, pods int) *kubernetes {
 func (k *kubernetes) install(program string) {
 	k.t.Helper()
 	binary, err := os.ReadFile(program)
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	dir, err := os.MkdirTemp(k.dir, "image")
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	k.image = filepath.Join(dir, "manykv")
-	must(k.t, os.WriteFile(k.image, binary, 0o755)) // a copy on the pods' file system, so that they can link it
+	testkit.Must(k.t, os.WriteFile(k.image, binary, 0o755)) // a copy on the pods' file system, so that they can link it
 }
 
 func endOf(i int) string { return fmt.Sprintf("pod %d", i) }
@@ -141,7 +142,7 @@ func (k *kubernetes) mount(p *pod) {
 	k.t.Helper()
 	for _, m := range p.container.VolumeMounts {
 		at := filepath.Join(p.root, m.MountPath)
-		must(k.t, os.MkdirAll(at, 0o755))
+		testkit.Must(k.t, os.MkdirAll(at, 0o755))
 		i := slices.IndexFunc(p.of.Spec.Volumes, func(v volume) bool { return v.Name == m.Name })
 		if i >= 0 && len(p.of.Spec.Volumes[i].secrets()) > 0 {
 			files := make(map[string][]byte)
@@ -152,11 +153,11 @@ func (k *kubernetes) mount(p *pod) {
 				}
 				maps.Copy(files, data)
 			}
-			must(k.t, project(at, files, int(p.of.Spec.SecurityContext.FSGroup)))
+			testkit.Must(k.t, project(at, files, int(p.of.Spec.SecurityContext.FSGroup)))
 			continue
 		}
-		must(k.t, os.Chown(at, 0, int(p.of.Spec.SecurityContext.FSGroup))) // a persistent volume
-		must(k.t, os.Chmod(at, 0o775))
+		testkit.Must(k.t, os.Chown(at, 0, int(p.of.Spec.SecurityContext.FSGroup))) // a persistent volume
+		testkit.Must(k.t, os.Chmod(at, 0o775))
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -54,27 +55,27 @@ type user struct {
 func connect(k *kubernetes) *load {
 	k.t.Helper()
 	dir := k.t.TempDir()
-	must(k.t, project(dir, k.api.Secret(k.set.Metadata.Name+"-client"), os.Getgid()))
+	testkit.Must(k.t, project(dir, k.api.Secret(k.set.Metadata.Name+"-client"), os.Getgid()))
 	cfg, err := client.LoadConfig(filepath.Join(dir, "client.toml"))
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	cfg.Timeout = patience
 	log, err := os.Create(filepath.Join(k.logs, "clients.log"))
-	must(k.t, err)
-	k.t.Cleanup(func() { must(k.t, log.Close()) })
+	testkit.Must(k.t, err)
+	k.t.Cleanup(func() { testkit.Must(k.t, log.Close()) })
 	cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
 	l := &load{t: k.t, host: k.host, dir: dir}
 	for i := range clients {
 		c, err := client.Open(k.t.Context(), cfg)
-		must(k.t, err)
-		k.t.Cleanup(func() { must(k.t, c.Close()) })
+		testkit.Must(k.t, err)
+		k.t.Cleanup(func() { testkit.Must(k.t, c.Close()) })
 		if i == 0 {
-			must(k.t, c.CreateBucket(k.t.Context(), "pods"))
+			testkit.Must(k.t, c.CreateBucket(k.t.Context(), "pods"))
 		}
 		u := &user{Client: c, prefix: fmt.Sprintf("%d-", i)}
 		u.bucket, err = c.Bucket(k.t.Context(), "pods")
-		must(k.t, err)
-		must(k.t, u.writeMany(k.t.Context()))
-		must(k.t, u.writeOne(k.t.Context()))
+		testkit.Must(k.t, err)
+		testkit.Must(k.t, u.writeMany(k.t.Context()))
+		testkit.Must(k.t, u.writeOne(k.t.Context()))
 		l.clients = append(l.clients, u)
 	}
 	return l
@@ -206,7 +207,7 @@ func (l *load) during(f func()) calls {
 func (l *load) check() {
 	l.t.Helper()
 	for _, u := range l.clients {
-		must(l.t, u.readMany(l.t.Context()))
-		must(l.t, u.readOne(l.t.Context()))
+		testkit.Must(l.t, u.readMany(l.t.Context()))
+		testkit.Must(l.t, u.readOne(l.t.Context()))
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 const (
@@ -34,23 +36,23 @@ type stall struct{ began, ended time.Time }
 func watchMachine(k *kubernetes) *machine {
 	k.t.Helper()
 	file, err := os.Create(filepath.Join(k.dir, "machine"))
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	var there net.Listener
-	must(k.t, k.net.Do(echo, func() (err error) {
+	testkit.Must(k.t, k.net.Do(echo, func() (err error) {
 		there, err = net.Listen("tcp4", net.JoinHostPort(k.net.Addr(echo).String(), "7"))
 		return err
 	}))
 	here, err := net.Dial("tcp4", there.Addr().String())
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	back, err := there.Accept()
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	m := new(machine)
 	var all sync.WaitGroup
 	all.Go(func() { _, _ = io.Copy(back, back) })
 	all.Go(func() { m.watch(file, here) })
 	k.t.Cleanup(func() {
 		for _, c := range []io.Closer{here, back, there, file} {
-			must(k.t, c.Close())
+			testkit.Must(k.t, c.Close())
 		}
 		all.Wait()
 	})

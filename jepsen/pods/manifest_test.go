@@ -16,6 +16,8 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // object has the fields of a manifest that the test uses.
@@ -90,7 +92,7 @@ func (v volume) secrets() []string {
 func manifests(t *testing.T, file string) []object {
 	t.Helper()
 	b, err := os.ReadFile(file)
-	must(t, err)
+	testkit.Must(t, err)
 	return decodeAll[object](t, b)
 }
 
@@ -102,12 +104,12 @@ func decodeAll[T any](t *testing.T, b []byte) (objects []T) {
 		if err := d.Decode(&document); errors.Is(err, io.EOF) {
 			return objects
 		} else {
-			must(t, err)
+			testkit.Must(t, err)
 		}
 		b, err := json.Marshal(document) // its field names match case-insensitively
-		must(t, err)
+		testkit.Must(t, err)
 		var o T
-		must(t, json.Unmarshal(b, &o))
+		testkit.Must(t, json.Unmarshal(b, &o))
 		objects = append(objects, o)
 	}
 }
@@ -184,11 +186,4 @@ func quantity(text string) (int, error) {
 		return 0, fmt.Errorf("%q: want a number of bytes, KiB, MiB or GiB, such as 1Gi", text)
 	}
 	return n * unit, nil
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/kube/kubetest"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
@@ -53,26 +54,26 @@ func (k *kubernetes) newPod(name string, of template) *pod {
 		"metadata.name": name, "metadata.namespace": kubetest.Namespace, "status.podIP": p.ip,
 		"metadata.labels['topology.kubernetes.io/zone']": "zone-" + name[len(name)-1:],
 	})
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	for _, arg := range p.container.Args {
 		p.args = append(p.args, expand(arg, p.env))
 	}
 
 	account := filepath.Join(p.root, "var/run/secrets/kubernetes.io/serviceaccount")
-	must(k.t, os.MkdirAll(account, 0o755))
-	must(k.t, os.MkdirAll(filepath.Join(p.root, "etc"), 0o755))
+	testkit.Must(k.t, os.MkdirAll(account, 0o755))
+	testkit.Must(k.t, os.MkdirAll(filepath.Join(p.root, "etc"), 0o755))
 	files := map[string]string{filepath.Join(p.root, "etc/resolv.conf"): fmt.Sprintf("search %s.svc.cluster.local svc.cluster.local cluster.local\nnameserver %s\noptions ndots:5\n", kubetest.Namespace, k.net.Addr(here))}
 	for _, name := range []string{"token", "ca.crt", "namespace"} {
 		b, err := os.ReadFile(filepath.Join(k.api.Account, name))
-		must(k.t, err)
+		testkit.Must(k.t, err)
 		files[filepath.Join(account, name)] = string(b)
 	}
 	for name, text := range files {
-		must(k.t, os.WriteFile(name, []byte(text), 0o644))
+		testkit.Must(k.t, os.WriteFile(name, []byte(text), 0o644))
 	}
 	at := filepath.Join(p.root, "manykv")
-	must(k.t, os.RemoveAll(at))
-	must(k.t, os.Link(k.image, at))
+	testkit.Must(k.t, os.RemoveAll(at))
+	testkit.Must(k.t, os.Link(k.image, at))
 	k.mount(p)
 	return p
 }
@@ -83,14 +84,14 @@ func (k *kubernetes) start(ordinal int) *pod {
 	p := k.newPod(k.set.Metadata.Name+"-"+strconv.Itoa(ordinal), k.set.Spec.Template)
 	var err error
 	p.log, err = os.OpenFile(filepath.Join(k.logs, p.name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	p.process = &testbed.Process{Name: p.name, Thread: func(f func() error) error { return k.net.Do(p.end, f) }, Command: func() *exec.Cmd {
 		cmd := p.command(p.args...)
 		cmd.Stdout, cmd.Stderr = p.log, p.log
 		return cmd
 	}}
 	p.began = time.Now()
-	must(k.t, p.process.Start())
+	testkit.Must(k.t, p.process.Start())
 	if ordinal == len(k.pods) {
 		k.pods = append(k.pods, p)
 	}
@@ -120,7 +121,7 @@ func (k *kubernetes) stop(pods ...*pod) {
 
 func (k *kubernetes) ended(p *pod) {
 	k.disconnect(p)
-	must(k.t, p.log.Close())
+	testkit.Must(k.t, p.log.Close())
 	if err := p.process.Deaths(); err != nil {
 		k.t.Fatal(err)
 	}

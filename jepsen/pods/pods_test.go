@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/kube/kubetest"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
@@ -44,7 +45,7 @@ func TestPods(t *testing.T) {
 	l.stop()
 	l.check()
 
-	must(t, testbed.Kill(k.processes()...))
+	testkit.Must(t, testbed.Kill(k.processes()...))
 	for _, p := range k.pods {
 		k.ended(p)
 	}
@@ -122,7 +123,7 @@ func (k *kubernetes) awaitBalance(l *load, nodes int) {
 	defer cancel()
 	for {
 		m, err := l.clients[0].Nodes(ctx)
-		must(k.t, err)
+		testkit.Must(k.t, err)
 		if _, wanted := m.NextMove(); len(m.Nodes) == nodes && !wanted && m.Moving() == nil && m.Splitting() == nil && m.MissingShards() == 0 {
 			break
 		}
@@ -146,7 +147,7 @@ func (k *kubernetes) awaitRenewal(p *pod) {
 	k.t.Helper()
 	block, _ := pem.Decode(k.api.Secret(k.set.Metadata.Name + "-certs")[p.name+".crt"])
 	c, err := x509.ParseCertificate(block.Bytes)
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	want := fmt.Sprintf(`manykv_certificate_expiry_timestamp_seconds{role="node"} %v`, float64(c.NotAfter.Unix()))
 	k.until(p, "/metrics", func(_ int, text string) bool { return strings.Contains(text, want) })
 }
@@ -157,12 +158,12 @@ func (k *kubernetes) loseVolume(l *load) {
 	k.t.Helper()
 	const lost = 1
 	manual, err := os.ReadFile("../../docs/kubernetes.md")
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	_, typed, _ := strings.Cut(string(manual), "kubectl exec manykv-0 -- /manykv node replace ")
 	typed, _, _ = strings.Cut(typed, "\n")
 	seen := l.during(func() {
 		k.stop(k.pods[lost])
-		must(k.t, os.RemoveAll(filepath.Join(k.pods[lost].root, "data")))
+		testkit.Must(k.t, os.RemoveAll(filepath.Join(k.pods[lost].root, "data")))
 		p := k.start(lost)
 		k.exec(k.pods[0], append([]string{"node", "replace"}, strings.Fields(typed)...)...)
 		k.publish()
@@ -173,16 +174,16 @@ func (k *kubernetes) loseVolume(l *load) {
 
 // end kills all pods, and prints the end of their logs if the test failed.
 func (k *kubernetes) end() {
-	must(k.t, testbed.Kill(k.processes()...))
+	testkit.Must(k.t, testbed.Kill(k.processes()...))
 	if !k.t.Failed() || *logs != "" {
 		return
 	}
 	const last = 8000
 	logs, err := filepath.Glob(filepath.Join(k.logs, "*.log"))
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	for _, name := range logs {
 		b, err := os.ReadFile(name)
-		must(k.t, err)
+		testkit.Must(k.t, err)
 		k.t.Logf("%s:\n%s", filepath.Base(name), b[max(0, len(b)-last):])
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // policy holds the parts of a NetworkPolicy that concern incoming connections.
@@ -60,7 +62,7 @@ func (k *kubernetes) enforce() {
 				continue
 			}
 			rules := k.rules(o.Spec.policy, p)
-			must(k.t, k.net.Do(p.end, func() error {
+			testkit.Must(k.t, k.net.Do(p.end, func() error {
 				cmd := exec.Command("nft", "-f", "-")
 				cmd.Stdin = strings.NewReader(rules)
 				if out, err := cmd.CombinedOutput(); err != nil {

@@ -18,6 +18,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
@@ -27,7 +28,7 @@ func TestRecover(t *testing.T) {
 		t.Skip("needs a program: `make test-pods`")
 	}
 	manual, err := os.ReadFile("../../docs/kubernetes.md")
-	must(t, err)
+	testkit.Must(t, err)
 	block := regexp.MustCompile("(?s)### A majority is lost.*?```\n(.*?)```").FindSubmatch(manual)[1]
 	for survivors, lost := range map[string][]int{"0 2": {1}, "2": {0, 1}} {
 		t.Run("survivors "+survivors, func(t *testing.T) {
@@ -56,9 +57,9 @@ func TestRecover(t *testing.T) {
 // loseVolumes restarts pods with empty volumes. If they are a majority, pods and status must point to the way out.
 func (k *kubernetes) loseVolumes(ordinals []int) {
 	for _, i := range ordinals {
-		must(k.t, testbed.Kill(k.pods[i].process))
+		testkit.Must(k.t, testbed.Kill(k.pods[i].process))
 		k.ended(k.pods[i])
-		must(k.t, os.RemoveAll(k.claim(fmt.Sprint("data-", k.pods[i].name))))
+		testkit.Must(k.t, os.RemoveAll(k.claim(fmt.Sprint("data-", k.pods[i].name))))
 	}
 	for _, i := range ordinals {
 		k.start(i)
@@ -116,15 +117,15 @@ func forwardTool(socket string) (exitCode int) {
 // paste runs commands in the repository's root, and returns their output.
 func (k *kubernetes) paste(commands, input string) string {
 	dir, err := os.MkdirTemp("", "tools") // the path of a socket must be short
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	defer os.RemoveAll(dir)
 	self, err := os.Executable()
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	for _, name := range []string{"kubectl", "helm"} {
-		must(k.t, os.Symlink(self, filepath.Join(dir, name)))
+		testkit.Must(k.t, os.Symlink(self, filepath.Join(dir, name)))
 	}
 	l, err := net.Listen("unix", filepath.Join(dir, "socket"))
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	defer l.Close()
 	var out bytes.Buffer
 	cmd := exec.CommandContext(k.t.Context(), "bash", "-c", commands)
@@ -143,7 +144,7 @@ func (k *kubernetes) paste(commands, input string) string {
 		func() {
 			defer conn.Close()
 			var call toolCall
-			must(k.t, json.NewDecoder(conn).Decode(&call))
+			testkit.Must(k.t, json.NewDecoder(conn).Decode(&call))
 			fmt.Fprint(conn, api.answer(call))
 		}()
 	}
@@ -168,7 +169,7 @@ func (k *tools) answer(call toolCall) string {
 		return "manykv:latest"
 	case strings.HasSuffix(line, ".storage}"):
 		_, err := os.Stat(k.claim(args[3]))
-		must(k.t, err)
+		testkit.Must(k.t, err)
 		return "10Gi"
 	case strings.HasSuffix(line, ".status.phase}"):
 		if k.phase == "" && len(k.recovery.ended) > 0 {
@@ -200,7 +201,7 @@ func (k *tools) answer(call toolCall) string {
 func (k *tools) create(manifest []byte) {
 	o := decodeAll[object](k.t, manifest)[0]
 	if o.Kind == "PersistentVolumeClaim" {
-		must(k.t, os.MkdirAll(k.claim(o.Metadata.Name), 0o755))
+		testkit.Must(k.t, os.MkdirAll(k.claim(o.Metadata.Name), 0o755))
 		return
 	}
 	of := decodeAll[template](k.t, manifest)[0]
@@ -211,13 +212,13 @@ func (k *tools) create(manifest []byte) {
 			continue
 		}
 		at := filepath.Join(p.root, m.MountPath)
-		must(k.t, syscall.Mount(k.claim(claim), at, "", syscall.MS_BIND, ""))
+		testkit.Must(k.t, syscall.Mount(k.claim(claim), at, "", syscall.MS_BIND, ""))
 		k.mounts = append(k.mounts, at)
 		k.t.Cleanup(func() { _ = syscall.Unmount(at, syscall.MNT_DETACH) }) // if the test fails
-		must(k.t, os.Chown(at, 0, int(of.Spec.SecurityContext.FSGroup)))
-		must(k.t, os.Chmod(at, 0o775))
+		testkit.Must(k.t, os.Chown(at, 0, int(of.Spec.SecurityContext.FSGroup)))
+		testkit.Must(k.t, os.Chmod(at, 0o775))
 		if m.ReadOnly {
-			must(k.t, syscall.Mount("", at, "", syscall.MS_BIND|syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
+			testkit.Must(k.t, syscall.Mount("", at, "", syscall.MS_BIND|syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
 		}
 	}
 	k.recovery, k.phase = k.run(p, p.args...), ""
@@ -225,7 +226,7 @@ func (k *tools) create(manifest []byte) {
 
 func (k *tools) deletePod() {
 	for _, at := range k.mounts {
-		must(k.t, syscall.Unmount(at, 0))
+		testkit.Must(k.t, syscall.Unmount(at, 0))
 	}
 	k.recovery, k.mounts = nil, nil
 }
@@ -233,7 +234,7 @@ func (k *tools) deletePod() {
 // installAs starts the chart's objects under another release name, and waits until the pods are ready.
 func (k *tools) installAs(release string) {
 	chart, err := os.ReadFile("testdata/chart.yaml")
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	k.objects = decodeAll[object](k.t, bytes.ReplaceAll(chart, []byte(k.set.Metadata.Name), []byte(release)))
 	k.set = one(k.t, k.objects, "StatefulSet")
 	k.certificates()

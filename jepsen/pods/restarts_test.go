@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
@@ -64,7 +65,7 @@ func TestUpgrade(t *testing.T) {
 		t.Skip("needs -pods and -upgrade")
 	}
 	old, err := testbed.BuildRelease(t.Context(), testbed.Releases[len(testbed.Releases)-1], t.TempDir(), "", false)
-	must(t, err)
+	testkit.Must(t, err)
 	k := open(t, filepath.Join(old.Source, plainManifests), 20)
 	t.Cleanup(k.end)
 	k.install(old.Path)
@@ -108,7 +109,7 @@ func (k *kubernetes) replacePods(l *load) {
 	k.measure(l, "kubectl delete pod --grace-period=0 --force", longestElection, func() []string {
 		p := k.pods[ordinal]
 		k.isolate(p)
-		must(k.t, testbed.Kill(p.process))
+		testkit.Must(k.t, testbed.Kill(p.process))
 		k.ended(p)
 		return []string{k.replace(ordinal)}
 	})
@@ -157,7 +158,7 @@ func keepBusy(t *testing.T, processes int) {
 	for range processes {
 		cmd := exec.Command("sh", "-c", "while :; do :; done")
 		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-		must(t, cmd.Start())
+		testkit.Must(t, cmd.Start())
 		t.Cleanup(func() {
 			_ = cmd.Process.Kill()
 			_ = cmd.Wait() // killed

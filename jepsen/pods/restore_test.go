@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
@@ -28,10 +29,10 @@ func TestRestore(t *testing.T) {
 	k.exec(k.pods[0], "set", "files", "k", "precious", "--create")
 	k.backupJob("backup", "--keep=1")
 
-	must(t, testbed.Kill(k.processes()...))
+	testkit.Must(t, testbed.Kill(k.processes()...))
 	for _, p := range k.pods {
 		k.ended(p)
-		must(t, os.RemoveAll(filepath.Join(p.root, "data")))
+		testkit.Must(t, os.RemoveAll(filepath.Join(p.root, "data")))
 	}
 	k.startAll("all volumes were lost", replicas, 0)
 	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // backups are named by the second

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/kube/kubetest"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 const (
@@ -35,7 +36,7 @@ type issuer struct {
 func newKey(t *testing.T) *ecdsa.PrivateKey {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(t, err)
+	testkit.Must(t, err)
 	return key
 }
 
@@ -44,9 +45,9 @@ func (i *issuer) sign(template, parent *x509.Certificate, key *ecdsa.PrivateKey)
 	template.SerialNumber = big.NewInt(time.Now().UnixNano())
 	template.NotBefore = time.Now().Add(-time.Second)
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, &key.PublicKey, i.key)
-	must(i.t, err)
+	testkit.Must(i.t, err)
 	cert, err := x509.ParseCertificate(der)
-	must(i.t, err)
+	testkit.Must(i.t, err)
 	return cert
 }
 
@@ -67,7 +68,7 @@ func (i *issuer) issue(files map[string][]byte, file, role, name string) {
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}, i.cert, key)
 	der, err := x509.MarshalPKCS8PrivateKey(key)
-	must(i.t, err)
+	testkit.Must(i.t, err)
 	files[file+".crt"] = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: leaf.Raw})
 	files[file+".key"] = pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
 	files["ca.crt"] = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: i.cert.Raw})
@@ -108,7 +109,7 @@ func TestRotation(t *testing.T) {
 				did = append(did, p.name)
 			}
 			i.issue(client, "client", "client", "app")
-			must(t, project(l.dir, client, 0))
+			testkit.Must(t, project(l.dir, client, 0))
 			return did
 		})
 		i.renew()

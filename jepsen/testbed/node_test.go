@@ -5,12 +5,14 @@ package testbed
 import (
 	"os/exec"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // Faults ask with Gone(0) whether a node has stopped.
 func TestExitedProcessIsGoneWithoutWaiting(t *testing.T) {
 	p := &Process{Command: func() *exec.Cmd { return exec.Command("true") }}
-	must(t, p.Start())
+	testkit.Must(t, p.Start())
 	<-p.child.exited
 	for range 100 {
 		if !p.Gone(0) {

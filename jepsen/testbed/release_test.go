@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // extractRelease reads a release from a clone's history, even if another user owns the clone. For a
@@ -26,7 +28,7 @@ func TestSource(t *testing.T) {
 	}
 	repository("init", "-q", origin)
 	for _, version := range []string{"old", "new"} {
-		must(t, os.WriteFile(filepath.Join(origin, "go.mod"), []byte("module example.com/"+version+"\n"), 0o644))
+		testkit.Must(t, os.WriteFile(filepath.Join(origin, "go.mod"), []byte("module example.com/"+version+"\n"), 0o644))
 		repository("-C", origin, "add", ".")
 		repository("-C", origin, "-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "-q", "-m", version)
 	}
@@ -34,7 +36,7 @@ func TestSource(t *testing.T) {
 	repository("clone", "-q", "file://"+origin, whole)
 	repository("clone", "-q", "--depth", "1", "file://"+origin, shallow)
 	if os.Geteuid() == 0 {
-		must(t, filepath.WalkDir(whole, func(path string, _ fs.DirEntry, err error) error {
+		testkit.Must(t, filepath.WalkDir(whole, func(path string, _ fs.DirEntry, err error) error {
 			const somebody = 12345
 			if err != nil {
 				return err
@@ -44,7 +46,7 @@ func TestSource(t *testing.T) {
 	}
 
 	t.Chdir(whole)
-	must(t, extractRelease(t.Context(), release, filepath.Join(dir, "source")))
+	testkit.Must(t, extractRelease(t.Context(), release, filepath.Join(dir, "source")))
 	text, err := os.ReadFile(filepath.Join(dir, "source", "go.mod"))
 	if err != nil || string(text) != "module example.com/old\n" {
 		t.Errorf("the release's go.mod is %q, %v", text, err)
@@ -52,12 +54,5 @@ func TestSource(t *testing.T) {
 	t.Chdir(shallow)
 	if err := extractRelease(t.Context(), release, filepath.Join(dir, "none")); err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
 		t.Errorf("a shallow clone: got %v, want the command that fetches the release", err)
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
@@ -130,7 +131,7 @@ func (p *pair) settings(t *testing.T, flags []option) {
 		fmt.Fprintf(&file, "%s = %s\n", name, value)
 	}
 	path := filepath.Join(t.TempDir(), "manykv.toml")
-	must(t, os.WriteFile(path, []byte(file.String()), 0o600))
+	testkit.Must(t, os.WriteFile(path, []byte(file.String()), 0o600))
 	for _, program := range []testbed.Program{p.release, p.today} {
 		if out, code := try(t, program, "server", "--config", path); code != 1 {
 			t.Errorf("%v, server with these settings: exit code %d, want 1\n%s\n%s", program, code, file.String(), out)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/admin"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/kv"
 )
@@ -38,7 +39,7 @@ func (p *pair) splitShards(t *testing.T) {
 	rise(t, asking, kv.GrowthVersion)
 	load := startLoad(t, c, app, config)
 	load.await(someWrites)
-	must(t, spare.Start())
+	testkit.Must(t, spare.Start())
 	addNode(t, p.release, spare, config)
 	for n := 2 * (nodes + 1); n < shards; n++ { // the first splits need no command
 		splitWidest(t, asking, n)
@@ -132,20 +133,20 @@ func (p *pair) watch(t *testing.T, config string, round int, flags ...string) (t
 	defer cancel()
 	cmd := exec.CommandContext(ctx, p.release.Path, append([]string{"watch", "watched", "--config", config}, flags...)...)
 	out, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
+	testkit.Must(t, err)
+	testkit.Must(t, cmd.Start())
 	resets, last := 0, make(map[string]int)
 	lines := bufio.NewScanner(out)
 	for left := watchedKeys; (left > 0 || token == "") && lines.Scan(); {
 		var e struct{ Event, Key, Value, Token string }
-		must(t, json.Unmarshal(lines.Bytes(), &e))
+		testkit.Must(t, json.Unmarshal(lines.Bytes(), &e))
 		token = e.Token
 		switch e.Event {
 		case "reset":
 			resets++
 		case "set":
 			value, err := strconv.Atoi(e.Value)
-			must(t, err)
+			testkit.Must(t, err)
 			before, seen := last[e.Key]
 			if seen && value < before {
 				t.Errorf("%v: watch %q: key %s is %d after %d", p.release, flags, e.Key, value, before)
@@ -156,7 +157,7 @@ func (p *pair) watch(t *testing.T, config string, round int, flags ...string) (t
 			last[e.Key] = value
 		}
 	}
-	must(t, cmd.Process.Signal(syscall.SIGINT))
+	testkit.Must(t, cmd.Process.Signal(syscall.SIGINT))
 	_ = cmd.Wait() // its exit code says that it was interrupted
 	want := 0
 	if slices.Contains(flags, "--present") {
@@ -180,7 +181,7 @@ func (p *pair) backupSplit(t *testing.T, config string) {
 		to := filepath.Join(t.TempDir(), bucket)
 		run(t, p.release, "export", bucket, to, "--config", config)
 		text, err := os.ReadFile(to)
-		must(t, err)
+		testkit.Must(t, err)
 		lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 		slices.Sort(lines)
 		exported = append(exported, strings.Join(lines, "\n"))

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/kv"
 )
@@ -17,16 +18,16 @@ func TestLargeCluster(t *testing.T) {
 		t.Skip("starts many nodes: make test-large")
 	}
 	today, err := testbed.Build(t.Context(), t.TempDir(), "", false)
-	must(t, err)
+	testkit.Must(t, err)
 	release, err := testbed.BuildRelease(t.Context(), "3479519", t.TempDir(), "", false) // the last one that knows only 64 nodes
-	must(t, err)
+	testkit.Must(t, err)
 	p := &pair{release: release, today: today}
 	t.Setenv("MANYKV_AUTO_SPLIT", "off")
 	c, config := p.formWith(t, today, *large-nodes)
 	asking, began := dial(t, c, testbed.AnyNode), time.Now()
 	rise(t, asking, kv.GrowthVersion)
 	for _, node := range c.Spares {
-		must(t, node.Start())
+		testkit.Must(t, node.Start())
 		addNode(t, today, node, config, "--wait=false")
 	}
 	for n := lanes; n < 4*lanes; n++ {

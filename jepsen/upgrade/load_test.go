@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/check"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
@@ -52,17 +53,17 @@ func startLoad(t *testing.T, c *testbed.Cluster, app, config string) *load {
 		"large":    &workload.Sessions{Access: of("large"), Callers: 1, Large: true},
 	}}
 	asking := dial(t, c, testbed.AnyNode)
-	must(t, asking.CreateBucket(t.Context(), "app"))
+	testkit.Must(t, asking.CreateBucket(t.Context(), "app"))
 	for name, task := range l.tasks {
-		must(t, asking.CreateBucket(t.Context(), name))
+		testkit.Must(t, asking.CreateBucket(t.Context(), name))
 		l.working.Go(func() error { return task.Run(t.Context(), running) })
 	}
 	l.app = exec.CommandContext(t.Context(), app, "load", config, "app")
 	l.app.Stdout, l.app.Stderr = &l.output, &l.output
 	stdin, err := l.app.StdinPipe()
-	must(t, err)
+	testkit.Must(t, err)
 	l.stdin = stdin
-	must(t, l.app.Start())
+	testkit.Must(t, l.app.Start())
 	l.prober = &testbed.Prober{Bucket: route(t, c, testbed.AnyNode, "app").Bucket, Now: l.history.Now}
 	probing, stopProbing := context.WithCancel(t.Context())
 	l.stopProbing = stopProbing
@@ -93,7 +94,7 @@ func (l *load) end() {
 	} else {
 		l.t.Log("the release's client:", strings.TrimPrefix(strings.TrimSpace(l.output.String()), "writing\n"))
 	}
-	must(l.t, l.working.Wait())
+	testkit.Must(l.t, l.working.Wait())
 	for name, task := range l.tasks {
 		var routes []workload.Route
 		for node := testbed.AnyNode; node < nodes; node++ {

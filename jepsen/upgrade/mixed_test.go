@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/kv"
 )
@@ -27,43 +28,43 @@ func (p *pair) largeChanges(t *testing.T) {
 	asking, b := dial(t, c, testbed.AnyNode), taggedBucket(t, c)
 	updated, old := c.Nodes[0], c.Nodes[2]
 	for _, node := range c.Nodes[:2] {
-		must(t, testbed.Update(node, p.today, false))
+		testkit.Must(t, testbed.Update(node, p.today, false))
 		whole(t, asking)
 	}
 	g := &group{t: t, asking: asking, bucket: b, updated: updated.Process}
 	g.storeAt(updated)
-	must(t, g.expireAt(updated, allowedValues))
+	testkit.Must(t, g.expireAt(updated, allowedValues))
 	if err := g.expireAt(updated, allowedValues+1); !errors.Is(err, kv.ErrTooLarge) {
 		t.Errorf("a change of too many bytes under a leader of this version: got %v, want %v", err, kv.ErrTooLarge)
 	}
 	g.storeAt(old)
-	must(t, g.expireAt(old, allowedValues))
-	must(t, g.expireAt(old, len(g.keys)))
+	testkit.Must(t, g.expireAt(old, allowedValues))
+	testkit.Must(t, g.expireAt(old, len(g.keys)))
 
 	// The node goes back after it was stopped, and after it was killed at different stages of a change.
-	must(t, testbed.Update(updated, p.release, false))
+	testkit.Must(t, testbed.Update(updated, p.release, false))
 	g.check()
 	for _, after := range []time.Duration{50 * time.Millisecond, 200 * time.Millisecond, 500 * time.Millisecond, time.Second} {
-		must(t, testbed.Update(updated, p.today, false))
+		testkit.Must(t, testbed.Update(updated, p.today, false))
 		whole(t, asking)
 		g.follow(old)
 		changes, killed := g.changes(len(g.keys)), make(chan error, 1)
 		time.AfterFunc(after, func() { killed <- testbed.KillNodes(updated) })
 		err := g.apply(changes)
-		must(t, <-killed)
+		testkit.Must(t, <-killed)
 		hashed, _ := exec.CommandContext(t.Context(), p.today.Path, "debug", "hash", "--data-dir", updated.Dir).CombinedOutput()
 		interrupted := bytes.Contains(hashed, []byte("in the middle of entry"))
 		if interrupted { // as docs/operations.md says
-			must(t, updated.Start())
+			testkit.Must(t, updated.Start())
 			whole(t, asking)
-			must(t, testbed.KillNodes(updated))
+			testkit.Must(t, testbed.KillNodes(updated))
 		}
 		updated.Program = p.release
-		must(t, updated.Start())
+		testkit.Must(t, updated.Start())
 		t.Logf("killed after %v, between two steps: %v; the change: %v", after, interrupted, err)
 		g.check()
 	}
-	must(t, c.Stop())
+	testkit.Must(t, c.Stop())
 }
 
 // group is large values that share a slot.
@@ -81,7 +82,7 @@ type group struct {
 // leaderOf returns the node that leads the shard of a key.
 func (g *group) leaderOf(key string) string {
 	m, err := g.asking.Nodes(g.t.Context())
-	must(g.t, err)
+	testkit.Must(g.t, err)
 	_, bucket := g.bucket.ID()
 	return testbed.LeadersBy(g.asking)(g.t.Context())[uint32(m.ShardOfKey(bucket, key))]
 }
@@ -89,7 +90,7 @@ func (g *group) leaderOf(key string) string {
 // storeAt replaces the values by new ones in a shard that a node leads.
 func (g *group) storeAt(leader *testbed.Node) {
 	const values = 2 * allowedValues
-	must(g.t, g.bucket.DeleteMany(g.t.Context(), g.keys))
+	testkit.Must(g.t, g.bucket.DeleteMany(g.t.Context(), g.keys))
 	var tag string
 	eventually(g.t, nil, func(context.Context) error {
 		g.tags++
@@ -130,7 +131,7 @@ func (g *group) changes(n int) []kv.Change {
 	changes := expire(g.keys[:n], g.ttls[0]+day)
 	for i := range changes {
 		_, version, _, err := g.bucket.GetVersion(g.t.Context(), changes[i].Key)
-		must(g.t, err)
+		testkit.Must(g.t, err)
 		changes[i].Check, changes[i].Version = true, version
 	}
 	return changes
@@ -144,7 +145,7 @@ func (g *group) apply(changes []kv.Change) error {
 	if errors.Is(err, kv.ErrTooLarge) && !errors.Is(err, kv.ErrUnknown) {
 		return err
 	}
-	must(g.t, err)
+	testkit.Must(g.t, err)
 	for i, change := range changes {
 		g.ttls[i] = change.TTL
 	}

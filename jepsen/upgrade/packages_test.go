@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
@@ -19,8 +20,8 @@ func build(t *testing.T, version testbed.Program, name string) string {
 	t.Helper()
 	folder := filepath.Join(version.Source, "jepsen", "upgrade", name)
 	if version.Release != "" {
-		must(t, os.RemoveAll(folder))
-		must(t, os.CopyFS(folder, os.DirFS(name)))
+		testkit.Must(t, os.RemoveAll(folder))
+		testkit.Must(t, os.CopyFS(folder, os.DirFS(name)))
 	}
 	binary := filepath.Join(t.TempDir(), name)
 	tool(t, version, name, "go", "build", "-o", binary, "./jepsen/upgrade/"+name)

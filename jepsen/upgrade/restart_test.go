@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
 	"github.com/manykv/manykv/kv"
@@ -30,10 +31,10 @@ const (
 func (p *pair) restart(t *testing.T) {
 	c, _ := p.form(t, p.release)
 	one := dial(t, c, testbed.AnyNode)
-	must(t, one.CreateBucket(t.Context(), "app"))
+	testkit.Must(t, one.CreateBucket(t.Context(), "app"))
 	bucket := route(t, c, testbed.AnyNode, "app").Bucket
 	counting, err := one.Bucket(t.Context(), "app")
-	must(t, err)
+	testkit.Must(t, err)
 
 	ledger := workload.NewLedger()
 	running, stop := context.WithCancel(t.Context())
@@ -45,7 +46,7 @@ func (p *pair) restart(t *testing.T) {
 		}
 	})
 	acknowledged, unknown := countWithoutAnswers(t, counting)
-	must(t, testbed.KillNodes(c.Nodes...))
+	testkit.Must(t, testbed.KillNodes(c.Nodes...))
 	stop()
 	writing.Wait()
 
@@ -55,13 +56,13 @@ func (p *pair) restart(t *testing.T) {
 			t.Errorf("%s holds\n%sand %v reads\n%s", filepath.Base(node.Dir), before, p.today, after)
 		}
 		node.Program = p.today
-		must(t, node.Start())
+		testkit.Must(t, node.Start())
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), healTime)
 	defer cancel()
-	must(t, (&testbed.Prober{Bucket: bucket}).Await(ctx))
+	testkit.Must(t, (&testbed.Prober{Bucket: bucket}).Await(ctx))
 	keys, err := ledger.Audit(ctx, bucket)
-	must(t, err)
+	testkit.Must(t, err)
 	want := acknowledged + settle(ctx, t, one, unknown)
 	if sum, err := counting.Increment(ctx, counter, 0); err != nil || sum != want {
 		t.Errorf("the sum is %d (%v), want %d: each increment once", sum, err, want)
@@ -86,7 +87,7 @@ func countWithoutAnswers(t *testing.T, b *client.Bucket) (acknowledged int64, un
 			unknown = append(unknown, err)
 		}
 		sum, err := b.Increment(t.Context(), counter, 0)
-		must(t, err)
+		testkit.Must(t, err)
 		if sum >= acknowledged+forgotten {
 			return acknowledged, unknown
 		}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/kv"
 )
@@ -65,7 +66,7 @@ func (p *pair) stuckOnMemory(t *testing.T) {
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
-	must(t, testbed.KillNodes(node))
+	testkit.Must(t, testbed.KillNodes(node))
 	cancel()
 	<-answered
 
@@ -76,13 +77,13 @@ func (p *pair) stuckOnMemory(t *testing.T) {
 				t.Errorf("key %s has a TTL of %v, want the %v of the committed change", keys[i], ttl, day)
 			}
 		}
-		must(t, b.Set(t.Context(), "new", nil))
+		testkit.Must(t, b.Set(t.Context(), "new", nil))
 		peak := peakMemory(t, process)
 		if peak > nodeMemory {
 			t.Errorf("the node took %d MiB of memory, want at most %d", peak>>20, nodeMemory>>20)
 		}
 		t.Logf("the node took %d MiB of memory", peak>>20)
-		must(t, errors.Join(process.Stop(commandTime), process.Deaths()))
+		testkit.Must(t, errors.Join(process.Stop(commandTime), process.Deaths()))
 	}
 	t.Run("Recover", func(t *testing.T) { // which only reads the directory
 		process, asking := recovered(t, p.today, node.Dir)
@@ -90,7 +91,7 @@ func (p *pair) stuckOnMemory(t *testing.T) {
 	})
 	t.Run("Start", func(t *testing.T) {
 		node.Program = p.today
-		must(t, node.Start())
+		testkit.Must(t, node.Start())
 		continues(t, node.Process, dial(t, c, testbed.AnyNode))
 	})
 }
@@ -99,20 +100,20 @@ func (p *pair) stuckOnMemory(t *testing.T) {
 func recovered(t *testing.T, version testbed.Program, dir string) (*testbed.Process, *client.Client) {
 	t.Helper()
 	addrs, err := freeport.Addrs(1)
-	must(t, err)
+	testkit.Must(t, err)
 	out := filepath.Join(t.TempDir(), "recovered")
 	t.Log(run(t, version, "recover", dir, "--out", out, "--node", "n1="+addrs[0], "--yes"))
 	process := &testbed.Process{Name: "recovered", Command: func() *exec.Cmd {
 		return exec.Command(version.Path, "server", "--config", filepath.Join(out, "n1.toml"), "--memory", fmt.Sprint(nodeMemory))
 	}}
-	must(t, process.Start())
-	t.Cleanup(func() { must(t, testbed.Kill(process)) })
+	testkit.Must(t, process.Start())
+	t.Cleanup(func() { testkit.Must(t, testbed.Kill(process)) })
 	run(t, version, "status", "--wait", "1m", "--config", filepath.Join(out, "client.toml"))
 	cfg, err := client.LoadConfig(filepath.Join(out, "client.toml"))
-	must(t, err)
+	testkit.Must(t, err)
 	asking, err := client.Open(t.Context(), cfg)
-	must(t, err)
-	t.Cleanup(func() { must(t, asking.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, asking.Close()) })
 	return process, asking
 }
 
@@ -138,11 +139,11 @@ func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes int) {
 	if batch, ok := errors.AsType[*kv.BatchError](err); ok {
 		outcomes = batch.Outcomes
 	} else {
-		must(t, err)
+		testkit.Must(t, err)
 	}
 	awaitStop(t, c)
 	for _, node := range c.Nodes {
-		must(t, node.Start())
+		testkit.Must(t, node.Start())
 		node.ExpectExit()
 	}
 	awaitStop(t, c) // a restart does not help
@@ -150,7 +151,7 @@ func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes int) {
 	var processes []*testbed.Process
 	for _, node := range c.Nodes {
 		node.Program, processes = p.today, append(processes, node.Process)
-		must(t, node.Start())
+		testkit.Must(t, node.Start())
 	}
 	asking := dial(t, c, testbed.AnyNode)
 	b = awaitBucket(t, asking, processes...)
@@ -165,7 +166,7 @@ func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes int) {
 	eventually(t, processes, (&testbed.Prober{Bucket: b}).Await)
 	sameHashes(t, asking, processes...)
 	readBack(t, b, kept, valueBytes)
-	must(t, c.Stop())
+	testkit.Must(t, c.Stop())
 }
 
 // withSmallDisks returns a folder for a cluster in which each node has a small file system.
@@ -177,9 +178,9 @@ func withSmallDisks(t *testing.T) string {
 	dir := t.TempDir()
 	for i := range nodes {
 		disk := filepath.Join(dir, testbed.NodeName(i))
-		must(t, os.Mkdir(disk, 0o700))
-		must(t, syscall.Mount("manykv-test", disk, "tmpfs", 0, fmt.Sprintf("size=%d,mode=700", smallDisk)))
-		t.Cleanup(func() { must(t, syscall.Unmount(disk, syscall.MNT_DETACH)) })
+		testkit.Must(t, os.Mkdir(disk, 0o700))
+		testkit.Must(t, syscall.Mount("manykv-test", disk, "tmpfs", 0, fmt.Sprintf("size=%d,mode=700", smallDisk)))
+		t.Cleanup(func() { testkit.Must(t, syscall.Unmount(disk, syscall.MNT_DETACH)) })
 	}
 	return dir
 }
@@ -201,7 +202,7 @@ func fillDisks(t *testing.T, b *client.Bucket, tag string, valueBytes int) (keys
 			time.Sleep(pause)
 			continue
 		}
-		must(t, err)
+		testkit.Must(t, err)
 		refused = 0
 		for _, pair := range pairs {
 			keys = append(keys, pair.Key)
@@ -215,14 +216,14 @@ func awaitStop(t *testing.T, c *testbed.Cluster) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), stopTime)
 	defer cancel()
-	must(t, testbed.Poll(ctx, func() error {
+	testkit.Must(t, testbed.Poll(ctx, func() error {
 		running := slices.DeleteFunc(slices.Clone(c.Nodes), func(node *testbed.Node) bool { return node.Gone(0) })
 		if 2*len(running) > len(c.Nodes) {
 			return fmt.Errorf("%d nodes of the release still run after %v: nothing is proved", len(running), stopTime)
 		}
 		return nil
 	}))
-	must(t, testbed.KillNodes(c.Nodes...))
+	testkit.Must(t, testbed.KillNodes(c.Nodes...))
 }
 
 // eventually repeats a call until it succeeds. None of the processes may stop meanwhile.
@@ -230,12 +231,12 @@ func eventually(t *testing.T, processes []*testbed.Process, call func(context.Co
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), catchUpTime)
 	defer cancel()
-	must(t, testbed.Poll(ctx, func() error {
+	testkit.Must(t, testbed.Poll(ctx, func() error {
 		attempt, cancel := context.WithTimeout(ctx, testbed.RequestTime)
 		defer cancel()
 		err := call(attempt)
 		for _, process := range processes {
-			must(t, process.Deaths())
+			testkit.Must(t, process.Deaths())
 		}
 		return err
 	}))
@@ -283,7 +284,7 @@ func storeLarge(t *testing.T, b *client.Bucket, tag string, n int) (keys []strin
 	t.Helper()
 	for i := range n {
 		key := fmt.Sprint(tag, i)
-		must(t, b.Set(t.Context(), key, valueOf(key, kv.MaxValueBytes)))
+		testkit.Must(t, b.Set(t.Context(), key, valueOf(key, kv.MaxValueBytes)))
 		keys = append(keys, key)
 	}
 	return keys
@@ -301,7 +302,7 @@ func readBack(t *testing.T, b *client.Bucket, keys []string, valueBytes int) (tt
 	t.Helper()
 	for some := range slices.Chunk(keys, kv.MaxValueBytes/valueBytes) {
 		items, err := b.Items(t.Context(), some)
-		must(t, err)
+		testkit.Must(t, err)
 		for i, item := range items {
 			if item == nil || !bytes.Equal(item.Value, valueOf(some[i], valueBytes)) {
 				t.Fatalf("key %s has lost its value (found: %v)", some[i], item != nil)
@@ -318,16 +319,16 @@ func sameHashes(t *testing.T, asking *client.Client, processes ...*testbed.Proce
 	eventually(t, processes, func(ctx context.Context) error { return testbed.AwaitWhole(ctx, asking) })
 	ctx, cancel := context.WithTimeout(t.Context(), catchUpTime)
 	defer cancel()
-	must(t, testbed.SameHashes(ctx, asking))
+	testkit.Must(t, testbed.SameHashes(ctx, asking))
 }
 
 // peakMemory returns the most resident memory that a process has had.
 func peakMemory(t *testing.T, process *testbed.Process) (peak int64) {
 	t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", process.Pid()))
-	must(t, err)
+	testkit.Must(t, err)
 	_, line, _ := strings.Cut(string(status), "VmHWM:")
 	_, err = fmt.Sscan(line, &peak)
-	must(t, err)
+	testkit.Must(t, err)
 	return peak << 10
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -42,7 +43,7 @@ func (p *pair) update(t *testing.T) {
 	c, config := p.form(t, p.release)
 	asking := dial(t, c, testbed.AnyNode)
 	rise(t, asking, formats[p.release.Release])
-	must(t, asking.CreateBucket(t.Context(), "fill"))
+	testkit.Must(t, asking.CreateBucket(t.Context(), "fill"))
 	fillPrefixes(t, p.release, config)
 	load := startLoad(t, c, app, config)
 	longest := make(map[bool]time.Duration)
@@ -101,13 +102,13 @@ func (s step) make(t *testing.T, c *testbed.Cluster, asking *client.Client) {
 	t.Helper()
 	node := c.Nodes[s.node]
 	if !s.behind {
-		must(t, testbed.Update(node, s.next, s.killed))
+		testkit.Must(t, testbed.Update(node, s.next, s.killed))
 		return
 	}
-	must(t, node.Stop(commandTime))
+	testkit.Must(t, node.Stop(commandTime))
 	outrun(t, asking)
 	node.Program = s.next
-	must(t, node.Start())
+	testkit.Must(t, node.Start())
 }
 
 // outrun writes so much that the nodes which run cut what one that is away would need from
@@ -115,13 +116,13 @@ func (s step) make(t *testing.T, c *testbed.Cluster, asking *client.Client) {
 func outrun(t *testing.T, asking *client.Client) {
 	t.Helper()
 	fill, err := asking.Bucket(t.Context(), "fill")
-	must(t, err)
+	testkit.Must(t, err)
 	const keys, valueBytes = 64, 64 << 10 // more for each shard than is kept behind a snapshot
 	pairs := make([]kv.Pair, keys)
 	for i := range pairs {
 		pairs[i] = kv.Pair{Key: fmt.Sprint(i), Value: make([]byte, valueBytes)}
 	}
-	must(t, fill.SetMany(t.Context(), pairs))
+	testkit.Must(t, fill.SetMany(t.Context(), pairs))
 	filled := make(map[uint32]uint64)
 	leaders(t, asking, func(shard coordinator.ShardStatus) bool {
 		filled[uint32(shard.Shard)] = shard.Last
@@ -134,7 +135,7 @@ func outrun(t *testing.T, asking *client.Client) {
 		if time.Now().After(end) {
 			t.Fatalf("the logs are not cut after %v", catchUpTime)
 		}
-		must(t, fill.SetMany(t.Context(), pairs))
+		testkit.Must(t, fill.SetMany(t.Context(), pairs))
 	}
 }
 
@@ -142,7 +143,7 @@ func outrun(t *testing.T, asking *client.Client) {
 func leaders(t *testing.T, asking *client.Client, holds func(coordinator.ShardStatus) bool) (n int) {
 	t.Helper()
 	statuses, err := asking.Status(t.Context())
-	must(t, err)
+	testkit.Must(t, err)
 	for _, s := range statuses {
 		found := false
 		if s.Status != nil {
@@ -161,7 +162,7 @@ func leaders(t *testing.T, asking *client.Client, holds func(coordinator.ShardSt
 func version(t *testing.T, asking *client.Client) int {
 	t.Helper()
 	statuses, err := asking.Status(t.Context())
-	must(t, err)
+	testkit.Must(t, err)
 	newest := kv.FirstVersion
 	for _, s := range statuses {
 		if s.Status != nil {
@@ -188,12 +189,12 @@ func rise(t *testing.T, asking *client.Client, want int) {
 // risen, and to say why.
 func refuses(t *testing.T, release testbed.Program, node *testbed.Node) {
 	t.Helper()
-	must(t, node.Stop(commandTime))
+	testkit.Must(t, node.Stop(commandTime))
 	node.Program = release
 	cmd := node.Command()
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
-	must(t, cmd.Start())
+	testkit.Must(t, cmd.Start())
 	timer := time.AfterFunc(commandTime, func() { _ = cmd.Process.Kill() }) // which is gone, else
 	defer timer.Stop()
 	err := cmd.Wait()
@@ -207,5 +208,5 @@ func whole(t *testing.T, asking *client.Client) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), catchUpTime)
 	defer cancel()
-	must(t, testbed.AwaitWhole(ctx, asking))
+	testkit.Must(t, testbed.AwaitWhole(ctx, asking))
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
 )
@@ -46,7 +47,7 @@ func TestReleases(t *testing.T) {
 		t.Skip("builds releases: make test-upgrade, or -args -releases")
 	}
 	today, err := testbed.Build(t.Context(), t.TempDir(), "", false)
-	must(t, err)
+	testkit.Must(t, err)
 	for _, release := range testbed.Releases {
 		newest := release == testbed.Releases[len(testbed.Releases)-1]
 		t.Run(release, func(t *testing.T) {
@@ -55,7 +56,7 @@ func TestReleases(t *testing.T) {
 			}
 			t.Parallel()
 			old, err := testbed.BuildRelease(t.Context(), release, t.TempDir(), "", false)
-			must(t, err)
+			testkit.Must(t, err)
 			p := &pair{release: old, today: today, brief: testing.Short() && !newest}
 			t.Run("Update", p.update)
 			t.Run("Restart", p.restart)
@@ -96,12 +97,12 @@ func (p *pair) formWith(t *testing.T, version testbed.Program, spares int) (c *t
 func formIn(t *testing.T, setup testbed.Setup) *testbed.Cluster {
 	t.Helper()
 	c, err := testbed.Form(t.Context(), setup)
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
 			keep(t, setup.Dir)
 		}
-		must(t, c.Close())
+		testkit.Must(t, c.Close())
 	})
 	return c
 }
@@ -110,11 +111,11 @@ func formIn(t *testing.T, setup testbed.Setup) *testbed.Cluster {
 func keep(t *testing.T, dir string) {
 	t.Helper()
 	logs, err := filepath.Glob(filepath.Join(dir, "*.log"))
-	must(t, err)
+	testkit.Must(t, err)
 	const last = 4000
 	for _, name := range logs {
 		text, err := os.ReadFile(name)
-		must(t, err)
+		testkit.Must(t, err)
 		t.Logf("%s ends:\n%s", filepath.Base(name), text[max(0, len(text)-last):])
 	}
 }
@@ -146,7 +147,7 @@ func try(t *testing.T, p testbed.Program, args ...string) (out string, code int)
 func dial(t *testing.T, c *testbed.Cluster, node int) *client.Client {
 	t.Helper()
 	one, err := c.Dial(t.Context(), node)
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(func() {
 		if err := one.Close(); err != nil {
 			t.Error(err)
@@ -159,13 +160,6 @@ func dial(t *testing.T, c *testbed.Cluster, node int) *client.Client {
 func route(t *testing.T, c *testbed.Cluster, node int, bucket string) workload.Route {
 	t.Helper()
 	b, err := dial(t, c, node).Bucket(t.Context(), bucket)
-	must(t, err)
+	testkit.Must(t, err)
 	return workload.Route{Name: fmt.Sprintf("node %d", node), Bucket: b}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestMain runs the tests in a network namespace of their own.
@@ -33,21 +35,14 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func openNetwork(t testing.TB) *Network {
 	t.Helper()
 	if err := possible(); err != nil {
 		t.Skip(err)
 	}
 	n, err := Open(Config{Here: "here", Nodes: []string{"a", "b"}, Seed: 1})
-	must(t, err)
-	t.Cleanup(func() { must(t, n.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, n.Close()) })
 	return n
 }
 
@@ -56,7 +51,7 @@ func echo(t testing.TB, n *Network, node string) (addr *net.UDPAddr, heard *atom
 	t.Helper()
 	heard = new(atomic.Int64)
 	var c *net.UDPConn
-	must(t, n.Do(node, func() (err error) {
+	testkit.Must(t, n.Do(node, func() (err error) {
 		c, err = net.ListenUDP("udp4", &net.UDPAddr{IP: n.Addr(node).AsSlice(), Port: 7})
 		return err
 	}))
@@ -74,7 +69,7 @@ func echo(t testing.TB, n *Network, node string) (addr *net.UDPAddr, heard *atom
 		}
 	}()
 	t.Cleanup(func() {
-		must(t, c.Close())
+		testkit.Must(t, c.Close())
 		<-done
 	})
 	return c.LocalAddr().(*net.UDPAddr), heard
@@ -83,8 +78,8 @@ func echo(t testing.TB, n *Network, node string) (addr *net.UDPAddr, heard *atom
 func dial(t testing.TB, addr *net.UDPAddr) *net.UDPConn {
 	t.Helper()
 	c, err := net.DialUDP("udp4", nil, addr)
-	must(t, err)
-	t.Cleanup(func() { must(t, c.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, c.Close()) })
 	return c
 }
 
@@ -94,8 +89,8 @@ func answers(t testing.TB, c *net.UDPConn, times int, within time.Duration) (n i
 	b := make([]byte, 2048)
 	for range times {
 		_, err := c.Write([]byte("ping"))
-		must(t, err)
-		must(t, c.SetReadDeadline(time.Now().Add(within)))
+		testkit.Must(t, err)
+		testkit.Must(t, c.SetReadDeadline(time.Now().Add(within)))
 		if _, err := c.Read(b); err == nil {
 			n++
 		}
@@ -106,7 +101,7 @@ func answers(t testing.TB, c *net.UDPConn, times int, within time.Duration) (n i
 // abort resets a connection. After Close, the kernel may retransmit its end into the next test's network.
 func abort(t testing.TB, c net.Conn) {
 	t.Helper()
-	must(t, errors.Join(c.(*net.TCPConn).SetLinger(0), c.Close()))
+	testkit.Must(t, errors.Join(c.(*net.TCPConn).SetLinger(0), c.Close()))
 }
 
 const soon, never = time.Minute, 100 * time.Millisecond
@@ -118,7 +113,7 @@ func TestUDPAndTCP(t *testing.T) {
 		t.Errorf("%d answers of 10", got)
 	}
 	var l net.Listener
-	must(t, n.Do("b", func() (err error) {
+	testkit.Must(t, n.Do("b", func() (err error) {
 		l, err = net.Listen("tcp4", net.JoinHostPort(n.Addr("b").String(), "8"))
 		return err
 	}))
@@ -132,17 +127,17 @@ func TestUDPAndTCP(t *testing.T) {
 		}
 	}()
 	c, err := net.DialTimeout("tcp4", l.Addr().String(), soon)
-	must(t, err)
+	testkit.Must(t, err)
 	sent := bytes.Repeat([]byte("0123456789abcdef"), 64<<10)
 	go func() { _, _ = c.Write(sent) }()
 	got := make([]byte, len(sent))
-	must(t, c.SetReadDeadline(time.Now().Add(soon)))
+	testkit.Must(t, c.SetReadDeadline(time.Now().Add(soon)))
 	if _, err := io.ReadFull(c, got); err != nil || !bytes.Equal(got, sent) {
 		t.Errorf("1 MiB over TCP: %v", err)
 	}
 	abort(t, c)
 	<-echoed
-	must(t, l.Close())
+	testkit.Must(t, l.Close())
 }
 
 // awaitCut waits until a link has dropped so many packets: one that is still on its way would pass after Heal.
@@ -183,22 +178,22 @@ func TestCutIsOfOneDirection(t *testing.T) {
 func TestRefused(t *testing.T) {
 	n := openNetwork(t)
 	var l net.Listener
-	must(t, n.Do("a", func() (err error) {
+	testkit.Must(t, n.Do("a", func() (err error) {
 		l, err = net.Listen("tcp4", n.Addr("a").String()+":0")
 		return err
 	}))
-	defer func() { must(t, l.Close()) }()
+	defer func() { testkit.Must(t, l.Close()) }()
 	open, err := net.Dial("tcp4", l.Addr().String())
-	must(t, err)
-	defer func() { must(t, open.Close()) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, open.Close()) }()
 	accepted, err := l.Accept() // or the last packet of the handshake may be refused
-	must(t, err)
-	defer func() { must(t, accepted.Close()) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, accepted.Close()) }()
 	n.Set("here", "a", Link{Refused: true})
 	if _, err := open.Write([]byte("ping")); err != nil {
 		t.Fatal(err)
 	}
-	must(t, open.SetReadDeadline(time.Now().Add(soon)))
+	testkit.Must(t, open.SetReadDeadline(time.Now().Add(soon)))
 	if _, err := open.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("an open connection: got %v, want a reset", err)
 	}
@@ -207,7 +202,7 @@ func TestRefused(t *testing.T) {
 	}
 	n.Heal()
 	again, err := net.DialTimeout("tcp4", l.Addr().String(), soon)
-	must(t, err)
+	testkit.Must(t, err)
 	abort(t, again)
 }
 
@@ -281,18 +276,18 @@ func TestLatePackets(t *testing.T) {
 	c := dial(t, addr)
 	n.Set("here", "a", Link{Latency: 30 * time.Millisecond})
 	_, err := c.Write([]byte("late"))
-	must(t, err)
+	testkit.Must(t, err)
 	n.Heal()
 	if got := answers(t, c, 1, soon); got != 1 {
 		t.Error("no answer beside a late packet")
 	}
-	must(t, c.SetReadDeadline(time.Now().Add(soon)))
+	testkit.Must(t, c.SetReadDeadline(time.Now().Add(soon)))
 	if _, err := c.Read(make([]byte, 10)); err != nil || heard.Load() != 2 {
 		t.Errorf("the late packet: %v, %d heard", err, heard.Load())
 	}
 	n.Set("here", "a", Link{Latency: time.Hour})
 	_, err = c.Write([]byte("never"))
-	must(t, err)
+	testkit.Must(t, err)
 }
 
 // A corrupted packet is not heard: its checksum is wrong.
@@ -313,7 +308,7 @@ func TestConfigIsChecked(t *testing.T) {
 	for _, cfg := range []Config{{}, {Here: "a", Nodes: []string{"a"}}, {Here: "a", Nodes: []string{""}}, {Here: "a", Nodes: make([]string, maxNodes+1)}} {
 		if n, err := Open(cfg); err == nil {
 			t.Errorf("%+v was accepted", cfg)
-			must(t, n.Close())
+			testkit.Must(t, n.Close())
 		}
 	}
 	n := openNetwork(t)
@@ -347,9 +342,9 @@ func BenchmarkRoute(b *testing.B) {
 	packet := make([]byte, 1200)
 	for b.Loop() {
 		_, err := c.Write(packet)
-		must(b, err)
+		testkit.Must(b, err)
 		_, err = c.Read(packet)
-		must(b, err)
+		testkit.Must(b, err)
 	}
 }
 
@@ -364,12 +359,12 @@ func TestCongestion(t *testing.T) {
 	}
 	const always = "reno" // every kernel has it
 	n, err := Open(Config{Here: "here", Nodes: []string{"a"}, Congestion: always})
-	must(t, err)
+	testkit.Must(t, err)
 	here, err := read()
-	must(t, err)
+	testkit.Must(t, err)
 	var there string
-	must(t, n.Do("a", func() (err error) { there, err = read(); return err }))
-	must(t, n.Close())
+	testkit.Must(t, n.Do("a", func() (err error) { there, err = read(); return err }))
+	testkit.Must(t, n.Close())
 	if here != always || there != always {
 		t.Errorf("it is %q here and %q at a node, want %q", here, there, always)
 	}

@@ -17,6 +17,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // foreign is a CA that was not made by package pki.
@@ -88,16 +90,16 @@ func writeFiles(t testing.TB, cert, key []byte) CAFiles {
 
 func TestCAsInAllForms(t *testing.T) {
 	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
-	must(t, err)
+	testkit.Must(t, err)
 	_, edKey, err := ed25519.GenerateKey(rand.Reader)
-	must(t, err)
+	testkit.Must(t, err)
 	ecKey := newECKey(t)
 	sec1, err := x509.MarshalECPrivateKey(ecKey)
-	must(t, err)
+	testkit.Must(t, err)
 	encode := func(kind string, der []byte) []byte { return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}) }
 	pkcs8 := func(key any) []byte {
 		der, err := x509.MarshalPKCS8PrivateKey(key)
-		must(t, err)
+		testkit.Must(t, err)
 		return encode("PRIVATE KEY", der)
 	}
 	plain := func(text []byte) []byte { return text }
@@ -124,18 +126,18 @@ func TestCAsInAllForms(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			made := newForeign(t, "Acme CA", test.signer, nil, nil)
 			ca, err := OpenCA(writeFiles(t, test.as(encodeCerts(made.cert)), test.as(test.key)))
-			must(t, err)
+			testkit.Must(t, err)
 			dir := filepath.Join(t.TempDir(), "new")
-			must(t, ca.IssueNode(dir, "n1", nil))
-			must(t, ca.IssueClient(dir, "c1"))
+			testkit.Must(t, ca.IssueNode(dir, "n1", nil))
+			testkit.Must(t, ca.IssueClient(dir, "c1"))
 			node := load(t, dir, "n1")
 			if got := node.URIs[0].String(); got != "manykv://prod-1/node/n1" {
 				t.Errorf("got %s", got)
 			}
 			trusted, err := readCerts(filepath.Join(dir, "ca.crt"))
-			must(t, err)
-			must(t, believe(node, nil, trusted))
-			must(t, believe(load(t, dir, "c1"), nil, []*x509.Certificate{made.cert}))
+			testkit.Must(t, err)
+			testkit.Must(t, believe(node, nil, trusted))
+			testkit.Must(t, believe(load(t, dir, "c1"), nil, []*x509.Certificate{made.cert}))
 		})
 	}
 }
@@ -145,41 +147,41 @@ func TestIntermediateCA(t *testing.T) {
 	upper := newForeign(t, "upper", newECKey(t), root, nil)
 	lower := newForeign(t, "lower", newECKey(t), upper, func(c *x509.Certificate) { c.MaxPathLenZero = true; c.NotAfter = time.Now().Add(time.Hour) })
 	ca, err := OpenCA(lower.write(t, root, upper)) // in any order
-	must(t, err)
+	testkit.Must(t, err)
 	if !ca.EndsEarly() || !ca.Ends().Equal(lower.cert.NotAfter) {
 		t.Errorf("got a CA until %v, want %v", ca.Ends(), lower.cert.NotAfter)
 	}
 	dir := t.TempDir()
-	must(t, ca.IssueNode(dir, "n1", nil))
+	testkit.Must(t, ca.IssueNode(dir, "n1", nil))
 	trusted, err := readCerts(filepath.Join(dir, "ca.crt"))
-	must(t, err)
+	testkit.Must(t, err)
 	if len(trusted) != 1 || !trusted[0].Equal(lower.cert) {
 		t.Errorf("got %d CAs, want only the one that signs", len(trusted))
 	}
 	// Nodes that know only the root need the intermediates.
 	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, "n1.crt"), filepath.Join(dir, "n1.key"))
-	must(t, err)
+	testkit.Must(t, err)
 	var between []*x509.Certificate
 	for _, der := range pair.Certificate[1:] {
 		cert, err := x509.ParseCertificate(der)
-		must(t, err)
+		testkit.Must(t, err)
 		between = append(between, cert)
 	}
 	if len(between) != 2 {
 		t.Errorf("got %d certificates beside that of the node, want the two intermediate ones", len(between))
 	}
-	must(t, believe(pair.Leaf, between, []*x509.Certificate{root.cert}))
-	must(t, believe(pair.Leaf, between, trusted))
+	testkit.Must(t, believe(pair.Leaf, between, []*x509.Certificate{root.cert}))
+	testkit.Must(t, believe(pair.Leaf, between, trusted))
 	if !pair.Leaf.NotAfter.Equal(lower.cert.NotAfter) {
 		t.Errorf("got an end at %v, want that of the CA, %v", pair.Leaf.NotAfter, lower.cert.NotAfter)
 	}
 	// Renewed under the root alone, by the intermediate CA.
-	must(t, os.WriteFile(filepath.Join(dir, "ca.crt"), encodeCerts(root.cert), 0o644))
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, "ca.crt"), encodeCerts(root.cert), 0o644))
 	pairs, left, err := ca.Pairs(dir, nil)
 	if err != nil || len(left) != 0 || len(pairs) != 1 {
 		t.Fatalf("got %v, %v, %v, want n1", pairs, left, err)
 	}
-	must(t, ca.Renew(pairs[0], dir))
+	testkit.Must(t, ca.Renew(pairs[0], dir))
 }
 
 func TestUnusableCAs(t *testing.T) {
@@ -190,7 +192,7 @@ func TestUnusableCAs(t *testing.T) {
 	short := newForeign(t, "root", newECKey(t), nil, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })
 	pkcs8 := alone(nil)
 	text, err := os.ReadFile(pkcs8.Cert)
-	must(t, err)
+	testkit.Must(t, err)
 	for what, test := range map[string]struct {
 		files CAFiles
 		words string
@@ -231,13 +233,13 @@ func TestUnusableCAs(t *testing.T) {
 func TestCertificatesStandUnderTheCAsBesideThem(t *testing.T) {
 	dir, other := newCA(t), newCA(t)
 	ca, err := OpenCA(CAFiles{Dir: other})
-	must(t, err)
+	testkit.Must(t, err)
 	if err := ca.IssueNode(dir, "n1", nil); err == nil || !strings.Contains(err.Error(), "does not trust the CA") {
 		t.Errorf("got %v, want it refused", err)
 	}
 	overwrite(t, dir, "ca.crt", readAll(t, dir)["ca.crt"]+readAll(t, other)["ca.crt"])
-	must(t, ca.IssueNode(dir, "n1", nil))
-	must(t, IssueNode(dir, "n2", nil)) // ca.key fits the first of two
+	testkit.Must(t, ca.IssueNode(dir, "n1", nil))
+	testkit.Must(t, IssueNode(dir, "n2", nil)) // ca.key fits the first of two
 }
 
 func FuzzPEM(f *testing.F) {

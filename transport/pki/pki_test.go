@@ -14,28 +14,23 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func newCA(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "made", "on", "demand")
-	must(t, NewCA(dir, "prod-1"))
+	testkit.Must(t, NewCA(dir, "prod-1"))
 	return dir
 }
 
 func load(t *testing.T, dir, name string) *x509.Certificate {
 	t.Helper()
 	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key"))
-	must(t, err)
+	testkit.Must(t, err)
 	return pair.Leaf
 }
 
@@ -49,8 +44,8 @@ func verify(t *testing.T, dir string, leaf *x509.Certificate, usage x509.ExtKeyU
 
 func TestCertificates(t *testing.T) {
 	dir := newCA(t)
-	must(t, IssueNode(dir, "n1", []string{"127.0.0.1", "::1", "n1.example"}))
-	must(t, IssueClient(dir, "c1"))
+	testkit.Must(t, IssueNode(dir, "n1", []string{"127.0.0.1", "::1", "n1.example"}))
+	testkit.Must(t, IssueClient(dir, "c1"))
 
 	ca := load(t, dir, "ca")
 	if !ca.IsCA || !ca.MaxPathLenZero || ca.KeyUsage != x509.KeyUsageCertSign|x509.KeyUsageCRLSign {
@@ -95,10 +90,10 @@ func TestCertificates(t *testing.T) {
 
 func TestKeysArePrivate(t *testing.T) {
 	dir := newCA(t)
-	must(t, IssueNode(dir, "n1", nil))
+	testkit.Must(t, IssueNode(dir, "n1", nil))
 	for _, name := range []string{"ca.key", "gossip.key", "n1.key"} {
 		info, err := os.Stat(filepath.Join(dir, name))
-		must(t, err)
+		testkit.Must(t, err)
 		if info.Mode() != 0o600 {
 			t.Errorf("%s has mode %v, want 0600", name, info.Mode())
 		}
@@ -107,7 +102,7 @@ func TestKeysArePrivate(t *testing.T) {
 
 func TestNothingIsOverwritten(t *testing.T) {
 	dir := newCA(t)
-	must(t, IssueNode(dir, "n1", nil))
+	testkit.Must(t, IssueNode(dir, "n1", nil))
 	before := readAll(t, dir)
 	for what, again := range map[string]func() error{
 		"CA":             func() error { return NewCA(dir, "prod-2") },
@@ -119,14 +114,14 @@ func TestNothingIsOverwritten(t *testing.T) {
 		}
 	}
 	// A dangling link would let another user choose where the key is written.
-	must(t, os.Symlink(filepath.Join(dir, "elsewhere"), filepath.Join(dir, "n2.key")))
+	testkit.Must(t, os.Symlink(filepath.Join(dir, "elsewhere"), filepath.Join(dir, "n2.key")))
 	if err := IssueNode(dir, "n2", nil); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("link: got %v, want fs.ErrExist", err)
 	}
-	must(t, os.Remove(filepath.Join(dir, "n2.key")))
+	testkit.Must(t, os.Remove(filepath.Join(dir, "n2.key")))
 	// One existing file of the three is enough to refuse, and none of the others is created.
 	other := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(other, "gossip.key"), nil, 0o600))
+	testkit.Must(t, os.WriteFile(filepath.Join(other, "gossip.key"), nil, 0o600))
 	if err := NewCA(other, "prod-1"); !errors.Is(err, fs.ErrExist) || len(readAll(t, other)) != 1 {
 		t.Errorf("half a CA: got %v and %d files, want fs.ErrExist and 1", err, len(readAll(t, other)))
 	}
@@ -144,11 +139,11 @@ func TestNothingIsOverwritten(t *testing.T) {
 func readAll(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
-	must(t, err)
+	testkit.Must(t, err)
 	files := make(map[string]string)
 	for _, e := range entries {
 		content, err := os.ReadFile(filepath.Join(dir, e.Name()))
-		must(t, err)
+		testkit.Must(t, err)
 		files[e.Name()] = string(content)
 	}
 	return files
@@ -157,8 +152,8 @@ func readAll(t *testing.T, dir string) map[string]string {
 func TestNames(t *testing.T) {
 	dir := newCA(t)
 	long := strings.Repeat("x", maxName)
-	must(t, IssueNode(dir, long, nil))
-	must(t, IssueClient(dir, "0-9"))
+	testkit.Must(t, IssueNode(dir, long, nil))
+	testkit.Must(t, IssueClient(dir, "0-9"))
 	for name, words := range map[string]string{
 		"":         "has 0 characters, want 1 to 63",
 		long + "x": "has 64 characters",
@@ -188,17 +183,17 @@ func TestGossipKey(t *testing.T) {
 	dir := newCA(t)
 	file := filepath.Join(dir, "gossip.key")
 	keys, err := ReadGossipKeys(file)
-	must(t, err)
+	testkit.Must(t, err)
 	others, err := ReadGossipKeys(filepath.Join(newCA(t), "gossip.key"))
-	must(t, err)
+	testkit.Must(t, err)
 	if len(keys) != 1 || len(keys[0]) != 32 || string(keys[0]) == string(others[0]) {
 		t.Fatalf("got %x, another cluster has %x", keys, others)
 	}
 	both := append(encodeGossipKey(others[0]), encodeGossipKey(keys[0])...)
-	must(t, os.WriteFile(file, both, 0o600))
+	testkit.Must(t, os.WriteFile(file, both, 0o600))
 	to := t.TempDir()
-	must(t, ShareGossipKey(dir, to))
-	must(t, ShareGossipKey(dir, to)) // the same
+	testkit.Must(t, ShareGossipKey(dir, to))
+	testkit.Must(t, ShareGossipKey(dir, to)) // the same
 	if got, err := ReadGossipKeys(filepath.Join(to, "gossip.key")); err != nil || len(got) != 2 || string(got[0]) != string(others[0]) {
 		t.Errorf("got %x (%v), want both keys in their order", got, err)
 	}
@@ -209,7 +204,7 @@ func TestGossipKey(t *testing.T) {
 
 		strings.Repeat(string(encodeGossipKey(keys[0])), 5): "got 5 keys, want at most 4",
 	} {
-		must(t, os.WriteFile(file, []byte(content), 0o600))
+		testkit.Must(t, os.WriteFile(file, []byte(content), 0o600))
 		if _, err := ReadGossipKeys(file); err == nil || !strings.Contains(err.Error(), words) {
 			t.Errorf("%q: got %v, want %q", content, err, words)
 		}
@@ -224,8 +219,8 @@ func TestDamagedCA(t *testing.T) {
 		damage func(dir string)
 		words  string
 	}{
-		"no CA":          {func(dir string) { must(t, os.Remove(filepath.Join(dir, "ca.crt"))) }, "no such file"},
-		"no key":         {func(dir string) { must(t, os.Remove(filepath.Join(dir, "ca.key"))) }, "no such file"},
+		"no CA":          {func(dir string) { testkit.Must(t, os.Remove(filepath.Join(dir, "ca.crt"))) }, "no such file"},
+		"no key":         {func(dir string) { testkit.Must(t, os.Remove(filepath.Join(dir, "ca.key"))) }, "no such file"},
 		"empty CA":       {func(dir string) { overwrite(t, dir, "ca.crt", "") }, `no PEM block "CERTIFICATE"`},
 		"garbage in CA":  {func(dir string) { overwrite(t, dir, "ca.crt", block("CERTIFICATE")) }, "ca.crt: x509"},
 		"garbage in key": {func(dir string) { overwrite(t, dir, "ca.key", block("PRIVATE KEY")) }, "ca.key"},
@@ -233,7 +228,7 @@ func TestDamagedCA(t *testing.T) {
 			overwrite(t, dir, "ca.key", readAll(t, newCA(t))["ca.key"])
 		}, "is not the key of"},
 		"a leaf": {func(dir string) {
-			must(t, IssueNode(dir, "n0", nil))
+			testkit.Must(t, IssueNode(dir, "n0", nil))
 			overwrite(t, dir, "ca.crt", readAll(t, dir)["n0.crt"])
 		}, "is not a CA certificate"},
 	} {
@@ -250,7 +245,7 @@ func TestDamagedCA(t *testing.T) {
 
 func overwrite(t *testing.T, dir, name, content string) {
 	t.Helper()
-	must(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
 }
 
 func block(kind string) string {

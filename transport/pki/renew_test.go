@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 const oneDay = 24 * time.Hour
@@ -21,30 +23,30 @@ const oneDay = 24 * time.Hour
 func renew(t *testing.T, dir string, names ...string) (left []error) {
 	t.Helper()
 	ca, err := OpenCA(CAFiles{Dir: dir})
-	must(t, err)
+	testkit.Must(t, err)
 	pairs, left, err := ca.Pairs(dir, names)
-	must(t, err)
+	testkit.Must(t, err)
 	for _, pair := range pairs {
-		must(t, ca.Renew(pair, dir))
+		testkit.Must(t, ca.Renew(pair, dir))
 	}
 	return left
 }
 
 func TestRenew(t *testing.T) {
 	dir := newCA(t)
-	must(t, IssueNode(dir, "n1", []string{"127.0.0.1", "n1.example"}))
-	must(t, IssueClient(dir, "c1"))
-	must(t, os.Chmod(filepath.Join(dir, "n1.key"), 0o640)) // readable for the group of a service
-	if os.Geteuid() == 0 {                                 // root may renew for another user
-		must(t, os.Chown(filepath.Join(dir, "n1.key"), 7, 8))
+	testkit.Must(t, IssueNode(dir, "n1", []string{"127.0.0.1", "n1.example"}))
+	testkit.Must(t, IssueClient(dir, "c1"))
+	testkit.Must(t, os.Chmod(filepath.Join(dir, "n1.key"), 0o640)) // readable for the group of a service
+	if os.Geteuid() == 0 {                                         // root may renew for another user
+		testkit.Must(t, os.Chown(filepath.Join(dir, "n1.key"), 7, 8))
 	}
-	must(t, os.Remove(filepath.Join(dir, "c1.key")))        // it was moved to its host
-	overwrite(t, dir, "web.crt", readAll(t, dir)["ca.crt"]) // not a manykv certificate
+	testkit.Must(t, os.Remove(filepath.Join(dir, "c1.key"))) // it was moved to its host
+	overwrite(t, dir, "web.crt", readAll(t, dir)["ca.crt"])  // not a manykv certificate
 	overwrite(t, dir, "old.crt", readAll(t, newCA(t))["ca.crt"])
 	strange := newCA(t)
-	must(t, IssueNode(strange, "n9", nil))
+	testkit.Must(t, IssueNode(strange, "n9", nil))
 	overwrite(t, dir, "n9.crt", readAll(t, strange)["n9.crt"]) // signed by a CA that is not trusted here
-	must(t, os.Symlink("n1.crt", filepath.Join(dir, "n2.crt")))
+	testkit.Must(t, os.Symlink("n1.crt", filepath.Join(dir, "n2.crt")))
 	before, files := load(t, dir, "n1"), readAll(t, dir)
 
 	left := renew(t, dir)
@@ -73,7 +75,7 @@ func TestRenew(t *testing.T) {
 			t.Errorf("%s: got %+v, want %+v", what, after, before)
 		}
 	}
-	must(t, verify(t, dir, after, x509.ExtKeyUsageServerAuth))
+	testkit.Must(t, verify(t, dir, after, x509.ExtKeyUsageServerAuth))
 	load(t, dir, "c1") // the pair has a key again
 	for file, mode := range map[string]os.FileMode{"n1.key": 0o640, "n1.crt": 0o644, "c1.key": 0o600} {
 		if info, err := os.Lstat(filepath.Join(dir, file)); err != nil || info.Mode() != mode {
@@ -96,11 +98,11 @@ func TestRenew(t *testing.T) {
 	}
 
 	ca, err := OpenCA(CAFiles{Dir: dir})
-	must(t, err)
+	testkit.Must(t, err)
 	pairs, _, err := ca.Pairs(dir, []string{"n1"})
-	must(t, err)
+	testkit.Must(t, err)
 	out := filepath.Join(t.TempDir(), "next")
-	must(t, ca.Renew(pairs[0], out))
+	testkit.Must(t, ca.Renew(pairs[0], out))
 	if load(t, out, "n1").Equal(after) || !load(t, dir, "n1").Equal(after) {
 		t.Error("want the new pair elsewhere, and the old one where it was")
 	}
@@ -117,20 +119,20 @@ func TestRenew(t *testing.T) {
 // The files that a crash leaves can be used at once, and are cleaned up by the next renewal.
 func TestCrashWhileAPairIsExchanged(t *testing.T) {
 	dir := newCA(t)
-	must(t, IssueNode(dir, "n1", nil))
+	testkit.Must(t, IssueNode(dir, "n1", nil))
 	files := len(readAll(t, dir))
 	ca, err := OpenCA(CAFiles{Dir: dir})
-	must(t, err)
+	testkit.Must(t, err)
 	steps := len((&exchange{}).steps())
 	for done := range steps + 1 {
 		old := load(t, dir, "n1")
 		template := newTemplate(leafLife)
 		template.URIs = old.URIs
 		made, err := ca.sign(template)
-		must(t, err)
+		testkit.Must(t, err)
 		x := &exchange{dir: dir, name: "n1", cert: made.cert, key: made.key}
 		for _, step := range x.steps()[:done] {
-			must(t, step())
+			testkit.Must(t, step())
 		}
 		want := old
 		if done >= steps-1 { // the last step but one changes the pair, the last cleans up
@@ -151,7 +153,7 @@ func TestCrashWhileAPairIsExchanged(t *testing.T) {
 
 func TestReadersSeeWholeFiles(t *testing.T) {
 	dir := newCA(t)
-	must(t, IssueNode(dir, "n1", nil))
+	testkit.Must(t, IssueNode(dir, "n1", nil))
 	var reader sync.WaitGroup
 	done := make(chan struct{})
 	pairs, again := 0, 0
@@ -192,14 +194,14 @@ func TestReadersSeeWholeFiles(t *testing.T) {
 
 func TestOnlyOneRenewsAtATime(t *testing.T) {
 	dir := newCA(t)
-	must(t, IssueNode(dir, "n1", nil))
+	testkit.Must(t, IssueNode(dir, "n1", nil))
 	unlock, err := lockDir(dir)
-	must(t, err)
+	testkit.Must(t, err)
 	defer unlock()
 	ca, err := OpenCA(CAFiles{Dir: dir})
-	must(t, err)
+	testkit.Must(t, err)
 	pairs, _, err := ca.Pairs(dir, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	if err := ca.Renew(pairs[0], dir); err == nil || !strings.Contains(err.Error(), "another program") {
 		t.Errorf("got %v, want it refused", err)
 	}
@@ -210,8 +212,8 @@ func TestOnlyOneRenewsAtATime(t *testing.T) {
 func TestYears(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		must(t, NewCA(dir, "prod-1"))
-		must(t, IssueNode(dir, "n1", nil))
+		testkit.Must(t, NewCA(dir, "prod-1"))
+		testkit.Must(t, IssueNode(dir, "n1", nil))
 		names := []string{"n1"}
 		believed := func(when string, cas []*x509.Certificate) {
 			t.Helper()
@@ -224,16 +226,16 @@ func TestYears(t *testing.T) {
 		const months = 25 * 12
 		changes := 0
 		before, err := readCerts(filepath.Join(dir, "ca.crt"))
-		must(t, err)
+		testkit.Must(t, err)
 		for month := range months {
 			if month == 2 { // a pair that is due, every ninth month, when the CA is, in month 110
 				names = append(names, "n2")
-				must(t, IssueNode(dir, "n2", nil))
+				testkit.Must(t, IssueNode(dir, "n2", nil))
 			}
-			must(t, Maintain(dir))
+			testkit.Must(t, Maintain(dir))
 			believed("by one who has read ca.crt a month ago", before)
 			cas, err := readCerts(filepath.Join(dir, "ca.crt"))
-			must(t, err)
+			testkit.Must(t, err)
 			if len(cas) > 2 {
 				t.Fatalf("got %d CAs, want no more than two", len(cas))
 			}
@@ -248,9 +250,9 @@ func TestYears(t *testing.T) {
 			t.Errorf("got %d new CAs in 25 years, want 2", changes)
 		}
 		time.Sleep(12 * 365 * oneDay)
-		must(t, Maintain(dir))
+		testkit.Must(t, Maintain(dir))
 		cas, err := readCerts(filepath.Join(dir, "ca.crt"))
-		must(t, err)
+		testkit.Must(t, err)
 		believed("after a long rest", cas)
 	})
 }
@@ -258,16 +260,16 @@ func TestYears(t *testing.T) {
 func TestList(t *testing.T) {
 	dir, other := t.TempDir(), t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		must(t, NewCA(dir, "prod-1"))
-		must(t, NewCA(other, "prod-1"))
-		must(t, IssueNode(dir, "n1", nil))
-		must(t, IssueClient(other, "c1"))
+		testkit.Must(t, NewCA(dir, "prod-1"))
+		testkit.Must(t, NewCA(other, "prod-1"))
+		testkit.Must(t, IssueNode(dir, "n1", nil))
+		testkit.Must(t, IssueClient(other, "c1"))
 		of := func(dir string) string { return fingerprint(load(t, dir, "ca")) }
 		for _, name := range []string{"c1.crt", "c1.key"} {
 			overwrite(t, dir, name, readAll(t, other)[name])
 		}
 		listed, left, err := List(dir)
-		must(t, err)
+		testkit.Must(t, err)
 		if len(left) != 0 || len(listed) != 3 {
 			t.Fatalf("got %+v, %v, want 3", listed, left)
 		}
@@ -285,7 +287,7 @@ func TestList(t *testing.T) {
 		overwrite(t, dir, "c1.key", readAll(t, dir)["n1.key"])
 		overwrite(t, dir, "x.crt", "x")
 		listed, left, err = List(dir)
-		must(t, err)
+		testkit.Must(t, err)
 		if len(listed) != 4 || listed[1].CA != of(other) || listed[2].CA != of(other) || listed[2].Warning != "c1.key belongs to another certificate" {
 			t.Errorf("two CAs: got %+v", listed)
 		}
@@ -301,7 +303,7 @@ func TestList(t *testing.T) {
 		} {
 			time.Sleep(time.Until(node.Ends.Add(-stage.left)))
 			listed, _, err := List(dir)
-			must(t, err)
+			testkit.Must(t, err)
 			if got := listed[3]; got.Warning != stage.warning || got.Days != int(stage.left/oneDay) {
 				t.Errorf("%v left: got %d days, %q, want %q", stage.left, got.Days, got.Warning, stage.warning)
 			}
@@ -311,10 +313,10 @@ func TestList(t *testing.T) {
 
 func TestGossipKeyIsShared(t *testing.T) {
 	from, to := newCA(t), filepath.Join(t.TempDir(), "n1")
-	must(t, ShareGossipKey(from, to))
-	must(t, ShareGossipKey(from, to)) // the same
-	must(t, ShareGossipKey(from, from))
-	must(t, ShareGossipKey(t.TempDir(), to)) // there is one
+	testkit.Must(t, ShareGossipKey(from, to))
+	testkit.Must(t, ShareGossipKey(from, to)) // the same
+	testkit.Must(t, ShareGossipKey(from, from))
+	testkit.Must(t, ShareGossipKey(t.TempDir(), to)) // there is one
 	if readAll(t, from)["gossip.key"] != readAll(t, to)["gossip.key"] {
 		t.Error("want the same key")
 	}

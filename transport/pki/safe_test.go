@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // reader is a node whose files are as they were at some time during the last day, like those of a
@@ -24,9 +26,9 @@ func (r *reader) read(t *testing.T, files map[string][]byte) {
 	t.Helper()
 	var err error
 	r.cas, err = parseCerts(files["ca.crt"])
-	must(t, err)
+	testkit.Must(t, err)
 	r.pair, err = parseCerts(files[r.name+".crt"])
-	must(t, err)
+	testkit.Must(t, err)
 }
 
 // everybody fails the test unless all nodes trust each other.
@@ -47,23 +49,23 @@ func everybody(t *testing.T, when string, readers []*reader) {
 func TestASafeForYears(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := NewSafe("prod")
-		must(t, err)
+		testkit.Must(t, err)
 		nodes := []string{"n1", "n2", "n3"}
 		readers := []*reader{{name: "n1"}, {name: "n2", lag: 5 * time.Hour}, {name: "n3", lag: stepWait - time.Minute}}
 		files := make(map[string][]byte)
 		var steps []string
 		look := func() []string {
 			s, err = OpenSafe("prod", maps.Clone(s.Files)) // as in another process
-			must(t, err)
+			testkit.Must(t, err)
 			did, err := s.ChangeCA(false)
-			must(t, err)
+			testkit.Must(t, err)
 			if did != "" {
 				steps = append(steps, did)
 			}
 			made, err := s.SupplyNodes(files, nodes)
-			must(t, err)
+			testkit.Must(t, err)
 			_, err = s.Supplied()
-			must(t, err)
+			testkit.Must(t, err)
 			return made
 		}
 		look()
@@ -108,16 +110,16 @@ func TestASafeForYears(t *testing.T) {
 func TestACAIsChangedWhenAsked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := NewSafe("prod")
-		must(t, err)
+		testkit.Must(t, err)
 		files := make(map[string][]byte)
 		made, err := s.SupplyClient(files, "client")
-		must(t, err)
+		testkit.Must(t, err)
 		if want := []string{"ca.crt", "client.crt"}; !slices.Equal(made, want) || files["gossip.key"] != nil {
 			t.Errorf("made %q, want %q", made, want)
 		}
 		old := string(files["ca.crt"])
 		did, err := s.ChangeCA(true)
-		must(t, err)
+		testkit.Must(t, err)
 		if did == "" {
 			t.Error("nothing was changed")
 		}
@@ -132,7 +134,7 @@ func TestACAIsChangedWhenAsked(t *testing.T) {
 		}
 		for range 2 {
 			_, err = s.SupplyClient(files, "client")
-			must(t, err)
+			testkit.Must(t, err)
 			if news, err := s.Supplied(); !news || err != nil {
 				t.Errorf("supplied: got %v, %v", news, err)
 			}
@@ -142,12 +144,12 @@ func TestACAIsChangedWhenAsked(t *testing.T) {
 			}
 		}
 		_, err = s.SupplyClient(files, "client")
-		must(t, err)
+		testkit.Must(t, err)
 		if news, err := s.Supplied(); news || err != nil {
 			t.Errorf("there is nothing more to wait for: got %v, %v", news, err)
 		}
 		cas, err := parseCerts(files["ca.crt"])
-		must(t, err)
+		testkit.Must(t, err)
 		if len(cas) != 1 || strings.Contains(string(files["ca.crt"]), old) || s.Files["next.key"] != nil {
 			t.Errorf("got %d CAs, want the new one alone", len(cas))
 		}
@@ -159,34 +161,34 @@ func TestACAIsChangedWhenAsked(t *testing.T) {
 func TestASafeMendsWhatItSupplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := NewSafe("prod")
-		must(t, err)
+		testkit.Must(t, err)
 		files, nodes := make(map[string][]byte), []string{"n1", "n2", "n3", "n4", "n5"}
 		_, err = s.SupplyNodes(files, nodes)
-		must(t, err)
+		testkit.Must(t, err)
 		files["n1.crt"] = files["n1.crt"][:100]
 		files["n2.key"] = files["n3.key"]
 		files["n4.crt"], files["n4.key"] = files["n5.crt"], files["n5.key"]
 		files["own"] = []byte("of somebody")
 		made, err := s.SupplyNodes(files, nodes)
-		must(t, err)
+		testkit.Must(t, err)
 		if want := []string{"n1.crt", "n2.crt", "n4.crt"}; !slices.Equal(made, want) || string(files["own"]) != "of somebody" {
 			t.Errorf("made %q, want %q", made, want)
 		}
 		time.Sleep(240 * oneDay) // the certificate lasts 365 days
 		made, err = s.SupplyNodes(files, nodes)
-		must(t, err)
+		testkit.Must(t, err)
 		if len(made) > 0 {
 			t.Errorf("made %q, and more than a third of their time is left", made)
 		}
 		time.Sleep(5 * oneDay)
 		made, err = s.SupplyNodes(files, append(nodes, "n6"))
-		must(t, err)
+		testkit.Must(t, err)
 		if len(made) != 6 {
 			t.Errorf("made %q, want all", made)
 		}
 		for want, hosts := range [][]string{nil, {"kv", "*.example.com", "10.0.0.1"}} {
 			made, err := s.SupplyNodes(files, nodes, hosts...)
-			must(t, err)
+			testkit.Must(t, err)
 			if again, err := s.SupplyNodes(files, nodes, hosts...); err != nil || len(made) != want*len(nodes) || len(again) != 0 {
 				t.Errorf("hosts %q: made %q, then %q, %v, want all pairs once", hosts, made, again, err)
 			}
@@ -199,12 +201,12 @@ func TestASafeThatCannotBe(t *testing.T) {
 		t.Error("want the name refused")
 	}
 	s, err := NewSafe("prod")
-	must(t, err)
+	testkit.Must(t, err)
 	if _, err := s.SupplyNodes(make(map[string][]byte), []string{"gossip"}); err == nil {
 		t.Error("want the node's name refused")
 	}
 	other, err := NewSafe("prod")
-	must(t, err)
+	testkit.Must(t, err)
 	for says, edit := range map[string]func(map[string][]byte){
 		"gossip.key is missing": func(files map[string][]byte) { delete(files, "gossip.key") },
 		"ca.key is not the key": func(files map[string][]byte) { files["ca.key"] = other.Files["ca.key"] },

@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/manykv/manykv/internal/testtime"
+
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -57,7 +58,7 @@ func (c *cluster) applyBurst(count int) time.Duration {
 // 16 MiB at once: no frame exceeds the limit, and Raft does not wait for its CommitTimeout between
 // the parts (see pipeline).
 func TestBurstIsBoundedAndDoesNotStall(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	inCluster(t, 1, nil, func(t *testing.T, c *cluster) {
 		c.apply(10)
 		c.eventually("the followers are pipelined", func() bool { return c.allSettled(10) })

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // leftBehind runs a test in which n3 was away and is so far behind that it needs a snapshot.
@@ -71,7 +71,7 @@ func TestFollowerCatchesUpBySnapshot(t *testing.T) {
 
 // Incomplete snapshots leave the follower as it was, and the first complete one is installed.
 func TestFollowerTakesOnlyWholeSnapshots(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	const faults = 3
 	for _, c := range []struct {
 		name   string

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // commitTimeout is Raft's CommitTimeout in the cluster.
@@ -239,8 +239,8 @@ func (c *cluster) eventually(what string, ok func() bool) time.Duration {
 	c.t.Helper()
 	start := time.Now()
 	for !ok() {
-		if time.Since(start) > testtime.Limit {
-			c.t.Fatalf("not within %v: %s", testtime.Limit, what)
+		if time.Since(start) > testkit.Limit {
+			c.t.Fatalf("not within %v: %s", testkit.Limit, what)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}

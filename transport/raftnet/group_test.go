@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestEveryCallIsAnswered(t *testing.T) {
@@ -182,7 +182,7 @@ func TestAnswerMustMatchItsCall(t *testing.T) {
 
 // If Raft hangs, the queue is bounded, in messages and in bytes.
 func TestInboxIsBounded(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	for _, c := range []struct {
 		name   string
 		size   int

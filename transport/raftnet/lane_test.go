@@ -11,12 +11,13 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/manykv/manykv/internal/testtime"
+
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport"
 )
 
 func TestLaneIsBounded(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	for _, c := range []struct {
 		name string
 		size int

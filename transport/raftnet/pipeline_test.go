@@ -7,7 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/manykv/manykv/internal/testtime"
+
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -235,7 +236,7 @@ func TestPipelineCloseWithUnreadAnswers(t *testing.T) {
 // A large message of Raft is sent as several consecutive ones, each within the limit. Raft sees one
 // answer, that of the last.
 func TestPipelineSplitsLargeMessages(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	inPair(t, func(t *testing.T, p *pair) {
 		largest := 0
 		p.tap = func(_, _ string, lane transport.Lane, frame []byte) {

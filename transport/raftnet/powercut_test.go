@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/raftlog"
 )
@@ -126,7 +126,7 @@ func (c *powerCluster) together() {
 
 // Acknowledged commands are not lost, whichever nodes lose power, and whenever.
 func TestSimPowerCuts(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	total := 0
 	sim.Run(t, 25, nil, func(t *testing.T, s *sim.Seed) {
 		synctest.Test(t, func(t *testing.T) {

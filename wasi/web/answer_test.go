@@ -11,13 +11,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // openAnswer serves testdata/answer.c, which answers through wasi:http.
 func openAnswer(t *testing.T, edit func(c *Config)) *site {
 	t.Helper()
 	binary, err := os.ReadFile("testdata/answer.wasm")
-	must(t, err)
+	testkit.Must(t, err)
 	return openGuest(t, binary, edit)
 }
 
@@ -53,16 +55,16 @@ func TestAnswerArrivesWhileGuestWaits(t *testing.T) {
 	defer cancel()
 	context.AfterFunc(ctx, func() { _ = client.Close() }) // net/http waits for it
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, s.server.URL+"/ping", body)
-	must(t, err)
+	testkit.Must(t, err)
 	resp, err := s.client.Do(r)
-	must(t, err)
+	testkit.Must(t, err)
 	defer resp.Body.Close()
 	answer := make([]byte, 6)
 	_, err = io.ReadFull(resp.Body, answer)
-	must(t, err)
+	testkit.Must(t, err)
 	_, err = io.WriteString(client, " to this")
-	must(t, err)
-	must(t, client.Close())
+	testkit.Must(t, err)
+	testkit.Must(t, client.Close())
 	if rest, err := io.ReadAll(resp.Body); err != nil || string(answer)+string(rest) != "answer to this" {
 		t.Errorf("%q, %q, %v", answer, rest, err)
 	}
@@ -82,18 +84,18 @@ func TestUnreadBody(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			conn, err := net.Dial("tcp", s.server.Listener.Addr().String())
-			must(t, err)
+			testkit.Must(t, err)
 			defer conn.Close()
 			go func() {
 				_, _ = fmt.Fprintf(conn, "POST /unread HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s", c.size, c.first)
 			}()
 			r := bufio.NewReader(conn)
 			resp, err := http.ReadResponse(r, nil)
-			must(t, err)
+			testkit.Must(t, err)
 			if body, err := io.ReadAll(resp.Body); err != nil || string(body) != "answer" {
 				t.Fatalf("%q, %v", body, err)
 			}
-			must(t, conn.SetDeadline(time.Now().Add(2*time.Second)))
+			testkit.Must(t, conn.SetDeadline(time.Now().Add(2*time.Second)))
 			_, _ = io.WriteString(conn, c.later)
 			if resp, err := http.ReadResponse(r, nil); err == nil {
 				t.Errorf("the body was answered as a request: %+v", resp)
@@ -111,11 +113,11 @@ func TestTooLargeBodies(t *testing.T) {
 	}
 	for range 10 {
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, s.server.URL+"/echo", io.MultiReader(strings.NewReader(body)))
-		must(t, err)
+		testkit.Must(t, err)
 		resp, err := s.client.Do(r)
-		must(t, err)
+		testkit.Must(t, err)
 		got, err := io.ReadAll(resp.Body)
-		must(t, resp.Body.Close())
+		testkit.Must(t, resp.Body.Close())
 		if err != nil || len(got) > 1000 {
 			t.Errorf("%d bytes, %v", len(got), err)
 		}
@@ -125,7 +127,7 @@ func TestTooLargeBodies(t *testing.T) {
 // CGI programs can send requests, too, if allowed.
 func TestProgramSendsRequests(t *testing.T) {
 	binary, err := os.ReadFile("testdata/sender.wasm")
-	must(t, err)
+	testkit.Must(t, err)
 	for _, allowed := range []bool{true, false} {
 		var o other
 		s := openGuest(t, binary, func(c *Config) {

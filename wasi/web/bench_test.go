@@ -8,6 +8,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/wasi"
 )
@@ -21,15 +22,15 @@ func BenchmarkRequest(b *testing.B) {
 		b.Skip("-component is not set")
 	}
 	host, err := wasi.Open(b.Context(), wasi.Config{CacheDir: os.TempDir() + "/manykv-bench"})
-	must(b, err)
-	defer func() { must(b, host.Close(b.Context())) }()
+	testkit.Must(b, err)
+	defer func() { testkit.Must(b, host.Close(b.Context())) }()
 	binary, err := os.ReadFile(*component)
-	must(b, err)
+	testkit.Must(b, err)
 	guest, err := host.Compile(b.Context(), binary)
-	must(b, err)
+	testkit.Must(b, err)
 	h, err := New(Config{Guest: guest, Open: wasi.NewMemory(kv.Limits{}).Open, Logger: slog.New(slog.DiscardHandler)})
-	must(b, err)
-	defer func() { must(b, h.Close(b.Context())) }()
+	testkit.Must(b, err)
+	defer func() { testkit.Must(b, h.Close(b.Context())) }()
 	request := func() {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequestWithContext(b.Context(), http.MethodGet, "/", nil))
@@ -40,7 +41,7 @@ func BenchmarkRequest(b *testing.B) {
 	b.Run("new instance", func(b *testing.B) {
 		for b.Loop() {
 			b.StopTimer()
-			must(b, h.closePrepared(b.Context()))
+			testkit.Must(b, h.closePrepared(b.Context()))
 			b.StartTimer()
 			request()
 		}

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // rustDir has components made by rustc for wasm32-wasip2; `make test-rust` downloads them.
@@ -51,7 +53,7 @@ func TestRustComponents(t *testing.T) {
 	} {
 		t.Run(c.component+" "+c.method, func(t *testing.T) {
 			binary, err := os.ReadFile(filepath.Join(*rustDir, "real_http_"+c.component+".component.wasm"))
-			must(t, err)
+			testkit.Must(t, err)
 			var o other
 			s := openGuest(t, binary, func(cfg *Config) { cfg.HTTP = func(string) http.RoundTripper { return &o } })
 			for range 2 { // a new instance, and one that was prepared
@@ -73,13 +75,13 @@ func TestRustRequestTrailers(t *testing.T) {
 		t.Skip("-rust is not set")
 	}
 	binary, err := os.ReadFile(filepath.Join(*rustDir, "real_http_reqtrailers.component.wasm"))
-	must(t, err)
+	testkit.Must(t, err)
 	s := openGuest(t, binary, nil)
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, s.server.URL, io.MultiReader(strings.NewReader("hello"))) // of unknown length, so in chunks
-	must(t, err)
+	testkit.Must(t, err)
 	r.Trailer = http.Header{"X-Req-Trailer": {"a trailer"}}
 	resp, err := s.client.Do(r)
-	must(t, err)
+	testkit.Must(t, err)
 	defer resp.Body.Close()
 	if body, err := io.ReadAll(resp.Body); err != nil || string(body) != "reqtrailer=a trailer" {
 		t.Errorf("%q, %v", body, err)

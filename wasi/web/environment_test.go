@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // RFC 3875 on SERVER_NAME (4.1.14) and CONTENT_LENGTH (4.1.2).
@@ -26,9 +28,9 @@ func TestEnvironmentIsAsTheStandardSays(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(c.request)))
-			must(t, err)
+			testkit.Must(t, err)
 			body, err := io.ReadAll(r.Body)
-			must(t, err)
+			testkit.Must(t, err)
 			env := environment(r, len(body))
 			for _, want := range c.has {
 				if !slices.Contains(env, want) {

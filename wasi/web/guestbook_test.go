@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/wasi"
 )
@@ -26,12 +27,12 @@ func TestGuestbook(t *testing.T) {
 		t.Fatalf("go build: %v\n%s", err, text)
 	}
 	binary, err := os.ReadFile(out)
-	must(t, err)
+	testkit.Must(t, err)
 	host, err := wasi.Open(t.Context(), wasi.Config{MemoryBytes: 64 << 20})
-	must(t, err)
-	defer func() { must(t, host.Close(context.Background())) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, host.Close(context.Background())) }()
 	guest, err := host.Compile(t.Context(), binary)
-	must(t, err)
+	testkit.Must(t, err)
 	bucket := wasi.NewMemory(kv.Limits{}).Bucket("guestbook")
 	s := open(t, func(c *Config) {
 		c.Guest, c.Open = guest, wasi.Fixed(map[string]wasi.Grant{"": {Bucket: bucket}})
@@ -42,7 +43,7 @@ func TestGuestbook(t *testing.T) {
 	sign := func(name, text string) int {
 		form := url.Values{"name": {name}, "text": {text}}.Encode()
 		resp, _, err := s.ask("POST", "/", form, "Content-Type", "application/x-www-form-urlencoded")
-		must(t, err)
+		testkit.Must(t, err)
 		return resp.StatusCode
 	}
 	for i, name := range []string{"Ada", "<script>alert(1)</script>"} {
@@ -58,7 +59,7 @@ func TestGuestbook(t *testing.T) {
 		t.Errorf("the page: %v\n%s", err, body)
 	}
 	_, body, err = s.ask("GET", "/entries.json", "")
-	must(t, err)
+	testkit.Must(t, err)
 	var entries []struct{ Number int }
 	if err := json.Unmarshal([]byte(body), &entries); err != nil || len(entries) != 2 || entries[0].Number != 2 || entries[1].Number != 1 {
 		t.Errorf("%v, %s", err, body)

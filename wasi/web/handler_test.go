@@ -20,21 +20,14 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/wasi"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // long is far more than anything here takes: reaching it is a failure.
-const long = testtime.Limit
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+const long = testkit.Limit
 
 // site is a server with the guest in testdata.
 type site struct {
@@ -63,24 +56,24 @@ func (s *site) logged() string {
 func open(t *testing.T, edit func(c *Config)) *site {
 	t.Helper()
 	binary, err := os.ReadFile("testdata/application.wasm")
-	must(t, err)
+	testkit.Must(t, err)
 	return openGuest(t, binary, edit)
 }
 
 func openGuest(t *testing.T, binary []byte, edit func(c *Config)) *site {
 	t.Helper()
 	host, err := wasi.Open(t.Context(), wasi.Config{})
-	must(t, err)
-	t.Cleanup(func() { must(t, host.Close(context.Background())) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, host.Close(context.Background())) })
 	guest, err := host.Compile(t.Context(), binary)
-	must(t, err)
+	testkit.Must(t, err)
 	s := &site{t: t}
 	cfg := Config{Guest: guest, Logger: slog.New(slog.NewTextHandler(s, nil))}
 	if edit != nil {
 		edit(&cfg)
 	}
 	h, err := New(cfg)
-	must(t, err)
+	testkit.Must(t, err)
 	s.handler = h
 	s.server = httptest.NewServer(h)
 	s.server.Config.ErrorLog = slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug)
@@ -88,7 +81,7 @@ func openGuest(t *testing.T, binary []byte, edit func(c *Config)) *site {
 	s.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	t.Cleanup(func() {
 		s.server.Close()
-		must(t, h.Close(context.Background()))
+		testkit.Must(t, h.Close(context.Background()))
 	})
 	return s
 }
@@ -97,7 +90,7 @@ func openGuest(t *testing.T, binary []byte, edit func(c *Config)) *site {
 func (s *site) ask(method, path, body string, header ...string) (*http.Response, string, error) {
 	s.t.Helper()
 	req, err := http.NewRequestWithContext(s.t.Context(), method, s.server.URL+path, strings.NewReader(body))
-	must(s.t, err)
+	testkit.Must(s.t, err)
 	for i := 0; i < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
 	}
@@ -106,7 +99,7 @@ func (s *site) ask(method, path, body string, header ...string) (*http.Response,
 		return nil, "", err
 	}
 	b, err := io.ReadAll(resp.Body)
-	must(s.t, resp.Body.Close())
+	testkit.Must(s.t, resp.Body.Close())
 	return resp, string(b), err
 }
 
@@ -178,10 +171,10 @@ func TestRequestsAreBounded(t *testing.T) {
 func (s *site) begin(body string) net.Conn {
 	s.t.Helper()
 	c, err := (&net.Dialer{}).DialContext(s.t.Context(), "tcp", s.server.Listener.Addr().String())
-	must(s.t, err)
-	s.t.Cleanup(func() { must(s.t, c.Close()) })
+	testkit.Must(s.t, err)
+	s.t.Cleanup(func() { testkit.Must(s.t, c.Close()) })
 	_, err = fmt.Fprintf(c, "POST /echo HTTP/1.1\r\nHost: h\r\nContent-Length: 100\r\n\r\n%s", body)
-	must(s.t, err)
+	testkit.Must(s.t, err)
 	s.holds(len(body))
 	return c
 }
@@ -212,7 +205,7 @@ func TestSlowBodies(t *testing.T) {
 		t.Errorf("a body that fits beside it: %+v, %v", resp, err)
 	}
 	_, err := io.WriteString(slow, strings.Repeat("x", 40))
-	must(t, err)
+	testkit.Must(t, err)
 	if got := received(t, slow); got != http.StatusOK {
 		t.Errorf("the slow client got %d", got)
 	}
@@ -231,8 +224,8 @@ func TestLateBody(t *testing.T) {
 func received(t *testing.T, c net.Conn) (status int) {
 	t.Helper()
 	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
-	must(t, err)
-	must(t, resp.Body.Close())
+	testkit.Must(t, err)
+	testkit.Must(t, resp.Body.Close())
 	return resp.StatusCode
 }
 
@@ -251,7 +244,7 @@ func TestHeadersAreBounded(t *testing.T) {
 func TestClose(t *testing.T) {
 	s := open(t, func(c *Config) { c.QueueWait = time.Millisecond })
 	for range 2 {
-		must(t, s.handler.Close(t.Context()))
+		testkit.Must(t, s.handler.Close(t.Context()))
 	}
 	if resp, body, err := s.ask("GET", "/echo", ""); err != nil || resp.StatusCode != http.StatusServiceUnavailable || !strings.Contains(body, "stopping") {
 		t.Errorf("%+v, %q, %v", resp, body, err)
@@ -263,10 +256,10 @@ func TestLinesAreBounded(t *testing.T) {
 	l := &lines{log: func(line string) { got = append(got, line) }}
 	for range 3 * maxLines {
 		_, err := l.Write([]byte("abc\n\n"))
-		must(t, err)
+		testkit.Must(t, err)
 	}
 	_, err := l.Write([]byte("the rest"))
-	must(t, err)
+	testkit.Must(t, err)
 	l.end()
 	if len(got) != maxLines || got[0] != "abc" || !strings.Contains(got[maxLines-1], "omitted") {
 		t.Errorf("%d lines, the last is %q; want %d", len(got), got[len(got)-1], maxLines)
@@ -281,9 +274,9 @@ func TestHeadInPieces(t *testing.T) {
 		o := &response{w: w}
 		for piece := range slices.Chunk([]byte(text), size) {
 			_, err := o.Write(piece)
-			must(t, err)
+			testkit.Must(t, err)
 		}
-		must(t, o.end())
+		testkit.Must(t, o.end())
 		if w.Code != http.StatusCreated || w.Body.String() != "body\n\n" {
 			t.Errorf("in pieces of %d: %d, %q", size, w.Code, w.Body)
 		}
@@ -298,7 +291,7 @@ func TestBusy(t *testing.T) {
 	s := open(t, func(c *Config) { c.Concurrent, c.QueueWait, c.Timeout = 1, 20*time.Millisecond, 2*long })
 	ctx, stop := context.WithCancel(t.Context())
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.server.URL+"/loop", nil)
-	must(t, err)
+	testkit.Must(t, err)
 	ended := make(chan error, 1)
 	go func() {
 		resp, err := s.client.Do(req)

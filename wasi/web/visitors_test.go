@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	visitors "github.com/manykv/manykv/examples/visitors-rust"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/wasi"
 )
@@ -22,7 +23,7 @@ func TestVisitors(t *testing.T) {
 		{"/news", "/</a>: 1\n<li><a href=\"/news\">/news</a>: 1\n", `path=/news context=visitors message="visitor 1 of /news"`},
 	} {
 		_, page, err := s.ask(http.MethodGet, c.path, "")
-		must(t, err)
+		testkit.Must(t, err)
 		if !strings.Contains(page, c.page) || !strings.Contains(s.logged(), c.log) {
 			t.Errorf("%s: got\n%s\n%s\nwant %q and %q", c.path, page, s.logged(), c.page, c.log)
 		}

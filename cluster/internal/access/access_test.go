@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 )
@@ -55,7 +56,7 @@ func TestUsersAfterAnUpgrade(t *testing.T) {
 		dir := newDir(kv.FirstVersion, false)
 		node, stop := g.start(dir)
 		defer stop()
-		must(t, mayList(node, "ann"))
+		testkit.Must(t, mayList(node, "ann"))
 		g.add("root", kv.RoleAdmin, kv.AllBuckets)
 		dir.version.Store(kv.NewestVersion)
 		node.Upgrading(kv.FirstVersion, kv.NewestVersion)
@@ -87,7 +88,7 @@ func TestGatewayClientsWaitDuringAnUpgrade(t *testing.T) {
 				}
 				node, stop := g.start(newDir(kv.FirstVersion, c.users))
 				defer stop()
-				must(t, node.Anonymous().Needs(kv.RoleRead, "files"))
+				testkit.Must(t, node.Anonymous().Needs(kv.RoleRead, "files"))
 				g.cut.Store(true)
 				node.Upgrading(kv.FirstVersion, kv.NewestVersion)
 				time.AfterFunc(time.Second, func() { g.cut.Store(c.cut) })
@@ -112,9 +113,9 @@ func TestChangesAreFollowed(t *testing.T) {
 		g.add("root", kv.RoleAdmin, kv.AllBuckets)
 		node, stop := g.start(newDir(kv.NewestVersion, false))
 		defer stop()
-		must(t, mayList(node, "root"))
+		testkit.Must(t, mayList(node, "root"))
 		g.add("ann", kv.RoleRead, "files")
-		must(t, mayList(node, "ann"))
+		testkit.Must(t, mayList(node, "ann"))
 		time.Sleep(usersTick / 2)
 		g.apply(fsm.AppendRemoveUser(nil, "ann"))
 		time.Sleep(time.Second)
@@ -136,7 +137,7 @@ func TestRolesForBuckets(t *testing.T) {
 		g.add("ann", kv.RoleRead, "files")
 		g.apply(fsm.AppendCreateBucket(nil, "gone"))
 		ids, err := g.catalogue.BucketIDs()
-		must(t, err)
+		testkit.Must(t, err)
 		g.apply(fsm.AppendDeleteBucket(nil, "gone", ids["gone"]))
 		for _, group := range g.Map().Groups {
 			g.apply(fsm.AppendDropped(nil, ids["gone"], group.Shard))
@@ -169,9 +170,9 @@ func TestRolesForBuckets(t *testing.T) {
 			}
 		}
 		ann, err := node.Admit(t.Context(), "ann", wire.MethodBuckets, wire.BucketRequest{Op: wire.BucketList}.Append(nil))
-		must(t, err)
+		testkit.Must(t, err)
 		b, err := Visible(ann, wire.BucketAnswer{Names: []string{"files", "old"}}.Append(nil))
-		must(t, err)
+		testkit.Must(t, err)
 		if a, err := wire.DecodeBucketAnswer(b); err != nil || !slices.Equal(a.Names, []string{"files"}) {
 			t.Errorf("ann sees %v, %v, want only files", a.Names, err)
 		}
@@ -207,9 +208,9 @@ func TestAuthenticate(t *testing.T) {
 			}
 		}
 		alone, err := node.AuthenticateSecret(ctx, "ann")
-		must(t, err)
+		testkit.Must(t, err)
 		ann, err := node.Authenticate(ctx, "ann", "ann")
-		must(t, err)
+		testkit.Must(t, err)
 		if alone != ann {
 			t.Error("the secret alone gives other rights than with its user's name")
 		}
@@ -233,10 +234,10 @@ func TestCertified(t *testing.T) {
 		synctest.Wait()
 		conn := &tls.ConnectionState{ServerName: "client/ann"}
 		ann, err := node.Certified(conn)
-		must(t, err)
+		testkit.Must(t, err)
 		checkRights(t, "ann", ann, kv.RoleWrite, "files")
 		other, err := node.Certified(&tls.ConnectionState{ServerName: "node/n1"})
-		must(t, err)
+		testkit.Must(t, err)
 		if !other.May(kv.RoleAdmin, kv.AllBuckets) || other.Needs(kv.RoleAdmin, kv.AllBuckets) != nil {
 			t.Error("a node's certificate does not allow everything")
 		}
@@ -261,19 +262,12 @@ func checkRights(t *testing.T, name string, c Client, role kv.Role, bucket strin
 	}
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // BenchmarkAdmit measures what users add to each request: the check of a get-many and of a set-many of 100 × 256 B.
 func BenchmarkAdmit(b *testing.B) {
 	g := newMetaGroup(b)
 	g.add("root", kv.RoleAdmin, kv.AllBuckets)
 	id, _, err := g.catalogue.Bucket("files")
-	must(b, err)
+	testkit.Must(b, err)
 	g.control.use(g.catalogue.Users(), true)
 	pairs := make([]kv.Pair, 100)
 	keys := make([]string, len(pairs))

@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -49,10 +50,10 @@ func (d *testDir) NoteUsers() error { d.users.Store(true); return nil }
 func newCatalogue(t testing.TB) *fsm.Catalogue {
 	t.Helper()
 	store, err := fsm.Open(fsm.Config{Dir: t.TempDir(), Fatal: func(err error) { t.Error(err) }})
-	must(t, err)
-	t.Cleanup(func() { must(t, store.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, store.Close()) })
 	c, err := store.Catalogue()
-	must(t, err)
+	testkit.Must(t, err)
 	return c
 }
 
@@ -61,7 +62,7 @@ func newMetaGroup(t testing.TB) *metaGroup {
 	t.Helper()
 	g := &metaGroup{t: t, catalogue: newCatalogue(t)}
 	first, err := sharding.Found(1, []sharding.Node{{ID: "n1", Storage: 1, Addr: "n1:7700"}}, 0, 0)
-	must(t, err)
+	testkit.Must(t, err)
 	g.apply(fsm.AppendInit(nil, first))
 	for v := kv.FirstVersion + 1; v <= kv.NewestVersion; v++ {
 		g.apply(fsm.AppendRise(nil, v, first.Epoch))
@@ -75,7 +76,7 @@ func newMetaGroup(t testing.TB) *metaGroup {
 func (g *metaGroup) apply(command []byte) {
 	g.t.Helper()
 	g.applied++
-	must(g.t, g.catalogue.Apply([]fsm.Entry{{Index: g.applied, Term: 1, Command: command}})[0].Err)
+	testkit.Must(g.t, g.catalogue.Apply([]fsm.Entry{{Index: g.applied, Term: 1, Command: command}})[0].Err)
 }
 
 // add adds a user whose secret is its name.
@@ -110,7 +111,7 @@ func (g *metaGroup) start(dir *testDir) (_ *Checker, stop func()) {
 	go func() { ended <- c.Run(ctx) }()
 	return c, func() {
 		cancel()
-		must(g.t, <-ended)
+		testkit.Must(g.t, <-ended)
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -36,7 +36,7 @@ func TestShardsSplitWhenNodesJoin(t *testing.T) {
 		c, controller := growing(t, func(*testCluster) {})
 		c.settlesWith(6)
 		for i := 4; i <= 7; i++ {
-			must(t, controller.addNode(t.Context(), c.newNode(i).Addr))
+			testkit.Must(t, controller.addNode(t.Context(), c.newNode(i).Addr))
 		}
 		c.settlesWith(14)
 		if c.maxMoves < 2 {
@@ -48,14 +48,14 @@ func TestShardsSplitWhenNodesJoin(t *testing.T) {
 func TestANodeThatReplacesAnotherSplitsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, controller := growing(t, func(c *testCluster) { c.commitTime = time.Second })
-		must(t, controller.admitNode(t.Context(), wire.NodeRequest{Op: wire.NodeReplace, Node: "n2", Addr: c.newNode(4).Addr}))
+		testkit.Must(t, controller.admitNode(t.Context(), wire.NodeRequest{Op: wire.NodeReplace, Node: "n2", Addr: c.newNode(4).Addr}))
 		c.settlesWith(6)
 	})
 }
 
 // A shard of 20 GiB becomes four of 5 GiB: sizes from before a split don't lead to another one.
 func TestLargeShardsSplit(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := growing(t, func(*testCluster) {})
 		large := c.first.Group(2).Range
@@ -73,7 +73,7 @@ func TestLargeShardsSplit(t *testing.T) {
 }
 
 func TestShardsGrowOnceEachNodeHasFour(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, controller := growing(t, func(*testCluster) {})
 		c.set(func() {
@@ -81,7 +81,7 @@ func TestShardsGrowOnceEachNodeHasFour(t *testing.T) {
 		})
 		time.Sleep(5 * surveyEvery)
 		c.settlesWith(12)
-		must(t, controller.addNode(t.Context(), c.newNode(4).Addr))
+		testkit.Must(t, controller.addNode(t.Context(), c.newNode(4).Addr))
 		time.Sleep(5 * surveyEvery)
 		c.settlesWith(16)
 	})
@@ -96,7 +96,7 @@ func TestWhatHoldsAutomaticSplitsBack(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, controller := growing(t, func(c *testCluster) { hold(c.nodes["n3"], true) })
 				for i := 4; i <= 5; i++ {
-					must(t, controller.addNode(t.Context(), c.newNode(i).Addr))
+					testkit.Must(t, controller.addNode(t.Context(), c.newNode(i).Addr))
 				}
 				c.settlesWith(6)
 				if name == "cluster_version" && c.maxMoves != 1 {
@@ -115,7 +115,7 @@ func TestAutoSplitIsTurnedOffJustBeforeANodeJoins(t *testing.T) {
 		c, controller := growing(t, func(*testCluster) {})
 		time.Sleep(surveyEvery / 2)
 		c.set(func() { c.nodes["n3"].autoSplit = coordinator.AutoSplitOff })
-		must(t, controller.addNode(t.Context(), c.newNode(4).Addr))
+		testkit.Must(t, controller.addNode(t.Context(), c.newNode(4).Addr))
 		c.settlesWith(6)
 	})
 }
@@ -150,8 +150,8 @@ func TestASlowMoveDelaysNoOthers(t *testing.T) {
 		controller, stop := c.founded()
 		defer stop()
 		c.newNode(7).slow = true
-		must(t, controller.addNode(t.Context(), "n7:7700"))
-		must(t, controller.addNode(t.Context(), c.newNode(8).Addr))
+		testkit.Must(t, controller.addNode(t.Context(), "n7:7700"))
+		testkit.Must(t, controller.addNode(t.Context(), c.newNode(8).Addr))
 		time.Sleep(time.Minute)
 		m, held := c.catalogue.Map(), 0
 		for i := range m.Groups {

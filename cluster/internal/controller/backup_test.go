@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 )
@@ -38,7 +39,7 @@ func interruptRestore(t *testing.T, version, n int, check func(c *testCluster)) 
 	leader, cfg := &deposed{testCluster: c}, c.config()
 	cfg.Replica = func() Replica { return leader }
 	controller := New(cfg)
-	must(t, controller.AdoptVersion(c.catalogue.Version()))
+	testkit.Must(t, controller.AdoptVersion(c.catalogue.Version()))
 
 	var users []wire.StoredUser
 	for i := range n {

@@ -19,6 +19,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -67,18 +68,18 @@ type testNode struct {
 func startCluster(t *testing.T, n int) *testCluster {
 	t.Helper()
 	store, err := fsm.Open(fsm.Config{Dir: t.TempDir(), Fatal: func(err error) { t.Error(err) }})
-	must(t, err)
-	t.Cleanup(func() { must(t, store.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, store.Close()) })
 	c := &testCluster{
 		t: t, term: math.MaxInt, leaderless: math.MaxUint32, nodes: make(map[sharding.NodeID]*testNode), joining: make(map[string]*testNode),
 		steps: make(map[sharding.Shard]int), rafts: make(map[sharding.Shard][]sharding.NodeID), drops: make(map[sharding.Shard]int),
 		allowed: kv.NewestVersion,
 	}
 	c.catalogue, err = store.Catalogue()
-	must(t, err)
+	testkit.Must(t, err)
 	c.dir, err = datadir.Open(t.TempDir(), "n1")
-	must(t, err)
-	t.Cleanup(func() { must(t, c.dir.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, c.dir.Close()) })
 	var nodes []sharding.Node
 	for i := range n {
 		node := c.newNode(i + 1)
@@ -87,7 +88,7 @@ func startCluster(t *testing.T, n int) *testCluster {
 	}
 	slices.SortFunc(nodes, func(a, b sharding.Node) int { return cmp.Compare(a.ID, b.ID) })
 	c.first, err = sharding.Found(1, nodes, 0, 0)
-	must(t, err)
+	testkit.Must(t, err)
 	for s := range sharding.Shard(len(c.first.Groups) + 1) {
 		c.rafts[s] = slices.Sorted(slices.Values(c.first.Group(s).Replicas))
 	}
@@ -335,11 +336,4 @@ func (c *testCluster) placed() string {
 		}
 	}
 	return ""
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -59,7 +60,7 @@ func TestNoNodeJoinsDuringAnUpgrade(t *testing.T) {
 		go func() { upgraded <- controller.commitUpgrade(t.Context(), 2, epoch) }()
 		synctest.Wait()
 		close(fourth.meeting)
-		must(t, <-added)
+		testkit.Must(t, <-added)
 		if err := <-upgraded; !errors.Is(err, kv.ErrConflict) || c.catalogue.Version() != 1 {
 			t.Errorf("the upgrade that did not ask n4: %v, version %d; want %v and 1", err, c.catalogue.Version(), kv.ErrConflict)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -36,7 +37,7 @@ func TestTheNextLeaderContinues(t *testing.T) {
 		c.newNode(4)
 		const calls = 9 // one more than are needed to inspect all shards and take a step
 		c.set(func() { c.term = calls })
-		must(t, controller.addNode(t.Context(), "n4:7700"))
+		testkit.Must(t, controller.addNode(t.Context(), "n4:7700"))
 		leaders := 0
 		for ; c.placed() != ""; leaders++ {
 			if leaders == 100 {
@@ -61,7 +62,7 @@ func TestNodeLeaves(t *testing.T) {
 		controller, stop := c.founded()
 		defer stop()
 		for _, id := range []sharding.NodeID{"n5", "n4", "n1"} {
-			must(t, controller.decideNodes(t.Context(), fsm.AppendRemoveNode(nil, id, "")))
+			testkit.Must(t, controller.decideNodes(t.Context(), fsm.AppendRemoveNode(nil, id, "")))
 			time.Sleep(time.Minute)
 			if missing := c.placed(); missing != "" {
 				t.Errorf("without %s: %s", id, missing)
@@ -82,7 +83,7 @@ func TestMovesAreCancelled(t *testing.T) {
 		defer stop()
 		fourth := c.newNode(4)
 		fourth.slow = true
-		must(t, controller.addNode(t.Context(), fourth.Addr))
+		testkit.Must(t, controller.addNode(t.Context(), fourth.Addr))
 		moving := func(silent bool, after time.Duration, want bool) {
 			t.Helper()
 			c.set(func() { fourth.silent = silent })
@@ -114,7 +115,7 @@ func TestReplicasMoveOnlyToNodesWithRoom(t *testing.T) {
 		defer stop()
 		fourth := c.newNode(4)
 		fourth.slow, fourth.disk = true, coordinator.DiskStatus{State: coordinator.DiskLow, Size: 10 * shardBytes, Room: shardBytes / 2}
-		must(t, controller.addNode(t.Context(), fourth.Addr))
+		testkit.Must(t, controller.addNode(t.Context(), fourth.Addr))
 		moving := func(state coordinator.DiskState, room int64, want bool) {
 			t.Helper()
 			c.set(func() { fourth.disk.State, fourth.disk.Room = state, room })

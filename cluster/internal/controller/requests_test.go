@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 )
@@ -20,9 +21,9 @@ import (
 func (c *testCluster) buckets(of *Controller, q wire.BucketRequest) wire.BucketAnswer {
 	c.t.Helper()
 	b, err := of.ServeBuckets(c.t.Context(), q.Append(nil))
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	a, err := wire.DecodeBucketAnswer(b)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	return a
 }
 
@@ -47,7 +48,7 @@ func TestBucketIsDeletedFromAllShards(t *testing.T) {
 		defer stop()
 		time.Sleep(time.Minute)
 		c.set(func() { c.leaderless = math.MaxUint32 })
-		must(t, controller.deleteBucket(t.Context(), "files", id))
+		testkit.Must(t, controller.deleteBucket(t.Context(), "files", id))
 		c.buckets(controller, wire.BucketRequest{Op: wire.BucketCreate, Name: "files"}) // another one
 		if err := controller.deleteBucket(t.Context(), "files", id); !errors.Is(err, kv.ErrNoSuchStore) {
 			t.Errorf("deleting it twice: %v, want %v", err, kv.ErrNoSuchStore)
@@ -63,12 +64,12 @@ func TestReports(t *testing.T) {
 		defer stop()
 		bytes := func(s string) []byte {
 			b, err := hex.DecodeString(s)
-			must(t, err)
+			testkit.Must(t, err)
 			return b
 		}
 		addr, zone := bytes("01"+"01"+"026e32"+"0000000000000002"+"03683a31"), bytes("01"+"0000000000000002"+"026575")
-		must(t, controller.ServeNodeAddr(t.Context(), "n2", addr))
-		must(t, controller.ServeNodeZone(t.Context(), "n2", zone))
+		testkit.Must(t, controller.ServeNodeAddr(t.Context(), "n2", addr))
+		testkit.Must(t, controller.ServeNodeZone(t.Context(), "n2", zone))
 		if n2, _ := c.catalogue.Map().Node("n2"); n2.Addr != "h:1" || c.catalogue.Zones()["n2"] != "eu" {
 			t.Errorf("n2 is at %q in zone %q, want h:1 and eu", n2.Addr, c.catalogue.Zones()["n2"])
 		}
@@ -134,7 +135,7 @@ func TestUsersAreRestored(t *testing.T) {
 		}
 		users := []wire.StoredUser{may("ann", kv.RoleRead, "files"), may("bob", kv.RoleWrite, "files"), may("root", kv.RoleAdmin, kv.AllBuckets)}
 		for range 2 { // the second time, all of them exist
-			must(t, controller.restoreUsers(t.Context(), transport.Identity{}, users))
+			testkit.Must(t, controller.restoreUsers(t.Context(), transport.Identity{}, users))
 		}
 		a, err := controller.backUp(t.Context(), true)
 		if err != nil || len(a.Users) != 3 || a.Users[0].Name != "ann" || a.Users[2].Name != "root" {
@@ -159,7 +160,7 @@ func TestBucketsAreLimited(t *testing.T) {
 		create("b", kv.CodeOK)
 		create("c", kv.CodeTooLarge)
 		create("a", kv.CodeExists)
-		must(t, controller.deleteBucket(t.Context(), "a", c.buckets(controller, wire.BucketRequest{Op: wire.BucketOpen, Name: "a"}).ID))
+		testkit.Must(t, controller.deleteBucket(t.Context(), "a", c.buckets(controller, wire.BucketRequest{Op: wire.BucketOpen, Name: "a"}).ID))
 		create("c", kv.CodeOK)
 	})
 }

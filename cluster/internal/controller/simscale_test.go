@@ -14,6 +14,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -62,12 +63,12 @@ func TestSimScale(t *testing.T) {
 		}
 		c.phase("a lost zone is removed", shards, func() {
 			for _, id := range lost {
-				must(t, controller.decideNodes(t.Context(), fsm.AppendRemoveNode(nil, id, "")))
+				testkit.Must(t, controller.decideNodes(t.Context(), fsm.AppendRemoveNode(nil, id, "")))
 			}
 		})
 		c.phase("30 nodes join", shards, func() {
 			for i := sharding.NodeLimit + 1; i <= sharding.NodeLimit+30; i++ {
-				must(t, controller.addNode(t.Context(), c.newNode(i).Addr))
+				testkit.Must(t, controller.addNode(t.Context(), c.newNode(i).Addr))
 				c.reportZone(controller, i, "d")
 			}
 		})
@@ -76,7 +77,7 @@ func TestSimScale(t *testing.T) {
 
 func (c *simNodes) reportZone(controller *Controller, node int, zone string) {
 	request := kv.AppendString(append([]byte{peer.WireVersion}, 0, 0, 0, 0, 0, 0, 0, byte(node)), zone)
-	must(c.t, controller.ServeNodeZone(c.t.Context(), sharding.NodeID(fmt.Sprint("n", node)), request))
+	testkit.Must(c.t, controller.ServeNodeZone(c.t.Context(), sharding.NodeID(fmt.Sprint("n", node)), request))
 }
 
 // phase calls event, waits until the cluster has settled with a number of shards, checks the placement, and logs
@@ -120,6 +121,6 @@ func (c *simNodes) phase(name string, shards int, event func()) {
 // cpuTime returns the real CPU time of the process, which includes that of the simulated nodes.
 func cpuTime(t *testing.T) time.Duration {
 	var u syscall.Rusage
-	must(t, syscall.Getrusage(syscall.RUSAGE_SELF, &u))
+	testkit.Must(t, syscall.Getrusage(syscall.RUSAGE_SELF, &u))
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

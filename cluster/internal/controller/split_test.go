@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -27,7 +28,7 @@ func TestTheNextLeaderFinishesASplit(t *testing.T) {
 		c := startCluster(t, 3)
 		controller, stop := c.founded()
 		c.newNode(4)
-		must(t, controller.addNode(t.Context(), "n4:7700"))
+		testkit.Must(t, controller.addNode(t.Context(), "n4:7700"))
 		splits := []sharding.Shard{2, 7} // the second one splits the child of the first
 		for leaders := 0; len(splits) > 0 || c.placed() != ""; leaders++ {
 			if leaders == 100 {
@@ -58,17 +59,17 @@ func TestAWaitingSplitDelaysNoMoves(t *testing.T) {
 		controller, stop := c.founded()
 		defer stop()
 		_, err := controller.decide(t.Context(), fsm.AppendCreateBucket(nil, "b"))
-		must(t, err)
+		testkit.Must(t, err)
 		c.set(func() { c.unsplit = "waiting for a voter" })
 		child, err := controller.SplitShard(t.Context(), 1)
-		must(t, err)
+		testkit.Must(t, err)
 		if _, err := controller.SplitShard(t.Context(), 2); err == nil || !strings.Contains(err.Error(), "shard 1 is splitting") {
 			t.Errorf("a second split: %v", err)
 		}
 		c.newNode(4)
-		must(t, controller.addNode(t.Context(), "n4:7700"))
+		testkit.Must(t, controller.addNode(t.Context(), "n4:7700"))
 		_, err = controller.decide(t.Context(), fsm.AppendDeleteBucket(nil, "b", 0))
-		must(t, err)
+		testkit.Must(t, err)
 		time.Sleep(time.Hour)
 		m := c.catalogue.Map()
 		if g := m.Splitting(); g == nil || g.Shard != 1 || g.Child != child || g.Holds("n4") {

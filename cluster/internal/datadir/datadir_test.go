@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -16,28 +17,28 @@ func TestDataDirectory(t *testing.T) {
 	path := t.TempDir()
 	open := func() (*Dir, error) { return Open(path, "n1") }
 	d, err := open()
-	must(t, err)
+	testkit.Must(t, err)
 	if _, err := open(); err == nil || !strings.Contains(err.Error(), "in use by another process") {
 		t.Errorf("opened twice: %v", err)
 	}
 	storage := d.Identity().Storage
-	must(t, d.Update(func(id *Identity) error {
+	testkit.Must(t, d.Update(func(id *Identity) error {
 		id.Promise, id.Founded = &twoNodes, true
 		return nil
 	}))
-	must(t, d.Close())
+	testkit.Must(t, d.Close())
 	for _, name := range storeFiles {
-		must(t, os.WriteFile(d.Path(name), nil, 0o600))
+		testkit.Must(t, os.WriteFile(d.Path(name), nil, 0o600))
 	}
 	d, err = open()
-	must(t, err)
+	testkit.Must(t, err)
 	if id := d.Identity(); id.Storage != storage || !reflect.DeepEqual(d.Founded(), &twoNodes) {
 		t.Errorf("read back: %+v", id)
 	}
-	must(t, d.Close())
+	testkit.Must(t, d.Close())
 
 	whole, err := os.ReadFile(filepath.Join(path, identityFile))
-	must(t, err)
+	testkit.Must(t, err)
 	for _, c := range []struct {
 		name  string
 		bytes []byte
@@ -47,12 +48,12 @@ func TestDataDirectory(t *testing.T) {
 		{"a flipped bit", append(bytes.Replace(whole[:len(whole)-1], []byte("n1"), []byte("n2"), 1), '\n'), "checksum"},
 		{"empty", nil, "truncated"},
 	} {
-		must(t, os.WriteFile(filepath.Join(path, identityFile), c.bytes, 0o600))
+		testkit.Must(t, os.WriteFile(filepath.Join(path, identityFile), c.bytes, 0o600))
 		if _, err := open(); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
 		}
 	}
-	must(t, os.Remove(filepath.Join(path, identityFile)))
+	testkit.Must(t, os.Remove(filepath.Join(path, identityFile)))
 	if _, err := open(); err == nil || !strings.Contains(err.Error(), "no identity.json") {
 		t.Errorf("without identity: %v", err)
 	}
@@ -61,21 +62,14 @@ func TestDataDirectory(t *testing.T) {
 func TestDirectoryOfANewerVersion(t *testing.T) {
 	path := t.TempDir()
 	d, err := Open(path, "n1")
-	must(t, err)
-	must(t, d.Update(func(id *Identity) error {
+	testkit.Must(t, err)
+	testkit.Must(t, d.Update(func(id *Identity) error {
 		id.Version = kv.NewestVersion + 1
 		return nil
 	}))
-	must(t, d.Close())
+	testkit.Must(t, d.Close())
 	want := fmt.Sprintf("update this node (it has format version %d, this program reads up to %d)", kv.NewestVersion+1, kv.NewestVersion)
 	if _, err := Open(path, "n1"); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v", err)
-	}
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -26,7 +27,7 @@ func TestFoundingsHaveTheGoldenBytes(t *testing.T) {
 
 func FuzzDecode(f *testing.F) {
 	golden, err := hex.DecodeString(twoNodesBytes)
-	must(f, err)
+	testkit.Must(f, err)
 	f.Add(golden)
 	f.Add([]byte{1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
 	f.Fuzz(func(t *testing.T, b []byte) {

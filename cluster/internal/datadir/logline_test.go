@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -73,7 +74,7 @@ func TestEntriesAreDumpedAsDocumented(t *testing.T) {
 		lines := json.NewEncoder(&out)
 		lines.SetEscapeHTML(false)
 		for _, line := range LogLines(&g.entry, g.values) {
-			must(t, lines.Encode(line))
+			testkit.Must(t, lines.Encode(line))
 		}
 		if got := out.String(); !strings.HasPrefix(got, g.want) || !strings.HasSuffix(g.want, `"error":"`) && got != g.want+"\n" {
 			t.Errorf("%s: got\n%s\nwant\n%s", g.name, got, g.want)
@@ -84,7 +85,7 @@ func TestEntriesAreDumpedAsDocumented(t *testing.T) {
 // TestEveryKindHasAWord checks all kinds that package kv declares, including future ones.
 func TestEveryKindHasAWord(t *testing.T) {
 	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join("..", "..", "..", "kv", "command.go"), nil, 0)
-	must(t, err)
+	testkit.Must(t, err)
 	kinds := make(map[kv.Kind]string)
 	ast.Inspect(file, func(n ast.Node) bool {
 		v, ok := n.(*ast.ValueSpec)
@@ -93,7 +94,7 @@ func TestEveryKindHasAWord(t *testing.T) {
 		}
 		if kind, ok := v.Type.(*ast.Ident); ok && kind.Name == "Kind" {
 			number, err := strconv.ParseUint(v.Values[0].(*ast.BasicLit).Value, 10, 8)
-			must(t, err)
+			testkit.Must(t, err)
 			kinds[kv.Kind(number)] = v.Names[0].Name
 		}
 		return true

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestLineageIncludes(t *testing.T) {
@@ -32,13 +34,13 @@ func TestLineageIncludes(t *testing.T) {
 
 func TestProcessesOutlastRestarts(t *testing.T) {
 	d, err := Open(t.TempDir(), "n1")
-	must(t, err)
-	defer func() { must(t, d.Close()) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, d.Close()) }()
 	first, err := d.StartProcess(0, func(err error) { t.Error(err) })
-	must(t, err)
+	testkit.Must(t, err)
 	other := Process{Number: 3, ID: 30, Record: 300}
 	first.Accept("n2", Lineage{other})
-	must(t, first.Close())
+	testkit.Must(t, first.Close())
 	if first.Save() == nil {
 		t.Error("a process that has ended can overwrite the file")
 	}
@@ -47,7 +49,7 @@ func TestProcessesOutlastRestarts(t *testing.T) {
 	for i := range MaxLineage + 1 {
 		announced := p.Lineage(uint64(i)).Last()
 		p, err = d.StartProcess(uint64(i), func(err error) { t.Error(err) })
-		must(t, err)
+		testkit.Must(t, err)
 		if l := p.Lineage(uint64(i)); !l.Includes(announced) || !l.Includes(first.Lineage(0).Last()) || len(l) > MaxLineage {
 			t.Fatalf("after %+v, the lineage is %+v", announced, l)
 		}
@@ -60,12 +62,12 @@ func TestProcessesOutlastRestarts(t *testing.T) {
 	if _, err := d.StartProcess(99, func(err error) { t.Error(err) }); err == nil || err.Error() != refusal.Error() {
 		t.Errorf("a refused directory starts with %v, want %v", err, refusal)
 	}
-	must(t, d.Update(func(id *Identity) error { id.Storage++; return nil }))
+	testkit.Must(t, d.Update(func(id *Identity) error { id.Storage++; return nil }))
 	if _, err := d.StartProcess(0, func(err error) { t.Error(err) }); err != nil {
 		t.Errorf("a new directory inherits the refusal: %v", err)
 	}
 
-	must(t, os.Truncate(d.Path(processFile), 40))
+	testkit.Must(t, os.Truncate(d.Path(processFile), 40))
 	if _, err := d.StartProcess(0, func(err error) { t.Error(err) }); err == nil || !strings.Contains(err.Error(), "damaged") {
 		t.Errorf("a damaged file: %v", err)
 	}
@@ -76,11 +78,11 @@ func TestABadWriteOfProcessesIsFatal(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				d, err := Open(t.TempDir(), "n1")
-				must(t, err)
-				defer func() { must(t, d.Close()) }()
+				testkit.Must(t, err)
+				defer func() { testkit.Must(t, d.Close()) }()
 				fatal := 0
 				p, err := d.StartProcess(0, func(error) { fatal++ })
-				must(t, err)
+				testkit.Must(t, err)
 				p.write = func(string, any) error {
 					if hangs {
 						<-t.Context().Done()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -36,7 +37,7 @@ func withCopy(t *testing.T, test func(t *testing.T, n1, n2, copied *node)) {
 		all := newNodes(t)
 		n1, n2 := all.open(1, nil), all.open(2, nil)
 		founded(t, 1, n1, n2)
-		must(t, n2.announce(t))
+		testkit.Must(t, n2.announce(t))
 		copied := all.copyOf(n2)
 		copied.cfg.Peers.UseMap(n2.cfg.Peers.Map())
 		test(t, n1, n2, copied)
@@ -52,7 +53,7 @@ func TestASecondProcessIsRefused(t *testing.T) {
 		if copied.AcceptedBy("n1") || copied.AcceptedBy("n2") {
 			t.Error("the refused copy may still take part")
 		}
-		must(t, n2.announce(t))
+		testkit.Must(t, n2.announce(t))
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -67,7 +68,7 @@ func TestASecondProcessIsRefused(t *testing.T) {
 func TestASilentProcessIsReplaced(t *testing.T) {
 	withCopy(t, func(t *testing.T, n1, n2, moved *node) {
 		n1.all.silent.Store(n2)
-		must(t, moved.announce(t))
+		testkit.Must(t, moved.announce(t))
 		if !moved.AcceptedBy("n1") {
 			t.Error("the new process is not accepted")
 		}
@@ -81,7 +82,7 @@ func TestASilentProcessIsReplaced(t *testing.T) {
 func TestAnOutdatedCopyIsRefused(t *testing.T) {
 	withCopy(t, func(t *testing.T, n1, n2, copied *node) {
 		time.AfterFunc(announceEvery/2, func() { n2.record.Store(7) })
-		must(t, n2.announce(t))
+		testkit.Must(t, n2.announce(t))
 		n1.all.silent.Store(n2)
 		wantError(t, copied.announce(t), "it lacks what node n2 wrote in its start 1, up to journal record 7")
 	})
@@ -90,7 +91,7 @@ func TestAnOutdatedCopyIsRefused(t *testing.T) {
 func TestAnOlderNodeAcceptsEveryProcess(t *testing.T) {
 	withCopy(t, func(t *testing.T, n1, _, copied *node) {
 		n1.older = true
-		must(t, copied.announce(t))
+		testkit.Must(t, copied.announce(t))
 		if !copied.AcceptedBy("n1") {
 			t.Error("the process waits for a node that cannot accept it")
 		}
@@ -127,9 +128,9 @@ func TestProgressIsSavedWhateverTheMap(t *testing.T) {
 	withCopy(t, func(t *testing.T, n1, n2, _ *node) {
 		n3 := n1.all.open(3, nil)
 		n3.AcceptedBy("n1")
-		must(t, n3.announce(t))
+		testkit.Must(t, n3.announce(t))
 		n2.record.Store(7)
-		must(t, n2.announce(t))
+		testkit.Must(t, n2.announce(t))
 		ctx, cancel := context.WithTimeout(t.Context(), announceEvery*3/2) // snapshots may be only seconds apart
 		defer cancel()
 		n1.SaveAnnounced(ctx)
@@ -200,14 +201,14 @@ func TestARestartAtTheSameAddressDoesNotWait(t *testing.T) {
 func TestAnUnacceptedProcessGetsNobodyRefused(t *testing.T) {
 	withCopy(t, func(t *testing.T, n1, n2, outdated *node) {
 		n2.record.Store(7)
-		must(t, n2.announce(t))
+		testkit.Must(t, n2.announce(t))
 		restarted := n1.all.copyOf(n2)
 		restarted.cfg.Peers.UseMap(n2.cfg.Peers.Map())
 		n1.all.byAt[at(2)] = outdated
-		must(t, restarted.announce(t))
+		testkit.Must(t, restarted.announce(t))
 		wantError(t, outdated.announce(t), "out of date")
 		n1.all.silent.Store(outdated)
-		must(t, restarted.announce(t))
+		testkit.Must(t, restarted.announce(t))
 		if !restarted.AcceptedBy("n1") {
 			t.Error("the restarted node is not accepted")
 		}

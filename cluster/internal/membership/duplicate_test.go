@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
@@ -35,7 +36,7 @@ func TestDuplicate(t *testing.T) {
 			}
 		})
 	}
-	must(t, n1.RefuseDuplicate(t.Context(), n1.cfg.Peers.Map())) // at its recorded address
+	testkit.Must(t, n1.RefuseDuplicate(t.Context(), n1.cfg.Peers.Map())) // at its recorded address
 }
 
 // TestDuplicateAtTheAdvertisedAddress: a clone has its original's settings, and no other node can refuse it.
@@ -47,7 +48,7 @@ func TestDuplicateAtTheAdvertisedAddress(t *testing.T) {
 		clone := all.copyOf(n1)
 		clone.cfg.Peers.Advertise(at(1))
 		clone.cfg.Peers.UseMap(n1.cfg.Peers.Map())
-		must(t, n1.WatchForDuplicate(t.Context()))
+		testkit.Must(t, n1.WatchForDuplicate(t.Context()))
 		wantError(t, clone.WatchForDuplicate(t.Context()), "node n1 already runs at "+at(1))
 	})
 }
@@ -74,7 +75,7 @@ func TestBusyDuplicate(t *testing.T) {
 		moved := all.copyOf(n1)
 		moved.cfg.Network = late{moved.cfg.Network, time.Now().Add(duplicatePatience / 2)}
 		m := n1.cfg.Peers.Map()
-		must(t, moved.RefuseDuplicate(t.Context(), m))
+		testkit.Must(t, moved.RefuseDuplicate(t.Context(), m))
 		moved.cfg.Peers.UseMap(m)
 		if err := moved.WatchForDuplicate(t.Context()); err == nil {
 			t.Error("the copy goes on")
@@ -112,7 +113,7 @@ func TestDuplicateThatHasReportedItsAddress(t *testing.T) {
 		all := newNodes(t)
 		n2 := all.open(2, nil)
 		m, err := sharding.Found(1, []sharding.Node{n2.self().Node()}, 1, 1) // n2 has no founding record with its address
-		must(t, err)
+		testkit.Must(t, err)
 		moved := all.copyOf(n2)
 		moved.cfg.Peers.UseMap(m)
 		reporting, cancel := context.WithTimeout(t.Context(), time.Millisecond)

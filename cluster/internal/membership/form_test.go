@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -119,7 +120,7 @@ func TestPromiseDuringAProposal(t *testing.T) {
 	n := newNodes(t).open(2, nil)
 	before := n.cfg.Dir.Identity().Promise
 	first := &datadir.Founding{Cluster: 7, Replicas: 3, Nodes: []sharding.Node{{ID: "n1", Storage: 1, Addr: at(1)}, n.self().Node(), {ID: "n3", Storage: 3, Addr: at(3)}}}
-	must(t, n.ServePromise("n1", first.Append(nil)))
+	testkit.Must(t, n.ServePromise("n1", first.Append(nil)))
 	own := &datadir.Founding{Cluster: 8, Replicas: 3, Nodes: first.Nodes[1:]}
 	if missing, err := n.replacePromise(before, own); err != nil || !strings.Contains(missing, "has promised") {
 		t.Errorf("got %q, %v, want a refusal", missing, err)
@@ -137,9 +138,9 @@ func founded(t *testing.T, cluster uint64, members ...*node) {
 		f.Nodes = append(f.Nodes, n.self().Node())
 	}
 	m, err := f.FirstMap()
-	must(t, err)
+	testkit.Must(t, err)
 	for _, n := range members {
-		must(t, n.found(f))
+		testkit.Must(t, n.found(f))
 		n.cfg.Peers.UseMap(m)
 	}
 }
@@ -151,11 +152,11 @@ func TestGreet(t *testing.T) {
 		all := newNodes(t)
 		n1, n2, n3 := all.open(1, nil), all.open(2, nil), all.open(3, nil)
 		founded(t, 1, n1, n2, n3)
-		must(t, n1.Greet(t.Context()))
+		testkit.Must(t, n1.Greet(t.Context()))
 
 		founded(t, 2, n3) // as a cluster of its own
 		began := time.Now()
-		must(t, n1.Greet(t.Context()))
+		testkit.Must(t, n1.Greet(t.Context()))
 		if took := time.Since(began); took < greetFor {
 			t.Errorf("it stopped to search for n3 after %v", took)
 		}
@@ -165,7 +166,7 @@ func TestGreet(t *testing.T) {
 		all.byAt = map[string]*node{at(1): n1}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if must(t, n1.Greet(ctx)); !errors.Is(ctx.Err(), context.DeadlineExceeded) || !strings.Contains(n1.log.String(), "too few nodes of the cluster found") {
+		if testkit.Must(t, n1.Greet(ctx)); !errors.Is(ctx.Err(), context.DeadlineExceeded) || !strings.Contains(n1.log.String(), "too few nodes of the cluster found") {
 			t.Errorf("alone: it stopped to search, or said nothing:\n%s", n1.log.String())
 		}
 	})

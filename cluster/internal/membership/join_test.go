@@ -16,6 +16,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -60,10 +61,10 @@ func TestJoin(t *testing.T) {
 	t.Run("the map has it", func(t *testing.T) {
 		n := all.open(4, nil)
 		m, err := n1.cfg.Peers.Map().WithNode(n.self().Node())
-		must(t, err)
+		testkit.Must(t, err)
 		n1.cfg.Peers.UseMap(m)
 		n2.cfg.Peers.UseMap(m)
-		must(t, n.Form(t.Context()))
+		testkit.Must(t, n.Form(t.Context()))
 		if f := n.cfg.Dir.Founded(); f == nil || f.Cluster != 1 || n.cfg.Peers.Map().Epoch != m.Epoch {
 			t.Errorf("it is a member of %v", f)
 		}
@@ -98,11 +99,11 @@ func TestLeave(t *testing.T) {
 			t.Fatalf("it asked for %v, want %v", n4.asked, want)
 		}
 		m, err := n1.cfg.Peers.Map().WithLeaving("n4", "")
-		must(t, err)
+		testkit.Must(t, err)
 		n1.cfg.Peers.UseMap(m)
 		time.Sleep(time.Minute)
 		m, err = m.WithoutNode("n4")
-		must(t, err)
+		testkit.Must(t, err)
 		n1.cfg.Peers.UseMap(m)
 		time.Sleep(time.Minute)
 		select {
@@ -111,7 +112,7 @@ func TestLeave(t *testing.T) {
 		default:
 		}
 		n4.held.Store(0)
-		must(t, <-left)
+		testkit.Must(t, <-left)
 	})
 }
 
@@ -145,7 +146,7 @@ func TestReports(t *testing.T) {
 		all.byAt[at(3)] = n2
 		ctx, stop := context.WithCancel(t.Context())
 		var ran sync.WaitGroup
-		must(t, n2.announce(t))
+		testkit.Must(t, n2.announce(t))
 		ran.Go(func() { n2.Run(ctx) })
 		time.Sleep(time.Minute)
 		if got := n1.takeReports(); len(got) < 100 || slices.ContainsFunc(got, func(r string) bool { return r != got[0] }) {

@@ -21,18 +21,12 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
 )
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // nodes holds the nodes of a test by their addresses, and simulates the network between them.
 type nodes struct {
@@ -78,9 +72,9 @@ func (all *nodes) open(i int, change func(*Config)) *node {
 func (all *nodes) copyOf(n *node) *node {
 	all.t.Helper()
 	path, other := all.t.TempDir(), &node{all: all, id: n.id}
-	must(all.t, os.CopyFS(path, os.DirFS(n.cfg.Dir.Path(""))))
+	testkit.Must(all.t, os.CopyFS(path, os.DirFS(n.cfg.Dir.Path(""))))
 	for _, store := range []string{"journal", datadir.VotesFile, datadir.StoreDir} { // a member does not start without them
-		must(all.t, os.WriteFile(filepath.Join(path, store), nil, 0o600))
+		testkit.Must(all.t, os.WriteFile(filepath.Join(path, store), nil, 0o600))
 	}
 	other.record.Store(n.record.Load())
 	all.start(other, path, at(9), nil)
@@ -91,12 +85,12 @@ func (all *nodes) copyOf(n *node) *node {
 func (all *nodes) start(n *node, path, addr string, change func(*Config)) {
 	all.t.Helper()
 	dir, err := datadir.Open(path, n.id)
-	must(all.t, err)
-	all.t.Cleanup(func() { must(all.t, dir.Close()) })
+	testkit.Must(all.t, err)
+	all.t.Cleanup(func() { testkit.Must(all.t, dir.Close()) })
 	processes, err := dir.StartProcess(n.record.Load(), func(err error) { all.t.Error(err) })
-	must(all.t, err)
+	testkit.Must(all.t, err)
 	router, err := coordinator.New(coordinator.Config{Self: n.id})
-	must(all.t, err)
+	testkit.Must(all.t, err)
 	peers := peer.New(peer.Config{
 		Self: peer.Self{Name: n.id, Storage: dir.Identity().Storage},
 		Call: func(ctx context.Context, id sharding.NodeID, method byte, request []byte) ([]byte, error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/raftnet"
@@ -260,7 +260,7 @@ func (g *simGroup) disturb() {
 // A read sees everything acknowledged before it began, whatever is paused, late or lost, and
 // whichever leader is elected meanwhile.
 func TestSimReads(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	reads, writes, terms := 0, 0, uint64(0)
 	sim.Run(t, 150, nil, func(t *testing.T, s *sim.Seed) {
 		synctest.Test(t, func(t *testing.T) {

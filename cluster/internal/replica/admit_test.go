@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -14,16 +15,16 @@ import (
 // replicaWith returns a replica without Raft whose shard has applied commands.
 func replicaWith(t *testing.T, commands ...[]byte) *Replica {
 	store, err := fsm.Open(fsm.Config{Dir: t.TempDir()})
-	must(t, err)
-	t.Cleanup(func() { must(t, store.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, store.Close()) })
 	data, err := store.Data(1)
-	must(t, err)
+	testkit.Must(t, err)
 	entries := []fsm.Entry{{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots-1)}}
 	for i, command := range commands {
 		entries = append(entries, fsm.Entry{Index: uint64(2 + i), Term: 1, Command: command})
 	}
 	for _, result := range data.Apply(entries) {
-		must(t, result.Err)
+		testkit.Must(t, result.Err)
 	}
 	return &Replica{cfg: &Config{Supports: func(int) error { return nil }, maxSessionBytes: 1000}, shard: 1, data: data}
 }
@@ -35,7 +36,7 @@ func TestProposalsShareTheLimitOfTouchedBytes(t *testing.T) {
 	for range kv.MaxTouchedBytes / kv.MaxValueBytes {
 		var err error
 		dismiss, err = q.admit(t.Context(), increment)
-		must(t, err)
+		testkit.Must(t, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
@@ -43,10 +44,10 @@ func TestProposalsShareTheLimitOfTouchedBytes(t *testing.T) {
 		t.Errorf("beyond the limit: got %v, want %v", err, kv.ErrUnavailable)
 	}
 	_, err := q.admit(t.Context(), [][]byte{kv.AppendDelete(nil, kv.Origin{}, 1, []string{"k"})}) // reads nothing, so it does not wait
-	must(t, err)
+	testkit.Must(t, err)
 	dismiss()
 	_, err = q.admit(t.Context(), increment)
-	must(t, err)
+	testkit.Must(t, err)
 }
 
 func TestLargeSessionsDoNotShareEntries(t *testing.T) {

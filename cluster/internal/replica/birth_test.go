@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -79,7 +80,7 @@ func TestChildrenSurviveWithoutAFlush(t *testing.T) {
 func TestTheLastChildIsRestored(t *testing.T) {
 	inSim(t, func(t *testing.T, c *simCluster) {
 		_, _, err := c.leader(parentShard).Split(t.Context(), sharding.ShardLimit, firstMoved)
-		must(t, err)
+		testkit.Must(t, err)
 		c.leader(sharding.ShardLimit)
 		synctest.Wait()
 		c.crash(c.all()...)
@@ -90,8 +91,8 @@ func TestTheLastChildIsRestored(t *testing.T) {
 // A child's state survives whatever removes its parent's log.
 func TestAChildSurvivesItsParentsLog(t *testing.T) {
 	for name, remove := range map[string]func(c *simCluster, n *simNode){
-		"dropped":   func(c *simCluster, n *simNode) { must(c.t, n.set.drop(parentShard)) },
-		"truncated": func(c *simCluster, n *simNode) { must(c.t, n.set.Get(parentShard).Snapshot(c.t.Context(), 0)) },
+		"dropped":   func(c *simCluster, n *simNode) { testkit.Must(c.t, n.set.drop(parentShard)) },
+		"truncated": func(c *simCluster, n *simNode) { testkit.Must(c.t, n.set.Get(parentShard).Snapshot(c.t.Context(), 0)) },
 		"replaced by a snapshot": func(c *simCluster, n *simNode) {
 			c.connect(n, false)
 			time.Sleep(5 * time.Second)
@@ -145,9 +146,9 @@ func TestAChildIsOpenedWhileItsParentSplits(t *testing.T) {
 		go func() { opened <- late.set.OpenPlaced(&m) }()
 		synctest.Wait()
 		close(decided)
-		must(t, <-opened)
+		testkit.Must(t, <-opened)
 		status, err := datadir.ReadVotingStatus(late.set.cfg.Votes.Shard(uint32(childShard)))
-		must(t, err)
+		testkit.Must(t, err)
 		if at := late.set.Get(childShard).machine.Position().Index; status != datadir.VotingFull || at == 0 {
 			t.Errorf("the child has status %d and is at entry %d, want a voter with its parent's state", status, at)
 		}

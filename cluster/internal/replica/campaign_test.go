@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // A replica that did not campaign by itself would not lead before an election time-out has passed.
@@ -15,10 +16,10 @@ func TestAReplicaAloneLeadsAtOnce(t *testing.T) {
 	var took time.Duration
 	for range 50 { // a busy machine may be late
 		began := time.Now()
-		must(t, r.Open())
+		testkit.Must(t, r.Open())
 		awaitLeads(t, r)
 		took = time.Since(began)
-		must(t, r.Close())
+		testkit.Must(t, r.Close())
 		if took < peer.ElectionTimeout {
 			return
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/readindex"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/raftnet"
 )
@@ -30,7 +31,7 @@ func inChangingGroup(t *testing.T, test func(t *testing.T, g *changingGroup)) {
 		first, others := c.others()
 		others = slices.DeleteFunc(others, func(n *simNode) bool { return n == g.added })
 		g.first, g.stale, g.removed = first, others[0], others[1]
-		must(t, g.added.set.open(c.m.Load().Group(parentShard)))
+		testkit.Must(t, g.added.set.open(c.m.Load().Group(parentShard)))
 		test(t, g)
 	})
 }
@@ -41,7 +42,7 @@ func (n *simNode) replica() *Replica { return n.set.Get(parentShard) }
 func (g *changingGroup) commit(op raft.ConfigurationChangeCommand, n *simNode) {
 	g.t.Helper()
 	leader := g.leader(parentShard)
-	must(g.t, leader.change(g.t.Context(), leader.raft.Load(), Change{op, n.Self().Server}))
+	testkit.Must(g.t, leader.change(g.t.Context(), leader.raft.Load(), Change{op, n.Self().Server}))
 	if op == raft.AddNonvoter {
 		g.caughtUp(n.set, parentShard)
 	}
@@ -152,23 +153,23 @@ func TestMetaReplicaOpensWithoutAMap(t *testing.T) {
 	t.Parallel()
 	founding := &datadir.Founding{Cluster: 1, Nodes: []sharding.Node{{ID: "n2", Storage: 2, Addr: "h:2"}}, Shards: 1, Replicas: 1}
 	first, err := founding.FirstMap()
-	must(t, err)
+	testkit.Must(t, err)
 	s := newSet(t)
 	s.cfg.Peers.(*fakePeers).m.Store(nil)
 	s.firstMap = founding.FirstMap
 	opens := func(when string, want bool) {
 		t.Helper()
-		must(t, s.OpenMeta(first))
+		testkit.Must(t, s.OpenMeta(first))
 		if r := s.Get(sharding.Meta); (r != nil && r.raft.Load() != nil) != want {
 			t.Errorf("%s: want the replica open: %t", when, want)
 		}
-		must(t, s.remove(sharding.Meta))
+		testkit.Must(t, s.remove(sharding.Meta))
 	}
 	opens("without a replica", false)
 	votes := s.cfg.Votes.Shard(uint32(sharding.Meta))
-	must(t, s.cfg.Logs.Shard(uint32(sharding.Meta)).StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogNoop}))
-	must(t, errors.Join(votes.SetUint64(datadir.CurrentTerm, 1), datadir.VotingFull.Record(votes)))
+	testkit.Must(t, s.cfg.Logs.Shard(uint32(sharding.Meta)).StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogNoop}))
+	testkit.Must(t, errors.Join(votes.SetUint64(datadir.CurrentTerm, 1), datadir.VotingFull.Record(votes)))
 	opens("with a replica that votes", true)
-	must(t, s.drop(sharding.Meta))
+	testkit.Must(t, s.drop(sharding.Meta))
 	opens("after a drop", false)
 }

@@ -3,6 +3,8 @@ package replica
 import (
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestRepeatedHandOversDoNotBlockWrites(t *testing.T) {
@@ -13,7 +15,7 @@ func TestRepeatedHandOversDoNotBlockWrites(t *testing.T) {
 		successor := absent.set.Get(parentShard).self
 		c.connect(absent, false)
 		for attempt := range 4 {
-			must(t, r.announce(t.Context(), r.raft.Load()))
+			testkit.Must(t, r.announce(t.Context(), r.raft.Load()))
 			failed := make(chan error, 1)
 			go func() { failed <- r.HandOver(t.Context(), successor) }()
 			time.Sleep(100 * time.Millisecond)

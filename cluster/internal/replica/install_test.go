@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport"
 	"github.com/manykv/manykv/transport/raftnet"
 )
@@ -54,14 +55,14 @@ func underLeader(t *testing.T) *led {
 		Stage: func(uint32, uint64, uint64, io.Reader) (*raftnet.Staged, error) { return nil, errors.New("unwanted") },
 	}).Group(uint32(r.shard))
 	r.servers.Servers = append(r.servers.Servers, raft.Server{ID: raft.ServerID(l.self), Address: l.self})
-	must(t, r.Open())
-	t.Cleanup(func() { must(t, r.Close()) })
+	testkit.Must(t, r.Open())
+	t.Cleanup(func() { testkit.Must(t, r.Close()) })
 
 	store, err := fsm.Open(fsm.Config{Dir: t.TempDir(), Fatal: func(err error) { t.Error(err) }})
-	must(t, err)
-	t.Cleanup(func() { must(t, store.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, store.Close()) })
 	l.source, err = store.Data(r.shard)
-	must(t, err)
+	testkit.Must(t, err)
 	return l
 }
 
@@ -70,11 +71,11 @@ func (l *led) open(self raft.ServerAddress, cfg raftnet.Config) *raftnet.Net {
 	node, _ := raftnet.Node(self)
 	cfg.Self, cfg.Sender, cfg.DialBulk = self, end{l, node}, end{l, node}.DialBulk
 	n, err := raftnet.Open(cfg)
-	must(l.t, err)
+	testkit.Must(l.t, err)
 	l.mu.Lock()
 	l.nets[node] = n
 	l.mu.Unlock()
-	l.t.Cleanup(func() { must(l.t, n.Close()); l.busy.Wait() })
+	l.t.Cleanup(func() { testkit.Must(l.t, n.Close()); l.busy.Wait() })
 	return n
 }
 
@@ -135,7 +136,7 @@ func (l *led) inTime(call func() error) {
 	for tries := 1; err != nil && tries < 10; tries++ {
 		err = call()
 	}
-	must(l.t, err)
+	testkit.Must(l.t, err)
 }
 
 // append sends entries of a term that follow an entry, as the leader of that term.
@@ -166,7 +167,7 @@ func (l *led) install(at entryID) error {
 	l.t.Helper()
 	l.source.Apply([]fsm.Entry{{Index: at.index, Term: at.term}})
 	state, err := l.source.Stream()
-	must(l.t, err)
+	testkit.Must(l.t, err)
 	defer state.Close()
 	var resp raft.InstallSnapshotResponse
 	err = l.boss.InstallSnapshot("", raft.ServerAddress(l.r.self), l.snapshotAt(at), &resp, state)
@@ -201,7 +202,7 @@ func TestSnapshotThatTheLogContradicts(t *testing.T) {
 			at := entryID{10, now}
 			eventually(t, func() string {
 				if why := l.r.restartReason(t.Context()); why != "" { // as the control goroutine does
-					must(t, errors.Join(l.r.Close(), l.r.Open()))
+					testkit.Must(t, errors.Join(l.r.Close(), l.r.Open()))
 				}
 				if err := l.install(at); err != nil {
 					return err.Error()
@@ -237,7 +238,7 @@ func TestSnapshotThatReachesALeader(t *testing.T) {
 	}
 	l.source.Apply([]fsm.Entry{{Index: at.index, Term: at.term}})
 	state, err := l.source.Stream()
-	must(t, err)
+	testkit.Must(t, err)
 	defer state.Close()
 	rest := make(chan struct{})
 	sent := make(chan error, 1)
@@ -254,7 +255,7 @@ func TestSnapshotThatReachesALeader(t *testing.T) {
 		t.Fatalf("the entries that the snapshot covers: %+v", resp)
 	}
 	var resp raft.TimeoutNowResponse
-	must(t, l.boss.TimeoutNow("", raft.ServerAddress(l.r.self), &raft.TimeoutNowRequest{RPCHeader: l.header()}, &resp))
+	testkit.Must(t, l.boss.TimeoutNow("", raft.ServerAddress(l.r.self), &raft.TimeoutNowRequest{RPCHeader: l.header()}, &resp))
 	eventually(t, func() string {
 		if l.r.Leader() != datadir.NodeOf(l.r.self) || !l.r.Leads() {
 			return "the replica does not lead"

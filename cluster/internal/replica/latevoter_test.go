@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -27,7 +28,7 @@ func withMeta(t *testing.T, test func(c *simCluster, meta *simMeta)) {
 // reserve begins to split the parent in halves.
 func (meta *simMeta) reserve() {
 	meta.c.t.Helper()
-	must(meta.c.t, meta.decide(fsm.AppendReserve(nil, meta.c.m.Load().Epoch, parentShard, firstMoved)).Err)
+	testkit.Must(meta.c.t, meta.decide(fsm.AppendReserve(nil, meta.c.m.Load().Epoch, parentShard, firstMoved)).Err)
 }
 
 // fallBehindAtSplit disconnects a node when the leader has checked the voters for a split. Before the split follows, the
@@ -160,7 +161,7 @@ func TestALateVoterLosesTheParent(t *testing.T) {
 		c.underWrites(func() {
 			for _, s := range []sharding.Shard{parentShard, childShard} {
 				m := c.m.Load()
-				must(t, meta.decide(fsm.AppendReserve(nil, m.Epoch, s, m.Group(s).Range.Middle())).Err)
+				testkit.Must(t, meta.decide(fsm.AppendReserve(nil, m.Epoch, s, m.Group(s).Range.Middle())).Err)
 				settle(late)
 				meta.move(s, late)
 				settle(late)
@@ -198,8 +199,8 @@ func TestADroppedChildReturnsAsANewcomer(t *testing.T) {
 		c.split()
 		c.caughtUp(back.set, childShard)
 		c.connect(back, false)
-		must(t, back.set.drop(childShard))
-		must(t, back.set.OpenPlaced(c.m.Load()))
+		testkit.Must(t, back.set.drop(childShard))
+		testkit.Must(t, back.set.OpenPlaced(c.m.Load()))
 		if !back.set.Get(childShard).Newcomer() {
 			t.Error("it votes without the entries that it has acknowledged")
 		}
@@ -214,7 +215,7 @@ func TestAReplacementIsANewcomerInAChild(t *testing.T) {
 		meta.reserve()
 		c.without(nil, func() bool { return meta.step() == nil })
 		c.halt(lost)
-		must(c.t, meta.decide(fsm.AppendReplaceNode(nil, lost.self.ID, 9, lost.self.Addr)).Err)
+		testkit.Must(c.t, meta.decide(fsm.AppendReplaceNode(nil, lost.self.ID, 9, lost.self.Addr)).Err)
 		self, _ := c.m.Load().Node(lost.self.ID)
 		if !c.start(self).set.Get(childShard).Newcomer() {
 			c.t.Error("the new node votes without a log")

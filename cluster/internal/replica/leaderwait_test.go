@@ -1,14 +1,18 @@
 package replica
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
+)
 
 // A leader that transfers its leadership accepts no requests, but a shard that stays without a
 // leader does not delay requests for long.
 func TestRequestsWaitForALeaderThatHandsOver(t *testing.T) {
 	t.Parallel()
 	_, r := alone(t)
-	must(t, r.Open())
-	defer func() { must(t, r.Close()) }()
+	testkit.Must(t, r.Open())
+	defer func() { testkit.Must(t, r.Close()) }()
 	awaitLeads(t, r)
 	r.handovers.Add(1)
 	if r.leaderKnown() {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -80,7 +81,7 @@ func TestCommandsShareEntries(t *testing.T) {
 			if e.commands > 1 {
 				var err error
 				commands, err = kv.DecodeBundle(e.data)
-				must(t, err)
+				testkit.Must(t, err)
 			}
 			if len(e.data) > kv.MaxCommandBytes || len(commands) != e.commands {
 				t.Errorf("%s: an entry of %d bytes and %d commands, want at most %d bytes and %d commands", c.name, len(e.data), len(commands), kv.MaxCommandBytes, e.commands)
@@ -148,7 +149,7 @@ func TestWaitingWritesShareAnEntry(t *testing.T) {
 		before := r.raft.Load().LastIndex()
 		increment := func(client uint64) func(context.Context) []wire.Result {
 			wait, err := r.Propose(t.Context(), [][]byte{kv.AppendIncrement(nil, kv.Origin{Client: client, Seq: 1}, 1, fmt.Sprint(client), int64(client))})
-			must(t, err)
+			testkit.Must(t, err)
 			synctest.Wait()
 			return wait
 		}
@@ -170,7 +171,7 @@ func TestWaitingWritesShareAnEntry(t *testing.T) {
 		if entries := r.raft.Load().LastIndex() - before; entries != 2 {
 			t.Errorf("%d entries, want one for the first write and one for the others", entries)
 		}
-		must(t, r.data.Get(1, []string{"11"}, func(_ int, p fsm.Pair) error {
+		testkit.Must(t, r.data.Get(1, []string{"11"}, func(_ int, p fsm.Pair) error {
 			if p.Found() {
 				t.Error("the write that was given up was applied")
 			}

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // serversFrom parses servers like "a b (c)": those in parentheses have no vote.
@@ -86,18 +88,18 @@ func TestStepsOfAReconfiguration(t *testing.T) {
 func TestAChangeUnprovesTheConfiguration(t *testing.T) {
 	t.Parallel()
 	_, r := alone(t)
-	must(t, r.Open())
+	testkit.Must(t, r.Open())
 	group := r.raft.Load()
 	awaitLeads(t, r)
 	r.changing.Lock()
-	must(t, r.confirmServers(t.Context(), group, r.configuration()))
+	testkit.Must(t, r.confirmServers(t.Context(), group, r.configuration()))
 	if r.committedServers == nil {
 		t.Error("nothing is proven")
 	}
-	must(t, r.change(t.Context(), group, Change{raft.RemoveServer, "nobody"}))
+	testkit.Must(t, r.change(t.Context(), group, Change{raft.RemoveServer, "nobody"}))
 	if r.committedServers != nil {
 		t.Errorf("committedServers after a change: %v", r.committedServers.servers)
 	}
 	r.changing.Unlock()
-	must(t, r.Close())
+	testkit.Must(t, r.Close())
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -23,30 +24,30 @@ func TestLogAndVotesBelongTogether(t *testing.T) {
 	g := sharding.Group{Shard: 77, Generation: 1, Replicas: []sharding.NodeID{"n1"}}
 	fresh := func() *Replica {
 		data, err := s.cfg.Store.Data(g.Shard)
-		must(t, err)
+		testkit.Must(t, err)
 		return s.lone(&g, data)
 	}
 	r := fresh()
-	must(t, r.votes.SetUint64(datadir.CurrentTerm, 3))
-	must(t, r.Open())
+	testkit.Must(t, r.votes.SetUint64(datadir.CurrentTerm, 3))
+	testkit.Must(t, r.Open())
 	if bad := r.quarantine.Load(); bad == nil || !strings.Contains((*bad).Error(), "the log is lost") {
 		t.Errorf("votes without a log: %v", bad)
 	}
 	g.Shard = 78
 	r = fresh()
-	must(t, errors.Join(r.prepareVotingStatus(), r.prepareLog()))
+	testkit.Must(t, errors.Join(r.prepareVotingStatus(), r.prepareLog()))
 	r = fresh()
-	must(t, r.logs.DeleteRange(1, 1)) // as if only the term had been written
+	testkit.Must(t, r.logs.DeleteRange(1, 1)) // as if only the term had been written
 	if err := errors.Join(r.prepareVotingStatus(), r.prepareLog()); !errors.Is(err, datadir.ErrQuarantined) {
 		t.Errorf("a log that lost its only entry: %v", err)
 	}
 	g.Shard = 79
 	r = fresh()
 	r.servers.Servers = r.servers.Servers[:1]
-	must(t, r.logs.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(r.servers)}))
-	must(t, r.Open()) // as if only the log had been written
+	testkit.Must(t, r.logs.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(r.servers)}))
+	testkit.Must(t, r.Open()) // as if only the log had been written
 	awaitLeads(t, r)
-	must(t, r.Close())
+	testkit.Must(t, r.Close())
 }
 
 // brokenMachine applies nothing, like a machine whose disk failed.
@@ -82,7 +83,7 @@ func TestLeaderWithABrokenMachine(t *testing.T) {
 	m := brokenMachine{make(chan struct{})}
 	g := sharding.Group{Shard: 80, Generation: 1, Replicas: []sharding.NodeID{"n1"}}
 	r := s.lone(&g, m)
-	must(t, r.Open())
+	testkit.Must(t, r.Open())
 	<-m.asked
 	start := time.Now()
 	const times = 5
@@ -92,7 +93,7 @@ func TestLeaderWithABrokenMachine(t *testing.T) {
 	if took := time.Since(start); took < (times-1)*announceRetry {
 		t.Errorf("%d announcements in %v, want %v between two", times, took, announceRetry)
 	}
-	must(t, r.Close())
+	testkit.Must(t, r.Close())
 }
 
 // A replica whose log, state or snapshot has lost data takes no part in its group.
@@ -105,21 +106,21 @@ func TestReplicasThatLostSomethingAreQuarantined(t *testing.T) {
 		want  string
 	}{
 		{"the state is behind the snapshot", func() {
-			must(t, r.votes.Set(datadir.KeySnapshot, (&datadir.SnapshotNote{Index: 5, Term: 1, State: 5}).Append(nil)))
+			testkit.Must(t, r.votes.Set(datadir.KeySnapshot, (&datadir.SnapshotNote{Index: 5, Term: 1, State: 5}).Append(nil)))
 		}, "the store lost its state"},
 		{"the log ends before the snapshot that was taken from it", func() {
 			r.data.Apply([]fsm.Entry{{Index: 5, Term: 1}})
 		}, "the snapshot taken from it at 5"},
 		{"a gap between snapshot and log", func() {
-			must(t, r.votes.Set(datadir.KeySnapshot, nil))
-			must(t, r.logs.StoreLog(&raft.Log{Index: 7, Term: 1, Type: raft.LogNoop}))
+			testkit.Must(t, r.votes.Set(datadir.KeySnapshot, nil))
+			testkit.Must(t, r.logs.StoreLog(&raft.Log{Index: 7, Term: 1, Type: raft.LogNoop}))
 		}, "the log begins at entry 7"},
 		{"the log ends before what was applied", func() {
-			must(t, r.logs.DeleteRange(7, 7))
+			testkit.Must(t, r.logs.DeleteRange(7, 7))
 		}, "the log ends at entry 0"},
 	} {
 		c.spoil()
-		must(t, r.Open())
+		testkit.Must(t, r.Open())
 		s := r.Status()
 		if s.Role != "quarantined" || !strings.Contains(s.Reason, c.want) || r.raft.Load() != nil {
 			t.Errorf("%s: role %s, reason %q, want quarantined and %q", c.name, s.Role, s.Reason, c.want)
@@ -139,13 +140,13 @@ func TestShardTime(t *testing.T) {
 		t.Errorf("a stamp of %d without a clock, want the machine's 5000", got)
 	}
 	_, r = alone(t)
-	must(t, r.Open())
+	testkit.Must(t, r.Open())
 	awaitLeads(t, r)
 	r.clock.Store(&shardClock{term: r.State().Term, base: 5000, at: time.Now().Add(-3 * time.Second)})
 	if got := datadir.ReadStamp(r.stamp()); got < 8000 || got > 8000+uint64(time.Hour.Milliseconds()) {
 		t.Errorf("a stamp of %d three seconds after 5000, want 8000 or a little more", got)
 	}
-	must(t, r.Close())
+	testkit.Must(t, r.Close())
 	if got := datadir.ReadStamp([]byte("short")); got != 0 {
 		t.Errorf("a stamp of %d from garbage, want 0", got)
 	}
@@ -158,13 +159,13 @@ func TestClockOfAnEarlierTermIsNotUsed(t *testing.T) {
 	t.Parallel()
 	s := newSet(t)
 	data, err := s.cfg.Store.Data(81)
-	must(t, err)
+	testkit.Must(t, err)
 	r := s.lone(&sharding.Group{Shard: 81, Generation: 1, Replicas: []sharding.NodeID{"n1"}}, data)
-	must(t, r.Open())
+	testkit.Must(t, r.Open())
 	awaitLeads(t, r)
 	r.clock.Store(&shardClock{term: r.raft.Load().CurrentTerm() - 1, at: time.Now().Add(-24 * time.Hour)})
 	if got := datadir.ReadStamp(r.stamp()); got > uint64(time.Hour.Milliseconds()) {
 		t.Errorf("a stamp of %d ms in a shard that has just begun", got)
 	}
-	must(t, r.Close())
+	testkit.Must(t, r.Close())
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
@@ -68,19 +69,19 @@ func newSet(t *testing.T) *Set {
 	dir := t.TempDir()
 	fatal := func(err error) { t.Error(err) }
 	logs, err := raftlog.Open(raftlog.Config{Dir: dir, Fatal: fatal})
-	must(t, err)
-	t.Cleanup(func() { must(t, logs.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, logs.Close()) })
 	votes, err := raftlog.OpenVotes(raftlog.VotesConfig{Path: filepath.Join(dir, datadir.VotesFile), Fatal: fatal})
-	must(t, err)
-	t.Cleanup(func() { must(t, votes.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, votes.Close()) })
 	store, err := fsm.Open(fsm.Config{Dir: filepath.Join(dir, datadir.StoreDir), Fatal: fatal})
-	must(t, err)
-	t.Cleanup(func() { must(t, store.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, store.Close()) })
 	catalogue, err := store.Catalogue()
-	must(t, err)
+	testkit.Must(t, err)
 	first := &datadir.Founding{Cluster: 1, Nodes: []sharding.Node{self}, Shards: 1, Replicas: 1}
 	m, err := first.FirstMap()
-	must(t, err)
+	testkit.Must(t, err)
 	peers := new(fakePeers)
 	peers.m.Store(m)
 	confirmer := readindex.New(datadir.ServerOf(self), nil)
@@ -93,8 +94,8 @@ func newSet(t *testing.T) *Set {
 		FormatVersion: func() int { return kv.NewestVersion },
 		Fatal:         fatal, Logger: slog.New(slog.DiscardHandler),
 	})
-	must(t, err)
-	t.Cleanup(func() { must(t, s.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, s.Close()) })
 	return s
 }
 
@@ -111,7 +112,7 @@ func alone(t *testing.T) (*Set, *Replica) {
 	s := newSet(t)
 	const shard = 77
 	data, err := s.cfg.Store.Data(shard)
-	must(t, err)
+	testkit.Must(t, err)
 	r := s.lone(&sharding.Group{Shard: shard, Generation: 2, Replicas: []sharding.NodeID{self.ID}}, data)
 	r.data = data
 	return s, r
@@ -141,11 +142,4 @@ func awaitLeads(t *testing.T, r *Replica) {
 		}
 		return ""
 	})
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -37,7 +38,7 @@ func TestIdleTimeSurvivesAFailover(t *testing.T) {
 		before := g.first.replica().Now()
 		time.Sleep(idle)
 		leader := g.first.replica().raft.Load()
-		must(t, leader.RemoveServer(g.added.Self().Server, 0, 0).Error()) // an entry that changes nothing
+		testkit.Must(t, leader.RemoveServer(g.added.Self().Server, 0, 0).Error()) // an entry that changes nothing
 		time.Sleep(time.Second)
 		g.connect(g.first, false)
 		if passed := time.Duration(g.leader(parentShard).Now()-before) * time.Millisecond; passed < idle {

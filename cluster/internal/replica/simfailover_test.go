@@ -12,7 +12,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -28,7 +28,7 @@ const (
 // a move that a follower has missed, and after the faults of TestSimSplits. It checks that a majority of the voters
 // always elects a leader, and that no shard's time runs faster than real time since any acknowledged write.
 func TestSimFailovers(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	simulate(t, 1, func(x *splitSim) {
 		x.calm.Store(true)
 		x.c.latency.Store(int64(simLatency))
@@ -237,7 +237,7 @@ func (l *locks) take(r *Replica) {
 	ctx, cancel := context.WithTimeout(l.c.t.Context(), time.Second)
 	defer cancel()
 	wait, err := r.Propose(ctx, [][]byte{kv.AppendSetFor(nil, kv.Origin{}, 1, lockTTL, []kv.Pair{{Key: k.key, Value: []byte("held")}})})
-	must(l.c.t, err)
+	testkit.Must(l.c.t, err)
 	if results := wait(ctx); len(results) == 0 || results[0].Outcome != kv.OutcomeApplied {
 		return
 	}

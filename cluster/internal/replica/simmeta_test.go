@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -30,13 +31,13 @@ type simMeta struct {
 func newSimMeta(c *simCluster, note func(format string, args ...any)) (meta *simMeta, done func()) {
 	c.t.Helper()
 	store, err := fsm.Open(fsm.Config{Dir: c.newDir()})
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	meta = &simMeta{c: c, note: note}
 	meta.catalog, err = store.Catalogue()
-	must(c.t, err)
-	must(c.t, meta.decide(fsm.AppendInit(nil, c.m.Load())).Err)
-	must(c.t, meta.decide(fsm.AppendRise(nil, kv.SplitsVersion, c.m.Load().Epoch)).Err)
-	return meta, func() { must(c.t, store.Close()) }
+	testkit.Must(c.t, err)
+	testkit.Must(c.t, meta.decide(fsm.AppendInit(nil, c.m.Load())).Err)
+	testkit.Must(c.t, meta.decide(fsm.AppendRise(nil, kv.SplitsVersion, c.m.Load().Epoch)).Err)
+	return meta, func() { testkit.Must(c.t, store.Close()) }
 }
 
 // decide applies a command to the catalogue.
@@ -143,7 +144,7 @@ func (meta *simMeta) move(s sharding.Shard, from *simNode) {
 	meta.c.t.Helper()
 	to := meta.c.spare(s)
 	mv := sharding.Move{Shard: s, Adding: to.self.ID, Removing: from.self.ID}
-	must(meta.c.t, meta.decide(fsm.AppendMove(nil, meta.c.m.Load().Epoch, mv)).Err)
+	testkit.Must(meta.c.t, meta.decide(fsm.AppendMove(nil, meta.c.m.Load().Epoch, mv)).Err)
 	meta.c.revive(to)
 }
 
@@ -157,7 +158,7 @@ func (c *simCluster) spare(s sharding.Shard) *simNode {
 func (meta *simMeta) fill(name string) (id uint64) {
 	meta.c.t.Helper()
 	r := meta.decide(fsm.AppendCreateBucket(nil, name))
-	must(meta.c.t, r.Err)
+	testkit.Must(meta.c.t, r.Err)
 	var pairs []kv.Pair
 	for _, key := range filledKeys() {
 		pairs = append(pairs, kv.Pair{Key: key, Value: []byte(name)})
@@ -180,7 +181,7 @@ func (meta *simMeta) checkBucket(name string, id uint64) {
 	t, m := meta.c.t, meta.c.m.Load()
 	t.Helper()
 	_, exists, err := meta.catalog.Bucket(name)
-	must(t, err)
+	testkit.Must(t, err)
 	for _, key := range filledKeys() {
 		s := m.ShardOfKey(id, key)
 		for _, node := range m.Group(s).Replicas {

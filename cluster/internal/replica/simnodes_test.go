@@ -21,6 +21,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
@@ -88,7 +89,7 @@ func newSimCluster(t testing.TB, nodes int) *simCluster {
 	if err != nil {
 		root = t.TempDir()
 	}
-	t.Cleanup(func() { must(t, os.RemoveAll(root)) })
+	t.Cleanup(func() { testkit.Must(t, os.RemoveAll(root)) })
 	return foundSimCluster(t, nodes, root, -1) // a commit that gathers would spin, since virtual time stands still
 }
 
@@ -103,7 +104,7 @@ func foundSimCluster(t testing.TB, nodes int, root string, gather time.Duration)
 		c.first.Nodes = append(c.first.Nodes, sharding.Node{ID: sharding.NodeID(id), Storage: uint64(i + 1), Addr: id + ":1"})
 	}
 	m, err := c.first.FirstMap()
-	must(t, err)
+	testkit.Must(t, err)
 	c.m.Store(m)
 	for _, node := range c.first.Nodes {
 		c.start(node)
@@ -120,7 +121,7 @@ func (c *simCluster) start(self sharding.Node) *simNode {
 func (c *simCluster) newDir() string {
 	c.t.Helper()
 	dir, err := os.MkdirTemp(c.root, "")
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	return dir
 }
 
@@ -135,16 +136,16 @@ func (c *simCluster) startWith(self sharding.Node, dir string, m *sharding.Map) 
 		}
 	}
 	logs, err := raftlog.Open(raftlog.Config{Dir: dir, Gather: c.gather, JournalBytes: 8 << 20, Fatal: fatal})
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	n.closers = append(n.closers, logs.Close)
 	votes, err := raftlog.OpenVotes(raftlog.VotesConfig{Path: filepath.Join(dir, datadir.VotesFile), Fatal: fatal})
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	n.closers = append(n.closers, votes.Close)
 	store, err := fsm.Open(fsm.Config{Dir: filepath.Join(dir, datadir.StoreDir), Fatal: fatal, WorkBytes: c.workBytes})
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	n.closers = append(n.closers, store.Close)
 	catalogue, err := store.Catalogue()
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	confirmer := readindex.New(datadir.ServerOf(self), n.ask)
 	n.closers = append(n.closers, func() error { confirmer.Close(); return nil })
 	n.set, err = NewSet(Config{
@@ -155,7 +156,7 @@ func (c *simCluster) startWith(self sharding.Node, dir string, m *sharding.Map) 
 		Supports:      func(version int) error { return supports(cmp.Or(c.version, kv.NewestVersion), version) },
 		Fatal:         fatal, Logger: slog.New(slog.DiscardHandler), reached: func(step string) { c.reached(n, step) },
 	})
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	n.closers = append(n.closers, n.set.Close)
 	c.mu.Lock()
 	c.nodes[self.ID] = n
@@ -213,7 +214,7 @@ func (c *simCluster) crash(nodes ...*simNode) {
 	dirs := make([]string, len(nodes))
 	for i, n := range nodes {
 		dirs[i] = c.newDir()
-		must(c.t, os.CopyFS(dirs[i], os.DirFS(n.dir)))
+		testkit.Must(c.t, os.CopyFS(dirs[i], os.DirFS(n.dir)))
 	}
 	for i, n := range nodes {
 		c.halt(n)
@@ -226,7 +227,7 @@ func (c *simCluster) halt(n *simNode) {
 	n.down.Store(true)
 	close(n.gone)
 	n.stop()
-	must(c.t, os.RemoveAll(n.dir))
+	testkit.Must(c.t, os.RemoveAll(n.dir))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.nodes, n.self.ID)

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/sharding"
 )
@@ -25,7 +25,7 @@ import (
 // change their leaders; and buckets are deleted. Sometimes a node stays away until the others have completed a split
 // and written to all shards. With -v it prints how often each of these happened.
 func TestSimSplits(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	simulate(t, 2, func(x *splitSim) {
 		x.c.pace = 150 * time.Millisecond
 		var buckets []uint64 // the first one also has the counters
@@ -298,7 +298,7 @@ func (x *splitSim) replace(lost *simNode) {
 	lost.down.Store(true)
 	self := lost.self
 	self.Storage += uint64(len(m.Nodes))
-	must(x.c.t, x.meta.decide(fsm.AppendReplaceNode(nil, self.ID, self.Storage, self.Addr)).Err)
+	testkit.Must(x.c.t, x.meta.decide(fsm.AppendReplaceNode(nil, self.ID, self.Storage, self.Addr)).Err)
 	x.replaced = x.c.m.Load().Epoch
 	x.c.halt(lost)
 	x.c.start(self)

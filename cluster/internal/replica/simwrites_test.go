@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -109,7 +110,7 @@ func (c *simCluster) check(clients []*counters) {
 			hashes = nil
 			for _, id := range m.Group(s).Replicas {
 				n := c.node(id)
-				must(c.t, n.set.RestartAiling(c.t.Context())) // as its control goroutine does
+				testkit.Must(c.t, n.set.RestartAiling(c.t.Context())) // as its control goroutine does
 				r := n.set.Get(s)
 				if r == nil || r.raft.Load() == nil || r.Newcomer() {
 					return fmt.Sprintf("%s has no full replica of shard %d", n.self.ID, s)
@@ -118,7 +119,7 @@ func (c *simCluster) check(clients []*counters) {
 					return fmt.Sprintf("shard %d has the slots %v on %s, and %v in the map", s, got, id, want)
 				}
 				hash, err := r.machine.Hash(c.t.Context())
-				must(c.t, err)
+				testkit.Must(c.t, err)
 				hashes = append(hashes, hash)
 			}
 			if len(slices.Compact(slices.Clone(hashes))) > 1 {
@@ -138,7 +139,7 @@ func (c *simCluster) check(clients []*counters) {
 				}
 				return nil
 			})
-			must(c.t, err)
+			testkit.Must(c.t, err)
 		}
 	}
 	if total == 0 {

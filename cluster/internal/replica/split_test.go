@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -59,9 +60,9 @@ func (c *simCluster) publish(born uint64) {
 func (c *simCluster) publishChild(of sharding.Shard, born uint64) {
 	c.t.Helper()
 	m, err := c.m.Load().WithReserved(of, c.m.Load().Group(of).Range.Middle())
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	m, err = m.WithPublished(of, born)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	c.m.Store(m)
 	c.spreadMap()
 }
@@ -72,7 +73,7 @@ func (c *simCluster) spreadMap() {
 	m := c.m.Load()
 	for _, n := range c.all() {
 		n.seen.Store(m)
-		must(c.t, n.set.OpenPlaced(m))
+		testkit.Must(c.t, n.set.OpenPlaced(m))
 	}
 }
 
@@ -155,7 +156,7 @@ func (c *simCluster) cutAt(step string, at, node *simNode) {
 func (c *simCluster) trim(late *simNode) {
 	for _, n := range c.all() {
 		if n != late {
-			must(c.t, n.set.Get(parentShard).Snapshot(c.t.Context(), 0))
+			testkit.Must(c.t, n.set.Get(parentShard).Snapshot(c.t.Context(), 0))
 		}
 	}
 }
@@ -236,7 +237,7 @@ func TestEntriesOfAChildWinElections(t *testing.T) {
 	inSim(t, func(t *testing.T, c *simCluster) {
 		for range 4 { // terms of the parent
 			r := c.leader(parentShard)
-			must(t, r.HandOver(t.Context(), ""))
+			testkit.Must(t, r.HandOver(t.Context(), ""))
 			c.eventually(func() string {
 				if c.leader(parentShard) == r {
 					return "the leader has not changed"
@@ -267,14 +268,14 @@ func TestAChildIsBornOnce(t *testing.T) {
 		c.underWrites(func() {
 			c.split()
 			back := followers[0].set
-			must(t, back.drop(childShard))
-			must(t, back.drop(parentShard))
-			must(t, back.open(c.m.Load().Group(childShard)))
+			testkit.Must(t, back.drop(childShard))
+			testkit.Must(t, back.drop(parentShard))
+			testkit.Must(t, back.open(c.m.Load().Group(childShard)))
 			c.caughtUp(back, childShard)
-			must(t, back.OpenPlaced(c.m.Load()))
+			testkit.Must(t, back.OpenPlaced(c.m.Load()))
 			c.caughtUp(back, parentShard)
 			time.Sleep(time.Second) // until it has applied the split again
-			must(t, back.cfg.Store.Flush())
+			testkit.Must(t, back.cfg.Store.Flush())
 			c.crash(followers[0])
 		})
 	})
@@ -300,10 +301,10 @@ func TestSplitWithAReplacedNode(t *testing.T) {
 		_, followers := c.others()
 		lost := followers[0]
 		c.underWrites(func() {
-			must(t, meta.decide(fsm.AppendReserve(nil, c.m.Load().Epoch, parentShard, firstMoved)).Err)
+			testkit.Must(t, meta.decide(fsm.AppendReserve(nil, c.m.Load().Epoch, parentShard, firstMoved)).Err)
 			c.begin()
 			c.halt(lost)
-			must(t, meta.decide(fsm.AppendReplaceNode(nil, lost.self.ID, 9, lost.self.Addr)).Err)
+			testkit.Must(t, meta.decide(fsm.AppendReplaceNode(nil, lost.self.ID, 9, lost.self.Addr)).Err)
 			self, _ := c.m.Load().Node(lost.self.ID)
 			c.start(self)
 			c.eventually(func() string {

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestAReplicaStartsOverOnlyIfAMajorityHasItsEntries(t *testing.T) {
@@ -13,7 +15,7 @@ func TestAReplicaStartsOverOnlyIfAMajorityHasItsEntries(t *testing.T) {
 		startOver := func() bool {
 			time.Sleep(patience)
 			done, err := full.set.StartOver(t.Context(), parentShard)
-			must(t, err)
+			testkit.Must(t, err)
 			return done
 		}
 		late.full.Store(true) // it answers, but takes no entries

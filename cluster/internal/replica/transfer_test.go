@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -56,7 +57,7 @@ func TestASnapshotArrivesInParts(t *testing.T) {
 		c.writeMiB(1)
 		time.Sleep(2 * time.Minute)
 		want, err := leader.set.Get(parentShard).machine.Hash(t.Context())
-		must(t, err)
+		testkit.Must(t, err)
 		if got, err := follower.machine.Hash(t.Context()); err != nil || got != want {
 			t.Errorf("the follower has %+v, %v, want %+v\n%s", got, err, want, c.describe())
 		}
@@ -87,7 +88,7 @@ func TestAnInterruptedTransferHoldsALimitedJournal(t *testing.T) {
 		c.connect(late, false)
 		time.Sleep(time.Minute)
 		kept := func() int64 {
-			must(t, leader.set.snapshotAll(t.Context()))
+			testkit.Must(t, leader.set.snapshotAll(t.Context()))
 			return leader.set.cfg.Logs.Stats().Live >> 20
 		}
 		if c.writeMiB(10); kept() < 10 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -16,7 +17,7 @@ import (
 func wantVotingStatus(t *testing.T, set *Set, s sharding.Shard, want datadir.VotingStatus) {
 	t.Helper()
 	got, err := datadir.ReadVotingStatus(set.cfg.Votes.Shard(uint32(s)))
-	must(t, err)
+	testkit.Must(t, err)
 	if got != want {
 		t.Errorf("shard %d: voting status %d, want %d", s, got, want)
 	}
@@ -30,25 +31,25 @@ func TestDroppedReplicaComesBack(t *testing.T) {
 	const s = sharding.Shard(77)
 	g := sharding.Group{Shard: s, Generation: 1, Replicas: []sharding.NodeID{"n1"}}
 	data, err := set.cfg.Store.Data(s)
-	must(t, err)
+	testkit.Must(t, err)
 	r := set.lone(&g, data)
-	must(t, r.Open())
+	testkit.Must(t, r.Open())
 	awaitLeads(t, r)
 	wantVotingStatus(t, set, s, datadir.VotingFull)
-	must(t, r.Close())
+	testkit.Must(t, r.Close())
 	term, err := r.votes.GetUint64(datadir.CurrentTerm)
-	must(t, err)
-	must(t, set.drop(s))
+	testkit.Must(t, err)
+	testkit.Must(t, set.drop(s))
 	wantVotingStatus(t, set, s, datadir.VotingNewcomer)
 
 	comeBack := func() {
 		data, err := set.cfg.Store.Data(s)
-		must(t, err)
+		testkit.Must(t, err)
 		if at := data.Position().Index; at != 0 {
 			t.Errorf("the state is at entry %d", at)
 		}
 		r := set.lone(&g, data) // it was a founder of the group
-		must(t, r.Open())
+		testkit.Must(t, r.Open())
 		if last, err := r.logs.LastIndex(); err != nil || last != 0 {
 			t.Errorf("the log ends at %d, %v: want none", last, err)
 		}
@@ -63,27 +64,27 @@ func TestDroppedReplicaComesBack(t *testing.T) {
 		if set.Net.Stats().DroppedAbstained != stayedOut+1 {
 			t.Error("it takes part in elections")
 		}
-		must(t, r.Close())
+		testkit.Must(t, r.Close())
 	}
 	comeBack()
 
 	// After a crash that interrupted a drop, the next open finishes it, whatever is left.
 	for _, left := range []string{"state and log", "log", "nothing"} {
 		data, err := set.cfg.Store.Data(s)
-		must(t, err)
+		testkit.Must(t, err)
 		data.Apply([]fsm.Entry{{Index: 3, Term: 1}})
 		log := set.cfg.Logs.Shard(uint32(s))
-		must(t, log.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogNoop}))
-		must(t, datadir.VotingLeaving.Record(r.votes))
+		testkit.Must(t, log.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogNoop}))
+		testkit.Must(t, datadir.VotingLeaving.Record(r.votes))
 		if left != "state and log" {
-			must(t, set.cfg.Store.Drop(s))
+			testkit.Must(t, set.cfg.Store.Drop(s))
 		}
 		if left == "nothing" {
-			must(t, log.Drop())
+			testkit.Must(t, log.Drop())
 		}
-		must(t, set.open(&g))
+		testkit.Must(t, set.open(&g))
 		wantVotingStatus(t, set, s, datadir.VotingNewcomer)
-		must(t, set.remove(s))
+		testkit.Must(t, set.remove(s))
 		comeBack()
 	}
 }
@@ -96,25 +97,25 @@ func TestWhoIsANewcomer(t *testing.T) {
 	fresh := func() *Replica {
 		s++
 		data, err := set.cfg.Store.Data(s)
-		must(t, err)
+		testkit.Must(t, err)
 		return set.newReplica(&sharding.Group{Shard: s, Generation: 5}, data) // not a founder
 	}
 	r := fresh()
-	must(t, errors.Join(r.prepareVotingStatus(), r.prepareLog()))
+	testkit.Must(t, errors.Join(r.prepareVotingStatus(), r.prepareLog()))
 	if !r.newcomer.Load() {
 		t.Error("an empty replica is not a newcomer")
 	}
-	must(t, errors.Join(r.prepareVotingStatus(), r.prepareLog())) // and again after a restart
+	testkit.Must(t, errors.Join(r.prepareVotingStatus(), r.prepareLog())) // and again after a restart
 	if !r.newcomer.Load() {
 		t.Error("a newcomer is not one any more after a restart")
 	}
 	r = fresh()
-	must(t, r.votes.SetUint64(datadir.CurrentTerm, 4))
+	testkit.Must(t, r.votes.SetUint64(datadir.CurrentTerm, 4))
 	if err := errors.Join(r.prepareVotingStatus(), r.prepareLog()); r.newcomer.Load() || !errors.Is(err, datadir.ErrQuarantined) {
 		t.Errorf("one that has a term and no log: newcomer %v, %v", r.newcomer.Load(), err)
 	}
 	r = fresh()
-	must(t, errors.Join(r.prepareVotingStatus(), datadir.VotingFull.Record(r.votes), r.votes.SetUint64(datadir.CurrentTerm, 4)))
+	testkit.Must(t, errors.Join(r.prepareVotingStatus(), datadir.VotingFull.Record(r.votes), r.votes.SetUint64(datadir.CurrentTerm, 4)))
 	if err := errors.Join(r.prepareVotingStatus(), r.prepareLog()); r.newcomer.Load() || !errors.Is(err, datadir.ErrQuarantined) {
 		t.Errorf("one that was full and has lost its log: newcomer %v, %v", r.newcomer.Load(), err)
 	}
@@ -127,7 +128,7 @@ func TestSurplusReplicaThatIsPlacedHereAgain(t *testing.T) {
 	set := newSet(t)
 	const s = sharding.Shard(1)
 	m := set.cfg.Peers.Map()
-	must(t, set.OpenPlaced(m))
+	testkit.Must(t, set.OpenPlaced(m))
 	before := set.Get(s)
 	awaitLeads(t, before)
 	outdated := *m

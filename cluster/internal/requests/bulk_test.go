@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -111,7 +112,7 @@ func TestAStuckShardDoesNotBlockBulkWrites(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			a, err := wire.DecodeAnswer(s.serveWrites(ctx, &q, s.begin(ctx, &q)))
-			must(t, err)
+			testkit.Must(t, err)
 			return a.Parts[len(shards)-1]
 		}
 		ask(t, s, set(kv.Pair{Key: "small"}))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -27,21 +28,21 @@ func TestChildIsServedThroughParent(t *testing.T) {
 	ask(t, s, set(kv.Pair{Key: lower, Value: []byte("1")}, kv.Pair{Key: upper, Value: []byte("1")}))
 
 	m, err := s.cfg.Peers.Map().WithReserved(1, half)
-	must(t, err)
+	testkit.Must(t, err)
 	s.cfg.Peers.UseMap(m)
 	_, err = parent.Propose(t.Context(), [][]byte{kv.AppendSplit(nil, 2, half, nil)})
-	must(t, err)
+	testkit.Must(t, err)
 	data, err := parent.store.Data(2)
-	must(t, err)
+	testkit.Must(t, err)
 	child := &fakeReplica{data: data, leader: "n1", index: parent.index}
 	_, err = child.Propose(t.Context(), [][]byte{kv.AppendLead(nil, half, sharding.Slots-1)})
-	must(t, err)
+	testkit.Must(t, err)
 	s.cfg.Replica = func(shard sharding.Shard) Replica { return map[sharding.Shard]Replica{1: parent, 2: child}[shard] }
 	s.cfg.Coordinator, err = coordinator.New(coordinator.Config{
 		Self: "n1", Serve: s.Serve,
 		FetchMap: func(context.Context, uint64) (*sharding.Map, error) { return nil, nil },
 	})
-	must(t, err)
+	testkit.Must(t, err)
 	s.cfg.Coordinator.UseMap(m)
 
 	both := wire.Request{Op: wire.OpSet, KnowsSplits: true, Parts: []wire.Part{{Shard: 1, Commands: [][]byte{
@@ -68,7 +69,7 @@ func TestChildIsServedThroughParent(t *testing.T) {
 	for cursor := uint64(0); ; {
 		a := ask(t, s, wire.Request{Op: wire.OpList, KnowsSplits: true, Parts: []wire.Part{{Shard: 1, Cursor: cursor, Max: 10}}})
 		page, err := wire.ReadPage(&a, wire.Filter{})
-		must(t, err)
+		testkit.Must(t, err)
 		listed = append(listed, page.Keys...)
 		if cursor = page.Next; cursor == 0 {
 			break

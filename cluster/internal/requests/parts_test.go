@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -27,12 +28,12 @@ func TestOlderMapsAreGoodEnoughAfterMoves(t *testing.T) {
 		q := get("k")
 		q.Epoch, q.Bucket, r.leader = s.cfg.Peers.Map().Epoch, 1, c.leader
 		next, err := c.change(s.cfg.Peers.Map())
-		must(t, err)
+		testkit.Must(t, err)
 		s.cfg.Peers.UseMap(next)
 		b, err := s.Serve(t.Context(), wire.MethodParts, q.Append(nil))
-		must(t, err)
+		testkit.Must(t, err)
 		a, err := wire.DecodeAnswer(b)
-		must(t, err)
+		testkit.Must(t, err)
 		if got := a.Parts[0].Status; got != c.want || (a.Map != nil) != (got == wire.StatusStaleMap) {
 			t.Errorf("after %s: status %d with the map %v, want %d", c.name, got, a.Map, c.want)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -14,10 +15,10 @@ import (
 // TestSlowScansAreGivenUp: a node does not keep old data forever.
 func TestSlowScansAreGivenUp(t *testing.T) {
 	store, err := fsm.Open(fsm.Config{Dir: t.TempDir(), Fatal: func(err error) { t.Error(err) }})
-	must(t, err)
-	defer func() { must(t, store.Close()) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, store.Close()) }()
 	data, err := store.Data(sharding.Shard(1))
-	must(t, err)
+	testkit.Must(t, err)
 	for name, c := range map[string]struct {
 		every time.Duration // between two reads; 0: there are none
 		bytes int           // size of each read
@@ -29,13 +30,13 @@ func TestSlowScansAreGivenUp(t *testing.T) {
 		"read as fast": {time.Minute, 61 << 20, 24 * time.Hour},
 	} {
 		opened, err := data.Scan()
-		must(t, err)
+		testkit.Must(t, err)
 		synctest.Test(t, func(t *testing.T) {
 			var all scans
 			var late time.Duration
 			s := &scan{Scan: opened, began: time.Now()}
 			id, err := all.add(s, func() { late = time.Since(s.began) })
-			must(t, err)
+			testkit.Must(t, err)
 			for c.every > 0 && time.Since(s.began) < c.lasts*5/4 {
 				time.Sleep(c.every)
 				if got, err := all.get(id); err == nil {
@@ -53,23 +54,23 @@ func TestSlowScansAreGivenUp(t *testing.T) {
 			}
 			all.close()
 		})
-		must(t, opened.Close())
+		testkit.Must(t, opened.Close())
 	}
 }
 
 // TestScansAreFew: scans of abandoned backups do not accumulate.
 func TestScansAreFew(t *testing.T) {
 	store, err := fsm.Open(fsm.Config{Dir: t.TempDir(), Fatal: func(err error) { t.Error(err) }})
-	must(t, err)
-	defer func() { must(t, store.Close()) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, store.Close()) }()
 	data, err := store.Data(sharding.Shard(1))
-	must(t, err)
+	testkit.Must(t, err)
 	var all scans
 	defer all.close()
 	var last uint64
 	for i := range maxScans + 1 {
 		opened, err := data.Scan()
-		must(t, err)
+		testkit.Must(t, err)
 		defer opened.Close()
 		id, err := all.add(&scan{Scan: opened, began: time.Now()}, func() {})
 		if (i == maxScans) != errors.Is(err, kv.ErrBusy) {
@@ -79,7 +80,7 @@ func TestScansAreFew(t *testing.T) {
 			last = id
 		}
 	}
-	must(t, all.end(last))
+	testkit.Must(t, all.end(last))
 	if err := all.end(last); !errors.Is(err, errNoScan) {
 		t.Errorf("ended twice: got %v", err)
 	}

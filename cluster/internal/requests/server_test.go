@@ -16,16 +16,10 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // fakeReplica applies commands to a real store as soon as they are proposed.
 type fakeReplica struct {
@@ -95,15 +89,15 @@ func (c *counts) Batch(wire.Op, Outcome, time.Duration) {}
 func serving(t *testing.T, peers func(method byte) ([]byte, error)) (*Server, *fakeReplica) {
 	t.Helper()
 	store, err := fsm.Open(fsm.Config{Dir: t.TempDir(), Fatal: func(err error) { t.Error(err) }})
-	must(t, err)
-	t.Cleanup(func() { must(t, store.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, store.Close()) })
 	data, err := store.Data(1)
-	must(t, err)
+	testkit.Must(t, err)
 	r := &fakeReplica{store: store, data: data, leader: "n1"}
 	_, err = r.Propose(t.Context(), [][]byte{kv.AppendLead(nil, 0, sharding.Slots-1)})
-	must(t, err)
+	testkit.Must(t, err)
 	router, err := coordinator.New(coordinator.Config{})
-	must(t, err)
+	testkit.Must(t, err)
 	nodes := peer.New(peer.Config{
 		Self: peer.Self{Name: "n1"}, Coordinator: router,
 		Call: func(_ context.Context, _ sharding.NodeID, method byte, _ []byte) ([]byte, error) {
@@ -111,7 +105,7 @@ func serving(t *testing.T, peers func(method byte) ([]byte, error)) (*Server, *f
 		},
 	})
 	m, err := sharding.Found(1, []sharding.Node{{ID: "n1", Storage: 1, Addr: "h:1"}, {ID: "n2", Storage: 2, Addr: "h:2"}}, 1, 2)
-	must(t, err)
+	testkit.Must(t, err)
 	nodes.UseMap(m)
 	s := New(Config{
 		Confirmer: readindex.New("n1", nil),
@@ -134,9 +128,9 @@ func ask(t *testing.T, s *Server, q wire.Request) wire.PartAnswer {
 	t.Helper()
 	q.Epoch, q.Bucket = s.cfg.Peers.Map().Epoch, 1
 	b, err := s.Serve(t.Context(), wire.MethodParts, q.Append(nil))
-	must(t, err)
+	testkit.Must(t, err)
 	a, err := wire.DecodeAnswer(b)
-	must(t, err)
+	testkit.Must(t, err)
 	return a.Parts[0]
 }
 
@@ -248,7 +242,7 @@ func TestBackupOfAnUnknownShard(t *testing.T) {
 	for _, op := range []wire.BackupOp{wire.BackupBegin, wire.BackupCatalogue} {
 		q := wire.BackupRequest{Op: op, Shard: 99_999}
 		b, err := s.ServeBackup(t.Context(), q.Append(nil), func(*wire.BackupRequest) (*wire.BackupAnswer, error) { return nil, peer.ErrNotLeader })
-		must(t, err)
+		testkit.Must(t, err)
 		if a, err := wire.DecodeBackupAnswer(b); err != nil || a.Status != wire.StatusRefused || a.Code != kv.CodeInvalid {
 			t.Errorf("operation %d: got %+v, %v", op, a, err)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -26,19 +27,19 @@ func TestStaleListWhileAFollowerLags(t *testing.T) {
 			}
 			for _, r := range []*fakeReplica{lagging, parent} {
 				_, err := r.Propose(t.Context(), [][]byte{kv.AppendSet(nil, kv.Origin{}, 1, pairs)})
-				must(t, err)
+				testkit.Must(t, err)
 			}
 			_, err := parent.Propose(t.Context(), [][]byte{kv.AppendSplit(nil, 2, half, nil)})
-			must(t, err)
+			testkit.Must(t, err)
 			data, err := parent.store.Data(2)
-			must(t, err)
+			testkit.Must(t, err)
 			child := &fakeReplica{data: data, leader: "n1", index: parent.index}
 			lagging.leader = "n2"
 
 			m, err := s.cfg.Peers.Map().WithReserved(1, half)
-			must(t, err)
+			testkit.Must(t, err)
 			m, err = m.WithPublished(1, parent.index)
-			must(t, err)
+			testkit.Must(t, err)
 			s.cfg.Peers.UseMap(m)
 			s2.cfg.Peers.UseMap(m)
 			s2.cfg.Replica = func(shard sharding.Shard) Replica {
@@ -53,7 +54,7 @@ func TestStaleListWhileAFollowerLags(t *testing.T) {
 				},
 				FetchMap: func(context.Context, uint64) (*sharding.Map, error) { return m, nil },
 			})
-			must(t, err)
+			testkit.Must(t, err)
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			defer cancel()
 			seen := make(map[string]int)

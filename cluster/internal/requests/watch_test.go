@@ -6,6 +6,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -15,9 +16,9 @@ func TestWatchesBeginAfterAcknowledgedWrites(t *testing.T) {
 	begin := func() wire.WatchedPart {
 		q := wire.WatchRequest{Bucket: 1, Wait: time.Minute, Most: 1 << 10, Parts: []wire.WatchPart{{Shard: 1, After: wire.FromNow}}}
 		b, err := s.Serve(t.Context(), wire.MethodWatch, q.Append(nil))
-		must(t, err)
+		testkit.Must(t, err)
 		parts, err := wire.DecodeWatchAnswer(b)
-		must(t, err)
+		testkit.Must(t, err)
 		return parts[0]
 	}
 	ask(t, s, set(kv.Pair{Key: "a"}))

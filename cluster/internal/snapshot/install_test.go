@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport/raftnet"
 )
 
@@ -19,30 +20,30 @@ import (
 func TestStagedSnapshotThatIsGivenUp(t *testing.T) {
 	t.Parallel()
 	r, at := alone(t), entryID{10, 2}
-	must(t, r.Recover())
+	testkit.Must(t, r.Recover())
 	logged(t, r, 1, 1)
 	source, err := openStore(t, t.TempDir()).Data(r.cfg.Shard)
-	must(t, err)
+	testkit.Must(t, err)
 	stage := func() *raftnet.Staged {
 		t.Helper()
 		state, err := source.Stream()
-		must(t, err)
+		testkit.Must(t, err)
 		defer state.Close()
 		staged, err := r.Receive(at.index, at.term, state)
-		must(t, err)
+		testkit.Must(t, err)
 		return staged
 	}
 	offer := func(token []byte) error {
 		t.Helper()
 		s, err := r.Create(raft.SnapshotVersionMax, at.index, at.term, raft.Configuration{}, 1, nil)
-		must(t, err)
+		testkit.Must(t, err)
 		_, err = s.Write(token)
 		return errors.Join(err, s.Cancel())
 	}
 	there := func() bool {
 		t.Helper()
 		names, err := filepath.Glob(filepath.Join(r.dir, datadir.StoreDir, "stage", "*"))
-		must(t, err)
+		testkit.Must(t, err)
 		return len(names) > 0
 	}
 	source.Apply([]fsm.Entry{{Index: at.index, Term: at.term}})
@@ -59,7 +60,7 @@ func TestStagedSnapshotThatIsGivenUp(t *testing.T) {
 	if offer(old.Token) == nil || !there() {
 		t.Error("the token of a discarded snapshot was accepted for another one")
 	}
-	must(t, offer(now.Token))
+	testkit.Must(t, offer(now.Token))
 	if offer(now.Token) == nil || there() {
 		t.Error("a snapshot was taken twice")
 	}
@@ -87,7 +88,7 @@ func (s *tooLarge) Read([]byte) (int, error) {
 func TestASnapshotThatDidNotFitIsNotReadAgainAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := alone(t)
-		must(t, r.Recover())
+		testkit.Must(t, r.Recover())
 		for _, c := range []struct {
 			pause time.Duration
 			free  int64

@@ -9,13 +9,14 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // logged appends entries of term 1 to a replica's log.
 func logged(t *testing.T, r *parts, from, to uint64) {
 	t.Helper()
 	for i := from; i <= to; i++ {
-		must(t, r.cfg.Log.StoreLog(&raft.Log{Index: i, Term: 1, Type: raft.LogNoop}))
+		testkit.Must(t, r.cfg.Log.StoreLog(&raft.Log{Index: i, Term: 1, Type: raft.LogNoop}))
 	}
 }
 
@@ -23,8 +24,8 @@ func logged(t *testing.T, r *parts, from, to uint64) {
 func local(t *testing.T, r *parts, index uint64) raft.SnapshotSink {
 	t.Helper()
 	s, err := r.Create(1, index, 1, raft.Configuration{}, 1, nil)
-	must(t, err)
-	must(t, flushedState{r.cfg.State}.Persist(s))
+	testkit.Must(t, err)
+	testkit.Must(t, flushedState{r.cfg.State}.Persist(s))
 	return s
 }
 
@@ -32,25 +33,25 @@ func local(t *testing.T, r *parts, index uint64) raft.SnapshotSink {
 func brought(t *testing.T, r *parts, index, state uint64) {
 	t.Helper()
 	r.data.Apply([]fsm.Entry{{Index: state, Term: 1}})
-	must(t, r.adopt(&datadir.SnapshotNote{Index: index, Term: 1, State: state, Installed: true}))
+	testkit.Must(t, r.adopt(&datadir.SnapshotNote{Index: index, Term: 1, State: state, Installed: true}))
 }
 
 // sound checks that the replica opens, as after a restart, and has lost nothing.
 func sound(t *testing.T, r *parts) {
 	t.Helper()
-	must(t, r.Recover())
+	testkit.Must(t, r.Recover())
 	first, last := r.bounds(t)
-	must(t, datadir.CheckLog(first, last, r.data.Position().Index, 1, r.Note(), true))
+	testkit.Must(t, datadir.CheckLog(first, last, r.data.Position().Index, 1, r.Note(), true))
 }
 
 // The state of an installed snapshot may be ahead of the log. The next local snapshot must preserve that.
 func TestOwnSnapshotBehindTheStateThatWasInstalled(t *testing.T) {
 	t.Parallel()
 	r := alone(t)
-	must(t, r.Recover())
+	testkit.Must(t, r.Recover())
 	brought(t, r, 50, 70)
 	logged(t, r, 51, 60)
-	must(t, local(t, r, 60).Close())
+	testkit.Must(t, local(t, r, 60).Close())
 	if index, state := r.Covered(); index != 60 || state != 70 {
 		t.Errorf("the snapshot stands for entry %d and state %d, want 60 and 70", index, state)
 	}
@@ -61,7 +62,7 @@ func TestOwnSnapshotBehindTheStateThatWasInstalled(t *testing.T) {
 func TestSnapshotsThatOverlap(t *testing.T) {
 	t.Parallel()
 	r := alone(t)
-	must(t, r.Recover())
+	testkit.Must(t, r.Recover())
 	logged(t, r, 1, 10)
 	r.data.Apply([]fsm.Entry{{Index: 10, Term: 1}})
 	own := local(t, r, 10)
@@ -69,12 +70,12 @@ func TestSnapshotsThatOverlap(t *testing.T) {
 	if own.Close() == nil {
 		t.Error("an older snapshot replaced the one that was installed")
 	}
-	must(t, local(t, r, 50).Close()) // installing the same snapshot again changes nothing
+	testkit.Must(t, local(t, r, 50).Close()) // installing the same snapshot again changes nothing
 	if !r.taken.Load().Installed {
 		t.Error("the snapshot that was installed is taken for the replica's own")
 	}
 	logged(t, r, 51, 80)
-	must(t, local(t, r, 60).Close())
+	testkit.Must(t, local(t, r, 60).Close())
 	r.staged = &datadir.SnapshotNote{Index: 55, Term: 1, State: 55}
 	if r.restore() == nil {
 		t.Error("a snapshot was installed over a newer one")
@@ -87,11 +88,11 @@ func TestSnapshotsThatOverlap(t *testing.T) {
 func TestLogThatIsCutToNothing(t *testing.T) {
 	t.Parallel()
 	r := alone(t)
-	must(t, r.Recover())
+	testkit.Must(t, r.Recover())
 	logged(t, r, 1, 10)
 	r.data.Apply([]fsm.Entry{{Index: 9, Term: 1}})
-	must(t, local(t, r, 9).Close())
-	must(t, r.cfg.Log.DeleteRange(1, 9))
+	testkit.Must(t, local(t, r, 9).Close())
+	testkit.Must(t, r.cfg.Log.DeleteRange(1, 9))
 	r.foreign.Store(&entryID{index: 10, term: 2})
 	sound(t, r)
 	if first, last := r.bounds(t); first != 0 || last != 0 {
@@ -103,12 +104,12 @@ func TestLogThatIsCutToNothing(t *testing.T) {
 func TestAnnouncementLeftBehind(t *testing.T) {
 	t.Parallel()
 	r := alone(t)
-	must(t, r.Recover())
-	must(t, r.cfg.Votes.Set(datadir.KeyInstalling, (&datadir.SnapshotNote{Index: 50, Term: 1, State: 70, Installed: true}).Append(nil)))
+	testkit.Must(t, r.Recover())
+	testkit.Must(t, r.cfg.Votes.Set(datadir.KeyInstalling, (&datadir.SnapshotNote{Index: 50, Term: 1, State: 70, Installed: true}).Append(nil)))
 	logged(t, r, 1, 90)
 	r.data.Apply([]fsm.Entry{{Index: 90, Term: 1}})
-	must(t, local(t, r, 80).Close())
-	must(t, r.cfg.Log.DeleteRange(1, 79))
+	testkit.Must(t, local(t, r, 80).Close())
+	testkit.Must(t, r.cfg.Log.DeleteRange(1, 79))
 	sound(t, r)
 	if index, _ := r.Covered(); index != 80 {
 		t.Errorf("the snapshot is at entry %d, want 80", index)
@@ -119,7 +120,7 @@ func TestAnnouncementLeftBehind(t *testing.T) {
 // state, but before the log is trimmed.
 func announced(t *testing.T, r *parts, note datadir.SnapshotNote) {
 	t.Helper()
-	must(t, r.cfg.Votes.Set(datadir.KeyInstalling, note.Append(nil)))
+	testkit.Must(t, r.cfg.Votes.Set(datadir.KeyInstalling, note.Append(nil)))
 	r.data.Apply([]fsm.Entry{{Index: note.State, Term: 1}})
 }
 
@@ -128,7 +129,7 @@ func announced(t *testing.T, r *parts, note datadir.SnapshotNote) {
 func TestTheSameSnapshotAgainIsInterrupted(t *testing.T) {
 	t.Parallel()
 	r := alone(t)
-	must(t, r.Recover())
+	testkit.Must(t, r.Recover())
 	brought(t, r, 50, 60)
 	announced(t, r, datadir.SnapshotNote{Index: 50, Term: 1, State: 90, Installed: true})
 	sound(t, r)
@@ -141,10 +142,10 @@ func TestTheSameSnapshotAgainIsInterrupted(t *testing.T) {
 func TestSnapshotOfAnOlderState(t *testing.T) {
 	t.Parallel()
 	r := alone(t)
-	must(t, r.Recover())
+	testkit.Must(t, r.Recover())
 	brought(t, r, 50, 90)
 	r.staged = &datadir.SnapshotNote{Index: 60, Term: 1, State: 70, Installed: true}
-	must(t, r.restore())
+	testkit.Must(t, r.restore())
 	if index, state := r.Covered(); index != 60 || state != 90 {
 		t.Errorf("the snapshot stands for entry %d and state %d, want 60 and 90", index, state)
 	}
@@ -155,14 +156,14 @@ func TestSnapshotOfAnOlderState(t *testing.T) {
 func TestSnapshotOfWhatIsAppliedAlready(t *testing.T) {
 	t.Parallel()
 	r := alone(t)
-	must(t, r.Recover())
+	testkit.Must(t, r.Recover())
 	logged(t, r, 1, 90)
 	r.data.Apply([]fsm.Entry{{Index: 90, Term: 1}})
 	if at := durable(t, r); at.Index == 90 {
 		t.Fatal("entry 90 is durable before anything made it so: the test proves nothing")
 	}
 	r.staged = &datadir.SnapshotNote{Index: 80, Term: 1, State: 85, Installed: true}
-	must(t, r.restore())
+	testkit.Must(t, r.restore())
 	if at := durable(t, r); at.Index != 90 {
 		t.Errorf("the log is trimmed, and of the state entry %d is durable, want 90", at.Index)
 	}
@@ -173,12 +174,12 @@ func TestSnapshotOfWhatIsAppliedAlready(t *testing.T) {
 func durable(t *testing.T, r *parts) fsm.Position {
 	t.Helper()
 	dir := t.TempDir()
-	must(t, os.CopyFS(filepath.Join(dir, datadir.StoreDir), os.DirFS(filepath.Join(r.dir, datadir.StoreDir))))
+	testkit.Must(t, os.CopyFS(filepath.Join(dir, datadir.StoreDir), os.DirFS(filepath.Join(r.dir, datadir.StoreDir))))
 	store, err := fsm.Open(fsm.Config{Dir: filepath.Join(dir, datadir.StoreDir), ReadOnly: true, Fatal: func(err error) { t.Error(err) }})
-	must(t, err)
-	defer func() { must(t, store.Close()) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, store.Close()) }()
 	data, err := store.Data(r.cfg.Shard)
-	must(t, err)
+	testkit.Must(t, err)
 	return data.Position()
 }
 
@@ -187,7 +188,7 @@ func durable(t *testing.T, r *parts) fsm.Position {
 func TestSnapshotOfWhatTheReplicaHolds(t *testing.T) {
 	t.Parallel()
 	r := alone(t)
-	must(t, r.Recover())
+	testkit.Must(t, r.Recover())
 	brought(t, r, 50, 55)
 	logged(t, r, 51, 60)
 	for _, c := range []struct {

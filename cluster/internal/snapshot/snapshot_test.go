@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/raftlog"
 )
 
@@ -24,15 +25,15 @@ func alone(t *testing.T) *parts {
 	p := &parts{dir: t.TempDir()}
 	fatal := func(err error) { t.Error(err) }
 	logs, err := raftlog.Open(raftlog.Config{Dir: p.dir, Fatal: fatal})
-	must(t, err)
-	t.Cleanup(func() { must(t, logs.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, logs.Close()) })
 	votes, err := raftlog.OpenVotes(raftlog.VotesConfig{Path: filepath.Join(p.dir, datadir.VotesFile), Fatal: fatal})
-	must(t, err)
-	t.Cleanup(func() { must(t, votes.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, votes.Close()) })
 	store := openStore(t, filepath.Join(p.dir, datadir.StoreDir))
 	const shard = 77
 	p.data, err = store.Data(shard)
-	must(t, err)
+	testkit.Must(t, err)
 	p.Store = New(Config{Shard: shard, Machine: p.data, State: store, Log: logs.Shard(shard), Votes: votes.Shard(shard), Fatal: fatal})
 	return p
 }
@@ -40,8 +41,8 @@ func alone(t *testing.T) *parts {
 func openStore(t *testing.T, dir string) *fsm.Store {
 	t.Helper()
 	store, err := fsm.Open(fsm.Config{Dir: dir, Fatal: func(err error) { t.Error(err) }})
-	must(t, err)
-	t.Cleanup(func() { must(t, store.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, store.Close()) })
 	return store
 }
 
@@ -49,17 +50,10 @@ func openStore(t *testing.T, dir string) *fsm.Store {
 func (p *parts) bounds(t *testing.T) (first, last uint64) {
 	t.Helper()
 	first, err := p.cfg.Log.FirstIndex()
-	must(t, err)
+	testkit.Must(t, err)
 	last, err = p.cfg.Log.LastIndex()
-	must(t, err)
+	testkit.Must(t, err)
 	return first, last
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // A log that begins after the snapshot has an entry with the snapshot's term at its index; all
@@ -67,11 +61,11 @@ func must(t testing.TB, err error) {
 func TestLogShowsTheSnapshotsTerm(t *testing.T) {
 	t.Parallel()
 	r := alone(t)
-	must(t, r.Recover())
+	testkit.Must(t, r.Recover())
 	entry := func(index, term uint64) *raft.Log {
 		return &raft.Log{Index: index, Term: term, Type: raft.LogCommand, Data: []byte("x")}
 	}
-	must(t, r.cfg.Log.StoreLogs([]*raft.Log{entry(1, 1), entry(2, 1), entry(3, 1)}))
+	testkit.Must(t, r.cfg.Log.StoreLogs([]*raft.Log{entry(1, 1), entry(2, 1), entry(3, 1)}))
 	shown := r.Log()
 	term := func(index uint64) uint64 {
 		var e raft.Log
@@ -83,12 +77,12 @@ func TestLogShowsTheSnapshotsTerm(t *testing.T) {
 	if term(2) != 1 || term(4) != 0 {
 		t.Fatalf("terms %d and %d before the snapshot, want 1 and none", term(2), term(4))
 	}
-	must(t, r.cfg.Log.DeleteRange(1, 2))
-	must(t, r.take(&datadir.SnapshotNote{Index: 2, Term: 7, State: 2}))
+	testkit.Must(t, r.cfg.Log.DeleteRange(1, 2))
+	testkit.Must(t, r.take(&datadir.SnapshotNote{Index: 2, Term: 7, State: 2}))
 	if term(1) != 0 || term(2) != 7 || term(3) != 1 {
 		t.Errorf("terms %d, %d, %d, want none, 7 (the snapshot's), 1", term(1), term(2), term(3))
 	}
-	must(t, r.take(&datadir.SnapshotNote{Index: 9, Term: 8, State: 9}))
+	testkit.Must(t, r.take(&datadir.SnapshotNote{Index: 9, Term: 8, State: 9}))
 	if term(9) != 8 {
 		t.Errorf("term %d at a snapshot beyond the log, want 8", term(9))
 	}
@@ -109,11 +103,11 @@ func TestASnapshotOfTheStoredState(t *testing.T) {
 		"a state of another term":  {fsm.Entry{Index: 3, Term: 2}, 1},
 	} {
 		r := alone(t)
-		must(t, r.Recover())
-		must(t, r.cfg.Log.StoreLogs([]*raft.Log{configuration(1, "first"), configuration(2, "applied"), {Index: 3, Term: 1}, configuration(4, "later")}))
-		must(t, r.data.Apply([]fsm.Entry{c.applied})[0].Err)
-		must(t, r.TakeStored())
-		must(t, r.Recover())
+		testkit.Must(t, r.Recover())
+		testkit.Must(t, r.cfg.Log.StoreLogs([]*raft.Log{configuration(1, "first"), configuration(2, "applied"), {Index: 3, Term: 1}, configuration(4, "later")}))
+		testkit.Must(t, r.data.Apply([]fsm.Entry{c.applied})[0].Err)
+		testkit.Must(t, r.TakeStored())
+		testkit.Must(t, r.Recover())
 		first, last := r.bounds(t)
 		note := r.Note()
 		if first != c.wantFirst || last != 4 || (note == nil) != (first == 1) {

@@ -10,7 +10,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/backup"
 	"github.com/manykv/manykv/cmd/internal/transfer"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/kvtest"
@@ -46,7 +46,7 @@ func TestBackupWhileAShardSplits(t *testing.T) {
 // raised its format version.
 func split(t *testing.T, c *client.Client, shard sharding.Shard) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Limit)
 	defer cancel()
 	before := len(must[*sharding.Map](t)(c.Nodes(ctx)).Groups)
 	var refusal error

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // answers returns the address of a server that sends a text to each client.
@@ -47,7 +47,7 @@ func TestServicesAreRecognized(t *testing.T) {
 		{"SSH", answers(t, nil, "SSH-2.0-other\r\n"), ""},
 		{"a node, which is not asked", answers(t, &tls.Config{Certificates: certs, NextProtos: []string{nodeProtocol}}, "+PONG\r\n"), ""},
 	} {
-		ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit)
+		ctx, cancel := context.WithTimeout(t.Context(), testkit.Limit)
 		if got := Service(ctx, c.addr); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}

@@ -13,21 +13,14 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/freeport"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
 )
 
 // patience is far more than anything here takes, even on a busy machine.
-const patience = testtime.Limit
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+const patience = testkit.Limit
 
 // testCluster is a cluster of nodes in this process, on loopback.
 type testCluster struct {
@@ -47,7 +40,7 @@ func testLogger(name string) *slog.Logger {
 func freeAddr(t testing.TB) string {
 	t.Helper()
 	addrs, err := freeport.Addrs(1)
-	must(t, err)
+	testkit.Must(t, err)
 	return addrs[0]
 }
 
@@ -56,13 +49,13 @@ func startCluster(t testing.TB, n int, edit func(cfg *cluster.Config)) *testClus
 	t.Helper()
 	c := &testCluster{t: t, dir: t.TempDir(), nodes: make([]*cluster.Node, n)}
 	certs := filepath.Join(c.dir, "certs")
-	must(t, pki.NewCA(certs, "old"))
-	must(t, pki.IssueClient(certs, "client"))
+	testkit.Must(t, pki.NewCA(certs, "old"))
+	testkit.Must(t, pki.IssueClient(certs, "client"))
 	join, err := freeport.Addrs(n)
-	must(t, err)
+	testkit.Must(t, err)
 	for i := range n {
 		name := fmt.Sprintf("n%d", i+1)
-		must(t, pki.IssueNode(certs, name, nil))
+		testkit.Must(t, pki.IssueNode(certs, name, nil))
 		cfg := nodeConfig(certs, filepath.Join(c.dir, name), name, join[i], join)
 		cfg.BootstrapExpect = n
 		if edit != nil {
@@ -90,7 +83,7 @@ func nodeConfig(certs, data, name, addr string, join []string) cluster.Config {
 func (c *testCluster) start(i int) {
 	c.t.Helper()
 	node, err := cluster.Open(c.cfgs[i])
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	c.nodes[i] = node
 }
 
@@ -154,7 +147,7 @@ func (c *testCluster) caughtUp(i int) {
 func mapOf(t testing.TB, cl *client.Client) *sharding.Map {
 	t.Helper()
 	m, err := cl.Nodes(t.Context())
-	must(t, err)
+	testkit.Must(t, err)
 	return m
 }
 
@@ -182,7 +175,7 @@ func open(t testing.TB, cfg client.Config) *client.Client {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	cl, err := client.Open(ctx, cfg)
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(func() { _ = cl.Close() })
 	return cl
 }
@@ -195,7 +188,7 @@ func create(t testing.TB, c *client.Client, name string) *client.Bucket {
 		err = c.CreateBucket(t.Context(), name)
 	}
 	if !errors.Is(err, kv.ErrExists) {
-		must(t, err)
+		testkit.Must(t, err)
 	}
 	return bucket(t, c, name)
 }
@@ -203,7 +196,7 @@ func create(t testing.TB, c *client.Client, name string) *client.Bucket {
 func bucket(t testing.TB, c *client.Client, name string) *client.Bucket {
 	t.Helper()
 	b, err := c.Bucket(t.Context(), name)
-	must(t, err)
+	testkit.Must(t, err)
 	return b
 }
 
@@ -222,7 +215,7 @@ func expect(t testing.TB, b *client.Bucket, want []kv.Pair, has func(key string)
 		keys = append(keys, p.Key)
 	}
 	got, err := b.GetMany(t.Context(), keys)
-	must(t, err)
+	testkit.Must(t, err)
 	missing, surplus := 0, 0
 	for i, p := range want {
 		expected := has == nil || has(p.Key)
@@ -251,8 +244,8 @@ func build(t testing.TB, p *Plan, name string, addrs []string) *recovered {
 	for i, addr := range addrs {
 		r.target.Nodes = append(r.target.Nodes, Node{Name: sharding.NodeID(fmt.Sprintf("n%d", i+1)), Addr: addr})
 	}
-	must(t, p.Build(t.Context(), r.target, &Progress{}))
-	must(t, p.Close())
+	testkit.Must(t, p.Build(t.Context(), r.target, &Progress{}))
+	testkit.Must(t, p.Close())
 	r.testCluster = &testCluster{t: t, dir: r.target.Dir, nodes: make([]*cluster.Node, len(addrs))}
 	for i, node := range r.target.Nodes {
 		r.cfgs = append(r.cfgs, nodeConfig(filepath.Join(r.dir, certsDir), r.target.data(node), string(node.Name), node.Addr, addrs))

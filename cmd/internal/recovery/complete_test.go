@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 )
@@ -48,7 +49,7 @@ func TestWhatIsComplete(t *testing.T) {
 			c.write(2, 1, 2)
 			c.crash(false)
 			damageTables(c, 1)
-			must(c.t, os.Remove(filepath.Join(c.nodes[1].dir, "votes.db")))
+			testkit.Must(c.t, os.Remove(filepath.Join(c.nodes[1].dir, "votes.db")))
 			return c.dirs(0, 1)
 		}, 2, false, true},
 		{"the parent is complete, and its child has moved away", 5, func(c *simCluster) []string {
@@ -102,7 +103,7 @@ func TestWhatIsComplete(t *testing.T) {
 			c.write(1, 1, 2)
 			c.crash(false)
 			damaged := copyOf(c.t, c.nodes[1].dir)
-			must(c.t, os.Remove(filepath.Join(damaged, "votes.db")))
+			testkit.Must(c.t, os.Remove(filepath.Join(damaged, "votes.db")))
 			return append(c.dirs(0, 1), damaged)
 		}, 1, false, true},
 	} {
@@ -194,9 +195,9 @@ func TestAnEntrySpreadInALaterTermIsNotCommitted(t *testing.T) {
 		c.crash(false)
 		for _, n := range c.nodes[:2] {
 			votes, err := raftlog.OpenVotes(raftlog.VotesConfig{Path: filepath.Join(n.dir, "votes.db")})
-			must(t, err)
-			must(t, votes.Shard(1).SetUint64([]byte("CurrentTerm"), s.term+later))
-			must(t, votes.Close())
+			testkit.Must(t, err)
+			testkit.Must(t, votes.Shard(1).SetUint64([]byte("CurrentTerm"), s.term+later))
+			testkit.Must(t, votes.Close())
 		}
 		got := examine(t, c.dirs(0, 1)).Shards[1]
 		if committed := got.Committed.Index == entry.Index; got.Last.Index != entry.Index || !got.Complete || committed != (later == 0) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestRestoredCopies: n1's directory is restored from an older copy than those of the others.
@@ -23,7 +24,7 @@ func TestRestoredCopies(t *testing.T) {
 	c.start(0)
 	c.caughtUp(0)
 	c.stop(2) // so that the writes need n1
-	must(t, files.SetMany(t.Context(), pairs(100, "late")))
+	testkit.Must(t, files.SetMany(t.Context(), pairs(100, "late")))
 	ended := time.Now()
 	c.stop(0)
 	c.stop(1)
@@ -37,7 +38,7 @@ func TestRestoredCopies(t *testing.T) {
 		if i := slices.IndexFunc(p.Shards, func(s Shard) bool { return s.Complete }); i >= 0 {
 			t.Errorf("got %+v, want no complete shard", p.Shards[i])
 		}
-		must(t, p.Close())
+		testkit.Must(t, p.Close())
 	}
 	wantOutOfDate("knows a later state", old, c.cfgs[1].DataDir, c.cfgs[2].DataDir)
 
@@ -81,15 +82,15 @@ func TestOnlyTheJournalIsBehind(t *testing.T) {
 	c.stop(0)
 	old := copyOf(t, c.cfgs[0].DataDir)
 	c.start(0)
-	must(t, files.SetMany(t.Context(), pairs(10, "late")))
+	testkit.Must(t, files.SetMany(t.Context(), pairs(10, "late")))
 	c.stop(0)
 	c.start(0) // announces a journal that has the write
 	c.caughtUp(0)
 	c.stop(0)
 	c.stop(1)
 	processes, err := os.ReadFile(filepath.Join(c.cfgs[0].DataDir, "processes.json"))
-	must(t, err)
-	must(t, os.WriteFile(filepath.Join(old, "processes.json"), processes, 0o600))
+	testkit.Must(t, err)
+	testkit.Must(t, os.WriteFile(filepath.Join(old, "processes.json"), processes, 0o600))
 	if p := examine(t, []string{old, c.cfgs[1].DataDir}); !slices.Equal(p.OutOfDate(), []string{old}) {
 		t.Errorf("got %+v, want that the first is out of date", p.Directories)
 	}

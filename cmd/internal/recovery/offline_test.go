@@ -18,6 +18,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -26,15 +27,15 @@ import (
 func copyOf(t testing.TB, dir string) string {
 	t.Helper()
 	to := filepath.Join(t.TempDir(), "copy")
-	must(t, os.CopyFS(to, os.DirFS(dir)))
+	testkit.Must(t, os.CopyFS(to, os.DirFS(dir)))
 	return to
 }
 
 // replace replaces a part of a data directory by that of another.
 func replace(t testing.TB, dir, part, from string) {
 	t.Helper()
-	must(t, os.RemoveAll(filepath.Join(dir, part)))
-	must(t, os.CopyFS(filepath.Join(dir, part), os.DirFS(filepath.Join(from, part))))
+	testkit.Must(t, os.RemoveAll(filepath.Join(dir, part)))
+	testkit.Must(t, os.CopyFS(filepath.Join(dir, part), os.DirFS(filepath.Join(from, part))))
 }
 
 // editIdentity replaces text in a node's identity.json, and its checksum.
@@ -42,14 +43,14 @@ func editIdentity(t testing.TB, dir, old, text string) {
 	t.Helper()
 	path := filepath.Join(dir, "identity.json")
 	b, err := os.ReadFile(path)
-	must(t, err)
+	testkit.Must(t, err)
 	body := string(b[:strings.LastIndex(string(b), "\ncrc32c ")])
 	if !strings.Contains(body, old) {
 		t.Fatalf("got\n%s\nwithout %s", body, old)
 	}
 	body = strings.Replace(body, old, text, 1)
 	sum := crc32.Checksum([]byte(body), crc32.MakeTable(crc32.Castagnoli))
-	must(t, os.WriteFile(path, fmt.Appendf(nil, "%s\ncrc32c %08x\n", body, sum), 0o600))
+	testkit.Must(t, os.WriteFile(path, fmt.Appendf(nil, "%s\ncrc32c %08x\n", body, sum), 0o600))
 }
 
 func TestMain(m *testing.M) {
@@ -59,10 +60,10 @@ func TestMain(m *testing.M) {
 // filesOf describes all files of a directory, so that any change is visible.
 func filesOf(t testing.TB, dir string) (files []string) {
 	t.Helper()
-	must(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
-		must(t, err)
+	testkit.Must(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		testkit.Must(t, err)
 		info, err := e.Info()
-		must(t, err)
+		testkit.Must(t, err)
 		files = append(files, fmt.Sprint(path, info.Mode(), info.Size(), info.ModTime()))
 		return nil
 	}))
@@ -75,15 +76,15 @@ func TestDirectories(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, func(cfg *cluster.Config) { cfg.Shards = 2 })
 	cl := c.client()
-	must(t, cl.CreateBucket(t.Context(), "files"))
+	testkit.Must(t, cl.CreateBucket(t.Context(), "files"))
 	first, second := pairs(100, "first"), make([][]kv.Pair, 10)
-	must(t, bucket(t, cl, "files").SetMany(t.Context(), first))
+	testkit.Must(t, bucket(t, cl, "files").SetMany(t.Context(), first))
 	c.stop(0)
 	early := copyOf(t, c.cfgs[0].DataDir)
 	c.start(0)
 	for i := range second {
 		second[i] = pairs(900, fmt.Sprintf("second%d", i))
-		must(t, bucket(t, c.client(), "files").SetMany(t.Context(), second[i]))
+		testkit.Must(t, bucket(t, c.client(), "files").SetMany(t.Context(), second[i]))
 	}
 	c.stop(0)
 	late := c.cfgs[0].DataDir
@@ -96,8 +97,8 @@ func TestDirectories(t *testing.T) {
 	}{
 		{"another cluster", func(dir string) { editIdentity(t, dir, `"cluster": `, `"cluster": 1, "was": `) }, "one cluster at a time"},
 		{"a newer version", func(dir string) { editIdentity(t, dir, `"version": `, `"version": 9`) }, "newer version"},
-		{"an empty directory", func(dir string) { must(t, os.Remove(filepath.Join(dir, "identity.json"))) }, "no data directory"},
-		{"without a store", func(dir string) { must(t, os.RemoveAll(filepath.Join(dir, "store"))) }, "leave it out"},
+		{"an empty directory", func(dir string) { testkit.Must(t, os.Remove(filepath.Join(dir, "identity.json"))) }, "no data directory"},
+		{"without a store", func(dir string) { testkit.Must(t, os.RemoveAll(filepath.Join(dir, "store"))) }, "leave it out"},
 		{"never a member", func(dir string) { editIdentity(t, dir, `"founded": true`, `"founded": false`) }, "never was a member"},
 	} {
 		dir := copyOf(t, late)
@@ -116,7 +117,7 @@ func TestDirectories(t *testing.T) {
 	shorter := copyOf(t, late)
 	replace(t, shorter, "journal", early)
 	damaged := copyOf(t, late)
-	must(t, os.RemoveAll(filepath.Join(damaged, "journal")))
+	testkit.Must(t, os.RemoveAll(filepath.Join(damaged, "journal")))
 	for dir, want := range map[string]string{shorter: "the log lost entries", damaged: "a part of its log cannot be used"} {
 		p := examine(t, []string{dir})
 		if got := p.Directories[0].Problem; !strings.Contains(got, want) {
@@ -147,18 +148,18 @@ func TestDirectories(t *testing.T) {
 func flip(t testing.TB, pattern string, tenths int) (name string) {
 	t.Helper()
 	files, err := filepath.Glob(pattern)
-	must(t, err)
+	testkit.Must(t, err)
 	var content []byte
 	used := 0
 	for _, f := range files {
 		b, err := os.ReadFile(f)
-		must(t, err)
+		testkit.Must(t, err)
 		if n := len(bytes.TrimRight(b, "\x00")); n > used {
 			name, content, used = f, b, n
 		}
 	}
 	content[used*tenths/10] ^= 0xff
-	must(t, os.WriteFile(name, content, 0o600))
+	testkit.Must(t, os.WriteFile(name, content, 0o600))
 	return name
 }
 
@@ -166,11 +167,11 @@ func flip(t testing.TB, pattern string, tenths int) (name string) {
 func damagedFiles(t *testing.T, late, early string, whole *Plan, written [][]kv.Pair) {
 	t.Helper()
 	votes := copyOf(t, late)
-	must(t, os.Remove(filepath.Join(votes, "votes.db")))
+	testkit.Must(t, os.Remove(filepath.Join(votes, "votes.db")))
 	table := copyOf(t, late)
 	flip(t, filepath.Join(table, "store", "*.sst"), 3)
 	missing := copyOf(t, late)
-	must(t, os.Remove(flip(t, filepath.Join(missing, "store", "*.sst"), 3)))
+	testkit.Must(t, os.Remove(flip(t, filepath.Join(missing, "store", "*.sst"), 3)))
 	for dir, want := range map[string]string{
 		votes: "unknown whether acknowledged entries are missing", table: "comes from the log", missing: "comes from the log",
 	} {
@@ -186,7 +187,7 @@ func damagedFiles(t *testing.T, late, early string, whole *Plan, written [][]kv.
 	}
 
 	// Without the log, the shard with the damaged block is lost.
-	must(t, os.RemoveAll(filepath.Join(table, "journal")))
+	testkit.Must(t, os.RemoveAll(filepath.Join(table, "journal")))
 	p := examine(t, []string{table})
 	lost := p.Lost()
 	if len(lost) != 1 || p.Shards[lost[0]].Unreadable != 1 || !strings.Contains(p.Directories[0].Problem, fmt.Sprintf("shard %d is unreadable", lost[0])) {
@@ -237,7 +238,7 @@ func withoutNames(t *testing.T, p *Plan) {
 	t.Helper()
 	p.Shards[sharding.Meta] = Shard{}
 	target := Target{Dir: t.TempDir(), Cluster: "new", Nodes: []Node{{"n1", "127.0.0.1:7400"}}}
-	must(t, p.Build(t.Context(), target, &Progress{}))
+	testkit.Must(t, p.Build(t.Context(), target, &Progress{}))
 	again := examine(t, []string{target.data(target.Nodes[0])})
 	for _, s := range again.Shards {
 		if !s.Complete || s.Last.Index < leap || s.Replicas != 1 {
@@ -246,9 +247,9 @@ func withoutNames(t *testing.T, p *Plan) {
 	}
 	node := again.found[0].node
 	catalog, err := node.Store.Catalogue()
-	must(t, err)
+	testkit.Must(t, err)
 	names, err := catalog.BucketIDs()
-	must(t, err)
+	testkit.Must(t, err)
 	if want := map[string]uint64{"recovered-1": 1}; !maps.Equal(names, want) || catalog.LastBucket() < leap {
 		t.Errorf("got buckets %v up to %d, want %v, and the next ones far above", names, catalog.LastBucket(), want)
 	}
@@ -258,10 +259,10 @@ func withoutNames(t *testing.T, p *Plan) {
 // last entry of others.
 func TestReplicasOfDifferentMoments(t *testing.T) {
 	m, err := cluster.CreateMember(filepath.Join(t.TempDir(), "n1"), "n1", "127.0.0.1:7400")
-	must(t, err)
-	defer func() { must(t, m.Close()) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, m.Close()) }()
 	first, err := sharding.Found(1, []sharding.Node{m.Node}, 2, 3)
-	must(t, err)
+	testkit.Must(t, err)
 	b := &builder{
 		plan:    &Plan{first: first, Shards: make([]Shard, 3), version: kv.NewestVersion},
 		members: []*cluster.Member{m}, at: []*cluster.Member{m, m, m}, copied: &Progress{},
@@ -269,7 +270,7 @@ func TestReplicasOfDifferentMoments(t *testing.T) {
 	apply := func(s sharding.Shard, commands ...[]byte) {
 		t.Helper()
 		for i, c := range commands {
-			must(t, apply(m.Store, s, fsm.Entry{Index: uint64(i + 1), Term: 1, Command: c}))
+			testkit.Must(t, apply(m.Store, s, fsm.Entry{Index: uint64(i + 1), Term: 1, Command: c}))
 		}
 	}
 	set := func(bucket uint64) []byte {
@@ -280,18 +281,18 @@ func TestReplicasOfDifferentMoments(t *testing.T) {
 		fsm.AppendCreateBucket(nil, "deleted"), fsm.AppendDeleteBucket(nil, "deleted", 0), fsm.AppendDropped(nil, 3, 1), fsm.AppendDropped(nil, 3, 2))
 	apply(1, all, set(1), set(2), set(3), set(4), set(5))
 	apply(2, all, set(1), kv.AppendDrop(nil, 2), kv.AppendDrop(nil, 5))
-	must(t, b.reconcile())
+	testkit.Must(t, b.reconcile())
 
 	catalog, err := m.Store.Catalogue()
-	must(t, err)
+	testkit.Must(t, err)
 	names, err := catalog.BucketIDs()
-	must(t, err)
+	testkit.Must(t, err)
 	if want := map[string]uint64{"kept": 1, "recovered-4": 4}; !maps.Equal(names, want) || catalog.Version() != kv.NewestVersion {
 		t.Errorf("got buckets %v and format %d, want %v and %d", names, catalog.Version(), want, kv.NewestVersion)
 	}
 	for s, want := range map[sharding.Shard][]uint64{1: {1, 4}, 2: {1}} {
 		data, err := m.Store.Data(s)
-		must(t, err)
+		testkit.Must(t, err)
 		filled, dropped, err := data.Buckets()
 		if err != nil || !slices.Equal(filled, want) || !slices.Equal(dropped, []uint64{2, 3, 5}) {
 			t.Errorf("shard %d: got buckets %v without %v, %v, want %v without 2, 3 and 5", s, filled, dropped, err, want)
@@ -322,13 +323,13 @@ func TestTargets(t *testing.T) {
 		}
 	}
 	target := Target{Dir: dir, Nodes: []Node{{Name: "n1"}}}
-	must(t, os.MkdirAll(filepath.Join(dir, "n1", "lost+found"), 0o700)) // as on a mounted volume
-	must(t, target.CheckEmpty())
-	must(t, target.checkRoom([]int64{1}))
+	testkit.Must(t, os.MkdirAll(filepath.Join(dir, "n1", "lost+found"), 0o700)) // as on a mounted volume
+	testkit.Must(t, target.CheckEmpty())
+	testkit.Must(t, target.checkRoom([]int64{1}))
 	if err := target.checkRoom([]int64{1 << 60}); err == nil || !strings.Contains(err.Error(), "MB free") {
 		t.Errorf("got %v, want that the disk is too small", err)
 	}
-	must(t, os.WriteFile(filepath.Join(dir, "n1", "file"), nil, 0o600))
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, "n1", "file"), nil, 0o600))
 	if err := target.CheckEmpty(); err == nil {
 		t.Error("a directory with a file is taken for empty")
 	}

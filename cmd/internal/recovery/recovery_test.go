@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
@@ -20,8 +21,8 @@ import (
 func examine(t testing.TB, dirs []string) *Plan {
 	t.Helper()
 	p, err := Examine(t.Context(), dirs, nil, &Progress{})
-	must(t, err)
-	t.Cleanup(func() { must(t, p.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, p.Close()) })
 	return p
 }
 
@@ -32,17 +33,17 @@ func TestASurvivorBecomesACluster(t *testing.T) {
 	cl := c.client()
 	files := create(t, cl, "files")
 	before, after := pairs(500, "before"), pairs(500, "after")
-	must(t, files.SetMany(t.Context(), before))
-	must(t, files.Expiring(time.Hour).Set(t.Context(), "expires", []byte("1")))
+	testkit.Must(t, files.SetMany(t.Context(), before))
+	testkit.Must(t, files.Expiring(time.Hour).Set(t.Context(), "expires", []byte("1")))
 	_, version, _, err := files.GetVersion(t.Context(), "before-1")
-	must(t, err)
+	testkit.Must(t, err)
 	token := tokenOf(t, files)
 	for err = kv.ErrUnknown; errors.Is(err, kv.ErrUnknown); {
 		err = cl.SetOrdered(t.Context(), "files", true)
 	}
-	must(t, err)
+	testkit.Must(t, err)
 	c.stop(2)
-	must(t, files.SetMany(t.Context(), after))
+	testkit.Must(t, files.SetMany(t.Context(), after))
 	if _, err := Examine(t.Context(), c.dirs(0), nil, &Progress{}); !errors.Is(err, cluster.ErrInUse) {
 		t.Errorf("a running node: got %v, want that it is in use", err)
 	}
@@ -75,7 +76,7 @@ func TestASurvivorBecomesACluster(t *testing.T) {
 		t.Errorf("got version %d, %v, want %d as before", got, err, version)
 	}
 	items, err := b.Items(t.Context(), []string{"expires"})
-	must(t, err)
+	testkit.Must(t, err)
 	if left := items[0].TTL; left <= 0 || left > time.Hour {
 		t.Errorf("got a TTL of %v, want what was left of an hour", left)
 	}
@@ -97,8 +98,8 @@ func goesOn(t *testing.T, old *testCluster, n *recovered, unknown error, cl *cli
 	t.Helper()
 	for _, file := range []string{"ca.crt", "client.key", "client.crt"} {
 		text, err := os.ReadFile(filepath.Join(n.dir, certsDir, file))
-		must(t, err)
-		must(t, os.WriteFile(filepath.Join(old.dir, "certs", file), text, 0o600))
+		testkit.Must(t, err)
+		testkit.Must(t, os.WriteFile(filepath.Join(old.dir, "certs", file), text, 0o600))
 	}
 	want := int64(0)
 	if errors.Is(unknown, kv.ErrUnknown) { // nearly always
@@ -119,7 +120,7 @@ func tokenOf(t testing.TB, b *client.Bucket) string {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	for e, err := range b.Watch(ctx, client.WatchOptions{Present: true}) {
-		must(t, err)
+		testkit.Must(t, err)
 		if e.Token() != "" {
 			return e.Token()
 		}
@@ -133,7 +134,7 @@ func firstEvent(t testing.TB, b *client.Bucket, from string) client.Event {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	for e, err := range b.Watch(ctx, client.WatchOptions{From: from}) {
-		must(t, err)
+		testkit.Must(t, err)
 		return e
 	}
 	t.Fatal("a watch ended without an event")
@@ -146,8 +147,8 @@ func strangers(t *testing.T, old *testCluster, n *recovered) {
 	cfg := old.cfgs[1]
 	cfg.Join = []string{n.cfgs[0].Listen}
 	node, err := cluster.Open(cfg)
-	must(t, err)
-	defer func() { must(t, node.Close(t.Context())) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, node.Close(t.Context())) }()
 	certs := filepath.Join(old.dir, "certs")
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
@@ -170,7 +171,7 @@ func strangers(t *testing.T, old *testCluster, n *recovered) {
 func grow(t *testing.T, n *recovered) {
 	t.Helper()
 	certs := filepath.Join(n.dir, certsDir)
-	must(t, pki.IssueNode(certs, "n2", nil))
+	testkit.Must(t, pki.IssueNode(certs, "n2", nil))
 	addr := freeAddr(t)
 	n.cfgs = append(n.cfgs, nodeConfig(certs, filepath.Join(n.dir, "n2"), "n2", addr, []string{n.cfgs[0].Listen}))
 	n.cfgs[1].AutoJoin, n.cfgs[1].BootstrapExpect = true, 3
@@ -205,12 +206,12 @@ func TestShardsFromSeveralSurvivors(t *testing.T) {
 	cl := c.client()
 	files := create(t, cl, "files")
 	early, late := pairs(300, "early"), pairs(300, "late")
-	must(t, files.SetMany(t.Context(), early))
+	testkit.Must(t, files.SetMany(t.Context(), early))
 	old := mapOf(t, cl)
 	_, id := files.ID()
 	c.caughtUp(4)
 	c.stop(4)
-	must(t, files.SetMany(t.Context(), late))
+	testkit.Must(t, files.SetMany(t.Context(), late))
 	c.caughtUp(3)
 	for i := range 4 {
 		c.stop(i)
@@ -246,7 +247,7 @@ func TestShardsFromSeveralSurvivors(t *testing.T) {
 	b := bucket(t, cl, "files")
 	expect(t, b, early, on("n4", "n5"))
 	expect(t, b, late, on("n4"))
-	must(t, b.SetMany(t.Context(), late)) // lost shards serve again
+	testkit.Must(t, b.SetMany(t.Context(), late)) // lost shards serve again
 	waitForReplicas(t, cl, 2)
 	expect(t, b, late, nil)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -164,7 +165,7 @@ func (c *simCluster) holds(n *simNode, w simWrite) bool {
 func damageRandomly(t *testing.T, r *rand.Rand, dir string) {
 	switch r.IntN(6) {
 	case 0:
-		must(t, os.Remove(filepath.Join(dir, "votes.db")))
+		testkit.Must(t, os.Remove(filepath.Join(dir, "votes.db")))
 	case 1:
 		flipEach(t, filepath.Join(dir, "journal", "*.wal"), r.IntN)
 	case 2:
@@ -177,18 +178,18 @@ func damageRandomly(t *testing.T, r *rand.Rand, dir string) {
 // flipEach damages a byte of each matching file. at gets the file's length without trailing zeros.
 func flipEach(t *testing.T, pattern string, at func(used int) int) {
 	files, err := filepath.Glob(pattern)
-	must(t, err)
+	testkit.Must(t, err)
 	for _, name := range files {
 		f, err := os.OpenFile(name, os.O_RDWR, 0)
-		must(t, err)
+		testkit.Must(t, err)
 		content := make([]byte, 1<<20) // the rest of a segment is empty
 		n, _ := f.Read(content)
 		if used := len(bytes.TrimRight(content[:n], "\x00")); used > 0 {
 			i := at(used)
 			_, err = f.WriteAt([]byte{^content[i]}, int64(i))
-			must(t, err)
+			testkit.Must(t, err)
 		}
-		must(t, f.Close())
+		testkit.Must(t, f.Close())
 	}
 }
 
@@ -198,7 +199,7 @@ func examineUsable(t *testing.T, dirs []string) *Plan {
 	for len(dirs) > 0 {
 		p, err := Examine(t.Context(), dirs, nil, &Progress{})
 		if err == nil {
-			t.Cleanup(func() { must(t, p.Close()) })
+			t.Cleanup(func() { testkit.Must(t, p.Close()) })
 			return p
 		}
 		if strings.Contains(err.Error(), "it is unknown which slots") {

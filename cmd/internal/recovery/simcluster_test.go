@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
@@ -91,7 +92,7 @@ func newSimCluster(t *testing.T, nodes int) *simCluster {
 		n := &simNode{dir: filepath.Join(c.root, name), replicas: make(map[sharding.Shard]*simReplica)}
 		var err error
 		n.Member, err = cluster.CreateMember(n.dir, sharding.NodeID(name), "127.0.0.1:7400")
-		must(t, err)
+		testkit.Must(t, err)
 		c.nodes = append(c.nodes, n)
 	}
 	founders := []int{0, 1, 2}
@@ -180,13 +181,13 @@ func (c *simCluster) install(n int, s *simShard) {
 	c.nodes[n].replicas[s.number] = &simReplica{newcomer: true}
 	c.flush(n)
 	data, err := c.nodes[leader].Store.Data(s.number)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	stream, err := data.Stream()
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	_, err = c.nodes[n].Store.Stage(s.number, stream)
-	must(c.t, err)
-	must(c.t, stream.Close())
-	must(c.t, c.nodes[n].Store.Restore(s.number))
+	testkit.Must(c.t, err)
+	testkit.Must(c.t, stream.Close())
+	testkit.Must(c.t, c.nodes[n].Store.Restore(s.number))
 	c.nodes[n].replicas[s.number] = &simReplica{trimmed: s.end(), logged: s.end(), flushed: s.end(), note: c.note(s, s.end(), true), newcomer: true}
 }
 
@@ -199,7 +200,7 @@ func (c *simCluster) flush(n int) {
 			continue
 		}
 		data, err := node.Store.Data(s.number)
-		must(c.t, err)
+		testkit.Must(c.t, err)
 		for _, l := range s.between(max(r.flushed, s.born), r.logged) {
 			e := fsm.Entry{Index: l.Index, Term: l.Term}
 			if l.Type == raft.LogCommand {
@@ -213,7 +214,7 @@ func (c *simCluster) flush(n int) {
 				born := node.replicas[sharding.Shard(number)]
 				e.Childless = !born.exists() || born.flushed > 0
 			}
-			must(c.t, data.Apply([]fsm.Entry{e})[0].Err)
+			testkit.Must(c.t, data.Apply([]fsm.Entry{e})[0].Err)
 		}
 		r.flushed = r.logged
 	}
@@ -286,7 +287,7 @@ func without(nodes []int, n int) []int {
 // drop removes the replica of a node that is no voter.
 func (c *simCluster) drop(n int, s sharding.Shard) {
 	c.flush(n)
-	must(c.t, c.nodes[n].Store.Drop(s))
+	testkit.Must(c.t, c.nodes[n].Store.Drop(s))
 	c.nodes[n].replicas[s] = &simReplica{newcomer: true}
 }
 
@@ -300,18 +301,18 @@ func (c *simCluster) rejoin(n int) {
 func (c *simCluster) crash(mapped bool) {
 	for _, n := range c.nodes {
 		founded, err := sharding.Found(7, []sharding.Node{n.Node}, 1, 3)
-		must(c.t, err)
+		testkit.Must(c.t, err)
 		table := founded
 		for i := 2; mapped && i < len(c.shards); i++ {
 			table, err = table.WithSplit(c.shards[i].parent, c.shards[i].slots.First)
-			must(c.t, err)
+			testkit.Must(c.t, err)
 		}
 		catalog, err := n.Store.Catalogue()
-		must(c.t, err)
+		testkit.Must(c.t, err)
 		catalog.Apply([]fsm.Entry{{Index: 1, Term: 1}})
-		must(c.t, catalog.Refound(table, 1, map[uint64]string{1: "files"}))
+		testkit.Must(c.t, catalog.Refound(table, 1, map[uint64]string{1: "files"}))
 		founded.Group(1).Replicas = []sharding.NodeID{"other"} // so that it gets no note
-		must(c.t, n.Complete(founded, n.Node, kv.NewestVersion, false))
+		testkit.Must(c.t, n.Complete(founded, n.Node, kv.NewestVersion, false))
 		c.save(n)
 	}
 }
@@ -319,9 +320,9 @@ func (c *simCluster) crash(mapped bool) {
 // save writes a node's logs and votes. The journal gets two records for each shard.
 func (c *simCluster) save(n *simNode) {
 	logs, err := raftlog.Open(raftlog.Config{Dir: n.dir})
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	votes, err := raftlog.OpenVotes(raftlog.VotesConfig{Path: filepath.Join(n.dir, "votes.db")})
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	for _, s := range c.shards[1:] {
 		r := n.replicas[s.number]
 		if r == nil {
@@ -331,18 +332,18 @@ func (c *simCluster) save(n *simNode) {
 		if r.newcomer {
 			status = 1
 		}
-		must(c.t, votes.Shard(uint32(s.number)).SetUint64([]byte("Tenure"), status))
+		testkit.Must(c.t, votes.Shard(uint32(s.number)).SetUint64([]byte("Tenure"), status))
 		if r.note.index > 0 {
-			must(c.t, votes.Shard(uint32(s.number)).Set([]byte("Snapshot"), r.note.encode()))
+			testkit.Must(c.t, votes.Shard(uint32(s.number)).Set([]byte("Snapshot"), r.note.encode()))
 		}
 		if r.exists() {
 			entries := slices.Concat(s.between(r.trimmed, r.logged), r.uncommitted)
-			must(c.t, logs.Shard(uint32(s.number)).StoreLogs(entries[:len(entries)/2]))
-			must(c.t, logs.Shard(uint32(s.number)).StoreLogs(entries[len(entries)/2:]))
+			testkit.Must(c.t, logs.Shard(uint32(s.number)).StoreLogs(entries[:len(entries)/2]))
+			testkit.Must(c.t, logs.Shard(uint32(s.number)).StoreLogs(entries[len(entries)/2:]))
 		}
 	}
-	must(c.t, logs.Close())
-	must(c.t, votes.Close())
+	testkit.Must(c.t, logs.Close())
+	testkit.Must(c.t, votes.Close())
 }
 
 func (c *simCluster) dirs(nodes ...int) (dirs []string) {
@@ -357,16 +358,16 @@ func (c *simCluster) dirs(nodes ...int) (dirs []string) {
 func (c *simCluster) missing(p *Plan) map[sharding.Shard][]simWrite {
 	c.t.Helper()
 	target := Target{Dir: filepath.Join(c.root, "new"), Cluster: "new", Nodes: []Node{{"n1", "127.0.0.1:7400"}}}
-	must(c.t, p.Build(c.t.Context(), target, &Progress{}))
+	testkit.Must(c.t, p.Build(c.t.Context(), target, &Progress{}))
 	built, err := cluster.OpenStopped(target.data(target.Nodes[0]))
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	defer built.Close()
 	values := make(map[string]int)
 	for _, s := range p.Shards[1:] {
 		data, err := built.Store.Data(s.Shard)
-		must(c.t, err)
+		testkit.Must(c.t, err)
 		scan, err := data.Scan()
-		must(c.t, err)
+		testkit.Must(c.t, err)
 		_, err = scan.From("", func(_ uint64, key []byte, pair fsm.Pair) bool {
 			if owner := p.first.ShardOfKey(1, string(key)); owner != s.Shard {
 				c.t.Errorf("shard %d has %s, which belongs to shard %d", s.Shard, key, owner)
@@ -377,8 +378,8 @@ func (c *simCluster) missing(p *Plan) map[sharding.Shard][]simWrite {
 			values[string(key)], _ = strconv.Atoi(string(pair.Value))
 			return true
 		})
-		must(c.t, err)
-		must(c.t, scan.Close())
+		testkit.Must(c.t, err)
+		testkit.Must(c.t, scan.Close())
 	}
 	missing := make(map[sharding.Shard][]simWrite)
 	for i, w := range c.acked {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
@@ -25,21 +26,21 @@ func makeRemains(t *testing.T, name sharding.NodeID, has remains, pairs [2][]kv.
 	const half = sharding.Slots / 2
 	dir := filepath.Join(t.TempDir(), string(name))
 	m, err := cluster.CreateMember(dir, name, "127.0.0.1:7400")
-	must(t, err)
+	testkit.Must(t, err)
 	table, err := sharding.Found(7, []sharding.Node{m.Node}, 1, 3)
-	must(t, err)
+	testkit.Must(t, err)
 	table, err = table.WithSplit(1, half)
-	must(t, err)
+	testkit.Must(t, err)
 	if has.meta {
 		catalog, err := m.Store.Catalogue()
-		must(t, err)
+		testkit.Must(t, err)
 		catalog.Apply([]fsm.Entry{{Index: 1, Term: 1}})
-		must(t, catalog.Refound(table, 1, map[uint64]string{1: "files"}))
+		testkit.Must(t, catalog.Refound(table, 1, map[uint64]string{1: "files"}))
 	}
 	write := func(s sharding.Shard, pairs []kv.Pair, splits bool) {
 		t.Helper()
 		data, err := m.Store.Data(s)
-		must(t, err)
+		testkit.Must(t, err)
 		at := data.Position().Index
 		commands := [][]byte{kv.AppendLead(nil, 0, sharding.Slots-1)}
 		for _, p := range pairs {
@@ -63,19 +64,19 @@ func makeRemains(t *testing.T, name sharding.NodeID, has remains, pairs [2][]kv.
 	}
 	for s, keep := range map[sharding.Shard]bool{1: has.before || has.after, 2: has.child} {
 		if !keep {
-			must(t, m.Store.Drop(s))
+			testkit.Must(t, m.Store.Drop(s))
 			table.Group(s).Replicas = []sharding.NodeID{"other"}
 		}
 	}
 	data, err := m.Store.Data(1)
-	must(t, err)
+	testkit.Must(t, err)
 	next := data.Position().Index + 1
-	must(t, m.Complete(table, m.Node, kv.NewestVersion, false))
+	testkit.Must(t, m.Complete(table, m.Node, kv.NewestVersion, false))
 	if has.logged {
 		logs, err := raftlog.Open(raftlog.Config{Dir: dir})
-		must(t, err)
-		must(t, logs.Shard(1).StoreLog(&raft.Log{Index: next, Term: 1, Data: kv.AppendSplit(nil, 2, half, nil)}))
-		must(t, logs.Close())
+		testkit.Must(t, err)
+		testkit.Must(t, logs.Shard(1).StoreLog(&raft.Log{Index: next, Term: 1, Data: kv.AppendSplit(nil, 2, half, nil)}))
+		testkit.Must(t, logs.Close())
 	}
 	return dir
 }

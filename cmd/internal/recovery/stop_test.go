@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -18,7 +19,7 @@ import (
 func examineUpTo(t *testing.T, dirs []string, s sharding.Shard, stop uint64) (*Plan, error) {
 	p, err := Examine(t.Context(), dirs, map[sharding.Shard]uint64{s: stop}, &Progress{})
 	if err == nil {
-		t.Cleanup(func() { must(t, p.Close()) })
+		t.Cleanup(func() { testkit.Must(t, p.Close()) })
 	}
 	return p, err
 }
@@ -129,7 +130,7 @@ func TestStopBefore(t *testing.T) {
 				}
 				return
 			}
-			must(t, err)
+			testkit.Must(t, err)
 			if s := p.Shards[1]; len(p.Shards) != story.shards || s.Last.Index != stop-1 || uint64(s.LeftOut) != c.shards[1].end()-stop+1 {
 				t.Errorf("got %d shards with %+v, want %d, and entries %d to %d left out", len(p.Shards), s, story.shards, stop, c.shards[1].end())
 			}
@@ -156,7 +157,7 @@ func TestSimRecoveryStops(t *testing.T) {
 		if err != nil && strings.Contains(err.Error(), "has already applied that entry") {
 			return
 		}
-		must(t, err)
+		testkit.Must(t, err)
 		c.wantStopped(p, s.number, stop)
 	})
 }
@@ -166,33 +167,33 @@ func TestStopTheMetaGroup(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, func(cfg *cluster.Config) { cfg.Shards, cfg.AutoSplit = 1, "off" })
 	early, late := pairs(3, "early"), pairs(3, "late")
-	must(t, create(t, c.client(), "early").SetMany(t.Context(), early))
+	testkit.Must(t, create(t, c.client(), "early").SetMany(t.Context(), early))
 	create(t, c.client(), "late")
-	must(t, bucket(t, c.client(), "late").SetMany(t.Context(), late))
+	testkit.Must(t, bucket(t, c.client(), "late").SetMany(t.Context(), late))
 	c.stop(0)
 	node, err := cluster.OpenStopped(c.cfgs[0].DataDir)
-	must(t, err)
+	testkit.Must(t, err)
 	last := make(map[sharding.Shard]uint64) // the last write by a client
-	must(t, node.ReadLog(func(s sharding.Shard, e *cluster.StoppedEntry) error {
+	testkit.Must(t, node.ReadLog(func(s sharding.Shard, e *cluster.StoppedEntry) error {
 		if byClient(e.Command) {
 			last[s] = e.Index
 		}
 		return nil
 	}))
-	must(t, node.Close())
+	testkit.Must(t, node.Close())
 
 	if _, err := examineUpTo(t, c.dirs(0), 2, 5); err == nil || !strings.Contains(err.Error(), "shards 0 to 1") {
 		t.Errorf("got %v, want that there is no shard 2", err)
 	}
 	p, err := examineUpTo(t, c.dirs(0), 1, last[1])
-	must(t, err)
+	testkit.Must(t, err)
 	if s := p.Shards[1]; s.LeftOutKinds[kv.KindSet.String()] != 1 || !slices.Equal(s.LeftOutBuckets, []string{"late"}) ||
 		!slices.Equal(s.LeftOutKeys, []string{"late-0", "late-1", "late-2"}) {
 		t.Errorf("got %+v, want the set of the late pairs", s)
 	}
 
 	p, err = examineUpTo(t, c.dirs(0), sharding.Meta, last[sharding.Meta])
-	must(t, err)
+	testkit.Must(t, err)
 	if s := p.Shards[sharding.Meta]; s.Complete || s.LeftOutKinds[kv.KindCreateBucket.String()] != 1 {
 		t.Errorf("got %+v, want an incomplete meta group without the creation of a bucket", s)
 	}
@@ -201,6 +202,6 @@ func TestStopTheMetaGroup(t *testing.T) {
 	expect(t, bucket(t, cl, "recovered-2"), late, nil)
 	// The shard remembers the writes of a client whose ID was left out. No new client may get that ID.
 	fresh := pairs(3, "fresh")
-	must(t, bucket(t, cl, "early").SetMany(t.Context(), fresh))
+	testkit.Must(t, bucket(t, cl, "early").SetMany(t.Context(), fresh))
 	expect(t, bucket(t, cl, "early"), fresh, nil)
 }

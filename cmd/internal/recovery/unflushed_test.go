@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
@@ -18,30 +19,30 @@ func TestUnflushedChildren(t *testing.T) {
 	const half = sharding.Slots / 2
 	dir := filepath.Join(t.TempDir(), "n1")
 	m, err := cluster.CreateMember(dir, "n1", "127.0.0.1:7400")
-	must(t, err)
+	testkit.Must(t, err)
 	table, err := sharding.Found(7, []sharding.Node{m.Node}, 1, 3)
-	must(t, err)
+	testkit.Must(t, err)
 	catalog, err := m.Store.Catalogue()
-	must(t, err)
+	testkit.Must(t, err)
 	catalog.Apply([]fsm.Entry{{Index: 1, Term: 1}})
-	must(t, catalog.Refound(table, 1, map[uint64]string{1: "files"}))
+	testkit.Must(t, catalog.Refound(table, 1, map[uint64]string{1: "files"}))
 	want := pairs(300, "key")
 	data, err := m.Store.Data(1)
-	must(t, err)
+	testkit.Must(t, err)
 	data.Apply([]fsm.Entry{
 		{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots-1)},
 		{Index: 2, Term: 1, Command: kv.AppendSet(nil, kv.Origin{}, 1, want)},
 	})
-	must(t, m.Complete(table, m.Node, kv.NewestVersion, false))
+	testkit.Must(t, m.Complete(table, m.Node, kv.NewestVersion, false))
 
 	logs, err := raftlog.Open(raftlog.Config{Dir: dir})
-	must(t, err)
+	testkit.Must(t, err)
 	votes, err := raftlog.OpenVotes(raftlog.VotesConfig{Path: filepath.Join(dir, "votes.db")})
-	must(t, err)
+	testkit.Must(t, err)
 	last := map[uint32]uint64{1: 2}
 	log := func(s uint32, command []byte) {
 		last[s]++
-		must(t, logs.Shard(s).StoreLog(&raft.Log{Index: last[s], Term: 2, Data: command}))
+		testkit.Must(t, logs.Shard(s).StoreLog(&raft.Log{Index: last[s], Term: 2, Data: command}))
 	}
 	// write changes every nth pair in some slots.
 	write := func(s uint32, slots sharding.Range, n int, value string) {
@@ -58,7 +59,7 @@ func TestUnflushedChildren(t *testing.T) {
 		log(parent, kv.AppendSplit(nil, child, first, nil))
 		last[child] = last[parent]
 		note := snapshotNote{index: last[child], term: 1, installed: true}
-		must(t, votes.Shard(child).Set([]byte("Snapshot"), note.encode()))
+		testkit.Must(t, votes.Shard(child).Set([]byte("Snapshot"), note.encode()))
 	}
 	write(1, sharding.Range{Last: sharding.Slots - 1}, 2, "before both splits")
 	split(1, 2, half)
@@ -67,8 +68,8 @@ func TestUnflushedChildren(t *testing.T) {
 	write(1, sharding.Range{Last: half - 1}, 5, "in the parent")
 	write(2, sharding.Range{First: half, Last: half + half/2 - 1}, 5, "in the child")
 	write(3, sharding.Range{First: half + half/2, Last: sharding.Slots - 1}, 5, "in the grandchild")
-	must(t, logs.Close())
-	must(t, votes.Close())
+	testkit.Must(t, logs.Close())
+	testkit.Must(t, votes.Close())
 
 	for name, nodes := range map[string]int{"one node": 1, "two nodes": 2} {
 		t.Run(name, func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
@@ -22,35 +23,35 @@ func TestUncommittedValuesGetNewVersions(t *testing.T) {
 	pair := func(key, value string) []kv.Pair { return []kv.Pair{{Key: key, Value: []byte(value)}} }
 	dir := filepath.Join(t.TempDir(), "n1")
 	m, err := cluster.CreateMember(dir, "n1", "127.0.0.1:7400")
-	must(t, err)
+	testkit.Must(t, err)
 	table, err := sharding.Found(7, []sharding.Node{m.Node}, 1, 3)
-	must(t, err)
+	testkit.Must(t, err)
 	catalog, err := m.Store.Catalogue()
-	must(t, err)
+	testkit.Must(t, err)
 	catalog.Apply([]fsm.Entry{{Index: 1, Term: 1}})
-	must(t, catalog.Refound(table, 1, map[uint64]string{1: "files", 2: "others"}))
+	testkit.Must(t, catalog.Refound(table, 1, map[uint64]string{1: "files", 2: "others"}))
 	data, err := m.Store.Data(1)
-	must(t, err)
+	testkit.Must(t, err)
 	data.Apply([]fsm.Entry{
 		{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots-1)},
 		{Index: 2, Term: 1, Command: kv.AppendSet(nil, kv.Origin{}, 1, pair("committed", "old"))},
 	})
-	must(t, m.Complete(table, m.Node, kv.NewestVersion, false))
+	testkit.Must(t, m.Complete(table, m.Node, kv.NewestVersion, false))
 
 	voters := raft.Configuration{Servers: []raft.Server{
 		{ID: "n2@0000000000000002", Address: "n2"}, {ID: "n3@0000000000000003", Address: "n3"}, {ID: "n4@0000000000000004", Address: "n4"},
 	}}
 	many := pairs(renewedKeys+1, "many")
 	logs, err := raftlog.Open(raftlog.Config{Dir: dir})
-	must(t, err)
-	must(t, logs.Shard(1).StoreLogs([]*raft.Log{
+	testkit.Must(t, err)
+	testkit.Must(t, logs.Shard(1).StoreLogs([]*raft.Log{
 		{Index: 3, Term: 2, Data: kv.AppendSet(nil, kv.Origin{}, 1, pair("swapped", "first"))},
 		{Index: 4, Term: 2, Data: kv.AppendSwap(nil, kv.Origin{}, 1, 3, pair("swapped", "second")[0])},
 		{Index: 5, Term: 2, Data: kv.AppendSetFor(nil, kv.Origin{}, 1, time.Hour, pair("expires", "soon"))},
 		{Index: 6, Term: 2, Data: kv.AppendSet(nil, kv.Origin{}, 2, many)},
 		{Index: 7, Term: 2, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(voters)},
 	}))
-	must(t, logs.Close())
+	testkit.Must(t, logs.Close())
 
 	cl := build(t, examine(t, []string{dir}), "new", []string{freeAddr(t)}).client()
 	files := bucket(t, cl, "files")
@@ -58,7 +59,7 @@ func TestUncommittedValuesGetNewVersions(t *testing.T) {
 		t.Errorf("a swap with a version of the lost majority: got %v, want %v", err, kv.ErrConflict)
 	}
 	items, err := files.Items(t.Context(), []string{"committed", "swapped", "expires"})
-	must(t, err)
+	testkit.Must(t, err)
 	if got := items[0]; got.Version != 2 {
 		t.Errorf("a committed value has version %d, want 2", got.Version)
 	}
@@ -77,7 +78,7 @@ func TestUncommittedValuesGetNewVersions(t *testing.T) {
 		keys[i] = many[i].Key
 	}
 	items, err = bucket(t, cl, "others").Items(t.Context(), keys)
-	must(t, err)
+	testkit.Must(t, err)
 	for i, got := range items {
 		if got.Version < leap/2 || string(got.Value) != string(many[i].Value) {
 			t.Fatalf("key %s: got %q with version %d, want %q with a new one", keys[i], got.Value, got.Version, many[i].Value)

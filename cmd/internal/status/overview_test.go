@@ -11,7 +11,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/internal/testtime"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -95,7 +95,7 @@ func printed(v *View, all bool) string {
 }
 
 func TestLargeClustersFitAScreen(t *testing.T) {
-	testtime.SkipIfShort(t)
+	testkit.SkipIfShort(t)
 	m := evenMap(128, 1024)
 	got := printed(newView(answersOf(m), m), false)
 	v := newView(troubled())

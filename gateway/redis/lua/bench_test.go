@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/gateway/redis/lua"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func BenchmarkRun(b *testing.B) {
@@ -16,7 +17,7 @@ func BenchmarkRun(b *testing.B) {
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			s, err := lua.Compile(context.Background(), []byte(c.script))
-			must(b, err)
+			testkit.Must(b, err)
 			run := lua.Run{
 				Keys: [][]byte{[]byte("lock")}, Args: [][]byte{[]byte("me")},
 				Call: func(args [][]byte, _ int) ([]byte, error) {

@@ -9,17 +9,18 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/gateway/redis/lua"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // The scripts in testdata, one a line, get the same replies as from Redis, byte for byte.
 func TestSameReplies(t *testing.T) {
 	server := startRedis(t)
 	files, err := filepath.Glob("testdata/*.lua")
-	must(t, err)
+	testkit.Must(t, err)
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".lua"), func(t *testing.T) {
 			scripts, err := os.ReadFile(file)
-			must(t, err)
+			testkit.Must(t, err)
 			for i, script := range strings.Split(string(scripts), "\n") {
 				if script != "" && !strings.HasPrefix(script, "--") {
 					compareScript(t, server, i+1, strings.ReplaceAll(script, "¶", "\n"))
@@ -41,12 +42,12 @@ func compareScript(t *testing.T, server *redisServer, line int, script string) {
 func bothReplies(t *testing.T, server *redisServer, script string) (theirs, ours string) {
 	t.Helper()
 	_, err := server.command([]byte("flushall"))
-	must(t, err)
+	testkit.Must(t, err)
 	if ours = run(t, server, script); strings.HasPrefix(ours, "!") {
 		t.Fatalf("%s\n%s", ours, script) // it may never end in Redis
 	}
 	_, err = server.command([]byte("flushall"))
-	must(t, err)
+	testkit.Must(t, err)
 	want, err := server.command(append([][]byte{[]byte("eval"), []byte(script), []byte("2")}, scriptArgs...)...)
 	if err != nil {
 		t.Fatalf("Redis ends at\n%s", script)
@@ -64,7 +65,7 @@ func run(t *testing.T, server *redisServer, script string) string {
 	speak := func(protocol int) {
 		if speaks != protocol {
 			_, err := server.command([]byte("hello"), []byte(strconv.Itoa(protocol)))
-			must(t, err)
+			testkit.Must(t, err)
 			speaks = protocol
 		}
 	}

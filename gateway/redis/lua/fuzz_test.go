@@ -11,13 +11,14 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/gateway/redis/lua"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // FuzzScript: whatever a script does, only its limits end it, and its reply is a single one of either protocol version.
 func FuzzScript(f *testing.F) {
 	for _, file := range []string{"basic", "more"} {
 		scripts, err := os.ReadFile("testdata/" + file + ".lua")
-		must(f, err)
+		testkit.Must(f, err)
 		for _, script := range strings.Split(string(scripts), "\n") {
 			f.Add([]byte(script))
 		}
@@ -27,7 +28,7 @@ func FuzzScript(f *testing.F) {
 		if refusal := lua.Error(""); errors.As(err, &refusal) {
 			return
 		}
-		must(t, err)
+		testkit.Must(t, err)
 		for protocol := 2; protocol <= 3; protocol++ {
 			reply, err := s.Run(context.Background(), lua.Run{
 				Protocol: protocol, Limits: lua.Limits{Time: 50 * time.Millisecond, Memory: 1 << 20},
@@ -37,7 +38,7 @@ func FuzzScript(f *testing.F) {
 			if errors.As(err, &limit) {
 				return
 			}
-			must(t, err)
+			testkit.Must(t, err)
 			var one bytes.Buffer
 			r := redisServer{in: bufio.NewReader(bytes.NewReader(reply))}
 			if err := r.copyReply(&one); err != nil || one.Len() != len(reply) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/gateway/redis/lua"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // Scripts that would use up a node's memory or never end are ended by a limit, and no pcall saves them.
@@ -57,7 +58,7 @@ func TestLimits(t *testing.T) {
 	} {
 		t.Run(c.script[:min(len(c.script), 60)], func(t *testing.T) {
 			s, err := lua.Compile(context.Background(), []byte(c.script))
-			must(t, err)
+			testkit.Must(t, err)
 			const memory = 4 << 20
 			limits, reserved := lua.Limits{Time: time.Minute, Memory: memory}, 0
 			if c.limit == "time" {
@@ -87,7 +88,7 @@ func TestGarbage(t *testing.T) {
 			kept[i % 10] = {s, function() return s end}
 		end
 		return #kept[1][1]`))
-	must(t, err)
+	testkit.Must(t, err)
 	reply, err := s.Run(context.Background(), lua.Run{Limits: lua.Limits{Memory: 1 << 20, Time: time.Minute}})
 	if string(reply) != ":10004\r\n" || err != nil {
 		t.Errorf("got %v, %v", reply, err)
@@ -96,7 +97,7 @@ func TestGarbage(t *testing.T) {
 
 func TestTimeLimit(t *testing.T) {
 	s, err := lua.Compile(context.Background(), []byte(`while true do pcall(error) end`))
-	must(t, err)
+	testkit.Must(t, err)
 	_, err = s.Run(context.Background(), lua.Run{Limits: lua.Limits{Time: time.Millisecond}})
 	var limit *lua.LimitError
 	if !errors.As(err, &limit) || limit.Limit != "time" {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/gateway/redis/realredis"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // redisServer is a real one, with which replies are compared.
@@ -22,16 +23,9 @@ type redisServer struct {
 func startRedis(t *testing.T) *redisServer {
 	t.Helper()
 	conn, err := net.Dial("tcp", realredis.Start(t))
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(func() { conn.Close() })
 	return &redisServer{conn, bufio.NewReader(conn)}
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // command returns the reply as it came.

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/gateway/redis/lua"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // A script takes a lock's name and its owner, and frees the lock if it is the owner's.
@@ -16,7 +17,7 @@ const unlock = `if redis.call('get',KEYS[1])==ARGV[1] then return redis.call('de
 
 func TestRun(t *testing.T) {
 	s, err := lua.Compile(context.Background(), []byte(unlock))
-	must(t, err)
+	testkit.Must(t, err)
 	var commands []string
 	reply, err := s.Run(context.Background(), lua.Run{
 		Keys: [][]byte{[]byte("lock")}, Args: [][]byte{[]byte("me")},
@@ -28,7 +29,7 @@ func TestRun(t *testing.T) {
 			return []byte(":1\r\n"), nil
 		},
 	})
-	must(t, err)
+	testkit.Must(t, err)
 	if want := []string{"get lock", "del lock"}; string(reply) != ":1\r\n" || !reflect.DeepEqual(commands, want) {
 		t.Errorf("reply %q after %q, want 1 after %q", reply, commands, want)
 	}
@@ -37,7 +38,7 @@ func TestRun(t *testing.T) {
 // Newer versions of Redis have no os.clock, but scripts written for older ones use it.
 func TestClock(t *testing.T) {
 	s, err := lua.Compile(t.Context(), []byte("local began = os.clock() for i = 1, 1e5 do end return os.clock() > began and os.execute == nil"))
-	must(t, err)
+	testkit.Must(t, err)
 	if reply, err := s.Run(t.Context(), lua.Run{}); string(reply) != ":1\r\n" || err != nil {
 		t.Errorf("got %q, %v", reply, err)
 	}
@@ -52,7 +53,7 @@ func TestCallError(t *testing.T) {
 		`xpcall(function() redis.call('get','x') end, function() end) return 1`,
 	} {
 		s, err := lua.Compile(context.Background(), []byte(script))
-		must(t, err)
+		testkit.Must(t, err)
 		_, err = s.Run(context.Background(), lua.Run{Call: func([][]byte, int) ([]byte, error) { return nil, broken }})
 		if !errors.Is(err, broken) {
 			t.Errorf("%s: got %v, want %v", script, err, broken)
@@ -69,7 +70,7 @@ func TestConcurrentRuns(t *testing.T) {
 		for i = 1, 200 do t[i] = {KEYS[2], i .. ARGV[1], function() return t end} end
 		for i = 1, 500 do local garbage = string.rep(KEYS[2], 2) end -- until memory is measured
 		return #KEYS .. cjson.encode_max_depth() .. ARGV[1] .. math.random(100)`))
-	must(t, err)
+	testkit.Must(t, err)
 	var group sync.WaitGroup
 	for i := range 8 {
 		group.Go(func() {

@@ -9,16 +9,18 @@ import (
 
 	"github.com/tetratelabs/wazero/experimental/sys"
 	"golang.org/x/sys/unix"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // A FIFO and a socket are listed, but not opened: opening a FIFO would wait for its other end.
 func TestNoFiles(t *testing.T) {
 	f, top := tree(t, Config{Writable: true}, map[string]string{"in/link": "-> fifo"})
-	must(t, unix.Mkfifo(filepath.Join(top, "in", "fifo"), 0o600))
+	testkit.Must(t, unix.Mkfifo(filepath.Join(top, "in", "fifo"), 0o600))
 	t.Chdir(filepath.Join(top, "in")) // a socket's path is short
 	socket, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", "socket")
-	must(t, err)
-	defer func() { must(t, socket.Close()) }()
+	testkit.Must(t, err)
+	defer func() { testkit.Must(t, socket.Close()) }()
 	for _, name := range []string{"fifo", "link", "socket"} {
 		for _, flag := range []sys.Oflag{sys.O_RDONLY, sys.O_WRONLY, sys.O_RDWR | sys.O_CREAT} {
 			if _, errno := f.OpenFile(name, flag, 0); errno != sys.ENOTSUP {

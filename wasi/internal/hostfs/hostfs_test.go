@@ -10,19 +10,14 @@ import (
 	"time"
 
 	"github.com/tetratelabs/wazero/experimental/sys"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 var (
 	_ sys.FS   = (*FS)(nil)
 	_ sys.File = (*File)(nil)
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // works fails the test if errno is an error.
 func works(t *testing.T, errno sys.Errno) {
@@ -38,18 +33,18 @@ func tree(t *testing.T, cfg Config, files map[string]string) (*FS, string) {
 	top := t.TempDir()
 	for name, text := range files {
 		file := filepath.Join(top, name)
-		must(t, os.MkdirAll(filepath.Dir(file), 0o755))
+		testkit.Must(t, os.MkdirAll(filepath.Dir(file), 0o755))
 		if target, isLink := strings.CutPrefix(text, "-> "); isLink {
-			must(t, os.Symlink(strings.ReplaceAll(target, "TOP", top), file))
+			testkit.Must(t, os.Symlink(strings.ReplaceAll(target, "TOP", top), file))
 		} else if text == "/" {
-			must(t, os.MkdirAll(file, 0o755))
+			testkit.Must(t, os.MkdirAll(file, 0o755))
 		} else {
-			must(t, os.WriteFile(file, []byte(text), 0o644))
+			testkit.Must(t, os.WriteFile(file, []byte(text), 0o644))
 		}
 	}
 	f, err := Open(filepath.Join(top, "in"), cfg)
-	must(t, err)
-	t.Cleanup(func() { must(t, f.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, f.Close()) })
 	return f, top
 }
 
@@ -137,9 +132,9 @@ func TestEscapes(t *testing.T) {
 		}
 	}
 	left, err := os.ReadDir(top)
-	must(t, err)
+	testkit.Must(t, err)
 	inOut, err := os.ReadDir(filepath.Join(top, "out"))
-	must(t, err)
+	testkit.Must(t, err)
 	secret, err := os.ReadFile(filepath.Join(top, "out", "secret"))
 	if len(left) != 3 || len(inOut) != 1 || string(secret) != "S" || err != nil {
 		t.Errorf("outside are %v, %v, %q, %v", left, inOut, secret, err)
@@ -179,7 +174,7 @@ func TestReplacedDirectory(t *testing.T) {
 		_ = f.Rename("d/new", "d/b")
 	}
 	close(stop)
-	must(t, <-stopped)
+	testkit.Must(t, <-stopped)
 	if reads["A"] == 0 || reads["S"] > 0 {
 		t.Errorf("it read %v, want only what is inside", reads)
 	}
@@ -304,7 +299,7 @@ func TestMaxOpen(t *testing.T) {
 
 func TestOpen(t *testing.T) {
 	dir := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o644))
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o644))
 	for name, want := range map[string]string{"file": "not a directory", "nothing": "no such file"} {
 		if _, err := Open(filepath.Join(dir, name), Config{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", name, err, want)

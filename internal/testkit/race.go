@@ -1,6 +1,6 @@
 //go:build race
 
-package testtime
+package testkit
 
 // slowdown allows for the race detector, which makes programs several times slower.
 const slowdown = 5

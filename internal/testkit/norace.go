@@ -1,5 +1,5 @@
 //go:build !race
 
-package testtime
+package testkit
 
 const slowdown = 1
