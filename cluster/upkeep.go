@@ -74,7 +74,8 @@ func (n *Node) reclaim(ctx context.Context) {
 		if err == nil && (n.diskLow() || !time.Now().Before(nextReclaim)) {
 			nextReclaim, err = n.reclaimDeleted(ctx)
 		}
-		if errors.Is(err, fsm.ErrNoRoom) && n.disk.Status().State.Full() { // they keep old tables for minutes
+		// An interrupted transfer keeps old tables for minutes, and compactions on a low disk wait for it.
+		if errors.Is(err, fsm.ErrNoRoom) {
 			err = errors.Join(err, n.replicas.EndInterruptedTransfers())
 		}
 		if err != nil && ctx.Err() == nil {
