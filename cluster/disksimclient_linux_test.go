@@ -274,6 +274,10 @@ func (x *diskSim) awaitRecovery() {
 			}))
 		}
 	}
+	if x.write() {
+		return
+	}
+	time.Sleep(time.Second) // nodes report their disks to each other once a second
 	if !x.write() {
 		x.t.Errorf("a write is still refused\n%s", x.describe())
 	}

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// reportEvery is how often a full node tells the others. A node with room is silent.
+	// reportEvery is how often a full node tells the others. A node with room is silent once they know.
 	reportEvery = time.Second
 	// reportLasts is how long a report counts. It covers a restart of the node.
 	reportLasts = 10 * time.Second
@@ -44,18 +44,25 @@ type report struct {
 	at    time.Time
 }
 
-// Run tells the other nodes while this one is full, and when it has room again, until ctx ends.
+// Run tells the other nodes while this one is full, and when it has room again, until ctx ends. A report can get
+// lost, so it repeats that it has room for as long as the last report of a full disk counts.
 func (p *Peers) Run(ctx context.Context) {
 	tick := time.NewTicker(reportEvery)
 	defer tick.Stop()
 	var calls sync.WaitGroup // an unreachable node must not delay the next report to the others
 	defer calls.Wait()
-	for wasFull := false; ctx.Err() == nil; {
+	var reportUntil time.Time
+	if p.Disk.Status().State == coordinator.DiskLow { // it may have been full before this start
+		reportUntil = time.Now().Add(reportLasts)
+	}
+	for ctx.Err() == nil {
 		s := p.Disk.Status()
-		if s.State.Full() || wasFull {
+		if s.State.Full() {
+			reportUntil = time.Now().Add(reportLasts)
+		}
+		if time.Now().Before(reportUntil) {
 			calls.Go(func() { p.tellAll(ctx, s) })
 		}
-		wasFull = s.State.Full()
 		p.update(func(map[sharding.NodeID]report) {})
 		select {
 		case <-tick.C:

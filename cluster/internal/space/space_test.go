@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -187,6 +188,59 @@ func TestAMajorityDecides(t *testing.T) {
 			stop()
 			if time.Sleep(reportLasts + 2*reportEvery); nodes[0].reports.Load() != nil {
 				t.Errorf("%v: reports of silent nodes still count", c.used)
+			}
+		})
+	}
+}
+
+func TestNodesLearnThatADiskHasRoomAgain(t *testing.T) {
+	const low, full = 210, 226
+	for _, restart := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newTestDisk(t)
+			d.take(low, low)
+			d.take(full, low)
+			var leader Peers
+			var cutOff atomic.Bool
+			var sent atomic.Int64
+			follower := &Peers{
+				Self: "n2", Disk: d.Disk, Nodes: func() []sharding.NodeID { return []sharding.NodeID{"n1", "n2"} },
+				Tell: func(_ context.Context, _ sharding.NodeID, report []byte) {
+					sent.Add(1)
+					if !cutOff.Load() && leader.ServeReport("n2", report) != nil {
+						t.Error("the report is invalid")
+					}
+				},
+			}
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			go follower.Run(ctx)
+			time.Sleep(reportEvery / 2)
+			if !leader.of("n2").state.Full() {
+				t.Fatal("the leader does not know that n2 is full")
+			}
+
+			cutOff.Store(true)
+			if restart {
+				stop()
+				synctest.Wait()
+			}
+			d.take(low, low)
+			if restart {
+				go follower.Run(t.Context())
+			}
+			time.Sleep(2 * reportEvery)
+			cutOff.Store(false)
+			time.Sleep(reportEvery)
+			if leader.of("n2").state.Full() {
+				t.Errorf("restart %t: the leader still believes that n2 is full, but it is %s", restart, d.Status().State)
+			}
+
+			time.Sleep(reportLasts)
+			sent.Store(0)
+			time.Sleep(time.Minute)
+			if sent.Load() != 0 {
+				t.Errorf("restart %t: a node with room has sent %d more reports", restart, sent.Load())
 			}
 		})
 	}
