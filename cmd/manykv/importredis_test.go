@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
-	"github.com/manykv/manykv/cmd/internal/transfer/resp"
+	"github.com/manykv/manykv/internal/resp"
 )
 
 // TestImportFromRedis imports from a node's own port for Redis clients. Keys with any bytes must be stored as in the

@@ -3,15 +3,15 @@ package redis
 import (
 	"errors"
 
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
 const (
-	errNoAuth     = replyError("NOAUTH Authentication required.")
-	errNoUsers    = replyError("ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?")
-	errWrong      = replyError("WRONGPASS invalid username-password pair or user is disabled.")
-	errUnselected = replyError("ERR no database is selected, as the last SELECT failed: SELECT one first")
-	errLoading    = replyError("LOADING the node has just started and does not know the cluster's users yet")
+	errNoAuth     = resp.Error("NOAUTH Authentication required.")
+	errNoUsers    = resp.Error("ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?")
+	errWrong      = resp.Error("WRONGPASS invalid username-password pair or user is disabled.")
+	errUnselected = resp.Error("ERR no database is selected, as the last SELECT failed: SELECT one first")
 )
 
 // open reports whether clients may skip authentication.
@@ -30,7 +30,7 @@ func (c *conn) authError() error {
 	case c.known(): // not earlier: loading may have ended meanwhile
 		return nil
 	case loading:
-		return errLoading
+		return resp.ErrLoading
 	}
 	return errNoAuth
 }
@@ -56,7 +56,7 @@ func (c *conn) permit(cmd *command) error {
 	case errors.Is(err, kv.ErrUnavailable) && cmd.name == "multi":
 		return nil // otherwise commands that arrive after the users are known would run outside the transaction
 	case errors.Is(err, kv.ErrUnavailable):
-		return errLoading
+		return resp.ErrLoading
 	case err != nil:
 		return errNoAuth
 	}

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/resp"
 )
 
 // readAnswer reads one reply of any type, in either protocol version.
@@ -42,4 +42,4 @@ func readAnswer(r *bufio.Reader) (string, error) {
 	return line, nil
 }
 
-var encode = redis.Encode
+func encode(args ...string) string { return string(resp.AppendCommand(nil, args...)) }

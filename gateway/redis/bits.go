@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -18,9 +19,9 @@ var bitCommands = []command{
 
 // parseBitOffset parses the position of a bit. Position 0 is the most significant bit of the first byte.
 func parseBitOffset(arg []byte) (int, error) {
-	n, ok := parseInteger(arg)
+	n, ok := resp.ParseInteger(arg)
 	if !ok || n < 0 || n >= 8*kv.MaxValueBytes {
-		return 0, replyError("ERR bit offset is not an integer or out of range")
+		return 0, resp.Error("ERR bit offset is not an integer or out of range")
 	}
 	return int(n), nil
 }
@@ -38,9 +39,9 @@ func setBit(p []*pair, args [][]byte) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	bit, ok := parseInteger(args[3])
+	bit, ok := resp.ParseInteger(args[3])
 	if !ok || bit&^1 != 0 {
-		return 0, replyError("ERR bit is not an integer or out of range")
+		return 0, resp.Error("ERR bit is not an integer or out of range")
 	}
 	old, err := p[0].text()
 	if err != nil {
@@ -79,7 +80,7 @@ func parseBitRange(args [][]byte) (r bitRange, err error) {
 	}
 	for i, place := range []*int64{&r.from, &r.to}[:min(len(args), 2)] {
 		var ok bool
-		if *place, ok = parseInteger(args[i]); !ok {
+		if *place, ok = resp.ParseInteger(args[i]); !ok {
 			return r, errNotInteger
 		}
 	}
@@ -122,12 +123,12 @@ func countBits(p []*pair, args [][]byte) (int64, error) {
 }
 
 func findBit(p []*pair, args [][]byte) (int64, error) {
-	bit, ok := parseInteger(args[2])
+	bit, ok := resp.ParseInteger(args[2])
 	if !ok {
 		return 0, errNotInteger
 	}
 	if bit&^1 != 0 {
-		return 0, replyError("ERR The bit argument must be 1 or 0.")
+		return 0, resp.Error("ERR The bit argument must be 1 or 0.")
 	}
 	r, err := parseBitRange(args[3:])
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -198,16 +199,16 @@ func (f *feed) endTracking(c *conn) {
 
 // invalidation returns the message that keys have changed; without keys, that any key may have.
 func invalidation(keys ...string) []byte {
-	m := reply{v3: true}
-	m.push(2)
-	m.text("invalidate")
+	m := resp.Writer{V3: true}
+	m.Push(2)
+	m.Text("invalidate")
 	if len(keys) == 0 {
-		m.null()
-		return m.b
+		m.Null()
+		return m.Buf
 	}
-	m.array(len(keys))
+	m.Array(len(keys))
 	for _, key := range keys {
-		m.text(redisKey(key))
+		m.Text(redisKey(key))
 	}
-	return m.b
+	return m.Buf
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/manykv/manykv/internal/resp"
 )
 
 // client is what a client has told us about itself.
@@ -42,7 +44,7 @@ func isWord(s string) bool {
 }
 
 func errClientWord(what string) error {
-	return replyError("ERR " + what + " cannot contain spaces, newlines or special characters.")
+	return resp.Error("ERR " + what + " cannot contain spaces, newlines or special characters.")
 }
 
 func clientSetName(c *conn, args [][]byte) error {
@@ -70,7 +72,7 @@ func clientSetInfo(c *conn, args [][]byte) error {
 	case "lib-ver":
 		to = &c.client.version
 	default:
-		return replyError("ERR Unrecognized option '" + clip(args[2], 128) + "'")
+		return resp.Error("ERR Unrecognized option '" + clip(args[2], 128) + "'")
 	}
 	if !isWord(value) {
 		return errClientWord(option)
@@ -86,13 +88,14 @@ func clientInfo(c *conn, _ [][]byte) error {
 	if c.multi != nil {
 		multi = len(c.multi.queued)
 	}
+	capacity, unparsed, free := c.in.BufferUse()
 	var text strings.Builder
 	for _, f := range []field{
 		{"id", c.id}, {"addr", c.raw.RemoteAddr()}, {"laddr", c.raw.LocalAddr()}, {"fd", 0}, {"name", c.client.name},
 		{"age", int(time.Since(c.began).Seconds())}, {"idle", 0}, {"flags", c.flags()}, {"db", c.db}, {"sub", len(c.subs[byChannel])}, {"psub", len(c.subs[byPattern])}, {"ssub", 0},
-		{"multi", multi}, {"watch", len(c.watch.keys)}, {"qbuf", len(c.in.buf) - c.in.at}, {"qbuf-free", cap(c.in.buf) - len(c.in.buf)},
-		{"argv-mem", 0}, {"multi-mem", 0}, {"rbs", cap(c.out.b)}, {"rbp", 0}, {"obl", len(c.out.b)}, {"oll", 0}, {"omem", 0},
-		{"tot-mem", cap(c.in.buf) + cap(c.out.b)}, {"events", "r"}, {"cmd", "client|info"}, {"user", cmp.Or(c.client.user, defaultUser)}, {"redir", clientRedirect(c)},
+		{"multi", multi}, {"watch", len(c.watch.keys)}, {"qbuf", unparsed}, {"qbuf-free", free},
+		{"argv-mem", 0}, {"multi-mem", 0}, {"rbs", cap(c.out.Buf)}, {"rbp", 0}, {"obl", len(c.out.Buf)}, {"oll", 0}, {"omem", 0},
+		{"tot-mem", capacity + cap(c.out.Buf)}, {"events", "r"}, {"cmd", "client|info"}, {"user", cmp.Or(c.client.user, defaultUser)}, {"redir", clientRedirect(c)},
 		{"resp", c.protocol()}, {"lib-name", c.client.library}, {"lib-ver", c.client.version},
 	} {
 		if text.Len() > 0 {
@@ -100,7 +103,7 @@ func clientInfo(c *conn, _ [][]byte) error {
 		}
 		fmt.Fprintf(&text, "%s=%v", f.name, f.value)
 	}
-	c.out.report(text.String() + "\n")
+	c.out.Verbatim(text.String() + "\n")
 	return nil
 }
 
@@ -116,7 +119,7 @@ type flag struct {
 	word string
 }
 
-func wordsFor(flags []flag) (words setReply) {
+func wordsFor(flags []flag) (words resp.Set) {
 	for _, f := range flags {
 		if f.is {
 			words = append(words, f.word)
@@ -136,7 +139,7 @@ func clientReply(c *conn, args [][]byte) error {
 	switch lower(args[2]) {
 	case "on":
 		c.silent = answers
-		c.out.ok()
+		c.out.OK()
 	case "off":
 		c.silent = skipsAll
 	case "skip":

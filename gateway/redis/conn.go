@@ -1,26 +1,23 @@
 package redis
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"net"
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/manykv/manykv/internal/resp"
 )
 
 const (
-	// gatherBytes is how much of a long pipeline is received before its commands are executed.
-	gatherBytes = 1 << 20
 	// gatherPause is how long the server waits for more of a long pipeline.
 	gatherPause = 500 * time.Microsecond
 	// stallTime is how long a client may neither read replies nor have room for more commands before these are refused.
 	stallTime = 5 * time.Second
 	// lingerTime is how long the connection stays open after that, once the client stops sending.
 	lingerTime = 200 * time.Millisecond
-	// flushBytes is the size at which replies are sent before the rest of the pipeline is done.
-	flushBytes = 64 << 10
 	// writeBytes is how much a client must receive within writeTime.
 	writeBytes = 256 << 10
 	writeTime  = 30 * time.Second
@@ -42,8 +39,8 @@ type conn struct {
 	began        time.Time
 	unknownSince time.Time // when it connected, or was last known
 
-	in    reader
-	out   reply
+	in    resp.Reader
+	out   resp.Writer
 	timed bool // whether net has a read deadline
 
 	ahead *time.Timer   // starts reading ahead (see write)
@@ -75,9 +72,9 @@ type conn struct {
 func newConn(s *Server, raw net.Conn) *conn {
 	c := &conn{s: s, id: s.counts.lastClient.Add(1), raw: raw, net: raw, began: time.Now()}
 	c.unknownSince = c.began
-	c.in = reader{
-		src: arrivals{c}, budget: &memoryShare{of: s.budget}, patience: c.context, authError: c.authError,
-		maxValue: s.cfg.Limits.ValueBytes, maxBytes: s.cfg.Limits.BatchBytes + maxBatchLines,
+	c.in = resp.Reader{
+		Source: arrivals{c}, Memory: &resp.Share{Of: s.budget}, WaitContext: c.context, AuthError: c.authError,
+		MaxValue: s.cfg.Limits.ValueBytes, MaxBytes: s.cfg.Limits.BatchBytes + maxBatchLines,
 	}
 	c.pipeline.c = c
 	c.sent, c.done = make(chan struct{}, 1), make(chan struct{}, 1)
@@ -94,8 +91,7 @@ func (c *conn) serve() {
 	defer func() {
 		c.unfollow()
 		c.endTransaction()
-		c.in.drop()
-		c.in.dropArguments()
+		c.in.Close()
 	}()
 	if err := c.secure(); err != nil {
 		c.s.cfg.Logger.Debug("a Redis client was refused", "client", c.raw.RemoteAddr(), "error", err)
@@ -103,8 +99,8 @@ func (c *conn) serve() {
 	}
 	for !c.closing {
 		err := c.answerArrived()
-		if broken, ok := errors.AsType[protocolError](err); ok {
-			c.out.fail(broken)
+		if broken, ok := errors.AsType[resp.ProtocolError](err); ok {
+			c.out.Fail(broken)
 		}
 		if c.flush(); c.broken != nil || err != nil {
 			return
@@ -116,15 +112,15 @@ func (c *conn) serve() {
 func (c *conn) answerArrived() error {
 	defer c.pipeline.execute()
 	for wait := true; !c.closing && c.broken == nil; wait = false {
-		if c.in.left == 0 {
+		if !c.in.InArray() {
 			c.updateKnown()
 		}
 		q, ok, err := c.next(wait)
 		if err != nil || !ok {
 			return err
 		}
-		if wait && c.in.known && c.moreFollows() {
-			c.gather(gatherBytes, c.moreFollows)
+		if wait && c.in.Known && c.in.MoreFollows() {
+			c.gather(resp.GatherBytes, c.in.MoreFollows)
 		}
 		if wait {
 			c.drain() // continues if there was no room for everything
@@ -134,18 +130,13 @@ func (c *conn) answerArrived() error {
 	return nil
 }
 
-// moreFollows reports whether the received bytes seem to be the beginning of a long pipeline.
-func (c *conn) moreFollows() bool {
-	return len(c.in.buf) >= firstBuffer && (c.in.filled || !bytes.HasSuffix(c.in.buf, []byte("\n")))
-}
-
 // gather receives the commands that the client is sending, up to a size, because each execution costs several rounds.
 // It stops when wanted returns false, and reports whether the client has paused.
-func (c *conn) gather(most int, wanted func() bool) (paused bool) {
+func (c *conn) gather(maxBytes int, wanted func() bool) (paused bool) {
 	c.timed = true
 	for {
 		_ = c.net.SetReadDeadline(time.Now().Add(gatherPause)) // the next read reports a broken connection
-		if more, err := c.in.readMore(c.net, most, c.in.budget.take); !more || !wanted() {
+		if more, err := c.in.ReadMore(c.net, maxBytes); !more || !wanted() {
 			return err != nil
 		}
 	}
@@ -154,21 +145,21 @@ func (c *conn) gather(most int, wanted func() bool) (paused bool) {
 // updateKnown decides which limits apply to the next command. A client that was known has the full time to authenticate.
 func (c *conn) updateKnown() {
 	known := c.known()
-	if c.in.known && !known {
+	if c.in.Known && !known {
 		c.unknownSince = time.Now()
 	}
-	c.in.known = known
+	c.in.Known = known
 }
 
 // next returns the next command. While it waits, it sends messages.
-func (c *conn) next(wait bool) (request, bool, error) {
+func (c *conn) next(wait bool) (resp.Request, bool, error) {
 	for {
-		q, ok, err := c.in.next(wait)
+		q, ok, err := c.in.Next(wait)
 		if !errors.Is(err, errMessages) {
 			return q, ok, err
 		}
 		if err := c.sendMessages(); err != nil {
-			return request{}, false, err
+			return resp.Request{}, false, err
 		}
 	}
 }
@@ -182,11 +173,11 @@ func (c arrivals) Read(b []byte) (int, error) {
 		c.doubted = nil
 	}
 	switch {
-	case c.in.overflow != nil:
+	case c.in.Overflowed():
 		until = time.Now().Add(lingerTime)
-	case !c.in.known:
+	case !c.in.Known:
 		until = c.unknownSince.Add(strangerTime)
-	case !c.in.between() || c.multi != nil && c.multi.held > 0:
+	case !c.in.Between() || c.multi != nil && c.multi.held > 0:
 		until = time.Now().Add(restTime)
 	}
 	if timed := !until.IsZero(); timed || c.timed {
@@ -222,12 +213,12 @@ func (c *conn) spill(value []byte) {
 // flush sends the replies.
 func (c *conn) flush() {
 	if !c.muted {
-		c.send(c.out.b)
+		c.send(c.out.Buf)
 	}
-	if cap(c.out.b) > keptBuffer {
-		c.out.b = nil
+	if cap(c.out.Buf) > resp.KeptBuffer {
+		c.out.Buf = nil
 	}
-	c.out.b = c.out.b[:0]
+	c.out.Buf = c.out.Buf[:0]
 }
 
 // send sends bytes, unless the connection is broken. An error breaks it.
@@ -261,8 +252,8 @@ func (c *conn) write(b []byte) error {
 // it drops them, so that the client can finish sending and then receives errors.
 func (c *conn) readAhead() {
 	defer func() { c.done <- struct{}{} }()
-	if c.in.overflow == nil {
-		if c.in.ahead(c.net) != nil { // the next read returns the error, too
+	if !c.in.Overflowed() {
+		if c.in.ReadAhead(c.net) != nil { // the next read returns the error, too
 			<-c.sent
 			return
 		}
@@ -272,7 +263,7 @@ func (c *conn) readAhead() {
 		case <-time.After(c.s.cfg.stallTime):
 		}
 	}
-	c.in.dropAll(c.net)
+	c.in.DropAll(c.net)
 	<-c.sent
 }
 
@@ -293,7 +284,7 @@ func (c *conn) untilGone(ctx context.Context) (_ context.Context, listened func(
 	ended := make(chan struct{})
 	listens := time.AfterFunc(disconnectCheckDelay, func() {
 		defer close(ended)
-		if err := c.in.ahead(c.net); err != nil && !over.Load() {
+		if err := c.in.ReadAhead(c.net); err != nil && !over.Load() {
 			end(errGone)
 		}
 	})

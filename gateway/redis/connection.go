@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/manykv/manykv/internal/resp"
 )
 
 var connectionCommands = []command{
@@ -18,14 +20,14 @@ var connectionCommands = []command{
 
 func ping(c *conn, args [][]byte) error {
 	if c.listensOnly() && len(args) <= 2 {
-		c.out.message("pong", string(slices.Concat(args[1:]...)))
+		c.out.Message("pong", string(slices.Concat(args[1:]...)))
 		return nil
 	}
 	switch len(args) {
 	case 1:
-		c.out.simple("PONG")
+		c.out.Simple("PONG")
 	case 2:
-		c.out.bulk(args[1])
+		c.out.Bulk(args[1])
 	default:
 		return errArity("ping")
 	}
@@ -33,12 +35,12 @@ func ping(c *conn, args [][]byte) error {
 }
 
 func echo(c *conn, args [][]byte) error {
-	c.out.bulk(args[1])
+	c.out.Bulk(args[1])
 	return nil
 }
 
 func quit(c *conn, _ [][]byte) error {
-	c.out.ok()
+	c.out.OK()
 	c.closing = true
 	return nil
 }
@@ -47,18 +49,18 @@ func resetConn(c *conn, _ [][]byte) error {
 	c.unfollow()
 	c.endTransaction()
 	c.db, c.unselected, c.client, c.silent = 0, false, client{}, answers
-	c.access, c.unknownSince, c.out.v3 = nil, time.Now(), false
-	c.out.simple("RESET")
+	c.access, c.unknownSince, c.out.V3 = nil, time.Now(), false
+	c.out.Simple("RESET")
 	return nil
 }
 
 func selectDatabase(c *conn, args [][]byte) error {
-	n, ok := parseInteger(args[1])
+	n, ok := resp.ParseInteger(args[1])
 	if !ok {
 		return errNotInteger
 	}
 	if n < 0 || n > MaxDatabase || c.s.cfg.Databases[int(n)] == "" {
-		return replyError("ERR DB index is out of range: the setting redis_databases gives no bucket to database " + string(args[1]))
+		return resp.Error("ERR DB index is out of range: the setting redis_databases gives no bucket to database " + string(args[1]))
 	}
 	if c.caching.broadcast {
 		if err := c.broadcast(int(n)); err != nil {
@@ -84,16 +86,16 @@ func auth(c *conn, args [][]byte) error {
 
 // hello implements HELLO [version [AUTH user secret] [SETNAME name]].
 func hello(c *conn, args [][]byte) error {
-	v3 := c.out.v3
+	v3 := c.out.V3
 	if len(args) > 1 {
-		n, ok := parseInteger(args[1])
+		n, ok := resp.ParseInteger(args[1])
 		switch {
 		case !ok:
-			return replyError("ERR Protocol version is not an integer or out of range")
+			return resp.Error("ERR Protocol version is not an integer or out of range")
 		case n != 2 && n != 3:
-			return replyError("NOPROTO unsupported protocol version")
+			return resp.Error("NOPROTO unsupported protocol version")
 		}
-		if v3 = n == 3; v3 != c.out.v3 && (c.caching.on || c.subs.count() > 0) {
+		if v3 = n == 3; v3 != c.out.V3 && (c.caching.on || c.subs.count() > 0) {
 			return errVersionFixed
 		}
 	}
@@ -108,7 +110,7 @@ func hello(c *conn, args [][]byte) error {
 				return errClientWord("Client names")
 			}
 		default:
-			return replyError(fmt.Sprintf("ERR Syntax error in HELLO option '%s'", clip(rest[0], 128)))
+			return resp.Error(fmt.Sprintf("ERR Syntax error in HELLO option '%s'", clip(rest[0], 128)))
 		}
 	}
 	if user != nil {
@@ -117,10 +119,10 @@ func hello(c *conn, args [][]byte) error {
 		}
 	}
 	if !c.known() {
-		return replyError("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time")
+		return resp.Error("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time")
 	}
-	c.out.v3, c.client.name = v3, name
-	c.out.value(mapReply{
+	c.out.V3, c.client.name = v3, name
+	c.out.Value(resp.Map{
 		"server", "redis", "version", redisVersion, "proto", c.protocol(), "id", c.id,
 		"mode", "standalone", "role", "master", "modules", []any{},
 	})
@@ -128,7 +130,7 @@ func hello(c *conn, args [][]byte) error {
 }
 
 func (c *conn) protocol() int {
-	if c.out.v3 {
+	if c.out.V3 {
 		return 3
 	}
 	return 2

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/manykv/manykv/internal/resp"
 )
 
 var serverCommands = []command{
@@ -31,7 +33,7 @@ func listCommands(c *conn, args [][]byte) error {
 	if len(args) > 2 {
 		return errSyntax
 	}
-	c.out.value(c.s.table.names())
+	c.out.Value(c.s.table.names())
 	return nil
 }
 
@@ -57,12 +59,12 @@ func (t table) asked(args [][]byte) (all []*command) {
 
 func describeCommands(c *conn, args [][]byte) error {
 	all := c.s.table.asked(args)
-	c.out.array(len(all))
+	c.out.Array(len(all))
 	for _, q := range all {
 		if q == nil {
-			c.out.nullArray()
+			c.out.NullArray()
 		} else {
-			c.out.value(q.describe())
+			c.out.Value(q.describe())
 		}
 	}
 	return nil
@@ -70,12 +72,12 @@ func describeCommands(c *conn, args [][]byte) error {
 
 // describe returns a command's entry in COMMAND INFO.
 func (q *command) describe() []any {
-	flags, category := setReply{simple("readonly")}, simple("@read")
+	flags, category := resp.Set{resp.Simple("readonly")}, resp.Simple("@read")
 	switch {
 	case q.keys.counter > 0:
-		flags, category = setReply{simple("noscript"), simple("movablekeys")}, "@scripting"
+		flags, category = resp.Set{resp.Simple("noscript"), resp.Simple("movablekeys")}, "@scripting"
 	case q.writes:
-		flags, category = setReply{simple("write")}, "@write"
+		flags, category = resp.Set{resp.Simple("write")}, "@write"
 	case q.keys == noKey && !q.stores:
 		flags, category = nil, "@connection"
 	}
@@ -84,7 +86,7 @@ func (q *command) describe() []any {
 		parts[i] = q.parts[i].describe()
 	}
 	tips, specifications := []any{}, []any{} // command tips and key specifications
-	return []any{q.name, q.arity, flags, q.keys.first, q.keys.last, q.keys.step, setReply{category}, tips, specifications, parts}
+	return []any{q.name, q.arity, flags, q.keys.first, q.keys.last, q.keys.step, resp.Set{category}, tips, specifications, parts}
 }
 
 // commandKeys implements COMMAND GETKEYS.
@@ -93,39 +95,39 @@ func commandKeys(c *conn, args [][]byte) error {
 	q, err := c.s.table.find(args)
 	switch {
 	case q == nil:
-		return replyError("ERR Invalid command specified")
+		return resp.Error("ERR Invalid command specified")
 	case err != nil:
-		return replyError("ERR Invalid number of arguments specified for command")
+		return resp.Error("ERR Invalid number of arguments specified for command")
 	case q.keys == noKey:
-		return replyError("ERR The command has no key arguments")
+		return resp.Error("ERR The command has no key arguments")
 	}
 	keys := q.keys.of(args)
 	if len(keys) == 0 {
-		return replyError("ERR Invalid arguments specified for command")
+		return resp.Error("ERR Invalid arguments specified for command")
 	}
-	c.out.array(q.keys.count(args))
+	c.out.Array(q.keys.count(args))
 	for i := 0; i < len(keys); i += q.keys.step {
-		c.out.bulk(keys[i])
+		c.out.Bulk(keys[i])
 	}
 	return nil
 }
 
 func documentCommands(c *conn, args [][]byte) error {
 	all := slices.DeleteFunc(c.s.table.asked(args), func(q *command) bool { return q == nil })
-	c.out.dict(len(all))
+	c.out.Map(len(all))
 	for _, q := range all {
-		c.out.text(q.name)
-		c.out.value(q.document())
+		c.out.Text(q.name)
+		c.out.Value(q.document())
 	}
 	return nil
 }
 
-func (q *command) document() mapReply {
-	says := mapReply{"summary", q.summary, "group", q.group}
+func (q *command) document() resp.Map {
+	says := resp.Map{"summary", q.summary, "group", q.group}
 	if len(q.parts) == 0 {
 		return says
 	}
-	parts := mapReply{}
+	parts := resp.Map{}
 	for i := range q.parts {
 		parts = append(parts, q.parts[i].name, q.parts[i].document())
 	}
@@ -134,7 +136,7 @@ func (q *command) document() mapReply {
 
 // configGet implements CONFIG GET for the settings that tools read.
 func configGet(c *conn, args [][]byte) error {
-	found := mapReply{}
+	found := resp.Map{}
 	for _, s := range [][2]string{
 		{"appendonly", "yes"}, {"databases", strconv.Itoa(slices.Max(c.s.cfg.sorted) + 1)}, {"maxclients", strconv.Itoa(c.s.cfg.Clients)},
 		{"maxmemory", "0"}, {"maxmemory-policy", "noeviction"}, {"notify-keyspace-events", notifies},
@@ -144,7 +146,7 @@ func configGet(c *conn, args [][]byte) error {
 			found = append(found, s[0], s[1])
 		}
 	}
-	c.out.value(found)
+	c.out.Value(found)
 	return nil
 }
 
@@ -166,7 +168,7 @@ func configSet(c *conn, args [][]byte) error {
 			}
 			because = "Invalid event class character. Use '" + classes + "'."
 		}
-		return replyError("ERR CONFIG SET failed (possibly related to argument '" + clip(args[2], 128) + "') - " + because)
+		return resp.Error("ERR CONFIG SET failed (possibly related to argument '" + clip(args[2], 128) + "') - " + because)
 	}
 	return nil
 }

@@ -1,9 +1,13 @@
 package redis
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/manykv/manykv/internal/resp"
+)
 
 // handle runs a command, or adds it to the pipeline with others that arrived together.
-func (c *conn) handle(q request) {
+func (c *conn) handle(q resp.Request) {
 	c.s.counts.commands.Add(1)
 	cmd, refusal := c.check(q)
 	if c.caching.given {
@@ -12,32 +16,32 @@ func (c *conn) handle(q request) {
 	switch p := &c.pipeline; {
 	case c.silent != answers:
 		p.execute()
-		c.withoutReply(func() { c.answer(cmd, q.args, refusal) })
+		c.withoutReply(func() { c.answer(cmd, q.Args, refusal) })
 	case refusal == nil && cmd.act != nil && c.multi == nil:
-		p.add(cmd, q.args)
+		p.add(cmd, q.Args)
 	case refusal == nil && cmd.name == "exec" && c.multi != nil:
 		c.addTransaction()
 	case !p.empty() && refusal == nil && (cmd.local || c.multi != nil && !cmd.atOnce):
-		p.aside(func() { c.answer(cmd, q.args, nil) })
+		p.aside(func() { c.answer(cmd, q.Args, nil) })
 	default:
 		p.execute()
-		c.answer(cmd, q.args, refusal)
+		c.answer(cmd, q.Args, refusal)
 	}
-	if len(c.out.b) > flushBytes { // don't accumulate the replies of a pipeline
+	if len(c.out.Buf) > resp.FlushBytes { // don't accumulate the replies of a pipeline
 		c.flush()
 	}
 }
 
 // check returns the command of a request, or nil if there is none, and the reason if the request is refused.
-func (c *conn) check(q request) (*command, error) {
-	if q.refused != nil {
-		return nil, q.refused
+func (c *conn) check(q resp.Request) (*command, error) {
+	if q.Refused != nil {
+		return nil, q.Refused
 	}
-	cmd, err := c.s.table.find(q.args)
+	cmd, err := c.s.table.find(q.Args)
 	switch {
 	case err != nil:
 		return cmd, err
-	case c.multi == nil && cmd.unpaired(q.args):
+	case c.multi == nil && cmd.unpaired(q.Args):
 		return cmd, errArity(cmd.name)
 	case !cmd.early:
 		err = c.permit(cmd)
@@ -58,13 +62,13 @@ func (c *conn) answer(cmd *command, args [][]byte, refusal error) {
 	switch {
 	case refusal != nil && cmd != nil && cmd.name == "exec":
 		c.endTransaction()
-		refusal = replyError("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(refusal.Error(), "ERR "))
+		refusal = resp.Error("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(refusal.Error(), "ERR "))
 	case queued:
 		if refusal == nil {
 			refusal = c.enqueue(cmd, args)
 		}
 		if refusal == nil {
-			c.out.simple("QUEUED")
+			c.out.Simple("QUEUED")
 		} else {
 			c.multi.spoiled = errAborted
 			c.release(c.multi)
@@ -91,7 +95,7 @@ func thenOK(run func(c *conn, args [][]byte) error) func(c *conn, args [][]byte)
 	return func(c *conn, args [][]byte) error {
 		err := run(c, args)
 		if err == nil {
-			c.out.ok()
+			c.out.OK()
 		}
 		return err
 	}
@@ -100,7 +104,7 @@ func thenOK(run func(c *conn, args [][]byte) error) func(c *conn, args [][]byte)
 // returning makes a command without arguments that replies with a value.
 func returning(value func(c *conn) any) func(c *conn, args [][]byte) error {
 	return func(c *conn, _ [][]byte) error {
-		c.out.value(value(c))
+		c.out.Value(value(c))
 		return nil
 	}
 }
@@ -115,7 +119,7 @@ func (c *conn) withoutReply(run func()) {
 	run()
 	c.muted = false
 	if c.silent != answers {
-		c.out.b = c.out.b[:0]
+		c.out.Buf = c.out.Buf[:0]
 	}
 	if c.silent == skipped {
 		c.silent = answers

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/resp"
 )
 
 var expiryCommands = []command{
@@ -31,7 +32,7 @@ func expire(p []*pair, args [][]byte) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	n, ok := parseInteger(args[2])
+	n, ok := resp.ParseInteger(args[2])
 	if !ok {
 		return 0, errNotInteger
 	}
@@ -65,14 +66,14 @@ func parseExpire(args [][]byte) (allowed func(ttl, left time.Duration) bool, err
 		case "lt":
 			lt = true
 		default:
-			return nil, replyError("ERR Unsupported option " + clip(arg, len(arg)))
+			return nil, resp.Error("ERR Unsupported option " + clip(arg, len(arg)))
 		}
 	}
 	switch {
 	case nx && (xx || gt || lt):
-		return nil, replyError("ERR NX and XX, GT or LT options at the same time are not compatible")
+		return nil, resp.Error("ERR NX and XX, GT or LT options at the same time are not compatible")
 	case gt && lt:
-		return nil, replyError("ERR GT and LT options at the same time are not compatible")
+		return nil, resp.Error("ERR GT and LT options at the same time are not compatible")
 	}
 	return func(ttl, left time.Duration) bool {
 		switch has := left != 0; {
@@ -106,7 +107,7 @@ func persist(p []*pair, _ [][]byte) (int64, error) {
 	if has {
 		p[0].end(0)
 	}
-	return truth(has), nil
+	return oneIf(has), nil
 }
 
 // currentTime uses the same clock as EXPIREAT.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -29,7 +30,7 @@ func (p *pair) hash() (*fields, error) {
 	case p.parsed == nil:
 		list, err := kv.DecodeHash(p.now.Value)
 		if err != nil {
-			return nil, replyError("ERR " + err.Error())
+			return nil, resp.Error("ERR " + err.Error())
 		}
 		p.parsed = &fields{list: list}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/scan"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -23,7 +24,7 @@ func flushDatabase(c *conn, args [][]byte) error {
 		return err
 	}
 	if bucket := c.s.cfg.Databases[c.db]; len(c.s.cfg.numbers[bucket]) > 1 {
-		return replyError("ERR FLUSHDB would also clear other databases, as the setting redis_databases gives them the same bucket: " + bucket)
+		return resp.Error("ERR FLUSHDB would also clear other databases, as the setting redis_databases gives them the same bucket: " + bucket)
 	}
 	return c.clear(c.db)
 }

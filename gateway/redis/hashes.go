@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -19,15 +20,15 @@ var hashCommands = []command{
 	readsHash("hgetall", 2, getAllFields, "Returns all fields with their values."),
 	readsHash("hkeys", 2, getFieldNames, "Returns the names of all fields."),
 	readsHash("hvals", 2, getFieldValues, "Returns the values of all fields."),
-	readsHash("hlen", 2, func(h *fields, _ [][]byte, out *reply) { out.integer(int64(h.count())) }, "Returns the number of fields."),
-	readsHash("hexists", 3, func(h *fields, args [][]byte, out *reply) { out.flag(h.find(args[2]) >= 0) }, "Returns whether a field exists."),
-	readsHash("hstrlen", 3, func(h *fields, args [][]byte, out *reply) { out.integer(int64(len(h.get(args[2])))) }, "Returns the length of a field's value."),
+	readsHash("hlen", 2, func(h *fields, _ [][]byte, out *resp.Writer) { out.Integer(int64(h.count())) }, "Returns the number of fields."),
+	readsHash("hexists", 3, func(h *fields, args [][]byte, out *resp.Writer) { out.Bool(h.find(args[2]) >= 0) }, "Returns whether a field exists."),
+	readsHash("hstrlen", 3, func(h *fields, args [][]byte, out *resp.Writer) { out.Integer(int64(len(h.get(args[2])))) }, "Returns the length of a field's value."),
 	{name: "hscan", arity: -3, keys: oneKey, needs: coordinator.WithValue, act: scanFields, summary: "Returns the fields that match a pattern, all in one page."},
 }
 
 // readsHash makes a command that replies from a hash.
-func readsHash(name string, arity int, answer func(h *fields, args [][]byte, out *reply), summary string) command {
-	return command{name: name, arity: arity, keys: oneKey, needs: coordinator.WithValue, summary: summary, act: func(p []*pair, args [][]byte, out *reply) error {
+func readsHash(name string, arity int, answer func(h *fields, args [][]byte, out *resp.Writer), summary string) command {
+	return command{name: name, arity: arity, keys: oneKey, needs: coordinator.WithValue, summary: summary, act: func(p []*pair, args [][]byte, out *resp.Writer) error {
 		h, err := p[0].hash()
 		if err == nil {
 			answer(h, args, out)
@@ -36,51 +37,51 @@ func readsHash(name string, arity int, answer func(h *fields, args [][]byte, out
 	}}
 }
 
-func getField(h *fields, args [][]byte, out *reply) { h.answer(args[2], out) }
+func getField(h *fields, args [][]byte, out *resp.Writer) { h.answer(args[2], out) }
 
-func getFields(h *fields, args [][]byte, out *reply) {
-	out.array(len(args) - 2)
+func getFields(h *fields, args [][]byte, out *resp.Writer) {
+	out.Array(len(args) - 2)
 	for _, name := range args[2:] {
 		h.answer(name, out)
 	}
 }
 
-func (h *fields) answer(name []byte, out *reply) {
+func (h *fields) answer(name []byte, out *resp.Writer) {
 	if value := h.get(name); value != nil {
-		out.bulk(value)
+		out.Bulk(value)
 	} else {
-		out.null()
+		out.Null()
 	}
 }
 
-func getAllFields(h *fields, _ [][]byte, out *reply) {
-	out.dict(h.count())
+func getAllFields(h *fields, _ [][]byte, out *resp.Writer) {
+	out.Map(h.count())
 	answerFields(h.all(), true, true, out)
 }
 
-func getFieldNames(h *fields, _ [][]byte, out *reply) {
-	out.array(h.count())
+func getFieldNames(h *fields, _ [][]byte, out *resp.Writer) {
+	out.Array(h.count())
 	answerFields(h.all(), true, false, out)
 }
 
-func getFieldValues(h *fields, _ [][]byte, out *reply) {
-	out.array(h.count())
+func getFieldValues(h *fields, _ [][]byte, out *resp.Writer) {
+	out.Array(h.count())
 	answerFields(h.all(), false, true, out)
 }
 
-func answerFields(all []kv.Field, names, values bool, out *reply) {
+func answerFields(all []kv.Field, names, values bool, out *resp.Writer) {
 	for _, f := range all {
 		if names {
-			out.bulk(f.Name)
+			out.Bulk(f.Name)
 		}
 		if values {
-			out.bulk(f.Value)
+			out.Bulk(f.Value)
 		}
 	}
 }
 
 // scanFields implements HSCAN. A hash is read as a whole, so its first page is also the last.
-func scanFields(p []*pair, args [][]byte, out *reply) error {
+func scanFields(p []*pair, args [][]byte, out *resp.Writer) error {
 	if _, err := strconv.ParseUint(string(args[2]), 10, 64); err != nil {
 		return errCursor
 	}
@@ -98,14 +99,14 @@ func scanFields(p []*pair, args [][]byte, out *reply) error {
 			found = append(found, f)
 		}
 	}
-	out.array(2)
-	out.text("0")
-	out.array(len(found) * int(2-truth(o.noValues)))
+	out.Array(2)
+	out.Text("0")
+	out.Array(len(found) * int(2-oneIf(o.noValues)))
 	answerFields(found, true, !o.noValues, out)
 	return nil
 }
 
-func setFields(p []*pair, args [][]byte, out *reply) error {
+func setFields(p []*pair, args [][]byte, out *resp.Writer) error {
 	if len(args)%2 != 0 {
 		return errArity(lower(args[0]))
 	}
@@ -115,12 +116,12 @@ func setFields(p []*pair, args [][]byte, out *reply) error {
 	}
 	added := int64(0)
 	for i := 2; i < len(args); i += 2 {
-		added += truth(h.set(args[i], args[i+1]))
+		added += oneIf(h.set(args[i], args[i+1]))
 	}
 	if p[0].saveHash(h); len(args[0]) == len("hmset") {
-		out.ok()
+		out.OK()
 	} else {
-		out.integer(added)
+		out.Integer(added)
 	}
 	return nil
 }
@@ -141,7 +142,7 @@ func deleteFields(p []*pair, args [][]byte) (deleted int64, err error) {
 		return 0, err
 	}
 	for _, name := range args[2:] {
-		deleted += truth(h.remove(name))
+		deleted += oneIf(h.remove(name))
 	}
 	if deleted > 0 {
 		p[0].saveHash(h)
@@ -150,7 +151,7 @@ func deleteFields(p []*pair, args [][]byte) (deleted int64, err error) {
 }
 
 func incrementField(p []*pair, args [][]byte) (int64, error) {
-	n, ok := parseInteger(args[3])
+	n, ok := resp.ParseInteger(args[3])
 	if !ok {
 		return 0, errNotInteger
 	}
@@ -159,7 +160,7 @@ func incrementField(p []*pair, args [][]byte) (int64, error) {
 		return 0, err
 	}
 	value := h.get(args[2])
-	sum, err := addInteger(value, value != nil, n, replyError("ERR hash value is not an integer"))
+	sum, err := addInteger(value, value != nil, n, resp.Error("ERR hash value is not an integer"))
 	if err == nil {
 		h.set(args[2], strconv.AppendInt(nil, sum, 10))
 		p[0].saveHash(h)
@@ -167,24 +168,24 @@ func incrementField(p []*pair, args [][]byte) (int64, error) {
 	return sum, err
 }
 
-func incrementFloatField(p []*pair, args [][]byte, out *reply) error {
+func incrementFloatField(p []*pair, args [][]byte, out *resp.Writer) error {
 	n, ok := parseFloat(args[3])
 	switch {
 	case !ok:
 		return errNotFloat
 	case n.IsInf():
-		return replyError("ERR value is NaN or Infinity")
+		return resp.Error("ERR value is NaN or Infinity")
 	}
 	h, err := p[0].hash()
 	if err != nil {
 		return err
 	}
 	value := h.get(args[2])
-	sum, err := addFloat(value, value != nil, n, replyError("ERR hash value is not a float"))
+	sum, err := addFloat(value, value != nil, n, resp.Error("ERR hash value is not a float"))
 	if err == nil {
 		h.set(args[2], sum)
 		p[0].saveHash(h)
-		out.bulk(sum)
+		out.Bulk(sum)
 	}
 	return err
 }

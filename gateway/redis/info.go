@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -27,17 +28,17 @@ const redisVersion = "7.4.0"
 // countReplicas implements WAIT: it returns how many replicas besides the leader have all acknowledged writes. It need
 // not wait, because a write is acknowledged only when a majority has it.
 func countReplicas(c *conn, args [][]byte) error {
-	_, ok := parseInteger(args[1])
-	timeout, also := parseInteger(args[2])
+	_, ok := resp.ParseInteger(args[1])
+	timeout, also := resp.ParseInteger(args[2])
 	switch {
 	case !ok:
 		return errNotInteger
 	case !also:
-		return replyError("ERR timeout is not an integer or out of range")
+		return resp.Error("ERR timeout is not an integer or out of range")
 	case timeout < 0:
-		return replyError("ERR timeout is negative")
+		return resp.Error("ERR timeout is negative")
 	}
-	c.out.integer(int64(c.s.cfg.Store.Replicas() / 2))
+	c.out.Integer(int64(c.s.cfg.Store.Replicas() / 2))
 	return nil
 }
 
@@ -59,7 +60,7 @@ func info(c *conn, args [][]byte) error {
 			fmt.Fprintf(&text, "%s:%v\r\n", f.name, f.value)
 		}
 	}
-	c.out.report(text.String())
+	c.out.Verbatim(text.String())
 	return nil
 }
 

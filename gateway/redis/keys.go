@@ -1,5 +1,9 @@
 package redis
 
+import (
+	"github.com/manykv/manykv/internal/resp"
+)
+
 var keyCommands = []command{
 	{name: "del", arity: -2, keys: allKeys, writes: true, deletes: true, batched: anyArguments, act: counting((*pair).remove), blind: removeBlindly, summary: "Deletes keys."},
 	{name: "unlink", arity: -2, keys: allKeys, writes: true, deletes: true, batched: anyArguments, act: counting((*pair).remove), blind: removeBlindly, summary: "Deletes keys."},
@@ -14,18 +18,18 @@ var keyCommands = []command{
 func removeBlindly([][]byte) blindWrite { return blindWrite{kind: removesKeys} }
 
 // integer makes a command that replies with the number returned by a function.
-func integer(of func(p []*pair, args [][]byte) (int64, error)) func(p []*pair, args [][]byte, out *reply) error {
-	return func(p []*pair, args [][]byte, out *reply) error {
+func integer(of func(p []*pair, args [][]byte) (int64, error)) func(p []*pair, args [][]byte, out *resp.Writer) error {
+	return func(p []*pair, args [][]byte, out *resp.Writer) error {
 		n, err := of(p, args)
 		if err == nil {
-			out.integer(n)
+			out.Integer(n)
 		}
 		return err
 	}
 }
 
-// truth returns the reply of Redis to a yes-or-no question.
-func truth(is bool) int64 {
+// oneIf returns the reply of Redis to a yes-or-no question.
+func oneIf(is bool) int64 {
 	if is {
 		return 1
 	}
@@ -33,41 +37,41 @@ func truth(is bool) int64 {
 }
 
 // counting makes a command that replies with the number of keys for which does returns true.
-func counting(does func(*pair) bool) func(p []*pair, args [][]byte, out *reply) error {
+func counting(does func(*pair) bool) func(p []*pair, args [][]byte, out *resp.Writer) error {
 	return integer(func(p []*pair, _ [][]byte) (n int64, err error) {
 		for _, p := range p {
-			n += truth(does(p))
+			n += oneIf(does(p))
 		}
 		return n, nil
 	})
 }
 
-func typeOf(p []*pair, _ [][]byte, out *reply) error {
+func typeOf(p []*pair, _ [][]byte, out *resp.Writer) error {
 	if p[0].exists() {
-		out.simple(p[0].now.Type.String())
+		out.Simple(p[0].now.Type.String())
 	} else {
-		out.simple("none")
+		out.Simple("none")
 	}
 	return nil
 }
 
-func rename(p []*pair, args [][]byte, out *reply) error {
+func rename(p []*pair, args [][]byte, out *resp.Writer) error {
 	from, to := p[0], p[1]
 	free := len(args[0]) == len("renamenx")
 	switch {
 	case !from.exists():
 		return errNoKey
 	case free && to.exists():
-		out.flag(false)
+		out.Bool(false)
 		return nil
 	case from != to:
 		to.assign(from)
 		from.remove()
 	}
 	if free {
-		out.flag(true)
+		out.Bool(true)
 	} else {
-		out.ok()
+		out.OK()
 	}
 	return nil
 }
@@ -79,21 +83,21 @@ func copyKey(p []*pair, args [][]byte) (int64, error) {
 		case lower(rest[0]) == "replace":
 			replaces = true
 		case lower(rest[0]) == "db" && len(rest) > 1:
-			if _, ok := parseInteger(rest[1]); !ok {
+			if _, ok := resp.ParseInteger(rest[1]); !ok {
 				return 0, errNotInteger
 			}
-			return 0, replyError("ERR COPY to another database is not possible: use GET and SET")
+			return 0, resp.Error("ERR COPY to another database is not possible: use GET and SET")
 		default:
 			return 0, errSyntax
 		}
 	}
 	from, to := p[0], p[1]
 	if from == to {
-		return 0, replyError("ERR source and destination objects are the same")
+		return 0, resp.Error("ERR source and destination objects are the same")
 	}
 	done := from.exists() && (replaces || !to.exists())
 	if done {
 		to.assign(from)
 	}
-	return truth(done), nil
+	return oneIf(done), nil
 }

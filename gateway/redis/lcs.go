@@ -1,6 +1,10 @@
 package redis
 
-import "math/bits"
+import (
+	"math/bits"
+
+	"github.com/manykv/manykv/internal/resp"
+)
 
 // lcsOptions has the options of LCS.
 type lcsOptions struct {
@@ -21,7 +25,7 @@ func parseLCS(args [][]byte) (o lcsOptions, err error) {
 			o.sizes = true
 		case word == "minmatchlen" && len(args) > 1:
 			var ok bool
-			if o.shortest, ok = parseInteger(args[1]); !ok {
+			if o.shortest, ok = resp.ParseInteger(args[1]); !ok {
 				return o, errNotInteger
 			}
 			args = args[1:]
@@ -30,16 +34,16 @@ func parseLCS(args [][]byte) (o lcsOptions, err error) {
 		}
 	}
 	if o.length && o.index {
-		return o, replyError("ERR If you want both the length and indexes, please just use IDX.")
+		return o, resp.Error("ERR If you want both the length and indexes, please just use IDX.")
 	}
 	return o, nil
 }
 
-func commonSubsequence(p []*pair, args [][]byte, out *reply) error {
+func commonSubsequence(p []*pair, args [][]byte, out *resp.Writer) error {
 	a, errA := p[0].text()
 	b, errB := p[1].text()
 	if errA != nil || errB != nil {
-		return replyError("ERR The specified keys must contain string values")
+		return resp.Error("ERR The specified keys must contain string values")
 	}
 	o, err := parseLCS(args[3:])
 	if err != nil {
@@ -50,7 +54,7 @@ func commonSubsequence(p []*pair, args [][]byte, out *reply) error {
 	case err != nil:
 		return err
 	case o.length:
-		out.integer(int64(t.length))
+		out.Integer(int64(t.length))
 	case o.index:
 		t.answerIndex(o, out)
 	default:
@@ -59,12 +63,12 @@ func commonSubsequence(p []*pair, args [][]byte, out *reply) error {
 		for _, m := range t.matches() {
 			end -= copy(text[end-m.size:], a[m.a:m.a+m.size])
 		}
-		out.bulk(text)
+		out.Bulk(text)
 	}
 	return nil
 }
 
-func (t *lcsTable) answerIndex(o lcsOptions, out *reply) {
+func (t *lcsTable) answerIndex(o lcsOptions, out *resp.Writer) {
 	parts := []any{}
 	for _, m := range t.matches() {
 		if int64(m.size) < o.shortest {
@@ -76,7 +80,7 @@ func (t *lcsTable) answerIndex(o lcsOptions, out *reply) {
 		}
 		parts = append(parts, part)
 	}
-	out.value(mapReply{"matches", parts, "len", t.length})
+	out.Value(resp.Map{"matches", parts, "len", t.length})
 }
 
 // lcsTable finds a longest common subsequence of two values. Row i stands for the first i bytes of a, and has one bit
@@ -95,7 +99,7 @@ type lcsTable struct {
 // a table of 512 MiB.
 const maxLCSBits = 1 << 27
 
-const errLCSTooLong = replyError("ERR String too long for LCS: the length of the first value, times that of the second rounded up to a multiple of 64, may be at most 134217728")
+const errLCSTooLong = resp.Error("ERR String too long for LCS: the length of the first value, times that of the second rounded up to a multiple of 64, may be at most 134217728")
 
 // newLCSTable computes the length. It keeps all rows if the subsequence itself is needed.
 func newLCSTable(a, b []byte, keep bool) (*lcsTable, error) {

@@ -3,6 +3,7 @@ package redis
 import (
 	"strconv"
 
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -30,7 +31,7 @@ func (l *listeners) publish(events []kv.Event) {
 	if len(l.by[byChannel])+len(l.by[byPattern]) == 0 {
 		return
 	}
-	messages := make(map[*conn]*reply)
+	messages := make(map[*conn]*resp.Writer)
 	for i := range events {
 		key, name := redisKey(events[i].Key), eventSet
 		switch {
@@ -43,37 +44,29 @@ func (l *listeners) publish(events []kv.Event) {
 		l.send(messages, keyevent(l.of.db)+name, key)
 	}
 	for c, m := range messages {
-		c.tell(l.of.bucket, m.b)
+		c.tell(l.of.bucket, m.Buf)
 	}
 }
 
 // send adds a channel's message to the messages of each subscriber.
-func (l *listeners) send(messages map[*conn]*reply, name, text string) {
-	to := func(c *conn, v3 bool) *reply {
+func (l *listeners) send(messages map[*conn]*resp.Writer, name, text string) {
+	to := func(c *conn, v3 bool) *resp.Writer {
 		m := messages[c]
 		if m == nil {
-			m = &reply{v3: v3}
+			m = &resp.Writer{V3: v3}
 			messages[c] = m
 		}
 		return m
 	}
 	for c, v3 := range l.by[byChannel][name] {
-		to(c, v3).message("message", name, text)
+		to(c, v3).Message("message", name, text)
 	}
 	for wanted, clients := range l.by[byPattern] {
 		if matches([]byte(wanted), []byte(name)) {
 			for c, v3 := range clients {
-				to(c, v3).message("pmessage", wanted, name, text)
+				to(c, v3).Message("pmessage", wanted, name, text)
 			}
 		}
-	}
-}
-
-// message appends a message with the given texts.
-func (r *reply) message(parts ...string) {
-	r.push(len(parts))
-	for _, part := range parts {
-		r.text(part)
 	}
 }
 
@@ -92,7 +85,7 @@ func (l *listeners) disconnect() {
 func (f *feed) subscribe(c *conn, name string, kind int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	put(f.news.by[kind], name, c, c.out.v3)
+	put(f.news.by[kind], name, c, c.out.V3)
 }
 
 func (f *feed) unsubscribe(c *conn, name string, kind int) {

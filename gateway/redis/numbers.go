@@ -6,6 +6,8 @@ import (
 	"math/big"
 	"strconv"
 	"strings"
+
+	"github.com/manykv/manykv/internal/resp"
 )
 
 var numberCommands = []command{
@@ -21,7 +23,7 @@ func delta(args [][]byte) (int64, error) {
 	n, down := int64(1), args[0][0]|0x20 == 'd'
 	if len(args) > 2 {
 		var ok bool
-		if n, ok = parseInteger(args[2]); !ok {
+		if n, ok = resp.ParseInteger(args[2]); !ok {
 			return 0, errNotInteger
 		}
 	}
@@ -29,7 +31,7 @@ func delta(args [][]byte) (int64, error) {
 	case !down:
 		return n, nil
 	case n == math.MinInt64:
-		return 0, replyError("ERR decrement would overflow")
+		return 0, resp.Error("ERR decrement would overflow")
 	}
 	return -n, nil
 }
@@ -60,12 +62,12 @@ func increment(p []*pair, args [][]byte) (int64, error) {
 
 // addInteger adds n to the number in a value, or to 0 if there is none. It returns invalid if the value is not a number.
 func addInteger(value []byte, exists bool, n int64, invalid error) (int64, error) {
-	sum, ok := parseInteger(value)
+	sum, ok := resp.ParseInteger(value)
 	switch {
 	case exists && !ok:
 		return 0, invalid
 	case n < 0 && sum < math.MinInt64-n, n > 0 && sum > math.MaxInt64-n:
-		return 0, replyError("ERR increment or decrement would overflow")
+		return 0, resp.Error("ERR increment or decrement would overflow")
 	}
 	return sum + n, nil
 }
@@ -78,9 +80,9 @@ const (
 	maxFloatBytes            = 5<<10 - 1     // enough for the digits of the largest number
 )
 
-const errNotFloat = replyError("ERR value is not a valid float")
+const errNotFloat = resp.Error("ERR value is not a valid float")
 
-func incrementFloat(p []*pair, args [][]byte, out *reply) error {
+func incrementFloat(p []*pair, args [][]byte, out *resp.Writer) error {
 	value, err := p[0].text()
 	if err != nil {
 		return err
@@ -92,7 +94,7 @@ func incrementFloat(p []*pair, args [][]byte, out *reply) error {
 	sum, err := addFloat(value, p[0].exists(), n, errNotFloat)
 	if err == nil {
 		p[0].replace(sum)
-		out.bulk(sum)
+		out.Bulk(sum)
 	}
 	return err
 }
@@ -107,7 +109,7 @@ func addFloat(value []byte, exists bool, n *big.Float, invalid error) ([]byte, e
 	case !ok:
 		return nil, invalid
 	case sum.IsInf() || n.IsInf() || sum.Add(sum, n).MantExp(nil) > maxExponent:
-		return nil, replyError("ERR increment would produce NaN or Infinity")
+		return nil, resp.Error("ERR increment would produce NaN or Infinity")
 	}
 	return []byte(formatFloat(sum)), nil
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -18,7 +19,7 @@ type call struct {
 }
 
 // act executes the call on the pairs of its keys.
-func (c *call) act(pairs []*pair, out *reply) {
+func (c *call) act(pairs []*pair, out *resp.Writer) {
 	var err error
 	switch {
 	case c.cmd.unpaired(c.args):
@@ -27,7 +28,7 @@ func (c *call) act(pairs []*pair, out *reply) {
 		err = c.cmd.act(pairs, c.args, out)
 	}
 	if err != nil {
-		out.fail(err)
+		out.Fail(err)
 	}
 }
 
@@ -39,12 +40,12 @@ func (c *call) undoes(previous *call) bool {
 
 // operation is an entry of a pipeline: a command, a transaction, or something that only waits for its turn to reply.
 type operation struct {
-	task    // its keys are those of all calls, in order, followed by the watched ones
-	calls   []call
-	role    role
-	watched []watchedKey
-	text    span                // for a literal: its replies in window.text
-	divided *dividedTransaction // for an assembly
+	task             // its keys are those of all calls, in order, followed by the watched ones
+	calls            []call
+	role             role
+	watched          []watchedKey
+	textFrom, textTo int                 // for a literal: its replies in window.text
+	divided          *dividedTransaction // for an assembly
 
 	done bool
 	err  error // the reply instead of those of the calls
@@ -104,16 +105,16 @@ func (o *operation) needs() (detail coordinator.Detail) {
 func (o *operation) finish(err error) { o.done, o.err = true, err }
 
 // act executes operations, and keeps their replies in out. pairs has the pairs of their keys. It stops at an error
-// of out.view.
-func act(ops []*operation, pairs []*pair, out *reply) {
+// of meter, which counts the values that they build, and may be nil.
+func act(ops []*operation, pairs []*pair, out *resp.Writer, meter *view) {
 	for _, o := range ops {
 		for i := range o.calls {
-			c, from := &o.calls[i], len(out.b)
+			c, from := &o.calls[i], len(out.Buf)
 			c.act(pairs[:len(c.keys)], out)
-			if out.view != nil && !out.view.keepEdits(pairs[:len(c.keys)]) {
+			if meter != nil && !meter.keepEdits(pairs[:len(c.keys)]) {
 				return
 			}
-			c.reply, pairs = slices.Clip(out.b[from:]), pairs[len(c.keys):]
+			c.reply, pairs = slices.Clip(out.Buf[from:]), pairs[len(c.keys):]
 		}
 	}
 }

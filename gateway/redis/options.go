@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -30,7 +31,7 @@ func (k conditionKind) compares() bool { return k == ifEqual || k == ifDifferent
 // conditions maps the words in SET to conditions. IFDEQ and IFDNE are missing, because they need XXH3.
 var conditions = map[string]conditionKind{"nx": ifMissing, "xx": ifExists, "ifeq": ifEqual, "ifne": ifDifferent}
 
-const errDigests = replyError("ERR IFDEQ and IFDNE are not supported: IFEQ and IFNE compare the value itself")
+const errDigests = resp.Error("ERR IFDEQ and IFDNE are not supported: IFEQ and IFNE compare the value itself")
 
 func isDigest(word string) bool { return word == "ifdeq" || word == "ifdne" }
 
@@ -125,7 +126,7 @@ func (e expiry) ttl(command string, now time.Time) (time.Duration, error) {
 	if e.value == nil {
 		return 0, nil
 	}
-	n, ok := parseInteger(e.value)
+	n, ok := resp.ParseInteger(e.value)
 	if !ok {
 		return 0, errNotInteger
 	}
@@ -163,7 +164,7 @@ func (e expiry) after(n int64, command string, now time.Time) (time.Duration, er
 }
 
 func errExpiry(command string) error {
-	return replyError("ERR invalid expire time in '" + command + "' command")
+	return resp.Error("ERR invalid expire time in '" + command + "' command")
 }
 
 func lower(b []byte) string { return string(bytes.ToLower(b)) }

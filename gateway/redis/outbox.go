@@ -116,7 +116,7 @@ func (c *conn) answerMessages() {
 	x := &c.box
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	c.out.b = append(c.out.b, x.b...)
+	c.out.Buf = append(c.out.Buf, x.b...)
 	c.s.messages.Give(int64(x.held))
 	x.b, x.held = nil, 0
 }

@@ -3,6 +3,7 @@ package redis
 import (
 	"time"
 
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 )
@@ -52,7 +53,7 @@ func (p *pair) item() kv.Item {
 	return p.now
 }
 
-const errWrongType = replyError("WRONGTYPE Operation against a key holding the wrong kind of value")
+const errWrongType = resp.Error("WRONGTYPE Operation against a key holding the wrong kind of value")
 
 // text returns the pair's string, or nil if the pair does not exist.
 func (p *pair) text() ([]byte, error) {

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/manykv/manykv/internal/resp"
 )
 
 const (
@@ -36,10 +38,17 @@ type window struct {
 	kept   atomic.Int64 // bytes of values that wait for a commit or for their turn to be sent
 	held   int64        // reserved in the budget for these values
 	fixed  int64        // reserved in the budget for the operations
+
+	meter view           // counts the values of one reply at a time, for the goroutine of the connection
+	keep  func(int) bool // meter.keep, which would allocate each time it is made into a value
 }
 
 // windows keeps memory for reuse, so that idle connections hold none.
-var windows = sync.Pool{New: func() any { return new(window) }}
+var windows = sync.Pool{New: func() any {
+	w := new(window)
+	w.keep = w.meter.keep
+	return w
+}}
 
 func (p *pipeline) empty() bool { return p.window == nil }
 
@@ -60,7 +69,7 @@ func (p *pipeline) affordOperations() bool {
 	if int64(len(p.ops)-freeOperations)*operationBytes < p.fixed {
 		return true
 	}
-	taken := p.c.in.budget.take(budgetStep)
+	taken := p.c.in.Memory.Take(budgetStep)
 	if taken {
 		p.fixed += budgetStep
 	}
@@ -69,10 +78,10 @@ func (p *pipeline) affordOperations() bool {
 
 // affordValues reserves as much memory as the kept values need now. It returns false if there is too little.
 func (p *pipeline) affordValues() bool {
-	need := (max(p.kept.Load()-keptBuffer, 0) + budgetStep - 1) / budgetStep * budgetStep
+	need := (max(p.kept.Load()-resp.KeptBuffer, 0) + budgetStep - 1) / budgetStep * budgetStep
 	if need < p.held {
-		p.c.in.budget.give(p.held - need)
-	} else if need > p.held && !p.c.in.budget.try(need-p.held) {
+		p.c.in.Memory.Give(p.held - need)
+	} else if need > p.held && !p.c.in.Memory.Try(need-p.held) {
 		return false
 	}
 	p.held = need
@@ -100,13 +109,13 @@ func (p *pipeline) addCall(cmd *command, args [][]byte) {
 // aside runs a command that uses no keys at once, and sends its reply in turn.
 func (p *pipeline) aside(answer func()) {
 	out, from := &p.c.out, len(p.text)
-	out.b, p.text = p.text, out.b
+	out.Buf, p.text = p.text, out.Buf
 	answer()
-	out.b, p.text = p.text, out.b
+	out.Buf, p.text = p.text, out.Buf
 	if len(p.ops) == 0 || p.ops[len(p.ops)-1].role != literal {
-		p.ops = append(p.ops, operation{role: literal, done: true, text: span{from: from}})
+		p.ops = append(p.ops, operation{role: literal, done: true, textFrom: from})
 	}
-	p.ops[len(p.ops)-1].text.to = len(p.text)
+	p.ops[len(p.ops)-1].textTo = len(p.text)
 }
 
 // open finds the bucket of the connection's database.
@@ -135,7 +144,7 @@ func (p *pipeline) execute() {
 		switch {
 		case o.done:
 		case len(o.keys) == 0:
-			act([]*operation{o}, nil, &reply{v3: p.c.out.v3})
+			act([]*operation{o}, nil, &resp.Writer{V3: p.c.out.V3}, nil)
 			o.finish(nil)
 		case err != nil:
 			o.finish(err)
@@ -212,11 +221,11 @@ func (p *pipeline) reply() {
 		case o.role == transactionPart:
 			continue
 		case o.role == literal:
-			c.sendAnswer(p.text[o.text.from:o.text.to])
+			c.sendAnswer(p.text[o.textFrom:o.textTo])
 		case o.role == assembly:
 			o.divided.reply(p)
 		case errors.Is(o.err, errWatched):
-			c.out.nullArray()
+			c.out.NullArray()
 		case o.err != nil:
 			c.fail(&c.out, o.err)
 		case o.role == wholeTransaction:
@@ -241,16 +250,13 @@ func (p *pipeline) release(o *operation) {
 func (p *pipeline) reset() {
 	w := p.window
 	p.window = nil
-	p.c.in.budget.give(w.held + w.fixed)
+	p.c.in.Memory.Give(w.held + w.fixed)
 	if max(cap(w.ops), cap(w.keys)) > 2*p.c.s.cfg.Limits.BatchKeys {
 		return
 	}
 	clear(w.ops)
 	clear(w.calls)
 	clear(w.keys)
-	*w = window{ops: w.ops[:0], calls: w.calls[:0], keys: w.keys[:0], text: w.text[:0]}
+	*w = window{ops: w.ops[:0], calls: w.calls[:0], keys: w.keys[:0], text: w.text[:0], keep: w.keep}
 	windows.Put(w)
 }
-
-// fail replies with an error of the store.
-func (c *conn) fail(out *reply, err error) { out.fail(c.s.failure(c.db, err)) }

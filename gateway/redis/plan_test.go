@@ -1,12 +1,14 @@
 package redis
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
@@ -19,9 +21,9 @@ func tasksOf(t *testing.T, commands string) []*task {
 	s := &Server{table: newTable()}
 	s.cfg.Limits = s.cfg.Limits.WithDefaults()
 	p := &pipeline{c: &conn{s: s}}
-	p.c.in.budget = &memoryShare{of: newCommandMemory(1<<30, 0)}
+	p.c.in.Memory = &resp.Share{Of: resp.NewMemory(1<<30, 0)}
 	for line := range strings.SplitSeq(strings.TrimSuffix(commands, ";"), ";") {
-		args, _ := splitWords([]byte(line))
+		args := bytes.Fields([]byte(line))
 		cmd, err := s.table.find(args)
 		if err != nil {
 			t.Fatal(err)

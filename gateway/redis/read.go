@@ -242,9 +242,9 @@ func (s *step) answerOne(o *operation, pairs []*pair, mixed bool) (fits bool) {
 	s.release(o) // an earlier attempt may have left replies
 	switch out := &s.c.out; {
 	case o.role == plainCommand && o == &s.ops[s.replied]:
-		out.spill = s.c.spill
+		out.Spill = s.c.spill
 		o.calls[0].act(pairs, out)
-		out.spill = nil
+		out.Spill = nil
 		o.finish(nil)
 	case o.role != plainCommand && mixed:
 		g := &group{ops: []*operation{o}}
@@ -284,13 +284,13 @@ func (s *step) readLarge(o *operation, err error) bool {
 			o.finish(err)
 			return true
 		case !begun:
-			out.array(len(o.keys))
+			out.Array(len(o.keys))
 		}
-		out.spill = s.c.spill
+		out.Spill = s.c.spill
 		for i := range pairs {
 			pairs[i].answerString(out)
 		}
-		out.spill, keys = nil, keys[len(pairs):]
+		out.Spill, keys = nil, keys[len(pairs):]
 	}
 	o.finish(nil)
 	return s.c.broken == nil

@@ -7,10 +7,10 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/gateway/redis/lua"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -28,15 +28,15 @@ var scriptCommands = []command{
 }
 
 const (
-	errNoScript   = replyError("NOSCRIPT No matching script. Please use EVAL.")
-	errKeyCount   = replyError("ERR Number of keys can't be greater than number of args")
-	errKeyCount0  = replyError("ERR Number of keys can't be negative")
-	errScriptSlot = replyError("ERR the keys of a script must share a slot: put the same {tag} in each, as in {user1}:name and {user1}:mail. Nothing was changed")
+	errNoScript   = resp.Error("NOSCRIPT No matching script. Please use EVAL.")
+	errKeyCount   = resp.Error("ERR Number of keys can't be greater than number of args")
+	errKeyCount0  = resp.Error("ERR Number of keys can't be negative")
+	errScriptSlot = resp.Error("ERR the keys of a script must share a slot: put the same {tag} in each, as in {user1}:name and {user1}:mail. Nothing was changed")
 )
 
 // eval implements EVAL, EVALSHA and their read-only variants.
 func eval(c *conn, args [][]byte) error {
-	n, ok := parseInteger(args[2])
+	n, ok := resp.ParseInteger(args[2])
 	switch {
 	case !ok:
 		return errNotInteger
@@ -83,11 +83,11 @@ func (r *scriptRun) atomically(ctx context.Context) error {
 
 // sendAnswer adds a complete reply. A large reply is sent immediately, while its memory is reserved.
 func (c *conn) sendAnswer(answer []byte) {
-	if len(c.out.b)+len(answer) > flushBytes {
+	if len(c.out.Buf)+len(answer) > resp.FlushBytes {
 		c.spill(answer)
 		return
 	}
-	c.out.b = append(c.out.b, answer...)
+	c.out.Buf = append(c.out.Buf, answer...)
 }
 
 // scriptFailure describes why a script was interrupted. It returns nil if the script completed.
@@ -95,15 +95,15 @@ func scriptFailure(err error) error {
 	limit, ok := errors.AsType[*lua.LimitError](err)
 	switch {
 	case errors.Is(err, lua.ErrReserved), errors.Is(err, lua.ErrBusy):
-		return replyError("TRYAGAIN " + err.Error() + "; nothing was changed")
+		return resp.Error("TRYAGAIN " + err.Error() + "; nothing was changed")
 	case errors.Is(err, context.DeadlineExceeded):
-		return replyError("TRYAGAIN the script did not end in time; nothing was changed")
+		return resp.Error("TRYAGAIN the script did not end in time; nothing was changed")
 	case !ok:
 		return err
 	case limit.Limit == "time": // the node may have been busy
-		return replyError("TRYAGAIN " + limit.Error() + "; nothing was changed")
+		return resp.Error("TRYAGAIN " + limit.Error() + "; nothing was changed")
 	}
-	return replyError("ERR " + limit.Error() + "; nothing was changed")
+	return resp.Error("ERR " + limit.Error() + "; nothing was changed")
 }
 
 // scriptRun is one call of a script. The script may run several times, until no other writer was faster.
@@ -210,7 +210,7 @@ func (r *scriptRun) read(read func(keys []string) ([]*kv.Item, error), unreserve
 			*unreserved += len(item.Value)
 		}
 	}
-	if *unreserved > keptBuffer {
+	if *unreserved > resp.KeptBuffer {
 		if !r.reserve(*unreserved) {
 			return scriptFailure(lua.ErrReserved)
 		}
@@ -239,25 +239,26 @@ func (r *scriptRun) once(ctx context.Context) {
 // call runs a command of the script. A Go error ends the script, even if the script handles errors.
 func (r *scriptRun) call(args [][]byte, protocol int) ([]byte, error) {
 	// The values of one reply are counted, because a command can name a key many times.
-	out := reply{v3: protocol == 3, view: &view{kept: new(atomic.Int64), most: int64(r.c.s.cfg.Limits.AnswerBytes)}}
+	meter := &view{maxBytes: int64(r.c.s.cfg.Limits.AnswerBytes)}
+	out := resp.Writer{V3: protocol == 3, Keep: meter.keep}
 	cmd, err := r.c.s.table.find(args)
 	switch {
 	case cmd == nil || cmd.act == nil && cmd.name != "time":
-		return nil, replyError("ERR '" + clip(args[0], 128) + "' is not supported in scripts: only commands on strings and hashes are. Nothing was changed")
+		return nil, resp.Error("ERR '" + clip(args[0], 128) + "' is not supported in scripts: only commands on strings and hashes are. Nothing was changed")
 	case err != nil, cmd.unpaired(args):
-		err = replyError("ERR Wrong number of args calling Redis command from script")
+		err = resp.Error("ERR Wrong number of args calling Redis command from script")
 	case cmd.writes && r.readOnly:
-		err = replyError("ERR Write commands are not allowed from read-only scripts.")
+		err = resp.Error("ERR Write commands are not allowed from read-only scripts.")
 	default:
 		err = r.c.permit(cmd)
 	}
 	if err != nil {
 		r.c.fail(&out, err)
-		return out.b, nil
+		return out.Buf, nil
 	}
 	if cmd.act == nil {
-		out.value(unixTime(r.now))
-		return out.b, nil
+		out.Value(unixTime(r.now))
+		return out.Buf, nil
 	}
 	pairs, err := r.use(cmd, args)
 	if err != nil {
@@ -265,14 +266,14 @@ func (r *scriptRun) call(args [][]byte, protocol int) ([]byte, error) {
 	}
 	err = cmd.act(pairs, args, &out)
 	r.view.keepEdits(pairs)
-	if err := cmp.Or(r.view.err, out.view.err); err != nil {
+	if err := cmp.Or(r.view.err, meter.err); err != nil {
 		return nil, err
 	}
 	if err != nil {
-		out.b = nil
-		out.fail(err)
+		out.Buf = nil
+		out.Fail(err)
 	}
-	return out.b, nil
+	return out.Buf, nil
 }
 
 // use adds the pairs of a command to the view, and returns them.
@@ -305,7 +306,7 @@ func (r *scriptRun) use(cmd *command, args [][]byte) ([]*pair, error) {
 		pairs[i] = r.pairs[key]
 	}
 	if limits := &r.c.s.cfg.Limits; len(r.view.pairs) > limits.BatchKeys || r.bytes > limits.BatchBytes {
-		return nil, replyError("ERR too large: a script uses more keys, or writes more bytes, than a batch may have. Nothing was changed")
+		return nil, resp.Error("ERR too large: a script uses more keys, or writes more bytes, than a batch may have. Nothing was changed")
 	}
 	return pairs, nil
 }

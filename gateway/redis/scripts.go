@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/manykv/manykv/gateway/redis/lua"
+	"github.com/manykv/manykv/internal/resp"
 )
 
 // Peers are the other nodes of the cluster. They share scripts, because a client may load a script through one node
@@ -64,7 +65,7 @@ func (s *scripts) get(sha string) *cachedScript {
 func (s *scripts) compile(ctx context.Context, source []byte) (*cachedScript, error) {
 	compiled, err := lua.Compile(ctx, source)
 	if refusal, ok := errors.AsType[lua.Error](err); ok {
-		return nil, replyError(refusal)
+		return nil, resp.Error(refusal)
 	}
 	if err != nil {
 		return nil, scriptFailure(err)
@@ -144,14 +145,14 @@ func scriptLoad(c *conn, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	c.out.text(one.SHA())
+	c.out.Text(one.SHA())
 	return nil
 }
 
 func scriptExists(c *conn, args [][]byte) error {
 	ctx, cancel := c.context()
 	defer cancel()
-	c.out.array(len(args) - 2)
+	c.out.Array(len(args) - 2)
 	asked := 0
 	for _, arg := range args[2:] {
 		sha := lower(arg)
@@ -160,26 +161,26 @@ func scriptExists(c *conn, args [][]byte) error {
 			asked++
 			known = c.s.findScript(ctx, sha) != nil
 		}
-		c.out.flag(known)
+		c.out.Bool(known)
 	}
 	return nil
 }
 
 func scriptFlush(c *conn, args [][]byte) error {
 	if checkFlush(args[1:]) != nil {
-		return replyError("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
+		return resp.Error("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 	}
 	c.s.ForgetScripts()
 	if c.s.cfg.Peers != nil {
 		ctx, cancel := c.context()
 		defer cancel()
 		if err := c.s.cfg.Peers.ForgetScripts(ctx); err != nil {
-			return replyError("TRYAGAIN some nodes may still have scripts: " + err.Error())
+			return resp.Error("TRYAGAIN some nodes may still have scripts: " + err.Error())
 		}
 	}
 	return nil
 }
 
 func scriptKill(*conn, [][]byte) error {
-	return replyError("NOTBUSY No scripts in execution right now.")
+	return resp.Error("NOTBUSY No scripts in execution right now.")
 }

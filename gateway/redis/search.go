@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/scan"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -22,7 +23,7 @@ var searchCommands = []command{
 	{name: "flushall", arity: -1, writes: true, alone: true, run: thenOK(flushAll), summary: "Deletes the keys of all databases that the client may write."},
 }
 
-const errCursor = replyError("ERR invalid cursor")
+const errCursor = resp.Error("ERR invalid cursor")
 
 // defaultScan is the default of COUNT.
 const defaultScan = 10
@@ -75,7 +76,7 @@ func scanKeys(c *conn, args [][]byte) error {
 		found, err = c.withType(found, lower(o.onlyType))
 	}
 	if err == nil {
-		c.out.value([]any{strconv.FormatUint(cursorOf(next), 10), found})
+		c.out.Value([]any{strconv.FormatUint(cursorOf(next), 10), found})
 	}
 	return err
 }
@@ -139,7 +140,7 @@ func parseScan(args [][]byte, command string) (o scanOptions, err error) {
 		}
 		switch word {
 		case "count":
-			n, ok := parseInteger(args[1])
+			n, ok := resp.ParseInteger(args[1])
 			if !ok {
 				return o, errNotInteger
 			}
@@ -212,10 +213,10 @@ func (s *Server) lister(db int) scan.ListFunc {
 }
 
 // errSameHash: a scan cannot continue, because more keys than fit in a page have the same cursor.
-const errSameHash = replyError("ERR too large: too many keys have nearly the same hash")
+const errSameHash = resp.Error("ERR too large: too many keys have nearly the same hash")
 
 // errTooManyKeys: the reply to KEYS would be too large.
-var errTooManyKeys = replyError("ERR too large: the answer has more bytes than an answer may have; SCAN returns the keys in pages")
+var errTooManyKeys = resp.Error("ERR too large: the answer has more bytes than an answer may have; SCAN returns the keys in pages")
 
 func listKeys(c *conn, args [][]byte) error {
 	all, whole, err := c.searchIndex(args[1], 0)
@@ -232,7 +233,7 @@ func listKeys(c *conn, args [][]byte) error {
 		}
 		all, cursor = append(all, found...), next
 	}
-	c.out.value(all)
+	c.out.Value(all)
 	return nil
 }
 
@@ -245,7 +246,7 @@ func countKeys(c *conn, _ [][]byte) error {
 		}
 		n += page.Count
 	}
-	c.out.integer(int64(n))
+	c.out.Integer(int64(n))
 	return nil
 }
 
@@ -257,11 +258,11 @@ func randomKey(c *conn, _ [][]byte) error {
 			return err
 		}
 		if len(found) > 0 {
-			c.out.bulk(found[rand.IntN(len(found))])
+			c.out.Bulk(found[rand.IntN(len(found))])
 			return nil
 		}
 	}
-	c.out.null()
+	c.out.Null()
 	return nil
 }
 

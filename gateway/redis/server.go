@@ -14,6 +14,7 @@ import (
 
 	"github.com/manykv/manykv/gateway/admission"
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -27,7 +28,7 @@ type Server struct {
 	table   table
 	listen  net.Listener
 	began   time.Time
-	budget  *commandMemory
+	budget  *resp.Memory
 	answers *memory.Budget // large values being sent
 	wrong   admission.Guesses
 	opened  sync.Map // bucket ids by database number
@@ -64,7 +65,7 @@ func Open(cfg Config, listen net.Listener) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, runID: newRunID(), table: newTable(), listen: listen, began: time.Now(), turns: newTurns(), conns: make(map[*conn]struct{})}
 	s.cfg.Store, s.feeds.by = s.lazy(cfg.Store), make(map[int]*feed)
-	s.budget, s.refusals.Interval = newCommandMemory(cfg.CommandBytes, cfg.LoneCommandBytes), refusalsEvery
+	s.budget, s.refusals.Interval = resp.NewMemory(cfg.CommandBytes, cfg.LoneCommandBytes), refusalsEvery
 	s.messages.Most, s.remembered.Most = waitingMessages, cfg.TrackedBytes
 	if s.answers = cfg.Answers; s.answers == nil {
 		s.answers = &memory.Budget{Most: max(cfg.CommandBytes, int64(cfg.Limits.AnswerBytes))}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/gateway/admission"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -25,8 +26,7 @@ type step struct {
 	single bool // the plan has one operation, so nothing is gained by leaving it undone
 
 	room    *admission.Reservation // for the values that it has read; may be nil
-	replies reply                  // has the replies that are not sent at once
-	meter   view                   // counts their values
+	replies resp.Writer            // has the replies that are not sent at once
 }
 
 // group has the operations of a step that become one write: those of a tag, or one solo operation.
@@ -155,12 +155,16 @@ func (s *step) atomically(g *group) error {
 	}
 	ctx, cancel := s.c.context()
 	defer cancel()
-	tries, out := 0, reply{v3: s.c.out.v3}
+	tries, out := 0, resp.Writer{V3: s.c.out.V3}
+	var last *view // of the latest attempt
 	err := s.c.s.atomically(ctx, s.bucket, keys, waitFor, func(v *view) bool {
-		if out.view != nil {
-			out.view.restart()
+		if last != nil {
+			last.restart()
 		}
-		v.kept, out.view, out.b = &s.kept, v, out.b[:0]
+		last = v
+		v.kept = &s.kept
+		out.Keep = v.keep
+		out.Buf = out.Buf[:0]
 		if tries++; tries > combinedTries && len(g.ops) > 1 {
 			v.err = errContended
 			return false
@@ -172,15 +176,15 @@ func (s *step) atomically(g *group) error {
 		if first.watched != nil && tries > 1 {
 			v.load() // finds out whether a watched key has changed
 		}
-		act(g.ops, pairs, &out)
+		act(g.ops, pairs, &out, v)
 		return true
 	})
-	if out.view != nil {
-		out.view.restart()
+	if last != nil {
+		last.restart()
 	}
 	if err == nil {
-		g.ops[len(g.ops)-1].kept = int64(len(out.b))
-		s.kept.Add(int64(len(out.b)))
+		g.ops[len(g.ops)-1].kept = int64(len(out.Buf))
+		s.kept.Add(int64(len(out.Buf)))
 	}
 	return err
 }
@@ -201,13 +205,13 @@ func (s *step) settle(g *group, err error) {
 
 // buffer executes operations on their pairs, and keeps the replies. It returns false if there is no memory for them.
 func (s *step) buffer(ops []*operation, pairs []*pair) bool {
-	s.meter = view{kept: &s.kept, most: s.c.s.maxKept()}
-	s.replies.v3, s.replies.view = s.c.out.v3, &s.meter
-	from := len(s.replies.b)
-	act(ops, pairs, &s.replies)
+	s.meter = view{kept: &s.kept, maxBytes: s.c.s.maxKept()}
+	s.replies.V3, s.replies.Keep = s.c.out.V3, s.keep
+	from := len(s.replies.Buf)
+	act(ops, pairs, &s.replies, &s.meter)
 	if s.meter.err != nil || !s.single && !s.affordValues() {
 		s.meter.restart()
-		s.replies.b = s.replies.b[:from]
+		s.replies.Buf = s.replies.Buf[:from]
 		return false
 	}
 	ops[len(ops)-1].kept = s.meter.bytes
@@ -217,7 +221,7 @@ func (s *step) buffer(ops []*operation, pairs []*pair) bool {
 // A write with an unknown outcome may still be applied. So the writes that must follow it are refused, unless the
 // client has sent them after it received the error.
 
-const errAfterUnknown = replyError("TRYAGAIN an earlier write of this pipeline may still be applied, and this command must not overtake it; nothing was changed")
+const errAfterUnknown = resp.Error("TRYAGAIN an earlier write of this pipeline may still be applied, and this command must not overtake it; nothing was changed")
 
 // noteDoubt records the tags of a write's keys if its outcome is unknown. Call drain before replying.
 func (c *conn) noteDoubt(err error, bucket uint64, keys []string) {
@@ -235,7 +239,7 @@ func (c *conn) noteDoubt(err error, bucket uint64, keys []string) {
 // drain receives all commands that the client has sent while a write of unknown outcome was waiting.
 func (c *conn) drain() {
 	if c.doubted != nil && !c.drained {
-		c.drained = c.gather(c.in.maxBytes, func() bool { return true })
+		c.drained = c.gather(c.in.MaxBytes, func() bool { return true })
 	}
 }
 

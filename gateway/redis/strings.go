@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -34,7 +35,7 @@ var stringCommands = []command{
 }
 
 // answer replies with the pair's string, or returns errWrongType.
-func (p *pair) answer(out *reply) error {
+func (p *pair) answer(out *resp.Writer) error {
 	_, err := p.text()
 	if err == nil {
 		p.answerString(out)
@@ -43,18 +44,18 @@ func (p *pair) answer(out *reply) error {
 }
 
 // answerString replies with the pair's string, or with null if it has none.
-func (p *pair) answerString(out *reply) {
+func (p *pair) answerString(out *resp.Writer) {
 	if value, err := p.text(); err == nil && p.exists() {
-		out.bulk(value)
+		out.Bulk(value)
 	} else {
-		out.null()
+		out.Null()
 	}
 }
 
-func get(p []*pair, _ [][]byte, out *reply) error { return p[0].answer(out) }
+func get(p []*pair, _ [][]byte, out *resp.Writer) error { return p[0].answer(out) }
 
-func getMany(p []*pair, _ [][]byte, out *reply) error {
-	out.array(len(p))
+func getMany(p []*pair, _ [][]byte, out *resp.Writer) error {
+	out.Array(len(p))
 	for _, p := range p {
 		p.answerString(out)
 	}
@@ -82,7 +83,7 @@ func setBlindly(args [][]byte) blindWrite {
 	return blindWrite{kind: setsPairs, first: 2, ttl: ttl, reply: replyOK}
 }
 
-func set(p []*pair, args [][]byte, out *reply) error {
+func set(p []*pair, args [][]byte, out *resp.Writer) error {
 	o, err := parseSet(args[3:], setOptions)
 	if err != nil {
 		return err
@@ -104,9 +105,9 @@ func set(p []*pair, args [][]byte, out *reply) error {
 	switch {
 	case o.get:
 	case holds:
-		out.ok()
+		out.OK()
 	default:
-		out.null()
+		out.Null()
 	}
 	return nil
 }
@@ -137,17 +138,17 @@ func setForBlindly(args [][]byte) blindWrite {
 	return blindWrite{kind: setsPairs, first: 3, ttl: ttl, reply: replyOK}
 }
 
-func setFor(p []*pair, args [][]byte, out *reply) error {
+func setFor(p []*pair, args [][]byte, out *resp.Writer) error {
 	ttl, err := setForTTL(args)
 	if err != nil {
 		return err
 	}
 	p[0].set(args[3], ttl)
-	out.ok()
+	out.OK()
 	return nil
 }
 
-func getSet(p []*pair, args [][]byte, out *reply) error {
+func getSet(p []*pair, args [][]byte, out *resp.Writer) error {
 	err := p[0].answer(out)
 	if err == nil {
 		p[0].set(args[2], 0)
@@ -155,7 +156,7 @@ func getSet(p []*pair, args [][]byte, out *reply) error {
 	return err
 }
 
-func getDelete(p []*pair, _ [][]byte, out *reply) error {
+func getDelete(p []*pair, _ [][]byte, out *resp.Writer) error {
 	err := p[0].answer(out)
 	if err == nil {
 		p[0].remove()
@@ -165,7 +166,7 @@ func getDelete(p []*pair, _ [][]byte, out *reply) error {
 
 func deleteIfEqual(p []*pair, args [][]byte) (int64, error) {
 	holds, err := condition{ifEqual, args[2]}.holds(p[0])
-	return truth(holds && p[0].remove()), err
+	return oneIf(holds && p[0].remove()), err
 }
 
 // deleteIf implements DELEX. Like Redis, it validates the condition only if the key exists.
@@ -178,19 +179,19 @@ func deleteIf(p []*pair, args [][]byte) (int64, error) {
 	case isDigest(lower(args[2])):
 		return 0, errDigests
 	case !only.parse(lower(args[2]), args[3:]) || !only.kind.compares():
-		return 0, replyError("ERR Invalid condition. Use IFEQ or IFNE")
+		return 0, resp.Error("ERR Invalid condition. Use IFEQ or IFNE")
 	}
 	holds, err := only.holds(p[0])
-	return truth(holds && p[0].remove()), err
+	return oneIf(holds && p[0].remove()), err
 }
 
-func getAndExpire(p []*pair, args [][]byte, out *reply) error {
+func getAndExpire(p []*pair, args [][]byte, out *resp.Writer) error {
 	o, err := parseSet(args[2:], getexOptions)
 	if err != nil {
 		return err
 	}
 	if !p[0].exists() {
-		out.null()
+		out.Null()
 		return nil
 	}
 	if _, err := p[0].text(); err != nil {
@@ -214,11 +215,11 @@ func setManyBlindly([][]byte) blindWrite {
 	return blindWrite{kind: setsPairs, first: 2, reply: replyOK}
 }
 
-func setMany(p []*pair, args [][]byte, out *reply) error {
+func setMany(p []*pair, args [][]byte, out *resp.Writer) error {
 	for i, p := range p {
 		p.set(args[2*i+2], 0)
 	}
-	out.ok()
+	out.OK()
 	return nil
 }
 
@@ -237,12 +238,12 @@ func setManyIfMissing(p []*pair, args [][]byte) (int64, error) {
 
 // parseSetMany parses MSETEX numkeys key value … [NX | XX] [EX | PX | EXAT | PXAT | KEEPTTL].
 func parseSetMany(args [][]byte) (o options, ttl time.Duration, err error) {
-	n, ok := parseInteger(args[1])
+	n, ok := resp.ParseInteger(args[1])
 	switch {
 	case !ok || n <= 0:
-		return o, 0, replyError("ERR invalid numkeys value")
+		return o, 0, resp.Error("ERR invalid numkeys value")
 	case n > int64(len(args)-2)/2:
-		return o, 0, replyError("ERR wrong number of key-value pairs")
+		return o, 0, resp.Error("ERR wrong number of key-value pairs")
 	}
 	if o, err = parseSet(args[2+2*n:], setOptions); err != nil || o.get || o.only.kind.compares() {
 		return o, 0, errSyntax
@@ -293,9 +294,9 @@ func valueLength(p []*pair, _ [][]byte) (int64, error) {
 	return int64(len(value)), err
 }
 
-func getRange(p []*pair, args [][]byte, out *reply) error {
-	from, ok := parseInteger(args[2])
-	to, also := parseInteger(args[3])
+func getRange(p []*pair, args [][]byte, out *resp.Writer) error {
+	from, ok := resp.ParseInteger(args[2])
+	to, also := resp.ParseInteger(args[3])
 	if !ok || !also {
 		return errNotInteger
 	}
@@ -305,9 +306,9 @@ func getRange(p []*pair, args [][]byte, out *reply) error {
 	}
 	first, last := clamp(from, to, int64(len(value)))
 	if first > last || reversed(from, to) {
-		out.text("")
+		out.Text("")
 	} else {
-		out.bulk(value[first : last+1])
+		out.Bulk(value[first : last+1])
 	}
 	return nil
 }
@@ -329,12 +330,12 @@ func clamp(from, to, size int64) (first, last int64) {
 func reversed(from, to int64) bool { return from < 0 && to < 0 && from > to }
 
 func setRange(p []*pair, args [][]byte) (int64, error) {
-	offset, ok := parseInteger(args[2])
+	offset, ok := resp.ParseInteger(args[2])
 	switch {
 	case !ok:
 		return 0, errNotInteger
 	case offset < 0:
-		return 0, replyError("ERR offset is out of range")
+		return 0, resp.Error("ERR offset is out of range")
 	}
 	old, err := p[0].text()
 	part := args[3]

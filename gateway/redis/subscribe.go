@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/manykv/manykv/internal/resp"
 )
 
 var subscriptionCommands = []command{
@@ -35,13 +37,13 @@ func kindOf(args [][]byte) int {
 }
 
 const (
-	errManySubscriptions = replyError("ERR too large: more subscriptions than a batch may have keys")
-	errNotFollowed       = replyError("TRYAGAIN no shard is reachable, so changes cannot be followed; nothing was subscribed to")
+	errManySubscriptions = resp.Error("ERR too large: more subscriptions than a batch may have keys")
+	errNotFollowed       = resp.Error("TRYAGAIN no shard is reachable, so changes cannot be followed; nothing was subscribed to")
 )
 
 // errChannel refuses a channel or pattern that would never receive a message.
 func errChannel(name []byte) error {
-	return replyError("ERR '" + clip(name, 128) + "' has no messages: there is no PUBLISH, only __keyspace@0__:KEY and __keyevent@0__:EVENT, where EVENT is set, del or expired; other databases have the same channels")
+	return resp.Error("ERR '" + clip(name, 128) + "' has no messages: there is no PUBLISH, only __keyspace@0__:KEY and __keyevent@0__:EVENT, where EVENT is set, del or expired; other databases have the same channels")
 }
 
 // databasesOf returns the databases with notifications in a channel, or in channels that match a pattern.
@@ -128,10 +130,10 @@ func (c *conn) followAll(ctx context.Context, dbs []int) (followed []int, err er
 
 // answerSubscription sends a subscription command's reply for one channel.
 func (c *conn) answerSubscription(command []byte, name any) {
-	c.out.push(3)
-	c.out.text(lower(command))
-	c.out.value(name)
-	c.out.integer(int64(c.subs.count()))
+	c.out.Push(3)
+	c.out.Text(lower(command))
+	c.out.Value(name)
+	c.out.Integer(int64(c.subs.count()))
 }
 
 func unsubscribe(c *conn, args [][]byte) error {
@@ -162,7 +164,7 @@ func unsubscribe(c *conn, args [][]byte) error {
 
 // listensOnly reports whether the client may only send subscription commands: in protocol version 2, it could not
 // distinguish replies from messages.
-func (c *conn) listensOnly() bool { return !c.out.v3 && c.subs.count() > 0 }
+func (c *conn) listensOnly() bool { return !c.out.V3 && c.subs.count() > 0 }
 
 // errListens refuses a command from a client that may only send subscription commands.
 func errListens(cmd *command) error {
@@ -170,5 +172,5 @@ func errListens(cmd *command) error {
 	case "subscribe", "psubscribe", "unsubscribe", "punsubscribe", "ping", "quit", "reset":
 		return nil
 	}
-	return replyError("ERR Can't execute '" + cmd.name + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
+	return resp.Error("ERR Can't execute '" + cmd.name + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
 }

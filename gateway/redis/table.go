@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/resp"
 )
 
 // command is an entry in the table of commands. It has one of act, run and parts.
@@ -27,7 +28,7 @@ type command struct {
 
 	// act replies from the pairs of the command's keys, and may change them. It may run several times, until no other
 	// writer was faster. Its error becomes the reply, and then nothing has changed.
-	act func(p []*pair, args [][]byte, out *reply) error
+	act func(p []*pair, args [][]byte, out *resp.Writer) error
 	// blind returns how to write without reading first. If it is nil or returns readsFirst, that is not possible.
 	blind func(args [][]byte) blindWrite
 	// run executes the command and sends its reply.
@@ -52,7 +53,7 @@ type keyPlace struct {
 func (k keyPlace) of(args [][]byte) [][]byte {
 	switch {
 	case k.counter > 0:
-		n, ok := parseInteger(args[k.counter])
+		n, ok := resp.ParseInteger(args[k.counter])
 		if rest := args[k.counter+1:]; ok && n >= 0 && n <= int64(len(rest)/k.step) {
 			return rest[:int(n)*k.step]
 		}
@@ -138,11 +139,11 @@ func newTable() table {
 // helpOf returns the subcommand HELP, which lists the other subcommands.
 func helpOf(name string, parts []command) command {
 	return command{name: name + "|help", arity: 2, summary: "Lists these subcommands.", run: func(c *conn, _ [][]byte) error {
-		c.out.array(1 + 2*len(parts))
-		c.out.simple(strings.ToUpper(name) + " <subcommand> [<arg> ...]. Subcommands are:")
+		c.out.Array(1 + 2*len(parts))
+		c.out.Simple(strings.ToUpper(name) + " <subcommand> [<arg> ...]. Subcommands are:")
 		for i := range parts {
-			c.out.simple(strings.ToUpper(parts[i].name[len(name)+1:]))
-			c.out.simple("    " + parts[i].summary)
+			c.out.Simple(strings.ToUpper(parts[i].name[len(name)+1:]))
+			c.out.Simple("    " + parts[i].summary)
 		}
 		return nil
 	}}
@@ -158,7 +159,7 @@ func (t table) find(args [][]byte) (*command, error) {
 	if len(q.parts) > 0 && len(args) > 1 && q.fits(len(args)) {
 		part := q.part(string(args[1]))
 		if part == nil {
-			return nil, replyError("ERR unknown subcommand '" + clip(args[1], 128) + "'. Try " + strings.ToUpper(q.name) + " HELP.")
+			return nil, resp.Error("ERR unknown subcommand '" + clip(args[1], 128) + "'. Try " + strings.ToUpper(q.name) + " HELP.")
 		}
 		q = part
 	}
@@ -193,7 +194,7 @@ func (t table) lookUp(name []byte) *command {
 }
 
 func errArity(name string) error {
-	return replyError("ERR wrong number of arguments for '" + name + "' command")
+	return resp.Error("ERR wrong number of arguments for '" + name + "' command")
 }
 
 // unknownCommand quotes as much of the command as Redis does.
@@ -206,7 +207,7 @@ func unknownCommand(args [][]byte) error {
 		}
 		quoted.WriteString("'" + clip(arg, most-quoted.Len()) + "' ")
 	}
-	return replyError("ERR unknown command '" + clip(args[0], most) + "', with args beginning with: " + quoted.String())
+	return resp.Error("ERR unknown command '" + clip(args[0], most) + "', with args beginning with: " + quoted.String())
 }
 
 func clip(b []byte, most int) string {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"strings"
+
+	"github.com/manykv/manykv/internal/resp"
 )
 
 // trackingParts are the subcommands of CLIENT for client-side caching.
@@ -49,11 +51,11 @@ func (c *conn) wrote(keys []string) {
 }
 
 const (
-	errTrackingVersion = replyError("ERR CLIENT TRACKING needs protocol version 3, which has messages between replies: send HELLO 3 first")
-	errRedirect        = replyError("ERR REDIRECT is not possible: the other client may be connected to another node. Use a connection with protocol version 3 (HELLO 3) for tracking")
-	errSwitchBroadcast = replyError("ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with a different mode.")
-	errSwitchOptions   = replyError("ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.")
-	errVersionFixed    = replyError("ERR the protocol version cannot change while the client receives notifications: send RESET first")
+	errTrackingVersion = resp.Error("ERR CLIENT TRACKING needs protocol version 3, which has messages between replies: send HELLO 3 first")
+	errRedirect        = resp.Error("ERR REDIRECT is not possible: the other client may be connected to another node. Use a connection with protocol version 3 (HELLO 3) for tracking")
+	errSwitchBroadcast = resp.Error("ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with a different mode.")
+	errSwitchOptions   = resp.Error("ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.")
+	errVersionFixed    = resp.Error("ERR the protocol version cannot change while the client receives notifications: send RESET first")
 )
 
 // clientTracking implements CLIENT TRACKING ON|OFF [BCAST] [PREFIX prefix …] [OPTIN] [OPTOUT] [NOLOOP].
@@ -72,16 +74,16 @@ func clientTracking(c *conn, args [][]byte) error {
 	}
 	now := &c.caching
 	switch {
-	case !c.out.v3:
+	case !c.out.V3:
 		return errTrackingVersion
 	case len(next.prefixes) > 0 && !next.broadcast:
-		return replyError("ERR PREFIX option requires BCAST mode to be enabled")
+		return resp.Error("ERR PREFIX option requires BCAST mode to be enabled")
 	case now.on && now.broadcast != next.broadcast:
 		return errSwitchBroadcast
 	case next.broadcast && (next.optIn || next.optOut):
-		return replyError("ERR OPTIN and OPTOUT are not compatible with BCAST")
+		return resp.Error("ERR OPTIN and OPTOUT are not compatible with BCAST")
 	case next.optIn && next.optOut:
-		return replyError("ERR You can't specify both OPTIN mode and OPTOUT mode")
+		return resp.Error("ERR You can't specify both OPTIN mode and OPTOUT mode")
 	case next.optIn && now.optOut || next.optOut && now.optIn:
 		return errSwitchOptions
 	}
@@ -152,7 +154,7 @@ func joinPrefixes(old, more []string) ([]string, error) {
 		if !strings.HasPrefix(one, other) && !strings.HasPrefix(other, one) {
 			return nil
 		}
-		return replyError("ERR Prefix '" + one + "' overlaps with " + which + " prefix '" + other + "'. Prefixes for a single client must not overlap.")
+		return resp.Error("ERR Prefix '" + one + "' overlaps with " + which + " prefix '" + other + "'. Prefixes for a single client must not overlap.")
 	}
 	for i, one := range more {
 		for _, other := range old {
@@ -189,13 +191,13 @@ func clientCaching(c *conn, args [][]byte) error {
 	yes := lower(args[2]) == "yes"
 	switch {
 	case !t.on:
-		return replyError("ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled")
+		return resp.Error("ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled")
 	case !yes && lower(args[2]) != "no":
 		return errSyntax
 	case yes && !t.optIn:
-		return replyError("ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
+		return resp.Error("ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
 	case !yes && !t.optOut:
-		return replyError("ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
+		return resp.Error("ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
 	}
 	t.given = true
 	return nil
@@ -215,7 +217,7 @@ func clientTrackingInfo(c *conn) any {
 		{!t.on, "off"}, {t.on, "on"}, {t.broadcast, "bcast"}, {t.optIn, "optin"}, {t.optIn && t.given, "caching-yes"},
 		{t.optOut, "optout"}, {t.optOut && t.given, "caching-no"}, {t.quiet, "noloop"},
 	})
-	return mapReply{"flags", flags, "redirect", clientRedirect(c), "prefixes", t.prefixes}
+	return resp.Map{"flags", flags, "redirect", clientRedirect(c), "prefixes", t.prefixes}
 }
 
 // useCaching resets the effect of CLIENT CACHING after the next command or transaction.

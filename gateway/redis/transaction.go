@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/manykv/manykv/internal/resp"
 )
 
 var transactionCommands = []command{
@@ -65,14 +67,14 @@ func (w *watchedKeys) awaits(keys []string) bool {
 func (w *watchedKeys) found(key string) { w.changed = w.changed || w.missing[key] }
 
 const (
-	errAborted     = replyError("EXECABORT Transaction discarded because of previous errors.")
-	errNoMulti     = replyError("ERR EXEC without MULTI")
-	errAlone       = replyError("ERR Command not allowed inside a transaction")
-	errManyWatched = replyError("ERR too large: more watched keys than a batch may have")
-	errTxSlots     = replyError("EXECABORT the keys of a transaction must share a slot: put the same {tag} in each, as in {user1}:name and {user1}:mail. For commands that need not be atomic, use a pipeline without MULTI, or the setting redis_multi = \"each\"")
-	errTxWatch     = replyError("EXECABORT the keys of a transaction after WATCH must share a slot, whatever the setting redis_multi: put the same {tag} in each, as in {user1}:name and {user1}:mail")
-	errWatchSlots  = replyError("EXECABORT the watched keys must share the slot of the transaction: put the same {tag} in each, or send UNWATCH if they are from an earlier WATCH")
-	errDatabases   = replyError("EXECABORT the watched keys are in another database")
+	errAborted     = resp.Error("EXECABORT Transaction discarded because of previous errors.")
+	errNoMulti     = resp.Error("ERR EXEC without MULTI")
+	errAlone       = resp.Error("ERR Command not allowed inside a transaction")
+	errManyWatched = resp.Error("ERR too large: more watched keys than a batch may have")
+	errTxSlots     = resp.Error("EXECABORT the keys of a transaction must share a slot: put the same {tag} in each, as in {user1}:name and {user1}:mail. For commands that need not be atomic, use a pipeline without MULTI, or the setting redis_multi = \"each\"")
+	errTxWatch     = resp.Error("EXECABORT the keys of a transaction after WATCH must share a slot, whatever the setting redis_multi: put the same {tag} in each, as in {user1}:name and {user1}:mail")
+	errWatchSlots  = resp.Error("EXECABORT the watched keys must share the slot of the transaction: put the same {tag} in each, or send UNWATCH if they are from an earlier WATCH")
+	errDatabases   = resp.Error("EXECABORT the watched keys are in another database")
 )
 
 // errWatched stops a transaction because a watched key has changed.
@@ -92,18 +94,18 @@ func (c *conn) enqueue(cmd *command, args [][]byte) error {
 		return errAlone
 	}
 	t, most := c.multi, transactionBatches*c.s.cfg.Limits.BatchBytes
-	more := size(args) + max(queuedBytes, len(args)*argumentBytes)
+	more := size(args) + max(queuedBytes, len(args)*resp.ArgumentBytes)
 	t.bytes += more
 	switch {
 	case t.bytes > most:
-		return replyError(fmt.Sprintf("ERR too large: the commands of a transaction take more than %d bytes", most))
+		return resp.Error(fmt.Sprintf("ERR too large: the commands of a transaction take more than %d bytes", most))
 	case t.spoiled != nil: // EXEC will not need the command
 		return nil
-	case t.bytes <= keptBuffer:
-	case c.in.await(int64(more)):
+	case t.bytes <= resp.KeptBuffer:
+	case c.in.Reserve(int64(more)):
 		t.held += int64(more)
 	default:
-		return errReaderBusy
+		return resp.ErrBusy
 	}
 	own, text := make([][]byte, len(args)), slices.Concat(args...)
 	for i, arg := range args {
@@ -115,7 +117,7 @@ func (c *conn) enqueue(cmd *command, args [][]byte) error {
 
 // release returns the memory of a transaction's commands.
 func (c *conn) release(t *transaction) {
-	c.in.budget.give(t.held)
+	c.in.Memory.Give(t.held)
 	t.queued, t.held = nil, 0
 }
 
@@ -129,7 +131,7 @@ func (c *conn) endTransaction() {
 
 func multi(c *conn, _ [][]byte) error {
 	if c.multi != nil {
-		return replyError("ERR MULTI calls can not be nested")
+		return resp.Error("ERR MULTI calls can not be nested")
 	}
 	c.multi = &transaction{}
 	return nil
@@ -137,7 +139,7 @@ func multi(c *conn, _ [][]byte) error {
 
 func discard(c *conn, _ [][]byte) error {
 	if c.multi == nil {
-		return replyError("ERR DISCARD without MULTI")
+		return resp.Error("ERR DISCARD without MULTI")
 	}
 	c.endTransaction()
 	return nil
@@ -150,7 +152,7 @@ func unwatch(c *conn, _ [][]byte) error {
 
 func watchKeys(c *conn, args [][]byte) error {
 	if c.multi != nil {
-		return replyError("ERR WATCH inside MULTI is not allowed")
+		return resp.Error("ERR WATCH inside MULTI is not allowed")
 	}
 	ctx, cancel := c.context()
 	defer cancel()
@@ -292,12 +294,12 @@ func (c *conn) refuseTransaction(err error, calls []call) error {
 
 // answerTransaction replies to a committed transaction, and runs its commands that use no pairs.
 func (c *conn) answerTransaction(calls []call) {
-	c.out.array(len(calls))
+	c.out.Array(len(calls))
 	for i := range calls {
 		if one := &calls[i]; one.cmd.run == nil {
 			c.sendAnswer(one.reply)
 		} else if err := one.cmd.run(c, one.args); err != nil {
-			c.out.fail(err)
+			c.out.Fail(err)
 		}
 	}
 }

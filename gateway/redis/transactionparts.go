@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -47,8 +48,8 @@ func (p *pipeline) divide(calls []call) error {
 		keys += len(calls[i].keys)
 	}
 	if more := int64(keys-freeOperations) * partBytes; more > 0 {
-		if !p.c.in.await(more) {
-			return replyError(fmt.Sprintf("TRYAGAIN busy: request_bytes leaves no memory for a transaction with %d keys; nothing was done", keys))
+		if !p.c.in.Reserve(more) {
+			return resp.Error(fmt.Sprintf("TRYAGAIN busy: request_bytes leaves no memory for a transaction with %d keys; nothing was done", keys))
 		}
 		p.fixed += more
 	}
@@ -80,7 +81,7 @@ func (d *dividedTransaction) add(i int) error {
 		d.share(i, *whole)
 		return nil
 	case whole.cmd.writes && whole.blind.kind == readsFirst:
-		return replyError("EXECABORT " + strings.TrimPrefix(errSlots(whole.cmd.name).Error(), "ERR "))
+		return resp.Error("EXECABORT " + strings.TrimPrefix(errSlots(whole.cmd.name).Error(), "ERR "))
 	}
 	keys, places := distinct(whole.keys)
 	before, seen := make([]pair, len(keys)), 0
@@ -92,14 +93,14 @@ func (d *dividedTransaction) add(i int) error {
 		}
 		looks, ttl := place == seen && whole.blind.kind != setsPairs, whole.blind.ttl
 		seen = max(seen, place+1)
-		one.cmd.act = func(p []*pair, value [][]byte, out *reply) error {
+		one.cmd.act = func(p []*pair, value [][]byte, out *resp.Writer) error {
 			if looks {
 				item := p[0].item()
 				if whole.cmd.needs == coordinator.WithVersion {
 					item.Value = nil
 				}
 				before[place].now = item
-				out.view.keep(len(item.Value)) // the part fails if that is too much
+				out.Keep(len(item.Value)) // the part fails if that is too much
 			}
 			if whole.cmd.deletes {
 				p[0].remove()
@@ -129,25 +130,27 @@ func (d *dividedTransaction) share(i int, c call) {
 
 // reply replies to the transaction. Each call gets its own reply, or an error if it was not applied.
 func (d *dividedTransaction) reply(p *pipeline) {
+	meter := &p.meter
 	for i := range d.calls {
 		whole, shares := &d.calls[i], d.shares[i]
-		out := reply{v3: p.c.out.v3, view: &view{kept: &p.kept, most: p.c.s.maxKept()}}
+		*meter = view{kept: &p.kept, maxBytes: p.c.s.maxKept()}
+		out := resp.Writer{V3: p.c.out.V3, Keep: p.keep}
 		err := d.failure(p, i)
 		switch {
 		case err != nil:
 		case len(shares) == 1:
-			out.b = shares[0].part.calls[shares[0].call].reply
+			out.Buf = shares[0].part.calls[shares[0].call].reply
 		default: // computed from the state of each key before the call
 			whole.act(d.before[i], &out)
-			err = out.view.err
+			err = meter.err
 		}
 		if err != nil {
-			out.view.restart()
-			out.b = nil
+			meter.restart()
+			out.Buf = nil
 			p.c.fail(&out, err)
 		}
-		whole.reply = out.b
-		p.ops[p.replied].kept += out.view.bytes
+		whole.reply = out.Buf
+		p.ops[p.replied].kept += meter.bytes
 	}
 	p.c.answerTransaction(d.calls)
 	for _, part := range d.parts {

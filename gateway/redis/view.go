@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -14,23 +15,27 @@ import (
 // view has the pairs of one slot that commands read and change atomically. After its first error, the replies of later
 // commands are meaningless.
 type view struct {
-	pairs []*pair // with distinct keys
-	read  func(keys []string) ([]*kv.Item, error)
-	reads int           // number of reads so far
-	bytes int64         // size of the values that were read, and of those in replies, which wait for the commit
-	kept  *atomic.Int64 // bytes of all views that contribute to one reply
-	most  int64         // maximum of kept
-	err   error
+	pairs    []*pair // with distinct keys
+	read     func(keys []string) ([]*kv.Item, error)
+	reads    int           // number of reads so far
+	bytes    int64         // size of the values that were read, and of those in replies, which wait for the commit
+	kept     *atomic.Int64 // bytes of all views that contribute to one reply; nil if this is the only one
+	maxBytes int64         // limit for the bytes of all those views
+	err      error
 }
 
-const errReadTooMuch = replyError("ERR too large: the values that it reads and returns have too many bytes; nothing was changed")
+const errReadTooMuch = resp.Error("ERR too large: the values that it reads and returns have too many bytes; nothing was changed")
 
 var errReadTooLarge = fmt.Errorf("%w: the values have more bytes than an answer may have", kv.ErrTooLarge)
 
 // keep counts a value. It returns false if the total is too large.
 func (v *view) keep(bytes int) bool {
 	v.bytes += int64(bytes)
-	if v.kept.Add(int64(bytes)) > v.most {
+	total := v.bytes
+	if v.kept != nil {
+		total = v.kept.Add(int64(bytes))
+	}
+	if total > v.maxBytes {
 		v.err = errReadTooMuch
 		return false
 	}
@@ -51,8 +56,13 @@ func (v *view) keepEdits(pairs []*pair) bool {
 
 // restart forgets what commands have done, to run them again.
 func (v *view) restart() {
-	v.kept.Add(-v.bytes)
-	v.pairs, v.reads, v.bytes, v.err = nil, 0, 0, nil
+	if v.kept != nil {
+		v.kept.Add(-v.bytes)
+	}
+	v.pairs = nil
+	v.reads = 0
+	v.bytes = 0
+	v.err = nil
 }
 
 // load reads all pairs that were neither read nor written yet, as of one moment.
@@ -142,7 +152,7 @@ func (s *Server) changesOf(n int, pairAt func(i int) *pair) ([]kv.Change, error)
 }
 
 // errConflicts: other writers were always faster until the timeout.
-var errConflicts = replyError("TRYAGAIN other clients kept changing the same keys until the timeout; nothing was changed")
+var errConflicts = resp.Error("TRYAGAIN other clients kept changing the same keys until the timeout; nothing was changed")
 
 // atomically runs commands on the pairs of keys, which must be distinct and in one slot, and commits their changes. If
 // another writer was faster, it runs them again. run returns false to commit nothing. After a failed commit, commands
@@ -176,10 +186,9 @@ func (s *Server) maxKept() int64 { return 2 * int64(s.cfg.Limits.AnswerBytes) }
 
 func (s *Server) newView(ctx context.Context, bucket uint64, keys []string) *view {
 	v := &view{
-		pairs: make([]*pair, len(keys)),
-		kept:  new(atomic.Int64),
-		most:  s.maxKept(),
-		read:  func(keys []string) ([]*kv.Item, error) { return s.cfg.Store.State.ItemsAtOnce(ctx, bucket, keys) },
+		pairs:    make([]*pair, len(keys)),
+		maxBytes: s.maxKept(),
+		read:     func(keys []string) ([]*kv.Item, error) { return s.cfg.Store.State.ItemsAtOnce(ctx, bucket, keys) },
 	}
 	pairs := make([]pair, len(keys))
 	for i, key := range keys {
@@ -222,6 +231,6 @@ func sameSlot(bucket uint64, keys []string) bool {
 }
 
 // errSlots refuses a command whose keys are in several slots.
-func errSlots(command string) replyError {
-	return replyError("ERR the keys of '" + command + "' must share a slot: put the same {tag} in each, as in {user1}:name and {user1}:mail")
+func errSlots(command string) resp.Error {
+	return resp.Error("ERR the keys of '" + command + "' must share a slot: put the same {tag} in each, as in {user1}:name and {user1}:mail")
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -33,9 +34,9 @@ const (
 var replyOK, replyOne = []byte("+OK\r\n"), []byte(":1\r\n")
 
 func integerReply(n int64) []byte {
-	var out reply
-	out.integer(n)
-	return out.b
+	var out resp.Writer
+	out.Integer(n)
+	return out.Buf
 }
 
 // shareOneSet reports whether operations only set pairs, all with the same TTL. One write then keeps the pairs of each

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -200,13 +201,13 @@ func (p *pipeline) check(replies []any, failed error) (outcomes [kv.OutcomeAppli
 var partlyApplied = regexp.MustCompile(`keys: [1-9]\d* applied`)
 
 // wrongType is a command's result, not a failure: the command's check decides whether it is right.
-const wrongType = redisError("WRONGTYPE Operation against a key holding the wrong kind of value")
+const wrongType = resp.Error("WRONGTYPE Operation against a key holding the wrong kind of value")
 
 // outcomeOf returns what a reply, or the error in its place, says about a command. It returns errors that no fault
 // explains.
 func outcomeOf(reply any) (kv.Outcome, error) {
-	if refused, ok := reply.(redisError); ok {
-		reply = refused.meaning()
+	if refused, ok := reply.(resp.Error); ok {
+		reply = meaningOf(refused)
 	}
 	switch err, failed := reply.(error); {
 	case !failed, errors.Is(err, wrongType):

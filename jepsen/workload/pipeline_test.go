@@ -5,18 +5,19 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
 const (
-	tryAgain = redisError("TRYAGAIN set-many of 2 keys: 0 applied, 2 not applied, 0 unknown: unavailable")
-	mayHave  = redisError("ERR the write may or may not have been applied: lost")
+	tryAgain = resp.Error("TRYAGAIN set-many of 2 keys: 0 applied, 2 not applied, 0 unknown: unavailable")
+	mayHave  = resp.Error("ERR the write may or may not have been applied: lost")
 )
 
 // Errors of the store are converted here as the gateway does, so that a change of their text is noticed.
 func TestOutcomesOfPipelinedCommands(t *testing.T) {
-	mset := func(outcomes ...kv.Outcome) redisError {
-		return redisError("TRYAGAIN " + (&kv.BatchError{Op: "set-many", Outcomes: outcomes, Err: kv.ErrUnavailable}).Error())
+	mset := func(outcomes ...kv.Outcome) resp.Error {
+		return resp.Error("TRYAGAIN " + (&kv.BatchError{Op: "set-many", Outcomes: outcomes, Err: kv.ErrUnavailable}).Error())
 	}
 	for reply, want := range map[any]kv.Outcome{
 		"OK": kv.OutcomeApplied, nil: kv.OutcomeApplied, mayHave: kv.OutcomeUnknown,
@@ -29,7 +30,7 @@ func TestOutcomesOfPipelinedCommands(t *testing.T) {
 			t.Errorf("%v: got %v, %v, want %v", reply, got, err, want)
 		}
 	}
-	if _, err := outcomeOf(redisError("ERR value is not an integer")); err == nil {
+	if _, err := outcomeOf(resp.Error("ERR value is not an integer")); err == nil {
 		t.Error("an error that no fault explains was accepted")
 	}
 }

@@ -1,16 +1,16 @@
 package workload
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -20,23 +20,18 @@ type redisNode struct {
 	addr     string
 	database string // the number to SELECT
 
-	conn net.Conn // nil: the next call connects
-	in   *bufio.Reader
+	conn   net.Conn   // nil: the next call connects
+	client *resp.Conn // on conn
 
 	calls    int    // number of calls so far; every other one is a script
 	compares bool   // the next swap compares with expected by a script, and not by WATCH
 	expected string // the value that was read for that swap; empty if the key was missing
 }
 
-// redisError is an error reply.
-type redisError string
-
-func (e redisError) Error() string { return string(e) }
-
 // errInvalidReply is returned for a reply that Redis would not send.
 var errInvalidReply = errors.New("not a valid Redis reply")
 
-// do sends commands in a pipeline and returns their replies: nil, string, int64, redisError or []any. It fails
+// do sends commands in a pipeline and returns their replies: nil, string, int64, resp.Error or []any. It fails
 // with kv.ErrUnavailable if nothing was sent, and otherwise with kv.ErrUnknown and the replies so far.
 func (n *redisNode) do(ctx context.Context, commands ...[]string) (answers []any, err error) {
 	if n.conn == nil {
@@ -51,17 +46,12 @@ func (n *redisNode) do(ctx context.Context, commands ...[]string) (answers []any
 			err = n.close()
 		}
 	}()
-	var sent []byte
 	for _, words := range commands {
-		sent = fmt.Appendf(sent, "*%d\r\n", len(words))
-		for _, word := range words {
-			sent = fmt.Appendf(sent, "$%d\r\n%s\r\n", len(word), word)
-		}
+		n.client.Send(words...)
 	}
-	_, err = conn.Write(sent)
 	for len(answers) < len(commands) && err == nil {
 		var a any
-		if a, err = readRedis(n.in); err == nil {
+		if a, err = readRedis(n.client); err == nil {
 			answers = append(answers, a)
 		}
 	}
@@ -79,12 +69,12 @@ func (n *redisNode) dial(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.conn, n.in = conn, bufio.NewReader(conn)
+	n.conn, n.client = conn, newRedisConn(conn)
 	answers, err := n.do(ctx, []string{"SELECT", n.database})
 	if err != nil {
 		return err
 	}
-	if refused, ok := answers[0].(redisError); ok {
+	if refused, ok := answers[0].(resp.Error); ok {
 		return errors.Join(refused, n.close())
 	}
 	if n.conn == nil { // ctx ended as the reply arrived
@@ -102,52 +92,40 @@ func (n *redisNode) close() error {
 	return err
 }
 
-// readRedis reads a reply in version 2 of the protocol.
-func readRedis(r *bufio.Reader) (any, error) {
-	line, err := r.ReadString('\n')
-	if err != nil {
-		return nil, err
-	}
-	line = strings.TrimSuffix(line, "\r\n")
-	if line == "" {
-		return nil, errInvalidReply
-	}
-	kind, text := line[0], line[1:]
-	switch kind {
-	case '+':
-		return text, nil
-	case '-':
-		return redisError(text), nil
-	}
-	number, err := strconv.ParseInt(text, 10, 64)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %q", errInvalidReply, line)
-	}
-	switch {
-	case kind == ':':
-		return number, nil
-	case number == -1 && (kind == '$' || kind == '*'):
-		return nil, nil
-	case kind == '$' && number >= 0:
-		value := make([]byte, number+2)
-		if _, err := io.ReadFull(r, value); err != nil {
-			return nil, err
-		}
-		return string(value[:number]), nil
-	case kind == '*' && number >= 0:
-		all := make([]any, number)
-		for i := range all {
-			if all[i], err = readRedis(r); err != nil {
-				return nil, err
-			}
-		}
-		return all, nil
-	}
-	return nil, fmt.Errorf("%w: %q", errInvalidReply, line)
+// newRedisConn returns a client that accepts all replies of a node.
+func newRedisConn(conn io.ReadWriter) *resp.Conn {
+	c := resp.NewConn(conn, math.MaxInt64)
+	c.ErrorsInArrays = true
+	return c
 }
 
-// meaning returns the corresponding error of package kv.
-func (e redisError) meaning() error {
+// readRedis sends the queued commands and returns the next reply. An error reply is a value.
+func readRedis(c *resp.Conn) (any, error) {
+	reply, err := c.Receive()
+	if refusal, ok := errors.AsType[resp.Error](err); ok {
+		return refusal, nil
+	}
+	if _, ok := errors.AsType[resp.ProtocolError](err); ok {
+		return nil, fmt.Errorf("%w: %w", errInvalidReply, err)
+	}
+	return withStrings(reply), err
+}
+
+// withStrings converts the bulk strings in a reply to strings, which checks can compare with ==.
+func withStrings(reply any) any {
+	switch reply := reply.(type) {
+	case []byte:
+		return string(reply)
+	case []any:
+		for i := range reply {
+			reply[i] = withStrings(reply[i])
+		}
+	}
+	return reply
+}
+
+// meaningOf returns the error of package kv that corresponds to an error reply.
+func meaningOf(e resp.Error) error {
 	for _, word := range []string{"TRYAGAIN", "OOM", "LOADING", "EXECABORT"} {
 		if strings.HasPrefix(string(e), word) {
 			return fmt.Errorf("%w: %w", kv.ErrUnavailable, e)

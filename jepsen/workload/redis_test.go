@@ -2,6 +2,7 @@ package workload
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,18 +12,21 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/resp"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
 func TestRedisReplies(t *testing.T) {
-	r := bufio.NewReader(strings.NewReader("+OK\r\n-ERR no\r\n:-5\r\n$2\r\na\n\r\n$-1\r\n*-1\r\n*2\r\n:1\r\n*1\r\n$0\r\n\r\n"))
-	for _, want := range []any{"OK", redisError("ERR no"), int64(-5), "a\n", nil, nil, []any{int64(1), []any{""}}} {
+	receiving := func(text string) *resp.Conn { return newRedisConn(bytes.NewBufferString(text)) }
+	r := receiving("+OK\r\n-ERR no\r\n:-5\r\n$2\r\na\n\r\n$-1\r\n*-1\r\n*2\r\n:1\r\n*1\r\n$0\r\n\r\n*2\r\n-ERR one\r\n:1\r\n")
+	for _, want := range []any{"OK", resp.Error("ERR no"), int64(-5), "a\n", nil, nil, []any{int64(1), []any{""}}, []any{resp.Error("ERR one"), int64(1)}} {
 		if got, err := readRedis(r); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("got %v, %v, want %v", got, err, want)
 		}
 	}
-	for _, text := range []string{"\r\n", "?1\r\n", "$x\r\n", "*-2\r\n"} {
-		if got, err := readRedis(bufio.NewReader(strings.NewReader(text))); !errors.Is(err, errInvalidReply) {
+	for _, text := range []string{"\r\n", "?1\r\n", "$x\r\n", "*-2\r\n", "*1\r\n?1\r\n"} {
+		if got, err := readRedis(receiving(text)); !errors.Is(err, errInvalidReply) {
 			t.Errorf("%q: got %v, %v", text, got, err)
 		}
 	}
@@ -38,9 +42,7 @@ func TestOutcomesOfRedisWrites(t *testing.T) {
 		"": kv.ErrUnknown, // the connection is closed
 	} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, err)
 		go func() {
 			c, err := l.Accept()
 			if err == nil {
@@ -86,7 +88,7 @@ func TestRedisCountsAreJudged(t *testing.T) {
 	if k.judge(numbers(2, 2, 2, 2, 2)) != nil || k.judge(numbers(3, 3, 3, 3, 3)) == nil || k.judge(numbers(1, 1, 1, 1, 1)) == nil {
 		t.Error("known counts are judged wrongly")
 	}
-	for _, answer := range []any{int64(2), int64(4), errors.New("?"), redisError("ERR ?"), nil} {
+	for _, answer := range []any{int64(2), int64(4), errors.New("?"), resp.Error("ERR ?"), nil} {
 		if k := (&countedKeys{names: []string{"k"}, made: []int64{2}, maybe: []bool{false}}); k.note(0, answer) == nil {
 			t.Errorf("%v was accepted after 2", answer)
 		}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -132,8 +133,8 @@ func (k *countedKeys) each(answers []any, err error) []any {
 
 // note records a reply, which must be the next number, or an error that a fault explains.
 func (k *countedKeys) note(i int, answer any) error {
-	if failed, ok := answer.(redisError); ok {
-		answer = failed.meaning()
+	if failed, ok := answer.(resp.Error); ok {
+		answer = meaningOf(failed)
 	}
 	switch answer := answer.(type) {
 	case int64:

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -20,8 +21,8 @@ func (n *redisNode) ask(ctx context.Context, words ...string) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if failed, ok := answers[0].(redisError); ok {
-		return nil, failed.meaning()
+	if failed, ok := answers[0].(resp.Error); ok {
+		return nil, meaningOf(failed)
 	}
 	return answers[0], nil
 }
@@ -111,8 +112,8 @@ func (n *redisNode) CompareAndSwap(ctx context.Context, key string, _ uint64, va
 		return 0, err
 	}
 	switch done := answers[2].(type) {
-	case redisError:
-		return 0, done.meaning()
+	case resp.Error:
+		return 0, meaningOf(done)
 	case nil:
 		return 0, fmt.Errorf("%w: the key has changed since WATCH", kv.ErrBusy)
 	}
@@ -176,7 +177,7 @@ func (n *redisNode) scripted() bool {
 func (n *redisNode) script(ctx context.Context, text, key string, args ...string) (any, error) {
 	sum := sha1.Sum([]byte(text))
 	answer, err := n.ask(ctx, append([]string{"EVALSHA", hex.EncodeToString(sum[:]), "1", key}, args...)...)
-	if unknown, ok := errors.AsType[redisError](err); ok && strings.HasPrefix(string(unknown), "NOSCRIPT") {
+	if unknown, ok := errors.AsType[resp.Error](err); ok && strings.HasPrefix(string(unknown), "NOSCRIPT") {
 		return n.ask(ctx, append([]string{"EVAL", text, "1", key}, args...)...)
 	}
 	return answer, err

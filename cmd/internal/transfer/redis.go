@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/manykv/manykv/cmd/internal/transfer/resp"
 	"github.com/manykv/manykv/internal/records"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 

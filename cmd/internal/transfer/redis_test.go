@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/cmd/internal/transfer/resp"
 	"github.com/manykv/manykv/cmd/internal/transfer/transfertest"
 	"github.com/manykv/manykv/gateway/redis/realredis"
 	"github.com/manykv/manykv/internal/records"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 

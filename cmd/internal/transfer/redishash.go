@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/manykv/manykv/cmd/internal/transfer/resp"
 	"github.com/manykv/manykv/internal/records"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 

@@ -1,4 +1,4 @@
-package redis
+package resp
 
 import (
 	"bytes"
@@ -6,8 +6,8 @@ import (
 	"strconv"
 )
 
-// parseInteger parses a decimal number as Redis does: without plus sign, leading zeros or spaces.
-func parseInteger(b []byte) (n int64, ok bool) {
+// ParseInteger parses a decimal number as Redis does: without plus sign, leading zeros or spaces.
+func ParseInteger(b []byte) (n int64, ok bool) {
 	digits, negative := bytes.CutPrefix(b, []byte("-"))
 	if len(digits) == 0 || len(digits) > len("9223372036854775808") || digits[0] == '0' && len(b) > 1 {
 		return 0, false

@@ -20,27 +20,31 @@ const (
 	maxElements, maxDepth = 1 << 20, 3
 )
 
-// Error is an error reply of the server.
-type Error string
-
-func (e Error) Error() string { return string(e) }
-
 // TooLarge stands for a string of that many bytes, which was skipped.
 type TooLarge int64
 
-// Conn is a connection to a Redis database. It is not safe for concurrent use.
+// Conn is a client's connection to a Redis database. It is not safe for concurrent use.
 type Conn struct {
-	conn net.Conn
-	r    *bufio.Reader
-	w    *bufio.Writer
-	most int64 // bytes of a string
-	room int64 // bytes left for the strings of the current reply
-	stop func() bool
+	// ErrorsInArrays makes an error in an array an element of type Error, which the reply to EXEC needs. Otherwise it
+	// is an error of the connection.
+	ErrorsInArrays bool
+
+	r         *bufio.Reader
+	w         *bufio.Writer
+	maxString int64  // in bytes
+	room      int64  // bytes left for the strings of the current reply
+	hangUp    func() // nil unless Dial has opened the connection
 }
 
-// Dial connects to a Redis database. Strings of more than most bytes are returned as TooLarge. When
+// NewConn returns a Conn on a connection whose deadlines the caller sets, and which the caller closes. Strings of more
+// than maxString bytes are returned as TooLarge.
+func NewConn(conn io.ReadWriter, maxString int64) *Conn {
+	return &Conn{r: bufio.NewReaderSize(conn, bufferSize), w: bufio.NewWriterSize(conn, bufferSize), maxString: maxString}
+}
+
+// Dial connects to a Redis database. Strings of more than maxString bytes are returned as TooLarge. When
 // ctx ends, the connection is closed.
-func Dial(ctx context.Context, s Server, most int64) (c *Conn, err error) {
+func Dial(ctx context.Context, s Server, maxString int64) (c *Conn, err error) {
 	d := &net.Dialer{Timeout: s.Timeout}
 	conn, err := d.DialContext(ctx, "tcp", s.Addr)
 	if err != nil {
@@ -48,17 +52,20 @@ func Dial(ctx context.Context, s Server, most int64) (c *Conn, err error) {
 	}
 	if s.TLS != nil {
 		secure := tls.Client(conn, s.TLS)
-		shaking, cancel := context.WithTimeout(ctx, s.Timeout)
+		handshakeCtx, cancel := context.WithTimeout(ctx, s.Timeout)
 		defer cancel()
-		if err := secure.HandshakeContext(shaking); err != nil {
+		if err := secure.HandshakeContext(handshakeCtx); err != nil {
 			_ = conn.Close()
 			return nil, fmt.Errorf("TLS handshake: %w", err)
 		}
 		conn = secure
 	}
-	patient := &patient{conn, s.Timeout}
-	c = &Conn{conn: conn, r: bufio.NewReaderSize(patient, bufferSize), w: bufio.NewWriterSize(patient, bufferSize), most: most}
-	c.stop = context.AfterFunc(ctx, func() { _ = conn.Close() })
+	c = NewConn(&timeoutConn{conn, s.Timeout}, maxString)
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	c.hangUp = func() {
+		stop()
+		_ = conn.Close() // everything was read
+	}
 	if err := c.enter(s); err != nil {
 		c.Close()
 		return nil, err
@@ -86,38 +93,36 @@ func (c *Conn) enter(s Server) error {
 	return nil
 }
 
-// Close closes the connection.
+// Close closes a connection that Dial has opened.
 func (c *Conn) Close() {
-	c.stop()
-	_ = c.conn.Close() // everything was read
+	if c.hangUp != nil {
+		c.hangUp()
+	}
 }
 
-// patient is a connection whose reads and writes each have a timeout.
-type patient struct {
+// timeoutConn is a connection whose reads and writes each have a timeout.
+type timeoutConn struct {
 	net.Conn
 	timeout time.Duration
 }
 
-func (p *patient) Read(b []byte) (int, error) {
-	if err := p.SetReadDeadline(time.Now().Add(p.timeout)); err != nil {
+func (c *timeoutConn) Read(b []byte) (int, error) {
+	if err := c.SetReadDeadline(time.Now().Add(c.timeout)); err != nil {
 		return 0, err
 	}
-	return p.Conn.Read(b)
+	return c.Conn.Read(b)
 }
 
-func (p *patient) Write(b []byte) (int, error) {
-	if err := p.SetWriteDeadline(time.Now().Add(p.timeout)); err != nil {
+func (c *timeoutConn) Write(b []byte) (int, error) {
+	if err := c.SetWriteDeadline(time.Now().Add(c.timeout)); err != nil {
 		return 0, err
 	}
-	return p.Conn.Write(b)
+	return c.Conn.Write(b)
 }
 
 // Send queues a command. Receive returns any error of the connection.
 func (c *Conn) Send(args ...string) {
-	_, _ = fmt.Fprintf(c.w, "*%d\r\n", len(args))
-	for _, arg := range args {
-		_, _ = fmt.Fprintf(c.w, "$%d\r\n%s\r\n", len(arg), arg)
-	}
+	_, _ = c.w.Write(AppendCommand(c.w.AvailableBuffer(), args...))
 }
 
 // Receive sends the queued commands and returns the next reply: a string, an int64, []byte,
@@ -148,7 +153,7 @@ func (c *Conn) answer(depth int) (any, error) {
 		return nil, err
 	}
 	if len(line) == 0 {
-		return nil, errors.New("got an empty line, want a reply")
+		return nil, invalidReply("got an empty line, want a reply")
 	}
 	kind, text := line[0], string(line[1:])
 	switch kind {
@@ -159,7 +164,7 @@ func (c *Conn) answer(depth int) (any, error) {
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
-		return nil, fmt.Errorf("got %.40q, which is not a Redis reply", line)
+		return nil, invalidReply("got %.40q, which is not a Redis reply", line)
 	}
 	switch {
 	case kind == ':':
@@ -171,7 +176,7 @@ func (c *Conn) answer(depth int) (any, error) {
 	case kind == '*' && n >= 0 && n <= maxElements && depth < maxDepth:
 		return c.array(n, depth)
 	default:
-		return nil, fmt.Errorf("got %.40q, which is not a reply to this command", line)
+		return nil, invalidReply("got %.40q, which is not a reply to this command", line)
 	}
 }
 
@@ -179,7 +184,7 @@ func (c *Conn) answer(depth int) (any, error) {
 func (c *Conn) line() ([]byte, error) {
 	line, err := c.r.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
-		return nil, fmt.Errorf("got %.40q without an end of the line, which is not a Redis reply", line)
+		return nil, invalidReply("got %.40q without an end of the line, which is not a Redis reply", line)
 	}
 	return bytes.TrimRight(line, "\r\n"), unexpected(err)
 }
@@ -187,7 +192,7 @@ func (c *Conn) line() ([]byte, error) {
 // bulk reads a string of n bytes. It allocates for the bytes that arrive, not for n.
 func (c *Conn) bulk(n int64) (any, error) {
 	var text bytes.Buffer
-	to, fits := io.Writer(&text), n <= min(c.most, c.room)
+	to, fits := io.Writer(&text), n <= min(c.maxString, c.room)
 	if !fits {
 		to = io.Discard
 	}
@@ -199,7 +204,7 @@ func (c *Conn) bulk(n int64) (any, error) {
 		return nil, unexpected(err)
 	}
 	if string(end) != "\r\n" {
-		return nil, fmt.Errorf("got %q after a string of %d bytes, want the end of the line", end, n)
+		return nil, invalidReply("got %q after a string of %d bytes, want the end of the line", end, n)
 	}
 	if !fits {
 		return TooLarge(n), nil
@@ -221,6 +226,12 @@ func (c *Conn) array(n int64, depth int) (any, error) {
 	var all []any
 	for range n {
 		one, err := c.answer(depth + 1)
+		if refusal, ok := errors.AsType[Error](err); ok && c.ErrorsInArrays {
+			one, err = refusal, nil
+		}
+		if invalid, ok := errors.AsType[ProtocolError](err); ok {
+			return nil, "in a list: " + invalid
+		}
 		if err != nil {
 			return nil, errors.New("in a list: " + err.Error()) // not an Error, because the rest is not read
 		}

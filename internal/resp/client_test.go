@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestAddressesAreThoseOfOtherPrograms(t *testing.T) {
@@ -34,7 +36,7 @@ func TestAddressesAreThoseOfOtherPrograms(t *testing.T) {
 
 // reading returns a connection with these bytes to read.
 func reading(r io.Reader) *Conn {
-	return &Conn{r: bufio.NewReaderSize(r, bufferSize), w: bufio.NewWriter(io.Discard), most: 10}
+	return &Conn{r: bufio.NewReaderSize(r, bufferSize), w: bufio.NewWriter(io.Discard), maxString: 10}
 }
 
 func TestAnswersAreRead(t *testing.T) {
@@ -72,12 +74,12 @@ func TestAnAnnouncedLengthTakesNoMemory(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	c := reading(strings.NewReader("*1000000\r\n$9\r\n"))
-	c.most = 1 << 40
+	c.maxString = 1 << 40
 	if _, err := c.Receive(); err == nil || !strings.Contains(err.Error(), "unexpected EOF") {
 		t.Errorf("an array: got %v", err)
 	}
 	c = reading(strings.NewReader("$1000000000000\r\nx"))
-	c.most = 1 << 40
+	c.maxString = 1 << 40
 	if _, err := c.Receive(); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("a string: got %v", err)
 	}
@@ -90,9 +92,7 @@ func TestAnAnnouncedLengthTakesNoMemory(t *testing.T) {
 // TestAConnectionAuthenticatesAndWaitsNoLongerThanItsTimeout: the server answers only its first client.
 func TestAConnectionAuthenticatesAndWaitsNoLongerThanItsTimeout(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	defer func() { _ = l.Close() }()
 	const want = "*3\r\n$4\r\nAUTH\r\n$3\r\nann\r\n$6\r\nsecret\r\n" + "*2\r\n$6\r\nSELECT\r\n$1\r\n3\r\n"
 	heard := make(chan string, 1)
@@ -109,9 +109,7 @@ func TestAConnectionAuthenticatesAndWaitsNoLongerThanItsTimeout(t *testing.T) {
 		_ = conn.Close()
 	}()
 	c, err := Dial(t.Context(), Server{Addr: l.Addr().String(), User: "ann", Password: "secret", Database: 3, Timeout: time.Minute}, 10)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	defer c.Close()
 	if got := <-heard; got != want {
 		t.Errorf("the server got %q, want %q", got, want)
@@ -129,8 +127,8 @@ func FuzzAnswers(f *testing.F) {
 		c := reading(bytes.NewReader(sent))
 		for {
 			got, err := c.Receive()
-			if text, ok := got.([]byte); ok && int64(len(text)) > c.most {
-				t.Fatalf("got %d bytes, want at most %d", len(text), c.most)
+			if text, ok := got.([]byte); ok && int64(len(text)) > c.maxString {
+				t.Fatalf("got %d bytes, want at most %d", len(text), c.maxString)
 			}
 			if err != nil && !errors.As(err, new(Error)) {
 				return

@@ -1,4 +1,4 @@
-package redis
+package resp
 
 import (
 	"bytes"
@@ -10,24 +10,26 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
-func newReader(src io.Reader, known bool) *reader {
-	patience := func() (context.Context, context.CancelFunc) { return context.WithCancel(context.Background()) }
-	stranger := func() error { return errNoAuth }
-	return &reader{src: src, authError: stranger, budget: &memoryShare{of: newCommandMemory(1<<30, 0)}, patience: patience, known: known, maxValue: 1 << 20, maxBytes: 2 << 20}
+func newReader(src io.Reader, known bool) *Reader {
+	waitContext := func() (context.Context, context.CancelFunc) { return context.WithCancel(context.Background()) }
+	stranger := func() error { return Error("NOAUTH Authentication required.") }
+	return &Reader{Source: src, AuthError: stranger, Memory: &Share{Of: NewMemory(1<<30, 0)}, WaitContext: waitContext, Known: known, MaxValue: 1 << 20, MaxBytes: 2 << 20}
 }
 
 // readAll returns the commands of a reader, one per line, and the error that ended it.
-func readAll(r *reader) (lines []string, err error) {
+func readAll(r *Reader) (lines []string, err error) {
 	for {
-		q, _, err := r.next(true)
+		q, _, err := r.Next(true)
 		if err != nil {
 			return lines, err
 		}
-		line := fmt.Sprintf("%q", q.args)
-		if q.refused != nil {
-			line = q.refused.Error()
+		line := fmt.Sprintf("%q", q.Args)
+		if q.Refused != nil {
+			line = q.Refused.Error()
 		}
 		lines = append(lines, line)
 	}
@@ -60,11 +62,11 @@ func TestReader(t *testing.T) {
 		{name: "a stranger's arguments", in: "*11\r\n", stranger: true, err: "ERR Protocol error: unauthenticated multibulk length"},
 		{name: "a stranger's string", in: "*1\r\n$16385\r\n", stranger: true, err: "ERR Protocol error: unauthenticated bulk length"},
 		{
-			name: "a value over the limit", in: Encode("SET", "a", strings.Repeat("x", 1<<20+1)) + Encode("PING"),
+			name: "a value over the limit", in: encode("SET", "a", strings.Repeat("x", 1<<20+1)) + encode("PING"),
 			want: []string{"ERR too large: an argument of 1048577 bytes, at most 1048576 are allowed", `["PING"]`}, err: "EOF",
 		},
 		{
-			name: "a command over the limit", in: Encode("MSET", "a", strings.Repeat("x", 1<<20), "b", strings.Repeat("x", 1<<20)) + Encode("PING"),
+			name: "a command over the limit", in: encode("MSET", "a", strings.Repeat("x", 1<<20), "b", strings.Repeat("x", 1<<20)) + encode("PING"),
 			want: []string{"ERR too large: a command of more than 2097152 bytes", `["PING"]`}, err: "EOF",
 		},
 	} {
@@ -85,36 +87,35 @@ func TestReader(t *testing.T) {
 // afterwards.
 func TestReaderTakesWhatArrives(t *testing.T) {
 	r := newReader(strings.NewReader("*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1000000\r\nxyz"), true)
-	if _, _, err := r.next(true); !errors.Is(err, io.ErrUnexpectedEOF) {
+	if _, _, err := r.Next(true); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Fatalf("half a command: %v", err)
 	}
 	if cap(r.buf) > firstBuffer {
 		t.Errorf("a buffer of %d bytes for 40", cap(r.buf))
 	}
-	large := Encode("SET", "a", strings.Repeat("x", 1<<20))
-	r = newReader(strings.NewReader(large+Encode("PING")), true)
+	large := encode("SET", "a", strings.Repeat("x", 1<<20))
+	r = newReader(strings.NewReader(large+encode("PING")), true)
 	if lines, err := readAll(r); len(lines) != 2 || !errors.Is(err, io.EOF) {
 		t.Fatalf("%d commands, %v", len(lines), err)
 	}
-	if used := r.budget.of.shared.Used() + r.budget.remainder; used != 0 || cap(r.buf) > keptBuffer {
+	if used := r.Memory.Of.shared.Used() + r.Memory.remainder; used != 0 || cap(r.buf) > KeptBuffer {
 		t.Errorf("%d bytes of the budget are used, the buffer has %d", used, cap(r.buf))
 	}
 }
 
 // TestReaderGrowsForPipelines: a pipeline that is larger than the first buffer is soon read at once.
 func TestReaderGrowsForPipelines(t *testing.T) {
-	pipeline := strings.Repeat(Encode("SET", "a", strings.Repeat("x", 256)), 16)
+	pipeline := strings.Repeat(encode("SET", "a", strings.Repeat("x", 256)), 16)
 	r := newReader(nil, true)
 	for round := range 2 {
-		r.src = strings.NewReader(pipeline)
+		r.Source = strings.NewReader(pipeline)
 		waits := 0
 		for commands := 0; commands < 16; commands++ {
-			if _, ok, _ := r.next(false); ok {
+			if _, ok, _ := r.Next(false); ok {
 				continue
 			}
-			if _, _, err := r.next(true); err != nil {
-				t.Fatal(err)
-			}
+			_, _, err := r.Next(true)
+			testkit.Must(t, err)
 			waits++
 		}
 		if want := 2 - round; waits != want {
@@ -125,12 +126,12 @@ func TestReaderGrowsForPipelines(t *testing.T) {
 
 // TestReaderOverBudget: without memory, a command is refused, and the next one works.
 func TestReaderOverBudget(t *testing.T) {
-	r := newReader(strings.NewReader(Encode("SET", "a", strings.Repeat("x", 1<<20))+Encode("PING")), true)
-	r.budget.of = newCommandMemory(600_000, 0)
-	if lines, _ := readAll(r); !slices.Equal(lines, []string{errReaderBusy.Error(), `["PING"]`}) {
+	r := newReader(strings.NewReader(encode("SET", "a", strings.Repeat("x", 1<<20))+encode("PING")), true)
+	r.Memory.Of = NewMemory(600_000, 0)
+	if lines, _ := readAll(r); !slices.Equal(lines, []string{ErrBusy.Error(), `["PING"]`}) {
 		t.Errorf("got %.200q", lines)
 	}
-	if used := r.budget.of.shared.Used() + r.budget.remainder; used != 0 {
+	if used := r.Memory.Of.shared.Used() + r.Memory.remainder; used != 0 {
 		t.Errorf("%d bytes of the budget are used", used)
 	}
 }
@@ -153,12 +154,4 @@ func FuzzReader(f *testing.F) {
 	})
 }
 
-// Encode returns a command as clients send it.
-func Encode(args ...string) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "*%d\r\n", len(args))
-	for _, arg := range args {
-		fmt.Fprintf(&b, "$%d\r\n%s\r\n", len(arg), arg)
-	}
-	return b.String()
-}
+func encode(args ...string) string { return string(AppendCommand(nil, args...)) }

@@ -1,4 +1,4 @@
-package redis
+package resp
 
 import (
 	"bytes"
@@ -12,12 +12,15 @@ const (
 	// firstBuffer holds many commands of ordinary size. Ten thousand idle connections use 40 MiB, unless
 	// they have sent larger commands or pipelines.
 	firstBuffer = 4 << 10
-	// keptBuffer is the largest buffer that a connection keeps between commands.
-	keptBuffer = 64 << 10
-	// keptArguments is the corresponding limit for lists of arguments.
-	keptArguments = keptBuffer / argumentBytes
-	// argumentBytes is the memory for an argument in these lists: a span and a slice.
-	argumentBytes = 16 + 24
+	// KeptBuffer is the largest buffer that a connection keeps between commands.
+	KeptBuffer = 64 << 10
+	// GatherBytes is how much of a long pipeline a server receives before it executes the commands. A larger buffer
+	// shrinks as soon as its large command is consumed.
+	GatherBytes = 1 << 20
+	// keptArguments corresponds to KeptBuffer for lists of arguments.
+	keptArguments = KeptBuffer / ArgumentBytes
+	// ArgumentBytes is the memory for an argument in these lists: a span and a slice.
+	ArgumentBytes = 16 + 24
 	// maxLine is the longest inline command, as in Redis.
 	maxLine = 64 << 10
 	// freeBuffer is the largest buffer that does not count towards the budget: it holds the longest line.
@@ -34,30 +37,25 @@ const (
 	maxStrangerBytes     = 16 << 10
 )
 
-// request is a command as sent by a client. Its arguments alias the reader's buffer until the reader waits again.
-type request struct {
-	args    [][]byte // begins with the command's name; empty if the command was refused
-	refused error    // the reason if the command was skipped
+// Request is a command as sent by a client. Its arguments alias the reader's buffer until the reader waits again.
+type Request struct {
+	Args    [][]byte // begins with the command's name; empty if the command was refused
+	Refused error    // the reason if the command was skipped
 }
-
-// protocolError ends a connection, because the reader cannot tell where the next command begins.
-type protocolError string
-
-func (e protocolError) Error() string { return "ERR Protocol error: " + string(e) }
 
 // span is a part of the buffer.
 type span struct{ from, to int }
 
-// reader reads commands: arrays of bulk strings, or lines. It allocates at most twice as much as has arrived, whatever
-// lengths a client announces.
-type reader struct {
-	src       io.Reader
-	budget    *memoryShare
-	patience  func() (context.Context, context.CancelFunc) // limits a wait for memory
-	known     bool                                         // the client is authenticated, so the smaller limits don't apply
-	authError func() error                                 // why the client is not known now
-	maxValue  int                                          // longest argument
-	maxBytes  int                                          // largest command
+// Reader reads commands: arrays of bulk strings, or lines. It allocates at most twice as much as has arrived, whatever
+// lengths a client announces. Set all exported fields before use.
+type Reader struct {
+	Source      io.Reader
+	Memory      *Share
+	WaitContext func() (context.Context, context.CancelFunc) // limits a wait for memory
+	Known       bool                                         // the client is authenticated, so the smaller limits don't apply
+	AuthError   func() error                                 // why the client is not known now; nil if it is
+	MaxValue    int                                          // longest argument
+	MaxBytes    int                                          // largest command
 
 	buf   []byte   // received bytes that are not consumed yet
 	begin int      // start of the current command in buf
@@ -76,88 +74,97 @@ type reader struct {
 	dropped  int   // commands that were parsed and dropped, and have no reply yet
 }
 
-// next returns the next command. If it has not arrived completely, next waits for it, or returns false if wait is
+// Next returns the next command. If it has not arrived completely, Next waits for it, or returns false if wait is
 // false.
-func (r *reader) next(wait bool) (q request, ok bool, err error) {
+func (r *Reader) Next(wait bool) (q Request, ok bool, err error) {
 	if r.dropped > 0 {
 		r.dropped--
-		return request{refused: r.overflow}, true, nil
+		return Request{Refused: r.overflow}, true, nil
 	}
 	for {
 		if q, ok, err = r.parse(); ok && r.overflow != nil {
-			q = request{refused: r.overflow}
+			q = Request{Refused: r.overflow}
 		}
 		if ok || err != nil || !wait {
 			return q, ok, err
 		}
 		if err := r.fill(); err != nil {
-			return request{}, false, err
+			return Request{}, false, err
 		}
 	}
 }
 
-// between reports whether the reader is between two commands.
-func (r *reader) between() bool { return r.left == 0 && r.at == len(r.buf) }
+// Between reports whether the reader is between two commands.
+func (r *Reader) Between() bool { return r.left == 0 && r.at == len(r.buf) }
+
+// InArray reports whether the reader has begun a command and lacks some of its arguments.
+func (r *Reader) InArray() bool { return r.left > 0 }
+
+// Overflowed reports whether DropAll was called, so that all further commands are refused.
+func (r *Reader) Overflowed() bool { return r.overflow != nil }
 
 // parse parses a command from the received bytes. It returns false if the command is incomplete.
-func (r *reader) parse() (request, bool, error) {
+func (r *Reader) parse() (Request, bool, error) {
 	for r.left == 0 {
 		r.begin = r.at
 		if r.at == len(r.buf) {
-			return request{}, false, nil
+			return Request{}, false, nil
 		}
 		if r.buf[r.at] != '*' {
 			q, ok, err := r.inline()
-			if err != nil || !ok || len(q.args) > 0 {
+			if err != nil || !ok || len(q.Args) > 0 {
 				return q, ok, err
 			}
 			continue
 		}
 		n, ok, err := r.length("multibulk", maxArguments)
 		if !ok {
-			return request{}, false, err
+			return Request{}, false, err
 		}
-		r.left, r.bulk, r.spans, r.refused = max(n, 0), -1, r.spans[:0], nil
+		r.left = max(n, 0)
+		r.bulk = -1
+		r.spans = r.spans[:0]
+		r.refused = nil
 		if n > maxStrangerArguments && !r.allowsLongCommand() {
-			return request{}, false, protocolError("unauthenticated multibulk length")
+			return Request{}, false, invalidCommand("unauthenticated multibulk length")
 		}
 	}
 	for r.left > 0 {
 		if ok, err := r.argument(); !ok || err != nil {
-			return request{}, false, err
+			return Request{}, false, err
 		}
 	}
 	if r.refused != nil {
-		return request{refused: r.refused}, true, nil
+		return Request{Refused: r.refused}, true, nil
 	}
 	return r.take(), true, nil
 }
 
 // allowsLongCommand reports whether the connection survives a command above the limits for strangers. While the node does not
 // know whether the client must authenticate, the command is skipped and refused.
-func (r *reader) allowsLongCommand() bool {
-	if r.known {
+func (r *Reader) allowsLongCommand() bool {
+	if r.Known {
 		return true
 	}
-	err := r.authError() // known may date from before a long wait for this command
-	if r.known = err == nil; errors.Is(err, errLoading) {
+	err := r.AuthError() // Known may date from before a long wait for this command
+	if r.Known = err == nil; errors.Is(err, ErrLoading) {
 		r.refuse(err)
 		return true
 	}
-	return r.known
+	return r.Known
 }
 
 // take returns the complete command.
-func (r *reader) take() request {
+func (r *Reader) take() Request {
 	first := len(r.taken)
 	for _, s := range r.spans {
 		r.taken = append(r.taken, r.buf[s.from:s.to:s.to])
 	}
-	return request{args: r.taken[first:len(r.taken):len(r.taken)]}
+	return Request{Args: r.taken[first:len(r.taken):len(r.taken)]}
 }
 
 // argument parses one argument. It returns false if the argument is incomplete.
-func (r *reader) argument() (ok bool, err error) {
+func (r *Reader) argument() (ok bool, err error) {
 	if r.skip > 0 {
 		return r.skipped(), nil
 	}
@@ -166,26 +173,26 @@ func (r *reader) argument() (ok bool, err error) {
 			return false, nil
 		}
 		if b := r.buf[r.at]; b != '$' {
-			return false, protocolError("expected '$', got '" + string([]byte{b}) + "'")
+			return false, invalidCommand("expected '$', got '" + string([]byte{b}) + "'")
 		}
 		n, ok, err := r.length("bulk", maxSkipped)
 		switch {
 		case !ok:
 			return false, err
 		case n < 0:
-			return false, protocolError("invalid bulk length")
+			return false, invalidCommand("invalid bulk length")
 		case n > maxStrangerBytes && !r.allowsLongCommand():
-			return false, protocolError("unauthenticated bulk length")
+			return false, invalidCommand("unauthenticated bulk length")
 		}
 		r.bulk = n
 		switch {
-		case n > r.maxValue:
-			r.refuse(replyError(fmt.Sprintf("ERR too large: an argument of %d bytes, at most %d are allowed", n, r.maxValue)))
-		case r.at-r.begin+n > r.maxBytes:
-			r.refuse(replyError(fmt.Sprintf("ERR too large: a command of more than %d bytes", r.maxBytes)))
+		case n > r.MaxValue:
+			r.refuse(Error(fmt.Sprintf("ERR too large: an argument of %d bytes, at most %d are allowed", n, r.MaxValue)))
+		case r.at-r.begin+n > r.MaxBytes:
+			r.refuse(Error(fmt.Sprintf("ERR too large: a command of more than %d bytes", r.MaxBytes)))
 		}
 		if len(r.spans) == cap(r.spans) && !r.moreArguments() {
-			r.refuse(errReaderBusy)
+			r.refuse(ErrBusy)
 		}
 		if r.refused != nil {
 			r.skip = n + len("\r\n")
@@ -197,17 +204,19 @@ func (r *reader) argument() (ok bool, err error) {
 		return false, nil
 	}
 	if r.buf[end] != '\r' || r.buf[end+1] != '\n' {
-		return false, protocolError(fmt.Sprintf("expected the end of a line after %d bytes", r.bulk))
+		return false, invalidCommand(fmt.Sprintf("expected the end of a line after %d bytes", r.bulk))
 	}
 	r.spans = append(r.spans, span{r.at, end})
-	r.at, r.bulk, r.left = end+2, -1, r.left-1
+	r.at = end + 2
+	r.bulk = -1
+	r.left--
 	return true, nil
 }
 
 // moreArguments makes room for more arguments. It returns false if there is no memory for them.
-func (r *reader) moreArguments() bool {
+func (r *Reader) moreArguments() bool {
 	size := max(2*cap(r.spans), 16)
-	if size > keptArguments && !r.await(int64(size*argumentBytes)) {
+	if size > keptArguments && !r.Reserve(int64(size*ArgumentBytes)) {
 		return false
 	}
 	spans := append(make([]span, 0, size), r.spans...)
@@ -216,15 +225,15 @@ func (r *reader) moreArguments() bool {
 	return true
 }
 
-func (r *reader) dropArguments() {
+func (r *Reader) dropArguments() {
 	if cap(r.spans) > keptArguments {
-		r.budget.give(int64(cap(r.spans) * argumentBytes))
+		r.Memory.Give(int64(cap(r.spans) * ArgumentBytes))
 	}
 	r.spans = nil
 }
 
 // refuse makes the reader skip the rest of the command.
-func (r *reader) refuse(why error) {
+func (r *Reader) refuse(why error) {
 	if r.refused == nil {
 		r.refused = why
 	}
@@ -232,7 +241,7 @@ func (r *reader) refuse(why error) {
 }
 
 // skipped skips the received part of a refused argument. It returns false if there is more to come.
-func (r *reader) skipped() bool {
+func (r *Reader) skipped() bool {
 	n := min(r.skip, len(r.buf)-r.at)
 	r.at += n
 	r.skip -= n
@@ -244,36 +253,36 @@ func (r *reader) skipped() bool {
 	return true
 }
 
-// length parses a line with a type byte and a number up to most.
-func (r *reader) length(what string, most int64) (n int, ok bool, err error) {
+// length parses a line with a type byte and a number up to limit.
+func (r *Reader) length(what string, limit int64) (n int, ok bool, err error) {
 	line := r.buf[r.at:]
 	end := bytes.IndexByte(line[:min(len(line), maxLength)], '\n')
 	switch {
 	case end >= 0:
 		r.at += end + 1
-		if long, valid := parseInteger(bytes.TrimSuffix(line[1:end], []byte("\r"))); valid && long <= most {
+		if long, valid := ParseInteger(bytes.TrimSuffix(line[1:end], []byte("\r"))); valid && long <= limit {
 			return int(max(long, -1)), true, nil
 		}
 	case len(line) < maxLength:
 		return 0, false, nil
 	}
-	return 0, false, protocolError("invalid " + what + " length")
+	return 0, false, invalidCommand("invalid " + what + " length")
 }
 
 // inline parses a command that is a line of words. An empty line is a command without arguments.
-func (r *reader) inline() (q request, ok bool, err error) {
+func (r *Reader) inline() (q Request, ok bool, err error) {
 	end := bytes.IndexByte(r.buf[r.at:], '\n')
 	if size := len(r.buf) - r.at; end > maxLine || end < 0 && size > maxLine {
-		return request{}, false, protocolError("too big inline request")
+		return Request{}, false, invalidCommand("too big inline request")
 	}
 	if end < 0 {
-		return request{}, false, nil
+		return Request{}, false, nil
 	}
 	line := bytes.TrimSuffix(r.buf[r.at:r.at+end], []byte("\r"))
 	r.at += end + 1
 	words, ok := splitWords(line)
 	if !ok {
-		return request{}, false, protocolError("unbalanced quotes in request")
+		return Request{}, false, invalidCommand("unbalanced quotes in request")
 	}
-	return request{args: words}, true, nil
+	return Request{Args: words}, true, nil
 }

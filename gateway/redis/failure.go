@@ -1,0 +1,40 @@
+package redis
+
+import (
+	"errors"
+
+	"github.com/manykv/manykv/internal/resp"
+	"github.com/manykv/manykv/kv"
+)
+
+// Errors that several commands return, in Redis's words.
+const (
+	errSyntax     = resp.Error("ERR syntax error")
+	errNotInteger = resp.Error("ERR value is not an integer or out of range")
+	errNoKey      = resp.Error("ERR no such key")
+	errTooLong    = resp.Error("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
+)
+
+// failure converts an error of the store to a reply.
+func (s *Server) failure(db int, err error) error {
+	var own resp.Error
+	switch {
+	case errors.As(err, &own):
+		return own
+	case errors.Is(err, kv.ErrUnknown):
+		return resp.Error("ERR the write may or may not have been applied: " + err.Error())
+	case errors.Is(err, kv.ErrNoSuchStore):
+		s.opened.Delete(db)
+		return resp.Error("TRYAGAIN the database's bucket was deleted; the next write creates it again")
+	case errors.Is(err, kv.ErrNoSpace):
+		return resp.Error("OOM " + err.Error())
+	case errors.Is(err, kv.ErrBusy), errors.Is(err, kv.ErrUnavailable), errors.Is(err, kv.ErrConflict), errors.Is(err, ErrClosed):
+		return resp.Error("TRYAGAIN " + err.Error())
+	case errors.Is(err, kv.ErrAccessDenied):
+		return resp.Error("NOPERM " + kv.Detail(kv.ErrAccessDenied, err.Error()))
+	}
+	return resp.Error("ERR " + err.Error())
+}
+
+// fail replies with an error of the store.
+func (c *conn) fail(out *resp.Writer, err error) { out.Fail(c.s.failure(c.db, err)) }

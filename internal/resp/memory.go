@@ -1,0 +1,77 @@
+package resp
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/wait"
+)
+
+// memoryPoll is how often a connection that waits for memory tries again.
+const memoryPoll = 2 * time.Millisecond
+
+// Memory limits the memory for large commands that are being received. A command needs more as it arrives, so
+// if all memory were shared, many commands could each hold some and wait for the rest forever. Therefore only half is
+// shared, and one connection at a time may use the remainder to finish.
+type Memory struct {
+	shared    memory.Budget
+	remainder int64
+	taken     atomic.Bool // a connection uses the remainder
+}
+
+// NewMemory returns memory of the given size, or of the size lone if that is larger.
+func NewMemory(size, lone int64) *Memory {
+	return &Memory{shared: memory.Budget{Most: size / 2}, remainder: max(size, lone) - size/2}
+}
+
+// Share is what one connection holds of a commandMemory.
+type Share struct {
+	Of                *Memory
+	shared, remainder int64
+}
+
+// Take reserves memory that the connection can do without.
+func (s *Share) Take(bytes int64) bool {
+	if !s.Of.shared.Take(bytes) {
+		return false
+	}
+	s.shared += bytes
+	return true
+}
+
+// Try is Take, but also uses the remainder if no other connection does.
+func (s *Share) Try(bytes int64) bool {
+	if s.Take(bytes) {
+		return true
+	}
+	if s.remainder+bytes > s.Of.remainder || s.remainder == 0 && !s.Of.taken.CompareAndSwap(false, true) {
+		return false
+	}
+	s.remainder += bytes
+	return true
+}
+
+// need is Try, but waits until ctx ends, unless waiting cannot help.
+func (s *Share) need(ctx context.Context, bytes int64) bool {
+	for !s.Try(bytes) {
+		if s.remainder+bytes > s.Of.remainder && s.shared+bytes > s.Of.shared.Most || !wait.For(ctx, memoryPoll) {
+			return false
+		}
+	}
+	return true
+}
+
+// Give returns memory. If the connection keeps some, it keeps the shared part, so that others get their turn soon.
+func (s *Share) Give(bytes int64) {
+	if own := min(bytes, s.remainder); own > 0 {
+		if s.remainder, bytes = s.remainder-own, bytes-own; s.remainder == 0 {
+			s.Of.taken.Store(false)
+		}
+	}
+	if bytes > 0 {
+		s.shared -= bytes
+		s.Of.shared.Give(bytes)
+	}
+}
