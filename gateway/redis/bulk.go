@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 )
@@ -12,7 +13,7 @@ import (
 // the groups stay undone.
 type bulk struct {
 	groups []*group
-	wanted []*pair // the pairs to read: all whose first command depends on them
+	wanted []*values.Pair // the pairs to read: all whose first command depends on them
 	detail coordinator.Detail
 }
 
@@ -22,7 +23,7 @@ func newBulk(groups []*group) *bulk {
 		all = appendKeysOf(all, g.ops)
 	}
 	keys, places := distinct(all) // groups share no key, so the keys of each are next to each other
-	b, pairs := &bulk{groups: groups}, make([]pair, len(keys))
+	b, pairs := &bulk{groups: groups}, make([]values.Pair, len(keys))
 	uses, used, next := pairsAt(pairs, places), 0, 0
 	for _, g := range groups {
 		firstUse, first := used, next
@@ -31,7 +32,7 @@ func newBulk(groups []*group) *bulk {
 			for i := range o.calls {
 				for range o.calls[i].keys {
 					if places[used] == next {
-						if pairs[next].key = keys[next]; o.calls[i].blind.kind != setsPairs {
+						if pairs[next].Key = keys[next]; o.calls[i].blind.Kind != values.SetsPairs {
 							b.wanted = append(b.wanted, &pairs[next])
 						}
 						next++
@@ -64,7 +65,7 @@ func (s *step) prepare(b *bulk) (jobs []func()) {
 		if bytes > s.c.s.cfg.Limits.BatchBytes || !s.buffer(g.ops, g.uses) {
 			break
 		}
-		changes, err := s.c.s.changesOf(len(g.pairs), func(i int) *pair { return &g.pairs[i] })
+		changes, err := s.c.s.changesOf(len(g.pairs), func(i int) *values.Pair { return &g.pairs[i] })
 		switch {
 		case err != nil:
 			s.forgetReplies(g)
@@ -109,9 +110,9 @@ func (s *step) commit(groups []*group, sets []coordinator.ChangeSet) {
 func (s *step) forgetReplies(g *group) { s.release(g.ops[len(g.ops)-1]) }
 
 // readError returns why one of the pairs could not be read.
-func readError(pairs []pair) error {
+func readError(pairs []values.Pair) error {
 	for i := range pairs {
-		if err := pairs[i].unread; err != nil {
+		if err := pairs[i].ReadErr; err != nil {
 			return err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 )
 
@@ -64,7 +65,7 @@ func clientGetName(c *conn) any {
 }
 
 func clientSetInfo(c *conn, args [][]byte) error {
-	option, value := lower(args[2]), string(args[3])
+	option, value := values.Lower(args[2]), string(args[3])
 	var to *string
 	switch option {
 	case "lib-name":
@@ -72,7 +73,7 @@ func clientSetInfo(c *conn, args [][]byte) error {
 	case "lib-ver":
 		to = &c.client.version
 	default:
-		return resp.Error("ERR Unrecognized option '" + clip(args[2], 128) + "'")
+		return resp.Error("ERR Unrecognized option '" + values.Clip(args[2], 128) + "'")
 	}
 	if !isWord(value) {
 		return errClientWord(option)
@@ -129,14 +130,14 @@ func wordsFor(flags []flag) (words resp.Set) {
 }
 
 func clientFlag(c *conn, args [][]byte) error {
-	if word := lower(args[2]); word != "on" && word != "off" {
-		return errSyntax
+	if word := values.Lower(args[2]); word != "on" && word != "off" {
+		return values.ErrSyntax
 	}
 	return nil
 }
 
 func clientReply(c *conn, args [][]byte) error {
-	switch lower(args[2]) {
+	switch values.Lower(args[2]) {
 	case "on":
 		c.silent = answers
 		c.out.OK()
@@ -147,7 +148,7 @@ func clientReply(c *conn, args [][]byte) error {
 			c.silent = skipsNext
 		}
 	default:
-		return errSyntax
+		return values.ErrSyntax
 	}
 	return nil
 }

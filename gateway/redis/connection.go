@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 )
 
@@ -29,7 +30,7 @@ func ping(c *conn, args [][]byte) error {
 	case 2:
 		c.out.Bulk(args[1])
 	default:
-		return errArity("ping")
+		return values.ErrArity("ping")
 	}
 	return nil
 }
@@ -57,7 +58,7 @@ func resetConn(c *conn, _ [][]byte) error {
 func selectDatabase(c *conn, args [][]byte) error {
 	n, ok := resp.ParseInteger(args[1])
 	if !ok {
-		return errNotInteger
+		return values.ErrNotInteger
 	}
 	if n < 0 || n > MaxDatabase || c.s.cfg.Databases[int(n)] == "" {
 		return resp.Error("ERR DB index is out of range: the setting redis_databases gives no bucket to database " + string(args[1]))
@@ -73,7 +74,7 @@ func selectDatabase(c *conn, args [][]byte) error {
 
 func auth(c *conn, args [][]byte) error {
 	if len(args) > 3 {
-		return errSyntax
+		return values.ErrSyntax
 	}
 	user, secret := defaultUser, args[len(args)-1]
 	if len(args) == 3 {
@@ -102,7 +103,7 @@ func hello(c *conn, args [][]byte) error {
 	name := c.client.name
 	var user, secret []byte
 	for rest := args[min(len(args), 2):]; len(rest) > 0; {
-		switch word := lower(rest[0]); {
+		switch word := values.Lower(rest[0]); {
 		case word == "auth" && len(rest) > 2:
 			user, secret, rest = rest[1], rest[2], rest[3:]
 		case word == "setname" && len(rest) > 1:
@@ -110,7 +111,7 @@ func hello(c *conn, args [][]byte) error {
 				return errClientWord("Client names")
 			}
 		default:
-			return resp.Error(fmt.Sprintf("ERR Syntax error in HELLO option '%s'", clip(rest[0], 128)))
+			return resp.Error(fmt.Sprintf("ERR Syntax error in HELLO option '%s'", values.Clip(rest[0], 128)))
 		}
 	}
 	if user != nil {

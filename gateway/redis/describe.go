@@ -5,7 +5,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 )
 
@@ -31,7 +33,7 @@ func countCommands(c *conn) any { return len(c.s.table) }
 
 func listCommands(c *conn, args [][]byte) error {
 	if len(args) > 2 {
-		return errSyntax
+		return values.ErrSyntax
 	}
 	c.out.Value(c.s.table.names())
 	return nil
@@ -47,7 +49,7 @@ func (t table) asked(args [][]byte) (all []*command) {
 		return all
 	}
 	for _, name := range args[2:] {
-		first, part, _ := strings.Cut(lower(name), "|")
+		first, part, _ := strings.Cut(values.Lower(name), "|")
 		q := t[first]
 		if q != nil && part != "" {
 			q = q.part(part)
@@ -142,7 +144,7 @@ func configGet(c *conn, args [][]byte) error {
 		{"maxmemory", "0"}, {"maxmemory-policy", "noeviction"}, {"notify-keyspace-events", notifies},
 		{"proto-max-bulk-len", strconv.Itoa(c.s.cfg.Limits.ValueBytes)}, {"save", ""}, {"timeout", "0"},
 	} {
-		if slices.ContainsFunc(args[2:], func(pattern []byte) bool { return matches([]byte(lower(pattern)), []byte(s[0])) }) {
+		if slices.ContainsFunc(args[2:], func(pattern []byte) bool { return values.Matches([]byte(values.Lower(pattern)), []byte(s[0])) }) {
 			found = append(found, s[0], s[1])
 		}
 	}
@@ -157,18 +159,26 @@ const notifies = "g$xKE"
 // configSet implements CONFIG SET for clients that turn on notifications before they subscribe.
 func configSet(c *conn, args [][]byte) error {
 	if len(args)%2 != 0 {
-		return errArity("config|set")
+		return values.ErrArity("config|set")
 	}
 	for ; len(args) > 2; args = args[2:] {
 		because := "it is a setting of the node"
-		if lower(args[2]) == "notify-keyspace-events" {
+		if values.Lower(args[2]) == "notify-keyspace-events" {
 			const classes = "Ag$lshzxeKEtmdn"
 			if len(bytes.Trim(args[3], classes)) == 0 {
 				continue
 			}
 			because = "Invalid event class character. Use '" + classes + "'."
 		}
-		return resp.Error("ERR CONFIG SET failed (possibly related to argument '" + clip(args[2], 128) + "') - " + because)
+		return resp.Error("ERR CONFIG SET failed (possibly related to argument '" + values.Clip(args[2], 128) + "') - " + because)
 	}
 	return nil
+}
+
+// currentTime uses the same clock as EXPIREAT.
+func currentTime(*conn) any { return unixTime(time.Now()) }
+
+// unixTime returns the reply to TIME: seconds and microseconds.
+func unixTime(now time.Time) []string {
+	return []string{strconv.FormatInt(now.Unix(), 10), strconv.Itoa(now.Nanosecond() / 1000)}
 }

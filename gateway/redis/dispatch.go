@@ -3,6 +3,7 @@ package redis
 import (
 	"strings"
 
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 )
 
@@ -42,7 +43,7 @@ func (c *conn) check(q resp.Request) (*command, error) {
 	case err != nil:
 		return cmd, err
 	case c.multi == nil && cmd.unpaired(q.Args):
-		return cmd, errArity(cmd.name)
+		return cmd, values.ErrArity(cmd.name)
 	case !cmd.early:
 		err = c.permit(cmd)
 	}

@@ -7,14 +7,6 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// Errors that several commands return, in Redis's words.
-const (
-	errSyntax     = resp.Error("ERR syntax error")
-	errNotInteger = resp.Error("ERR value is not an integer or out of range")
-	errNoKey      = resp.Error("ERR no such key")
-	errTooLong    = resp.Error("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
-)
-
 // failure converts an error of the store to a reply.
 func (s *Server) failure(db int, err error) error {
 	var own resp.Error

@@ -6,6 +6,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/scan"
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
@@ -13,8 +14,8 @@ import (
 // checkFlush checks the arguments of FLUSHDB, FLUSHALL and SCRIPT FLUSH. They reply when everything is deleted, even
 // with ASYNC.
 func checkFlush(args [][]byte) error {
-	if len(args) > 2 || len(args) == 2 && lower(args[1]) != "sync" && lower(args[1]) != "async" {
-		return errSyntax
+	if len(args) > 2 || len(args) == 2 && values.Lower(args[1]) != "sync" && values.Lower(args[1]) != "async" {
+		return values.ErrSyntax
 	}
 	return nil
 }

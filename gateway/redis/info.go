@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -32,7 +33,7 @@ func countReplicas(c *conn, args [][]byte) error {
 	timeout, also := resp.ParseInteger(args[2])
 	switch {
 	case !ok:
-		return errNotInteger
+		return values.ErrNotInteger
 	case !also:
 		return resp.Error("ERR timeout is not an integer or out of range")
 	case timeout < 0:
@@ -47,7 +48,7 @@ func info(c *conn, args [][]byte) error {
 	var text strings.Builder
 	for _, s := range sections {
 		if len(args) > 1 && !slices.ContainsFunc(args[1:], func(arg []byte) bool {
-			word := lower(arg)
+			word := values.Lower(arg)
 			return word == "all" || word == "everything" || word == "default" || word == strings.ToLower(s.name)
 		}) {
 			continue

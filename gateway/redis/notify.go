@@ -3,6 +3,7 @@ package redis
 import (
 	"strconv"
 
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
@@ -62,7 +63,7 @@ func (l *listeners) send(messages map[*conn]*resp.Writer, name, text string) {
 		to(c, v3).Message("message", name, text)
 	}
 	for wanted, clients := range l.by[byPattern] {
-		if matches([]byte(wanted), []byte(name)) {
+		if values.Matches([]byte(wanted), []byte(name)) {
 			for c, v3 := range clients {
 				to(c, v3).Message("pmessage", wanted, name, text)
 			}

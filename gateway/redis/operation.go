@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/sharding"
 )
@@ -13,17 +14,17 @@ type call struct {
 	cmd    *command
 	args   [][]byte
 	keys   []string // in their stored form
-	blind  blindWrite
+	blind  values.BlindWrite
 	cached bool   // the client may cache what it reads
 	reply  []byte // once the call has been executed, unless its reply was sent at once
 }
 
 // act executes the call on the pairs of its keys.
-func (c *call) act(pairs []*pair, out *resp.Writer) {
+func (c *call) act(pairs []*values.Pair, out *resp.Writer) {
 	var err error
 	switch {
 	case c.cmd.unpaired(c.args):
-		err = errArity(c.cmd.name)
+		err = values.ErrArity(c.cmd.name)
 	case c.cmd.act != nil:
 		err = c.cmd.act(pairs, c.args, out)
 	}
@@ -34,8 +35,8 @@ func (c *call) act(pairs []*pair, out *resp.Writer) {
 
 // undoes reports whether the call certainly creates the only key of the previous one, which deletes it.
 func (c *call) undoes(previous *call) bool {
-	creates := c.blind.kind == setsPairs || c.cmd.creates && len(c.args)%2 == 0
-	return creates && previous.blind.kind == removesKeys && len(c.keys) == 1 && slices.Equal(c.keys, previous.keys)
+	creates := c.blind.Kind == values.SetsPairs || c.cmd.creates && len(c.args)%2 == 0
+	return creates && previous.blind.Kind == values.RemovesKeys && len(c.keys) == 1 && slices.Equal(c.keys, previous.keys)
 }
 
 // operation is an entry of a pipeline: a command, a transaction, or something that only waits for its turn to reply.
@@ -78,13 +79,13 @@ func (o *operation) classify(bucket uint64) {
 	}
 	o.tag = sharding.TagOf(bucket, o.keys[0])
 	// MSET and DEL are not atomic, so they may be larger than a combined write.
-	o.solo = o.solo || len(o.keys) > 1 && (o.blind().kind != readsFirst || !sameTag(bucket, o.keys))
+	o.solo = o.solo || len(o.keys) > 1 && (o.blind().Kind != values.ReadsFirst || !sameTag(bucket, o.keys))
 }
 
 // blind returns how to execute the operation without reading first.
-func (o *operation) blind() blindWrite {
+func (o *operation) blind() values.BlindWrite {
 	if len(o.calls) != 1 || o.watched != nil || o.role != plainCommand && len(o.keys) > 1 {
-		return blindWrite{}
+		return values.BlindWrite{}
 	}
 	return o.calls[0].blind
 }
@@ -93,7 +94,7 @@ func (o *operation) blind() blindWrite {
 func (o *operation) needs() (detail coordinator.Detail) {
 	for i := range o.calls {
 		switch c := &o.calls[i]; {
-		case c.cmd.writes && c.blind.kind != removesKeys:
+		case c.cmd.writes && c.blind.Kind != values.RemovesKeys:
 			return coordinator.WithTTL
 		default:
 			detail = max(detail, c.cmd.needs)
@@ -106,12 +107,12 @@ func (o *operation) finish(err error) { o.done, o.err = true, err }
 
 // act executes operations, and keeps their replies in out. pairs has the pairs of their keys. It stops at an error
 // of meter, which counts the values that they build, and may be nil.
-func act(ops []*operation, pairs []*pair, out *resp.Writer, meter *view) {
+func act(ops []*operation, pairs []*values.Pair, out *resp.Writer, meter *values.View) {
 	for _, o := range ops {
 		for i := range o.calls {
 			c, from := &o.calls[i], len(out.Buf)
 			c.act(pairs[:len(c.keys)], out)
-			if meter != nil && !meter.keepEdits(pairs[:len(c.keys)]) {
+			if meter != nil && !meter.KeepEdits(pairs[:len(c.keys)]) {
 				return
 			}
 			c.reply, pairs = slices.Clip(out.Buf[from:]), pairs[len(c.keys):]
@@ -160,8 +161,8 @@ func distinct(all []string) (keys []string, places []int) {
 }
 
 // pairsAt returns pointers to the pairs at the given indexes, which may repeat.
-func pairsAt(pairs []pair, places []int) []*pair {
-	all := make([]*pair, len(places))
+func pairsAt(pairs []values.Pair, places []int) []*values.Pair {
+	all := make([]*values.Pair, len(places))
 	for i, place := range places {
 		all[i] = &pairs[place]
 	}

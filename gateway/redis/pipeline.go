@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 )
 
@@ -39,14 +40,14 @@ type window struct {
 	held   int64        // reserved in the budget for these values
 	fixed  int64        // reserved in the budget for the operations
 
-	meter view           // counts the values of one reply at a time, for the goroutine of the connection
-	keep  func(int) bool // meter.keep, which would allocate each time it is made into a value
+	meter values.View    // counts the values of one reply at a time, for the goroutine of the connection
+	keep  func(int) bool // meter.Keep, which would allocate each time it is made into a value
 }
 
 // windows keeps memory for reuse, so that idle connections hold none.
 var windows = sync.Pool{New: func() any {
 	w := new(window)
-	w.keep = w.meter.keep
+	w.keep = w.meter.Keep
 	return w
 }}
 
@@ -224,7 +225,7 @@ func (p *pipeline) reply() {
 			c.sendAnswer(p.text[o.textFrom:o.textTo])
 		case o.role == assembly:
 			o.divided.reply(p)
-		case errors.Is(o.err, errWatched):
+		case errors.Is(o.err, values.ErrWatched):
 			c.out.NullArray()
 		case o.err != nil:
 			c.fail(&c.out, o.err)

@@ -2,10 +2,12 @@ package redis
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/admission"
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 )
@@ -17,11 +19,13 @@ import (
 // leastRound is the fewest commands that another round reads.
 const leastRound = 16
 
+var errReadTooLarge = fmt.Errorf("%w: the values have more bytes than an answer may have", kv.ErrTooLarge)
+
 // round has the pairs that one read has returned.
 type round struct {
 	keys  []string
-	pairs []pair
-	uses  []*pair // one for each key of each operation, followed by those that a bulk wants
+	pairs []values.Pair
+	uses  []*values.Pair // one for each key of each operation, followed by those that a bulk wants
 }
 
 // read answers reads in order, and then loads the pairs of a bulk, which may be nil. It returns false if they don't
@@ -67,18 +71,18 @@ func (s *step) load(ops []*operation, b *bulk, previous *round) (*round, error) 
 	}
 	var r *round
 	if len(ops) == 1 && ops[0].role == plainCommand && b == nil { // MGET's keys rarely repeat, so it skips the search for that
-		r = &round{keys: ops[0].keys, pairs: make([]pair, len(ops[0].keys))}
+		r = &round{keys: ops[0].keys, pairs: make([]values.Pair, len(ops[0].keys))}
 		r.uses = pointersTo(r.pairs)
 	} else {
 		all := appendKeysOf(nil, ops)
 		if b != nil {
 			for _, p := range b.wanted {
-				all = append(all, p.key)
+				all = append(all, p.Key)
 			}
 			detail = max(detail, b.detail)
 		}
 		keys, places := distinct(all)
-		r = &round{keys: keys, pairs: make([]pair, len(keys))}
+		r = &round{keys: keys, pairs: make([]values.Pair, len(keys))}
 		r.uses = pairsAt(r.pairs, places)
 	}
 	if err := s.fetch(r.keys, r.pairs, detail); err != nil {
@@ -88,8 +92,8 @@ func (s *step) load(ops []*operation, b *bulk, previous *round) (*round, error) 
 	return r, nil
 }
 
-func pointersTo(pairs []pair) []*pair {
-	all := make([]*pair, len(pairs))
+func pointersTo(pairs []values.Pair) []*values.Pair {
+	all := make([]*values.Pair, len(pairs))
 	for i := range pairs {
 		all[i] = &pairs[i]
 	}
@@ -97,7 +101,7 @@ func pointersTo(pairs []pair) []*pair {
 }
 
 // fetch reads keys into pairs, with the errors of load. Other errors are in the pairs.
-func (s *step) fetch(keys []string, into []pair, detail coordinator.Detail) error {
+func (s *step) fetch(keys []string, into []values.Pair, detail coordinator.Detail) error {
 	if s.room != nil {
 		s.room.Close()
 	}
@@ -115,7 +119,7 @@ func (s *step) fetch(keys []string, into []pair, detail coordinator.Detail) erro
 			}
 			size += fill(into[from:to], states, err)
 			for i := from; from > 0 && i < to; i++ {
-				into[i].recent, into[i].undated = true, false // this batch began after the round
+				into[i].Recent, into[i].Undated = true, false // this batch began after the round
 			}
 			if size > s.c.s.cfg.Limits.AnswerBytes {
 				return 0, errReadTooLarge
@@ -132,7 +136,7 @@ func (s *step) fetch(keys []string, into []pair, detail coordinator.Detail) erro
 		err = s.room.Try(read)
 	}
 	for i := range into {
-		if into[i].now.Version != 0 {
+		if into[i].State.Version != 0 {
 			s.c.watch.found(keys[i])
 		}
 	}
@@ -140,23 +144,23 @@ func (s *step) fetch(keys []string, into []pair, detail coordinator.Detail) erro
 }
 
 // fill sets pairs from the result of a read, and returns the size of their values.
-func fill(pairs []pair, states []coordinator.KeyState, err error) (size int) {
+func fill(pairs []values.Pair, states []coordinator.KeyState, err error) (size int) {
 	unread, partly := errors.AsType[*coordinator.UnreadError](err)
 	for i := range pairs {
 		if err != nil && !partly {
-			pairs[i].unread = err
+			pairs[i].ReadErr = err
 			continue
 		}
 		state := &states[i]
-		pairs[i] = pair{now: state.Item, recent: state.Recency != coordinator.Settled, undated: state.Recency == coordinator.Undated}
+		pairs[i] = values.Pair{State: state.Item, Recent: state.Recency != coordinator.Settled, Undated: state.Recency == coordinator.Undated}
 		if seededbug.On(seededbug.MissingKeySettled) && state.Version == 0 {
-			pairs[i].recent = false
+			pairs[i].Recent = false
 		}
 		size += len(state.Value)
 	}
 	if partly {
 		for _, i := range unread.Keys {
-			pairs[i].unread = err
+			pairs[i].ReadErr = err
 		}
 	}
 	return size
@@ -165,7 +169,7 @@ func fill(pairs []pair, states []coordinator.KeyState, err error) (size int) {
 // versions returns the round without its values.
 func (r *round) versions() *round {
 	for i := range r.pairs {
-		r.pairs[i] = pair{now: kv.Item{Version: r.pairs[i].now.Version}, unread: r.pairs[i].unread}
+		r.pairs[i] = values.Pair{State: kv.Item{Version: r.pairs[i].State.Version}, ReadErr: r.pairs[i].ReadErr}
 	}
 	return r
 }
@@ -176,22 +180,22 @@ func (r *round) compareWith(previous *round) {
 	if previous == nil {
 		return
 	}
-	before := make(map[string]*pair, len(previous.keys))
+	before := make(map[string]*values.Pair, len(previous.keys))
 	for i, key := range previous.keys {
 		before[key] = &previous.pairs[i]
 	}
 	for i := range r.pairs {
 		p, old := &r.pairs[i], before[r.keys[i]]
-		if old != nil && old.unread == nil && old.now.Version == p.now.Version && (p.now.Version != 0 || p.undated) {
-			p.recent = false
+		if old != nil && old.ReadErr == nil && old.State.Version == p.State.Version && (p.State.Version != 0 || p.Undated) {
+			p.Recent = false
 		}
 	}
 }
 
 // give passes the last pairs of a round to a bulk.
-func (r *round) give(wanted []*pair) {
+func (r *round) give(wanted []*values.Pair) {
 	for i, from := range r.uses[len(r.uses)-len(wanted):] {
-		*wanted[i] = pair{key: wanted[i].key, now: from.now, looked: true, read: from.now.Version, recent: from.recent, unread: from.unread}
+		*wanted[i] = values.Pair{Key: wanted[i].Key, State: from.State, Loaded: true, ReadVersion: from.State.Version, Recent: from.Recent, ReadErr: from.ReadErr}
 	}
 }
 
@@ -201,20 +205,20 @@ func (s *step) answer(ops []*operation, r *round) (answered int, inOrder, fits b
 	uses := r.uses
 	for _, o := range ops { // all at once, because another round would wait for their shards again
 		for _, p := range uses[:len(o.keys)] {
-			if p.unread != nil {
-				o.finish(p.unread)
+			if p.ReadErr != nil {
+				o.finish(p.ReadErr)
 			}
 		}
 		uses = uses[len(o.keys):]
 	}
-	var changed *pair // the key of the first operation that may have changed, if it has only one
+	var changed *values.Pair // the key of the first operation that may have changed, if it has only one
 	inOrder, uses = true, r.uses
 	for i, o := range ops {
 		pairs := uses[:len(o.keys)]
 		if uses = uses[len(o.keys):]; o.done {
 			continue
 		}
-		oneKey := !slices.ContainsFunc(pairs, func(p *pair) bool { return p != pairs[0] })
+		oneKey := !slices.ContainsFunc(pairs, func(p *values.Pair) bool { return p != pairs[0] })
 		if !inOrder && (!oneKey || pairs[0] != changed) && !seededbug.On(seededbug.ReadsNotRepeated) {
 			return i, false, true
 		}
@@ -228,16 +232,16 @@ func (s *step) answer(ops []*operation, r *round) (answered int, inOrder, fits b
 			return i, false, false
 		}
 	}
-	return len(ops), inOrder || !slices.ContainsFunc(uses, func(p *pair) bool { return p != changed }), true
+	return len(ops), inOrder || !slices.ContainsFunc(uses, func(p *values.Pair) bool { return p != changed }), true
 }
 
 // anyRecent reports whether one of the pairs may have changed since their round began.
-func anyRecent(pairs []*pair) bool {
-	return slices.ContainsFunc(pairs, func(p *pair) bool { return p.recent })
+func anyRecent(pairs []*values.Pair) bool {
+	return slices.ContainsFunc(pairs, func(p *values.Pair) bool { return p.Recent })
 }
 
 // answerOne answers a read. mixed means that its pairs may be of different moments.
-func (s *step) answerOne(o *operation, pairs []*pair, mixed bool) (fits bool) {
+func (s *step) answerOne(o *operation, pairs []*values.Pair, mixed bool) (fits bool) {
 	s.reply()
 	s.release(o) // an earlier attempt may have left replies
 	switch out := &s.c.out; {
@@ -252,7 +256,7 @@ func (s *step) answerOne(o *operation, pairs []*pair, mixed bool) (fits bool) {
 	case s.buffer([]*operation{o}, pairs):
 		o.finish(nil)
 	case s.single:
-		o.finish(errReadTooMuch)
+		o.finish(values.ErrReadTooMuch)
 	}
 	return o.done
 }
@@ -267,7 +271,7 @@ func (s *step) readLarge(o *operation, err error) bool {
 	s.release(o)
 	out, most := &s.c.out, len(o.keys)/2
 	for keys := o.keys; len(keys) > 0 && s.c.broken == nil; {
-		pairs := make([]pair, min(max(most, 1), len(keys)))
+		pairs := make([]values.Pair, min(max(most, 1), len(keys)))
 		err := s.fetch(keys[:len(pairs)], pairs, coordinator.WithValue)
 		if errors.Is(err, kv.ErrTooLarge) && len(pairs) > 1 {
 			most = len(pairs) / 2
@@ -288,7 +292,7 @@ func (s *step) readLarge(o *operation, err error) bool {
 		}
 		out.Spill = s.c.spill
 		for i := range pairs {
-			pairs[i].answerString(out)
+			pairs[i].AnswerString(out)
 		}
 		out.Spill, keys = nil, keys[len(pairs):]
 	}

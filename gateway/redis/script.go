@@ -6,19 +6,19 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/manykv/manykv/gateway/redis/lua"
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
 var scriptCommands = []command{
-	{name: "eval", arity: -3, keys: scriptKeys, alone: true, run: eval, summary: "Runs a Lua script on keys of one slot."},
-	{name: "evalsha", arity: -3, keys: scriptKeys, alone: true, run: eval, summary: "Runs a cached script, given the SHA-1 of its text."},
-	{name: "eval_ro", arity: -3, keys: scriptKeys, alone: true, run: eval, summary: "Runs a Lua script that only reads."},
-	{name: "evalsha_ro", arity: -3, keys: scriptKeys, alone: true, run: eval, summary: "Runs a cached script that only reads, given the SHA-1 of its text."},
+	{name: "eval", arity: -3, keys: scriptKeys, alone: true, run: evalWith((*Server).scriptByText, mayWrite), summary: "Runs a Lua script on keys of one slot."},
+	{name: "evalsha", arity: -3, keys: scriptKeys, alone: true, run: evalWith((*Server).scriptBySHA, mayWrite), summary: "Runs a cached script, given the SHA-1 of its text."},
+	{name: "eval_ro", arity: -3, keys: scriptKeys, alone: true, run: evalWith((*Server).scriptByText, onlyReads), summary: "Runs a Lua script that only reads."},
+	{name: "evalsha_ro", arity: -3, keys: scriptKeys, alone: true, run: evalWith((*Server).scriptBySHA, onlyReads), summary: "Runs a cached script that only reads, given the SHA-1 of its text."},
 	{name: "script", arity: -2, parts: []command{
 		{name: "script|exists", arity: -3, run: scriptExists, summary: "Returns which scripts are cached."},
 		{name: "script|flush", arity: -2, stores: true, writes: true, run: thenOK(scriptFlush), summary: "Removes all cached scripts from all nodes."},
@@ -34,12 +34,22 @@ const (
 	errScriptSlot = resp.Error("ERR the keys of a script must share a slot: put the same {tag} in each, as in {user1}:name and {user1}:mail. Nothing was changed")
 )
 
-// eval implements EVAL, EVALSHA and their read-only variants.
-func eval(c *conn, args [][]byte) error {
+// Whether a command lets its script write.
+const (
+	mayWrite  = false
+	onlyReads = true
+)
+
+// evalWith makes EVAL, EVALSHA or one of their read-only variants. find returns the script for the first argument.
+func evalWith(find func(*Server, context.Context, []byte) (*cachedScript, error), readOnly bool) func(c *conn, args [][]byte) error {
+	return func(c *conn, args [][]byte) error { return eval(c, args, find, readOnly) }
+}
+
+func eval(c *conn, args [][]byte, find func(*Server, context.Context, []byte) (*cachedScript, error), readOnly bool) error {
 	n, ok := resp.ParseInteger(args[2])
 	switch {
 	case !ok:
-		return errNotInteger
+		return values.ErrNotInteger
 	case n > int64(len(args)-3):
 		return errKeyCount
 	case n < 0:
@@ -47,7 +57,7 @@ func eval(c *conn, args [][]byte) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	script, err := c.s.scriptOf(ctx, args)
+	script, err := find(c.s, ctx, args[1])
 	if err != nil {
 		return err
 	}
@@ -56,7 +66,7 @@ func eval(c *conn, args [][]byte) error {
 		return err
 	}
 	r := &scriptRun{c: c, bucket: bucket, script: script, keys: args[3 : 3+n], args: args[3+n:]}
-	r.readOnly = script.readOnly || strings.HasSuffix(lower(args[0]), "_ro")
+	r.readOnly = readOnly || script.readOnly
 	r.tracked = c.caching.wants(c.s.table.lookUp(args[0]))
 	r.declared, _ = distinct(c.s.appendKeys(nil, r.keys, 1))
 	defer r.release(0)
@@ -75,7 +85,7 @@ func (r *scriptRun) atomically(ctx context.Context) error {
 	ctx, listened := c.untilGone(ctx)
 	defer listened()
 	defer func() { c.wrote(r.written) }()
-	if err := c.s.atomically(ctx, r.bucket, nil, r.declared, func(v *view) bool { return r.run(ctx, v) }); err != nil {
+	if err := c.s.atomically(ctx, r.bucket, nil, r.declared, func(v *values.View) bool { return r.run(ctx, v) }); err != nil {
 		return err
 	}
 	return scriptFailure(r.ended)
@@ -116,9 +126,9 @@ type scriptRun struct {
 	readOnly   bool
 	tracked    bool // the client is notified when keys that the script reads change
 
-	view    *view
-	pairs   map[string]*pair // the view's pairs by key
-	bytes   int              // size of the arguments of write commands
+	view    *values.View
+	pairs   map[string]*values.Pair // the view's pairs by key
+	bytes   int                     // size of the arguments of write commands
 	answer  []byte
 	ended   error     // why the script was interrupted
 	written []string  // keys written in any run
@@ -158,18 +168,18 @@ func (r *scriptRun) release(but int) {
 }
 
 // run runs the script on a view. It returns false if there is nothing to commit.
-func (r *scriptRun) run(ctx context.Context, v *view) bool {
+func (r *scriptRun) run(ctx context.Context, v *values.View) bool {
 	r.release(0) // memory of the previous run
 	r.view, r.reads, r.now = v, nil, time.Now()
-	read := v.read
-	v.read = r.recall
+	read := v.Read
+	v.Read = r.recall
 	if len(r.declared) > 0 && r.script.reads.Load() && sameSlot(r.bucket, r.declared) {
 		r.missing = r.declared
 	}
 	unreserved := 0
 	for {
 		if r.missing != nil {
-			if v.err = r.read(read, &unreserved); v.err != nil {
+			if v.Err = r.read(read, &unreserved); v.Err != nil {
 				return false
 			}
 		}
@@ -179,7 +189,7 @@ func (r *scriptRun) run(ctx context.Context, v *view) bool {
 			return r.ended == nil
 		}
 		r.release(reserved)
-		v.restart()
+		v.Restart()
 	}
 }
 
@@ -225,7 +235,7 @@ func (r *scriptRun) read(read func(keys []string) ([]*kv.Item, error), unreserve
 
 // once runs the script on what was read so far.
 func (r *scriptRun) once(ctx context.Context) {
-	r.pairs, r.bytes, r.used = make(map[string]*pair), 0, 0
+	r.pairs, r.bytes, r.used = make(map[string]*values.Pair), 0, 0
 	r.answer, r.ended = r.script.Run(ctx, lua.Run{
 		Keys: r.keys, Args: r.args, Protocol: r.c.protocol(), Call: r.call, Allowed: r.allowed, Reserve: r.reserve,
 		Limits: lua.Limits{Time: r.c.s.cfg.scriptTime},
@@ -239,12 +249,12 @@ func (r *scriptRun) once(ctx context.Context) {
 // call runs a command of the script. A Go error ends the script, even if the script handles errors.
 func (r *scriptRun) call(args [][]byte, protocol int) ([]byte, error) {
 	// The values of one reply are counted, because a command can name a key many times.
-	meter := &view{maxBytes: int64(r.c.s.cfg.Limits.AnswerBytes)}
-	out := resp.Writer{V3: protocol == 3, Keep: meter.keep}
+	meter := &values.View{MaxBytes: int64(r.c.s.cfg.Limits.AnswerBytes)}
+	out := resp.Writer{V3: protocol == 3, Keep: meter.Keep}
 	cmd, err := r.c.s.table.find(args)
 	switch {
 	case cmd == nil || cmd.act == nil && cmd.name != "time":
-		return nil, resp.Error("ERR '" + clip(args[0], 128) + "' is not supported in scripts: only commands on strings and hashes are. Nothing was changed")
+		return nil, resp.Error("ERR '" + values.Clip(args[0], 128) + "' is not supported in scripts: only commands on strings and hashes are. Nothing was changed")
 	case err != nil, cmd.unpaired(args):
 		err = resp.Error("ERR Wrong number of args calling Redis command from script")
 	case cmd.writes && r.readOnly:
@@ -265,8 +275,8 @@ func (r *scriptRun) call(args [][]byte, protocol int) ([]byte, error) {
 		return nil, err
 	}
 	err = cmd.act(pairs, args, &out)
-	r.view.keepEdits(pairs)
-	if err := cmp.Or(r.view.err, meter.err); err != nil {
+	r.view.KeepEdits(pairs)
+	if err := cmp.Or(r.view.Err, meter.Err); err != nil {
 		return nil, err
 	}
 	if err != nil {
@@ -277,7 +287,7 @@ func (r *scriptRun) call(args [][]byte, protocol int) ([]byte, error) {
 }
 
 // use adds the pairs of a command to the view, and returns them.
-func (r *scriptRun) use(cmd *command, args [][]byte) ([]*pair, error) {
+func (r *scriptRun) use(cmd *command, args [][]byte) ([]*values.Pair, error) {
 	keys := r.c.s.appendKeys(nil, cmd.keys.of(args), cmd.keys.step)
 	if len(keys) == 0 {
 		return nil, nil
@@ -295,25 +305,25 @@ func (r *scriptRun) use(cmd *command, args [][]byte) ([]*pair, error) {
 			}
 		}
 	}
-	pairs := make([]*pair, len(keys))
+	pairs := make([]*values.Pair, len(keys))
 	for i, key := range keys {
 		if r.pairs[key] == nil {
-			if !sameSlot(r.bucket, []string{keys[0], key}) || len(r.view.pairs) > 0 && !sameSlot(r.bucket, []string{r.view.pairs[0].key, key}) {
+			if !sameSlot(r.bucket, []string{keys[0], key}) || len(r.view.Pairs) > 0 && !sameSlot(r.bucket, []string{r.view.Pairs[0].Key, key}) {
 				return nil, errScriptSlot
 			}
 			r.add(key)
 		}
 		pairs[i] = r.pairs[key]
 	}
-	if limits := &r.c.s.cfg.Limits; len(r.view.pairs) > limits.BatchKeys || r.bytes > limits.BatchBytes {
+	if limits := &r.c.s.cfg.Limits; len(r.view.Pairs) > limits.BatchKeys || r.bytes > limits.BatchBytes {
 		return nil, resp.Error("ERR too large: a script uses more keys, or writes more bytes, than a batch may have. Nothing was changed")
 	}
 	return pairs, nil
 }
 
 func (r *scriptRun) add(key string) {
-	p := &pair{key: key, of: r.view}
-	r.view.pairs = append(r.view.pairs, p)
+	p := &values.Pair{Key: key, View: r.view}
+	r.view.Pairs = append(r.view.Pairs, p)
 	r.pairs[key] = p
 }
 

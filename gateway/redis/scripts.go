@@ -7,11 +7,11 @@ import (
 	"crypto/sha1"
 	"encoding/hex"
 	"errors"
-	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/manykv/manykv/gateway/redis/lua"
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 )
 
@@ -123,19 +123,21 @@ func (s *Server) findScript(ctx context.Context, sha string) *cachedScript {
 	return one
 }
 
-// scriptOf returns the script of an EVAL or EVALSHA.
-func (s *Server) scriptOf(ctx context.Context, args [][]byte) (*cachedScript, error) {
-	if strings.HasPrefix(lower(args[0]), "evalsha") {
-		if one := s.findScript(ctx, lower(args[1])); one != nil {
-			return one, nil
-		}
-		return nil, errNoScript
+// scriptBySHA returns the script of an EVALSHA.
+func (s *Server) scriptBySHA(ctx context.Context, sha []byte) (*cachedScript, error) {
+	if one := s.findScript(ctx, values.Lower(sha)); one != nil {
+		return one, nil
 	}
-	sum := sha1.Sum(args[1])
+	return nil, errNoScript
+}
+
+// scriptByText returns the script of an EVAL.
+func (s *Server) scriptByText(ctx context.Context, source []byte) (*cachedScript, error) {
+	sum := sha1.Sum(source)
 	if one := s.scripts.get(hex.EncodeToString(sum[:])); one != nil {
 		return one, nil
 	}
-	return s.scripts.compile(ctx, args[1])
+	return s.scripts.compile(ctx, source)
 }
 
 func scriptLoad(c *conn, args [][]byte) error {
@@ -155,7 +157,7 @@ func scriptExists(c *conn, args [][]byte) error {
 	c.out.Array(len(args) - 2)
 	asked := 0
 	for _, arg := range args[2:] {
-		sha := lower(arg)
+		sha := values.Lower(arg)
 		known := c.s.scripts.get(sha) != nil
 		if !known && asked < askedPeers {
 			asked++

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/scan"
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -22,14 +23,6 @@ var searchCommands = []command{
 	{name: "flushdb", arity: -1, stores: true, writes: true, alone: true, run: thenOK(flushDatabase), summary: "Deletes all keys, not atomically."},
 	{name: "flushall", arity: -1, writes: true, alone: true, run: thenOK(flushAll), summary: "Deletes the keys of all databases that the client may write."},
 }
-
-const errCursor = resp.Error("ERR invalid cursor")
-
-// defaultScan is the default of COUNT.
-const defaultScan = 10
-
-// maxScan is the maximum number of keys in a page of SCAN, whatever COUNT says. The last page may have more.
-const maxScan = 10_000
 
 // Keys are scanned in the order of their hashes, and a cursor says at which hash to resume. Many clients store cursors
 // as floating-point numbers or signed integers, so no cursor exceeds 2^53-1: from markedCursor on, cursors have only
@@ -65,15 +58,15 @@ func hashOf(cursor uint64) uint64 {
 func scanKeys(c *conn, args [][]byte) error {
 	cursor, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if err != nil {
-		return errCursor
+		return values.ErrCursor
 	}
-	o, err := parseScan(args[2:], "scan")
+	o, err := values.ParseScan(args[2:], "scan")
 	if err != nil {
 		return err
 	}
 	found, next, err := c.scanPage(cursor, o)
-	if err == nil && o.onlyType != nil {
-		found, err = c.withType(found, lower(o.onlyType))
+	if err == nil && o.Type != nil {
+		found, err = c.withType(found, values.Lower(o.Type))
 	}
 	if err == nil {
 		c.out.Value([]any{strconv.FormatUint(cursorOf(next), 10), found})
@@ -83,17 +76,17 @@ func scanKeys(c *conn, args [][]byte) error {
 
 // scanPage returns a page of SCAN, and the hash at which to resume. A cursor cannot hold a key, so the index of an
 // ordered bucket is searched in key order only if the first page can be the last.
-func (c *conn) scanPage(cursor uint64, o scanOptions) (found [][]byte, next uint64, err error) {
-	if name := lower(o.onlyType); o.onlyType != nil && name != kv.TypeString.String() && name != kv.TypeHash.String() {
+func (c *conn) scanPage(cursor uint64, o values.ScanOptions) (found [][]byte, next uint64, err error) {
+	if name := values.Lower(o.Type); o.Type != nil && name != kv.TypeString.String() && name != kv.TypeHash.String() {
 		return nil, 0, nil
 	}
 	if cursor == 0 {
-		found, whole, err := c.searchIndex(o.pattern, max(o.count, coordinator.PageKeys))
+		found, whole, err := c.searchIndex(o.Pattern, max(o.Count, coordinator.PageKeys))
 		if whole || err != nil && !errors.Is(err, errTooManyKeys) {
 			return found, 0, err
 		}
 	}
-	return c.search(hashOf(cursor), o.pattern, o.count)
+	return c.search(hashOf(cursor), o.Pattern, o.Count)
 }
 
 // withType returns the keys whose values have a type.
@@ -119,49 +112,6 @@ func (c *conn) withType(keys [][]byte, name string) (kept [][]byte, err error) {
 	return kept, nil
 }
 
-// scanOptions has the options of SCAN and HSCAN.
-type scanOptions struct {
-	pattern  []byte // nil: any
-	count    int
-	onlyType []byte // SCAN's TYPE option; nil: any
-	noValues bool   // HSCAN's NOVALUES option
-}
-
-func parseScan(args [][]byte, command string) (o scanOptions, err error) {
-	o.count = defaultScan
-	for len(args) > 0 {
-		word := lower(args[0])
-		if word == "novalues" && command == "hscan" {
-			o.noValues, args = true, args[1:]
-			continue
-		}
-		if len(args) == 1 {
-			return o, errSyntax
-		}
-		switch word {
-		case "count":
-			n, ok := resp.ParseInteger(args[1])
-			if !ok {
-				return o, errNotInteger
-			}
-			if n < 1 {
-				return o, errSyntax
-			}
-			o.count = int(min(n, maxScan))
-		case "match":
-			o.pattern = args[1]
-		case "type":
-			if o.onlyType = args[1]; command != "scan" {
-				return o, errSyntax
-			}
-		default:
-			return o, errSyntax
-		}
-		args = args[2:]
-	}
-	return o, nil
-}
-
 // scanTime is how long a SCAN keeps searching a large shard when few keys match. It never stops between small shards
 // because of the time: some programs read only the first page.
 const scanTime = 100 * time.Millisecond
@@ -169,7 +119,7 @@ const scanTime = 100 * time.Millisecond
 // search returns about count matching keys, starting at a hash, and the hash at which to resume: 0 at the end,
 // otherwise one with a greater cursor.
 func (c *conn) search(from uint64, pattern []byte, count int) (found [][]byte, next uint64, err error) {
-	filter := coordinator.Filter{Prefix: keyPrefix(literalPrefix(pattern))}
+	filter := coordinator.Filter{Prefix: keyPrefix(values.LiteralPrefix(pattern))}
 	next, size := from, 0
 	for until := time.Now().Add(scanTime); ; {
 		page, err := c.s.lister(c.db)(c.s.ctx, next, filter)
@@ -191,7 +141,7 @@ func (c *conn) search(from uint64, pattern []byte, count int) (found [][]byte, n
 // appendMatches appends the stored keys that match a pattern, and adds their bytes to size.
 func appendMatches(found [][]byte, size int, pattern []byte, keys []string) ([][]byte, int) {
 	for _, key := range keys {
-		if own := []byte(redisKey(key)); pattern == nil || matches(pattern, own) {
+		if own := []byte(redisKey(key)); pattern == nil || values.Matches(pattern, own) {
 			found, size = append(found, own), size+len(own)
 		}
 	}
@@ -273,7 +223,7 @@ var errUnindexed = errors.New("the index is incomplete")
 // false if the index cannot help: there is none, the pattern has no prefix, or more than most keys have that prefix.
 // most is 0 for no limit. It returns errTooManyKeys if the keys don't fit in a reply.
 func (c *conn) searchIndex(pattern []byte, most int) (found [][]byte, whole bool, err error) {
-	prefix := keyPrefix(literalPrefix(pattern))
+	prefix := keyPrefix(values.LiteralPrefix(pattern))
 	if prefix == "" {
 		return nil, false, nil
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/gateway/admission"
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -34,8 +35,8 @@ type group struct {
 	ops []*operation
 
 	// These are set for the groups of a bulk.
-	pairs []pair  // with distinct keys
-	uses  []*pair // one for each key of each operation
+	pairs []values.Pair  // with distinct keys
+	uses  []*values.Pair // one for each key of each operation
 }
 
 func (s *step) execute(ops []*operation) {
@@ -122,15 +123,15 @@ func groupsOf(ops []*operation) []*group {
 }
 
 // readsFirst reports whether the group begins with a command that depends on the stored pair.
-func (g *group) readsFirst() bool { return g.ops[0].blind().kind == readsFirst }
+func (g *group) readsFirst() bool { return g.ops[0].blind().Kind == values.ReadsFirst }
 
 // jobOf returns the function that executes a group on its own.
 func (s *step) jobOf(g *group) func() {
 	return func() {
-		switch kind := g.ops[0].blind().kind; {
-		case len(g.ops) == 1 && kind == setsPairs:
+		switch kind := g.ops[0].blind().Kind; {
+		case len(g.ops) == 1 && kind == values.SetsPairs:
 			s.set(g.ops)
-		case len(g.ops) == 1 && kind == removesKeys:
+		case len(g.ops) == 1 && kind == values.RemovesKeys:
 			s.remove(g.ops[0])
 		default:
 			s.settle(g, s.atomically(g))
@@ -156,31 +157,31 @@ func (s *step) atomically(g *group) error {
 	ctx, cancel := s.c.context()
 	defer cancel()
 	tries, out := 0, resp.Writer{V3: s.c.out.V3}
-	var last *view // of the latest attempt
-	err := s.c.s.atomically(ctx, s.bucket, keys, waitFor, func(v *view) bool {
+	var last *values.View // of the latest attempt
+	err := s.c.s.atomically(ctx, s.bucket, keys, waitFor, func(v *values.View) bool {
 		if last != nil {
-			last.restart()
+			last.Restart()
 		}
 		last = v
-		v.kept = &s.kept
-		out.Keep = v.keep
+		v.Kept = &s.kept
+		out.Keep = v.Keep
 		out.Buf = out.Buf[:0]
 		if tries++; tries > combinedTries && len(g.ops) > 1 {
-			v.err = errContended
+			v.Err = errContended
 			return false
 		}
-		pairs := v.at(places)
+		pairs := v.At(places)
 		for i, w := range first.watched {
-			pairs[len(pairs)-len(first.watched)+i].expect(w.version)
+			pairs[len(pairs)-len(first.watched)+i].Watch(w.version)
 		}
 		if first.watched != nil && tries > 1 {
-			v.load() // finds out whether a watched key has changed
+			v.Load() // finds out whether a watched key has changed
 		}
 		act(g.ops, pairs, &out, v)
 		return true
 	})
 	if last != nil {
-		last.restart()
+		last.Restart()
 	}
 	if err == nil {
 		g.ops[len(g.ops)-1].kept = int64(len(out.Buf))
@@ -193,7 +194,7 @@ func (s *step) atomically(g *group) error {
 func (s *step) settle(g *group, err error) {
 	switch several := len(g.ops) > 1; {
 	case err == nil, errors.Is(err, kv.ErrUnknown):
-	case errors.Is(err, errContended), errors.Is(err, errReadTooMuch) && !s.single, errors.Is(err, kv.ErrTooLarge) && several:
+	case errors.Is(err, errContended), errors.Is(err, values.ErrReadTooMuch) && !s.single, errors.Is(err, kv.ErrTooLarge) && several:
 		return
 	case errors.Is(err, kv.ErrNoSpace) && several && slices.ContainsFunc(g.ops, func(o *operation) bool { return o.effect&writes == 0 }):
 		return // reads and deletes need no disk space
@@ -204,17 +205,17 @@ func (s *step) settle(g *group, err error) {
 }
 
 // buffer executes operations on their pairs, and keeps the replies. It returns false if there is no memory for them.
-func (s *step) buffer(ops []*operation, pairs []*pair) bool {
-	s.meter = view{kept: &s.kept, maxBytes: s.c.s.maxKept()}
+func (s *step) buffer(ops []*operation, pairs []*values.Pair) bool {
+	s.meter = values.View{Kept: &s.kept, MaxBytes: s.c.s.maxKept()}
 	s.replies.V3, s.replies.Keep = s.c.out.V3, s.keep
 	from := len(s.replies.Buf)
 	act(ops, pairs, &s.replies, &s.meter)
-	if s.meter.err != nil || !s.single && !s.affordValues() {
-		s.meter.restart()
+	if s.meter.Err != nil || !s.single && !s.affordValues() {
+		s.meter.Restart()
 		s.replies.Buf = s.replies.Buf[:from]
 		return false
 	}
-	ops[len(ops)-1].kept = s.meter.bytes
+	ops[len(ops)-1].kept = s.meter.Bytes
 	return true
 }
 

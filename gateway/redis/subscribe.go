@@ -8,14 +8,15 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 )
 
 var subscriptionCommands = []command{
-	{name: "subscribe", arity: -2, alone: true, run: subscribe, summary: "Subscribes to channels of keyspace notifications."},
-	{name: "psubscribe", arity: -2, alone: true, run: subscribe, summary: "Subscribes to patterns for channels of keyspace notifications."},
-	{name: "unsubscribe", arity: -1, alone: true, run: unsubscribe, summary: "Unsubscribes from channels."},
-	{name: "punsubscribe", arity: -1, alone: true, run: unsubscribe, summary: "Unsubscribes from patterns."},
+	{name: "subscribe", arity: -2, alone: true, run: ofKind(byChannel, subscribe), summary: "Subscribes to channels of keyspace notifications."},
+	{name: "psubscribe", arity: -2, alone: true, run: ofKind(byPattern, subscribe), summary: "Subscribes to patterns for channels of keyspace notifications."},
+	{name: "unsubscribe", arity: -1, alone: true, run: ofKind(byChannel, unsubscribe), summary: "Unsubscribes from channels."},
+	{name: "punsubscribe", arity: -1, alone: true, run: ofKind(byPattern, unsubscribe), summary: "Unsubscribes from patterns."},
 }
 
 // subscriptions has a client's subscriptions by kind: to channels and to patterns.
@@ -28,12 +29,9 @@ const (
 
 func (s *subscriptions) count() int { return len(s[byChannel]) + len(s[byPattern]) }
 
-// kindOf returns the kind of subscription that a command is for.
-func kindOf(args [][]byte) int {
-	if args[0][0]|0x20 == 'p' {
-		return byPattern
-	}
-	return byChannel
+// ofKind makes a command for one kind of subscription.
+func ofKind(kind int, run func(c *conn, args [][]byte, kind int) error) func(c *conn, args [][]byte) error {
+	return func(c *conn, args [][]byte) error { return run(c, args, kind) }
 }
 
 const (
@@ -43,20 +41,20 @@ const (
 
 // errChannel refuses a channel or pattern that would never receive a message.
 func errChannel(name []byte) error {
-	return resp.Error("ERR '" + clip(name, 128) + "' has no messages: there is no PUBLISH, only __keyspace@0__:KEY and __keyevent@0__:EVENT, where EVENT is set, del or expired; other databases have the same channels")
+	return resp.Error("ERR '" + values.Clip(name, 128) + "' has no messages: there is no PUBLISH, only __keyspace@0__:KEY and __keyevent@0__:EVENT, where EVENT is set, del or expired; other databases have the same channels")
 }
 
 // databasesOf returns the databases with notifications in a channel, or in channels that match a pattern.
 func (s *Server) databasesOf(name []byte, kind int) (all []int) {
 	begin := string(name)
 	if kind == byPattern {
-		begin = string(literalPrefix(name))
+		begin = string(values.LiteralPrefix(name))
 	}
 	for _, db := range s.cfg.sorted {
 		keys, events := keyspace(db), keyevent(db)
 		is := strings.HasPrefix(begin, keys) || kind == byPattern && strings.HasPrefix(keys, begin)
 		for _, event := range []string{eventSet, eventDelete, eventExpire} {
-			is = is || begin == events+event || kind == byPattern && matches(name, []byte(events+event))
+			is = is || begin == events+event || kind == byPattern && values.Matches(name, []byte(events+event))
 		}
 		if is {
 			all = append(all, db)
@@ -67,8 +65,7 @@ func (s *Server) databasesOf(name []byte, kind int) (all []int) {
 
 // subscribe implements SUBSCRIBE and PSUBSCRIBE. It replies with one message per channel, and subscribes to all or
 // none.
-func subscribe(c *conn, args [][]byte) error {
-	kind := kindOf(args)
+func subscribe(c *conn, args [][]byte, kind int) error {
 	if c.subs.count()+len(args) > c.s.cfg.Limits.BatchKeys {
 		return errManySubscriptions
 	}
@@ -131,13 +128,12 @@ func (c *conn) followAll(ctx context.Context, dbs []int) (followed []int, err er
 // answerSubscription sends a subscription command's reply for one channel.
 func (c *conn) answerSubscription(command []byte, name any) {
 	c.out.Push(3)
-	c.out.Text(lower(command))
+	c.out.Text(values.Lower(command))
 	c.out.Value(name)
 	c.out.Integer(int64(c.subs.count()))
 }
 
-func unsubscribe(c *conn, args [][]byte) error {
-	kind := kindOf(args)
+func unsubscribe(c *conn, args [][]byte, kind int) error {
 	var names []string
 	for _, name := range args[1:] {
 		names = append(names, string(name))

@@ -1,12 +1,12 @@
 package redis
 
 import (
-	"bytes"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 )
 
@@ -28,9 +28,9 @@ type command struct {
 
 	// act replies from the pairs of the command's keys, and may change them. It may run several times, until no other
 	// writer was faster. Its error becomes the reply, and then nothing has changed.
-	act func(p []*pair, args [][]byte, out *resp.Writer) error
-	// blind returns how to write without reading first. If it is nil or returns readsFirst, that is not possible.
-	blind func(args [][]byte) blindWrite
+	act func(p []*values.Pair, args [][]byte, out *resp.Writer) error
+	// blind returns how to write without reading first. If it is nil or returns values.ReadsFirst, that is not possible.
+	blind func(args [][]byte) values.BlindWrite
 	// run executes the command and sends its reply.
 	run func(c *conn, args [][]byte) error
 	// parts has the subcommands. Their names begin with the command's name and '|'.
@@ -86,9 +86,9 @@ var (
 
 func anyArguments([][]byte) bool { return true }
 
-func (q *command) blindWrite(args [][]byte) blindWrite {
+func (q *command) blindWrite(args [][]byte) values.BlindWrite {
 	if q.blind == nil || q.unpaired(args) {
-		return blindWrite{}
+		return values.BlindWrite{}
 	}
 	return q.blind(args)
 }
@@ -159,12 +159,12 @@ func (t table) find(args [][]byte) (*command, error) {
 	if len(q.parts) > 0 && len(args) > 1 && q.fits(len(args)) {
 		part := q.part(string(args[1]))
 		if part == nil {
-			return nil, resp.Error("ERR unknown subcommand '" + clip(args[1], 128) + "'. Try " + strings.ToUpper(q.name) + " HELP.")
+			return nil, resp.Error("ERR unknown subcommand '" + values.Clip(args[1], 128) + "'. Try " + strings.ToUpper(q.name) + " HELP.")
 		}
 		q = part
 	}
 	if !q.fits(len(args)) {
-		return q, errArity(q.name)
+		return q, values.ErrArity(q.name)
 	}
 	return q, nil
 }
@@ -193,10 +193,6 @@ func (t table) lookUp(name []byte) *command {
 	return t[string(lower[:len(name)])]
 }
 
-func errArity(name string) error {
-	return resp.Error("ERR wrong number of arguments for '" + name + "' command")
-}
-
 // unknownCommand quotes as much of the command as Redis does.
 func unknownCommand(args [][]byte) error {
 	const most = 128
@@ -205,17 +201,9 @@ func unknownCommand(args [][]byte) error {
 		if quoted.Len() >= most {
 			break
 		}
-		quoted.WriteString("'" + clip(arg, most-quoted.Len()) + "' ")
+		quoted.WriteString("'" + values.Clip(arg, most-quoted.Len()) + "' ")
 	}
-	return resp.Error("ERR unknown command '" + clip(args[0], most) + "', with args beginning with: " + quoted.String())
-}
-
-func clip(b []byte, most int) string {
-	b = b[:min(len(b), most)]
-	if end := bytes.IndexByte(b, 0); end >= 0 {
-		b = b[:end]
-	}
-	return string(b)
+	return resp.Error("ERR unknown command '" + values.Clip(args[0], most) + "', with args beginning with: " + quoted.String())
 }
 
 // names returns the names of all commands in alphabetical order.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 )
 
@@ -64,13 +65,13 @@ func clientTracking(c *conn, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	switch lower(args[2]) {
+	switch values.Lower(args[2]) {
 	case "on":
 	case "off":
 		c.endTracking()
 		return nil
 	default:
-		return errSyntax
+		return values.ErrSyntax
 	}
 	now := &c.caching
 	switch {
@@ -124,7 +125,7 @@ func (c *conn) awaitReady(db int) *feed {
 
 func parseTracking(args [][]byte) (t caching, err error) {
 	for ; len(args) > 0; args = args[1:] {
-		switch word := lower(args[0]); {
+		switch word := values.Lower(args[0]); {
 		case word == "redirect" && len(args) > 1:
 			return t, errRedirect
 		case word == "bcast":
@@ -139,7 +140,7 @@ func parseTracking(args [][]byte) (t caching, err error) {
 			t.prefixes = append(t.prefixes, string(args[1]))
 			args = args[1:]
 		default:
-			return t, errSyntax
+			return t, values.ErrSyntax
 		}
 	}
 	return t, nil
@@ -188,12 +189,12 @@ func (c *conn) endTracking() {
 
 func clientCaching(c *conn, args [][]byte) error {
 	t := &c.caching
-	yes := lower(args[2]) == "yes"
+	yes := values.Lower(args[2]) == "yes"
 	switch {
 	case !t.on:
 		return resp.Error("ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled")
-	case !yes && lower(args[2]) != "no":
-		return errSyntax
+	case !yes && values.Lower(args[2]) != "no":
+		return values.ErrSyntax
 	case yes && !t.optIn:
 		return resp.Error("ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
 	case !yes && !t.optOut:

@@ -1,11 +1,11 @@
 package redis
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 )
 
@@ -76,9 +76,6 @@ const (
 	errWatchSlots  = resp.Error("EXECABORT the watched keys must share the slot of the transaction: put the same {tag} in each, or send UNWATCH if they are from an earlier WATCH")
 	errDatabases   = resp.Error("EXECABORT the watched keys are in another database")
 )
-
-// errWatched stops a transaction because a watched key has changed.
-var errWatched = errors.New("a watched key has changed")
 
 const (
 	// queuedBytes is the approximate overhead of a queued command with few arguments.
@@ -247,7 +244,7 @@ func (p *pipeline) place(o operation, watched *watchedKeys) error {
 	case len(watched.keys) > 0 && !sameSlot(p.bucket, o.keys):
 		return p.c.refuseTransaction(errWatchSlots, o.calls)
 	case watched.changed:
-		return errWatched
+		return values.ErrWatched
 	}
 	o.watched = watched.keys
 	p.ops = append(p.ops, o)
@@ -302,12 +299,4 @@ func (c *conn) answerTransaction(calls []call) {
 			c.out.Fail(err)
 		}
 	}
-}
-
-// expect makes the commit depend on the pair's version.
-func (p *pair) expect(version uint64) {
-	if p.expects && p.read != version {
-		p.of.err = errWatched // the key changed between two WATCH commands
-	}
-	p.expects, p.read = true, version
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -20,8 +21,8 @@ const partBytes = 640
 type dividedTransaction struct {
 	bucket uint64
 	calls  []call
-	shares [][]share // by call: one, or one for each key if these have several tags
-	before [][]*pair // by call with several shares: the state of its keys before it
+	shares [][]share        // by call: one, or one for each key if these have several tags
+	before [][]*values.Pair // by call with several shares: the state of its keys before it
 	parts  []*tagPart
 	byTag  map[string]*tagPart
 }
@@ -54,7 +55,7 @@ func (p *pipeline) divide(calls []call) error {
 		p.fixed += more
 	}
 	d := &dividedTransaction{
-		bucket: p.bucket, calls: calls, shares: make([][]share, len(calls)), before: make([][]*pair, len(calls)), byTag: make(map[string]*tagPart),
+		bucket: p.bucket, calls: calls, shares: make([][]share, len(calls)), before: make([][]*values.Pair, len(calls)), byTag: make(map[string]*tagPart),
 	}
 	for i := range calls {
 		if err := d.add(i); err != nil {
@@ -80,32 +81,32 @@ func (d *dividedTransaction) add(i int) error {
 	case sameTag(d.bucket, whole.keys):
 		d.share(i, *whole)
 		return nil
-	case whole.cmd.writes && whole.blind.kind == readsFirst:
+	case whole.cmd.writes && whole.blind.Kind == values.ReadsFirst:
 		return resp.Error("EXECABORT " + strings.TrimPrefix(errSlots(whole.cmd.name).Error(), "ERR "))
 	}
 	keys, places := distinct(whole.keys)
-	before, seen := make([]pair, len(keys)), 0
+	before, seen := make([]values.Pair, len(keys)), 0
 	d.before[i] = pairsAt(before, places)
 	for k, place := range places {
 		one := call{cmd: &command{writes: whole.cmd.writes, deletes: whole.cmd.deletes, needs: whole.cmd.needs}, keys: whole.keys[k : k+1]}
-		if whole.blind.kind == setsPairs {
-			one.args, one.blind = whole.args[whole.blind.first+2*k:][:1], blindWrite{kind: setsPairs, ttl: whole.blind.ttl}
+		if whole.blind.Kind == values.SetsPairs {
+			one.args, one.blind = whole.args[whole.blind.First+2*k:][:1], values.BlindWrite{Kind: values.SetsPairs, TTL: whole.blind.TTL}
 		}
-		looks, ttl := place == seen && whole.blind.kind != setsPairs, whole.blind.ttl
+		looks, ttl := place == seen && whole.blind.Kind != values.SetsPairs, whole.blind.TTL
 		seen = max(seen, place+1)
-		one.cmd.act = func(p []*pair, value [][]byte, out *resp.Writer) error {
+		one.cmd.act = func(p []*values.Pair, value [][]byte, out *resp.Writer) error {
 			if looks {
-				item := p[0].item()
+				item := p[0].Item()
 				if whole.cmd.needs == coordinator.WithVersion {
 					item.Value = nil
 				}
-				before[place].now = item
+				before[place].State = item
 				out.Keep(len(item.Value)) // the part fails if that is too much
 			}
 			if whole.cmd.deletes {
-				p[0].remove()
+				p[0].Remove()
 			} else if whole.cmd.writes {
-				p[0].set(value[0], ttl)
+				p[0].Set(value[0], ttl)
 			}
 			return nil
 		}
@@ -133,7 +134,7 @@ func (d *dividedTransaction) reply(p *pipeline) {
 	meter := &p.meter
 	for i := range d.calls {
 		whole, shares := &d.calls[i], d.shares[i]
-		*meter = view{kept: &p.kept, maxBytes: p.c.s.maxKept()}
+		*meter = values.View{Kept: &p.kept, MaxBytes: p.c.s.maxKept()}
 		out := resp.Writer{V3: p.c.out.V3, Keep: p.keep}
 		err := d.failure(p, i)
 		switch {
@@ -142,15 +143,15 @@ func (d *dividedTransaction) reply(p *pipeline) {
 			out.Buf = shares[0].part.calls[shares[0].call].reply
 		default: // computed from the state of each key before the call
 			whole.act(d.before[i], &out)
-			err = meter.err
+			err = meter.Err
 		}
 		if err != nil {
-			meter.restart()
+			meter.Restart()
 			out.Buf = nil
 			p.c.fail(&out, err)
 		}
 		whole.reply = out.Buf
-		p.ops[p.replied].kept += meter.bytes
+		p.ops[p.replied].kept += meter.Bytes
 	}
 	p.c.answerTransaction(d.calls)
 	for _, part := range d.parts {
@@ -178,7 +179,7 @@ func (d *dividedTransaction) failure(p *pipeline, i int) error {
 	switch { // these errors say that nothing was changed, which is only true within a part
 	case errors.Is(failed, errConflicts):
 		failed = kv.ErrConflict
-	case errors.Is(failed, errReadTooMuch):
+	case errors.Is(failed, values.ErrReadTooMuch):
 		failed = kv.ErrTooLarge
 	case errors.Is(failed, errAfterUnknown):
 		failed = kv.ErrUnavailable

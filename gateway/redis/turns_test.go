@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -51,8 +52,8 @@ func (p nearPair) Change(_ context.Context, _ uint64, changes []kv.Change) (uint
 
 func (nearPair) ChangeEach(context.Context, uint64, []coordinator.ChangeSet) {}
 
-func touch(v *view) bool {
-	v.pairs[0].replace(nil)
+func touch(v *values.View) bool {
+	v.Pairs[0].Replace(nil)
 	return true
 }
 

@@ -5,33 +5,13 @@ import (
 	"iter"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
-
-// blindWrite describes how to write without reading first.
-type blindWrite struct {
-	kind  writeKind
-	first int           // for setsPairs: index of the first value; further values follow at every second index
-	ttl   time.Duration // for setsPairs
-	reply []byte        // for setsPairs
-	delta int64         // for addsNumber
-}
-
-type writeKind uint8
-
-const (
-	readsFirst writeKind = iota // not blind: needs the pairs
-	setsPairs
-	addsNumber
-	removesKeys
-)
-
-var replyOK, replyOne = []byte("+OK\r\n"), []byte(":1\r\n")
 
 func integerReply(n int64) []byte {
 	var out resp.Writer
@@ -44,7 +24,7 @@ func integerReply(n int64) []byte {
 func shareOneSet(ops []*operation) bool {
 	return !slices.ContainsFunc(ops, func(o *operation) bool {
 		w := o.blind()
-		return w.kind != setsPairs || w.ttl != ops[0].calls[0].blind.ttl
+		return w.Kind != values.SetsPairs || w.TTL != ops[0].calls[0].blind.TTL
 	})
 }
 
@@ -62,13 +42,13 @@ func (s *step) set(ops []*operation) {
 		}
 		c := &o.calls[0]
 		for i, key := range o.keys {
-			pairs = append(pairs, kv.Pair{Key: key, Value: c.args[c.blind.first+2*i]})
+			pairs = append(pairs, kv.Pair{Key: key, Value: c.args[c.blind.First+2*i]})
 		}
 	}
 	err := s.inBatches("set-many", len(pairs), func(i int) int { return len(pairs[i].Key) + len(pairs[i].Value) }, func(from, to int) error {
 		ctx, cancel := s.c.context()
 		defer cancel()
-		return s.c.s.cfg.Store.Write.SetManyFor(ctx, s.bucket, pairs[from:to], ops[0].calls[0].blind.ttl)
+		return s.c.s.cfg.Store.Write.SetManyFor(ctx, s.bucket, pairs[from:to], ops[0].calls[0].blind.TTL)
 	})
 	batch, partly := errors.AsType[*kv.BatchError](err)
 	at := 0
@@ -80,7 +60,7 @@ func (s *step) set(ops []*operation) {
 		if partly && len(batch.Outcomes) == len(pairs) {
 			own = errorOf(batch, batch.Outcomes[at:at+len(o.keys)])
 		}
-		o.calls[0].reply, at = o.calls[0].blind.reply, at+len(o.keys)
+		o.calls[0].reply, at = o.calls[0].blind.Reply, at+len(o.keys)
 		o.finish(own)
 	}
 }
@@ -160,13 +140,13 @@ func (g *group) sum() (sum int64, ok bool) {
 	for i, o := range g.ops {
 		w := o.blind()
 		switch {
-		case w.kind != addsNumber || o.keys[0] != g.ops[0].keys[0]:
+		case w.Kind != values.AddsNumber || o.keys[0] != g.ops[0].keys[0]:
 			return 0, false
 		case i == 0:
-		case w.delta < 0 && (sum >= 0 || w.delta < math.MinInt64-sum), w.delta >= 0 && (sum < 0 || w.delta > math.MaxInt64-sum):
+		case w.Delta < 0 && (sum >= 0 || w.Delta < math.MinInt64-sum), w.Delta >= 0 && (sum < 0 || w.Delta > math.MaxInt64-sum):
 			return 0, false
 		}
-		sum += w.delta
+		sum += w.Delta
 	}
 	return sum, true
 }
@@ -191,7 +171,7 @@ func (s *step) increment(groups []*group) {
 			continue
 		}
 		for _, o := range g.ops {
-			sum += o.calls[0].blind.delta
+			sum += o.calls[0].blind.Delta
 			o.calls[0].reply = integerReply(sum)
 			o.finish(err)
 		}

@@ -1,4 +1,4 @@
-package redis
+package values
 
 import (
 	"bytes"
@@ -11,46 +11,46 @@ import (
 // fewSearches is how often the fields of a hash are searched one by one before they get an index.
 const fewSearches = 16
 
-// fields is a hash while commands use it. The fields stay in the order in which they were added, as in a small hash
+// Hash is a hash while commands use it. The fields stay in the order in which they were added, as in a small hash
 // of Redis.
-type fields struct {
+type Hash struct {
 	list     []kv.Field // Value is nil if the field has been deleted
 	deleted  int
 	index    map[string]int // positions in list; may be nil
 	searches int
 }
 
-// hash returns the pair's hash, which is empty if the pair does not exist. After changing it, call saveHash.
-func (p *pair) hash() (*fields, error) {
+// Hash returns the pair's hash, which is empty if the pair does not exist. After changing it, call saveHash.
+func (p *Pair) Hash() (*Hash, error) {
 	switch {
 	case !p.exists():
-		return new(fields), nil
-	case p.now.Type != kv.TypeHash:
+		return new(Hash), nil
+	case p.State.Type != kv.TypeHash:
 		return nil, errWrongType
 	case p.parsed == nil:
-		list, err := kv.DecodeHash(p.now.Value)
+		list, err := kv.DecodeHash(p.State.Value)
 		if err != nil {
 			return nil, resp.Error("ERR " + err.Error())
 		}
-		p.parsed = &fields{list: list}
+		p.parsed = &Hash{list: list}
 	}
 	return p.parsed, nil
 }
 
 // saveHash makes a hash the pair's value, and keeps the expiry. The hash is encoded only once, when it is committed.
-func (p *pair) saveHash(h *fields) {
+func (p *Pair) saveHash(h *Hash) {
 	if h.count() == 0 {
-		p.remove()
+		p.Remove()
 		return
 	}
-	p.replace(nil)
-	p.now.Type, p.parsed = kv.TypeHash, h
+	p.Replace(nil)
+	p.State.Type, p.parsed = kv.TypeHash, h
 }
 
-func (h *fields) count() int { return len(h.list) - h.deleted }
+func (h *Hash) count() int { return len(h.list) - h.deleted }
 
 // find returns the position of a field, or -1.
-func (h *fields) find(name []byte) int {
+func (h *Hash) find(name []byte) int {
 	if h.searches++; h.index == nil && min(h.searches, len(h.list)) > fewSearches {
 		h.index = make(map[string]int, len(h.list))
 		for i, f := range h.list {
@@ -69,7 +69,7 @@ func (h *fields) find(name []byte) int {
 }
 
 // get returns the value of a field, or nil if there is no such field.
-func (h *fields) get(name []byte) []byte {
+func (h *Hash) get(name []byte) []byte {
 	if i := h.find(name); i >= 0 {
 		return h.list[i].Value
 	}
@@ -77,7 +77,7 @@ func (h *fields) get(name []byte) []byte {
 }
 
 // set sets a field, and reports whether it is new.
-func (h *fields) set(name, value []byte) (added bool) {
+func (h *Hash) set(name, value []byte) (added bool) {
 	if value == nil {
 		value = []byte{}
 	}
@@ -93,7 +93,7 @@ func (h *fields) set(name, value []byte) (added bool) {
 }
 
 // remove deletes a field. It returns false if there is none.
-func (h *fields) remove(name []byte) bool {
+func (h *Hash) remove(name []byte) bool {
 	i := h.find(name)
 	if i >= 0 {
 		h.list[i].Value, h.deleted = nil, h.deleted+1
@@ -103,7 +103,7 @@ func (h *fields) remove(name []byte) bool {
 }
 
 // all returns the fields.
-func (h *fields) all() []kv.Field {
+func (h *Hash) all() []kv.Field {
 	if h.deleted > 0 {
 		h.list = slices.DeleteFunc(h.list, func(f kv.Field) bool { return f.Value == nil })
 		h.deleted, h.index, h.searches = 0, nil, 0
@@ -111,4 +111,4 @@ func (h *fields) all() []kv.Field {
 	return h.list
 }
 
-func (h *fields) encode() []byte { return kv.AppendHash(nil, h.all()) }
+func (h *Hash) encode() []byte { return kv.AppendHash(nil, h.all()) }

@@ -1,4 +1,4 @@
-package redis
+package values
 
 import (
 	"bytes"
@@ -10,21 +10,31 @@ import (
 	"github.com/manykv/manykv/internal/resp"
 )
 
-var numberCommands = []command{
-	{name: "incr", arity: 2, keys: oneKey, writes: true, act: integer(increment), blind: incrementBlindly, summary: "Adds 1 to a number."},
-	{name: "decr", arity: 2, keys: oneKey, writes: true, act: integer(increment), blind: incrementBlindly, summary: "Subtracts 1 from a number."},
-	{name: "incrby", arity: 3, keys: oneKey, writes: true, act: integer(increment), blind: incrementBlindly, summary: "Adds to a number."},
-	{name: "decrby", arity: 3, keys: oneKey, writes: true, act: integer(increment), blind: incrementBlindly, summary: "Subtracts from a number."},
-	{name: "incrbyfloat", arity: 3, keys: oneKey, writes: true, act: incrementFloat, summary: "Adds to a floating-point number."},
-}
+// The directions in which a command changes a number.
+const (
+	upwards   = false
+	downwards = true
+)
+
+// Increment implements INCR and INCRBY.
+func Increment(p []*Pair, args [][]byte) (int64, error) { return add(p, args, upwards) }
+
+// Decrement implements DECR and DECRBY.
+func Decrement(p []*Pair, args [][]byte) (int64, error) { return add(p, args, downwards) }
+
+// IncrementBlindly returns the blind write of Increment.
+func IncrementBlindly(args [][]byte) BlindWrite { return addBlindly(args, upwards) }
+
+// DecrementBlindly returns the blind write of Decrement.
+func DecrementBlindly(args [][]byte) BlindWrite { return addBlindly(args, downwards) }
 
 // delta returns the number that a command adds.
-func delta(args [][]byte) (int64, error) {
-	n, down := int64(1), args[0][0]|0x20 == 'd'
+func delta(args [][]byte, down bool) (int64, error) {
+	n := int64(1)
 	if len(args) > 2 {
 		var ok bool
 		if n, ok = resp.ParseInteger(args[2]); !ok {
-			return 0, errNotInteger
+			return 0, ErrNotInteger
 		}
 	}
 	switch {
@@ -36,16 +46,16 @@ func delta(args [][]byte) (int64, error) {
 	return -n, nil
 }
 
-func incrementBlindly(args [][]byte) blindWrite {
-	n, err := delta(args)
+func addBlindly(args [][]byte, down bool) BlindWrite {
+	n, err := delta(args, down)
 	if err != nil {
-		return blindWrite{}
+		return BlindWrite{}
 	}
-	return blindWrite{kind: addsNumber, delta: n}
+	return BlindWrite{Kind: AddsNumber, Delta: n}
 }
 
-func increment(p []*pair, args [][]byte) (int64, error) {
-	n, err := delta(args)
+func add(p []*Pair, args [][]byte, down bool) (int64, error) {
+	n, err := delta(args, down)
 	if err != nil {
 		return 0, err
 	}
@@ -53,9 +63,9 @@ func increment(p []*pair, args [][]byte) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	sum, err := addInteger(value, p[0].exists(), n, errNotInteger)
+	sum, err := addInteger(value, p[0].exists(), n, ErrNotInteger)
 	if err == nil {
-		p[0].replace(strconv.AppendInt(nil, sum, 10))
+		p[0].Replace(strconv.AppendInt(nil, sum, 10))
 	}
 	return sum, err
 }
@@ -82,7 +92,8 @@ const (
 
 const errNotFloat = resp.Error("ERR value is not a valid float")
 
-func incrementFloat(p []*pair, args [][]byte, out *resp.Writer) error {
+// IncrementFloat implements INCRBYFLOAT.
+func IncrementFloat(p []*Pair, args [][]byte, out *resp.Writer) error {
 	value, err := p[0].text()
 	if err != nil {
 		return err
@@ -93,7 +104,7 @@ func incrementFloat(p []*pair, args [][]byte, out *resp.Writer) error {
 	}
 	sum, err := addFloat(value, p[0].exists(), n, errNotFloat)
 	if err == nil {
-		p[0].replace(sum)
+		p[0].Replace(sum)
 		out.Bulk(sum)
 	}
 	return err

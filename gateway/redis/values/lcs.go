@@ -1,4 +1,4 @@
-package redis
+package values
 
 import (
 	"math/bits"
@@ -16,7 +16,7 @@ type lcsOptions struct {
 
 func parseLCS(args [][]byte) (o lcsOptions, err error) {
 	for ; len(args) > 0; args = args[1:] {
-		switch word := lower(args[0]); {
+		switch word := Lower(args[0]); {
 		case word == "len":
 			o.length = true
 		case word == "idx":
@@ -26,11 +26,11 @@ func parseLCS(args [][]byte) (o lcsOptions, err error) {
 		case word == "minmatchlen" && len(args) > 1:
 			var ok bool
 			if o.shortest, ok = resp.ParseInteger(args[1]); !ok {
-				return o, errNotInteger
+				return o, ErrNotInteger
 			}
 			args = args[1:]
 		default:
-			return o, errSyntax
+			return o, ErrSyntax
 		}
 	}
 	if o.length && o.index {
@@ -39,7 +39,8 @@ func parseLCS(args [][]byte) (o lcsOptions, err error) {
 	return o, nil
 }
 
-func commonSubsequence(p []*pair, args [][]byte, out *resp.Writer) error {
+// CommonSubsequence implements LCS.
+func CommonSubsequence(p []*Pair, args [][]byte, out *resp.Writer) error {
 	a, errA := p[0].text()
 	b, errB := p[1].text()
 	if errA != nil || errB != nil {

@@ -1,21 +1,13 @@
-package redis
+package values
 
 import (
 	"encoding/binary"
 	"math/bits"
 	"slices"
 
-	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
-
-var bitCommands = []command{
-	{name: "setbit", arity: 4, keys: oneKey, writes: true, act: integer(setBit), summary: "Sets a bit of a value and returns its previous state."},
-	{name: "getbit", arity: 3, keys: oneKey, needs: coordinator.WithValue, act: integer(getBit), summary: "Returns a bit of a value."},
-	{name: "bitcount", arity: -2, keys: oneKey, needs: coordinator.WithValue, act: integer(countBits), summary: "Counts the bits of a value that are 1."},
-	{name: "bitpos", arity: -3, keys: oneKey, needs: coordinator.WithValue, act: integer(findBit), summary: "Returns the position of the first 0 or 1 bit."},
-}
 
 // parseBitOffset parses the position of a bit. Position 0 is the most significant bit of the first byte.
 func parseBitOffset(arg []byte) (int, error) {
@@ -34,7 +26,8 @@ func bitAt(value []byte, offset int) int64 {
 	return int64(value[offset/8] >> (7 - offset%8) & 1)
 }
 
-func setBit(p []*pair, args [][]byte) (int64, error) {
+// SetBit implements SETBIT.
+func SetBit(p []*Pair, args [][]byte) (int64, error) {
 	offset, err := parseBitOffset(args[2])
 	if err != nil {
 		return 0, err
@@ -54,7 +47,8 @@ func setBit(p []*pair, args [][]byte) (int64, error) {
 	return previous, nil
 }
 
-func getBit(p []*pair, args [][]byte) (int64, error) {
+// GetBit implements GETBIT.
+func GetBit(p []*Pair, args [][]byte) (int64, error) {
 	offset, err := parseBitOffset(args[2])
 	if err != nil {
 		return 0, err
@@ -73,15 +67,15 @@ type bitRange struct {
 func parseBitRange(args [][]byte) (r bitRange, err error) {
 	r = bitRange{to: -1, open: len(args) < 2}
 	if len(args) > 2 {
-		r.inBits = lower(args[2]) == "bit"
-		if len(args) > 3 || !r.inBits && lower(args[2]) != "byte" {
-			return r, errSyntax
+		r.inBits = Lower(args[2]) == "bit"
+		if len(args) > 3 || !r.inBits && Lower(args[2]) != "byte" {
+			return r, ErrSyntax
 		}
 	}
 	for i, place := range []*int64{&r.from, &r.to}[:min(len(args), 2)] {
 		var ok bool
 		if *place, ok = resp.ParseInteger(args[i]); !ok {
-			return r, errNotInteger
+			return r, ErrNotInteger
 		}
 	}
 	return r, nil
@@ -97,7 +91,8 @@ func (r bitRange) of(value []byte) (from, to int) {
 	return int(8 * first), int(8*last + 7)
 }
 
-func countBits(p []*pair, args [][]byte) (int64, error) {
+// CountBits implements BITCOUNT.
+func CountBits(p []*Pair, args [][]byte) (int64, error) {
 	r, err := parseBitRange(args[2:])
 	if err != nil {
 		return 0, err
@@ -122,10 +117,11 @@ func countBits(p []*pair, args [][]byte) (int64, error) {
 	return int64(ones), nil
 }
 
-func findBit(p []*pair, args [][]byte) (int64, error) {
+// FindBit implements BITPOS.
+func FindBit(p []*Pair, args [][]byte) (int64, error) {
 	bit, ok := resp.ParseInteger(args[2])
 	if !ok {
-		return 0, errNotInteger
+		return 0, ErrNotInteger
 	}
 	if bit&^1 != 0 {
 		return 0, resp.Error("ERR The bit argument must be 1 or 0.")

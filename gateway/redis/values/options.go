@@ -1,4 +1,4 @@
-package redis
+package values
 
 import (
 	"bytes"
@@ -52,7 +52,7 @@ func (c *condition) parse(word string, rest [][]byte) bool {
 	return true
 }
 
-func (c condition) holds(p *pair) (bool, error) {
+func (c condition) holds(p *Pair) (bool, error) {
 	switch c.kind {
 	case ifMissing:
 		return !p.exists(), nil
@@ -72,7 +72,7 @@ type options struct {
 	get     bool
 	keep    bool // KEEPTTL
 	persist bool
-	expiry  expiry
+	expiry  Expiry
 }
 
 // The options that a command accepts.
@@ -83,7 +83,7 @@ const (
 
 func parseSet(args [][]byte, of string) (o options, err error) {
 	for ; len(args) > 0; args = args[1:] {
-		word := lower(args[0])
+		word := Lower(args[0])
 		expires := o.expiry.value != nil
 		switch {
 		case of == setOptions && o.only.parse(word, args[1:]):
@@ -103,32 +103,45 @@ func parseSet(args [][]byte, of string) (o options, err error) {
 		case of == setOptions && isDigest(word):
 			return o, errDigests
 		default:
-			return o, errSyntax
+			return o, ErrSyntax
 		}
 	}
 	return o, nil
 }
 
-// expiry is an expiration time as given by a client.
-type expiry struct {
+// Expiry is an expiration time as given by a client. Without a value, it stands for a unit.
+type Expiry struct {
 	option  string
 	value   []byte // nil: never
 	seconds bool   // rather than milliseconds
 	at      bool   // a Unix time, rather than relative to now
 }
 
-var expiries = map[string]*expiry{
-	"ex": {seconds: true}, "px": {}, "exat": {seconds: true, at: true}, "pxat": {at: true},
+// The units of expiration times.
+var (
+	Seconds          = Expiry{seconds: true}
+	Milliseconds     = Expiry{}
+	UnixSeconds      = Expiry{seconds: true, at: true}
+	UnixMilliseconds = Expiry{at: true}
+)
+
+// expiries maps the options of SET to their units.
+var expiries = map[string]*Expiry{"ex": &Seconds, "px": &Milliseconds, "exat": &UnixSeconds, "pxat": &UnixMilliseconds}
+
+// with returns a time in the unit of e.
+func (e Expiry) with(value []byte) Expiry {
+	e.value = value
+	return e
 }
 
 // ttl returns the time until the key expires: 0 if it never does, negative if it already has.
-func (e expiry) ttl(command string, now time.Time) (time.Duration, error) {
+func (e Expiry) ttl(command string, now time.Time) (time.Duration, error) {
 	if e.value == nil {
 		return 0, nil
 	}
 	n, ok := resp.ParseInteger(e.value)
 	if !ok {
-		return 0, errNotInteger
+		return 0, ErrNotInteger
 	}
 	if n <= 0 {
 		return 0, errExpiry(command)
@@ -138,7 +151,7 @@ func (e expiry) ttl(command string, now time.Time) (time.Duration, error) {
 
 // after returns the TTL for a time n in the units of e, which is negative if the key has already expired. The TTL is
 // capped at kv.MaxTTL, because some clients use the year 9999 for "never".
-func (e expiry) after(n int64, command string, now time.Time) (time.Duration, error) {
+func (e Expiry) after(n int64, command string, now time.Time) (time.Duration, error) {
 	if e.seconds {
 		if n > math.MaxInt64/1000 || n < math.MinInt64/1000 {
 			return 0, errExpiry(command)
@@ -166,5 +179,3 @@ func (e expiry) after(n int64, command string, now time.Time) (time.Duration, er
 func errExpiry(command string) error {
 	return resp.Error("ERR invalid expire time in '" + command + "' command")
 }
-
-func lower(b []byte) string { return string(bytes.ToLower(b)) }

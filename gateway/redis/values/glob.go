@@ -1,9 +1,9 @@
-package redis
+package values
 
 import "bytes"
 
-// literalPrefix returns the literal bytes that every match of a pattern begins with.
-func literalPrefix(pattern []byte) []byte {
+// LiteralPrefix returns the literal bytes that every match of a pattern begins with.
+func LiteralPrefix(pattern []byte) []byte {
 	var prefix []byte
 	for i := 0; i < len(pattern); i++ {
 		switch pattern[i] {
@@ -19,11 +19,11 @@ func literalPrefix(pattern []byte) []byte {
 	return prefix
 }
 
-// matches reports whether a key matches a Redis pattern, which is like a shell's: * matches any bytes, ? any single
+// Matches reports whether a key matches a Redis pattern, which is like a shell's: * matches any bytes, ? any single
 // byte, [a-z] one of a set and [^a-z] one outside of it, and \ escapes the next byte.
 //
 // It backtracks only to the last *, so its time is bounded by the product of the lengths.
-func matches(pattern, key []byte) bool {
+func Matches(pattern, key []byte) bool {
 	star, from := -1, 0 // the pattern's position after the last *, and the key's position where it was last tried
 	p, k := 0, 0
 	for k < len(key) {

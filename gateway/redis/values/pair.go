@@ -1,0 +1,156 @@
+package values
+
+import (
+	"time"
+
+	"github.com/manykv/manykv/internal/resp"
+	"github.com/manykv/manykv/internal/seededbug"
+	"github.com/manykv/manykv/kv"
+)
+
+// Pair is a key as a command sees it: the stored pair, with the changes of earlier commands in the transaction.
+type Pair struct {
+	Key   string
+	State kv.Item // Version 0: the key does not exist
+
+	View        *View  // reads the pair on first use; nil if State is already complete
+	Loaded      bool   // whether it has been read
+	Watched     bool   // whether it is watched
+	ReadVersion uint64 // the version that was read, or the one at WATCH
+	does        kv.ChangeKind
+	keeps       bool // for kv.ChangeSet: keep the expiry
+
+	owned   bool  // nothing else refers to State.Value, so commands may change it in place
+	counted int   // how many bytes of edited values a view has counted
+	parsed  *Hash // the fields of a hash that a command has used; State.Value is nil if they have changed
+
+	// For pairs that were read together with those of other commands, in a round:
+	ReadErr error // why the key could not be read
+	Recent  bool  // it may have changed since the round began
+	Undated bool  // its node did not say when it changed
+}
+
+// written is the version of a pair that has been set in a transaction.
+const written = 1
+
+func (p *Pair) load() {
+	if p.View != nil && !p.Loaded && p.does == kv.ChangeNothing {
+		p.View.Load()
+	}
+}
+
+func (p *Pair) exists() bool {
+	p.load()
+	return p.State.Version != 0
+}
+
+// Item returns the pair's state, which later commands don't change.
+func (p *Pair) Item() kv.Item {
+	if p.load(); p.parsed != nil && p.State.Value == nil {
+		p.State.Value = p.parsed.encode()
+	}
+	p.owned = false
+	return p.State
+}
+
+const errWrongType = resp.Error("WRONGTYPE Operation against a key holding the wrong kind of value")
+
+// text returns the pair's string, or nil if the pair does not exist.
+func (p *Pair) text() ([]byte, error) {
+	if p.load(); p.State.Type != kv.TypeString {
+		return nil, errWrongType
+	}
+	return p.State.Value, nil
+}
+
+// edit returns the pair's string to be changed in place, padded with zeros to at least the given size. It copies the
+// string only once, however many commands change it.
+func (p *Pair) edit(size int) []byte {
+	value := p.State.Value
+	if !p.owned {
+		value = append(make([]byte, 0, max(size, len(value))), value...)
+	}
+	value = append(value, make([]byte, max(size-len(value), 0))...)
+	p.Replace(value)
+	p.owned = true
+	return value
+}
+
+// ttl returns the remaining TTL, or 0 if the pair does not expire.
+func (p *Pair) ttl() time.Duration {
+	p.load()
+	return p.State.TTL
+}
+
+// Set sets the value and its TTL; 0: no expiry.
+func (p *Pair) Set(value []byte, ttl time.Duration) {
+	p.State = kv.Item{Value: value, Version: written, TTL: ttl}
+	p.does, p.keeps, p.owned, p.parsed = kv.ChangeSet, false, false, nil
+}
+
+// assign gives the pair the value, type and TTL of another.
+func (p *Pair) assign(from *Pair) {
+	item := from.Item()
+	p.Set(item.Value, item.TTL)
+	p.State.Type = item.Type
+}
+
+// Replace sets the value and keeps the expiry.
+func (p *Pair) Replace(value []byte) {
+	p.load()
+	keeps := p.Loaded && p.ReadVersion != 0 && (p.does == kv.ChangeNothing || p.does == kv.ChangeSet && p.keeps)
+	p.Set(value, p.State.TTL)
+	p.keeps = keeps
+}
+
+// Remove deletes the pair. It returns false if there is none.
+func (p *Pair) Remove() bool {
+	if !p.exists() {
+		return false
+	}
+	p.erase()
+	return true
+}
+
+// erase deletes the pair without reading it.
+func (p *Pair) erase() {
+	p.State, p.does, p.keeps, p.owned, p.parsed = kv.Item{}, kv.ChangeDelete, false, false, nil
+}
+
+// setTTL sets the TTL of an existing pair; 0: no expiry.
+func (p *Pair) setTTL(ttl time.Duration) {
+	p.State.TTL = ttl
+	if p.does == kv.ChangeNothing {
+		p.does = kv.ChangeTTL
+	}
+	p.keeps = false
+}
+
+// Change returns the change to commit. It has a value only if the pair was written, so pairs that were only read do
+// not count towards the size of a batch.
+func (p *Pair) Change() kv.Change {
+	c := kv.Change{Key: p.Key, Check: p.Loaded || p.Watched, Version: p.ReadVersion}
+	switch {
+	case p.does == kv.ChangeDelete && p.Loaded && p.ReadVersion == 0: // nothing to delete
+	case p.does == kv.ChangeSet:
+		item := p.Item()
+		c.Do, c.Value, c.TTL, c.Type = p.does, item.Value, item.TTL, item.Type
+		if seededbug.On(seededbug.HashStoredAsString) {
+			c.Type = kv.TypeString
+		}
+		if p.keeps {
+			c.TTL = kv.KeepTTL
+		}
+	default:
+		c.Do, c.TTL = p.does, p.State.TTL
+	}
+	return c
+}
+
+// Watch makes the commit depend on the pair's version.
+func (p *Pair) Watch(version uint64) {
+	if p.Watched && p.ReadVersion != version {
+		p.View.Err = ErrWatched // the key changed between two WATCH commands
+	}
+	p.Watched, p.ReadVersion = true, version
+}
