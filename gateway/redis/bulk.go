@@ -9,25 +9,27 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// bulk has groups that share one read and one commit. The commit checks the versions that were read. After a conflict,
-// the groups stay undone.
+// bulk has units that share one read and one commit. The commit checks the versions that were read. After a conflict,
+// the units stay undone.
 type bulk struct {
-	groups []*group
+	units  []*unit
 	wanted []*values.Pair // the pairs to read: all whose first command depends on them
 	detail coordinator.Detail
 }
 
-func newBulk(groups []*group) *bulk {
+func newBulk(units []*unit) *bulk {
 	var all []string
-	for _, g := range groups {
-		all = appendKeysOf(all, g.ops)
+	for _, u := range units {
+		all = appendKeysOf(all, u.ops)
 	}
-	keys, places := distinct(all) // groups share no key, so the keys of each are next to each other
-	b, pairs := &bulk{groups: groups}, make([]values.Pair, len(keys))
-	uses, used, next := pairsAt(pairs, places), 0, 0
-	for _, g := range groups {
+	keys, places := distinct(all) // units share no key, so the keys of each are next to each other
+	b, pairs := &bulk{units: units}, make([]values.Pair, len(keys))
+	uses := pairsAt(pairs, places)
+	used := 0
+	next := 0
+	for _, u := range units {
 		firstUse, first := used, next
-		for _, o := range g.ops {
+		for _, o := range u.ops {
 			wanted := len(b.wanted)
 			for i := range o.calls {
 				for range o.calls[i].keys {
@@ -40,49 +42,49 @@ func newBulk(groups []*group) *bulk {
 					used++
 				}
 			}
-			if len(b.wanted) > wanted || len(g.ops) > 1 {
+			if len(b.wanted) > wanted || len(u.ops) > 1 {
 				b.detail = max(b.detail, o.needs())
 			}
 		}
-		g.pairs, g.uses = pairs[first:next], uses[firstUse:used]
+		u.pairs, u.uses = pairs[first:next], uses[firstUse:used]
 	}
 	return b
 }
 
-// prepare executes the groups on what has been read, and returns the writes that complete them.
+// prepare executes the units on what has been read, and returns the writes that complete them.
 func (s *step) prepare(b *bulk) (jobs []func()) {
 	if b == nil {
 		return nil
 	}
-	var changed []*group
+	var changed []*unit
 	var sets []coordinator.ChangeSet
 	bytes := 0
-	for _, g := range b.groups {
-		if err := readError(g.pairs); err != nil {
-			s.settle(g, err)
+	for _, u := range b.units {
+		if err := readError(u.pairs); err != nil {
+			s.settle(u, err)
 			continue
 		}
-		if bytes > s.c.s.cfg.Limits.BatchBytes || !s.buffer(g.ops, g.uses) {
+		if bytes > s.c.s.cfg.Limits.BatchBytes || !s.buffer(u.ops, u.uses) {
 			break
 		}
-		changes, err := s.c.s.changesOf(len(g.pairs), func(i int) *values.Pair { return &g.pairs[i] })
+		changes, err := s.c.s.changesOf(len(u.pairs), func(i int) *values.Pair { return &u.pairs[i] })
 		switch {
 		case err != nil:
-			s.forgetReplies(g)
-			s.settle(g, err)
+			s.forgetReplies(u)
+			s.settle(u, err)
 		case changes != nil:
-			changed, sets = append(changed, g), append(sets, coordinator.ChangeSet{Changes: changes})
+			changed, sets = append(changed, u), append(sets, coordinator.ChangeSet{Changes: changes})
 			for i := range changes {
 				bytes += len(changes[i].Value)
 				if seededbug.On(seededbug.SharedCommitUnchecked) {
 					changes[i].Check = false
 				}
 			}
-		case len(g.pairs) > 1 && anyRecent(g.uses): // no commit proves that the pairs are of one moment
-			s.forgetReplies(g)
-			jobs = append(jobs, s.jobOf(g))
+		case len(u.pairs) > 1 && anyRecent(u.uses): // no commit proves that the pairs are of one moment
+			s.forgetReplies(u)
+			jobs = append(jobs, s.jobOf(u))
 		default:
-			s.settle(g, nil)
+			s.settle(u, nil)
 		}
 	}
 	if sets == nil {
@@ -91,23 +93,23 @@ func (s *step) prepare(b *bulk) (jobs []func()) {
 	return append(jobs, func() { s.commit(changed, sets) })
 }
 
-func (s *step) commit(groups []*group, sets []coordinator.ChangeSet) {
+func (s *step) commit(units []*unit, sets []coordinator.ChangeSet) {
 	ctx, cancel := s.c.context()
 	defer cancel()
 	s.c.s.cfg.Store.Change.ChangeEach(ctx, s.bucket, sets)
-	for i, g := range groups {
+	for i, u := range units {
 		err := sets[i].Err
 		if err != nil {
-			s.forgetReplies(g)
+			s.forgetReplies(u)
 		}
 		if !errors.Is(err, kv.ErrConflict) || errors.Is(err, kv.ErrUnknown) {
-			s.settle(g, err)
+			s.settle(u, err)
 		}
 	}
 }
 
-// forgetReplies discards the replies of a group that was not committed.
-func (s *step) forgetReplies(g *group) { s.release(g.ops[len(g.ops)-1]) }
+// forgetReplies discards the replies of a unit that was not committed.
+func (s *step) forgetReplies(u *unit) { s.release(u.ops[len(u.ops)-1]) }
 
 // readError returns why one of the pairs could not be read.
 func readError(pairs []values.Pair) error {

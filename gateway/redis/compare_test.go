@@ -114,12 +114,12 @@ func lagSince(sent time.Time) time.Duration { return time.Since(sent).Truncate(1
 // same compares replies. Seconds may differ by one and the lag, because the servers do not execute a command at the
 // same instant.
 func same(want, got string, lag time.Duration) bool {
-	most := 1 + int(lag.Round(time.Second).Seconds())
+	tolerance := 1 + int(lag.Round(time.Second).Seconds())
 	a, b := strings.Split(want, "\r\n"), strings.Split(got, "\r\n")
 	return slices.EqualFunc(a, b, func(a, b string) bool {
 		m, err := strconv.Atoi(strings.TrimPrefix(a, ":"))
 		n, err2 := strconv.Atoi(strings.TrimPrefix(b, ":"))
-		return a == b || err == nil && err2 == nil && a[0] == ':' && b[0] == ':' && min(m, n) > 1000 && max(m-n, n-m) <= most
+		return a == b || err == nil && err2 == nil && a[0] == ':' && b[0] == ':' && min(m, n) > 1000 && max(m-n, n-m) <= tolerance
 	})
 }
 

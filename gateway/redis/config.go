@@ -146,7 +146,9 @@ func (c Config) withDefaults() (Config, error) {
 // assignBuckets assigns the default bucket to each default database without an entry, unless another database has it.
 func (c *Config) assignBuckets() {
 	chosen := c.Databases
-	c.Databases, c.assigned, c.numbers = maps.Clone(chosen), make(map[int]bool), make(map[string][]int)
+	c.Databases = maps.Clone(chosen)
+	c.assigned = make(map[int]bool)
+	c.numbers = make(map[string][]int)
 	for _, db := range slices.Sorted(maps.Keys(chosen)) {
 		c.numbers[chosen[db]] = append(c.numbers[chosen[db]], db)
 	}
@@ -155,7 +157,9 @@ func (c *Config) assignBuckets() {
 	}
 	for db := range defaultDatabases {
 		if name := DefaultBucket(db); chosen[db] == "" && c.numbers[name] == nil {
-			c.Databases[db], c.assigned[db], c.numbers[name] = name, true, []int{db}
+			c.Databases[db] = name
+			c.assigned[db] = true
+			c.numbers[name] = []int{db}
 		}
 	}
 	c.sorted = slices.Sorted(maps.Keys(c.Databases))

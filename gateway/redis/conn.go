@@ -23,10 +23,10 @@ const (
 	writeTime  = 30 * time.Second
 	// readAheadDelay is how long a client may leave replies unread before the server reads more of its commands.
 	readAheadDelay = 20 * time.Millisecond
-	// restTime is how long a client may pause in the middle of a command or of a large transaction.
-	restTime = time.Minute
-	// strangerTime is how long a client may take to authenticate.
-	strangerTime = 30 * time.Second
+	// midCommandTime is how long a client may pause in the middle of a command or of a large transaction.
+	midCommandTime = time.Minute
+	// authTime is how long a client may take to authenticate.
+	authTime = 30 * time.Second
 )
 
 // conn is a client's connection. It belongs to its own goroutine. Others may only use raw, box, and the deadline of
@@ -47,15 +47,15 @@ type conn struct {
 	sent  chan struct{} // receives a value when the write ends after that; capacity 1
 	done  chan struct{} // receives a value when reading ahead ends; capacity 1
 
-	client     client
-	access     Access // the client's rights, once it has authenticated
-	db         int
-	unselected bool // the last SELECT failed: many libraries ignore that, so the client may assume another database
-	pipeline   pipeline
-	doubted    map[string]bool // tags with a write of unknown outcome, until the server waits for commands; may be nil
-	drained    bool            // all commands that were sent before that write's error have been received
-	multi      *transaction    // nil outside of MULTI
-	watch      watchedKeys
+	client      client
+	access      Access // the client's rights, once it has authenticated
+	db          int
+	unselected  bool // the last SELECT failed: many libraries ignore that, so the client may assume another database
+	pipeline    pipeline
+	unknownTags map[string]bool // tags with a write of unknown outcome, until the server waits for commands; may be nil
+	drained     bool            // all commands that were sent before that write's error have been received
+	multi       *transaction    // nil outside of MULTI
+	watch       watchedKeys
 
 	box     outbox
 	follows map[int]*feed // feeds that notify the client, by database
@@ -170,15 +170,15 @@ type arrivals struct{ *conn }
 func (c arrivals) Read(b []byte) (int, error) {
 	var until time.Time
 	if c.drained {
-		c.doubted = nil
+		c.unknownTags = nil
 	}
 	switch {
 	case c.in.Overflowed():
 		until = time.Now().Add(lingerTime)
 	case !c.in.Known:
-		until = c.unknownSince.Add(strangerTime)
+		until = c.unknownSince.Add(authTime)
 	case !c.in.Between() || c.multi != nil && c.multi.held > 0:
-		until = time.Now().Add(restTime)
+		until = time.Now().Add(midCommandTime)
 	}
 	if timed := !until.IsZero(); timed || c.timed {
 		if err := c.net.SetReadDeadline(until); err != nil {

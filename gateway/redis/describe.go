@@ -125,7 +125,7 @@ func documentCommands(c *conn, args [][]byte) error {
 }
 
 func (q *command) document() resp.Map {
-	says := resp.Map{"summary", q.summary, "group", q.group}
+	says := resp.Map{"summary", q.summary, "group", q.family}
 	if len(q.parts) == 0 {
 		return says
 	}

@@ -71,11 +71,11 @@ func (c *conn) answer(cmd *command, args [][]byte, refusal error) {
 		if refusal == nil {
 			c.out.Simple("QUEUED")
 		} else {
-			c.multi.spoiled = errAborted
+			c.multi.abortErr = errAborted
 			c.release(c.multi)
 		}
 	case refusal != nil, c.broken != nil:
-	case cmd.run != nil && c.doubted != nil && (cmd.writes || cmd.keys == scriptKeys):
+	case cmd.run != nil && c.unknownTags != nil && (cmd.writes || cmd.keys == scriptKeys):
 		refusal = errAfterUnknown
 	case cmd.run != nil:
 		refusal = cmd.run(c, args)

@@ -8,21 +8,31 @@
 //   - The commands of a pipeline keep the order that plan.go states.
 //   - After a successful reply, a majority has the write on disk. An error says if the write may have been applied
 //     nevertheless.
-//   - A Lua script (script.go) is atomic, like a transaction, and clients can run it through any node.
-//   - A client that caches values is notified of every later change, or told to drop everything: see caches.
+//   - A Lua script (script_run.go) is atomic, like a transaction, and clients can run it through any node.
+//   - A client that caches values is notified of every later change, or told to drop everything: see tracking_keys.go.
 //
 // Lists, sets, sorted sets, publishing and blocking commands are refused.
 //
 // The path of a command:
 //
-//	reader.next ──► conn.handle ─┬─► pipeline.add, or MULTI … EXEC ──► plan ──► step.execute, for each step:
-//	(resp.go)       (dispatch.go)│   (pipeline.go, transaction.go)  (plan.go)   ├─ read: in order (read.go)
+//	Reader.Next ──► conn.handle ─┬─► pipeline.add, or MULTI … EXEC ──► plan ──► step.execute, for each step:
+//	(package resp)  (dispatch.go)│   (pipeline.go, transaction.go)  (plan.go)   ├─ read: in order (read.go)
 //	                             │                                              └─ write: blindly (write.go), in bulk
 //	                             ├─► EVAL ──► scriptRun, which calls commands        (bulk.go), or one tag at a time
 //	                             └─► command.run: what needs no keys
 //
-// Commands work on pairs (pair.go). The changes to the pairs of a tag are committed together if no other client has
-// changed those pairs. Otherwise the commands run again.
+// Package internal/resp reads commands and encodes replies. Commands on values are functions in package values, and
+// work on pairs. The changes to the pairs of a tag are committed together if no other client has changed those pairs
+// (commit.go). Otherwise the commands run again.
+//
+// A new command on values touches three files:
+//  1. Its function goes into the file of its family in package values, such as values/strings.go.
+//  2. Its entry goes into table_values.go. Type command in table.go explains the fields.
+//  3. Examples with the exact replies go into the transcript of its family, such as testdata/strings.txt.
+//
+// It then works in pipelines, transactions and scripts. A command that needs the connection or the whole database has
+// its entry and its function in one file here, such as search.go, and examples in testdata. Users find all commands
+// in docs/redis.md.
 //
 // Each connection has one goroutine that reads, runs and answers its commands. Goroutines for the writes of a step
 // end with it. Notifications come from the goroutines of feeds, one feed per database, through the connection's

@@ -37,14 +37,14 @@ type feed struct {
 	created signal.Flag // this node has created the bucket
 	clients int         // guarded by feeds.mu
 
-	mu       sync.Mutex // guards the fields below; locked before a client's outbox
-	heard    map[sharding.Shard]time.Time
-	complete bool          // all shards are followed
-	ready    chan struct{} // closed while complete is set
-	partly   chan struct{} // closed readyWait after the first shard was followed
-	quiet    time.Time     // when the feed started, or last told clients to drop everything
-	caches   caches
-	news     listeners
+	mu          sync.Mutex // guards the fields below; locked before a client's outbox
+	lastReport  map[sharding.Shard]time.Time
+	complete    bool          // all shards are followed
+	ready       chan struct{} // closed while complete is set
+	partly      chan struct{} // closed readyWait after the first shard was followed
+	lastDrop    time.Time     // when the feed started, or last told clients to drop everything
+	caches      caches
+	subscribers listeners
 }
 
 // feeds has the feeds of a server, by database.
@@ -80,7 +80,9 @@ func (c *conn) unfollow() {
 	for _, f := range c.follows {
 		f.leave(c)
 	}
-	c.follows, c.caching, c.subs = nil, caching{}, subscriptions{}
+	c.follows = nil
+	c.caching = caching{}
+	c.subs = subscriptions{}
 	c.answerMessages()
 }
 
@@ -95,7 +97,7 @@ func (c *conn) unfollowUnused() {
 func (f *feed) leave(c *conn) {
 	f.mu.Lock()
 	f.caches.leave(c)
-	f.news.leave(c)
+	f.subscribers.leave(c)
 	f.mu.Unlock()
 	all := &f.s.feeds
 	all.mu.Lock()
@@ -117,9 +119,9 @@ func (f *feed) end() {
 }
 
 func newFeed(s *Server, db int) *feed {
-	f := &feed{s: s, db: db, bucket: s.cfg.Databases[db], created: signal.NewFlag(), ready: make(chan struct{}), partly: make(chan struct{}), quiet: time.Now()}
+	f := &feed{s: s, db: db, bucket: s.cfg.Databases[db], created: signal.NewFlag(), ready: make(chan struct{}), partly: make(chan struct{}), lastDrop: time.Now()}
 	f.caches = caches{of: f, prefixes: make(map[string]map[*conn]struct{})}
-	f.news = listeners{of: f, by: [2]map[string]map[*conn]bool{{}, {}}}
+	f.subscribers = listeners{of: f, by: [2]map[string]map[*conn]bool{{}, {}}}
 	ctx, stop := context.WithCancel(s.ctx)
 	f.stop = stop
 	s.running.Go(func() { f.run(ctx) })
@@ -192,10 +194,10 @@ func (f *feed) checkSilence() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	silent := !f.complete
-	for _, heard := range f.heard {
+	for _, heard := range f.lastReport {
 		silent = silent || time.Since(heard) > maxShardSilence
 	}
-	if silent && time.Since(f.quiet) > maxShardSilence {
+	if silent && time.Since(f.lastDrop) > maxShardSilence {
 		f.dropCaches()
 	}
 }
@@ -222,21 +224,21 @@ func (f *feed) tell(n watch.ShardEvents) {
 	defer f.mu.Unlock()
 	if n.Missed {
 		f.dropCaches()
-		f.news.disconnect()
+		f.subscribers.disconnect()
 	}
-	if f.heard == nil {
-		f.heard = make(map[sharding.Shard]time.Time)
+	if f.lastReport == nil {
+		f.lastReport = make(map[sharding.Shard]time.Time)
 		partly := f.partly
 		time.AfterFunc(readyWait, func() { close(partly) })
 	}
-	f.heard[n.Shard] = time.Now()
-	if !f.complete && len(f.heard) == n.Shards { // it stays complete when a shard splits
+	f.lastReport[n.Shard] = time.Now()
+	if !f.complete && len(f.lastReport) == n.Shards { // it stays complete when a shard splits
 		f.complete = true
 		close(f.ready)
 	}
 	if len(n.Events) > 0 {
 		f.caches.invalidate(n.Events)
-		f.news.publish(n.Events)
+		f.subscribers.publish(n.Events)
 	}
 }
 
@@ -247,15 +249,15 @@ func (f *feed) restart() {
 	if f.complete {
 		f.complete, f.ready = false, make(chan struct{})
 	}
-	if f.heard != nil {
-		f.heard, f.partly = nil, make(chan struct{})
+	if f.lastReport != nil {
+		f.lastReport, f.partly = nil, make(chan struct{})
 		f.dropCaches()
-		f.news.disconnect()
+		f.subscribers.disconnect()
 	}
 }
 
 // dropCaches tells all clients to drop their caches.
 func (f *feed) dropCaches() {
-	f.quiet = time.Now()
+	f.lastDrop = time.Now()
 	f.caches.drop()
 }

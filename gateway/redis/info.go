@@ -170,7 +170,9 @@ func (c *conn) estimate(bucket uint64) string {
 		if err != nil {
 			break
 		}
-		found.Count, found.Expiring, found.TTLs = found.Count+page.Count, found.Expiring+page.Expiring, found.TTLs+page.TTLs
+		found.Count = found.Count + page.Count
+		found.Expiring = found.Expiring + page.Expiring
+		found.TTLs = found.TTLs + page.TTLs
 		if found.Next = page.Next; found.Next == 0 {
 			break
 		}

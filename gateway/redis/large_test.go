@@ -141,14 +141,14 @@ func TestQueuedKeysAreHeldOnce(t *testing.T) {
 		return now.HeapAlloc
 	}
 	const text = commands * keys * 4096
-	most := inUse() + text*3/2
+	limit := inUse() + text*3/2
 	for range commands {
 		w.expect(command, "+QUEUED")
 	}
 	// The buffer of the last command is released after the reply.
-	for until := time.Now().Add(startTime); inUse() > most; time.Sleep(10 * time.Millisecond) {
+	for until := time.Now().Add(startTime); inUse() > limit; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(until) {
-			t.Fatalf("%d bytes of keys need %d bytes of memory", text, inUse()-most+text*3/2)
+			t.Fatalf("%d bytes of keys need %d bytes of memory", text, inUse()-limit+text*3/2)
 		}
 	}
 	w.expect("exec\r\n", "*7\r\n"+strings.Repeat(":0\r\n", 6)+":0")

@@ -86,13 +86,13 @@ func (l *listeners) disconnect() {
 func (f *feed) subscribe(c *conn, name string, kind int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	put(f.news.by[kind], name, c, c.out.V3)
+	put(f.subscribers.by[kind], name, c, c.out.V3)
 }
 
 func (f *feed) unsubscribe(c *conn, name string, kind int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	remove(f.news.by[kind], name, c)
+	remove(f.subscribers.by[kind], name, c)
 }
 
 func put[T any](by map[string]map[*conn]T, name string, c *conn, with T) {

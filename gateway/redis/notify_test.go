@@ -92,7 +92,7 @@ func (p pipes) dial() net.Conn {
 func servePipes(t *testing.T) (m *memoryStore, listener pipes, closeServer func()) {
 	t.Helper()
 	m, listener = newMemoryStore(), make(pipes)
-	m.news = make(chan watch.ShardEvents)
+	m.reports = make(chan watch.ShardEvents)
 	s, err := redis.Open(redis.Config{Store: m.store()}, listener)
 	testkit.Must(t, err)
 	return m, listener, func() { testkit.Must(t, s.Close()) }
@@ -119,7 +119,7 @@ func TestSlowSubscriber(t *testing.T) {
 			events[i] = set(key)
 		}
 		for range 30 { // 30 MB in total
-			m.news <- told(events...)
+			m.reports <- told(events...)
 			_, err := io.ReadFull(fast, make([]byte, one*len(events)))
 			testkit.Must(t, err)
 		}
@@ -128,7 +128,7 @@ func TestSlowSubscriber(t *testing.T) {
 		}
 		// A client that leaves even a single message unread is disconnected, too.
 		slow = subscribe()
-		m.news <- told(set("a"))
+		m.reports <- told(set("a"))
 		began := time.Now()
 		synctest.Wait()
 		time.Sleep(time.Minute)
@@ -153,11 +153,11 @@ func TestSubscribingWithoutAShard(t *testing.T) {
 			if got, err := readAnswer(answers); err != nil || !strings.Contains(got, "subscribe") {
 				t.Fatalf("%q, %v", got, err)
 			}
-			m.news <- watch.ShardEvents{Shard: 1, Shards: 2, Events: []kv.Event{set("a")}}
+			m.reports <- watch.ShardEvents{Shard: 1, Shards: 2, Events: []kv.Event{set("a")}}
 			if got, err := readAnswer(answers); err != nil || !strings.Contains(got, "message") {
 				t.Errorf("a change of the other shard: %q, %v", got, err)
 			}
-			m.news <- watch.ShardEvents{Shard: 2, Shards: 2, Missed: true}
+			m.reports <- watch.ShardEvents{Shard: 2, Shards: 2, Missed: true}
 			if got, err := readAnswer(answers); err == nil {
 				t.Errorf("the client is still connected, and got %q", got)
 			}
@@ -182,7 +182,7 @@ func TestDeafFeed(t *testing.T) {
 		began := time.Now()
 		for range 5 {
 			time.Sleep(5 * time.Second)
-			m.news <- told()
+			m.reports <- told()
 		}
 		for i := range 3 {
 			n, err := c.Read(answers)
@@ -202,14 +202,14 @@ func TestDeafFeed(t *testing.T) {
 // mistake them for replies.
 func TestUnsubscribing(t *testing.T) {
 	m := newMemoryStore()
-	m.news = make(chan watch.ShardEvents)
+	m.reports = make(chan watch.ShardEvents)
 	w := dial(t, serve(t, redis.Config{Store: m.store()}).Addr().String())
-	news := told(set("a"), set("b"))
+	reports := told(set("a"), set("b"))
 	for i := range 500 {
 		w.expect("subscribe __keyevent@0__:set\r\n", "*3\r\n$9\r\nsubscribe\r\n$18\r\n__keyevent@0__:set\r\n:1")
 		done := make(chan struct{})
 		go func() {
-			m.news <- news
+			m.reports <- reports
 			close(done)
 		}()
 		end, want := "unsubscribe\r\n", "*3\r\n$11\r\nunsubscribe\r\n$18\r\n__keyevent@0__:set\r\n:0\r\n"

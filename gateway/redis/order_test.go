@@ -82,7 +82,11 @@ func TestUnchangedKeysAreReadOnce(t *testing.T) {
 // TestCombinedWritesAreExact: clients whose pipelines change the same keys, so that shared commits conflict, lose no update.
 func TestCombinedWritesAreExact(t *testing.T) {
 	addr := serve(t, redis.Config{Store: node(t)}).Addr().String()
-	const clients, rounds, keys = 4, 3, 40
+	const (
+		clients = 4
+		rounds  = 3
+		keys    = 40
+	)
 	var pipeline strings.Builder
 	for i := range keys {
 		fmt.Fprintf(&pipeline, "incr n%d\r\nexpire n%d 1000\r\nhincrby h%d f 1\r\n", i, i, i)

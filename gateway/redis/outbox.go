@@ -23,13 +23,13 @@ var errMessages = errors.New("there are messages")
 // sends them, but only after the replies to all commands that it has started. So a client receives a value before the
 // notification that it has changed.
 type outbox struct {
-	mu     sync.Mutex // guards all fields
-	access Access     // the client's rights; nil: it may read everything
-	b      []byte
-	held   int  // bytes reserved in the budget: those in b, and those being sent
-	rests  bool // the connection is waiting for a command and must be woken
-	woken  bool
-	over   bool // the client is being disconnected
+	mu      sync.Mutex // guards all fields
+	access  Access     // the client's rights; nil: it may read everything
+	b       []byte
+	held    int  // bytes reserved in the budget: those in b, and those being sent
+	waiting bool // the connection is waiting for a command and must be woken
+	woken   bool
+	over    bool // the client is being disconnected
 }
 
 // tell queues messages about a bucket for the client. If the client may not read that bucket, or does not read its
@@ -46,8 +46,8 @@ func (c *conn) tell(bucket string, messages []byte) {
 		c.disconnect("it does not read its messages")
 	default:
 		x.b, x.held = append(x.b, messages...), x.held+len(messages)
-		if x.rests {
-			x.rests, x.woken = false, true
+		if x.waiting {
+			x.waiting, x.woken = false, true
 			_ = c.net.SetReadDeadline(time.Unix(1, 0)) // an error means a broken connection, which its goroutine notices
 		}
 	}
@@ -80,15 +80,17 @@ func (x *outbox) use(a Access) {
 func (x *outbox) beginWait() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.rests = len(x.b) == 0
-	return x.rests
+	x.waiting = len(x.b) == 0
+	return x.waiting
 }
 
 // endWait ends the wait, and reports whether another goroutine woke the connection.
 func (x *outbox) endWait() (woken bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	woken, x.rests, x.woken = x.woken, false, false
+	woken = x.woken
+	x.waiting = false
+	x.woken = false
 	return woken
 }
 

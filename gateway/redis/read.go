@@ -16,8 +16,8 @@ import (
 // in their state when the round began count as read then. The first command with a key that may have changed since
 // counts as executed when its shard answered, so the commands after it need another round.
 
-// leastRound is the fewest commands that another round reads.
-const leastRound = 16
+// minRound is the fewest commands that another round reads.
+const minRound = 16
 
 var errReadTooLarge = fmt.Errorf("%w: the values have more bytes than an answer may have", kv.ErrTooLarge)
 
@@ -33,8 +33,8 @@ type round struct {
 func (s *step) read(ops []*operation, b *bulk) bool {
 	wants := b != nil && len(b.wanted) > 0
 	var previous *round
-	for most := len(ops); (len(ops) > 0 || wants) && s.c.broken == nil; {
-		some, with := ops[:min(most, len(ops))], b
+	for limit := len(ops); (len(ops) > 0 || wants) && s.c.broken == nil; {
+		some, with := ops[:min(limit, len(ops))], b
 		if len(some) < len(ops) || !wants {
 			with = nil
 		}
@@ -53,11 +53,11 @@ func (s *step) read(ops []*operation, b *bulk) bool {
 		if answered == len(ops) && !wants {
 			break
 		}
-		if most *= 2; !inOrder && previous != nil { // keys that keep changing must not make the rest be read each time
-			most = max(2*answered, len(some)/2, leastRound)
+		if limit *= 2; !inOrder && previous != nil { // keys that keep changing must not make the rest be read each time
+			limit = max(2*answered, len(some)/2, minRound)
 		}
 		ops, previous = slices.DeleteFunc(slices.Clone(ops[answered:]), func(o *operation) bool { return o.done }), r.versions()
-		most = min(most, len(ops))
+		limit = min(limit, len(ops))
 	}
 	return s.c.broken == nil
 }
@@ -251,8 +251,8 @@ func (s *step) answerOne(o *operation, pairs []*values.Pair, mixed bool) (fits b
 		out.Spill = nil
 		o.finish(nil)
 	case o.role != plainCommand && mixed:
-		g := &group{ops: []*operation{o}}
-		s.settle(g, s.atomically(g))
+		u := &unit{ops: []*operation{o}}
+		s.settle(u, s.atomically(u))
 	case s.buffer([]*operation{o}, pairs):
 		o.finish(nil)
 	case s.single:
@@ -269,12 +269,12 @@ func (s *step) readLarge(o *operation, err error) bool {
 	}
 	s.reply()
 	s.release(o)
-	out, most := &s.c.out, len(o.keys)/2
+	out, limit := &s.c.out, len(o.keys)/2
 	for keys := o.keys; len(keys) > 0 && s.c.broken == nil; {
-		pairs := make([]values.Pair, min(max(most, 1), len(keys)))
+		pairs := make([]values.Pair, min(max(limit, 1), len(keys)))
 		err := s.fetch(keys[:len(pairs)], pairs, coordinator.WithValue)
 		if errors.Is(err, kv.ErrTooLarge) && len(pairs) > 1 {
-			most = len(pairs) / 2
+			limit = len(pairs) / 2
 			continue
 		}
 		if err == nil {

@@ -220,9 +220,9 @@ func randomKey(c *conn, _ [][]byte) error {
 var errUnindexed = errors.New("the index is incomplete")
 
 // searchIndex returns all keys that match a pattern, in one pass over the index of an ordered bucket. It returns
-// false if the index cannot help: there is none, the pattern has no prefix, or more than most keys have that prefix.
-// most is 0 for no limit. It returns errTooManyKeys if the keys don't fit in a reply.
-func (c *conn) searchIndex(pattern []byte, most int) (found [][]byte, whole bool, err error) {
+// false if the index cannot help: there is none, the pattern has no prefix, or more than maxKeys keys have that prefix.
+// maxKeys is 0 for no limit. It returns errTooManyKeys if the keys don't fit in a reply.
+func (c *conn) searchIndex(pattern []byte, maxKeys int) (found [][]byte, whole bool, err error) {
 	prefix := keyPrefix(values.LiteralPrefix(pattern))
 	if prefix == "" {
 		return nil, false, nil
@@ -230,12 +230,14 @@ func (c *conn) searchIndex(pattern []byte, most int) (found [][]byte, whole bool
 	if ordered, err := scan.IsOrdered(c.s.ctx, c.s.lister(c.db)); err != nil || !ordered {
 		return nil, false, err
 	}
-	limit, examined, size := 0, 0, 0
-	if most > 0 {
-		limit = most + 1
+	limit := 0
+	examined := 0
+	size := 0
+	if maxKeys > 0 {
+		limit = maxKeys + 1
 	}
 	for keys, err := range scan.Range(c.s.ctx, c.s.cfg.Store.Map(), onlyIndexed(c.s.lister(c.db)), kv.Range{Prefix: prefix}, limit) {
-		if examined += len(keys); errors.Is(err, errUnindexed) || most > 0 && examined > most {
+		if examined += len(keys); errors.Is(err, errUnindexed) || maxKeys > 0 && examined > maxKeys {
 			return nil, false, nil
 		}
 		if err != nil {

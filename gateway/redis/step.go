@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// fewGroups is how many groups of a step are executed on their own, which lets them take turns with other clients.
-	fewGroups = 16
+	// fewUnits is how many units of a step are executed on their own, which lets them take turns with other clients.
+	fewUnits = 16
 	// combinedTries is how often several operations try to commit together. On their own, most need no read.
 	combinedTries = 3
 	// jobsAtOnce is how many writes of a step run concurrently.
@@ -30,11 +30,11 @@ type step struct {
 	replies resp.Writer            // has the replies that are not sent at once
 }
 
-// group has the operations of a step that become one write: those of a tag, or one solo operation.
-type group struct {
+// unit has the operations of a step that become one write: those of a tag, or one solo operation.
+type unit struct {
 	ops []*operation
 
-	// These are set for the groups of a bulk.
+	// These are set for the units of a bulk.
 	pairs []values.Pair  // with distinct keys
 	uses  []*values.Pair // one for each key of each operation
 }
@@ -66,13 +66,13 @@ func (s *step) execute(ops []*operation) {
 	jobs = append(jobs, s.prepare(together)...)
 	wait.EachLimited(len(jobs), jobsAtOnce, func(i int) { jobs[i]() })
 	for _, o := range changing {
-		s.c.noteDoubt(o.err, s.bucket, o.keys)
+		s.c.noteUnknown(o.err, s.bucket, o.keys)
 	}
 	s.c.drain()
 	s.reply()
 }
 
-// divide decides how to write. It returns the writes that need no preparation, and the groups that share a read and
+// divide decides how to write. It returns the writes that need no preparation, and the units that share a read and
 // a commit, if any.
 func (s *step) divide(ops []*operation, reading bool) (jobs []func(), together *bulk) {
 	if len(ops) == 0 {
@@ -81,72 +81,72 @@ func (s *step) divide(ops []*operation, reading bool) (jobs []func(), together *
 	if shareOneSet(ops) {
 		return []func(){func() { s.set(ops) }}, nil
 	}
-	var counters, shared []*group
-	for _, g := range groupsOf(ops) {
-		first := g.ops[0]
-		switch _, counts := g.sum(); {
+	var counters, shared []*unit
+	for _, u := range unitsOf(ops) {
+		first := u.ops[0]
+		switch _, counts := u.sum(); {
 		case counts:
-			counters = append(counters, g)
+			counters = append(counters, u)
 		case first.solo || first.watched != nil || s.c.s.turns.contended(s.bucket, first.keys):
-			jobs = append(jobs, s.jobOf(g))
+			jobs = append(jobs, s.jobOf(u))
 		default:
-			shared = append(shared, g)
+			shared = append(shared, u)
 		}
 	}
 	if counters != nil {
 		jobs = append(jobs, func() { s.increment(counters) })
 	}
-	if len(shared) > fewGroups || reading && slices.ContainsFunc(shared, (*group).readsFirst) {
+	if len(shared) > fewUnits || reading && slices.ContainsFunc(shared, (*unit).readsFirst) {
 		return jobs, newBulk(shared)
 	}
-	for _, g := range shared {
-		jobs = append(jobs, s.jobOf(g))
+	for _, u := range shared {
+		jobs = append(jobs, s.jobOf(u))
 	}
 	return jobs, nil
 }
 
-func groupsOf(ops []*operation) []*group {
+func unitsOf(ops []*operation) []*unit {
 	if len(ops) == 1 {
-		return []*group{{ops: ops}}
+		return []*unit{{ops: ops}}
 	}
-	var groups []*group
-	byTag := make(map[string]*group, len(ops)/2)
+	var units []*unit
+	byTag := make(map[string]*unit, len(ops)/2)
 	for _, o := range ops {
-		g := byTag[o.tag] // nil for a solo operation, which shares no tag with other writes of its step
-		if g == nil {
-			g = new(group)
-			groups, byTag[o.tag] = append(groups, g), g
+		u := byTag[o.tag] // nil for a solo operation, which shares no tag with other writes of its step
+		if u == nil {
+			u = new(unit)
+			units, byTag[o.tag] = append(units, u), u
 		}
-		g.ops = append(g.ops, o)
+		u.ops = append(u.ops, o)
 	}
-	return groups
+	return units
 }
 
-// readsFirst reports whether the group begins with a command that depends on the stored pair.
-func (g *group) readsFirst() bool { return g.ops[0].blind().Kind == values.ReadsFirst }
+// readsFirst reports whether the unit begins with a command that depends on the stored pair.
+func (u *unit) readsFirst() bool { return u.ops[0].blind().Kind == values.ReadsFirst }
 
-// jobOf returns the function that executes a group on its own.
-func (s *step) jobOf(g *group) func() {
+// jobOf returns the function that executes a unit on its own.
+func (s *step) jobOf(u *unit) func() {
 	return func() {
-		switch kind := g.ops[0].blind().Kind; {
-		case len(g.ops) == 1 && kind == values.SetsPairs:
-			s.set(g.ops)
-		case len(g.ops) == 1 && kind == values.RemovesKeys:
-			s.remove(g.ops[0])
+		switch kind := u.ops[0].blind().Kind; {
+		case len(u.ops) == 1 && kind == values.SetsPairs:
+			s.set(u.ops)
+		case len(u.ops) == 1 && kind == values.RemovesKeys:
+			s.remove(u.ops[0])
 		default:
-			s.settle(g, s.atomically(g))
+			s.settle(u, s.atomically(u))
 		}
 	}
 }
 
-// errContended stops a group whose commits keep meeting conflicts.
+// errContended stops a unit whose commits keep meeting conflicts.
 var errContended = errors.New("other clients keep changing the keys")
 
-// atomically reads, executes and commits a group, and repeats that after a conflict. errWatched means that a watched
+// atomically reads, executes and commits a unit, and repeats that after a conflict. values.ErrWatched means that a watched
 // key has changed.
-func (s *step) atomically(g *group) error {
-	first := g.ops[0]
-	keys, places := distinct(appendKeysOf(nil, g.ops))
+func (s *step) atomically(u *unit) error {
+	first := u.ops[0]
+	keys, places := distinct(appendKeysOf(nil, u.ops))
 	if first.solo && !sameSlot(s.bucket, keys) { // EXEC has checked the keys of a transaction
 		return errSlots(first.calls[0].cmd.name)
 	}
@@ -166,7 +166,7 @@ func (s *step) atomically(g *group) error {
 		v.Kept = &s.kept
 		out.Keep = v.Keep
 		out.Buf = out.Buf[:0]
-		if tries++; tries > combinedTries && len(g.ops) > 1 {
+		if tries++; tries > combinedTries && len(u.ops) > 1 {
 			v.Err = errContended
 			return false
 		}
@@ -177,29 +177,29 @@ func (s *step) atomically(g *group) error {
 		if first.watched != nil && tries > 1 {
 			v.Load() // finds out whether a watched key has changed
 		}
-		act(g.ops, pairs, &out, v)
+		act(u.ops, pairs, &out, v)
 		return true
 	})
 	if last != nil {
 		last.Restart()
 	}
 	if err == nil {
-		g.ops[len(g.ops)-1].kept = int64(len(out.Buf))
+		u.ops[len(u.ops)-1].kept = int64(len(out.Buf))
 		s.kept.Add(int64(len(out.Buf)))
 	}
 	return err
 }
 
-// settle records the result of a group, unless its operations may fare better in smaller numbers.
-func (s *step) settle(g *group, err error) {
-	switch several := len(g.ops) > 1; {
+// settle records the result of a unit, unless its operations may fare better in smaller numbers.
+func (s *step) settle(u *unit, err error) {
+	switch several := len(u.ops) > 1; {
 	case err == nil, errors.Is(err, kv.ErrUnknown):
 	case errors.Is(err, errContended), errors.Is(err, values.ErrReadTooMuch) && !s.single, errors.Is(err, kv.ErrTooLarge) && several:
 		return
-	case errors.Is(err, kv.ErrNoSpace) && several && slices.ContainsFunc(g.ops, func(o *operation) bool { return o.effect&writes == 0 }):
+	case errors.Is(err, kv.ErrNoSpace) && several && slices.ContainsFunc(u.ops, func(o *operation) bool { return o.effect&writes == 0 }):
 		return // reads and deletes need no disk space
 	}
-	for _, o := range g.ops {
+	for _, o := range u.ops {
 		o.finish(err)
 	}
 }
@@ -224,31 +224,31 @@ func (s *step) buffer(ops []*operation, pairs []*values.Pair) bool {
 
 const errAfterUnknown = resp.Error("TRYAGAIN an earlier write of this pipeline may still be applied, and this command must not overtake it; nothing was changed")
 
-// noteDoubt records the tags of a write's keys if its outcome is unknown. Call drain before replying.
-func (c *conn) noteDoubt(err error, bucket uint64, keys []string) {
+// noteUnknown records the tags of a write's keys if its outcome is unknown. Call drain before replying.
+func (c *conn) noteUnknown(err error, bucket uint64, keys []string) {
 	if !errors.Is(err, kv.ErrUnknown) {
 		return
 	}
-	if c.drained = false; c.doubted == nil {
-		c.doubted = make(map[string]bool)
+	if c.drained = false; c.unknownTags == nil {
+		c.unknownTags = make(map[string]bool)
 	}
 	for _, key := range keys {
-		c.doubted[sharding.TagOf(bucket, key)] = true
+		c.unknownTags[sharding.TagOf(bucket, key)] = true
 	}
 }
 
 // drain receives all commands that the client has sent while a write of unknown outcome was waiting.
 func (c *conn) drain() {
-	if c.doubted != nil && !c.drained {
+	if c.unknownTags != nil && !c.drained {
 		c.drained = c.gather(c.in.MaxBytes, func() bool { return true })
 	}
 }
 
 // overtakes reports whether an operation could take effect before a write that it must follow.
 func (p *pipeline) overtakes(o *operation) bool {
-	if p.c.doubted == nil || o.effect == 0 {
+	if p.c.unknownTags == nil || o.effect == 0 {
 		return false
 	}
 	return p.c.s.cfg.FullOrder || o.effect&deletes != 0 ||
-		slices.ContainsFunc(o.keys, func(key string) bool { return p.c.doubted[sharding.TagOf(p.bucket, key)] })
+		slices.ContainsFunc(o.keys, func(key string) bool { return p.c.unknownTags[sharding.TagOf(p.bucket, key)] })
 }

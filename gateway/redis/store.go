@@ -18,7 +18,7 @@ type Store struct {
 	Write   blindWrites
 	Change  changes
 	Buckets buckets
-	Changes news
+	Changes changeFeed
 	// Replicas returns the number of copies of each pair.
 	Replicas func() int
 	// Map returns the newest map of the shards. Only searches in ordered buckets use it.
@@ -54,7 +54,7 @@ type changes interface {
 	ChangeEach(ctx context.Context, bucket uint64, sets []coordinator.ChangeSet)
 }
 
-type news interface {
+type changeFeed interface {
 	// Positions and Follow are the methods of coordinator.Coordinator.
 	Positions(ctx context.Context) ([]coordinator.WatchPart, error)
 	Follow(ctx context.Context, bucket uint64, after []coordinator.WatchPart, tell func(watch.ShardEvents)) error
@@ -81,9 +81,9 @@ func replicas(m *sharding.Map) int {
 	if m == nil {
 		return 1
 	}
-	least := len(m.Nodes)
+	lowest := len(m.Nodes)
 	for _, g := range m.Groups {
-		least = min(least, len(g.Replicas))
+		lowest = min(lowest, len(g.Replicas))
 	}
-	return least
+	return lowest
 }

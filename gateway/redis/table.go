@@ -15,7 +15,7 @@ type command struct {
 	name    string
 	arity   int      // number of arguments including the name, as in Redis: -n means n or more
 	keys    keyPlace // positions of the keys
-	group   string   // as in Redis's documentation
+	family  string   // the command group in Redis's documentation
 	summary string
 
 	writes  bool
@@ -106,7 +106,7 @@ type table map[string]*command
 func newTable() table {
 	all := make(table)
 	for _, family := range []struct {
-		group    string
+		name     string
 		commands []command
 	}{
 		{"string", stringCommands},
@@ -123,12 +123,12 @@ func newTable() table {
 		{"server", serverCommands},
 	} {
 		for _, q := range family.commands {
-			q.group = family.group
+			q.family = family.name
 			if len(q.parts) > 0 {
 				q.parts = append(slices.Clip(q.parts), helpOf(q.name, q.parts))
 			}
 			for i := range q.parts {
-				q.parts[i].group = family.group
+				q.parts[i].family = family.name
 			}
 			all[q.name] = &q
 		}
@@ -195,15 +195,15 @@ func (t table) lookUp(name []byte) *command {
 
 // unknownCommand quotes as much of the command as Redis does.
 func unknownCommand(args [][]byte) error {
-	const most = 128
+	const maxBytes = 128
 	var quoted strings.Builder
 	for _, arg := range args[1:] {
-		if quoted.Len() >= most {
+		if quoted.Len() >= maxBytes {
 			break
 		}
-		quoted.WriteString("'" + values.Clip(arg, most-quoted.Len()) + "' ")
+		quoted.WriteString("'" + values.Clip(arg, maxBytes-quoted.Len()) + "' ")
 	}
-	return resp.Error("ERR unknown command '" + values.Clip(args[0], most) + "', with args beginning with: " + quoted.String())
+	return resp.Error("ERR unknown command '" + values.Clip(args[0], maxBytes) + "', with args beginning with: " + quoted.String())
 }
 
 // names returns the names of all commands in alphabetical order.

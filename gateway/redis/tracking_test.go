@@ -173,7 +173,12 @@ func TestBroadcast(t *testing.T) {
 // second change meets clients that read again because of the first.
 func TestCachesFollow(t *testing.T) {
 	store := node(t)
-	const keys, clients, rounds, latest = 20, 4, 100, time.Minute
+	const (
+		keys    = 20
+		clients = 4
+		rounds  = 100
+		latest  = time.Minute
+	)
 	ctx, stop := context.WithCancel(t.Context())
 	var reading sync.WaitGroup
 	defer reading.Wait()
@@ -278,19 +283,19 @@ func set(key string) kv.Event { return kv.Event{Kind: kv.EventSet, Key: key} }
 // TestMissedChanges: clients that may have missed a change are told to drop everything.
 func TestMissedChanges(t *testing.T) {
 	m := newMemoryStore()
-	m.news = make(chan watch.ShardEvents)
+	m.reports = make(chan watch.ShardEvents)
 	s := serve(t, redis.Config{Store: m.store(), TrackedBytes: 2000})
 	w := tracker(t, s.Addr().String(), "")
 	w.expect("get a\r\n", "_")
-	m.news <- watch.ShardEvents{Shard: 1, Shards: 1, Missed: true}
+	m.reports <- watch.ShardEvents{Shard: 1, Shards: 1, Missed: true}
 	w.expect("", dropAll)
-	m.news <- told(set("a")) // it has not been read again
-	m.news <- told()         // waits until the feed has handled it
+	m.reports <- told(set("a")) // it has not been read again
+	m.reports <- told()         // waits until the feed has handled it
 	w.expect("get a\r\n", "_")
-	m.news <- watch.ShardEvents{} // the bucket was deleted
+	m.reports <- watch.ShardEvents{} // the bucket was deleted
 	w.expect("", dropAll, dropAll)
 	w.expect("get a\r\n", "_")
-	m.news <- told(set("a"))
+	m.reports <- told(set("a"))
 	w.expect("", changed("a"))
 	// If there is no room for another key, an earlier one is evicted.
 	dropped := 0
@@ -311,12 +316,12 @@ func TestMissedChanges(t *testing.T) {
 // TestTrackingWhileShardsSplit: a new shard's changes are reported, too.
 func TestTrackingWhileShardsSplit(t *testing.T) {
 	m := newMemoryStore()
-	m.news = make(chan watch.ShardEvents)
+	m.reports = make(chan watch.ShardEvents)
 	s := serve(t, redis.Config{Store: m.store()})
 	w := tracker(t, s.Addr().String(), "")
 	w.expect("get a\r\nget b\r\n", "_", "_")
 	for shard, key := range []string{"a", "b"} {
-		m.news <- watch.ShardEvents{Shard: sharding.Shard(shard + 1), Shards: 2, Events: []kv.Event{set(key)}}
+		m.reports <- watch.ShardEvents{Shard: sharding.Shard(shard + 1), Shards: 2, Events: []kv.Event{set(key)}}
 		w.expect("", changed(key))
 	}
 }
@@ -324,7 +329,7 @@ func TestTrackingWhileShardsSplit(t *testing.T) {
 // TestTrackingRights: a client that may no longer read a bucket is disconnected instead of being notified.
 func TestTrackingRights(t *testing.T) {
 	m := newMemoryStore()
-	m.news = make(chan watch.ShardEvents)
+	m.reports = make(chan watch.ShardEvents)
 	var strangers anonymous
 	strangers.state.Store(1)
 	s := serve(t, redis.Config{Store: m.store(), Anonymous: &strangers, Authenticate: func(context.Context, string, string) (redis.Access, error) {
@@ -335,7 +340,7 @@ func TestTrackingRights(t *testing.T) {
 	listener := dial(t, s.Addr().String())
 	listener.expect("subscribe __keyevent@0__:set\r\n", "*3\r\n$9\r\nsubscribe\r\n$18\r\n__keyevent@0__:set\r\n:1")
 	strangers.state.Store(2)
-	m.news <- told(set("a"))
+	m.reports <- told(set("a"))
 	w.ended()
 	listener.ended()
 	w = dial(t, s.Addr().String())

@@ -20,10 +20,10 @@ var transactionCommands = []command{
 // transaction has the commands since MULTI. EXEC derives their keys from the arguments, so that a waiting client holds
 // each key only once.
 type transaction struct {
-	queued  []queuedCommand
-	bytes   int   // memory for all commands since MULTI
-	held    int64 // reserved in the budget for large commands
-	spoiled error // the error that EXEC will return
+	queued   []queuedCommand
+	bytes    int   // memory for all commands since MULTI
+	held     int64 // reserved in the budget for large commands
+	abortErr error // the error that EXEC will return
 }
 
 type queuedCommand struct {
@@ -90,13 +90,13 @@ func (c *conn) enqueue(cmd *command, args [][]byte) error {
 	if cmd.alone {
 		return errAlone
 	}
-	t, most := c.multi, transactionBatches*c.s.cfg.Limits.BatchBytes
+	t, maxBytes := c.multi, transactionBatches*c.s.cfg.Limits.BatchBytes
 	more := size(args) + max(queuedBytes, len(args)*resp.ArgumentBytes)
 	t.bytes += more
 	switch {
-	case t.bytes > most:
-		return resp.Error(fmt.Sprintf("ERR too large: the commands of a transaction take more than %d bytes", most))
-	case t.spoiled != nil: // EXEC will not need the command
+	case t.bytes > maxBytes:
+		return resp.Error(fmt.Sprintf("ERR too large: the commands of a transaction take more than %d bytes", maxBytes))
+	case t.abortErr != nil: // EXEC will not need the command
 		return nil
 	case t.bytes <= resp.KeptBuffer:
 	case c.in.Reserve(int64(more)):
@@ -200,7 +200,7 @@ func (c *conn) addTransaction() {
 		p.addCall(q.cmd, q.args)
 	}
 	o := operation{task: task{keys: slices.Clip(p.keys[firstKey:])}, calls: slices.Clip(p.calls[firstCall:]), role: wholeTransaction}
-	err := t.spoiled
+	err := t.abortErr
 	if err == nil {
 		err = p.place(o, &watched)
 	}

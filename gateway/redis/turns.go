@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// maxLanes is how many queues a call may join. More would delay too many other calls.
-	maxLanes = 16
+	// maxQueues is how many queues a call may join. More would delay too many other calls.
+	maxQueues = 16
 	// paceCount is the number of paces. Keys that share one by chance pause together, but have separate queues.
 	paceCount = 1024
 
@@ -22,7 +22,7 @@ const (
 	// no other node competes.
 	firstBurst = 4
 	lastBurst  = 16
-	// alonePause and sharedPause are how long a lane pauses, as a multiple of the duration of its last commit: long
+	// alonePause and sharedPause are how long a queue pauses, as a multiple of the duration of its last commit: long
 	// enough to notice other nodes, or to let them have a burst of their own. Measured in TestTurnsAreFair.
 	alonePause  = 2
 	sharedPause = 8
@@ -39,32 +39,32 @@ const (
 type turns struct {
 	seed maphash.Seed
 
-	mu    sync.Mutex // guards the fields below
-	lanes map[laneKey]*lane
-	paces [paceCount]pace
+	mu     sync.Mutex // guards the fields below
+	queues map[queueKey]*queue
+	paces  [paceCount]pace
 }
 
-type laneKey struct {
+type queueKey struct {
 	bucket uint64
 	key    string
 }
 
-// lane is the queue of a key. It exists while calls hold it or wait for it.
-type lane struct {
-	key   laneKey
-	taken chan struct{} // capacity 1: the call that fills it holds the lane. Go serves waiting senders in order
+// queue orders the calls for a key. It exists while calls hold it or wait for it.
+type queue struct {
+	key   queueKey
+	taken chan struct{} // capacity 1: the call that fills it holds the queue. Go serves waiting senders in order
 	calls int           // guarded by turns.mu
 }
 
-// pace controls when the lanes of some keys pause. It outlives them, because a key is often contended again soon.
+// pace controls when the queues of some keys pause. It outlives them, because a key is often contended again soon.
 type pace struct {
-	burst   int
-	commits int  // number of commits in the current burst
-	met     bool // whether another node was faster since the last pause
+	burst     int
+	commits   int  // number of commits in the current burst
+	contended bool // whether another node was faster since the last pause
 }
 
 func newTurns() *turns {
-	t := &turns{seed: maphash.MakeSeed(), lanes: make(map[laneKey]*lane)}
+	t := &turns{seed: maphash.MakeSeed(), queues: make(map[queueKey]*queue)}
 	for i := range t.paces {
 		t.paces[i].burst = firstBurst
 	}
@@ -75,61 +75,61 @@ func newTurns() *turns {
 type turn struct {
 	all    *turns
 	bucket uint64
-	keys   []string // sorted, because all calls take lanes in the same order
-	lanes  []*lane  // held by the call
+	keys   []string // sorted, because all calls take queues in the same order
+	queues []*queue // held by the call
 	taken  bool
 }
 
 func (t *turns) of(bucket uint64, keys []string) turn {
 	if len(keys) > 1 {
 		keys = slices.Compact(slices.Sorted(slices.Values(keys)))
-		keys = keys[:min(len(keys), maxLanes)]
+		keys = keys[:min(len(keys), maxQueues)]
 	}
 	return turn{all: t, bucket: bucket, keys: keys}
 }
 
-// join returns the lane of a key. The caller must leave it.
-func (t *turns) join(key laneKey) *lane {
+// join returns the queue of a key. The caller must leave it.
+func (t *turns) join(key queueKey) *queue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	l := t.lanes[key]
-	if l == nil {
-		l = &lane{key: key, taken: make(chan struct{}, 1)}
-		t.lanes[key] = l
+	q := t.queues[key]
+	if q == nil {
+		q = &queue{key: key, taken: make(chan struct{}, 1)}
+		t.queues[key] = q
 	}
-	l.calls++
-	return l
+	q.calls++
+	return q
 }
 
-func (t *turns) leave(l *lane) {
+func (t *turns) leave(q *queue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if l.calls--; l.calls == 0 {
-		delete(t.lanes, l.key)
+	if q.calls--; q.calls == 0 {
+		delete(t.queues, q.key)
 	}
 }
 
-// pace returns the pace of a lane. The caller holds mu.
-func (t *turns) pace(l *lane) *pace {
-	return &t.paces[(maphash.String(t.seed, l.key.key)+l.key.bucket)%paceCount]
+// pace returns the pace of a queue. The caller holds mu.
+func (t *turns) pace(q *queue) *pace {
+	return &t.paces[(maphash.String(t.seed, q.key.key)+q.key.bucket)%paceCount]
 }
 
-// contended reports whether calls hold or wait for the lane of one of the keys.
+// contended reports whether calls hold or wait for the queue of one of the keys.
 func (t *turns) contended(bucket uint64, keys []string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.ContainsFunc(keys, func(key string) bool { return t.lanes[laneKey{bucket, key}] != nil })
+	return slices.ContainsFunc(keys, func(key string) bool { return t.queues[queueKey{bucket, key}] != nil })
 }
 
-// take waits for the lanes. It returns false if ctx ends first.
+// take waits for the queues. It returns false if ctx ends first.
 func (t *turn) take(ctx context.Context) bool {
 	for _, key := range t.keys {
-		l := t.all.join(laneKey{t.bucket, key})
+		q := t.all.join(queueKey{t.bucket, key})
 		select {
-		case l.taken <- struct{}{}:
-			t.lanes = append(t.lanes, l)
+		case q.taken <- struct{}{}:
+			t.queues = append(t.queues, q)
 		case <-ctx.Done():
-			t.all.leave(l)
+			t.all.leave(q)
 			t.leave()
 			return false
 		}
@@ -138,17 +138,17 @@ func (t *turn) take(ctx context.Context) bool {
 	return true
 }
 
-// leave releases the lanes.
+// leave releases the queues.
 func (t *turn) leave() {
-	for _, l := range t.lanes {
-		<-l.taken
-		t.all.leave(l)
+	for _, q := range t.queues {
+		<-q.taken
+		t.all.leave(q)
 	}
-	t.lanes = nil
+	t.queues = nil
 }
 
 // awaitRetry waits until a call may retry after a failed commit, given how long the attempt took. If ctx ends first, it
-// releases the lanes and returns false.
+// releases the queues and returns false.
 func (t *turn) awaitRetry(ctx context.Context, took time.Duration) bool {
 	if !t.taken {
 		return t.take(ctx)
@@ -165,13 +165,13 @@ func (t *turn) awaitRetry(ctx context.Context, took time.Duration) bool {
 func (t *turn) noteContention() {
 	t.all.mu.Lock()
 	defer t.all.mu.Unlock()
-	for _, l := range t.lanes {
-		p := t.all.pace(l)
-		p.met, p.burst = true, firstBurst
+	for _, q := range t.queues {
+		p := t.all.pace(q)
+		p.contended, p.burst = true, firstBurst
 	}
 }
 
-// end releases the lanes, after a pause if one is due.
+// end releases the queues, after a pause if one is due.
 func (t *turn) end(committed bool, took time.Duration) {
 	if !t.taken {
 		return
@@ -186,16 +186,16 @@ func (t *turn) end(committed bool, took time.Duration) {
 		return
 	}
 	paused := *t
-	t.lanes = nil
+	t.queues = nil
 	time.AfterFunc(min(pause*took, longestPause), paused.leave)
 }
 
-// committed returns how long the lanes must pause now, as a multiple of a commit's duration.
+// committed returns how long the queues must pause now, as a multiple of a commit's duration.
 func (t *turn) committed() (pause time.Duration) {
 	t.all.mu.Lock()
 	defer t.all.mu.Unlock()
-	for _, l := range t.lanes {
-		pause = max(pause, t.all.pace(l).committed())
+	for _, q := range t.queues {
+		pause = max(pause, t.all.pace(q).committed())
 	}
 	return pause
 }
@@ -205,9 +205,11 @@ func (p *pace) committed() (pause time.Duration) {
 		return 0
 	}
 	pause = alonePause
-	if p.met {
+	if p.contended {
 		pause = sharedPause
 	}
-	p.burst, p.commits, p.met = min(2*p.burst, lastBurst), 0, false
+	p.burst = min(2*p.burst, lastBurst)
+	p.commits = 0
+	p.contended = false
 	return pause
 }

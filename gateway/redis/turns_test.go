@@ -68,7 +68,11 @@ func TestTurnsAreFair(t *testing.T) {
 			p := nearPair{pair, 200*time.Microsecond + away, 2*time.Millisecond + away}
 			nodes[i] = &Server{turns: newTurns(), cfg: Config{Limits: kv.Limits{}.WithDefaults(), Store: Store{State: p, Change: p}}}
 		}
-		const clients, lasts, longest = 64, 10 * time.Second, 3 * time.Second
+		const (
+			clients = 64
+			lasts   = 10 * time.Second
+			longest = 3 * time.Second
+		)
 		var mu sync.Mutex
 		var made [len(nodes)]int
 		var all sync.WaitGroup
@@ -128,7 +132,7 @@ func TestTurnsEnd(t *testing.T) {
 			}
 		}
 		if !two.take(t.Context()) {
-			t.Error("a lane was not left")
+			t.Error("a queue was not left")
 		}
 		if err := s.atomically(ctx, 1, []string{"b"}, []string{"b"}, touch); !errors.Is(err, errConflicts) {
 			t.Errorf("who waits until time is up: %v", err)
@@ -142,7 +146,7 @@ func TestTurnsAreByKey(t *testing.T) {
 	all := newTurns()
 	held := all.of(1, []string{"held"})
 	if !held.take(t.Context()) {
-		t.Fatal("a free lane was not taken")
+		t.Fatal("a free queue was not taken")
 	}
 	for i := range 20 * paceCount {
 		if all.contended(1, []string{strconv.Itoa(i)}) {
@@ -153,7 +157,7 @@ func TestTurnsAreByKey(t *testing.T) {
 		t.Error("a key does not wait for itself")
 	}
 	held.end(false, 0)
-	if len(all.lanes) > 0 {
-		t.Errorf("%d lanes without calls", len(all.lanes))
+	if len(all.queues) > 0 {
+		t.Errorf("%d queues without calls", len(all.queues))
 	}
 }

@@ -134,13 +134,13 @@ func (s *Server) batches(n int, bytes func(i int) int) iter.Seq2[int, int] {
 	}
 }
 
-// sum returns what a group adds to its key; false unless it only increments one key. All numbers have the same sign,
+// sum returns what a unit adds to its key; false unless it only increments one key. All numbers have the same sign,
 // so the sum overflows exactly if one of the steps does.
-func (g *group) sum() (sum int64, ok bool) {
-	for i, o := range g.ops {
+func (u *unit) sum() (sum int64, ok bool) {
+	for i, o := range u.ops {
 		w := o.blind()
 		switch {
-		case w.Kind != values.AddsNumber || o.keys[0] != g.ops[0].keys[0]:
+		case w.Kind != values.AddsNumber || o.keys[0] != u.ops[0].keys[0]:
 			return 0, false
 		case i == 0:
 		case w.Delta < 0 && (sum >= 0 || w.Delta < math.MinInt64-sum), w.Delta >= 0 && (sum < 0 || w.Delta > math.MaxInt64-sum):
@@ -151,26 +151,26 @@ func (g *group) sum() (sum int64, ok bool) {
 	return sum, true
 }
 
-// increment adds to each group's key the sum of its commands' numbers, and replies to each command as if it had run
+// increment adds to each unit's key the sum of its commands' numbers, and replies to each command as if it had run
 // alone.
-func (s *step) increment(groups []*group) {
-	each := make([]coordinator.Increment, len(groups))
-	for i, g := range groups {
-		each[i].Key = g.ops[0].keys[0]
-		each[i].Delta, _ = g.sum()
+func (s *step) increment(units []*unit) {
+	each := make([]coordinator.Increment, len(units))
+	for i, u := range units {
+		each[i].Key = u.ops[0].keys[0]
+		each[i].Delta, _ = u.sum()
 	}
 	ctx, cancel := s.c.context()
 	defer cancel()
 	s.c.s.cfg.Store.Write.IncrementEach(ctx, s.bucket, each)
-	var refused []*group
-	for i, g := range groups {
+	var refused []*unit
+	for i, u := range units {
 		sum, err := each[i].Sum-each[i].Delta, each[i].Err
 		// Not a number, an overflow, or an invalid key: reading the value tells which, and for which commands.
 		if (errors.Is(err, kv.ErrInvalid) || errors.Is(err, kv.ErrTooLarge)) && !errors.Is(err, kv.ErrUnknown) {
-			refused = append(refused, g)
+			refused = append(refused, u)
 			continue
 		}
-		for _, o := range g.ops {
+		for _, o := range u.ops {
 			sum += o.calls[0].blind.Delta
 			o.calls[0].reply = integerReply(sum)
 			o.finish(err)

@@ -33,8 +33,8 @@ const (
 	// connection after a longer one.
 	maxSkipped = 512 << 20
 	// Limits of a command's arguments before authentication, as in Redis.
-	maxStrangerArguments = 10
-	maxStrangerBytes     = 16 << 10
+	maxUnauthenticatedArguments = 10
+	maxUnauthenticatedBytes     = 16 << 10
 )
 
 // Request is a command as sent by a client. Its arguments alias the reader's buffer until the reader waits again.
@@ -125,7 +125,7 @@ func (r *Reader) parse() (Request, bool, error) {
 		r.bulk = -1
 		r.spans = r.spans[:0]
 		r.refused = nil
-		if n > maxStrangerArguments && !r.allowsLongCommand() {
+		if n > maxUnauthenticatedArguments && !r.allowsLongCommand() {
 			return Request{}, false, invalidCommand("unauthenticated multibulk length")
 		}
 	}
@@ -140,8 +140,8 @@ func (r *Reader) parse() (Request, bool, error) {
 	return r.take(), true, nil
 }
 
-// allowsLongCommand reports whether the connection survives a command above the limits for strangers. While the node does not
-// know whether the client must authenticate, the command is skipped and refused.
+// allowsLongCommand reports whether the connection survives a command above the limits before authentication. While the
+// node does not know whether the client must authenticate, the command is skipped and refused.
 func (r *Reader) allowsLongCommand() bool {
 	if r.Known {
 		return true
@@ -181,7 +181,7 @@ func (r *Reader) argument() (ok bool, err error) {
 			return false, err
 		case n < 0:
 			return false, invalidCommand("invalid bulk length")
-		case n > maxStrangerBytes && !r.allowsLongCommand():
+		case n > maxUnauthenticatedBytes && !r.allowsLongCommand():
 			return false, invalidCommand("unauthenticated bulk length")
 		}
 		r.bulk = n

@@ -116,8 +116,8 @@ func (s *keySet) checkCount(r kv.Range, began uint64, count int) error {
 			keys[state.during(began)]++
 		}
 	}
-	if least, most := keys[present], keys[present]+keys[uncertain]; count < least || count > most {
-		return fmt.Errorf("%w: it counts %d keys, want %d to %d", errWrongListing, count, least, most)
+	if lowest, highest := keys[present], keys[present]+keys[uncertain]; count < lowest || count > highest {
+		return fmt.Errorf("%w: it counts %d keys, want %d to %d", errWrongListing, count, lowest, highest)
 	}
 	return nil
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// This file and limitsgroup.go have the steps of Sessions with Limits. They work on a batch, whose keys are in all
-// shards, and on a group, whose keys share a slot. Each key is set once, so that a write that is applied late cannot
+// This file and limits_slot.go have the steps of Sessions with Limits. They work on a batch, whose keys are in all
+// shards, and on slot keys, which share a slot. Each key is set once, so that a write that is applied late cannot
 // undo a later one. Each step reads back all keys that it wrote, whatever the outcome.
 
 const (
@@ -37,8 +37,8 @@ var limits = kv.Limits{}.WithDefaults()
 
 // steps returns the steps that store data, and those that use it up.
 func (s *Sessions) steps() (store, use []func(context.Context, *caller) error) {
-	store = append(store, s.setGroup, s.setBatch)
-	use = append(use, s.expireGroup, s.exceedLimit, s.expireBatch, s.checkGroup, s.deleteBatch, s.setBatch, s.deleteGroup, s.deleteBatch)
+	store = append(store, s.setSlotKeys, s.setBatch)
+	use = append(use, s.expireSlotKeys, s.exceedLimit, s.expireBatch, s.checkSlotKeys, s.deleteBatch, s.setBatch, s.deleteSlotKeys, s.deleteBatch)
 	return store, use
 }
 
@@ -66,7 +66,7 @@ func (s *Sessions) Burst(ctx context.Context, stored func() error) (err error) {
 	c := &caller{Access: &s.Access, rand: rand.New(rand.NewPCG(s.Seed, uint64(s.keys.Load())))}
 	defer func() { err = errors.Join(err, c.close()) }()
 	store, use := s.steps()
-	for len(existing(s.group)) < len(groupSizes) || len(existing(s.batch)) == 0 {
+	for len(existing(s.slotKeys)) < len(slotSizes) || len(existing(s.batch)) == 0 {
 		if err := takeSteps(ctx, c, store); err != nil {
 			return err
 		}
@@ -125,7 +125,7 @@ func (s *Sessions) newKey(tag string, keyBytes, valueBytes int) *ownKey {
 
 // existing returns the keys that are known to exist.
 func existing(keys []*ownKey) []*ownKey {
-	return slices.DeleteFunc(slices.Clone(keys), func(k *ownKey) bool { return k.least == 0 })
+	return slices.DeleteFunc(slices.Clone(keys), func(k *ownKey) bool { return k.floor == 0 })
 }
 
 func namesOf(keys []*ownKey) []string {
@@ -149,7 +149,7 @@ func (s *Sessions) store(ctx context.Context, c *caller, keys []*ownKey) error {
 	for i, k := range keys {
 		switch outcomes[i] {
 		case kv.OutcomeApplied:
-			k.tried, k.least = 1, 1
+			k.tried, k.floor = 1, 1
 			s.written.Add(1)
 			s.bytes.Add(int64(len(k.name) + k.size))
 		case kv.OutcomeUnknown:
@@ -198,7 +198,7 @@ func (s *Sessions) expireBatch(ctx context.Context, c *caller) error {
 	for i, k := range keys {
 		switch outcomes[i] {
 		case kv.OutcomeApplied:
-			k.leastDays, k.triedDays = s.days, s.days
+			k.floorDays, k.triedDays = s.days, s.days
 		case kv.OutcomeUnknown:
 			k.triedDays = s.days
 		}
@@ -222,7 +222,7 @@ func (s *Sessions) remove(ctx context.Context, c *caller, keys []*ownKey) error 
 		return err
 	}
 	for _, k := range existing(keys) { // the others may still be set by a write in doubt
-		k.tried, k.least = 0, 0
+		k.tried, k.floor = 0, 0
 	}
 	return s.verify(ctx, c, keys)
 }
@@ -280,10 +280,10 @@ func (k *ownKey) isItem(item *kv.Item) error {
 		return err
 	}
 	days := int((item.TTL + day/2) / day)
-	if days < k.leastDays || days > k.triedDays {
-		return fmt.Errorf("key %v has a TTL of %d days, want %d (acknowledged, or read before) to %d (written)", k, days, k.leastDays, k.triedDays)
+	if days < k.floorDays || days > k.triedDays {
+		return fmt.Errorf("key %v has a TTL of %d days, want %d (acknowledged, or read before) to %d (written)", k, days, k.floorDays, k.triedDays)
 	}
-	k.leastDays, k.version = days, item.Version
+	k.floorDays, k.version = days, item.Version
 	return nil
 }
 
@@ -291,7 +291,7 @@ func (k *ownKey) isItem(item *kv.Item) error {
 // none whose write was reported as not applied.
 func (s *Sessions) judgeAtLimits(ctx context.Context, b *client.Bucket) error {
 	allowed := make(map[string]bool)
-	for _, keys := range slices.Concat(s.retired, [][]*ownKey{s.batch}, slices.Collect(slices.Chunk(s.group, withinLimit))) {
+	for _, keys := range slices.Concat(s.retired, [][]*ownKey{s.batch}, slices.Collect(slices.Chunk(s.slotKeys, withinLimit))) {
 		if err := s.checkItems(ctx, b, keys); err != nil {
 			return err
 		}

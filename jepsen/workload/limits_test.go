@@ -12,7 +12,7 @@ import (
 )
 
 func TestItemsAreJudged(t *testing.T) {
-	key := ownKey{name: "k", size: 100, tried: 1, least: 1, leastDays: 2, triedDays: 3}
+	key := ownKey{name: "k", size: 100, tried: 1, floor: 1, floorDays: 2, triedDays: 3}
 	value := key.value(1)
 	for what, c := range map[string]struct {
 		item  *kv.Item

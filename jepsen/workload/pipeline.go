@@ -350,9 +350,9 @@ func (c *sharedCounter) read(value, floor int64) error {
 }
 
 // saw records a value. c.mu must be held.
-func (c *sharedCounter) saw(value, least int64) error {
-	if value < least || value > c.ceiling {
-		return fmt.Errorf("%w: %v was %d, want %d to %d", errWrongValue, c.cell, value, least, c.ceiling)
+func (c *sharedCounter) saw(value, floor int64) error {
+	if value < floor || value > c.ceiling {
+		return fmt.Errorf("%w: %v was %d, want %d to %d", errWrongValue, c.cell, value, floor, c.ceiling)
 	}
 	c.highest = max(c.highest, value)
 	return nil

@@ -26,7 +26,9 @@ const (
 	// counterTTL, in seconds, is longer than any run.
 	counterTTL = "2592000"
 	// A pipeline increments countedFields of fieldCounters, of which a hash has fieldsOfHash.
-	countedFields, fieldCounters, fieldsOfHash = 4, 12, 4
+	countedFields = 4
+	fieldCounters = 12
+	fieldsOfHash  = 4
 )
 
 // Run increments until running ends.

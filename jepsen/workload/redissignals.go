@@ -107,8 +107,8 @@ func (k *signalKeys) floor(i int) int64 {
 
 // read checks a value of a data key, which must be at least floor.
 func (k *signalKeys) read(i int, value, floor, signalled int64) error {
-	if most := k.generation.Load(); value < floor || value > most {
-		return fmt.Errorf("%w: %v was %d, want %d to %d", errWrongValue, k.data[i], value, floor, most)
+	if ceiling := k.generation.Load(); value < floor || value > ceiling {
+		return fmt.Errorf("%w: %v was %d, want %d to %d", errWrongValue, k.data[i], value, floor, ceiling)
 	}
 	return k.found(i, value, signalled)
 }

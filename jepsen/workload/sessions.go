@@ -34,13 +34,13 @@ type Sessions struct {
 	// The remaining fields are for Limits.
 	changes, refused atomic.Int64 // atomic changes that were applied, and writes that found no space
 
-	turn    sync.Mutex  // held during a step or a burst; guards the fields below
-	batch   []*ownKey   // the keys of the last batch
-	batches int         // the number of batches so far
-	group   []*ownKey   // keys with the sizes groupSizes
-	tag     string      // the group's hash tag
-	retired [][]*ownKey // earlier keys that a write in doubt may set
-	days    int         // the last TTL; each write sets a longer one
+	turn     sync.Mutex  // held during a step or a burst; guards the fields below
+	batch    []*ownKey   // the keys of the last batch
+	batches  int         // the number of batches so far
+	slotKeys []*ownKey   // keys with the sizes slotSizes
+	tag      string      // the hash tag of slotKeys
+	retired  [][]*ownKey // earlier keys that a write in doubt may set
+	days     int         // the last TTL; each write sets a longer one
 }
 
 const (
@@ -58,11 +58,11 @@ type ownKey struct {
 	name  string
 	large bool
 	tried uint64 // the newest number that may have been written
-	least uint64 // the lowest number that may be read: acknowledged, or read before
+	floor uint64 // the lowest number that may be read: acknowledged, or read before
 
 	// The remaining fields are for Sessions.Limits.
 	size                 int    // the size of the value
-	triedDays, leastDays int    // like tried and least, for the TTL; 0: none
+	triedDays, floorDays int    // like tried and floor, for the TTL; 0: none
 	version              uint64 // the version that was read last
 }
 
@@ -93,13 +93,13 @@ func (k *ownKey) is(value []byte, found bool) error {
 		}
 		n = binary.BigEndian.Uint64(value)
 	}
-	if n < k.least || n > k.tried {
-		return fmt.Errorf("%w: key %v has value %d, want %d (acknowledged, or read before) to %d (written)", errStale, k, n, k.least, k.tried)
+	if n < k.floor || n > k.tried {
+		return fmt.Errorf("%w: key %v has value %d, want %d (acknowledged, or read before) to %d (written)", errStale, k, n, k.floor, k.tried)
 	}
 	if found && !bytes.Equal(value, k.value(n)) {
 		return fmt.Errorf("key %v has another value than the one that was written as number %d", k, n)
 	}
-	k.least = n
+	k.floor = n
 	return nil
 }
 
@@ -111,9 +111,13 @@ func (s *Sessions) Run(ctx, running context.Context) error {
 		return s.runAtLimits(ctx, running)
 	}
 	s.last = make([]*ownKey, s.Callers)
-	pace, longest, writes := sessionPace, longestCall, 3 // one call out of this many is a write
+	pace := sessionPace
+	longest := longestCall
+	writes := 3 // one call out of this many is a write
 	if s.Large {
-		pace, longest, writes = largePace, largeTime, 2
+		pace = largePace
+		longest = largeTime
+		writes = 2
 	}
 	return s.each(ctx, s.Callers, func(ctx context.Context, c *caller, id int) error {
 		return c.repeat(ctx, running, pace, func() error {
@@ -144,7 +148,7 @@ func (s *Sessions) set(ctx context.Context, b *client.Bucket, id int) error {
 		}
 		return err
 	}
-	key.least = key.tried
+	key.floor = key.tried
 	s.written.Add(1)
 	s.bytes.Add(int64(len(value)))
 	return nil

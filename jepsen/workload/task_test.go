@@ -12,7 +12,7 @@ import (
 func TestSessionsAreJudged(t *testing.T) {
 	for _, c := range []struct {
 		name         string
-		tried, least uint64
+		tried, floor uint64
 		value        string
 		found, right bool
 	}{
@@ -25,12 +25,12 @@ func TestSessionsAreJudged(t *testing.T) {
 		{"no number", 3, 0, "x", true, false},
 		{"a longer value", 3, 0, "\x00\x00\x00\x00\x00\x00\x00\x03x", true, false},
 	} {
-		k := &ownKey{name: "k", tried: c.tried, least: c.least}
+		k := &ownKey{name: "k", tried: c.tried, floor: c.floor}
 		if err := k.is([]byte(c.value), c.found); (err == nil) != c.right {
 			t.Errorf("%s: got error %v, want valid: %v", c.name, err, c.right)
 		}
 	}
-	k := &ownKey{tried: 5, least: 1}
+	k := &ownKey{tried: 5, floor: 1}
 	if k.is(k.value(4), true) != nil || k.is(k.value(3), true) == nil {
 		t.Error("a read of an older value than the previous read was accepted")
 	}
@@ -68,7 +68,7 @@ func TestListingsAreJudged(t *testing.T) {
 }
 
 func TestLargeValuesAreJudged(t *testing.T) {
-	k := &ownKey{name: "own-0-1", large: true, tried: 3, least: 2}
+	k := &ownKey{name: "own-0-1", large: true, tried: 3, floor: 2}
 	second, third := k.value(2), k.value(3)
 	broken := slices.Clone(third)
 	broken[len(broken)/2] ^= 1

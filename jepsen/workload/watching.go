@@ -97,7 +97,9 @@ func (w *Watching) Run(ctx, running context.Context) error {
 
 // write adds links to a chain, and starts another one after a write of unknown outcome.
 func (w *Watching) write(ctx, running context.Context, c *caller, id int) error {
-	version, key, n := uint64(0), "", 0
+	version := uint64(0)
+	key := ""
+	n := 0
 	return c.repeat(ctx, running, chainPace, func() error {
 		if version == 0 {
 			key = fmt.Sprintf("w%d-%d", id, n)

@@ -96,7 +96,9 @@ func (w *worker) call(ctx context.Context, route Route) error {
 func (w *worker) get(ctx context.Context, route Route, key string) error {
 	op := check.Operation{Kind: check.Get, Key: key, Call: w.history.Now()}
 	value, found, err := route.calls().Get(ctx, key)
-	op.Return, op.Value, op.Found = w.history.Now(), string(value), found
+	op.Return = w.history.Now()
+	op.Value = string(value)
+	op.Found = found
 	return w.hasRead("get", route, err, op)
 }
 
@@ -143,7 +145,10 @@ func (w *worker) hasRead(name string, route Route, err error, operations ...chec
 func (w *worker) swap(ctx context.Context, route Route, key string) error {
 	op := check.Operation{Kind: check.Get, Key: key, Call: w.history.Now()}
 	value, version, found, err := route.calls().GetVersion(ctx, key)
-	op.Return, op.Value, op.Found, op.Version = w.history.Now(), string(value), found, version
+	op.Return = w.history.Now()
+	op.Value = string(value)
+	op.Found = found
+	op.Version = version
 	if err := w.hasRead("get-version", route, err, op); err != nil {
 		return err
 	}
@@ -151,7 +156,9 @@ func (w *worker) swap(ctx context.Context, route Route, key string) error {
 	call := w.history.Now()
 	swap.Version, err = route.calls().CompareAndSwap(ctx, key, version, []byte(swap.Value))
 	if errors.Is(err, kv.ErrConflict) && !errors.Is(err, kv.ErrUnknown) {
-		swap.Kind, swap.Call, swap.Return = check.Conflict, call, w.history.Now()
+		swap.Kind = check.Conflict
+		swap.Call = call
+		swap.Return = w.history.Now()
 		return w.hasRead("swap", route, nil, swap)
 	}
 	return w.hasWritten("swap", route, call, err, []check.Operation{swap})
@@ -225,7 +232,9 @@ func (w *worker) hasWritten(name string, route Route, call int64, err error, ope
 		case kv.OutcomeNotApplied:
 			continue
 		default:
-			op.Return, op.Why, lost = check.Never, err.Error(), true
+			op.Return = check.Never
+			op.Why = err.Error()
+			lost = true
 			w.keys.unknown(op.Key)
 			w.counters.unknown(op.Key)
 		}

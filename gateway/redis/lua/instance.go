@@ -24,7 +24,10 @@ var module []byte
 
 const (
 	// These are functions of the module.
-	startName, compileName, runName, protectedName = "start", "compile", "run", "protected"
+	startName     = "start"
+	compileName   = "compile"
+	runName       = "run"
+	protectedName = "protected"
 	// interruptName is a variable that stops it if it is negative: see wasi/interrupt.go.
 	stackName, interruptName = "__stack_pointer", "manykv:interrupt"
 	interrupted              = 1 << 31
@@ -174,7 +177,11 @@ func idle(ctx context.Context) (*instance, error) {
 
 // put makes room for the next script. An instance that has become large is closed.
 func (in *instance) put(reusable bool) {
-	in.Run, in.taken, in.reply, in.memory.reserve = Run{}, nil, nil, nil // an idle instance keeps nothing of the caller
+	// An idle instance keeps nothing of the caller.
+	in.Run = Run{}
+	in.taken = nil
+	in.reply = nil
+	in.memory.reserve = nil
 	if !reusable || in.module.Memory().Size() > uint32(in.engine.stack)+uint32(len(in.engine.image))+keptMemory {
 		in.close()
 		in = nil

@@ -28,12 +28,15 @@ type memory struct {
 	reserve  func(bytes int) bool
 	reserved uint64
 	refused  bool
-	most     uint64 // bytes; 0: all that there are
+	maxBytes uint64 // bytes; 0: all that there are
 }
 
 // limit sets how much a run may use.
 func (m *memory) limit(r *Run) {
-	m.reserve, m.reserved, m.refused, m.most = r.Reserve, freeMemory, false, uint64(2*r.memory()+sharedMemory)
+	m.reserve = r.Reserve
+	m.reserved = freeMemory
+	m.refused = false
+	m.maxBytes = uint64(2*r.memory() + sharedMemory)
 }
 
 // Allocate implements experimental.MemoryAllocator.
@@ -41,7 +44,7 @@ func (m *memory) Allocate(_, _ uint64) experimental.LinearMemory { return m }
 
 // Reallocate implements experimental.LinearMemory.
 func (m *memory) Reallocate(size uint64) []byte {
-	if size > maxMemory || m.most > 0 && size > m.most {
+	if size > maxMemory || m.maxBytes > 0 && size > m.maxBytes {
 		return nil
 	}
 	if m.reserve != nil && size > m.reserved {

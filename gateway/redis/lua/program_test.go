@@ -176,9 +176,9 @@ func (g *programmer) safe() string {
 func TestRandomPatterns(t *testing.T) {
 	server := startRedis(t)
 	g := rand.New(rand.NewPCG(1, 0))
-	word := func(most int, parts ...string) string {
+	word := func(maxParts int, parts ...string) string {
 		var b strings.Builder
-		for range g.IntN(most) {
+		for range g.IntN(maxParts) {
 			b.WriteString(parts[g.IntN(len(parts))])
 		}
 		return b.String()

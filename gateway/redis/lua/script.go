@@ -119,7 +119,9 @@ func execute(ctx context.Context, r Run, function string, input []byte, params .
 	limit := cmp.Or(r.Limits.Time, DefaultTime)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, &LimitError{Limit: "time", Allowed: limit.String()})
 	defer cancel()
-	in.Run, in.began, in.taken = r, time.Now(), input
+	in.Run = r
+	in.began = time.Now()
+	in.taken = input
 	in.memory.limit(&r)
 	stop := context.AfterFunc(ctx, func() { in.interrupt.Set(interrupted) })
 	_, err = in.functions[function].Call(context.WithValue(ctx, instanceKey{}, in), append([]uint64{uint64(len(input))}, params...)...)

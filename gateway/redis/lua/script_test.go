@@ -71,9 +71,9 @@ func TestConcurrentRuns(t *testing.T) {
 		for i = 1, 500 do local garbage = string.rep(KEYS[2], 2) end -- until memory is measured
 		return #KEYS .. cjson.encode_max_depth() .. ARGV[1] .. math.random(100)`))
 	testkit.Must(t, err)
-	var group sync.WaitGroup
+	var all sync.WaitGroup
 	for i := range 8 {
-		group.Go(func() {
+		all.Go(func() {
 			for range 20 {
 				arg := strconv.Itoa(i)
 				reply, err := s.Run(context.Background(), lua.Run{
@@ -85,5 +85,5 @@ func TestConcurrentRuns(t *testing.T) {
 			}
 		})
 	}
-	group.Wait()
+	all.Wait()
 }

@@ -106,7 +106,9 @@ func (h *Hash) remove(name []byte) bool {
 func (h *Hash) all() []kv.Field {
 	if h.deleted > 0 {
 		h.list = slices.DeleteFunc(h.list, func(f kv.Field) bool { return f.Value == nil })
-		h.deleted, h.index, h.searches = 0, nil, 0
+		h.deleted = 0
+		h.index = nil
+		h.searches = 0
 	}
 	return h.list
 }

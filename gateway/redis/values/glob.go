@@ -65,7 +65,9 @@ func matchesOne(pattern []byte, b byte) (size int, ok bool) {
 
 // matchesSet matches a set. A set without a closing bracket extends to the end of the pattern.
 func matchesSet(pattern []byte, b byte) (size int, ok bool) {
-	i, found, not := 1, false, false
+	i := 1
+	found := false
+	not := false
 	if i < len(pattern) && pattern[i] == '^' {
 		not = true
 		i++

@@ -85,7 +85,10 @@ func (p *Pair) ttl() time.Duration {
 // Set sets the value and its TTL; 0: no expiry.
 func (p *Pair) Set(value []byte, ttl time.Duration) {
 	p.State = kv.Item{Value: value, Version: written, TTL: ttl}
-	p.does, p.keeps, p.owned, p.parsed = kv.ChangeSet, false, false, nil
+	p.does = kv.ChangeSet
+	p.keeps = false
+	p.owned = false
+	p.parsed = nil
 }
 
 // assign gives the pair the value, type and TTL of another.
@@ -114,7 +117,11 @@ func (p *Pair) Remove() bool {
 
 // erase deletes the pair without reading it.
 func (p *Pair) erase() {
-	p.State, p.does, p.keeps, p.owned, p.parsed = kv.Item{}, kv.ChangeDelete, false, false, nil
+	p.State = kv.Item{}
+	p.does = kv.ChangeDelete
+	p.keeps = false
+	p.owned = false
+	p.parsed = nil
 }
 
 // setTTL sets the TTL of an existing pair; 0: no expiry.
@@ -134,7 +141,10 @@ func (p *Pair) Change() kv.Change {
 	case p.does == kv.ChangeDelete && p.Loaded && p.ReadVersion == 0: // nothing to delete
 	case p.does == kv.ChangeSet:
 		item := p.Item()
-		c.Do, c.Value, c.TTL, c.Type = p.does, item.Value, item.TTL, item.Type
+		c.Do = p.does
+		c.Value = item.Value
+		c.TTL = item.TTL
+		c.Type = item.Type
 		if seededbug.On(seededbug.HashStoredAsString) {
 			c.Type = kv.TypeString
 		}

@@ -85,11 +85,11 @@ func (s *Server) checkKeys(keys []string) error {
 	if i < 0 {
 		return nil
 	}
-	size, most := len(redisKey(keys[i])), s.cfg.Limits.KeyBytes
-	if size <= most {
-		return fmt.Errorf("%w: a binary key of %d bytes takes %d when it is stored, at most %d are allowed", kv.ErrTooLarge, size, len(keys[i]), most)
+	size, maxBytes := len(redisKey(keys[i])), s.cfg.Limits.KeyBytes
+	if size <= maxBytes {
+		return fmt.Errorf("%w: a binary key of %d bytes takes %d when it is stored, at most %d are allowed", kv.ErrTooLarge, size, len(keys[i]), maxBytes)
 	}
-	return fmt.Errorf("%w: a key of %d bytes, at most %d are allowed", kv.ErrTooLarge, size, most)
+	return fmt.Errorf("%w: a key of %d bytes, at most %d are allowed", kv.ErrTooLarge, size, maxBytes)
 }
 
 // redisKey returns the Redis key with this stored form.

@@ -22,7 +22,7 @@ type caching struct {
 	on            bool
 	optIn, optOut bool
 	given         bool // CLIENT CACHING was the last command, or the one before MULTI
-	quiet         bool // NOLOOP
+	noLoop        bool // NOLOOP
 	broadcast     bool
 	prefixes      []string // for BCAST
 }
@@ -46,7 +46,7 @@ func (c *conn) remember(keys []string) {
 
 // wrote notifies the client of keys that it has written itself, if it may have cached them.
 func (c *conn) wrote(keys []string) {
-	if f := c.follows[c.db]; f != nil && c.caching.on && !c.caching.quiet {
+	if f := c.follows[c.db]; f != nil && c.caching.on && !c.caching.noLoop {
 		f.wrote(c, keys)
 	}
 }
@@ -135,7 +135,7 @@ func parseTracking(args [][]byte) (t caching, err error) {
 		case word == "optout":
 			t.optOut = true
 		case word == "noloop":
-			t.quiet = true
+			t.noLoop = true
 		case word == "prefix" && len(args) > 1:
 			t.prefixes = append(t.prefixes, string(args[1]))
 			args = args[1:]
@@ -216,7 +216,7 @@ func clientTrackingInfo(c *conn) any {
 	t := &c.caching
 	flags := wordsFor([]flag{
 		{!t.on, "off"}, {t.on, "on"}, {t.broadcast, "bcast"}, {t.optIn, "optin"}, {t.optIn && t.given, "caching-yes"},
-		{t.optOut, "optout"}, {t.optOut && t.given, "caching-no"}, {t.quiet, "noloop"},
+		{t.optOut, "optout"}, {t.optOut && t.given, "caching-no"}, {t.noLoop, "noloop"},
 	})
 	return resp.Map{"flags", flags, "redirect", clientRedirect(c), "prefixes", t.prefixes}
 }

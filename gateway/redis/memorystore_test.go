@@ -23,7 +23,7 @@ type memoryStore struct {
 	version uint64
 	rows    map[string]row
 	before  func(changes []kv.Change) error // called before each change; may be nil
-	news    chan watch.ShardEvents          // what Follow reports; nil: nothing
+	reports chan watch.ShardEvents          // what Follow reports; nil: nothing
 	away    int                             // how many shards Follow cannot reach at first
 }
 
@@ -53,7 +53,7 @@ func (m *memoryStore) Follow(ctx context.Context, _ uint64, _ []coordinator.Watc
 	tell(watch.ShardEvents{Shard: 1, Shards: 1 + m.away, Missed: true})
 	for {
 		select {
-		case n := <-m.news:
+		case n := <-m.reports:
 			if n.Shards == 0 {
 				return kv.ErrNoSuchStore
 			}

@@ -14,63 +14,65 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// groupSizes are the sizes of the group's values. The first withinLimit of them add up to what one atomic change
+// slotSizes are the sizes of the slot keys' values. The first withinLimit of them add up to what one atomic change
 // may touch, and the last one exceeds that. The small ones at both ends are cheap to read during a change.
-var groupSizes = slices.Concat(
+var slotSizes = slices.Concat(
 	[]int{numberBytes},
 	slices.Repeat([]int{kv.MaxValueBytes}, kv.MaxTouchedBytes/kv.MaxValueBytes-1),
 	[]int{kv.MaxValueBytes - 2*numberBytes, numberBytes, numberBytes},
 )
 
-var withinLimit = len(groupSizes) - 1
+var withinLimit = len(slotSizes) - 1
 
-// observePace is how often the ends of the group are read during a change.
+// observePace is how often the first and the last slot key are read during a change.
 const observePace = 10 * time.Millisecond
 
-// setGroup sets the values that the group lacks. A new group gets another slot.
-func (s *Sessions) setGroup(ctx context.Context, c *caller) error {
-	if len(existing(s.group)) == 0 {
+// setSlotKeys sets the slot keys that are missing. If all are, they get another slot.
+func (s *Sessions) setSlotKeys(ctx context.Context, c *caller) error {
+	if len(existing(s.slotKeys)) == 0 {
 		s.tag = fmt.Sprintf("{%d}", s.keys.Load())
 	}
-	for i, size := range groupSizes {
-		if i == len(s.group) {
-			s.group = append(s.group, s.newKey(s.tag, limits.KeyBytes, size))
+	for i, size := range slotSizes {
+		if i == len(s.slotKeys) {
+			s.slotKeys = append(s.slotKeys, s.newKey(s.tag, limits.KeyBytes, size))
 		}
-		if s.group[i].least > 0 {
+		if s.slotKeys[i].floor > 0 {
 			continue
 		}
-		s.retire(s.group[i : i+1])
-		s.group[i] = s.newKey(s.tag, limits.KeyBytes, size)
-		if err := s.store(ctx, c, s.group[i:i+1]); err != nil || s.group[i].least == 0 {
+		s.retire(s.slotKeys[i : i+1])
+		s.slotKeys[i] = s.newKey(s.tag, limits.KeyBytes, size)
+		if err := s.store(ctx, c, s.slotKeys[i:i+1]); err != nil || s.slotKeys[i].floor == 0 {
 			return err
 		}
 	}
 	return nil
 }
 
-// allowed returns the keys of the group that one change may touch.
-func (s *Sessions) allowed() []*ownKey { return existing(s.group[:min(len(s.group), withinLimit)]) }
+// allowed returns the slot keys that one change may touch.
+func (s *Sessions) allowed() []*ownKey {
+	return existing(s.slotKeys[:min(len(s.slotKeys), withinLimit)])
+}
 
-func (s *Sessions) expireGroup(ctx context.Context, c *caller) error {
+func (s *Sessions) expireSlotKeys(ctx context.Context, c *caller) error {
 	return s.change(ctx, c, s.allowed(), kv.ChangeTTL)
 }
 
-func (s *Sessions) checkGroup(ctx context.Context, c *caller) error {
+func (s *Sessions) checkSlotKeys(ctx context.Context, c *caller) error {
 	return s.change(ctx, c, s.allowed(), kv.ChangeNothing)
 }
 
-// exceedLimit makes a change that touches a few bytes too many if the group is complete.
+// exceedLimit makes a change that touches a few bytes too many if all slot keys exist.
 func (s *Sessions) exceedLimit(ctx context.Context, c *caller) error {
 	kinds := []kv.ChangeKind{kv.ChangeTTL, kv.ChangeNothing, kv.ChangeDelete}
-	return s.change(ctx, c, existing(s.group), kinds[c.rand.IntN(len(kinds))])
+	return s.change(ctx, c, existing(s.slotKeys), kinds[c.rand.IntN(len(kinds))])
 }
 
-// deleteGroup deletes as much as one change may, and then the rest.
-func (s *Sessions) deleteGroup(ctx context.Context, c *caller) error {
+// deleteSlotKeys deletes as much as one change may, and then the rest.
+func (s *Sessions) deleteSlotKeys(ctx context.Context, c *caller) error {
 	if err := s.change(ctx, c, s.allowed(), kv.ChangeDelete); err != nil {
 		return err
 	}
-	return s.remove(ctx, c, existing(s.group))
+	return s.remove(ctx, c, existing(s.slotKeys))
 }
 
 // change checks the versions of keys and does the same to each, in one atomic change. Readers must see all of it
@@ -118,9 +120,9 @@ func (s *Sessions) noteChange(keys []*ownKey, do kv.ChangeKind) {
 	for _, k := range keys {
 		switch do {
 		case kv.ChangeTTL:
-			k.leastDays, k.triedDays = s.days, s.days
+			k.floorDays, k.triedDays = s.days, s.days
 		case kv.ChangeDelete:
-			k.tried, k.least = 0, 0
+			k.tried, k.floor = 0, 0
 		}
 	}
 }

@@ -49,8 +49,13 @@ func quit(c *conn, _ [][]byte) error {
 func resetConn(c *conn, _ [][]byte) error {
 	c.unfollow()
 	c.endTransaction()
-	c.db, c.unselected, c.client, c.silent = 0, false, client{}, answers
-	c.access, c.unknownSince, c.out.V3 = nil, time.Now(), false
+	c.db = 0
+	c.unselected = false
+	c.client = client{}
+	c.silent = answers
+	c.access = nil
+	c.unknownSince = time.Now()
+	c.out.V3 = false
 	c.out.Simple("RESET")
 	return nil
 }
@@ -105,7 +110,9 @@ func hello(c *conn, args [][]byte) error {
 	for rest := args[min(len(args), 2):]; len(rest) > 0; {
 		switch word := values.Lower(rest[0]); {
 		case word == "auth" && len(rest) > 2:
-			user, secret, rest = rest[1], rest[2], rest[3:]
+			user = rest[1]
+			secret = rest[2]
+			rest = rest[3:]
 		case word == "setname" && len(rest) > 1:
 			if name, rest = string(rest[1]), rest[2:]; !isWord(name) {
 				return errClientWord("Client names")

@@ -71,7 +71,7 @@ func eval(c *conn, args [][]byte, find func(*Server, context.Context, []byte) (*
 	r.declared, _ = distinct(c.s.appendKeys(nil, r.keys, 1))
 	defer r.release(0)
 	if err := r.atomically(ctx); err != nil {
-		c.noteDoubt(err, bucket, r.declared)
+		c.noteUnknown(err, bucket, r.declared)
 		c.drain()
 		return err
 	}
@@ -170,7 +170,9 @@ func (r *scriptRun) release(but int) {
 // run runs the script on a view. It returns false if there is nothing to commit.
 func (r *scriptRun) run(ctx context.Context, v *values.View) bool {
 	r.release(0) // memory of the previous run
-	r.view, r.reads, r.now = v, nil, time.Now()
+	r.view = v
+	r.reads = nil
+	r.now = time.Now()
 	read := v.Read
 	v.Read = r.recall
 	if len(r.declared) > 0 && r.script.reads.Load() && sameSlot(r.bucket, r.declared) {
@@ -235,7 +237,9 @@ func (r *scriptRun) read(read func(keys []string) ([]*kv.Item, error), unreserve
 
 // once runs the script on what was read so far.
 func (r *scriptRun) once(ctx context.Context) {
-	r.pairs, r.bytes, r.used = make(map[string]*values.Pair), 0, 0
+	r.pairs = make(map[string]*values.Pair)
+	r.bytes = 0
+	r.used = 0
 	r.answer, r.ended = r.script.Run(ctx, lua.Run{
 		Keys: r.keys, Args: r.args, Protocol: r.c.protocol(), Call: r.call, Allowed: r.allowed, Reserve: r.reserve,
 		Limits: lua.Limits{Time: r.c.s.cfg.scriptTime},
