@@ -20,6 +20,7 @@ var compareSeed = flag.Uint64("compare.seed", 0, "seed of the commands that are 
 
 // TestAnswersAsRedis: the same commands get the same replies as from Redis, byte for byte.
 func TestAnswersAsRedis(t *testing.T) {
+	t.Parallel()
 	testkit.SkipIfShort(t)
 	theirs := realredis.Start(t)
 	ours := serve(t, redis.Config{Store: node(t), Multi: redis.MultiEach}).Addr().String()
@@ -30,6 +31,7 @@ func TestAnswersAsRedis(t *testing.T) {
 // TestPipelinesAsRedis: long pipelines on many keys and tags, which the planner combines and reorders, get the same
 // replies and leave the same data.
 func TestPipelinesAsRedis(t *testing.T) {
+	t.Parallel()
 	testkit.SkipIfShort(t)
 	theirs, store := realredis.Start(t), node(t)
 	for seed, cfg := range []redis.Config{{}, {}, {FullOrder: true}, {Limits: kv.Limits{BatchKeys: 50}}} {

@@ -37,6 +37,7 @@ func (w *watcher) answer() string {
 // TestTrackingAsRedis: commands about tracking get the same replies as from Redis, and whenever Redis sends a
 // notification for a key, so does manykv, which may send more.
 func TestTrackingAsRedis(t *testing.T) {
+	t.Parallel()
 	testkit.SkipIfShort(t)
 	theirs := realredis.Start(t)
 	ours := serve(t, redis.Config{Store: node(t)}).Addr().String()

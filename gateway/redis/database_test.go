@@ -17,6 +17,7 @@ import (
 )
 
 func TestDatabases(t *testing.T) {
+	t.Parallel()
 	store := node(t)
 	t.Run("writes create buckets", func(t *testing.T) { checkCreation(t, store) })
 	t.Run("FLUSHALL", func(t *testing.T) { checkFlushAll(t, store) })

@@ -11,6 +11,7 @@ import (
 
 // TestTransactionsAcrossSlots: each slot's part is atomic, and the replies are the same as for one transaction.
 func TestTransactionsAcrossSlots(t *testing.T) {
+	t.Parallel()
 	m := newMemoryStore()
 	w := dial(t, serve(t, redis.Config{Store: m.store(), Multi: redis.MultiEach}).Addr().String())
 	const queued = "+QUEUED"
@@ -35,6 +36,7 @@ func TestTransactionsAcrossSlots(t *testing.T) {
 
 // TestTransactionsAcrossSlotsInPart: the replies say which commands were applied.
 func TestTransactionsAcrossSlotsInPart(t *testing.T) {
+	t.Parallel()
 	m := newMemoryStore()
 	var conflicts atomic.Int32
 	m.before = func(changes []kv.Change) error {
@@ -67,6 +69,7 @@ func TestTransactionsAcrossSlotsInPart(t *testing.T) {
 
 // TestTransactionsAcrossSlotsGiveUp: the error of a partly applied command does not claim that nothing was changed.
 func TestTransactionsAcrossSlotsGiveUp(t *testing.T) {
+	t.Parallel()
 	m := newMemoryStore()
 	m.before = func(changes []kv.Change) error {
 		if changes[0].Key == "busy" {

@@ -40,6 +40,7 @@ func TestConcurrentScripts(t *testing.T) {
 
 // TestScriptsAsRedis: commands in scripts get the same replies as in Redis, including errors.
 func TestScriptsAsRedis(t *testing.T) {
+	t.Parallel()
 	testkit.SkipIfShort(t)
 	theirs := dial(t, realredis.Start(t))
 	ours := dial(t, serve(t, redis.Config{Store: node(t)}).Addr().String())
@@ -71,6 +72,7 @@ var notInScripts = []string{"ping", "echo", "multi", "exec", "discard", "watch",
 
 // TestScriptsReadOneState: several reads of a script see the same state, even if the script writes nothing.
 func TestScriptsReadOneState(t *testing.T) {
+	t.Parallel()
 	m := newMemoryStore()
 	addr := serve(t, redis.Config{Store: m.store()}).Addr().String()
 	reader, writer := dial(t, addr), dial(t, addr)
@@ -113,6 +115,7 @@ func TestScriptsOfReaders(t *testing.T) {
 }
 
 // TestScriptsEnd: a script ends when its client disconnects or the server closes, and does not delay other commands.
+// It occupies all of the process's places for scripts, so it must not run in parallel.
 func TestScriptsEnd(t *testing.T) {
 	s := serve(t, redis.Config{Store: newMemoryStore().store()})
 	endless := encode("eval", "redis.call('set', KEYS[1], 'x') while true do end", "1", "a")
@@ -192,6 +195,7 @@ func (s slowReads) ItemsAtOnce(ctx context.Context, bucket uint64, keys []string
 // While a script runs, the server reads from the connection to notice when the client disconnects. Here the client
 // stays, and sends several slow scripts in a pipeline.
 func TestSlowScriptsInAPipeline(t *testing.T) {
+	t.Parallel()
 	m := newMemoryStore()
 	store := m.store()
 	store.State = slowReads{m}
@@ -226,6 +230,7 @@ func TestScriptsOfOtherNodes(t *testing.T) {
 
 // TestScriptsReadLargeValues: only what a script writes counts towards the size of a batch.
 func TestScriptsReadLargeValues(t *testing.T) {
+	t.Parallel()
 	w := dial(t, serve(t, redis.Config{Store: node(t)}).Addr().String())
 	w.expect(encode("set", "{a}large", strings.Repeat("x", 1<<20)), "+OK")
 	w.expect(encode("eval", "local n = #redis.call('get', KEYS[1]) redis.call('set', KEYS[2], n) return n", "2", "{a}large", "{a}small"), ":1048576")

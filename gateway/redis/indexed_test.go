@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis"
@@ -37,12 +36,11 @@ func checkOrderedSearch(t *testing.T, store redis.Store) {
 	search := &observedSearch{Coordinator: store.Search.(*coordinator.Coordinator)}
 	store.Search = search
 	testkit.Must(t, search.CreateBucketWith(t.Context(), "ordered", kv.BucketOptions{HashTags: true, Ordered: true}))
-	for ; ; time.Sleep(time.Millisecond) {
+	testkit.Await(t, "all shards have the index", func() bool {
 		info, err := search.BucketInfo(t.Context(), "ordered")
-		if testkit.Must(t, err); info.Indexing == 0 {
-			break
-		}
-	}
+		testkit.Must(t, err)
+		return info.Indexing == 0
+	})
 	w := dial(t, serve(t, redis.Config{Store: store, Databases: map[int]string{0: "ordered"}}).Addr().String())
 	var keys []string
 	for i := range 1100 {

@@ -112,6 +112,7 @@ func TestTransactionsAreBounded(t *testing.T) {
 
 // TestLargeTransactionsShareMemory: what all clients have queued together is limited.
 func TestLargeTransactionsShareMemory(t *testing.T) {
+	t.Parallel()
 	testkit.SkipIfShort(t)
 	addr := serve(t, redis.Config{Store: newMemoryStore().store(), CommandBytes: 260_000, Timeout: 200 * time.Millisecond}).Addr().String()
 	first, second := dial(t, addr), dial(t, addr)
@@ -146,10 +147,11 @@ func TestQueuedKeysAreHeldOnce(t *testing.T) {
 		w.expect(command, "+QUEUED")
 	}
 	// The buffer of the last command is released after the reply.
-	for until := time.Now().Add(startTime); inUse() > limit; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(until) {
-			t.Fatalf("%d bytes of keys need %d bytes of memory", text, inUse()-limit+text*3/2)
+	testkit.Eventually(t, func() string {
+		if used := inUse(); used > limit {
+			return fmt.Sprintf("%d bytes of keys need %d bytes of memory", text, used-limit+text*3/2)
 		}
-	}
+		return ""
+	})
 	w.expect("exec\r\n", "*7\r\n"+strings.Repeat(":0\r\n", 6)+":0")
 }

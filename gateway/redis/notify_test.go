@@ -22,6 +22,7 @@ func message(kind string, parts ...string) string {
 
 // TestNotifications: subscribers are notified of changes made through any node.
 func TestNotifications(t *testing.T) {
+	t.Parallel()
 	store := node(t)
 	cfg := redis.Config{Store: store, Databases: map[int]string{0: "redis", 7: "seven"}}
 	addr := serve(t, cfg).Addr().String()

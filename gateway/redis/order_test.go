@@ -45,6 +45,7 @@ func (s *spy) States(ctx context.Context, bucket uint64, keys []string, detail c
 
 // TestReadsAreInOrder: the shard of the first key answers last, after another client has changed both keys.
 func TestReadsAreInOrder(t *testing.T) {
+	t.Parallel()
 	s, w, writer := spyOn(t)
 	for _, c := range []struct{ change, reply, flag string }{{"set flag new", "+OK", "$3\r\nnew"}, {"del flag", ":1", "$-1"}} {
 		writer.expect("mset flag old data old\r\n", "+OK")
@@ -59,6 +60,7 @@ func TestReadsAreInOrder(t *testing.T) {
 
 // TestUnchangedKeysAreReadOnce: order costs nothing while keys don't change, whether they exist or not.
 func TestUnchangedKeysAreReadOnce(t *testing.T) {
+	t.Parallel()
 	s, w, writer := spyOn(t)
 	var fill, pipeline strings.Builder
 	var replies []string
@@ -68,19 +70,19 @@ func TestUnchangedKeysAreReadOnce(t *testing.T) {
 		replies = append(replies, "*1\r\n$1\r\nv", "$-1")
 	}
 	writer.expect(fill.String(), strings.Fields(strings.Repeat(":1 ", 30))...)
-	for until := time.Now().Add(startTime); ; { // until the cluster has reached the newest format
+	testkit.Eventually(t, func() string { // until the cluster has reached the newest format
 		before := s.reads.Load()
 		w.expect(pipeline.String(), replies...)
-		if n := s.reads.Load() - before; n == 1 {
-			break
-		} else if time.Now().After(until) {
-			t.Fatalf("%d rounds, want 1", n)
+		if n := s.reads.Load() - before; n != 1 {
+			return fmt.Sprintf("%d rounds, want 1", n)
 		}
-	}
+		return ""
+	})
 }
 
 // TestCombinedWritesAreExact: clients whose pipelines change the same keys, so that shared commits conflict, lose no update.
 func TestCombinedWritesAreExact(t *testing.T) {
+	t.Parallel()
 	addr := serve(t, redis.Config{Store: node(t)}).Addr().String()
 	const (
 		clients = 4
@@ -181,6 +183,7 @@ func TestCombinedWritesDoNotStarve(t *testing.T) {
 
 // TestAnExpiryThatPassesInAPipeline: the old value is gone even if the new one expires before it is written.
 func TestAnExpiryThatPassesInAPipeline(t *testing.T) {
+	t.Parallel()
 	s, w, _ := spyOn(t)
 	w.expect("set k old\r\n", "+OK")
 	end := time.Now().Add(100 * time.Millisecond)
@@ -192,6 +195,7 @@ func TestAnExpiryThatPassesInAPipeline(t *testing.T) {
 
 // TestPipelinesDuringAnUpgrade: commands that the first format supports still work when a pipeline combines them.
 func TestPipelinesDuringAnUpgrade(t *testing.T) {
+	t.Parallel()
 	store := nodeWithFormat(t, kv.FirstVersion)
 	testkit.Must(t, store.Buckets.CreateBucketWith(t.Context(), "redis", kv.BucketOptions{}))
 	w := dial(t, serve(t, redis.Config{Store: store}).Addr().String())

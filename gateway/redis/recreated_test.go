@@ -29,6 +29,7 @@ func (s *recreatedStore) States(ctx context.Context, bucket uint64, keys []strin
 }
 
 func TestWatchNoticesANewBucket(t *testing.T) {
+	t.Parallel()
 	s := &recreatedStore{memoryStore: newMemoryStore()}
 	store := s.store()
 	store.Buckets, store.Read = s, s

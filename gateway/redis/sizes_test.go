@@ -48,6 +48,7 @@ func TestLongBinaryKeys(t *testing.T) {
 
 // TestCombinedWritesHaveNoSizeLimit: only what a client asks to be atomic is limited to one log entry.
 func TestCombinedWritesHaveNoSizeLimit(t *testing.T) {
+	t.Parallel()
 	store := node(t)
 	w := dial(t, serve(t, redis.Config{Store: store}).Addr().String())
 	value := strings.Repeat("x", 140_000)
@@ -110,6 +111,7 @@ func (lateShards) ListFiltered(_ context.Context, _, cursor uint64, _ coordinato
 }
 
 func TestTheFirstPageOfASmallDatabaseIsComplete(t *testing.T) {
+	t.Parallel()
 	store := newMemoryStore().store()
 	store.Search = lateShards{}
 	dial(t, serve(t, redis.Config{Store: store}).Addr().String()).expect("scan 0 count 1000\r\n", "*2\r\n$1\r\n0\r\n*4\r\n$1\r\n0\r\n$1\r\n1\r\n$1\r\n2\r\n$1\r\n3")
@@ -117,6 +119,7 @@ func TestTheFirstPageOfASmallDatabaseIsComplete(t *testing.T) {
 
 // TestStringsAreNeverHashes: not even one with the bytes that other interfaces show for a hash.
 func TestStringsAreNeverHashes(t *testing.T) {
+	t.Parallel()
 	w := dial(t, serve(t, redis.Config{Store: node(t)}).Addr().String())
 	encoded := string(kv.AppendHash(nil, []kv.Field{{Name: []byte("f"), Value: []byte("1")}}))
 	w.expect("hset h f 1\r\n"+encode("set", "s", encoded)+"ping\r\ntype h\r\ntype s\r\nhget s f\r\n", ":1", "+OK", "+PONG", "+hash", "+string",

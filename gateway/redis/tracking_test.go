@@ -88,6 +88,7 @@ func (w *wire) reply() string {
 
 // TestTracking: a client is notified when keys that it has read change, whoever changes them, and once per read.
 func TestTracking(t *testing.T) {
+	t.Parallel()
 	store := node(t)
 	addr := serve(t, redis.Config{Store: store}).Addr().String()
 	other := dial(t, serve(t, redis.Config{Store: store}).Addr().String()) // another node
@@ -151,6 +152,7 @@ func checkTrackedExpiry(w, other *wire) {
 
 // TestBroadcast: with BCAST, a client is notified of all keys with its prefixes.
 func TestBroadcast(t *testing.T) {
+	t.Parallel()
 	store := node(t)
 	s := serve(t, redis.Config{Store: store, Databases: map[int]string{0: "redis", 1: "one"}})
 	other := dial(t, s.Addr().String())
@@ -172,6 +174,7 @@ func TestBroadcast(t *testing.T) {
 // No cache keeps an old value, however reads and changes interleave. Each round changes all keys twice, so that the
 // second change meets clients that read again because of the first.
 func TestCachesFollow(t *testing.T) {
+	t.Parallel()
 	store := node(t)
 	const (
 		keys    = 20
@@ -204,14 +207,14 @@ func TestCachesFollow(t *testing.T) {
 			time.Sleep(rand.N(3 * time.Millisecond))
 			continue
 		}
-		for i, until := 0, time.Now().Add(latest); i < clients; {
-			old := all[i].other(strconv.Itoa(round))
-			if old == "" {
-				i++
-			} else if time.Now().After(until) {
-				t.Fatalf("round %d: client %d still has %s", round, i, old)
+		testkit.EventuallyWithin(t, latest, func() string {
+			for i, c := range all {
+				if old := c.other(strconv.Itoa(round)); old != "" {
+					return fmt.Sprintf("round %d: client %d still has %s", round, i, old)
+				}
 			}
-		}
+			return ""
+		})
 	}
 }
 
@@ -282,6 +285,7 @@ func set(key string) kv.Event { return kv.Event{Kind: kv.EventSet, Key: key} }
 
 // TestMissedChanges: clients that may have missed a change are told to drop everything.
 func TestMissedChanges(t *testing.T) {
+	t.Parallel()
 	m := newMemoryStore()
 	m.reports = make(chan watch.ShardEvents)
 	s := serve(t, redis.Config{Store: m.store(), TrackedBytes: 2000})

@@ -22,6 +22,7 @@ import (
 //
 // Each runs twice: with inline commands, as people type them, and with arrays, as libraries send them.
 func TestScripts(t *testing.T) {
+	t.Parallel()
 	files, err := filepath.Glob("testdata/*.txt")
 	testkit.Must(t, err)
 	if len(files) == 0 {

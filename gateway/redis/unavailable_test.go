@@ -119,6 +119,7 @@ func checkFailures(t *testing.T, store redis.Store, pipelines [][]string, gone s
 // TestOneShardIsUnavailable: a shard without a majority delays only commands that need it, and causes errors only for
 // them.
 func TestOneShardIsUnavailable(t *testing.T) {
+	t.Parallel()
 	nodes := startNodes(t, 3)
 	c := nodes[0].Coordinator()
 	bucket := openBucket(t, c)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // startTime is far longer than redis-server needs, even on a busy machine.
@@ -29,13 +30,13 @@ func Start(t *testing.T) (addr string) {
 		t.Skip("redis-server is not installed (Debian: apt-get install redis-tools): nothing to compare with")
 	}
 	port, err := freeport.Row(1)
-	must(t, err)
+	testkit.Must(t, err)
 	addr = fmt.Sprintf("127.0.0.1:%d", port)
 	cmd := exec.Command(path, "--port", strconv.Itoa(port), "--bind", "127.0.0.1", "--save", "", "--dir", t.TempDir())
 	cmd.Args[0] = "redis-server" // the program chooses its role by this name
 	var log bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &log, &log
-	must(t, cmd.Start())
+	testkit.Must(t, cmd.Start())
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
@@ -43,7 +44,7 @@ func Start(t *testing.T) (addr string) {
 	for until := time.Now().Add(startTime); ; time.Sleep(10 * time.Millisecond) {
 		c, err := net.Dial("tcp", addr)
 		if err == nil {
-			must(t, c.Close())
+			testkit.Must(t, c.Close())
 			return addr
 		}
 		if time.Now().After(until) {
@@ -51,12 +52,5 @@ func Start(t *testing.T) (addr string) {
 			_ = cmd.Wait() // also ends writes to log
 			t.Fatalf("redis-server does not answer: %v\n%s", err, log.String())
 		}
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
