@@ -220,7 +220,7 @@ func outcomeOf(reply any) (kv.Outcome, error) {
 	return kv.OutcomeNotApplied, nil
 }
 
-// The keys of the task Pipelines, and the values that they may have. All values are numbers; a missing key is 0.
+// The keys of pipelines, and the values that they may have. All values are numbers; a missing key is 0.
 
 var errWrongValue = errors.New("a write was lost, reordered or wrongly applied, or a read is stale")
 
@@ -234,6 +234,8 @@ type privateKey struct {
 	value   int64   // the value after the last acknowledged write
 	doubted bool    // a write has an unknown outcome, and may be applied at any time
 	maybe   []int64 // the values of such sets
+
+	unknownIncrements int64
 }
 
 func (k *privateKey) set(value int64, outcome kv.Outcome) {
@@ -247,8 +249,11 @@ func (k *privateKey) set(value int64, outcome kv.Outcome) {
 }
 
 func (k *privateKey) incremented(sum int64, outcome kv.Outcome) error {
+	if outcome == kv.OutcomeUnknown {
+		k.doubted = true
+		k.unknownIncrements++
+	}
 	if outcome != kv.OutcomeApplied {
-		k.doubted = k.doubted || outcome == kv.OutcomeUnknown
 		return nil
 	}
 	err := k.read(sum - 1)
@@ -258,10 +263,11 @@ func (k *privateKey) incremented(sum int64, outcome kv.Outcome) error {
 
 func (k *privateKey) read(value int64) error {
 	set := value - value%setStep
-	if value == k.value || k.doubted && (set <= k.value && k.value < value || slices.Contains(k.maybe, set)) {
+	if k.value <= value && value <= k.value+k.unknownIncrements || slices.Contains(k.maybe, set) {
 		return nil
 	}
-	return fmt.Errorf("%w: %s was %d, want %d; sets of unknown outcome: %d", errWrongValue, k.name, value, k.value, k.maybe)
+	return fmt.Errorf("%w: %s was %d, want %d; of unknown outcome are %d increments and the sets %d",
+		errWrongValue, k.name, value, k.value, k.unknownIncrements, k.maybe)
 }
 
 // counterPool has the counters that callers share, and replaces those that are spent. The zero value is empty.

@@ -53,6 +53,7 @@ func TestPrivateKeysAreJudged(t *testing.T) {
 		{"a set lost before an unknown write", []any{"OK", "OK", mayHave}, first, errWrongValue},
 		{"an MSET out of order", []any{"OK", "OK", tryAgain}, second, errWrongValue},
 		{"an increment applied twice", []any{"OK", "OK", third + 2}, third + 2, errWrongValue},
+		{"an unknown increment applied twice", []any{"OK", "OK", mayHave}, third + 2, errWrongValue},
 		{"a stale read", []any{"OK", "OK", third + 1}, third, errWrongValue},
 		{"a stale read after an unknown set", []any{mayHave, "OK", third + 1}, third, errWrongValue},
 		{"a refused set that was applied", []any{"OK", tryAgain, mayHave}, third, errWrongValue},

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -71,34 +72,43 @@ func TestOutcomesOfRedisWrites(t *testing.T) {
 }
 
 func TestRedisCountsAreJudged(t *testing.T) {
-	numbers := func(all ...int64) (pairs []*kv.Pair) {
-		for _, n := range all {
-			pairs = append(pairs, &kv.Pair{Value: fmt.Append(nil, n)})
+	const plainCaller, atomicCaller = 0, 1
+	judge := func(set *countedKeys, values ...int64) (err error) {
+		var reads finalReads
+		set.readInTheEnd(&reads)
+		for i, check := range reads.checks {
+			err = errors.Join(err, check(&kv.Item{Value: fmt.Append(nil, values[i])}))
 		}
-		return pairs
+		return err
 	}
-	k := newCountedKeys(1, 0)
-	for range 2 {
-		for i, answer := range k.each([]any{"OK", "QUEUED", "QUEUED", "QUEUED", "QUEUED", "QUEUED", []any{k.made[0] + 1, k.made[1] + 1, k.made[2] + 1, k.made[3] + 1, k.made[4] + 1}}, nil) {
-			if err := k.note(i, answer); err != nil {
-				t.Fatal(err)
-			}
-		}
+	each := func(n int64) []int64 { return slices.Repeat([]int64{n}, countedTogether) }
+	set := newCountedKeys(atomicCaller, 0)
+	for sum := int64(1); sum <= 2; sum++ {
+		replies := []any{"OK", "QUEUED", "QUEUED", "QUEUED", "QUEUED", "QUEUED", slices.Repeat([]any{sum}, countedTogether)}
+		_, err := set.increments().check(replies, nil)
+		testkit.Must(t, err)
 	}
-	if k.judge(numbers(2, 2, 2, 2, 2)) != nil || k.judge(numbers(3, 3, 3, 3, 3)) == nil || k.judge(numbers(1, 1, 1, 1, 1)) == nil {
+	if judge(set, each(2)...) != nil || judge(set, each(3)...) == nil || judge(set, each(1)...) == nil {
 		t.Error("known counts are judged wrongly")
 	}
-	for _, answer := range []any{int64(2), int64(4), errors.New("?"), resp.Error("ERR ?"), nil} {
-		if k := (&countedKeys{names: []string{"k"}, made: []int64{2}, maybe: []bool{false}}); k.note(0, answer) == nil {
-			t.Errorf("%v was accepted after 2", answer)
+	for _, reply := range []any{int64(2), int64(4), errors.New("?"), resp.Error("ERR ?"), nil} {
+		one := &countedKeys{keys: []*privateKey{{name: "k", value: 2}}}
+		if _, err := one.increments().check([]any{reply}, nil); err == nil {
+			t.Errorf("%v was accepted after 2", reply)
 		}
 	}
-	for i, answer := range k.each([]any{"OK"}, fmt.Errorf("%w: reset", kv.ErrUnknown)) {
-		if err := k.note(i, answer); err != nil || !k.maybe[i] {
-			t.Errorf("a lost reply: got error %v, unknown: %v", err, k.maybe[i])
-		}
+	lost := fmt.Errorf("%w: reset", kv.ErrUnknown)
+	_, err := set.increments().check([]any{"OK"}, lost)
+	if _, unknown := set.totals(); err != nil || unknown != countedTogether {
+		t.Errorf("lost replies: got error %v and %d unknown outcomes, want %d", err, unknown, countedTogether)
 	}
-	if k.judge(numbers(2, 2, 2, 2, 2)) != nil || k.judge(numbers(3, 3, 3, 3, 3)) != nil || k.judge(numbers(3, 3, 2, 3, 3)) == nil {
+	oneBehind := []int64{3, 3, 2, 3, 3}
+	if judge(set, each(2)...) != nil || judge(set, each(3)...) != nil || judge(set, each(4)...) == nil || judge(set, oneBehind...) == nil {
 		t.Error("unknown counts are judged wrongly")
+	}
+	set = newCountedKeys(plainCaller, 0)
+	_, err = set.increments().check(nil, lost)
+	if oneAhead := []int64{0, 0, 1, 0, 0}; err != nil || judge(set, oneAhead...) != nil {
+		t.Errorf("keys of a pipeline may differ after lost replies: got %v, %v", err, judge(set, oneAhead...))
 	}
 }

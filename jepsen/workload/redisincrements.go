@@ -2,13 +2,9 @@ package workload
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
-	"strconv"
 	"time"
 
-	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -17,8 +13,8 @@ import (
 // pipelines of INCR on keys in all shards, the others transactions on keys in one slot, which must be equal at all
 // times.
 type redisIncrements struct {
-	redisClients
-	sets used[*countedKeys]
+	redisClients // counts only increments
+	sets         used[*countedKeys]
 }
 
 const (
@@ -32,31 +28,68 @@ const (
 
 // countedKeys are keys that one caller increments together.
 type countedKeys struct {
-	names  []string
+	keys   []*privateKey
 	atomic bool
-	made   []int64 // increments of each key that were applied
-	maybe  []bool  // one more may have been applied
 }
 
 func newCountedKeys(caller, n int) *countedKeys {
-	k := &countedKeys{atomic: caller%2 == 1, made: make([]int64, countedTogether), maybe: make([]bool, countedTogether)}
-	for i := range countedTogether {
-		form := "r%d-%d:%d"
-		if k.atomic {
-			form = "{r%d-%d}%d"
-		}
-		k.names = append(k.names, fmt.Sprintf(form, caller, n, i))
+	set := &countedKeys{atomic: caller%2 == 1}
+	form := "r%d-%d:%d"
+	if set.atomic {
+		form = "{r%d-%d}%d"
 	}
-	return k
+	for i := range countedTogether {
+		set.keys = append(set.keys, &privateKey{name: fmt.Sprintf(form, caller, n, i)})
+	}
+	return set
+}
+
+// increments returns a pipeline that adds 1 to each key.
+func (c *countedKeys) increments() *pipeline {
+	each := new(pipeline)
+	for _, k := range c.keys {
+		each.increment(k)
+	}
+	if !c.atomic {
+		return each
+	}
+	together := new(pipeline)
+	together.transaction(each)
+	return together
+}
+
+// totals returns how many increments of the keys were acknowledged, and how many have an unknown outcome.
+func (c *countedKeys) totals() (applied, unknown int64) {
+	for _, k := range c.keys {
+		applied += k.value
+		unknown += k.unknownIncrements
+	}
+	return applied, unknown
+}
+
+// readInTheEnd adds a read of each key.
+func (c *countedKeys) readInTheEnd(reads *finalReads) {
+	var first int64
+	for i, k := range c.keys {
+		reads.number(cell{name: k.name}, func(value int64) error {
+			if i == 0 {
+				first = value
+			}
+			if c.atomic && value != first {
+				return fmt.Errorf("%w: %s is %d and %s is %d, which were only changed together", errWrongValue, k.name, value, c.keys[0].name, first)
+			}
+			return k.read(value)
+		})
+	}
 }
 
 // Run increments until running ends.
 func (r *redisIncrements) Run(ctx, running context.Context) error {
 	return r.each(ctx, incrementClients, func(ctx context.Context, c *redisClient) error {
 		for n := 0; running.Err() == nil && ctx.Err() == nil; n++ {
-			k := r.sets.add(func(int) *countedKeys { return newCountedKeys(c.id, n) })
-			if err := r.count(ctx, running, k, c); err != nil {
-				return fmt.Errorf("redis: %s via %s: %w", k.names[0], c.node.addr, err)
+			set := r.sets.add(func(int) *countedKeys { return newCountedKeys(c.id, n) })
+			if err := r.count(ctx, running, set, c); err != nil {
+				return fmt.Errorf("redis: %s: %w", set.keys[0].name, err)
 			}
 		}
 		return nil
@@ -64,12 +97,12 @@ func (r *redisIncrements) Run(ctx, running context.Context) error {
 }
 
 // count increments keys until the outcome of an increment is unknown.
-func (r *redisIncrements) count(ctx, running context.Context, k *countedKeys, c *redisClient) error {
+func (r *redisIncrements) count(ctx, running context.Context, set *countedKeys, c *redisClient) error {
 	for range countsOfKeys {
 		if running.Err() != nil || ctx.Err() != nil {
 			return nil
 		}
-		known, err := r.increment(ctx, k, c.anyNode())
+		known, err := r.increment(ctx, set, c.anyNode())
 		if err != nil || !known {
 			return err
 		}
@@ -78,125 +111,29 @@ func (r *redisIncrements) count(ctx, running context.Context, k *countedKeys, c 
 	return c.node.close() // the caller continues through another node
 }
 
-// increment adds 1 to each key. known is false if an outcome is unknown.
-func (r *redisIncrements) increment(ctx context.Context, k *countedKeys, node *redisNode) (known bool, err error) {
+// increment adds 1 to each key. known is false if an outcome is unknown. Unlike the other parts of the task, it gives
+// up before a node does, so nodes also meet clients that disconnect during a write.
+func (r *redisIncrements) increment(ctx context.Context, set *countedKeys, node *redisNode) (known bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, longestCall)
 	defer cancel()
-	var commands [][]string
-	for _, name := range k.names {
-		commands = append(commands, []string{"INCR", name})
-	}
-	if k.atomic {
-		commands = append(append([][]string{{"MULTI"}}, commands...), []string{"EXEC"})
-	}
-	answers, err := node.do(ctx, commands...)
-	if errors.Is(err, errInvalidReply) {
+	before, _ := set.totals()
+	_, err = set.increments().send(ctx, node, new(outcomeCounts)) // these counts would include MULTI and EXEC
+	if err != nil {
 		return false, err
 	}
-	known = true
-	for i, answer := range k.each(answers, err) {
-		if err := k.note(i, answer); err != nil {
-			return false, err
-		}
-		if k.maybe[i] {
-			r.outcomeCounts[kv.OutcomeUnknown].Add(1)
-			known = false
-		} else if _, ok := answer.(int64); ok {
-			r.outcomeCounts[kv.OutcomeApplied].Add(1)
-		}
-	}
-	return known, nil
+	applied, unknown := set.totals()
+	r.outcomeCounts[kv.OutcomeApplied].Add(applied - before)
+	r.outcomeCounts[kv.OutcomeUnknown].Add(unknown)
+	return unknown == 0, nil
 }
-
-// each returns the reply for each key; err for those without a reply.
-func (k *countedKeys) each(answers []any, err error) []any {
-	all := make([]any, len(k.names))
-	for i := range all {
-		all[i] = err
-	}
-	if !k.atomic {
-		copy(all, answers)
-		return all
-	}
-	if len(answers) < len(k.names)+2 {
-		return all
-	}
-	executed := answers[len(answers)-1]
-	sums, ok := executed.([]any)
-	for i := range all {
-		if all[i] = executed; ok && i < len(sums) {
-			all[i] = sums[i]
-		}
-	}
-	return all
-}
-
-// note records a reply, which must be the next number, or an error that a fault explains.
-func (k *countedKeys) note(i int, answer any) error {
-	if failed, ok := answer.(resp.Error); ok {
-		answer = meaningOf(failed)
-	}
-	switch answer := answer.(type) {
-	case int64:
-		if k.made[i]++; answer != k.made[i] {
-			return fmt.Errorf("%w: INCR of %s answered %d, want %d", errWrongCount, k.names[i], answer, k.made[i])
-		}
-		return nil
-	case error:
-		k.maybe[i] = errors.Is(answer, kv.ErrUnknown)
-		if Explained(answer) {
-			return nil
-		}
-		return answer
-	}
-	return fmt.Errorf("%w: %v for INCR of %s", errInvalidReply, answer, k.names[i])
-}
-
-var errWrongCount = errors.New("an increment was lost or applied twice")
 
 // Judge reads all keys.
 func (r *redisIncrements) Judge(ctx context.Context, route Route) error {
-	const page = 200
-	for some := range slices.Chunk(r.sets.all, page) {
-		var names []string
-		for _, k := range some {
-			names = append(names, k.names...)
-		}
-		pairs, err := route.Bucket.GetMany(ctx, names)
-		if err != nil {
-			return err
-		}
-		for i, k := range some {
-			if err := k.judge(pairs[i*countedTogether:][:countedTogether]); err != nil {
-				return err
-			}
-		}
+	var reads finalReads
+	for _, set := range r.sets.all {
+		set.readInTheEnd(&reads)
 	}
-	return nil
-}
-
-// judge compares keys with what their caller has recorded.
-func (k *countedKeys) judge(pairs []*kv.Pair) error {
-	first := int64(0)
-	for i, p := range pairs {
-		n := int64(0)
-		if p != nil {
-			var err error
-			if n, err = strconv.ParseInt(string(p.Value), 10, 64); err != nil {
-				return err
-			}
-		}
-		if late := k.maybe[i] && n == k.made[i]+1; n != k.made[i] && !late {
-			return fmt.Errorf("%w: %s is %d, want %d; one more may have been applied: %v", errWrongCount, k.names[i], n, k.made[i], k.maybe[i])
-		}
-		if i == 0 {
-			first = n
-		}
-		if k.atomic && n != first {
-			return fmt.Errorf("%w: %s is %d and %s is %d, which were only changed together", errWrongCount, k.names[i], n, k.names[0], first)
-		}
-	}
-	return nil
+	return reads.judge(ctx, route)
 }
 
 func (r *redisIncrements) String() string {
