@@ -142,8 +142,8 @@ func (s *step) jobOf(u *unit) func() {
 // errContended stops a unit whose commits keep meeting conflicts.
 var errContended = errors.New("other clients keep changing the keys")
 
-// atomically reads, executes and commits a unit, and repeats that after a conflict. values.ErrWatched means that a watched
-// key has changed.
+// atomically reads, executes and commits a unit, and repeats that after a conflict. values.ErrWatched means that
+// a watched key has changed.
 func (s *step) atomically(u *unit) error {
 	first := u.ops[0]
 	keys, places := distinct(appendKeysOf(nil, u.ops))

@@ -1,8 +1,6 @@
 package resp
 
-import (
-	"strconv"
-)
+import "strconv"
 
 // FlushBytes is the size at which replies are sent before the rest of the pipeline is done.
 const FlushBytes = 64 << 10

@@ -9,9 +9,9 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// redisIncrements has Redis clients increment keys of their own, so that every reply must be the next number. Half of them send
-// pipelines of INCR on keys in all shards, the others transactions on keys in one slot, which must be equal at all
-// times.
+// redisIncrements has Redis clients increment keys of their own, so that every reply must be the next number. Half of
+// them send pipelines of INCR on keys in all shards, the others transactions on keys in one slot, which must be equal
+// at all times.
 type redisIncrements struct {
 	redisClients // counts only increments
 	sets         used[*countedKeys]
