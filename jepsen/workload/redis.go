@@ -117,9 +117,11 @@ func withStrings(reply any) any {
 	case []byte:
 		return string(reply)
 	case []any:
+		all := make([]any, len(reply)) // never nil, which reflect.DeepEqual would tell from an empty array
 		for i := range reply {
-			reply[i] = withStrings(reply[i])
+			all[i] = withStrings(reply[i])
 		}
+		return all
 	}
 	return reply
 }

@@ -20,8 +20,8 @@ import (
 
 func TestRedisReplies(t *testing.T) {
 	receiving := func(text string) *resp.Conn { return newRedisConn(bytes.NewBufferString(text)) }
-	r := receiving("+OK\r\n-ERR no\r\n:-5\r\n$2\r\na\n\r\n$-1\r\n*-1\r\n*2\r\n:1\r\n*1\r\n$0\r\n\r\n*2\r\n-ERR one\r\n:1\r\n")
-	for _, want := range []any{"OK", resp.Error("ERR no"), int64(-5), "a\n", nil, nil, []any{int64(1), []any{""}}, []any{resp.Error("ERR one"), int64(1)}} {
+	r := receiving("+OK\r\n-ERR no\r\n:-5\r\n$2\r\na\n\r\n$-1\r\n*-1\r\n*2\r\n:1\r\n*1\r\n$0\r\n\r\n*2\r\n-ERR one\r\n:1\r\n*0\r\n")
+	for _, want := range []any{"OK", resp.Error("ERR no"), int64(-5), "a\n", nil, nil, []any{int64(1), []any{""}}, []any{resp.Error("ERR one"), int64(1)}, []any{}} {
 		if got, err := readRedis(r); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("got %v, %v, want %v", got, err, want)
 		}
