@@ -20,6 +20,7 @@ var compareSeed = flag.Uint64("compare.seed", 0, "seed of the commands that are 
 
 // TestAnswersAsRedis: the same commands get the same replies as from Redis, byte for byte.
 func TestAnswersAsRedis(t *testing.T) {
+	t.Parallel()
 	testkit.SkipIfShort(t)
 	theirs := realredis.Start(t)
 	ours := serve(t, redis.Config{Store: node(t), Multi: redis.MultiEach}).Addr().String()
@@ -30,6 +31,7 @@ func TestAnswersAsRedis(t *testing.T) {
 // TestPipelinesAsRedis: long pipelines on many keys and tags, which the planner combines and reorders, get the same
 // replies and leave the same data.
 func TestPipelinesAsRedis(t *testing.T) {
+	t.Parallel()
 	testkit.SkipIfShort(t)
 	theirs, store := realredis.Start(t), node(t)
 	for seed, cfg := range []redis.Config{{}, {}, {FullOrder: true}, {Limits: kv.Limits{BatchKeys: 50}}} {
@@ -114,12 +116,12 @@ func lagSince(sent time.Time) time.Duration { return time.Since(sent).Truncate(1
 // same compares replies. Seconds may differ by one and the lag, because the servers do not execute a command at the
 // same instant.
 func same(want, got string, lag time.Duration) bool {
-	most := 1 + int(lag.Round(time.Second).Seconds())
+	tolerance := 1 + int(lag.Round(time.Second).Seconds())
 	a, b := strings.Split(want, "\r\n"), strings.Split(got, "\r\n")
 	return slices.EqualFunc(a, b, func(a, b string) bool {
 		m, err := strconv.Atoi(strings.TrimPrefix(a, ":"))
 		n, err2 := strconv.Atoi(strings.TrimPrefix(b, ":"))
-		return a == b || err == nil && err2 == nil && a[0] == ':' && b[0] == ':' && min(m, n) > 1000 && max(m-n, n-m) <= most
+		return a == b || err == nil && err2 == nil && a[0] == ':' && b[0] == ':' && min(m, n) > 1000 && max(m-n, n-m) <= tolerance
 	})
 }
 

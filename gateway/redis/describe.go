@@ -5,6 +5,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/manykv/manykv/gateway/redis/values"
+	"github.com/manykv/manykv/internal/resp"
 )
 
 var serverCommands = []command{
@@ -29,9 +33,9 @@ func countCommands(c *conn) any { return len(c.s.table) }
 
 func listCommands(c *conn, args [][]byte) error {
 	if len(args) > 2 {
-		return errSyntax
+		return values.ErrSyntax
 	}
-	c.out.value(c.s.table.names())
+	c.out.Value(c.s.table.names())
 	return nil
 }
 
@@ -45,7 +49,7 @@ func (t table) asked(args [][]byte) (all []*command) {
 		return all
 	}
 	for _, name := range args[2:] {
-		first, part, _ := strings.Cut(lower(name), "|")
+		first, part, _ := strings.Cut(values.Lower(name), "|")
 		q := t[first]
 		if q != nil && part != "" {
 			q = q.part(part)
@@ -57,12 +61,12 @@ func (t table) asked(args [][]byte) (all []*command) {
 
 func describeCommands(c *conn, args [][]byte) error {
 	all := c.s.table.asked(args)
-	c.out.array(len(all))
+	c.out.Array(len(all))
 	for _, q := range all {
 		if q == nil {
-			c.out.nullArray()
+			c.out.NullArray()
 		} else {
-			c.out.value(q.describe())
+			c.out.Value(q.describe())
 		}
 	}
 	return nil
@@ -70,12 +74,12 @@ func describeCommands(c *conn, args [][]byte) error {
 
 // describe returns a command's entry in COMMAND INFO.
 func (q *command) describe() []any {
-	flags, category := setReply{simple("readonly")}, simple("@read")
+	flags, category := resp.Set{resp.Simple("readonly")}, resp.Simple("@read")
 	switch {
 	case q.keys.counter > 0:
-		flags, category = setReply{simple("noscript"), simple("movablekeys")}, "@scripting"
+		flags, category = resp.Set{resp.Simple("noscript"), resp.Simple("movablekeys")}, "@scripting"
 	case q.writes:
-		flags, category = setReply{simple("write")}, "@write"
+		flags, category = resp.Set{resp.Simple("write")}, "@write"
 	case q.keys == noKey && !q.stores:
 		flags, category = nil, "@connection"
 	}
@@ -84,7 +88,7 @@ func (q *command) describe() []any {
 		parts[i] = q.parts[i].describe()
 	}
 	tips, specifications := []any{}, []any{} // command tips and key specifications
-	return []any{q.name, q.arity, flags, q.keys.first, q.keys.last, q.keys.step, setReply{category}, tips, specifications, parts}
+	return []any{q.name, q.arity, flags, q.keys.first, q.keys.last, q.keys.step, resp.Set{category}, tips, specifications, parts}
 }
 
 // commandKeys implements COMMAND GETKEYS.
@@ -93,39 +97,39 @@ func commandKeys(c *conn, args [][]byte) error {
 	q, err := c.s.table.find(args)
 	switch {
 	case q == nil:
-		return replyError("ERR Invalid command specified")
+		return resp.Error("ERR Invalid command specified")
 	case err != nil:
-		return replyError("ERR Invalid number of arguments specified for command")
+		return resp.Error("ERR Invalid number of arguments specified for command")
 	case q.keys == noKey:
-		return replyError("ERR The command has no key arguments")
+		return resp.Error("ERR The command has no key arguments")
 	}
 	keys := q.keys.of(args)
 	if len(keys) == 0 {
-		return replyError("ERR Invalid arguments specified for command")
+		return resp.Error("ERR Invalid arguments specified for command")
 	}
-	c.out.array(q.keys.count(args))
+	c.out.Array(q.keys.count(args))
 	for i := 0; i < len(keys); i += q.keys.step {
-		c.out.bulk(keys[i])
+		c.out.Bulk(keys[i])
 	}
 	return nil
 }
 
 func documentCommands(c *conn, args [][]byte) error {
 	all := slices.DeleteFunc(c.s.table.asked(args), func(q *command) bool { return q == nil })
-	c.out.dict(len(all))
+	c.out.Map(len(all))
 	for _, q := range all {
-		c.out.text(q.name)
-		c.out.value(q.document())
+		c.out.Text(q.name)
+		c.out.Value(q.document())
 	}
 	return nil
 }
 
-func (q *command) document() mapReply {
-	says := mapReply{"summary", q.summary, "group", q.group}
+func (q *command) document() resp.Map {
+	says := resp.Map{"summary", q.summary, "group", q.family}
 	if len(q.parts) == 0 {
 		return says
 	}
-	parts := mapReply{}
+	parts := resp.Map{}
 	for i := range q.parts {
 		parts = append(parts, q.parts[i].name, q.parts[i].document())
 	}
@@ -134,17 +138,17 @@ func (q *command) document() mapReply {
 
 // configGet implements CONFIG GET for the settings that tools read.
 func configGet(c *conn, args [][]byte) error {
-	found := mapReply{}
+	found := resp.Map{}
 	for _, s := range [][2]string{
 		{"appendonly", "yes"}, {"databases", strconv.Itoa(slices.Max(c.s.cfg.sorted) + 1)}, {"maxclients", strconv.Itoa(c.s.cfg.Clients)},
 		{"maxmemory", "0"}, {"maxmemory-policy", "noeviction"}, {"notify-keyspace-events", notifies},
 		{"proto-max-bulk-len", strconv.Itoa(c.s.cfg.Limits.ValueBytes)}, {"save", ""}, {"timeout", "0"},
 	} {
-		if slices.ContainsFunc(args[2:], func(pattern []byte) bool { return matches([]byte(lower(pattern)), []byte(s[0])) }) {
+		if slices.ContainsFunc(args[2:], func(pattern []byte) bool { return values.Matches([]byte(values.Lower(pattern)), []byte(s[0])) }) {
 			found = append(found, s[0], s[1])
 		}
 	}
-	c.out.value(found)
+	c.out.Value(found)
 	return nil
 }
 
@@ -155,18 +159,26 @@ const notifies = "g$xKE"
 // configSet implements CONFIG SET for clients that turn on notifications before they subscribe.
 func configSet(c *conn, args [][]byte) error {
 	if len(args)%2 != 0 {
-		return errArity("config|set")
+		return values.ErrArity("config|set")
 	}
 	for ; len(args) > 2; args = args[2:] {
 		because := "it is a setting of the node"
-		if lower(args[2]) == "notify-keyspace-events" {
+		if values.Lower(args[2]) == "notify-keyspace-events" {
 			const classes = "Ag$lshzxeKEtmdn"
 			if len(bytes.Trim(args[3], classes)) == 0 {
 				continue
 			}
 			because = "Invalid event class character. Use '" + classes + "'."
 		}
-		return replyError("ERR CONFIG SET failed (possibly related to argument '" + clip(args[2], 128) + "') - " + because)
+		return resp.Error("ERR CONFIG SET failed (possibly related to argument '" + values.Clip(args[2], 128) + "') - " + because)
 	}
 	return nil
+}
+
+// currentTime uses the same clock as EXPIREAT.
+func currentTime(*conn) any { return unixTime(time.Now()) }
+
+// unixTime returns the reply to TIME: seconds and microseconds.
+func unixTime(now time.Time) []string {
+	return []string{strconv.FormatInt(now.Unix(), 10), strconv.Itoa(now.Nanosecond() / 1000)}
 }

@@ -6,14 +6,16 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/scan"
+	"github.com/manykv/manykv/gateway/redis/values"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
 // checkFlush checks the arguments of FLUSHDB, FLUSHALL and SCRIPT FLUSH. They reply when everything is deleted, even
 // with ASYNC.
 func checkFlush(args [][]byte) error {
-	if len(args) > 2 || len(args) == 2 && lower(args[1]) != "sync" && lower(args[1]) != "async" {
-		return errSyntax
+	if len(args) > 2 || len(args) == 2 && values.Lower(args[1]) != "sync" && values.Lower(args[1]) != "async" {
+		return values.ErrSyntax
 	}
 	return nil
 }
@@ -23,7 +25,7 @@ func flushDatabase(c *conn, args [][]byte) error {
 		return err
 	}
 	if bucket := c.s.cfg.Databases[c.db]; len(c.s.cfg.numbers[bucket]) > 1 {
-		return replyError("ERR FLUSHDB would also clear other databases, as the setting redis_databases gives them the same bucket: " + bucket)
+		return resp.Error("ERR FLUSHDB would also clear other databases, as the setting redis_databases gives them the same bucket: " + bucket)
 	}
 	return c.clear(c.db)
 }

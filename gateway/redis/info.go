@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/gateway/redis/values"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -27,17 +29,17 @@ const redisVersion = "7.4.0"
 // countReplicas implements WAIT: it returns how many replicas besides the leader have all acknowledged writes. It need
 // not wait, because a write is acknowledged only when a majority has it.
 func countReplicas(c *conn, args [][]byte) error {
-	_, ok := parseInteger(args[1])
-	timeout, also := parseInteger(args[2])
+	_, ok := resp.ParseInteger(args[1])
+	timeout, also := resp.ParseInteger(args[2])
 	switch {
 	case !ok:
-		return errNotInteger
+		return values.ErrNotInteger
 	case !also:
-		return replyError("ERR timeout is not an integer or out of range")
+		return resp.Error("ERR timeout is not an integer or out of range")
 	case timeout < 0:
-		return replyError("ERR timeout is negative")
+		return resp.Error("ERR timeout is negative")
 	}
-	c.out.integer(int64(c.s.cfg.Store.Replicas() / 2))
+	c.out.Integer(int64(c.s.cfg.Store.Replicas() / 2))
 	return nil
 }
 
@@ -46,7 +48,7 @@ func info(c *conn, args [][]byte) error {
 	var text strings.Builder
 	for _, s := range sections {
 		if len(args) > 1 && !slices.ContainsFunc(args[1:], func(arg []byte) bool {
-			word := lower(arg)
+			word := values.Lower(arg)
 			return word == "all" || word == "everything" || word == "default" || word == strings.ToLower(s.name)
 		}) {
 			continue
@@ -59,7 +61,7 @@ func info(c *conn, args [][]byte) error {
 			fmt.Fprintf(&text, "%s:%v\r\n", f.name, f.value)
 		}
 	}
-	c.out.report(text.String())
+	c.out.Verbatim(text.String())
 	return nil
 }
 
@@ -168,7 +170,9 @@ func (c *conn) estimate(bucket uint64) string {
 		if err != nil {
 			break
 		}
-		found.Count, found.Expiring, found.TTLs = found.Count+page.Count, found.Expiring+page.Expiring, found.TTLs+page.TTLs
+		found.Count = found.Count + page.Count
+		found.Expiring = found.Expiring + page.Expiring
+		found.TTLs = found.TTLs + page.TTLs
 		if found.Next = page.Next; found.Next == 0 {
 			break
 		}

@@ -7,13 +7,16 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/manykv/manykv/gateway/redis/values"
+	"github.com/manykv/manykv/internal/resp"
 )
 
 var subscriptionCommands = []command{
-	{name: "subscribe", arity: -2, alone: true, run: subscribe, summary: "Subscribes to channels of keyspace notifications."},
-	{name: "psubscribe", arity: -2, alone: true, run: subscribe, summary: "Subscribes to patterns for channels of keyspace notifications."},
-	{name: "unsubscribe", arity: -1, alone: true, run: unsubscribe, summary: "Unsubscribes from channels."},
-	{name: "punsubscribe", arity: -1, alone: true, run: unsubscribe, summary: "Unsubscribes from patterns."},
+	{name: "subscribe", arity: -2, alone: true, run: ofKind(byChannel, subscribe), summary: "Subscribes to channels of keyspace notifications."},
+	{name: "psubscribe", arity: -2, alone: true, run: ofKind(byPattern, subscribe), summary: "Subscribes to patterns for channels of keyspace notifications."},
+	{name: "unsubscribe", arity: -1, alone: true, run: ofKind(byChannel, unsubscribe), summary: "Unsubscribes from channels."},
+	{name: "punsubscribe", arity: -1, alone: true, run: ofKind(byPattern, unsubscribe), summary: "Unsubscribes from patterns."},
 }
 
 // subscriptions has a client's subscriptions by kind: to channels and to patterns.
@@ -26,35 +29,32 @@ const (
 
 func (s *subscriptions) count() int { return len(s[byChannel]) + len(s[byPattern]) }
 
-// kindOf returns the kind of subscription that a command is for.
-func kindOf(args [][]byte) int {
-	if args[0][0]|0x20 == 'p' {
-		return byPattern
-	}
-	return byChannel
+// ofKind makes a command for one kind of subscription.
+func ofKind(kind int, run func(c *conn, args [][]byte, kind int) error) func(c *conn, args [][]byte) error {
+	return func(c *conn, args [][]byte) error { return run(c, args, kind) }
 }
 
 const (
-	errManySubscriptions = replyError("ERR too large: more subscriptions than a batch may have keys")
-	errNotFollowed       = replyError("TRYAGAIN no shard is reachable, so changes cannot be followed; nothing was subscribed to")
+	errManySubscriptions = resp.Error("ERR too large: more subscriptions than a batch may have keys")
+	errNotFollowed       = resp.Error("TRYAGAIN no shard is reachable, so changes cannot be followed; nothing was subscribed to")
 )
 
 // errChannel refuses a channel or pattern that would never receive a message.
 func errChannel(name []byte) error {
-	return replyError("ERR '" + clip(name, 128) + "' has no messages: there is no PUBLISH, only __keyspace@0__:KEY and __keyevent@0__:EVENT, where EVENT is set, del or expired; other databases have the same channels")
+	return resp.Error("ERR '" + values.Clip(name, 128) + "' has no messages: there is no PUBLISH, only __keyspace@0__:KEY and __keyevent@0__:EVENT, where EVENT is set, del or expired; other databases have the same channels")
 }
 
 // databasesOf returns the databases with notifications in a channel, or in channels that match a pattern.
 func (s *Server) databasesOf(name []byte, kind int) (all []int) {
 	begin := string(name)
 	if kind == byPattern {
-		begin = string(literalPrefix(name))
+		begin = string(values.LiteralPrefix(name))
 	}
 	for _, db := range s.cfg.sorted {
 		keys, events := keyspace(db), keyevent(db)
 		is := strings.HasPrefix(begin, keys) || kind == byPattern && strings.HasPrefix(keys, begin)
 		for _, event := range []string{eventSet, eventDelete, eventExpire} {
-			is = is || begin == events+event || kind == byPattern && matches(name, []byte(events+event))
+			is = is || begin == events+event || kind == byPattern && values.Matches(name, []byte(events+event))
 		}
 		if is {
 			all = append(all, db)
@@ -65,8 +65,7 @@ func (s *Server) databasesOf(name []byte, kind int) (all []int) {
 
 // subscribe implements SUBSCRIBE and PSUBSCRIBE. It replies with one message per channel, and subscribes to all or
 // none.
-func subscribe(c *conn, args [][]byte) error {
-	kind := kindOf(args)
+func subscribe(c *conn, args [][]byte, kind int) error {
 	if c.subs.count()+len(args) > c.s.cfg.Limits.BatchKeys {
 		return errManySubscriptions
 	}
@@ -128,14 +127,13 @@ func (c *conn) followAll(ctx context.Context, dbs []int) (followed []int, err er
 
 // answerSubscription sends a subscription command's reply for one channel.
 func (c *conn) answerSubscription(command []byte, name any) {
-	c.out.push(3)
-	c.out.text(lower(command))
-	c.out.value(name)
-	c.out.integer(int64(c.subs.count()))
+	c.out.Push(3)
+	c.out.Text(values.Lower(command))
+	c.out.Value(name)
+	c.out.Integer(int64(c.subs.count()))
 }
 
-func unsubscribe(c *conn, args [][]byte) error {
-	kind := kindOf(args)
+func unsubscribe(c *conn, args [][]byte, kind int) error {
 	var names []string
 	for _, name := range args[1:] {
 		names = append(names, string(name))
@@ -162,7 +160,7 @@ func unsubscribe(c *conn, args [][]byte) error {
 
 // listensOnly reports whether the client may only send subscription commands: in protocol version 2, it could not
 // distinguish replies from messages.
-func (c *conn) listensOnly() bool { return !c.out.v3 && c.subs.count() > 0 }
+func (c *conn) listensOnly() bool { return !c.out.V3 && c.subs.count() > 0 }
 
 // errListens refuses a command from a client that may only send subscription commands.
 func errListens(cmd *command) error {
@@ -170,5 +168,5 @@ func errListens(cmd *command) error {
 	case "subscribe", "psubscribe", "unsubscribe", "punsubscribe", "ping", "quit", "reset":
 		return nil
 	}
-	return replyError("ERR Can't execute '" + cmd.name + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
+	return resp.Error("ERR Can't execute '" + cmd.name + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
 }

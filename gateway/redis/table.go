@@ -1,12 +1,13 @@
 package redis
 
 import (
-	"bytes"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/gateway/redis/values"
+	"github.com/manykv/manykv/internal/resp"
 )
 
 // command is an entry in the table of commands. It has one of act, run and parts.
@@ -14,7 +15,7 @@ type command struct {
 	name    string
 	arity   int      // number of arguments including the name, as in Redis: -n means n or more
 	keys    keyPlace // positions of the keys
-	group   string   // as in Redis's documentation
+	family  string   // the command group in Redis's documentation
 	summary string
 
 	writes  bool
@@ -27,9 +28,9 @@ type command struct {
 
 	// act replies from the pairs of the command's keys, and may change them. It may run several times, until no other
 	// writer was faster. Its error becomes the reply, and then nothing has changed.
-	act func(p []*pair, args [][]byte, out *reply) error
-	// blind returns how to write without reading first. If it is nil or returns readsFirst, that is not possible.
-	blind func(args [][]byte) blindWrite
+	act func(p []*values.Pair, args [][]byte, out *resp.Writer) error
+	// blind returns how to write without reading first. If it is nil or returns values.ReadsFirst, that is not possible.
+	blind func(args [][]byte) values.BlindWrite
 	// run executes the command and sends its reply.
 	run func(c *conn, args [][]byte) error
 	// parts has the subcommands. Their names begin with the command's name and '|'.
@@ -52,7 +53,7 @@ type keyPlace struct {
 func (k keyPlace) of(args [][]byte) [][]byte {
 	switch {
 	case k.counter > 0:
-		n, ok := parseInteger(args[k.counter])
+		n, ok := resp.ParseInteger(args[k.counter])
 		if rest := args[k.counter+1:]; ok && n >= 0 && n <= int64(len(rest)/k.step) {
 			return rest[:int(n)*k.step]
 		}
@@ -85,9 +86,9 @@ var (
 
 func anyArguments([][]byte) bool { return true }
 
-func (q *command) blindWrite(args [][]byte) blindWrite {
+func (q *command) blindWrite(args [][]byte) values.BlindWrite {
 	if q.blind == nil || q.unpaired(args) {
-		return blindWrite{}
+		return values.BlindWrite{}
 	}
 	return q.blind(args)
 }
@@ -105,7 +106,7 @@ type table map[string]*command
 func newTable() table {
 	all := make(table)
 	for _, family := range []struct {
-		group    string
+		name     string
 		commands []command
 	}{
 		{"string", stringCommands},
@@ -122,12 +123,12 @@ func newTable() table {
 		{"server", serverCommands},
 	} {
 		for _, q := range family.commands {
-			q.group = family.group
+			q.family = family.name
 			if len(q.parts) > 0 {
 				q.parts = append(slices.Clip(q.parts), helpOf(q.name, q.parts))
 			}
 			for i := range q.parts {
-				q.parts[i].group = family.group
+				q.parts[i].family = family.name
 			}
 			all[q.name] = &q
 		}
@@ -138,11 +139,11 @@ func newTable() table {
 // helpOf returns the subcommand HELP, which lists the other subcommands.
 func helpOf(name string, parts []command) command {
 	return command{name: name + "|help", arity: 2, summary: "Lists these subcommands.", run: func(c *conn, _ [][]byte) error {
-		c.out.array(1 + 2*len(parts))
-		c.out.simple(strings.ToUpper(name) + " <subcommand> [<arg> ...]. Subcommands are:")
+		c.out.Array(1 + 2*len(parts))
+		c.out.Simple(strings.ToUpper(name) + " <subcommand> [<arg> ...]. Subcommands are:")
 		for i := range parts {
-			c.out.simple(strings.ToUpper(parts[i].name[len(name)+1:]))
-			c.out.simple("    " + parts[i].summary)
+			c.out.Simple(strings.ToUpper(parts[i].name[len(name)+1:]))
+			c.out.Simple("    " + parts[i].summary)
 		}
 		return nil
 	}}
@@ -158,12 +159,12 @@ func (t table) find(args [][]byte) (*command, error) {
 	if len(q.parts) > 0 && len(args) > 1 && q.fits(len(args)) {
 		part := q.part(string(args[1]))
 		if part == nil {
-			return nil, replyError("ERR unknown subcommand '" + clip(args[1], 128) + "'. Try " + strings.ToUpper(q.name) + " HELP.")
+			return nil, resp.Error("ERR unknown subcommand '" + values.Clip(args[1], 128) + "'. Try " + strings.ToUpper(q.name) + " HELP.")
 		}
 		q = part
 	}
 	if !q.fits(len(args)) {
-		return q, errArity(q.name)
+		return q, values.ErrArity(q.name)
 	}
 	return q, nil
 }
@@ -192,29 +193,17 @@ func (t table) lookUp(name []byte) *command {
 	return t[string(lower[:len(name)])]
 }
 
-func errArity(name string) error {
-	return replyError("ERR wrong number of arguments for '" + name + "' command")
-}
-
 // unknownCommand quotes as much of the command as Redis does.
 func unknownCommand(args [][]byte) error {
-	const most = 128
+	const maxBytes = 128
 	var quoted strings.Builder
 	for _, arg := range args[1:] {
-		if quoted.Len() >= most {
+		if quoted.Len() >= maxBytes {
 			break
 		}
-		quoted.WriteString("'" + clip(arg, most-quoted.Len()) + "' ")
+		quoted.WriteString("'" + values.Clip(arg, maxBytes-quoted.Len()) + "' ")
 	}
-	return replyError("ERR unknown command '" + clip(args[0], most) + "', with args beginning with: " + quoted.String())
-}
-
-func clip(b []byte, most int) string {
-	b = b[:min(len(b), most)]
-	if end := bytes.IndexByte(b, 0); end >= 0 {
-		b = b[:end]
-	}
-	return string(b)
+	return resp.Error("ERR unknown command '" + values.Clip(args[0], maxBytes) + "', with args beginning with: " + quoted.String())
 }
 
 // names returns the names of all commands in alphabetical order.

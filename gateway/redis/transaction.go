@@ -1,10 +1,12 @@
 package redis
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/manykv/manykv/gateway/redis/values"
+	"github.com/manykv/manykv/internal/resp"
 )
 
 var transactionCommands = []command{
@@ -18,10 +20,10 @@ var transactionCommands = []command{
 // transaction has the commands since MULTI. EXEC derives their keys from the arguments, so that a waiting client holds
 // each key only once.
 type transaction struct {
-	queued  []queuedCommand
-	bytes   int   // memory for all commands since MULTI
-	held    int64 // reserved in the budget for large commands
-	spoiled error // the error that EXEC will return
+	queued   []queuedCommand
+	bytes    int   // memory for all commands since MULTI
+	held     int64 // reserved in the budget for large commands
+	abortErr error // the error that EXEC will return
 }
 
 type queuedCommand struct {
@@ -65,18 +67,15 @@ func (w *watchedKeys) awaits(keys []string) bool {
 func (w *watchedKeys) found(key string) { w.changed = w.changed || w.missing[key] }
 
 const (
-	errAborted     = replyError("EXECABORT Transaction discarded because of previous errors.")
-	errNoMulti     = replyError("ERR EXEC without MULTI")
-	errAlone       = replyError("ERR Command not allowed inside a transaction")
-	errManyWatched = replyError("ERR too large: more watched keys than a batch may have")
-	errTxSlots     = replyError("EXECABORT the keys of a transaction must share a slot: put the same {tag} in each, as in {user1}:name and {user1}:mail. For commands that need not be atomic, use a pipeline without MULTI, or the setting redis_multi = \"each\"")
-	errTxWatch     = replyError("EXECABORT the keys of a transaction after WATCH must share a slot, whatever the setting redis_multi: put the same {tag} in each, as in {user1}:name and {user1}:mail")
-	errWatchSlots  = replyError("EXECABORT the watched keys must share the slot of the transaction: put the same {tag} in each, or send UNWATCH if they are from an earlier WATCH")
-	errDatabases   = replyError("EXECABORT the watched keys are in another database")
+	errAborted     = resp.Error("EXECABORT Transaction discarded because of previous errors.")
+	errNoMulti     = resp.Error("ERR EXEC without MULTI")
+	errAlone       = resp.Error("ERR Command not allowed inside a transaction")
+	errManyWatched = resp.Error("ERR too large: more watched keys than a batch may have")
+	errTxSlots     = resp.Error("EXECABORT the keys of a transaction must share a slot: put the same {tag} in each, as in {user1}:name and {user1}:mail. For commands that need not be atomic, use a pipeline without MULTI, or the setting redis_multi = \"each\"")
+	errTxWatch     = resp.Error("EXECABORT the keys of a transaction after WATCH must share a slot, whatever the setting redis_multi: put the same {tag} in each, as in {user1}:name and {user1}:mail")
+	errWatchSlots  = resp.Error("EXECABORT the watched keys must share the slot of the transaction: put the same {tag} in each, or send UNWATCH if they are from an earlier WATCH")
+	errDatabases   = resp.Error("EXECABORT the watched keys are in another database")
 )
-
-// errWatched stops a transaction because a watched key has changed.
-var errWatched = errors.New("a watched key has changed")
 
 const (
 	// queuedBytes is the approximate overhead of a queued command with few arguments.
@@ -91,19 +90,19 @@ func (c *conn) enqueue(cmd *command, args [][]byte) error {
 	if cmd.alone {
 		return errAlone
 	}
-	t, most := c.multi, transactionBatches*c.s.cfg.Limits.BatchBytes
-	more := size(args) + max(queuedBytes, len(args)*argumentBytes)
+	t, maxBytes := c.multi, transactionBatches*c.s.cfg.Limits.BatchBytes
+	more := size(args) + max(queuedBytes, len(args)*resp.ArgumentBytes)
 	t.bytes += more
 	switch {
-	case t.bytes > most:
-		return replyError(fmt.Sprintf("ERR too large: the commands of a transaction take more than %d bytes", most))
-	case t.spoiled != nil: // EXEC will not need the command
+	case t.bytes > maxBytes:
+		return resp.Error(fmt.Sprintf("ERR too large: the commands of a transaction take more than %d bytes", maxBytes))
+	case t.abortErr != nil: // EXEC will not need the command
 		return nil
-	case t.bytes <= keptBuffer:
-	case c.in.await(int64(more)):
+	case t.bytes <= resp.KeptBuffer:
+	case c.in.Reserve(int64(more)):
 		t.held += int64(more)
 	default:
-		return errReaderBusy
+		return resp.ErrBusy
 	}
 	own, text := make([][]byte, len(args)), slices.Concat(args...)
 	for i, arg := range args {
@@ -115,7 +114,7 @@ func (c *conn) enqueue(cmd *command, args [][]byte) error {
 
 // release returns the memory of a transaction's commands.
 func (c *conn) release(t *transaction) {
-	c.in.budget.give(t.held)
+	c.in.Memory.Give(t.held)
 	t.queued, t.held = nil, 0
 }
 
@@ -129,7 +128,7 @@ func (c *conn) endTransaction() {
 
 func multi(c *conn, _ [][]byte) error {
 	if c.multi != nil {
-		return replyError("ERR MULTI calls can not be nested")
+		return resp.Error("ERR MULTI calls can not be nested")
 	}
 	c.multi = &transaction{}
 	return nil
@@ -137,7 +136,7 @@ func multi(c *conn, _ [][]byte) error {
 
 func discard(c *conn, _ [][]byte) error {
 	if c.multi == nil {
-		return replyError("ERR DISCARD without MULTI")
+		return resp.Error("ERR DISCARD without MULTI")
 	}
 	c.endTransaction()
 	return nil
@@ -150,7 +149,7 @@ func unwatch(c *conn, _ [][]byte) error {
 
 func watchKeys(c *conn, args [][]byte) error {
 	if c.multi != nil {
-		return replyError("ERR WATCH inside MULTI is not allowed")
+		return resp.Error("ERR WATCH inside MULTI is not allowed")
 	}
 	ctx, cancel := c.context()
 	defer cancel()
@@ -201,7 +200,7 @@ func (c *conn) addTransaction() {
 		p.addCall(q.cmd, q.args)
 	}
 	o := operation{task: task{keys: slices.Clip(p.keys[firstKey:])}, calls: slices.Clip(p.calls[firstCall:]), role: wholeTransaction}
-	err := t.spoiled
+	err := t.abortErr
 	if err == nil {
 		err = p.place(o, &watched)
 	}
@@ -245,7 +244,7 @@ func (p *pipeline) place(o operation, watched *watchedKeys) error {
 	case len(watched.keys) > 0 && !sameSlot(p.bucket, o.keys):
 		return p.c.refuseTransaction(errWatchSlots, o.calls)
 	case watched.changed:
-		return errWatched
+		return values.ErrWatched
 	}
 	o.watched = watched.keys
 	p.ops = append(p.ops, o)
@@ -292,20 +291,12 @@ func (c *conn) refuseTransaction(err error, calls []call) error {
 
 // answerTransaction replies to a committed transaction, and runs its commands that use no pairs.
 func (c *conn) answerTransaction(calls []call) {
-	c.out.array(len(calls))
+	c.out.Array(len(calls))
 	for i := range calls {
 		if one := &calls[i]; one.cmd.run == nil {
 			c.sendAnswer(one.reply)
 		} else if err := one.cmd.run(c, one.args); err != nil {
-			c.out.fail(err)
+			c.out.Fail(err)
 		}
 	}
-}
-
-// expect makes the commit depend on the pair's version.
-func (p *pair) expect(version uint64) {
-	if p.expects && p.read != version {
-		p.of.err = errWatched // the key changed between two WATCH commands
-	}
-	p.expects, p.read = true, version
 }

@@ -5,37 +5,18 @@ import (
 	"iter"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/gateway/redis/values"
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
 
-// blindWrite describes how to write without reading first.
-type blindWrite struct {
-	kind  writeKind
-	first int           // for setsPairs: index of the first value; further values follow at every second index
-	ttl   time.Duration // for setsPairs
-	reply []byte        // for setsPairs
-	delta int64         // for addsNumber
-}
-
-type writeKind uint8
-
-const (
-	readsFirst writeKind = iota // not blind: needs the pairs
-	setsPairs
-	addsNumber
-	removesKeys
-)
-
-var replyOK, replyOne = []byte("+OK\r\n"), []byte(":1\r\n")
-
 func integerReply(n int64) []byte {
-	var out reply
-	out.integer(n)
-	return out.b
+	var out resp.Writer
+	out.Integer(n)
+	return out.Buf
 }
 
 // shareOneSet reports whether operations only set pairs, all with the same TTL. One write then keeps the pairs of each
@@ -43,7 +24,7 @@ func integerReply(n int64) []byte {
 func shareOneSet(ops []*operation) bool {
 	return !slices.ContainsFunc(ops, func(o *operation) bool {
 		w := o.blind()
-		return w.kind != setsPairs || w.ttl != ops[0].calls[0].blind.ttl
+		return w.Kind != values.SetsPairs || w.TTL != ops[0].calls[0].blind.TTL
 	})
 }
 
@@ -61,13 +42,13 @@ func (s *step) set(ops []*operation) {
 		}
 		c := &o.calls[0]
 		for i, key := range o.keys {
-			pairs = append(pairs, kv.Pair{Key: key, Value: c.args[c.blind.first+2*i]})
+			pairs = append(pairs, kv.Pair{Key: key, Value: c.args[c.blind.First+2*i]})
 		}
 	}
 	err := s.inBatches("set-many", len(pairs), func(i int) int { return len(pairs[i].Key) + len(pairs[i].Value) }, func(from, to int) error {
 		ctx, cancel := s.c.context()
 		defer cancel()
-		return s.c.s.cfg.Store.Write.SetManyFor(ctx, s.bucket, pairs[from:to], ops[0].calls[0].blind.ttl)
+		return s.c.s.cfg.Store.Write.SetManyFor(ctx, s.bucket, pairs[from:to], ops[0].calls[0].blind.TTL)
 	})
 	batch, partly := errors.AsType[*kv.BatchError](err)
 	at := 0
@@ -79,7 +60,7 @@ func (s *step) set(ops []*operation) {
 		if partly && len(batch.Outcomes) == len(pairs) {
 			own = errorOf(batch, batch.Outcomes[at:at+len(o.keys)])
 		}
-		o.calls[0].reply, at = o.calls[0].blind.reply, at+len(o.keys)
+		o.calls[0].reply, at = o.calls[0].blind.Reply, at+len(o.keys)
 		o.finish(own)
 	}
 }
@@ -153,44 +134,44 @@ func (s *Server) batches(n int, bytes func(i int) int) iter.Seq2[int, int] {
 	}
 }
 
-// sum returns what a group adds to its key; false unless it only increments one key. All numbers have the same sign,
+// sum returns what a unit adds to its key; false unless it only increments one key. All numbers have the same sign,
 // so the sum overflows exactly if one of the steps does.
-func (g *group) sum() (sum int64, ok bool) {
-	for i, o := range g.ops {
+func (u *unit) sum() (sum int64, ok bool) {
+	for i, o := range u.ops {
 		w := o.blind()
 		switch {
-		case w.kind != addsNumber || o.keys[0] != g.ops[0].keys[0]:
+		case w.Kind != values.AddsNumber || o.keys[0] != u.ops[0].keys[0]:
 			return 0, false
 		case i == 0:
-		case w.delta < 0 && (sum >= 0 || w.delta < math.MinInt64-sum), w.delta >= 0 && (sum < 0 || w.delta > math.MaxInt64-sum):
+		case w.Delta < 0 && (sum >= 0 || w.Delta < math.MinInt64-sum), w.Delta >= 0 && (sum < 0 || w.Delta > math.MaxInt64-sum):
 			return 0, false
 		}
-		sum += w.delta
+		sum += w.Delta
 	}
 	return sum, true
 }
 
-// increment adds to each group's key the sum of its commands' numbers, and replies to each command as if it had run
+// increment adds to each unit's key the sum of its commands' numbers, and replies to each command as if it had run
 // alone.
-func (s *step) increment(groups []*group) {
-	each := make([]coordinator.Increment, len(groups))
-	for i, g := range groups {
-		each[i].Key = g.ops[0].keys[0]
-		each[i].Delta, _ = g.sum()
+func (s *step) increment(units []*unit) {
+	each := make([]coordinator.Increment, len(units))
+	for i, u := range units {
+		each[i].Key = u.ops[0].keys[0]
+		each[i].Delta, _ = u.sum()
 	}
 	ctx, cancel := s.c.context()
 	defer cancel()
 	s.c.s.cfg.Store.Write.IncrementEach(ctx, s.bucket, each)
-	var refused []*group
-	for i, g := range groups {
+	var refused []*unit
+	for i, u := range units {
 		sum, err := each[i].Sum-each[i].Delta, each[i].Err
 		// Not a number, an overflow, or an invalid key: reading the value tells which, and for which commands.
 		if (errors.Is(err, kv.ErrInvalid) || errors.Is(err, kv.ErrTooLarge)) && !errors.Is(err, kv.ErrUnknown) {
-			refused = append(refused, g)
+			refused = append(refused, u)
 			continue
 		}
-		for _, o := range g.ops {
-			sum += o.calls[0].blind.delta
+		for _, o := range u.ops {
+			sum += o.calls[0].blind.Delta
 			o.calls[0].reply = integerReply(sum)
 			o.finish(err)
 		}

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -200,13 +201,13 @@ func (p *pipeline) check(replies []any, failed error) (outcomes [kv.OutcomeAppli
 var partlyApplied = regexp.MustCompile(`keys: [1-9]\d* applied`)
 
 // wrongType is a command's result, not a failure: the command's check decides whether it is right.
-const wrongType = redisError("WRONGTYPE Operation against a key holding the wrong kind of value")
+const wrongType = resp.Error("WRONGTYPE Operation against a key holding the wrong kind of value")
 
 // outcomeOf returns what a reply, or the error in its place, says about a command. It returns errors that no fault
 // explains.
 func outcomeOf(reply any) (kv.Outcome, error) {
-	if refused, ok := reply.(redisError); ok {
-		reply = refused.meaning()
+	if refused, ok := reply.(resp.Error); ok {
+		reply = meaningOf(refused)
 	}
 	switch err, failed := reply.(error); {
 	case !failed, errors.Is(err, wrongType):
@@ -219,7 +220,7 @@ func outcomeOf(reply any) (kv.Outcome, error) {
 	return kv.OutcomeNotApplied, nil
 }
 
-// The keys of the task Pipelines, and the values that they may have. All values are numbers; a missing key is 0.
+// The keys of pipelines, and the values that they may have. All values are numbers; a missing key is 0.
 
 var errWrongValue = errors.New("a write was lost, reordered or wrongly applied, or a read is stale")
 
@@ -233,6 +234,8 @@ type privateKey struct {
 	value   int64   // the value after the last acknowledged write
 	doubted bool    // a write has an unknown outcome, and may be applied at any time
 	maybe   []int64 // the values of such sets
+
+	unknownIncrements int64
 }
 
 func (k *privateKey) set(value int64, outcome kv.Outcome) {
@@ -246,8 +249,11 @@ func (k *privateKey) set(value int64, outcome kv.Outcome) {
 }
 
 func (k *privateKey) incremented(sum int64, outcome kv.Outcome) error {
+	if outcome == kv.OutcomeUnknown {
+		k.doubted = true
+		k.unknownIncrements++
+	}
 	if outcome != kv.OutcomeApplied {
-		k.doubted = k.doubted || outcome == kv.OutcomeUnknown
 		return nil
 	}
 	err := k.read(sum - 1)
@@ -257,10 +263,11 @@ func (k *privateKey) incremented(sum int64, outcome kv.Outcome) error {
 
 func (k *privateKey) read(value int64) error {
 	set := value - value%setStep
-	if value == k.value || k.doubted && (set <= k.value && k.value < value || slices.Contains(k.maybe, set)) {
+	if k.value <= value && value <= k.value+k.unknownIncrements || slices.Contains(k.maybe, set) {
 		return nil
 	}
-	return fmt.Errorf("%w: %s was %d, want %d; sets of unknown outcome: %d", errWrongValue, k.name, value, k.value, k.maybe)
+	return fmt.Errorf("%w: %s was %d, want %d; of unknown outcome are %d increments and the sets %d",
+		errWrongValue, k.name, value, k.value, k.unknownIncrements, k.maybe)
 }
 
 // counterPool has the counters that callers share, and replaces those that are spent. The zero value is empty.
@@ -349,9 +356,9 @@ func (c *sharedCounter) read(value, floor int64) error {
 }
 
 // saw records a value. c.mu must be held.
-func (c *sharedCounter) saw(value, least int64) error {
-	if value < least || value > c.ceiling {
-		return fmt.Errorf("%w: %v was %d, want %d to %d", errWrongValue, c.cell, value, least, c.ceiling)
+func (c *sharedCounter) saw(value, floor int64) error {
+	if value < floor || value > c.ceiling {
+		return fmt.Errorf("%w: %v was %d, want %d to %d", errWrongValue, c.cell, value, floor, c.ceiling)
 	}
 	c.highest = max(c.highest, value)
 	return nil
