@@ -321,7 +321,7 @@ func TestWorkOfOtherEntriesIsBounded(t *testing.T) {
 func TestWorkOfAddingUsersIsBounded(t *testing.T) {
 	m := openMeter(t)
 	c := catalogueOf(t, m.Store)
-	commands := addUsersCommands(t, manyAdmins("", 1000))
+	commands := addAdmins(t, 1000)
 	for _, command := range commands[:len(commands)-1] {
 		apply(t, c, Entry{Index: c.Position().Index + 1, Term: 1, Command: command})
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/kv"
@@ -84,7 +85,7 @@ func TestOutdatedRowsAreNotCached(t *testing.T) {
 				t.Fatal("not drained")
 			}
 			at, epoch := d.pairKey(1, []byte("k")), d.buffer.epoch
-			old, err := row(s.db, at)
+			old, err := pebblerow.Get(s.db, at)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -1,30 +1,24 @@
 package fsm
 
 import (
-	"fmt"
+	"maps"
+	"slices"
 	"sync/atomic"
 
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
-// Catalogue is the state machine of shard 0: the cluster's map and the zones of its
-// nodes, its buckets, its users and the ids of its clients.
+// Catalogue is the state machine of shard 0. Package catalogue defines its rows and commands; this type keeps them
+// in the store and shows them to readers.
 type Catalogue struct {
 	machine
-
-	// These fields are what readers see.
-	table   atomic.Pointer[sharding.Map]
-	zones   atomic.Pointer[sharding.Zones]
-	users   atomic.Pointer[Users]
-	version atomic.Int64
-
-	// These fields are only for the apply goroutine, and ahead of the four above while it fills a
-	// batch.
-	next        *sharding.Map
-	nextZones   sharding.Zones // replaced, never edited
-	nextUsers   *Users         // replaced, never edited
-	nextVersion int
+	published atomic.Pointer[catalogue.State] // what readers see; replaced, never edited
+	next      catalogue.State                 // only for the apply goroutine: ahead of published while it fills a batch
 }
 
 // load reads everything that the catalogue keeps in memory, and publishes it to readers.
@@ -32,25 +26,10 @@ func (c *Catalogue) load() (err error) {
 	if c.rec, err = readRecord(c.store.db, c.shard); err != nil {
 		return err
 	}
-	b, err := row(c.store.db, rowKey(sharding.Meta, tagMap, ""))
-	if err != nil {
+	if c.next, err = catalogue.Load(c.store.db); err != nil {
 		return err
 	}
-	c.next = nil
-	if b != nil {
-		if c.next, err = sharding.DecodeMap(b); err != nil {
-			return fmt.Errorf("fsm: the map of the catalogue: %w", err)
-		}
-	}
-	if c.nextVersion, err = c.store.readVersion(); err != nil {
-		return err
-	}
-	if c.nextZones, err = readZones(c.store.db); err != nil {
-		return err
-	}
-	if c.nextUsers, err = readUsers(c.store.db); err != nil {
-		return err
-	}
+	c.next.LastBucket, c.next.LastClient = c.rec.lastBucket, c.rec.lastClient
 	c.publish()
 	c.publishPosition()
 	return nil
@@ -59,69 +38,20 @@ func (c *Catalogue) load() (err error) {
 // Apply applies committed entries as Data.Apply does.
 func (c *Catalogue) Apply(entries []Entry) []Result { return c.apply(c, entries) }
 
-// Map returns the cluster's map, or nil if the cluster has not been founded yet.
-func (c *Catalogue) Map() *sharding.Map { return c.table.Load() }
-
-// newBatch returns an indexed batch, because whether a bucket exists may depend on an earlier entry
-// of the same batch.
+// newBatch returns an indexed batch, because commands read what earlier ones of the same batch have written.
 func (c *Catalogue) newBatch([]Entry) (*rowBatch, error) {
 	return &rowBatch{Batch: c.store.db.NewIndexedBatch()}, nil
-}
-
-func (c *Catalogue) put(b *rowBatch) error { return c.store.commitTo(b.Batch) }
-
-func (c *Catalogue) finish(*rowBatch) error { return nil } // every command writes its own rows
-
-func (c *Catalogue) publish() {
-	c.table.Store(c.next)
-	c.zones.Store(new(c.nextZones))
-	c.users.Store(c.nextUsers)
-	c.version.Store(int64(c.nextVersion))
 }
 
 func (c *Catalogue) command(b *rowBatch, e *Entry) (Result, error) {
 	kind, body, err := kv.Header(e.Command)
 	if err != nil {
-		return Result{Err: invalid(err)}, nil
+		return Result{Err: logentry.Invalid(err)}, nil
 	}
-	switch kind {
-	case kv.KindLead:
+	if kind == kv.KindLead {
 		return Result{Err: c.lead(body, e.Term)}, nil
-	case kv.KindInit:
-		return c.foundCluster(b, body)
-	case kv.KindCreateBucket, kv.KindMakeBucket, kv.KindMakeOrdered:
-		return c.createBucket(b, kind, body)
-	case kv.KindOrderBucket:
-		return c.orderBucket(b, body)
-	case kv.KindDeleteBucket:
-		return c.deleteBucket(b, body)
-	case kv.KindDropped:
-		return c.dropped(b, body)
-	case kv.KindNewClient:
-		return c.newClient(body), nil
-	case kv.KindRise:
-		return c.raiseVersion(b, body)
-	case kv.KindNodeZone:
-		return c.nodeZone(b, body)
-	case kv.KindReserve:
-		return c.reserve(b, body)
-	case kv.KindPublish:
-		return c.publishChild(b, body)
-	case kv.KindAddUser, kv.KindSetUser, kv.KindRemoveUser:
-		return c.changeUser(b, kind, body)
-	case kv.KindUsersPiece:
-		return storeUsersPiece(b, body)
-	case kv.KindAddUsers:
-		return c.addUsers(b, body)
 	}
-	change := mapChanges[kind]
-	switch {
-	case change == nil:
-		return Result{Err: fmt.Errorf("%w: command kind %d for the catalogue", kv.ErrInvalid, kind)}, nil
-	case c.next == nil:
-		return Result{Err: fmt.Errorf("%w: command kind %d before the cluster was founded", kv.ErrInvalid, kind)}, nil
-	}
-	return c.changeMap(b, body, change)
+	return c.next.Apply(b.Batch, e.Index, kind, body)
 }
 
 // lead starts a leader's term. The slots in the command have no meaning for the catalogue.
@@ -129,54 +59,101 @@ func (c *Catalogue) lead(body *kv.Decoder, term uint64) error {
 	body.U16()
 	body.U16()
 	if err := body.Finish(); err != nil {
-		return invalid(err)
+		return logentry.Invalid(err)
 	}
 	c.rec.LeadTerm = term
 	return nil
 }
 
-// AppendInit appends the command that founds the cluster with its first map. Only the first such
-// command has an effect.
-//
-//	init  map (sharding.Map)
-func AppendInit(dst []byte, m *sharding.Map) []byte {
-	return m.Append(kv.AppendHeader(dst, kv.KindInit))
+func (c *Catalogue) finish(*rowBatch) error {
+	c.rec.lastBucket, c.rec.lastClient = c.next.LastBucket, c.next.LastClient
+	return nil
 }
 
-func (c *Catalogue) foundCluster(b *rowBatch, body *kv.Decoder) (Result, error) {
-	m, err := sharding.DecodeMap(body.Rest())
-	if err != nil {
-		return Result{Err: invalid(err)}, nil
-	}
-	if c.next != nil {
-		return Result{}, nil
-	}
-	return Result{}, c.setMap(b, m)
+func (c *Catalogue) put(b *rowBatch) error { return c.store.commitTo(b.Batch) }
+
+func (c *Catalogue) publish() {
+	snapshot := c.next
+	c.published.Store(&snapshot)
 }
 
-// setMap stores the next map, and removes the zones of nodes that are no longer in it.
-func (c *Catalogue) setMap(b *rowBatch, m *sharding.Map) error {
-	c.next = m
-	for id := range c.nextZones {
-		if _, ok := m.Node(id); !ok {
-			if err := c.setZone(b, id, ""); err != nil {
-				return err
-			}
+// Map returns the cluster's map, or nil if the cluster has not been founded yet.
+func (c *Catalogue) Map() *sharding.Map { return c.published.Load().Map }
+
+// Zones returns the nodes' zones. The map is immutable: a change replaces it.
+func (c *Catalogue) Zones() sharding.Zones { return c.published.Load().Zones }
+
+// Users returns the table of users, which is empty at first.
+func (c *Catalogue) Users() *catalogue.Users { return c.published.Load().Users }
+
+// Version returns the cluster's format version, which is at least kv.FirstVersion.
+func (c *Catalogue) Version() int { return c.published.Load().Version }
+
+// Bucket returns the id of a bucket; ok is false if it does not exist.
+func (c *Catalogue) Bucket(name string) (id uint64, ok bool, err error) {
+	if err := c.store.acquire(); err != nil {
+		return 0, false, err
+	}
+	defer c.store.release()
+	return catalogue.BucketID(c.store.db, name)
+}
+
+// HasBuckets reports whether there are at least n buckets. It counts them only if so many were ever created.
+func (c *Catalogue) HasBuckets(n int) (bool, error) {
+	return readStore(c.store, func(from pebble.Reader) (bool, error) {
+		rec, err := readRecord(from, c.shard)
+		if err != nil || rec.lastBucket < uint64(n) {
+			return false, err
 		}
-	}
-	return b.Set(rowKey(sharding.Meta, tagMap, ""), m.Append(nil), nil)
+		count, err := catalogue.CountBuckets(from)
+		return count >= n, err
+	})
 }
 
-// AppendNewClient appends the command that allocates a client id. The Result has the id; ids count
-// from 1 and are never reused.
-//
-//	new-client  (nothing)
-func AppendNewClient(dst []byte) []byte { return kv.AppendHeader(dst, kv.KindNewClient) }
+// Buckets returns the names of all buckets, sorted.
+func (c *Catalogue) Buckets() ([]string, error) {
+	ids, err := c.BucketIDs()
+	return slices.Sorted(maps.Keys(ids)), err
+}
 
-func (c *Catalogue) newClient(body *kv.Decoder) Result {
-	if err := body.Finish(); err != nil {
-		return Result{Err: invalid(err)}
+// BucketIDs returns the ids of all buckets by name.
+func (c *Catalogue) BucketIDs() (map[string]uint64, error) {
+	return readStore(c.store, catalogue.BucketIDs)
+}
+
+// BucketName returns the name that belongs to an id, or ""; see catalogue.BucketName.
+func (c *Catalogue) BucketName(id uint64) (string, error) {
+	return readStore(c.store, func(from pebble.Reader) (string, error) { return catalogue.BucketName(from, id) })
+}
+
+// Dropping returns the deleted buckets that some shards have not dropped yet, sorted by id.
+func (c *Catalogue) Dropping() ([]catalogue.Dropping, error) {
+	return readStore(c.store, catalogue.AllDropping)
+}
+
+// DroppingBucket is Dropping for one bucket. It returns the zero value if no shard has yet to drop it.
+func (c *Catalogue) DroppingBucket(id uint64) (catalogue.Dropping, error) {
+	return readStore(c.store, func(from pebble.Reader) (catalogue.Dropping, error) {
+		return catalogue.DroppingBucket(from, id)
+	})
+}
+
+// Orders returns the decisions on which of the existing buckets are ordered, sorted by id.
+func (c *Catalogue) Orders() ([]catalogue.Order, error) { return readStore(c.store, catalogue.Orders) }
+
+// Order returns the decision on whether a bucket is ordered, or the zero value.
+func (c *Catalogue) Order(bucket uint64) (catalogue.Order, error) {
+	return readStore(c.store, func(from pebble.Reader) (catalogue.Order, error) {
+		return catalogue.BucketOrder(from, bucket)
+	})
+}
+
+// readStore calls read, and keeps the store open meanwhile.
+func readStore[T any](s *Store, read func(pebble.Reader) (T, error)) (T, error) {
+	if err := s.acquire(); err != nil {
+		var zero T
+		return zero, err
 	}
-	c.rec.lastClient++
-	return Result{Value: c.rec.lastClient}
+	defer s.release()
+	return read(s.db)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -264,7 +265,7 @@ func gapAfter(key []byte) []byte {
 	if at := spaceBucketOf(key); at.space != indexSpace && at.bucket == 0 && key[bucketBytes] < tagExpiry {
 		return ownRows(at.space).End // before the expiries, which may be many
 	}
-	return gapBefore(successor(gap))
+	return gapBefore(pebblerow.Successor(gap))
 }
 
 // cutTables divides the tables of the upper levels that span a gap between rows.

@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -277,7 +278,7 @@ func TestOnlyLeftoversAreRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	(&shardWriter{t: t, d: leading(t, s, 1)}).fill(1, "k", 64, 1<<10, 0)
-	if err := errors.Join(s.Flush(), s.cutTables(t.Context(), appendBucketPrefix(nil, 1, 1))); err != nil { // parts have numbers without files
+	if err := errors.Join(s.Flush(), s.cutTables(t.Context(), pebblerow.AppendPrefix(nil, 1, 1))); err != nil { // parts have numbers without files
 		t.Fatal(err)
 	}
 	want, leftover := dump(t, s), filepath.Join(dir, "009999.sst")

@@ -50,7 +50,9 @@ type Config struct {
 
 	Logger *slog.Logger // nil discards
 
-	fs      vfs.FS                                    // for tests: a file system that crashes or fails; nil is the real one
+	// FS is for tests: a file system in memory, or one that crashes or fails. nil is the real one.
+	FS vfs.FS
+
 	measure func(dir string) (diskspace.Usage, error) // for tests; nil is diskspace.Of
 
 	// Smaller in tests; 0 means the constant of the same name.
@@ -78,7 +80,7 @@ func (c Config) withDefaults() Config {
 		c.Fatal = func(err error) { panic(err) }
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	c.fs = cmp.Or(c.fs, vfs.Default)
+	c.FS = cmp.Or(c.FS, vfs.Default)
 	if c.measure == nil {
 		c.measure = diskspace.Of
 	}

@@ -78,14 +78,14 @@ func wayOut(shard sharding.Shard, index uint64) string {
 
 // openTrace reports the entries in which the previous process ended, and creates an empty trace file.
 func (s *Store) openTrace() {
-	path := s.cfg.fs.PathJoin(s.cfg.Dir, traceFile)
-	left, err := s.cfg.fs.Open(path)
+	path := s.cfg.FS.PathJoin(s.cfg.Dir, traceFile)
+	left, err := s.cfg.FS.Open(path)
 	abrupt := err == nil
 	if abrupt {
 		s.reportTrace(left)
 		_ = left.Close()
 	}
-	switch f, err := s.cfg.fs.Create(path, vfs.WriteCategoryUnspecified); {
+	switch f, err := s.cfg.FS.Create(path, vfs.WriteCategoryUnspecified); {
 	case err != nil:
 	case abrupt:
 		s.trace = f
@@ -111,6 +111,6 @@ func (s *Store) closeTrace() {
 		_ = s.trace.Close()
 	}
 	if !s.cfg.ReadOnly {
-		_ = s.cfg.fs.Remove(s.cfg.fs.PathJoin(s.cfg.Dir, traceFile))
+		_ = s.cfg.FS.Remove(s.cfg.FS.PathJoin(s.cfg.Dir, traceFile))
 	}
 }

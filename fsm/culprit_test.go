@@ -36,7 +36,7 @@ func TestAnyKeyCanBeSet(t *testing.T) {
 
 func TestAPanicNamesItsEntry(t *testing.T) {
 	var fatal error
-	s, err := Open(Config{Dir: testDir, fs: vfs.NewMem(), Fatal: func(err error) { fatal = err }})
+	s, err := Open(Config{Dir: testDir, FS: vfs.NewMem(), Fatal: func(err error) { fatal = err }})
 	if err != nil {
 		t.Fatal(err)
 	}

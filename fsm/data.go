@@ -10,6 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/events"
+	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
@@ -62,7 +64,7 @@ func (d *Data) load() error {
 	if err != nil {
 		return err
 	}
-	dropped, err := loadRows(d.store.db, d.shard, "dropped buckets", numberedKey(d.shard, tagDropped), decodeNumber)
+	dropped, err := pebblerow.Load(d.store.db, d.shard, "dropped buckets", pebblerow.NumberedKey(d.shard, tagDropped), decodeNumber)
 	if err != nil {
 		return err
 	}
@@ -180,7 +182,7 @@ func (d *Data) lead(e *Entry) error {
 	body := e.body()
 	r := sharding.Range{First: body.U16(), Last: body.U16()}
 	if err := body.Finish(); err != nil {
-		return invalid(err)
+		return logentry.Invalid(err)
 	}
 	if r.First > r.Last || r.Last >= sharding.Slots {
 		return fmt.Errorf("%w: a shard of slots %d to %d, want some of 0 to %d", kv.ErrInvalid, r.First, r.Last, sharding.Slots-1)
@@ -199,7 +201,7 @@ func (d *Data) drop(b *rowBatch, e *Entry) (Result, error) {
 	body := e.body()
 	bucket := body.U64()
 	if err := body.Finish(); err != nil {
-		return Result{Err: invalid(err)}, nil
+		return Result{Err: logentry.Invalid(err)}, nil
 	}
 	if bucket == 0 {
 		return Result{Err: fmt.Errorf("%w: a drop of bucket 0, want 1 or more", kv.ErrInvalid)}, nil
@@ -219,7 +221,7 @@ func (d *Data) drop(b *rowBatch, e *Entry) (Result, error) {
 	if err := errors.Join(b.dropPairs(bucket, pebble.KeyRange{Start: start, End: end}), d.forgetOrder(b, bucket)); err != nil {
 		return Result{}, err
 	}
-	return Result{}, b.Set(numberedKey(d.shard, tagDropped, bucket), nil, nil)
+	return Result{}, b.Set(pebblerow.NumberedKey(d.shard, tagDropped, bucket), nil, nil)
 }
 
 // exists returns kv.ErrNoSuchStore if a bucket was dropped, or is bucket 0, which has the machine's
@@ -240,7 +242,7 @@ func (d *Data) isDropped(bucket uint64) bool {
 // tell which buckets were dropped.
 func (d *Data) existsForReader(bucket uint64) error {
 	if d.replacing.Load() {
-		dropped, err := row(d.store.db, numberedKey(d.shard, tagDropped, bucket))
+		dropped, err := pebblerow.Get(d.store.db, pebblerow.NumberedKey(d.shard, tagDropped, bucket))
 		if err != nil {
 			return err
 		}

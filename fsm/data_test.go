@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -149,7 +150,7 @@ func TestMalformedCommands(t *testing.T) {
 	}{
 		{"version alone", []byte{kv.CommandVersion}},
 		{"an older version", append([]byte{kv.CommandVersion - 1}, good[1:]...)},
-		{"a command of the catalogue", AppendCreateBucket(nil, "b")},
+		{"a command of the catalogue", catalogue.AppendCreateBucket(nil, "b")},
 		{"cut short", good[:len(good)-1]},
 		{"bytes left over", append(slices.Clone(good), 0)},
 		{"count too high", append(kv.AppendHeader(nil, kv.KindDelete), 0, 0, 0, 0, 0, 0, 0, 1, 200)},

@@ -1,5 +1,5 @@
 // Package fsm implements the state machines of a node, on one Pebble store: a Data for each data
-// shard, and the Catalogue of shard 0.
+// shard, and the Catalogue of shard 0. Package catalogue has the rows and commands of shard 0.
 //
 // # Guarantees
 //
@@ -57,8 +57,8 @@
 //	+ the sessions that expire      32     8  nothing                    maxSessions; one range deletion each
 //	bucket, client, node, move       1     1  a few rows                 sharding.ShardLimit
 //	publish                         64    18  4,096 deleted buckets      package controller
-//	user                             1     1  nothing                    maxUsers
-//	add-users                       64    17  pieces of 16 MiB           maxUserBytes
+//	user                             1     1  nothing                    maxUsers in catalogue
+//	add-users                       64    17  pieces of 16 MiB           maxUserBytes in catalogue
 //
 // Three costs depend on a cluster's history instead. Each bucket that was ever deleted adds 8 bytes to a drop and
 // a row to a split. A sweep passes once over the due expiries of other shards in its space, without keeping them.
@@ -81,7 +81,20 @@
 //
 // Later, all buffered rows of the shard move to Pebble in one batch: when there are many, or when a flush or a
 // listing needs them there. The other commands are in update.go, change.go, piece.go, expiry.go, order.go and split.go.
-// Those of the Catalogue start in catalogue.go.
+// Catalogue (catalogue.go) passes its commands to package catalogue.
+//
+// # A new kind of log entry
+//
+// A new command for data shards touches three files:
+//
+//  1. kv/kind.go gets its kind and its name. Raise lastDataKind there.
+//  2. A file of this package gets the functions that encode and apply it. The end of order.go is an example.
+//  3. data.go gets a case in Data.command.
+//
+// Add its cost to the table above. A command that clients send, and that sessions must apply only once, is encoded in
+// kv/command.go, decoded in kv/write.go and applied in write.go instead. Nodes stop at a kind that they do not know, so
+// a leader may propose it only once the cluster has a format version that includes it (kv/version.go).
+// catalogue/doc.go has the same list for the commands of shard 0.
 //
 // # One read
 //
@@ -94,9 +107,11 @@
 //
 // # Mechanisms
 //
-// The packages below fsm know nothing about commands:
+// Apart from catalogue, the packages below fsm know nothing about commands:
 //
 //	valuecache           pairs in memory, outside Go's heap
+//	internal/pebblerow   builds the keys of rows and reads rows, also for catalogue
+//	internal/logentry    the result of an entry, also for catalogue
 //	internal/rowtable    the hash tables of the write buffer
 //	internal/events      the recent changes from which watchers resume
 //	internal/sstwriter   the tables of a staging
@@ -131,11 +146,11 @@
 //	bucket    0 u32     · 0 u64 · 2 u8 · name          →  bucket id u64
 //	version   0 u32     · 0 u64 · 3 u8                 →  u8, since format version 2
 //	zone      0 u32     · 0 u64 · 4 u8 · node          →  its zone, since format version 2
-//	user      0 u32     · 0 u64 · 5 u8 · name          →  digest string · grants (see Account.append)
+//	user      0 u32     · 0 u64 · 5 u8 · name          →  digest string · grants (see catalogue.Account)
 //	users     0 u32     · 0 u64 · 6 u8                 →  version of the table of users u64
 //	name      0 u32     · 0 u64 · 7 u8 · id u64        →  the bucket's name, since format version 3
-//	dropping  0 u32     · 0 u64 · 16 u8 · id u64       →  name string · shards (see Dropping)
-//	order     0 u32     · 0 u64 · 17 u8 · id u64       →  see Order.Append, since format version 6
+//	dropping  0 u32     · 0 u64 · 16 u8 · id u64       →  name string · shards (see catalogue.Dropping)
+//	order     0 u32     · 0 u64 · 17 u8 · id u64       →  see catalogue.Order, since format version 6
 //	piece     0 u32     · 0 u64 · 18 u8 · number u64   →  part of a table of users, since format version 7
 //	order     shard u32 · 0 u64 · 6 u8 · bucket u64    →  the same
 //	child     shard u32 · 0 u64 · 7 u8 · child u32     →  see Child.append

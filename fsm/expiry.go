@@ -10,6 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/sharding"
 )
@@ -87,7 +89,7 @@ func (d *Data) fileExpiry(b *rowBatch, bucket uint64, key []byte, expiry, due ui
 
 // expiryKey returns the key of the row that stores the expiry of a pair.
 func expiryKey(space sharding.Shard, due, bucket uint64, key []byte) []byte {
-	return append(numberedKey(space, tagExpiry, due, bucket), key...)
+	return append(pebblerow.NumberedKey(space, tagExpiry, due, bucket), key...)
 }
 
 // sweep removes expired pairs: those of the first rows that are due.
@@ -95,7 +97,7 @@ func (d *Data) sweep(b *rowBatch, e *Entry) (r Result, err error) {
 	body := e.body()
 	rows := body.U32()
 	if err := body.Finish(); err != nil {
-		return Result{Err: invalid(err)}, nil
+		return Result{Err: logentry.Invalid(err)}, nil
 	}
 	if d.nextDue > d.rec.time {
 		return Result{}, nil
@@ -136,7 +138,7 @@ func (d *Data) sweep(b *rowBatch, e *Entry) (r Result, err error) {
 
 // expiries returns iterator bounds for the expiries in the area's space that are due at a time or later.
 func (a *area) expiries(due uint64) *pebble.IterOptions {
-	return &pebble.IterOptions{LowerBound: numberedKey(a.space, tagExpiry, due), UpperBound: successor(numberedKey(a.space, tagExpiry))}
+	return &pebble.IterOptions{LowerBound: pebblerow.NumberedKey(a.space, tagExpiry, due), UpperBound: pebblerow.Successor(pebblerow.NumberedKey(a.space, tagExpiry))}
 }
 
 // filedExpiry is a row that stores the expiry of a pair.
@@ -164,7 +166,7 @@ func decodeFiled(key, row []byte) (filedExpiry, error) {
 // another expiry by now, that one has its own row.
 func (d *Data) settle(b *rowBatch, f *filedExpiry) error {
 	at := d.pairKey(f.bucket, f.key)
-	stored, err := row(b, at)
+	stored, err := pebblerow.Get(b, at)
 	if err != nil || stored == nil {
 		return err
 	}

@@ -40,7 +40,7 @@ func TestDiskErrorIsFatal(t *testing.T) {
 			})
 			var fatals atomic.Int32
 			var reported atomic.Value
-			s, err := Open(Config{Dir: testDir, fs: errorfs.Wrap(mem, inject), Fatal: func(err error) {
+			s, err := Open(Config{Dir: testDir, FS: errorfs.Wrap(mem, inject), Fatal: func(err error) {
 				fatals.Add(1)
 				reported.Store(err)
 			}})
@@ -104,7 +104,7 @@ func TestHungDiskIsFatal(t *testing.T) {
 	})
 	fatals := make(chan error, 1)
 	s, err := Open(Config{
-		Dir: testDir, fs: errorfs.Wrap(vfs.NewMem(), inject), Fatal: func(err error) { fatals <- err },
+		Dir: testDir, FS: errorfs.Wrap(vfs.NewMem(), inject), Fatal: func(err error) { fatals <- err },
 		slowDisk: time.Second, hungDisk: time.Second,
 	})
 	if err != nil {
@@ -152,7 +152,7 @@ func TestApplyErrorIsFatal(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			fatals := 0
-			s, err := Open(Config{Dir: testDir, fs: vfs.NewMem(), Fatal: func(error) { fatals++ }})
+			s, err := Open(Config{Dir: testDir, FS: vfs.NewMem(), Fatal: func(error) { fatals++ }})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -177,7 +177,7 @@ func TestApplyErrorIsFatal(t *testing.T) {
 func TestCorruptTableIsFatal(t *testing.T) {
 	var flip atomic.Bool
 	fatals := make(chan error, 1)
-	s, err := Open(Config{Dir: testDir, fs: rottenFS{vfs.NewMem(), &flip}, ValueCacheBytes: 1, Fatal: func(err error) { fatals <- err }})
+	s, err := Open(Config{Dir: testDir, FS: rottenFS{vfs.NewMem(), &flip}, ValueCacheBytes: 1, Fatal: func(err error) { fatals <- err }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -238,7 +238,7 @@ func (f rottenFile) ReadAt(b []byte, off int64) (int, error) {
 
 // If a shard's space is unknown after a restore, readers must fail, and not report its pairs as missing.
 func TestUnreadableSpaceIsFatal(t *testing.T) {
-	s, err := Open(Config{Dir: testDir, fs: vfs.NewMem(), Fatal: func(error) {}})
+	s, err := Open(Config{Dir: testDir, FS: vfs.NewMem(), Fatal: func(error) {}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
@@ -16,6 +17,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -25,6 +28,8 @@ import (
 // panic; results, rows and the state after a restart must agree.
 func FuzzApply(f *testing.F) {
 	m := testMap(f)
+	addUsers, err := catalogue.AddUsersCommands(map[string]*catalogue.Account{"ann": {Grants: kv.Grants{{Role: kv.RoleAdmin, Bucket: "*"}}}, "bob": {}})
+	testkit.Must(f, err)
 	set := kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: "a", Value: []byte("1")}, {Key: "", Value: nil}})
 	for _, seed := range [][]byte{
 		nil,
@@ -38,13 +43,13 @@ func FuzzApply(f *testing.F) {
 		kv.AppendDelete(nil, kv.Origin{}, 1, []string{"a", "b"}),
 		kv.AppendLead(nil, 3, 4),
 		kv.AppendLead(nil, 4, 3),
-		AppendInit(nil, m),
-		AppendInit(nil, m)[:30],
-		AppendCreateBucket(nil, "users"),
-		AppendCreateBucket(nil, "a:b"),
-		AppendNodeAddr(nil, "n1", 11, "elsewhere:7000"),
-		AppendNodeAddr(nil, "n1", 99, "elsewhere:7000"),
-		AppendNodeAddr(nil, "n9", 11, ""),
+		catalogue.AppendInit(nil, m),
+		catalogue.AppendInit(nil, m)[:30],
+		catalogue.AppendCreateBucket(nil, "users"),
+		catalogue.AppendCreateBucket(nil, "a:b"),
+		catalogue.AppendNodeAddr(nil, "n1", 11, "elsewhere:7000"),
+		catalogue.AppendNodeAddr(nil, "n1", 99, "elsewhere:7000"),
+		catalogue.AppendNodeAddr(nil, "n9", 11, ""),
 		kv.AppendSet(nil, by(1, 1, 0), 1, []kv.Pair{{Key: "a"}}),
 		kv.AppendDelete(nil, by(1, 2, 1), 1, []string{"a"}),
 		kv.AppendIncrement(nil, by(1, 1, 0), 1, "a", -3),
@@ -61,37 +66,37 @@ func FuzzApply(f *testing.F) {
 			{Key: "a", Check: true, Do: kv.ChangeTTL, TTL: time.Second}, {Key: "a", Do: kv.ChangeSet, TTL: kv.KeepTTL}, {Key: "b", Do: kv.ChangeDelete},
 		}),
 		kv.AppendSweep(nil, 3),
-		AppendMakeBucket(nil, "tagged", kv.BucketOptions{HashTags: true}),
-		AppendMakeBucket(nil, "ordered", kv.BucketOptions{Ordered: true}),
-		AppendOrderBucket(nil, "users", true),
-		AppendOrder(nil, Order{Bucket: 1, Since: 1, Ordered: true}),
+		catalogue.AppendMakeBucket(nil, "tagged", kv.BucketOptions{HashTags: true}),
+		catalogue.AppendMakeBucket(nil, "ordered", kv.BucketOptions{Ordered: true}),
+		catalogue.AppendOrderBucket(nil, "users", true),
+		AppendOrder(nil, catalogue.Order{Bucket: 1, Since: 1, Ordered: true}),
 		kv.AppendDrop(nil, 1),
 		kv.AppendDrop(nil, 0),
-		AppendDeleteBucket(nil, "users", 0),
-		AppendDropped(nil, 1, 1),
-		AppendNewClient(nil),
-		AppendAddNode(nil, sharding.Node{ID: "n3", Storage: 13, Addr: "h:3"}),
-		AppendAddNode(nil, sharding.Node{ID: "n1", Storage: 13, Addr: "h:3"}),
-		AppendRemoveNode(nil, "n1", "n2"),
-		AppendReplaceNode(nil, "n1", 14, "h:1"),
-		AppendForgetNode(nil, "n1"),
-		AppendMove(nil, 1, sharding.Move{Shard: 1, Removing: "n1"}),
-		AppendMoved(nil, 1, 1),
-		AppendAbort(nil, 1, 1),
-		AppendRise(nil, kv.NewestVersion, 1),
-		AppendNodeZone(nil, "n1", 11, "a"),
-		AppendReserve(nil, 1, 1, 100),
-		AppendPublish(nil, 2, 1, 7),
-		AppendAddUser(nil, "ann", make([]byte, digestBytes), kv.Grants{{Role: kv.RoleAdmin, Bucket: "*"}}),
-		AppendAddUser(nil, "ann", nil, kv.Grants{{Role: kv.RoleRead, Bucket: "a*"}}),
-		AppendSetUser(nil, "ann", UserGrants, nil, nil),
-		AppendRemoveUser(nil, "ann"),
-		addUsersCommands(f, map[string]*Account{"ann": {Grants: grants("admin *")}, "bob": {}})[0],
+		catalogue.AppendDeleteBucket(nil, "users", 0),
+		catalogue.AppendDropped(nil, 1, 1),
+		catalogue.AppendNewClient(nil),
+		catalogue.AppendAddNode(nil, sharding.Node{ID: "n3", Storage: 13, Addr: "h:3"}),
+		catalogue.AppendAddNode(nil, sharding.Node{ID: "n1", Storage: 13, Addr: "h:3"}),
+		catalogue.AppendRemoveNode(nil, "n1", "n2"),
+		catalogue.AppendReplaceNode(nil, "n1", 14, "h:1"),
+		catalogue.AppendForgetNode(nil, "n1"),
+		catalogue.AppendMove(nil, 1, sharding.Move{Shard: 1, Removing: "n1"}),
+		catalogue.AppendMoved(nil, 1, 1),
+		catalogue.AppendAbort(nil, 1, 1),
+		catalogue.AppendRise(nil, kv.NewestVersion, 1),
+		catalogue.AppendNodeZone(nil, "n1", 11, "a"),
+		catalogue.AppendReserve(nil, 1, 1, 100),
+		catalogue.AppendPublish(nil, 2, 1, 7),
+		catalogue.AppendAddUser(nil, "ann", make([]byte, sha256.Size), kv.Grants{{Role: kv.RoleAdmin, Bucket: "*"}}),
+		catalogue.AppendAddUser(nil, "ann", nil, kv.Grants{{Role: kv.RoleRead, Bucket: "a*"}}),
+		catalogue.AppendSetUser(nil, "ann", catalogue.UserGrants, nil, nil),
+		catalogue.AppendRemoveUser(nil, "ann"),
+		addUsers[0],
 		append(kv.AppendHeader(nil, kv.KindUsersPiece), 0, 1, 'x'),
 		append(kv.AppendHeader(nil, kv.KindDelete), 0, 0, 0, 0, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1),
 	} {
 		f.Add(seed, set, uint64(0))
-		f.Add(AppendInit(nil, m), seed, uint64(5))
+		f.Add(catalogue.AppendInit(nil, m), seed, uint64(5))
 		f.Add(piece(by(1, 1, 0), 0, "ab"), seed, sessionTTL)
 	}
 	f.Fuzz(func(t *testing.T, one, two []byte, time uint64) {

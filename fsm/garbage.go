@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -43,8 +44,8 @@ func (p spaceBucket) rows() pebble.KeyRange {
 	if p.bucket == 0 {
 		return spaceRows(p.space)
 	}
-	prefix := appendBucketPrefix(nil, p.space, p.bucket)
-	return pebble.KeyRange{Start: prefix, End: successor(prefix)}
+	prefix := pebblerow.AppendPrefix(nil, p.space, p.bucket)
+	return pebble.KeyRange{Start: prefix, End: pebblerow.Successor(prefix)}
 }
 
 // garbage has the notes about deleted rows.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/maphash"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -30,7 +31,7 @@ const indexBytes = shardBytes + bucketBytes
 
 // indexPrefix returns the common prefix of the rows of an index.
 func indexPrefix(shard sharding.Shard, bucket uint64) []byte {
-	return appendBucketPrefix(shardPrefix(indexSpace), shard, bucket)
+	return pebblerow.AppendPrefix(shardPrefix(indexSpace), shard, bucket)
 }
 
 func markKey(shard sharding.Shard, bucket uint64) []byte {
@@ -74,7 +75,7 @@ func (d *Data) loadIndexes() error {
 	d.buffer.turn.Lock()
 	defer d.buffer.turn.Unlock()
 	d.forgetIndexes()
-	err := eachRow(d.store.db, localKey(d.shard, localMark), func(name, row []byte) error {
+	err := pebblerow.Each(d.store.db, localKey(d.shard, localMark), func(name, row []byte) error {
 		bucket, err := decodeNumber(name, row)
 		if err != nil {
 			return err
@@ -105,7 +106,7 @@ func (s *Store) removeIndexes(shard sharding.Shard) error {
 		defer d.buffer.turn.Unlock()
 		d.forgetIndexes()
 	}
-	marks := span(localKey(shard, localMark))
+	marks := pebblerow.Span(localKey(shard, localMark))
 	it, err := s.db.NewIter(marks)
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -36,7 +37,7 @@ func build(t tb, s *Store) bool {
 }
 
 func order(bucket, since uint64, ordered bool) []byte {
-	return AppendOrder(nil, Order{Bucket: bucket, Since: since, Ordered: ordered})
+	return AppendOrder(nil, catalogue.Order{Bucket: bucket, Since: since, Ordered: ordered})
 }
 
 // followPages follows the pages of a listing through a shard, and returns its sorted keys and its count.

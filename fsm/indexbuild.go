@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -144,7 +145,7 @@ func (d *Data) removeIndex(bucket uint64) error {
 	delete(d.indexes, bucket)
 	d.complete.Delete(bucket)
 	b := d.store.db.NewBatch()
-	return errors.Join(b.Delete(markKey(d.shard, bucket), nil), d.store.deleteRows(b, span(indexPrefix(d.shard, bucket))), d.store.commitTo(b))
+	return errors.Join(b.Delete(markKey(d.shard, bucket), nil), d.store.deleteRows(b, pebblerow.Span(indexPrefix(d.shard, bucket))), d.store.commitTo(b))
 }
 
 // deleteRows deletes the rows within bounds. It uses a range deletion only if there are many, because each

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -16,7 +17,7 @@ import (
 
 // hasIndex reports whether the iterator's state has the complete index of the bucket for an area.
 func (d *Data) hasIndex(it *pebble.Iterator, a *area, bucket uint64) (bool, error) {
-	mark := span(markKey(d.shard, bucket))
+	mark := pebblerow.Span(markKey(d.shard, bucket))
 	if it.SetBounds(mark.LowerBound, mark.UpperBound); !it.First() {
 		return false, it.Error()
 	}
@@ -31,7 +32,7 @@ func (d *Data) hasIndex(it *pebble.Iterator, a *area, bucket uint64) (bool, erro
 // eachIndexed visits the keys of the index that are in the listing's range, in order, until visit returns false.
 func (s *search) eachIndexed(it *pebble.Iterator, shard sharding.Shard, visit func(key []byte, hash, expiry uint64) bool) error {
 	rowOf := func(key string) []byte { return append(indexPrefix(shard, s.Bucket), key...) }
-	start, end := rowOf(max(s.Prefix, s.From)), successor(rowOf(s.Prefix))
+	start, end := rowOf(max(s.Prefix, s.From)), pebblerow.Successor(rowOf(s.Prefix))
 	if to := rowOf(s.To); s.To != "" && bytes.Compare(to, end) < 0 {
 		end = to
 	}

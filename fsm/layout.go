@@ -3,10 +3,8 @@ package fsm
 import (
 	"encoding/binary"
 	"fmt"
-	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
-
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -14,28 +12,15 @@ import (
 
 const (
 	shardBytes   = 4
-	bucketBytes  = shardBytes + 8  // shard and bucket: what precedes a pair's hash or a row's tag
-	rowBytes     = bucketBytes + 1 // what precedes a row's name
-	pairBytes    = bucketBytes + 8 // what precedes a pair's key
-	versionBytes = 8               // what precedes a pair's expiry or value
+	bucketBytes  = shardBytes + 8       // shard and bucket: what precedes a pair's hash or a row's tag
+	rowBytes     = pebblerow.NameOffset // what precedes a row's name
+	pairBytes    = bucketBytes + 8      // what precedes a pair's key
+	versionBytes = 8                    // what precedes a pair's expiry or value
 )
 
-// Tags of a machine's own rows, in its bucket 0.
-const (
-	tagRecord byte = 0 // with a name: a row that is only for this store (see localKey)
-	tagMap    byte = 1
-	tagBucket byte = 2
-
-	// Further tags of the catalogue.
-	tagVersion     byte = 3
-	tagZone        byte = 4
-	tagUser        byte = 5
-	tagUsers       byte = 6 // the version of the table of users
-	tagBucketName  byte = 7
-	tagDropping    byte = 16
-	tagBucketOrder byte = 17
-	tagUsersPiece  byte = 18
-)
+// tagRecord is the tag of every machine's record, in its bucket 0. With a name, it is that of a row that is only
+// for this store (see localKey). Package catalogue defines the other tags of shard 0.
+const tagRecord byte = 0
 
 // Tags of a data shard's rows, other than the record. Expiries are in its space, like its pairs;
 // the rows with smaller tags are its own.
@@ -55,11 +40,11 @@ const (
 )
 
 // localKey returns the disk key of a row that is only for this store.
-func localKey(shard sharding.Shard, name string) []byte { return rowKey(shard, tagRecord, name) }
+func localKey(shard sharding.Shard, name string) []byte { return pebblerow.Key(shard, tagRecord, name) }
 
 // appendPairKey appends the disk key of a pair.
 func appendPairKey(dst []byte, space sharding.Shard, bucket, hash uint64, key string) []byte {
-	dst = appendBucketPrefix(dst, space, bucket)
+	dst = pebblerow.AppendPrefix(dst, space, bucket)
 	dst = binary.BigEndian.AppendUint64(dst, hash)
 	return append(dst, key...)
 }
@@ -81,49 +66,6 @@ func putPairKey(dst []byte, space sharding.Shard, bucket, hash uint64, key []byt
 	binary.BigEndian.PutUint64(dst[4:], bucket)
 	binary.BigEndian.PutUint64(dst[bucketBytes:], hash)
 	copy(dst[pairBytes:], key)
-}
-
-// rowKey returns the disk key of a machine's own row.
-func rowKey(shard sharding.Shard, tag byte, name string) []byte {
-	key := make([]byte, 0, rowBytes+len(name))
-	key = appendBucketPrefix(key, shard, 0)
-	key = append(key, tag)
-	return append(key, name...)
-}
-
-// numberedKey returns the disk key of a machine's own row that is named by numbers. With fewer
-// numbers, it returns the common prefix of such keys.
-func numberedKey(shard sharding.Shard, tag byte, numbers ...uint64) []byte {
-	key := make([]byte, 0, rowBytes+8*len(numbers))
-	key = appendBucketPrefix(key, shard, 0)
-	key = append(key, tag)
-	for _, n := range numbers {
-		key = binary.BigEndian.AppendUint64(key, n)
-	}
-	return key
-}
-
-// appendBucketPrefix appends the prefix of the disk keys of a bucket's pairs.
-func appendBucketPrefix(dst []byte, shard sharding.Shard, bucket uint64) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(shard))
-	return binary.BigEndian.AppendUint64(dst, bucket)
-}
-
-// successor returns the smallest key after all keys that begin with prefix. A prefix of only 0xff
-// bytes would have none, but no shard has that number.
-func successor(prefix []byte) []byte {
-	next := slices.Clone(prefix)
-	for i := len(next) - 1; i >= 0; i-- {
-		if next[i]++; next[i] != 0 {
-			return next[:i+1]
-		}
-	}
-	return nil
-}
-
-// span returns iterator bounds for all keys that begin with prefix.
-func span(prefix []byte) *pebble.IterOptions {
-	return &pebble.IterOptions{LowerBound: prefix, UpperBound: successor(prefix)}
 }
 
 // Pair is a stored pair; the zero value stands for a missing key.

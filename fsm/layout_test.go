@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -18,7 +20,7 @@ import (
 func TestGoldenRows(t *testing.T) {
 	s := openMem(t)
 	m := testMap(t)
-	for i, r := range run(catalogueOf(t, s), 1, AppendInit(nil, m), AppendCreateBucket(nil, "users")) {
+	for i, r := range run(catalogueOf(t, s), 1, catalogue.AppendInit(nil, m), catalogue.AppendCreateBucket(nil, "users")) {
 		if r.Err != nil {
 			t.Fatalf("command %d: %v", i, r.Err)
 		}
@@ -116,28 +118,28 @@ func TestUnreadableRows(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	put(rowKey(7, tagRecord, ""), []byte{recordFormat + 1})
+	put(pebblerow.Key(7, tagRecord, ""), []byte{recordFormat + 1})
 	if _, err := s.Data(7); !errors.Is(err, kv.ErrMalformed) {
 		t.Errorf("a record of another format: %v, want %v", err, kv.ErrMalformed)
 	}
-	put(rowKey(sharding.Meta, tagMap, ""), []byte{99})
+	put(pebblerow.Key(sharding.Meta, tagMap, ""), []byte{99})
 	if _, err := s.Catalogue(); !errors.Is(err, kv.ErrMalformed) {
 		t.Errorf("a map of another format: %v, want %v", err, kv.ErrMalformed)
 	}
-	put(rowKey(sharding.Meta, tagMap, ""), testMap(t).Append(nil))
-	put(rowKey(sharding.Meta, tagBucket, "short"), []byte{1})
+	put(pebblerow.Key(sharding.Meta, tagMap, ""), testMap(t).Append(nil))
+	put(pebblerow.Key(sharding.Meta, tagBucket, "short"), []byte{1})
 	if id, ok, err := catalogueOf(t, s).Bucket("short"); err == nil {
 		t.Errorf("a short bucket row is id %d, %v", id, ok)
 	}
-	put(numberedKey(8, tagDropped, 5)[:rowBytes+7], nil)
+	put(pebblerow.NumberedKey(8, tagDropped, 5)[:rowBytes+7], nil)
 	if _, err := s.Data(8); err == nil {
 		t.Error("a dropped bucket of seven bytes was read")
 	}
-	put(numberedKey(9, tagSession, 5)[:rowBytes+7], new(session).append(nil))
+	put(pebblerow.NumberedKey(9, tagSession, 5)[:rowBytes+7], new(session).append(nil))
 	if _, err := s.Data(9); err == nil {
 		t.Error("a session of a client of seven bytes was read")
 	}
-	put(append(appendBucketPrefix(nil, 1, 2), 1), nil)
+	put(append(pebblerow.AppendPrefix(nil, 1, 2), 1), nil)
 	if keys, _, err := listed(dataOf(t, s, 1), 2, 0, 10, 10); err == nil {
 		t.Errorf("a pair without a hash was listed as %q", keys)
 	}
@@ -148,15 +150,5 @@ func TestUnreadableRows(t *testing.T) {
 	})
 	if err == nil {
 		t.Error("a short pair gave no error")
-	}
-}
-
-func TestSuccessor(t *testing.T) {
-	for _, c := range []struct{ prefix, want string }{
-		{"\x00\x00", "\x00\x01"}, {"a", "b"}, {"a\xff\xff", "b"}, {"\x00\xff", "\x01"}, {"\xff", ""}, {"", ""},
-	} {
-		if got := successor([]byte(c.prefix)); string(got) != c.want {
-			t.Errorf("after %q comes %q, want %q", c.prefix, got, c.want)
-		}
 	}
 }

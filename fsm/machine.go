@@ -10,6 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -49,17 +51,7 @@ type Entry struct {
 // kv.ErrNoSuchStore, kv.ErrTooLarge, kv.ErrConflict and kv.ErrBusy are the same on every replica
 // and mean that nothing of the command was applied this time. Any other error means that this store
 // is closed or has failed, and the entry must be applied again.
-type Result struct {
-	Err error
-	// Value is what the command returns: the new id of a create-bucket or new-client, the deleted
-	// id of a delete-bucket, the sum of an increment (two's complement), the new version of a swap
-	// or change or, with kv.ErrConflict, the key's current version. A last-for command that does not
-	// swap returns its version only the first time, and 0 when it is repeated.
-	Value uint64
-	// Each has the results of a bundle's commands, in order. It is set only if the bundle was
-	// applied this time and Err is nil.
-	Each []Result
-}
+type Result = logentry.Result
 
 // commitBytes is the size of a batch at which Apply commits it and starts another one, unless a
 // single command is larger. Pebble treats batches of at least half a memtable as large and flushes
@@ -102,7 +94,7 @@ type state interface {
 	// command applies one command to b. Unlike the error in the Result, the returned error is a
 	// failure of the store and stops the machine.
 	command(b *rowBatch, e *Entry) (Result, error)
-	// finish adds the rows that are written once per batch.
+	// finish adds the rows that are written once per batch, and completes the record.
 	finish(b *rowBatch) error
 	// put writes a batch to where readers look for it. The batch is not synced, which Pebble does
 	// not allow without its write-ahead log.
@@ -112,57 +104,6 @@ type state interface {
 	// load builds everything that the machine keeps in memory from its rows, when it is opened and
 	// when Restore or Drop has replaced them.
 	load() error
-}
-
-// row returns a copy of one of a machine's own rows, or nil if it does not exist. The caller has
-// acquired the store.
-func row(r pebble.Reader, key []byte) ([]byte, error) {
-	value, closer, err := r.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("fsm: reading row %x: %w", key, err)
-	}
-	value = append(make([]byte, 0, len(value)), value...)
-	if err := closer.Close(); err != nil {
-		return nil, fmt.Errorf("fsm: reading row %x: %w", key, err)
-	}
-	return value, nil
-}
-
-// loadRows decodes a shard's rows whose keys begin with prefix. Errors call them what.
-func loadRows[T any](from pebble.Reader, shard sharding.Shard, what string, prefix []byte, decode func(name, row []byte) (T, error)) (all []T, err error) {
-	err = eachRow(from, prefix, func(name, row []byte) error {
-		v, err := decode(name, row)
-		all = append(all, v)
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("fsm: the %s of shard %d: %w", what, shard, err)
-	}
-	return all, nil
-}
-
-// eachRow calls visit, in order, for the rows of a machine whose keys begin with prefix. It passes
-// the rest of the key and the value, which are valid only until visit returns. The caller has
-// acquired the store.
-func eachRow(r pebble.Reader, prefix []byte, visit func(name, value []byte) error) (err error) {
-	it, err := r.NewIter(span(prefix))
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, it.Close()) }() // includes the iterator's own error
-	for it.First(); it.Valid(); it.Next() {
-		value, err := it.ValueAndErr()
-		if err != nil {
-			return err
-		}
-		if err := visit(it.Key()[len(prefix):], value); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // decodeNumber returns the number by which a row is named.
@@ -176,7 +117,7 @@ func decodeNumber(name, _ []byte) (uint64, error) {
 // readRecord reads a machine's record. It returns the zero record if the machine has applied
 // nothing.
 func readRecord(from pebble.Reader, shard sharding.Shard) (record, error) {
-	b, err := row(from, rowKey(shard, tagRecord, ""))
+	b, err := pebblerow.Get(from, pebblerow.Key(shard, tagRecord, ""))
 	if err != nil || b == nil {
 		return record{}, err
 	}
@@ -271,9 +212,6 @@ func (m *machine) fillAndCommit(st state, entries []Entry, results []Result) (n 
 	if m.rec.Index == before {
 		return n, b.Close()
 	}
-	if err := st.finish(b); err != nil {
-		return n, err
-	}
 	if err := m.commit(st, b); err != nil {
 		return n, err
 	}
@@ -288,9 +226,12 @@ func (m *machine) broken(err error) error {
 	return context.Cause(m.store.failed)
 }
 
-// commit writes the batch together with the machine's record.
+// commit finishes the batch, and writes it together with the machine's record.
 func (m *machine) commit(st state, b *rowBatch) error {
-	if err := b.Set(rowKey(m.shard, tagRecord, ""), m.rec.append(nil), nil); err != nil {
+	if err := st.finish(b); err != nil {
+		return err
+	}
+	if err := b.Set(pebblerow.Key(m.shard, tagRecord, ""), m.rec.append(nil), nil); err != nil {
 		return err
 	}
 	failpoint.Point("fsm.apply.before")
@@ -303,6 +244,3 @@ func (m *machine) commit(st state, b *rowBatch) error {
 	}
 	return b.Close()
 }
-
-// invalid wraps an error of the codec in the error that callers check for.
-func invalid(err error) error { return fmt.Errorf("%w: %w", kv.ErrInvalid, err) }

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/goleak"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -43,7 +44,7 @@ func openOn(t tb, fs vfs.FS) *Store {
 // openWith opens a store whose sizes are those of cfg.
 func openWith(t tb, fs vfs.FS, cfg Config) *Store {
 	t.Helper()
-	cfg.Dir, cfg.fs, cfg.Fatal = testDir, fs, func(err error) { t.Errorf("fatal: %v", err) }
+	cfg.Dir, cfg.FS, cfg.Fatal = testDir, fs, func(err error) { t.Errorf("fatal: %v", err) }
 	s, err := Open(cfg)
 	if err != nil {
 		t.Fatalf("open: %v", err)
@@ -153,7 +154,7 @@ func add(o kv.Origin, delta int64) []byte { return kv.AppendIncrement(nil, o, 1,
 // rowsOf returns the rows of a tag in a data shard, as dump does.
 func rowsOf(t tb, s *Store, shard sharding.Shard, tag byte) []string {
 	t.Helper()
-	prefix := fmt.Sprintf("%x", numberedKey(shard, tag))
+	prefix := fmt.Sprintf("%x", pebblerow.NumberedKey(shard, tag))
 	return slices.DeleteFunc(dump(t, s), func(row string) bool { return !strings.HasPrefix(row, prefix) })
 }
 

@@ -2,13 +2,13 @@ package fsm
 
 import (
 	"cmp"
-	"encoding/binary"
-	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -16,61 +16,31 @@ import (
 // Whether a bucket is ordered is replicated state: the catalogue decides it, and each data shard gets a copy
 // through its own log. The index that follows from it is not (index.go).
 
-// Order is a decision on whether a bucket is ordered. Buckets without one are not.
-type Order struct {
-	Bucket uint64
-	// Since is the index of the decision in the log of the meta group. Shards keep the latest decision,
-	// so a delayed command of a former leader does no harm.
-	Since   uint64
-	Ordered bool
-}
-
-// OrderBytes is the size of an encoded Order.
-const OrderBytes = 8 + 8 + 1
-
-// Append encodes an order: bucket u64 · since u64 · ordered u8.
-func (o Order) Append(dst []byte) []byte {
-	return kv.AppendBool(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, o.Bucket), o.Since), o.Ordered)
-}
-
-// DecodeOrder reads what Append has encoded.
-func DecodeOrder(d *kv.Decoder) Order {
-	return Order{Bucket: d.U64(), Since: d.U64(), Ordered: d.Bool()}
-}
-
 func orderKey(shard sharding.Shard, bucket uint64) []byte {
-	if shard == sharding.Meta {
-		return numberedKey(shard, tagBucketOrder, bucket)
-	}
-	return numberedKey(shard, tagOrder, bucket)
+	return pebblerow.NumberedKey(shard, tagOrder, bucket)
 }
 
-func (o Order) put(b *rowBatch, shard sharding.Shard) error {
+func putOrder(b *rowBatch, shard sharding.Shard, o catalogue.Order) error {
 	return b.Set(orderKey(shard, o.Bucket), o.Append(nil), nil)
 }
 
 // orders is sorted by bucket. Once published, it is replaced and never edited.
-type orders []Order
+type orders []catalogue.Order
 
 func loadOrders(from pebble.Reader, shard sharding.Shard) (orders, error) {
-	return loadRows(from, shard, "ordered buckets", orderKey(shard, 0)[:rowBytes], decodeOrderRow)
-}
-
-func decodeOrderRow(_, row []byte) (Order, error) {
-	d := kv.NewDecoder(row)
-	return DecodeOrder(d), d.Finish()
+	return pebblerow.Load(from, shard, "ordered buckets", pebblerow.NumberedKey(shard, tagOrder), catalogue.DecodeOrderRow)
 }
 
 func (all orders) find(bucket uint64) (at int, found bool) {
-	return slices.BinarySearchFunc(all, bucket, func(o Order, bucket uint64) int { return cmp.Compare(o.Bucket, bucket) })
+	return slices.BinarySearchFunc(all, bucket, func(o catalogue.Order, bucket uint64) int { return cmp.Compare(o.Bucket, bucket) })
 }
 
 // of returns the decision on a bucket, or the zero value.
-func (all orders) of(bucket uint64) Order {
+func (all orders) of(bucket uint64) catalogue.Order {
 	if at, found := all.find(bucket); found {
 		return all[at]
 	}
-	return Order{}
+	return catalogue.Order{}
 }
 
 // appendChanged appends the buckets whose decision differs from the one in before, or is in only one of the two.
@@ -91,76 +61,22 @@ func (all orders) appendChanged(dst []uint64, before orders) []uint64 {
 	return dst
 }
 
-// Orders returns the decisions on the existing buckets, sorted by id.
-func (c *Catalogue) Orders() ([]Order, error) {
-	if err := c.store.acquire(); err != nil {
-		return nil, err
-	}
-	defer c.store.release()
-	return loadOrders(c.store.db, c.shard)
-}
-
-// Order returns the decision on a bucket, or the zero value.
-func (c *Catalogue) Order(bucket uint64) (Order, error) {
-	if err := c.store.acquire(); err != nil {
-		return Order{}, err
-	}
-	defer c.store.release()
-	b, err := row(c.store.db, orderKey(c.shard, bucket))
-	if err != nil || b == nil {
-		return Order{}, err
-	}
-	return decodeOrderRow(nil, b)
-}
-
-// AppendOrderBucket appends the command that decides whether a bucket is ordered. The Result has the bucket's
-// id. The command returns kv.ErrNoSuchStore if the name does not exist.
-//
-//	order-bucket  name string · ordered u8
-func AppendOrderBucket(dst []byte, name string, ordered bool) []byte {
-	return kv.AppendBool(kv.AppendString(kv.AppendHeader(dst, kv.KindOrderBucket), name), ordered)
-}
-
-func (c *Catalogue) orderBucket(b *rowBatch, body *kv.Decoder) (Result, error) {
-	name, ordered := body.String(), body.Bool()
-	if err := checkName(body, name); err != nil {
-		return Result{Err: err}, nil
-	}
-	id, ok, err := bucketID(b, name)
-	if err != nil {
-		return Result{}, err
-	}
-	if !ok {
-		return Result{Err: fmt.Errorf("%w: %q", kv.ErrNoSuchStore, name)}, nil
-	}
-	return Result{Value: id}, Order{Bucket: id, Since: c.rec.Index, Ordered: ordered}.put(b, c.shard)
-}
-
-// renewOrders dates all decisions to an index of the log. After a recovery, shards may have later decisions
-// than the catalogue, and would ignore its own.
-func (c *Catalogue) renewOrders(b *rowBatch, since uint64) error {
-	all, err := loadOrders(b, c.shard)
-	for _, o := range all {
-		o.Since = max(o.Since, since)
-		err = errors.Join(err, o.put(b, c.shard))
-	}
-	return err
-}
-
 // AppendOrder appends the command that passes a decision to a data shard. It changes nothing if the shard
 // has that decision or a later one, or has dropped the bucket.
 //
-//	order  see Order.Append
-func AppendOrder(dst []byte, o Order) []byte { return o.Append(kv.AppendHeader(dst, kv.KindOrder)) }
+//	order  see catalogue.Order.Append
+func AppendOrder(dst []byte, o catalogue.Order) []byte {
+	return o.Append(kv.AppendHeader(dst, kv.KindOrder))
+}
 
 // Order returns the shard's copy of the decision on a bucket, or the zero value.
-func (d *Data) Order(bucket uint64) Order { return d.orders.Load().of(bucket) }
+func (d *Data) Order(bucket uint64) catalogue.Order { return d.orders.Load().of(bucket) }
 
 func (d *Data) order(b *rowBatch, e *Entry) (Result, error) {
 	body := e.body()
-	o := DecodeOrder(body)
+	o := catalogue.DecodeOrder(body)
 	if err := body.Finish(); err != nil {
-		return Result{Err: invalid(err)}, nil
+		return Result{Err: logentry.Invalid(err)}, nil
 	}
 	if d.exists(o.Bucket) != nil || d.nextOrders.of(o.Bucket).Since >= o.Since {
 		return Result{}, nil //nolint:nilerr // the bucket was deleted meanwhile
@@ -171,7 +87,7 @@ func (d *Data) order(b *rowBatch, e *Entry) (Result, error) {
 	} else {
 		*all = slices.Insert(*all, at, o)
 	}
-	return Result{}, o.put(b, d.shard)
+	return Result{}, putOrder(b, d.shard, o)
 }
 
 // forgetOrder removes the decision on a dropped bucket.

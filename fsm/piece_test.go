@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -263,15 +264,19 @@ func TestTheLargestValues(t *testing.T) {
 // value.
 func TestAMissingPieceIsFatal(t *testing.T) {
 	for name, damage := range map[string]func(*pebble.DB) error{
-		"missing": func(db *pebble.DB) error { return db.Delete(numberedKey(1, tagPiece, 1, 1, 2), pebble.NoSync) },
-		"empty":   func(db *pebble.DB) error { return db.Set(numberedKey(1, tagPiece, 1, 1, 2), nil, pebble.NoSync) },
+		"missing": func(db *pebble.DB) error {
+			return db.Delete(pebblerow.NumberedKey(1, tagPiece, 1, 1, 2), pebble.NoSync)
+		},
+		"empty": func(db *pebble.DB) error {
+			return db.Set(pebblerow.NumberedKey(1, tagPiece, 1, 1, 2), nil, pebble.NoSync)
+		},
 		"too long": func(db *pebble.DB) error {
-			return db.Set(numberedKey(1, tagPiece, 1, 1, 2), []byte("cde"), pebble.NoSync)
+			return db.Set(pebblerow.NumberedKey(1, tagPiece, 1, 1, 2), []byte("cde"), pebble.NoSync)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fatals := 0
-			s, err := Open(Config{Dir: testDir, fs: vfs.NewMem(), WriteBufferBytes: 1, Fatal: func(error) { fatals++ }})
+			s, err := Open(Config{Dir: testDir, FS: vfs.NewMem(), WriteBufferBytes: 1, Fatal: func(error) { fatals++ }})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -61,7 +61,7 @@ func TestAReadOnlyStoreChangesNothing(t *testing.T) {
 	}
 	before := filesOf(t, fs, testDir)
 
-	s, err = Open(Config{Dir: testDir, fs: fs, ReadOnly: true, Fatal: func(err error) { t.Errorf("fatal: %v", err) }})
+	s, err = Open(Config{Dir: testDir, FS: fs, ReadOnly: true, Fatal: func(err error) { t.Errorf("fatal: %v", err) }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +80,7 @@ func TestAReadOnlyStoreChangesNothing(t *testing.T) {
 		t.Errorf("got %v, want what Open would tidy up left alone", err)
 	}
 
-	if s, err := Open(Config{Dir: "nowhere", fs: fs, ReadOnly: true}); err == nil {
+	if s, err := Open(Config{Dir: "nowhere", FS: fs, ReadOnly: true}); err == nil {
 		closeStore(t, s)
 		t.Error("got a store where there is none")
 	}

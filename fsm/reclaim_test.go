@@ -169,7 +169,7 @@ func TestAStallWithoutRoomIsFatal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var room atomic.Bool
 		failed := make(chan error, 1)
-		s, err := Open(Config{Dir: testDir, fs: vfs.NewMem(), UseDisk: func(int64) bool { return room.Load() }, Fatal: func(err error) { failed <- err }})
+		s, err := Open(Config{Dir: testDir, FS: vfs.NewMem(), UseDisk: func(int64) bool { return room.Load() }, Fatal: func(err error) { failed <- err }})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -287,7 +287,7 @@ func TestOpenReturnsOnAFullDisk(t *testing.T) {
 			}
 			return nil
 		})
-		s, err := Open(Config{Dir: testDir, fs: errorfs.Wrap(disk, inject), Fatal: func(error) {}})
+		s, err := Open(Config{Dir: testDir, FS: errorfs.Wrap(disk, inject), Fatal: func(error) {}})
 		if opened = err == nil; opened {
 			_ = s.Close() // may fail, too
 		} else if !strings.Contains(err.Error(), syscall.ENOSPC.Error()) {

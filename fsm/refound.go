@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -35,26 +34,19 @@ func (d *Data) Buckets() (filled, dropped []uint64, err error) {
 }
 
 // LastBucket returns the newest bucket id that was assigned, without the bit for hash tags.
-func (c *Catalogue) LastBucket() uint64 { return c.rec.lastBucket }
+func (c *Catalogue) LastBucket() uint64 { return c.next.LastBucket }
 
-// Refound gives the catalogue the first map of a new cluster. New buckets get ids above lastBucket. The map's
-// epoch is the index from which the logs continue. found has names, by id, for buckets that the catalogue does not know.
+// Refound gives the catalogue the first map of a new cluster; see catalogue.State.Refound.
 func (c *Catalogue) Refound(m *sharding.Map, lastBucket uint64, found map[uint64]string) error {
 	if err := c.store.acquire(); err != nil {
 		return err
 	}
 	defer c.store.release()
 	b := &rowBatch{Batch: c.store.db.NewIndexedBatch()}
-	err := errors.Join(c.setMap(b, m), c.renewOrders(b, m.Epoch))
-	for id, name := range found {
-		id8 := binary.BigEndian.AppendUint64(nil, id)
-		err = errors.Join(err, c.nameBucket(b, id, name), b.Set(rowKey(sharding.Meta, tagBucket, name), id8, nil))
+	if err := c.next.Refound(b.Batch, m, lastBucket, found); err != nil {
+		return c.broken(err)
 	}
-	c.rec.lastBucket = max(c.rec.lastBucket, lastBucket)
-	if err == nil {
-		err = c.commit(c, b)
-	}
-	if err != nil {
+	if err := c.commit(c, b); err != nil {
 		return c.broken(err)
 	}
 	c.publish()

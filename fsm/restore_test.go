@@ -46,7 +46,7 @@ func TestRestoreOnBrokenDisk(t *testing.T) {
 				})
 				var fatals atomic.Int32
 				mem := vfs.NewCrashableMem()
-				s, err := Open(Config{Dir: testDir, fs: errorfs.Wrap(mem, inject), Fatal: func(error) { fatals.Add(1) }, tableBytes: crashTables})
+				s, err := Open(Config{Dir: testDir, FS: errorfs.Wrap(mem, inject), Fatal: func(error) { fatals.Add(1) }, tableBytes: crashTables})
 				if err != nil {
 					t.Fatal(err)
 				}

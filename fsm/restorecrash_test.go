@@ -112,7 +112,7 @@ func (c *crashing) Link(from, to string) error {
 
 func openCrashing(t tb, fs vfs.FS) *Store {
 	t.Helper()
-	s, err := Open(Config{Dir: testDir, fs: fs, Fatal: func(err error) { t.Errorf("fatal: %v", err) }, tableBytes: crashTables})
+	s, err := Open(Config{Dir: testDir, FS: fs, Fatal: func(err error) { t.Errorf("fatal: %v", err) }, tableBytes: crashTables})
 	if err != nil {
 		t.Fatalf("open: %v", err)
 	}

@@ -31,7 +31,7 @@ func largeSource(t *testing.T) *Data {
 }
 
 func openResuming(t *testing.T, fs vfs.FS) *Store {
-	s, err := Open(Config{Dir: testDir, fs: fs, tableBytes: 1 << 20})
+	s, err := Open(Config{Dir: testDir, FS: fs, tableBytes: 1 << 20})
 	testkit.Must(t, err)
 	t.Cleanup(func() { closeStore(t, s) })
 	return s

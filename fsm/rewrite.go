@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/kv"
@@ -125,7 +126,7 @@ func (s *Store) rewriteNext(shard, space sharding.Shard, rec *record) error {
 		}
 	}
 	rec.unfinished = rec.unfinished[len(rec.unfinished)-list.Left():]
-	if err := b.Set(rowKey(shard, tagRecord, ""), rec.append(nil), nil); err != nil {
+	if err := b.Set(pebblerow.Key(shard, tagRecord, ""), rec.append(nil), nil); err != nil {
 		return err
 	}
 	s.makeRoomForCopies(b.Len())

@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -257,7 +258,7 @@ func TestARecordWithMalformedHeadsIsRefused(t *testing.T) {
 		"a short head":     {map[string][]byte{at: {1}}, false},
 		"a long head":      {map[string][]byte{at: make([]byte, versionBytes+1)}, false},
 		"a short key":      {map[string][]byte{at[:pairBytes-1]: make([]byte, versionBytes)}, false},
-		"a row of a shard": {map[string][]byte{string(numberedKey(sharding.Shard(1), tagSession, 1)): make([]byte, versionBytes)}, false},
+		"a row of a shard": {map[string][]byte{string(pebblerow.NumberedKey(sharding.Shard(1), tagSession, 1)): make([]byte, versionBytes)}, false},
 	} {
 		want := record{Position: Position{Index: 2}, unfinished: encodeHeads(c.heads)}
 		if got, err := decodeRecord(want.append(nil)); (err == nil) != c.valid || c.valid && got != want {

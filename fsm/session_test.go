@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -138,8 +139,8 @@ func TestUnreadableSessions(t *testing.T) {
 			s := openMem(t)
 			rec := record{Position: Position{Index: 3}, time: 10}
 			for at, row := range map[string][]byte{
-				string(rowKey(1, tagRecord, "")):       rec.append(nil),
-				string(numberedKey(1, tagSession, 77)): c.row,
+				string(pebblerow.Key(1, tagRecord, "")):          rec.append(nil),
+				string(pebblerow.NumberedKey(1, tagSession, 77)): c.row,
 			} {
 				if err := s.db.Set([]byte(at), row, pebble.NoSync); err != nil {
 					t.Fatal(err)

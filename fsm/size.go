@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -90,7 +91,7 @@ const sizedBuckets = 256
 // proportion to its slots: the expiries, and the buckets after sizedBuckets. A share is less exact, because the rows
 // of a shard that has moved away take space until they are compacted.
 func (s *Store) sizedRanges(a *area) (own, rest []pebble.KeyRange, err error) {
-	rows, first := spaceRows(a.space), appendBucketPrefix(nil, a.space, 1)
+	rows, first := spaceRows(a.space), pebblerow.AppendPrefix(nil, a.space, 1)
 	rest = []pebble.KeyRange{{Start: rows.Start, End: first}}
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: first, UpperBound: rows.End})
 	if err != nil {
@@ -98,14 +99,14 @@ func (s *Store) sizedRanges(a *area) (own, rest []pebble.KeyRange, err error) {
 	}
 	for ok := it.First(); ok; {
 		bucket := binary.BigEndian.Uint64(it.Key()[shardBytes:])
-		prefix := appendBucketPrefix(nil, a.space, bucket)
+		prefix := pebblerow.AppendPrefix(nil, a.space, bucket)
 		if len(own) == sizedBuckets {
 			rest = append(rest, pebble.KeyRange{Start: prefix, End: rows.End})
 			break
 		}
 		start, end := a.pairs(bucket)
 		own = append(own, pebble.KeyRange{Start: start, End: end})
-		ok = it.SeekGE(successor(prefix))
+		ok = it.SeekGE(pebblerow.Successor(prefix))
 	}
 	return own, rest, it.Close()
 }

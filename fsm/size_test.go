@@ -3,6 +3,7 @@ package fsm
 import (
 	"testing"
 
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -10,7 +11,7 @@ import (
 // TestSizeOfTheMetaGroup: the names of its buckets have the tag that a data shard uses for its children.
 func TestSizeOfTheMetaGroup(t *testing.T) {
 	s := openMem(t)
-	for _, r := range run(catalogueOf(t, s), 1, AppendInit(nil, testMap(t)), AppendRise(nil, kv.ChangesVersion, 1), AppendCreateBucket(nil, "users")) {
+	for _, r := range run(catalogueOf(t, s), 1, catalogue.AppendInit(nil, testMap(t)), catalogue.AppendRise(nil, kv.ChangesVersion, 1), catalogue.AppendCreateBucket(nil, "users")) {
 		if r.Err != nil {
 			t.Fatal(r.Err)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -92,10 +93,10 @@ func firstRecord(key, value []byte) (record, error) {
 }
 
 // recordKey is the record's key without its shard: the smallest key of all.
-var recordKey = string(rowKey(sharding.Meta, tagRecord, "")[shardBytes:])
+var recordKey = string(pebblerow.Key(sharding.Meta, tagRecord, "")[shardBytes:])
 
 // firstExpiry is the smallest key, without its space, that an expiry or pair can have.
-var firstExpiry = string(rowKey(sharding.Meta, tagExpiry, "")[shardBytes:])
+var firstExpiry = string(pebblerow.Key(sharding.Meta, tagExpiry, "")[shardBytes:])
 
 // Stream is a snapshot of a machine's whole state, which another node reads with Stage. Close it
 // soon: while it is open, Pebble keeps the files and memtables of that state.

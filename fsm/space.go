@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -21,12 +22,12 @@ func ownRows(shard sharding.Shard) pebble.KeyRange {
 	if shard == sharding.Meta {
 		return shardSpan(shard)
 	}
-	return pebble.KeyRange{Start: shardPrefix(shard), End: numberedKey(shard, tagExpiry)}
+	return pebble.KeyRange{Start: shardPrefix(shard), End: pebblerow.NumberedKey(shard, tagExpiry)}
 }
 
 // spaceRows returns the range of the expiries and pairs in a space.
 func spaceRows(space sharding.Shard) pebble.KeyRange {
-	return pebble.KeyRange{Start: numberedKey(space, tagExpiry), End: shardPrefix(space + 1)}
+	return pebble.KeyRange{Start: pebblerow.NumberedKey(space, tagExpiry), End: shardPrefix(space + 1)}
 }
 
 // area is where a shard's pairs and expiries are. It is replaced and never edited.
@@ -42,12 +43,12 @@ func (a *area) foreign(shard sharding.Shard, slot uint16) error {
 
 // pairs returns the range of a bucket's pairs in the area.
 func (a *area) pairs(bucket uint64) (start, end []byte) {
-	prefix := appendBucketPrefix(nil, a.space, bucket)
+	prefix := pebblerow.AppendPrefix(nil, a.space, bucket)
 	start = binary.BigEndian.AppendUint64(prefix[:len(prefix):len(prefix)], sharding.FirstHash(a.owned.First))
 	if next := a.owned.Next(); next != 0 {
 		return start, binary.BigEndian.AppendUint64(prefix, next)
 	}
-	return start, successor(prefix)
+	return start, pebblerow.Successor(prefix)
 }
 
 // find reports whether a row, whose key is given without its prefix, belongs to the state of the
@@ -101,7 +102,7 @@ func (d *Data) own(r sharding.Range) {
 // readArea returns the area of a shard with the given record.
 func readArea(from pebble.Reader, shard sharding.Shard, rec *record) (*area, error) {
 	a := &area{space: shard, owned: rec.slots()}
-	b, err := row(from, localKey(shard, localSpace))
+	b, err := pebblerow.Get(from, localKey(shard, localSpace))
 	if err != nil || b == nil {
 		return a, err
 	}

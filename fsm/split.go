@@ -8,6 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -51,11 +53,11 @@ func decodeChild(name, row []byte) (Child, error) {
 
 // childKey returns the key of a child's row, which belongs to the parent.
 func childKey(parent, child sharding.Shard) []byte {
-	return rowKey(parent, tagChild, string(shardPrefix(child)))
+	return pebblerow.Key(parent, tagChild, string(shardPrefix(child)))
 }
 
 func loadChildren(from pebble.Reader, shard sharding.Shard) ([]Child, error) {
-	return loadRows(from, shard, "children", rowKey(shard, tagChild, ""), decodeChild)
+	return pebblerow.Load(from, shard, "children", pebblerow.Key(shard, tagChild, ""), decodeChild)
 }
 
 // Children returns the shards that were split off this one, by number. A state that includes an entry
@@ -68,7 +70,7 @@ func (s *Store) Holds(shard sharding.Shard) (bool, error) {
 		return false, err
 	}
 	defer s.release()
-	b, err := row(s.db, rowKey(shard, tagRecord, ""))
+	b, err := pebblerow.Get(s.db, pebblerow.Key(shard, tagRecord, ""))
 	return b != nil, err
 }
 
@@ -80,7 +82,7 @@ func (s *Store) Child(parent, child sharding.Shard) (*Child, error) {
 	}
 	defer s.release()
 	name := childKey(parent, child)
-	b, err := row(s.db, name) // a split is never buffered
+	b, err := pebblerow.Get(s.db, name) // a split is never buffered
 	if err != nil || b == nil {
 		return nil, err
 	}
@@ -95,7 +97,7 @@ func (s *Store) Child(parent, child sharding.Shard) (*Child, error) {
 func (d *Data) split(b *rowBatch, e *Entry) (Result, error) {
 	child, first, servers, err := kv.DecodeSplit(e.Command)
 	if err != nil {
-		return Result{Err: invalid(err)}, nil
+		return Result{Err: logentry.Invalid(err)}, nil
 	}
 	c := Child{
 		Shard: sharding.Shard(child), Slots: sharding.Range{First: first, Last: d.rec.owned.Last},
@@ -166,19 +168,19 @@ func (d *Data) childRows(b *rowBatch, child sharding.Shard, slots sharding.Range
 	if seededbug.On(seededbug.InheritedLeadTerm) {
 		rec.LeadTerm = d.rec.LeadTerm
 	}
-	if err := b.Set(rowKey(child, tagRecord, ""), rec.append(nil), nil); err != nil {
+	if err := b.Set(pebblerow.Key(child, tagRecord, ""), rec.append(nil), nil); err != nil {
 		return err
 	}
 	if err := b.Set(localKey(child, localSpace), residence{space: d.space()}.append(nil), nil); err != nil {
 		return err
 	}
 	for _, id := range *d.droppedIDs.Load() {
-		if err := b.Set(numberedKey(child, tagDropped, id), nil, nil); err != nil {
+		if err := b.Set(pebblerow.NumberedKey(child, tagDropped, id), nil, nil); err != nil {
 			return err
 		}
 	}
 	for _, o := range *d.nextOrders {
-		if err := o.put(b, child); err != nil {
+		if err := putOrder(b, child, o); err != nil {
 			return err
 		}
 	}
@@ -196,7 +198,7 @@ func (d *Data) childSessions(b *rowBatch, child sharding.Shard, slots sharding.R
 	b.rows = slices.Grow(b.rows, len(clients)+1)
 	var copied session
 	var row []byte
-	key := numberedKey(child, tagSession, 0)
+	key := pebblerow.NumberedKey(child, tagSession, 0)
 	for _, client := range clients {
 		s := d.sessions.byClient[client]
 		copied = session{client: client, last: s.last, index: s.index, acked: s.acked, calls: append(copied.calls[:0], s.calls...)}
@@ -224,7 +226,7 @@ func (d *Data) inheritCalls(b *rowBatch, child sharding.Shard, s *session, slots
 			continue
 		}
 		err := d.eachPiece(b, s.client, c, func(offset uint64, part []byte) error {
-			return b.Set(numberedKey(child, tagPiece, s.client, c.seq, offset), part, nil)
+			return b.Set(pebblerow.NumberedKey(child, tagPiece, s.client, c.seq, offset), part, nil)
 		})
 		if err != nil {
 			return err

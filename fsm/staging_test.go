@@ -237,7 +237,7 @@ func TestManyTables(t *testing.T) {
 	for i := range uint64(10) {
 		apply(t, from, set(2+i, 1, fmt.Sprint("key-", i), string(value)))
 	}
-	s, err := Open(Config{Dir: testDir, fs: vfs.NewMem(), tableBytes: 1 << 20})
+	s, err := Open(Config{Dir: testDir, FS: vfs.NewMem(), tableBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}

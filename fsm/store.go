@@ -142,9 +142,9 @@ func Open(cfg Config) (*Store, error) {
 	s.failed, s.fail = context.WithCancelCause(context.Background())
 	s.done, s.cancel = context.WithCancelCause(s.failed)
 	if s.cfg.ReadOnly {
-		s.cfg.fs = pebblefs.ReadOnly(s.cfg.fs)
+		s.cfg.FS = pebblefs.ReadOnly(s.cfg.FS)
 	}
-	s.fs, s.closeFS = vfs.WithDiskHealthChecks(s.cfg.fs, s.cfg.slowDisk, nil, s.slow)
+	s.fs, s.closeFS = vfs.WithDiskHealthChecks(s.cfg.FS, s.cfg.slowDisk, nil, s.slow)
 	options := s.options()
 	options.EnsureDefaults()
 	db, err := s.openPebble(options)

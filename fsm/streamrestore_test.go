@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -79,13 +80,13 @@ func TestStreamRestore(t *testing.T) {
 func TestCatalogueMoves(t *testing.T) {
 	from := catalogueOf(t, openMem(t))
 	m := testMap(t)
-	apply(t, from, Entry{Index: 1, Term: 1, Command: AppendInit(nil, m)}, Entry{Index: 2, Term: 1, Command: AppendCreateBucket(nil, "users")},
-		Entry{Index: 3, Term: 1, Command: AppendCreateBucket(nil, "deleted")}, Entry{Index: 4, Term: 1, Command: AppendDeleteBucket(nil, "deleted", 0)})
+	apply(t, from, Entry{Index: 1, Term: 1, Command: catalogue.AppendInit(nil, m)}, Entry{Index: 2, Term: 1, Command: catalogue.AppendCreateBucket(nil, "users")},
+		Entry{Index: 3, Term: 1, Command: catalogue.AppendCreateBucket(nil, "deleted")}, Entry{Index: 4, Term: 1, Command: catalogue.AppendDeleteBucket(nil, "deleted", 0)})
 	stream := streamed(t, from)
 	s := openMem(t)
 	leading(t, s, 1)
 	c := catalogueOf(t, s)
-	apply(t, c, Entry{Index: 1, Term: 1, Command: AppendCreateBucket(nil, "other")})
+	apply(t, c, Entry{Index: 1, Term: 1, Command: catalogue.AppendCreateBucket(nil, "other")})
 	install(t, s, sharding.Meta, stream)
 	if c.Map() == nil || c.Map().Epoch != m.Epoch || c.Position() != from.Position() {
 		t.Errorf("restored: map %+v at %+v", c.Map(), c.Position())
@@ -105,7 +106,7 @@ func TestCatalogueMoves(t *testing.T) {
 	if c != catalogueOf(t, s) || c.Map() != nil || c.Position() != (Position{}) || len(dumpShard(t, s, sharding.Meta)) != 0 {
 		t.Errorf("dropped: map %+v at %+v, rows %q", c.Map(), c.Position(), dumpShard(t, s, sharding.Meta))
 	}
-	if got := apply(t, c, Entry{Index: 1, Term: 1, Command: AppendCreateBucket(nil, "again")}); got[0].Value != 1 {
+	if got := apply(t, c, Entry{Index: 1, Term: 1, Command: catalogue.AppendCreateBucket(nil, "again")}); got[0].Value != 1 {
 		t.Errorf("a bucket of the new catalogue got id %d, want 1", got[0].Value)
 	}
 }

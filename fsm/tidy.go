@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/sharding"
@@ -195,7 +196,7 @@ func (s *Store) tidy(space sharding.Shard, all []resident) (err error) {
 				s.noteDeletedRange(start, end)
 				err = errors.Join(err, b.DeleteRange(start, end, nil))
 			}
-			ok = it.SeekGE(successor(appendBucketPrefix(nil, space, bucket)))
+			ok = it.SeekGE(pebblerow.Successor(pebblerow.AppendPrefix(nil, space, bucket)))
 			continue
 		}
 		f, decodeErr := decodeFiled(it.Key(), it.Value())

@@ -6,6 +6,7 @@ import (
 	"math"
 	"strconv"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -114,7 +115,7 @@ func (d *Data) currentRow(b *rowBatch, at []byte) ([]byte, error) {
 	if len(r.unknown) == 0 {
 		return value, err
 	}
-	return row(d.store.db, at)
+	return pebblerow.Get(d.store.db, at)
 }
 
 // setPair writes a pair. The caller must also store a new expiry (putExpiry).

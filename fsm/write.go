@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -22,7 +23,7 @@ import (
 func (d *Data) bundle(b *rowBatch, e *Entry) (r Result, err error) {
 	commands, err := kv.DecodeBundle(e.Command)
 	if err != nil {
-		return Result{Err: invalid(err)}, nil
+		return Result{Err: logentry.Invalid(err)}, nil
 	}
 	r.Each = make([]Result, len(commands))
 	one := *e
@@ -42,7 +43,7 @@ func (d *Data) bundle(b *rowBatch, e *Entry) (r Result, err error) {
 func (d *Data) write(b *rowBatch, e *Entry) (Result, error) {
 	w, err := kv.DecodeWrite(e.Command)
 	if err != nil {
-		return Result{Err: invalid(err)}, nil
+		return Result{Err: logentry.Invalid(err)}, nil
 	}
 	refusal := d.check(&w)
 	if refusal != nil && errors.Is(refusal, ErrNotOwner) && !seededbug.On(seededbug.RefusalRemembered) { // not recorded: the command will be sent again to the owner
@@ -141,7 +142,7 @@ func (d *Data) check(w *kv.Write) error {
 	}
 	switch err := w.Err(); {
 	case err != nil:
-		return invalid(err)
+		return logentry.Invalid(err)
 	case !d.rec.owns:
 		return fmt.Errorf("%w: shard %d owns none yet", ErrNotOwner, d.shard)
 	case foreign >= 0:

@@ -55,7 +55,7 @@ sim-coordinator:
 sim-log:
 	go test ./raftlog -run 'Model$$' -count=1 -v -rapid.checks=$$((2 * $(SEEDS) / 3))
 sim-store:
-	go test ./fsm -run 'Model$$|DoNotMatter' -count=1 -v -rapid.checks=$$(($(SEEDS) / 6))
+	go test ./fsm ./fsm/catalogue -run 'Model$$|DoNotMatter' -count=1 -v -rapid.checks=$$(($(SEEDS) / 6))
 sim-recovery:
 	go test ./cmd/internal/recovery -run '^TestSimRecovery' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 10))
 sim-splits:

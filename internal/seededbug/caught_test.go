@@ -31,7 +31,7 @@ var detectors = map[seededbug.Name]detector{
 	seededbug.CacheIgnoresEpoch:  {"fsm", "TestOutdatedRowsAreNotCached"},
 	seededbug.CacheIndexGap:      {"fsm/valuecache", "TestModel"},
 	seededbug.CacheKeepsOldValue: {"fsm/valuecache", "TestModel"},
-	seededbug.ChildKeepsBucket:   {"fsm", "TestBucketsAreDeletedDuringASplit"},
+	seededbug.ChildKeepsBucket:   {"fsm/catalogue", "TestBucketsAreDeletedDuringASplit"},
 	seededbug.ChildOfOldTerm:     {replica, "TestEntriesOfAChildWinElections"},
 	seededbug.ChildOpenedByMap:   {replica, "TestSplitBeforeASnapshot"},
 	seededbug.ChildWatchedEarly:  {"coordinator", "TestAWatchCatchesUpAcrossASplit"},

@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -56,9 +57,9 @@ type directory interface {
 // Checker checks the calls of clients.
 type Checker struct {
 	cfg      Config
-	users    atomic.Pointer[fsm.Users] // the newest known table; nil until there is one after a start
-	upgraded atomic.Pointer[time.Time] // when an upgrade discarded the table; nil if none did
-	due      signal.Flag               // the table must be checked now
+	users    atomic.Pointer[catalogue.Users] // the newest known table; nil until there is one after a start
+	upgraded atomic.Pointer[time.Time]       // when an upgrade discarded the table; nil if none did
+	due      signal.Flag                     // the table must be checked now
 	recheck  *rate.Limiter
 	names    bucketNames
 
@@ -79,7 +80,7 @@ func New(cfg Config) *Checker {
 		recheck: rate.NewLimiter(rechecksPerSecond, rechecksPerSecond), refusals: rate.NewLimiter(refusalsPerSecond, refusalsAtOnce),
 	}
 	if cfg.Dir.Version() < kv.ChangesVersion {
-		c.users.Store(&fsm.Users{}) // the cluster cannot have users yet
+		c.users.Store(&catalogue.Users{}) // the cluster cannot have users yet
 	}
 	return c
 }
@@ -92,7 +93,7 @@ func (c *Checker) WrongSecrets() uint64 { return c.wrongSecrets.Load() }
 
 // Admit returns an error unless a user is currently allowed to make a call. The account is the
 // user's, or nil while the cluster has no users.
-func (c *Checker) Admit(ctx context.Context, user string, method byte, request []byte) (*fsm.Account, error) {
+func (c *Checker) Admit(ctx context.Context, user string, method byte, request []byte) (*catalogue.Account, error) {
 	users, err := c.knownUsers(ctx)
 	if err != nil || users.Len() == 0 {
 		return nil, err
@@ -111,7 +112,7 @@ func (c *Checker) Admit(ctx context.Context, user string, method byte, request [
 }
 
 // permit returns an error unless a user is allowed to make a call.
-func (c *Checker) permit(ctx context.Context, users *fsm.Users, user string, method byte, request []byte) error {
+func (c *Checker) permit(ctx context.Context, users *catalogue.Users, user string, method byte, request []byte) error {
 	a := users.Account(user)
 	if a == nil {
 		return unknownUser(user)
@@ -152,7 +153,7 @@ func (c *Checker) permit(ctx context.Context, users *fsm.Users, user string, met
 }
 
 // permitBucket is require for a bucket's ID.
-func (c *Checker) permitBucket(ctx context.Context, a *fsm.Account, user string, role kv.Role, id uint64) error {
+func (c *Checker) permitBucket(ctx context.Context, a *catalogue.Account, user string, role kv.Role, id uint64) error {
 	name, err := c.bucketName(ctx, id)
 	if err != nil {
 		return err
@@ -161,7 +162,7 @@ func (c *Checker) permitBucket(ctx context.Context, a *fsm.Account, user string,
 }
 
 // require returns an error unless a user has a role. It does not reveal whether the bucket exists.
-func require(a *fsm.Account, user string, role kv.Role, bucket string) error {
+func require(a *catalogue.Account, user string, role kv.Role, bucket string) error {
 	switch {
 	case a.Grants.Allow(role, bucket):
 		return nil
@@ -219,7 +220,7 @@ func Refuse(method byte, request []byte, why error) ([]byte, error) {
 }
 
 // Visible removes from the answer to a bucket request the names of buckets that a user may not read.
-func Visible(a *fsm.Account, answer []byte) ([]byte, error) {
+func Visible(a *catalogue.Account, answer []byte) ([]byte, error) {
 	v, err := wire.DecodeBucketAnswer(answer)
 	if err != nil || len(v.Names) == 0 {
 		return answer, err

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
@@ -117,7 +117,7 @@ func TestChangesAreFollowed(t *testing.T) {
 		g.add("ann", kv.RoleRead, "files")
 		testkit.Must(t, mayList(node, "ann"))
 		time.Sleep(usersTick / 2)
-		g.apply(fsm.AppendRemoveUser(nil, "ann"))
+		g.apply(catalogue.AppendRemoveUser(nil, "ann"))
 		time.Sleep(time.Second)
 		g.cut.Store(true)
 		if err := mayList(node, "ann"); !errors.Is(err, kv.ErrAccessDenied) {
@@ -135,14 +135,14 @@ func TestRolesForBuckets(t *testing.T) {
 		g := newMetaGroup(t)
 		g.add("root", kv.RoleAdmin, kv.AllBuckets)
 		g.add("ann", kv.RoleRead, "files")
-		g.apply(fsm.AppendCreateBucket(nil, "gone"))
+		g.apply(catalogue.AppendCreateBucket(nil, "gone"))
 		ids, err := g.catalogue.BucketIDs()
 		testkit.Must(t, err)
-		g.apply(fsm.AppendDeleteBucket(nil, "gone", ids["gone"]))
+		g.apply(catalogue.AppendDeleteBucket(nil, "gone", ids["gone"]))
 		for _, group := range g.Map().Groups {
-			g.apply(fsm.AppendDropped(nil, ids["gone"], group.Shard))
+			g.apply(catalogue.AppendDropped(nil, ids["gone"], group.Shard))
 		}
-		g.apply(fsm.AppendCreateBucket(nil, "gone"))
+		g.apply(catalogue.AppendCreateBucket(nil, "gone"))
 		node, stop := g.start(newDir(kv.NewestVersion, false))
 		defer stop()
 		admit := func(user string, op wire.Op, bucket uint64) error {
@@ -192,7 +192,7 @@ func TestAuthenticate(t *testing.T) {
 		}
 		g.add("root", kv.RoleAdmin, kv.AllBuckets)
 		g.add("ann", kv.RoleWrite, "files")
-		g.apply(fsm.AppendAddUser(nil, "certified", nil, kv.Grants{{Role: kv.RoleRead, Bucket: "files"}}))
+		g.apply(catalogue.AppendAddUser(nil, "certified", nil, kv.Grants{{Role: kv.RoleRead, Bucket: "files"}}))
 		time.Sleep(time.Second)
 		if nobody.May(kv.RoleRead, "files") || !errors.Is(nobody.Needs(kv.RoleRead, "files"), kv.ErrAccessDenied) {
 			t.Error("nobody may read although there are users")
@@ -215,7 +215,7 @@ func TestAuthenticate(t *testing.T) {
 			t.Error("the secret alone gives other rights than with its user's name")
 		}
 		checkRights(t, "ann", ann, kv.RoleWrite, "files")
-		g.apply(fsm.AppendSetUser(nil, "ann", fsm.UserSecret, make([]byte, sha256.Size), nil))
+		g.apply(catalogue.AppendSetUser(nil, "ann", catalogue.UserSecret, make([]byte, sha256.Size), nil))
 		time.Sleep(time.Second)
 		if _, err := node.AuthenticateSecret(ctx, "ann"); !errors.Is(err, ErrWrongSecret) || ann.May(kv.RoleRead, "files") {
 			t.Errorf("the old secret is still good: %v", err)

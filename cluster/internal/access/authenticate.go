@@ -8,7 +8,7 @@ import (
 	"crypto/tls"
 	"fmt"
 
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 )
@@ -35,15 +35,15 @@ func (c *Checker) Anonymous() Client { return Client{c: c} }
 // they don't match, and kv.ErrUnavailable if the node has just started and does not know the users
 // yet. While there are no users, every secret is wrong.
 func (c *Checker) Authenticate(ctx context.Context, name, secret string) (Client, error) {
-	return c.authenticate(ctx, secret, func(*fsm.Users, [sha256.Size]byte) string { return name })
+	return c.authenticate(ctx, secret, func(*catalogue.Users, [sha256.Size]byte) string { return name })
 }
 
 // AuthenticateSecret is Authenticate for clients that give no name: the secret identifies the user.
 func (c *Checker) AuthenticateSecret(ctx context.Context, secret string) (Client, error) {
-	return c.authenticate(ctx, secret, (*fsm.Users).Holder)
+	return c.authenticate(ctx, secret, (*catalogue.Users).Holder)
 }
 
-func (c *Checker) authenticate(ctx context.Context, secret string, who func(*fsm.Users, [sha256.Size]byte) string) (Client, error) {
+func (c *Checker) authenticate(ctx context.Context, secret string, who func(*catalogue.Users, [sha256.Size]byte) string) (Client, error) {
 	users, err := c.knownUsers(ctx)
 	if err != nil {
 		return Client{}, err
@@ -76,7 +76,7 @@ func (c *Checker) Certified(state *tls.ConnectionState) (Client, error) {
 
 // hasSecret reports whether the user still has the client's secret. An unknown user takes as long to
 // check as a wrong secret.
-func (a *Client) hasSecret(account *fsm.Account) bool {
+func (a *Client) hasSecret(account *catalogue.Account) bool {
 	var want [sha256.Size]byte
 	known := account != nil && len(account.Digest) == len(want)
 	if known {
@@ -118,7 +118,7 @@ func (a Client) Needs(role kv.Role, bucket string) error {
 // userTable returns the table of users that decides what the client may do. It returns nil if the
 // client has full access. An error means that it may do nothing: the CA of its certificate was
 // removed after it connected, or the users are unknown.
-func (a *Client) userTable() (*fsm.Users, error) {
+func (a *Client) userTable() (*catalogue.Users, error) {
 	if a.conn != nil {
 		if _, err := a.c.cfg.Caller(a.conn); err != nil {
 			return nil, fmt.Errorf("%w: %w", kv.ErrAccessDenied, err)
@@ -133,7 +133,7 @@ func (a *Client) userTable() (*fsm.Users, error) {
 
 // account returns the account of the client's user, or nil if the user is gone or has another
 // secret.
-func (a *Client) account(users *fsm.Users) *fsm.Account {
+func (a *Client) account(users *catalogue.Users) *catalogue.Account {
 	if account := users.Account(a.user); account != nil && (a.certified != "" || bytes.Equal(account.Digest, a.digest[:])) {
 		return account
 	}

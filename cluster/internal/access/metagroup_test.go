@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -63,12 +64,12 @@ func newMetaGroup(t testing.TB) *metaGroup {
 	g := &metaGroup{t: t, catalogue: newCatalogue(t)}
 	first, err := sharding.Found(1, []sharding.Node{{ID: "n1", Storage: 1, Addr: "n1:7700"}}, 0, 0)
 	testkit.Must(t, err)
-	g.apply(fsm.AppendInit(nil, first))
+	g.apply(catalogue.AppendInit(nil, first))
 	for v := kv.FirstVersion + 1; v <= kv.NewestVersion; v++ {
-		g.apply(fsm.AppendRise(nil, v, first.Epoch))
+		g.apply(catalogue.AppendRise(nil, v, first.Epoch))
 	}
-	g.apply(fsm.AppendCreateBucket(nil, "files"))
-	g.apply(fsm.AppendCreateBucket(nil, "old"))
+	g.apply(catalogue.AppendCreateBucket(nil, "files"))
+	g.apply(catalogue.AppendCreateBucket(nil, "old"))
 	g.control = New(g.config(g.catalogue, newDir(kv.NewestVersion, false)))
 	return g
 }
@@ -83,7 +84,7 @@ func (g *metaGroup) apply(command []byte) {
 func (g *metaGroup) add(name string, role kv.Role, bucket string) {
 	g.t.Helper()
 	digest := sha256.Sum256([]byte(name))
-	g.apply(fsm.AppendAddUser(nil, name, digest[:], kv.Grants{{Role: role, Bucket: bucket}}))
+	g.apply(catalogue.AppendAddUser(nil, name, digest[:], kv.Grants{{Role: role, Bucket: bucket}}))
 }
 
 // config returns the configuration of a node with its own catalogue, which is empty on all nodes

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -37,10 +37,10 @@ const (
 var errNoUsers = fmt.Errorf("%w: this node has not heard of the cluster's users since its start", kv.ErrUnavailable)
 
 // Users returns the newest known table, or nil if there has been none since the start.
-func (c *Checker) Users() *fsm.Users { return c.users.Load() }
+func (c *Checker) Users() *catalogue.Users { return c.users.Load() }
 
 // knownUsers returns the table of users. After a start it waits for the first one.
-func (c *Checker) knownUsers(ctx context.Context) (*fsm.Users, error) {
+func (c *Checker) knownUsers(ctx context.Context) (*catalogue.Users, error) {
 	if u := c.users.Load(); u != nil {
 		return u, nil
 	}
@@ -57,7 +57,7 @@ func (c *Checker) knownUsers(ctx context.Context) (*fsm.Users, error) {
 // servingUsers is knownUsers for the clients of gateways. After a start it fails at once, so that
 // they can try another node. It only waits during an upgrade: every new cluster has one right after
 // it has begun to serve, and its clients must not notice.
-func (c *Checker) servingUsers() (*fsm.Users, error) {
+func (c *Checker) servingUsers() (*catalogue.Users, error) {
 	if u := c.users.Load(); u != nil {
 		return u, nil
 	}
@@ -71,10 +71,10 @@ func (c *Checker) servingUsers() (*fsm.Users, error) {
 }
 
 // Use replaces the table of users if u, from this node's catalogue, is newer.
-func (c *Checker) Use(u *fsm.Users) { c.use(u, false) }
+func (c *Checker) Use(u *catalogue.Users) { c.use(u, false) }
 
 // use replaces the table of users if u is newer. The first table after a start must be confirmed.
-func (c *Checker) use(u *fsm.Users, confirmed bool) {
+func (c *Checker) use(u *catalogue.Users, confirmed bool) {
 	for {
 		old := c.users.Load()
 		if old == nil && !confirmed || old != nil && old.Version >= u.Version {
@@ -130,7 +130,7 @@ func (c *Checker) Run(ctx context.Context) error {
 func (c *Checker) fetchFirstUsers(ctx context.Context, since time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, usersGrace)
 	defer cancel()
-	err := c.confirm(ctx, &fsm.Users{})
+	err := c.confirm(ctx, &catalogue.Users{})
 	if err == nil {
 		return
 	}
@@ -141,10 +141,10 @@ func (c *Checker) fetchFirstUsers(ctx context.Context, since time.Time) {
 }
 
 // confirm gets the newest table from the leader of the meta group, unless it is the known one.
-func (c *Checker) confirm(ctx context.Context, known *fsm.Users) error {
+func (c *Checker) confirm(ctx context.Context, known *catalogue.Users) error {
 	table, err := c.cfg.Peers.AskLeader(ctx, sharding.Meta, peer.MethodUserTable, appendTableRequest(true, known.Version))
 	if err == nil && table != "" {
-		known, err = fsm.DecodeUsers([]byte(table))
+		known, err = catalogue.DecodeUsers([]byte(table))
 	}
 	if err == nil {
 		c.use(known, true)
@@ -155,7 +155,7 @@ func (c *Checker) confirm(ctx context.Context, known *fsm.Users) error {
 // newerUsers returns the newest table of users, before an older one makes the node refuse a call:
 // this way, a user who was just added is admitted at once. If there are many refusals, it returns
 // the known table.
-func (c *Checker) newerUsers(ctx context.Context, known *fsm.Users) *fsm.Users {
+func (c *Checker) newerUsers(ctx context.Context, known *catalogue.Users) *catalogue.Users {
 	if c.recheck.Allow() {
 		ctx, cancel := context.WithTimeout(ctx, usersTick)
 		defer cancel()
@@ -188,7 +188,7 @@ func (c *Checker) fetchNewerUsers(ctx context.Context) {
 		if err != nil || v.Kind != peer.ReplyDone || v.Text == "" {
 			return
 		}
-		if u, err := fsm.DecodeUsers([]byte(v.Text)); err == nil {
+		if u, err := catalogue.DecodeUsers([]byte(v.Text)); err == nil {
 			c.use(u, false)
 		}
 	})

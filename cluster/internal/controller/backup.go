@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 )
@@ -58,11 +58,11 @@ func (c *Controller) restoreUsers(ctx context.Context, by transport.Identity, us
 	if c.Supports(kv.AddUsersVersion) != nil {
 		return c.addUsersSingly(ctx, by, missing)
 	}
-	accounts := make(map[string]*fsm.Account, len(missing))
+	accounts := make(map[string]*catalogue.Account, len(missing))
 	for _, u := range missing {
-		accounts[u.Name] = &fsm.Account{Digest: u.Digest, Grants: u.Grants}
+		accounts[u.Name] = &catalogue.Account{Digest: u.Digest, Grants: u.Grants}
 	}
-	commands, err := fsm.AddUsersCommands(accounts)
+	commands, err := catalogue.AddUsersCommands(accounts)
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (c *Controller) addUsersSingly(ctx context.Context, by transport.Identity, 
 	slices.SortStableFunc(users, func(a, b wire.StoredUser) int { return rank(a) - rank(b) })
 	commands := make([][]byte, len(users))
 	for i, u := range users {
-		commands[i] = fsm.AppendAddUser(nil, u.Name, u.Digest, u.Grants)
+		commands[i] = catalogue.AppendAddUser(nil, u.Name, u.Digest, u.Grants)
 	}
 	results, err := c.decideAll(ctx, commands)
 	for i := range results {

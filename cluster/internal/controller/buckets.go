@@ -7,7 +7,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -36,17 +36,17 @@ func (c *Controller) bucketOperation(ctx context.Context, q wire.BucketRequest) 
 	}
 	switch q.Op {
 	case wire.BucketCreate:
-		err = c.createBucket(ctx, q.Name, fsm.AppendCreateBucket(nil, q.Name))
+		err = c.createBucket(ctx, q.Name, catalogue.AppendCreateBucket(nil, q.Name))
 	case wire.BucketMake:
 		if err = c.Supports(kv.ChangesVersion); err == nil {
 			o := kv.BucketOptions{HashTags: q.ID&wire.WithHashTags != 0}
-			err = c.createBucket(ctx, q.Name, fsm.AppendMakeBucket(nil, q.Name, o))
+			err = c.createBucket(ctx, q.Name, catalogue.AppendMakeBucket(nil, q.Name, o))
 		}
 	case wire.BucketMakeOrdered:
 		o := kv.BucketOptions{HashTags: q.ID&wire.WithHashTags != 0, Ordered: true}
-		err = c.decideOrder(ctx, q.Name, fsm.AppendMakeBucket(nil, q.Name, o))
+		err = c.decideOrder(ctx, q.Name, catalogue.AppendMakeBucket(nil, q.Name, o))
 	case wire.BucketOrder:
-		err = c.decideOrder(ctx, q.Name, fsm.AppendOrderBucket(nil, q.Name, q.ID&wire.WithOrder != 0))
+		err = c.decideOrder(ctx, q.Name, catalogue.AppendOrderBucket(nil, q.Name, q.ID&wire.WithOrder != 0))
 	case wire.BucketInfo:
 		var info kv.BucketInfo
 		info, err = c.bucketInfo(ctx, q.Name)
@@ -56,7 +56,7 @@ func (c *Controller) bucketOperation(ctx context.Context, q wire.BucketRequest) 
 		defer done()
 		err = c.deleteBucket(ctx, q.Name, q.ID)
 	case wire.ClientNew:
-		a.ID, err = c.decide(ctx, fsm.AppendNewClient(nil))
+		a.ID, err = c.decide(ctx, catalogue.AppendNewClient(nil))
 		a.ID = sessionID(a.ID)
 	case wire.BucketFind: // served by any replica, which may not have the newest buckets yet
 		err = c.withReplica(func(Replica) (err error) {

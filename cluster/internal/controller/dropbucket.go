@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -60,7 +60,7 @@ func (c *Controller) dropBuckets(ctx context.Context) {
 }
 
 // dropAll makes the shards drop their data, as far as that is possible now.
-func (c *Controller) dropAll(ctx context.Context, dropping []fsm.Dropping) {
+func (c *Controller) dropAll(ctx context.Context, dropping []catalogue.Dropping) {
 	var all errgroup.Group
 	all.SetLimit(dropsAtOnce)
 	for _, b := range dropping {
@@ -83,7 +83,7 @@ func (c *Controller) dropFrom(ctx context.Context, bucket uint64, s sharding.Sha
 	if err := c.callShard(ctx, s, peer.MethodDrop, peer.AppendLeaderRequest(nil, s, bucket)); err != nil {
 		return err
 	}
-	_, err := c.decide(ctx, fsm.AppendDropped(nil, bucket, s))
+	_, err := c.decide(ctx, catalogue.AppendDropped(nil, bucket, s))
 	return err
 }
 
@@ -98,7 +98,7 @@ func (c *Controller) deleteBucket(ctx context.Context, name string, id uint64) e
 	if err := c.checkUndropped(name, id); err != nil {
 		return err
 	}
-	_, err := c.decide(ctx, fsm.AppendDeleteBucket(nil, name, id))
+	_, err := c.decide(ctx, catalogue.AppendDeleteBucket(nil, name, id))
 	left, unread := c.undroppedShards(id)
 	if err != nil && (!errors.Is(err, kv.ErrNoSuchStore) || left == 0) {
 		return err

@@ -13,7 +13,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -111,7 +111,7 @@ func (c *Controller) commitUpgrade(ctx context.Context, version int, epoch uint6
 		return err
 	}
 	defer release()
-	if _, err := c.decide(ctx, fsm.AppendRise(nil, version, epoch)); err != nil {
+	if _, err := c.decide(ctx, catalogue.AppendRise(nil, version, epoch)); err != nil {
 		return err
 	}
 	return c.AdoptVersion(version)

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -30,7 +30,7 @@ func (p *placer) beginMoves(ctx context.Context, m *sharding.Map) (began bool, w
 	}
 	commands := make([][]byte, len(moves))
 	for i, mv := range moves {
-		commands[i] = fsm.AppendMove(nil, m.Epoch+uint64(i), mv)
+		commands[i] = catalogue.AppendMove(nil, m.Epoch+uint64(i), mv)
 	}
 	results, err := p.c.decideAll(ctx, commands)
 	for i, r := range results {
@@ -59,10 +59,10 @@ func (p *placer) move(ctx context.Context, m *sharding.Map, g *sharding.Group) (
 	switch did, err = p.reconfigure(ctx, m, g); {
 	case did == "" && err == nil:
 		return fmt.Sprintf("shard %d has moved", g.Shard),
-			p.conclude(ctx, g, func(epoch uint64) []byte { return fsm.AppendMoved(nil, epoch, g.Shard) })
+			p.conclude(ctx, g, func(epoch uint64) []byte { return catalogue.AppendMoved(nil, epoch, g.Shard) })
 	case did == "" && p.whyCancel(g.Adding) != "":
 		return fmt.Sprintf("cancelling the move of shard %d: %s", g.Shard, p.whyCancel(g.Adding)),
-			p.conclude(ctx, g, func(epoch uint64) []byte { return fsm.AppendAbort(nil, epoch, g.Shard) })
+			p.conclude(ctx, g, func(epoch uint64) []byte { return catalogue.AppendAbort(nil, epoch, g.Shard) })
 	}
 	return did, err
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -28,7 +28,7 @@ func (c *Controller) ServeNodes(ctx context.Context, request []byte) ([]byte, er
 	case q.Op != wire.NodeRemove:
 		err = c.admitNode(ctx, q)
 	default:
-		err = c.decideNodes(ctx, fsm.AppendRemoveNode(nil, q.Node, q.Heir))
+		err = c.decideNodes(ctx, catalogue.AppendRemoveNode(nil, q.Node, q.Heir))
 	}
 	var a wire.NodeAnswer
 	if err != nil {
@@ -49,7 +49,7 @@ func (c *Controller) admitNode(ctx context.Context, q wire.NodeRequest) error {
 		return err
 	}
 	if q.Op == wire.NodeAdd {
-		return c.decideNodes(ctx, fsm.AppendAddNode(nil, node))
+		return c.decideNodes(ctx, catalogue.AppendAddNode(nil, node))
 	}
 	return c.replaceNode(ctx, q.Node, q.Addr, node)
 }
@@ -69,12 +69,12 @@ func (c *Controller) replaceNode(ctx context.Context, id sharding.NodeID, addr s
 	case node.ID == id && known.Storage == node.Storage:
 		return fmt.Errorf("%w: the node at %s is node %s with its current data directory: there is nothing to replace", kv.ErrInvalid, addr, id)
 	case node.ID == id:
-		return c.decideNodes(ctx, fsm.AppendReplaceNode(nil, id, node.Storage, node.Addr))
+		return c.decideNodes(ctx, catalogue.AppendReplaceNode(nil, id, node.Storage, node.Addr))
 	case holdsAny(m, node.ID):
 		return fmt.Errorf("%w: the node at %s is node %s, which already holds shards of the cluster; `manykv node remove %s` moves the shards of %s to the others",
 			kv.ErrInvalid, addr, node.ID, id, id)
 	}
-	return c.decideNodes(ctx, fsm.AppendAddNode(nil, node), fsm.AppendRemoveNode(nil, id, node.ID))
+	return c.decideNodes(ctx, catalogue.AppendAddNode(nil, node), catalogue.AppendRemoveNode(nil, id, node.ID))
 }
 
 // decideNodes changes the map with one command after another, until one fails. No move or split begins in
@@ -109,7 +109,7 @@ func (c *Controller) ServeNodeAddr(ctx context.Context, from sharding.NodeID, re
 	}
 	ctx, cancel := context.WithTimeout(ctx, decideTimeout)
 	defer cancel()
-	_, err := c.decide(ctx, fsm.AppendNodeAddr(nil, from, nodes[0].Storage, nodes[0].Addr))
+	_, err := c.decide(ctx, catalogue.AppendNodeAddr(nil, from, nodes[0].Storage, nodes[0].Addr))
 	return err
 }
 
@@ -132,5 +132,5 @@ func (c *Controller) ServeNodeZone(ctx context.Context, from sharding.NodeID, re
 	if got := c.cfg.Catalogue.Version(); got < kv.ZonesVersion {
 		return fmt.Errorf("the cluster has format version %d, zones need %d", got, kv.ZonesVersion)
 	}
-	return c.decideNodes(ctx, fsm.AppendNodeZone(nil, from, storage, zone))
+	return c.decideNodes(ctx, catalogue.AppendNodeZone(nil, from, storage, zone))
 }

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -54,7 +54,7 @@ func (c *Controller) spreadOrders(ctx context.Context) {
 }
 
 // tellShards passes to each shard the decisions that are later than known says, and updates known.
-func (c *Controller) tellShards(ctx context.Context, m *sharding.Map, orders []fsm.Order, known map[sharding.Shard]uint64) error {
+func (c *Controller) tellShards(ctx context.Context, m *sharding.Map, orders []catalogue.Order, known map[sharding.Shard]uint64) error {
 	var latest uint64
 	for _, o := range orders {
 		latest = max(latest, o.Since)
@@ -66,7 +66,7 @@ func (c *Controller) tellShards(ctx context.Context, m *sharding.Map, orders []f
 		s := m.Groups[i].Shard
 		if has := known[s]; has < latest {
 			all.Go(func() error {
-				err := c.tellShard(ctx, s, slices.DeleteFunc(slices.Clone(orders), func(o fsm.Order) bool { return o.Since <= has }))
+				err := c.tellShard(ctx, s, slices.DeleteFunc(slices.Clone(orders), func(o catalogue.Order) bool { return o.Since <= has }))
 				told[i] = err == nil
 				return err
 			})
@@ -81,7 +81,7 @@ func (c *Controller) tellShards(ctx context.Context, m *sharding.Map, orders []f
 	return err
 }
 
-func (c *Controller) tellShard(ctx context.Context, s sharding.Shard, orders []fsm.Order) error {
+func (c *Controller) tellShard(ctx context.Context, s sharding.Shard, orders []catalogue.Order) error {
 	for some := range slices.Chunk(orders, maxOrders) {
 		attempt, cancel := context.WithTimeout(ctx, orderTimeout)
 		err := c.callShard(attempt, s, peer.MethodOrder, appendOrderRequest(s, some))
@@ -122,7 +122,7 @@ func (c *Controller) spreadOrder(ctx context.Context, bucket uint64, known map[s
 	if err != nil || m == nil {
 		return err
 	}
-	if err := c.tellShards(ctx, m, []fsm.Order{o}, known); err != nil {
+	if err := c.tellShards(ctx, m, []catalogue.Order{o}, known); err != nil {
 		return err
 	}
 	if now := c.cfg.Catalogue.Map(); now == nil || now.Splitting() != nil || len(now.Groups) != len(m.Groups) {
@@ -133,7 +133,7 @@ func (c *Controller) spreadOrder(ctx context.Context, bucket uint64, known map[s
 
 // bucketInfo describes a bucket.
 func (c *Controller) bucketInfo(ctx context.Context, name string) (info kv.BucketInfo, err error) {
-	var o fsm.Order
+	var o catalogue.Order
 	var m *sharding.Map
 	err = c.Confirmed(ctx, func() error {
 		id, err := c.bucketID(name)
@@ -182,8 +182,8 @@ func (c *Controller) indexingShards(ctx context.Context, m *sharding.Map, bucket
 
 // appendOrderRequest encodes the request of peer.MethodOrder:
 //
-//	version u8 · shard u32 · count varint · count × order (fsm.Order)
-func appendOrderRequest(s sharding.Shard, orders []fsm.Order) []byte {
+//	version u8 · shard u32 · count varint · count × order (catalogue.Order)
+func appendOrderRequest(s sharding.Shard, orders []catalogue.Order) []byte {
 	b := binary.AppendUvarint(binary.BigEndian.AppendUint32([]byte{peer.WireVersion}, uint32(s)), uint64(len(orders)))
 	for _, o := range orders {
 		b = o.Append(b)
@@ -192,14 +192,14 @@ func appendOrderRequest(s sharding.Shard, orders []fsm.Order) []byte {
 }
 
 // DecodeOrderRequest decodes the request of peer.MethodOrder.
-func DecodeOrderRequest(b []byte) (s sharding.Shard, orders []fsm.Order, err error) {
+func DecodeOrderRequest(b []byte) (s sharding.Shard, orders []catalogue.Order, err error) {
 	d := peer.NewDecoder(b)
-	s, n := sharding.Shard(d.U32()), d.Count(fsm.OrderBytes)
+	s, n := sharding.Shard(d.U32()), d.Count(catalogue.OrderBytes)
 	if n > maxOrders {
 		d.Fail("%d ordered buckets, at most %d are allowed", n, maxOrders)
 	}
 	for ; n > 0 && d.Err() == nil; n-- {
-		orders = append(orders, fsm.DecodeOrder(d))
+		orders = append(orders, catalogue.DecodeOrder(d))
 	}
 	return s, orders, d.Finish()
 }

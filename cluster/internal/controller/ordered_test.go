@@ -4,14 +4,14 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/sharding"
 )
 
 func FuzzOrderMessages(f *testing.F) {
 	const request = "\x01\x00\x00\x00\x02\x01" + "\x00\x00\x00\x00\x00\x00\x00\x03" + "\x00\x00\x00\x00\x00\x00\x00\x04\x01"
 	const answer = "\x01\x01\x00\x00\x00\x05"
-	if got := appendOrderRequest(2, []fsm.Order{{Bucket: 3, Since: 4, Ordered: true}}); string(got) != request {
+	if got := appendOrderRequest(2, []catalogue.Order{{Bucket: 3, Since: 4, Ordered: true}}); string(got) != request {
 		f.Errorf("the request is %x, want %x", got, request)
 	}
 	if got := AppendIndexed([]sharding.Shard{5}); string(got) != answer {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -82,7 +82,7 @@ func (c *Controller) places() bool {
 func (c *Controller) foundCluster(ctx context.Context, first *sharding.Map) {
 	ctx, cancel := context.WithTimeout(ctx, decideTimeout)
 	defer cancel()
-	if _, err := c.decide(ctx, fsm.AppendInit(nil, first)); err != nil {
+	if _, err := c.decide(ctx, catalogue.AppendInit(nil, first)); err != nil {
 		c.cfg.Logger.Debug("the first map is not written yet", "error", err)
 	}
 }
@@ -175,7 +175,7 @@ func (p *placer) begin(ctx context.Context, epoch uint64) (began bool, err error
 	}
 	for _, node := range m.Nodes {
 		if node.Leaving && !holdsAny(m, node.ID) {
-			if _, err := p.c.decide(ctx, fsm.AppendForgetNode(nil, node.ID)); err != nil {
+			if _, err := p.c.decide(ctx, catalogue.AppendForgetNode(nil, node.ID)); err != nil {
 				return false, err
 			}
 			p.c.logStep("forgetting node " + string(node.ID))

@@ -8,7 +8,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
@@ -62,7 +62,7 @@ func TestNodeLeaves(t *testing.T) {
 		controller, stop := c.founded()
 		defer stop()
 		for _, id := range []sharding.NodeID{"n5", "n4", "n1"} {
-			testkit.Must(t, controller.decideNodes(t.Context(), fsm.AppendRemoveNode(nil, id, "")))
+			testkit.Must(t, controller.decideNodes(t.Context(), catalogue.AppendRemoveNode(nil, id, "")))
 			time.Sleep(time.Minute)
 			if missing := c.placed(); missing != "" {
 				t.Errorf("without %s: %s", id, missing)

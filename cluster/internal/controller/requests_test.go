@@ -11,7 +11,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
@@ -105,7 +105,7 @@ func TestOnlyTheLeaderAnswers(t *testing.T) {
 		if a := c.buckets(controller, find); a.Code != kv.CodeNoSuchStore {
 			t.Errorf("a follower looks for a bucket: %+v", a)
 		}
-		_, err := controller.decide(t.Context(), fsm.AppendNewClient(nil))
+		_, err := controller.decide(t.Context(), catalogue.AppendNewClient(nil))
 		if v := controller.refusal(err); v.Status != wire.StatusNotLeader || v.Leader != "n3" {
 			t.Errorf("a decision of a node that has lost the lead: %v, which names %q, want the leader that its replica knows", err, v.Leader)
 		}

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -63,7 +63,7 @@ func TestSimScale(t *testing.T) {
 		}
 		c.phase("a lost zone is removed", shards, func() {
 			for _, id := range lost {
-				testkit.Must(t, controller.decideNodes(t.Context(), fsm.AppendRemoveNode(nil, id, "")))
+				testkit.Must(t, controller.decideNodes(t.Context(), catalogue.AppendRemoveNode(nil, id, "")))
 			}
 		})
 		c.phase("30 nodes join", shards, func() {

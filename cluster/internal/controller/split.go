@@ -9,7 +9,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -60,7 +60,7 @@ func (c *Controller) SplitShard(ctx context.Context, s sharding.Shard) (child sh
 
 // reserve begins to split a shard of a map in halves. The caller holds the map.
 func (c *Controller) reserve(ctx context.Context, m *sharding.Map, g *sharding.Group) error {
-	_, err := c.decide(ctx, fsm.AppendReserve(nil, m.Epoch, g.Shard, g.Range.Middle()))
+	_, err := c.decide(ctx, catalogue.AppendReserve(nil, m.Epoch, g.Shard, g.Range.Middle()))
 	c.work.Raise()
 	return err
 }
@@ -97,7 +97,7 @@ func (p *placer) split(ctx context.Context, g *sharding.Group) (did string, err 
 	if err != nil {
 		return "", fmt.Errorf("shard %d: where its child began: %w", g.Shard, err)
 	}
-	if err := p.conclude(ctx, g, func(epoch uint64) []byte { return fsm.AppendPublish(nil, epoch, g.Shard, born) }); err != nil {
+	if err := p.conclude(ctx, g, func(epoch uint64) []byte { return catalogue.AppendPublish(nil, epoch, g.Shard, born) }); err != nil {
 		return "", err
 	}
 	p.c.deleted.Raise() // the child may have to drop buckets, too

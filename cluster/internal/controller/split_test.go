@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -58,7 +58,7 @@ func TestAWaitingSplitDelaysNoMoves(t *testing.T) {
 		c := startCluster(t, 3)
 		controller, stop := c.founded()
 		defer stop()
-		_, err := controller.decide(t.Context(), fsm.AppendCreateBucket(nil, "b"))
+		_, err := controller.decide(t.Context(), catalogue.AppendCreateBucket(nil, "b"))
 		testkit.Must(t, err)
 		c.set(func() { c.unsplit = "waiting for a voter" })
 		child, err := controller.SplitShard(t.Context(), 1)
@@ -68,7 +68,7 @@ func TestAWaitingSplitDelaysNoMoves(t *testing.T) {
 		}
 		c.newNode(4)
 		testkit.Must(t, controller.addNode(t.Context(), "n4:7700"))
-		_, err = controller.decide(t.Context(), fsm.AppendDeleteBucket(nil, "b", 0))
+		_, err = controller.decide(t.Context(), catalogue.AppendDeleteBucket(nil, "b", 0))
 		testkit.Must(t, err)
 		time.Sleep(time.Hour)
 		m := c.catalogue.Map()

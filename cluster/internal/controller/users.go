@@ -7,7 +7,7 @@ import (
 	"encoding/base64"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 )
@@ -41,22 +41,22 @@ func (c *Controller) changeUser(ctx context.Context, by transport.Identity, q wi
 		sum := sha256.Sum256([]byte(secret))
 		digest = sum[:]
 	}
-	var parts fsm.UserParts
+	var parts catalogue.UserParts
 	if q.Secret != wire.SecretStays {
-		parts |= fsm.UserSecret
+		parts |= catalogue.UserSecret
 	}
 	if q.Regrants {
-		parts |= fsm.UserGrants
+		parts |= catalogue.UserGrants
 	}
 	var command []byte
 	did := "user changed"
 	switch q.Op {
 	case wire.UserAdd:
-		command, did = fsm.AppendAddUser(nil, q.Name, digest, q.Grants), "user added"
+		command, did = catalogue.AppendAddUser(nil, q.Name, digest, q.Grants), "user added"
 	case wire.UserSet:
-		command = fsm.AppendSetUser(nil, q.Name, parts, digest, q.Grants)
+		command = catalogue.AppendSetUser(nil, q.Name, parts, digest, q.Grants)
 	default:
-		command, did = fsm.AppendRemoveUser(nil, q.Name), "user removed"
+		command, did = catalogue.AppendRemoveUser(nil, q.Name), "user removed"
 	}
 	if _, err := c.decide(ctx, command); err != nil {
 		return "", err

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -28,7 +28,7 @@ func withMeta(t *testing.T, test func(c *simCluster, meta *simMeta)) {
 // reserve begins to split the parent in halves.
 func (meta *simMeta) reserve() {
 	meta.c.t.Helper()
-	testkit.Must(meta.c.t, meta.decide(fsm.AppendReserve(nil, meta.c.m.Load().Epoch, parentShard, firstMoved)).Err)
+	testkit.Must(meta.c.t, meta.decide(catalogue.AppendReserve(nil, meta.c.m.Load().Epoch, parentShard, firstMoved)).Err)
 }
 
 // fallBehindAtSplit disconnects a node when the leader has checked the voters for a split. Before the split follows, the
@@ -161,7 +161,7 @@ func TestALateVoterLosesTheParent(t *testing.T) {
 		c.underWrites(func() {
 			for _, s := range []sharding.Shard{parentShard, childShard} {
 				m := c.m.Load()
-				testkit.Must(t, meta.decide(fsm.AppendReserve(nil, m.Epoch, s, m.Group(s).Range.Middle())).Err)
+				testkit.Must(t, meta.decide(catalogue.AppendReserve(nil, m.Epoch, s, m.Group(s).Range.Middle())).Err)
 				settle(late)
 				meta.move(s, late)
 				settle(late)
@@ -215,7 +215,7 @@ func TestAReplacementIsANewcomerInAChild(t *testing.T) {
 		meta.reserve()
 		c.without(nil, func() bool { return meta.step() == nil })
 		c.halt(lost)
-		testkit.Must(c.t, meta.decide(fsm.AppendReplaceNode(nil, lost.self.ID, 9, lost.self.Addr)).Err)
+		testkit.Must(c.t, meta.decide(catalogue.AppendReplaceNode(nil, lost.self.ID, 9, lost.self.Addr)).Err)
 		self, _ := c.m.Load().Node(lost.self.ID)
 		if !c.start(self).set.Get(childShard).Newcomer() {
 			c.t.Error("the new node votes without a log")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -35,8 +36,8 @@ func newSimMeta(c *simCluster, note func(format string, args ...any)) (meta *sim
 	meta = &simMeta{c: c, note: note}
 	meta.catalog, err = store.Catalogue()
 	testkit.Must(c.t, err)
-	testkit.Must(c.t, meta.decide(fsm.AppendInit(nil, c.m.Load())).Err)
-	testkit.Must(c.t, meta.decide(fsm.AppendRise(nil, kv.SplitsVersion, c.m.Load().Epoch)).Err)
+	testkit.Must(c.t, meta.decide(catalogue.AppendInit(nil, c.m.Load())).Err)
+	testkit.Must(c.t, meta.decide(catalogue.AppendRise(nil, kv.SplitsVersion, c.m.Load().Epoch)).Err)
 	return meta, func() { testkit.Must(c.t, store.Close()) }
 }
 
@@ -66,7 +67,7 @@ func (meta *simMeta) step() (todo error) {
 	for _, d := range dropping {
 		for _, s := range d.Shards {
 			if meta.c.propose(s, kv.AppendDrop(nil, d.Bucket)).Outcome == kv.OutcomeApplied {
-				meta.note("shard %d drops bucket %d: %v", s, d.Bucket, meta.decide(fsm.AppendDropped(nil, d.Bucket, s)).Err)
+				meta.note("shard %d drops bucket %d: %v", s, d.Bucket, meta.decide(catalogue.AppendDropped(nil, d.Bucket, s)).Err)
 			}
 			todo = errors.Join(todo, fmt.Errorf("shard %d has bucket %d", s, d.Bucket))
 		}
@@ -90,7 +91,7 @@ func (meta *simMeta) split(m *sharding.Map, g *sharding.Group) error {
 	return meta.onLeader(g.Shard, func(n *simNode, r *Replica) error {
 		born, did, err := r.Split(context.Background(), g.Child, g.ChildFirst)
 		if born != 0 {
-			err = meta.decide(fsm.AppendPublish(nil, m.Epoch, g.Shard, born)).Err
+			err = meta.decide(catalogue.AppendPublish(nil, m.Epoch, g.Shard, born)).Err
 		}
 		if err == nil {
 			meta.note("%s splits %d off %d: %d %q", n.self.ID, g.Child, g.Shard, born, did)
@@ -126,7 +127,7 @@ func (meta *simMeta) reconfigure(m *sharding.Map, g *sharding.Group) error {
 			return "", nil
 		})
 		if did == "" && err == nil && g.Moving() {
-			did, err = "moved", meta.decide(fsm.AppendMoved(nil, m.Epoch, g.Shard)).Err
+			did, err = "moved", meta.decide(catalogue.AppendMoved(nil, m.Epoch, g.Shard)).Err
 		}
 		if did != "" {
 			meta.note("%s reconfigures %d: %s: %v", n.self.ID, g.Shard, did, err)
@@ -144,7 +145,7 @@ func (meta *simMeta) move(s sharding.Shard, from *simNode) {
 	meta.c.t.Helper()
 	to := meta.c.spare(s)
 	mv := sharding.Move{Shard: s, Adding: to.self.ID, Removing: from.self.ID}
-	testkit.Must(meta.c.t, meta.decide(fsm.AppendMove(nil, meta.c.m.Load().Epoch, mv)).Err)
+	testkit.Must(meta.c.t, meta.decide(catalogue.AppendMove(nil, meta.c.m.Load().Epoch, mv)).Err)
 	meta.c.revive(to)
 }
 
@@ -157,7 +158,7 @@ func (c *simCluster) spare(s sharding.Shard) *simNode {
 // fill creates a bucket with pairs in all parts of the only shard.
 func (meta *simMeta) fill(name string) (id uint64) {
 	meta.c.t.Helper()
-	r := meta.decide(fsm.AppendCreateBucket(nil, name))
+	r := meta.decide(catalogue.AppendCreateBucket(nil, name))
 	testkit.Must(meta.c.t, r.Err)
 	var pairs []kv.Pair
 	for _, key := range filledKeys() {

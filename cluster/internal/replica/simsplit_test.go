@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/sharding"
@@ -230,7 +230,7 @@ func (c *simCluster) without(lost *simNode, done func() bool) {
 // reserve begins to split any shard, and reports whether it could.
 func (x *splitSim) reserve(m *sharding.Map) bool {
 	g := &m.Groups[x.rng.IntN(len(m.Groups))]
-	return x.meta.decide(fsm.AppendReserve(nil, m.Epoch, g.Shard, g.Range.Middle())).Err == nil
+	return x.meta.decide(catalogue.AppendReserve(nil, m.Epoch, g.Shard, g.Range.Middle())).Err == nil
 }
 
 // apart calls f in a goroutine of its own, which may end if a node stops.
@@ -267,7 +267,7 @@ func (x *splitSim) fault() {
 	case 6:
 		x.replace(n)
 	case 7:
-		if name := fmt.Sprint("b", 1+x.rng.IntN(2)); x.meta.decide(fsm.AppendDeleteBucket(nil, name, 0)).Err == nil {
+		if name := fmt.Sprint("b", 1+x.rng.IntN(2)); x.meta.decide(catalogue.AppendDeleteBucket(nil, name, 0)).Err == nil {
 			x.note("a bucket is deleted", name)
 		}
 	}
@@ -282,7 +282,7 @@ func (x *splitSim) move() {
 		return
 	}
 	mv := sharding.Move{Shard: g.Shard, Adding: m.Nodes[spare].ID, Removing: g.Replicas[x.rng.IntN(len(g.Replicas))]}
-	if x.meta.decide(fsm.AppendMove(nil, m.Epoch, mv)).Err == nil {
+	if x.meta.decide(catalogue.AppendMove(nil, m.Epoch, mv)).Err == nil {
 		x.note("a shard moves", mv)
 	}
 }
@@ -298,7 +298,7 @@ func (x *splitSim) replace(lost *simNode) {
 	lost.down.Store(true)
 	self := lost.self
 	self.Storage += uint64(len(m.Nodes))
-	testkit.Must(x.c.t, x.meta.decide(fsm.AppendReplaceNode(nil, self.ID, self.Storage, self.Addr)).Err)
+	testkit.Must(x.c.t, x.meta.decide(catalogue.AppendReplaceNode(nil, self.ID, self.Storage, self.Addr)).Err)
 	x.replaced = x.c.m.Load().Epoch
 	x.c.halt(lost)
 	x.c.start(self)

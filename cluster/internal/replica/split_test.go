@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
@@ -301,10 +301,10 @@ func TestSplitWithAReplacedNode(t *testing.T) {
 		_, followers := c.others()
 		lost := followers[0]
 		c.underWrites(func() {
-			testkit.Must(t, meta.decide(fsm.AppendReserve(nil, c.m.Load().Epoch, parentShard, firstMoved)).Err)
+			testkit.Must(t, meta.decide(catalogue.AppendReserve(nil, c.m.Load().Epoch, parentShard, firstMoved)).Err)
 			c.begin()
 			c.halt(lost)
-			testkit.Must(t, meta.decide(fsm.AppendReplaceNode(nil, lost.self.ID, 9, lost.self.Addr)).Err)
+			testkit.Must(t, meta.decide(catalogue.AppendReplaceNode(nil, lost.self.ID, 9, lost.self.Addr)).Err)
 			self, _ := c.m.Load().Node(lost.self.ID)
 			c.start(self)
 			c.eventually(func() string {

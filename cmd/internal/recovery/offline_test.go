@@ -18,6 +18,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -277,8 +278,8 @@ func TestReplicasOfDifferentMoments(t *testing.T) {
 		return kv.AppendSet(nil, kv.Origin{}, bucket, []kv.Pair{{Key: "k", Value: []byte("v")}})
 	}
 	all := kv.AppendLead(nil, 0, sharding.Slots-1)
-	apply(0, fsm.AppendInit(nil, first), fsm.AppendCreateBucket(nil, "kept"), fsm.AppendCreateBucket(nil, "deleted later"),
-		fsm.AppendCreateBucket(nil, "deleted"), fsm.AppendDeleteBucket(nil, "deleted", 0), fsm.AppendDropped(nil, 3, 1), fsm.AppendDropped(nil, 3, 2))
+	apply(0, catalogue.AppendInit(nil, first), catalogue.AppendCreateBucket(nil, "kept"), catalogue.AppendCreateBucket(nil, "deleted later"),
+		catalogue.AppendCreateBucket(nil, "deleted"), catalogue.AppendDeleteBucket(nil, "deleted", 0), catalogue.AppendDropped(nil, 3, 1), catalogue.AppendDropped(nil, 3, 2))
 	apply(1, all, set(1), set(2), set(3), set(4), set(5))
 	apply(2, all, set(1), kv.AppendDrop(nil, 2), kv.AppendDrop(nil, 5))
 	testkit.Must(t, b.reconcile())

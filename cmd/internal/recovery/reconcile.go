@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -179,11 +180,11 @@ func (b *builder) refound(nameless map[uint64]string, dropped map[uint64]bool) e
 	}
 	var commands [][]byte
 	if b.plan.version > b.catalog.Version() {
-		commands = append(commands, fsm.AppendRise(nil, b.plan.version, b.table.Epoch))
+		commands = append(commands, catalogue.AppendRise(nil, b.plan.version, b.table.Epoch))
 	}
 	for name, id := range names {
 		if dropped[id] {
-			commands = append(commands, fsm.AppendDeleteBucket(nil, name, id))
+			commands = append(commands, catalogue.AppendDeleteBucket(nil, name, id))
 		}
 	}
 	return b.applyUpToBase(sharding.Meta, b.catalog.Position().Index, commands)

@@ -1,29 +1,22 @@
-package fsm
+package catalogue
 
 import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
-// Bucket returns the id of a bucket; ok is false if it does not exist.
-func (c *Catalogue) Bucket(name string) (id uint64, ok bool, err error) {
-	if err := c.store.acquire(); err != nil {
-		return 0, false, err
-	}
-	defer c.store.release()
-	return bucketID(c.store.db, name)
-}
-
-func bucketID(from pebble.Reader, name string) (id uint64, ok bool, err error) {
-	b, err := row(from, rowKey(sharding.Meta, tagBucket, name))
+// BucketID returns the id of a bucket; ok is false if it does not exist.
+func BucketID(from pebble.Reader, name string) (id uint64, ok bool, err error) {
+	b, err := pebblerow.Get(from, metaKey(tagBucket, name))
 	if err != nil || b == nil {
 		return 0, false, err
 	}
@@ -33,39 +26,17 @@ func bucketID(from pebble.Reader, name string) (id uint64, ok bool, err error) {
 	return binary.BigEndian.Uint64(b), true, nil
 }
 
-// HasBuckets reports whether there are at least n buckets. It counts them only if so many were ever created.
-func (c *Catalogue) HasBuckets(n int) (bool, error) {
-	if err := c.store.acquire(); err != nil {
-		return false, err
-	}
-	defer c.store.release()
-	rec, err := readRecord(c.store.db, c.shard)
-	if err != nil || rec.lastBucket < uint64(n) {
-		return false, err
-	}
-	err = eachRow(c.store.db, rowKey(c.shard, tagBucket, ""), func(_, _ []byte) error {
-		n--
+// CountBuckets returns the number of buckets.
+func CountBuckets(from pebble.Reader) (n int, err error) {
+	err = pebblerow.Each(from, metaKey(tagBucket, ""), func(_, _ []byte) error {
+		n++
 		return nil
 	})
-	return n <= 0, err
-}
-
-// Buckets returns the names of all buckets, sorted.
-func (c *Catalogue) Buckets() ([]string, error) {
-	ids, err := c.BucketIDs()
-	return slices.Sorted(maps.Keys(ids)), err
+	return n, err
 }
 
 // BucketIDs returns the ids of all buckets by name.
-func (c *Catalogue) BucketIDs() (map[string]uint64, error) {
-	if err := c.store.acquire(); err != nil {
-		return nil, err
-	}
-	defer c.store.release()
-	return bucketIDs(c.store.db)
-}
-
-func bucketIDs(from pebble.Reader) (map[string]uint64, error) {
+func BucketIDs(from pebble.Reader) (map[string]uint64, error) {
 	ids := make(map[string]uint64)
 	err := walkRows(from, tagBucket, func(name string, id []byte) error {
 		if len(id) != 8 {
@@ -84,35 +55,18 @@ type Dropping struct {
 	Shards []sharding.Shard // shards that have not dropped it yet, sorted
 }
 
-// Dropping returns the deleted buckets that some shards have not dropped yet, sorted by id.
-func (c *Catalogue) Dropping() ([]Dropping, error) {
-	if err := c.store.acquire(); err != nil {
-		return nil, err
-	}
-	defer c.store.release()
-	return droppingIn(c.store.db)
-}
-
-// DroppingBucket is Dropping for one bucket. It returns the zero value if no shard has yet to drop it.
-func (c *Catalogue) DroppingBucket(id uint64) (Dropping, error) {
-	if err := c.store.acquire(); err != nil {
-		return Dropping{}, err
-	}
-	defer c.store.release()
-	return readDropping(c.store.db, id)
-}
-
-// readDropping returns the row of a bucket that is being dropped, or the zero value.
-func readDropping(from pebble.Reader, id uint64) (Dropping, error) {
+// DroppingBucket is AllDropping for one bucket. It returns the zero value if no shard has yet to drop it.
+func DroppingBucket(from pebble.Reader, id uint64) (Dropping, error) {
 	key := droppingKey(id)
-	value, err := row(from, key)
+	value, err := pebblerow.Get(from, key)
 	if err != nil || value == nil {
 		return Dropping{}, err
 	}
-	return decodeDropping(string(key[rowBytes:]), value)
+	return decodeDropping(string(key[pebblerow.NameOffset:]), value)
 }
 
-func droppingIn(from pebble.Reader) (all []Dropping, err error) {
+// AllDropping returns the deleted buckets that some shards have not dropped yet, sorted by id.
+func AllDropping(from pebble.Reader) (all []Dropping, err error) {
 	err = walkRows(from, tagDropping, func(id string, value []byte) error {
 		d, err := decodeDropping(id, value)
 		all = append(all, d)
@@ -124,19 +78,10 @@ func droppingIn(from pebble.Reader) (all []Dropping, err error) {
 	return all, nil
 }
 
-// walkRows visits the rows of a tag in the order of their names.
-func walkRows(from pebble.Reader, tag byte, visit func(name string, value []byte) error) error {
-	err := eachRow(from, rowKey(sharding.Meta, tag, ""), func(name, value []byte) error { return visit(string(name), value) })
-	if err != nil {
-		return fmt.Errorf("fsm: listing rows of tag %d: %w", tag, err)
-	}
-	return nil
-}
-
 // The row of a bucket that is being dropped is named by its id (u64) and contains
 //
 //	name string · count varint · count × shard u32
-func droppingKey(id uint64) []byte { return numberedKey(sharding.Meta, tagDropping, id) }
+func droppingKey(id uint64) []byte { return pebblerow.NumberedKey(sharding.Meta, tagDropping, id) }
 
 func (d *Dropping) append(dst []byte) []byte {
 	dst = kv.AppendString(dst, d.Name)
@@ -183,45 +128,46 @@ func AppendMakeBucket(dst []byte, name string, o kv.BucketOptions) []byte {
 	return kv.AppendBool(kv.AppendString(kv.AppendHeader(dst, kind), name), o.HashTags)
 }
 
-func (c *Catalogue) createBucket(b *rowBatch, kind kv.Kind, body *kv.Decoder) (Result, error) {
+func (s *State) createBucket(b *pebble.Batch, kind kv.Kind, body *kv.Decoder) (Result, error) {
 	name := body.String()
 	tagged := kind != kv.KindCreateBucket && body.Bool()
 	if err := checkName(body, name); err != nil {
 		return Result{Err: err}, nil
 	}
-	id, ok, err := bucketID(b, name)
+	id, ok, err := BucketID(b, name)
 	if err != nil {
 		return Result{}, err
 	}
 	if ok {
 		return Result{Err: fmt.Errorf("%w: bucket %q has id %d", kv.ErrExists, name, id)}, nil
 	}
-	c.rec.lastBucket++
-	if id = c.rec.lastBucket; tagged {
+	s.LastBucket++
+	id = s.LastBucket
+	if tagged {
 		id |= sharding.HashTags
 	}
-	if err := c.nameBucket(b, id, name); err != nil {
+	if err := s.nameBucket(b, id, name); err != nil {
 		return Result{}, err
 	}
 	if kind == kv.KindMakeOrdered {
-		if err := (Order{Bucket: id, Since: c.rec.Index, Ordered: true}).put(b, c.shard); err != nil {
+		if err := (Order{Bucket: id, Since: s.index, Ordered: true}).put(b); err != nil {
 			return Result{}, err
 		}
 	}
-	return Result{Value: id}, b.Set(rowKey(sharding.Meta, tagBucket, name), binary.BigEndian.AppendUint64(nil, id), nil)
+	return Result{Value: id}, b.Set(metaKey(tagBucket, name), binary.BigEndian.AppendUint64(nil, id), nil)
 }
 
 // checkName returns an error if a decoded command is cut short or has trailing bytes, or if the
 // bucket name is invalid.
 func checkName(body *kv.Decoder, name string) error {
 	if err := body.Finish(); err != nil {
-		return invalid(err)
+		return logentry.Invalid(err)
 	}
 	return kv.CheckBucketName(name)
 }
 
 // AppendDeleteBucket appends the command that deletes a bucket. The name can be reused immediately.
-// The Result has the id, which Dropping returns until every data shard of the map has dropped the
+// The Result has the id, which AllDropping returns until every data shard of the map has dropped the
 // data. The command returns kv.ErrNoSuchStore if the name does not exist or belongs to a bucket
 // with another id, which means that it was reused; id 0 matches any bucket.
 //
@@ -231,26 +177,26 @@ func AppendDeleteBucket(dst []byte, name string, id uint64) []byte {
 	return binary.BigEndian.AppendUint64(dst, id)
 }
 
-func (c *Catalogue) deleteBucket(b *rowBatch, body *kv.Decoder) (Result, error) {
+func (s *State) deleteBucket(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 	name, want := body.String(), body.U64()
 	if err := checkName(body, name); err != nil {
 		return Result{Err: err}, nil
 	}
-	id, ok, err := bucketID(b, name)
+	id, ok, err := BucketID(b, name)
 	if err != nil {
 		return Result{}, err
 	}
 	if !ok || want != 0 && want != id {
 		return Result{Err: fmt.Errorf("%w: %q with id %d", kv.ErrNoSuchStore, name, want)}, nil
 	}
-	if err := errors.Join(b.Delete(rowKey(sharding.Meta, tagBucket, name), nil), b.Delete(orderKey(c.shard, id), nil)); err != nil {
+	if err := errors.Join(b.Delete(metaKey(tagBucket, name), nil), b.Delete(orderKey(id), nil)); err != nil {
 		return Result{}, err
 	}
-	if c.next == nil { // no client can have written to it yet
+	if s.Map == nil { // no client can have written to it yet
 		return Result{Value: id}, b.Delete(bucketNameKey(id), nil)
 	}
 	d := Dropping{Bucket: id, Name: name}
-	for i := range c.next.Groups {
+	for i := range s.Map.Groups {
 		d.Shards = append(d.Shards, sharding.Shard(i+1))
 	}
 	return Result{Value: id}, b.Set(droppingKey(id), d.append(nil), nil)
@@ -266,22 +212,22 @@ func AppendDropped(dst []byte, bucket uint64, shard sharding.Shard) []byte {
 	return binary.BigEndian.AppendUint32(dst, uint32(shard))
 }
 
-func (c *Catalogue) dropped(b *rowBatch, body *kv.Decoder) (Result, error) {
+func (s *State) dropped(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 	bucket, shard := body.U64(), sharding.Shard(body.U32())
 	if err := body.Finish(); err != nil {
-		return Result{Err: invalid(err)}, nil
+		return Result{Err: logentry.Invalid(err)}, nil
 	}
-	if c.next != nil {
-		if g := c.next.Splitting(); g != nil && g.Shard == shard {
+	if s.Map != nil {
+		if g := s.Map.Splitting(); g != nil && g.Shard == shard {
 			return Result{Err: fmt.Errorf("%w: shard %d is splitting", kv.ErrConflict, shard)}, nil
 		}
 	}
-	d, err := readDropping(b, bucket)
+	d, err := DroppingBucket(b, bucket)
 	if err != nil || d.Bucket == 0 {
 		return Result{}, err
 	}
 	key := droppingKey(bucket)
-	d.Shards = slices.DeleteFunc(d.Shards, func(s sharding.Shard) bool { return s == shard })
+	d.Shards = slices.DeleteFunc(d.Shards, func(other sharding.Shard) bool { return other == shard })
 	if len(d.Shards) == 0 {
 		return Result{}, errors.Join(b.Delete(key, nil), b.Delete(bucketNameKey(bucket), nil))
 	}

@@ -1,4 +1,4 @@
-package fsm
+package catalogue
 
 import (
 	"fmt"
@@ -6,12 +6,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
-
-// Zones returns the nodes' zones. The map is immutable: a change replaces it.
-func (c *Catalogue) Zones() sharding.Zones { return *c.zones.Load() }
 
 // AppendNodeZone appends the command that records a node's zone; "" means none. It fails with
 // kv.ErrInvalid if the node does not exist, if the zone's name is invalid, or if the cluster's
@@ -22,40 +20,40 @@ func AppendNodeZone(dst []byte, id sharding.NodeID, storage uint64, zone string)
 	return appendNode(dst, kv.KindNodeZone, id, storage, zone)
 }
 
-func (c *Catalogue) nodeZone(b *rowBatch, body *kv.Decoder) (Result, error) {
+func (s *State) nodeZone(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 	id, storage, zone := sharding.NodeID(body.String()), body.U64(), body.String()
 	err := body.Finish()
 	if err == nil {
 		err = sharding.CheckZone(zone)
 	}
 	if err != nil {
-		return Result{Err: invalid(err)}, nil
+		return Result{Err: logentry.Invalid(err)}, nil
 	}
-	if c.next == nil || c.nextVersion < kv.ZonesVersion {
+	if s.Map == nil || s.Version < kv.ZonesVersion {
 		// Programs of version 1 ignore the command, so no node may apply it yet.
 		return Result{Err: fmt.Errorf("%w: a zone before the cluster has format version %d", kv.ErrInvalid, kv.ZonesVersion)}, nil
 	}
-	switch known, ok := c.next.Node(id); {
+	switch known, ok := s.Map.Node(id); {
 	case !ok:
 		return Result{Err: fmt.Errorf("%w: node %q is not a member of the cluster", kv.ErrInvalid, id)}, nil
 	case known.Storage != storage:
 		return Result{Err: fmt.Errorf("%w: node %q with storage %016x, want %016x", kv.ErrAccessDenied, id, storage, known.Storage)}, nil
 	}
-	return Result{}, c.setZone(b, id, zone)
+	return Result{}, s.setZone(b, id, zone)
 }
 
 // setZone changes a node's zone, or removes it.
-func (c *Catalogue) setZone(b *rowBatch, id sharding.NodeID, zone string) error {
-	if c.nextZones[id] == zone {
+func (s *State) setZone(b *pebble.Batch, id sharding.NodeID, zone string) error {
+	if s.Zones[id] == zone {
 		return nil
 	}
-	c.nextZones = maps.Clone(c.nextZones)
+	s.Zones = maps.Clone(s.Zones)
 	if zone == "" {
-		delete(c.nextZones, id)
-		return b.Delete(rowKey(sharding.Meta, tagZone, string(id)), nil)
+		delete(s.Zones, id)
+		return b.Delete(metaKey(tagZone, string(id)), nil)
 	}
-	c.nextZones[id] = zone
-	return b.Set(rowKey(sharding.Meta, tagZone, string(id)), []byte(zone), nil)
+	s.Zones[id] = zone
+	return b.Set(metaKey(tagZone, string(id)), []byte(zone), nil)
 }
 
 // readZones reads the nodes' zones.

@@ -1,15 +1,15 @@
-package fsm
+package catalogue
 
 import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/sharding"
-)
+	"github.com/cockroachdb/pebble/v2"
 
-// Version returns the cluster's format version, which is at least kv.FirstVersion.
-func (c *Catalogue) Version() int { return int(c.version.Load()) }
+	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/kv"
+)
 
 // AppendRise appends the command that raises the cluster's format version, which all nodes of the
 // map with the given epoch support. If the map has changed, a new node may not support it, so the
@@ -21,31 +21,31 @@ func AppendRise(dst []byte, version int, epoch uint64) []byte {
 	return binary.BigEndian.AppendUint64(dst, epoch)
 }
 
-func (c *Catalogue) raiseVersion(b *rowBatch, body *kv.Decoder) (Result, error) {
+func (s *State) raiseVersion(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 	version, epoch := int(body.U8()), body.U64()
 	if err := body.Finish(); err != nil {
-		return Result{Err: invalid(err)}, nil
+		return Result{Err: logentry.Invalid(err)}, nil
 	}
 	switch {
 	case version > kv.NewestVersion:
 		return Result{}, fmt.Errorf("%w (the cluster has format version %d, this node supports up to %d)", kv.ErrNewer, version, kv.NewestVersion)
-	case version <= c.nextVersion:
+	case version <= s.Version:
 		return Result{}, nil
-	case c.next == nil || c.next.Epoch != epoch:
+	case s.Map == nil || s.Map.Epoch != epoch:
 		return Result{Err: fmt.Errorf("%w: the map has changed since epoch %d", kv.ErrConflict, epoch)}, nil
 	}
-	if c.nextVersion < kv.ChangesVersion && version >= kv.ChangesVersion {
+	if s.Version < kv.ChangesVersion && version >= kv.ChangesVersion {
 		if err := nameBuckets(b); err != nil {
 			return Result{}, err
 		}
 	}
-	c.nextVersion = version
-	return Result{}, b.Set(rowKey(sharding.Meta, tagVersion, ""), []byte{byte(version)}, nil)
+	s.Version = version
+	return Result{}, b.Set(metaKey(tagVersion, ""), []byte{byte(version)}, nil)
 }
 
 // readVersion reads the cluster's format version. There is a row for it only after a rise.
-func (s *Store) readVersion() (int, error) {
-	b, err := row(s.db, rowKey(sharding.Meta, tagVersion, ""))
+func readVersion(from pebble.Reader) (int, error) {
+	b, err := pebblerow.Get(from, metaKey(tagVersion, ""))
 	switch {
 	case err != nil:
 		return 0, err

@@ -1,10 +1,13 @@
-package fsm
+package catalogue
 
 import (
 	"encoding/binary"
 	"errors"
 	"fmt"
 
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -30,25 +33,25 @@ var mapChanges = map[kv.Kind]mapChange{
 	kv.KindAbort:       shardChange(abortMove),
 }
 
-func (c *Catalogue) changeMap(b *rowBatch, body *kv.Decoder, change mapChange) (Result, error) {
-	m, err := change(c.next, body)
+func (s *State) changeMap(b *pebble.Batch, body *kv.Decoder, change mapChange) (Result, error) {
+	m, err := change(s.Map, body)
 	if malformed := body.Finish(); malformed != nil {
 		err = malformed
 	}
-	if err == nil && m != c.next && c.nextVersion < kv.GrowthVersion {
-		err = checkOlderLimits(c.next, m)
+	if err == nil && m != s.Map && s.Version < kv.GrowthVersion {
+		err = checkOlderLimits(s.Map, m)
 	}
 	switch {
 	case errors.Is(err, kv.ErrConflict):
-		return Result{Err: err, Value: c.next.Epoch}, nil
+		return Result{Err: err, Value: s.Map.Epoch}, nil
 	case errors.Is(err, kv.ErrExists), errors.Is(err, kv.ErrAccessDenied):
 		return Result{Err: err}, nil
 	case err != nil:
-		return Result{Err: invalid(err)}, nil
-	case m == c.next:
+		return Result{Err: logentry.Invalid(err)}, nil
+	case m == s.Map:
 		return Result{}, nil
 	}
-	return Result{}, c.setMap(b, m)
+	return Result{}, s.setMap(b, m)
 }
 
 // checkOlderLimits refuses a change of the map that programs before kv.GrowthVersion refuse.

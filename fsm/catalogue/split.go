@@ -1,9 +1,11 @@
-package fsm
+package catalogue
 
 import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
@@ -22,11 +24,11 @@ func AppendReserve(dst []byte, epoch uint64, shard sharding.Shard, first uint16)
 	return binary.BigEndian.AppendUint16(appendAt(dst, kv.KindReserve, epoch, shard), first)
 }
 
-func (c *Catalogue) reserve(b *rowBatch, body *kv.Decoder) (Result, error) {
-	if c.next == nil || c.nextVersion < kv.SplitsVersion {
+func (s *State) reserve(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+	if s.Map == nil || s.Version < kv.SplitsVersion {
 		return Result{Err: fmt.Errorf("%w: a split before the cluster has format version %d", kv.ErrInvalid, kv.SplitsVersion)}, nil
 	}
-	return c.changeMap(b, body, shardChange(func(m *sharding.Map, shard sharding.Shard, body *kv.Decoder) (*sharding.Map, error) {
+	return s.changeMap(b, body, shardChange(func(m *sharding.Map, shard sharding.Shard, body *kv.Decoder) (*sharding.Map, error) {
 		return m.WithReserved(shard, body.U16())
 	}))
 }
@@ -41,18 +43,18 @@ func AppendPublish(dst []byte, epoch uint64, shard sharding.Shard, born uint64) 
 	return binary.BigEndian.AppendUint64(appendAt(dst, kv.KindPublish, epoch, shard), born)
 }
 
-func (c *Catalogue) publishChild(b *rowBatch, body *kv.Decoder) (Result, error) {
-	if c.next == nil {
+func (s *State) publishChild(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+	if s.Map == nil {
 		return Result{Err: fmt.Errorf("%w: a split before the cluster was founded", kv.ErrInvalid)}, nil
 	}
-	parent := c.next.Splitting() // not nil if the command succeeds
-	r, err := c.changeMap(b, body, shardChange(func(m *sharding.Map, shard sharding.Shard, body *kv.Decoder) (*sharding.Map, error) {
+	parent := s.Map.Splitting() // not nil if the command succeeds
+	r, err := s.changeMap(b, body, shardChange(func(m *sharding.Map, shard sharding.Shard, body *kv.Decoder) (*sharding.Map, error) {
 		return m.WithPublished(shard, body.U64())
 	}))
 	if err != nil || r.Err != nil {
 		return r, err
 	}
-	dropping, err := droppingIn(b)
+	dropping, err := AllDropping(b)
 	if err != nil {
 		return Result{}, err
 	}

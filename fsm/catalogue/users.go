@@ -1,4 +1,4 @@
-package fsm
+package catalogue
 
 import (
 	"cmp"
@@ -10,8 +10,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/sharding"
 )
 
 // Users is the table of the cluster's users. It is immutable: a change of a user replaces it.
@@ -38,9 +39,6 @@ const (
 	maxUsers     = 10_000
 	maxUserBytes = 16 << 20
 )
-
-// Users returns the table of users, which is empty at first.
-func (c *Catalogue) Users() *Users { return c.users.Load() }
 
 // Len returns the number of users. It never returns to 0.
 func (u *Users) Len() int { return len(u.byName) }
@@ -114,7 +112,7 @@ func decodeAccount(d *kv.Decoder) *Account {
 // readUsers reads the table of users.
 func readUsers(from pebble.Reader) (*Users, error) {
 	u := &Users{byName: make(map[string]*Account)}
-	version, err := row(from, rowKey(sharding.Meta, tagUsers, ""))
+	version, err := pebblerow.Get(from, metaKey(tagUsers, ""))
 	switch {
 	case err != nil || version == nil:
 		return u, err
@@ -171,9 +169,9 @@ func AppendRemoveUser(dst []byte, name string) []byte {
 }
 
 // changeUser applies the three commands for users.
-func (c *Catalogue) changeUser(b *rowBatch, kind kv.Kind, body *kv.Decoder) (Result, error) {
+func (s *State) changeUser(b *pebble.Batch, kind kv.Kind, body *kv.Decoder) (Result, error) {
 	name := body.String()
-	known := c.nextUsers.byName[name]
+	known := s.Users.byName[name]
 	var next *Account // nil removes the user
 	switch kind {
 	case kv.KindAddUser:
@@ -182,7 +180,7 @@ func (c *Catalogue) changeUser(b *rowBatch, kind kv.Kind, body *kv.Decoder) (Res
 		next = decodeChange(body, known)
 	}
 	if err := body.Finish(); err != nil {
-		return Result{Err: invalid(err)}, nil
+		return Result{Err: logentry.Invalid(err)}, nil
 	}
 	err := kv.CheckUserName(name)
 	if next != nil {
@@ -198,11 +196,11 @@ func (c *Catalogue) changeUser(b *rowBatch, kind kv.Kind, body *kv.Decoder) (Res
 	if err != nil {
 		return Result{Err: err}, nil
 	}
-	users := c.nextUsers.with(name, next)
+	users := s.Users.with(name, next)
 	if err := users.check(); err != nil {
 		return Result{Err: err}, nil
 	}
-	return Result{}, c.setUsers(b, users, name)
+	return Result{}, s.setUsers(b, users, name)
 }
 
 // decodeChange reads the parts that a set-user command replaces, and returns the account with these
@@ -251,20 +249,20 @@ func (u *Users) check() error {
 }
 
 // setUsers stores the accounts that have changed in the given table, and the table's version.
-func (c *Catalogue) setUsers(b *rowBatch, users *Users, changed ...string) error {
-	users.Version = c.rec.Index
-	c.nextUsers = users
+func (s *State) setUsers(b *pebble.Batch, users *Users, changed ...string) error {
+	users.Version = s.index
+	s.Users = users
 	version := binary.BigEndian.AppendUint64(nil, users.Version)
 	for _, name := range changed {
 		var err error
 		if a := users.byName[name]; a != nil {
-			err = b.Set(rowKey(sharding.Meta, tagUser, name), a.append(nil), nil)
+			err = b.Set(metaKey(tagUser, name), a.append(nil), nil)
 		} else {
-			err = b.Delete(rowKey(sharding.Meta, tagUser, name), nil)
+			err = b.Delete(metaKey(tagUser, name), nil)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return b.Set(rowKey(sharding.Meta, tagUsers, ""), version, nil)
+	return b.Set(metaKey(tagUsers, ""), version, nil)
 }

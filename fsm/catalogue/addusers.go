@@ -1,4 +1,4 @@
-package fsm
+package catalogue
 
 import (
 	"cmp"
@@ -8,7 +8,10 @@ import (
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -47,24 +50,24 @@ func AddUsersCommands(accounts map[string]*Account) (commands [][]byte, err erro
 }
 
 func usersPieceKey(number uint8) []byte {
-	return numberedKey(sharding.Meta, tagUsersPiece, uint64(number))
+	return pebblerow.NumberedKey(sharding.Meta, tagUsersPiece, uint64(number))
 }
 
-func storeUsersPiece(b *rowBatch, body *kv.Decoder) (Result, error) {
+func storeUsersPiece(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 	number, piece := body.U8(), body.Bytes()
 	if number >= maxUsersPieces {
 		body.Fail("piece %d of a table of users, want less than %d", number, maxUsersPieces)
 	}
 	if err := body.Finish(); err != nil {
-		return Result{Err: invalid(err)}, nil
+		return Result{Err: logentry.Invalid(err)}, nil
 	}
 	return Result{}, b.Set(usersPieceKey(number), piece, nil)
 }
 
-func (c *Catalogue) addUsers(b *rowBatch, body *kv.Decoder) (Result, error) {
+func (s *State) addUsers(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 	pieces, sum, rest := int(body.U8()), body.U64(), body.Bytes()
 	if err := body.Finish(); err != nil {
-		return Result{Err: invalid(err)}, nil
+		return Result{Err: logentry.Invalid(err)}, nil
 	}
 	var table []byte
 	var stored [][]byte // keys of all pieces, including those of interrupted restores
@@ -72,20 +75,21 @@ func (c *Catalogue) addUsers(b *rowBatch, body *kv.Decoder) (Result, error) {
 		if len(stored) < pieces {
 			table = append(table, piece...)
 		}
-		stored = append(stored, rowKey(sharding.Meta, tagUsersPiece, number))
+		stored = append(stored, metaKey(tagUsersPiece, number))
 		return nil
 	})
 	if err != nil {
 		return Result{}, err
 	}
-	if table = append(table, rest...); xxhash.Sum64(table) != sum {
+	table = append(table, rest...)
+	if xxhash.Sum64(table) != sum {
 		return Result{Err: fmt.Errorf("%w: another restore of users has interrupted this one", kv.ErrBusy)}, nil
 	}
 	given, err := DecodeUsers(table)
 	if err != nil {
-		return Result{Err: invalid(err)}, nil
+		return Result{Err: logentry.Invalid(err)}, nil
 	}
-	users, added, err := c.nextUsers.withMissing(given)
+	users, added, err := s.Users.withMissing(given)
 	if err != nil {
 		return Result{Err: err}, nil
 	}
@@ -97,7 +101,7 @@ func (c *Catalogue) addUsers(b *rowBatch, body *kv.Decoder) (Result, error) {
 	if len(added) == 0 {
 		return Result{}, nil
 	}
-	return Result{}, c.setUsers(b, users, added...)
+	return Result{}, s.setUsers(b, users, added...)
 }
 
 // withMissing returns the table with those of the given users that it lacks, and their names.

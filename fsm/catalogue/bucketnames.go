@@ -1,8 +1,11 @@
-package fsm
+package catalogue
 
 import (
 	"errors"
 
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -11,23 +14,19 @@ import (
 // the catalogue also has a row with the name of each id. If the bucket is deleted, the row stays
 // until the last shard has dropped it, because until then the bucket can be read.
 
-func bucketNameKey(id uint64) []byte { return numberedKey(sharding.Meta, tagBucketName, id) }
+func bucketNameKey(id uint64) []byte { return pebblerow.NumberedKey(sharding.Meta, tagBucketName, id) }
 
 // BucketName returns the name that belongs to an id, which never changes. It returns "" if there
 // was no such bucket, or if it was deleted and every shard has dropped it.
-func (c *Catalogue) BucketName(id uint64) (string, error) {
-	if err := c.store.acquire(); err != nil {
-		return "", err
-	}
-	defer c.store.release()
-	name, err := row(c.store.db, bucketNameKey(id))
+func BucketName(from pebble.Reader, id uint64) (string, error) {
+	name, err := pebblerow.Get(from, bucketNameKey(id))
 	return string(name), err
 }
 
 // nameBucket records the name of a new bucket, unless the cluster has an older version: then other
 // replicas may run a program that does not record it.
-func (c *Catalogue) nameBucket(b *rowBatch, id uint64, name string) error {
-	if c.nextVersion < kv.ChangesVersion {
+func (s *State) nameBucket(b *pebble.Batch, id uint64, name string) error {
+	if s.Version < kv.ChangesVersion {
 		return nil
 	}
 	return b.Set(bucketNameKey(id), []byte(name), nil)
@@ -35,12 +34,12 @@ func (c *Catalogue) nameBucket(b *rowBatch, id uint64, name string) error {
 
 // nameBuckets records the names of all buckets when the cluster's version rises to
 // kv.ChangesVersion.
-func nameBuckets(b *rowBatch) error {
-	ids, err := bucketIDs(b) // read all of them first, because the batch must not change during the iteration
+func nameBuckets(b *pebble.Batch) error {
+	ids, err := BucketIDs(b) // read all of them first, because the batch must not change during the iteration
 	if err != nil {
 		return err
 	}
-	dropped, err := droppingIn(b)
+	dropped, err := AllDropping(b)
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package fsm
+package catalogue_test
 
 import (
 	"encoding/hex"
@@ -10,10 +10,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -24,12 +26,12 @@ func TestBuckets(t *testing.T) {
 	s := openOn(t, fs)
 	c := catalogueOf(t, s)
 	results := run(c, 1,
-		AppendCreateBucket(nil, "users"),
-		AppendCreateBucket(nil, "bad:name"),
-		AppendCreateBucket(nil, "users"), // exists in the same batch
-		AppendCreateBucket(nil, "größe"),
-		append(AppendCreateBucket(nil, "x"), 0))
-	for i, want := range []Result{{Value: 1}, {Err: kv.ErrInvalid}, {Err: kv.ErrExists}, {Value: 2}, {Err: kv.ErrInvalid}} {
+		catalogue.AppendCreateBucket(nil, "users"),
+		catalogue.AppendCreateBucket(nil, "bad:name"),
+		catalogue.AppendCreateBucket(nil, "users"), // exists in the same batch
+		catalogue.AppendCreateBucket(nil, "größe"),
+		append(catalogue.AppendCreateBucket(nil, "x"), 0))
+	for i, want := range []fsm.Result{{Value: 1}, {Err: kv.ErrInvalid}, {Err: kv.ErrExists}, {Value: 2}, {Err: kv.ErrInvalid}} {
 		if r := results[i]; r.Value != want.Value || !errors.Is(r.Err, want.Err) {
 			t.Errorf("create %d: %+v, want %+v", i, r, want)
 		}
@@ -39,7 +41,7 @@ func TestBuckets(t *testing.T) {
 	s = openOn(t, fs)
 	defer closeStore(t, s)
 	c = catalogueOf(t, s)
-	results = run(c, 6, AppendCreateBucket(nil, "users"), AppendCreateBucket(nil, "a"))
+	results = run(c, 6, catalogue.AppendCreateBucket(nil, "users"), catalogue.AppendCreateBucket(nil, "a"))
 	if !errors.Is(results[0].Err, kv.ErrExists) || results[1].Value != 3 {
 		t.Errorf("after a restart %+v, want exists and id 3", results)
 	}
@@ -58,7 +60,7 @@ func TestBuckets(t *testing.T) {
 }
 
 // droppings prints what Dropping returns: "1 users: [1 2]".
-func droppings(t tb, c *Catalogue) []string {
+func droppings(t tb, c *fsm.Catalogue) []string {
 	t.Helper()
 	all, err := c.Dropping()
 	if err != nil {
@@ -77,26 +79,26 @@ func TestADeletedBucketIsDroppedByEveryShard(t *testing.T) {
 	for i, step := range []struct {
 		name     string
 		command  []byte
-		want     Result
+		want     fsm.Result
 		dropping []string // after it
 	}{
-		{"found", AppendInit(nil, testMap(t)), Result{}, []string{}},
-		{"create", AppendCreateBucket(nil, "users"), Result{Value: 1}, []string{}},
-		{"delete another", AppendDeleteBucket(nil, "user", 0), Result{Err: kv.ErrNoSuchStore}, []string{}},
-		{"delete what no bucket can be", AppendDeleteBucket(nil, "a:b", 0), Result{Err: kv.ErrInvalid}, []string{}},
-		{"delete one of the name before", AppendDeleteBucket(nil, "users", 7), Result{Err: kv.ErrNoSuchStore}, []string{}},
-		{"delete", AppendDeleteBucket(nil, "users", 1), Result{Value: 1}, []string{"1 users: [1 2]"}},
-		{"delete again", AppendDeleteBucket(nil, "users", 0), Result{Err: kv.ErrNoSuchStore}, []string{"1 users: [1 2]"}},
-		{"use the name again", AppendCreateBucket(nil, "users"), Result{Value: 2}, []string{"1 users: [1 2]"}},
-		{"a shard drops it", AppendDropped(nil, 1, 2), Result{}, []string{"1 users: [1]"}},
-		{"the shard says so again", AppendDropped(nil, 1, 2), Result{}, []string{"1 users: [1]"}},
-		{"no shard says so", AppendDropped(nil, 1, 3), Result{}, []string{"1 users: [1]"}},
-		{"one of a bucket in use", AppendDropped(nil, 2, 1), Result{}, []string{"1 users: [1]"}},
-		{"one of no bucket", AppendDropped(nil, 1<<63, 1), Result{}, []string{"1 users: [1]"}},
-		{"delete the new one", AppendDeleteBucket(nil, "users", 0), Result{Value: 2}, []string{"1 users: [1]", "2 users: [1 2]"}},
-		{"the last shard drops it", AppendDropped(nil, 1, 1), Result{}, []string{"2 users: [1 2]"}},
-		{"the last shard says so again", AppendDropped(nil, 1, 1), Result{}, []string{"2 users: [1 2]"}},
-		{"use the name a third time", AppendCreateBucket(nil, "users"), Result{Value: 3}, []string{"2 users: [1 2]"}},
+		{"found", catalogue.AppendInit(nil, testMap(t)), fsm.Result{}, []string{}},
+		{"create", catalogue.AppendCreateBucket(nil, "users"), fsm.Result{Value: 1}, []string{}},
+		{"delete another", catalogue.AppendDeleteBucket(nil, "user", 0), fsm.Result{Err: kv.ErrNoSuchStore}, []string{}},
+		{"delete what no bucket can be", catalogue.AppendDeleteBucket(nil, "a:b", 0), fsm.Result{Err: kv.ErrInvalid}, []string{}},
+		{"delete one of the name before", catalogue.AppendDeleteBucket(nil, "users", 7), fsm.Result{Err: kv.ErrNoSuchStore}, []string{}},
+		{"delete", catalogue.AppendDeleteBucket(nil, "users", 1), fsm.Result{Value: 1}, []string{"1 users: [1 2]"}},
+		{"delete again", catalogue.AppendDeleteBucket(nil, "users", 0), fsm.Result{Err: kv.ErrNoSuchStore}, []string{"1 users: [1 2]"}},
+		{"use the name again", catalogue.AppendCreateBucket(nil, "users"), fsm.Result{Value: 2}, []string{"1 users: [1 2]"}},
+		{"a shard drops it", catalogue.AppendDropped(nil, 1, 2), fsm.Result{}, []string{"1 users: [1]"}},
+		{"the shard says so again", catalogue.AppendDropped(nil, 1, 2), fsm.Result{}, []string{"1 users: [1]"}},
+		{"no shard says so", catalogue.AppendDropped(nil, 1, 3), fsm.Result{}, []string{"1 users: [1]"}},
+		{"one of a bucket in use", catalogue.AppendDropped(nil, 2, 1), fsm.Result{}, []string{"1 users: [1]"}},
+		{"one of no bucket", catalogue.AppendDropped(nil, 1<<63, 1), fsm.Result{}, []string{"1 users: [1]"}},
+		{"delete the new one", catalogue.AppendDeleteBucket(nil, "users", 0), fsm.Result{Value: 2}, []string{"1 users: [1]", "2 users: [1 2]"}},
+		{"the last shard drops it", catalogue.AppendDropped(nil, 1, 1), fsm.Result{}, []string{"2 users: [1 2]"}},
+		{"the last shard says so again", catalogue.AppendDropped(nil, 1, 1), fsm.Result{}, []string{"2 users: [1 2]"}},
+		{"use the name a third time", catalogue.AppendCreateBucket(nil, "users"), fsm.Result{Value: 3}, []string{"2 users: [1 2]"}},
 	} {
 		s := openOn(t, fs)
 		c := catalogueOf(t, s)
@@ -114,7 +116,7 @@ func TestADeletedBucketIsDroppedByEveryShard(t *testing.T) {
 // Before there is a map, no shard can have data of a bucket.
 func TestABucketDeletedBeforeTheFoundingIsGone(t *testing.T) {
 	c := catalogueOf(t, openMem(t))
-	results := run(c, 1, AppendCreateBucket(nil, "early"), AppendDeleteBucket(nil, "early", 0), AppendCreateBucket(nil, "early"))
+	results := run(c, 1, catalogue.AppendCreateBucket(nil, "early"), catalogue.AppendDeleteBucket(nil, "early", 0), catalogue.AppendCreateBucket(nil, "early"))
 	for i, want := range []uint64{1, 1, 2} {
 		if results[i].Err != nil || results[i].Value != want {
 			t.Errorf("command %d: %+v, want id %d", i, results[i], want)
@@ -129,36 +131,36 @@ func TestABucketDeletedBeforeTheFoundingIsGone(t *testing.T) {
 type bucketsModel struct {
 	last     uint64
 	named    map[string]uint64
-	dropping map[uint64]Dropping
+	dropping map[uint64]catalogue.Dropping
 }
 
 // draw draws a command, and returns it with the result it should have.
-func (m *bucketsModel) draw(t *rapid.T) (command []byte, want Result) {
+func (m *bucketsModel) draw(t *rapid.T) (command []byte, want fsm.Result) {
 	name := rapid.SampledFrom([]string{"a", "b", "c", "bad:name"}).Draw(t, "name")
 	id, ok := m.named[name]
 	switch rapid.SampledFrom([]string{"create", "delete", "dropped"}).Draw(t, "command") {
 	case "create":
-		command = AppendCreateBucket(nil, name)
+		command = catalogue.AppendCreateBucket(nil, name)
 		switch {
 		case name == "bad:name":
-			return command, Result{Err: kv.ErrInvalid}
+			return command, fsm.Result{Err: kv.ErrInvalid}
 		case ok:
-			return command, Result{Err: kv.ErrExists}
+			return command, fsm.Result{Err: kv.ErrExists}
 		}
 		m.last++
 		m.named[name] = m.last
-		return command, Result{Value: m.last}
+		return command, fsm.Result{Value: m.last}
 	case "delete":
-		command = AppendDeleteBucket(nil, name, 0)
+		command = catalogue.AppendDeleteBucket(nil, name, 0)
 		switch {
 		case name == "bad:name":
-			return command, Result{Err: kv.ErrInvalid}
+			return command, fsm.Result{Err: kv.ErrInvalid}
 		case !ok:
-			return command, Result{Err: kv.ErrNoSuchStore}
+			return command, fsm.Result{Err: kv.ErrNoSuchStore}
 		}
 		delete(m.named, name)
-		m.dropping[id] = Dropping{Bucket: id, Name: name, Shards: []sharding.Shard{1, 2}}
-		return command, Result{Value: id}
+		m.dropping[id] = catalogue.Dropping{Bucket: id, Name: name, Shards: []sharding.Shard{1, 2}}
+		return command, fsm.Result{Value: id}
 	}
 	bucket, shard := rapid.Uint64Range(1, m.last+1).Draw(t, "bucket"), sharding.Shard(rapid.IntRange(1, 2).Draw(t, "shard"))
 	if d, ok := m.dropping[bucket]; ok {
@@ -168,11 +170,11 @@ func (m *bucketsModel) draw(t *rapid.T) (command []byte, want Result) {
 			delete(m.dropping, bucket)
 		}
 	}
-	return AppendDropped(nil, bucket, shard), Result{}
+	return catalogue.AppendDropped(nil, bucket, shard), fsm.Result{}
 }
 
 // check compares the catalogue with the model.
-func (m *bucketsModel) check(t *rapid.T, c *Catalogue) {
+func (m *bucketsModel) check(t *rapid.T, c *fsm.Catalogue) {
 	if names, err := c.Buckets(); err != nil || !slices.Equal(names, slices.Sorted(maps.Keys(m.named))) {
 		t.Fatalf("buckets %q, %v, want those of %v", names, err, m.named)
 	}
@@ -202,12 +204,12 @@ func TestBucketsModel(t *testing.T) {
 		s := openOn(t, fs)
 		defer func() { closeStore(t, s) }()
 		c := catalogueOf(t, s)
-		apply(t, c, Entry{Index: 1, Term: 1, Command: AppendInit(nil, testMap(t))})
-		m := &bucketsModel{named: make(map[string]uint64), dropping: make(map[uint64]Dropping)}
+		apply(t, c, fsm.Entry{Index: 1, Term: 1, Command: catalogue.AppendInit(nil, testMap(t))})
+		m := &bucketsModel{named: make(map[string]uint64), dropping: make(map[uint64]catalogue.Dropping)}
 		t.Repeat(map[string]func(*rapid.T){
 			"apply": func(t *rapid.T) {
 				commands := make([][]byte, rapid.IntRange(1, 6).Draw(t, "commands"))
-				wants := make([]Result, len(commands))
+				wants := make([]fsm.Result, len(commands))
 				for i := range commands {
 					commands[i], wants[i] = m.draw(t)
 				}
@@ -232,7 +234,7 @@ const goldenDroppingRow = "05 7573657273 02 00000001 00000002"
 func TestGoldenDropping(t *testing.T) {
 	s := openMem(t)
 	c := catalogueOf(t, s)
-	run(c, 1, AppendInit(nil, testMap(t)), AppendCreateBucket(nil, "users"), AppendDeleteBucket(nil, "users", 0), AppendNewClient(nil))
+	run(c, 1, catalogue.AppendInit(nil, testMap(t)), catalogue.AppendCreateBucket(nil, "users"), catalogue.AppendDeleteBucket(nil, "users", 0), catalogue.AppendNewClient(nil))
 	want := []string{
 		"00000000 0000000000000000 00 = 01 0000000000000004 0000000000000002 0000000000000000 0000000000000000 00 0000 0000 0000000000000001 0000000000000001",
 		"00000000 0000000000000000 01 = " + hex.EncodeToString(testMap(t).Append(nil)),
@@ -254,39 +256,16 @@ func FuzzDecodeDropping(f *testing.F) {
 	f.Add("short", unhex(f, "00 00"))
 	f.Add("\x00\x00\x00\x00\x00\x00\x00\x03", unhex(f, "00 ffffffffffffffffff01"))
 	f.Fuzz(func(t *testing.T, id string, row []byte) {
-		d, err := decodeDropping(id, row)
+		d, err := catalogue.DecodeDropping(id, row)
 		if err != nil {
 			return
 		}
-		if key := droppingKey(d.Bucket); string(key[bucketBytes+1:]) != id {
-			t.Errorf("the row of bucket %d is named %x, was %x", d.Bucket, key[bucketBytes+1:], id)
+		if key := catalogue.DroppingKey(d.Bucket); string(key[pebblerow.NameOffset:]) != id {
+			t.Errorf("the row of bucket %d is named %x, was %x", d.Bucket, key[pebblerow.NameOffset:], id)
 		}
-		again, err := decodeDropping(id, d.append(nil))
+		again, err := catalogue.DecodeDropping(id, d.Row())
 		if err != nil || !reflect.DeepEqual(again, d) || 4*len(d.Shards) > len(row) {
 			t.Errorf("%+v of %d bytes became %+v, %v", d, len(row), again, err)
 		}
 	})
-}
-
-// Rows that no version has written are reported, not ignored.
-func TestUnreadableDroppingRows(t *testing.T) {
-	s := openMem(t)
-	c := catalogueOf(t, s)
-	for name, row := range map[string]string{
-		"\x00\x00\x00\x00\x00\x00\x00\x01":     "05 7573657273 02 00000001",
-		"\x00\x00\x00\x00\x00\x00\x00\x02":     goldenDroppingRow + "00",
-		"\x00\x00\x00\x00\x00\x00\x00":         goldenDroppingRow,
-		"\x00\x00\x00\x00\x00\x00\x00\x03\x00": goldenDroppingRow,
-	} {
-		key := rowKey(sharding.Meta, tagDropping, name)
-		if err := s.db.Set(key, unhex(t, row), pebble.NoSync); err != nil {
-			t.Fatal(err)
-		}
-		if all, err := c.Dropping(); err == nil || all != nil {
-			t.Errorf("row %x = %s: dropping %v, %v, want an error", name, row, all, err)
-		}
-		if err := s.db.Delete(key, pebble.NoSync); err != nil {
-			t.Fatal(err)
-		}
-	}
 }

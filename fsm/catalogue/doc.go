@@ -1,0 +1,35 @@
+// Package catalogue defines the state of shard 0, the meta group: the cluster's map, the zones of its nodes, its
+// format version, its buckets, its users and the ids of its clients. It has the commands that change this state
+// and the rows that store it.
+//
+// The same commands give the same rows and the same results on every replica. A command that is refused, or is
+// malformed, changes nothing. Encoded commands and rows never change, because logs and disks outlive programs.
+//
+// The package has no files, goroutines or locks. fsm.Catalogue owns a State, passes it the entries of the log, commits
+// their rows and publishes a copy of the State to readers. So fsm imports this package, and never the reverse.
+// fsm/doc.go has the layout of the rows, and the most work that each command may take.
+//
+// # Files
+//
+// Each command has a function that encodes it (AppendInit and so on), followed by the code that applies it.
+//
+//	state.go        State.Apply chooses by the kind of command; founding a cluster; client ids
+//	nodes.go        nodes and moves
+//	split.go        splits
+//	zones.go        the nodes' zones
+//	version.go      the format version
+//	buckets.go      creating and deleting buckets; bucketnames.go has their names by id
+//	order.go        which buckets are ordered
+//	users.go        users and their roles; addusers.go adds those of a backup
+//
+// # A new kind of log entry
+//
+// A new command for the catalogue touches three files:
+//
+//  1. kv/kind.go gets its kind and its name. Raise lastCatalogueKind there.
+//  2. The file of its subject, from the list above, gets the functions that encode and apply it.
+//  3. state.go gets a case in State.Apply. A command that only changes the map goes into mapChanges in nodes.go instead.
+//
+// Nodes stop at a kind that they do not know. So a leader may propose it only once the cluster has a format version
+// that includes it (kv/version.go). fsm/doc.go has the same list for the commands of data shards.
+package catalogue

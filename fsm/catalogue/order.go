@@ -1,0 +1,93 @@
+package catalogue
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// Order is a decision on whether a bucket is ordered. Buckets without one are not.
+type Order struct {
+	Bucket uint64
+	// Since is the index of the decision in the log of the meta group. Shards keep the latest decision,
+	// so a delayed command of a former leader does no harm.
+	Since   uint64
+	Ordered bool
+}
+
+// OrderBytes is the size of an encoded Order.
+const OrderBytes = 8 + 8 + 1
+
+// Append encodes an order: bucket u64 · since u64 · ordered u8.
+func (o Order) Append(dst []byte) []byte {
+	return kv.AppendBool(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, o.Bucket), o.Since), o.Ordered)
+}
+
+// DecodeOrder reads what Append has encoded.
+func DecodeOrder(d *kv.Decoder) Order {
+	return Order{Bucket: d.U64(), Since: d.U64(), Ordered: d.Bool()}
+}
+
+// DecodeOrderRow decodes a row with an Order. The catalogue and the data shards store it in the same format.
+func DecodeOrderRow(_, row []byte) (Order, error) {
+	d := kv.NewDecoder(row)
+	return DecodeOrder(d), d.Finish()
+}
+
+func orderKey(bucket uint64) []byte { return pebblerow.NumberedKey(sharding.Meta, tagOrder, bucket) }
+
+func (o Order) put(b *pebble.Batch) error { return b.Set(orderKey(o.Bucket), o.Append(nil), nil) }
+
+// Orders returns the decisions on the existing buckets, sorted by id.
+func Orders(from pebble.Reader) ([]Order, error) {
+	return pebblerow.Load(from, sharding.Meta, "ordered buckets", metaKey(tagOrder, ""), DecodeOrderRow)
+}
+
+// BucketOrder returns the decision on a bucket, or the zero value.
+func BucketOrder(from pebble.Reader, bucket uint64) (Order, error) {
+	b, err := pebblerow.Get(from, orderKey(bucket))
+	if err != nil || b == nil {
+		return Order{}, err
+	}
+	return DecodeOrderRow(nil, b)
+}
+
+// AppendOrderBucket appends the command that decides whether a bucket is ordered. The Result has the bucket's
+// id. The command returns kv.ErrNoSuchStore if the name does not exist.
+//
+//	order-bucket  name string · ordered u8
+func AppendOrderBucket(dst []byte, name string, ordered bool) []byte {
+	return kv.AppendBool(kv.AppendString(kv.AppendHeader(dst, kv.KindOrderBucket), name), ordered)
+}
+
+func (s *State) orderBucket(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+	name, ordered := body.String(), body.Bool()
+	if err := checkName(body, name); err != nil {
+		return Result{Err: err}, nil
+	}
+	id, ok, err := BucketID(b, name)
+	if err != nil {
+		return Result{}, err
+	}
+	if !ok {
+		return Result{Err: fmt.Errorf("%w: %q", kv.ErrNoSuchStore, name)}, nil
+	}
+	return Result{Value: id}, Order{Bucket: id, Since: s.index, Ordered: ordered}.put(b)
+}
+
+// renewOrders dates all decisions to an index of the log. After a recovery, shards may have later decisions
+// than the catalogue, and would ignore its own.
+func renewOrders(b *pebble.Batch, since uint64) error {
+	all, err := Orders(b)
+	for _, o := range all {
+		o.Since = max(o.Since, since)
+		err = errors.Join(err, o.put(b))
+	}
+	return err
+}

@@ -1,0 +1,185 @@
+package catalogue
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// Tags of the catalogue's rows. Tag 0 is for the record, which package fsm writes.
+const (
+	tagMap        byte = 1
+	tagBucket     byte = 2
+	tagVersion    byte = 3
+	tagZone       byte = 4
+	tagUser       byte = 5
+	tagUsers      byte = 6 // the version of the table of users
+	tagBucketName byte = 7
+	tagDropping   byte = 16
+	tagOrder      byte = 17
+	tagUsersPiece byte = 18
+)
+
+// metaKey returns the disk key of a row of the catalogue.
+func metaKey(tag byte, name string) []byte { return pebblerow.Key(sharding.Meta, tag, name) }
+
+// walkRows visits the rows of a tag in the order of their names.
+func walkRows(from pebble.Reader, tag byte, visit func(name string, value []byte) error) error {
+	err := pebblerow.Each(from, metaKey(tag, ""), func(name, value []byte) error { return visit(string(name), value) })
+	if err != nil {
+		return fmt.Errorf("fsm: listing rows of tag %d: %w", tag, err)
+	}
+	return nil
+}
+
+// State is the part of the catalogue that is kept in memory; buckets are only in its rows. Commands replace the
+// values of its fields and never edit them, so a copy of a State is a snapshot.
+type State struct {
+	Map     *sharding.Map // nil until the cluster is founded
+	Zones   sharding.Zones
+	Users   *Users
+	Version int // the cluster's format version
+
+	// The newest ids that were assigned. They have no rows: package fsm stores them in its record.
+	LastBucket uint64 // without the bit for hash tags
+	LastClient uint64
+
+	index uint64 // the index of the entry that is being applied
+}
+
+// Result is the outcome of a command.
+type Result = logentry.Result
+
+// Load reads the state from the catalogue's rows. The caller fills in LastBucket and LastClient.
+func Load(from pebble.Reader) (s State, err error) {
+	b, err := pebblerow.Get(from, metaKey(tagMap, ""))
+	if err != nil {
+		return State{}, err
+	}
+	if b != nil {
+		if s.Map, err = sharding.DecodeMap(b); err != nil {
+			return State{}, fmt.Errorf("fsm: the map of the catalogue: %w", err)
+		}
+	}
+	if s.Version, err = readVersion(from); err != nil {
+		return State{}, err
+	}
+	if s.Zones, err = readZones(from); err != nil {
+		return State{}, err
+	}
+	if s.Users, err = readUsers(from); err != nil {
+		return State{}, err
+	}
+	return s, nil
+}
+
+// Apply applies the command of the log entry with the given index, and writes its rows to b. The batch must be
+// indexed, because whether a bucket exists may depend on an earlier command of the same batch.
+//
+// An error in the Result refuses the command on every replica. The returned error is a failure of this store: the
+// caller must stop, and discard both the batch and the State.
+func (s *State) Apply(b *pebble.Batch, index uint64, kind kv.Kind, body *kv.Decoder) (Result, error) {
+	s.index = index
+	switch kind {
+	case kv.KindInit:
+		return s.foundCluster(b, body)
+	case kv.KindCreateBucket, kv.KindMakeBucket, kv.KindMakeOrdered:
+		return s.createBucket(b, kind, body)
+	case kv.KindOrderBucket:
+		return s.orderBucket(b, body)
+	case kv.KindDeleteBucket:
+		return s.deleteBucket(b, body)
+	case kv.KindDropped:
+		return s.dropped(b, body)
+	case kv.KindNewClient:
+		return s.newClient(body), nil
+	case kv.KindRise:
+		return s.raiseVersion(b, body)
+	case kv.KindNodeZone:
+		return s.nodeZone(b, body)
+	case kv.KindReserve:
+		return s.reserve(b, body)
+	case kv.KindPublish:
+		return s.publishChild(b, body)
+	case kv.KindAddUser, kv.KindSetUser, kv.KindRemoveUser:
+		return s.changeUser(b, kind, body)
+	case kv.KindUsersPiece:
+		return storeUsersPiece(b, body)
+	case kv.KindAddUsers:
+		return s.addUsers(b, body)
+	}
+	change := mapChanges[kind]
+	switch {
+	case change == nil:
+		return Result{Err: fmt.Errorf("%w: command kind %d for the catalogue", kv.ErrInvalid, kind)}, nil
+	case s.Map == nil:
+		return Result{Err: fmt.Errorf("%w: command kind %d before the cluster was founded", kv.ErrInvalid, kind)}, nil
+	}
+	return s.changeMap(b, body, change)
+}
+
+// AppendInit appends the command that founds the cluster with its first map. Only the first such
+// command has an effect.
+//
+//	init  map (sharding.Map)
+func AppendInit(dst []byte, m *sharding.Map) []byte {
+	return m.Append(kv.AppendHeader(dst, kv.KindInit))
+}
+
+func (s *State) foundCluster(b *pebble.Batch, body *kv.Decoder) (Result, error) {
+	m, err := sharding.DecodeMap(body.Rest())
+	if err != nil {
+		return Result{Err: logentry.Invalid(err)}, nil
+	}
+	if s.Map != nil {
+		return Result{}, nil
+	}
+	return Result{}, s.setMap(b, m)
+}
+
+// setMap stores the next map, and removes the zones of nodes that are no longer in it.
+func (s *State) setMap(b *pebble.Batch, m *sharding.Map) error {
+	s.Map = m
+	for id := range s.Zones {
+		if _, ok := m.Node(id); !ok {
+			if err := s.setZone(b, id, ""); err != nil {
+				return err
+			}
+		}
+	}
+	return b.Set(metaKey(tagMap, ""), m.Append(nil), nil)
+}
+
+// AppendNewClient appends the command that allocates a client id. The Result has the id; ids count
+// from 1 and are never reused.
+//
+//	new-client  (nothing)
+func AppendNewClient(dst []byte) []byte { return kv.AppendHeader(dst, kv.KindNewClient) }
+
+func (s *State) newClient(body *kv.Decoder) Result {
+	if err := body.Finish(); err != nil {
+		return Result{Err: logentry.Invalid(err)}
+	}
+	s.LastClient++
+	return Result{Value: s.LastClient}
+}
+
+// Refound replaces the map with the first one of a new cluster, and writes the changed rows to the indexed batch b.
+// New buckets get ids above lastBucket. The map's epoch is the index from which the logs continue. found has
+// names, by id, for buckets that the catalogue does not know.
+func (s *State) Refound(b *pebble.Batch, m *sharding.Map, lastBucket uint64, found map[uint64]string) error {
+	err := errors.Join(s.setMap(b, m), renewOrders(b, m.Epoch))
+	for id, name := range found {
+		id8 := binary.BigEndian.AppendUint64(nil, id)
+		err = errors.Join(err, s.nameBucket(b, id, name), b.Set(metaKey(tagBucket, name), id8, nil))
+	}
+	s.LastBucket = max(s.LastBucket, lastBucket)
+	return err
+}

@@ -1,0 +1,59 @@
+package pebblerow
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/sharding"
+)
+
+// Get returns a copy of one of a machine's own rows, or nil if it does not exist.
+func Get(r pebble.Reader, key []byte) ([]byte, error) {
+	value, closer, err := r.Get(key)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("fsm: reading row %x: %w", key, err)
+	}
+	value = append(make([]byte, 0, len(value)), value...)
+	if err := closer.Close(); err != nil {
+		return nil, fmt.Errorf("fsm: reading row %x: %w", key, err)
+	}
+	return value, nil
+}
+
+// Each calls visit, in order, for the rows of a machine whose keys begin with prefix. It passes
+// the rest of the key and the value, which are valid only until visit returns.
+func Each(r pebble.Reader, prefix []byte, visit func(name, value []byte) error) (err error) {
+	it, err := r.NewIter(Span(prefix))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, it.Close()) }() // includes the iterator's own error
+	for it.First(); it.Valid(); it.Next() {
+		value, err := it.ValueAndErr()
+		if err != nil {
+			return err
+		}
+		if err := visit(it.Key()[len(prefix):], value); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Load decodes a shard's rows whose keys begin with prefix. Errors call them what.
+func Load[T any](from pebble.Reader, shard sharding.Shard, what string, prefix []byte, decode func(name, row []byte) (T, error)) (all []T, err error) {
+	err = Each(from, prefix, func(name, row []byte) error {
+		v, err := decode(name, row)
+		all = append(all, v)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("fsm: the %s of shard %d: %w", what, shard, err)
+	}
+	return all, nil
+}
