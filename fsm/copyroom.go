@@ -28,13 +28,13 @@ func (s *Store) makeRoomForCopies(bytes int) {
 	}
 	// A step of a compaction writes its tables, one of which may end with a value as large as these.
 	needed := 2*int64(bytes) + (stepTables+1)*s.cfg.tableSize(compactedTableBytes)
-	spare := s.freeBytes() - needed - int64(s.db.Metrics().MemTable.Size)
+	spare := s.freeBytes(assumePlenty) - needed - int64(s.db.Metrics().MemTable.Size)
 	if spare < 0 && s.flushMemTables() == nil { // after an error, the commit fails too
-		if s.freeBytes() < needed {
+		if s.freeBytes(assumePlenty) < needed {
 			s.copiesWait.Do(func() { s.cfg.Logger.Warn("new TTLs wait for a compaction, because the disk is full") })
 			s.compactUntilFree(s.done, needed+min(s.cfg.WorkBytes/2, 2*maxCopyCredit))
 		}
-		spare = s.freeBytes() - needed
+		spare = s.freeBytes(assumePlenty) - needed
 	}
 	s.copyCredit = min(max(spare/2, minCopyCredit), maxCopyCredit) // other writes need some, too
 }
@@ -49,7 +49,7 @@ func (s *Store) CompactUntilFree(ctx context.Context, bytes int64) (free int64, 
 	ctx, cancel := s.untilClosed(ctx)
 	defer cancel()
 	s.compactUntilFree(ctx, bytes)
-	return s.freeBytes(), nil
+	return s.freeBytes(assumePlenty), nil
 }
 
 func (s *Store) compactUntilFree(ctx context.Context, bytes int64) {
@@ -59,7 +59,7 @@ func (s *Store) compactUntilFree(ctx context.Context, bytes int64) {
 	defer cancel()
 	watching.Go(func() {
 		defer cancel()
-		for s.freeBytes() < bytes {
+		for s.freeBytes(assumePlenty) < bytes {
 			_ = s.endViews() // they keep the old tables, and their readers can start again
 			if !wait.For(ctx, roomPoll) {
 				return
@@ -67,23 +67,29 @@ func (s *Store) compactUntilFree(ctx context.Context, bytes int64) {
 		}
 	})
 	for {
-		before := s.freeBytes()
+		before := s.freeBytes(assumePlenty)
 		err := s.compactUpperLevels(ctx)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		if s.freeBytes() <= before { // otherwise the steps that had no room may have it now
+		if s.freeBytes(assumePlenty) <= before { // otherwise the steps that had no room may have it now
 			s.cfg.Logger.Warn("a compaction could not free disk space", "error", err)
 			return
 		}
 	}
 }
 
-// freeBytes returns the free space of the disk. If the file system does not tell, there is plenty.
-func (s *Store) freeBytes() int64 {
+// What freeBytes returns if the file system does not report its size.
+const (
+	assumePlenty = math.MaxInt64 // for callers that would otherwise compact in vain
+	assumeFull   = 0             // for callers that would otherwise take the last free space
+)
+
+// freeBytes returns the free space of the disk, or ifUnknown.
+func (s *Store) freeBytes(ifUnknown int64) int64 {
 	usage, err := s.cfg.measure(s.cfg.Dir)
 	if err != nil || usage.Size == 0 {
-		return math.MaxInt64
+		return ifUnknown
 	}
 	return usage.Free
 }

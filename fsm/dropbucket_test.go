@@ -72,8 +72,8 @@ func TestADropLeavesNoRows(t *testing.T) {
 }
 
 func TestChangedOrdersAreFound(t *testing.T) {
-	before := orders{{1, 1, true}, {2, 1, true}, {4, 1, true}, {6, 1, true}}
-	now := orders{{2, 1, true}, {3, 2, true}, {4, 2, false}, {7, 2, true}}
+	before := orders{{Bucket: 1, Since: 1, Ordered: true}, {Bucket: 2, Since: 1, Ordered: true}, {Bucket: 4, Since: 1, Ordered: true}, {Bucket: 6, Since: 1, Ordered: true}}
+	now := orders{{Bucket: 2, Since: 1, Ordered: true}, {Bucket: 3, Since: 2, Ordered: true}, {Bucket: 4, Since: 2, Ordered: false}, {Bucket: 7, Since: 2, Ordered: true}}
 	if got, want := now.appendChanged(nil, before), []uint64{1, 3, 4, 6, 7}; !slices.Equal(got, want) {
 		t.Errorf("got the buckets %v, want %v", got, want)
 	}
@@ -85,10 +85,10 @@ func TestPublishedOrdersStayTheSame(t *testing.T) {
 	apply(t, d, Entry{Index: 2, Term: 1, Command: order(1, 1, true)}, Entry{Index: 3, Term: 1, Command: order(2, 1, true)})
 	held := d.orders.Load()
 	apply(t, d, Entry{Index: 4, Term: 1, Command: kv.AppendDrop(nil, 1)}, Entry{Index: 5, Term: 1, Command: order(2, 2, false)})
-	if want := (orders{{1, 1, true}, {2, 1, true}}); !slices.Equal(*held, want) {
+	if want := (orders{{Bucket: 1, Since: 1, Ordered: true}, {Bucket: 2, Since: 1, Ordered: true}}); !slices.Equal(*held, want) {
 		t.Errorf("a reader has %v, want %v", *held, want)
 	}
-	if got, want := *d.orders.Load(), (orders{{2, 2, false}}); !slices.Equal(got, want) {
+	if got, want := *d.orders.Load(), (orders{{Bucket: 2, Since: 2, Ordered: false}}); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -72,8 +72,7 @@ func decodeHead(list *kv.Decoder) (key, head []byte) {
 }
 
 // finishEntries finishes the entries that were interrupted by a crash. No machine may be open.
-func (s *Store) finishEntries() error {
-	all, err := s.residents()
+func (s *Store) finishEntries(all []resident) (err error) {
 	for _, r := range all {
 		if len(r.record) > 0 && r.record[0] == unfinishedRecordFormat {
 			err = errors.Join(err, s.finishStoredEntry(r.shard))

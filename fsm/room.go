@@ -72,7 +72,7 @@ func (s *Store) admit(bytes int, essential bool) error {
 
 // admitStep is admit for a step of compact.
 func (s *Store) admitStep(bytes int, _ bool) error {
-	return s.awaitRoom(stepWait, func() bool { return s.cfg.UseDisk(int64(bytes)) || s.hasFree(int64(bytes)+lastBytes) })
+	return s.awaitRoom(stepWait, func() bool { return s.cfg.UseDisk(int64(bytes)) || s.freeBytes(assumeFull) >= int64(bytes)+lastBytes })
 }
 
 // admitOptional is admit for a staging, or for a compaction that Pebble has chosen.
@@ -103,14 +103,9 @@ func (s *Store) awaitEssentialRoom(bytes int64) {
 		return
 	}
 	needed := bytes + lastBytes + s.cfg.tableSize(compactedTableBytes)
-	for waited := time.Duration(0); waited < 2*roomWait && within(&s.admittedAt, 2*roomWait) && !s.hasFree(needed); waited += roomPoll {
+	for waited := time.Duration(0); waited < 2*roomWait && within(&s.admittedAt, 2*roomWait) && s.freeBytes(assumeFull) < needed; waited += roomPoll {
 		time.Sleep(roomPoll) // also while the store closes, which flushes
 	}
-}
-
-func (s *Store) hasFree(bytes int64) bool {
-	disk, err := s.cfg.measure(s.cfg.Dir)
-	return err == nil && disk.Free >= bytes
 }
 
 // admitManifest accounts for a change of Pebble's manifest that may follow no write to a table.

@@ -161,13 +161,22 @@ func Open(cfg Config) (*Store, error) {
 	if err := s.loadStagings(); err != nil {
 		return nil, errors.Join(fmt.Errorf("fsm: looking for stagings: %w", err), s.Close())
 	}
-	if err := s.finishEntries(); err != nil {
-		return nil, errors.Join(err, s.Close())
-	}
-	if err := s.tidyLeft(); err != nil {
+	if err := s.finishInterrupted(); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
+}
+
+// finishInterrupted completes the work that the previous process has left unfinished. No machine may be open.
+func (s *Store) finishInterrupted() error {
+	all, err := s.residents()
+	if err != nil {
+		return err
+	}
+	if err := s.finishEntries(all); err != nil {
+		return err
+	}
+	return s.tidyLeft(all) // it needs only the shards' spaces and slots, which finishEntries does not change
 }
 
 // slow is called for a file system operation that takes long, every 2 s until it ends, which also

@@ -138,11 +138,7 @@ func (s *Store) newSpace(all []resident) sharding.Shard {
 }
 
 // tidyLeft removes what is still left behind when the store is opened.
-func (s *Store) tidyLeft() error {
-	all, err := s.residents()
-	if err != nil {
-		return err
-	}
+func (s *Store) tidyLeft(all []resident) error {
 	for _, r := range all {
 		if err := s.leave(r.shard, r.residence, all); err != nil {
 			return err

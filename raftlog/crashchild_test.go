@@ -39,7 +39,7 @@ func TestCrashChild(t *testing.T) {
 	}
 	go func() {
 		for range l.Full() {
-			if _, err := l.Reclaim(); err != nil {
+			if _, err := l.Reclaim(unlimited); err != nil {
 				failed <- err
 				return
 			}

@@ -51,7 +51,7 @@ func TestMissingRecordAfterReclaim(t *testing.T) {
 	if err := s.DeleteRange(1, 2); err != nil {
 		t.Fatal(err)
 	}
-	if freed, err := l.Reclaim(); err != nil || freed < 2000 {
+	if freed, err := l.Reclaim(unlimited); err != nil || freed < 2000 {
 		t.Fatalf("reclaim: freed %d, %v, want 2000 or more", freed, err)
 	}
 	first, err := l.journal.FirstIndex()

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"io"
 	"log/slog"
+	"math"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -207,5 +208,8 @@ func mustStore(t testing.TB, s *Shard, entries []*raft.Log) {
 		t.Fatal(err)
 	}
 }
+
+// unlimited lets Reclaim carry any number of bytes.
+const unlimited = math.MaxInt64
 
 var errDisk = errors.New("disk on fire")

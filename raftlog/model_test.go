@@ -195,7 +195,7 @@ func (m *machine) reclaim(t *rapid.T) {
 	if m.mem != nil {
 		m.mem.watch(1)
 	}
-	freed, err := m.log.Reclaim()
+	freed, err := m.log.Reclaim(unlimited)
 	if err != nil {
 		t.Fatal(err)
 	}

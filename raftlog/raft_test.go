@@ -236,7 +236,7 @@ func (n *node) reclaim(t *testing.T, i int, groups []*testGroup) {
 			t.Fatalf("shard %d node %d: snapshot: %v", g.shard, i, err)
 		}
 	}
-	if freed, err := n.log.Reclaim(); err != nil || freed <= 0 {
+	if freed, err := n.log.Reclaim(unlimited); err != nil || freed <= 0 {
 		t.Fatalf("node %d: reclaim: freed %d, %v, want some", i, freed, err)
 	}
 }

@@ -109,7 +109,7 @@ func TestRead(t *testing.T) {
 			if err := l.Shard(2).DeleteRange(1, 17); err != nil {
 				t.Fatal(err)
 			}
-			if freed, err := l.Reclaim(); err != nil || freed < 300<<10 {
+			if freed, err := l.Reclaim(unlimited); err != nil || freed < 300<<10 {
 				t.Fatalf("reclaim: freed %d, %v, want 300 KiB or more", freed, err)
 			}
 			mustStore(t, l.Shard(1), run(1, 5, 5, 0))

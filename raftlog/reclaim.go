@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 
 	"github.com/manykv/manykv/internal/failpoint"
@@ -31,11 +30,11 @@ func (l *Log) signalFull() {
 // Config.JournalBytes, or 5/4 of the live bytes if that is more, plus what was appended meanwhile.
 // At most the live bytes are carried.
 //
+// On a full disk, a maxCarried below the live bytes takes precedence over that size: Reclaim then deletes only as
+// many records as it can by carrying so many bytes.
+//
 // An unreadable live entry or a failed deletion stops the log: see failStop.
-func (l *Log) Reclaim() (freed int64, err error) { return l.ReclaimWithin(math.MaxInt64) }
-
-// ReclaimWithin is Reclaim for a full disk: it deletes only as many records as it can by carrying maxCarried bytes.
-func (l *Log) ReclaimWithin(maxCarried int64) (freed int64, err error) {
+func (l *Log) Reclaim(maxCarried int64) (freed int64, err error) {
 	l.reclaiming.Lock()
 	defer l.reclaiming.Unlock()
 	t, err := l.tally()

@@ -36,7 +36,7 @@ func TestReclaimUnderLoad(t *testing.T) {
 	others.Go(func() {
 		for last := false; !last; {
 			last = stop.Load() // once more after the writers, which may outrun this goroutine on a busy machine
-			n, err := l.Reclaim()
+			n, err := l.Reclaim(unlimited)
 			if err != nil {
 				t.Errorf("reclaim: %v", err)
 				return
@@ -156,7 +156,7 @@ func TestReclaimPoisons(t *testing.T) {
 				t.Fatal(err)
 			}
 			for range 2 {
-				if _, err := l.Reclaim(); err == nil || !strings.Contains(err.Error(), c.want) {
+				if _, err := l.Reclaim(unlimited); err == nil || !strings.Contains(err.Error(), c.want) {
 					t.Errorf("got %v, want an error with %q", err, c.want)
 				}
 			}
@@ -191,7 +191,7 @@ func TestReadDuringReclaim(t *testing.T) {
 	j.before = func() {
 		once.Do(func() {
 			j.before = nil
-			if freed, err := l.Reclaim(); err != nil || freed <= 0 {
+			if freed, err := l.Reclaim(unlimited); err != nil || freed <= 0 {
 				t.Errorf("reclaim: freed %d, %v, want some", freed, err)
 			}
 		})
@@ -202,7 +202,7 @@ func TestReadDuringReclaim(t *testing.T) {
 		if err := s.DeleteRange(6, 6); err != nil {
 			t.Error(err)
 		}
-		if _, err := l.Reclaim(); err != nil {
+		if _, err := l.Reclaim(unlimited); err != nil {
 			t.Error(err)
 		}
 	}
@@ -252,7 +252,7 @@ func TestCloseEndsReclaim(t *testing.T) {
 		}
 	}
 	for range 2 {
-		if _, err := l.Reclaim(); err != ErrClosed { // unwrapped
+		if _, err := l.Reclaim(unlimited); err != ErrClosed { // unwrapped
 			t.Errorf("got %v, want ErrClosed", err)
 		}
 	}

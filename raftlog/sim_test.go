@@ -171,7 +171,7 @@ func (n *simNode) round() error {
 	defer n.awaitRotation()
 	if n.rng.IntN(8) == 0 {
 		n.seed.Note("reclaim")
-		if _, err := n.log.Reclaim(); err != nil && !n.disk.down() {
+		if _, err := n.log.Reclaim(unlimited); err != nil && !n.disk.down() {
 			return err
 		}
 		return nil

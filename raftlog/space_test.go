@@ -57,7 +57,7 @@ func TestDirectoryStaysSmall(t *testing.T) {
 							t.Fatal(err)
 						}
 					}
-					if freed, err := l.Reclaim(); err != nil || freed < minJournalBytes/2 {
+					if freed, err := l.Reclaim(unlimited); err != nil || freed < minJournalBytes/2 {
 						t.Fatalf("reclaim: freed %d, %v, want half of %d or more", freed, err, minJournalBytes)
 					}
 				default:
@@ -156,7 +156,7 @@ func TestFull(t *testing.T) {
 		t.Helper()
 		mustStore(t, l.Shard(2), run(2, next, 1, 10))
 		l.full <- struct{}{} // older tokens are obsolete then
-		if freed, err := l.Reclaim(); err != nil || freed < want {
+		if freed, err := l.Reclaim(unlimited); err != nil || freed < want {
 			t.Fatalf("reclaim: freed %d, %v, want %d or more", freed, err, want)
 		}
 		if isFull(l) {
@@ -214,7 +214,7 @@ func TestDrop(t *testing.T) {
 			back := replica{1, 2}
 			left := []uint32{2, 3}
 			if reclaim {
-				if _, err := l.Reclaim(); err != nil {
+				if _, err := l.Reclaim(unlimited); err != nil {
 					t.Fatal(err)
 				}
 				left = []uint32{2}

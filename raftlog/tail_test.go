@@ -316,7 +316,7 @@ func TestTailWithoutItsBeginning(t *testing.T) {
 		t.Fatal(err)
 	}
 	old := files(t, dir)
-	if _, err := l.Reclaim(); err != nil {
+	if _, err := l.Reclaim(unlimited); err != nil {
 		t.Fatal(err)
 	}
 	mustStore(t, s, run(1, 6, 1, 400))

@@ -11,7 +11,7 @@ import (
 func TestDueSplits(t *testing.T) {
 	type sizes = map[sharding.Shard]uint64
 	const large = sharding.SplitBytes + 1
-	uneven := must(t)(must(t)(found(t, 3, 2, 3).WithSplit(2, 12288)).WithSplit(2, 10240)) // a half, two eighths and a quarter
+	uneven := validMap(t)(validMap(t)(found(t, 3, 2, 3).WithSplit(2, 12288)).WithSplit(2, 10240)) // a half, two eighths and a quarter
 	for _, c := range []struct {
 		name  string
 		m     *sharding.Map
@@ -21,15 +21,15 @@ func TestDueSplits(t *testing.T) {
 		{"enough shards", found(t, 3, 6, 3), sizes{1: sharding.SplitBytes}, "[]"},
 		{"too few", found(t, 3, 4, 3), nil, "[{1 false} {2 false}]"},
 		{"far too few", found(t, 8, 2, 3), nil, "[{1 false} {2 false}]"},
-		{"a leaving node does not count", must(t)(found(t, 3, 4, 3).WithLeaving("n02", "")), nil, "[]"},
+		{"a leaving node does not count", validMap(t)(found(t, 3, 4, 3).WithLeaving("n02", "")), nil, "[]"},
 		{"the largest first", found(t, 3, 6, 3), sizes{2: large, 5: large + 1}, "[{5 true} {2 true}]"},
 		{"only up to four for each node", found(t, 3, 11, 3), sizes{2: large, 5: large + 1}, "[{5 true}]"},
 		{"a cluster with more keeps them", found(t, 3, 64, 3), sizes{2: 100 << 30}, "[]"},
 		{"a large shard also adds one", found(t, 3, 4, 3), sizes{4: large}, "[{4 true} {1 false}]"},
-		{"a split in progress counts", must(t)(found(t, 3, 4, 3).WithReserved(1, 2048)), sizes{1: large}, "[{2 false}]"},
-		{"one that moves comes last", must(t)(found(t, 3, 4, 3).WithMove(sharding.Move{Shard: 1, Removing: "n00"})), nil, "[{2 false} {3 false}]"},
+		{"a split in progress counts", validMap(t)(found(t, 3, 4, 3).WithReserved(1, 2048)), sizes{1: large}, "[{2 false}]"},
+		{"one that moves comes last", validMap(t)(found(t, 3, 4, 3).WithMove(sharding.Move{Shard: 1, Removing: "n00"})), nil, "[{2 false} {3 false}]"},
 		{"by width", uneven, nil, "[{1 false} {3 false}]"},
-		{"a single slot", must(t)(found(t, 1, 1, 1).WithSplit(1, 1)), sizes{1: large}, "[]"},
+		{"a single slot", validMap(t)(found(t, 1, 1, 1).WithSplit(1, 1)), sizes{1: large}, "[]"},
 	} {
 		if got := fmt.Sprint(c.m.DueSplits(c.sizes)); got != c.want {
 			t.Errorf("%s: %s are due, want %s", c.name, got, c.want)
@@ -42,11 +42,11 @@ func TestShardsStayEvenWhileAClusterGrows(t *testing.T) {
 	m := found(t, 3, 0, 3)
 	for joined := 0; len(m.Nodes) < sharding.NodeLimit; joined++ {
 		for range min(1+joined%7, sharding.NodeLimit-len(m.Nodes)) {
-			m = must(t)(m.WithNode(sharding.Node{ID: sharding.NodeID(fmt.Sprint("new", len(m.Nodes)))}))
+			m = validMap(t)(m.WithNode(sharding.Node{ID: sharding.NodeID(fmt.Sprint("new", len(m.Nodes)))}))
 		}
 		for due := m.DueSplits(nil); len(due) > 0; due = m.DueSplits(nil) {
 			last := due[len(due)-1].Shard // as if the others had to wait
-			m = must(t)(m.WithSplit(last, m.Group(last).Range.Middle()))
+			m = validMap(t)(m.WithSplit(last, m.Group(last).Range.Middle()))
 		}
 		var slots []int
 		for _, g := range m.Groups {
@@ -61,7 +61,7 @@ func TestShardsStayEvenWhileAClusterGrows(t *testing.T) {
 func TestSplitsEndAtTheLimit(t *testing.T) {
 	m := found(t, 3, sharding.MaxShards, 1)
 	for len(m.Groups) < sharding.ShardLimit {
-		m = must(t)(m.WithSplit(m.Widest()))
+		m = validMap(t)(m.WithSplit(m.Widest()))
 	}
 	if due := m.DueSplits(map[sharding.Shard]uint64{1: 1 << 40}); len(due) > 0 {
 		t.Errorf("%v are due", due)

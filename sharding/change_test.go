@@ -17,8 +17,9 @@ type fataler interface {
 	Fatalf(format string, args ...any)
 }
 
-// must returns a map that has to be valid.
-func must(t fataler) func(*sharding.Map, error) *sharding.Map {
+// validMap returns a function that unwraps the result of a change of a map. testkit.Must cannot do that: it returns
+// no value, and does not accept rapid's checks.
+func validMap(t fataler) func(*sharding.Map, error) *sharding.Map {
 	t.Helper()
 	return func(m *sharding.Map, err error) *sharding.Map {
 		t.Helper()
@@ -79,8 +80,8 @@ func describe(m *sharding.Map) string {
 // heir n02, and shard 1 is moving from n00 to n03.
 func TestChanges(t *testing.T) {
 	still := found(t, 4, 4, 3)
-	leaving := must(t)(still.WithLeaving("n03", "n02"))
-	moving := must(t)(still.WithMove(sharding.Move{Shard: 1, Adding: "n03", Removing: "n00"}))
+	leaving := validMap(t)(still.WithLeaving("n03", "n02"))
+	moving := validMap(t)(still.WithMove(sharding.Move{Shard: 1, Adding: "n03", Removing: "n00"}))
 	if got, want := describe(still), "epoch 1: n00 n01 n02 n03; 012/1 012/1 301/1 230/1 123/1"; got != want {
 		t.Fatalf("the changes begin at\n%s, want\n%s", got, want)
 	}
@@ -278,7 +279,7 @@ func TestChanges(t *testing.T) {
 			`node "n03" still has a replica of shard 2`,
 		},
 		{
-			"a node that stays is forgotten", must(t)(still.WithNode(sharding.Node{ID: "n04"})),
+			"a node that stays is forgotten", validMap(t)(still.WithNode(sharding.Node{ID: "n04"})),
 			func(m *sharding.Map) (*sharding.Map, error) { return m.WithoutNode("n04") },
 			`node "n04" is not leaving`,
 		},
@@ -318,12 +319,12 @@ func TestANodesRecordChanges(t *testing.T) {
 	if !reflect.DeepEqual(got, want) || !reflect.DeepEqual(m, before) {
 		t.Errorf("another address makes %+v of %+v, want %+v", got, m, want)
 	}
-	m = must(t)(m.WithStorage("n01", 9, "elsewhere:1"))
+	m = validMap(t)(m.WithStorage("n01", 9, "elsewhere:1"))
 	if n, _ := m.Node("n01"); n != (sharding.Node{ID: "n01", Storage: 9, Addr: "elsewhere:1"}) {
 		t.Errorf("replaced, the node is %+v", n)
 	}
 	added := sharding.Node{ID: "new", Storage: 8, Addr: "new:1"}
-	if n, _ := must(t)(m.WithNode(added)).Node("new"); n != added {
+	if n, _ := validMap(t)(m.WithNode(added)).Node("new"); n != added {
 		t.Errorf("the new node is %+v, want %+v", n, added)
 	}
 }
@@ -331,12 +332,12 @@ func TestANodesRecordChanges(t *testing.T) {
 func TestAForgottenNodeIsNobodysHeir(t *testing.T) {
 	m := found(t, 3, 2, 1)
 	for _, id := range []sharding.NodeID{"n03", "n04"} {
-		m = must(t)(m.WithNode(sharding.Node{ID: id}))
+		m = validMap(t)(m.WithNode(sharding.Node{ID: id}))
 	}
-	m = must(t)(m.WithLeaving("n00", "n03"))
-	m = must(t)(m.WithLeaving("n01", "n04"))
-	m = must(t)(m.WithLeaving("n03", ""))
-	m = must(t)(m.WithoutNode("n03"))
+	m = validMap(t)(m.WithLeaving("n00", "n03"))
+	m = validMap(t)(m.WithLeaving("n01", "n04"))
+	m = validMap(t)(m.WithLeaving("n03", ""))
+	m = validMap(t)(m.WithoutNode("n03"))
 	if got, want := describe(m), "epoch 7: n00 leaving n01 leaving to n04 n02 n04; 012/1 0/1 1/1"; got != want {
 		t.Errorf("got\n%s, want\n%s", got, want)
 	}

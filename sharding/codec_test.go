@@ -83,10 +83,10 @@ func TestMapsComeBack(t *testing.T) {
 		}
 		m = m.WithAddr("n00", rapid.String().Draw(t, "addr"))
 		if heir := rapid.SampledFrom([]sharding.NodeID{"", "n01"}).Draw(t, "heir"); len(m.Nodes) > 1 {
-			m = must(t)(m.WithLeaving("n00", heir))
+			m = validMap(t)(m.WithLeaving("n00", heir))
 		}
 		if mv, ok := m.NextMove(); ok {
-			m = must(t)(m.WithMove(mv))
+			m = validMap(t)(m.WithMove(mv))
 		}
 		got, err := sharding.DecodeMap(m.Append(nil))
 		if err != nil || !reflect.DeepEqual(got, m) {

@@ -15,7 +15,7 @@ func beginMoves(t fataler, m *sharding.Map, zones sharding.Zones, away ...shardi
 	t.Helper()
 	moves := m.NextMoves(zones, away)
 	for _, mv := range moves {
-		m = must(t)(m.WithMove(mv))
+		m = validMap(t)(m.WithMove(mv))
 	}
 	var busy []sharding.NodeID
 	for _, mv := range m.Moves() {
@@ -35,7 +35,7 @@ func beginMoves(t fataler, m *sharding.Map, zones sharding.Zones, away ...shardi
 func endMoves(t fataler, m *sharding.Map) *sharding.Map {
 	t.Helper()
 	for _, mv := range m.Moves() {
-		m = must(t)(m.WithMoved(mv.Shard))
+		m = validMap(t)(m.WithMoved(mv.Shard))
 	}
 	return m
 }
@@ -58,7 +58,7 @@ func TestParallelMovesSettleEveryCluster(t *testing.T) {
 		names := [][]string{{""}, {"a", "b", "c"}}[rapid.IntRange(0, 1).Draw(t, "zones")]
 		m, zones := wander(t, func(t *rapid.T) string { return rapid.SampledFrom(names).Draw(t, "zone") })
 		if g := m.Splitting(); g != nil {
-			m = must(t)(m.WithPublished(g.Shard, 1))
+			m = validMap(t)(m.WithPublished(g.Shard, 1))
 		}
 		for moves := 0; ; moves++ {
 			if m, _ = beginMoves(t, m, zones); m.Moving() == nil {
@@ -67,7 +67,7 @@ func TestParallelMovesSettleEveryCluster(t *testing.T) {
 			if moves > 30*(len(m.Groups)+1) {
 				t.Fatalf("no end after %d moves", moves)
 			}
-			m = must(t)(m.WithMoved(rapid.SampledFrom(m.Moves()).Draw(t, "ends").Shard))
+			m = validMap(t)(m.WithMoved(rapid.SampledFrom(m.Moves()).Draw(t, "ends").Shard))
 		}
 		settled(t, m)
 		if names[0] != "" {
@@ -81,7 +81,7 @@ func TestParallelMovesSettleEveryCluster(t *testing.T) {
 func TestNewNodesFillAtTheSameTime(t *testing.T) {
 	m := found(t, 10, 20, 3)
 	for i := range 10 {
-		m = must(t)(m.WithNode(sharding.Node{ID: sharding.NodeID(fmt.Sprint("new", i))}))
+		m = validMap(t)(m.WithNode(sharding.Node{ID: sharding.NodeID(fmt.Sprint("new", i))}))
 	}
 	// Each new node needs three replicas.
 	if _, rounds, moves := moveInRounds(t, m); rounds != 3 || moves != 30 {
@@ -90,7 +90,7 @@ func TestNewNodesFillAtTheSameTime(t *testing.T) {
 }
 
 func TestTheReplicasOfALostNodeAreRebuiltAtTheSameTime(t *testing.T) {
-	m := must(t)(found(t, 10, 20, 3).WithLeaving("n09", ""))
+	m := validMap(t)(found(t, 10, 20, 3).WithLeaving("n09", ""))
 	if _, rounds, _ := moveInRounds(t, m); rounds < 6 {
 		t.Errorf("a running node loses its 6 replicas in %d rounds", rounds)
 	}
@@ -103,7 +103,7 @@ func TestTheReplicasOfALostNodeAreRebuiltAtTheSameTime(t *testing.T) {
 func TestUrgentMovesAreNotOvertaken(t *testing.T) {
 	m := found(t, 10, 20, 3)
 	for _, id := range []sharding.NodeID{"n06", "n07", "n08", "n09"} {
-		m = must(t)(m.WithLeaving(id, ""))
+		m = validMap(t)(m.WithLeaving(id, ""))
 	}
 	urgent := func(g *sharding.Group) bool { return 2*copies(m, g) <= len(g.Replicas) }
 	for m, _ = beginMoves(t, m, nil); m.Moving() != nil; m, _ = beginMoves(t, m, nil) {

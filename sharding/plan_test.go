@@ -53,11 +53,11 @@ func step(t fataler, m *sharding.Map, zones sharding.Zones, away ...sharding.Nod
 		}
 	}
 	before := clone(m)
-	begun := must(t)(m.WithMove(mv))
+	begun := validMap(t)(m.WithMove(mv))
 	if other, ok := begun.NextMoveIn(zones, away); ok {
 		t.Fatalf("a move %v while %v is under way", other, mv)
 	}
-	next = must(t)(begun.WithMoved(mv.Shard))
+	next = validMap(t)(begun.WithMoved(mv.Shard))
 	if !reflect.DeepEqual(m, before) {
 		t.Fatalf("the move %v edited the map it was planned on", mv)
 	}
@@ -88,10 +88,10 @@ func followThePlan(t fataler, m *sharding.Map, zones sharding.Zones, away ...sha
 	}
 	most += 3 * (len(m.Meta.Nodes()) + 5)
 	for _, mv := range m.Moves() {
-		m = must(t)(m.WithMoved(mv.Shard))
+		m = validMap(t)(m.WithMoved(mv.Shard))
 	}
 	if g := m.Splitting(); g != nil {
-		m = must(t)(m.WithPublished(g.Shard, 1))
+		m = validMap(t)(m.WithPublished(g.Shard, 1))
 	}
 	for moves := 0; ; moves++ {
 		next, _, ok := step(t, m, zones, away...)
@@ -171,7 +171,7 @@ func wander(t *rapid.T, draw func(*rapid.T) string) (*sharding.Map, sharding.Zon
 				t.Skip("enough nodes")
 			}
 			id := sharding.NodeID(fmt.Sprintf("n%02d", named))
-			m, zones[id] = must(t)(m.WithNode(sharding.Node{ID: id})), draw(t)
+			m, zones[id] = validMap(t)(m.WithNode(sharding.Node{ID: id})), draw(t)
 			named++
 		},
 		"leaves": func(t *rapid.T) {
@@ -201,7 +201,7 @@ func wander(t *rapid.T, draw func(*rapid.T) string) (*sharding.Map, sharding.Zon
 			if rapid.Bool().Draw(t, "in vain") {
 				next, err = m.WithAbort(g.Shard)
 			}
-			m = must(t)(next, err)
+			m = validMap(t)(next, err)
 		},
 		"a split begins": func(t *rapid.T) {
 			first := rapid.Uint16Range(0, sharding.Slots-1).Draw(t, "slot")
@@ -213,7 +213,7 @@ func wander(t *rapid.T, draw func(*rapid.T) string) (*sharding.Map, sharding.Zon
 			if g == nil {
 				t.Skip("no split")
 			}
-			m = must(t)(m.WithPublished(g.Shard, rapid.Uint64().Draw(t, "born")))
+			m = validMap(t)(m.WithPublished(g.Shard, rapid.Uint64().Draw(t, "born")))
 		},
 		"some moves": func(t *rapid.T) {
 			if m.Moving() != nil {
@@ -239,7 +239,7 @@ func forgetLeaving(t fataler, m *sharding.Map, zones sharding.Zones) *sharding.M
 	t.Helper()
 	for _, n := range m.Nodes {
 		if n.Leaving {
-			m = must(t)(m.WithoutNode(n.ID))
+			m = validMap(t)(m.WithoutNode(n.ID))
 		}
 	}
 	if mv, ok := m.NextMoveIn(zones, nil); ok {
@@ -283,11 +283,13 @@ func checkLeadersAgainstFollowers(t *rapid.T, m *sharding.Map) {
 func TestPlansAreGolden(t *testing.T) {
 	with := func(m *sharding.Map, ids ...sharding.NodeID) *sharding.Map {
 		for _, id := range ids {
-			m = must(t)(m.WithNode(sharding.Node{ID: id}))
+			m = validMap(t)(m.WithNode(sharding.Node{ID: id}))
 		}
 		return m
 	}
-	without := func(m *sharding.Map, id, heir sharding.NodeID) *sharding.Map { return must(t)(m.WithLeaving(id, heir)) }
+	without := func(m *sharding.Map, id, heir sharding.NodeID) *sharding.Map {
+		return validMap(t)(m.WithLeaving(id, heir))
+	}
 	for _, c := range []struct {
 		name  string
 		m     *sharding.Map
@@ -361,11 +363,11 @@ func TestPlansAreGolden(t *testing.T) {
 // An heir that cannot take a replica, because it has one or leaves too, does not
 // stop the plan.
 func TestHeirsThatCannotInherit(t *testing.T) {
-	m := must(t)(found(t, 4, 2, 2).WithLeaving("n00", "n01")) // shard 1 is on n00 and n01
+	m := validMap(t)(found(t, 4, 2, 2).WithLeaving("n00", "n01")) // shard 1 is on n00 and n01
 	if mv, ok := m.NextMove(); !ok || mv != (sharding.Move{Shard: 1, Adding: "n02", Removing: "n00"}) {
 		t.Errorf("the heir holds shard 1, and the next move is %v, %v", mv, ok)
 	}
-	m = must(t)(m.WithLeaving("n01", ""))
+	m = validMap(t)(m.WithLeaving("n01", ""))
 	m = followThePlan(t, m, nil)
 	settled(t, m)
 }
@@ -377,13 +379,13 @@ func TestLeadersAreEvenAlongChains(t *testing.T) {
 	for i, pair := range []string{"01", "01", "01", "12", "12", "23"} {
 		m.Groups[i].Replicas = []sharding.NodeID{sharding.NodeID("n0" + pair[:1]), sharding.NodeID("n0" + pair[1:])}
 	}
-	m = must(t)(m.WithMove(sharding.Move{Shard: 6, Adding: "n01", Removing: "n03"}))
-	m = must(t)(m.WithAbort(6))
+	m = validMap(t)(m.WithMove(sharding.Move{Shard: 6, Adding: "n01", Removing: "n03"}))
+	m = validMap(t)(m.WithAbort(6))
 	if got, want := placement(m), "01 01 01 12 12 23"; got != want {
 		t.Errorf("after a move in vain replicas %s, want %s", got, want)
 	}
-	m = must(t)(m.WithMove(sharding.Move{Adding: "n03"})) // a move of the meta group: any move that ends is enough
-	m = must(t)(m.WithMoved(sharding.Meta))
+	m = validMap(t)(m.WithMove(sharding.Move{Adding: "n03"})) // a move of the meta group: any move that ends is enough
+	m = validMap(t)(m.WithMoved(sharding.Meta))
 	if got, want := placement(m), "10 10 01 21 21 32"; got != want {
 		t.Errorf("replicas %s, want %s", got, want)
 	}

@@ -41,7 +41,7 @@ func TestViewsOfLargeClusters(t *testing.T) {
 	m := found(t, sharding.NodeLimit, 0, 3)
 	readableByReleases(t, m, m.SettledView(nil, nil))
 	leaving := m.Nodes[len(m.Nodes)-1].ID
-	m = must(t)(m.WithLeaving(leaving, m.Nodes[100].ID))
+	m = validMap(t)(m.WithLeaving(leaving, m.Nodes[100].ID))
 	for begun := 1; begun > 0; {
 		m, begun = beginMoves(t, m, nil)
 		view := readableByReleases(t, m, m.View())

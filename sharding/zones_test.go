@@ -109,7 +109,7 @@ func TestReplicasStandInDifferentZones(t *testing.T) {
 func TestZonesAreLostAndReplaced(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		per, shards := rapid.IntRange(1, 4).Draw(t, "nodes in each zone"), rapid.IntRange(1, 24).Draw(t, "shards")
-		m, zones := must(t)(sharding.Found(42, someNodes(3*per), shards, 3)), make(sharding.Zones)
+		m, zones := validMap(t)(sharding.Found(42, someNodes(3*per), shards, 3)), make(sharding.Zones)
 		for i, n := range m.Nodes {
 			zones[n.ID] = string("abc"[i/per]) // neighbours in the ring of the founding
 		}
@@ -122,12 +122,12 @@ func TestZonesAreLostAndReplaced(t *testing.T) {
 			if zones[n.ID] != "b" {
 				continue
 			}
-			m = must(t)(m.WithLeaving(n.ID, ""))
+			m = validMap(t)(m.WithLeaving(n.ID, ""))
 			if rapid.Bool().Draw(t, "is moved at once") {
 				m = followThePlan(t, m, zones)
 			}
 			other := sharding.NodeID("other-" + n.ID)
-			m, zones[other] = must(t)(m.WithNode(sharding.Node{ID: other})), "d"
+			m, zones[other] = validMap(t)(m.WithNode(sharding.Node{ID: other})), "d"
 		}
 		m = followThePlan(t, m, zones)
 		settled(t, m)
@@ -172,7 +172,7 @@ func TestMovesForZonesAreGolden(t *testing.T) {
 // for the others.
 func TestALostZoneIsNotWaitedFor(t *testing.T) {
 	m, zones := found(t, 6, 6, 3), sharding.Zones{"n00": "a", "n01": "b", "n02": "c", "n03": "a", "n04": "b", "n05": "c"}
-	m = must(t)(followThePlan(t, m, zones).WithLeaving("n01", ""))
+	m = validMap(t)(followThePlan(t, m, zones).WithLeaving("n01", ""))
 	for {
 		next, mv, ok := step(t, m, zones, "n01", "n04")
 		if !ok {
@@ -189,14 +189,14 @@ func TestALostZoneIsNotWaitedFor(t *testing.T) {
 
 // An heir in a crowded zone does not get a replica if nodes elsewhere can take it.
 func TestZonesComeBeforeHeirs(t *testing.T) {
-	m := must(t)(found(t, 5, 1, 3).WithLeaving("n01", "n03"))
+	m := validMap(t)(found(t, 5, 1, 3).WithLeaving("n01", "n03"))
 	for zones, want := range map[string]sharding.NodeID{"abcbc": "n03", "abcab": "n04", "-----": "n03"} {
 		at := make(sharding.Zones)
 		for i, n := range m.Nodes {
 			at[n.ID] = strings.Trim(zones[i:i+1], "-")
 		}
-		after := must(t)(m.WithMove(sharding.Move{Removing: "n01"})) // the meta group comes first, and has enough
-		after = must(t)(after.WithMoved(sharding.Meta))
+		after := validMap(t)(m.WithMove(sharding.Move{Removing: "n01"})) // the meta group comes first, and has enough
+		after = validMap(t)(after.WithMoved(sharding.Meta))
 		if mv, ok := after.NextMoveIn(at, nil); !ok || mv != (sharding.Move{Shard: 1, Adding: want, Removing: "n01"}) {
 			t.Errorf("zones %s: the next move is %v, want shard 1 from n01 to %s", zones, mv, want)
 		}

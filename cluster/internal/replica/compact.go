@@ -53,7 +53,7 @@ func (s *Set) Compact(ctx context.Context) {
 		if err := s.snapshotAll(ctx); err != nil {
 			s.cfg.Logger.Warn("some shards did not take a snapshot", "error", err)
 		}
-		freed, err := s.cfg.Logs.ReclaimWithin(s.maxCarried())
+		freed, err := s.cfg.Logs.Reclaim(s.maxCarried())
 		if err != nil {
 			return // the node is stopping after a failed write
 		}

@@ -24,7 +24,7 @@ func (s *Set) TrimJournal() error {
 		}
 	}
 	for { // each round makes room to carry more entries forward in the next
-		freed, err := s.cfg.Logs.ReclaimWithin(s.maxCarried())
+		freed, err := s.cfg.Logs.Reclaim(s.maxCarried())
 		if err != nil || freed <= 0 {
 			return err
 		}
