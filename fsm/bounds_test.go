@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
 	"github.com/manykv/manykv/internal/diskspace"
@@ -29,7 +30,34 @@ type work struct {
 	allocated int // grows with each value that is read, so it stands for time
 }
 
-// meter is a store on a real disk that measures the work of entries.
+// unsyncedFS is a file system whose files ignore syncs. A meter writes gigabytes and never crashes, so it would
+// spend most of its time waiting for the disk.
+type unsyncedFS struct{ vfs.FS }
+
+func (fs unsyncedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.Create(name, category)
+	if err != nil {
+		return nil, err
+	}
+	return unsyncedFile{f}, nil
+}
+
+func (fs unsyncedFS) OpenDir(name string) (vfs.File, error) {
+	f, err := fs.FS.OpenDir(name)
+	if err != nil {
+		return nil, err
+	}
+	return unsyncedFile{f}, nil
+}
+
+type unsyncedFile struct{ vfs.File }
+
+func (unsyncedFile) Sync() error                { return nil }
+func (unsyncedFile) SyncData() error            { return nil }
+func (unsyncedFile) SyncTo(int64) (bool, error) { return true, nil }
+
+// meter is a store on a real disk that measures the work of entries. It reads the memory profile of the whole
+// process, so its tests must not run in parallel.
 type meter struct {
 	*Store
 	applying bool
@@ -39,7 +67,7 @@ type meter struct {
 func openMeter(t *testing.T) *meter {
 	testkit.SkipIfShort(t)
 	m := new(meter)
-	s, err := Open(Config{Dir: t.TempDir(), Fatal: func(err error) { t.Error(err) }, measure: func(string) (diskspace.Usage, error) {
+	s, err := Open(Config{Dir: t.TempDir(), FS: unsyncedFS{vfs.Default}, Fatal: func(err error) { t.Error(err) }, measure: func(string) (diskspace.Usage, error) {
 		m.sample() // each step of an entry gets here
 		m.copyCredit = 0
 		return diskspace.Usage{}, nil

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -123,11 +122,7 @@ func TestRowsMoveBeforeTheBufferIsFull(t *testing.T) {
 	for index := uint64(2); !d.shouldDrain(); index++ {
 		apply(t, d, set(index, 1, fmt.Sprint("k", index), value))
 	}
-	for deadline := time.Now().Add(time.Minute); s.Stats().BufferMoves == 0; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("nothing was moved")
-		}
-	}
+	testkit.Await(t, "the rows have moved to Pebble", func() bool { return s.Stats().BufferMoves > 0 })
 	if got := look(t, d, 1, "k2"); got[0] != value+"@2" {
 		t.Errorf("read %.20q", got)
 	}

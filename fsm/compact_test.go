@@ -127,6 +127,7 @@ func TestAStoreCompactsItsWayOut(t *testing.T) {
 
 // A part of a table that overlaps nothing in the last level moves there without being rewritten.
 func TestCutTablesLeaveNoFilesBehind(t *testing.T) {
+	t.Parallel()
 	s := newSmallDisk(t).open(nil)
 	defer closeStore(t, s)
 	w := &shardWriter{t: t, d: leading(t, s, 1)}
@@ -166,6 +167,7 @@ func TestNoRowHasTheKeyOfAGap(t *testing.T) {
 }
 
 func TestCutsKeepDeletionsAndConcurrentWrites(t *testing.T) {
+	t.Parallel()
 	s, plain := newSmallDisk(t).open(nil), openMem(t)
 	defer closeStore(t, s)
 	writers := []*shardWriter{{t: t, d: leading(t, s, 1)}, {t: t, d: leading(t, plain, 1)}}

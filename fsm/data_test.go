@@ -271,6 +271,7 @@ func (c *countingState) newBatch(entries []Entry) (*rowBatch, error) {
 // must survive a crash after a flush, and no key may be too long.
 func TestLargeBatch(t *testing.T) {
 	testkit.SkipIfShort(t)
+	t.Parallel()
 	const pairs = 160_000
 	fs := vfs.NewCrashableMem()
 	s := openOn(t, fs)

@@ -94,6 +94,7 @@ func checkFailed(t *testing.T, s *Store, d *Data) {
 
 // TestHungDiskIsFatal blocks a sync for longer than is allowed.
 func TestHungDiskIsFatal(t *testing.T) {
+	t.Parallel()
 	blocked, release := make(chan struct{}, 1), make(chan struct{})
 	inject := errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileSyncData && strings.HasSuffix(op.Path, ".sst") {

@@ -273,6 +273,7 @@ func (m *indexModel) finish() {
 // Whatever happens to a shard, and however far its index is built, all listings find the same keys, and the
 // index changes nothing else.
 func TestIndexFollowsItsPairs(t *testing.T) {
+	t.Parallel()
 	indexedLists := 0
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

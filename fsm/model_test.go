@@ -190,6 +190,7 @@ func (r *replica) restore(t *rapid.T, s *Store) {
 // not before what was flushed, with exactly the state of that position.
 func TestModel(t *testing.T) {
 	testkit.SkipIfShort(t)
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		fs := vfs.NewCrashableMem()
 		// A third of it is a shard's: none, a few rows, some entries, all.

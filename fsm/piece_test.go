@@ -41,6 +41,7 @@ type pieceStep struct {
 // TestPieces sends a client's pieces, each time to a shard whose key "k" has the
 // version 2, in one batch, in several, and with restarts.
 func TestPieces(t *testing.T) {
+	t.Parallel()
 	acked := func(seq, acked uint64, entry uint32) kv.Origin {
 		return kv.Origin{Client: 1, Seq: seq, Acked: acked, Entry: entry}
 	}
@@ -209,6 +210,7 @@ func largest(client uint64, key string, more int) (commands [][]byte, value []by
 // and one that is a byte too large.
 func TestTheLargestValues(t *testing.T) {
 	testkit.SkipIfShort(t)
+	t.Parallel()
 	keys := []string{"one", "two"}
 	fs := vfs.NewMem()
 	s := openOn(t, fs)

@@ -54,6 +54,7 @@ func (w *shardWriter) fill(bucket uint64, prefix string, n, size int, ttl time.D
 func tableBytesOf(s *Store) int64 { return s.db.Metrics().Total().TablesSize }
 
 func TestDeletedDataFreesItsSpace(t *testing.T) {
+	t.Parallel()
 	const kept, deleted = 4 << 20, 8 << 20
 	for name, write := range map[string]func(w *shardWriter) (remove func()){
 		"a bucket": func(w *shardWriter) func() {
@@ -89,6 +90,7 @@ func TestDeletedDataFreesItsSpace(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			low := true
 			s := openWith(t, vfs.NewMem(), Config{DiskLow: func() bool { return low }})
 			defer closeStore(t, s)
@@ -123,6 +125,7 @@ func TestDeletedDataFreesItsSpace(t *testing.T) {
 }
 
 func TestAFewDeletionsAreNotWorthACompaction(t *testing.T) {
+	t.Parallel()
 	s := openOn(t, vfs.NewMem())
 	defer closeStore(t, s)
 	w := &shardWriter{t: t, d: leading(t, s, 1)}
@@ -140,6 +143,7 @@ func TestAFewDeletionsAreNotWorthACompaction(t *testing.T) {
 }
 
 func TestACompactionWithoutRoomIsNotFatal(t *testing.T) {
+	t.Parallel()
 	var full atomic.Bool
 	var open atomic.Int64
 	s := openWith(t, countingFS{vfs.NewMem(), &open}, Config{UseDisk: func(int64) bool { return !full.Load() }})

@@ -178,9 +178,11 @@ func checkNeighbour(t tb, s *Store) {
 // the new one from the return of Restore on. Nothing is left of the staging.
 func TestCrashWhileRestoring(t *testing.T) {
 	testkit.SkipIfShort(t)
+	t.Parallel()
 	for _, c := range crashCases {
 		want := newCrashStates(t, c.shares)
 		t.Run(c.String(), func(t *testing.T) {
+			t.Parallel()
 			fs := newCrashing()
 			s := openCrashing(t, fs)
 			d := oldFlushed(t, s)
@@ -236,6 +238,7 @@ func checkRestoreCrash(t *testing.T, clone crashClone, want crashStates) StateHa
 // TestCrashWhileDropping crashes before every change: all rows are there or none.
 func TestCrashWhileDropping(t *testing.T) {
 	testkit.SkipIfShort(t)
+	t.Parallel()
 	var none StateHash
 	for _, c := range crashCases {
 		want := newCrashStates(t, c.shares)

@@ -73,6 +73,7 @@ func pairsOf(t tb, d *Data, keys []string) (pairs []Pair) {
 
 // Replicas of older versions write each entry in one batch, so the steps must lead to the same rows.
 func TestStepsDoNotMatter(t *testing.T) {
+	t.Parallel()
 	keys := []string{"a", "b", "c", "d"}
 	change := rapid.Custom(func(t *rapid.T) kv.Change {
 		return kv.Change{
@@ -151,6 +152,7 @@ func TestReadersSeeAllStepsOrNone(t *testing.T) {
 }
 
 func TestACrashBetweenStepsLosesNothing(t *testing.T) {
+	t.Parallel()
 	fs := vfs.NewCrashableMem()
 	var crashes []*vfs.MemFS
 	s := openWith(t, fs, Config{maxCopiedBytes: 2 * minCopyCredit, WorkBytes: 16 << 20, measure: func(string) (diskspace.Usage, error) {

@@ -43,6 +43,7 @@ func TestAnswersOfACallAreBounded(t *testing.T) {
 // forgotten for a new one.
 func TestTheShardHasRoomForSoManySessions(t *testing.T) {
 	testkit.SkipIfShort(t)
+	t.Parallel()
 	s := openMem(t)
 	d := leading(t, s, 1)
 	fill := make([]Entry, maxSessions)

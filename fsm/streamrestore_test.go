@@ -21,6 +21,7 @@ import (
 // TestStreamRestore moves a shard to another store, over another state of it and between
 // neighbours, in chunks of several sizes.
 func TestStreamRestore(t *testing.T) {
+	t.Parallel()
 	from := filled(t, openMem(t), 2)
 	stream := streamed(t, from)
 	for name, cut := range map[string]func(io.Reader) io.Reader{
