@@ -14,8 +14,12 @@ func TestGetAllocations(t *testing.T) {
 	const keys = 100
 	for name, c := range map[string]struct {
 		cache, buffer int64
-		most          float64
-	}{"from rows": {1, 1, 4}, "cached": {1 << 20, 1, 0}, "buffered": {1, 1 << 20, 4}} { // measured: 1, 0 and 0
+		maxAllocs     float64
+	}{ // measured: 1, 0 and 0
+		"from rows": {cache: 1, buffer: 1, maxAllocs: 4},
+		"cached":    {cache: 1 << 20, buffer: 1, maxAllocs: 0},
+		"buffered":  {cache: 1, buffer: 1 << 20, maxAllocs: 4},
+	} {
 		t.Run(name, func(t *testing.T) {
 			s := openCached(t, c.cache, c.buffer)
 			d := leading(t, s, 1)
@@ -38,8 +42,8 @@ func TestGetAllocations(t *testing.T) {
 					}
 				})
 				t.Logf("%s: %v allocations for %d keys", where, n, keys)
-				if n > c.most {
-					t.Errorf("%s: %v allocations for %d keys, want at most %v", where, n, keys, c.most)
+				if n > c.maxAllocs {
+					t.Errorf("%s: %v allocations for %d keys, want at most %v", where, n, keys, c.maxAllocs)
 				}
 				if err := s.Flush(); err != nil {
 					t.Fatalf("flush: %v", err)

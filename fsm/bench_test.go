@@ -104,7 +104,11 @@ func BenchmarkGet(b *testing.B) {
 // BenchmarkSweep removes a million pairs that expire evenly within an hour, in steps of 50 ms. After a
 // split, the shards of the space pass each other's expiries.
 func BenchmarkSweep(b *testing.B) {
-	const keys, step, tick = 1_000_000, 100, 50
+	const (
+		keys = 1_000_000
+		step = 100
+		tick = 50
+	)
 	for _, shards := range []int{1, 4} {
 		b.Run(fmt.Sprintf("shards=%d", shards), func(b *testing.B) {
 			s, d := benchStore(b, 0)

@@ -134,7 +134,9 @@ func (m *meter) measure(t tb, shard sharding.Shard, now uint64, command []byte) 
 	})
 	written := flushed()
 	inUse, allocated := heapOfApply()
-	m.applying, m.peak, m.copyCredit = true, inUse, 0
+	m.applying = true
+	m.peak = inUse
+	m.copyCredit = 0
 	r := applier.apply(sampled{st, m}, []Entry{{Index: applier.Position().Index + 1, Term: 1, Time: now, Command: command}})[0]
 	m.applying = false
 	if r.Err != nil {
@@ -166,7 +168,11 @@ func (m *meter) orderedShard(t tb) *Data {
 // drawKeys stores values at one of the limits, unless they are there, and returns keys for a command, which may repeat.
 func drawKeys(t *rapid.T, d *Data, stored map[string]int) (keys []string, distinctBytes, allBytes int) {
 	shape := rapid.SampledFrom([]struct{ keys, keyBytes, valueBytes int }{
-		{9, 1, kv.MaxValueBytes}, {8, 2, kv.MaxValueBytes}, {700, 3, 100_000}, {10_000, 4, 1000}, {60, 4<<10 - 2, mib},
+		{keys: 9, keyBytes: 1, valueBytes: kv.MaxValueBytes},
+		{keys: 8, keyBytes: 2, valueBytes: kv.MaxValueBytes},
+		{keys: 700, keyBytes: 3, valueBytes: 100_000},
+		{keys: 10_000, keyBytes: 4, valueBytes: 1000},
+		{keys: 60, keyBytes: 4<<10 - 2, valueBytes: mib},
 	}).Draw(t, "data")
 	prefix := strings.Repeat("k", shape.keyBytes-1) + ":"
 	if stored[prefix] == 0 {
@@ -252,9 +258,9 @@ func TestSweepsAreDivided(t *testing.T) {
 		keys, keyBytes, valueBytes int
 		want                       []int
 	}{
-		"small pairs":  {1500, 1, 10, []int{1000, 500}},
-		"large values": {18, 1, kv.MaxValueBytes, []int{16, 2}},
-		"long keys":    {20, 64 << 10, 10, []int{16, 4}},
+		"small pairs":  {keys: 1500, keyBytes: 1, valueBytes: 10, want: []int{1000, 500}},
+		"large values": {keys: 18, keyBytes: 1, valueBytes: kv.MaxValueBytes, want: []int{16, 2}},
+		"long keys":    {keys: 20, keyBytes: 64 << 10, valueBytes: 10, want: []int{16, 4}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := openMeter(t)
@@ -268,7 +274,7 @@ func TestSweepsAreDivided(t *testing.T) {
 					t.Fatal(err)
 				}
 				got = append(got, rows)
-				m.measure(t, 1, 100, kv.AppendSweep(nil, uint32(rows))).within(t, work{16 * mib, 4 * mib, 16*mib + kv.MaxTouchedBytes})
+				m.measure(t, 1, 100, kv.AppendSweep(nil, uint32(rows))).within(t, work{memory: 16 * mib, written: 4 * mib, allocated: 16*mib + kv.MaxTouchedBytes})
 			}
 			if !slices.Equal(got, c.want) || pairsOf(t, d, keys[:1])[0].Found() {
 				t.Errorf("got sweeps of %v rows, want %v", got, c.want)
@@ -303,14 +309,14 @@ var worstEntries = map[string]struct {
 }{
 	"set with a TTL": {0, func(tb, *Data) []byte {
 		return kv.AppendSetFor(nil, by(1, 1, 0), 1, time.Hour, tinyPairs(kv.MaxCommandBytes-100, 0))
-	}, work{32 * mib, 8 * mib, 128 * mib}},
+	}, work{memory: 32 * mib, written: 8 * mib, allocated: 128 * mib}},
 	"bundle": {0, func(tb, *Data) []byte {
 		var commands [][]byte
 		for client := range 64 {
 			commands = append(commands, kv.AppendSetFor(nil, by(uint64(1+client), 1, 0), 1, time.Hour, tinyPairs(4000, 1000*client)))
 		}
 		return kv.AppendBundle(nil, commands)
-	}, work{32 * mib, 8 * mib, 128 * mib}},
+	}, work{memory: 32 * mib, written: 8 * mib, allocated: 128 * mib}},
 	"last piece": {0, func(t tb, d *Data) []byte {
 		piece, entries := kv.Pair{Key: "k", Value: noise(kv.MinPieceBytes)}, []Entry(nil)
 		const last = kv.MaxValueBytes/kv.MinPieceBytes - 1
@@ -320,19 +326,19 @@ var worstEntries = map[string]struct {
 		}
 		apply(t, d, entries...)
 		return kv.AppendLast(nil, by(1, 1, last), 1, last*kv.MinPieceBytes, false, 0, piece)
-	}, work{32 * mib, 9 * mib, 64 * mib}},
+	}, work{memory: 32 * mib, written: 9 * mib, allocated: 64 * mib}},
 	"drop": {0, func(t tb, d *Data) []byte {
 		storeValues(t, d, strings.Repeat("k", 4000), 5000, nil)
 		return kv.AppendDrop(nil, 1)
-	}, work{4 * mib, mib, 8 * mib}},
+	}, work{memory: 4 * mib, written: mib, allocated: 8 * mib}},
 	"expiry of all sessions": {sessionTTL, func(t tb, d *Data) []byte {
 		leaveCallsOpen(t, d, maxSessions, 3)
 		return set(0, 1, "k", "v").Command
-	}, work{32 * mib, 8 * mib, 128 * mib}},
+	}, work{memory: 32 * mib, written: 8 * mib, allocated: 128 * mib}},
 	"split": {0, func(t tb, d *Data) []byte {
 		leaveCallsOpen(t, d, maxSessions, 1)
 		return kv.AppendSplit(nil, 2, 1, nil)
-	}, work{64 * mib, 32 * mib, 192 * mib}},
+	}, work{memory: 64 * mib, written: 32 * mib, allocated: 192 * mib}},
 }
 
 func TestWorkOfOtherEntriesIsBounded(t *testing.T) {
@@ -355,7 +361,7 @@ func TestWorkOfAddingUsersIsBounded(t *testing.T) {
 	}
 	got := m.measure(t, sharding.Meta, 0, commands[len(commands)-1])
 	t.Log(got)
-	got.within(t, work{64 * mib, 17 * mib, 320 * mib})
+	got.within(t, work{memory: 64 * mib, written: 17 * mib, allocated: 320 * mib})
 }
 
 func TestSessionBytesFollowTheRows(t *testing.T) {

@@ -31,7 +31,7 @@ func pebbleHas(t *testing.T, s *Store, d *Data, key string) bool {
 func TestRowsWaitInTheBuffer(t *testing.T) {
 	for name, read := range map[string]func(s *Store, d *Data) error{
 		"list": func(_ *Store, d *Data) error {
-			keys, _, err := listed(d, 1, 0, 10, 1000)
+			keys, _, err := listed(d, Listing{Bucket: 1, MaxKeys: 10, MaxBytes: 1000})
 			if !slices.Equal(keys, []string{"k"}) {
 				t.Errorf("listed %q", keys)
 			}

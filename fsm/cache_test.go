@@ -120,13 +120,13 @@ func TestOneStateWithASmallCache(t *testing.T) {
 	for range 2 {
 		all.Go(func() {
 			for !stop.Load() {
-				least, first := d.Position().Index, uint64(0)
+				minVersion, first := d.Position().Index, uint64(0)
 				err := d.Get(1, keys, func(i int, p Pair) error {
 					if i == 0 {
 						first = p.Version
 					}
-					if p.Version != first || first < least {
-						return fmt.Errorf("key %d has version %d and the first one %d, want the same and at least %d", i, p.Version, first, least)
+					if p.Version != first || first < minVersion {
+						return fmt.Errorf("key %d has version %d and the first one %d, want the same and at least %d", i, p.Version, first, minVersion)
 					}
 					return nil
 				})

@@ -67,7 +67,13 @@ func (d *smallDisk) use(bytes int64) bool {
 // Each shard has 8 MiB in the last level, and layers of new copies that each span all of it. After a restart it
 // has no notes, and there are no tombstones.
 func TestAStoreCompactsItsWayOut(t *testing.T) {
-	const shards, values, valueBytes, parts, layers = 3, 256, 32 << 10, 8, 6
+	const (
+		shards     = 3
+		values     = 256
+		valueBytes = 32 << 10
+		parts      = 8
+		layers     = 6
+	)
 	for name, compact := range map[string]func(*testing.T, *Store) error{
 		"everything": func(t *testing.T, s *Store) error { return s.CompactAll(t.Context()) },
 		"a range": func(t *testing.T, s *Store) error {

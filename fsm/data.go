@@ -92,7 +92,10 @@ func (d *Data) load() error {
 	if err := d.loadIndexes(); err != nil {
 		return err
 	}
-	d.rec, d.sessions, d.nextDue, d.nextOrders = rec, sessions, due, &ordered
+	d.rec = rec
+	d.sessions = sessions
+	d.nextDue = due
+	d.nextOrders = &ordered
 	d.orders.Store(d.nextOrders)
 	d.children.Store(&children)
 	d.area.Store(a)

@@ -184,8 +184,12 @@ func TestOneStateForAllKeys(t *testing.T) {
 		cache, buffer int64
 		last          int // bytes of the last key's value
 	}{
-		"from rows": {1, 1, 1}, "nine cached": {1 << 20, 1, 3 << 10}, "all cached": {1 << 20, 1, 1},
-		"buffered": {1, 0, 1}, "buffered and moved": {1, movingBuffer, 1}, "buffered, moved and cached": {1 << 20, movingBuffer, 1},
+		"from rows":                  {cache: 1, buffer: 1, last: 1},
+		"nine cached":                {cache: 1 << 20, buffer: 1, last: 3 << 10},
+		"all cached":                 {cache: 1 << 20, buffer: 1, last: 1},
+		"buffered":                   {cache: 1, buffer: 0, last: 1},
+		"buffered and moved":         {cache: 1, buffer: movingBuffer, last: 1},
+		"buffered, moved and cached": {cache: 1 << 20, buffer: movingBuffer, last: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := openCached(t, c.cache, c.buffer)

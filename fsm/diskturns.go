@@ -10,23 +10,31 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// Reads of Pebble take turns, which limit both their number and their memory. The size of a row is unknown
-// before its block is in memory, so reads take turns for the sizes that were seen recently.
+// A semaphore limits how many reads use Pebble at once. Its units are called turns. In the simple case, a read
+// acquires one turn, reads its keys and releases the turn.
+//
+// That alone would not limit memory, because Pebble loads whole blocks, and a block with one large value has
+// megabytes. So a turn also stands for turnBytes of memory, and a read that needs more acquires several.
+//
+// A read cannot know the size of a row before its block is loaded. It therefore estimates the size from the
+// largest rows (largeRow) and blocks (largeBlock) that the store has seen recently. Concurrent reads update these
+// estimates without a lock, and one may overwrite the update of another. That is harmless: the next read of a
+// large row raises the estimate again.
 
 const (
 	// diskTurns limits how many goroutines of a node read pairs from Pebble at once. It keeps an SSD or
 	// a network disk busy. Reads that find all their keys in memory need no turn.
 	diskTurns = 64
-	// listingTurns is how many of them all listings together may hold, because a page takes long.
+	// listingTurns is how many turns all listings together may hold, because a page takes long.
 	listingTurns = diskTurns / 2
 	// turnBytes is how much memory a read may use for each turn that it holds.
 	turnBytes = 512 << 10
-	// typicalVersions is how many versions of a row an iterator holds: it loads the row from every
-	// layer that has one.
+	// typicalVersions is how many copies of a row an iterator usually holds. It loads one from each
+	// level of Pebble that has a version of the row.
 	typicalVersions = 3
-	// largeRowDecay is the fraction by which each read lowers a largeRow.
+	// largeRowDecay makes estimates recover: each read lowers a largeRow by 1/largeRowDecay.
 	largeRowDecay = 64
-	// largeRowBuckets is the number of largeRows of a store. Buckets share them.
+	// largeRowBuckets is the number of largeRows of a store. A bucket uses the one at its id modulo this number.
 	largeRowBuckets = 256
 	// largeBlockMemory is how long a store remembers a large block.
 	largeBlockMemory = time.Minute
@@ -34,10 +42,11 @@ const (
 	minReaders = 8
 )
 
-// errNoTurn means that a read must wait for its turns without locks, and retry.
+// errNoTurn means that a read could not acquire its turns at once. It must release its locks, wait for the
+// turns and try again.
 var errNoTurn = errors.New("the disk is busy")
 
-// largeRow is the size of the largest row that reads of a bucket have seen recently. Lost updates do no harm.
+// largeRow is the size of the largest row that reads of a bucket have seen recently.
 type largeRow struct{ atomic.Int64 }
 
 func (r *partRead) largeRow() *largeRow { return &r.Data.store.largeRows[r.bucket%largeRowBuckets] }
@@ -55,8 +64,7 @@ func (l *largeRow) decay() {
 }
 
 // largeBlock is the largest block that the store has recently read or written. Any read may have to load
-// such a block: small rows share it, and a filter lets one in a hundred other keys through. Lost updates do
-// no harm.
+// such a block: small rows share it, and a Bloom filter has false positives for 1 % of other keys.
 type largeBlock struct{ last atomic.Pointer[seenBlock] }
 
 type seenBlock struct {

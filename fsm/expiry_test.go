@@ -39,7 +39,7 @@ func TestPairsExpire(t *testing.T) {
 				present = append(present, key)
 			}
 		}
-		keys, _, err := listed(d, 1, 0, 10, 100)
+		keys, _, err := listed(d, Listing{Bucket: 1, MaxKeys: 10, MaxBytes: 100})
 		if slices.Sort(keys); err != nil || !slices.Equal(keys, present) {
 			t.Errorf("at %d the list is %q, %v, want %q", now, keys, err, present)
 		}
@@ -94,7 +94,7 @@ func TestSweepsLeaveNothing(t *testing.T) {
 	}
 	sweepAll(t, d, 7)
 	slices.Sort(lasting)
-	keys, _, err := listed(d, 1, 0, 1000, 1<<20)
+	keys, _, err := listed(d, Listing{Bucket: 1, MaxKeys: 1000, MaxBytes: 1 << 20})
 	if slices.Sort(keys); err != nil || !slices.Equal(keys, lasting) {
 		t.Errorf("%d keys are left (%v), want %d", len(keys), err, len(lasting))
 	}
@@ -107,18 +107,18 @@ func TestSweepsLeaveNothing(t *testing.T) {
 func TestProlongedPairsLeaveFewRows(t *testing.T) {
 	s := openMem(t)
 	d := leading(t, s, 1)
-	most := 0
+	maxRows := 0
 	for now := uint64(0); now < uint64(3*time.Hour/time.Millisecond); now += 1000 {
 		setFor(t, d, now, 30*time.Minute, "session", "v")
 		if d.Due() <= now {
 			runAt(t, d, now, kv.AppendSweep(nil, 100))
 		}
 		if now%60_000 == 0 {
-			most = max(most, len(rowsOf(t, s, 1, tagExpiry)))
+			maxRows = max(maxRows, len(rowsOf(t, s, 1, tagExpiry)))
 		}
 	}
-	if most > 20 {
-		t.Errorf("an end has up to %d rows, want at most 20", most)
+	if maxRows > 20 {
+		t.Errorf("an end has up to %d rows, want at most 20", maxRows)
 	}
 	if entries := sweepAll(t, d, 100); entries > 40 {
 		t.Errorf("the end took %d entries", entries)

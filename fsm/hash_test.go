@@ -35,7 +35,9 @@ func wantK(t *testing.T, d *Data, of kv.Type, version uint64) {
 
 // TestWritesOfAHash: each write follows the one that has set a hash with version 2. All values have the same bytes.
 func TestWritesOfAHash(t *testing.T) {
-	pair, stamp, o := kv.Pair{Key: "k", Value: []byte(someHash)}, kv.Stamp(2, kv.TypeHash), by(7, 1, 0)
+	pair := kv.Pair{Key: "k", Value: []byte(someHash)}
+	stamp := kv.Stamp(2, kv.TypeHash)
+	o := by(7, 1, 0)
 	swap := func(version uint64, of kv.Type) []byte {
 		return changeK(kv.Change{Check: true, Version: version, Do: kv.ChangeSet, Type: of, Value: pair.Value})
 	}

@@ -86,7 +86,9 @@ func (d *Data) findIndexWork(all *orders, slots sharding.Range) {
 		return
 	}
 	slices.Sort(w.unchecked)
-	w.orders, w.slots, w.unchecked = all, slots, slices.Compact(w.unchecked)
+	w.orders = all
+	w.slots = slots
+	w.unchecked = slices.Compact(w.unchecked)
 }
 
 // buildStep removes and begins as many indexes as fit into a step, or else continues one.
@@ -99,7 +101,10 @@ func (d *Data) buildStep(onlyRemove bool) (worked bool, err error) {
 	if d.replacing.Load() || d.dropped.Load() {
 		return false, nil // load asks for another review
 	}
-	all, a, w, cost := d.orders.Load(), d.area.Load(), &d.indexWork, 0
+	all := d.orders.Load()
+	a := d.area.Load()
+	w := &d.indexWork
+	cost := 0
 	if d.findIndexWork(all, a.owned); !onlyRemove {
 		w.unchecked, w.postponed = append(w.unchecked, w.postponed...), nil
 	}

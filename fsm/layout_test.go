@@ -140,7 +140,7 @@ func TestUnreadableRows(t *testing.T) {
 		t.Error("a session of a client of seven bytes was read")
 	}
 	put(append(pebblerow.AppendPrefix(nil, 1, 2), 1), nil)
-	if keys, _, err := listed(dataOf(t, s, 1), 2, 0, 10, 10); err == nil {
+	if keys, _, err := listed(dataOf(t, s, 1), Listing{Bucket: 2, MaxKeys: 10, MaxBytes: 10}); err == nil {
 		t.Errorf("a pair without a hash was listed as %q", keys)
 	}
 	put(appendPairKey(nil, 1, 1, sharding.HashString(1, "k"), "k"), []byte("short"))

@@ -73,7 +73,7 @@ func TestList(t *testing.T) {
 			apply(t, d, set(2, 2, "another bucket", ""))
 			apply(t, leading(t, s, 2), set(2, 1, "another shard", ""))
 			crafted(t, s, c.rows)
-			keys, next, err := listed(d, 1, c.cursor, c.maxKeys, c.maxBytes)
+			keys, next, err := listed(d, Listing{Bucket: 1, Cursor: c.cursor, MaxKeys: c.maxKeys, MaxBytes: c.maxBytes})
 			if got := strings.Join(keys, " "); got != c.keys || next != c.next || !errors.Is(err, c.err) {
 				t.Errorf("listed %q, next %d, %v, want %q, %d, %v", got, next, err, c.keys, c.next, c.err)
 			}
@@ -82,8 +82,8 @@ func TestList(t *testing.T) {
 }
 
 // listed returns a page of all keys.
-func listed(d *Data, bucket, cursor uint64, maxKeys, maxBytes int) (keys []string, next uint64, err error) {
-	p, err := d.List(context.Background(), &Listing{Bucket: bucket, Cursor: cursor, MaxKeys: maxKeys, MaxBytes: maxBytes})
+func listed(d *Data, l Listing) (keys []string, next uint64, err error) {
+	p, err := d.List(context.Background(), &l)
 	return p.Keys, p.Next, err
 }
 
@@ -154,24 +154,24 @@ func TestListingUnderChurn(t *testing.T) {
 		for i := range names {
 			names[i] = fmt.Sprintf("key-%d", i)
 		}
-		steady := rapid.SliceOfDistinct(rapid.SampledFrom(names), func(k string) string { return k }).Draw(t, "steady")
+		unchanged := rapid.SliceOfDistinct(rapid.SampledFrom(names), func(k string) string { return k }).Draw(t, "steady")
 		churn := func() {
 			for _, key := range rapid.SliceOfN(rapid.SampledFrom(names), 0, 5).Draw(t, "churn") {
 				if rapid.Bool().Draw(t, "comes") {
 					apply(t, d, set(d.Position().Index+1, 1, key, "v"))
-				} else if !slices.Contains(steady, key) {
+				} else if !slices.Contains(unchanged, key) {
 					apply(t, d, del(d.Position().Index+1, 1, key))
 				}
 			}
 		}
-		for _, key := range steady {
+		for _, key := range unchanged {
 			apply(t, d, set(d.Position().Index+1, 1, key, "v"))
 		}
 		churn()
 		seen := make(map[string]int)
 		for cursor, more := uint64(0), true; more; more = cursor != 0 {
 			maxKeys := rapid.IntRange(1, 5).Draw(t, "page")
-			keys, next, err := listed(d, 1, cursor, maxKeys, 1<<10)
+			keys, next, err := listed(d, Listing{Bucket: 1, Cursor: cursor, MaxKeys: maxKeys, MaxBytes: 1 << 10})
 			if err != nil || len(keys) > maxKeys || next != 0 && len(keys) != maxKeys {
 				t.Fatalf("from %x: %q, %v, want %d keys unless at the end", cursor, keys, err, maxKeys)
 			}
@@ -185,7 +185,7 @@ func TestListingUnderChurn(t *testing.T) {
 			churn()
 		}
 		for _, key := range names {
-			if n := seen[key]; n > 1 || n == 0 && slices.Contains(steady, key) {
+			if n := seen[key]; n > 1 || n == 0 && slices.Contains(unchanged, key) {
 				t.Errorf("key %q was listed %d times", key, n)
 			}
 			delete(seen, key)

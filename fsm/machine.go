@@ -196,7 +196,9 @@ func (m *machine) fillAndCommit(st state, entries []Entry, results []Result) (n 
 		if m.rec.Index != before && b.full(len(e.Command)) {
 			break
 		}
-		m.rec.Index, m.rec.Term, m.rec.time = e.Index, e.Term, max(m.rec.time, e.Time)
+		m.rec.Index = e.Index
+		m.rec.Term = e.Term
+		m.rec.time = max(m.rec.time, e.Time)
 		if len(e.Command) == 0 {
 			continue
 		}

@@ -44,7 +44,9 @@ func openOn(t tb, fs vfs.FS) *Store {
 // openWith opens a store whose sizes are those of cfg.
 func openWith(t tb, fs vfs.FS, cfg Config) *Store {
 	t.Helper()
-	cfg.Dir, cfg.FS, cfg.Fatal = testDir, fs, func(err error) { t.Errorf("fatal: %v", err) }
+	cfg.Dir = testDir
+	cfg.FS = fs
+	cfg.Fatal = func(err error) { t.Errorf("fatal: %v", err) }
 	s, err := Open(cfg)
 	if err != nil {
 		t.Fatalf("open: %v", err)

@@ -84,7 +84,7 @@ func (r *replica) check(t *rapid.T) {
 // checkBucket compares a bucket's pairs, and its keys page by page.
 func (r *replica) checkBucket(t *rapid.T, want expected, bucket uint64) {
 	if want.dropped[bucket] {
-		_, _, err := listed(r.d, bucket, 0, 1, 1)
+		_, _, err := listed(r.d, Listing{Bucket: bucket, MaxKeys: 1, MaxBytes: 1})
 		if getErr := r.d.Get(bucket, modelKeys, nil); !errors.Is(getErr, kv.ErrNoSuchStore) || !errors.Is(err, kv.ErrNoSuchStore) {
 			t.Fatalf("shard %d, bucket %d, which was dropped: get %v, list %v", r.shard, bucket, getErr, err)
 		}
@@ -116,7 +116,7 @@ func (r *replica) checkBucket(t *rapid.T, want expected, bucket uint64) {
 	}
 	var all []string
 	for cursor, more := uint64(0), true; more; more = cursor != 0 && cursor != r.owned.Next() {
-		keys, next, err := listed(r.d, bucket, cursor, 3, 100)
+		keys, next, err := listed(r.d, Listing{Bucket: bucket, Cursor: cursor, MaxKeys: 3, MaxBytes: 100})
 		if err != nil {
 			t.Fatalf("shard %d, bucket %d from %x: %v", r.shard, bucket, cursor, err)
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 func TestWritesWaitForReadsThatOutlastFlushes(t *testing.T) {
-	for _, c := range []struct{ read, want time.Duration }{{time.Second, time.Second}, {time.Hour, openreads.Patience}} {
+	for _, c := range []struct{ read, want time.Duration }{{time.Second, time.Second}, {time.Hour, openreads.MaxWait}} {
 		synctest.Test(t, func(t *testing.T) {
 			s := openWith(t, vfs.NewMem(), Config{ValueCacheBytes: 1})
 			defer closeStore(t, s)
@@ -52,7 +52,7 @@ func TestLargeBlocksLimitReadsOfSmallRows(t *testing.T) {
 		disk := new(slowTables)
 		s, all, keys := coldShards(t, disk, 1, 1+4*diskTurns)
 		readAll := func(keys []string) int64 {
-			disk.most.Store(0)
+			disk.peak.Store(0)
 			done := make(chan error)
 			for _, key := range keys {
 				go func() { done <- all[0].Get(1, []string{key}, ignore) }()
@@ -62,7 +62,7 @@ func TestLargeBlocksLimitReadsOfSmallRows(t *testing.T) {
 					t.Error(err)
 				}
 			}
-			return disk.most.Load()
+			return disk.peak.Load()
 		}
 		apply(t, all[0], set(3, 2, "large", strings.Repeat("v", 8<<20)))
 		if got := readAll(keys[:2*diskTurns]); got != minReaders {

@@ -74,7 +74,9 @@ func (p *parser) header() error {
 		return err
 	}
 	d := kv.NewDecoder(p.piece.Bytes())
-	magic, version, shard := d.U32(), d.U8(), sharding.Shard(d.U32())
+	magic := d.U32()
+	version := d.U8()
+	shard := sharding.Shard(d.U32())
 	position := Position{Index: d.U64(), Term: d.U64(), LeadTerm: d.U64()}
 	switch {
 	case magic != streamMagic:

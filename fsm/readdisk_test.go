@@ -23,15 +23,15 @@ import (
 // slowTables delays reads of tables by a millisecond, once it is on.
 type slowTables struct {
 	on           atomic.Bool
-	inside, most atomic.Int64
+	inside, peak atomic.Int64
 }
 
 func (d *slowTables) String() string { return "slow reads" }
 
 func (d *slowTables) MaybeError(op errorfs.Op) error {
 	if op.Kind == errorfs.OpFileReadAt && d.on.Load() {
-		for n := d.inside.Add(1); n > d.most.Load(); {
-			d.most.Store(n)
+		for n := d.inside.Add(1); n > d.peak.Load(); {
+			d.peak.Store(n)
 		}
 		time.Sleep(time.Millisecond)
 		d.inside.Add(-1)
@@ -110,8 +110,8 @@ func TestReadsOfTheDiskAreBounded(t *testing.T) {
 		if err := (&Read{Bucket: 1, Parts: []Part{{d, keys[:1]}}}).Get(ctx, 0, ignore); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a read that cannot wait for its turn: %v", err)
 		}
-		if reading.Wait(); disk.most.Load() != diskTurns {
-			t.Errorf("%d reads at once, want %d", disk.most.Load(), diskTurns)
+		if reading.Wait(); disk.peak.Load() != diskTurns {
+			t.Errorf("%d reads at once, want %d", disk.peak.Load(), diskTurns)
 		}
 	})
 }

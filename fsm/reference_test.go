@@ -107,7 +107,9 @@ var (
 
 // apply applies one entry.
 func (e *expected) apply(owned sharding.Range, entry Entry) refResult {
-	e.position.Index, e.position.Term, e.time = entry.Index, entry.Term, max(e.time, entry.Time)
+	e.position.Index = entry.Index
+	e.position.Term = entry.Term
+	e.time = max(e.time, entry.Time)
 	if len(entry.Command) == 0 {
 		return refResult{}
 	}
@@ -194,7 +196,9 @@ func (e *expected) inSession(index uint64, w *kv.Write, pairs []kv.Change, refus
 		s = &refSession{calls: make(map[uint64]*refCall)}
 		e.sessions[o.Client] = s
 	}
-	s.last, s.index, s.acked = e.time, index, max(s.acked, o.Acked)
+	s.last = e.time
+	s.index = index
+	s.acked = max(s.acked, o.Acked)
 	for seq := range s.calls {
 		if seq <= s.acked {
 			delete(s.calls, seq)
@@ -310,7 +314,9 @@ func (e *expected) large(index uint64, w *kv.Write, c *refCall, p kv.Change) ref
 		return refResult{class: kv.ErrInvalid}
 	}
 	value := c.aside + string(p.Value)
-	c.bucket, c.key, c.aside = w.Bucket, p.Key, ""
+	c.bucket = w.Bucket
+	c.key = p.Key
+	c.aside = ""
 	switch {
 	case w.Kind == kv.KindPiece:
 		c.aside = value

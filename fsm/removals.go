@@ -11,11 +11,11 @@ import (
 // it last removed a pair with a similar hash. With both, a reader can prove that a key did not change while
 // it read others (decision 0043).
 
-// removalCells is how many groups of keys a replica tells apart. With 10,000 removals a second in a
+// removalCells is how many sets of keys a replica tells apart. With 10,000 removals a second in a
 // shard, 1 % of its missing keys seem to have changed in the last 2 ms.
 const removalCells = 2048
 
-// removals has, for each group of keys, an index after which none of them has been removed. The apply
+// removals has, for each set of keys, an index after which none of them has been removed. The apply
 // goroutine raises it before readers can see the removal.
 type removals [removalCells]atomic.Uint64
 

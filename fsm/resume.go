@@ -72,7 +72,9 @@ func (s *savedStaging) append(dst []byte) []byte {
 func decodeSavedStaging(b []byte) (*savedStaging, error) {
 	d := kv.NewDecoder(b)
 	s := &savedStaging{Checkpoint: DecodeCheckpoint(d), residence: residence{sharding.Shard(d.U32()), sharding.Shard(d.U32())}}
-	s.prefix, s.tables, s.bytes = sharding.Shard(d.U32()), int(d.U32()), int64(d.U64())
+	s.prefix = sharding.Shard(d.U32())
+	s.tables = int(d.U32())
+	s.bytes = int64(d.U64())
 	if d.U32(); d.Finish() != nil || !bytes.Equal(s.append(nil), b) {
 		return nil, errors.New("the checkpoint is damaged")
 	}

@@ -154,7 +154,9 @@ func (b *rowBatch) forgetRows() {
 	b.heads, b.large = nil, nil
 	clear(b.items)
 	if clear(b.rows); cap(b.rows) > maxBatchRows {
-		b.rows, b.items, b.newest = nil, nil, nil
+		b.rows = nil
+		b.items = nil
+		b.newest = nil
 	}
 	if b.hashed > 0 {
 		clear(b.newest)

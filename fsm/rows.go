@@ -116,7 +116,10 @@ func (r *rows) release() {
 	}
 	r.store.copied.Add(-int64(r.above.Size()))
 	r.above.Release()
-	r.above, r.sorted, r.end, r.top = nil, rowtable.Sorted{}, 0, nil
+	r.above = nil
+	r.sorted = rowtable.Sorted{}
+	r.end = 0
+	r.top = nil
 }
 
 func (r *rows) close() error {

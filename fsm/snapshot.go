@@ -151,7 +151,9 @@ func (s *Stream) Read(p []byte) (int, error) {
 
 // begin builds the header. after is the key after which the stream continues, or "".
 func (s *Stream) begin(after string) {
-	s.count, s.ended, s.failed = 0, false, nil
+	s.count = 0
+	s.ended = false
+	s.failed = nil
 	s.sum.Reset()
 	version := byte(streamVersion)
 	if after != "" {

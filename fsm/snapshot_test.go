@@ -211,8 +211,8 @@ func TestStreamIsOneState(t *testing.T) {
 func TestStreamIsBounded(t *testing.T) {
 	testkit.SkipIfShort(t)
 	s := openMem(t)
-	d, most := filled(t, s, 1), kv.Limits{}.WithDefaults().ValueBytes
-	apply(t, d, set(5, 2, "large", strings.Repeat("L", most)))
+	d, maxBytes := filled(t, s, 1), kv.Limits{}.WithDefaults().ValueBytes
+	apply(t, d, set(5, 2, "large", strings.Repeat("L", maxBytes)))
 	st, err := d.Stream()
 	if err != nil {
 		t.Fatal(err)
@@ -232,7 +232,7 @@ func TestStreamIsBounded(t *testing.T) {
 	if err := st.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if blocks < 5 || large < most || large > most+1024 {
+	if blocks < 5 || large < maxBytes || large > maxBytes+1024 {
 		t.Errorf("%d frames, one of %d bytes", blocks, large)
 	}
 }
@@ -241,7 +241,7 @@ func TestStreamIsBounded(t *testing.T) {
 // row, value or position changes the hash.
 func TestHash(t *testing.T) {
 	golden := hashOf(t, goldenShard(t, openMem(t)))
-	if want := (StateHash{Position{2, 1, 1}, 0xc36ff4c7ffa6283e, 2}); golden != want {
+	if want := (StateHash{Position: Position{Index: 2, Term: 1, LeadTerm: 1}, Hash: 0xc36ff4c7ffa6283e, Rows: 2}); golden != want {
 		t.Errorf("hash %+v (%#x), want %+v", golden, golden.Hash, want)
 	}
 	s := openMem(t)

@@ -32,13 +32,16 @@ func (r *replica) split(t *rapid.T, child sharding.Shard) *replica {
 	before := *r
 	before.log = append(before.log, Entry{Index: r.d.Position().Index, Command: kv.AppendSplit(nil, uint32(child), first, nil)})
 	r.owned.Last, r.log = first-1, nil
-	at, born, mine, its := r.d.Position(), c.d.Position(), r.owned, c.owned
-	r.begin = func() expected { return before.upTo(at.Index).within(mine, at) }
+	at := r.d.Position()
+	born := c.d.Position()
+	parentSlots := r.owned
+	childSlots := c.owned
+	r.begin = func() expected { return before.upTo(at.Index).within(parentSlots, at) }
 	c.begin = func() expected {
-		e := before.upTo(at.Index).within(its, born)
+		e := before.upTo(at.Index).within(childSlots, born)
 		for _, s := range e.sessions {
 			for _, call := range s.calls {
-				if !its.Contains(sharding.SlotOf(sharding.HashString(call.bucket, call.key))) {
+				if !childSlots.Contains(sharding.SlotOf(sharding.HashString(call.bucket, call.key))) {
 					call.aside = ""
 				}
 			}
@@ -117,7 +120,7 @@ func TestChildBeginsLikeItsParent(t *testing.T) {
 		if err := d.Get(1, keys[1-side], ignore); !errors.Is(err, ErrNotOwner) {
 			t.Errorf("shard %d reads another shard's keys: %v, want %v", d.shard, err, ErrNotOwner)
 		}
-		listedKeys, next, err := listed(d, 1, 0, 100, 1000)
+		listedKeys, next, err := listed(d, Listing{Bucket: 1, MaxKeys: 100, MaxBytes: 1000})
 		if want := []uint64{sharding.FirstHash(half), 0}[side]; next != want {
 			t.Errorf("after the keys of shard %d, a listing continues at %x, want %x", d.shard, next, want)
 		}
@@ -134,11 +137,11 @@ func TestChildBeginsLikeItsParent(t *testing.T) {
 			t.Errorf("shard %d completes a value to %s, want %s", d.shard, got, want)
 		}
 	}
-	if _, _, err := listed(parent, 1, sharding.FirstHash(half), 100, 1000); !errors.Is(err, ErrNotOwner) {
+	if _, _, err := listed(parent, Listing{Bucket: 1, Cursor: sharding.FirstHash(half), MaxKeys: 100, MaxBytes: 1000}); !errors.Is(err, ErrNotOwner) {
 		t.Errorf("the parent lists the child's keys: %v, want %v", err, ErrNotOwner)
 	}
 	run1(t, parent, kv.AppendDrop(nil, 1))
-	if left, _, err := listed(child, 1, 0, 100, 1000); err != nil || len(left) != len(keys[1]) {
+	if left, _, err := listed(child, Listing{Bucket: 1, MaxKeys: 100, MaxBytes: 1000}); err != nil || len(left) != len(keys[1]) {
 		t.Errorf("when its parent has dropped the bucket, the child has only %q, %v", left, err)
 	}
 }
@@ -194,7 +197,7 @@ func TestRowsWithoutChild(t *testing.T) {
 	closeStore(t, s)
 	s = openOn(t, fs)
 	defer closeStore(t, s)
-	if keys, _, err := listed(dataOf(t, s, 1), 1, 0, 100, 1000); err != nil || len(keys) == 0 || len(keys) == 20 {
+	if keys, _, err := listed(dataOf(t, s, 1), Listing{Bucket: 1, MaxKeys: 100, MaxBytes: 1000}); err != nil || len(keys) == 0 || len(keys) == 20 {
 		t.Errorf("the parent has %q, %v, want some of the keys", keys, err)
 	}
 	checkRows(t, s)

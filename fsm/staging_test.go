@@ -47,7 +47,7 @@ func TestDropShard(t *testing.T) {
 		t.Errorf("applying to a dropped shard: %v", err)
 	}
 	err := d.Get(1, []string{"key-1"}, func(int, Pair) error { return nil })
-	_, _, listErr := listed(d, 1, 0, 10, 1<<20)
+	_, _, listErr := listed(d, Listing{Bucket: 1, MaxKeys: 10, MaxBytes: 1 << 20})
 	if !errors.Is(err, ErrDropped) || !errors.Is(listErr, ErrDropped) || d.Position() != (Position{}) {
 		t.Errorf("the dropped machine is at %+v and is read: %v, %v", d.Position(), err, listErr)
 	}

@@ -186,7 +186,7 @@ func readWhileRestoring(t *testing.T, shares bool) {
 			if got := look(t, d, 1, "a", "b", "c"); got[0] == "-" || got[1] != got[0] || got[2] != got[0] {
 				t.Errorf("read %q", got)
 			}
-			if keys, _, err := listed(d, 1, 0, 10, 100); err != nil || len(keys) < 3 || len(keys) > 4 {
+			if keys, _, err := listed(d, Listing{Bucket: 1, MaxKeys: 10, MaxBytes: 100}); err != nil || len(keys) < 3 || len(keys) > 4 {
 				t.Errorf("listed %q, %v", keys, err)
 			}
 			if h, err := d.Hash(t.Context()); err != nil || h.Rows < 4 || h.Rows > 5 {

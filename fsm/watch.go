@@ -54,7 +54,9 @@ func (d *Data) addEvents(b *rowBatch) {
 		if e.Bucket = binary.BigEndian.Uint64(r.Key[shardBytes:]); e.Bucket == 0 { // the machine's own rows
 			continue
 		}
-		e.Kind, e.Key, e.Row = events.Set, r.Key[pairBytes:], r.Value
+		e.Kind = events.Set
+		e.Key = r.Key[pairBytes:]
+		e.Row = r.Value
 		switch {
 		case r.Expired:
 			e.Kind = events.Expired

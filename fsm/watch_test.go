@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"slices"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -30,7 +30,7 @@ func (w *watcher) String() string { return fmt.Sprintf("%q of bucket %d", w.Pref
 func (w *watcher) present(t tb, d *Data) map[string]string {
 	t.Helper()
 	pairs := make(map[string]string)
-	keys, _, err := listed(d, w.Bucket, 0, 1000, 1<<20)
+	keys, _, err := listed(d, Listing{Bucket: w.Bucket, MaxKeys: 1000, MaxBytes: 1 << 20})
 	if err != nil {
 		t.Fatalf("list: %v", err)
 	}
@@ -173,21 +173,22 @@ func applyAny(t tb, d *Data, random *rand.Rand, size int) {
 	d.Apply(entries)
 }
 
-// waits is a watcher, and how it was woken.
-type waits struct {
+// countingWatcher is a watcher that counts how often it is woken.
+type countingWatcher struct {
 	*Watcher
-	some, now int
+	woken  int // because there are events
+	urgent int // because it must end at once
 }
 
-func watch(t *testing.T, d *Data, prefix string) *waits {
+func watch(t *testing.T, d *Data, prefix string) *countingWatcher {
 	t.Helper()
-	w := &waits{}
+	w := &countingWatcher{}
 	var err error
-	w.Watcher, err = d.Watch(&Watch{Bucket: 1, Prefix: prefix, After: d.FromEvents(), MaxBytes: 1000}, func(now bool) {
-		if now {
-			w.now++
+	w.Watcher, err = d.Watch(&Watch{Bucket: 1, Prefix: prefix, After: d.FromEvents(), MaxBytes: 1000}, func(urgent bool) {
+		if urgent {
+			w.urgent++
 		} else {
-			w.some++
+			w.woken++
 		}
 	})
 	if err != nil {
@@ -196,17 +197,23 @@ func watch(t *testing.T, d *Data, prefix string) *waits {
 	return w
 }
 
-// ends checks how a watcher was woken, and which events it received.
-func (w *waits) ends(t *testing.T, some, now int, next uint64, keys ...string) {
+// ending is what a watcher has seen when it ends.
+type ending struct {
+	woken, urgent int
+	next          uint64   // the index after which the watch continues
+	events        []string // each as "index key=value"
+}
+
+// end ends the watcher, and checks how it was woken and which events it received.
+func (w *countingWatcher) end(t *testing.T, want ending) {
 	t.Helper()
-	events, at, err := w.End()
-	var got []string
+	events, next, err := w.End()
+	got := ending{woken: w.woken, urgent: w.urgent, next: next}
 	for _, e := range events {
-		got = append(got, fmt.Sprintf("%d %s=%s", e.Index, e.Key, e.Value))
+		got.events = append(got.events, fmt.Sprintf("%d %s=%s", e.Index, e.Key, e.Value))
 	}
-	if err != nil || w.some != some || w.now != now || at != next || !slices.Equal(got, keys) {
-		t.Errorf("the watcher of %q: woken %d and %d times, %q, goes on after %d, %v; want %d and %d times, %q, after %d",
-			w.watch.Prefix, w.some, w.now, got, at, err, some, now, keys, next)
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("the watcher of %q: got %+v, %v, want %+v", w.watch.Prefix, got, err, want)
 	}
 }
 
@@ -217,21 +224,21 @@ func TestWatchersWait(t *testing.T) {
 	d := leading(t, s, 1)
 	all, anns := watch(t, d, ""), watch(t, d, "ann/")
 	apply(t, d, set(2, 1, "bob/1", "x"))
-	anns.ends(t, 0, 0, 2)
+	anns.end(t, ending{woken: 0, urgent: 0, next: 2})
 	anns, late := watch(t, d, "ann/"), watch(t, d, "")
 	apply(t, d, set(3, 2, "ann/1", "x"), set(4, 1, "ann", ""))
 	apply(t, d, set(5, 1, "ann/1", "y"), del(6, 1, "ann/1"))
-	all.ends(t, 1, 0, 6, "2 bob/1=x", "4 ann=", "5 ann/1=y", "6 ann/1=")
-	late.ends(t, 1, 0, 6, "4 ann=", "5 ann/1=y", "6 ann/1=")
-	anns.ends(t, 1, 0, 6, "5 ann/1=y", "6 ann/1=")
+	all.end(t, ending{woken: 1, urgent: 0, next: 6, events: []string{"2 bob/1=x", "4 ann=", "5 ann/1=y", "6 ann/1="}})
+	late.end(t, ending{woken: 1, urgent: 0, next: 6, events: []string{"4 ann=", "5 ann/1=y", "6 ann/1="}})
+	anns.end(t, ending{woken: 1, urgent: 0, next: 6, events: []string{"5 ann/1=y", "6 ann/1="}})
 
 	all = watch(t, d, "")
 	d.WakeWatchers()
-	all.ends(t, 0, 1, 6)
+	all.end(t, ending{woken: 0, urgent: 1, next: 6})
 
 	all = watch(t, d, "")
 	apply(t, d, Entry{Index: 7, Term: 1, Command: kv.AppendDrop(nil, 1)})
-	all.ends(t, 0, 1, 7)
+	all.end(t, ending{woken: 0, urgent: 1, next: 7})
 	if _, err := d.Watch(&Watch{Bucket: 1, After: 7}, nil); !errors.Is(err, kv.ErrNoSuchStore) {
 		t.Errorf("events of a dropped bucket: %v", err)
 	}

@@ -177,7 +177,9 @@ func (d *Data) perform(b *rowBatch, e *Entry, c *call, refusal error) (Result, e
 }
 
 func (d *Data) setOrDelete(b *rowBatch, e *Entry, w *kv.Write) error {
-	sets, expiry, space := w.Kind != kv.KindDelete, d.expiryAfter(w.TTL), d.space()
+	sets := w.Kind != kv.KindDelete
+	expiry := d.expiryAfter(w.TTL)
+	space := d.space()
 	head := pairRowBytes(expiry)
 	for {
 		key, value, ok := w.Next()

@@ -172,7 +172,7 @@ func TestDropBucket(t *testing.T) {
 				return nil
 			})
 			wantResult(t, "get", Result{Err: err}, 0, kv.ErrNoSuchStore)
-			keys, next, err := listed(d, bucket, 0, 10, 1<<10)
+			keys, next, err := listed(d, Listing{Bucket: bucket, MaxKeys: 10, MaxBytes: 1 << 10})
 			wantResult(t, "list", Result{Value: next, Err: err}, 0, kv.ErrNoSuchStore)
 			if keys != nil {
 				t.Errorf("bucket %d lists %q", bucket, keys)
@@ -217,7 +217,7 @@ func TestADropIsSeenAsAWhole(t *testing.T) {
 					t.Errorf("bucket %d holds %q", bucket, seen)
 				}
 				if err == nil {
-					keys, _, err = listed(d, bucket, 0, 10, 10)
+					keys, _, err = listed(d, Listing{Bucket: bucket, MaxKeys: 10, MaxBytes: 10})
 				}
 				if err == nil && !slices.Equal(keys, []string{"a"}) {
 					t.Errorf("bucket %d lists %q", bucket, keys)

@@ -110,8 +110,8 @@ const (
 // flag returns the flag for a value of this type.
 func (t Type) flag() byte { return byte(t) * setsHash }
 
-// leastChange is the minimum size of a change.
-const leastChange = 2
+// minChangeBytes is the minimum size of a change.
+const minChangeBytes = 2
 
 // AppendChange appends a change command. Either all of its changes are applied or, if a checked key
 // has another version than expected, none.
@@ -151,7 +151,10 @@ func appendChange(dst []byte, c *Change) []byte {
 // decodeChange reads what precedes the key of a change.
 func (w *Write) decodeChange() {
 	first := w.d.U8()
-	w.Do, w.Swaps, w.Version, w.TTL = ChangeKind(first&^checked), first&checked != 0, 0, 0
+	w.Do = ChangeKind(first &^ checked)
+	w.Swaps = first&checked != 0
+	w.Version = 0
+	w.TTL = 0
 	if w.Type = TypeString; w.Do == ChangeSet|setsHash {
 		w.Do, w.Type = ChangeSet, TypeHash
 	}

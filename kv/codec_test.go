@@ -215,7 +215,7 @@ func allocated(f func()) uint64 {
 
 // A few bytes that announce a huge list or string must not cost memory.
 func TestHostileCountsAllocateNothingLarge(t *testing.T) {
-	const most = 16 << 10 // an error's text and the test's own noise
+	const maxBytes = 16 << 10 // an error's text and the test's own noise
 	for _, count := range []uint64{1 << 10, 1 << 20, 1 << 31, 1<<31 - 1, 1 << 32, 1 << 62, 1 << 63, 1<<64 - 1} {
 		input := binary.AppendUvarint(nil, count)
 		input = append(input, "few"...)
@@ -233,8 +233,8 @@ func TestHostileCountsAllocateNothingLarge(t *testing.T) {
 			"write": func() error { _, err := kv.Limits{}.WithDefaults().CheckWrite(write); return err },
 		} {
 			var err error
-			if got := allocated(func() { err = read() }); got > most {
-				t.Errorf("%s with a count of %d in %d bytes allocated %d bytes, want at most %d", name, count, len(input), got, most)
+			if got := allocated(func() { err = read() }); got > maxBytes {
+				t.Errorf("%s with a count of %d in %d bytes allocated %d bytes, want at most %d", name, count, len(input), got, maxBytes)
 			}
 			if !errors.Is(err, kv.ErrMalformed) {
 				t.Errorf("%s with a count of %d: %v, want %v", name, count, err, kv.ErrMalformed)

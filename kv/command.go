@@ -182,7 +182,9 @@ func DecodeSplit(command []byte) (child uint32, first uint16, servers []byte, er
 	if kind != KindSplit {
 		d.Fail("command kind %d, want a split", kind)
 	}
-	child, first, servers = d.U32(), d.U16(), d.Bytes()
+	child = d.U32()
+	first = d.U16()
+	servers = d.Bytes()
 	return child, first, servers, d.Finish()
 }
 

@@ -15,9 +15,9 @@ func TestDivide(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		o := kv.Origin{Client: rapid.Uint64Min(1).Draw(t, "client"), Seq: 7, Acked: 3, Entry: rapid.Uint32().Draw(t, "entry")}
 		kinds := []struct {
-			name string
-			most int
-			make func(keys []string) []byte
+			name    string
+			maxKeys int
+			make    func(keys []string) []byte
 		}{
 			{"set", 9, func(keys []string) []byte { return kv.AppendSet(nil, o, 5, pairsOf(keys)) }},
 			{"set-for", 9, func(keys []string) []byte { return kv.AppendSetFor(nil, o, 5, time.Second, pairsOf(keys)) }},
@@ -32,7 +32,7 @@ func TestDivide(t *testing.T) {
 			}},
 		}
 		kind := kinds[rapid.IntRange(0, len(kinds)-1).Draw(t, "kind")]
-		keys := rapid.SliceOfN(rapid.StringN(0, 5, -1), 1, kind.most).Draw(t, "keys")
+		keys := rapid.SliceOfN(rapid.StringN(0, 5, -1), 1, kind.maxKeys).Draw(t, "keys")
 		owners := make([]int, len(keys))
 		left := make([][]string, 3)
 		for i, key := range keys {

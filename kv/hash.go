@@ -56,8 +56,8 @@ func AppendHash(dst []byte, fields []Field) []byte {
 
 const (
 	lineEnd = "\r\n"
-	// leastField is the size of a field with an empty name and value.
-	leastField = 2 * len("$0\r\n\r\n")
+	// minFieldBytes is the size of a field with an empty name and value.
+	minFieldBytes = 2 * len("$0\r\n\r\n")
 )
 
 func appendLength(dst []byte, kind byte, n int) []byte {
@@ -68,7 +68,7 @@ func appendLength(dst []byte, kind byte, n int) []byte {
 // unless AppendHash could have made value.
 func DecodeHash(value []byte) ([]Field, error) {
 	n, rest, ok := cutLength(value, '*')
-	if !ok || n == 0 || n%2 != 0 || n/2 > len(rest)/leastField {
+	if !ok || n == 0 || n%2 != 0 || n/2 > len(rest)/minFieldBytes {
 		return nil, errNoHash(value, value)
 	}
 	fields := make([]Field, n/2)

@@ -171,12 +171,12 @@ func checkName(of, name string) error {
 
 // clip shortens a key for an error message without cutting a UTF-8 character.
 func clip(key string) string {
-	const most = 64
-	if len(key) <= most {
+	const maxBytes = 64
+	if len(key) <= maxBytes {
 		return key
 	}
-	end := most
-	for end > most-utf8.UTFMax && !utf8.RuneStart(key[end]) {
+	end := maxBytes
+	for end > maxBytes-utf8.UTFMax && !utf8.RuneStart(key[end]) {
 		end--
 	}
 	return key[:end] + "…"

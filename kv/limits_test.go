@@ -101,8 +101,8 @@ func TestWhatFitsOneCommandDoes(t *testing.T) {
 			if _, err := l.CheckWrite(command); err != nil {
 				t.Fatalf("a key of %d and a value of %d bytes, kind %d: %v", len(key), max(largest, piece), kind, err)
 			}
-			if most := max(l.EntryBytes, len(key)+1<<10+kv.CommandOverhead); len(command) > most {
-				t.Fatalf("a command of %d bytes, kind %d, want at most %d", len(command), kind, most)
+			if maxBytes := max(l.EntryBytes, len(key)+1<<10+kv.CommandOverhead); len(command) > maxBytes {
+				t.Fatalf("a command of %d bytes, kind %d, want at most %d", len(command), kind, maxBytes)
 			}
 		}
 	})

@@ -21,8 +21,8 @@ func (l Limits) CheckRange(r Range) error {
 	if err := l.CheckKey(r.Prefix); err != nil {
 		return fmt.Errorf("the prefix of keys: %w", err)
 	}
-	if n, most := max(len(r.From), len(r.To)), l.KeyBytes+1; n > most { // one more for After
-		return fmt.Errorf("%w: a range with a bound of %d bytes, at most %d are allowed", ErrTooLarge, n, most)
+	if n, maxBytes := max(len(r.From), len(r.To)), l.KeyBytes+1; n > maxBytes { // one more for After
+		return fmt.Errorf("%w: a range with a bound of %d bytes, at most %d are allowed", ErrTooLarge, n, maxBytes)
 	}
 	return nil
 }

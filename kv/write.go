@@ -53,21 +53,26 @@ func DecodeWrite(command []byte) (Write, error) {
 	case KindPiece:
 		w.Offset = d.U64()
 	case KindLast:
-		w.Offset, w.Swaps, w.Version = d.U64(), d.Bool(), d.U64()
+		w.Offset = d.U64()
+		w.Swaps = d.Bool()
+		w.Version = d.U64()
 	case KindSetFor:
 		if w.TTL = decodeTTL(d); w.TTL == KeepTTL {
 			d.Fail("a set that keeps the expiry of pairs, want a change")
 		}
 		w.Count = d.Count(2)
 	case KindChange:
-		w.Count = d.Count(leastChange)
+		w.Count = d.Count(minChangeBytes)
 	case KindLastFor:
 		w.Offset = d.U64()
 		flags := d.U8()
 		if flags&^setsHash > 1 {
 			d.Fail("flags %#x", flags)
 		}
-		w.Swaps, w.Type, w.Version, w.TTL = flags&1 != 0, Type(flags/setsHash), d.U64(), decodeTTL(d)
+		w.Swaps = flags&1 != 0
+		w.Type = Type(flags / setsHash)
+		w.Version = d.U64()
+		w.TTL = decodeTTL(d)
 	}
 	return w, d.Err()
 }

@@ -51,10 +51,10 @@ func TestEarlyShowsWhatItStores(t *testing.T) {
 		store, h := &slowStore{InmemStore: raft.NewInmemStore()}, &heard{}
 		e := NewAsyncLog(store, func() bool { return true }, h.unsynced)
 		began := time.Now()
-		mine := entriesAt(raft.LogCommand, 1, 2)
-		testkit.Must(t, e.StoreLogs(mine))
-		synctest.Wait()           // they are being written
-		mine[0].Data = []byte{99} // raft may reuse its entries, but not their bytes
+		reused := entriesAt(raft.LogCommand, 1, 2)
+		testkit.Must(t, e.StoreLogs(reused))
+		synctest.Wait()             // they are being written
+		reused[0].Data = []byte{99} // raft may reuse its entries, but not their bytes
 		testkit.Must(t, e.StoreLog(entriesAt(raft.LogCommand, 3)[0]))
 		if time.Since(began) != 0 {
 			t.Errorf("a leader waited %v for its own log", time.Since(began))

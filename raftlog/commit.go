@@ -10,18 +10,18 @@ import (
 	"github.com/manykv/manykv/internal/seededbug"
 )
 
-// batch is a record that is being built. Callers add to it under Log.mu while the previous one is
+// pendingRecord is a record that is being built. Callers add to it under Log.mu while the previous one is
 // being synced. Once the committer has taken it, only the committer uses it.
-type batch struct {
-	size   int // the size of the record
-	frames []pendingFrame
-	delete uint64        // if not 0, write nothing but delete the records up to this one
-	calls  int           // how many callers wait for this batch
-	done   chan struct{} // closed once the batch is durable or failed
-	err    error         // written before done is closed
+type pendingRecord struct {
+	size    int // the size of the record
+	frames  []pendingFrame
+	delete  uint64        // if not 0, write nothing but delete the records up to this one
+	callers int           // how many callers wait for this record
+	done    chan struct{} // closed once the record is durable or failed
+	err     error         // written before done is closed
 }
 
-// pendingFrame is a frame of a batch, which is applied to the positions once it is durable.
+// pendingFrame is a frame of a record, which is applied to the positions once it is durable.
 type pendingFrame struct {
 	shard  *Shard // nil in a head, which belongs to no shard
 	index  uint64
@@ -29,13 +29,13 @@ type pendingFrame struct {
 	size   uint32
 	kind   byte
 
-	// The frame's contents: an entry, or the whole encoded frame. They must not change until the batch is done.
+	// The frame's contents: an entry, or the whole encoded frame. They must not change until the record is done.
 	entry   *raft.Log
 	encoded []byte
 }
 
 // encode returns the record. Its size is known only now, and the cache keeps it, so each entry is copied once.
-func (b *batch) encode() []byte {
+func (b *pendingRecord) encode() []byte {
 	record := make([]byte, 0, b.size)
 	for i := range b.frames {
 		if f := &b.frames[i]; f.entry != nil {
@@ -49,7 +49,7 @@ func (b *batch) encode() []byte {
 
 // submit queues the frames that fill places and waits until they are durable. The callers bound the
 // queue: each replica has one change in progress, and Reclaim about one record.
-func (l *Log) submit(fill func() *batch) error {
+func (l *Log) submit(fill func() *pendingRecord) error {
 	b, err := l.enqueue(fill)
 	if err != nil {
 		return err
@@ -57,9 +57,9 @@ func (l *Log) submit(fill func() *batch) error {
 	return l.await(b)
 }
 
-// enqueue queues the frames that fill places. fill is called with Log.mu held. It returns the batch
+// enqueue queues the frames that fill places. fill is called with Log.mu held. It returns the record
 // of the last frame, which enqueue also returns.
-func (l *Log) enqueue(fill func() *batch) (*batch, error) {
+func (l *Log) enqueue(fill func() *pendingRecord) (*pendingRecord, error) {
 	if err := l.fail.failure(); err != nil {
 		return nil, err
 	}
@@ -69,14 +69,14 @@ func (l *Log) enqueue(fill func() *batch) (*batch, error) {
 		return nil, ErrClosed
 	}
 	last := fill()
-	last.calls++
+	last.callers++
 	l.wake.Raise()
 	return last, nil
 }
 
-// await waits until a batch is durable. Batches are committed in order, so all earlier ones are
+// await waits until a record is durable. Records are committed in order, so all earlier ones are
 // durable then, too.
-func (l *Log) await(b *batch) error {
+func (l *Log) await(b *pendingRecord) error {
 	select {
 	case <-b.done:
 		return b.err
@@ -85,8 +85,8 @@ func (l *Log) await(b *batch) error {
 	}
 }
 
-// place adds a frame to a batch that has room for it, and returns the batch.
-func (l *Log) place(f pendingFrame) *batch {
+// place adds a frame to a record that has room for it, and returns the record.
+func (l *Log) place(f pendingFrame) *pendingRecord {
 	size := len(f.encoded)
 	if f.entry != nil {
 		size = entryBytes(f.entry)
@@ -97,35 +97,35 @@ func (l *Log) place(f pendingFrame) *batch {
 	return b
 }
 
-// room returns the last batch of the queue, or a new one if that has no room
+// room returns the last record of the queue, or a new one if that has no room
 // for size bytes.
-func (l *Log) room(size int) *batch {
+func (l *Log) room(size int) *pendingRecord {
 	if n := len(l.queue); n > 0 && l.queue[n-1].delete == 0 && l.queue[n-1].size+size <= l.commitBytes {
 		return l.queue[n-1]
 	}
-	return l.push(&batch{done: make(chan struct{})})
+	return l.push(&pendingRecord{done: make(chan struct{})})
 }
 
-func (l *Log) push(b *batch) *batch {
+func (l *Log) push(b *pendingRecord) *pendingRecord {
 	l.queue = append(l.queue, b)
 	return b
 }
 
-// commitLoop writes one batch after the other until the log is closed and the
+// commitLoop writes one record after the other until the log is closed and the
 // queue is empty.
 func (l *Log) commitLoop() {
 	defer close(l.done)
 	var (
-		previousCalls int       // number of callers of the previous batch
-		until         time.Time // when to stop waiting for them
+		previousCallers int       // number of callers of the previous record
+		until           time.Time // when to stop waiting for them
 	)
 	for {
-		b := l.next(previousCalls, until)
+		b := l.next(previousCallers, until)
 		if b == nil {
 			return
 		}
 		l.commit(b)
-		previousCalls, until = b.calls, time.Now().Add(l.gather)
+		previousCallers, until = b.callers, time.Now().Add(l.gather)
 	}
 }
 
@@ -133,17 +133,17 @@ func (l *Log) commitLoop() {
 // shards arrive in one request or frame, and their callers are then about to submit, too.
 const wakeYields = 3
 
-// next takes the first batch of the queue; it returns nil if the log is closed. Callers woken by
+// next takes the first record of the queue; it returns nil if the log is closed. Callers woken by
 // the previous commit tend to submit again immediately, and a commit without them costs one more
 // sync. So next waits for them, but only until the given time, and not at all for a single caller.
 // It yields instead of sleeping: in an idle process, a timer of less than 1 ms takes 1 ms, because
 // epoll counts in milliseconds (measured: 1.1 ms for 100 µs).
-func (l *Log) next(previousCalls int, until time.Time) *batch {
+func (l *Log) next(previousCallers int, until time.Time) *pendingRecord {
 	for yields := 0; ; {
 		l.mu.Lock()
 		if len(l.queue) > 0 {
 			b := l.queue[0]
-			if len(l.queue) > 1 || b.calls >= previousCalls || l.closed || yields >= l.yields || !time.Now().Before(until) {
+			if len(l.queue) > 1 || b.callers >= previousCallers || l.closed || yields >= l.yields || !time.Now().Before(until) {
 				l.queue[0] = nil
 				l.queue = l.queue[1:]
 				l.mu.Unlock()
@@ -166,8 +166,8 @@ func (l *Log) next(previousCalls int, until time.Time) *batch {
 	}
 }
 
-// commit makes one batch durable, then makes it visible, and then wakes its callers.
-func (l *Log) commit(b *batch) {
+// commit makes one record durable, then makes it visible, and then wakes its callers.
+func (l *Log) commit(b *pendingRecord) {
 	defer close(b.done)
 	if b.delete != 0 {
 		b.err = l.deleteRecords(b.delete)
@@ -201,9 +201,9 @@ func (l *Log) commit(b *batch) {
 	b.crashPoint(crashVisible)
 }
 
-// account updates the statistics for a durable batch. live is the change in the size of the live
+// account updates the statistics for a durable record. live is the change in the size of the live
 // entries.
-func (l *Log) account(b *batch, live int64) {
+func (l *Log) account(b *pendingRecord, live int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, f := range b.frames {

@@ -142,7 +142,7 @@ func waitQueued(l *Log, calls int) {
 		l.mu.Lock()
 		queued := 0
 		for _, b := range l.queue {
-			queued += b.calls
+			queued += b.callers
 		}
 		l.mu.Unlock()
 		if queued == calls && (calls > 0 || l.journal.(gatedJournal).begun.Load()) {

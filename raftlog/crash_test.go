@@ -92,7 +92,9 @@ func (a *shardAcks) add(k ack) {
 				delete(a.terms, i)
 			}
 		}
-		a.cut, a.below, a.dead = 0, k.first, k.term
+		a.cut = 0
+		a.below = k.first
+		a.dead = k.term
 	case ackWillTrim:
 		a.trim = k.first
 	case ackTrim:
@@ -141,7 +143,9 @@ func (a *shardAcks) check(t *testing.T, s *Shard, v *ShardVotes) {
 	if last != 0 && first < a.trimmed {
 		t.Fatalf("shard %d: the log starts at index %d, want %d or more: a trim was acknowledged", shard, first, a.trimmed)
 	}
-	a.terms, a.cut, a.generation = make(map[uint64]uint64), 0, s.replica.generation
+	a.terms = make(map[uint64]uint64)
+	a.cut = 0
+	a.generation = s.replica.generation
 	for index := first; index <= last && index != 0; index++ {
 		var e raft.Log
 		if err := s.GetLog(index, &e); err != nil || !sameEntry(&e, crashEntry(shard, index, e.Term)) {
@@ -270,9 +274,9 @@ func TestCrashPoints(t *testing.T) {
 // runChild runs a child that dies at a crash point, if one is given, or is
 // killed by told, which is called for every acknowledgement. It records all of
 // them, also those between the decision and the death.
-func (c *crashDir) runChild(t *testing.T, point string, told func(child *os.Process)) {
+func (c *crashDir) runChild(t *testing.T, point string, onReport func(child *os.Process)) {
 	t.Helper()
-	child := exec.Command(os.Args[0], "-test.run=^TestCrashChild$", "-test.timeout="+patience.String())
+	child := exec.Command(os.Args[0], "-test.run=^TestCrashChild$", "-test.timeout="+testkit.Limit.String())
 	child.Env = append(os.Environ(), crashEnv+"="+c.store, crashDirEnv+"="+c.dir, "MANYKV_CRASH="+point)
 	child.Stderr = os.Stderr
 	out, err := child.StdoutPipe()
@@ -296,7 +300,7 @@ func (c *crashDir) runChild(t *testing.T, point string, told func(child *os.Proc
 			t.Fatalf("the child said %q: %v", line, err)
 		}
 		c.acks[k.shard].add(k)
-		told(child.Process)
+		onReport(child.Process)
 	}
 	if err := child.Wait(); err == nil || child.ProcessState.ExitCode() != -1 {
 		t.Fatalf("%s: the child ended by itself: %v", point, err)

@@ -125,9 +125,9 @@ func frameBytes(b []byte) (int, error) {
 		return 0, fmt.Errorf("frame cut short: got %d bytes, want %d or more", len(b), markBytes)
 	}
 	n := prefixBytes + uint64(binary.BigEndian.Uint32(b))
-	if most := uint64(min(len(b), maxFrameBytes)); n < markBytes || n > most {
+	if maxBytes := uint64(min(len(b), maxFrameBytes)); n < markBytes || n > maxBytes {
 		return 0, fmt.Errorf("frame of shard %d: got length %d, want %d to %d",
-			binary.BigEndian.Uint32(b[9:]), n, markBytes, most)
+			binary.BigEndian.Uint32(b[9:]), n, markBytes, maxBytes)
 	}
 	return int(n), nil
 }

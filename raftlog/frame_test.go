@@ -114,7 +114,9 @@ func TestGoldenFrames(t *testing.T) {
 
 func TestDamagedFrames(t *testing.T) {
 	entry := unhex(t, golden[0].bytes)
-	cut, drop, head := unhex(t, golden[2].bytes), unhex(t, golden[5].bytes), unhex(t, golden[6].bytes)
+	cut := unhex(t, golden[2].bytes)
+	drop := unhex(t, golden[5].bytes)
+	head := unhex(t, golden[6].bytes)
 	// with changes a frame and corrects its checksum.
 	with := func(b []byte, change func(b []byte)) []byte {
 		b = bytes.Clone(b)

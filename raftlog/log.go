@@ -36,7 +36,7 @@ type Log struct {
 
 	mu     sync.Mutex        // guards what follows, up to the next empty line
 	shards map[uint32]*Shard // the current generation of each shard
-	queue  []*batch          // in the order of commit; the last one still grows
+	queue  []*pendingRecord  // in the order of commit; the last one still grows
 	closed bool
 	stats  Stats    // Journal and Live are kept up to date
 	first  uint64   // the first record of the journal

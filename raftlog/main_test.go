@@ -93,7 +93,9 @@ func mustOpenSmall(t testing.TB, cfg Config) *Log {
 // KiB, which is more than any entry of the tests has, and two records at a
 // time.
 func tiny(l *Log) *Log {
-	l.limit, l.commitBytes, l.deletePiece = 40<<10, 100<<10, 2
+	l.limit = 40 << 10
+	l.commitBytes = 100 << 10
+	l.deletePiece = 2
 	return l
 }
 

@@ -203,8 +203,8 @@ func (m *machine) reclaim(t *rapid.T) {
 		m.mem.check(t)
 	}
 	after := m.log.Stats()
-	if most := max(m.log.limit/2, after.Live+after.Live/4) + markBytes; after.Journal > most || after.Live != before.Live {
-		t.Fatalf("got %+v left of %+v, want the same live and at most %d", after, before, most)
+	if maxBytes := max(m.log.limit/2, after.Live+after.Live/4) + markBytes; after.Journal > maxBytes || after.Live != before.Live {
+		t.Fatalf("got %+v left of %+v, want the same live and at most %d", after, before, maxBytes)
 	}
 	carried := int64(after.Carried - before.Carried)
 	if carried > before.Live || freed != int64(after.Reclaimed-before.Reclaimed)-carried {

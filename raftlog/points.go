@@ -32,7 +32,7 @@ var crashCommit = map[byte][crashSteps]string{
 }
 
 // crashPoint passes the points of one step, once for each kind of frame in b.
-func (b *batch) crashPoint(step int) {
+func (b *pendingRecord) crashPoint(step int) {
 	if !failpoint.Enabled {
 		return
 	}

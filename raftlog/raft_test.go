@@ -65,13 +65,10 @@ func (r recording) Persist(sink raft.SnapshotSink) error {
 
 func (r recording) Release() {}
 
-// patience is far more than anything here takes, even on a busy machine.
-const patience = testkit.Limit
-
 // wait returns once the machine applied exactly these commands.
 func (r *recorder) wait(t *testing.T, who string, commands []string) {
 	t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(testkit.Limit)
 	for {
 		r.mu.Lock()
 		got := fmt.Sprint(r.commands)
@@ -138,11 +135,15 @@ func (g *testGroup) start(t *testing.T, i int, n *node, bootstrap bool) {
 	t.Helper()
 	cfg := raft.DefaultConfig()
 	cfg.LocalID = raft.ServerID(fmt.Sprint("node-", i))
-	cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLeaseTimeout = 200*time.Millisecond, 200*time.Millisecond, 200*time.Millisecond
+	cfg.HeartbeatTimeout = 200 * time.Millisecond
+	cfg.ElectionTimeout = 200 * time.Millisecond
+	cfg.LeaderLeaseTimeout = 200 * time.Millisecond
 	cfg.CommitTimeout = 10 * time.Millisecond
 	cfg.Logger = hclog.NewNullLogger()
 	cfg.TrailingLogs = 5
-	logs, votes, snapshots := n.log.Shard(g.shard), n.votes.Shard(g.shard), g.snapshots[i]
+	logs := n.log.Shard(g.shard)
+	votes := n.votes.Shard(g.shard)
+	snapshots := g.snapshots[i]
 	if bootstrap {
 		var c raft.Configuration
 		for j := range raftNodes {
@@ -194,11 +195,11 @@ func (g *testGroup) connect(i int) {
 func (g *testGroup) apply(t *testing.T, n int) {
 	t.Helper()
 	deadline := make(chan struct{})
-	defer time.AfterFunc(patience, func() { close(deadline) }).Stop()
+	defer time.AfterFunc(testkit.Limit, func() { close(deadline) }).Stop()
 	for n > 0 {
 		select {
 		case <-deadline:
-			t.Errorf("shard %d: %d commands to go after %v", g.shard, n, patience)
+			t.Errorf("shard %d: %d commands to go after %v", g.shard, n, testkit.Limit)
 			return
 		default:
 		}
@@ -213,7 +214,7 @@ func (g *testGroup) apply(t *testing.T, n int) {
 			case <-g.leaders:
 				continue
 			case <-deadline:
-				t.Errorf("shard %d: no leader after %v", g.shard, patience)
+				t.Errorf("shard %d: no leader after %v", g.shard, testkit.Limit)
 				return
 			}
 		}

@@ -140,7 +140,7 @@ func (l *Log) deleteOldest(first uint64, live []uint32) (freed int64, err error)
 	}
 	failpoint.Point(crashReclaimCarried)
 	last := first + uint64(len(live)) - 1
-	err = l.submit(func() *batch {
+	err = l.submit(func() *pendingRecord {
 		return l.place(pendingFrame{kind: kindHead, index: last, encoded: appendMark(nil, kindHead, replica{}, last)})
 	})
 	if err != nil {
@@ -149,7 +149,7 @@ func (l *Log) deleteOldest(first uint64, live []uint32) (freed int64, err error)
 	before := l.Stats().Reclaimed
 	for first <= last {
 		to := first + min(last-first, l.deletePiece-1)
-		err := l.submit(func() *batch { return l.push(&batch{delete: to, done: make(chan struct{})}) })
+		err := l.submit(func() *pendingRecord { return l.push(&pendingRecord{delete: to, done: make(chan struct{})}) })
 		if err != nil {
 			return 0, err
 		}
@@ -229,7 +229,7 @@ func (l *Log) carryAll(load map[*Shard][]carriedEntry) (carried int64, err error
 	shards := slices.SortedFunc(maps.Keys(load), func(a, b *Shard) int {
 		return cmp.Compare(a.replica.shard, b.replica.shard)
 	})
-	var last *batch
+	var last *pendingRecord
 	for _, s := range shards {
 		b, n, err := s.enqueueCarry(load[s])
 		if err != nil {
@@ -249,7 +249,7 @@ func (l *Log) carryAll(load map[*Shard][]carriedEntry) (carried int64, err error
 // enqueueCarry queues the entries that are still at the same position, and returns nil if there are
 // none. It holds s.write only while it queues them, not until they are durable: later changes are
 // also later in the queue, and carrying does not change the bounds of the log.
-func (s *Shard) enqueueCarry(entries []carriedEntry) (*batch, int64, error) {
+func (s *Shard) enqueueCarry(entries []carriedEntry) (*pendingRecord, int64, error) {
 	s.write.Lock()
 	defer s.write.Unlock()
 	entries = slices.DeleteFunc(entries, func(m carriedEntry) bool { return !s.has(m) })
@@ -257,7 +257,7 @@ func (s *Shard) enqueueCarry(entries []carriedEntry) (*batch, int64, error) {
 		return nil, 0, nil
 	}
 	size := int64(0)
-	b, err := s.log.enqueue(func() (b *batch) {
+	b, err := s.log.enqueue(func() (b *pendingRecord) {
 		for _, m := range entries {
 			b = s.log.place(pendingFrame{shard: s, kind: kindCarry, index: m.index, encoded: m.frame})
 			size += int64(len(m.frame))

@@ -44,7 +44,7 @@ func Salvage(cfg Config, visit func(shard uint32, e *raft.Log, detached bool) er
 	if err != nil {
 		return err
 	}
-	s := salvage{replay: replay{log: l}, tips: make(map[replica]logEnd), detached: make(map[entryID]bool)}
+	s := salvage{replay: replay{log: l}, ends: make(map[replica]logEnd), detached: make(map[entryID]bool)}
 	err = s.run(visit)
 	if err == nil && cfg.Store != StoreBolt {
 		s.note(checkWAL(filepath.Join(cfg.Dir, journalDir)))
@@ -85,7 +85,7 @@ type salvage struct {
 	replay
 	damage   Damage
 	newest   time.Time // when the newest entry so far was appended
-	tips     map[replica]logEnd
+	ends     map[replica]logEnd
 	detached map[entryID]bool
 }
 
@@ -141,7 +141,7 @@ func (s *salvage) apply(seq uint64, offset int, f frame) error {
 	if f.kind == kindEntry {
 		// A leader never replaces its own entries. So if the preceding entry has the same term,
 		// this entry follows it.
-		last, id := s.tips[f.replica], entryID{f.replica, f.index}
+		last, id := s.ends[f.replica], entryID{f.replica, f.index}
 		connected := last.damaged == s.damage.Records || last.index+1 == f.index && last.term == f.term
 		switch {
 		case connected && f.index > last.start:
@@ -150,7 +150,7 @@ func (s *salvage) apply(seq uint64, offset int, f frame) error {
 			s.detached[id] = true
 			last.start = f.index
 		}
-		s.tips[f.replica] = logEnd{index: f.index, term: f.term, damaged: s.damage.Records, start: last.start}
+		s.ends[f.replica] = logEnd{index: f.index, term: f.term, damaged: s.damage.Records, start: last.start}
 		if e := f.entry(); e.AppendedAt.After(s.newest) {
 			s.newest = e.AppendedAt
 		}

@@ -21,7 +21,17 @@ func TestSalvage(t *testing.T) {
 	records := []struct {
 		shard       uint32
 		index, term uint64
-	}{{1, 1, 1}, {2, 1, 1}, {1, 2, 1}, {2, 2, 1}, {1, 3, 1}, {2, 3, 1}, {1, 4, 2}, {2, 3, 2}, {2, 4, 2}}
+	}{
+		{shard: 1, index: 1, term: 1},
+		{shard: 2, index: 1, term: 1},
+		{shard: 1, index: 2, term: 1},
+		{shard: 2, index: 2, term: 1},
+		{shard: 1, index: 3, term: 1},
+		{shard: 2, index: 3, term: 1},
+		{shard: 1, index: 4, term: 2},
+		{shard: 2, index: 3, term: 2},
+		{shard: 2, index: 4, term: 2},
+	}
 	s := saved{dir: cfg.Dir}
 	for _, r := range records {
 		e := run(r.shard, r.index, r.term, 60)

@@ -181,7 +181,7 @@ func (s *Shard) StoreLogs(entries []*raft.Log) error {
 		return fmt.Errorf("raftlog: append to shard %d: got index %d, want %d (the first index) or more",
 			s.replica.shard, entries[0].Index, first)
 	}
-	return s.log.submit(func() (b *batch) {
+	return s.log.submit(func() (b *pendingRecord) {
 		if next := entries[0]; last != 0 && next.Index > last+1 {
 			// There is a gap. A trim records it, because a replay may not know last. It must be in
 			// the entry's record, because the log must never show one without the other.
@@ -228,11 +228,11 @@ func (s *Shard) Drop() error {
 }
 
 func (s *Shard) mark(kind byte, index uint64) error {
-	return s.log.submit(func() *batch { return s.placeMark(kind, index) })
+	return s.log.submit(func() *pendingRecord { return s.placeMark(kind, index) })
 }
 
 // placeMark places a cut, a trim or a drop. Log.mu is held.
-func (s *Shard) placeMark(kind byte, index uint64) *batch {
+func (s *Shard) placeMark(kind byte, index uint64) *pendingRecord {
 	return s.log.place(pendingFrame{shard: s, kind: kind, index: index, encoded: appendMark(nil, kind, s.replica, index)})
 }
 
@@ -256,7 +256,9 @@ func (s *Shard) apply(kind byte, index uint64, where position, whole bool) (grow
 	before := s.positions.bytes
 	s.latest = where.record
 	if kind == kindDrop {
-		s.positions, s.latest, s.dropped = positions{}, 0, true
+		s.positions = positions{}
+		s.latest = 0
+		s.dropped = true
 		return -before, nil
 	}
 	err = s.positions.apply(kind, index, where, whole)

@@ -151,7 +151,9 @@ func (n *simNode) openOnce() error {
 		return fmt.Errorf("open the journal: %w", err)
 	}
 	l := newLog(cfg, j)
-	l.limit, l.commitBytes, l.deletePiece = 40<<10, 6<<10, 2
+	l.limit = 40 << 10
+	l.commitBytes = 6 << 10
+	l.deletePiece = 2
 	l.yields = 0 // the rounds say what shares a record
 	if n.log, err = start(l, cfg); err != nil {
 		return err
@@ -281,7 +283,9 @@ func (n *simNode) draw(shard uint32) *simOp {
 		op.do = func() error { return s.DeleteRange(first, to) }
 		op.logs = []simEntries{now.without(first, to)}
 	case kind == 8 && n.rng.IntN(3) == 0:
-		op.what, op.do, op.logs = "drop", s.Drop, []simEntries{nil}
+		op.what = "drop"
+		op.do = s.Drop
+		op.logs = []simEntries{nil}
 	default:
 		at := last + 1
 		if kind == 9 && last != 0 {

@@ -106,7 +106,9 @@ func (d *simDisk) crashIn(steps int) {
 func (d *simDisk) restart(power bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.crashed, d.steps, d.crashAt = false, 0, 0
+	d.crashed = false
+	d.steps = 0
+	d.crashAt = 0
 	if !power {
 		return
 	}

@@ -29,7 +29,7 @@ func directoryBytes(t *testing.T, dir string) int64 {
 // that maximum, although one shard frees nothing.
 func TestDirectoryStaysSmall(t *testing.T) {
 	const calls, size = 342, 30 << 10 // 4 entries a call: 40 MiB
-	for store, most := range map[string]int64{
+	for store, maxBytes := range map[string]int64{
 		// Two files more than the journal, and one commit before each Reclaim.
 		StoreWAL: minJournalBytes + 2*minSegmentBytes + 2*minSegmentBytes,
 		// Free pages of the right number in a row have to be found.
@@ -64,8 +64,8 @@ func TestDirectoryStaysSmall(t *testing.T) {
 				}
 				largest = max(largest, directoryBytes(t, filepath.Join(cfg.Dir, journalDir)))
 			}
-			if largest > most || reclaims < calls*4*size/minJournalBytes {
-				t.Errorf("the directory had %d bytes, %d reclaims; want at most %d and one for each %d bytes", largest, reclaims, most, minJournalBytes)
+			if largest > maxBytes || reclaims < calls*4*size/minJournalBytes {
+				t.Errorf("the directory had %d bytes, %d reclaims; want at most %d and one for each %d bytes", largest, reclaims, maxBytes, minJournalBytes)
 			}
 			t.Logf("at most %d bytes, %d reclaims, %+v", largest, reclaims, l.Stats())
 			for range 2 {
@@ -194,7 +194,9 @@ func TestDrop(t *testing.T) {
 				mustClose(t, l)
 				l = startTest(t, Config{}, j)
 			}
-			gone, stays, emptied := l.Shard(1), l.Shard(2), l.Shard(3)
+			gone := l.Shard(1)
+			stays := l.Shard(2)
+			emptied := l.Shard(3)
 			if got := l.Shards(); len(got) != 0 {
 				t.Errorf("shards: got %v, want none: nothing was written", got)
 			}

@@ -135,11 +135,11 @@ func checkTail(f io.ReaderAt, base uint64) (last walCommit, rest []byte, err err
 	}
 	// The committer writes one record at a time, so at most one is unfinished. It consists of its
 	// data and, if it was about to seal the segment, the index.
-	most := maxCommitBytes + 4*int64(last.records+1) + walRecordBytes
-	if used > most {
-		return last, nil, fmt.Errorf("%d bytes after the last commit at %d, want at most %d from an unfinished append", used, end, most)
+	maxBytes := maxCommitBytes + 4*int64(last.records+1) + walRecordBytes
+	if used > maxBytes {
+		return last, nil, fmt.Errorf("%d bytes after the last commit at %d, want at most %d from an unfinished append", used, end, maxBytes)
 	}
-	rest = make([]byte, min(most, size-end)) // including apparent zeros, which may not be durable either
+	rest = make([]byte, min(maxBytes, size-end)) // including apparent zeros, which may not be durable either
 	if _, err := f.ReadAt(rest, end); err != nil && !errors.Is(err, io.EOF) {
 		return last, nil, err
 	}
@@ -176,7 +176,9 @@ func lastCommit(r io.ReaderAt) (walCommit, error) {
 			offset += payload
 			continue
 		case segment.FrameCommit:
-			walked.start, walked.at, walked.sum = last.end(), offset, word
+			walked.start = last.end()
+			walked.at = offset
+			walked.sum = word
 			before, last = last, walked
 			continue
 		}

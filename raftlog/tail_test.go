@@ -201,10 +201,10 @@ func TestTornAppendWithItsEnd(t *testing.T) {
 		size     int
 		from, to int // what was lost, from the start of the record
 	}{
-		"head lost":           {20000, 0, 8192},
-		"middle lost":         {20000, 4096, 8192},
-		"head of seal lost":   {smallSegment, 0, 8192},
-		"middle of seal lost": {smallSegment, 4096, 8192},
+		"head lost":           {size: 20000, from: 0, to: 8192},
+		"middle lost":         {size: 20000, from: 4096, to: 8192},
+		"head of seal lost":   {size: smallSegment, from: 0, to: 8192},
+		"middle of seal lost": {size: smallSegment, from: 4096, to: 8192},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := save(t, 200, c.size)

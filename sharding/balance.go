@@ -72,8 +72,8 @@ func (p *plan) mayMove(g *Group, from, to NodeID) bool {
 		return false
 	}
 	old, next := p.zones.place(from), p.zones.place(to)
-	crowd := p.countPlaces(g)
-	return old == next || crowd[next] < crowd[old]
+	perPlace := p.countPlaces(g)
+	return old == next || perPlace[next] < perPlace[old]
 }
 
 // unevenPairs returns the pairs of nodes whose weights differ, the greatest difference first.

@@ -171,7 +171,9 @@ func (g *Group) completeMove() {
 	} else if g.Removing != "" {
 		replicas = slices.DeleteFunc(replicas, func(id NodeID) bool { return id == g.Removing })
 	}
-	g.Replicas, g.Adding, g.Removing = replicas, "", ""
+	g.Replicas = replicas
+	g.Adding = ""
+	g.Removing = ""
 }
 
 // WithAbort cancels a shard's move: its replicas stay as they were.

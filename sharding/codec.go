@@ -164,11 +164,11 @@ func DecodeMap(b []byte) (*Map, error) {
 	return m.validated()
 }
 
-// countUpTo reads the number of items that follow: at most most, each of at least itemBytes bytes.
-func countUpTo(d *kv.Decoder, most, itemBytes int, what string) int {
+// countUpTo reads the number of items that follow: at most limit, each of at least itemBytes bytes.
+func countUpTo(d *kv.Decoder, limit, itemBytes int, what string) int {
 	n := d.Count(itemBytes)
-	if n > most {
-		d.Fail("%d %s, at most %d are allowed", n, what, most)
+	if n > limit {
+		d.Fail("%d %s, at most %d are allowed", n, what, limit)
 		return 0
 	}
 	return n

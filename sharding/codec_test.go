@@ -106,13 +106,13 @@ func TestCutMapsAreMalformed(t *testing.T) {
 
 func TestMapsAreRefused(t *testing.T) {
 	const metaReplicas = "02 00 01  00 00\n\t02" // and the number of shards
-	spoilt := func(old, by string) []byte {
+	corrupted := func(old, by string) []byte {
 		if strings.Count(goldenMap, old) != 1 {
 			t.Fatalf("%q is not once in the golden map", old)
 		}
 		return golden(t, strings.Replace(goldenMap, old, by, 1))
 	}
-	crowd := append(golden(t, "02 0102030405060708 0000000000000001 03 8101"), make([]byte, 129*10)...)
+	tooManyNodes := append(golden(t, "02 0102030405060708 0000000000000001 03 8101"), make([]byte, 129*10)...)
 	shards := found(t, 1, sharding.MaxShards, 1)
 	shards.Groups = slices.Repeat(shards.Groups[:1], sharding.ShardLimit+1)
 	withoutLanes := found(t, sharding.MaxNodes+1, 1, 1)
@@ -122,20 +122,20 @@ func TestMapsAreRefused(t *testing.T) {
 		bytes []byte
 		want  string
 	}{
-		{"another version", spoilt("02  0102", "01  0102"), "malformed at byte 1 of 122: map version 1, want 2"},
-		{"epoch 0", spoilt("0000000000000003", "0000000000000000"), "invalid map: epoch 0 with 3 nodes and 2 shards, want at least one of each"},
-		{"no replicas wanted", spoilt("0003  03", "0003  00"), "invalid map: 0 replicas of each shard, want 1 to 64"},
-		{"65 replicas wanted", spoilt("0003  03", "0003  41"), "invalid map: 65 replicas of each shard, want 1 to 64"},
-		{"2^64-1 replicas wanted", spoilt("0003  03", "0003  ffffffffffffffffff01"), "invalid map: 65 replicas of each shard, want 1 to 64"},
-		{"129 nodes", crowd, "malformed at byte 20 of 1310: 129 nodes, at most 128 are allowed"},
+		{"another version", corrupted("02  0102", "01  0102"), "malformed at byte 1 of 122: map version 1, want 2"},
+		{"epoch 0", corrupted("0000000000000003", "0000000000000000"), "invalid map: epoch 0 with 3 nodes and 2 shards, want at least one of each"},
+		{"no replicas wanted", corrupted("0003  03", "0003  00"), "invalid map: 0 replicas of each shard, want 1 to 64"},
+		{"65 replicas wanted", corrupted("0003  03", "0003  41"), "invalid map: 65 replicas of each shard, want 1 to 64"},
+		{"2^64-1 replicas wanted", corrupted("0003  03", "0003  ffffffffffffffffff01"), "invalid map: 65 replicas of each shard, want 1 to 64"},
+		{"129 nodes", tooManyNodes, "malformed at byte 20 of 1310: 129 nodes, at most 128 are allowed"},
 		{"65 nodes in the format of released versions", withoutLanes.Append(nil), "invalid map: 0 lanes with 1 shards on 65 nodes, want 1 to 1"},
-		{"an heir that is no node", spoilt("00 01 02", "00 01 05"), "malformed at byte 59 of 122: node 3 of 3"},
-		{"a leaving node's own heir", spoilt("00 01 02", "00 01 04"), `invalid map: node "c" (leaving: true) has the heir "c", want another node's name, and only if it is leaving`},
-		{"a replica on no node", spoilt(metaReplicas, "02 00 03  00 00 02"), "malformed at byte 78 of 122: a replica on node 3 of 3"},
-		{"more replicas than nodes", spoilt(metaReplicas, "04 00 01  00 00 02"), "malformed at byte 76 of 122: 4 replicas, at most 3 are allowed"},
-		{"a node's two replicas", spoilt(metaReplicas, "02 00 00  00 00 02"), `invalid map: shard 0 has two replicas on "a"`},
-		{"a replica comes to no node", spoilt("03 02", "04 02"), "malformed at byte 121 of 122: node 3 of 3"},
-		{"a replica goes from no node", spoilt("03 02", "03 04"), "malformed at byte 122 of 122: node 3 of 3"},
+		{"an heir that is no node", corrupted("00 01 02", "00 01 05"), "malformed at byte 59 of 122: node 3 of 3"},
+		{"a leaving node's own heir", corrupted("00 01 02", "00 01 04"), `invalid map: node "c" (leaving: true) has the heir "c", want another node's name, and only if it is leaving`},
+		{"a replica on no node", corrupted(metaReplicas, "02 00 03  00 00 02"), "malformed at byte 78 of 122: a replica on node 3 of 3"},
+		{"more replicas than nodes", corrupted(metaReplicas, "04 00 01  00 00 02"), "malformed at byte 76 of 122: 4 replicas, at most 3 are allowed"},
+		{"a node's two replicas", corrupted(metaReplicas, "02 00 00  00 00 02"), `invalid map: shard 0 has two replicas on "a"`},
+		{"a replica comes to no node", corrupted("03 02", "04 02"), "malformed at byte 121 of 122: node 3 of 3"},
+		{"a replica goes from no node", corrupted("03 02", "03 04"), "malformed at byte 122 of 122: node 3 of 3"},
 		{"1,025 shards", shards.Append(nil), "1025 shards, at most 1024 are allowed"},
 		{"bytes left over", golden(t, goldenMap+"00"), "malformed at byte 122 of 123: 1 bytes are left over"},
 	} {
@@ -148,7 +148,7 @@ func TestMapsAreRefused(t *testing.T) {
 
 // A few bytes that announce huge lists must not cost memory.
 func TestHostileCountsAllocateNothingLarge(t *testing.T) {
-	const most = 16 << 10 // an error's text and the test's own noise
+	const maxBytes = 16 << 10 // an error's text and the test's own noise
 	head := golden(t, "02 0102030405060708 0000000000000001 03")
 	node := golden(t, "01 01 61 000000000000000a 00")
 	stays := []byte{0}
@@ -161,8 +161,8 @@ func TestHostileCountsAllocateNothingLarge(t *testing.T) {
 			"shards":   bytes.Join([][]byte{head, node, stays, group, {1, 0, 0, 0}, huge, group}, nil),
 		} {
 			var err error
-			if got := allocated(func() { _, err = sharding.DecodeMap(input) }); got > most {
-				t.Errorf("%d %s in %d bytes allocated %d bytes, want at most %d", count, name, len(input), got, most)
+			if got := allocated(func() { _, err = sharding.DecodeMap(input) }); got > maxBytes {
+				t.Errorf("%d %s in %d bytes allocated %d bytes, want at most %d", count, name, len(input), got, maxBytes)
 			}
 			if !errors.Is(err, kv.ErrMalformed) {
 				t.Errorf("%d %s: %v, want %v", count, name, err, kv.ErrMalformed)

@@ -50,8 +50,8 @@ func (m *Map) checkLanes() error {
 	if m.Lanes == 0 && m.Splitting() == nil && len(m.Groups) <= MaxShards && len(m.Nodes) <= MaxNodes {
 		return nil
 	}
-	if most := min(len(m.Groups), MaxLanes); m.Lanes < 1 || m.Lanes > most {
-		return fmt.Errorf("%w: %d lanes with %d shards on %d nodes, want 1 to %d", errInvalidMap, m.Lanes, len(m.Groups), len(m.Nodes), most)
+	if maxLanes := min(len(m.Groups), MaxLanes); m.Lanes < 1 || m.Lanes > maxLanes {
+		return fmt.Errorf("%w: %d lanes with %d shards on %d nodes, want 1 to %d", errInvalidMap, m.Lanes, len(m.Groups), len(m.Nodes), maxLanes)
 	}
 	for i := range m.Lanes {
 		if g, first := m.Group(Shard(i+1)), foundingRange(i, m.Lanes).First; g.Range.First != first {

@@ -14,7 +14,7 @@ import (
 // Shards split while nodes come and go: the lanes stay, and so do the views of released clients.
 func TestLanesStayWhenShardsAreSplit(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		wander(t, func(*rapid.T) string { return "" })
+		randomHistory(t, func(*rapid.T) string { return "" })
 	})
 }
 

@@ -83,9 +83,9 @@ func rename(m *sharding.Map, from, to sharding.NodeID) {
 
 func TestValidate(t *testing.T) {
 	for _, c := range []struct {
-		name  string
-		spoil func(m *sharding.Map)
-		want  string // "" for a valid map
+		name    string
+		corrupt func(m *sharding.Map)
+		want    string // "" for a valid map
 	}{
 		{"as founded", func(*sharding.Map) {}, ""},
 		{"another epoch", func(m *sharding.Map) { m.Epoch = 1<<64 - 1 }, ""},
@@ -130,7 +130,9 @@ func TestValidate(t *testing.T) {
 		{"the last generation", func(m *sharding.Map) { m.Meta.Generation = math.MaxUint64 }, ""},
 		{"moves", func(m *sharding.Map) {
 			g := &m.Groups[1]
-			g.Adding, g.Removing, g.Replicas = g.Replicas[2], g.Replicas[0], g.Replicas[:2]
+			g.Adding = g.Replicas[2]
+			g.Removing = g.Replicas[0]
+			g.Replicas = g.Replicas[:2]
 		}, ""},
 		{"loses a replica", func(m *sharding.Map) { m.Groups[1].Removing = "n02" }, ""},
 		{"gets one it has", func(m *sharding.Map) { m.Meta.Adding = "n02" }, `shard 0 has two replicas on "n02"`},
@@ -142,7 +144,7 @@ func TestValidate(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := found(t, 3, 2, 3)
-			c.spoil(m)
+			c.corrupt(m)
 			err := m.Validate()
 			if c.want == "" && err != nil {
 				t.Errorf("%v, want no error", err)

@@ -56,7 +56,7 @@ func moveInRounds(t fataler, m *sharding.Map, away ...sharding.NodeID) (next *sh
 func TestParallelMovesSettleEveryCluster(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := [][]string{{""}, {"a", "b", "c"}}[rapid.IntRange(0, 1).Draw(t, "zones")]
-		m, zones := wander(t, func(t *rapid.T) string { return rapid.SampledFrom(names).Draw(t, "zone") })
+		m, zones := randomHistory(t, func(t *rapid.T) string { return rapid.SampledFrom(names).Draw(t, "zone") })
 		if g := m.Splitting(); g != nil {
 			m = validMap(t)(m.WithPublished(g.Shard, 1))
 		}

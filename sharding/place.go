@@ -71,13 +71,13 @@ func Found(cluster uint64, nodes []Node, shards, replicas int) (*Map, error) {
 	step := gcd(len(nodes), replicas)
 	cycle := len(nodes) / step
 	for i := range shards {
-		dealt := ring(nodes, i*replicas, replicas)
+		holders := ring(nodes, i*replicas, replicas)
 		lead := i / cycle % step
 		m.Groups = append(m.Groups, Group{
 			Shard:      Shard(i + 1),
 			Generation: 1,
 			Range:      foundingRange(i, shards),
-			Replicas:   slices.Concat(dealt[lead:], dealt[:lead]),
+			Replicas:   slices.Concat(holders[lead:], holders[:lead]),
 		})
 	}
 	if len(nodes) > MaxNodes {

@@ -56,15 +56,15 @@ func TestPlacementsAreGolden(t *testing.T) {
 		nodes, shards, replicas int
 		want                    string
 	}{
-		{1, 2, 3, "0 0"},
-		{2, 4, 3, "01 10 01 10"},
-		{3, 1, 3, "012"},
-		{3, 6, 3, "012 120 201 012 120 201"},
-		{4, 4, 3, "012 301 230 123"},
-		{5, 5, 3, "012 340 123 401 234"},
-		{6, 6, 3, "012 345 120 453 201 534"},
-		{6, 4, 4, "0123 4501 2345 1230"},
-		{3, 4, 1, "0 1 2 0"},
+		{nodes: 1, shards: 2, replicas: 3, want: "0 0"},
+		{nodes: 2, shards: 4, replicas: 3, want: "01 10 01 10"},
+		{nodes: 3, shards: 1, replicas: 3, want: "012"},
+		{nodes: 3, shards: 6, replicas: 3, want: "012 120 201 012 120 201"},
+		{nodes: 4, shards: 4, replicas: 3, want: "012 301 230 123"},
+		{nodes: 5, shards: 5, replicas: 3, want: "012 340 123 401 234"},
+		{nodes: 6, shards: 6, replicas: 3, want: "012 345 120 453 201 534"},
+		{nodes: 6, shards: 4, replicas: 4, want: "0123 4501 2345 1230"},
+		{nodes: 3, shards: 4, replicas: 1, want: "0 1 2 0"},
 	} {
 		if got := placement(found(t, c.nodes, c.shards, c.replicas)); got != c.want {
 			t.Errorf("%d shards of %d replicas on %d nodes: %s, want %s", c.shards, c.replicas, c.nodes, got, c.want)
@@ -80,7 +80,9 @@ func check(m *sharding.Map, nodes, shards, replicas int) error {
 	if len(m.Nodes) != nodes || len(m.Groups) != shards || m.Epoch != 1 || m.Cluster != 42 {
 		return fmt.Errorf("%d nodes, %d shards, epoch %d, cluster %d", len(m.Nodes), len(m.Groups), m.Epoch, m.Cluster)
 	}
-	held, led, slots := make(map[sharding.NodeID]int), make(map[sharding.NodeID]int), 0
+	held := make(map[sharding.NodeID]int)
+	led := make(map[sharding.NodeID]int)
+	slots := 0
 	for i := range m.Groups {
 		g := &m.Groups[i]
 		if len(g.Replicas) != min(replicas, nodes) {
@@ -106,12 +108,12 @@ func check(m *sharding.Map, nodes, shards, replicas int) error {
 		return fmt.Errorf("%d slots are owned", slots)
 	}
 	for what, load := range map[string]map[sharding.NodeID]int{"replicas": held, "leaders": led} {
-		least, most := math.MaxInt, 0
+		lowest, highest := math.MaxInt, 0
 		for _, n := range m.Nodes {
-			least, most = min(least, load[n.ID]), max(most, load[n.ID])
+			lowest, highest = min(lowest, load[n.ID]), max(highest, load[n.ID])
 		}
-		if most-least > 1 {
-			return fmt.Errorf("one node has %d %s, another %d", most, what, least)
+		if highest-lowest > 1 {
+			return fmt.Errorf("one node has %d %s, another %d", highest, what, lowest)
 		}
 	}
 	return nil

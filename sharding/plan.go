@@ -173,13 +173,13 @@ func (p *plan) wanted(g *Group) int {
 
 // countPlaces counts a group's replicas in each place, except those on leaving nodes.
 func (p *plan) countPlaces(g *Group) map[place]int {
-	crowd := make(map[place]int)
+	perPlace := make(map[place]int)
 	for _, id := range g.Replicas {
 		if n, _ := p.m.Node(id); !n.Leaving {
-			crowd[p.zones.place(id)]++
+			perPlace[p.zones.place(id)]++
 		}
 	}
-	return crowd
+	return perPlace
 }
 
 // evacuate is leave for a group that has no majority without its leaving nodes, because these may
@@ -246,18 +246,18 @@ func (p *plan) isAway(id NodeID) int {
 // prefers the places with the fewest replicas of the group; among their nodes the heir, then the
 // node with the fewest replicas.
 func (p *plan) receiver(g *Group, heir NodeID) (best NodeID) {
-	crowd := p.countPlaces(g)
-	var least [4]int
+	perPlace := p.countPlaces(g)
+	var bestRank [4]int
 	for _, id := range p.active {
 		if g.Holds(id) {
 			continue
 		}
-		rank := [4]int{p.isAway(id), crowd[p.zones.place(id)], 1, p.held[id]}
+		rank := [4]int{p.isAway(id), perPlace[p.zones.place(id)], 1, p.held[id]}
 		if id == heir {
 			rank[2] = 0
 		}
-		if best == "" || slices.Compare(rank[:], least[:]) < 0 {
-			best, least = id, rank
+		if best == "" || slices.Compare(rank[:], bestRank[:]) < 0 {
+			best, bestRank = id, rank
 		}
 	}
 	return best
@@ -266,11 +266,11 @@ func (p *plan) receiver(g *Group, heir NodeID) (best NodeID) {
 // surplusReplica chooses the node that loses a replica of a group with too many: a node that is away,
 // otherwise the last one in the most crowded place. It never chooses the first node, which leads.
 func (p *plan) surplusReplica(g *Group) NodeID {
-	crowd := p.countPlaces(g)
+	perPlace := p.countPlaces(g)
 	others := slices.Clone(g.Replicas[1:])
 	slices.Reverse(others) // ties go to the first
 	return slices.MaxFunc(others, func(a, b NodeID) int {
-		return cmp.Or(p.isAway(a)-p.isAway(b), crowd[p.zones.place(a)]-crowd[p.zones.place(b)])
+		return cmp.Or(p.isAway(a)-p.isAway(b), perPlace[p.zones.place(a)]-perPlace[p.zones.place(b)])
 	})
 }
 
@@ -282,8 +282,8 @@ func (p *plan) spreadZones() (needed bool) {
 	}
 	for s := range Shard(len(p.m.Groups) + 1) {
 		g := p.m.Group(s)
-		crowd := p.countPlaces(g)
-		if len(crowd) == len(g.Replicas) || !p.movable(g) {
+		perPlace := p.countPlaces(g)
+		if len(perPlace) == len(g.Replicas) || !p.movable(g) {
 			continue
 		}
 		to := p.receiver(g, "")
@@ -292,9 +292,9 @@ func (p *plan) spreadZones() (needed bool) {
 		}
 		leaderLast := slices.Concat(g.Replicas[1:], g.Replicas[:1]) // ties go to the first
 		from := slices.MaxFunc(leaderLast, func(a, b NodeID) int {
-			return cmp.Or(crowd[p.zones.place(a)]-crowd[p.zones.place(b)], p.isAway(a)-p.isAway(b), p.held[a]-p.held[b])
+			return cmp.Or(perPlace[p.zones.place(a)]-perPlace[p.zones.place(b)], p.isAway(a)-p.isAway(b), p.held[a]-p.held[b])
 		})
-		if crowd[p.zones.place(from)]-crowd[p.zones.place(to)] >= 2 {
+		if perPlace[p.zones.place(from)]-perPlace[p.zones.place(to)] >= 2 {
 			needed = true
 			p.add(Move{Shard: s, Adding: to, Removing: from})
 		}

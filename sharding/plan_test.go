@@ -70,7 +70,7 @@ func step(t fataler, m *sharding.Map, zones sharding.Zones, away ...sharding.Nod
 		t.Fatalf("%v: epoch %d after %d, want two more", mv, next.Epoch, m.Epoch)
 	}
 	g, was := next.Group(mv.Shard), m.Group(mv.Shard)
-	if now, least := copies(next, g), min(copies(m, was), wanted(m, was)); now < least || len(g.Replicas) < min(len(was.Replicas), wanted(m, was)) {
+	if now, minCopies := copies(next, g), min(copies(m, was), wanted(m, was)); now < minCopies || len(g.Replicas) < min(len(was.Replicas), wanted(m, was)) {
 		t.Fatalf("%v: %d copies on nodes that stay, %d in all, of %d and %d before", mv, now, len(g.Replicas), copies(m, was), len(was.Replicas))
 	}
 	return next, mv, true
@@ -81,12 +81,12 @@ func followThePlan(t fataler, m *sharding.Map, zones sharding.Zones, away ...sha
 	t.Helper()
 	m = clone(m)
 	m.Epoch, m.Meta.Generation = 1, 1 // far from overflowing
-	most := 0                         // each replica moves, comes or goes a few times
+	maxMoves := 0                     // each replica moves, comes or goes a few times
 	for i := range m.Groups {
 		m.Groups[i].Generation = 1
-		most += 3 * (len(m.Groups[i].Nodes()) + m.Replicas)
+		maxMoves += 3 * (len(m.Groups[i].Nodes()) + m.Replicas)
 	}
-	most += 3 * (len(m.Meta.Nodes()) + 5)
+	maxMoves += 3 * (len(m.Meta.Nodes()) + 5)
 	for _, mv := range m.Moves() {
 		m = validMap(t)(m.WithMoved(mv.Shard))
 	}
@@ -98,8 +98,8 @@ func followThePlan(t fataler, m *sharding.Map, zones sharding.Zones, away ...sha
 		if !ok {
 			return m
 		}
-		if moves > most {
-			t.Fatalf("more than %d moves", most)
+		if moves > maxMoves {
+			t.Fatalf("more than %d moves", maxMoves)
 		}
 		m = next
 	}
@@ -125,11 +125,11 @@ func spreadOf(m *sharding.Map) (held, led float64) {
 		}
 	}
 	between := func(load map[sharding.NodeID]float64) float64 {
-		least, most := math.Inf(1), 0.0
+		lowest, highest := math.Inf(1), 0.0
 		for _, id := range m.Active() {
-			least, most = min(least, load[id]), max(most, load[id])
+			lowest, highest = min(lowest, load[id]), max(highest, load[id])
 		}
-		return most - least
+		return highest - lowest
 	}
 	return between(holds), between(leads)
 }
@@ -145,9 +145,9 @@ func settled(t fataler, m *sharding.Map) {
 	}
 }
 
-// wander founds a cluster and lets nodes join, leave, be replaced and be forgotten while shards
+// randomHistory founds a cluster and lets nodes join, leave, be replaced and be forgotten while shards
 // move and split; some of the moves are aborted. draw chooses the zone of a new node.
-func wander(t *rapid.T, draw func(*rapid.T) string) (*sharding.Map, sharding.Zones) {
+func randomHistory(t *rapid.T, draw func(*rapid.T) string) (*sharding.Map, sharding.Zones) {
 	m, err := sharding.Found(42, someNodes(rapid.IntRange(1, 6).Draw(t, "nodes")),
 		rapid.IntRange(1, 24).Draw(t, "shards"), rapid.IntRange(1, 5).Draw(t, "replicas"))
 	if err != nil {
@@ -250,7 +250,7 @@ func forgetLeaving(t fataler, m *sharding.Map, zones sharding.Zones) *sharding.M
 
 func TestThePlanSettlesEveryCluster(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		m, zones := wander(t, func(*rapid.T) string { return "" })
+		m, zones := randomHistory(t, func(*rapid.T) string { return "" })
 		m = followThePlan(t, m, zones)
 		settled(t, m)
 		if held, _ := spreadOf(m); held > uneven {

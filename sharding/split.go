@@ -44,7 +44,9 @@ func (m *Map) WithPublished(s Shard, born uint64) (*Map, error) {
 	next := m.nextEpoch()
 	i := m.placeOf(g.Range.First)
 	parent := &next.Groups[i]
-	parent.Range.Last, parent.Child, parent.ChildFirst = g.ChildFirst-1, 0, 0
+	parent.Range.Last = g.ChildFirst - 1
+	parent.Child = 0
+	parent.ChildFirst = 0
 	next.Groups = slices.Insert(next.Groups, i+1, Group{
 		Shard: g.Child, Generation: 1, Range: Range{First: g.ChildFirst, Last: g.Range.Last}, Replicas: g.Replicas, Parent: s, Born: born,
 	})

@@ -27,7 +27,7 @@ func readableByReleases(t fataler, m, view *sharding.Map) *sharding.Map {
 func TestTheViewOfASettledMapIsSettled(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := [][]string{{""}, {"a", "b"}, {"a", "b", "c"}}[rapid.IntRange(0, 2).Draw(t, "zones")]
-		m, zones := wander(t, func(t *rapid.T) string { return rapid.SampledFrom(names).Draw(t, "zone") })
+		m, zones := randomHistory(t, func(t *rapid.T) string { return rapid.SampledFrom(names).Draw(t, "zone") })
 		readableByReleases(t, m, m.SettledView(zones, nil))
 		away := rapid.SliceOfN(rapid.SampledFrom(m.Active()), 0, 1).Draw(t, "away")
 		m = followThePlan(t, m, zones, away...)

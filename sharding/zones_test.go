@@ -15,13 +15,13 @@ import (
 // fewestTogether returns the lowest possible number of a shard's replicas in the fullest zone: with
 // at most that many from each zone there are enough nodes.
 func fewestTogether(replicas int, nodes map[string]int) int {
-	for most := 1; ; most++ {
+	for perZone := 1; ; perZone++ {
 		room := 0
 		for _, n := range nodes {
-			room += min(n, most)
+			room += min(n, perZone)
 		}
 		if room >= replicas {
-			return most
+			return perZone
 		}
 	}
 }
@@ -37,17 +37,19 @@ func zoned(t fataler, m *sharding.Map, zones sharding.Zones) {
 	held := make(map[sharding.NodeID]float64)
 	avoidable := make(map[string]bool) // "shard/zone" that may not be a majority
 	for s := range sharding.Shard(len(m.Groups) + 1) {
-		g, together, most := m.Group(s), make(map[string]int), 0
+		g := m.Group(s)
+		together := make(map[string]int)
+		highest := 0
 		for _, id := range g.Replicas {
 			together[zones[id]]++
-			most = max(most, together[zones[id]])
+			highest = max(highest, together[zones[id]])
 			if s != sharding.Meta {
 				held[id] += share(m, g)
 			}
 		}
 		fewest := fewestTogether(len(g.Replicas), nodes)
-		if most != fewest {
-			t.Fatalf("shard %d has %d replicas in a zone, %d would do: %v, %s", s, most, fewest, zones, describe(m))
+		if highest != fewest {
+			t.Fatalf("shard %d has %d replicas in a zone, %d would do: %v, %s", s, highest, fewest, zones, describe(m))
 		}
 		if survives := len(g.Replicas) - fewest; survives > len(g.Replicas)/2 {
 			for zone := range nodes {
@@ -62,15 +64,15 @@ func zoned(t fataler, m *sharding.Map, zones sharding.Zones) {
 			}
 		}
 	}
-	least, most := make(map[string]float64), make(map[string]float64)
+	lowest, highest := make(map[string]float64), make(map[string]float64)
 	for zone := range nodes {
-		least[zone] = math.Inf(1)
+		lowest[zone] = math.Inf(1)
 	}
 	for _, id := range m.Active() {
 		zone := zones[id]
-		least[zone], most[zone] = min(least[zone], held[id]), max(most[zone], held[id])
-		if most[zone]-least[zone] > uneven {
-			t.Fatalf("of zone %s one node has replicas of %v lanes, another of %v: %v, %s", zone, most[zone], least[zone], zones, describe(m))
+		lowest[zone], highest[zone] = min(lowest[zone], held[id]), max(highest[zone], held[id])
+		if highest[zone]-lowest[zone] > uneven {
+			t.Fatalf("of zone %s one node has replicas of %v lanes, another of %v: %v, %s", zone, highest[zone], lowest[zone], zones, describe(m))
 		}
 	}
 }
@@ -81,7 +83,7 @@ func TestReplicasStandInDifferentZones(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := []string{"a", "b", "c", "d", "e"}[:rapid.IntRange(1, 5).Draw(t, "zones")]
 		anywhere := func(t *rapid.T) string { return rapid.SampledFrom(names).Draw(t, "zone") }
-		m, zones := wander(t, func(t *rapid.T) string {
+		m, zones := randomHistory(t, func(t *rapid.T) string {
 			if rapid.IntRange(0, 9).Draw(t, "zone is known") == 0 {
 				return ""
 			}

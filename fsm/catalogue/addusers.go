@@ -65,7 +65,9 @@ func storeUsersPiece(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 }
 
 func (s *State) addUsers(b *pebble.Batch, body *kv.Decoder) (Result, error) {
-	pieces, sum, rest := int(body.U8()), body.U64(), body.Bytes()
+	pieces := int(body.U8())
+	sum := body.U64()
+	rest := body.Bytes()
 	if err := body.Finish(); err != nil {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}

@@ -140,7 +140,12 @@ func copyOf(t testing.TB, c *fsm.Catalogue) *fsm.Store {
 // from a snapshot, whose format is in fsm/snapshot.go.
 func dump(t testing.TB, s *fsm.Store) (rows []string) {
 	t.Helper()
-	const headerBytes, frameHeadBytes, crcBytes, blockFrame = 37, 5, 4, 1
+	const (
+		headerBytes    = 37
+		frameHeadBytes = 5
+		crcBytes       = 4
+		blockFrame     = 1
+	)
 	for frames := snapshotOf(t, catalogueOf(t, s))[headerBytes:]; frames[0] == blockFrame; {
 		end := frameHeadBytes + binary.BigEndian.Uint32(frames[1:])
 		for block := kv.NewDecoder(frames[frameHeadBytes:end]); block.Left() > 0; {

@@ -82,15 +82,15 @@ func appendNode(dst []byte, kind kv.Kind, id sharding.NodeID, storage uint64, va
 }
 
 // nodeChange returns the change for a command with a node and its address. For a member with the same data
-// directory, it records the address. For any other node, stranger decides.
-func nodeChange(stranger func(*sharding.Map, sharding.Node) (*sharding.Map, error)) mapChange {
+// directory, it records the address. For any other node, onUnknown decides.
+func nodeChange(onUnknown func(*sharding.Map, sharding.Node) (*sharding.Map, error)) mapChange {
 	return func(m *sharding.Map, body *kv.Decoder) (*sharding.Map, error) {
 		n := sharding.Node{ID: sharding.NodeID(body.String()), Storage: body.U64(), Addr: body.String()}
 		switch known, ok := m.Node(n.ID); {
 		case n.Addr == "" || len(n.Addr) > maxAddrBytes:
 			return nil, fmt.Errorf("an address of %d bytes, want 1 to %d", len(n.Addr), maxAddrBytes)
 		case !ok || known.Storage != n.Storage:
-			return stranger(m, n)
+			return onUnknown(m, n)
 		case known.Addr == n.Addr:
 			return m, nil
 		}

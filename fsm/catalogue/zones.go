@@ -21,7 +21,9 @@ func AppendNodeZone(dst []byte, id sharding.NodeID, storage uint64, zone string)
 }
 
 func (s *State) nodeZone(b *pebble.Batch, body *kv.Decoder) (Result, error) {
-	id, storage, zone := sharding.NodeID(body.String()), body.U64(), body.String()
+	id := sharding.NodeID(body.String())
+	storage := body.U64()
+	zone := body.String()
 	err := body.Finish()
 	if err == nil {
 		err = sharding.CheckZone(zone)

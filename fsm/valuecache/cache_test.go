@@ -67,9 +67,13 @@ func writeAll(table *Table, bucket uint64, keys []string, row []byte) {
 // audit recomputes the bookkeeping of a cache and all its tables.
 func audit(t *testing.T, c *Cache, tables ...*Table) {
 	t.Helper()
-	used, pairs, chunks := len(c.missed), 0, len(c.free)
+	used := len(c.missed)
+	pairs := 0
+	chunks := len(c.free)
 	for _, table := range tables {
-		live, dead, indexed := 0, 0, 0
+		live := 0
+		dead := 0
+		indexed := 0
 		for position, id := range table.chunks {
 			chunk, alive := &c.chunks[id], 0
 			for offset, e := range table.entries(id) {
@@ -90,7 +94,9 @@ func audit(t *testing.T, c *Cache, tables ...*Table) {
 		if live != indexed || dead != table.dead {
 			t.Fatalf("%d live entries and %d dead bytes are counted as %d and %d", live, dead, indexed, table.dead)
 		}
-		used, pairs, chunks = used+len(table.chunks)*c.chunkBytes, pairs+live, chunks+len(table.chunks)
+		used = used + len(table.chunks)*c.chunkBytes
+		pairs = pairs + live
+		chunks = chunks + len(table.chunks)
 	}
 	if int64(used) != c.Bytes() || int64(pairs) != c.Pairs() || chunks != len(c.chunks) {
 		t.Fatalf("%d bytes, %d pairs and %d chunks are counted as %d, %d and %d", used, pairs, chunks, c.Bytes(), c.Pairs(), len(c.chunks))
@@ -203,7 +209,9 @@ func (m *model) check(table *Table, want map[name][]byte, bucket uint64) {
 func TestAPairCostsLittleMoreThanItsBytes(t *testing.T) {
 	const pairs = 100_000
 	c := open(t, 64<<20)
-	table, keys, row := c.NewTable(), names("bench", pairs), make([]byte, 8+256)
+	table := c.NewTable()
+	keys := names("bench", pairs)
+	row := make([]byte, 8+256)
 	writeAll(table, 1, keys, row)
 	if c.Pairs() != pairs || c.Bytes() > pairs*(14+256)*12/10 {
 		t.Errorf("%d pairs take %d bytes, want %d in at most 1.2 times their size", c.Pairs(), c.Bytes(), pairs)
@@ -223,7 +231,9 @@ func TestAPairCostsLittleMoreThanItsBytes(t *testing.T) {
 
 func TestHotPairsEnterAFullCacheAndStay(t *testing.T) {
 	c := open(t, 4<<20)
-	first, second, row := c.NewTable(), c.NewTable(), make([]byte, 256)
+	first := c.NewTable()
+	second := c.NewTable()
+	row := make([]byte, 256)
 	writeAll(first, 1, names("old", 20_000), row)
 	if c.HasRoom() {
 		t.Fatal("the cache is not full")

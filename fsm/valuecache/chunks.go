@@ -25,7 +25,9 @@ func (t *Table) growHead(size int) bool {
 		return false
 	}
 	c := &t.cache.chunks[id]
-	c.position, c.filled, c.dead = len(t.chunks), 0, 0
+	c.position = len(t.chunks)
+	c.filled = 0
+	c.dead = 0
 	c.owner.Store(t)
 	t.chunks, t.head = append(t.chunks, id), id
 	return true

@@ -69,7 +69,7 @@ func (x *index) locate(hash uint64, offset int) int {
 	}
 }
 
-// insert adds a slot. The index must not be crowded.
+// insert adds a slot. The index must not be overloaded.
 func (x *index) insert(slot uint64) {
 	at := x.home(slot)
 	for x.slots[at] != 0 {
@@ -97,8 +97,8 @@ func (x *index) distance(from, to int) int {
 	return to - from
 }
 
-// crowded reports whether another slot would fill more than four fifths of the index.
-func (x *index) crowded() bool { return (x.count+1)*5 > len(x.slots)*4 }
+// overloaded reports whether another slot would fill more than four fifths of the index.
+func (x *index) overloaded() bool { return (x.count+1)*5 > len(x.slots)*4 }
 
 // sparse reports whether the index should shrink.
 func (x *index) sparse() bool { return len(x.slots) >= 2*minSlots && x.count*4 < len(x.slots) }

@@ -176,7 +176,7 @@ func (t *Table) put(hash uint64, item *Item, admitted bool) {
 // growIndex makes room for another slot, if the cache has the memory. Growing by half keeps an index
 // two thirds full on average.
 func (t *Table) growIndex(x *index) bool {
-	if !x.crowded() {
+	if !x.overloaded() {
 		return true
 	}
 	slots := max(minSlots, len(x.slots)/2*3)

@@ -98,8 +98,8 @@ func TestGatewayClientsWaitDuringAnUpgrade(t *testing.T) {
 						t.Errorf("got %v, want %v", err, c.want)
 					}
 				}
-				if took := time.Since(began); took > usersPatience {
-					t.Errorf("the calls took %v, want at most %v", took, usersPatience)
+				if took := time.Since(began); took > maxUsersWait {
+					t.Errorf("the calls took %v, want at most %v", took, maxUsersWait)
 				}
 			})
 		})

@@ -29,8 +29,8 @@ const (
 	rechecksPerSecond = 10
 	// usersPoll is how often a waiting call checks whether its node knows the users.
 	usersPoll = 5 * time.Millisecond
-	// usersPatience is how long such a call waits.
-	usersPatience = usersGrace + usersTick
+	// maxUsersWait is how long such a call waits.
+	maxUsersWait = usersGrace + usersTick
 )
 
 // errNoUsers means that this node does not know the users yet.
@@ -44,7 +44,7 @@ func (c *Checker) knownUsers(ctx context.Context) (*catalogue.Users, error) {
 	if u := c.users.Load(); u != nil {
 		return u, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, usersPatience)
+	ctx, cancel := context.WithTimeout(ctx, maxUsersWait)
 	defer cancel()
 	for range wait.Every(ctx, usersPoll) {
 		if u := c.users.Load(); u != nil {
@@ -65,7 +65,7 @@ func (c *Checker) servingUsers() (*catalogue.Users, error) {
 	if upgraded == nil {
 		return nil, errNoUsers
 	}
-	ctx, cancel := context.WithDeadline(context.Background(), upgraded.Add(usersPatience))
+	ctx, cancel := context.WithDeadline(context.Background(), upgraded.Add(maxUsersWait))
 	defer cancel()
 	return c.knownUsers(ctx)
 }

@@ -74,7 +74,7 @@ func (s *splitter) step(ctx context.Context) (waits error) {
 	if err := s.turnedOff(m); err != nil {
 		return err
 	}
-	if s.unheard(m) != nil && time.Since(s.surveyed) >= placeTick {
+	if s.unknownSetting(m) != nil && time.Since(s.surveyed) >= placeTick {
 		s.survey(ctx, m)
 	}
 	return s.reserve(ctx)
@@ -109,7 +109,7 @@ func (s *splitter) reserve(ctx context.Context) (waits error) {
 		if waits = s.c.maySplit(ctx, m, g); waits != nil {
 			continue
 		}
-		if err := cmp.Or(s.turnedOff(m), s.unheard(m)); err != nil { // after maySplit: a node may have returned just now
+		if err := cmp.Or(s.turnedOff(m), s.unknownSetting(m)); err != nil { // after maySplit: a node may have returned just now
 			return err
 		}
 		if err := s.c.reserve(ctx, m, g); err != nil {
@@ -158,8 +158,8 @@ func (s *splitter) turnedOff(m *sharding.Map) error {
 	return nil
 }
 
-// unheard returns an error that names a node that is alive, but whose current setting is unknown.
-func (s *splitter) unheard(m *sharding.Map) error {
+// unknownSetting returns an error that names a node that is alive, but whose current setting is unknown.
+func (s *splitter) unknownSetting(m *sharding.Map) error {
 	for _, node := range m.Nodes {
 		if s.c.alive(node.ID) && time.Since(s.answers[node.ID].at) > freshSurvey {
 			return fmt.Errorf("node %s has not said whether it allows automatic splits", node.ID)

@@ -224,8 +224,8 @@ func (c *Controller) decideAll(ctx context.Context, commands [][]byte) ([]wire.R
 	return results, err
 }
 
-// callShard makes a shard's leader carry out an operation of a single step.
-func (c *Controller) callShard(ctx context.Context, s sharding.Shard, method byte, request []byte) error {
+// askShard makes a shard's leader carry out an operation of a single step.
+func (c *Controller) askShard(ctx context.Context, s sharding.Shard, method byte, request []byte) error {
 	v, err := c.cfg.Peers.CallLeader(ctx, s, method, request)
 	if err == nil && v.Kind != peer.ReplyDone {
 		err = fmt.Errorf("shard %d: %s", s, v.Text)

@@ -20,8 +20,8 @@ const (
 	// the pause is a tenth of the time waited, so that it prolongs a move by at most that much.
 	firstRetry = 100 * time.Millisecond
 	lastRetry  = 2 * time.Second
-	// maxCalls limits the concurrent calls to leaders, of which an inspection makes one for each shard.
-	maxCalls = 64
+	// maxRequests limits the concurrent requests to leaders, of which an inspection makes one for each shard.
+	maxRequests = 64
 )
 
 // drive takes steps until a shard neither moves nor splits, and its group matches the map.
@@ -34,12 +34,12 @@ func (p *placer) drive(ctx context.Context, s sharding.Shard) {
 	}()
 	logged := ""
 	for since := time.Now(); ctx.Err() == nil; {
-		did, err := p.advance(ctx, s)
+		description, err := p.advance(ctx, s)
 		switch {
-		case err == nil && did == "":
+		case err == nil && description == "":
 			return
 		case err == nil:
-			p.c.logStep(did)
+			p.c.logStep(description)
 			since = time.Now()
 			continue
 		case errors.Is(err, peer.ErrNotLeader) || errors.Is(err, kv.ErrConflict) || ctx.Err() != nil:
@@ -52,10 +52,10 @@ func (p *placer) drive(ctx context.Context, s sharding.Shard) {
 }
 
 // advance takes a shard's next step and returns its description, or "" if there is none.
-func (p *placer) advance(ctx context.Context, s sharding.Shard) (did string, err error) {
+func (p *placer) advance(ctx context.Context, s sharding.Shard) (description string, err error) {
 	select {
-	case p.calls <- struct{}{}:
-		defer func() { <-p.calls }()
+	case p.requests <- struct{}{}:
+		defer func() { <-p.requests }()
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
 	}
@@ -70,8 +70,8 @@ func (p *placer) advance(ctx context.Context, s sharding.Shard) (did string, err
 		return p.move(ctx, m, g)
 	}
 	if !p.matches(g) {
-		if did, err = p.reconfigure(ctx, m, g); did != "" {
-			return did, nil
+		if description, err = p.reconfigure(ctx, m, g); description != "" {
+			return description, nil
 		}
 	}
 	if g.Child != sharding.Meta { // even if the group waits for a replaced node
@@ -88,19 +88,19 @@ func (p *placer) matches(g *sharding.Group) bool {
 
 // reconfigure makes a shard's leader take a step towards the map. It returns "" and no error if no steps
 // are left.
-func (p *placer) reconfigure(ctx context.Context, m *sharding.Map, g *sharding.Group) (did string, err error) {
-	did, _, err = p.callLeader(ctx, g.Shard, peer.MethodReconfigure, peer.AppendLeaderRequest(nil, g.Shard, m.Epoch))
-	if did == "" && err == nil {
+func (p *placer) reconfigure(ctx context.Context, m *sharding.Map, g *sharding.Group) (description string, err error) {
+	description, _, err = p.askLeader(ctx, g.Shard, peer.MethodReconfigure, peer.AppendLeaderRequest(nil, g.Shard, m.Epoch))
+	if description == "" && err == nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.matched[g.Shard] = g.Generation
 	}
-	return did, err
+	return description, err
 }
 
-// callLeader asks a shard's leader for the next step. It returns the step's description, or the leader's
+// askLeader asks a shard's leader for the next step. It returns the step's description, or the leader's
 // result if no step was left, or why the step has to wait.
-func (p *placer) callLeader(ctx context.Context, s sharding.Shard, method byte, request []byte) (did, result string, err error) {
+func (p *placer) askLeader(ctx context.Context, s sharding.Shard, method byte, request []byte) (description, result string, err error) {
 	v, err := p.c.cfg.Peers.CallLeader(ctx, s, method, request)
 	switch {
 	case err != nil: // the error text differs with the nodes that were asked, and would be logged each time

@@ -80,7 +80,7 @@ func (c *Controller) dropAll(ctx context.Context, dropping []catalogue.Dropping)
 func (c *Controller) dropFrom(ctx context.Context, bucket uint64, s sharding.Shard) error {
 	ctx, cancel := context.WithTimeout(ctx, dropTimeout)
 	defer cancel()
-	if err := c.callShard(ctx, s, peer.MethodDrop, peer.AppendLeaderRequest(nil, s, bucket)); err != nil {
+	if err := c.askShard(ctx, s, peer.MethodDrop, peer.AppendLeaderRequest(nil, s, bucket)); err != nil {
 		return err
 	}
 	_, err := c.decide(ctx, catalogue.AppendDropped(nil, bucket, s))

@@ -97,7 +97,7 @@ func (c *Controller) upgradeTo(ctx context.Context, version int) error {
 	if err := eachNode(m, func(node *sharding.Node) error { return c.checkSupport(ctx, node, version) }); err != nil {
 		return err
 	}
-	if err := eachNode(m, func(node *sharding.Node) error { return c.callNoteVersion(ctx, node.ID, version) }); err != nil {
+	if err := eachNode(m, func(node *sharding.Node) error { return c.askToNoteVersion(ctx, node.ID, version) }); err != nil {
 		return err
 	}
 	failpoint.Point("cluster.rise.noted")
@@ -155,10 +155,10 @@ func (c *Controller) status(ctx context.Context, id sharding.NodeID) (coordinato
 	return peer.DecodeStatus(c.cfg.Peers.Call(ctx, id, wire.MethodStatus, nil))
 }
 
-// callNoteVersion makes a node durably record that its cluster may now have a version:
+// askToNoteVersion makes a node durably record that its cluster may now have a version:
 //
 //	request: version u8 · the cluster's version u8
-func (c *Controller) callNoteVersion(ctx context.Context, id sharding.NodeID, version int) error {
+func (c *Controller) askToNoteVersion(ctx context.Context, id sharding.NodeID, version int) error {
 	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 	defer cancel()
 	_, err := c.cfg.Peers.Call(ctx, id, peer.MethodNoteVersion, []byte{peer.WireVersion, byte(version)})

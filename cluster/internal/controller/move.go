@@ -55,16 +55,16 @@ func (p *placer) notifyReceiver(ctx context.Context, m *sharding.Map, s sharding
 }
 
 // move takes the next step of a shard's move.
-func (p *placer) move(ctx context.Context, m *sharding.Map, g *sharding.Group) (did string, err error) {
-	switch did, err = p.reconfigure(ctx, m, g); {
-	case did == "" && err == nil:
+func (p *placer) move(ctx context.Context, m *sharding.Map, g *sharding.Group) (description string, err error) {
+	switch description, err = p.reconfigure(ctx, m, g); {
+	case description == "" && err == nil:
 		return fmt.Sprintf("shard %d has moved", g.Shard),
 			p.conclude(ctx, g, func(epoch uint64) []byte { return catalogue.AppendMoved(nil, epoch, g.Shard) })
-	case did == "" && p.whyCancel(g.Adding) != "":
+	case description == "" && p.whyCancel(g.Adding) != "":
 		return fmt.Sprintf("cancelling the move of shard %d: %s", g.Shard, p.whyCancel(g.Adding)),
 			p.conclude(ctx, g, func(epoch uint64) []byte { return catalogue.AppendAbort(nil, epoch, g.Shard) })
 	}
-	return did, err
+	return description, err
 }
 
 // holdsAny reports whether a node has or is getting a replica of any shard.

@@ -61,20 +61,20 @@ func (c *Controller) tellShards(ctx context.Context, m *sharding.Map, orders []c
 	}
 	var all errgroup.Group
 	all.SetLimit(ordersAtOnce)
-	told := make([]bool, len(m.Groups))
+	notified := make([]bool, len(m.Groups))
 	for i := range m.Groups {
 		s := m.Groups[i].Shard
 		if has := known[s]; has < latest {
 			all.Go(func() error {
 				err := c.tellShard(ctx, s, slices.DeleteFunc(slices.Clone(orders), func(o catalogue.Order) bool { return o.Since <= has }))
-				told[i] = err == nil
+				notified[i] = err == nil
 				return err
 			})
 		}
 	}
 	err := all.Wait()
 	for i := range m.Groups {
-		if told[i] {
+		if notified[i] {
 			known[m.Groups[i].Shard] = latest
 		}
 	}
@@ -84,7 +84,7 @@ func (c *Controller) tellShards(ctx context.Context, m *sharding.Map, orders []c
 func (c *Controller) tellShard(ctx context.Context, s sharding.Shard, orders []catalogue.Order) error {
 	for some := range slices.Chunk(orders, maxOrders) {
 		attempt, cancel := context.WithTimeout(ctx, orderTimeout)
-		err := c.callShard(attempt, s, peer.MethodOrder, appendOrderRequest(s, some))
+		err := c.askShard(attempt, s, peer.MethodOrder, appendOrderRequest(s, some))
 		cancel()
 		if err != nil {
 			return err
@@ -140,7 +140,9 @@ func (c *Controller) bucketInfo(ctx context.Context, name string) (info kv.Bucke
 		if err == nil {
 			o, err = c.cfg.Catalogue.Order(id)
 		}
-		info.HashTags, info.Ordered, m = id&sharding.HashTags != 0, o.Ordered, c.cfg.Catalogue.Map()
+		info.HashTags = id&sharding.HashTags != 0
+		info.Ordered = o.Ordered
+		m = c.cfg.Catalogue.Map()
 		return err
 	})
 	if err == nil && info.Ordered && m != nil {
@@ -168,7 +170,9 @@ func (c *Controller) indexingShards(ctx context.Context, m *sharding.Map, bucket
 		}
 	})
 	for i := range m.Groups {
-		g, reached, lacking := &m.Groups[i], false, false
+		g := &m.Groups[i]
+		reached := false
+		lacking := false
 		for _, node := range g.Replicas {
 			shards, ok := indexed[node]
 			reached, lacking = reached || ok, lacking || ok && !slices.Contains(shards, g.Shard)

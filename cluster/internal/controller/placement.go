@@ -32,9 +32,9 @@ const (
 // placer decides which shards move, while this node leads the meta group. Each shard that differs from the
 // map has a goroutine that takes its steps (drive.go). The next leader begins with an empty one.
 type placer struct {
-	c       *Controller
-	drivers sync.WaitGroup
-	calls   chan struct{} // a slot for each call to a leader in progress
+	c        *Controller
+	drivers  sync.WaitGroup
+	requests chan struct{} // a slot for each request to a leader in progress
 
 	// Only the placer's own goroutine uses these fields.
 	plannedEpoch uint64         // epoch at which there was nothing to begin
@@ -42,7 +42,7 @@ type placer struct {
 	inspectedAt  time.Time
 	logged       string                        // why the last step had to wait
 	unreachable  map[sharding.NodeID]time.Time // since when nodes are unreachable
-	cramped      map[sharding.NodeID]cramped   // nodes that recently had no room for a replica
+	noRoom       map[sharding.NodeID]noRoom    // nodes that recently had no room for a replica
 
 	mu        sync.Mutex                // guards the fields below
 	driven    map[sharding.Shard]bool   // shards that have a goroutine
@@ -90,7 +90,7 @@ func (c *Controller) foundCluster(ctx context.Context, first *sharding.Map) {
 func (c *Controller) placeWhileLeading(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	p := &placer{
-		c: c, calls: make(chan struct{}, maxCalls), inspectedAt: time.Now(), cramped: make(map[sharding.NodeID]cramped),
+		c: c, requests: make(chan struct{}, maxRequests), inspectedAt: time.Now(), noRoom: make(map[sharding.NodeID]noRoom),
 		driven: make(map[sharding.Shard]bool), matched: make(map[sharding.Shard]uint64),
 	}
 	defer p.drivers.Wait()
@@ -185,7 +185,9 @@ func (p *placer) begin(ctx context.Context, epoch uint64) (began bool, err error
 	return p.beginMoves(ctx, m)
 }
 
-func (c *Controller) logStep(did string) { c.cfg.Logger.Info("placement of shards", "step", did) }
+func (c *Controller) logStep(description string) {
+	c.cfg.Logger.Info("placement of shards", "step", description)
+}
 
 // noteUnreachable records which nodes are unreachable, and reports whether other nodes are abandoned now.
 func (p *placer) noteUnreachable(m *sharding.Map, now time.Time) (changed bool) {

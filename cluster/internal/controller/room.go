@@ -11,11 +11,11 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// crampedFor is how long a node that had no room for a replica is not asked again.
-const crampedFor = 10 * time.Second
+// noRoomRetry is how long a node that had no room for a replica is not asked again.
+const noRoomRetry = 10 * time.Second
 
-// cramped records that a node had no room for a replica.
-type cramped struct {
+// noRoom records that a node had no room for a replica.
+type noRoom struct {
 	why error
 	at  time.Time
 }
@@ -23,10 +23,10 @@ type cramped struct {
 // nextMoves returns the moves that can begin, and why others must wait. Nodes without room count as away, so
 // that other nodes get their replicas if possible.
 func (p *placer) nextMoves(ctx context.Context, m *sharding.Map) (moves []sharding.Move, waits error) {
-	maps.DeleteFunc(p.cramped, func(_ sharding.NodeID, c cramped) bool { return time.Since(c.at) > crampedFor })
-	for known := -1; known < len(p.cramped); {
-		known, moves = len(p.cramped), nil
-		away := slices.AppendSeq(slices.Clone(p.abandonedNodes()), maps.Keys(p.cramped))
+	maps.DeleteFunc(p.noRoom, func(_ sharding.NodeID, c noRoom) bool { return time.Since(c.at) > noRoomRetry })
+	for known := -1; known < len(p.noRoom); {
+		known, moves = len(p.noRoom), nil
+		away := slices.AppendSeq(slices.Clone(p.abandonedNodes()), maps.Keys(p.noRoom))
 		for _, mv := range m.NextMoves(p.zones, away) {
 			if err := p.checkReceiver(ctx, mv); err != nil {
 				waits = err
@@ -35,8 +35,8 @@ func (p *placer) nextMoves(ctx context.Context, m *sharding.Map) (moves []shardi
 			}
 		}
 	}
-	if waits == nil && len(p.cramped) > 0 { // the plan must be made again when the node may have room
-		waits = p.cramped[slices.Min(slices.Collect(maps.Keys(p.cramped)))].why
+	if waits == nil && len(p.noRoom) > 0 { // the plan must be made again when the node may have room
+		waits = p.noRoom[slices.Min(slices.Collect(maps.Keys(p.noRoom)))].why
 	}
 	return moves, waits
 }
@@ -49,10 +49,10 @@ func (p *placer) checkReceiver(ctx context.Context, mv sharding.Move) error {
 	if !p.c.alive(mv.Adding) {
 		return fmt.Errorf("waiting for node %s to be reachable: %s", mv.Adding, mv)
 	}
-	if _, known := p.cramped[mv.Adding]; !known && !p.c.hasRoom(ctx, mv) {
-		p.cramped[mv.Adding] = cramped{fmt.Errorf("node %s has too little disk space for a replica of shard %d", mv.Adding, mv.Shard), time.Now()}
+	if _, known := p.noRoom[mv.Adding]; !known && !p.c.hasRoom(ctx, mv) {
+		p.noRoom[mv.Adding] = noRoom{fmt.Errorf("node %s has too little disk space for a replica of shard %d", mv.Adding, mv.Shard), time.Now()}
 	}
-	return p.cramped[mv.Adding].why
+	return p.noRoom[mv.Adding].why
 }
 
 // hasRoom reports whether the receiver of a move has disk space for the shard. A node that does not say is

@@ -86,11 +86,11 @@ func (c *Controller) maySplit(ctx context.Context, m *sharding.Map, g *sharding.
 }
 
 // split takes the next step of a shard's split.
-func (p *placer) split(ctx context.Context, g *sharding.Group) (did string, err error) {
+func (p *placer) split(ctx context.Context, g *sharding.Group) (description string, err error) {
 	result := "1"
 	if !seededbug.On(seededbug.PublishBeforeSplit) {
-		if did, result, err = p.callLeader(ctx, g.Shard, peer.MethodSplit, peer.AppendSplitRequest(nil, g)); did != "" || err != nil {
-			return did, err
+		if description, result, err = p.askLeader(ctx, g.Shard, peer.MethodSplit, peer.AppendSplitRequest(nil, g)); description != "" || err != nil {
+			return description, err
 		}
 	}
 	born, err := strconv.ParseUint(result, 10, 64)

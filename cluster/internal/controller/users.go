@@ -49,19 +49,19 @@ func (c *Controller) changeUser(ctx context.Context, by transport.Identity, q wi
 		parts |= catalogue.UserGrants
 	}
 	var command []byte
-	did := "user changed"
+	message := "user changed"
 	switch q.Op {
 	case wire.UserAdd:
-		command, did = catalogue.AppendAddUser(nil, q.Name, digest, q.Grants), "user added"
+		command, message = catalogue.AppendAddUser(nil, q.Name, digest, q.Grants), "user added"
 	case wire.UserSet:
 		command = catalogue.AppendSetUser(nil, q.Name, parts, digest, q.Grants)
 	default:
-		command, did = catalogue.AppendRemoveUser(nil, q.Name), "user removed"
+		command, message = catalogue.AppendRemoveUser(nil, q.Name), "user removed"
 	}
 	if _, err := c.decide(ctx, command); err != nil {
 		return "", err
 	}
-	c.cfg.Logger.Info(did, "user", q.Name, "by", by.String(), "roles", q.Grants, "new_secret", secret != "")
+	c.cfg.Logger.Info(message, "user", q.Name, "by", by.String(), "roles", q.Grants, "new_secret", secret != "")
 	return secret, nil
 }
 

@@ -33,13 +33,13 @@ type interrupted struct {
 // transfer is one attempt to send the state. It opens the stream at the first Read, since Raft calls Open
 // before it knows whether the follower is reachable.
 type transfer struct {
-	s      *Store
-	least  uint64 // the state must include this entry
-	target raft.ServerID
-	stream *fsm.Stream
-	err    error // why the attempt cannot begin
-	sent   int   // bytes, or keptAfter and more for a resumed stream
-	final  bool  // no later attempt can use the stream
+	s        *Store
+	minIndex uint64 // the state must include this entry
+	target   raft.ServerID
+	stream   *fsm.Stream
+	err      error // why the attempt cannot begin
+	sent     int   // bytes, or keptAfter and more for a resumed stream
+	final    bool  // no later attempt can use the stream
 
 	unwanted bool // the follower has refused the stream, and has no part of it
 }
@@ -81,8 +81,8 @@ func (t *transfer) open() (err error) {
 		return err
 	}
 	t.s.streams.Add(1)
-	if at := t.stream.Position().Index; at < t.least {
-		return fmt.Errorf("shard %d: the state is at entry %d, its snapshot at %d: it lost what was flushed", t.s.cfg.Shard, at, t.least)
+	if at := t.stream.Position().Index; at < t.minIndex {
+		return fmt.Errorf("shard %d: the state is at entry %d, its snapshot at %d: it lost what was flushed", t.s.cfg.Shard, at, t.minIndex)
 	}
 	return nil
 }
@@ -100,7 +100,7 @@ func (t *transfer) resume() error {
 	if stream == nil {
 		return nil
 	}
-	if stream.Position().Index < t.least || stream.Resume(staged) != nil {
+	if stream.Position().Index < t.minIndex || stream.Resume(staged) != nil {
 		return t.s.closeStream(stream)
 	}
 	t.stream, t.sent = stream, keptAfter

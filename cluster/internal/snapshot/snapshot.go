@@ -158,7 +158,7 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if id != idTaken || note == nil {
 		return nil, nil, fmt.Errorf("shard %d: no snapshot %q", s.cfg.Shard, id)
 	}
-	return meta(note, idTaken), &transfer{s: s, least: note.Index}, nil
+	return meta(note, idTaken), &transfer{s: s, minIndex: note.Index}, nil
 }
 
 // takeLocal makes a snapshot of this node the current one.

@@ -48,12 +48,12 @@ type report struct {
 func (p *Peers) Run(ctx context.Context) {
 	tick := time.NewTicker(reportEvery)
 	defer tick.Stop()
-	var calls sync.WaitGroup // an unreachable node must not delay the next report to the others
-	defer calls.Wait()
+	var requests sync.WaitGroup // an unreachable node must not delay the next report to the others
+	defer requests.Wait()
 	for wasFull := false; ctx.Err() == nil; {
 		s := p.Disk.Status()
 		if s.State.Full() || wasFull {
-			calls.Go(func() { p.tellAll(ctx, s) })
+			requests.Go(func() { p.tellAll(ctx, s) })
 		}
 		wasFull = s.State.Full()
 		p.update(func(map[sharding.NodeID]report) {})
@@ -142,17 +142,17 @@ func (p *Peers) hasMajority(voters []sharding.NodeID, fit func(sharding.NodeID) 
 // A replica that refuses entries does not learn of new voters. So there must also be a majority in each
 // configuration that the shard's group in the map allows. g is nil if the map does not have the shard yet.
 func (p *Peers) Excused(voters []sharding.NodeID, g *sharding.Group) bool {
-	suffice := func(nodes []sharding.NodeID) bool {
+	majorityHasRoom := func(nodes []sharding.NodeID) bool {
 		return p.hasMajority(nodes, func(node sharding.NodeID) bool { return !p.Exhausted(node) })
 	}
-	if !p.Exhausted(p.Self) || !suffice(voters) {
+	if !p.Exhausted(p.Self) || !majorityHasRoom(voters) {
 		return false
 	}
 	if g == nil {
 		return true
 	}
 	afterMove := slices.DeleteFunc(slices.Clone(g.Nodes()), func(node sharding.NodeID) bool { return node == g.Removing })
-	return suffice(g.Replicas) && suffice(g.Nodes()) && suffice(afterMove)
+	return majorityHasRoom(g.Replicas) && majorityHasRoom(g.Nodes()) && majorityHasRoom(afterMove)
 }
 
 // CheckRoom returns kv.ErrNoSpace if full disks keep a shard from storing more data on a majority of its voters.

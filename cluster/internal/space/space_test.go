@@ -66,16 +66,16 @@ func TestStatesAndReserveFollowTheData(t *testing.T) {
 		used, reserve, room int64
 		state               coordinator.DiskState
 	}{
-		{0, 4, 236, coordinator.DiskOK},
-		{5, 8, 227, coordinator.DiskOK},
-		{185, 16, 39, coordinator.DiskOK},
-		{186, 16, 38, coordinator.DiskLow},
-		{225, 16, 0, coordinator.DiskFull},
-		{233, 16, 0, coordinator.DiskExhausted},
-		{229, 16, 0, coordinator.DiskExhausted},
-		{221, 16, 0, coordinator.DiskFull},
-		{220, 16, 4, coordinator.DiskLow},
-		{1, 4, 235, coordinator.DiskOK},
+		{used: 0, reserve: 4, room: 236, state: coordinator.DiskOK},
+		{used: 5, reserve: 8, room: 227, state: coordinator.DiskOK},
+		{used: 185, reserve: 16, room: 39, state: coordinator.DiskOK},
+		{used: 186, reserve: 16, room: 38, state: coordinator.DiskLow},
+		{used: 225, reserve: 16, room: 0, state: coordinator.DiskFull},
+		{used: 233, reserve: 16, room: 0, state: coordinator.DiskExhausted},
+		{used: 229, reserve: 16, room: 0, state: coordinator.DiskExhausted},
+		{used: 221, reserve: 16, room: 0, state: coordinator.DiskFull},
+		{used: 220, reserve: 16, room: 4, state: coordinator.DiskLow},
+		{used: 1, reserve: 4, room: 235, state: coordinator.DiskOK},
 	} {
 		d.take(c.used, c.used)
 		if s := d.Status(); s.State != c.state || s.Room != c.room*mib || d.reserved() != c.reserve*mib {
@@ -139,7 +139,12 @@ func TestADiskWithoutASizeIsNeverFull(t *testing.T) {
 }
 
 func TestAMajorityDecides(t *testing.T) {
-	const ok, full, exhausted, down = 100, 226, 240, 0
+	const (
+		ok        = 100
+		full      = 226
+		exhausted = 240
+		down      = 0
+	)
 	names := []sharding.NodeID{"n1", "n2", "n3"}
 	for _, c := range []struct {
 		used    [3]int64

@@ -10,11 +10,11 @@ import (
 // A full log that nobody watches reuses its memory. With the race detector, pools drop items at random.
 func TestUnwatchedEventsLeaveNoGarbage(t *testing.T) {
 	l := new(Log)
-	outrun(l)
+	evictEvents(l)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	for range 100 {
-		outrun(l)
+		evictEvents(l)
 	}
 	runtime.ReadMemStats(&after)
 	written := (l.Newest() - 300) * uint64(len(filler))

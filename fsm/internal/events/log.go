@@ -96,7 +96,10 @@ func (l *Log) Restart(at uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.shared.endAll(l.to)
-	l.chunks, l.bytes, l.from, l.to = nil, 0, at, at
+	l.chunks = nil
+	l.bytes = 0
+	l.from = at
+	l.to = at
 }
 
 // WakeAll tells all subscribers that no more events will follow.

@@ -17,8 +17,8 @@ func write(l *Log, key string, row []byte) {
 
 var filler = bytes.Repeat([]byte("v"), 1000)
 
-// outrun writes other keys until the log has dropped all earlier events.
-func outrun(l *Log) {
+// evictEvents writes other keys until the log has dropped all earlier events.
+func evictEvents(l *Log) {
 	for range 300 {
 		write(l, "others/a", filler)
 	}
@@ -51,12 +51,12 @@ func TestSubscribersComeBack(t *testing.T) {
 		l := new(Log)
 		read(l, "ann/", 0)
 		write(l, "ann/1", []byte("x"))
-		outrun(l)
+		evictEvents(l)
 		if found, to, _ := read(l, "ann/", 0); len(found) != 1 || string(found[0].Row) != "x" || to != l.Newest() {
 			t.Errorf("after a short time: got %d events up to %d, want 1 up to %d", len(found), to, l.Newest())
 		}
 		time.Sleep(maxIdleTime + time.Second)
-		outrun(l)
+		evictEvents(l)
 		if _, _, ok := read(l, "ann/", 0); ok {
 			t.Error("after a long time, the events are still there")
 		}
@@ -81,7 +81,7 @@ func TestReceivedEventsNeverChange(t *testing.T) {
 		write(l, "ann/1", row)
 	}
 	found, _, _ := read(l, "ann/", 0)
-	if outrun(l); len(found) != 100 {
+	if evictEvents(l); len(found) != 100 {
 		t.Fatalf("got %d events, want 100", len(found))
 	}
 	for _, e := range found {

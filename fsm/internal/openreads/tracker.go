@@ -11,8 +11,8 @@ import (
 const (
 	// outlastedFlushes is the number of flushes after which a read delays writes.
 	outlastedFlushes = 2
-	// Patience is the longest that a write waits, so that a read that hangs does not stop the node.
-	Patience = 2 * time.Second
+	// MaxWait is the longest that a write waits, so that a read that hangs does not stop the node.
+	MaxWait = 2 * time.Second
 )
 
 // Tracker counts the reads that have an iterator. Its zero value is ready, and it is safe for concurrent use.
@@ -55,14 +55,14 @@ func (t *Tracker) Flushed() {
 	t.flushes++
 }
 
-// AwaitOld waits until no read has outlasted outlastedFlushes. After Patience it forgets such reads.
+// AwaitOld waits until no read has outlasted outlastedFlushes. After MaxWait it forgets such reads.
 func (t *Tracker) AwaitOld() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var timeout <-chan time.Time
 	for t.hasOld() {
 		if timeout == nil {
-			timeout = time.After(Patience)
+			timeout = time.After(MaxWait)
 		}
 		ended := signal.NewFlag()
 		t.waiting = append(t.waiting, ended)

@@ -111,6 +111,8 @@ func Copy(from *Table) *Table {
 		}
 		copy(t.chunks[i], from.chunks[i][:min(chunkBytes, from.used-at)])
 	}
-	t.rows, t.used, t.bytes = append(t.rows, from.rows...), from.used, from.bytes
+	t.rows = append(t.rows, from.rows...)
+	t.used = from.used
+	t.bytes = from.bytes
 	return t
 }

@@ -187,7 +187,10 @@ func (t *Table) Release() {
 	} else {
 		clear(t.slots)
 	}
-	t.rows, t.order, t.used, t.bytes = t.rows[:0], t.order[:0], 0, 0
+	t.rows = t.rows[:0]
+	t.order = t.order[:0]
+	t.used = 0
+	t.bytes = 0
 	pool.Put(t)
 }
 

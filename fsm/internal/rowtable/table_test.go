@@ -38,8 +38,8 @@ func TestRowTable(t *testing.T) {
 				clear(want)
 			}
 		}
-		if least := len(want) * (rowHead + rowOverhead); table.Size() < least {
-			t.Errorf("a table of %d rows takes %v bytes, want at least %v", len(want), table.Size(), least)
+		if minBytes := len(want) * (rowHead + rowOverhead); table.Size() < minBytes {
+			t.Errorf("a table of %d rows takes %v bytes, want at least %v", len(want), table.Size(), minBytes)
 		}
 		var got []string
 		sorted := table.Sort()

@@ -39,7 +39,9 @@ func (w *Writer) path(table int) string { return w.FS.PathJoin(w.Dir, fmt.Sprint
 // Rewind continues after the first tables in the directory, which an earlier Writer may have finished.
 func (w *Writer) Rewind(tables int) error {
 	w.Abort()
-	w.Paths, w.created, w.bytes = nil, tables, 0
+	w.Paths = nil
+	w.created = tables
+	w.bytes = 0
 	var written int64
 	for i := range tables {
 		info, err := w.FS.Stat(w.path(i))
