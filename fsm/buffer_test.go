@@ -7,10 +7,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -20,7 +20,7 @@ import (
 // pebbleHas reports whether Pebble itself has a pair of bucket 1.
 func pebbleHas(t *testing.T, s *Store, d *Data, key string) bool {
 	t.Helper()
-	value, err := row(s.db, d.pairKey(1, []byte(key)))
+	value, err := pebblerow.Get(s.db, d.pairKey(1, []byte(key)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +31,7 @@ func pebbleHas(t *testing.T, s *Store, d *Data, key string) bool {
 func TestRowsWaitInTheBuffer(t *testing.T) {
 	for name, read := range map[string]func(s *Store, d *Data) error{
 		"list": func(_ *Store, d *Data) error {
-			keys, _, err := listed(d, 1, 0, 10, 1000)
+			keys, _, err := listed(d, Listing{Bucket: 1, MaxKeys: 10, MaxBytes: 1000})
 			if !slices.Equal(keys, []string{"k"}) {
 				t.Errorf("listed %q", keys)
 			}
@@ -122,11 +122,7 @@ func TestRowsMoveBeforeTheBufferIsFull(t *testing.T) {
 	for index := uint64(2); !d.shouldDrain(); index++ {
 		apply(t, d, set(index, 1, fmt.Sprint("k", index), value))
 	}
-	for deadline := time.Now().Add(time.Minute); s.Stats().BufferMoves == 0; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("nothing was moved")
-		}
-	}
+	testkit.Await(t, "the rows have moved to Pebble", func() bool { return s.Stats().BufferMoves > 0 })
 	if got := look(t, d, 1, "k2"); got[0] != value+"@2" {
 		t.Errorf("read %.20q", got)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/kv"
@@ -84,7 +85,7 @@ func TestOutdatedRowsAreNotCached(t *testing.T) {
 				t.Fatal("not drained")
 			}
 			at, epoch := d.pairKey(1, []byte("k")), d.buffer.epoch
-			old, err := row(s.db, at)
+			old, err := pebblerow.Get(s.db, at)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -119,13 +120,13 @@ func TestOneStateWithASmallCache(t *testing.T) {
 	for range 2 {
 		all.Go(func() {
 			for !stop.Load() {
-				least, first := d.Position().Index, uint64(0)
+				minVersion, first := d.Position().Index, uint64(0)
 				err := d.Get(1, keys, func(i int, p Pair) error {
 					if i == 0 {
 						first = p.Version
 					}
-					if p.Version != first || first < least {
-						return fmt.Errorf("key %d has version %d and the first one %d, want the same and at least %d", i, p.Version, first, least)
+					if p.Version != first || first < minVersion {
+						return fmt.Errorf("key %d has version %d and the first one %d, want the same and at least %d", i, p.Version, first, minVersion)
 					}
 					return nil
 				})

@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -66,7 +67,13 @@ func (d *smallDisk) use(bytes int64) bool {
 // Each shard has 8 MiB in the last level, and layers of new copies that each span all of it. After a restart it
 // has no notes, and there are no tombstones.
 func TestAStoreCompactsItsWayOut(t *testing.T) {
-	const shards, values, valueBytes, parts, layers = 3, 256, 32 << 10, 8, 6
+	const (
+		shards     = 3
+		values     = 256
+		valueBytes = 32 << 10
+		parts      = 8
+		layers     = 6
+	)
 	for name, compact := range map[string]func(*testing.T, *Store) error{
 		"everything": func(t *testing.T, s *Store) error { return s.CompactAll(t.Context()) },
 		"a range": func(t *testing.T, s *Store) error {
@@ -126,6 +133,7 @@ func TestAStoreCompactsItsWayOut(t *testing.T) {
 
 // A part of a table that overlaps nothing in the last level moves there without being rewritten.
 func TestCutTablesLeaveNoFilesBehind(t *testing.T) {
+	t.Parallel()
 	s := newSmallDisk(t).open(nil)
 	defer closeStore(t, s)
 	w := &shardWriter{t: t, d: leading(t, s, 1)}
@@ -165,6 +173,7 @@ func TestNoRowHasTheKeyOfAGap(t *testing.T) {
 }
 
 func TestCutsKeepDeletionsAndConcurrentWrites(t *testing.T) {
+	t.Parallel()
 	s, plain := newSmallDisk(t).open(nil), openMem(t)
 	defer closeStore(t, s)
 	writers := []*shardWriter{{t: t, d: leading(t, s, 1)}, {t: t, d: leading(t, plain, 1)}}
@@ -277,7 +286,7 @@ func TestOnlyLeftoversAreRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	(&shardWriter{t: t, d: leading(t, s, 1)}).fill(1, "k", 64, 1<<10, 0)
-	if err := errors.Join(s.Flush(), s.cutTables(t.Context(), appendBucketPrefix(nil, 1, 1))); err != nil { // parts have numbers without files
+	if err := errors.Join(s.Flush(), s.cutTables(t.Context(), pebblerow.AppendPrefix(nil, 1, 1))); err != nil { // parts have numbers without files
 		t.Fatal(err)
 	}
 	want, leftover := dump(t, s), filepath.Join(dir, "009999.sst")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -149,7 +150,7 @@ func TestMalformedCommands(t *testing.T) {
 	}{
 		{"version alone", []byte{kv.CommandVersion}},
 		{"an older version", append([]byte{kv.CommandVersion - 1}, good[1:]...)},
-		{"a command of the catalogue", AppendCreateBucket(nil, "b")},
+		{"a command of the catalogue", catalogue.AppendCreateBucket(nil, "b")},
 		{"cut short", good[:len(good)-1]},
 		{"bytes left over", append(slices.Clone(good), 0)},
 		{"count too high", append(kv.AppendHeader(nil, kv.KindDelete), 0, 0, 0, 0, 0, 0, 0, 1, 200)},
@@ -183,8 +184,12 @@ func TestOneStateForAllKeys(t *testing.T) {
 		cache, buffer int64
 		last          int // bytes of the last key's value
 	}{
-		"from rows": {1, 1, 1}, "nine cached": {1 << 20, 1, 3 << 10}, "all cached": {1 << 20, 1, 1},
-		"buffered": {1, 0, 1}, "buffered and moved": {1, movingBuffer, 1}, "buffered, moved and cached": {1 << 20, movingBuffer, 1},
+		"from rows":                  {cache: 1, buffer: 1, last: 1},
+		"nine cached":                {cache: 1 << 20, buffer: 1, last: 3 << 10},
+		"all cached":                 {cache: 1 << 20, buffer: 1, last: 1},
+		"buffered":                   {cache: 1, buffer: 0, last: 1},
+		"buffered and moved":         {cache: 1, buffer: movingBuffer, last: 1},
+		"buffered, moved and cached": {cache: 1 << 20, buffer: movingBuffer, last: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := openCached(t, c.cache, c.buffer)
@@ -270,6 +275,7 @@ func (c *countingState) newBatch(entries []Entry) (*rowBatch, error) {
 // must survive a crash after a flush, and no key may be too long.
 func TestLargeBatch(t *testing.T) {
 	testkit.SkipIfShort(t)
+	t.Parallel()
 	const pairs = 160_000
 	fs := vfs.NewCrashableMem()
 	s := openOn(t, fs)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -85,7 +86,9 @@ func (d *Data) findIndexWork(all *orders, slots sharding.Range) {
 		return
 	}
 	slices.Sort(w.unchecked)
-	w.orders, w.slots, w.unchecked = all, slots, slices.Compact(w.unchecked)
+	w.orders = all
+	w.slots = slots
+	w.unchecked = slices.Compact(w.unchecked)
 }
 
 // buildStep removes and begins as many indexes as fit into a step, or else continues one.
@@ -98,7 +101,10 @@ func (d *Data) buildStep(onlyRemove bool) (worked bool, err error) {
 	if d.replacing.Load() || d.dropped.Load() {
 		return false, nil // load asks for another review
 	}
-	all, a, w, cost := d.orders.Load(), d.area.Load(), &d.indexWork, 0
+	all := d.orders.Load()
+	a := d.area.Load()
+	w := &d.indexWork
+	cost := 0
 	if d.findIndexWork(all, a.owned); !onlyRemove {
 		w.unchecked, w.postponed = append(w.unchecked, w.postponed...), nil
 	}
@@ -144,7 +150,7 @@ func (d *Data) removeIndex(bucket uint64) error {
 	delete(d.indexes, bucket)
 	d.complete.Delete(bucket)
 	b := d.store.db.NewBatch()
-	return errors.Join(b.Delete(markKey(d.shard, bucket), nil), d.store.deleteRows(b, span(indexPrefix(d.shard, bucket))), d.store.commitTo(b))
+	return errors.Join(b.Delete(markKey(d.shard, bucket), nil), d.store.deleteRows(b, pebblerow.Span(indexPrefix(d.shard, bucket))), d.store.commitTo(b))
 }
 
 // deleteRows deletes the rows within bounds. It uses a range deletion only if there are many, because each

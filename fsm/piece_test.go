@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
@@ -40,6 +41,7 @@ type pieceStep struct {
 // TestPieces sends a client's pieces, each time to a shard whose key "k" has the
 // version 2, in one batch, in several, and with restarts.
 func TestPieces(t *testing.T) {
+	t.Parallel()
 	acked := func(seq, acked uint64, entry uint32) kv.Origin {
 		return kv.Origin{Client: 1, Seq: seq, Acked: acked, Entry: entry}
 	}
@@ -208,6 +210,7 @@ func largest(client uint64, key string, more int) (commands [][]byte, value []by
 // and one that is a byte too large.
 func TestTheLargestValues(t *testing.T) {
 	testkit.SkipIfShort(t)
+	t.Parallel()
 	keys := []string{"one", "two"}
 	fs := vfs.NewMem()
 	s := openOn(t, fs)
@@ -263,15 +266,19 @@ func TestTheLargestValues(t *testing.T) {
 // value.
 func TestAMissingPieceIsFatal(t *testing.T) {
 	for name, damage := range map[string]func(*pebble.DB) error{
-		"missing": func(db *pebble.DB) error { return db.Delete(numberedKey(1, tagPiece, 1, 1, 2), pebble.NoSync) },
-		"empty":   func(db *pebble.DB) error { return db.Set(numberedKey(1, tagPiece, 1, 1, 2), nil, pebble.NoSync) },
+		"missing": func(db *pebble.DB) error {
+			return db.Delete(pebblerow.NumberedKey(1, tagPiece, 1, 1, 2), pebble.NoSync)
+		},
+		"empty": func(db *pebble.DB) error {
+			return db.Set(pebblerow.NumberedKey(1, tagPiece, 1, 1, 2), nil, pebble.NoSync)
+		},
 		"too long": func(db *pebble.DB) error {
-			return db.Set(numberedKey(1, tagPiece, 1, 1, 2), []byte("cde"), pebble.NoSync)
+			return db.Set(pebblerow.NumberedKey(1, tagPiece, 1, 1, 2), []byte("cde"), pebble.NoSync)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fatals := 0
-			s, err := Open(Config{Dir: testDir, fs: vfs.NewMem(), WriteBufferBytes: 1, Fatal: func(error) { fatals++ }})
+			s, err := Open(Config{Dir: testDir, FS: vfs.NewMem(), WriteBufferBytes: 1, Fatal: func(error) { fatals++ }})
 			if err != nil {
 				t.Fatal(err)
 			}

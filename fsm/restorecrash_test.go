@@ -112,7 +112,7 @@ func (c *crashing) Link(from, to string) error {
 
 func openCrashing(t tb, fs vfs.FS) *Store {
 	t.Helper()
-	s, err := Open(Config{Dir: testDir, fs: fs, Fatal: func(err error) { t.Errorf("fatal: %v", err) }, tableBytes: crashTables})
+	s, err := Open(Config{Dir: testDir, FS: fs, Fatal: func(err error) { t.Errorf("fatal: %v", err) }, tableBytes: crashTables})
 	if err != nil {
 		t.Fatalf("open: %v", err)
 	}
@@ -178,9 +178,11 @@ func checkNeighbour(t tb, s *Store) {
 // the new one from the return of Restore on. Nothing is left of the staging.
 func TestCrashWhileRestoring(t *testing.T) {
 	testkit.SkipIfShort(t)
+	t.Parallel()
 	for _, c := range crashCases {
 		want := newCrashStates(t, c.shares)
 		t.Run(c.String(), func(t *testing.T) {
+			t.Parallel()
 			fs := newCrashing()
 			s := openCrashing(t, fs)
 			d := oldFlushed(t, s)
@@ -236,6 +238,7 @@ func checkRestoreCrash(t *testing.T, clone crashClone, want crashStates) StateHa
 // TestCrashWhileDropping crashes before every change: all rows are there or none.
 func TestCrashWhileDropping(t *testing.T) {
 	testkit.SkipIfShort(t)
+	t.Parallel()
 	var none StateHash
 	for _, c := range crashCases {
 		want := newCrashStates(t, c.shares)

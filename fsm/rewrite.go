@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/kv"
@@ -71,8 +72,7 @@ func decodeHead(list *kv.Decoder) (key, head []byte) {
 }
 
 // finishEntries finishes the entries that were interrupted by a crash. No machine may be open.
-func (s *Store) finishEntries() error {
-	all, err := s.residents()
+func (s *Store) finishEntries(all []resident) (err error) {
 	for _, r := range all {
 		if len(r.record) > 0 && r.record[0] == unfinishedRecordFormat {
 			err = errors.Join(err, s.finishStoredEntry(r.shard))
@@ -125,7 +125,7 @@ func (s *Store) rewriteNext(shard, space sharding.Shard, rec *record) error {
 		}
 	}
 	rec.unfinished = rec.unfinished[len(rec.unfinished)-list.Left():]
-	if err := b.Set(rowKey(shard, tagRecord, ""), rec.append(nil), nil); err != nil {
+	if err := b.Set(pebblerow.Key(shard, tagRecord, ""), rec.append(nil), nil); err != nil {
 		return err
 	}
 	s.makeRoomForCopies(b.Len())

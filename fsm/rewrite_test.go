@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -72,6 +73,7 @@ func pairsOf(t tb, d *Data, keys []string) (pairs []Pair) {
 
 // Replicas of older versions write each entry in one batch, so the steps must lead to the same rows.
 func TestStepsDoNotMatter(t *testing.T) {
+	t.Parallel()
 	keys := []string{"a", "b", "c", "d"}
 	change := rapid.Custom(func(t *rapid.T) kv.Change {
 		return kv.Change{
@@ -150,6 +152,7 @@ func TestReadersSeeAllStepsOrNone(t *testing.T) {
 }
 
 func TestACrashBetweenStepsLosesNothing(t *testing.T) {
+	t.Parallel()
 	fs := vfs.NewCrashableMem()
 	var crashes []*vfs.MemFS
 	s := openWith(t, fs, Config{maxCopiedBytes: 2 * minCopyCredit, WorkBytes: 16 << 20, measure: func(string) (diskspace.Usage, error) {
@@ -257,7 +260,7 @@ func TestARecordWithMalformedHeadsIsRefused(t *testing.T) {
 		"a short head":     {map[string][]byte{at: {1}}, false},
 		"a long head":      {map[string][]byte{at: make([]byte, versionBytes+1)}, false},
 		"a short key":      {map[string][]byte{at[:pairBytes-1]: make([]byte, versionBytes)}, false},
-		"a row of a shard": {map[string][]byte{string(numberedKey(sharding.Shard(1), tagSession, 1)): make([]byte, versionBytes)}, false},
+		"a row of a shard": {map[string][]byte{string(pebblerow.NumberedKey(sharding.Shard(1), tagSession, 1)): make([]byte, versionBytes)}, false},
 	} {
 		want := record{Position: Position{Index: 2}, unfinished: encodeHeads(c.heads)}
 		if got, err := decodeRecord(want.append(nil)); (err == nil) != c.valid || c.valid && got != want {

@@ -14,12 +14,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/sharding"
 )
 
 // TestStreamRestore moves a shard to another store, over another state of it and between
 // neighbours, in chunks of several sizes.
 func TestStreamRestore(t *testing.T) {
+	t.Parallel()
 	from := filled(t, openMem(t), 2)
 	stream := streamed(t, from)
 	for name, cut := range map[string]func(io.Reader) io.Reader{
@@ -79,13 +81,13 @@ func TestStreamRestore(t *testing.T) {
 func TestCatalogueMoves(t *testing.T) {
 	from := catalogueOf(t, openMem(t))
 	m := testMap(t)
-	apply(t, from, Entry{Index: 1, Term: 1, Command: AppendInit(nil, m)}, Entry{Index: 2, Term: 1, Command: AppendCreateBucket(nil, "users")},
-		Entry{Index: 3, Term: 1, Command: AppendCreateBucket(nil, "deleted")}, Entry{Index: 4, Term: 1, Command: AppendDeleteBucket(nil, "deleted", 0)})
+	apply(t, from, Entry{Index: 1, Term: 1, Command: catalogue.AppendInit(nil, m)}, Entry{Index: 2, Term: 1, Command: catalogue.AppendCreateBucket(nil, "users")},
+		Entry{Index: 3, Term: 1, Command: catalogue.AppendCreateBucket(nil, "deleted")}, Entry{Index: 4, Term: 1, Command: catalogue.AppendDeleteBucket(nil, "deleted", 0)})
 	stream := streamed(t, from)
 	s := openMem(t)
 	leading(t, s, 1)
 	c := catalogueOf(t, s)
-	apply(t, c, Entry{Index: 1, Term: 1, Command: AppendCreateBucket(nil, "other")})
+	apply(t, c, Entry{Index: 1, Term: 1, Command: catalogue.AppendCreateBucket(nil, "other")})
 	install(t, s, sharding.Meta, stream)
 	if c.Map() == nil || c.Map().Epoch != m.Epoch || c.Position() != from.Position() {
 		t.Errorf("restored: map %+v at %+v", c.Map(), c.Position())
@@ -105,7 +107,7 @@ func TestCatalogueMoves(t *testing.T) {
 	if c != catalogueOf(t, s) || c.Map() != nil || c.Position() != (Position{}) || len(dumpShard(t, s, sharding.Meta)) != 0 {
 		t.Errorf("dropped: map %+v at %+v, rows %q", c.Map(), c.Position(), dumpShard(t, s, sharding.Meta))
 	}
-	if got := apply(t, c, Entry{Index: 1, Term: 1, Command: AppendCreateBucket(nil, "again")}); got[0].Value != 1 {
+	if got := apply(t, c, Entry{Index: 1, Term: 1, Command: catalogue.AppendCreateBucket(nil, "again")}); got[0].Value != 1 {
 		t.Errorf("a bucket of the new catalogue got id %d, want 1", got[0].Value)
 	}
 }
@@ -184,7 +186,7 @@ func readWhileRestoring(t *testing.T, shares bool) {
 			if got := look(t, d, 1, "a", "b", "c"); got[0] == "-" || got[1] != got[0] || got[2] != got[0] {
 				t.Errorf("read %q", got)
 			}
-			if keys, _, err := listed(d, 1, 0, 10, 100); err != nil || len(keys) < 3 || len(keys) > 4 {
+			if keys, _, err := listed(d, Listing{Bucket: 1, MaxKeys: 10, MaxBytes: 100}); err != nil || len(keys) < 3 || len(keys) > 4 {
 				t.Errorf("listed %q, %v", keys, err)
 			}
 			if h, err := d.Hash(t.Context()); err != nil || h.Rows < 4 || h.Rows > 5 {

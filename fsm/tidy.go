@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/sharding"
@@ -137,11 +138,7 @@ func (s *Store) newSpace(all []resident) sharding.Shard {
 }
 
 // tidyLeft removes what is still left behind when the store is opened.
-func (s *Store) tidyLeft() error {
-	all, err := s.residents()
-	if err != nil {
-		return err
-	}
+func (s *Store) tidyLeft(all []resident) error {
 	for _, r := range all {
 		if err := s.leave(r.shard, r.residence, all); err != nil {
 			return err
@@ -195,7 +192,7 @@ func (s *Store) tidy(space sharding.Shard, all []resident) (err error) {
 				s.noteDeletedRange(start, end)
 				err = errors.Join(err, b.DeleteRange(start, end, nil))
 			}
-			ok = it.SeekGE(successor(appendBucketPrefix(nil, space, bucket)))
+			ok = it.SeekGE(pebblerow.Successor(pebblerow.AppendPrefix(nil, space, bucket)))
 			continue
 		}
 		f, decodeErr := decodeFiled(it.Key(), it.Value())

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"io"
 	"log/slog"
+	"math"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -92,7 +93,9 @@ func mustOpenSmall(t testing.TB, cfg Config) *Log {
 // KiB, which is more than any entry of the tests has, and two records at a
 // time.
 func tiny(l *Log) *Log {
-	l.limit, l.commitBytes, l.deletePiece = 40<<10, 100<<10, 2
+	l.limit = 40 << 10
+	l.commitBytes = 100 << 10
+	l.deletePiece = 2
 	return l
 }
 
@@ -207,5 +210,8 @@ func mustStore(t testing.TB, s *Shard, entries []*raft.Log) {
 		t.Fatal(err)
 	}
 }
+
+// unlimited lets Reclaim carry any number of bytes.
+const unlimited = math.MaxInt64
 
 var errDisk = errors.New("disk on fire")

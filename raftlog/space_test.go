@@ -29,7 +29,7 @@ func directoryBytes(t *testing.T, dir string) int64 {
 // that maximum, although one shard frees nothing.
 func TestDirectoryStaysSmall(t *testing.T) {
 	const calls, size = 342, 30 << 10 // 4 entries a call: 40 MiB
-	for store, most := range map[string]int64{
+	for store, maxBytes := range map[string]int64{
 		// Two files more than the journal, and one commit before each Reclaim.
 		StoreWAL: minJournalBytes + 2*minSegmentBytes + 2*minSegmentBytes,
 		// Free pages of the right number in a row have to be found.
@@ -57,15 +57,15 @@ func TestDirectoryStaysSmall(t *testing.T) {
 							t.Fatal(err)
 						}
 					}
-					if freed, err := l.Reclaim(); err != nil || freed < minJournalBytes/2 {
+					if freed, err := l.Reclaim(unlimited); err != nil || freed < minJournalBytes/2 {
 						t.Fatalf("reclaim: freed %d, %v, want half of %d or more", freed, err, minJournalBytes)
 					}
 				default:
 				}
 				largest = max(largest, directoryBytes(t, filepath.Join(cfg.Dir, journalDir)))
 			}
-			if largest > most || reclaims < calls*4*size/minJournalBytes {
-				t.Errorf("the directory had %d bytes, %d reclaims; want at most %d and one for each %d bytes", largest, reclaims, most, minJournalBytes)
+			if largest > maxBytes || reclaims < calls*4*size/minJournalBytes {
+				t.Errorf("the directory had %d bytes, %d reclaims; want at most %d and one for each %d bytes", largest, reclaims, maxBytes, minJournalBytes)
 			}
 			t.Logf("at most %d bytes, %d reclaims, %+v", largest, reclaims, l.Stats())
 			for range 2 {
@@ -156,7 +156,7 @@ func TestFull(t *testing.T) {
 		t.Helper()
 		mustStore(t, l.Shard(2), run(2, next, 1, 10))
 		l.full <- struct{}{} // older tokens are obsolete then
-		if freed, err := l.Reclaim(); err != nil || freed < want {
+		if freed, err := l.Reclaim(unlimited); err != nil || freed < want {
 			t.Fatalf("reclaim: freed %d, %v, want %d or more", freed, err, want)
 		}
 		if isFull(l) {
@@ -194,7 +194,9 @@ func TestDrop(t *testing.T) {
 				mustClose(t, l)
 				l = startTest(t, Config{}, j)
 			}
-			gone, stays, emptied := l.Shard(1), l.Shard(2), l.Shard(3)
+			gone := l.Shard(1)
+			stays := l.Shard(2)
+			emptied := l.Shard(3)
 			if got := l.Shards(); len(got) != 0 {
 				t.Errorf("shards: got %v, want none: nothing was written", got)
 			}
@@ -214,7 +216,7 @@ func TestDrop(t *testing.T) {
 			back := replica{1, 2}
 			left := []uint32{2, 3}
 			if reclaim {
-				if _, err := l.Reclaim(); err != nil {
+				if _, err := l.Reclaim(unlimited); err != nil {
 					t.Fatal(err)
 				}
 				left = []uint32{2}

@@ -27,7 +27,7 @@ func readableByReleases(t fataler, m, view *sharding.Map) *sharding.Map {
 func TestTheViewOfASettledMapIsSettled(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := [][]string{{""}, {"a", "b"}, {"a", "b", "c"}}[rapid.IntRange(0, 2).Draw(t, "zones")]
-		m, zones := wander(t, func(t *rapid.T) string { return rapid.SampledFrom(names).Draw(t, "zone") })
+		m, zones := randomHistory(t, func(t *rapid.T) string { return rapid.SampledFrom(names).Draw(t, "zone") })
 		readableByReleases(t, m, m.SettledView(zones, nil))
 		away := rapid.SliceOfN(rapid.SampledFrom(m.Active()), 0, 1).Draw(t, "away")
 		m = followThePlan(t, m, zones, away...)
@@ -41,7 +41,7 @@ func TestViewsOfLargeClusters(t *testing.T) {
 	m := found(t, sharding.NodeLimit, 0, 3)
 	readableByReleases(t, m, m.SettledView(nil, nil))
 	leaving := m.Nodes[len(m.Nodes)-1].ID
-	m = must(t)(m.WithLeaving(leaving, m.Nodes[100].ID))
+	m = validMap(t)(m.WithLeaving(leaving, m.Nodes[100].ID))
 	for begun := 1; begun > 0; {
 		m, begun = beginMoves(t, m, nil)
 		view := readableByReleases(t, m, m.View())

@@ -15,13 +15,13 @@ import (
 // fewestTogether returns the lowest possible number of a shard's replicas in the fullest zone: with
 // at most that many from each zone there are enough nodes.
 func fewestTogether(replicas int, nodes map[string]int) int {
-	for most := 1; ; most++ {
+	for perZone := 1; ; perZone++ {
 		room := 0
 		for _, n := range nodes {
-			room += min(n, most)
+			room += min(n, perZone)
 		}
 		if room >= replicas {
-			return most
+			return perZone
 		}
 	}
 }
@@ -37,17 +37,19 @@ func zoned(t fataler, m *sharding.Map, zones sharding.Zones) {
 	held := make(map[sharding.NodeID]float64)
 	avoidable := make(map[string]bool) // "shard/zone" that may not be a majority
 	for s := range sharding.Shard(len(m.Groups) + 1) {
-		g, together, most := m.Group(s), make(map[string]int), 0
+		g := m.Group(s)
+		together := make(map[string]int)
+		highest := 0
 		for _, id := range g.Replicas {
 			together[zones[id]]++
-			most = max(most, together[zones[id]])
+			highest = max(highest, together[zones[id]])
 			if s != sharding.Meta {
 				held[id] += share(m, g)
 			}
 		}
 		fewest := fewestTogether(len(g.Replicas), nodes)
-		if most != fewest {
-			t.Fatalf("shard %d has %d replicas in a zone, %d would do: %v, %s", s, most, fewest, zones, describe(m))
+		if highest != fewest {
+			t.Fatalf("shard %d has %d replicas in a zone, %d would do: %v, %s", s, highest, fewest, zones, describe(m))
 		}
 		if survives := len(g.Replicas) - fewest; survives > len(g.Replicas)/2 {
 			for zone := range nodes {
@@ -62,15 +64,15 @@ func zoned(t fataler, m *sharding.Map, zones sharding.Zones) {
 			}
 		}
 	}
-	least, most := make(map[string]float64), make(map[string]float64)
+	lowest, highest := make(map[string]float64), make(map[string]float64)
 	for zone := range nodes {
-		least[zone] = math.Inf(1)
+		lowest[zone] = math.Inf(1)
 	}
 	for _, id := range m.Active() {
 		zone := zones[id]
-		least[zone], most[zone] = min(least[zone], held[id]), max(most[zone], held[id])
-		if most[zone]-least[zone] > uneven {
-			t.Fatalf("of zone %s one node has replicas of %v lanes, another of %v: %v, %s", zone, most[zone], least[zone], zones, describe(m))
+		lowest[zone], highest[zone] = min(lowest[zone], held[id]), max(highest[zone], held[id])
+		if highest[zone]-lowest[zone] > uneven {
+			t.Fatalf("of zone %s one node has replicas of %v lanes, another of %v: %v, %s", zone, highest[zone], lowest[zone], zones, describe(m))
 		}
 	}
 }
@@ -81,7 +83,7 @@ func TestReplicasStandInDifferentZones(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := []string{"a", "b", "c", "d", "e"}[:rapid.IntRange(1, 5).Draw(t, "zones")]
 		anywhere := func(t *rapid.T) string { return rapid.SampledFrom(names).Draw(t, "zone") }
-		m, zones := wander(t, func(t *rapid.T) string {
+		m, zones := randomHistory(t, func(t *rapid.T) string {
 			if rapid.IntRange(0, 9).Draw(t, "zone is known") == 0 {
 				return ""
 			}
@@ -109,7 +111,7 @@ func TestReplicasStandInDifferentZones(t *testing.T) {
 func TestZonesAreLostAndReplaced(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		per, shards := rapid.IntRange(1, 4).Draw(t, "nodes in each zone"), rapid.IntRange(1, 24).Draw(t, "shards")
-		m, zones := must(t)(sharding.Found(42, someNodes(3*per), shards, 3)), make(sharding.Zones)
+		m, zones := validMap(t)(sharding.Found(42, someNodes(3*per), shards, 3)), make(sharding.Zones)
 		for i, n := range m.Nodes {
 			zones[n.ID] = string("abc"[i/per]) // neighbours in the ring of the founding
 		}
@@ -122,12 +124,12 @@ func TestZonesAreLostAndReplaced(t *testing.T) {
 			if zones[n.ID] != "b" {
 				continue
 			}
-			m = must(t)(m.WithLeaving(n.ID, ""))
+			m = validMap(t)(m.WithLeaving(n.ID, ""))
 			if rapid.Bool().Draw(t, "is moved at once") {
 				m = followThePlan(t, m, zones)
 			}
 			other := sharding.NodeID("other-" + n.ID)
-			m, zones[other] = must(t)(m.WithNode(sharding.Node{ID: other})), "d"
+			m, zones[other] = validMap(t)(m.WithNode(sharding.Node{ID: other})), "d"
 		}
 		m = followThePlan(t, m, zones)
 		settled(t, m)
@@ -172,7 +174,7 @@ func TestMovesForZonesAreGolden(t *testing.T) {
 // for the others.
 func TestALostZoneIsNotWaitedFor(t *testing.T) {
 	m, zones := found(t, 6, 6, 3), sharding.Zones{"n00": "a", "n01": "b", "n02": "c", "n03": "a", "n04": "b", "n05": "c"}
-	m = must(t)(followThePlan(t, m, zones).WithLeaving("n01", ""))
+	m = validMap(t)(followThePlan(t, m, zones).WithLeaving("n01", ""))
 	for {
 		next, mv, ok := step(t, m, zones, "n01", "n04")
 		if !ok {
@@ -189,14 +191,14 @@ func TestALostZoneIsNotWaitedFor(t *testing.T) {
 
 // An heir in a crowded zone does not get a replica if nodes elsewhere can take it.
 func TestZonesComeBeforeHeirs(t *testing.T) {
-	m := must(t)(found(t, 5, 1, 3).WithLeaving("n01", "n03"))
+	m := validMap(t)(found(t, 5, 1, 3).WithLeaving("n01", "n03"))
 	for zones, want := range map[string]sharding.NodeID{"abcbc": "n03", "abcab": "n04", "-----": "n03"} {
 		at := make(sharding.Zones)
 		for i, n := range m.Nodes {
 			at[n.ID] = strings.Trim(zones[i:i+1], "-")
 		}
-		after := must(t)(m.WithMove(sharding.Move{Removing: "n01"})) // the meta group comes first, and has enough
-		after = must(t)(after.WithMoved(sharding.Meta))
+		after := validMap(t)(m.WithMove(sharding.Move{Removing: "n01"})) // the meta group comes first, and has enough
+		after = validMap(t)(after.WithMoved(sharding.Meta))
 		if mv, ok := after.NextMoveIn(at, nil); !ok || mv != (sharding.Move{Shard: 1, Adding: want, Removing: "n01"}) {
 			t.Errorf("zones %s: the next move is %v, want shard 1 from n01 to %s", zones, mv, want)
 		}

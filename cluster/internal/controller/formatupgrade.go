@@ -13,7 +13,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -97,7 +97,7 @@ func (c *Controller) upgradeTo(ctx context.Context, version int) error {
 	if err := eachNode(m, func(node *sharding.Node) error { return c.checkSupport(ctx, node, version) }); err != nil {
 		return err
 	}
-	if err := eachNode(m, func(node *sharding.Node) error { return c.callNoteVersion(ctx, node.ID, version) }); err != nil {
+	if err := eachNode(m, func(node *sharding.Node) error { return c.askToNoteVersion(ctx, node.ID, version) }); err != nil {
 		return err
 	}
 	failpoint.Point("cluster.rise.noted")
@@ -111,7 +111,7 @@ func (c *Controller) commitUpgrade(ctx context.Context, version int, epoch uint6
 		return err
 	}
 	defer release()
-	if _, err := c.decide(ctx, fsm.AppendRise(nil, version, epoch)); err != nil {
+	if _, err := c.decide(ctx, catalogue.AppendRise(nil, version, epoch)); err != nil {
 		return err
 	}
 	return c.AdoptVersion(version)
@@ -155,10 +155,10 @@ func (c *Controller) status(ctx context.Context, id sharding.NodeID) (coordinato
 	return peer.DecodeStatus(c.cfg.Peers.Call(ctx, id, wire.MethodStatus, nil))
 }
 
-// callNoteVersion makes a node durably record that its cluster may now have a version:
+// askToNoteVersion makes a node durably record that its cluster may now have a version:
 //
 //	request: version u8 · the cluster's version u8
-func (c *Controller) callNoteVersion(ctx context.Context, id sharding.NodeID, version int) error {
+func (c *Controller) askToNoteVersion(ctx context.Context, id sharding.NodeID, version int) error {
 	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 	defer cancel()
 	_, err := c.cfg.Peers.Call(ctx, id, peer.MethodNoteVersion, []byte{peer.WireVersion, byte(version)})

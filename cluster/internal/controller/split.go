@@ -9,7 +9,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -60,7 +60,7 @@ func (c *Controller) SplitShard(ctx context.Context, s sharding.Shard) (child sh
 
 // reserve begins to split a shard of a map in halves. The caller holds the map.
 func (c *Controller) reserve(ctx context.Context, m *sharding.Map, g *sharding.Group) error {
-	_, err := c.decide(ctx, fsm.AppendReserve(nil, m.Epoch, g.Shard, g.Range.Middle()))
+	_, err := c.decide(ctx, catalogue.AppendReserve(nil, m.Epoch, g.Shard, g.Range.Middle()))
 	c.work.Raise()
 	return err
 }
@@ -86,18 +86,18 @@ func (c *Controller) maySplit(ctx context.Context, m *sharding.Map, g *sharding.
 }
 
 // split takes the next step of a shard's split.
-func (p *placer) split(ctx context.Context, g *sharding.Group) (did string, err error) {
+func (p *placer) split(ctx context.Context, g *sharding.Group) (description string, err error) {
 	result := "1"
 	if !seededbug.On(seededbug.PublishBeforeSplit) {
-		if did, result, err = p.callLeader(ctx, g.Shard, peer.MethodSplit, peer.AppendSplitRequest(nil, g)); did != "" || err != nil {
-			return did, err
+		if description, result, err = p.askLeader(ctx, g.Shard, peer.MethodSplit, peer.AppendSplitRequest(nil, g)); description != "" || err != nil {
+			return description, err
 		}
 	}
 	born, err := strconv.ParseUint(result, 10, 64)
 	if err != nil {
 		return "", fmt.Errorf("shard %d: where its child began: %w", g.Shard, err)
 	}
-	if err := p.conclude(ctx, g, func(epoch uint64) []byte { return fsm.AppendPublish(nil, epoch, g.Shard, born) }); err != nil {
+	if err := p.conclude(ctx, g, func(epoch uint64) []byte { return catalogue.AppendPublish(nil, epoch, g.Shard, born) }); err != nil {
 		return "", err
 	}
 	p.c.deleted.Raise() // the child may have to drop buckets, too
