@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // catalogue has the operations on buckets, and reads has those on keys. The client's own
@@ -74,7 +75,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 		Lost: func(string) { c.coord.RefreshSoon() }, Logger: cfg.Logger,
 	})
 	switch {
-	case errors.Is(err, transport.ErrExpired):
+	case errors.Is(err, certs.ErrExpired):
 		return nil, fmt.Errorf("open client: %w: %w; `manykv cert renew` makes them", kv.ErrAccessDenied, err)
 	case err != nil:
 		return nil, fmt.Errorf("open client: %w", err)
@@ -130,7 +131,7 @@ func (c *Client) RenewCertificates() error { return c.trans.Renew() }
 
 // Certificate returns the validity of the client's certificate and of the CA that signed it.
 // Config.Logger gets a warning before they expire.
-func (c *Client) Certificate() (own, ca transport.Validity) { return c.trans.Certificate() }
+func (c *Client) Certificate() (own, ca certs.Validity) { return c.trans.Certificate() }
 
 // CreateBucket creates a bucket. It returns kv.ErrExists if the name is taken.
 func (c *Client) CreateBucket(ctx context.Context, name string) error {

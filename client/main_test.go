@@ -22,6 +22,7 @@ import (
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 	"github.com/manykv/manykv/transport/pki"
 )
 
@@ -213,7 +214,7 @@ func (w *town) currentMap() *sharding.Map {
 	return w.m
 }
 
-func (n *node) handle(ctx context.Context, _ transport.Identity, method byte, request []byte) ([]byte, error) {
+func (n *node) handle(ctx context.Context, _ certs.Identity, method byte, request []byte) ([]byte, error) {
 	n.mu.Lock()
 	hang, late, text, hold := n.hang, n.late, n.text, n.hold
 	n.mu.Unlock()

@@ -5,7 +5,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // Users returns the cluster's users, sorted by name. While there are none, every client has all
@@ -19,7 +19,7 @@ func (c *Client) Users(ctx context.Context) ([]kv.User, error) {
 // which has all permissions.
 func (c *Client) User() string {
 	own := c.trans.Self()
-	if own.Role == transport.RoleNode {
+	if own.Role == certs.RoleNode {
 		return ""
 	}
 	return own.Name

@@ -10,13 +10,14 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // What users may do. Package access decides it.
 
 // serveClient serves a client's call if its user is allowed to make it. The user is the name in the
 // client's certificate.
-func (n *Node) serveClient(ctx context.Context, from transport.Identity, method byte, request []byte) ([]byte, error) {
+func (n *Node) serveClient(ctx context.Context, from certs.Identity, method byte, request []byte) ([]byte, error) {
 	switch {
 	case method >= peer.MethodHello:
 		return nil, &transport.RemoteError{Code: transport.CodeDenied, Message: "only nodes may call this"}

@@ -10,7 +10,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // BenchmarkBatch measures batches of 100 × 256 B on three nodes in this process, over loopback and
@@ -68,7 +68,7 @@ func BenchmarkBackup(b *testing.B) {
 	}
 	n := c.nodes[0]
 	ask := func(q *wire.BackupRequest) *wire.BackupAnswer {
-		text, err := n.serve(b.Context(), transport.Identity{}, wire.MethodBackup, q.Append(nil))
+		text, err := n.serve(b.Context(), certs.Identity{}, wire.MethodBackup, q.Append(nil))
 		testkit.Must(b, err)
 		defer n.requests.Release(wire.MethodBackup, text)
 		a, err := wire.DecodeBackupAnswer(text)

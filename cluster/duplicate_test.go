@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // TestACopyOfANodeDoesNotStart: someone copies a node's directory to try something out, at another port.
@@ -149,7 +150,7 @@ func TestANewProcessWaitsToBeAccepted(t *testing.T) {
 	n := c.nodes[0]
 	errs := []error{network{n}.Send("n2", transport.LaneControl, nil)}
 	for _, method := range []byte{peer.MethodConfirm, peer.MethodLease} {
-		_, err := n.handle(t.Context(), transport.Identity{Role: transport.RoleNode, Name: "n2"}, method, nil)
+		_, err := n.handle(t.Context(), certs.Identity{Role: certs.RoleNode, Name: "n2"}, method, nil)
 		errs = append(errs, err)
 	}
 	for i, err := range errs {

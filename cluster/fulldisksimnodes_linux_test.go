@@ -33,6 +33,7 @@ import (
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 	"github.com/manykv/manykv/transport/raftnet"
 )
 
@@ -210,8 +211,8 @@ func (d *simDisk) Alive(id sharding.NodeID) bool              { return d.reach(i
 func (d *simDisk) Addr(id sharding.NodeID) (string, bool)     { return string(id) + ":1", d.Alive(id) }
 func (d *simDisk) MapEpoch(id sharding.NodeID) (uint64, bool) { return d.c.m.Epoch, d.Alive(id) }
 
-func (d *simDisk) identity() transport.Identity {
-	return transport.Identity{Role: transport.RoleNode, Name: string(d.name)}
+func (d *simDisk) identity() certs.Identity {
+	return certs.Identity{Role: certs.RoleNode, Name: string(d.name)}
 }
 
 func (d *simDisk) Send(to string, _ transport.Lane, msg []byte) error {

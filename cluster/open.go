@@ -25,6 +25,7 @@ import (
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 	"github.com/manykv/manykv/transport/pki"
 	"github.com/manykv/manykv/transport/raftnet"
 )
@@ -62,8 +63,8 @@ func NameIn(certFile, keyFile string) (string, error) {
 		return "", fmt.Errorf("certificate: %w", err)
 	}
 	for _, uri := range pair.Leaf.URIs {
-		id, err := transport.ParseIdentity(uri.String())
-		if err == nil && id.Role == transport.RoleNode {
+		id, err := certs.ParseIdentity(uri.String())
+		if err == nil && id.Role == certs.RoleNode {
 			return id.Name, nil
 		}
 	}
@@ -129,7 +130,7 @@ func (n *Node) build() (err error) {
 	n.controller = n.newController()
 	n.access = access.New(access.Config{
 		Catalogue: n.catalog, Confirmed: n.controller.Confirmed, HearsLeader: n.receivesMaps, Peers: n.peers, Dir: n.dir,
-		Caller: func(state *tls.ConnectionState) (transport.Identity, error) { return n.trans.Caller(state) },
+		Caller: func(state *tls.ConnectionState) (certs.Identity, error) { return n.trans.Caller(state) },
 		Logger: n.cfg.Logger,
 	})
 	n.confirm = readindex.New(n.self.Server, readindex.AskPeers(n.peers))
@@ -254,7 +255,7 @@ func (t network) Call(ctx context.Context, to sharding.NodeID, method byte, requ
 	return t.n.trans.Call(ctx, string(to), method, request)
 }
 
-func (t network) CallAddr(ctx context.Context, addr string, method byte, request []byte) ([]byte, transport.Identity, error) {
+func (t network) CallAddr(ctx context.Context, addr string, method byte, request []byte) ([]byte, certs.Identity, error) {
 	return t.n.trans.CallAddr(ctx, addr, method, request)
 }
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // scriptsOf holds the scripts of a node by their SHA-1.
@@ -43,7 +43,7 @@ func TestScriptsAreShared(t *testing.T) {
 	if got := c.nodes[0].FindScript(t.Context(), "b"); got != nil {
 		t.Errorf("got %q, which no node has", got)
 	}
-	eve := transport.Identity{Role: transport.RoleClient, Name: "eve"}
+	eve := certs.Identity{Role: certs.RoleClient, Name: "eve"}
 	if got, err := c.nodes[1].handle(context.Background(), eve, peer.MethodScripts, []byte{peer.WireVersion, 1, 'a'}); err == nil {
 		t.Errorf("a client got %q", got)
 	}

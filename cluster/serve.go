@@ -13,13 +13,14 @@ import (
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // serveTimeout limits calls without a deadline. It is longer than any manykv client or node waits.
 const serveTimeout = time.Minute
 
 // handle serves one call.
-func (n *Node) handle(ctx context.Context, from transport.Identity, method byte, request []byte) ([]byte, error) {
+func (n *Node) handle(ctx context.Context, from certs.Identity, method byte, request []byte) ([]byte, error) {
 	select {
 	case <-n.opened:
 	case <-ctx.Done():
@@ -31,7 +32,7 @@ func (n *Node) handle(ctx context.Context, from transport.Identity, method byte,
 		defer cancel()
 	}
 	serve := n.serve
-	if from.Role != transport.RoleNode {
+	if from.Role != certs.RoleNode {
 		serve = n.serveClient
 	}
 	answer, err := serve(ctx, from, method, request)
@@ -42,7 +43,7 @@ func (n *Node) handle(ctx context.Context, from transport.Identity, method byte,
 }
 
 // serve serves a call whose caller is authorised to make it.
-func (n *Node) serve(ctx context.Context, from transport.Identity, method byte, request []byte) ([]byte, error) {
+func (n *Node) serve(ctx context.Context, from certs.Identity, method byte, request []byte) ([]byte, error) {
 	switch method {
 	case wire.MethodMap:
 		return n.peers.ServeMap(ctx, request)

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // BenchmarkCall measures calls with small requests, client and node in one process.
@@ -15,7 +17,7 @@ func BenchmarkCall(b *testing.B) {
 				answer := fill(size)
 				w := newTown(b, "a")
 				w.node("n1", func(c *Config) {
-					c.Handle = func(context.Context, Identity, byte, []byte) ([]byte, error) { return answer, nil }
+					c.Handle = func(context.Context, certs.Identity, byte, []byte) ([]byte, error) { return answer, nil }
 				})
 				client := w.client("c1")
 				callMany(b, client, callers, b.N)

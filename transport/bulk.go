@@ -100,7 +100,7 @@ func (d *outboundConn) refusal(ctx context.Context, err error) error {
 	}
 	if refused := identityError(err, d.creds); refused != nil {
 		d.t.stats.refusedPeers.Add(1)
-		if !d.t.renewedSince(d.creds) {
+		if !d.t.certs.RenewedSince(d.t.ctx, d.creds) {
 			return refused
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -15,10 +14,11 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // mirror reads everything, then sends it back.
-func mirror(_ Identity, conn net.Conn) {
+func mirror(_ certs.Identity, conn net.Conn) {
 	all, err := io.ReadAll(io.LimitReader(conn, bulkSize))
 	if err == nil {
 		_, _ = conn.Write(all)
@@ -31,16 +31,16 @@ const bulkSize = 8 << 20
 // fail.
 type held struct {
 	conns chan net.Conn
-	froms chan Identity
+	froms chan certs.Identity
 	ended chan error // the error that ended the Read of each
 }
 
 func newHeld() *held {
-	return &held{conns: make(chan net.Conn, 16), froms: make(chan Identity, 16), ended: make(chan error, 16)}
+	return &held{conns: make(chan net.Conn, 16), froms: make(chan certs.Identity, 16), ended: make(chan error, 16)}
 }
 
 // take reports a stream, and reads it until it ends or fails.
-func (h *held) take(from Identity, conn net.Conn) {
+func (h *held) take(from certs.Identity, conn net.Conn) {
 	h.froms <- from
 	h.conns <- conn
 	_, err := io.Copy(io.Discard, conn)
@@ -108,7 +108,7 @@ func TestBulkHandlerKnowsWhoSends(t *testing.T) {
 func TestBulkAnswerOutlivesItsHandler(t *testing.T) {
 	w := newTown(t, "a")
 	w.node("n1", func(c *Config) {
-		c.Bulk = func(_ Identity, conn net.Conn) { _, _ = conn.Write([]byte("no")) }
+		c.Bulk = func(_ certs.Identity, conn net.Conn) { _, _ = conn.Write([]byte("no")) }
 	})
 	conn := w.bulk(w.node("n2"), "n1")
 	// The handler does not read, so writing fails, but the answer still arrives.
@@ -133,7 +133,7 @@ func TestFullBulkStreamHoldsUpNobody(t *testing.T) {
 	stuck := make(chan struct{})
 	w.node("n1", func(c *Config) {
 		c.Receive = box.receive
-		c.Bulk = func(Identity, net.Conn) { <-stuck }
+		c.Bulk = func(certs.Identity, net.Conn) { <-stuck }
 	})
 	n2 := w.node("n2")
 	var group sync.WaitGroup
@@ -193,11 +193,7 @@ func TestBulkToAnotherCAIsRefusedByTheListener(t *testing.T) {
 	ours, theirs := newTown(t, "a"), newTown(t, "a")
 	h := newHeld()
 	n1 := ours.node("n1", func(c *Config) { c.Bulk = h.take })
-	n2 := theirs.node("n2") // trusts our CA, but has a certificate of another one
-	trusting, err := loadCredentials(filepath.Join(ours.dir, "ca.crt"), filepath.Join(ours.dir, "n1.crt"),
-		filepath.Join(ours.dir, "n1.key"))
-	testkit.Must(t, err)
-	n2.trust(trusting)
+	n2 := theirs.node("n2", theirs.alsoTrust(ours)) // trusts our CA, but has a certificate of another one
 	theirs.setAddr("n1", n1.Addr().String())
 	refused(t, n2, func(ctx context.Context) error {
 		_, err := n2.DialBulk(ctx, "n1")
@@ -259,13 +255,11 @@ func TestStrangeWelcomeIsRefused(t *testing.T) {
 	byQUIC(t)
 	w := newTown(t, "a")
 	n2 := w.node("n2")
-	cfg := w.config("n1", RoleNode)
-	creds, err := loadCredentials(cfg.CAFile, cfg.CertFile, cfg.KeyFile)
-	testkit.Must(t, err)
+	creds := w.credentials("n1", certs.RoleNode)
 	udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	testkit.Must(t, err)
 	qt := &quic.Transport{Conn: udp}
-	listener, err := qt.Listen(creds.server(peerProtocols[:1]), acceptConfig())
+	listener, err := qt.Listen(creds.ServerTLS(peerProtocols[:1]), acceptConfig())
 	testkit.Must(t, err)
 	w.setAddr("n1", udp.LocalAddr().String())
 	var group sync.WaitGroup

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // pipe makes a bulk connection from one end of a pipe. The test reads and writes the other end.
@@ -162,7 +163,7 @@ func TestBulkOutlastsAPauseOfItsReceiver(t *testing.T) {
 	w := newSteadyTown(t, "a")
 	received := make(chan error, 1)
 	w.node("n1", func(c *Config) {
-		c.Bulk = func(_ Identity, conn net.Conn) {
+		c.Bulk = func(_ certs.Identity, conn net.Conn) {
 			time.Sleep(idleWait + 2*time.Second)
 			_, err := io.CopyN(io.Discard, conn, 4*bulkSize)
 			received <- err

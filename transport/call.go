@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/cause"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // errUnsent means that the connection ended before any part of the request was sent, so another
@@ -26,28 +27,28 @@ func (t *Transport) Call(ctx context.Context, to string, method byte, req []byte
 
 // CallAddr is like Call, but calls whichever node of our cluster is at addr, "host:port". It also
 // returns the identity of that node.
-func (t *Transport) CallAddr(ctx context.Context, addr string, method byte, req []byte) ([]byte, Identity, error) {
+func (t *Transport) CallAddr(ctx context.Context, addr string, method byte, req []byte) ([]byte, certs.Identity, error) {
 	return t.callVia(ctx, "node at "+addr, func() (*link, error) { return t.linkAt(forCalls, addr) }, method, req)
 }
 
 func (t *Transport) callVia(
 	ctx context.Context, peer string, find func() (*link, error), method byte, req []byte,
-) ([]byte, Identity, error) {
+) ([]byte, certs.Identity, error) {
 	if len(req) > t.cfg.MaxMessageBytes {
-		return nil, Identity{}, notSent(peer, fmt.Errorf("request of %d bytes, want at most %d",
+		return nil, certs.Identity{}, notSent(peer, fmt.Errorf("request of %d bytes, want at most %d",
 			len(req), t.cfg.MaxMessageBytes))
 	}
 	for {
 		l, err := find()
 		if err != nil {
-			return nil, Identity{}, notSent(peer, err)
+			return nil, certs.Identity{}, notSent(peer, err)
 		}
 		conn, err := t.connection(ctx, l)
 		if errors.Is(err, errLinkClosed) {
 			continue // find returns another one, or ErrClosed
 		}
 		if err != nil {
-			return nil, Identity{}, notSent(peer, err)
+			return nil, certs.Identity{}, notSent(peer, err)
 		}
 		answer, err := conn.callOn().call(ctx, method, req)
 		if errors.Is(err, errUnsent) && ctx.Err() == nil {

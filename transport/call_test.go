@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 func TestCallAnswersEverySize(t *testing.T) {
@@ -40,7 +41,7 @@ func TestCallAnswersEverySize(t *testing.T) {
 func TestCallTellsHandlerWhoAndWhat(t *testing.T) {
 	w := newTown(t, "a")
 	w.node("n1", func(c *Config) {
-		c.Handle = func(_ context.Context, from Identity, method byte, req []byte) ([]byte, error) {
+		c.Handle = func(_ context.Context, from certs.Identity, method byte, req []byte) ([]byte, error) {
 			return fmt.Appendf(nil, "%s %d %s", from, method, req), nil
 		}
 	})
@@ -95,7 +96,7 @@ func TestSmallCallOvertakesLargeOneOnTheSameStream(t *testing.T) {
 	arrived := make(chan uint64, 2) // for each small call, how many calls had arrived by then
 	var n1 *Transport
 	n1 = w.node("n1", func(c *Config) {
-		c.Handle = func(_ context.Context, _ Identity, method byte, _ []byte) ([]byte, error) {
+		c.Handle = func(_ context.Context, _ certs.Identity, method byte, _ []byte) ([]byte, error) {
 			if method == small {
 				arrived <- n1.Stats().Served
 			}
@@ -142,7 +143,7 @@ func TestRemoteErrors(t *testing.T) {
 		4: errors.New(string(make([]byte, 3*maxErrorText))),
 	}
 	w.node("n1", func(c *Config) {
-		c.Handle = func(_ context.Context, _ Identity, method byte, _ []byte) ([]byte, error) {
+		c.Handle = func(_ context.Context, _ certs.Identity, method byte, _ []byte) ([]byte, error) {
 			return nil, answers[method]
 		}
 	})
@@ -185,7 +186,7 @@ func newWaiting() *waiting {
 	return &waiting{began: make(chan error, 8), ended: make(chan error, 8)}
 }
 
-func (h *waiting) handle(ctx context.Context, _ Identity, _ byte, _ []byte) ([]byte, error) {
+func (h *waiting) handle(ctx context.Context, _ certs.Identity, _ byte, _ []byte) ([]byte, error) {
 	h.began <- nil
 	<-ctx.Done()
 	h.ended <- ctx.Err()
@@ -217,7 +218,7 @@ func TestDeadlineReachesTheHandler(t *testing.T) {
 	w := newTown(t, "a")
 	deadlines := make(chan time.Duration, 2)
 	w.node("n1", func(c *Config) {
-		c.Handle = func(ctx context.Context, _ Identity, _ byte, _ []byte) ([]byte, error) {
+		c.Handle = func(ctx context.Context, _ certs.Identity, _ byte, _ []byte) ([]byte, error) {
 			at, ok := ctx.Deadline()
 			if !ok {
 				deadlines <- 0
@@ -279,7 +280,7 @@ func TestCancelDropsHalfAnAnswer(t *testing.T) {
 	began := make(chan uint64, 1)
 	c := w.client("c1")
 	n1 := w.node("n1", func(cfg *Config) {
-		cfg.Handle = func(context.Context, Identity, byte, []byte) ([]byte, error) {
+		cfg.Handle = func(context.Context, certs.Identity, byte, []byte) ([]byte, error) {
 			began <- c.Stats().BytesIn
 			return answer, nil
 		}
@@ -308,7 +309,7 @@ func TestCancelDropsHalfARequest(t *testing.T) {
 	w := newTown(t, "a")
 	const unanswered = 2 // it stays in flight even if all of it arrives before it is cancelled
 	n1 := w.node("n1", func(c *Config) {
-		c.Handle = func(ctx context.Context, _ Identity, method byte, req []byte) ([]byte, error) {
+		c.Handle = func(ctx context.Context, _ certs.Identity, method byte, req []byte) ([]byte, error) {
 			if method == unanswered {
 				<-ctx.Done()
 			}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // silentPort opens the TCP port with a node's port number and never sends anything, like a program
@@ -94,7 +95,7 @@ func TestTakenTCPPort(t *testing.T) {
 func TestTCPAloneNeedsItsPort(t *testing.T) {
 	w := newTown(t, "a")
 	l, _ := silentPort(t)
-	cfg := w.config("n1", RoleNode)
+	cfg := w.config("n1", certs.RoleNode)
 	cfg.Listen, cfg.Carrier = l.Addr().String(), CarrierTCP
 	if n, err := Open(cfg); err == nil || !strings.Contains(err.Error(), "address already in use") {
 		t.Errorf("got %v, want that the port is taken", err)
@@ -136,7 +137,7 @@ func TestBehindALoadBalancer(t *testing.T) {
 	})
 	defer all.Wait()
 	defer func() { testkit.Must(t, balancer.Close()) }()
-	cfg := w.config("c1", RoleClient)
+	cfg := w.config("c1", certs.RoleClient)
 	c, err := Open(cfg)
 	testkit.Must(t, err)
 	defer func() { testkit.Must(t, c.Close()) }()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 func TestCloseLetsHandlersFinish(t *testing.T) {
@@ -19,7 +20,7 @@ func handlerFinishes(t *testing.T) time.Duration {
 	w := newTown(t, "a")
 	began, release := make(chan struct{}), make(chan struct{})
 	n1 := w.openAs("n1", func(c *Config) {
-		c.Handle = func(context.Context, Identity, byte, []byte) ([]byte, error) {
+		c.Handle = func(context.Context, certs.Identity, byte, []byte) ([]byte, error) {
 			close(began)
 			<-release
 			return fill(1 << 20), nil

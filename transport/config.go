@@ -13,6 +13,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // Lane is one of the two queues of one-way messages to a node. Each keeps its order, and neither
@@ -118,7 +119,7 @@ type Config struct {
 	// Handle answers a call, in its own goroutine. ctx ends with the connection, when the caller
 	// gives up, and at the caller's deadline. req belongs to the handler; the answer must not
 	// change after Handle has returned it. If nil, calls are denied. Method 255 is reserved.
-	Handle func(ctx context.Context, from Identity, method byte, req []byte) ([]byte, error)
+	Handle func(ctx context.Context, from certs.Identity, method byte, req []byte) ([]byte, error)
 
 	// Release, if set, is called when an answer of Handle is no longer needed, so that Handle can
 	// reuse the buffer. It is called with a lock held and must not call the transport. It is not
@@ -127,7 +128,7 @@ type Config struct {
 
 	// Receive handles one-way messages from nodes. It is called in the goroutine that reads the
 	// stream, in order per lane, and must not block. It owns msg. If nil, messages are dropped.
-	Receive func(from Identity, msg []byte)
+	Receive func(from certs.Identity, msg []byte)
 
 	// Resolve returns the current address of a node. Required for Call, Send and DialBulk.
 	Resolve func(node string) (addr string, ok bool)
@@ -142,7 +143,7 @@ type Config struct {
 	// Bulk handles a bulk stream that another node opened, in its own goroutine. It may use conn
 	// until it returns; data written by then still arrives. Close makes conn fail and waits for
 	// Bulk. If nil, bulk streams are refused.
-	Bulk func(from Identity, conn net.Conn)
+	Bulk func(from certs.Identity, conn net.Conn)
 
 	GossipKey []byte // 32 bytes; nil: no gossip
 

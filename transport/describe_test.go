@@ -8,6 +8,8 @@ import (
 	"net"
 	"syscall"
 	"testing"
+
+	"github.com/manykv/manykv/transport/certs"
 )
 
 func TestDescribe(t *testing.T) {
@@ -30,7 +32,7 @@ func TestDescribe(t *testing.T) {
 		{lost("node n3", io.EOF), "it closed the connection"},
 		{lost("node n3", errors.New("stream 7 canceled")), "the connection to it was lost"},
 		{notSent("node n3", errAbsent), "there is no connection to it"},
-		{notSent("node n3", identityError(fault("its certificate has expired"), nil)), "the TLS handshake failed: its certificate has expired"},
+		{notSent("node n3", identityError(&certs.VerifyError{Err: errors.New("its certificate has expired")}, nil)), "the TLS handshake failed: its certificate has expired"},
 		{fmt.Errorf("relayed as text: %s", dial(syscall.ECONNREFUSED).Error()), "nothing is listening at its address"},
 		{errors.New("access denied"), ""},
 	} {

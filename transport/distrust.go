@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // Connections outlive the certificates with which they were made. They are closed gracefully when
@@ -24,15 +25,14 @@ const (
 )
 
 // dropUntrusted closes the connections to peers for which none of our CAs vouches.
-func (t *Transport) dropUntrusted(creds *credentials) {
-	t.removedCA.Store(true)
+func (t *Transport) dropUntrusted(creds *certs.Credentials) {
 	t.mu.Lock()
 	links := slices.Collect(maps.Values(t.links))
 	conns := slices.Collect(maps.Keys(t.accepted))
 	t.mu.Unlock()
 	ending := 0
 	for _, a := range conns {
-		if _, err := creds.everValid(a.session.TLS().PeerCertificates, x509.ExtKeyUsageClientAuth); err != nil {
+		if !creds.Trusts(a.session.TLS().PeerCertificates, x509.ExtKeyUsageClientAuth) {
 			t.goUnlessClosed(a.dismiss)
 			ending++
 		}
@@ -81,11 +81,11 @@ func (a *inboundConn) streams(kind streamKind) int {
 // caller dials a new one.
 func (l *link) dropIfUntrusted() (ending bool) {
 	conn := l.up()
-	creds := l.t.creds.Load()
+	creds := l.t.certs.Current()
 	if conn == nil || conn.creds == creds {
 		return false
 	}
-	if _, err := creds.everValid(conn.session.TLS().PeerCertificates, x509.ExtKeyUsageServerAuth); err == nil {
+	if creds.Trusts(conn.session.TLS().PeerCertificates, x509.ExtKeyUsageServerAuth) {
 		return false
 	}
 	conn.leaving.Store(true)

@@ -9,8 +9,9 @@
 // a rate limit. Messages in a lane arrive in order; when the connection ends, the remaining ones
 // are lost.
 //
-// Certificate files are checked every minute, and whenever a certificate is refused; new connections use changed files.
-// A connection outlives its certificates, but not the CA that alone vouched for its other side.
+// Package certs holds the certificates. Their files are checked every minute, and whenever a certificate is refused;
+// new connections use changed files. A connection outlives its certificates, but not the CA that alone vouched for
+// its other side (distrust.go).
 //
 // It does not retry requests that may have been sent, queue without limit, resume TLS sessions or
 // accept 0-RTT data. One-way messages and gossip packets may be lost. It knows nothing about keys,

@@ -1,13 +1,9 @@
 package transport
 
 import (
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
-	"time"
-
-	"github.com/quic-go/quic-go"
 
 	"github.com/manykv/manykv/internal/cause"
 )
@@ -22,9 +18,6 @@ var (
 	// ErrIdentity means that one side refused the other's certificate. Retrying does not help. The
 	// request was not sent, so such an error is also an ErrNotSent.
 	ErrIdentity = errors.New("identity refused")
-	// ErrExpired means that our own certificate, or that of its CA, has expired or is not valid
-	// yet.
-	ErrExpired = errors.New("certificate not valid")
 	// ErrClosed means that this transport was closed.
 	ErrClosed = errors.New("transport closed")
 )
@@ -95,72 +88,6 @@ func notSent(peer string, reason error) error {
 func lost(peer string, reason error) error {
 	return fmt.Errorf("transport: %s: %w: %w", peer, ErrLost, reason)
 }
-
-// faultError is our reason for refusing a certificate. It can be found inside the errors of
-// crypto/tls and quic-go.
-type faultError struct{ error }
-
-func (e *faultError) Unwrap() error { return e.error }
-
-func fault(format string, args ...any) error { return &faultError{fmt.Errorf(format, args...)} }
-
-// identityError recognises a handshake that failed for good, and says whose certificate was at
-// fault. It returns nil if a retry may succeed.
-func identityError(err error, ours *credentials) error {
-	if f, ok := errors.AsType[*faultError](err); ok {
-		return fmt.Errorf("%w: %s", ErrIdentity, f.Error())
-	}
-	alert, ok := alertOf(err)
-	if !ok {
-		return nil
-	}
-	switch alert {
-	case alertBadCertificate, alertUnsupportedCertificate, alertCertificateRevoked, alertCertificateExpired,
-		alertCertificateUnknown, alertUnknownCA, alertAccessDenied, alertCertificateRequired:
-		refused := fmt.Errorf("%w: the server refused our certificate (%s): %w", ErrIdentity, ours.self, alert)
-		if ended := ours.usable(time.Now()); ended != nil {
-			return fmt.Errorf("%w; %w", refused, ended)
-		}
-		return refused
-	case alertNoApplicationProtocol:
-		return fmt.Errorf("%w: the server speaks another version of the protocol: %w", ErrIdentity, alert)
-	default:
-		return nil
-	}
-}
-
-// alertOf returns the TLS alert with which the other side ended a connection.
-func alertOf(err error) (tls.AlertError, bool) {
-	if remote, ok := errors.AsType[*quic.TransportError](err); ok && remote.Remote && remote.ErrorCode.IsCryptoError() {
-		return tls.AlertError(remote.ErrorCode - 0x100), true // RFC 9001, section 4.8
-	}
-	op, ok := errors.AsType[*net.OpError](err)
-	if !ok || op.Op != "remote error" {
-		return 0, false
-	}
-	// For an alert that arrived over TCP, crypto/tls exports neither the type nor the number, only
-	// the text.
-	for number := range 256 {
-		if alert := tls.AlertError(number); alert.Error() == op.Err.Error() {
-			return alert, true
-		}
-	}
-	return 0, false
-}
-
-// The alerts of RFC 8446, section 6, after which a retry is useless. crypto/tls does not export its
-// own list.
-const (
-	alertBadCertificate         tls.AlertError = 42
-	alertUnsupportedCertificate tls.AlertError = 43
-	alertCertificateRevoked     tls.AlertError = 44
-	alertCertificateExpired     tls.AlertError = 45
-	alertCertificateUnknown     tls.AlertError = 46
-	alertUnknownCA              tls.AlertError = 48
-	alertAccessDenied           tls.AlertError = 49
-	alertCertificateRequired    tls.AlertError = 116
-	alertNoApplicationProtocol  tls.AlertError = 120
-)
 
 // Shortly describes in a few words why an address did not answer.
 func Shortly(err error) string {

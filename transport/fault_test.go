@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // crash ends a process as SIGKILL does: no peer is notified.
@@ -61,7 +62,7 @@ func (s *tcpSession) all() []*tcpStream {
 // openAs starts a node that the test closes itself.
 func (w *town) openAs(name string, change func(*Config)) *Transport {
 	w.t.Helper()
-	cfg := w.config(name, RoleNode)
+	cfg := w.config(name, certs.RoleNode)
 	change(&cfg)
 	n, err := Open(cfg)
 	testkit.Must(w.t, err)

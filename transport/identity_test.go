@@ -7,33 +7,14 @@ import (
 	"io"
 	"net"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/quic-go/quic-go"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 	"github.com/manykv/manykv/transport/pki"
 )
-
-func TestIdentityIsAURI(t *testing.T) {
-	const uri = "manykv://prod-1/node/n1"
-	id, err := ParseIdentity(uri)
-	testkit.Must(t, err)
-	if want := (Identity{"prod-1", RoleNode, "n1"}); id != want || id.String() != uri {
-		t.Fatalf("got %#v and %q, want %#v", id, id.String(), want)
-	}
-	long := strings.Repeat("x", maxNameBytes+1)
-	for _, bad := range []string{
-		"", "n1", "manykv://", "manykv://a/node", "manykv://a/node/", "manykv:///node/n1", "manykv://a/admin/n1",
-		"manykv://a/node/n1/", "manykv://a/node/n1?x", "manykv://A/node/n1", "manykv://a/node/n_1", "http://a/node/n1",
-		"manykv://a/node/" + long, "manykv://" + long + "/node/n1", "manykv://a/node/n\n1",
-	} {
-		if id, err := ParseIdentity(bad); err == nil {
-			t.Errorf("%q: got %#v, want an error", bad, id)
-		}
-	}
-}
 
 // refused makes a call and expects an immediate identity error that contains the given words.
 func refused(t *testing.T, caller *Transport, call func(context.Context) error, words ...string) {
@@ -65,14 +46,7 @@ func TestOtherCAIsRefusedByTheListener(t *testing.T) {
 	lines := newLogLines()
 	n1 := ours.node("n1", func(c *Config) { c.Logger = lines.logger() })
 	// A client that trusts our CA, with a certificate of another one.
-	cfg := theirs.config("c1", RoleClient)
-	c, err := Open(cfg)
-	testkit.Must(t, err)
-	defer func() { testkit.Must(t, c.Close()) }()
-	trusting, err := loadCredentials(filepath.Join(ours.dir, "ca.crt"), filepath.Join(ours.dir, "n1.crt"),
-		filepath.Join(ours.dir, "n1.key"))
-	testkit.Must(t, err)
-	c.trust(trusting)
+	c := theirs.client("c1", theirs.alsoTrust(ours))
 	refused(t, c, func(ctx context.Context) error {
 		_, _, err := c.CallAddr(ctx, n1.Addr().String(), 1, nil)
 		return err
@@ -88,8 +62,8 @@ func TestOtherCAIsRefusedByTheListener(t *testing.T) {
 func (w *town) otherCluster(cluster, name string) Config {
 	w.t.Helper()
 	ca, key := filepath.Join(w.dir, "ca.crt"), filepath.Join(w.dir, "ca.key")
-	certFile, keyFile := forge(w.t, ca, key, Identity{cluster, RoleNode, name}.String())
-	cfg := w.config(name+"-unused", RoleNode)
+	certFile, keyFile := forge(w.t, ca, key, certs.Identity{Cluster: cluster, Role: certs.RoleNode, Name: name}.String())
+	cfg := w.config(name+"-unused", certs.RoleNode)
 	cfg.CertFile, cfg.KeyFile = certFile, keyFile
 	return cfg
 }
@@ -196,7 +170,7 @@ func turnedAway(t *testing.T, s session, err error, alert tls.AlertError) {
 	if err == nil {
 		err = ending(t, s)
 	}
-	if alert == alertNoApplicationProtocol && errors.Is(err, errOtherProgram) {
+	if alert == alertNoApplicationProtocol && errors.Is(err, certs.ErrOtherProgram) {
 		return
 	}
 	if got, ok := alertOf(err); !ok || got != alert {
@@ -208,8 +182,7 @@ func TestStrangersAreRefused(t *testing.T) {
 	w := newTown(t, "a")
 	lines := newLogLines()
 	n1 := w.node("n1", func(c *Config) { c.Logger = lines.logger() })
-	client, err := loadCredentials(filepath.Join(w.dir, "ca.crt"), clientCert(t, w, ".crt"), clientCert(t, w, ".key"))
-	testkit.Must(t, err)
+	client := w.credentials("c1", certs.RoleClient)
 
 	s, err := stranger(t, n1, &tls.Config{NextProtos: []string{protoClient}})
 	turnedAway(t, s, err, alertCertificateRequired)
@@ -218,25 +191,18 @@ func TestStrangersAreRefused(t *testing.T) {
 	s, err = stranger(t, n1, &tls.Config{NextProtos: []string{"h3"}})
 	turnedAway(t, s, err, alertNoApplicationProtocol)
 
-	certs := []tls.Certificate{client.cert}
-	s, err = stranger(t, n1, &tls.Config{NextProtos: []string{peerProtocols[0]}, Certificates: certs})
+	own := []tls.Certificate{client.Cert}
+	s, err = stranger(t, n1, &tls.Config{NextProtos: []string{peerProtocols[0]}, Certificates: own})
 	turnedAway(t, s, err, alertBadCertificate)
 	eventually(t, "all three are counted", func() bool { return n1.Stats().RefusedPeers == 3 })
-}
-
-func clientCert(t *testing.T, w *town, suffix string) string {
-	t.Helper()
-	w.config("c1", RoleClient)
-	return filepath.Join(w.dir, "c1"+suffix)
 }
 
 func TestClientMayOnlyCall(t *testing.T) {
 	w := newTown(t, "a")
 	n1 := w.node("n1", func(c *Config) { c.GossipKey = fill(gossipKeyBytes) })
-	creds, err := loadCredentials(filepath.Join(w.dir, "ca.crt"), clientCert(t, w, ".crt"), clientCert(t, w, ".key"))
-	testkit.Must(t, err)
+	creds := w.credentials("c1", certs.RoleClient)
 	for _, kind := range []streamKind{streamControl, streamData, streamGossip, streamBulk} {
-		s, err := stranger(t, n1, creds.client([]string{protoClient}, ""))
+		s, err := stranger(t, n1, creds.ClientTLS([]string{protoClient}, ""))
 		testkit.Must(t, err)
 		opened, err := s.openStream(testContext(t))
 		testkit.Must(t, err)
@@ -298,7 +264,7 @@ func TestOpenRefuses(t *testing.T) {
 		"negative wait":    {func(c *Config) { c.ConnectWait = -1 }, []string{"ConnectWait -1ns"}},
 		"negative budget":  {func(c *Config) { c.InflightBytes = -1 }, []string{"InflightBytes -1"}},
 	} {
-		cfg := w.config("c1", RoleClient)
+		cfg := w.config("c1", certs.RoleClient)
 		test.change(&cfg)
 		got, err := Open(cfg)
 		if err == nil {

@@ -10,13 +10,15 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // inboundConn is a connection that a peer opened. It lives as long as its accept loop runs.
 type inboundConn struct {
 	t        *Transport
 	session  session
-	peer     Identity
+	peer     certs.Identity
 	node     bool // speaks the peer protocol
 	maxCalls int64
 	calls    atomic.Int64 // calls that are being received or handled, or wait for room for their answer
@@ -73,7 +75,7 @@ func (t *Transport) noteRefusal(from net.Addr, reason error) {
 	}
 	if skipped, ok := t.refusals.allow(); ok {
 		t.cfg.Logger.Warn(what, "from", from.String(), "reason", reason, "skipped", skipped)
-		t.renewal.hurry.Raise() // a new certificate or CA may exist that would have helped
+		t.certs.CheckSoon() // a new certificate or CA may exist that would have helped
 	}
 }
 
@@ -107,7 +109,7 @@ func (t *Transport) serveConn(s session) {
 	}
 	// Only now, so that dropUntrusted finds this connection if our CAs change from now on.
 	var err error
-	if a.peer, err = t.creds.Load().verifyCaller(state); err != nil {
+	if a.peer, err = verifyCaller(t.certs.Current(), state); err != nil {
 		s.end(codeBadFrame, err.Error()) // its CA was removed since the handshake
 		return
 	}

@@ -7,16 +7,17 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // mailbox stores one-way messages in the order of their arrival.
 type mailbox struct {
 	mu    sync.Mutex
 	got   [][]byte
-	froms []Identity
+	froms []certs.Identity
 }
 
-func (m *mailbox) receive(from Identity, msg []byte) {
+func (m *mailbox) receive(from certs.Identity, msg []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.got = append(m.got, msg)
@@ -82,7 +83,7 @@ func TestFullLaneRefuses(t *testing.T) {
 	w := newSteadyTown(t, "a")
 	release := make(chan struct{})
 	w.node("n1", func(c *Config) {
-		c.Receive = func(Identity, []byte) { <-release }
+		c.Receive = func(certs.Identity, []byte) { <-release }
 	})
 	defer close(release)
 	n2 := w.node("n2")

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 func TestOverBudgetIsRefusedAtOnce(t *testing.T) {
@@ -48,7 +48,7 @@ func TestTooManyCallsOfOneClient(t *testing.T) {
 	w := newTown(t, "a")
 	began, release := make(chan struct{}, maxClientCalls), make(chan struct{})
 	n1 := w.node("n1", func(c *Config) {
-		c.Handle = func(context.Context, Identity, byte, []byte) ([]byte, error) {
+		c.Handle = func(context.Context, certs.Identity, byte, []byte) ([]byte, error) {
 			began <- struct{}{}
 			<-release
 			return nil, nil
@@ -88,14 +88,14 @@ func TestMessageLimit(t *testing.T) {
 	// Our limit is lower than the answer.
 	small := w.client("c2", func(c *Config) { c.MaxMessageBytes = 500 })
 	w.node("n3", func(c *Config) {
-		c.Handle = func(context.Context, Identity, byte, []byte) ([]byte, error) { return fill(501), nil }
+		c.Handle = func(context.Context, certs.Identity, byte, []byte) ([]byte, error) { return fill(501), nil }
 	})
 	_, err = small.Call(testContext(t), "n3", 1, nil)
 	wantRemote(t, err, CodeFailed, "501", "500")
 	// The answer is larger than the node's own limit.
 	w.node("n4", func(c *Config) {
 		c.MaxMessageBytes = 500
-		c.Handle = func(context.Context, Identity, byte, []byte) ([]byte, error) { return fill(501), nil }
+		c.Handle = func(context.Context, certs.Identity, byte, []byte) ([]byte, error) { return fill(501), nil }
 	})
 	_, err = c.Call(testContext(t), "n4", 1, nil)
 	wantRemote(t, err, CodeFailed, "501", "500")
@@ -136,9 +136,8 @@ func TestTooManyConnections(t *testing.T) {
 // mute dials as a client that opens one call stream and leaves the rest to the test.
 func mute(t *testing.T, w *town, to *Transport) (session, stream) {
 	t.Helper()
-	creds, err := loadCredentials(filepath.Join(w.dir, "ca.crt"), clientCert(t, w, ".crt"), clientCert(t, w, ".key"))
-	testkit.Must(t, err)
-	caller, err := stranger(t, to, creds.client([]string{protoClient}, ""))
+	creds := w.credentials("c1", certs.RoleClient)
+	caller, err := stranger(t, to, creds.ClientTLS([]string{protoClient}, ""))
 	testkit.Must(t, err)
 	s, err := caller.openStream(testContext(t))
 	testkit.Must(t, err)
@@ -152,7 +151,7 @@ func TestClientThatDoesNotReadHurtsOnlyItself(t *testing.T) {
 	w := newTown(t, "a")
 	answer := fill(1 << 20)
 	n1 := w.node("n1", func(c *Config) {
-		c.Handle = func(context.Context, Identity, byte, []byte) ([]byte, error) { return answer, nil }
+		c.Handle = func(context.Context, certs.Identity, byte, []byte) ([]byte, error) { return answer, nil }
 	})
 	caller, s := mute(t, w, n1)
 	const calls = 100 // more than its windows and the stream's queue can hold

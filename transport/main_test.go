@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 	"github.com/manykv/manykv/transport/pki"
 )
 
@@ -89,18 +91,18 @@ func (w *town) setAddr(node, addr string) {
 
 // config returns the configuration of a process with its own certificate, which is made on first
 // use.
-func (w *town) config(name string, role Role) Config {
+func (w *town) config(name string, role certs.Role) Config {
 	w.t.Helper()
 	cert := filepath.Join(w.dir, name+".crt")
 	issue := func(dir, name string) error { return pki.IssueNode(dir, name, nil) }
-	if role == RoleClient {
+	if role == certs.RoleClient {
 		issue = pki.IssueClient
 	}
 	if err := issue(w.dir, name); err != nil && !strings.Contains(err.Error(), "exist") {
 		w.t.Fatal(err)
 	}
 	listen := []string{"127.0.0.1:0"}
-	if role == RoleNode { // a node may be restarted at its address
+	if role == certs.RoleNode { // a node may be restarted at its address
 		var err error
 		listen, err = freeport.Addrs(1)
 		testkit.Must(w.t, err)
@@ -111,16 +113,16 @@ func (w *town) config(name string, role Role) Config {
 		CAFile:   filepath.Join(w.dir, "ca.crt"),
 		CertFile: cert,
 		KeyFile:  filepath.Join(w.dir, name+".key"),
-		Accept:   role == RoleNode,
+		Accept:   role == certs.RoleNode,
 		Resolve:  w.resolve,
 		Handle:   echo,
 	}
 }
 
-func echo(_ context.Context, _ Identity, _ byte, req []byte) ([]byte, error) { return req, nil }
+func echo(_ context.Context, _ certs.Identity, _ byte, req []byte) ([]byte, error) { return req, nil }
 
 // open starts a process and registers it as a node if it is one.
-func (w *town) open(name string, role Role, change ...func(*Config)) *Transport {
+func (w *town) open(name string, role certs.Role, change ...func(*Config)) *Transport {
 	w.t.Helper()
 	cfg := w.config(name, role)
 	for _, f := range change {
@@ -129,7 +131,7 @@ func (w *town) open(name string, role Role, change ...func(*Config)) *Transport 
 	t, err := Open(cfg)
 	testkit.Must(w.t, err)
 	w.t.Cleanup(func() { testkit.Must(w.t, t.Close()) })
-	if role == RoleNode {
+	if role == certs.RoleNode {
 		w.setAddr(name, t.Addr().String())
 	}
 	return t
@@ -141,12 +143,12 @@ func (s Stats) connected() uint64 { return s.Dials - s.DialFailures }
 
 func (w *town) node(name string, change ...func(*Config)) *Transport {
 	w.t.Helper()
-	return w.open(name, RoleNode, change...)
+	return w.open(name, certs.RoleNode, change...)
 }
 
 func (w *town) client(name string, change ...func(*Config)) *Transport {
 	w.t.Helper()
-	return w.open(name, RoleClient, change...)
+	return w.open(name, certs.RoleClient, change...)
 }
 
 // fill returns n bytes that differ by position, so that lost or repeated pieces are noticed.
@@ -251,13 +253,6 @@ func receive[T any](t *testing.T, what string, from <-chan T) T {
 	}
 }
 
-// trust makes a transport trust another CA.
-func (t *Transport) trust(other *credentials) {
-	creds := *t.creds.Load()
-	creds.ca, creds.cas = other.ca, other.cas
-	t.creds.Store(&creds)
-}
-
 // Forget closes the connections to a node, as if its address had changed.
 func (t *Transport) Forget(node string) {
 	t.mu.Lock()
@@ -269,12 +264,25 @@ func (t *Transport) Forget(node string) {
 	}
 }
 
-// loadCredentials reads credentials from files. The certificates may have expired: see usable.
-func loadCredentials(caFile, certFile, keyFile string) (*credentials, error) {
-	cfg := Config{CAFile: caFile, CertFile: certFile, KeyFile: keyFile}
-	files, err := cfg.readCertFiles(context.Background())
-	if err != nil {
-		return nil, err
+// credentials returns the credentials of a process without starting it.
+func (w *town) credentials(name string, role certs.Role) *certs.Credentials {
+	w.t.Helper()
+	cfg := w.config(name, role)
+	store, err := certs.Load(cfg.CAFile, cfg.CertFile, cfg.KeyFile, nil, nil)
+	testkit.Must(w.t, err)
+	return store.Current()
+}
+
+// alsoTrust returns an option that makes a process also trust the CA of another cluster.
+func (w *town) alsoTrust(other *town) func(*Config) {
+	w.t.Helper()
+	var both []byte
+	for _, dir := range []string{w.dir, other.dir} {
+		ca, err := os.ReadFile(filepath.Join(dir, "ca.crt"))
+		testkit.Must(w.t, err)
+		both = append(both, ca...)
 	}
-	return cfg.parseCredentials(files)
+	file := filepath.Join(w.t.TempDir(), "both.crt")
+	testkit.Must(w.t, os.WriteFile(file, both, 0o600))
+	return func(c *Config) { c.CAFile = file }
 }

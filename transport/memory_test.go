@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // testMemory is a Memory with a fixed number of bytes.
@@ -39,7 +40,7 @@ func TestLargeAnswersNeedMemory(t *testing.T) {
 	testkit.SkipIfShort(t)
 	w := newTown(t, "a")
 	w.node("n1", func(c *Config) {
-		c.Handle = func(_ context.Context, _ Identity, size byte, _ []byte) ([]byte, error) {
+		c.Handle = func(_ context.Context, _ certs.Identity, size byte, _ []byte) ([]byte, error) {
 			return make([]byte, int(size)<<20), nil
 		}
 	})

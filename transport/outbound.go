@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // outboundConn is a connection that we opened, with the long-lived streams for its purpose.
@@ -20,10 +21,10 @@ type outboundConn struct {
 	t       *Transport
 	link    *link
 	session session
-	peer    Identity
+	peer    certs.Identity
 	since   time.Time
 
-	creds *credentials // our credentials when we dialled
+	creds *certs.Credentials // our credentials when we dialled
 
 	calls   atomic.Pointer[[]*callStream] // only forCalls; replaced by addCallStreams
 	lane    *outbox                       // the lane for the link's purpose; nil if there is none
@@ -37,7 +38,7 @@ type outboundConn struct {
 }
 
 // connectBy connects to the peer by one route.
-func (a *attempt) connectBy(ctx context.Context, creds *credentials, w route) (*outboundConn, error) {
+func (a *attempt) connectBy(ctx context.Context, creds *certs.Credentials, w route) (*outboundConn, error) {
 	t, l := a.link.t, a.link
 	addr, err := t.lookup(ctx, w.addr, a.number)
 	if err != nil {
@@ -68,7 +69,7 @@ func (a *attempt) establish(ctx context.Context, d *outboundConn, carrier Carrie
 	if d.t.cfg.Accept {
 		protocols = d.t.offeredProtocols()
 	}
-	config := d.creds.client(protocols, d.link.name)
+	config := d.creds.ClientTLS(protocols, d.link.name)
 	var raw *gatherConn
 	if carrier == CarrierTCP {
 		raw, err = d.t.connectTCP(ctx, addr.AddrPort())
@@ -85,7 +86,7 @@ func (a *attempt) establish(ctx context.Context, d *outboundConn, carrier Carrie
 			return err
 		}
 	}
-	if d.peer, err = identify(d.session.TLS().PeerCertificates); err == nil { // the handshake has verified it
+	if d.peer, err = certs.Identify(d.session.TLS().PeerCertificates); err == nil { // the handshake has verified it
 		err = d.openStreams(ctx)
 	}
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // TestRequiredPeers: nodes of two versions communicate until the newer one is required. That closes
@@ -22,11 +23,9 @@ func TestRequiredPeers(t *testing.T) {
 		_, err := from.Call(testContext(t), to, 1, nil)
 		return err
 	}
-	cfg := w.config("old", RoleNode)
-	creds, err := loadCredentials(cfg.CAFile, cfg.CertFile, cfg.KeyFile)
-	testkit.Must(t, err)
+	creds := w.credentials("old", certs.RoleNode)
 	testkit.Must(t, errors.Join(call(n1, "n2"), call(n2, "n1"), call(client, "n1")))
-	old, err := stranger(t, n1, creds.client(peerProtocols[:1], "n1"))
+	old, err := stranger(t, n1, creds.ClientTLS(peerProtocols[:1], "n1"))
 	testkit.Must(t, err)
 	eventually(t, "the old node's connection is accepted", func() bool { return n1.Stats().Accepted == 3 })
 	if got, want := n1.offeredProtocols(), []string{"manykv-peer/9", "manykv-peer/8", "manykv-peer/7", "manykv-peer/6", "manykv-peer/5", "manykv-peer/4", "manykv-peer/3", "manykv-peer/2", "manykv-peer/1"}; !slices.Equal(got, want) {
@@ -42,7 +41,7 @@ func TestRequiredPeers(t *testing.T) {
 	if _, reason, ok := told(err); !ok || !strings.Contains(reason, "format version upgraded") {
 		t.Errorf("the old node's connection ended with %v, want the reason", err)
 	}
-	again, err := stranger(t, n1, creds.client(peerProtocols[:1], "n1"))
+	again, err := stranger(t, n1, creds.ClientTLS(peerProtocols[:1], "n1"))
 	turnedAway(t, again, err, alertNoApplicationProtocol)
 	testkit.Must(t, errors.Join(call(n1, "n2"), call(n2, "n1"), call(client, "n1")))
 	if err := n1.RequirePeers(len(peerProtocols) + 1); err == nil {
@@ -54,7 +53,7 @@ func TestRequiredPeers(t *testing.T) {
 	testkit.Must(t, err)
 	qt := &quic.Transport{Conn: udp}
 	defer func() { testkit.Must(t, errors.Join(qt.Close(), udp.Close())) }()
-	_, err = qt.Listen(creds.server([]string{"manykv-peer/1", protoClient}), acceptConfig())
+	_, err = qt.Listen(creds.ServerTLS([]string{"manykv-peer/1", protoClient}), acceptConfig())
 	testkit.Must(t, err)
 	w.setAddr("old", udp.LocalAddr().String())
 	if err := call(n1, "old"); !errors.Is(err, ErrIdentity) || !strings.Contains(err.Error(), "speaks another version of the protocol") {

@@ -6,12 +6,14 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // race tries the routes of an attempt with one set of credentials.
 type race struct {
 	*attempt
-	creds *credentials
+	creds *certs.Credentials
 	began time.Time
 	addrs int // how many addresses the routes have
 
@@ -32,7 +34,7 @@ type routeResult struct {
 
 // connect tries the routes to a peer. It starts each when the previous one has failed or taken
 // longer than a handshake, and returns the first connection that succeeds.
-func (a *attempt) connect(ctx context.Context, creds *credentials) (*outboundConn, error) {
+func (a *attempt) connect(ctx context.Context, creds *certs.Credentials) (*outboundConn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r := &race{
@@ -129,7 +131,7 @@ func (r *race) discardLate() {
 
 // reachError returns why a peer was not reached. It prefers errors other than that another node is
 // at an address, since the peer may be at another address.
-func reachError(failures map[string]error, creds *credentials) (why error) {
+func reachError(failures map[string]error, creds *certs.Credentials) (why error) {
 	for _, err := range failures {
 		if why == nil || identityError(err, creds) == nil {
 			why = err

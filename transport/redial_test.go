@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // delayed forwards TCP connections to an address, and the first bytes of each only after a delay, as a process does that rarely
@@ -147,9 +148,9 @@ func (f onLine) Write(b []byte) (int, error) {
 // If an attempt ends before it has tried a renewed certificate, callers wait for the next attempt.
 func TestRefusalBeforeARenewalIsNotFinal(t *testing.T) {
 	ca, other := newCA(t, "one"), newCA(t, "two")
-	node, user := newOffice(t, RoleNode, "n1"), newOffice(t, RoleClient, "c1")
-	node.put(node.issue(ca, year/2), ca)
-	user.put(user.issue(other, year/2), ca, other)
+	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
+	node.Put(node.Issue(ca, year/2), ca)
+	user.Put(user.Issue(other, year/2), ca, other)
 	ctx, endAttempt := context.WithCancel(t.Context())
 	defer endAttempt()
 	w := newTown(t, "a")
@@ -157,7 +158,7 @@ func TestRefusalBeforeARenewalIsNotFinal(t *testing.T) {
 	c := w.client("c1", user.use, func(c *Config) {
 		c.Logger = slog.New(slog.NewTextHandler(onLine(endAttempt), nil)) // it logs only the renewal
 	})
-	user.put(user.issue(ca, year/2), ca, other)
+	user.Put(user.Issue(ca, year/2), ca, other)
 	l, err := c.linkTo(forCalls, "n1")
 	testkit.Must(t, err)
 	for tries := 0; ctx.Err() == nil && tries < 10; tries++ { // a refusal may be lost with its connection
@@ -204,19 +205,4 @@ func TestARejectionEndsTheOtherRoutesToItsAddress(t *testing.T) {
 		}
 		return time.Since(began)
 	})
-}
-
-// Scripts wait for this line before they connect.
-func TestARenewalIsLoggedWhenItIsInEffect(t *testing.T) {
-	c := newTown(t, "a").client("c1")
-	old := c.creds.Load()
-	next := *old
-	renewing := new(Transport)
-	renewing.creds.Store(old)
-	renewing.cfg.Logger = slog.New(slog.NewTextHandler(onLine(func() {
-		if renewing.creds.Load() == old {
-			t.Error("the renewal is logged while the old certificate is in use")
-		}
-	}), nil))
-	renewing.use(old, &next)
 }

@@ -3,50 +3,31 @@ package transport
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 	"github.com/manykv/manykv/transport/certtest"
 )
 
-// office issues the certificates of one process, in its own files.
-type office struct {
-	t   *testing.T
-	dir string
-	id  Identity
+// certFiles are the certificate files of one process of cluster "a".
+type certFiles struct {
+	*certtest.Files
+	t  *testing.T
+	id certs.Identity
 }
 
-func newOffice(t *testing.T, role Role, name string) *office {
+func newCertFiles(t *testing.T, role certs.Role, name string) *certFiles {
 	t.Helper()
-	return &office{t: t, dir: t.TempDir(), id: Identity{"a", role, name}}
+	id := certs.Identity{Cluster: "a", Role: role, Name: name}
+	return &certFiles{Files: certtest.NewFiles(t, id.String()), t: t, id: id}
 }
 
-func (o *office) file(name string) string { return filepath.Join(o.dir, name) }
-
-// put writes the files: the certificates of the CAs that are trusted, and a pair.
-func (o *office) put(pair certtest.Pair, trusted ...*certtest.CA) {
-	o.t.Helper()
-	cas := ""
-	for _, ca := range trusted {
-		cas += ca.PEM
-	}
-	certtest.Replace(o.t, map[string]string{o.file("ca.crt"): cas, o.file("x.crt"): pair.Cert, o.file("x.key"): pair.Key})
-}
-
-// issue makes a pair that has been valid for a year and expires after left.
-func (o *office) issue(ca *certtest.CA, left time.Duration) certtest.Pair {
-	o.t.Helper()
-	now := time.Now()
-	return ca.Issue(o.t, o.id.String(), now.AddDate(-1, 0, 0), now.Add(left))
-}
-
-func (o *office) use(c *Config) {
-	c.CAFile, c.CertFile, c.KeyFile = o.file("ca.crt"), o.file("x.crt"), o.file("x.key")
+// use makes a configuration name the files.
+func (f *certFiles) use(c *Config) {
+	c.CAFile, c.CertFile, c.KeyFile = f.Paths()
 }
 
 const year = 365 * 24 * time.Hour
@@ -57,14 +38,14 @@ func newCA(t *testing.T, name string) *certtest.CA {
 }
 
 // endSoon replaces a pair with one that is about to expire.
-func (o *office) endSoon(end *Transport, ca *certtest.CA) {
-	o.t.Helper()
+func (f *certFiles) endSoon(end *Transport, ca *certtest.CA) {
+	f.t.Helper()
 	for left := 2 * time.Second; ; left *= 2 { // on a busy machine, two seconds may be too short
-		o.put(o.issue(ca, left), ca)
+		f.Put(f.Issue(ca, left), ca)
 		if err := end.Renew(); err == nil {
 			return
 		} else if left > testWait {
-			o.t.Fatal(err)
+			f.t.Fatal(err)
 		}
 	}
 }
@@ -78,9 +59,9 @@ func ended(t *testing.T, end *Transport) {
 func TestRenewedFilesAreUsedForNewConnections(t *testing.T) {
 	ca := newCA(t, "one")
 	w := newSteadyTown(t, "a")
-	node, user := newOffice(t, RoleNode, "n1"), newOffice(t, RoleClient, "c1")
-	node.put(node.issue(ca, time.Hour), ca)
-	user.put(user.issue(ca, time.Hour), ca)
+	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
+	node.Put(node.Issue(ca, time.Hour), ca)
+	user.Put(user.Issue(ca, time.Hour), ca)
 	n1, c := w.node("n1", node.use), w.client("c1", user.use)
 	call := func(ctx context.Context) error {
 		_, err := c.Call(ctx, "n1", 1, nil)
@@ -95,11 +76,11 @@ func TestRenewedFilesAreUsedForNewConnections(t *testing.T) {
 	c.Forget("n1")
 	refused(t, c, call, "expired")
 
-	node.put(node.issue(ca, time.Hour), ca)
+	node.Put(node.Issue(ca, time.Hour), ca)
 	testkit.Must(t, n1.Renew())
 	c.Forget("n1") // and the refusal
 	refused(t, c, call, "the server refused our certificate", "expired on")
-	user.put(user.issue(ca, time.Hour), ca)
+	user.Put(user.Issue(ca, time.Hour), ca)
 	c.Forget("n1")
 	testkit.Must(t, call(testContext(t))) // a refused caller checks the files before it fails
 	if n := c.Stats().Dialled; n != 1 {
@@ -107,75 +88,15 @@ func TestRenewedFilesAreUsedForNewConnections(t *testing.T) {
 	}
 }
 
-func TestFilesAreLookedAt(t *testing.T) {
-	ca := newCA(t, "one")
-	node := newOffice(t, RoleNode, "n1")
-	now := time.Now()
-	node.put(ca.Issue(t, node.id.String(), now.Add(-time.Second), now.Add(5*time.Second)), ca)
-	n1 := newTown(t, "a").node("n1", node.use)
-	node.put(node.issue(ca, time.Hour), ca)
-	eventually(t, "the new certificate is there", func() bool {
-		own, _ := n1.Certificate()
-		return time.Until(own.Until) > time.Minute
-	})
-	for lifetime, want := range map[time.Duration]time.Duration{10 * time.Minute: 10 * time.Second, year: checkEvery} {
-		node.put(ca.Issue(t, node.id.String(), now, now.Add(lifetime)), ca)
-		testkit.Must(t, n1.Renew())
-		if got := n1.untilCheck(); got != want {
-			t.Errorf("a certificate for %v is checked every %v, want %v", lifetime, got, want)
-		}
-	}
-}
-
-func TestWrongFilesAreRefused(t *testing.T) {
-	ca, other := newCA(t, "one"), newCA(t, "two")
-	node := newOffice(t, RoleNode, "n1")
-	good := node.issue(ca, time.Hour)
-	node.put(good, ca)
-	lines := newLogLines()
-	n1 := newTown(t, "a").node("n1", node.use, func(c *Config) { c.Logger = lines.logger() })
-	until, _ := n1.Certificate()
-	stranger := &office{t: t, id: Identity{"a", RoleNode, "n2"}}
-	for _, test := range []struct {
-		pair  certtest.Pair
-		ca    *certtest.CA
-		words string
-	}{
-		{certtest.Pair{Cert: node.issue(ca, year).Cert, Key: good.Key}, ca, "private key does not match"},
-		{certtest.Pair{Cert: "", Key: good.Key}, ca, "failed to find any PEM data"},
-		{stranger.issue(ca, year), ca, "is for manykv://a/node/n2, want manykv://a/node/n1"},
-		{node.issue(ca, -time.Hour), ca, "expired on"},
-		{ca.Issue(t, node.id.String(), time.Now().Add(time.Hour), time.Now().Add(year)), ca, "is not valid before"},
-		{node.issue(other, year), ca, "does not stand under"},
-		{good, other, "does not stand under"},
-		{good, &certtest.CA{}, "contains no PEM certificate"},
-	} {
-		node.put(test.pair, test.ca)
-		for range 3 {
-			if err := n1.Renew(); err == nil || !strings.Contains(err.Error(), test.words) {
-				t.Errorf("got %v, want %q", err, test.words)
-			}
-		}
-		if own, _ := n1.Certificate(); own != until {
-			t.Errorf("%s: got a certificate until %s, want the old one", test.words, own.Until)
-		}
-	}
-	lines.mu.Lock()
-	defer lines.mu.Unlock()
-	if n := strings.Count(strings.Join(lines.lines, ""), "files rejected"); n == 0 || n > 8+1 { // a check may fall between two files
-		t.Errorf("%d rejections were logged, want each once: %s", n, lines.lines)
-	}
-}
-
 // TestNewCAIsTakenBesideAWrongPair: other processes may already have certificates of the new CA.
 func TestNewCAIsTakenBesideAWrongPair(t *testing.T) {
 	ca, next := newCA(t, "one"), newCA(t, "two")
-	node, user := newOffice(t, RoleNode, "n1"), newOffice(t, RoleClient, "c1")
-	node.put(node.issue(ca, time.Hour), ca)
-	user.put(user.issue(next, time.Hour), ca, next)
+	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
+	node.Put(node.Issue(ca, time.Hour), ca)
+	user.Put(user.Issue(next, time.Hour), ca, next)
 	w := newTown(t, "a")
 	n1, c := w.node("n1", node.use), w.client("c1", user.use)
-	node.put(certtest.Pair{}, ca, next)
+	node.Put(certtest.Pair{}, ca, next)
 	if err := n1.Renew(); err == nil {
 		t.Error("an empty pair was taken")
 	}
@@ -183,49 +104,28 @@ func TestNewCAIsTakenBesideAWrongPair(t *testing.T) {
 	testkit.Must(t, err)
 }
 
-// TestAllFilesAtOnce replaces the files as Kubernetes does, by changing the target of a link.
-func TestAllFilesAtOnce(t *testing.T) {
-	ca, next := newCA(t, "one"), newCA(t, "two")
-	node := newOffice(t, RoleNode, "n1")
-	mount := node.dir
-	for version, from := range []*certtest.CA{ca, next} {
-		node.dir = filepath.Join(mount, []string{"..1", "..2"}[version])
-		testkit.Must(t, os.Mkdir(node.dir, 0o700))
-		node.put(node.issue(from, time.Hour), from)
-	}
-	testkit.Must(t, os.Symlink("..1", filepath.Join(mount, "..data")))
-	node.dir = filepath.Join(mount, "..data")
-	n1 := newTown(t, "a").node("n1", node.use)
-	testkit.Must(t, os.Symlink("..2", filepath.Join(mount, "..data_tmp")))
-	testkit.Must(t, os.Rename(filepath.Join(mount, "..data_tmp"), node.dir))
-	testkit.Must(t, n1.Renew())
-	if got := n1.creds.Load().cas[0].Subject.CommonName; got != "two" {
-		t.Errorf("trusts CA %q, want two", got)
-	}
-}
-
 func TestOpenWithAnEndedPair(t *testing.T) {
 	ca := newCA(t, "one")
 	w := newTown(t, "a")
-	node, user := newOffice(t, RoleNode, "n1"), newOffice(t, RoleClient, "c1")
-	user.put(user.issue(ca, -time.Hour), ca)
-	cfg := w.config("c1", RoleClient)
+	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
+	user.Put(user.Issue(ca, -time.Hour), ca)
+	cfg := w.config("c1", certs.RoleClient)
 	user.use(&cfg)
-	if _, err := Open(cfg); !errors.Is(err, ErrExpired) || !containsAll(err.Error(), []string{cfg.CertFile, "that of manykv://a/client/c1 expired on 20"}) {
+	if _, err := Open(cfg); !errors.Is(err, certs.ErrExpired) || !containsAll(err.Error(), []string{cfg.CertFile, "that of manykv://a/client/c1 expired on 20"}) {
 		t.Fatalf("got %v, want ErrExpired", err)
 	}
-	node.put(node.issue(ca, -time.Hour), ca)
+	node.Put(node.Issue(ca, -time.Hour), ca)
 	n1 := w.node("n1", node.use)
-	if err := n1.Usable(); !errors.Is(err, ErrExpired) {
+	if err := n1.Usable(); !errors.Is(err, certs.ErrExpired) {
 		t.Errorf("got %v, want ErrExpired", err)
 	}
-	user.put(user.issue(ca, time.Hour), ca)
+	user.Put(user.Issue(ca, time.Hour), ca)
 	c := w.client("c1", user.use)
 	refused(t, c, func(ctx context.Context) error {
 		_, err := c.Call(ctx, "n1", 1, nil)
 		return err
 	}, "expired")
-	node.put(node.issue(ca, time.Hour), ca)
+	node.Put(node.Issue(ca, time.Hour), ca)
 	eventually(t, "the node takes its new certificate", func() bool { return n1.Usable() == nil })
 	eventually(t, "the client is served", func() bool {
 		_, err := c.Call(testContext(t), "n1", 1, nil)
@@ -239,13 +139,13 @@ func TestOpenWithAnEndedPair(t *testing.T) {
 func TestCAIsChanged(t *testing.T) {
 	old, next := newCA(t, "old"), newCA(t, "next")
 	w := newSteadyTown(t, "a")
-	offices := []*office{newOffice(t, RoleNode, "n1"), newOffice(t, RoleNode, "n2"), newOffice(t, RoleClient, "c1")}
-	pairs := make([]certtest.Pair, len(offices))
-	for i, o := range offices {
-		pairs[i] = o.issue(old, time.Hour)
-		o.put(pairs[i], old)
+	files := []*certFiles{newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2"), newCertFiles(t, certs.RoleClient, "c1")}
+	pairs := make([]certtest.Pair, len(files))
+	for i, f := range files {
+		pairs[i] = f.Issue(old, time.Hour)
+		f.Put(pairs[i], old)
 	}
-	ends := []*Transport{w.node("n1", offices[0].use), w.node("n2", offices[1].use), w.client("c1", offices[2].use)}
+	ends := []*Transport{w.node("n1", files[0].use), w.node("n2", files[1].use), w.client("c1", files[2].use)}
 	calling, stop := context.WithCancel(context.Background())
 	var rounds atomic.Int64
 	stopped := make(chan struct{})
@@ -267,9 +167,9 @@ func TestCAIsChanged(t *testing.T) {
 	}()
 	step := func(pair func(i int) certtest.Pair, trusted ...*certtest.CA) {
 		t.Helper()
-		for i, o := range offices {
+		for i, f := range files {
 			pairs[i] = pair(i)
-			o.put(pairs[i], trusted...)
+			f.Put(pairs[i], trusted...)
 			testkit.Must(t, ends[i].Renew())
 			before := rounds.Load()
 			eventually(t, "all have called since", func() bool { return rounds.Load() > before+1 })
@@ -278,10 +178,10 @@ func TestCAIsChanged(t *testing.T) {
 	same := func(i int) certtest.Pair { return pairs[i] }
 	eventually(t, "all are connected", func() bool { return ends[0].Stats().Accepted == 2 && ends[1].Stats().Accepted == 1 })
 	step(same, old, next)
-	step(func(i int) certtest.Pair { return offices[i].issue(next, time.Hour) }, old, next)
+	step(func(i int) certtest.Pair { return files[i].Issue(next, time.Hour) }, old, next)
 	for i, end := range ends {
 		if n := end.Stats().connected(); n != 1 {
-			t.Errorf("%s dialled %d times while nobody was distrusted, want once", offices[i].id.Name, n)
+			t.Errorf("%s dialled %d times while nobody was distrusted, want once", files[i].id.Name, n)
 		}
 	}
 	step(same, next)
@@ -302,9 +202,9 @@ func TestCAIsChanged(t *testing.T) {
 func TestNewLeafBeforeItsCAIsTrusted(t *testing.T) {
 	old, next := newCA(t, "old"), newCA(t, "next")
 	w := newTown(t, "a")
-	first, second := newOffice(t, RoleNode, "n1"), newOffice(t, RoleNode, "n2")
-	first.put(first.issue(old, time.Hour), old)
-	second.put(second.issue(next, time.Hour), old, next)
+	first, second := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2")
+	first.Put(first.Issue(old, time.Hour), old)
+	second.Put(second.Issue(next, time.Hour), old, next)
 	n1, n2 := w.node("n1", first.use), w.node("n2", second.use)
 	refused(t, n1, func(ctx context.Context) error {
 		_, err := n1.Call(ctx, "n2", 1, nil)
@@ -314,67 +214,9 @@ func TestNewLeafBeforeItsCAIsTrusted(t *testing.T) {
 		_, err := n2.Call(ctx, "n1", 1, nil)
 		return err
 	}, "the server refused our certificate")
-	first.put(first.issue(old, time.Hour), old, next)
+	first.Put(first.Issue(old, time.Hour), old, next)
 	eventually(t, "n1 looks at its files because it refuses n2", func() bool {
 		_, err := n2.Call(testContext(t), "n1", 1, nil)
 		return err == nil
 	})
-}
-
-func TestWarningsBeforeTheEnd(t *testing.T) {
-	day := 24 * time.Hour
-	ca := certtest.NewCA(t, "one", time.Now().Add(100*day))
-	node := newOffice(t, RoleNode, "n1")
-	node.put(node.issue(ca, 60*day), ca)
-	lines := newLogLines()
-	n1 := newTown(t, "a").node("n1", node.use, func(c *Config) { c.Logger = lines.logger() })
-	own, above := n1.Certificate()
-	for _, step := range []struct {
-		at   time.Time
-		want []string // text expected in the lines so far
-	}{
-		{own.Until.Add(-31 * day), nil},
-		{own.Until.Add(-30 * day), []string{"certificate expires soon"}},
-		{own.Until.Add(-29 * day), []string{"certificate expires soon"}},
-		{own.Until.Add(-7 * day), []string{"certificate expires soon", "days=7"}},
-		{own.Until.Add(-day), []string{"days=30", "days=7", "days=1"}},
-		{own.Until, []string{"days=30", "days=7", "days=1", "certificate expired"}},
-		{own.Until.Add(time.Minute), []string{"days=30", "days=7", "days=1", "certificate expired"}},
-		{own.Until.Add(2 * time.Hour), []string{"days=30", "days=7", "days=1", "expired", "expired"}},
-		{above.Until.Add(-7*day - time.Minute), []string{"", "", "", "", "", "expired", "CA certificate expires soon"}},
-	} {
-		n1.warn(step.at)
-		lines.mu.Lock()
-		got := lines.lines
-		lines.mu.Unlock()
-		if len(got) != len(step.want) {
-			t.Fatalf("at %s: got %d lines, want %d: %s", step.at, len(got), len(step.want), got)
-		}
-		for i, words := range step.want {
-			if !strings.Contains(got[i], words) {
-				t.Errorf("at %s: got %q, want %q", step.at, got[i], words)
-			}
-		}
-	}
-}
-
-func TestShortLivesAreNoNews(t *testing.T) {
-	now := time.Now()
-	for _, test := range []struct {
-		life, left time.Duration
-		want       bool
-	}{
-		{year, 31 * 24 * time.Hour, false},
-		{year, 30 * 24 * time.Hour, true},
-		{90 * 24 * time.Hour, 30 * 24 * time.Hour, false}, // renewed about now
-		{90 * 24 * time.Hour, 7 * 24 * time.Hour, true},
-		{24 * time.Hour, time.Minute, false},
-		{24 * time.Hour, 0, true},
-		{time.Minute, -time.Hour, true},
-	} {
-		v := Validity{From: now.Add(test.left - test.life), Until: now.Add(test.left)}
-		if got := v.EndsSoon(now); got != test.want {
-			t.Errorf("a life of %s with %s left: got %t, want %t", test.life, test.left, got, test.want)
-		}
-	}
 }

@@ -3,19 +3,21 @@ package transport
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"net"
 	"testing"
 	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 	"github.com/manykv/manykv/transport/certtest"
 )
 
-// certified makes a node that gossips, with the certificates of an office.
-func (w *town) certified(o *office) *Transport {
+// certified makes a node that gossips, with the given certificate files.
+func (w *town) certified(f *certFiles) *Transport {
 	w.t.Helper()
-	return w.gossiper(o.id.Name, o.use)
+	return w.gossiper(f.id.Name, f.use)
 }
 
 // gossip opens a stream and uses it in both directions.
@@ -34,20 +36,20 @@ func gossip(t *testing.T, from, to *Transport) {
 func TestSessionOutlivesItsCertificates(t *testing.T) {
 	old, next := newCA(t, "old"), newCA(t, "next")
 	w := newSteadyTown(t, "a")
-	offices := []*office{newOffice(t, RoleNode, "n1"), newOffice(t, RoleNode, "n2")}
-	for _, o := range offices {
-		o.put(o.issue(old, time.Hour), old)
+	files := []*certFiles{newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2")}
+	for _, f := range files {
+		f.Put(f.Issue(old, time.Hour), old)
 	}
-	n1, n2 := w.certified(offices[0]), w.certified(offices[1])
+	n1, n2 := w.certified(files[0]), w.certified(files[1])
 	gossip(t, n2, n1)
 	_, err := n2.Call(testContext(t), "n1", 1, nil)
 	testkit.Must(t, err)
 	for i, n := range []*Transport{n1, n2} {
-		offices[i].endSoon(n, old)
+		files[i].endSoon(n, old)
 	}
 	for i, n := range []*Transport{n1, n2} {
 		ended(t, n)
-		offices[i].put(offices[i].issue(next, time.Hour), old, next)
+		files[i].Put(files[i].Issue(next, time.Hour), old, next)
 		testkit.Must(t, n.Renew())
 	}
 
@@ -72,14 +74,14 @@ func TestSessionOutlivesItsCertificates(t *testing.T) {
 func TestUntrustedPeerIsAlive(t *testing.T) {
 	old, next := newCA(t, "old"), newCA(t, "next")
 	w := newSteadyTown(t, "a")
-	offices := []*office{newOffice(t, RoleNode, "n1"), newOffice(t, RoleNode, "n2")}
-	for _, o := range offices {
-		o.put(o.issue(old, time.Hour), old)
+	files := []*certFiles{newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2")}
+	for _, f := range files {
+		f.Put(f.Issue(old, time.Hour), old)
 	}
-	n1, n2 := w.certified(offices[0]), w.certified(offices[1])
+	n1, n2 := w.certified(files[0]), w.certified(files[1])
 	_, err := n2.Call(testContext(t), "n1", 1, nil)
 	testkit.Must(t, err)
-	offices[0].put(offices[0].issue(next, time.Hour), old, next)
+	files[0].Put(files[0].Issue(next, time.Hour), old, next)
 	testkit.Must(t, n1.Renew())
 	calls, err := n2.linkTo(forCalls, "n1")
 	testkit.Must(t, err)
@@ -96,12 +98,12 @@ func TestUntrustedPeerIsAlive(t *testing.T) {
 func TestCAReplacedInOneStep(t *testing.T) {
 	old, next := newCA(t, "ca"), newCA(t, "ca") // as a tool names them
 	w := newSteadyTown(t, "a")
-	offices := []*office{newOffice(t, RoleNode, "n1"), newOffice(t, RoleNode, "n2"), newOffice(t, RoleClient, "c1")}
-	for _, o := range offices {
-		o.put(o.issue(old, time.Hour), old)
+	files := []*certFiles{newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2"), newCertFiles(t, certs.RoleClient, "c1")}
+	for _, f := range files {
+		f.Put(f.Issue(old, time.Hour), old)
 	}
-	bulk := func(c *Config) { c.Bulk = func(Identity, net.Conn) {} }
-	ends := []*Transport{w.gossiper("n1", offices[0].use, bulk), w.gossiper("n2", offices[1].use, bulk), w.client("c1", offices[2].use)}
+	bulk := func(c *Config) { c.Bulk = func(certs.Identity, net.Conn) {} }
+	ends := []*Transport{w.gossiper("n1", files[0].use, bulk), w.gossiper("n2", files[1].use, bulk), w.client("c1", files[2].use)}
 	nodes := ends[:2]
 	everyKind := func() {
 		t.Helper()
@@ -122,74 +124,33 @@ func TestCAReplacedInOneStep(t *testing.T) {
 	gossips, err := nodes[1].linkAt(forControl, nodes[0].Addr().String())
 	testkit.Must(t, err)
 	first := gossips.up().session // Forget leaves it
-	for i, o := range offices {
-		o.put(o.issue(next, time.Hour), next)
+	for i, f := range files {
+		f.Put(f.Issue(next, time.Hour), next)
 		testkit.Must(t, ends[i].Renew())
 		everyKind() // on existing connections, where there are any
 		if s := ends[1].Stats(); s.connected() != 3 {
-			t.Errorf("%s has new files: n2 opened %d connections, want its first three", o.id.Name, s.connected())
+			t.Errorf("%s has new files: n2 opened %d connections, want its first three", f.id.Name, s.connected())
 		}
 	}
 	testkit.Must(t, kept.Close())
-	for i := range offices {
+	for i := range files {
 		for _, end := range ends {
 			end.Forget("n1")
 			end.Forget("n2")
 		}
 		everyKind()
-		ends[i].forgetOldCA(ends[i].creds.Load()) // as after overlapTime
+		ends[i].certs.EndOverlap(ends[i].certs.Current()) // as after overlapTime
 		receive(t, "n1 ends the connection of the old CA", first.Context().Done())
 	}
 	everyKind()
 
-	late := newOffice(t, RoleClient, "late")
-	late.put(late.issue(old, time.Hour), old, next)
+	late := newCertFiles(t, certs.RoleClient, "late")
+	late.Put(late.Issue(old, time.Hour), old, next)
 	c := w.client("late", late.use)
 	refused(t, c, func(ctx context.Context) error {
 		_, err := c.Call(ctx, "n1", 1, nil)
 		return err
 	}, "the server refused our certificate")
-}
-
-// TestOverlapEnds: the overlap ends with the operator's next step, or when its time is over.
-func TestOverlapEnds(t *testing.T) {
-	old, next, third := newCA(t, "old"), newCA(t, "next"), newCA(t, "third")
-	node := newOffice(t, RoleNode, "n1")
-	now := time.Now()
-	later := now.Add(time.Minute)
-	load := func(from *certtest.CA, trusted ...*certtest.CA) *credentials {
-		t.Helper()
-		node.put(node.issue(from, time.Hour), trusted...)
-		creds, err := loadCredentials(node.file("ca.crt"), node.file("x.crt"), node.file("x.key"))
-		testkit.Must(t, err)
-		return creds
-	}
-	first := load(old, old)
-	replaced := load(next, next).succeeding(first, now)
-	for _, c := range []struct {
-		name    string
-		creds   *credentials
-		after   *credentials
-		trusted int
-		ends    time.Time // zero: no overlap
-	}{
-		{"one step", load(next, next), first, 2, later.Add(overlapTime)},
-		{"another certificate", load(next, next), replaced, 2, now.Add(overlapTime)},
-		{"a third CA", load(third, third), replaced, 2, later.Add(overlapTime)},
-		{"the new CA is introduced", load(old, old, next), first, 2, time.Time{}},
-		{"it signs", load(next, old, next), load(old, old, next), 2, time.Time{}},
-		{"the old one is removed", load(next, next), load(next, old, next), 1, time.Time{}},
-		{"it is removed soon after one step", load(next, next), load(next, old, next).succeeding(first, now), 1, time.Time{}},
-	} {
-		got := c.creds.succeeding(c.after, later)
-		var ends time.Time
-		if got.overlap != nil {
-			ends = got.overlap.ends
-		}
-		if len(got.cas) != c.trusted || !ends.Equal(c.ends) {
-			t.Errorf("%s: trusts %d CAs until %v, want %d until %v", c.name, len(got.cas), ends, c.trusted, c.ends)
-		}
-	}
 }
 
 // TestCARenewedWithItsKey: certificates that the CA signed before and after are accepted by all
@@ -198,15 +159,15 @@ func TestCARenewedWithItsKey(t *testing.T) {
 	old := newCA(t, "ca")
 	next := old.Renew(t, time.Now().Add(2*year))
 	w := newSteadyTown(t, "a")
-	offices := []*office{newOffice(t, RoleNode, "n1"), newOffice(t, RoleNode, "n2")}
-	for _, o := range offices {
-		o.put(o.issue(old, time.Hour), old)
+	files := []*certFiles{newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2")}
+	for _, f := range files {
+		f.Put(f.Issue(old, time.Hour), old)
 	}
-	n1, n2 := w.certified(offices[0]), w.certified(offices[1])
+	n1, n2 := w.certified(files[0]), w.certified(files[1])
 	gossip(t, n1, n2)
-	offices[0].put(offices[0].issue(next, time.Hour), next)
+	files[0].Put(files[0].Issue(next, time.Hour), next)
 	testkit.Must(t, n1.Renew())
-	if n1.creds.Load().overlap != nil {
+	if n1.certs.Current().HasOverlap() {
 		t.Error("it was taken for another CA")
 	}
 	gossip(t, n1, n2)
@@ -220,15 +181,15 @@ func TestCARenewedWithItsKey(t *testing.T) {
 // them.
 func TestCallerOfARemovedCA(t *testing.T) {
 	old, next := newCA(t, "old"), newCA(t, "next")
-	node, user := newOffice(t, RoleNode, "n1"), newOffice(t, RoleClient, "c1")
+	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
 	connected := func(from *certtest.CA, left time.Duration) *tls.ConnectionState {
 		t.Helper()
-		user.put(user.issue(from, left), from)
-		creds, err := loadCredentials(user.file("ca.crt"), user.file("x.crt"), user.file("x.key"))
+		pair := user.Issue(from, left)
+		cert, err := tls.X509KeyPair([]byte(pair.Cert), []byte(pair.Key))
 		testkit.Must(t, err)
-		return &tls.ConnectionState{PeerCertificates: creds.chain}
+		return &tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert.Leaf}}
 	}
-	node.put(node.issue(next, time.Hour), old, next)
+	node.Put(node.Issue(next, time.Hour), old, next)
 	n1 := newTown(t, "a").node("n1", node.use)
 	before, after, expired := connected(old, time.Hour), connected(next, time.Hour), connected(next, -time.Hour)
 	for _, state := range []*tls.ConnectionState{before, after, expired} {
@@ -236,7 +197,7 @@ func TestCallerOfARemovedCA(t *testing.T) {
 			t.Errorf("got %v, %v, want %s", id, err, user.id)
 		}
 	}
-	node.put(node.issue(next, time.Hour), next)
+	node.Put(node.Issue(next, time.Hour), next)
 	testkit.Must(t, n1.Renew())
 	for _, state := range []*tls.ConnectionState{after, expired} {
 		if _, err := n1.Caller(state); err != nil {

@@ -96,7 +96,7 @@ func (d *outboundConn) upgradeCarrier() {
 func (l *link) switchCarrier(old *outboundConn, carrier Carrier) bool {
 	ctx, cancel := context.WithTimeout(l.ctx, maxDialWait) // nobody waits, and abandoned handshakes are wasted
 	defer cancel()
-	next, err := (&attempt{link: l}).connectBy(ctx, l.t.creds.Load(), route{*l.addr.Load(), carrier})
+	next, err := (&attempt{link: l}).connectBy(ctx, l.t.certs.Current(), route{*l.addr.Load(), carrier})
 	if err != nil {
 		return false
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // After a fault, all clients connect again while the nodes are slow. These tests count the handshakes
@@ -21,9 +22,11 @@ import (
 
 // handshakes counts the TLS handshakes for which a node has signed.
 func handshakes(n *Transport) *atomic.Int64 {
-	creds, count := *n.creds.Load(), new(atomic.Int64)
-	creds.cert.PrivateKey = countingSigner{creds.cert.PrivateKey.(crypto.Signer), count}
-	n.creds.Store(&creds)
+	count := new(atomic.Int64)
+	old := n.certs.Current()
+	counting := *old
+	counting.Cert.PrivateKey = countingSigner{old.Cert.PrivateKey.(crypto.Signer), count}
+	n.certs.Replace(old, &counting)
 	return count
 }
 
@@ -97,7 +100,7 @@ func TestASlowCallCostsNoHandshake(t *testing.T) {
 	wantHandshakes(t, 0, func() int64 {
 		w := newSteadyTown(t, "a")
 		n1 := w.node("n1", func(c *Config) {
-			c.Handle = func(_ context.Context, _ Identity, _ byte, req []byte) ([]byte, error) {
+			c.Handle = func(_ context.Context, _ certs.Identity, _ byte, req []byte) ([]byte, error) {
 				time.Sleep(time.Duration(len(req)) * trafficTick)
 				return nil, nil
 			}
@@ -122,7 +125,7 @@ func TestAHandshakeWhoseCallerHasLeftIsDropped(t *testing.T) {
 	if hungUp(conn) {
 		t.Error("an open connection counts as closed")
 	}
-	go func() { _ = tls.Client(conn, c.creds.Load().client([]string{protoClient}, "n1")).Handshake() }()
+	go func() { _ = tls.Client(conn, c.certs.Current().ClientTLS([]string{protoClient}, "n1")).Handshake() }()
 	queued := func(want int) func() bool {
 		return func() bool {
 			n1.tcp.unproven.mu.Lock()
@@ -149,7 +152,7 @@ func TestQUICHandshakesOfClientsWaitForATurn(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	withoutTurns := c.socket.Load().quic // only the node can make it wait
-	if _, err := withoutTurns.Dial(ctx, n1.Addr(), c.creds.Load().client([]string{protoClient}, "n1"), dialConfig()); err == nil {
+	if _, err := withoutTurns.Dial(ctx, n1.Addr(), c.certs.Current().ClientTLS([]string{protoClient}, "n1"), dialConfig()); err == nil {
 		t.Error("a client's handshake has ended without a turn")
 	}
 	release()
@@ -222,9 +225,9 @@ func TestOnlyBusyConnectionsHaveSeveralStreams(t *testing.T) {
 func TestARefusedStreamDoesNotEndItsConnection(t *testing.T) {
 	onlyAuto(t)
 	ca := newCA(t, "one")
-	node, user := newOffice(t, RoleNode, "n1"), newOffice(t, RoleClient, "c1")
-	node.put(node.issue(ca, time.Hour), ca)
-	user.put(user.issue(ca, time.Hour), ca)
+	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
+	node.Put(node.Issue(ca, time.Hour), ca)
+	user.Put(user.Issue(ca, time.Hour), ca)
 	w := newSteadyTown(t, "a")
 	n1, c := w.node("n1", node.use), w.client("c1", user.use)
 	l, err := c.linkTo(forCalls, "n1")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // portEvery is the time between attempts to open our TCP port while another program uses it. Tests
@@ -32,7 +33,7 @@ type tcpPort struct {
 // sessionKey also contains the peer's identity, so that nobody can join another peer's session.
 type sessionKey struct {
 	id   sessionID
-	peer Identity
+	peer certs.Identity
 }
 
 // listenTCP opens the TCP port with the same number as a UDP port.
@@ -164,7 +165,7 @@ func gone(err error) bool {
 // connection.
 func (t *Transport) join(p *tcpPort, id sessionID, home uint16, raw *gatherConn, conn *tls.Conn) error {
 	state := conn.ConnectionState()
-	peer, err := identify(state.PeerCertificates)
+	peer, err := certs.Identify(state.PeerCertificates)
 	if err != nil {
 		return err
 	}

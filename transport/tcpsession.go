@@ -14,6 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // Keep-alives. The side that dialled sends them; the other side answers them, and sends its own
@@ -61,7 +63,7 @@ type tcpSession struct {
 	t      *Transport
 	id     sessionID
 	state  tls.ConnectionState // TLS state of the first connection
-	peer   Identity
+	peer   certs.Identity
 	local  net.Addr
 	remote netip.AddrPort // the address at which the other side accepts connections, if it does
 
@@ -81,7 +83,7 @@ type tcpSession struct {
 }
 
 func (t *Transport) newTCPSession(id sessionID, state tls.ConnectionState, conn net.Conn) (*tcpSession, error) {
-	peer, err := identify(state.PeerCertificates)
+	peer, err := certs.Identify(state.PeerCertificates)
 	if err != nil {
 		return nil, err
 	}
@@ -233,7 +235,7 @@ func (s *tcpSession) openStream(ctx context.Context) (stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	peer, err := identify(conn.ConnectionState().PeerCertificates)
+	peer, err := certs.Identify(conn.ConnectionState().PeerCertificates)
 	if err == nil && peer != s.peer {
 		err = errElsewhere
 	}
@@ -251,9 +253,9 @@ func (s *tcpSession) openStream(ctx context.Context) (stream, error) {
 // connect opens another connection with our current credentials: sessions outlive the credentials
 // with which they began.
 func (s *tcpSession) connect(ctx context.Context) (*gatherConn, *tls.Conn, error) {
-	creds := s.t.creds.Load().forPeer(s.state.PeerCertificates)
+	creds := s.t.certs.Current().ForPeer(s.state.PeerCertificates)
 	for {
-		raw, conn, err := s.t.connectTLS(ctx, s.remote, creds.client(s.protocols(), s.name))
+		raw, conn, err := s.t.connectTLS(ctx, s.remote, creds.ClientTLS(s.protocols(), s.name))
 		if err == nil || identityError(err, creds) == nil || ctx.Err() != nil {
 			return raw, conn, err
 		}
@@ -269,14 +271,14 @@ func (s *tcpSession) protocols() []string { return []string{s.state.NegotiatedPr
 // responds opens another connection: a process that is gone does not answer. A process whose
 // certificate we do not trust yet is alive.
 func (s *tcpSession) responds(ctx context.Context) bool {
-	config := s.t.creds.Load().forPeer(s.state.PeerCertificates).client(append(s.protocols(), protoProbe), s.name)
+	config := s.t.certs.Current().ForPeer(s.state.PeerCertificates).ClientTLS(append(s.protocols(), protoProbe), s.name)
 	config.VerifyConnection = nil
 	raw, conn, err := s.t.connectTLS(ctx, s.remote, config)
 	if err != nil {
 		return false
 	}
 	defer func() { _ = raw.Close() }() // nothing was sent on it
-	peer, err := identify(conn.ConnectionState().PeerCertificates)
+	peer, err := certs.Identify(conn.ConnectionState().PeerCertificates)
 	return err == nil && peer == s.peer
 }
 
@@ -317,7 +319,7 @@ func handshake(ctx context.Context, raw *gatherConn, config *tls.Config) (_ *tls
 	if err != nil {
 		_ = raw.Close() // the handshake has failed
 		if alert, ok := alertOf(err); ok && alert == alertNoApplicationProtocol {
-			err = errOtherProgram // if it is a node of another version, the attempt with QUIC says so
+			err = certs.ErrOtherProgram // if it is a node of another version, the attempt with QUIC says so
 		}
 		return nil, err
 	}

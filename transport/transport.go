@@ -12,15 +12,13 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // Transport is one process's end of all connections: its ports and its identity.
 type Transport struct {
 	cfg   Config
-	creds atomic.Pointer[credentials] // replaced by use
-
-	removedCA atomic.Bool // a CA was removed since Open
+	certs *certs.Store
 
 	oldestPeer atomic.Int32 // minimum version that nodes must speak; only RequirePeers raises it
 
@@ -38,7 +36,6 @@ type Transport struct {
 	packets  chan Packet
 	streams  chan net.Conn
 	refusals logLimiter
-	renewal  renewal
 
 	ctx     context.Context // ended by Close, with the cause ErrClosed
 	cancel  context.CancelCauseFunc
@@ -59,10 +56,6 @@ func Open(cfg Config) (*Transport, error) {
 	if err != nil {
 		return nil, fmt.Errorf("transport: %w", err)
 	}
-	creds, err := cfg.openCredentials()
-	if err != nil {
-		return nil, fmt.Errorf("transport: %w", err)
-	}
 	t := &Transport{
 		cfg:      cfg,
 		gate:     newGate(cfg.InflightBytes, cfg.Answers, cfg.MaxMessageBytes),
@@ -71,9 +64,11 @@ func Open(cfg Config) (*Transport, error) {
 		links:    make(map[linkKey]*link),
 		accepted: make(map[*inboundConn]struct{}),
 		callers:  make(map[string]*inboundConn),
-		renewal:  renewal{hurry: signal.NewFlag()},
 	}
-	t.creds.Store(creds)
+	t.certs, err = t.loadCertificates()
+	if err != nil {
+		return nil, fmt.Errorf("transport: %w", err)
+	}
 	t.oldestPeer.Store(1)
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
 	if cfg.GossipKey != nil {
@@ -86,15 +81,12 @@ func Open(cfg Config) (*Transport, error) {
 		return nil, fmt.Errorf("transport: listen on %s: %w", cfg.Listen, err)
 	}
 	t.group.Go(t.keepSocket)
-	t.group.Go(t.watchFiles)
+	t.group.Go(func() { t.certs.Run(t.ctx) })
 	return t, nil
 }
 
 // Addr returns the local address, with the actual port if none was configured.
 func (t *Transport) Addr() *net.UDPAddr { return t.socket.Load().udp.LocalAddr().(*net.UDPAddr) }
-
-// Self returns the identity that our certificate proves.
-func (t *Transport) Self() Identity { return t.creds.Load().self }
 
 // Close gives running handlers and their answers half a second and closes every connection, after
 // telling the peers. It waits for every handler and goroutine, and closes the gossip channels.

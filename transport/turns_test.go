@@ -48,7 +48,7 @@ func TestOnlyNewClientConnectionsWaitForATurn(t *testing.T) {
 		t.Cleanup(cancel)
 		return ctx
 	}
-	config := c.creds.Load().client([]string{protoClient}, "n1")
+	config := c.certs.Current().ClientTLS([]string{protoClient}, "n1")
 	withoutTurns := tls.Dialer{Config: config} // only the node can make it wait
 	if _, err := withoutTurns.DialContext(briefly(), "tcp", n1.Addr().String()); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("the node's side of a handshake: got %v, want a time-out", err)

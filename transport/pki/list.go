@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/manykv/manykv/transport/expiry"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // Listed describes one certificate in a directory.
@@ -63,7 +63,7 @@ func describe(file string, cert *x509.Certificate) Listed {
 	now := time.Now()
 	l := Listed{
 		File: file, Name: cert.Subject.CommonName, Ends: cert.NotAfter.UTC(),
-		Days: int(cert.NotAfter.Sub(now) / expiry.Day), Warning: warning(cert, now),
+		Days: int(cert.NotAfter.Sub(now) / certs.Day), Warning: warning(cert, now),
 	}
 	if id, err := identify(cert); err == nil {
 		l.Role, l.Name, l.Cluster = id.role, id.name, id.cluster
@@ -81,15 +81,15 @@ func warning(cert *x509.Certificate, now time.Time) string {
 	if now.Before(cert.NotBefore) {
 		return "not valid yet"
 	}
-	switch before, due := expiry.Warning(cert.NotBefore, cert.NotAfter, now); {
+	switch before, due := certs.Warning(certs.Validity{From: cert.NotBefore, Until: cert.NotAfter}, now); {
 	case !due:
 		return ""
 	case before == 0:
 		return "ended"
-	case before == expiry.Day:
+	case before == certs.Day:
 		return "ends within a day"
 	default:
-		return fmt.Sprintf("ends within %d days", before/expiry.Day)
+		return fmt.Sprintf("ends within %d days", before/certs.Day)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/transport"
 )

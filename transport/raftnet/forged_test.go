@@ -9,7 +9,8 @@ import (
 	"testing/synctest"
 
 	"github.com/hashicorp/raft"
-	"github.com/manykv/manykv/transport"
+
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // envelopeOf is a stream that begins with msg and holds six bytes.
@@ -18,7 +19,7 @@ func envelopeOf(t *testing.T, source, destination raft.ServerAddress, rec record
 }
 
 func TestForgedStreamsAreRefused(t *testing.T) {
-	client := transport.Identity{Cluster: "test", Role: transport.RoleClient, Name: "n2"}
+	client := certs.Identity{Cluster: "test", Role: certs.RoleClient, Name: "n2"}
 	request := func(change func(*raft.InstallSnapshotRequest)) *raft.InstallSnapshotRequest {
 		m := goldenRequest()
 		m.RPCHeader = header("n2")
@@ -34,7 +35,7 @@ func TestForgedStreamsAreRefused(t *testing.T) {
 	long[0] = 1
 	for _, c := range []struct {
 		name  string
-		from  transport.Identity
+		from  certs.Identity
 		wire  []byte
 		count func(Stats) uint64
 		told  string

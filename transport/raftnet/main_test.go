@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/manykv/manykv/transport"
 	"go.uber.org/goleak"
+
+	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -108,8 +110,8 @@ func (p port) DialBulk(ctx context.Context, to string) (net.Conn, error) {
 	return near, nil
 }
 
-func identity(node string) transport.Identity {
-	return transport.Identity{Cluster: "test", Role: transport.RoleNode, Name: node}
+func identity(node string) certs.Identity {
+	return certs.Identity{Cluster: "test", Role: certs.RoleNode, Name: node}
 }
 
 func server(node string) raft.ServerAddress { return Address(node, 1) }

@@ -13,7 +13,9 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // sender is the part of *transport.Transport that raftnet needs. Send never
@@ -221,7 +223,7 @@ func (n *Net) detach(g *Group) {
 // does not block, and keeps msg, because the entries that Raft gets are slices of it. Messages that
 // Raft must not see are counted and dropped: the caller on the other side times out, as if they had
 // been lost.
-func (n *Net) Receive(from transport.Identity, msg []byte) {
+func (n *Net) Receive(from certs.Identity, msg []byte) {
 	source, destination, records, err := readFrameHeader(msg)
 	if err != nil {
 		n.malformed(from, err)
@@ -245,10 +247,10 @@ func (n *Net) Receive(from transport.Identity, msg []byte) {
 
 // addressed reports whether a frame is for this server and from the server that it names, which the
 // sender's certificate must confirm.
-func (n *Net) addressed(from transport.Identity, source, destination []byte) (src raft.ServerAddress, ok bool) {
+func (n *Net) addressed(from certs.Identity, source, destination []byte) (src raft.ServerAddress, ok bool) {
 	src = raft.ServerAddress(source)
 	node, ok := Node(src)
-	if ok && from.Role == transport.RoleNode && node == from.Name && string(destination) == string(n.cfg.Self) {
+	if ok && from.Role == certs.RoleNode && node == from.Name && string(destination) == string(n.cfg.Self) {
 		return src, true
 	}
 	// For a while, frames for another storage ID are normal: the leader has not yet removed the
@@ -267,7 +269,7 @@ func (n *Net) group(shard uint32) *Group {
 }
 
 // decode returns a record's message. It counts and rejects one that is malformed or names another sender than src.
-func (n *Net) decode(from transport.Identity, src raft.ServerAddress, rec record) (msg any, ok bool) {
+func (n *Net) decode(from certs.Identity, src raft.ServerAddress, rec record) (msg any, ok bool) {
 	msg, err := decodeMessage(rec.kind, rec.body)
 	if err != nil {
 		n.malformed(from, fmt.Errorf("shard %d: %w", rec.shard, err))
@@ -280,7 +282,7 @@ func (n *Net) decode(from transport.Identity, src raft.ServerAddress, rec record
 	return msg, true
 }
 
-func (n *Net) receive(from transport.Identity, src raft.ServerAddress, rec record) {
+func (n *Net) receive(from certs.Identity, src raft.ServerAddress, rec record) {
 	g := n.group(rec.shard)
 	if g == nil {
 		n.miss(src, rec)
@@ -318,7 +320,7 @@ func headerNames(msg any, src raft.ServerAddress) bool {
 	return string(h.ID) == string(src) && string(h.Addr) == string(src)
 }
 
-func (n *Net) malformed(from transport.Identity, err error) {
+func (n *Net) malformed(from certs.Identity, err error) {
 	n.count.malformed.Add(1)
 	n.cfg.Logger.Warn("dropped malformed raft message", slog.String("from", from.String()), slog.Any("error", err))
 }

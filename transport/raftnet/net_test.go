@@ -7,7 +7,8 @@ import (
 	"testing/synctest"
 
 	"github.com/hashicorp/raft"
-	"github.com/manykv/manykv/transport"
+
+	"github.com/manykv/manykv/transport/certs"
 )
 
 func TestAddressOfServer(t *testing.T) {
@@ -56,13 +57,13 @@ func TestSequenceBeginsAnywhere(t *testing.T) {
 }
 
 func TestForgedMessagesAreDropped(t *testing.T) {
-	client := transport.Identity{Cluster: "test", Role: transport.RoleClient, Name: "n2"}
+	client := certs.Identity{Cluster: "test", Role: certs.RoleClient, Name: "n2"}
 	n2, n3 := server("n2"), server("n3")
 	vote := func(h raft.RPCHeader) any { return &raft.RequestVoteRequest{RPCHeader: h, Term: 9} }
 	mixed := raft.RPCHeader{ProtocolVersion: 3, ID: []byte(n2), Addr: []byte(n3)}
 	for _, c := range []struct {
 		name                string
-		from                transport.Identity
+		from                certs.Identity
 		source, destination raft.ServerAddress
 		msg                 any
 		accepted            bool

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 	"github.com/manykv/manykv/transport/pki"
 )
 
@@ -34,13 +35,13 @@ func (s *station) DialBulk(ctx context.Context, to string) (net.Conn, error) {
 	return s.Transport.DialBulk(ctx, to)
 }
 
-func (s *station) receiveBulk(from transport.Identity, conn net.Conn) {
+func (s *station) receiveBulk(from certs.Identity, conn net.Conn) {
 	if n := s.net.Load(); n != nil && !s.away.Load() {
 		n.ReceiveBulk(from, conn)
 	}
 }
 
-func (s *station) receive(from transport.Identity, msg []byte) {
+func (s *station) receive(from certs.Identity, msg []byte) {
 	if n := s.net.Load(); n != nil && !s.away.Load() {
 		n.Receive(from, msg)
 	}

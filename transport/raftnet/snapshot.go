@@ -11,7 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/manykv/manykv/transport"
+
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // Resumable is the data of a snapshot that a later attempt to the same server can continue.
@@ -166,7 +167,7 @@ func (g *Group) awaitAnswer(conn net.Conn, target raft.ServerAddress, seq uint64
 // ReceiveBulk handles one bulk stream that an authenticated node opened; it is the transport's
 // Config.Bulk. It returns when the snapshot on the stream has been answered, or when the stream or
 // the group has ended, and closes conn.
-func (n *Net) ReceiveBulk(from transport.Identity, conn net.Conn) {
+func (n *Net) ReceiveBulk(from certs.Identity, conn net.Conn) {
 	defer closeStream(conn)
 	in := &streamReader{r: conn}
 	source, destination, rec, err := in.envelope()
@@ -195,7 +196,7 @@ func (n *Net) ReceiveBulk(from transport.Identity, conn net.Conn) {
 }
 
 // install receives and installs a snapshot, or returns why it did not.
-func (n *Net) install(from transport.Identity, shard uint32, req *raft.InstallSnapshotRequest, in *streamReader, conn net.Conn) (raft.RPCResponse, error) {
+func (n *Net) install(from certs.Identity, shard uint32, req *raft.InstallSnapshotRequest, in *streamReader, conn net.Conn) (raft.RPCResponse, error) {
 	g := n.group(shard)
 	if g == nil {
 		n.count.noGroup.Add(1)
@@ -298,7 +299,7 @@ func (n *Net) answerSnapshot(conn net.Conn, to raft.ServerAddress, rec record, r
 
 // streamFailed distinguishes a damaged stream from one that only ended, with its connection or
 // because its sender failed.
-func (n *Net) streamFailed(from transport.Identity, err error) {
+func (n *Net) streamFailed(from certs.Identity, err error) {
 	if errors.Is(err, errBadStream) {
 		n.malformed(from, err)
 		return

@@ -19,6 +19,7 @@ import (
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // Config is what a Checker needs from its node.
@@ -34,7 +35,7 @@ type Config struct {
 	Dir         directory
 	// Caller returns the identity in the certificate of a connection, unless its CA is no longer
 	// trusted.
-	Caller func(*tls.ConnectionState) (transport.Identity, error)
+	Caller func(*tls.ConnectionState) (certs.Identity, error)
 	Logger *slog.Logger
 }
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // ErrWrongSecret is returned for an unknown user or a wrong secret.
@@ -23,7 +23,7 @@ type Client struct {
 	c         *Checker
 	user      string // "": not authenticated
 	digest    [sha256.Size]byte
-	certified transport.Role       // the role in its certificate, if it has presented one instead of a secret
+	certified certs.Role           // the role in its certificate, if it has presented one instead of a secret
 	conn      *tls.ConnectionState // the connection with that certificate
 }
 
@@ -125,7 +125,7 @@ func (a *Client) userTable() (*fsm.Users, error) {
 		}
 	}
 	users, err := a.c.servingUsers()
-	if err != nil || users.Len() == 0 || a.certified == transport.RoleNode {
+	if err != nil || users.Len() == 0 || a.certified == certs.RoleNode {
 		return nil, err
 	}
 	return users, nil

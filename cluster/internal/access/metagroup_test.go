@@ -17,7 +17,7 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
-	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // metaGroup is a meta group of one node. It implements the peers of other nodes, which ask it for
@@ -93,12 +93,12 @@ func (g *metaGroup) config(own *fsm.Catalogue, dir *testDir) Config {
 		Catalogue: own, Peers: g, Dir: dir, Logger: slog.New(slog.DiscardHandler),
 		Confirmed:   func(_ context.Context, read func() error) error { return read() },
 		HearsLeader: func() bool { return false },
-		Caller: func(s *tls.ConnectionState) (transport.Identity, error) {
+		Caller: func(s *tls.ConnectionState) (certs.Identity, error) {
 			if s.ServerName == "" {
-				return transport.Identity{}, errors.New("its CA was removed")
+				return certs.Identity{}, errors.New("its CA was removed")
 			}
 			role, name, _ := strings.Cut(s.ServerName, "/")
-			return transport.Identity{Role: transport.Role(role), Name: name}, nil
+			return certs.Identity{Role: certs.Role(role), Name: name}, nil
 		},
 	}
 }

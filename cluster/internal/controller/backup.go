@@ -10,11 +10,11 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // ServeBackup serves the part of a backup or a restore that concerns the catalogue.
-func (c *Controller) ServeBackup(ctx context.Context, from transport.Identity, q *wire.BackupRequest) (*wire.BackupAnswer, error) {
+func (c *Controller) ServeBackup(ctx context.Context, from certs.Identity, q *wire.BackupRequest) (*wire.BackupAnswer, error) {
 	if q.Op == wire.BackupCatalogue {
 		return c.backUp(ctx, q.Scan&wire.KnowsOrder != 0)
 	}
@@ -43,7 +43,7 @@ func (c *Controller) backUp(ctx context.Context, withOrder bool) (*wire.BackupAn
 
 // restoreUsers adds the users of a backup that do not exist yet. Once the first one exists, the
 // caller may have no rights any more, so all users come in one request and one log entry adds them.
-func (c *Controller) restoreUsers(ctx context.Context, by transport.Identity, users []wire.StoredUser) error {
+func (c *Controller) restoreUsers(ctx context.Context, by certs.Identity, users []wire.StoredUser) error {
 	if _, err := c.confirmedMap(ctx); err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (c *Controller) restoreUsers(ctx context.Context, by transport.Identity, us
 // addUsersSingly adds users to a cluster whose format needs an entry for each. If only the first
 // entries are committed, somebody must be able to repeat the restore. So admins of all buckets come
 // first, and the caller first among them.
-func (c *Controller) addUsersSingly(ctx context.Context, by transport.Identity, users []wire.StoredUser) error {
+func (c *Controller) addUsersSingly(ctx context.Context, by certs.Identity, users []wire.StoredUser) error {
 	rank := func(u wire.StoredUser) int {
 		switch {
 		case !u.Grants.Allow(kv.RoleAdmin, kv.AllBuckets):
@@ -108,6 +108,6 @@ func (c *Controller) addUsersSingly(ctx context.Context, by transport.Identity, 
 	return err
 }
 
-func (c *Controller) logRestored(u *wire.StoredUser, by transport.Identity) {
+func (c *Controller) logRestored(u *wire.StoredUser, by certs.Identity) {
 	c.cfg.Logger.Info("user restored", "user", u.Name, "by", by.String(), "roles", u.Grants)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // deposed is a leader of the meta group that commits only the first commands of a proposal.
@@ -48,7 +48,7 @@ func interruptRestore(t *testing.T, version, n int, check func(c *testCluster)) 
 	for _, name := range []string{"other", "caller"} {
 		users = append(users, wire.StoredUser{Name: name, Grants: kv.Grants{{Role: kv.RoleAdmin, Bucket: kv.AllBuckets}}})
 	}
-	for ; controller.restoreUsers(t.Context(), transport.Identity{Name: "caller"}, users) != nil; leader.commits++ {
+	for ; controller.restoreUsers(t.Context(), certs.Identity{Name: "caller"}, users) != nil; leader.commits++ {
 		if check(c); leader.commits > len(users) {
 			t.Fatal("the restore fails although all its entries are committed")
 		}

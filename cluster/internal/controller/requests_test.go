@@ -14,7 +14,7 @@ import (
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // buckets performs a bucket operation.
@@ -135,7 +135,7 @@ func TestUsersAreRestored(t *testing.T) {
 		}
 		users := []wire.StoredUser{may("ann", kv.RoleRead, "files"), may("bob", kv.RoleWrite, "files"), may("root", kv.RoleAdmin, kv.AllBuckets)}
 		for range 2 { // the second time, all of them exist
-			testkit.Must(t, controller.restoreUsers(t.Context(), transport.Identity{}, users))
+			testkit.Must(t, controller.restoreUsers(t.Context(), certs.Identity{}, users))
 		}
 		a, err := controller.backUp(t.Context(), true)
 		if err != nil || len(a.Users) != 3 || a.Users[0].Name != "ann" || a.Users[2].Name != "root" {

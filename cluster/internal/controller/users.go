@@ -9,11 +9,11 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // ServeUsers lists or changes the users.
-func (c *Controller) ServeUsers(ctx context.Context, by transport.Identity, request []byte) ([]byte, error) {
+func (c *Controller) ServeUsers(ctx context.Context, by certs.Identity, request []byte) ([]byte, error) {
 	q, err := wire.DecodeUserRequest(request)
 	if err != nil {
 		return nil, err
@@ -34,7 +34,7 @@ func (c *Controller) ServeUsers(ctx context.Context, by transport.Identity, requ
 }
 
 // changeUser adds, changes or removes a user. Only the digest of a new secret is stored.
-func (c *Controller) changeUser(ctx context.Context, by transport.Identity, q wire.UserRequest) (secret string, err error) {
+func (c *Controller) changeUser(ctx context.Context, by certs.Identity, q wire.UserRequest) (secret string, err error) {
 	var digest []byte
 	if q.Secret == wire.SecretMade {
 		secret = newSecret()

@@ -9,7 +9,7 @@ import (
 
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
-	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // TestDuplicate: a copy of n1's directory does not start while n1 answers at the address that the copy has recorded.
@@ -59,9 +59,9 @@ type late struct {
 	until time.Time
 }
 
-func (l late) CallAddr(ctx context.Context, addr string, method byte, request []byte) ([]byte, transport.Identity, error) {
+func (l late) CallAddr(ctx context.Context, addr string, method byte, request []byte) ([]byte, certs.Identity, error) {
 	if time.Now().Before(l.until) {
-		return nil, transport.Identity{}, errLost
+		return nil, certs.Identity{}, errLost
 	}
 	return l.network.CallAddr(ctx, addr, method, request)
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/sharding"
-	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // Config holds a node's settings, and what a Member needs from the node.
@@ -44,7 +44,7 @@ type Config struct {
 
 // network calls nodes by their addresses, since the node may have no map yet.
 type network interface {
-	CallAddr(ctx context.Context, addr string, method byte, request []byte) ([]byte, transport.Identity, error)
+	CallAddr(ctx context.Context, addr string, method byte, request []byte) ([]byte, certs.Identity, error)
 	Lookup(ctx context.Context, addr string) ([]netip.AddrPort, error)
 }
 
@@ -126,7 +126,7 @@ func (n *Member) callAt(ctx context.Context, most time.Duration, id sharding.Nod
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
 	b, from, err := n.cfg.Network.CallAddr(ctx, addr, method, request)
-	if err == nil && (from.Role != transport.RoleNode || from.Name != string(id)) {
+	if err == nil && (from.Role != certs.RoleNode || from.Name != string(id)) {
 		err = fmt.Errorf("%s answered at %s", from, addr)
 	}
 	return b, err

@@ -26,6 +26,7 @@ import (
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // nodes holds the nodes of a test by their addresses, and simulates the network between them.
@@ -155,19 +156,19 @@ func (all *nodes) lost() bool {
 }
 
 // CallAddr makes the node at an address serve a call.
-func (n *node) CallAddr(ctx context.Context, addr string, method byte, request []byte) ([]byte, transport.Identity, error) {
+func (n *node) CallAddr(ctx context.Context, addr string, method byte, request []byte) ([]byte, certs.Identity, error) {
 	to := n.all.byAt[addr]
 	if to == nil || to == n.all.silent.Load() || n.all.lost() {
-		return nil, transport.Identity{}, errLost
+		return nil, certs.Identity{}, errLost
 	}
 	if to.delay > 0 && !wait.For(ctx, to.delay) {
-		return nil, transport.Identity{}, ctx.Err()
+		return nil, certs.Identity{}, ctx.Err()
 	}
 	b, err := to.serve(n.id, method, request)
 	if n.all.lost() {
-		return nil, transport.Identity{}, errLost
+		return nil, certs.Identity{}, errLost
 	}
-	return b, transport.Identity{Role: transport.RoleNode, Name: string(to.id)}, err
+	return b, certs.Identity{Role: certs.RoleNode, Name: string(to.id)}, err
 }
 
 func (n *node) serve(from sharding.NodeID, method byte, request []byte) ([]byte, error) {

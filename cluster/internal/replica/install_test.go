@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 	"github.com/manykv/manykv/transport/raftnet"
 )
 
@@ -92,7 +93,7 @@ func (e end) peer(node string) *raftnet.Net {
 }
 
 func (e end) Send(to string, _ transport.Lane, msg []byte) error {
-	e.peer(to).Receive(transport.Identity{Role: transport.RoleNode, Name: e.node}, msg)
+	e.peer(to).Receive(certs.Identity{Role: certs.RoleNode, Name: e.node}, msg)
 	return nil
 }
 
@@ -111,7 +112,7 @@ func (e end) DialBulk(_ context.Context, to string) (net.Conn, error) {
 		return nil, errors.Join(err, near.Close())
 	}
 	e.l.busy.Go(func() {
-		e.peer(to).ReceiveBulk(transport.Identity{Role: transport.RoleNode, Name: e.node}, lingering{far.(*net.TCPConn)})
+		e.peer(to).ReceiveBulk(certs.Identity{Role: certs.RoleNode, Name: e.node}, lingering{far.(*net.TCPConn)})
 	})
 	return near, nil
 }

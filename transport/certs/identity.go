@@ -1,6 +1,8 @@
-package transport
+package certs
 
 import (
+	"crypto/x509"
+	"errors"
 	"fmt"
 	"strings"
 )
@@ -70,4 +72,16 @@ func checkName(name string) error {
 		}
 	}
 	return nil
+}
+
+// Identify returns the identity in the first certificate of a chain, without verifying the chain.
+// It refuses certificates with two identities, because the holder could choose between them.
+func Identify(chain []*x509.Certificate) (Identity, error) {
+	if len(chain) == 0 {
+		return Identity{}, errors.New("no certificate")
+	}
+	if uris := chain[0].URIs; len(uris) != 1 {
+		return Identity{}, fmt.Errorf("got %d identity URIs, want one %scluster/role/name", len(uris), identityScheme)
+	}
+	return ParseIdentity(chain[0].URIs[0].String())
 }

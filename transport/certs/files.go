@@ -1,4 +1,4 @@
-package transport
+package certs
 
 import (
 	"context"
@@ -27,16 +27,16 @@ type certFiles struct{ ca, cert, key string }
 
 // readCertFiles reads the files in a goroutine, which it abandons when ctx ends: the disk may hang,
 // and the process must still be able to exit.
-func (c *Config) readCertFiles(ctx context.Context) (certFiles, error) {
+func (s *Store) readCertFiles(ctx context.Context) (certFiles, error) {
 	var read certFiles
 	err := wait.Until(ctx, func() (err error) {
 		for _, f := range []struct {
 			what, name string
 			into       *string
 		}{
-			{"CA certificate", c.CAFile, &read.ca},
-			{"certificate", c.CertFile, &read.cert},
-			{"key", c.KeyFile, &read.key},
+			{"CA certificate", s.caFile, &read.ca},
+			{"certificate", s.certFile, &read.cert},
+			{"key", s.keyFile, &read.key},
 		} {
 			text, failed := os.ReadFile(f.name)
 			if failed != nil {
@@ -53,8 +53,8 @@ func (c *Config) readCertFiles(ctx context.Context) (certFiles, error) {
 }
 
 // readSteady reads the files until they equal one of known, or stop changing.
-func (c *Config) readSteady(ctx context.Context, known ...certFiles) (certFiles, error) {
-	files, err := c.readCertFiles(ctx)
+func (s *Store) readSteady(ctx context.Context, known ...certFiles) (certFiles, error) {
+	files, err := s.readCertFiles(ctx)
 	for range settleTries {
 		if err == nil && slices.Contains(known, files) {
 			return files, nil
@@ -63,7 +63,7 @@ func (c *Config) readSteady(ctx context.Context, known ...certFiles) (certFiles,
 			return certFiles{}, context.Cause(ctx)
 		}
 		before := files
-		files, err = c.readCertFiles(ctx)
+		files, err = s.readCertFiles(ctx)
 		if files == before {
 			break
 		}
@@ -76,7 +76,8 @@ func parseCAs(text string) []*x509.Certificate {
 	var all []*x509.Certificate
 	for rest := []byte(text); ; {
 		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
+		block, rest = pem.Decode(rest)
+		if block == nil {
 			return all
 		}
 		if block.Type != "CERTIFICATE" || len(block.Headers) != 0 {
