@@ -14,6 +14,7 @@ import (
 
 // A node that hangs delays a call until its time-out, not longer.
 func TestCallsEndInTime(t *testing.T) {
+	t.Parallel()
 	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
 		ctx := t.Context()
 		cfg.Timeout = 500 * time.Millisecond
@@ -49,6 +50,7 @@ func TestCallsEndInTime(t *testing.T) {
 
 // Timeout is for calls whose context has no deadline.
 func TestTheContextsDeadlineCounts(t *testing.T) {
+	t.Parallel()
 	eachWay(t, func(t *testing.T, _ *town, _ *node, cfg client.Config) {
 		cfg.Timeout = time.Nanosecond
 		if _, err := client.Open(t.Context(), cfg); !errors.Is(err, kv.ErrUnavailable) {
@@ -68,6 +70,7 @@ func TestTheContextsDeadlineCounts(t *testing.T) {
 
 // After Close nothing is sent, and closing twice is no error.
 func TestClose(t *testing.T) {
+	t.Parallel()
 	eachWay(t, func(t *testing.T, w *town, _ *node, cfg client.Config) {
 		c, err := client.Open(t.Context(), cfg)
 		testkit.Must(t, err)
@@ -91,6 +94,7 @@ func TestClose(t *testing.T) {
 
 // A cancelled call can be told from a cluster that does not answer.
 func TestCancelledCalls(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "test")
 	n := w.node("n1")
 	w.form(n)

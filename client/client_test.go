@@ -21,6 +21,7 @@ func eachWay(t *testing.T, test func(t *testing.T, w *town, n *node, cfg client.
 	for _, through := range []bool{false, true} {
 		name := map[bool]string{false: "direct", true: "through"}[through]
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			w := newTown(t, "test")
 			n := w.node("n1")
 			w.form(n)
@@ -32,6 +33,7 @@ func eachWay(t *testing.T, test func(t *testing.T, w *town, n *node, cfg client.
 }
 
 func TestBatches(t *testing.T) {
+	t.Parallel()
 	eachWay(t, func(t *testing.T, w *town, _ *node, cfg client.Config) {
 		ctx := t.Context()
 		cfg.Limits.BatchKeys = 4
@@ -70,6 +72,7 @@ func TestBatches(t *testing.T) {
 }
 
 func TestBuckets(t *testing.T) {
+	t.Parallel()
 	eachWay(t, func(t *testing.T, w *town, _ *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
@@ -96,6 +99,7 @@ func TestBuckets(t *testing.T) {
 
 // Increment, CompareAndSwap and listings.
 func TestAtomics(t *testing.T) {
+	t.Parallel()
 	eachWay(t, func(t *testing.T, w *town, _ *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
@@ -131,6 +135,7 @@ func TestAtomics(t *testing.T) {
 
 // Retry applies a write of unknown outcome once, with and without Through.
 func TestRetry(t *testing.T) {
+	t.Parallel()
 	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
@@ -168,6 +173,7 @@ func TestRetry(t *testing.T) {
 
 // A write that waits for an answer delays no others, however many follow.
 func TestWritesPassOneThatWaits(t *testing.T) {
+	t.Parallel()
 	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
@@ -198,6 +204,7 @@ func TestWritesPassOneThatWaits(t *testing.T) {
 // Nodes succeeds although most addresses do not answer: those that do have no newer
 // map.
 func TestNodesWhileMostAreAway(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "test")
 	n := w.node("n1")
 	w.form(n)
@@ -210,6 +217,7 @@ func TestNodesWhileMostAreAway(t *testing.T) {
 // Membership changes go to the meta group's leader and hash requests to the node
 // itself, with and without Through.
 func TestNodes(t *testing.T) {
+	t.Parallel()
 	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
@@ -254,6 +262,7 @@ func TestNodes(t *testing.T) {
 // Status returns the other nodes if one is dead, and an error for one with an invalid
 // answer.
 func TestStatus(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "test")
 	n1, n3 := w.node("n1"), w.node("n3")
 	dead, mad := &node{name: "n2", addr: silence(t)}, w.node("n4")

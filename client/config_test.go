@@ -76,7 +76,7 @@ func TestLoadConfigFindsTheFile(t *testing.T) {
 }
 
 func TestOpenSaysWhatIsMissing(t *testing.T) {
-	good := newTown(t, "test").config("127.0.0.1:1")
+	good := newTown(t, "test").config(silence(t))
 	for _, c := range []struct {
 		name string
 		edit func(*client.Config)

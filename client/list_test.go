@@ -60,6 +60,7 @@ func collect[T any](t *testing.T, all iter.Seq2[T, error]) (got []T) {
 
 // Keys and pairs with a prefix, in both orders, from nodes that filter and from older ones that do not.
 func TestPrefixes(t *testing.T) {
+	t.Parallel()
 	testkit.SkipIfShort(t)
 	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
 		ctx := t.Context()
@@ -127,6 +128,7 @@ func TestPrefixes(t *testing.T) {
 
 // An interrupted iterator yields an error.
 func TestListingsEndWithTheirContext(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "test")
 	n := w.node("n1")
 	w.form(n)
@@ -154,6 +156,7 @@ func TestListingsEndWithTheirContext(t *testing.T) {
 
 // Every method fails with ErrClosed after Close, at once.
 func TestClosedClients(t *testing.T) {
+	t.Parallel()
 	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
 		ctx, done := context.WithTimeout(t.Context(), time.Minute)
 		defer done()

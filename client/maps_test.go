@@ -9,7 +9,7 @@ import (
 
 // Nodes uses the client's whole timeout, like other calls, although each request for the map has a shorter one.
 func TestNodesWaitsForASlowNode(t *testing.T) {
-	t.Parallel() // it waits
+	t.Parallel()
 	w := newTown(t, "test")
 	n := w.node("n1")
 	w.form(n)

@@ -46,6 +46,7 @@ func (w *town) changeMap(change func(*sharding.Map)) {
 
 // Only one node leads, and moves again and again: each time a client finds it without waiting for its old address.
 func TestANodeThatMovesIsFoundAtOnce(t *testing.T) {
+	t.Parallel()
 	const moves = 8
 	w := newTown(t, "test")
 	n1, n2 := w.node("n1"), w.node("n2")
@@ -75,6 +76,7 @@ func TestANodeThatMovesIsFoundAtOnce(t *testing.T) {
 // A client's first call to a node that its map lacks succeeds. Such a call has only a second to
 // connect, so a busy machine fails some clients; without a newer map, all would fail.
 func TestANodeThatJoinedIsFoundAtOnce(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "test")
 	n1, n2 := w.node("n1"), w.node("n2")
 	var err error

@@ -38,6 +38,7 @@ func (l *lines) reset() {
 
 // However many calls fail, the log has one line for a lost node and one for its return.
 func TestLogNamesLostNodes(t *testing.T) {
+	t.Parallel()
 	for _, through := range []bool{false, true} {
 		w := newTown(t, "test")
 		n := w.node("n1")

@@ -17,6 +17,7 @@ import (
 // With Through, the client tries another node if the first is unreachable, and stays
 // with the one that answers.
 func TestThroughFailsOver(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "test")
 	n := w.node("n1")
 	w.form(n)
@@ -40,6 +41,7 @@ func TestThroughFailsOver(t *testing.T) {
 // With Through, the client waits for a node that restarts, unless it had accepted the
 // request.
 func TestThroughWaitsForANode(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "test")
 	n := w.node("n1")
 	w.form(n)
@@ -69,6 +71,7 @@ func TestThroughWaitsForANode(t *testing.T) {
 // A write in flight when its node stops is retried at another and applied once. The
 // next call starts with that one.
 func TestThroughSendsAgain(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "test")
 	arrived, ended := make(chan struct{}), make(chan struct{})
 	n1, n2 := w.node("n1"), w.node("n2")
@@ -123,6 +126,7 @@ func TestThroughSendsAgain(t *testing.T) {
 
 // TestACauseDoesNotDecideTheOutcome: errgroup cancels a write that is in flight with the error of one that was never sent.
 func TestACauseDoesNotDecideTheOutcome(t *testing.T) {
+	t.Parallel()
 	for _, through := range []bool{false, true} {
 		w := newTown(t, "test")
 		n1 := w.node("n1")

@@ -18,6 +18,7 @@ import (
 
 // Writes of many goroutines share calls, and writes of a key keep their order.
 func TestWriter(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "test")
 	n := w.node("n1")
 	w.form(n)
@@ -80,6 +81,7 @@ func TestWriter(t *testing.T) {
 // client, and several calls run concurrently. More may build up than one call of the client can
 // have.
 func TestWriterDividesLargeBatches(t *testing.T) {
+	t.Parallel()
 	testkit.SkipIfShort(t)
 	ctx := t.Context()
 	w := newTown(t, "test")
@@ -165,6 +167,7 @@ func failures(t *testing.T, w *client.Writer, want int) []client.FailedWrite {
 
 // A write whose answer was lost succeeds if a retry is answered in time.
 func TestWriterFindsOutWhatWasWritten(t *testing.T) {
+	t.Parallel()
 	const timeout = 2 * time.Second // a retry has as much
 	town, n, writer := writerOf(t, timeout, client.WriterConfig{})
 	resume := make(chan struct{})
@@ -185,6 +188,7 @@ func TestWriterFindsOutWhatWasWritten(t *testing.T) {
 
 // Without an answer, a writer reports the keys of unknown outcome, once.
 func TestWriterTellsWhatIsUnknown(t *testing.T) {
+	t.Parallel()
 	ctx := t.Context()
 	_, n, writer := writerOf(t, 500*time.Millisecond, client.WriterConfig{Bytes: 200})
 	resume := make(chan struct{})
@@ -221,6 +225,7 @@ func TestWriterTellsWhatIsUnknown(t *testing.T) {
 // Writes that were not applied can be repeated from the error. They are not reported after a newer
 // write of the same key, which they would replace.
 func TestWriterReturnsWhatWasNotApplied(t *testing.T) {
+	t.Parallel()
 	ctx := t.Context()
 	town, n, writer := writerOf(t, long, client.WriterConfig{})
 	// Not a time-out: if it ends a request in transit, the outcome is unknown.

@@ -12,7 +12,7 @@ func TestSmallReceiveBufferIsTold(t *testing.T) {
 	udp, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	testkit.Must(t, err)
 	defer udp.Close()
-	lines := newLogLines()
+	lines := new(logLines)
 	testkit.Must(t, udp.SetReadBuffer(smallBuffer)) // the kernel reports twice that, if it grants it
 	if receiveBuffer(udp) >= smallBuffer {
 		if (&socket{udp: udp}).warnSmallBuffer(lines.logger()); len(lines.lines) != 0 {

@@ -55,6 +55,7 @@ func (w *town) bulk(from *Transport, to string) net.Conn {
 }
 
 func TestBulkCarriesBothWaysOnAConnectionOfItsOwn(t *testing.T) {
+	t.Parallel()
 	w := newSteadyTown(t, "a")
 	n1, n2 := w.node("n1", func(c *Config) { c.Bulk = mirror }), w.node("n2")
 	_, err := n2.Call(testContext(t), "n1", 1, nil)
@@ -86,6 +87,7 @@ func TestBulkCarriesBothWaysOnAConnectionOfItsOwn(t *testing.T) {
 }
 
 func TestBulkHandlerKnowsWhoSends(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	h := newHeld()
 	w.node("n1", func(c *Config) { c.Bulk = h.take })
@@ -106,6 +108,7 @@ func TestBulkHandlerKnowsWhoSends(t *testing.T) {
 
 // What a handler writes before it returns arrives, although its return ends the stream.
 func TestBulkAnswerOutlivesItsHandler(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	w.node("n1", func(c *Config) {
 		c.Bulk = func(_ certs.Identity, conn net.Conn) { _, _ = conn.Write([]byte("no")) }
@@ -113,8 +116,10 @@ func TestBulkAnswerOutlivesItsHandler(t *testing.T) {
 	conn := w.bulk(w.node("n2"), "n1")
 	// The handler does not read, so writing fails, but the answer still arrives.
 	var failure error
+	data := make([]byte, 2*maxStreamWindow)
 	for range 100 {
-		if _, failure = conn.Write(fill(2 * maxStreamWindow)); failure != nil {
+		_, failure = conn.Write(data)
+		if failure != nil {
 			break
 		}
 	}
@@ -128,6 +133,7 @@ func TestBulkAnswerOutlivesItsHandler(t *testing.T) {
 }
 
 func TestFullBulkStreamHoldsUpNobody(t *testing.T) {
+	t.Parallel()
 	w := newSteadyTown(t, "a")
 	var box mailbox
 	stuck := make(chan struct{})
@@ -139,13 +145,14 @@ func TestFullBulkStreamHoldsUpNobody(t *testing.T) {
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer close(stuck)
+	data := make([]byte, 2*maxConnWindow)
 	for range maxBulkStreams {
 		conn := w.bulk(n2, "n1")
-		group.Go(func() { _, _ = conn.Write(fill(2 * maxConnWindow)) })
+		group.Go(func() { _, _ = conn.Write(data) })
 		defer conn.Close()
 	}
 	sent := uint64(0)
-	eventually(t, "all windows are full", func() bool {
+	testkit.Await(t, "all windows are full", func() bool {
 		before := sent
 		sent = n2.Stats().BulkOut
 		return sent == before && sent >= firstStreamWindow
@@ -154,10 +161,11 @@ func TestFullBulkStreamHoldsUpNobody(t *testing.T) {
 	testkit.Must(t, err)
 	connect(t, n2, "n1")
 	testkit.Must(t, n2.Send("n1", LaneControl, []byte("beat")))
-	eventually(t, "the message arrives", func() bool { return box.count() == 1 })
+	testkit.Await(t, "the message arrives", func() bool { return box.count() == 1 })
 }
 
 func TestWhoMayNotDialBulk(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	h := newHeld()
 	n1 := w.node("n1", func(c *Config) { c.Bulk = h.take })
@@ -190,6 +198,7 @@ func TestWhoMayNotDialBulk(t *testing.T) {
 }
 
 func TestBulkToAnotherCAIsRefusedByTheListener(t *testing.T) {
+	t.Parallel()
 	ours, theirs := newTown(t, "a"), newTown(t, "a")
 	h := newHeld()
 	n1 := ours.node("n1", func(c *Config) { c.Bulk = h.take })
@@ -205,6 +214,7 @@ func TestBulkToAnotherCAIsRefusedByTheListener(t *testing.T) {
 }
 
 func TestDialBulkEndsWithItsContext(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1 := w.openAs("n1", func(*Config) {})
 	testkit.Must(t, n1.Close())
@@ -217,6 +227,7 @@ func TestDialBulkEndsWithItsContext(t *testing.T) {
 }
 
 func TestBulkStreamsAreBounded(t *testing.T) {
+	t.Parallel()
 	w := newSteadyTown(t, "a")
 	h := newHeld()
 	n1 := w.node("n1", func(c *Config) { c.Bulk = h.take })
@@ -235,7 +246,7 @@ func TestBulkStreamsAreBounded(t *testing.T) {
 	for range 2 {
 		receive(t, "a handler ends", h.ended)
 	}
-	eventually(t, "the place is free", func() bool {
+	testkit.Await(t, "the place is free", func() bool {
 		conn, err := n2.DialBulk(testContext(t), "n1")
 		if err == nil {
 			testkit.Must(t, conn.Close())
@@ -252,6 +263,7 @@ func TestBulkStreamsAreBounded(t *testing.T) {
 
 // A node with a valid certificate but other code: its welcome is invalid.
 func TestStrangeWelcomeIsRefused(t *testing.T) {
+	t.Parallel()
 	byQUIC(t)
 	w := newTown(t, "a")
 	n2 := w.node("n2")

@@ -28,18 +28,19 @@ func TestBulkRateIsShared(t *testing.T) {
 		const perSecond = 1 << 20
 		pace := rate.NewLimiter(perSecond, bulkBurst)
 		const streams, each = 3, 4 << 20
+		data := fill(each)
 		var group sync.WaitGroup
 		began := time.Now()
 		for range streams {
 			conn, theirs := pipe(pace)
 			group.Go(func() {
-				if n, err := conn.Write(fill(each)); n != each || err != nil {
+				if n, err := conn.Write(data); n != each || err != nil {
 					t.Errorf("wrote %d bytes, %v, want %d", n, err, each)
 				}
 				testkit.Must(t, conn.Close())
 			})
 			group.Go(func() {
-				if got, err := io.ReadAll(theirs); err != nil || !bytes.Equal(got, fill(each)) {
+				if got, err := io.ReadAll(theirs); err != nil || !bytes.Equal(got, data) {
 					t.Errorf("read %d bytes, %v, want what was written", len(got), err)
 				}
 			})
@@ -108,7 +109,7 @@ func TestSlowBulkGoesOn(t *testing.T) {
 		const pieces = 100
 		var group sync.WaitGroup
 		group.Go(func() {
-			if _, err := conn.Write(fill(pieces * bulkPiece)); err != nil {
+			if _, err := conn.Write(make([]byte, pieces*bulkPiece)); err != nil {
 				t.Error(err)
 			}
 			testkit.Must(t, conn.Close())
@@ -159,7 +160,7 @@ func TestBulkCloseEndsWhatIsUnderWay(t *testing.T) {
 
 // A receiver that waits for its disk does not read. That must not look like a dead host.
 func TestBulkOutlastsAPauseOfItsReceiver(t *testing.T) {
-	t.Parallel() // it waits
+	t.Parallel()
 	w := newSteadyTown(t, "a")
 	received := make(chan error, 1)
 	w.node("n1", func(c *Config) {

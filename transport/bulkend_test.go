@@ -11,13 +11,14 @@ import (
 )
 
 func TestUnusedBulkConnectionIsClosed(t *testing.T) {
+	t.Parallel()
 	w := newSteadyTown(t, "a")
 	n1 := w.node("n1", func(c *Config) { c.Bulk = mirror })
 	n2 := w.node("n2")
 	_, err := n2.Call(testContext(t), "n1", 1, nil)
 	testkit.Must(t, err)
 	testkit.Must(t, w.bulk(n2, "n1").Close())
-	eventually(t, "only the connection for calls is left", func() bool {
+	testkit.Await(t, "only the connection for calls is left", func() bool {
 		return n2.Stats().Dialled == 1 && n1.Stats().Accepted == 1
 	})
 	testkit.Must(t, w.bulk(n2, "n1").Close())
@@ -27,6 +28,7 @@ func TestUnusedBulkConnectionIsClosed(t *testing.T) {
 }
 
 func TestBulkConnectionInUseIsKept(t *testing.T) {
+	t.Parallel()
 	w := newSteadyTown(t, "a")
 	h := newHeld()
 	w.node("n1", func(c *Config) { c.Bulk = h.take })
@@ -51,6 +53,7 @@ func TestBulkConnectionInUseIsKept(t *testing.T) {
 }
 
 func TestCloseEndsBulk(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	h := newHeld()
 	n1 := w.openAs("n1", func(c *Config) { c.Bulk = h.take })
@@ -62,14 +65,15 @@ func TestCloseEndsBulk(t *testing.T) {
 		conn := w.bulk(n, "n1")
 		writers.Go(func() {
 			var err error
+			piece := fill(bulkPiece)
 			for err == nil {
-				_, err = conn.Write(fill(bulkPiece))
+				_, err = conn.Write(piece)
 			}
 			failed <- err
 			testkit.Must(t, conn.Close())
 		})
 	}
-	eventually(t, "both send", func() bool { return n2.Stats().BulkOut > 1<<20 && n3.Stats().BulkOut > 1<<20 })
+	testkit.Await(t, "both send", func() bool { return n2.Stats().BulkOut > 1<<20 && n3.Stats().BulkOut > 1<<20 })
 	testkit.Must(t, n2.Close()) // the sender
 	if err := receive(t, "n2's write ends", failed); err == nil {
 		t.Error("n2 went on writing")
@@ -97,6 +101,7 @@ func TestCloseEndsBulk(t *testing.T) {
 
 // Close does not wait for a peer to close a connection that carries no answers.
 func TestCloseIsNotHeldUpByBulk(t *testing.T) {
+	t.Parallel()
 	quickly(t, closeWait-1, func(t *testing.T) time.Duration { // the time that Close gives to answers
 		w := newTown(t, "a")
 		h := newHeld()
@@ -111,6 +116,7 @@ func TestCloseIsNotHeldUpByBulk(t *testing.T) {
 }
 
 func TestPeerKilledDuringBulk(t *testing.T) {
+	t.Parallel()
 	w := newSteadyTown(t, "a")
 	h := newHeld()
 	n1 := w.openAs("n1", func(c *Config) { c.Bulk = h.take })
@@ -122,12 +128,13 @@ func TestPeerKilledDuringBulk(t *testing.T) {
 	failed := make(chan error, 1)
 	go func() {
 		var err error
+		piece := fill(bulkPiece)
 		for err == nil {
-			_, err = out.Write(fill(bulkPiece))
+			_, err = out.Write(piece)
 		}
 		failed <- err
 	}()
-	eventually(t, "n2 sends", func() bool { return n2.Stats().BulkOut > 1<<20 })
+	testkit.Await(t, "n2 sends", func() bool { return n2.Stats().BulkOut > 1<<20 })
 	crash(t, n1)
 	if err := receive(t, "write ends", failed); err == nil || errors.Is(err, io.EOF) {
 		t.Errorf("write: got %v, want an error", err)
@@ -141,6 +148,7 @@ func TestPeerKilledDuringBulk(t *testing.T) {
 }
 
 func TestNewAddressEndsBulk(t *testing.T) {
+	t.Parallel()
 	w := newSteadyTown(t, "a")
 	h := newHeld()
 	w.node("n1", func(c *Config) { c.Bulk = h.take })

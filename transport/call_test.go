@@ -14,6 +14,7 @@ import (
 )
 
 func TestCallAnswersEverySize(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1, n2, c := w.node("n1"), w.node("n2"), w.client("c1")
 	sizes := []int{0, 1, minFramePayload, framePayload - 1, framePayload, framePayload + 1, batchBytes + 1, maxFrameBytes + 1}
@@ -39,6 +40,7 @@ func TestCallAnswersEverySize(t *testing.T) {
 }
 
 func TestCallTellsHandlerWhoAndWhat(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	w.node("n1", func(c *Config) {
 		c.Handle = func(_ context.Context, from certs.Identity, method byte, req []byte) ([]byte, error) {
@@ -53,6 +55,7 @@ func TestCallTellsHandlerWhoAndWhat(t *testing.T) {
 }
 
 func TestCallAddrTellsWhoAnswered(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1 := w.node("n1")
 	addr := fmt.Sprintf("localhost:%d", n1.Addr().Port)
@@ -64,6 +67,7 @@ func TestCallAddrTellsWhoAnswered(t *testing.T) {
 }
 
 func TestThousandCallersShareOneConnection(t *testing.T) {
+	t.Parallel()
 	w := newSteadyTown(t, "a")
 	n1 := w.node("n1")
 	n2 := w.node("n2")
@@ -83,13 +87,14 @@ func TestThousandCallersShareOneConnection(t *testing.T) {
 	if s.connected() != 1 || s.Dialled != 1 {
 		t.Fatalf("got %d dials and %d connections, want 1 of each", s.connected(), s.Dialled)
 	}
-	eventually(t, "n1 has one connection", func() bool { return n1.Stats().Accepted == 1 }) // and no abandoned attempt
+	testkit.Await(t, "n1 has one connection", func() bool { return n1.Stats().Accepted == 1 }) // and no abandoned attempt
 	if s.WritesOut >= s.FramesOut {
 		t.Fatalf("got %d writes for %d frames, want several frames to share one", s.WritesOut, s.FramesOut)
 	}
 }
 
 func TestSmallCallOvertakesLargeOneOnTheSameStream(t *testing.T) {
+	t.Parallel()
 	testkit.SkipIfShort(t)
 	w := newSteadyTown(t, "a")
 	const small, large = 1, 2
@@ -113,14 +118,14 @@ func TestSmallCallOvertakesLargeOneOnTheSameStream(t *testing.T) {
 	before := c.Stats().BytesOut
 	done := make(chan error, 2)
 	call := func(method byte, size int) {
-		_, err := stream.call(ctx, method, fill(size))
+		_, err := stream.call(ctx, method, make([]byte, size))
 		done <- err
 	}
 	n1.gate.mu.Lock() // n1 reads only the first frame, until both calls are under way
 	go call(large, 32<<20)
-	eventually(t, "the large call leaves", func() bool { return c.Stats().BytesOut > before+batchBytes/2 })
+	testkit.Await(t, "the large call leaves", func() bool { return c.Stats().BytesOut > before+batchBytes/2 })
 	go call(small, 1024)
-	eventually(t, "the small call has begun", func() bool {
+	testkit.Await(t, "the small call has begun", func() bool {
 		stream.mu.Lock()
 		defer stream.mu.Unlock()
 		return len(stream.pending) == 2
@@ -135,6 +140,7 @@ func TestSmallCallOvertakesLargeOneOnTheSameStream(t *testing.T) {
 }
 
 func TestRemoteErrors(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	answers := map[byte]error{
 		1: errors.New("disk on fire"),
@@ -194,6 +200,7 @@ func (h *waiting) handle(ctx context.Context, _ certs.Identity, _ byte, _ []byte
 }
 
 func TestCancelReachesTheHandler(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	h := newWaiting()
 	w.node("n1", func(c *Config) { c.Handle = h.handle })
@@ -215,6 +222,7 @@ func TestCancelReachesTheHandler(t *testing.T) {
 }
 
 func TestDeadlineReachesTheHandler(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	deadlines := make(chan time.Duration, 2)
 	w.node("n1", func(c *Config) {
@@ -244,6 +252,7 @@ func TestDeadlineReachesTheHandler(t *testing.T) {
 }
 
 func TestHandlerEndsAtTheDeadlineItself(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	h := newWaiting()
 	n1 := w.node("n1", func(c *Config) { c.Handle = h.handle })
@@ -257,6 +266,7 @@ func TestHandlerEndsAtTheDeadlineItself(t *testing.T) {
 }
 
 func TestHandlerEndsWithItsConnection(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	h := newWaiting()
 	w.node("n1", func(c *Config) { c.Handle = h.handle })
@@ -275,8 +285,9 @@ func TestHandlerEndsWithItsConnection(t *testing.T) {
 }
 
 func TestCancelDropsHalfAnAnswer(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
-	answer := fill(64 << 20)
+	answer := make([]byte, 64<<20)
 	began := make(chan uint64, 1)
 	c := w.client("c1")
 	n1 := w.node("n1", func(cfg *Config) {
@@ -293,19 +304,20 @@ func TestCancelDropsHalfAnAnswer(t *testing.T) {
 			done <- err
 		}()
 		before := receive(t, "the handler runs", began)
-		eventually(t, "the answer begins", func() bool { return c.Stats().BytesIn > before })
+		testkit.Await(t, "the answer begins", func() bool { return c.Stats().BytesIn > before })
 		cancel()
 		if err := receive(t, "call returns", done); err != nil && !errors.Is(err, ErrLost) {
 			t.Fatalf("got %v, want ErrLost", err)
 		}
 	}
-	eventually(t, "the node lets go of the answers", func() bool { return n1.Stats().InflightBytes == 0 })
+	testkit.Await(t, "the node lets go of the answers", func() bool { return n1.Stats().InflightBytes == 0 })
 	if got := c.Stats().BytesIn; got >= 3*uint64(len(answer)) {
 		t.Fatalf("%d bytes of unwanted answers came, want less than all %d", got, 3*len(answer))
 	}
 }
 
 func TestCancelDropsHalfARequest(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	const unanswered = 2 // it stays in flight even if all of it arrives before it is cancelled
 	n1 := w.node("n1", func(c *Config) {
@@ -322,15 +334,15 @@ func TestCancelDropsHalfARequest(t *testing.T) {
 	ctx, cancel := context.WithCancel(testContext(t))
 	done := make(chan error, 1)
 	go func() {
-		_, err := c.Call(ctx, "n1", unanswered, fill(64<<20))
+		_, err := c.Call(ctx, "n1", unanswered, make([]byte, 64<<20))
 		done <- err
 	}()
-	eventually(t, "the request arrives", func() bool { return n1.Stats().InflightBytes >= 64<<20 })
+	testkit.Await(t, "the request arrives", func() bool { return n1.Stats().InflightBytes >= 64<<20 })
 	cancel()
 	if err := receive(t, "call returns", done); err != nil && !errors.Is(err, ErrLost) {
 		t.Fatalf("got %v, want ErrLost", err)
 	}
-	eventually(t, "the node lets go of the request", func() bool { return n1.Stats().InflightBytes == 0 })
+	testkit.Await(t, "the node lets go of the request", func() bool { return n1.Stats().InflightBytes == 0 })
 	for range callStreams { // every stream still works
 		_, err = c.Call(testContext(t), "n1", 1, fill(1000))
 		testkit.Must(t, err)
@@ -338,6 +350,7 @@ func TestCancelDropsHalfARequest(t *testing.T) {
 }
 
 func TestCallWithoutHopeIsNotSent(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1 := w.node("n1")
 	ended, cancel := context.WithCancel(context.Background())
@@ -367,6 +380,7 @@ func TestCallWithoutHopeIsNotSent(t *testing.T) {
 }
 
 func TestCallsAfterClose(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	w.node("n1")
 	c := w.client("c1")

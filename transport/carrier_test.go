@@ -62,10 +62,11 @@ func onlyAuto(t *testing.T) {
 // If another program uses a node's TCP port, the node is reached over QUIC at once, and over TCP
 // when the port is free.
 func TestTakenTCPPort(t *testing.T) {
+	t.Parallel()
 	onlyAuto(t)
 	w := newTown(t, "a")
 	l, free := silentPort(t)
-	lines := newLogLines()
+	lines := new(logLines)
 	w.node("n1", func(c *Config) { c.Listen, c.Logger = l.Addr().String(), lines.logger() })
 	lines.await(t, "TCP port in use by another program", "address already in use")
 	var n2 *Transport
@@ -84,15 +85,16 @@ func TestTakenTCPPort(t *testing.T) {
 
 	free()
 	lines.await(t, "TCP port available")
-	eventually(t, "calls travel by TCP", func() bool {
+	testkit.Await(t, "calls travel by TCP", func() bool {
 		_, err := n2.Call(testContext(t), "n1", 1, nil)
 		testkit.Must(t, err)
 		return n2.CarrierTo("n1") == CarrierTCP
 	})
-	eventually(t, "the other connection is gone", func() bool { return n2.Stats().Dialled == 1 && n2.Stats().DialledTCP == 1 })
+	testkit.Await(t, "the other connection is gone", func() bool { return n2.Stats().Dialled == 1 && n2.Stats().DialledTCP == 1 })
 }
 
 func TestTCPAloneNeedsItsPort(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	l, _ := silentPort(t)
 	cfg := w.config("n1", certs.RoleNode)
@@ -110,6 +112,7 @@ func TestTCPAloneNeedsItsPort(t *testing.T) {
 // A proxy between a client and the nodes sends each connection to another node, as a Kubernetes
 // Service does.
 func TestBehindALoadBalancer(t *testing.T) {
+	t.Parallel()
 	if *carrier == string(CarrierQUIC) {
 		t.Skip("it balances TCP")
 	}

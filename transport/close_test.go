@@ -11,6 +11,7 @@ import (
 )
 
 func TestCloseLetsHandlersFinish(t *testing.T) {
+	t.Parallel()
 	quickly(t, closeWait, handlerFinishes)
 }
 
@@ -39,7 +40,7 @@ func handlerFinishes(t *testing.T) time.Duration {
 	receive(t, "handler begins", began)
 	closing, closed := time.Now(), make(chan error, 1)
 	go func() { closed <- n1.Close() }()
-	eventually(t, "closing begins", n1.gate.closed)
+	testkit.Await(t, "closing begins", n1.gate.closed)
 	brief, cancel := context.WithTimeout(context.Background(), closeWait)
 	defer cancel()
 	_, refusal := c.Call(brief, "n1", 1, nil)
@@ -57,6 +58,7 @@ func handlerFinishes(t *testing.T) time.Duration {
 }
 
 func TestCloseCutsOffHandlersThatStay(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	h := newWaiting()
 	n1 := w.openAs("n1", func(c *Config) { c.Handle = h.handle })

@@ -71,6 +71,7 @@ func (w *town) openAs(name string, change func(*Config)) *Transport {
 }
 
 func TestCrashedNodeIsFoundAgain(t *testing.T) {
+	t.Parallel()
 	testkit.SkipIfShort(t)
 	w := newTown(t, "a")
 	h := newWaiting()
@@ -98,6 +99,7 @@ func TestCrashedNodeIsFoundAgain(t *testing.T) {
 }
 
 func TestCallWaitsForANodeToStart(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1 := w.openAs("n1", func(*Config) {})
 	addr := n1.Addr().String()
@@ -108,12 +110,13 @@ func TestCallWaitsForANodeToStart(t *testing.T) {
 		_, err := c.Call(context.Background(), "n1", 1, nil)
 		done <- err
 	}()
-	eventually(t, "it dials", func() bool { return c.Stats().Dials > 0 })
+	testkit.Await(t, "it dials", func() bool { return c.Stats().Dials > 0 })
 	w.node("n1", func(c *Config) { c.Listen = addr })
 	testkit.Must(t, receive(t, "call is answered", done))
 }
 
 func TestDeadNodeEndsCallsAtTheirDeadline(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1 := w.openAs("n1", func(*Config) {})
 	testkit.Must(t, n1.Close())
@@ -127,6 +130,7 @@ func TestDeadNodeEndsCallsAtTheirDeadline(t *testing.T) {
 }
 
 func TestConnectWaitEndsBeforeTheCallersDeadline(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1 := w.openAs("n1", func(*Config) {})
 	testkit.Must(t, n1.Close())
@@ -146,6 +150,7 @@ func TestConnectWaitEndsBeforeTheCallersDeadline(t *testing.T) {
 }
 
 func TestConnectWaitDoesNotBoundTheAnswer(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	w.node("n1")
 	c := w.client("c1", func(cfg *Config) { cfg.ConnectWait = 1 }) // a nanosecond
@@ -170,7 +175,7 @@ type relay struct {
 func newRelay(t *testing.T, to *net.UDPAddr) *relay {
 	t.Helper()
 	r := new(relay)
-	eventually(t, "a port is free for both", func() (ok bool) {
+	testkit.Await(t, "a port is free for both", func() (ok bool) {
 		var err error
 		r.front, err = net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 		testkit.Must(t, err)
@@ -259,6 +264,7 @@ func (r *relay) swallow() {
 }
 
 func TestSilentNodeIsNoticedInThreeSeconds(t *testing.T) {
+	t.Parallel()
 	quickly(t, keepAlive+idleWait+time.Second, silentNodeIsNoticed) // a timer may start a moment after the last packet
 }
 
@@ -286,6 +292,7 @@ func silentNodeIsNoticed(t *testing.T) time.Duration {
 }
 
 func TestNewAddressDropsTheOldConnection(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	h := newWaiting()
 	w.node("n1", func(c *Config) { c.Handle = h.handle })
@@ -302,9 +309,10 @@ func TestNewAddressDropsTheOldConnection(t *testing.T) {
 	if err := receive(t, "call in flight ends", done); !errors.Is(err, ErrLost) {
 		t.Fatalf("call in flight: got %v, want ErrLost", err)
 	}
-	eventually(t, "the old connection is gone", func() bool { return c.Stats().Dialled == 1 })
+	testkit.Await(t, "the old connection is gone", func() bool { return c.Stats().Dialled == 1 })
 }
 
+// The test is serial, because its flood of datagrams would delay those of other tests.
 func TestGarbageIsIgnored(t *testing.T) {
 	w := newSteadyTown(t, "a")
 	n1 := w.node("n1", func(c *Config) { c.GossipKey = fill(gossipKeyBytes) })

@@ -30,6 +30,7 @@ func silence(t *testing.T, addr string) net.Addr {
 // Only the first call waits for an unresponsive address, and none waits for a node that was
 // connected before: its caller asks another node meanwhile. A new address is used at once.
 func TestASilentAddressDelaysOneCall(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1 := w.openAs("n1", func(*Config) {})
 	w.setAddr("n2", silence(t, "").String())
@@ -51,7 +52,7 @@ func TestASilentAddressDelaysOneCall(t *testing.T) {
 			t.Errorf("100 calls to %s took %v", node, took)
 		}
 		w.node(node)
-		eventually(t, "the node is reached at its new address", func() bool {
+		testkit.Await(t, "the node is reached at its new address", func() bool {
 			_, err := c.Call(testContext(t), node, 1, nil)
 			return err == nil
 		})
@@ -61,6 +62,7 @@ func TestASilentAddressDelaysOneCall(t *testing.T) {
 // Peers that had a connection to a process notice at once when it ends. A living process is not
 // considered gone because a connection ended.
 func TestProcessThatHasEnded(t *testing.T) {
+	t.Parallel()
 	if *carrier == string(CarrierQUIC) {
 		t.Skip("nobody refuses a datagram")
 	}
@@ -79,7 +81,7 @@ func TestProcessThatHasEnded(t *testing.T) {
 	if node := <-lost; node != "n1" {
 		t.Errorf("the connection with %s ended, want n1", node)
 	}
-	eventually(t, "n1 is known to have ended", func() bool { return n2.Gone(t.Context(), "n1") }) // each try has only exitWait
+	testkit.Await(t, "n1 is known to have ended", func() bool { return n2.Gone(t.Context(), "n1") }) // each try has only exitWait
 	began := time.Now()
 	if _, err := n2.Call(testContext(t), "n1", 1, nil); !errors.Is(err, ErrNotSent) || time.Since(began) > time.Minute/2 {
 		t.Errorf("a call to n1 ended after %v with %v, want %v at once", time.Since(began), err, ErrNotSent)
@@ -88,6 +90,7 @@ func TestProcessThatHasEnded(t *testing.T) {
 
 // A peer that was lost long ago may be back: the next call waits for its connection.
 func TestAPeerIsNotAbsentForEver(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	w.node("n1")
 	c := w.client("c1", func(c *Config) { c.ConnectWait = testWait })
@@ -95,7 +98,7 @@ func TestAPeerIsNotAbsentForEver(t *testing.T) {
 	l, err := c.linkTo(forCalls, "n1")
 	testkit.Must(t, err)
 	l.up().end(codeClosed, "test")
-	eventually(t, "the connection is lost, and nobody dials", func() bool {
+	testkit.Await(t, "the connection is lost, and nobody dials", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		lost := l.conn == nil && !l.absent.IsZero() && !l.dialing

@@ -18,6 +18,7 @@ func (w *town) gossiper(name string, change ...func(*Config)) *Transport {
 }
 
 func TestPackets(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	for _, size := range []int{0, 1, maxPacketBytes - gossipHeader} {
@@ -34,22 +35,24 @@ func TestPackets(t *testing.T) {
 }
 
 func TestPacketsUnderAnotherKeyAreDropped(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1 := w.gossiper("n1")
 	n2 := w.node("n2", func(c *Config) { c.GossipKey = make([]byte, gossipKeyBytes) })
 	testkit.Must(t, n2.WritePacket([]byte("x"), n1.Addr().String()))
-	eventually(t, "it is counted", func() bool { return n1.Stats().ForgedPackets == 1 })
+	testkit.Await(t, "it is counted", func() bool { return n1.Stats().ForgedPackets == 1 })
 	if len(n1.Packets()) != 0 {
 		t.Fatal("it was delivered")
 	}
 }
 
 func TestPacketsNobodyReadsAreDropped(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	// One by one: the kernel and quic-go also drop packets when many arrive at once.
 	for i := range uint64(packetQueue + 10) {
-		eventually(t, "packet is taken or dropped", func() bool {
+		testkit.Await(t, "packet is taken or dropped", func() bool {
 			testkit.Must(t, n2.WritePacket([]byte("x"), n1.Addr().String()))
 			return n1.Stats().PacketsIn > i
 		})
@@ -60,6 +63,7 @@ func TestPacketsNobodyReadsAreDropped(t *testing.T) {
 }
 
 func TestWithoutGossipKey(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1, n2 := w.node("n1"), w.gossiper("n2")
 	if err := n1.WritePacket(nil, n2.Addr().String()); !errors.Is(err, errNoGossip) {
@@ -81,6 +85,7 @@ func TestWithoutGossipKey(t *testing.T) {
 }
 
 func TestStreams(t *testing.T) {
+	t.Parallel()
 	w := newSteadyTown(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	// Many more than a connection has slots for: closing returns them.
@@ -115,13 +120,14 @@ func exchange(t *testing.T, from io.Writer, to io.Reader) {
 }
 
 func TestStreamCloseEndsAWriteUnderWay(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	out, err := n2.DialStream(testContext(t), n1.Addr().String())
 	testkit.Must(t, err)
 	done := make(chan error, 1)
 	go func() {
-		_, err := out.Write(fill(2 * maxConnWindow)) // nobody reads
+		_, err := out.Write(make([]byte, 2*maxConnWindow)) // nobody reads
 		done <- err
 	}()
 	receive(t, "stream", n1.Streams())
@@ -132,19 +138,21 @@ func TestStreamCloseEndsAWriteUnderWay(t *testing.T) {
 }
 
 func TestStreamsNobodyTakesAreReset(t *testing.T) {
+	t.Parallel()
 	w := newSteadyTown(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	for range streamQueue + 1 {
 		_, err := n2.DialStream(testContext(t), n1.Addr().String())
 		testkit.Must(t, err)
 	}
-	eventually(t, "one is reset", func() bool { return n1.Stats().DroppedStreams == 1 })
+	testkit.Await(t, "one is reset", func() bool { return n1.Stats().DroppedStreams == 1 })
 	if n := len(n1.Streams()); n != streamQueue {
 		t.Fatalf("%d streams wait, want %d", n, streamQueue)
 	}
 }
 
 func TestCloseClosesTheChannels(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1 := w.gossiper("n1")
 	testkit.Must(t, n1.Close())

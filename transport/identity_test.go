@@ -29,6 +29,7 @@ func refused(t *testing.T, caller *Transport, call func(context.Context) error, 
 }
 
 func TestOtherCAIsRefusedByTheDialler(t *testing.T) {
+	t.Parallel()
 	ours, theirs := newTown(t, "a"), newTown(t, "a")
 	n1 := theirs.node("n1")
 	c := ours.client("c1")
@@ -42,8 +43,9 @@ func TestOtherCAIsRefusedByTheDialler(t *testing.T) {
 }
 
 func TestOtherCAIsRefusedByTheListener(t *testing.T) {
+	t.Parallel()
 	ours, theirs := newTown(t, "a"), newTown(t, "a")
-	lines := newLogLines()
+	lines := new(logLines)
 	n1 := ours.node("n1", func(c *Config) { c.Logger = lines.logger() })
 	// A client that trusts our CA, with a certificate of another one.
 	c := theirs.client("c1", theirs.alsoTrust(ours))
@@ -69,6 +71,7 @@ func (w *town) otherCluster(cluster, name string) Config {
 }
 
 func TestOtherClusterIsRefused(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1 := w.node("n1")
 	n2, err := Open(w.otherCluster("b", "n2"))
@@ -85,6 +88,7 @@ func TestOtherClusterIsRefused(t *testing.T) {
 }
 
 func TestWrongNameIsRefused(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1, c := w.node("n1"), w.client("c1")
 	w.setAddr("n2", n1.Addr().String())
@@ -100,6 +104,7 @@ func TestWrongNameIsRefused(t *testing.T) {
 }
 
 func TestRefusedPeerIsTriedAgainLater(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1, c := w.node("n1"), w.client("c1")
 	w.setAddr("n2", n1.Addr().String())
@@ -110,7 +115,7 @@ func TestRefusedPeerIsTriedAgainLater(t *testing.T) {
 	})
 	testkit.Must(t, n1.Close())
 	w.node("n2", func(cfg *Config) { cfg.Listen = addr })
-	eventually(t, "the right node is accepted", func() bool {
+	testkit.Await(t, "the right node is accepted", func() bool {
 		_, err := c.Call(testContext(t), "n2", 1, nil)
 		return err == nil
 	})
@@ -179,8 +184,9 @@ func turnedAway(t *testing.T, s session, err error, alert tls.AlertError) {
 }
 
 func TestStrangersAreRefused(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
-	lines := newLogLines()
+	lines := new(logLines)
 	n1 := w.node("n1", func(c *Config) { c.Logger = lines.logger() })
 	client := w.credentials("c1", certs.RoleClient)
 
@@ -194,10 +200,11 @@ func TestStrangersAreRefused(t *testing.T) {
 	own := []tls.Certificate{client.Cert}
 	s, err = stranger(t, n1, &tls.Config{NextProtos: []string{peerProtocols[0]}, Certificates: own})
 	turnedAway(t, s, err, alertBadCertificate)
-	eventually(t, "all three are counted", func() bool { return n1.Stats().RefusedPeers == 3 })
+	testkit.Await(t, "all three are counted", func() bool { return n1.Stats().RefusedPeers == 3 })
 }
 
 func TestClientMayOnlyCall(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1 := w.node("n1", func(c *Config) { c.GossipKey = fill(gossipKeyBytes) })
 	creds := w.credentials("c1", certs.RoleClient)
@@ -235,6 +242,7 @@ func told(err error) (endCode, string, bool) {
 }
 
 func TestOpenRefuses(t *testing.T) {
+	t.Parallel()
 	w, other := newTown(t, "a"), newTown(t, "a")
 	n1 := w.node("n1")
 	testkit.Must(t, pki.IssueClient(other.dir, "c9"))

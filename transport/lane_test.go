@@ -33,7 +33,7 @@ func (m *mailbox) count() int {
 // connect sends until there is a connection, as callers of Send do.
 func connect(t *testing.T, from *Transport, to string) {
 	t.Helper()
-	eventually(t, "connections", func() bool {
+	testkit.Await(t, "connections", func() bool {
 		calls, err := from.linkTo(forCalls, to)
 		testkit.Must(t, err)
 		control, err := from.linkTo(forControl, to)
@@ -43,6 +43,7 @@ func connect(t *testing.T, from *Transport, to string) {
 }
 
 func TestLanesKeepTheirOrder(t *testing.T) {
+	t.Parallel()
 	w := newSteadyTown(t, "a")
 	var box mailbox
 	w.node("n1", func(c *Config) { c.Receive = box.receive })
@@ -56,16 +57,17 @@ func TestLanesKeepTheirOrder(t *testing.T) {
 		for _, lane := range []Lane{LaneControl, LaneData} {
 			// Every hundredth message is cut into frames. The small ones after it must not overtake
 			// it.
-			msg := make([]byte, 16, 16+2*batchBytes)
+			size := 16
 			if lane == LaneData && i%100 == 0 {
-				msg = msg[:cap(msg)]
+				size += 2 * batchBytes
 			}
+			msg := make([]byte, size)
 			binary.BigEndian.PutUint64(msg, uint64(lane))
 			binary.BigEndian.PutUint64(msg[8:], i)
 			testkit.Must(t, n2.Send("n1", lane, msg))
 		}
 	}
-	eventually(t, "all arrive", func() bool { return box.count() == 2*messages })
+	testkit.Await(t, "all arrive", func() bool { return box.count() == 2*messages })
 	var next [laneCount]uint64
 	for i, msg := range box.got {
 		lane, n := binary.BigEndian.Uint64(msg), binary.BigEndian.Uint64(msg[8:])
@@ -80,6 +82,7 @@ func TestLanesKeepTheirOrder(t *testing.T) {
 }
 
 func TestFullLaneRefuses(t *testing.T) {
+	t.Parallel()
 	w := newSteadyTown(t, "a")
 	release := make(chan struct{})
 	w.node("n1", func(c *Config) {
@@ -109,6 +112,7 @@ func TestFullLaneRefuses(t *testing.T) {
 }
 
 func TestWhoMayNotSend(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	w.node("n1")
 	if err := w.client("c1").Send("n1", LaneControl, nil); !errors.Is(err, ErrNotSent) {

@@ -14,6 +14,7 @@ import (
 )
 
 func TestOverBudgetIsRefusedAtOnce(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	h := newWaiting()
 	n1 := w.node("n1", func(c *Config) { c.Handle, c.InflightBytes = h.handle, 1000 })
@@ -30,7 +31,7 @@ func TestOverBudgetIsRefusedAtOnce(t *testing.T) {
 	cancel()
 	receive(t, "first call returns", done)
 	receive(t, "first handler ends", h.ended)
-	eventually(t, "the budget is free again", func() bool { return n1.Stats().InflightBytes == 0 })
+	testkit.Await(t, "the budget is free again", func() bool { return n1.Stats().InflightBytes == 0 })
 	if s := n1.Stats(); s.Served != 1 || s.RefusedCalls != 1 {
 		t.Fatalf("ran %d handlers and refused %d calls, want 1 and 1", s.Served, s.RefusedCalls)
 	}
@@ -45,6 +46,7 @@ func wantRemote(t *testing.T, err error, code Code, words ...string) {
 }
 
 func TestTooManyCallsOfOneClient(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	began, release := make(chan struct{}, maxClientCalls), make(chan struct{})
 	n1 := w.node("n1", func(c *Config) {
@@ -72,10 +74,11 @@ func TestTooManyCallsOfOneClient(t *testing.T) {
 	_, err = other.Call(testContext(t), "n1", 1, nil) // never full
 	testkit.Must(t, err)
 	group.Wait()
-	eventually(t, "all are done", func() bool { return n1.Stats().Served == maxClientCalls+1 })
+	testkit.Await(t, "all are done", func() bool { return n1.Stats().Served == maxClientCalls+1 })
 }
 
 func TestMessageLimit(t *testing.T) {
+	t.Parallel()
 	w := newSteadyTown(t, "a")
 	var box mailbox
 	n1 := w.node("n1", func(c *Config) { c.MaxMessageBytes, c.Receive = 1000, box.receive })
@@ -106,13 +109,14 @@ func TestMessageLimit(t *testing.T) {
 	// ends.
 	connect(t, n2, "n1")
 	testkit.Must(t, n2.Send("n1", LaneData, fill(1001)))
-	eventually(t, "the connection ends", func() bool { return n1.Stats().BadStreams == 1 })
+	testkit.Await(t, "the connection ends", func() bool { return n1.Stats().BadStreams == 1 })
 	if box.count() != 0 {
 		t.Fatal("the message was received, want it refused")
 	}
 }
 
 func TestTooManyConnections(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1 := w.node("n1")
 	c := w.client("c1")
@@ -126,11 +130,11 @@ func TestTooManyConnections(t *testing.T) {
 	connect(t, n2, "n1") // clients cannot lock out a node
 	testkit.Must(t, n2.Close())
 	n1.stats.accepted.Add(-maxAccepted)
-	eventually(t, "a call succeeds", func() bool { // an attempt in progress may have been partly refused
+	testkit.Await(t, "a call succeeds", func() bool { // an attempt in progress may have been partly refused
 		_, err := c.Call(testContext(t), "n1", 1, nil)
 		return err == nil
 	})
-	eventually(t, "one connection is counted", func() bool { return n1.Stats().Accepted == 1 })
+	testkit.Await(t, "one connection is counted", func() bool { return n1.Stats().Accepted == 1 })
 }
 
 // mute dials as a client that opens one call stream and leaves the rest to the test.
@@ -148,6 +152,7 @@ func mute(t *testing.T, w *town, to *Transport) (session, stream) {
 }
 
 func TestClientThatDoesNotReadHurtsOnlyItself(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	answer := fill(1 << 20)
 	n1 := w.node("n1", func(c *Config) {
@@ -159,14 +164,15 @@ func TestClientThatDoesNotReadHurtsOnlyItself(t *testing.T) {
 		_, err := s.Write(header{kind: frameRequest, id: i}.append(nil))
 		testkit.Must(t, err)
 	}
-	eventually(t, "its unread answers count", func() bool { return n1.Stats().InflightBytes > callQueueBytes })
+	testkit.Await(t, "its unread answers count", func() bool { return n1.Stats().InflightBytes > callQueueBytes })
 	_, err := w.client("c2").Call(testContext(t), "n1", 1, nil)
 	testkit.Must(t, err)
 	caller.end(codeClosed, "")
-	eventually(t, "its answers are let go", func() bool { return n1.Stats().InflightBytes == 0 })
+	testkit.Await(t, "its answers are let go", func() bool { return n1.Stats().InflightBytes == 0 })
 }
 
 func TestBadFramesEndTheConnection(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1 := w.node("n1")
 	for what, test := range map[string]struct {
@@ -186,7 +192,7 @@ func TestBadFramesEndTheConnection(t *testing.T) {
 		_, err := s.Write(test.bytes)
 		testkit.Must(t, err)
 		badEnd(t, caller, "bad frame", test.words)
-		eventually(t, what+" leaves nothing behind", func() bool { return n1.Stats().InflightBytes == 0 })
+		testkit.Await(t, what+" leaves nothing behind", func() bool { return n1.Stats().InflightBytes == 0 })
 	}
 }
 

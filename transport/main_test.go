@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -164,19 +165,12 @@ func fill(n int) []byte {
 type logLines struct {
 	mu    sync.Mutex
 	lines []string
-	grew  chan struct{}
 }
-
-func newLogLines() *logLines { return &logLines{grew: make(chan struct{}, 1)} }
 
 func (l *logLines) Write(b []byte) (int, error) {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	l.lines = append(l.lines, string(b))
-	l.mu.Unlock()
-	select {
-	case l.grew <- struct{}{}:
-	default:
-	}
 	return len(b), nil
 }
 
@@ -185,22 +179,14 @@ func (l *logLines) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l
 // await waits for a line that contains all the words.
 func (l *logLines) await(t *testing.T, words ...string) {
 	t.Helper()
-	timeout := time.After(testWait)
-	for {
+	testkit.Eventually(t, func() string {
 		l.mu.Lock()
-		lines := append([]string(nil), l.lines...)
-		l.mu.Unlock()
-		for _, line := range lines {
-			if containsAll(line, words) {
-				return
-			}
+		defer l.mu.Unlock()
+		if slices.ContainsFunc(l.lines, func(line string) bool { return containsAll(line, words) }) {
+			return ""
 		}
-		select {
-		case <-l.grew:
-		case <-timeout:
-			t.Fatalf("no log line with %q in %q", words, lines)
-		}
-	}
+		return fmt.Sprintf("no log line with %q in %q", words, l.lines)
+	})
 }
 
 func containsAll(s string, words []string) bool {
@@ -210,21 +196,6 @@ func containsAll(s string, words []string) bool {
 		}
 	}
 	return true
-}
-
-// eventually polls a condition that has no channel to wait on, such as counters and the state of
-// the operating system.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(testWait)
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %s: %s", testWait, what)
-		}
-		<-tick.C
-	}
 }
 
 // quickly expects a scenario to take no longer than most, by its own measurement, in one of several

@@ -65,6 +65,7 @@ func (g *gossipTransport) Shutdown() error                     { close(g.done); 
 var _ memberlist.NodeAwareTransport = (*gossipTransport)(nil)
 
 func TestMemberlistConverges(t *testing.T) {
+	t.Parallel()
 	w := newSteadyTown(t, "a")
 	var members []*memberlist.Memberlist
 	for i := range 3 {
@@ -86,7 +87,7 @@ func TestMemberlistConverges(t *testing.T) {
 		_, err := list.Join([]string{first})
 		testkit.Must(t, err)
 	}
-	eventually(t, "all see all", func() bool {
+	testkit.Await(t, "all see all", func() bool {
 		for _, list := range members {
 			if list.NumMembers() != len(members) {
 				return false
@@ -95,7 +96,7 @@ func TestMemberlistConverges(t *testing.T) {
 		return true
 	})
 	testkit.Must(t, members[2].Leave(testWait))
-	eventually(t, "one has left", func() bool {
+	testkit.Await(t, "one has left", func() bool {
 		return members[0].NumMembers() == 2 && members[1].NumMembers() == 2
 	})
 }

@@ -37,6 +37,7 @@ func (m *testMemory) Held() int {
 
 // Large answers are received only if the caller has memory for them. Others on the same connection still arrive.
 func TestLargeAnswersNeedMemory(t *testing.T) {
+	t.Parallel()
 	testkit.SkipIfShort(t)
 	w := newTown(t, "a")
 	w.node("n1", func(c *Config) {

@@ -16,6 +16,7 @@ import (
 // TestRequiredPeers: nodes of two versions communicate until the newer one is required. That closes
 // the connections of older nodes and refuses new ones, and does not affect clients.
 func TestRequiredPeers(t *testing.T) {
+	t.Parallel()
 	byQUIC(t)
 	w := newTown(t, "a")
 	n1, n2, client := w.node("n1"), w.node("n2"), w.client("c1")
@@ -27,7 +28,7 @@ func TestRequiredPeers(t *testing.T) {
 	testkit.Must(t, errors.Join(call(n1, "n2"), call(n2, "n1"), call(client, "n1")))
 	old, err := stranger(t, n1, creds.ClientTLS(peerProtocols[:1], "n1"))
 	testkit.Must(t, err)
-	eventually(t, "the old node's connection is accepted", func() bool { return n1.Stats().Accepted == 3 })
+	testkit.Await(t, "the old node's connection is accepted", func() bool { return n1.Stats().Accepted == 3 })
 	if got, want := n1.offeredProtocols(), []string{"manykv-peer/9", "manykv-peer/8", "manykv-peer/7", "manykv-peer/6", "manykv-peer/5", "manykv-peer/4", "manykv-peer/3", "manykv-peer/2", "manykv-peer/1"}; !slices.Equal(got, want) {
 		t.Errorf("n1 speaks %q, want %q", got, want)
 	}

@@ -53,6 +53,7 @@ func delayed(t *testing.T, to net.Addr, delay time.Duration) (addr string) {
 
 // A peer on a busy machine needs more than dialWait for a connection. The attempt waits for it.
 func TestSlowPeerIsReachedAtTheFirstAttempt(t *testing.T) {
+	t.Parallel()
 	quickly(t, maxDialWait, func(t *testing.T) time.Duration {
 		w := newTown(t, "a")
 		n1 := w.node("n1")
@@ -89,6 +90,7 @@ func TestAnAttemptOutlastsDialWaitOnlyIfTheHostResponds(t *testing.T) {
 
 // A process that oversleeps its deadlines keeps its connections, and gives new ones more time.
 func TestAnOverloadedProcessDoesNotBlameItsPeers(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	w.node("n1")
 	c := w.client("c1", func(c *Config) { c.Carrier = CarrierTCP })
@@ -106,7 +108,7 @@ func TestAnOverloadedProcessDoesNotBlameItsPeers(t *testing.T) {
 	s := conn.session.(*tcpSession)
 	failed, fail := context.WithCancel(t.Context())
 	fail()
-	eventually(t, "a peer that fails the probe is silent", func() bool { return s.staysSilent(failed, s.heard.Load()) })
+	testkit.Await(t, "a peer that fails the probe is silent", func() bool { return s.staysSilent(failed, s.heard.Load()) })
 	if s.staysSilent(overslept, s.heard.Load()) {
 		t.Error("the peer is silent, although this process overslept")
 	}
@@ -147,6 +149,7 @@ func (f onLine) Write(b []byte) (int, error) {
 
 // If an attempt ends before it has tried a renewed certificate, callers wait for the next attempt.
 func TestRefusalBeforeARenewalIsNotFinal(t *testing.T) {
+	t.Parallel()
 	ca, other := newCA(t, "one"), newCA(t, "two")
 	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
 	node.Put(node.Issue(ca, year/2), ca)
@@ -171,6 +174,7 @@ func TestRefusalBeforeARenewalIsNotFinal(t *testing.T) {
 
 // If nothing responds, the attempt ends long before maxDialWait, so that the next one can try other addresses.
 func TestAnAttemptWithoutAResponseEndsEarly(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	addrs := []string{silence(t, "").String(), silence(t, "").String(), silence(t, "").String()}
 	w.setAddr("n1", addrs[0])
@@ -190,6 +194,7 @@ func TestAnAttemptWithoutAResponseEndsEarly(t *testing.T) {
 }
 
 // A rejection by QUIC ends the attempt, although a silent program has accepted its TCP connection.
+// The test is serial, because a client does not try QUIC while other handshakes of its process wait for a turn.
 func TestARejectionEndsTheOtherRoutesToItsAddress(t *testing.T) {
 	onlyAuto(t)
 	w := newTown(t, "a")

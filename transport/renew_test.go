@@ -53,10 +53,11 @@ func (f *certFiles) endSoon(end *Transport, ca *certtest.CA) {
 // ended waits until a pair that was about to expire has expired: certificates count whole seconds.
 func ended(t *testing.T, end *Transport) {
 	t.Helper()
-	eventually(t, "the certificate ends", func() bool { return end.Usable() != nil })
+	testkit.Await(t, "the certificate ends", func() bool { return end.Usable() != nil })
 }
 
 func TestRenewedFilesAreUsedForNewConnections(t *testing.T) {
+	t.Parallel()
 	ca := newCA(t, "one")
 	w := newSteadyTown(t, "a")
 	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
@@ -90,6 +91,7 @@ func TestRenewedFilesAreUsedForNewConnections(t *testing.T) {
 
 // TestNewCAIsTakenBesideAWrongPair: other processes may already have certificates of the new CA.
 func TestNewCAIsTakenBesideAWrongPair(t *testing.T) {
+	t.Parallel()
 	ca, next := newCA(t, "one"), newCA(t, "two")
 	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
 	node.Put(node.Issue(ca, time.Hour), ca)
@@ -105,6 +107,7 @@ func TestNewCAIsTakenBesideAWrongPair(t *testing.T) {
 }
 
 func TestOpenWithAnEndedPair(t *testing.T) {
+	t.Parallel()
 	ca := newCA(t, "one")
 	w := newTown(t, "a")
 	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
@@ -126,8 +129,8 @@ func TestOpenWithAnEndedPair(t *testing.T) {
 		return err
 	}, "expired")
 	node.Put(node.Issue(ca, time.Hour), ca)
-	eventually(t, "the node takes its new certificate", func() bool { return n1.Usable() == nil })
-	eventually(t, "the client is served", func() bool {
+	testkit.Await(t, "the node takes its new certificate", func() bool { return n1.Usable() == nil })
+	testkit.Await(t, "the client is served", func() bool {
 		_, err := c.Call(testContext(t), "n1", 1, nil)
 		return err == nil
 	})
@@ -137,6 +140,7 @@ func TestOpenWithAnEndedPair(t *testing.T) {
 // remove the old CA. A client makes calls all the time, and two nodes keep connections from the
 // beginning to the end.
 func TestCAIsChanged(t *testing.T) {
+	t.Parallel()
 	old, next := newCA(t, "old"), newCA(t, "next")
 	w := newSteadyTown(t, "a")
 	files := []*certFiles{newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2"), newCertFiles(t, certs.RoleClient, "c1")}
@@ -172,11 +176,11 @@ func TestCAIsChanged(t *testing.T) {
 			f.Put(pairs[i], trusted...)
 			testkit.Must(t, ends[i].Renew())
 			before := rounds.Load()
-			eventually(t, "all have called since", func() bool { return rounds.Load() > before+1 })
+			testkit.Await(t, "all have called since", func() bool { return rounds.Load() > before+1 })
 		}
 	}
 	same := func(i int) certtest.Pair { return pairs[i] }
-	eventually(t, "all are connected", func() bool { return ends[0].Stats().Accepted == 2 && ends[1].Stats().Accepted == 1 })
+	testkit.Await(t, "all are connected", func() bool { return ends[0].Stats().Accepted == 2 && ends[1].Stats().Accepted == 1 })
 	step(same, old, next)
 	step(func(i int) certtest.Pair { return files[i].Issue(next, time.Hour) }, old, next)
 	for i, end := range ends {
@@ -185,7 +189,7 @@ func TestCAIsChanged(t *testing.T) {
 		}
 	}
 	step(same, next)
-	eventually(t, "no connection is left that only the old CA vouches for", func() bool {
+	testkit.Await(t, "no connection is left that only the old CA vouches for", func() bool {
 		for _, end := range ends {
 			if end.Stats().connected() < 2 {
 				return false
@@ -200,6 +204,7 @@ func TestCAIsChanged(t *testing.T) {
 // TestNewLeafBeforeItsCAIsTrusted: the certificate is refused, and accepted when the CA files
 // follow.
 func TestNewLeafBeforeItsCAIsTrusted(t *testing.T) {
+	t.Parallel()
 	old, next := newCA(t, "old"), newCA(t, "next")
 	w := newTown(t, "a")
 	first, second := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2")
@@ -215,7 +220,7 @@ func TestNewLeafBeforeItsCAIsTrusted(t *testing.T) {
 		return err
 	}, "the server refused our certificate")
 	first.Put(first.Issue(old, time.Hour), old, next)
-	eventually(t, "n1 looks at its files because it refuses n2", func() bool {
+	testkit.Await(t, "n1 looks at its files because it refuses n2", func() bool {
 		_, err := n2.Call(testContext(t), "n1", 1, nil)
 		return err == nil
 	})

@@ -34,6 +34,7 @@ func gossip(t *testing.T, from, to *Transport) {
 
 // TestSessionOutlivesItsCertificates: on TCP each stream is another connection, which needs the current certificates.
 func TestSessionOutlivesItsCertificates(t *testing.T) {
+	t.Parallel()
 	old, next := newCA(t, "old"), newCA(t, "next")
 	w := newSteadyTown(t, "a")
 	files := []*certFiles{newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2")}
@@ -72,6 +73,7 @@ func TestSessionOutlivesItsCertificates(t *testing.T) {
 // TestUntrustedPeerIsAlive: a peer may use a new CA before we have loaded it. Existing connections
 // to it continue.
 func TestUntrustedPeerIsAlive(t *testing.T) {
+	t.Parallel()
 	old, next := newCA(t, "old"), newCA(t, "next")
 	w := newSteadyTown(t, "a")
 	files := []*certFiles{newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2")}
@@ -96,6 +98,7 @@ func TestUntrustedPeerIsAlive(t *testing.T) {
 // after the other. All can still reach each other on existing and new connections. In the end the
 // old CA is not trusted.
 func TestCAReplacedInOneStep(t *testing.T) {
+	t.Parallel()
 	old, next := newCA(t, "ca"), newCA(t, "ca") // as a tool names them
 	w := newSteadyTown(t, "a")
 	files := []*certFiles{newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2"), newCertFiles(t, certs.RoleClient, "c1")}
@@ -156,6 +159,7 @@ func TestCAReplacedInOneStep(t *testing.T) {
 // TestCARenewedWithItsKey: certificates that the CA signed before and after are accepted by all
 // processes, whichever CA certificate they have.
 func TestCARenewedWithItsKey(t *testing.T) {
+	t.Parallel()
 	old := newCA(t, "ca")
 	next := old.Renew(t, time.Now().Add(2*year))
 	w := newSteadyTown(t, "a")
@@ -180,6 +184,7 @@ func TestCARenewedWithItsKey(t *testing.T) {
 // TestCallerOfARemovedCA: HTTP connections outlive the CA that vouched for their client. Expiry alone is no reason to refuse
 // them.
 func TestCallerOfARemovedCA(t *testing.T) {
+	t.Parallel()
 	old, next := newCA(t, "old"), newCA(t, "next")
 	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
 	connected := func(from *certtest.CA, left time.Duration) *tls.ConnectionState {

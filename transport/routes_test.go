@@ -9,11 +9,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
 )
 
 // A node is killed and restarted at another address, while Resolve still returns the old one.
 func TestNodeThatReturnsElsewhereIsFoundWhereItCallsFrom(t *testing.T) {
+	t.Parallel()
 	quickly(t, idleWait-500*time.Millisecond, nodeReturnsElsewhere) // without the old connection's time-out
 }
 
@@ -54,6 +56,7 @@ func nodeReturnsElsewhere(t *testing.T) time.Duration {
 
 // A node hangs, so that an attempt to reach it lasts long, and is then started at another address.
 func TestPatientAttemptEndsWhenTheNodeCallsFromElsewhere(t *testing.T) {
+	t.Parallel()
 	quickly(t, maxDialWait/2, func(t *testing.T) time.Duration {
 		w := newTown(t, "a")
 		n1, n2 := w.node("n1"), w.node("n2")
@@ -77,14 +80,17 @@ func TestPatientAttemptEndsWhenTheNodeCallsFromElsewhere(t *testing.T) {
 }
 
 func TestNodeIsFoundAtOneOfItsAddresses(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1, n3 := w.node("n1"), w.node("n3")
-	w.setAddr("n1", "127.0.0.8:1")
+	unused, err := freeport.Addrs(2)
+	testkit.Must(t, err)
+	w.setAddr("n1", unused[0])
 	client := 0
 	quickly(t, dialWait, func(t *testing.T) time.Duration { // at the first attempt
 		client++
 		c := w.client(fmt.Sprint("c", client), func(c *Config) {
-			c.OtherAddrs = func(string) []string { return []string{"127.0.0.9:1", n3.Addr().String(), n1.Addr().String()} }
+			c.OtherAddrs = func(string) []string { return []string{unused[1], n3.Addr().String(), n1.Addr().String()} }
 		})
 		began := time.Now()
 		_, err := c.Call(testContext(t), "n1", 1, nil)
@@ -98,6 +104,7 @@ func TestNodeIsFoundAtOneOfItsAddresses(t *testing.T) {
 
 // A node whose address nobody has reported is reached where it has called from.
 func TestUnknownCallerIsReached(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1 := w.node("n1", func(c *Config) { c.Resolve = func(string) (string, bool) { return "", false } })
 	_, err := w.node("n2").Call(testContext(t), "n1", 1, nil)
@@ -109,6 +116,7 @@ func TestUnknownCallerIsReached(t *testing.T) {
 // If a node calls from another address than the one at which it is reached, as with two networks,
 // its connections are kept.
 func TestConnectionThatLivesIsKept(t *testing.T) {
+	t.Parallel()
 	w := newSteadyTown(t, "a")
 	w.node("n1")
 	n2 := w.node("n2")
@@ -134,13 +142,16 @@ func probe(conn *outboundConn) {
 }
 
 func TestAddressesThatAreGoneAreForgotten(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	n1 := w.node("n1")
 	c := w.client("c1")
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	for i := range 100 {
-		if _, _, err := c.CallAddr(ended, fmt.Sprintf("127.0.0.9:%d", i+1), 1, nil); !errors.Is(err, ErrNotSent) {
+	unused, err := freeport.Addrs(100)
+	testkit.Must(t, err)
+	for _, addr := range unused {
+		if _, _, err := c.CallAddr(ended, addr, 1, nil); !errors.Is(err, ErrNotSent) {
 			t.Fatal(err)
 		}
 	}
@@ -149,7 +160,7 @@ func TestAddressesThatAreGoneAreForgotten(t *testing.T) {
 		defer c.mu.Unlock()
 		return slices.Collect(maps.Values(c.links))
 	}
-	eventually(t, "nobody dials", func() bool {
+	testkit.Await(t, "nobody dials", func() bool {
 		for _, l := range links() {
 			l.mu.Lock()
 			dialing := l.dialing
@@ -161,7 +172,7 @@ func TestAddressesThatAreGoneAreForgotten(t *testing.T) {
 		}
 		return true
 	})
-	_, _, err := c.CallAddr(testContext(t), n1.Addr().String(), 1, nil)
+	_, _, err = c.CallAddr(testContext(t), n1.Addr().String(), 1, nil)
 	testkit.Must(t, err)
 	if n := len(links()); n != 1 {
 		t.Errorf("%d addresses are kept, want 1", n)

@@ -10,8 +10,9 @@ import (
 
 // TestAFailedSocketIsOpenedAgain tests a node, whose address others know, and a client.
 func TestAFailedSocketIsOpenedAgain(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
-	lines := newLogLines()
+	lines := new(logLines)
 	key := fill(gossipKeyBytes)
 	n1 := w.node("n1", func(c *Config) { c.Logger, c.GossipKey = lines.logger(), key })
 	n2 := w.node("n2", func(c *Config) { c.GossipKey = key })
@@ -19,12 +20,12 @@ func TestAFailedSocketIsOpenedAgain(t *testing.T) {
 	for _, failing := range []*Transport{n1, c, n1} {
 		old, failed := failing.Addr(), failing.socket.Load()
 		testkit.Must(t, failed.udp.Close())
-		eventually(t, "the socket is opened again", func() bool { return failing.socket.Load() != failed })
-		eventually(t, "the client calls n1", func() bool {
+		testkit.Await(t, "the socket is opened again", func() bool { return failing.socket.Load() != failed })
+		testkit.Await(t, "the client calls n1", func() bool {
 			_, err := c.Call(testContext(t), "n1", 1, nil)
 			return err == nil
 		})
-		eventually(t, "n2 calls n1", func() bool {
+		testkit.Await(t, "n2 calls n1", func() bool {
 			_, err := n2.Call(testContext(t), "n1", 1, nil)
 			return err == nil
 		})
@@ -40,12 +41,13 @@ func TestAFailedSocketIsOpenedAgain(t *testing.T) {
 }
 
 func TestASocketThatCannotBeOpenedAgainIsFatal(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	heard := make(chan error, 1)
 	n1 := w.node("n1", func(c *Config) { c.Fatal = func(err error) { heard <- err } })
 	addr := n1.Addr()
 	var other *net.UDPConn
-	eventually(t, "somebody else is faster and has the port", func() (ok bool) {
+	testkit.Await(t, "somebody else is faster and has the port", func() (ok bool) {
 		_ = n1.socket.Load().udp.Close() // it may be closed already
 		var err error
 		other, err = net.ListenUDP("udp", addr)
@@ -57,7 +59,7 @@ func TestASocketThatCannotBeOpenedAgainIsFatal(t *testing.T) {
 	}
 	failed := n1.socket.Load()
 	testkit.Must(t, other.Close())
-	eventually(t, "the port is taken again", func() bool { return n1.socket.Load() != failed })
+	testkit.Await(t, "the port is taken again", func() bool { return n1.socket.Load() != failed })
 	_, err = w.client("c1").Call(testContext(t), "n1", 1, nil)
 	testkit.Must(t, err)
 }

@@ -65,7 +65,7 @@ func TestAClientNeedsOneHandshakeWithASlowNode(t *testing.T) {
 		time.AfterFunc(dialWait, takeAllTurns(t))
 		l.up().end(codeClosed, "a fault")
 		connect(t, c, "n1")
-		eventually(t, "the client uses TCP", func() bool { return c.CarrierTo("n1") == CarrierTCP })
+		testkit.Await(t, "the client uses TCP", func() bool { return c.CarrierTo("n1") == CarrierTCP })
 		return count.Load()
 	})
 }
@@ -133,10 +133,10 @@ func TestAHandshakeWhoseCallerHasLeftIsDropped(t *testing.T) {
 			return n1.tcp.unproven.clients == want
 		}
 	}
-	eventually(t, "the handshake waits for its turn", queued(1))
+	testkit.Await(t, "the handshake waits for its turn", queued(1))
 	testkit.Must(t, conn.Close())
 	release()
-	eventually(t, "the handshake ends", queued(0))
+	testkit.Await(t, "the handshake ends", queued(0))
 	if n := count.Load(); n != 0 && runtime.GOOS == "linux" {
 		t.Errorf("the node has signed %d handshakes, want none", n)
 	}
@@ -160,6 +160,7 @@ func TestQUICHandshakesOfClientsWaitForATurn(t *testing.T) {
 }
 
 func TestSilentConnectionsDoNotLockOutANode(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a")
 	w.carrier = CarrierTCP
 	n1, n2 := w.node("n1"), w.node("n2")
@@ -201,6 +202,7 @@ func TestClientsLeaveRoomForNodes(t *testing.T) {
 }
 
 func TestOnlyBusyConnectionsHaveSeveralStreams(t *testing.T) {
+	t.Parallel()
 	onlyAuto(t)
 	w := newSteadyTown(t, "a")
 	w.node("n1")
@@ -212,7 +214,7 @@ func TestOnlyBusyConnectionsHaveSeveralStreams(t *testing.T) {
 	if n := len(conn.callStreams()); n != 1 {
 		t.Errorf("a new connection has %d call streams, want 1", n)
 	}
-	eventually(t, "a busy connection has all streams", func() bool {
+	testkit.Await(t, "a busy connection has all streams", func() bool {
 		for range busyTraffic {
 			_, err := c.Call(testContext(t), "n1", 1, nil)
 			testkit.Must(t, err)
@@ -223,6 +225,7 @@ func TestOnlyBusyConnectionsHaveSeveralStreams(t *testing.T) {
 
 // A connection outlives its certificate, even if it becomes busy later.
 func TestARefusedStreamDoesNotEndItsConnection(t *testing.T) {
+	t.Parallel()
 	onlyAuto(t)
 	ca := newCA(t, "one")
 	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
@@ -237,7 +240,7 @@ func TestARefusedStreamDoesNotEndItsConnection(t *testing.T) {
 	user.endSoon(c, ca)
 	ended(t, c)
 	conn.widen()
-	eventually(t, "the node refuses the stream", func() bool { return n1.Stats().RefusedPeers == 1 })
+	testkit.Await(t, "the node refuses the stream", func() bool { return n1.Stats().RefusedPeers == 1 })
 	if _, err := conn.callOn().call(testContext(t), 1, nil); err != nil || len(conn.callStreams()) != 1 {
 		t.Errorf("a call on the connection, which has %d streams: %v", len(conn.callStreams()), err)
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 )
 
-// takeAllTurns makes all handshakes that take turns wait until release is called.
+// takeAllTurns makes all handshakes that take turns wait until release is called. The turns belong to the whole
+// process, so tests that use it cannot run in parallel.
 func takeAllTurns(t *testing.T) (release func()) {
 	for range cap(handshakeTurns) {
 		handshakeTurns <- struct{}{}

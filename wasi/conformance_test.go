@@ -97,6 +97,7 @@ func TestConformance(t *testing.T) {
 
 // The guests detect a faulty host: otherwise they would prove nothing.
 func TestConformanceCanFail(t *testing.T) {
+	t.Parallel()
 	h := openHost(t, Config{})
 	g := compile(t, h, readConformance(t, "draft2.wasm"))
 	for _, c := range []struct {
@@ -220,6 +221,7 @@ func TestInvoke(t *testing.T) {
 
 // Instances have their own handles and memory, and run in parallel.
 func TestInstancesAreApart(t *testing.T) {
+	t.Parallel()
 	h := openHost(t, Config{})
 	g := compile(t, h, readConformance(t, "draft2.wasm"))
 	store := NewMemory(kv.Limits{})

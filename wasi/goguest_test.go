@@ -87,6 +87,7 @@ func TestGoFunctions(t *testing.T) {
 
 // A guest that exports wasi:keyvalue/watcher is called for changes, with a handle to the bucket.
 func TestGoWatcher(t *testing.T) {
+	t.Parallel()
 	binary := buildGo(t, "./testdata/goguest", "-buildmode=c-shared")
 	g := compile(t, openHost(t, Config{}), binary)
 	if !g.Watches() {

@@ -3,7 +3,6 @@ package wasi
 import (
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -11,6 +10,7 @@ import (
 
 // A long-running host finds a bucket that was deleted and recreated.
 func TestBucketsAreFoundAgain(t *testing.T) {
+	t.Parallel()
 	if raceDetector {
 		t.Skip("starts a cluster: it runs without the race detector")
 	}
@@ -30,13 +30,10 @@ func TestBucketsAreFoundAgain(t *testing.T) {
 		t.Errorf("without the bucket: %v, want %v", err, kv.ErrNoSuchStore)
 	}
 	testkit.Must(t, c.CreateBucket(t.Context(), "b"))
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(lookupAge / 10) {
-		err := set()
-		if err == nil {
-			return
+	testkit.Eventually(t, func() string {
+		if err := set(); err != nil {
+			return "with the new bucket: " + err.Error()
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("with the new bucket: %v", err)
-		}
-	}
+		return ""
+	})
 }

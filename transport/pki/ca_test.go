@@ -89,6 +89,7 @@ func writeFiles(t testing.TB, cert, key []byte) CAFiles {
 }
 
 func TestCAsInAllForms(t *testing.T) {
+	t.Parallel()
 	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
 	testkit.Must(t, err)
 	_, edKey, err := ed25519.GenerateKey(rand.Reader)

@@ -118,6 +118,7 @@ func TestRenew(t *testing.T) {
 
 // The files that a crash leaves can be used at once, and are cleaned up by the next renewal.
 func TestCrashWhileAPairIsExchanged(t *testing.T) {
+	t.Parallel()
 	dir := newCA(t)
 	testkit.Must(t, IssueNode(dir, "n1", nil))
 	files := len(readAll(t, dir))
@@ -152,6 +153,7 @@ func TestCrashWhileAPairIsExchanged(t *testing.T) {
 }
 
 func TestReadersSeeWholeFiles(t *testing.T) {
+	t.Parallel()
 	dir := newCA(t)
 	testkit.Must(t, IssueNode(dir, "n1", nil))
 	var reader sync.WaitGroup
@@ -210,6 +212,7 @@ func TestOnlyOneRenewsAtATime(t *testing.T) {
 // A cluster whose certificates are maintained for 25 years, followed by twelve years without
 // maintenance.
 func TestYears(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		testkit.Must(t, NewCA(dir, "prod-1"))

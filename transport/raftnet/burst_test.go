@@ -61,12 +61,12 @@ func TestBurstIsBoundedAndDoesNotStall(t *testing.T) {
 	testkit.SkipIfShort(t)
 	inCluster(t, 1, nil, func(t *testing.T, c *cluster) {
 		c.apply(10)
-		c.eventually("the followers are pipelined", func() bool { return c.allSettled(10) })
+		c.await("the followers are pipelined", func() bool { return c.allSettled(10) })
 		largest := c.frameSizes()
 		if took := c.applyBurst(burst); took >= commitTimeout {
 			t.Errorf("committed in %v of waiting, want less than one CommitTimeout of %v", took, commitTimeout)
 		}
-		c.eventually("all commands are everywhere", func() bool { return c.allSettled(10 + burst) })
+		c.await("all commands are everywhere", func() bool { return c.allSettled(10 + burst) })
 		if got := largest(); got > frameBound || got < burstSize {
 			t.Errorf("largest frame: got %d bytes, want %d to %d", got, burstSize, frameBound)
 		}
@@ -111,7 +111,7 @@ func TestRaftContinuesAfterACut(t *testing.T) {
 			time.Sleep(2 * appendTimeout) // the call from before the burst has failed
 			largest := c.frameSizes()
 			c.start("n3", c.open(t, "n3").Group)
-			c.eventually("n3 has all commands", func() bool { return c.allSettled(burst) })
+			c.await("n3 has all commands", func() bool { return c.allSettled(burst) })
 			if got := largest(); got > frameBound {
 				t.Errorf("largest frame: got %d bytes, want at most %d", got, frameBound)
 			}

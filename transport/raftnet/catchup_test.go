@@ -19,13 +19,13 @@ func leftBehind(t *testing.T, test func(t *testing.T, c *cluster, n3 *replica, o
 	t.Helper()
 	inCluster(t, 1, nil, func(t *testing.T, c *cluster) {
 		c.apply(10)
-		c.eventually("all commands are everywhere", func() bool { return c.allSettled(10) })
+		c.await("all commands are everywhere", func() bool { return c.allSettled(10) })
 		n3 := c.replicas["n3"][0]
 		old := n3.fsm.all()
 		c.isolate("n3", lost)
-		c.eventually("another leads", func() bool { l := c.leader(0); return l != nil && l != n3.raft })
+		c.await("another leads", func() bool { l := c.leader(0); return l != nil && l != n3.raft })
 		c.applyBurst(snapshotEntries)
-		c.eventually("the others have it", func() bool {
+		c.await("the others have it", func() bool {
 			return slices.Equal(c.replicas["n1"][0].fsm.all(), c.replicas["n2"][0].fsm.all())
 		})
 		time.Sleep(2 * appendTimeout) // until no more calls to n3 are in progress
@@ -42,7 +42,7 @@ func (c *cluster) truncate(nodes ...string) {
 	c.t.Helper()
 	for _, node := range nodes {
 		for _, r := range c.replicas[node] {
-			c.eventually("a snapshot is taken", func() bool { return r.raft.Snapshot().Error() == nil })
+			c.await("a snapshot is taken", func() bool { return r.raft.Snapshot().Error() == nil })
 			first, _ := r.logs.FirstIndex()
 			if last := r.raft.LastIndex(); last-first > 2*trailingLogs {
 				c.t.Fatalf("%s keeps entries %d to %d, want only the last %d", node, first, last, trailingLogs)
@@ -60,9 +60,9 @@ func (c *cluster) snapshotsInstalled(node string) uint64 {
 func TestFollowerCatchesUpBySnapshot(t *testing.T) {
 	leftBehind(t, func(t *testing.T, c *cluster, n3 *replica, old []string) {
 		c.isolate("n3", up)
-		c.eventually("n3 has all commands", func() bool { return c.settled(0, 10+snapshotEntries) })
+		c.await("n3 has all commands", func() bool { return c.settled(0, 10+snapshotEntries) })
 		c.apply(10) // and continues from there
-		c.eventually("all commands are everywhere", func() bool { return c.settled(0, 20+snapshotEntries) })
+		c.await("all commands are everywhere", func() bool { return c.settled(0, 20+snapshotEntries) })
 		if got := c.snapshotsInstalled("n3"); got != 1 {
 			t.Errorf("n3 installed %d snapshots, want 1", got)
 		}
@@ -131,7 +131,7 @@ func TestFollowerTakesOnlyWholeSnapshots(t *testing.T) {
 					}
 				}
 				cl.isolate("n3", up)
-				cl.eventually("n3 has all commands", func() bool { return cl.settled(0, 10+snapshotEntries) })
+				cl.await("n3 has all commands", func() bool { return cl.settled(0, 10+snapshotEntries) })
 				mu.Lock()
 				defer mu.Unlock()
 				if tries <= faults {
@@ -177,7 +177,7 @@ func TestFollowerTakesPartWhileASnapshotComes(t *testing.T) {
 				t.Fatalf("n3 has %d commands, want the old %d: the snapshot is there already", len(got), len(old))
 			}
 		}
-		c.eventually("n3 has all commands", func() bool { return len(n3.fsm.all()) == 10+snapshotEntries })
+		c.await("n3 has all commands", func() bool { return len(n3.fsm.all()) == 10+snapshotEntries })
 	})
 }
 
@@ -194,11 +194,11 @@ func TestElectionWhileASnapshotComes(t *testing.T) {
 				c.isolate(node, lost) // except for the stream
 			}
 		}
-		took := c.eventually("another leads", func() bool { l := c.leader(0); return l != nil && l != sender })
+		took := c.await("another leads", func() bool { l := c.leader(0); return l != nil && l != sender })
 		if most := 5 * time.Second; took > most {
 			t.Errorf("elected after %v, want at most %v", took, most)
 		}
-		c.eventually("n3 has all commands", func() bool { return len(n3.fsm.all()) == 10+snapshotEntries })
+		c.await("n3 has all commands", func() bool { return len(n3.fsm.all()) == 10+snapshotEntries })
 		if got := c.snapshotsInstalled("n3"); got != 1 {
 			t.Errorf("n3 installed %d snapshots, want 1", got)
 		}

@@ -143,7 +143,7 @@ func (c *cluster) run(late []string, test func(t *testing.T, c *cluster)) {
 		}
 	}
 	defer c.stop()
-	c.eventually("every shard has a leader", func() bool {
+	c.await("every shard has a leader", func() bool {
 		for shard := range c.shards {
 			if c.leader(shard) == nil {
 				return false
@@ -234,16 +234,11 @@ func (c *cluster) leader(shard uint32) *raft.Raft {
 	return leader
 }
 
-// eventually polls until ok, and returns how long that took.
-func (c *cluster) eventually(what string, ok func() bool) time.Duration {
+// await is testkit.Await, and returns how long it has waited.
+func (c *cluster) await(what string, ok func() bool) time.Duration {
 	c.t.Helper()
 	start := time.Now()
-	for !ok() {
-		if time.Since(start) > testkit.Limit {
-			c.t.Fatalf("not within %v: %s", testkit.Limit, what)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
+	testkit.Await(c.t, what, ok)
 	return time.Since(start)
 }
 
@@ -264,7 +259,7 @@ func (c *cluster) apply(count int) {
 // propose makes all proposals concurrently, and retries those that failed.
 func (c *cluster) propose(shard uint32, commands [][]byte) {
 	c.t.Helper()
-	c.eventually("all proposals are committed", func() bool {
+	c.await("all proposals are committed", func() bool {
 		leader := c.leader(shard)
 		if leader == nil {
 			return false
@@ -308,7 +303,7 @@ func (c *cluster) allSettled(want int) bool {
 func TestClusterAppliesInOrder(t *testing.T) {
 	inCluster(t, 4, nil, func(t *testing.T, c *cluster) {
 		c.apply(500)
-		took := c.eventually("all 2,000 commands are everywhere", func() bool { return c.allSettled(500) })
+		took := c.await("all 2,000 commands are everywhere", func() bool { return c.allSettled(500) })
 		// A follower that missed triggers of the burst gets MaxAppendEntries at
 		// every CommitTimeout, which raft draws from one to two of it.
 		if most := (500/64 + 2) * 2 * commitTimeout; took > most {
@@ -347,7 +342,7 @@ func TestClusterHeals(t *testing.T) {
 			inCluster(t, 4, nil, func(t *testing.T, c *cluster) {
 				c.apply(10)
 				fault.impair(c, fault.link)
-				c.eventually("the others lead", func() bool {
+				c.await("the others lead", func() bool {
 					for shard := range c.shards {
 						if l := c.leader(shard); l == nil || c.replicas["n3"][shard].raft.State() == raft.Leader {
 							return false
@@ -358,7 +353,7 @@ func TestClusterHeals(t *testing.T) {
 				c.apply(490)
 				time.Sleep(2 * appendTimeout)
 				fault.impair(c, up)
-				took := c.eventually("n3 has all commands", func() bool { return c.allSettled(500) })
+				took := c.await("n3 has all commands", func() bool { return c.allSettled(500) })
 				t.Logf("all 2,000 commands everywhere %v after the heal", took)
 				if most := 3 * time.Second; took > most {
 					t.Errorf("healed in %v, want at most %v", took, most)
@@ -378,11 +373,11 @@ func TestGroupRestarts(t *testing.T) {
 			if err := r.raft.Shutdown().Error(); err != nil {
 				t.Fatal(err)
 			}
-			c.eventually("shard 2 has a leader", func() bool { return c.leader(2) != nil })
+			c.await("shard 2 has a leader", func() bool { return c.leader(2) != nil })
 			c.apply(10)
 			c.boot(node, r, c.nets[node].Group(2))
 		}
-		c.eventually("the restarted groups have all commands", func() bool { return c.allSettled(40) })
+		c.await("the restarted groups have all commands", func() bool { return c.allSettled(40) })
 	})
 }
 
@@ -393,8 +388,8 @@ func TestLeadershipIsTransferred(t *testing.T) {
 		if err := old.LeadershipTransfer().Error(); err != nil {
 			t.Fatal(err)
 		}
-		c.eventually("another leads", func() bool { l := c.leader(0); return l != nil && l != old })
+		c.await("another leads", func() bool { l := c.leader(0); return l != nil && l != old })
 		c.apply(10)
-		c.eventually("all commands are everywhere", func() bool { return c.allSettled(20) })
+		c.await("all commands are everywhere", func() bool { return c.allSettled(20) })
 	})
 }

@@ -117,7 +117,7 @@ func (c *powerCluster) alone(rng *rand.Rand) {
 // together makes all nodes voters again.
 func (c *powerCluster) together() {
 	for _, node := range c.nodes {
-		c.eventually(node+" votes", func() bool {
+		c.await(node+" votes", func() bool {
 			leader := c.leader(0)
 			return leader != nil && leader.AddVoter(raft.ServerID(server(node)), server(node), 0, 0).Error() == nil
 		})
@@ -163,7 +163,7 @@ func TestSimPowerCuts(t *testing.T) {
 				c.together()
 				c.propose(0, [][]byte{[]byte("the last one")})
 				var have []string
-				c.eventually("all have everything", func() bool {
+				c.await("all have everything", func() bool {
 					have = c.replicas["n1"][0].fsm.all()
 					return c.settled(0, len(have)) && slices.Contains(have, "the last one")
 				})

@@ -101,6 +101,7 @@ func openStations(t *testing.T, c *cluster) map[string]*station {
 // The same cluster over QUIC on loopback: it elects, applies 800 commands,
 // takes messages of 1 MiB, and a node that was away catches up.
 func TestClusterOverQUIC(t *testing.T) {
+	t.Parallel()
 	c := &cluster{network: newNetwork(), t: t, nodes: []string{"n1", "n2", "n3"}, shards: 4, replicas: make(map[string][]*replica)}
 	stations := openStations(t, c)
 	for _, node := range c.nodes {
@@ -108,13 +109,13 @@ func TestClusterOverQUIC(t *testing.T) {
 	}
 	c.run(c.nodes, func(t *testing.T, c *cluster) {
 		c.apply(200)
-		c.eventually("all commands are everywhere", func() bool { return c.allSettled(200) })
+		c.await("all commands are everywhere", func() bool { return c.allSettled(200) })
 		const large = 16 // entries
 		t.Logf("%d MiB were committed in %v", large*burstSize>>20, c.applyBurst(large))
-		c.eventually("the burst is everywhere", func() bool { return c.settled(0, 200+large) })
+		c.await("the burst is everywhere", func() bool { return c.settled(0, 200+large) })
 
 		stations["n3"].away.Store(true)
-		c.eventually("n3 leads nothing, the others lead", func() bool {
+		c.await("n3 leads nothing, the others lead", func() bool {
 			for shard := range c.shards {
 				if l := c.leader(shard); l == nil || l == c.replicas["n3"][shard].raft {
 					return false
@@ -124,7 +125,7 @@ func TestClusterOverQUIC(t *testing.T) {
 		})
 		c.apply(50)
 		stations["n3"].away.Store(false)
-		took := c.eventually("n3 has all commands", func() bool {
+		took := c.await("n3 has all commands", func() bool {
 			for shard := uint32(1); shard < c.shards; shard++ {
 				if !c.settled(shard, 250) {
 					return false
@@ -149,6 +150,7 @@ func TestClusterOverQUIC(t *testing.T) {
 // A follower of two shards was away until its leaders had truncated their logs. It gets 8 MiB of
 // state by snapshot and continues from there.
 func TestSnapshotOverQUIC(t *testing.T) {
+	t.Parallel()
 	c := &cluster{network: newNetwork(), t: t, nodes: []string{"n1", "n2", "n3"}, shards: 2, replicas: make(map[string][]*replica)}
 	stations := openStations(t, c)
 	for _, node := range c.nodes {
@@ -156,9 +158,9 @@ func TestSnapshotOverQUIC(t *testing.T) {
 	}
 	c.run(c.nodes, func(t *testing.T, c *cluster) {
 		c.apply(10)
-		c.eventually("all commands are everywhere", func() bool { return c.allSettled(10) })
+		c.await("all commands are everywhere", func() bool { return c.allSettled(10) })
 		stations["n3"].away.Store(true)
-		c.eventually("n3 leads nothing, the others lead", func() bool {
+		c.await("n3 leads nothing, the others lead", func() bool {
 			for shard := range c.shards {
 				if l := c.leader(shard); l == nil || l == c.replicas["n3"][shard].raft {
 					return false
@@ -170,7 +172,7 @@ func TestSnapshotOverQUIC(t *testing.T) {
 		c.applyBurst(large)
 		c.apply(10 * trailingLogs)
 		const want = 10 + 10*trailingLogs
-		c.eventually("n1 and n2 have all commands", func() bool {
+		c.await("n1 and n2 have all commands", func() bool {
 			for _, node := range []string{"n1", "n2"} {
 				if len(c.replicas[node][0].fsm.all()) != want+large || len(c.replicas[node][1].fsm.all()) != want {
 					return false
@@ -180,10 +182,10 @@ func TestSnapshotOverQUIC(t *testing.T) {
 		})
 		c.truncate("n1", "n2")
 		stations["n3"].away.Store(false)
-		took := c.eventually("n3 has all commands", func() bool { return c.settled(0, want+large) && c.settled(1, want) })
+		took := c.await("n3 has all commands", func() bool { return c.settled(0, want+large) && c.settled(1, want) })
 		t.Logf("n3 had all commands %v after it was back", took)
 		c.apply(10)
-		c.eventually("n3 goes on", func() bool { return c.settled(0, want+large+10) && c.settled(1, want+10) })
+		c.await("n3 goes on", func() bool { return c.settled(0, want+large+10) && c.settled(1, want+10) })
 		s := c.nets["n3"].Stats()
 		// Entries that were queued for n3 when it left are sent to it when it is back, if that is soon: those of the
 		// shard that grew little may spare it the snapshot.

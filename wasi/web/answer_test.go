@@ -72,6 +72,7 @@ func TestAnswerArrivesWhileGuestWaits(t *testing.T) {
 
 // The unread part of a request's body is never mistaken for the next request.
 func TestUnreadBody(t *testing.T) {
+	t.Parallel()
 	s := openAnswer(t, nil)
 	const next = "GET /echo HTTP/1.1\r\nHost: a\r\n\r\n"
 	for name, c := range map[string]struct {

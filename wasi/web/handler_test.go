@@ -154,6 +154,7 @@ func TestHalfAResponse(t *testing.T) {
 }
 
 func TestRequestsAreBounded(t *testing.T) {
+	t.Parallel()
 	s := open(t, func(c *Config) { c.BodyBytes = 100 })
 	if resp, _, err := s.ask("POST", "/echo", strings.Repeat("x", 101)); err != nil || resp.StatusCode != http.StatusRequestEntityTooLarge {
 		t.Errorf("a large body: %+v, %v", resp, err)
@@ -182,11 +183,12 @@ func (s *site) begin(body string) net.Conn {
 // holds waits until the bodies of all requests have n bytes.
 func (s *site) holds(n int) {
 	s.t.Helper()
-	for deadline := time.Now().Add(long); s.handler.bodies.Load() != int64(n); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			s.t.Fatalf("%d bytes of bodies are counted, want %d", s.handler.bodies.Load(), n)
+	testkit.Eventually(s.t, func() string {
+		if got := s.handler.bodies.Load(); got != int64(n) {
+			return fmt.Sprintf("%d bytes of bodies are counted, want %d", got, n)
 		}
-	}
+		return ""
+	})
 }
 
 // A client that sends its body slowly does not block guests and only uses memory for the body.
@@ -214,6 +216,7 @@ func TestSlowBodies(t *testing.T) {
 
 // A client that does not send its body in time gets an error.
 func TestLateBody(t *testing.T) {
+	t.Parallel()
 	s := open(t, func(c *Config) { c.Timeout = 300 * time.Millisecond })
 	if got := received(t, s.begin("")); got != http.StatusRequestTimeout {
 		t.Errorf("got %d", got)
@@ -300,12 +303,7 @@ func TestBusy(t *testing.T) {
 		}
 		ended <- err
 	}()
-	deadline := time.Now().Add(long)
-	for ; len(s.handler.slots) == 0; time.Sleep(time.Millisecond) { // or the second could take its place
-		if time.Now().After(deadline) {
-			t.Fatal("the first guest does not run")
-		}
-	}
+	testkit.Await(t, "the first guest runs", func() bool { return len(s.handler.slots) > 0 }) // or the second could take its place
 	if resp, _, err := s.ask("GET", "/echo", ""); err != nil || resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("Retry-After") == "" {
 		t.Errorf("a second guest: %+v, %v", resp, err)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/wasi/internal/canon"
 )
 
@@ -355,9 +356,7 @@ func TestRequestsAreLimited(t *testing.T) {
 	for _, f := range all {
 		respond(t, s, f)
 	}
-	for s.requests.Load() > 0 { // the last ones end in their own goroutines
-		time.Sleep(time.Millisecond)
-	}
+	testkit.Await(t, "all requests have ended", func() bool { return s.requests.Load() == 0 }) // the last ones end in their own goroutines
 	if _, err := s.send(ask(s, "GET", "a", "/"), nil); err != nil {
 		t.Error(err)
 	}
