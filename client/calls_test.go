@@ -35,7 +35,10 @@ func TestCallsEndInTime(t *testing.T) {
 				t.Errorf("%s: %v after %v, want %v", what, err, took, want)
 			}
 		}
-		check("get", func() error { _, _, err := b.Get(ctx, "a"); return err }, kv.ErrUnavailable)
+		check("get", func() error {
+			_, _, err := b.Get(ctx, "a")
+			return err
+		}, kv.ErrUnavailable)
 		check("set", func() error { return b.Set(ctx, "a", nil) }, kv.ErrUnknown)
 		var batch *kv.BatchError
 		if !errors.As(err, &batch) || !slices.Equal(batch.Outcomes, []kv.Outcome{kv.OutcomeUnknown}) {
@@ -44,7 +47,10 @@ func TestCallsEndInTime(t *testing.T) {
 		check("create", func() error { return c.CreateBucket(ctx, "two") }, kv.ErrUnknown)
 		short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 		defer cancel()
-		check("get in less", func() error { _, _, err := b.Get(short, "a"); return err }, context.DeadlineExceeded)
+		check("get in less", func() error {
+			_, _, err := b.Get(short, "a")
+			return err
+		}, context.DeadlineExceeded)
 	})
 }
 
@@ -111,11 +117,17 @@ func TestCancelledCalls(t *testing.T) {
 		also error
 		text string
 	}{
-		{"read", func(ctx context.Context) error { _, _, err := b.Get(ctx, "a"); return err }, kv.ErrUnavailable, "unavailable: context canceled (no answer from node n1)"},
+		{"read", func(ctx context.Context) error {
+			_, _, err := b.Get(ctx, "a")
+			return err
+		}, kv.ErrUnavailable, "unavailable: context canceled (no answer from node n1)"},
 		{"write", func(ctx context.Context) error { return b.Set(ctx, "a", nil) }, kv.ErrUnknown, `set "a": outcome unknown: context canceled (no answer from node n1)`},
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
-		n.hangs(func(byte) { cancel(); <-resume })
+		n.hangs(func(byte) {
+			cancel()
+			<-resume
+		})
 		if err := call.do(ctx); !errors.Is(err, context.Canceled) || !errors.Is(err, call.also) || err.Error() != call.text {
 			t.Errorf("%s: got %v, want %s", call.name, err, call.text)
 		}

@@ -182,35 +182,83 @@ func TestClosedClients(t *testing.T) {
 		}
 		began := time.Now()
 		for name, call := range map[string]func() error{
-			"CreateBucket":   func() error { return c.CreateBucket(ctx, "b") },
-			"DeleteBucket":   func() error { return c.DeleteBucket(ctx, "files") },
-			"ListBuckets":    func() error { _, err := c.ListBuckets(ctx); return err },
-			"Bucket":         func() error { _, err := c.Bucket(ctx, "files"); return err },
-			"Retry":          func() error { _, err := c.Retry(ctx, failed); return err },
-			"Status":         func() error { _, err := c.Status(ctx); return err },
-			"Nodes":          func() error { _, err := c.Nodes(ctx); return err },
-			"AddNode":        func() error { return c.AddNode(ctx, n.addr) },
-			"RemoveNode":     func() error { return c.RemoveNode(ctx, "n1") },
-			"ReplaceNode":    func() error { return c.ReplaceNode(ctx, "n1", n.addr) },
-			"Hash":           func() error { _, _, _, _, err := c.Hash(ctx, "n1", 1); return err },
-			"Renew":          c.RenewCertificates,
-			"Get":            func() error { _, _, err := b.Get(ctx, "a"); return err },
-			"GetVersion":     func() error { _, _, _, err := b.GetVersion(ctx, "a"); return err },
-			"Set":            func() error { return b.Set(ctx, "a", nil) },
-			"Delete":         func() error { return b.Delete(ctx, "a") },
-			"Increment":      func() error { _, err := b.Increment(ctx, "a", 1); return err },
-			"CompareAndSwap": func() error { _, err := b.CompareAndSwap(ctx, "a", 0, nil); return err },
-			"Exists":         func() error { _, err := b.Exists(ctx, "a"); return err },
-			"GetMany":        func() error { _, err := b.GetMany(ctx, nil); return err },
-			"GetManyAge":     func() error { _, _, err := b.GetManyAge(ctx, nil); return err },
-			"SetMany":        func() error { return b.SetMany(ctx, nil) },
-			"DeleteMany":     func() error { return b.DeleteMany(ctx, nil) },
-			"ListKeys":       func() error { _, _, err := b.ListKeys(ctx, 0); return err },
-			"Keys":           func() error { return first(b.Keys(ctx, "")) },
-			"SortedKeys":     func() error { return first(b.SortedKeys(ctx, "a")) },
-			"Count":          func() error { _, err := b.Count(ctx, ""); return err },
-			"DeletePrefix":   func() error { _, err := b.DeletePrefix(ctx, "a"); return err },
-			"Writer.Close":   late.Close,
+			"CreateBucket": func() error { return c.CreateBucket(ctx, "b") },
+			"DeleteBucket": func() error { return c.DeleteBucket(ctx, "files") },
+			"ListBuckets": func() error {
+				_, err := c.ListBuckets(ctx)
+				return err
+			},
+			"Bucket": func() error {
+				_, err := c.Bucket(ctx, "files")
+				return err
+			},
+			"Retry": func() error {
+				_, err := c.Retry(ctx, failed)
+				return err
+			},
+			"Status": func() error {
+				_, err := c.Status(ctx)
+				return err
+			},
+			"Nodes": func() error {
+				_, err := c.Nodes(ctx)
+				return err
+			},
+			"AddNode":     func() error { return c.AddNode(ctx, n.addr) },
+			"RemoveNode":  func() error { return c.RemoveNode(ctx, "n1") },
+			"ReplaceNode": func() error { return c.ReplaceNode(ctx, "n1", n.addr) },
+			"Hash": func() error {
+				_, _, _, _, err := c.Hash(ctx, "n1", 1)
+				return err
+			},
+			"Renew": c.RenewCertificates,
+			"Get": func() error {
+				_, _, err := b.Get(ctx, "a")
+				return err
+			},
+			"GetVersion": func() error {
+				_, _, _, err := b.GetVersion(ctx, "a")
+				return err
+			},
+			"Set":    func() error { return b.Set(ctx, "a", nil) },
+			"Delete": func() error { return b.Delete(ctx, "a") },
+			"Increment": func() error {
+				_, err := b.Increment(ctx, "a", 1)
+				return err
+			},
+			"CompareAndSwap": func() error {
+				_, err := b.CompareAndSwap(ctx, "a", 0, nil)
+				return err
+			},
+			"Exists": func() error {
+				_, err := b.Exists(ctx, "a")
+				return err
+			},
+			"GetMany": func() error {
+				_, err := b.GetMany(ctx, nil)
+				return err
+			},
+			"GetManyAge": func() error {
+				_, _, err := b.GetManyAge(ctx, nil)
+				return err
+			},
+			"SetMany":    func() error { return b.SetMany(ctx, nil) },
+			"DeleteMany": func() error { return b.DeleteMany(ctx, nil) },
+			"ListKeys": func() error {
+				_, _, err := b.ListKeys(ctx, 0)
+				return err
+			},
+			"Keys":       func() error { return first(b.Keys(ctx, "")) },
+			"SortedKeys": func() error { return first(b.SortedKeys(ctx, "a")) },
+			"Count": func() error {
+				_, err := b.Count(ctx, "")
+				return err
+			},
+			"DeletePrefix": func() error {
+				_, err := b.DeletePrefix(ctx, "a")
+				return err
+			},
+			"Writer.Close": late.Close,
 			"Writer.Set": func() error {
 				w := b.NewWriter(client.WriterConfig{})
 				testkit.Must(t, w.Close())

@@ -216,7 +216,10 @@ func (w *town) currentMap() *sharding.Map {
 
 func (n *node) handle(ctx context.Context, _ certs.Identity, method byte, request []byte) ([]byte, error) {
 	n.mu.Lock()
-	hang, late, text, hold := n.hang, n.late, n.text, n.hold
+	hang := n.hang
+	late := n.late
+	text := n.text
+	hold := n.hold
 	n.mu.Unlock()
 	hang(method)
 	if text != "" && bytes.Contains(request, []byte(text)) {

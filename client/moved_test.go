@@ -58,7 +58,10 @@ func TestANodeThatMovesIsFoundAtOnce(t *testing.T) {
 	testkit.Must(t, err)
 	for name, call := range map[string]func() error{
 		"write": func() error { return b.Set(t.Context(), "a", nil) },
-		"read":  func() error { _, _, err := b.Get(t.Context(), "a"); return err },
+		"read": func() error {
+			_, _, err := b.Get(t.Context(), "a")
+			return err
+		},
 	} {
 		prompt := 0
 		for range moves {

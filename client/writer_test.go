@@ -96,7 +96,9 @@ func TestWriterDividesLargeBatches(t *testing.T) {
 	b, err := c.Bucket(ctx, "files")
 	testkit.Must(t, err)
 	testkit.Must(t, b.Set(ctx, "begins the session", nil))
-	begun, gathered, several := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	begun := make(chan struct{})
+	gathered := make(chan struct{})
+	several := make(chan struct{})
 	resume := sync.OnceFunc(func() { close(gathered) })
 	defer resume()
 	var calls atomic.Int32

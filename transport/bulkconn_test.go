@@ -60,8 +60,14 @@ func TestBulkWithoutProgressFails(t *testing.T) {
 		use  func(c *bulkConn) error
 		want time.Duration
 	}{
-		{"read", func(c *bulkConn) error { _, err := c.Read(buf); return err }, bulkWait},
-		{"write", func(c *bulkConn) error { _, err := c.Write(buf); return err }, bulkWait},
+		{"read", func(c *bulkConn) error {
+			_, err := c.Read(buf)
+			return err
+		}, bulkWait},
+		{"write", func(c *bulkConn) error {
+			_, err := c.Write(buf)
+			return err
+		}, bulkWait},
 		{"read with a deadline", func(c *bulkConn) error {
 			testkit.Must(t, c.SetReadDeadline(time.Now().Add(10*time.Minute)))
 			_, err := c.Read(buf)
@@ -131,8 +137,14 @@ func TestBulkCloseEndsWhatIsUnderWay(t *testing.T) {
 		pace *rate.Limiter
 		use  func(c *bulkConn) error
 	}{
-		{"read", rate.NewLimiter(rate.Inf, bulkBurst), func(c *bulkConn) error { _, err := c.Read(make([]byte, 1)); return err }},
-		{"write", rate.NewLimiter(rate.Inf, bulkBurst), func(c *bulkConn) error { _, err := c.Write(fill(1)); return err }},
+		{"read", rate.NewLimiter(rate.Inf, bulkBurst), func(c *bulkConn) error {
+			_, err := c.Read(make([]byte, 1))
+			return err
+		}},
+		{"write", rate.NewLimiter(rate.Inf, bulkBurst), func(c *bulkConn) error {
+			_, err := c.Write(fill(1))
+			return err
+		}},
 		{"write that waits for the rate", rate.NewLimiter(1, bulkBurst), func(c *bulkConn) error {
 			c.pace.AllowN(time.Now(), bulkBurst)
 			_, err := c.Write(fill(bulkPiece))

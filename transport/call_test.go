@@ -16,7 +16,9 @@ import (
 func TestCallAnswersEverySize(t *testing.T) {
 	t.Parallel()
 	w := newTown(t, "a")
-	n1, n2, c := w.node("n1"), w.node("n2"), w.client("c1")
+	n1 := w.node("n1")
+	n2 := w.node("n2")
+	c := w.client("c1")
 	sizes := []int{0, 1, minFramePayload, framePayload - 1, framePayload, framePayload + 1, batchBytes + 1, maxFrameBytes + 1}
 	for caller, sizes := range map[*Transport][]int{
 		n1: sizes, // calls itself, so one port serves both ends
@@ -357,8 +359,14 @@ func TestCallWithoutHopeIsNotSent(t *testing.T) {
 	cancel()
 	c := w.client("c1")
 	for what, call := range map[string]func() error{
-		"unknown node":  func() error { _, err := c.Call(context.Background(), "n9", 1, nil); return err },
-		"ended context": func() error { _, err := c.Call(ended, "n1", 1, nil); return err },
+		"unknown node": func() error {
+			_, err := c.Call(context.Background(), "n9", 1, nil)
+			return err
+		},
+		"ended context": func() error {
+			_, err := c.Call(ended, "n1", 1, nil)
+			return err
+		},
 		"request too big": func() error {
 			_, err := c.Call(context.Background(), "n1", 1, make([]byte, defaultMaxMessage+1))
 			return err

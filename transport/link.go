@@ -228,7 +228,11 @@ func (l *link) String() string {
 func (l *link) get(ctx context.Context) (*outboundConn, error) {
 	l.mu.Lock()
 	l.waiting++
-	defer func() { l.waiting--; l.used = time.Now(); l.mu.Unlock() }()
+	defer func() {
+		l.waiting--
+		l.used = time.Now()
+		l.mu.Unlock()
+	}()
 	if !l.dialing && time.Since(l.absent) > absentFor {
 		l.absent = time.Time{} // there has been no attempt for a while, and the peer may be back
 	}

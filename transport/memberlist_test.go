@@ -60,7 +60,10 @@ func (g *gossipTransport) DialAddressTimeout(addr memberlist.Address, timeout ti
 
 func (g *gossipTransport) PacketCh() <-chan *memberlist.Packet { return g.packets }
 func (g *gossipTransport) StreamCh() <-chan net.Conn           { return g.Streams() }
-func (g *gossipTransport) Shutdown() error                     { close(g.done); return nil }
+func (g *gossipTransport) Shutdown() error {
+	close(g.done)
+	return nil
+}
 
 var _ memberlist.NodeAwareTransport = (*gossipTransport)(nil)
 

@@ -29,7 +29,10 @@ func (s *pageStream) Write(b []byte) (int, error) {
 }
 
 func (s *pageStream) SetWriteDeadline(time.Time) error { return nil }
-func (s *pageStream) Close() error                     { s.closed = true; return nil }
+func (s *pageStream) Close() error {
+	s.closed = true
+	return nil
+}
 
 func message(id uint64, n int) *outMessage {
 	return &outMessage{header: header{kind: frameRequest, id: id, total: uint32(n)}, body: fill(n)}
@@ -146,7 +149,9 @@ func TestOutboxBoundsBytes(t *testing.T) {
 
 func TestOutboxAbandon(t *testing.T) {
 	o := callOutbox()
-	untouched, begun, written := message(1, 100), message(2, 1<<20), message(3, 10)
+	untouched := message(1, 100)
+	begun := message(2, 1<<20)
+	written := message(3, 10)
 	testkit.Must(t, o.tryPush(begun))
 	testkit.Must(t, o.tryPush(written))
 	o.fill(nil)
@@ -194,7 +199,12 @@ func TestOutboxReleasesWhatItHolds(t *testing.T) {
 	for what, finish := range map[string]func(*outbox){
 		"written": func(o *outbox) { flush(t, o) },
 		"closed":  func(o *outbox) { o.close(errors.New("gone")) },
-		"dropped": func(o *outbox) { o.fill(nil); o.dropAnswer(1); o.dropAnswer(2); o.dropAnswer(3) },
+		"dropped": func(o *outbox) {
+			o.fill(nil)
+			o.dropAnswer(1)
+			o.dropAnswer(2)
+			o.dropAnswer(3)
+		},
 	} {
 		g := &memory.Budget{Most: 1 << 30}
 		o := newOutbox(1<<20, 1<<20, false, g, new(counters))

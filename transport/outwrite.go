@@ -23,7 +23,10 @@ const (
 	writeWait = 10 * time.Second
 )
 
-var batches = sync.Pool{New: func() any { b := make([]byte, 0, batchBytes); return &b }}
+var batches = sync.Pool{New: func() any {
+	b := make([]byte, 0, batchBytes)
+	return &b
+}}
 
 // sendStream is the part of a stream that the writer needs.
 type sendStream interface {
@@ -70,7 +73,9 @@ func (o *outbox) claim(m *outMessage) bool {
 	if o.stream == nil || o.writing || o.failed != nil || len(o.queue) > 0 || !o.fits(m) {
 		return false
 	}
-	o.writing, o.used, o.queue = true, o.used+m.weight, append(o.queue, m)
+	o.writing = true
+	o.used = o.used + m.weight
+	o.queue = append(o.queue, m)
 	return true
 }
 

@@ -25,7 +25,9 @@ func (s *slowStream) Write(b []byte) (int, error) {
 // writingAlone runs a test while a goroutine is blocked in writeClaimed. ran receives the result of run.
 func writingAlone(t *testing.T, story func(t *testing.T, o *outbox, s *slowStream, ran <-chan error)) {
 	synctest.Test(t, func(t *testing.T) {
-		o, s, ran := callOutbox(), &slowStream{results: make(chan error)}, make(chan error, 1)
+		o := callOutbox()
+		s := &slowStream{results: make(chan error)}
+		ran := make(chan error, 1)
 		go func() { ran <- o.run(s) }()
 		synctest.Wait()
 		if o.claim(message(1, 10)) || o.claim(alone(message(1, framePayload+1))) {

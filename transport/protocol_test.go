@@ -19,7 +19,9 @@ func TestRequiredPeers(t *testing.T) {
 	t.Parallel()
 	byQUIC(t)
 	w := newTown(t, "a")
-	n1, n2, client := w.node("n1"), w.node("n2"), w.client("c1")
+	n1 := w.node("n1")
+	n2 := w.node("n2")
+	client := w.client("c1")
 	call := func(from *Transport, to string) error {
 		_, err := from.Call(testContext(t), to, 1, nil)
 		return err

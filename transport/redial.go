@@ -72,7 +72,9 @@ func (l *link) begin(end context.CancelFunc) *attempt {
 		l.dialing = false
 		return nil
 	}
-	l.wanted, l.refusal, l.endAttempt = false, nil, end
+	l.wanted = false
+	l.refusal = nil
+	l.endAttempt = end
 	l.tries++
 	return &attempt{link: l, number: l.tries - 1} // the resolver's first address first
 }
@@ -85,7 +87,9 @@ func (l *link) attemptEnded(conn *outboundConn, err error) bool {
 	l.next = time.Now().Add(wait.Jitter(l.backoff))
 	if err == nil {
 		// The pause is kept until the connection has lasted (see lost): one that ends at once is a failure, too.
-		l.conn, l.failure, l.dialing = conn, nil, false
+		l.conn = conn
+		l.failure = nil
+		l.dialing = false
 		l.byTCP, l.absent = conn.session.carrier() == CarrierTCP, time.Time{}
 		l.fallback = fallback{needed: !l.byTCP}
 		switch { // changed meanwhile, when nobody saw this connection

@@ -196,7 +196,9 @@ func TestCallerOfARemovedCA(t *testing.T) {
 	}
 	node.Put(node.Issue(next, time.Hour), old, next)
 	n1 := newTown(t, "a").node("n1", node.use)
-	before, after, expired := connected(old, time.Hour), connected(next, time.Hour), connected(next, -time.Hour)
+	before := connected(old, time.Hour)
+	after := connected(next, time.Hour)
+	expired := connected(next, -time.Hour)
 	for _, state := range []*tls.ConnectionState{before, after, expired} {
 		if id, err := n1.Caller(state); err != nil || id != user.id {
 			t.Errorf("got %v, %v, want %s", id, err, user.id)

@@ -46,7 +46,9 @@ func (d *outboundConn) prove(within time.Duration, reason string) {
 // hangs, while the kernel still responds for it. QUIC does not need this, because there the process
 // itself responds.
 func (d *outboundConn) watchTraffic(s *tcpSession) {
-	heard, waited, widened := uint64(0), false, false
+	heard := uint64(0)
+	waited := false
+	widened := false
 	for range wait.Every(s.ctx, trafficTick) {
 		before, written := heard, s.recordsWritten.Swap(0)
 		switch heard = s.heard.Load(); {

@@ -146,7 +146,9 @@ func TestQUICHandshakesOfClientsWaitForATurn(t *testing.T) {
 	byQUIC(t)
 	w := newTown(t, "a")
 	w.carrier = CarrierQUIC
-	n1, n2, c := w.node("n1"), w.node("n2"), w.client("c1")
+	n1 := w.node("n1")
+	n2 := w.node("n2")
+	c := w.client("c1")
 	release := takeAllTurns(t)
 	connect(t, n2, "n1")
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)

@@ -185,7 +185,10 @@ func (t *Transport) join(p *tcpPort, id sessionID, home uint16, raw *gatherConn,
 			s.remote = netip.AddrPortFrom(s.remote.Addr(), home)
 		}
 		s.incoming = make(chan *tcpStream, maxTCPStreams)
-		s.onEnd = func() { p.forget(key); t.stats.accepted.Add(-1) }
+		s.onEnd = func() {
+			p.forget(key)
+			t.stats.accepted.Add(-1)
+		}
 		p.sessions[key] = s
 		// Only once it has the stream: if it ends the session, the stream carries the reason.
 		defer t.group.Go(func() { t.serveConn(s) }) // this goroutine is in the group

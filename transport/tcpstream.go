@@ -322,7 +322,10 @@ type gatherConn struct {
 	held *[]byte // the records between gather and flush; otherwise nil
 }
 
-var gathered = sync.Pool{New: func() any { b := make([]byte, 0, batchBytes+4<<10); return &b }}
+var gathered = sync.Pool{New: func() any {
+	b := make([]byte, 0, batchBytes+4<<10)
+	return &b
+}}
 
 func (c *gatherConn) gather() {
 	c.mu.Lock()

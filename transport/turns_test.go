@@ -32,7 +32,9 @@ func TestOnlyNewClientConnectionsWaitForATurn(t *testing.T) {
 		t.Skip("TCP only")
 	}
 	w := newSteadyTown(t, "a")
-	n1, n2, c := w.node("n1"), w.node("n2"), w.client("c1")
+	n1 := w.node("n1")
+	n2 := w.node("n2")
+	c := w.client("c1")
 	connected := w.client("c2")
 	connect(t, connected, "n1")
 	l, err := connected.linkTo(forCalls, "n1")

@@ -65,7 +65,9 @@ func casCurrent(c *call) error {
 		if err != nil {
 			return err
 		}
-		value, cas.swap.version, cas.swap.found = v, version, found
+		value = v
+		cas.swap.version = version
+		cas.swap.found = found
 	}
 	if cas.swap.found {
 		c.answer.some(4, value)

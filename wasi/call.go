@@ -77,7 +77,12 @@ func (h *Host) serve(i int) api.GoModuleFunc {
 		if c.phase != outside {
 			panic(&Trap{f.label(), errReentered})
 		}
-		c.function, c.ctx, c.adapter, c.args, c.keys, c.phase = f, ctx, adapter, stack[:params], 0, inside
+		c.function = f
+		c.ctx = ctx
+		c.adapter = adapter
+		c.args = stack[:params]
+		c.keys = 0
+		c.phase = inside
 		c.trap(c.begin())
 		if err := f.do(c); err != nil {
 			c.refuse(int(f.area.align), err) // a result's payload follows its aligned tag

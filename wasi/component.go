@@ -234,7 +234,9 @@ func (c *componentReader) importItem(r *wasmReader) {
 
 // exportItem reads an export, which adds an index to the space of its sort.
 func (c *componentReader) exportItem(r *wasmReader) {
-	name, of, index := r.externName(), r.sort(), r.u32()
+	name := r.externName()
+	of := r.sort()
+	index := r.u32()
 	if r.present() {
 		r.externType() // has no more information than index
 	}

@@ -158,7 +158,9 @@ func (r *wasmReader) tables() []byte {
 		from := r.at
 		r.coreValueType()
 		out = append(out, r.data[from:r.at]...)
-		flags, least, most := r.byte(), r.u32(), uint32(maxElements)
+		flags := r.byte()
+		least := r.u32()
+		most := uint32(maxElements)
 		if flags == hasMax {
 			most = min(most, r.u32())
 		} else if flags != 0 {
@@ -202,7 +204,9 @@ func (r *wasmReader) names() bool {
 func (r *wasmReader) renameImports(rename func(module, name string, kind byte) (string, string)) []byte {
 	out := appendU32(nil, r.peekU32())
 	r.each(func() {
-		module, name, kind := string(r.bytes()), string(r.bytes()), r.peek()
+		module := string(r.bytes())
+		name := string(r.bytes())
+		kind := r.peek()
 		from := r.at
 		if r.coreImportType(); r.err == nil {
 			module, name = rename(module, name, kind)

@@ -46,7 +46,9 @@ func (h *Host) Inspect(ctx context.Context, binary []byte) (*Report, error) {
 			r.Versions = append(r.Versions, d.String())
 		}
 	}
-	r.Program, r.HTTP, r.Watcher = g.IsProgram(), g.AnswersHTTP(), g.Watches()
+	r.Program = g.IsProgram()
+	r.HTTP = g.AnswersHTTP()
+	r.Watcher = g.Watches()
 	if !r.Program && !r.HTTP && !r.Watcher && len(g.invocable()) == 0 {
 		r.Problem = errors.Join(r.Problem, ErrNothingToRun)
 	}

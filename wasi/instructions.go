@@ -43,10 +43,14 @@ func (r *wasmReader) checked(dst []byte, c *checks) []byte {
 	for r.left() > 0 && r.err == nil {
 		from := r.at
 		op := r.byte()
-		weighed, long, text := false, op == opCallTable, 0
+		weighed := false
+		long := op == opCallTable
+		text := 0
 		switch op {
 		case opLoop:
-			long, text, extents = true, extents[0], extents[1:]
+			long = true
+			text = extents[0]
+			extents = extents[1:]
 		case opGlobalGet, opGlobalSet:
 			if index := r.peekU32(); index >= c.globals { // the added ones are out of the guest's reach
 				r.fail("global %d, there are %d", index, c.globals)

@@ -147,7 +147,9 @@ func (c *checks) heavy(dst []byte, text int) []byte {
 func (w *rewriter) checks() checks {
 	get := func(code []byte, global uint32) []byte { return appendU32(append(code, opGlobalGet), global) }
 	set := func(code []byte, global uint32) []byte { return appendU32(append(code, opGlobalSet), global) }
-	interrupt, turns, size := w.globals, w.globals+1, w.globals+2
+	interrupt := w.globals
+	turns := w.globals + 1
+	size := w.globals + 2
 	check := append(get(get(nil, turns), interrupt), opI32Or, opI32Const, 0, opI32LeS, opIf, formEmpty)
 	check = set(appendS32(append(check, opI32Const), turnsBetween), turns)
 	check = append(check, opI32Const, 0, opMemoryGrow, 0, opDrop)

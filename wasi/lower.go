@@ -85,7 +85,9 @@ func (b *block) align() uint32 {
 // no effect.
 func (c *call) begin() error {
 	a, want := &c.answer, c.function.area
-	a.blocks, a.image, a.area = a.blocks[:0], a.image[:0], want
+	a.blocks = a.blocks[:0]
+	a.image = a.image[:0]
+	a.area = want
 	if want.size == 0 {
 		return nil
 	}

@@ -148,7 +148,9 @@ const maxAllKeys = 100_000
 
 // getKeys returns all keys of a bucket as a list<string>. Only Spin's own interface has it.
 func getKeys(c *call) error {
-	g, size, most := c.grant(), 0, c.limits().BatchBytes
+	g := c.grant()
+	size := 0
+	most := c.limits().BatchBytes
 	var all []string
 	for cursor := uint64(0); ; {
 		page, next, err := g.Bucket.ListKeys(c.ctx, cursor)

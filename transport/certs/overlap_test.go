@@ -13,7 +13,9 @@ import (
 // TestOverlapEnds: the overlap ends with the operator's next step, or when its time is over.
 func TestOverlapEnds(t *testing.T) {
 	t.Parallel()
-	old, next, third := newCA(t, "old"), newCA(t, "next"), newCA(t, "third")
+	old := newCA(t, "old")
+	next := newCA(t, "next")
+	third := newCA(t, "third")
 	node := certtest.NewFiles(t, nodeN1)
 	now := time.Now()
 	later := now.Add(time.Minute)

@@ -146,7 +146,10 @@ func TestCAsInAllForms(t *testing.T) {
 func TestIntermediateCA(t *testing.T) {
 	root := newForeign(t, "root", newECKey(t), nil, nil)
 	upper := newForeign(t, "upper", newECKey(t), root, nil)
-	lower := newForeign(t, "lower", newECKey(t), upper, func(c *x509.Certificate) { c.MaxPathLenZero = true; c.NotAfter = time.Now().Add(time.Hour) })
+	lower := newForeign(t, "lower", newECKey(t), upper, func(c *x509.Certificate) {
+		c.MaxPathLenZero = true
+		c.NotAfter = time.Now().Add(time.Hour)
+	})
 	ca, err := OpenCA(lower.write(t, root, upper)) // in any order
 	testkit.Must(t, err)
 	if !ca.EndsEarly() || !ca.Ends().Equal(lower.cert.NotAfter) {

@@ -66,7 +66,9 @@ func describe(file string, cert *x509.Certificate) Listed {
 		Days: int(cert.NotAfter.Sub(now) / certs.Day), Warning: warning(cert, now),
 	}
 	if id, err := identify(cert); err == nil {
-		l.Role, l.Name, l.Cluster = id.role, id.name, id.cluster
+		l.Role = id.role
+		l.Name = id.name
+		l.Cluster = id.cluster
 	} else if cert.IsCA {
 		l.Role = "ca"
 		if org := cert.Subject.Organization; len(org) == 1 && cert.Subject.CommonName == ownCA+org[0] {

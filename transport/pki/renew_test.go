@@ -276,7 +276,9 @@ func TestList(t *testing.T) {
 		if len(left) != 0 || len(listed) != 3 {
 			t.Fatalf("got %+v, %v, want 3", listed, left)
 		}
-		ca, client, node := listed[0], listed[1], listed[2]
+		ca := listed[0]
+		client := listed[1]
+		node := listed[2]
 		if want := (Listed{File: filepath.Join(dir, "ca.crt"), Role: "ca", Name: "manykv CA of prod-1", Cluster: "prod-1", Ends: time.Date(2009, 12, 29, 0, 0, 0, 0, time.UTC), Days: 3650, CA: of(dir)}); ca != want {
 			t.Errorf("got %+v, want %+v", ca, want)
 		}

@@ -23,7 +23,10 @@ func leftBehind(t *testing.T, test func(t *testing.T, c *cluster, n3 *replica, o
 		n3 := c.replicas["n3"][0]
 		old := n3.fsm.all()
 		c.isolate("n3", lost)
-		c.await("another leads", func() bool { l := c.leader(0); return l != nil && l != n3.raft })
+		c.await("another leads", func() bool {
+			l := c.leader(0)
+			return l != nil && l != n3.raft
+		})
 		c.applyBurst(snapshotEntries)
 		c.await("the others have it", func() bool {
 			return slices.Equal(c.replicas["n1"][0].fsm.all(), c.replicas["n2"][0].fsm.all())
@@ -194,7 +197,10 @@ func TestElectionWhileASnapshotComes(t *testing.T) {
 				c.isolate(node, lost) // except for the stream
 			}
 		}
-		took := c.await("another leads", func() bool { l := c.leader(0); return l != nil && l != sender })
+		took := c.await("another leads", func() bool {
+			l := c.leader(0)
+			return l != nil && l != sender
+		})
 		if most := 5 * time.Second; took > most {
 			t.Errorf("elected after %v, want at most %v", took, most)
 		}

@@ -166,7 +166,9 @@ func (c *cluster) start(node string, group func(uint32) *Group) {
 			config: raft.DefaultConfig(),
 		}
 		r.config.LocalID = raft.ServerID(server(node))
-		r.config.HeartbeatTimeout, r.config.ElectionTimeout, r.config.LeaderLeaseTimeout = time.Second, time.Second, time.Second
+		r.config.HeartbeatTimeout = time.Second
+		r.config.ElectionTimeout = time.Second
+		r.config.LeaderLeaseTimeout = time.Second
 		r.config.CommitTimeout = commitTimeout
 		r.config.TrailingLogs = trailingLogs
 		r.config.NoLegacyTelemetry = true
@@ -334,9 +336,18 @@ func TestClusterHeals(t *testing.T) {
 	}{
 		{"cut off", func(c *cluster, l link) { c.isolate("n3", l) }, cut},
 		{"lost both ways", func(c *cluster, l link) { c.isolate("n3", l) }, lost},
-		{"cannot send", func(c *cluster, l link) { c.set("n3", "n1", l); c.set("n3", "n2", l) }, cut},
-		{"cannot be heard", func(c *cluster, l link) { c.set("n3", "n1", l); c.set("n3", "n2", l) }, lost},
-		{"cannot hear", func(c *cluster, l link) { c.set("n1", "n3", l); c.set("n2", "n3", l) }, lost},
+		{"cannot send", func(c *cluster, l link) {
+			c.set("n3", "n1", l)
+			c.set("n3", "n2", l)
+		}, cut},
+		{"cannot be heard", func(c *cluster, l link) {
+			c.set("n3", "n1", l)
+			c.set("n3", "n2", l)
+		}, lost},
+		{"cannot hear", func(c *cluster, l link) {
+			c.set("n1", "n3", l)
+			c.set("n2", "n3", l)
+		}, lost},
 	} {
 		t.Run(fault.name, func(t *testing.T) {
 			inCluster(t, 4, nil, func(t *testing.T, c *cluster) {
@@ -388,7 +399,10 @@ func TestLeadershipIsTransferred(t *testing.T) {
 		if err := old.LeadershipTransfer().Error(); err != nil {
 			t.Fatal(err)
 		}
-		c.await("another leads", func() bool { l := c.leader(0); return l != nil && l != old })
+		c.await("another leads", func() bool {
+			l := c.leader(0)
+			return l != nil && l != old
+		})
 		c.apply(10)
 		c.await("all commands are everywhere", func() bool { return c.allSettled(20) })
 	})

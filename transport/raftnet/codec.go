@@ -244,7 +244,9 @@ func appendAppendEntries(dst []byte, m *raft.AppendEntriesRequest) []byte {
 
 func readAppendEntries(r *kv.Decoder) *raft.AppendEntriesRequest {
 	m := &raft.AppendEntriesRequest{RPCHeader: readHeader(r), Term: number(r), Leader: slice(r)}
-	m.PrevLogEntry, m.PrevLogTerm, m.LeaderCommitIndex = number(r), number(r), number(r)
+	m.PrevLogEntry = number(r)
+	m.PrevLogTerm = number(r)
+	m.LeaderCommitIndex = number(r)
 	n := number(r)
 	if n > maxEntries || n > uint64(r.Left()/minEntryBytes) {
 		r.Fail("too many entries: got %d in %d bytes, want at most %d", n, r.Left(), maxEntries)
@@ -265,7 +267,9 @@ func readAppendEntries(r *kv.Decoder) *raft.AppendEntriesRequest {
 // invalid configurations. It also refuses the two peer-list types that only servers with protocol
 // versions below 1 write.
 func readEntry(r *kv.Decoder, l *raft.Log) {
-	l.Index, l.Term, l.Type = number(r), number(r), raft.LogType(r.U8())
+	l.Index = number(r)
+	l.Term = number(r)
+	l.Type = raft.LogType(r.U8())
 	if flags(r, flagAppendedAt) != 0 {
 		l.AppendedAt = readTime(r)
 	}
@@ -311,8 +315,13 @@ func appendInstallSnapshot(dst []byte, m *raft.InstallSnapshotRequest) []byte {
 // whose servers are in Peers. For later versions Raft still fills Peers but does not read it.
 func readInstallSnapshot(r *kv.Decoder) *raft.InstallSnapshotRequest {
 	m := &raft.InstallSnapshotRequest{RPCHeader: readHeader(r), SnapshotVersion: raft.SnapshotVersion(r.U8())}
-	m.Term, m.Leader, m.LastLogIndex, m.LastLogTerm = number(r), slice(r), number(r), number(r)
-	m.Peers, m.Configuration, m.ConfigurationIndex = slice(r), slice(r), number(r)
+	m.Term = number(r)
+	m.Leader = slice(r)
+	m.LastLogIndex = number(r)
+	m.LastLogTerm = number(r)
+	m.Peers = slice(r)
+	m.Configuration = slice(r)
+	m.ConfigurationIndex = number(r)
 	size := number(r)
 	m.Size = int64(size)
 	switch {

@@ -130,15 +130,24 @@ func TestAnswerMustMatchItsSnapshot(t *testing.T) {
 			return frameOf(other, n1, rec, &raft.InstallSnapshotResponse{RPCHeader: elsewhere, Success: true})
 		}, false},
 		{"for another server", func(rec record) []byte { return frameOf(n2, Address("n1", 2), rec, yes) }, false},
-		{"another call", func(rec record) []byte { rec.seq--; return frameOf(n2, n1, rec, yes) }, false},
-		{"another shard", func(rec record) []byte { rec.shard++; return frameOf(n2, n1, rec, yes) }, false},
+		{"another call", func(rec record) []byte {
+			rec.seq--
+			return frameOf(n2, n1, rec, yes)
+		}, false},
+		{"another shard", func(rec record) []byte {
+			rec.shard++
+			return frameOf(n2, n1, rec, yes)
+		}, false},
 		{"another kind", func(rec record) []byte {
 			return frameOf(n2, n1, rec, &raft.AppendEntriesResponse{RPCHeader: header("n2"), Success: true})
 		}, false},
 		{"header of another", func(rec record) []byte {
 			return frameOf(n2, n1, rec, &raft.InstallSnapshotResponse{RPCHeader: header("n3"), Success: true})
 		}, false},
-		{"cut short", func(rec record) []byte { f := frameOf(n2, n1, rec, yes); return f[:len(f)-1] }, false},
+		{"cut short", func(rec record) []byte {
+			f := frameOf(n2, n1, rec, yes)
+			return f[:len(f)-1]
+		}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inPair(t, func(t *testing.T, p *pair) {

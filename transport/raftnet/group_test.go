@@ -73,10 +73,22 @@ func TestCallsTimeOut(t *testing.T) {
 			call func(p *pair) error
 			want time.Duration
 		}{
-			{"heartbeat", func(p *pair) error { _, err := p.append(beat("n1")); return err }, heartbeatTimeout},
-			{"entries", func(p *pair) error { _, err := p.append(entries("n1", 0, 1, 1)); return err }, appendTimeout},
-			{"no entries", func(p *pair) error { _, err := p.append(entries("n1", 1, 0, 0)); return err }, appendTimeout},
-			{"vote", func(p *pair) error { _, err := p.vote(); return err }, voteTimeout},
+			{"heartbeat", func(p *pair) error {
+				_, err := p.append(beat("n1"))
+				return err
+			}, heartbeatTimeout},
+			{"entries", func(p *pair) error {
+				_, err := p.append(entries("n1", 0, 1, 1))
+				return err
+			}, appendTimeout},
+			{"no entries", func(p *pair) error {
+				_, err := p.append(entries("n1", 1, 0, 0))
+				return err
+			}, appendTimeout},
+			{"vote", func(p *pair) error {
+				_, err := p.vote()
+				return err
+			}, voteTimeout},
 			{"timeout now", func(p *pair) error {
 				return p.g1.TimeoutNow("", server("n2"), &raft.TimeoutNowRequest{RPCHeader: header("n1")}, &raft.TimeoutNowResponse{})
 			}, timeoutNowTimeout},
@@ -288,7 +300,10 @@ func TestCloseEndsCalls(t *testing.T) {
 			t.Fatal(err)
 		}
 		failed := make(chan error)
-		go func() { _, err := p.vote(); failed <- err }()
+		go func() {
+			_, err := p.vote()
+			failed <- err
+		}()
 		synctest.Wait()
 		start := time.Now()
 		p.g1.Close()

@@ -79,7 +79,9 @@ type port struct {
 
 func (p port) Send(to string, lane transport.Lane, msg []byte) error {
 	p.w.mu.Lock()
-	n, l, tap := p.w.nets[to], p.w.links[[2]string{p.node, to}], p.w.tap
+	n := p.w.nets[to]
+	l := p.w.links[[2]string{p.node, to}]
+	tap := p.w.tap
 	p.w.mu.Unlock()
 	if n == nil || l == cut {
 		return fmt.Errorf("%s to %s: %w", p.node, to, transport.ErrNotSent)
@@ -96,7 +98,9 @@ func (p port) Send(to string, lane transport.Lane, msg []byte) error {
 
 func (p port) DialBulk(ctx context.Context, to string) (net.Conn, error) {
 	p.w.mu.Lock()
-	n, l, bulk := p.w.nets[to], p.w.links[[2]string{p.node, to}], p.w.bulk
+	n := p.w.nets[to]
+	l := p.w.links[[2]string{p.node, to}]
+	bulk := p.w.bulk
 	p.w.mu.Unlock()
 	if n == nil || l != up {
 		<-ctx.Done() // as if the transport waited for a connection

@@ -27,7 +27,11 @@ func newStream() (near, far net.Conn) {
 func (s *stream) Read(b []byte) (int, error)         { return s.in.read(b) }
 func (s *stream) Write(b []byte) (int, error)        { return s.out.write(b) }
 func (s *stream) SetReadDeadline(at time.Time) error { return s.in.until(at) }
-func (s *stream) Close() error                       { s.in.stop(); s.out.finish(); return nil }
+func (s *stream) Close() error {
+	s.in.stop()
+	s.out.finish()
+	return nil
+}
 
 // half is one direction of a stream.
 type half struct {

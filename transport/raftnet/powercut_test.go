@@ -140,7 +140,10 @@ func TestSimPowerCuts(t *testing.T) {
 				var acknowledged [4][]string
 				ended := make(chan bool)
 				for i := range acknowledged {
-					go func() { c.write(fmt.Sprint("w", i), &stop, &acknowledged[i]); ended <- true }()
+					go func() {
+						c.write(fmt.Sprint("w", i), &stop, &acknowledged[i])
+						ended <- true
+					}()
 				}
 				rng := s.Source("power")
 				for range 6 {

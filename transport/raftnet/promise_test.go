@@ -12,7 +12,10 @@ import (
 
 // elections are the requests that begin or decide an election.
 var elections = map[string]func(p *pair) error{
-	"vote": func(p *pair) error { _, err := p.vote(); return err },
+	"vote": func(p *pair) error {
+		_, err := p.vote()
+		return err
+	},
 	"pre-vote": func(p *pair) error {
 		return p.g1.RequestPreVote("", server("n2"), &raft.RequestPreVoteRequest{RPCHeader: header("n1"), Term: 8}, &raft.RequestPreVoteResponse{})
 	},
@@ -71,7 +74,10 @@ func TestPromisesAreRenewed(t *testing.T) {
 func TestNoPromiseWhileRaftDecides(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		voted := make(chan error, 1)
-		go func() { _, err := p.vote(); voted <- err }()
+		go func() {
+			_, err := p.vote()
+			voted <- err
+		}()
 		rpc := <-p.g2.Consumer()
 		if p.g2.Promise() {
 			t.Error("a promise while raft has a request for a vote")

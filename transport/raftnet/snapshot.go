@@ -283,7 +283,10 @@ func (g *Group) install(req *raft.InstallSnapshotRequest, data io.Reader, conn n
 			return resp, nil
 		}
 		later := *req
-		later.Term, later.Leader, later.ID, later.Addr = answer.Term, nil, nil, nil
+		later.Term = answer.Term
+		later.Leader = nil
+		later.ID = nil
+		later.Addr = nil
 		req = &later
 	}
 }

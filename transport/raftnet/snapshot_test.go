@@ -288,7 +288,10 @@ func TestCloseEndsSnapshots(t *testing.T) {
 						data = endless{}
 					}
 					done := make(chan error, 1)
-					go func() { _, err := p.install(data); done <- err }()
+					go func() {
+						_, err := p.install(data)
+						done <- err
+					}()
 					if c.name != "raft reads" {
 						synctest.Wait()
 					} else {

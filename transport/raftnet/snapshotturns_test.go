@@ -94,7 +94,10 @@ func TestOneSnapshotOfAReplicaAtATime(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		began := holder(p.g2)
 		done := make(chan error, 1)
-		go func() { _, err := p.install(strings.NewReader("first")); done <- err }()
+		go func() {
+			_, err := p.install(strings.NewReader("first"))
+			done <- err
+		}()
 		rpc := <-began
 		if _, err := p.install(strings.NewReader("second")); err == nil || !strings.Contains(err.Error(), "another snapshot of shard 1") {
 			t.Errorf("got %v, want busy", err)
@@ -142,7 +145,10 @@ func TestUnreachableFollowerTakesNoTurn(t *testing.T) {
 		done := make(chan error, 2*snapshotsOut)
 		start := time.Now()
 		for range cap(done) {
-			go func() { _, err := p.install(strings.NewReader("x")); done <- err }()
+			go func() {
+				_, err := p.install(strings.NewReader("x"))
+				done <- err
+			}()
 		}
 		synctest.Wait()
 		if got := len(p.n1.sending); got != 0 {

@@ -35,9 +35,13 @@ func (g *Group) admitCandidate(command any) {
 	var lastIndex, lastTerm uint64
 	switch req := command.(type) {
 	case *raft.RequestVoteRequest:
-		header, lastIndex, lastTerm = &req.RPCHeader, req.LastLogIndex, req.LastLogTerm
+		header = &req.RPCHeader
+		lastIndex = req.LastLogIndex
+		lastTerm = req.LastLogTerm
 	case *raft.RequestPreVoteRequest:
-		header, lastIndex, lastTerm = &req.RPCHeader, req.LastLogIndex, req.LastLogTerm
+		header = &req.RPCHeader
+		lastIndex = req.LastLogIndex
+		lastTerm = req.LastLogTerm
 	default:
 		return
 	}

@@ -21,7 +21,9 @@ package guest
 func Changed(bucket, key, keyLen, value, valueLen uint32) (b *Bucket, k string, v []byte) {
 	mu.Lock()
 	defer mu.Unlock()
-	b, k, v = &Bucket{bucket}, string(bytesAt(key, keyLen)), bytesAt(value, valueLen)
+	b = &Bucket{bucket}
+	k = string(bytesAt(key, keyLen))
+	v = bytesAt(value, valueLen)
 	clear(blocks) // v keeps its own
 	blocks = blocks[:0]
 	return b, k, v

@@ -23,7 +23,9 @@ func (h *Handler) run(ctx context.Context, w http.ResponseWriter, r *http.Reques
 	stderr := h.logLines(r)
 	p := h.process(&messages{logger: h.cfg.Logger, path: r.URL.Path})
 	p.Env = append(environment(r, len(body)), p.Env...)
-	p.Stdin, p.Stdout, p.Stderr = bytes.NewReader(body), out, stderr
+	p.Stdin = bytes.NewReader(body)
+	p.Stdout = out
+	p.Stderr = stderr
 	err := h.cfg.Guest.Run(ctx, p)
 	err = errors.Join(err, out.end())
 	stderr.end()

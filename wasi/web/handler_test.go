@@ -194,7 +194,11 @@ func (s *site) holds(n int) {
 // A client that sends its body slowly does not block guests and only uses memory for the body.
 func TestSlowBodies(t *testing.T) {
 	s := open(t, func(c *Config) {
-		c.Concurrent, c.QueueWait, c.BodyBytes, c.AllBodyBytes, c.Timeout = 1, time.Millisecond, 100, 100, long
+		c.Concurrent = 1
+		c.QueueWait = time.Millisecond
+		c.BodyBytes = 100
+		c.AllBodyBytes = 100
+		c.Timeout = long
 	})
 	slow := s.begin(strings.Repeat("x", 60))
 	if resp, _, err := s.ask("GET", "/echo", ""); err != nil || resp.StatusCode != http.StatusOK {
@@ -291,7 +295,11 @@ func TestHeadInPieces(t *testing.T) {
 
 // Guests above the limit wait for a moment, then are refused.
 func TestBusy(t *testing.T) {
-	s := open(t, func(c *Config) { c.Concurrent, c.QueueWait, c.Timeout = 1, 20*time.Millisecond, 2*long })
+	s := open(t, func(c *Config) {
+		c.Concurrent = 1
+		c.QueueWait = 20 * time.Millisecond
+		c.Timeout = 2 * long
+	})
 	ctx, stop := context.WithCancel(t.Context())
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.server.URL+"/loop", nil)
 	testkit.Must(t, err)

@@ -56,11 +56,23 @@ func TestReadAndWrite(t *testing.T) {
 		t.Errorf("truncated it holds %q", got)
 	}
 	for name, errno := range map[string]sys.Errno{
-		"seek before the start":  func() sys.Errno { _, errno := file.Seek(-1, io.SeekStart); return errno }(),
-		"seek from nowhere":      func() sys.Errno { _, errno := file.Seek(0, 3); return errno }(),
-		"pread before the start": func() sys.Errno { _, errno := file.Pread(buf, -1); return errno }(),
-		"pwrite there":           func() sys.Errno { _, errno := file.Pwrite(buf, -1); return errno }(),
-		"a negative size":        file.Truncate(-1),
+		"seek before the start": func() sys.Errno {
+			_, errno := file.Seek(-1, io.SeekStart)
+			return errno
+		}(),
+		"seek from nowhere": func() sys.Errno {
+			_, errno := file.Seek(0, 3)
+			return errno
+		}(),
+		"pread before the start": func() sys.Errno {
+			_, errno := file.Pread(buf, -1)
+			return errno
+		}(),
+		"pwrite there": func() sys.Errno {
+			_, errno := file.Pwrite(buf, -1)
+			return errno
+		}(),
+		"a negative size": file.Truncate(-1),
 	} {
 		if errno != sys.EINVAL {
 			t.Errorf("%s: %v, want %v", name, errno, sys.EINVAL)
@@ -131,12 +143,27 @@ func TestReaddir(t *testing.T) {
 	}
 	buf := make([]byte, 1)
 	for name, errno := range map[string]sys.Errno{
-		"read":     func() sys.Errno { _, errno := dir.Read(buf); return errno }(),
-		"pread":    func() sys.Errno { _, errno := dir.Pread(buf, 0); return errno }(),
-		"write":    func() sys.Errno { _, errno := dir.Write(buf); return errno }(),
-		"pwrite":   func() sys.Errno { _, errno := dir.Pwrite(buf, 0); return errno }(),
+		"read": func() sys.Errno {
+			_, errno := dir.Read(buf)
+			return errno
+		}(),
+		"pread": func() sys.Errno {
+			_, errno := dir.Pread(buf, 0)
+			return errno
+		}(),
+		"write": func() sys.Errno {
+			_, errno := dir.Write(buf)
+			return errno
+		}(),
+		"pwrite": func() sys.Errno {
+			_, errno := dir.Pwrite(buf, 0)
+			return errno
+		}(),
 		"truncate": dir.Truncate(0),
-		"open":     func() sys.Errno { _, errno := f.OpenFile("d", sys.O_RDWR, 0); return errno }(),
+		"open": func() sys.Errno {
+			_, errno := f.OpenFile("d", sys.O_RDWR, 0)
+			return errno
+		}(),
 	} {
 		if errno != sys.EISDIR {
 			t.Errorf("%s: %v, want %v", name, errno, sys.EISDIR)
@@ -193,12 +220,30 @@ func TestClosed(t *testing.T) {
 	works(t, file.Close())
 	buf := bytes.Repeat([]byte("x"), 3)
 	for name, errno := range map[string]sys.Errno{
-		"read":     func() sys.Errno { _, errno := file.Read(buf); return errno }(),
-		"pread":    func() sys.Errno { _, errno := file.Pread(buf, 0); return errno }(),
-		"write":    func() sys.Errno { _, errno := file.Write(buf); return errno }(),
-		"pwrite":   func() sys.Errno { _, errno := file.Pwrite(buf, 0); return errno }(),
-		"seek":     func() sys.Errno { _, errno := file.Seek(0, 0); return errno }(),
-		"stat":     func() sys.Errno { _, errno := file.Stat(); return errno }(),
+		"read": func() sys.Errno {
+			_, errno := file.Read(buf)
+			return errno
+		}(),
+		"pread": func() sys.Errno {
+			_, errno := file.Pread(buf, 0)
+			return errno
+		}(),
+		"write": func() sys.Errno {
+			_, errno := file.Write(buf)
+			return errno
+		}(),
+		"pwrite": func() sys.Errno {
+			_, errno := file.Pwrite(buf, 0)
+			return errno
+		}(),
+		"seek": func() sys.Errno {
+			_, errno := file.Seek(0, 0)
+			return errno
+		}(),
+		"stat": func() sys.Errno {
+			_, errno := file.Stat()
+			return errno
+		}(),
 		"truncate": file.Truncate(0), "sync": file.Sync(), "times": file.Utimens(1, 1),
 	} {
 		if errno != sys.EBADF {

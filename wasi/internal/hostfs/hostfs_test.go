@@ -109,13 +109,28 @@ func TestEscapes(t *testing.T) {
 	for _, dir := range []string{"..", "../out", "d/../..", "d/../../in/../out", "/../out", "up", "up/out", "far", "absolute", "inside", "root", "again", "d/high", "both"} {
 		name := dir + "/secret"
 		for method, errno := range map[string]sys.Errno{
-			"read":     func() sys.Errno { _, errno := read(f, name); return errno }(),
-			"write":    write(f, name, "changed"),
-			"create":   write(f, dir+"/new", "new"),
-			"stat":     func() sys.Errno { _, errno := f.Stat(name); return errno }(),
-			"lstat":    func() sys.Errno { _, errno := f.Lstat(name); return errno }(),
-			"readlink": func() sys.Errno { _, errno := f.Readlink(name); return errno }(),
-			"list":     func() sys.Errno { _, errno := f.OpenFile(dir, sys.O_DIRECTORY, 0); return errno }(),
+			"read": func() sys.Errno {
+				_, errno := read(f, name)
+				return errno
+			}(),
+			"write":  write(f, name, "changed"),
+			"create": write(f, dir+"/new", "new"),
+			"stat": func() sys.Errno {
+				_, errno := f.Stat(name)
+				return errno
+			}(),
+			"lstat": func() sys.Errno {
+				_, errno := f.Lstat(name)
+				return errno
+			}(),
+			"readlink": func() sys.Errno {
+				_, errno := f.Readlink(name)
+				return errno
+			}(),
+			"list": func() sys.Errno {
+				_, errno := f.OpenFile(dir, sys.O_DIRECTORY, 0)
+				return errno
+			}(),
 			"mkdir":    f.Mkdir(dir+"/new", 0o700),
 			"rename":   f.Rename(name, "stolen"),
 			"move":     f.Rename("a", dir+"/a"),
@@ -189,20 +204,32 @@ func TestReadOnly(t *testing.T) {
 	works(t, errno)
 	defer file.Close()
 	for method, errno := range map[string]sys.Errno{
-		"write":       func() sys.Errno { _, errno := file.Write([]byte("B")); return errno }(),
-		"pwrite":      func() sys.Errno { _, errno := file.Pwrite([]byte("B"), 0); return errno }(),
-		"truncate":    file.Truncate(0),
-		"file times":  file.Utimens(1, 1),
-		"open":        func() sys.Errno { _, errno := f.OpenFile("a", sys.O_RDWR, 0); return errno }(),
-		"open to cut": func() sys.Errno { _, errno := f.OpenFile("a", sys.O_TRUNC, 0); return errno }(),
-		"create":      write(f, "new", "new"),
-		"mkdir":       f.Mkdir("new", 0o700),
-		"rename":      f.Rename("a", "b"),
-		"link":        f.Link("a", "b"),
-		"symlink":     f.Symlink("a", "b"),
-		"unlink":      f.Unlink("a"),
-		"rmdir":       f.Rmdir("d"),
-		"times":       f.Utimens("a", 1, 1),
+		"write": func() sys.Errno {
+			_, errno := file.Write([]byte("B"))
+			return errno
+		}(),
+		"pwrite": func() sys.Errno {
+			_, errno := file.Pwrite([]byte("B"), 0)
+			return errno
+		}(),
+		"truncate":   file.Truncate(0),
+		"file times": file.Utimens(1, 1),
+		"open": func() sys.Errno {
+			_, errno := f.OpenFile("a", sys.O_RDWR, 0)
+			return errno
+		}(),
+		"open to cut": func() sys.Errno {
+			_, errno := f.OpenFile("a", sys.O_TRUNC, 0)
+			return errno
+		}(),
+		"create":  write(f, "new", "new"),
+		"mkdir":   f.Mkdir("new", 0o700),
+		"rename":  f.Rename("a", "b"),
+		"link":    f.Link("a", "b"),
+		"symlink": f.Symlink("a", "b"),
+		"unlink":  f.Unlink("a"),
+		"rmdir":   f.Rmdir("d"),
+		"times":   f.Utimens("a", 1, 1),
 	} {
 		if errno != sys.EROFS {
 			t.Errorf("%s: %v, want %v", method, errno, sys.EROFS)

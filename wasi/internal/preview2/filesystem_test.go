@@ -263,7 +263,10 @@ func TestFileLayout(t *testing.T) {
 			t.Fatalf("%s: %v", function, err)
 		}
 	}
-	word := func(at uint32) uint64 { n, _ := w.memory.ReadUint32Le(at); return uint64(n) }
+	word := func(at uint32) uint64 {
+		n, _ := w.memory.ReadUint32Le(at)
+		return uint64(n)
+	}
 	is := func(what string, got, want uint64) {
 		t.Helper()
 		if got != want {
@@ -274,7 +277,9 @@ func TestFileLayout(t *testing.T) {
 	call("get-directories", result)
 	is("the number of directories", word(result+4), 1)
 	first := uint32(word(result))
-	dir, path, length := word(first), uint32(word(first+4)), uint32(word(first+8))
+	dir := word(first)
+	path := uint32(word(first + 4))
+	length := uint32(word(first + 8))
 	if b, _ := w.memory.Read(path, length); string(b) != "/" {
 		t.Errorf("the directory is %q", b)
 	}

@@ -51,23 +51,29 @@ var httpFunctions = table{
 		"[method]response-outparam.send-informational": func(*exchange, uint16, *fields) error { return errInformational },
 		"[static]response-outparam.set":                (*exchange).set,
 
-		"[constructor]outgoing-request":                  newRequest,
-		"[method]outgoing-request.body":                  func(r *outgoingRequest) (*outgoingBody, error) { return r.body.take() },
-		"[method]outgoing-request.method":                func(r *outgoingRequest) variantText { return r.method },
-		"[method]outgoing-request.set-method":            (*outgoingRequest).setMethod,
-		"[method]outgoing-request.path-with-query":       func(r *outgoingRequest) *string { return r.path },
-		"[method]outgoing-request.set-path-with-query":   (*outgoingRequest).setPath,
-		"[method]outgoing-request.scheme":                func(r *outgoingRequest) *variantText { return r.scheme },
-		"[method]outgoing-request.set-scheme":            (*outgoingRequest).setScheme,
-		"[method]outgoing-request.authority":             func(r *outgoingRequest) *string { return r.authority },
-		"[method]outgoing-request.set-authority":         (*outgoingRequest).setAuthority,
-		"[method]outgoing-request.headers":               func(r *outgoingRequest) (*fields, error) { return r.headers.fixed() },
-		"[constructor]request-options":                   func() *requestOptions { return new(requestOptions) },
-		"[method]request-options.connect-timeout":        func(o *requestOptions) *uint64 { return o.connect },
-		"[method]request-options.set-connect-timeout":    func(o *requestOptions, d *uint64) error { o.connect = d; return nil },
-		"[method]request-options.first-byte-timeout":     func(o *requestOptions) *uint64 { return o.firstByte },
-		"[method]request-options.set-first-byte-timeout": func(o *requestOptions, d *uint64) error { o.firstByte = d; return nil },
-		"[method]request-options.between-bytes-timeout":  func(o *requestOptions) *uint64 { return o.betweenBytes },
+		"[constructor]outgoing-request":                newRequest,
+		"[method]outgoing-request.body":                func(r *outgoingRequest) (*outgoingBody, error) { return r.body.take() },
+		"[method]outgoing-request.method":              func(r *outgoingRequest) variantText { return r.method },
+		"[method]outgoing-request.set-method":          (*outgoingRequest).setMethod,
+		"[method]outgoing-request.path-with-query":     func(r *outgoingRequest) *string { return r.path },
+		"[method]outgoing-request.set-path-with-query": (*outgoingRequest).setPath,
+		"[method]outgoing-request.scheme":              func(r *outgoingRequest) *variantText { return r.scheme },
+		"[method]outgoing-request.set-scheme":          (*outgoingRequest).setScheme,
+		"[method]outgoing-request.authority":           func(r *outgoingRequest) *string { return r.authority },
+		"[method]outgoing-request.set-authority":       (*outgoingRequest).setAuthority,
+		"[method]outgoing-request.headers":             func(r *outgoingRequest) (*fields, error) { return r.headers.fixed() },
+		"[constructor]request-options":                 func() *requestOptions { return new(requestOptions) },
+		"[method]request-options.connect-timeout":      func(o *requestOptions) *uint64 { return o.connect },
+		"[method]request-options.set-connect-timeout": func(o *requestOptions, d *uint64) error {
+			o.connect = d
+			return nil
+		},
+		"[method]request-options.first-byte-timeout": func(o *requestOptions) *uint64 { return o.firstByte },
+		"[method]request-options.set-first-byte-timeout": func(o *requestOptions, d *uint64) error {
+			o.firstByte = d
+			return nil
+		},
+		"[method]request-options.between-bytes-timeout": func(o *requestOptions) *uint64 { return o.betweenBytes },
 		"[method]request-options.set-between-bytes-timeout": func(o *requestOptions, d *uint64) error {
 			o.betweenBytes = d
 			return nil

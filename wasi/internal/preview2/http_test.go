@@ -223,7 +223,11 @@ func TestUnfinishedRequest(t *testing.T) {
 	transport := server.Client().Transport.(*http.Transport)
 	p := &peer{allowed: server.Listener.Addr().String(), answer: transport.RoundTrip}
 	s := client(t, p)
-	defer func() { s.Close(); transport.CloseIdleConnections(); server.Close() }()
+	defer func() {
+		s.Close()
+		transport.CloseIdleConnections()
+		server.Close()
+	}()
 	r := ask(s, "POST", p.allowed, "/")
 	r.scheme = new(variantText)
 	b, err := r.body.take()
@@ -252,7 +256,10 @@ func (p pipes) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-func (p pipes) Close() error { close(p); return nil }
+func (p pipes) Close() error {
+	close(p)
+	return nil
+}
 
 func (p pipes) Addr() net.Addr { return &net.TCPAddr{} }
 

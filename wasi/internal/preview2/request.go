@@ -34,7 +34,10 @@ var errInvalid = errors.New("invalid")
 
 // Drop releases the memory of a request, even if the guest keeps its body.
 func (r *outgoingRequest) Drop() {
-	r.method, r.scheme, r.authority, r.path = variantText{}, nil, nil, nil
+	r.method = variantText{}
+	r.scheme = nil
+	r.authority = nil
+	r.path = nil
 	r.headers.Drop()
 	r.body.discard()
 }
@@ -167,7 +170,9 @@ func (s *System) send(r *outgoingRequest, o *requestOptions) (*futureResponse, e
 		stop(err)
 		return nil, errHTTP{codeInternal, err.Error()}
 	}
-	request.URL, request.Host, request.Header = to, to.Host, r.headers.h.Clone()
+	request.URL = to
+	request.Host = to.Host
+	request.Header = r.headers.h.Clone()
 	if r.body.taken && request.Body == nil {
 		r.attachBody(s, request)
 	}
@@ -272,7 +277,9 @@ func (f *futureResponse) fetch(transport http.RoundTripper, r *http.Request) {
 		err = context.Cause(f.ctx) // the first cause, if there are several
 	}
 	f.mu.Lock()
-	f.done, f.response, f.err = true, response, err
+	f.done = true
+	f.response = response
+	f.err = err
 	f.mu.Unlock()
 	f.s.woken.Raise()
 	if err == nil {

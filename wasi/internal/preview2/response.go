@@ -295,7 +295,9 @@ func (b *outgoingBody) close() {
 	if b.to != nil {
 		b.failure = cmp.Or(b.failure, b.to.end(b.trailers.h, b.failure))
 		// A stream that the guest still has must not keep the sent message in memory.
-		b.to, b.out.w, b.out.err = nil, nil, errClosed
+		b.to = nil
+		b.out.w = nil
+		b.out.err = errClosed
 	}
 	if b.out.w == nil { // sent or discarded
 		b.trailers.Drop()

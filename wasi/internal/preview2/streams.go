@@ -56,7 +56,9 @@ func (i *input) fetch() {
 	piece := make([]byte, pieceBytes)
 	n, err := i.r.Read(piece)
 	i.mu.Lock()
-	i.reading, i.ahead, i.err = false, piece[:n], err
+	i.reading = false
+	i.ahead = piece[:n]
+	i.err = err
 	i.mu.Unlock()
 	i.s.woken.Raise()
 }

@@ -58,12 +58,18 @@ func (t *Type) finish() (*Type, error) {
 func (t *Type) layout() {
 	switch t.Kind {
 	case List:
-		t.Size, t.Align, t.Flat = 8, 4, []api.ValueType{i32, i32}
+		t.Size = 8
+		t.Align = 4
+		t.Flat = []api.ValueType{i32, i32}
 	case Resource, Borrow:
-		t.Size, t.Align, t.Flat = 4, 4, []api.ValueType{i32}
+		t.Size = 4
+		t.Align = 4
+		t.Flat = []api.ValueType{i32}
 	case Flags:
 		size := discriminant(1 << min(len(t.Fields), 31))
-		t.Size, t.Align, t.Flat = size, size, []api.ValueType{i32}
+		t.Size = size
+		t.Align = size
+		t.Flat = []api.ValueType{i32}
 	case Record:
 		t.Align = 1
 		for i := range t.Fields {

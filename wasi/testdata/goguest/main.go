@@ -116,15 +116,30 @@ func long(b *guest.Bucket) {
 	key := prefix + strings.Repeat("k", 5000)
 	keys := []string{prefix + "short", key}
 	for name, do := range map[string]func() error{
-		"get":         func() error { _, _, err := b.Get(key); return err },
-		"set":         func() error { return b.Set(key, nil) },
-		"delete":      func() error { return b.Delete(key) },
-		"exists":      func() error { _, err := b.Exists(key); return err },
-		"get-many":    func() error { _, err := b.GetMany(keys); return err },
+		"get": func() error {
+			_, _, err := b.Get(key)
+			return err
+		},
+		"set":    func() error { return b.Set(key, nil) },
+		"delete": func() error { return b.Delete(key) },
+		"exists": func() error {
+			_, err := b.Exists(key)
+			return err
+		},
+		"get-many": func() error {
+			_, err := b.GetMany(keys)
+			return err
+		},
 		"set-many":    func() error { return b.SetMany([]guest.Pair{{Key: keys[0]}, {Key: key}}) },
 		"delete-many": func() error { return b.DeleteMany(keys) },
-		"increment":   func() error { _, err := b.Increment(key, 1); return err },
-		"cas":         func() error { _, err := b.CAS(key); return err },
+		"increment": func() error {
+			_, err := b.Increment(key, 1)
+			return err
+		},
+		"cas": func() error {
+			_, err := b.CAS(key)
+			return err
+		},
 	} {
 		err := do()
 		check(other(err), "%s with a key of 5,000 bytes: %v, want another error", name, err)
@@ -299,8 +314,11 @@ func readOnly(b *guest.Bucket) {
 		"delete":      func() error { return r.Delete(key) },
 		"set-many":    func() error { return r.SetMany([]guest.Pair{{Key: key}}) },
 		"delete-many": func() error { return r.DeleteMany([]string{key}) },
-		"increment":   func() error { _, err := r.Increment(key, 1); return err },
-		"swap":        func() error { return c.Swap(nil) },
+		"increment": func() error {
+			_, err := r.Increment(key, 1)
+			return err
+		},
+		"swap": func() error { return c.Swap(nil) },
 	} {
 		err := do()
 		check(denied(err), "%s of readonly: %v, want %v", name, err, guest.ErrAccessDenied)
