@@ -15,16 +15,16 @@ import (
 // A node that hangs delays a call until its time-out, not longer.
 func TestCallsEndInTime(t *testing.T) {
 	t.Parallel()
-	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
+	eachWay(t, func(t *testing.T, w *fakeCluster, n *node, cfg client.Config) {
 		ctx := t.Context()
 		cfg.Timeout = 500 * time.Millisecond
 		c := w.open(cfg)
-		patient, done := context.WithTimeout(ctx, long)
+		setup, done := context.WithTimeout(ctx, long)
 		defer done()
-		testkit.Must(t, c.CreateBucket(patient, "files"))
-		b, err := c.Bucket(patient, "files")
+		testkit.Must(t, c.CreateBucket(setup, "files"))
+		b, err := c.Bucket(setup, "files")
 		testkit.Must(t, err)
-		testkit.Must(t, b.Set(patient, "a", nil)) // begins the session
+		testkit.Must(t, b.Set(setup, "a", nil)) // begins the session
 		resume := make(chan struct{})
 		defer close(resume)
 		n.hangs(func(byte) { <-resume })
@@ -57,7 +57,7 @@ func TestCallsEndInTime(t *testing.T) {
 // Timeout is for calls whose context has no deadline.
 func TestTheContextsDeadlineCounts(t *testing.T) {
 	t.Parallel()
-	eachWay(t, func(t *testing.T, _ *town, _ *node, cfg client.Config) {
+	eachWay(t, func(t *testing.T, _ *fakeCluster, _ *node, cfg client.Config) {
 		cfg.Timeout = time.Nanosecond
 		if _, err := client.Open(t.Context(), cfg); !errors.Is(err, kv.ErrUnavailable) {
 			t.Errorf("opened in a nanosecond: %v", err)
@@ -77,7 +77,7 @@ func TestTheContextsDeadlineCounts(t *testing.T) {
 // After Close nothing is sent, and closing twice is no error.
 func TestClose(t *testing.T) {
 	t.Parallel()
-	eachWay(t, func(t *testing.T, w *town, _ *node, cfg client.Config) {
+	eachWay(t, func(t *testing.T, w *fakeCluster, _ *node, cfg client.Config) {
 		c, err := client.Open(t.Context(), cfg)
 		testkit.Must(t, err)
 		testkit.Must(t, c.CreateBucket(t.Context(), "files"))
@@ -101,7 +101,7 @@ func TestClose(t *testing.T) {
 // A cancelled call can be told from a cluster that does not answer.
 func TestCancelledCalls(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
 	c := w.open(w.config(n.addr))

@@ -17,12 +17,12 @@ import (
 )
 
 // Clients with and without Through behave the same.
-func eachWay(t *testing.T, test func(t *testing.T, w *town, n *node, cfg client.Config)) {
+func eachWay(t *testing.T, test func(t *testing.T, w *fakeCluster, n *node, cfg client.Config)) {
 	for _, through := range []bool{false, true} {
 		name := map[bool]string{false: "direct", true: "through"}[through]
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newTown(t, "test")
+			w := newFakeCluster(t, "test")
 			n := w.node("n1")
 			w.form(n)
 			cfg := w.config(n.addr)
@@ -34,7 +34,7 @@ func eachWay(t *testing.T, test func(t *testing.T, w *town, n *node, cfg client.
 
 func TestBatches(t *testing.T) {
 	t.Parallel()
-	eachWay(t, func(t *testing.T, w *town, _ *node, cfg client.Config) {
+	eachWay(t, func(t *testing.T, w *fakeCluster, _ *node, cfg client.Config) {
 		ctx := t.Context()
 		cfg.Limits.BatchKeys = 4
 		c := w.open(cfg)
@@ -73,7 +73,7 @@ func TestBatches(t *testing.T) {
 
 func TestBuckets(t *testing.T) {
 	t.Parallel()
-	eachWay(t, func(t *testing.T, w *town, _ *node, cfg client.Config) {
+	eachWay(t, func(t *testing.T, w *fakeCluster, _ *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
 		testkit.Must(t, c.CreateBucket(ctx, "one"))
@@ -100,7 +100,7 @@ func TestBuckets(t *testing.T) {
 // Increment, CompareAndSwap and listings.
 func TestAtomics(t *testing.T) {
 	t.Parallel()
-	eachWay(t, func(t *testing.T, w *town, _ *node, cfg client.Config) {
+	eachWay(t, func(t *testing.T, w *fakeCluster, _ *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
 		testkit.Must(t, c.CreateBucket(ctx, "files"))
@@ -136,7 +136,7 @@ func TestAtomics(t *testing.T) {
 // Retry applies a write of unknown outcome once, with and without Through.
 func TestRetry(t *testing.T) {
 	t.Parallel()
-	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
+	eachWay(t, func(t *testing.T, w *fakeCluster, n *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
 		testkit.Must(t, c.CreateBucket(ctx, "files"))
@@ -174,7 +174,7 @@ func TestRetry(t *testing.T) {
 // A write that waits for an answer delays no others, however many follow.
 func TestWritesPassOneThatWaits(t *testing.T) {
 	t.Parallel()
-	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
+	eachWay(t, func(t *testing.T, w *fakeCluster, n *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
 		testkit.Must(t, c.CreateBucket(ctx, "files"))
@@ -205,7 +205,7 @@ func TestWritesPassOneThatWaits(t *testing.T) {
 // map.
 func TestNodesWhileMostAreAway(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
 	c := w.open(w.config(silence(t), silence(t), n.addr))
@@ -218,7 +218,7 @@ func TestNodesWhileMostAreAway(t *testing.T) {
 // itself, with and without Through.
 func TestNodes(t *testing.T) {
 	t.Parallel()
-	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
+	eachWay(t, func(t *testing.T, w *fakeCluster, n *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
 		m, err := c.Nodes(ctx)
@@ -263,7 +263,7 @@ func TestNodes(t *testing.T) {
 // answer.
 func TestStatus(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	n1, n3 := w.node("n1"), w.node("n3")
 	dead, mad := &node{name: "n2", addr: silence(t)}, w.node("n4")
 	mad.status = []byte("no JSON")

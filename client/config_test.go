@@ -76,7 +76,7 @@ func TestLoadConfigFindsTheFile(t *testing.T) {
 }
 
 func TestOpenSaysWhatIsMissing(t *testing.T) {
-	good := newTown(t, "test").config(silence(t))
+	good := newFakeCluster(t, "test").config(silence(t))
 	for _, c := range []struct {
 		name string
 		edit func(*client.Config)
@@ -91,7 +91,7 @@ func TestOpenSaysWhatIsMissing(t *testing.T) {
 		{"negative timeout", func(c *client.Config) { c.Timeout = -time.Second }, "-1s", kv.ErrInvalid},
 		{"bad limits", func(c *client.Config) { c.Limits.KeyBytes = -1 }, "key bytes", kv.ErrInvalid},
 		{"a key that is not there", func(c *client.Config) { c.KeyFile += ".gone" }, "client.key.gone", fs.ErrNotExist},
-		{"a certificate of another CA", func(c *client.Config) { c.CAFile = newTown(t, "test").config().CAFile }, "does not stand under", nil},
+		{"a certificate of another CA", func(c *client.Config) { c.CAFile = newFakeCluster(t, "test").config().CAFile }, "does not stand under", nil},
 		{"a CA that is none", func(c *client.Config) { c.CAFile = c.KeyFile }, "client.key", nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {

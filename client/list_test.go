@@ -34,9 +34,9 @@ func (n *node) serveList(ctx context.Context, request []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.town.mu.Lock()
-	defer n.town.mu.Unlock()
-	keys := n.town.list(q.Bucket, q.Parts[0].Shard, q.Parts[0].Cursor)
+	n.cluster.mu.Lock()
+	defer n.cluster.mu.Unlock()
+	keys := n.cluster.list(q.Bucket, q.Parts[0].Shard, q.Parts[0].Cursor)
 	page := coordinator.Page{Keys: slices.DeleteFunc(keys, func(key string) bool { return !strings.HasPrefix(key, r.Filter.Prefix) })}
 	if r.Filter.Count {
 		page.Keys, page.Count = nil, len(page.Keys)
@@ -62,7 +62,7 @@ func collect[T any](t *testing.T, all iter.Seq2[T, error]) (got []T) {
 func TestPrefixes(t *testing.T) {
 	t.Parallel()
 	testkit.SkipIfShort(t)
-	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
+	eachWay(t, func(t *testing.T, w *fakeCluster, n *node, cfg client.Config) {
 		ctx := t.Context()
 		cfg.Limits.BatchKeys = 700 // fewer than a page has
 		c := w.open(cfg)
@@ -129,7 +129,7 @@ func TestPrefixes(t *testing.T) {
 // An interrupted iterator yields an error.
 func TestListingsEndWithTheirContext(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
 	c := w.open(w.config(n.addr))
@@ -157,7 +157,7 @@ func TestListingsEndWithTheirContext(t *testing.T) {
 // Every method fails with ErrClosed after Close, at once.
 func TestClosedClients(t *testing.T) {
 	t.Parallel()
-	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
+	eachWay(t, func(t *testing.T, w *fakeCluster, n *node, cfg client.Config) {
 		ctx, done := context.WithTimeout(t.Context(), time.Minute)
 		defer done()
 		c, err := client.Open(ctx, cfg)

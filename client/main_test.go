@@ -31,9 +31,9 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // long is far more than anything here takes: reaching it is a failure.
 const long = testkit.Limit
 
-// town is a fake cluster: real certificates and sockets for each node, and one map in
+// fakeCluster is a fake cluster: real certificates and sockets for each node, and one map in
 // memory as their data.
-type town struct {
+type fakeCluster struct {
 	t      *testing.T
 	dir    string
 	limits kv.Limits // the nodes' limits; set before they start
@@ -59,9 +59,9 @@ type item struct {
 	version uint64
 }
 
-func newTown(t *testing.T, name string) *town {
+func newFakeCluster(t *testing.T, name string) *fakeCluster {
 	t.Helper()
-	w := &town{t: t, dir: t.TempDir(), data: make(map[string]item), done: make(map[applied]wire.Result)}
+	w := &fakeCluster{t: t, dir: t.TempDir(), data: make(map[string]item), done: make(map[applied]wire.Result)}
 	testkit.Must(t, pki.NewCA(w.dir, name))
 	testkit.Must(t, pki.IssueClient(w.dir, "client"))
 	return w
@@ -69,7 +69,7 @@ func newTown(t *testing.T, name string) *town {
 
 // form creates the map. Every node has all shards, and the first leads them, so that it
 // can serve alone.
-func (w *town) form(nodes ...*node) {
+func (w *fakeCluster) form(nodes ...*node) {
 	w.t.Helper()
 	var all []sharding.Node
 	for _, n := range nodes {
@@ -85,7 +85,7 @@ func (w *town) form(nodes ...*node) {
 	w.m = m
 }
 
-func (w *town) config(addrs ...string) client.Config {
+func (w *fakeCluster) config(addrs ...string) client.Config {
 	return client.Config{
 		Addrs:  addrs,
 		CAFile: filepath.Join(w.dir, "ca.crt"), CertFile: filepath.Join(w.dir, "client.crt"), KeyFile: filepath.Join(w.dir, "client.key"),
@@ -93,8 +93,8 @@ func (w *town) config(addrs ...string) client.Config {
 	}
 }
 
-// open opens a client of the town, whose time-out may be short.
-func (w *town) open(cfg client.Config) *client.Client {
+// open opens a client of the cluster, whose time-out may be short.
+func (w *fakeCluster) open(cfg client.Config) *client.Client {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.t.Context(), long)
 	defer cancel()
@@ -106,11 +106,11 @@ func (w *town) open(cfg client.Config) *client.Client {
 
 // node is a fake node.
 type node struct {
-	town  *town
-	name  string
-	addr  string
-	trans *transport.Transport
-	coord *coordinator.Coordinator
+	cluster *fakeCluster
+	name    string
+	addr    string
+	trans   *transport.Transport
+	coord   *coordinator.Coordinator
 
 	status []byte // not nil: its answer to MethodStatus; set before any request
 
@@ -152,10 +152,10 @@ func (n *node) holds(text string, f func()) {
 }
 
 // node starts a node.
-func (w *town) node(name string) *node {
+func (w *fakeCluster) node(name string) *node {
 	w.t.Helper()
 	testkit.Must(w.t, pki.IssueNode(w.dir, name, nil))
-	n := &node{town: w, name: name, hang: func(byte) {}, late: func(byte) {}}
+	n := &node{cluster: w, name: name, hang: func(byte) {}, late: func(byte) {}}
 	var err error
 	n.coord, err = coordinator.New(coordinator.Config{
 		Self: sharding.NodeID(name), Limits: w.limits, Serve: func(ctx context.Context, method byte, request []byte) ([]byte, error) {
@@ -178,14 +178,14 @@ func (w *town) node(name string) *node {
 
 // listen opens the node's socket, or reopens it.
 func (n *node) listen(addr string) {
-	n.town.t.Helper()
-	dir := n.town.dir
+	n.cluster.t.Helper()
+	dir := n.cluster.dir
 	trans, err := transport.Open(transport.Config{
 		Listen: addr,
 		CAFile: filepath.Join(dir, "ca.crt"), CertFile: filepath.Join(dir, n.name+".crt"), KeyFile: filepath.Join(dir, n.name+".key"),
 		Accept: true, Handle: n.handle,
 	})
-	testkit.Must(n.town.t, err)
+	testkit.Must(n.cluster.t, err)
 	n.trans = trans
 }
 
@@ -201,14 +201,14 @@ func silence(t *testing.T) string {
 }
 
 // value returns the cluster's value of a key.
-func (w *town) value(key string) ([]byte, bool) {
+func (w *fakeCluster) value(key string) ([]byte, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	i, found := w.data[key]
 	return i.value, found
 }
 
-func (w *town) currentMap() *sharding.Map {
+func (w *fakeCluster) currentMap() *sharding.Map {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.m
@@ -228,7 +228,7 @@ func (n *node) handle(ctx context.Context, _ certs.Identity, method byte, reques
 	defer late(method)
 	switch method {
 	case wire.MethodMap:
-		if m := n.town.currentMap(); m != nil && m.Epoch > binary.BigEndian.Uint64(request) {
+		if m := n.cluster.currentMap(); m != nil && m.Epoch > binary.BigEndian.Uint64(request) {
 			return m.Append(nil), nil
 		}
 		return nil, nil
@@ -263,8 +263,8 @@ func (n *node) serveParts(_ context.Context, request []byte) ([]byte, error) {
 	n.mu.Lock()
 	veto := n.veto
 	n.mu.Unlock()
-	n.town.mu.Lock()
-	defer n.town.mu.Unlock()
+	n.cluster.mu.Lock()
+	defer n.cluster.mu.Unlock()
 	a := wire.NewAnswer(nil, nil, len(q.Parts))
 	for _, p := range q.Parts {
 		if veto.Status != wire.StatusServed {
@@ -274,7 +274,7 @@ func (n *node) serveParts(_ context.Context, request []byte) ([]byte, error) {
 		}
 		part := &wire.PartAnswer{Shard: p.Shard, Verdict: wire.Verdict{Leader: sharding.NodeID(n.name)}}
 		for _, c := range p.Commands {
-			r, err := n.town.apply(p.Shard, c)
+			r, err := n.cluster.apply(p.Shard, c)
 			if err != nil {
 				return nil, err
 			}
@@ -283,9 +283,9 @@ func (n *node) serveParts(_ context.Context, request []byte) ([]byte, error) {
 		a.OpenPart(part)
 		switch q.Op {
 		case wire.OpList:
-			a.Page(&coordinator.Page{Keys: n.town.list(q.Bucket, p.Shard, p.Cursor)}, coordinator.Filter{})
+			a.Page(&coordinator.Page{Keys: n.cluster.list(q.Bucket, p.Shard, p.Cursor)}, coordinator.Filter{})
 		case wire.OpGet, wire.OpExists:
-			if i, ok := n.town.data[p.Keys[0]]; ok { // a node may answer only the first few
+			if i, ok := n.cluster.data[p.Keys[0]]; ok { // a node may answer only the first few
 				a.Found(i.version, i.value)
 			} else {
 				a.Missing()
@@ -297,7 +297,7 @@ func (n *node) serveParts(_ context.Context, request []byte) ([]byte, error) {
 }
 
 // list returns the keys of a shard from a hash on.
-func (w *town) list(bucket uint64, shard sharding.Shard, cursor uint64) (keys []string) {
+func (w *fakeCluster) list(bucket uint64, shard sharding.Shard, cursor uint64) (keys []string) {
 	for key := range w.data {
 		if w.m.ShardOfKey(bucket, key) == shard && sharding.HashString(bucket, key) >= cursor {
 			keys = append(keys, key)
@@ -307,7 +307,7 @@ func (w *town) list(bucket uint64, shard sharding.Shard, cursor uint64) (keys []
 }
 
 // apply applies a command unless it was applied before.
-func (w *town) apply(shard sharding.Shard, command []byte) (wire.Result, error) {
+func (w *fakeCluster) apply(shard sharding.Shard, command []byte) (wire.Result, error) {
 	c, err := kv.DecodeWrite(command)
 	if err != nil || c.Origin.Client == 0 {
 		return wire.Result{}, errors.Join(errors.New("a command without a session, or none"), err)
@@ -324,7 +324,7 @@ func (w *town) apply(shard sharding.Shard, command []byte) (wire.Result, error) 
 	return r, err
 }
 
-func (w *town) run(c *kv.Write) (wire.Result, error) {
+func (w *fakeCluster) run(c *kv.Write) (wire.Result, error) {
 	r := wire.Result{Outcome: kv.OutcomeApplied}
 	for {
 		key, value, ok := c.Next()
@@ -355,9 +355,9 @@ func (n *node) serveNodes(request []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.town.mu.Lock()
-	defer n.town.mu.Unlock()
-	n.town.changes = append(n.town.changes, q)
+	n.cluster.mu.Lock()
+	defer n.cluster.mu.Unlock()
+	n.cluster.changes = append(n.cluster.changes, q)
 	a := wire.NodeAnswer{}
 	if q.Node == "stranger" {
 		a = wire.NodeAnswer{Verdict: wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeInvalid, Detail: "no node stranger"}}
@@ -370,14 +370,14 @@ func (n *node) serveBuckets(request []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.town.mu.Lock()
-	defer n.town.mu.Unlock()
+	n.cluster.mu.Lock()
+	defer n.cluster.mu.Unlock()
 	if q.Op == wire.ClientNew {
-		n.town.clients++
-		return wire.BucketAnswer{ID: n.town.clients}.Append(nil), nil
+		n.cluster.clients++
+		return wire.BucketAnswer{ID: n.cluster.clients}.Append(nil), nil
 	}
-	a := wire.BucketAnswer{Names: n.town.buckets}
-	for i, name := range n.town.buckets {
+	a := wire.BucketAnswer{Names: n.cluster.buckets}
+	for i, name := range n.cluster.buckets {
 		if name == q.Name {
 			a.ID = uint64(i + 1)
 		}
@@ -386,9 +386,9 @@ func (n *node) serveBuckets(request []byte) ([]byte, error) {
 	case q.Op == wire.BucketCreate && a.ID != 0:
 		a = wire.BucketAnswer{Verdict: wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeExists, Detail: q.Name}}
 	case q.Op == wire.BucketCreate:
-		n.town.buckets = append(n.town.buckets, q.Name)
+		n.cluster.buckets = append(n.cluster.buckets, q.Name)
 	case q.Op == wire.BucketDelete && a.ID == q.ID:
-		n.town.buckets[a.ID-1] = ""
+		n.cluster.buckets[a.ID-1] = ""
 	case a.ID == 0 && q.Op != wire.BucketList:
 		a = wire.BucketAnswer{Verdict: wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeNoSuchStore, Detail: q.Name}}
 	}

@@ -10,7 +10,7 @@ import (
 // Nodes uses the client's whole timeout, like other calls, although each request for the map has a shorter one.
 func TestNodesWaitsForASlowNode(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
 	c := w.open(w.config(n.addr))

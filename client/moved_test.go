@@ -14,7 +14,7 @@ import (
 
 // move restarts a node at another address, while the old address stops answering, as for a
 // Kubernetes pod.
-func (w *town) move(n *node) {
+func (w *fakeCluster) move(n *node) {
 	w.t.Helper()
 	testkit.Must(w.t, n.trans.Close())
 	udp, err := net.ListenPacket("udp", n.addr)
@@ -34,7 +34,7 @@ func (w *town) move(n *node) {
 }
 
 // changeMap replaces the cluster's map by a newer one with other nodes.
-func (w *town) changeMap(change func(*sharding.Map)) {
+func (w *fakeCluster) changeMap(change func(*sharding.Map)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	m := *w.m
@@ -48,7 +48,7 @@ func (w *town) changeMap(change func(*sharding.Map)) {
 func TestANodeThatMovesIsFoundAtOnce(t *testing.T) {
 	t.Parallel()
 	const moves = 8
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	n1, n2 := w.node("n1"), w.node("n2")
 	w.form(n1, n2)
 	n2.refuses(wire.Verdict{Status: wire.StatusNotLeader})
@@ -80,7 +80,7 @@ func TestANodeThatMovesIsFoundAtOnce(t *testing.T) {
 // connect, so a busy machine fails some clients; without a newer map, all would fail.
 func TestANodeThatJoinedIsFoundAtOnce(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	n1, n2 := w.node("n1"), w.node("n2")
 	var err error
 	for range 20 {

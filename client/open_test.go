@@ -46,7 +46,7 @@ func openFails(t *testing.T, cfg client.Config, want error, within time.Duration
 
 func TestOpenWithoutACluster(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	nobody := silence(t)
 	cfg := w.config(nobody)
 	cfg.Timeout = 300 * time.Millisecond
@@ -82,11 +82,11 @@ func TestOpenWithoutACluster(t *testing.T) {
 // Open does not retry with a refused certificate.
 func TestOpenWithTheWrongCertificate(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
 	for _, cluster := range []string{"test", "other"} {
-		stranger := newTown(t, cluster)
+		stranger := newFakeCluster(t, cluster)
 		openFails(t, stranger.config(n.addr), kv.ErrAccessDenied, long/2)
 	}
 }
@@ -94,19 +94,19 @@ func TestOpenWithTheWrongCertificate(t *testing.T) {
 // If one node refuses the certificate and another is silent, Open waits for that one, but not for its whole time-out.
 func TestOpenWithTheWrongCertificateAndASilentNode(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
-	openFails(t, newTown(t, "test").config(n.addr, silence(t)), kv.ErrAccessDenied, long/2)
+	openFails(t, newFakeCluster(t, "test").config(n.addr, silence(t)), kv.ErrAccessDenied, long/2)
 }
 
 // A node of another cluster among the addresses does no harm while another node answers.
 func TestOpenBesideANodeOfAnotherCluster(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
-	foreign := newTown(t, "other").node("n1")
+	foreign := newFakeCluster(t, "other").node("n1")
 	c := w.open(w.config(foreign.addr, n.addr))
 	testkit.Must(t, c.CreateBucket(t.Context(), "files"))
 
@@ -127,7 +127,7 @@ func TestOpenBesideANodeOfAnotherCluster(t *testing.T) {
 // Open waits for a cluster that is still forming, even if one node never answers.
 func TestOpenWaitsForTheCluster(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	asked := make(chan byte)
 	n.hangs(func(method byte) { asked <- method })
@@ -156,7 +156,7 @@ func TestOpenWaitsForTheCluster(t *testing.T) {
 // Open uses the first map it gets and does not wait for a node that hangs.
 func TestOpenTakesTheFirstMap(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	hanging, n := w.node("n1"), w.node("n2")
 	w.form(hanging, n)
 	resume := make(chan struct{})

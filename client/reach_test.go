@@ -40,7 +40,7 @@ func (l *lines) reset() {
 func TestLogNamesLostNodes(t *testing.T) {
 	t.Parallel()
 	for _, through := range []bool{false, true} {
-		w := newTown(t, "test")
+		w := newFakeCluster(t, "test")
 		n := w.node("n1")
 		w.form(n)
 		var log lines

@@ -18,7 +18,7 @@ import (
 // with the one that answers.
 func TestThroughFailsOver(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
 	cfg := w.config(silence(t), n.addr)
@@ -42,7 +42,7 @@ func TestThroughFailsOver(t *testing.T) {
 // request.
 func TestThroughWaitsForANode(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
 	cfg := w.config(n.addr)
@@ -72,7 +72,7 @@ func TestThroughWaitsForANode(t *testing.T) {
 // next call starts with that one.
 func TestThroughSendsAgain(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	arrived, ended := make(chan struct{}), make(chan struct{})
 	n1, n2 := w.node("n1"), w.node("n2")
 	w.form(n1, n2)
@@ -128,7 +128,7 @@ func TestThroughSendsAgain(t *testing.T) {
 func TestACauseDoesNotDecideTheOutcome(t *testing.T) {
 	t.Parallel()
 	for _, through := range []bool{false, true} {
-		w := newTown(t, "test")
+		w := newFakeCluster(t, "test")
 		n1 := w.node("n1")
 		w.form(n1)
 		cfg := w.config(n1.addr)

@@ -19,7 +19,7 @@ import (
 // Writes of many goroutines share calls, and writes of a key keep their order.
 func TestWriter(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
 	ctx := t.Context()
@@ -84,7 +84,7 @@ func TestWriterDividesLargeBatches(t *testing.T) {
 	t.Parallel()
 	testkit.SkipIfShort(t)
 	ctx := t.Context()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	w.limits = kv.Limits{BatchKeys: 1000, BatchBytes: 4 << 20}
 	n := w.node("n1")
 	w.form(n)
@@ -140,20 +140,20 @@ func TestWriterDividesLargeBatches(t *testing.T) {
 	}
 }
 
-// writerOf returns a writer with the given time-out in a town of one node.
-func writerOf(t *testing.T, timeout time.Duration, cfg client.WriterConfig) (*town, *node, *client.Writer) {
-	w := newTown(t, "test")
+// writerOf returns a writer with the given time-out in a cluster of one node.
+func writerOf(t *testing.T, timeout time.Duration, cfg client.WriterConfig) (*fakeCluster, *node, *client.Writer) {
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
 	config := w.config(n.addr)
 	config.Timeout = timeout
 	c := w.open(config)
-	patient, cancel := context.WithTimeout(t.Context(), long) // instead of timeout
+	setup, cancel := context.WithTimeout(t.Context(), long) // instead of timeout
 	defer cancel()
-	testkit.Must(t, c.CreateBucket(patient, "files"))
-	b, err := c.Bucket(patient, "files")
+	testkit.Must(t, c.CreateBucket(setup, "files"))
+	b, err := c.Bucket(setup, "files")
 	testkit.Must(t, err)
-	testkit.Must(t, b.Set(patient, "first", nil)) // begins the session
+	testkit.Must(t, b.Set(setup, "first", nil)) // begins the session
 	return w, n, b.NewWriter(cfg)
 }
 
@@ -171,7 +171,7 @@ func failures(t *testing.T, w *client.Writer, want int) []client.FailedWrite {
 func TestWriterFindsOutWhatWasWritten(t *testing.T) {
 	t.Parallel()
 	const timeout = 2 * time.Second // a retry has as much
-	town, n, writer := writerOf(t, timeout, client.WriterConfig{})
+	w, n, writer := writerOf(t, timeout, client.WriterConfig{})
 	resume := make(chan struct{})
 	n.hangs(func(byte) { <-resume })
 	began := time.Now()
@@ -182,8 +182,8 @@ func TestWriterFindsOutWhatWasWritten(t *testing.T) {
 	if took := time.Since(began); took < timeout {
 		t.Errorf("the writes took %v: no call has failed", took)
 	}
-	_, deleted := town.value("first")
-	if value, _ := town.value("a"); string(value) != "1" || deleted {
+	_, deleted := w.value("first")
+	if value, _ := w.value("a"); string(value) != "1" || deleted {
 		t.Errorf("a is %q, first is there: %v", value, deleted)
 	}
 }
@@ -229,7 +229,7 @@ func TestWriterTellsWhatIsUnknown(t *testing.T) {
 func TestWriterReturnsWhatWasNotApplied(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	town, n, writer := writerOf(t, long, client.WriterConfig{})
+	w, n, writer := writerOf(t, long, client.WriterConfig{})
 	// Not a time-out: if it ends a request in transit, the outcome is unknown.
 	n.refuses(wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeAccessDenied})
 	testkit.Must(t, writer.Set(ctx, "a", []byte("1")))
@@ -257,9 +257,9 @@ func TestWriterReturnsWhatWasNotApplied(t *testing.T) {
 	}
 	testkit.Must(t, writer.Set(ctx, "b", []byte("new")))
 	testkit.Must(t, writer.Close())
-	a, _ := town.value("a")
-	b, _ := town.value("b")
-	if _, found := town.value("first"); found || string(a) != "1" || string(b) != "new" {
+	a, _ := w.value("a")
+	b, _ := w.value("b")
+	if _, found := w.value("first"); found || string(a) != "1" || string(b) != "new" {
 		t.Errorf("a is %q, b %q, first is there: %v", a, b, found)
 	}
 }

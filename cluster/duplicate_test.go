@@ -148,7 +148,7 @@ func TestANewProcessWaitsToBeAccepted(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.start(0)
 	n := c.nodes[0]
-	errs := []error{network{n}.Send("n2", transport.LaneControl, nil)}
+	errs := []error{network{n}.Send("n2", transport.QueueControl, nil)}
 	for _, method := range []byte{peer.MethodConfirm, peer.MethodLease} {
 		_, err := n.handle(t.Context(), certs.Identity{Role: certs.RoleNode, Name: "n2"}, method, nil)
 		errs = append(errs, err)

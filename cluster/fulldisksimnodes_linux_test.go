@@ -215,7 +215,7 @@ func (d *simDisk) identity() certs.Identity {
 	return certs.Identity{Role: certs.RoleNode, Name: string(d.name)}
 }
 
-func (d *simDisk) Send(to string, _ transport.Lane, msg []byte) error {
+func (d *simDisk) Send(to string, _ transport.Queue, msg []byte) error {
 	if other := d.reach(sharding.NodeID(to)); other != nil {
 		other.replicas.Net.Receive(d.identity(), msg)
 	}

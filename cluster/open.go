@@ -264,11 +264,11 @@ func (t network) Lookup(ctx context.Context, addr string) ([]netip.AddrPort, err
 }
 
 // Send carries Raft's messages, which include all votes and acknowledgements.
-func (t network) Send(to string, lane transport.Lane, msg []byte) error {
+func (t network) Send(to string, queue transport.Queue, msg []byte) error {
 	if !t.n.member.AcceptedBy(sharding.NodeID(to)) {
 		return errNotAccepted
 	}
-	return t.n.trans.Send(to, lane, msg)
+	return t.n.trans.Send(to, queue, msg)
 }
 
 func (t network) DialBulk(ctx context.Context, node string) (net.Conn, error) {

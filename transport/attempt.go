@@ -21,13 +21,13 @@ var (
 
 // run returns the connection once the server has accepted us: with TLS 1.3, our handshake completes before the
 // server has verified our certificate.
-func (a *attempt) run(ctx context.Context) (*outboundConn, error) {
+func (a *attempt) run(ctx context.Context) (*dialledConn, error) {
 	t, l := a.link.t, a.link
 	ctx, cancel := context.WithTimeoutCause(ctx, maxDialWait, errNoResponse)
 	defer cancel()
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
-	t.group.Go(func() { // the caller is in the group
+	t.goroutines.Go(func() { // safe during Close, which also waits for this goroutine
 		a.watch(ctx)
 		giveUp(errNoResponse)
 	})

@@ -15,7 +15,7 @@ func BenchmarkCall(b *testing.B) {
 		for _, callers := range []int{1, 16, 64} {
 			b.Run(fmt.Sprintf("answer=%d/callers=%d", size, callers), func(b *testing.B) {
 				answer := fill(size)
-				w := newTown(b, "a")
+				w := newCluster(b, "a")
 				w.node("n1", func(c *Config) {
 					c.Handle = func(context.Context, certs.Identity, byte, []byte) ([]byte, error) { return answer, nil }
 				})
@@ -30,25 +30,25 @@ func BenchmarkCall(b *testing.B) {
 func callMany(b *testing.B, client *Transport, callers, total int) {
 	b.ReportAllocs()
 	req := fill(100)
-	if _, err := client.Call(context.Background(), "n1", 1, req); err != nil {
+	if _, err := client.Call(context.Background(), "n1", anyMethod, req); err != nil {
 		b.Fatal(err)
 	}
 	b.ResetTimer()
-	var group sync.WaitGroup
+	var running sync.WaitGroup
 	for i := range callers {
 		share := total / callers
 		if i < total%callers {
 			share++
 		}
-		group.Go(func() {
+		running.Go(func() {
 			for range share {
-				if _, err := client.Call(context.Background(), "n1", 1, req); err != nil {
+				if _, err := client.Call(context.Background(), "n1", anyMethod, req); err != nil {
 					b.Error(err)
 					return
 				}
 			}
 		})
 	}
-	group.Wait()
+	running.Wait()
 	b.StopTimer()
 }

@@ -20,7 +20,7 @@ const (
 	bulkIdle = 3 * time.Second
 )
 
-// DialBulk opens a bulk stream to a node, on a connection that no calls and lanes use, so that
+// DialBulk opens a bulk stream to a node, on a connection that no requests and queues use, so that
 // large transfers do not fill the windows and queues that small messages need. The other node's
 // Config.Bulk receives the other end. DialBulk waits for a connection until ctx ends, unless the
 // node's address is unknown, its identity is refused or it refuses the stream. Every error is an
@@ -68,7 +68,7 @@ func (t *Transport) dialBulk(ctx context.Context, node string) (net.Conn, error)
 }
 
 // openBulk opens a stream and waits for its welcome.
-func (d *outboundConn) openBulk(ctx context.Context) (*streamConn, error) {
+func (d *dialledConn) openBulk(ctx context.Context) (*streamConn, error) {
 	s, err := d.openStream(ctx, streamBulk)
 	if err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ func (d *outboundConn) openBulk(ctx context.Context) (*streamConn, error) {
 }
 
 // refusal returns why err is final, or nil if another connection may succeed.
-func (d *outboundConn) refusal(ctx context.Context, err error) error {
+func (d *dialledConn) refusal(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -114,7 +114,7 @@ func (d *outboundConn) refusal(ctx context.Context, err error) error {
 
 // enter counts a bulk stream that is about to be opened. It returns false if the connection is
 // retired; otherwise leave must follow.
-func (d *outboundConn) enter() bool {
+func (d *dialledConn) enter() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.leaving.Load() {
@@ -125,7 +125,7 @@ func (d *outboundConn) enter() bool {
 	return true
 }
 
-func (d *outboundConn) leave() {
+func (d *dialledConn) leave() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.open--
@@ -133,7 +133,7 @@ func (d *outboundConn) leave() {
 }
 
 // retire gives up the connection if it has had no bulk stream since the last call.
-func (d *outboundConn) retire() bool {
+func (d *dialledConn) retire() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.open > 0 || d.used {
@@ -144,7 +144,7 @@ func (d *outboundConn) retire() bool {
 	return true
 }
 
-func (d *outboundConn) retireUnused() {
+func (d *dialledConn) retireUnused() {
 	for range wait.Every(d.session.Context(), bulkIdle) {
 		if d.retire() {
 			d.end(codeClosed, "not used any more")
@@ -154,7 +154,7 @@ func (d *outboundConn) retireUnused() {
 }
 
 // serveBulk accepts a bulk stream and passes it to the handler, or resets it.
-func (a *inboundConn) serveBulk(s stream) {
+func (a *acceptedConn) serveBulk(s stream) {
 	draining, ok := a.claim(streamBulk, maxBulkStreams, nil)
 	code := resetTooMany
 	if ok {
@@ -177,7 +177,7 @@ func (a *inboundConn) serveBulk(s stream) {
 }
 
 // unclaim undoes claim.
-func (a *inboundConn) unclaim(kind streamKind) {
+func (a *acceptedConn) unclaim(kind streamKind) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.opened[kind]--

@@ -27,27 +27,27 @@ func mirror(_ certs.Identity, conn net.Conn) {
 
 const bulkSize = 8 << 20
 
-// held is a bulk handler that reports its streams and keeps them open until the test ends or they
+// bulkHandler is a bulk handler that reports its streams and keeps them open until the test ends or they
 // fail.
-type held struct {
+type bulkHandler struct {
 	conns chan net.Conn
 	froms chan certs.Identity
 	ended chan error // the error that ended the Read of each
 }
 
-func newHeld() *held {
-	return &held{conns: make(chan net.Conn, 16), froms: make(chan certs.Identity, 16), ended: make(chan error, 16)}
+func newBulkHandler() *bulkHandler {
+	return &bulkHandler{conns: make(chan net.Conn, 16), froms: make(chan certs.Identity, 16), ended: make(chan error, 16)}
 }
 
 // take reports a stream, and reads it until it ends or fails.
-func (h *held) take(from certs.Identity, conn net.Conn) {
+func (h *bulkHandler) take(from certs.Identity, conn net.Conn) {
 	h.froms <- from
 	h.conns <- conn
 	_, err := io.Copy(io.Discard, conn)
 	h.ended <- err
 }
 
-func (w *town) bulk(from *Transport, to string) net.Conn {
+func (w *testCluster) bulk(from *Transport, to string) net.Conn {
 	w.t.Helper()
 	conn, err := from.DialBulk(testContext(w.t), to)
 	testkit.Must(w.t, err)
@@ -56,15 +56,15 @@ func (w *town) bulk(from *Transport, to string) net.Conn {
 
 func TestBulkCarriesBothWaysOnAConnectionOfItsOwn(t *testing.T) {
 	t.Parallel()
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	n1, n2 := w.node("n1", func(c *Config) { c.Bulk = mirror }), w.node("n2")
-	_, err := n2.Call(testContext(t), "n1", 1, nil)
+	_, err := n2.Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
-	var group sync.WaitGroup
+	var running sync.WaitGroup
 	for i := range 2 {
 		conn := w.bulk(n2, "n1")
 		sent := fill(bulkSize + i)[i:]
-		group.Go(func() {
+		running.Go(func() {
 			if n, err := conn.Write(sent); n != len(sent) || err != nil {
 				t.Errorf("wrote %d bytes, %v, want %d", n, err, len(sent))
 			}
@@ -76,7 +76,7 @@ func TestBulkCarriesBothWaysOnAConnectionOfItsOwn(t *testing.T) {
 			testkit.Must(t, conn.Close()) // again
 		})
 	}
-	group.Wait()
+	running.Wait()
 	s := n2.Stats()
 	if s.connected() != 2 || s.BulkOut != 2*bulkSize || s.BulkIn != 2*bulkSize {
 		t.Errorf("dialled %d times, %d bytes out, %d in, want 2, %d and %d", s.connected(), s.BulkOut, s.BulkIn, 2*bulkSize, 2*bulkSize)
@@ -88,8 +88,8 @@ func TestBulkCarriesBothWaysOnAConnectionOfItsOwn(t *testing.T) {
 
 func TestBulkHandlerKnowsWhoSends(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
-	h := newHeld()
+	w := newCluster(t, "a")
+	h := newBulkHandler()
 	w.node("n1", func(c *Config) { c.Bulk = h.take })
 	n2 := w.node("n2")
 	conn := w.bulk(n2, "n1")
@@ -109,7 +109,7 @@ func TestBulkHandlerKnowsWhoSends(t *testing.T) {
 // What a handler writes before it returns arrives, although its return ends the stream.
 func TestBulkAnswerOutlivesItsHandler(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	w.node("n1", func(c *Config) {
 		c.Bulk = func(_ certs.Identity, conn net.Conn) { _, _ = conn.Write([]byte("no")) }
 	})
@@ -134,7 +134,7 @@ func TestBulkAnswerOutlivesItsHandler(t *testing.T) {
 
 func TestFullBulkStreamHoldsUpNobody(t *testing.T) {
 	t.Parallel()
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	var box mailbox
 	stuck := make(chan struct{})
 	w.node("n1", func(c *Config) {
@@ -142,13 +142,13 @@ func TestFullBulkStreamHoldsUpNobody(t *testing.T) {
 		c.Bulk = func(certs.Identity, net.Conn) { <-stuck }
 	})
 	n2 := w.node("n2")
-	var group sync.WaitGroup
-	defer group.Wait()
+	var running sync.WaitGroup
+	defer running.Wait()
 	defer close(stuck)
 	data := make([]byte, 2*maxConnWindow)
 	for range maxBulkStreams {
 		conn := w.bulk(n2, "n1")
-		group.Go(func() { _, _ = conn.Write(data) })
+		running.Go(func() { _, _ = conn.Write(data) })
 		defer conn.Close()
 	}
 	sent := uint64(0)
@@ -157,17 +157,17 @@ func TestFullBulkStreamHoldsUpNobody(t *testing.T) {
 		sent = n2.Stats().BulkOut
 		return sent == before && sent >= firstStreamWindow
 	})
-	_, err := n2.Call(testContext(t), "n1", 1, fill(1<<20))
+	_, err := n2.Call(testContext(t), "n1", anyMethod, fill(1<<20))
 	testkit.Must(t, err)
 	connect(t, n2, "n1")
-	testkit.Must(t, n2.Send("n1", LaneControl, []byte("beat")))
+	testkit.Must(t, n2.Send("n1", QueueControl, []byte("beat")))
 	testkit.Await(t, "the message arrives", func() bool { return box.count() == 1 })
 }
 
 func TestWhoMayNotDialBulk(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
-	h := newHeld()
+	w := newCluster(t, "a")
+	h := newBulkHandler()
 	n1 := w.node("n1", func(c *Config) { c.Bulk = h.take })
 	n2, n3 := w.node("n2"), w.node("n3")
 	for _, test := range []struct {
@@ -190,7 +190,7 @@ func TestWhoMayNotDialBulk(t *testing.T) {
 	}
 	w.setAddr("n4", n1.Addr().String())
 	for range 2 {
-		refused(t, n2, func(ctx context.Context) error {
+		wantRefused(t, n2, func(ctx context.Context) error {
 			_, err := n2.DialBulk(ctx, "n4")
 			return err
 		}, `node "n1", want "n4"`)
@@ -199,12 +199,12 @@ func TestWhoMayNotDialBulk(t *testing.T) {
 
 func TestBulkToAnotherCAIsRefusedByTheListener(t *testing.T) {
 	t.Parallel()
-	ours, theirs := newTown(t, "a"), newTown(t, "a")
-	h := newHeld()
+	ours, theirs := newCluster(t, "a"), newCluster(t, "a")
+	h := newBulkHandler()
 	n1 := ours.node("n1", func(c *Config) { c.Bulk = h.take })
 	n2 := theirs.node("n2", theirs.alsoTrust(ours)) // trusts our CA, but has a certificate of another one
 	theirs.setAddr("n1", n1.Addr().String())
-	refused(t, n2, func(ctx context.Context) error {
+	wantRefused(t, n2, func(ctx context.Context) error {
 		_, err := n2.DialBulk(ctx, "n1")
 		return err
 	}, "the server refused our certificate")
@@ -215,7 +215,7 @@ func TestBulkToAnotherCAIsRefusedByTheListener(t *testing.T) {
 
 func TestDialBulkEndsWithItsContext(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.openAs("n1", func(*Config) {})
 	testkit.Must(t, n1.Close())
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
@@ -228,8 +228,8 @@ func TestDialBulkEndsWithItsContext(t *testing.T) {
 
 func TestBulkStreamsAreBounded(t *testing.T) {
 	t.Parallel()
-	w := newSteadyTown(t, "a")
-	h := newHeld()
+	w := newSteadyCluster(t, "a")
+	h := newBulkHandler()
 	n1 := w.node("n1", func(c *Config) { c.Bulk = h.take })
 	n2 := w.node("n2")
 	var conns []net.Conn
@@ -265,7 +265,7 @@ func TestBulkStreamsAreBounded(t *testing.T) {
 func TestStrangeWelcomeIsRefused(t *testing.T) {
 	t.Parallel()
 	byQUIC(t)
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n2 := w.node("n2")
 	creds := w.credentials("n1", certs.RoleNode)
 	udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -274,13 +274,13 @@ func TestStrangeWelcomeIsRefused(t *testing.T) {
 	listener, err := qt.Listen(creds.ServerTLS(peerProtocols[:1]), acceptConfig())
 	testkit.Must(t, err)
 	w.setAddr("n1", udp.LocalAddr().String())
-	var group sync.WaitGroup
-	defer group.Wait()
+	var running sync.WaitGroup
+	defer running.Wait()
 	defer func() {
 		testkit.Must(t, qt.Close())
 		testkit.Must(t, udp.Close())
 	}()
-	group.Go(func() {
+	running.Go(func() {
 		qc, err := listener.Accept(testContext(t))
 		testkit.Must(t, err)
 		s, err := qc.AcceptStream(testContext(t))

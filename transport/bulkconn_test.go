@@ -29,23 +29,23 @@ func TestBulkRateIsShared(t *testing.T) {
 		pace := rate.NewLimiter(perSecond, bulkBurst)
 		const streams, each = 3, 4 << 20
 		data := fill(each)
-		var group sync.WaitGroup
+		var running sync.WaitGroup
 		began := time.Now()
 		for range streams {
 			conn, theirs := pipe(pace)
-			group.Go(func() {
+			running.Go(func() {
 				if n, err := conn.Write(data); n != each || err != nil {
 					t.Errorf("wrote %d bytes, %v, want %d", n, err, each)
 				}
 				testkit.Must(t, conn.Close())
 			})
-			group.Go(func() {
+			running.Go(func() {
 				if got, err := io.ReadAll(theirs); err != nil || !bytes.Equal(got, data) {
 					t.Errorf("read %d bytes, %v, want what was written", len(got), err)
 				}
 			})
 		}
-		group.Wait()
+		running.Wait()
 		want := time.Duration(streams*each-bulkBurst) * time.Second / perSecond
 		if took := time.Since(began); took < want || took > want+time.Millisecond {
 			t.Errorf("%d bytes took %s at %d a second, want %s", streams*each, took, perSecond, want)
@@ -113,8 +113,8 @@ func TestSlowBulkGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn, theirs := pipe(rate.NewLimiter(64<<10, bulkBurst))
 		const pieces = 100
-		var group sync.WaitGroup
-		group.Go(func() {
+		var running sync.WaitGroup
+		running.Go(func() {
 			if _, err := conn.Write(make([]byte, pieces*bulkPiece)); err != nil {
 				t.Error(err)
 			}
@@ -127,7 +127,7 @@ func TestSlowBulkGoesOn(t *testing.T) {
 			}
 			time.Sleep(bulkWait - time.Second) // fake time
 		}
-		group.Wait()
+		running.Wait()
 	})
 }
 
@@ -173,7 +173,7 @@ func TestBulkCloseEndsWhatIsUnderWay(t *testing.T) {
 // A receiver that waits for its disk does not read. That must not look like a dead host.
 func TestBulkOutlastsAPauseOfItsReceiver(t *testing.T) {
 	t.Parallel()
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	received := make(chan error, 1)
 	w.node("n1", func(c *Config) {
 		c.Bulk = func(_ certs.Identity, conn net.Conn) {

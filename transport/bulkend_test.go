@@ -12,10 +12,10 @@ import (
 
 func TestUnusedBulkConnectionIsClosed(t *testing.T) {
 	t.Parallel()
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	n1 := w.node("n1", func(c *Config) { c.Bulk = mirror })
 	n2 := w.node("n2")
-	_, err := n2.Call(testContext(t), "n1", 1, nil)
+	_, err := n2.Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
 	testkit.Must(t, w.bulk(n2, "n1").Close())
 	testkit.Await(t, "only the connection for calls is left", func() bool {
@@ -29,8 +29,8 @@ func TestUnusedBulkConnectionIsClosed(t *testing.T) {
 
 func TestBulkConnectionInUseIsKept(t *testing.T) {
 	t.Parallel()
-	w := newSteadyTown(t, "a")
-	h := newHeld()
+	w := newSteadyCluster(t, "a")
+	h := newBulkHandler()
 	w.node("n1", func(c *Config) { c.Bulk = h.take })
 	n2 := w.node("n2")
 	conn := w.bulk(n2, "n1")
@@ -54,8 +54,8 @@ func TestBulkConnectionInUseIsKept(t *testing.T) {
 
 func TestCloseEndsBulk(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
-	h := newHeld()
+	w := newCluster(t, "a")
+	h := newBulkHandler()
 	n1 := w.openAs("n1", func(c *Config) { c.Bulk = h.take })
 	n2 := w.openAs("n2", func(*Config) {})
 	n3 := w.node("n3")
@@ -103,8 +103,8 @@ func TestCloseEndsBulk(t *testing.T) {
 func TestCloseIsNotHeldUpByBulk(t *testing.T) {
 	t.Parallel()
 	quickly(t, closeWait-1, func(t *testing.T) time.Duration { // the time that Close gives to answers
-		w := newTown(t, "a")
-		h := newHeld()
+		w := newCluster(t, "a")
+		h := newBulkHandler()
 		n1 := w.openAs("n1", func(c *Config) { c.Bulk = h.take })
 		conn := w.bulk(w.node("n2"), "n1")
 		began := time.Now()
@@ -117,8 +117,8 @@ func TestCloseIsNotHeldUpByBulk(t *testing.T) {
 
 func TestPeerKilledDuringBulk(t *testing.T) {
 	t.Parallel()
-	w := newSteadyTown(t, "a")
-	h := newHeld()
+	w := newSteadyCluster(t, "a")
+	h := newBulkHandler()
 	n1 := w.openAs("n1", func(c *Config) { c.Bulk = h.take })
 	n2 := w.node("n2", func(c *Config) { c.Bulk = h.take })
 	out := w.bulk(n2, "n1")
@@ -149,8 +149,8 @@ func TestPeerKilledDuringBulk(t *testing.T) {
 
 func TestNewAddressEndsBulk(t *testing.T) {
 	t.Parallel()
-	w := newSteadyTown(t, "a")
-	h := newHeld()
+	w := newSteadyCluster(t, "a")
+	h := newBulkHandler()
 	w.node("n1", func(c *Config) { c.Bulk = h.take })
 	n2 := w.node("n2")
 	conn := w.bulk(n2, "n1")

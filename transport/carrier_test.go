@@ -64,7 +64,7 @@ func onlyAuto(t *testing.T) {
 func TestTakenTCPPort(t *testing.T) {
 	t.Parallel()
 	onlyAuto(t)
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	l, free := silentPort(t)
 	lines := new(logLines)
 	w.node("n1", func(c *Config) { c.Listen, c.Logger = l.Addr().String(), lines.logger() })
@@ -75,7 +75,7 @@ func TestTakenTCPPort(t *testing.T) {
 		node++
 		n2 = w.node(fmt.Sprint("n", node))
 		began := time.Now()
-		_, err := n2.Call(testContext(t), "n1", 1, nil)
+		_, err := n2.Call(testContext(t), "n1", anyMethod, nil)
 		testkit.Must(t, err)
 		return time.Since(began)
 	})
@@ -86,7 +86,7 @@ func TestTakenTCPPort(t *testing.T) {
 	free()
 	lines.await(t, "TCP port available")
 	testkit.Await(t, "calls travel by TCP", func() bool {
-		_, err := n2.Call(testContext(t), "n1", 1, nil)
+		_, err := n2.Call(testContext(t), "n1", anyMethod, nil)
 		testkit.Must(t, err)
 		return n2.CarrierTo("n1") == CarrierTCP
 	})
@@ -95,7 +95,7 @@ func TestTakenTCPPort(t *testing.T) {
 
 func TestTCPAloneNeedsItsPort(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	l, _ := silentPort(t)
 	cfg := w.config("n1", certs.RoleNode)
 	cfg.Listen, cfg.Carrier = l.Addr().String(), CarrierTCP
@@ -116,7 +116,7 @@ func TestBehindALoadBalancer(t *testing.T) {
 	if *carrier == string(CarrierQUIC) {
 		t.Skip("it balances TCP")
 	}
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	nodes := []*Transport{w.node("n1"), w.node("n2"), w.node("n3")}
 	balancer, err := net.Listen("tcp", "127.0.0.1:0")
 	testkit.Must(t, err)
@@ -145,13 +145,13 @@ func TestBehindALoadBalancer(t *testing.T) {
 	testkit.Must(t, err)
 	defer func() { testkit.Must(t, c.Close()) }()
 	var who []string
-	l, err := c.linkAt(forCalls, balancer.Addr().String())
+	l, err := c.linkAt(forRequests, balancer.Addr().String())
 	testkit.Must(t, err)
 	conn, err := l.get(testContext(t))
 	testkit.Must(t, err)
 	conn.widen()
 	for range 20 {
-		_, peer, err := c.CallAddr(testContext(t), balancer.Addr().String(), 1, fill(100_000))
+		_, peer, err := c.CallAddr(testContext(t), balancer.Addr().String(), anyMethod, fill(100_000))
 		testkit.Must(t, err)
 		who = append(who, peer.Name)
 	}
@@ -165,7 +165,7 @@ func TestBehindALoadBalancer(t *testing.T) {
 func TestAStreamCutOffHasNoEnd(t *testing.T) {
 	for _, ended := range []bool{false, true} {
 		s := &tcpSession{t: new(Transport), streams: make(map[*tcpStream]struct{})}
-		s.begins()
+		s.start()
 		here, there := net.Pipe()
 		var sent bytes.Buffer
 		stream := &tcpStream{t: s.t, session: s, raw: &gatherConn{Conn: here}, tls: struct {
@@ -201,7 +201,7 @@ func FuzzChunks(f *testing.F) {
 	f.Add([]byte{1, 0xff, 0xff, 0xff, 1})
 	f.Fuzz(func(t *testing.T, sent []byte) {
 		s := &tcpSession{t: new(Transport), streams: make(map[*tcpStream]struct{})}
-		s.begins()
+		s.start()
 		here, there := net.Pipe()
 		testkit.Must(t, there.Close())
 		stream := &tcpStream{t: s.t, session: s, raw: &gatherConn{Conn: here}, tls: struct {

@@ -106,13 +106,13 @@ func verifyCaller(creds *certs.Credentials, state tls.ConnectionState) (certs.Id
 }
 
 // credsFor returns the credentials for a new connection. A bulk link only notices that its peer
-// refuses them when it is needed, so it uses those of the calls to the same peer.
+// refuses them when it is needed, so it uses those of the requests to the same peer.
 func (t *Transport) credsFor(l *link) *certs.Credentials {
 	creds := t.certs.Current()
 	if l.purpose != forBulk || !creds.HasOverlap() {
 		return creds
 	}
-	if conn := t.connTo(forCalls, l.name); conn != nil {
+	if conn := t.connTo(forRequests, l.name); conn != nil {
 		return creds.ForPeer(conn.session.TLS().PeerCertificates)
 	}
 	return creds

@@ -18,7 +18,7 @@ func TestCloseLetsHandlersFinish(t *testing.T) {
 // handlerFinishes closes a node during a call, and returns how long the answer took. If that is more than Close waits, the call
 // may have failed.
 func handlerFinishes(t *testing.T) time.Duration {
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	began, release := make(chan struct{}), make(chan struct{})
 	n1 := w.openAs("n1", func(c *Config) {
 		c.Handle = func(context.Context, certs.Identity, byte, []byte) ([]byte, error) {
@@ -34,7 +34,7 @@ func handlerFinishes(t *testing.T) time.Duration {
 	}
 	done := make(chan result, 1)
 	go func() {
-		answer, err := c.Call(context.Background(), "n1", 1, nil)
+		answer, err := c.Call(context.Background(), "n1", anyMethod, nil)
 		done <- result{answer, err}
 	}()
 	receive(t, "handler begins", began)
@@ -43,7 +43,7 @@ func handlerFinishes(t *testing.T) time.Duration {
 	testkit.Await(t, "closing begins", n1.gate.closed)
 	brief, cancel := context.WithTimeout(context.Background(), closeWait)
 	defer cancel()
-	_, refusal := c.Call(brief, "n1", 1, nil)
+	_, refusal := c.Call(brief, "n1", anyMethod, nil)
 	close(release)
 	r := receive(t, "answer", done)
 	took := time.Since(closing)
@@ -59,13 +59,13 @@ func handlerFinishes(t *testing.T) time.Duration {
 
 func TestCloseCutsOffHandlersThatStay(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
-	h := newWaiting()
+	w := newCluster(t, "a")
+	h := newBlockingHandler()
 	n1 := w.openAs("n1", func(c *Config) { c.Handle = h.handle })
 	c := w.client("c1")
 	done := make(chan error, 1)
 	go func() {
-		_, err := c.Call(context.Background(), "n1", 1, nil)
+		_, err := c.Call(context.Background(), "n1", anyMethod, nil)
 		done <- err
 	}()
 	receive(t, "handler begins", h.began)

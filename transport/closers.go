@@ -8,7 +8,7 @@ type closers struct {
 	mu    sync.Mutex
 	count int
 	none  sync.Cond // signalled when count is 0
-	over  bool
+	over  bool      // set when wait has returned
 }
 
 // run starts f and returns true, or returns false if wait has already returned.

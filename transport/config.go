@@ -16,15 +16,15 @@ import (
 	"github.com/manykv/manykv/transport/certs"
 )
 
-// Lane is one of the two queues of one-way messages to a node. Each keeps its order, and neither
+// Queue is one of the two queues of one-way messages to a node. Each keeps its order, and neither
 // waits for the other.
-type Lane uint8
+type Queue uint8
 
-// The lanes.
+// The queues.
 const (
-	LaneControl Lane = iota // small and urgent: heartbeats, votes
-	LaneData                // entries
-	laneCount
+	QueueControl Queue = iota // small and urgent: heartbeats, votes
+	QueueData                 // entries
+	queueCount
 )
 
 const (
@@ -36,11 +36,11 @@ const (
 	// network, and leaves time for the journal on a disk that writes 200 MB/s.
 	bulkRate = 64 << 20
 
-	// maxClientCalls limits the concurrent calls of one client: enough to keep a node busy, too few
+	// maxClientRequests limits the concurrent requests of one client: enough to keep a node busy, too few
 	// to fill its memory.
-	maxClientCalls = 256
-	// maxNodeCalls is higher because a node forwards calls of many clients.
-	maxNodeCalls = 4096
+	maxClientRequests = 256
+	// maxNodeRequests is higher because a node forwards requests of many clients.
+	maxNodeRequests = 4096
 	// maxAccepted is the number of incoming connections beyond which clients are refused. Each costs
 	// some 100 KiB of stacks and read buffers.
 	maxAccepted = 4096
@@ -78,11 +78,11 @@ const (
 
 	// maxIncomingStreams leaves room for gossip streams besides the long-lived ones.
 	maxIncomingStreams = 256
-	// callStreams is the number of call streams of a busy connection. With several, a lost packet
-	// delays only the calls on one of them.
-	callStreams = 4
-	// maxCallStreams is how many call streams we accept, in case a later version opens more.
-	maxCallStreams = 16
+	// busyRequestStreams is the number of request streams of a busy connection. With several, a lost packet
+	// delays only the requests on one of them.
+	busyRequestStreams = 4
+	// maxRequestStreams is how many request streams we accept, in case a later version opens more.
+	maxRequestStreams = 16
 )
 
 // Flow-control windows. A stream can carry 4 MiB per round trip. The connection's window has room
@@ -116,9 +116,9 @@ type Config struct {
 	// The transport keeps trying to reopen it until Close, for which Fatal must not wait.
 	Fatal func(error)
 
-	// Handle answers a call, in its own goroutine. ctx ends with the connection, when the caller
+	// Handle answers a request, in its own goroutine. ctx ends with the connection, when the caller
 	// gives up, and at the caller's deadline. req belongs to the handler; the answer must not
-	// change after Handle has returned it. If nil, calls are denied. Method 255 is reserved.
+	// change after Handle has returned it. If nil, requests are denied. Method 255 is reserved.
 	Handle func(ctx context.Context, from certs.Identity, method byte, req []byte) ([]byte, error)
 
 	// Release, if set, is called when an answer of Handle is no longer needed, so that Handle can
@@ -127,13 +127,13 @@ type Config struct {
 	Release func(method byte, answer []byte)
 
 	// Receive handles one-way messages from nodes. It is called in the goroutine that reads the
-	// stream, in order per lane, and must not block. It owns msg. If nil, messages are dropped.
+	// stream, in order per queue, and must not block. It owns msg. If nil, messages are dropped.
 	Receive func(from certs.Identity, msg []byte)
 
 	// Resolve returns the current address of a node. Required for Call, Send and DialBulk.
 	Resolve func(node string) (addr string, ok bool)
 
-	// Lost, if set, is called when a connection for calls to a node has ended. It runs in its own
+	// Lost, if set, is called when a connection for requests to a node has ended. It runs in its own
 	// goroutine, for which Close waits.
 	Lost func(node string)
 
@@ -157,9 +157,9 @@ type Config struct {
 	// answer there, and refuse to build it while too many wait.
 	Answers *memory.Budget
 
-	// ConnectWait is how long the first call to a peer waits for a connection before it fails with
+	// ConnectWait is how long the first request to a peer waits for a connection before it fails with
 	// ErrNotSent, so that its caller can try another node. After a connection has ended or an
-	// attempt has failed, calls fail at once until another attempt succeeds. Default: calls wait
+	// attempt has failed, requests fail at once until another attempt succeeds. Default: requests wait
 	// until their context ends.
 	ConnectWait time.Duration
 

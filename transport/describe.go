@@ -23,7 +23,7 @@ var reasons = []struct {
 	{[]string{ErrLost.Error()}, "the connection to it was lost"},
 }
 
-// Describe says in plain words why a call did not reach a node, to follow "node n1 is unreachable: ". It returns false
+// Describe says in plain words why a request did not reach a node, to follow "node n1 is unreachable: ". It returns false
 // if the error is not from a transport.
 func Describe(err error) (reason string, ok bool) {
 	_, text, ok := strings.Cut(err.Error(), "transport: ")

@@ -15,7 +15,7 @@ import (
 // we no longer trust the CA that vouched for the other side.
 
 const (
-	// dismissWait is how long calls in progress on such a connection may take: as long as a
+	// dismissWait is how long requests in progress on such a connection may take: as long as a
 	// client's calls take at most, by default.
 	dismissWait = 10 * time.Second
 	// dismissBulk is the same limit for a snapshot that is being sent.
@@ -46,13 +46,13 @@ func (t *Transport) dropUntrusted(creds *certs.Credentials) {
 }
 
 // dismiss makes the other side stop using the connection, waits for work in progress, and closes
-// it. A caller that sees one of its call streams end makes no more calls on the others. So the
-// first stream to end is one without calls, if there is any, because its calls would be lost.
-func (a *inboundConn) dismiss() {
+// it. A caller that sees one of its request streams end makes no more requests on the others. So the
+// first stream to end is one without requests, if there is any, because its requests would be lost.
+func (a *acceptedConn) dismiss() {
 	if servers := a.refuseStreams(); len(servers) > 0 {
 		first := servers[0]
 		await(a.session.Context(), closeWait, func() bool {
-			i := slices.IndexFunc(servers, (*callServer).idle)
+			i := slices.IndexFunc(servers, (*requestServer).idle)
 			if i >= 0 {
 				first = servers[i]
 			}
@@ -64,14 +64,14 @@ func (a *inboundConn) dismiss() {
 	if a.streams(streamBulk) > 0 {
 		within = dismissBulk
 	}
-	await(a.session.Context(), within, func() bool { return a.calls.Load() == 0 && a.streams(streamBulk) == 0 })
+	await(a.session.Context(), within, func() bool { return a.requests.Load() == 0 && a.streams(streamBulk) == 0 })
 	ctx, cancel := context.WithTimeout(a.t.ctx, closeWait)
 	defer cancel()
 	a.drain(ctx)
 }
 
 // streams returns the number of streams of a kind, as claim counts them.
-func (a *inboundConn) streams(kind streamKind) int {
+func (a *acceptedConn) streams(kind streamKind) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.opened[kind]
@@ -96,8 +96,10 @@ func (l *link) dropIfUntrusted() (ending bool) {
 }
 
 // dismiss waits for outstanding answers, and closes the connection.
-func (d *outboundConn) dismiss(reason string) {
-	before := false // a caller that got the connection just before it was given up has registered its call by the second check
+func (d *dialledConn) dismiss(reason string) {
+	// The connection must be idle at two checks in a row. A caller may have got it just before it was
+	// given up, and has registered its request by the second check.
+	before := false
 	await(d.session.Context(), dismissWait, func() bool {
 		idle := d.idle()
 		twice := idle && before
@@ -107,12 +109,12 @@ func (d *outboundConn) dismiss(reason string) {
 	d.end(codeClosed, reason)
 }
 
-// idle reports whether no call waits for an answer.
-func (d *outboundConn) idle() bool {
-	return !slices.ContainsFunc(d.callStreams(), func(s *callStream) bool { return !s.idle() })
+// idle reports whether no request waits for an answer.
+func (d *dialledConn) idle() bool {
+	return !slices.ContainsFunc(d.requestStreams(), func(s *requestStream) bool { return !s.idle() })
 }
 
-func (s *callStream) idle() bool {
+func (s *requestStream) idle() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.pending) == 0

@@ -2,12 +2,12 @@
 // same port number, with TLS 1.3 and certificates on both sides.
 //
 // It guarantees that the other side has proved an identity in our cluster before any of its data is
-// read. A call that fails says whether the handler may have run (ErrLost) or certainly did not
+// read. A request that fails says whether the handler may have run (ErrLost) or certainly did not
 // (ErrNotSent, CodeRefused, CodeDenied). No memory is allocated for received data before its size
 // has been checked against a limit. A large message delays each small one by at most a frame. Bulk
 // streams, of any length, do not delay messages at all, because they have their own connection and
-// a rate limit. Messages in a lane arrive in order; when the connection ends, the remaining ones
-// are lost.
+// a rate limit. One-way messages of the same Queue arrive in order; when the connection ends, the
+// remaining ones are lost.
 //
 // Package certs holds the certificates. Their files are checked every minute, and whenever a certificate is refused;
 // new connections use changed files. A connection outlives its certificates, but not the CA that alone vouched for
@@ -20,7 +20,7 @@
 // An unresponsive peer need not delay callers that can use another one: see Config.ConnectWait.
 //
 // Clients that all reconnect after a fault do not stall a node, or lock out other nodes. Each needs
-// one handshake (callstreams.go). Handshakes take turns (turns.go), and cannot use up the room for
+// one handshake (requeststreams.go). Handshakes take turns (turns.go), and cannot use up the room for
 // those of nodes (unproven.go). A slow peer is rarely dialled a second time (attempt.go, fallback.go), and
 // its liveness is checked without a handshake (silence.go).
 //
@@ -29,12 +29,15 @@
 // preferred; QUIC is used where TCP is blocked (routes.go). Gossip datagrams use UDP.
 //
 // Only the side that dialled a connection opens streams on it, and answers return on the stream of
-// their request, so two nodes that call each other have two connections. A link dials a peer, an
-// outbox holds the messages waiting to be written to one stream, an inbox the partly received
-// messages of one stream, and the gate counts the bytes of all requests in progress. There is one
-// link to a peer for each purpose: calls with the data lane, the control lane with gossip streams,
-// and bulk streams. A bulk stream belongs to the caller that dialled it or the handler that
-// received it; its connection closes after some seconds without use. Lock order: link.mu before
-// Transport.mu, outbox.mu before the gate's budget, bulkConn.writing before bulkConn.mu; no other
-// two locks are held together.
+// their request, so two nodes that call each other have two connections. Each end has its own type:
+// dialledConn (dialled.go) sends requests (request.go), and acceptedConn (accepted.go) serves them (serve.go).
+//
+// A link dials a peer. There is one link to a peer for each purpose: requests and QueueData,
+// QueueControl and gossip streams, and bulk streams. On each stream, a sendQueue holds the messages
+// that wait to be written (framewriter.go cuts them into frames), and a frameReader assembles those
+// that arrive. The gate counts the bytes of all requests in progress.
+//
+// A bulk stream belongs to the caller that dialled it or the handler that received it; its connection
+// closes after some seconds without use. Lock order: link.mu before Transport.mu, sendQueue.mu before
+// the gate's budget, bulkConn.writing before bulkConn.mu; no other two locks are held together.
 package transport

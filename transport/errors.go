@@ -28,10 +28,10 @@ type Code byte
 // The codes of the transport. A handler may return others, which are passed on unchanged.
 const (
 	// CodeRefused means that the handler did not run, because the node is over its budget, has too
-	// many of our calls, is starting or shutting down, or could not begin the call in time. Retry later.
+	// many of our requests, is starting or shutting down, or could not begin the request in time. Retry later.
 	CodeRefused Code = 1
 	// CodeDenied means that the handler did not run, and will not run on a retry: the caller's role
-	// does not allow the call, or the request is too large.
+	// does not allow the request, or the request is too large.
 	CodeDenied Code = 2
 	// CodeFailed means that the handler ran and returned an error.
 	CodeFailed Code = 3

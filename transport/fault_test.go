@@ -60,7 +60,7 @@ func (s *tcpSession) all() []*tcpStream {
 }
 
 // openAs starts a node that the test closes itself.
-func (w *town) openAs(name string, change func(*Config)) *Transport {
+func (w *testCluster) openAs(name string, change func(*Config)) *Transport {
 	w.t.Helper()
 	cfg := w.config(name, certs.RoleNode)
 	change(&cfg)
@@ -73,15 +73,15 @@ func (w *town) openAs(name string, change func(*Config)) *Transport {
 func TestCrashedNodeIsFoundAgain(t *testing.T) {
 	t.Parallel()
 	testkit.SkipIfShort(t)
-	w := newTown(t, "a")
-	h := newWaiting()
+	w := newCluster(t, "a")
+	h := newBlockingHandler()
 	key := [32]byte{1, 2, 3}
 	n1 := w.openAs("n1", func(c *Config) { c.Handle, c.ResetKey = h.handle, key })
 	addr := n1.Addr().String()
 	n2 := w.node("n2")
 	done := make(chan error, 1)
 	go func() {
-		_, err := n2.Call(context.Background(), "n1", 1, nil)
+		_, err := n2.Call(context.Background(), "n1", anyMethod, nil)
 		done <- err
 	}()
 	receive(t, "handler begins", h.began)
@@ -91,7 +91,7 @@ func TestCrashedNodeIsFoundAgain(t *testing.T) {
 	if err := receive(t, "call in flight ends", done); !errors.Is(err, ErrLost) {
 		t.Fatalf("call in flight: got %v, want ErrLost", err)
 	}
-	answer, err := n2.Call(testContext(t), "n1", 1, []byte("x"))
+	answer, err := n2.Call(testContext(t), "n1", anyMethod, []byte("x"))
 	testkit.Must(t, err)
 	if string(answer) != "x" {
 		t.Fatalf("got %q, want \"x\"", answer)
@@ -100,14 +100,14 @@ func TestCrashedNodeIsFoundAgain(t *testing.T) {
 
 func TestCallWaitsForANodeToStart(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.openAs("n1", func(*Config) {})
 	addr := n1.Addr().String()
 	testkit.Must(t, n1.Close())
 	c := w.client("c1")
 	done := make(chan error, 1)
 	go func() {
-		_, err := c.Call(context.Background(), "n1", 1, nil)
+		_, err := c.Call(context.Background(), "n1", anyMethod, nil)
 		done <- err
 	}()
 	testkit.Await(t, "it dials", func() bool { return c.Stats().Dials > 0 })
@@ -117,13 +117,13 @@ func TestCallWaitsForANodeToStart(t *testing.T) {
 
 func TestDeadNodeEndsCallsAtTheirDeadline(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.openAs("n1", func(*Config) {})
 	testkit.Must(t, n1.Close())
 	c := w.client("c1")
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
-	_, err := c.Call(ctx, "n1", 1, nil)
+	_, err := c.Call(ctx, "n1", anyMethod, nil)
 	if !errors.Is(err, ErrNotSent) || !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("got %v, want ErrNotSent and context.DeadlineExceeded", err)
 	}
@@ -131,12 +131,12 @@ func TestDeadNodeEndsCallsAtTheirDeadline(t *testing.T) {
 
 func TestConnectWaitEndsBeforeTheCallersDeadline(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.openAs("n1", func(*Config) {})
 	testkit.Must(t, n1.Close())
 	for wait := 50 * time.Millisecond; ; wait *= 2 { // on a busy machine, the first attempt may take longer
 		c := w.client("c1", func(cfg *Config) { cfg.ConnectWait = wait })
-		_, err := c.Call(context.Background(), "n1", 1, nil)
+		_, err := c.Call(context.Background(), "n1", anyMethod, nil)
 		if !errors.Is(err, ErrNotSent) || !errors.Is(err, errConnectWait) || errors.Is(err, context.DeadlineExceeded) {
 			t.Fatalf("got %v, want ErrNotSent because of ConnectWait", err)
 		}
@@ -151,11 +151,11 @@ func TestConnectWaitEndsBeforeTheCallersDeadline(t *testing.T) {
 
 func TestConnectWaitDoesNotBoundTheAnswer(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	w.node("n1")
 	c := w.client("c1", func(cfg *Config) { cfg.ConnectWait = 1 }) // a nanosecond
 	connect(t, c, "n1")
-	_, err := c.Call(testContext(t), "n1", 1, fill(1<<20))
+	_, err := c.Call(testContext(t), "n1", anyMethod, fill(1<<20))
 	testkit.Must(t, err)
 }
 
@@ -166,10 +166,10 @@ type relay struct {
 	tcp         *net.TCPListener
 	all         sync.WaitGroup
 
-	mu     sync.Mutex
-	caller *net.UDPAddr
-	deaf   bool
-	conns  []net.Conn
+	mu         sync.Mutex
+	caller     *net.UDPAddr
+	discarding bool
+	conns      []net.Conn
 }
 
 func newRelay(t *testing.T, to *net.UDPAddr) *relay {
@@ -213,7 +213,7 @@ func (r *relay) pump(from *net.UDPConn, forward func([]byte)) {
 		if from == r.front && err == nil {
 			r.caller = addr
 		}
-		if !r.deaf && err == nil {
+		if !r.discarding && err == nil {
 			forward(buf[:n])
 		}
 		r.mu.Unlock()
@@ -244,10 +244,10 @@ func (r *relay) copy(to, from net.Conn) {
 	for {
 		n, err := from.Read(buf)
 		r.mu.Lock()
-		deaf := r.deaf
+		discarding := r.discarding
 		r.mu.Unlock()
 		var failed error
-		if !deaf {
+		if !discarding {
 			_, failed = to.Write(buf[:n])
 		}
 		if err != nil || failed != nil {
@@ -257,10 +257,10 @@ func (r *relay) copy(to, from net.Conn) {
 	}
 }
 
-func (r *relay) swallow() {
+func (r *relay) discard() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.deaf = true
+	r.discarding = true
 }
 
 func TestSilentNodeIsNoticedInThreeSeconds(t *testing.T) {
@@ -269,19 +269,19 @@ func TestSilentNodeIsNoticedInThreeSeconds(t *testing.T) {
 }
 
 func silentNodeIsNoticed(t *testing.T) time.Duration {
-	w := newTown(t, "a")
-	h := newWaiting()
+	w := newCluster(t, "a")
+	h := newBlockingHandler()
 	n1 := w.node("n1", func(c *Config) { c.Handle = h.handle })
 	r := newRelay(t, n1.Addr())
 	w.setAddr("n1", r.front.LocalAddr().String())
 	n2 := w.node("n2")
 	done := make(chan error, 1)
 	go func() {
-		_, err := n2.Call(context.Background(), "n1", 1, nil)
+		_, err := n2.Call(context.Background(), "n1", anyMethod, nil)
 		done <- err
 	}()
 	receive(t, "handler begins", h.began)
-	r.swallow()
+	r.discard()
 	began := time.Now()
 	if err := receive(t, "call ends", done); !errors.Is(err, ErrLost) {
 		t.Fatalf("got %v, want ErrLost", err)
@@ -293,18 +293,18 @@ func silentNodeIsNoticed(t *testing.T) time.Duration {
 
 func TestNewAddressDropsTheOldConnection(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
-	h := newWaiting()
+	w := newCluster(t, "a")
+	h := newBlockingHandler()
 	w.node("n1", func(c *Config) { c.Handle = h.handle })
 	c := w.client("c1")
 	done := make(chan error, 1)
 	go func() {
-		_, err := c.Call(context.Background(), "n1", 1, nil)
+		_, err := c.Call(context.Background(), "n1", anyMethod, nil)
 		done <- err
 	}()
 	receive(t, "handler begins", h.began)
 	w.node("n1") // at another address now
-	_, err := c.Call(testContext(t), "n1", 1, nil)
+	_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
 	if err := receive(t, "call in flight ends", done); !errors.Is(err, ErrLost) {
 		t.Fatalf("call in flight: got %v, want ErrLost", err)
@@ -314,10 +314,10 @@ func TestNewAddressDropsTheOldConnection(t *testing.T) {
 
 // The test is serial, because its flood of datagrams would delay those of other tests.
 func TestGarbageIsIgnored(t *testing.T) {
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	n1 := w.node("n1", func(c *Config) { c.GossipKey = fill(gossipKeyBytes) })
 	c := w.client("c1")
-	_, err := c.Call(testContext(t), "n1", 1, nil)
+	_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
 	udp, err := net.DialUDP("udp", nil, n1.Addr())
 	testkit.Must(t, err)
@@ -334,12 +334,12 @@ func TestGarbageIsIgnored(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i%1000 == 0 {
-			if _, err := c.Call(testContext(t), "n1", 1, b); err != nil {
+			if _, err := c.Call(testContext(t), "n1", anyMethod, b); err != nil {
 				t.Fatalf("call among garbage: %v", err)
 			}
 		}
 	}
-	_, err = c.Call(testContext(t), "n1", 1, fill(1<<20))
+	_, err = c.Call(testContext(t), "n1", anyMethod, fill(1<<20))
 	testkit.Must(t, err)
 	if s := n1.Stats(); s.ForgedPackets == 0 || s.PacketsIn != 0 || len(n1.Packets()) != 0 {
 		t.Fatalf("got %d packets under our key and %d forged, want none and some", s.PacketsIn, s.ForgedPackets)

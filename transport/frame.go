@@ -15,11 +15,11 @@ const (
 type streamKind byte
 
 const (
-	streamControl streamKind = 1 // one-way messages, LaneControl
-	streamData    streamKind = 2 // one-way messages, LaneData
-	streamCall    streamKind = 3 // requests in one direction, answers in the other
-	streamGossip  streamKind = 4 // raw bytes after the hello
-	streamBulk    streamKind = 5 // raw bytes after the hello and its echo
+	streamControl  streamKind = 1 // one-way messages, QueueControl
+	streamData     streamKind = 2 // one-way messages, QueueData
+	streamRequests streamKind = 3 // requests in one direction, answers in the other
+	streamGossip   streamKind = 4 // raw bytes after the hello
+	streamBulk     streamKind = 5 // raw bytes after the hello and its echo
 )
 
 func (k streamKind) hello() [helloBytes]byte {

@@ -53,7 +53,7 @@ func TestHeaderGolden(t *testing.T) {
 
 func TestHelloGolden(t *testing.T) {
 	for kind, want := range map[streamKind]string{
-		streamControl: "6d6b0101", streamData: "6d6b0102", streamCall: "6d6b0103", streamGossip: "6d6b0104",
+		streamControl: "6d6b0101", streamData: "6d6b0102", streamRequests: "6d6b0103", streamGossip: "6d6b0104",
 		streamBulk: "6d6b0105",
 	} {
 		hello := kind.hello()
@@ -72,8 +72,8 @@ func TestHelloGolden(t *testing.T) {
 }
 
 // readerOf reads frames from memory and admits messages of up to a megabyte.
-func readerOf(wire []byte) *inbox {
-	return newInbox(bytes.NewReader(wire), new(counters), admitSmall,
+func readerOf(wire []byte) *frameReader {
+	return newFrameReader(bytes.NewReader(wire), new(counters), admitSmall,
 		frameRequest, frameResponse, frameError, frameOneWay)
 }
 
@@ -106,7 +106,7 @@ func TestBadHeaders(t *testing.T) {
 	}
 }
 
-func TestInboxPutsMessagesTogether(t *testing.T) {
+func TestFrameReaderPutsMessagesTogether(t *testing.T) {
 	var wire []byte
 	frame := func(h header, payload string) {
 		h.length = uint32(len(payload))
@@ -140,7 +140,7 @@ func TestInboxPutsMessagesTogether(t *testing.T) {
 	}
 }
 
-func TestInboxEndsInsideAMessage(t *testing.T) {
+func TestFrameReaderEndsInsideAMessage(t *testing.T) {
 	wire := append(header{kind: frameRequest, length: 3, total: 3}.append(nil), "abc"...)
 	for n := 1; n < len(wire); n++ {
 		if _, _, err := readerOf(wire[:n]).next(); err != io.ErrUnexpectedEOF {
@@ -149,10 +149,10 @@ func TestInboxEndsInsideAMessage(t *testing.T) {
 	}
 }
 
-func TestInboxAllocatesWhatArrived(t *testing.T) {
+func TestFrameReaderAllocatesWhatArrived(t *testing.T) {
 	const announced = 64 << 20
 	wire := append(header{kind: frameRequest, length: 1, total: announced}.append(nil), 'x')
-	in := newInbox(bytes.NewReader(wire), new(counters), func(header) (bool, error) { return true, nil }, frameRequest)
+	in := newFrameReader(bytes.NewReader(wire), new(counters), func(header) (bool, error) { return true, nil }, frameRequest)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	_, _, err := in.next()
@@ -165,7 +165,7 @@ func TestInboxAllocatesWhatArrived(t *testing.T) {
 	}
 }
 
-func TestInboxGivesUpOnStalledMessages(t *testing.T) {
+func TestFrameReaderGivesUpOnStalledMessages(t *testing.T) {
 	begin := append(header{kind: frameRequest, length: 1, total: 1 << 20}.append(nil), 'x')
 	for what, test := range map[string]struct {
 		more  []byte
@@ -184,7 +184,7 @@ func TestInboxGivesUpOnStalledMessages(t *testing.T) {
 				sender.Go(func() { trickle(theirs, begin, test.more, test.every) })
 				defer sender.Wait()
 				defer func() { testkit.Must(t, ours.Close()) }()
-				in := newInbox(ours, new(counters), admitSmall, frameRequest)
+				in := newFrameReader(ours, new(counters), admitSmall, frameRequest)
 				began := time.Now()
 				_, _, err := in.next()
 				if !errors.Is(err, errBadFrame) || !strings.Contains(err.Error(), test.words) {
@@ -211,7 +211,7 @@ func trickle(to io.Writer, begin, more []byte, every time.Duration) {
 }
 
 // An idle stream waits without a time limit, even after a message in several frames.
-func TestInboxIsPatientBetweenMessages(t *testing.T) {
+func TestFrameReaderHasNoDeadlineBetweenMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
 		whole := append(header{kind: frameRequest, length: 1, total: 2}.append(nil), 'x')
@@ -221,7 +221,7 @@ func TestInboxIsPatientBetweenMessages(t *testing.T) {
 			time.Sleep(100 * messageWait) // fake time
 			_, _ = theirs.Write(whole)
 		}()
-		in := newInbox(ours, new(counters), admitSmall, frameRequest)
+		in := newFrameReader(ours, new(counters), admitSmall, frameRequest)
 		for range 2 {
 			_, body, err := in.next()
 			if err != nil || string(body) != "xy" {
@@ -248,9 +248,9 @@ func FuzzHeader(f *testing.F) {
 	})
 }
 
-// FuzzInbox reads arbitrary bytes as a stream. All messages must have been in the input, and be
+// FuzzFrameReader reads arbitrary bytes as a stream. All messages must have been in the input, and be
 // within the limits.
-func FuzzInbox(f *testing.F) {
+func FuzzFrameReader(f *testing.F) {
 	var all []byte
 	for _, g := range goldenHeaders {
 		all = append(g.header.append(all), "payload"...)

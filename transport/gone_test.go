@@ -31,7 +31,7 @@ func silence(t *testing.T, addr string) net.Addr {
 // connected before: its caller asks another node meanwhile. A new address is used at once.
 func TestASilentAddressDelaysOneCall(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.openAs("n1", func(*Config) {})
 	w.setAddr("n2", silence(t, "").String())
 	waits := map[string]time.Duration{"n1": time.Minute, "n2": 2 * dialWait}
@@ -44,7 +44,7 @@ func TestASilentAddressDelaysOneCall(t *testing.T) {
 		}
 		began := time.Now()
 		for range 100 {
-			if _, err := c.Call(t.Context(), node, 1, nil); !errors.Is(err, ErrNotSent) {
+			if _, err := c.Call(t.Context(), node, anyMethod, nil); !errors.Is(err, ErrNotSent) {
 				t.Fatalf("a call to %s: got %v, want ErrNotSent", node, err)
 			}
 		}
@@ -53,7 +53,7 @@ func TestASilentAddressDelaysOneCall(t *testing.T) {
 		}
 		w.node(node)
 		testkit.Await(t, "the node is reached at its new address", func() bool {
-			_, err := c.Call(testContext(t), node, 1, nil)
+			_, err := c.Call(testContext(t), node, anyMethod, nil)
 			return err == nil
 		})
 	}
@@ -66,7 +66,7 @@ func TestProcessThatHasEnded(t *testing.T) {
 	if *carrier == string(CarrierQUIC) {
 		t.Skip("nobody refuses a datagram")
 	}
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	n1 := w.node("n1")
 	lost := make(chan string, 1)
 	n2 := w.node("n2", func(c *Config) {
@@ -83,7 +83,7 @@ func TestProcessThatHasEnded(t *testing.T) {
 	}
 	testkit.Await(t, "n1 is known to have ended", func() bool { return n2.Gone(t.Context(), "n1") }) // each try has only exitWait
 	began := time.Now()
-	if _, err := n2.Call(testContext(t), "n1", 1, nil); !errors.Is(err, ErrNotSent) || time.Since(began) > time.Minute/2 {
+	if _, err := n2.Call(testContext(t), "n1", anyMethod, nil); !errors.Is(err, ErrNotSent) || time.Since(began) > time.Minute/2 {
 		t.Errorf("a call to n1 ended after %v with %v, want %v at once", time.Since(began), err, ErrNotSent)
 	}
 }
@@ -91,11 +91,11 @@ func TestProcessThatHasEnded(t *testing.T) {
 // A peer that was lost long ago may be back: the next call waits for its connection.
 func TestAPeerIsNotAbsentForEver(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	w.node("n1")
 	c := w.client("c1", func(c *Config) { c.ConnectWait = testWait })
 	connect(t, c, "n1")
-	l, err := c.linkTo(forCalls, "n1")
+	l, err := c.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	l.up().end(codeClosed, "test")
 	testkit.Await(t, "the connection is lost, and nobody dials", func() bool {
@@ -108,7 +108,7 @@ func TestAPeerIsNotAbsentForEver(t *testing.T) {
 		return lost
 	})
 	failures := c.Stats().DialFailures
-	if _, err := c.Call(testContext(t), "n1", 1, nil); err != nil && c.Stats().DialFailures == failures {
+	if _, err := c.Call(testContext(t), "n1", anyMethod, nil); err != nil && c.Stats().DialFailures == failures {
 		t.Errorf("got %v before an attempt had failed", err)
 	}
 }

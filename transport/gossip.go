@@ -148,7 +148,7 @@ func (t *Transport) DialStream(ctx context.Context, addr string) (net.Conn, erro
 }
 
 // offerGossip sends a stream to the channel that Streams returns, or resets it.
-func (a *inboundConn) offerGossip(s stream) {
+func (a *acceptedConn) offerGossip(s stream) {
 	select {
 	case a.t.streams <- &streamConn{stream: s, session: a.session}: // without gossip the channel is nil, so the default is taken
 	default:

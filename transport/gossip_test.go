@@ -12,14 +12,14 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 )
 
-func (w *town) gossiper(name string, change ...func(*Config)) *Transport {
+func (w *testCluster) gossiper(name string, change ...func(*Config)) *Transport {
 	w.t.Helper()
 	return w.node(name, append([]func(*Config){func(c *Config) { c.GossipKey = fill(gossipKeyBytes) }}, change...)...)
 }
 
 func TestPackets(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	for _, size := range []int{0, 1, maxPacketBytes - gossipHeader} {
 		testkit.Must(t, n2.WritePacket(fill(size), n1.Addr().String()))
@@ -36,7 +36,7 @@ func TestPackets(t *testing.T) {
 
 func TestPacketsUnderAnotherKeyAreDropped(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.gossiper("n1")
 	n2 := w.node("n2", func(c *Config) { c.GossipKey = make([]byte, gossipKeyBytes) })
 	testkit.Must(t, n2.WritePacket([]byte("x"), n1.Addr().String()))
@@ -48,7 +48,7 @@ func TestPacketsUnderAnotherKeyAreDropped(t *testing.T) {
 
 func TestPacketsNobodyReadsAreDropped(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	// One by one: the kernel and quic-go also drop packets when many arrive at once.
 	for i := range uint64(packetQueue + 10) {
@@ -64,7 +64,7 @@ func TestPacketsNobodyReadsAreDropped(t *testing.T) {
 
 func TestWithoutGossipKey(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1, n2 := w.node("n1"), w.gossiper("n2")
 	if err := n1.WritePacket(nil, n2.Addr().String()); !errors.Is(err, errNoGossip) {
 		t.Fatalf("packet: got %v, want %v", err, errNoGossip)
@@ -86,7 +86,7 @@ func TestWithoutGossipKey(t *testing.T) {
 
 func TestStreams(t *testing.T) {
 	t.Parallel()
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	// Many more than a connection has slots for: closing returns them.
 	for range 2 * maxIncomingStreams {
@@ -121,7 +121,7 @@ func exchange(t *testing.T, from io.Writer, to io.Reader) {
 
 func TestStreamCloseEndsAWriteUnderWay(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	out, err := n2.DialStream(testContext(t), n1.Addr().String())
 	testkit.Must(t, err)
@@ -139,7 +139,7 @@ func TestStreamCloseEndsAWriteUnderWay(t *testing.T) {
 
 func TestStreamsNobodyTakesAreReset(t *testing.T) {
 	t.Parallel()
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	for range streamQueue + 1 {
 		_, err := n2.DialStream(testContext(t), n1.Addr().String())
@@ -153,7 +153,7 @@ func TestStreamsNobodyTakesAreReset(t *testing.T) {
 
 func TestCloseClosesTheChannels(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.gossiper("n1")
 	testkit.Must(t, n1.Close())
 	if _, ok := <-n1.Packets(); ok {

@@ -15,18 +15,18 @@ import (
 
 func TestOverBudgetIsRefusedAtOnce(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
-	h := newWaiting()
+	w := newCluster(t, "a")
+	h := newBlockingHandler()
 	n1 := w.node("n1", func(c *Config) { c.Handle, c.InflightBytes = h.handle, 1000 })
 	c := w.client("c1")
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() {
-		_, err := c.Call(ctx, "n1", 1, fill(900))
+		_, err := c.Call(ctx, "n1", anyMethod, fill(900))
 		done <- err
 	}()
 	receive(t, "handler begins", h.began)
-	_, err := c.Call(testContext(t), "n1", 1, fill(101))
+	_, err := c.Call(testContext(t), "n1", anyMethod, fill(101))
 	wantRemote(t, err, CodeRefused, "1000")
 	cancel()
 	receive(t, "first call returns", done)
@@ -47,8 +47,8 @@ func wantRemote(t *testing.T, err error, code Code, words ...string) {
 
 func TestTooManyCallsOfOneClient(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
-	began, release := make(chan struct{}, maxClientCalls), make(chan struct{})
+	w := newCluster(t, "a")
+	began, release := make(chan struct{}, maxClientRequests), make(chan struct{})
 	n1 := w.node("n1", func(c *Config) {
 		c.Handle = func(context.Context, certs.Identity, byte, []byte) ([]byte, error) {
 			began <- struct{}{}
@@ -57,50 +57,50 @@ func TestTooManyCallsOfOneClient(t *testing.T) {
 		}
 	})
 	c, other := w.client("c1"), w.client("c2")
-	var group sync.WaitGroup
-	for range maxClientCalls {
-		group.Go(func() {
-			if _, err := c.Call(testContext(t), "n1", 1, nil); err != nil {
+	var running sync.WaitGroup
+	for range maxClientRequests {
+		running.Go(func() {
+			if _, err := c.Call(testContext(t), "n1", anyMethod, nil); err != nil {
 				t.Error(err)
 			}
 		})
 	}
-	for range maxClientCalls {
+	for range maxClientRequests {
 		receive(t, "a handler runs", began)
 	}
-	_, err := c.Call(testContext(t), "n1", 1, nil)
-	wantRemote(t, err, CodeRefused, fmt.Sprint(maxClientCalls))
+	_, err := c.Call(testContext(t), "n1", anyMethod, nil)
+	wantRemote(t, err, CodeRefused, fmt.Sprint(maxClientRequests))
 	close(release)
-	_, err = other.Call(testContext(t), "n1", 1, nil) // never full
+	_, err = other.Call(testContext(t), "n1", anyMethod, nil) // never full
 	testkit.Must(t, err)
-	group.Wait()
-	testkit.Await(t, "all are done", func() bool { return n1.Stats().Served == maxClientCalls+1 })
+	running.Wait()
+	testkit.Await(t, "all are done", func() bool { return n1.Stats().Served == maxClientRequests+1 })
 }
 
 func TestMessageLimit(t *testing.T) {
 	t.Parallel()
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	var box mailbox
 	n1 := w.node("n1", func(c *Config) { c.MaxMessageBytes, c.Receive = 1000, box.receive })
 	c, n2 := w.client("c1"), w.node("n2")
-	_, err := c.Call(testContext(t), "n1", 1, fill(1000))
+	_, err := c.Call(testContext(t), "n1", anyMethod, fill(1000))
 	testkit.Must(t, err)
 	// The other side's limit is lower than ours: it returns an error, and the connection stays.
-	_, err = c.Call(testContext(t), "n1", 1, fill(200<<10))
+	_, err = c.Call(testContext(t), "n1", anyMethod, fill(200<<10))
 	wantRemote(t, err, CodeDenied, "204800", "1000")
 	// Our limit is lower than the answer.
 	small := w.client("c2", func(c *Config) { c.MaxMessageBytes = 500 })
 	w.node("n3", func(c *Config) {
 		c.Handle = func(context.Context, certs.Identity, byte, []byte) ([]byte, error) { return fill(501), nil }
 	})
-	_, err = small.Call(testContext(t), "n3", 1, nil)
+	_, err = small.Call(testContext(t), "n3", anyMethod, nil)
 	wantRemote(t, err, CodeFailed, "501", "500")
 	// The answer is larger than the node's own limit.
 	w.node("n4", func(c *Config) {
 		c.MaxMessageBytes = 500
 		c.Handle = func(context.Context, certs.Identity, byte, []byte) ([]byte, error) { return fill(501), nil }
 	})
-	_, err = c.Call(testContext(t), "n4", 1, nil)
+	_, err = c.Call(testContext(t), "n4", anyMethod, nil)
 	wantRemote(t, err, CodeFailed, "501", "500")
 	if n := c.Stats().connected(); n != 2 {
 		t.Fatalf("dialled %d times, want the connections to survive", n)
@@ -108,7 +108,7 @@ func TestMessageLimit(t *testing.T) {
 	// For one-way messages, there is no caller to which an error could be returned: the connection
 	// ends.
 	connect(t, n2, "n1")
-	testkit.Must(t, n2.Send("n1", LaneData, fill(1001)))
+	testkit.Must(t, n2.Send("n1", QueueData, fill(1001)))
 	testkit.Await(t, "the connection ends", func() bool { return n1.Stats().BadStreams == 1 })
 	if box.count() != 0 {
 		t.Fatal("the message was received, want it refused")
@@ -117,13 +117,13 @@ func TestMessageLimit(t *testing.T) {
 
 func TestTooManyConnections(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.node("n1")
 	c := w.client("c1")
 	n1.stats.accepted.Add(maxAccepted) // simulate that many connections
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
-	if _, err := c.Call(ctx, "n1", 1, nil); !errors.Is(err, ErrNotSent) || errors.Is(err, ErrIdentity) {
+	if _, err := c.Call(ctx, "n1", anyMethod, nil); !errors.Is(err, ErrNotSent) || errors.Is(err, ErrIdentity) {
 		t.Fatalf("got %v, want ErrNotSent", err)
 	}
 	n2 := w.node("n2")
@@ -131,21 +131,21 @@ func TestTooManyConnections(t *testing.T) {
 	testkit.Must(t, n2.Close())
 	n1.stats.accepted.Add(-maxAccepted)
 	testkit.Await(t, "a call succeeds", func() bool { // an attempt in progress may have been partly refused
-		_, err := c.Call(testContext(t), "n1", 1, nil)
+		_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 		return err == nil
 	})
 	testkit.Await(t, "one connection is counted", func() bool { return n1.Stats().Accepted == 1 })
 }
 
-// mute dials as a client that opens one call stream and leaves the rest to the test.
-func mute(t *testing.T, w *town, to *Transport) (session, stream) {
+// openRawStream dials as a client that opens one call stream and leaves the rest to the test.
+func openRawStream(t *testing.T, w *testCluster, to *Transport) (session, stream) {
 	t.Helper()
 	creds := w.credentials("c1", certs.RoleClient)
-	caller, err := stranger(t, to, creds.ClientTLS([]string{protoClient}, ""))
+	caller, err := dialRaw(t, to, creds.ClientTLS([]string{protoClient}, ""))
 	testkit.Must(t, err)
 	s, err := caller.openStream(testContext(t))
 	testkit.Must(t, err)
-	hello := streamCall.hello()
+	hello := streamRequests.hello()
 	_, err = s.Write(hello[:])
 	testkit.Must(t, err)
 	return caller, s
@@ -153,19 +153,19 @@ func mute(t *testing.T, w *town, to *Transport) (session, stream) {
 
 func TestClientThatDoesNotReadHurtsOnlyItself(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	answer := fill(1 << 20)
 	n1 := w.node("n1", func(c *Config) {
 		c.Handle = func(context.Context, certs.Identity, byte, []byte) ([]byte, error) { return answer, nil }
 	})
-	caller, s := mute(t, w, n1)
+	caller, s := openRawStream(t, w, n1)
 	const calls = 100 // more than its windows and the stream's queue can hold
 	for i := range uint64(calls) {
 		_, err := s.Write(header{kind: frameRequest, id: i}.append(nil))
 		testkit.Must(t, err)
 	}
-	testkit.Await(t, "its unread answers count", func() bool { return n1.Stats().InflightBytes > callQueueBytes })
-	_, err := w.client("c2").Call(testContext(t), "n1", 1, nil)
+	testkit.Await(t, "its unread answers count", func() bool { return n1.Stats().InflightBytes > requestQueueBytes })
+	_, err := w.client("c2").Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
 	caller.end(codeClosed, "")
 	testkit.Await(t, "its answers are let go", func() bool { return n1.Stats().InflightBytes == 0 })
@@ -173,7 +173,7 @@ func TestClientThatDoesNotReadHurtsOnlyItself(t *testing.T) {
 
 func TestBadFramesEndTheConnection(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.node("n1")
 	for what, test := range map[string]struct {
 		bytes []byte
@@ -188,10 +188,10 @@ func TestBadFramesEndTheConnection(t *testing.T) {
 				append([]byte("x"), header{kind: frameRequest, length: 1, total: 2, id: 5}.append(nil)...)...),
 			"message 5 begins twice"},
 	} {
-		caller, s := mute(t, w, n1)
+		caller, s := openRawStream(t, w, n1)
 		_, err := s.Write(test.bytes)
 		testkit.Must(t, err)
-		badEnd(t, caller, "bad frame", test.words)
+		wantBadFrame(t, caller, "bad frame", test.words)
 		testkit.Await(t, what+" leaves nothing behind", func() bool { return n1.Stats().InflightBytes == 0 })
 	}
 }
@@ -199,7 +199,8 @@ func TestBadFramesEndTheConnection(t *testing.T) {
 // Unsent answers count in their own budget, and stop requests only when they exceed it by far.
 func TestAnswersWithABudgetOfTheirOwn(t *testing.T) {
 	answers := &memory.Budget{Most: 100}
-	g := newGate(1000, answers, 50)
+	const requestBytes, largestAnswer = 1000, 50
+	g := newGate(requestBytes, answers, largestAnswer)
 	for _, c := range []struct {
 		more     int64
 		admitted bool

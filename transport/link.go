@@ -21,16 +21,16 @@ var errLinkClosed = errors.New("link closed")
 type purpose uint8
 
 const (
-	forCalls   purpose = iota // calls, and LaneData between nodes
-	forControl                // LaneControl and the streams of gossip
-	forBulk                   // bulk streams
+	forRequests purpose = iota // requests, and QueueData between nodes
+	forControl                 // QueueControl and the streams of gossip
+	forBulk                    // bulk streams
 )
 
-func (l Lane) purpose() purpose {
-	if l == LaneControl {
+func (l Queue) purpose() purpose {
+	if l == QueueControl {
 		return forControl
 	}
-	return forCalls
+	return forRequests
 }
 
 // linkKey identifies a link: to a node by its name, or to any node at an address.
@@ -52,14 +52,14 @@ type link struct {
 	cancel context.CancelFunc
 
 	mu         sync.Mutex
-	conn       *outboundConn // nil: not connected
+	conn       *dialledConn  // nil: not connected
 	dialing    bool          // the dialling goroutine is running
 	waiting    int           // callers waiting in get
 	wanted     bool          // a Send has asked for a connection since the last attempt
 	changed    chan struct{} // closed and replaced at every change for which callers wait
-	refusal    error         // an identity error, which callers get until next
+	refusal    error         // an identity error, which callers get until the next attempt is due
 	byTCP      bool          // the last connection used TCP
-	fallback   fallback      // see fallback.go
+	fallback   fallback      // paces the tries over QUIC
 	absent     time.Time     // when the connection ended or an attempt failed; zero after a success
 	failure    error         // why the last attempt has failed, or has not succeeded yet
 	backoff    time.Duration
@@ -175,7 +175,7 @@ func (l *link) abandon() bool {
 
 // linksTo returns the links to a node, for all purposes. The caller holds mu.
 func (t *Transport) linksTo(node string) (links []*link) {
-	for p := forCalls; p <= forBulk; p++ {
+	for p := forRequests; p <= forBulk; p++ {
 		if l := t.links[linkKey{purpose: p, node: node}]; l != nil {
 			links = append(links, l)
 		}
@@ -186,10 +186,10 @@ func (t *Transport) linksTo(node string) (links []*link) {
 // Carrier returns the configured carrier.
 func (t *Transport) Carrier() Carrier { return t.cfg.Carrier }
 
-// CarrierTo returns the carrier of calls and data to a node, or "" while there is no connection to
+// CarrierTo returns the carrier of requests and data to a node, or "" while there is no connection to
 // it.
 func (t *Transport) CarrierTo(node string) Carrier {
-	if conn := t.connTo(forCalls, node); conn != nil {
+	if conn := t.connTo(forRequests, node); conn != nil {
 		return conn.session.carrier()
 	}
 	return ""
@@ -197,7 +197,7 @@ func (t *Transport) CarrierTo(node string) Carrier {
 
 // ConnectedAt returns the address at which we are connected to a node, or "" if we are not.
 func (t *Transport) ConnectedAt(node string) string {
-	for p := forCalls; p <= forBulk; p++ {
+	for p := forRequests; p <= forBulk; p++ {
 		if conn := t.connTo(p, node); conn != nil {
 			return peerAddr(conn.session)
 		}
@@ -206,7 +206,7 @@ func (t *Transport) ConnectedAt(node string) string {
 }
 
 // connTo returns the connection to a node for a purpose, or nil if there is none. It does not dial.
-func (t *Transport) connTo(p purpose, node string) *outboundConn {
+func (t *Transport) connTo(p purpose, node string) *dialledConn {
 	t.mu.Lock()
 	l := t.links[linkKey{purpose: p, node: node}]
 	t.mu.Unlock()
@@ -225,7 +225,7 @@ func (l *link) String() string {
 
 // get returns the connection, and waits for it until ctx ends. A refused identity ends the wait at
 // once.
-func (l *link) get(ctx context.Context) (*outboundConn, error) {
+func (l *link) get(ctx context.Context) (*dialledConn, error) {
 	l.mu.Lock()
 	l.waiting++
 	defer func() {
@@ -281,10 +281,10 @@ var errAbsent = errors.New("not connected")
 const absentFor = dialWait + lastBackoff
 
 // markAbsent records that the peer does not answer, so that callers that can use another node do so
-// at once. The first caller waits, and none after it until an attempt succeeds. Only calls can use
+// at once. The first caller waits, and none after it until an attempt succeeds. Only requests can use
 // another node. The caller holds mu.
 func (l *link) markAbsent() {
-	if l.purpose == forCalls {
+	if l.purpose == forRequests {
 		l.absent = time.Now()
 		l.wake()
 	}
@@ -300,7 +300,7 @@ func (l *link) withLastFailure(why error) error {
 }
 
 // up returns the connection, or nil if there is none.
-func (l *link) up() *outboundConn {
+func (l *link) up() *dialledConn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.conn != nil && l.conn.alive() {
@@ -310,7 +310,7 @@ func (l *link) up() *outboundConn {
 }
 
 // peek returns the connection if there is one, and otherwise starts dialling.
-func (l *link) peek() *outboundConn {
+func (l *link) peek() *dialledConn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.conn != nil && l.conn.alive() {

@@ -49,8 +49,8 @@ func testContext(t testing.TB) context.Context {
 	return ctx
 }
 
-// town holds a cluster's certificates and the addresses of its nodes.
-type town struct {
+// testCluster holds a cluster's certificates and the addresses of its nodes.
+type testCluster struct {
 	t       testing.TB
 	dir     string
 	carrier Carrier
@@ -59,32 +59,32 @@ type town struct {
 	where map[string]string
 }
 
-func newTown(t testing.TB, cluster string) *town {
+func newCluster(t testing.TB, cluster string) *testCluster {
 	t.Helper()
 	dir := t.TempDir()
 	testkit.Must(t, pki.NewCA(dir, cluster))
-	return &town{t: t, dir: dir, carrier: Carrier(*carrier), where: make(map[string]string)}
+	return &testCluster{t: t, dir: dir, carrier: Carrier(*carrier), where: make(map[string]string)}
 }
 
-// newSteadyTown is for tests that count connections, or need them to last. Its processes use one
+// newSteadyCluster is for tests that count connections, or need them to last. Its processes use one
 // carrier: with both, QUIC overtakes a slow attempt over TCP, and is replaced by TCP a second later.
-func newSteadyTown(t testing.TB, cluster string) *town {
+func newSteadyCluster(t testing.TB, cluster string) *testCluster {
 	t.Helper()
-	w := newTown(t, cluster)
+	w := newCluster(t, cluster)
 	if w.carrier == CarrierAuto {
 		w.carrier = CarrierTCP
 	}
 	return w
 }
 
-func (w *town) resolve(node string) (string, bool) {
+func (w *testCluster) resolve(node string) (string, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	addr, ok := w.where[node]
 	return addr, ok
 }
 
-func (w *town) setAddr(node, addr string) {
+func (w *testCluster) setAddr(node, addr string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.where[node] = addr
@@ -92,7 +92,7 @@ func (w *town) setAddr(node, addr string) {
 
 // config returns the configuration of a process with its own certificate, which is made on first
 // use.
-func (w *town) config(name string, role certs.Role) Config {
+func (w *testCluster) config(name string, role certs.Role) Config {
 	w.t.Helper()
 	cert := filepath.Join(w.dir, name+".crt")
 	issue := func(dir, name string) error { return pki.IssueNode(dir, name, nil) }
@@ -120,10 +120,13 @@ func (w *town) config(name string, role certs.Role) Config {
 	}
 }
 
+// anyMethod is the method of requests whose handler does not look at it.
+const anyMethod = 1
+
 func echo(_ context.Context, _ certs.Identity, _ byte, req []byte) ([]byte, error) { return req, nil }
 
 // open starts a process and registers it as a node if it is one.
-func (w *town) open(name string, role certs.Role, change ...func(*Config)) *Transport {
+func (w *testCluster) open(name string, role certs.Role, change ...func(*Config)) *Transport {
 	w.t.Helper()
 	cfg := w.config(name, role)
 	for _, f := range change {
@@ -142,12 +145,12 @@ func (w *town) open(name string, role certs.Role, change ...func(*Config)) *Tran
 // not count.
 func (s Stats) connected() uint64 { return s.Dials - s.DialFailures }
 
-func (w *town) node(name string, change ...func(*Config)) *Transport {
+func (w *testCluster) node(name string, change ...func(*Config)) *Transport {
 	w.t.Helper()
 	return w.open(name, certs.RoleNode, change...)
 }
 
-func (w *town) client(name string, change ...func(*Config)) *Transport {
+func (w *testCluster) client(name string, change ...func(*Config)) *Transport {
 	w.t.Helper()
 	return w.open(name, certs.RoleClient, change...)
 }
@@ -198,19 +201,19 @@ func containsAll(s string, words []string) bool {
 	return true
 }
 
-// quickly expects a scenario to take no longer than most, by its own measurement, in one of several
+// quickly expects a scenario to take no longer than limit, by its own measurement, in one of several
 // attempts. A busy machine delays some attempts; waiting for the wrong event delays all.
-func quickly(t *testing.T, most time.Duration, scenario func(t *testing.T) time.Duration) {
+func quickly(t *testing.T, limit time.Duration, scenario func(t *testing.T) time.Duration) {
 	t.Helper()
 	var took []time.Duration
 	for range 30 {
 		last := scenario(t)
-		if last <= most {
+		if last <= limit {
 			return
 		}
 		took = append(took, last)
 	}
-	t.Errorf("it took %v, want %v at most once", took, most)
+	t.Errorf("it took %v, want %v at most once", took, limit)
 }
 
 func receive[T any](t *testing.T, what string, from <-chan T) T {
@@ -236,7 +239,7 @@ func (t *Transport) Forget(node string) {
 }
 
 // credentials returns the credentials of a process without starting it.
-func (w *town) credentials(name string, role certs.Role) *certs.Credentials {
+func (w *testCluster) credentials(name string, role certs.Role) *certs.Credentials {
 	w.t.Helper()
 	cfg := w.config(name, role)
 	store, err := certs.Load(cfg.CAFile, cfg.CertFile, cfg.KeyFile, nil, nil)
@@ -245,7 +248,7 @@ func (w *town) credentials(name string, role certs.Role) *certs.Credentials {
 }
 
 // alsoTrust returns an option that makes a process also trust the CA of another cluster.
-func (w *town) alsoTrust(other *town) func(*Config) {
+func (w *testCluster) alsoTrust(other *testCluster) func(*Config) {
 	w.t.Helper()
 	var both []byte
 	for _, dir := range []string{w.dir, other.dir} {

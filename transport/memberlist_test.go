@@ -69,7 +69,7 @@ var _ memberlist.NodeAwareTransport = (*gossipTransport)(nil)
 
 func TestMemberlistConverges(t *testing.T) {
 	t.Parallel()
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	var members []*memberlist.Memberlist
 	for i := range 3 {
 		name := fmt.Sprintf("n%d", i+1)

@@ -12,15 +12,15 @@ import (
 
 // testMemory is a Memory with a fixed number of bytes.
 type testMemory struct {
-	mu   sync.Mutex
-	most int
-	held int
+	mu       sync.Mutex
+	maxBytes int
+	held     int
 }
 
 func (m *testMemory) Take(bytes int) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.held+bytes > m.most {
+	if m.held+bytes > m.maxBytes {
 		return false
 	}
 	m.held += bytes
@@ -39,14 +39,14 @@ func (m *testMemory) Held() int {
 func TestLargeAnswersNeedMemory(t *testing.T) {
 	t.Parallel()
 	testkit.SkipIfShort(t)
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	w.node("n1", func(c *Config) {
 		c.Handle = func(_ context.Context, _ certs.Identity, size byte, _ []byte) ([]byte, error) {
 			return make([]byte, int(size)<<20), nil
 		}
 	})
 	c := w.client("c1")
-	m := &testMemory{most: 5 << 20}
+	m := &testMemory{maxBytes: 5 << 20}
 	ctx := WithMemory(testContext(t), m)
 	for _, step := range []struct {
 		mib  byte

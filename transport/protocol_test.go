@@ -18,17 +18,17 @@ import (
 func TestRequiredPeers(t *testing.T) {
 	t.Parallel()
 	byQUIC(t)
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.node("n1")
 	n2 := w.node("n2")
 	client := w.client("c1")
 	call := func(from *Transport, to string) error {
-		_, err := from.Call(testContext(t), to, 1, nil)
+		_, err := from.Call(testContext(t), to, anyMethod, nil)
 		return err
 	}
 	creds := w.credentials("old", certs.RoleNode)
 	testkit.Must(t, errors.Join(call(n1, "n2"), call(n2, "n1"), call(client, "n1")))
-	old, err := stranger(t, n1, creds.ClientTLS(peerProtocols[:1], "n1"))
+	old, err := dialRaw(t, n1, creds.ClientTLS(peerProtocols[:1], "n1"))
 	testkit.Must(t, err)
 	testkit.Await(t, "the old node's connection is accepted", func() bool { return n1.Stats().Accepted == 3 })
 	if got, want := n1.offeredProtocols(), []string{"manykv-peer/9", "manykv-peer/8", "manykv-peer/7", "manykv-peer/6", "manykv-peer/5", "manykv-peer/4", "manykv-peer/3", "manykv-peer/2", "manykv-peer/1"}; !slices.Equal(got, want) {
@@ -40,12 +40,12 @@ func TestRequiredPeers(t *testing.T) {
 	if got := n1.offeredProtocols(); !slices.Equal(got, []string{"manykv-peer/9", "manykv-peer/8", "manykv-peer/7", "manykv-peer/6", "manykv-peer/5", "manykv-peer/4", "manykv-peer/3", "manykv-peer/2"}) {
 		t.Errorf("n1 speaks %q, want the newer ones only, also after a lower version was required", got)
 	}
-	err = ending(t, old)
-	if _, reason, ok := told(err); !ok || !strings.Contains(reason, "format version upgraded") {
+	err = awaitSessionEnd(t, old)
+	if _, reason, ok := remoteEnd(err); !ok || !strings.Contains(reason, "format version upgraded") {
 		t.Errorf("the old node's connection ended with %v, want the reason", err)
 	}
-	again, err := stranger(t, n1, creds.ClientTLS(peerProtocols[:1], "n1"))
-	turnedAway(t, again, err, alertNoApplicationProtocol)
+	again, err := dialRaw(t, n1, creds.ClientTLS(peerProtocols[:1], "n1"))
+	wantAlert(t, again, err, alertNoApplicationProtocol)
 	testkit.Must(t, errors.Join(call(n1, "n2"), call(n2, "n1"), call(client, "n1")))
 	if err := n1.RequirePeers(len(peerProtocols) + 1); err == nil {
 		t.Error("a version that nobody knows was accepted")

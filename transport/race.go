@@ -28,13 +28,13 @@ type race struct {
 
 type routeResult struct {
 	route route
-	conn  *outboundConn
+	conn  *dialledConn
 	err   error
 }
 
 // connect tries the routes to a peer. It starts each when the previous one has failed or taken
 // longer than a handshake, and returns the first connection that succeeds.
-func (a *attempt) connect(ctx context.Context, creds *certs.Credentials) (*outboundConn, error) {
+func (a *attempt) connect(ctx context.Context, creds *certs.Credentials) (*dialledConn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r := &race{
@@ -76,7 +76,7 @@ func (r *race) startNext(ctx context.Context) bool {
 	r.underWay++
 	ctx, stop := context.WithCancel(ctx)
 	r.stops[w.addr] = append(r.stops[w.addr], stop)
-	r.link.t.group.Go(func() { // the caller is in the group, so the group cannot grow from zero
+	r.link.t.goroutines.Go(func() { // the caller is one of them, so their count cannot grow from zero
 		conn, err := r.connectBy(ctx, r.creds, w)
 		r.results <- routeResult{w, conn, err}
 	})
@@ -121,7 +121,7 @@ func (r *race) recordFailure(w route, err error) {
 // discardLate ends the connections of routes that succeed after the race.
 func (r *race) discardLate() {
 	for range r.underWay {
-		r.link.t.group.Go(func() {
+		r.link.t.goroutines.Go(func() {
 			if late := <-r.results; late.err == nil {
 				late.conn.end(codeClosed, "not used")
 			}

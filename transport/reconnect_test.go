@@ -14,13 +14,13 @@ import (
 // BenchmarkReconnect restarts a node with a thousand clients, all in one process. It reports when their calls succeed
 // again, and how long a call between two other nodes takes at worst meanwhile.
 func BenchmarkReconnect(b *testing.B) {
-	w := newTown(b, "a")
+	w := newCluster(b, "a")
 	n1, bystander := w.node("n1"), w.node("n2")
 	w.node("n3")
 	clients := make([]*Transport, 1000)
 	for i := range clients {
 		clients[i] = w.client("c1")
-		_, err := clients[i].Call(testContext(b), "n1", 1, nil)
+		_, err := clients[i].Call(testContext(b), "n1", anyMethod, nil)
 		testkit.Must(b, err)
 	}
 	var slowest time.Duration
@@ -35,8 +35,8 @@ func BenchmarkReconnect(b *testing.B) {
 		var calling sync.WaitGroup
 		for i, c := range clients {
 			calling.Go(func() {
-				for _, err := c.Call(ctx, "n1", 1, nil); err != nil && ctx.Err() == nil; {
-					_, err = c.Call(ctx, "n1", 1, nil)
+				for _, err := c.Call(ctx, "n1", anyMethod, nil); err != nil && ctx.Err() == nil; {
+					_, err = c.Call(ctx, "n1", anyMethod, nil)
 				}
 				waited[i] = time.Since(restart)
 				for c.CarrierTo("n1") != w.bestCarrier() && wait.For(ctx, 100*time.Millisecond) {
@@ -57,7 +57,7 @@ func BenchmarkReconnect(b *testing.B) {
 }
 
 // bestCarrier returns the carrier that connections end up with.
-func (w *town) bestCarrier() Carrier {
+func (w *testCluster) bestCarrier() Carrier {
 	if w.carrier == CarrierAuto {
 		return CarrierTCP
 	}
@@ -68,7 +68,7 @@ func (w *town) bestCarrier() Carrier {
 func slowestCall(ctx context.Context, from *Transport, to string) (slowest time.Duration) {
 	last := time.Now()
 	for wait.For(ctx, 10*time.Millisecond) {
-		if _, err := from.Call(ctx, to, 1, nil); err == nil {
+		if _, err := from.Call(ctx, to, anyMethod, nil); err == nil {
 			slowest, last = max(slowest, time.Since(last)), time.Now()
 		}
 	}

@@ -35,7 +35,8 @@ func (l *link) run() {
 		conn, err := next.run(ctx)
 		end()
 		if l.attemptEnded(conn, err) {
-			_ = l.dropIfUntrusted() // our CAs may have changed since the handshake, when dropUntrusted did not see this connection
+			// A CA may have been removed during the handshake, when dropUntrusted could not see this connection.
+			_ = l.dropIfUntrusted()
 			return
 		}
 		timer.Reset(l.nextDelay())
@@ -76,11 +77,11 @@ func (l *link) begin(end context.CancelFunc) *attempt {
 	l.refusal = nil
 	l.endAttempt = end
 	l.tries++
-	return &attempt{link: l, number: l.tries - 1} // the resolver's first address first
+	return &attempt{link: l, number: l.tries - 1} // from 0, so that the first attempt uses the resolver's first address
 }
 
 // attemptEnded records how an attempt ended and reports whether dialling ends with it.
-func (l *link) attemptEnded(conn *outboundConn, err error) bool {
+func (l *link) attemptEnded(conn *dialledConn, err error) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.backoff = min(max(2*l.backoff, firstBackoff), lastBackoff)
@@ -92,7 +93,9 @@ func (l *link) attemptEnded(conn *outboundConn, err error) bool {
 		l.dialing = false
 		l.byTCP, l.absent = conn.session.carrier() == CarrierTCP, time.Time{}
 		l.fallback = fallback{needed: !l.byTCP}
-		switch { // changed meanwhile, when nobody saw this connection
+		// The link may have been closed, or the required version raised, during the attempt. Whoever did
+		// that could not see this connection yet.
+		switch {
 		case l.ctx.Err() != nil:
 			conn.end(codeForgotten, "address changed")
 		case l.t.outdated(conn.session):
@@ -122,7 +125,7 @@ func (l *link) wake() {
 }
 
 // lost records that a connection ended. If it had lasted, the next attempt is made without a pause.
-func (l *link) lost(conn *outboundConn) {
+func (l *link) lost(conn *dialledConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.conn != conn {
@@ -135,8 +138,8 @@ func (l *link) lost(conn *outboundConn) {
 	}
 }
 
-// draining records that the other side of a connection takes no more calls.
-func (l *link) draining(conn *outboundConn) {
+// draining records that the other side of a connection takes no more requests.
+func (l *link) draining(conn *dialledConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.conn == conn {

@@ -55,12 +55,12 @@ func delayed(t *testing.T, to net.Addr, delay time.Duration) (addr string) {
 func TestSlowPeerIsReachedAtTheFirstAttempt(t *testing.T) {
 	t.Parallel()
 	quickly(t, maxDialWait, func(t *testing.T) time.Duration {
-		w := newTown(t, "a")
+		w := newCluster(t, "a")
 		n1 := w.node("n1")
 		w.setAddr("n1", delayed(t, n1.Addr(), dialWait*3/5)) // for the first connection, then for the others
 		c := w.client("c1", func(c *Config) { c.Carrier = CarrierTCP })
 		began := time.Now()
-		_, err := c.Call(testContext(t), "n1", 1, nil)
+		_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 		testkit.Must(t, err)
 		if c.Stats().Dials > 1 {
 			return testWait
@@ -91,10 +91,10 @@ func TestAnAttemptOutlastsDialWaitOnlyIfTheHostResponds(t *testing.T) {
 // A process that oversleeps its deadlines keeps its connections, and gives new ones more time.
 func TestAnOverloadedProcessDoesNotBlameItsPeers(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	w.node("n1")
 	c := w.client("c1", func(c *Config) { c.Carrier = CarrierTCP })
-	l, err := c.linkTo(forCalls, "n1")
+	l, err := c.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	overslept, cancel := context.WithDeadline(t.Context(), time.Now().Add(-2*ownLag))
 	defer cancel()
@@ -125,7 +125,7 @@ type lateStream struct {
 
 func (s lateStream) Read(b []byte) (int, error) {
 	s.endAttempt()
-	welcome := streamCall.hello()
+	welcome := streamRequests.hello()
 	return copy(b, welcome[:]), nil
 }
 
@@ -134,7 +134,7 @@ func (lateStream) SetReadDeadline(time.Time) error { return nil }
 // The end of an attempt makes the stream's reads fail, so calls must not be sent on it.
 func TestWelcomeAtTheEndOfAnAttemptIsTooLate(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	if err := awaitWelcome(ctx, lateStream{endAttempt: cancel}, streamCall); !errors.Is(err, context.Canceled) {
+	if err := awaitWelcome(ctx, lateStream{endAttempt: cancel}, streamRequests); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want %v", err, context.Canceled)
 	}
 }
@@ -156,13 +156,13 @@ func TestRefusalBeforeARenewalIsNotFinal(t *testing.T) {
 	user.Put(user.Issue(other, year/2), ca, other)
 	ctx, endAttempt := context.WithCancel(t.Context())
 	defer endAttempt()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	w.node("n1", node.use)
 	c := w.client("c1", user.use, func(c *Config) {
 		c.Logger = slog.New(slog.NewTextHandler(onLine(endAttempt), nil)) // it logs only the renewal
 	})
 	user.Put(user.Issue(ca, year/2), ca, other)
-	l, err := c.linkTo(forCalls, "n1")
+	l, err := c.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	for tries := 0; ctx.Err() == nil && tries < 10; tries++ { // a refusal may be lost with its connection
 		_, err = (&attempt{link: l}).run(ctx)
@@ -175,13 +175,13 @@ func TestRefusalBeforeARenewalIsNotFinal(t *testing.T) {
 // If nothing responds, the attempt ends long before maxDialWait, so that the next one can try other addresses.
 func TestAnAttemptWithoutAResponseEndsEarly(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	addrs := []string{silence(t, "").String(), silence(t, "").String(), silence(t, "").String()}
 	w.setAddr("n1", addrs[0])
 	c := w.client("c1", func(c *Config) {
 		c.Carrier, c.OtherAddrs = CarrierQUIC, func(string) []string { return addrs } // one route is always under way
 	})
-	l, err := c.linkTo(forCalls, "n1")
+	l, err := c.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	quickly(t, maxDialWait/2, func(t *testing.T) time.Duration {
 		began := time.Now()
@@ -197,11 +197,11 @@ func TestAnAttemptWithoutAResponseEndsEarly(t *testing.T) {
 // The test is serial, because a client does not try QUIC while other handshakes of its process wait for a turn.
 func TestARejectionEndsTheOtherRoutesToItsAddress(t *testing.T) {
 	onlyAuto(t)
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	silent, _ := silentPort(t)
 	w.node("n1", func(c *Config) { c.Listen = silent.Addr().String() })
 	w.setAddr("n2", silent.Addr().String())
-	l, err := w.client("c1").linkTo(forCalls, "n2")
+	l, err := w.client("c1").linkTo(forRequests, "n2")
 	testkit.Must(t, err)
 	quickly(t, maxDialWait/2, func(t *testing.T) time.Duration {
 		began := time.Now()

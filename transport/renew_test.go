@@ -37,8 +37,8 @@ func newCA(t *testing.T, name string) *certtest.CA {
 	return certtest.NewCA(t, name, time.Now().Add(year))
 }
 
-// endSoon replaces a pair with one that is about to expire.
-func (f *certFiles) endSoon(end *Transport, ca *certtest.CA) {
+// expireSoon replaces a pair with one that is about to expire.
+func (f *certFiles) expireSoon(end *Transport, ca *certtest.CA) {
 	f.t.Helper()
 	for left := 2 * time.Second; ; left *= 2 { // on a busy machine, two seconds may be too short
 		f.Put(f.Issue(ca, left), ca)
@@ -50,8 +50,8 @@ func (f *certFiles) endSoon(end *Transport, ca *certtest.CA) {
 	}
 }
 
-// ended waits until a pair that was about to expire has expired: certificates count whole seconds.
-func ended(t *testing.T, end *Transport) {
+// awaitExpiry waits until a pair that was about to expire has expired: certificates count whole seconds.
+func awaitExpiry(t *testing.T, end *Transport) {
 	t.Helper()
 	testkit.Await(t, "the certificate ends", func() bool { return end.Usable() != nil })
 }
@@ -59,28 +59,28 @@ func ended(t *testing.T, end *Transport) {
 func TestRenewedFilesAreUsedForNewConnections(t *testing.T) {
 	t.Parallel()
 	ca := newCA(t, "one")
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
 	node.Put(node.Issue(ca, time.Hour), ca)
 	user.Put(user.Issue(ca, time.Hour), ca)
 	n1, c := w.node("n1", node.use), w.client("c1", user.use)
 	call := func(ctx context.Context) error {
-		_, err := c.Call(ctx, "n1", 1, nil)
+		_, err := c.Call(ctx, "n1", anyMethod, nil)
 		return err
 	}
 	testkit.Must(t, call(testContext(t)))
-	node.endSoon(n1, ca)
-	user.endSoon(c, ca)
-	ended(t, n1)
-	ended(t, c)
+	node.expireSoon(n1, ca)
+	user.expireSoon(c, ca)
+	awaitExpiry(t, n1)
+	awaitExpiry(t, c)
 	testkit.Must(t, call(testContext(t))) // on the existing connection
 	c.Forget("n1")
-	refused(t, c, call, "expired")
+	wantRefused(t, c, call, "expired")
 
 	node.Put(node.Issue(ca, time.Hour), ca)
 	testkit.Must(t, n1.Renew())
 	c.Forget("n1") // and the refusal
-	refused(t, c, call, "the server refused our certificate", "expired on")
+	wantRefused(t, c, call, "the server refused our certificate", "expired on")
 	user.Put(user.Issue(ca, time.Hour), ca)
 	c.Forget("n1")
 	testkit.Must(t, call(testContext(t))) // a refused caller checks the files before it fails
@@ -96,20 +96,20 @@ func TestNewCAIsTakenBesideAWrongPair(t *testing.T) {
 	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
 	node.Put(node.Issue(ca, time.Hour), ca)
 	user.Put(user.Issue(next, time.Hour), ca, next)
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1, c := w.node("n1", node.use), w.client("c1", user.use)
 	node.Put(certtest.Pair{}, ca, next)
 	if err := n1.Renew(); err == nil {
 		t.Error("an empty pair was taken")
 	}
-	_, err := c.Call(testContext(t), "n1", 1, nil)
+	_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
 }
 
 func TestOpenWithAnEndedPair(t *testing.T) {
 	t.Parallel()
 	ca := newCA(t, "one")
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
 	user.Put(user.Issue(ca, -time.Hour), ca)
 	cfg := w.config("c1", certs.RoleClient)
@@ -124,14 +124,14 @@ func TestOpenWithAnEndedPair(t *testing.T) {
 	}
 	user.Put(user.Issue(ca, time.Hour), ca)
 	c := w.client("c1", user.use)
-	refused(t, c, func(ctx context.Context) error {
-		_, err := c.Call(ctx, "n1", 1, nil)
+	wantRefused(t, c, func(ctx context.Context) error {
+		_, err := c.Call(ctx, "n1", anyMethod, nil)
 		return err
 	}, "expired")
 	node.Put(node.Issue(ca, time.Hour), ca)
 	testkit.Await(t, "the node takes its new certificate", func() bool { return n1.Usable() == nil })
 	testkit.Await(t, "the client is served", func() bool {
-		_, err := c.Call(testContext(t), "n1", 1, nil)
+		_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 		return err == nil
 	})
 }
@@ -142,7 +142,7 @@ func TestOpenWithAnEndedPair(t *testing.T) {
 func TestCAIsChanged(t *testing.T) {
 	t.Parallel()
 	old, next := newCA(t, "old"), newCA(t, "next")
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	files := []*certFiles{newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2"), newCertFiles(t, certs.RoleClient, "c1")}
 	pairs := make([]certtest.Pair, len(files))
 	for i, f := range files {
@@ -158,7 +158,7 @@ func TestCAIsChanged(t *testing.T) {
 		for cut := 0; calling.Err() == nil; rounds.Add(1) {
 			for i, from := range ends {
 				to := []string{"n2", "n1", "n1"}[i]
-				_, err := from.Call(testContext(t), to, 1, []byte("x"))
+				_, err := from.Call(testContext(t), to, anyMethod, []byte("x"))
 				if errors.Is(err, ErrLost) && cut < len(ends) {
 					cut++ // the call was in transit when the other side ended the connection, as at a restart
 					continue
@@ -206,22 +206,22 @@ func TestCAIsChanged(t *testing.T) {
 func TestNewLeafBeforeItsCAIsTrusted(t *testing.T) {
 	t.Parallel()
 	old, next := newCA(t, "old"), newCA(t, "next")
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	first, second := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2")
 	first.Put(first.Issue(old, time.Hour), old)
 	second.Put(second.Issue(next, time.Hour), old, next)
 	n1, n2 := w.node("n1", first.use), w.node("n2", second.use)
-	refused(t, n1, func(ctx context.Context) error {
-		_, err := n1.Call(ctx, "n2", 1, nil)
+	wantRefused(t, n1, func(ctx context.Context) error {
+		_, err := n1.Call(ctx, "n2", anyMethod, nil)
 		return err
 	}, `certificate of "n2"`, "unknown authority")
-	refused(t, n2, func(ctx context.Context) error {
-		_, err := n2.Call(ctx, "n1", 1, nil)
+	wantRefused(t, n2, func(ctx context.Context) error {
+		_, err := n2.Call(ctx, "n1", anyMethod, nil)
 		return err
 	}, "the server refused our certificate")
 	first.Put(first.Issue(old, time.Hour), old, next)
 	testkit.Await(t, "n1 looks at its files because it refuses n2", func() bool {
-		_, err := n2.Call(testContext(t), "n1", 1, nil)
+		_, err := n2.Call(testContext(t), "n1", anyMethod, nil)
 		return err == nil
 	})
 }

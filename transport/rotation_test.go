@@ -15,7 +15,7 @@ import (
 )
 
 // certified makes a node that gossips, with the given certificate files.
-func (w *town) certified(f *certFiles) *Transport {
+func (w *testCluster) certified(f *certFiles) *Transport {
 	w.t.Helper()
 	return w.gossiper(f.id.Name, f.use)
 }
@@ -36,26 +36,26 @@ func gossip(t *testing.T, from, to *Transport) {
 func TestSessionOutlivesItsCertificates(t *testing.T) {
 	t.Parallel()
 	old, next := newCA(t, "old"), newCA(t, "next")
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	files := []*certFiles{newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2")}
 	for _, f := range files {
 		f.Put(f.Issue(old, time.Hour), old)
 	}
 	n1, n2 := w.certified(files[0]), w.certified(files[1])
 	gossip(t, n2, n1)
-	_, err := n2.Call(testContext(t), "n1", 1, nil)
+	_, err := n2.Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
 	for i, n := range []*Transport{n1, n2} {
-		files[i].endSoon(n, old)
+		files[i].expireSoon(n, old)
 	}
 	for i, n := range []*Transport{n1, n2} {
-		ended(t, n)
+		awaitExpiry(t, n)
 		files[i].Put(files[i].Issue(next, time.Hour), old, next)
 		testkit.Must(t, n.Renew())
 	}
 
 	gossip(t, n2, n1)
-	calls, err := n2.linkTo(forCalls, "n1")
+	calls, err := n2.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	conn := calls.up()
 	probe(conn)
@@ -75,17 +75,17 @@ func TestSessionOutlivesItsCertificates(t *testing.T) {
 func TestUntrustedPeerIsAlive(t *testing.T) {
 	t.Parallel()
 	old, next := newCA(t, "old"), newCA(t, "next")
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	files := []*certFiles{newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2")}
 	for _, f := range files {
 		f.Put(f.Issue(old, time.Hour), old)
 	}
 	n1, n2 := w.certified(files[0]), w.certified(files[1])
-	_, err := n2.Call(testContext(t), "n1", 1, nil)
+	_, err := n2.Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
 	files[0].Put(files[0].Issue(next, time.Hour), old, next)
 	testkit.Must(t, n1.Renew())
-	calls, err := n2.linkTo(forCalls, "n1")
+	calls, err := n2.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	conn := calls.up()
 	probe(conn)
@@ -100,7 +100,7 @@ func TestUntrustedPeerIsAlive(t *testing.T) {
 func TestCAReplacedInOneStep(t *testing.T) {
 	t.Parallel()
 	old, next := newCA(t, "ca"), newCA(t, "ca") // as a tool names them
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	files := []*certFiles{newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2"), newCertFiles(t, certs.RoleClient, "c1")}
 	for _, f := range files {
 		f.Put(f.Issue(old, time.Hour), old)
@@ -117,7 +117,7 @@ func TestCAReplacedInOneStep(t *testing.T) {
 			testkit.Must(t, err)
 			testkit.Must(t, stream.Close())
 			for _, from := range []*Transport{peer, ends[2]} {
-				_, err = from.Call(testContext(t), n.Self().Name, 1, nil)
+				_, err = from.Call(testContext(t), n.Self().Name, anyMethod, nil)
 				testkit.Must(t, err)
 			}
 		}
@@ -150,8 +150,8 @@ func TestCAReplacedInOneStep(t *testing.T) {
 	late := newCertFiles(t, certs.RoleClient, "late")
 	late.Put(late.Issue(old, time.Hour), old, next)
 	c := w.client("late", late.use)
-	refused(t, c, func(ctx context.Context) error {
-		_, err := c.Call(ctx, "n1", 1, nil)
+	wantRefused(t, c, func(ctx context.Context) error {
+		_, err := c.Call(ctx, "n1", anyMethod, nil)
 		return err
 	}, "the server refused our certificate")
 }
@@ -162,7 +162,7 @@ func TestCARenewedWithItsKey(t *testing.T) {
 	t.Parallel()
 	old := newCA(t, "ca")
 	next := old.Renew(t, time.Now().Add(2*year))
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	files := []*certFiles{newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleNode, "n2")}
 	for _, f := range files {
 		f.Put(f.Issue(old, time.Hour), old)
@@ -195,7 +195,7 @@ func TestCallerOfARemovedCA(t *testing.T) {
 		return &tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert.Leaf}}
 	}
 	node.Put(node.Issue(next, time.Hour), old, next)
-	n1 := newTown(t, "a").node("n1", node.use)
+	n1 := newCluster(t, "a").node("n1", node.use)
 	before := connected(old, time.Hour)
 	after := connected(next, time.Hour)
 	expired := connected(next, -time.Hour)

@@ -81,7 +81,7 @@ const (
 )
 
 // upgradeCarrier moves a link to a connection with the better carrier as soon as that works.
-func (d *outboundConn) upgradeCarrier() {
+func (d *dialledConn) upgradeCarrier() {
 	l := d.link
 	better := l.carriers()[0]
 	for pause := minProbeInterval; ; pause = min(2*pause, maxProbeInterval) {
@@ -91,9 +91,9 @@ func (d *outboundConn) upgradeCarrier() {
 	}
 }
 
-// switchCarrier replaces a connection with one of another carrier. The old one ends when its calls
+// switchCarrier replaces a connection with one of another carrier. The old one ends when its requests
 // have been answered.
-func (l *link) switchCarrier(old *outboundConn, carrier Carrier) bool {
+func (l *link) switchCarrier(old *dialledConn, carrier Carrier) bool {
 	ctx, cancel := context.WithTimeout(l.ctx, maxDialWait) // nobody waits, and abandoned handshakes are wasted
 	defer cancel()
 	next, err := (&attempt{link: l}).connectBy(ctx, l.t.certs.Current(), route{*l.addr.Load(), carrier})
@@ -165,7 +165,7 @@ func peerAddr(s session) string {
 // other addresses. If a process was killed and restarted at another address, connections to the old
 // one look alive until idleWait has passed, and attempts to reach the old address may still be
 // running.
-func (t *Transport) recheckConnections(a *inboundConn) {
+func (t *Transport) recheckConnections(a *acceptedConn) {
 	t.mu.Lock()
 	last, from := t.callers[a.peer.Name], peerAddr(a.session)
 	t.callers[a.peer.Name] = a
@@ -177,7 +177,7 @@ func (t *Transport) recheckConnections(a *inboundConn) {
 		case conn == nil && moved && *l.addr.Load() != from:
 			l.restartAttempt()
 		case conn != nil && peerAddr(conn.session) != from:
-			t.group.Go(func() { conn.prove(proofWait, "silent, and you called from another address") })
+			t.goroutines.Go(func() { conn.prove(proofWait, "silent, and you called from another address") })
 		}
 	}
 }

@@ -20,22 +20,22 @@ func TestNodeThatReturnsElsewhereIsFoundWhereItCallsFrom(t *testing.T) {
 }
 
 func nodeReturnsElsewhere(t *testing.T) time.Duration {
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.openAs("n1", func(*Config) {})
 	before := n1.Addr().String()
 	n2 := w.node("n2")
-	_, err := n2.Call(testContext(t), "n1", 1, nil)
+	_, err := n2.Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
 	crash(t, n1)
 
 	n1 = w.node("n1", func(c *Config) { c.Listen = "127.0.0.2:0" })
 	w.setAddr("n1", before)
 	began := time.Now()
-	_, err = n1.Call(testContext(t), "n2", 1, nil)
+	_, err = n1.Call(testContext(t), "n2", anyMethod, nil)
 	testkit.Must(t, err)
 	for { // data sent on the old connection is lost until the connection is given up
 		ctx, cancel := context.WithTimeout(testContext(t), 100*time.Millisecond)
-		_, err := n2.Call(ctx, "n1", 1, nil)
+		_, err := n2.Call(ctx, "n1", anyMethod, nil)
 		cancel()
 		if err == nil {
 			break
@@ -44,34 +44,34 @@ func nodeReturnsElsewhere(t *testing.T) time.Duration {
 	took := time.Since(began)
 
 	// The connection stays when Resolve returns its address.
-	l, err := n2.linkTo(forCalls, "n1")
+	l, err := n2.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	conn := l.up()
 	w.setAddr("n1", n1.Addr().String())
-	if l, err = n2.linkTo(forCalls, "n1"); err != nil || l.up() != conn || conn == nil {
+	if l, err = n2.linkTo(forRequests, "n1"); err != nil || l.up() != conn || conn == nil {
 		t.Errorf("got %v, %v, want the same connection", l, err)
 	}
 	return took
 }
 
 // A node hangs, so that an attempt to reach it lasts long, and is then started at another address.
-func TestPatientAttemptEndsWhenTheNodeCallsFromElsewhere(t *testing.T) {
+func TestLongAttemptEndsWhenTheNodeCallsFromElsewhere(t *testing.T) {
 	t.Parallel()
 	quickly(t, maxDialWait/2, func(t *testing.T) time.Duration {
-		w := newTown(t, "a")
+		w := newCluster(t, "a")
 		n1, n2 := w.node("n1"), w.node("n2")
 		w.setAddr("n1", silence(t, "").String())
 		call := func() error {
 			ctx, cancel := context.WithTimeout(testContext(t), 100*time.Millisecond)
 			defer cancel()
-			_, err := n2.Call(ctx, "n1", 1, nil)
+			_, err := n2.Call(ctx, "n1", anyMethod, nil)
 			return err
 		}
 		if call() == nil {
 			t.Fatal("a silent address answers")
 		}
 		began := time.Now()
-		_, err := n1.Call(testContext(t), "n2", 1, nil)
+		_, err := n1.Call(testContext(t), "n2", anyMethod, nil)
 		testkit.Must(t, err)
 		for call() != nil {
 		}
@@ -81,7 +81,7 @@ func TestPatientAttemptEndsWhenTheNodeCallsFromElsewhere(t *testing.T) {
 
 func TestNodeIsFoundAtOneOfItsAddresses(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1, n3 := w.node("n1"), w.node("n3")
 	unused, err := freeport.Addrs(2)
 	testkit.Must(t, err)
@@ -93,7 +93,7 @@ func TestNodeIsFoundAtOneOfItsAddresses(t *testing.T) {
 			c.OtherAddrs = func(string) []string { return []string{unused[1], n3.Addr().String(), n1.Addr().String()} }
 		})
 		began := time.Now()
-		_, err := c.Call(testContext(t), "n1", 1, nil)
+		_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 		testkit.Must(t, err)
 		return time.Since(began)
 	})
@@ -105,11 +105,11 @@ func TestNodeIsFoundAtOneOfItsAddresses(t *testing.T) {
 // A node whose address nobody has reported is reached where it has called from.
 func TestUnknownCallerIsReached(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.node("n1", func(c *Config) { c.Resolve = func(string) (string, bool) { return "", false } })
-	_, err := w.node("n2").Call(testContext(t), "n1", 1, nil)
+	_, err := w.node("n2").Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
-	_, err = n1.Call(testContext(t), "n2", 1, nil)
+	_, err = n1.Call(testContext(t), "n2", anyMethod, nil)
 	testkit.Must(t, err)
 }
 
@@ -117,12 +117,12 @@ func TestUnknownCallerIsReached(t *testing.T) {
 // its connections are kept.
 func TestConnectionThatLivesIsKept(t *testing.T) {
 	t.Parallel()
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	w.node("n1")
 	n2 := w.node("n2")
-	_, err := n2.Call(testContext(t), "n1", 1, nil)
+	_, err := n2.Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
-	l, err := n2.linkTo(forCalls, "n1")
+	l, err := n2.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	conn := l.up()
 	probe(conn)
@@ -133,7 +133,7 @@ func TestConnectionThatLivesIsKept(t *testing.T) {
 
 // probe makes a connection prove that its peer lives. On TCP that takes a handshake, which may be
 // slow; on QUIC it always takes the whole time.
-func probe(conn *outboundConn) {
+func probe(conn *dialledConn) {
 	within := testWait
 	if conn.session.carrier() == CarrierQUIC {
 		within = proofWait
@@ -143,7 +143,7 @@ func probe(conn *outboundConn) {
 
 func TestAddressesThatAreGoneAreForgotten(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.node("n1")
 	c := w.client("c1")
 	ended, cancel := context.WithCancel(context.Background())
@@ -151,7 +151,7 @@ func TestAddressesThatAreGoneAreForgotten(t *testing.T) {
 	unused, err := freeport.Addrs(100)
 	testkit.Must(t, err)
 	for _, addr := range unused {
-		if _, _, err := c.CallAddr(ended, addr, 1, nil); !errors.Is(err, ErrNotSent) {
+		if _, _, err := c.CallAddr(ended, addr, anyMethod, nil); !errors.Is(err, ErrNotSent) {
 			t.Fatal(err)
 		}
 	}
@@ -172,7 +172,7 @@ func TestAddressesThatAreGoneAreForgotten(t *testing.T) {
 		}
 		return true
 	})
-	_, _, err = c.CallAddr(testContext(t), n1.Addr().String(), 1, nil)
+	_, _, err = c.CallAddr(testContext(t), n1.Addr().String(), anyMethod, nil)
 	testkit.Must(t, err)
 	if n := len(links()); n != 1 {
 		t.Errorf("%d addresses are kept, want 1", n)

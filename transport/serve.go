@@ -11,41 +11,41 @@ import (
 
 var errCallerGone = errors.New("the caller gave up")
 
-// callServer answers the calls of one stream.
-type callServer struct {
-	conn *inboundConn
-	out  *outbox
+// requestServer answers the requests of one stream.
+type requestServer struct {
+	conn *acceptedConn
+	out  *sendQueue
 
-	mu    sync.Mutex
-	calls map[uint64]*inboundCall
+	mu       sync.Mutex
+	requests map[uint64]*servedRequest
 }
 
-// inboundCall is a call, from its first frame until its answer is queued.
-type inboundCall struct {
+// servedRequest is a request, from its first frame until its answer is queued.
+type servedRequest struct {
 	reserved int64              // bytes of the gate's budget for the request
 	deadline time.Time          // zero: none
 	cancel   context.CancelFunc // nil while the request is being received
 	unwanted atomic.Bool        // the caller has given up
 }
 
-func (a *inboundConn) serveCalls(stream stream) error {
-	s := &callServer{
-		conn:  a,
-		out:   newOutbox(callQueueBytes, callShareBytes, false, a.t.gate.answers, &a.t.stats),
-		calls: make(map[uint64]*inboundCall),
+func (a *acceptedConn) serveRequests(stream stream) error {
+	s := &requestServer{
+		conn:     a,
+		out:      newSendQueue(requestQueueBytes, requestShareBytes, false, a.t.gate.answers, &a.t.stats),
+		requests: make(map[uint64]*servedRequest),
 	}
-	draining, ok := a.claim(streamCall, maxCallStreams, s)
+	draining, ok := a.claim(streamRequests, maxRequestStreams, s)
 	if !ok {
-		return badFrame("more than %d call streams", maxCallStreams)
+		return badFrame("more than %d call streams", maxRequestStreams)
 	}
 	if draining {
-		s.out.finish() // drain has already run
+		s.out.finish() // drain has run before this stream was added, and has not ended it
 	}
-	welcome := streamCall.hello()
+	welcome := streamRequests.hello()
 	if _, err := stream.Write(welcome[:]); err != nil {
 		return err
 	}
-	a.t.group.Go(func() {
+	a.t.goroutines.Go(func() {
 		if err := s.out.run(stream); err != nil {
 			a.end(stallCode(err))
 		}
@@ -55,8 +55,8 @@ func (a *inboundConn) serveCalls(stream stream) error {
 	return err
 }
 
-func (s *callServer) read(stream stream) error {
-	in := newInbox(stream, &s.conn.t.stats, s.admit, frameRequest)
+func (s *requestServer) read(stream stream) error {
+	in := newFrameReader(stream, &s.conn.t.stats, s.admit, frameRequest)
 	for {
 		h, req, err := in.next()
 		if err != nil {
@@ -72,10 +72,10 @@ func (s *callServer) read(stream stream) error {
 
 // admit decides about a request before any part of it is stored. A refusal is answered at once.
 // Waiting for room for that answer delays only this stream, whose caller does not read.
-func (s *callServer) admit(h header) (bool, error) {
+func (s *requestServer) admit(h header) (bool, error) {
 	t := s.conn.t
 	s.mu.Lock()
-	_, twice := s.calls[h.id]
+	_, twice := s.requests[h.id]
 	s.mu.Unlock()
 	if twice {
 		return false, fmt.Errorf("request %d while the first of that id is not answered", h.id)
@@ -90,24 +90,24 @@ func (s *callServer) admit(h header) (bool, error) {
 	case int64(h.total) > int64(t.cfg.MaxMessageBytes):
 		refusal = &RemoteError{Code: CodeDenied, Message: fmt.Sprintf(
 			"request of %d bytes, want at most %d", h.total, t.cfg.MaxMessageBytes)}
-	case s.conn.calls.Add(1) > s.conn.maxCalls:
-		s.conn.calls.Add(-1)
+	case s.conn.requests.Add(1) > s.conn.maxRequests:
+		s.conn.requests.Add(-1)
 		refusal = &RemoteError{Code: CodeRefused, Message: fmt.Sprintf(
-			"%d calls at work on this connection, which is the most", s.conn.maxCalls)}
+			"%d calls at work on this connection, which is the most", s.conn.maxRequests)}
 	case !t.gate.reserve(int64(h.total)):
-		s.conn.calls.Add(-1)
+		s.conn.requests.Add(-1)
 		refusal = t.overBudget()
 	}
 	if refusal != nil {
 		s.refuse(h.id, refusal)
 		return false, nil
 	}
-	call := &inboundCall{reserved: int64(h.total)}
+	request := &servedRequest{reserved: int64(h.total)}
 	if h.deadline > 0 {
-		call.deadline = time.Now().Add(time.Duration(h.deadline) * time.Millisecond)
+		request.deadline = time.Now().Add(time.Duration(h.deadline) * time.Millisecond)
 	}
 	s.mu.Lock()
-	s.calls[h.id] = call
+	s.requests[h.id] = request
 	s.mu.Unlock()
 	return true, nil
 }
@@ -124,7 +124,7 @@ func (t *Transport) overBudget() *RemoteError {
 }
 
 // dispatch starts the handler of a complete request.
-func (s *callServer) dispatch(h header, req []byte) {
+func (s *requestServer) dispatch(h header, req []byte) {
 	t := s.conn.t
 	if !t.gate.start() {
 		s.forgetUnhandled(h.id)
@@ -132,20 +132,20 @@ func (s *callServer) dispatch(h header, req []byte) {
 		return
 	}
 	s.mu.Lock()
-	call := s.calls[h.id] // exists: admit added it, and until now only this goroutine can remove it
-	ctx := call.begin(s.conn.session.Context())
+	request := s.requests[h.id] // exists: admit added it, and until now only this goroutine can remove it
+	ctx := request.begin(s.conn.session.Context())
 	s.mu.Unlock()
 	t.stats.served.Add(1)
 	t.work(func() {
-		claimed := s.handle(ctx, h, call, req)
-		if t.gate.finish(); claimed { // only now: a caller that does not read must not delay Close for the others
+		claimed := s.handle(ctx, h, request, req)
+		if t.gate.finish(); claimed { // after finish, so that a caller that does not read cannot delay Close
 			s.out.writeClaimed()
 		}
 	})
 }
 
-// begin returns the context of the call's handler. The caller holds callServer.mu.
-func (c *inboundCall) begin(session context.Context) (ctx context.Context) {
+// begin returns the context of the request's handler. The caller holds requestServer.mu.
+func (c *servedRequest) begin(session context.Context) (ctx context.Context) {
 	if c.deadline.IsZero() {
 		ctx, c.cancel = context.WithCancel(session)
 	} else {
@@ -154,7 +154,7 @@ func (c *inboundCall) begin(session context.Context) (ctx context.Context) {
 	return ctx
 }
 
-// idleHandlers is how many goroutines may wait for another call after handling one. A new goroutine would copy
+// idleHandlers is how many goroutines may wait for another request after handling one. A new goroutine would copy
 // its stack several times as it grows.
 const idleHandlers = 32
 
@@ -163,7 +163,7 @@ func (t *Transport) work(handler func()) {
 	select {
 	case t.handlers <- handler:
 	default:
-		t.group.Go(func() {
+		t.goroutines.Go(func() {
 			for ; handler != nil; handler = t.nextHandler() {
 				handler()
 				handler = nil // releases the request
@@ -186,12 +186,12 @@ func (t *Transport) nextHandler() func() {
 	}
 }
 
-// handle runs the handler of a call and queues its answer. It returns the result of outbox.claim.
-func (s *callServer) handle(ctx context.Context, h header, call *inboundCall, req []byte) (claimed bool) {
+// handle runs the handler of a request and queues its answer. It returns the result of sendQueue.claim.
+func (s *requestServer) handle(ctx context.Context, h header, request *servedRequest, req []byte) (claimed bool) {
 	t := s.conn.t
-	defer s.conn.calls.Add(-1)
+	defer s.conn.requests.Add(-1)
 	answer, err := t.cfg.Handle(ctx, s.conn.peer, h.method, req)
-	call.cancel()
+	request.cancel()
 	// The answer is counted before the request is released, and until it is written.
 	m := answerMessage(h.id, answer, err, t.cfg.MaxMessageBytes)
 	if m.header.kind == frameResponse && t.cfg.Release != nil {
@@ -200,7 +200,7 @@ func (s *callServer) handle(ctx context.Context, h header, call *inboundCall, re
 	m.held = int64(len(m.body))
 	t.gate.answers.Charge(m.held)
 	s.forget(h.id)
-	if call.unwanted.Load() {
+	if request.unwanted.Load() {
 		t.gate.answers.Give(m.held)
 		return false
 	}
@@ -232,62 +232,62 @@ func errorMessage(id uint64, e *RemoteError) *outMessage {
 	}
 }
 
-func (s *callServer) refuse(id uint64, e *RemoteError) {
+func (s *requestServer) refuse(id uint64, e *RemoteError) {
 	s.conn.t.stats.refusedCalls.Add(1)
 	// This fails if the connection has ended, which the reader in this goroutine is about to
 	// notice.
 	_ = s.out.push(s.conn.session.Context(), errorMessage(id, e))
 }
 
-// idle reports whether no call is being received or handled.
-func (s *callServer) idle() bool {
+// idle reports whether no request is being received or handled.
+func (s *requestServer) idle() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.calls) == 0
+	return len(s.requests) == 0
 }
 
-// forget releases the budget held by a call's request. It returns false if that has already been
+// forget releases the budget held by a request. It returns false if that has already been
 // done.
-func (s *callServer) forget(id uint64) bool {
+func (s *requestServer) forget(id uint64) bool {
 	s.mu.Lock()
-	call, ok := s.calls[id]
-	delete(s.calls, id)
+	request, ok := s.requests[id]
+	delete(s.requests, id)
 	s.mu.Unlock()
 	if ok {
-		s.conn.t.gate.bytes.Give(call.reserved)
+		s.conn.t.gate.bytes.Give(request.reserved)
 	}
 	return ok
 }
 
-// forgetUnhandled is forget for a call whose handler does not run.
-func (s *callServer) forgetUnhandled(id uint64) {
+// forgetUnhandled is forget for a request whose handler does not run.
+func (s *requestServer) forgetUnhandled(id uint64) {
 	if s.forget(id) {
-		s.conn.calls.Add(-1)
+		s.conn.requests.Add(-1)
 	}
 }
 
-// cancel ends a call in any state: partly received, being handled, or partly answered.
-func (s *callServer) cancel(id uint64) {
+// cancel ends a request in any state: partly received, being handled, or partly answered.
+func (s *requestServer) cancel(id uint64) {
 	s.mu.Lock()
-	call := s.calls[id]
+	request := s.requests[id]
 	s.mu.Unlock()
 	switch {
-	case call == nil:
+	case request == nil:
 		s.out.dropAnswer(id)
-	case call.cancel == nil:
+	case request.cancel == nil:
 		s.forgetUnhandled(id)
 	default:
-		call.unwanted.Store(true)
-		call.cancel()
+		request.unwanted.Store(true)
+		request.cancel()
 	}
 }
 
 // stop releases incomplete requests. Handlers end by themselves, with the connection.
-func (s *callServer) stop() {
+func (s *requestServer) stop() {
 	s.mu.Lock()
 	var arriving []uint64
-	for id, call := range s.calls {
-		if call.cancel == nil {
+	for id, request := range s.requests {
+		if request.cancel == nil {
 			arriving = append(arriving, id)
 		}
 	}

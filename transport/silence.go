@@ -11,7 +11,7 @@ const (
 	// proofWait is how long a connection may stay silent if its peer may have moved: a living peer
 	// answers keep-alives within that time.
 	proofWait = keepAlive + 200*time.Millisecond
-	// trafficTick is how long a peer may be silent on TCP while calls wait for it before it is
+	// trafficTick is how long a peer may be silent on TCP while requests wait for it before it is
 	// probed. It then has the rest of idleWait to respond.
 	trafficTick = time.Second
 	// pingAfter is how long it may be silent before it is pinged. An answer saves the probe, which
@@ -21,7 +21,7 @@ const (
 	ownLag = 100 * time.Millisecond
 )
 
-// methodPing is reserved for calls that the transport answers itself. Released versions refuse it,
+// methodPing is reserved for requests that the transport answers itself. Released versions refuse it,
 // which also proves that they are alive.
 const methodPing byte = 255
 
@@ -34,7 +34,7 @@ func noticedLate(ctx context.Context) bool {
 }
 
 // prove ends the connection unless the other side responds soon.
-func (d *outboundConn) prove(within time.Duration, reason string) {
+func (d *dialledConn) prove(within time.Duration, reason string) {
 	ctx, cancel := context.WithTimeout(d.session.Context(), within)
 	defer cancel()
 	if !d.session.responds(ctx) {
@@ -45,7 +45,7 @@ func (d *outboundConn) prove(within time.Duration, reason string) {
 // watchTraffic widens a TCP connection that is busy. It closes one whose peer process is paused or
 // hangs, while the kernel still responds for it. QUIC does not need this, because there the process
 // itself responds.
-func (d *outboundConn) watchTraffic(s *tcpSession) {
+func (d *dialledConn) watchTraffic(s *tcpSession) {
 	heard := uint64(0)
 	waited := false
 	widened := false
@@ -60,20 +60,20 @@ func (d *outboundConn) watchTraffic(s *tcpSession) {
 			cancel()
 		case !widened && heard-before+written >= busyTraffic:
 			widened = true
-			d.t.group.Go(d.widen) // this goroutine is in the group
+			d.t.goroutines.Go(d.widen) // safe during Close, which also waits for this goroutine
 		}
 		if waited = !d.idle(); waited {
-			d.t.group.Go(func() { d.pingIfSilent(s) })
+			d.t.goroutines.Go(func() { d.pingIfSilent(s) })
 		}
 	}
 }
 
 // pingIfSilent pings the peer unless it sends something within pingAfter.
-func (d *outboundConn) pingIfSilent(s *tcpSession) {
+func (d *dialledConn) pingIfSilent(s *tcpSession) {
 	ctx, cancel := context.WithTimeout(s.ctx, idleWait)
 	defer cancel()
 	if heard := s.heard.Load(); wait.For(ctx, pingAfter) && s.heard.Load() == heard {
-		_, _ = d.callOn().call(ctx, methodPing, nil) // any answer changes s.heard
+		_, _ = d.nextStream().roundTrip(ctx, methodPing, nil) // any answer changes s.heard
 	}
 }
 

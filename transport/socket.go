@@ -115,7 +115,7 @@ func (t *Transport) openPorts() error {
 		case listener != nil:
 			t.serveTCP(listener)
 		case taken != nil:
-			t.group.Go(func() { t.awaitTCP(taken) })
+			t.goroutines.Go(func() { t.awaitTCP(taken) })
 		}
 		return nil
 	}
@@ -198,7 +198,7 @@ func (t *Transport) install(s *socket) bool {
 	}
 	t.socket.Store(s)
 	if s.listener != nil {
-		t.group.Go(func() { t.acceptConns(s.listener) })
+		t.goroutines.Go(func() { t.acceptConns(s.listener) })
 	}
 	t.mu.Unlock()
 	return true

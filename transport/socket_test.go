@@ -11,7 +11,7 @@ import (
 // TestAFailedSocketIsOpenedAgain tests a node, whose address others know, and a client.
 func TestAFailedSocketIsOpenedAgain(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	lines := new(logLines)
 	key := fill(gossipKeyBytes)
 	n1 := w.node("n1", func(c *Config) { c.Logger, c.GossipKey = lines.logger(), key })
@@ -22,11 +22,11 @@ func TestAFailedSocketIsOpenedAgain(t *testing.T) {
 		testkit.Must(t, failed.udp.Close())
 		testkit.Await(t, "the socket is opened again", func() bool { return failing.socket.Load() != failed })
 		testkit.Await(t, "the client calls n1", func() bool {
-			_, err := c.Call(testContext(t), "n1", 1, nil)
+			_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 			return err == nil
 		})
 		testkit.Await(t, "n2 calls n1", func() bool {
-			_, err := n2.Call(testContext(t), "n1", 1, nil)
+			_, err := n2.Call(testContext(t), "n1", anyMethod, nil)
 			return err == nil
 		})
 		if failing == n1 && failing.Addr().String() != old.String() {
@@ -42,7 +42,7 @@ func TestAFailedSocketIsOpenedAgain(t *testing.T) {
 
 func TestASocketThatCannotBeOpenedAgainIsFatal(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	heard := make(chan error, 1)
 	n1 := w.node("n1", func(c *Config) { c.Fatal = func(err error) { heard <- err } })
 	addr := n1.Addr()
@@ -60,6 +60,6 @@ func TestASocketThatCannotBeOpenedAgainIsFatal(t *testing.T) {
 	failed := n1.socket.Load()
 	testkit.Must(t, other.Close())
 	testkit.Await(t, "the port is taken again", func() bool { return n1.socket.Load() != failed })
-	_, err = w.client("c1").Call(testContext(t), "n1", 1, nil)
+	_, err = w.client("c1").Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
 }

@@ -8,7 +8,7 @@ type Stats struct {
 	FramesIn, FramesOut   uint64
 	WritesOut             uint64 // FramesOut / WritesOut is how many frames shared a write
 	Served                uint64 // handlers run
-	RefusedCalls          uint64 // calls of others that were not run: over budget, too many, too large, shutting down
+	RefusedCalls          uint64 // requests of others that were not run: over budget, too many, too large, shutting down
 	RefusedSends          uint64 // one-way messages that we could not queue
 	Dials, DialFailures   uint64
 	RefusedPeers          uint64 // handshakes that ended because of a certificate

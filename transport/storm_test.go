@@ -56,11 +56,11 @@ func wantHandshakes(t *testing.T, want int64, scenario func() int64) {
 func TestAClientNeedsOneHandshakeWithASlowNode(t *testing.T) {
 	onlyAuto(t)
 	wantHandshakes(t, 1, func() int64 {
-		w := newTown(t, "a")
+		w := newCluster(t, "a")
 		n1, c := w.node("n1"), w.client("c1")
 		connect(t, c, "n1")
 		count := handshakes(n1)
-		l, err := c.linkTo(forCalls, "n1")
+		l, err := c.linkTo(forRequests, "n1")
 		testkit.Must(t, err)
 		time.AfterFunc(dialWait, takeAllTurns(t))
 		l.up().end(codeClosed, "a fault")
@@ -98,7 +98,7 @@ func TestTriesOverQUICBecomeRarer(t *testing.T) {
 func TestASlowCallCostsNoHandshake(t *testing.T) {
 	t.Parallel()
 	wantHandshakes(t, 0, func() int64 {
-		w := newSteadyTown(t, "a")
+		w := newSteadyCluster(t, "a")
 		n1 := w.node("n1", func(c *Config) {
 			c.Handle = func(_ context.Context, _ certs.Identity, _ byte, req []byte) ([]byte, error) {
 				time.Sleep(time.Duration(len(req)) * trafficTick)
@@ -106,10 +106,10 @@ func TestASlowCallCostsNoHandshake(t *testing.T) {
 			}
 		})
 		c := w.client("c1")
-		_, err := c.Call(testContext(t), "n1", 1, nil)
+		_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 		testkit.Must(t, err)
 		count := handshakes(n1)
-		_, err = c.Call(testContext(t), "n1", 1, fill(3))
+		_, err = c.Call(testContext(t), "n1", anyMethod, fill(3))
 		testkit.Must(t, err)
 		return count.Load()
 	})
@@ -117,7 +117,7 @@ func TestASlowCallCostsNoHandshake(t *testing.T) {
 
 func TestAHandshakeWhoseCallerHasLeftIsDropped(t *testing.T) {
 	onlyAuto(t)
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1, c := w.node("n1"), w.client("c1")
 	count, release := handshakes(n1), takeAllTurns(t)
 	conn, err := net.Dial("tcp", n1.Addr().String())
@@ -144,7 +144,7 @@ func TestAHandshakeWhoseCallerHasLeftIsDropped(t *testing.T) {
 
 func TestQUICHandshakesOfClientsWaitForATurn(t *testing.T) {
 	byQUIC(t)
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	w.carrier = CarrierQUIC
 	n1 := w.node("n1")
 	n2 := w.node("n2")
@@ -163,7 +163,7 @@ func TestQUICHandshakesOfClientsWaitForATurn(t *testing.T) {
 
 func TestSilentConnectionsDoNotLockOutANode(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	w.carrier = CarrierTCP
 	n1, n2 := w.node("n1"), w.node("n2")
 	for range maxUnproven {
@@ -206,22 +206,22 @@ func TestClientsLeaveRoomForNodes(t *testing.T) {
 func TestOnlyBusyConnectionsHaveSeveralStreams(t *testing.T) {
 	t.Parallel()
 	onlyAuto(t)
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	w.node("n1")
 	c := w.client("c1")
-	l, err := c.linkTo(forCalls, "n1")
+	l, err := c.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	conn, err := l.get(testContext(t))
 	testkit.Must(t, err)
-	if n := len(conn.callStreams()); n != 1 {
+	if n := len(conn.requestStreams()); n != 1 {
 		t.Errorf("a new connection has %d call streams, want 1", n)
 	}
 	testkit.Await(t, "a busy connection has all streams", func() bool {
 		for range busyTraffic {
-			_, err := c.Call(testContext(t), "n1", 1, nil)
+			_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 			testkit.Must(t, err)
 		}
-		return len(conn.callStreams()) == callStreams
+		return len(conn.requestStreams()) == busyRequestStreams
 	})
 }
 
@@ -233,17 +233,17 @@ func TestARefusedStreamDoesNotEndItsConnection(t *testing.T) {
 	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
 	node.Put(node.Issue(ca, time.Hour), ca)
 	user.Put(user.Issue(ca, time.Hour), ca)
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	n1, c := w.node("n1", node.use), w.client("c1", user.use)
-	l, err := c.linkTo(forCalls, "n1")
+	l, err := c.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	conn, err := l.get(testContext(t))
 	testkit.Must(t, err)
-	user.endSoon(c, ca)
-	ended(t, c)
+	user.expireSoon(c, ca)
+	awaitExpiry(t, c)
 	conn.widen()
 	testkit.Await(t, "the node refuses the stream", func() bool { return n1.Stats().RefusedPeers == 1 })
-	if _, err := conn.callOn().call(testContext(t), 1, nil); err != nil || len(conn.callStreams()) != 1 {
-		t.Errorf("a call on the connection, which has %d streams: %v", len(conn.callStreams()), err)
+	if _, err := conn.nextStream().roundTrip(testContext(t), anyMethod, nil); err != nil || len(conn.requestStreams()) != 1 {
+		t.Errorf("a call on the connection, which has %d streams: %v", len(conn.requestStreams()), err)
 	}
 }

@@ -51,7 +51,7 @@ func (t *Transport) serveTCP(listener *net.TCPListener) {
 		return
 	}
 	t.tcp = p
-	t.group.Go(func() { t.acceptTCP(p) })
+	t.goroutines.Go(func() { t.acceptTCP(p) })
 }
 
 // awaitTCP opens the port as soon as the other program has released it.
@@ -84,7 +84,7 @@ func (t *Transport) acceptTCP(p *tcpPort) {
 			t.stats.refusedPeers.Add(1)
 			_ = evicted.Close() // this ends its handshake
 		}
-		t.group.Go(func() { t.greetTCP(p, conn) }) // this goroutine is in the group
+		t.goroutines.Go(func() { t.greetTCP(p, conn) }) // safe during Close, which also waits for this goroutine
 	}
 }
 
@@ -119,7 +119,7 @@ func (t *Transport) proveTCP(p *tcpPort, raw *gatherConn) (conn *tls.Conn, id se
 	defer cancel()
 	conn = tls.Server(turns, t.serverTLS(func(hello *tls.ClientHelloInfo) error {
 		client := needsTurns(hello.SupportedProtos)
-		if kept := p.unproven.keep(raw.Conn, client); client { // a node proceeds even without protection
+		if kept := p.unproven.keep(raw.Conn, client); client { // a node's handshake continues even if it can be evicted
 			if !kept || t.tooManyForClients() {
 				t.stats.refusedPeers.Add(1)
 				return errTooMany
@@ -190,8 +190,9 @@ func (t *Transport) join(p *tcpPort, id sessionID, home uint16, raw *gatherConn,
 			t.stats.accepted.Add(-1)
 		}
 		p.sessions[key] = s
-		// Only once it has the stream: if it ends the session, the stream carries the reason.
-		defer t.group.Go(func() { t.serveConn(s) }) // this goroutine is in the group
+		// serveConn starts only when the session has this stream: if it ends the session at once, the stream
+		// carries the reason to the dialler.
+		defer t.goroutines.Go(func() { t.serveConn(s) }) // safe during Close, which also waits for this goroutine
 	}
 	p.mu.Unlock()
 	stream, err := s.add(raw, conn)

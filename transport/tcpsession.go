@@ -36,7 +36,7 @@ const (
 	chunkVersion = 1
 	// maxTCPStreams limits the streams of one session: all that the other side may have open, and
 	// as many gossip streams.
-	maxTCPStreams = 2 * (maxCallStreams + int(laneCount) + maxBulkStreams)
+	maxTCPStreams = 2 * (maxRequestStreams + int(queueCount) + maxBulkStreams)
 )
 
 func (id sessionID) preface(port uint16) []byte {
@@ -98,11 +98,11 @@ func (t *Transport) newTCPSession(id sessionID, state tls.ConnectionState, conn 
 	if t.cfg.Accept {
 		s.local = t.Addr()
 	}
-	s.begins()
+	s.start()
 	return s, nil
 }
 
-func (s *tcpSession) begins() { s.ctx, s.cancel = context.WithCancelCause(context.Background()) }
+func (s *tcpSession) start() { s.ctx, s.cancel = context.WithCancelCause(context.Background()) }
 
 func (s *tcpSession) Context() context.Context { return s.ctx }
 func (s *tcpSession) TLS() tls.ConnectionState { return s.state }
@@ -126,13 +126,13 @@ func (s *tcpSession) finish(cause error) {
 	streams := slices.Collect(maps.Keys(s.streams))
 	s.mu.Unlock()
 	var kind chunkKind
-	var word []byte
+	var payload []byte
 	if end, ok := errors.AsType[*endError](cause); ok && !end.remote {
-		kind, word = chunkClose, append([]byte{byte(end.code)}, end.reason...)
-		word = word[:min(len(word), maxWord)]
+		kind, payload = chunkClose, append([]byte{byte(end.code)}, end.reason...)
+		payload = payload[:min(len(payload), maxControlChunk)]
 	}
 	for _, stream := range streams {
-		stream.leave(kind, word...)
+		stream.leave(kind, payload...)
 	}
 	if s.onEnd != nil {
 		s.onEnd()

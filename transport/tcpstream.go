@@ -29,9 +29,9 @@ const (
 
 const (
 	chunkHeader = 4
-	// maxChunk limits the payload of a data chunk, maxWord that of the others.
-	maxChunk = 1 << 20
-	maxWord  = 1 << 10
+	// maxChunk limits the payload of a data chunk, maxControlChunk that of the others.
+	maxChunk        = 1 << 20
+	maxControlChunk = 1 << 10
 	// maxRecord is the size of one TLS record.
 	maxRecord = 16 << 10
 	// firstRecord is how much of a chunk is copied behind its header, to share a record with it.
@@ -143,17 +143,17 @@ func (s *tcpStream) nextChunk() error {
 	case kind == chunkLeft && length == 0 && s.inEnded.Load() != nil:
 		s.half(endOut)
 		return nil
-	case kind < chunkReset || kind == chunkLeft || length == 0 || length > maxWord:
+	case kind < chunkReset || kind == chunkLeft || length == 0 || length > maxControlChunk:
 		return badFrame("chunk of kind %d with %d bytes", kind, length)
 	}
-	word := make([]byte, length)
-	if _, err := io.ReadFull(s.tls, word); err != nil {
+	payload := make([]byte, length)
+	if _, err := io.ReadFull(s.tls, payload); err != nil {
 		return noEOF(err)
 	}
 	if kind == chunkClose {
-		return &endError{remote: true, code: endCode(word[0]), reason: string(word[1:])}
+		return &endError{remote: true, code: endCode(payload[0]), reason: string(payload[1:])}
 	}
-	s.endInput(&resetError{resetCode(word[0])})
+	s.endInput(&resetError{resetCode(payload[0])})
 	s.half(endOut)
 	return nil
 }
@@ -173,7 +173,7 @@ func (s *tcpStream) awaitClose() {
 		return
 	}
 	if err := s.nextChunk(); err != nil {
-		_ = s.failed(err) // which has ended the session
+		_ = s.failed(err) // failed ends the session, and nobody waits for the error
 	}
 }
 
@@ -271,11 +271,11 @@ func (s *tcpStream) half(end uint32) {
 
 // leave closes the connection after a final chunk, or without one if kind is 0. It does not wait
 // for that.
-func (s *tcpStream) leave(kind chunkKind, word ...byte) {
+func (s *tcpStream) leave(kind chunkKind, payload ...byte) {
 	if s.leaving.Swap(true) {
 		return
 	}
-	if !s.t.closers.run(func() { s.close(kind, word) }) {
+	if !s.t.closers.run(func() { s.close(kind, payload) }) {
 		_ = s.raw.Close() // the transport has already closed everything
 		s.session.remove(s)
 	}
@@ -284,13 +284,13 @@ func (s *tcpStream) leave(kind chunkKind, word ...byte) {
 // close sends the final chunk and waits until the other side has received everything, which it
 // signals by also closing. If a socket is closed earlier, it is reset when something arrives, and
 // data in transit is lost.
-func (s *tcpStream) close(kind chunkKind, word []byte) {
+func (s *tcpStream) close(kind chunkKind, payload []byte) {
 	// These calls fail if the connection has ended, and so does all that follows.
 	_ = s.raw.SetReadDeadline(time.Now())
 	_ = s.raw.SetWriteDeadline(time.Now().Add(reasonWait))
 	s.writing.Lock()
 	if kind != 0 && (s.outEnded == nil || errors.Is(s.outEnded, errStopped)) {
-		_ = s.chunk(kind, word)
+		_ = s.chunk(kind, payload)
 	}
 	s.writing.Unlock()
 	_ = s.raw.CloseWrite()
@@ -323,7 +323,7 @@ type gatherConn struct {
 }
 
 var gathered = sync.Pool{New: func() any {
-	b := make([]byte, 0, batchBytes+4<<10)
+	b := make([]byte, 0, writeBytes+4<<10)
 	return &b
 }}
 
@@ -347,7 +347,7 @@ func (c *gatherConn) flush() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	_, err := c.Conn.Write(*c.held)
-	if cap(*c.held) <= 2*batchBytes {
+	if cap(*c.held) <= 2*writeBytes {
 		*c.held = (*c.held)[:0]
 		gathered.Put(c.held)
 	}

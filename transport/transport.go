@@ -28,7 +28,7 @@ type Transport struct {
 	pace   *rate.Limiter // rate limit of data sent on bulk streams
 	stats  counters
 
-	handlers chan func()  // unbuffered: idle goroutines receive from it; see work
+	handlers chan func()  // unbuffered: idle goroutines receive the next handler to run from it
 	idle     atomic.Int32 // the number of these goroutines
 
 	gossipKeys atomic.Pointer[[][]byte] // the first key is for sent packets; nil: no gossip
@@ -37,17 +37,17 @@ type Transport struct {
 	streams  chan net.Conn
 	refusals logLimiter
 
-	ctx     context.Context // ended by Close, with the cause ErrClosed
-	cancel  context.CancelCauseFunc
-	group   sync.WaitGroup // contains every goroutine
-	closers closers
-	once    sync.Once
+	ctx        context.Context // ended by Close, with the cause ErrClosed
+	cancel     context.CancelCauseFunc
+	goroutines sync.WaitGroup // Close waits for them
+	closers    closers
+	once       sync.Once
 
 	mu       sync.Mutex
 	closed   bool
 	links    map[linkKey]*link
-	accepted map[*inboundConn]struct{}
-	callers  map[string]*inboundConn // each node's newest connection to us
+	accepted map[*acceptedConn]struct{}
+	callers  map[string]*acceptedConn // each node's newest connection to us
 }
 
 // Open opens the ports and starts to accept connections. It does not dial yet.
@@ -62,8 +62,8 @@ func Open(cfg Config) (*Transport, error) {
 		pace:     rate.NewLimiter(bulkRate, bulkBurst),
 		handlers: make(chan func()),
 		links:    make(map[linkKey]*link),
-		accepted: make(map[*inboundConn]struct{}),
-		callers:  make(map[string]*inboundConn),
+		accepted: make(map[*acceptedConn]struct{}),
+		callers:  make(map[string]*acceptedConn),
 	}
 	t.certs, err = t.loadCertificates()
 	if err != nil {
@@ -80,8 +80,8 @@ func Open(cfg Config) (*Transport, error) {
 		t.cancel(err)
 		return nil, fmt.Errorf("transport: listen on %s: %w", cfg.Listen, err)
 	}
-	t.group.Go(t.keepSocket)
-	t.group.Go(func() { t.certs.Run(t.ctx) })
+	t.goroutines.Go(t.keepSocket)
+	t.goroutines.Go(func() { t.certs.Run(t.ctx) })
 	return t, nil
 }
 
@@ -128,7 +128,7 @@ func (t *Transport) close() error {
 
 	err = errors.Join(err, t.socket.Load().close())
 	t.closers.wait()
-	t.group.Wait()
+	t.goroutines.Wait()
 	if t.packets != nil {
 		close(t.packets)
 		close(t.streams)
@@ -147,6 +147,6 @@ func (t *Transport) goUnlessClosed(f func()) bool {
 	if t.closed {
 		return false
 	}
-	t.group.Go(f)
+	t.goroutines.Go(f)
 	return true
 }

@@ -8,9 +8,10 @@ import (
 	"slices"
 )
 
-// handshakeTurns limits how many client handshakes run at the same time, on both sides. All transports of a process
-// share it, as they share the processors. Without it, a thousand clients that reconnect keep every other goroutine
-// waiting for seconds: leaders miss their heartbeats, and healthy connections look dead.
+// handshakeTurns is a semaphore that limits how many client handshakes compute at the same time, on both sides. A
+// handshake that holds one of its slots has a turn. All transports of a process share it, as they share the
+// processors. Without it, a thousand clients that reconnect keep every other goroutine waiting for seconds: leaders
+// miss their heartbeats, and healthy connections look dead.
 var handshakeTurns = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
 
 // newHandshakes lets one new handshake at a time queue for a turn, so that those in progress finish

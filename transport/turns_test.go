@@ -31,13 +31,13 @@ func TestOnlyNewClientConnectionsWaitForATurn(t *testing.T) {
 	if *carrier == string(CarrierQUIC) {
 		t.Skip("TCP only")
 	}
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	n1 := w.node("n1")
 	n2 := w.node("n2")
 	c := w.client("c1")
 	connected := w.client("c2")
 	connect(t, connected, "n1")
-	l, err := connected.linkTo(forCalls, "n1")
+	l, err := connected.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	release := takeAllTurns(t)
 

@@ -92,7 +92,7 @@ func casSwap(c *call) error {
 		if next, err = c.expect(cas.grant, cas.swap.key); err == nil {
 			c.answer.byte(0, 1)
 			c.answer.byte(4, caseCasFailed)
-			c.answer.word(8, c.in.handles.put(next)) // cannot fail: a handle was just removed
+			c.answer.word(8, c.in.handles.put(next)) // there is room for it, because the old cas was just removed
 		}
 	}
 	if err != nil {

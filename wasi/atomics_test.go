@@ -11,10 +11,11 @@ import (
 // guest would add again.
 func TestDraftIncrementBelowZero(t *testing.T) {
 	in := hostileInstance(t)
-	in.memory.WriteByte(0x400, 'k')
-	testkit.Must(t, in.handles.table.Get(1).grant.Bucket.Set(t.Context(), "k", []byte("-5")))
-	testkit.Must(t, callHostile(t, in, "increment", draft, 1, 0x400, 1, 2, 0x100))
-	result, _ := in.memory.Read(0x100, 16)
+	const keyAt, keyBytes, delta = 0x400, 1, 2
+	in.memory.WriteByte(keyAt, 'k')
+	testkit.Must(t, in.handles.table.Get(firstHandle).grant.Bucket.Set(t.Context(), "k", []byte("-5")))
+	testkit.Must(t, callHostile(t, in, "increment", draft, firstHandle, keyAt, keyBytes, delta, resultAt))
+	result, _ := in.memory.Read(resultAt, 16)
 	if sum := int64(binary.LittleEndian.Uint64(result[8:])); result[0] != 0 || sum != -3 {
 		t.Errorf("case %d, %d; want 0 and -3", result[0], sum)
 	}

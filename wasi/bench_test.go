@@ -20,7 +20,8 @@ func benchInstance(b *testing.B, bucket Bucket) *Instance {
 	in, err := g.Instantiate(b.Context(), Process{Open: granted(bucket)})
 	testkit.Must(b, err)
 	b.Cleanup(func() { testkit.Must(b, in.Close(b.Context())) })
-	_, err = in.run(b.Context(), in.module.ExportedFunction("fill"), 100, 100)
+	const keys, valueBytes = 100, 100
+	_, err = in.run(b.Context(), in.module.ExportedFunction("fill"), keys, valueBytes)
 	testkit.Must(b, err)
 	return in
 }
@@ -92,10 +93,11 @@ func BenchmarkCluster(b *testing.B) {
 // in this process. The two alternate, so that other load on the machine affects both. It reports medians and their ratio.
 func BenchmarkBatchGain(b *testing.B) {
 	in := benchInstance(b, clusterBucket(b, startCluster(b, 3), "bench"))
+	const rounds, keys = 1, 100
 	timed := func(name string) float64 {
 		f := in.module.ExportedFunction(name)
 		began := time.Now()
-		_, err := in.run(b.Context(), f, 1, 100)
+		_, err := in.run(b.Context(), f, rounds, keys)
 		testkit.Must(b, err)
 		return time.Since(began).Seconds() * 1000
 	}

@@ -18,7 +18,7 @@ type call struct {
 	function *function
 	ctx      context.Context
 	adapter  api.Module // the caller
-	args     []uint64   // invalid once the number of blocks has overwritten them
+	args     []uint64   // a view of wazero's stack, invalid once settle has written the result there
 	answer   answer
 	keys     uint64 // keys that the call passes, or that a listing returns, for Stats
 	phase    phase

@@ -35,7 +35,7 @@ type component struct {
 	core    []byte               // the main core module, a part of the binary
 	exports map[string]signature // functions the component itself exports; nil for a core module
 	imports []string             // names of its imports, except types, as written
-	spin    bool                 // its get-many is Spin's
+	spin    bool                 // set if it imports Spin's variant of get-many
 	// instances are the names of the interfaces that it exports.
 	instances []string
 }
@@ -238,7 +238,7 @@ func (c *componentReader) exportItem(r *wasmReader) {
 	of := r.sort()
 	index := r.u32()
 	if r.present() {
-		r.externType() // has no more information than index
+		r.externType() // skipped: it has no more information than index
 	}
 	if r.err != nil {
 		return

@@ -262,8 +262,8 @@ func TestComponentsThatClaimTooMuch(t *testing.T) {
 		binary := componentOf(section(sectionModule, coreOf(nil, "run")), sections)
 		before := allocated()
 		_, err := unwrap(binary)
-		if grew, most := allocated()-before, 16<<20+150*uint64(len(binary)); grew > most {
-			t.Errorf("%s: %d bytes made it allocate %d, want at most %d (%v)", what, len(binary), grew, most, err)
+		if grew, maxBytes := allocated()-before, 16<<20+150*uint64(len(binary)); grew > maxBytes {
+			t.Errorf("%s: %d bytes made it allocate %d, want at most %d (%v)", what, len(binary), grew, maxBytes, err)
 		}
 	}
 }

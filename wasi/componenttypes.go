@@ -48,8 +48,8 @@ type funcDef struct {
 }
 
 // defineTypes reads a type section. It counts the items after one that is not understood,
-// so that the indices of later sections stay correct. If bytes are left over, they do not:
-// an item was longer than expected, or there were more items.
+// so that the indices of later sections stay correct. If bytes are left over, later
+// indices are unknown: an item was longer than expected, or there were more items.
 func (c *componentReader) defineTypes(r *wasmReader) {
 	for n := r.count(); n > 0; n-- {
 		d := typeDef{at: r.at}

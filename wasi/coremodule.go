@@ -78,11 +78,11 @@ func (m coreModule) auxiliary(wanted map[string]bool) bool {
 
 // nameModules names modules for a message.
 func nameModules(modules []coreModule) string {
-	const most = 8
+	const maxNames = 8
 	var names []string
 	for i, m := range modules {
-		if i == most {
-			names = append(names, fmt.Sprintf("and %d more", len(modules)-most))
+		if i == maxNames {
+			names = append(names, fmt.Sprintf("and %d more", len(modules)-maxNames))
 			break
 		}
 		name := m.name()

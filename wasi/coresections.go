@@ -159,17 +159,17 @@ func (r *wasmReader) tables() []byte {
 		r.coreValueType()
 		out = append(out, r.data[from:r.at]...)
 		flags := r.byte()
-		least := r.u32()
-		most := uint32(maxElements)
+		minSize := r.u32()
+		maxSize := uint32(maxElements)
 		if flags == hasMax {
-			most = min(most, r.u32())
+			maxSize = min(maxSize, r.u32())
 		} else if flags != 0 {
 			r.fail("a table with limits of form %#02x, want 0 or 1", flags)
 		}
-		if least > maxElements {
-			r.fail("a table of %d elements, at most %d are allowed", least, maxElements)
+		if minSize > maxElements {
+			r.fail("a table of %d elements, at most %d are allowed", minSize, maxElements)
 		}
-		out = appendU32(appendU32(append(out, hasMax), least), max(least, most))
+		out = appendU32(appendU32(append(out, hasMax), minSize), max(minSize, maxSize))
 		if r.err != nil {
 			return nil
 		}

@@ -147,8 +147,8 @@ func hostileInstance(t *testing.T) *Instance {
 	testkit.Must(t, err)
 	in, err := g.Instantiate(ctx, Process{Open: NewMemory(kv.Limits{}).Open})
 	testkit.Must(t, err)
-	testkit.Must(t, callHostile(t, in, "open", draft2, 0, 0, 0x100))
-	if got := readWord(in, 0x104); got != 1 {
+	testkit.Must(t, openDefault(t, in))
+	if got := readWord(in, resultAt+4); got != 1 {
 		t.Fatalf("the first handle is %d, want 1", got)
 	}
 	return in
@@ -157,6 +157,13 @@ func hostileInstance(t *testing.T) *Instance {
 func readWord(in *Instance, at uint32) uint32 {
 	n, _ := in.memory.ReadUint32Le(at)
 	return n
+}
+
+// openDefault makes the guest open the bucket with the empty identifier. The result is at resultAt.
+func openDefault(t *testing.T, in *Instance) error {
+	t.Helper()
+	const identifierAt, identifierBytes = 0, 0
+	return callHostile(t, in, "open", draft2, identifierAt, identifierBytes, resultAt)
 }
 
 // callHostile calls a function by its name.
@@ -216,7 +223,7 @@ func TestTraps(t *testing.T) {
 				t.Fatal("it was answered")
 			}
 			expectTrap(t, err)
-			if err := callHostile(t, in, "open", draft2, 0, 0, 0x100); !errors.Is(err, errBroken) {
+			if err := openDefault(t, in); !errors.Is(err, errBroken) {
 				t.Errorf("after the trap: %v, want %v", err, errBroken)
 			}
 		})
@@ -245,7 +252,7 @@ func TestLimitsAreAnswered(t *testing.T) {
 	} {
 		before := allocated()
 		testkit.Must(t, callHostile(t, in, c.name, draft2, c.args...))
-		if tag, kind := in.bytes(0x100), in.bytes(0x104); tag != 1 || kind != caseOther {
+		if tag, kind := in.bytes(resultAt), in.bytes(resultAt+4); tag != 1 || kind != caseOther {
 			t.Errorf("%s: result %d of case %d, want an error of case other", c.name, tag, kind)
 		}
 		if grew := allocated() - before; grew > 1<<20 {
@@ -273,19 +280,19 @@ func TestHandlesAreBounded(t *testing.T) {
 	in.memory.WriteUint32Le(reallocs, 0x600)
 	in.memory.WriteUint32Le(0x600, 0x1000)
 	for i := 2; i <= maxHandles; i++ {
-		testkit.Must(t, callHostile(t, in, "open", draft2, 0, 0, 0x100))
+		testkit.Must(t, openDefault(t, in))
 	}
-	if in.bytes(0x100) != 0 {
+	if in.bytes(resultAt) != 0 {
 		t.Fatal("a handle was refused too early")
 	}
-	testkit.Must(t, callHostile(t, in, "open", draft2, 0, 0, 0x100))
-	if in.bytes(0x100) != 1 || in.bytes(0x104) != caseOther {
+	testkit.Must(t, openDefault(t, in))
+	if in.bytes(resultAt) != 1 || in.bytes(resultAt+4) != caseOther {
 		t.Error("more handles than there may be")
 	}
 	testkit.Must(t, callHostile(t, in, "[resource-drop]bucket", draft2, 17))
-	testkit.Must(t, callHostile(t, in, "open", draft2, 0, 0, 0x100))
-	if in.bytes(0x100) != 0 || readWord(in, 0x104) != 17 {
-		t.Errorf("after a drop: result %d, handle %d, want 0 and 17", in.bytes(0x100), readWord(in, 0x104))
+	testkit.Must(t, openDefault(t, in))
+	if in.bytes(resultAt) != 0 || readWord(in, resultAt+4) != 17 {
+		t.Errorf("after a drop: result %d, handle %d, want 0 and 17", in.bytes(resultAt), readWord(in, resultAt+4))
 	}
 }
 

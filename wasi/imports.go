@@ -88,10 +88,10 @@ type ImportError struct {
 }
 
 func (e *ImportError) Error() string {
-	const most = 100 // more interfaces than real guests import
+	const maxShown = 100 // more interfaces than real guests import
 	shown, more := e.Interfaces, ""
-	if len(shown) > most {
-		shown, more = shown[:most], fmt.Sprintf(" and %d more", len(shown)-most)
+	if len(shown) > maxShown {
+		shown, more = shown[:maxShown], fmt.Sprintf(" and %d more", len(shown)-maxShown)
 	}
 	return fmt.Sprintf("the guest has unsupported imports: %s%s; the host provides wasi:keyvalue %v and %v, %s, wasi:logging, wasi:config, WASI 0.2 and WASI preview 1",
 		strings.Join(shown, ", "), more, draft, draft2, spinModule)

@@ -54,23 +54,23 @@ func forwarder(imports ...forwarded) []byte {
 	return m.bytes()
 }
 
-// puppet is an instance of a forwarder.
-type puppet struct {
+// scriptedGuest is an instance of a forwarder.
+type scriptedGuest struct {
 	*Instance
 	t *testing.T
 }
 
-func newPuppet(t *testing.T, cfg Config, p Process, imports ...forwarded) puppet {
+func newScriptedGuest(t *testing.T, cfg Config, p Process, imports ...forwarded) scriptedGuest {
 	t.Helper()
 	in, err := compile(t, openHost(t, cfg), forwarder(imports...)).Instantiate(t.Context(), p)
 	testkit.Must(t, err)
 	t.Cleanup(func() { testkit.Must(t, in.Close(context.Background())) })
 	in.memory.WriteUint32Le(heapTop, heapAt)
-	return puppet{in, t}
+	return scriptedGuest{in, t}
 }
 
 // try calls an import. Each argument is an int, or a string that is passed as its address and length.
-func (p puppet) try(ctx context.Context, f forwarded, args ...any) error {
+func (p scriptedGuest) try(ctx context.Context, f forwarded, args ...any) error {
 	var flat []uint64
 	for _, a := range args {
 		text, ok := a.(string)
@@ -88,27 +88,48 @@ func (p puppet) try(ctx context.Context, f forwarded, args ...any) error {
 }
 
 // do is try for calls that must succeed.
-func (p puppet) do(f forwarded, args ...any) {
+func (p scriptedGuest) do(f forwarded, args ...any) {
 	p.t.Helper()
 	testkit.Must(p.t, p.try(p.t.Context(), f, args...))
 }
 
 // text returns the string whose address and length are at an address.
-func (p puppet) text(at uint32) string {
+func (p scriptedGuest) text(at uint32) string {
 	b, _ := p.memory.Read(readWord(p.Instance, at), readWord(p.Instance, at+4))
 	return string(b)
 }
 
 // texts returns the strings in the list of a result, whose elements have perElement strings each.
-func (p puppet) texts(perElement uint32) (all []string) {
+func (p scriptedGuest) texts(perElement uint32) (all []string) {
 	for i := range perElement * readWord(p.Instance, resultAt+8) {
 		all = append(all, p.text(readWord(p.Instance, resultAt+4)+i*stringBytes))
 	}
 	return all
 }
 
-// expect checks the case of a result, and the first byte of its payload.
-func (p puppet) expect(what string, result, payload byte) {
+// The first byte of a result's payload, if that is an option or a bool.
+const (
+	optionNone = 0
+	optionSome = 1
+	boolTrue   = 1
+)
+
+// firstHandle is the handle of the first resource that a guest opens.
+const firstHandle = 1
+
+// expectOK checks that the last result is ok, and the first byte of its payload.
+func (p scriptedGuest) expectOK(what string, payload byte) {
+	p.t.Helper()
+	p.expect(what, 0, payload)
+}
+
+// expectError checks that the last result is an error, and its case.
+func (p scriptedGuest) expectError(what string, errorCase byte) {
+	p.t.Helper()
+	p.expect(what, 1, errorCase)
+}
+
+func (p scriptedGuest) expect(what string, result, payload byte) {
 	p.t.Helper()
 	if got, want := [2]byte{p.bytes(resultAt), p.bytes(resultAt + 4)}, [2]byte{result, payload}; got != want {
 		p.t.Errorf("%s: got result and payload %v, want %v", what, got, want)
@@ -119,7 +140,7 @@ func TestLogging(t *testing.T) {
 	for _, module := range []string{"wasi:logging/logging@0.1.0-draft", "wasi:logging/logging"} {
 		log := forwarded{module, "log", words(5), nil}
 		var got []string
-		p := newPuppet(t, Config{}, Process{Log: func(level slog.Level, about, message string) {
+		p := newScriptedGuest(t, Config{}, Process{Log: func(level slog.Level, about, message string) {
 			got = append(got, fmt.Sprint(int(level), " ", about, " ", message))
 		}}, log)
 		for level := range 6 {
@@ -134,7 +155,7 @@ func TestLogging(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", module, got, want)
 		}
 		expectTrap(t, p.try(t.Context(), log, 6, "", "no such level"))
-		newPuppet(t, Config{}, Process{}, log).do(log, 2, "", "discarded")
+		newScriptedGuest(t, Config{}, Process{}, log).do(log, 2, "", "discarded")
 	}
 }
 
@@ -142,7 +163,7 @@ func TestBlockedLogEndsWithTheContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	log := forwarded{"wasi:logging/logging", "log", words(5), nil}
-	p := newPuppet(t, Config{}, Process{Log: func(slog.Level, string, string) {
+	p := newScriptedGuest(t, Config{}, Process{Log: func(slog.Level, string, string) {
 		cancel()
 		<-t.Context().Done()
 	}}, log)
@@ -152,27 +173,28 @@ func TestBlockedLogEndsWithTheContext(t *testing.T) {
 }
 
 func TestConfigOfGuests(t *testing.T) {
+	const caseUpstream = 0 // of the error of wasi:config
 	for _, name := range []string{"runtime@0.2.0-draft", "store@0.2.0-draft", "store@0.2.0-draft-2024-09-27", "store@0.2.0-rc.1"} {
 		get, all := forwarded{"wasi:config/" + name, "get", words(3), nil}, forwarded{"wasi:config/" + name, "get-all", words(1), nil}
-		p := newPuppet(t, Config{}, Process{Config: map[string]string{"title": "Olá", "empty": ""}, Env: []string{"HOME=/"}}, get, all)
+		p := newScriptedGuest(t, Config{}, Process{Config: map[string]string{"title": "Olá", "empty": ""}, Env: []string{"HOME=/"}}, get, all)
 		for key, want := range map[string]string{"title": "Olá", "empty": ""} {
 			p.do(get, key, resultAt)
-			if p.expect(key, 0, 1); p.text(resultAt+8) != want {
+			if p.expectOK(key, optionSome); p.text(resultAt+8) != want {
 				t.Errorf("%s: %s is %q, want %q", name, key, p.text(resultAt+8), want)
 			}
 		}
 		p.do(get, "HOME", resultAt)
-		p.expect("a missing key", 0, 0)
+		p.expectOK("a missing key", optionNone)
 		p.do(all, resultAt)
 		if got, want := p.texts(2), []string{"empty", "", "title", "Olá"}; p.bytes(resultAt) != 0 || !slices.Equal(got, want) {
 			t.Errorf("%s: get-all returned %q, want %q", name, got, want)
 		}
 
-		p = newPuppet(t, Config{}, Process{Config: map[string]string{"binary": "\xff"}}, get, all)
+		p = newScriptedGuest(t, Config{}, Process{Config: map[string]string{"binary": "\xff"}}, get, all)
 		p.do(get, "binary", resultAt)
-		p.expect("a value that is not text", 1, 0)
+		p.expectError("a value that is not text", caseUpstream)
 		p.do(all, resultAt)
-		if p.expect("get-all with it", 1, 0); !strings.Contains(p.text(resultAt+8), "UTF-8") {
+		if p.expectError("get-all with it", caseUpstream); !strings.Contains(p.text(resultAt+8), "UTF-8") {
 			t.Errorf("%s: the error is %q", name, p.text(resultAt+8))
 		}
 	}
@@ -191,9 +213,9 @@ func TestTrapUnknownImports(t *testing.T) {
 		{hostModule, unknownName, oneWord, nil},
 	}
 	for _, f := range unknown {
-		p := newPuppet(t, Config{TrapUnknownImports: true}, Process{Open: NewMemory(kv.Limits{}).Open}, slices.Insert(slices.Clone(unknown), 2, open)...)
+		p := newScriptedGuest(t, Config{TrapUnknownImports: true}, Process{Open: NewMemory(kv.Limits{}).Open}, slices.Insert(slices.Clone(unknown), 2, open)...)
 		p.do(open, "", resultAt)
-		p.expect("open", 0, 1)
+		p.expectOK("open", firstHandle)
 		err := p.try(t.Context(), f, slices.Repeat([]any{0}, len(f.params))...)
 		if want := fmt.Sprintf("the guest called %q of %q, which the host does not provide", f.name, f.module); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)

@@ -52,7 +52,7 @@ func (r *wasmReader) checked(dst []byte, c *checks) []byte {
 			text = extents[0]
 			extents = extents[1:]
 		case opGlobalGet, opGlobalSet:
-			if index := r.peekU32(); index >= c.globals { // the added ones are out of the guest's reach
+			if index := r.peekU32(); index >= c.globals { // the guest must not use the variables that were added
 				r.fail("global %d, there are %d", index, c.globals)
 			}
 		case opCall:

@@ -20,13 +20,13 @@ import (
 //		if interrupt != 0 { unreachable }
 //	}
 //
-// `interrupt` and `turns` are global variables. Making `interrupt` negative stops the guest. The weight of a loop or
-// function is proportional to its code size. Two kinds of instructions may take long: those on many bytes or elements,
-// whose number is first counted as turns, and calls that may reach an import. So between two checks, only instructions
-// of a single function run, and at most one of them is long. (A guest may stop only at the check after the one that
-// returns to Go, because the compiler does not reload `interrupt` there.)
-// A module's start function would run before it can be interrupted. So it is exported instead, and called when the
-// instance is complete.
+// `interrupt` and `turns` are global variables. `turns` measures work, like fuel in other runtimes. Making
+// `interrupt` negative stops the guest. The weight of a loop or function is proportional to its code size. Two kinds
+// of instructions may take long: those on many bytes or elements, whose number is first counted as turns, and calls
+// that may reach an import. So between two checks, only instructions of a single function run, and at most one of
+// them is long. (A guest may stop only at the check after the one that returns to Go, because the compiler does not
+// reload `interrupt` there.) A module's start function would run before it can be interrupted. So it is exported
+// instead, and called when the instance is complete.
 //
 // The code below reads a module's sections and instructions (core specification, §5) to
 // find the loops, and to make sure that nothing in it makes wazero allocate without limit
@@ -46,10 +46,10 @@ const (
 	// textShift converts the code size of a loop or function to turns: one for 128 bytes,
 	// about forty instructions, so that small loops do not return to Go more often.
 	textShift = 7
-	// maxGrowth and leastRoom limit the size of the code with checks: a multiple of the
+	// maxGrowth and minRoom limit the size of the code with checks: a multiple of the
 	// original size, or a number of bytes if that is more.
 	maxGrowth = 4
-	leastRoom = 16 << 20
+	minRoom   = 16 << 20
 	// interrupted is the value of `interrupt` that stops the guest: the sign bit of an i32.
 	interrupted = 1 << 31
 )
@@ -97,7 +97,7 @@ func (w *rewriter) findStart(s wasmSection) error {
 	if s.id == coreStartSection {
 		w.starts, w.start = true, s.body.u32()
 	}
-	return nil // errors are found when it is read again
+	return nil // errors are reported when the sections are rewritten
 }
 
 // before adds the missing sections that belong before the section id.
@@ -186,7 +186,7 @@ func (w *rewriter) section(id byte, r *wasmReader) error {
 		if string(r.bytes()) == "name" && r.names() {
 			w.emit(id, body)
 		}
-		return r.err // others have positions in the code, which have changed
+		return r.err // other custom sections refer to positions in the code, which have changed
 	case coreDataCountSection:
 		w.before(coreCodeSection)
 	default:
@@ -248,7 +248,7 @@ func (w *rewriter) imported(r *wasmReader) []byte {
 func (w *rewriter) code(r *wasmReader) []byte {
 	checks := w.checks()
 	n := r.count()
-	room := max(leastRoom, maxGrowth*r.left())
+	room := max(minRoom, maxGrowth*r.left())
 	out := appendU32(make([]byte, 0, 2*r.left()), uint32(n))
 	var function []byte
 	for range n {

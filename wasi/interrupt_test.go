@@ -29,11 +29,6 @@ func TestInstructions(t *testing.T) {
 			follow[string([]byte{op})] = n
 		}
 	}
-	sub := func(prefix byte, n int, from, to uint32) {
-		for op := from; op <= to; op++ {
-			follow[string(appendU32([]byte{prefix}, op))] = n
-		}
-	}
 	span := func(from, to byte) (ops []byte) {
 		for op := int(from); op <= int(to); op++ {
 			ops = append(ops, byte(op))
@@ -50,23 +45,33 @@ func TestInstructions(t *testing.T) {
 	plain(4, 0x43)
 	plain(8, 0x44)
 	plain(none, span(0x45, 0xc4)...)
-	sub(0xfc, none, 0, 7)
-	sub(0xfc, 2, 8, 8)
-	sub(0xfc, 1, 9, 9)
-	sub(0xfc, 2, 10, 10)
-	sub(0xfc, 1, 11, 11)
-	sub(0xfc, 2, 12, 12)
-	sub(0xfc, 1, 13, 13)
-	sub(0xfc, 2, 14, 14)
-	sub(0xfc, 1, 15, 17)
-	sub(0xfd, 2, 0, 11)
-	sub(0xfd, 16, 12, 13)
-	sub(0xfd, none, 14, 20)
-	sub(0xfd, 1, 21, 34)
-	sub(0xfd, none, 35, 83)
-	sub(0xfd, 3, 84, 91)
-	sub(0xfd, 2, 92, 93)
-	sub(0xfd, none, 94, 255)
+	for _, c := range []struct {
+		prefix       byte
+		from, to     uint32 // the numbers after the prefix
+		operandBytes int
+	}{
+		{prefix: 0xfc, from: 0, to: 7, operandBytes: none},
+		{prefix: 0xfc, from: 8, to: 8, operandBytes: 2},
+		{prefix: 0xfc, from: 9, to: 9, operandBytes: 1},
+		{prefix: 0xfc, from: 10, to: 10, operandBytes: 2},
+		{prefix: 0xfc, from: 11, to: 11, operandBytes: 1},
+		{prefix: 0xfc, from: 12, to: 12, operandBytes: 2},
+		{prefix: 0xfc, from: 13, to: 13, operandBytes: 1},
+		{prefix: 0xfc, from: 14, to: 14, operandBytes: 2},
+		{prefix: 0xfc, from: 15, to: 17, operandBytes: 1},
+		{prefix: 0xfd, from: 0, to: 11, operandBytes: 2},
+		{prefix: 0xfd, from: 12, to: 13, operandBytes: 16},
+		{prefix: 0xfd, from: 14, to: 20, operandBytes: none},
+		{prefix: 0xfd, from: 21, to: 34, operandBytes: 1},
+		{prefix: 0xfd, from: 35, to: 83, operandBytes: none},
+		{prefix: 0xfd, from: 84, to: 91, operandBytes: 3},
+		{prefix: 0xfd, from: 92, to: 93, operandBytes: 2},
+		{prefix: 0xfd, from: 94, to: 255, operandBytes: none},
+	} {
+		for op := c.from; op <= c.to; op++ {
+			follow[string(appendU32([]byte{c.prefix}, op))] = c.operandBytes
+		}
+	}
 
 	checks := &checks{imports: 0, globals: 1000, check: []byte{0xaa, 0xbb}, weigh: []byte{0xcc}}
 	locals := []byte{1, 1, i32}

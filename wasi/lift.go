@@ -67,16 +67,16 @@ func (c *call) take(kind resourceKind) *resource {
 // grant returns the bucket in the first argument.
 func (c *call) grant() Grant { return c.borrow(resourceBucket).grant }
 
-func tooLarge(what string, size, most int) error {
-	return fmt.Errorf("%w: %s of %d bytes, at most %d are allowed", kv.ErrTooLarge, what, size, most)
+func tooLarge(what string, size, limit int) error {
+	return fmt.Errorf("%w: %s of %d bytes, at most %d are allowed", kv.ErrTooLarge, what, size, limit)
 }
 
 // name lifts the key or identifier of arguments i and i+1.
-func (c *call) name(i int, what string, most int) (string, error) {
+func (c *call) name(i int, what string, limit int) (string, error) {
 	b, err := c.text(c.span(i))
 	c.trap(err)
-	if len(b) > most {
-		return "", tooLarge(what, len(b), most)
+	if len(b) > limit {
+		return "", tooLarge(what, len(b), limit)
 	}
 	return string(b), nil
 }
@@ -85,8 +85,8 @@ func (c *call) name(i int, what string, most int) (string, error) {
 func (c *call) value(i int) ([]byte, error) {
 	b, err := c.view(c.span(i))
 	c.trap(err)
-	if most := c.limits().ValueBytes; len(b) > most {
-		return nil, tooLarge("a value", len(b), most)
+	if limit := c.limits().ValueBytes; len(b) > limit {
+		return nil, tooLarge("a value", len(b), limit)
 	}
 	return append([]byte{}, b...), nil
 }
@@ -109,14 +109,14 @@ func (c *call) batch(i int, element uint32) (view []byte, n uint32, total uint64
 	view, err = c.view(ptr, n*element)
 	c.trap(err)
 	c.keys = uint64(n)
-	if most := c.limits().BatchKeys; uint64(n) > uint64(most) {
-		return nil, 0, 0, fmt.Errorf("%w: a batch of %d keys, at most %d are allowed", kv.ErrTooLarge, n, most)
+	if limit := c.limits().BatchKeys; uint64(n) > uint64(limit) {
+		return nil, 0, 0, fmt.Errorf("%w: a batch of %d keys, at most %d are allowed", kv.ErrTooLarge, n, limit)
 	}
 	for at := uint32(0); at < n*element; at += stringBytes {
 		total += uint64(word(view, at+4))
 	}
-	if most := c.limits().BatchBytes; total > uint64(most) {
-		return nil, 0, 0, fmt.Errorf("%w: a batch larger than the maximum of %d bytes", kv.ErrTooLarge, most)
+	if limit := c.limits().BatchBytes; total > uint64(limit) {
+		return nil, 0, 0, fmt.Errorf("%w: a batch larger than the maximum of %d bytes", kv.ErrTooLarge, limit)
 	}
 	return view, n, total, nil
 }

@@ -211,7 +211,7 @@ func (c *call) finish() error {
 			return fmt.Errorf("cabi_realloc returned %#x for %d bytes, outside the memory of %d bytes", at, a.size(b), memory.Size())
 		}
 		a.word(b.slot, at)
-		switch { // the address is checked: writing cannot fail
+		switch { // cannot fail, because the address has been checked
 		case b.list:
 			list = at
 		case len(b.data) > 0:

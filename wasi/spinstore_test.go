@@ -22,56 +22,65 @@ var (
 	plainOpen  = forwarded{draft2.module("store"), "open", words(3), nil}
 )
 
-// spinPuppet returns a guest that has opened b as handle 1.
-func spinPuppet(t *testing.T, b Bucket) puppet {
+// The cases of errors, as the WIT files number them.
+const (
+	spinTableFull    = 0
+	spinNoSuchStore  = 1
+	spinAccessDenied = 2
+	spinOther        = 3
+	plainNoSuchStore = 0 // of wasi:keyvalue
+)
+
+// newSpinGuest returns a guest that has opened b as firstHandle.
+func newSpinGuest(t *testing.T, b Bucket) scriptedGuest {
 	t.Helper()
 	open := Fixed(map[string]Grant{"default": {Bucket: b}, "readonly": {Bucket: b, ReadOnly: true}}).Deny("forbidden")
-	p := newPuppet(t, Config{}, Process{Open: open}, spinOpen, spinDrop, spinGet, spinSet, spinDelete, spinExists, spinKeys, plainOpen)
+	p := newScriptedGuest(t, Config{}, Process{Open: open}, spinOpen, spinDrop, spinGet, spinSet, spinDelete, spinExists, spinKeys, plainOpen)
 	p.do(spinOpen, "default", resultAt)
-	p.expect("open", 0, 1)
+	p.expectOK("open", firstHandle)
 	return p
 }
 
 func TestSpinStore(t *testing.T) {
 	b := NewMemory(kv.Limits{}).Bucket("b")
-	p := spinPuppet(t, b)
-	p.do(spinSet, 1, "k", "value", resultAt)
+	p := newSpinGuest(t, b)
+	p.do(spinSet, firstHandle, "k", "value", resultAt)
 	if got, _, err := b.Get(t.Context(), "k"); err != nil || string(got) != "value" {
 		t.Errorf("the bucket has %q, %v", got, err)
 	}
-	p.do(spinGet, 1, "k", resultAt)
-	if p.expect("get", 0, 1); p.text(resultAt+8) != "value" {
+	p.do(spinGet, firstHandle, "k", resultAt)
+	if p.expectOK("get", optionSome); p.text(resultAt+8) != "value" {
 		t.Errorf("get returned %q", p.text(resultAt+8))
 	}
-	p.do(spinExists, 1, "k", resultAt)
-	p.expect("exists", 0, 1)
-	p.do(spinDelete, 1, "k", resultAt)
-	p.do(spinGet, 1, "k", resultAt)
-	p.expect("get after delete", 0, 0)
-	p.do(spinDrop, 1)
-	expectTrap(t, p.try(t.Context(), spinGet, 1, "k", resultAt))
+	p.do(spinExists, firstHandle, "k", resultAt)
+	p.expectOK("exists", boolTrue)
+	p.do(spinDelete, firstHandle, "k", resultAt)
+	p.do(spinGet, firstHandle, "k", resultAt)
+	p.expectOK("get after delete", optionNone)
+	p.do(spinDrop, firstHandle)
+	expectTrap(t, p.try(t.Context(), spinGet, firstHandle, "k", resultAt))
 }
 
 // The cases of Spin's error have other numbers than those of wasi:keyvalue, also within one guest.
 func TestSpinStoreErrors(t *testing.T) {
-	p := spinPuppet(t, NewMemory(kv.Limits{}).Bucket("b"))
+	p := newSpinGuest(t, NewMemory(kv.Limits{}).Bucket("b"))
 	p.do(spinOpen, "nothing", resultAt)
-	p.expect("no-such-store", 1, 1)
+	p.expectError("no-such-store", spinNoSuchStore)
 	p.do(plainOpen, "nothing", resultAt)
-	p.expect("no-such-store of wasi:keyvalue", 1, 0)
+	p.expectError("no-such-store of wasi:keyvalue", plainNoSuchStore)
 	p.do(spinOpen, "forbidden", resultAt)
-	p.expect("access-denied", 1, 2)
+	p.expectError("access-denied", spinAccessDenied)
 	p.do(spinOpen, "readonly", resultAt)
-	p.do(spinSet, 2, "k", "v", resultAt)
-	p.expect("a write to a read-only bucket", 1, 2)
-	p.do(spinGet, 1, strings.Repeat("k", 5000), resultAt)
-	if p.expect("other", 1, 3); !strings.Contains(p.text(resultAt+8), "a key of 5000 bytes") {
+	p.do(spinSet, firstHandle+1, "k", "v", resultAt)
+	p.expectError("a write to a read-only bucket", spinAccessDenied)
+	p.do(spinGet, firstHandle, strings.Repeat("k", 5000), resultAt)
+	if p.expectError("other", spinOther); !strings.Contains(p.text(resultAt+8), "a key of 5000 bytes") {
 		t.Errorf("the error is %q", p.text(resultAt+8))
 	}
 	for range maxHandles - 1 {
 		p.do(spinOpen, "default", resultAt)
 	}
-	p.expect("store-table-full", 1, 0)
+	p.expectError("store-table-full", spinTableFull)
 }
 
 // paged is a bucket that lists the same keys on each of its pages.
@@ -92,8 +101,8 @@ func TestSpinGetKeys(t *testing.T) {
 		want = append(want, fmt.Sprintf("%04d", i))
 		testkit.Must(t, b.Set(t.Context(), want[i], nil))
 	}
-	p := spinPuppet(t, b)
-	p.do(spinKeys, 1, resultAt)
+	p := newSpinGuest(t, b)
+	p.do(spinKeys, firstHandle, resultAt)
 	if got := slices.Sorted(slices.Values(p.texts(1))); !slices.Equal(got, want) {
 		t.Errorf("got %d keys, want %d", len(got), len(want))
 	}
@@ -101,9 +110,9 @@ func TestSpinGetKeys(t *testing.T) {
 		"too many keys":  {pages: 101, keys: make([]string, 1000)},
 		"too many bytes": {pages: 9000, keys: []string{strings.Repeat("k", 4000)}},
 	} {
-		p := spinPuppet(t, huge)
-		p.do(spinKeys, 1, resultAt)
-		if p.expect(what, 1, 3); !strings.Contains(p.text(resultAt+8), "at most 100000 keys and 33554432 bytes") {
+		p := newSpinGuest(t, huge)
+		p.do(spinKeys, firstHandle, resultAt)
+		if p.expectError(what, spinOther); !strings.Contains(p.text(resultAt+8), "at most 100000 keys and 33554432 bytes") {
 			t.Errorf("%s: the error is %q", what, p.text(resultAt+8))
 		}
 	}

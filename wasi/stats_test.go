@@ -19,18 +19,22 @@ func TestStatsCountKeys(t *testing.T) {
 		swap           = forwarded{atomics, "swap", words(4), nil}
 		stats          Stats
 	)
-	cfg := Config{Stats: &stats, Limits: kv.Limits{BatchKeys: 5}}
-	p := newPuppet(t, cfg, Process{Open: NewMemory(kv.Limits{}).Open}, plainOpen, set, list, getMany, casNew, current, swap)
+	const maxKeys = 5
+	cfg := Config{Stats: &stats, Limits: kv.Limits{BatchKeys: maxKeys}}
+	p := newScriptedGuest(t, cfg, Process{Open: NewMemory(kv.Limits{}).Open}, plainOpen, set, list, getMany, casNew, current, swap)
+	const bucket, cas = firstHandle, firstHandle + 1
+	const keysAt = 0x1000              // zeroes: a list of empty keys
+	const cursorAt, cursorBytes = 0, 0 // unused without a cursor
 	p.do(plainOpen, "b", resultAt)
-	p.do(set, 1, "a", "1", resultAt)
-	p.do(set, 1, "b", "2", resultAt)
-	p.do(list, 1, 0, 0, 0, resultAt)
-	p.do(getMany, 1, 0x1000, 3, resultAt)
-	p.do(getMany, 1, 0x1000, 6, resultAt)
-	p.expect("too many keys", 1, caseOther)
-	p.do(casNew, 1, "a", resultAt)
-	p.do(current, 2, resultAt)
-	p.do(swap, 2, "3", resultAt)
+	p.do(set, bucket, "a", "1", resultAt)
+	p.do(set, bucket, "b", "2", resultAt)
+	p.do(list, bucket, optionNone, cursorAt, cursorBytes, resultAt)
+	p.do(getMany, bucket, keysAt, 3, resultAt)
+	p.do(getMany, bucket, keysAt, maxKeys+1, resultAt)
+	p.expectError("too many keys", caseOther)
+	p.do(casNew, bucket, "a", resultAt)
+	p.do(current, cas, resultAt)
+	p.do(swap, cas, "3", resultAt)
 	got := make(map[string]uint64)
 	for _, c := range stats.Counts() {
 		got[c.Function] = c.Keys

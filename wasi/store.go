@@ -150,7 +150,7 @@ const maxAllKeys = 100_000
 func getKeys(c *call) error {
 	g := c.grant()
 	size := 0
-	most := c.limits().BatchBytes
+	maxBytes := c.limits().BatchBytes
 	var all []string
 	for cursor := uint64(0); ; {
 		page, next, err := g.Bucket.ListKeys(c.ctx, cursor)
@@ -160,9 +160,9 @@ func getKeys(c *call) error {
 		for _, key := range page {
 			size += len(key)
 		}
-		if len(all)+len(page) > maxAllKeys || size > most {
+		if len(all)+len(page) > maxAllKeys || size > maxBytes {
 			return fmt.Errorf("%w: get-keys returns at most %d keys and %d bytes; list-keys of wasi:keyvalue returns any number in pages",
-				kv.ErrTooLarge, maxAllKeys, most)
+				kv.ErrTooLarge, maxAllKeys, maxBytes)
 		}
 		all = append(all, page...)
 		if next == 0 {

@@ -54,7 +54,7 @@ func (m *moduleWriter) bytes() []byte {
 	section(coreImportSection, m.imports)
 	section(coreFuncSection, m.funcs)
 	if m.table {
-		section(coreTableSection, [][]byte{{formFuncRef, 1, 1, 1}}) // one element, for good
+		section(coreTableSection, [][]byte{{formFuncRef, 1, 1, 1}}) // exactly one element
 	}
 	if m.memory {
 		section(coreMemorySection, [][]byte{{0, 1}}) // a page, and as many as the runtime allows

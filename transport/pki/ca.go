@@ -233,7 +233,7 @@ func (ca *CA) sign(template *x509.Certificate) (*signed, error) {
 	chain := ca.chain()
 	// Trust only the top of the chain here, so that the constraints of all CAs below it are
 	// checked.
-	if err := believe(made.leaf, chain, chain[len(chain)-1:]); err != nil {
+	if err := verifyChain(made.leaf, chain, chain[len(chain)-1:]); err != nil {
 		return nil, fmt.Errorf("pki: the CA in %s cannot issue a trusted certificate for %s: %w", ca.certFile, template.URIs[0], err)
 	}
 	for _, cert := range chain {
@@ -244,13 +244,13 @@ func (ca *CA) sign(template *x509.Certificate) (*signed, error) {
 	return made, nil
 }
 
-// believe verifies a certificate as nodes and clients do.
-func believe(leaf *x509.Certificate, between, roots []*x509.Certificate) error {
+// verifyChain verifies a certificate as nodes and clients do.
+func verifyChain(leaf *x509.Certificate, intermediates, roots []*x509.Certificate) error {
 	opts := x509.VerifyOptions{Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool()}
 	for _, cert := range roots {
 		opts.Roots.AddCert(cert)
 	}
-	for _, cert := range between {
+	for _, cert := range intermediates {
 		opts.Intermediates.AddCert(cert)
 	}
 	usages := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
@@ -277,7 +277,7 @@ func (ca *CA) introduce(dir string, leaf *x509.Certificate) error {
 	if err != nil {
 		return err
 	}
-	if err := believe(leaf, ca.chain(), there); err != nil {
+	if err := verifyChain(leaf, ca.chain(), there); err != nil {
 		return fmt.Errorf("pki: %s does not trust the CA in %s; first add its certificate there and on every machine: %w", file, ca.certFile, err)
 	}
 	return nil

@@ -137,8 +137,8 @@ func TestCAsInAllForms(t *testing.T) {
 			}
 			trusted, err := readCerts(filepath.Join(dir, "ca.crt"))
 			testkit.Must(t, err)
-			testkit.Must(t, believe(node, nil, trusted))
-			testkit.Must(t, believe(load(t, dir, "c1"), nil, []*x509.Certificate{made.cert}))
+			testkit.Must(t, verifyChain(node, nil, trusted))
+			testkit.Must(t, verifyChain(load(t, dir, "c1"), nil, []*x509.Certificate{made.cert}))
 		})
 	}
 }
@@ -165,17 +165,17 @@ func TestIntermediateCA(t *testing.T) {
 	// Nodes that know only the root need the intermediates.
 	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, "n1.crt"), filepath.Join(dir, "n1.key"))
 	testkit.Must(t, err)
-	var between []*x509.Certificate
+	var intermediates []*x509.Certificate
 	for _, der := range pair.Certificate[1:] {
 		cert, err := x509.ParseCertificate(der)
 		testkit.Must(t, err)
-		between = append(between, cert)
+		intermediates = append(intermediates, cert)
 	}
-	if len(between) != 2 {
-		t.Errorf("got %d certificates beside that of the node, want the two intermediate ones", len(between))
+	if len(intermediates) != 2 {
+		t.Errorf("got %d certificates beside that of the node, want the two intermediate ones", len(intermediates))
 	}
-	testkit.Must(t, believe(pair.Leaf, between, []*x509.Certificate{root.cert}))
-	testkit.Must(t, believe(pair.Leaf, between, trusted))
+	testkit.Must(t, verifyChain(pair.Leaf, intermediates, []*x509.Certificate{root.cert}))
+	testkit.Must(t, verifyChain(pair.Leaf, intermediates, trusted))
 	if !pair.Leaf.NotAfter.Equal(lower.cert.NotAfter) {
 		t.Errorf("got an end at %v, want that of the CA, %v", pair.Leaf.NotAfter, lower.cert.NotAfter)
 	}

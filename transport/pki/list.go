@@ -103,7 +103,7 @@ func unusable(keyFile string, chain, cas []*x509.Certificate) string {
 	if len(cas) == 0 {
 		return ""
 	}
-	if err := believe(chain[0], chain[1:], cas); err != nil {
+	if err := verifyChain(chain[0], chain[1:], cas); err != nil {
 		return fmt.Sprintf("not trusted by %s: %v", caCertFile, err)
 	}
 	return ""

@@ -218,10 +218,10 @@ func TestYears(t *testing.T) {
 		testkit.Must(t, NewCA(dir, "prod-1"))
 		testkit.Must(t, IssueNode(dir, "n1", nil))
 		names := []string{"n1"}
-		believed := func(when string, cas []*x509.Certificate) {
+		wantTrusted := func(when string, cas []*x509.Certificate) {
 			t.Helper()
 			for _, name := range names {
-				if err := believe(load(t, dir, name), nil, cas); err != nil {
+				if err := verifyChain(load(t, dir, name), nil, cas); err != nil {
 					t.Fatalf("%s, %s: %v", name, when, err)
 				}
 			}
@@ -236,7 +236,7 @@ func TestYears(t *testing.T) {
 				testkit.Must(t, IssueNode(dir, "n2", nil))
 			}
 			testkit.Must(t, Maintain(dir))
-			believed("by one who has read ca.crt a month ago", before)
+			wantTrusted("by one who has read ca.crt a month ago", before)
 			cas, err := readCerts(filepath.Join(dir, "ca.crt"))
 			testkit.Must(t, err)
 			if len(cas) > 2 {
@@ -246,7 +246,7 @@ func TestYears(t *testing.T) {
 				changes++
 			}
 			time.Sleep(30 * oneDay)
-			believed("a month later", cas)
+			wantTrusted("a month later", cas)
 			before = cas
 		}
 		if changes != 2 {
@@ -256,7 +256,7 @@ func TestYears(t *testing.T) {
 		testkit.Must(t, Maintain(dir))
 		cas, err := readCerts(filepath.Join(dir, "ca.crt"))
 		testkit.Must(t, err)
-		believed("after a long rest", cas)
+		wantTrusted("after a long rest", cas)
 	})
 }
 

@@ -123,7 +123,7 @@ func (s *Safe) ChangeCA(asked bool) (did string, err error) {
 
 // Supplied records that all files have been supplied since the last step, if another step follows.
 // It reports whether Files has changed and must be stored.
-func (s *Safe) Supplied() (news bool, err error) {
+func (s *Safe) Supplied() (changed bool, err error) {
 	ca, err := s.open()
 	if err != nil || s.Files[suppliedFile] != nil || s.Files[nextKeyFile] == nil && len(ca.trusted) == 1 {
 		return false, err
@@ -193,5 +193,5 @@ func (ca *CA) vouches(cert, key []byte, id identity, hosts []string) bool {
 		}
 	}
 	is, err := identify(certs[0])
-	return err == nil && is == id && !due(certs[0]) && believe(certs[0], nil, []*x509.Certificate{ca.cert}) == nil
+	return err == nil && is == id && !due(certs[0]) && verifyChain(certs[0], nil, []*x509.Certificate{ca.cert}) == nil
 }

@@ -36,7 +36,7 @@ func everybody(t *testing.T, when string, readers []*reader) {
 	t.Helper()
 	for _, one := range readers {
 		for _, other := range readers {
-			if err := believe(one.pair[0], one.pair[1:], other.cas); err != nil {
+			if err := verifyChain(one.pair[0], one.pair[1:], other.cas); err != nil {
 				t.Fatalf("%s, %v: %s is not believed by %s: %v", when, time.Now(), one.name, other.name, err)
 			}
 		}
@@ -136,8 +136,8 @@ func TestACAIsChangedWhenAsked(t *testing.T) {
 		for range 2 {
 			_, err = s.SupplyClient(files, "client")
 			testkit.Must(t, err)
-			if news, err := s.Supplied(); !news || err != nil {
-				t.Errorf("supplied: got %v, %v", news, err)
+			if changed, err := s.Supplied(); !changed || err != nil {
+				t.Errorf("supplied: got %v, %v", changed, err)
 			}
 			time.Sleep(24 * time.Hour)
 			if did, err := s.ChangeCA(false); did == "" || err != nil {
@@ -146,8 +146,8 @@ func TestACAIsChangedWhenAsked(t *testing.T) {
 		}
 		_, err = s.SupplyClient(files, "client")
 		testkit.Must(t, err)
-		if news, err := s.Supplied(); news || err != nil {
-			t.Errorf("there is nothing more to wait for: got %v, %v", news, err)
+		if changed, err := s.Supplied(); changed || err != nil {
+			t.Errorf("there is nothing more to wait for: got %v, %v", changed, err)
 		}
 		cas, err := parseCerts(files["ca.crt"])
 		testkit.Must(t, err)

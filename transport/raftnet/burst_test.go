@@ -13,15 +13,15 @@ import (
 	"github.com/manykv/manykv/transport"
 )
 
-// frameSizes records the size of the largest frame in the data lane.
+// frameSizes records the size of the largest frame in the data queue.
 func (c *cluster) frameSizes() func() int {
 	var mu sync.Mutex
 	largest := 0
 	c.mu.Lock()
-	c.tap = func(_, _ string, lane transport.Lane, frame []byte) {
+	c.tap = func(_, _ string, queue transport.Queue, frame []byte) {
 		mu.Lock()
 		defer mu.Unlock()
-		if lane == transport.LaneData {
+		if queue == transport.QueueData {
 			largest = max(largest, len(frame))
 		}
 	}

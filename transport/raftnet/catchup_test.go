@@ -201,8 +201,8 @@ func TestElectionWhileASnapshotComes(t *testing.T) {
 			l := c.leader(0)
 			return l != nil && l != sender
 		})
-		if most := 5 * time.Second; took > most {
-			t.Errorf("elected after %v, want at most %v", took, most)
+		if limit := 5 * time.Second; took > limit {
+			t.Errorf("elected after %v, want at most %v", took, limit)
 		}
 		c.await("n3 has all commands", func() bool { return len(n3.fsm.all()) == 10+snapshotEntries })
 		if got := c.snapshotsInstalled("n3"); got != 1 {

@@ -39,21 +39,21 @@ type cluster struct {
 type replica struct {
 	raft    *raft.Raft
 	current atomic.Pointer[raft.Raft] // the same, for other goroutines; nil while it is opened
-	fsm     *journal
+	fsm     *commandList
 	logs    *raft.InmemStore
-	snaps   *shelf
+	snaps   *snapshotStore
 	config  *raft.Config
 }
 
-// journal is a state machine that stores each command once, since a proposal whose leader was lost
+// commandList is a state machine that stores each command once, since a proposal whose leader was lost
 // is retried.
-type journal struct {
+type commandList struct {
 	mu       sync.Mutex
 	commands []string
 	seen     map[string]bool
 }
 
-func (j *journal) Apply(l *raft.Log) any {
+func (j *commandList) Apply(l *raft.Log) any {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if command := string(l.Data); !j.seen[command] {
@@ -63,15 +63,15 @@ func (j *journal) Apply(l *raft.Log) any {
 	return nil
 }
 
-func (j *journal) all() []string {
+func (j *commandList) all() []string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return slices.Clone(j.commands)
 }
 
-func (j *journal) Snapshot() (raft.FSMSnapshot, error) { return page(j.all()), nil }
+func (j *commandList) Snapshot() (raft.FSMSnapshot, error) { return page(j.all()), nil }
 
-func (j *journal) Restore(r io.ReadCloser) error {
+func (j *commandList) Restore(r io.ReadCloser) error {
 	var commands []string
 	if err := gob.NewDecoder(r).Decode(&commands); err != nil {
 		return err
@@ -85,7 +85,7 @@ func (j *journal) Restore(r io.ReadCloser) error {
 	return r.Close()
 }
 
-// page is the content of a journal when its snapshot was taken.
+// page is the content of a commandList when its snapshot was taken.
 type page []string
 
 func (p page) Persist(sink raft.SnapshotSink) error {
@@ -97,15 +97,15 @@ func (p page) Persist(sink raft.SnapshotSink) error {
 
 func (p page) Release() {}
 
-// shelf keeps the last snapshot. Like a store that writes its state while reading it, it does not
+// snapshotStore keeps the last snapshot. Like a store that writes its state while reading it, it does not
 // know the snapshot's length. The next faults times that the snapshot is opened, it cannot be read
 // to its end.
-type shelf struct {
+type snapshotStore struct {
 	*raft.InmemSnapshotStore
 	faults atomic.Int32
 }
 
-func (s *shelf) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, r, err := s.InmemSnapshotStore.Open(id)
 	if err != nil {
 		return nil, nil, err
@@ -162,7 +162,7 @@ func (c *cluster) start(node string, group func(uint32) *Group) {
 	}
 	for shard := range c.shards {
 		r := &replica{
-			logs: raft.NewInmemStore(), snaps: &shelf{InmemSnapshotStore: raft.NewInmemSnapshotStore()},
+			logs: raft.NewInmemStore(), snaps: &snapshotStore{InmemSnapshotStore: raft.NewInmemSnapshotStore()},
 			config: raft.DefaultConfig(),
 		}
 		r.config.LocalID = raft.ServerID(server(node))
@@ -189,7 +189,7 @@ func (c *cluster) boot(node string, r *replica, g *Group) {
 	if c.wrap != nil {
 		trans = c.wrap(node, g)
 	}
-	r.fsm = &journal{seen: make(map[string]bool)}
+	r.fsm = &commandList{seen: make(map[string]bool)}
 	r.current.Store(nil)
 	var logs raft.LogStore = r.logs
 	if c.store != nil {
@@ -281,7 +281,7 @@ func (c *cluster) propose(shard uint32, commands [][]byte) {
 	})
 }
 
-// settled reports whether all journals of a shard are equal and have want
+// settled reports whether all commandLists of a shard are equal and have want
 // commands.
 func (c *cluster) settled(shard uint32, want int) bool {
 	first := c.replicas["n1"][shard].fsm.all()
@@ -308,8 +308,8 @@ func TestClusterAppliesInOrder(t *testing.T) {
 		took := c.await("all 2,000 commands are everywhere", func() bool { return c.allSettled(500) })
 		// A follower that missed triggers of the burst gets MaxAppendEntries at
 		// every CommitTimeout, which raft draws from one to two of it.
-		if most := (500/64 + 2) * 2 * commitTimeout; took > most {
-			t.Errorf("the last follower knew after %v, want at most %v", took, most)
+		if limit := (500/64 + 2) * 2 * commitTimeout; took > limit {
+			t.Errorf("the last follower knew after %v, want at most %v", took, limit)
 		}
 		want := c.replicas["n1"][2].fsm.all()
 		for i, got := range want {
@@ -366,8 +366,8 @@ func TestClusterHeals(t *testing.T) {
 				fault.impair(c, up)
 				took := c.await("n3 has all commands", func() bool { return c.allSettled(500) })
 				t.Logf("all 2,000 commands everywhere %v after the heal", took)
-				if most := 3 * time.Second; took > most {
-					t.Errorf("healed in %v, want at most %v", took, most)
+				if limit := 3 * time.Second; took > limit {
+					t.Errorf("healed in %v, want at most %v", took, limit)
 				}
 			})
 		})

@@ -26,7 +26,7 @@ const (
 	kindTimeoutNowAnswer    kind = 8
 	// kindFailure answers any request that Raft refused with an error.
 	kindFailure kind = 10
-	// The kinds of messages on a bulk stream. In a lane they are refused.
+	// The kinds of messages on a bulk stream. In a queue they are refused.
 	kindInstallSnapshot       kind = 11
 	kindInstallSnapshotAnswer kind = 12
 )

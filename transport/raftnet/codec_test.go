@@ -303,7 +303,7 @@ func TestFittingBounds(t *testing.T) {
 		{"one byte over", 2, maxAppendBytes/2 + 1, 1},
 		{"one above the bound goes alone", 3, maxAppendBytes + 1, 1},
 	} {
-		if got := fitting(entries("n1", 0, c.count, c.size).Entries); got != c.want {
+		if got := fitting(entries("n1", span{count: c.count, size: c.size}).Entries); got != c.want {
 			t.Errorf("%s: got %d of %d entries, want %d", c.name, got, c.count, c.want)
 		}
 	}
@@ -363,7 +363,7 @@ func FuzzFrame(f *testing.F) {
 // FuzzReceive passes a Net whatever an authenticated node could send.
 func FuzzReceive(f *testing.F) {
 	frame := appendFrameHeader(nil, server("n2"), server("n1"))
-	frame = appendRecord(frame, record{kind: kindAppendEntries, shard: 1, seq: 1}, entries("n2", 1, 2, 3))
+	frame = appendRecord(frame, record{kind: kindAppendEntries, shard: 1, seq: 1}, entries("n2", span{prev: 1, count: 2, size: 3}))
 	frame = appendRecord(frame, record{kind: kindTimeoutNowAnswer, shard: 1, seq: 1}, &raft.TimeoutNowResponse{})
 	f.Add(frame)
 	f.Fuzz(func(t *testing.T, frame []byte) {

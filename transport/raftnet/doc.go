@@ -2,11 +2,11 @@
 // the many groups of a node, on the node's shared one-way messages.
 //
 // It guarantees that a group only sees the addresses in its Raft configuration. The AppendEntries
-// of one pipeline arrive in the order in which they were sent. An answer is matched to its call,
-// never to another call, group, server or run of this process, and Raft does not see answers that
-// arrive after their call's time-out. Messages that Raft limits only by the number of entries are
+// of one pipeline arrive in the order in which they were sent. An answer is matched to its request,
+// never to another request, group, server or run of this process, and Raft does not see answers that
+// arrive after their request's time-out. Messages that Raft limits only by the number of entries are
 // also limited in bytes. Lazy messages of all groups to one node share frames, so idle groups cost few
-// packets. If a node is away for less than a call's time-out, the call is delayed but does not
+// packets. If a node is away for less than a request's time-out, the request is delayed but does not
 // fail. Raft gets a snapshot only when it is complete, with every byte as the leader sent it. Only
 // a few snapshots are sent at a time, whatever their size, on their own connections. A replica that
 // promised not to elect another leader takes part in no election until the promise ends
@@ -23,18 +23,18 @@
 // limits, which Raft offers again, and does not support the heartbeat fast path (see
 // Group.SetHeartbeatHandler).
 //
-// A Net owns two lanes (queue and goroutine) per peer node and lives as long as the process. A
-// Group owns its calls, its inbox, the goroutine that passes requests to Raft and the streams of
-// its snapshots, and lives as long as one raft.Raft. A pipeline belongs to its Group. Closing any
-// of them ends its goroutines and waits for them. Net.mu, Group.mu and lane.mu are never held
-// together. Unsynced is called with a lock of the log held, so it must not call the log.
+// A Net owns two sendQueues, each with a goroutine, per peer node and lives as long as the process. A Group owns its
+// requests, its inbox, the goroutine that passes requests to Raft and the streams of its snapshots, and lives as
+// long as one raft.Raft. A pipeline (here always Raft's AppendPipeline) belongs to its Group. Closing any of them
+// ends its goroutines and waits for them. Net.mu, Group.mu and sendQueue.mu are never held together. Unsynced is
+// called with a lock of the log held, so it must not call the log.
 //
-// The path of a call: Group.start encodes the request and passes it to the transport. If it is lazy or cannot
-// be sent yet, it waits in a lane, whose goroutine packs frames. Net.Receive of the other node decodes it into the group's inbox;
-// Group.serve passes it to Raft and sends the answer; Net.Receive here passes that to the waiting
-// call or its pipeline.
+// The path of a request: Group.start encodes the request and passes it to the transport. If it is lazy or cannot be
+// sent yet, it waits in a sendQueue, whose goroutine packs frames. Net.Receive of the other node decodes it into the
+// group's inbox; Group.serve passes it to Raft and sends the answer; Net.Receive here passes that to the waiting
+// request or its pipeline.
 //
-// The path of a snapshot: Group.InstallSnapshot dials a bulk stream and writes what stream.go
-// describes; Net.ReceiveBulk of the other node checks its head, and Config.Stage receives the rest;
-// Raft gets a token for it, bypassing the inbox, and its answer returns on the stream.
+// The path of a snapshot: Group.InstallSnapshot dials a bulk stream and writes what snapshotformat.go describes;
+// Net.ReceiveBulk of the other node checks its head, and Config.Stage receives the rest; Raft gets a token for it,
+// bypassing the inbox, and its answer returns on the stream.
 package raftnet

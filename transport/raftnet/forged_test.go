@@ -93,7 +93,7 @@ func TestForgedStreamsAreRefused(t *testing.T) {
 func forged(s Stats) uint64    { return s.DroppedForged }
 func malformed(s Stats) uint64 { return s.DroppedMalformed }
 
-// In a lane there is nothing for raft to read the snapshot from.
+// In a queue there is nothing for raft to read the snapshot from.
 func TestSnapshotsInLanesAreRefused(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		answerAll(p.g1, func(command any) (any, error) {

@@ -14,32 +14,32 @@ import (
 )
 
 // Group is the raft.Transport of one replica. Its Close detaches the replica and leaves the Net
-// open. If it is closed before Raft's Shutdown, running calls end at once; otherwise Shutdown would
+// open. If it is closed before Raft's Shutdown, running requests end at once; otherwise Shutdown would
 // wait for them.
 type Group struct {
 	net      *Net
 	shard    uint32
 	consumer chan raft.RPC // read by Raft; unbuffered, since the inbox is the queue
-	inbox    chan inbound
-	urgent   chan inbound // heartbeats and election requests, which overtake the inbox
-	inboxed  atomic.Int64 // bytes in the inbox
-	abstains atomic.Bool  // see Net.Newcomer
+	inbox    chan incoming
+	urgent   chan incoming // heartbeats and election requests, which overtake the inbox
+	inboxed  atomic.Int64  // bytes in the inbox
+	abstains atomic.Bool   // set while a newcomer takes no part in elections
 	promise  promise
 	stop     chan struct{}  // closed by end
 	work     sync.WaitGroup // serve, and snapshots in progress
 
-	leaderCommit uint64      // the highest commit index that a leader has sent; only for serve
+	leaderCommit uint64      // the highest commit index that a leader has sent; only serve uses it
 	installing   atomic.Bool // a snapshot is being received
 
 	mu        sync.Mutex
 	closed    bool
-	calls     map[uint64]*call                       // calls waiting for an answer, by sequence number
+	pending   map[uint64]*request                    // requests waiting for an answer, by sequence number
 	committed map[raft.ServerAddress]uint64          // highest commit index sent to each server
-	beats     map[raft.ServerAddress]chan heldAnswer // see beatAnswers
-	unsynced  uint64                                 // see Unsynced
+	beats     map[raft.ServerAddress]chan heldAnswer // the newest answer of each server to a heartbeat
+	unsynced  uint64                                 // index of the first log entry that is not durable yet; 0: none
 	held      []heldAnswer
-	pipelines map[*pipeline]bool // those that have not ended
-	changed   *sync.Cond         // signals that unsynced, closed or a pipeline has changed
+	pipelines map[*appendPipeline]bool // those that have not ended
+	changed   *sync.Cond               // signals that unsynced, closed or a pipeline has changed
 }
 
 var (
@@ -48,8 +48,8 @@ var (
 	_ raft.WithClose   = (*Group)(nil)
 )
 
-// inbound is one request waiting for Raft.
-type inbound struct {
+// incoming is one request waiting for Raft.
+type incoming struct {
 	source  raft.ServerAddress
 	kind    kind
 	lazy    bool
@@ -60,7 +60,7 @@ type inbound struct {
 
 // isUrgent reports whether a request keeps or elects a leader. Behind entries, each of which waits
 // for the disk, it would time out and cause another election.
-func (in inbound) isUrgent() bool {
+func (in incoming) isUrgent() bool {
 	req, ok := in.command.(*raft.AppendEntriesRequest)
 	return electoral(in.kind) || ok && heartbeat(req)
 }
@@ -70,13 +70,13 @@ func newGroup(n *Net, shard uint32) *Group {
 		net:       n,
 		shard:     shard,
 		consumer:  make(chan raft.RPC),
-		inbox:     make(chan inbound, inboxMessages),
-		urgent:    make(chan inbound, inboxMessages),
+		inbox:     make(chan incoming, inboxMessages),
+		urgent:    make(chan incoming, inboxMessages),
 		stop:      make(chan struct{}),
-		calls:     make(map[uint64]*call),
+		pending:   make(map[uint64]*request),
 		committed: make(map[raft.ServerAddress]uint64),
 		beats:     make(map[raft.ServerAddress]chan heldAnswer),
-		pipelines: make(map[*pipeline]bool),
+		pipelines: make(map[*appendPipeline]bool),
 		promise:   promise{until: time.Now().Add(PromiseTime)},
 	}
 	g.changed = sync.NewCond(&g.mu)
@@ -90,7 +90,7 @@ func (g *Group) Close() error {
 	return nil
 }
 
-// end fails all calls and waits for the goroutines. It may be called more than
+// end fails all requests and waits for the goroutines. It may be called more than
 // once.
 func (g *Group) end() {
 	g.mu.Lock()
@@ -164,9 +164,9 @@ func (g *Group) AppendEntries(_ raft.ServerID, target raft.ServerAddress, args *
 	}
 	// Never lazy: Raft sends target no entries until this call returns, and a new leader may begin with an empty request.
 	g.lazy(target, args) // records the commit index
-	d := dispatch{lane: transport.LaneControl, timeout: appendTimeout}
+	d := dispatch{queue: transport.QueueControl, timeout: appendTimeout}
 	if len(args.Entries) > 0 {
-		d.lane = transport.LaneData
+		d.queue = transport.QueueData
 	}
 	return do(g, target, args, d, resp)
 }
@@ -188,7 +188,7 @@ func (g *Group) RequestVote(_ raft.ServerID, target raft.ServerAddress, args *ra
 	if err := g.awaitPromise(); err != nil {
 		return err
 	}
-	return do(g, target, args, dispatch{lane: transport.LaneControl, timeout: voteTimeout}, resp)
+	return do(g, target, args, dispatch{queue: transport.QueueControl, timeout: voteTimeout}, resp)
 }
 
 // RequestPreVote asks target whether it would vote, once all promises have ended.
@@ -196,12 +196,12 @@ func (g *Group) RequestPreVote(_ raft.ServerID, target raft.ServerAddress, args 
 	if err := g.awaitPromise(); err != nil {
 		return err
 	}
-	return do(g, target, args, dispatch{lane: transport.LaneControl, timeout: voteTimeout}, resp)
+	return do(g, target, args, dispatch{queue: transport.QueueControl, timeout: voteTimeout}, resp)
 }
 
 // TimeoutNow tells target to start an election.
 func (g *Group) TimeoutNow(_ raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	return do(g, target, args, dispatch{lane: transport.LaneControl, timeout: timeoutNowTimeout}, resp)
+	return do(g, target, args, dispatch{queue: transport.QueueControl, timeout: timeoutNowTimeout}, resp)
 }
 
 // MayVote lets a newcomer take part in elections from now on.
@@ -226,15 +226,15 @@ func heartbeat(args *raft.AppendEntriesRequest) bool {
 func (g *Group) lazy(target raft.ServerAddress, args *raft.AppendEntriesRequest) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	news := args.LeaderCommitIndex > g.committed[target]
-	if news {
+	newCommit := args.LeaderCommitIndex > g.committed[target]
+	if newCommit {
 		g.committed[target] = args.LeaderCommitIndex
 	}
-	return !news && len(args.Entries) == 0
+	return !newCommit && len(args.Entries) == 0
 }
 
 // accept puts a request into the inbox, or drops it when Raft does not keep up.
-func (g *Group) accept(in inbound) {
+func (g *Group) accept(in incoming) {
 	if g.abstains.Load() && electoral(in.kind) {
 		g.net.count.abstained.Add(1)
 		return
@@ -259,7 +259,7 @@ func (g *Group) accept(in inbound) {
 }
 
 // next waits for the next request, urgent ones first. It returns false if the group ends.
-func (g *Group) next() (in inbound, ok bool) {
+func (g *Group) next() (in incoming, ok bool) {
 	select {
 	case in = <-g.urgent:
 	default:
@@ -353,12 +353,12 @@ func showOnly(req *raft.AppendEntriesRequest) (last uint64) {
 
 // reply queues the answer to in. It is as urgent as the request, and expires when the caller stops
 // waiting.
-func (g *Group) reply(in inbound, resp raft.RPCResponse) {
+func (g *Group) reply(in incoming, resp raft.RPCResponse) {
 	msg := answerOf(resp)
 	rec := record{kind: messageKind(msg), lazy: in.lazy, shard: g.shard, seq: in.seq}
 	frame, head := g.net.encode(in.source, rec, msg)
 	node, _ := Node(in.source) // Receive has checked it
-	g.net.send(node, transport.LaneControl, outgoing{
+	g.net.send(node, transport.QueueControl, outgoing{
 		destination: in.source, frame: frame, head: head, lazy: in.lazy,
 		expires: time.Now().Add(timeoutOf(in.command)),
 	})

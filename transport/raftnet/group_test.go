@@ -16,7 +16,7 @@ func TestEveryCallIsAnswered(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		p.g2.SetHeartbeatHandler(func(raft.RPC) { t.Error("the heartbeat did not go to Consumer") })
 		answerAll(p.g2, follower("n2"))
-		if got, err := p.append(entries("n1", 4, 3, 10)); err != nil || !got.Success || got.LastLog != 7 || string(got.ID) != string(server("n2")) {
+		if got, err := p.append(entries("n1", span{prev: 4, count: 3, size: 10})); err != nil || !got.Success || got.LastLog != 7 || string(got.ID) != string(server("n2")) {
 			t.Errorf("AppendEntries: got %+v, %v; want success up to 7 by n2", got, err)
 		}
 		if got, err := p.append(beat("n1")); err != nil || !got.Success {
@@ -78,11 +78,11 @@ func TestCallsTimeOut(t *testing.T) {
 				return err
 			}, heartbeatTimeout},
 			{"entries", func(p *pair) error {
-				_, err := p.append(entries("n1", 0, 1, 1))
+				_, err := p.append(entries("n1", span{count: 1, size: 1}))
 				return err
 			}, appendTimeout},
 			{"no entries", func(p *pair) error {
-				_, err := p.append(entries("n1", 1, 0, 0))
+				_, err := p.append(entries("n1", span{prev: 1}))
 				return err
 			}, appendTimeout},
 			{"vote", func(p *pair) error {
@@ -126,21 +126,21 @@ func TestUnreachableNodeIsRetried(t *testing.T) {
 		p.isolate("n2", cut)
 		heal := time.AfterFunc(appendTimeout-2*retryDelay, func() { p.isolate("n2", up) })
 		defer heal.Stop()
-		got, err := p.append(entries("n1", 0, 1, 1))
+		got, err := p.append(entries("n1", span{count: 1, size: 1}))
 		if err != nil || !got.Success {
 			t.Fatalf("got %+v, %v; want success", got, err)
 		}
-		if got, most := p.n1.Stats().Retries, uint64(appendTimeout/retryDelay); got == 0 || got > most {
-			t.Errorf("got %d retries, want 1 to %d", got, most)
+		if got, maxRetries := p.n1.Stats().Retries, uint64(appendTimeout/retryDelay); got == 0 || got > maxRetries {
+			t.Errorf("got %d retries, want 1 to %d", got, maxRetries)
 		}
 	})
 }
 
 // ask starts a call, and returns the channel of its answer.
-func (p *pair) ask(t *testing.T, timeout time.Duration) (*call, chan any) {
+func (p *pair) ask(t *testing.T, timeout time.Duration) (*request, chan any) {
 	t.Helper()
 	reply := make(chan any, 1)
-	c, err := p.g1.start(server("n2"), beat("n1"), dispatch{timeout: timeout, complete: func(_ *call, answer any) { reply <- answer }})
+	c, err := p.g1.start(server("n2"), beat("n1"), dispatch{timeout: timeout, complete: func(_ *request, answer any) { reply <- answer }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +205,7 @@ func TestInboxIsBounded(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inPair(t, func(t *testing.T, p *pair) {
-				frame := frameOf(server("n2"), server("n1"), record{shard: 1}, entries("n2", 0, 1, c.size))
+				frame := frameOf(server("n2"), server("n1"), record{shard: 1}, entries("n2", span{count: 1, size: c.size}))
 				for range c.beyond {
 					p.n1.Receive(identity("n2"), frame)
 					synctest.Wait()
@@ -259,8 +259,8 @@ func TestLateAnswersToHeartbeatsKeepALeader(t *testing.T) {
 			time.Sleep(2 * lateBeatTimeout)
 			p.g1.mu.Lock()
 			defer p.g1.mu.Unlock()
-			if len(p.g1.calls) != 0 {
-				t.Errorf("%d calls are left", len(p.g1.calls))
+			if len(p.g1.pending) != 0 {
+				t.Errorf("%d calls are left", len(p.g1.pending))
 			}
 		})
 	}
@@ -277,7 +277,7 @@ func TestHeartbeatsAndVotesOvertakeEntries(t *testing.T) {
 			return follower("n2")(command)
 		})
 		for range maxInFlight {
-			p.n2.Receive(identity("n1"), frameOf(server("n1"), server("n2"), record{shard: 1}, entries("n1", 0, 1, 1)))
+			p.n2.Receive(identity("n1"), frameOf(server("n1"), server("n2"), record{shard: 1}, entries("n1", span{count: 1, size: 1})))
 		}
 		if _, err := p.append(beat("n1")); err != nil {
 			t.Errorf("heartbeat: %v", err)
@@ -295,7 +295,7 @@ func TestCloseEndsCalls(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		future, err := pipe.AppendEntries(entries("n1", 0, 1, 1), &raft.AppendEntriesResponse{})
+		future, err := pipe.AppendEntries(entries("n1", span{count: 1, size: 1}), &raft.AppendEntriesResponse{})
 		if err != nil {
 			t.Fatal(err)
 		}

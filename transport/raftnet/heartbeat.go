@@ -11,15 +11,15 @@ import (
 )
 
 // Raft sends a follower one heartbeat at a time, and backs off if it fails. If every answer took
-// longer than heartbeatTimeout, as on overloaded hosts, no leader would last. So the call for a
+// longer than heartbeatTimeout, as on overloaded hosts, no leader would last. So the request for a
 // heartbeat also succeeds with the late answer to an earlier one, and a leader stays as long as
 // answers keep arriving. Reads do not rely on heartbeats: package readindex confirms them.
 
 // beat sends a heartbeat, and waits for the answer to it or to an earlier one of the same term.
 func (g *Group) beat(target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	answers := g.beatAnswers(target)
-	d := dispatch{lane: transport.LaneControl, timeout: heartbeatTimeout, lazy: true, beat: true}
-	d.complete = func(c *call, msg any) {
+	d := dispatch{queue: transport.QueueControl, timeout: heartbeatTimeout, lazy: true, beat: true}
+	d.complete = func(c *request, msg any) {
 		select {
 		case <-answers: // an older answer
 		default:
@@ -36,7 +36,7 @@ func (g *Group) beat(target raft.ServerAddress, args *raft.AppendEntriesRequest,
 		select {
 		case a := <-answers:
 			// The clock decides: after a pause of the whole process, an old answer may be ready.
-			if a.call.term != own.term || time.Since(a.call.sent) > lateBeatTimeout {
+			if a.request.term != own.term || time.Since(a.request.sent) > lateBeatTimeout {
 				g.net.count.late.Add(1)
 				continue
 			}
@@ -69,5 +69,5 @@ func (g *Group) beatAnswers(target raft.ServerAddress) chan heldAnswer {
 func (g *Group) forgetOldBeats() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	maps.DeleteFunc(g.calls, func(_ uint64, c *call) bool { return c.beat && time.Since(c.sent) > lateBeatTimeout })
+	maps.DeleteFunc(g.pending, func(_ uint64, c *request) bool { return c.beat && time.Since(c.sent) > lateBeatTimeout })
 }

@@ -2,7 +2,7 @@ package raftnet
 
 import "time"
 
-// Time-outs of calls, chosen for HeartbeatTimeout = ElectionTimeout = 1 s. They start when Raft
+// Time-outs of requests, chosen for HeartbeatTimeout = ElectionTimeout = 1 s. They start when Raft
 // makes the call: waiting in a queue for a connection counts, and later answers are dropped.
 const (
 	// heartbeatTimeout is half of HeartbeatTimeout, so that a follower gets the next heartbeat in
@@ -13,8 +13,8 @@ const (
 	// stopped would delay the step-down of a deposed leader.
 	lateBeatTimeout = appendTimeout
 	// appendTimeout leaves room for the fsync of a busy follower. It is longer than an election, so
-	// that a follower that went away and returned costs one delayed call: Raft's back-off after
-	// failed calls grows to 10.24 s.
+	// that a follower that went away and returned costs one delayed request: Raft's back-off after
+	// failed requests grows to 10.24 s.
 	appendTimeout = 2 * time.Second
 	// voteTimeout is the longest election time-out: by then the candidate has begun another election
 	// and no longer reads the answer.
@@ -24,7 +24,7 @@ const (
 	timeoutNowTimeout = time.Second
 )
 
-// Waits of a lane.
+// Waits of a sendQueue.
 const (
 	// lazyDelay is the maximum time for which lazy messages are collected: until its next multiple.
 	// Each group sends a peer 10 of them a second; collected, those of many idle groups cost at
@@ -62,10 +62,10 @@ const (
 	// snapshotsIn limits the snapshots that this node installs at the same time, for the same
 	// reason. Other leaders get an error and retry (Raft's back-off).
 	snapshotsIn = 2
-	// snapshotDialTimeout is how long an unreachable follower delays the call: as long as an
+	// snapshotDialTimeout is how long an unreachable follower delays the request: as long as an
 	// AppendEntries, so that Raft's back-off grows no faster.
 	snapshotDialTimeout = appendTimeout
-	// snapshotSlotTimeout is how long a call waits for one of the snapshotsOut slots. Meanwhile the
+	// snapshotSlotTimeout is how long a request waits for one of the snapshotsOut slots. Meanwhile the
 	// state machine keeps old data for it, and the follower waits 20 s for the first byte
 	// (transport's bulkWait).
 	snapshotSlotTimeout = 10 * time.Second
@@ -86,7 +86,7 @@ const (
 // repeats it.
 const (
 	// nearInFlight is the maximum number of unanswered AppendEntries from one group to a nearby
-	// peer. Two overlap the network with the follower's disk; more make batches small and commits
+	// peer. Two overlap the network with the follower's disk; more make messages small and commits
 	// slow (hashicorp/raft#541).
 	nearInFlight = 2
 	// inFlightEvery is the response time for which one more message may be unanswered: long
@@ -94,12 +94,12 @@ const (
 	inFlightEvery = 10 * time.Millisecond
 	// maxInFlight is the maximum for any response time.
 	maxInFlight = 32
-	// laneMessages limits the number of messages in a lane: thousands of groups, with a few
+	// queueMessages limits the number of messages in a queue: thousands of groups, with a few
 	// messages each.
-	laneMessages = 4096
-	// controlBytes limits the control lane, whose messages have ~100 bytes.
+	queueMessages = 4096
+	// controlBytes limits the control queue, whose messages have ~100 bytes.
 	controlBytes = 4 << 20
-	// dataBytes limits the data lane: nearInFlight messages of maxAppendBytes for 16 groups led by
+	// dataBytes limits the data queue: nearInFlight messages of maxAppendBytes for 16 groups led by
 	// one node.
 	dataBytes = 32 << 20
 	// inboxMessages limits the messages that wait for one group's Raft. A leader has at most

@@ -25,9 +25,9 @@ type network struct {
 	mu    sync.Mutex
 	nets  map[string]*Net
 	links map[[2]string]link
-	tap   func(from, to string, lane transport.Lane, frame []byte) // called for every delivered frame
-	bulk  func(from, to string) (near, far net.Conn)               // creates the streams; nil: newStream
-	busy  sync.WaitGroup                                           // goroutines that receive streams
+	tap   func(from, to string, queue transport.Queue, frame []byte) // called for every delivered frame
+	bulk  func(from, to string) (near, far net.Conn)                 // creates the streams; nil: newStream
+	busy  sync.WaitGroup                                             // goroutines that receive streams
 }
 
 type link int
@@ -77,7 +77,7 @@ type port struct {
 	node string
 }
 
-func (p port) Send(to string, lane transport.Lane, msg []byte) error {
+func (p port) Send(to string, queue transport.Queue, msg []byte) error {
 	p.w.mu.Lock()
 	n := p.w.nets[to]
 	l := p.w.links[[2]string{p.node, to}]
@@ -90,7 +90,7 @@ func (p port) Send(to string, lane transport.Lane, msg []byte) error {
 		return nil
 	}
 	if tap != nil {
-		tap(p.node, to, lane, msg)
+		tap(p.node, to, queue, msg)
 	}
 	n.Receive(identity(p.node), msg)
 	return nil
@@ -158,17 +158,24 @@ func follower(node string) func(any) (any, error) {
 	}
 }
 
-// beat is a heartbeat of node; entries makes an AppendEntries of n small
-// entries after prev.
+// beat is a heartbeat of node.
 func beat(node string) *raft.AppendEntriesRequest {
 	return &raft.AppendEntriesRequest{RPCHeader: header(node), Term: 7, Leader: []byte(server(node))}
 }
 
-func entries(node string, prev uint64, n, size int) *raft.AppendEntriesRequest {
+// span describes consecutive log entries.
+type span struct {
+	prev  uint64 // index of the entry before them
+	count int
+	size  int // bytes of data in each
+}
+
+// entries makes an AppendEntries of node.
+func entries(node string, s span) *raft.AppendEntriesRequest {
 	m := beat(node)
-	m.PrevLogEntry, m.PrevLogTerm = prev, 7
-	for i := range n {
-		m.Entries = append(m.Entries, &raft.Log{Index: prev + 1 + uint64(i), Term: 7, Data: make([]byte, size)})
+	m.PrevLogEntry, m.PrevLogTerm = s.prev, 7
+	for i := range s.count {
+		m.Entries = append(m.Entries, &raft.Log{Index: s.prev + 1 + uint64(i), Term: 7, Data: make([]byte, s.size)})
 	}
 	return m
 }

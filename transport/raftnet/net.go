@@ -22,7 +22,7 @@ import (
 // blocks and keeps msg; transport.ErrNotSent means that msg was certainly not
 // sent and may be retried.
 type sender interface {
-	Send(to string, lane transport.Lane, msg []byte) error
+	Send(to string, queue transport.Queue, msg []byte) error
 }
 
 // Config configures a Net. Self, Sender, DialBulk and Stage are required.
@@ -104,22 +104,22 @@ func (c *Config) validate() error {
 type Net struct {
 	cfg      Config
 	count    counters
-	seq      atomic.Uint64 // the last sequence number used by a call
-	resigned atomic.Bool   // see Resign
-	stop     chan struct{} // closed to end the lanes
-	lanes    sync.WaitGroup
+	seq      atomic.Uint64 // the last sequence number used by a request
+	resigned atomic.Bool   // set by Resign: replicas refuse to take over a leadership
+	stop     chan struct{} // closed to end the goroutines of the sendQueues
+	senders  sync.WaitGroup
 	sending  chan struct{} // a slot for each snapshot that may be sent at a time
 	taking   chan struct{} // a slot for each snapshot that may be received at a time
 
 	mu     sync.RWMutex
 	closed bool
 	groups map[uint32]*Group
-	missed map[uint32]inbound // the last request for entries that arrived before a shard's group was opened
-	peers  map[string]*peer   // by node; never removed, because there are only as many as nodes
+	missed map[uint32]incoming // the last request for entries that arrived before a shard's group was opened
+	peers  map[string]*peer    // by node; never removed, because there are only as many as nodes
 }
 
-// peer holds the lanes to one node.
-type peer struct{ control, data *lane }
+// peer holds the queues to one node.
+type peer struct{ control, data *sendQueue }
 
 // Open starts a Net without groups. It sends nothing until it has a group.
 func Open(cfg Config) (*Net, error) {
@@ -132,23 +132,23 @@ func Open(cfg Config) (*Net, error) {
 		sending: make(chan struct{}, snapshotsOut),
 		taking:  make(chan struct{}, snapshotsIn),
 		groups:  make(map[uint32]*Group),
-		missed:  make(map[uint32]inbound),
+		missed:  make(map[uint32]incoming),
 		peers:   make(map[string]*peer),
 	}
 	// Sequence numbers begin with a random 64-bit number. Raft counts a granted vote without
-	// checking its term, so an answer to a call from before a restart must not match a call of this
+	// checking its term, so an answer to a request from before a restart must not match a request of this
 	// process.
 	n.seq.Store(rand.Uint64())
 	return n, nil
 }
 
-// Close closes all groups and ends every goroutine. It does not close the Sender. Calls in progress
+// Close closes all groups and ends every goroutine. It does not close the Sender. Requests in progress
 // fail.
 func (n *Net) Close() error {
 	n.mu.Lock()
 	if n.closed {
 		n.mu.Unlock()
-		n.lanes.Wait()
+		n.senders.Wait()
 		return nil
 	}
 	n.closed = true
@@ -159,7 +159,7 @@ func (n *Net) Close() error {
 		g.end()
 	}
 	close(n.stop)
-	n.lanes.Wait()
+	n.senders.Wait()
 	return nil
 }
 
@@ -297,7 +297,7 @@ func (n *Net) receive(from certs.Identity, src raft.ServerAddress, rec record) {
 		return
 	}
 	if rec.kind.request() {
-		g.accept(inbound{source: src, kind: rec.kind, lazy: rec.lazy, seq: rec.seq, command: msg, size: len(rec.body)})
+		g.accept(incoming{source: src, kind: rec.kind, lazy: rec.lazy, seq: rec.seq, command: msg, size: len(rec.body)})
 	} else {
 		g.deliver(src, rec.kind, rec.seq, msg)
 	}
@@ -326,20 +326,20 @@ func (n *Net) malformed(from certs.Identity, err error) {
 }
 
 // send queues msg to the server at destination, whose node part is node.
-func (n *Net) send(node string, lane transport.Lane, m outgoing) {
+func (n *Net) send(node string, queue transport.Queue, m outgoing) {
 	p := n.peer(node)
 	if p == nil {
 		n.count.unsent.Add(1) // the Net is closed
 		return
 	}
-	if lane == transport.LaneData {
+	if queue == transport.QueueData {
 		p.data.push(m)
 	} else {
 		p.control.push(m)
 	}
 }
 
-// peer returns the lanes to node, which it starts on the first call. It returns nil when the Net is
+// peer returns the queues to node, which it starts on the first call. It returns nil when the Net is
 // closed.
 func (n *Net) peer(node string) *peer {
 	n.mu.RLock()
@@ -357,12 +357,12 @@ func (n *Net) peer(node string) *peer {
 		return p
 	}
 	p = &peer{
-		control: newLane(n, node, transport.LaneControl, controlBytes),
-		data:    newLane(n, node, transport.LaneData, dataBytes),
+		control: newSendQueue(n, node, transport.QueueControl, controlBytes),
+		data:    newSendQueue(n, node, transport.QueueData, dataBytes),
 	}
 	n.peers[node] = p
-	n.lanes.Go(func() { p.control.run(n.stop) })
-	n.lanes.Go(func() { p.data.run(n.stop) })
+	n.senders.Go(func() { p.control.run(n.stop) })
+	n.senders.Go(func() { p.data.run(n.stop) })
 	return p
 }
 

@@ -14,7 +14,7 @@ func TestNewcomerAbstains(t *testing.T) {
 		p.g2.Close()
 		p.g2 = p.n2.Newcomer(1)
 		answerAll(p.g2, follower("n2"))
-		if _, err := p.append(entries("n1", 4, 3, 10)); err != nil {
+		if _, err := p.append(entries("n1", span{prev: 4, count: 3, size: 10})); err != nil {
 			t.Errorf("AppendEntries: %v", err)
 		}
 		if got, err := p.vote(); err == nil {

@@ -10,10 +10,10 @@ import (
 	"github.com/manykv/manykv/transport"
 )
 
-// pipeline sends AppendEntries to one server without waiting for each answer, but with only few of
+// appendPipeline is a raft.AppendPipeline. It sends AppendEntries to one server without waiting for each answer, but with only few of
 // them unanswered at a time: see full.
 //
-// All its messages use the data lane, even those without entries. In another lane one could arrive
+// All its messages use the data queue, even those without entries. In another queue one could arrive
 // before the entries that it follows, and the follower would refuse it, which ends the pipeline.
 //
 // An AppendEntries above maxAppendBytes is sent as several consecutive messages, and answered by
@@ -23,35 +23,35 @@ import (
 // CommitTimeout after every MiB.
 //
 // A pipeline has no goroutine: whoever receives an answer passes it to Raft.
-type pipeline struct {
+type appendPipeline struct {
 	group  *Group
 	target raft.ServerAddress
 	done   chan raft.AppendFuture // answered futures, in order; send makes sure that they fit
 
 	// The group's mu guards the fields below, and its changed signals that there may be room.
-	flights []*flight     // the unanswered messages, in order
-	bytes   int           // size of their entries
-	soonest time.Duration // the shortest response time; 0: no answer yet
-	timer   *time.Timer   // calls expire; nil if it is not running
-	broken  bool          // nothing more may be sent
+	flights         []*flight     // the unanswered messages, in order
+	bytes           int           // size of their entries
+	minResponseTime time.Duration // the shortest response time; 0: no answer yet
+	timer           *time.Timer   // calls expire; nil if it is not running
+	broken          bool          // nothing more may be sent
 }
 
 // flight is one message and the future to which its answer belongs.
 type flight struct {
-	*call
+	*request
 	future *future
 	bytes  int
 	last   bool // the last message of its future
 	answer any  // nil until it has arrived
 }
 
-func newPipeline(g *Group, target raft.ServerAddress) *pipeline {
-	return &pipeline{group: g, target: target, done: make(chan raft.AppendFuture, 2*maxInFlight)}
+func newPipeline(g *Group, target raft.ServerAddress) *appendPipeline {
+	return &appendPipeline{group: g, target: target, done: make(chan raft.AppendFuture, 2*maxInFlight)}
 }
 
 // AppendEntries sends args and returns the future of its answer. It blocks
 // while the pipeline is full.
-func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+func (p *appendPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	withholdRemoval(p.target, args)
 	f := &future{start: time.Now(), args: args, resp: resp, ready: make(chan struct{})}
 	part := *args
@@ -77,22 +77,22 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 // the other server is nearby, a third message would only queue behind the syncs of two. If it is
 // far away, a limit of two would make every write wait for answers in transit, so one more is
 // allowed for each inFlightEvery, unless the messages are large.
-func (p *pipeline) full(bytes int) bool {
+func (p *appendPipeline) full(bytes int) bool {
 	n := len(p.flights)
 	if n < nearInFlight {
 		return false
 	}
-	return n >= min(nearInFlight+int(p.soonest/inFlightEvery), maxInFlight) || p.bytes+bytes > maxAppendBytes
+	return n >= min(nearInFlight+int(p.minResponseTime/inFlightEvery), maxInFlight) || p.bytes+bytes > maxAppendBytes
 }
 
 // send sends one message of f when there is room for it.
-func (p *pipeline) send(part *raft.AppendEntriesRequest, f *future, last bool) error {
+func (p *appendPipeline) send(part *raft.AppendEntriesRequest, f *future, last bool) error {
 	g, fl := p.group, &flight{future: f, last: last}
 	for _, e := range part.Entries {
 		fl.bytes += len(e.Data) + len(e.Extensions)
 	}
-	d := dispatch{lane: transport.LaneData, timeout: appendTimeout, lazy: g.lazy(p.target, part)}
-	d.complete = func(_ *call, answer any) {
+	d := dispatch{queue: transport.QueueData, timeout: appendTimeout, lazy: g.lazy(p.target, part)}
+	d.complete = func(_ *request, answer any) {
 		fl.answer = answer
 		p.advance()
 	}
@@ -107,18 +107,18 @@ func (p *pipeline) send(part *raft.AppendEntriesRequest, f *future, last bool) e
 		g.mu.Unlock()
 		return raft.ErrPipelineShutdown
 	}
-	fl.call = g.register(p.target, part, d)
+	fl.request = g.register(p.target, part, d)
 	p.flights, p.bytes = append(p.flights, fl), p.bytes+fl.bytes
 	if p.timer == nil {
 		p.timer = time.AfterFunc(appendTimeout, p.expire)
 	}
 	g.mu.Unlock()
-	return fl.request(part)
+	return fl.send(part)
 }
 
 // advance passes the answers that have arrived to Raft, in order. The first one that is not a success ends the
-// pipeline: Raft then stops reading and returns to single calls. The caller holds the group's mu.
-func (p *pipeline) advance() {
+// pipeline: Raft then stops reading and returns to single requests. The caller holds the group's mu.
+func (p *appendPipeline) advance() {
 	for len(p.flights) > 0 && p.flights[0].answer != nil {
 		fl := p.flights[0]
 		msg, err := fl.check(fl.answer)
@@ -126,8 +126,8 @@ func (p *pipeline) advance() {
 			p.fail(err)
 			return
 		}
-		if took := time.Since(fl.sent); fl.bytes > 0 && (p.soonest == 0 || took < p.soonest) { // messages without entries may be lazy
-			p.soonest = took
+		if took := time.Since(fl.sent); fl.bytes > 0 && (p.minResponseTime == 0 || took < p.minResponseTime) { // messages without entries may be lazy
+			p.minResponseTime = took
 		}
 		p.flights, p.bytes = slices.Delete(p.flights, 0, 1), p.bytes-fl.bytes
 		resp := msg.(*raft.AppendEntriesResponse)
@@ -143,7 +143,7 @@ func (p *pipeline) advance() {
 }
 
 // expire ends the pipeline if the oldest message has had no answer in time.
-func (p *pipeline) expire() {
+func (p *appendPipeline) expire() {
 	p.group.mu.Lock()
 	defer p.group.mu.Unlock()
 	if len(p.flights) == 0 {
@@ -156,7 +156,7 @@ func (p *pipeline) expire() {
 }
 
 // fail ends the pipeline, and passes err to Raft as the answer to the oldest message. The caller holds the group's mu.
-func (p *pipeline) fail(err error) {
+func (p *appendPipeline) fail(err error) {
 	if len(p.flights) > 0 {
 		p.flights[0].future.complete(raft.AppendEntriesResponse{}, err)
 		p.done <- p.flights[0].future
@@ -166,9 +166,9 @@ func (p *pipeline) fail(err error) {
 
 // abandon ends the pipeline and fails its unanswered messages, so that nothing waits for a future that
 // no answer will complete. The caller holds the group's mu.
-func (p *pipeline) abandon() {
+func (p *appendPipeline) abandon() {
 	for _, fl := range p.flights {
-		delete(p.group.calls, fl.seq)
+		delete(p.group.pending, fl.seq)
 		fl.future.complete(raft.AppendEntriesResponse{}, raft.ErrPipelineShutdown)
 	}
 	if p.timer != nil {
@@ -180,10 +180,10 @@ func (p *pipeline) abandon() {
 }
 
 // Consumer returns the channel from which Raft takes answered futures, in order.
-func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.done }
+func (p *appendPipeline) Consumer() <-chan raft.AppendFuture { return p.done }
 
 // Close fails unanswered messages.
-func (p *pipeline) Close() error {
+func (p *appendPipeline) Close() error {
 	p.group.mu.Lock()
 	defer p.group.mu.Unlock()
 	p.abandon()

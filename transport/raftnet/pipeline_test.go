@@ -53,7 +53,7 @@ func TestPipelineHasTwoInFlight(t *testing.T) {
 		defer pipe.Close()
 		var sends []*sending
 		for i := range uint64(4) {
-			sends = append(sends, send(pipe, entries("n1", i, 1, 1)))
+			sends = append(sends, send(pipe, entries("n1", span{prev: i, count: 1, size: 1})))
 			if len(sends) > nearInFlight {
 				break
 			}
@@ -87,7 +87,7 @@ func TestPipelineHasMoreInFlightToAFarServer(t *testing.T) {
 		inPair(t, func(t *testing.T, p *pair) {
 			pipe := p.pipeline(t)
 			defer pipe.Close()
-			first := send(pipe, entries("n1", 0, 1, 100))
+			first := send(pipe, entries("n1", span{count: 1, size: 100}))
 			rpc := <-p.g2.Consumer()
 			time.Sleep(100 * time.Millisecond)
 			rpc.Respond(follower("n2")(rpc.Command))
@@ -95,7 +95,7 @@ func TestPipelineHasMoreInFlightToAFarServer(t *testing.T) {
 				t.Fatal(f.Error())
 			}
 			for i := range uint64(want + 1) {
-				if got, wait := send(pipe, entries("n1", i+1, 1, size)).blocked(), i >= uint64(want); got != wait {
+				if got, wait := send(pipe, entries("n1", span{prev: i + 1, count: 1, size: size})).blocked(), i >= uint64(want); got != wait {
 					t.Fatalf("AppendEntries %d of %d bytes: blocked %v, want %v", i+1, size, got, wait)
 				}
 			}
@@ -115,8 +115,8 @@ func TestPipelineKeepsOrder(t *testing.T) {
 		const rounds = 50
 		go func() {
 			for i := range uint64(rounds) {
-				pipe.AppendEntries(entries("n1", 10*i, 9, 100<<10), &raft.AppendEntriesResponse{})
-				pipe.AppendEntries(entries("n1", 10*i+9, 0, 0), &raft.AppendEntriesResponse{})
+				pipe.AppendEntries(entries("n1", span{prev: 10 * i, count: 9, size: 100 << 10}), &raft.AppendEntriesResponse{})
+				pipe.AppendEntries(entries("n1", span{prev: 10*i + 9}), &raft.AppendEntriesResponse{})
 			}
 		}()
 		for range 2 * rounds {
@@ -141,8 +141,8 @@ func TestPipelineKeepsOrder(t *testing.T) {
 func TestPipelineEndsWithARefusal(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		pipe := p.pipeline(t)
-		first, second := send(pipe, entries("n1", 0, 1, 1)), send(pipe, entries("n1", 1, 1, 1))
-		third := send(pipe, entries("n1", 2, 1, 1))
+		first, second := send(pipe, entries("n1", span{count: 1, size: 1})), send(pipe, entries("n1", span{prev: 1, count: 1, size: 1}))
+		third := send(pipe, entries("n1", span{prev: 2, count: 1, size: 1}))
 		answerAll(p.g2, func(any) (any, error) {
 			return &raft.AppendEntriesResponse{RPCHeader: header("n2"), Term: 9, LastLog: 3}, nil
 		})
@@ -160,7 +160,7 @@ func TestPipelineEndsWithARefusal(t *testing.T) {
 		if got := *second.future.Response(); !zero(got) {
 			t.Errorf("future under way: got %+v, want a zero response", got)
 		}
-		if _, err := pipe.AppendEntries(entries("n1", 3, 1, 1), &raft.AppendEntriesResponse{}); !errors.Is(err, raft.ErrPipelineShutdown) {
+		if _, err := pipe.AppendEntries(entries("n1", span{prev: 3, count: 1, size: 1}), &raft.AppendEntriesResponse{}); !errors.Is(err, raft.ErrPipelineShutdown) {
 			t.Errorf("AppendEntries after the end: got %v, want %v", err, raft.ErrPipelineShutdown)
 		}
 		pipe.Close()
@@ -174,7 +174,7 @@ func TestPipelineTimesOutWithAZeroResponse(t *testing.T) {
 		defer pipe.Close()
 		start := time.Now()
 		resp := &raft.AppendEntriesResponse{Term: 5, Success: true} // whatever was there
-		if _, err := pipe.AppendEntries(entries("n1", 0, 1, 1), resp); err != nil {
+		if _, err := pipe.AppendEntries(entries("n1", span{count: 1, size: 1}), resp); err != nil {
 			t.Fatal(err)
 		}
 		f := <-pipe.Consumer()
@@ -190,9 +190,9 @@ func TestPipelineTimesOutWithAZeroResponse(t *testing.T) {
 func TestPipelineCloseUnblocks(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		pipe := p.pipeline(t)
-		first := send(pipe, entries("n1", 0, 1, 1))
-		send(pipe, entries("n1", 1, 1, 1))
-		third := send(pipe, entries("n1", 2, 1, 1))
+		first := send(pipe, entries("n1", span{count: 1, size: 1}))
+		send(pipe, entries("n1", span{prev: 1, count: 1, size: 1}))
+		third := send(pipe, entries("n1", span{prev: 2, count: 1, size: 1}))
 		if first.blocked() || !third.blocked() {
 			t.Fatal("the third AppendEntries must wait")
 		}
@@ -210,7 +210,7 @@ func TestPipelineCloseUnblocks(t *testing.T) {
 		}
 		p.g1.mu.Lock()
 		defer p.g1.mu.Unlock()
-		if got := len(p.g1.calls); got != 0 {
+		if got := len(p.g1.pending); got != 0 {
 			t.Errorf("got %d calls that still wait, want none", got)
 		}
 	})
@@ -221,7 +221,7 @@ func TestPipelineCloseWithUnreadAnswers(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		answerAll(p.g2, follower("n2"))
 		pipe := p.pipeline(t)
-		f, err := pipe.AppendEntries(entries("n1", 0, 1, 1), &raft.AppendEntriesResponse{})
+		f, err := pipe.AppendEntries(entries("n1", span{count: 1, size: 1}), &raft.AppendEntriesResponse{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -239,8 +239,8 @@ func TestPipelineSplitsLargeMessages(t *testing.T) {
 	testkit.SkipIfShort(t)
 	inPair(t, func(t *testing.T, p *pair) {
 		largest := 0
-		p.tap = func(_, _ string, lane transport.Lane, frame []byte) {
-			if lane == transport.LaneData {
+		p.tap = func(_, _ string, queue transport.Queue, frame []byte) {
+			if queue == transport.QueueData {
 				largest = max(largest, len(frame))
 			}
 		}
@@ -251,7 +251,7 @@ func TestPipelineSplitsLargeMessages(t *testing.T) {
 		})
 		pipe := p.pipeline(t)
 		defer pipe.Close()
-		args := entries("n1", 7, 64, 256<<10)
+		args := entries("n1", span{prev: 7, count: 64, size: 256 << 10})
 		args.LeaderCommitIndex = 6
 		go pipe.AppendEntries(args, &raft.AppendEntriesResponse{})
 		f := <-pipe.Consumer()
@@ -269,8 +269,8 @@ func TestPipelineSplitsLargeMessages(t *testing.T) {
 		if len(got) != 16 || next != 7+64 {
 			t.Errorf("got %d messages up to %d, want 16 up to %d", len(got), next, 7+64)
 		}
-		if most := maxAppendBytes + 4*entryOverhead + 1024; largest > most {
-			t.Errorf("largest frame: got %d bytes, want at most %d", largest, most)
+		if maxBytes := maxAppendBytes + 4*entryOverhead + 1024; largest > maxBytes {
+			t.Errorf("largest frame: got %d bytes, want at most %d", largest, maxBytes)
 		}
 		if got := p.n1.Stats().Shortened; got != 1 {
 			t.Errorf("got %d shortened, want 1", got)
@@ -289,7 +289,7 @@ func TestPipelineSplitIsRefusedOnce(t *testing.T) {
 			return &raft.AppendEntriesResponse{RPCHeader: header("n2"), Term: 7, LastLog: 15}, nil
 		})
 		pipe := p.pipeline(t)
-		s := send(pipe, entries("n1", 7, 64, 256<<10))
+		s := send(pipe, entries("n1", span{prev: 7, count: 64, size: 256 << 10}))
 		f := <-pipe.Consumer()
 		if f.Error() != nil || f.Response().Success || f.Response().LastLog != 15 {
 			t.Errorf("got %+v, %v; want the refusal", f.Response(), f.Error())
@@ -317,7 +317,7 @@ func TestPipelineEndsIfRaftStopsReading(t *testing.T) {
 		pipe := p.pipeline(t)
 		defer pipe.Close()
 		for i := range uint64(2*maxInFlight + 1) {
-			s := send(pipe, entries("n1", i, 1, 1))
+			s := send(pipe, entries("n1", span{prev: i, count: 1, size: 1}))
 			if s.blocked() || errors.Is(s.err, raft.ErrPipelineShutdown) != (i == 2*maxInFlight) {
 				t.Fatalf("AppendEntries %d: blocked %v, error %v; want only the last one to fail", i, s.blocked(), s.err)
 			}
@@ -330,13 +330,13 @@ func TestPipelineTimesEachMessage(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		pipe := p.pipeline(t)
 		defer pipe.Close()
-		send(pipe, entries("n1", 0, 1, 1))
+		send(pipe, entries("n1", span{count: 1, size: 1}))
 		rpc := <-p.g2.Consumer()
 		rpc.Respond(follower("n2")(rpc.Command))
 		<-pipe.Consumer()
 		time.Sleep(appendTimeout / 2)
 		began := time.Now()
-		send(pipe, entries("n1", 1, 1, 1))
+		send(pipe, entries("n1", span{prev: 1, count: 1, size: 1}))
 		if f := <-pipe.Consumer(); f.Error() == nil || time.Since(began) != appendTimeout {
 			t.Errorf("got %v after %v, want an error after %v", f.Error(), time.Since(began), appendTimeout)
 		}

@@ -59,7 +59,7 @@ func (g *Group) Promised() time.Duration {
 
 // mayElect reports whether Raft may get an election request now; if so, elected must follow.
 // Otherwise the request is queued again when the promise has ended.
-func (g *Group) mayElect(in inbound) bool {
+func (g *Group) mayElect(in incoming) bool {
 	p := &g.promise
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -115,7 +115,7 @@ func (g *Group) sleep(d time.Duration) bool {
 // sure that the leader is gone, and that this replica is a voting follower.
 func (g *Group) Campaign() {
 	self := []byte(g.net.cfg.Self)
-	g.accept(inbound{source: g.net.cfg.Self, kind: kindTimeoutNow, command: &raft.TimeoutNowRequest{
+	g.accept(incoming{source: g.net.cfg.Self, kind: kindTimeoutNow, command: &raft.TimeoutNowRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self},
 	}})
 }

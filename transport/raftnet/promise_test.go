@@ -98,7 +98,7 @@ func TestCandidatesKeepPromises(t *testing.T) {
 		inPair(t, func(t *testing.T, p *pair) {
 			answerAll(p.g2, follower("n2"))
 			p.g1.Promise()
-			p.tap = func(from, _ string, _ transport.Lane, _ []byte) {
+			p.tap = func(from, _ string, _ transport.Queue, _ []byte) {
 				if from == "n1" && p.g1.promise.left() > 0 {
 					t.Errorf("%s: asked for before the promise ended", name)
 				}

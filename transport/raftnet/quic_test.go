@@ -14,53 +14,53 @@ import (
 	"github.com/manykv/manykv/transport/pki"
 )
 
-// station is a node on the real transport that can be cut off.
-type station struct {
+// realTransport is a node on the real transport that can be cut off.
+type realTransport struct {
 	*transport.Transport
 	away atomic.Bool
 	net  atomic.Pointer[Net]
 }
 
-func (s *station) Send(to string, lane transport.Lane, msg []byte) error {
+func (s *realTransport) Send(to string, queue transport.Queue, msg []byte) error {
 	if s.away.Load() {
 		return fmt.Errorf("to %s: %w", to, transport.ErrNotSent)
 	}
-	return s.Transport.Send(to, lane, msg)
+	return s.Transport.Send(to, queue, msg)
 }
 
-func (s *station) DialBulk(ctx context.Context, to string) (net.Conn, error) {
+func (s *realTransport) DialBulk(ctx context.Context, to string) (net.Conn, error) {
 	if s.away.Load() {
 		return nil, fmt.Errorf("to %s: %w", to, transport.ErrNotSent)
 	}
 	return s.Transport.DialBulk(ctx, to)
 }
 
-func (s *station) receiveBulk(from certs.Identity, conn net.Conn) {
+func (s *realTransport) receiveBulk(from certs.Identity, conn net.Conn) {
 	if n := s.net.Load(); n != nil && !s.away.Load() {
 		n.ReceiveBulk(from, conn)
 	}
 }
 
-func (s *station) receive(from certs.Identity, msg []byte) {
+func (s *realTransport) receive(from certs.Identity, msg []byte) {
 	if n := s.net.Load(); n != nil && !s.away.Load() {
 		n.Receive(from, msg)
 	}
 }
 
-// openStations opens a transport and a Net for every node of c.
-func openStations(t *testing.T, c *cluster) map[string]*station {
+// openTransports opens a transport and a Net for every node of c.
+func openTransports(t *testing.T, c *cluster) map[string]*realTransport {
 	t.Helper()
 	dir := t.TempDir()
 	if err := pki.NewCA(dir, "test"); err != nil {
 		t.Fatal(err)
 	}
 	var addresses sync.Map
-	stations := make(map[string]*station)
+	transports := make(map[string]*realTransport)
 	for _, node := range c.nodes {
 		if err := pki.IssueNode(dir, node, nil); err != nil {
 			t.Fatal(err)
 		}
-		s := &station{}
+		s := &realTransport{}
 		var err error
 		s.Transport, err = transport.Open(transport.Config{
 			Listen:   "127.0.0.1:0",
@@ -93,9 +93,9 @@ func openStations(t *testing.T, c *cluster) map[string]*station {
 		}
 		s.net.Store(n)
 		c.nets[node] = n
-		stations[node] = s
+		transports[node] = s
 	}
-	return stations
+	return transports
 }
 
 // The same cluster over QUIC on loopback: it elects, applies 800 commands,
@@ -103,7 +103,7 @@ func openStations(t *testing.T, c *cluster) map[string]*station {
 func TestClusterOverQUIC(t *testing.T) {
 	t.Parallel()
 	c := &cluster{network: newNetwork(), t: t, nodes: []string{"n1", "n2", "n3"}, shards: 4, replicas: make(map[string][]*replica)}
-	stations := openStations(t, c)
+	transports := openTransports(t, c)
 	for _, node := range c.nodes {
 		c.start(node, c.nets[node].Group)
 	}
@@ -114,7 +114,7 @@ func TestClusterOverQUIC(t *testing.T) {
 		t.Logf("%d MiB were committed in %v", large*burstSize>>20, c.applyBurst(large))
 		c.await("the burst is everywhere", func() bool { return c.settled(0, 200+large) })
 
-		stations["n3"].away.Store(true)
+		transports["n3"].away.Store(true)
 		c.await("n3 leads nothing, the others lead", func() bool {
 			for shard := range c.shards {
 				if l := c.leader(shard); l == nil || l == c.replicas["n3"][shard].raft {
@@ -124,7 +124,7 @@ func TestClusterOverQUIC(t *testing.T) {
 			return true
 		})
 		c.apply(50)
-		stations["n3"].away.Store(false)
+		transports["n3"].away.Store(false)
 		took := c.await("n3 has all commands", func() bool {
 			for shard := uint32(1); shard < c.shards; shard++ {
 				if !c.settled(shard, 250) {
@@ -152,14 +152,14 @@ func TestClusterOverQUIC(t *testing.T) {
 func TestSnapshotOverQUIC(t *testing.T) {
 	t.Parallel()
 	c := &cluster{network: newNetwork(), t: t, nodes: []string{"n1", "n2", "n3"}, shards: 2, replicas: make(map[string][]*replica)}
-	stations := openStations(t, c)
+	transports := openTransports(t, c)
 	for _, node := range c.nodes {
 		c.start(node, c.nets[node].Group)
 	}
 	c.run(c.nodes, func(t *testing.T, c *cluster) {
 		c.apply(10)
 		c.await("all commands are everywhere", func() bool { return c.allSettled(10) })
-		stations["n3"].away.Store(true)
+		transports["n3"].away.Store(true)
 		c.await("n3 leads nothing, the others lead", func() bool {
 			for shard := range c.shards {
 				if l := c.leader(shard); l == nil || l == c.replicas["n3"][shard].raft {
@@ -181,7 +181,7 @@ func TestSnapshotOverQUIC(t *testing.T) {
 			return true
 		})
 		c.truncate("n1", "n2")
-		stations["n3"].away.Store(false)
+		transports["n3"].away.Store(false)
 		took := c.await("n3 has all commands", func() bool { return c.settled(0, want+large) && c.settled(1, want) })
 		t.Logf("n3 had all commands %v after it was back", took)
 		c.apply(10)
@@ -192,7 +192,7 @@ func TestSnapshotOverQUIC(t *testing.T) {
 		if s.SnapshotsReceived < 1 || s.SnapshotBytesReceived < large*burstSize {
 			t.Errorf("n3 received %d snapshots of %d bytes, want that of the larger shard at least", s.SnapshotsReceived, s.SnapshotBytesReceived)
 		}
-		if got := stations["n3"].Stats().BulkIn; got < large*burstSize {
+		if got := transports["n3"].Stats().BulkIn; got < large*burstSize {
 			t.Errorf("%d bytes came on bulk streams, want at least %d", got, large*burstSize)
 		}
 	})

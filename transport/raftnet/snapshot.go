@@ -142,7 +142,7 @@ func (g *Group) awaitAnswer(conn net.Conn, target raft.ServerAddress, seq uint64
 	if err != nil {
 		return nil, err
 	}
-	if age := time.Since(sent); age > wait { // see call.check
+	if age := time.Since(sent); age > wait { // see request.check
 		g.net.count.late.Add(1)
 		return nil, fmt.Errorf("it is %v old, want at most %v", age, wait)
 	}

@@ -13,15 +13,15 @@ type Stats struct {
 	FramesReceived   uint64 // frames from the server they name, to this one
 	Shortened        uint64 // AppendEntries that were shortened or split to the size limit
 
-	DroppedQueueFull uint64 // outgoing: the lane's queue was full
-	DroppedExpired   uint64 // outgoing: not sent before the call timed out
+	DroppedQueueFull uint64 // outgoing: the queue's queue was full
+	DroppedExpired   uint64 // outgoing: not sent before the request timed out
 	DroppedUnsent    uint64 // outgoing: the transport refused for another reason
 	DroppedForged    uint64 // incoming: the source is not the sender, or the destination is another server
 	DroppedMalformed uint64 // incoming: cannot be decoded
 	DroppedNoGroup   uint64 // incoming: this node does not have the group (yet, or any more)
 	DroppedInboxFull uint64 // incoming: the group's Raft does not keep up
 	DroppedAbstained uint64 // incoming: elections in which a newcomer takes no part
-	DroppedLate      uint64 // incoming: answers for which no call waits, or that are older than their call's time-out
+	DroppedLate      uint64 // incoming: answers for which no request waits, or that are older than their request's time-out
 
 	SnapshotsSent         uint64 // installed by the follower
 	SnapshotBytesSent     uint64 // including failed snapshots

@@ -9,11 +9,11 @@ import "slices"
 // machine gets ahead of its log, another leader's entries are withheld until the local entries at
 // the same indexes are durable.
 
-// heldAnswer is an answer that waits until the entries of its call are durable or, if it answers a
+// heldAnswer is an answer that waits until the entries of its request are durable or, if it answers a
 // heartbeat, until Group.beat takes it.
 type heldAnswer struct {
-	call *call
-	msg  any
+	request *request
+	msg     any
 }
 
 // Unsynced records that the log shows entries that are not durable yet, beginning with first. 0:
@@ -23,10 +23,10 @@ func (g *Group) Unsynced(first uint64) {
 	defer g.mu.Unlock()
 	g.unsynced = first
 	g.held = slices.DeleteFunc(g.held, func(h heldAnswer) bool {
-		if g.hasUnsynced(h.call.last) {
+		if g.hasUnsynced(h.request.last) {
 			return false
 		}
-		h.call.complete(h.call, h.msg)
+		h.request.complete(h.request, h.msg)
 		return true
 	})
 	g.changed.Broadcast()

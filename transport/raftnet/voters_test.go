@@ -32,9 +32,9 @@ func TestAdmitCandidate(t *testing.T) {
 					}
 					return follower("n2")(command)
 				})
-				news := entries("n1", 4, 1, 1)
-				news.LeaderCommitIndex = c.leaderCommit
-				if _, err := p.append(news); err != nil {
+				update := entries("n1", span{prev: 4, count: 1, size: 1})
+				update.LeaderCommitIndex = c.leaderCommit
+				if _, err := p.append(update); err != nil {
 					t.Fatal(err)
 				}
 				pre := &raft.RequestPreVoteRequest{RPCHeader: header("n1"), Term: 8, LastLogIndex: c.lastIndex, LastLogTerm: c.lastTerm}
@@ -63,7 +63,7 @@ func TestWithholdRemoval(t *testing.T) {
 		{"of an earlier term", "n2", 8, 5, 3},
 		{"of another server", "n3", 7, 5, 3},
 	} {
-		args := entries("n1", 4, 3, 1)
+		args := entries("n1", span{prev: 4, count: 3, size: 1})
 		args.Term, args.LeaderCommitIndex = c.term, c.commit
 		args.Entries[1].Type, args.Entries[1].Data = raft.LogConfiguration, remaining
 		if withholdRemoval(server(c.target), args); len(args.Entries) != c.want {

@@ -66,10 +66,10 @@ var errFull = errors.New("busy: the memory for the bodies of requests is full")
 
 // countedReader adds the bytes that it reads to a shared total, up to a limit.
 type countedReader struct {
-	r    io.Reader
-	all  *atomic.Int64
-	most int64
-	own  int64 // this request's share of all
+	r        io.Reader
+	all      *atomic.Int64
+	maxBytes int64
+	own      int64 // this request's share of all
 }
 
 func (c *countedReader) Read(p []byte) (int, error) {
@@ -77,7 +77,7 @@ func (c *countedReader) Read(p []byte) (int, error) {
 	if n == 0 {
 		return n, err
 	}
-	if c.all.Add(int64(n)) > c.most { // a body that does not fit must not cause others to fail
+	if c.all.Add(int64(n)) > c.maxBytes { // a body that does not fit must not cause others to fail
 		c.all.Add(-int64(n))
 		return 0, errFull
 	}

@@ -84,7 +84,7 @@ func (h *Handler) answer(ctx context.Context, w http.ResponseWriter, r *http.Req
 	_ = control.EnableFullDuplex() // the guest may respond before it has read the body
 	defer closeBody(w, r.Body)
 	r = h.limited(r)
-	deadline, _ := ctx.Deadline() // serve has set one
+	deadline, _ := ctx.Deadline() // serve has set a deadline
 	own, cancel := context.WithDeadlineCause(context.WithoutCancel(ctx), deadline, h.late())
 	defer cancel()
 	sent, err := p.in.Answer(own, w, r)

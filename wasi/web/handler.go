@@ -149,7 +149,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.serve(w, r, h.answer)
 		return
 	}
-	counted := &countedReader{r: http.MaxBytesReader(w, r.Body, h.cfg.BodyBytes), all: &h.bodies, most: h.cfg.AllBodyBytes}
+	counted := &countedReader{r: http.MaxBytesReader(w, r.Body, h.cfg.BodyBytes), all: &h.bodies, maxBytes: h.cfg.AllBodyBytes}
 	defer counted.giveBack()
 	if body, ok := h.body(w, counted); ok {
 		h.serve(w, r, func(ctx context.Context, w http.ResponseWriter, r *http.Request) { h.run(ctx, w, r, body) })

@@ -319,14 +319,10 @@ func TestBusy(t *testing.T) {
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Errorf("the first: %v", err)
 	}
-	for {
-		if resp, _, err := s.ask("GET", "/echo", ""); err == nil && resp.StatusCode == http.StatusOK {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("the place was not given back")
-		}
-	}
+	testkit.Await(t, "the slot is released", func() bool {
+		resp, _, err := s.ask("GET", "/echo", "")
+		return err == nil && resp.StatusCode == http.StatusOK
+	})
 }
 
 func TestConfigIsChecked(t *testing.T) {

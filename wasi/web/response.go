@@ -146,7 +146,7 @@ func statusOf(h textproto.MIMEHeader) (int, error) {
 type lines struct {
 	log func(line string)
 
-	mu     sync.Mutex // see response
+	mu     sync.Mutex // a guest that was stopped may still be writing
 	rest   []byte
 	logged int // lines
 }

@@ -92,7 +92,7 @@ func (e end) peer(node string) *raftnet.Net {
 	return e.l.nets[node]
 }
 
-func (e end) Send(to string, _ transport.Lane, msg []byte) error {
+func (e end) Send(to string, _ transport.Queue, msg []byte) error {
 	e.peer(to).Receive(certs.Identity{Role: certs.RoleNode, Name: e.node}, msg)
 	return nil
 }

@@ -57,7 +57,7 @@ func (p *fakePeers) ReadIndex(context.Context, sharding.NodeID, sharding.Shard) 
 // nobody is the network of a node without peers.
 type nobody struct{}
 
-func (nobody) Send(string, transport.Lane, []byte) error { return errors.New("nobody is there") }
+func (nobody) Send(string, transport.Queue, []byte) error { return errors.New("nobody is there") }
 func (nobody) DialBulk(context.Context, string) (net.Conn, error) {
 	return nil, errors.New("nobody is there")
 }

@@ -11,14 +11,14 @@ type Table[T any] struct {
 }
 
 // Add returns a new handle for a resource, or 0 if the maximum is already open.
-func (t *Table[T]) Add(resource T, most int) uint32 {
+func (t *Table[T]) Add(resource T, maxHandles int) uint32 {
 	if n := len(t.free); n > 0 {
 		h := t.free[n-1]
 		t.free = t.free[:n-1]
 		t.all[h-1] = &resource
 		return h
 	}
-	if len(t.all) >= most {
+	if len(t.all) >= maxHandles {
 		return 0
 	}
 	t.all = append(t.all, &resource)

@@ -7,9 +7,9 @@ import (
 
 func TestTable(t *testing.T) {
 	var table Table[string]
-	const most = 2
-	a, b := table.Add("a", most), table.Add("b", most)
-	if a != 1 || b != 2 || table.Add("c", most) != 0 {
+	const maxHandles = 2
+	a, b := table.Add("a", maxHandles), table.Add("b", maxHandles)
+	if a != 1 || b != 2 || table.Add("c", maxHandles) != 0 {
 		t.Fatalf("handles %d and %d, want 1 and 2 and no third", a, b)
 	}
 	for _, wrong := range []uint32{0, 3, 1 << 31} {
@@ -21,7 +21,7 @@ func TestTable(t *testing.T) {
 	if table.Get(a) != nil || *table.Get(b) != "b" {
 		t.Error("not exactly the removed handle is closed")
 	}
-	if again := table.Add("d", most); again != a {
+	if again := table.Add("d", maxHandles); again != a {
 		t.Errorf("handle %d, want %d to be used again", again, a)
 	}
 	var all []string

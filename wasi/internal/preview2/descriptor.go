@@ -119,7 +119,7 @@ func (d *descriptor) symlink(target, name string) error {
 	return d.do(name, func(at string) sys.Errno { return d.fs.Symlink(target, at) })
 }
 
-// do changes the file at a path.
+// do applies a change to the file at a path.
 func (d *descriptor) do(name string, change func(at string) sys.Errno) error {
 	at, errno := d.at(name)
 	if errno == 0 {
@@ -139,7 +139,7 @@ func (d *descriptor) link(flags uint8, from string, to *descriptor, name string)
 	return d.both(from, to, name, d.fs.Link)
 }
 
-// both changes two files.
+// both applies a change that involves two paths.
 func (d *descriptor) both(from string, to *descriptor, name string, change func(from, to string) sys.Errno) error {
 	old, errno := d.at(from)
 	if errno != 0 {

@@ -157,7 +157,7 @@ func (f *fields) remove(name string) error {
 		f.removed++
 	}
 	delete(f.h, name)
-	if f.removed > len(f.h) { // maps never shrink
+	if f.removed > len(f.h) { // a new map, because Go does not free the memory of deleted entries
 		f.h, f.removed = maps.Collect(maps.All(f.h)), 0
 	}
 	return nil

@@ -85,7 +85,7 @@ func hashOf(st wazerosys.Stat_t, errno sys.Errno) (fileHash, error) {
 		return fileHash{}, errno
 	}
 	h := fnv.New128a()
-	_ = binary.Write(h, binary.LittleEndian, [2]uint64{st.Dev, st.Ino}) // a hash takes everything
+	_ = binary.Write(h, binary.LittleEndian, [2]uint64{st.Dev, st.Ino}) // writing to a hash cannot fail
 	sum := h.Sum(nil)
 	return fileHash{binary.LittleEndian.Uint64(sum), binary.LittleEndian.Uint64(sum[8:])}, nil
 }

@@ -18,6 +18,13 @@ import (
 // Two cases of descriptor-type in wasi:filesystem/types.
 const symbolicLink, regularFile = 5, 6
 
+// Names for empty sets of flags.
+const (
+	noFollow     = 0 // path-flags
+	openExisting = 0 // open-flags
+	noAccess     = 0 // descriptor-flags
+)
+
 // mount returns the descriptor of a new directory with the files "a" and "d/b".
 func mount(t testing.TB, writable bool) (*descriptor, string) {
 	t.Helper()
@@ -43,7 +50,7 @@ func mount(t testing.TB, writable bool) (*descriptor, string) {
 // opened fails the test if a file cannot be opened.
 func opened(t *testing.T, d *descriptor, name string, how, flags uint8) *descriptor {
 	t.Helper()
-	f, err := d.openAt(0, name, how, flags)
+	f, err := d.openAt(noFollow, name, how, flags)
 	if err != nil {
 		t.Fatalf("%s: %v", name, err)
 	}
@@ -54,7 +61,7 @@ func opened(t *testing.T, d *descriptor, name string, how, flags uint8) *descrip
 // The error-codes are the same as wasmtime's, by their names in the declaration.
 func TestFileErrors(t *testing.T) {
 	d, _ := mount(t, true)
-	sub, file := opened(t, d, "d", openDirectory, flagMutate), opened(t, d, "a", 0, flagRead)
+	sub, file := opened(t, d, "d", openDirectory, flagMutate), opened(t, d, "a", openExisting, flagRead)
 	other, _ := mount(t, true)
 
 	for _, c := range []struct {
@@ -62,15 +69,15 @@ func TestFileErrors(t *testing.T) {
 		err  error
 		want string
 	}{
-		{"open nothing", second(d.openAt(0, "", 0, flagRead)), "no-entry"},
-		{"open /", second(d.openAt(0, "/", 0, flagRead)), "not-permitted"},
-		{"open the parent", second(d.openAt(0, "..", 0, flagRead)), "not-permitted"},
-		{"leave a directory", second(sub.openAt(0, "../a", 0, flagRead)), "not-permitted"},
+		{"open nothing", second(d.openAt(noFollow, "", openExisting, flagRead)), "no-entry"},
+		{"open /", second(d.openAt(noFollow, "/", openExisting, flagRead)), "not-permitted"},
+		{"open the parent", second(d.openAt(noFollow, "..", openExisting, flagRead)), "not-permitted"},
+		{"leave a directory", second(sub.openAt(noFollow, "../a", openExisting, flagRead)), "not-permitted"},
 		{"leave it later", sub.removeDirectory("x/../../d"), "not-permitted"},
-		{"open below a file", second(file.openAt(0, "x", 0, flagRead)), "not-directory"},
-		{"create a directory by opening", second(d.openAt(0, "x", openCreate|openDirectory, 0)), "invalid"},
-		{"create what is there", second(d.openAt(0, "a", openCreate|openExclusive, 0)), "exist"},
-		{"write a directory", second(d.openAt(0, "d", 0, flagWrite)), "is-directory"},
+		{"open below a file", second(file.openAt(noFollow, "x", openExisting, flagRead)), "not-directory"},
+		{"create a directory by opening", second(d.openAt(noFollow, "x", openCreate|openDirectory, noAccess)), "invalid"},
+		{"create what is there", second(d.openAt(noFollow, "a", openCreate|openExclusive, noAccess)), "exist"},
+		{"write a directory", second(d.openAt(noFollow, "d", openExisting, flagWrite)), "is-directory"},
 		{"stream a directory", second(d.readStream(0)), "is-directory"},
 		{"write a file that is read", second(file.writeStream(0)), "bad-descriptor"},
 		{"append to it", second(file.appendStream()), "bad-descriptor"},
@@ -96,7 +103,7 @@ func TestFileErrors(t *testing.T) {
 	}
 	d, _ = mount(t, false)
 	for name, err := range map[string]error{
-		"create": second(d.openAt(0, "x", openCreate, 0)), "write": second(d.openAt(0, "a", 0, flagWrite)), "mkdir": d.createDirectory("x"),
+		"create": second(d.openAt(noFollow, "x", openCreate, noAccess)), "write": second(d.openAt(noFollow, "a", openExisting, flagWrite)), "mkdir": d.createDirectory("x"),
 		"unlink": d.unlink("a"), "times": d.setTimes(newTimestamp{Case: 1}, newTimestamp{Case: 1}),
 	} {
 		if got := codeName(t, err); got != "read-only" {
@@ -148,7 +155,7 @@ func TestDescriptorFlags(t *testing.T) {
 // A file's streams remain usable after its descriptor is dropped, and see each other's changes.
 func TestFileStreams(t *testing.T) {
 	d, dir := mount(t, true)
-	f, err := d.openAt(0, "a", 0, flagRead|flagWrite)
+	f, err := d.openAt(noFollow, "a", openExisting, flagRead|flagWrite)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,7 +197,7 @@ func TestFileStreams(t *testing.T) {
 
 func TestFiles(t *testing.T) {
 	d, dir := mount(t, true)
-	f := opened(t, d, "a", 0, flagRead|flagWrite)
+	f := opened(t, d, "a", openExisting, flagRead|flagWrite)
 	if n, err := f.write([]byte("J"), 0); n != 1 || err != nil {
 		t.Errorf("%d, %v", n, err)
 	}
@@ -215,7 +222,7 @@ func TestFiles(t *testing.T) {
 	if target, _ := d.statAt(followLinks, "d/link"); err != nil || link.Type != symbolicLink || *link.Modified != day.Value || target.Size != 5 {
 		t.Errorf("%+v of %+v, %v", link, target, err)
 	}
-	c := opened(t, d, "d/c", 0, 0)
+	c := opened(t, d, "d/c", openExisting, noAccess)
 	mine, _ := f.hash()
 	others, _ := d.hashAt(followLinks, "d/link")
 	if dirs, _ := d.hash(); !f.same(c) || f.same(d) || mine != others || mine == dirs {
@@ -224,7 +231,7 @@ func TestFiles(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "d", "\xff"), nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	l, err := opened(t, d, "d", 0, 0).list()
+	l, err := opened(t, d, "d", openExisting, noAccess).list()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -250,7 +257,8 @@ func TestFiles(t *testing.T) {
 // Results are written to the guest's memory as the canonical ABI specifies.
 func TestFileLayout(t *testing.T) {
 	w := newWorld(t, time.Minute)
-	const result, name = 0x100, 0x200
+	const result, name = 0x100, 0x200 // addresses
+	const nameBytes, offset = 3, 4
 	w.memory.WriteString(name, "new")
 	call := func(function string, args ...uint64) {
 		t.Helper()
@@ -283,13 +291,13 @@ func TestFileLayout(t *testing.T) {
 	if b, _ := w.memory.Read(path, length); string(b) != "/" {
 		t.Errorf("the directory is %q", b)
 	}
-	call("[method]descriptor.open-at", dir, 0, name, 3, 0, uint64(flagWrite), result)
+	call("[method]descriptor.open-at", dir, noFollow, name, nameBytes, openExisting, uint64(flagWrite), result)
 	is("a missing file's result", word(result), 1)
 	is("its error-code", word(result+4), 20)
-	call("[method]descriptor.open-at", dir, 0, name, 3, uint64(openCreate), uint64(flagWrite), result)
+	call("[method]descriptor.open-at", dir, noFollow, name, nameBytes, uint64(openCreate), uint64(flagWrite), result)
 	is("a new file's result", word(result), 0)
 	file := word(result + 4)
-	call("[method]descriptor.write", file, name, 3, 4, result)
+	call("[method]descriptor.write", file, name, nameBytes, offset, result)
 	is("the bytes written", word(result+8), 3)
 	call("[method]descriptor.stat", file, result)
 	is("the type", word(result+8), regularFile)

@@ -319,7 +319,7 @@ func (f *futureResponse) get() *variant {
 	}
 	r := &incomingResponse{Response: f.response, headers: f.s.received(f.response.Header)}
 	r.body = incomingBody{
-		in:       f.s.read(patientReader{f}),
+		in:       f.s.read(timeoutReader{f}),
 		trailers: func() http.Header { return f.response.Trailer },
 		close:    func() { f.stop(errUnwanted) },
 	}
@@ -335,10 +335,10 @@ func (f *futureResponse) Drop() {
 
 var errUnwanted = errors.New("the guest dropped the response")
 
-// patientReader reads a response's body as long as its parts arrive in time.
-type patientReader struct{ f *futureResponse }
+// timeoutReader reads a response's body, and aborts the request if a part does not arrive in time.
+type timeoutReader struct{ f *futureResponse }
 
-func (p patientReader) Read(b []byte) (int, error) {
+func (p timeoutReader) Read(b []byte) (int, error) {
 	if p.f.betweenBytes > 0 {
 		late := time.AfterFunc(p.f.betweenBytes, func() { p.f.stop(errSlow) })
 		defer late.Stop()

@@ -15,11 +15,11 @@ import (
 
 func TestCallAnswersEverySize(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.node("n1")
 	n2 := w.node("n2")
 	c := w.client("c1")
-	sizes := []int{0, 1, minFramePayload, framePayload - 1, framePayload, framePayload + 1, batchBytes + 1, maxFrameBytes + 1}
+	sizes := []int{0, 1, minFramePayload, framePayload - 1, framePayload, framePayload + 1, writeBytes + 1, maxFrameBytes + 1}
 	for caller, sizes := range map[*Transport][]int{
 		n1: sizes, // calls itself, so one port serves both ends
 		n2: sizes,
@@ -43,7 +43,7 @@ func TestCallAnswersEverySize(t *testing.T) {
 
 func TestCallTellsHandlerWhoAndWhat(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	w.node("n1", func(c *Config) {
 		c.Handle = func(_ context.Context, from certs.Identity, method byte, req []byte) ([]byte, error) {
 			return fmt.Appendf(nil, "%s %d %s", from, method, req), nil
@@ -58,10 +58,10 @@ func TestCallTellsHandlerWhoAndWhat(t *testing.T) {
 
 func TestCallAddrTellsWhoAnswered(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.node("n1")
 	addr := fmt.Sprintf("localhost:%d", n1.Addr().Port)
-	answer, who, err := w.client("c1").CallAddr(testContext(t), addr, 1, []byte("x"))
+	answer, who, err := w.client("c1").CallAddr(testContext(t), addr, anyMethod, []byte("x"))
 	testkit.Must(t, err)
 	if who != n1.Self() || string(answer) != "x" {
 		t.Fatalf("got %q from %s, want \"x\" from %s", answer, who, n1.Self())
@@ -70,21 +70,21 @@ func TestCallAddrTellsWhoAnswered(t *testing.T) {
 
 func TestThousandCallersShareOneConnection(t *testing.T) {
 	t.Parallel()
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	n1 := w.node("n1")
 	n2 := w.node("n2")
 	ctx := testContext(t)
-	var group sync.WaitGroup
+	var running sync.WaitGroup
 	for i := range 1000 {
-		group.Go(func() {
+		running.Go(func() {
 			req := fill(i)
-			answer, err := n2.Call(ctx, "n1", 1, req)
+			answer, err := n2.Call(ctx, "n1", anyMethod, req)
 			if err != nil || !bytes.Equal(answer, req) {
 				t.Errorf("caller %d: got %d bytes, %v", i, len(answer), err)
 			}
 		})
 	}
-	group.Wait()
+	running.Wait()
 	s := n2.Stats()
 	if s.connected() != 1 || s.Dialled != 1 {
 		t.Fatalf("got %d dials and %d connections, want 1 of each", s.connected(), s.Dialled)
@@ -98,7 +98,7 @@ func TestThousandCallersShareOneConnection(t *testing.T) {
 func TestSmallCallOvertakesLargeOneOnTheSameStream(t *testing.T) {
 	t.Parallel()
 	testkit.SkipIfShort(t)
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	const small, large = 1, 2
 	arrived := make(chan uint64, 2) // for each small call, how many calls had arrived by then
 	var n1 *Transport
@@ -116,16 +116,16 @@ func TestSmallCallOvertakesLargeOneOnTheSameStream(t *testing.T) {
 	testkit.Must(t, err)
 	receive(t, "first call", arrived)
 	conn := c.links[linkKey{node: "n1"}].conn
-	stream := conn.callStreams()[0]
+	stream := conn.requestStreams()[0]
 	before := c.Stats().BytesOut
 	done := make(chan error, 2)
 	call := func(method byte, size int) {
-		_, err := stream.call(ctx, method, make([]byte, size))
+		_, err := stream.roundTrip(ctx, method, make([]byte, size))
 		done <- err
 	}
 	n1.gate.mu.Lock() // n1 reads only the first frame, until both calls are under way
 	go call(large, 32<<20)
-	testkit.Await(t, "the large call leaves", func() bool { return c.Stats().BytesOut > before+batchBytes/2 })
+	testkit.Await(t, "the large call leaves", func() bool { return c.Stats().BytesOut > before+writeBytes/2 })
 	go call(small, 1024)
 	testkit.Await(t, "the small call has begun", func() bool {
 		stream.mu.Lock()
@@ -143,7 +143,7 @@ func TestSmallCallOvertakesLargeOneOnTheSameStream(t *testing.T) {
 
 func TestRemoteErrors(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	answers := map[byte]error{
 		1: errors.New("disk on fire"),
 		2: &RemoteError{Code: CodeDenied, Message: "not you"},
@@ -187,14 +187,14 @@ func TestCodeNames(t *testing.T) {
 	}
 }
 
-// waiting is a handler that reports its context and waits until that ends.
-type waiting struct{ began, ended chan error }
+// blockingHandler is a handler that reports its context and waits until that ends.
+type blockingHandler struct{ began, ended chan error }
 
-func newWaiting() *waiting {
-	return &waiting{began: make(chan error, 8), ended: make(chan error, 8)}
+func newBlockingHandler() *blockingHandler {
+	return &blockingHandler{began: make(chan error, 8), ended: make(chan error, 8)}
 }
 
-func (h *waiting) handle(ctx context.Context, _ certs.Identity, _ byte, _ []byte) ([]byte, error) {
+func (h *blockingHandler) handle(ctx context.Context, _ certs.Identity, _ byte, _ []byte) ([]byte, error) {
 	h.began <- nil
 	<-ctx.Done()
 	h.ended <- ctx.Err()
@@ -203,14 +203,14 @@ func (h *waiting) handle(ctx context.Context, _ certs.Identity, _ byte, _ []byte
 
 func TestCancelReachesTheHandler(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
-	h := newWaiting()
+	w := newCluster(t, "a")
+	h := newBlockingHandler()
 	w.node("n1", func(c *Config) { c.Handle = h.handle })
 	c := w.client("c1")
 	ctx, cancel := context.WithCancel(testContext(t))
 	done := make(chan error, 1)
 	go func() {
-		_, err := c.Call(ctx, "n1", 1, []byte("x"))
+		_, err := c.Call(ctx, "n1", anyMethod, []byte("x"))
 		done <- err
 	}()
 	receive(t, "handler begins", h.began)
@@ -225,7 +225,7 @@ func TestCancelReachesTheHandler(t *testing.T) {
 
 func TestDeadlineReachesTheHandler(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	deadlines := make(chan time.Duration, 2)
 	w.node("n1", func(c *Config) {
 		c.Handle = func(ctx context.Context, _ certs.Identity, _ byte, _ []byte) ([]byte, error) {
@@ -241,12 +241,12 @@ func TestDeadlineReachesTheHandler(t *testing.T) {
 	c := w.client("c1")
 	ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
 	defer cancel()
-	_, err := c.Call(ctx, "n1", 1, nil)
+	_, err := c.Call(ctx, "n1", anyMethod, nil)
 	testkit.Must(t, err)
 	if left := <-deadlines; left < 59*time.Minute || left > time.Hour+time.Second {
 		t.Fatalf("handler has %s left, want an hour", left)
 	}
-	_, err = c.Call(context.Background(), "n1", 1, nil)
+	_, err = c.Call(context.Background(), "n1", anyMethod, nil)
 	testkit.Must(t, err)
 	if left := <-deadlines; left != 0 {
 		t.Fatalf("handler has %s left, want no deadline", left)
@@ -255,11 +255,11 @@ func TestDeadlineReachesTheHandler(t *testing.T) {
 
 func TestHandlerEndsAtTheDeadlineItself(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
-	h := newWaiting()
+	w := newCluster(t, "a")
+	h := newBlockingHandler()
 	n1 := w.node("n1", func(c *Config) { c.Handle = h.handle })
 	// A caller that never sends a cancel frame.
-	_, stream := mute(t, w, n1)
+	_, stream := openRawStream(t, w, n1)
 	_, err := stream.Write(header{kind: frameRequest, id: 1, deadline: 20}.append(nil))
 	testkit.Must(t, err)
 	if err := receive(t, "handler ends", h.ended); !errors.Is(err, context.DeadlineExceeded) {
@@ -269,13 +269,13 @@ func TestHandlerEndsAtTheDeadlineItself(t *testing.T) {
 
 func TestHandlerEndsWithItsConnection(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
-	h := newWaiting()
+	w := newCluster(t, "a")
+	h := newBlockingHandler()
 	w.node("n1", func(c *Config) { c.Handle = h.handle })
 	c := w.client("c1")
 	done := make(chan error, 1)
 	go func() {
-		_, err := c.Call(context.Background(), "n1", 1, nil)
+		_, err := c.Call(context.Background(), "n1", anyMethod, nil)
 		done <- err
 	}()
 	receive(t, "handler begins", h.began)
@@ -288,7 +288,7 @@ func TestHandlerEndsWithItsConnection(t *testing.T) {
 
 func TestCancelDropsHalfAnAnswer(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	answer := make([]byte, 64<<20)
 	began := make(chan uint64, 1)
 	c := w.client("c1")
@@ -302,7 +302,7 @@ func TestCancelDropsHalfAnAnswer(t *testing.T) {
 		ctx, cancel := context.WithCancel(testContext(t))
 		done := make(chan error, 1)
 		go func() {
-			_, err := c.Call(ctx, "n1", 1, nil)
+			_, err := c.Call(ctx, "n1", anyMethod, nil)
 			done <- err
 		}()
 		before := receive(t, "the handler runs", began)
@@ -320,7 +320,7 @@ func TestCancelDropsHalfAnAnswer(t *testing.T) {
 
 func TestCancelDropsHalfARequest(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	const unanswered = 2 // it stays in flight even if all of it arrives before it is cancelled
 	n1 := w.node("n1", func(c *Config) {
 		c.Handle = func(ctx context.Context, _ certs.Identity, method byte, req []byte) ([]byte, error) {
@@ -331,7 +331,7 @@ func TestCancelDropsHalfARequest(t *testing.T) {
 		}
 	})
 	c := w.client("c1")
-	_, err := c.Call(testContext(t), "n1", 1, nil)
+	_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
 	ctx, cancel := context.WithCancel(testContext(t))
 	done := make(chan error, 1)
@@ -345,36 +345,36 @@ func TestCancelDropsHalfARequest(t *testing.T) {
 		t.Fatalf("got %v, want ErrLost", err)
 	}
 	testkit.Await(t, "the node lets go of the request", func() bool { return n1.Stats().InflightBytes == 0 })
-	for range callStreams { // every stream still works
-		_, err = c.Call(testContext(t), "n1", 1, fill(1000))
+	for range busyRequestStreams { // every stream still works
+		_, err = c.Call(testContext(t), "n1", anyMethod, fill(1000))
 		testkit.Must(t, err)
 	}
 }
 
 func TestCallWithoutHopeIsNotSent(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.node("n1")
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	c := w.client("c1")
 	for what, call := range map[string]func() error{
 		"unknown node": func() error {
-			_, err := c.Call(context.Background(), "n9", 1, nil)
+			_, err := c.Call(context.Background(), "n9", anyMethod, nil)
 			return err
 		},
 		"ended context": func() error {
-			_, err := c.Call(ended, "n1", 1, nil)
+			_, err := c.Call(ended, "n1", anyMethod, nil)
 			return err
 		},
 		"request too big": func() error {
-			_, err := c.Call(context.Background(), "n1", 1, make([]byte, defaultMaxMessage+1))
+			_, err := c.Call(context.Background(), "n1", anyMethod, make([]byte, defaultMaxMessage+1))
 			return err
 		},
 		"address without port": func() error {
 			ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 			defer cancel()
-			_, _, err := c.CallAddr(ctx, "127.0.0.1", 1, nil)
+			_, _, err := c.CallAddr(ctx, "127.0.0.1", anyMethod, nil)
 			return err
 		},
 	} {
@@ -389,13 +389,13 @@ func TestCallWithoutHopeIsNotSent(t *testing.T) {
 
 func TestCallsAfterClose(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	w.node("n1")
 	c := w.client("c1")
-	_, err := c.Call(testContext(t), "n1", 1, nil)
+	_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
 	testkit.Must(t, c.Close())
-	_, err = c.Call(testContext(t), "n1", 1, nil)
+	_, err = c.Call(testContext(t), "n1", anyMethod, nil)
 	if !errors.Is(err, ErrNotSent) || !errors.Is(err, ErrClosed) {
 		t.Fatalf("got %v, want ErrNotSent and ErrClosed", err)
 	}

@@ -12,16 +12,16 @@ import (
 
 // dispatch holds the parameters for sending a request.
 type dispatch struct {
-	lane    transport.Lane
+	queue   transport.Queue
 	timeout time.Duration
 	lazy    bool
 	beat    bool // the request is a heartbeat
 	// complete receives the answer. It is called at most once, with the group's mu held, and must not block.
-	complete func(c *call, answer any)
+	complete func(c *request, answer any)
 }
 
-// call is one request that waits for its answer.
-type call struct {
+// request is a message to another server that waits for its answer.
+type request struct {
 	dispatch
 	group  *Group
 	seq    uint64
@@ -36,8 +36,8 @@ func (f *failure) errorFrom(server raft.ServerAddress) error {
 	return fmt.Errorf("raftnet: %s refused: %q", server, f.text)
 }
 
-// start registers a call and sends its request.
-func (g *Group) start(target raft.ServerAddress, msg any, d dispatch) (*call, error) {
+// start registers a request and sends it.
+func (g *Group) start(target raft.ServerAddress, msg any, d dispatch) (*request, error) {
 	g.mu.Lock()
 	if g.closed {
 		g.mu.Unlock()
@@ -45,23 +45,23 @@ func (g *Group) start(target raft.ServerAddress, msg any, d dispatch) (*call, er
 	}
 	c := g.register(target, msg, d)
 	g.mu.Unlock()
-	return c, c.request(msg)
+	return c, c.send(msg)
 }
 
-// register adds a call. The caller holds mu.
-func (g *Group) register(target raft.ServerAddress, msg any, d dispatch) *call {
-	c := &call{dispatch: d, group: g, seq: g.net.seq.Add(1), target: target, kind: messageKind(msg), sent: time.Now()}
+// register adds a request. The caller holds mu.
+func (g *Group) register(target raft.ServerAddress, msg any, d dispatch) *request {
+	c := &request{dispatch: d, group: g, seq: g.net.seq.Add(1), target: target, kind: messageKind(msg), sent: time.Now()}
 	if m, ok := msg.(*raft.AppendEntriesRequest); ok {
 		if c.term = m.Term; len(m.Entries) > 0 {
 			c.last = m.Entries[len(m.Entries)-1].Index
 		}
 	}
-	g.calls[c.seq] = c
+	g.pending[c.seq] = c
 	return c
 }
 
-// request sends the request of a call. It encodes msg before it returns, so Raft may use msg again.
-func (c *call) request(msg any) error {
+// send sends the message of a request. It encodes msg before it returns, so Raft may use msg again.
+func (c *request) send(msg any) error {
 	g := c.group
 	node, ok := Node(c.target)
 	if !ok {
@@ -69,21 +69,21 @@ func (c *call) request(msg any) error {
 		return fmt.Errorf("raftnet: bad server address: got %q, want <node>@<%d hex digits>", c.target, storageDigits)
 	}
 	frame, head := g.net.encode(c.target, record{kind: c.kind, lazy: c.lazy, shard: g.shard, seq: c.seq}, msg)
-	g.net.send(node, c.lane, outgoing{destination: c.target, frame: frame, head: head, lazy: c.lazy, expires: c.sent.Add(c.timeout)})
+	g.net.send(node, c.queue, outgoing{destination: c.target, frame: frame, head: head, lazy: c.lazy, expires: c.sent.Add(c.timeout)})
 	return nil
 }
 
-// deliver passes an answer to its call. It ignores answers from a server, or of a kind, other than
+// deliver passes an answer to its request. It ignores answers from a server, or of a kind, other than
 // the expected one.
 func (g *Group) deliver(src raft.ServerAddress, k kind, seq uint64, msg any) {
 	g.mu.Lock()
-	c := g.calls[seq]
+	c := g.pending[seq]
 	if c == nil || c.target != src || (k != c.kind.answer() && k != kindFailure) {
 		g.mu.Unlock()
 		g.net.count.late.Add(1)
 		return
 	}
-	delete(g.calls, seq)
+	delete(g.pending, seq)
 	defer g.mu.Unlock()
 	if resp, ok := msg.(*raft.AppendEntriesResponse); ok && resp.Success && g.hasUnsynced(c.last) && !seededbug.On(seededbug.AnswerTooEarly) {
 		g.held = append(g.held, heldAnswer{c, msg})
@@ -94,7 +94,7 @@ func (g *Group) deliver(src raft.ServerAddress, k kind, seq uint64, msg any) {
 
 // check returns an answer, or an error if it is a refusal or has come too late. The clock decides, not a
 // timer: after a pause of the whole process, both the timer and an old answer are ready.
-func (c *call) check(msg any) (any, error) {
+func (c *request) check(msg any) (any, error) {
 	if age := time.Since(c.sent); age > c.timeout {
 		c.group.net.count.late.Add(1)
 		return nil, fmt.Errorf("raftnet: answer from %s is %v old, want at most %v", c.target, age, c.timeout)
@@ -105,17 +105,17 @@ func (c *call) check(msg any) (any, error) {
 	return msg, nil
 }
 
-func (c *call) forget() {
+func (c *request) forget() {
 	c.group.mu.Lock()
 	defer c.group.mu.Unlock()
-	delete(c.group.calls, c.seq)
+	delete(c.group.pending, c.seq)
 }
 
-// do makes one call and copies its answer to resp, which stays unchanged after an error. T is the
+// do sends one request and copies its answer to resp, which stays unchanged after an error. T is the
 // answer type of msg; deliver accepts no other.
 func do[T any](g *Group, target raft.ServerAddress, msg any, d dispatch, resp *T) error {
 	reply := make(chan any, 1)
-	d.complete = func(_ *call, answer any) { reply <- answer }
+	d.complete = func(_ *request, answer any) { reply <- answer }
 	c, err := g.start(target, msg, d)
 	if err != nil {
 		return err

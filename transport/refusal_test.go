@@ -16,8 +16,8 @@ import (
 	"github.com/manykv/manykv/transport/pki"
 )
 
-// refused makes a call and expects an immediate identity error that contains the given words.
-func refused(t *testing.T, caller *Transport, call func(context.Context) error, words ...string) {
+// wantRefused makes a call and expects an immediate identity error that contains the given words.
+func wantRefused(t *testing.T, caller *Transport, call func(context.Context) error, words ...string) {
 	t.Helper()
 	err := call(testContext(t))
 	if !errors.Is(err, ErrIdentity) || !errors.Is(err, ErrNotSent) || errors.Is(err, context.DeadlineExceeded) {
@@ -30,11 +30,11 @@ func refused(t *testing.T, caller *Transport, call func(context.Context) error, 
 
 func TestOtherCAIsRefusedByTheDialler(t *testing.T) {
 	t.Parallel()
-	ours, theirs := newTown(t, "a"), newTown(t, "a")
+	ours, theirs := newCluster(t, "a"), newCluster(t, "a")
 	n1 := theirs.node("n1")
 	c := ours.client("c1")
-	refused(t, c, func(ctx context.Context) error {
-		_, _, err := c.CallAddr(ctx, n1.Addr().String(), 1, nil)
+	wantRefused(t, c, func(ctx context.Context) error {
+		_, _, err := c.CallAddr(ctx, n1.Addr().String(), anyMethod, nil)
 		return err
 	}, `certificate of "n1"`, "unknown authority")
 	if n := c.Stats().RefusedPeers; n != 1 {
@@ -44,13 +44,13 @@ func TestOtherCAIsRefusedByTheDialler(t *testing.T) {
 
 func TestOtherCAIsRefusedByTheListener(t *testing.T) {
 	t.Parallel()
-	ours, theirs := newTown(t, "a"), newTown(t, "a")
+	ours, theirs := newCluster(t, "a"), newCluster(t, "a")
 	lines := new(logLines)
 	n1 := ours.node("n1", func(c *Config) { c.Logger = lines.logger() })
 	// A client that trusts our CA, with a certificate of another one.
 	c := theirs.client("c1", theirs.alsoTrust(ours))
-	refused(t, c, func(ctx context.Context) error {
-		_, _, err := c.CallAddr(ctx, n1.Addr().String(), 1, nil)
+	wantRefused(t, c, func(ctx context.Context) error {
+		_, _, err := c.CallAddr(ctx, n1.Addr().String(), anyMethod, nil)
 		return err
 	}, "the server refused our certificate", "manykv://a/client/c1", "unknown certificate authority")
 	lines.await(t, "refused a connection", "unknown authority")
@@ -61,7 +61,7 @@ func TestOtherCAIsRefusedByTheListener(t *testing.T) {
 
 // otherCluster makes a node of another cluster with the CA of w: the same operator made both
 // clusters.
-func (w *town) otherCluster(cluster, name string) Config {
+func (w *testCluster) otherCluster(cluster, name string) Config {
 	w.t.Helper()
 	ca, key := filepath.Join(w.dir, "ca.crt"), filepath.Join(w.dir, "ca.key")
 	certFile, keyFile := forge(w.t, ca, key, certs.Identity{Cluster: cluster, Role: certs.RoleNode, Name: name}.String())
@@ -72,57 +72,57 @@ func (w *town) otherCluster(cluster, name string) Config {
 
 func TestOtherClusterIsRefused(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.node("n1")
 	n2, err := Open(w.otherCluster("b", "n2"))
 	testkit.Must(t, err)
 	defer func() { testkit.Must(t, n2.Close()) }()
-	refused(t, n1, func(ctx context.Context) error {
-		_, _, err := n1.CallAddr(ctx, n2.Addr().String(), 1, nil)
+	wantRefused(t, n1, func(ctx context.Context) error {
+		_, _, err := n1.CallAddr(ctx, n2.Addr().String(), anyMethod, nil)
 		return err
 	}, `certificate of node n2 is for cluster "b", want "a"`)
-	refused(t, n2, func(ctx context.Context) error {
-		_, _, err := n2.CallAddr(ctx, n1.Addr().String(), 1, nil)
+	wantRefused(t, n2, func(ctx context.Context) error {
+		_, _, err := n2.CallAddr(ctx, n1.Addr().String(), anyMethod, nil)
 		return err
 	}, `certificate of node n1 is for cluster "a", want "b"`)
 }
 
 func TestWrongNameIsRefused(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1, c := w.node("n1"), w.client("c1")
 	w.setAddr("n2", n1.Addr().String())
-	refused(t, c, func(ctx context.Context) error {
-		_, err := c.Call(ctx, "n2", 1, nil)
+	wantRefused(t, c, func(ctx context.Context) error {
+		_, err := c.Call(ctx, "n2", anyMethod, nil)
 		return err
 	}, `certificate of the server is for node "n1", want "n2"`)
 	// A moment later the error still comes at once, from memory or from another handshake.
-	refused(t, c, func(ctx context.Context) error {
-		_, err := c.Call(ctx, "n2", 1, nil)
+	wantRefused(t, c, func(ctx context.Context) error {
+		_, err := c.Call(ctx, "n2", anyMethod, nil)
 		return err
 	}, `want "n2"`)
 }
 
 func TestRefusedPeerIsTriedAgainLater(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1, c := w.node("n1"), w.client("c1")
 	w.setAddr("n2", n1.Addr().String())
 	addr := n1.Addr().String()
-	refused(t, c, func(ctx context.Context) error {
-		_, err := c.Call(ctx, "n2", 1, nil)
+	wantRefused(t, c, func(ctx context.Context) error {
+		_, err := c.Call(ctx, "n2", anyMethod, nil)
 		return err
 	})
 	testkit.Must(t, n1.Close())
 	w.node("n2", func(cfg *Config) { cfg.Listen = addr })
 	testkit.Await(t, "the right node is accepted", func() bool {
-		_, err := c.Call(testContext(t), "n2", 1, nil)
+		_, err := c.Call(testContext(t), "n2", anyMethod, nil)
 		return err == nil
 	})
 }
 
-// stranger dials without our code above the carrier.
-func stranger(t *testing.T, to *Transport, config *tls.Config) (session, error) {
+// dialRaw dials without our code above the carrier.
+func dialRaw(t *testing.T, to *Transport, config *tls.Config) (session, error) {
 	t.Helper()
 	config.InsecureSkipVerify = true
 	if to.cfg.Carrier == CarrierQUIC {
@@ -152,8 +152,8 @@ func stranger(t *testing.T, to *Transport, config *tls.Config) (session, error) 
 	return s, nil
 }
 
-// ending reads from a session until it ends, and returns why.
-func ending(t *testing.T, s session) error {
+// awaitSessionEnd reads from a session until it ends, and returns why.
+func awaitSessionEnd(t *testing.T, s session) error {
 	t.Helper()
 	if tcp, ok := s.(*tcpSession); ok {
 		for _, stream := range tcp.all() {
@@ -168,12 +168,12 @@ func ending(t *testing.T, s session) error {
 	return context.Cause(s.Context())
 }
 
-// turnedAway expects a stranger's connection to end with the given alert, before or after its own
+// wantAlert expects a stranger's connection to end with the given alert, before or after its own
 // half of the handshake.
-func turnedAway(t *testing.T, s session, err error, alert tls.AlertError) {
+func wantAlert(t *testing.T, s session, err error, alert tls.AlertError) {
 	t.Helper()
 	if err == nil {
-		err = ending(t, s)
+		err = awaitSessionEnd(t, s)
 	}
 	if alert == alertNoApplicationProtocol && errors.Is(err, certs.ErrOtherProgram) {
 		return
@@ -185,53 +185,53 @@ func turnedAway(t *testing.T, s session, err error, alert tls.AlertError) {
 
 func TestStrangersAreRefused(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	lines := new(logLines)
 	n1 := w.node("n1", func(c *Config) { c.Logger = lines.logger() })
 	client := w.credentials("c1", certs.RoleClient)
 
-	s, err := stranger(t, n1, &tls.Config{NextProtos: []string{protoClient}})
-	turnedAway(t, s, err, alertCertificateRequired)
+	s, err := dialRaw(t, n1, &tls.Config{NextProtos: []string{protoClient}})
+	wantAlert(t, s, err, alertCertificateRequired)
 	lines.await(t, "refused a connection", "certificate")
 
-	s, err = stranger(t, n1, &tls.Config{NextProtos: []string{"h3"}})
-	turnedAway(t, s, err, alertNoApplicationProtocol)
+	s, err = dialRaw(t, n1, &tls.Config{NextProtos: []string{"h3"}})
+	wantAlert(t, s, err, alertNoApplicationProtocol)
 
 	own := []tls.Certificate{client.Cert}
-	s, err = stranger(t, n1, &tls.Config{NextProtos: []string{peerProtocols[0]}, Certificates: own})
-	turnedAway(t, s, err, alertBadCertificate)
+	s, err = dialRaw(t, n1, &tls.Config{NextProtos: []string{peerProtocols[0]}, Certificates: own})
+	wantAlert(t, s, err, alertBadCertificate)
 	testkit.Await(t, "all three are counted", func() bool { return n1.Stats().RefusedPeers == 3 })
 }
 
 func TestClientMayOnlyCall(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.node("n1", func(c *Config) { c.GossipKey = fill(gossipKeyBytes) })
 	creds := w.credentials("c1", certs.RoleClient)
 	for _, kind := range []streamKind{streamControl, streamData, streamGossip, streamBulk} {
-		s, err := stranger(t, n1, creds.ClientTLS([]string{protoClient}, ""))
+		s, err := dialRaw(t, n1, creds.ClientTLS([]string{protoClient}, ""))
 		testkit.Must(t, err)
 		opened, err := s.openStream(testContext(t))
 		testkit.Must(t, err)
 		hello := kind.hello()
 		_, err = opened.Write(hello[:])
 		testkit.Must(t, err)
-		badEnd(t, s, `client "c1" opens a stream that only nodes may`)
+		wantBadFrame(t, s, `client "c1" opens a stream that only nodes may`)
 	}
 }
 
-// badEnd expects the server to end a connection with this reason.
-func badEnd(t *testing.T, s session, words ...string) {
+// wantBadFrame expects the server to end a connection with this reason.
+func wantBadFrame(t *testing.T, s session, words ...string) {
 	t.Helper()
-	err := ending(t, s)
-	code, reason, ok := told(err)
+	err := awaitSessionEnd(t, s)
+	code, reason, ok := remoteEnd(err)
 	if !ok || code != codeBadFrame || !containsAll(reason, words) {
 		t.Fatalf("got %v, want code %d and %q", err, codeBadFrame, words)
 	}
 }
 
-// told returns the reason that the other side gave for ending a session.
-func told(err error) (endCode, string, bool) {
+// remoteEnd returns the reason that the other side gave for ending a session.
+func remoteEnd(err error) (endCode, string, bool) {
 	if end, ok := errors.AsType[*endError](err); ok && end.remote {
 		return end.code, end.reason, true
 	}
@@ -243,7 +243,7 @@ func told(err error) (endCode, string, bool) {
 
 func TestOpenRefuses(t *testing.T) {
 	t.Parallel()
-	w, other := newTown(t, "a"), newTown(t, "a")
+	w, other := newCluster(t, "a"), newCluster(t, "a")
 	n1 := w.node("n1")
 	testkit.Must(t, pki.IssueClient(other.dir, "c9"))
 	for what, test := range map[string]struct {

@@ -23,22 +23,22 @@ func (s *slowStream) Write(b []byte) (int, error) {
 }
 
 // writingAlone runs a test while a goroutine is blocked in writeClaimed. ran receives the result of run.
-func writingAlone(t *testing.T, story func(t *testing.T, o *outbox, s *slowStream, ran <-chan error)) {
+func writingAlone(t *testing.T, test func(t *testing.T, q *sendQueue, s *slowStream, ran <-chan error)) {
 	synctest.Test(t, func(t *testing.T) {
-		o := callOutbox()
+		q := newRequestQueue()
 		s := &slowStream{results: make(chan error)}
 		ran := make(chan error, 1)
-		go func() { ran <- o.run(s) }()
+		go func() { ran <- q.run(s) }()
 		synctest.Wait()
-		if o.claim(message(1, 10)) || o.claim(alone(message(1, framePayload+1))) {
+		if q.claim(message(header{id: 1, total: 10})) || q.claim(alone(message(header{id: 1, total: framePayload + 1}))) {
 			t.Fatal("a message in company, or a large one, was written by its caller")
 		}
-		if !o.claim(alone(message(1, 10))) {
-			t.Fatal("an idle outbox cannot be claimed")
+		if !q.claim(alone(message(header{id: 1, total: 10}))) {
+			t.Fatal("an idle queue cannot be claimed")
 		}
-		go o.writeClaimed()
+		go q.writeClaimed()
 		synctest.Wait()
-		story(t, o, s, ran)
+		test(t, q, s, ran)
 	})
 }
 
@@ -48,15 +48,15 @@ func alone(m *outMessage) *outMessage {
 }
 
 func TestWriterWaitsForAWriteOfACaller(t *testing.T) {
-	writingAlone(t, func(t *testing.T, o *outbox, s *slowStream, ran <-chan error) {
-		if o.claim(alone(message(2, 20))) {
+	writingAlone(t, func(t *testing.T, q *sendQueue, s *slowStream, ran <-chan error) {
+		if q.claim(alone(message(header{id: 2, total: 20}))) {
 			t.Fatal("two goroutines write at once")
 		}
-		testkit.Must(t, o.tryPush(message(2, 20)))
-		if o.gathering() {
+		testkit.Must(t, q.tryPush(message(header{id: 2, total: 20})))
+		if q.gathering() {
 			t.Error("a stalled stream attracts further calls")
 		}
-		o.finish()
+		q.finish()
 		s.results <- nil
 		s.results <- nil
 		testkit.Must(t, <-ran)
@@ -68,12 +68,12 @@ func TestWriterWaitsForAWriteOfACaller(t *testing.T) {
 
 // Half a frame may have been sent, so the connection must end.
 func TestFailedWriteOfACallerEndsTheWriter(t *testing.T) {
-	writingAlone(t, func(t *testing.T, o *outbox, s *slowStream, ran <-chan error) {
+	writingAlone(t, func(t *testing.T, q *sendQueue, s *slowStream, ran <-chan error) {
 		s.results <- io.ErrShortWrite
 		if err := <-ran; !errors.Is(err, io.ErrShortWrite) || s.closed {
 			t.Errorf("got %v, closed %v; want the error, and no proper end", err, s.closed)
 		}
-		if o.claim(alone(message(2, 20))) {
+		if q.claim(alone(message(header{id: 2, total: 20}))) {
 			t.Error("a message was written after the failure")
 		}
 	})

@@ -14,18 +14,18 @@ import (
 	"github.com/manykv/manykv/transport/certs"
 )
 
-// inboundConn is a connection that a peer opened. It lives as long as its accept loop runs.
-type inboundConn struct {
-	t        *Transport
-	session  session
-	peer     certs.Identity
-	node     bool // speaks the peer protocol
-	maxCalls int64
-	calls    atomic.Int64 // calls that are being received or handled, or wait for room for their answer
+// acceptedConn is a connection that a peer opened. It lives as long as its accept loop runs.
+type acceptedConn struct {
+	t           *Transport
+	session     session
+	peer        certs.Identity
+	node        bool // speaks the peer protocol
+	maxRequests int64
+	requests    atomic.Int64 // requests that are being received or handled, or wait for room for their answer
 
 	mu       sync.Mutex
 	opened   [streamBulk + 1]int // by kind: all long-lived streams so far, and bulk streams that are open
-	servers  []*callServer
+	servers  []*requestServer
 	draining bool // accept no more streams
 }
 
@@ -49,10 +49,10 @@ func (t *Transport) watchHandshake(ctx context.Context, info *quic.ClientInfo) (
 	if !t.countAccepted() {
 		return nil, errTooMany
 	}
-	// This runs in the server's goroutine, which Close ends before it waits for the group.
-	t.group.Add(1)
+	// This runs in the server's goroutine, which Close ends before it waits for Transport.goroutines.
+	t.goroutines.Add(1)
 	context.AfterFunc(ctx, func() {
-		defer t.group.Done()
+		defer t.goroutines.Done()
 		t.stats.accepted.Add(-1)
 		t.noteHandshake(info, context.Cause(ctx))
 	})
@@ -61,7 +61,7 @@ func (t *Transport) watchHandshake(ctx context.Context, info *quic.ClientInfo) (
 
 func (t *Transport) noteHandshake(info *quic.ClientInfo, reason error) {
 	if failure, ok := errors.AsType[*quic.TransportError](reason); ok && failure.ErrorCode.IsCryptoError() &&
-		!errors.Is(reason, context.DeadlineExceeded) { // it got no turn
+		!errors.Is(reason, context.DeadlineExceeded) { // a time-out means that it waited too long for its turn
 		t.noteRefusal(info.RemoteAddr, reason)
 	}
 }
@@ -85,15 +85,15 @@ func (t *Transport) acceptConns(listener *quic.Listener) {
 		if err != nil {
 			return // after Close or a failure of the socket: see keepSocket
 		}
-		t.group.Go(func() { t.serveConn(quicSession{qc}) })
+		t.goroutines.Go(func() { t.serveConn(quicSession{qc}) })
 	}
 }
 
 func (t *Transport) serveConn(s session) {
 	state := s.TLS()
-	a := &inboundConn{t: t, session: s, node: peerVersion(state.NegotiatedProtocol) > 0, maxCalls: maxClientCalls}
+	a := &acceptedConn{t: t, session: s, node: peerVersion(state.NegotiatedProtocol) > 0, maxRequests: maxClientRequests}
 	if a.node {
-		a.maxCalls = maxNodeCalls
+		a.maxRequests = maxNodeRequests
 	} else if t.tooManyForClients() {
 		s.end(codeClosed, errTooMany.Error())
 		return
@@ -107,7 +107,8 @@ func (t *Transport) serveConn(s session) {
 		s.end(codeClosed, outdatedReason)
 		return
 	}
-	// Only now, so that dropUntrusted finds this connection if our CAs change from now on.
+	// The handshake has verified the peer, but a CA may have been removed since. This second check follows
+	// keep, so that dropUntrusted finds the connection if a CA is removed later.
 	var err error
 	if a.peer, err = verifyCaller(t.certs.Current(), state); err != nil {
 		s.end(codeBadFrame, err.Error()) // its CA was removed since the handshake
@@ -122,7 +123,7 @@ func (t *Transport) serveConn(s session) {
 		if err != nil {
 			break
 		}
-		t.group.Go(func() { a.serve(stream) })
+		t.goroutines.Go(func() { a.serve(stream) })
 	}
 	<-s.Context().Done()
 	for _, server := range a.refuseStreams() {
@@ -130,7 +131,7 @@ func (t *Transport) serveConn(s session) {
 	}
 }
 
-func (t *Transport) keep(a *inboundConn) bool {
+func (t *Transport) keep(a *acceptedConn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -140,7 +141,7 @@ func (t *Transport) keep(a *inboundConn) bool {
 	return true
 }
 
-func (t *Transport) drop(a *inboundConn) {
+func (t *Transport) drop(a *acceptedConn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.accepted, a)
@@ -150,7 +151,7 @@ func (t *Transport) drop(a *inboundConn) {
 }
 
 // serve reads one stream until it ends. A protocol error ends the whole connection.
-func (a *inboundConn) serve(s stream) {
+func (a *acceptedConn) serve(s stream) {
 	err := a.serveKind(s)
 	if !errors.Is(err, errBadFrame) {
 		return
@@ -162,22 +163,22 @@ func (a *inboundConn) serve(s stream) {
 	a.end(codeBadFrame, err.Error())
 }
 
-func (a *inboundConn) serveKind(s stream) error {
+func (a *acceptedConn) serveKind(s stream) error {
 	kind, err := readHello(s)
 	if err != nil {
 		return err
 	}
-	if kind != streamCall && !a.node {
+	if kind != streamRequests && !a.node {
 		return badFrame("%s %q opens a stream that only nodes may", a.peer.Role, a.peer.Name)
 	}
 	switch kind {
-	case streamCall:
-		return a.serveCalls(s)
+	case streamRequests:
+		return a.serveRequests(s)
 	case streamControl, streamData:
 		if _, ok := a.claim(kind, 1, nil); !ok {
 			return badFrame("second stream of kind %d", kind)
 		}
-		return a.serveLane(s)
+		return a.serveOneWay(s)
 	case streamBulk:
 		a.serveBulk(s)
 	default:
@@ -201,11 +202,12 @@ func readHello(s stream) (streamKind, error) {
 	return kind, s.SetReadDeadline(time.Time{})
 }
 
-// claim counts a stream and stores its server, for draining.
-func (a *inboundConn) claim(kind streamKind, most int, server *callServer) (draining, ok bool) {
+// claim counts a new stream, unless limit streams of its kind are open. It stores the server of a request
+// stream, so that drain can end it. draining reports that drain has already begun.
+func (a *acceptedConn) claim(kind streamKind, limit int, server *requestServer) (draining, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.opened[kind] >= most {
+	if a.opened[kind] >= limit {
 		return a.draining, false
 	}
 	a.opened[kind]++
@@ -215,21 +217,21 @@ func (a *inboundConn) claim(kind streamKind, most int, server *callServer) (drai
 	return a.draining, true
 }
 
-// refuseStreams refuses new streams from now on, and returns the servers of the call streams.
-func (a *inboundConn) refuseStreams() []*callServer {
+// refuseStreams refuses new streams from now on, and returns the servers of the request streams.
+func (a *acceptedConn) refuseStreams() []*requestServer {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.draining = true
 	return a.servers
 }
 
-// serveLane delivers one-way messages in order.
-func (a *inboundConn) serveLane(s stream) error {
-	if err := s.Close(); err != nil { // a lane has no answers
+// serveOneWay delivers one-way messages in order.
+func (a *acceptedConn) serveOneWay(s stream) error {
+	if err := s.Close(); err != nil { // one-way messages have no answers
 		return err
 	}
 	limit := a.t.cfg.MaxMessageBytes
-	in := newInbox(s, &a.t.stats, func(h header) (bool, error) {
+	in := newFrameReader(s, &a.t.stats, func(h header) (bool, error) {
 		if int64(h.total) > int64(limit) {
 			return false, badFrame("one-way message of %d bytes, want at most %d", h.total, limit)
 		}
@@ -249,7 +251,7 @@ func (a *inboundConn) serveLane(s stream) error {
 
 // drain ends the streams after the queued answers and waits until the caller has read them, which
 // it signals by ending the connection, or until ctx ends.
-func (a *inboundConn) drain(ctx context.Context) {
+func (a *acceptedConn) drain(ctx context.Context) {
 	servers := a.refuseStreams()
 	for _, s := range servers {
 		s.out.finish()
@@ -263,4 +265,4 @@ func (a *inboundConn) drain(ctx context.Context) {
 	a.end(codeClosed, "closed")
 }
 
-func (a *inboundConn) end(code endCode, reason string) { a.session.end(code, reason) }
+func (a *acceptedConn) end(code endCode, reason string) { a.session.end(code, reason) }

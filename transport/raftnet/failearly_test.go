@@ -14,7 +14,7 @@ func TestAFollowerThatReturnsReceivesEntriesAtOnce(t *testing.T) {
 			t.Helper()
 			began := time.Now()
 			time.AfterFunc(after, do)
-			_, err := p.append(entries("n1", 0, 1, 10))
+			_, err := p.append(entries("n1", span{count: 1, size: 10}))
 			if err == nil || !strings.Contains(err.Error(), why) {
 				t.Errorf("got %v, want %q", err, why)
 			}
@@ -31,7 +31,7 @@ func TestAFollowerThatReturnsReceivesEntriesAtOnce(t *testing.T) {
 		fails("has just been opened", while, func() { opened <- p.n2.Group(1) })
 		p.g2 = <-opened
 		answerAll(p.g2, follower("n2"))
-		if resp, err := p.append(entries("n1", 0, 1, 10)); err != nil || !resp.Success {
+		if resp, err := p.append(entries("n1", span{count: 1, size: 10})); err != nil || !resp.Success {
 			t.Errorf("got %+v, %v, want success", resp, err)
 		}
 	})

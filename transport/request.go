@@ -21,17 +21,17 @@ var errUnsent = errors.New("connection ended before the request was sent")
 // unless the node's address is unknown or its identity is refused. It never retries a request that
 // may have been sent. req must not change until Call returns.
 func (t *Transport) Call(ctx context.Context, to string, method byte, req []byte) ([]byte, error) {
-	answer, _, err := t.callVia(ctx, "node "+to, func() (*link, error) { return t.linkTo(forCalls, to) }, method, req)
+	answer, _, err := t.requestVia(ctx, "node "+to, func() (*link, error) { return t.linkTo(forRequests, to) }, method, req)
 	return answer, err
 }
 
 // CallAddr is like Call, but calls whichever node of our cluster is at addr, "host:port". It also
 // returns the identity of that node.
 func (t *Transport) CallAddr(ctx context.Context, addr string, method byte, req []byte) ([]byte, certs.Identity, error) {
-	return t.callVia(ctx, "node at "+addr, func() (*link, error) { return t.linkAt(forCalls, addr) }, method, req)
+	return t.requestVia(ctx, "node at "+addr, func() (*link, error) { return t.linkAt(forRequests, addr) }, method, req)
 }
 
-func (t *Transport) callVia(
+func (t *Transport) requestVia(
 	ctx context.Context, peer string, find func() (*link, error), method byte, req []byte,
 ) ([]byte, certs.Identity, error) {
 	if len(req) > t.cfg.MaxMessageBytes {
@@ -50,7 +50,7 @@ func (t *Transport) callVia(
 		if err != nil {
 			return nil, certs.Identity{}, notSent(peer, err)
 		}
-		answer, err := conn.callOn().call(ctx, method, req)
+		answer, err := conn.nextStream().roundTrip(ctx, method, req)
 		if errors.Is(err, errUnsent) && ctx.Err() == nil {
 			continue // get waits for the next connection, and observes the pause between attempts
 		}
@@ -66,7 +66,7 @@ var errConnectWait = errors.New("no connection in time")
 
 // connection waits for a connection for at most ConnectWait. It needs no timer if there is a
 // connection already.
-func (t *Transport) connection(ctx context.Context, l *link) (*outboundConn, error) {
+func (t *Transport) connection(ctx context.Context, l *link) (*dialledConn, error) {
 	if t.cfg.ConnectWait == 0 {
 		return l.get(ctx)
 	}
@@ -78,43 +78,43 @@ func (t *Transport) connection(ctx context.Context, l *link) (*outboundConn, err
 	return l.get(ctx)
 }
 
-// callStream carries requests in one direction and answers in the other.
-type callStream struct {
-	conn    *outboundConn
+// requestStream carries requests in one direction and answers in the other.
+type requestStream struct {
+	conn    *dialledConn
 	stream  stream
-	out     *outbox
+	out     *sendQueue
 	greeted bool // the welcome has already been read
 
 	mu      sync.Mutex
 	lastID  uint64
-	pending map[uint64]waitingCall
+	pending map[uint64]pendingRequest
 	ended   bool // the reader has stopped: no more answers will arrive
 }
 
-// waitingCall is a call without an outcome.
-type waitingCall struct {
+// pendingRequest is a request that waits for its answer.
+type pendingRequest struct {
 	done   chan<- outcome
 	memory *callReservation // may be nil
 }
 
-// outcome is the result of a call: an answer, a RemoteError, or the end of the stream.
+// outcome is the result of a request: an answer, a RemoteError, or the end of the stream.
 type outcome struct {
 	answer []byte
 	err    error
 	ended  error // why no answer will arrive
 }
 
-func newCallStream(d *outboundConn, s stream, greeted bool) *callStream {
-	return &callStream{
+func newRequestStream(d *dialledConn, s stream, greeted bool) *requestStream {
+	return &requestStream{
 		conn:    d,
 		stream:  s,
-		out:     newOutbox(callQueueBytes, callShareBytes, false, nil, &d.t.stats),
+		out:     newSendQueue(requestQueueBytes, requestShareBytes, false, nil, &d.t.stats),
 		greeted: greeted,
-		pending: make(map[uint64]waitingCall),
+		pending: make(map[uint64]pendingRequest),
 	}
 }
 
-func (s *callStream) call(ctx context.Context, method byte, req []byte) (answer []byte, err error) {
+func (s *requestStream) roundTrip(ctx context.Context, method byte, req []byte) (answer []byte, err error) {
 	peer := s.conn.peer.String()
 	deadline, err := deadlineMS(ctx)
 	if err != nil {
@@ -123,7 +123,7 @@ func (s *callStream) call(ctx context.Context, method byte, req []byte) (answer 
 	done := make(chan outcome, 1)
 	memory := reservedFor(ctx)
 	defer func() { memory.end(err) }()
-	id, alone, ok := s.register(waitingCall{done, memory})
+	id, alone, ok := s.register(pendingRequest{done, memory})
 	if !ok {
 		return nil, errUnsent
 	}
@@ -154,8 +154,8 @@ func (s *callStream) call(ctx context.Context, method byte, req []byte) (answer 
 	return nil, notSent(peer, cause.Of(ctx))
 }
 
-// conclude converts an outcome to the results of a call.
-func (s *callStream) conclude(m *outMessage, o outcome) ([]byte, error) {
+// conclude converts an outcome to the results of Call.
+func (s *requestStream) conclude(m *outMessage, o outcome) ([]byte, error) {
 	switch {
 	case o.ended == nil:
 		return o.answer, o.err
@@ -180,8 +180,8 @@ func deadlineMS(ctx context.Context) (uint32, error) {
 	return uint32(min(max(left, 1), int64(math.MaxUint32))), nil
 }
 
-// register adds a call, unless the stream has ended. alone means that no other call is in progress.
-func (s *callStream) register(w waitingCall) (id uint64, alone, ok bool) {
+// register adds a request, unless the stream has ended. alone means that no other request is in progress.
+func (s *requestStream) register(w pendingRequest) (id uint64, alone, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ended {
@@ -192,9 +192,9 @@ func (s *callStream) register(w waitingCall) (id uint64, alone, ok bool) {
 	return s.lastID, len(s.pending) == 1, true
 }
 
-// forget removes a call and reports whether it was still waiting. If not, its outcome is in its
+// forget removes a request and reports whether it was still waiting. If not, its outcome is in its
 // channel.
-func (s *callStream) forget(id uint64) bool {
+func (s *requestStream) forget(id uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_, ok := s.pending[id]
@@ -202,8 +202,8 @@ func (s *callStream) forget(id uint64) bool {
 	return ok
 }
 
-// deliver passes an outcome to its call, unless the caller has left.
-func (s *callStream) deliver(id uint64, o outcome) {
+// deliver passes an outcome to its request, unless the caller has left.
+func (s *requestStream) deliver(id uint64, o outcome) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if w, ok := s.pending[id]; ok {
@@ -212,8 +212,8 @@ func (s *callStream) deliver(id uint64, o outcome) {
 	}
 }
 
-// admit accepts an answer only if a call waits for it and has memory for it.
-func (s *callStream) admit(h header) (bool, error) {
+// admit accepts an answer only if a request waits for it and has memory for it.
+func (s *requestStream) admit(h header) (bool, error) {
 	s.mu.Lock()
 	w, ok := s.pending[h.id]
 	fits := int64(h.total) <= int64(s.conn.t.cfg.MaxMessageBytes)
@@ -230,9 +230,9 @@ func (s *callStream) admit(h header) (bool, error) {
 }
 
 // read delivers answers until the stream ends.
-func (s *callStream) read() {
+func (s *requestStream) read() {
 	err := s.readAnswers()
-	// First stop sending, then tell the calls whether their requests were sent.
+	// First stop sending, then tell the callers whether their requests were sent.
 	s.out.close(err)
 	s.mu.Lock()
 	s.ended = true
@@ -246,17 +246,17 @@ func (s *callStream) read() {
 	}
 }
 
-func (s *callStream) readAnswers() error {
+func (s *requestStream) readAnswers() error {
 	if !s.greeted {
 		var welcome [helloBytes]byte
 		if _, err := io.ReadFull(s.stream, welcome[:]); err != nil {
 			return err
 		}
-		if welcome != streamCall.hello() {
+		if welcome != streamRequests.hello() {
 			return badFrame("server welcomes with % x", welcome)
 		}
 	}
-	in := newInbox(s.stream, &s.conn.t.stats, s.admit, frameResponse, frameError)
+	in := newFrameReader(s.stream, &s.conn.t.stats, s.admit, frameResponse, frameError)
 	for {
 		h, body, err := in.next()
 		if err != nil {
@@ -268,14 +268,14 @@ func (s *callStream) readAnswers() error {
 		case frameError:
 			s.deliver(h.id, outcome{err: &RemoteError{Code: Code(h.method), Message: string(body)}})
 		case frameCancel:
-			// This is the end of an answer that we gave up. The inbox has dropped the part that had
+			// This is the end of an answer that we gave up. The frameReader has dropped the part that had
 			// arrived.
 		}
 	}
 }
 
 // reason returns why the connection has ended, if it has, instead of the error seen on one stream.
-func (d *outboundConn) reason(err error) error {
+func (d *dialledConn) reason(err error) error {
 	if d.session.Context().Err() != nil {
 		return context.Cause(d.session.Context())
 	}
@@ -285,11 +285,11 @@ func (d *outboundConn) reason(err error) error {
 	return err
 }
 
-// Send queues a one-way message to a node and never blocks. It returns ErrNotSent if the lane is
+// Send queues a one-way message to a node and never blocks. It returns ErrNotSent if the queue is
 // full or there is no connection yet, which it then starts to dial. nil does not mean that the
 // message will arrive. msg must not be changed afterwards.
-func (t *Transport) Send(to string, lane Lane, msg []byte) error {
-	err := t.send(to, lane, msg)
+func (t *Transport) Send(to string, queue Queue, msg []byte) error {
+	err := t.send(to, queue, msg)
 	if err != nil {
 		t.stats.refusedSends.Add(1)
 		return notSent("node "+to, err)
@@ -297,17 +297,17 @@ func (t *Transport) Send(to string, lane Lane, msg []byte) error {
 	return nil
 }
 
-func (t *Transport) send(to string, lane Lane, msg []byte) error {
+func (t *Transport) send(to string, queue Queue, msg []byte) error {
 	if !t.cfg.Accept {
 		return errors.New("only nodes that accept connections send one-way messages")
 	}
-	if lane >= laneCount {
-		return fmt.Errorf("lane %d, want less than %d", lane, laneCount)
+	if queue >= queueCount {
+		return fmt.Errorf("queue %d, want less than %d", queue, queueCount)
 	}
 	if len(msg) > t.cfg.MaxMessageBytes {
 		return fmt.Errorf("message of %d bytes, want at most %d", len(msg), t.cfg.MaxMessageBytes)
 	}
-	l, err := t.linkTo(lane.purpose(), to)
+	l, err := t.linkTo(queue.purpose(), to)
 	if err != nil {
 		return err
 	}
@@ -316,5 +316,5 @@ func (t *Transport) send(to string, lane Lane, msg []byte) error {
 		return errors.New("not connected yet")
 	}
 	m := &outMessage{header: header{kind: frameOneWay, total: uint32(len(msg))}, body: msg}
-	return conn.lane.tryPush(m)
+	return conn.oneWay.tryPush(m)
 }

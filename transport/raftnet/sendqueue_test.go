@@ -16,23 +16,23 @@ import (
 	"github.com/manykv/manykv/transport"
 )
 
-func TestLaneIsBounded(t *testing.T) {
+func TestSendQueueIsBounded(t *testing.T) {
 	testkit.SkipIfShort(t)
 	for _, c := range []struct {
 		name string
 		size int
 		fits int
 	}{
-		{"messages", 1, laneMessages},
+		{"messages", 1, queueMessages},
 		{"bytes", maxAppendBytes, dataBytes/maxAppendBytes - 1}, // headers take the last one's room
 		{"one larger than all", dataBytes + 1, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inPair(t, func(t *testing.T, p *pair) {
 				p.isolate("n2", cut)
-				msg := entries("n1", 0, 1, c.size)
+				msg := entries("n1", span{count: 1, size: c.size})
 				for range c.fits + 2 {
-					if _, err := p.g1.start(server("n2"), msg, dispatch{lane: transport.LaneData, timeout: appendTimeout, complete: ignore}); err != nil {
+					if _, err := p.g1.start(server("n2"), msg, dispatch{queue: transport.QueueData, timeout: appendTimeout, complete: ignore}); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -44,15 +44,15 @@ func TestLaneIsBounded(t *testing.T) {
 				p.n1.mu.RLock()
 				l := p.n1.peers["n2"].data
 				p.n1.mu.RUnlock()
-				if len(l.queue) != 0 || l.bytes != 0 {
-					t.Errorf("after the time-out: %d messages, %d bytes; want none", len(l.queue), l.bytes)
+				if len(l.messages) != 0 || l.bytes != 0 {
+					t.Errorf("after the time-out: %d messages, %d bytes; want none", len(l.messages), l.bytes)
 				}
 			})
 		})
 	}
 }
 
-// A permanent error of the sender loses the message, not the lane.
+// A permanent error of the sender loses the message, not the queue.
 func TestRefusedMessageIsDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &refusing{}
@@ -73,9 +73,9 @@ func TestRefusedMessageIsDropped(t *testing.T) {
 	})
 }
 
-type refusing struct{ calls int } // only the lane's goroutine, and the test after its last call
+type refusing struct{ calls int } // only the queue's goroutine, and the test after its last call
 
-func (r *refusing) Send(string, transport.Lane, []byte) error {
+func (r *refusing) Send(string, transport.Queue, []byte) error {
 	r.calls++
 	return errors.New("message too large")
 }
@@ -84,10 +84,11 @@ func (r *refusing) Send(string, transport.Lane, []byte) error {
 // are sent at once with an urgent one.
 func TestLazyMessagesWait(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
-		lazy := dispatch{lane: transport.LaneControl, timeout: heartbeatTimeout, lazy: true, complete: ignore}
-		urgent := dispatch{lane: transport.LaneControl, timeout: voteTimeout, complete: ignore}
-		sent := func(messages, frames uint64) {
+		lazy := dispatch{queue: transport.QueueControl, timeout: heartbeatTimeout, lazy: true, complete: ignore}
+		urgent := dispatch{queue: transport.QueueControl, timeout: voteTimeout, complete: ignore}
+		sent := func(want Stats) {
 			t.Helper()
+			messages, frames := want.MessagesSent, want.FramesSent
 			synctest.Wait()
 			if got := p.n1.Stats(); got.MessagesSent != messages || got.FramesSent != frames || got.Coalesced != messages-frames {
 				t.Errorf("got %d messages, %d coalesced, in %d frames; want %d in %d",
@@ -103,25 +104,25 @@ func TestLazyMessagesWait(t *testing.T) {
 		start(lazy)
 		time.Sleep(lazyDelay / 2)
 		start(lazy)
-		sent(0, 0)
+		sent(Stats{})
 		time.Sleep(lazyDelay / 2)
-		sent(2, 1)
+		sent(Stats{MessagesSent: 2, FramesSent: 1})
 		start(lazy)
 		start(lazy)
-		sent(2, 1)
+		sent(Stats{MessagesSent: 2, FramesSent: 1})
 		start(urgent)
-		sent(5, 2)
+		sent(Stats{MessagesSent: 5, FramesSent: 2})
 		start(urgent)
-		sent(6, 3)
+		sent(Stats{MessagesSent: 6, FramesSent: 3})
 	})
 }
 
-// Lazy messages of all lanes are sent at the same time, whenever they were queued.
+// Lazy messages of all queues are sent at the same time, whenever they were queued.
 func TestLazyMessagesLeaveTogether(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
-		start := func(lane transport.Lane) {
+		start := func(queue transport.Queue) {
 			t.Helper()
-			if _, err := p.g1.start(server("n2"), beat("n1"), dispatch{lane: lane, timeout: heartbeatTimeout, lazy: true, complete: ignore}); err != nil {
+			if _, err := p.g1.start(server("n2"), beat("n1"), dispatch{queue: queue, timeout: heartbeatTimeout, lazy: true, complete: ignore}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -133,13 +134,13 @@ func TestLazyMessagesLeaveTogether(t *testing.T) {
 			}
 		}
 		time.Sleep(lazyDelay * 3 / 10)
-		start(transport.LaneControl)
+		start(transport.QueueControl)
 		time.Sleep(lazyDelay * 6 / 10)
-		start(transport.LaneData)
+		start(transport.QueueData)
 		sent(0)
 		time.Sleep(lazyDelay / 10)
 		sent(2)
-		start(transport.LaneData) // just past the moment
+		start(transport.QueueData) // just past the moment
 		time.Sleep(lazyDelay - time.Nanosecond)
 		sent(2)
 		time.Sleep(time.Nanosecond)
@@ -185,7 +186,7 @@ func TestFrameHasOneDestination(t *testing.T) {
 func TestWhatIsLazy(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		committed := func(index uint64) *raft.AppendEntriesRequest {
-			m := entries("n1", 9, 0, 0)
+			m := entries("n1", span{prev: 9})
 			m.LeaderCommitIndex = index
 			return m
 		}
@@ -195,7 +196,7 @@ func TestWhatIsLazy(t *testing.T) {
 			want bool
 		}{
 			{"n2", beat("n1"), true},
-			{"n2", entries("n1", 0, 1, 1), false},
+			{"n2", entries("n1", span{count: 1, size: 1}), false},
 			{"n2", committed(5), false}, // a new commit index
 			{"n2", committed(5), true},
 			{"n3", committed(5), false}, // not yet sent to n3
@@ -214,7 +215,7 @@ func TestEmptyRequestsOutsideAPipelineLeaveAtOnce(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		ended := make(chan error)
 		go func() {
-			ended <- p.g1.AppendEntries("", server("n2"), entries("n1", 9, 0, 0), new(raft.AppendEntriesResponse))
+			ended <- p.g1.AppendEntries("", server("n2"), entries("n1", span{prev: 9}), new(raft.AppendEntriesResponse))
 		}()
 		synctest.Wait()
 		if got := p.n1.Stats().MessagesSent; got != 1 {
@@ -264,7 +265,7 @@ func TestIdleGroupsShareFrames(t *testing.T) {
 }
 
 // ignore is the receiver of answers that a test does not need.
-func ignore(*call, any) {}
+func ignore(*request, any) {}
 
 // An urgent message goes to the transport in its caller's goroutine, but never past queued ones.
 func TestUrgentMessageIsSentAtOnce(t *testing.T) {
@@ -274,18 +275,19 @@ func TestUrgentMessageIsSentAtOnce(t *testing.T) {
 			prev = append(prev, command.(*raft.AppendEntriesRequest).PrevLogEntry)
 			return follower("n2")(command)
 		})
+		const lazy, urgent = true, false
 		start := func(after uint64, lazy bool) {
 			t.Helper()
-			d := dispatch{lane: transport.LaneData, timeout: appendTimeout, lazy: lazy, complete: ignore}
-			if _, err := p.g1.start(server("n2"), entries("n1", after, 1, 1), d); err != nil {
+			d := dispatch{queue: transport.QueueData, timeout: appendTimeout, lazy: lazy, complete: ignore}
+			if _, err := p.g1.start(server("n2"), entries("n1", span{prev: after, count: 1, size: 1}), d); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if start(1, false); p.n1.Stats().MessagesSent != 1 {
-			t.Error("the message waits for the lane's goroutine")
+		if start(1, urgent); p.n1.Stats().MessagesSent != 1 {
+			t.Error("the message waits for the queue's goroutine")
 		}
-		start(2, true)
-		start(3, false)
+		start(2, lazy)
+		start(3, urgent)
 		synctest.Wait()
 		if !slices.Equal(prev, []uint64{1, 2, 3}) {
 			t.Errorf("got the messages after entries %v, want 1, 2, 3", prev)

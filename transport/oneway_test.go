@@ -34,7 +34,7 @@ func (m *mailbox) count() int {
 func connect(t *testing.T, from *Transport, to string) {
 	t.Helper()
 	testkit.Await(t, "connections", func() bool {
-		calls, err := from.linkTo(forCalls, to)
+		calls, err := from.linkTo(forRequests, to)
 		testkit.Must(t, err)
 		control, err := from.linkTo(forControl, to)
 		testkit.Must(t, err)
@@ -42,48 +42,48 @@ func connect(t *testing.T, from *Transport, to string) {
 	})
 }
 
-func TestLanesKeepTheirOrder(t *testing.T) {
+func TestQueuesKeepTheirOrder(t *testing.T) {
 	t.Parallel()
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	var box mailbox
 	w.node("n1", func(c *Config) { c.Receive = box.receive })
 	n2 := w.node("n2")
-	if err := n2.Send("n1", LaneControl, []byte("first")); !errors.Is(err, ErrNotSent) {
+	if err := n2.Send("n1", QueueControl, []byte("first")); !errors.Is(err, ErrNotSent) {
 		t.Fatalf("before there is a connection: got %v, want ErrNotSent", err)
 	}
 	connect(t, n2, "n1")
 	const messages = 3000
 	for i := range uint64(messages) {
-		for _, lane := range []Lane{LaneControl, LaneData} {
+		for _, queue := range []Queue{QueueControl, QueueData} {
 			// Every hundredth message is cut into frames. The small ones after it must not overtake
 			// it.
 			size := 16
-			if lane == LaneData && i%100 == 0 {
-				size += 2 * batchBytes
+			if queue == QueueData && i%100 == 0 {
+				size += 2 * writeBytes
 			}
 			msg := make([]byte, size)
-			binary.BigEndian.PutUint64(msg, uint64(lane))
+			binary.BigEndian.PutUint64(msg, uint64(queue))
 			binary.BigEndian.PutUint64(msg[8:], i)
-			testkit.Must(t, n2.Send("n1", lane, msg))
+			testkit.Must(t, n2.Send("n1", queue, msg))
 		}
 	}
 	testkit.Await(t, "all arrive", func() bool { return box.count() == 2*messages })
-	var next [laneCount]uint64
+	var next [queueCount]uint64
 	for i, msg := range box.got {
-		lane, n := binary.BigEndian.Uint64(msg), binary.BigEndian.Uint64(msg[8:])
-		if n != next[lane] {
-			t.Fatalf("lane %d: got message %d, want %d", lane, n, next[lane])
+		queue, n := binary.BigEndian.Uint64(msg), binary.BigEndian.Uint64(msg[8:])
+		if n != next[queue] {
+			t.Fatalf("queue %d: got message %d, want %d", queue, n, next[queue])
 		}
-		next[lane]++
+		next[queue]++
 		if box.froms[i] != n2.Self() {
 			t.Fatalf("message from %s, want %s", box.froms[i], n2.Self())
 		}
 	}
 }
 
-func TestFullLaneRefuses(t *testing.T) {
+func TestFullQueueRefuses(t *testing.T) {
 	t.Parallel()
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	release := make(chan struct{})
 	w.node("n1", func(c *Config) {
 		c.Receive = func(certs.Identity, []byte) { <-release }
@@ -92,10 +92,10 @@ func TestFullLaneRefuses(t *testing.T) {
 	n2 := w.node("n2")
 	connect(t, n2, "n1")
 	msg := fill(1 << 20)
-	most := (dataQueueBytes + maxConnWindow) / len(msg) // messages queued here and in transit
+	maxQueued := (dataQueueBytes + maxConnWindow) / len(msg) // messages queued here and in transit
 	var sent int
-	for sent <= most {
-		if err := n2.Send("n1", LaneData, msg); err != nil {
+	for sent <= maxQueued {
+		if err := n2.Send("n1", QueueData, msg); err != nil {
 			if !errors.Is(err, ErrNotSent) {
 				t.Fatalf("got %v, want ErrNotSent", err)
 			}
@@ -103,26 +103,26 @@ func TestFullLaneRefuses(t *testing.T) {
 		}
 		sent++
 	}
-	if sent < dataQueueBytes/len(msg)-1 || sent > most {
-		t.Fatalf("%d MiB queued before the lane refused, want about %d", sent, dataQueueBytes>>20)
+	if sent < dataQueueBytes/len(msg)-1 || sent > maxQueued {
+		t.Fatalf("%d MiB queued before the queue refused, want about %d", sent, dataQueueBytes>>20)
 	}
-	testkit.Must(t, n2.Send("n1", LaneControl, []byte("passes"))) // the other lane is not full
-	_, err := n2.Call(testContext(t), "n1", 1, fill(1000))
+	testkit.Must(t, n2.Send("n1", QueueControl, []byte("passes"))) // the other queue is not full
+	_, err := n2.Call(testContext(t), "n1", anyMethod, fill(1000))
 	testkit.Must(t, err)
 }
 
 func TestWhoMayNotSend(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	w.node("n1")
-	if err := w.client("c1").Send("n1", LaneControl, nil); !errors.Is(err, ErrNotSent) {
+	if err := w.client("c1").Send("n1", QueueControl, nil); !errors.Is(err, ErrNotSent) {
 		t.Errorf("client: got %v, want ErrNotSent", err)
 	}
 	n2 := w.node("n2")
 	for what, err := range map[string]error{
-		"no such lane": n2.Send("n1", laneCount, nil),
-		"too large":    n2.Send("n1", LaneData, make([]byte, defaultMaxMessage+1)),
-		"no such node": n2.Send("n9", LaneData, nil),
+		"no such queue": n2.Send("n1", queueCount, nil),
+		"too large":     n2.Send("n1", QueueData, make([]byte, defaultMaxMessage+1)),
+		"no such node":  n2.Send("n9", QueueData, nil),
 	} {
 		if !errors.Is(err, ErrNotSent) {
 			t.Errorf("%s: got %v, want ErrNotSent", what, err)

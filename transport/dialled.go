@@ -16,8 +16,8 @@ import (
 	"github.com/manykv/manykv/transport/certs"
 )
 
-// outboundConn is a connection that we opened, with the long-lived streams for its purpose.
-type outboundConn struct {
+// dialledConn is a connection that we opened, with the long-lived streams for its purpose.
+type dialledConn struct {
 	t       *Transport
 	link    *link
 	session session
@@ -26,19 +26,19 @@ type outboundConn struct {
 
 	creds *certs.Credentials // our credentials when we dialled
 
-	calls   atomic.Pointer[[]*callStream] // only forCalls; replaced by addCallStreams
-	lane    *outbox                       // the lane for the link's purpose; nil if there is none
-	turn    atomic.Uint32                 // index for the round robin among calls
-	live    atomic.Int32                  // call streams whose readers run
-	leaving atomic.Bool                   // the other side accepts no new calls, or we have given up the connection
+	requests atomic.Pointer[[]*requestStream] // set only if the purpose is forRequests; replaced by addRequestStreams
+	oneWay   *sendQueue                       // one-way messages of the link's purpose; nil if it has none
+	turn     atomic.Uint32                    // index for the round robin among requests
+	live     atomic.Int32                     // request streams whose readers run
+	leaving  atomic.Bool                      // the other side accepts no new requests, or we have given up the connection
 
 	mu   sync.Mutex
-	open int  // bulk streams
+	open int  // number of open bulk streams
 	used bool // a bulk stream was opened or closed since the last retire
 }
 
 // connectBy connects to the peer by one route.
-func (a *attempt) connectBy(ctx context.Context, creds *certs.Credentials, w route) (*outboundConn, error) {
+func (a *attempt) connectBy(ctx context.Context, creds *certs.Credentials, w route) (*dialledConn, error) {
 	t, l := a.link.t, a.link
 	addr, err := t.lookup(ctx, w.addr, a.number)
 	if err != nil {
@@ -47,24 +47,24 @@ func (a *attempt) connectBy(ctx context.Context, creds *certs.Credentials, w rou
 		}
 		return nil, err
 	}
-	d := &outboundConn{t: t, link: l, creds: creds}
+	d := &dialledConn{t: t, link: l, creds: creds}
 	if err := a.establish(ctx, d, w.carrier, addr); err != nil {
 		return nil, fmt.Errorf("by %s: %w", w.carrier, explain(ctx, err))
 	}
 	d.since = time.Now()
 	d.count(1)
-	t.group.Go(d.watch)
-	if s, ok := d.session.(*tcpSession); ok && l.purpose == forCalls {
-		t.group.Go(func() { d.watchTraffic(s) })
+	t.goroutines.Go(d.watch)
+	if s, ok := d.session.(*tcpSession); ok && l.purpose == forRequests {
+		t.goroutines.Go(func() { d.watchTraffic(s) })
 	}
 	if w.carrier != l.carriers()[0] {
-		t.group.Go(d.upgradeCarrier)
+		t.goroutines.Go(d.upgradeCarrier)
 	}
 	return d, nil
 }
 
 // establish opens the session and the streams of d.
-func (a *attempt) establish(ctx context.Context, d *outboundConn, carrier Carrier, addr *net.UDPAddr) (err error) {
+func (a *attempt) establish(ctx context.Context, d *dialledConn, carrier Carrier, addr *net.UDPAddr) (err error) {
 	protocols := []string{protoClient}
 	if d.t.cfg.Accept {
 		protocols = d.t.offeredProtocols()
@@ -97,27 +97,27 @@ func (a *attempt) establish(ctx context.Context, d *outboundConn, carrier Carrie
 
 // openStreams opens the long-lived streams and starts their goroutines. A bulk link has none:
 // there, each new stream shows whether the other side accepts us.
-func (d *outboundConn) openStreams(ctx context.Context) error {
+func (d *dialledConn) openStreams(ctx context.Context) error {
 	switch d.link.purpose {
 	case forBulk:
-		d.t.group.Go(d.retireUnused)
+		d.t.goroutines.Go(d.retireUnused)
 		return nil
 	case forControl:
-		lane, err := d.openStream(ctx, streamControl)
+		s, err := d.openStream(ctx, streamControl)
 		if err != nil {
 			return err
 		}
-		if err := awaitEnd(ctx, lane); err != nil {
+		if err := awaitEnd(ctx, s); err != nil {
 			return err
 		}
-		d.openLane(lane, controlQueueBytes)
+		d.openOneWay(s, controlQueueBytes)
 		return nil
 	}
-	kinds := []streamKind{streamCall} // see widen
+	kinds := []streamKind{streamRequests} // on TCP, widen adds more when the connection is busy
 	if d.session.carrier() == CarrierQUIC {
-		kinds = slices.Repeat(kinds, callStreams) // they cost nothing
+		kinds = slices.Repeat(kinds, busyRequestStreams) // QUIC streams need no handshake
 	}
-	calls := len(kinds)
+	requestCount := len(kinds)
 	if d.link.name != "" && d.t.cfg.Accept {
 		kinds = append(kinds, streamData)
 	}
@@ -127,23 +127,23 @@ func (d *outboundConn) openStreams(ctx context.Context) error {
 	if err := cmp.Or(errs...); err != nil {
 		return err
 	}
-	if err := awaitWelcome(ctx, streams[0], streamCall); err != nil {
+	if err := awaitWelcome(ctx, streams[0], streamRequests); err != nil {
 		return err
 	}
 	// Nothing can fail from here on, and watch ends the goroutines.
-	if len(streams) > calls {
-		d.openLane(streams[calls], dataQueueBytes)
+	if len(streams) > requestCount {
+		d.openOneWay(streams[requestCount], dataQueueBytes)
 	}
-	d.addCallStreams(streams[:calls]...)
+	d.addRequestStreams(streams[:requestCount]...)
 	return nil
 }
 
-func (d *outboundConn) openLane(s stream, queueBytes int) {
-	d.lane = newOutbox(queueBytes, queueBytes, true, nil, &d.t.stats)
-	d.write(d.lane, s)
+func (d *dialledConn) openOneWay(s stream, queueBytes int) {
+	d.oneWay = newSendQueue(queueBytes, queueBytes, true, nil, &d.t.stats)
+	d.write(d.oneWay, s)
 }
 
-func (d *outboundConn) openStream(ctx context.Context, kind streamKind) (stream, error) {
+func (d *dialledConn) openStream(ctx context.Context, kind streamKind) (stream, error) {
 	s, err := d.session.openStream(ctx)
 	if err != nil {
 		return nil, err
@@ -156,7 +156,8 @@ func (d *outboundConn) openStream(ctx context.Context, kind streamKind) (stream,
 	return s, nil
 }
 
-// awaitEnd waits until the other side has accepted a lane, which it signals by ending its side of the stream.
+// awaitEnd waits until the other side has accepted a stream for one-way messages, which it signals by ending
+// its side of the stream.
 func awaitEnd(ctx context.Context, s stream) error {
 	stop := context.AfterFunc(ctx, func() { _ = s.SetReadDeadline(time.Now()) }) // this fails if the stream has ended
 	defer stop()
@@ -165,7 +166,7 @@ func awaitEnd(ctx context.Context, s stream) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case n > 0:
-		return badFrame("server speaks on a lane: % x", none)
+		return badFrame("server speaks on a one-way stream: % x", none)
 	case !errors.Is(err, io.EOF):
 		return err
 	}
@@ -191,8 +192,8 @@ func awaitWelcome(ctx context.Context, s stream, kind streamKind) error {
 
 // write runs the writer of one stream. A failed write ends the connection, because half a frame may
 // have been sent.
-func (d *outboundConn) write(out *outbox, s stream) {
-	d.t.group.Go(func() {
+func (d *dialledConn) write(out *sendQueue, s stream) {
+	d.t.goroutines.Go(func() {
 		if err := out.run(s); err != nil {
 			d.end(stallCode(err))
 		}
@@ -211,38 +212,38 @@ func stallCode(err error) (endCode, string) {
 }
 
 // watch releases everything that waits for this connection once it has ended.
-func (d *outboundConn) watch() {
+func (d *dialledConn) watch() {
 	<-d.session.Context().Done()
 	err := context.Cause(d.session.Context())
-	for _, c := range d.callStreams() {
+	for _, c := range d.requestStreams() {
 		c.out.close(err)
 	}
-	if d.lane != nil {
-		d.lane.close(err)
+	if d.oneWay != nil {
+		d.oneWay.close(err)
 	}
 	d.count(-1)
 	d.link.lost(d)
-	if d.link.purpose == forCalls && d.link.name != "" && d.t.cfg.Lost != nil && d.t.ctx.Err() == nil {
+	if d.link.purpose == forRequests && d.link.name != "" && d.t.cfg.Lost != nil && d.t.ctx.Err() == nil {
 		d.t.cfg.Lost(d.link.name)
 	}
 }
 
-func (d *outboundConn) count(change int64) {
+func (d *dialledConn) count(change int64) {
 	d.t.stats.dialled.Add(change)
 	if d.session.carrier() == CarrierTCP {
 		d.t.stats.dialledTCP.Add(change)
 	}
 }
 
-func (d *outboundConn) alive() bool {
+func (d *dialledConn) alive() bool {
 	return !d.leaving.Load() && d.session.Context().Err() == nil
 }
 
 // end closes the connection and tells the other side why. Only the first call's reason counts.
-func (d *outboundConn) end(code endCode, reason string) { d.session.end(code, reason) }
+func (d *dialledConn) end(code endCode, reason string) { d.session.end(code, reason) }
 
-// streamEnded is called by each call stream's reader when it stops.
-func (d *outboundConn) streamEnded(err error) {
+// streamEnded is called by each request stream's reader when it stops.
+func (d *dialledConn) streamEnded(err error) {
 	last := d.live.Add(-1) == 0
 	switch {
 	case errors.Is(err, io.EOF):

@@ -33,8 +33,8 @@ func badFrame(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", errBadFrame, fmt.Errorf(format, args...))
 }
 
-// inbox assembles the frames of one stream into messages. It belongs to the goroutine that reads the stream.
-type inbox struct {
+// frameReader assembles the frames of one stream into messages. It belongs to the goroutine that reads the stream.
+type frameReader struct {
 	r     *bufio.Reader
 	kinds []frameKind // kinds of frames that may begin a message on this stream
 	// admit decides about a message on its first frame, before anything is allocated for it.
@@ -58,8 +58,8 @@ type partial struct {
 	since  time.Time
 }
 
-func newInbox(r io.Reader, stats *counters, admit func(header) (bool, error), kinds ...frameKind) *inbox {
-	in := &inbox{
+func newFrameReader(r io.Reader, stats *counters, admit func(header) (bool, error), kinds ...frameKind) *frameReader {
+	in := &frameReader{
 		r:     bufio.NewReaderSize(r, readBuffer),
 		kinds: kinds,
 		admit: admit,
@@ -72,7 +72,7 @@ func newInbox(r io.Reader, stats *counters, admit func(header) (bool, error), ki
 
 // next returns the next complete message, or a cancel frame for an ID, known or not. The body
 // belongs to the caller.
-func (in *inbox) next() (header, []byte, error) {
+func (in *frameReader) next() (header, []byte, error) {
 	for {
 		h, err := in.readHeader()
 		if err != nil {
@@ -102,7 +102,7 @@ func (in *inbox) next() (header, []byte, error) {
 	}
 }
 
-func (in *inbox) readHeader() (header, error) {
+func (in *frameReader) readHeader() (header, error) {
 	in.arm(len(in.open) > 0)
 	if _, err := io.ReadFull(in.r, in.scratch[:shortHeader]); err != nil {
 		return header{}, err
@@ -129,7 +129,7 @@ func (in *inbox) readHeader() (header, error) {
 
 // place finds the message to which a frame belongs. It returns nil if the frame's payload is to be
 // skipped.
-func (in *inbox) place(h header) (*partial, error) {
+func (in *frameReader) place(h header) (*partial, error) {
 	p := in.open[h.id]
 	if h.kind == frameMore {
 		// A message with an unknown ID was refused or cancelled on this side while the sender was
@@ -172,7 +172,7 @@ func (in *inbox) place(h header) (*partial, error) {
 
 // readInto reads n more bytes of p. The buffer grows by a frame or doubles, so that a caller cannot
 // make a node allocate memory for bytes that were only announced.
-func (in *inbox) readInto(p *partial, n int) error {
+func (in *frameReader) readInto(p *partial, n int) error {
 	have := len(p.body)
 	if need := have + n; need > cap(p.body) {
 		if p.header.kind != frameRequest { // only nodes send these, one at a time or when we have asked
@@ -190,7 +190,7 @@ func (in *inbox) readInto(p *partial, n int) error {
 }
 
 // arm sets a deadline for the rest of a message, and clears it when silence is normal.
-func (in *inbox) arm(on bool) {
+func (in *frameReader) arm(on bool) {
 	if in.stream == nil || (!on && !in.armed) {
 		return
 	}
@@ -203,7 +203,7 @@ func (in *inbox) arm(on bool) {
 	_ = in.stream.SetReadDeadline(at)
 }
 
-func (in *inbox) explain(err error) error {
+func (in *frameReader) explain(err error) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return badFrame("the rest of a message did not come within %s", frameWait)
 	}

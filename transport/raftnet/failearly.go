@@ -8,7 +8,7 @@ import (
 
 // A leader waits up to appendTimeout for the answer to each AppendEntries, and sends nothing else
 // meanwhile. If the follower's process ends, its answer never arrives, and the next process may
-// have to wait for seconds until it receives entries. So such calls fail early, and Raft repeats
+// have to wait for seconds until it receives entries. So such requests fail early, and Raft repeats
 // them.
 
 // errOpened is the answer to a request that arrived before the replica was open.
@@ -17,7 +17,7 @@ var errOpened = errors.New("the replica has just been opened")
 // maxMissed limits the shards in Net.missed. A cluster has fewer.
 const maxMissed = 1024
 
-// ConnectionLost fails the calls that send entries to a node whose connection has ended.
+// ConnectionLost fails the requests that send entries to a node whose connection has ended.
 func (n *Net) ConnectionLost(node string) {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
@@ -29,9 +29,9 @@ func (n *Net) ConnectionLost(node string) {
 func (g *Group) connectionLost(node string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for seq, c := range g.calls {
+	for seq, c := range g.pending {
 		if to, _ := Node(c.target); to == node && c.kind == kindAppendEntries {
-			delete(g.calls, seq) // removed, so that a late answer is ignored
+			delete(g.pending, seq) // removed, so that a late answer is ignored
 			c.complete(c, &failure{text: "the connection has ended"})
 		}
 	}
@@ -51,6 +51,6 @@ func (n *Net) miss(src raft.ServerAddress, rec record) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.groups[rec.shard] == nil && len(n.missed) < maxMissed {
-		n.missed[rec.shard] = inbound{source: src, kind: rec.kind, seq: rec.seq, command: &raft.AppendEntriesRequest{}}
+		n.missed[rec.shard] = incoming{source: src, kind: rec.kind, seq: rec.seq, command: &raft.AppendEntriesRequest{}}
 	}
 }

@@ -14,20 +14,20 @@ import (
 	"github.com/manykv/manykv/transport"
 )
 
-// lane is the queue and the goroutine of one transport lane to one node. Each lane has its own, so
-// that a data lane that cannot send does not delay heartbeats.
-type lane struct {
+// sendQueue holds the messages to one node that wait for one transport.Queue. Each has its own goroutine, so
+// that entries that cannot be sent do not delay heartbeats.
+type sendQueue struct {
 	net   *Net
 	node  string
-	id    transport.Lane
+	id    transport.Queue
 	limit int         // maximum size of the queue in bytes
 	wake  signal.Flag // capacity 1: wakes the goroutine
 
-	mu     sync.Mutex
-	queue  []outgoing // any goroutine may append; only the lane's goroutine removes
-	bytes  int
-	urgent bool      // a queued message must not wait
-	due    time.Time // when the oldest queued message has waited long enough
+	mu       sync.Mutex
+	messages []outgoing // any goroutine may append; only the queue's goroutine removes
+	bytes    int
+	urgent   bool      // a queued message must not wait
+	due      time.Time // when the oldest queued message has waited long enough
 }
 
 // outgoing is one queued message. frame is a complete frame, so that a message alone in its frame,
@@ -40,48 +40,48 @@ type outgoing struct {
 	expires     time.Time
 }
 
-func newLane(n *Net, node string, id transport.Lane, limit int) *lane {
-	return &lane{net: n, node: node, id: id, limit: limit, wake: signal.NewFlag()}
+func newSendQueue(n *Net, node string, id transport.Queue, limit int) *sendQueue {
+	return &sendQueue{net: n, node: node, id: id, limit: limit, wake: signal.NewFlag()}
 }
 
 // push sends or queues m, or drops it when the queue is full. It never blocks. If the queue is empty, it
 // accepts a message that is larger than the limit, which Raft would otherwise retry forever.
-func (l *lane) push(m outgoing) {
-	if !m.lazy && l.empty() && l.transmit(m.frame, 1) {
+func (q *sendQueue) push(m outgoing) {
+	if !m.lazy && q.empty() && q.transmit(m.frame, 1) {
 		return
 	}
-	l.mu.Lock()
-	if len(l.queue) >= laneMessages || (len(l.queue) > 0 && l.bytes+len(m.frame) > l.limit) {
-		l.mu.Unlock()
-		l.net.count.queueFull.Add(1)
+	q.mu.Lock()
+	if len(q.messages) >= queueMessages || (len(q.messages) > 0 && q.bytes+len(m.frame) > q.limit) {
+		q.mu.Unlock()
+		q.net.count.queueFull.Add(1)
 		return
 	}
 	wake := false
-	if len(l.queue) == 0 {
-		l.due = nextBeat(time.Now())
+	if len(q.messages) == 0 {
+		q.due = nextBeat(time.Now())
 		wake = true
 	}
-	if !m.lazy && !l.urgent {
-		l.urgent = true
+	if !m.lazy && !q.urgent {
+		q.urgent = true
 		wake = true
 	}
-	l.queue = append(l.queue, m)
-	l.bytes += len(m.frame)
-	l.mu.Unlock()
+	q.messages = append(q.messages, m)
+	q.bytes += len(m.frame)
+	q.mu.Unlock()
 	if wake {
-		l.wake.Raise()
+		q.wake.Raise()
 	}
 }
 
 // empty reports whether all earlier messages have been passed to the transport.
-func (l *lane) empty() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.queue) == 0
+func (q *sendQueue) empty() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.messages) == 0
 }
 
 // nextBeat returns when lazy messages queued now are sent: at the next multiple of lazyDelay by the
-// wall clock. The cost of an idle node is its wake-ups, and this way all its lanes send at the same
+// wall clock. The cost of an idle node is its wake-ups, and this way all its queues send at the same
 // time, as do all nodes whose clocks agree. A clock that jumps only changes one wait, by up to
 // lazyDelay.
 func nextBeat(now time.Time) time.Time {
@@ -90,14 +90,14 @@ func nextBeat(now time.Time) time.Time {
 
 // run sends messages until stop is closed. Then it still sends what can be sent at once: the queue
 // is bounded and its groups are closed.
-func (l *lane) run(stop <-chan struct{}) {
+func (q *sendQueue) run(stop <-chan struct{}) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		d, queued := l.delay()
+		d, queued := q.delay()
 		if queued && d <= 0 {
 			runtime.Gosched() // let others queue messages that can share the frame
-			if l.send() {
+			if q.send() {
 				continue
 			}
 			d = retryDelay
@@ -109,7 +109,7 @@ func (l *lane) run(stop <-chan struct{}) {
 		}
 		select {
 		case <-wait:
-		case <-l.wake:
+		case <-q.wake:
 		case <-stop:
 			return
 		}
@@ -117,71 +117,71 @@ func (l *lane) run(stop <-chan struct{}) {
 }
 
 // delay returns how long the queued messages may still wait.
-func (l *lane) delay() (d time.Duration, queued bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.queue) == 0 {
+func (q *sendQueue) delay() (d time.Duration, queued bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.messages) == 0 {
 		return 0, false
 	}
-	if l.urgent {
+	if q.urgent {
 		return 0, true
 	}
-	return time.Until(l.due), true
+	return time.Until(q.due), true
 }
 
 // send sends the oldest messages as one frame. It returns false when the transport cannot currently
-// take it. Then the messages stay queued until they expire, because a call that fails at once would
+// take it. Then the messages stay queued until they expire, because a request that fails at once would
 // start Raft's back-off.
-func (l *lane) send() bool {
-	frame, n := l.pack(time.Now())
-	if n > 0 && !l.transmit(frame, n) {
+func (q *sendQueue) send() bool {
+	frame, n := q.pack(time.Now())
+	if n > 0 && !q.transmit(frame, n) {
 		return false
 	}
-	l.remove(n)
+	q.remove(n)
 	return true
 }
 
 // transmit passes a frame of n messages to the transport. It returns false if that may be retried.
-func (l *lane) transmit(frame []byte, n int) bool {
-	err := l.net.cfg.Sender.Send(l.node, l.id, frame)
+func (q *sendQueue) transmit(frame []byte, n int) bool {
+	err := q.net.cfg.Sender.Send(q.node, q.id, frame)
 	if errors.Is(err, transport.ErrNotSent) {
-		l.net.count.retries.Add(1)
+		q.net.count.retries.Add(1)
 		return false
 	}
 	if err != nil {
-		l.net.count.unsent.Add(uint64(n))
-		l.net.cfg.Logger.Warn("cannot send raft messages", slog.String("node", l.node), slog.Int("messages", n),
+		q.net.count.unsent.Add(uint64(n))
+		q.net.cfg.Logger.Warn("cannot send raft messages", slog.String("node", q.node), slog.Int("messages", n),
 			slog.Int("bytes", len(frame)), slog.Any("error", err))
 		return true
 	}
-	l.net.count.framesSent.Add(1)
-	l.net.count.messagesSent.Add(uint64(n))
-	l.net.count.coalesced.Add(uint64(n - 1))
+	q.net.count.framesSent.Add(1)
+	q.net.count.messagesSent.Add(uint64(n))
+	q.net.count.coalesced.Add(uint64(n - 1))
 	return true
 }
 
 // pack drops expired messages and returns the frame of the first n messages: those to one server,
 // up to maxFrameBytes.
-func (l *lane) pack(now time.Time) (frame []byte, n int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	before := len(l.queue)
-	l.queue = slices.DeleteFunc(l.queue, func(m outgoing) bool {
+func (q *sendQueue) pack(now time.Time) (frame []byte, n int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	before := len(q.messages)
+	q.messages = slices.DeleteFunc(q.messages, func(m outgoing) bool {
 		expired := !now.Before(m.expires)
 		if expired {
-			l.bytes -= len(m.frame)
+			q.bytes -= len(m.frame)
 		}
 		return expired
 	})
-	l.net.count.expired.Add(uint64(before - len(l.queue)))
-	if len(l.queue) == 0 {
-		l.urgent = false
+	q.net.count.expired.Add(uint64(before - len(q.messages)))
+	if len(q.messages) == 0 {
+		q.urgent = false
 		return nil, 0
 	}
-	first := l.queue[0]
+	first := q.messages[0]
 	size := len(first.frame)
-	for n = 1; n < len(l.queue); n++ {
-		m := l.queue[n]
+	for n = 1; n < len(q.messages); n++ {
+		m := q.messages[n]
 		if m.destination != first.destination || size+len(m.frame)-m.head > maxFrameBytes {
 			break
 		}
@@ -191,7 +191,7 @@ func (l *lane) pack(now time.Time) (frame []byte, n int) {
 		return first.frame, 1
 	}
 	frame = append(make([]byte, 0, size), first.frame...)
-	for _, m := range l.queue[1:n] {
+	for _, m := range q.messages[1:n] {
 		frame = append(frame, m.frame[m.head:]...)
 	}
 	return frame, n
@@ -199,14 +199,14 @@ func (l *lane) pack(now time.Time) (frame []byte, n int) {
 
 // remove removes the first n messages from the queue. The rest, which did not fit into the frame,
 // is sent at once, because it has already waited.
-func (l *lane) remove(n int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, m := range l.queue[:n] {
-		l.bytes -= len(m.frame)
+func (q *sendQueue) remove(n int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, m := range q.messages[:n] {
+		q.bytes -= len(m.frame)
 	}
-	l.queue = slices.Delete(l.queue, 0, n)
-	if len(l.queue) == 0 {
-		l.urgent = false
+	q.messages = slices.Delete(q.messages, 0, n)
+	if len(q.messages) == 0 {
+		q.urgent = false
 	}
 }
