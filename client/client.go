@@ -131,7 +131,7 @@ func (c *Client) RenewCertificates() error { return c.trans.Renew() }
 
 // Certificate returns the validity of the client's certificate and of the CA that signed it.
 // Config.Logger gets a warning before they expire.
-func (c *Client) Certificate() (own, ca certs.Validity) { return c.trans.Certificate() }
+func (c *Client) Certificate() (own, ca transport.Validity) { return c.trans.Certificate() }
 
 // CreateBucket creates a bucket. It returns kv.ErrExists if the name is taken.
 func (c *Client) CreateBucket(ctx context.Context, name string) error {

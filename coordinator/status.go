@@ -5,7 +5,7 @@ import (
 
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
-	"github.com/manykv/manykv/transport/certs"
+	"github.com/manykv/manykv/transport"
 )
 
 // NodeStatus is a node's own status, which MethodStatus returns as JSON.
@@ -36,8 +36,8 @@ type NodeStatus struct {
 	Zone  string         `json:"zone,omitempty"`  // from the node's settings
 	Zones sharding.Zones `json:"zones,omitempty"` // zones of all nodes, if this one has a replica of the meta group
 
-	Certificate certs.Validity `json:"certificate,omitzero"` // validity of the node's certificate
-	CA          certs.Validity `json:"ca,omitzero"`          // validity of the CA that signed the certificate
+	Certificate transport.Validity `json:"certificate,omitzero"` // validity of the node's certificate
+	CA          transport.Validity `json:"ca,omitzero"`          // validity of the CA that signed the certificate
 
 	Carrier string `json:"carrier,omitempty"` // the node's setting; "" from programs that support only QUIC
 

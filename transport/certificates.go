@@ -8,9 +8,14 @@ import (
 	"github.com/manykv/manykv/transport/certs"
 )
 
-// Validity is an alias that keeps released programs compiling: client.Client.Certificate returns this type, and the
-// status of a node contains it. Other code uses certs.Validity.
-type Validity = certs.Validity
+// Validity is the period in which a certificate is valid. It is declared here because released programs get it under
+// this name, from client.Client.Certificate and in the status of a node. An alias of certs.Validity would not do: the
+// comparison of APIs (jepsen/upgrade) takes that for another type.
+type Validity certs.Validity
+
+// EndsSoon reports whether a certificate has expired, or should be replaced soon: within 30 days
+// or, if it is valid for 90 days or less in total, within 7 days or 1 day.
+func (v Validity) EndsSoon(now time.Time) bool { return certs.Validity(v).EndsSoon(now) }
 
 // ErrExpired is an alias that keeps released programs compiling: the errors of client.Open wrap it. Other code uses
 // certs.ErrExpired.
@@ -38,7 +43,10 @@ func (t *Transport) loadCertificates() (*certs.Store, error) {
 func (t *Transport) Self() certs.Identity { return t.certs.Current().Self() }
 
 // Certificate returns the validity of our certificate, and that of the CA that vouches for it.
-func (t *Transport) Certificate() (own, ca certs.Validity) { return t.certs.Current().Validity() }
+func (t *Transport) Certificate() (own, ca Validity) {
+	ours, issuer := t.certs.Current().Validity()
+	return Validity(ours), Validity(issuer)
+}
 
 // Usable returns certs.ErrExpired, with the reason, if our certificate is not currently valid. A
 // transport that accepts connections opens nevertheless, and uses the next certificate as soon as
