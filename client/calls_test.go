@@ -14,16 +14,17 @@ import (
 
 // A node that hangs delays a call until its time-out, not longer.
 func TestCallsEndInTime(t *testing.T) {
-	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
+	t.Parallel()
+	eachWay(t, func(t *testing.T, w *fakeCluster, n *node, cfg client.Config) {
 		ctx := t.Context()
 		cfg.Timeout = 500 * time.Millisecond
 		c := w.open(cfg)
-		patient, done := context.WithTimeout(ctx, long)
+		setup, done := context.WithTimeout(ctx, long)
 		defer done()
-		testkit.Must(t, c.CreateBucket(patient, "files"))
-		b, err := c.Bucket(patient, "files")
+		testkit.Must(t, c.CreateBucket(setup, "files"))
+		b, err := c.Bucket(setup, "files")
 		testkit.Must(t, err)
-		testkit.Must(t, b.Set(patient, "a", nil)) // begins the session
+		testkit.Must(t, b.Set(setup, "a", nil)) // begins the session
 		resume := make(chan struct{})
 		defer close(resume)
 		n.hangs(func(byte) { <-resume })
@@ -34,7 +35,10 @@ func TestCallsEndInTime(t *testing.T) {
 				t.Errorf("%s: %v after %v, want %v", what, err, took, want)
 			}
 		}
-		check("get", func() error { _, _, err := b.Get(ctx, "a"); return err }, kv.ErrUnavailable)
+		check("get", func() error {
+			_, _, err := b.Get(ctx, "a")
+			return err
+		}, kv.ErrUnavailable)
 		check("set", func() error { return b.Set(ctx, "a", nil) }, kv.ErrUnknown)
 		var batch *kv.BatchError
 		if !errors.As(err, &batch) || !slices.Equal(batch.Outcomes, []kv.Outcome{kv.OutcomeUnknown}) {
@@ -43,13 +47,17 @@ func TestCallsEndInTime(t *testing.T) {
 		check("create", func() error { return c.CreateBucket(ctx, "two") }, kv.ErrUnknown)
 		short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 		defer cancel()
-		check("get in less", func() error { _, _, err := b.Get(short, "a"); return err }, context.DeadlineExceeded)
+		check("get in less", func() error {
+			_, _, err := b.Get(short, "a")
+			return err
+		}, context.DeadlineExceeded)
 	})
 }
 
 // Timeout is for calls whose context has no deadline.
 func TestTheContextsDeadlineCounts(t *testing.T) {
-	eachWay(t, func(t *testing.T, _ *town, _ *node, cfg client.Config) {
+	t.Parallel()
+	eachWay(t, func(t *testing.T, _ *fakeCluster, _ *node, cfg client.Config) {
 		cfg.Timeout = time.Nanosecond
 		if _, err := client.Open(t.Context(), cfg); !errors.Is(err, kv.ErrUnavailable) {
 			t.Errorf("opened in a nanosecond: %v", err)
@@ -68,7 +76,8 @@ func TestTheContextsDeadlineCounts(t *testing.T) {
 
 // After Close nothing is sent, and closing twice is no error.
 func TestClose(t *testing.T) {
-	eachWay(t, func(t *testing.T, w *town, _ *node, cfg client.Config) {
+	t.Parallel()
+	eachWay(t, func(t *testing.T, w *fakeCluster, _ *node, cfg client.Config) {
 		c, err := client.Open(t.Context(), cfg)
 		testkit.Must(t, err)
 		testkit.Must(t, c.CreateBucket(t.Context(), "files"))
@@ -91,7 +100,8 @@ func TestClose(t *testing.T) {
 
 // A cancelled call can be told from a cluster that does not answer.
 func TestCancelledCalls(t *testing.T) {
-	w := newTown(t, "test")
+	t.Parallel()
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
 	c := w.open(w.config(n.addr))
@@ -107,11 +117,17 @@ func TestCancelledCalls(t *testing.T) {
 		also error
 		text string
 	}{
-		{"read", func(ctx context.Context) error { _, _, err := b.Get(ctx, "a"); return err }, kv.ErrUnavailable, "unavailable: context canceled (no answer from node n1)"},
+		{"read", func(ctx context.Context) error {
+			_, _, err := b.Get(ctx, "a")
+			return err
+		}, kv.ErrUnavailable, "unavailable: context canceled (no answer from node n1)"},
 		{"write", func(ctx context.Context) error { return b.Set(ctx, "a", nil) }, kv.ErrUnknown, `set "a": outcome unknown: context canceled (no answer from node n1)`},
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
-		n.hangs(func(byte) { cancel(); <-resume })
+		n.hangs(func(byte) {
+			cancel()
+			<-resume
+		})
 		if err := call.do(ctx); !errors.Is(err, context.Canceled) || !errors.Is(err, call.also) || err.Error() != call.text {
 			t.Errorf("%s: got %v, want %s", call.name, err, call.text)
 		}

@@ -17,11 +17,12 @@ import (
 )
 
 // Clients with and without Through behave the same.
-func eachWay(t *testing.T, test func(t *testing.T, w *town, n *node, cfg client.Config)) {
+func eachWay(t *testing.T, test func(t *testing.T, w *fakeCluster, n *node, cfg client.Config)) {
 	for _, through := range []bool{false, true} {
 		name := map[bool]string{false: "direct", true: "through"}[through]
 		t.Run(name, func(t *testing.T) {
-			w := newTown(t, "test")
+			t.Parallel()
+			w := newFakeCluster(t, "test")
 			n := w.node("n1")
 			w.form(n)
 			cfg := w.config(n.addr)
@@ -32,7 +33,8 @@ func eachWay(t *testing.T, test func(t *testing.T, w *town, n *node, cfg client.
 }
 
 func TestBatches(t *testing.T) {
-	eachWay(t, func(t *testing.T, w *town, _ *node, cfg client.Config) {
+	t.Parallel()
+	eachWay(t, func(t *testing.T, w *fakeCluster, _ *node, cfg client.Config) {
 		ctx := t.Context()
 		cfg.Limits.BatchKeys = 4
 		c := w.open(cfg)
@@ -70,7 +72,8 @@ func TestBatches(t *testing.T) {
 }
 
 func TestBuckets(t *testing.T) {
-	eachWay(t, func(t *testing.T, w *town, _ *node, cfg client.Config) {
+	t.Parallel()
+	eachWay(t, func(t *testing.T, w *fakeCluster, _ *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
 		testkit.Must(t, c.CreateBucket(ctx, "one"))
@@ -96,7 +99,8 @@ func TestBuckets(t *testing.T) {
 
 // Increment, CompareAndSwap and listings.
 func TestAtomics(t *testing.T) {
-	eachWay(t, func(t *testing.T, w *town, _ *node, cfg client.Config) {
+	t.Parallel()
+	eachWay(t, func(t *testing.T, w *fakeCluster, _ *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
 		testkit.Must(t, c.CreateBucket(ctx, "files"))
@@ -131,7 +135,8 @@ func TestAtomics(t *testing.T) {
 
 // Retry applies a write of unknown outcome once, with and without Through.
 func TestRetry(t *testing.T) {
-	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
+	t.Parallel()
+	eachWay(t, func(t *testing.T, w *fakeCluster, n *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
 		testkit.Must(t, c.CreateBucket(ctx, "files"))
@@ -168,7 +173,8 @@ func TestRetry(t *testing.T) {
 
 // A write that waits for an answer delays no others, however many follow.
 func TestWritesPassOneThatWaits(t *testing.T) {
-	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
+	t.Parallel()
+	eachWay(t, func(t *testing.T, w *fakeCluster, n *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
 		testkit.Must(t, c.CreateBucket(ctx, "files"))
@@ -198,7 +204,8 @@ func TestWritesPassOneThatWaits(t *testing.T) {
 // Nodes succeeds although most addresses do not answer: those that do have no newer
 // map.
 func TestNodesWhileMostAreAway(t *testing.T) {
-	w := newTown(t, "test")
+	t.Parallel()
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
 	c := w.open(w.config(silence(t), silence(t), n.addr))
@@ -210,7 +217,8 @@ func TestNodesWhileMostAreAway(t *testing.T) {
 // Membership changes go to the meta group's leader and hash requests to the node
 // itself, with and without Through.
 func TestNodes(t *testing.T) {
-	eachWay(t, func(t *testing.T, w *town, n *node, cfg client.Config) {
+	t.Parallel()
+	eachWay(t, func(t *testing.T, w *fakeCluster, n *node, cfg client.Config) {
 		ctx := t.Context()
 		c := w.open(cfg)
 		m, err := c.Nodes(ctx)
@@ -254,7 +262,8 @@ func TestNodes(t *testing.T) {
 // Status returns the other nodes if one is dead, and an error for one with an invalid
 // answer.
 func TestStatus(t *testing.T) {
-	w := newTown(t, "test")
+	t.Parallel()
+	w := newFakeCluster(t, "test")
 	n1, n3 := w.node("n1"), w.node("n3")
 	dead, mad := &node{name: "n2", addr: silence(t)}, w.node("n4")
 	mad.status = []byte("no JSON")

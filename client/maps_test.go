@@ -9,8 +9,8 @@ import (
 
 // Nodes uses the client's whole timeout, like other calls, although each request for the map has a shorter one.
 func TestNodesWaitsForASlowNode(t *testing.T) {
-	t.Parallel() // it waits
-	w := newTown(t, "test")
+	t.Parallel()
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
 	c := w.open(w.config(n.addr))

@@ -18,7 +18,8 @@ import (
 
 // Writes of many goroutines share calls, and writes of a key keep their order.
 func TestWriter(t *testing.T) {
-	w := newTown(t, "test")
+	t.Parallel()
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
 	ctx := t.Context()
@@ -80,9 +81,10 @@ func TestWriter(t *testing.T) {
 // client, and several calls run concurrently. More may build up than one call of the client can
 // have.
 func TestWriterDividesLargeBatches(t *testing.T) {
+	t.Parallel()
 	testkit.SkipIfShort(t)
 	ctx := t.Context()
-	w := newTown(t, "test")
+	w := newFakeCluster(t, "test")
 	w.limits = kv.Limits{BatchKeys: 1000, BatchBytes: 4 << 20}
 	n := w.node("n1")
 	w.form(n)
@@ -94,7 +96,9 @@ func TestWriterDividesLargeBatches(t *testing.T) {
 	b, err := c.Bucket(ctx, "files")
 	testkit.Must(t, err)
 	testkit.Must(t, b.Set(ctx, "begins the session", nil))
-	begun, gathered, several := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	begun := make(chan struct{})
+	gathered := make(chan struct{})
+	several := make(chan struct{})
 	resume := sync.OnceFunc(func() { close(gathered) })
 	defer resume()
 	var calls atomic.Int32
@@ -136,20 +140,20 @@ func TestWriterDividesLargeBatches(t *testing.T) {
 	}
 }
 
-// writerOf returns a writer with the given time-out in a town of one node.
-func writerOf(t *testing.T, timeout time.Duration, cfg client.WriterConfig) (*town, *node, *client.Writer) {
-	w := newTown(t, "test")
+// writerOf returns a writer with the given time-out in a cluster of one node.
+func writerOf(t *testing.T, timeout time.Duration, cfg client.WriterConfig) (*fakeCluster, *node, *client.Writer) {
+	w := newFakeCluster(t, "test")
 	n := w.node("n1")
 	w.form(n)
 	config := w.config(n.addr)
 	config.Timeout = timeout
 	c := w.open(config)
-	patient, cancel := context.WithTimeout(t.Context(), long) // instead of timeout
+	setup, cancel := context.WithTimeout(t.Context(), long) // instead of timeout
 	defer cancel()
-	testkit.Must(t, c.CreateBucket(patient, "files"))
-	b, err := c.Bucket(patient, "files")
+	testkit.Must(t, c.CreateBucket(setup, "files"))
+	b, err := c.Bucket(setup, "files")
 	testkit.Must(t, err)
-	testkit.Must(t, b.Set(patient, "first", nil)) // begins the session
+	testkit.Must(t, b.Set(setup, "first", nil)) // begins the session
 	return w, n, b.NewWriter(cfg)
 }
 
@@ -165,8 +169,9 @@ func failures(t *testing.T, w *client.Writer, want int) []client.FailedWrite {
 
 // A write whose answer was lost succeeds if a retry is answered in time.
 func TestWriterFindsOutWhatWasWritten(t *testing.T) {
+	t.Parallel()
 	const timeout = 2 * time.Second // a retry has as much
-	town, n, writer := writerOf(t, timeout, client.WriterConfig{})
+	w, n, writer := writerOf(t, timeout, client.WriterConfig{})
 	resume := make(chan struct{})
 	n.hangs(func(byte) { <-resume })
 	began := time.Now()
@@ -177,14 +182,15 @@ func TestWriterFindsOutWhatWasWritten(t *testing.T) {
 	if took := time.Since(began); took < timeout {
 		t.Errorf("the writes took %v: no call has failed", took)
 	}
-	_, deleted := town.value("first")
-	if value, _ := town.value("a"); string(value) != "1" || deleted {
+	_, deleted := w.value("first")
+	if value, _ := w.value("a"); string(value) != "1" || deleted {
 		t.Errorf("a is %q, first is there: %v", value, deleted)
 	}
 }
 
 // Without an answer, a writer reports the keys of unknown outcome, once.
 func TestWriterTellsWhatIsUnknown(t *testing.T) {
+	t.Parallel()
 	ctx := t.Context()
 	_, n, writer := writerOf(t, 500*time.Millisecond, client.WriterConfig{Bytes: 200})
 	resume := make(chan struct{})
@@ -221,8 +227,9 @@ func TestWriterTellsWhatIsUnknown(t *testing.T) {
 // Writes that were not applied can be repeated from the error. They are not reported after a newer
 // write of the same key, which they would replace.
 func TestWriterReturnsWhatWasNotApplied(t *testing.T) {
+	t.Parallel()
 	ctx := t.Context()
-	town, n, writer := writerOf(t, long, client.WriterConfig{})
+	w, n, writer := writerOf(t, long, client.WriterConfig{})
 	// Not a time-out: if it ends a request in transit, the outcome is unknown.
 	n.refuses(wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeAccessDenied})
 	testkit.Must(t, writer.Set(ctx, "a", []byte("1")))
@@ -250,9 +257,9 @@ func TestWriterReturnsWhatWasNotApplied(t *testing.T) {
 	}
 	testkit.Must(t, writer.Set(ctx, "b", []byte("new")))
 	testkit.Must(t, writer.Close())
-	a, _ := town.value("a")
-	b, _ := town.value("b")
-	if _, found := town.value("first"); found || string(a) != "1" || string(b) != "new" {
+	a, _ := w.value("a")
+	b, _ := w.value("b")
+	if _, found := w.value("first"); found || string(a) != "1" || string(b) != "new" {
 		t.Errorf("a is %q, b %q, first is there: %v", a, b, found)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // pipe makes a bulk connection from one end of a pipe. The test reads and writes the other end.
@@ -27,23 +28,24 @@ func TestBulkRateIsShared(t *testing.T) {
 		const perSecond = 1 << 20
 		pace := rate.NewLimiter(perSecond, bulkBurst)
 		const streams, each = 3, 4 << 20
-		var group sync.WaitGroup
+		data := fill(each)
+		var running sync.WaitGroup
 		began := time.Now()
 		for range streams {
 			conn, theirs := pipe(pace)
-			group.Go(func() {
-				if n, err := conn.Write(fill(each)); n != each || err != nil {
+			running.Go(func() {
+				if n, err := conn.Write(data); n != each || err != nil {
 					t.Errorf("wrote %d bytes, %v, want %d", n, err, each)
 				}
 				testkit.Must(t, conn.Close())
 			})
-			group.Go(func() {
-				if got, err := io.ReadAll(theirs); err != nil || !bytes.Equal(got, fill(each)) {
+			running.Go(func() {
+				if got, err := io.ReadAll(theirs); err != nil || !bytes.Equal(got, data) {
 					t.Errorf("read %d bytes, %v, want what was written", len(got), err)
 				}
 			})
 		}
-		group.Wait()
+		running.Wait()
 		want := time.Duration(streams*each-bulkBurst) * time.Second / perSecond
 		if took := time.Since(began); took < want || took > want+time.Millisecond {
 			t.Errorf("%d bytes took %s at %d a second, want %s", streams*each, took, perSecond, want)
@@ -58,8 +60,14 @@ func TestBulkWithoutProgressFails(t *testing.T) {
 		use  func(c *bulkConn) error
 		want time.Duration
 	}{
-		{"read", func(c *bulkConn) error { _, err := c.Read(buf); return err }, bulkWait},
-		{"write", func(c *bulkConn) error { _, err := c.Write(buf); return err }, bulkWait},
+		{"read", func(c *bulkConn) error {
+			_, err := c.Read(buf)
+			return err
+		}, bulkWait},
+		{"write", func(c *bulkConn) error {
+			_, err := c.Write(buf)
+			return err
+		}, bulkWait},
 		{"read with a deadline", func(c *bulkConn) error {
 			testkit.Must(t, c.SetReadDeadline(time.Now().Add(10*time.Minute)))
 			_, err := c.Read(buf)
@@ -105,9 +113,9 @@ func TestSlowBulkGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn, theirs := pipe(rate.NewLimiter(64<<10, bulkBurst))
 		const pieces = 100
-		var group sync.WaitGroup
-		group.Go(func() {
-			if _, err := conn.Write(fill(pieces * bulkPiece)); err != nil {
+		var running sync.WaitGroup
+		running.Go(func() {
+			if _, err := conn.Write(make([]byte, pieces*bulkPiece)); err != nil {
 				t.Error(err)
 			}
 			testkit.Must(t, conn.Close())
@@ -119,7 +127,7 @@ func TestSlowBulkGoesOn(t *testing.T) {
 			}
 			time.Sleep(bulkWait - time.Second) // fake time
 		}
-		group.Wait()
+		running.Wait()
 	})
 }
 
@@ -129,8 +137,14 @@ func TestBulkCloseEndsWhatIsUnderWay(t *testing.T) {
 		pace *rate.Limiter
 		use  func(c *bulkConn) error
 	}{
-		{"read", rate.NewLimiter(rate.Inf, bulkBurst), func(c *bulkConn) error { _, err := c.Read(make([]byte, 1)); return err }},
-		{"write", rate.NewLimiter(rate.Inf, bulkBurst), func(c *bulkConn) error { _, err := c.Write(fill(1)); return err }},
+		{"read", rate.NewLimiter(rate.Inf, bulkBurst), func(c *bulkConn) error {
+			_, err := c.Read(make([]byte, 1))
+			return err
+		}},
+		{"write", rate.NewLimiter(rate.Inf, bulkBurst), func(c *bulkConn) error {
+			_, err := c.Write(fill(1))
+			return err
+		}},
 		{"write that waits for the rate", rate.NewLimiter(1, bulkBurst), func(c *bulkConn) error {
 			c.pace.AllowN(time.Now(), bulkBurst)
 			_, err := c.Write(fill(bulkPiece))
@@ -158,11 +172,11 @@ func TestBulkCloseEndsWhatIsUnderWay(t *testing.T) {
 
 // A receiver that waits for its disk does not read. That must not look like a dead host.
 func TestBulkOutlastsAPauseOfItsReceiver(t *testing.T) {
-	t.Parallel() // it waits
-	w := newSteadyTown(t, "a")
+	t.Parallel()
+	w := newSteadyCluster(t, "a")
 	received := make(chan error, 1)
 	w.node("n1", func(c *Config) {
-		c.Bulk = func(_ Identity, conn net.Conn) {
+		c.Bulk = func(_ certs.Identity, conn net.Conn) {
 			time.Sleep(idleWait + 2*time.Second)
 			_, err := io.CopyN(io.Discard, conn, 4*bulkSize)
 			received <- err

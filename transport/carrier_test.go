@@ -16,6 +16,7 @@ import (
 
 	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // silentPort opens the TCP port with a node's port number and never sends anything, like a program
@@ -61,10 +62,11 @@ func onlyAuto(t *testing.T) {
 // If another program uses a node's TCP port, the node is reached over QUIC at once, and over TCP
 // when the port is free.
 func TestTakenTCPPort(t *testing.T) {
+	t.Parallel()
 	onlyAuto(t)
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	l, free := silentPort(t)
-	lines := newLogLines()
+	lines := new(logLines)
 	w.node("n1", func(c *Config) { c.Listen, c.Logger = l.Addr().String(), lines.logger() })
 	lines.await(t, "TCP port in use by another program", "address already in use")
 	var n2 *Transport
@@ -73,7 +75,7 @@ func TestTakenTCPPort(t *testing.T) {
 		node++
 		n2 = w.node(fmt.Sprint("n", node))
 		began := time.Now()
-		_, err := n2.Call(testContext(t), "n1", 1, nil)
+		_, err := n2.Call(testContext(t), "n1", anyMethod, nil)
 		testkit.Must(t, err)
 		return time.Since(began)
 	})
@@ -83,18 +85,19 @@ func TestTakenTCPPort(t *testing.T) {
 
 	free()
 	lines.await(t, "TCP port available")
-	eventually(t, "calls travel by TCP", func() bool {
-		_, err := n2.Call(testContext(t), "n1", 1, nil)
+	testkit.Await(t, "calls travel by TCP", func() bool {
+		_, err := n2.Call(testContext(t), "n1", anyMethod, nil)
 		testkit.Must(t, err)
 		return n2.CarrierTo("n1") == CarrierTCP
 	})
-	eventually(t, "the other connection is gone", func() bool { return n2.Stats().Dialled == 1 && n2.Stats().DialledTCP == 1 })
+	testkit.Await(t, "the other connection is gone", func() bool { return n2.Stats().Dialled == 1 && n2.Stats().DialledTCP == 1 })
 }
 
 func TestTCPAloneNeedsItsPort(t *testing.T) {
-	w := newTown(t, "a")
+	t.Parallel()
+	w := newCluster(t, "a")
 	l, _ := silentPort(t)
-	cfg := w.config("n1", RoleNode)
+	cfg := w.config("n1", certs.RoleNode)
 	cfg.Listen, cfg.Carrier = l.Addr().String(), CarrierTCP
 	if n, err := Open(cfg); err == nil || !strings.Contains(err.Error(), "address already in use") {
 		t.Errorf("got %v, want that the port is taken", err)
@@ -109,10 +112,11 @@ func TestTCPAloneNeedsItsPort(t *testing.T) {
 // A proxy between a client and the nodes sends each connection to another node, as a Kubernetes
 // Service does.
 func TestBehindALoadBalancer(t *testing.T) {
+	t.Parallel()
 	if *carrier == string(CarrierQUIC) {
 		t.Skip("it balances TCP")
 	}
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	nodes := []*Transport{w.node("n1"), w.node("n2"), w.node("n3")}
 	balancer, err := net.Listen("tcp", "127.0.0.1:0")
 	testkit.Must(t, err)
@@ -136,18 +140,18 @@ func TestBehindALoadBalancer(t *testing.T) {
 	})
 	defer all.Wait()
 	defer func() { testkit.Must(t, balancer.Close()) }()
-	cfg := w.config("c1", RoleClient)
+	cfg := w.config("c1", certs.RoleClient)
 	c, err := Open(cfg)
 	testkit.Must(t, err)
 	defer func() { testkit.Must(t, c.Close()) }()
 	var who []string
-	l, err := c.linkAt(forCalls, balancer.Addr().String())
+	l, err := c.linkAt(forRequests, balancer.Addr().String())
 	testkit.Must(t, err)
 	conn, err := l.get(testContext(t))
 	testkit.Must(t, err)
 	conn.widen()
 	for range 20 {
-		_, peer, err := c.CallAddr(testContext(t), balancer.Addr().String(), 1, fill(100_000))
+		_, peer, err := c.CallAddr(testContext(t), balancer.Addr().String(), anyMethod, fill(100_000))
 		testkit.Must(t, err)
 		who = append(who, peer.Name)
 	}
@@ -161,7 +165,7 @@ func TestBehindALoadBalancer(t *testing.T) {
 func TestAStreamCutOffHasNoEnd(t *testing.T) {
 	for _, ended := range []bool{false, true} {
 		s := &tcpSession{t: new(Transport), streams: make(map[*tcpStream]struct{})}
-		s.begins()
+		s.start()
 		here, there := net.Pipe()
 		var sent bytes.Buffer
 		stream := &tcpStream{t: s.t, session: s, raw: &gatherConn{Conn: here}, tls: struct {
@@ -197,7 +201,7 @@ func FuzzChunks(f *testing.F) {
 	f.Add([]byte{1, 0xff, 0xff, 0xff, 1})
 	f.Fuzz(func(t *testing.T, sent []byte) {
 		s := &tcpSession{t: new(Transport), streams: make(map[*tcpStream]struct{})}
-		s.begins()
+		s.start()
 		here, there := net.Pipe()
 		testkit.Must(t, there.Close())
 		stream := &tcpStream{t: s.t, session: s, raw: &gatherConn{Conn: here}, tls: struct {

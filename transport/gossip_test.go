@@ -12,13 +12,14 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 )
 
-func (w *town) gossiper(name string, change ...func(*Config)) *Transport {
+func (w *testCluster) gossiper(name string, change ...func(*Config)) *Transport {
 	w.t.Helper()
 	return w.node(name, append([]func(*Config){func(c *Config) { c.GossipKey = fill(gossipKeyBytes) }}, change...)...)
 }
 
 func TestPackets(t *testing.T) {
-	w := newTown(t, "a")
+	t.Parallel()
+	w := newCluster(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	for _, size := range []int{0, 1, maxPacketBytes - gossipHeader} {
 		testkit.Must(t, n2.WritePacket(fill(size), n1.Addr().String()))
@@ -34,22 +35,24 @@ func TestPackets(t *testing.T) {
 }
 
 func TestPacketsUnderAnotherKeyAreDropped(t *testing.T) {
-	w := newTown(t, "a")
+	t.Parallel()
+	w := newCluster(t, "a")
 	n1 := w.gossiper("n1")
 	n2 := w.node("n2", func(c *Config) { c.GossipKey = make([]byte, gossipKeyBytes) })
 	testkit.Must(t, n2.WritePacket([]byte("x"), n1.Addr().String()))
-	eventually(t, "it is counted", func() bool { return n1.Stats().ForgedPackets == 1 })
+	testkit.Await(t, "it is counted", func() bool { return n1.Stats().ForgedPackets == 1 })
 	if len(n1.Packets()) != 0 {
 		t.Fatal("it was delivered")
 	}
 }
 
 func TestPacketsNobodyReadsAreDropped(t *testing.T) {
-	w := newTown(t, "a")
+	t.Parallel()
+	w := newCluster(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	// One by one: the kernel and quic-go also drop packets when many arrive at once.
 	for i := range uint64(packetQueue + 10) {
-		eventually(t, "packet is taken or dropped", func() bool {
+		testkit.Await(t, "packet is taken or dropped", func() bool {
 			testkit.Must(t, n2.WritePacket([]byte("x"), n1.Addr().String()))
 			return n1.Stats().PacketsIn > i
 		})
@@ -60,7 +63,8 @@ func TestPacketsNobodyReadsAreDropped(t *testing.T) {
 }
 
 func TestWithoutGossipKey(t *testing.T) {
-	w := newTown(t, "a")
+	t.Parallel()
+	w := newCluster(t, "a")
 	n1, n2 := w.node("n1"), w.gossiper("n2")
 	if err := n1.WritePacket(nil, n2.Addr().String()); !errors.Is(err, errNoGossip) {
 		t.Fatalf("packet: got %v, want %v", err, errNoGossip)
@@ -81,7 +85,8 @@ func TestWithoutGossipKey(t *testing.T) {
 }
 
 func TestStreams(t *testing.T) {
-	w := newSteadyTown(t, "a")
+	t.Parallel()
+	w := newSteadyCluster(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	// Many more than a connection has slots for: closing returns them.
 	for range 2 * maxIncomingStreams {
@@ -115,13 +120,14 @@ func exchange(t *testing.T, from io.Writer, to io.Reader) {
 }
 
 func TestStreamCloseEndsAWriteUnderWay(t *testing.T) {
-	w := newTown(t, "a")
+	t.Parallel()
+	w := newCluster(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	out, err := n2.DialStream(testContext(t), n1.Addr().String())
 	testkit.Must(t, err)
 	done := make(chan error, 1)
 	go func() {
-		_, err := out.Write(fill(2 * maxConnWindow)) // nobody reads
+		_, err := out.Write(make([]byte, 2*maxConnWindow)) // nobody reads
 		done <- err
 	}()
 	receive(t, "stream", n1.Streams())
@@ -132,20 +138,22 @@ func TestStreamCloseEndsAWriteUnderWay(t *testing.T) {
 }
 
 func TestStreamsNobodyTakesAreReset(t *testing.T) {
-	w := newSteadyTown(t, "a")
+	t.Parallel()
+	w := newSteadyCluster(t, "a")
 	n1, n2 := w.gossiper("n1"), w.gossiper("n2")
 	for range streamQueue + 1 {
 		_, err := n2.DialStream(testContext(t), n1.Addr().String())
 		testkit.Must(t, err)
 	}
-	eventually(t, "one is reset", func() bool { return n1.Stats().DroppedStreams == 1 })
+	testkit.Await(t, "one is reset", func() bool { return n1.Stats().DroppedStreams == 1 })
 	if n := len(n1.Streams()); n != streamQueue {
 		t.Fatalf("%d streams wait, want %d", n, streamQueue)
 	}
 }
 
 func TestCloseClosesTheChannels(t *testing.T) {
-	w := newTown(t, "a")
+	t.Parallel()
+	w := newCluster(t, "a")
 	n1 := w.gossiper("n1")
 	testkit.Must(t, n1.Close())
 	if _, ok := <-n1.Packets(); ok {

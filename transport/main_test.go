@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -17,6 +19,7 @@ import (
 
 	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 	"github.com/manykv/manykv/transport/pki"
 )
 
@@ -46,8 +49,8 @@ func testContext(t testing.TB) context.Context {
 	return ctx
 }
 
-// town holds a cluster's certificates and the addresses of its nodes.
-type town struct {
+// testCluster holds a cluster's certificates and the addresses of its nodes.
+type testCluster struct {
 	t       testing.TB
 	dir     string
 	carrier Carrier
@@ -56,32 +59,32 @@ type town struct {
 	where map[string]string
 }
 
-func newTown(t testing.TB, cluster string) *town {
+func newCluster(t testing.TB, cluster string) *testCluster {
 	t.Helper()
 	dir := t.TempDir()
 	testkit.Must(t, pki.NewCA(dir, cluster))
-	return &town{t: t, dir: dir, carrier: Carrier(*carrier), where: make(map[string]string)}
+	return &testCluster{t: t, dir: dir, carrier: Carrier(*carrier), where: make(map[string]string)}
 }
 
-// newSteadyTown is for tests that count connections, or need them to last. Its processes use one
+// newSteadyCluster is for tests that count connections, or need them to last. Its processes use one
 // carrier: with both, QUIC overtakes a slow attempt over TCP, and is replaced by TCP a second later.
-func newSteadyTown(t testing.TB, cluster string) *town {
+func newSteadyCluster(t testing.TB, cluster string) *testCluster {
 	t.Helper()
-	w := newTown(t, cluster)
+	w := newCluster(t, cluster)
 	if w.carrier == CarrierAuto {
 		w.carrier = CarrierTCP
 	}
 	return w
 }
 
-func (w *town) resolve(node string) (string, bool) {
+func (w *testCluster) resolve(node string) (string, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	addr, ok := w.where[node]
 	return addr, ok
 }
 
-func (w *town) setAddr(node, addr string) {
+func (w *testCluster) setAddr(node, addr string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.where[node] = addr
@@ -89,18 +92,18 @@ func (w *town) setAddr(node, addr string) {
 
 // config returns the configuration of a process with its own certificate, which is made on first
 // use.
-func (w *town) config(name string, role Role) Config {
+func (w *testCluster) config(name string, role certs.Role) Config {
 	w.t.Helper()
 	cert := filepath.Join(w.dir, name+".crt")
 	issue := func(dir, name string) error { return pki.IssueNode(dir, name, nil) }
-	if role == RoleClient {
+	if role == certs.RoleClient {
 		issue = pki.IssueClient
 	}
 	if err := issue(w.dir, name); err != nil && !strings.Contains(err.Error(), "exist") {
 		w.t.Fatal(err)
 	}
 	listen := []string{"127.0.0.1:0"}
-	if role == RoleNode { // a node may be restarted at its address
+	if role == certs.RoleNode { // a node may be restarted at its address
 		var err error
 		listen, err = freeport.Addrs(1)
 		testkit.Must(w.t, err)
@@ -111,16 +114,19 @@ func (w *town) config(name string, role Role) Config {
 		CAFile:   filepath.Join(w.dir, "ca.crt"),
 		CertFile: cert,
 		KeyFile:  filepath.Join(w.dir, name+".key"),
-		Accept:   role == RoleNode,
+		Accept:   role == certs.RoleNode,
 		Resolve:  w.resolve,
 		Handle:   echo,
 	}
 }
 
-func echo(_ context.Context, _ Identity, _ byte, req []byte) ([]byte, error) { return req, nil }
+// anyMethod is the method of requests whose handler does not look at it.
+const anyMethod = 1
+
+func echo(_ context.Context, _ certs.Identity, _ byte, req []byte) ([]byte, error) { return req, nil }
 
 // open starts a process and registers it as a node if it is one.
-func (w *town) open(name string, role Role, change ...func(*Config)) *Transport {
+func (w *testCluster) open(name string, role certs.Role, change ...func(*Config)) *Transport {
 	w.t.Helper()
 	cfg := w.config(name, role)
 	for _, f := range change {
@@ -129,7 +135,7 @@ func (w *town) open(name string, role Role, change ...func(*Config)) *Transport 
 	t, err := Open(cfg)
 	testkit.Must(w.t, err)
 	w.t.Cleanup(func() { testkit.Must(w.t, t.Close()) })
-	if role == RoleNode {
+	if role == certs.RoleNode {
 		w.setAddr(name, t.Addr().String())
 	}
 	return t
@@ -139,14 +145,14 @@ func (w *town) open(name string, role Role, change ...func(*Config)) *Transport 
 // not count.
 func (s Stats) connected() uint64 { return s.Dials - s.DialFailures }
 
-func (w *town) node(name string, change ...func(*Config)) *Transport {
+func (w *testCluster) node(name string, change ...func(*Config)) *Transport {
 	w.t.Helper()
-	return w.open(name, RoleNode, change...)
+	return w.open(name, certs.RoleNode, change...)
 }
 
-func (w *town) client(name string, change ...func(*Config)) *Transport {
+func (w *testCluster) client(name string, change ...func(*Config)) *Transport {
 	w.t.Helper()
-	return w.open(name, RoleClient, change...)
+	return w.open(name, certs.RoleClient, change...)
 }
 
 // fill returns n bytes that differ by position, so that lost or repeated pieces are noticed.
@@ -162,19 +168,12 @@ func fill(n int) []byte {
 type logLines struct {
 	mu    sync.Mutex
 	lines []string
-	grew  chan struct{}
 }
-
-func newLogLines() *logLines { return &logLines{grew: make(chan struct{}, 1)} }
 
 func (l *logLines) Write(b []byte) (int, error) {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	l.lines = append(l.lines, string(b))
-	l.mu.Unlock()
-	select {
-	case l.grew <- struct{}{}:
-	default:
-	}
 	return len(b), nil
 }
 
@@ -183,22 +182,14 @@ func (l *logLines) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l
 // await waits for a line that contains all the words.
 func (l *logLines) await(t *testing.T, words ...string) {
 	t.Helper()
-	timeout := time.After(testWait)
-	for {
+	testkit.Eventually(t, func() string {
 		l.mu.Lock()
-		lines := append([]string(nil), l.lines...)
-		l.mu.Unlock()
-		for _, line := range lines {
-			if containsAll(line, words) {
-				return
-			}
+		defer l.mu.Unlock()
+		if slices.ContainsFunc(l.lines, func(line string) bool { return containsAll(line, words) }) {
+			return ""
 		}
-		select {
-		case <-l.grew:
-		case <-timeout:
-			t.Fatalf("no log line with %q in %q", words, lines)
-		}
-	}
+		return fmt.Sprintf("no log line with %q in %q", words, l.lines)
+	})
 }
 
 func containsAll(s string, words []string) bool {
@@ -210,34 +201,19 @@ func containsAll(s string, words []string) bool {
 	return true
 }
 
-// eventually polls a condition that has no channel to wait on, such as counters and the state of
-// the operating system.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(testWait)
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %s: %s", testWait, what)
-		}
-		<-tick.C
-	}
-}
-
-// quickly expects a scenario to take no longer than most, by its own measurement, in one of several
+// quickly expects a scenario to take no longer than limit, by its own measurement, in one of several
 // attempts. A busy machine delays some attempts; waiting for the wrong event delays all.
-func quickly(t *testing.T, most time.Duration, scenario func(t *testing.T) time.Duration) {
+func quickly(t *testing.T, limit time.Duration, scenario func(t *testing.T) time.Duration) {
 	t.Helper()
 	var took []time.Duration
 	for range 30 {
 		last := scenario(t)
-		if last <= most {
+		if last <= limit {
 			return
 		}
 		took = append(took, last)
 	}
-	t.Errorf("it took %v, want %v at most once", took, most)
+	t.Errorf("it took %v, want %v at most once", took, limit)
 }
 
 func receive[T any](t *testing.T, what string, from <-chan T) T {
@@ -251,13 +227,6 @@ func receive[T any](t *testing.T, what string, from <-chan T) T {
 	}
 }
 
-// trust makes a transport trust another CA.
-func (t *Transport) trust(other *credentials) {
-	creds := *t.creds.Load()
-	creds.ca, creds.cas = other.ca, other.cas
-	t.creds.Store(&creds)
-}
-
 // Forget closes the connections to a node, as if its address had changed.
 func (t *Transport) Forget(node string) {
 	t.mu.Lock()
@@ -269,12 +238,25 @@ func (t *Transport) Forget(node string) {
 	}
 }
 
-// loadCredentials reads credentials from files. The certificates may have expired: see usable.
-func loadCredentials(caFile, certFile, keyFile string) (*credentials, error) {
-	cfg := Config{CAFile: caFile, CertFile: certFile, KeyFile: keyFile}
-	files, err := cfg.readCertFiles(context.Background())
-	if err != nil {
-		return nil, err
+// credentials returns the credentials of a process without starting it.
+func (w *testCluster) credentials(name string, role certs.Role) *certs.Credentials {
+	w.t.Helper()
+	cfg := w.config(name, role)
+	store, err := certs.Load(cfg.CAFile, cfg.CertFile, cfg.KeyFile, nil, nil)
+	testkit.Must(w.t, err)
+	return store.Current()
+}
+
+// alsoTrust returns an option that makes a process also trust the CA of another cluster.
+func (w *testCluster) alsoTrust(other *testCluster) func(*Config) {
+	w.t.Helper()
+	var both []byte
+	for _, dir := range []string{w.dir, other.dir} {
+		ca, err := os.ReadFile(filepath.Join(dir, "ca.crt"))
+		testkit.Must(w.t, err)
+		both = append(both, ca...)
 	}
-	return cfg.parseCredentials(files)
+	file := filepath.Join(w.t.TempDir(), "both.crt")
+	testkit.Must(w.t, os.WriteFile(file, both, 0o600))
+	return func(c *Config) { c.CAFile = file }
 }

@@ -60,12 +60,16 @@ func (g *gossipTransport) DialAddressTimeout(addr memberlist.Address, timeout ti
 
 func (g *gossipTransport) PacketCh() <-chan *memberlist.Packet { return g.packets }
 func (g *gossipTransport) StreamCh() <-chan net.Conn           { return g.Streams() }
-func (g *gossipTransport) Shutdown() error                     { close(g.done); return nil }
+func (g *gossipTransport) Shutdown() error {
+	close(g.done)
+	return nil
+}
 
 var _ memberlist.NodeAwareTransport = (*gossipTransport)(nil)
 
 func TestMemberlistConverges(t *testing.T) {
-	w := newSteadyTown(t, "a")
+	t.Parallel()
+	w := newSteadyCluster(t, "a")
 	var members []*memberlist.Memberlist
 	for i := range 3 {
 		name := fmt.Sprintf("n%d", i+1)
@@ -86,7 +90,7 @@ func TestMemberlistConverges(t *testing.T) {
 		_, err := list.Join([]string{first})
 		testkit.Must(t, err)
 	}
-	eventually(t, "all see all", func() bool {
+	testkit.Await(t, "all see all", func() bool {
 		for _, list := range members {
 			if list.NumMembers() != len(members) {
 				return false
@@ -95,7 +99,7 @@ func TestMemberlistConverges(t *testing.T) {
 		return true
 	})
 	testkit.Must(t, members[2].Leave(testWait))
-	eventually(t, "one has left", func() bool {
+	testkit.Await(t, "one has left", func() bool {
 		return members[0].NumMembers() == 2 && members[1].NumMembers() == 2
 	})
 }

@@ -6,12 +6,14 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // race tries the routes of an attempt with one set of credentials.
 type race struct {
 	*attempt
-	creds *credentials
+	creds *certs.Credentials
 	began time.Time
 	addrs int // how many addresses the routes have
 
@@ -26,13 +28,13 @@ type race struct {
 
 type routeResult struct {
 	route route
-	conn  *outboundConn
+	conn  *dialledConn
 	err   error
 }
 
 // connect tries the routes to a peer. It starts each when the previous one has failed or taken
 // longer than a handshake, and returns the first connection that succeeds.
-func (a *attempt) connect(ctx context.Context, creds *credentials) (*outboundConn, error) {
+func (a *attempt) connect(ctx context.Context, creds *certs.Credentials) (*dialledConn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r := &race{
@@ -74,7 +76,7 @@ func (r *race) startNext(ctx context.Context) bool {
 	r.underWay++
 	ctx, stop := context.WithCancel(ctx)
 	r.stops[w.addr] = append(r.stops[w.addr], stop)
-	r.link.t.group.Go(func() { // the caller is in the group, so the group cannot grow from zero
+	r.link.t.goroutines.Go(func() { // the caller is one of them, so their count cannot grow from zero
 		conn, err := r.connectBy(ctx, r.creds, w)
 		r.results <- routeResult{w, conn, err}
 	})
@@ -119,7 +121,7 @@ func (r *race) recordFailure(w route, err error) {
 // discardLate ends the connections of routes that succeed after the race.
 func (r *race) discardLate() {
 	for range r.underWay {
-		r.link.t.group.Go(func() {
+		r.link.t.goroutines.Go(func() {
 			if late := <-r.results; late.err == nil {
 				late.conn.end(codeClosed, "not used")
 			}
@@ -129,7 +131,7 @@ func (r *race) discardLate() {
 
 // reachError returns why a peer was not reached. It prefers errors other than that another node is
 // at an address, since the peer may be at another address.
-func reachError(failures map[string]error, creds *credentials) (why error) {
+func reachError(failures map[string]error, creds *certs.Credentials) (why error) {
 	for _, err := range failures {
 		if why == nil || identityError(err, creds) == nil {
 			why = err

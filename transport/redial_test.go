@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // delayed forwards TCP connections to an address, and the first bytes of each only after a delay, as a process does that rarely
@@ -52,13 +53,14 @@ func delayed(t *testing.T, to net.Addr, delay time.Duration) (addr string) {
 
 // A peer on a busy machine needs more than dialWait for a connection. The attempt waits for it.
 func TestSlowPeerIsReachedAtTheFirstAttempt(t *testing.T) {
+	t.Parallel()
 	quickly(t, maxDialWait, func(t *testing.T) time.Duration {
-		w := newTown(t, "a")
+		w := newCluster(t, "a")
 		n1 := w.node("n1")
 		w.setAddr("n1", delayed(t, n1.Addr(), dialWait*3/5)) // for the first connection, then for the others
 		c := w.client("c1", func(c *Config) { c.Carrier = CarrierTCP })
 		began := time.Now()
-		_, err := c.Call(testContext(t), "n1", 1, nil)
+		_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 		testkit.Must(t, err)
 		if c.Stats().Dials > 1 {
 			return testWait
@@ -88,10 +90,11 @@ func TestAnAttemptOutlastsDialWaitOnlyIfTheHostResponds(t *testing.T) {
 
 // A process that oversleeps its deadlines keeps its connections, and gives new ones more time.
 func TestAnOverloadedProcessDoesNotBlameItsPeers(t *testing.T) {
-	w := newTown(t, "a")
+	t.Parallel()
+	w := newCluster(t, "a")
 	w.node("n1")
 	c := w.client("c1", func(c *Config) { c.Carrier = CarrierTCP })
-	l, err := c.linkTo(forCalls, "n1")
+	l, err := c.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	overslept, cancel := context.WithDeadline(t.Context(), time.Now().Add(-2*ownLag))
 	defer cancel()
@@ -105,7 +108,7 @@ func TestAnOverloadedProcessDoesNotBlameItsPeers(t *testing.T) {
 	s := conn.session.(*tcpSession)
 	failed, fail := context.WithCancel(t.Context())
 	fail()
-	eventually(t, "a peer that fails the probe is silent", func() bool { return s.staysSilent(failed, s.heard.Load()) })
+	testkit.Await(t, "a peer that fails the probe is silent", func() bool { return s.staysSilent(failed, s.heard.Load()) })
 	if s.staysSilent(overslept, s.heard.Load()) {
 		t.Error("the peer is silent, although this process overslept")
 	}
@@ -122,7 +125,7 @@ type lateStream struct {
 
 func (s lateStream) Read(b []byte) (int, error) {
 	s.endAttempt()
-	welcome := streamCall.hello()
+	welcome := streamRequests.hello()
 	return copy(b, welcome[:]), nil
 }
 
@@ -131,7 +134,7 @@ func (lateStream) SetReadDeadline(time.Time) error { return nil }
 // The end of an attempt makes the stream's reads fail, so calls must not be sent on it.
 func TestWelcomeAtTheEndOfAnAttemptIsTooLate(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	if err := awaitWelcome(ctx, lateStream{endAttempt: cancel}, streamCall); !errors.Is(err, context.Canceled) {
+	if err := awaitWelcome(ctx, lateStream{endAttempt: cancel}, streamRequests); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want %v", err, context.Canceled)
 	}
 }
@@ -146,19 +149,20 @@ func (f onLine) Write(b []byte) (int, error) {
 
 // If an attempt ends before it has tried a renewed certificate, callers wait for the next attempt.
 func TestRefusalBeforeARenewalIsNotFinal(t *testing.T) {
+	t.Parallel()
 	ca, other := newCA(t, "one"), newCA(t, "two")
-	node, user := newOffice(t, RoleNode, "n1"), newOffice(t, RoleClient, "c1")
-	node.put(node.issue(ca, year/2), ca)
-	user.put(user.issue(other, year/2), ca, other)
+	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
+	node.Put(node.Issue(ca, year/2), ca)
+	user.Put(user.Issue(other, year/2), ca, other)
 	ctx, endAttempt := context.WithCancel(t.Context())
 	defer endAttempt()
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	w.node("n1", node.use)
 	c := w.client("c1", user.use, func(c *Config) {
 		c.Logger = slog.New(slog.NewTextHandler(onLine(endAttempt), nil)) // it logs only the renewal
 	})
-	user.put(user.issue(ca, year/2), ca, other)
-	l, err := c.linkTo(forCalls, "n1")
+	user.Put(user.Issue(ca, year/2), ca, other)
+	l, err := c.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	for tries := 0; ctx.Err() == nil && tries < 10; tries++ { // a refusal may be lost with its connection
 		_, err = (&attempt{link: l}).run(ctx)
@@ -170,13 +174,14 @@ func TestRefusalBeforeARenewalIsNotFinal(t *testing.T) {
 
 // If nothing responds, the attempt ends long before maxDialWait, so that the next one can try other addresses.
 func TestAnAttemptWithoutAResponseEndsEarly(t *testing.T) {
-	w := newTown(t, "a")
+	t.Parallel()
+	w := newCluster(t, "a")
 	addrs := []string{silence(t, "").String(), silence(t, "").String(), silence(t, "").String()}
 	w.setAddr("n1", addrs[0])
 	c := w.client("c1", func(c *Config) {
 		c.Carrier, c.OtherAddrs = CarrierQUIC, func(string) []string { return addrs } // one route is always under way
 	})
-	l, err := c.linkTo(forCalls, "n1")
+	l, err := c.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	quickly(t, maxDialWait/2, func(t *testing.T) time.Duration {
 		began := time.Now()
@@ -189,13 +194,14 @@ func TestAnAttemptWithoutAResponseEndsEarly(t *testing.T) {
 }
 
 // A rejection by QUIC ends the attempt, although a silent program has accepted its TCP connection.
+// The test is serial, because a client does not try QUIC while other handshakes of its process wait for a turn.
 func TestARejectionEndsTheOtherRoutesToItsAddress(t *testing.T) {
 	onlyAuto(t)
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	silent, _ := silentPort(t)
 	w.node("n1", func(c *Config) { c.Listen = silent.Addr().String() })
 	w.setAddr("n2", silent.Addr().String())
-	l, err := w.client("c1").linkTo(forCalls, "n2")
+	l, err := w.client("c1").linkTo(forRequests, "n2")
 	testkit.Must(t, err)
 	quickly(t, maxDialWait/2, func(t *testing.T) time.Duration {
 		began := time.Now()
@@ -204,19 +210,4 @@ func TestARejectionEndsTheOtherRoutesToItsAddress(t *testing.T) {
 		}
 		return time.Since(began)
 	})
-}
-
-// Scripts wait for this line before they connect.
-func TestARenewalIsLoggedWhenItIsInEffect(t *testing.T) {
-	c := newTown(t, "a").client("c1")
-	old := c.creds.Load()
-	next := *old
-	renewing := new(Transport)
-	renewing.creds.Store(old)
-	renewing.cfg.Logger = slog.New(slog.NewTextHandler(onLine(func() {
-		if renewing.creds.Load() == old {
-			t.Error("the renewal is logged while the old certificate is in use")
-		}
-	}), nil))
-	renewing.use(old, &next)
 }

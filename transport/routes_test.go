@@ -9,31 +9,33 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
 )
 
 // A node is killed and restarted at another address, while Resolve still returns the old one.
 func TestNodeThatReturnsElsewhereIsFoundWhereItCallsFrom(t *testing.T) {
+	t.Parallel()
 	quickly(t, idleWait-500*time.Millisecond, nodeReturnsElsewhere) // without the old connection's time-out
 }
 
 func nodeReturnsElsewhere(t *testing.T) time.Duration {
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1 := w.openAs("n1", func(*Config) {})
 	before := n1.Addr().String()
 	n2 := w.node("n2")
-	_, err := n2.Call(testContext(t), "n1", 1, nil)
+	_, err := n2.Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
 	crash(t, n1)
 
 	n1 = w.node("n1", func(c *Config) { c.Listen = "127.0.0.2:0" })
 	w.setAddr("n1", before)
 	began := time.Now()
-	_, err = n1.Call(testContext(t), "n2", 1, nil)
+	_, err = n1.Call(testContext(t), "n2", anyMethod, nil)
 	testkit.Must(t, err)
 	for { // data sent on the old connection is lost until the connection is given up
 		ctx, cancel := context.WithTimeout(testContext(t), 100*time.Millisecond)
-		_, err := n2.Call(ctx, "n1", 1, nil)
+		_, err := n2.Call(ctx, "n1", anyMethod, nil)
 		cancel()
 		if err == nil {
 			break
@@ -42,33 +44,34 @@ func nodeReturnsElsewhere(t *testing.T) time.Duration {
 	took := time.Since(began)
 
 	// The connection stays when Resolve returns its address.
-	l, err := n2.linkTo(forCalls, "n1")
+	l, err := n2.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	conn := l.up()
 	w.setAddr("n1", n1.Addr().String())
-	if l, err = n2.linkTo(forCalls, "n1"); err != nil || l.up() != conn || conn == nil {
+	if l, err = n2.linkTo(forRequests, "n1"); err != nil || l.up() != conn || conn == nil {
 		t.Errorf("got %v, %v, want the same connection", l, err)
 	}
 	return took
 }
 
 // A node hangs, so that an attempt to reach it lasts long, and is then started at another address.
-func TestPatientAttemptEndsWhenTheNodeCallsFromElsewhere(t *testing.T) {
+func TestLongAttemptEndsWhenTheNodeCallsFromElsewhere(t *testing.T) {
+	t.Parallel()
 	quickly(t, maxDialWait/2, func(t *testing.T) time.Duration {
-		w := newTown(t, "a")
+		w := newCluster(t, "a")
 		n1, n2 := w.node("n1"), w.node("n2")
 		w.setAddr("n1", silence(t, "").String())
 		call := func() error {
 			ctx, cancel := context.WithTimeout(testContext(t), 100*time.Millisecond)
 			defer cancel()
-			_, err := n2.Call(ctx, "n1", 1, nil)
+			_, err := n2.Call(ctx, "n1", anyMethod, nil)
 			return err
 		}
 		if call() == nil {
 			t.Fatal("a silent address answers")
 		}
 		began := time.Now()
-		_, err := n1.Call(testContext(t), "n2", 1, nil)
+		_, err := n1.Call(testContext(t), "n2", anyMethod, nil)
 		testkit.Must(t, err)
 		for call() != nil {
 		}
@@ -77,17 +80,20 @@ func TestPatientAttemptEndsWhenTheNodeCallsFromElsewhere(t *testing.T) {
 }
 
 func TestNodeIsFoundAtOneOfItsAddresses(t *testing.T) {
-	w := newTown(t, "a")
+	t.Parallel()
+	w := newCluster(t, "a")
 	n1, n3 := w.node("n1"), w.node("n3")
-	w.setAddr("n1", "127.0.0.8:1")
+	unused, err := freeport.Addrs(2)
+	testkit.Must(t, err)
+	w.setAddr("n1", unused[0])
 	client := 0
 	quickly(t, dialWait, func(t *testing.T) time.Duration { // at the first attempt
 		client++
 		c := w.client(fmt.Sprint("c", client), func(c *Config) {
-			c.OtherAddrs = func(string) []string { return []string{"127.0.0.9:1", n3.Addr().String(), n1.Addr().String()} }
+			c.OtherAddrs = func(string) []string { return []string{unused[1], n3.Addr().String(), n1.Addr().String()} }
 		})
 		began := time.Now()
-		_, err := c.Call(testContext(t), "n1", 1, nil)
+		_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 		testkit.Must(t, err)
 		return time.Since(began)
 	})
@@ -98,23 +104,25 @@ func TestNodeIsFoundAtOneOfItsAddresses(t *testing.T) {
 
 // A node whose address nobody has reported is reached where it has called from.
 func TestUnknownCallerIsReached(t *testing.T) {
-	w := newTown(t, "a")
+	t.Parallel()
+	w := newCluster(t, "a")
 	n1 := w.node("n1", func(c *Config) { c.Resolve = func(string) (string, bool) { return "", false } })
-	_, err := w.node("n2").Call(testContext(t), "n1", 1, nil)
+	_, err := w.node("n2").Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
-	_, err = n1.Call(testContext(t), "n2", 1, nil)
+	_, err = n1.Call(testContext(t), "n2", anyMethod, nil)
 	testkit.Must(t, err)
 }
 
 // If a node calls from another address than the one at which it is reached, as with two networks,
 // its connections are kept.
 func TestConnectionThatLivesIsKept(t *testing.T) {
-	w := newSteadyTown(t, "a")
+	t.Parallel()
+	w := newSteadyCluster(t, "a")
 	w.node("n1")
 	n2 := w.node("n2")
-	_, err := n2.Call(testContext(t), "n1", 1, nil)
+	_, err := n2.Call(testContext(t), "n1", anyMethod, nil)
 	testkit.Must(t, err)
-	l, err := n2.linkTo(forCalls, "n1")
+	l, err := n2.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	conn := l.up()
 	probe(conn)
@@ -125,7 +133,7 @@ func TestConnectionThatLivesIsKept(t *testing.T) {
 
 // probe makes a connection prove that its peer lives. On TCP that takes a handshake, which may be
 // slow; on QUIC it always takes the whole time.
-func probe(conn *outboundConn) {
+func probe(conn *dialledConn) {
 	within := testWait
 	if conn.session.carrier() == CarrierQUIC {
 		within = proofWait
@@ -134,13 +142,16 @@ func probe(conn *outboundConn) {
 }
 
 func TestAddressesThatAreGoneAreForgotten(t *testing.T) {
-	w := newTown(t, "a")
+	t.Parallel()
+	w := newCluster(t, "a")
 	n1 := w.node("n1")
 	c := w.client("c1")
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	for i := range 100 {
-		if _, _, err := c.CallAddr(ended, fmt.Sprintf("127.0.0.9:%d", i+1), 1, nil); !errors.Is(err, ErrNotSent) {
+	unused, err := freeport.Addrs(100)
+	testkit.Must(t, err)
+	for _, addr := range unused {
+		if _, _, err := c.CallAddr(ended, addr, anyMethod, nil); !errors.Is(err, ErrNotSent) {
 			t.Fatal(err)
 		}
 	}
@@ -149,7 +160,7 @@ func TestAddressesThatAreGoneAreForgotten(t *testing.T) {
 		defer c.mu.Unlock()
 		return slices.Collect(maps.Values(c.links))
 	}
-	eventually(t, "nobody dials", func() bool {
+	testkit.Await(t, "nobody dials", func() bool {
 		for _, l := range links() {
 			l.mu.Lock()
 			dialing := l.dialing
@@ -161,7 +172,7 @@ func TestAddressesThatAreGoneAreForgotten(t *testing.T) {
 		}
 		return true
 	})
-	_, _, err := c.CallAddr(testContext(t), n1.Addr().String(), 1, nil)
+	_, _, err = c.CallAddr(testContext(t), n1.Addr().String(), anyMethod, nil)
 	testkit.Must(t, err)
 	if n := len(links()); n != 1 {
 		t.Errorf("%d addresses are kept, want 1", n)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // After a fault, all clients connect again while the nodes are slow. These tests count the handshakes
@@ -21,9 +22,11 @@ import (
 
 // handshakes counts the TLS handshakes for which a node has signed.
 func handshakes(n *Transport) *atomic.Int64 {
-	creds, count := *n.creds.Load(), new(atomic.Int64)
-	creds.cert.PrivateKey = countingSigner{creds.cert.PrivateKey.(crypto.Signer), count}
-	n.creds.Store(&creds)
+	count := new(atomic.Int64)
+	old := n.certs.Current()
+	counting := *old
+	counting.Cert.PrivateKey = countingSigner{old.Cert.PrivateKey.(crypto.Signer), count}
+	n.certs.Replace(old, &counting)
 	return count
 }
 
@@ -53,16 +56,16 @@ func wantHandshakes(t *testing.T, want int64, scenario func() int64) {
 func TestAClientNeedsOneHandshakeWithASlowNode(t *testing.T) {
 	onlyAuto(t)
 	wantHandshakes(t, 1, func() int64 {
-		w := newTown(t, "a")
+		w := newCluster(t, "a")
 		n1, c := w.node("n1"), w.client("c1")
 		connect(t, c, "n1")
 		count := handshakes(n1)
-		l, err := c.linkTo(forCalls, "n1")
+		l, err := c.linkTo(forRequests, "n1")
 		testkit.Must(t, err)
 		time.AfterFunc(dialWait, takeAllTurns(t))
 		l.up().end(codeClosed, "a fault")
 		connect(t, c, "n1")
-		eventually(t, "the client uses TCP", func() bool { return c.CarrierTo("n1") == CarrierTCP })
+		testkit.Await(t, "the client uses TCP", func() bool { return c.CarrierTo("n1") == CarrierTCP })
 		return count.Load()
 	})
 }
@@ -95,18 +98,18 @@ func TestTriesOverQUICBecomeRarer(t *testing.T) {
 func TestASlowCallCostsNoHandshake(t *testing.T) {
 	t.Parallel()
 	wantHandshakes(t, 0, func() int64 {
-		w := newSteadyTown(t, "a")
+		w := newSteadyCluster(t, "a")
 		n1 := w.node("n1", func(c *Config) {
-			c.Handle = func(_ context.Context, _ Identity, _ byte, req []byte) ([]byte, error) {
+			c.Handle = func(_ context.Context, _ certs.Identity, _ byte, req []byte) ([]byte, error) {
 				time.Sleep(time.Duration(len(req)) * trafficTick)
 				return nil, nil
 			}
 		})
 		c := w.client("c1")
-		_, err := c.Call(testContext(t), "n1", 1, nil)
+		_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 		testkit.Must(t, err)
 		count := handshakes(n1)
-		_, err = c.Call(testContext(t), "n1", 1, fill(3))
+		_, err = c.Call(testContext(t), "n1", anyMethod, fill(3))
 		testkit.Must(t, err)
 		return count.Load()
 	})
@@ -114,7 +117,7 @@ func TestASlowCallCostsNoHandshake(t *testing.T) {
 
 func TestAHandshakeWhoseCallerHasLeftIsDropped(t *testing.T) {
 	onlyAuto(t)
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	n1, c := w.node("n1"), w.client("c1")
 	count, release := handshakes(n1), takeAllTurns(t)
 	conn, err := net.Dial("tcp", n1.Addr().String())
@@ -122,7 +125,7 @@ func TestAHandshakeWhoseCallerHasLeftIsDropped(t *testing.T) {
 	if hungUp(conn) {
 		t.Error("an open connection counts as closed")
 	}
-	go func() { _ = tls.Client(conn, c.creds.Load().client([]string{protoClient}, "n1")).Handshake() }()
+	go func() { _ = tls.Client(conn, c.certs.Current().ClientTLS([]string{protoClient}, "n1")).Handshake() }()
 	queued := func(want int) func() bool {
 		return func() bool {
 			n1.tcp.unproven.mu.Lock()
@@ -130,10 +133,10 @@ func TestAHandshakeWhoseCallerHasLeftIsDropped(t *testing.T) {
 			return n1.tcp.unproven.clients == want
 		}
 	}
-	eventually(t, "the handshake waits for its turn", queued(1))
+	testkit.Await(t, "the handshake waits for its turn", queued(1))
 	testkit.Must(t, conn.Close())
 	release()
-	eventually(t, "the handshake ends", queued(0))
+	testkit.Await(t, "the handshake ends", queued(0))
 	if n := count.Load(); n != 0 && runtime.GOOS == "linux" {
 		t.Errorf("the node has signed %d handshakes, want none", n)
 	}
@@ -141,15 +144,17 @@ func TestAHandshakeWhoseCallerHasLeftIsDropped(t *testing.T) {
 
 func TestQUICHandshakesOfClientsWaitForATurn(t *testing.T) {
 	byQUIC(t)
-	w := newTown(t, "a")
+	w := newCluster(t, "a")
 	w.carrier = CarrierQUIC
-	n1, n2, c := w.node("n1"), w.node("n2"), w.client("c1")
+	n1 := w.node("n1")
+	n2 := w.node("n2")
+	c := w.client("c1")
 	release := takeAllTurns(t)
 	connect(t, n2, "n1")
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	withoutTurns := c.socket.Load().quic // only the node can make it wait
-	if _, err := withoutTurns.Dial(ctx, n1.Addr(), c.creds.Load().client([]string{protoClient}, "n1"), dialConfig()); err == nil {
+	if _, err := withoutTurns.Dial(ctx, n1.Addr(), c.certs.Current().ClientTLS([]string{protoClient}, "n1"), dialConfig()); err == nil {
 		t.Error("a client's handshake has ended without a turn")
 	}
 	release()
@@ -157,7 +162,8 @@ func TestQUICHandshakesOfClientsWaitForATurn(t *testing.T) {
 }
 
 func TestSilentConnectionsDoNotLockOutANode(t *testing.T) {
-	w := newTown(t, "a")
+	t.Parallel()
+	w := newCluster(t, "a")
 	w.carrier = CarrierTCP
 	n1, n2 := w.node("n1"), w.node("n2")
 	for range maxUnproven {
@@ -198,44 +204,46 @@ func TestClientsLeaveRoomForNodes(t *testing.T) {
 }
 
 func TestOnlyBusyConnectionsHaveSeveralStreams(t *testing.T) {
+	t.Parallel()
 	onlyAuto(t)
-	w := newSteadyTown(t, "a")
+	w := newSteadyCluster(t, "a")
 	w.node("n1")
 	c := w.client("c1")
-	l, err := c.linkTo(forCalls, "n1")
+	l, err := c.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	conn, err := l.get(testContext(t))
 	testkit.Must(t, err)
-	if n := len(conn.callStreams()); n != 1 {
+	if n := len(conn.requestStreams()); n != 1 {
 		t.Errorf("a new connection has %d call streams, want 1", n)
 	}
-	eventually(t, "a busy connection has all streams", func() bool {
+	testkit.Await(t, "a busy connection has all streams", func() bool {
 		for range busyTraffic {
-			_, err := c.Call(testContext(t), "n1", 1, nil)
+			_, err := c.Call(testContext(t), "n1", anyMethod, nil)
 			testkit.Must(t, err)
 		}
-		return len(conn.callStreams()) == callStreams
+		return len(conn.requestStreams()) == busyRequestStreams
 	})
 }
 
 // A connection outlives its certificate, even if it becomes busy later.
 func TestARefusedStreamDoesNotEndItsConnection(t *testing.T) {
+	t.Parallel()
 	onlyAuto(t)
 	ca := newCA(t, "one")
-	node, user := newOffice(t, RoleNode, "n1"), newOffice(t, RoleClient, "c1")
-	node.put(node.issue(ca, time.Hour), ca)
-	user.put(user.issue(ca, time.Hour), ca)
-	w := newSteadyTown(t, "a")
+	node, user := newCertFiles(t, certs.RoleNode, "n1"), newCertFiles(t, certs.RoleClient, "c1")
+	node.Put(node.Issue(ca, time.Hour), ca)
+	user.Put(user.Issue(ca, time.Hour), ca)
+	w := newSteadyCluster(t, "a")
 	n1, c := w.node("n1", node.use), w.client("c1", user.use)
-	l, err := c.linkTo(forCalls, "n1")
+	l, err := c.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	conn, err := l.get(testContext(t))
 	testkit.Must(t, err)
-	user.endSoon(c, ca)
-	ended(t, c)
+	user.expireSoon(c, ca)
+	awaitExpiry(t, c)
 	conn.widen()
-	eventually(t, "the node refuses the stream", func() bool { return n1.Stats().RefusedPeers == 1 })
-	if _, err := conn.callOn().call(testContext(t), 1, nil); err != nil || len(conn.callStreams()) != 1 {
-		t.Errorf("a call on the connection, which has %d streams: %v", len(conn.callStreams()), err)
+	testkit.Await(t, "the node refuses the stream", func() bool { return n1.Stats().RefusedPeers == 1 })
+	if _, err := conn.nextStream().roundTrip(testContext(t), anyMethod, nil); err != nil || len(conn.requestStreams()) != 1 {
+		t.Errorf("a call on the connection, which has %d streams: %v", len(conn.requestStreams()), err)
 	}
 }

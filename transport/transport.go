@@ -12,15 +12,13 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // Transport is one process's end of all connections: its ports and its identity.
 type Transport struct {
 	cfg   Config
-	creds atomic.Pointer[credentials] // replaced by use
-
-	removedCA atomic.Bool // a CA was removed since Open
+	certs *certs.Store
 
 	oldestPeer atomic.Int32 // minimum version that nodes must speak; only RequirePeers raises it
 
@@ -30,7 +28,7 @@ type Transport struct {
 	pace   *rate.Limiter // rate limit of data sent on bulk streams
 	stats  counters
 
-	handlers chan func()  // unbuffered: idle goroutines receive from it; see work
+	handlers chan func()  // unbuffered: idle goroutines receive the next handler to run from it
 	idle     atomic.Int32 // the number of these goroutines
 
 	gossipKeys atomic.Pointer[[][]byte] // the first key is for sent packets; nil: no gossip
@@ -38,28 +36,23 @@ type Transport struct {
 	packets  chan Packet
 	streams  chan net.Conn
 	refusals logLimiter
-	renewal  renewal
 
-	ctx     context.Context // ended by Close, with the cause ErrClosed
-	cancel  context.CancelCauseFunc
-	group   sync.WaitGroup // contains every goroutine
-	closers closers
-	once    sync.Once
+	ctx        context.Context // ended by Close, with the cause ErrClosed
+	cancel     context.CancelCauseFunc
+	goroutines sync.WaitGroup // Close waits for them
+	closers    closers
+	once       sync.Once
 
 	mu       sync.Mutex
 	closed   bool
 	links    map[linkKey]*link
-	accepted map[*inboundConn]struct{}
-	callers  map[string]*inboundConn // each node's newest connection to us
+	accepted map[*acceptedConn]struct{}
+	callers  map[string]*acceptedConn // each node's newest connection to us
 }
 
 // Open opens the ports and starts to accept connections. It does not dial yet.
 func Open(cfg Config) (*Transport, error) {
 	cfg, err := cfg.withDefaults()
-	if err != nil {
-		return nil, fmt.Errorf("transport: %w", err)
-	}
-	creds, err := cfg.openCredentials()
 	if err != nil {
 		return nil, fmt.Errorf("transport: %w", err)
 	}
@@ -69,11 +62,13 @@ func Open(cfg Config) (*Transport, error) {
 		pace:     rate.NewLimiter(bulkRate, bulkBurst),
 		handlers: make(chan func()),
 		links:    make(map[linkKey]*link),
-		accepted: make(map[*inboundConn]struct{}),
-		callers:  make(map[string]*inboundConn),
-		renewal:  renewal{hurry: signal.NewFlag()},
+		accepted: make(map[*acceptedConn]struct{}),
+		callers:  make(map[string]*acceptedConn),
 	}
-	t.creds.Store(creds)
+	t.certs, err = t.loadCertificates()
+	if err != nil {
+		return nil, fmt.Errorf("transport: %w", err)
+	}
 	t.oldestPeer.Store(1)
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
 	if cfg.GossipKey != nil {
@@ -85,16 +80,13 @@ func Open(cfg Config) (*Transport, error) {
 		t.cancel(err)
 		return nil, fmt.Errorf("transport: listen on %s: %w", cfg.Listen, err)
 	}
-	t.group.Go(t.keepSocket)
-	t.group.Go(t.watchFiles)
+	t.goroutines.Go(t.keepSocket)
+	t.goroutines.Go(func() { t.certs.Run(t.ctx) })
 	return t, nil
 }
 
 // Addr returns the local address, with the actual port if none was configured.
 func (t *Transport) Addr() *net.UDPAddr { return t.socket.Load().udp.LocalAddr().(*net.UDPAddr) }
-
-// Self returns the identity that our certificate proves.
-func (t *Transport) Self() Identity { return t.creds.Load().self }
 
 // Close gives running handlers and their answers half a second and closes every connection, after
 // telling the peers. It waits for every handler and goroutine, and closes the gossip channels.
@@ -136,7 +128,7 @@ func (t *Transport) close() error {
 
 	err = errors.Join(err, t.socket.Load().close())
 	t.closers.wait()
-	t.group.Wait()
+	t.goroutines.Wait()
 	if t.packets != nil {
 		close(t.packets)
 		close(t.streams)
@@ -155,6 +147,6 @@ func (t *Transport) goUnlessClosed(f func()) bool {
 	if t.closed {
 		return false
 	}
-	t.group.Go(f)
+	t.goroutines.Go(f)
 	return true
 }

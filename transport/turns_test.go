@@ -12,7 +12,8 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 )
 
-// takeAllTurns makes all handshakes that take turns wait until release is called.
+// takeAllTurns makes all handshakes that take turns wait until release is called. The turns belong to the whole
+// process, so tests that use it cannot run in parallel.
 func takeAllTurns(t *testing.T) (release func()) {
 	for range cap(handshakeTurns) {
 		handshakeTurns <- struct{}{}
@@ -30,11 +31,13 @@ func TestOnlyNewClientConnectionsWaitForATurn(t *testing.T) {
 	if *carrier == string(CarrierQUIC) {
 		t.Skip("TCP only")
 	}
-	w := newSteadyTown(t, "a")
-	n1, n2, c := w.node("n1"), w.node("n2"), w.client("c1")
+	w := newSteadyCluster(t, "a")
+	n1 := w.node("n1")
+	n2 := w.node("n2")
+	c := w.client("c1")
 	connected := w.client("c2")
 	connect(t, connected, "n1")
-	l, err := connected.linkTo(forCalls, "n1")
+	l, err := connected.linkTo(forRequests, "n1")
 	testkit.Must(t, err)
 	release := takeAllTurns(t)
 
@@ -48,7 +51,7 @@ func TestOnlyNewClientConnectionsWaitForATurn(t *testing.T) {
 		t.Cleanup(cancel)
 		return ctx
 	}
-	config := c.creds.Load().client([]string{protoClient}, "n1")
+	config := c.certs.Current().ClientTLS([]string{protoClient}, "n1")
 	withoutTurns := tls.Dialer{Config: config} // only the node can make it wait
 	if _, err := withoutTurns.DialContext(briefly(), "tcp", n1.Addr().String()); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("the node's side of a handshake: got %v, want a time-out", err)

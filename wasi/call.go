@@ -18,7 +18,7 @@ type call struct {
 	function *function
 	ctx      context.Context
 	adapter  api.Module // the caller
-	args     []uint64   // invalid once the number of blocks has overwritten them
+	args     []uint64   // a view of wazero's stack, invalid once settle has written the result there
 	answer   answer
 	keys     uint64 // keys that the call passes, or that a listing returns, for Stats
 	phase    phase
@@ -77,7 +77,12 @@ func (h *Host) serve(i int) api.GoModuleFunc {
 		if c.phase != outside {
 			panic(&Trap{f.label(), errReentered})
 		}
-		c.function, c.ctx, c.adapter, c.args, c.keys, c.phase = f, ctx, adapter, stack[:params], 0, inside
+		c.function = f
+		c.ctx = ctx
+		c.adapter = adapter
+		c.args = stack[:params]
+		c.keys = 0
+		c.phase = inside
 		c.trap(c.begin())
 		if err := f.do(c); err != nil {
 			c.refuse(int(f.area.align), err) // a result's payload follows its aligned tag

@@ -158,16 +158,18 @@ func (r *wasmReader) tables() []byte {
 		from := r.at
 		r.coreValueType()
 		out = append(out, r.data[from:r.at]...)
-		flags, least, most := r.byte(), r.u32(), uint32(maxElements)
+		flags := r.byte()
+		minSize := r.u32()
+		maxSize := uint32(maxElements)
 		if flags == hasMax {
-			most = min(most, r.u32())
+			maxSize = min(maxSize, r.u32())
 		} else if flags != 0 {
 			r.fail("a table with limits of form %#02x, want 0 or 1", flags)
 		}
-		if least > maxElements {
-			r.fail("a table of %d elements, at most %d are allowed", least, maxElements)
+		if minSize > maxElements {
+			r.fail("a table of %d elements, at most %d are allowed", minSize, maxElements)
 		}
-		out = appendU32(appendU32(append(out, hasMax), least), max(least, most))
+		out = appendU32(appendU32(append(out, hasMax), minSize), max(minSize, maxSize))
 		if r.err != nil {
 			return nil
 		}
@@ -202,7 +204,9 @@ func (r *wasmReader) names() bool {
 func (r *wasmReader) renameImports(rename func(module, name string, kind byte) (string, string)) []byte {
 	out := appendU32(nil, r.peekU32())
 	r.each(func() {
-		module, name, kind := string(r.bytes()), string(r.bytes()), r.peek()
+		module := string(r.bytes())
+		name := string(r.bytes())
+		kind := r.peek()
 		from := r.at
 		if r.coreImportType(); r.err == nil {
 			module, name = rename(module, name, kind)

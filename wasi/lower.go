@@ -85,7 +85,9 @@ func (b *block) align() uint32 {
 // no effect.
 func (c *call) begin() error {
 	a, want := &c.answer, c.function.area
-	a.blocks, a.image, a.area = a.blocks[:0], a.image[:0], want
+	a.blocks = a.blocks[:0]
+	a.image = a.image[:0]
+	a.area = want
 	if want.size == 0 {
 		return nil
 	}
@@ -209,7 +211,7 @@ func (c *call) finish() error {
 			return fmt.Errorf("cabi_realloc returned %#x for %d bytes, outside the memory of %d bytes", at, a.size(b), memory.Size())
 		}
 		a.word(b.slot, at)
-		switch { // the address is checked: writing cannot fail
+		switch { // cannot fail, because the address has been checked
 		case b.list:
 			list = at
 		case len(b.data) > 0:

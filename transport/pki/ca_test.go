@@ -89,6 +89,7 @@ func writeFiles(t testing.TB, cert, key []byte) CAFiles {
 }
 
 func TestCAsInAllForms(t *testing.T) {
+	t.Parallel()
 	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
 	testkit.Must(t, err)
 	_, edKey, err := ed25519.GenerateKey(rand.Reader)
@@ -136,8 +137,8 @@ func TestCAsInAllForms(t *testing.T) {
 			}
 			trusted, err := readCerts(filepath.Join(dir, "ca.crt"))
 			testkit.Must(t, err)
-			testkit.Must(t, believe(node, nil, trusted))
-			testkit.Must(t, believe(load(t, dir, "c1"), nil, []*x509.Certificate{made.cert}))
+			testkit.Must(t, verifyChain(node, nil, trusted))
+			testkit.Must(t, verifyChain(load(t, dir, "c1"), nil, []*x509.Certificate{made.cert}))
 		})
 	}
 }
@@ -145,7 +146,10 @@ func TestCAsInAllForms(t *testing.T) {
 func TestIntermediateCA(t *testing.T) {
 	root := newForeign(t, "root", newECKey(t), nil, nil)
 	upper := newForeign(t, "upper", newECKey(t), root, nil)
-	lower := newForeign(t, "lower", newECKey(t), upper, func(c *x509.Certificate) { c.MaxPathLenZero = true; c.NotAfter = time.Now().Add(time.Hour) })
+	lower := newForeign(t, "lower", newECKey(t), upper, func(c *x509.Certificate) {
+		c.MaxPathLenZero = true
+		c.NotAfter = time.Now().Add(time.Hour)
+	})
 	ca, err := OpenCA(lower.write(t, root, upper)) // in any order
 	testkit.Must(t, err)
 	if !ca.EndsEarly() || !ca.Ends().Equal(lower.cert.NotAfter) {
@@ -161,17 +165,17 @@ func TestIntermediateCA(t *testing.T) {
 	// Nodes that know only the root need the intermediates.
 	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, "n1.crt"), filepath.Join(dir, "n1.key"))
 	testkit.Must(t, err)
-	var between []*x509.Certificate
+	var intermediates []*x509.Certificate
 	for _, der := range pair.Certificate[1:] {
 		cert, err := x509.ParseCertificate(der)
 		testkit.Must(t, err)
-		between = append(between, cert)
+		intermediates = append(intermediates, cert)
 	}
-	if len(between) != 2 {
-		t.Errorf("got %d certificates beside that of the node, want the two intermediate ones", len(between))
+	if len(intermediates) != 2 {
+		t.Errorf("got %d certificates beside that of the node, want the two intermediate ones", len(intermediates))
 	}
-	testkit.Must(t, believe(pair.Leaf, between, []*x509.Certificate{root.cert}))
-	testkit.Must(t, believe(pair.Leaf, between, trusted))
+	testkit.Must(t, verifyChain(pair.Leaf, intermediates, []*x509.Certificate{root.cert}))
+	testkit.Must(t, verifyChain(pair.Leaf, intermediates, trusted))
 	if !pair.Leaf.NotAfter.Equal(lower.cert.NotAfter) {
 		t.Errorf("got an end at %v, want that of the CA, %v", pair.Leaf.NotAfter, lower.cert.NotAfter)
 	}

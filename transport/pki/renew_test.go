@@ -118,6 +118,7 @@ func TestRenew(t *testing.T) {
 
 // The files that a crash leaves can be used at once, and are cleaned up by the next renewal.
 func TestCrashWhileAPairIsExchanged(t *testing.T) {
+	t.Parallel()
 	dir := newCA(t)
 	testkit.Must(t, IssueNode(dir, "n1", nil))
 	files := len(readAll(t, dir))
@@ -152,6 +153,7 @@ func TestCrashWhileAPairIsExchanged(t *testing.T) {
 }
 
 func TestReadersSeeWholeFiles(t *testing.T) {
+	t.Parallel()
 	dir := newCA(t)
 	testkit.Must(t, IssueNode(dir, "n1", nil))
 	var reader sync.WaitGroup
@@ -210,15 +212,16 @@ func TestOnlyOneRenewsAtATime(t *testing.T) {
 // A cluster whose certificates are maintained for 25 years, followed by twelve years without
 // maintenance.
 func TestYears(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		testkit.Must(t, NewCA(dir, "prod-1"))
 		testkit.Must(t, IssueNode(dir, "n1", nil))
 		names := []string{"n1"}
-		believed := func(when string, cas []*x509.Certificate) {
+		wantTrusted := func(when string, cas []*x509.Certificate) {
 			t.Helper()
 			for _, name := range names {
-				if err := believe(load(t, dir, name), nil, cas); err != nil {
+				if err := verifyChain(load(t, dir, name), nil, cas); err != nil {
 					t.Fatalf("%s, %s: %v", name, when, err)
 				}
 			}
@@ -233,7 +236,7 @@ func TestYears(t *testing.T) {
 				testkit.Must(t, IssueNode(dir, "n2", nil))
 			}
 			testkit.Must(t, Maintain(dir))
-			believed("by one who has read ca.crt a month ago", before)
+			wantTrusted("by one who has read ca.crt a month ago", before)
 			cas, err := readCerts(filepath.Join(dir, "ca.crt"))
 			testkit.Must(t, err)
 			if len(cas) > 2 {
@@ -243,7 +246,7 @@ func TestYears(t *testing.T) {
 				changes++
 			}
 			time.Sleep(30 * oneDay)
-			believed("a month later", cas)
+			wantTrusted("a month later", cas)
 			before = cas
 		}
 		if changes != 2 {
@@ -253,7 +256,7 @@ func TestYears(t *testing.T) {
 		testkit.Must(t, Maintain(dir))
 		cas, err := readCerts(filepath.Join(dir, "ca.crt"))
 		testkit.Must(t, err)
-		believed("after a long rest", cas)
+		wantTrusted("after a long rest", cas)
 	})
 }
 
@@ -273,7 +276,9 @@ func TestList(t *testing.T) {
 		if len(left) != 0 || len(listed) != 3 {
 			t.Fatalf("got %+v, %v, want 3", listed, left)
 		}
-		ca, client, node := listed[0], listed[1], listed[2]
+		ca := listed[0]
+		client := listed[1]
+		node := listed[2]
 		if want := (Listed{File: filepath.Join(dir, "ca.crt"), Role: "ca", Name: "manykv CA of prod-1", Cluster: "prod-1", Ends: time.Date(2009, 12, 29, 0, 0, 0, 0, time.UTC), Days: 3650, CA: of(dir)}); ca != want {
 			t.Errorf("got %+v, want %+v", ca, want)
 		}

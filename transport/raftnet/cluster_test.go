@@ -39,21 +39,21 @@ type cluster struct {
 type replica struct {
 	raft    *raft.Raft
 	current atomic.Pointer[raft.Raft] // the same, for other goroutines; nil while it is opened
-	fsm     *journal
+	fsm     *commandList
 	logs    *raft.InmemStore
-	snaps   *shelf
+	snaps   *snapshotStore
 	config  *raft.Config
 }
 
-// journal is a state machine that stores each command once, since a proposal whose leader was lost
+// commandList is a state machine that stores each command once, since a proposal whose leader was lost
 // is retried.
-type journal struct {
+type commandList struct {
 	mu       sync.Mutex
 	commands []string
 	seen     map[string]bool
 }
 
-func (j *journal) Apply(l *raft.Log) any {
+func (j *commandList) Apply(l *raft.Log) any {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if command := string(l.Data); !j.seen[command] {
@@ -63,15 +63,15 @@ func (j *journal) Apply(l *raft.Log) any {
 	return nil
 }
 
-func (j *journal) all() []string {
+func (j *commandList) all() []string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return slices.Clone(j.commands)
 }
 
-func (j *journal) Snapshot() (raft.FSMSnapshot, error) { return page(j.all()), nil }
+func (j *commandList) Snapshot() (raft.FSMSnapshot, error) { return page(j.all()), nil }
 
-func (j *journal) Restore(r io.ReadCloser) error {
+func (j *commandList) Restore(r io.ReadCloser) error {
 	var commands []string
 	if err := gob.NewDecoder(r).Decode(&commands); err != nil {
 		return err
@@ -85,7 +85,7 @@ func (j *journal) Restore(r io.ReadCloser) error {
 	return r.Close()
 }
 
-// page is the content of a journal when its snapshot was taken.
+// page is the content of a commandList when its snapshot was taken.
 type page []string
 
 func (p page) Persist(sink raft.SnapshotSink) error {
@@ -97,15 +97,15 @@ func (p page) Persist(sink raft.SnapshotSink) error {
 
 func (p page) Release() {}
 
-// shelf keeps the last snapshot. Like a store that writes its state while reading it, it does not
+// snapshotStore keeps the last snapshot. Like a store that writes its state while reading it, it does not
 // know the snapshot's length. The next faults times that the snapshot is opened, it cannot be read
 // to its end.
-type shelf struct {
+type snapshotStore struct {
 	*raft.InmemSnapshotStore
 	faults atomic.Int32
 }
 
-func (s *shelf) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, r, err := s.InmemSnapshotStore.Open(id)
 	if err != nil {
 		return nil, nil, err
@@ -143,7 +143,7 @@ func (c *cluster) run(late []string, test func(t *testing.T, c *cluster)) {
 		}
 	}
 	defer c.stop()
-	c.eventually("every shard has a leader", func() bool {
+	c.await("every shard has a leader", func() bool {
 		for shard := range c.shards {
 			if c.leader(shard) == nil {
 				return false
@@ -162,11 +162,13 @@ func (c *cluster) start(node string, group func(uint32) *Group) {
 	}
 	for shard := range c.shards {
 		r := &replica{
-			logs: raft.NewInmemStore(), snaps: &shelf{InmemSnapshotStore: raft.NewInmemSnapshotStore()},
+			logs: raft.NewInmemStore(), snaps: &snapshotStore{InmemSnapshotStore: raft.NewInmemSnapshotStore()},
 			config: raft.DefaultConfig(),
 		}
 		r.config.LocalID = raft.ServerID(server(node))
-		r.config.HeartbeatTimeout, r.config.ElectionTimeout, r.config.LeaderLeaseTimeout = time.Second, time.Second, time.Second
+		r.config.HeartbeatTimeout = time.Second
+		r.config.ElectionTimeout = time.Second
+		r.config.LeaderLeaseTimeout = time.Second
 		r.config.CommitTimeout = commitTimeout
 		r.config.TrailingLogs = trailingLogs
 		r.config.NoLegacyTelemetry = true
@@ -187,7 +189,7 @@ func (c *cluster) boot(node string, r *replica, g *Group) {
 	if c.wrap != nil {
 		trans = c.wrap(node, g)
 	}
-	r.fsm = &journal{seen: make(map[string]bool)}
+	r.fsm = &commandList{seen: make(map[string]bool)}
 	r.current.Store(nil)
 	var logs raft.LogStore = r.logs
 	if c.store != nil {
@@ -234,16 +236,11 @@ func (c *cluster) leader(shard uint32) *raft.Raft {
 	return leader
 }
 
-// eventually polls until ok, and returns how long that took.
-func (c *cluster) eventually(what string, ok func() bool) time.Duration {
+// await is testkit.Await, and returns how long it has waited.
+func (c *cluster) await(what string, ok func() bool) time.Duration {
 	c.t.Helper()
 	start := time.Now()
-	for !ok() {
-		if time.Since(start) > testkit.Limit {
-			c.t.Fatalf("not within %v: %s", testkit.Limit, what)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
+	testkit.Await(c.t, what, ok)
 	return time.Since(start)
 }
 
@@ -264,7 +261,7 @@ func (c *cluster) apply(count int) {
 // propose makes all proposals concurrently, and retries those that failed.
 func (c *cluster) propose(shard uint32, commands [][]byte) {
 	c.t.Helper()
-	c.eventually("all proposals are committed", func() bool {
+	c.await("all proposals are committed", func() bool {
 		leader := c.leader(shard)
 		if leader == nil {
 			return false
@@ -284,7 +281,7 @@ func (c *cluster) propose(shard uint32, commands [][]byte) {
 	})
 }
 
-// settled reports whether all journals of a shard are equal and have want
+// settled reports whether all commandLists of a shard are equal and have want
 // commands.
 func (c *cluster) settled(shard uint32, want int) bool {
 	first := c.replicas["n1"][shard].fsm.all()
@@ -303,98 +300,4 @@ func (c *cluster) allSettled(want int) bool {
 		}
 	}
 	return true
-}
-
-func TestClusterAppliesInOrder(t *testing.T) {
-	inCluster(t, 4, nil, func(t *testing.T, c *cluster) {
-		c.apply(500)
-		took := c.eventually("all 2,000 commands are everywhere", func() bool { return c.allSettled(500) })
-		// A follower that missed triggers of the burst gets MaxAppendEntries at
-		// every CommitTimeout, which raft draws from one to two of it.
-		if most := (500/64 + 2) * 2 * commitTimeout; took > most {
-			t.Errorf("the last follower knew after %v, want at most %v", took, most)
-		}
-		want := c.replicas["n1"][2].fsm.all()
-		for i, got := range want {
-			if got != fmt.Sprintf("2/%d", i) {
-				t.Fatalf("command %d of shard 2: got %q", i, got)
-			}
-		}
-		for node, n := range c.nets {
-			s := n.Stats()
-			if dropped := s.DroppedQueueFull + s.DroppedUnsent + s.DroppedForged + s.DroppedMalformed + s.DroppedInboxFull; dropped != 0 {
-				t.Errorf("%s dropped messages of a healthy cluster: %+v", node, s)
-			}
-		}
-	})
-}
-
-// A node that was away soon has everything after its return, whether its peers noticed (cut) or not
-// (lost), in one direction or both.
-func TestClusterHeals(t *testing.T) {
-	for _, fault := range []struct {
-		name   string
-		impair func(c *cluster, l link)
-		link   link
-	}{
-		{"cut off", func(c *cluster, l link) { c.isolate("n3", l) }, cut},
-		{"lost both ways", func(c *cluster, l link) { c.isolate("n3", l) }, lost},
-		{"cannot send", func(c *cluster, l link) { c.set("n3", "n1", l); c.set("n3", "n2", l) }, cut},
-		{"cannot be heard", func(c *cluster, l link) { c.set("n3", "n1", l); c.set("n3", "n2", l) }, lost},
-		{"cannot hear", func(c *cluster, l link) { c.set("n1", "n3", l); c.set("n2", "n3", l) }, lost},
-	} {
-		t.Run(fault.name, func(t *testing.T) {
-			inCluster(t, 4, nil, func(t *testing.T, c *cluster) {
-				c.apply(10)
-				fault.impair(c, fault.link)
-				c.eventually("the others lead", func() bool {
-					for shard := range c.shards {
-						if l := c.leader(shard); l == nil || c.replicas["n3"][shard].raft.State() == raft.Leader {
-							return false
-						}
-					}
-					return true
-				})
-				c.apply(490)
-				time.Sleep(2 * appendTimeout)
-				fault.impair(c, up)
-				took := c.eventually("n3 has all commands", func() bool { return c.allSettled(500) })
-				t.Logf("all 2,000 commands everywhere %v after the heal", took)
-				if most := 3 * time.Second; took > most {
-					t.Errorf("healed in %v, want at most %v", took, most)
-				}
-			})
-		})
-	}
-}
-
-// A group is restarted within its process, as a watchdog would do, while the other groups of the
-// node continue.
-func TestGroupRestarts(t *testing.T) {
-	inCluster(t, 4, nil, func(t *testing.T, c *cluster) {
-		c.apply(10)
-		for _, node := range c.nodes { // leader and followers
-			r := c.replicas[node][2]
-			if err := r.raft.Shutdown().Error(); err != nil {
-				t.Fatal(err)
-			}
-			c.eventually("shard 2 has a leader", func() bool { return c.leader(2) != nil })
-			c.apply(10)
-			c.boot(node, r, c.nets[node].Group(2))
-		}
-		c.eventually("the restarted groups have all commands", func() bool { return c.allSettled(40) })
-	})
-}
-
-func TestLeadershipIsTransferred(t *testing.T) {
-	inCluster(t, 1, nil, func(t *testing.T, c *cluster) {
-		c.apply(10)
-		old := c.leader(0)
-		if err := old.LeadershipTransfer().Error(); err != nil {
-			t.Fatal(err)
-		}
-		c.eventually("another leads", func() bool { l := c.leader(0); return l != nil && l != old })
-		c.apply(10)
-		c.eventually("all commands are everywhere", func() bool { return c.allSettled(20) })
-	})
 }

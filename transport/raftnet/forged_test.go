@@ -9,7 +9,8 @@ import (
 	"testing/synctest"
 
 	"github.com/hashicorp/raft"
-	"github.com/manykv/manykv/transport"
+
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // envelopeOf is a stream that begins with msg and holds six bytes.
@@ -18,7 +19,7 @@ func envelopeOf(t *testing.T, source, destination raft.ServerAddress, rec record
 }
 
 func TestForgedStreamsAreRefused(t *testing.T) {
-	client := transport.Identity{Cluster: "test", Role: transport.RoleClient, Name: "n2"}
+	client := certs.Identity{Cluster: "test", Role: certs.RoleClient, Name: "n2"}
 	request := func(change func(*raft.InstallSnapshotRequest)) *raft.InstallSnapshotRequest {
 		m := goldenRequest()
 		m.RPCHeader = header("n2")
@@ -34,7 +35,7 @@ func TestForgedStreamsAreRefused(t *testing.T) {
 	long[0] = 1
 	for _, c := range []struct {
 		name  string
-		from  transport.Identity
+		from  certs.Identity
 		wire  []byte
 		count func(Stats) uint64
 		told  string
@@ -92,7 +93,7 @@ func TestForgedStreamsAreRefused(t *testing.T) {
 func forged(s Stats) uint64    { return s.DroppedForged }
 func malformed(s Stats) uint64 { return s.DroppedMalformed }
 
-// In a lane there is nothing for raft to read the snapshot from.
+// In a queue there is nothing for raft to read the snapshot from.
 func TestSnapshotsInLanesAreRefused(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		answerAll(p.g1, func(command any) (any, error) {
@@ -129,15 +130,24 @@ func TestAnswerMustMatchItsSnapshot(t *testing.T) {
 			return frameOf(other, n1, rec, &raft.InstallSnapshotResponse{RPCHeader: elsewhere, Success: true})
 		}, false},
 		{"for another server", func(rec record) []byte { return frameOf(n2, Address("n1", 2), rec, yes) }, false},
-		{"another call", func(rec record) []byte { rec.seq--; return frameOf(n2, n1, rec, yes) }, false},
-		{"another shard", func(rec record) []byte { rec.shard++; return frameOf(n2, n1, rec, yes) }, false},
+		{"another call", func(rec record) []byte {
+			rec.seq--
+			return frameOf(n2, n1, rec, yes)
+		}, false},
+		{"another shard", func(rec record) []byte {
+			rec.shard++
+			return frameOf(n2, n1, rec, yes)
+		}, false},
 		{"another kind", func(rec record) []byte {
 			return frameOf(n2, n1, rec, &raft.AppendEntriesResponse{RPCHeader: header("n2"), Success: true})
 		}, false},
 		{"header of another", func(rec record) []byte {
 			return frameOf(n2, n1, rec, &raft.InstallSnapshotResponse{RPCHeader: header("n3"), Success: true})
 		}, false},
-		{"cut short", func(rec record) []byte { f := frameOf(n2, n1, rec, yes); return f[:len(f)-1] }, false},
+		{"cut short", func(rec record) []byte {
+			f := frameOf(n2, n1, rec, yes)
+			return f[:len(f)-1]
+		}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inPair(t, func(t *testing.T, p *pair) {

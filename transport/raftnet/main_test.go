@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/manykv/manykv/transport"
 	"go.uber.org/goleak"
+
+	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -23,9 +25,9 @@ type network struct {
 	mu    sync.Mutex
 	nets  map[string]*Net
 	links map[[2]string]link
-	tap   func(from, to string, lane transport.Lane, frame []byte) // called for every delivered frame
-	bulk  func(from, to string) (near, far net.Conn)               // creates the streams; nil: newStream
-	busy  sync.WaitGroup                                           // goroutines that receive streams
+	tap   func(from, to string, queue transport.Queue, frame []byte) // called for every delivered frame
+	bulk  func(from, to string) (near, far net.Conn)                 // creates the streams; nil: newStream
+	busy  sync.WaitGroup                                             // goroutines that receive streams
 }
 
 type link int
@@ -75,9 +77,11 @@ type port struct {
 	node string
 }
 
-func (p port) Send(to string, lane transport.Lane, msg []byte) error {
+func (p port) Send(to string, queue transport.Queue, msg []byte) error {
 	p.w.mu.Lock()
-	n, l, tap := p.w.nets[to], p.w.links[[2]string{p.node, to}], p.w.tap
+	n := p.w.nets[to]
+	l := p.w.links[[2]string{p.node, to}]
+	tap := p.w.tap
 	p.w.mu.Unlock()
 	if n == nil || l == cut {
 		return fmt.Errorf("%s to %s: %w", p.node, to, transport.ErrNotSent)
@@ -86,7 +90,7 @@ func (p port) Send(to string, lane transport.Lane, msg []byte) error {
 		return nil
 	}
 	if tap != nil {
-		tap(p.node, to, lane, msg)
+		tap(p.node, to, queue, msg)
 	}
 	n.Receive(identity(p.node), msg)
 	return nil
@@ -94,7 +98,9 @@ func (p port) Send(to string, lane transport.Lane, msg []byte) error {
 
 func (p port) DialBulk(ctx context.Context, to string) (net.Conn, error) {
 	p.w.mu.Lock()
-	n, l, bulk := p.w.nets[to], p.w.links[[2]string{p.node, to}], p.w.bulk
+	n := p.w.nets[to]
+	l := p.w.links[[2]string{p.node, to}]
+	bulk := p.w.bulk
 	p.w.mu.Unlock()
 	if n == nil || l != up {
 		<-ctx.Done() // as if the transport waited for a connection
@@ -108,8 +114,8 @@ func (p port) DialBulk(ctx context.Context, to string) (net.Conn, error) {
 	return near, nil
 }
 
-func identity(node string) transport.Identity {
-	return transport.Identity{Cluster: "test", Role: transport.RoleNode, Name: node}
+func identity(node string) certs.Identity {
+	return certs.Identity{Cluster: "test", Role: certs.RoleNode, Name: node}
 }
 
 func server(node string) raft.ServerAddress { return Address(node, 1) }
@@ -152,17 +158,24 @@ func follower(node string) func(any) (any, error) {
 	}
 }
 
-// beat is a heartbeat of node; entries makes an AppendEntries of n small
-// entries after prev.
+// beat is a heartbeat of node.
 func beat(node string) *raft.AppendEntriesRequest {
 	return &raft.AppendEntriesRequest{RPCHeader: header(node), Term: 7, Leader: []byte(server(node))}
 }
 
-func entries(node string, prev uint64, n, size int) *raft.AppendEntriesRequest {
+// span describes consecutive log entries.
+type span struct {
+	prev  uint64 // index of the entry before them
+	count int
+	size  int // bytes of data in each
+}
+
+// entries makes an AppendEntries of node.
+func entries(node string, s span) *raft.AppendEntriesRequest {
 	m := beat(node)
-	m.PrevLogEntry, m.PrevLogTerm = prev, 7
-	for i := range n {
-		m.Entries = append(m.Entries, &raft.Log{Index: prev + 1 + uint64(i), Term: 7, Data: make([]byte, size)})
+	m.PrevLogEntry, m.PrevLogTerm = s.prev, 7
+	for i := range s.count {
+		m.Entries = append(m.Entries, &raft.Log{Index: s.prev + 1 + uint64(i), Term: 7, Data: make([]byte, s.size)})
 	}
 	return m
 }

@@ -13,14 +13,16 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/manykv/manykv/transport"
+	"github.com/manykv/manykv/transport/certs"
 )
 
 // sender is the part of *transport.Transport that raftnet needs. Send never
 // blocks and keeps msg; transport.ErrNotSent means that msg was certainly not
 // sent and may be retried.
 type sender interface {
-	Send(to string, lane transport.Lane, msg []byte) error
+	Send(to string, queue transport.Queue, msg []byte) error
 }
 
 // Config configures a Net. Self, Sender, DialBulk and Stage are required.
@@ -102,22 +104,22 @@ func (c *Config) validate() error {
 type Net struct {
 	cfg      Config
 	count    counters
-	seq      atomic.Uint64 // the last sequence number used by a call
-	resigned atomic.Bool   // see Resign
-	stop     chan struct{} // closed to end the lanes
-	lanes    sync.WaitGroup
+	seq      atomic.Uint64 // the last sequence number used by a request
+	resigned atomic.Bool   // set by Resign: replicas refuse to take over a leadership
+	stop     chan struct{} // closed to end the goroutines of the sendQueues
+	senders  sync.WaitGroup
 	sending  chan struct{} // a slot for each snapshot that may be sent at a time
 	taking   chan struct{} // a slot for each snapshot that may be received at a time
 
 	mu     sync.RWMutex
 	closed bool
 	groups map[uint32]*Group
-	missed map[uint32]inbound // the last request for entries that arrived before a shard's group was opened
-	peers  map[string]*peer   // by node; never removed, because there are only as many as nodes
+	missed map[uint32]incoming // the last request for entries that arrived before a shard's group was opened
+	peers  map[string]*peer    // by node; never removed, because there are only as many as nodes
 }
 
-// peer holds the lanes to one node.
-type peer struct{ control, data *lane }
+// peer holds the queues to one node.
+type peer struct{ control, data *sendQueue }
 
 // Open starts a Net without groups. It sends nothing until it has a group.
 func Open(cfg Config) (*Net, error) {
@@ -130,23 +132,23 @@ func Open(cfg Config) (*Net, error) {
 		sending: make(chan struct{}, snapshotsOut),
 		taking:  make(chan struct{}, snapshotsIn),
 		groups:  make(map[uint32]*Group),
-		missed:  make(map[uint32]inbound),
+		missed:  make(map[uint32]incoming),
 		peers:   make(map[string]*peer),
 	}
 	// Sequence numbers begin with a random 64-bit number. Raft counts a granted vote without
-	// checking its term, so an answer to a call from before a restart must not match a call of this
+	// checking its term, so an answer to a request from before a restart must not match a request of this
 	// process.
 	n.seq.Store(rand.Uint64())
 	return n, nil
 }
 
-// Close closes all groups and ends every goroutine. It does not close the Sender. Calls in progress
+// Close closes all groups and ends every goroutine. It does not close the Sender. Requests in progress
 // fail.
 func (n *Net) Close() error {
 	n.mu.Lock()
 	if n.closed {
 		n.mu.Unlock()
-		n.lanes.Wait()
+		n.senders.Wait()
 		return nil
 	}
 	n.closed = true
@@ -157,7 +159,7 @@ func (n *Net) Close() error {
 		g.end()
 	}
 	close(n.stop)
-	n.lanes.Wait()
+	n.senders.Wait()
 	return nil
 }
 
@@ -221,7 +223,7 @@ func (n *Net) detach(g *Group) {
 // does not block, and keeps msg, because the entries that Raft gets are slices of it. Messages that
 // Raft must not see are counted and dropped: the caller on the other side times out, as if they had
 // been lost.
-func (n *Net) Receive(from transport.Identity, msg []byte) {
+func (n *Net) Receive(from certs.Identity, msg []byte) {
 	source, destination, records, err := readFrameHeader(msg)
 	if err != nil {
 		n.malformed(from, err)
@@ -245,10 +247,10 @@ func (n *Net) Receive(from transport.Identity, msg []byte) {
 
 // addressed reports whether a frame is for this server and from the server that it names, which the
 // sender's certificate must confirm.
-func (n *Net) addressed(from transport.Identity, source, destination []byte) (src raft.ServerAddress, ok bool) {
+func (n *Net) addressed(from certs.Identity, source, destination []byte) (src raft.ServerAddress, ok bool) {
 	src = raft.ServerAddress(source)
 	node, ok := Node(src)
-	if ok && from.Role == transport.RoleNode && node == from.Name && string(destination) == string(n.cfg.Self) {
+	if ok && from.Role == certs.RoleNode && node == from.Name && string(destination) == string(n.cfg.Self) {
 		return src, true
 	}
 	// For a while, frames for another storage ID are normal: the leader has not yet removed the
@@ -267,7 +269,7 @@ func (n *Net) group(shard uint32) *Group {
 }
 
 // decode returns a record's message. It counts and rejects one that is malformed or names another sender than src.
-func (n *Net) decode(from transport.Identity, src raft.ServerAddress, rec record) (msg any, ok bool) {
+func (n *Net) decode(from certs.Identity, src raft.ServerAddress, rec record) (msg any, ok bool) {
 	msg, err := decodeMessage(rec.kind, rec.body)
 	if err != nil {
 		n.malformed(from, fmt.Errorf("shard %d: %w", rec.shard, err))
@@ -280,7 +282,7 @@ func (n *Net) decode(from transport.Identity, src raft.ServerAddress, rec record
 	return msg, true
 }
 
-func (n *Net) receive(from transport.Identity, src raft.ServerAddress, rec record) {
+func (n *Net) receive(from certs.Identity, src raft.ServerAddress, rec record) {
 	g := n.group(rec.shard)
 	if g == nil {
 		n.miss(src, rec)
@@ -295,7 +297,7 @@ func (n *Net) receive(from transport.Identity, src raft.ServerAddress, rec recor
 		return
 	}
 	if rec.kind.request() {
-		g.accept(inbound{source: src, kind: rec.kind, lazy: rec.lazy, seq: rec.seq, command: msg, size: len(rec.body)})
+		g.accept(incoming{source: src, kind: rec.kind, lazy: rec.lazy, seq: rec.seq, command: msg, size: len(rec.body)})
 	} else {
 		g.deliver(src, rec.kind, rec.seq, msg)
 	}
@@ -318,26 +320,26 @@ func headerNames(msg any, src raft.ServerAddress) bool {
 	return string(h.ID) == string(src) && string(h.Addr) == string(src)
 }
 
-func (n *Net) malformed(from transport.Identity, err error) {
+func (n *Net) malformed(from certs.Identity, err error) {
 	n.count.malformed.Add(1)
 	n.cfg.Logger.Warn("dropped malformed raft message", slog.String("from", from.String()), slog.Any("error", err))
 }
 
 // send queues msg to the server at destination, whose node part is node.
-func (n *Net) send(node string, lane transport.Lane, m outgoing) {
+func (n *Net) send(node string, queue transport.Queue, m outgoing) {
 	p := n.peer(node)
 	if p == nil {
 		n.count.unsent.Add(1) // the Net is closed
 		return
 	}
-	if lane == transport.LaneData {
+	if queue == transport.QueueData {
 		p.data.push(m)
 	} else {
 		p.control.push(m)
 	}
 }
 
-// peer returns the lanes to node, which it starts on the first call. It returns nil when the Net is
+// peer returns the queues to node, which it starts on the first call. It returns nil when the Net is
 // closed.
 func (n *Net) peer(node string) *peer {
 	n.mu.RLock()
@@ -355,12 +357,12 @@ func (n *Net) peer(node string) *peer {
 		return p
 	}
 	p = &peer{
-		control: newLane(n, node, transport.LaneControl, controlBytes),
-		data:    newLane(n, node, transport.LaneData, dataBytes),
+		control: newSendQueue(n, node, transport.QueueControl, controlBytes),
+		data:    newSendQueue(n, node, transport.QueueData, dataBytes),
 	}
 	n.peers[node] = p
-	n.lanes.Go(func() { p.control.run(n.stop) })
-	n.lanes.Go(func() { p.data.run(n.stop) })
+	n.senders.Go(func() { p.control.run(n.stop) })
+	n.senders.Go(func() { p.data.run(n.stop) })
 	return p
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/wasi/internal/canon"
 )
 
@@ -222,7 +223,11 @@ func TestUnfinishedRequest(t *testing.T) {
 	transport := server.Client().Transport.(*http.Transport)
 	p := &peer{allowed: server.Listener.Addr().String(), answer: transport.RoundTrip}
 	s := client(t, p)
-	defer func() { s.Close(); transport.CloseIdleConnections(); server.Close() }()
+	defer func() {
+		s.Close()
+		transport.CloseIdleConnections()
+		server.Close()
+	}()
 	r := ask(s, "POST", p.allowed, "/")
 	r.scheme = new(variantText)
 	b, err := r.body.take()
@@ -251,7 +256,10 @@ func (p pipes) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-func (p pipes) Close() error { close(p); return nil }
+func (p pipes) Close() error {
+	close(p)
+	return nil
+}
 
 func (p pipes) Addr() net.Addr { return &net.TCPAddr{} }
 
@@ -355,9 +363,7 @@ func TestRequestsAreLimited(t *testing.T) {
 	for _, f := range all {
 		respond(t, s, f)
 	}
-	for s.requests.Load() > 0 { // the last ones end in their own goroutines
-		time.Sleep(time.Millisecond)
-	}
+	testkit.Await(t, "all requests have ended", func() bool { return s.requests.Load() == 0 }) // the last ones end in their own goroutines
 	if _, err := s.send(ask(s, "GET", "a", "/"), nil); err != nil {
 		t.Error(err)
 	}

@@ -34,7 +34,10 @@ var errInvalid = errors.New("invalid")
 
 // Drop releases the memory of a request, even if the guest keeps its body.
 func (r *outgoingRequest) Drop() {
-	r.method, r.scheme, r.authority, r.path = variantText{}, nil, nil, nil
+	r.method = variantText{}
+	r.scheme = nil
+	r.authority = nil
+	r.path = nil
 	r.headers.Drop()
 	r.body.discard()
 }
@@ -167,7 +170,9 @@ func (s *System) send(r *outgoingRequest, o *requestOptions) (*futureResponse, e
 		stop(err)
 		return nil, errHTTP{codeInternal, err.Error()}
 	}
-	request.URL, request.Host, request.Header = to, to.Host, r.headers.h.Clone()
+	request.URL = to
+	request.Host = to.Host
+	request.Header = r.headers.h.Clone()
 	if r.body.taken && request.Body == nil {
 		r.attachBody(s, request)
 	}
@@ -272,7 +277,9 @@ func (f *futureResponse) fetch(transport http.RoundTripper, r *http.Request) {
 		err = context.Cause(f.ctx) // the first cause, if there are several
 	}
 	f.mu.Lock()
-	f.done, f.response, f.err = true, response, err
+	f.done = true
+	f.response = response
+	f.err = err
 	f.mu.Unlock()
 	f.s.woken.Raise()
 	if err == nil {
@@ -312,7 +319,7 @@ func (f *futureResponse) get() *variant {
 	}
 	r := &incomingResponse{Response: f.response, headers: f.s.received(f.response.Header)}
 	r.body = incomingBody{
-		in:       f.s.read(patientReader{f}),
+		in:       f.s.read(timeoutReader{f}),
 		trailers: func() http.Header { return f.response.Trailer },
 		close:    func() { f.stop(errUnwanted) },
 	}
@@ -328,10 +335,10 @@ func (f *futureResponse) Drop() {
 
 var errUnwanted = errors.New("the guest dropped the response")
 
-// patientReader reads a response's body as long as its parts arrive in time.
-type patientReader struct{ f *futureResponse }
+// timeoutReader reads a response's body, and aborts the request if a part does not arrive in time.
+type timeoutReader struct{ f *futureResponse }
 
-func (p patientReader) Read(b []byte) (int, error) {
+func (p timeoutReader) Read(b []byte) (int, error) {
 	if p.f.betweenBytes > 0 {
 		late := time.AfterFunc(p.f.betweenBytes, func() { p.f.stop(errSlow) })
 		defer late.Stop()

@@ -1,0 +1,268 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quic-go/quic-go"
+
+	"github.com/manykv/manykv/transport/certs"
+)
+
+// acceptedConn is a connection that a peer opened. It lives as long as its accept loop runs.
+type acceptedConn struct {
+	t           *Transport
+	session     session
+	peer        certs.Identity
+	node        bool // speaks the peer protocol
+	maxRequests int64
+	requests    atomic.Int64 // requests that are being received or handled, or wait for room for their answer
+
+	mu       sync.Mutex
+	opened   [streamBulk + 1]int // by kind: all long-lived streams so far, and bulk streams that are open
+	servers  []*requestServer
+	draining bool // accept no more streams
+}
+
+var errTooMany = errors.New("too many connections")
+
+// countAccepted counts a new incoming connection, unless there is no room even for a node's.
+func (t *Transport) countAccepted() bool {
+	if t.stats.accepted.Add(1) > maxAccepted+reservedForNodes {
+		t.stats.accepted.Add(-1)
+		return false
+	}
+	return true
+}
+
+// tooManyForClients reports whether the remaining connections are reserved for nodes.
+func (t *Transport) tooManyForClients() bool { return t.stats.accepted.Load() > maxAccepted }
+
+// watchHandshake counts connections from the beginning of their handshake, and logs handshakes that
+// failed because of a certificate: the listener returns only successful ones.
+func (t *Transport) watchHandshake(ctx context.Context, info *quic.ClientInfo) (context.Context, error) {
+	if !t.countAccepted() {
+		return nil, errTooMany
+	}
+	// This runs in the server's goroutine, which Close ends before it waits for Transport.goroutines.
+	t.goroutines.Add(1)
+	context.AfterFunc(ctx, func() {
+		defer t.goroutines.Done()
+		t.stats.accepted.Add(-1)
+		t.noteHandshake(info, context.Cause(ctx))
+	})
+	return ctx, nil
+}
+
+func (t *Transport) noteHandshake(info *quic.ClientInfo, reason error) {
+	if failure, ok := errors.AsType[*quic.TransportError](reason); ok && failure.ErrorCode.IsCryptoError() &&
+		!errors.Is(reason, context.DeadlineExceeded) { // a time-out means that it waited too long for its turn
+		t.noteRefusal(info.RemoteAddr, reason)
+	}
+}
+
+// noteRefusal counts and logs a handshake that ended because of a certificate.
+func (t *Transport) noteRefusal(from net.Addr, reason error) {
+	t.stats.refusedPeers.Add(1)
+	what := "refused a connection"
+	if _, remote := alertOf(reason); remote {
+		what = "connection refused by peer"
+	}
+	if skipped, ok := t.refusals.allow(); ok {
+		t.cfg.Logger.Warn(what, "from", from.String(), "reason", reason, "skipped", skipped)
+		t.certs.CheckSoon() // a new certificate or CA may exist that would have helped
+	}
+}
+
+func (t *Transport) acceptConns(listener *quic.Listener) {
+	for {
+		qc, err := listener.Accept(t.ctx)
+		if err != nil {
+			return // after Close or a failure of the socket: see keepSocket
+		}
+		t.goroutines.Go(func() { t.serveConn(quicSession{qc}) })
+	}
+}
+
+func (t *Transport) serveConn(s session) {
+	state := s.TLS()
+	a := &acceptedConn{t: t, session: s, node: peerVersion(state.NegotiatedProtocol) > 0, maxRequests: maxClientRequests}
+	if a.node {
+		a.maxRequests = maxNodeRequests
+	} else if t.tooManyForClients() {
+		s.end(codeClosed, errTooMany.Error())
+		return
+	}
+	if !t.keep(a) {
+		s.end(codeClosed, "closed")
+		return
+	}
+	defer t.drop(a)
+	if t.outdated(s) {
+		s.end(codeClosed, outdatedReason)
+		return
+	}
+	// The handshake has verified the peer, but a CA may have been removed since. This second check follows
+	// keep, so that dropUntrusted finds the connection if a CA is removed later.
+	var err error
+	if a.peer, err = verifyCaller(t.certs.Current(), state); err != nil {
+		s.end(codeBadFrame, err.Error()) // its CA was removed since the handshake
+		return
+	}
+	if a.node {
+		t.recheckConnections(a)
+	}
+	for {
+		// This fails when the session ends, which also ends every stream.
+		stream, err := s.acceptStream()
+		if err != nil {
+			break
+		}
+		t.goroutines.Go(func() { a.serve(stream) })
+	}
+	<-s.Context().Done()
+	for _, server := range a.refuseStreams() {
+		server.out.close(context.Cause(s.Context()))
+	}
+}
+
+func (t *Transport) keep(a *acceptedConn) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closed {
+		return false
+	}
+	t.accepted[a] = struct{}{}
+	return true
+}
+
+func (t *Transport) drop(a *acceptedConn) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.accepted, a)
+	if t.callers[a.peer.Name] == a {
+		delete(t.callers, a.peer.Name)
+	}
+}
+
+// serve reads one stream until it ends. A protocol error ends the whole connection.
+func (a *acceptedConn) serve(s stream) {
+	err := a.serveKind(s)
+	if !errors.Is(err, errBadFrame) {
+		return
+	}
+	a.t.stats.badStreams.Add(1)
+	if skipped, ok := a.t.refusals.allow(); ok {
+		a.t.cfg.Logger.Warn("connection closed", "peer", a.peer.String(), "reason", err, "skipped", skipped)
+	}
+	a.end(codeBadFrame, err.Error())
+}
+
+func (a *acceptedConn) serveKind(s stream) error {
+	kind, err := readHello(s)
+	if err != nil {
+		return err
+	}
+	if kind != streamRequests && !a.node {
+		return badFrame("%s %q opens a stream that only nodes may", a.peer.Role, a.peer.Name)
+	}
+	switch kind {
+	case streamRequests:
+		return a.serveRequests(s)
+	case streamControl, streamData:
+		if _, ok := a.claim(kind, 1, nil); !ok {
+			return badFrame("second stream of kind %d", kind)
+		}
+		return a.serveOneWay(s)
+	case streamBulk:
+		a.serveBulk(s)
+	default:
+		a.offerGossip(s)
+	}
+	return nil
+}
+
+func readHello(s stream) (streamKind, error) {
+	if err := s.SetReadDeadline(time.Now().Add(proveWait)); err != nil {
+		return 0, err
+	}
+	var hello [helloBytes]byte
+	if _, err := io.ReadFull(s, hello[:]); err != nil {
+		return 0, badFrame("no hello: %w", err)
+	}
+	kind, err := parseHello(hello)
+	if err != nil {
+		return 0, badFrame("%w", err)
+	}
+	return kind, s.SetReadDeadline(time.Time{})
+}
+
+// claim counts a new stream, unless limit streams of its kind are open. It stores the server of a request
+// stream, so that drain can end it. draining reports that drain has already begun.
+func (a *acceptedConn) claim(kind streamKind, limit int, server *requestServer) (draining, ok bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.opened[kind] >= limit {
+		return a.draining, false
+	}
+	a.opened[kind]++
+	if server != nil {
+		a.servers = append(a.servers, server)
+	}
+	return a.draining, true
+}
+
+// refuseStreams refuses new streams from now on, and returns the servers of the request streams.
+func (a *acceptedConn) refuseStreams() []*requestServer {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.draining = true
+	return a.servers
+}
+
+// serveOneWay delivers one-way messages in order.
+func (a *acceptedConn) serveOneWay(s stream) error {
+	if err := s.Close(); err != nil { // one-way messages have no answers
+		return err
+	}
+	limit := a.t.cfg.MaxMessageBytes
+	in := newFrameReader(s, &a.t.stats, func(h header) (bool, error) {
+		if int64(h.total) > int64(limit) {
+			return false, badFrame("one-way message of %d bytes, want at most %d", h.total, limit)
+		}
+		return a.t.cfg.Receive != nil, nil
+	}, frameOneWay)
+	in.oneAtATime = true
+	for {
+		h, msg, err := in.next()
+		if err != nil {
+			return err
+		}
+		if h.kind == frameOneWay {
+			a.t.cfg.Receive(a.peer, msg)
+		}
+	}
+}
+
+// drain ends the streams after the queued answers and waits until the caller has read them, which
+// it signals by ending the connection, or until ctx ends.
+func (a *acceptedConn) drain(ctx context.Context) {
+	servers := a.refuseStreams()
+	for _, s := range servers {
+		s.out.finish()
+	}
+	if len(servers) > 0 { // a connection that only has bulk streams has no answers to wait for
+		select {
+		case <-a.session.Context().Done():
+		case <-ctx.Done():
+		}
+	}
+	a.end(codeClosed, "closed")
+}
+
+func (a *acceptedConn) end(code endCode, reason string) { a.session.end(code, reason) }

@@ -1,0 +1,90 @@
+package certs
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/manykv/manykv/internal/wait"
+)
+
+const (
+	// settleTime is how long changed files must stay unchanged before they are used: a file may be
+	// written in pieces, and the three files are not replaced at the same moment.
+	settleTime = 50 * time.Millisecond
+	// settleTries limits the wait for that. Files that take longer to write are read at the next
+	// check.
+	settleTries = 20
+)
+
+// certFiles holds the contents of the files with our certificate, its key and the CA, as PEM.
+type certFiles struct{ ca, cert, key string }
+
+// readCertFiles reads the files in a goroutine, which it abandons when ctx ends: the disk may hang,
+// and the process must still be able to exit.
+func (s *Store) readCertFiles(ctx context.Context) (certFiles, error) {
+	var read certFiles
+	err := wait.Until(ctx, func() (err error) {
+		for _, f := range []struct {
+			what, name string
+			into       *string
+		}{
+			{"CA certificate", s.caFile, &read.ca},
+			{"certificate", s.certFile, &read.cert},
+			{"key", s.keyFile, &read.key},
+		} {
+			text, failed := os.ReadFile(f.name)
+			if failed != nil {
+				err = errors.Join(err, fmt.Errorf("%s: %w", f.what, failed))
+			}
+			*f.into = string(text)
+		}
+		return err
+	})
+	if ctx.Err() != nil { // the goroutine may still write to read
+		return certFiles{}, context.Cause(ctx)
+	}
+	return read, err
+}
+
+// readSteady reads the files until they equal one of known, or stop changing.
+func (s *Store) readSteady(ctx context.Context, known ...certFiles) (certFiles, error) {
+	files, err := s.readCertFiles(ctx)
+	for range settleTries {
+		if err == nil && slices.Contains(known, files) {
+			return files, nil
+		}
+		if !wait.For(ctx, settleTime) {
+			return certFiles{}, context.Cause(ctx)
+		}
+		before := files
+		files, err = s.readCertFiles(ctx)
+		if files == before {
+			break
+		}
+	}
+	return files, err
+}
+
+// parseCAs returns the certificates in a file. Like x509.CertPool.AppendCertsFromPEM it skips everything else.
+func parseCAs(text string) []*x509.Certificate {
+	var all []*x509.Certificate
+	for rest := []byte(text); ; {
+		var block *pem.Block
+		block, rest = pem.Decode(rest)
+		if block == nil {
+			return all
+		}
+		if block.Type != "CERTIFICATE" || len(block.Headers) != 0 {
+			continue
+		}
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+			all = append(all, cert)
+		}
+	}
+}
