@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync/atomic"
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -40,20 +40,10 @@ const (
 	groupedBytes = 4<<20 + transport.LargeAnswer
 )
 
-// groupedMemory is the memory for a shared read.
-type groupedMemory struct{ used atomic.Int64 }
-
-func (m *groupedMemory) Take(bytes int) bool {
-	if m.used.Add(int64(bytes)) <= groupedBytes {
-		return true
-	}
-	m.Give(bytes)
-	return false
+// sharedMemory returns the memory for the answers of one shared read.
+func sharedMemory() *memory.Reservation {
+	return &memory.Reservation{Budget: &memory.Budget{Most: groupedBytes}, Strict: true}
 }
-
-func (m *groupedMemory) Give(bytes int) { m.used.Add(-int64(bytes)) }
-
-func (m *groupedMemory) Held() int { return int(m.used.Load()) }
 
 // knownLarge reports whether an earlier attempt was refused because its values are large.
 func knownLarge(ctx context.Context) bool {
@@ -146,7 +136,7 @@ func groupReads(by *Reader, detail Detail) *readGroup {
 	g.group.AtOnce, g.group.Full = readsAtOnce, fullRead
 	g.group.Run = func(ctx context.Context, key readKey, calls [][]string, own bool) ([]groupedRead, error) {
 		if !own {
-			ctx = WithMemory(ctx, new(groupedMemory))
+			ctx = WithMemory(ctx, sharedMemory())
 		}
 		keys := calls[0]
 		if len(calls) > 1 {

@@ -93,7 +93,8 @@ type callStream struct {
 // waitingCall is a call without an outcome.
 type waitingCall struct {
 	done   chan<- outcome
-	memory *callReservation // may be nil
+	memory Memory // may be nil
+	taken  *int   // bytes of memory that the answer has; guarded by the stream's mu until there is an outcome
 }
 
 // outcome is the result of a call: an answer, a RemoteError, or the end of the stream.
@@ -120,9 +121,13 @@ func (s *callStream) call(ctx context.Context, method byte, req []byte) (answer 
 		return nil, notSent(peer, err)
 	}
 	done := make(chan outcome, 1)
-	memory := reservedFor(ctx)
-	defer func() { memory.end(err) }()
-	id, alone, ok := s.register(waitingCall{done, memory})
+	memory, taken := memoryOfCall(ctx)
+	defer func() {
+		if err != nil && memory != nil && *taken > 0 {
+			memory.Give(*taken)
+		}
+	}()
+	id, alone, ok := s.register(waitingCall{done, memory, taken})
 	if !ok {
 		return nil, errUnsent
 	}
@@ -216,7 +221,7 @@ func (s *callStream) admit(h header) (bool, error) {
 	s.mu.Lock()
 	w, ok := s.pending[h.id]
 	fits := int64(h.total) <= int64(s.conn.t.cfg.MaxMessageBytes)
-	room := ok && fits && w.memory.admit(int(h.total))
+	room := ok && fits && takeMemory(w.memory, w.taken, int(h.total))
 	s.mu.Unlock()
 	switch {
 	case ok && !fits:

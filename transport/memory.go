@@ -37,35 +37,24 @@ func MemoryOf(ctx context.Context) Memory {
 	return m
 }
 
-// callReservation is the memory reserved for one call.
-type callReservation struct {
-	from  Memory
-	taken int // guarded by the stream's mu until the call has its outcome
-}
-
-// reservedFor returns nil if calls with ctx reserve no memory.
-func reservedFor(ctx context.Context) *callReservation {
-	if m := MemoryOf(ctx); m != nil {
-		return &callReservation{from: m}
+// memoryOfCall returns the Memory of a call's context, and a counter for what its answer takes. Both are nil if the call
+// reserves no memory.
+func memoryOfCall(ctx context.Context) (m Memory, taken *int) {
+	m = MemoryOf(ctx)
+	if m == nil {
+		return nil, nil
 	}
-	return nil
+	return m, new(int)
 }
 
-// admit reserves memory for an answer.
-func (r *callReservation) admit(bytes int) bool {
-	if r == nil || bytes <= LargeAnswer {
+// takeMemory reserves memory for an answer, if it needs any, and records the amount in taken.
+func takeMemory(m Memory, taken *int, bytes int) bool {
+	if m == nil || bytes <= LargeAnswer {
 		return true
 	}
-	if !r.from.Take(bytes) {
+	if !m.Take(bytes) {
 		return false
 	}
-	r.taken = bytes
+	*taken = bytes
 	return true
-}
-
-// end releases the memory of a failed call.
-func (r *callReservation) end(err error) {
-	if r != nil && err != nil && r.taken > 0 {
-		r.from.Give(r.taken)
-	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/admission"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
 )
@@ -69,13 +70,13 @@ func readMany[T any](c *request, detail coordinator.Detail, atOnce int, element 
 // getSome reads keys, and keeps memory reserved for their values until use returns. It waits while there is too little.
 // If the values are too large for one response, it splits the keys in half and retries.
 func (c *request) getSome(keys []string, detail coordinator.Detail, use func(keys []string, states []coordinator.KeyState) error) error {
-	room := admission.Reserve(c.h.sending)
+	room := &memory.Reservation{Budget: c.h.sending}
 	defer room.Close()
 	var states []coordinator.KeyState
-	room.Forget = func() { states = nil }
+	discard := func() { states = nil }
 	wait, cancel := c.context()
 	defer cancel()
-	err := room.Read(wait, func() (size int, err error) {
+	err := admission.Read(wait, room, func() (size int, err error) {
 		err = c.inBucket(func(ctx context.Context, bucket uint64) (err error) {
 			states, err = c.reads().States(coordinator.WithMemory(ctx, room), bucket, keys, detail)
 			return err
@@ -84,9 +85,9 @@ func (c *request) getSome(keys []string, detail coordinator.Detail, use func(key
 			size += len(states[i].Value)
 		}
 		return size, err
-	})
+	}, discard)
 	if errors.Is(err, kv.ErrTooLarge) && len(keys) > 1 {
-		room.Forget()
+		discard()
 		room.Close()
 		half := len(keys) / 2
 		if err := c.getSome(keys[:half], detail, use); err != nil {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/watch"
-	"github.com/manykv/manykv/gateway/admission"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
 )
@@ -83,7 +83,7 @@ func (w *watchResponse) open() (err error) {
 	defer cancel()
 	o := watch.Options{
 		Prefix: c.query.Get("prefix"), KeysOnly: w.keysOnly,
-		Reserve: func() watch.Reservation { return admission.Reserve(c.h.sending) },
+		Reserve: func() watch.Reservation { return &memory.Reservation{Budget: c.h.sending} },
 	}
 	if o.Bucket, err = c.h.cfg.Store.Buckets.OpenBucket(ctx, c.bucket); err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/admission"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 )
@@ -101,8 +102,8 @@ func (s *step) fetch(keys []string, into []pair, detail coordinator.Detail) erro
 	if s.room != nil {
 		s.room.Close()
 	}
-	s.room = admission.Reserve(s.c.s.answers)
-	s.room.Forget = func() { clear(into) }
+	s.room = &memory.Reservation{Budget: s.c.s.answers}
+	discard := func() { clear(into) }
 	read := func() (size int, err error) {
 		ctx, cancel := s.c.context()
 		defer cancel()
@@ -127,9 +128,9 @@ func (s *step) fetch(keys []string, into []pair, detail coordinator.Detail) erro
 	if s.single {
 		ctx, cancel := s.c.context()
 		defer cancel()
-		err = s.room.Read(ctx, read)
+		err = admission.Read(ctx, s.room, read, discard)
 	} else {
-		err = s.room.Try(read)
+		err = admission.TryRead(s.room, read, discard)
 	}
 	for i := range into {
 		if into[i].now.Version != 0 {

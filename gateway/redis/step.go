@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/manykv/manykv/gateway/admission"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -24,9 +24,9 @@ type step struct {
 	*pipeline
 	single bool // the plan has one operation, so nothing is gained by leaving it undone
 
-	room    *admission.Reservation // for the values that it has read; may be nil
-	replies reply                  // has the replies that are not sent at once
-	meter   view                   // counts their values
+	room    *memory.Reservation // for the values that it has read; may be nil
+	replies reply               // has the replies that are not sent at once
+	meter   view                // counts their values
 }
 
 // group has the operations of a step that become one write: those of a tag, or one solo operation.

@@ -2,5 +2,10 @@
 //
 // A Budget only counts: reserve memory before you allocate it, and return it when you no longer use
 // it. Callers that wait get memory in the order in which they arrived. A Budget has no goroutines,
-// and any goroutine may use it.
+// and any goroutine may use it. A Reservation is the part of a Budget that one user holds.
+//
+// Each purpose has its own Budget. A request holds memory while it waits for that of its answer or its
+// writes, so with one budget for all, requests could fill it and then wait for each other.
+//
+// Reservation.mu is taken before Budget.mu.
 package memory

@@ -33,39 +33,23 @@ var (
 	errAnswers  = fmt.Errorf("%w: too many bytes of answers are being built or sent on this node", kv.ErrBusy)
 )
 
-// reservation is the share of the node's budget that an answer reserves while it is built. The
-// transport then charges the same budget until it has sent the answer.
-type reservation struct {
-	budget *memory.Budget
-	held   int64
+// growTo reserves the missing memory for an answer of the given size, in steps.
+func growTo(r *memory.Reservation, size int) bool {
+	return size <= r.Held() || r.TakeOrExceed(max(pageStep, size-r.Held()))
 }
 
-func (r *reservation) take(n int64) bool {
-	if !r.budget.TakeOrExceed(n) {
-		return false
-	}
-	r.held += n
-	return true
-}
-
-// grow reserves the missing memory for an answer of the given size, in steps.
-func (r *reservation) grow(size int64) bool {
-	return size <= r.held || r.take(max(pageStep, size-r.held))
-}
-
-func (r *reservation) end() { r.budget.Give(r.held) }
-
-// page is an answer being built, with its share of the node's budget. If this node reads for its
-// own client that reserves memory, a large answer reserves that memory instead.
+// page is an answer being built. It holds a part of the node's budget for answers, which the transport charges in turn
+// until it has sent the answer. If this node reads for a client of its own gateways, a large answer takes that
+// client's memory instead.
 type page struct {
 	*wire.AnswerWriter
-	reservation
-	read   fsm.Read
-	memory transport.Memory // nil for answers to other nodes
-	own    int64            // reserved from memory
-	wanted int64            // the size that the budget has refused for the first value, or for a list
-	waited bool             // set once the page has waited for memory
-	keys   int              // keys answered so far, in all parts
+	read        fsm.Read
+	reserved    memory.Reservation // of the node's budget
+	client      transport.Memory   // nil for answers to other nodes
+	clientBytes int                // taken from client
+	wanted      int                // the size that the budget has refused for the first value, or for a list
+	waited      bool               // set once the page has waited for memory
+	keys        int                // keys answered so far, in all parts
 }
 
 // room reserves n bytes for another value, or returns why it does not fit. The first value always
@@ -74,11 +58,11 @@ func (p *page) room(n int) error {
 	if p.keys > 0 && p.Len()+n > pageBytes {
 		return errPageFull
 	}
-	if !p.fits(int64(p.Len() + n)) {
+	if !p.fits(p.Len() + n) {
 		if p.keys > 0 {
 			return errPageFull
 		}
-		p.wanted = int64(p.Len() + n)
+		p.wanted = p.Len() + n
 		return errAnswers
 	}
 	p.keys++
@@ -86,18 +70,18 @@ func (p *page) room(n int) error {
 }
 
 // fits reserves memory for an answer of the given size.
-func (p *page) fits(size int64) bool {
+func (p *page) fits(size int) bool {
 	switch {
-	case size <= max(p.held, p.own):
+	case size <= max(p.reserved.Held(), p.clientBytes):
 		return true
-	case p.memory != nil && size > transport.LargeAnswer:
-		if !p.memory.Take(int(size - p.own)) {
+	case p.client != nil && size > transport.LargeAnswer:
+		if !p.client.Take(size - p.clientBytes) {
 			return false
 		}
-		p.own = size
+		p.clientBytes = size
 		return true
 	}
-	return p.grow(size)
+	return growTo(&p.reserved, size)
 }
 
 // fill adds as many of a part's keys to the answer as fit.
@@ -106,7 +90,8 @@ func (p *page) fill(ctx context.Context, rd *readPart, q *wire.Request) error {
 		return p.list(ctx, rd, q)
 	}
 	err := p.get(ctx, rd, q)
-	if errors.Is(err, errAnswers) && p.memory == nil && p.wanted > pageStep && p.await(ctx) { // callers that reserve their own memory also wait for it
+	// A client with its own memory waits for it in its gateway, not here.
+	if errors.Is(err, errAnswers) && p.client == nil && p.wanted > pageStep && p.await(ctx) {
 		err = p.get(ctx, rd, q)
 	}
 	return err
@@ -120,11 +105,7 @@ func (p *page) await(ctx context.Context) bool {
 	p.waited = true
 	ctx, cancel := context.WithTimeout(ctx, answerWait)
 	defer cancel()
-	if !p.budget.WaitOrExceed(ctx, p.wanted) {
-		return false
-	}
-	p.held += p.wanted
-	return true
+	return p.reserved.WaitOrExceed(ctx, p.wanted)
 }
 
 func (p *page) get(ctx context.Context, rd *readPart, q *wire.Request) error {
@@ -164,7 +145,8 @@ const (
 
 // list reads a page of keys. It reserves the largest size of a page before the actual size is known.
 func (p *page) list(ctx context.Context, rd *readPart, q *wire.Request) error {
-	if p.wanted = pageBytes; !q.Filter.Count && !p.take(pageBytes) && !p.await(ctx) {
+	p.wanted = pageBytes
+	if !q.Filter.Count && !p.reserved.TakeOrExceed(pageBytes) && !p.await(ctx) {
 		return errAnswers
 	}
 	f := &q.Filter

@@ -10,6 +10,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -126,19 +127,21 @@ func (s *Server) beginScan(ctx context.Context, q *wire.BackupRequest) (*wire.Ba
 // readScan returns a page of pairs. The same page can be requested again.
 func (s *Server) readScan(c *scan, q *wire.BackupRequest) (a *wire.BackupAnswer, err error) {
 	a = &wire.BackupAnswer{Pairs: takeScanBuffer()}
-	most, memory := min(max(q.Most, 1), pageBytes), reservation{budget: s.cfg.Answers}
-	defer memory.end()
+	maxBytes := min(max(q.Most, 1), pageBytes)
+	reserved := memory.Reservation{Budget: s.cfg.Answers}
+	defer reserved.Close()
 	full := false       // whether the node's budget is used up
 	unreadable := false // whether the client would take a hash for a string
 	a.Next, err = c.From(q.From, func(bucket uint64, key []byte, p fsm.Pair) bool {
 		if unreadable = p.Type == kv.TypeHash && c.knows&wire.KnowsHashes == 0; unreadable {
 			return false
 		}
-		need := int64(len(a.Pairs) + len(key) + len(p.Value) + scannedOverhead)
-		if len(a.Pairs) > 0 && need > int64(most) {
+		need := len(a.Pairs) + len(key) + len(p.Value) + scannedOverhead
+		if len(a.Pairs) > 0 && need > maxBytes {
 			return false
 		}
-		if full = !memory.grow(need); full {
+		if !growTo(&reserved, need) {
+			full = true
 			return false
 		}
 		scanned := wire.ScannedPair{Bucket: bucket, Left: fsm.TimeLeft(c.base, p.End), Key: key, Value: p.Value, Type: p.Type}

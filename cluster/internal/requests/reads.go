@@ -9,6 +9,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -28,9 +29,13 @@ func (s *Server) serveReads(ctx context.Context, q *wire.Request, t *timing) []b
 	} else {
 		s.await(ctx, reads, following, q.Level, t)
 	}
-	p := page{AnswerWriter: wire.NewAnswer(s.readBuffer(q), nil, len(q.Parts)), reservation: reservation{budget: s.cfg.Answers}, memory: transport.MemoryOf(ctx)}
-	p.read = storeRead(q, reads)
-	defer p.end()
+	p := page{
+		AnswerWriter: wire.NewAnswer(s.readBuffer(q), nil, len(q.Parts)),
+		read:         storeRead(q, reads),
+		reserved:     memory.Reservation{Budget: s.cfg.Answers},
+		client:       transport.MemoryOf(ctx),
+	}
+	defer p.reserved.Close()
 	for i := range reads {
 		s.read(ctx, &reads[i], q, &p, t)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
@@ -49,8 +50,14 @@ func (s *Server) serveWatch(ctx context.Context, request []byte) ([]byte, error)
 		q.Wait = min(q.Wait, newerShardWait)
 	}
 	s.watches.wait(ctx, q.Wait, some, now)
-	answer := watchAnswer{most: q.Most, keysOnly: q.KeysOnly, reservation: reservation{budget: s.cfg.Answers}, memory: transport.MemoryOf(ctx), head: len(parts) * eventOverhead}
-	defer answer.end()
+	answer := watchAnswer{
+		maxBytes: q.Most,
+		keysOnly: q.KeysOnly,
+		reserved: memory.Reservation{Budget: s.cfg.Answers},
+		client:   transport.MemoryOf(ctx),
+		head:     len(parts) * eventOverhead,
+	}
+	defer answer.reserved.Close()
 	answers := make([]wire.WatchedPart, 0, len(parts))
 	for i := range parts {
 		if parts[i].end(&answer) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
 )
@@ -15,26 +16,26 @@ import (
 // all entries have at most 256 KiB of changes, or one large value. The exception is an entry that
 // changes the TTLs of many large values.
 
-// maxOfEntry is the maximum size of an entry's events that are sent together. If an entry has
+// maxEntryEventBytes is the maximum size of an entry's events that are sent together. If an entry has
 // more, the watcher learns that events are gone, and reads the pairs instead, as many at a time as
 // fit.
-const maxOfEntry = 32 << 20
+const maxEntryEventBytes = 32 << 20
 
-// errEntryTooLarge means that the events of an entry take more than maxOfEntry.
+// errEntryTooLarge means that the events of an entry take more than maxEntryEventBytes.
 var errEntryTooLarge = errors.New("the events of one log entry are too large")
 
 // watchAnswer is the size of an answer to a watch that is being built.
 type watchAnswer struct {
-	most     int // bytes
+	maxBytes int
 	keysOnly bool
-	reservation
-	memory transport.Memory // where this node's client reserves a large answer; nil: no reservation needed
-	head   int              // size of the answer without events
+	reserved memory.Reservation // of the node's budget for answers
+	client   transport.Memory   // where a client of this node's gateways reserves a large answer; nil for other callers
+	head     int                // size of the answer without events
 
-	bytes int  // size of the entries in the answer
-	entry int  // size of the entry that is being added
-	own   int  // reserved from memory
-	full  bool // memory has refused a reservation, so the answer will be dropped
+	bytes       int  // size of the entries in the answer
+	entry       int  // size of the entry that is being added
+	clientBytes int  // taken from client
+	full        bool // client has refused memory, so the answer will be dropped
 }
 
 // eventOverhead is an upper bound for the size of an event without its key and value.
@@ -45,35 +46,36 @@ const eventOverhead = 32
 func (a *watchAnswer) room(n int) error {
 	entry := a.entry + eventOverhead + n
 	switch {
-	case a.bytes+entry <= a.most:
+	case a.bytes+entry <= a.maxBytes:
 	case a.bytes > 0:
 		return errPageFull
-	case a.entry > 0 && int64(entry) > min(maxOfEntry, a.budget.Most/2):
+	case a.entry > 0 && int64(entry) > min(maxEntryEventBytes, a.reserved.Budget.Most/2):
 		return errEntryTooLarge
 	}
-	if !a.take(2 * int64(eventOverhead+n)) { // for the event and its encoding
+	if !a.reserved.TakeOrExceed(2 * (eventOverhead + n)) { // for the event and its encoding
 		if a.bytes > 0 {
 			return errPageFull
 		}
 		return errAnswers
 	}
-	if !a.reserve(a.head + a.bytes + entry) {
+	if !a.takeFromClient(a.head + a.bytes + entry) {
 		return errAnswers
 	}
 	a.entry = entry
 	return nil
 }
 
-// reserve reserves memory for an answer of the given size, before its values are copied.
-func (a *watchAnswer) reserve(size int) bool {
-	if a.memory == nil || size <= max(a.own, transport.LargeAnswer) {
+// takeFromClient reserves the client's memory for an answer of the given size, before its values are copied.
+func (a *watchAnswer) takeFromClient(size int) bool {
+	if a.client == nil || size <= max(a.clientBytes, transport.LargeAnswer) {
 		return true
 	}
-	step := max(pageStep, size-a.own)
-	if a.full = a.full || !a.memory.Take(step); a.full {
+	step := max(pageStep, size-a.clientBytes)
+	if a.full || !a.client.Take(step) {
+		a.full = true
 		return false
 	}
-	a.own += step
+	a.clientBytes += step
 	return true
 }
 

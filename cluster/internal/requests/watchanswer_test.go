@@ -21,7 +21,7 @@ func TestRoomForEvents(t *testing.T) {
 		{"a large event behind others", 100 * large, few, []int{large}, errPageFull},
 		{"an entry with several large ones", 100 * large, 0, []int{large, large, large}, nil},
 		{"more of them than the node has memory for", 5 * large, 0, []int{large, large, large}, errEntryTooLarge},
-		{"more of them than are sent at once", 1 << 40, 0, []int{maxOfEntry / 2, maxOfEntry}, errEntryTooLarge},
+		{"more of them than are sent at once", 1 << 40, 0, []int{maxEntryEventBytes / 2, maxEntryEventBytes}, errEntryTooLarge},
 		{"a busy node", -1, 0, []int{few}, errAnswers},
 	} {
 		n := memory.Budget{Most: int64(c.budget)}
@@ -29,7 +29,7 @@ func TestRoomForEvents(t *testing.T) {
 			n.Charge(1)
 		}
 		used := n.Used()
-		a := watchAnswer{most: 1000, reservation: reservation{budget: &n}, bytes: c.before}
+		a := watchAnswer{maxBytes: 1000, reserved: memory.Reservation{Budget: &n}, bytes: c.before}
 		var err error
 		for _, size := range c.entry {
 			if err = a.room(size); err != nil {
@@ -39,7 +39,8 @@ func TestRoomForEvents(t *testing.T) {
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, err, c.want)
 		}
-		if a.end(); n.Used() != used {
+		a.reserved.Close()
+		if n.Used() != used {
 			t.Errorf("%s: %d bytes of the budget are not given back", c.name, n.Used()-used)
 		}
 	}

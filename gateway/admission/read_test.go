@@ -15,6 +15,8 @@ import (
 
 const mib = 1 << 20
 
+func discardNothing() {}
+
 // Clients that read more than fits at the same time all get it, in the order in which they asked, and no more than the
 // budget is ever in use.
 func TestReadsWaitForMemory(t *testing.T) {
@@ -32,10 +34,10 @@ func TestReadsWaitForMemory(t *testing.T) {
 		for range 100 {
 			answers := make([]int, 1+rand.IntN(3))
 			go func() {
-				r := Reserve(b)
+				r := &memory.Reservation{Budget: b}
 				defer r.Close()
 				size := 0
-				err := r.Read(t.Context(), func() (int, error) {
+				err := Read(t.Context(), r, func() (int, error) {
 					size = 0
 					for range answers {
 						time.Sleep(time.Millisecond)
@@ -45,7 +47,7 @@ func TestReadsWaitForMemory(t *testing.T) {
 						size += 3 * mib
 					}
 					return size, nil
-				})
+				}, discardNothing)
 				if err != nil {
 					t.Errorf("%d answers: %v", len(answers), err)
 					return
@@ -73,49 +75,23 @@ func TestReadsGiveUp(t *testing.T) {
 		b.Take(9 * mib)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		began, r := time.Now(), Reserve(b)
-		err := r.Read(ctx, func() (int, error) { return 2 * mib, nil })
+		began, r := time.Now(), &memory.Reservation{Budget: b}
+		err := Read(ctx, r, func() (int, error) { return 2 * mib, nil }, discardNothing)
 		if took := time.Since(began); !errors.Is(err, ErrFull) || took != time.Second {
 			t.Errorf("got %v after %v, want %v after 1 s", err, took, ErrFull)
 		}
-		if err := r.Try(func() (int, error) { return 1000, nil }); err != nil {
+		if err := TryRead(r, func() (int, error) { return 1000, nil }, discardNothing); err != nil {
 			t.Errorf("a small value: %v", err)
 		}
-		if err := r.Try(func() (int, error) { return 11 * mib, nil }); !errors.Is(err, kv.ErrTooLarge) {
+		if err := TryRead(r, func() (int, error) { return 11 * mib, nil }, discardNothing); !errors.Is(err, kv.ErrTooLarge) {
 			t.Errorf("more than the budget: got %v, want %v", err, kv.ErrTooLarge)
 		}
-		if err := r.Try(func() (int, error) { return mib, nil }); err != nil || b.Used() != 10*mib {
+		if err := TryRead(r, func() (int, error) { return mib, nil }, discardNothing); err != nil || b.Used() != 10*mib {
 			t.Errorf("what fits: %v, %d bytes in use", err, b.Used())
 		}
 		r.Close()
 		if r.Take(1) || b.Used() != 9*mib {
 			t.Errorf("%d bytes are in use after a reservation is closed", b.Used())
-		}
-	})
-}
-
-// Answers that must arrive do so even if they are larger than the budget, but then alone.
-func TestReceiveLargerThanBudget(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := &memory.Budget{Most: 10 * mib}
-		r, other := Reserve(b), Reserve(b)
-		large := func() int {
-			r.Take(12 * mib)
-			return 0
-		}
-		if !other.Receive(func() int { return 3 * mib }) || b.Used() != 3*mib {
-			t.Errorf("%d bytes are in use after an answer of 3 MiB", b.Used())
-		}
-		if r.Receive(large) {
-			t.Error("a larger answer than the budget arrives together with another")
-		}
-		time.AfterFunc(time.Second, other.Close)
-		began := time.Now()
-		if !r.Wait(t.Context()) || time.Since(began) != time.Second || !r.Receive(large) || b.Used() != 10*mib {
-			t.Errorf("alone: %d bytes are in use after %v, want the whole budget after 1 s", b.Used(), time.Since(began))
-		}
-		if r.Close(); b.Used() != 0 {
-			t.Errorf("%d bytes stay reserved", b.Used())
 		}
 	})
 }
