@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/internal/cause"
+	"github.com/manykv/manykv/internal/cut"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/kv"
 )
@@ -271,16 +272,9 @@ func (w *Writer) send(b *writeBatch) {
 	maxKeys, maxBytes := min(callKeys, limits.BatchKeys), min(callBytes, limits.BatchBytes)
 	var calls errgroup.Group
 	calls.SetLimit(writerCalls)
-	for len(pairs) > 0 {
-		n, bytes := 0, 0
-		for n < min(len(pairs), maxKeys) {
-			if bytes += len(pairs[n].Key) + len(pairs[n].Value); n > 0 && bytes > maxBytes {
-				break
-			}
-			n++
-		}
-		some := pairs[:n]
-		pairs = pairs[n:]
+	size := func(i int) (keys, bytes int) { return 1, len(pairs[i].Key) + len(pairs[i].Value) }
+	for from, to := range cut.Slice(len(pairs), maxKeys, maxBytes, size) {
+		some := pairs[from:to]
 		calls.Go(func() error {
 			err := w.resolve(w.b.SetMany(context.Background(), some))
 			w.note(len(some), func(i int) FailedWrite { return FailedWrite{Key: some[i].Key, Value: some[i].Value} }, err)

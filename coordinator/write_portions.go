@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/cut"
 	"github.com/manykv/manykv/internal/group"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -70,15 +71,10 @@ func (g *GroupedWriter) writePortions(ctx context.Context, key portionKey, porti
 	ctx, cancel := context.WithDeadline(ctx, first.deadline)
 	defer cancel()
 	var calls [][]*portion
-	from, keys, size := 0, 0, 0
-	for i, p := range portions {
-		bytes := p.bytes()
-		if i > from && (keys+len(p.positions) > g.maxKeys(key.op) || size+bytes > g.c.cfg.Limits.BatchBytes) {
-			calls, from, keys, size = append(calls, portions[from:i]), i, 0, 0
-		}
-		keys, size = keys+len(p.positions), size+bytes
+	size := func(i int) (keys, bytes int) { return len(portions[i].positions), portions[i].bytes() }
+	for from, to := range cut.Slice(len(portions), g.maxKeys(key.op), g.c.cfg.Limits.BatchBytes, size) {
+		calls = append(calls, portions[from:to])
 	}
-	calls = append(calls, portions[from:])
 	wait.EachLimited(len(calls), maxConcurrent, func(i int) { g.write(ctx, key, calls[i]) })
 }
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/manykv/manykv/internal/cut"
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
 )
@@ -31,10 +32,10 @@ type Written struct {
 	Removed *int `json:"removed,omitempty" doc:"For delete-many: how many of the keys existed."`
 }
 
-// groupBytes is the size at which a group of pairs is written while the rest is still arriving.
-const groupBytes = 4 << 20
+// fullBatchBytes is the size at which a batch of pairs is written while the rest is still arriving.
+const fullBatchBytes = 4 << 20
 
-// setMany writes pairs in groups, until one fails. If the body is no larger than a batch, it checks all
+// setMany writes pairs in batches, until one fails. If the body is within the limit for one batch, it checks all
 // pairs before it writes any. Otherwise, or if the size is unknown, it writes them as they arrive.
 func setMany(c *request) error {
 	ttl, err := parseTTL(c.r.Header.Get(ttlHeader))
@@ -44,65 +45,68 @@ func setMany(c *request) error {
 	b := c.body(maxStream)
 	defer b.done()
 	var in io.Reader
-	if in, err = b.open(); err != nil {
+	in, err = b.open()
+	if err != nil {
 		return err
 	}
-	g := group{c: c, ttl: ttl}
+	u := upload{c: c, body: b, ttl: ttl}
 	if size := c.r.ContentLength; size > 0 && size <= int64(c.h.cfg.Limits.BatchBytes) {
-		if g.whole, err = io.ReadAll(in); err != nil {
-			return g.problem(err)
-		}
-		in = bytes.NewReader(g.whole)
-	}
-	for record, err := range g.pairs(in) {
-		if err == nil {
-			err = g.add(&record)
-		}
+		u.whole, err = io.ReadAll(in)
 		if err != nil {
-			return g.problem(err)
+			return u.problem(err, nil)
 		}
-		if len(g.changes) == 0 && g.whole == nil {
-			b.done()
+		in = bytes.NewReader(u.whole)
+	}
+	// A batch that is not full has room for the largest pair, so no pair is read while a batch waits to be written.
+	limits := &c.h.cfg.Limits
+	fullBytes := min(fullBatchBytes, limits.BatchBytes-limits.KeyBytes-limits.ValueBytes)
+	for batch := range cut.Stream(u.changes(in), limits.BatchKeys, int64(limits.BatchBytes), int64(fullBytes), changeSize) {
+		if u.invalid != nil {
+			break // the pairs since the last batch are not written either
+		}
+		if err := u.checkAll(); err != nil {
+			return u.problem(err, batch)
+		}
+		if err := u.write(batch); err != nil {
+			return u.problem(err, batch)
 		}
 	}
-	g.counted = true
-	if err := g.write(); err != nil {
-		return g.problem(err)
+	if u.invalid != nil {
+		return u.problem(u.invalid, nil)
 	}
-	return c.ok(Written{Applied: g.applied, Expired: g.expired})
+	return c.ok(Written{Applied: u.applied, Expired: u.expired})
 }
 
 // maxStream limits the body of a set-many that is not held in memory: 1 TiB.
 const maxStream = 1 << 40
 
-// group is a group of pairs that are written together.
-type group struct {
-	c       *request
-	ttl     time.Duration // TTL of all pairs; 0: each has its own
-	changes []kv.Change
-	own     bool // some pairs have a TTL or a type of their own
-	bytes   int
+// upload is the state of a set-many.
+type upload struct {
+	c     *request
+	body  *body
+	ttl   time.Duration // TTL of all pairs; 0: each has its own
+	whole []byte        // the body, if it is in memory; as pairs, it would take several times its share of the budget
 
-	// The state of the whole request:
-	whole   []byte // the body, if it is in memory; as pairs, it would take several times its share of the budget
-	total   int    // pairs that have been read
-	counted bool   // total includes all pairs
+	total   int  // pairs that have been read
+	counted bool // total includes all pairs
+	pending int  // pairs that have been read and wait to be written
 	applied int
 	expired int
+	invalid error // why the body was not read to its end
 }
 
 // pairs yields the pairs of a body, each with an error if it exceeds a limit. Other errors end the pairs.
-func (g *group) pairs(in io.Reader) iter.Seq2[records.Record, error] {
+func (u *upload) pairs(in io.Reader) iter.Seq2[records.Record, error] {
 	return func(yield func(records.Record, error) bool) {
 		n := 0
-		for record, err := range records.Pairs(in, records.Options{Format: records.NDJSON, NoFlags: true, IgnoreExpiry: g.ttl != 0}) {
+		for record, err := range records.Pairs(in, records.Options{Format: records.NDJSON, NoFlags: true, IgnoreExpiry: u.ttl != 0}) {
 			if err != nil {
 				yield(record, asInvalid(err))
 				return
 			}
 			n++
-			g.total = max(g.total, n)
-			if err = g.c.h.cfg.Limits.CheckPairs([]kv.Pair{record.Pair}); err != nil {
+			u.total = max(u.total, n)
+			if err = u.c.h.cfg.Limits.CheckPairs([]kv.Pair{record.Pair}); err != nil {
 				err = fmt.Errorf("line %d: %w", record.Line, err)
 			}
 			if !yield(record, err) {
@@ -113,82 +117,87 @@ func (g *group) pairs(in io.Reader) iter.Seq2[records.Record, error] {
 }
 
 // checkAll counts the pairs of a body that is in memory, and returns the first error among them. A body that
-// fits into one group does not need it, and is parsed only once.
-func (g *group) checkAll() (first error) {
-	if g.whole == nil || g.counted {
+// fits into one batch does not need it, and is parsed only once.
+func (u *upload) checkAll() (first error) {
+	if u.whole == nil || u.counted {
 		return nil
 	}
-	g.counted = true
-	for record, err := range g.pairs(bytes.NewReader(g.whole)) {
+	u.counted = true
+	for record, err := range u.pairs(bytes.NewReader(u.whole)) {
 		first = cmp.Or(first, err)
 		if record.Line == 0 { // the rest cannot be parsed
-			g.counted = false
+			u.counted = false
 		}
 	}
 	return first
 }
 
-// problem describes the error that has ended the request.
-func (g *group) problem(err error) *Problem {
-	_ = g.checkAll() // only to count
-	p := batchProblem(err, g.applied, g.keys(), g.total-g.expired, !g.counted)
-	p.Expired = g.expired
+// problem describes the error that has ended the request. batch is what was about to be written, if anything.
+func (u *upload) problem(err error, batch []kv.Change) *Problem {
+	_ = u.checkAll() // only to count
+	keys := make([]string, len(batch))
+	for i := range batch {
+		keys[i] = batch[i].Key
+	}
+	p := batchProblem(err, u.applied, keys, u.total-u.expired, !u.counted)
+	p.Expired = u.expired
 	return p
 }
 
-// add adds a pair, unless it has already expired.
-func (g *group) add(r *records.Record) error {
-	limits := &g.c.h.cfg.Limits
-	change := r.Change()
-	change.TTL, g.own = g.ttl, g.own || r.Type != kv.TypeString
-	if !r.Expiry.IsZero() {
-		g.own = true
-		if change.TTL = time.Until(r.Expiry); change.TTL <= 0 {
-			g.expired++
-			return nil
+// changes yields the pairs of a body that have not expired yet. It yields no errors: the first one ends the pairs, and
+// is left in u.invalid.
+func (u *upload) changes(in io.Reader) iter.Seq2[kv.Change, error] {
+	return func(yield func(kv.Change, error) bool) {
+		for record, err := range u.pairs(in) {
+			if err != nil {
+				u.invalid = err
+				return
+			}
+			change := record.Change()
+			change.TTL = u.ttl
+			expires := !record.Expiry.IsZero()
+			if expires {
+				change.TTL = time.Until(record.Expiry)
+			}
+			if expires && change.TTL <= 0 {
+				u.expired++
+			} else {
+				u.pending++
+				if !yield(change, nil) {
+					return
+				}
+			}
+			if u.pending == 0 && u.whole == nil {
+				u.body.done()
+			}
 		}
+		u.counted = true
 	}
-	g.changes = append(g.changes, change)
-	g.bytes += len(r.Key) + len(r.Value)
-	if len(g.changes) < limits.BatchKeys && g.bytes < min(groupBytes, limits.BatchBytes-limits.KeyBytes-limits.ValueBytes) {
-		return nil
-	}
-	if err := g.checkAll(); err != nil {
-		return err
-	}
-	return g.write()
 }
 
-// write writes the collected pairs.
-func (g *group) write() error {
-	if len(g.changes) == 0 {
-		return nil
-	}
-	err := g.c.inBucket(func(ctx context.Context, bucket uint64) error {
-		if g.own {
-			return g.c.h.cfg.Store.Change.ChangeMany(ctx, bucket, g.changes)
+func changeSize(c kv.Change) int64 { return int64(len(c.Key) + len(c.Value)) }
+
+// write writes a batch.
+func (u *upload) write(batch []kv.Change) error {
+	store := &u.c.h.cfg.Store
+	// SetManyFor is cheaper, but sets only strings, all with the same TTL.
+	mixed := slices.ContainsFunc(batch, func(c kv.Change) bool { return c.Type != kv.TypeString || c.TTL != u.ttl })
+	err := u.c.inBucket(func(ctx context.Context, bucket uint64) error {
+		if mixed {
+			return store.Change.ChangeMany(ctx, bucket, batch)
 		}
-		pairs := make([]kv.Pair, len(g.changes))
-		for i := range g.changes {
-			pairs[i] = kv.Pair{Key: g.changes[i].Key, Value: g.changes[i].Value}
+		pairs := make([]kv.Pair, len(batch))
+		for i := range batch {
+			pairs[i] = kv.Pair{Key: batch[i].Key, Value: batch[i].Value}
 		}
-		return g.c.h.cfg.Store.Write.SetManyFor(ctx, bucket, pairs, g.ttl)
+		return store.Write.SetManyFor(ctx, bucket, pairs, u.ttl)
 	})
 	if err != nil {
 		return err
 	}
-	g.applied += len(g.changes)
-	clear(g.changes)
-	g.changes, g.bytes, g.own = g.changes[:0], 0, false
+	u.applied += len(batch)
+	u.pending = 0
 	return nil
-}
-
-func (g *group) keys() []string {
-	keys := make([]string, len(g.changes))
-	for i := range g.changes {
-		keys[i] = g.changes[i].Key
-	}
-	return keys
 }
 
 // deleteMany deletes keys, after checking all of them.
@@ -231,7 +240,10 @@ func batchProblem(err error, applied int, next []string, total int, unread bool)
 			p.Failed = append(p.Failed, Outcome{Key: next[i], Outcome: outcome.String()})
 		}
 	}
-	p.Applied, p.NotApplied, p.Unknown, p.Unread = &applied, new(total-applied-unknown), &unknown, unread
+	p.Applied = &applied
+	p.NotApplied = new(total - applied - unknown)
+	p.Unknown = &unknown
+	p.Unread = unread
 	rest := ""
 	if unread {
 		rest = ", and the rest of the body was not read"

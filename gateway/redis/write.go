@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/cut"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 )
@@ -135,22 +136,8 @@ func (s *step) inBatches(op string, n int, bytes func(i int) int, write func(fro
 
 // batches divides n items of the given sizes into ranges within the limits of a batch.
 func (s *Server) batches(n int, bytes func(i int) int) iter.Seq2[int, int] {
-	return func(yield func(from, to int) bool) {
-		from, size := 0, 0
-		for i := range n {
-			more := bytes(i)
-			if i > from && (i-from == s.cfg.Limits.BatchKeys || size+more > s.cfg.Limits.BatchBytes) {
-				if !yield(from, i) {
-					return
-				}
-				from, size = i, 0
-			}
-			size += more
-		}
-		if from < n {
-			yield(from, n)
-		}
-	}
+	limits := &s.cfg.Limits
+	return cut.Slice(n, limits.BatchKeys, limits.BatchBytes, func(i int) (int, int) { return 1, bytes(i) })
 }
 
 // sum returns what a group adds to its key; false unless it only increments one key. All numbers have the same sign,

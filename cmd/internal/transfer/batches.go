@@ -3,7 +3,9 @@ package transfer
 import (
 	"fmt"
 	"iter"
+	"math"
 
+	"github.com/manykv/manykv/internal/cut"
 	"github.com/manykv/manykv/internal/records"
 	"github.com/manykv/manykv/kv"
 )
@@ -22,30 +24,7 @@ const (
 // bytes; a larger item gets a batch of its own. It stops at the first error,
 // after yielding the items before it.
 func batches[T any](items iter.Seq2[T, error], size func(T) int64) iter.Seq2[[]T, error] {
-	return func(yield func([]T, error) bool) {
-		var run []T
-		bytes := int64(0)
-		for item, err := range items {
-			if err != nil {
-				if len(run) == 0 || yield(run, nil) {
-					yield(nil, err)
-				}
-				return
-			}
-			n := size(item)
-			if len(run) == batchKeys || len(run) > 0 && bytes+n > batchBytes {
-				if !yield(run, nil) {
-					return
-				}
-				run, bytes = make([]T, 0, len(run)), 0
-			}
-			run = append(run, item)
-			bytes += n
-		}
-		if len(run) > 0 {
-			yield(run, nil)
-		}
-	}
+	return cut.Stream(items, batchKeys, batchBytes, math.MaxInt64, size)
 }
 
 // Each returns a slice as an iterator without errors, for the functions of this package.
