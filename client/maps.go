@@ -32,13 +32,13 @@ func (e partlyRejected) Unwrap() error { return e.error }
 // none. If the certificate is rejected, it waits only for other nodes.
 func (c *Client) firstMap(ctx context.Context) error {
 	began := time.Now()
-	var most error // the most informative error: ctx often cuts the last attempt short
+	var best error // the most informative error: ctx often cuts the last attempt short
 	for {
 		m, err := c.fetchMap(ctx, 0)
-		if errorRank(err) < errorRank(most) {
-			err = most
+		if errorRank(err) < errorRank(best) {
+			err = best
 		}
-		most = err
+		best = err
 		switch {
 		case m != nil:
 			c.coord.UseMap(m)

@@ -89,7 +89,9 @@ func (b *Bucket) searchShard(ctx context.Context, s *shardRange, f coordinator.F
 			_ = (len(page.Keys) == 0 || send(searchResult{Page: page})) && send(searchResult{err: err})
 			return
 		}
-		page.Keys, page.Count, page.Next = append(page.Keys, p.Keys...), page.Count+p.Count, p.Next
+		page.Keys = append(page.Keys, p.Keys...)
+		page.Count = page.Count + p.Count
+		page.Next = p.Next
 		for _, key := range p.Keys {
 			bytes += len(key)
 		}

@@ -43,7 +43,7 @@ func (b *Bucket) SortedKeys(ctx context.Context, prefix string) iter.Seq2[string
 // SortedPairs is Pairs in the byte order of the keys; see SortedKeys for its cost.
 func (b *Bucket) SortedPairs(ctx context.Context, prefix string) iter.Seq2[kv.Pair, error] {
 	return func(yield func(kv.Pair, error) bool) {
-		const most = 1000
+		const batchKeys = 1000
 		var batch []string
 		for key, err := range b.SortedKeys(ctx, prefix) {
 			if err != nil {
@@ -52,7 +52,7 @@ func (b *Bucket) SortedPairs(ctx context.Context, prefix string) iter.Seq2[kv.Pa
 				}
 				return
 			}
-			if batch = append(batch, key); len(batch) == most {
+			if batch = append(batch, key); len(batch) == batchKeys {
 				if !b.yieldPairs(ctx, batch, yield) {
 					return
 				}
@@ -67,14 +67,14 @@ func (b *Bucket) SortedPairs(ctx context.Context, prefix string) iter.Seq2[kv.Pa
 // bytes.
 func sorted(list func() iter.Seq2[string, error], room int) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		for least, more := "", true; more; { // least: the smallest key not yielded yet
+		for from, more := "", true; more; { // from: the smallest key not yielded yet
 			s := smallestKeys{room: room}
 			for key, err := range list() {
 				if err != nil {
 					yield("", err)
 					return
 				}
-				if key >= least {
+				if key >= from {
 					s.add(key)
 				}
 			}
@@ -84,7 +84,7 @@ func sorted(list func() iter.Seq2[string, error], room int) iter.Seq2[string, er
 					return
 				}
 			}
-			least, more = s.next, s.left
+			from, more = s.next, s.left
 		}
 	}
 }

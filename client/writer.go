@@ -32,7 +32,7 @@ const (
 	// writeOverhead is the memory that a write uses besides its key and value.
 	writeOverhead = 64
 	// callKeys and callBytes limit one call, because nodes may have smaller limits than the client.
-	// A batch that reaches them is sent immediately.
+	// A queue that reaches them is sent immediately.
 	callKeys, callBytes = 1000, 4 << 20
 	// writerCalls limits the number of concurrent calls.
 	writerCalls = 4
@@ -66,18 +66,18 @@ const (
 type Writer struct {
 	b     *Bucket
 	cfg   WriterConfig
-	wake  signal.Flag   // makes run check the batch
+	wake  signal.Flag   // makes run check the queue
 	ended chan struct{} // closed when run returns
 
 	mu     sync.Mutex  // guards the fields below
-	batch  *writeBatch // pending
+	queue  *writeQueue // the writes that are not being sent yet
 	failed []FailedWrite
 	kept   int // bytes of failed
 	closed bool
 }
 
-// writeBatch is a batch of writes that are sent together.
-type writeBatch struct {
+// writeQueue holds writes that are sent together, in one or more batches.
+type writeQueue struct {
 	values map[string]*[]byte // by key; nil: delete it
 	bytes  int
 	began  time.Time     // time of the first write
@@ -86,8 +86,8 @@ type writeBatch struct {
 	sent   chan struct{} // closed when all outcomes are known
 }
 
-func newWrites() *writeBatch {
-	return &writeBatch{values: make(map[string]*[]byte), taken: make(chan struct{}), sent: make(chan struct{})}
+func newWriteQueue() *writeQueue {
+	return &writeQueue{values: make(map[string]*[]byte), taken: make(chan struct{}), sent: make(chan struct{})}
 }
 
 // NewWriter returns a Writer, which batches single writes of many goroutines. Close it, or pending
@@ -99,7 +99,7 @@ func (b *Bucket) NewWriter(cfg WriterConfig) *Writer {
 	if cfg.Bytes <= 0 {
 		cfg.Bytes = writerBytes
 	}
-	w := &Writer{b: b, cfg: cfg, wake: signal.NewFlag(), ended: make(chan struct{}), batch: newWrites()}
+	w := &Writer{b: b, cfg: cfg, wake: signal.NewFlag(), ended: make(chan struct{}), queue: newWriteQueue()}
 	go w.run()
 	return w
 }
@@ -148,7 +148,7 @@ func (w *Writer) tryAdd(key string, value *[]byte) (full chan struct{}, err erro
 	case len(w.failed) >= maxFailures || w.kept >= maxFailedBytes:
 		return nil, fmt.Errorf("%w: %d writes have failed since the last Flush; the newest: %w", kv.ErrBusy, len(w.failed), w.failed[len(w.failed)-1].Err)
 	}
-	b := w.batch
+	b := w.queue
 	size := sizeOf(key, value)
 	if before, ok := b.values[key]; ok {
 		size -= sizeOf(key, before)
@@ -180,7 +180,7 @@ func sizeOf(key string, value *[]byte) int {
 // ctx ends. If writes have failed since the last Flush, it returns a *WriterError that lists them.
 func (w *Writer) Flush(ctx context.Context) error {
 	w.mu.Lock()
-	b := w.batch // earlier batches are sent first
+	b := w.queue // earlier queues are sent first
 	b.now = true
 	w.mu.Unlock()
 	w.wake.Raise()
@@ -216,7 +216,7 @@ func (w *Writer) takeFailed() error {
 	return err
 }
 
-// run sends one batch at a time, so that writes of a key keep their order.
+// run sends one queue at a time, so that writes of a key keep their order.
 func (w *Writer) run() {
 	defer close(w.ended)
 	for {
@@ -237,11 +237,11 @@ func (w *Writer) run() {
 	}
 }
 
-// next returns the batch if it is due; otherwise it returns how long to wait for more writes.
-func (w *Writer) next() (b *writeBatch, wait time.Duration, end bool) {
+// next returns the queue if it is due; otherwise it returns how long to wait for more writes.
+func (w *Writer) next() (b *writeQueue, wait time.Duration, end bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	b = w.batch
+	b = w.queue
 	wait = time.Hour // until woken
 	if len(b.values) > 0 {
 		wait = time.Until(b.began.Add(w.cfg.Delay))
@@ -250,15 +250,15 @@ func (w *Writer) next() (b *writeBatch, wait time.Duration, end bool) {
 	case w.closed && len(b.values) == 0:
 		return nil, 0, true
 	case w.closed, b.now, wait <= 0, len(b.values) >= callKeys, b.bytes >= callBytes:
-		w.batch = newWrites()
+		w.queue = newWriteQueue()
 		return b, 0, false
 	default:
 		return nil, wait, false
 	}
 }
 
-// send writes a batch, in several calls if it is large.
-func (w *Writer) send(b *writeBatch) {
+// send writes a queue, in several batches if it is large.
+func (w *Writer) send(b *writeQueue) {
 	var pairs []kv.Pair
 	var keys []string
 	for key, value := range b.values {

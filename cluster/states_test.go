@@ -18,7 +18,7 @@ func TestReadsAreDated(t *testing.T) {
 	remote, err := coordinator.New(coordinator.Config{Self: n.self.Name, Serve: n.serveData, Call: network{n}.Call, FormatVersion: n.controller.Version})
 	testkit.Must(t, err) // it knows positions only from answers, like a node without replicas
 	remote.UseMap(n.coord.Map())
-	reader := coordinator.GroupReads(remote.Reader)
+	reader := coordinator.NewGatewayReader(remote.Reader)
 	for _, write := range []func() error{
 		func() error { return b.Set(t.Context(), "k", []byte("v")) },
 		func() error { return b.Delete(t.Context(), "k") },

@@ -75,7 +75,7 @@ func TestChangesOfLargeValues(t *testing.T) {
 	coord := c.nodes[0].coord
 	id, err := coord.OpenBucket(ctx, "files")
 	testkit.Must(t, err)
-	gateway := coordinator.GroupWrites(coord, coord.NewSessions())
+	gateway := coordinator.NewGatewayWriter(coord, coord.NewSessions())
 	var sets []coordinator.ChangeSet
 	for _, key := range large {
 		sets = append(sets, coordinator.ChangeSet{Changes: ttls([]string{key}, 3*time.Hour)})

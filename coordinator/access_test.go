@@ -26,7 +26,7 @@ func TestRefused(t *testing.T) {
 	}
 	for _, call := range calls {
 		within(t, func(t *testing.T, ctx context.Context) {
-			f := newFake(3, 6, 3)
+			f := newFake(clusterSize{nodes: 3, shards: 6, replicas: 3})
 			cfg := f.config("")
 			cfg.Call = func(ctx context.Context, _ sharding.NodeID, method byte, request []byte) ([]byte, error) {
 				return refuses(ctx, method, request)

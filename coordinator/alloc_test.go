@@ -10,9 +10,9 @@ func TestAllocations(t *testing.T) {
 	get, set := benchCalls(t, 6)
 	wideGet, _ := benchCalls(t, 64)
 	for _, op := range []struct {
-		name string
-		do   func() error
-		most float64
+		name      string
+		do        func() error
+		maxAllocs float64
 	}{
 		{"get-many", get, 50}, // measured: 42
 		{"get-many of 64 shards", wideGet, 50},
@@ -24,8 +24,8 @@ func TestAllocations(t *testing.T) {
 			}
 		})
 		t.Logf("%s: %v allocations", op.name, n)
-		if n > op.most {
-			t.Errorf("%s: %v allocations for 100 keys, want at most %v", op.name, n, op.most)
+		if n > op.maxAllocs {
+			t.Errorf("%s: %v allocations for 100 keys, want at most %v", op.name, n, op.maxAllocs)
 		}
 	}
 }

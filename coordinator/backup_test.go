@@ -16,7 +16,7 @@ import (
 // TestBackupAsksTheLeader checks that a request finds the leader, whichever node is asked first,
 // and that permanent errors end it.
 func TestBackupAsksTheLeader(t *testing.T) {
-	c := newFake(3, 1, 3).coordinator(kv.Limits{})
+	c := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3}).coordinator(kv.Limits{})
 	var asked []sharding.NodeID
 	call := func(_ context.Context, r *wire.BackupRequest) ([]byte, error) {
 		asked = append(asked, r.Node)
@@ -59,7 +59,7 @@ func TestBackupAsksTheLeader(t *testing.T) {
 // TestBackupReadsOneNode checks that a page is requested again after a lost answer, but never from
 // another node.
 func TestBackupReadsOneNode(t *testing.T) {
-	c := newFake(3, 1, 3).coordinator(kv.Limits{})
+	c := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3}).coordinator(kv.Limits{})
 	answers := []*wire.BackupAnswer{nil, {Verdict: wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeBusy}}, {Next: "x"}, {Verdict: wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeUnknown}, Gone: true}}
 	var asked []sharding.NodeID
 	call := func(_ context.Context, r *wire.BackupRequest) ([]byte, error) {
@@ -86,7 +86,7 @@ func TestBackupReadsOneNode(t *testing.T) {
 // able to begin another.
 func TestBackupLeavesANodeThatIsGone(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		c := newFake(3, 1, 3).coordinator(kv.Limits{})
+		c := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3}).coordinator(kv.Limits{})
 		began := time.Now()
 		_, err := c.BackupFrom(ctx, wire.BackupRequest{Op: wire.BackupRead, Node: "n2"}, func(context.Context, *wire.BackupRequest) ([]byte, error) {
 			return nil, notSentErr("n2", errNetwork)

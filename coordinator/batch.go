@@ -128,7 +128,9 @@ func upTo(n int) []int {
 // memory, so that more shards need no more allocations.
 func divideKeys(positions []int, n int, placeOf func(i int) int, describe func(p *part, place int)) []*part {
 	memory := make([]int, n+2*len(positions))
-	counts, places, sorted := memory[:n], memory[n:n+len(positions)], memory[n+len(positions):]
+	counts := memory[:n]
+	places := memory[n : n+len(positions)]
+	sorted := memory[n+len(positions):]
 	used := 0
 	for k, i := range positions {
 		places[k] = placeOf(i)

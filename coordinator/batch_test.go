@@ -88,7 +88,7 @@ func TestEveryFaultHasItsClass(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			within(t, func(t *testing.T, ctx context.Context) {
-				f := newFake(3, 1, 3)
+				f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 				f.always = c.fate
 				co := f.client(kv.Limits{EntryBytes: kv.CommandOverhead + 1}) // each pair in its own command
 				_, err := co.GetMany(ctx, testBucket, []string{"a"})
@@ -156,7 +156,7 @@ func TestOneRequestPerNodeInParallel(t *testing.T) {
 	for _, call := range calls {
 		t.Run(call.name, func(t *testing.T) {
 			within(t, func(t *testing.T, ctx context.Context) {
-				f := newFake(3, 6, 3)
+				f := newFake(clusterSize{nodes: 3, shards: 6, replicas: 3})
 				arrived, answer := make(chan sharding.NodeID), make(chan struct{})
 				f.enter = func(ctx context.Context, node sharding.NodeID) {
 					select {
@@ -189,7 +189,7 @@ func TestOneRequestPerNodeInParallel(t *testing.T) {
 
 // An empty batch sends no requests.
 func TestEmptyBatchesCostNothing(t *testing.T) {
-	f := newFake(3, 6, 3)
+	f := newFake(clusterSize{nodes: 3, shards: 6, replicas: 3})
 	for _, call := range calls {
 		testkit.Must(t, call.do(t.Context(), f.client(kv.Limits{}), nil))
 	}
@@ -210,7 +210,7 @@ func pauses(requests []seen) []time.Duration {
 // Two redirects are followed without a pause; more indicate an election.
 func TestRedirectsAreFollowedAtOnceTwice(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(3, 1, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		for _, id := range f.m.Groups[0].Replicas {
 			f.will(id, pointsRight, pointsRight) // each node has just lost the leadership to the next
 		}
@@ -233,7 +233,7 @@ func TestRedirectsAreFollowedAtOnceTwice(t *testing.T) {
 // If a cluster has no leaders, its nodes are asked with pauses, and not forever.
 func TestBackoffIsBounded(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(3, 1, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		f.always = pointsNowhere
 		asked := make(map[sharding.NodeID]int)
 		err := f.client(kv.Limits{}).SetMany(ctx, testBucket, pairsOf([]string{"a"}, "1"))
@@ -248,8 +248,8 @@ func TestBackoffIsBounded(t *testing.T) {
 			}
 			asked[requests[i].node]++
 		}
-		if least := int(callTime / (2 * route.LastBackoff)); len(requests) < least || len(asked) != 3 {
-			t.Errorf("%d requests to %d nodes in %v, want at least %d to all 3", len(requests), len(asked), callTime, least)
+		if minRequests := int(callTime / (2 * route.LastBackoff)); len(requests) < minRequests || len(asked) != 3 {
+			t.Errorf("%d requests to %d nodes in %v, want at least %d to all 3", len(requests), len(asked), callTime, minRequests)
 		}
 	})
 }
@@ -259,7 +259,7 @@ func TestBackoffIsBounded(t *testing.T) {
 func TestBusyIsCountedByRound(t *testing.T) {
 	for _, busy := range []fate{refusedCall, partBusy, restBusy} {
 		within(t, func(t *testing.T, ctx context.Context) {
-			f := newFake(1, 6, 1)
+			f := newFake(clusterSize{nodes: 1, shards: 6, replicas: 1})
 			c := f.client(kv.Limits{EntryBytes: kv.CommandOverhead + 1})
 			pairs := pairsOf(someKeys(120), "1")
 			f.will("n1", slices.Repeat([]fate{busy}, busyRetries)...)
@@ -283,7 +283,7 @@ func TestBusyIsCountedByRound(t *testing.T) {
 func TestPagesOfAnswersAreReadAtOnce(t *testing.T) {
 	for _, self := range []sharding.NodeID{"", "n1"} {
 		within(t, func(t *testing.T, ctx context.Context) {
-			f := newFake(2, 2, 2)
+			f := newFake(clusterSize{nodes: 2, shards: 2, replicas: 2})
 			f.pageKeys = 3
 			keys := someKeys(50)
 			for _, key := range keys {
@@ -312,9 +312,9 @@ func TestPagesOfAnswersAreReadAtOnce(t *testing.T) {
 					t.Errorf("asked %s, any replica: %v", s.node, s.q.AnyReplica)
 				}
 			}
-			least := (largest + 2) / 3
-			if n := len(f.seenBy("")); time.Since(began) != 0 || n < least || n > 2*least {
-				t.Errorf("%d requests in %v, want %d to %d at once", n, time.Since(began), least, 2*least)
+			minRequests := (largest + 2) / 3
+			if n := len(f.seenBy("")); time.Since(began) != 0 || n < minRequests || n > 2*minRequests {
+				t.Errorf("%d requests in %v, want %d to %d at once", n, time.Since(began), minRequests, 2*minRequests)
 			}
 		})
 	}

@@ -53,7 +53,7 @@ func benchCalls(tb testing.TB, shards int) (get, set func() error) {
 	const size, bytes = 100, 256
 	value := make([]byte, bytes)
 	reads, writes := &canned{answers: make(map[sharding.NodeID][]byte), value: value}, &canned{answers: make(map[sharding.NodeID][]byte)}
-	m := newFake(3, shards, 3).m
+	m := newFake(clusterSize{nodes: 3, shards: shards, replicas: 3}).m
 	fetch := func(context.Context, uint64) (*sharding.Map, error) { return m, nil }
 	reader, err := New(Config{Call: reads.call, FetchMap: fetch})
 	if err != nil {

@@ -27,13 +27,13 @@ type catalogue interface {
 func eachCatalogue(t *testing.T, test func(t *testing.T, ctx context.Context, f *fakeCluster, c catalogue)) {
 	t.Run("coordinator", func(t *testing.T) {
 		within(t, func(t *testing.T, ctx context.Context) {
-			f := newFake(3, 1, 3)
+			f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 			test(t, ctx, f, f.coordinator(kv.Limits{}))
 		})
 	})
 	t.Run("through", func(t *testing.T) {
 		within(t, func(t *testing.T, ctx context.Context) {
-			f := newFake(3, 1, 3)
+			f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 			test(t, ctx, f, f.coordinator(kv.Limits{}).Through((&between{f: f, nodes: []*Coordinator{f.node("n1", kv.Limits{})}}).call))
 		})
 	})
@@ -140,13 +140,13 @@ func TestTheMetaLeaderIsFound(t *testing.T) {
 // Circular redirects indicate an election, and are followed with pauses.
 func TestBucketRedirectsAreFollowedAtOnceTwice(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(3, 1, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		f.always = pointsRight // each node has just lost the leadership to the next
 		_, err := f.coordinator(kv.Limits{}).ListBuckets(ctx)
 		checkClass(t, "list", err, kv.ErrUnavailable)
 		got := pauses(f.seenBy(""))
-		if most := int(callTime / route.LastBackoff * 3 / 2); len(got) > most || got[0] != 0 || got[1] != 0 || got[2] < route.FirstBackoff {
-			t.Errorf("%d requests with pauses of %v …, want at most %d, and a pause after two redirects", len(got), got[:3], most)
+		if maxRequests := int(callTime / route.LastBackoff * 3 / 2); len(got) > maxRequests || got[0] != 0 || got[1] != 0 || got[2] < route.FirstBackoff {
+			t.Errorf("%d requests with pauses of %v …, want at most %d, and a pause after two redirects", len(got), got[:3], maxRequests)
 		}
 	})
 }
@@ -166,7 +166,7 @@ func TestBucketsThroughANodeThatFails(t *testing.T) {
 		{"garbage", garbage, kv.ErrUnavailable, kv.ErrUnknown},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := newFake(3, 1, 3)
+			f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 			node := &between{f: f, nodes: []*Coordinator{f.node("n1", kv.Limits{})}, fates: []fate{c.fate}}
 			th := f.coordinator(kv.Limits{}).Through(node.call)
 			if _, err := th.ListBuckets(t.Context()); err != nil || c.list != nil {
@@ -190,7 +190,7 @@ func TestBucketsThroughANodeThatFails(t *testing.T) {
 // success. A new bucket of the same name is not deleted.
 func TestDeletesOfBucketsAreAskedForAgain(t *testing.T) {
 	eachCatalogue(t, func(t *testing.T, ctx context.Context, f *fakeCluster, c catalogue) {
-		f.m = foundMap(1, 1, 1, 1)
+		f.m = foundMap(1, clusterSize{nodes: 1, shards: 1, replicas: 1})
 		leader := f.leader(sharding.Meta)
 		for _, lost := range []fate{lostAfter, failedAfter, lostBefore} {
 			testkit.Must(t, c.CreateBucket(ctx, "one"))
@@ -222,7 +222,7 @@ func TestDeletesOfBucketsAreAskedForAgain(t *testing.T) {
 func TestDeletesOfBucketsWithoutAnAnswer(t *testing.T) {
 	for _, always := range []fate{lostBefore, deniedCall, pointsNowhere, closed} {
 		within(t, func(t *testing.T, ctx context.Context) {
-			f := newFake(1, 1, 1)
+			f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 			c := f.coordinator(kv.Limits{})
 			testkit.Must(t, c.CreateBucket(ctx, "one"))
 			f.will("n1", served, lostBefore) // open, delete
@@ -241,7 +241,7 @@ func TestDeletesOfBucketsWithoutAnAnswer(t *testing.T) {
 // An attempt that the deadline cut off does not hide the error of the one before.
 func TestABusyMetaGroupIsToldFromALateOne(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		c := f.coordinator(kv.Limits{})
 		testkit.Must(t, c.CreateBucket(ctx, "one"))
 		f.will("n1", partBusy)

@@ -16,7 +16,7 @@ import (
 // must return kv.ErrConflict, or all keys as of one moment, also if a node relays the read.
 func TestRelayedItemsAreOfOneMoment(t *testing.T) {
 	for name, split := range map[string]bool{"unsplit": false, "split": true} {
-		f := newFake(3, 1, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		if split {
 			f.splitShard()
 		}
@@ -61,7 +61,7 @@ func TestRemovalsAreCountedOnceDespiteAView(t *testing.T) {
 
 func removeDespite(t *testing.T, of func(*sharding.Map) *sharding.Map) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(3, 1, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		f.splitShard()
 		u := f.client(kv.Limits{})
 		keys := someKeys(40)
@@ -91,7 +91,7 @@ func removeDespite(t *testing.T, of func(*sharding.Map) *sharding.Map) {
 // (UseChild). It must not forget the child when the map changes for another reason.
 func TestRemovalsAreCountedOnceIfAMapLacksTheChild(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(3, 1, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		u := f.client(kv.Limits{})
 		c := u.reader.(*Coordinator)
 		keys := someKeys(40)

@@ -100,7 +100,7 @@ func New(cfg Config) (*Coordinator, error) {
 	c := &Coordinator{routing: router, administration: admin.New(router), watches: watch.New(router, cfg.Limits), cfg: cfg, router: router}
 	c.Reader = c.Reading(kv.Linearizable, nil)
 	c.staleTarget.begin()
-	c.groupWrites()
+	c.shareWrites()
 	return c, nil
 }
 

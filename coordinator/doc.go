@@ -9,10 +9,10 @@
 //	send    one request to each node, in parallel
 //	merge   the outcome of each command          the value of each key
 //
-// A write's commands are made once (write_commands.go), so later rounds send the same bytes. Its send is
-// in write_share.go, because small writes share requests. Gateways also combine their clients' calls into batches (write_group.go,
-// read_group.go). Through (through.go) replaces a Coordinator in clients that let a node coordinate their
-// batches, which the node does in serve.go. serve_relay.go serves clients that don't know about split shards.
+// A write's commands are made once (write_commands.go), so later rounds send the same bytes. Small writes share
+// requests (write_share.go). Gateways also combine their clients' calls into batches (write_waves.go, read_share.go).
+// Through (through.go) replaces a Coordinator in clients that let a node coordinate their batches, which the node
+// does in serve.go. serve_relay.go serves clients that don't know about split shards.
 //
 // Everything else is in packages below this one: route finds nodes, wire defines the messages, and watch, scan
 // and admin have the calls that are not batches.
@@ -30,8 +30,9 @@
 // request may have been sent, the node gets some time to answer before another one is asked.
 //
 // A batch is not atomic: parts of different shards, and the commands of one part, are separate
-// units. Writes are numbered by lanes (package sharding), which never change: if a shard is split, its
-// successors know what it has applied.
+// units. Writes are numbered by lanes (package sharding). A lane is the range of slots that a shard had
+// when the cluster was founded. Lanes never change, so if a shard is split, its successors know what it
+// has applied.
 //
 // A batch belongs to the calling goroutine; the goroutines that send its requests write only to
 // their own exchange. A session's call belongs to the goroutine that executes it and, between two

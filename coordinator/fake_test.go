@@ -81,24 +81,27 @@ func (f *fakeCluster) count(w write) (n int) {
 	return n
 }
 
-func newFake(nodes, shards, replicas int) *fakeCluster {
+// clusterSize is the size of a fake cluster. replicas is per shard.
+type clusterSize struct{ nodes, shards, replicas int }
+
+func newFake(size clusterSize) *fakeCluster {
 	f := &fakeCluster{
 		data:     make(map[string]string),
 		fates:    make(map[sharding.NodeID][]fate),
 		machines: make(map[machineKey]*machine),
 		versions: make(map[string]uint64),
 	}
-	f.m = foundMap(1, nodes, shards, replicas)
+	f.m = foundMap(1, size)
 	f.exposed = make(map[string]bool)
 	return f
 }
 
-func foundMap(epoch uint64, nodes, shards, replicas int) *sharding.Map {
-	all := make([]sharding.Node, nodes)
+func foundMap(epoch uint64, size clusterSize) *sharding.Map {
+	all := make([]sharding.Node, size.nodes)
 	for i := range all {
 		all[i] = sharding.Node{ID: sharding.NodeID(fmt.Sprintf("n%d", i+1)), Addr: fmt.Sprintf("host:%d", i+1)}
 	}
-	m, err := sharding.Found(1, all, shards, replicas)
+	m, err := sharding.Found(1, all, size.shards, size.replicas)
 	if err != nil {
 		panic(err)
 	}
@@ -252,7 +255,7 @@ func (f *fakeCluster) refound() {
 		return
 	}
 	shards := len(f.m.Groups)%5 + 1
-	f.m = foundMap(f.m.Epoch+1, len(f.m.Nodes), shards, len(f.m.Groups[0].Replicas))
+	f.m = foundMap(f.m.Epoch+1, clusterSize{nodes: len(f.m.Nodes), shards: shards, replicas: len(f.m.Groups[0].Replicas)})
 }
 
 // seenBy returns the requests for parts that arrived at a node, or at all nodes if node is "".

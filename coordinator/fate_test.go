@@ -219,15 +219,21 @@ func (f *fakeCluster) refuse(node sharding.NodeID, s sharding.Shard, q *wire.Req
 		a.Leader = node
 	case pointsNowhere:
 	case mapIsNew:
-		a.Status, a.Code, a.Detail = wire.StatusRefused, kv.CodeUnavailable, "no map that new"
+		a.Status = wire.StatusRefused
+		a.Code = kv.CodeUnavailable
+		a.Detail = "no map that new"
 	case partBusy:
 		a.Status, a.Code = wire.StatusRefused, kv.CodeBusy
 	case partInvalid:
-		a.Status, a.Code, a.Detail = wire.StatusRefused, kv.CodeInvalid, "what is this?"
+		a.Status = wire.StatusRefused
+		a.Code = kv.CodeInvalid
+		a.Detail = "what is this?"
 	case partNoSpace:
 		a.Status, a.Code = wire.StatusRefused, kv.CodeNoSpace
 	case partUnknownCode:
-		a.Status, a.Code, a.Detail = wire.StatusRefused, 99, "a code of a later version"
+		a.Status = wire.StatusRefused
+		a.Code = 99
+		a.Detail = "a code of a later version"
 	default:
 		if node == leader || q.Op.Reads() && q.AnyReplica && slices.Contains(f.m.Group(s).Replicas, node) {
 			return nil
@@ -245,7 +251,9 @@ func (f *fakeCluster) write(p *wire.Part, a *wire.PartAnswer, fate fate) {
 	case restNotProposed:
 		applied = 1
 	case restNotLeader:
-		applied, rest.Code, rest.Detail = 1, kv.CodeUnavailable, "leadership lost"
+		applied = 1
+		rest.Code = kv.CodeUnavailable
+		rest.Detail = "leadership lost"
 	case restNoReason:
 		applied = 1
 	case restNoStore:

@@ -86,7 +86,9 @@ func TestFilteredListsAreWhole(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				got, counted, cursor = append(got, p.Keys...), counted+p.Count, p.Next
+				got = append(got, p.Keys...)
+				counted = counted + p.Count
+				cursor = p.Next
 			}
 			if slices.Sort(got); !count && !slices.Equal(got, want) || count && (counted != len(want) || len(got) > 0) {
 				t.Fatalf("prefix %q: listed %q, counted %d, want %q", prefix, got, counted, want)
@@ -97,7 +99,7 @@ func TestFilteredListsAreWhole(t *testing.T) {
 }
 
 func TestPrefixesAreChecked(t *testing.T) {
-	f := newFake(3, 2, 3)
+	f := newFake(clusterSize{nodes: 3, shards: 2, replicas: 3})
 	for _, c := range []user{f.client(kv.Limits{}), f.through(kv.Limits{}, nil, f.node("n1", kv.Limits{}))} {
 		for prefix, want := range map[string]error{"\xff": kv.ErrInvalid, strings.Repeat("x", 5000): kv.ErrTooLarge} {
 			if _, err := c.ListFiltered(t.Context(), testBucket, 0, wire.Filter{Prefix: prefix}); !errors.Is(err, want) {

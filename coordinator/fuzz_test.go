@@ -18,7 +18,7 @@ func FuzzBatchAnswer(f *testing.F) {
 	} {
 		f.Add(golden(f, answer))
 	}
-	maps := newFake(1, 1, 1).coordinator(kv.Limits{})
+	maps := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1}).coordinator(kv.Limits{})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()

@@ -33,7 +33,7 @@ func (f *fakeCluster) keysOf(shards ...sharding.Shard) (keys []string) {
 // fewer shards do not.
 func TestWritesToMostShardsShareRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(1, 8, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 8, replicas: 1})
 		u := f.joining(t)
 		resume := make(chan struct{})
 		f.enter = func(context.Context, sharding.NodeID) { <-resume }
@@ -74,9 +74,9 @@ func TestWritesToMostShardsShareRequests(t *testing.T) {
 // of these shards may be the cause.
 func TestAJointRequestThatHangsIsNotSharedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(1, 8, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 8, replicas: 1})
 		u := f.joining(t)
-		f.enter = func(context.Context, sharding.NodeID) { time.Sleep(writePatience - time.Millisecond) } // longer than the pause before a second attempt
+		f.enter = func(context.Context, sharding.NodeID) { time.Sleep(maxShareWait - time.Millisecond) } // longer than the pause before a second attempt
 		f.will("n1", served, hungBefore)
 		began := time.Now()
 		var all sync.WaitGroup
@@ -90,8 +90,8 @@ func TestAJointRequestThatHangsIsNotSharedAgain(t *testing.T) {
 		if want := []int{1, 3, 1, 1, 1}; !slices.Equal(calls, want) {
 			t.Errorf("requests of %d calls, want %d", calls, want)
 		}
-		if took, most := time.Since(began), (writeAttempts+1)*u.reader.(*Coordinator).cfg.AttemptTimeout; took > most {
-			t.Errorf("took %v, want %v at most", took, most)
+		if took, limit := time.Since(began), (writeAttempts+1)*u.reader.(*Coordinator).cfg.AttemptTimeout; took > limit {
+			t.Errorf("took %v, want %v at most", took, limit)
 		}
 		if len(f.problems) > 0 {
 			t.Error(f.problems)
@@ -102,10 +102,10 @@ func TestAJointRequestThatHangsIsNotSharedAgain(t *testing.T) {
 // A write that may hang again shares no requests with new writes to other shards.
 func TestWhatMayHangAgainIsNotSharedWidely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(1, 8, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 8, replicas: 1})
 		u := f.joining(t)
 		keys := f.keysOf(1, 2, 3, 4, 5, 6, 7, 8)
-		const took = writePatience - time.Millisecond
+		const took = maxShareWait - time.Millisecond
 		f.enter = func(context.Context, sharding.NodeID) { time.Sleep(took) }
 		f.will("n1", lostBefore)
 		var all sync.WaitGroup
@@ -118,7 +118,7 @@ func TestWhatMayHangAgainIsNotSharedWidely(t *testing.T) {
 		write(0, "is lost")
 		write(took-time.Millisecond, "waits for it")
 		write(took-time.Millisecond, "too")
-		write(took+writePatience/2, "waits for these") // and the lost write has already been retried
+		write(took+maxShareWait/2, "waits for these") // and the lost write has already been retried
 		all.Wait()
 		calls := f.callsSeen()[1:]
 		if want := []int{1, 2, 1, 1}; !slices.Equal(calls, want) {
@@ -131,9 +131,9 @@ func TestWhatMayHangAgainIsNotSharedWidely(t *testing.T) {
 // number of requests at a time.
 func TestManyAskAgainTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		u := f.joining(t)
-		f.enter = func(context.Context, sharding.NodeID) { time.Sleep(writePatience - time.Millisecond) }
+		f.enter = func(context.Context, sharding.NodeID) { time.Sleep(maxShareWait - time.Millisecond) }
 		f.will("n1", lostBefore, lostBefore, notConnected)
 		const callers = 500
 		var all sync.WaitGroup
@@ -151,7 +151,7 @@ func TestManyAskAgainTogether(t *testing.T) {
 // reports in time what it has done. Callers with much less time than others do not join them.
 func TestAJointRequestHasTheTimeOfTheFirstCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		u := f.joining(t)
 		resume := make(chan struct{})
 		var mu sync.Mutex
@@ -186,12 +186,12 @@ func TestAJointRequestHasTheTimeOfTheFirstCaller(t *testing.T) {
 // The size of waiting writes is limited.
 func TestFullRequestsGo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		u := f.joining(t)
 		resume := make(chan struct{})
 		f.enter = func(context.Context, sharding.NodeID) { <-resume }
 		var all sync.WaitGroup
-		const each = maxGroupedBytes / 2
+		const each = maxSharedWriteBytes / 2
 		for i := range 1 + 2*fullWrites/each {
 			all.Go(func() {
 				testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{fmt.Sprint(i)}, strings.Repeat("x", each))))

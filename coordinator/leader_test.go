@@ -29,8 +29,8 @@ func TestAskLeaderOnceAsksEachNodeOnce(t *testing.T) {
 		{"a stranger is not asked", "n9", map[sharding.NodeID]sharding.NodeID{n1: n1}, []sharding.NodeID{n1}, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			coord := newFake(3, 1, 3).coordinator(kv.Limits{})
-			coord.UseMap(foundMap(1, 3, 1, 3))
+			coord := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3}).coordinator(kv.Limits{})
+			coord.UseMap(foundMap(1, clusterSize{nodes: 3, shards: 1, replicas: 3}))
 			coord.router.Current().SetLeader(1, n1)
 			var asked []sharding.NodeID
 			err := coord.AskLeaderOnce(t.Context(), 1, c.first, func(_ context.Context, node sharding.NodeID) (wire.Status, sharding.NodeID, error) {
@@ -48,7 +48,7 @@ func TestAskLeaderOnceAsksEachNodeOnce(t *testing.T) {
 			}
 		})
 	}
-	coord := newFake(3, 1, 3).coordinator(kv.Limits{})
+	coord := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3}).coordinator(kv.Limits{})
 	if err := coord.AskLeaderOnce(t.Context(), 2, "", nil); !errors.Is(err, kv.ErrInvalid) {
 		t.Errorf("of a shard that does not exist: got %v, want %v", err, kv.ErrInvalid)
 	}
@@ -63,14 +63,14 @@ func TestAskLeaderOnceAsksEachNodeOnce(t *testing.T) {
 }
 
 func TestALeaderOutsideTheMapBringsANewerOne(t *testing.T) {
-	f := newFake(3, 1, 3)
+	f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 	fetched := make(chan struct{}, 1)
 	f.fetchMap = func(context.Context, uint64) (*sharding.Map, error) {
 		fetched <- struct{}{}
 		return nil, nil
 	}
 	coord := f.coordinator(kv.Limits{})
-	coord.UseMap(foundMap(1, 3, 1, 3))
+	coord.UseMap(foundMap(1, clusterSize{nodes: 3, shards: 1, replicas: 3}))
 	err := coord.AskLeaderOnce(t.Context(), 1, "", func(context.Context, sharding.NodeID) (wire.Status, sharding.NodeID, error) {
 		return wire.StatusNotLeader, "n9", nil
 	})

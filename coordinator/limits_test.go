@@ -39,7 +39,7 @@ func TestLimits(t *testing.T) {
 		{"not UTF-8", pairsOf([]string{"a", "\xff"}, ""), kv.ErrInvalid},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := newFake(3, 6, 3)
+			f := newFake(clusterSize{nodes: 3, shards: 6, replicas: 3})
 			for name, carry := range map[string]user{
 				"coordinator": f.client(testLimits),
 				"through":     f.through(testLimits, nil, f.node("n1", kv.Limits{})),
@@ -91,7 +91,7 @@ func checkRefused(t *testing.T, f *fakeCluster, what string, err, want error) {
 
 // The size of an answer is only known once it has arrived.
 func TestAnswersAreBounded(t *testing.T) {
-	f := newFake(3, 6, 3)
+	f := newFake(clusterSize{nodes: 3, shards: 6, replicas: 3})
 	f.data["a"] = strings.Repeat("v", 20)
 	for name, c := range map[string]user{
 		"coordinator": f.client(testLimits),
@@ -123,7 +123,7 @@ func TestBadLimitsAreRefused(t *testing.T) {
 // larger value is sent in as few pieces as possible.
 func TestLargePartsAreCut(t *testing.T) {
 	const entry = 2000
-	f := newFake(1, 1, 1)
+	f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 	c := f.client(kv.Limits{EntryBytes: entry})
 	var pairs []kv.Pair
 	for i, key := range someKeys(40) {
@@ -183,7 +183,7 @@ func TestLargePartsAreCut(t *testing.T) {
 // The largest allowed pair is set and swapped in pieces that a node accepts.
 func TestTheLargestPair(t *testing.T) {
 	testkit.SkipIfShort(t)
-	f := newFake(1, 1, 1)
+	f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 	limits := kv.Limits{}.WithDefaults()
 	c := f.client(limits)
 	pair := kv.Pair{Key: strings.Repeat("k", limits.KeyBytes), Value: make([]byte, limits.ValueBytes)}
@@ -209,7 +209,7 @@ func TestTheLargestPair(t *testing.T) {
 
 // A call whose deadline passed before it began sends nothing and reports that.
 func TestACallWhoseTimeIsUp(t *testing.T) {
-	f := newFake(3, 6, 3)
+	f := newFake(clusterSize{nodes: 3, shards: 6, replicas: 3})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, call := range calls {

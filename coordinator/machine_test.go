@@ -111,7 +111,9 @@ func (f *fakeCluster) process(w *kv.Write, call *remembered) wire.Result {
 		if !ok {
 			break
 		}
-		key, value, actual := string(k), string(v), f.versions[string(k)]
+		key := string(k)
+		value := string(v)
+		actual := f.versions[string(k)]
 		if w.OfPiece() {
 			if int(w.Offset) != len(call.aside) {
 				call.aside = nil
@@ -203,7 +205,7 @@ func (f *fakeCluster) writesOf(command []byte) (out []write) {
 }
 
 // list returns a page of a shard.
-func (f *fakeCluster) list(s sharding.Shard, cursor uint64, most int) wire.Page {
+func (f *fakeCluster) list(s sharding.Shard, cursor uint64, maxKeys int) wire.Page {
 	var keys []string
 	hash := func(key string) uint64 { return sharding.HashString(testBucket, key) }
 	for key := range f.data {
@@ -213,14 +215,14 @@ func (f *fakeCluster) list(s sharding.Shard, cursor uint64, most int) wire.Page 
 	}
 	slices.SortFunc(keys, func(a, b string) int { return cmp.Or(cmp.Compare(hash(a), hash(b)), strings.Compare(a, b)) })
 	if f.pageKeys > 0 {
-		most = min(most, f.pageKeys)
+		maxKeys = min(maxKeys, f.pageKeys)
 	}
-	if len(keys) <= most {
+	if len(keys) <= maxKeys {
 		page := wire.Page{Keys: keys}
 		if g := f.visible().Group(s); g != nil && g.Range.Last > f.m.Group(s).Range.Last && !seededbug.On(seededbug.ListSkipsChild) { // the caller expects more slots
 			page.Next = afterSlot(f.m.Group(s).Range.Last)
 		}
 		return page
 	}
-	return wire.Page{Keys: keys[:most], Next: hash(keys[most-1]) + 1}
+	return wire.Page{Keys: keys[:maxKeys], Next: hash(keys[maxKeys-1]) + 1}
 }

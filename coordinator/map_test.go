@@ -16,7 +16,7 @@ import (
 // Without a map no node can be asked. The first map that arrives is used.
 func TestTheFirstMap(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(3, 6, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 6, replicas: 3})
 		var all atomic.Int32 // calls and refreshes in the background
 		f.fetchMap = func(context.Context, uint64) (*sharding.Map, error) {
 			switch asked := all.Add(1); {
@@ -38,7 +38,7 @@ func TestTheFirstMap(t *testing.T) {
 			t.Errorf("map %v, leader %q", c.Map(), c.Leader(1))
 		}
 
-		unreachable := newFake(3, 6, 3)
+		unreachable := newFake(clusterSize{nodes: 3, shards: 6, replicas: 3})
 		unreachable.fetchMap = func(context.Context, uint64) (*sharding.Map, error) { return nil, errNetwork }
 		err := unreachable.client(kv.Limits{}).SetMany(ctx, testBucket, pairsOf(someKeys(10), "1"))
 		checkClass(t, "write", err, kv.ErrUnavailable)
@@ -51,11 +51,11 @@ func TestTheFirstMap(t *testing.T) {
 // A map that arrived with an answer is used at once, without another request.
 func TestAMapThatCameIsUsed(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(3, 6, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 6, replicas: 3})
 		c := f.coordinator(kv.Limits{})
 		session := c.NewSession()
 		c.UseMap(f.m)
-		f.m = foundMap(2, 3, 4, 3)
+		f.m = foundMap(2, clusterSize{nodes: 3, shards: 4, replicas: 3})
 		f.fetchMap = func(context.Context, uint64) (*sharding.Map, error) {
 			t.Error("somebody was asked for a map")
 			return nil, errNetwork
@@ -65,7 +65,7 @@ func TestAMapThatCameIsUsed(t *testing.T) {
 		if n := len(f.seenBy("")); n != 6 || c.Map() == nil || c.Map().Epoch != 2 || time.Since(began) != 0 {
 			t.Errorf("%d requests in %v, the map is of epoch %d; want 6 in no time, 2", n, time.Since(began), c.Map().Epoch)
 		}
-		c.UseMap(foundMap(1, 1, 1, 1))
+		c.UseMap(foundMap(1, clusterSize{nodes: 1, shards: 1, replicas: 1}))
 		if c.Map().Epoch != 2 {
 			t.Errorf("an older map replaced it")
 		}
@@ -76,7 +76,7 @@ func TestAMapThatCameIsUsed(t *testing.T) {
 // nor missing ones.
 func TestItemsMustMatchTheKeys(t *testing.T) {
 	for _, items := range []int{0, 3} {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		cfg := f.config("")
 		cfg.Call = func(context.Context, sharding.NodeID, byte, []byte) ([]byte, error) {
 			w := wire.NewAnswer(nil, nil, 1)
@@ -118,10 +118,10 @@ func TestAMapIsLookedForWhenNobodyAnswers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			within(t, func(t *testing.T, ctx context.Context) {
-				f := newFake(3, 6, 3)
+				f := newFake(clusterSize{nodes: 3, shards: 6, replicas: 3})
 				c := f.coordinator(kv.Limits{})
-				c.UseMap(foundMap(1, 1, 1, 1))
-				f.m = foundMap(2, 3, 6, 3)
+				c.UseMap(foundMap(1, clusterSize{nodes: 1, shards: 1, replicas: 1}))
+				f.m = foundMap(2, clusterSize{nodes: 3, shards: 6, replicas: 3})
 				rounds, err := call(ctx, f, c)
 				testkit.Must(t, err)
 				if rounds != 4 || c.Map().Epoch != 2 {

@@ -18,11 +18,11 @@ import (
 
 // fixedMemory is a fixed amount of memory for one read.
 type fixedMemory struct {
-	most int64
-	used atomic.Int64
+	maxBytes int64
+	used     atomic.Int64
 }
 
-func (m *fixedMemory) Take(bytes int) bool { return m.used.Add(int64(bytes)) <= m.most }
+func (m *fixedMemory) Take(bytes int) bool { return m.used.Add(int64(bytes)) <= m.maxBytes }
 func (m *fixedMemory) Give(bytes int)      { m.used.Add(-int64(bytes)) }
 func (m *fixedMemory) Held() int           { return 0 }
 
@@ -30,13 +30,13 @@ func (m *fixedMemory) Held() int           { return 0 }
 // request with those of large values succeed.
 func TestReadsNeedMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		f.slowly = time.Millisecond
 		f.data["large"], f.data["small"] = strings.Repeat("x", 5<<20), "1"
 		c := f.node("n1", kv.Limits{})
-		g := GroupReads(c.Reader)
-		read := func(key string, most int64) error {
-			found, err := g.pairs(WithMemory(t.Context(), &fixedMemory{most: most}), testBucket, []string{key})
+		g := NewGatewayReader(c.Reader)
+		read := func(key string, maxBytes int64) error {
+			found, err := g.pairs(WithMemory(t.Context(), &fixedMemory{maxBytes: maxBytes}), testBucket, []string{key})
 			if err == nil && string(found[0].Value) != f.data[key] {
 				t.Errorf("key %s has %d bytes", key, len(found[0].Value))
 			}
@@ -61,7 +61,7 @@ func TestReadsNeedMemory(t *testing.T) {
 
 func TestLargeWritesWaitForTheMemoryOfTheirCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		c := f.coordinator(kv.Limits{})
 		c.cfg.Copies = &memory.Budget{Most: 4 * largeWriteBytes}
 		write := func(bytes int) error {

@@ -22,7 +22,7 @@ var smallEntries = kv.Limits{EntryBytes: kv.CommandOverhead + 50}
 // through nodes.
 func drawCluster(t *rapid.T, fates, onTheWay []fate, each int) (*fakeCluster, user) {
 	nodes := rapid.IntRange(1, 4).Draw(t, "nodes")
-	f := newFake(nodes, rapid.IntRange(1, 6).Draw(t, "shards"), rapid.IntRange(1, 3).Draw(t, "replicas"))
+	f := newFake(clusterSize{nodes: nodes, shards: rapid.IntRange(1, 6).Draw(t, "shards"), replicas: rapid.IntRange(1, 3).Draw(t, "replicas")})
 	f.leads = rapid.IntRange(0, 2).Draw(t, "leads")
 	f.hurry = rapid.IntRange(0, 3).Draw(t, "hurry")
 	f.pageKeys = rapid.IntRange(0, 3).Draw(t, "keys of a page")

@@ -46,7 +46,7 @@ func TestWritesAreHonest(t *testing.T) {
 func TestConcurrentWritesAreHonest(t *testing.T) {
 	shared := 0
 	inFakeTime(t, func(t *rapid.T) {
-		f := newFake(1, rapid.IntRange(1, 2).Draw(t, "shards"), 1)
+		f := newFake(clusterSize{nodes: 1, shards: rapid.IntRange(1, 2).Draw(t, "shards"), replicas: 1})
 		f.will("n1", rapid.SliceOfN(rapid.SampledFrom(allFates()), 0, 4).Draw(t, "fates")...)
 		f.slowly = 2 * time.Millisecond // so that requests overlap,
 		f.lossy = true                  // and callers leave meanwhile

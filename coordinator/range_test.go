@@ -38,14 +38,14 @@ func (s *splitting) list(_ context.Context, cursor uint64, f Filter) (p Page, er
 		p.Next = s.firsts[i]
 	}
 	p.Sorted = true
-	most := 1 + s.random.IntN(max(f.Most, 50))
+	maxKeys := 1 + s.random.IntN(max(f.Most, 50))
 	s.asked = max(s.asked, f.Most)
 	for _, key := range s.keys {
 		h := sharding.HashString(testBucket, key)
 		if key < f.From || f.To != "" && key >= f.To || h < cursor || f.Until != 0 && h >= f.Until || p.Next != 0 && h >= p.Next {
 			continue
 		}
-		if len(p.Keys) == most {
+		if len(p.Keys) == maxKeys {
 			p.NextKey = key
 			break
 		}
@@ -100,7 +100,7 @@ func beforeOrders(call func(context.Context, byte, []byte) ([]byte, error)) func
 }
 
 func TestOlderNodesAndOrderedBuckets(t *testing.T) {
-	f, ctx := newFake(3, 2, 3), t.Context()
+	f, ctx := newFake(clusterSize{nodes: 3, shards: 2, replicas: 3}), t.Context()
 	f.data["key"] = "value"
 	through := f.coordinator(kv.Limits{}).Through(beforeOrders((&between{f: f, nodes: []*Coordinator{f.node("n1", kv.Limits{})}}).call))
 	list := func(ctx context.Context, cursor uint64, f Filter) (Page, error) {

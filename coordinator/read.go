@@ -187,7 +187,7 @@ func (b *readBatch) encode(x *exchange) []byte {
 		if b.op == wire.OpList {
 			req = binary.BigEndian.AppendUint32(req, uint32(p.shard))
 			req = binary.BigEndian.AppendUint64(req, b.list.cursor)
-			req = binary.AppendUvarint(req, uint64(b.list.most))
+			req = binary.AppendUvarint(req, uint64(b.list.maxKeys))
 			continue
 		}
 		req = wire.AppendPartHeader(req, p.shard, len(p.positions))
@@ -219,7 +219,9 @@ func (c *Coordinator) askAt(ctx context.Context, node sharding.NodeID, request [
 
 // merge passes each value to found, with the position of its key. Other keys are left for the next round.
 func (b *readBatch) merge(t *route.Table, exchanges []*exchange) {
-	b.pending, b.rest, b.progress = b.pending[:0], 0, 0
+	b.pending = b.pending[:0]
+	b.rest = 0
+	b.progress = 0
 	for _, x := range exchanges {
 		if x.err != nil {
 			b.takeFailure(t, x)

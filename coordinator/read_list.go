@@ -44,9 +44,9 @@ const FromNow = wire.FromNow
 
 // listing is the list of one shard's keys in progress.
 type listing struct {
-	filter wire.Filter
-	cursor uint64
-	most   int // maximum number of keys
+	filter  wire.Filter
+	cursor  uint64
+	maxKeys int // maximum number of keys
 
 	unfiltered bool // the last node does not support filters
 	page       wire.Page
@@ -58,7 +58,7 @@ type listing struct {
 // are set or deleted meanwhile once or not at all, and all others exactly once.
 func (r *Reader) List(ctx context.Context, bucket, cursor uint64) (keys []string, next uint64, err error) {
 	for next, size := cursor, 0; ; {
-		p, err := r.listShard(ctx, bucket, &listing{cursor: next, most: PageKeys - len(keys)})
+		p, err := r.listShard(ctx, bucket, &listing{cursor: next, maxKeys: PageKeys - len(keys)})
 		if err != nil {
 			return nil, 0, err
 		}
@@ -79,13 +79,15 @@ func (r *Reader) ListFiltered(ctx context.Context, bucket, cursor uint64, f wire
 	if err := f.Check(r.c.cfg.Limits); err != nil {
 		return wire.Page{}, err
 	}
-	p, err := r.listShard(ctx, bucket, &listing{filter: f, cursor: cursor, most: PageKeys})
+	p, err := r.listShard(ctx, bucket, &listing{filter: f, cursor: cursor, maxKeys: PageKeys})
 	return checkOrder(&f, p, err)
 }
 
 func (r *Reader) listShard(ctx context.Context, bucket uint64, l *listing) (wire.Page, error) {
 	b := r.newBatch(wire.OpList, bucket, nil, nil)
-	b.size, b.list, b.toLeader = 1, l, false // any replica can serve a list
+	b.size = 1
+	b.list = l
+	b.toLeader = false // any replica can serve a list
 	err := b.read(ctx)
 	return l.page, err
 }

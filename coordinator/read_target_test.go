@@ -19,7 +19,7 @@ import (
 // replica. Quick earlier rounds do not make it longer.
 func TestReadsMoveOnFromANodeThatHangs(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(3, 1, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		f.data["a"] = "1"
 		replicas := f.m.Groups[0].Replicas
 		f.leads = 2
@@ -42,7 +42,7 @@ func TestReadsMoveOnFromANodeThatHangs(t *testing.T) {
 func TestACoordinatorWhoseTransportIsClosed(t *testing.T) {
 	for fate, want := range map[fate]error{closed: kv.ErrUnavailable, lostClosed: kv.ErrUnknown} {
 		within(t, func(t *testing.T, ctx context.Context) {
-			f := newFake(3, 1, 3)
+			f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 			f.always = fate
 			c := f.coordinator(kv.Limits{})
 			session := c.NewSession()
@@ -63,7 +63,7 @@ func TestACoordinatorWhoseTransportIsClosed(t *testing.T) {
 // A write moves on from an unreachable node: another one may already lead.
 func TestWritesMoveOnFromADeadNode(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(3, 1, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		replicas := f.m.Groups[0].Replicas
 		f.leads = 1
 		f.will(replicas[0], notConnected)
@@ -79,7 +79,7 @@ func TestWritesMoveOnFromADeadNode(t *testing.T) {
 // applied once.
 func TestSlowWritesAreAskedForAgain(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		f.slowly = 11 * time.Second
 		testkit.Must(t, f.client(kv.Limits{}).SetMany(ctx, testBucket, pairsOf([]string{"a"}, "1")))
 		requests := f.seenBy("")
@@ -95,7 +95,7 @@ func TestSlowWritesAreAskedForAgain(t *testing.T) {
 // A leader that reports in time that the outcome is not known yet gets more time.
 func TestUnfinishedWritesGetMoreTime(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		f.will("n1", restLost, restLost)
 		f.enter = func(ctx context.Context, _ sharding.NodeID) {
 			at, _ := ctx.Deadline()
@@ -114,7 +114,7 @@ func TestUnfinishedWritesGetMoreTime(t *testing.T) {
 func TestWritesMoveOnFromALeaderThatHangs(t *testing.T) {
 	for _, fate := range []fate{hungBefore, hungAfter, diesProposing, lostLater} {
 		within(t, func(t *testing.T, ctx context.Context) {
-			f := newFake(3, 1, 3)
+			f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 			f.will(f.leader(1), fate)
 			f.leads = 1
 			c := f.client(kv.Limits{})
@@ -131,7 +131,7 @@ func TestWritesMoveOnFromALeaderThatHangs(t *testing.T) {
 // If a node's own replica does not answer, it is not asked again.
 func TestANodeWhoseReplicaHangsReadsElsewhere(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(3, 1, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		f.data["a"] = "1"
 		f.leads = 1
 		self := f.m.Groups[0].Replicas[0]
@@ -148,7 +148,7 @@ func TestANodeWhoseReplicaHangsReadsElsewhere(t *testing.T) {
 // it is asked as the leader.
 func TestANodeWhoseReplicaIsBehindAsksTheLeader(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(3, 1, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		self, other := f.m.Groups[0].Replicas[0], f.m.Groups[0].Replicas[1]
 		f.will(self, pointsWrong) // names the other node
 		f.leads = 2
@@ -177,7 +177,7 @@ func TestANodeWhoseReplicaIsBehindAsksTheLeader(t *testing.T) {
 // A node reads its own replicas, and marks the request as one that a follower may serve; for other
 // shards it asks the leader, as a client always does.
 func TestWhereReadsGo(t *testing.T) {
-	f := newFake(4, 8, 2)
+	f := newFake(clusterSize{nodes: 4, shards: 8, replicas: 2})
 	keys := someKeys(80)
 	for _, self := range []sharding.NodeID{"", "n2"} {
 		f.requests = nil

@@ -63,7 +63,7 @@ func (l *levelled) call(ctx context.Context, node sharding.NodeID, method byte, 
 
 func newLevelled(t *testing.T) (*levelled, *Coordinator, []string) {
 	t.Helper()
-	l := &levelled{fakeCluster: newFake(3, 6, 3), down: make(map[sharding.NodeID]bool)}
+	l := &levelled{fakeCluster: newFake(clusterSize{nodes: 3, shards: 6, replicas: 3}), down: make(map[sharding.NodeID]bool)}
 	cfg := l.config("")
 	cfg.Call = l.call
 	c, err := New(cfg)

@@ -20,7 +20,7 @@ import (
 // known are not resent.
 func TestRetry(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(3, 2, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 2, replicas: 3})
 		for name, u := range map[string]user{"client": f.client(kv.Limits{}), "through": f.through(kv.Limits{}, nil, f.node("n1", kv.Limits{}))} {
 			var key [3]string // one of each shard
 			for _, k := range someKeys(40) {
@@ -64,7 +64,7 @@ func TestRetry(t *testing.T) {
 func TestRetryReturnsValues(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		for _, lost := range []fate{lostAfter, lostBefore} {
-			f := newFake(1, 1, 1)
+			f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 			u := f.client(kv.Limits{})
 			n, err := u.Increment(ctx, testBucket, "n", 5)
 			if err != nil || n != 5 {
@@ -95,7 +95,7 @@ func TestRetryReturnsValues(t *testing.T) {
 // another version does, each time it is sent.
 func TestSwapsAreHonest(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		u := f.client(kv.Limits{})
 		f.will("n1", lostAfter)
 		version, err := u.CompareAndSwap(ctx, testBucket, 0, kv.Pair{Key: "a", Value: []byte("1")})
@@ -125,7 +125,7 @@ func TestSwapsAreHonest(t *testing.T) {
 // Retry refuses errors of other sessions' calls.
 func TestRetryOfOthersErrors(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		u, other := f.client(kv.Limits{}), f.client(kv.Limits{})
 		failed := f.fails(t, u, "a")
 		f.fails(t, other, "a") // the call has the same number
@@ -173,7 +173,7 @@ func TestHeldCallsAreBounded(t *testing.T) {
 	}
 	t.Run("time", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			f := newFake(1, 1, 1)
+			f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 			u := f.client(kv.Limits{})
 			failed := f.fails(t, u, "a")
 			wait.For(t.Context(), retryWindow-time.Second)
@@ -193,7 +193,7 @@ func TestHeldCallsAreBounded(t *testing.T) {
 	})
 	t.Run("number", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			f := newFake(1, 1, 1)
+			f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 			u := f.client(kv.Limits{})
 			var failed []error
 			for i := range heldCalls + 1 {
@@ -209,7 +209,7 @@ func TestHeldCallsAreBounded(t *testing.T) {
 	})
 	t.Run("bytes", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			f := newFake(1, 1, 1)
+			f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 			u := f.client(kv.Limits{})
 			large := func(mib int) error {
 				f.always = lostBefore
@@ -237,7 +237,7 @@ func TestHeldCallsAreBounded(t *testing.T) {
 func TestCallsEndAfterTheRetryWindow(t *testing.T) {
 	for fate, want := range map[fate]error{lostBefore: kv.ErrUnknown, notSent: kv.ErrUnavailable} {
 		synctest.Test(t, func(t *testing.T) {
-			f := newFake(1, 1, 1)
+			f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 			f.always = fate
 			began := time.Now()
 			err := f.client(kv.Limits{}).SetMany(t.Context(), testBucket, pairsOf([]string{"a"}, "1"))
@@ -251,7 +251,7 @@ func TestCallsEndAfterTheRetryWindow(t *testing.T) {
 // A key reported as not applied may have been written again since: Retry only resolves the others.
 func TestRetryBeginsNothing(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(3, 2, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 2, replicas: 3})
 		for name, u := range map[string]user{"client": f.client(kv.Limits{}), "through": f.through(kv.Limits{}, nil, f.node("n3", kv.Limits{}))} {
 			var key [3]string // one of each shard
 			for _, k := range someKeys(40) {
@@ -284,7 +284,7 @@ func TestRetryBeginsNothing(t *testing.T) {
 func TestAFullShardLeavesNoOtherShardInDoubt(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		for first, want := range map[fate]kv.Outcome{partNoSpace: kv.OutcomeNotApplied, lostBefore: kv.OutcomeUnknown} {
-			f := newFake(3, 2, 3)
+			f := newFake(clusterSize{nodes: 3, shards: 2, replicas: 3})
 			keys, began := f.keysOfTwoShards(1), time.Now()
 			u := f.client(kv.Limits{})
 			f.will(f.leader(1), first, partNoSpace)

@@ -47,7 +47,9 @@ func (s *Reader) serveGet(ctx context.Context, r *wire.BatchRequest) ([]byte, er
 		found   bool
 	}
 	each := make([]item, len(r.Keys))
-	size, held, fits := 0, int64(0), true
+	size := 0
+	held := int64(0)
+	fits := true
 	defer func() { s.c.cfg.Release(held) }()
 	err := s.get(ctx, r.Op, r.Bucket, r.Keys, func(i int, value []byte, version uint64) {
 		need := 2 * int64(len(value)) // once as received, once in the answer

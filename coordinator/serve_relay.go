@@ -119,7 +119,7 @@ func (c *Coordinator) relayLists(ctx context.Context, ranges []sharding.Range, q
 	reads := &Reader{c: c, level: q.Level, aged: func(a time.Duration) { age = max(age, a) }}
 	for i := range q.Parts {
 		p := &q.Parts[i]
-		page, err := reads.listShard(ctx, q.Bucket, &listing{filter: q.Filter, cursor: p.Cursor, most: p.Max})
+		page, err := reads.listShard(ctx, q.Bucket, &listing{filter: q.Filter, cursor: p.Cursor, maxKeys: p.Max})
 		if err != nil {
 			w.Part(&wire.PartAnswer{Shard: p.Shard, Verdict: route.RefusedBecause(err)})
 			continue

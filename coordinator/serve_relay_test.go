@@ -101,7 +101,7 @@ func (f *fakeCluster) foreign(q *wire.Request) bool {
 // outcome of the command is unknown. Later the command is completed, and nothing is applied twice.
 func TestRelayedCommandsAreAppliedInParts(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(3, 1, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		for range 3 {
 			f.splitShard()
 		}

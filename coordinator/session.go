@@ -211,7 +211,11 @@ func (s *Session) finish(w *call) bool {
 		s.release(w)
 		return false
 	}
-	w.held, w.Keys, w.Pairs, w.Changes = true, nil, nil, nil // the commands have copies
+	w.held = true
+	// The commands have copies of these.
+	w.Keys = nil
+	w.Pairs = nil
+	w.Changes = nil
 	s.held = append(s.held, w)
 	s.heldBytes += w.bytes
 	for len(s.held) > heldCalls || s.heldBytes > heldBytes {

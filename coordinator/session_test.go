@@ -67,7 +67,7 @@ func callOf(t *testing.T, err error) uint64 {
 // Calls are numbered, their entries in each shard from 0, and Acked follows the oldest open call.
 func TestCallsAreNumberedAndAcknowledged(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(1, 2, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 2, replicas: 1})
 		u := f.client(kv.Limits{EntryBytes: kv.CommandOverhead + 1}) // every pair alone
 		testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf(someKeys(8), "1")))
 		next := make(map[sharding.Shard]uint32)
@@ -109,7 +109,7 @@ func TestCallsAreNumberedAndAcknowledged(t *testing.T) {
 // A call is resent as the same bytes, beginning with its first command of unknown outcome.
 func TestCallsAreSentAgainAsTheyWere(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		u := f.client(kv.Limits{EntryBytes: kv.CommandOverhead + 1}) // every pair alone
 		f.will("n1", restLost, lostBefore, restLost, lostAfter)
 		testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf([]string{"a", "b", "c", "d"}, "1")))
@@ -131,7 +131,7 @@ func TestCallsAreSentAgainAsTheyWere(t *testing.T) {
 func TestOpenCallsAreBounded(t *testing.T) {
 	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		u := f.client(kv.Limits{})
 		failed := f.fails(t, u, "held")
 		var ended atomic.Int32
@@ -144,7 +144,7 @@ func TestOpenCallsAreBounded(t *testing.T) {
 				ended.Add(1)
 			})
 		}
-		time.Sleep(2 * writePatience) // they wait for each other, but not for long
+		time.Sleep(2 * maxShareWait) // they wait for each other, but not for long
 		if n := f.commandsSeen(); n != 1+kv.MaxOpenCalls {
 			t.Errorf("%d calls were sent, want %d", n-1, kv.MaxOpenCalls)
 		}
@@ -173,7 +173,7 @@ func TestOpenCallsAreBounded(t *testing.T) {
 // A client requests its ID once, however many writes begin, and again after a lost answer.
 func TestAClientGetsOneId(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		asked := 0
 		f.newClient = func(ctx context.Context) error {
 			if asked++; asked < 4 {
@@ -204,7 +204,7 @@ func TestAClientGetsOneId(t *testing.T) {
 func TestAClientWithoutAnId(t *testing.T) {
 	for _, through := range []bool{false, true} {
 		within(t, func(t *testing.T, ctx context.Context) {
-			f := newFake(1, 1, 1)
+			f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 			f.newClient = func(context.Context) error { return lostErr("n1", errNetwork) }
 			u := f.client(kv.Limits{})
 			if through {
@@ -237,7 +237,7 @@ func TestAClientWithoutAnId(t *testing.T) {
 func TestWritesStayInTheirShards(t *testing.T) {
 	for _, through := range []bool{false, true} {
 		within(t, func(t *testing.T, ctx context.Context) {
-			f := newFake(1, 2, 1)
+			f := newFake(clusterSize{nodes: 1, shards: 2, replicas: 1})
 			u := f.client(kv.Limits{})
 			if through {
 				u = f.through(kv.Limits{}, nil, f.node("n1", kv.Limits{}))
@@ -265,7 +265,7 @@ func TestWritesStayInTheirShards(t *testing.T) {
 // is known.
 func TestARefusalEndsWhatHasNotBegun(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(2, 2, 1)
+		f := newFake(clusterSize{nodes: 2, shards: 2, replicas: 1})
 		u := f.client(kv.Limits{EntryBytes: kv.CommandOverhead + 1}) // every pair alone
 		keys := someKeys(12)
 		f.will(f.leader(1), restNoStore)

@@ -18,7 +18,7 @@ import (
 // reused.
 func TestUnavailableShardsDelayOnlyTheirWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(3, 3, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 3, replicas: 3})
 		f.slowly = time.Millisecond
 		f.leaderless = map[sharding.Shard]bool{1: true}
 		keys := f.keysOf(1, 2, 3)
@@ -54,7 +54,7 @@ func TestUnavailableShardsDelayOnlyTheirWrites(t *testing.T) {
 func TestSessionsRetry(t *testing.T) {
 	for _, through := range []bool{false, true} {
 		within(t, func(t *testing.T, ctx context.Context) {
-			f := newFake(3, 3, 3)
+			f := newFake(clusterSize{nodes: 3, shards: 3, replicas: 3})
 			f.leaderless = map[sharding.Shard]bool{3: true}
 			keys := f.keysOf(1, 2, 3)
 			p := f.coordinator(kv.Limits{}).NewSessions()
@@ -107,7 +107,7 @@ func TestSessionsRetry(t *testing.T) {
 // A session that cannot get its ID is not used once another one has room again.
 func TestSessionsWithoutAnID(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(3, 3, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 3, replicas: 3})
 		f.leaderless = map[sharding.Shard]bool{1: true}
 		keys := f.keysOf(1, 2)
 		p := f.coordinator(kv.Limits{}).NewSessions()

@@ -226,11 +226,11 @@ func (t *Through) write(ctx context.Context, w *call) error {
 // oneAttempt gives an attempt half of the remaining time. The other half is for another node, in
 // case the first one hangs.
 func oneAttempt(ctx context.Context) (context.Context, context.CancelFunc) {
-	most := route.MinAttempt
+	timeout := route.MinAttempt
 	if at, ok := ctx.Deadline(); ok {
-		most = max(most, time.Until(at)/2)
+		timeout = max(timeout, time.Until(at)/2)
 	}
-	return context.WithTimeout(ctx, most)
+	return context.WithTimeout(ctx, timeout)
 }
 
 // newClient asks one node after the other for a client ID.

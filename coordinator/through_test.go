@@ -34,7 +34,7 @@ func TestAFailingNodeInBetween(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			for _, call := range calls {
 				within(t, func(t *testing.T, ctx context.Context) {
-					f := newFake(3, 6, 3)
+					f := newFake(clusterSize{nodes: 3, shards: 6, replicas: 3})
 					keys := someKeys(9)
 					for _, key := range keys {
 						f.data[key] = "old"
@@ -69,7 +69,7 @@ func TestAFailingNodeInBetween(t *testing.T) {
 func TestWritesThroughAreSentAgain(t *testing.T) {
 	for _, lost := range []fate{lostAfter, lostBefore, failedAfter, garbage, hungBefore} {
 		within(t, func(t *testing.T, ctx context.Context) {
-			f := newFake(3, 2, 3)
+			f := newFake(clusterSize{nodes: 3, shards: 2, replicas: 3})
 			c := f.through(smallEntries, []fate{served, lost, lost}, f.node("n1", kv.Limits{}), f.node("n2", kv.Limits{EntryBytes: 500}))
 			pairs := pairsOf(someKeys(60), "value")
 			pairs[20].Value = make([]byte, 5000)
@@ -87,7 +87,7 @@ func TestWritesThroughAreSentAgain(t *testing.T) {
 // The outcome of each key arrives as the node reported it, and the cause is mentioned once.
 func TestOutcomesComeThrough(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		limits := kv.Limits{EntryBytes: kv.CommandOverhead + 1} // every pair alone
 		c := f.through(limits, nil, f.node("n1", limits))
 		f.will("n1", restNoStore)
@@ -141,7 +141,7 @@ func TestStrangeBatchAnswers(t *testing.T) {
 		{"refused as a whole", head + "00" + value, kv.ErrUnavailable, []wire.State{un, un}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			th := newFake(1, 1, 1).coordinator(kv.Limits{}).Through(func(context.Context, byte, []byte) ([]byte, error) { return golden(t, c.answer), nil })
+			th := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1}).coordinator(kv.Limits{}).Through(func(context.Context, byte, []byte) ([]byte, error) { return golden(t, c.answer), nil })
 			_, err := th.GetMany(t.Context(), testBucket, []string{"a", "b"})
 			checkClass(t, "get-many", err, kv.ErrUnavailable)
 			_, err = th.Exists(t.Context(), testBucket, []string{"a", "b"})
@@ -159,7 +159,7 @@ func TestStrangeBatchAnswers(t *testing.T) {
 }
 
 func TestMalformedBatchesAreNotServed(t *testing.T) {
-	f := newFake(1, 1, 1)
+	f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 	c := f.coordinator(kv.Limits{})
 	for _, request := range []string{"", "02", "01 0c 0000000000000007 00", "01 01 0000000000000007 01"} {
 		if answer, err := c.ServeBatch(t.Context(), golden(t, request)); !errors.Is(err, kv.ErrMalformed) {
@@ -174,14 +174,14 @@ func TestMalformedBatchesAreNotServed(t *testing.T) {
 // The memory for answers to other callers is counted while they are built. They are refused if
 // there is not enough.
 func TestAnswersForOthersAreCounted(t *testing.T) {
-	f := newFake(1, 1, 1)
+	f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 	f.data["a"], f.data["b"] = "vv", "w"
 	c := f.coordinator(kv.Limits{})
 	request := (&wire.BatchRequest{Op: wire.OpGet, Bucket: testBucket, Keys: []string{"a", "b"}}).Append(nil)
-	for _, most := range []int64{6, 5} { // both values twice, or less
+	for _, maxBytes := range []int64{6, 5} { // both values twice, or less
 		used := int64(0)
 		c.cfg.Reserve = func(_, n int64) bool {
-			if used+n > most {
+			if used+n > maxBytes {
 				return false
 			}
 			used += n
@@ -191,11 +191,11 @@ func TestAnswersForOthersAreCounted(t *testing.T) {
 		answer, err := c.ServeBatch(t.Context(), request)
 		testkit.Must(t, err)
 		want := kv.CodeOK
-		if most < 6 {
+		if maxBytes < 6 {
 			want = kv.CodeBusy
 		}
 		if code := kv.Code(answer[1]); code != want || used != 0 {
-			t.Errorf("with room for %d bytes: code %d, want %d; %d bytes are never given back", most, code, want, used)
+			t.Errorf("with room for %d bytes: code %d, want %d; %d bytes are never given back", maxBytes, code, want, used)
 		}
 	}
 }

@@ -79,7 +79,7 @@ func TestANodeThatIsNotReachedDelaysNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			within(t, func(t *testing.T, ctx context.Context) {
-				f := newFake(3, 1, 3)
+				f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 				lost := f.leader(1)
 				f.m.Meta.Replicas = slices.Clone(f.m.Groups[0].Replicas)
 				if reads := []string{"get", "exists", "list"}; !slices.Contains(reads, name) {
@@ -107,7 +107,7 @@ func TestALeaderOfANewerMapIsFound(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			within(t, func(t *testing.T, ctx context.Context) {
-				f := newFake(3, 1, 3)
+				f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 				cfg := f.config("")
 				cfg.Call = func(_ context.Context, node sharding.NodeID, method byte, _ []byte) ([]byte, error) {
 					status := wire.StatusServed
@@ -122,7 +122,7 @@ func TestALeaderOfANewerMapIsFound(t *testing.T) {
 				c, err := New(cfg)
 				testkit.Must(t, err)
 				c.UseMap(f.m)
-				f.m = foundMap(2, 4, 1, 3)
+				f.m = foundMap(2, clusterSize{nodes: 4, shards: 1, replicas: 3})
 				f.m.Meta.Replicas = []sharding.NodeID{"n4", "n2", "n3"}
 				f.m.Groups[0].Replicas = f.m.Meta.Replicas
 				began := time.Now()
@@ -139,7 +139,7 @@ func TestALeaderOfANewerMapIsFound(t *testing.T) {
 // cannot be reached.
 func TestCallsContinueWithANewerMap(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		moved := time.Now().Add(10 * time.Second)
 		cfg := f.config("")
 		cfg.Call = func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
@@ -151,8 +151,8 @@ func TestCallsContinueWithANewerMap(t *testing.T) {
 		c, err := New(cfg)
 		testkit.Must(t, err)
 		c.UseMap(f.m)
-		time.AfterFunc(time.Until(moved), func() { c.UseMap(foundMap(2, 1, 1, 1)) })
-		f.m = foundMap(2, 1, 1, 1)
+		time.AfterFunc(time.Until(moved), func() { c.UseMap(foundMap(2, clusterSize{nodes: 1, shards: 1, replicas: 1})) })
+		f.m = foundMap(2, clusterSize{nodes: 1, shards: 1, replicas: 1})
 		f.fetchMap = func(context.Context, uint64) (*sharding.Map, error) { return nil, nil }
 		_, err = c.GetMany(ctx, testBucket, []string{"a"})
 		testkit.Must(t, err)

@@ -18,7 +18,7 @@ import (
 // TestRefusedPositionIsNotTheFirst: n2, which has saved the position of a released client's watch, was restarted and
 // lacks the newest map, so it refuses to tell the position. n1 must not take the refusal for position 0.
 func TestRefusedPositionIsNotTheFirst(t *testing.T) {
-	l := newSplitLogs(t, 2, 1)
+	l := newSplitLogs(t, clusterSize{nodes: 2, shards: 1, replicas: 2})
 	for range 3 {
 		l.set("key")
 	}
@@ -46,7 +46,7 @@ func TestRefusedPositionIsNotTheFirst(t *testing.T) {
 // n1 gets a token with the child. n2 must not refuse this token for good.
 func TestTokenOfASplitInProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newSplitLogs(t, 2, 2)
+		l := newSplitLogs(t, clusterSize{nodes: 2, shards: 2, replicas: 2})
 		l.set("key")
 		parent, middle := l.m.Widest()
 		reserved, err := l.m.WithReserved(parent, middle)
@@ -75,7 +75,7 @@ func TestTokenOfASplitInProgress(t *testing.T) {
 // answer. The answer has a view of a still newer map, which must not replace the whole one.
 func TestWatchSurvivesAView(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newSplitLogs(t, 3, 2)
+		l := newSplitLogs(t, clusterSize{nodes: 3, shards: 2, replicas: 2})
 		c, err := New(Config{Call: l.call, FetchMap: func(ctx context.Context, epoch uint64) (*sharding.Map, error) {
 			time.Sleep(50 * time.Millisecond) // a round trip
 			return l.fetch(ctx, epoch)

@@ -16,7 +16,7 @@ import (
 // distant nodes.
 func TestServeWatchIsFair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(3, 3, 1)
+		f := newFake(clusterSize{nodes: 3, shards: 3, replicas: 1})
 		cfg := f.config("n1")
 		cfg.Serve = func(_ context.Context, _ byte, request []byte) ([]byte, error) {
 			q, err := wire.DecodeWatchRequest(request)
@@ -84,7 +84,7 @@ func TestServeWatchIsBounded(t *testing.T) {
 	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) { // fake time, since building the answers may take long
 		const nodes, size = 9, 6 << 20
-		f := newFake(nodes, nodes, 1)
+		f := newFake(clusterSize{nodes: nodes, shards: nodes, replicas: 1})
 		cfg := f.config("n1")
 		value := make([]byte, size)
 		cfg.Call = func(_ context.Context, _ sharding.NodeID, _ byte, request []byte) ([]byte, error) {

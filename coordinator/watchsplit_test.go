@@ -29,9 +29,9 @@ type splitLogs struct {
 	page  int            // an answer has at most so many events of a shard; 0: all
 }
 
-func newSplitLogs(t *testing.T, nodes, shards int) *splitLogs {
+func newSplitLogs(t *testing.T, size clusterSize) *splitLogs {
 	l := &splitLogs{
-		nodes: make(map[sharding.NodeID]*Coordinator), m: foundMap(1, nodes, shards, 2),
+		nodes: make(map[sharding.NodeID]*Coordinator), m: foundMap(1, size),
 		index: make(map[sharding.Shard]uint64), logs: make(map[sharding.Shard][]kv.Event), sets: make(map[string]int),
 	}
 	for _, n := range l.m.Nodes {
@@ -113,7 +113,9 @@ func (l *splitLogs) events(node sharding.NodeID, q *wire.WatchRequest) (parts []
 		leader := l.m.Group(p.Shard).Replicas[0]
 		switch {
 		case leader != node:
-			a.Status, a.Leader, some = wire.StatusNotLeader, leader, true
+			a.Status = wire.StatusNotLeader
+			a.Leader = leader
+			some = true
 		case p.After == wire.FromNow:
 			a.Next, some = l.index[p.Shard], true
 		default:
@@ -155,7 +157,7 @@ func TestWatchesSurviveSplits(t *testing.T) {
 	const keys, rounds = 12, 40
 	for range 8 {
 		synctest.Test(t, func(t *testing.T) {
-			l := newSplitLogs(t, 3, 2)
+			l := newSplitLogs(t, clusterSize{nodes: 3, shards: 2, replicas: 2})
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()
 			var ready, all sync.WaitGroup
@@ -212,7 +214,7 @@ func TestWatchesSurviveSplits(t *testing.T) {
 func TestAWatchCatchesUpAcrossASplit(t *testing.T) {
 	const keys, rounds = 12, 6
 	synctest.Test(t, func(t *testing.T) {
-		l := newSplitLogs(t, 1, 1)
+		l := newSplitLogs(t, clusterSize{nodes: 1, shards: 1, replicas: 2})
 		l.page = 2
 		c := l.nodes[l.m.Nodes[0].ID]
 		w, err := c.Watch(t.Context(), watch.Options{Bucket: testBucket})

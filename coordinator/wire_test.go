@@ -12,7 +12,7 @@ import (
 
 // The requests that a coordinator builds by hand equal those of Append.
 func TestRequestsSentAreGolden(t *testing.T) {
-	f := newFake(1, 1, 1)
+	f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 	c := f.node("n1", kv.Limits{})
 	if _, err := c.GetMany(t.Context(), testBucket, []string{"a", ""}); err != nil {
 		t.Fatal(err)
@@ -46,7 +46,7 @@ func TestRequestsSentAreGolden(t *testing.T) {
 
 // The answers to whole batches, in bytes.
 func TestBatchAnswersHaveGoldenBytes(t *testing.T) {
-	f := newFake(1, 1, 1)
+	f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 	f.data["a"], f.versions["a"] = "vv", 5
 	c := f.coordinator(kv.Limits{BatchKeys: 3})
 	from := func(seq string) string {

@@ -195,7 +195,7 @@ func (b *writeBatch) send(ctx context.Context, x *exchange, span trace.SpanConte
 	key := writeKey{node: x.node, epoch: x.epoch, splits: x.splits, op: b.op, bucket: b.bucket}
 	left := time.Until(deadline)
 	// A traced request is sent alone, so that its span shows only its own work.
-	if b.alone || span.IsSampled() || size > maxGroupedBytes || left < minGroupingTime || x.node == b.c.cfg.Self {
+	if b.alone || span.IsSampled() || size > maxSharedWriteBytes || left < minSharingTime || x.node == b.c.cfg.Self {
 		return b.c.ask(ctx, x.node, wire.AppendTrace(encodeWrites(key, r.parts), span))
 	}
 	answer, err := b.sendShared(ctx, key, r, size, left)

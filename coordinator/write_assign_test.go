@@ -23,7 +23,7 @@ type removal struct {
 
 // keyOf returns a key that belongs to a shard after two splits of a cluster's only shard.
 func keyOf(shard sharding.Shard) string {
-	f := newFake(3, 1, 3)
+	f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 	f.splitShard()
 	f.splitShard()
 	for i := 0; ; i++ {
@@ -43,7 +43,7 @@ func newRemoval(t *testing.T, entryBytes int) *removal {
 	w := &call{size: 2, known: make([]wire.State, 2), BatchRequest: wire.BatchRequest{
 		Op: wire.OpRemove, Bucket: testBucket, Keys: []string{keyOf(3), keyOf(2)}, EntryBytes: entryBytes,
 	}}
-	r := &removal{t, newFake(3, 1, 3), w}
+	r := &removal{t, newFake(clusterSize{nodes: 3, shards: 1, replicas: 3}), w}
 	w.cut(r.f.m, kv.Limits{})
 	r.split()
 	return r
@@ -140,7 +140,7 @@ func TestAPinnedCallAsksForEveryCount(t *testing.T) {
 func TestRemoveFailsWithoutAllCounts(t *testing.T) {
 	for _, by := range []string{"client", "through"} {
 		within(t, func(t *testing.T, ctx context.Context) {
-			f := newFake(3, 1, 3)
+			f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 			key := keyOf(2)
 			f.data[key] = "old"
 			u := f.client(kv.Limits{})

@@ -34,8 +34,8 @@ func checkAtomic(limits kv.Limits, bucket uint64, changes []kv.Change) (size int
 		}
 		size += len(c.Key) + len(c.Value) + changeOverhead
 	}
-	if most := limits.EntryBytes - kv.CommandOverhead; len(changes) > 1 && size > most {
-		return 0, fmt.Errorf("%w: %d changes of %d bytes, at most %d can be made together", kv.ErrTooLarge, len(changes), size, most)
+	if maxBytes := limits.EntryBytes - kv.CommandOverhead; len(changes) > 1 && size > maxBytes {
+		return 0, fmt.Errorf("%w: %d changes of %d bytes, at most %d can be made together", kv.ErrTooLarge, len(changes), size, maxBytes)
 	}
 	return size, nil
 }

@@ -16,7 +16,7 @@ import (
 // Nodes of the first release cannot decode requests of later operations. Callers learn at once that
 // nothing was done.
 func TestOldNodesLackOperations(t *testing.T) {
-	f := newFake(1, 1, 1)
+	f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 	old := &transport.RemoteError{Code: transport.CodeFailed, Message: "malformed at byte 10 of 60: operation 9"}
 	cfg := f.config("")
 	cfg.Call = func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
@@ -49,7 +49,7 @@ func TestOldNodesLackOperations(t *testing.T) {
 // Items that need several answers are read at the same moment, or the read fails.
 func TestItemsAtOnce(t *testing.T) {
 	for changes, want := range map[string]error{"": nil, "a": kv.ErrConflict, "c": kv.ErrConflict, "other": nil} {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		f.pageKeys = 1
 		f.data["a"], f.data["b"], f.versions["a"], f.versions["b"] = "1", "2", 5, 6
 		f.enter = func(context.Context, sharding.NodeID) {

@@ -36,7 +36,7 @@ type sharedChange struct {
 
 // ChangeEach makes change sets that have no key in common, in any order, and sets the error of each as
 // Change would return it. The sets of a shard share commands, so kv.ErrConflict may be due to another set.
-func (g *GroupedWriter) ChangeEach(ctx context.Context, bucket uint64, sets []ChangeSet) {
+func (g *GatewayWriter) ChangeEach(ctx context.Context, bucket uint64, sets []ChangeSet) {
 	limits, m := g.c.cfg.Limits, g.c.Map()
 	var commands []*sharedChange
 	open := make(map[changeClass]*sharedChange)
@@ -55,7 +55,9 @@ func (g *GroupedWriter) ChangeEach(ctx context.Context, bucket uint64, sets []Ch
 			c = new(sharedChange)
 			open[class], commands = c, append(commands, c)
 		}
-		c.sets, c.changes, c.size = append(c.sets, set), append(c.changes, set.Changes...), c.size+size
+		c.sets = append(c.sets, set)
+		c.changes = append(c.changes, set.Changes...)
+		c.size = c.size + size
 	}
 	wait.EachLimited(len(commands), maxConcurrent, func(i int) { g.change(ctx, bucket, commands[i]) })
 }
@@ -74,7 +76,7 @@ func classOf(shard sharding.Shard, changes []kv.Change) changeClass {
 
 // change makes one command. If its shard is split meanwhile, each successor applies its own share or
 // none of it, which keeps the keys of a slot together. A command that is too large is divided (write_halves.go).
-func (g *GroupedWriter) change(ctx context.Context, bucket uint64, c *sharedChange) {
+func (g *GatewayWriter) change(ctx context.Context, bucket uint64, c *sharedChange) {
 	_, err := g.next().do(ctx, wire.BatchRequest{Op: wire.OpChange, Bucket: bucket, Changes: c.changes})
 	failed, ok := errors.AsType[*kv.BatchError](err) // do has no other errors
 	if !ok {

@@ -120,7 +120,11 @@ func (k *packer) flush() {
 		bytes = kv.AppendDelete(bytes, k.origin(), k.call.Bucket, k.keys)
 	}
 	k.add(bytes, k.positions)
-	k.pairs, k.keys, k.changes, k.positions, k.size = k.pairs[:0], k.keys[:0], k.changes[:0], nil, 0
+	k.pairs = k.pairs[:0]
+	k.keys = k.keys[:0]
+	k.changes = k.changes[:0]
+	k.positions = nil
+	k.size = 0
 }
 
 // increment makes the command for the n-th key of the part.

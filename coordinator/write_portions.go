@@ -36,7 +36,7 @@ type portion struct {
 }
 
 // maxKeys returns how many keys a shared call may have.
-func (g *GroupedWriter) maxKeys(op wire.Op) int {
+func (g *GatewayWriter) maxKeys(op wire.Op) int {
 	if op == wire.OpIncrement {
 		return maxIncrements
 	}
@@ -44,7 +44,7 @@ func (g *GroupedWriter) maxKeys(op wire.Op) int {
 }
 
 // divide divides a write of n keys by shard. Its keys keep their order.
-func (g *GroupedWriter) divide(ctx context.Context, key portionKey, whole portion, n int, keyAt func(int) string) []group.Part[portionKey, *portion] {
+func (g *GatewayWriter) divide(ctx context.Context, key portionKey, whole portion, n int, keyAt func(int) string) []group.Part[portionKey, *portion] {
 	whole.deadline, _ = ctx.Deadline()
 	key.left = time.Until(whole.deadline).Round(time.Second)
 	m, positions := g.c.Map(), make([]int, n)
@@ -59,14 +59,15 @@ func (g *GroupedWriter) divide(ctx context.Context, key portionKey, whole portio
 			positions[size] %= n
 		}
 		p := whole
-		p.positions, positions, key.shard = positions[:size], positions[size:], sharding.Shard(shard)
+		p.positions, positions = positions[:size], positions[size:]
+		key.shard = sharding.Shard(shard)
 		parts = append(parts, group.Part[portionKey, *portion]{Key: key, In: &p})
 	}
 	return parts
 }
 
 // writePortions writes the portions of a wave for one shard, in as few calls as the limits allow.
-func (g *GroupedWriter) writePortions(ctx context.Context, key portionKey, portions []*portion) {
+func (g *GatewayWriter) writePortions(ctx context.Context, key portionKey, portions []*portion) {
 	first := slices.MinFunc(portions, func(a, b *portion) int { return a.deadline.Compare(b.deadline) })
 	ctx, cancel := context.WithDeadline(ctx, first.deadline)
 	defer cancel()
@@ -90,7 +91,7 @@ func (p *portion) bytes() (size int) {
 }
 
 // write writes portions with one call, and records their results.
-func (g *GroupedWriter) write(ctx context.Context, key portionKey, portions []*portion) {
+func (g *GatewayWriter) write(ctx context.Context, key portionKey, portions []*portion) {
 	w := sharedCall(key, portions)
 	_, err := g.next().start(ctx, w)
 	failed, _ := errors.AsType[*kv.BatchError](err) // start has no other errors
@@ -117,7 +118,9 @@ func sharedCall(key portionKey, portions []*portion) *call {
 		size += len(p.positions)
 	}
 	if key.op == wire.OpIncrement {
-		w.Keys, w.deltas, w.sums = make([]string, 0, size), make([]int64, 0, size), make([]int64, size)
+		w.Keys = make([]string, 0, size)
+		w.deltas = make([]int64, 0, size)
+		w.sums = make([]int64, size)
 	} else {
 		w.Pairs = make([]kv.Pair, 0, size)
 	}
@@ -145,7 +148,7 @@ func (p *portion) setSums(sums []int64) {
 
 // isolate repeats, each on its own, the writes that were certainly not applied by a call that was refused: the
 // refusal may have been for another one.
-func (g *GroupedWriter) isolate(ctx context.Context, key portionKey, portions []*portion) {
+func (g *GatewayWriter) isolate(ctx context.Context, key portionKey, portions []*portion) {
 	var again []func()
 	for _, p := range portions {
 		if key.op != wire.OpIncrement {

@@ -40,14 +40,14 @@ const (
 	writesAtOnce = 2
 	// fullWrites is the size at which waiting writes are sent at once.
 	fullWrites = 256 << 10
-	// maxGroupedBytes is the size above which a write does not wait for others: for larger ones, the
+	// maxSharedWriteBytes is the size above which a write does not wait for others: for larger ones, the
 	// cost of a request hardly matters.
-	maxGroupedBytes = 64 << 10
-	// writePatience is the longest that a write waits for other requests to be answered, which may
+	maxSharedWriteBytes = 64 << 10
+	// maxShareWait is the longest that a write waits for other requests to be answered, which may
 	// never happen.
-	writePatience = 250 * time.Millisecond
-	// minGroupingTime is the minimum remaining time of a call that may wait for others.
-	minGroupingTime = 4 * writePatience
+	maxShareWait = 250 * time.Millisecond
+	// minSharingTime is the minimum remaining time of a call that may wait for others.
+	minSharingTime = 4 * maxShareWait
 )
 
 // writeKey is what writes must have in common to share a request.
@@ -94,16 +94,18 @@ type writeAnswer struct {
 	shared bool
 }
 
-func (c *Coordinator) groupWrites() {
+func (c *Coordinator) shareWrites() {
 	c.writes.Run = c.sendWrites
 	c.writes.Gathers = func(key writeKey) bool { return key.shards == "" }
-	c.writes.AtOnce, c.writes.Full, c.writes.Patience = writesAtOnce, fullWrites, writePatience
+	c.writes.AtOnce = writesAtOnce
+	c.writes.Full = fullWrites
+	c.writes.MaxWait = maxShareWait
 }
 
 // sendShared sends a request together with those of other writes, unless few are in progress. left is the
 // caller's remaining time.
 func (b *writeBatch) sendShared(ctx context.Context, key writeKey, r writeRequest, size int, left time.Duration) (writeAnswer, error) {
-	key.time = bits.Len64(uint64(left / minGroupingTime))
+	key.time = bits.Len64(uint64(left / minSharingTime))
 	if !b.wide {
 		key.shards = shardSet(r.parts)
 	}
@@ -145,7 +147,7 @@ func (c *Coordinator) sendWrites(ctx context.Context, key writeKey, writes []wri
 	return distribute(answer, all, writes)
 }
 
-// mergeParts returns the portions of all writes, ordered by shard and then by write.
+// mergeParts returns the parts of all writes, ordered by shard and then by write.
 func mergeParts(writes []writeRequest) []writePart {
 	if len(writes) == 1 {
 		return writes[0].parts
@@ -161,7 +163,7 @@ func mergeParts(writes []writeRequest) []writePart {
 	return all
 }
 
-// byShard yields the portions of each shard.
+// byShard yields the parts of each shard.
 func byShard(all []writePart) iter.Seq[[]writePart] {
 	return func(yield func([]writePart) bool) {
 		for len(all) > 0 {
@@ -222,8 +224,8 @@ func distribute(answer *wire.Answer, all []writePart, writes []writeRequest) ([]
 		parts = parts[1:]
 		results := a.Results
 		for _, p := range same {
-			most := min(len(p.commands), len(results))
-			a.Results, results = results[:most:most], results[most:]
+			n := min(len(p.commands), len(results))
+			a.Results, results = results[:n:n], results[n:]
 			answers[p.write].Parts = append(answers[p.write].Parts, a)
 		}
 		if len(results) > 0 {

@@ -57,7 +57,7 @@ func setOften(t *testing.T, u user, callers, times int) {
 // sent together.
 func TestFewWritesDoNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		u := f.client(kv.Limits{})
 		testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"a"}, "1")))
 		resume := make(chan struct{})
@@ -80,13 +80,14 @@ func TestFewWritesDoNotWait(t *testing.T) {
 
 // A node that serves one request at a time gets fewer of them, and serves more writes.
 func TestWritesToACrowdedNodeShareRequests(t *testing.T) {
-	testCrowdedNode(t, 40, 100)
-	testCrowdedNode(t, 400, 50)
+	for _, c := range []struct{ callers, times int }{{callers: 40, times: 100}, {callers: 400, times: 50}} {
+		testCrowdedNode(t, c.callers, c.times)
+	}
 }
 
 func testCrowdedNode(t *testing.T, callers, times int) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		const each = time.Millisecond
 		one := make(chan struct{}, 1)
 		f.enter = func(context.Context, sharding.NodeID) {
@@ -99,7 +100,7 @@ func testCrowdedNode(t *testing.T, callers, times int) {
 		setOften(t, u, callers, times)
 		took, requests := time.Since(began), len(f.seenBy(""))
 		t.Logf("%d writes in %v and %d requests", callers*times, took, requests)
-		if most := callers * times / 3; requests > most || took > time.Duration(most)*each {
+		if maxRequests := callers * times / 3; requests > maxRequests || took > time.Duration(maxRequests)*each {
 			t.Errorf("%d writes took %v and %d requests, want a third at most", callers*times, took, requests)
 		}
 		if len(f.applied) != callers*times || len(f.problems) > 0 {
@@ -117,7 +118,7 @@ func testCrowdedNode(t *testing.T, callers, times int) {
 // the leader.
 func TestRefusalsAreNotShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(3, 1, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 1, replicas: 3})
 		u := f.joining(t)
 		resume := make(chan struct{})
 		f.enter = func(context.Context, sharding.NodeID) { <-resume }
@@ -139,7 +140,7 @@ func TestRefusalsAreNotShared(t *testing.T) {
 // The outcomes of the other parts of a shared request are known even if one part was refused.
 func TestPartOfAJointRequestIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(1, 2, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 2, replicas: 1})
 		cfg, joint := f.config(""), false
 		cfg.Call = func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error) {
 			if method != wire.MethodParts {
@@ -197,13 +198,13 @@ func TestPartOfAJointRequestIsRefused(t *testing.T) {
 // A missing answer does not delay every later write.
 func TestAnswersThatDoNotComeAreNotWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		u := f.joining(t)
 		f.will("n1", hungBefore)
 		var hung sync.WaitGroup
 		hung.Go(func() { testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"b"}, "1"))) })
 		synctest.Wait()
-		for i, want := range []time.Duration{writePatience, 0, 0} {
+		for i, want := range []time.Duration{maxShareWait, 0, 0} {
 			began := time.Now()
 			testkit.Must(t, u.SetMany(t.Context(), testBucket, pairsOf([]string{"c"}, "1")))
 			if took := time.Since(began); took != want {
@@ -217,7 +218,7 @@ func TestAnswersThatDoNotComeAreNotWaitedFor(t *testing.T) {
 // Which writes wait for others, and for how long.
 func TestWhichWritesWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(1, 2, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 2, replicas: 1})
 		u := f.joining(t)
 		resume := make(chan struct{})
 		f.enter = func(context.Context, sharding.NodeID) { <-resume }
@@ -236,8 +237,8 @@ func TestWhichWritesWait(t *testing.T) {
 		write(ctx, 1, "waits", keys[0][2])
 		write(ctx, 2, "another shard", keys[1][0])
 		write(ctx, 3, "both shards", keys[0][3], keys[1][3])
-		write(ctx, 4, strings.Repeat("large", maxGroupedBytes/5+1), keys[0][4])
-		short, cancel := context.WithTimeout(ctx, minGroupingTime-time.Millisecond)
+		write(ctx, 4, strings.Repeat("large", maxSharedWriteBytes/5+1), keys[0][4])
+		short, cancel := context.WithTimeout(ctx, minSharingTime-time.Millisecond)
 		defer cancel()
 		write(short, 5, "in a hurry", keys[0][5])
 
@@ -249,9 +250,9 @@ func TestWhichWritesWait(t *testing.T) {
 		if err := <-left; errors.Is(err, kv.ErrUnknown) || !errors.Is(err, context.Canceled) {
 			t.Errorf("who left while waiting was told %v", err)
 		}
-		time.Sleep(writePatience)
+		time.Sleep(maxShareWait)
 		if n := sent(); n != 6 {
-			t.Errorf("%d requests were sent after %v, want one more for both that wait", n, writePatience)
+			t.Errorf("%d requests were sent after %v, want one more for both that wait", n, maxShareWait)
 		}
 		write(ctx, 6, "waits again", keys[0][7])
 		go func() { left <- u.SetMany(gone, testBucket, pairsOf(keys[0][6:7], "left before")) }()

@@ -45,9 +45,9 @@ func backupRefusal(a *wire.BackupAnswer) error {
 	return route.ReadError(a.Code, a.Detail)
 }
 
-// scanPatience is how long a node may be unreachable before its scans are given up: they are lost
+// scanTimeout is how long a node may be unreachable before its scans are given up: they are lost
 // if its process has ended.
-const scanPatience = 2 * time.Second
+const scanTimeout = 2 * time.Second
 
 // BackupFrom sends a request to the node that it names, until it is answered or ctx ends. It
 // returns ErrScanGone if that node does not have the scan or cannot be reached any more.
@@ -58,7 +58,7 @@ func (c *Admin) BackupFrom(ctx context.Context, r wire.BackupRequest, call Backu
 		switch {
 		case !errors.Is(err, transport.ErrNotSent):
 			reached = time.Now()
-		case time.Since(reached) > scanPatience:
+		case time.Since(reached) > scanTimeout:
 			return nil, fmt.Errorf("%w: %w", ErrScanGone, err)
 		}
 		if err == nil {

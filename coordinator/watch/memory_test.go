@@ -19,14 +19,14 @@ import (
 
 // pool is memory that watches share.
 type pool struct {
-	mu         sync.Mutex
-	most, used int
+	mu             sync.Mutex
+	maxBytes, used int
 }
 
 func (p *pool) take(bytes int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.used+bytes > p.most {
+	if p.used+bytes > p.maxBytes {
 		return false
 	}
 	p.used += bytes
@@ -164,16 +164,18 @@ func (s *largeShards) Items(ctx context.Context, _ uint64, keys []string) ([]*kv
 // some also for the existing pairs.
 func TestWatchesShareMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		memory := &pool{most: 2*largeValue + 1}
+		memory := &pool{maxBytes: 2*largeValue + 1}
 		shards := &largeShards{began: time.Now()}
-		told := &pool{most: memory.most} // held by clients
+		told := &pool{maxBytes: memory.maxBytes} // held by clients
 		var all sync.WaitGroup
 		for i := range 10 {
 			w, err := newWatcher(t.Context(), shards, kv.Limits{}.WithDefaults(), Options{
 				Bucket: 1, Reserve: func() Reservation { return &pooled{pool: memory} },
 			})
 			testkit.Must(t, err)
-			last, pairs, reset := make(map[string]uint64), 0, i%2 == 0
+			last := make(map[string]uint64)
+			pairs := 0
+			reset := i%2 == 0
 			tell := func(events []kv.Event) error {
 				size := 0
 				for _, e := range events {

@@ -111,7 +111,10 @@ func TestReset(t *testing.T) {
 		}
 		defer w.Close()
 		var got map[string]string
-		told, resets, changes, ready := 0, 0, 0, false
+		told := 0
+		resets := 0
+		changes := 0
+		ready := false
 		err = w.Reset(t.Context(), reads, func(events []kv.Event) error {
 			if told++; told%2 == 0 && len(events) > 1 {
 				return kv.ErrBusy

@@ -84,8 +84,8 @@ func DecodeAnswer(b []byte) (*Answer, error) {
 // resultBytes is the minimum size of a result on the wire.
 const resultBytes = 12
 
-func decodeResults(d *kv.Decoder, most *int) []Result {
-	n := countUpTo(d, most, resultBytes, "results")
+func decodeResults(d *kv.Decoder, allowed *int) []Result {
+	n := countUpTo(d, allowed, resultBytes, "results")
 	if n == 0 {
 		return nil
 	}

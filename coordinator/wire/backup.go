@@ -22,7 +22,7 @@ const (
 
 // A BackupRequest is
 //
-//	version u8 · op u8 · node string · shard u32 · scan u64 · from string · most or until u32 · users
+//	version u8 · op u8 · node string · shard u32 · scan u64 · from string · max bytes or until u32 · users
 type BackupRequest struct {
 	Op    BackupOp
 	Node  sharding.NodeID // the node that serves the request; others forward it

@@ -59,14 +59,14 @@ func DecodeBatchRequest(b []byte) (*BatchRequest, error) {
 	if !r.Op.Reads() {
 		r.decodeOrigin(d)
 	}
-	most := maxItems
+	allowed := maxItems
 	switch r.Op {
 	case OpGet, OpExists, OpDelete, OpItems, OpRemove:
-		r.Keys = decodeKeys(d, &most)
+		r.Keys = decodeKeys(d, &allowed)
 	case OpList:
 		r.Cursor = d.U64()
 	case OpSet:
-		r.Pairs = make([]kv.Pair, countUpTo(d, &most, 2, "pairs"))
+		r.Pairs = make([]kv.Pair, countUpTo(d, &allowed, 2, "pairs"))
 		for i := range r.Pairs {
 			r.Pairs[i] = kv.Pair{Key: d.String(), Value: d.Bytes()}
 		}
@@ -155,7 +155,9 @@ func (r *BatchRequest) decodeOrigin(d *kv.Decoder) {
 	case entry == 0 || entry > kv.MaxCommandBytes:
 		d.Fail("entries of %d bytes, want 1 to %d", entry, kv.MaxCommandBytes)
 	}
-	r.Origin, r.EntryBytes, r.Layout = o, int(entry), layout
+	r.Origin = o
+	r.EntryBytes = int(entry)
+	r.Layout = layout
 }
 
 // Append appends the request's encoding.

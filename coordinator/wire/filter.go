@@ -79,7 +79,7 @@ func (f *Filter) Apply(p Page) Page {
 //
 // With an order other than ByHash, counts also has four times the order, the prefix is followed by
 //
-//	from string · to string · until u64 · most varint
+//	from string · to string · until u64 · max keys varint
 //
 // and the items end with sorted u8 · next key string.
 //
@@ -141,10 +141,13 @@ func decodeFilter(d *kv.Decoder) Filter {
 	if f.Order == ByHash {
 		return f
 	}
-	f.From, f.To, f.Until = d.String(), d.String(), d.U64()
-	most := d.Uvarint()
-	if f.Most = int(most); most > maxItems {
-		d.Fail("a list of %d keys, want at most %d", most, maxItems)
+	f.From = d.String()
+	f.To = d.String()
+	f.Until = d.U64()
+	maxKeys := d.Uvarint()
+	f.Most = int(maxKeys)
+	if maxKeys > maxItems {
+		d.Fail("a list of %d keys, want at most %d", maxKeys, maxItems)
 	}
 	return f
 }
@@ -158,8 +161,8 @@ func ReadPage(p *PartAnswer, f Filter) (Page, error) {
 
 // DecodePage reads the items of a list.
 func DecodePage(d *kv.Decoder, f Filter) Page {
-	most := maxItems
-	p := Page{Keys: decodeKeys(d, &most), Next: d.U64()}
+	allowed := maxItems
+	p := Page{Keys: decodeKeys(d, &allowed), Next: d.U64()}
 	if f.Count {
 		p.Count = int(d.Uvarint())
 	}

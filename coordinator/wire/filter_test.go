@@ -60,7 +60,9 @@ func TestOrderedListsGolden(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", bad, err, kv.ErrMalformed)
 		}
 	}
-	f, page, want := Filter{Order: AnyOrder}, Page{Keys: []string{"a"}, Next: 258, Sorted: true, NextKey: "b"}, golden(t, goldenSortedPage)
+	f = Filter{Order: AnyOrder}
+	page := Page{Keys: []string{"a"}, Next: 258, Sorted: true, NextKey: "b"}
+	want := golden(t, goldenSortedPage)
 	if again, err := ReadPage(&PartAnswer{Items: want}, f); err != nil || !reflect.DeepEqual(again, page) || string(AppendPage(nil, &page, f)) != string(want) {
 		t.Errorf("got %x and %+v, %v", AppendPage(nil, &page, f), again, err)
 	}

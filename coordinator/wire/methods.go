@@ -47,20 +47,20 @@ const (
 func NewDecoder(b []byte) *kv.Decoder { return kv.NewVersioned(b, "protocol", Version) }
 
 // countUpTo reads the number of items that follow, each of at least itemBytes bytes, and subtracts
-// it from most. That must not become negative.
-func countUpTo(d *kv.Decoder, most *int, itemBytes int, what string) int {
+// it from allowed. That must not become negative.
+func countUpTo(d *kv.Decoder, allowed *int, itemBytes int, what string) int {
 	n := d.Count(itemBytes)
-	if n > *most {
-		d.Fail("%d %s, at most %d are allowed", n, what, *most)
+	if n > *allowed {
+		d.Fail("%d %s, at most %d are allowed", n, what, *allowed)
 		return 0
 	}
-	*most -= n
+	*allowed -= n
 	return n
 }
 
 // decodeKeys reads a list of keys.
-func decodeKeys(d *kv.Decoder, most *int) []string {
-	return d.Strings(countUpTo(d, most, 1, "keys"))
+func decodeKeys(d *kv.Decoder, allowed *int) []string {
+	return d.Strings(countUpTo(d, allowed, 1, "keys"))
 }
 
 // NoSuchMethod begins a node's error for a method that it does not support.

@@ -54,7 +54,10 @@ func DecodeRequest(b []byte) (*Request, error) {
 	d := NewDecoder(b)
 	r := &Request{Epoch: d.U64(), Op: Op(d.U8())}
 	flags := d.U8()
-	r.AnyReplica, r.KnowsSplits, r.Positions, r.Bucket = flags&anyReplica != 0, flags&knowsSplits != 0, flags&positions != 0, d.U64()
+	r.AnyReplica = flags&anyReplica != 0
+	r.KnowsSplits = flags&knowsSplits != 0
+	r.Positions = flags&positions != 0
+	r.Bucket = d.U64()
 	if flags > anyReplica|knowsSplits|positions {
 		d.Fail("flags %x", flags)
 	}

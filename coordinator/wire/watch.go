@@ -12,10 +12,10 @@ import (
 // A WatchRequest asks for the next events of keys with a prefix in a bucket. The node answers as
 // soon as there are some, or when the waiting time is over:
 //
-//	version u8 · bucket u64 · prefix string · wait u32 (ms) · most u32 (bytes) · flags u8 (1 Forwards · 2 Shards follows) ·
+//	version u8 · bucket u64 · prefix string · wait u32 (ms) · max bytes u32 · flags u8 (1 Forwards · 2 Shards follows) ·
 //	count varint · count × (shard u32 · after u64) · perhaps Shards varint
 //
-// The lowest bit of most is KeysOnly. Nodes that do not support the flag allow one byte more, and
+// The lowest bit of max bytes is KeysOnly. Nodes that do not support the flag allow one byte more, and
 // send values.
 type WatchRequest struct {
 	Bucket   uint64
@@ -53,9 +53,11 @@ const maxWatchWait = time.Minute
 func DecodeWatchRequest(b []byte) (*WatchRequest, error) {
 	d := NewDecoder(b)
 	r := &WatchRequest{Bucket: d.U64(), Prefix: d.String(), Wait: time.Duration(d.U32()) * time.Millisecond}
-	most := d.U32()
+	maxBytes := d.U32()
 	flags := d.U8()
-	r.Most, r.KeysOnly, r.Forwards = int(most&^keysOnly), most&keysOnly != 0, flags&watchForwards != 0
+	r.Most = int(maxBytes &^ keysOnly)
+	r.KeysOnly = maxBytes&keysOnly != 0
+	r.Forwards = flags&watchForwards != 0
 	if flags > watchForwards|watchShards {
 		d.Fail("flags %x", flags)
 	}
@@ -80,9 +82,9 @@ func (r *WatchRequest) Append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(append(dst, Version), r.Bucket)
 	dst = kv.AppendString(dst, r.Prefix)
 	dst = binary.BigEndian.AppendUint32(dst, uint32(r.Wait.Milliseconds()))
-	most := uint32(r.Most)&^keysOnly | uint32(flagIf(r.KeysOnly, keysOnly))
+	maxBytes := uint32(r.Most)&^keysOnly | uint32(flagIf(r.KeysOnly, keysOnly))
 	flags := flagIf(r.Forwards, watchForwards) | flagIf(r.Shards > 0, watchShards)
-	dst = append(binary.BigEndian.AppendUint32(dst, most), flags)
+	dst = append(binary.BigEndian.AppendUint32(dst, maxBytes), flags)
 	dst = binary.AppendUvarint(dst, uint64(len(r.Parts)))
 	for _, p := range r.Parts {
 		dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(dst, uint32(p.Shard)), p.After)
@@ -128,12 +130,12 @@ const eventBytes = 32
 //	event  kind u8 · key string · of a set: version u64 · ttl u64 (ms) · value string · of a delete: expired u8
 func DecodeWatchAnswer(b []byte) ([]WatchedPart, error) {
 	d := NewDecoder(b)
-	most, items := maxParts, maxItems
-	parts := make([]WatchedPart, countUpTo(d, &most, 18, "parts"))
+	allowedParts, allowedEvents := maxParts, maxItems
+	parts := make([]WatchedPart, countUpTo(d, &allowedParts, 18, "parts"))
 	for i := range parts {
 		p := &parts[i]
 		*p = WatchedPart{Shard: sharding.Shard(d.U32()), Verdict: decodeMetaVerdict(d), Gone: d.Bool(), Next: d.U64()}
-		p.Events = make([]kv.Event, countUpTo(d, &items, 2, "events"))
+		p.Events = make([]kv.Event, countUpTo(d, &allowedEvents, 2, "events"))
 		for j := range p.Events {
 			p.Events[j] = decodeEvent(d)
 		}

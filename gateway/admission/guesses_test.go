@@ -79,9 +79,9 @@ func TestGuessingIsSlow(t *testing.T) {
 		for range 30 {
 			g.flood(t.Context(), "wrong")
 		}
-		most := waitingSecrets + wrongSecrets + int64(wrongSecrets*time.Since(began).Seconds())
-		if got := g.checks.Load(); got > most || got < most-wrongSecrets {
-			t.Errorf("%d secrets were checked in %v, want about %d", got, time.Since(began), most)
+		maxChecks := waitingSecrets + wrongSecrets + int64(wrongSecrets*time.Since(began).Seconds())
+		if got := g.checks.Load(); got > maxChecks || got < maxChecks-wrongSecrets {
+			t.Errorf("%d secrets were checked in %v, want about %d", got, time.Since(began), maxChecks)
 		}
 	})
 }

@@ -132,7 +132,10 @@ func TestPagesOfOtherSitesAreRefused(t *testing.T) {
 			for _, state := range []*tls.ConnectionState{nil, {PeerCertificates: make([]*x509.Certificate, 1)}} {
 				method, path, _ := strings.Cut(operation, " ")
 				r := httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader("[]"))
-				r.RemoteAddr, r.Host, r.TLS, r.Header = "127.0.0.1:9", "127.0.0.1:80", state, from.headers
+				r.RemoteAddr = "127.0.0.1:9"
+				r.Host = "127.0.0.1:80"
+				r.TLS = state
+				r.Header = from.headers
 				w := httptest.NewRecorder()
 				h.ServeHTTP(w, r)
 				if refused := w.Code == http.StatusForbidden && strings.Contains(w.Body.String(), "cross-site"); refused != from.refused {

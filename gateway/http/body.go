@@ -32,29 +32,29 @@ const (
 
 // body reads the body of a request. What has been read counts towards the memory budget until it is released.
 type body struct {
-	c      *request
-	most   int64 // size limit in bytes
-	read   int64
-	waited time.Duration // waiting for the client
-	taken  int           // reserved in the budget
+	c        *request
+	maxBytes int64 // size limit in bytes
+	read     int64
+	waited   time.Duration // waiting for the client
+	taken    int           // reserved in the budget
 }
 
-func (c *request) body(most int64) *body {
-	return &body{c: c, most: most}
+func (c *request) body(maxBytes int64) *body {
+	return &body{c: c, maxBytes: maxBytes}
 }
 
 func (b *body) Read(p []byte) (int, error) {
 	began := time.Now()
 	if b.read > 0 { // the first deadline is set
-		left := b.c.h.patience + time.Duration(b.read)*(time.Second/bodyRate) - b.waited
+		left := b.c.h.bodyTime + time.Duration(b.read)*(time.Second/bodyRate) - b.waited
 		_ = b.c.limits.SetReadDeadline(began.Add(left))
 	}
 	n, err := b.c.r.Body.Read(p)
 	b.waited += time.Since(began)
 	b.read += int64(n)
 	switch {
-	case b.read > b.most:
-		return 0, fmt.Errorf("%w: the body exceeds the maximum of %d bytes", kv.ErrTooLarge, b.most)
+	case b.read > b.maxBytes:
+		return 0, fmt.Errorf("%w: the body exceeds the maximum of %d bytes", kv.ErrTooLarge, b.maxBytes)
 	case !b.c.h.receiving.Take(int64(n)):
 		return 0, fmt.Errorf("%w: no memory left while other large requests are being received", kv.ErrBusy)
 	}
@@ -79,8 +79,8 @@ func (b *body) done() {
 
 // all reads the whole body.
 func (b *body) all() ([]byte, error) {
-	if size := b.c.r.ContentLength; size > b.most {
-		return nil, fmt.Errorf("%w: the body has %d bytes, at most %d are allowed", kv.ErrTooLarge, size, b.most)
+	if size := b.c.r.ContentLength; size > b.maxBytes {
+		return nil, fmt.Errorf("%w: the body has %d bytes, at most %d are allowed", kv.ErrTooLarge, size, b.maxBytes)
 	}
 	var all bytes.Buffer
 	all.Grow(int(min(max(b.c.r.ContentLength, 0), firstBuffer)) + bytes.MinRead)

@@ -45,7 +45,9 @@ func (s *site) listen(t *testing.T, path, after string) *listener {
 // next returns the next event, whose block must have an id.
 func (l *listener) next() string {
 	l.t.Helper()
-	kind, data, own := "", "", false
+	kind := ""
+	data := ""
+	own := false
 	for l.in.Scan() {
 		name, value, _ := strings.Cut(l.in.Text(), ": ")
 		switch name {

@@ -16,14 +16,14 @@ import (
 // valuesInUse counts the bytes of values that watches hold for their clients.
 type valuesInUse struct {
 	mu        sync.Mutex
-	now, most int
+	now, peak int
 }
 
 func (u *valuesInUse) add(bytes int) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.now += bytes
-	u.most = max(u.most, u.now)
+	u.peak = max(u.peak, u.now)
 }
 
 // countedWatcher counts the bytes of one watch's values.
@@ -71,9 +71,13 @@ func (w *countedWatcher) Close() {
 // TestEventsShareMemory: watches of large values stay within the shared budget and deliver everything, even while one
 // client receives nothing.
 func TestEventsShareMemory(t *testing.T) {
-	const size, values, most = 1 << 20, 4, 3 << 20
+	const (
+		size     = 1 << 20
+		values   = 4
+		maxBytes = 3 << 20
+	)
 	cfg, use := apiOf(t), new(valuesInUse)
-	cfg.Answers = &memory.Budget{Most: most}
+	cfg.Answers = &memory.Budget{Most: maxBytes}
 	begin := cfg.Store.Watch
 	cfg.Store.Watch = func(ctx context.Context, o watch.Options) (httpapi.Watcher, error) {
 		w, err := begin(ctx, o)
@@ -120,7 +124,7 @@ func TestEventsShareMemory(t *testing.T) {
 	all(slow)
 	use.mu.Lock()
 	defer use.mu.Unlock()
-	if use.most > most || use.most < size {
-		t.Errorf("watches had up to %d bytes of values, want at most %d", use.most, most)
+	if use.peak > maxBytes || use.peak < size {
+		t.Errorf("watches had up to %d bytes of values, want at most %d", use.peak, maxBytes)
 	}
 }

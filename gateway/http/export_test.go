@@ -8,8 +8,8 @@ import (
 // Receiving returns the bytes reserved for bodies that are being received.
 func (h *Handler) Receiving() int64 { return h.receiving.Used() }
 
-// SetPatience sets how long a client may take to send a small body.
-func (h *Handler) SetPatience(d time.Duration) { h.patience = d }
+// SetBodyTime sets how long a client may take to send a small body.
+func (h *Handler) SetBodyTime(d time.Duration) { h.bodyTime = d }
 
 // Operations returns the method and a path of all operations that are not public.
 func Operations() (all []string) {

@@ -27,7 +27,7 @@ type Handler struct {
 	receiving memory.Budget  // request bodies
 	sending   *memory.Budget // responses
 	document  []byte         // OpenAPI
-	patience  time.Duration  // bodyTime, shorter in tests
+	bodyTime  time.Duration  // the constant of that name; shorter in tests
 	late      error          // the cause when a call of the store times out
 
 	ctx      context.Context // ends when the handler closes
@@ -45,7 +45,7 @@ func New(cfg Config) (*Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Handler{cfg: cfg, foreign: http.NewCrossOriginProtection(), patience: bodyTime}
+	h := &Handler{cfg: cfg, foreign: http.NewCrossOriginProtection(), bodyTime: bodyTime}
 	h.requests, h.watches = semaphore.NewWeighted(cfg.Requests), semaphore.NewWeighted(cfg.Watches)
 	h.receiving.Most = max(cfg.RequestBytes, int64(cfg.Limits.BatchBytes))
 	if h.sending = cfg.Answers; h.sending == nil {
@@ -139,7 +139,7 @@ func (c *request) serve() error {
 	// supports none.
 	var late time.Time
 	if c.r.Body != http.NoBody {
-		late = time.Now().Add(c.h.patience)
+		late = time.Now().Add(c.h.bodyTime)
 	}
 	_ = c.limits.SetReadDeadline(late)
 	operation, err := c.find()

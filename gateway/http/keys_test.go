@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/testkit"
@@ -223,11 +222,7 @@ func TestPairsExpire(t *testing.T) {
 		}
 		break
 	}
-	for until := time.Now().Add(startTime); s.ask("GET", b+"/keys/k", "").StatusCode != 404; time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(until) {
-			t.Fatal("the pair does not end")
-		}
-	}
+	testkit.Await(t, "the pair has expired", func() bool { return s.ask("GET", b+"/keys/k", "").StatusCode == 404 })
 	s.expect("PUT", b+"/keys/k", "v", 204, "", "Manykv-TTL: 9000")
 	s.expect("PUT", b+"/keys/k", "v", 204, "")
 	if left, ok := s.ask("GET", b+"/keys/k", "").Header["Manykv-Ttl"]; ok {

@@ -67,14 +67,12 @@ func TestMemoryIsBounded(t *testing.T) {
 	}()
 	_, err = io.WriteString(more, half)
 	testkit.Must(t, err)
-	for until := time.Now().Add(startTime); ; time.Sleep(time.Millisecond) {
-		if h.Receiving() == int64(len(half)) {
-			break
+	testkit.Eventually(t, func() string {
+		if got := h.Receiving(); got != int64(len(half)) {
+			return fmt.Sprintf("%d bytes are received, want %d", got, len(half))
 		}
-		if time.Now().After(until) {
-			t.Fatalf("%d bytes are received, want %d", h.Receiving(), len(half))
-		}
-	}
+		return ""
+	})
 	s.expect("PUT", k, half, 503, `"code":"busy"`)
 	s.expect("PUT", "/v1/buckets/tagged/keys/small", "x", 204, "")
 	testkit.Must(t, more.Close())
@@ -94,15 +92,12 @@ func TestTooManyRequests(t *testing.T) {
 	s.expect("GET", "/v1/buckets/tagged/events", "", 503, "serves the maximum of 1 watches")
 	s.expect("GET", "/v1/buckets/tagged/keys/none", "", 404, "")
 	watching.stop()
-	for until := time.Now().Add(startTime); ; time.Sleep(time.Millisecond) {
-		again := s.ask("GET", "/v1/buckets/tagged/events?from=x", "")
-		if again.StatusCode == 400 {
-			return
+	testkit.Eventually(t, func() string {
+		if again := s.ask("GET", "/v1/buckets/tagged/events?from=x", ""); again.StatusCode != 400 {
+			return "the place of a watch is not given back: " + again.body
 		}
-		if time.Now().After(until) {
-			t.Fatalf("the place of a watch is not given back: %s", again.body)
-		}
-	}
+		return ""
+	})
 }
 
 // TestCloseEndsWatches: closing a node does not wait for watches.
@@ -144,7 +139,7 @@ func TestBodiesArriveAsTheyAre(t *testing.T) {
 // TestSlowBodies: a client that sends a body too slowly receives an error, and cannot hold memory.
 func TestSlowBodies(t *testing.T) {
 	s, h := open(t, apiOf(t))
-	h.SetPatience(100 * time.Millisecond)
+	h.SetBodyTime(100 * time.Millisecond)
 	for _, begin := range []string{"", "x"} {
 		c, err := net.Dial("tcp", strings.TrimPrefix(s.url, "http://"))
 		testkit.Must(t, err)

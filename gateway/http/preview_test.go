@@ -47,18 +47,18 @@ func TestPreviews(t *testing.T) {
 // largeValues has a value of the maximum size for every key, and records the most keys in one read.
 type largeValues struct {
 	httpapi.Reads
-	value []byte
-	most  *int
+	value   []byte
+	maxKeys *int
 }
 
 func (l largeValues) States(_ context.Context, _ uint64, keys []string, _ coordinator.Detail) ([]coordinator.KeyState, error) {
-	*l.most = max(*l.most, len(keys))
+	*l.maxKeys = max(*l.maxKeys, len(keys))
 	return slices.Repeat([]coordinator.KeyState{{Item: kv.Item{Value: l.value, Version: 1}}}, len(keys)), nil
 }
 
 func TestPreviewsHoldFewValuesAtOnce(t *testing.T) {
-	cfg, most := apiOf(t), 0
-	reads := largeValues{value: slices.Repeat([]byte{0xff}, kv.MaxValueBytes), most: &most}
+	cfg, maxKeys := apiOf(t), 0
+	reads := largeValues{value: slices.Repeat([]byte{0xff}, kv.MaxValueBytes), maxKeys: &maxKeys}
 	cfg.Store.Reading = func(kv.Level, func(time.Duration)) httpapi.Reads { return reads }
 	var keys []string
 	var got, want []httpapi.Preview
@@ -68,7 +68,7 @@ func TestPreviewsHoldFewValuesAtOnce(t *testing.T) {
 	}
 	text := serve(t, cfg).ask("POST", "/v1/buckets/tagged:preview", strings.Join(keys, "\n")).body
 	testkit.Must(t, json.Unmarshal([]byte(text), &got))
-	if !reflect.DeepEqual(got, want) || most != 4 {
-		t.Errorf("got %.300s from reads of up to %d keys, want 101 previews from reads of 4", text, most)
+	if !reflect.DeepEqual(got, want) || maxKeys != 4 {
+		t.Errorf("got %.300s from reads of up to %d keys, want 101 previews from reads of 4", text, maxKeys)
 	}
 }

@@ -62,7 +62,7 @@ type Watcher interface {
 // Over returns a Store that uses a coordinator.
 func Over(c *coordinator.Coordinator) Store {
 	sessions := c.NewSessions()
-	confirmed, leased := coordinator.GroupReads(c.Reading(kv.Linearizable, nil)), coordinator.GroupReads(c.Reading(kv.Lease, nil))
+	confirmed, leased := coordinator.NewGatewayReader(c.Reading(kv.Linearizable, nil)), coordinator.NewGatewayReader(c.Reading(kv.Lease, nil))
 	return Store{
 		Map: c.Map,
 		Reading: func(level kv.Level, aged func(age time.Duration)) Reads {
@@ -72,9 +72,9 @@ func Over(c *coordinator.Coordinator) Store {
 			case kv.Lease:
 				return leased
 			}
-			return coordinator.GroupReads(c.Reading(level, aged))
+			return coordinator.NewGatewayReader(c.Reading(level, aged))
 		},
-		Write: coordinator.GroupWrites(c, sessions), Change: sessions, Buckets: c,
+		Write: coordinator.NewGatewayWriter(c, sessions), Change: sessions, Buckets: c,
 		Watch: func(ctx context.Context, o watch.Options) (Watcher, error) {
 			return c.Watch(ctx, o)
 		},

@@ -68,7 +68,9 @@ func (h halfway) Remove(context.Context, uint64, []string) (int, error)         
 func TestAFailureHalfwayCountsAllKeys(t *testing.T) {
 	cfg := apiOf(t)
 	store := halfway{calls: new(atomic.Int64)}
-	cfg.Limits.BatchKeys, cfg.Store.Write, cfg.Store.Change = 3, store, store
+	cfg.Limits.BatchKeys = 3
+	cfg.Store.Write = store
+	cfg.Store.Change = store
 	s := serve(t, cfg)
 	const b = "/v1/buckets/tagged"
 	for _, verb := range []string{":set-many", ":delete-many"} {

@@ -67,7 +67,7 @@ type buckets interface {
 
 // Over returns a Store that uses a coordinator. Read-only commands use the given consistency level.
 func Over(c *coordinator.Coordinator, level kv.Level) Store {
-	write, read := coordinator.GroupWrites(c, c.NewSessions()), coordinator.GroupReads(c.Reading(level, nil))
+	write, read := coordinator.NewGatewayWriter(c, c.NewSessions()), coordinator.NewGatewayReader(c.Reading(level, nil))
 	return Store{
 		Read: read, State: read, Search: c, Write: write, Change: write, Buckets: c, Changes: c,
 		Replicas:  func() int { return replicas(c.Map()) },

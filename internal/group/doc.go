@@ -6,12 +6,12 @@
 // A call of a Group has one key. If fewer than AtOnce runs with that key are in progress, the call
 // runs at once, in the caller's goroutine and context. Otherwise it waits until the next of them ends,
 // and then runs together with all other waiting calls. When the waiting calls reach the size Full they
-// run at once, and no call waits longer than Patience.
+// run at once, and no call waits longer than MaxWait.
 //
 // Keys for which Gathers is true have one run at a time. After a run that others shared or waited for, the next
 // one waits until as many calls are there again, but for at most half as long as that run took.
 //
-// With AtOnce 1, and without Full and Patience, the runs with a key follow one another, and calls
+// With AtOnce 1, and without Full and MaxWait, the runs with a key follow one another, and calls
 // keep their order.
 //
 // A shared run has its own goroutine and context, without a deadline. It ends when Run returns. The
@@ -21,7 +21,7 @@
 //
 // A call of Waves has parts for several keys, and runs for different keys are cheaper if they begin at
 // the same moment. Waiting calls form a wave, with one run for each key. It begins when the previous
-// wave has ended and most of that one's callers have called again, but no later than after Patience.
+// wave has ended and most of that one's callers have called again, but no later than after MaxWait.
 // A caller returns as soon as the runs with its own keys have ended, and never earlier, so runs may use
 // its memory. Their context is cancelled once the contexts of all remaining callers have ended.
 package group

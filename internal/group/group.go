@@ -27,10 +27,10 @@ var (
 type Group[K comparable, In, Out any] struct {
 	// Run runs calls and returns an Out for each. own means that there is a single call, and that
 	// the context is its caller's.
-	Run      func(ctx context.Context, key K, in []In, own bool) ([]Out, error)
-	AtOnce   int           // runs with a key that may be in progress before calls wait
-	Full     int           // total size at which waiting calls run without waiting any longer; 0: no limit
-	Patience time.Duration // maximum time that a call waits for runs to end; 0: no limit
+	Run     func(ctx context.Context, key K, in []In, own bool) ([]Out, error)
+	AtOnce  int           // runs with a key that may be in progress before calls wait
+	Full    int           // total size at which waiting calls run without waiting any longer; 0: no limit
+	MaxWait time.Duration // maximum time that a call waits for runs to end; 0: no limit
 	// Gathers reports whether runs with a key cost so much more than their calls that they should be as large as
 	// possible. They then follow one another, and each waits briefly for the callers of the previous one. May be nil.
 	Gathers func(key K) bool
@@ -81,8 +81,8 @@ func (g *Group[K, In, Out]) Do(ctx context.Context, key K, in In, size int) (out
 		return all[0], nil
 	}
 	var late <-chan time.Time
-	if g.Patience > 0 {
-		timer := time.NewTimer(g.Patience)
+	if g.MaxWait > 0 {
+		timer := time.NewTimer(g.MaxWait)
 		defer timer.Stop()
 		late = timer.C
 	}

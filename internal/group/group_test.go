@@ -34,20 +34,20 @@ func (e *echo) run(ctx context.Context, _ string, in []int, own bool) ([]int, er
 
 func TestCallsShareRuns(t *testing.T) {
 	for _, c := range []struct {
-		name     string
-		full     int
-		patience time.Duration
-		runs     [][]int
-		took     time.Duration
+		name    string
+		full    int
+		maxWait time.Duration
+		runs    [][]int
+		took    time.Duration
 	}{
 		{"those that wait go together", 100, 0, [][]int{{0}, {1}, {10, 11, 12, 13}}, 2 * time.Second},
 		{"a full group leaves at once", 2, 0, [][]int{{0}, {1}, {10, 11}, {12, 13}}, time.Second},
-		{"patience ends", 100, time.Second / 2, [][]int{{0}, {1}, {10, 11, 12, 13}}, 3 * time.Second / 2},
+		{"the wait ends", 100, time.Second / 2, [][]int{{0}, {1}, {10, 11, 12, 13}}, 3 * time.Second / 2},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var e echo
-				g := Group[string, int, int]{Run: e.run, AtOnce: 2, Full: c.full, Patience: c.patience}
+				g := Group[string, int, int]{Run: e.run, AtOnce: 2, Full: c.full, MaxWait: c.maxWait}
 				began := time.Now()
 				var all sync.WaitGroup
 				for _, in := range []int{0, 1, 10, 11, 12, 13} {

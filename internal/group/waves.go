@@ -23,9 +23,9 @@ type Part[K comparable, In any] struct {
 // Waves runs calls that have parts for several keys. Its fields must not change after the first call.
 type Waves[K comparable, In any] struct {
 	// Run runs the parts that the calls of a wave have for one key, and leaves the results in them.
-	Run      func(ctx context.Context, key K, in []In)
-	Few      int           // number of callers that do not wait for each other
-	Patience time.Duration // maximum time that a call waits for its wave to begin
+	Run     func(ctx context.Context, key K, in []In)
+	Few     int           // number of callers that do not wait for each other
+	MaxWait time.Duration // maximum time that a call waits for its wave to begin
 
 	mu       sync.Mutex   // guards the fields below, and everything that they refer to
 	callers  int          // number of callers in Do
@@ -124,9 +124,9 @@ func (w *Waves[K, In]) join(parts []Part[K, In]) (*wave[K, In], *caller) {
 
 // newWave returns a wave that begins in time, whoever joins it. The caller holds mu.
 func (w *Waves[K, In]) newWave() *wave[K, In] {
-	v := &wave[K, In]{runs: make(map[K]*waveRun[In]), due: time.Now().Add(w.Patience)}
+	v := &wave[K, In]{runs: make(map[K]*waveRun[In]), due: time.Now().Add(w.MaxWait)}
 	v.ctx, v.cancel = context.WithCancelCause(context.Background())
-	wait := w.Patience
+	wait := w.MaxWait
 	if w.idle() {
 		wait = min(wait, linger)
 	}
@@ -154,7 +154,9 @@ func (w *Waves[K, In]) beginIfComplete() {
 func (w *Waves[K, In]) begin() {
 	v := w.next
 	v.timer.Stop()
-	w.next, w.last, w.expected = nil, v, v.callers
+	w.next = nil
+	w.last = v
+	w.expected = v.callers
 	runs := v.runs
 	v.running, v.runs = len(runs), nil
 	v.cancelIfDeserted()

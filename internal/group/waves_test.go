@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	runTime      = 2 * time.Millisecond
-	wavePatience = 5 * time.Millisecond
+	runTime     = 2 * time.Millisecond
+	maxWaveWait = 5 * time.Millisecond
 )
 
 // recorder has waves whose runs take runTime. Those with the key "stuck" last until their context ends.
@@ -24,7 +24,7 @@ type recorder struct {
 
 func newRecorder(few int) *recorder {
 	r := new(recorder)
-	r.Few, r.Patience = few, wavePatience
+	r.Few, r.MaxWait = few, maxWaveWait
 	r.Run = func(ctx context.Context, key string, in []*error) {
 		if key == "a" {
 			r.mu.Lock()
@@ -55,15 +55,18 @@ func (r *recorder) call(ctx context.Context, keys ...string) (alone bool, err er
 	return alone, errors.Join(results...)
 }
 
-// loop has callers make calls one after another, and returns how many ran alone.
-func (r *recorder) loop(t *testing.T, callers, calls int) (alone int) {
+// load is a number of callers, each of which makes calls one after another.
+type load struct{ callers, callsEach int }
+
+// loop runs a load, and returns how many calls ran alone.
+func (r *recorder) loop(t *testing.T, l load) (alone int) {
 	var all sync.WaitGroup
-	for range callers {
+	for range l.callers {
 		all.Go(func() {
-			for range calls {
+			for range l.callsEach {
 				began := time.Now()
 				single, err := r.call(t.Context(), "a", "b")
-				if took := time.Since(began); err != nil || took > wavePatience+runTime {
+				if took := time.Since(began); err != nil || took > maxWaveWait+runTime {
 					t.Errorf("a call took %v: %v", took, err)
 				}
 				r.mu.Lock()
@@ -81,14 +84,14 @@ func (r *recorder) loop(t *testing.T, callers, calls int) (alone int) {
 func TestManyCallersFallIntoStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRecorder(3)
-		if alone := r.loop(t, 3, 10); alone != 30 {
+		if alone := r.loop(t, load{callers: 3, callsEach: 10}); alone != 30 {
 			t.Errorf("%d of 30 calls of few callers ran alone", alone)
 		}
-		r.loop(t, 40, 10)
+		r.loop(t, load{callers: 40, callsEach: 10})
 		if middle := r.sizes[3:8]; slices.Min(middle) < 30 {
 			t.Errorf("runs of %v calls, want most of the 40 callers in each", r.sizes)
 		}
-		if alone := r.loop(t, 1, 10); alone < 9 {
+		if alone := r.loop(t, load{callers: 1, callsEach: 10}); alone < 9 {
 			t.Errorf("%d of 10 calls ran alone after the others had stopped", alone)
 		}
 	})
@@ -105,7 +108,7 @@ func TestAStuckKeyHoldsUpOnlyItsCallers(t *testing.T) {
 				time.Sleep(time.Millisecond)
 			}
 		})
-		r.loop(t, 10, 20)
+		r.loop(t, load{callers: 10, callsEach: 20})
 		cancel()
 		stuck.Wait()
 	})

@@ -49,7 +49,7 @@ func (b *Budget) takeOrExceed(bytes int64) bool {
 		b.used = bytes
 		return true
 	}
-	if most := b.limitFor(bytes); bytes >= largeBytes && b.used+bytes > most-most/smallShare {
+	if limit := b.limitFor(bytes); bytes >= largeBytes && b.used+bytes > limit-limit/smallShare {
 		return false
 	}
 	return b.take(bytes)

@@ -26,7 +26,9 @@ func TestOlderMapsAreGoodEnoughAfterMoves(t *testing.T) {
 	} {
 		s, r := serving(t, nil)
 		q := get("k")
-		q.Epoch, q.Bucket, r.leader = s.cfg.Peers.Map().Epoch, 1, c.leader
+		q.Epoch = s.cfg.Peers.Map().Epoch
+		q.Bucket = 1
+		r.leader = c.leader
 		next, err := c.change(s.cfg.Peers.Map())
 		testkit.Must(t, err)
 		s.cfg.Peers.UseMap(next)

@@ -23,8 +23,8 @@ import (
 // may have been acknowledged after the leader took that index, and before they began. Reads of other
 // shards don't share it, because a shard without a majority delays the whole answer.
 
-// indexPatience is the longest that a read waits for the request in progress, whose leader may be far away.
-const indexPatience = 5 * time.Millisecond
+// maxIndexWait is the longest that a read waits for the request in progress, whose leader may be far away.
+const maxIndexWait = 5 * time.Millisecond
 
 // indexKey is what reads must have in common to share a request.
 type indexKey struct {

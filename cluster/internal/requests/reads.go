@@ -51,7 +51,9 @@ func (s *Server) beginReads(q *wire.Request) (reads []readPart, following []*rea
 	reads, leading := make([]readPart, len(q.Parts)), make([]readindex.Leader, len(q.Parts))
 	for i := range q.Parts {
 		rd := &reads[i]
-		rd.part, rd.number, rd.r = &q.Parts[i], i, s.cfg.Replica(q.Parts[i].Shard)
+		rd.part = &q.Parts[i]
+		rd.number = i
+		rd.r = s.cfg.Replica(q.Parts[i].Shard)
 		switch err := s.cfg.Limits.CheckKeys(rd.part.Keys); {
 		case err != nil:
 			rd.refuse(refusal(kv.CodeOf(err), err))

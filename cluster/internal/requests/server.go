@@ -80,7 +80,9 @@ type Server struct {
 func New(cfg Config) *Server {
 	s := &Server{cfg: cfg, slow: rate.NewLimiter(slowPerSecond, slowAtOnce), watches: newWatchPace(), bulk: newBulkLimit(), mapUpdated: cfg.Peers.Updates()}
 	s.turnstile.turns = make(chan struct{}, turnsAtOnce)
-	s.indexes.Run, s.indexes.AtOnce, s.indexes.Patience = s.requestIndexes, 1, indexPatience
+	s.indexes.Run = s.requestIndexes
+	s.indexes.AtOnce = 1
+	s.indexes.MaxWait = maxIndexWait
 	return s
 }
 

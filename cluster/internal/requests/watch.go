@@ -147,7 +147,9 @@ func (p *watchPart) findPosition(ctx context.Context) {
 
 func (p *watchPart) refuse(err error) {
 	a := &p.answer
-	a.Status, a.Code, a.Detail = wire.StatusRefused, peer.ReadCode(err), err.Error()
+	a.Status = wire.StatusRefused
+	a.Code = peer.ReadCode(err)
+	a.Detail = err.Error()
 	if a.Code == kv.CodeUnknown {
 		a.Code = kv.CodeUnavailable
 	}
@@ -175,12 +177,12 @@ func newWatchPace() *watchPace {
 }
 
 // wait waits until there are some events and it is time to send them, or until now is signalled,
-// but not longer than most.
-func (p *watchPace) wait(ctx context.Context, most time.Duration, some, now <-chan struct{}) {
+// but not longer than maxWait.
+func (p *watchPace) wait(ctx context.Context, maxWait time.Duration, some, now <-chan struct{}) {
 	began := time.Now()
 	p.waiting.Add(1)
 	defer p.waiting.Add(-1)
-	over := time.NewTimer(most)
+	over := time.NewTimer(maxWait)
 	defer over.Stop()
 	select {
 	case <-some:
@@ -191,7 +193,7 @@ func (p *watchPace) wait(ctx context.Context, most time.Duration, some, now <-ch
 	case <-ctx.Done():
 		return
 	}
-	gather := min(time.Duration(p.waiting.Load())*delayPerWatch, longestDelay, most) - time.Since(began)
+	gather := min(time.Duration(p.waiting.Load())*delayPerWatch, longestDelay, maxWait) - time.Since(began)
 	if p.atOnce.Allow() || gather <= 0 {
 		return
 	}

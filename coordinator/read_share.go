@@ -31,18 +31,18 @@ const (
 	// readsAtOnce is how many requests to a node may be in progress before reads wait: one can be
 	// built while the other travels.
 	readsAtOnce = 2
-	// groupedKeys is the size of the largest read that shares a request: larger ones gain nothing.
-	groupedKeys = 16
+	// maxSharedKeys is the size of the largest read that shares a request: larger ones gain nothing.
+	maxSharedKeys = 16
 	// fullRead is the number of waiting keys that are read without waiting any longer.
 	fullRead = 1000
-	// groupedBytes limits the large answers of a shared read to what a node returns at once, except
+	// maxSharedAnswerBytes limits the large answers of a shared read to what a node returns at once, except
 	// for a single larger value.
-	groupedBytes = 4<<20 + transport.LargeAnswer
+	maxSharedAnswerBytes = 4<<20 + transport.LargeAnswer
 )
 
 // sharedMemory returns the memory for the answers of one shared read.
 func sharedMemory() *memory.Reservation {
-	return &memory.Reservation{Budget: &memory.Budget{Most: groupedBytes}, Strict: true}
+	return &memory.Reservation{Budget: &memory.Budget{Most: maxSharedAnswerBytes}, Strict: true}
 }
 
 // knownLarge reports whether an earlier attempt was refused because its values are large.
@@ -51,31 +51,31 @@ func knownLarge(ctx context.Context) bool {
 	return m != nil && m.Held() > 0
 }
 
-// GroupedReader is a Reader for a gateway, whose clients read one or a few keys each. If States or
+// GatewayReader is a Reader for a gateway, whose clients read one or a few keys each. If States or
 // Items cannot read all keys, they return what they have read together with an *UnreadError. It is safe
 // for concurrent use. Its goroutines end with the calls that they serve.
-type GroupedReader struct {
+type GatewayReader struct {
 	*Reader
-	groups [WithTTL + 1][]*readGroup // to try in turn, by detail
+	shared [WithTTL + 1][]*sharedReads // to try in turn, by detail
 }
 
-// GroupReads returns a GroupedReader of a reader.
-func GroupReads(r *Reader) *GroupedReader {
+// NewGatewayReader returns a GatewayReader of a reader.
+func NewGatewayReader(r *Reader) *GatewayReader {
 	first := *r
 	first.once = true
 	leaders := first
 	leaders.leaders = true
-	g := &GroupedReader{Reader: r}
-	g.groups[WithValue] = []*readGroup{groupReads(&first, WithValue), groupReads(&leaders, WithValue)}
-	g.groups[WithTTL] = []*readGroup{groupReads(&first, WithTTL)}
+	g := &GatewayReader{Reader: r}
+	g.shared[WithValue] = []*sharedReads{newSharedReads(&first, WithValue), newSharedReads(&leaders, WithValue)}
+	g.shared[WithTTL] = []*sharedReads{newSharedReads(&first, WithTTL)}
 	return g
 }
 
 // States returns the state of each key. Several keys may be read at different moments, even in one shard,
 // unless they are Settled.
-func (g *GroupedReader) States(ctx context.Context, bucket uint64, keys []string, detail Detail) ([]KeyState, error) {
-	if len(keys) <= groupedKeys && !knownLarge(ctx) && g.c.cfg.Limits.CheckKeys(keys) == nil {
-		for _, shared := range g.groups[detail] {
+func (g *GatewayReader) States(ctx context.Context, bucket uint64, keys []string, detail Detail) ([]KeyState, error) {
+	if len(keys) <= maxSharedKeys && !knownLarge(ctx) && g.c.cfg.Limits.CheckKeys(keys) == nil {
+		for _, shared := range g.shared[detail] {
 			r := shared.get(ctx, bucket, keys)
 			if r.served {
 				return r.found, r.err
@@ -88,10 +88,10 @@ func (g *GroupedReader) States(ctx context.Context, bucket uint64, keys []string
 	return g.states(ctx, bucket, keys, detail)
 }
 
-// Items is Reader.Items with the errors of a GroupedReader. Only reads of one key share requests:
+// Items is Reader.Items with the errors of a GatewayReader. Only reads of one key share requests:
 // several keys of a shard must be read at the same moment, which a large shared answer does not
 // guarantee.
-func (g *GroupedReader) Items(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error) {
+func (g *GatewayReader) Items(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error) {
 	if len(keys) != 1 {
 		return getItems(ctx, g.Reader, bucket, keys)
 	}
@@ -103,7 +103,7 @@ func (g *GroupedReader) Items(ctx context.Context, bucket uint64, keys []string)
 }
 
 // ItemsAtOnce is Reader.ItemsAtOnce.
-func (g *GroupedReader) ItemsAtOnce(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error) {
+func (g *GatewayReader) ItemsAtOnce(ctx context.Context, bucket uint64, keys []string) ([]*kv.Item, error) {
 	if len(keys) == 1 {
 		return g.Items(ctx, bucket, keys)
 	}
@@ -116,25 +116,25 @@ type readKey struct {
 	bucket uint64
 }
 
-// groupedRead is one caller's result of a shared read. served is false if the caller has to read
+// sharedResult is one caller's result of a shared read. served is false if the caller has to read
 // its keys again: alone if the error is transport.ErrNoMemory.
-type groupedRead struct {
+type sharedResult struct {
 	found  []KeyState
 	served bool
 	err    error
 }
 
-// readGroup groups reads with the same detail.
-type readGroup struct {
+// sharedReads lets reads with the same detail share requests.
+type sharedReads struct {
 	by    *Reader // repeats no failed request
 	op    wire.Op
-	group group.Group[readKey, []string, groupedRead]
+	group group.Group[readKey, []string, sharedResult]
 }
 
-func groupReads(by *Reader, detail Detail) *readGroup {
-	g := &readGroup{by: by, op: detailOps[detail]}
+func newSharedReads(by *Reader, detail Detail) *sharedReads {
+	g := &sharedReads{by: by, op: detailOps[detail]}
 	g.group.AtOnce, g.group.Full = readsAtOnce, fullRead
-	g.group.Run = func(ctx context.Context, key readKey, calls [][]string, own bool) ([]groupedRead, error) {
+	g.group.Run = func(ctx context.Context, key readKey, calls [][]string, own bool) ([]sharedResult, error) {
 		if !own {
 			ctx = WithMemory(ctx, sharedMemory())
 		}
@@ -144,9 +144,9 @@ func groupReads(by *Reader, detail Detail) *readGroup {
 		}
 		found, err := by.states(ctx, key.bucket, keys, detail)
 		if own && errors.Is(err, transport.ErrNoMemory) { // the caller's own memory
-			return []groupedRead{{found, true, err}}, nil
+			return []sharedResult{{found, true, err}}, nil
 		}
-		reads := make([]groupedRead, len(calls))
+		reads := make([]sharedResult, len(calls))
 		from := 0
 		for i := range calls {
 			r, to := &reads[i], from+len(calls[i])
@@ -161,14 +161,14 @@ func groupReads(by *Reader, detail Detail) *readGroup {
 }
 
 // get reads keys, together with other callers' if there are any.
-func (g *readGroup) get(ctx context.Context, bucket uint64, keys []string) groupedRead {
+func (g *sharedReads) get(ctx context.Context, bucket uint64, keys []string) sharedResult {
 	node, ok := g.by.nodeOf(g.op, bucket, keys)
 	if !ok {
-		return groupedRead{}
+		return sharedResult{}
 	}
 	r, err := g.group.Do(ctx, readKey{node, bucket}, slices.Clone(keys), len(keys)) // the caller may return first
 	if err != nil {
-		return groupedRead{served: true, err: &timeUpError{class: kv.ErrUnavailable, cause: cause.Of(ctx)}}
+		return sharedResult{served: true, err: &timeUpError{class: kv.ErrUnavailable, cause: cause.Of(ctx)}}
 	}
 	return r
 }

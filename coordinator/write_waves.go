@@ -21,26 +21,28 @@ import (
 const (
 	// fewWriters is how many callers write without waiting for each other.
 	fewWriters = 3
-	// wavePatience is the longest that a write waits for others.
-	wavePatience = 5 * time.Millisecond
+	// maxWaveWait is the longest that a write waits for others.
+	maxWaveWait = 5 * time.Millisecond
 	// maxIncrements is how many increments one call may have, because a shard remembers only so many
 	// results of a call.
 	maxIncrements = kv.MaxCallResults
 )
 
-// GroupedWriter provides the write methods of Sessions for a gateway, whose clients write one or a few keys each. It
+// GatewayWriter provides the write methods of Sessions for a gateway, whose clients write one or a few keys each. It
 // combines their sets and increments. Its errors cannot be retried. It is safe for concurrent use, and its
 // goroutines end with the calls that they serve.
-type GroupedWriter struct {
+type GatewayWriter struct {
 	*Sessions
 	c     *Coordinator
 	waves group.Waves[portionKey, *portion]
 }
 
-// GroupWrites returns a GroupedWriter that uses sessions of c.
-func GroupWrites(c *Coordinator, s *Sessions) *GroupedWriter {
-	g := &GroupedWriter{Sessions: s, c: c}
-	g.waves.Run, g.waves.Few, g.waves.Patience = g.writePortions, fewWriters, wavePatience
+// NewGatewayWriter returns a GatewayWriter that uses sessions of c.
+func NewGatewayWriter(c *Coordinator, s *Sessions) *GatewayWriter {
+	g := &GatewayWriter{Sessions: s, c: c}
+	g.waves.Run = g.writePortions
+	g.waves.Few = fewWriters
+	g.waves.MaxWait = maxWaveWait
 	return g
 }
 
@@ -54,14 +56,14 @@ type Increment struct {
 }
 
 // SetManyFor is Sessions.SetManyFor.
-func (g *GroupedWriter) SetManyFor(ctx context.Context, bucket uint64, pairs []kv.Pair, ttl time.Duration) (err error) {
+func (g *GatewayWriter) SetManyFor(ctx context.Context, bucket uint64, pairs []kv.Pair, ttl time.Duration) (err error) {
 	alone := func() { err = g.Sessions.SetManyFor(ctx, bucket, pairs, ttl) }
 	size := 0
 	for i := range pairs {
 		size += len(pairs[i].Key) + len(pairs[i].Value)
 	}
 	valid := len(pairs) > 0 && g.c.cfg.Limits.CheckPairs(pairs) == nil && (ttl == 0 || kv.CheckTTL(ttl) == nil)
-	if !valid || size > maxGroupedBytes || !g.mayWait(ctx) {
+	if !valid || size > maxSharedWriteBytes || !g.mayWait(ctx) {
 		alone()
 		return err
 	}
@@ -81,7 +83,7 @@ func (g *GroupedWriter) SetManyFor(ctx context.Context, bucket uint64, pairs []k
 }
 
 // Increment is Sessions.Increment.
-func (g *GroupedWriter) Increment(ctx context.Context, bucket uint64, key string, delta int64) (int64, error) {
+func (g *GatewayWriter) Increment(ctx context.Context, bucket uint64, key string, delta int64) (int64, error) {
 	one := []Increment{{Key: key, Delta: delta}}
 	g.IncrementEach(ctx, bucket, one)
 	return one[0].Sum, one[0].Err
@@ -89,7 +91,7 @@ func (g *GroupedWriter) Increment(ctx context.Context, bucket uint64, key string
 
 // IncrementEach makes independent increments, in any order, and sets the result of each as Increment
 // would return it.
-func (g *GroupedWriter) IncrementEach(ctx context.Context, bucket uint64, each []Increment) {
+func (g *GatewayWriter) IncrementEach(ctx context.Context, bucket uint64, each []Increment) {
 	invalid := func(n Increment) bool { return g.c.cfg.Limits.CheckKey(n.Key) != nil }
 	if len(each) == 0 || slices.ContainsFunc(each, invalid) || !g.mayWait(ctx) {
 		wait.EachLimited(len(each), maxConcurrent, func(i int) { g.incrementAlone(ctx, bucket, &each[i]) })
@@ -102,13 +104,13 @@ func (g *GroupedWriter) IncrementEach(ctx context.Context, bucket uint64, each [
 	g.waves.Do(ctx, alone, func() []group.Part[portionKey, *portion] { return parts })
 }
 
-func (g *GroupedWriter) incrementAlone(ctx context.Context, bucket uint64, n *Increment) {
+func (g *GatewayWriter) incrementAlone(ctx context.Context, bucket uint64, n *Increment) {
 	n.Sum, n.Err = g.Sessions.Increment(ctx, bucket, n.Key, n.Delta)
 }
 
 // mayWait reports whether a write may share calls with others. A traced one may not, because its span
 // would not show its requests.
-func (g *GroupedWriter) mayWait(ctx context.Context) bool {
+func (g *GatewayWriter) mayWait(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
-	return ok && time.Until(deadline) >= minGroupingTime && ctx.Err() == nil && g.c.Map() != nil && !trace.SpanContextFromContext(ctx).IsSampled()
+	return ok && time.Until(deadline) >= minSharingTime && ctx.Err() == nil && g.c.Map() != nil && !trace.SpanContextFromContext(ctx).IsSampled()
 }

@@ -18,10 +18,10 @@ import (
 // Reads of many callers share requests, and each gets its own keys' values.
 func TestSmallReadsShareRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		f.slowly = time.Millisecond
 		const callers = 50
-		g := GroupReads(f.coordinator(kv.Limits{}).Reader)
+		g := NewGatewayReader(f.coordinator(kv.Limits{}).Reader)
 		_, err := g.pairs(t.Context(), testBucket, []string{"none"}) // fetches the map
 		testkit.Must(t, err)
 		for i := range callers {
@@ -49,10 +49,10 @@ func TestSmallReadsShareRequests(t *testing.T) {
 // A caller that leaves, or whose keys are refused, does not affect the others.
 func TestGatheredCallersAreApart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		f.slowly = 10 * time.Millisecond
 		f.data["a"] = "1"
-		g := GroupReads(f.coordinator(kv.Limits{KeyBytes: 10}).Reader)
+		g := NewGatewayReader(f.coordinator(kv.Limits{KeyBytes: 10}).Reader)
 		read := func(ctx context.Context, key string) error {
 			_, err := g.pairs(ctx, testBucket, []string{key})
 			return err
@@ -107,14 +107,14 @@ func TestUnavailableShardsDelayOnlyTheirReads(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFake(5, 5, 1)
+				f := newFake(clusterSize{nodes: 5, shards: 5, replicas: 1})
 				f.slowly = time.Millisecond
 				keys := f.keysOf(1, 2, 3, 4, 5)
 				for _, key := range keys {
 					f.data[key] = key
 				}
 				fail(f)
-				g := GroupReads(f.node("n5", kv.Limits{}).Reader)
+				g := NewGatewayReader(f.node("n5", kv.Limits{}).Reader)
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 				defer cancel()
 				var all sync.WaitGroup
@@ -156,7 +156,7 @@ func TestUnavailableShardsDelayOnlyTheirReads(t *testing.T) {
 }
 
 // pairs reads keys with States, and returns the pairs of those that exist.
-func (g *GroupedReader) pairs(ctx context.Context, bucket uint64, keys []string) ([]*kv.Pair, error) {
+func (g *GatewayReader) pairs(ctx context.Context, bucket uint64, keys []string) ([]*kv.Pair, error) {
 	states, err := g.States(ctx, bucket, keys, WithValue)
 	var found []*kv.Pair
 	for i, s := range states {

@@ -19,10 +19,10 @@ import (
 )
 
 // gateway returns a writer whose callers always wait for each other.
-func (f *fakeCluster) gateway(limits kv.Limits) *GroupedWriter {
+func (f *fakeCluster) gateway(limits kv.Limits) *GatewayWriter {
 	c := f.coordinator(limits)
 	c.UseMap(f.m)
-	g := GroupWrites(c, c.NewSessions())
+	g := NewGatewayWriter(c, c.NewSessions())
 	g.waves.Few = 0
 	return g
 }
@@ -42,7 +42,7 @@ func callers(ctx context.Context, n int, call func(ctx context.Context, i int)) 
 
 func TestSingleWritesBecomeOneCommandForEachShard(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(3, 3, 3)
+		f := newFake(clusterSize{nodes: 3, shards: 3, replicas: 3})
 		f.slowly = time.Millisecond
 		g := f.gateway(kv.Limits{})
 		callers(ctx, 100, func(ctx context.Context, i int) {
@@ -67,7 +67,7 @@ func TestSingleWritesBecomeOneCommandForEachShard(t *testing.T) {
 
 func TestSharedCallsKeepTheLimits(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(1, 1, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		f.slowly = time.Millisecond
 		g := f.gateway(kv.Limits{BatchKeys: 10})
 		callers(ctx, 200, func(ctx context.Context, i int) {
@@ -77,12 +77,12 @@ func TestSharedCallsKeepTheLimits(t *testing.T) {
 		})
 		perCall := make(map[uint64]int)
 		for _, s := range f.seenBy("") {
-			most := map[wire.Op]int{wire.OpSet: 10, wire.OpIncrement: kv.MaxCallResults}[s.q.Op]
+			maxKeys := map[wire.Op]int{wire.OpSet: 10, wire.OpIncrement: kv.MaxCallResults}[s.q.Op]
 			for _, c := range commandsOf(s.q) {
 				w, err := kv.DecodeWrite(c.bytes)
 				testkit.Must(t, err)
-				if perCall[w.Origin.Seq] += w.Count; perCall[w.Origin.Seq] > most {
-					t.Fatalf("a call of %s has more than %d keys", s.q.Op, most)
+				if perCall[w.Origin.Seq] += w.Count; perCall[w.Origin.Seq] > maxKeys {
+					t.Fatalf("a call of %s has more than %d keys", s.q.Op, maxKeys)
 				}
 			}
 		}
@@ -93,7 +93,7 @@ func TestSharedCallsKeepTheLimits(t *testing.T) {
 
 func TestAnUnavailableShardFailsOnlyItsOwnKeys(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
-		f := newFake(1, 3, 1)
+		f := newFake(clusterSize{nodes: 1, shards: 3, replicas: 1})
 		f.slowly = time.Millisecond
 		f.slowUntil = time.Now().Add(time.Second) // a request under way at the deadline would have an unknown outcome
 		f.leaderless = map[sharding.Shard]bool{1: true}
@@ -110,7 +110,7 @@ func TestAnUnavailableShardFailsOnlyItsOwnKeys(t *testing.T) {
 			for range 5 {
 				began := time.Now()
 				err := g.SetManyFor(ctx, testBucket, pairsOf(keys[1:], "2"), 0)
-				if took := time.Since(began); err != nil || took > wavePatience+2*f.slowly {
+				if took := time.Since(began); err != nil || took > maxWaveWait+2*f.slowly {
 					t.Errorf("a write to the other shards: %v after %v", err, took)
 				}
 			}
@@ -137,14 +137,16 @@ func TestErrorsOfASharedCallBelongToTheirKeys(t *testing.T) {
 func TestSharedIncrementsAreAppliedOnce(t *testing.T) {
 	for seed := range uint64(40) {
 		within(t, func(t *testing.T, ctx context.Context) {
-			f, random := newFake(3, 2, 3), rand.New(rand.NewPCG(seed, 0))
+			f, random := newFake(clusterSize{nodes: 3, shards: 2, replicas: 3}), rand.New(rand.NewPCG(seed, 0))
 			f.slowly, f.data["text"] = time.Millisecond, "text"
 			for _, node := range f.m.Nodes {
 				for range 8 {
 					f.will(node.ID, []fate{served, served, lostLater}[random.IntN(3)])
 				}
 			}
-			g, splitAt, requests := f.gateway(kv.Limits{}), 1+random.IntN(8), 0
+			g := f.gateway(kv.Limits{})
+			splitAt := 1 + random.IntN(8)
+			requests := 0
 			f.enter = func(context.Context, sharding.NodeID) {
 				f.mu.Lock()
 				defer f.mu.Unlock()
@@ -167,7 +169,7 @@ func TestSharedIncrementsAreAppliedOnce(t *testing.T) {
 }
 
 // incrementTogether has several callers increment eight counters and the key "text". It returns the sums by key.
-func incrementTogether(ctx context.Context, t *testing.T, g *GroupedWriter) map[string][]int64 {
+func incrementTogether(ctx context.Context, t *testing.T, g *GatewayWriter) map[string][]int64 {
 	var mu sync.Mutex
 	sums := make(map[string][]int64)
 	callers(ctx, 12, func(ctx context.Context, _ int) {
