@@ -94,7 +94,8 @@ type requestStream struct {
 // pendingRequest is a request that waits for its answer.
 type pendingRequest struct {
 	done   chan<- outcome
-	memory *callReservation // may be nil
+	memory Memory // may be nil
+	taken  *int   // bytes of memory that the answer has; guarded by the stream's mu until there is an outcome
 }
 
 // outcome is the result of a request: an answer, a RemoteError, or the end of the stream.
@@ -121,9 +122,13 @@ func (s *requestStream) roundTrip(ctx context.Context, method byte, req []byte) 
 		return nil, notSent(peer, err)
 	}
 	done := make(chan outcome, 1)
-	memory := reservedFor(ctx)
-	defer func() { memory.end(err) }()
-	id, alone, ok := s.register(pendingRequest{done, memory})
+	memory, taken := memoryOfRequest(ctx)
+	defer func() {
+		if err != nil && memory != nil && *taken > 0 {
+			memory.Give(*taken)
+		}
+	}()
+	id, alone, ok := s.register(pendingRequest{done, memory, taken})
 	if !ok {
 		return nil, errUnsent
 	}
@@ -217,7 +222,7 @@ func (s *requestStream) admit(h header) (bool, error) {
 	s.mu.Lock()
 	w, ok := s.pending[h.id]
 	fits := int64(h.total) <= int64(s.conn.t.cfg.MaxMessageBytes)
-	room := ok && fits && w.memory.admit(int(h.total))
+	room := ok && fits && takeMemory(w.memory, w.taken, int(h.total))
 	s.mu.Unlock()
 	switch {
 	case ok && !fits:

@@ -8,6 +8,7 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/admission"
 	"github.com/manykv/manykv/gateway/redis/values"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 )
@@ -105,8 +106,8 @@ func (s *step) fetch(keys []string, into []values.Pair, detail coordinator.Detai
 	if s.room != nil {
 		s.room.Close()
 	}
-	s.room = admission.Reserve(s.c.s.answers)
-	s.room.Forget = func() { clear(into) }
+	s.room = &memory.Reservation{Budget: s.c.s.answers}
+	discard := func() { clear(into) }
 	read := func() (size int, err error) {
 		ctx, cancel := s.c.context()
 		defer cancel()
@@ -131,9 +132,9 @@ func (s *step) fetch(keys []string, into []values.Pair, detail coordinator.Detai
 	if s.single {
 		ctx, cancel := s.c.context()
 		defer cancel()
-		err = s.room.Read(ctx, read)
+		err = admission.Read(ctx, s.room, read, discard)
 	} else {
-		err = s.room.Try(read)
+		err = admission.TryRead(s.room, read, discard)
 	}
 	for i := range into {
 		if into[i].State.Version != 0 {

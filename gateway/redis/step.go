@@ -4,8 +4,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/manykv/manykv/gateway/admission"
 	"github.com/manykv/manykv/gateway/redis/values"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -26,8 +26,8 @@ type step struct {
 	*pipeline
 	single bool // the plan has one operation, so nothing is gained by leaving it undone
 
-	room    *admission.Reservation // for the values that it has read; may be nil
-	replies resp.Writer            // has the replies that are not sent at once
+	room    *memory.Reservation // for the values that it has read; may be nil
+	replies resp.Writer         // has the replies that are not sent at once
 }
 
 // unit has the operations of a step that become one write: those of a tag, or one solo operation.

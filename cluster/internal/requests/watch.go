@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport"
@@ -49,8 +50,14 @@ func (s *Server) serveWatch(ctx context.Context, request []byte) ([]byte, error)
 		q.Wait = min(q.Wait, newerShardWait)
 	}
 	s.watches.wait(ctx, q.Wait, some, now)
-	answer := watchAnswer{most: q.Most, keysOnly: q.KeysOnly, reservation: reservation{budget: s.cfg.Answers}, memory: transport.MemoryOf(ctx), head: len(parts) * eventOverhead}
-	defer answer.end()
+	answer := watchAnswer{
+		maxBytes: q.Most,
+		keysOnly: q.KeysOnly,
+		reserved: memory.Reservation{Budget: s.cfg.Answers},
+		client:   transport.MemoryOf(ctx),
+		head:     len(parts) * eventOverhead,
+	}
+	defer answer.reserved.Close()
 	answers := make([]wire.WatchedPart, 0, len(parts))
 	for i := range parts {
 		if parts[i].end(&answer) {
@@ -140,7 +147,9 @@ func (p *watchPart) findPosition(ctx context.Context) {
 
 func (p *watchPart) refuse(err error) {
 	a := &p.answer
-	a.Status, a.Code, a.Detail = wire.StatusRefused, peer.ReadCode(err), err.Error()
+	a.Status = wire.StatusRefused
+	a.Code = peer.ReadCode(err)
+	a.Detail = err.Error()
 	if a.Code == kv.CodeUnknown {
 		a.Code = kv.CodeUnavailable
 	}
@@ -168,12 +177,12 @@ func newWatchPace() *watchPace {
 }
 
 // wait waits until there are some events and it is time to send them, or until now is signalled,
-// but not longer than most.
-func (p *watchPace) wait(ctx context.Context, most time.Duration, some, now <-chan struct{}) {
+// but not longer than maxWait.
+func (p *watchPace) wait(ctx context.Context, maxWait time.Duration, some, now <-chan struct{}) {
 	began := time.Now()
 	p.waiting.Add(1)
 	defer p.waiting.Add(-1)
-	over := time.NewTimer(most)
+	over := time.NewTimer(maxWait)
 	defer over.Stop()
 	select {
 	case <-some:
@@ -184,7 +193,7 @@ func (p *watchPace) wait(ctx context.Context, most time.Duration, some, now <-ch
 	case <-ctx.Done():
 		return
 	}
-	gather := min(time.Duration(p.waiting.Load())*delayPerWatch, longestDelay, most) - time.Since(began)
+	gather := min(time.Duration(p.waiting.Load())*delayPerWatch, longestDelay, maxWait) - time.Since(began)
 	if p.atOnce.Allow() || gather <= 0 {
 		return
 	}
