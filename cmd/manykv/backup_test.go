@@ -18,6 +18,7 @@ import (
 	"github.com/manykv/manykv/cmd/internal/backup"
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // testBackup backs up and restores the data that earlier tests have left in the cluster.
@@ -122,7 +123,7 @@ func TestBackupWhileANodeIsKilled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	config.Timeout = patience
+	config.Timeout = testkit.Limit
 	c, err := client.Open(t.Context(), config)
 	if err != nil {
 		t.Fatal(err)
@@ -144,20 +145,16 @@ func TestBackupWhileANodeIsKilled(t *testing.T) {
 			}
 		}
 	})
-	for end := time.Now().Add(patience); acked.Load() < 100; <-time.After(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("nothing is written")
-		}
-	}
+	testkit.Await(t, "100 writes are acknowledged", func() bool { return acked.Load() >= 100 })
 	before := acked.Load()
 	making := s.background("backup", "a.backup", "--rate", "4MiB") // 10 MB take 2 s
-	until(t, func() error {
+	testkit.Await(t, "the backup has begun", func() bool {
 		_, err := os.Stat(filepath.Join(s.dir, "a.backup"+transfer.PartSuffix))
 		select {
 		case <-making.exited: // this test was stalled for longer than that
-			return nil
+			return true
 		default:
-			return err
+			return err == nil
 		}
 	})
 	if err := kill(s.pid("n2")); err != nil {

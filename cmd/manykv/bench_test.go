@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/cmd/internal/transfer/transfertest"
 	"github.com/manykv/manykv/internal/benchload"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -19,7 +20,7 @@ import (
 // stalled for the whole duration.
 func testBench(t *testing.T, s *site) {
 	measured := make(map[string]bool)
-	until(t, func() error {
+	testkit.Eventually(t, func() string {
 		var report benchReport
 		got := s.must("", "bench", "--duration", "100ms", "--keys", "500", "--callers", "2", "--json")
 		if err := json.Unmarshal([]byte(got), &report); err != nil || len(report.Results) != len(benchload.Ops) {
@@ -34,9 +35,9 @@ func testBench(t *testing.T, s *site) {
 			}
 		}
 		if len(measured) < len(benchload.Ops) {
-			return fmt.Errorf("got calls of %v, want some of each of %v", measured, benchload.Ops)
+			return fmt.Sprintf("got calls of %v, want some of each of %v", measured, benchload.Ops)
 		}
-		return nil
+		return ""
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport/certtest"
 	"github.com/manykv/manykv/transport/pki"
 )
@@ -40,6 +41,7 @@ func TestANodeWaitsForACertificate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}
+	t.Parallel()
 	s := &site{t: t, dir: t.TempDir()}
 	s.lone()
 	ca := certtest.NewCA(t, "one", time.Now().AddDate(1, 0, 0))
@@ -55,27 +57,21 @@ func TestANodeWaitsForACertificate(t *testing.T) {
 	server := s.background("server", "--config", "n1.toml", "--http", http)
 	server.says("certificate expired")
 	server.says("node started")
-	s.expect(0, "ok\n", "health", "--http", http, "--timeout", patience.String())
+	s.expect(0, "ok\n", "health", "--http", http, "--timeout", testkit.Limit.String())
 	ended := "expired on " + time.Now().AddDate(0, 0, -1).UTC().Format("2006-")
-	for deadline := time.Now().Add(patience); ; {
-		r := s.run("", "health", "--http", http, "--ready")
-		if r.code == exitcode.Failed && strings.Contains(r.stderr, ended) && strings.Contains(r.stderr, "manykv cert renew") {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("got %+v, want that the node's certificate %s", r, ended)
-		}
-	}
+	s.runUntil(func(r result) bool {
+		return r.code == exitcode.Failed && strings.Contains(r.stderr, ended) && strings.Contains(r.stderr, "manykv cert renew")
+	}, "health", "--http", http, "--ready")
 	start := time.Now()
-	s.run("", "status", "--config", "client.toml", "--timeout", patience.String()).mustFail(t, exitcode.Failed, "that of manykv://lone/client/app "+ended)
-	if took := time.Since(start); took > patience/2 {
+	s.run("", "status", "--config", "client.toml", "--timeout", testkit.Limit.String()).mustFail(t, exitcode.Failed, "that of manykv://lone/client/app "+ended)
+	if took := time.Since(start); took > testkit.Limit/2 {
 		t.Errorf("the client took %v to say that its certificate expired", took)
 	}
 
 	certify("n1", "node/n1", 100)
 	certify("app", "client/app", 5)
 	server.says("certificates renewed")
-	out := s.must("", "status", "--config", "client.toml", "--wait", patience.String())
+	out := s.must("", "status", "--config", "client.toml", "--wait", testkit.Limit.String())
 	if !strings.Contains(out, "the certificate of this client expires on") || !strings.Contains(out, ", in 5 days\n") {
 		t.Errorf("got\n%s\nwant that the client's certificate expires soon", out)
 	}

@@ -125,6 +125,7 @@ func TestALocalClusterRenewsItsCertificates(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}
+	t.Parallel()
 	s := &site{t: t, dir: t.TempDir()}
 	dir, port := filepath.Join(s.dir, defaultDir), takePorts(t, 3)
 	if err := os.Mkdir(dir, 0o700); err != nil {
@@ -133,6 +134,7 @@ func TestALocalClusterRenewsItsCertificates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		makeCluster(t, dir, port)
 	})
+	awaitRelease()
 	before, _, err := pki.List(filepath.Join(dir, certsDir))
 	if err != nil || len(before) != 3 || before[0].Warning != "ended" || before[2].Warning != "ended" {
 		t.Fatalf("got %+v, %v, want ended certificates", before, err)

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -158,18 +158,16 @@ func testImport(t *testing.T, s *site) {
 		Verify *transfer.Comparison
 	}
 	first := s.firstAddr()
-	for deadline := time.Now().Add(patience); ; { // on a busy machine no other node may answer in time
+	testkit.Eventually(t, func() string { // on a busy machine no other node may answer in time
 		got := s.must("", "import", "tree", "tree", "--verify-only", "--json", "--through")
 		if err := json.Unmarshal([]byte(got), &sum); err != nil || sum.Import != nil || sum.Verify == nil || sum.Verify.Files != 1201 {
 			t.Fatalf("got %s, %v, want a comparison of 1201 files", got, err)
 		}
-		if sum.Verify.Through != first {
-			break
+		if sum.Verify.Through == first {
+			return fmt.Sprintf("got compared through %s, want another node than the one used", first)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("got compared through %s for %v, want another node than the one used", first, patience)
-		}
-	}
+		return ""
+	})
 
 	if got := s.must("", "export", "tree", "restored/"); !strings.HasPrefix(got, "exported 1201 files, ") {
 		t.Errorf("got %q, want 1201 files", got)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -60,7 +61,7 @@ func testExpiry(t *testing.T, s *site) {
 	}
 
 	s.must("", "set", "sessions", "ann", "x", "--ttl", "7d")
-	if got, week := ttlOf("get", "sessions", "ann", "--with-ttl"), 7*24*3600.0; got > week+1 || got < week-patience.Seconds() {
+	if got, week := ttlOf("get", "sessions", "ann", "--with-ttl"), 7*24*3600.0; got > week+1 || got < week-testkit.Limit.Seconds() {
 		t.Errorf("after --ttl 7d: got %v s, want %v", got, week)
 	}
 	s.must("", "expire", "sessions", "ann", "--never")
@@ -68,11 +69,7 @@ func testExpiry(t *testing.T, s *site) {
 		t.Errorf("after expire --never: got %v s", got)
 	}
 	s.must("", "cas", "sessions", "lock", "me", "--absent", "--ttl", "0.5")
-	for deadline := time.Now().Add(patience); s.exec("", "exists", "sessions", "lock").code == 0; {
-		if time.Now().After(deadline) {
-			t.Fatal("a lock of half a second does not expire")
-		}
-	}
+	testkit.Await(t, "a lock of half a second expires", func() bool { return s.exec("", "exists", "sessions", "lock").code != 0 })
 	gone := `{"key":"a","value":"1","expires":"2020-02-03T04:05:06Z"}` + "\n" + `{"key":"b","value":"2"}`
 	if got := s.must(gone, "set-many", "sessions"); got != "set 1 pair in 1 call; 1 other had expired\n" {
 		t.Errorf("got %s", got)

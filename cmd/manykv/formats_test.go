@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestFilesReachRedisClientsAndTables follows pairs from files into the buckets of Redis databases, and through
@@ -33,7 +35,7 @@ func TestFilesReachRedisClientsAndTables(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close() }()
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(testkit.Limit))
 	if _, err := io.WriteString(c, "select 5\r\nget a\r\nselect 6\r\npersist a\r\nquit\r\n"); err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // refusalForSpace matches the reason that every protocol gives when the disk is full.
@@ -112,15 +113,7 @@ func (s *site) occupyAllBut(free int64) (file string) {
 // awaitStatus waits until `manykv status` prints a text.
 func (s *site) awaitStatus(text string) {
 	s.t.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
-		r := s.run("", "status")
-		if strings.Contains(r.stdout+r.stderr, text) {
-			return
-		}
-		if time.Now().After(end) {
-			s.t.Fatalf("the status lacks %q:\n%s%s", text, r.stdout, r.stderr)
-		}
-	}
+	s.runUntil(func(r result) bool { return strings.Contains(r.stdout+r.stderr, text) }, "status")
 }
 
 // expectOfHTTP returns a function that sends a request for the bucket of Redis clients. The response's body must
@@ -155,7 +148,7 @@ func expectOfRedis(t *testing.T, port int) func(commands string, lines ...string
 	replies := bufio.NewReader(c)
 	return func(commands string, lines ...string) {
 		t.Helper()
-		_ = c.SetDeadline(time.Now().Add(patience))
+		_ = c.SetDeadline(time.Now().Add(testkit.Limit))
 		if _, err := io.WriteString(c, commands+"\r\n"); err != nil {
 			t.Fatal(err)
 		}

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"strconv"
@@ -15,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/manykv/manykv/cmd/internal/server"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // inTerminal starts a command in its own terminal. closing closes the terminal, as the
@@ -46,7 +49,10 @@ func (s *site) inTerminal(args ...string) (p *process, closing func()) {
 		s.t.Fatal(err)
 	}
 	defer func() { _ = terminal.Close() }() // the process has its own
-	p = s.backgroundIn(terminal, &syscall.SysProcAttr{Setsid: true, Setctty: true}, args...)
+	cmd := s.command(context.Background(), args...)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = terminal, terminal, terminal
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	p = s.start(cmd)
 	shown := make(chan struct{})
 	go func() {
 		defer close(shown)
@@ -66,6 +72,7 @@ func TestHangupOfWhatServes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}
+	t.Parallel()
 	guest := inRepository("wasi/web/testdata/application.wasm")
 	s := &site{t: t, dir: t.TempDir()}
 	s.lone()
@@ -111,6 +118,7 @@ func TestUpEndsWithItsTerminal(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}
+	t.Parallel()
 	s := &site{t: t, dir: t.TempDir()}
 	up, closing := s.inTerminal("up", "--nodes", "1", "--port", strconv.Itoa(takePorts(t, 1)))
 	up.says("The cluster is ready.")
@@ -136,13 +144,17 @@ func TestNohupKeepsUpRunning(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}
+	t.Parallel()
 	s := &site{t: t, dir: t.TempDir()}
-	signal.Ignore(syscall.SIGHUP) // inherited by the child, as with nohup
-	up := s.background("up", "--nodes", "1", "--port", strconv.Itoa(takePorts(t, 1)))
-	signal.Reset(syscall.SIGHUP)
+	nohup, err := exec.LookPath("nohup")
+	testkit.Must(t, err)
+	cmd := s.command(context.Background(), "up", "--nodes", "1", "--port", strconv.Itoa(takePorts(t, 1)))
+	cmd.Args = append([]string{"nohup", cmd.Path}, cmd.Args[1:]...)
+	cmd.Path = nohup
+	up := s.start(cmd)
 	up.says("The cluster is ready.")
 	up.signal(syscall.SIGHUP)
-	s.must("", "status", "--wait", patience.String())
+	s.must("", "status", "--wait", testkit.Limit.String())
 	if code := up.ends(syscall.SIGTERM); code != 0 {
 		t.Errorf("exit code %d, want 0", code)
 	}

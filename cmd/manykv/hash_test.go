@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestHashesAreShownAndRestored follows a hash through the commands, and into a cluster that cannot store it.
@@ -41,7 +42,7 @@ func TestHashesAreShownAndRestored(t *testing.T) {
 	older.must("", "cert", "client", "app", "--dir", ".", "--addr", node)
 	older.background("server", "--data-dir", "data", "--listen", node, "--bootstrap-expect", "1", "--cluster-version", "7",
 		"--ca-file", "ca.crt", "--cert-file", "n1.crt", "--key-file", "n1.key", "--gossip-key-file", "gossip.key").says("node started")
-	older.must("", "status", "--config", clientFile, "--wait", patience.String())
+	older.must("", "status", "--config", clientFile, "--wait", testkit.Limit.String())
 	older.run("", "restore", file, "--config", clientFile).mustFail(t, exitcode.Failed, "the backup has hashes, which need format version 8")
 	if got := older.must("", "bucket", "list", "--config", clientFile); got != "" {
 		t.Errorf("got the buckets %q, want none", got)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // refusing returns an address that refuses connections until the test ends: the local end
@@ -50,7 +51,7 @@ func get(c *http.Client, url string) (status int, text string, err error) {
 func testMetricsAndHealth(t *testing.T, s *site, first int) {
 	for i := range 3 {
 		addr := fmt.Sprintf("%s:%d", loopback, first+i)
-		s.expect(0, "ok\n", "health", "--http", addr, "--timeout", patience.String())
+		s.expect(0, "ok\n", "health", "--http", addr, "--timeout", testkit.Limit.String())
 		if r := s.runUntil(succeeded, "health", "--http", addr, "--ready"); r.stdout != "ok\n" {
 			t.Errorf("n%d: got %+v, want that it is ready", i+1, r)
 		}

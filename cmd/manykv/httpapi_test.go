@@ -11,7 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestHTTPAPI: on an address that only this machine can reach, the API shares the port of the metrics. It needs no
@@ -34,16 +35,17 @@ func TestHTTPAPI(t *testing.T) {
 		if secret != "" {
 			r.Header.Set("Authorization", "Bearer "+secret)
 		}
-		answer, err := http.DefaultClient.Do(r)
-		for end := time.Now().Add(patience); err == nil && answer.StatusCode == http.StatusServiceUnavailable && time.Now().Before(end); {
-			_ = answer.Body.Close() // a node that has just started does not know yet whether there are users
-			time.Sleep(50 * time.Millisecond)
+		var answer *http.Response
+		testkit.Await(t, "the node knows whether there are users", func() bool {
 			r.Body = io.NopCloser(strings.NewReader("v"))
 			answer, err = http.DefaultClient.Do(r)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+			testkit.Must(t, err)
+			if answer.StatusCode == http.StatusServiceUnavailable {
+				_ = answer.Body.Close()
+				return false
+			}
+			return true
+		})
 		defer answer.Body.Close()
 		body, err := io.ReadAll(answer.Body)
 		if err != nil || answer.StatusCode != status || !strings.Contains(string(body), want) {
@@ -79,7 +81,7 @@ func TestHTTPAPIOfItsOwn(t *testing.T) {
 	s.background("server", "--data-dir", "data", "--listen", node, "--bootstrap-expect", "1", "--http", addr(first),
 		"--ca-file", "ca.crt", "--cert-file", "n1.crt", "--key-file", "n1.key", "--gossip-key-file", "gossip.key",
 		"--api", addr(first+1), "--api-tls").says("serving the HTTP API")
-	s.must("", "status", "--config", clientFile, "--wait", patience.String())
+	s.must("", "status", "--config", clientFile, "--wait", testkit.Limit.String())
 	ca, err := os.ReadFile(filepath.Join(s.dir, "ca.crt"))
 	if err != nil {
 		t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/transfer/resp"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestImportFromRedis imports from a node's own port for Redis clients. Keys with any bytes must be stored as in the
@@ -26,7 +27,7 @@ func TestImportFromRedis(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server.Timeout = patience
+	server.Timeout = testkit.Limit
 	c, err := resp.Dial(t.Context(), server, 1<<20)
 	if err != nil {
 		t.Fatal(err)

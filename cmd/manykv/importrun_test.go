@@ -8,7 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 func TestAComparisonThatFailsNamesItsNode(t *testing.T) {
@@ -61,14 +62,16 @@ func killImport(t *testing.T, s *site, text, state string) {
 	if _, err := pipe.WriteString(text); err != nil {
 		t.Fatal(err)
 	}
-	for _, err := os.Stat(state); err != nil; _, err = os.Stat(state) {
+	testkit.Await(t, "the import saves its state", func() bool {
 		select {
 		case <-imports.exited:
 			text, _ := imports.out.read()
 			t.Fatalf("the import ended without a state file:\n%s", text)
-		case <-time.After(time.Millisecond): // real processes need polling
+		default:
 		}
-	}
+		_, err := os.Stat(state)
+		return err == nil
+	})
 	imports.ends(syscall.SIGKILL)
 	if err := errors.Join(pipe.Close(), os.Remove(name)); err != nil {
 		t.Fatal(err)

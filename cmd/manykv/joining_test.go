@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/status"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // addr returns the address that a node logs.
@@ -61,11 +62,11 @@ func (s *site) joins(name string) (p *process, addr string) {
 // awaitWaiting waits until a running node is listed as not being a member, which the others learn by gossip.
 func (s *site) awaitWaiting(name string) {
 	s.t.Helper()
-	until(s.t, func() error {
+	testkit.Eventually(s.t, func() string {
 		if states, _ := s.nodeList(); states[name] != "waiting" {
-			return fmt.Errorf("got %v, want %s to wait", states, name)
+			return fmt.Sprintf("got %v, want %s to wait", states, name)
 		}
-		return nil
+		return ""
 	})
 }
 
@@ -74,7 +75,7 @@ func TestANodeJoinsAndLeaves(t *testing.T) {
 		t.Skip("starts real processes")
 	}
 	t.Parallel()
-	s := &site{t: t, dir: t.TempDir(), apart: true}
+	s := &site{t: t, dir: t.TempDir()}
 	s.background("up", "--port", strconv.Itoa(takePorts(t, 3))).says("The cluster is ready. Press Ctrl-C to stop it.")
 	s.must("", "set", "files", "", "of the empty key", "--create")
 	n4, addr := s.joins("n4")
@@ -84,24 +85,24 @@ func TestANodeJoinsAndLeaves(t *testing.T) {
 	}
 	alias := net.JoinHostPort("localhost", port) // not the address it advertises
 
-	if r := s.run("", "node", "add", alias, "--within", patience.String()); r.code != 0 || r.stdout != "" || !strings.Contains(r.stderr, "n4 will get") {
+	if r := s.run("", "node", "add", alias, "--within", testkit.Limit.String()); r.code != 0 || r.stdout != "" || !strings.Contains(r.stderr, "n4 will get") {
 		t.Fatalf("got %+v, want it announced and done, and nothing on standard output", r)
 	}
 	if states, replicas := s.nodeList(); states["n4"] != "active" || replicas["n4"] < 4 {
 		t.Errorf("got n4 %s with %d replicas, want it active with its share of 18", states["n4"], replicas["n4"])
 	}
-	s.must("", "status", "--wait", patience.String())
+	s.must("", "status", "--wait", testkit.Limit.String())
 	answered := func(r result) bool { return !strings.HasSuffix(r.stderr, " is unreachable\n") } // or the split has not begun
-	if r := s.runUntil(answered, "shard", "split", "1", "--within", patience.String()); r.code != 0 || !strings.Contains(r.stderr, "shard 9 has slots") {
+	if r := s.runUntil(answered, "shard", "split", "1", "--within", testkit.Limit.String()); r.code != 0 || !strings.Contains(r.stderr, "shard 9 has slots") {
 		t.Errorf("got %+v, want a ninth shard, after two automatic splits", r)
 	}
 	s.expect(0, "of the empty key", "get", "files", "", "--addr", addr, "--through")
 	again := "the node at " + alias + " is already a member\n"
-	if r := s.run("", "node", "add", alias, "--within", patience.String()); r.code != 0 || r.stdout != "" || !strings.HasSuffix(r.stderr, again) {
+	if r := s.run("", "node", "add", alias, "--within", testkit.Limit.String()); r.code != 0 || r.stdout != "" || !strings.HasSuffix(r.stderr, again) {
 		t.Errorf("got %+v, want %q", r, again)
 	}
 	next := takePorts(t, 1)
-	replace := s.background("node", "replace", "n4", net.JoinHostPort(loopback, strconv.Itoa(next)), "--within", patience.String())
+	replace := s.background("node", "replace", "n4", net.JoinHostPort(loopback, strconv.Itoa(next)), "--within", testkit.Limit.String())
 	replace.says("for the node to start: no node answers at") // the next command
 	n5 := s.starts("n5", next)
 	if code := replace.wait(); code != 0 {
@@ -112,7 +113,7 @@ func TestANodeJoinsAndLeaves(t *testing.T) {
 		t.Errorf("got n4 %s, n5 %s with %d replicas, want n5 in the place of n4", states["n4"], states["n5"], replicas["n5"])
 	}
 	s.awaitWaiting("n4")
-	s.must("", "node", "remove", "n5", "--within", patience.String())
+	s.must("", "node", "remove", "n5", "--within", testkit.Limit.String())
 	if states, _ := s.nodeList(); states["n5"] == "active" || states["n5"] == "leaving" {
 		t.Errorf("got n5 %s, want it gone from the cluster", states["n5"])
 	}
@@ -124,7 +125,7 @@ func TestANodeJoinsAndLeaves(t *testing.T) {
 	}
 	s.run("", "node", "remove", "n3").mustFail(t, exitcode.Misused, "only 2 nodes would remain")
 	s.run("", "node", "remove", "nobody").mustFail(t, exitcode.Failed, "nobody")
-	s.must("", "status", "--wait", patience.String())
+	s.must("", "status", "--wait", testkit.Limit.String())
 	s.expect(0, "of the empty key", "get", "files", "")
 }
 
@@ -133,11 +134,11 @@ func TestUpDoesNotWaitForANodeThatWasAddedByHand(t *testing.T) {
 		t.Skip("starts real processes")
 	}
 	t.Parallel()
-	s := &site{t: t, dir: t.TempDir(), apart: true}
+	s := &site{t: t, dir: t.TempDir()}
 	up := s.background("up", "--shards", "1", "--port", strconv.Itoa(takePorts(t, 3)))
 	up.says("The cluster is ready.")
 	n4, addr := s.joins("n4")
-	s.must("", "node", "add", addr, "--within", patience.String())
+	s.must("", "node", "add", addr, "--within", testkit.Limit.String())
 	for _, p := range []*process{n4, up} {
 		if code := p.ends(syscall.SIGTERM); code != 0 {
 			text, _ := p.out.read()

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim/dns"
 )
 
@@ -122,7 +123,7 @@ func TestStatusNamesTheProgramAsItWasStarted(t *testing.T) {
 	defer s.enter()()
 	p, stdout, _ := newProgram("")
 	p.Err.Typed = "bin/manykv"
-	if p.run(t.Context(), []string{"status", "--wait", patience.String()}); !strings.Contains(stdout.String(), "'bin/manykv shard list' shows all") {
+	if p.run(t.Context(), []string{"status", "--wait", testkit.Limit.String()}); !strings.Contains(stdout.String(), "'bin/manykv shard list' shows all") {
 		t.Errorf("got\n%s\nwant a command that can be typed", stdout)
 	}
 }

@@ -1,13 +1,18 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 var goProgram = regexp.MustCompile("(?s)```go\n(.*?)```")
@@ -68,24 +73,45 @@ func testProgramsOfTheManual(t *testing.T, s *site) {
 			t.Errorf("%s has no program", doc)
 			continue
 		}
-		dir := t.TempDir()
-		source, program := filepath.Join(dir, "main.go"), filepath.Join(dir, "program")
 		code := string(block[1])
 		if !strings.HasPrefix(code, "package ") {
 			code = fmt.Sprintf(excerpt, code)
 		}
-		if err := os.WriteFile(source, []byte(code), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", program, source)
-		build.Dir = repository
-		if out, err := build.CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v\n%s", doc, err, out)
-		}
-		cmd := exec.CommandContext(t.Context(), program)
-		cmd.Dir = s.dir
-		if out, err := cmd.CombinedOutput(); err != nil || string(out) != want {
-			t.Errorf("%s: got %v and\n%s\nwant\n%s", doc, err, out, want)
+		if got := runGo(t, code, s.dir); got != want {
+			t.Errorf("%s: got\n%s\nwant\n%s", doc, got, want)
 		}
 	}
+}
+
+// runGo runs the source code of a program in dir, and returns what it prints.
+//
+// Linking takes most of the time. Unlike `go build`, `go run` keeps the result in the build cache, but finds it again
+// only if the source has the same path. So an overlay gives the temporary file a fixed one.
+func runGo(t *testing.T, code, dir string) string {
+	t.Helper()
+	temp := t.TempDir()
+	source := inRepository("cmd/manykv/testdata/main.go")
+	overlay, err := json.Marshal(map[string]map[string]string{"Replace": {source: filepath.Join(temp, "main.go")}})
+	testkit.Must(t, err)
+	writeFile(t, temp, "main.go", []byte(code))
+	writeFile(t, temp, "overlay.json", overlay)
+	cmd := goCommand(t, "run", "-overlay", filepath.Join(temp, "overlay.json"), "-exec", `sh -c 'cd "$RUN_IN" && exec "$0"'`, source)
+	cmd.Env = append(os.Environ(), "RUN_IN="+dir)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v\n%s\nwith this program:\n%s", err, out, code)
+	}
+	return string(out)
+}
+
+// goCommand returns a command of the Go tool in the repository. It passes on -trimpath if the tests were built with
+// that flag, so that it finds their packages in the build cache.
+func goCommand(t *testing.T, verb string, args ...string) *exec.Cmd {
+	info, ok := debug.ReadBuildInfo()
+	if ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-trimpath", Value: "true"}) {
+		args = append([]string{"-trimpath"}, args...)
+	}
+	cmd := exec.CommandContext(t.Context(), "go", append([]string{verb}, args...)...)
+	cmd.Dir = repository
+	return cmd
 }

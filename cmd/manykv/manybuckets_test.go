@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -47,11 +48,9 @@ func TestManyBuckets(t *testing.T) {
 		}
 	}
 	awaitIndexes := func() {
-		for end := time.Now().Add(patience); strings.Count(s.must("", "bucket", "list", "--long"), "complete") != *manyBuckets; {
-			if time.Now().After(end) {
-				t.Fatal("not all indexes are complete")
-			}
-		}
+		testkit.Await(t, "all indexes are complete", func() bool {
+			return strings.Count(s.must("", "bucket", "list", "--long"), "complete") == *manyBuckets
+		})
 	}
 	withBucket := func(do func(b *client.Bucket) error) {
 		each(func(name string) error {

@@ -13,10 +13,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/cmd/internal/server"
 	"github.com/manykv/manykv/internal/kube/kubetest"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // container is a container of the Helm chart; `make manifests` updates testdata/pods.json.
@@ -86,7 +86,8 @@ func (c *chartPods) run(ctx context.Context, i int, of container) result {
 
 // TestPodsOfTheChart creates certificates, starts three nodes, and writes and reads a batch, all with the Helm chart's commands.
 func TestPodsOfTheChart(t *testing.T) {
-	b, err := os.ReadFile("testdata/pods.json")
+	t.Parallel()
+	b, err := os.ReadFile(inRepository("cmd/manykv/testdata/pods.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +123,9 @@ func TestPodsOfTheChart(t *testing.T) {
 	for i := range 3 {
 		ready(t, "http://"+c.at(i)+"/readyz")
 	}
-	typed := container{Args: []string{"status", "--wait", patience.String()}, Env: containers.Nodes[0].Env} // by kubectl exec
+	withoutLocalCluster := &site{t: t, dir: c.dir}
+	defer withoutLocalCluster.enter()()
+	typed := container{Args: []string{"status", "--wait", testkit.Limit.String()}, Env: containers.Nodes[0].Env} // by kubectl exec
 	if r := c.run(t.Context(), 1, typed); r.code != 0 {
 		t.Errorf("%v: got %+v", typed.Args, r)
 	}
@@ -137,20 +140,17 @@ func TestPodsOfTheChart(t *testing.T) {
 
 func ready(t *testing.T, url string) {
 	t.Helper()
-	said := ""
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); <-time.After(50 * time.Millisecond) {
+	testkit.Eventually(t, func() string {
 		answer, err := http.Get(url)
 		if err != nil {
-			said = err.Error()
-			continue
+			return err.Error()
 		}
 		_ = answer.Body.Close()
-		if answer.StatusCode == http.StatusOK {
-			return
+		if answer.StatusCode != http.StatusOK {
+			return url + ": " + answer.Status
 		}
-		said = answer.Status
-	}
-	t.Fatalf("%s after %v: %s", url, patience, said)
+		return ""
+	})
 }
 
 // knownMetrics checks that a node has the metrics used by the chart's alerts and dashboard.
@@ -158,7 +158,7 @@ func knownMetrics(t *testing.T, url string) {
 	t.Helper()
 	_, text := fetch(t, url)
 	for _, file := range []string{"templates/prometheusrule.yaml", "dashboards/manykv.json"} {
-		b, err := os.ReadFile("../../deploy/helm/manykv/" + file)
+		b, err := os.ReadFile(inRepository("deploy/helm/manykv/" + file))
 		if err != nil {
 			t.Fatal(err)
 		}

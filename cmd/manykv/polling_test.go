@@ -8,50 +8,39 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/status"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
-// until calls check until it succeeds. Status, console and readiness wait only a second or two for each node, so
-// on a busy machine a single look may show a healthy node as down.
-func until(t *testing.T, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	for err := check(); err != nil; err = check() {
-		if time.Now().After(deadline) {
-			t.Fatalf("after %v: %v", patience, err)
-		}
-		<-time.After(20 * time.Millisecond) // real processes need polling
-	}
-}
-
-// shows waits until a page has status 200 and contains all texts.
+// shows waits until a page has status 200 and contains all texts. Status, console and readiness wait only a second
+// or two for each node, so on a busy machine a single look may show a healthy node as down.
 func shows(t *testing.T, c *http.Client, url string, texts ...string) {
 	t.Helper()
-	until(t, func() error {
+	testkit.Eventually(t, func() string {
 		code, page, err := get(c, url)
 		if err != nil {
-			return err
+			return err.Error()
 		}
 		missing := slices.DeleteFunc(slices.Clone(texts), func(text string) bool { return strings.Contains(page, text) })
 		if code != http.StatusOK || len(missing) > 0 {
-			return fmt.Errorf("%s has status %d and lacks %q:\n%s", url, code, missing, page)
+			return fmt.Sprintf("%s has status %d and lacks %q:\n%s", url, code, missing, page)
 		}
-		return nil
+		return ""
 	})
 }
 
 // runUntil repeats a command until done accepts its result.
 func (s *site) runUntil(done func(result) bool, args ...string) (r result) {
 	s.t.Helper()
-	until(s.t, func() error {
-		if r = s.run("", args...); !done(r) {
-			return fmt.Errorf("%v: got %+v", args, r)
+	testkit.Eventually(s.t, func() string {
+		r = s.run("", args...)
+		if !done(r) {
+			return fmt.Sprintf("%v: got %+v", args, r)
 		}
-		return nil
+		return ""
 	})
 	return r
 }

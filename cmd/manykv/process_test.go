@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,13 +22,9 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 )
 
-// patience bounds every wait for real processes: far more than they need, on a
-// busy machine and with the race detector.
-const patience = testkit.Limit
-
 // commandTime bounds a command. It exceeds the limits that tests pass to commands, so that these report
 // their own errors.
-const commandTime = patience + 10*time.Second
+const commandTime = testkit.Limit + 10*time.Second
 
 // callTimeout is the --timeout of commands: on a busy machine, an election may take long.
 const callTimeout = time.Minute
@@ -62,27 +60,28 @@ func silence(t *testing.T) string {
 type site struct {
 	t     *testing.T
 	dir   string
-	names string // the name server of its processes; "": the system's
-	apart bool   // run commands as processes, because they take long or look up names
+	names string   // the name server of its processes; "": the system's
+	apart bool     // run commands as processes, because they take long or look up names
+	env   []string // further environment variables of its processes, as NAME=VALUE
 }
 
-// changed is held while a command runs in this process, because all tests share its working directory.
-var changed sync.Mutex
+// workingDir is held while a command in this process needs the working directory, which all tests share.
+var workingDir sync.Mutex
 
 // enter makes the site's directory the working directory until leave.
 func (s *site) enter() (leave func()) {
 	s.t.Helper()
-	changed.Lock()
+	workingDir.Lock()
 	before, err := os.Getwd()
 	if err == nil {
 		err = os.Chdir(s.dir)
 	}
 	if err != nil {
-		changed.Unlock()
+		workingDir.Unlock()
 		s.t.Fatal(err)
 	}
 	return func() {
-		defer changed.Unlock()
+		defer workingDir.Unlock()
 		if err := os.Chdir(before); err != nil {
 			s.t.Error(err)
 		}
@@ -101,6 +100,7 @@ func (s *site) command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd.Args[0] = "manykv"
 	cmd.Dir = s.dir
 	cmd.Env = append(os.Environ(), beProgram+"=1", askNames+"="+s.names)
+	cmd.Env = append(cmd.Env, s.env...)
 	return cmd
 }
 
@@ -129,12 +129,40 @@ func (s *site) run(stdin string, args ...string) result {
 	return runOrConfirm(args, func(args []string) result { return s.inProcess(stdin, args) })
 }
 
+// waitingCommands can wait for seconds, during which they must not keep the working directory from other tests. They
+// don't need it, because they read no file but their configuration.
+var waitingCommands = []string{"bench", "bucket", "health", "node", "shard", "status"}
+
+// lookupConfig is an environment that names the site's local cluster.
+func (s *site) lookupConfig(name string) (string, bool) {
+	if name != "MANYKV_CONFIG" {
+		return "", false
+	}
+	return filepath.Join(s.dir, defaultDir, clientFile), true
+}
+
+// withAbsoluteConfig returns args with a value of --config that does not depend on the working directory.
+func (s *site) withAbsoluteConfig(args []string) []string {
+	i := slices.Index(args, "--config")
+	if i < 0 || filepath.IsAbs(args[i+1]) {
+		return args
+	}
+	args = slices.Clone(args)
+	args[i+1] = filepath.Join(s.dir, args[i+1])
+	return args
+}
+
 // inProcess is much faster than a new process with the race detector, and detects leaks.
 func (s *site) inProcess(stdin string, args []string) result {
 	s.t.Helper()
 	defer awaitRelease()
-	defer s.enter()()
 	p, stdout, stderr := newProgram(stdin)
+	if slices.Contains(waitingCommands, args[0]) {
+		p.lookupEnv = s.lookupConfig
+		args = s.withAbsoluteConfig(args)
+	} else {
+		defer s.enter()()
+	}
 	ctx, done := context.WithCancel(s.t.Context()) // a deadline would replace --timeout
 	defer done()
 	defer time.AfterFunc(commandTime, done).Stop()
@@ -213,19 +241,17 @@ type process struct {
 // background starts a command that ends with the test at the latest.
 func (s *site) background(args ...string) *process {
 	s.t.Helper()
-	return s.backgroundIn(nil, nil, args...)
+	return s.start(s.command(context.Background(), args...))
 }
 
-// backgroundIn does so in a terminal, unless that is nil, and with attributes of the process.
-func (s *site) backgroundIn(terminal *os.File, attr *syscall.SysProcAttr, args ...string) *process {
+// start starts the result of command. Unless cmd has an output of its own, the process's transcript records it.
+func (s *site) start(cmd *exec.Cmd) *process {
 	s.t.Helper()
-	p := &process{t: s.t, cmd: s.command(context.Background(), args...), exited: make(chan struct{})}
+	p := &process{t: s.t, cmd: cmd, exited: make(chan struct{})}
 	p.out.changed = make(chan struct{})
-	p.cmd.Stdout, p.cmd.Stderr = &p.out, &p.out
-	if terminal != nil {
-		p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = terminal, terminal, terminal
+	if cmd.Stdout == nil {
+		cmd.Stdout, cmd.Stderr = &p.out, &p.out
 	}
-	p.cmd.SysProcAttr = attr
 	if err := startProcess(p.cmd); err != nil {
 		s.t.Fatal(err)
 	}
@@ -248,7 +274,7 @@ func (s *site) backgroundIn(terminal *os.File, attr *syscall.SysProcAttr, args .
 // says waits until the process has printed text.
 func (p *process) says(text string) {
 	p.t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(testkit.Limit)
 	for {
 		all, changed := p.out.read()
 		if strings.Contains(all, text) {
@@ -262,7 +288,7 @@ func (p *process) says(text string) {
 			}
 			return
 		case <-deadline:
-			p.t.Fatalf("it has not said %q after %v:\n%s", text, patience, all)
+			p.t.Fatalf("it has not said %q after %v:\n%s", text, testkit.Limit, all)
 		}
 	}
 }
@@ -286,9 +312,9 @@ func (p *process) wait() (code int) {
 	p.t.Helper()
 	select {
 	case <-p.exited:
-	case <-time.After(patience):
+	case <-time.After(testkit.Limit):
 		text, _ := p.out.read()
-		p.t.Fatalf("it has not ended after %v:\n%s", patience, text)
+		p.t.Fatalf("it has not ended after %v:\n%s", testkit.Limit, text)
 	}
 	return p.cmd.ProcessState.ExitCode()
 }
@@ -326,15 +352,8 @@ func kill(pid int) error {
 // gone waits until no process has that PID.
 func gone(t *testing.T, pid int) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
-	for {
+	testkit.Await(t, fmt.Sprintf("process %d ends", pid), func() bool {
 		p, err := os.FindProcess(pid)
-		if err != nil || errors.Is(p.Signal(syscall.Signal(0)), os.ErrProcessDone) {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("process %d is still there after %v", pid, patience)
-		}
-		<-time.After(10 * time.Millisecond) // real processes need polling
-	}
+		return err != nil || errors.Is(p.Signal(syscall.Signal(0)), os.ErrProcessDone)
+	})
 }

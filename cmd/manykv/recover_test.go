@@ -18,6 +18,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/recovery"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -148,7 +149,7 @@ func TestAKilledClusterIsRecovered(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.must("", "status", "--wait", patience.String()) // n1 has the bucket
+	s.must("", "status", "--wait", testkit.Limit.String()) // n1 has the bucket
 	_, id := b.ID()
 
 	ctx, stop := context.WithCancel(t.Context())
@@ -257,19 +258,19 @@ func installs(t *testing.T, dir string) {
 // filesOf opens the bucket of the test, and creates it if it does not exist.
 func filesOf(t *testing.T, cfg client.Config) (*client.Client, *client.Bucket) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Limit)
 	defer cancel()
-	cfg.Timeout = patience
+	cfg.Timeout = testkit.Limit
 	c, err := client.Open(ctx, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	until(t, func() error {
-		if err := c.CreateBucket(ctx, "files"); !errors.Is(err, kv.ErrExists) {
-			return err // a new cluster may change its leaders
+	testkit.Eventually(t, func() string {
+		if err := c.CreateBucket(ctx, "files"); err != nil && !errors.Is(err, kv.ErrExists) {
+			return err.Error() // a new cluster may change its leaders
 		}
-		return nil
+		return ""
 	})
 	b, err := c.Bucket(ctx, "files")
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/internal/seededbug"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -36,8 +37,8 @@ func TestRecoveryFromAPoisonedEntry(t *testing.T) {
 	if !seededbug.Enabled {
 		t.Skip("needs a seeded bug: make sim-mutants")
 	}
-	t.Setenv("MANYKV_MUTANT", string(seededbug.PoisonKey))
-	s := &site{t: t, dir: t.TempDir(), apart: true}
+	t.Parallel()
+	s := &site{t: t, dir: t.TempDir(), apart: true, env: []string{"MANYKV_MUTANT=" + string(seededbug.PoisonKey)}}
 	up := s.background("up", "--port", fmt.Sprint(takePorts(t, 3)))
 	up.says("The cluster is ready.")
 	keys, pairs := numberedPairs(200)
@@ -54,7 +55,7 @@ func TestRecoveryFromAPoisonedEntry(t *testing.T) {
 		return nodes
 	}
 	nodes := start()
-	s.must("", "status", "--wait", patience.String())
+	s.must("", "status", "--wait", testkit.Limit.String())
 	s.must("", append([]string{"set-many", "later", "--create"}, pairs...)...)
 	s.background("set", "later", "poison", "x")
 	stop := awaitDeaths(t, nodes)
@@ -82,7 +83,7 @@ func TestRecoveryFromAPoisonedEntry(t *testing.T) {
 	}
 
 	s.background("server", "--config", "new/n1.toml")
-	s.must("", "status", "--config", "new/client.toml", "--wait", patience.String())
+	s.must("", "status", "--config", "new/client.toml", "--wait", testkit.Limit.String())
 	for _, bucket := range []string{"files", "later"} {
 		if got := s.must("", append([]string{"get-many", bucket, "--config", "new/client.toml"}, keys...)...); got != want {
 			t.Errorf("the bucket %s has\n%s\nwant\n%s", bucket, got, want)
@@ -105,7 +106,7 @@ func numberedPairs(n int) (keys, pairs []string) {
 func awaitDeaths(t *testing.T, nodes []*process) (stop string) {
 	t.Helper()
 	named := regexp.MustCompile(`shard (\d+): entry (\d+) \((?:set|bundle)\): panic: .* --stop-before (\d+:\d+)`)
-	until(t, func() error {
+	testkit.Eventually(t, func() string {
 		dead := 0
 		for _, n := range nodes {
 			select {
@@ -120,9 +121,9 @@ func awaitDeaths(t *testing.T, nodes []*process) (stop string) {
 			}
 		}
 		if dead < 2 {
-			return fmt.Errorf("%d nodes have died, want 2 or 3", dead)
+			return fmt.Sprintf("%d nodes have died, want 2 or 3", dead)
 		}
-		return nil
+		return ""
 	})
 	for _, n := range nodes {
 		_ = n.cmd.Process.Kill() // it may have ended

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestClientsOfRedisAreUsers: Redis clients need a secret as soon as there are users.
@@ -28,7 +30,7 @@ func TestClientsOfRedisAreUsers(t *testing.T) {
 		t.Cleanup(func() { _ = c.Close() })
 		answers := bufio.NewReader(c)
 		return func(line string) string {
-			_ = c.SetDeadline(time.Now().Add(patience))
+			_ = c.SetDeadline(time.Now().Add(testkit.Limit))
 			if _, err := io.WriteString(c, line+"\r\n"); err != nil {
 				t.Fatal(err)
 			}

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport/certtest"
 )
 
@@ -42,7 +43,7 @@ func TestGatewaysUseCurrentCertificates(t *testing.T) {
 		if generation == 0 {
 			server = s.background("server", "--config", "n1.toml", "--redis", redis, "--redis-tls", "--api", api, "--api-tls")
 			server.says("serving the HTTP API")
-			s.must("", "status", "--config", "n1.toml", "--wait", patience.String())
+			s.must("", "status", "--config", "n1.toml", "--wait", testkit.Limit.String())
 		} else {
 			server.signal(syscall.SIGHUP)
 			server.says(fmt.Sprintf("cas=%d", generation+1))
@@ -69,16 +70,19 @@ func showing(ca string) *tls.Config {
 // overRedis connects as a Redis client, and returns what uses the connection.
 func overRedis(t *testing.T, addr, ca string) (use func() error) {
 	t.Helper()
-	conn, err := tls.Dial("tcp", addr, showing(ca))
-	for deadline := time.Now().Add(patience); err != nil; conn, err = tls.Dial("tcp", addr, showing(ca)) {
-		if time.Now().After(deadline) { // the node may have read some of the new files before the others
-			t.Fatal(err)
+	var conn *tls.Conn
+	testkit.Eventually(t, func() string { // the node may have read some of the new files before the others
+		var err error
+		conn, err = tls.Dial("tcp", addr, showing(ca))
+		if err != nil {
+			return err.Error()
 		}
-	}
+		return ""
+	})
 	t.Cleanup(func() { _ = conn.Close() })
 	answers := bufio.NewReader(conn)
 	return func() error {
-		_ = conn.SetDeadline(time.Now().Add(patience))
+		_ = conn.SetDeadline(time.Now().Add(testkit.Limit))
 		if _, err := io.WriteString(conn, "PING\r\n"); err != nil {
 			return err
 		}
@@ -92,7 +96,7 @@ func overRedis(t *testing.T, addr, ca string) (use func() error) {
 // overHTTP does the same with HTTP. A second connection would be refused once the certificate has changed.
 func overHTTP(t *testing.T, addr, ca string) (use func() error) {
 	t.Helper()
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: showing(ca), ForceAttemptHTTP2: true}, Timeout: patience}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: showing(ca), ForceAttemptHTTP2: true}, Timeout: testkit.Limit}
 	t.Cleanup(client.CloseIdleConnections)
 	return func() error {
 		answer, err := client.Get("https://" + addr + "/v1/buckets/none")

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // scriptWait is the shortest time-out of a call of a script: that of the search for it on other nodes.
@@ -28,7 +30,7 @@ func TestScriptsCountThroughAllNodes(t *testing.T) {
 	s.background("up", "--nodes", strconv.Itoa(nodes), "--port", strconv.Itoa(takePorts(t, nodes)), "--redis", strconv.Itoa(port)).says("The cluster is ready.")
 	s.awaitFormat()
 	send := func(c net.Conn, in *bufio.Reader, line string) string {
-		_ = c.SetDeadline(time.Now().Add(patience))
+		_ = c.SetDeadline(time.Now().Add(testkit.Limit))
 		if _, err := io.WriteString(c, line+"\r\n"); err != nil {
 			t.Error(err)
 		}
@@ -53,7 +55,7 @@ func TestScriptsCountThroughAllNodes(t *testing.T) {
 	sha := send(one, answers, `script load "return redis.call('set', KEYS[1], (redis.call('get', KEYS[1]) or 0) + 1)"`)
 	var all sync.WaitGroup
 	var unknown atomic.Int64
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(testkit.Limit)
 	for i := range clients {
 		c, in := dial(i % nodes)
 		all.Go(func() {

@@ -19,6 +19,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/internal/kube/kubetest"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -106,8 +107,8 @@ func (s *statefulSet) end(ordinals ...int) {
 		pod := s.pods[i]
 		select {
 		case <-pod.ended:
-		case <-time.After(patience):
-			s.t.Fatalf("pod %d has not ended after %v", i, patience)
+		case <-time.After(testkit.Limit):
+			s.t.Fatalf("pod %d has not ended after %v", i, testkit.Limit)
 		}
 		if pod.code != 0 {
 			s.t.Errorf("pod %d: exit code %d\n%s", i, pod.code, pod.stderr)
@@ -138,7 +139,7 @@ func (s *statefulSet) client() *client.Client {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	cfg.Timeout = patience
+	cfg.Timeout = testkit.Limit
 	c, err := client.Open(s.t.Context(), cfg)
 	if err != nil {
 		s.t.Fatal(err)
@@ -156,24 +157,19 @@ func (s *statefulSet) settles(c *client.Client, n int) {
 	for i := range want {
 		want[i] = sharding.NodeID(fmt.Sprintf("shop-kv-%d", i))
 	}
-	missing := ""
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); <-time.After(100 * time.Millisecond) {
+	testkit.Eventually(s.t, func() string {
 		m, err := c.Nodes(s.t.Context())
 		if err != nil {
-			missing = err.Error()
-			continue
+			return err.Error()
 		}
 		if mv, ok := m.NextMove(); ok || m.Moving() != nil || !slices.Equal(m.Active(), want) || len(m.Nodes) != n {
-			missing = fmt.Sprintf("nodes %v, moving %v, next %v", m.Nodes, m.Moves(), mv)
-			continue
+			return fmt.Sprintf("nodes %v, moving %v, next %v", m.Nodes, m.Moves(), mv)
 		}
 		if m.Splitting() != nil || m.MissingShards() > 0 {
-			missing = fmt.Sprintf("%d shards for %d nodes, splitting %+v", len(m.Groups), n, m.Splitting())
-			continue
+			return fmt.Sprintf("%d shards for %d nodes, splitting %+v", len(m.Groups), n, m.Splitting())
 		}
-		return
-	}
-	s.t.Fatalf("after %v: %s", patience, missing)
+		return ""
+	})
 }
 
 // TestPodsAreScaled: from three to five and back under load, just by changing the number of replicas; then to 0. On the way

@@ -14,10 +14,9 @@ func TestFirstMistakesWithALocalCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}
-	s := &site{t: t, dir: t.TempDir()}
+	t.Parallel()
+	s := &site{t: t, dir: t.TempDir(), env: []string{"MANYKV_ZONE=rack-7", "MANYKV_NAME=other"}}
 	node, http, redis := strconv.Itoa(takePorts(t, 1)), strconv.Itoa(takePorts(t, 1)), strconv.Itoa(takePorts(t, 1))
-	t.Setenv("MANYKV_ZONE", "rack-7")
-	t.Setenv("MANYKV_NAME", "other")
 	up := s.background("up", "--nodes", "1", "--port", node, "--http", http, "--redis", redis)
 	up.says("The cluster is ready.")
 	up.says("ignoring MANYKV_NAME: ")
@@ -27,8 +26,8 @@ func TestFirstMistakesWithALocalCluster(t *testing.T) {
 	}
 
 	http, redis = net.JoinHostPort(loopback, http), net.JoinHostPort(loopback, redis)
-	defer s.enter()()
 	p, stdout, stderr := newProgram("")
+	p.lookupEnv = s.lookupConfig
 	p.conn.patient = false
 	code := p.run(t.Context(), []string{"bucket", "list", "--addr", http, "--addr", redis})
 	says := http + " is an HTTP port; " + redis + " is a Redis port\nhint: " + wrongPortHint

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // testUsers adds the first users of a cluster. Later tests run their commands as an admin.
@@ -65,7 +66,7 @@ func testUsers(t *testing.T, s *site) {
 		`{"name":"client","secret":false,"grants":[{"role":"admin","bucket":"*"}]},`+
 		`{"name":"default","secret":true,"grants":[{"role":"write","bucket":"redis"},{"role":"write","bucket":"cache"}]}]`+"\n", "user", "list", "--json")
 
-	s.must("", as("eve", "status", "--wait", patience.String())...) // open to all; afterwards every node knows the users
+	s.must("", as("eve", "status", "--wait", testkit.Limit.String())...) // open to all; afterwards every node knows the users
 	s.expect(0, "v", as("ann", "get", "files", "k")...)
 	s.expect(0, "files\nteam-a\n", as("ann", "bucket", "list")...)
 	s.expect(0, "", as("ann", "set", "team-a", "k", "ann's")...)

@@ -2,18 +2,18 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // conformanceGuest returns the file name of a checked-in component.
@@ -54,6 +54,7 @@ func guestFile(t *testing.T, binary string) string {
 }
 
 func TestWasmRun(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{"draft.wasm", "draft2.wasm"} {
 		file := conformanceGuest(name)
 		r := runHere(t, nil, "wasm", "run", file, "--memory", "--bucket-map", "=b", "--bucket-map", "readonly=b",
@@ -128,6 +129,7 @@ func TestWasmInspect(t *testing.T) {
 
 // A server with the guest of package cgi's tests, from start to SIGTERM.
 func TestWasmServe(t *testing.T) {
+	t.Parallel()
 	file := inRepository("wasi/web/testdata/application.wasm")
 	s := &site{t: t, dir: t.TempDir()}
 	p := s.background("wasm", "serve", file, "--memory", "--listen", "127.0.0.1:0")
@@ -142,6 +144,7 @@ func TestWasmServe(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	req.Close = true
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		t.Fatal(err)
@@ -151,7 +154,6 @@ func TestWasmServe(t *testing.T) {
 		t.Errorf("%d, %q, %v", resp.StatusCode, body, err)
 	}
 	_ = resp.Body.Close()
-	http.DefaultClient.CloseIdleConnections()
 	if code := p.ends(syscall.SIGTERM); code != 0 {
 		text, _ := p.out.read()
 		t.Errorf("exit code %d after SIGTERM, want 0\n%s", code, text)
@@ -175,8 +177,7 @@ func testWasm(t *testing.T, s *site) {
 // testWasmWatch runs a Go guest that copies each pair that is set: "a" to "copy of a".
 func testWasmWatch(t *testing.T, s *site) {
 	file := filepath.Join(t.TempDir(), "copies.wasm")
-	build := exec.CommandContext(t.Context(), "go", "build", "-buildmode=c-shared", "-ldflags=-s -w", "-o", file, "./wasi/testdata/goguest")
-	build.Dir = repository
+	build := goCommand(t, "build", "-buildmode=c-shared", "-ldflags=-s -w", "-o", file, "./wasi/testdata/goguest")
 	build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
 	if text, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, text)
@@ -185,14 +186,13 @@ func testWasmWatch(t *testing.T, s *site) {
 	w := s.background("wasm", "watch", file, "--bucket-map", "=copied", "--present")
 	await := func(key, want string) {
 		t.Helper()
-		for end := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
-			if got := s.run("", "get", "copied", key, "--default", "none").stdout; got == want {
-				return
-			} else if time.Now().After(end) {
+		testkit.Eventually(t, func() string {
+			if got := s.run("", "get", "copied", key, "--default", "none").stdout; got != want {
 				all, _ := w.out.read()
-				t.Fatalf("%q is %q, want %q\n%s", key, got, want, all)
+				return fmt.Sprintf("%q is %q, want %q\n%s", key, got, want, all)
 			}
-		}
+			return ""
+		})
 	}
 	await("copy of before", "1")
 	s.must("", "set", "copied", "a", "2")

@@ -114,6 +114,7 @@ func TestWasmExampleKeepsOtherFiles(t *testing.T) {
 
 // The first commands of docs/wasm.md work as pasted, and the page shows their output.
 func TestWasmQuickStart(t *testing.T) {
+	t.Parallel()
 	manual, err := os.ReadFile(inRepository(filepath.Join("docs", "wasm.md")))
 	if err != nil {
 		t.Fatal(err)

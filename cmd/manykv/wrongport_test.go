@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -37,7 +38,7 @@ func TestAWrongPortEndsTheWaitOnlyIfNoNodeCanAnswer(t *testing.T) {
 			said := &transcript{changed: make(chan struct{})}
 			_, printed := said.read()
 			p.conn.patient, p.Err.Writer = c.patient, said
-			answersAfter, opens := patience, 0
+			answersAfter, opens := testkit.Limit, 0
 			if len(c.addrs) > 1 {
 				answersAfter = probeAfter + 2*udpWait
 			}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -18,6 +17,7 @@ import (
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/server"
 	"github.com/manykv/manykv/cmd/internal/status"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestALocalCluster uses a cluster in the order in which a new user would.
@@ -64,7 +64,7 @@ func TestALocalCluster(t *testing.T) {
 func testBenchAndStatus(t *testing.T, s *site) {
 	testBench(t, s)
 	var v status.View
-	if err := json.Unmarshal([]byte(s.must("", "status", "--json", "--wait", patience.String())), &v); err != nil {
+	if err := json.Unmarshal([]byte(s.must("", "status", "--json", "--wait", testkit.Limit.String())), &v); err != nil {
 		t.Fatal(err)
 	}
 	if len(v.Nodes) != 3 || len(v.Shards) != 7 || len(v.Problems()) != 0 {
@@ -99,17 +99,12 @@ func testBenchAndStatus(t *testing.T, s *site) {
 func testWatch(t *testing.T, s *site) {
 	watch := s.background("status", "--watch=100ms")
 	watch.says("LAG")
-	for {
-		text, changed := watch.out.read()
-		if strings.Count(text, "LAG") >= 3 {
-			break
+	testkit.Eventually(t, func() string {
+		if text, _ := watch.out.read(); strings.Count(text, "LAG") < 3 {
+			return "it has not shown three tables:\n" + text
 		}
-		select {
-		case <-changed:
-		case <-time.After(patience):
-			t.Fatalf("it has not shown three tables after %v:\n%s", patience, text)
-		}
-	}
+		return ""
+	})
 	if code := watch.ends(syscall.SIGINT); code != 0 {
 		text, _ := watch.out.read()
 		t.Errorf("got exit code %d, want 0 after SIGINT\n%s", code, text)
@@ -130,13 +125,11 @@ func testNodeDies(t *testing.T, s *site, up *process) {
 	if r.code != exitcode.Failed || !strings.Contains(lastLine(r.stderr), "node n3 is unreachable") || !strings.Contains(r.stdout, "unreachable") {
 		t.Errorf("got exit code %d,\n%s%s\nwant %d and that n3 is unreachable", r.code, r.stdout, r.stderr, exitcode.Failed)
 	}
-	until(t, func() error {
-		if _, err := os.Stat(filepath.Join(s.dir, defaultDir, "n3.pid")); err == nil {
-			return errors.New("got a pid file of a process that is gone")
-		}
-		return nil
+	testkit.Await(t, "the pid file of n3 is removed", func() bool {
+		_, err := os.Stat(filepath.Join(s.dir, defaultDir, "n3.pid"))
+		return err != nil
 	})
-	waits := s.background("status", "--wait", patience.String())
+	waits := s.background("status", "--wait", testkit.Limit.String())
 	// Without a name, which the certificate has, and at another address.
 	text, err := os.ReadFile(filepath.Join(s.dir, config))
 	if err != nil {
@@ -175,8 +168,8 @@ func testNodeIsReplaced(t *testing.T, s *site) {
 		t.Fatal(err)
 	}
 	n3 := s.background("server", "--config", filepath.Join(defaultDir, "moved.toml"), "--listen", net.JoinHostPort(loopback, "0"))
-	s.must("", "node", "replace", "n3", n3.addr("n3"), "--within", patience.String())
-	s.must("", "status", "--wait", patience.String())
+	s.must("", "node", "replace", "n3", n3.addr("n3"), "--within", testkit.Limit.String())
+	s.must("", "status", "--wait", testkit.Limit.String())
 	s.expect(0, "of the empty key", "get", "files", "")
 	if code := n3.ends(syscall.SIGTERM); code != 0 {
 		text, _ := n3.out.read()
@@ -241,6 +234,7 @@ func TestANewClusterThatCannotFormIsGivenUp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}
+	t.Parallel()
 	s := &site{t: t, dir: t.TempDir()}
 	// A file in place of the data directory, which a node cannot use.
 	writeFile(t, s.dir, filepath.Join(defaultDir, "n2"), []byte("a file"))
