@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // use is what a program does with a disk that has a file f and a directory d.
@@ -60,23 +62,23 @@ var uses = []use{
 func TestFaults(t *testing.T) {
 	d := openDisk(t, Config{})
 	f := d.create("f", "data")
-	must(t, os.Mkdir(d.path("d"), 0o755))
+	testkit.Must(t, os.Mkdir(d.path("d"), 0o755))
 	for _, u := range uses {
 		t.Run(u.name, func(t *testing.T) {
 			defer d.ClearFaults()
-			must(t, d.SetFault(Fault{On: onAll &^ u.on, Err: syscall.EIO}))
+			testkit.Must(t, d.SetFault(Fault{On: onAll &^ u.on, Err: syscall.EIO}))
 			if err := u.do(d, f); err != nil {
 				t.Errorf("with faults on all else: %v", err)
 			}
 			d.ClearFaults()
-			must(t, d.SetFault(Fault{On: u.on, Err: syscall.ENOSPC, First: u.first()}))
+			testkit.Must(t, d.SetFault(Fault{On: u.on, Err: syscall.ENOSPC, First: u.first()}))
 			if err := u.do(d, f); !errors.Is(err, syscall.ENOSPC) {
 				t.Errorf("the first says %v, want %v", err, syscall.ENOSPC)
 			}
 			if err := u.do(d, f); err != nil {
 				t.Errorf("after the first: %v", err)
 			}
-			must(t, d.SetFault(Fault{On: u.on, Err: syscall.EIO}))
+			testkit.Must(t, d.SetFault(Fault{On: u.on, Err: syscall.EIO}))
 			for range 3 {
 				if err := u.do(d, f); !errors.Is(err, syscall.EIO) {
 					t.Errorf("got %v, want %v", err, syscall.EIO)
@@ -96,7 +98,7 @@ func TestFaults(t *testing.T) {
 // TestFaultMatch: a fault is about what its pattern says.
 func TestFaultMatch(t *testing.T) {
 	d := openDisk(t, Config{})
-	must(t, os.MkdirAll(d.path("n1/wal"), 0o755))
+	testkit.Must(t, os.MkdirAll(d.path("n1/wal"), 0o755))
 	f := d.create("n1/wal/1.wal", "")
 	for _, test := range []struct {
 		match string
@@ -105,19 +107,19 @@ func TestFaultMatch(t *testing.T) {
 		{"", true}, {"*.wal", true}, {"1.wal", true}, {"n1/wal/*", true}, {"n1/*/1.wal", true},
 		{"*.db", false}, {"n1/*", false}, {"n2/wal/*", false}, {"wal", false}, {".", false},
 	} {
-		must(t, d.SetFault(Fault{On: OnSync, Match: test.match, Err: syscall.EIO}))
+		testkit.Must(t, d.SetFault(Fault{On: OnSync, Match: test.match, Err: syscall.EIO}))
 		if err := f.Sync(); errors.Is(err, syscall.EIO) != test.want {
 			t.Errorf("%q: %v, want an error: %t", test.match, err, test.want)
 		}
 		d.ClearFaults()
 	}
-	must(t, d.SetFault(Fault{On: OnSync, Match: ".", Err: syscall.EIO}))
+	testkit.Must(t, d.SetFault(Fault{On: OnSync, Match: ".", Err: syscall.EIO}))
 	if err := syncDir(d.mount); !errors.Is(err, syscall.EIO) {
 		t.Errorf("the mount's own directory: %v, want %v", err, syscall.EIO)
 	}
-	must(t, syncDir(d.path("n1")))
-	must(t, os.Rename(d.path("n1"), d.path("n2")))
-	must(t, d.SetFault(Fault{On: OnSync, Match: "n2/wal/*", Err: syscall.EIO}))
+	testkit.Must(t, syncDir(d.path("n1")))
+	testkit.Must(t, os.Rename(d.path("n1"), d.path("n2")))
+	testkit.Must(t, d.SetFault(Fault{On: OnSync, Match: "n2/wal/*", Err: syscall.EIO}))
 	if err := f.Sync(); !errors.Is(err, syscall.EIO) {
 		t.Errorf("after its directory was renamed: %v, want %v", err, syscall.EIO)
 	}
@@ -148,14 +150,14 @@ func TestFailedSync(t *testing.T) {
 	d := openDisk(t, Config{})
 	for range cutSeeds {
 		f := d.create("f", "")
-		must(t, errors.Join(f.Sync(), syncDir(d.mount)))
+		testkit.Must(t, errors.Join(f.Sync(), syncDir(d.mount)))
 		_, err := f.WriteString("data")
-		must(t, err)
-		must(t, d.SetFault(Fault{On: OnSync, Err: syscall.EIO, First: 1}))
+		testkit.Must(t, err)
+		testkit.Must(t, d.SetFault(Fault{On: OnSync, Err: syscall.EIO, First: 1}))
 		if err := f.Sync(); !errors.Is(err, syscall.EIO) {
 			t.Fatalf("the first sync says %v, want %v", err, syscall.EIO)
 		}
-		must(t, f.Sync())
+		testkit.Must(t, f.Sync())
 		if got := d.read("f"); got != "data" {
 			t.Fatalf("after the syncs the file is %q", got)
 		}
@@ -189,11 +191,11 @@ func TestHang(t *testing.T) {
 				t.Parallel()
 				d := openDisk(t, Config{})
 				f := d.create("f", "data")
-				must(t, os.Mkdir(d.path("d"), 0o755))
-				must(t, d.SetFault(Fault{On: u.on, Hang: true}))
+				testkit.Must(t, os.Mkdir(d.path("d"), 0o755))
+				testkit.Must(t, d.SetFault(Fault{On: u.on, Hang: true}))
 				done := make(chan error, 1)
 				go func() { done <- u.do(d, f) }()
-				await(t, "the operation hangs", func() bool { return d.Stats().Faults == 1 })
+				testkit.Await(t, "the operation hangs", func() bool { return d.Stats().Faults == 1 })
 				select {
 				case err := <-done:
 					t.Fatalf("the operation did not hang: %v", err)
@@ -201,7 +203,7 @@ func TestHang(t *testing.T) {
 				}
 				ended := make(chan error, 1)
 				go func() { ended <- end.end(d) }()
-				must(t, result(t, end.name, ended))
+				testkit.Must(t, result(t, end.name, ended))
 				if err := result(t, "the operation ends", done); (err == nil) != end.want {
 					t.Errorf("the operation says %v, want success: %t", err, end.want)
 				}
@@ -215,18 +217,18 @@ func TestDelay(t *testing.T) {
 	const delay = 30 * time.Millisecond
 	d := openDisk(t, Config{})
 	f := d.create("f", "data")
-	must(t, d.SetFault(Fault{On: OnSync, Delay: delay, First: 1}))
+	testkit.Must(t, d.SetFault(Fault{On: OnSync, Delay: delay, First: 1}))
 	began := time.Now()
-	must(t, f.Sync())
+	testkit.Must(t, f.Sync())
 	if took := time.Since(began); took < delay {
 		t.Errorf("the sync took %s, want %s", took, delay)
 	}
-	must(t, d.SetFault(Fault{On: OnSync, Delay: time.Hour}))
+	testkit.Must(t, d.SetFault(Fault{On: OnSync, Delay: time.Hour}))
 	done := make(chan error, 1)
 	go func() { done <- f.Sync() }()
-	await(t, "the sync waits", func() bool { return d.Stats().Faults == 2 })
+	testkit.Await(t, "the sync waits", func() bool { return d.Stats().Faults == 2 })
 	d.ClearFaults()
-	must(t, result(t, "the sync ends", done))
+	testkit.Must(t, result(t, "the sync ends", done))
 }
 
 // TestFull: a full disk takes what fits, and more when there is room again.
@@ -252,7 +254,7 @@ func TestFull(t *testing.T) {
 		t.Errorf("%d bytes fit, want %d", wrote, want)
 	}
 	var stat syscall.Statfs_t
-	must(t, syscall.Statfs(d.mount, &stat))
+	testkit.Must(t, syscall.Statfs(d.mount, &stat))
 	if stat.Bfree != 0 || stat.Blocks != 64 {
 		t.Errorf("%d of %d blocks are free, want 0 of 64", stat.Bfree, stat.Blocks)
 	}
@@ -264,18 +266,18 @@ func TestFull(t *testing.T) {
 		}
 	}
 	_, err := f.WriteAt(data, 0)
-	must(t, err) // what is there can be overwritten
-	must(t, f.Truncate(blockSize))
-	must(t, os.Mkdir(d.path("d"), 0o755))
-	must(t, d.SetLimit(3*blockSize))
+	testkit.Must(t, err) // what is there can be overwritten
+	testkit.Must(t, f.Truncate(blockSize))
+	testkit.Must(t, os.Mkdir(d.path("d"), 0o755))
+	testkit.Must(t, d.SetLimit(3*blockSize))
 	if _, err := f.WriteAt(data[:1], blockSize); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("beyond a lower limit: %v, want %v", err, syscall.ENOSPC)
 	}
 	d.ClearFaults() // the limit is that of Config again
 	_, err = f.WriteAt(data[:1], blockSize)
-	must(t, err)
-	must(t, errors.Join(os.Remove(d.path("d")), os.Remove(d.path("f")), f.Close()))
-	await(t, "the room of what was removed is free", func() bool { return d.Stats().Used == 0 })
+	testkit.Must(t, err)
+	testkit.Must(t, errors.Join(os.Remove(d.path("d")), os.Remove(d.path("f")), f.Close()))
+	testkit.Await(t, "the room of what was removed is free", func() bool { return d.Stats().Used == 0 })
 }
 
 func TestOccupiedSpaceIsNotFree(t *testing.T) {
@@ -283,7 +285,7 @@ func TestOccupiedSpaceIsNotFree(t *testing.T) {
 	f := d.create("f", "")
 	d.SetOccupied(60 * blockSize)
 	var stat syscall.Statfs_t
-	must(t, syscall.Statfs(d.mount, &stat))
+	testkit.Must(t, syscall.Statfs(d.mount, &stat))
 	if stat.Bfree != 3 || stat.Blocks != 64 { // the file itself takes a block
 		t.Errorf("%d of %d blocks are free, want 3 of 64", stat.Bfree, stat.Blocks)
 	}
@@ -291,7 +293,7 @@ func TestOccupiedSpaceIsNotFree(t *testing.T) {
 		t.Errorf("beyond the free space: %v, want %v", err, syscall.ENOSPC)
 	}
 	d.SetOccupied(0)
-	must(t, errors.Join(f.Truncate(4*blockSize), f.Close()))
+	testkit.Must(t, errors.Join(f.Truncate(4*blockSize), f.Close()))
 }
 
 // TestFlipBits: readers see the flipped bits, also those that had the file open
@@ -300,13 +302,13 @@ func TestFlipBits(t *testing.T) {
 	d := openDisk(t, Config{Seed: 3})
 	const size = 3*blockSize + 10
 	f := d.create("f.db", string(make([]byte, size)))
-	must(t, errors.Join(f.Sync(), syncDir(d.mount)))
+	testkit.Must(t, errors.Join(f.Sync(), syncDir(d.mount)))
 	d.create("other", "0000")
 	if got := d.read("f.db"); len(got) != size {
 		t.Fatalf("the file has %d bytes", len(got))
 	}
 	flips, err := d.FlipBits("*.db", 20)
-	must(t, err)
+	testkit.Must(t, err)
 	want := make([]byte, size)
 	for _, flip := range flips {
 		if flip.Path != "f.db" {
@@ -316,7 +318,7 @@ func TestFlipBits(t *testing.T) {
 	}
 	got := make([]byte, size)
 	_, err = f.ReadAt(got, 0)
-	must(t, err)
+	testkit.Must(t, err)
 	if string(got) != string(want) || string(got) == string(make([]byte, size)) {
 		t.Errorf("a reader sees other bits flipped than %v", flips)
 	}

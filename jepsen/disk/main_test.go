@@ -23,8 +23,6 @@ import (
 const (
 	// childEnv names what a child does, one of children; its directory is its argument.
 	childEnv = "MANYKV_DISK_CHILD"
-	// patience bounds what ends at once on an idle machine.
-	patience = testkit.Limit
 )
 
 // children are the programs that tests run on a disk. They are processes of
@@ -62,16 +60,16 @@ type child struct {
 func start(t *testing.T, name, dir string) *child {
 	t.Helper()
 	exe, err := os.Executable()
-	must(t, err)
+	testkit.Must(t, err)
 	c := &child{t: t, cmd: exec.Command(exe, dir)}
 	c.cmd.Env = append(os.Environ(), childEnv+"="+name)
 	c.cmd.Stderr = os.Stderr
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := c.cmd.StdoutPipe()
-	must(t, err)
+	testkit.Must(t, err)
 	c.in, err = c.cmd.StdinPipe()
-	must(t, err)
-	must(t, c.cmd.Start())
+	testkit.Must(t, err)
+	testkit.Must(t, c.cmd.Start())
 	t.Cleanup(c.kill)
 	c.lines = bufio.NewScanner(out)
 	return c
@@ -99,7 +97,7 @@ func (c *child) expect(want string) {
 func (c *child) say() {
 	c.t.Helper()
 	_, err := io.WriteString(c.in, "\n")
-	must(c.t, err)
+	testkit.Must(c.t, err)
 }
 
 // kill kills the program, if it runs, and waits for its end.
@@ -128,7 +126,7 @@ func openDisk(t *testing.T, cfg Config) *testDisk {
 	if errors.Is(err, ErrUnavailable) {
 		t.Skip(err)
 	}
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(func() {
 		if err := d.Close(); err != nil {
 			t.Error(err)
@@ -144,10 +142,10 @@ func (d *testDisk) path(name string) string { return filepath.Join(d.mount, name
 func (d *testDisk) create(name, data string) *os.File {
 	d.t.Helper()
 	f, err := os.Create(d.path(name))
-	must(d.t, err)
+	testkit.Must(d.t, err)
 	d.t.Cleanup(func() { f.Close() })
 	_, err = f.WriteString(data)
-	must(d.t, err)
+	testkit.Must(d.t, err)
 	return f
 }
 
@@ -167,7 +165,7 @@ func (d *testDisk) read(name string) string {
 	if errors.Is(err, os.ErrNotExist) {
 		return "none"
 	}
-	must(d.t, err)
+	testkit.Must(d.t, err)
 	return string(data)
 }
 
@@ -175,36 +173,20 @@ func (d *testDisk) read(name string) string {
 func (d *testDisk) cut() Lost {
 	d.t.Helper()
 	lost, err := d.PowerCut()
-	must(d.t, err)
+	testkit.Must(d.t, err)
 	return lost
-}
-
-// await polls until it holds.
-func await(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	late := time.NewTimer(patience)
-	defer late.Stop()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for !holds() {
-		select {
-		case <-tick.C:
-		case <-late.C:
-			t.Fatalf("not within %s: %s", patience, what)
-		}
-	}
 }
 
 // result waits for what a goroutine sends.
 func result[T any](t *testing.T, what string, c <-chan T) T {
 	t.Helper()
-	late := time.NewTimer(patience)
+	late := time.NewTimer(testkit.Limit)
 	defer late.Stop()
 	select {
 	case v := <-c:
 		return v
 	case <-late.C:
-		t.Fatalf("not within %s: %s", patience, what)
+		t.Fatalf("not within %s: %s", testkit.Limit, what)
 		panic("unreachable")
 	}
 }
@@ -213,6 +195,6 @@ func result[T any](t *testing.T, what string, c <-chan T) T {
 func mounted(t *testing.T, dir string) bool {
 	t.Helper()
 	table, err := os.ReadFile("/proc/self/mounts")
-	must(t, err)
+	testkit.Must(t, err)
 	return strings.Contains(string(table), " "+dir+" ")
 }

@@ -46,7 +46,9 @@ func TestLikeADirectory(t *testing.T) {
 		runs++
 		roots := []string{d.path(fmt.Sprint(runs)), filepath.Join(plain, fmt.Sprint(runs))}
 		for _, root := range roots {
-			must(t, errors.Join(os.Mkdir(root, 0o755), os.Mkdir(filepath.Join(root, "d"), 0o755)))
+			if err := errors.Join(os.Mkdir(root, 0o755), os.Mkdir(filepath.Join(root, "d"), 0o755)); err != nil {
+				t.Fatal(err)
+			}
 		}
 		open := map[string][]*os.File{} // by path when opened, one of each root
 		defer func() {

@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestMountedCut: what a program synced through the mount is there after cuts,
@@ -21,17 +23,17 @@ import (
 func TestMountedCut(t *testing.T) {
 	d := openDisk(t, Config{})
 	synced := d.create("synced", "safe")
-	must(t, synced.Sync())
+	testkit.Must(t, synced.Sync())
 	flagged, err := os.OpenFile(d.path("flagged"), os.O_CREATE|os.O_WRONLY|unix.O_DSYNC, 0o644)
-	must(t, err)
+	testkit.Must(t, err)
 	_, err = flagged.WriteString("safe too")
-	must(t, errors.Join(err, flagged.Close(), syncDir(d.mount)))
+	testkit.Must(t, errors.Join(err, flagged.Close(), syncDir(d.mount)))
 	seen := map[string]bool{}
 	for range cutSeeds {
 		f := d.create("unsynced", "")
-		must(t, errors.Join(f.Sync(), syncDir(d.mount)))
+		testkit.Must(t, errors.Join(f.Sync(), syncDir(d.mount)))
 		_, err := f.WriteString("perhaps")
-		must(t, err)
+		testkit.Must(t, err)
 		lost := d.cut()
 		if _, err := f.Stat(); !errors.Is(err, syscall.ENOTCONN) {
 			t.Fatalf("a file of before the cut says %v, want %v", err, syscall.ENOTCONN)
@@ -57,15 +59,15 @@ func TestMountedNames(t *testing.T) {
 	d := openDisk(t, Config{})
 	seen := map[string]bool{}
 	for range cutSeeds {
-		must(t, os.WriteFile(d.path("f"), []byte("old"), 0o644))
-		must(t, os.WriteFile(d.path("new"), []byte("new"), 0o644))
+		testkit.Must(t, os.WriteFile(d.path("f"), []byte("old"), 0o644))
+		testkit.Must(t, os.WriteFile(d.path("new"), []byte("new"), 0o644))
 		for _, name := range []string{"f", "new"} {
 			f, err := os.Open(d.path(name))
-			must(t, err)
-			must(t, errors.Join(f.Sync(), f.Close()))
+			testkit.Must(t, err)
+			testkit.Must(t, errors.Join(f.Sync(), f.Close()))
 		}
-		must(t, syncDir(d.mount))
-		must(t, os.Rename(d.path("new"), d.path("f")))
+		testkit.Must(t, syncDir(d.mount))
+		testkit.Must(t, os.Rename(d.path("new"), d.path("f")))
 		if got := d.read("f") + " " + d.read("new"); got != "new none" {
 			t.Fatalf("before the cut there is %q", got)
 		}
@@ -81,7 +83,7 @@ func TestMountedNames(t *testing.T) {
 // TestDeadMount: a process that was killed leaves a mount, which the next one takes away.
 func TestDeadMount(t *testing.T) {
 	d := openDisk(t, Config{})
-	must(t, d.Close())
+	testkit.Must(t, d.Close())
 	t.Cleanup(func() { syscall.Unmount(d.mount, syscall.MNT_DETACH) }) // if the test fails
 	c := start(t, "disk", d.mount)
 	c.expect("mounted")
@@ -90,8 +92,8 @@ func TestDeadMount(t *testing.T) {
 		t.Fatalf("the dead mount says %v, want %v", err, syscall.ENOTCONN)
 	}
 	again, err := Open(Config{Mount: d.mount, Store: filepath.Join(t.TempDir(), "store")})
-	must(t, err)
-	must(t, again.Close())
+	testkit.Must(t, err)
+	testkit.Must(t, again.Close())
 	if mounted(t, d.mount) {
 		t.Errorf("something is still mounted at %s", d.mount)
 	}
@@ -114,7 +116,7 @@ func serveUntilKilled(dir string) error {
 func TestCloseUnderUse(t *testing.T) {
 	d := openDisk(t, Config{})
 	f := d.create("f", "data")
-	must(t, d.Close())
+	testkit.Must(t, d.Close())
 	if _, err := f.WriteString("more"); !errors.Is(err, syscall.ENOTCONN) {
 		t.Errorf("a write after Close says %v, want %v", err, syscall.ENOTCONN)
 	}
@@ -124,7 +126,7 @@ func TestCloseUnderUse(t *testing.T) {
 	if there, err := os.ReadDir(d.cfg.Store); err != nil || len(there) > 0 {
 		t.Errorf("%d entries are left in the store: %v", len(there), err)
 	}
-	must(t, d.Close())
+	testkit.Must(t, d.Close())
 	if _, err := d.PowerCut(); !errors.Is(err, ErrClosed) {
 		t.Errorf("a power cut after Close says %v, want %v", err, ErrClosed)
 	}
@@ -138,10 +140,10 @@ func TestOtherNamespace(t *testing.T) {
 	c.expect("ready")
 	d.cut()
 	f := d.create("f", "after the cut") // in the new mount
-	must(t, f.Close())
+	testkit.Must(t, f.Close())
 	closed := make(chan error, 1)
 	go func() { closed <- d.Close() }()
-	must(t, result(t, "Close", closed))
+	testkit.Must(t, result(t, "Close", closed))
 	c.say()
 	c.expect(syscall.ENOTCONN.Error())
 }
@@ -166,7 +168,7 @@ func keepNamespace(dir string) error {
 func TestOpenRefuses(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "file")
-	must(t, os.WriteFile(file, nil, 0o600))
+	testkit.Must(t, os.WriteFile(file, nil, 0o600))
 	for _, test := range []struct {
 		cfg  Config
 		want string
@@ -205,7 +207,7 @@ func TestMapping(t *testing.T) {
 	c := start(t, "mapping", d.mount)
 	c.expect("mapped")
 	flips, err := d.FlipBits("mapped", 1)
-	must(t, err)
+	testkit.Must(t, err)
 	c.say()
 	c.expect(fmt.Sprintf("bit %d at %d", flips[0].Bit, flips[0].Offset))
 	c.expect("synced")
@@ -266,10 +268,10 @@ func mapFile(dir string) error {
 func TestLocks(t *testing.T) {
 	d := openDisk(t, Config{})
 	a, b := d.create("lock", ""), d.create("lock", "")
-	must(t, syscall.Flock(int(a.Fd()), syscall.LOCK_EX|syscall.LOCK_NB))
+	testkit.Must(t, syscall.Flock(int(a.Fd()), syscall.LOCK_EX|syscall.LOCK_NB))
 	if err := syscall.Flock(int(b.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); !errors.Is(err, syscall.EWOULDBLOCK) {
 		t.Errorf("a second lock says %v, want %v", err, syscall.EWOULDBLOCK)
 	}
-	must(t, a.Close())
-	must(t, syscall.Flock(int(b.Fd()), syscall.LOCK_EX|syscall.LOCK_NB))
+	testkit.Must(t, a.Close())
+	testkit.Must(t, syscall.Flock(int(b.Fd()), syscall.LOCK_EX|syscall.LOCK_NB))
 }

@@ -17,6 +17,8 @@ import (
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 	bolt "go.etcd.io/bbolt"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 const (
@@ -163,8 +165,8 @@ func (p *program) kill(c *child) { c.cmd.Process.Kill() }
 // nothing yet.
 func (p *program) killInSync(c *child) {
 	before := p.d.Stats().Faults
-	must(p.d.t, p.d.SetFault(Fault{On: OnSync, Hang: true}))
-	await(p.d.t, "a sync hangs", func() bool { return p.d.Stats().Faults > before })
+	testkit.Must(p.d.t, p.d.SetFault(Fault{On: OnSync, Hang: true}))
+	testkit.Await(p.d.t, "a sync hangs", func() bool { return p.d.Stats().Faults > before })
 	c.cmd.Process.Kill() // it is dead when the sync ends
 	p.cut()
 	p.d.ClearFaults()

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // story is a volume without a mount, and verbs to tell what happens to it.
@@ -25,21 +27,10 @@ type story struct {
 func tell(t *testing.T) *story {
 	t.Helper()
 	store := filepath.Join(t.TempDir(), "store")
-	must(t, makeStore(store))
+	testkit.Must(t, makeStore(store))
 	s := &story{t: t, v: newVolume(store, 0)}
-	t.Cleanup(func() { must(t, s.v.close()) })
+	t.Cleanup(func() { testkit.Must(t, s.v.close()) })
 	return s
-}
-
-// must fails the test if there is an error.
-func must(t interface {
-	Helper()
-	Fatal(args ...any)
-}, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // node is what has a path, or nil.
@@ -72,30 +63,30 @@ func (s *story) dir(p string) uint64 {
 func (s *story) create(p string) {
 	s.t.Helper()
 	n, err := s.v.create(s.dir(p), path.Base(p), syscall.S_IFREG|0o644, 0, 0)
-	must(s.t, err)
-	must(s.t, s.v.openFile(n))
+	testkit.Must(s.t, err)
+	testkit.Must(s.t, s.v.openFile(n))
 }
 
 func (s *story) mkdir(p string) {
 	s.t.Helper()
 	_, err := s.v.create(s.dir(p), path.Base(p), syscall.S_IFDIR|0o755, 0, 0)
-	must(s.t, err)
+	testkit.Must(s.t, err)
 }
 
 func (s *story) link(from, to string) {
 	s.t.Helper()
 	_, err := s.v.link(s.node(from).ino, s.dir(to), path.Base(to))
-	must(s.t, err)
+	testkit.Must(s.t, err)
 }
 
 func (s *story) remove(p string) {
 	s.t.Helper()
-	must(s.t, s.v.remove(s.dir(p), path.Base(p), s.node(p).file == nil))
+	testkit.Must(s.t, s.v.remove(s.dir(p), path.Base(p), s.node(p).file == nil))
 }
 
 func (s *story) rename(from, to string) {
 	s.t.Helper()
-	must(s.t, s.v.rename(s.dir(from), path.Base(from), s.dir(to), path.Base(to), true))
+	testkit.Must(s.t, s.v.rename(s.dir(from), path.Base(from), s.dir(to), path.Base(to), true))
 }
 
 // write writes n bytes of c at off.
@@ -109,30 +100,30 @@ func (s *story) write(p string, off int64, c byte, n int) {
 
 func (s *story) truncate(p string, size int64) {
 	s.t.Helper()
-	must(s.t, s.node(p).file.truncate(size))
+	testkit.Must(s.t, s.node(p).file.truncate(size))
 }
 
 func (s *story) sync(p string) {
 	s.t.Helper()
 	n := s.node(p)
 	if n.file == nil {
-		must(s.t, s.v.syncDir(n.ino))
+		testkit.Must(s.t, s.v.syncDir(n.ino))
 		return
 	}
-	must(s.t, n.file.sync())
+	testkit.Must(s.t, n.file.sync())
 }
 
 // cut cuts the power, and checks that both copies are one afterwards.
 func (s *story) cut(seed uint64) Lost {
 	s.t.Helper()
 	lost, err := s.v.cut(func(ino uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, ino)) })
-	must(s.t, err)
+	testkit.Must(s.t, err)
 	for _, n := range s.v.nodes {
 		if n.file == nil {
 			continue
 		}
 		live, err := os.ReadFile(n.file.livePath)
-		must(s.t, err)
+		testkit.Must(s.t, err)
 		durable, err := os.ReadFile(n.file.durablePath)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			s.t.Fatal(err)
@@ -170,11 +161,11 @@ func (s *story) shape(p string) string {
 	if n == nil {
 		return "none"
 	}
-	must(s.t, n.file.open())
+	testkit.Must(s.t, n.file.open())
 	defer n.file.close()
 	data := make([]byte, n.file.size.Load())
 	_, err := n.file.read(data, 0)
-	must(s.t, err)
+	testkit.Must(s.t, err)
 	return shape(data)
 }
 
@@ -184,10 +175,10 @@ func (s *story) checkStore() {
 	s.t.Helper()
 	for _, dir := range []string{liveDir, durableDir} {
 		there, err := os.ReadDir(filepath.Join(s.v.store, dir))
-		must(s.t, err)
+		testkit.Must(s.t, err)
 		for _, f := range there {
 			ino, err := strconv.ParseUint(f.Name(), 10, 64)
-			must(s.t, err)
+			testkit.Must(s.t, err)
 			if s.v.nodes[ino] == nil {
 				s.t.Fatalf("file %d is in %s, but nobody can see it", ino, dir)
 			}

@@ -15,7 +15,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/admin"
@@ -65,35 +64,36 @@ const watchesSince = 3
 // addNode adds a node that is starting with a version's command.
 func addNode(t *testing.T, version testbed.Program, node *testbed.Node, config string, flags ...string) {
 	t.Helper()
-	for end := time.Now().Add(catchUpTime); ; time.Sleep(100 * time.Millisecond) {
+	testkit.EventuallyWithin(t, catchUpTime, func() string {
 		out, code := try(t, version, append([]string{"node", "add", node.Addr, "--config", config}, flags...)...)
 		if code == 0 {
-			return
+			return ""
 		}
-		if !strings.Contains(out, admin.NoNodeAt) || time.Now().After(end) {
-			t.Fatalf("%v: node add: exit code %d\n%s", version, code, out)
+		failure := fmt.Sprintf("%v: node add: exit code %d\n%s", version, code, out)
+		if !strings.Contains(out, admin.NoNodeAt) {
+			t.Fatal(failure)
 		}
-	}
+		return failure
+	})
 }
 
 // splitWidest waits until a cluster has n shards, and begins to split the widest.
 func splitWidest(t *testing.T, asking *client.Client, n int) {
 	t.Helper()
-	for end := time.Now().Add(catchUpTime); ; time.Sleep(20 * time.Millisecond) {
+	testkit.EventuallyWithin(t, catchUpTime, func() string {
 		m, err := asking.Nodes(t.Context())
 		if err == nil && (len(m.Groups) > n || len(m.Groups) == n && m.Splitting() != nil) {
-			return
+			return ""
 		}
 		if err == nil && len(m.Groups) == n {
 			widest, _ := m.Widest()
-			if _, err = asking.SplitShard(t.Context(), widest); err == nil { // refused while it moves
-				return // the next map may not show the split yet
+			_, err = asking.SplitShard(t.Context(), widest) // refused while it moves
+			if err == nil {
+				return "" // the next map may not show the split yet
 			}
 		}
-		if time.Now().After(end) {
-			t.Fatalf("the cluster does not get more than %d shards: %v", n, err)
-		}
-	}
+		return fmt.Sprintf("the cluster does not get more than %d shards: %v", n, err)
+	})
 }
 
 // watchedKeys is how many keys watchSplit changes: some in each shard.

@@ -5,6 +5,7 @@ package upgrade
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"os/exec"
 	"strings"
@@ -75,11 +76,12 @@ func startLoad(t *testing.T, c *testbed.Cluster, app, config string) *load {
 func (l *load) await(n int) {
 	l.t.Helper()
 	want := len(l.prober.Succeeded()) + n
-	for end := time.Now().Add(catchUpTime); len(l.prober.Succeeded()) < want; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			l.t.Fatalf("%d writes have not reached all shards in %v", n, catchUpTime)
+	testkit.EventuallyWithin(l.t, catchUpTime, func() string {
+		if len(l.prober.Succeeded()) < want {
+			return fmt.Sprintf("%d writes have not reached all shards", n)
 		}
-	}
+		return ""
+	})
 }
 
 // end ends the load and judges what became of it.

@@ -92,7 +92,7 @@ func (g *group) storeAt(leader *testbed.Node) {
 	const values = 2 * allowedValues
 	testkit.Must(g.t, g.bucket.DeleteMany(g.t.Context(), g.keys))
 	var tag string
-	eventually(g.t, nil, func(context.Context) error {
+	succeedsWhileAlive(g.t, nil, func(context.Context) error {
 		g.tags++
 		tag = fmt.Sprintf("{%d}", g.tags)
 		if g.leaderOf(tag) != leader.Name {

@@ -162,8 +162,8 @@ func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes int) {
 		}
 	}
 	deleted, kept := keys[:len(keys)/2], keys[len(keys)/2:]
-	eventually(t, processes, func(ctx context.Context) error { return b.DeleteMany(ctx, deleted) })
-	eventually(t, processes, (&testbed.Prober{Bucket: b}).Await)
+	succeedsWhileAlive(t, processes, func(ctx context.Context) error { return b.DeleteMany(ctx, deleted) })
+	succeedsWhileAlive(t, processes, (&testbed.Prober{Bucket: b}).Await)
 	sameHashes(t, asking, processes...)
 	readBack(t, b, kept, valueBytes)
 	testkit.Must(t, c.Stop())
@@ -214,38 +214,37 @@ func fillDisks(t *testing.T, b *client.Bucket, tag string, valueBytes int) (keys
 // awaitStop waits until a majority of the nodes has stopped, and kills the others.
 func awaitStop(t *testing.T, c *testbed.Cluster) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), stopTime)
-	defer cancel()
-	testkit.Must(t, testbed.Poll(ctx, func() error {
+	testkit.EventuallyWithin(t, stopTime, func() string {
 		running := slices.DeleteFunc(slices.Clone(c.Nodes), func(node *testbed.Node) bool { return node.Gone(0) })
 		if 2*len(running) > len(c.Nodes) {
-			return fmt.Errorf("%d nodes of the release still run after %v: nothing is proved", len(running), stopTime)
+			return fmt.Sprintf("%d nodes of the release still run: nothing is proved", len(running))
 		}
-		return nil
-	}))
+		return ""
+	})
 	testkit.Must(t, testbed.KillNodes(c.Nodes...))
 }
 
-// eventually repeats a call until it succeeds. None of the processes may stop meanwhile.
-func eventually(t *testing.T, processes []*testbed.Process, call func(context.Context) error) {
+// succeedsWhileAlive repeats a call until it succeeds. None of the processes may stop meanwhile.
+func succeedsWhileAlive(t *testing.T, processes []*testbed.Process, call func(context.Context) error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), catchUpTime)
-	defer cancel()
-	testkit.Must(t, testbed.Poll(ctx, func() error {
-		attempt, cancel := context.WithTimeout(ctx, testbed.RequestTime)
+	testkit.EventuallyWithin(t, catchUpTime, func() string {
+		ctx, cancel := context.WithTimeout(t.Context(), testbed.RequestTime)
 		defer cancel()
-		err := call(attempt)
+		err := call(ctx)
 		for _, process := range processes {
 			testkit.Must(t, process.Deaths())
 		}
-		return err
-	}))
+		if err != nil {
+			return err.Error()
+		}
+		return ""
+	})
 }
 
 // awaitBucket opens the bucket of taggedBucket once the nodes have applied their logs.
 func awaitBucket(t *testing.T, asking *client.Client, processes ...*testbed.Process) (b *client.Bucket) {
 	t.Helper()
-	eventually(t, processes, func(ctx context.Context) (err error) {
+	succeedsWhileAlive(t, processes, func(ctx context.Context) (err error) {
 		b, err = asking.Bucket(ctx, "tagged")
 		if err != nil {
 			return err
@@ -264,7 +263,7 @@ func taggedBucket(t *testing.T, c *testbed.Cluster) *client.Bucket {
 	t.Helper()
 	asking := dial(t, c, testbed.AnyNode)
 	rise(t, asking, formats[unbounded])
-	eventually(t, nil, func(ctx context.Context) error { // nodes refuse calls for a moment after the upgrade
+	succeedsWhileAlive(t, nil, func(ctx context.Context) error { // nodes refuse calls for a moment after the upgrade
 		return testbed.CreateBucket(ctx, asking, "tagged", kv.BucketOptions{HashTags: true})
 	})
 	return awaitBucket(t, asking)
@@ -316,7 +315,7 @@ func readBack(t *testing.T, b *client.Bucket, keys []string, valueBytes int) (tt
 // sameHashes waits until all replicas have caught up, and compares them.
 func sameHashes(t *testing.T, asking *client.Client, processes ...*testbed.Process) {
 	t.Helper()
-	eventually(t, processes, func(ctx context.Context) error { return testbed.AwaitWhole(ctx, asking) })
+	succeedsWhileAlive(t, processes, func(ctx context.Context) error { return testbed.AwaitWhole(ctx, asking) })
 	ctx, cancel := context.WithTimeout(t.Context(), catchUpTime)
 	defer cancel()
 	testkit.Must(t, testbed.SameHashes(ctx, asking))

@@ -178,11 +178,12 @@ var formats = map[string]int{"3fd9016": kv.FirstVersion, "28fa67f": 2, "3479519"
 // rise waits until the cluster has a version.
 func rise(t *testing.T, asking *client.Client, want int) {
 	t.Helper()
-	for end := time.Now().Add(riseTime); version(t, asking) < want; time.Sleep(100 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("the cluster has version %d of formats %v after all nodes can have version %d", version(t, asking), riseTime, want)
+	testkit.EventuallyWithin(t, riseTime, func() string {
+		if got := version(t, asking); got < want {
+			return fmt.Sprintf("the cluster has format version %d, although all nodes can have version %d", got, want)
 		}
-	}
+		return ""
+	})
 }
 
 // refuses wants a release not to open the directory of a node of a cluster that has

@@ -143,11 +143,12 @@ func TestUDPAndTCP(t *testing.T) {
 // awaitCut waits until a link has dropped so many packets: one that is still on its way would pass after Heal.
 func awaitCut(t *testing.T, n *Network, from, to string, packets uint64) {
 	t.Helper()
-	for until := time.Now().Add(soon); n.Stats(from, to).Cut < packets; time.Sleep(time.Millisecond) {
-		if time.Now().After(until) {
-			t.Fatalf("from %s to %s: counted %+v, want %d cut", from, to, n.Stats(from, to), packets)
+	testkit.Eventually(t, func() string {
+		if stats := n.Stats(from, to); stats.Cut < packets {
+			return fmt.Sprintf("from %s to %s: counted %+v, want %d cut", from, to, stats, packets)
 		}
-	}
+		return ""
+	})
 }
 
 func TestCutIsOfOneDirection(t *testing.T) {

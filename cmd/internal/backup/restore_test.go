@@ -16,20 +16,28 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/backup"
 	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/kvtest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func must[T any](t *testing.T) func(v T, err error) T {
-	return func(v T, err error) T {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return v
-	}
+func openBucket(t *testing.T, c *client.Client, name string) *client.Bucket {
+	t.Helper()
+	b, err := c.Bucket(t.Context(), name)
+	testkit.Must(t, err)
+	return b
+}
+
+// writeBackup writes a backup with write, and returns where it is.
+func writeBackup(t *testing.T, file string, write func(io.Writer) error) *backup.Place {
+	t.Helper()
+	at, err := backup.OpenPlace(t.Context(), file)
+	testkit.Must(t, err)
+	_, err = at.Write(t.Context(), write)
+	testkit.Must(t, err)
+	return at
 }
 
 // fill writes pairs of all kinds into three buckets.
@@ -40,7 +48,7 @@ func fill(t *testing.T, c *client.Client) {
 			t.Fatal(err)
 		}
 	}
-	files, tagged := must[*client.Bucket](t)(c.Bucket(ctx, "files")), must[*client.Bucket](t)(c.Bucket(ctx, "tagged"))
+	files, tagged := openBucket(t, c, "files"), openBucket(t, c, "tagged")
 	pairs := []kv.Pair{{Key: "", Value: []byte("of the empty key")}, {Key: "large", Value: make([]byte, kv.MaxValueBytes)}, {Key: "none"}}
 	for i := range 5000 {
 		pairs = append(pairs, kv.Pair{Key: fmt.Sprintf("k%d", i), Value: []byte(strings.Repeat("v", i%700))})
@@ -56,9 +64,11 @@ func fill(t *testing.T, c *client.Client) {
 			t.Fatal(err)
 		}
 	}
-	for there := true; there; {
-		there = must[bool](t)(files.Exists(ctx, "ended"))
-	}
+	testkit.Await(t, "a key expires", func() bool {
+		there, err := files.Exists(ctx, "ended")
+		testkit.Must(t, err)
+		return !there
+	})
 }
 
 // same compares the pairs of two buckets.
@@ -97,16 +107,17 @@ func TestBackupAndRestore(t *testing.T) {
 	ctx := t.Context()
 	from, to := kvtest.Start(t), kvtest.Start(t)
 	fill(t, from)
-	must[string](t)(from.AddUser(ctx, client.NewUser{Name: "client", Grants: kv.Grants{{Role: kv.RoleAdmin, Bucket: "*"}}}))
-	secret := must[string](t)(from.AddUser(ctx, client.NewUser{Name: "ann", Secret: true, Grants: kv.Grants{{Role: kv.RoleRead, Bucket: "files"}}}))
+	_, err := from.AddUser(ctx, client.NewUser{Name: "client", Grants: kv.Grants{{Role: kv.RoleAdmin, Bucket: "*"}}})
+	testkit.Must(t, err)
+	secret, err := from.AddUser(ctx, client.NewUser{Name: "ann", Secret: true, Grants: kv.Grants{{Role: kv.RoleRead, Bucket: "files"}}})
+	testkit.Must(t, err)
 	if secret == "" {
 		t.Fatal("no secret")
 	}
 
-	at := must[*backup.Place](t)(backup.OpenPlace(t.Context(), filepath.Join(t.TempDir(), "a.backup")))
 	var phases []string
 	cfg := backup.Config{Rate: 1 << 30, Watch: completes(t, &phases)}
-	must[string](t)(at.Write(ctx, func(w io.Writer) error {
+	at := writeBackup(t, filepath.Join(t.TempDir(), "a.backup"), func(w io.Writer) error {
 		m, err := cfg.Make(ctx, from, w)
 		if err != nil {
 			return err
@@ -115,7 +126,7 @@ func TestBackupAndRestore(t *testing.T) {
 			t.Errorf("got %d pairs, want 5005", pairs)
 		}
 		return nil
-	}))
+	})
 	r, _, done, err := at.Open(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -125,7 +136,8 @@ func TestBackupAndRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	sum := must[*backup.Restored](t)(cfg.Restore(ctx, r, to, backup.RestoreOptions{}))
+	sum, err := cfg.Restore(ctx, r, to, backup.RestoreOptions{})
+	testkit.Must(t, err)
 	if sum.Buckets != 3 || sum.Pairs != 5005 || sum.Users != 2 || sum.Expired != 0 {
 		t.Errorf("got %+v", sum)
 	}
@@ -133,27 +145,35 @@ func TestBackupAndRestore(t *testing.T) {
 		t.Errorf("got the progress %q, want that of the backup, the verification, the buckets and the pairs", phases)
 	}
 	cfg.Watch = nil // some of the restores below must fail
-	bucket := func(c *client.Client, name string) *client.Bucket {
-		return must[*client.Bucket](t)(c.Bucket(ctx, name))
-	}
 	for _, name := range []string{"files", "tagged", "empty"} {
-		same(t, bucket(to, name), bucket(from, name))
-		if info := must[kv.BucketInfo](t)(to.BucketInfo(ctx, name)); info.Ordered != (name == "tagged") {
+		same(t, openBucket(t, to, name), openBucket(t, from, name))
+		info, err := to.BucketInfo(ctx, name)
+		testkit.Must(t, err)
+		if info.Ordered != (name == "tagged") {
 			t.Errorf("bucket %s is ordered: %t", name, info.Ordered)
 		}
 	}
-	items := must[[]*kv.Item](t)(bucket(to, "files").Items(ctx, []string{"ends", "none"}))
+	items, err := openBucket(t, to, "files").Items(ctx, []string{"ends", "none"})
+	testkit.Must(t, err)
 	if ttl := items[0].TTL; ttl > time.Hour || ttl < 50*time.Minute || items[1].TTL != 0 {
 		t.Errorf("got TTLs %v and %v, want what is left of an hour, and none", ttl, items[1].TTL)
 	}
-	if _, err := bucket(to, "tagged").Change(ctx, kv.Change{Key: "{u}:a", Do: kv.ChangeDelete}, kv.Change{Key: "{u}:b", Do: kv.ChangeDelete}); err != nil {
+	if _, err := openBucket(t, to, "tagged").Change(ctx, kv.Change{Key: "{u}:a", Do: kv.ChangeDelete}, kv.Change{Key: "{u}:b", Do: kv.ChangeDelete}); err != nil {
 		t.Errorf("keys with a hash tag cannot be changed together any more: %v", err)
 	}
-	was, is := must[*client.Catalogue](t)(from.Catalogue(ctx)), must[*client.Catalogue](t)(to.Catalogue(ctx))
+	was, err := from.Catalogue(ctx)
+	testkit.Must(t, err)
+	is, err := to.Catalogue(ctx)
+	testkit.Must(t, err)
 	if len(is.Users) != 2 || string(is.Users[0].Digest) != string(was.Users[0].Digest) || len(is.Users[0].Digest) != 32 {
 		t.Errorf("got users %+v, want %+v", is.Users, was.Users)
 	}
+	restoreAgain(t, cfg, r, from, to)
+}
 
+// restoreAgain restores a backup of from into a cluster that already has all of it.
+func restoreAgain(t *testing.T, cfg backup.Config, r *backup.Reader, from, to *client.Client) {
+	ctx := t.Context()
 	for name, o := range map[string]backup.RestoreOptions{"everything again": {}, "a bucket that exists": {Bucket: "files"}, "another's name": {Bucket: "files", As: "empty"}} {
 		if _, err := cfg.Restore(ctx, r, to, o); !errors.Is(err, backup.ErrBucketsExist) {
 			t.Errorf("%s: got %v, want ErrBucketsExist", name, err)
@@ -162,17 +182,21 @@ func TestBackupAndRestore(t *testing.T) {
 	if _, err := cfg.Restore(ctx, r, to, backup.RestoreOptions{Bucket: "flies"}); err == nil || !strings.Contains(err.Error(), "it has empty, files, tagged") {
 		t.Errorf("got %v, want the names that there are", err)
 	}
-	if sum := must[*backup.Restored](t)(cfg.Restore(ctx, r, to, backup.RestoreOptions{Bucket: "files", As: "yesterday"})); sum.Buckets != 1 || sum.Pairs != 5003 || sum.Users != 0 {
+	sum, err := cfg.Restore(ctx, r, to, backup.RestoreOptions{Bucket: "files", As: "yesterday"})
+	testkit.Must(t, err)
+	if sum.Buckets != 1 || sum.Pairs != 5003 || sum.Users != 0 {
 		t.Errorf("got %+v", sum)
 	}
-	same(t, bucket(to, "yesterday"), bucket(from, "files"))
-	if sum := must[*backup.Restored](t)(cfg.Restore(ctx, r, to, backup.RestoreOptions{Existing: true})); sum.Users != 0 || !slices.Equal(sum.UsersKept, []string{"ann", "client"}) {
+	same(t, openBucket(t, to, "yesterday"), openBucket(t, from, "files"))
+	sum, err = cfg.Restore(ctx, r, to, backup.RestoreOptions{Existing: true})
+	testkit.Must(t, err)
+	if sum.Users != 0 || !slices.Equal(sum.UsersKept, []string{"ann", "client"}) {
 		t.Errorf("got %+v, want that both users are kept", sum)
 	}
 	if _, err := cfg.Restore(ctx, r, to, backup.RestoreOptions{Bucket: "files", As: "tagged", Existing: true}); !errors.Is(err, backup.ErrBucketsExist) || !strings.Contains(err.Error(), "hash tags") {
 		t.Errorf("into a bucket with hash tags: got %v, want that nothing was restored", err)
 	}
-	same(t, bucket(to, "tagged"), bucket(from, "tagged"))
+	same(t, openBucket(t, to, "tagged"), openBucket(t, from, "tagged"))
 }
 
 // TestWhatIsLeftOfADamagedBackup: a changed byte costs the pairs of its block, which are counted.
@@ -181,12 +205,12 @@ func TestWhatIsLeftOfADamagedBackup(t *testing.T) {
 	from, to := kvtest.Start(t), kvtest.Start(t)
 	fill(t, from)
 	name := filepath.Join(t.TempDir(), "a.backup")
-	at := must[*backup.Place](t)(backup.OpenPlace(t.Context(), name))
-	must[string](t)(at.Write(ctx, func(w io.Writer) error {
+	at := writeBackup(t, name, func(w io.Writer) error {
 		_, err := backup.Config{}.Make(ctx, from, w)
 		return err
-	}))
-	text := must[[]byte](t)(os.ReadFile(name))
+	})
+	text, err := os.ReadFile(name)
+	testkit.Must(t, err)
 	text[116]++ // in the first block
 	if err := os.WriteFile(name, text, 0o600); err != nil {
 		t.Fatal(err)
@@ -199,9 +223,12 @@ func TestWhatIsLeftOfADamagedBackup(t *testing.T) {
 	if _, err := (backup.Config{}).Restore(ctx, r, to, backup.RestoreOptions{}); !errors.Is(err, backup.ErrDamaged) || !errors.Is(err, backup.ErrHalfRestored) {
 		t.Errorf("got %v, want that it is damaged", err)
 	}
-	sum := must[*backup.Restored](t)(backup.Config{}.Restore(ctx, r, to, backup.RestoreOptions{Existing: true, SkipDamaged: true}))
-	files := must[*client.Bucket](t)(to.Bucket(ctx, "files"))
-	if n := must[int](t)(files.Count(ctx, "")); sum.Missing == 0 || sum.Pairs < 1000 || sum.Pairs+sum.Missing != 5005 || int64(n) < sum.Pairs-2 {
+	sum, err := backup.Config{}.Restore(ctx, r, to, backup.RestoreOptions{Existing: true, SkipDamaged: true})
+	testkit.Must(t, err)
+	files := openBucket(t, to, "files")
+	n, err := files.Count(ctx, "")
+	testkit.Must(t, err)
+	if sum.Missing == 0 || sum.Pairs < 1000 || sum.Pairs+sum.Missing != 5005 || int64(n) < sum.Pairs-2 {
 		t.Errorf("got %+v and %d pairs in files, want a part of 5005, and the rest counted", sum, n)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cmd/internal/backup/s3"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 var server = flag.String("s3server", "", "versitygw, for tests with a real S3 server: see make test-s3")
@@ -109,14 +110,15 @@ func startServer(t *testing.T) string {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	})
-	for began := time.Now(); ; time.Sleep(10 * time.Millisecond) {
-		if c, err := net.Dial("tcp", address); err == nil {
-			c.Close()
-			return address
-		} else if time.Since(began) > time.Minute {
-			t.Fatal(err)
+	testkit.Eventually(t, func() string {
+		c, err := net.Dial("tcp", address)
+		if err != nil {
+			return err.Error()
 		}
-	}
+		c.Close()
+		return ""
+	})
+	return address
 }
 
 // large writes a backup of 64 MiB that cannot be compressed.

@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"io"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/backup"
 	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/internal/testkit"
-	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/kvtest"
 	"github.com/manykv/manykv/sharding"
@@ -28,7 +26,7 @@ func TestBackupWhileAShardSplits(t *testing.T) {
 	for i := range pairs {
 		pairs[i] = kv.Pair{Key: fmt.Sprint("k", i), Value: []byte("x")}
 	}
-	if err := must[*client.Bucket](t)(c.Bucket(ctx, "files")).SetMany(ctx, pairs); err != nil {
+	if err := openBucket(t, c, "files").SetMany(ctx, pairs); err != nil {
 		t.Fatal(err)
 	}
 	cfg := backup.Config{Rate: 1 << 30}
@@ -36,7 +34,8 @@ func TestBackupWhileAShardSplits(t *testing.T) {
 		split(t, c, 1)
 		return func() {}
 	}
-	made := must[*backup.Manifest](t)(cfg.Make(ctx, c, io.Discard))
+	made, err := cfg.Make(ctx, c, io.Discard)
+	testkit.Must(t, err)
 	if got, _ := made.Pairs(); got != int64(len(pairs)) {
 		t.Errorf("the backup has %d pairs of %d, and no error", got, len(pairs))
 	}
@@ -48,17 +47,18 @@ func split(t *testing.T, c *client.Client, shard sharding.Shard) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testkit.Limit)
 	defer cancel()
-	before := len(must[*sharding.Map](t)(c.Nodes(ctx)).Groups)
+	before, err := c.Nodes(ctx)
+	testkit.Must(t, err)
 	var refusal error
-	for wait.For(ctx, 10*time.Millisecond) {
+	testkit.Eventually(t, func() string {
 		m, err := c.Nodes(ctx)
 		switch {
 		case err != nil || m.Splitting() != nil:
-		case len(m.Groups) > before:
-			return
+		case len(m.Groups) > len(before.Groups):
+			return ""
 		default:
 			_, refusal = c.SplitShard(ctx, shard)
 		}
-	}
-	t.Fatalf("shard %d did not split; the last request returned %v", shard, refusal)
+		return fmt.Sprintf("shard %d has not split; the last request returned %v", shard, refusal)
+	})
 }
