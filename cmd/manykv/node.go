@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/cmd/internal/address"
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/status"
+	"github.com/manykv/manykv/cmd/internal/topology"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -116,7 +117,7 @@ directory, a member's address in join, and no bootstrap_expect:
 			if err != nil {
 				return exitcode.Usagef("ADDR %w", err)
 			}
-			return t.changeNodes(cmd.Context(), &w, func(m *sharding.Map) (*status.NodeChange, error) { return status.Adding(m, addr), nil })
+			return t.changeNodes(cmd.Context(), &w, func(m *sharding.Map) (*topology.Change, error) { return topology.Adding(m, addr), nil })
 		},
 	}
 	return w.flags(t, cmd)
@@ -137,13 +138,13 @@ If too few nodes remain for the configured number of replicas, --yes is required
 each shard has one replica less afterwards.` + waitsHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id := sharding.NodeID(args[0])
-			return t.changeNodes(cmd.Context(), &w, func(m *sharding.Map) (*status.NodeChange, error) {
-				if warning := status.FewerReplicas(m, id); warning != "" && !yes {
+			return t.changeNodes(cmd.Context(), &w, func(m *sharding.Map) (*topology.Change, error) {
+				if warning := topology.FewerReplicas(m, id); warning != "" && !yes {
 					if err := t.Confirm(cmd.Context(), warning, args[0]); err != nil {
 						return nil, err
 					}
 				}
-				return status.Removing(id), nil
+				return topology.Removing(id), nil
 			})
 		},
 	}
@@ -172,7 +173,7 @@ from the other replicas. The old data directory becomes invalid: never start it 
 			if err != nil {
 				return exitcode.Usagef("ADDR %w", err)
 			}
-			return t.changeNodes(cmd.Context(), &w, func(m *sharding.Map) (*status.NodeChange, error) { return status.Replacing(m, id, addr), nil })
+			return t.changeNodes(cmd.Context(), &w, func(m *sharding.Map) (*topology.Change, error) { return topology.Replacing(m, id, addr), nil })
 		},
 	}
 	return w.flags(t, cmd)
@@ -182,7 +183,7 @@ from the other replicas. The old data directory becomes invalid: never start it 
 const startWait = 2 * time.Minute
 
 // changeNodes makes the change that plan returns for the cluster's map, and waits until it is complete.
-func (t *cli) changeNodes(ctx context.Context, w *waiting, plan func(*sharding.Map) (*status.NodeChange, error)) (err error) {
+func (t *cli) changeNodes(ctx context.Context, w *waiting, plan func(*sharding.Map) (*topology.Change, error)) (err error) {
 	if err := w.check(); err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/status"
+	"github.com/manykv/manykv/cmd/internal/topology"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -77,8 +78,8 @@ While the shard is moving or another one is splitting, the command waits for up 
 			if err != nil || n == 0 {
 				return exitcode.Usagef("N %q, want the number of a shard, from 1", args[0])
 			}
-			return t.changeNodes(cmd.Context(), &w, func(m *sharding.Map) (*status.NodeChange, error) {
-				return status.Splitting(m, sharding.Shard(n)), nil
+			return t.changeNodes(cmd.Context(), &w, func(m *sharding.Map) (*topology.Change, error) {
+				return topology.Splitting(m, sharding.Shard(n)), nil
 			})
 		},
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestCachesOfNewAndOldNodes(t *testing.T) {
-	v := newView([]client.Status{
+	v := NewView([]client.Status{
 		{Node: "busy", Status: &coordinator.NodeStatus{MemoryLimit: 1e9, Cache: coordinator.CacheStatus{Bytes: 250e6, Limit: 260e6, Pairs: 7, RecentHits: 999, RecentMisses: 1}}},
 		{Node: "idle", Status: &coordinator.NodeStatus{Cache: coordinator.CacheStatus{Limit: 32e6}}},
 		{Node: "old", Status: &coordinator.NodeStatus{}},

@@ -4,12 +4,13 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/manykv/manykv/cmd/internal/status/statustest"
 	"github.com/manykv/manykv/gateway/console"
 )
 
 // TestTheConsoleSaysWhatStatusSays, with instructions to solve problems.
 func TestTheConsoleSaysWhatStatusSays(t *testing.T) {
-	v := newView(nodesSay(t, "no route to host", filling, quarantined), leavingN1())
+	v := NewView(statustest.NodesSay(t, "no route to host", filling, quarantined), statustest.LeavingN1())
 	g := v.Console()
 	if got, want := texts(g.Alerts), v.Problems(); len(want) == 0 || !slices.Equal(got, want) {
 		t.Errorf("got the alerts %q, want %q", got, want)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/manykv/manykv/cmd/internal/status/statustest"
 	"github.com/manykv/manykv/coordinator"
 )
 
@@ -37,7 +38,7 @@ func TestStatusDescribesEachStateOfADisk(t *testing.T) {
 		{coordinator.DiskExhausted, 0, "n1 50 MB of 900 MB 0.0 MB exhausted",
 			[]string{"n1: the disk is exhausted, so replicas that their shards can do without are paused (50 MB free)"}, true},
 	} {
-		v := newView(nodesSay(t, withDisk(wholeN1, c.state, c.room), wholeN2), nil)
+		v := NewView(statustest.NodesSay(t, withDisk(statustest.WholeN1, c.state, c.room), statustest.WholeN2), nil)
 		lines := printedLines(v)
 		for _, want := range append([]string{"DISK FREE ROOM FOR DATA STATE", c.row}, c.notes...) {
 			if !slices.Contains(lines, want) {
@@ -58,8 +59,8 @@ func TestStatusDescribesEachStateOfADisk(t *testing.T) {
 }
 
 func TestAShardThatRefusesDataIsAProblem(t *testing.T) {
-	refusing := strings.Replace(wholeN2, `"role":"leader"`, `"role":"leader","no_space":true`, 1)
-	v := newView(nodesSay(t, wholeN1, withDisk(refusing, coordinator.DiskFull, 0)), nil)
+	refusing := strings.Replace(statustest.WholeN2, `"role":"leader"`, `"role":"leader","no_space":true`, 1)
+	v := NewView(statustest.NodesSay(t, statustest.WholeN1, withDisk(refusing, coordinator.DiskFull, 0)), nil)
 	want := []string{"disks are full: 1 shard refuses new data (1); reads and deletes still work"}
 	if got := v.Problems(); !slices.Equal(got, want) {
 		t.Fatalf("got the problems %q, want %q", got, want)
@@ -71,7 +72,7 @@ func TestAShardThatRefusesDataIsAProblem(t *testing.T) {
 
 func TestManyLowDisksShareANote(t *testing.T) {
 	low := withDisk(`{"state":"serving","shards":[]}`, coordinator.DiskLow, 20e6)
-	v := newView(nodesSay(t, low, low, low, low, low), nil)
+	v := NewView(statustest.NodesSay(t, low, low, low, low, low), nil)
 	want := []string{"5 nodes have little disk space (n1, n2, n3, n4, n5); for example, n1: the disk is getting full (50 MB free)"}
 	if got := texts(v.notes()); !slices.Equal(got, want) {
 		t.Errorf("got the notes %q, want %q", got, want)

@@ -15,6 +15,9 @@ type forecast struct {
 	moves int           // including those in progress
 }
 
+// MovesLeft estimates how many replicas still have to move.
+func (v *View) MovesLeft() int { return v.forecast().moves }
+
 func (v *View) forecast() forecast {
 	m := *v.afterSplits()
 	m.Groups = slices.Clone(m.Groups)
@@ -65,7 +68,7 @@ func (v *View) afterSplits() *sharding.Map {
 		split = false
 		for _, due := range m.DueSplits(sizes) {
 			g := m.Group(due.Shard)
-			if v.shardObstacle(g) != "" {
+			if v.ShardObstacle(g) != "" {
 				continue
 			}
 			if next, err := m.WithSplit(g.Shard, g.Range.Middle()); err == nil {
@@ -77,12 +80,12 @@ func (v *View) afterSplits() *sharding.Map {
 	return m
 }
 
-// leastSize is the smallest size worth announcing. Sizes omit what is only in a node's log and memory, which may be all
+// minAnnouncedBytes is the smallest size worth announcing. Sizes omit what is only in a node's log and memory, which may be all
 // the data of a small cluster.
-const leastSize = 100e6
+const minAnnouncedBytes = 100e6
 
-// describeGrowth says what will happen now that a node has joined a cluster that had the map before.
-func (v *View) describeGrowth(before *sharding.Map, id sharding.NodeID) string {
+// DescribeGrowth says what will happen now that a node has joined a cluster that had the map before.
+func (v *View) DescribeGrowth(before *sharding.Map, id sharding.NodeID) string {
 	m := v.forecast().m
 	text := ""
 	if splits := len(m.Groups) - len(before.Groups); splits > 0 {
@@ -102,7 +105,7 @@ func (v *View) describeGrowth(before *sharding.Map, id sharding.NodeID) string {
 	default:
 		text += fmt.Sprintf("%s will get replicas of about %.0f%% of the data", id, max(100*float64(slots)/sharding.Slots, 1))
 	}
-	if bytes := uint64(slots) * v.bytesPerSlot(); bytes >= leastSize {
+	if bytes := uint64(slots) * v.bytesPerSlot(); bytes >= minAnnouncedBytes {
 		text += " (" + roughSize(bytes) + ")"
 	}
 	return text

@@ -39,7 +39,7 @@ func (v *View) Members() []Member {
 		if known.Leaving {
 			m.State = "leaving"
 		}
-		if n := v.node(known.ID); n != nil {
+		if n := v.Node(known.ID); n != nil {
 			m.Unreachable, m.Leads, m.Version, m.HoldsBack = n.State == Unreachable, n.Leads, n.Version, n.HoldsBack
 			m.Zone, m.certificates, m.Reason = n.Zone, n.certificates, n.Reason
 			if !m.Unreachable && n.State != serving {

@@ -25,7 +25,7 @@ const (
 
 // concern is a reason why a row of a table needs attention.
 type concern[Row any] struct {
-	name    string // follows the number of such rows
+	name    string // Follows the number of such rows
 	applies func(*Row) bool
 }
 

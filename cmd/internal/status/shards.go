@@ -28,7 +28,7 @@ type ShardSummary struct {
 
 // ShardList returns a summary of each shard.
 func (v *View) ShardList() []ShardSummary {
-	list, reasons := []ShardSummary{}, v.splitReasons()
+	list, reasons := []ShardSummary{}, v.SplitReasons()
 	for i := range v.Shards {
 		s := &v.Shards[i]
 		line := ShardSummary{Shard: s.Shard, First: s.First, Last: s.Last, Bytes: s.Bytes, Reads: s.Reads, Writes: s.Writes, Leader: s.Leader, slots: s.slots()}

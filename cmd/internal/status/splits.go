@@ -29,8 +29,8 @@ func (v *View) sizes() map[sharding.Shard]uint64 {
 	return coordinator.ShardSizes(v.m, nodes)
 }
 
-// splitReasons returns why shards are splitting, or due to split.
-func (v *View) splitReasons() map[sharding.Shard]string {
+// SplitReasons returns why shards are splitting, or due to split.
+func (v *View) SplitReasons() map[sharding.Shard]string {
 	if v.m == nil {
 		return nil
 	}
@@ -72,13 +72,13 @@ func (v *View) SplitObstacles() []string {
 		return lines
 	}
 	var stuck alike
-	reasons := v.splitReasons()
+	reasons := v.SplitReasons()
 	for i := range v.Shards {
 		s := &v.Shards[i]
 		why := ""
 		switch g := v.m.Group(s.Shard); {
 		case reasons[s.Shard] != "":
-			why = v.shardObstacle(g)
+			why = v.ShardObstacle(g)
 		case g != nil && g.Range.Slots() == 1 && s.Bytes > sharding.SplitBytes:
 			why = "it has a single slot"
 		}
@@ -91,7 +91,7 @@ func (v *View) SplitObstacles() []string {
 
 // clusterObstacles describes what prevents all automatic splits.
 func (v *View) clusterObstacles() (lines []string) {
-	if why := v.versionObstacle(); why != "" {
+	if why := v.VersionObstacle(); why != "" {
 		lines = append(lines, "no shard can split: "+why)
 	}
 	if len(v.m.Groups) >= sharding.ShardLimit {
@@ -103,9 +103,9 @@ func (v *View) clusterObstacles() (lines []string) {
 	return lines
 }
 
-// versionObstacle names the nodes that keep the cluster from the format version of splits. It returns "" if the
+// VersionObstacle names the nodes that keep the cluster from the format version of splits. It returns "" if the
 // cluster has that version, or is about to get it.
-func (v *View) versionObstacle() string {
+func (v *View) VersionObstacle() string {
 	if v.ClusterVersion >= kv.GrowthVersion {
 		return ""
 	}
@@ -127,10 +127,10 @@ func (v *View) autoSplitOff() string {
 	return names(off)
 }
 
-// shardObstacle describes a replica without which a shard cannot split; "" if there is none.
-func (v *View) shardObstacle(g *sharding.Group) string {
+// ShardObstacle describes a replica without which a shard cannot split; "" if there is none.
+func (v *View) ShardObstacle(g *sharding.Group) string {
 	for _, id := range g.Replicas {
-		if n := v.node(id); n != nil && n.State != serving {
+		if n := v.Node(id); n != nil && n.State != serving {
 			return fmt.Sprintf("node %s is %s", id, n.State)
 		}
 	}
@@ -142,11 +142,14 @@ func (v *View) shardObstacle(g *sharding.Group) string {
 	return ""
 }
 
-// nextSplit describes the split in progress, or else the next one that is due according to sizes. It returns "" if
-// there is none that can be completed now.
+// NextSplit describes the split in progress, or else the next one that is due. It returns "" if there is none that can
+// be completed now.
+func (v *View) NextSplit() string { return v.nextSplit(v.sizes()) }
+
+// nextSplit is NextSplit with given sizes of the shards.
 func (v *View) nextSplit(sizes map[sharding.Shard]uint64) string {
 	if g := v.m.Splitting(); g != nil {
-		if v.shardObstacle(g) != "" {
+		if v.ShardObstacle(g) != "" {
 			return "" // and no other split begins before this one ends
 		}
 		return fmt.Sprintf("shard %d is splitting", g.Shard)
@@ -155,7 +158,7 @@ func (v *View) nextSplit(sizes map[sharding.Shard]uint64) string {
 		return ""
 	}
 	for _, due := range v.m.DueSplits(sizes) {
-		if v.shardObstacle(v.m.Group(due.Shard)) == "" {
+		if v.ShardObstacle(v.m.Group(due.Shard)) == "" {
 			return fmt.Sprintf("shard %d is due to split", due.Shard)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/manykv/manykv/cmd/internal/status/statustest"
 	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/sharding"
 )
@@ -13,11 +14,11 @@ func TestTablesFitTheirTerminal(t *testing.T) {
 	long := strings.Repeat("long-", 12)
 	for _, names := range [][]string{{"n1", "n2", "n3"}, {"manykv-0", "manykv-1", "manykv-2"}, {long + "0", long + "1", long + "2"}} {
 		named := strings.NewReplacer(`"n1"`, `"`+names[0]+`"`, `"n2"`, `"`+names[1]+`"`)
-		statuses := nodesSay(t, named.Replace(wholeN1), named.Replace(wholeN2), "no answer")
+		statuses := statustest.NodesSay(t, named.Replace(statustest.WholeN1), named.Replace(statustest.WholeN2), "no answer")
 		for i, name := range names {
 			statuses[i].Node, statuses[i].Addr = sharding.NodeID(name), name+":22400"
 		}
-		v := newView(statuses, nil)
+		v := NewView(statuses, nil)
 		var shown strings.Builder
 		v.Print(&terminal.Output{Writer: &shown, Width: 80}, false)
 		for line := range strings.Lines(shown.String()) {

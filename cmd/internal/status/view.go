@@ -109,14 +109,14 @@ const (
 	absent  = "absent" // the role of a replica that its node has not opened yet, or has dropped already
 )
 
-// cluster is what a View needs of a client.Client.
-type cluster interface {
+// Cluster is what a View needs of a client.Client.
+type Cluster interface {
 	Status(ctx context.Context) ([]client.Status, error)
 	Nodes(ctx context.Context) (*sharding.Map, error)
 }
 
 // Take asks all nodes for their state. It fails if none answers.
-func Take(ctx context.Context, c cluster) (*View, error) {
+func Take(ctx context.Context, c Cluster) (*View, error) {
 	answers, err := c.Status(ctx)
 	if err != nil {
 		return nil, err
@@ -125,11 +125,11 @@ func Take(ctx context.Context, c cluster) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newView(answers, m), nil
+	return NewView(answers, m), nil
 }
 
-// newView combines the nodes' answers with the map, which may be nil.
-func newView(answers []client.Status, m *sharding.Map) *View {
+// NewView combines the nodes' answers with the map, which may be nil.
+func NewView(answers []client.Status, m *sharding.Map) *View {
 	v := &View{Nodes: []Node{}, Shards: []Shard{}, m: m}
 	for i := range answers {
 		v.Nodes = append(v.Nodes, newNode(&answers[i], m))
@@ -140,6 +140,12 @@ func newView(answers []client.Status, m *sharding.Map) *View {
 	v.addZones()
 	return v
 }
+
+// Map returns the cluster's map; nil if it is unknown. The caller must not change it.
+func (v *View) Map() *sharding.Map { return v.m }
+
+// Zones returns the zones of the nodes, as the cluster knows them. The caller must not change them.
+func (v *View) Zones() sharding.Zones { return v.zones }
 
 // reports yields the nodes that have answered, each with its report.
 func (v *View) reports() iter.Seq2[*Node, *coordinator.NodeStatus] {
@@ -204,8 +210,8 @@ func (v *View) shard(shard sharding.Shard) *Shard {
 	return &v.Shards[i]
 }
 
-// node returns the state of a node; nil if it is unknown.
-func (v *View) node(id sharding.NodeID) *Node {
+// Node returns the state of a node; nil if it is unknown.
+func (v *View) Node(id sharding.NodeID) *Node {
 	for i := range v.Nodes {
 		if v.Nodes[i].Node == id {
 			return &v.Nodes[i]

@@ -3,7 +3,6 @@ package status
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -15,31 +14,9 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/status/statustest"
 	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/sharding"
-)
-
-// nodesSay returns the answers of nodes: JSON as they send it, or an error.
-func nodesSay(t *testing.T, answers ...string) []client.Status {
-	t.Helper()
-	var out []client.Status
-	for i, text := range answers {
-		s := client.Status{Node: sharding.NodeID(fmt.Sprintf("n%d", i+1)), Addr: "127.0.0.1:740" + string(rune('0'+i))}
-		if err := json.Unmarshal([]byte(text), &s.Status); err != nil {
-			s.Err = errors.New(text)
-		}
-		out = append(out, s)
-	}
-	return out
-}
-
-const (
-	wholeN1 = `{"node":"n1","state":"serving","epoch":4,"version":"v1","storage":"0a","journal_bytes":123456789,"journal_live":1234567,"store_bytes":9876543,"memory_bytes":50000000,"shards":[
-		{"shard":0,"role":"leader","leader":"n1","term":3,"commit":10,"applied":10,"snapshot":7,"voters":["n1","n2"]},
-		{"shard":1,"role":"follower","leader":"n2","term":5,"commit":99,"applied":100,"voters":["n1","n2"],"first_slot":0,"last_slot":16383,"bytes":7654321}]}`
-	wholeN2 = `{"node":"n2","state":"serving","epoch":4,"version":"v1","shards":[
-		{"shard":0,"role":"follower","leader":"n1","term":3,"commit":10,"applied":10,"voters":["n1","n2"]},
-		{"shard":1,"role":"leader","leader":"n2","term":5,"commit":100,"applied":100,"voters":["n1","n2"],"first_slot":0,"last_slot":16383}]}`
 )
 
 // Shard 1 is moving from n1 to n3, which is catching up, and n3's replica of the meta
@@ -53,10 +30,10 @@ const (
 		{"shard":1,"role":"follower","leader":"n2","term":5,"commit":80,"applied":80,"snapshot":75,"voters":["n1","n2"],"nonvoters":["n3"],"first_slot":0,"last_slot":16383}]}`
 )
 
-var replacedN2 = strings.Replace(wholeN2, `"role":"follower"`, `"role":"follower","voteless":true`, 1)
+var replacedN2 = strings.Replace(statustest.WholeN2, `"role":"follower"`, `"role":"follower","voteless":true`, 1)
 
 func TestAReplicaWithoutAVoteIsMissing(t *testing.T) {
-	v := newView(nodesSay(t, wholeN1, replacedN2), nil)
+	v := NewView(statustest.NodesSay(t, statustest.WholeN1, replacedN2), nil)
 	if got, want := v.unhealthy(nil, v), []string{"shard 0: the replica on n2 does not vote"}; !slices.Equal(got, want) {
 		t.Errorf("missing %q, want %q", got, want)
 	}
@@ -64,21 +41,10 @@ func TestAReplicaWithoutAVoteIsMissing(t *testing.T) {
 
 // TestARestartedNodeFollowsNobodyYet: all its entries were on its disk, but the next node must not stop yet.
 func TestARestartedNodeFollowsNobodyYet(t *testing.T) {
-	restarted := strings.Replace(wholeN2, `"role":"follower","leader":"n1"`, `"role":"follower","leader":""`, 1)
-	v := newView(nodesSay(t, wholeN1, restarted), nil)
+	restarted := strings.Replace(statustest.WholeN2, `"role":"follower","leader":"n1"`, `"role":"follower","leader":""`, 1)
+	v := NewView(statustest.NodesSay(t, statustest.WholeN1, restarted), nil)
 	if got, want := v.unhealthy(nil, v), []string{"node n2 knows no leader for 1 of its 2 shards"}; !slices.Equal(got, want) {
 		t.Errorf("missing %q, want %q", got, want)
-	}
-}
-
-func leavingN1() *sharding.Map {
-	nodes := []sharding.NodeID{"n1", "n2"}
-	return &sharding.Map{
-		Cluster: 1, Epoch: 5, Replicas: 2,
-		Nodes: []sharding.Node{{ID: "n1", Storage: 10, Addr: "127.0.0.1:7400", Leaving: true}, {ID: "n2", Storage: 11, Addr: "127.0.0.1:7401"},
-			{ID: "n3", Storage: 12, Addr: "127.0.0.1:7402"}},
-		Meta:   sharding.Group{Generation: 1, Replicas: nodes},
-		Groups: []sharding.Group{{Shard: 1, Generation: 2, Range: sharding.Range{First: 0, Last: sharding.Slots - 1}, Replicas: nodes, Adding: "n3", Removing: "n1"}},
 	}
 }
 
@@ -94,7 +60,7 @@ func TestStatusTellsOfCertificatesThatEnd(t *testing.T) {
 	} {
 		until := now.Add(c.left).UTC()
 		answer := fmt.Sprintf(`"certificate":{"from":%q,"until":%q},"shards"`, until.AddDate(-1, 0, 0).Format(time.RFC3339Nano), until.Format(time.RFC3339Nano))
-		v := newView(nodesSay(t, strings.Replace(wholeN1, `"shards"`, answer, 1), wholeN2), nil)
+		v := NewView(statustest.NodesSay(t, strings.Replace(statustest.WholeN1, `"shards"`, answer, 1), statustest.WholeN2), nil)
 		if got := texts(v.notes()); !slices.Equal(got, c.want) {
 			t.Errorf("%s left: got %q, want %q", c.left, got, c.want)
 		}
@@ -109,19 +75,19 @@ func TestStatusTables(t *testing.T) {
 		name    string
 		answers []string
 	}{
-		{"whole", []string{wholeN1, wholeN2}},
-		{"unreachable", []string{wholeN1, "node n2: no route to host"}},
-		{"behind", []string{strings.Replace(wholeN1, `"applied":100`, `"applied":93`, 1), wholeN2}},
-		{"leaderless", []string{strings.NewReplacer(`"leader":"n1"`, `"leader":""`, `"leader":"n2"`, `"leader":""`, `"role":"leader"`, `"role":"candidate"`).Replace(wholeN1), "no answer"}},
+		{"whole", []string{statustest.WholeN1, statustest.WholeN2}},
+		{"unreachable", []string{statustest.WholeN1, "node n2: no route to host"}},
+		{"behind", []string{strings.Replace(statustest.WholeN1, `"applied":100`, `"applied":93`, 1), statustest.WholeN2}},
+		{"leaderless", []string{strings.NewReplacer(`"leader":"n1"`, `"leader":""`, `"leader":"n2"`, `"leader":""`, `"role":"leader"`, `"role":"candidate"`).Replace(statustest.WholeN1), "no answer"}},
 		{"forming", []string{`{"node":"n1","state":"forming","reason":"waiting for n3"}`, `{"node":"n2","state":"forming"}`}},
-		{"moving", []string{wholeN1, filling, quarantined}},
+		{"moving", []string{statustest.WholeN1, filling, quarantined}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var m *sharding.Map
 			if c.name == "moving" {
-				m = leavingN1()
+				m = statustest.LeavingN1()
 			}
-			v := newView(nodesSay(t, c.answers...), m)
+			v := NewView(statustest.NodesSay(t, c.answers...), m)
 			var out bytes.Buffer
 			v.Print(&terminal.Output{Writer: &out}, false)
 			out.WriteString("\n")
@@ -143,21 +109,21 @@ func TestStatusTables(t *testing.T) {
 
 // TestTroubleIsWhatCallersFeel: a lagging replica is not a problem, because callers do not notice it.
 func TestTroubleIsWhatCallersFeel(t *testing.T) {
-	behind := strings.Replace(wholeN1, `"applied":100`, `"applied":93`, 1)
-	leaderless := strings.Replace(wholeN2, `"role":"leader"`, `"role":"candidate"`, 1)
+	behind := strings.Replace(statustest.WholeN1, `"applied":100`, `"applied":93`, 1)
+	leaderless := strings.Replace(statustest.WholeN2, `"role":"leader"`, `"role":"candidate"`, 1)
 	for _, c := range []struct {
 		name    string
 		answers []string
 		want    string
 	}{
-		{"whole", []string{wholeN1, wholeN2}, ""},
-		{"behind", []string{behind, wholeN2}, ""},
-		{"no leader", []string{wholeN1, leaderless}, "shard 1 has no leader"},
+		{"whole", []string{statustest.WholeN1, statustest.WholeN2}, ""},
+		{"behind", []string{behind, statustest.WholeN2}, ""},
+		{"no leader", []string{statustest.WholeN1, leaderless}, "shard 1 has no leader"},
 		{"no leaders", []string{leaderless}, "shards 0, 1 have no leader"},
-		{"no answer", []string{wholeN1, wholeN2, "silence"}, "node n3 is unreachable: silence"},
+		{"no answer", []string{statustest.WholeN1, statustest.WholeN2, "silence"}, "node n3 is unreachable: silence"},
 		{"no shards", []string{`{"node":"n1","state":"forming"}`}, "no node reports any shard"},
 	} {
-		v := newView(nodesSay(t, c.answers...), nil)
+		v := NewView(statustest.NodesSay(t, c.answers...), nil)
 		if got := strings.Join(v.Problems(), "; "); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
@@ -165,9 +131,9 @@ func TestTroubleIsWhatCallersFeel(t *testing.T) {
 }
 
 func TestOfTwoLeadersTheLaterTermCounts(t *testing.T) {
-	deposed := strings.Replace(wholeN1, `"role":"follower","leader":"n2","term":5`, `"role":"leader","leader":"n1","term":4`, 1)
+	deposed := strings.Replace(statustest.WholeN1, `"role":"follower","leader":"n2","term":5`, `"role":"leader","leader":"n1","term":4`, 1)
 	for range 20 { // whatever the order of a Go map
-		v := newView(nodesSay(t, deposed, wholeN2), nil)
+		v := NewView(statustest.NodesSay(t, deposed, statustest.WholeN2), nil)
 		if s := v.Shards[1]; s.Leader != "n2" || s.Term != 5 || s.Commit == nil || *s.Commit != 100 {
 			t.Fatalf("got %+v, want n2 to lead in term 5", s)
 		}
@@ -175,31 +141,18 @@ func TestOfTwoLeadersTheLaterTermCounts(t *testing.T) {
 }
 
 func TestTheDeadAreNotWaitedFor(t *testing.T) {
-	v := newView(nodesSay(t, wholeN1, "dead"), nil)
+	v := NewView(statustest.NodesSay(t, statustest.WholeN1, "dead"), nil)
 	if got := v.unhealthy(map[sharding.NodeID]bool{"n2": true}, &View{}); len(got) != 1 || got[0] != "shard 1 has no leader" {
 		t.Errorf("got %q, want only that shard 1, which n2 led, has no leader", got)
 	}
 }
 
-// scripted returns its answers in order; the last one repeats.
-type scripted struct{ answers [][]client.Status }
-
-func (s *scripted) Status(context.Context) ([]client.Status, error) {
-	next := s.answers[0]
-	if len(s.answers) > 1 {
-		s.answers = s.answers[1:]
-	}
-	return next, nil
-}
-
-func (*scripted) Nodes(context.Context) (*sharding.Map, error) { return nil, nil }
-
 func TestWaitingEndsWhenTheClusterIsWhole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &scripted{[][]client.Status{
-			nodesSay(t, wholeN1, "no answer"),
-			nodesSay(t, wholeN1, `{"node":"n2","state":"forming"}`),
-			nodesSay(t, wholeN1, wholeN2),
+		c := &statustest.Scripted{Answers: [][]client.Status{
+			statustest.NodesSay(t, statustest.WholeN1, "no answer"),
+			statustest.NodesSay(t, statustest.WholeN1, `{"node":"n2","state":"forming"}`),
+			statustest.NodesSay(t, statustest.WholeN1, statustest.WholeN2),
 		}}
 		start := time.Now()
 		v, err := AwaitHealthy(t.Context(), time.Second, c, nil)
@@ -213,21 +166,21 @@ func TestWaitingEndsWhenTheClusterIsWhole(t *testing.T) {
 // one that makes no progress is unhealthy.
 func TestALoadDoesNotKeepAClusterFromBeingWhole(t *testing.T) {
 	at := func(applied, commit int) []client.Status {
-		n1 := strings.Replace(wholeN1, `"applied":100`, fmt.Sprintf(`"applied":%d`, applied), 1)
-		n2 := strings.NewReplacer(`"commit":100`, fmt.Sprintf(`"commit":%d`, commit), `"applied":100`, fmt.Sprintf(`"applied":%d`, commit)).Replace(wholeN2)
-		return nodesSay(t, n1, n2)
+		n1 := strings.Replace(statustest.WholeN1, `"applied":100`, fmt.Sprintf(`"applied":%d`, applied), 1)
+		n2 := strings.NewReplacer(`"commit":100`, fmt.Sprintf(`"commit":%d`, commit), `"applied":100`, fmt.Sprintf(`"applied":%d`, commit)).Replace(statustest.WholeN2)
+		return statustest.NodesSay(t, n1, n2)
 	}
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		c := &scripted{[][]client.Status{at(90, 100), at(99, 110), at(110, 120), at(50, 300)}}
+		c := &statustest.Scripted{Answers: [][]client.Status{at(90, 100), at(99, 110), at(110, 120), at(50, 300)}}
 		if _, err := AwaitHealthy(t.Context(), time.Second, c, nil); err != nil || time.Since(start) != 2*pollEvery {
 			t.Errorf("got %v after %v, want no error at the third look", err, time.Since(start))
 		}
-		c = &scripted{[][]client.Status{at(20, 0), at(20, 100)}}
+		c = &statustest.Scripted{Answers: [][]client.Status{at(20, 0), at(20, 100)}}
 		if _, err := AwaitHealthy(t.Context(), time.Second, c, nil); err == nil || !strings.Contains(err.Error(), "80 entries behind") {
 			t.Errorf("after a leader that knew of nothing yet: got %v, want that a replica is 80 entries behind", err)
 		}
-		c = &scripted{[][]client.Status{at(90, 100), at(90, 110)}}
+		c = &statustest.Scripted{Answers: [][]client.Status{at(90, 100), at(90, 110)}}
 		if _, err := AwaitHealthy(t.Context(), time.Second, c, nil); err == nil || !strings.Contains(err.Error(), "20 entries behind") {
 			t.Errorf("got %v, want that a replica is 20 entries behind", err)
 		}
@@ -236,7 +189,7 @@ func TestALoadDoesNotKeepAClusterFromBeingWhole(t *testing.T) {
 
 func TestWaitingEndsInTimeAndSaysWhatIsMissing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &scripted{[][]client.Status{nodesSay(t, wholeN1, "no answer")}}
+		c := &statustest.Scripted{Answers: [][]client.Status{statustest.NodesSay(t, statustest.WholeN1, "no answer")}}
 		v, err := AwaitHealthy(t.Context(), time.Second, c, nil)
 		if err == nil || !strings.Contains(err.Error(), "node n2 is unreachable: no answer") || len(v.Nodes) != 2 {
 			t.Errorf("got %+v, %v, want what is known, and that n2 is unreachable", v, err)
@@ -245,12 +198,12 @@ func TestWaitingEndsInTimeAndSaysWhatIsMissing(t *testing.T) {
 }
 
 // slow answers with a delay.
-type slow struct{ scripted }
+type slow struct{ statustest.Scripted }
 
 func (s *slow) Status(ctx context.Context) ([]client.Status, error) {
 	select {
 	case <-time.After(firstAnswer - time.Second):
-		return s.scripted.Status(ctx)
+		return s.Scripted.Status(ctx)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -260,7 +213,7 @@ func (s *slow) Status(ctx context.Context) ([]client.Status, error) {
 // hangs delays the answers of others.
 func TestTheFirstAnswerIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &slow{scripted{[][]client.Status{nodesSay(t, wholeN1, "no answer")}}}
+		c := &slow{statustest.Scripted{Answers: [][]client.Status{statustest.NodesSay(t, statustest.WholeN1, "no answer")}}}
 		v, err := AwaitHealthy(t.Context(), time.Second, c, nil)
 		if err == nil || !strings.Contains(err.Error(), "node n2 is unreachable: no answer") || len(v.Nodes) != 2 {
 			t.Errorf("got %+v, %v, want what is known, and that n2 is unreachable", v, err)

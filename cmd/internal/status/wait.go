@@ -23,8 +23,8 @@ const (
 	firstAnswer = 5 * time.Second
 )
 
-// pauseAfter returns how long to wait for the next check after a view, which is nil if no node answered.
-func pauseAfter(v *View) time.Duration {
+// PauseAfter returns how long to wait for the next check after a view, which is nil if no node answered.
+func PauseAfter(v *View) time.Duration {
 	if v == nil {
 		return pollEvery
 	}
@@ -32,7 +32,7 @@ func pauseAfter(v *View) time.Duration {
 }
 
 // Check takes a view. The error describes what makes data unavailable.
-func Check(ctx context.Context, c cluster) (*View, error) {
+func Check(ctx context.Context, c Cluster) (*View, error) {
 	v, err := Take(ctx, c)
 	if err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func Check(ctx context.Context, c cluster) (*View, error) {
 // AwaitHealthy waits until every node is serving, every shard has a leader, every replica has
 // caught up, and no shard moves or splits. On a timeout, it returns the last view, nil if no node has answered,
 // and an error that describes what is missing. dead returns the nodes not to wait for; it may be nil.
-func AwaitHealthy(ctx context.Context, within time.Duration, c cluster, dead func(*View) map[sharding.NodeID]bool) (*View, error) {
+func AwaitHealthy(ctx context.Context, within time.Duration, c Cluster, dead func(*View) map[sharding.NodeID]bool) (*View, error) {
 	waiting, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	asking, answered := context.WithTimeout(ctx, max(within, firstAnswer))
@@ -66,7 +66,7 @@ func AwaitHealthy(ctx context.Context, within time.Duration, c cluster, dead fun
 			}
 			asking = waiting // from now on a time-out can report what is missing
 		}
-		if !wait.For(waiting, pauseAfter(v)) {
+		if !wait.For(waiting, PauseAfter(v)) {
 			if last == nil {
 				return nil, fmt.Errorf("the cluster is not healthy: no node responded in time: %w", context.Cause(waiting))
 			}

@@ -18,7 +18,7 @@ const (
 
 // Watch shows the cluster until ctx ends, even if no node answers for a while. On a terminal it updates the view in
 // place; elsewhere it prints one view after the other. all is as for View.Print.
-func Watch(ctx context.Context, c cluster, every time.Duration, all bool, t *terminal.Terminal) error {
+func Watch(ctx context.Context, c Cluster, every time.Duration, all bool, t *terminal.Terminal) error {
 	for first := true; ; first = false {
 		v, err := Take(ctx, c)
 		switch {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/status/statustest"
 	"github.com/manykv/manykv/cmd/internal/terminal"
 )
 
@@ -19,7 +20,7 @@ import (
 func watched(t *testing.T, screen, asJSON bool) (stdout, stderr *bytes.Buffer) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := &flaky{scripted{[][]client.Status{nodesSay(t, wholeN1, wholeN2), nodesSay(t, wholeN1, "silence")}}, 0}
+		c := &flaky{statustest.Scripted{Answers: [][]client.Status{statustest.NodesSay(t, statustest.WholeN1, statustest.WholeN2), statustest.NodesSay(t, statustest.WholeN1, "silence")}}, 0}
 		stdout, stderr = new(bytes.Buffer), new(bytes.Buffer)
 		to := &terminal.Terminal{Out: &terminal.Output{Writer: stdout}, Err: &terminal.Output{Writer: stderr}, AsJSON: asJSON}
 		if screen {
@@ -36,7 +37,7 @@ func watched(t *testing.T, screen, asJSON bool) (stdout, stderr *bytes.Buffer) {
 
 // flaky fails to answer the third request.
 type flaky struct {
-	scripted
+	statustest.Scripted
 	asked int
 }
 
@@ -44,7 +45,7 @@ func (f *flaky) Status(ctx context.Context) ([]client.Status, error) {
 	if f.asked++; f.asked == 3 {
 		return nil, errors.New("nobody answers")
 	}
-	return f.scripted.Status(ctx)
+	return f.Scripted.Status(ctx)
 }
 
 func TestAWatchDrawsInPlaceOnATerminal(t *testing.T) {
@@ -73,7 +74,7 @@ func TestAWatchPrintsOneBelowTheOtherElsewhere(t *testing.T) {
 }
 
 func TestAWatchEndsWhenItCannotPrint(t *testing.T) {
-	c := &scripted{[][]client.Status{nodesSay(t, wholeN1, wholeN2)}}
+	c := &statustest.Scripted{Answers: [][]client.Status{statustest.NodesSay(t, statustest.WholeN1, statustest.WholeN2)}}
 	for _, asJSON := range []bool{false, true} {
 		nowhere, w := io.Pipe()
 		_ = nowhere.Close() // always nil

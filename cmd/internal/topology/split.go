@@ -1,4 +1,4 @@
-package status
+package topology
 
 import (
 	"context"
@@ -6,20 +6,21 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/status"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
 // Splitting returns the change that splits a shard of a cluster with the map m.
-func Splitting(m *sharding.Map, s sharding.Shard) *NodeChange {
-	ch := &NodeChange{What: fmt.Sprintf("split shard %d", s)}
+func Splitting(m *sharding.Map, s sharding.Shard) *Change {
+	ch := &Change{What: fmt.Sprintf("split shard %d", s)}
 	var child sharding.Shard
 	ch.do = func(ctx context.Context, c *client.Client) (err error) {
 		child, err = beginSplit(ctx, c, m, s)
 		return err
 	}
-	ch.done = func(v *View) bool {
-		g := v.m.Group(child)
+	ch.done = func(v *status.View) bool {
+		g := v.Map().Group(child)
 		if g != nil {
 			ch.Remark = fmt.Sprintf("shard %d has slots %d to %d", g.Shard, g.Range.First, g.Range.Last)
 		}
@@ -30,7 +31,7 @@ func Splitting(m *sharding.Map, s sharding.Shard) *NodeChange {
 
 // splitter is what beginSplit needs of a client.Client.
 type splitter interface {
-	cluster
+	status.Cluster
 	SplitShard(ctx context.Context, shard sharding.Shard) (child sharding.Shard, err error)
 }
 
@@ -40,28 +41,28 @@ var errBusy = errors.New("the cluster is busy")
 // beginSplit begins to split a shard as it was in the map before. Splits cannot be undone, so it does not split
 // a shard again that the cluster has split meanwhile.
 func beginSplit(ctx context.Context, c splitter, before *sharding.Map, s sharding.Shard) (child sharding.Shard, err error) {
-	v, err := Take(ctx, c)
+	v, err := status.Take(ctx, c)
 	if err != nil {
 		return 0, err
 	}
-	if why := v.versionObstacle(); why != "" {
+	if why := v.VersionObstacle(); why != "" {
 		return 0, fmt.Errorf("%w: %s", kv.ErrInvalid, why)
 	}
 	was := before.Group(s)
 	if was == nil {
 		return 0, fmt.Errorf("%w: shard %d, want 1 to %d", kv.ErrInvalid, s, len(before.Groups))
 	}
-	if err := mayBeginSplit(v.m, was); err != nil {
+	if err := mayBeginSplit(v.Map(), was); err != nil {
 		return 0, err
 	}
-	if why := v.shardObstacle(v.m.Group(s)); why != "" {
+	if why := v.ShardObstacle(v.Map().Group(s)); why != "" {
 		return 0, errors.New(why)
 	}
 	child, err = c.SplitShard(ctx, s)
 	if err == nil || errors.Is(err, kv.ErrUnknown) {
 		return child, err
 	}
-	if m, failed := c.Nodes(ctx); failed == nil && m.Epoch > v.m.Epoch { // another change may have come first
+	if m, failed := c.Nodes(ctx); failed == nil && m.Epoch > v.Map().Epoch { // another change may have come first
 		if why := mayBeginSplit(m, was); why != nil {
 			return 0, why
 		}

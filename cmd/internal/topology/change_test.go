@@ -1,7 +1,6 @@
-package status
+package topology
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,34 +11,11 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/status"
+	"github.com/manykv/manykv/cmd/internal/status/statustest"
 	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/sharding"
 )
-
-func TestNodesAreThoseOfTheMapAndThoseThatWait(t *testing.T) {
-	statuses := nodesSay(t, strings.Replace(wholeN1, `"shards"`, `"members":[
-		{"node":"n1","addr":"127.0.0.1:7400","alive":true},{"node":"n5","addr":"127.0.0.1:7405","alive":false},
-		{"node":"n4","addr":"127.0.0.1:7404","alive":true}],
-		"certificate":{"from":"2990-01-01T00:00:00Z","until":"2999-12-31T23:59:59Z"},"ca":{"from":"1990-01-01T00:00:00Z","until":"1999-12-31T23:59:59Z"},
-		"shards"`, 1), strings.Replace(wholeN2, `"state":"serving"`, `"state":"waiting","reason":"another directory"`, 1), "silence")
-	v := newView(statuses, leavingN1())
-	nodes := v.Members()
-	var out bytes.Buffer
-	PrintMembers(&terminal.Output{Writer: &out}, nodes)
-	want := `NODE  ADDRESS         STORAGE           STATE                REPLICAS  LEADS  VERSION  CERTIFICATE
-n1    127.0.0.1:7400  000000000000000a  leaving              2         1      v1       2999-12-31
-n2    127.0.0.1:7401  000000000000000b  active, waiting      2         1      v1       -
-n3    127.0.0.1:7402  000000000000000c  active, unreachable  0         0      -        -
-n4    127.0.0.1:7404  -                 waiting              0         0      -        -
-
-n2: another directory
-
-n1: the CA of its certificate expired on 1999-12-31; new connections fail until it is replaced
-`
-	if out.String() != want {
-		t.Errorf("got\n%s\nwant\n%s", &out, want)
-	}
-}
 
 func TestLosingACopyIsSaidBeforehand(t *testing.T) {
 	nodes := func(n int, leaving string) *sharding.Map {
@@ -71,7 +47,7 @@ func TestLosingACopyIsSaidBeforehand(t *testing.T) {
 
 // mapped returns its maps in order; the last one repeats.
 type mapped struct {
-	scripted
+	statustest.Scripted
 	maps []*sharding.Map
 }
 
@@ -90,22 +66,22 @@ func (c *mapped) Nodes(context.Context) (*sharding.Map, error) {
 // change itself, and retries if there is no answer.
 func TestAChangeIsDoneWhenNothingMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		moving := leavingN1()
-		wanted := leavingN1()
+		moving := statustest.LeavingN1()
+		wanted := statustest.LeavingN1()
 		wanted.Groups[0].Adding, wanted.Groups[0].Removing = "", ""
-		settled := leavingN1()
+		settled := statustest.LeavingN1()
 		settled.Nodes[0].Leaving = false
 		settled.Nodes = settled.Nodes[:2]
 		settled.Groups[0].Adding, settled.Groups[0].Removing = "", ""
-		c := &mapped{scripted{[][]client.Status{nodesSay(t, wholeN1, wholeN2)}}, []*sharding.Map{moving, nil, wanted, settled}}
+		c := &mapped{statustest.Scripted{Answers: [][]client.Status{statustest.NodesSay(t, statustest.WholeN1, statustest.WholeN2)}}, []*sharding.Map{moving, nil, wanted, settled}}
 		asked := 0
-		ch := &NodeChange{done: func(v *View) bool {
+		ch := &Change{done: func(v *status.View) bool {
 			asked++
-			return asked == 2 && v.m == settled && v.follows("n1")
+			return asked == 2 && v.Map() == settled && v.Follows("n1")
 		}}
 		quiet := &terminal.Terminal{Err: &terminal.Output{Writer: io.Discard}}
 		start := time.Now()
-		if err := ch.Await(t.Context(), 0, c, quiet); err != nil || time.Since(start) != 4*pollEvery || asked != 2 {
+		if err := ch.Await(t.Context(), 0, c, quiet); err != nil || time.Since(start) != 4*status.PauseAfter(nil) || asked != 2 {
 			t.Errorf("got %v after %v and %d questions, want it done after four pauses", err, time.Since(start), asked)
 		}
 
@@ -120,21 +96,22 @@ func TestAChangeIsDoneWhenNothingMoves(t *testing.T) {
 // A new node that misses one request for its status is not complete: it still gets replicas.
 func TestAChangeWaitsForABusyNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := leavingN1().Nodes
+		nodes := statustest.LeavingN1().Nodes
 		nodes[0].Leaving = false
-		m, err := sharding.Found(1, nodes, 8, 3)
+		const clusterID, shards, replicas = 1, 8, 3
+		m, err := sharding.Found(clusterID, nodes, shards, replicas)
 		if err == nil {
 			m, err = m.WithNode(sharding.Node{ID: "n4", Storage: 13, Addr: "127.0.0.1:7403"})
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := &mapped{scripted{[][]client.Status{nodesSay(t, wholeN1, wholeN2, wholeN2, "silence")}}, []*sharding.Map{m}}
-		ch := &NodeChange{done: func(*View) bool { return true }}
+		c := &mapped{statustest.Scripted{Answers: [][]client.Status{statustest.NodesSay(t, statustest.WholeN1, statustest.WholeN2, statustest.WholeN2, "silence")}}, []*sharding.Map{m}}
+		ch := &Change{done: func(*status.View) bool { return true }}
 		start := time.Now()
 		err = ch.Await(t.Context(), time.Minute, c, &terminal.Terminal{Err: &terminal.Output{Writer: io.Discard}})
-		if took := time.Since(start); err != nil || took < unreachablePatience {
-			t.Errorf("got %v after %v, want it done after %v", err, took, unreachablePatience)
+		if took := time.Since(start); err != nil || took < unreachableWait {
+			t.Errorf("got %v after %v, want it done after %v", err, took, unreachableWait)
 		}
 
 		// It does not wait for a node that has replicas and never answers.
@@ -149,7 +126,7 @@ func TestAChangeWaitsForABusyNode(t *testing.T) {
 
 // settledN2 is leavingN1 when n1 has left.
 func settledN2() *sharding.Map {
-	m := leavingN1()
+	m := statustest.LeavingN1()
 	m.Epoch++
 	m.Nodes = m.Nodes[1:]
 	m.Groups[0].Adding, m.Groups[0].Removing = "", ""
@@ -160,58 +137,67 @@ func settledN2() *sharding.Map {
 
 // TestNodesAreDoneAsTheMapSays, whatever the spelling of their addresses.
 func TestNodesAreDoneAsTheMapSays(t *testing.T) {
-	before, after := leavingN1(), settledN2()
+	before, after := statustest.LeavingN1(), settledN2()
 	wiped := settledN2()
 	wiped.Nodes = append([]sharding.Node{{ID: "n1", Storage: 99}}, wiped.Nodes...)
-	filled := leavingN1()
+	filled := statustest.LeavingN1()
 	filled.Nodes[0].Storage = 99
 	older := settledN2()
 	older.Epoch = 3 // than the map of the meta group's leader
 	for _, c := range []struct {
 		name    string
-		ch      *NodeChange
+		ch      *Change
 		now     *sharding.Map
 		answers []string
 		done    bool
 		remark  string
 	}{
-		{"n1 gave its place to another", Replacing(before, "n1", "n3:7400"), after, []string{wholeN1, wholeN2}, true, ""},
-		{"n1 got another disk", Replacing(before, "n1", "n1:7400"), filled, []string{wholeN1, wholeN2}, true, ""},
-		{"n1 got another disk and is silent", Replacing(before, "n1", "n1:7400"), filled, []string{"silence", wholeN2}, false, ""},
-		{"n2 is as it was", Replacing(before, "n2", "n3:7400"), after, []string{wholeN1, wholeN2}, false, ""},
-		{"a node is new", Adding(after, "alias:7400"), wiped, []string{wholeN1, wholeN2}, true, ""},
-		{"a node with another disk is new", Adding(before, "alias:7400"), wiped, []string{wholeN1, wholeN2}, true, ""},
-		{"none is new", Adding(after, "alias:7400"), after, []string{wholeN1, wholeN2}, true, "the node at alias:7400 is already a member"},
-		{"none is new in an old map", Adding(after, "alias:7400"), older, []string{wholeN1, wholeN2}, false, ""},
-		{"none is new, but half of the nodes are silent", Adding(after, "alias:7400"), after, []string{wholeN1, "silence"}, false, ""},
-		{"none is new, but there is no leader", Adding(after, "alias:7400"), after, []string{"silence", wholeN2}, false, ""},
+		{"n1 gave its place to another", Replacing(before, "n1", "n3:7400"), after, []string{statustest.WholeN1, statustest.WholeN2}, true, ""},
+		{"n1 got another disk", Replacing(before, "n1", "n1:7400"), filled, []string{statustest.WholeN1, statustest.WholeN2}, true, ""},
+		{"n1 got another disk and is silent", Replacing(before, "n1", "n1:7400"), filled, []string{"silence", statustest.WholeN2}, false, ""},
+		{"n2 is as it was", Replacing(before, "n2", "n3:7400"), after, []string{statustest.WholeN1, statustest.WholeN2}, false, ""},
+		{"a node is new", Adding(after, "alias:7400"), wiped, []string{statustest.WholeN1, statustest.WholeN2}, true, ""},
+		{"a node with another disk is new", Adding(before, "alias:7400"), wiped, []string{statustest.WholeN1, statustest.WholeN2}, true, ""},
+		{"none is new", Adding(after, "alias:7400"), after, []string{statustest.WholeN1, statustest.WholeN2}, true, "the node at alias:7400 is already a member"},
+		{"none is new in an old map", Adding(after, "alias:7400"), older, []string{statustest.WholeN1, statustest.WholeN2}, false, ""},
+		{"none is new, but half of the nodes are silent", Adding(after, "alias:7400"), after, []string{statustest.WholeN1, "silence"}, false, ""},
+		{"none is new, but there is no leader", Adding(after, "alias:7400"), after, []string{"silence", statustest.WholeN2}, false, ""},
 	} {
-		v := newView(nodesSay(t, c.answers...), c.now)
+		v := status.NewView(statustest.NodesSay(t, c.answers...), c.now)
 		if got := c.ch.done(v); got != c.done || c.ch.Remark != c.remark {
 			t.Errorf("%s: got %t and %q, want %t and %q", c.name, got, c.ch.Remark, c.done, c.remark)
 		}
 	}
 }
 
-func TestReplicasFollowWhenTheyVoteAndAreHeard(t *testing.T) {
-	m := leavingN1()
-	m.Groups[0].Replicas = []sharding.NodeID{"n1", "n2", "n3"}
-	m.Meta.Replicas = m.Groups[0].Replicas
+func TestAddingANodeSaysWhatWillHappenAndWaitsForIt(t *testing.T) {
 	for _, c := range []struct {
-		name    string
-		answers []string
-		id      sharding.NodeID
-		want    bool
+		name   string
+		change func([]client.Status)
+		splits bool
+		shards int
+		says   []string
 	}{
-		{"whole", []string{wholeN1, wholeN2}, "n2", true},
-		{"quarantined and filled", []string{wholeN1, filling, quarantined}, "n3", false},
-		{"silent", []string{wholeN1, wholeN2, "silence"}, "n3", false},
-		// Its leader still counts the vote of the previous data directory.
-		{"replaced and without a vote", []string{wholeN1, replacedN2}, "n2", false},
+		{"splits", statustest.Healthy, true, 8, []string{"2 shards will be split, and n004 will get replicas of about 75% of the data (1.2 GB)\n"}},
+		{"turned off", statustest.N2Off, false, 6, []string{"n004 will get replicas of about 67% of the data (1.1 GB)\nno shard splits automatically: auto_split is off on n002\n"}},
+		{"a released node", statustest.N2Released, false, 6, []string{"n004 will get", "update it)\n"}},
+		{"an unknown obstacle", statustest.Healthy, false, 6, []string{"2 shards will be split", "is due to split, but nothing has changed for 45s: not waiting for it\n"}},
 	} {
-		v := newView(nodesSay(t, c.answers...), m)
-		if got := v.follows(c.id); got != c.want {
-			t.Errorf("%s: got %t, want %t", c.name, got, c.want)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			before := statustest.EvenMap(3, 6)
+			g := &statustest.Growing{Map: statustest.Joined(before, 1), Change: c.change, Splits: c.splits}
+			var said strings.Builder
+			start := time.Now()
+			err := Adding(before, "alias:7400").Await(t.Context(), time.Hour, g, &terminal.Terminal{Err: &terminal.Output{Writer: &said}})
+			if err != nil || !g.Settled(c.shards) {
+				t.Errorf("%s: got %v with %+v, want %d shards and nothing left to do", c.name, err, g.Map.Groups, c.shards)
+			}
+			if got := said.String(); !strings.HasPrefix(got, c.says[0]) || !strings.HasSuffix(got, c.says[len(c.says)-1]) {
+				t.Errorf("%s: got\n%swant %q", c.name, got, c.says)
+			}
+			if waited := time.Since(start) > splitWait; waited != (c.name == "an unknown obstacle") {
+				t.Errorf("%s: it took %v", c.name, time.Since(start))
+			}
+		})
 	}
 }
