@@ -185,9 +185,9 @@ func evenSlots(m *sharding.Map) (string, error) {
 		}
 	}
 	sorted := slices.Sorted(maps.Values(slots))
-	least, most := sorted[0], sorted[len(sorted)-1]
-	if most-least > widest {
+	smallest, largest := sorted[0], sorted[len(sorted)-1]
+	if largest-smallest > widest {
 		return "", fmt.Errorf("the nodes have %v, want a difference of at most %d", slots, widest)
 	}
-	return fmt.Sprintf("%d to %d of %d", least, most, sharding.Slots), nil
+	return fmt.Sprintf("%d to %d of %d", smallest, largest, sharding.Slots), nil
 }

@@ -48,8 +48,13 @@ func (r *run) judge(ctx context.Context, result *report.Run) {
 	r.check("nodes stopped cleanly", errors.Join(r.closeClients(0), r.cluster.Stop()), "every node exited with status 0 on SIGTERM, and none unexpectedly")
 	operations := r.history.Operations()
 	resolved, note := r.resolve(ctx, last, operations)
-	result.Faults, result.Skipped, result.Growth, result.Probes = r.faults, r.nemesis.Skipped(), r.growth, r.prober.Succeeded()
-	result.History, result.Calls, result.Operations = resolved, r.tally.String(), len(operations)
+	result.Faults = r.faults
+	result.Skipped = r.nemesis.Skipped()
+	result.Growth = r.growth
+	result.Probes = r.prober.Succeeded()
+	result.History = resolved
+	result.Calls = r.tally.String()
+	result.Operations = len(operations)
 	if r.registers != nil {
 		v := check.Linearizable(resolved)
 		result.Broken = slices.Concat(v.Broken, v.Undecided)
@@ -132,11 +137,11 @@ func leaked(before, now []client.Status) error {
 			return fmt.Errorf("node %s reports no figures: %w", n.Node, errors.Join(n.Err, b.Err))
 		}
 		gained := max(0, len(n.Status.Shards)-len(b.Status.Shards))
-		if g, most := n.Status.Goroutines, timesMore*b.Status.Goroutines+moreGoroutines+gained*replicaGoroutines; g > most {
-			return fmt.Errorf("node %s has %d goroutines, %d before, want at most %d", n.Node, g, b.Status.Goroutines, most)
+		if g, limit := n.Status.Goroutines, timesMore*b.Status.Goroutines+moreGoroutines+gained*replicaGoroutines; g > limit {
+			return fmt.Errorf("node %s has %d goroutines, %d before, want at most %d", n.Node, g, b.Status.Goroutines, limit)
 		}
-		if f, most := n.Status.OpenFiles, timesMore*b.Status.OpenFiles+moreFiles; f > most {
-			return fmt.Errorf("node %s has %d open files, %d before, want at most %d", n.Node, f, b.Status.OpenFiles, most)
+		if f, limit := n.Status.OpenFiles, timesMore*b.Status.OpenFiles+moreFiles; f > limit {
+			return fmt.Errorf("node %s has %d open files, %d before, want at most %d", n.Node, f, b.Status.OpenFiles, limit)
 		}
 	}
 	return nil

@@ -69,7 +69,7 @@ type detection struct {
 
 func mutantsCommand() *cobra.Command {
 	o := options{Config: jepsen.Config{Setup: testbed.Setup{Nodes: 3}, AtOnce: 2}, journalMiB: 8, noReleases: true}
-	var round, most time.Duration
+	var round, limit time.Duration
 	cmd := &cobra.Command{
 		Use:   "mutants [NAME...]",
 		Short: "Test whether the checks detect deliberate defects",
@@ -89,12 +89,12 @@ defect should be detected within --most.
 					names = append(names, seededbug.Name(a))
 				}
 			}
-			return o.mutants(cmd.Context(), names, round, most)
+			return o.mutants(cmd.Context(), names, round, limit)
 		},
 	}
 	f := cmd.Flags()
 	f.DurationVar(&round, "round", time.Minute, "how long to inject faults in one run")
-	f.DurationVar(&most, "most", 10*time.Minute, "maximum time for each defect")
+	f.DurationVar(&limit, "most", 10*time.Minute, "maximum time for each defect")
 	f.StringVar(&o.dir, "dir", "", "`directory` for the reports (default: jepsen-runs/mutants-TIME)")
 	f.Uint64Var(&o.Seed, "seed", 1, "seed of a defect's first run; the following runs increment it")
 	return cmd
@@ -109,14 +109,14 @@ func mutantList() string {
 }
 
 // mutants runs the tests against each defect and prints a table.
-func (o *options) mutants(ctx context.Context, names []seededbug.Name, round, most time.Duration) error {
+func (o *options) mutants(ctx context.Context, names []seededbug.Name, round, limit time.Duration) error {
 	if err := o.series(ctx, "mutants", "crashpoints mutants"); err != nil {
 		return err
 	}
 	missed := 0
 	fmt.Printf("| defect | what it does | detected | by |\n|---|---|---|---|\n")
 	for _, name := range names {
-		d, err := o.detect(ctx, name, round, most)
+		d, err := o.detect(ctx, name, round, limit)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
@@ -136,13 +136,17 @@ func (o *options) mutants(ctx context.Context, names []seededbug.Name, round, mo
 }
 
 // detect makes runs with a defect until one fails.
-func (o *options) detect(ctx context.Context, name seededbug.Name, round, most time.Duration) (d detection, err error) {
+func (o *options) detect(ctx context.Context, name seededbug.Name, round, limit time.Duration) (d detection, err error) {
 	began := time.Now()
-	for i := uint64(0); d.checks == nil && time.Since(began) < most; i++ {
+	for i := uint64(0); d.checks == nil && time.Since(began) < limit; i++ {
 		one := *o
-		one.Seed, one.Length, one.Env = o.Seed+i, round, []string{"MANYKV_MUTANT=" + string(name)}
+		one.Seed = o.Seed + i
+		one.Length = round
+		one.Env = []string{"MANYKV_MUTANT=" + string(name)}
 		if mix := faultMixes[name]; i%2 == 0 {
-			one.Faults, one.Tasks, one.Pace = mix.faults, mix.tasks, mix.pace
+			one.Faults = mix.faults
+			one.Tasks = mix.tasks
+			one.Pace = mix.pace
 		}
 		d.checks, err = one.failedChecks(ctx, fmt.Sprintf("%s-%d", name, one.Seed))
 		d.after = time.Since(began)

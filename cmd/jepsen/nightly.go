@@ -124,7 +124,9 @@ func (o *options) nightly(ctx context.Context, kinds []runKind, length time.Dura
 // nightRun makes one run and adds it to the totals.
 func (o *options) nightRun(ctx context.Context, kind runKind, seed uint64, all *totals) error {
 	one := *o
-	one.Seed, one.Nodes, one.journalMiB = seed, 3, 8
+	one.Seed = seed
+	one.Nodes = 3
+	one.journalMiB = 8
 	kind.set(&one)
 	result, failure, err := one.runInSeries(ctx, fmt.Sprintf("%04d", seed))
 	if err != nil {

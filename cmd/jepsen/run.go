@@ -114,7 +114,10 @@ func (o *options) config(ctx context.Context, progress io.Writer) (cfg jepsen.Co
 	if err := o.buildReleases(ctx, progress); err != nil {
 		return cfg, err
 	}
-	o.Dir, o.Network, o.Disks, o.JournalBytes = work, !o.noNetwork, !o.noDisks, o.journalMiB<<20
+	o.Dir = work
+	o.Network = !o.noNetwork
+	o.Disks = !o.noDisks
+	o.JournalBytes = o.journalMiB << 20
 	o.Progress, o.Replay = progress, o.replay()
 	return o.Config, nil
 }

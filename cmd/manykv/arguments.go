@@ -54,20 +54,20 @@ func unmark(args []string) {
 func asUsed(cmd *cobra.Command, args []string) error {
 	unmark(args)
 	names := strings.Fields(cmd.Use)[1:]
-	least, most := len(names), len(names)
-	if most > 0 {
-		last := names[most-1]
+	minArgs, maxArgs := len(names), len(names)
+	if maxArgs > 0 {
+		last := names[maxArgs-1]
 		if strings.HasPrefix(last, "[") {
-			least--
+			minArgs--
 		}
 		if strings.Contains(last, "...") {
-			most = math.MaxInt
+			maxArgs = math.MaxInt
 		}
 	}
 	does := strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
 	switch {
-	case len(args) < least:
-		missing := names[len(args):least]
+	case len(args) < minArgs:
+		missing := names[len(args):minArgs]
 		verb := "are"
 		if len(missing) == 1 {
 			verb = "is"
@@ -77,9 +77,9 @@ func asUsed(cmd *cobra.Command, args []string) error {
 			list = "; - reads a list of keys from standard input"
 		}
 		return exitcode.Usagef("%s %s missing%s", enumerate(missing), verb, list)
-	case len(args) > most && most == 0:
+	case len(args) > maxArgs && maxArgs == 0:
 		return exitcode.Usagef("%s takes no arguments, got %q", does, args[0])
-	case len(args) > most:
+	case len(args) > maxArgs:
 		more := ""
 		if many := manyOf(cmd); many != nil {
 			more = fmt.Sprintf("; '%s' takes any number of keys", many.CommandPath())

@@ -97,18 +97,18 @@ func TestBenchKeepsADataSetAndUsesItAgain(t *testing.T) {
 			time.Sleep(time.Millisecond) // on the bubble's clock
 			return nil
 		}
-		run := func(keep, noFill bool, ops ...string) error {
+		run := func(o *benchOptions) error {
 			p, _, _ := newProgram("")
-			o := &benchOptions{Load: benchload.Load{Batch: 10, ValueSize: 8, Keys: 95, Callers: 1, Duration: 5 * time.Millisecond}, ops: ops, keep: keep, noFill: noFill}
+			o.Load = benchload.Load{Batch: 10, ValueSize: 8, Keys: 95, Callers: 1, Duration: 5 * time.Millisecond}
 			return bench(t.Context(), p.cli, m, o, nil)
 		}
-		if err := run(false, true, "get-many"); err == nil || len(m.Values) != 0 {
+		if err := run(&benchOptions{noFill: true, ops: []string{"get-many"}}); err == nil || len(m.Values) != 0 {
 			t.Fatalf("--no-fill without a data set: got %v and %d keys, want failed reads and no keys", err, len(m.Values))
 		}
-		if err := run(true, false); err != nil || len(m.Values) != 95 {
+		if err := run(&benchOptions{keep: true}); err != nil || len(m.Values) != 95 {
 			t.Fatalf("--keep: got %v and %d keys, want 95", err, len(m.Values))
 		}
-		if err := run(false, true, benchload.AllOps...); err != nil || len(m.Values) != 95 {
+		if err := run(&benchOptions{noFill: true, ops: benchload.AllOps}); err != nil || len(m.Values) != 95 {
 			t.Fatalf("--no-fill: got %v and %d keys, want 95", err, len(m.Values))
 		}
 	})

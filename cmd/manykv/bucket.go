@@ -19,7 +19,7 @@ import (
 )
 
 func bucketCommand(t *cli) *cobra.Command {
-	return group("bucket", "Create, list, change and delete buckets",
+	return parentCommand("bucket", "Create, list, change and delete buckets",
 		bucketCreateCommand(t), bucketDeleteCommand(t), bucketListCommand(t), bucketSetCommand(t))
 }
 
@@ -217,7 +217,7 @@ const indexPoll = 250 * time.Millisecond
 
 func bucketSetCommand(t *cli) *cobra.Command {
 	var ordered bool
-	var patience time.Duration
+	var maxWait time.Duration
 	cmd := &cobra.Command{
 		Use:   "set NAME",
 		Short: "Make a bucket ordered, or remove that option",
@@ -232,18 +232,18 @@ func bucketSetCommand(t *cli) *cobra.Command {
 			switch {
 			case !cmd.Flags().Changed("ordered"):
 				return exitcode.Usagef("nothing to change: give --ordered or --ordered=false")
-			case patience < 0:
-				return exitcode.Usagef("--wait %v, want 0 or more", patience)
+			case maxWait < 0:
+				return exitcode.Usagef("--wait %v, want 0 or more", maxWait)
 			}
-			return t.connect(cmd.Context(), func(c *client.Client) error { return t.setOrdered(cmd.Context(), c, args[0], ordered, patience) })
+			return t.connect(cmd.Context(), func(c *client.Client) error { return t.setOrdered(cmd.Context(), c, args[0], ordered, maxWait) })
 		},
 	}
 	cmd.Flags().BoolVar(&ordered, "ordered", false, "keep an index of the keys in byte order; --ordered=false removes it")
-	cmd.Flags().DurationVar(&patience, "wait", 0, "wait until the index is complete, for at most this long")
+	cmd.Flags().DurationVar(&maxWait, "wait", 0, "wait until the index is complete, for at most this long")
 	return t.connects(cmd)
 }
 
-func (t *cli) setOrdered(ctx context.Context, c *client.Client, name string, ordered bool, patience time.Duration) error {
+func (t *cli) setOrdered(ctx context.Context, c *client.Client, name string, ordered bool, maxWait time.Duration) error {
 	switch err := c.SetOrdered(ctx, name, ordered); {
 	case errors.Is(err, kv.ErrNoSuchStore):
 		return err
@@ -253,11 +253,11 @@ func (t *cli) setOrdered(ctx context.Context, c *client.Client, name string, ord
 		return fmt.Errorf("change bucket %q: %w", name, err)
 	case !ordered:
 		t.Out.Printf("bucket %q is not ordered\n", name)
-	case patience == 0:
+	case maxWait == 0:
 		t.Out.Printf("bucket %q is ordered; the nodes build its index in the background\n", name)
 		t.Err.Printf("hint: '%s bucket list --long' shows when the index is complete\n", t.Err.Command())
 	default:
-		if err := t.awaitIndex(ctx, c, name, patience); err != nil {
+		if err := t.awaitIndex(ctx, c, name, maxWait); err != nil {
 			return err
 		}
 		t.Out.Printf("bucket %q is ordered, and its index is complete\n", name)
@@ -271,12 +271,12 @@ type bucketDescriber interface {
 }
 
 // awaitIndex waits until the index of a bucket is complete.
-func (t *cli) awaitIndex(ctx context.Context, c bucketDescriber, name string, patience time.Duration) error {
+func (t *cli) awaitIndex(ctx context.Context, c bucketDescriber, name string, maxWait time.Duration) error {
 	var left atomic.Int64
 	defer t.Progress(func() string {
 		return "building the index: " + terminal.Count(left.Load(), "shard", "shards") + " left"
 	})()
-	for until := time.Now().Add(patience); ; {
+	for until := time.Now().Add(maxWait); ; {
 		var info kv.BucketInfo
 		err := transfer.Retry(ctx, t.conn.timeout, func(ctx context.Context) (err error) {
 			info, err = c.BucketInfo(ctx, name)
@@ -292,7 +292,7 @@ func (t *cli) awaitIndex(ctx context.Context, c bucketDescriber, name string, pa
 			return nil
 		case time.Now().After(until):
 			return exitcode.Hint(fmt.Errorf("bucket %q is ordered, but after %v its index is still incomplete in %s",
-				name, patience, terminal.Count(info.Indexing, "shard", "shards")), "the nodes keep building it; run the same command to wait again")
+				name, maxWait, terminal.Count(info.Indexing, "shard", "shards")), "the nodes keep building it; run the same command to wait again")
 		case !wait.For(ctx, indexPoll):
 			return context.Cause(ctx)
 		}

@@ -21,7 +21,7 @@ import (
 )
 
 func certCommand(t *terminal.Terminal) *cobra.Command {
-	return group("cert", "Create, list and renew the certificates of a cluster", certCACommand(t), certNodeCommand(t),
+	return parentCommand("cert", "Create, list and renew the certificates of a cluster", certCACommand(t), certNodeCommand(t),
 		certClientCommand(t), certRenewCommand(t), certListCommand(t), certGossipKeyCommand(t))
 }
 

@@ -67,7 +67,7 @@ func (t *cli) dial(ctx context.Context) (*client.Client, error) {
 // open connects to the cluster. In interactive use without --timeout, it gives up early if no node answers. Scripts
 // wait, because they may just have started the cluster.
 func (t *cli) open(ctx context.Context, cfg client.Config) (*client.Client, error) {
-	if _, limited := ctx.Deadline(); limited || t.conn.patient || cfg.Timeout <= answerWait {
+	if _, limited := ctx.Deadline(); limited || t.conn.timeoutSet || cfg.Timeout <= answerWait {
 		return client.Open(ctx, cfg)
 	}
 	if !t.Attended {

@@ -77,8 +77,8 @@ func testBadInput(t *testing.T, s *site) {
 	s.run("", "get", "files", "a", "--read", "fresh").mustFail(t, exitcode.Misused, `level of reads "fresh", want linearizable, lease or stale`)
 	s.run("", "bucket", "create", "a:b").mustFail(t, exitcode.Failed, "':' are not allowed")
 	s.run("", "get", "files", "k", "--config", "none.toml").mustFail(t, exitcode.Failed, "none.toml")
-	most := kv.Limits{}.WithDefaults().ValueBytes
-	s.run(strings.Repeat("v", most+1), "set", "files", "k", "-").mustFail(t, exitcode.Failed, "too large")
+	maxBytes := kv.Limits{}.WithDefaults().ValueBytes
+	s.run(strings.Repeat("v", maxBytes+1), "set", "files", "k", "-").mustFail(t, exitcode.Failed, "too large")
 
 	stranger := &site{t: t, dir: t.TempDir()}
 	stranger.run("", "get", "files", "k").mustFail(t, exitcode.Misused, "'manykv up' starts a cluster")

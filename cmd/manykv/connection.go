@@ -38,16 +38,16 @@ const (
 
 // connection holds the flags that select the cluster and how to reach it.
 type connection struct {
-	config  string
-	context string
-	addrs   []string
-	through bool
-	level   string // consistency level of reads; "": as configured
-	ca      string
-	cert    string
-	key     string
-	timeout time.Duration
-	patient bool // --timeout was set: wait for a cluster that is starting
+	config     string
+	context    string
+	addrs      []string
+	through    bool
+	level      string // consistency level of reads; "": as configured
+	ca         string
+	cert       string
+	key        string
+	timeout    time.Duration
+	timeoutSet bool // --timeout was set: wait for a cluster that is starting
 }
 
 // exitsHelp ends the help of data commands.
@@ -89,7 +89,7 @@ func (t *cli) connectionFlags(of *pflag.FlagSet) {
 	f.StringVar(&c.level, "read", "", "consistency `level` of reads, instead of the configured one: linearizable, lease (equivalent if the nodes' clocks are accurate) or stale (from any node, even without a majority)")
 	c.timeout = cmp.Or(c.timeout, defaultTimeout) // tests have set it
 	f.Var(&parsed{kind: "duration", usual: defaultTimeout.String(), set: func(text string) error {
-		c.patient = true
+		c.timeoutSet = true
 		return parseTo(&c.timeout, config.Duration)(text)
 	}}, "timeout", "maximum time for a call, such as 500ms or 30s; if given, also wait this long for a cluster that does not respond yet")
 	if of.Lookup("json") == nil {

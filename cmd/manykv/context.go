@@ -120,7 +120,7 @@ func readContext(name string, lookupEnv func(string) (string, bool)) (*configura
 func noVariables(string) (string, bool) { return "", false }
 
 func contextCommand(t *cli) *cobra.Command {
-	return group("context", "Save clusters by name, and choose the one that commands use",
+	return parentCommand("context", "Save clusters by name, and choose the one that commands use",
 		contextAddCommand(t), contextCurrentCommand(t), contextListCommand(t), contextRemoveCommand(t), contextUseCommand(t))
 }
 

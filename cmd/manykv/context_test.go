@@ -145,7 +145,7 @@ func TestNobodyIsWaitedForLong(t *testing.T) {
 	}
 	writeFile(t, dir, local.PlanFile, nil)
 	p, _, stderr := newProgram("")
-	p.conn.patient, p.Attended = false, true
+	p.conn.timeoutSet, p.Attended = false, true
 	start := time.Now()
 	code := p.run(t.Context(), []string{"get", "files", "k", "--config", config})
 	want := "manykv: unavailable: no node answers at " + addr + "\nhint: is the cluster running? 'manykv up --dir " + dir + "' starts it\n"

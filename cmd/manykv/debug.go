@@ -21,7 +21,7 @@ import (
 )
 
 func debugCommand(t *cli) *cobra.Command {
-	return group("debug", "Inspect a node's log and state", debugLogCommand(t), debugHashCommand(t), debugPointsCommand(t))
+	return parentCommand("debug", "Inspect a node's log and state", debugLogCommand(t), debugHashCommand(t), debugPointsCommand(t))
 }
 
 // debugPointsCommand is a hidden command for fault tests.
@@ -256,7 +256,10 @@ func hashesOf(ctx context.Context, c hasher, g *sharding.Group, timeout time.Dur
 			h.Error, h.err = err.Error(), err
 			continue
 		}
-		h.Index, h.Term, h.Hash, h.Rows = index, term, fmt.Sprintf("%016x", hash), rows
+		h.Index = index
+		h.Term = term
+		h.Hash = fmt.Sprintf("%016x", hash)
+		h.Rows = rows
 	}
 	return hashes
 }

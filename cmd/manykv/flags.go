@@ -73,10 +73,10 @@ func outputFlag(cmd *cobra.Command) {
 	}
 }
 
-// inRange returns a usage error unless a flag's value is from least to most.
-func inRange[N int | int64](flag string, value, least, most N) error {
-	if value < least || value > most {
-		return exitcode.Usagef("--%s %d, want %d to %d", flag, value, least, most)
+// inRange returns a usage error unless a flag's value is from low to high.
+func inRange[N int | int64](flag string, value, low, high N) error {
+	if value < low || value > high {
+		return exitcode.Usagef("--%s %d, want %d to %d", flag, value, low, high)
 	}
 	return nil
 }

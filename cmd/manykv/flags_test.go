@@ -31,7 +31,9 @@ func TestEveryDurationFlagAcceptsDays(t *testing.T) {
 func TestDurationFlagsSetTheirVariables(t *testing.T) {
 	cmd := new(cobra.Command)
 	f := cmd.Flags()
-	days, seconds, unset := f.Duration("days", 0, ""), f.Duration("seconds", 0, ""), f.Duration("unset", time.Minute, "")
+	days := f.Duration("days", 0, "")
+	seconds := f.Duration("seconds", 0, "")
+	unset := f.Duration("unset", time.Minute, "")
 	durationFlags(cmd)
 	if err := f.Parse([]string{"--days", "1d12h", "--seconds", "1.5"}); err != nil {
 		t.Fatal(err)

@@ -89,7 +89,11 @@ func (o *importOptions) run(ctx context.Context, t *cli, bucket, field string, l
 // config returns the transfer options of an import.
 func (o *importOptions) config(t *cli, c *client.Client) transfer.Config {
 	cfg := t.transferConfig()
-	cfg.Resend, cfg.Parallel, cfg.Follow, cfg.Input, cfg.Stdin = c, o.parallel, o.follow, o.input.Options, t.In
+	cfg.Resend = c
+	cfg.Parallel = o.parallel
+	cfg.Follow = o.follow
+	cfg.Input = o.input.Options
+	cfg.Stdin = t.In
 	return cfg
 }
 

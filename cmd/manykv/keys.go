@@ -147,7 +147,9 @@ func listKeys(ctx context.Context, t *terminal.Terminal, from transfer.Lister, h
 
 // listRange prints each page of a range as it arrives.
 func listRange(ctx context.Context, t *terminal.Terminal, from transfer.Lister, limit uint64) error {
-	line, printed, hint := keyLine(t), uint64(0), ""
+	line := keyLine(t)
+	printed := uint64(0)
+	hint := ""
 	out, flush := t.Out.Buffered()
 	for pg, err := range transfer.Pages(ctx, from, "", 0) {
 		if err != nil {

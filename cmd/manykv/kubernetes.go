@@ -18,7 +18,7 @@ import (
 )
 
 func kubernetesCommand(t *cli, account string) *cobra.Command {
-	return group("kubernetes", "Commands that the Helm chart runs in Kubernetes", kubernetesCertsCommand(t, account), kubernetesIdleCommand())
+	return parentCommand("kubernetes", "Commands that the Helm chart runs in Kubernetes", kubernetesCertsCommand(t, account), kubernetesIdleCommand())
 }
 
 const kubernetesIdleHelp = `Do nothing until the process is told to stop. This keeps a pod running, so that you can run

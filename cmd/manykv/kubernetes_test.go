@@ -46,7 +46,9 @@ func nothingDue(t *testing.T, s *kubetest.Server, r result, stderr string) {
 // wholeSecrets checks that all certificates are trusted by the users of the other Secrets, and that the files for pods exist.
 func wholeSecrets(t *testing.T, s *kubetest.Server) {
 	t.Helper()
-	ca, nodes, clients := s.Secret("shop-kv-ca"), s.Secret("shop-kv-certs"), s.Secret("shop-kv-client")
+	ca := s.Secret("shop-kv-ca")
+	nodes := s.Secret("shop-kv-certs")
+	clients := s.Secret("shop-kv-client")
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(ca["ca.crt"]) || !bytes.Equal(ca["ca.crt"], nodes["ca.crt"]) || !bytes.Equal(ca["ca.crt"], clients["ca.crt"]) {
 		t.Fatalf("got different ca.crt:\n%s\n%s\n%s", ca["ca.crt"], nodes["ca.crt"], clients["ca.crt"])

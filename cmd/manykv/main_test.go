@@ -70,7 +70,7 @@ func printsTo(w io.Writer) *program {
 	return &program{cli: &cli{
 		Terminal:  &terminal.Terminal{Out: &terminal.Output{Writer: w}},
 		lookupEnv: noEnvironment,
-		conn:      connection{timeout: callTimeout, patient: true},
+		conn:      connection{timeout: callTimeout, timeoutSet: true},
 	}}
 }
 

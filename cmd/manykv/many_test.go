@@ -62,13 +62,13 @@ func TestGetManyFailsWhenItCannotPrint(t *testing.T) {
 }
 
 func TestAValueOnStandardInputIsBounded(t *testing.T) {
-	most := kv.Limits{}.WithDefaults().ValueBytes
-	if value, err := valueArg("-", bytes.NewReader(make([]byte, most))); err != nil || len(value) != most {
-		t.Errorf("got %d bytes, %v, want %d", len(value), err, most)
+	maxBytes := kv.Limits{}.WithDefaults().ValueBytes
+	if value, err := valueArg("-", bytes.NewReader(make([]byte, maxBytes))); err != nil || len(value) != maxBytes {
+		t.Errorf("got %d bytes, %v, want %d", len(value), err, maxBytes)
 	}
 	in := &endless{}
-	if _, err := fileValue("-", in); !errors.Is(err, kv.ErrTooLarge) || in.read > 2*most {
-		t.Errorf("got %v after %d bytes, want %v after little more than %d", err, in.read, kv.ErrTooLarge, most)
+	if _, err := fileValue("-", in); !errors.Is(err, kv.ErrTooLarge) || in.read > 2*maxBytes {
+		t.Errorf("got %v after %d bytes, want %v after little more than %d", err, in.read, kv.ErrTooLarge, maxBytes)
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 )
 
 func nodeCommand(t *cli) *cobra.Command {
-	return group("node", "List, add, remove and replace nodes",
+	return parentCommand("node", "List, add, remove and replace nodes",
 		nodeAddCommand(t), nodeListCommand(t), nodeRemoveCommand(t), nodeReplaceCommand(t))
 }
 
@@ -200,14 +200,14 @@ func (t *cli) changeNodes(ctx context.Context, w *waiting, plan func(*sharding.M
 	if err != nil {
 		return err
 	}
-	start, most := time.Now(), startWait
-	if t.conn.patient {
-		most = t.conn.timeout
+	start, maxWait := time.Now(), startWait
+	if t.conn.timeoutSet {
+		maxWait = t.conn.timeout
 	}
 	if w.within > 0 {
-		most = min(most, w.within)
+		maxWait = min(maxWait, w.within)
 	}
-	if err := ch.Make(ctx, most, c, t.Terminal); err != nil {
+	if err := ch.Make(ctx, maxWait, c, t.Terminal); err != nil {
 		err = fmt.Errorf("%s: %w", ch.What, err)
 		if errors.Is(err, kv.ErrUnknown) {
 			return exitcode.Hint(err, "run 'manykv node list' to see whether the change was made")

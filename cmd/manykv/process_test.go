@@ -185,7 +185,9 @@ func (s *site) inNewProcess(stdin string, args []string) result {
 	defer cancel()
 	cmd := s.command(ctx, args...)
 	var stdout, stderr bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &stdout, &stderr
+	cmd.Stdin = strings.NewReader(stdin)
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	err := startProcess(cmd)
 	if err == nil {
 		err = cmd.Wait()

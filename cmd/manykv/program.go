@@ -70,7 +70,7 @@ Exit codes: 0 success; 1 failure, including an invalid bucket name, key or value
 usage error: an unknown, missing or invalid command, flag, argument or setting. A
 command with other exit codes lists them in its help.`
 
-// commands lists the commands by group. Add new ones here.
+// commands lists the commands by their section of the help text. Add new ones here.
 func (p *program) commands() map[string][]*cobra.Command {
 	t := p.cli
 	return map[string][]*cobra.Command{
@@ -132,9 +132,9 @@ func (p *program) root() *cobra.Command {
 		&cobra.Group{ID: "cluster", Title: "Clusters:"},
 		&cobra.Group{ID: "data", Title: "Data:"},
 	)
-	for group, commands := range p.commands() {
+	for section, commands := range p.commands() {
 		for _, c := range commands {
-			c.GroupID = group
+			c.GroupID = section
 		}
 		root.AddCommand(commands...)
 	}
@@ -153,9 +153,9 @@ func (p *program) root() *cobra.Command {
 	return root
 }
 
-// group creates a command that only has subcommands. For a misspelt subcommand, cobra
+// parentCommand creates a command that only has subcommands. For a misspelt subcommand, cobra
 // alone would print help and return exit code 0.
-func group(use, short string, commands ...*cobra.Command) *cobra.Command {
+func parentCommand(use, short string, commands ...*cobra.Command) *cobra.Command {
 	g := &cobra.Command{
 		Use:   use + " COMMAND",
 		Short: short,

@@ -109,9 +109,9 @@ type acknowledged struct {
 	at  time.Time
 }
 
-// writeUntilLost writes keys one after the other until the cluster has no majority. It sends the
-// number of keys so far to enough.
-func writeUntilLost(ctx context.Context, b *client.Bucket, least int, enough chan<- struct{}) (written []acknowledged) {
+// writeUntilLost writes keys one after the other until the cluster has no majority. It closes enough
+// after minBatches.
+func writeUntilLost(ctx context.Context, b *client.Bucket, minBatches int, enough chan<- struct{}) (written []acknowledged) {
 	for i := 0; ; i++ {
 		var batch []kv.Pair
 		for j := range 20 {
@@ -123,7 +123,7 @@ func writeUntilLost(ctx context.Context, b *client.Bucket, least int, enough cha
 		for _, p := range batch {
 			written = append(written, acknowledged{p.Key, time.Now()})
 		}
-		if i == least {
+		if i == minBatches {
 			close(enough)
 		}
 	}

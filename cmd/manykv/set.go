@@ -115,13 +115,13 @@ func fileValue(name string, in io.Reader) ([]byte, error) {
 
 // readValue reads a value up to the size limit.
 func readValue(r io.Reader, from string) ([]byte, error) {
-	most := kv.Limits{}.WithDefaults().ValueBytes
-	value, err := io.ReadAll(io.LimitReader(r, int64(most)+1))
+	maxBytes := kv.Limits{}.WithDefaults().ValueBytes
+	value, err := io.ReadAll(io.LimitReader(r, int64(maxBytes)+1))
 	if err != nil {
 		return nil, fmt.Errorf("read the value from %s: %w", from, err)
 	}
-	if len(value) > most {
-		return nil, fmt.Errorf("%w: the value on %s has more than %d bytes", kv.ErrTooLarge, from, most)
+	if len(value) > maxBytes {
+		return nil, fmt.Errorf("%w: the value on %s has more than %d bytes", kv.ErrTooLarge, from, maxBytes)
 	}
 	return value, nil
 }

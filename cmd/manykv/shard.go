@@ -14,7 +14,7 @@ import (
 )
 
 func shardCommand(t *cli) *cobra.Command {
-	return group("shard", "List and split shards", shardListCommand(t), shardSplitCommand(t))
+	return parentCommand("shard", "List and split shards", shardListCommand(t), shardSplitCommand(t))
 }
 
 func shardListCommand(t *cli) *cobra.Command {

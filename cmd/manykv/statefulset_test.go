@@ -41,13 +41,13 @@ type runningPod struct {
 	stderr fmt.Stringer
 }
 
-func newStatefulSet(t *testing.T, most int) *statefulSet {
+func newStatefulSet(t *testing.T, maxPods int) *statefulSet {
 	t.Helper()
 	s := &statefulSet{t: t, api: kubetest.Start(t), dir: t.TempDir(), pods: make(map[int]*runningPod)}
-	for range most {
+	for range maxPods {
 		s.port = append(s.port, takePorts(t, 1))
 	}
-	if r := certs(t.Context(), s.api, "--addr", s.addr(0), "--addr", s.addr(1), "--addr", s.addr(2), "--nodes", strconv.Itoa(most)); r.code != 0 {
+	if r := certs(t.Context(), s.api, "--addr", s.addr(0), "--addr", s.addr(1), "--addr", s.addr(2), "--nodes", strconv.Itoa(maxPods)); r.code != 0 {
 		t.Fatalf("got %+v", r)
 	}
 	for _, secret := range []string{"shop-kv-certs", "shop-kv-client"} {

@@ -16,7 +16,9 @@ func TestFirstMistakesWithALocalCluster(t *testing.T) {
 	}
 	t.Parallel()
 	s := &site{t: t, dir: t.TempDir(), env: []string{"MANYKV_ZONE=rack-7", "MANYKV_NAME=other"}}
-	node, http, redis := strconv.Itoa(takePorts(t, 1)), strconv.Itoa(takePorts(t, 1)), strconv.Itoa(takePorts(t, 1))
+	node := strconv.Itoa(takePorts(t, 1))
+	http := strconv.Itoa(takePorts(t, 1))
+	redis := strconv.Itoa(takePorts(t, 1))
 	up := s.background("up", "--nodes", "1", "--port", node, "--http", http, "--redis", redis)
 	up.says("The cluster is ready.")
 	up.says("ignoring MANYKV_NAME: ")
@@ -28,7 +30,7 @@ func TestFirstMistakesWithALocalCluster(t *testing.T) {
 	http, redis = net.JoinHostPort(loopback, http), net.JoinHostPort(loopback, redis)
 	p, stdout, stderr := newProgram("")
 	p.lookupEnv = s.lookupConfig
-	p.conn.patient = false
+	p.conn.timeoutSet = false
 	code := p.run(t.Context(), []string{"bucket", "list", "--addr", http, "--addr", redis})
 	says := http + " is an HTTP port; " + redis + " is a Redis port\nhint: " + wrongPortHint
 	result{code, stdout.String(), stderr.String()}.mustFail(t, exitcode.Failed, says)

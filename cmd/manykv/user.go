@@ -16,7 +16,7 @@ import (
 )
 
 func userCommand(t *cli) *cobra.Command {
-	return group("user", "Add, change, remove and list users and their roles",
+	return parentCommand("user", "Add, change, remove and list users and their roles",
 		userAddCommand(t), userListCommand(t), userRemoveCommand(t), userSetCommand(t))
 }
 

@@ -146,17 +146,17 @@ func showGuest(out *terminal.Output, r *wasi.Report) {
 
 // importRows returns a row for each imported interface, or several if its functions differ in their state.
 func importRows(imports []wasi.Import) (rows [][]string) {
-	type group struct{ module, state string }
-	var groups []group
-	count := make(map[group]int)
+	type row struct{ module, state string }
+	var moduleRows []row
+	count := make(map[row]int)
 	for _, i := range imports {
-		g := group{i.Module, importState(i)}
-		if count[g]++; count[g] == 1 {
-			groups = append(groups, g)
+		r := row{i.Module, importState(i)}
+		if count[r]++; count[r] == 1 {
+			moduleRows = append(moduleRows, r)
 		}
 	}
-	for _, g := range groups {
-		rows = append(rows, []string{"  " + printable(g.module), terminal.Count(count[g], "import", "imports"), g.state})
+	for _, r := range moduleRows {
+		rows = append(rows, []string{"  " + printable(r.module), terminal.Count(count[r], "import", "imports"), r.state})
 	}
 	return rows
 }

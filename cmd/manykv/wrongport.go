@@ -49,7 +49,7 @@ func (t *cli) openChecked(ctx context.Context, cfg client.Config, open opener) (
 		if wrong = wrongPorts(opening, cfg.Addrs); len(wrong) < len(cfg.Addrs) || !wait.For(opening, udpWait) {
 			return
 		}
-		if gaveUp = !limited && !t.conn.patient; gaveUp {
+		if gaveUp = !limited && !t.conn.timeoutSet; gaveUp {
 			stop()
 		} else {
 			t.Err.Printf("%s; still waiting\n", strings.Join(wrong, "; "))

@@ -22,14 +22,14 @@ func TestAWrongPortEndsTheWaitOnlyIfNoNodeCanAnswer(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		addrs      []string
-		patient    bool
+		timeoutSet bool
 		stopped    error // the error that an interrupted open returns
 		opens      int
 		fails, say string
 	}{
 		{name: "alone", addrs: []string{addr}, stopped: unheard, opens: 1, fails: addr + " is an HTTP port"},
 		{name: "beside a slow node", addrs: []string{addr, silence(t)}, stopped: unheard, opens: 1},
-		{name: "with --timeout", addrs: []string{addr}, patient: true, stopped: unheard, opens: 1, say: addr + " is an HTTP port; still waiting\n"},
+		{name: "with --timeout", addrs: []string{addr}, timeoutSet: true, stopped: unheard, opens: 1, say: addr + " is an HTTP port; still waiting\n"},
 		{name: "a starting node has the UDP port", addrs: []string{addr}, stopped: kv.ErrUnavailable, opens: 2},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -37,7 +37,7 @@ func TestAWrongPortEndsTheWaitOnlyIfNoNodeCanAnswer(t *testing.T) {
 			p, _, _ := newProgram("")
 			said := &transcript{changed: make(chan struct{})}
 			_, printed := said.read()
-			p.conn.patient, p.Err.Writer = c.patient, said
+			p.conn.timeoutSet, p.Err.Writer = c.timeoutSet, said
 			answersAfter, opens := testkit.Limit, 0
 			if len(c.addrs) > 1 {
 				answersAfter = probeAfter + 2*udpWait

@@ -55,16 +55,16 @@ type Load struct {
 // Check returns an error for the first parameter that is out of range.
 func (l *Load) Check(limits kv.Limits) error {
 	for _, f := range []struct {
-		name           string
-		got, min, most int
+		name          string
+		got, min, max int
 	}{
 		{"batch", l.Batch, 1, limits.BatchKeys},
 		{"value-size", l.ValueSize, 0, limits.ValueBytes},
 		{"keys", l.Keys, 1, 1 << 30},
 		{"callers", l.Callers, 1, 1 << 12},
 	} {
-		if f.got < f.min || f.got > f.most {
-			return fmt.Errorf("--%s %d, want %d to %d", f.name, f.got, f.min, f.most)
+		if f.got < f.min || f.got > f.max {
+			return fmt.Errorf("--%s %d, want %d to %d", f.name, f.got, f.min, f.max)
 		}
 	}
 	if l.Batch*l.ValueSize > limits.BatchBytes/2 {

@@ -18,9 +18,9 @@ const (
 // histogram counts durations in buckets of growing width, like HdrHistogram.
 // One goroutine owns it until it is merged.
 type histogram struct {
-	counts [histogramBuckets]uint64
-	total  uint64
-	most   time.Duration
+	counts  [histogramBuckets]uint64
+	total   uint64
+	longest time.Duration
 }
 
 // bucketOf returns the bucket of v: v itself below subBuckets, then one of
@@ -44,7 +44,7 @@ func (h *histogram) add(d time.Duration) {
 	d = max(d, 0)
 	h.counts[bucketOf(uint64(d))]++
 	h.total++
-	h.most = max(h.most, d)
+	h.longest = max(h.longest, d)
 }
 
 func (h *histogram) merge(o *histogram) {
@@ -52,7 +52,7 @@ func (h *histogram) merge(o *histogram) {
 		h.counts[i] += n
 	}
 	h.total += o.total
-	h.most = max(h.most, o.most)
+	h.longest = max(h.longest, o.longest)
 }
 
 // quantile returns the q-quantile of the durations; 0 if there are none.
@@ -62,8 +62,8 @@ func (h *histogram) quantile(q float64) time.Duration {
 	for b, n := range h.counts {
 		seen += n
 		if n > 0 && seen >= rank {
-			return min(time.Duration(bucketEnd(b)), h.most)
+			return min(time.Duration(bucketEnd(b)), h.longest)
 		}
 	}
-	return h.most
+	return h.longest
 }

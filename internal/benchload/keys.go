@@ -28,7 +28,9 @@ func (l *Load) keys(n int, number func(i int) int) []string {
 		text = append(text, suffix...)
 		ends[i] = len(text)
 	}
-	all, keys, begin := string(text), make([]string, n), 0
+	all := string(text)
+	keys := make([]string, n)
+	begin := 0
 	for i, end := range ends {
 		keys[i], begin = all[begin:end], end
 	}

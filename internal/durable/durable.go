@@ -1,4 +1,3 @@
-// Package durable makes files and directory entries survive a crash of the system.
 package durable
 
 import (

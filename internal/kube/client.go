@@ -76,9 +76,9 @@ func (c *Client) Namespace() string { return c.namespace }
 
 // checkName validates a name by Kubernetes' rules (RFC 1123), before it becomes part of a path.
 func checkName(what, name string) error {
-	const most = 253
-	if name == "" || len(name) > most {
-		return fmt.Errorf("%s name %q has %d characters, want 1 to %d", what, name, len(name), most)
+	const maxLength = 253
+	if name == "" || len(name) > maxLength {
+		return fmt.Errorf("%s name %q has %d characters, want 1 to %d", what, name, len(name), maxLength)
 	}
 	for _, c := range []byte(name) {
 		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' && c != '.' {

@@ -16,8 +16,8 @@ import (
 	"github.com/manykv/manykv/internal/kube/kubetest"
 )
 
-// patience is far more than a call with a few attempts takes.
-const patience = time.Minute
+// callLimit is far more than a call with a few attempts takes.
+const callLimit = time.Minute
 
 // open returns a pod's client, and a context for its calls.
 func open(t *testing.T, s *kubetest.Server) (context.Context, *Client) {
@@ -26,7 +26,7 @@ func open(t *testing.T, s *kubetest.Server) (context.Context, *Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, done := context.WithTimeout(t.Context(), patience)
+	ctx, done := context.WithTimeout(t.Context(), callLimit)
 	t.Cleanup(done)
 	return ctx, c
 }
@@ -238,7 +238,7 @@ func TestASlowServer(t *testing.T) {
 	began := time.Now()
 	_, err := c.StatefulSet(ctx, "manykv")
 	fails(t, err, context.DeadlineExceeded, "stateful set manykv", "the Kubernetes API")
-	if took := time.Since(began); took > patience {
+	if took := time.Since(began); took > callLimit {
 		t.Errorf("it took %v", took)
 	}
 }

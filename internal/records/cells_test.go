@@ -101,7 +101,9 @@ func FuzzCSVWriter(f *testing.F) {
 		file := throughCSV(t, ",", key, itemOf(key, value, hash), time.Time{})
 		for _, separator := range ",;" {
 			r := csv.NewReader(strings.NewReader(file))
-			r.Comma, r.LazyQuotes, r.FieldsPerRecord = separator, true, -1
+			r.Comma = separator
+			r.LazyQuotes = true
+			r.FieldsPerRecord = -1
 			rows, err := r.ReadAll()
 			if err != nil {
 				t.Fatal(err)

@@ -44,7 +44,9 @@ const encodedColumn = "value_base64"
 // next reads a row; it returns false at the end.
 func (c *table) next() (bool, error) {
 	c.t.begin()
-	c.buf, c.ends, c.line = c.buf[:0], c.ends[:0], c.t.line
+	c.buf = c.buf[:0]
+	c.ends = c.ends[:0]
+	c.line = c.t.line
 	if len(c.t.rest()) == 0 {
 		return false, c.t.failure()
 	}

@@ -36,7 +36,9 @@ func open(r io.Reader) (*text, error) {
 		if err != nil {
 			return nil, fmt.Errorf("zstd: %w", err)
 		}
-		b, t.plain, t.close = bufio.NewReader(z), false, z.Close
+		b = bufio.NewReader(z)
+		t.plain = false
+		t.close = z.Close
 	}
 	head := peek(b)
 	if err := unsupported(head); err != nil {

@@ -37,7 +37,9 @@ func (r *reader) env() error {
 		if found == nil {
 			return r.t.errorAt(number, "got %.40q, want NAME=VALUE, with a name of letters, digits, '_', '.' and '-'", line)
 		}
-		name, blanks, rest := string(found[2]), found[3], found[4]
+		name := string(found[2])
+		blanks := found[3]
+		rest := found[4]
 		var value []byte
 		if isQuoted(rest) {
 			value, err = r.envQuoted(rest)

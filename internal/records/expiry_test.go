@@ -53,12 +53,12 @@ func TestPairsExpireAsTheFileSays(t *testing.T) {
 			for record, err := range Pairs(strings.NewReader(c.text), o) {
 				got, failed = record, err
 			}
-			least, most := c.at, c.at
+			earliest, latest := c.at, c.at
 			if c.ttl > 0 {
-				least, most = began.Add(c.ttl), time.Now().Add(c.ttl)
+				earliest, latest = began.Add(c.ttl), time.Now().Add(c.ttl)
 			}
 			if ignored {
-				least, most = time.Time{}, time.Time{}
+				earliest, latest = time.Time{}, time.Time{}
 			}
 			switch {
 			case (failed != nil) != (c.ttl < 0):
@@ -67,8 +67,8 @@ func TestPairsExpireAsTheFileSays(t *testing.T) {
 				if text := failed.Error(); !strings.Contains(text, `key "k": `) || !strings.Contains(text, "want ") {
 					t.Errorf("%s: got %v, want the key and what is allowed", c.text, failed)
 				}
-			case got.Key != "k" || string(got.Value) != "v" || got.Expiry.Before(least) || got.Expiry.After(most):
-				t.Errorf("%s, %+v: got %+v, want an end from %v to %v", c.text, o, got, least, most)
+			case got.Key != "k" || string(got.Value) != "v" || got.Expiry.Before(earliest) || got.Expiry.After(latest):
+				t.Errorf("%s, %+v: got %+v, want an end from %v to %v", c.text, o, got, earliest, latest)
 			}
 		}
 	}

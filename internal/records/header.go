@@ -121,10 +121,12 @@ func nameList(names []string) string {
 // likelyHeader returns the widest of the first rows, without blank cells, and its line.
 // It assumes the separator that gives the most rows of equal length.
 func likelyHeader(head []byte) (names []string, line int) {
-	best, most := 0, 0 // rows of the same length, and the cells in them
+	bestRows, bestCells := 0, 0 // for the best separator: rows of the same length, and the cells in each
 	for _, separator := range []byte(separators) {
 		c := table{t: lineText(head, 1), separator: separator}
-		alike, cells, widest := 0, 0, 0
+		alike := 0
+		cells := 0
+		widest := 0
 		var found []string
 		foundAt := 0
 		for range maxTitles + 1 {
@@ -138,11 +140,16 @@ func likelyHeader(head []byte) (names []string, line int) {
 				alike++
 			}
 			if width := c.width(); width > max(widest, 1) {
-				widest, found, foundAt = width, c.cells(), c.line
+				widest = width
+				found = c.cells()
+				foundAt = c.line
 			}
 		}
-		if found != nil && (alike > best || alike == best && cells > most) {
-			best, most, names, line = alike, cells, found, foundAt
+		if found != nil && (alike > bestRows || alike == bestRows && cells > bestCells) {
+			bestRows = alike
+			bestCells = cells
+			names = found
+			line = foundAt
 		}
 	}
 	return names, line

@@ -74,7 +74,9 @@ func (l *layout) take(found column) (as string, err error) {
 	case o.chosen() && o.ValueColumn == "":
 		l.others, as = append(l.others, found), name
 	case isExpiry(name) && !o.skipsExpiry():
-		l.expires, l.expiresAs, as = found.at, name, expiresField
+		l.expires = found.at
+		l.expiresAs = name
+		as = expiresField
 	case o.chosen():
 		l.ignored = append(l.ignored, found.name)
 	case o.keysOnly:

@@ -189,7 +189,9 @@ func (r *jsonReader) member(o *object) error {
 	f.name, f.kind = string(name), r.t.space()
 	if f.name == "kvs" && f.kind == '[' && o.top && o.maybeAnswer() && (r.format == "" || r.format == Etcd) {
 		r.guessed = r.guessed || r.format == ""
-		o.answer, r.format, r.fields = true, Etcd, nil // o has the fields
+		o.answer = true
+		r.format = Etcd
+		r.fields = nil // o has the fields
 		return r.t.elements(func(int) error { return r.entry(false) })
 	}
 	if err := r.t.value(&f); err != nil {
@@ -201,15 +203,15 @@ func (r *jsonReader) member(o *object) error {
 	if o.twice == nil && o.has(f.name) {
 		o.twice = new(f) // a copy, or every field would be allocated
 	}
-	most := fewFields
+	limit := fewFields
 	if r.asked.chosen() {
-		most = manyFields
+		limit = manyFields
 	}
-	if o.fields = append(o.fields, f); len(o.fields) <= most {
+	if o.fields = append(o.fields, f); len(o.fields) <= limit {
 		return nil
 	}
 	if !o.top || r.format != "" || o.format() != Object {
-		return r.t.errorAt(o.line, "an object with more than %d fields is not a pair", most)
+		return r.t.errorAt(o.line, "an object with more than %d fields is not a pair", limit)
 	}
 	o.entries = true
 	return r.giveEntries(o)

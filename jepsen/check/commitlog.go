@@ -47,7 +47,9 @@ func NewCommitLog(layout *sharding.Map) *CommitLog {
 // Resolve returns a history without the sets and swaps that were certainly never committed, and a text with
 // their number. The logs of all nodes must have been read.
 func (c *CommitLog) Resolve(operations []Operation) ([]Operation, string) {
-	out, unknown, never := operations[:0:0], 0, 0
+	out := operations[:0:0]
+	unknown := 0
+	never := 0
 	for _, op := range operations {
 		if op.Return == Never {
 			unknown++

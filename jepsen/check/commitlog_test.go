@@ -9,7 +9,8 @@ import (
 
 // A write that is in no log may be in the truncated part of the log of a child, or of its parent.
 func TestWritesAreResolvedOnlyInCompleteLanes(t *testing.T) {
-	m, err := sharding.Found(1, []sharding.Node{{ID: "n1", Storage: 1}}, 6, 1)
+	const clusterID, shards, replicas = 1, 6, 1
+	m, err := sharding.Found(clusterID, []sharding.Node{{ID: "n1", Storage: 1}}, shards, replicas)
 	if err == nil {
 		m, err = m.WithReserved(1, m.Group(1).Range.Middle())
 	}
@@ -39,7 +40,8 @@ func TestWritesAreResolvedOnlyInCompleteLanes(t *testing.T) {
 
 // A write is only known not to be committed if its shard's log is complete and does not have it.
 func TestUnknownWritesAreLookedUp(t *testing.T) {
-	layout, err := sharding.Found(1, []sharding.Node{{ID: "n1"}}, 2, 1)
+	const clusterID, shards, replicas = 1, 2, 1
+	layout, err := sharding.Found(clusterID, []sharding.Node{{ID: "n1"}}, shards, replicas)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,38 +11,52 @@ import (
 
 // Operations for histories below, in which times are small numbers.
 
-func set(call, end int64, value string) Operation {
-	return Operation{Kind: Set, Key: "k", Value: value, Call: call, Return: end}
+// during returns an operation on the key "k" that is called and returns at these times. The functions below give it a
+// kind and a result.
+func during(call, end int64) Operation { return Operation{Key: "k", Call: call, Return: end} }
+
+func set(op Operation, value string) Operation {
+	op.Kind, op.Value = Set, value
+	return op
 }
 
-func del(call, end int64) Operation {
-	return Operation{Kind: Delete, Key: "k", Call: call, Return: end}
+func del(op Operation) Operation {
+	op.Kind = Delete
+	return op
 }
 
-func got(call, end int64, value string) Operation {
-	return Operation{Kind: Get, Key: "k", Value: value, Found: true, Call: call, Return: end}
+func got(op Operation, value string) Operation {
+	op.Kind = Get
+	op.Found, op.Value = true, value
+	return op
 }
 
-func none(call, end int64) Operation {
-	return Operation{Kind: Get, Key: "k", Call: call, Return: end}
+func none(op Operation) Operation {
+	op.Kind = Get
+	return op
 }
 
-func exists(call, end int64, found bool) Operation {
-	return Operation{Kind: Exists, Key: "k", Found: found, Call: call, Return: end}
+func exists(op Operation, found bool) Operation {
+	op.Kind, op.Found = Exists, found
+	return op
 }
 
-func swap(call, end int64, expect, value string) Operation {
-	return Operation{Kind: Swap, Key: "k", Found: expect != "", Expect: expect, Value: value, Call: call, Return: end}
+func swap(op Operation, expect, value string) Operation {
+	op.Kind, op.Value = Swap, value
+	op.Found, op.Expect = expect != "", expect
+	return op
 }
 
-func conflict(call, end int64, expect string) Operation {
-	op := swap(call, end, expect, "unused")
+func conflict(op Operation, expect string) Operation {
+	op = swap(op, expect, "unused")
 	op.Kind = Conflict
 	return op
 }
 
-func inc(call, end, delta int64, sum string) Operation {
-	return Operation{Kind: Increment, Key: "k", Delta: delta, Value: sum, Call: call, Return: end}
+func inc(op Operation, delta int64, sum string) Operation {
+	op.Kind = Increment
+	op.Delta, op.Value = delta, sum
+	return op
 }
 
 func TestCheck(t *testing.T) {
@@ -52,37 +66,69 @@ func TestCheck(t *testing.T) {
 		right   bool
 	}{
 		{"nothing happened", nil, true},
-		{"a fresh key is absent", []Operation{none(1, 2), exists(3, 4, false), set(5, 6, "a"), got(7, 8, "a"), exists(9, 10, true)}, true},
-		{"a read during a write may see either value", []Operation{set(1, 2, "a"), set(3, 9, "b"), got(4, 5, "a"), got(6, 7, "b")}, true},
-		{"overlapping writes may be applied in either order", []Operation{set(1, 9, "a"), set(2, 8, "b"), got(10, 11, "a")}, true},
-		{"an unknown write is applied late", []Operation{set(1, Never, "a"), none(2, 3), set(4, 5, "b"), got(6, 7, "b"), got(8, 9, "a")}, true},
-		{"an unknown write is never applied", []Operation{set(1, 2, "a"), del(3, Never), got(4, 5, "a"), exists(6, 7, true)}, true},
-		{"an unknown delete is applied late", []Operation{set(1, 2, "a"), del(3, Never), got(4, 5, "a"), none(6, 7)}, true},
+		{"a fresh key is absent", []Operation{
+			none(during(1, 2)), exists(during(3, 4), false), set(during(5, 6), "a"), got(during(7, 8), "a"), exists(during(9, 10), true),
+		}, true},
+		{"a read during a write may see either value", []Operation{
+			set(during(1, 2), "a"), set(during(3, 9), "b"), got(during(4, 5), "a"), got(during(6, 7), "b"),
+		}, true},
+		{"overlapping writes may be applied in either order", []Operation{
+			set(during(1, 9), "a"), set(during(2, 8), "b"), got(during(10, 11), "a"),
+		}, true},
+		{"an unknown write is applied late", []Operation{
+			set(during(1, Never), "a"), none(during(2, 3)), set(during(4, 5), "b"), got(during(6, 7), "b"), got(during(8, 9), "a"),
+		}, true},
+		{"an unknown write is never applied", []Operation{
+			set(during(1, 2), "a"), del(during(3, Never)), got(during(4, 5), "a"), exists(during(6, 7), true),
+		}, true},
+		{"an unknown delete is applied late", []Operation{
+			set(during(1, 2), "a"), del(during(3, Never)), got(during(4, 5), "a"), none(during(6, 7)),
+		}, true},
 
-		{"a swap of the current value", []Operation{set(1, 2, "a"), swap(3, 4, "a", "b"), got(5, 6, "b")}, true},
-		{"a swap of an absent value", []Operation{swap(1, 2, "", "b"), got(3, 4, "b")}, true},
-		{"a conflict", []Operation{set(1, 2, "a"), set(3, 4, "b"), conflict(5, 6, "a"), got(7, 8, "b")}, true},
-		{"an unknown swap may have failed with a conflict", []Operation{set(1, 2, "a"), swap(3, Never, "a", "b"), set(4, 5, "c"), got(6, 7, "c"), got(8, 9, "c")}, true},
-		{"increments", []Operation{inc(1, 2, 5, "5"), inc(3, Never, -2, ""), inc(4, 5, 1, "4"), got(6, 7, "4")}, true},
+		{"a swap of the current value", []Operation{
+			set(during(1, 2), "a"), swap(during(3, 4), "a", "b"), got(during(5, 6), "b"),
+		}, true},
+		{"a swap of an absent value", []Operation{swap(during(1, 2), "", "b"), got(during(3, 4), "b")}, true},
+		{"a conflict", []Operation{
+			set(during(1, 2), "a"), set(during(3, 4), "b"), conflict(during(5, 6), "a"), got(during(7, 8), "b"),
+		}, true},
+		{"an unknown swap may have failed with a conflict", []Operation{
+			set(during(1, 2), "a"), swap(during(3, Never), "a", "b"), set(during(4, 5), "c"), got(during(6, 7), "c"), got(during(8, 9), "c"),
+		}, true},
+		{"increments", []Operation{
+			inc(during(1, 2), 5, "5"), inc(during(3, Never), -2, ""), inc(during(4, 5), 1, "4"), got(during(6, 7), "4"),
+		}, true},
 
-		{"a swap of another value", []Operation{set(1, 2, "a"), set(3, 4, "b"), swap(5, 6, "a", "c")}, false},
-		{"a conflict although the value matches", []Operation{set(1, 2, "a"), conflict(3, 4, "a")}, false},
-		{"an increment applied twice", []Operation{inc(1, 2, 5, "5"), inc(3, 4, 1, "7")}, false},
-		{"a lost increment", []Operation{inc(1, 2, 5, "5"), inc(3, 4, 1, "1")}, false},
-		{"an unknown swap of a value that was never written", []Operation{set(1, 2, "a"), swap(3, Never, "z", "b"), got(4, 5, "b")}, false},
+		{"a swap of another value", []Operation{set(during(1, 2), "a"), set(during(3, 4), "b"), swap(during(5, 6), "a", "c")}, false},
+		{"a conflict although the value matches", []Operation{set(during(1, 2), "a"), conflict(during(3, 4), "a")}, false},
+		{"an increment applied twice", []Operation{inc(during(1, 2), 5, "5"), inc(during(3, 4), 1, "7")}, false},
+		{"a lost increment", []Operation{inc(during(1, 2), 5, "5"), inc(during(3, 4), 1, "1")}, false},
+		{"an unknown swap of a value that was never written", []Operation{
+			set(during(1, 2), "a"), swap(during(3, Never), "z", "b"), got(during(4, 5), "b"),
+		}, false},
 
-		{"a stale read", []Operation{set(1, 2, "a"), set(3, 4, "b"), got(5, 6, "a")}, false},
-		{"reads go backwards during a write", []Operation{set(1, 2, "a"), set(3, 20, "b"), got(4, 5, "b"), got(6, 7, "a")}, false},
-		{"a lost write", []Operation{set(1, 2, "a"), none(3, 4)}, false},
-		{"a lost write that only exists detects", []Operation{set(1, 2, "a"), exists(3, 4, false)}, false},
-		{"a lost delete", []Operation{set(1, 2, "a"), del(3, 4), got(5, 6, "a")}, false},
-		{"a resurrected delete", []Operation{set(1, 2, "a"), del(3, 4), none(5, 6), got(7, 8, "a")}, false},
-		{"a write applied twice", []Operation{set(1, 2, "a"), set(3, 4, "b"), got(5, 6, "b"), got(7, 8, "a")}, false},
-		{"an unknown write applied twice", []Operation{set(1, Never, "a"), got(2, 3, "a"), set(4, 5, "b"), got(6, 7, "b"), got(8, 9, "a"), set(10, 11, "c"), got(12, 13, "a")}, false},
-		{"an unknown write undone", []Operation{set(1, 2, "a"), set(3, Never, "b"), got(4, 5, "b"), got(6, 7, "a")}, false},
-		{"a write seen before its call", []Operation{got(1, 2, "a"), set(3, 4, "a")}, false},
-		{"a value that was never written", []Operation{set(1, 2, "a"), got(3, 4, "z")}, false},
-		{"a write reported as not applied is read", []Operation{set(1, 2, "a"), got(3, 4, "dropped")}, false},
+		{"a stale read", []Operation{set(during(1, 2), "a"), set(during(3, 4), "b"), got(during(5, 6), "a")}, false},
+		{"reads go backwards during a write", []Operation{
+			set(during(1, 2), "a"), set(during(3, 20), "b"), got(during(4, 5), "b"), got(during(6, 7), "a"),
+		}, false},
+		{"a lost write", []Operation{set(during(1, 2), "a"), none(during(3, 4))}, false},
+		{"a lost write that only exists detects", []Operation{set(during(1, 2), "a"), exists(during(3, 4), false)}, false},
+		{"a lost delete", []Operation{set(during(1, 2), "a"), del(during(3, 4)), got(during(5, 6), "a")}, false},
+		{"a resurrected delete", []Operation{
+			set(during(1, 2), "a"), del(during(3, 4)), none(during(5, 6)), got(during(7, 8), "a"),
+		}, false},
+		{"a write applied twice", []Operation{
+			set(during(1, 2), "a"), set(during(3, 4), "b"), got(during(5, 6), "b"), got(during(7, 8), "a"),
+		}, false},
+		{"an unknown write applied twice", []Operation{
+			set(during(1, Never), "a"), got(during(2, 3), "a"), set(during(4, 5), "b"), got(during(6, 7), "b"), got(during(8, 9), "a"), set(during(10, 11), "c"), got(during(12, 13), "a"),
+		}, false},
+		{"an unknown write undone", []Operation{
+			set(during(1, 2), "a"), set(during(3, Never), "b"), got(during(4, 5), "b"), got(during(6, 7), "a"),
+		}, false},
+		{"a write seen before its call", []Operation{got(during(1, 2), "a"), set(during(3, 4), "a")}, false},
+		{"a value that was never written", []Operation{set(during(1, 2), "a"), got(during(3, 4), "z")}, false},
+		{"a write reported as not applied is read", []Operation{set(during(1, 2), "a"), got(during(3, 4), "dropped")}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			v := Linearizable(c.history)
@@ -119,7 +165,7 @@ func TestCheckNamesTheBrokenKey(t *testing.T) {
 }
 
 func TestCheckWithoutTimeFails(t *testing.T) {
-	history := []Operation{set(1, 2, "a"), got(3, 4, "a")}
+	history := []Operation{set(during(1, 2), "a"), got(during(3, 4), "a")}
 	v := checkWithin(history, time.Minute, 0)
 	if !slices.Equal(v.Undecided, []string{"k"}) || v.Err() == nil {
 		t.Errorf("got %+v, %v; want key k undecided, and an error", v, v.Err())

@@ -66,7 +66,9 @@ func (v *volume) cut(random func(ino uint64) *rand.Rand) (lost Lost, err error) 
 	used := int64(0)
 	for _, ino := range slices.Sorted(maps.Keys(v.nodes)) {
 		n := v.nodes[ino]
-		n.lookups, n.open, n.freed = 0, 0, false
+		n.lookups = 0
+		n.open = 0
+		n.freed = false
 		if err := v.cutNode(n, random(ino), &lost); err != nil {
 			return lost, fmt.Errorf("power cut of file %d (%s): %w", ino, v.pathLocked(ino), err)
 		}

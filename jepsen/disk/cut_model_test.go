@@ -215,12 +215,12 @@ func (m *cutModel) cut(r *rapid.T) {
 
 // allow says what is wrong with the bytes of a file after a cut.
 func (f *fileStates) allow(data []byte) error {
-	least, most := len(f.states[0]), 0
+	shortest, longest := len(f.states[0]), 0
 	for _, state := range f.states {
-		least, most = min(least, len(state)), max(most, len(state))
+		shortest, longest = min(shortest, len(state)), max(longest, len(state))
 	}
-	if len(data) < least || len(data) > most {
-		return fmt.Errorf("%d bytes, want %d to %d", len(data), least, most)
+	if len(data) < shortest || len(data) > longest {
+		return fmt.Errorf("%d bytes, want %d to %d", len(data), shortest, longest)
 	}
 	// A truncation may be durable though what was written before it is lost: it cut what was there then.
 	possible := slices.Clone(f.states)

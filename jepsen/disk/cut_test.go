@@ -32,15 +32,15 @@ func (o oneOf) name(shape string) string {
 func TestPowerCut(t *testing.T) {
 	const block = blockSize
 	// What becomes of three blocks of b that were written where there was nothing.
-	news := oneOf{
+	appended := oneOf{
 		{"empty", "empty"},
 		{"b24", "kept"},
 		{"_24", "only the size"},
 		{"((b8|b16|_8|_16) ?)*", "blocks"},
 		{`((b|_)\d+ ?)*`, "torn"},
 	}
-	allNews := []string{"blocks", "empty", "kept", "only the size", "torn"}
-	olds := oneOf{{"a24", "old"}, {"b24", "new"}, {"((b8|b16|a8|a16) ?)*", "blocks"}, {`((a|b)\d+ ?)*`, "torn"}}
+	allAppended := []string{"blocks", "empty", "kept", "only the size", "torn"}
+	overwritten := oneOf{{"a24", "old"}, {"b24", "new"}, {"((b8|b16|a8|a16) ?)*", "blocks"}, {`((a|b)\d+ ?)*`, "torn"}}
 	for _, test := range []struct {
 		name string
 		tell func(s *story)
@@ -56,8 +56,8 @@ func TestPowerCut(t *testing.T) {
 		{
 			"a part of what was not synced is there",
 			func(s *story) { s.create("f"); s.sync("."); s.write("f", 0, 'b', 3*block) },
-			func(s *story) string { return news.name(s.shape("f")) },
-			allNews,
+			func(s *story) string { return appended.name(s.shape("f")) },
+			allAppended,
 		},
 		{
 			"an old block or a new one",
@@ -68,7 +68,7 @@ func TestPowerCut(t *testing.T) {
 				s.sync("f")
 				s.write("f", 0, 'b', 3*block)
 			},
-			func(s *story) string { return olds.name(s.shape("f")) },
+			func(s *story) string { return overwritten.name(s.shape("f")) },
 			[]string{"blocks", "new", "old", "torn"},
 		},
 		{
@@ -96,7 +96,7 @@ func TestPowerCut(t *testing.T) {
 				if s.node("f") == nil {
 					return "no name"
 				}
-				return news.name(s.shape("f"))
+				return appended.name(s.shape("f"))
 			},
 			[]string{"blocks", "empty", "kept", "no name", "only the size", "torn"},
 		},
@@ -229,7 +229,7 @@ func TestPowerCut(t *testing.T) {
 				s.node("f").file.failSync()
 				s.sync("f")
 			},
-			func(s *story) string { return news.name(s.shape("f")) },
+			func(s *story) string { return appended.name(s.shape("f")) },
 			[]string{"blocks", "kept", "only the size", "torn"},
 		},
 		{

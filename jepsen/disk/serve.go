@@ -63,7 +63,9 @@ func (s *serving) fillAttr(n *node, out *fuse.Attr) {
 		out.Size = uint64(n.file.size.Load())
 		out.Blocks = uint64(wholeBlocks(n.file.size.Load()) / sectorSize)
 	}
-	atime, mtime, ctime := time.Unix(0, n.atime.Load()), time.Unix(0, n.mtime.Load()), time.Unix(0, n.ctime.Load())
+	atime := time.Unix(0, n.atime.Load())
+	mtime := time.Unix(0, n.mtime.Load())
+	ctime := time.Unix(0, n.ctime.Load())
 	out.SetTimes(&atime, &mtime, &ctime)
 }
 

@@ -17,14 +17,14 @@ type space struct {
 func (s *space) take(n int64) bool { return s.takeUpTo(n, n) == n }
 
 // takeUpTo takes as many whole blocks as there is space for, up to n bytes. If that is less
-// than least, it takes nothing.
-func (s *space) takeUpTo(n, least int64) int64 {
+// than minBytes, it takes nothing.
+func (s *space) takeUpTo(n, minBytes int64) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.limit > 0 {
 		n = min(n, max(s.limit-s.used-s.occupied, 0)/blockSize*blockSize)
 	}
-	if n < least {
+	if n < minBytes {
 		return 0
 	}
 	s.used += n

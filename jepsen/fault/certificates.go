@@ -6,7 +6,9 @@ import "github.com/manykv/manykv/jepsen/testbed"
 
 // renewal replaces the certificate of a node, or of all clients, while they run.
 func (j *injection) renewal() error {
-	node, clients, signalled := j.node(), j.rand.IntN(3) == 0, j.rand.IntN(2) == 0
+	node := j.node()
+	clients := j.rand.IntN(3) == 0
+	signalled := j.rand.IntN(2) == 0
 	if err := j.holdNodes(node); err != nil {
 		return err
 	}

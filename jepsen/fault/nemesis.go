@@ -85,7 +85,9 @@ type Nemesis struct {
 // Run injects faults until ctx ends. When it returns, all faults are undone, and all nodes run
 // their original program again.
 func (n *Nemesis) Run(ctx context.Context) ([]Record, error) {
-	n.own, n.founders, n.leaving = n.Nodes[0].Program, len(n.Nodes), make(map[*testbed.Node]bool)
+	n.own = n.Nodes[0].Program
+	n.founders = len(n.Nodes)
+	n.leaving = make(map[*testbed.Node]bool)
 	n.held, n.doing = make(map[string]bool), make(map[*injection]string)
 	random := rand.New(rand.NewPCG(n.Seed, 0))
 	if err := n.choose(); err != nil {

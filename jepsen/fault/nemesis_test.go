@@ -148,8 +148,9 @@ func TestFaultsBeginWhenAChangeIsAccepted(t *testing.T) {
 }
 
 func TestGrowthIsCounted(t *testing.T) {
-	first := mapWith(3, 6)
-	got := GrowthOf(first, mapWith(4, 9), []Record{
+	const nodes, shards = 3, 6
+	first := mapWith(nodes, shards)
+	got := GrowthOf(first, mapWith(nodes+1, shards+3), []Record{
 		{Kind: AddNode, Round: 0, End: 5}, {Kind: Pause, Round: 0, Begin: 4},
 		{Kind: Split, Round: 1, End: 7}, {Kind: Pause, Round: 1, Begin: 8},
 		{Kind: Split, Round: 2, Void: true},
@@ -161,7 +162,7 @@ func TestGrowthIsCounted(t *testing.T) {
 	if err := got.Missing([]string{Split, AddNode}); err != nil {
 		t.Fatal(err)
 	}
-	automatic := GrowthOf(first, mapWith(3, 8), []Record{{Kind: Split, Void: true}})
+	automatic := GrowthOf(first, mapWith(nodes, shards+2), []Record{{Kind: Split, Void: true}})
 	for _, kind := range []string{Split, SplitCrash, AddNode} {
 		if automatic.Missing([]string{kind}) == nil {
 			t.Errorf("%v is enough for %q", automatic, kind)

@@ -113,7 +113,9 @@ const (
 // crashPoint restarts a node so that it crashes at a named place in the code, then starts it
 // again normally.
 func (j *injection) crashPoint() error {
-	node, at, passes := j.node(), j.rand.Uint64(), 1<<j.rand.IntN(maxPasses)
+	node := j.node()
+	at := j.rand.Uint64()
+	passes := 1 << j.rand.IntN(maxPasses)
 	if err := j.holdNodes(node); err != nil {
 		return err
 	}

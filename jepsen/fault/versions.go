@@ -14,7 +14,9 @@ import (
 // own version again. The node keeps that version after the fault, so that other faults meet
 // mixed versions.
 func (j *injection) exchange() error {
-	node, killed, at := j.node(), j.rand.IntN(3) == 0, j.rand.IntN(len(j.n.Releases))
+	node := j.node()
+	killed := j.rand.IntN(3) == 0
+	at := j.rand.IntN(len(j.n.Releases))
 	if err := j.holdNodes(node); err != nil {
 		return err
 	}

@@ -36,7 +36,9 @@ func TestCommands(t *testing.T) {
 	var printed strings.Builder
 	for _, line := range typed {
 		cmd := idle.command(strings.Fields(line[1])...)
-		cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(pair), &printed, &printed
+		cmd.Stdin = strings.NewReader(pair)
+		cmd.Stdout = &printed
+		cmd.Stderr = &printed
 		testkit.Must(t, k.net.Do(idle.end, cmd.Start))
 		if err := cmd.Wait(); err != nil {
 			t.Fatalf("%s: %v\n%s", line[0], err, &printed)

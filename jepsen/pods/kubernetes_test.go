@@ -45,13 +45,13 @@ type kubernetes struct {
 	pods    []*pod // the StatefulSet's pods, by ordinal
 	jobs    []*pod
 	started int // number of pods so far, including those of jobs
-	most    int // limit of started, because addresses are not reused
+	maxPods int // limit of started, because addresses are not reused
 }
 
 // open prepares to run the manifests in a file. The test can start up to this number of pods, including restarts and jobs.
 func open(t *testing.T, file string, pods int) *kubernetes {
 	t.Helper()
-	k := &kubernetes{t: t, dir: t.TempDir(), objects: manifests(t, file), most: pods}
+	k := &kubernetes{t: t, dir: t.TempDir(), objects: manifests(t, file), maxPods: pods}
 	k.logs = cmp.Or(*logs, k.dir)
 	testkit.Must(t, os.MkdirAll(k.logs, 0o755))
 	k.set = one(t, k.objects, "StatefulSet")
@@ -62,7 +62,7 @@ func open(t *testing.T, file string, pods int) *kubernetes {
 			ends = append(ends, name)
 		}
 	}
-	for i := range k.most {
+	for i := range k.maxPods {
 		ends = append(ends, endOf(i))
 	}
 	var err error
@@ -131,7 +131,7 @@ func (k *kubernetes) isolate(p *pod) {
 // ends returns the network ends that pods communicate with.
 func (k *kubernetes) ends() []string {
 	all := []string{here}
-	for i := range k.most {
+	for i := range k.maxPods {
 		all = append(all, endOf(i))
 	}
 	return all

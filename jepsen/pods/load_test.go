@@ -58,7 +58,7 @@ func connect(k *kubernetes) *load {
 	testkit.Must(k.t, project(dir, k.api.Secret(k.set.Metadata.Name+"-client"), os.Getgid()))
 	cfg, err := client.LoadConfig(filepath.Join(dir, "client.toml"))
 	testkit.Must(k.t, err)
-	cfg.Timeout = patience
+	cfg.Timeout = stepTimeout
 	log, err := os.Create(filepath.Join(k.logs, "clients.log"))
 	testkit.Must(k.t, err)
 	k.t.Cleanup(func() { testkit.Must(k.t, log.Close()) })

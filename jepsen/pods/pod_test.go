@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	patience = 3 * time.Minute // timeout of every step of a pod
-	long     = 5 * time.Second // longer waits are logged with their reason
+	stepTimeout = 3 * time.Minute // timeout of every step of a pod
+	long        = 5 * time.Second // longer waits are logged with their reason
 )
 
 // pod is a pod from its start to its end. The next one of the same name gets its files, but a new address.
@@ -42,8 +42,8 @@ type pod struct {
 
 func (k *kubernetes) newPod(name string, of template) *pod {
 	k.t.Helper()
-	if k.started == k.most {
-		k.t.Fatalf("the test starts more than %d pods, want a higher limit for open", k.most)
+	if k.started == k.maxPods {
+		k.t.Fatalf("the test starts more than %d pods, want a higher limit for open", k.maxPods)
 	}
 	end := endOf(k.started)
 	k.started++
@@ -107,7 +107,7 @@ func (k *kubernetes) stop(pods ...*pod) {
 	var all sync.WaitGroup
 	for i, p := range pods {
 		all.Go(func() {
-			errs[i] = p.process.Stop(min(patience, time.Duration(p.of.Spec.TerminationGracePeriodSeconds)*time.Second))
+			errs[i] = p.process.Stop(min(stepTimeout, time.Duration(p.of.Spec.TerminationGracePeriodSeconds)*time.Second))
 		})
 	}
 	all.Wait()
@@ -142,7 +142,7 @@ func (k *kubernetes) until(p *pod, path string, right func(code int, text string
 	caller := http.Client{Timeout: 5 * time.Second}
 	defer caller.CloseIdleConnections()
 	url, said := "http://"+p.address(p.container.ReadinessProbe.HTTPGet.Port)+path, ""
-	for began := time.Now(); time.Since(began) < patience; <-time.After(20 * time.Millisecond) { // polls a real process
+	for began := time.Now(); time.Since(began) < stepTimeout; <-time.After(20 * time.Millisecond) { // polls a real process
 		answer, err := caller.Get(url)
 		if err != nil {
 			said = err.Error()
@@ -159,7 +159,7 @@ func (k *kubernetes) until(p *pod, path string, right func(code int, text string
 		}
 		said = answer.Status + ": " + string(b)
 	}
-	k.t.Fatalf("%s: %s after %v: %s", p.name, url, patience, cmp.Or(said, "no response"))
+	k.t.Fatalf("%s: %s after %v: %s", p.name, url, stepTimeout, cmp.Or(said, "no response"))
 	return ""
 }
 

@@ -70,7 +70,7 @@ func (k *kubernetes) startAll(what string, replicas, known int) {
 	for i := range replicas {
 		if i == known {
 			k.publish()
-			k.names.Cache(10 * patience)
+			k.names.Cache(10 * stepTimeout)
 			_, _ = net.DefaultResolver.LookupHost(k.t.Context(), k.set.Metadata.Name+"-headless."+kubetest.Namespace+".svc.cluster.local") // fails if there are none
 		}
 		k.start(i)
@@ -119,7 +119,7 @@ func (k *kubernetes) scaleUpAndDown(l *load) {
 // awaitBalance waits until the cluster has so many nodes and has moved all shards to their places.
 func (k *kubernetes) awaitBalance(l *load, nodes int) {
 	k.t.Helper()
-	ctx, cancel := context.WithTimeout(k.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(k.t.Context(), stepTimeout)
 	defer cancel()
 	for {
 		m, err := l.clients[0].Nodes(ctx)
@@ -129,7 +129,7 @@ func (k *kubernetes) awaitBalance(l *load, nodes int) {
 		}
 		<-time.After(50 * time.Millisecond) // polls real processes
 	}
-	k.exec(k.pods[0], "status", "--wait", patience.String())
+	k.exec(k.pods[0], "status", "--wait", stepTimeout.String())
 }
 
 // renewCertificates makes the CronJobs replace all certificates while pods run.

@@ -129,7 +129,10 @@ func (k *kubernetes) paste(commands, input string) string {
 	defer l.Close()
 	var out bytes.Buffer
 	cmd := exec.CommandContext(k.t.Context(), "bash", "-c", commands)
-	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr = "../..", strings.NewReader(input), &out, &out
+	cmd.Dir = "../.."
+	cmd.Stdin = strings.NewReader(input)
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	cmd.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), toolSocket+"="+l.Addr().String())
 	ended := make(chan error, 1)
 	go func() {

@@ -88,11 +88,11 @@ func TestUpgrade(t *testing.T) {
 
 // rollingRestart replaces one pod after another, starting with the last, each as soon as the previous one is ready. Name
 // servers cache the addresses of old pods meanwhile.
-func (k *kubernetes) rollingRestart(l *load, what string, most time.Duration) calls {
+func (k *kubernetes) rollingRestart(l *load, what string, limit time.Duration) calls {
 	k.t.Helper()
 	k.names.Cache(dnsCacheTime)
 	defer k.names.Cache(0)
-	return k.measure(l, what, most, func() (did []string) {
+	return k.measure(l, what, limit, func() (did []string) {
 		for i := len(k.pods) - 1; i >= 0; i-- {
 			did = append(did, k.restart(i, 0))
 		}
@@ -116,8 +116,8 @@ func (k *kubernetes) replacePods(l *load) {
 }
 
 // measure logs how long calls take while f runs, and what f returns. With -limits, the test fails if a call takes longer
-// than most, not counting the time when the machine was stalled.
-func (k *kubernetes) measure(l *load, what string, most time.Duration, f func() []string) calls {
+// than limit, not counting the time when the machine was stalled.
+func (k *kubernetes) measure(l *load, what string, limit time.Duration, f func() []string) calls {
 	k.t.Helper()
 	var did []string
 	seen := l.during(func() { did = f() })
@@ -125,8 +125,8 @@ func (k *kubernetes) measure(l *load, what string, most time.Duration, f func() 
 	for _, c := range seen.slow(slowCall) {
 		k.t.Log("   ", c)
 	}
-	if c := seen.longest(""); *limits && c.net() > most {
-		k.t.Errorf("%s: %v, want at most %v", what, c, most)
+	if c := seen.longest(""); *limits && c.net() > limit {
+		k.t.Errorf("%s: %v, want at most %v", what, c, limit)
 	}
 	return seen
 }

@@ -63,7 +63,9 @@ func intervals(operations []check.Operation, length int64, count int) []interval
 			continue
 		}
 		slices.Sort(t)
-		out[n].p50, out[n].p99, out[n].max = t[len(t)/2], t[min(len(t)-1, len(t)*99/100)], t[len(t)-1]
+		out[n].p50 = t[len(t)/2]
+		out[n].p99 = t[min(len(t)-1, len(t)*99/100)]
+		out[n].max = t[len(t)-1]
 	}
 	return out
 }
@@ -101,20 +103,20 @@ type scale struct {
 // linear returns a scale with round ticks from 0, which leaves some room above the lines.
 func linear(unit string, lines []line) scale {
 	const maxTicks, room = 6, 1.15
-	most := 1.0
+	top := 1.0
 	for _, l := range lines {
 		for _, v := range l.values {
-			if v*room > most { // false for NaN
-				most = v * room
+			if v*room > top { // false for NaN
+				top = v * room
 			}
 		}
 	}
 	step := 1.0
-	for i := 0; step*maxTicks < most; i++ {
+	for i := 0; step*maxTicks < top; i++ {
 		step *= []float64{2, 2.5, 2}[i%3]
 	}
-	s := scale{to: func(v float64) float64 { return v / most }, label: func(v float64) string { return fmt.Sprintf("%.0f%s", v, unit) }}
-	for v := 0.0; v <= most; v += step {
+	s := scale{to: func(v float64) float64 { return v / top }, label: func(v float64) string { return fmt.Sprintf("%.0f%s", v, unit) }}
+	for v := 0.0; v <= top; v += step {
 		s.ticks = append(s.ticks, v)
 	}
 	return s
@@ -135,9 +137,9 @@ func plotThroughput(operations []check.Operation, faults []fault.Record, length 
 
 // plotLatency draws percentiles of latency on a logarithmic scale.
 func plotLatency(operations []check.Operation, faults []fault.Record, length int64) string {
-	const least, most = 1e-4, 10.0 // seconds
+	const bottom, top = 1e-4, 10.0 // seconds
 	log := scale{
-		to:    func(v float64) float64 { return math.Log(min(max(v, least), most)/least) / math.Log(most/least) },
+		to:    func(v float64) float64 { return math.Log(min(max(v, bottom), top)/bottom) / math.Log(top/bottom) },
 		ticks: []float64{1e-4, 1e-3, 1e-2, 0.1, 1, 10},
 		label: func(v float64) string { return time.Duration(v * float64(time.Second)).String() },
 	}

@@ -43,7 +43,9 @@ func TestIntervals(t *testing.T) {
 	var sum interval
 	all := intervals(operations, 10*second, plotIntervals)
 	for _, b := range all {
-		sum.reads, sum.writes, sum.unknown = sum.reads+b.reads, sum.writes+b.writes, sum.unknown+b.unknown
+		sum.reads = sum.reads + b.reads
+		sum.writes = sum.writes + b.writes
+		sum.unknown = sum.unknown + b.unknown
 		sum.max = max(sum.max, b.max)
 	}
 	if sum.reads != 1 || sum.writes != 1 || sum.unknown != 1 || sum.max != time.Second || all[plotIntervals/10].reads != 1 || all[plotIntervals/2].unknown != 1 {

@@ -17,7 +17,9 @@ import (
 // shallow clone, the error says what to do.
 func TestSource(t *testing.T) {
 	dir := t.TempDir()
-	origin, whole, shallow := filepath.Join(dir, "origin"), filepath.Join(dir, "whole"), filepath.Join(dir, "shallow")
+	origin := filepath.Join(dir, "origin")
+	whole := filepath.Join(dir, "whole")
+	shallow := filepath.Join(dir, "shallow")
 	repository := func(args ...string) string {
 		t.Helper()
 		out, err := exec.CommandContext(t.Context(), "git", args...).CombinedOutput()

@@ -98,9 +98,9 @@ func (p *pair) commandLine(t *testing.T) {
 			p.settings(t, c.flags)
 		}
 	}
-	const least = 100
-	if flags < least {
-		t.Errorf("%d flags of %d commands were found in the release's help, want %d: it reads otherwise", flags, len(commands), least)
+	const minFlags = 100
+	if flags < minFlags {
+		t.Errorf("%d flags of %d commands were found in the release's help, want %d: it reads otherwise", flags, len(commands), minFlags)
 	}
 	t.Logf("%d commands with %d flags are accepted", len(commands), flags)
 }

@@ -28,7 +28,9 @@ func resetOf(packet []byte) []byte {
 		return nil
 	}
 	reset := make([]byte, ipBytes+tcpBytes)
-	reset[0], reset[8], reset[9] = 0x45, 64, byte(TCP) // version and length, time to live, protocol
+	reset[0] = 0x45      // version and length
+	reset[8] = 64        // time to live
+	reset[9] = byte(TCP) // protocol
 	binary.BigEndian.PutUint16(reset[ipTotal:], uint16(len(reset)))
 	copy(reset[ipSource:], packet[ipSource+4:ipSource+8])
 	copy(reset[ipSource+4:], packet[ipSource:ipSource+4])

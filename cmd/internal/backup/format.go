@@ -149,10 +149,10 @@ func appendPair(dst []byte, p Pair) []byte {
 	return kv.AppendBytes(kv.AppendBytes(binary.AppendUvarint(dst, kv.Stamp(at, p.Type)), p.Key), p.Value)
 }
 
-// newDecoder returns a decoder that never returns more than most bytes at once, whatever size the
+// newDecoder returns a decoder that never returns more than maxBytes at once, whatever size the
 // data claims.
-func newDecoder(most uint64) (*zstd.Decoder, error) {
-	return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(most), zstd.WithDecoderConcurrency(maxParallel))
+func newDecoder(maxBytes uint64) (*zstd.Decoder, error) {
+	return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxBytes), zstd.WithDecoderConcurrency(maxParallel))
 }
 
 func unpack(by *zstd.Decoder, packed byte, data []byte) ([]byte, error) {

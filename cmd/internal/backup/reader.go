@@ -201,13 +201,13 @@ func (r *Reader) readBlocks(ctx context.Context, at int64, yield func(*Block, er
 }
 
 // nextFrame reads a frame of at most most bytes.
-func nextFrame(in io.Reader, most int64) ([]byte, error) {
+func nextFrame(in io.Reader, maxBytes int64) ([]byte, error) {
 	var head [4]byte
 	if _, err := io.ReadFull(in, head[:]); err != nil {
 		return nil, err
 	}
 	length := int64(binary.BigEndian.Uint32(head[:])) + 8
-	if length > most || length > maxData+blockHead+8 {
+	if length > maxBytes || length > maxData+blockHead+8 {
 		return nil, damaged("a frame of %d bytes", length)
 	}
 	frame := make([]byte, length) // small enough to allocate before the bytes have arrived

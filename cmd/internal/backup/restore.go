@@ -67,7 +67,7 @@ type restoreRun struct {
 	from    *Reader
 	buckets map[uint64]*client.Bucket // by their ids in the backup
 
-	pipeline              *transfer.Pipeline
+	sender                *transfer.Sender
 	pairs, bytes, expired atomic.Int64
 	opened                atomic.Int64 // len(buckets), for the progress
 }
@@ -126,9 +126,9 @@ func choose(m *Manifest, o RestoreOptions) ([]Bucket, error) {
 
 // abbreviate lists names, but only the first if there are many.
 func abbreviate(names []string) string {
-	const most = 20
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	const maxNames = 20
+	if len(names) > maxNames {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
 	}
 	return strings.Join(names, ", ")
 }
@@ -258,7 +258,7 @@ func (s *restoreRun) users(ctx context.Context, done *Restored) error {
 func (s *restoreRun) write(ctx context.Context, read *meter, skipDamaged bool) error {
 	check := s.from.expected()
 	check.gaps = skipDamaged
-	s.pipeline = transfer.Config{Timeout: s.Timeout, Resend: s.to, SpaceWait: s.SpaceWait, Note: s.Note}.NewPipeline(ctx)
+	s.sender = transfer.Config{Timeout: s.Timeout, Resend: s.to, SpaceWait: s.SpaceWait, Note: s.Note}.NewSender(ctx)
 	for b, err := range s.from.Blocks(ctx) {
 		if skipDamaged && errors.Is(err, ErrDamaged) {
 			s.Note(fmt.Sprintf("left out: %v", err))
@@ -273,10 +273,10 @@ func (s *restoreRun) write(ctx context.Context, read *meter, skipDamaged bool) e
 			err = s.block(b, s.buckets[b.Bucket])
 		}
 		if err != nil {
-			return s.pipeline.Wait(err)
+			return s.sender.Wait(err)
 		}
 	}
-	return s.pipeline.Wait(check.finish())
+	return s.sender.Wait(check.finish())
 }
 
 // block starts the batches of a block.
@@ -290,7 +290,7 @@ func (s *restoreRun) block(b *Block, to *client.Bucket) error {
 		for i := range some {
 			batch.Bytes += int64(len(some[i].Key) + len(some[i].Value))
 		}
-		if err := s.pipeline.Send(batch); err != nil {
+		if err := s.sender.Send(batch); err != nil {
 			return err
 		}
 	}
@@ -317,7 +317,7 @@ func (s *restoreRun) batch(ctx context.Context, some []Pair, to *client.Bucket) 
 	if len(changes) == 0 {
 		return nil
 	}
-	if err := s.pipeline.Set(ctx, to, changes); err != nil {
+	if err := s.sender.Set(ctx, to, changes); err != nil {
 		return fmt.Errorf("bucket %q: %w", to.Name(), err)
 	}
 	s.pairs.Add(int64(len(changes)))

@@ -127,12 +127,12 @@ func stop(nodes []*node, within time.Duration) (killed int, err error) {
 	for _, n := range nodes {
 		err = errors.Join(err, n.signal(syscall.SIGTERM))
 	}
-	patience, cancel := context.WithTimeout(context.Background(), within)
+	waiting, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
 	for _, n := range nodes {
 		select {
 		case <-n.exited:
-		case <-patience.Done():
+		case <-waiting.Done():
 		}
 		if n.running() {
 			killed++

@@ -110,8 +110,8 @@ func (pl *plan) checkSame(dir string, o *Options, given func(option string) bool
 
 // checkMemory returns an error if a total leaves each node less than its minimum.
 func checkMemory(total int64, nodes int) error {
-	if least := int64(nodes) * server.MinMemory; total != 0 && total < least {
-		return exitcode.Usagef("--memory %d, want 0 or at least %dMiB: %dMiB for each node", total, least>>20, server.MinMemory>>20)
+	if minTotal := int64(nodes) * server.MinMemory; total != 0 && total < minTotal {
+		return exitcode.Usagef("--memory %d, want 0 or at least %dMiB: %dMiB for each node", total, minTotal>>20, server.MinMemory>>20)
 	}
 	return nil
 }

@@ -91,8 +91,8 @@ func (k *supplyRun) once(ctx context.Context) error {
 	if err := k.supplyClient(ctx, safe, clients); err != nil {
 		return err
 	}
-	news, err := safe.Supplied()
-	if err == nil && news {
+	changed, err := safe.Supplied()
+	if err == nil && changed {
 		held.Data = safe.Files
 		err = k.Kube.UpdateSecret(ctx, held)
 	}
@@ -194,9 +194,9 @@ func (k *supplyRun) write(ctx context.Context, s *kube.Secret, made []string) er
 		return err
 	}
 	k.wrote = true
-	const most = 5
-	if len(made) > most {
-		made = append(slices.Clone(made[:most]), fmt.Sprintf("and %d more", len(made)-most))
+	const maxNames = 5
+	if len(made) > maxNames {
+		made = append(slices.Clone(made[:maxNames]), fmt.Sprintf("and %d more", len(made)-maxNames))
 	}
 	k.Did("secret %s: %s\n", s.Name, strings.Join(made, ", "))
 	return nil

@@ -213,7 +213,9 @@ func apply(store *fsm.Store, s sharding.Shard, entries ...fsm.Entry) error {
 
 // complete makes the directories those of cluster members.
 func (b *builder) complete() error {
-	version, users, founder := b.catalog.Version(), b.catalog.Users().Len() > 0, b.members[0].Node
+	version := b.catalog.Version()
+	users := b.catalog.Users().Len() > 0
+	founder := b.members[0].Node
 	for len(b.members) > 0 { // the founder comes last, because the others only wait without it
 		last := len(b.members) - 1
 		m := b.members[last]

@@ -33,7 +33,9 @@ func (p *Plan) describe(s sharding.Shard, from *source) Shard {
 	if from == nil {
 		return all
 	}
-	all.From, all.Last, all.Bytes = from.dir().node.Dir, from.last, from.bytes
+	all.From = from.dir().node.Dir
+	all.Last = from.last
+	all.Bytes = from.bytes
 	newest := p.newestWitness(s)
 	witnesses := p.witnesses(s, newest)
 	all.Replicas, all.Survivors = len(newest.voters), len(witnesses)
@@ -117,8 +119,9 @@ func (p *Plan) committed(from *source, witnesses []*replica, voters int) Entry {
 			ends = append(ends, r.end())
 		}
 	}
-	if most := voters / 2; len(ends) > most && ends[most].Index > newest.Index && from.has(ends[most]) {
-		return ends[most]
+	median := voters / 2 // ends begins with the most recent, so a majority has this entry
+	if len(ends) > median && ends[median].Index > newest.Index && from.has(ends[median]) {
+		return ends[median]
 	}
 	return newest
 }

@@ -25,7 +25,9 @@ func (p *Plan) describeLeftOut(ctx context.Context) {
 	names := p.bucketNames(ctx)
 	for number, stop := range p.stops {
 		s := &p.Shards[number]
-		s.StopBefore, s.Complete, s.LeftOutKinds = stop, false, make(map[string]int)
+		s.StopBefore = stop
+		s.Complete = false
+		s.LeftOutKinds = make(map[string]int)
 		newest := slices.MaxFunc(p.found, func(a, b *directory) int { return compare(a.replicas[number].newest(), b.replicas[number].newest()) })
 		d := slices.MaxFunc(p.found, func(a, b *directory) int { return compareLogs(a.replicas[number], b.replicas[number]) })
 		s.LeftOutIn, s.LeftOutTo = d.node.Dir, newest.replicas[number].newest().Index

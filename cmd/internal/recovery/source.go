@@ -152,7 +152,10 @@ func (p *Plan) continuedIn(s *source, d *directory) *source {
 				last.Written = s.start.Written
 			}
 			longer := *s
-			longer.log, longer.run, longer.last, longer.bytes = d, run, last, s.bytes+run.bytes
+			longer.log = d
+			longer.run = run
+			longer.last = last
+			longer.bytes = s.bytes + run.bytes
 			return &longer
 		}
 	}

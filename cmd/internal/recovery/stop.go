@@ -35,7 +35,9 @@ func (p *Plan) cut(s *source) *source {
 	if p.precedesStop(s.shard, s.start.Index+1) {
 		return &short
 	}
-	short.log, short.run, short.last = nil, nil, s.start
+	short.log = nil
+	short.run = nil
+	short.last = s.start
 	return &short
 }
 

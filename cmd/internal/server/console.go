@@ -45,10 +45,10 @@ const (
 	answerTime = time.Second
 )
 
-// impatientClient is a client that does not wait long for nodes that hang.
-type impatientClient struct{ *client.Client }
+// timeoutClient is a client that does not wait long for nodes that hang.
+type timeoutClient struct{ *client.Client }
 
-func (h impatientClient) Status(ctx context.Context) ([]client.Status, error) {
+func (h timeoutClient) Status(ctx context.Context) ([]client.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
 	return h.Client.Status(ctx)
@@ -68,7 +68,7 @@ func (o *observer) look(ctx context.Context) (console.Cluster, error) {
 	if err != nil {
 		return console.Cluster{}, err
 	}
-	v, err := status.Take(ctx, impatientClient{c})
+	v, err := status.Take(ctx, timeoutClient{c})
 	if err != nil {
 		return console.Cluster{}, err
 	}
@@ -128,7 +128,9 @@ func history(node *cluster.Node, of string) console.History {
 	}
 	for i := range h.Steps {
 		l := &h.Steps[i]
-		p.Nodes, p.Failed, p.Disk = append(p.Nodes, l.Nodes), append(p.Failed, l.Failed), append(p.Disk, l.Disk)
+		p.Nodes = append(p.Nodes, l.Nodes)
+		p.Failed = append(p.Failed, l.Failed)
+		p.Disk = append(p.Disk, l.Disk)
 		add(&p.Reads, &l.Reads)
 		add(&p.Writes, &l.Writes)
 	}

@@ -37,8 +37,8 @@ func CheckHealth(ctx context.Context, addr string, ready bool) (text string, err
 		return "", exitcode.Hint(fmt.Errorf("the node does not respond: %w", err), "is the node running, with this address in its http setting? 'manykv up --http PORT' sets it for a local cluster")
 	}
 	defer func() { err = errors.Join(err, answer.Body.Close()) }()
-	const most = 4 << 10
-	body, err := io.ReadAll(io.LimitReader(answer.Body, most))
+	const maxBodyBytes = 4 << 10
+	body, err := io.ReadAll(io.LimitReader(answer.Body, maxBodyBytes))
 	if err != nil {
 		return "", err
 	}

@@ -71,7 +71,10 @@ func (s *Server) Run(ctx context.Context) (err error) {
 		return failed(err)
 	}
 	settled := s.limitMemory(c.node())
-	settled.Logger, settled.Version, settled.Tracer, settled.Discover = s.Logger, s.Version, tracer, pod.peers(cmp.Or(c.Advertise, c.Listen))
+	settled.Logger = s.Logger
+	settled.Version = s.Version
+	settled.Tracer = tracer
+	settled.Discover = pod.peers(cmp.Or(c.Advertise, c.Listen))
 	node, err := c.open(ctx, settled)
 	if err != nil {
 		return failed(err)

@@ -201,11 +201,11 @@ func (v *View) committed(now *Shard) uint64 {
 	if s == nil || s.Term != now.Term || s.Commit == nil {
 		return math.MaxUint64
 	}
-	most := *s.Commit
+	highest := *s.Commit
 	for _, r := range s.Replicas {
-		most = max(most, r.Applied)
+		highest = max(highest, r.Applied)
 	}
-	return most
+	return highest
 }
 
 const (
@@ -242,13 +242,13 @@ func (a *alike) grouped(summary string) []console.Alert {
 func names[T any](all []T) string { return abridged(all, ", ", maxNames) }
 
 // abridged joins the first items, and says how many more there are.
-func abridged[T any](all []T, separator string, most int) string {
+func abridged[T any](all []T, separator string, limit int) string {
 	var shown []string
-	for _, item := range all[:min(len(all), most)] {
+	for _, item := range all[:min(len(all), limit)] {
 		shown = append(shown, fmt.Sprint(item))
 	}
-	if len(all) > most {
-		shown = append(shown, fmt.Sprintf("and %d more", len(all)-most))
+	if len(all) > limit {
+		shown = append(shown, fmt.Sprintf("and %d more", len(all)-limit))
 	}
 	return strings.Join(shown, separator)
 }

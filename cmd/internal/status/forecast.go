@@ -73,7 +73,10 @@ func (v *View) afterSplits() *sharding.Map {
 			}
 			if next, err := m.WithSplit(g.Shard, g.Range.Middle()); err == nil {
 				half := sizes[g.Shard] / 2
-				m, split, sizes[g.Shard], sizes[sharding.Shard(len(next.Groups))] = next, true, half, half
+				m = next
+				split = true
+				sizes[g.Shard] = half
+				sizes[sharding.Shard(len(next.Groups))] = half
 			}
 		}
 	}

@@ -40,8 +40,13 @@ func (v *View) Members() []Member {
 			m.State = "leaving"
 		}
 		if n := v.Node(known.ID); n != nil {
-			m.Unreachable, m.Leads, m.Version, m.HoldsBack = n.State == Unreachable, n.Leads, n.Version, n.HoldsBack
-			m.Zone, m.certificates, m.Reason = n.Zone, n.certificates, n.Reason
+			m.Unreachable = n.State == Unreachable
+			m.Leads = n.Leads
+			m.Version = n.Version
+			m.HoldsBack = n.HoldsBack
+			m.Zone = n.Zone
+			m.certificates = n.certificates
+			m.Reason = n.Reason
 			if !m.Unreachable && n.State != serving {
 				m.reported = n.State
 			}

@@ -116,7 +116,9 @@ func (v *View) shardExcerpt(all bool) excerpt[Shard] {
 	var bytes, largest uint64
 	for i := range v.Shards {
 		if s := &v.Shards[i]; s.Shard != sharding.Meta {
-			count, bytes, largest = count+1, bytes+s.Bytes, max(largest, s.Bytes)
+			count = count + 1
+			bytes = bytes + s.Bytes
+			largest = max(largest, s.Bytes)
 		}
 	}
 	if all || count <= fullShards {

@@ -15,7 +15,8 @@ import (
 
 // troubled returns the largest cluster, with a bit of everything that can go wrong.
 func troubled() ([]client.Status, *sharding.Map) {
-	m := statustest.EvenMap(128, 1024)
+	const nodeCount, shardCount = 128, 1024
+	m := statustest.EvenMap(nodeCount, shardCount)
 	for i := 20; i < 60; i += 5 {
 		m.Groups[i].Adding, m.Groups[i].Removing = statustest.NodeName(i+3), statustest.NodeName(i)
 	}
@@ -24,7 +25,9 @@ func troubled() ([]client.Status, *sharding.Map) {
 	statustest.Silence(answers[100:106])
 	for i := range answers[70].Status.Shards[:6] {
 		r := &answers[70].Status.Shards[i]
-		r.Role, r.Leader, r.Reason = "quarantined", "", "the log ends at 3, want 7"
+		r.Role = "quarantined"
+		r.Leader = ""
+		r.Reason = "the log ends at 3, want 7"
 	}
 	answers[80].Status.Shards[0].Applied -= farBehind
 	answers[81].Status.Shards[0].Applied -= farBehind - 1
@@ -38,8 +41,9 @@ func printed(v *View, all bool) string {
 }
 
 func TestLargeClustersFitAScreen(t *testing.T) {
+	const nodeCount, shardCount = 128, 1024
 	testkit.SkipIfShort(t)
-	m := statustest.EvenMap(128, 1024)
+	m := statustest.EvenMap(nodeCount, shardCount)
 	got := printed(NewView(statustest.AnswersOf(m), m), false)
 	v := NewView(troubled())
 	got += "\n---\n\n" + printed(v, false) + "\n" + strings.Join(v.Problems(), "\n") + "\n"
@@ -61,19 +65,21 @@ func TestLargeClustersFitAScreen(t *testing.T) {
 
 // TestAShardThatNoNodeReports has no leader if all its nodes are down. Otherwise it is newer than their answers.
 func TestAShardThatNoNodeReports(t *testing.T) {
-	m := statustest.EvenMap(6, 6)
+	const nodeCount, shardCount = 6, 6
+	m := statustest.EvenMap(nodeCount, shardCount)
 	answers := statustest.AnswersOf(m)
 	statustest.Silence(answers[3:])
 	if s := NewView(answers, m).shard(4); s == nil || s.state(false) != "no leader, n004 unreachable, n005 unreachable, n006 unreachable" {
 		t.Errorf("got %+v, want shard 4 without a leader and without replicas", s)
 	}
-	if problems := NewView(statustest.AnswersOf(m), statustest.EvenMap(6, 7)).Problems(); len(problems) > 0 {
+	if problems := NewView(statustest.AnswersOf(m), statustest.EvenMap(nodeCount, shardCount+1)).Problems(); len(problems) > 0 {
 		t.Errorf("with a newer map: got %q", problems)
 	}
 }
 
 func TestAReplicaThatIsNotOpenYetIsAbsent(t *testing.T) {
-	m := statustest.EvenMap(3, 1)
+	const nodeCount, shardCount = 3, 1
+	m := statustest.EvenMap(nodeCount, shardCount)
 	answers := statustest.AnswersOf(m)
 	answers[2].Status.Shards = answers[2].Status.Shards[:1]
 	v := NewView(answers, m)
@@ -83,7 +89,8 @@ func TestAReplicaThatIsNotOpenYetIsAbsent(t *testing.T) {
 }
 
 func TestLoadIsTheSumOfTheReplicas(t *testing.T) {
-	m := statustest.EvenMap(3, 1)
+	const nodeCount, shardCount = 3, 1
+	m := statustest.EvenMap(nodeCount, shardCount)
 	answers := statustest.AnswersOf(m)
 	for i, a := range answers {
 		a.Status.Shards[1].Reads, a.Status.Shards[1].Writes = 100, uint64(i)
@@ -94,7 +101,8 @@ func TestLoadIsTheSumOfTheReplicas(t *testing.T) {
 }
 
 func TestShardListOmitsAReplicaThatHasMovedAway(t *testing.T) {
-	before := statustest.EvenMap(4, 8)
+	const nodeCount, shardCount = 4, 8
+	before := statustest.EvenMap(nodeCount, shardCount)
 	moved := statustest.Valid(statustest.Valid(before.WithMove(sharding.Move{Shard: 1, Removing: "n003"})).WithMoved(1))
 	if got := NewView(statustest.AnswersOf(before), moved).ShardList()[1].Replicas; !slices.Equal(got, []sharding.NodeID{"n001", "n002"}) {
 		t.Errorf("got %v, want the replicas of the map", got)

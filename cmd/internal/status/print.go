@@ -46,7 +46,9 @@ func nodeTable(nodes []Node) [][]string {
 func shardTable(shards []Shard) [][]string {
 	rows := [][]string{{"SHARD", "SLOTS", "LEADER", "TERM", "COMMIT", "SNAPSHOT", "LAG"}}
 	for _, s := range shards {
-		leader, commit, snapshot := cmp.Or(string(s.Leader), "none"), "-", "-"
+		leader := cmp.Or(string(s.Leader), "none")
+		commit := "-"
+		snapshot := "-"
 		if s.Commit != nil {
 			commit = strconv.FormatUint(*s.Commit, 10)
 		}

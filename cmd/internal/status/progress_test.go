@@ -69,7 +69,8 @@ func TestChangesWaitForZones(t *testing.T) {
 }
 
 func TestProgressCountsParallelMoves(t *testing.T) {
-	g := &statustest.Growing{Map: statustest.Joined(statustest.EvenMap(3, 12), 3)}
+	const nodeCount, shardCount = 3, 12
+	g := &statustest.Growing{Map: statustest.Joined(statustest.EvenMap(nodeCount, shardCount), 3)}
 	for len(g.Map.Moves()) < 2 { // the meta group grows first
 		g.Step()
 	}

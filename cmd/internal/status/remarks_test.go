@@ -18,7 +18,9 @@ func in(zone, known, node string) string {
 
 func TestZonesAreShown(t *testing.T) {
 	m := statustest.LeavingN1()
-	m.Nodes[0].Leaving, m.Groups[0].Adding, m.Groups[0].Removing = false, "", ""
+	m.Nodes[0].Leaving = false
+	m.Groups[0].Adding = ""
+	m.Groups[0].Removing = ""
 	answers := []string{in("a", `{"n1":"a","n2":"b","n3":"c"}`, statustest.WholeN1), in("b", `{"n1":"old"}`, strings.Replace(statustest.WholeN2, `"applied":10,`, `"applied":9,`, 1)), "silence"}
 	statuses := statustest.NodesSay(t, answers...)
 	v := NewView(statuses, m)
@@ -50,7 +52,9 @@ func TestZonesAreShown(t *testing.T) {
 
 func TestAClusterInOneZoneIsNotWarned(t *testing.T) {
 	m := statustest.LeavingN1()
-	m.Nodes[0].Leaving, m.Groups[0].Adding, m.Groups[0].Removing = false, "", ""
+	m.Nodes[0].Leaving = false
+	m.Groups[0].Adding = ""
+	m.Groups[0].Removing = ""
 	zones := `{"n1":"a","n2":"a","n3":"a"}`
 	v := NewView(statustest.NodesSay(t, in("a", zones, statustest.WholeN1), in("a", zones, statustest.WholeN2), "silence"), m)
 	if got := v.Remarks(); len(got) > 0 || len(v.AtRisk) != 1 {

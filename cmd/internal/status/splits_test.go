@@ -17,8 +17,9 @@ import (
 func firstOversized(a []client.Status) { a[0].Status.Shards[1].Bytes = sharding.SplitBytes + 1 }
 
 func TestShardListExplainsSplits(t *testing.T) {
+	const nodeCount, shardCount = 3, 8
 	const few = "due to split: " + tooFewShards
-	enough, grown := statustest.EvenMap(3, 8), statustest.Joined(statustest.EvenMap(3, 7), 1)
+	enough, grown := statustest.EvenMap(nodeCount, shardCount), statustest.Joined(statustest.EvenMap(nodeCount, shardCount-1), 1)
 	for _, c := range []struct {
 		name     string
 		m        *sharding.Map
@@ -48,7 +49,7 @@ func TestShardListExplainsSplits(t *testing.T) {
 			"a node goes down", statustest.Reserved(enough, 1), statustest.N2Down, "1 splitting into 1 and 9, n002 unreachable: " + requested,
 			"shard 1 cannot split: node n002 is unreachable", false,
 		},
-		{"the limit", statustest.EvenMap(3, sharding.ShardLimit), firstOversized, "", "no shard can split: the cluster has reached the limit of 1024 shards", false},
+		{"the limit", statustest.EvenMap(nodeCount, sharding.ShardLimit), firstOversized, "", "no shard can split: the cluster has reached the limit of 1024 shards", false},
 	} {
 		answers := statustest.AnswersOf(c.m)
 		c.change(answers)
@@ -72,8 +73,9 @@ func TestShardListExplainsSplits(t *testing.T) {
 }
 
 func TestAClusterIsNotHealthyBetweenSplitsAndMoves(t *testing.T) {
+	const nodeCount, shardCount = 3, 6
 	synctest.Test(t, func(t *testing.T) {
-		g := &statustest.Growing{Map: statustest.Joined(statustest.EvenMap(3, 6), 3), Change: statustest.Healthy, Splits: true}
+		g := &statustest.Growing{Map: statustest.Joined(statustest.EvenMap(nodeCount, shardCount), 3), Change: statustest.Healthy, Splits: true}
 		if _, err := AwaitHealthy(t.Context(), time.Minute, g, nil); err != nil || !g.Settled(12) {
 			t.Errorf("got %v with %+v, want 12 shards and nothing left to do", err, g.Map.Groups)
 		}
@@ -81,7 +83,8 @@ func TestAClusterIsNotHealthyBetweenSplitsAndMoves(t *testing.T) {
 }
 
 func TestReasonsTakeNoLinesFromOtherShards(t *testing.T) {
-	m := statustest.Joined(statustest.EvenMap(3, 7), 1)
+	const nodeCount, shardCount = 3, 7
+	m := statustest.Joined(statustest.EvenMap(nodeCount, shardCount), 1)
 	var out strings.Builder
 	PrintShards(&terminal.Output{Writer: &out, Width: 100}, NewView(statustest.AnswersOf(m), m).ShardList())
 	lines := strings.Split(strings.TrimSuffix(out.String(), "\n"), "\n")

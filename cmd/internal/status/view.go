@@ -193,7 +193,9 @@ func (v *View) addShards() {
 		leads[s.Leader]++
 		if v.m != nil && v.m.Group(s.Shard) != nil {
 			g := v.m.Group(s.Shard)
-			s.Adding, s.Removing, s.Child = g.Adding, g.Removing, g.Child
+			s.Adding = g.Adding
+			s.Removing = g.Removing
+			s.Child = g.Child
 		}
 	}
 	for i := range v.Nodes {
@@ -234,10 +236,20 @@ func newNode(s *client.Status, m *sharding.Map) Node {
 		n.failure = cmp.Or(plain, n.Error)
 	}
 	if is := s.Status; is != nil {
-		n.State, n.Version, n.Epoch, n.Replicas = is.State, is.Version, is.Epoch, len(is.Shards)
-		n.Storage, n.Reason, n.Zone = is.Storage, is.Reason, is.Zone
-		n.JournalBytes, n.JournalLive, n.StoreBytes, n.MemoryBytes = is.JournalBytes, is.JournalLive, is.StoreBytes, is.MemoryBytes
-		n.MemoryLimit, n.Cache, n.Disk = is.MemoryLimit, newCache(is.Cache), is.Disk
+		n.State = is.State
+		n.Version = is.Version
+		n.Epoch = is.Epoch
+		n.Replicas = len(is.Shards)
+		n.Storage = is.Storage
+		n.Reason = is.Reason
+		n.Zone = is.Zone
+		n.JournalBytes = is.JournalBytes
+		n.JournalLive = is.JournalLive
+		n.StoreBytes = is.StoreBytes
+		n.MemoryBytes = is.MemoryBytes
+		n.MemoryLimit = is.MemoryLimit
+		n.Cache = newCache(is.Cache)
+		n.Disk = is.Disk
 		n.certificates = newCertificates(is, time.Now())
 	}
 	return n
@@ -249,7 +261,10 @@ func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.Sh
 	s := Shard{Shard: shard}
 	for node, r := range replicas {
 		if r.Role == leader && (s.Leader == "" || r.Term > s.Term) {
-			s.Leader, s.Term, s.Commit, s.NoSpace = node, r.Term, nil, r.NoSpace
+			s.Leader = node
+			s.Term = r.Term
+			s.Commit = nil
+			s.NoSpace = r.NoSpace
 			if r.Commit > 0 { // 0: raft does not know the commit index yet
 				s.Commit = &r.Commit
 			}
@@ -258,9 +273,13 @@ func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.Sh
 	}
 	members := make(map[sharding.NodeID]bool) // true: a non-voter
 	for node, r := range replicas {
-		s.Bytes, s.Reads, s.Writes = max(s.Bytes, r.Bytes), s.Reads+r.Reads, s.Writes+r.Writes
+		s.Bytes = max(s.Bytes, r.Bytes)
+		s.Reads = s.Reads + r.Reads
+		s.Writes = s.Writes + r.Writes
 		if s.Leader == "" {
-			s.Term, s.First, s.Last = max(s.Term, r.Term), r.First, r.LastSlot
+			s.Term = max(s.Term, r.Term)
+			s.First = r.First
+			s.Last = r.LastSlot
 		}
 		if _, known := members[node]; !known {
 			members[node] = false // also one unknown to its leader

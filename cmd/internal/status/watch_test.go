@@ -17,15 +17,13 @@ import (
 
 // watched shows a cluster for a time that ends between two polls. The third poll gets no
 // answer.
-func watched(t *testing.T, screen, asJSON bool) (stdout, stderr *bytes.Buffer) {
+func watched(t *testing.T, to *terminal.Terminal) (stdout, stderr *bytes.Buffer) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := &flaky{statustest.Scripted{Answers: [][]client.Status{statustest.NodesSay(t, statustest.WholeN1, statustest.WholeN2), statustest.NodesSay(t, statustest.WholeN1, "silence")}}, 0}
 		stdout, stderr = new(bytes.Buffer), new(bytes.Buffer)
-		to := &terminal.Terminal{Out: &terminal.Output{Writer: stdout}, Err: &terminal.Output{Writer: stderr}, AsJSON: asJSON}
-		if screen {
-			to.Out.Width = 80
-		}
+		to.Out.Writer = stdout
+		to.Err = &terminal.Output{Writer: stderr}
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		if err := Watch(ctx, c, 2*time.Second, false, to); err != nil {
@@ -49,7 +47,7 @@ func (f *flaky) Status(ctx context.Context) ([]client.Status, error) {
 }
 
 func TestAWatchDrawsInPlaceOnATerminal(t *testing.T) {
-	stdout, _ := watched(t, true, false)
+	stdout, _ := watched(t, &terminal.Terminal{Out: &terminal.Output{Width: 80}})
 	frames := strings.Split(stdout.String(), cursorHome)
 	if len(frames) != 4 || frames[0] != clearScreen {
 		t.Fatalf("got %q, want the screen cleared and three frames", stdout)
@@ -63,11 +61,11 @@ func TestAWatchDrawsInPlaceOnATerminal(t *testing.T) {
 }
 
 func TestAWatchPrintsOneBelowTheOtherElsewhere(t *testing.T) {
-	stdout, _ := watched(t, false, false)
+	stdout, _ := watched(t, &terminal.Terminal{Out: &terminal.Output{}})
 	if got := strings.Count(stdout.String(), "\nNODE "); got != 2 || strings.Contains(stdout.String(), "\x1b") || !strings.HasSuffix(stdout.String(), "\n\nnobody answers\n") {
 		t.Errorf("got\n%s\nwant two tables and that nobody answers, without escapes", stdout)
 	}
-	stdout, stderr := watched(t, false, true)
+	stdout, stderr := watched(t, &terminal.Terminal{Out: &terminal.Output{}, AsJSON: true})
 	if got := strings.Count(stdout.String(), "\n"); got != 2 || !strings.HasPrefix(stdout.String(), `{"nodes":`) || stderr.String() != "manykv: nobody answers\n" {
 		t.Errorf("got\n%s%s\nwant two lines of JSON and that nobody answers", stdout, stderr)
 	}

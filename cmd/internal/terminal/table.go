@@ -20,7 +20,9 @@ func (o *Output) Table(right bool, rows [][]string) {
 	gap, apart := fit(columns, o.Width)
 	var out strings.Builder
 	for _, row := range rows {
-		above, line, below := "", "", ""
+		above := ""
+		line := ""
+		below := ""
 		for column, cell := range row {
 			switch {
 			case right:
@@ -44,14 +46,16 @@ func fit(columns []int, width int) (gap int, apart map[int]bool) {
 	gap, apart = 2, make(map[int]bool)
 	limit := cmp.Or(width, usualWidth)
 	for {
-		total, widest, most := -gap, 0, 0
+		total := -gap
+		widest := 0
+		maxWidth := 0
 		for column, w := range columns {
 			if apart[column] {
 				continue
 			}
 			total += w + gap
-			if w >= most {
-				widest, most = column, w
+			if w >= maxWidth {
+				widest, maxWidth = column, w
 			}
 		}
 		if apart[0] {

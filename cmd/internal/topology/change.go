@@ -131,7 +131,9 @@ func (ch *Change) check(v *status.View, p *progress, say func(lines ...string)) 
 	}
 	p.noteDown(v)
 	if v.Map().Epoch != p.epoch {
-		p.epoch, p.changed, p.moves = v.Map().Epoch, time.Now(), v.MovesLeft()
+		p.epoch = v.Map().Epoch
+		p.changed = time.Now()
+		p.moves = v.MovesLeft()
 	}
 	if left := ch.left(v, p.moves); left != "" {
 		return left

@@ -171,6 +171,7 @@ func TestNodesAreDoneAsTheMapSays(t *testing.T) {
 }
 
 func TestAddingANodeSaysWhatWillHappenAndWaitsForIt(t *testing.T) {
+	const nodeCount, shardCount = 3, 6
 	for _, c := range []struct {
 		name   string
 		change func([]client.Status)
@@ -184,7 +185,7 @@ func TestAddingANodeSaysWhatWillHappenAndWaitsForIt(t *testing.T) {
 		{"an unknown obstacle", statustest.Healthy, false, 6, []string{"2 shards will be split", "is due to split, but nothing has changed for 45s: not waiting for it\n"}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			before := statustest.EvenMap(3, 6)
+			before := statustest.EvenMap(nodeCount, shardCount)
 			g := &statustest.Growing{Map: statustest.Joined(before, 1), Change: c.change, Splits: c.splits}
 			var said strings.Builder
 			start := time.Now()

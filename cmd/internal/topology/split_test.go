@@ -29,7 +29,8 @@ func (r *racing) SplitShard(context.Context, sharding.Shard) (sharding.Shard, er
 }
 
 func TestASplitByHandBesideAutomaticOnes(t *testing.T) {
-	m := statustest.EvenMap(4, 8)
+	const nodeCount, shardCount = 4, 8
+	m := statustest.EvenMap(nodeCount, shardCount)
 	other, same := statustest.Reserved(m, 2), statustest.Reserved(m, 1)
 	moving := statustest.Valid(m.WithMove(sharding.Move{Shard: 1, Adding: statustest.NodeName(3)}))
 	for _, c := range []struct {
@@ -57,7 +58,8 @@ func TestASplitByHandBesideAutomaticOnes(t *testing.T) {
 }
 
 func TestASplitByHandFailsAtOnceIfItCannotHappen(t *testing.T) {
-	m := statustest.EvenMap(4, 8)
+	const nodeCount, shardCount = 4, 8
+	m := statustest.EvenMap(nodeCount, shardCount)
 	for want, change := range map[string]func([]client.Status){"node n002 is unreachable": statustest.N2Down, "update it": statustest.N2Released} {
 		if _, err := beginSplit(t.Context(), &racing{Growing: statustest.Growing{Map: m, Change: change}}, m, 1); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)

@@ -52,7 +52,9 @@ func TestWritingStopsAtTheBatchThatFails(t *testing.T) {
 			return nil
 		}
 		outcomes := make([]kv.Outcome, keys) // unknown
-		outcomes[0], outcomes[1], outcomes[2] = kv.OutcomeApplied, kv.OutcomeNotApplied, kv.OutcomeApplied
+		outcomes[0] = kv.OutcomeApplied
+		outcomes[1] = kv.OutcomeNotApplied
+		outcomes[2] = kv.OutcomeApplied
 		return &kv.BatchError{Op: "delete-many", Outcomes: outcomes, Err: cause}
 	}
 	got, err := DeleteAll(t.Context(), m, Each(transfertest.Keys(2500)))

@@ -16,7 +16,7 @@ func (c Config) Copy(ctx context.Context, from source, to setter) (keys int64, e
 	c = c.withDefaults()
 	var copied atomic.Int64
 	defer c.Watch(func() Progress { return Progress{Text: "copy: " + count(copied.Load(), "key", "keys")} })()
-	p := c.NewPipeline(ctx)
+	sender := c.NewSender(ctx)
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(readers)
 	for page, err := range Pages(ctx, from, c.Prefix, 0) {
@@ -26,15 +26,15 @@ func (c Config) Copy(ctx context.Context, from source, to setter) (keys int64, e
 		}
 		reads.Go(func() error {
 			return forEach(batches(c.changes(ctx, from, page.Keys), changeSize), func(changes []kv.Change) error {
-				return p.Send(Batch{
-					Write: func(ctx context.Context) error { return p.Set(ctx, to, changes) },
+				return sender.Send(Batch{
+					Write: func(ctx context.Context) error { return sender.Set(ctx, to, changes) },
 					Bytes: totalSize(changes, changeSize),
 					Done:  func() { copied.Add(int64(len(changes))) },
 				})
 			})
 		})
 	}
-	err = p.Wait(reads.Wait())
+	err = sender.Wait(reads.Wait())
 	return copied.Load(), err
 }
 

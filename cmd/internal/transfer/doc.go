@@ -6,7 +6,7 @@
 // is complete. Everything skipped is counted, and the first few items are listed with the reason.
 // Nothing outside the directory is read or written unless Follow is set.
 //
-// Imports, copies and the restores of package backup write through a Pipeline, which keeps as many
+// Imports, copies and the restores of package backup write through a Sender, which keeps as many
 // batches in flight as the cluster can take. The later value of a key in a file wins, and saved
 // progress never passes a batch that is not written.
 //

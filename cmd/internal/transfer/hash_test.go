@@ -20,13 +20,17 @@ func withHashes() *transfertest.Memory {
 	m.Values["text"] = kv.AppendHash(nil, []kv.Field{{Name: []byte("z"), Value: []byte("1")}, {Name: []byte("a")}})
 	m.Values["binary"] = kv.AppendHash(nil, []kv.Field{{Name: []byte("\xff"), Value: []byte("\x00")}})
 	m.Values["string"] = m.Values["text"]
-	m.Types["text"], m.Types["binary"], m.Types["string"] = kv.TypeHash, kv.TypeHash, kv.TypeString
+	m.Types["text"] = kv.TypeHash
+	m.Types["binary"] = kv.TypeHash
+	m.Types["string"] = kv.TypeString
 	return m
 }
 
 func TestExportsAndCopiesKeepHashes(t *testing.T) {
 	for _, ttl := range []time.Duration{0, time.Hour} {
-		from, imported, copied := withHashes(), transfertest.New(), transfertest.New()
+		from := withHashes()
+		imported := transfertest.New()
+		copied := transfertest.New()
 		from.TTL["binary"] = ttl
 		var file bytes.Buffer
 		if _, _, err := (Config{}).Export(t.Context(), from, &file, 0); err != nil {

@@ -78,10 +78,10 @@ func TestEveryFileBecomesAKeyAndIsComparedWithIt(t *testing.T) {
 
 func TestFilesThatCannotBeValuesAreSkippedAndNamed(t *testing.T) {
 	dir := t.TempDir()
-	most := kv.Limits{}.WithDefaults().ValueBytes
+	maxBytes := kv.Limits{}.WithDefaults().ValueBytes
 	writeFile(t, dir, "good", []byte("good"))
-	writeFile(t, dir, "just", make([]byte, most))
-	writeFile(t, dir, "large", make([]byte, most+1))
+	writeFile(t, dir, "just", make([]byte, maxBytes))
+	writeFile(t, dir, "large", make([]byte, maxBytes+1))
 	skipped := 1
 	if runtime.GOOS == "linux" { // other systems reject such names
 		writeFile(t, dir, "bad\xff", nil)
@@ -92,10 +92,10 @@ func TestFilesThatCannotBeValuesAreSkippedAndNamed(t *testing.T) {
 	if err != nil || sum.Files != 2 || sum.Skipped.Count != skipped {
 		t.Fatalf("got %+v, %v, want 2 files and %d skipped", sum, err, skipped)
 	}
-	if len(m.Values["just"]) != most || len(m.Values) != 2 {
+	if len(m.Values["just"]) != maxBytes || len(m.Values) != 2 {
 		t.Errorf("got %d keys, want good and just", len(m.Values))
 	}
-	if want := fmt.Sprintf("too large: %d bytes, at most %d are allowed", most+1, most); sum.Skipped.First[skipped-1] != (Remark{File: "large", Why: want}) {
+	if want := fmt.Sprintf("too large: %d bytes, at most %d are allowed", maxBytes+1, maxBytes); sum.Skipped.First[skipped-1] != (Remark{File: "large", Why: want}) {
 		t.Errorf("got %+v, want %q in it", sum.Skipped, want)
 	}
 }
@@ -104,10 +104,10 @@ func TestFilesThatCannotBeValuesAreSkippedAndNamed(t *testing.T) {
 func TestAFileIsReadAsItIsNow(t *testing.T) {
 	dir := t.TempDir()
 	tr := open(t, dir)
-	most := tr.limits.ValueBytes
+	maxBytes := tr.limits.ValueBytes
 	writeFile(t, dir, "grown", bytes.Repeat([]byte("x"), 5000))
 	writeFile(t, dir, "shrunk", []byte("x"))
-	writeFile(t, dir, "too-large", make([]byte, most+1))
+	writeFile(t, dir, "too-large", make([]byte, maxBytes+1))
 	for _, c := range []struct {
 		file file
 		want int

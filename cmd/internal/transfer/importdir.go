@@ -30,8 +30,8 @@ func (c Config) ImportDir(ctx context.Context, dir string, to setter, state Stat
 	}
 	earlier := mark.state.Keys
 	stop := c.watch(ctx, "import", t)
-	p := mark.pipeline(ctx, c)
-	err = p.Wait(forEach(t.batches(ctx), func(files []file) error { return p.Send(t.batch(files, p.setter(to), &mark.state)) }))
+	sender := mark.newSender(ctx, c)
+	err = sender.Wait(forEach(t.batches(ctx), func(files []file) error { return sender.Send(t.batch(files, sender.setter(to), &mark.state)) }))
 	stop()
 	if err != nil {
 		return nil, mark.stopped(ctx, err)
@@ -79,7 +79,9 @@ func (t *tree) batch(files []file, to setter, s *importState) Batch {
 	}
 	return Batch{Write: write, Bytes: totalSize(files, fileSize), Done: func() {
 		last := files[len(files)-1]
-		s.File, s.Size, s.Modified = last.key, last.size, last.modified
+		s.File = last.key
+		s.Size = last.size
+		s.Modified = last.modified
 		s.Keys += sent
 		s.Skipped = t.figures().Skipped
 	}}

@@ -29,18 +29,20 @@ func (c Config) ImportFile(ctx context.Context, in *PairsFile, to setter, state 
 	}
 	i := &fileImport{pairImport: c.newPairImport(ctx, mark, to), seen: newPairsHash(), repeated: newRepeats()}
 	if in.size() == 0 { // a pipe may be silent for long, which must not delay the error of a batch
-		pipe := wait.Interruptible(i.pipeline.open, in.from)
+		pipe := wait.Interruptible(i.sender.open, in.from)
 		defer func() { _ = pipe.Close() }() // always nil
 		in.from = pipe
 	}
 	stop := c.Watch(func() Progress { return in.progress("import", i.done) })
-	err = i.pipeline.Wait(forEach(batches(i.afterMark(ctx, in, c.Note), recordSize), i.send))
+	err = i.sender.Wait(forEach(batches(i.afterMark(ctx, in, c.Note), recordSize), i.send))
 	stop()
 	if err != nil {
 		return nil, i.stopped(ctx, err)
 	}
 	sum := i.figures()
-	sum.Metadata, sum.Repeated, sum.RepeatedKeys = i.metadata, i.repeated.pairs, i.repeated.keys
+	sum.Metadata = i.metadata
+	sum.Repeated = i.repeated.pairs
+	sum.RepeatedKeys = i.repeated.keys
 	return sum, mark.finished()
 }
 
@@ -64,14 +66,17 @@ func (i *fileImport) send(pairs []records.Record) error {
 	}
 	first, last := &pairs[0], &pairs[len(pairs)-1]
 	b := i.batch(pairs, sendBatch, func(s *importState) {
-		s.Version, s.Hash, s.Size, s.Modified = hashedVersion, hash, 0, time.Time{}
+		s.Version = hashedVersion
+		s.Hash = hash
+		s.Size = 0
+		s.Modified = time.Time{}
 		s.Line, s.Offset = last.Line, last.Offset
 	})
 	b.Keys = keysOf(pairs, recordKey)
 	b.Unfinished = func(err error) {
 		i.unfinished = append(i.unfinished, stretch{len(pairs), first.Format.Unit(), first.Line, last.Line, err == nil})
 	}
-	return i.pipeline.Send(b)
+	return i.sender.Send(b)
 }
 
 // afterMark yields the pairs after those imported earlier, which must be unchanged.

@@ -59,7 +59,8 @@ func TestTheLaterValueWinsOverASlowBatch(t *testing.T) {
 			}
 			return nil
 		}}
-		sum, err := importFrom(t.Context(), Config{Stdin: strings.NewReader(withKey(8, 4, 6))}, "-", to, StateFile{})
+		const batches, earlier, later = 8, 4, 6
+		sum, err := importFrom(t.Context(), Config{Stdin: strings.NewReader(withKey(batches, earlier, later))}, "-", to, StateFile{})
 		if err != nil || sum.Keys != 8*batchKeys || string(m.Values["again"]) != "6" || !overtaken {
 			t.Errorf("got %v, %v, the value of batch %s, overtaken: %t; want that of batch 6, and batch 5 before 4", sum, err, m.Values["again"], overtaken)
 		}
@@ -83,7 +84,8 @@ func TestAFailureAmongBatchesInFlight(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, interrupt := context.WithCancelCause(t.Context())
 			defer time.AfterFunc(5*time.Second, func() { interrupt(interrupted) }).Stop()
-			m, text := transfertest.New(), withKey(12, 7, 11)
+			const batches, earlier, later = 12, 7, 11
+			m, text := transfertest.New(), withKey(batches, earlier, later)
 			state := StateFile{filepath.Join(t.TempDir(), "state"), "files", "1-1"}
 			to := scripted{m, func(ctx context.Context, batch int) error {
 				time.Sleep(map[int]time.Duration{6: 3 * time.Second, 7: 2 * time.Second, 10: time.Second}[batch])

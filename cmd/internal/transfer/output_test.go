@@ -69,7 +69,9 @@ func TestAFailedExportThatCannotResumeLeavesNothing(t *testing.T) {
 }
 
 func TestParquetIsReadFromRedirectedInput(t *testing.T) {
-	from, to, name := transfertest.New("a", "b"), transfertest.New(), filepath.Join(t.TempDir(), "a.parquet")
+	from := transfertest.New("a", "b")
+	to := transfertest.New()
+	name := filepath.Join(t.TempDir(), "a.parquet")
 	if err := exportAs(t, from, name, ""); err != nil {
 		t.Fatal(err)
 	}

@@ -11,16 +11,16 @@ import (
 
 // pairImport is the part of an import from a file or from Redis that writes the pairs.
 type pairImport struct {
-	mark     *bookmark
-	pipeline *Pipeline
-	to       setter
-	done     *counter
-	earlier  int64 // keys imported before the import was resumed
+	mark    *bookmark
+	sender  *Sender
+	to      setter
+	done    *counter
+	earlier int64 // keys imported before the import was resumed
 }
 
 func (c Config) newPairImport(ctx context.Context, mark *bookmark, to setter) pairImport {
-	p := mark.pipeline(ctx, c)
-	return pairImport{mark: mark, pipeline: p, to: p.setter(to), done: newCounter(), earlier: mark.state.Keys - mark.state.Expired}
+	sender := mark.newSender(ctx, c)
+	return pairImport{mark: mark, sender: sender, to: sender.setter(to), done: newCounter(), earlier: mark.state.Keys - mark.state.Expired}
 }
 
 // batch returns a batch that calls write with the pairs that have not expired. When it is done,

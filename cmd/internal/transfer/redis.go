@@ -124,14 +124,17 @@ func (r *Redis) runID(mark *bookmark) (id string, err error) {
 func (i *redisImport) run(id string) (err error) {
 	send := func(pairs []records.Record, cursor string) error {
 		skipped := i.skipped.clone()
-		return i.pipeline.Send(i.batch(pairs, setRecords, func(s *importState) {
-			s.Version, s.Cursor, s.RunID, s.Skipped = redisVersion, cursor, id, skipped
+		return i.sender.Send(i.batch(pairs, setRecords, func(s *importState) {
+			s.Version = redisVersion
+			s.Cursor = cursor
+			s.RunID = id
+			s.Skipped = skipped
 		}))
 	}
 	for cursor, next := cmp.Or(i.mark.state.Cursor, "0"), ""; err == nil && next != "0"; cursor = next {
 		next, err = i.page(cursor, send)
 	}
-	return i.pipeline.Wait(err)
+	return i.sender.Wait(err)
 }
 
 // scan returns a page of keys and the cursor of the next one.

@@ -101,8 +101,8 @@ func (i *redisImport) receiveFields(h *redisHash) error {
 	return err
 }
 
-// add adds a reply to HSCAN to a hash that may have most bytes.
-func (h *redisHash) add(answer any, most int) error {
+// add adds a reply to HSCAN to a hash of at most maxBytes.
+func (h *redisHash) add(answer any, maxBytes int) error {
 	cursor, texts, ok := scanned(answer)
 	if !ok || len(texts)%2 != 0 {
 		return fmt.Errorf("got %.80v, want a cursor and fields", answer)
@@ -111,8 +111,8 @@ func (h *redisHash) add(answer any, most int) error {
 	for field := range slices.Chunk(texts, 2) {
 		name, hasName := field[0].([]byte)
 		value, hasValue := field[1].([]byte)
-		if !hasName || !hasValue || h.bytes > most { // a text that is missing is resp.TooLarge
-			h.why = fmt.Sprintf("%v: a hash of more than %d bytes", kv.ErrTooLarge, most)
+		if !hasName || !hasValue || h.bytes > maxBytes { // a text that is missing is resp.TooLarge
+			h.why = fmt.Sprintf("%v: a hash of more than %d bytes", kv.ErrTooLarge, maxBytes)
 			break
 		}
 		if !h.names[string(name)] {

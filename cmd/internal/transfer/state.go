@@ -120,7 +120,7 @@ type Stopped struct{ error }
 // Unwrap returns the cause.
 func (s Stopped) Unwrap() error { return s.error }
 
-// bookmark tracks and saves the progress of an import. While a Pipeline runs, only its Batch.Done
+// bookmark tracks and saves the progress of an import. While a Sender runs, only its Batch.Done
 // and save use the state.
 type bookmark struct {
 	file  string // the state file; "" saves nothing
@@ -129,7 +129,9 @@ type bookmark struct {
 
 // openBookmark reads the state file, if it exists.
 func openBookmark(f StateFile, source string) (*bookmark, error) {
-	file, bucket, bucketID := f.Name, f.Bucket, f.BucketID
+	file := f.Name
+	bucket := f.Bucket
+	bucketID := f.BucketID
 	if isPath(source) {
 		var err error
 		if source, err = filepath.Abs(source); err != nil {
@@ -163,14 +165,14 @@ func openBookmark(f StateFile, source string) (*bookmark, error) {
 	return m, nil
 }
 
-func readBounded(file string, most int64) (b []byte, err error) {
+func readBounded(file string, maxBytes int64) (b []byte, err error) {
 	f, err := os.Open(file)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	if b, err = io.ReadAll(io.LimitReader(f, most+1)); err == nil && int64(len(b)) > most {
-		err = fmt.Errorf("%s has more than %d bytes", file, most)
+	if b, err = io.ReadAll(io.LimitReader(f, maxBytes+1)); err == nil && int64(len(b)) > maxBytes {
+		err = fmt.Errorf("%s has more than %d bytes", file, maxBytes)
 	}
 	return b, err
 }
@@ -248,11 +250,11 @@ func (h *pairsHash) add(p *records.Record) {
 
 func (h *pairsHash) sum() string { return hex.EncodeToString(h.Sum(nil)) }
 
-// pipeline returns a Pipeline that saves the state after its batches have advanced it.
-func (m *bookmark) pipeline(ctx context.Context, c Config) *Pipeline {
-	p := c.NewPipeline(ctx)
-	p.save = m.save
-	return p
+// newSender returns a Sender that saves the state after its batches have advanced it.
+func (m *bookmark) newSender(ctx context.Context, c Config) *Sender {
+	sender := c.NewSender(ctx)
+	sender.save = m.save
+	return sender
 }
 
 func (m *bookmark) save() error {

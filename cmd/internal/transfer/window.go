@@ -9,9 +9,9 @@ const (
 	// queueDelay is how much longer than its fastest call a transfer lets calls take. The writes of
 	// other clients wait in the same queues, so it is also what a transfer adds to their latency.
 	queueDelay = 100 * time.Millisecond
-	// leastWindow is the size below which slow calls don't shrink a window: batches of large values
+	// minWindow is the size below which slow calls don't shrink a window: batches of large values
 	// are slow without any queue.
-	leastWindow = 4
+	minWindow = 4
 	// windowStep is what one call adds to a window or takes from it. A window therefore changes by
 	// a quarter in a round trip.
 	windowStep = 0.25
@@ -22,7 +22,7 @@ const (
 // answer. It needs no knowledge of the cluster: more nodes, or a longer way to them, let it grow
 // further. It is safe for concurrent use.
 type window struct {
-	most int
+	maxSize int
 
 	mu      sync.Mutex // guards the fields below
 	size    float64
@@ -33,7 +33,7 @@ type window struct {
 
 // newWindow returns a window of one batch, so that the first call finds no queue, and a refusal of
 // all writes concerns no other batch.
-func newWindow(most int) *window { return &window{most: most, size: 1} }
+func newWindow(maxSize int) *window { return &window{maxSize: maxSize, size: 1} }
 
 func (w *window) batches() int {
 	w.mu.Lock()
@@ -48,7 +48,9 @@ func (w *window) observe(began time.Time, err error) {
 	defer w.mu.Unlock()
 	if err != nil {
 		if isTransient(err) && !began.Before(w.halved) { // calls that were in flight together fail for the same reason
-			w.size, w.found, w.halved = max(1, w.size/2), true, time.Now()
+			w.size = max(1, w.size/2)
+			w.found = true
+			w.halved = time.Now()
 		}
 		return
 	}
@@ -56,12 +58,12 @@ func (w *window) observe(began time.Time, err error) {
 		w.fastest = took
 	}
 	switch {
-	case took > w.fastest+queueDelay && w.size >= leastWindow:
-		w.size, w.found = max(leastWindow, w.size-windowStep), true
+	case took > w.fastest+queueDelay && w.size >= minWindow:
+		w.size, w.found = max(minWindow, w.size-windowStep), true
 	case w.found:
 		w.size += windowStep
 	default:
 		w.size++
 	}
-	w.size = min(w.size, float64(w.most))
+	w.size = min(w.size, float64(w.maxSize))
 }

@@ -30,8 +30,8 @@ func isIndexed(e format.Encoding) bool {
 func (p *page) levelsV1(data []byte) ([]byte, error) {
 	h := &p.DataPageHeader.V
 	encodings := []format.Encoding{h.RepetitionLevelEncoding, h.DefinitionLevelEncoding}
-	for i, most := range []int{p.column.MaxRepetitionLevel(), p.column.MaxDefinitionLevel()} {
-		if most == 0 {
+	for i, maxLevel := range []int{p.column.MaxRepetitionLevel(), p.column.MaxDefinitionLevel()} {
+		if maxLevel == 0 {
 			continue
 		}
 		if encodings[i] != format.RLE {
@@ -41,7 +41,7 @@ func (p *page) levelsV1(data []byte) ([]byte, error) {
 			return nil, errShort
 		}
 		var err error
-		if data, err = p.runs(data[4:], int64(binary.LittleEndian.Uint32(data)), bits.Len(uint(most))); err != nil {
+		if data, err = p.runs(data[4:], int64(binary.LittleEndian.Uint32(data)), bits.Len(uint(maxLevel))); err != nil {
 			return nil, err
 		}
 	}
@@ -130,7 +130,9 @@ func (p *page) deltas(data []byte, widest byte) ([]byte, error) {
 		}
 		data = data[n:]
 	}
-	blockSize, miniBlocks, count := header[0], header[1], header[2]
+	blockSize := header[0]
+	miniBlocks := header[1]
+	count := header[2]
 	if count > uint64(p.values) {
 		return nil, errCount
 	}

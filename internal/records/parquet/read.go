@@ -270,5 +270,8 @@ func (l *leaf) close() {
 		pq.Release(l.page)
 		_ = l.pages.Close() // it only returns buffers
 	}
-	l.pages, l.page, l.from, l.ahead = nil, nil, nil, nil
+	l.pages = nil
+	l.page = nil
+	l.from = nil
+	l.ahead = nil
 }

@@ -20,11 +20,11 @@ const (
 	// batch is the number of keys of a writer, which writes them repeatedly.
 	batch = 50
 	pace  = 10 * time.Millisecond
-	// impatient is the timeout after which an increment is sent again: shorter than an election. All other calls have
+	// shortTimeout is the time after which an increment is sent again: shorter than an election. All other calls have
 	// long timeouts, because the machine may be busy.
-	impatient = 500 * time.Millisecond
-	patient   = time.Minute
-	settling  = 3 * time.Minute
+	shortTimeout = 500 * time.Millisecond
+	longTimeout  = time.Minute
+	settling     = 3 * time.Minute
 )
 
 // loader is the state that writers share.
@@ -44,7 +44,7 @@ func load(ctx context.Context, config, name string, input io.Reader) (err error)
 	if err != nil {
 		return err
 	}
-	cfg.Timeout = patient
+	cfg.Timeout = longTimeout
 	l := &loader{}
 	if l.client, err = client.Open(ctx, cfg); err != nil {
 		return err
@@ -84,7 +84,7 @@ func (l *loader) write(ctx context.Context, writer int) error {
 			pairs[i] = kv.Pair{Key: key, Value: strconv.AppendInt(nil, int64(round), 10)}
 		}
 		began := time.Now()
-		if err := l.settle(ctx, patient, func(ctx context.Context) error { return l.bucket.SetMany(ctx, pairs) }); err != nil {
+		if err := l.settle(ctx, longTimeout, func(ctx context.Context) error { return l.bucket.SetMany(ctx, pairs) }); err != nil {
 			return fmt.Errorf("batch %d of writer %d: %w", round, writer, err)
 		}
 		l.calls.Add(1)
@@ -117,7 +117,7 @@ func (l *loader) count(ctx context.Context) error {
 		return err
 	}
 	for !l.ended.Load() {
-		err := l.settle(ctx, impatient, func(ctx context.Context) error {
+		err := l.settle(ctx, shortTimeout, func(ctx context.Context) error {
 			_, err := l.bucket.Increment(ctx, key, 1)
 			return err
 		})
@@ -155,8 +155,8 @@ func (l *loader) settle(ctx context.Context, each time.Duration, write func(cont
 	}
 }
 
-func within(ctx context.Context, most time.Duration, call func(context.Context) error) error {
-	ctx, done := context.WithTimeout(ctx, most)
+func within(ctx context.Context, timeout time.Duration, call func(context.Context) error) error {
+	ctx, done := context.WithTimeout(ctx, timeout)
 	defer done()
 	return call(ctx)
 }

@@ -105,7 +105,9 @@ func (m *Memory) ChangeMany(_ context.Context, changes []kv.Change) error {
 		if c.Do != kv.ChangeSet {
 			return fmt.Errorf("%w: a change of kind %d", kv.ErrInvalid, c.Do)
 		}
-		m.Values[c.Key], m.TTL[c.Key], m.Types[c.Key] = slices.Clone(c.Value), c.TTL, c.Type
+		m.Values[c.Key] = slices.Clone(c.Value)
+		m.TTL[c.Key] = c.TTL
+		m.Types[c.Key] = c.Type
 	}
 	return nil
 }

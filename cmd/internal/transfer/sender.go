@@ -18,7 +18,7 @@ const (
 	maxBytesInFlight = 32 << 20
 )
 
-// Batch is a unit of work for a Pipeline. Only Write is required.
+// Batch is a unit of work for a Sender. Only Write is required.
 type Batch struct {
 	// Write writes the batch, concurrently with others.
 	Write func(ctx context.Context) error
@@ -32,11 +32,11 @@ type Batch struct {
 	Unfinished func(err error)
 }
 
-// Pipeline writes the batches of an import, a restore or a copy. It keeps as many in flight as the
+// Sender writes the batches of an import, a restore or a copy. It keeps as many in flight as the
 // cluster can take (window.go), while its caller prepares the next one. After a failure it starts
 // no more batches, but lets those in flight end, so that all batches before the one that failed are
 // written. It is safe for concurrent use.
-type Pipeline struct {
+type Sender struct {
 	cfg    Config
 	ctx    context.Context // context of the writes
 	open   context.Context // ends with ctx, or with the first failure
@@ -54,7 +54,7 @@ type Pipeline struct {
 	retiring bool                // a goroutine is calling Done or save
 }
 
-// flight is a batch that was started. Pipeline.mu guards written and err.
+// flight is a batch that was started. Sender.mu guards written and err.
 type flight struct {
 	Batch
 	hashes  []uint64
@@ -62,126 +62,126 @@ type flight struct {
 	err     error
 }
 
-// NewPipeline returns a Pipeline whose writes end with ctx. The caller must call Wait.
-func (c Config) NewPipeline(ctx context.Context) *Pipeline {
-	p := &Pipeline{
+// NewSender returns a Sender whose writes end with ctx. The caller must call Wait.
+func (c Config) NewSender(ctx context.Context) *Sender {
+	s := &Sender{
 		cfg: c.withDefaults(), ctx: ctx, window: newWindow(cmp.Or(c.Parallel, maxInFlight)),
 		seed: maphash.MakeSeed(), keys: make(map[uint64]struct{}),
 	}
-	p.open, p.stop = context.WithCancelCause(ctx)
-	p.ended.L = &p.mu
-	return p
+	s.open, s.stop = context.WithCancelCause(ctx)
+	s.ended.L = &s.mu
+	return s
 }
 
 // Set applies changes that set pairs, and retries transient errors. It is for Batch.Write.
-func (p *Pipeline) Set(ctx context.Context, to setter, changes []kv.Change) error {
-	return set(ctx, p.setter(to), changes)
+func (s *Sender) Set(ctx context.Context, to setter, changes []kv.Change) error {
+	return set(ctx, s.setter(to), changes)
 }
 
 // setter returns to, with retries, and with calls to which the window adapts.
-func (p *Pipeline) setter(to setter) setter {
-	return retryingSetter{to, p.cfg, p.window}
+func (s *Sender) setter(to setter) setter {
+	return retryingSetter{to, s.cfg, s.window}
 }
 
 // Send starts a batch as soon as there is room for it. It returns an error, and does not start the
 // batch, if another one has failed or the context has ended.
-func (p *Pipeline) Send(b Batch) error {
+func (s *Sender) Send(b Batch) error {
 	f := &flight{Batch: b, hashes: make([]uint64, len(b.Keys))}
 	for i, key := range b.Keys {
-		f.hashes[i] = maphash.String(p.seed, key)
+		f.hashes[i] = maphash.String(s.seed, key)
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for p.open.Err() == nil && !p.admits(f) {
-		p.ended.Wait() // the writes in flight end with the context
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for s.open.Err() == nil && !s.admits(f) {
+		s.ended.Wait() // the writes in flight end with the context
 	}
-	if err := context.Cause(p.open); err != nil {
+	if err := context.Cause(s.open); err != nil {
 		return err
 	}
-	p.flights = append(p.flights, f)
-	p.bytes += f.Bytes
+	s.flights = append(s.flights, f)
+	s.bytes += f.Bytes
 	for _, hash := range f.hashes {
-		p.keys[hash] = struct{}{}
+		s.keys[hash] = struct{}{}
 	}
-	p.writes.Go(func() { p.finish(f, f.Write(p.ctx)) })
+	s.writes.Go(func() { s.finish(f, f.Write(s.ctx)) })
 	return nil
 }
 
 // admits reports whether a batch may start. Batches count until they are done, so that one which
 // hangs stops the others, and few are written again after a crash. The caller holds mu.
-func (p *Pipeline) admits(f *flight) bool {
-	if len(p.flights) == 0 {
+func (s *Sender) admits(f *flight) bool {
+	if len(s.flights) == 0 {
 		return true
 	}
-	return len(p.flights) < p.window.batches() && p.bytes+f.Bytes <= maxBytesInFlight &&
+	return len(s.flights) < s.window.batches() && s.bytes+f.Bytes <= maxBytesInFlight &&
 		!slices.ContainsFunc(f.hashes, func(hash uint64) bool {
-			_, inFlight := p.keys[hash]
+			_, inFlight := s.keys[hash]
 			return inFlight
 		})
 }
 
 // finish records the result of a write. If no other goroutine is doing so, it retires the batches
 // that are done.
-func (p *Pipeline) finish(f *flight, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (s *Sender) finish(f *flight, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if f.written, f.err = err == nil, err; err != nil {
-		p.stop(err)
-		p.ended.Broadcast()
+		s.stop(err)
+		s.ended.Broadcast()
 	}
-	if p.retiring {
+	if s.retiring {
 		return
 	}
-	p.retiring = true
-	for len(p.flights) > 0 && p.flights[0].written {
-		p.retire()
+	s.retiring = true
+	for len(s.flights) > 0 && s.flights[0].written {
+		s.retire()
 	}
-	p.retiring = false
+	s.retiring = false
 }
 
 // retire removes the written batches at the front. They share one save, which takes as long as a
 // write. The caller holds mu, which is released meanwhile.
-func (p *Pipeline) retire() {
+func (s *Sender) retire() {
 	n := 0
-	for n < len(p.flights) && p.flights[n].written {
+	for n < len(s.flights) && s.flights[n].written {
 		n++
 	}
-	done := p.flights[:n]
-	p.mu.Unlock()
+	done := s.flights[:n]
+	s.mu.Unlock()
 	for _, f := range done {
 		if f.Done != nil {
 			f.Done()
 		}
 	}
-	if p.save != nil {
-		if err := p.save(); err != nil {
-			p.stop(err)
+	if s.save != nil {
+		if err := s.save(); err != nil {
+			s.stop(err)
 		}
 	}
-	p.mu.Lock()
+	s.mu.Lock()
 	for _, f := range done {
-		p.bytes -= f.Bytes
+		s.bytes -= f.Bytes
 		for _, hash := range f.hashes {
-			delete(p.keys, hash)
+			delete(s.keys, hash)
 		}
 	}
-	p.flights = slices.Delete(p.flights, 0, n)
-	p.ended.Broadcast()
+	s.flights = slices.Delete(s.flights, 0, n)
+	s.ended.Broadcast()
 }
 
 // Wait waits for all batches. source is the error, if any, after which the caller sent no more.
 // Wait returns the error that comes first in the order of the batches. If the context has ended, it
 // never returns nil: the source may have been cut short.
-func (p *Pipeline) Wait(source error) error {
-	p.writes.Wait()
-	defer p.stop(nil)
-	for _, f := range p.flights {
+func (s *Sender) Wait(source error) error {
+	s.writes.Wait()
+	defer s.stop(nil)
+	for _, f := range s.flights {
 		if f.Unfinished != nil {
 			f.Unfinished(f.err)
 		}
 	}
-	if len(p.flights) > 0 {
-		return p.flights[0].err
+	if len(s.flights) > 0 {
+		return s.flights[0].err
 	}
-	return cmp.Or(context.Cause(p.open), source)
+	return cmp.Or(context.Cause(s.open), source)
 }

@@ -17,11 +17,11 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// widePipeline returns a pipeline whose window has already grown.
-func widePipeline(ctx context.Context) *Pipeline {
-	p := Config{}.NewPipeline(ctx)
-	p.window.size = maxInFlight
-	return p
+// wideSender returns a sender whose window has already grown.
+func wideSender(ctx context.Context) *Sender {
+	sender := Config{}.NewSender(ctx)
+	sender.window.size = maxInFlight
+	return sender
 }
 
 // TestBatchesAreDoneInOrder, up to the first that fails, in whatever order their writes end.
@@ -31,17 +31,17 @@ func TestBatchesAreDoneInOrder(t *testing.T) {
 		order := rapid.Permutation(all).Draw(rt, "order")
 		failing := rapid.SliceOfN(rapid.SampledFrom(all), 0, 2).Draw(rt, "failing")
 		rapid.SyncTest(rt, func(rt *rapid.T) {
-			p := widePipeline(context.Background())
+			sender := wideSender(context.Background())
 			var done, unfinished []int
 			saved := 0
-			p.save = func() error { saved = len(done); return nil }
+			sender.save = func() error { saved = len(done); return nil }
 			results, errs := make([]chan error, len(all)), make([]error, len(all)+1)
 			for _, n := range failing {
 				errs[n] = fmt.Errorf("batch %d", n)
 			}
 			for n := range all {
 				results[n] = make(chan error)
-				err := p.Send(Batch{
+				err := sender.Send(Batch{
 					Write: func(context.Context) error { return <-results[n] },
 					Done:  func() { done = append(done, n) },
 					Unfinished: func(err error) {
@@ -65,7 +65,7 @@ func TestBatchesAreDoneInOrder(t *testing.T) {
 					rt.Errorf("got %v done and %d saved after %v, want the first %d", done, saved, written, want)
 				}
 			}
-			if err := p.Wait(nil); !errors.Is(err, errs[want]) || !slices.Equal(unfinished, all[want:]) {
+			if err := sender.Wait(nil); !errors.Is(err, errs[want]) || !slices.Equal(unfinished, all[want:]) {
 				rt.Errorf("got %v and %v unfinished, want %v and %v", err, unfinished, errs[want], all[want:])
 			}
 		})
@@ -84,15 +84,15 @@ func TestWhatABatchWaitsFor(t *testing.T) {
 		"all memory": {Batch{Bytes: 2 * maxBytesInFlight}, time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			p, began := widePipeline(t.Context()), time.Now()
+			sender, began := wideSender(t.Context()), time.Now()
 			var started time.Duration
 			first.Write = func(context.Context) error { time.Sleep(time.Second); return nil }
 			c.second.Write = func(context.Context) error { started = time.Since(began); return nil }
-			if err := p.Wait(errors.Join(p.Send(first), p.Send(c.second))); err != nil || started != c.starts {
+			if err := sender.Wait(errors.Join(sender.Send(first), sender.Send(c.second))); err != nil || started != c.starts {
 				t.Errorf("%s: got %v and a start after %v, want %v", name, err, started, c.starts)
 			}
-			if len(p.keys) != 0 || p.bytes != 0 {
-				t.Errorf("%s: %d keys and %d bytes are left", name, len(p.keys), p.bytes)
+			if len(sender.keys) != 0 || sender.bytes != 0 {
+				t.Errorf("%s: %d keys and %d bytes are left", name, len(sender.keys), sender.bytes)
 			}
 		})
 	}
@@ -101,8 +101,10 @@ func TestWhatABatchWaitsFor(t *testing.T) {
 // TestSlowSavesAreShared, and one that fails ends the transfer.
 func TestSlowSavesAreShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, saves, full := widePipeline(t.Context()), 0, errors.New("the disk is full")
-		p.save = func() error {
+		sender := wideSender(t.Context())
+		saves := 0
+		full := errors.New("the disk is full")
+		sender.save = func() error {
 			time.Sleep(time.Second)
 			if saves++; saves == 10 {
 				return full
@@ -110,10 +112,10 @@ func TestSlowSavesAreShared(t *testing.T) {
 			return nil
 		}
 		sent := 0
-		for p.Send(Batch{Write: func(context.Context) error { return nil }}) == nil {
+		for sender.Send(Batch{Write: func(context.Context) error { return nil }}) == nil {
 			sent++
 		}
-		if err := p.Wait(nil); !errors.Is(err, full) || sent < 4*maxInFlight {
+		if err := sender.Wait(nil); !errors.Is(err, full) || sent < 4*maxInFlight {
 			t.Errorf("got %v after %d batches, want %v after many", err, sent, full)
 		}
 	})
@@ -148,9 +150,9 @@ func (c *modelCluster) SetMany(context.Context, []kv.Pair) error {
 	return nil
 }
 
-// TestAPipelineAdaptsToTheCluster: it uses what the cluster can do, and keeps its queues short. Time
+// TestASenderAdaptsToTheCluster: it uses what the cluster can do, and keeps its queues short. Time
 // is virtual.
-func TestAPipelineAdaptsToTheCluster(t *testing.T) {
+func TestASenderAdaptsToTheCluster(t *testing.T) {
 	const batches, ms = 1000, time.Millisecond
 	for _, c := range []struct {
 		name          string
@@ -163,19 +165,19 @@ func TestAPipelineAdaptsToTheCluster(t *testing.T) {
 		{name: "small", serves: 1, service: 20 * ms, trip: ms, each: 22 * ms, slowest: 3 * queueDelay},
 		{name: "large", serves: 20, service: 20 * ms, trip: ms, each: 2 * ms, slowest: queueDelay},
 		{name: "far away", serves: 3, service: 20 * ms, trip: 300 * ms, each: 18 * ms, slowest: 320*ms + 2*queueDelay},
-		{name: "slow", serves: 1, service: time.Second, trip: ms, each: 1001 * ms, slowest: (leastWindow + 1) * time.Second},
+		{name: "slow", serves: 1, service: time.Second, trip: ms, each: 1001 * ms, slowest: (minWindow + 1) * time.Second},
 		{name: "busy", serves: 2, service: 20 * ms, trip: ms, refuses: true, each: 100 * ms, slowest: queueDelay},
 		{name: "one at a time", parallel: 1, serves: 1, service: 20 * ms, trip: ms, each: 21 * ms, slowest: 21 * ms},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			to := &modelCluster{serving: make(chan struct{}, c.serves), service: c.service, trip: c.trip, refuses: c.refuses}
-			p, began := Config{Parallel: c.parallel}.NewPipeline(t.Context()), time.Now()
+			sender, began := Config{Parallel: c.parallel}.NewSender(t.Context()), time.Now()
 			var done atomic.Int64
 			var err error
 			for n := 0; n < batches && err == nil; n++ {
-				err = p.Send(Batch{Write: func(ctx context.Context) error { return p.Set(ctx, to, nil) }, Done: func() { done.Add(1) }})
+				err = sender.Send(Batch{Write: func(ctx context.Context) error { return sender.Set(ctx, to, nil) }, Done: func() { done.Add(1) }})
 			}
-			err = p.Wait(err)
+			err = sender.Wait(err)
 			if each := time.Since(began) / batches; err != nil || done.Load() != batches || each > c.each || to.slowest > c.slowest {
 				t.Errorf("%s: got %v, %d batches, %v for each and a call of %v, want at most %v and %v", c.name, err, done.Load(), each, to.slowest, c.each, c.slowest)
 			}

@@ -1,0 +1,2 @@
+// Package durable makes files and directory entries survive a crash of the system.
+package durable
