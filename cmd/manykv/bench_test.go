@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/cmd/internal/transfer/transfertest"
 	"github.com/manykv/manykv/internal/benchload"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -19,7 +20,7 @@ import (
 // stalled for the whole duration.
 func testBench(t *testing.T, s *site) {
 	measured := make(map[string]bool)
-	until(t, func() error {
+	testkit.Eventually(t, func() string {
 		var report benchReport
 		got := s.must("", "bench", "--duration", "100ms", "--keys", "500", "--callers", "2", "--json")
 		if err := json.Unmarshal([]byte(got), &report); err != nil || len(report.Results) != len(benchload.Ops) {
@@ -34,9 +35,9 @@ func testBench(t *testing.T, s *site) {
 			}
 		}
 		if len(measured) < len(benchload.Ops) {
-			return fmt.Errorf("got calls of %v, want some of each of %v", measured, benchload.Ops)
+			return fmt.Sprintf("got calls of %v, want some of each of %v", measured, benchload.Ops)
 		}
-		return nil
+		return ""
 	})
 }
 
@@ -96,18 +97,18 @@ func TestBenchKeepsADataSetAndUsesItAgain(t *testing.T) {
 			time.Sleep(time.Millisecond) // on the bubble's clock
 			return nil
 		}
-		run := func(keep, noFill bool, ops ...string) error {
+		run := func(o *benchOptions) error {
 			p, _, _ := newProgram("")
-			o := &benchOptions{Load: benchload.Load{Batch: 10, ValueSize: 8, Keys: 95, Callers: 1, Duration: 5 * time.Millisecond}, ops: ops, keep: keep, noFill: noFill}
+			o.Load = benchload.Load{Batch: 10, ValueSize: 8, Keys: 95, Callers: 1, Duration: 5 * time.Millisecond}
 			return bench(t.Context(), p.cli, m, o, nil)
 		}
-		if err := run(false, true, "get-many"); err == nil || len(m.Values) != 0 {
+		if err := run(&benchOptions{noFill: true, ops: []string{"get-many"}}); err == nil || len(m.Values) != 0 {
 			t.Fatalf("--no-fill without a data set: got %v and %d keys, want failed reads and no keys", err, len(m.Values))
 		}
-		if err := run(true, false); err != nil || len(m.Values) != 95 {
+		if err := run(&benchOptions{keep: true}); err != nil || len(m.Values) != 95 {
 			t.Fatalf("--keep: got %v and %d keys, want 95", err, len(m.Values))
 		}
-		if err := run(false, true, benchload.AllOps...); err != nil || len(m.Values) != 95 {
+		if err := run(&benchOptions{noFill: true, ops: benchload.AllOps}); err != nil || len(m.Values) != 95 {
 			t.Fatalf("--no-fill: got %v and %d keys, want 95", err, len(m.Values))
 		}
 	})

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -77,8 +77,8 @@ func testBadInput(t *testing.T, s *site) {
 	s.run("", "get", "files", "a", "--read", "fresh").mustFail(t, exitcode.Misused, `level of reads "fresh", want linearizable, lease or stale`)
 	s.run("", "bucket", "create", "a:b").mustFail(t, exitcode.Failed, "':' are not allowed")
 	s.run("", "get", "files", "k", "--config", "none.toml").mustFail(t, exitcode.Failed, "none.toml")
-	most := kv.Limits{}.WithDefaults().ValueBytes
-	s.run(strings.Repeat("v", most+1), "set", "files", "k", "-").mustFail(t, exitcode.Failed, "too large")
+	maxBytes := kv.Limits{}.WithDefaults().ValueBytes
+	s.run(strings.Repeat("v", maxBytes+1), "set", "files", "k", "-").mustFail(t, exitcode.Failed, "too large")
 
 	stranger := &site{t: t, dir: t.TempDir()}
 	stranger.run("", "get", "files", "k").mustFail(t, exitcode.Misused, "'manykv up' starts a cluster")
@@ -158,18 +158,16 @@ func testImport(t *testing.T, s *site) {
 		Verify *transfer.Comparison
 	}
 	first := s.firstAddr()
-	for deadline := time.Now().Add(patience); ; { // on a busy machine no other node may answer in time
+	testkit.Eventually(t, func() string { // on a busy machine no other node may answer in time
 		got := s.must("", "import", "tree", "tree", "--verify-only", "--json", "--through")
 		if err := json.Unmarshal([]byte(got), &sum); err != nil || sum.Import != nil || sum.Verify == nil || sum.Verify.Files != 1201 {
 			t.Fatalf("got %s, %v, want a comparison of 1201 files", got, err)
 		}
-		if sum.Verify.Through != first {
-			break
+		if sum.Verify.Through == first {
+			return fmt.Sprintf("got compared through %s, want another node than the one used", first)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("got compared through %s for %v, want another node than the one used", first, patience)
-		}
-	}
+		return ""
+	})
 
 	if got := s.must("", "export", "tree", "restored/"); !strings.HasPrefix(got, "exported 1201 files, ") {
 		t.Errorf("got %q, want 1201 files", got)

@@ -109,14 +109,14 @@ const (
 	absent  = "absent" // the role of a replica that its node has not opened yet, or has dropped already
 )
 
-// cluster is what a View needs of a client.Client.
-type cluster interface {
+// Cluster is what a View needs of a client.Client.
+type Cluster interface {
 	Status(ctx context.Context) ([]client.Status, error)
 	Nodes(ctx context.Context) (*sharding.Map, error)
 }
 
 // Take asks all nodes for their state. It fails if none answers.
-func Take(ctx context.Context, c cluster) (*View, error) {
+func Take(ctx context.Context, c Cluster) (*View, error) {
 	answers, err := c.Status(ctx)
 	if err != nil {
 		return nil, err
@@ -125,11 +125,11 @@ func Take(ctx context.Context, c cluster) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newView(answers, m), nil
+	return NewView(answers, m), nil
 }
 
-// newView combines the nodes' answers with the map, which may be nil.
-func newView(answers []client.Status, m *sharding.Map) *View {
+// NewView combines the nodes' answers with the map, which may be nil.
+func NewView(answers []client.Status, m *sharding.Map) *View {
 	v := &View{Nodes: []Node{}, Shards: []Shard{}, m: m}
 	for i := range answers {
 		v.Nodes = append(v.Nodes, newNode(&answers[i], m))
@@ -140,6 +140,12 @@ func newView(answers []client.Status, m *sharding.Map) *View {
 	v.addZones()
 	return v
 }
+
+// Map returns the cluster's map; nil if it is unknown. The caller must not change it.
+func (v *View) Map() *sharding.Map { return v.m }
+
+// Zones returns the zones of the nodes, as the cluster knows them. The caller must not change them.
+func (v *View) Zones() sharding.Zones { return v.zones }
 
 // reports yields the nodes that have answered, each with its report.
 func (v *View) reports() iter.Seq2[*Node, *coordinator.NodeStatus] {
@@ -187,7 +193,9 @@ func (v *View) addShards() {
 		leads[s.Leader]++
 		if v.m != nil && v.m.Group(s.Shard) != nil {
 			g := v.m.Group(s.Shard)
-			s.Adding, s.Removing, s.Child = g.Adding, g.Removing, g.Child
+			s.Adding = g.Adding
+			s.Removing = g.Removing
+			s.Child = g.Child
 		}
 	}
 	for i := range v.Nodes {
@@ -204,8 +212,8 @@ func (v *View) shard(shard sharding.Shard) *Shard {
 	return &v.Shards[i]
 }
 
-// node returns the state of a node; nil if it is unknown.
-func (v *View) node(id sharding.NodeID) *Node {
+// Node returns the state of a node; nil if it is unknown.
+func (v *View) Node(id sharding.NodeID) *Node {
 	for i := range v.Nodes {
 		if v.Nodes[i].Node == id {
 			return &v.Nodes[i]
@@ -228,10 +236,20 @@ func newNode(s *client.Status, m *sharding.Map) Node {
 		n.failure = cmp.Or(plain, n.Error)
 	}
 	if is := s.Status; is != nil {
-		n.State, n.Version, n.Epoch, n.Replicas = is.State, is.Version, is.Epoch, len(is.Shards)
-		n.Storage, n.Reason, n.Zone = is.Storage, is.Reason, is.Zone
-		n.JournalBytes, n.JournalLive, n.StoreBytes, n.MemoryBytes = is.JournalBytes, is.JournalLive, is.StoreBytes, is.MemoryBytes
-		n.MemoryLimit, n.Cache, n.Disk = is.MemoryLimit, newCache(is.Cache), is.Disk
+		n.State = is.State
+		n.Version = is.Version
+		n.Epoch = is.Epoch
+		n.Replicas = len(is.Shards)
+		n.Storage = is.Storage
+		n.Reason = is.Reason
+		n.Zone = is.Zone
+		n.JournalBytes = is.JournalBytes
+		n.JournalLive = is.JournalLive
+		n.StoreBytes = is.StoreBytes
+		n.MemoryBytes = is.MemoryBytes
+		n.MemoryLimit = is.MemoryLimit
+		n.Cache = newCache(is.Cache)
+		n.Disk = is.Disk
 		n.certificates = newCertificates(is, time.Now())
 	}
 	return n
@@ -243,7 +261,10 @@ func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.Sh
 	s := Shard{Shard: shard}
 	for node, r := range replicas {
 		if r.Role == leader && (s.Leader == "" || r.Term > s.Term) {
-			s.Leader, s.Term, s.Commit, s.NoSpace = node, r.Term, nil, r.NoSpace
+			s.Leader = node
+			s.Term = r.Term
+			s.Commit = nil
+			s.NoSpace = r.NoSpace
 			if r.Commit > 0 { // 0: raft does not know the commit index yet
 				s.Commit = &r.Commit
 			}
@@ -252,9 +273,13 @@ func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.Sh
 	}
 	members := make(map[sharding.NodeID]bool) // true: a non-voter
 	for node, r := range replicas {
-		s.Bytes, s.Reads, s.Writes = max(s.Bytes, r.Bytes), s.Reads+r.Reads, s.Writes+r.Writes
+		s.Bytes = max(s.Bytes, r.Bytes)
+		s.Reads = s.Reads + r.Reads
+		s.Writes = s.Writes + r.Writes
 		if s.Leader == "" {
-			s.Term, s.First, s.Last = max(s.Term, r.Term), r.First, r.LastSlot
+			s.Term = max(s.Term, r.Term)
+			s.First = r.First
+			s.Last = r.LastSlot
 		}
 		if _, known := members[node]; !known {
 			members[node] = false // also one unknown to its leader
