@@ -24,11 +24,13 @@ build: ## build bin/manykv
 GUEST_TESTS   := TestConformance|TestGoGuest|TestGoFunctions|TestGoFiles|TestGuestbook
 CLUSTER_TESTS := TestLinearizable|TestExactlyOnce|TestKillAll|TestKillUnderLoad
 
+# Tests are built like the program, so they share its build cache. ./cluster takes longest, and starts first. Its tests
+# mostly wait, and 8 of them keep two cores busy. More would delay heartbeats, and so cause elections.
 # GOGC makes compilers, linkers and test nodes quicker. A comment behind its value would add a space to it.
 .PHONY: test
 test: export GOGC := 400
 test: ## run the tests (4 minutes)
-	go test -vet=off -timeout 30m -p 3 -parallel 5 -skip '^($(GUEST_TESTS)|$(CLUSTER_TESTS))$$' ./cluster ./... # ./cluster mostly waits
+	CGO_ENABLED=0 go test -trimpath -vet=off -timeout 30m -p 3 -parallel 8 -skip '^($(GUEST_TESTS)|$(CLUSTER_TESTS))$$' ./cluster ./...
 
 # Where goroutines share the most data. Slow tests in these packages opt out with testkit.SkipIfShort, and fuzz
 # targets don't run. Most tests of ./cluster are slow, so it has a list of those that run.

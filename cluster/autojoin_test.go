@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -21,29 +20,29 @@ func TestANodeComesAndGoesByItself(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, autoJoin)
 	c.startAll()
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	testkit.Must(t, b.SetMany(t.Context(), somePairs(300, "before")))
 	w := write(t, b)
 	fourth := c.join("n4")
-	c.placed(60*time.Second, "n1", "n2", "n3", "n4")
-	testkit.Must(t, c.nodes[fourth].Leave(t.Context(), func(string) bool { return true }))
-	c.stop(fourth)
-	c.placed(60*time.Second, "n1", "n2", "n3")
+	c.placed("n1", "n2", "n3", "n4")
+	testkit.Must(t, c.Nodes[fourth].Leave(t.Context(), func(string) bool { return true }))
+	c.Stop(fourth)
+	c.placed("n1", "n2", "n3")
 	w.end(t, b)
 	c.sameHashes()
 
-	c.start(fourth)
-	c.placed(60*time.Second, "n1", "n2", "n3", "n4")
+	c.Start(fourth)
+	c.placed("n1", "n2", "n3", "n4")
 	expect(t, "through n4", c.through(fourth, "files"), somePairs(300, "before"))
 	c.serves(fourth)
 
 	// A node that an operator removes stays out until it is restarted.
 	c.command(func(ctx context.Context, n *Node) error { return n.removeNode(ctx, "n4") })
-	c.placed(60*time.Second, "n1", "n2", "n3")
-	waits(t, c.nodes[fourth], "was removed", "manykv node add")
-	c.stop(fourth)
-	c.start(fourth)
-	c.placed(60*time.Second, "n1", "n2", "n3", "n4")
+	c.placed("n1", "n2", "n3")
+	waits(t, c.Nodes[fourth], "was removed", "manykv node add")
+	c.Stop(fourth)
+	c.Start(fourth)
+	c.placed("n1", "n2", "n3", "n4")
 }
 
 // A node that stops while it is leaving, and is started again, stays a member.
@@ -51,13 +50,13 @@ func TestNodeComesBackWhileItIsLeaving(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 4, autoJoin)
 	c.startAll()
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	w := write(t, b)
 	ctx, cut := context.WithCancelCause(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- c.nodes[3].Leave(ctx, func(string) bool { return true }) }()
-	eventually(t, 20*time.Second, func() string {
-		if n, _ := c.nodes[0].currentMap().Node("n4"); !n.Leaving {
+	go func() { ended <- c.Nodes[3].Leave(ctx, func(string) bool { return true }) }()
+	testkit.Eventually(t, func() string {
+		if n, _ := c.Nodes[0].currentMap().Node("n4"); !n.Leaving {
 			return "n4 is not leaving"
 		}
 		return ""
@@ -66,15 +65,15 @@ func TestNodeComesBackWhileItIsLeaving(t *testing.T) {
 	if err := <-ended; err == nil {
 		t.Error("it had left already")
 	}
-	c.stop(3)
-	c.start(3)
-	eventually(t, 60*time.Second, func() string {
-		if n, ok := c.nodes[0].currentMap().Node("n4"); !ok || n.Leaving {
+	c.Stop(3)
+	c.Start(3)
+	testkit.EventuallyWithin(t, longLimit, func() string {
+		if n, ok := c.Nodes[0].currentMap().Node("n4"); !ok || n.Leaving {
 			return fmt.Sprintf("n4: of the cluster %v, leaving %v", ok, n.Leaving)
 		}
 		return ""
 	})
-	c.placed(60*time.Second, "n1", "n2", "n3", "n4")
+	c.placed("n1", "n2", "n3", "n4")
 	w.end(t, b)
 	c.sameHashes()
 }
@@ -83,18 +82,18 @@ func TestTooFewWouldStay(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, autoJoin)
 	c.startAll()
-	bucket(t, c.client(c.clientConfig()), "files")
-	if err := c.nodes[2].Leave(t.Context(), func(string) bool { return true }); !errors.Is(err, ErrTooFew) {
+	bucket(t, c.Client(c.ClientConfig()), "files")
+	if err := c.Nodes[2].Leave(t.Context(), func(string) bool { return true }); !errors.Is(err, ErrTooFew) {
 		t.Errorf("got %v, want %v", err, ErrTooFew)
 	}
-	c.placed(10*time.Second, "n1", "n2", "n3")
+	c.placed("n1", "n2", "n3")
 
 	// All nodes stop, and the last one has no other to ask.
-	c.stop(0)
-	c.stop(1)
+	c.Stop(0)
+	c.Stop(1)
 	ctx, cancel := context.WithTimeout(t.Context(), testkit.Limit)
 	defer cancel()
-	if err := c.nodes[2].Leave(ctx, func(string) bool { return false }); !errors.Is(err, ErrTooFew) {
+	if err := c.Nodes[2].Leave(ctx, func(string) bool { return false }); !errors.Is(err, ErrTooFew) {
 		t.Errorf("the last one: got %v, want %v", err, ErrTooFew)
 	}
 }
@@ -105,13 +104,13 @@ func TestNodesThatAreNeededAreNotRemoved(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 5, autoJoin)
 	c.startAll()
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	testkit.Must(t, b.SetMany(t.Context(), somePairs(300, "before")))
-	c.stop(3)
-	c.stop(4)
+	c.Stop(3)
+	c.Stop(4)
 	var lead *Node
-	eventually(t, 30*time.Second, func() string {
-		for _, n := range c.nodes[:3] {
+	testkit.EventuallyWithin(t, longLimit, func() string {
+		for _, n := range c.Nodes[:3] {
 			if missing := n.Missing(); slices.Equal(missing, []string{"n4", "n5"}) {
 				lead = n
 				return ""
@@ -120,7 +119,7 @@ func TestNodesThatAreNeededAreNotRemoved(t *testing.T) {
 		return "nobody misses n4 and n5"
 	})
 	for _, name := range []string{"n4", "n5"} {
-		eventually(t, 30*time.Second, func() string { // the leader of the meta group may change meanwhile
+		testkit.EventuallyWithin(t, longLimit, func() string { // the leader of the meta group may change meanwhile
 			err := lead.Remove(t.Context(), name, func(string) bool { return true })
 			if !errors.Is(err, kv.ErrUnavailable) || !strings.Contains(err.Error(), "has no majority") {
 				return fmt.Sprintf("%s: got %v, want it refused", name, err)
@@ -128,14 +127,14 @@ func TestNodesThatAreNeededAreNotRemoved(t *testing.T) {
 			return ""
 		})
 	}
-	c.start(3) // with this one, every shard has a majority
-	eventually(t, 30*time.Second, func() string {
+	c.Start(3) // with this one, every shard has a majority
+	testkit.EventuallyWithin(t, longLimit, func() string {
 		if err := lead.Remove(t.Context(), "n5", func(string) bool { return true }); err != nil {
 			return err.Error()
 		}
 		return ""
 	})
-	c.placed(60*time.Second, "n1", "n2", "n3", "n4")
+	c.placed("n1", "n2", "n3", "n4")
 	expect(t, "through n4", c.through(3, "files"), somePairs(300, "before"))
 }
 
@@ -149,21 +148,21 @@ func TestANodeEntersWhatOthersFound(t *testing.T) {
 			cfg.BootstrapExpect = 0
 		}
 	})
-	c.start(3)
-	c.start(0)
-	eventually(t, 10*time.Second, func() string {
-		if got := c.nodes[0].Status().Reason; got != "no other node is here, foundingNodes is 3" {
+	c.Start(3)
+	c.Start(0)
+	testkit.Eventually(t, func() string {
+		if got := c.Nodes[0].Status().Reason; got != "no other node is here, foundingNodes is 3" {
 			return "n1 says: " + got
 		}
 		return ""
 	})
-	testkit.Must(t, c.nodes[3].Leave(t.Context(), func(string) bool { return true }))
-	c.stop(3)
-	c.start(3)
-	c.start(1)
-	c.start(2)
-	bucket(t, c.client(c.clientConfig(0)), "files")
-	c.placed(60*time.Second, "n1", "n2", "n3", "n4")
+	testkit.Must(t, c.Nodes[3].Leave(t.Context(), func(string) bool { return true }))
+	c.Stop(3)
+	c.Start(3)
+	c.Start(1)
+	c.Start(2)
+	bucket(t, c.Client(c.ClientConfig(0)), "files")
+	c.placed("n1", "n2", "n3", "n4")
 }
 
 // A node that lost its disk is replaced without an operator if AutoReplace is set, but not while
@@ -172,29 +171,31 @@ func TestANodeTakesTheLostOnesPlace(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	testkit.Must(t, b.SetMany(t.Context(), somePairs(300, "before")))
 	twin := c.join("n4") // with the certificate of n3
-	c.stop(twin)
+	c.Stop(twin)
 	c.wipe(twin)
-	c.cfgs[twin].Name, c.cfgs[twin].CertFile, c.cfgs[twin].KeyFile, c.cfgs[twin].AutoReplace = "n3", c.cfgs[2].CertFile, c.cfgs[2].KeyFile, true
-	c.start(twin)
-	waits(t, c.nodes[twin], "refused", "the other directory is in use at "+c.cfgs[2].Listen)
-	c.stop(twin)
-	c.nodes, c.cfgs = c.nodes[:3], c.cfgs[:3]
+	c.Configs[twin].Name = "n3"
+	c.Configs[twin].CertFile = c.Configs[2].CertFile
+	c.Configs[twin].KeyFile = c.Configs[2].KeyFile
+	c.Configs[twin].AutoReplace = true
+	c.Start(twin)
+	waits(t, c.Nodes[twin], "refused", "the other directory is in use at "+c.Configs[2].Listen)
+	c.Stop(twin)
 
 	w := write(t, b)
-	c.stop(2)
+	c.Stop(2)
 	c.wipe(2)
-	c.cfgs[2].AutoReplace = true
-	c.start(2)
-	eventually(t, 20*time.Second, func() string {
-		if n, _ := c.nodes[0].currentMap().Node("n3"); n.Storage != c.nodes[2].self.Storage {
+	c.Configs[2].AutoReplace = true
+	c.Start(2)
+	testkit.Eventually(t, func() string {
+		if n, _ := c.Nodes[0].currentMap().Node("n3"); n.Storage != c.Nodes[2].self.Storage {
 			return "n3 still has its old data directory"
 		}
 		return ""
 	})
-	c.placed(60*time.Second, "n1", "n2", "n3")
+	c.placed("n1", "n2", "n3")
 	w.end(t, b)
 	c.sameHashes()
 }

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"testing"
-	"time"
 )
 
 // Two nodes join while a client writes. Without another command, shards split until each node has two, and
@@ -12,13 +11,13 @@ func TestClusterGrows(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.AutoSplit = "" })
 	c.startAll()
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	w := write(t, b)
 	for _, name := range []string{"n4", "n5"} {
-		addr := c.nodes[c.join(name)].Addr()
+		addr := c.Nodes[c.join(name)].Addr()
 		c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, addr) })
 	}
 	c.hasShards(10)
-	c.placed(time.Minute, "n1", "n2", "n3", "n4", "n5")
+	c.placed("n1", "n2", "n3", "n4", "n5")
 	w.end(t, b)
 }

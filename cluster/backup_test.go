@@ -37,7 +37,7 @@ func scanned(t testing.TB, s *client.Scan) map[string]string {
 func TestScans(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	b := bucket(t, cl, "files")
 	pairs := somePairs(3000, "before")
 	testkit.Must(t, b.SetMany(t.Context(), pairs))
@@ -57,13 +57,13 @@ func TestScans(t *testing.T) {
 			}
 		}
 	})
-	through := c.clientConfig(1)
+	through := c.ClientConfig(1)
 	through.Through = true
 	m := c.anyMap()
 	_, id := b.ID()
-	for round, by := range []*client.Client{cl, c.client(through)} {
+	for round, by := range []*client.Client{cl, c.Client(through)} {
 		for _, g := range m.Groups {
-			eventually(t, 10*time.Second, func() string {
+			testkit.Eventually(t, func() string {
 				if acked.Load() < 20 {
 					return "the writer has not begun"
 				}
@@ -74,7 +74,7 @@ func TestScans(t *testing.T) {
 			testkit.Must(t, err)
 			first, err := s.Next(t.Context(), 1000)
 			testkit.Must(t, err)
-			for _, n := range c.nodes { // a scan stays on its node
+			for _, n := range c.Nodes { // a scan stays on its node
 				if r := n.replica(g.Shard); r != nil && r.Leads() && round == 0 {
 					_ = r.HandOver(t.Context(), "")
 					break
@@ -113,8 +113,8 @@ func TestScans(t *testing.T) {
 func TestScansEndWithTheirNode(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	testkit.Must(t, bucket(t, c.client(c.clientConfig()), "files").SetMany(t.Context(), somePairs(3000, "v")))
-	cl := c.client(c.clientConfig())
+	testkit.Must(t, bucket(t, c.Client(c.ClientConfig()), "files").SetMany(t.Context(), somePairs(3000, "v")))
+	cl := c.Client(c.ClientConfig())
 	s, err := cl.ScanShard(t.Context(), 1)
 	testkit.Must(t, err)
 	next := func(within time.Duration) error {
@@ -126,11 +126,11 @@ func TestScansEndWithTheirNode(t *testing.T) {
 	testkit.Must(t, next(time.Minute))
 	var without error
 	gone := false
-	for i := 0; !gone && i < len(c.nodes); i++ { // one of them has the scan
-		c.stop(i)
+	for i := 0; !gone && i < len(c.Nodes); i++ { // one of them has the scan
+		c.Stop(i)
 		without = next(2 * time.Second)
-		c.start(i)
-		eventually(t, 10*time.Second, func() string {
+		c.Start(i)
+		testkit.Eventually(t, func() string {
 			err := next(time.Minute)
 			if gone = errors.Is(err, client.ErrScanGone); err != nil && !gone {
 				return fmt.Sprintf("after a restart of n%d: got %v, want ErrScanGone, or none if another node has the scan", i+1, err)
@@ -154,30 +154,30 @@ func TestScansEndWithTheirNode(t *testing.T) {
 func TestUsersAreRestoredTogether(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	users := make([]coordinator.StoredUser, 2000) // too many for one entry
 	for i := range users {
 		users[i] = coordinator.StoredUser{Name: fmt.Sprintf("u%03d", i), Grants: kv.Grants{{Role: kv.RoleRead, Bucket: strings.Repeat("b", 200)}}}
 	}
 	users[400].Grants = kv.Grants{{Role: kv.RoleAdmin, Bucket: kv.AllBuckets}} // needed to add others
-	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })
+	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
 	err := cl.RestoreUsers(t.Context(), users)
 	if errors.Is(err, kv.ErrUnknown) { // the leader was lost: if any user is restored, all are
-		if restored := c.nodes[0].catalog.Users().Len(); restored > 0 && restored != len(users) {
+		if restored := c.Nodes[0].catalog.Users().Len(); restored > 0 && restored != len(users) {
 			t.Errorf("%v: %d of %d users are restored", err, restored, len(users))
 		}
 		return
 	}
 	testkit.Must(t, err)
-	for i, n := range c.nodes {
-		eventually(t, 10*time.Second, func() string {
+	for i, n := range c.Nodes {
+		testkit.Eventually(t, func() string {
 			if got := len(n.catalog.Users().List()); got != len(users) {
 				return fmt.Sprintf("node %d has %d users, want %d", i, got, len(users))
 			}
 			return ""
 		})
 	}
-	eventually(t, 10*time.Second, func() string {
+	testkit.Eventually(t, func() string {
 		if err := cl.RestoreUsers(t.Context(), users); !errors.Is(err, kv.ErrAccessDenied) {
 			return fmt.Sprintf("by nobody of them: got %v, want ErrAccessDenied", err)
 		}

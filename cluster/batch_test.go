@@ -20,10 +20,10 @@ import (
 func TestThreeNodes(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	b := bucket(t, cl, "files")
 	views := map[string]*client.Bucket{"routed": b}
-	for i := range c.cfgs {
+	for i := range c.Configs {
 		views[fmt.Sprintf("through n%d", i+1)] = c.through(i, "files")
 	}
 
@@ -76,7 +76,7 @@ func TestThreeNodes(t *testing.T) {
 	t.Run("buckets", func(t *testing.T) { bucketStory(t, c, cl) })
 	t.Run("a node checks what a client does not", func(t *testing.T) { rawRequests(t, c) })
 	t.Run("garbage to the port", func(t *testing.T) {
-		for _, cfg := range c.cfgs {
+		for _, cfg := range c.Configs {
 			throwGarbage(t, cfg.Listen)
 		}
 		pairs := somePairs(100, "after garbage")
@@ -90,21 +90,21 @@ func TestThreeNodes(t *testing.T) {
 func TestLargeValues(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	pairs := make([]kv.Pair, 12)
 	for i := range pairs {
 		size := 100_000 << (i % 5) // up to 1.6 MB
 		pairs[i] = kv.Pair{Key: fmt.Sprintf("large-%d", i), Value: bytes.Repeat([]byte{byte(i)}, size)}
 	}
-	most := kv.Limits{}.WithDefaults().ValueBytes
+	maxValueBytes := kv.Limits{}.WithDefaults().ValueBytes
 	if raceDetector {
-		most /= 4
+		maxValueBytes /= 4
 	}
-	pairs[0].Value = bytes.Repeat([]byte{7}, most)
+	pairs[0].Value = bytes.Repeat([]byte{7}, maxValueBytes)
 	testkit.Must(t, b.SetMany(t.Context(), pairs))
 	expect(t, "routed", b, pairs)
-	for i := range c.cfgs {
-		expect(t, "through "+c.cfgs[i].Name, c.through(i, "files"), pairs)
+	for i := range c.Configs {
+		expect(t, "through "+c.Configs[i].Name, c.through(i, "files"), pairs)
 	}
 }
 
@@ -118,7 +118,7 @@ func badInput(t *testing.T, views map[string]*client.Bucket) {
 	for i := range big {
 		big[i] = kv.Pair{Key: fmt.Sprint(i), Value: make([]byte, 3<<20)}
 	}
-	most := kv.Limits{}.WithDefaults().ValueBytes
+	maxValueBytes := kv.Limits{}.WithDefaults().ValueBytes
 	for name, v := range views {
 		for _, c := range []struct {
 			what string
@@ -129,7 +129,7 @@ func badInput(t *testing.T, views map[string]*client.Bucket) {
 			{"10,001 keys", second(v.GetMany(t.Context(), many)), kv.ErrTooLarge, "10001"},
 			{"10,001 deletes", v.DeleteMany(t.Context(), many), kv.ErrTooLarge, "10001"},
 			{"33 MiB", v.SetMany(t.Context(), big), kv.ErrTooLarge, "33554432"},
-			{"a value over the limit", v.Set(t.Context(), "k", make([]byte, most+1)), kv.ErrTooLarge, fmt.Sprint(most)},
+			{"a value over the limit", v.Set(t.Context(), "k", make([]byte, maxValueBytes+1)), kv.ErrTooLarge, fmt.Sprint(maxValueBytes)},
 			{"not UTF-8", v.Set(t.Context(), "bad-\xff", nil), kv.ErrInvalid, "UTF-8"},
 			{"a key of 5 KiB", v.Set(t.Context(), strings.Repeat("k", 5<<10), nil), kv.ErrTooLarge, "5120"},
 		} {
@@ -143,9 +143,9 @@ func badInput(t *testing.T, views map[string]*client.Bucket) {
 func second[T any](_ T, err error) error { return err }
 
 func bucketStory(t *testing.T, c *testCluster, cl *client.Client) {
-	cfg := c.clientConfig(1)
+	cfg := c.ClientConfig(1)
 	cfg.Through = true
-	for name, cl := range map[string]*client.Client{"routed": cl, "through": c.client(cfg)} {
+	for name, cl := range map[string]*client.Client{"routed": cl, "through": c.Client(cfg)} {
 		testkit.Must(t, decided(kv.ErrExists, func() error { return cl.CreateBucket(t.Context(), name) }))
 		if err := decided(nil, func() error { return cl.CreateBucket(t.Context(), name) }); !errors.Is(err, kv.ErrExists) {
 			t.Errorf("%s: made twice: %v", name, err)
@@ -172,7 +172,7 @@ func bucketStory(t *testing.T, c *testCluster, cl *client.Client) {
 
 // rawRequests sends requests that our own client never would.
 func rawRequests(t *testing.T, c *testCluster) {
-	n := c.nodes[0]
+	n := c.Nodes[0]
 	epoch := n.currentMap().Epoch
 	long := kv.AppendSet(nil, kv.Origin{}, 1, []kv.Pair{{Key: strings.Repeat("k", 5<<10)}})
 	for _, r := range []struct {

@@ -17,7 +17,7 @@ import (
 // real disks, to profile the whole path. `manykv bench` measures separate processes.
 func BenchmarkBatch(b *testing.B) {
 	c := startCluster(b, 3)
-	bucket := bucket(b, c.client(c.clientConfig()), "bench")
+	bucket := bucket(b, c.Client(c.ClientConfig()), "bench")
 	const keys, size, batch = 20_000, 256, 100
 	batches := make([][]kv.Pair, keys/batch)
 	for i := range batches {
@@ -56,7 +56,7 @@ func BenchmarkBatch(b *testing.B) {
 // network.
 func BenchmarkBackup(b *testing.B) {
 	c := startCluster(b, 1)
-	bucket := bucket(b, c.client(c.clientConfig()), "bench")
+	bucket := bucket(b, c.Client(c.ClientConfig()), "bench")
 	value := make([]byte, 500)
 	for i := range 40 {
 		pairs := make([]kv.Pair, 1000)
@@ -66,7 +66,7 @@ func BenchmarkBackup(b *testing.B) {
 		}
 		testkit.Must(b, bucket.SetMany(b.Context(), pairs))
 	}
-	n := c.nodes[0]
+	n := c.Nodes[0]
 	ask := func(q *wire.BackupRequest) *wire.BackupAnswer {
 		text, err := n.serve(b.Context(), transport.Identity{}, wire.MethodBackup, q.Append(nil))
 		testkit.Must(b, err)

@@ -39,7 +39,7 @@ func (c *testCluster) trust(cas ...*certtest.CA) {
 	certtest.Replace(c.t, map[string]string{c.cert("ca.crt"): all})
 }
 
-func (c *testCluster) cert(file string) string { return filepath.Join(c.dir, "certs", file) }
+func (c *testCluster) cert(file string) string { return filepath.Join(c.Dir, "certs", file) }
 
 // renew makes the client and all nodes reload the certificate files now, not within a minute.
 func (c *testCluster) renew(cl *client.Client) {
@@ -49,7 +49,7 @@ func (c *testCluster) renew(cl *client.Client) {
 
 func (c *testCluster) tryRenew(cl *client.Client) error {
 	err := cl.RenewCertificates()
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		err = errors.Join(err, n.RenewCertificates())
 	}
 	return err
@@ -93,7 +93,7 @@ func keepWriting(t *testing.T, b *client.Bucket) *steady {
 func (s *steady) end(t *testing.T) {
 	t.Helper()
 	now := s.done.Load()
-	eventually(t, time.Minute, func() string {
+	testkit.EventuallyWithin(t, longLimit, func() string {
 		if s.done.Load() < now+10 && len(s.ended) == 0 {
 			return "the writer hangs"
 		}
@@ -112,7 +112,7 @@ func TestCertificatesEndWhileTheClusterRuns(t *testing.T) {
 	ca := certtest.NewCA(t, "one", time.Now().AddDate(1, 0, 0))
 	c.certify(ca, time.Hour, ca)
 	c.startAll()
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	writing := keepWriting(t, bucket(t, cl, "b"))
 
 	for left := 2 * time.Second; ; left *= 2 { // on a busy machine, two seconds may be too short
@@ -123,22 +123,22 @@ func TestCertificatesEndWhileTheClusterRuns(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, n := range c.nodes {
-		eventually(t, 10*time.Second, func() string {
+	for _, n := range c.Nodes {
+		testkit.Eventually(t, func() string {
 			if n.trans.Usable() == nil {
 				return "the certificate of " + n.Name() + " still holds"
 			}
 			return ""
 		})
 	}
-	if _, err := client.Open(t.Context(), c.clientConfig()); !errors.Is(err, kv.ErrAccessDenied) || !strings.Contains(err.Error(), "expired on") {
+	if _, err := client.Open(t.Context(), c.ClientConfig()); !errors.Is(err, kv.ErrAccessDenied) || !strings.Contains(err.Error(), "expired on") {
 		t.Errorf("a client with an expired certificate: got %v, want it refused", err)
 	}
 
-	c.stop(2)
-	c.start(2)
-	late := c.nodes[2]
-	eventually(t, 10*time.Second, func() string {
+	c.Stop(2)
+	c.Start(2)
+	late := c.Nodes[2]
+	testkit.Eventually(t, func() string {
 		s := late.briefStatus()
 		if ready := late.Ready(t.Context()); ready == nil || s.State != "waiting" || s.Reason != ready.Error() || !strings.Contains(s.Reason, "expired on") {
 			return fmt.Sprintf("it is %s (%s) and ready: %v", s.State, s.Reason, ready)
@@ -148,13 +148,13 @@ func TestCertificatesEndWhileTheClusterRuns(t *testing.T) {
 	testkit.Must(t, late.Err())
 
 	c.certify(ca, time.Hour, ca)
-	eventually(t, 30*time.Second, func() string {
+	testkit.EventuallyWithin(t, longLimit, func() string {
 		if err := late.Ready(t.Context()); err != nil {
 			return err.Error()
 		}
 		return ""
 	})
-	_, err := c.client(c.clientConfig()).Bucket(t.Context(), "b")
+	_, err := c.Client(c.ClientConfig()).Bucket(t.Context(), "b")
 	testkit.Must(t, err)
 	writing.end(t)
 }
@@ -165,13 +165,13 @@ func TestCAIsChangedWhileTheClusterRuns(t *testing.T) {
 	old, next := certtest.NewCA(t, "old", time.Now().AddDate(0, 1, 0)), certtest.NewCA(t, "next", time.Now().AddDate(1, 0, 0))
 	c.certify(old, time.Hour, old)
 	c.startAll()
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	writing := keepWriting(t, bucket(t, cl, "b"))
 	pair, err := tls.LoadX509KeyPair(c.cert("client.crt"), c.cert("client.key"))
 	testkit.Must(t, err)
-	overHTTP, err := c.nodes[0].Certified(&tls.ConnectionState{PeerCertificates: []*x509.Certificate{pair.Leaf}})
+	overHTTP, err := c.Nodes[0].Certified(&tls.ConnectionState{PeerCertificates: []*x509.Certificate{pair.Leaf}})
 	testkit.Must(t, err)
-	eventually(t, 5*time.Second, func() string { // the node may not know yet whether there are users
+	testkit.Eventually(t, func() string { // the node may not know yet whether there are users
 		if err := overHTTP.Needs(kv.RoleRead, "b"); err != nil {
 			return err.Error()
 		}
@@ -185,7 +185,7 @@ func TestCAIsChangedWhileTheClusterRuns(t *testing.T) {
 		step()
 		c.renew(cl)
 	}
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		if got := n.briefStatus().CA.Until; got.Before(time.Now().AddDate(0, 2, 0)) {
 			t.Errorf("the CA of %s ends on %s, want the new one's end", n.Name(), got)
 		}
@@ -196,7 +196,7 @@ func TestCAIsChangedWhileTheClusterRuns(t *testing.T) {
 	if err := overHTTP.Needs(kv.RoleRead, "b"); !errors.Is(err, kv.ErrAccessDenied) || overHTTP.May(kv.RoleRead, "b") {
 		t.Errorf("an HTTP client that connected with a certificate of the old CA: got %v, want it refused", err)
 	}
-	_, err = c.client(c.clientConfig()).Bucket(t.Context(), "b")
+	_, err = c.Client(c.ClientConfig()).Bucket(t.Context(), "b")
 	testkit.Must(t, err)
 	writing.end(t)
 }

@@ -168,7 +168,9 @@ func (c Config) withDefaults() (Config, error) {
 	c.Limits = c.Limits.WithDefaults()
 	err := errors.Join(c.Limits.Validate(), c.readAddrs(), c.validate())
 	p := c.MemoryPlan()
-	c.CacheBytes, c.ValueCacheBytes, c.WriteBufferBytes = p.CacheBytes, p.ValueCacheBytes, p.WriteBufferBytes
+	c.CacheBytes = p.CacheBytes
+	c.ValueCacheBytes = p.ValueCacheBytes
+	c.WriteBufferBytes = p.WriteBufferBytes
 	c.EventBytes, c.RequestBytes = p.EventBytes, p.RequestBytes
 	return c, err
 }
@@ -219,21 +221,21 @@ func (c Config) validate() error {
 		return errors.New("no data directory given")
 	}
 	for _, n := range []struct {
-		field     string
-		got, most int
+		field         string
+		got, maxValue int
 	}{
 		{"BootstrapExpect", c.BootstrapExpect, sharding.NodeLimit},
 		{"Shards", c.Shards, sharding.MaxLanes},
 		{"Replicas", c.Replicas, sharding.MaxReplicas},
 		{"ClusterVersion", c.ClusterVersion, kv.NewestVersion},
 	} {
-		if n.got < 0 || n.got > n.most {
-			return &ConfigError{n.field, fmt.Sprintf("%d, want 0 to %d", n.got, n.most)}
+		if n.got < 0 || n.got > n.maxValue {
+			return &ConfigError{n.field, fmt.Sprintf("%d, want 0 to %d", n.got, n.maxValue)}
 		}
 	}
 	for _, n := range []struct {
-		field      string
-		got, least int64
+		field         string
+		got, minValue int64
 	}{
 		{"JournalBytes", c.JournalBytes, MinJournalBytes},
 		{"DiskReserveBytes", c.DiskReserveBytes, MinDiskReserveBytes},
@@ -243,8 +245,8 @@ func (c Config) validate() error {
 		{"EventBytes", c.EventBytes, MinCacheBytes},
 		{"RequestBytes", c.RequestBytes, MinRequestBytes},
 	} {
-		if n.got != 0 && n.got < n.least {
-			return &ConfigError{n.field, fmt.Sprintf("%d, want 0 or at least %d", n.got, n.least)}
+		if n.got != 0 && n.got < n.minValue {
+			return &ConfigError{n.field, fmt.Sprintf("%d, want 0 or at least %d", n.got, n.minValue)}
 		}
 	}
 	if c.BootstrapExpect > 1 && len(c.Join) == 0 {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -49,7 +50,7 @@ func (n *Node) run() {
 	n.background(n.member.Run, n.requests.Run, n.replicas.Sweep, n.buildIndexes, n.tendCache)
 	n.start(n.access.Run)
 	n.start(func(ctx context.Context) error { return n.controller.Run(ctx, first) })
-	tick := time.NewTicker(controlTick)
+	tick := time.NewTicker(timescale.Of(controlTick))
 	defer tick.Stop()
 	refreshed := time.Now()
 	for {
@@ -64,7 +65,7 @@ func (n *Node) run() {
 			n.peers.Refresh(n.ctx)
 			refreshed = time.Now()
 		case <-tick.C:
-			if time.Since(refreshed) > peer.RefreshEvery && !n.receivesMaps() {
+			if time.Since(refreshed) > timescale.Of(peer.RefreshEvery) && !n.receivesMaps() {
 				n.peers.Behind.Raise()
 			}
 			err = n.maintain()

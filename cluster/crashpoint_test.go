@@ -5,16 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
-
-	"go.uber.org/goleak"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/failpoint"
@@ -22,48 +17,6 @@ import (
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
-
-// nodeEnv holds the configuration of the node that a child process runs.
-const nodeEnv = "MANYKV_CLUSTER_NODE"
-
-// TestMain runs the tests or, in a child process, a node.
-func TestMain(m *testing.M) {
-	if spec := os.Getenv(nodeEnv); spec != "" {
-		if err := runNode(spec); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		return
-	}
-	// memberlist's Shutdown does not wait for a probe in progress, which ends with its timeout.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
-}
-
-// runNode runs a node until it stops by itself or its standard input ends, which means that the
-// parent process is gone.
-func runNode(spec string) error {
-	var cfg Config
-	if err := json.Unmarshal([]byte(spec), &cfg); err != nil {
-		return fmt.Errorf("%s: %w", nodeEnv, err)
-	}
-	cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil))
-	n, err := Open(cfg)
-	if err != nil {
-		return err
-	}
-	orphaned := make(chan struct{})
-	go func() {
-		_, _ = io.Copy(io.Discard, os.Stdin) // however it ends
-		close(orphaned)
-	}()
-	select {
-	case <-orphaned:
-	case <-n.Done():
-	}
-	closing, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	return errors.Join(n.Err(), n.Close(closing))
-}
 
 // child is a node in its own process.
 type child struct {
@@ -74,32 +27,18 @@ type child struct {
 // startChild starts node i as a process that crashes at the given point. "": it doesn't crash.
 func (c *testCluster) startChild(i int, point string) *child {
 	c.t.Helper()
-	cfg := c.cfgs[i]
+	cfg := c.Configs[i]
 	cfg.Logger = nil
 	spec, err := json.Marshal(cfg)
 	testkit.Must(c.t, err)
-	log, err := os.OpenFile(filepath.Join(c.dir, cfg.Name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	testkit.Must(c.t, err)
-	defer log.Close() // the child has its own descriptor
 	p := &child{cmd: exec.Command(os.Args[0]), exited: make(chan error, 1)}
 	p.cmd.Env = append(os.Environ(), nodeEnv+"="+string(spec), "MANYKV_CRASH="+point)
-	p.cmd.Stdout, p.cmd.Stderr = log, log
+	p.cmd.Stdout, p.cmd.Stderr = c.Logs[i], c.Logs[i]
 	_, err = p.cmd.StdinPipe() // the pipe stays open while this process runs
 	testkit.Must(c.t, err)
 	testkit.Must(c.t, p.cmd.Start())
 	go func() { p.exited <- p.cmd.Wait() }()
 	return p
-}
-
-// showLog prints the end of a child's log if the test failed.
-func (c *testCluster) showLog(name string) {
-	const most = 16 << 10
-	if !c.t.Failed() {
-		return
-	}
-	if text, err := os.ReadFile(filepath.Join(c.dir, name)); err == nil {
-		c.t.Logf("%s ends with:\n%s", name, text[max(0, len(text)-most):])
-	}
 }
 
 func (p *child) kill() {
@@ -144,12 +83,11 @@ func TestCrashPoints(t *testing.T) {
 		smallJournal(i, cfg)
 		cfg.Shards = 2
 	})
-	c.start(0)
-	c.start(1)
+	c.Start(0)
+	c.Start(1)
 	p := c.startChild(2, "")
-	t.Cleanup(func() { c.showLog("n3.log") })
 	defer func() { p.kill() }()
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	b := bucket(t, cl, "files")
 	behind := c.through(2, "files")
 	for round, point := range []string{
@@ -168,7 +106,7 @@ func TestCrashPoints(t *testing.T) {
 			last := writeUntilDead(t, b, behind, p, round)
 			p = c.startChild(2, "")
 			expectBlocks(t, "after the restart", c.through(2, "files"), 32, last)
-			eventually(t, 30*time.Second, func() string {
+			testkit.EventuallyWithin(t, longLimit, func() string {
 				return onlineDiffer(t, cl, []sharding.NodeID{"n1", "n2", "n3"}, 2)
 			})
 		})
@@ -179,8 +117,8 @@ func TestCrashPoints(t *testing.T) {
 // that missed entries needs a snapshot.
 func (c *testCluster) forget() {
 	c.t.Helper()
-	eventually(c.t, 20*time.Second, func() string {
-		for _, n := range c.nodes {
+	testkit.Eventually(c.t, func() string {
+		for _, n := range c.Nodes {
 			if n == nil {
 				continue
 			}
@@ -208,7 +146,7 @@ func writeUntilDead(t *testing.T, b, behind *client.Bucket, p *child, round int)
 		retryUntilDone(t, func() error { return b.Set(t.Context(), "small", []byte(last)) }) // a block is not buffered
 		retryUntilDone(t, func() error { return b.SetMany(t.Context(), blocks(0, 32, last)) })
 		within := time.Second
-		eventually(t, time.Minute, func() string {
+		testkit.EventuallyWithin(t, longLimit, func() string {
 			if dead = p.ended(t); dead {
 				return ""
 			}
@@ -245,7 +183,7 @@ func (p *child) ended(t *testing.T) bool {
 // retryUntilDone repeats an idempotent call until it succeeds.
 func retryUntilDone(t *testing.T, do func() error) {
 	t.Helper()
-	eventually(t, 20*time.Second, func() string {
+	testkit.Eventually(t, func() string {
 		err := do()
 		switch {
 		case err == nil:
@@ -265,15 +203,14 @@ func TestDropCrashPoints(t *testing.T) {
 		t.Skip("needs a build with crash points: make test-crash")
 	}
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards = 2 })
-	c.start(0)
-	c.start(1)
+	c.Start(0)
+	c.Start(1)
 	p := c.startChild(2, "")
-	t.Cleanup(func() { c.showLog("n3.log") })
 	defer func() { p.kill() }()
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	b := bucket(t, cl, "files")
 	all := []sharding.NodeID{"n1", "n2", "n3"}
-	nodes := func() int { return len(c.nodes[0].currentMap().Nodes) }
+	nodes := func() int { return len(c.Nodes[0].currentMap().Nodes) }
 	for round, point := range []string{"cluster.drop.recorded", "cluster.drop.store", "cluster.drop.log"} {
 		t.Run(point, func(t *testing.T) {
 			pairs := somePairs(200, fmt.Sprintf("round %d", round))
@@ -288,14 +225,14 @@ func TestDropCrashPoints(t *testing.T) {
 				t.Fatal("the node did not reach its crash point")
 			}
 			p = c.startChild(2, "")
-			eventually(t, 30*time.Second, func() string {
+			testkit.EventuallyWithin(t, longLimit, func() string {
 				if n := nodes(); n != 2 {
 					return fmt.Sprintf("%d nodes in the map, want 2", n)
 				}
 				return ""
 			})
-			retryUntilDone(t, func() error { return cl.AddNode(t.Context(), c.cfgs[2].Listen) })
-			eventually(t, 30*time.Second, func() string { return onlineDiffer(t, cl, all, 2) })
+			retryUntilDone(t, func() error { return cl.AddNode(t.Context(), c.Configs[2].Listen) })
+			testkit.EventuallyWithin(t, longLimit, func() string { return onlineDiffer(t, cl, all, 2) })
 			expect(t, "after the return", c.through(2, "files"), pairs)
 		})
 	}

@@ -8,10 +8,10 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -19,13 +19,13 @@ import (
 func TestACopyOfANodeDoesNotStart(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
-	b, pairs := bucket(t, c.client(c.clientConfig()), "b"), somePairs(10, "first")
+	b, pairs := bucket(t, c.Client(c.ClientConfig()), "b"), somePairs(10, "first")
 	testkit.Must(t, b.SetMany(t.Context(), pairs))
-	c.stop(0)
+	c.Stop(0)
 	cfg := c.copyDir(0)
-	c.start(0)
+	c.Start(0)
 
-	cfg.Listen = fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])
+	cfg.Listen = testcluster.FreeAddr(t)
 	wantText(t, failure(t, cfg), "this data directory is a copy")
 	expect(t, "the original", b, pairs)
 }
@@ -33,19 +33,19 @@ func TestACopyOfANodeDoesNotStart(t *testing.T) {
 // copyDir copies the data directory of a stopped node, and returns the node's configuration with the copy.
 func (c *testCluster) copyDir(i int) Config {
 	c.t.Helper()
-	cfg := c.cfgs[i]
+	cfg := c.Configs[i]
 	cfg.DataDir = c.t.TempDir()
-	testkit.Must(c.t, os.CopyFS(cfg.DataDir, os.DirFS(c.cfgs[i].DataDir)))
+	testkit.Must(c.t, os.CopyFS(cfg.DataDir, os.DirFS(c.Configs[i].DataDir)))
 	return cfg
 }
 
 // accepted waits until all other nodes have accepted a node's process.
 func (c *testCluster) accepted(i int) {
 	c.t.Helper()
-	eventually(c.t, 5*time.Second, func() string {
-		for _, other := range c.nodes {
-			if !c.nodes[i].member.AcceptedBy(other.self.Name) {
-				return other.Name() + " has not accepted " + c.nodes[i].Name()
+	testkit.Eventually(c.t, func() string {
+		for _, other := range c.Nodes {
+			if !c.Nodes[i].member.AcceptedBy(other.self.Name) {
+				return other.Name() + " has not accepted " + c.Nodes[i].Name()
 			}
 		}
 		return ""
@@ -56,26 +56,26 @@ func (c *testCluster) accepted(i int) {
 func TestOnlyOneCopyOfADirectoryRuns(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	c.stop(2)
-	clone, stale := c.copyDir(2), c.cfgs[2]
-	c.cfgs[2] = c.copyDir(2)
-	c.start(2)
+	c.Stop(2)
+	clone, stale := c.copyDir(2), c.Configs[2]
+	c.Configs[2] = c.copyDir(2)
+	c.Start(2)
 	c.accepted(2)
 
-	clone.Advertise, clone.Listen = clone.Listen, fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])
+	clone.Advertise, clone.Listen = clone.Listen, testcluster.FreeAddr(t)
 	wantText(t, failure(t, clone), "this data directory is") // a copy, or out of date if n3 answers late
-	testkit.Must(t, c.nodes[2].Err())
+	testkit.Must(t, c.Nodes[2].Err())
 
-	c.stopAll()
-	c.start(1)
+	c.StopAll()
+	c.Start(1)
 	wantText(t, failure(t, stale), "refused by node n2: this data directory is out of date", "manykv node replace")
-	c.stop(1)
+	c.Stop(1)
 	wantText(t, failure(t, stale), "refused by node n2") // although n2 is down
 
-	c.start(1)
-	c.start(2)
-	eventually(t, 5*time.Second, func() string {
-		if !c.nodes[2].member.AcceptedBy("n2") {
+	c.Start(1)
+	c.Start(2)
+	testkit.Eventually(t, func() string {
+		if !c.Nodes[2].member.AcceptedBy("n2") {
 			return "n2 has not accepted the newest directory"
 		}
 		return ""
@@ -86,13 +86,13 @@ func TestOnlyOneCopyOfADirectoryRuns(t *testing.T) {
 func TestACloneOfARunningNodeIsRefused(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)
-	c.stop(1)
+	c.Stop(1)
 	cfg := c.copyDir(1)
-	c.start(1)
+	c.Start(1)
 	c.accepted(1)
-	original := c.nodes[1]
+	original := c.Nodes[1]
 
-	cfg.Advertise, cfg.Listen = cfg.Listen, fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])
+	cfg.Advertise, cfg.Listen = cfg.Listen, testcluster.FreeAddr(t)
 	clone, err := openParts(cfg) // it does not look for its original itself
 	testkit.Must(t, err)
 	defer func() { testkit.Must(t, clone.Close(t.Context())) }()
@@ -103,17 +103,17 @@ func TestACloneOfARunningNodeIsRefused(t *testing.T) {
 	testkit.Must(t, err)
 	clone.member = clone.newMember()
 	close(clone.opened)
-	if l, last := clone.processes.Lineage(0), c.nodes[0].processes.Accepted(original.self.Server); !l.Includes(last) {
+	if l, last := clone.processes.Lineage(0), c.Nodes[0].processes.Accepted(original.self.Server); !l.Includes(last) {
 		t.Fatalf("the clone's lineage %v does not include %v", l, last)
 	}
 
 	ctx, cancel := context.WithTimeout(t.Context(), testkit.Limit)
 	defer cancel()
 	wantText(t, fmt.Sprint(clone.member.Announce(ctx)), "refused by node n1", "this data directory is a copy")
-	if got := c.nodes[0].processes.Accepted(original.self.Server); got.ID != original.processes.ID() {
+	if got := c.Nodes[0].processes.Accepted(original.self.Server); got.ID != original.processes.ID() {
 		t.Errorf("n1 has accepted %+v, want the original", got)
 	}
-	bucket(t, c.client(c.clientConfig()), "b") // needs the original
+	bucket(t, c.Client(c.ClientConfig()), "b") // needs the original
 	testkit.Must(t, original.Err())
 }
 
@@ -121,23 +121,23 @@ func TestACloneOfARunningNodeIsRefused(t *testing.T) {
 func TestARestoredSnapshotIsRefused(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)
-	c.stop(1)
+	c.Stop(1)
 	snapshot := c.copyDir(1)
-	c.start(1)
+	c.Start(1)
 	const processes = "processes.json"
-	b, err := os.ReadFile(filepath.Join(c.cfgs[1].DataDir, processes))
+	b, err := os.ReadFile(filepath.Join(c.Configs[1].DataDir, processes))
 	testkit.Must(t, err)
 	testkit.Must(t, os.WriteFile(filepath.Join(snapshot.DataDir, processes), b, 0o600))
-	bucket(t, c.client(c.clientConfig()), "b") // needs n2's journal
-	written := c.nodes[1].logs.LastRecord()
-	eventually(t, 5*time.Second, func() string {
-		testkit.Must(t, c.nodes[0].processes.Save())
-		if got := c.nodes[0].processes.Saved(c.nodes[1].self.Server).Record; got < written {
+	bucket(t, c.Client(c.ClientConfig()), "b") // needs n2's journal
+	written := c.Nodes[1].logs.LastRecord()
+	testkit.Eventually(t, func() string {
+		testkit.Must(t, c.Nodes[0].processes.Save())
+		if got := c.Nodes[0].processes.Saved(c.Nodes[1].self.Server).Record; got < written {
 			return fmt.Sprintf("n1 knows record %d of n2, want %d", got, written)
 		}
 		return ""
 	})
-	c.stop(1)
+	c.Stop(1)
 	wantText(t, failure(t, snapshot), "refused by node n1: this data directory is out of date")
 }
 
@@ -145,8 +145,8 @@ func TestARestoredSnapshotIsRefused(t *testing.T) {
 func TestANewProcessWaitsToBeAccepted(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2, nil)
-	c.start(0)
-	n := c.nodes[0]
+	c.Start(0)
+	n := c.Nodes[0]
 	errs := []error{network{n}.Send("n2", transport.LaneControl, nil)}
 	for _, method := range []byte{peer.MethodConfirm, peer.MethodLease} {
 		_, err := n.handle(t.Context(), transport.Identity{Role: transport.RoleNode, Name: "n2"}, method, nil)
@@ -164,14 +164,14 @@ func TestACopyFromBeforeJoiningEnds(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
 	second := c.join("n2")
-	cfg := c.cfgs[second]
+	cfg := c.Configs[second]
 	cfg.DataDir = t.TempDir()
-	identity, err := os.ReadFile(filepath.Join(c.cfgs[second].DataDir, "identity.json"))
+	identity, err := os.ReadFile(filepath.Join(c.Configs[second].DataDir, "identity.json"))
 	testkit.Must(t, err)
 	testkit.Must(t, os.WriteFile(filepath.Join(cfg.DataDir, "identity.json"), identity, 0o600))
-	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.cfgs[second].Listen) })
-	c.placed(time.Minute, "n1", "n2")
+	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.Configs[second].Listen) })
+	c.placed("n1", "n2")
 
-	cfg.Listen = fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])
+	cfg.Listen = testcluster.FreeAddr(t)
 	wantText(t, failure(t, cfg), "this data directory is a copy")
 }

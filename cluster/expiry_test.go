@@ -16,7 +16,7 @@ import (
 func TestPairsEnd(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	b := bucket(t, cl, "files")
 	views := []*client.Bucket{b, c.through(0, "files"), c.through(1, "files")}
 	pairs := somePairs(50, "short")
@@ -36,14 +36,14 @@ func TestPairsEnd(t *testing.T) {
 			}
 		}
 		if i == 0 {
-			for s := range c.nodes[0].replicaSet() {
-				if r := c.nodes[0].replica(s); r.Data() != nil && r.Leads() {
+			for s := range c.Nodes[0].replicaSet() {
+				if r := c.Nodes[0].replica(s); r.Data() != nil && r.Leads() {
 					_ = r.HandOver(t.Context(), "")
 				}
 			}
 		}
 		var last time.Duration
-		eventually(t, 2*ttl, func() string {
+		testkit.Eventually(t, func() string {
 			reader := views[(i+1)%len(views)]
 			asked := time.Since(began)
 			there, err := reader.ExistsMany(t.Context(), keysOf(pairs))
@@ -75,8 +75,8 @@ func TestPairsEnd(t *testing.T) {
 func TestChange(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	cl := c.client(c.clientConfig())
-	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })
+	cl := c.Client(c.ClientConfig())
+	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
 	testkit.Must(t, decided(kv.ErrExists, func() error {
 		return cl.CreateBucketWith(t.Context(), "tagged", kv.BucketOptions{HashTags: true})
 	}))
@@ -152,9 +152,9 @@ func testChangeMany(t *testing.T, b *client.Bucket) {
 func TestItemsAtTheLimitOfAnAnswer(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
-	cfg := c.clientConfig()
+	cfg := c.ClientConfig()
 	cfg.Limits.AnswerBytes = 40
-	b := bucket(t, c.client(cfg), "files")
+	b := bucket(t, c.Client(cfg), "files")
 	testkit.Must(t, b.SetMany(t.Context(), []kv.Pair{{Key: "a", Value: make([]byte, 20)}, {Key: "b", Value: make([]byte, 1)}}))
 	if _, err := b.Items(t.Context(), []string{"a", "a"}); err != nil {
 		t.Errorf("40 bytes: %v", err)

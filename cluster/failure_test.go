@@ -12,10 +12,10 @@ import (
 func TestCloseAfterAFailedWrite(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })
-	c.start(0)
-	bucket(t, c.client(c.clientConfig()), "files")
-	n := c.nodes[0]
-	c.nodes[0] = nil
+	c.Start(0)
+	bucket(t, c.Client(c.ClientConfig()), "files")
+	n := c.Nodes[0]
+	c.Nodes[0] = nil
 	hung := make(chan struct{})
 	n.control.Go(func() { <-hung }) // a goroutine blocked by the disk
 	broken := errors.New("the disk is gone")
@@ -37,9 +37,9 @@ func TestCloseAfterAFailedWrite(t *testing.T) {
 func TestAWriteFailsDuringClose(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })
-	c.start(0)
-	n := c.nodes[0]
-	c.nodes[0] = nil
+	c.Start(0)
+	n := c.Nodes[0]
+	c.Nodes[0] = nil
 	hung := make(chan struct{})
 	defer close(hung)
 	n.closers = slices.Insert(n.closers, 0, func() error { // the last one to be called

@@ -19,15 +19,18 @@ import (
 func TestFollow(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	b := bucket(t, cl, "files")
-	id, err := c.nodes[0].Coordinator().OpenBucket(t.Context(), "files")
+	id, err := c.Nodes[0].Coordinator().OpenBucket(t.Context(), "files")
 	testkit.Must(t, err)
 	var mu sync.Mutex
-	keys, missed, shards, valued := make(map[string]bool), 0, 0, false
+	keys := make(map[string]bool)
+	missed := 0
+	shards := 0
+	valued := false
 	ended := make(chan error, 1)
 	go func() {
-		ended <- c.nodes[0].Coordinator().Follow(context.Background(), id, nil, func(n watch.ShardEvents) {
+		ended <- c.Nodes[0].Coordinator().Follow(context.Background(), id, nil, func(n watch.ShardEvents) {
 			mu.Lock()
 			defer mu.Unlock()
 			shards = n.Shards
@@ -44,7 +47,7 @@ func TestFollow(t *testing.T) {
 	}()
 	same := func(when string, want map[string]bool) {
 		t.Helper()
-		eventually(t, 10*time.Second, func() string {
+		testkit.Eventually(t, func() string {
 			mu.Lock()
 			defer mu.Unlock()
 			if missed == shards && shards > 0 && maps.Equal(keys, want) && !valued {
@@ -69,10 +72,10 @@ func TestFollow(t *testing.T) {
 	}
 	write("all nodes")
 	same("after writes", want)
-	c.stop(2)
+	c.Stop(2)
 	write("a node is down")
 	same("without a node", want)
-	c.start(2)
+	c.Start(2)
 	write("and back")
 	same("with the node", want)
 	testkit.Must(t, decided(kv.ErrNoSuchStore, func() error { return cl.DeleteBucket(t.Context(), "files") }))

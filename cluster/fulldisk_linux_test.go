@@ -45,6 +45,12 @@ func mountSmall(t *testing.T, bytes int64) (dir string) {
 	return dir
 }
 
+// Sizes of disks, as multiples of -disk-mib.
+const (
+	smallDisk  = 1
+	doubleDisk = 2
+)
+
 // smallDisks returns a cluster whose nodes have file systems of the given multiples of -disk-mib. The first
 // three found it, and none has started.
 func smallDisks(t *testing.T, sizes ...int64) *testCluster {
@@ -62,7 +68,7 @@ func smallDisks(t *testing.T, sizes ...int64) *testCluster {
 
 func (c *testCluster) startFounders() {
 	for i := range 3 {
-		c.start(i)
+		c.Start(i)
 	}
 }
 
@@ -196,9 +202,9 @@ func (f *filler) verify() {
 // awaitDisk waits until a node is running and its disk is as wanted.
 func (c *testCluster) awaitDisk(i int, want string, is func(coordinator.DiskStatus) bool) {
 	c.t.Helper()
-	eventually(c.t, time.Minute, func() string {
-		testkit.Must(c.t, c.nodes[i].Err())
-		if s := c.nodes[i].disk.Status(); !is(s) {
+	testkit.EventuallyWithin(c.t, longLimit, func() string {
+		testkit.Must(c.t, c.Nodes[i].Err())
+		if s := c.Nodes[i].disk.Status(); !is(s) {
 			return fmt.Sprintf("the disk of n%d is %+v, want %s", i+1, s, want)
 		}
 		return ""
@@ -211,8 +217,8 @@ func (c *testCluster) awaitRoom(bytes int64) {
 	for i := range 3 {
 		c.awaitDisk(i, fmt.Sprintf("room for %d bytes", bytes), func(s coordinator.DiskStatus) bool { return s.Room >= bytes })
 	}
-	for _, n := range c.nodes[:3] { // until they have each other's reports
-		eventually(c.t, 0, func() string {
+	for _, n := range c.Nodes[:3] { // until they have each other's reports
+		testkit.Eventually(c.t, func() string {
 			if slices.ContainsFunc(n.briefStatus().Shards, func(s coordinator.ShardStatus) bool { return s.NoSpace }) {
 				return n.Name() + " still refuses writes"
 			}
@@ -224,9 +230,9 @@ func (c *testCluster) awaitRoom(bytes int64) {
 // awaitNoneExhausted waits until no node knows of an exhausted one. A burst of writes can exhaust a full disk for a moment.
 func (c *testCluster) awaitNoneExhausted() {
 	c.t.Helper()
-	eventually(c.t, time.Minute, func() string {
-		for _, n := range c.nodes {
-			for _, other := range c.nodes {
+	testkit.EventuallyWithin(c.t, longLimit, func() string {
+		for _, n := range c.Nodes {
+			for _, other := range c.Nodes {
 				if n.disks.Exhausted(other.self.Name) {
 					return fmt.Sprintf("%s considers %s exhausted, whose disk is %+v", n.Name(), other.Name(), other.disk.Status())
 				}
@@ -238,7 +244,7 @@ func (c *testCluster) awaitNoneExhausted() {
 
 // occupy fills the rest of a node's disk with a file, as another program would.
 func (c *testCluster) occupy(i int) (file string) {
-	file = filepath.Join(filepath.Dir(c.cfgs[i].DataDir), "other")
+	file = filepath.Join(filepath.Dir(c.Configs[i].DataDir), "other")
 	usage, err := diskspace.Of(filepath.Dir(file))
 	testkit.Must(c.t, err)
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE, 0o600)
@@ -254,9 +260,9 @@ func (c *testCluster) occupy(i int) (file string) {
 
 func TestAllDisksFill(t *testing.T) {
 	t.Parallel()
-	c := smallDisks(t, 1, 1, 1)
+	c := smallDisks(t, smallDisk, smallDisk, smallDisk)
 	c.startAll()
-	f := &filler{t: t, bucket: bucket(t, c.client(c.clientConfig()), "b")}
+	f := &filler{t: t, bucket: bucket(t, c.Client(c.ClientConfig()), "b")}
 	refusal := f.fillUp()
 	if !regexp.MustCompile(`no space: .*node n\d has \d+ MB free`).MatchString(refusal.Error()) || errors.Is(refusal, kv.ErrUnknown) {
 		t.Errorf("the refusal is %v, want a known outcome, a node and its free space", refusal)
@@ -279,7 +285,7 @@ func TestAllDisksFill(t *testing.T) {
 	f.deleteHalf()
 	c.awaitRoom(full * 4 / 10)
 	testkit.Must(t, f.fill(full*6/10))
-	c.stopAll()
+	c.StopAll()
 	c.startAll()
 	f.verify()
 }
@@ -287,15 +293,15 @@ func TestAllDisksFill(t *testing.T) {
 func TestANewNodeRelievesFullDisks(t *testing.T) {
 	t.Parallel()
 	skipUnlessLarge(t)
-	c := smallDisks(t, 1, 1, 1, 1)
-	for i := range c.cfgs {
-		c.cfgs[i].Shards = 8
+	c := smallDisks(t, smallDisk, smallDisk, smallDisk, smallDisk)
+	for i := range c.Configs {
+		c.Configs[i].Shards = 8
 	}
 	c.startFounders()
-	f := &filler{t: t, bucket: bucket(t, c.client(c.clientConfig(0)), "b")}
+	f := &filler{t: t, bucket: bucket(t, c.Client(c.ClientConfig(0)), "b")}
 	f.fillUp()
 	full := f.bytes()
-	c.start(3)
+	c.Start(3)
 	c.awaitRoom(full / 6)
 	testkit.Must(t, f.fill(full*11/10))
 	f.verify()
@@ -304,17 +310,17 @@ func TestANewNodeRelievesFullDisks(t *testing.T) {
 func TestOneDiskFills(t *testing.T) {
 	t.Parallel()
 	skipUnlessLarge(t)
-	c := smallDisks(t, 1, 2, 2)
+	c := smallDisks(t, smallDisk, doubleDisk, doubleDisk)
 	c.startAll()
-	f := &filler{t: t, bucket: bucket(t, c.client(c.clientConfig()), "b")}
+	f := &filler{t: t, bucket: bucket(t, c.Client(c.ClientConfig()), "b")}
 	testkit.Must(t, f.fill(*diskMiB<<20*5/4))
 	c.awaitDisk(0, "full", func(s coordinator.DiskStatus) bool { return s.State.Full() })
 	f.verify()
 
-	dir := filepath.Dir(c.cfgs[0].DataDir)
+	dir := filepath.Dir(c.Configs[0].DataDir)
 	testkit.Must(t, syscall.Mount("manykv-test", dir, "tmpfs", syscall.MS_REMOUNT, fmt.Sprintf("size=%dm", 2**diskMiB)))
-	c.stop(1) // so that writes need n1 to catch up
-	eventually(t, time.Minute, func() string {
+	c.Stop(1) // so that writes need n1 to catch up
+	testkit.EventuallyWithin(t, longLimit, func() string {
 		if err := f.write(); err != nil {
 			return err.Error()
 		}
@@ -325,22 +331,22 @@ func TestOneDiskFills(t *testing.T) {
 
 func TestAnotherProgramFillsAllDisks(t *testing.T) {
 	t.Parallel()
-	c := smallDisks(t, 1, 1, 1)
+	c := smallDisks(t, smallDisk, smallDisk, smallDisk)
 	c.startAll()
-	f := &filler{t: t, bucket: bucket(t, c.client(c.clientConfig()), "b")}
+	f := &filler{t: t, bucket: bucket(t, c.Client(c.ClientConfig()), "b")}
 	testkit.Must(t, f.fill(*diskMiB<<20*4/10))
-	for i := range c.nodes {
+	for i := range c.Nodes {
 		c.awaitDisk(i, "a whole reserve", func(s coordinator.DiskStatus) bool { return s.Reserve == *diskMiB<<20/16 })
 	}
-	c.stopAll()
-	for i := range c.nodes {
+	c.StopAll()
+	for i := range c.Nodes {
 		c.occupy(i)
 	}
 
 	// Without its reserve, a node says why it cannot start.
-	reserve := filepath.Join(c.cfgs[0].DataDir, datadir.ReserveFile)
+	reserve := filepath.Join(c.Configs[0].DataDir, datadir.ReserveFile)
 	testkit.Must(t, os.Rename(reserve, reserve+".away"))
-	if _, err := Open(c.cfgs[0]); !errors.Is(err, syscall.ENOSPC) {
+	if _, err := Open(c.Configs[0]); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("a start without any space: %v, want %v", err, syscall.ENOSPC)
 	}
 	testkit.Must(t, os.Rename(reserve+".away", reserve))

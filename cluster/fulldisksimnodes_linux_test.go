@@ -29,6 +29,8 @@ import (
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -52,6 +54,7 @@ type simDisk struct {
 	c    *simDisks
 	name sharding.NodeID
 	dir  string
+	log  *testcluster.Log
 	node atomic.Pointer[Node] // nil while no process runs
 	cut  atomic.Bool          // the node has no network
 }
@@ -61,8 +64,14 @@ const simBulkRate = 8 << 20
 
 func newSimDisks(t *testing.T, shards int, sizes []int64) *simDisks {
 	c := &simDisks{t: t, first: &datadir.Founding{Cluster: 1, Shards: shards, Replicas: len(sizes)}}
+	scale := timescale.Set(timescale.Production) // waiting costs nothing in virtual time
+	t.Cleanup(func() { timescale.Set(scale) })
+	var logs []*testcluster.Log
+	t.Cleanup(func() { testcluster.ShowLogsIfFailed(t, logs...) })
 	for i, size := range sizes {
 		d := &simDisk{c: c, name: sharding.NodeID(fmt.Sprint("n", i+1)), dir: mountSmall(t, size)}
+		d.log = testcluster.NewLog(string(d.name))
+		logs = append(logs, d.log)
 		dir, err := datadir.Open(filepath.Join(d.dir, "data"), d.name)
 		testkit.Must(t, err)
 		c.first.Nodes = append(c.first.Nodes, sharding.Node{ID: d.name, Storage: dir.Identity().Storage, Addr: string(d.name) + ":1"})
@@ -88,11 +97,11 @@ func (d *simDisk) start() {
 	t.Helper()
 	explicit := Config{
 		DataDir: filepath.Join(d.dir, "data"), Listen: "127.0.0.1:1", DiskReserveBytes: MinDiskReserveBytes, Memory: 256 << 20,
-		Logger: testLogger(t, string(d.name)),
+		Logger: testcluster.NewLogger(d.log),
 	}
 	cfg, err := explicit.withDefaults()
 	testkit.Must(t, err)
-	cfg.Logger = slog.New(fatalLog{cfg.Logger.Handler(), t})
+	cfg.Logger = slog.New(fatalLog{cfg.Logger.Handler(), t, d.log})
 	n := &Node{cfg: cfg, explicit: explicit, broken: signal.NewFlag(), writes: memory.Budget{Most: cfg.RequestBytes}}
 	n.self.Name = d.name
 	n.meter, n.collectors = newMeter()
@@ -115,18 +124,15 @@ func (d *simDisk) start() {
 // fatalLog ends the test program when a node stops. Its goroutines might spin, and virtual time would stand still.
 type fatalLog struct {
 	slog.Handler
-	t *testing.T
-}
-
-func (l fatalLog) Enabled(ctx context.Context, level slog.Level) bool {
-	return level == slog.LevelError || l.Handler.Enabled(ctx, level)
+	t   *testing.T
+	log *testcluster.Log
 }
 
 func (l fatalLog) Handle(ctx context.Context, r slog.Record) error {
 	if r.Message == "the node stops" {
 		var why []slog.Attr
 		r.Attrs(func(a slog.Attr) bool { why = append(why, a); return true })
-		panic(fmt.Sprintf("%s: a node stops: %v", l.t.Name(), why))
+		panic(fmt.Sprintf("%s: a node stops: %v\n%s", l.t.Name(), why, l.log.Excerpt()))
 	}
 	return l.Handler.Handle(ctx, r)
 }

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport/certtest"
@@ -17,28 +16,26 @@ import (
 // considers it dead. The log must say so.
 func TestANodeWithAnotherGossipKeySaysSo(t *testing.T) {
 	t.Parallel()
-	var log nodeLog
 	c := newCluster(t, 2, func(i int, cfg *Config) {
 		if i == 1 {
 			other := filepath.Join(t.TempDir(), "other")
 			testkit.Must(t, pki.NewGossipKey(other))
-			cfg.GossipKeyFile, cfg.Logger = filepath.Join(other, "gossip.key"), log.logger()
+			cfg.GossipKeyFile = filepath.Join(other, "gossip.key")
 		}
 	})
-	c.start(0)
-	c.start(1)
-	log.says(t, 20*time.Second, "gossip key mismatch", c.cfgs[1].GossipKeyFile)
+	c.Start(0)
+	c.Start(1)
+	c.awaitLogged(1, "gossip key mismatch", c.Configs[1].GossipKeyFile)
 }
 
 // TestGossipKeyIsChanged changes the key in steps. In each, the nodes reload their files one after
 // the other, and can reach each other throughout.
 func TestGossipKeyIsChanged(t *testing.T) {
 	t.Parallel()
-	var log nodeLog
-	c := newCluster(t, 2, func(_ int, cfg *Config) { cfg.Logger = log.logger() })
-	c.start(0)
-	c.start(1)
-	bucket(t, c.client(c.clientConfig()), "b")
+	c := newCluster(t, 2, nil)
+	c.Start(0)
+	c.Start(1)
+	bucket(t, c.Client(c.ClientConfig()), "b")
 	file := c.cert("gossip.key")
 	old, err := os.ReadFile(file)
 	testkit.Must(t, err)
@@ -48,14 +45,14 @@ func TestGossipKeyIsChanged(t *testing.T) {
 	testkit.Must(t, err)
 	for step, text := range []string{string(old) + string(next), string(next) + string(old), string(next)} {
 		certtest.Replace(t, map[string]string{file: text})
-		for _, renewed := range c.nodes {
+		for _, renewed := range c.Nodes {
 			testkit.Must(t, renewed.RenewCertificates())
-			for i, n := range c.nodes {
-				peer := c.nodes[1-i]
+			for i, n := range c.Nodes {
+				peer := c.Nodes[1-i]
 				addr, err := net.ResolveUDPAddr("udp", peer.cfg.Listen)
 				testkit.Must(t, err)
 				list := n.gossip.List()
-				eventually(t, 5*time.Second, func() string { // a busy machine answers some pings too late
+				testkit.Eventually(t, func() string { // a busy machine answers some pings too late
 					_, err := list.Ping(string(peer.self.Name), addr)
 					if _, joinErr := list.Join([]string{peer.cfg.Listen}); err != nil || joinErr != nil {
 						return fmt.Sprintf("step %d, %s has read its file: %s reaches %s: %v, %v", step, renewed.self.Name, n.self.Name, peer.self.Name, err, joinErr)
@@ -65,10 +62,10 @@ func TestGossipKeyIsChanged(t *testing.T) {
 			}
 		}
 	}
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		if s := n.trans.Stats(); s.ForgedPackets > 0 {
 			t.Errorf("%s has refused %d packets", n.self.Name, s.ForgedPackets)
 		}
 	}
-	log.says(t, time.Second, "gossip keys renewed\" keys=2", "gossip keys renewed\" keys=1")
+	c.awaitLogged(0, "gossip keys renewed\" keys=2", "gossip keys renewed\" keys=1")
 }

@@ -19,8 +19,8 @@ func hashChange(key string, size int) kv.Change {
 func clusterAt(t *testing.T, version int) (*testCluster, *client.Client) {
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.ClusterVersion = version })
 	c.startAll()
-	eventually(t, testkit.Limit, func() string { return c.versions(version) })
-	return c, c.client(c.clientConfig())
+	testkit.Eventually(t, func() string { return c.versions(version) })
+	return c, c.Client(c.ClientConfig())
 }
 
 func TestHashesNeedTheirFormatVersion(t *testing.T) {
@@ -75,7 +75,7 @@ func TestScansHaveTheType(t *testing.T) {
 	if hashes != len(changes) {
 		t.Errorf("got %d hashes, want %d", hashes, len(changes))
 	}
-	_, err = c.scanLanes(ctx, c.nodes[0].Coordinator(), 0)
+	_, err = c.scanLanes(ctx, c.Nodes[0].Coordinator(), 0)
 	if !errors.Is(err, kv.ErrInvalid) || errors.Is(err, client.ErrScanGone) || !strings.Contains(err.Error(), "the cluster has hashes") {
 		t.Errorf("a released client: got %v, want a final error about hashes", err)
 	}

@@ -8,24 +8,20 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 )
 
 // ready waits until a node is ready.
 func (c *testCluster) ready(i int) {
 	c.t.Helper()
-	eventually(c.t, 20*time.Second, func() string {
-		if err := c.readiness(i, time.Minute); err != nil {
-			return err.Error()
-		}
-		return ""
-	})
+	testcluster.AwaitReady(c.t, c.Nodes[i])
 }
 
 // serves waits until a node's status says that it serves.
 func (c *testCluster) serves(i int) {
 	c.t.Helper()
-	eventually(c.t, 10*time.Second, func() string {
-		if s := c.nodes[i].Status(); s.State != "serving" || s.Reason != "" {
+	testkit.Eventually(c.t, func() string {
+		if s := c.Nodes[i].Status(); s.State != "serving" || s.Reason != "" {
 			return fmt.Sprintf("%s is %s: %s", s.Node, s.State, s.Reason)
 		}
 		return ""
@@ -35,9 +31,9 @@ func (c *testCluster) serves(i int) {
 // seesAll waits until gossip has told a node that all others are alive, and which map they have.
 func (c *testCluster) seesAll(i int) {
 	c.t.Helper()
-	eventually(c.t, 10*time.Second, func() string {
-		for j, other := range c.nodes {
-			if epoch, alive := c.nodes[i].gossip.MapEpoch(other.self.Name); j != i && (!alive || epoch == 0) {
+	testkit.Eventually(c.t, func() string {
+		for j, other := range c.Nodes {
+			if epoch, alive := c.Nodes[i].gossip.MapEpoch(other.self.Name); j != i && (!alive || epoch == 0) {
 				return fmt.Sprintf("n%d does not see %s in gossip", i+1, other.self.Name)
 			}
 		}
@@ -50,60 +46,60 @@ func (c *testCluster) seesAll(i int) {
 func (c *testCluster) readiness(i int, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(c.t.Context(), timeout)
 	defer cancel()
-	return c.nodes[i].Ready(ctx)
+	return c.Nodes[i].Ready(ctx)
 }
 
 // A rolling restart continues with the next node when the previous one is ready.
 func TestANodeIsReadyOnceItHasCaughtUp(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	for i := range c.nodes {
+	for i := range c.Nodes {
 		c.ready(i)
 	}
 	// A ready node stays ready if one shard has no leader, since it serves the others.
 	const shard = 1
-	for _, n := range c.nodes[:2] {
+	for _, n := range c.Nodes[:2] {
 		testkit.Must(t, n.replica(shard).Close())
 	}
-	eventually(t, 10*time.Second, func() string {
-		if leader := c.nodes[2].replica(shard).Leader(); leader != "" {
+	testkit.Eventually(t, func() string {
+		if leader := c.Nodes[2].replica(shard).Leader(); leader != "" {
 			return string(leader) + " still leads"
 		}
 		return ""
 	})
 	c.ready(2)
 	// While a node that has just started is not ready, orchestrators must not stop another one.
-	c.stop(2)
-	c.start(2)
-	eventually(t, 10*time.Second, func() string {
+	c.Stop(2)
+	c.Start(2)
+	testkit.Eventually(t, func() string {
 		if err := c.readiness(2, 2*time.Second); err == nil || !strings.Contains(err.Error(), "shard 1 has not caught up since the start: no leader has reached it") {
 			return "the error does not say what is missing"
 		}
 		return ""
 	})
-	for _, n := range c.nodes[:2] {
+	for _, n := range c.Nodes[:2] {
 		testkit.Must(t, n.replica(shard).Open())
 	}
 	c.ready(2)
 
 	// If all nodes restart at once, with new addresses, none waits for another to become ready.
-	c.stopAll()
-	for i, port := range freePorts(t, len(c.nodes)) {
-		c.cfgs[i].Listen = fmt.Sprintf("127.0.0.1:%d", port)
-		c.cfgs[i].Join = []string{c.cfgs[0].Listen} // n1 cannot find the others by itself
+	c.StopAll()
+	for i := range c.Nodes {
+		c.Configs[i].Listen = testcluster.FreeAddr(t)
+		c.Configs[i].Join = []string{c.Configs[0].Listen} // n1 cannot find the others by itself
 	}
-	for i := range c.nodes {
-		c.start(i)
+	for i := range c.Nodes {
+		c.Start(i)
 	}
-	for i := range c.nodes {
+	for i := range c.Nodes {
 		c.seesAll(i)
 		c.ready(i)
-		if time.Since(c.nodes[i].began) >= addressWait {
+		if time.Since(c.Nodes[i].began) >= addressWait {
 			continue
 		}
-		for _, n := range c.nodes { // until then, a node is ready only if those that it sees have its new address
-			if node, _ := n.currentMap().Node(c.nodes[i].self.Name); node.Addr != c.cfgs[i].Listen {
-				t.Errorf("%s has %s at %s, want %s", n.self.Name, node.ID, node.Addr, c.cfgs[i].Listen)
+		for _, n := range c.Nodes { // until then, a node is ready only if those that it sees have its new address
+			if node, _ := n.currentMap().Node(c.Nodes[i].self.Name); node.Addr != c.Configs[i].Listen {
+				t.Errorf("%s has %s at %s, want %s", n.self.Name, node.ID, node.Addr, c.Configs[i].Listen)
 			}
 		}
 	}

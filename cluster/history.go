@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/manykv/manykv/cluster/internal/gossip"
+	"github.com/manykv/manykv/cluster/internal/history"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -31,35 +31,39 @@ type Served struct {
 }
 
 // History returns the load of the cluster. It omits steps that some nodes have not reported yet.
-func (n *Node) History() History { return historyOf(n.gossip.Loads()) }
+func (n *Node) History() History { return n.historyOf(n.history.Loads()) }
 
 // NodeHistory returns the load of one node, in the same steps as History. It has only what that
 // node has reported since this one started.
-func (n *Node) NodeHistory(node sharding.NodeID) History { return historyOf(n.gossip.LoadsOf(node)) }
+func (n *Node) NodeHistory(node sharding.NodeID) History { return n.historyOf(n.history.LoadsOf(node)) }
 
-func historyOf(steps []gossip.Load, ended time.Time) History {
-	h := History{Step: gossip.StepTime, Ended: ended, Steps: make([]Load, len(steps))}
+func (n *Node) historyOf(steps []history.Load, ended time.Time) History {
+	step := n.history.Step()
+	h := History{Step: step, Ended: ended, Steps: make([]Load, len(steps))}
 	for i := range steps {
 		l := &steps[len(steps)-1-i]
-		h.Steps[i] = Load{Nodes: int(l.Nodes), Disk: l.Disk, Failed: float64(l.Failed) / gossip.StepTime.Seconds(), Reads: servedOf(l, gossip.Reads), Writes: servedOf(l, gossip.Writes)}
+		h.Steps[i] = Load{
+			Nodes: int(l.Nodes), Disk: l.Disk, Failed: float64(l.Failed) / step.Seconds(),
+			Reads: servedOf(l, history.Reads, step), Writes: servedOf(l, history.Writes, step),
+		}
 	}
 	return h
 }
 
-func servedOf(l *gossip.Load, k gossip.Kind) Served {
+func servedOf(l *history.Load, k history.Kind, step time.Duration) Served {
 	var requests uint64
 	for _, n := range l.Took[k] {
 		requests += n
 	}
 	return Served{
-		Requests: float64(requests) / gossip.StepTime.Seconds(), Keys: float64(l.Keys[k]) / gossip.StepTime.Seconds(),
+		Requests: float64(requests) / step.Seconds(), Keys: float64(l.Keys[k]) / step.Seconds(),
 		P50: quantile(&l.Took[k], requests, 0.5), P99: quantile(&l.Took[k], requests, 0.99),
 	}
 }
 
 // quantile estimates a quantile of durations from their buckets, like Prometheus'
 // histogram_quantile.
-func quantile(took *[gossip.DurationBuckets + 1]uint64, total uint64, q float64) time.Duration {
+func quantile(took *[history.DurationBuckets + 1]uint64, total uint64, q float64) time.Duration {
 	rank, lower := q*float64(total), 0.0
 	for i, upper := range secondsBuckets {
 		if n := float64(took[i]); n > 0 && rank <= n {
@@ -74,9 +78,9 @@ func quantile(took *[gossip.DurationBuckets + 1]uint64, total uint64, q float64)
 	return time.Duration(lower * float64(time.Second))
 }
 
-// served returns the load of this node since it started. Gossip calls it at every step, so it also
+// served returns the load of this node since it started. It is called at every step of the history, so it also
 // samples the reads for the recent hit rate.
-func (n *Node) served() (gossip.Load, error) {
+func (n *Node) served() (history.Load, error) {
 	l, err := n.meter.served()
 	store := n.store.Stats()
 	n.recent.sample(cacheReads{store.ValueHits, store.ValueMisses})
@@ -86,7 +90,7 @@ func (n *Node) served() (gossip.Load, error) {
 
 // recentSteps is the number of samples in a minute, after which a hit rate no longer reflects how a
 // cache warmed up.
-const recentSteps = int(time.Minute / gossip.StepTime)
+const recentSteps = int(time.Minute / history.StepTime)
 
 // cacheReads counts the keys that were read from memory (hits) and from the tables (misses).
 type cacheReads struct{ hits, misses uint64 }
@@ -98,7 +102,7 @@ type recentReads struct {
 	oldest  int                     // index in samples
 }
 
-// sample records the totals. The node calls it every gossip.StepTime.
+// sample records the totals. The node calls it every history.StepTime.
 func (r *recentReads) sample(total cacheReads) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/cluster/internal/gossip"
+	"github.com/manykv/manykv/cluster/internal/history"
 	"github.com/manykv/manykv/internal/testkit"
 )
 
@@ -15,9 +15,9 @@ import (
 func TestEveryNodeKnowsTheLoadOfAll(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	b := bucket(t, c.client(c.clientConfig()), "b")
+	b := bucket(t, c.Client(c.ClientConfig()), "b")
 	written := func() uint64 { return uint64(c.sum(t, "manykv_request_keys_total", "operation=set-many")) }
-	eventually(t, time.Minute, func() string {
+	testkit.EventuallyWithin(t, longLimit, func() string {
 		before, knew := written(), c.knownWrites()
 		testkit.Must(t, b.SetMany(t.Context(), somePairs(300, "first")))
 		return afterGossip(func() string {
@@ -30,15 +30,15 @@ func TestEveryNodeKnowsTheLoadOfAll(t *testing.T) {
 			return ""
 		})
 	})
-	if h := c.nodes[2].History(); !slices.ContainsFunc(h.Steps, func(l Load) bool { return l.Writes.P99 > 0 && l.Disk > 0 }) {
+	if h := c.Nodes[2].History(); !slices.ContainsFunc(h.Steps, func(l Load) bool { return l.Writes.P99 > 0 && l.Disk > 0 }) {
 		t.Errorf("got the history %+v, want the writes and the disk in it", h)
 	}
-	if h := c.nodes[2].NodeHistory("n1"); !slices.ContainsFunc(h.Steps, func(l Load) bool { return l.Nodes == 1 && l.Disk > 0 }) {
+	if h := c.Nodes[2].NodeHistory("n1"); !slices.ContainsFunc(h.Steps, func(l Load) bool { return l.Nodes == 1 && l.Disk > 0 }) {
 		t.Errorf("got the history %+v of n1, want its disk in it", h)
 	}
-	eventually(t, time.Minute, func() string {
-		c.stop(1)
-		c.start(1)
+	testkit.EventuallyWithin(t, longLimit, func() string {
+		c.Stop(1)
+		c.Start(1)
 		return afterGossip(func() string {
 			if all := c.knownWrites(); all[1] != all[0] && all[1] != all[2] {
 				return fmt.Sprintf("got %+v, want that n2 knows what another node does", all)
@@ -52,11 +52,11 @@ func TestEveryNodeKnowsTheLoadOfAll(t *testing.T) {
 type writeHistory struct{ keys, nodes uint64 }
 
 func (c *testCluster) knownWrites() []writeHistory {
-	all := make([]writeHistory, len(c.nodes))
-	for i, n := range c.nodes {
-		steps, _ := n.gossip.Loads()
+	all := make([]writeHistory, len(c.Nodes))
+	for i, n := range c.Nodes {
+		steps, _ := n.history.Loads()
 		for _, l := range steps {
-			all[i].keys += l.Keys[gossip.Writes]
+			all[i].keys += l.Keys[history.Writes]
 			all[i].nodes = max(all[i].nodes, l.Nodes)
 		}
 	}
@@ -65,7 +65,7 @@ func (c *testCluster) knownWrites() []writeHistory {
 
 // afterGossip returns "" as soon as ok does, or its last result once no report of the present is on its way any more.
 func afterGossip(ok func() string) string {
-	for end := time.Now().Add(8 * gossip.StepTime); ; time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(8 * history.StepTime); ; time.Sleep(20 * time.Millisecond) {
 		if missing := ok(); missing == "" || time.Now().After(end) {
 			return missing
 		}
@@ -73,16 +73,18 @@ func afterGossip(ok func() string) string {
 }
 
 func TestQuantilesOfDurations(t *testing.T) {
-	var l gossip.Load
-	if got := servedOf(&l, gossip.Reads); got != (Served{}) {
+	var l history.Load
+	if got := servedOf(&l, history.Reads, history.StepTime); got != (Served{}) {
 		t.Errorf("got %+v of nothing", got)
 	}
-	l.Took[gossip.Reads][0], l.Took[gossip.Reads][2], l.Took[gossip.Reads][gossip.DurationBuckets] = 50, 49, 1 // up to 0.1 ms, 0.2 to 0.4 ms, longer than 13 s
-	if got := servedOf(&l, gossip.Reads); got.P50 != 100*time.Microsecond || got.P99.Round(time.Microsecond) != 400*time.Microsecond {
+	l.Took[history.Reads][0] = 50                      // up to 0.1 ms
+	l.Took[history.Reads][2] = 49                      // 0.2 to 0.4 ms
+	l.Took[history.Reads][history.DurationBuckets] = 1 // longer than 13 s
+	if got := servedOf(&l, history.Reads, history.StepTime); got.P50 != 100*time.Microsecond || got.P99.Round(time.Microsecond) != 400*time.Microsecond {
 		t.Errorf("got %+v, want 0.1 ms and 0.4 ms", got)
 	}
-	l.Took[gossip.Reads][gossip.DurationBuckets] = 100
-	if got := servedOf(&l, gossip.Reads).P99; got < 13*time.Second {
+	l.Took[history.Reads][history.DurationBuckets] = 100
+	if got := servedOf(&l, history.Reads, history.StepTime).P99; got < 13*time.Second {
 		t.Errorf("got %v, want the last bound", got)
 	}
 }

@@ -22,7 +22,7 @@ import (
 // releasedClient returns the access of a client of a released version, which gets views of the map
 // and takes lanes for shards.
 func (c *testCluster) releasedClient(i int) *coordinator.Coordinator {
-	n := c.nodes[i]
+	n := c.Nodes[i]
 	co, err := coordinator.New(coordinator.Config{
 		Call: n.peers.Call,
 		FetchMap: func(ctx context.Context, epoch uint64) (*sharding.Map, error) {
@@ -47,12 +47,12 @@ func TestMoreShardsThanLanes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards, cfg.lanes = 24, 6 })
 	c.startAll()
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	b := bucket(t, cl, "b")
-	if m := c.nodes[0].currentMap(); len(m.Groups) != 24 || m.LaneCount() != 6 {
+	if m := c.Nodes[0].currentMap(); len(m.Groups) != 24 || m.LaneCount() != 6 {
 		t.Fatalf("%d shards on %d lanes, want 24 on 6", len(m.Groups), m.LaneCount())
 	}
-	id, err := c.nodes[0].coord.OpenBucket(t.Context(), "b")
+	id, err := c.Nodes[0].coord.OpenBucket(t.Context(), "b")
 	testkit.Must(t, err)
 	released := c.releasedClient(0)
 	session := released.NewSessions()
@@ -79,7 +79,7 @@ func TestMoreShardsThanLanes(t *testing.T) {
 	nodes := 0
 	through := released.Through(func(ctx context.Context, method byte, request []byte) ([]byte, error) {
 		nodes++ // as behind a load balancer
-		return c.nodes[0].peers.Call(ctx, c.nodes[nodes%3].self.Name, method, request)
+		return c.Nodes[0].peers.Call(ctx, c.Nodes[nodes%3].self.Name, method, request)
 	})
 	watchLanes(t, id, released.Watch, session)
 	watchLanes(t, id, through.Watch, session)
@@ -101,8 +101,8 @@ func TestMoreShardsThanLanes(t *testing.T) {
 			}
 		})
 	}
-	c.stop(2)
-	c.start(2)
+	c.Stop(2)
+	c.Start(2)
 	all.Wait()
 	var want []kv.Pair
 	for n := range counters {
@@ -169,7 +169,7 @@ func watchLanes(t *testing.T, bucket uint64, begin func(context.Context, watch.O
 // scanLanes returns the pairs of a bucket as a released client's backup reads them.
 func (c *testCluster) scanLanes(ctx context.Context, released *coordinator.Coordinator, bucket uint64) (got []kv.Pair, err error) {
 	call := func(ctx context.Context, r *wire.BackupRequest) ([]byte, error) {
-		return c.nodes[0].peers.Call(ctx, r.Node, wire.MethodBackup, r.Append(nil))
+		return c.Nodes[0].peers.Call(ctx, r.Node, wire.MethodBackup, r.Append(nil))
 	}
 	for lane := range released.Map().Groups {
 		r := wire.BackupRequest{Op: wire.BackupBegin, Shard: sharding.Shard(lane + 1)}
@@ -209,11 +209,11 @@ func TestClientsWhileShardsSplit(t *testing.T) {
 	const founded, splits, keys = 2, 6, 300
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards = founded })
 	c.startAll()
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	b := bucket(t, cl, "b")
-	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })
+	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
 	_, id := b.ID()
-	released, own := c.releasedClient(0), c.nodes[1].Coordinator()
+	released, own := c.releasedClient(0), c.Nodes[1].Coordinator()
 	testkit.Must(t, b.SetMany(t.Context(), somePairs(keys, "steady")))
 
 	ctx, stop := context.WithCancel(t.Context())

@@ -18,9 +18,9 @@ func levelClients(t *testing.T, c *testCluster, level kv.Level) map[string]*clie
 	t.Helper()
 	buckets := make(map[string]*client.Bucket)
 	for name, through := range map[string]bool{"client": false, "through": true} {
-		cfg := c.clientConfig()
+		cfg := c.ClientConfig()
 		cfg.Through, cfg.Read = through, level
-		cl := c.client(cfg)
+		cl := c.Client(cfg)
 		if len(buckets) == 0 {
 			bucket(t, cl, "files")
 		}
@@ -58,7 +58,7 @@ func TestStaleReads(t *testing.T) {
 		return asked, age
 	}
 	for name, b := range buckets {
-		eventually(t, 5*time.Second, func() string {
+		testkit.Eventually(t, func() string {
 			if asked, age := read(b); age >= asked.Sub(written) {
 				return fmt.Sprintf("%s: what is read is %v old", name, age)
 			}
@@ -66,8 +66,8 @@ func TestStaleReads(t *testing.T) {
 		})
 	}
 
-	eventually(t, 10*time.Second, func() string {
-		n3, since := c.nodes[2], time.Since(written)
+	testkit.Eventually(t, func() string {
+		n3, since := c.Nodes[2], time.Since(written)
 		for _, g := range n3.currentMap().Groups {
 			if r := n3.replica(g.Shard); r == nil || n3.requests.Age(r) >= since {
 				return fmt.Sprintf("n3 may lack writes to shard %d", g.Shard)
@@ -78,13 +78,13 @@ func TestStaleReads(t *testing.T) {
 		}
 		return ""
 	})
-	c.stop(0)
-	c.stop(1)
+	c.Stop(0)
+	c.Stop(1)
 	stopped := time.Now()
 	for name, through := range map[string]bool{"client opened later": false, "through, opened later": true} {
-		cfg := c.clientConfig()
+		cfg := c.ClientConfig()
 		cfg.Through, cfg.Read = through, kv.Stale
-		b, err := c.client(cfg).Bucket(t.Context(), "files")
+		b, err := c.Client(cfg).Bucket(t.Context(), "files")
 		testkit.Must(t, err)
 		buckets[name] = b
 	}
@@ -117,7 +117,7 @@ func TestLeaseReads(t *testing.T) {
 	c := startCluster(t, 3)
 	buckets := levelClients(t, c, kv.Lease)
 	leased := func() (n uint64) {
-		for _, node := range c.nodes {
+		for _, node := range c.Nodes {
 			n += node.confirm.Stats().Leased
 		}
 		return n
@@ -132,7 +132,7 @@ func TestLeaseReads(t *testing.T) {
 			}
 		}
 		if i == 200 {
-			for _, node := range c.nodes {
+			for _, node := range c.Nodes {
 				for _, r := range node.replicaSet() {
 					if r.Leads() && r.HandOver(t.Context(), "") == nil { // it fails while another transfer is in progress
 						moved++

@@ -16,6 +16,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
@@ -24,16 +25,16 @@ import (
 // join creates and starts another node, which does not found a cluster.
 func (c *testCluster) join(name string) int {
 	c.t.Helper()
-	certs := filepath.Join(c.dir, "certs")
-	testkit.Must(c.t, pki.IssueNode(certs, name, nil))
-	cfg := c.cfgs[0]
-	cfg.Name, cfg.DataDir = name, filepath.Join(c.dir, name)
-	cfg.Listen = fmt.Sprintf("127.0.0.1:%d", freePorts(c.t, 1)[0])
-	cfg.CertFile, cfg.KeyFile = filepath.Join(certs, name+".crt"), filepath.Join(certs, name+".key")
-	cfg.BootstrapExpect, cfg.Logger = 0, testLogger(c.t, name)
-	c.cfgs, c.nodes = append(c.cfgs, cfg), append(c.nodes, nil)
-	c.start(len(c.nodes) - 1)
-	return len(c.nodes) - 1
+	testkit.Must(c.t, pki.IssueNode(testcluster.Certs(c.Dir), name, nil))
+	cfg := c.Configs[0]
+	cfg.Name = name
+	cfg.DataDir = filepath.Join(c.Dir, name)
+	cfg.Listen = testcluster.FreeAddr(c.t)
+	cfg.CertFile, cfg.KeyFile = c.cert(name+".crt"), c.cert(name+".key")
+	cfg.BootstrapExpect = 0
+	i := c.Add(cfg)
+	c.Start(i)
+	return i
 }
 
 // command runs do on the leader of the meta group. If that leader is lost, the outcome may be
@@ -42,8 +43,8 @@ func (c *testCluster) join(name string) int {
 func (c *testCluster) command(do func(ctx context.Context, n *Node) error) {
 	c.t.Helper()
 	last, unknown := peer.ErrNotLeader, false
-	eventually(c.t, 20*time.Second, func() string {
-		for _, n := range c.nodes {
+	testkit.Eventually(c.t, func() string {
+		for _, n := range c.Nodes {
 			if n == nil || n.replica(sharding.Meta) == nil || !n.replica(sharding.Meta).Leads() {
 				continue
 			}
@@ -92,10 +93,10 @@ func askAgain(err error) bool {
 
 // placed waits until the map has exactly the given nodes, no shards are left to move, and the Raft
 // groups match the map. It returns that map, which some nodes may not have yet.
-func (c *testCluster) placed(within time.Duration, names ...sharding.NodeID) (m *sharding.Map) {
+func (c *testCluster) placed(names ...sharding.NodeID) (m *sharding.Map) {
 	c.t.Helper()
-	eventually(c.t, within, func() string {
-		for _, n := range c.nodes {
+	testkit.EventuallyWithin(c.t, longLimit, func() string {
+		for _, n := range c.Nodes {
 			if n == nil {
 				continue
 			}
@@ -131,7 +132,7 @@ func (c *testCluster) asMapped(m *sharding.Map, g *sharding.Group) string {
 	want := leadership.WantedServers(m, g)
 	slices.Sort(want)
 	led := false
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		if n == nil {
 			continue
 		}
@@ -212,16 +213,16 @@ func (w *writer) end(t *testing.T, b *client.Bucket) {
 func TestNodeJoins(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	b := bucket(t, cl, "files")
 	before := somePairs(300, "before")
 	testkit.Must(t, b.SetMany(t.Context(), before))
 	fourth := c.join("n4")
-	waits(t, c.nodes[fourth], "manykv node add "+c.cfgs[fourth].Listen)
+	waits(t, c.Nodes[fourth], "manykv node add "+c.Configs[fourth].Listen)
 
 	w := write(t, b)
-	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.cfgs[fourth].Listen) })
-	m := c.placed(60*time.Second, "n1", "n2", "n3", "n4")
+	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.Configs[fourth].Listen) })
+	m := c.placed("n1", "n2", "n3", "n4")
 	w.end(t, b)
 	held := make(map[sharding.NodeID]int)
 	for _, g := range m.Groups {
@@ -237,8 +238,8 @@ func TestNodeJoins(t *testing.T) {
 	expect(t, "through n4", c.through(fourth, "files"), before)
 	c.sameHashes()
 
-	c.stop(fourth) // it returns as a member
-	c.start(fourth)
+	c.Stop(fourth) // it returns as a member
+	c.Start(fourth)
 	expect(t, "through n4 again", c.through(fourth, "files"), before)
 }
 
@@ -247,31 +248,31 @@ func TestNodeJoins(t *testing.T) {
 func TestNodeLeaves(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 4)
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	before := somePairs(300, "before")
 	testkit.Must(t, b.SetMany(t.Context(), before))
 	w := write(t, b)
 	c.command(func(ctx context.Context, n *Node) error { return n.removeNode(ctx, "n1") })
-	c.placed(60*time.Second, "n2", "n3", "n4")
+	c.placed("n2", "n3", "n4")
 	w.end(t, b)
-	waits(t, c.nodes[0], "was removed", "manykv node add")
-	eventually(t, 5*time.Second, func() string {
-		if s, left := c.nodes[0].Status(), c.nodes[0].logs.Shards(); len(s.Shards) > 0 || len(left) > 0 {
+	waits(t, c.Nodes[0], "was removed", "manykv node add")
+	testkit.Eventually(t, func() string {
+		if s, left := c.Nodes[0].Status(), c.Nodes[0].logs.Shards(); len(s.Shards) > 0 || len(left) > 0 {
 			return fmt.Sprintf("n1 has %d shards, and in its log %v", len(s.Shards), left)
 		}
-		if m := c.nodes[0].catalog.Map(); m != nil {
+		if m := c.Nodes[0].catalog.Map(); m != nil {
 			return fmt.Sprintf("n1 still has a catalogue of epoch %d", m.Epoch)
 		}
 		return ""
 	})
 	c.sameHashes()
 
-	c.stop(0)
-	c.start(0)
+	c.Stop(0)
+	c.Start(0)
 	after := somePairs(300, "after")
 	testkit.Must(t, b.SetMany(t.Context(), after))
-	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.cfgs[0].Listen) })
-	c.placed(60*time.Second, "n1", "n2", "n3", "n4")
+	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.Configs[0].Listen) })
+	c.placed("n1", "n2", "n3", "n4")
 	c.serves(0)
 	expect(t, "through n1", c.through(0, "files"), after)
 	c.sameHashes()
@@ -280,7 +281,7 @@ func TestNodeLeaves(t *testing.T) {
 // wipe empties a node's directory.
 func (c *testCluster) wipe(i int) {
 	c.t.Helper()
-	testkit.Must(c.t, os.RemoveAll(c.cfgs[i].DataDir))
+	testkit.Must(c.t, os.RemoveAll(c.Configs[i].DataDir))
 }
 
 // A node loses its disk, and the others continue. It returns with an empty directory under the same
@@ -288,15 +289,15 @@ func (c *testCluster) wipe(i int) {
 func TestNodeIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	testkit.Must(t, b.SetMany(t.Context(), somePairs(300, "before")))
 	w := write(t, b)
-	c.stop(2)
+	c.Stop(2)
 	c.wipe(2)
-	c.start(2)
-	waits(t, c.nodes[2], "refused", "must not come back under the old name", "manykv node replace n3")
+	c.Start(2)
+	waits(t, c.Nodes[2], "refused", "must not come back under the old name", "manykv node replace n3")
 	c.command(func(ctx context.Context, n *Node) error {
-		switch err := n.addNode(ctx, c.cfgs[2].Listen); {
+		switch err := n.addNode(ctx, c.Configs[2].Listen); {
 		case askAgain(err) || client.NodeMissing(err):
 			return err
 		case !errors.Is(err, kv.ErrExists):
@@ -304,13 +305,13 @@ func TestNodeIsReplaced(t *testing.T) {
 		}
 		return nil
 	})
-	c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n3", c.cfgs[2].Listen) })
-	c.placed(60*time.Second, "n1", "n2", "n3")
+	c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n3", c.Configs[2].Listen) })
+	c.placed("n1", "n2", "n3")
 	w.end(t, b)
 	c.sameHashes()
 
 	// The node votes: the cluster works with it and without another node.
-	c.stop(0)
+	c.Stop(0)
 	pairs := somePairs(300, "without n1")
 	testkit.Must(t, b.SetMany(t.Context(), pairs))
 	expect(t, "through n3", c.through(2, "files"), pairs)
@@ -320,16 +321,16 @@ func TestNodeIsReplaced(t *testing.T) {
 func TestNodeIsReplacedByAnother(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	w := write(t, b)
-	c.stop(0)
+	c.Stop(0)
 	fourth := c.join("n4")
-	c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n1", c.cfgs[fourth].Listen) })
-	c.placed(60*time.Second, "n2", "n3", "n4")
+	c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n1", c.Configs[fourth].Listen) })
+	c.placed("n2", "n3", "n4")
 	w.end(t, b)
 	c.sameHashes()
-	for _, n := range c.nodes[1:] {
-		if len(n.replicaSet()) != len(c.nodes[1].currentMap().Groups)+1 {
+	for _, n := range c.Nodes[1:] {
+		if len(n.replicaSet()) != len(c.Nodes[1].currentMap().Groups)+1 {
 			t.Errorf("%s has %d replicas", n.self.Name, len(n.replicaSet()))
 		}
 	}
@@ -339,7 +340,7 @@ func TestNodeIsReplacedByAnother(t *testing.T) {
 func TestBucketIsDeleted(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	b := bucket(t, cl, "files")
 	pairs := somePairs(300, "before")
 	testkit.Must(t, b.SetMany(t.Context(), pairs))
@@ -365,17 +366,17 @@ func TestNodeJoinsBySnapshot(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, smallJournal)
 	c.startAll()
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	b := bucket(t, cl, "files")
 	const many = 3 * MinJournalBytes / (64 << 10)
 	fill(t, b, many, "before")
-	journalsCut(t, c.nodes)
+	journalsCut(t, c.Nodes)
 	fourth := c.join("n4")
-	c.command(func(ctx context.Context, _ *Node) error { return cl.AddNode(ctx, c.cfgs[fourth].Listen) })
-	c.placed(60*time.Second, "n1", "n2", "n3", "n4")
+	c.command(func(ctx context.Context, _ *Node) error { return cl.AddNode(ctx, c.Configs[fourth].Listen) })
+	c.placed("n1", "n2", "n3", "n4")
 	expectBlocks(t, "through n4", c.through(fourth, "files"), many, "before")
 	c.sameHashes()
-	if got := c.nodes[fourth].replicas.Net.Stats().SnapshotsReceived; got == 0 {
+	if got := c.Nodes[fourth].replicas.Net.Stats().SnapshotsReceived; got == 0 {
 		t.Error("no snapshot was received")
 	}
 }

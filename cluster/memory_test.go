@@ -63,9 +63,9 @@ func TestTheErrorNamesEnoughMemory(t *testing.T) {
 		if !ok || wrong.Field != "Memory" {
 			t.Fatalf("%+v: got %v, want an error about Memory", c.MemoryPlan(), wrong)
 		}
-		least, err := strconv.ParseInt(regexp.MustCompile(`(\d+)MiB`).FindStringSubmatch(wrong.Says)[1], 10, 64)
+		minMiB, err := strconv.ParseInt(regexp.MustCompile(`(\d+)MiB`).FindStringSubmatch(wrong.Says)[1], 10, 64)
 		testkit.Must(t, err)
-		c.Memory = least * mib
+		c.Memory = minMiB * mib
 		testkit.Must(t, c.checkMemory())
 	}
 	if (Config{Memory: gib, CacheBytes: math.MaxInt64, WriteBufferBytes: math.MaxInt64}).checkMemory() == nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/manykv/manykv/cluster/internal/gossip"
+	"github.com/manykv/manykv/cluster/internal/history"
 	"github.com/manykv/manykv/cluster/internal/requests"
 	"github.com/manykv/manykv/coordinator/wire"
 )
@@ -20,6 +20,8 @@ type meter struct {
 	slow           prometheus.Counter
 	commitBytes    prometheus.Observer
 	commitSeconds  prometheus.Observer
+
+	refusedTransactions prometheus.Counter // see Node.CountRefusedTransaction
 }
 
 // Parts implements requests.Meter.
@@ -39,16 +41,16 @@ func (m *meter) Batch(op wire.Op, o requests.Outcome, took time.Duration) {
 }
 
 // served returns what this node has served since it started.
-func (m *meter) served() (gossip.Load, error) {
-	l := gossip.Load{Nodes: 1}
+func (m *meter) served() (history.Load, error) {
+	l := history.Load{Nodes: 1}
 	for op := wire.OpGet; op < wire.OpCount; op++ {
-		k := gossip.Writes
+		k := history.Writes
 		if op.Reads() {
-			k = gossip.Reads
+			k = history.Reads
 		}
 		var keys dto.Metric
 		if err := m.keys[op].Write(&keys); err != nil {
-			return gossip.Load{}, err
+			return history.Load{}, err
 		}
 		l.Keys[k] += uint64(keys.GetCounter().GetValue())
 		for o := range requests.OutcomeCount {
@@ -57,14 +59,14 @@ func (m *meter) served() (gossip.Load, error) {
 			}
 			var times dto.Metric
 			if err := m.parts[op][o].(prometheus.Histogram).Write(&times); err != nil {
-				return gossip.Load{}, err
+				return history.Load{}, err
 			}
 			h, below := times.GetHistogram(), uint64(0)
 			for i, b := range h.GetBucket() {
 				l.Took[k][i] += b.GetCumulativeCount() - below
 				below = b.GetCumulativeCount()
 			}
-			l.Took[k][gossip.DurationBuckets] += h.GetSampleCount() - below
+			l.Took[k][history.DurationBuckets] += h.GetSampleCount() - below
 			if o >= requests.OutcomeBusy {
 				l.Failed += h.GetSampleCount()
 			}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/manykv/manykv/cluster/internal/gossip"
+	"github.com/manykv/manykv/cluster/internal/history"
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/cluster/internal/requests"
 	"github.com/manykv/manykv/coordinator"
@@ -25,7 +25,7 @@ import (
 // eventMetrics holds the metrics that are recorded as events happen. Each request is counted once, by
 // its worst outcome.
 var eventMetrics = struct {
-	parts, batches, keys, bytes, slow, commitBytes, commitSeconds family
+	parts, batches, keys, bytes, slow, commitBytes, commitSeconds, refusedTransactions family
 }{
 	parts: family{"manykv_request_duration_seconds", "Duration of requests that this node served. A call sends one to each node that leads some of its keys, and again for keys whose leader has changed.",
 		[]string{"operation", "outcome"}},
@@ -37,6 +37,9 @@ var eventMetrics = struct {
 	slow:          family{"manykv_slow_requests_total", "Requests that took slow_call or longer.", nil},
 	commitBytes:   family{"manykv_log_commit_bytes", "Size of records in the log. Entries that share a sync form one record.", nil},
 	commitSeconds: family{"manykv_log_commit_seconds", "Duration of writing and syncing a record of the log. Every write waits for it on a majority of the replicas.", nil},
+
+	// A node only counts calls of the deprecated CountRefusedTransaction. `manykv server` replaces this collector with that of its Redis gateway.
+	refusedTransactions: family{"manykv_redis_refused_transactions_total", "Redis transactions refused because their keys are in several slots. Libraries often hide this error.", nil},
 }
 
 type family struct {
@@ -46,8 +49,8 @@ type family struct {
 
 // Buckets range from a read from memory to longer than an election and the retries after it.
 var (
-	secondsBuckets = prometheus.ExponentialBuckets(100e-6, 2, gossip.DurationBuckets) // 0.1 ms to 13 s
-	bytesBuckets   = prometheus.ExponentialBuckets(256, 4, 9)                         // 256 B to 16 MiB
+	secondsBuckets = prometheus.ExponentialBuckets(100e-6, 2, history.DurationBuckets) // 0.1 ms to 13 s
+	bytesBuckets   = prometheus.ExponentialBuckets(256, 4, 9)                          // 256 B to 16 MiB
 )
 
 func (f family) histogram(buckets []float64) *prometheus.HistogramVec {
@@ -61,11 +64,17 @@ func (f family) counter() *prometheus.CounterVec {
 // newMeter creates the observed metrics and looks up their children once, so that serving requests
 // needs no lookups.
 func newMeter() (*meter, []prometheus.Collector) {
-	parts, batches := eventMetrics.parts.histogram(secondsBuckets), eventMetrics.batches.histogram(secondsBuckets)
-	keys, bytes, slow := eventMetrics.keys.counter(), eventMetrics.bytes.counter(), eventMetrics.slow.counter()
-	commitBytes, commitSeconds := eventMetrics.commitBytes.histogram(bytesBuckets), eventMetrics.commitSeconds.histogram(secondsBuckets)
+	parts := eventMetrics.parts.histogram(secondsBuckets)
+	batches := eventMetrics.batches.histogram(secondsBuckets)
+	keys := eventMetrics.keys.counter()
+	bytes := eventMetrics.bytes.counter()
+	slow := eventMetrics.slow.counter()
+	commitBytes := eventMetrics.commitBytes.histogram(bytesBuckets)
+	commitSeconds := eventMetrics.commitSeconds.histogram(secondsBuckets)
+	refusedTransactions := eventMetrics.refusedTransactions.counter()
 	m := &meter{
 		slow: slow.WithLabelValues(), commitBytes: commitBytes.WithLabelValues(), commitSeconds: commitSeconds.WithLabelValues(),
+		refusedTransactions: refusedTransactions.WithLabelValues(),
 	}
 	for op := wire.OpGet; op < wire.OpCount; op++ {
 		for o := range requests.OutcomeCount {
@@ -82,7 +91,7 @@ func newMeter() (*meter, []prometheus.Collector) {
 		m.bytesIn[op] = bytes.WithLabelValues(op.String(), "in")
 		m.bytesOut[op] = bytes.WithLabelValues(op.String(), "out")
 	}
-	return m, []prometheus.Collector{parts, batches, keys, bytes, slow, commitBytes, commitSeconds}
+	return m, []prometheus.Collector{parts, batches, keys, bytes, slow, commitBytes, commitSeconds, refusedTransactions}
 }
 
 // metricsSnapshot holds the state and counters of a node's parts at one moment.
@@ -130,7 +139,6 @@ var statusMetrics = []metric{
 		return nil
 	}},
 	{family{"manykv_access_denied_total", "Calls refused because the user does not exist or lacks a role.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.node.access.Denied() })},
-	{family{"manykv_redis_refused_transactions_total", "Redis transactions refused because their keys are in several slots. Libraries often hide this error.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.node.refusedTransactions.Load() })},
 	{family{"manykv_authentication_failures_total", "Attempts to authenticate with an unknown user or a wrong secret.", nil}, counter, one(func(g *metricsSnapshot) uint64 { return g.node.access.WrongSecrets() })},
 
 	{family{"manykv_shard_leader", "1 if this node leads the shard.", []string{"shard"}}, gauge, perShard(func(s *coordinator.ShardStatus) uint64 { return flag(s.Role == "leader") })},
@@ -319,7 +327,7 @@ func DescribeMetrics() (all []MetricInfo) {
 	}
 	o := &eventMetrics
 	add("histogram", o.parts, o.batches, o.commitBytes, o.commitSeconds)
-	add("counter", o.keys, o.bytes, o.slow)
+	add("counter", o.keys, o.bytes, o.slow, o.refusedTransactions)
 	for i := range statusMetrics {
 		kind := "counter"
 		if statusMetrics[i].kind == gauge {

@@ -1,9 +1,7 @@
 package cluster
 
 import (
-	"bytes"
 	"fmt"
-	"log/slog"
 	"reflect"
 	"slices"
 	"strings"
@@ -33,7 +31,7 @@ func registered(t *testing.T, n *Node) *prometheus.Registry {
 // histogram it counts the observations.
 func (c *testCluster) sum(t *testing.T, family string, labels ...string) (total float64) {
 	t.Helper()
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		families, err := registered(t, n).Gather()
 		testkit.Must(t, err)
 		for _, f := range families {
@@ -66,7 +64,7 @@ func labelled(m *dto.Metric, want []string) bool {
 func TestMetricsCountWhatCallersDid(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	b := bucket(t, c.client(c.clientConfig()), "b")
+	b := bucket(t, c.Client(c.ClientConfig()), "b")
 	pairs := somePairs(300, "first")
 	testkit.Must(t, b.SetMany(t.Context(), pairs)) // so that there are leaders
 	through := c.through(1, "b")
@@ -86,7 +84,7 @@ func TestMetricsCountWhatCallersDid(t *testing.T) {
 		{"manykv_batch_duration_seconds", nil, 2},
 		{"manykv_request_duration_seconds", []string{"outcome=unknown"}, 0},
 	}
-	eventually(t, 10*time.Second, func() string { // a request that is retried at another leader counts twice
+	testkit.Eventually(t, func() string { // a request that is retried at another leader counts twice
 		before := make([]float64, len(counted))
 		for i, v := range counted {
 			before[i] = c.sum(t, v.family, v.labels...)
@@ -111,28 +109,28 @@ func TestMetricsCountWhatCallersDid(t *testing.T) {
 		{"manykv_map_moving_shards", nil, 0},
 		{"manykv_gossip_members", []string{"state=alive"}, 9},
 	} {
-		eventually(t, 10*time.Second, func() string { // a replica may learn of its leader a little later
+		testkit.Eventually(t, func() string { // a replica may learn of its leader a little later
 			if got := c.sum(t, v.family, v.labels...); got != v.want {
 				return fmt.Sprintf("%s%v is %v, want %v", v.family, v.labels, got, v.want)
 			}
 			return ""
 		})
 	}
-	eventually(t, 10*time.Second, func() string {
+	testkit.Eventually(t, func() string {
 		expect(t, "routed", b, pairs[40:])
-		for _, n := range c.nodes {
+		for _, n := range c.Nodes {
 			if slices.ContainsFunc(n.Status().Shards, func(s coordinator.ShardStatus) bool { return s.Reads > 0 }) {
 				return ""
 			}
 		}
 		return "no replica reports its load"
 	})
-	for family, least := range map[string]float64{
+	for family, minValue := range map[string]float64{
 		"manykv_log_commit_seconds": 3, "manykv_log_entries_total": 18, "manykv_read_index_reads_total": 12,
 		"manykv_read_index_messages_total": 1, "manykv_request_bytes_total": 300 * 9, "manykv_transport_bytes_total": 10_000, "manykv_raft_messages_total": 18,
 	} {
-		if got := c.sum(t, family); got < least {
-			t.Errorf("%s is %v, want at least %v", family, got, least)
+		if got := c.sum(t, family); got < minValue {
+			t.Errorf("%s is %v, want at least %v", family, got, minValue)
 		}
 	}
 }
@@ -142,8 +140,8 @@ func TestMetricsCountWhatCallersDid(t *testing.T) {
 func TestMetricsAreNamedAsPrometheusWants(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
-	c.start(0)
-	registry := registered(t, c.nodes[0])
+	c.Start(0)
+	registry := registered(t, c.Nodes[0])
 	problems, err := testutil.GatherAndLint(registry)
 	testkit.Must(t, err)
 	for _, p := range problems {
@@ -153,7 +151,7 @@ func TestMetricsAreNamedAsPrometheusWants(t *testing.T) {
 	for i := range want {
 		want[i].Labels = slices.Sorted(slices.Values(want[i].Labels)) // as Prometheus sorts them
 	}
-	eventually(t, 10*time.Second, func() string { // some have no value until the cluster is formed
+	testkit.Eventually(t, func() string { // some have no value until the cluster is formed
 		families, err := registry.Gather()
 		testkit.Must(t, err)
 		var got []MetricInfo
@@ -171,44 +169,22 @@ func TestMetricsAreNamedAsPrometheusWants(t *testing.T) {
 	})
 }
 
-// lines collects log output for tests.
-type lines struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (l *lines) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-func (l *lines) clear() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.text.Reset()
-}
-
-func (l *lines) with(word string) (found []string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for line := range strings.Lines(l.text.String()) {
-		if strings.Contains(line, word) {
-			found = append(found, line)
-		}
-	}
-	return found
-}
-
-// TestSlowCallsAreTold sets SlowCall so low that every call is logged as slow.
-func TestSlowCallsAreTold(t *testing.T) {
+func TestTheDeprecatedCountOfRefusedTransactionsStillWorks(t *testing.T) {
 	t.Parallel()
-	var log lines
-	c := newCluster(t, 1, func(_ int, cfg *Config) {
-		cfg.SlowCall, cfg.Logger = time.Nanosecond, slog.New(slog.NewTextHandler(&log, nil))
-	})
-	c.start(0)
-	b := bucket(t, c.client(c.clientConfig()), "b")
+	c := newCluster(t, 1, nil)
+	c.Start(0)
+	c.Nodes[0].CountRefusedTransaction()
+	if got := c.sum(t, "manykv_redis_refused_transactions_total"); got != 1 {
+		t.Errorf("got %v refused transactions, want 1", got)
+	}
+}
+
+// TestSlowCallsAreLogged sets SlowCall so low that every call is logged as slow.
+func TestSlowCallsAreLogged(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.SlowCall = time.Nanosecond })
+	c.Start(0)
+	b := bucket(t, c.Client(c.ClientConfig()), "b")
 	pairs := somePairs(50, "first")
 	testkit.Must(t, b.SetMany(t.Context(), pairs)) // it waits for leaders
 	for _, call := range []struct {
@@ -218,18 +194,18 @@ func TestSlowCallsAreTold(t *testing.T) {
 		{func() { testkit.Must(t, b.SetMany(t.Context(), pairs)) }, []string{"operation=set-many", "keys=50", "outcome=ok", "took=", " propose=", " commit="}},
 		{func() { expect(t, "routed", b, pairs) }, []string{"operation=get-many", "keys=50", "outcome=ok", "took=", " confirm=", " apply=", " read="}},
 	} {
-		var told []string
-		eventually(t, 10*time.Second, func() string { // each attempt of a call that is retried is logged
-			log.clear()
+		var logged []string
+		testkit.Eventually(t, func() string { // each attempt of a call that is retried is logged
+			earlier := len(c.Logs[0].Lines(call.want[0]))
 			before := c.sum(t, "manykv_slow_requests_total")
 			call.do()
-			told = log.with(call.want[0])
-			if counted := c.sum(t, "manykv_slow_requests_total") - before; len(told) != 1 || counted != 1 {
-				return fmt.Sprintf("got %q and %v slow requests, want one with %s", told, counted, call.want[0])
+			logged = c.Logs[0].Lines(call.want[0])[earlier:]
+			if counted := c.sum(t, "manykv_slow_requests_total") - before; len(logged) != 1 || counted != 1 {
+				return fmt.Sprintf("got %q and %v slow requests, want one with %s", logged, counted, call.want[0])
 			}
 			return ""
 		})
-		wantText(t, told[0], call.want...)
+		wantText(t, logged[0], call.want...)
 	}
 }
 
@@ -237,19 +213,19 @@ func TestSlowCallsAreTold(t *testing.T) {
 func TestReadyIsAConfirmedRead(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	c.start(0)
-	if err := c.nodes[0].Ready(t.Context()); err == nil {
+	c.Start(0)
+	if err := c.Nodes[0].Ready(t.Context()); err == nil {
 		t.Error("a node that has not found its cluster is ready")
 	}
-	c.start(1)
-	c.start(2)
-	for i := range c.nodes {
+	c.Start(1)
+	c.Start(2)
+	for i := range c.Nodes {
 		c.ready(i)
 	}
-	c.stop(1)
+	c.Stop(1)
 	c.ready(0)
-	c.stop(2)
-	eventually(t, 20*time.Second, func() string {
+	c.Stop(2)
+	testkit.Eventually(t, func() string {
 		if c.readiness(0, time.Second) == nil {
 			return "a node alone of three is ready"
 		}
@@ -261,8 +237,8 @@ func TestReadyIsAConfirmedRead(t *testing.T) {
 func TestMetricsWhileTheNodeCloses(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
-	bucket(t, c.client(c.clientConfig()), "b")
-	node, registry := c.nodes[0], registered(t, c.nodes[0])
+	bucket(t, c.Client(c.ClientConfig()), "b")
+	node, registry := c.Nodes[0], registered(t, c.Nodes[0])
 	closed := make(chan struct{})
 	var all sync.WaitGroup
 	for range 3 {
@@ -279,7 +255,7 @@ func TestMetricsWhileTheNodeCloses(t *testing.T) {
 			}
 		})
 	}
-	c.stop(0)
+	c.Stop(0)
 	close(closed)
 	all.Wait()
 	if err := node.Ready(t.Context()); err == nil {

@@ -3,38 +3,27 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"net"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/manykv/manykv/coordinator/admin"
+	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim/dns"
 )
 
-// serveNames makes this process use its own name server. Not for parallel tests: they share the
-// resolver.
-func serveNames(t *testing.T) *dns.Server {
-	t.Helper()
-	s, err := dns.Serve()
-	testkit.Must(t, err)
-	restore := dns.Use(s.Addr())
-	t.Cleanup(func() {
-		restore()
-		testkit.Must(t, s.Close())
-	})
-	return s
-}
+// nameServer answers all queries of this process; see TestMain. Each test uses names of its own.
+var nameServer *dns.Server
 
 // everywhere returns a UDP port that is free on the first n addresses of 127.0.0.0/8.
 func everywhere(t *testing.T, n int) int {
 	t.Helper()
 	for {
-		port := freePorts(t, 1)[0]
+		port, err := freeport.Row(1)
+		testkit.Must(t, err)
 		if !slices.ContainsFunc(hosts(n), func(host string) bool {
 			c, err := net.ListenPacket("udp4", fmt.Sprintf("%s:%d", host, port))
 			return err != nil || c.Close() != nil
@@ -52,66 +41,28 @@ func hosts(n int) (all []string) {
 	return all
 }
 
-// nodeLog collects what a node logs.
-type nodeLog struct {
-	mu   sync.Mutex
-	text strings.Builder // guarded by mu
-}
-
-func (l *nodeLog) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(b)
-}
-
-func (l *nodeLog) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
-
-// says waits until all texts have been logged.
-func (l *nodeLog) says(t *testing.T, within time.Duration, texts ...string) {
-	t.Helper()
-	eventually(t, within, func() string {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		for _, text := range texts {
-			if !strings.Contains(l.text.String(), text) {
-				return fmt.Sprintf("%q is not in the log:\n%s", text, l.text.String())
-			}
-		}
-		return ""
-	})
-}
-
-func (l *nodeLog) lacks(t *testing.T, text string) {
-	t.Helper()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if strings.Contains(l.text.String(), text) {
-		t.Errorf("%q is in the log:\n%s", text, l.text.String())
-	}
-}
-
 // As in Kubernetes and Swarm, every node has the same port at its own address, and one name
 // resolves to all of them. Name servers still return an answer from when only the first node had
 // started.
 func TestOneNameForAllNodesFoundsACluster(t *testing.T) {
-	server := serveNames(t)
+	t.Parallel()
 	port := everywhere(t, 4)
 	c := newCluster(t, 3, func(i int, cfg *Config) {
 		cfg.Listen = fmt.Sprintf("%s:%d", hosts(3)[i], port)
 		cfg.Join = []string{fmt.Sprintf("manykv.example:%d", port)}
 	})
-	server.Set("manykv.example", hosts(1)...)
+	nameServer.Set("manykv.example", hosts(1)...)
 	c.startAll()
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	pairs := somePairs(100, "one name")
 	testkit.Must(t, b.SetMany(t.Context(), pairs))
-	for i := range c.nodes {
-		expect(t, c.cfgs[i].Name, c.through(i, "files"), pairs)
+	for i := range c.Nodes {
+		expect(t, c.Configs[i].Name, c.through(i, "files"), pairs)
 	}
 	// A name that resolves to all nodes cannot be used as the address of one.
-	server.Set("manykv.example", hosts(3)...)
-	eventually(t, 10*time.Second, func() string { // a node that answers late is not counted
-		_, err := c.nodes[0].member.JoinableNode(t.Context(), c.cfgs[0].Join[0])
+	nameServer.Set("manykv.example", hosts(3)...)
+	testkit.Eventually(t, func() string { // a node that answers late is not counted
+		_, err := c.Nodes[0].member.JoinableNode(t.Context(), c.Configs[0].Join[0])
 		if got := fmt.Sprint(err); !strings.Contains(got, "resolves to 3 nodes") || !strings.Contains(got, "give the address of one") {
 			return "a name for all nodes: got " + got
 		}
@@ -121,12 +72,12 @@ func TestOneNameForAllNodesFoundsACluster(t *testing.T) {
 	// Clients skip an address that does not respond, such as that of a deleted pod.
 	silent, err := net.Listen("tcp4", fmt.Sprintf("%s:%d", hosts(4)[3], port))
 	testkit.Must(t, err)
-	server.Set("service.example", append(hosts(4)[3:], hosts(3)...)...)
+	nameServer.Set("service.example", append(hosts(4)[3:], hosts(3)...)...)
 	const opens = 10
 	prompt := 0
 	for range opens {
 		began := time.Now()
-		c.client(c.clientOf(fmt.Sprintf("service.example:%d", port)))
+		c.Client(c.ClientConfigAt(fmt.Sprintf("service.example:%d", port)))
 		if time.Since(began) < time.Second { // an unresponsive address costs a second
 			prompt++
 		}
@@ -138,11 +89,11 @@ func TestOneNameForAllNodesFoundsACluster(t *testing.T) {
 
 	// A pod that lost its volume returns with a new address. Name servers still return its old one,
 	// which another pod has now.
-	server.Set("n3.manykv.example", hosts(1)...)
+	nameServer.Set("n3.manykv.example", hosts(1)...)
 	replace := func(ctx context.Context, n *Node) error {
 		return n.replaceNode(ctx, "n3", fmt.Sprintf("n3.manykv.example:%d", port))
 	}
-	c.stop(2)
+	c.Stop(2)
 	c.wipe(2)
 	c.command(func(ctx context.Context, n *Node) error {
 		err := replace(ctx, n)
@@ -152,73 +103,73 @@ func TestOneNameForAllNodesFoundsACluster(t *testing.T) {
 		wantText(t, fmt.Sprint(err), admin.NoNodeAt)
 		return nil
 	})
-	c.cfgs[2].Listen = fmt.Sprintf("%s:%d", hosts(4)[3], port)
-	c.start(2)
-	waits(t, c.nodes[2], "refused", "manykv node replace n3")
+	c.Configs[2].Listen = fmt.Sprintf("%s:%d", hosts(4)[3], port)
+	c.Start(2)
+	waits(t, c.Nodes[2], "refused", "manykv node replace n3")
 	c.command(replace)
-	c.placed(60*time.Second, "n1", "n2", "n3")
+	c.placed("n1", "n2", "n3")
 }
 
 // When all nodes return after a pause, name servers may claim for a while that there are none. All
 // nodes have new addresses, which Discover returns.
 func TestNodesAreDiscoveredThatNameServersDoNotKnow(t *testing.T) {
-	serveNames(t)
+	t.Parallel()
 	port := everywhere(t, 6)
 	var now []string // all addresses
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
-		cfg.Join = []string{fmt.Sprintf("manykv.example:%d", port)}
+		cfg.Join = []string{fmt.Sprintf("unknown.example:%d", port)}
 		cfg.Discover = func(context.Context) ([]string, error) { return now, nil }
 	})
 	for _, hosts := range [][]string{hosts(3), hosts(6)[3:]} {
 		now = nil
 		for i, host := range hosts {
-			c.cfgs[i].Listen = fmt.Sprintf("%s:%d", host, port)
-			now = append(now, c.cfgs[i].Listen)
+			c.Configs[i].Listen = fmt.Sprintf("%s:%d", host, port)
+			now = append(now, c.Configs[i].Listen)
 		}
 		c.startAll()
-		for i := range c.nodes {
+		for i := range c.Nodes {
 			c.ready(i)
 		}
-		c.stopAll()
+		c.StopAll()
 	}
 }
 
 func TestANodeWaitsForItsOwnName(t *testing.T) {
-	server := serveNames(t)
-	log := new(nodeLog)
+	t.Parallel()
 	c := newCluster(t, 1, func(_ int, cfg *Config) {
 		_, port, err := net.SplitHostPort(cfg.Listen)
 		testkit.Must(t, err)
-		cfg.Advertise, cfg.Join, cfg.Logger = "n1.example:"+port, nil, log.logger()
+		cfg.Advertise, cfg.Join = "n1.example:"+port, nil
+		nameServer.Set("n1.example") // no such host
 	})
-	c.start(0)
-	waits(t, c.nodes[0], c.cfgs[0].Advertise, "does not resolve yet: no such host")
-	log.says(t, time.Second, "waiting for this node's own name", "no such host")
-	if err := c.nodes[0].Ready(t.Context()); err == nil || !strings.Contains(err.Error(), "no such host") {
+	c.Start(0)
+	waits(t, c.Nodes[0], c.Configs[0].Advertise, "does not resolve yet: no such host")
+	c.awaitLogged(0, "waiting for this node's own name", "no such host")
+	if err := c.Nodes[0].Ready(t.Context()); err == nil || !strings.Contains(err.Error(), "no such host") {
 		t.Errorf("ready: got %v, want why not", err)
 	}
-	server.Set("n1.example", "127.0.0.1")
-	bucket(t, c.client(c.clientConfig()), "files")
+	nameServer.Set("n1.example", "127.0.0.1")
+	bucket(t, c.Client(c.ClientConfig()), "files")
 }
 
 // TestGossipFollowsAName changes the address of a node's name while the node runs.
 func TestGossipFollowsAName(t *testing.T) {
-	server := serveNames(t)
+	t.Parallel()
 	c := newCluster(t, 2, nil)
-	before, err := net.ResolveUDPAddr("udp", c.cfgs[1].Listen)
+	before, err := net.ResolveUDPAddr("udp", c.Configs[1].Listen)
 	testkit.Must(t, err)
-	c.cfgs[1].Advertise = fmt.Sprintf("n2.example:%d", before.Port)
+	c.Configs[1].Advertise = fmt.Sprintf("n2.example:%d", before.Port)
 	before.IP = net.IPv4(127, 0, 0, 9) // nobody listens there any more
-	server.Set("n2.example", before.IP.String())
-	c.start(1)
-	if own := c.nodes[1].gossip.Addrs("n2"); !slices.Contains(own, before.String()) {
+	nameServer.Set("n2.example", before.IP.String())
+	c.Start(1)
+	if own := c.Nodes[1].gossip.Addrs("n2"); !slices.Contains(own, before.String()) {
 		t.Fatalf("n2 is at %s, want %s", own, before)
 	}
-	server.Set("n2.example", "127.0.0.1")
-	c.start(0)
-	bucket(t, c.client(c.clientConfig()), "files")
-	eventually(t, 10*time.Second, func() string {
-		if _, err := c.nodes[0].gossip.List().Ping("n2", before); err != nil {
+	nameServer.Set("n2.example", "127.0.0.1")
+	c.Start(0)
+	bucket(t, c.Client(c.ClientConfig()), "files")
+	testkit.Eventually(t, func() string {
+		if _, err := c.Nodes[0].gossip.List().Ping("n2", before); err != nil {
 			return err.Error()
 		}
 		return ""
@@ -235,13 +186,13 @@ func TestNodesAtIPv4AndIPv6Addresses(t *testing.T) {
 	}
 	c := newCluster(t, 3, nil)
 	for i, host := range []string{"127.0.0.1", "[::1]", "[::1]"} {
-		_, port, err := net.SplitHostPort(c.cfgs[i].Listen)
+		_, port, err := net.SplitHostPort(c.Configs[i].Listen)
 		testkit.Must(t, err)
-		c.cfgs[i].Listen, c.cfgs[i].Advertise = ":"+port, host+":"+port
-		c.cfgs[0].Join[i] = c.cfgs[i].Advertise // which all share
+		c.Configs[i].Listen, c.Configs[i].Advertise = ":"+port, host+":"+port
+		c.Configs[0].Join[i] = c.Configs[i].Advertise // which all share
 	}
 	c.startAll()
-	for i := range c.nodes {
+	for i := range c.Nodes {
 		c.ready(i)
 		c.seesAll(i)
 	}
@@ -249,29 +200,31 @@ func TestNodesAtIPv4AndIPv6Addresses(t *testing.T) {
 
 func TestARestartedNodeThatFindsTooFewSaysWhereItLooked(t *testing.T) {
 	t.Parallel()
-	log := new(nodeLog)
-	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Logger = log.logger() })
+	c := newCluster(t, 3, nil)
 	c.startAll()
 	c.ready(0)
-	c.stopAll()
-	c.start(0)
-	log.says(t, 20*time.Second, "too few nodes of the cluster found", "found=1 of=3", c.cfgs[1].Listen+": no answer")
+	c.StopAll()
+	c.Start(0)
+	c.awaitLogged(0, "too few nodes of the cluster found", "found=1 of=3", c.Configs[1].Listen+": no answer")
 }
 
 func TestSettingsOfTheFoundingAreIgnoredLaterWithAWarning(t *testing.T) {
 	t.Parallel()
-	log := new(nodeLog)
 	c := newCluster(t, 1, func(_ int, cfg *Config) {
-		cfg.Join, cfg.Shards, cfg.Replicas, cfg.Logger = nil, 2, 1, log.logger()
+		cfg.Join = nil
+		cfg.Shards = 2
+		cfg.Replicas = 1
 	})
-	c.start(0)
-	bucket(t, c.client(c.clientConfig()), "files")
-	c.stop(0)
-	c.start(0)
+	c.Start(0)
+	bucket(t, c.Client(c.ClientConfig()), "files")
+	c.Stop(0)
+	c.Start(0)
 	c.ready(0)
-	log.lacks(t, "setting ignored")
-	c.stop(0)
-	c.cfgs[0].Shards, c.cfgs[0].Replicas = 4, 3
-	c.start(0)
-	log.says(t, 10*time.Second, "setting=shards configured=4 cluster=2", "setting=replicas configured=3 cluster=1")
+	if warnings := c.Logs[0].Lines("setting ignored"); len(warnings) > 0 {
+		t.Errorf("got %q with unchanged settings", warnings)
+	}
+	c.Stop(0)
+	c.Configs[0].Shards, c.Configs[0].Replicas = 4, 3
+	c.Start(0)
+	c.awaitLogged(0, "setting=shards configured=4 cluster=2", "setting=replicas configured=3 cluster=1")
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/controller"
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/gossip"
+	"github.com/manykv/manykv/cluster/internal/history"
 	"github.com/manykv/manykv/cluster/internal/leadership"
 	"github.com/manykv/manykv/cluster/internal/membership"
 	"github.com/manykv/manykv/cluster/internal/peer"
@@ -51,6 +52,7 @@ type Node struct {
 	coord      *coordinator.Coordinator
 	peers      *peer.Nodes
 	gossip     *gossip.Agent
+	history    *history.Recorder
 	disks      *space.Peers
 	member     *membership.Member
 	confirm    *readindex.Confirmer
@@ -61,13 +63,12 @@ type Node struct {
 	requests   *requests.Server
 	trans      *transport.Transport
 
-	writes              memory.Budget // writes in progress
-	answers             memory.Budget // responses being built or sent
-	collected           memory.Budget // responses that this node's coordinator collects for other callers
-	refusedTransactions atomic.Uint64 // transactions that the Redis gateway refused
-	recent              recentReads   // counts from which the value cache's hit rate is computed
-	meter               *meter
-	collectors          []prometheus.Collector // the meter's metrics
+	writes     memory.Budget // writes in progress
+	answers    memory.Budget // responses being built or sent
+	collected  memory.Budget // responses that this node's coordinator collects for other callers
+	recent     recentReads   // counts from which the value cache's hit rate is computed
+	meter      *meter
+	collectors []prometheus.Collector // the meter's metrics
 
 	newMap       signal.Flag // set when the map may be newer than the control goroutine's
 	surplus      bool        // for the control goroutine only: there may be replicas to drop

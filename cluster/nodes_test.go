@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/sharding"
 )
 
 // behind names a replica of node i that is behind its leader, or returns "".
 func (c *testCluster) behind(i int) string {
-	for _, mine := range c.nodes[i].Status().Shards {
-		for j, other := range c.nodes {
+	for _, mine := range c.Nodes[i].Status().Shards {
+		for j, other := range c.Nodes {
 			if other == nil || j == i {
 				continue
 			}
@@ -33,21 +34,21 @@ func (c *testCluster) behind(i int) string {
 func TestNodeAwayAndBack(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	before := somePairs(300, "before")
 	testkit.Must(t, b.SetMany(t.Context(), before))
-	c.stop(2)
+	c.Stop(2)
 	away := somePairs(400, "while away")
 	testkit.Must(t, b.SetMany(t.Context(), away))
 	expect(t, "survivors", b, away)
 
 	// The node returns at another address, as pods do.
-	c.cfgs[2].Listen = fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])
-	c.start(2)
+	c.Configs[2].Listen = testcluster.FreeAddr(t)
+	c.Start(2)
 	expect(t, "through the one that was away", c.through(2, "files"), away)
-	eventually(t, 10*time.Second, func() string { return c.behind(2) })
-	eventually(t, 10*time.Second, func() string {
-		if n, _ := c.nodes[0].currentMap().Node("n3"); n.Addr != c.cfgs[2].Listen {
+	testkit.Eventually(t, func() string { return c.behind(2) })
+	testkit.Eventually(t, func() string {
+		if n, _ := c.Nodes[0].currentMap().Node("n3"); n.Addr != c.Configs[2].Listen {
 			return "the map still says n3 is at " + n.Addr
 		}
 		return ""
@@ -61,12 +62,12 @@ func TestWholeClusterRestarts(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.LogStore = store })
 			c.startAll()
-			b := bucket(t, c.client(c.clientConfig()), "files")
+			b := bucket(t, c.Client(c.ClientConfig()), "files")
 			pairs := somePairs(500, "kept")
 			testkit.Must(t, b.SetMany(t.Context(), pairs))
-			c.stopAll()
+			c.StopAll()
 			c.startAll()
-			b, err := c.client(c.clientConfig()).Bucket(t.Context(), "files")
+			b, err := c.Client(c.ClientConfig()).Bucket(t.Context(), "files")
 			testkit.Must(t, err)
 			expect(t, "after restart", b, pairs)
 		})
@@ -77,24 +78,24 @@ func TestLeadersSpread(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	c.leadTwoEach()
-	c.stop(0) // the others take over its shards, and give them back when it returns
-	c.start(0)
+	c.Stop(0) // the others take over its shards, and give them back when it returns
+	c.Start(0)
 	c.leadTwoEach()
 }
 
 // leadTwoEach waits until each node leads two of the six shards.
 func (c *testCluster) leadTwoEach() {
 	c.t.Helper()
-	eventually(c.t, 30*time.Second, func() string {
+	testkit.EventuallyWithin(c.t, longLimit, func() string {
 		leads := make(map[sharding.NodeID]int)
-		for _, n := range c.nodes {
-			for _, s := range n.Status().Shards {
+		for _, n := range c.Nodes {
+			for _, s := range n.briefStatus().Shards {
 				if s.Role == "leader" && s.Shard != sharding.Meta {
 					leads[s.Leader]++
 				}
 			}
 		}
-		for i := range c.nodes {
+		for i := range c.Nodes {
 			if id := sharding.NodeID(fmt.Sprintf("n%d", i+1)); leads[id] != 2 {
 				return fmt.Sprintf("leaders: %v, want 2 each", leads)
 			}
@@ -107,12 +108,12 @@ func (c *testCluster) leadTwoEach() {
 func TestNobodyHandsOverToANodeThatStops(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	bucket(t, c.client(c.clientConfig()), "files") // every shard has a leader
-	stops := c.nodes[2]
-	eventually(t, 10*time.Second, func() string {
+	bucket(t, c.Client(c.ClientConfig()), "files") // every shard has a leader
+	stops := c.Nodes[2]
+	testkit.Eventually(t, func() string {
 		stops.leadership.HandOver(t.Context()) // as Close begins; it keeps a leadership whose transfer times out
 		said := "nobody leads"
-		for _, n := range c.nodes[:2] {
+		for _, n := range c.Nodes[:2] {
 			if r := n.replica(sharding.Meta); r != nil && r.Leads() {
 				said = fmt.Sprint(r.HandOver(t.Context(), stops.self.Server))
 			}
@@ -127,8 +128,8 @@ func TestNobodyHandsOverToANodeThatStops(t *testing.T) {
 func TestOneNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })
-	c.start(0)
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	c.Start(0)
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	pairs := somePairs(100, "alone")
 	testkit.Must(t, b.SetMany(t.Context(), pairs))
 	expect(t, "alone", b, pairs)
@@ -138,8 +139,8 @@ func TestOneNode(t *testing.T) {
 // delay the exit of a node. Not parallel: all tests share the resolver.
 func TestANodeEndsWhileNamesAreLookedUp(t *testing.T) {
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })
-	c.start(0)
-	c.stop(0)
+	c.Start(0)
+	c.Stop(0)
 	const silent = testkit.Limit // the resolver
 	asked, answer := make(chan struct{}, 100), make(chan struct{})
 	timer := time.AfterFunc(silent, func() { close(answer) })
@@ -153,14 +154,14 @@ func TestANodeEndsWhileNamesAreLookedUp(t *testing.T) {
 		<-answer
 		return nil, errors.New("no name server")
 	}}
-	c.cfgs[0].Join = []string{"nobody-1:7100", "nobody-2:7100"}
-	c.start(0)
+	c.Configs[0].Join = []string{"nobody-1:7100", "nobody-2:7100"}
+	c.Start(0)
 	select {
 	case <-asked:
 	case <-time.After(testkit.Limit):
 		t.Fatal("no name was looked up")
 	}
-	c.stop(0)
+	c.Stop(0)
 	if !timer.Stop() {
 		t.Errorf("the node ended only when the resolver had answered, after %v", silent)
 		return
@@ -172,22 +173,22 @@ func TestANodeEndsWhileNamesAreLookedUp(t *testing.T) {
 func TestNodeWithoutMetaReplica(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 4)
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	pairs := somePairs(300, "four nodes")
 	testkit.Must(t, b.SetMany(t.Context(), pairs))
 	expect(t, "through n4", c.through(3, "files"), pairs)
-	if c.nodes[3].replica(sharding.Meta) != nil {
+	if c.Nodes[3].replica(sharding.Meta) != nil {
 		t.Error("n4 has a replica of the meta group")
 	}
 	// The node returns at another address while the preferred leader of the meta group is down. The
 	// map must still get the address.
-	c.stop(0)
-	c.stop(3)
-	c.cfgs[3].Listen = fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])
-	c.start(3)
+	c.Stop(0)
+	c.Stop(3)
+	c.Configs[3].Listen = testcluster.FreeAddr(t)
+	c.Start(3)
 	expect(t, "through n4 again", c.through(3, "files"), pairs)
-	eventually(t, 15*time.Second, func() string {
-		if n, _ := c.nodes[1].currentMap().Node("n4"); n.Addr != c.cfgs[3].Listen {
+	testkit.Eventually(t, func() string {
+		if n, _ := c.Nodes[1].currentMap().Node("n4"); n.Addr != c.Configs[3].Listen {
 			return "the map still says n4 is at " + n.Addr
 		}
 		return ""

@@ -95,7 +95,9 @@ func DumpLog(dir string, o DumpOptions, w io.Writer) (left int, err error) {
 			return nil
 		}
 		for _, line := range datadir.LogLines(e, o.Values) {
-			line.Shard, line.Generation, line.Committed = shard, generation, committed
+			line.Shard = shard
+			line.Generation = generation
+			line.Committed = committed
 			if err := lines.Encode(line); err != nil {
 				return err
 			}

@@ -37,11 +37,11 @@ func TestARestingNodeIsRead(t *testing.T) {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join, cfg.LogStore = nil, store })
-			c.start(0)
-			b := bucket(t, c.client(c.clientConfig()), "files")
+			c.Start(0)
+			b := bucket(t, c.Client(c.ClientConfig()), "files")
 			pairs := somePairs(100, "alone")
 			testkit.Must(t, b.SetMany(t.Context(), pairs))
-			dir := c.cfgs[0].DataDir
+			dir := c.Configs[0].DataDir
 			if _, err := DumpLog(dir, DumpOptions{}, os.Stderr); err == nil || !strings.Contains(err.Error(), "in use by another process") {
 				t.Errorf("a running node: %v, want that it is in use", err)
 			}
@@ -50,11 +50,11 @@ func TestARestingNodeIsRead(t *testing.T) {
 			}
 			var live []ShardHash
 			for s := range sharding.Shard(3) {
-				h, err := c.nodes[0].replica(s).Machine().Hash(t.Context())
+				h, err := c.Nodes[0].replica(s).Machine().Hash(t.Context())
 				testkit.Must(t, err)
 				live = append(live, ShardHash{Shard: s, Index: h.Index, Rows: h.Rows})
 			}
-			c.stop(0)
+			c.Stop(0)
 
 			keys := make(map[string]bool)
 			bounds := make(map[sharding.Shard]uint64)
@@ -92,7 +92,7 @@ func TestARestingNodeIsRead(t *testing.T) {
 				t.Errorf("got %+v, %v, want %+v again: reading changes nothing", again, err, hashes[1])
 			}
 			// Reading the directory must not damage the node.
-			c.start(0)
+			c.Start(0)
 			expect(t, "after it was read", c.through(0, "files"), pairs)
 		})
 	}
@@ -102,25 +102,25 @@ func TestARestingNodeIsRead(t *testing.T) {
 func TestEntriesBeyondTheStateAreNotKnownToBeCommitted(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join, cfg.Shards = nil, 1 })
-	c.start(0)
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	c.Start(0)
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	testkit.Must(t, b.SetMany(t.Context(), somePairs(10, "flushed")))
-	c.stop(0)
-	committed := len(dump(t, c.cfgs[0].DataDir, DumpOptions{}))
-	store := filepath.Join(c.dir, "store")
-	testkit.Must(t, os.CopyFS(store, os.DirFS(filepath.Join(c.cfgs[0].DataDir, datadir.StoreDir))))
-	c.start(0)
-	b, err := c.client(c.clientConfig()).Bucket(t.Context(), "files")
+	c.Stop(0)
+	committed := len(dump(t, c.Configs[0].DataDir, DumpOptions{}))
+	store := filepath.Join(c.Dir, "store")
+	testkit.Must(t, os.CopyFS(store, os.DirFS(filepath.Join(c.Configs[0].DataDir, datadir.StoreDir))))
+	c.Start(0)
+	b, err := c.Client(c.ClientConfig()).Bucket(t.Context(), "files")
 	testkit.Must(t, err)
 	testkit.Must(t, b.SetMany(t.Context(), somePairs(10, "lost by the state")))
-	c.stop(0)
+	c.Stop(0)
 	// Restore the earlier state, as if the node had crashed before it flushed anything.
-	testkit.Must(t, errors.Join(os.RemoveAll(filepath.Join(c.cfgs[0].DataDir, datadir.StoreDir)), os.Rename(store, filepath.Join(c.cfgs[0].DataDir, datadir.StoreDir))))
-	if got := len(dump(t, c.cfgs[0].DataDir, DumpOptions{})); got != committed {
+	testkit.Must(t, errors.Join(os.RemoveAll(filepath.Join(c.Configs[0].DataDir, datadir.StoreDir)), os.Rename(store, filepath.Join(c.Configs[0].DataDir, datadir.StoreDir))))
+	if got := len(dump(t, c.Configs[0].DataDir, DumpOptions{})); got != committed {
 		t.Errorf("got %d entries known to be committed, want the %d of before", got, committed)
 	}
 	later := 0
-	for _, line := range dump(t, c.cfgs[0].DataDir, DumpOptions{All: true}) {
+	for _, line := range dump(t, c.Configs[0].DataDir, DumpOptions{All: true}) {
 		if !line.Committed {
 			later++
 		}

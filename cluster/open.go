@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/access"
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/gossip"
+	"github.com/manykv/manykv/cluster/internal/history"
 	"github.com/manykv/manykv/cluster/internal/leadership"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/readindex"
@@ -123,6 +124,7 @@ func (n *Node) build() (err error) {
 		return err
 	}
 	n.gossip = gossip.New()
+	n.history = history.NewRecorder()
 	n.peers = n.newPeers()
 	n.newMap = n.peers.Updates()
 	n.disks = n.newDisks()
@@ -216,7 +218,7 @@ func (n *Node) connect() error {
 	}
 	return n.gossip.Open(gossip.Config{
 		Join: n.cfg.Join, Discover: n.cfg.Discover, KeyFile: n.cfg.GossipKeyFile, Keys: keys,
-		Peers: n.peers, Transport: n.trans, Served: n.served, Fatal: n.fail, Logger: n.cfg.Logger,
+		Peers: n.peers, Transport: n.trans, History: n.history, Served: n.served, Fatal: n.fail, Logger: n.cfg.Logger,
 	})
 }
 

@@ -29,7 +29,7 @@ func collect[T any](t testing.TB, all iter.Seq2[T, error]) (got []T) {
 
 func indexed(t testing.TB, cl *client.Client, name string) {
 	t.Helper()
-	eventually(t, 2*time.Minute, func() string {
+	testkit.EventuallyWithin(t, longLimit, func() string {
 		if info, err := cl.BucketInfo(t.Context(), name); err != nil || !info.Ordered || info.Indexing > 0 {
 			return fmt.Sprintf("bucket %s: %+v, %v", name, info, err)
 		}
@@ -77,7 +77,7 @@ func expectOrdered(t *testing.T, b *client.Bucket, keys []string) {
 func TestOrderedBucket(t *testing.T) {
 	t.Parallel()
 	c, ctx := startSplittable(t, 3, 2), t.Context()
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	b := bucket(t, cl, "files")
 	pairs := make([]kv.Pair, 5000)
 	for i := range pairs {
@@ -106,11 +106,11 @@ func TestOrderedBucket(t *testing.T) {
 		t.Errorf("a range across a split has %d keys, want %d in order", len(got), len(keys))
 	}
 
-	c.stop(2)
+	c.Stop(2)
 	added := c.join("n4")
-	c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n3", c.cfgs[added].Listen) })
-	c.placed(60*time.Second, "n1", "n2", "n4")
-	if !slices.ContainsFunc(c.nodes[added].Status().Shards, func(s coordinator.ShardStatus) bool { return s.Shard != 0 && s.Snapshot > 0 }) {
+	c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n3", c.Configs[added].Listen) })
+	c.placed("n1", "n2", "n4")
+	if !slices.ContainsFunc(c.Nodes[added].Status().Shards, func(s coordinator.ShardStatus) bool { return s.Shard != 0 && s.Snapshot > 0 }) {
 		t.Error("n4 has no snapshot: it caught up by the log")
 	}
 	indexed(t, cl, "files")
@@ -167,7 +167,7 @@ func BenchmarkOrderedSet(b *testing.B) {
 
 func benchBucket(b *testing.B, ordered bool) *client.Bucket {
 	c := startCluster(b, 3)
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	testkit.Must(b, cl.CreateBucketWith(b.Context(), "bench", kv.BucketOptions{Ordered: ordered}))
 	bucket, err := cl.Bucket(b.Context(), "bench")
 	testkit.Must(b, err)
@@ -189,7 +189,7 @@ func setNext(ctx context.Context, b *client.Bucket, next *atomic.Uint64, key fun
 func BenchmarkPrefix(b *testing.B) {
 	const keys = 1 << 20
 	c := startCluster(b, 3)
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	bucket := bucket(b, cl, "bench")
 	for next := new(atomic.Uint64); next.Load() < keys; {
 		testkit.Must(b, setNext(b.Context(), bucket, next, func(i uint64) uint64 { return i }))

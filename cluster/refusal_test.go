@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/pki"
 )
@@ -49,8 +50,8 @@ func wantText(t *testing.T, got string, want ...string) {
 // waits checks that a node is waiting, and that the reason contains the given texts.
 func waits(t *testing.T, n *Node, reason ...string) {
 	t.Helper()
-	eventually(t, 10*time.Second, func() string {
-		s := n.Status()
+	testkit.Eventually(t, func() string {
+		s := n.briefStatus()
 		if s.State != "waiting" {
 			return "the node is " + s.State
 		}
@@ -66,42 +67,44 @@ func waits(t *testing.T, n *Node, reason ...string) {
 func TestNodesThatMayNotJoin(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	bucket(t, c.client(c.clientConfig()), "files")
+	bucket(t, c.Client(c.ClientConfig()), "files")
 
 	t.Run("second process on the directory", func(t *testing.T) {
-		cfg := c.cfgs[0]
+		cfg := c.Configs[0]
 		cfg.Listen = "127.0.0.1:0"
 		wantText(t, failure(t, cfg), "in use by another process", cfg.DataDir)
 	})
 	t.Run("port in use", func(t *testing.T) {
-		cfg := c.cfgs[0]
+		cfg := c.Configs[0]
 		cfg.DataDir = t.TempDir()
 		wantText(t, failure(t, cfg), cfg.Listen, "in use")
 	})
 	t.Run("wiped directory under the old name", func(t *testing.T) {
-		c.stop(2)
-		testkit.Must(t, os.Rename(c.cfgs[2].DataDir, c.cfgs[2].DataDir+".away"))
-		c.start(2)
-		waits(t, c.nodes[2], "refused", "must not come back under the old name", "n3")
-		if len(c.nodes[2].replicaSet()) > 0 || c.nodes[2].founded() != nil {
+		c.Stop(2)
+		testkit.Must(t, os.Rename(c.Configs[2].DataDir, c.Configs[2].DataDir+".away"))
+		c.Start(2)
+		waits(t, c.Nodes[2], "refused", "must not come back under the old name", "n3")
+		if len(c.Nodes[2].replicaSet()) > 0 || c.Nodes[2].founded() != nil {
 			t.Error("it takes part in the cluster")
 		}
-		c.stop(2)
-		testkit.Must(t, os.RemoveAll(c.cfgs[2].DataDir))
-		testkit.Must(t, os.Rename(c.cfgs[2].DataDir+".away", c.cfgs[2].DataDir))
+		c.Stop(2)
+		testkit.Must(t, os.RemoveAll(c.Configs[2].DataDir))
+		testkit.Must(t, os.Rename(c.Configs[2].DataDir+".away", c.Configs[2].DataDir))
 	})
 	t.Run("damaged directory", func(t *testing.T) {
-		votes := filepath.Join(c.cfgs[2].DataDir, datadir.VotesFile)
+		votes := filepath.Join(c.Configs[2].DataDir, datadir.VotesFile)
 		testkit.Must(t, os.Rename(votes, votes+".away"))
-		wantText(t, failure(t, c.cfgs[2]), "has lost votes.db")
+		wantText(t, failure(t, c.Configs[2]), "has lost votes.db")
 		testkit.Must(t, os.Rename(votes+".away", votes))
-		c.start(2)
+		c.Start(2)
 	})
 	t.Run("a node nobody expected", func(t *testing.T) {
-		certs := filepath.Join(c.dir, "certs")
+		certs := filepath.Join(c.Dir, "certs")
 		testkit.Must(t, pki.IssueNode(certs, "n9", nil))
-		cfg := c.cfgs[0]
-		cfg.Name, cfg.DataDir, cfg.Listen = "n9", t.TempDir(), "127.0.0.1:0"
+		cfg := c.Configs[0]
+		cfg.Name = "n9"
+		cfg.DataDir = t.TempDir()
+		cfg.Listen = "127.0.0.1:0"
 		cfg.CertFile, cfg.KeyFile = filepath.Join(certs, "n9.crt"), filepath.Join(certs, "n9.key")
 		n, err := Open(cfg)
 		testkit.Must(t, err)
@@ -111,17 +114,19 @@ func TestNodesThatMayNotJoin(t *testing.T) {
 	t.Run("a node of another cluster is not added", func(t *testing.T) {
 		other := newCluster(t, 1, func(_ int, cfg *Config) {
 			cfg.Join = nil
-			cfg.CAFile, cfg.GossipKeyFile = c.cfgs[0].CAFile, c.cfgs[0].GossipKeyFile
-			cfg.CertFile, cfg.KeyFile, cfg.Name = c.cfgs[2].CertFile, c.cfgs[2].KeyFile, "n3"
+			cfg.CAFile, cfg.GossipKeyFile = c.Configs[0].CAFile, c.Configs[0].GossipKeyFile
+			cfg.CertFile = c.Configs[2].CertFile
+			cfg.KeyFile = c.Configs[2].KeyFile
+			cfg.Name = "n3"
 		})
-		other.start(0)
-		bucket(t, other.client(c.clientOf(other.cfgs[0].Listen)), "files")
+		other.Start(0)
+		bucket(t, other.Client(c.ClientConfigAt(other.Configs[0].Listen)), "files")
 		c.command(func(ctx context.Context, n *Node) error {
 			for what, err := range map[string]error{
-				"a node of another cluster was added":      n.addNode(ctx, other.cfgs[0].Listen),
-				"a node that is not there was added":       n.addNode(ctx, fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])),
+				"a node of another cluster was added":      n.addNode(ctx, other.Configs[0].Listen),
+				"a node that is not there was added":       n.addNode(ctx, testcluster.FreeAddr(t)),
 				"a node that is not a member was removed":  n.removeNode(ctx, "n9"),
-				"a node that is not a member was replaced": n.replaceNode(ctx, "n9", c.cfgs[0].Listen),
+				"a node that is not a member was replaced": n.replaceNode(ctx, "n9", c.Configs[0].Listen),
 			} {
 				switch {
 				case askAgain(err):
@@ -134,27 +139,31 @@ func TestNodesThatMayNotJoin(t *testing.T) {
 		})
 	})
 	t.Run("another node's directory", func(t *testing.T) {
-		c.stop(2)
-		cfg := c.cfgs[2]
-		cfg.CertFile, cfg.KeyFile, cfg.Name = c.cfgs[1].CertFile, c.cfgs[1].KeyFile, "n2"
+		c.Stop(2)
+		cfg := c.Configs[2]
+		cfg.CertFile = c.Configs[1].CertFile
+		cfg.KeyFile = c.Configs[1].KeyFile
+		cfg.Name = "n2"
 		wantText(t, failure(t, cfg), `belongs to node "n3"`, `this is node "n2"`)
 	})
 	t.Run("another cluster's directory", func(t *testing.T) {
 		other := newCluster(t, 1, func(_ int, cfg *Config) {
 			cfg.Join = nil
-			cfg.CAFile, cfg.GossipKeyFile = c.cfgs[0].CAFile, c.cfgs[0].GossipKeyFile
-			cfg.CertFile, cfg.KeyFile, cfg.Name = c.cfgs[2].CertFile, c.cfgs[2].KeyFile, "n3"
+			cfg.CAFile, cfg.GossipKeyFile = c.Configs[0].CAFile, c.Configs[0].GossipKeyFile
+			cfg.CertFile = c.Configs[2].CertFile
+			cfg.KeyFile = c.Configs[2].KeyFile
+			cfg.Name = "n3"
 		})
-		other.start(0)
-		eventually(t, 10*time.Second, func() string {
-			if other.nodes[0].founded() == nil {
+		other.Start(0)
+		testkit.Eventually(t, func() string {
+			if other.Nodes[0].founded() == nil {
 				return "not founded"
 			}
 			return ""
 		})
-		other.stop(0)
-		cfg := other.cfgs[0]
-		cfg.Join = c.cfgs[0].Join
+		other.Stop(0)
+		cfg := other.Configs[0]
+		cfg.Join = c.Configs[0].Join
 		wantText(t, failure(t, cfg), "the data directory belongs to cluster")
 	})
 }
@@ -163,23 +172,19 @@ func TestNodesThatMayNotJoin(t *testing.T) {
 // restart.
 func TestOneNodeOfAnotherClusterEndsNobody(t *testing.T) {
 	t.Parallel()
-	log := new(nodeLog)
-	c := newCluster(t, 3, func(i int, cfg *Config) {
-		if i == 0 {
-			cfg.Logger = log.logger()
-		}
-	})
-	c.startAll()
-	b := bucket(t, c.client(c.clientConfig()), "files")
-	c.stop(2)
-	c.cfgs[2].DataDir, c.cfgs[2].Join, c.cfgs[2].BootstrapExpect = t.TempDir(), nil, 1
-	c.start(2)
+	c := startCluster(t, 3)
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
+	c.Stop(2)
+	c.Configs[2].DataDir = t.TempDir()
+	c.Configs[2].Join = nil
+	c.Configs[2].BootstrapExpect = 1
+	c.Start(2)
 	c.ready(2)
-	c.stop(0)
-	c.start(0)
-	log.says(t, 10*time.Second, "node belongs to another cluster", "node=n3")
+	c.Stop(0)
+	c.Start(0)
+	c.awaitLogged(0, "node belongs to another cluster", "node=n3")
 	c.ready(0)
-	testkit.Must(t, c.nodes[0].Err())
+	testkit.Must(t, c.Nodes[0].Err())
 	testkit.Must(t, b.SetMany(t.Context(), somePairs(10, "without n3")))
 }
 
@@ -188,16 +193,18 @@ func TestForeignCertificate(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2, nil)
 	foreign := newCluster(t, 2, nil)
-	c.cfgs[1].CAFile, c.cfgs[1].CertFile, c.cfgs[1].KeyFile = foreign.cfgs[1].CAFile, foreign.cfgs[1].CertFile, foreign.cfgs[1].KeyFile
-	c.start(0)
-	c.start(1)
+	c.Configs[1].CAFile = foreign.Configs[1].CAFile
+	c.Configs[1].CertFile = foreign.Configs[1].CertFile
+	c.Configs[1].KeyFile = foreign.Configs[1].KeyFile
+	c.Start(0)
+	c.Start(1)
 	ctx, cancel := context.WithTimeout(t.Context(), testkit.Limit)
 	defer cancel()
-	_, _, err := c.nodes[1].trans.CallAddr(ctx, c.cfgs[0].Listen, peer.MethodHello, nil)
+	_, _, err := c.Nodes[1].trans.CallAddr(ctx, c.Configs[0].Listen, peer.MethodHello, nil)
 	if err == nil || ctx.Err() != nil {
 		t.Errorf("a hello under another CA: %v; want a refusal at once", err)
 	}
-	if f := c.nodes[0].founded(); f != nil {
+	if f := c.Nodes[0].founded(); f != nil {
 		t.Errorf("a cluster was founded: %v", f)
 	}
 }
@@ -206,12 +213,12 @@ func TestForeignCertificate(t *testing.T) {
 func TestBusy(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })
-	c.start(0)
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	c.Start(0)
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	testkit.Must(t, b.Set(t.Context(), "begins the session", nil))
-	all := c.nodes[0].writes.Most
-	eventually(t, 5*time.Second, func() string {
-		if !c.nodes[0].writes.Take(all) {
+	all := c.Nodes[0].writes.Most
+	testkit.Eventually(t, func() string {
+		if !c.Nodes[0].writes.Take(all) {
 			return "the budget is used already"
 		}
 		return ""
@@ -221,10 +228,10 @@ func TestBusy(t *testing.T) {
 	if !errors.Is(err, kv.ErrBusy) || !errors.As(err, &batch) || batch.Outcomes[0] != kv.OutcomeNotApplied {
 		t.Errorf("over the budget: %v", err)
 	}
-	c.nodes[0].writes.Give(all)
+	c.Nodes[0].writes.Give(all)
 	testkit.Must(t, b.Set(t.Context(), "k", []byte("v")))
-	eventually(t, 5*time.Second, func() string {
-		if left := c.nodes[0].writes.Used(); left != 0 {
+	testkit.Eventually(t, func() string {
+		if left := c.Nodes[0].writes.Used(); left != 0 {
 			return fmt.Sprintf("%d bytes were not released", left)
 		}
 		return ""
@@ -235,17 +242,17 @@ func TestBusy(t *testing.T) {
 func TestClientsMayNotCallNodesMethods(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })
-	c.start(0)
+	c.Start(0)
 	for _, method := range []byte{peer.MethodHello, peer.MethodPromise, peer.MethodConfirm, peer.MethodReadIndex, peer.MethodNodeAddr, peer.MethodReconfigure, peer.MethodProgress, peer.MethodDrop, peer.MethodConfirmedMap} {
-		id := c.nodes[0].trans.Self()
+		id := c.Nodes[0].trans.Self()
 		id.Role = "client"
-		if _, err := c.nodes[0].handle(t.Context(), id, method, nil); err == nil || !strings.Contains(err.Error(), "only nodes") {
+		if _, err := c.Nodes[0].handle(t.Context(), id, method, nil); err == nil || !strings.Contains(err.Error(), "only nodes") {
 			t.Errorf("method %d: %v", method, err)
 		}
 	}
-	id := c.nodes[0].trans.Self()
+	id := c.Nodes[0].trans.Self()
 	for _, method := range []byte{peer.MethodPromise, peer.MethodConfirm, peer.MethodReadIndex, peer.MethodNodeAddr, peer.MethodReconfigure, peer.MethodProgress, peer.MethodDrop, peer.MethodConfirmedMap, wire.MethodNodes, wire.MethodMap, wire.MethodParts, wire.MethodBatch, wire.MethodBuckets, wire.MethodForwardBuckets, 200} {
-		if _, err := c.nodes[0].handle(t.Context(), id, method, []byte{0xff}); err == nil {
+		if _, err := c.Nodes[0].handle(t.Context(), id, method, []byte{0xff}); err == nil {
 			t.Errorf("method %d took garbage", method)
 		}
 	}

@@ -44,4 +44,7 @@ func (n *Node) applied(shard sharding.Shard) uint64 {
 }
 
 // CountRefusedTransaction adds to the metric of Redis transactions that were refused because of their slots.
-func (n *Node) CountRefusedTransaction() { n.refusedTransactions.Add(1) }
+//
+// Deprecated: A node knows nothing of Redis transactions. Count them where they are refused, with a collector of
+// your own, as `manykv server` does.
+func (n *Node) CountRefusedTransaction() { n.meter.refusedTransactions.Inc() }

@@ -40,9 +40,9 @@ func TestGenerationsOfCertificates(t *testing.T) {
 			ca := newCA()
 			c.certify(ca, time.Hour, ca)
 			c.startAll()
-			cfg := c.clientConfig()
+			cfg := c.ClientConfig()
 			cfg.Carrier = string(carrier)
-			cl := c.client(cfg)
+			cl := c.Client(cfg)
 			writing := keepWriting(t, bucket(t, cl, "b"))
 			replace := func(next *certtest.CA, life time.Duration) {
 				for _, step := range []func(){
@@ -79,7 +79,7 @@ func TestGenerationsOfCertificates(t *testing.T) {
 			// fails.
 			ca = newCA()
 			c.certify(ca, time.Hour, ca)
-			for _, n := range c.nodes {
+			for _, n := range c.Nodes {
 				testkit.Must(t, n.RenewCertificates())
 				c.reconnect(cfg)
 			}
@@ -96,9 +96,9 @@ func (c *testCluster) reconnect(cfg client.Config) {
 	_, err = cl.Bucket(c.t.Context(), "b")
 	testkit.Must(c.t, err)
 	testkit.Must(c.t, cl.Close())
-	for i, n := range c.nodes {
-		peer := c.nodes[(i+1)%len(c.nodes)]
-		eventually(c.t, 2*time.Second, func() string { // an attempt may time out; nothingRefused finds refusals
+	for i, n := range c.Nodes {
+		peer := c.Nodes[(i+1)%len(c.Nodes)]
+		testkit.Eventually(c.t, func() string { // an attempt may time out; nothingRefused finds refusals
 			if _, err := n.gossip.List().Join([]string{peer.cfg.Listen}); err != nil {
 				return fmt.Sprintf("gossip from %s to %s: %v", n.self.Name, peer.self.Name, err)
 			}
@@ -115,7 +115,7 @@ func (c *testCluster) reconnect(cfg client.Config) {
 // nothingRefused fails the test if a node has refused a connection, or was refused.
 func (c *testCluster) nothingRefused() {
 	c.t.Helper()
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		if s := n.trans.Stats(); s.RefusedPeers > 0 {
 			c.t.Errorf("%s has seen %d handshakes fail because of a certificate", n.self.Name, s.RefusedPeers)
 		}

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -33,27 +33,27 @@ func (s *scriptsOf) ForgetScripts() {
 func TestScriptsAreShared(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	c.nodes[1].ShareScripts(&scriptsOf{all: map[string]string{"a": "return 1"}}) // the third node has no gateway
-	eventually(t, 10*time.Second, func() string {
-		if got := c.nodes[0].FindScript(t.Context(), "a"); string(got) != "return 1" {
+	c.Nodes[1].ShareScripts(&scriptsOf{all: map[string]string{"a": "return 1"}}) // the third node has no gateway
+	testkit.Eventually(t, func() string {
+		if got := c.Nodes[0].FindScript(t.Context(), "a"); string(got) != "return 1" {
 			return fmt.Sprintf("got %q", got) // until the nodes know each other
 		}
 		return ""
 	})
-	if got := c.nodes[0].FindScript(t.Context(), "b"); got != nil {
+	if got := c.Nodes[0].FindScript(t.Context(), "b"); got != nil {
 		t.Errorf("got %q, which no node has", got)
 	}
 	eve := transport.Identity{Role: transport.RoleClient, Name: "eve"}
-	if got, err := c.nodes[1].handle(context.Background(), eve, peer.MethodScripts, []byte{peer.WireVersion, 1, 'a'}); err == nil {
+	if got, err := c.Nodes[1].handle(context.Background(), eve, peer.MethodScripts, []byte{peer.WireVersion, 1, 'a'}); err == nil {
 		t.Errorf("a client got %q", got)
 	}
-	eventually(t, 10*time.Second, func() string {
-		if err := c.nodes[2].ForgetScripts(t.Context()); err != nil {
+	testkit.Eventually(t, func() string {
+		if err := c.Nodes[2].ForgetScripts(t.Context()); err != nil {
 			return err.Error()
 		}
 		return ""
 	})
-	if got := c.nodes[0].FindScript(t.Context(), "a"); got != nil {
+	if got := c.Nodes[0].FindScript(t.Context(), "a"); got != nil {
 		t.Errorf("got %q, which was forgotten", got)
 	}
 }

@@ -2,10 +2,8 @@ package cluster
 
 import (
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/replica"
@@ -16,8 +14,8 @@ import (
 // led waits until a node leads a shard, and returns its replica.
 func (c *testCluster) led(i int) (r *replica.Replica) {
 	c.t.Helper()
-	eventually(c.t, 10*time.Second, func() string {
-		for _, r = range c.nodes[i].replicaSet() {
+	testkit.Eventually(c.t, func() string {
+		for _, r = range c.Nodes[i].replicaSet() {
 			if r.Shard() != sharding.Meta && r.Leads() {
 				return ""
 			}
@@ -39,26 +37,20 @@ func (n *Node) leads() (count int) {
 
 func TestLeadershipMoves(t *testing.T) {
 	t.Parallel()
-	var log lines
-	c := newCluster(t, 3, func(i int, cfg *Config) {
-		if i == 0 {
-			cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-		}
-	})
-	c.startAll()
+	c := startCluster(t, 3)
 	c.leadTwoEach()
 	t.Run("while requests wait", c.requestsWaitForTheNextLeader)
-	t.Run("when a node retires", func(t *testing.T) { c.aRetiredNodeServes(t, &log) })
+	t.Run("when a node retires", c.aRetiredNodeServes)
 }
 
 // A retired node serves its callers until it is closed, and sends them to the new leaders.
-func (c *testCluster) aRetiredNodeServes(t *testing.T, log *lines) {
-	b := bucket(t, c.client(c.clientConfig()), "files")
+func (c *testCluster) aRetiredNodeServes(t *testing.T) {
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	pairs := somePairs(100, "before")
 	testkit.Must(t, b.SetMany(t.Context(), pairs))
-	through, n := c.through(0, "files"), c.nodes[0]
-	eventually(t, 10*time.Second, func() string {
-		for _, next := range c.nodes[1:] {
+	through, n := c.through(0, "files"), c.Nodes[0]
+	testkit.Eventually(t, func() string {
+		for _, next := range c.Nodes[1:] {
 			if _, err := n.peers.Call(t.Context(), next.self.Name, peer.MethodReach, []byte{peer.WireVersion, 0}); err != nil {
 				return fmt.Sprintf("%s may not lead yet: %v", next.self.Name, err)
 			}
@@ -68,13 +60,13 @@ func (c *testCluster) aRetiredNodeServes(t *testing.T, log *lines) {
 	c.led(0)
 	before := n.leads()
 	n.Retire(t.Context())
-	if after := n.leads(); after >= before && len(log.with("leadership not handed over")) == 0 { // it has to try, also on a busy machine
+	if after := n.leads(); after >= before && len(c.Logs[0].Lines("leadership not handed over")) == 0 { // it has to try, also on a busy machine
 		t.Errorf("it leads %d shards, and led %d before it retired", after, before)
 	}
 	if err := n.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), "stopping") {
 		t.Errorf("readiness: %v", err)
 	}
-	eventually(t, 10*time.Second, func() string {
+	testkit.Eventually(t, func() string {
 		for _, r := range n.replicaSet() {
 			if leader := r.AwaitLeader(t.Context()); leader == n.self.Name {
 				n.leadership.HandOver(t.Context()) // on a busy machine, the first attempt may have timed out
@@ -91,9 +83,9 @@ func (c *testCluster) aRetiredNodeServes(t *testing.T, log *lines) {
 // A request that arrives during a leadership transfer waits for the new leader, so that its caller
 // is not sent from one node to the next.
 func (c *testCluster) requestsWaitForTheNextLeader(t *testing.T) {
-	eventually(t, 10*time.Second, func() string {
+	testkit.Eventually(t, func() string {
 		r := c.led(0) // n3 may have won the one of the last attempt
-		err := r.HandOver(t.Context(), c.nodes[1].self.Server)
+		err := r.HandOver(t.Context(), c.Nodes[1].self.Server)
 		if leader := r.AwaitLeader(t.Context()); leader != "n2" {
 			return fmt.Sprintf("%q leads, want n2: %v", leader, err)
 		}

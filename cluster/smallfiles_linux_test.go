@@ -29,6 +29,7 @@ func takeAllSpace(t *testing.T, file string) {
 }
 
 func TestSmallFilesUseTheReserve(t *testing.T) {
+	t.Parallel()
 	for name, write := range map[string]func(n *Node) error{
 		"processes.json": func(n *Node) error {
 			n.processes.Accept("n9@0000000000000009", datadir.Lineage{{Number: 1, ID: 1}})
@@ -46,12 +47,13 @@ func TestSmallFilesUseTheReserve(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := smallDisks(t, 1)
-			c.cfgs[0].BootstrapExpect = 2 // so that it writes nothing by itself
-			c.start(0)
-			n := c.nodes[0]
+			t.Parallel()
+			c := smallDisks(t, smallDisk)
+			c.Configs[0].BootstrapExpect = 2 // so that it writes nothing by itself
+			c.Start(0)
+			n := c.Nodes[0]
 			c.awaitDisk(0, "a reserve", func(s coordinator.DiskStatus) bool { return s.Reserve > 0 })
-			takeAllSpace(t, filepath.Join(filepath.Dir(c.cfgs[0].DataDir), "other"))
+			takeAllSpace(t, filepath.Join(filepath.Dir(c.Configs[0].DataDir), "other"))
 			c.awaitDisk(0, "nothing free", func(s coordinator.DiskStatus) bool { return s.Free == 0 })
 			testkit.Must(t, errors.Join(write(n), n.Err()))
 		})
@@ -60,14 +62,15 @@ func TestSmallFilesUseTheReserve(t *testing.T) {
 
 // A flush has used the reserve and the last free block, and the process has died before it could remove the table.
 func TestANodeStartsBesideAnUnfinishedTable(t *testing.T) {
-	c := smallDisks(t, 1)
-	c.cfgs[0].BootstrapExpect = 1
+	t.Parallel()
+	c := smallDisks(t, smallDisk)
+	c.Configs[0].BootstrapExpect = 1
 	c.startAll()
-	f := &filler{t: t, bucket: bucket(t, c.client(c.clientConfig()), "b")}
+	f := &filler{t: t, bucket: bucket(t, c.Client(c.ClientConfig()), "b")}
 	testkit.Must(t, f.write())
-	c.stopAll()
-	testkit.Must(t, os.Remove(filepath.Join(c.cfgs[0].DataDir, datadir.ReserveFile)))
-	takeAllSpace(t, filepath.Join(c.cfgs[0].DataDir, datadir.StoreDir, "009999.sst"))
+	c.StopAll()
+	testkit.Must(t, os.Remove(filepath.Join(c.Configs[0].DataDir, datadir.ReserveFile)))
+	takeAllSpace(t, filepath.Join(c.Configs[0].DataDir, datadir.StoreDir, "009999.sst"))
 	c.startAll()
 	f.verify()
 }

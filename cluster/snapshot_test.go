@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/fsm"
@@ -50,8 +49,8 @@ func expectBlocks(t *testing.T, who string, b *client.Bucket, n int, round strin
 // sameHashes waits until all replicas of each shard have applied the same entry, and checks that
 // their states are equal.
 func (c *testCluster) sameHashes() {
-	c.t.(*testing.T).Helper()
-	eventually(c.t.(*testing.T), 20*time.Second, func() string {
+	c.t.Helper()
+	testkit.Eventually(c.t, func() string {
 		for shard := range c.anyMap().Groups {
 			if missing := c.differ(sharding.Shard(shard + 1)); missing != "" {
 				return missing
@@ -62,7 +61,7 @@ func (c *testCluster) sameHashes() {
 }
 
 func (c *testCluster) anyMap() *sharding.Map {
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		if n != nil {
 			return n.currentMap()
 		}
@@ -73,7 +72,7 @@ func (c *testCluster) anyMap() *sharding.Map {
 // differ returns how the replicas of a shard differ, or "".
 func (c *testCluster) differ(shard sharding.Shard) string {
 	var first *fsm.StateHash
-	for i, n := range c.nodes {
+	for i, n := range c.Nodes {
 		if n == nil || n.replica(shard) == nil {
 			continue
 		}
@@ -94,7 +93,7 @@ func (c *testCluster) differ(shard sharding.Shard) string {
 // journalsCut waits until nodes that have got three times the journal's limit have truncated their journals.
 func journalsCut(t *testing.T, nodes []*Node) {
 	t.Helper()
-	eventually(t, 20*time.Second, func() string {
+	testkit.Eventually(t, func() string {
 		for _, n := range nodes {
 			if size := n.journalSize(); size.Journal > 2*MinJournalBytes {
 				return fmt.Sprintf("the journal of %s has %d bytes", n.self.Name, size.Journal)
@@ -120,17 +119,17 @@ func TestNodeAwayWhileTheJournalIsCut(t *testing.T) {
 				cfg.LogStore = store
 			})
 			c.startAll()
-			b := bucket(t, c.client(c.clientConfig()), "files")
+			b := bucket(t, c.Client(c.ClientConfig()), "files")
 			const away = 3 * MinJournalBytes / (64 << 10)
 			fill(t, b, 32, "before")
-			c.stop(2)
+			c.Stop(2)
 			fill(t, b, away, "while away")
-			journalsCut(t, c.nodes[:2])
-			c.start(2)
+			journalsCut(t, c.Nodes[:2])
+			c.Start(2)
 			expectBlocks(t, "through the one that was away", c.through(2, "files"), away, "while away")
 			c.sameHashes()
 			installed := 0
-			for _, s := range c.nodes[2].Status().Shards {
+			for _, s := range c.Nodes[2].Status().Shards {
 				if s.Snapshot > 0 {
 					installed++
 				}
@@ -139,9 +138,9 @@ func TestNodeAwayWhileTheJournalIsCut(t *testing.T) {
 				t.Error("n3 has no snapshot: it caught up by the log, which proves nothing")
 			}
 			// The installed state is durable, and so is everything applied after it.
-			c.stopAll()
+			c.StopAll()
 			c.startAll()
-			b, err := c.client(c.clientConfig()).Bucket(t.Context(), "files")
+			b, err := c.Client(c.ClientConfig()).Bucket(t.Context(), "files")
 			testkit.Must(t, err)
 			expectBlocks(t, "after a restart of all", b, away, "while away")
 			c.sameHashes()
@@ -157,24 +156,24 @@ func TestJournalStaysBounded(t *testing.T) {
 		smallJournal(i, cfg)
 		cfg.Join, cfg.Shards = nil, 4
 	})
-	c.start(0)
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	c.Start(0)
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	one := blocks(0, 1, "x")
 	for range 6 * MinJournalBytes / (64 << 10) { // six times the limit, into one shard
 		testkit.Must(t, b.SetMany(t.Context(), one))
 	}
-	n := c.nodes[0]
-	eventually(t, 20*time.Second, func() string {
+	n := c.Nodes[0]
+	testkit.Eventually(t, func() string {
 		if size := n.journalSize(); size.Journal > 3*MinJournalBytes/2 {
 			return fmt.Sprintf("the journal has %d bytes, its limit is %d", size.Journal, MinJournalBytes)
 		}
-		if disk := dirBytes(t, filepath.Join(c.cfgs[0].DataDir, "journal")); disk > 4*MinJournalBytes {
+		if disk := dirBytes(t, filepath.Join(c.Configs[0].DataDir, "journal")); disk > 4*MinJournalBytes {
 			return fmt.Sprintf("the journal takes %d bytes of disk, want at most %d", disk, 4*MinJournalBytes)
 		}
 		return ""
 	})
-	c.stop(0)
-	c.start(0)
+	c.Stop(0)
+	c.Start(0)
 	expect(t, "after a restart", c.through(0, "files"), one)
 }
 
@@ -186,21 +185,21 @@ func TestJournalIsCutAfterAStart(t *testing.T) {
 		cfg.Join, cfg.Shards = nil, 4
 		cfg.JournalBytes = 8 * MinJournalBytes
 	})
-	c.start(0)
-	const most = 3 * MinJournalBytes / (64 << 10)
-	fill(t, bucket(t, c.client(c.clientConfig()), "files"), most, "x")
-	c.stop(0)
-	c.cfgs[0].JournalBytes = MinJournalBytes
-	c.start(0)
-	eventually(t, time.Minute, func() string {
-		if size := c.nodes[0].journalSize(); size.Journal > MinJournalBytes {
+	c.Start(0)
+	const blockCount = 3 * MinJournalBytes / (64 << 10)
+	fill(t, bucket(t, c.Client(c.ClientConfig()), "files"), blockCount, "x")
+	c.Stop(0)
+	c.Configs[0].JournalBytes = MinJournalBytes
+	c.Start(0)
+	testkit.EventuallyWithin(t, longLimit, func() string {
+		if size := c.Nodes[0].journalSize(); size.Journal > MinJournalBytes {
 			return fmt.Sprintf("the journal has %d bytes, of which %d are needed; want at most %d", size.Journal, size.Live, MinJournalBytes)
 		}
 		return ""
 	})
-	b, err := c.client(c.clientConfig()).Bucket(t.Context(), "files")
+	b, err := c.Client(c.ClientConfig()).Bucket(t.Context(), "files")
 	testkit.Must(t, err)
-	expectBlocks(t, "after the cut", b, most, "x")
+	expectBlocks(t, "after the cut", b, blockCount, "x")
 }
 
 // dirBytes returns the total size of the files in a directory.

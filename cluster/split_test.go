@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/testkit"
@@ -20,7 +19,7 @@ func startSplittable(t *testing.T, n, shards int) *testCluster {
 	t.Helper()
 	c := newCluster(t, n, func(_ int, cfg *Config) { cfg.Shards = shards })
 	c.startAll()
-	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })
+	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
 	return c
 }
 
@@ -40,8 +39,8 @@ func (c *testCluster) beginSplit(s sharding.Shard) {
 // hasShards waits until all nodes know a map with n shards, none of which is splitting.
 func (c *testCluster) hasShards(n int) {
 	c.t.Helper()
-	eventually(c.t, 20*time.Second, func() string {
-		for i, node := range c.nodes {
+	testkit.EventuallyWithin(c.t, longLimit, func() string {
+		for i, node := range c.Nodes {
 			if node == nil {
 				continue
 			}
@@ -59,7 +58,7 @@ func TestShardsSplitUnderLoad(t *testing.T) {
 	t.Parallel()
 	const founded, splits, counters = 2, 9, 8
 	c := startSplittable(t, 3, founded)
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	steady := somePairs(1500, "steady")
 	testkit.Must(t, b.SetMany(t.Context(), steady))
 
@@ -102,8 +101,8 @@ func TestShardsSplitUnderLoad(t *testing.T) {
 		s, _ := c.anyMap().Widest()
 		c.beginSplit(s)
 		if i%3 == 1 { // whatever step the split is at
-			c.stop(i / 3)
-			c.start(i / 3)
+			c.Stop(i / 3)
+			c.Start(i / 3)
 		}
 		c.hasShards(founded + i + 1)
 	}
@@ -119,10 +118,10 @@ func TestShardsSplitUnderLoad(t *testing.T) {
 	for _, p := range slices.Concat(steady, want, w.acked) {
 		expected[p.Key] = string(p.Value)
 	}
-	eventually(t, 10*time.Second, func() string { return watched.is(expected) })
+	testkit.Eventually(t, func() string { return watched.is(expected) })
 	stopWatching()
 	watch.Wait()
-	c.placed(60*time.Second, "n1", "n2", "n3")
+	c.placed("n1", "n2", "n3")
 	c.sameHashes()
 }
 
@@ -165,8 +164,8 @@ func TestShardsSplitWhileNodesComeAndGo(t *testing.T) {
 		cfg.Shards = 2
 	})
 	c.startAll()
-	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })
-	cl := c.client(c.clientConfig())
+	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
+	cl := c.Client(c.ClientConfig())
 	b, other := bucket(t, cl, "files"), bucket(t, cl, "deleted")
 	fill(t, b, 300, "first")
 	testkit.Must(t, other.SetMany(t.Context(), somePairs(500, "deleted")))
@@ -181,29 +180,29 @@ func TestShardsSplitWhileNodesComeAndGo(t *testing.T) {
 
 	split()
 	fourth := c.join("n4")
-	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.cfgs[fourth].Listen) })
+	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.Configs[fourth].Listen) })
 	fill(t, b, 300, "second")
 	c.hasShards(shards)
 	split()
 	testkit.Must(t, decided(kv.ErrNoSuchStore, func() error { return cl.DeleteBucket(t.Context(), "deleted") }))
 	c.hasShards(shards)
 
-	c.stop(2)
+	c.Stop(2)
 	c.wipe(2)
-	c.start(2)
-	c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n3", c.cfgs[2].Listen) })
+	c.Start(2)
+	c.command(func(ctx context.Context, n *Node) error { return n.replaceNode(ctx, "n3", c.Configs[2].Listen) })
 	split()
 	fill(t, b, 300, "third")
 	c.hasShards(shards)
 	c.command(func(ctx context.Context, n *Node) error { return n.removeNode(ctx, "n1") })
 	split()
-	c.placed(60*time.Second, "n2", "n3", "n4")
+	c.placed("n2", "n3", "n4")
 	w.end(t, b)
 	expectBlocks(t, "at the end", b, 300, "third")
-	c.stop(0)
+	c.Stop(0)
 	c.hasShards(shards)
 	c.sameHashes()
-	for i, n := range c.nodes {
+	for i, n := range c.Nodes {
 		for s := range c.anyMap().Groups {
 			if n == nil || n.replica(sharding.Shard(s+1)) == nil {
 				continue

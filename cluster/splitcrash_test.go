@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/internal/failpoint"
 	"github.com/manykv/manykv/internal/testkit"
@@ -18,13 +17,12 @@ func TestSplitCrashPoints(t *testing.T) {
 	}
 	const founded = 2
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards = founded })
-	c.start(0)
-	c.start(1)
+	c.Start(0)
+	c.Start(1)
 	p := c.startChild(2, "")
-	t.Cleanup(func() { c.showLog("n3.log") })
 	defer func() { p.kill() }()
-	eventually(t, 30*time.Second, func() string { return c.versions(kv.NewestVersion) })
-	cl := c.client(c.clientConfig())
+	testkit.EventuallyWithin(t, longLimit, func() string { return c.versions(kv.NewestVersion) })
+	cl := c.Client(c.ClientConfig())
 	b := bucket(t, cl, "files")
 	pairs := somePairs(200, "before all splits")
 	testkit.Must(t, b.SetMany(t.Context(), pairs))
@@ -41,15 +39,15 @@ func TestSplitCrashPoints(t *testing.T) {
 				}
 				return ""
 			}
-			eventually(t, 2*time.Minute, ended)
+			testkit.EventuallyWithin(t, longLimit, ended)
 			if point == "cluster.birth.noted" { // the child's state was not flushed, and is restored
 				p = c.startChild(2, "cluster.birth.replayed")
-				eventually(t, 2*time.Minute, ended)
+				testkit.EventuallyWithin(t, longLimit, ended)
 			}
 			p = c.startChild(2, "")
 			c.hasShards(founded + i + 1)
 			expect(t, "after the restart", c.through(2, "files"), pairs)
-			eventually(t, 30*time.Second, func() string {
+			testkit.EventuallyWithin(t, longLimit, func() string {
 				return onlineDiffer(t, cl, []sharding.NodeID{"n1", "n2", "n3"}, founded+i+1)
 			})
 		})

@@ -12,7 +12,7 @@ import (
 func TestReadsAreDated(t *testing.T) {
 	t.Parallel()
 	c, writer := clusterAt(t, kv.NewestVersion)
-	n, b := c.nodes[0], bucket(t, writer, "b")
+	n, b := c.Nodes[0], bucket(t, writer, "b")
 	id, err := n.coord.OpenBucket(t.Context(), "b")
 	testkit.Must(t, err)
 	remote, err := coordinator.New(coordinator.Config{Self: n.self.Name, Serve: n.serveData, Call: network{n}.Call, FormatVersion: n.controller.Version})

@@ -21,10 +21,10 @@ func TestChangesOfLargeValues(t *testing.T) {
 	testkit.SkipIfShort(t)
 	t.Parallel()
 	c := startCluster(t, 1)
-	eventually(t, 10*time.Second, func() string { return c.versions(kv.NewestVersion) })
+	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	testkit.Must(t, cl.CreateBucketWith(ctx, "files", kv.BucketOptions{HashTags: true}))
 	b, err := cl.Bucket(ctx, "files")
 	testkit.Must(t, err)
@@ -72,7 +72,7 @@ func TestChangesOfLargeValues(t *testing.T) {
 	wantTTL("independent changes", all[1:], 5*time.Hour)
 	wantTTL("the later change of a key", all[:1], 2*time.Hour)
 
-	coord := c.nodes[0].coord
+	coord := c.Nodes[0].coord
 	id, err := coord.OpenBucket(ctx, "files")
 	testkit.Must(t, err)
 	gateway := coordinator.GroupWrites(coord, coord.NewSessions())

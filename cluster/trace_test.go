@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"time"
 
 	"go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
@@ -34,14 +33,14 @@ func TestSpansFromClientToApply(t *testing.T) {
 	tracer := provider.Tracer("test")
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Tracer = tracer })
 	c.startAll()
-	routed := c.clientConfig()
+	routed := c.ClientConfig()
 	routed.Tracer = tracer
-	through := c.clientConfig(1)
+	through := c.ClientConfig(1)
 	through.Tracer, through.Through = tracer, true
-	b := bucket(t, c.client(routed), "b")
+	b := bucket(t, c.Client(routed), "b")
 	pairs := somePairs(100, "first")
 	testkit.Must(t, b.SetMany(t.Context(), pairs)) // it waits for leaders
-	by, err := c.client(through).Bucket(t.Context(), "b")
+	by, err := c.Client(through).Bucket(t.Context(), "b")
 	testkit.Must(t, err)
 	expect(t, "through", by, pairs)
 
@@ -58,7 +57,7 @@ func TestSpansFromClientToApply(t *testing.T) {
 			[]string{"/set-many", "request/serve set-many", "serve set-many/commit", "serve set-many/propose", "set-many/request", "set-many/set-many"}},
 	} {
 		var spans tracetest.SpanStubs
-		eventually(t, 10*time.Second, func() string { // calls that are retried on a busy machine have more spans
+		testkit.Eventually(t, func() string { // calls that are retried on a busy machine have more spans
 			made.Reset()
 			call.do()
 			spans = made.GetSpans()

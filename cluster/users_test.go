@@ -20,11 +20,11 @@ import (
 // as returns a client for the given nodes, with a certificate for a name.
 func (c *testCluster) as(name string, through bool, nodes ...int) *client.Client {
 	c.t.Helper()
-	certs := filepath.Join(c.dir, "certs")
-	cfg := c.clientConfig(nodes...)
+	certs := filepath.Join(c.Dir, "certs")
+	cfg := c.ClientConfig(nodes...)
 	cfg.CertFile, cfg.KeyFile = filepath.Join(certs, name+".crt"), filepath.Join(certs, name+".key")
 	cfg.Through = through
-	return c.client(cfg)
+	return c.Client(cfg)
 }
 
 func may(role kv.Role, bucket string) kv.Grants { return kv.Grants{{Role: role, Bucket: bucket}} }
@@ -35,9 +35,9 @@ func startUsers(t testing.TB, names ...string) *testCluster {
 	t.Helper()
 	c := startCluster(t, 4)
 	for _, name := range names {
-		testkit.Must(t, pki.IssueClient(filepath.Join(c.dir, "certs"), name))
+		testkit.Must(t, pki.IssueClient(filepath.Join(c.Dir, "certs"), name))
 	}
-	eventually(t, 20*time.Second, func() string { return c.versions(kv.NewestVersion) })
+	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
 	return c
 }
 
@@ -47,7 +47,7 @@ func (c *testCluster) soon(clients []*client.Client, what string, ok func(cl *cl
 	c.t.Helper()
 	began := time.Now()
 	for i, cl := range clients {
-		eventually(c.t, 10*time.Second, func() string {
+		testkit.Eventually(c.t, func() string {
 			if missing := ok(cl); missing != "" {
 				return fmt.Sprintf("%s, through n%d: %s", what, i+1, missing)
 			}
@@ -60,7 +60,7 @@ func (c *testCluster) soon(clients []*client.Client, what string, ok func(cl *cl
 func TestUsers(t *testing.T) {
 	t.Parallel()
 	c := startUsers(t, "root", "ann", "eve")
-	free := c.client(c.clientConfig())
+	free := c.Client(c.ClientConfig())
 	for _, name := range []string{"files", "team-a", "old"} {
 		testkit.Must(t, bucket(t, free, name).Set(t.Context(), "k", []byte(name)))
 	}
@@ -84,7 +84,7 @@ func TestUsers(t *testing.T) {
 	}))
 	root := c.as("root", false)
 	var anns, frees []*client.Client
-	for i := range c.nodes {
+	for i := range c.Nodes {
 		anns, frees = append(anns, c.as("ann", true, i)), append(frees, c.as("client", true, i))
 	}
 	c.soon(frees, "the first user", func(cl *client.Client) string {
@@ -241,10 +241,10 @@ func (c *testCluster) checkAnn(t *testing.T, ann, stranger *client.Client) {
 func TestEveryMethodIsChecked(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.Join = nil })
-	c.start(0)
-	n := c.nodes[0]
-	eventually(t, 20*time.Second, func() string { return c.versions(kv.NewestVersion) })
-	root := c.client(c.clientConfig())
+	c.Start(0)
+	n := c.Nodes[0]
+	testkit.Eventually(t, func() string { return c.versions(kv.NewestVersion) })
+	root := c.Client(c.ClientConfig())
 	err := decided(kv.ErrExists, func() error {
 		_, err := root.AddUser(t.Context(), client.NewUser{Name: "client", Grants: may(kv.RoleAdmin, "*")})
 		return err

@@ -65,7 +65,7 @@ func (c *copied) is(want map[string]string) string {
 func TestWatch(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	cl := c.client(c.clientConfig())
+	cl := c.Client(c.ClientConfig())
 	b := bucket(t, cl, "files")
 	want := make(map[string]string)
 	write := func(round string, n int) {
@@ -92,7 +92,7 @@ func TestWatch(t *testing.T) {
 	same := func(when string) {
 		t.Helper()
 		for name, of := range copies {
-			eventually(t, 10*time.Second, func() string {
+			testkit.Eventually(t, func() string {
 				if wrong := of.is(want); wrong != "" {
 					return when + ", " + name + ": " + wrong
 				}
@@ -103,8 +103,8 @@ func TestWatch(t *testing.T) {
 	same("at first")
 	write("while watched", 100)
 	same("after writes")
-	for s := range c.nodes[0].replicaSet() {
-		for _, n := range c.nodes {
+	for s := range c.Nodes[0].replicaSet() {
+		for _, n := range c.Nodes {
 			if r := n.replica(s); r != nil && r.Data() != nil && r.Leads() {
 				_ = r.HandOver(t.Context(), "")
 				break
@@ -118,14 +118,14 @@ func TestWatch(t *testing.T) {
 			t.Errorf("%s: %d resets, want the first only", name, of.resets)
 		}
 	}
-	c.stop(2)
+	c.Stop(2)
 	write("a node is down", 130)
-	c.start(2)
+	c.Start(2)
 	write("and back", 140)
 	same("after a restart")
 	testkit.Must(t, decided(kv.ErrNoSuchStore, func() error { return cl.DeleteBucket(t.Context(), "files") }))
 	for name, of := range copies {
-		eventually(t, 10*time.Second, func() string {
+		testkit.Eventually(t, func() string {
 			of.mu.Lock()
 			defer of.mu.Unlock()
 			if !errors.Is(of.err, kv.ErrNoSuchStore) {
@@ -140,7 +140,7 @@ func TestWatch(t *testing.T) {
 func TestWatchGoesOn(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	var token string
 	write := func(numbers ...int) {
 		for _, i := range numbers {

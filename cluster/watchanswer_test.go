@@ -38,12 +38,12 @@ func watchNow(t *testing.T, n *Node, q *wire.WatchRequest) (events []kv.Event, s
 func TestWatchLargeValues(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(_ int, cfg *Config) { cfg.EventBytes = MinCacheBytes })
-	c.start(0)
-	cl := c.client(c.clientConfig())
+	c.Start(0)
+	cl := c.Client(c.ClientConfig())
 	testkit.Must(t, cl.CreateBucketWith(t.Context(), "files", kv.BucketOptions{HashTags: true}))
 	b, err := cl.Bucket(t.Context(), "files")
 	testkit.Must(t, err)
-	id, err := c.nodes[0].Coordinator().OpenBucket(t.Context(), "files")
+	id, err := c.Nodes[0].Coordinator().OpenBucket(t.Context(), "files")
 	testkit.Must(t, err)
 	first := func() string {
 		for e, err := range b.Watch(t.Context(), client.WatchOptions{Present: true}) {
@@ -54,8 +54,8 @@ func TestWatchLargeValues(t *testing.T) {
 		}
 		return ""
 	}()
-	const most = 64 << 10
-	value := func(i int) []byte { return bytes.Repeat([]byte{byte('a' + i)}, 2*most) }
+	const maxBytes = 64 << 10
+	value := func(i int) []byte { return bytes.Repeat([]byte{byte('a' + i)}, 2*maxBytes) }
 	var want []string
 	for i := range 14 {
 		key := fmt.Sprintf("{%d}", i)
@@ -65,8 +65,8 @@ func TestWatchLargeValues(t *testing.T) {
 	}
 	slices.Sort(want)
 	watch := func(keysOnly bool) *wire.WatchRequest {
-		q := &wire.WatchRequest{Bucket: id, Wait: time.Millisecond, Most: most, KeysOnly: keysOnly}
-		for shard := range c.nodes[0].replicaSet() {
+		q := &wire.WatchRequest{Bucket: id, Wait: time.Millisecond, Most: maxBytes, KeysOnly: keysOnly}
+		for shard := range c.Nodes[0].replicaSet() {
 			if shard != sharding.Meta {
 				q.Parts = append(q.Parts, wire.WatchPart{Shard: shard})
 			}
@@ -76,9 +76,9 @@ func TestWatchLargeValues(t *testing.T) {
 
 	var got []string
 	for q := watch(false); len(got) < len(want); {
-		events, size := watchNow(t, c.nodes[0], q)
-		if size > most && len(events) != 1 {
-			t.Errorf("an answer of %d bytes has %d events, want at most %d bytes or one event", size, len(events), most)
+		events, size := watchNow(t, c.Nodes[0], q)
+		if size > maxBytes && len(events) != 1 {
+			t.Errorf("an answer of %d bytes has %d events, want at most %d bytes or one event", size, len(events), maxBytes)
 		}
 		for _, e := range events {
 			got = append(got, e.Key)
@@ -87,8 +87,8 @@ func TestWatchLargeValues(t *testing.T) {
 	if slices.Sort(got); !slices.Equal(got, want) {
 		t.Errorf("answers had %q, want %q", got, want)
 	}
-	events, size := watchNow(t, c.nodes[0], watch(true))
-	if len(events) != len(want) || size > most || slices.ContainsFunc(events, func(e kv.Event) bool { return e.Version != 0 || len(e.Value) > 0 }) {
+	events, size := watchNow(t, c.Nodes[0], watch(true))
+	if len(events) != len(want) || size > maxBytes || slices.ContainsFunc(events, func(e kv.Event) bool { return e.Version != 0 || len(e.Value) > 0 }) {
 		t.Errorf("with keys only there are %d events in %d bytes, want %d without anything else", len(events), size, len(want))
 	}
 
@@ -113,12 +113,12 @@ func TestWatchLargeValues(t *testing.T) {
 	testkit.Must(t, b.Set(t.Context(), "{1}b", value(1)))
 	q := watch(false)
 	for i := range q.Parts {
-		q.Parts[i].After = c.nodes[0].replica(q.Parts[i].Shard).Data().FromEvents()
+		q.Parts[i].After = c.Nodes[0].replica(q.Parts[i].Shard).Data().FromEvents()
 	}
 	_, err = b.Change(t.Context(),
 		kv.Change{Key: "{1}", Do: kv.ChangeTTL, TTL: time.Hour}, kv.Change{Key: "{1}a", Do: kv.ChangeTTL, TTL: time.Hour}, kv.Change{Key: "{1}b", Do: kv.ChangeTTL, TTL: time.Hour})
 	testkit.Must(t, err)
-	if events, _ := watchNow(t, c.nodes[0], q); len(events) != 3 {
+	if events, _ := watchNow(t, c.Nodes[0], q); len(events) != 3 {
 		t.Errorf("an entry that changes three values has %d events, want all of them in an answer", len(events))
 	}
 }

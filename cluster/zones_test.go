@@ -5,14 +5,14 @@ import (
 	"fmt"
 	"maps"
 	"testing"
-	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
 
 // zones returns the nodes' zones known to the leader of the meta group.
 func (c *testCluster) zones() sharding.Zones {
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		if n == nil {
 			continue
 		}
@@ -30,11 +30,11 @@ func TestShardsMoveToOtherZones(t *testing.T) {
 	zones := []string{"a", "a", "b", ""}
 	c := newCluster(t, 4, func(i int, cfg *Config) { cfg.Zone, cfg.Shards = zones[i], 4 })
 	c.startAll()
-	b := bucket(t, c.client(c.clientConfig()), "files")
+	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	w := write(t, b)
 	known := func(want sharding.Zones) {
 		t.Helper()
-		eventually(t, 40*time.Second, func() string {
+		testkit.EventuallyWithin(t, longLimit, func() string {
 			if got := c.zones(); !maps.Equal(got, want) {
 				return fmt.Sprintf("the zones are %v, want %v", got, want)
 			}
@@ -42,25 +42,25 @@ func TestShardsMoveToOtherZones(t *testing.T) {
 		})
 	}
 	known(sharding.Zones{"n1": "a", "n2": "a", "n3": "b"})
-	c.placed(20*time.Second, "n1", "n2", "n3", "n4")
-	if m := c.nodes[0].currentMap(); m.Epoch != 1 {
+	c.placed("n1", "n2", "n3", "n4")
+	if m := c.Nodes[0].currentMap(); m.Epoch != 1 {
 		t.Errorf("the map has epoch %d: shards moved before all nodes had a zone", m.Epoch)
 	}
-	c.stop(3)
-	c.cfgs[3].Zone = "c"
-	c.start(3)
+	c.Stop(3)
+	c.Configs[3].Zone = "c"
+	c.Start(3)
 	all := sharding.Zones{"n1": "a", "n2": "a", "n3": "b", "n4": "c"}
 	known(all)
-	if risks := c.placed(60*time.Second, "n1", "n2", "n3", "n4").AtRisk(all); len(risks) > 0 {
+	if risks := c.placed("n1", "n2", "n3", "n4").AtRisk(all); len(risks) > 0 {
 		t.Errorf("in three zones shards can lose their majority: %v", risks)
 	}
 	w.end(t, b)
 
 	// A node that leaves loses its zone, and reports it again when it returns.
 	c.command(func(ctx context.Context, n *Node) error { return n.removeNode(ctx, "n2") })
-	c.placed(60*time.Second, "n1", "n3", "n4")
+	c.placed("n1", "n3", "n4")
 	c.sameHashes()
 	known(sharding.Zones{"n1": "a", "n3": "b", "n4": "c"})
-	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.cfgs[1].Listen) })
+	c.command(func(ctx context.Context, n *Node) error { return n.addNode(ctx, c.Configs[1].Listen) })
 	known(all)
 }

@@ -68,11 +68,11 @@ func TestClockAhead(t *testing.T) {
 		testkit.Must(t, testbed.Kill(node.Process))
 		node.Command = command
 		testkit.Must(t, node.Start())
-		await(t, "the node to lead a shard", func() bool {
+		testkit.Await(t, "the node to lead a shard", func() bool {
 			return slices.Contains(slices.Collect(maps.Values(testbed.LeadersBy(asking)(t.Context()))), node.Name)
 		})
 		want := counters.Done() + phaseIncrements
-		await(t, "more increments", func() bool { return counters.Done() >= want })
+		testkit.Await(t, "more increments", func() bool { return counters.Done() >= want })
 	}
 	stop()
 	testkit.Must(t, callers.Wait())
@@ -81,16 +81,6 @@ func TestClockAhead(t *testing.T) {
 		t.Error("no log line of the node has next year's time: its clock was never ahead")
 	}
 	t.Log(counters)
-}
-
-// await waits up to a minute: a node catches up first, and then gets its shards back one by one.
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !done(); time.Sleep(200 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("still waiting for %s after a minute", what)
-		}
-	}
 }
 
 // loggedAhead reports whether a log has times that are far ahead.

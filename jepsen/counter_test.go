@@ -44,7 +44,7 @@ func TestExactlyOnce(t *testing.T) {
 	testkit.Must(t, err)
 	testkit.Must(t, nemesisErr)
 
-	healing, cancel := context.WithTimeout(t.Context(), patience)
+	healing, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	testkit.Must(t, h.prober(check.NewHistory()).Await(healing))
 	testkit.Must(t, workload.Judge(healing, counters, append(h.throughEach(), h.routed())))

@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,13 +14,12 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
-	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/jepsen/check"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
 	"github.com/manykv/manykv/kv"
-	"github.com/manykv/manykv/transport/pki"
 )
 
 const (
@@ -35,7 +33,8 @@ type harness struct {
 	dir   string
 	addrs []string
 	nodes []*testbed.Node
-	files []string // logs and evidence, kept if the test fails
+	logs  []*os.File // of the nodes
+	files []string   // logs and evidence, kept if the test fails
 }
 
 // startNodes starts a new cluster and waits until every shard accepts writes.
@@ -47,21 +46,8 @@ func startNodes(t *testing.T) *harness {
 // startNodesWith is startNodes with an edited configuration for each node.
 func startNodesWith(t *testing.T, edit func(cfg *cluster.Config)) *harness {
 	t.Helper()
-	addrs, err := freeport.Addrs(nodeCount)
-	testkit.Must(t, err)
-	h := &harness{t: t, dir: t.TempDir(), addrs: addrs}
-	certs := filepath.Join(h.dir, "certs")
-	testkit.Must(t, pki.NewCA(certs, "jepsen"))
-	testkit.Must(t, pki.IssueClient(certs, "client"))
-	for i := range nodeCount {
-		name := fmt.Sprintf("n%d", i+1)
-		testkit.Must(t, pki.IssueNode(certs, name, nil))
-		cfg := cluster.Config{
-			Name: name, DataDir: filepath.Join(h.dir, name), Listen: h.addrs[i],
-			CAFile: filepath.Join(certs, "ca.crt"), GossipKeyFile: filepath.Join(certs, "gossip.key"),
-			CertFile: filepath.Join(certs, name+".crt"), KeyFile: filepath.Join(certs, name+".key"),
-			Join: h.addrs, BootstrapExpect: nodeCount,
-		}
+	h := &harness{t: t, dir: t.TempDir(), addrs: testcluster.FreeAddrs(t, nodeCount)}
+	for _, cfg := range testcluster.Configure[cluster.Config](t, h.dir, h.addrs) {
 		edit(&cfg)
 		h.addNode(cfg)
 	}
@@ -69,7 +55,7 @@ func startNodesWith(t *testing.T, edit func(cfg *cluster.Config)) *harness {
 	for _, p := range h.nodes {
 		testkit.Must(t, p.Start())
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	testkit.Must(t, testbed.CreateBucket(ctx, h.client(false), bucketName, kv.BucketOptions{}))
 	testkit.Must(t, h.prober(check.NewHistory()).Await(ctx))
@@ -85,8 +71,10 @@ func (h *harness) addNode(cfg cluster.Config) {
 	log, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	testkit.Must(h.t, err)
 	h.t.Cleanup(func() { log.Close() })
+	h.logs = append(h.logs, log)
 	h.files = append(h.files, path)
 	h.nodes = append(h.nodes, &testbed.Node{Addr: cfg.Listen, Dir: cfg.DataDir, Process: &testbed.Process{Name: cfg.Name, Command: func() *exec.Cmd {
+		testcluster.NewLogger(log).Info("the test starts the node")
 		cmd := exec.Command(os.Args[0])
 		// A data race ends the node, and thereby fails the test.
 		cmd.Env = append(os.Environ(), nodeEnv+"="+string(spec), "GORACE=halt_on_error=1")
@@ -97,14 +85,31 @@ func (h *harness) addNode(cfg cluster.Config) {
 
 // end stops the nodes, and keeps logs and evidence if the test failed.
 func (h *harness) end() {
+	for _, log := range h.logs {
+		testcluster.NewLogger(log).Info(testcluster.EndOfTest)
+	}
 	for _, p := range h.nodes {
 		if err := errors.Join(p.Stop(2*closeTime), p.Deaths()); err != nil {
 			h.t.Error(err)
 		}
 	}
+	if h.t.Failed() {
+		for i := range h.nodes {
+			h.showLog(i)
+		}
+	}
 	if h.t.Failed() || *keep {
 		h.keep()
 	}
+}
+
+// showLog prints the end of a node's log.
+func (h *harness) showLog(i int) {
+	text, err := os.ReadFile(h.files[i])
+	testkit.Must(h.t, err)
+	log := testcluster.NewLog(h.nodes[i].Name)
+	_, _ = log.Write(text) // never fails
+	h.t.Logf("the log of %s ends with:\n%s", h.nodes[i].Name, log.Excerpt())
 }
 
 // keep copies logs and evidence to a folder that outlives the test.
@@ -179,16 +184,16 @@ func (h *harness) prober(history *check.History) *testbed.Prober {
 // awaitWhole waits until the cluster can lose another node, see testbed.AwaitWhole.
 func (h *harness) awaitWhole(c *client.Client) {
 	h.t.Helper()
-	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(h.t.Context(), waitLimit)
 	defer cancel()
 	if err := testbed.AwaitWhole(ctx, c); err != nil {
-		h.t.Fatalf("after %v: %v", patience, err)
+		h.t.Fatalf("after %v: %v", waitLimit, err)
 	}
 }
 
 func (h *harness) sameHashes(c *client.Client) {
 	h.t.Helper()
-	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(h.t.Context(), waitLimit)
 	defer cancel()
 	if err := testbed.SameHashes(ctx, c); err != nil {
 		h.t.Error(err)

@@ -54,15 +54,13 @@ func (h *harness) startLoad(ledger *workload.Ledger, name string) *load {
 // await waits for n more acknowledged writes.
 func (l *load) await(n int) {
 	l.t.Helper()
-	const poll = 5 * time.Millisecond
-	tick := time.NewTicker(poll)
-	defer tick.Stop()
-	want := l.ledger.Acknowledged() + n
-	for end := time.Now().Add(patience); l.ledger.Acknowledged() < want; <-tick.C {
-		if time.Now().After(end) {
-			l.t.Fatalf("%d writes acknowledged in %v, want %d", n-(want-l.ledger.Acknowledged()), patience, n)
+	before := l.ledger.Acknowledged()
+	testkit.EventuallyWithin(l.t, waitLimit, func() string {
+		if got := l.ledger.Acknowledged() - before; got < n {
+			return fmt.Sprintf("%d writes acknowledged, want %d", got, n)
 		}
-	}
+		return ""
+	})
 }
 
 func (l *load) end() {
@@ -74,7 +72,7 @@ func (l *load) end() {
 // audit checks every key that was ever written.
 func (l *load) audit(route workload.Route) int {
 	l.t.Helper()
-	ctx, cancel := context.WithTimeout(l.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(l.t.Context(), waitLimit)
 	defer cancel()
 	keys, err := l.ledger.Audit(ctx, route.Bucket)
 	if err != nil {
@@ -99,7 +97,7 @@ func TestKillAll(t *testing.T) {
 			testkit.Must(t, p.Start())
 		}
 		began := time.Now()
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 		err := prober.Await(ctx)
 		cancel()
 		testkit.Must(t, err)
@@ -123,11 +121,11 @@ func TestKillUnderLoad(t *testing.T) {
 		load.await(roundWrites)
 		killed := time.Now()
 		testkit.Must(t, testbed.Kill(p.Process))
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 		err := prober.Await(ctx)
 		cancel()
 		if err != nil {
-			t.Fatalf("%v after node %s was killed: %v", patience, p.Name, err)
+			t.Fatalf("%v after node %s was killed: %v", waitLimit, p.Name, err)
 		}
 		took := time.Since(killed)
 		load.await(roundWrites)

@@ -101,10 +101,10 @@ func (r *faultRun) execute(t *testing.T) {
 		r.evidence(t, r.history.Operations(), nil)
 		t.Fatal(err)
 	}
-	healing, cancel := context.WithTimeout(t.Context(), patience)
+	healing, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	if err := r.prober.Await(healing); err != nil {
-		t.Errorf("%v after the last fault: %v", patience, err)
+		t.Errorf("%v after the last fault: %v", waitLimit, err)
 	}
 	for _, route := range r.final {
 		if err := r.workload.ReadAll(healing, route); err != nil {

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"log/slog"
 	"os"
 	"os/signal"
 	"runtime/debug"
@@ -19,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 )
 
 var (
@@ -31,8 +31,8 @@ var (
 	seed       = flag.Uint64("seed", 0, "seed of faults and calls; 0: a new one")
 )
 
-// patience limits waits that should take seconds, because the machine may be busy.
-const patience = 2 * time.Minute
+// waitLimit limits waits that should take seconds, because the machine may be busy.
+const waitLimit = 2 * time.Minute
 
 // nodeEnv has the configuration of the node that a child process runs.
 const nodeEnv = "MANYKV_JEPSEN_NODE"
@@ -58,7 +58,7 @@ func runNode(spec string) error {
 	if err := json.Unmarshal([]byte(spec), &cfg); err != nil {
 		return fmt.Errorf("%s: %w", nodeEnv, err)
 	}
-	cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil))
+	cfg.Logger = testcluster.NewLogger(os.Stderr)
 	if limit := cfg.MemoryPlan().GoLimit; limit > 0 {
 		debug.SetMemoryLimit(limit)
 	}

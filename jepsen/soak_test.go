@@ -106,8 +106,8 @@ func (s *soak) load(ctx context.Context, caller int) error {
 
 func soakKey(random *rand.Rand) string { return fmt.Sprintf("soak-%05d", random.IntN(soakKeys)) }
 
-func soakBytes(random *rand.Rand, most int) []byte {
-	b := make([]byte, 1+random.IntN(most))
+func soakBytes(random *rand.Rand, maxBytes int) []byte {
+	b := make([]byte, 1+random.IntN(maxBytes))
 	for i := range b {
 		b[i] = byte(random.Uint32())
 	}
@@ -195,9 +195,9 @@ func mib[T int64 | uint64](n T) float64 { return float64(n) / (1 << 20) }
 // judge checks that the last third of a node's series is no higher than the middle one.
 func (s *soak) judge(node string) {
 	series := s.series[node]
-	const least = 9 // three in each third
-	if len(series) < least {
-		s.t.Errorf("%s: %d samples, want at least %d: the run was too short", node, len(series), least)
+	const minSamples = 9 // three in each third
+	if len(series) < minSamples {
+		s.t.Errorf("%s: %d samples, want at least %d: the run was too short", node, len(series), minSamples)
 		return
 	}
 	third := len(series) / 3

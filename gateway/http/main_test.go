@@ -8,17 +8,16 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"go.uber.org/goleak"
 
 	"github.com/manykv/manykv/cluster"
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/pki"
 )
@@ -30,11 +29,13 @@ const startTime = testkit.Limit
 var node struct {
 	sync.Once
 	*cluster.Node
-	dir string
-	err error
+	dir    string
+	log    *testcluster.Log
+	serves bool
 }
 
 func TestMain(m *testing.M) {
+	node.log = testcluster.NewLog("n1")
 	code := m.Run()
 	if node.Node != nil {
 		if err := errors.Join(node.Close(context.Background()), os.RemoveAll(node.dir)); err != nil {
@@ -48,37 +49,37 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-func startNode() (*cluster.Node, string, error) {
-	dir, err := os.MkdirTemp("", "httpapi")
-	if err != nil {
-		return nil, "", err
-	}
-	file := func(name string) string { return filepath.Join(dir, "certs", name) }
-	if err := errors.Join(pki.NewCA(file(""), "test"), pki.IssueNode(file(""), "n1", []string{"127.0.0.1"}), pki.IssueClient(file(""), "app")); err != nil {
-		return nil, dir, err
-	}
-	n, err := cluster.Open(cluster.Config{
-		DataDir: filepath.Join(dir, "data"), Listen: "127.0.0.1:0", BootstrapExpect: 1,
-		CAFile: file("ca.crt"), CertFile: file("n1.crt"), KeyFile: file("n1.key"), GossipKeyFile: file("gossip.key"),
-	})
-	if err != nil {
-		return nil, dir, err
-	}
-	for until := time.Now().Add(startTime); ; time.Sleep(10 * time.Millisecond) {
-		ctx, cancel := context.WithTimeout(context.Background(), startTime)
-		err := n.Coordinator().CreateBucketWith(ctx, "tagged", kv.BucketOptions{HashTags: true})
-		cancel()
-		if err == nil || time.Now().After(until) {
-			return n, dir, err
+// startNode starts the node. It outlives the test, so TestMain closes it.
+func startNode(t testing.TB) {
+	t.Helper()
+	var err error
+	node.dir, err = os.MkdirTemp("", "httpapi")
+	testkit.Must(t, err)
+	cfg := testcluster.Configure[cluster.Config](t, node.dir, []string{testcluster.AnyPort}, "127.0.0.1")[0]
+	testkit.Must(t, pki.IssueClient(testcluster.Certs(node.dir), "app"))
+	cfg.Logger = testcluster.NewLogger(node.log)
+	node.Node, err = cluster.Open(cfg)
+	testkit.Must(t, err)
+	testcluster.AwaitReady(t, node.Node)
+	testkit.Eventually(t, func() string { // hash tags need the format version that follows the founding
+		ctx, cancel := context.WithTimeout(t.Context(), startTime)
+		defer cancel()
+		if err := node.Coordinator().CreateBucketWith(ctx, "tagged", kv.BucketOptions{HashTags: true}); err != nil {
+			return err.Error()
 		}
-	}
+		return ""
+	})
+	node.serves = true
 }
 
 // store returns the store of the node.
 func store(t testing.TB) httpapi.Store {
 	t.Helper()
-	node.Do(func() { node.Node, node.dir, node.err = startNode() })
-	testkit.Must(t, node.err)
+	t.Cleanup(func() { testcluster.ShowLogsIfFailed(t, node.log) })
+	node.Do(func() { startNode(t) })
+	if !node.serves {
+		t.Fatal("the node did not start in an earlier test")
+	}
 	return httpapi.Over(node.Coordinator())
 }
 

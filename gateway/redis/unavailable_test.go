@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -18,58 +17,40 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/gateway/redis"
-	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
-	"github.com/manykv/manykv/transport/pki"
 )
 
-// startNodes starts a cluster with one shard per node, which has its only replica. The test must close the nodes that
-// it removes from the list.
-func startNodes(t *testing.T, n int) []*cluster.Node {
+// startNodes starts a cluster with one shard per node, which has its only replica.
+func startNodes(t *testing.T, n int) *testcluster.Cluster[cluster.Config, *cluster.Node] {
 	t.Helper()
-	dir := t.TempDir()
-	testkit.Must(t, pki.NewCA(dir, "test"))
-	addrs, err := freeport.Addrs(n)
-	testkit.Must(t, err)
-	nodes := make([]*cluster.Node, n)
-	for i, addr := range addrs {
-		name := fmt.Sprintf("n%d", i+1)
-		testkit.Must(t, pki.IssueNode(dir, name, nil))
-		file := func(name string) string { return filepath.Join(dir, name) }
-		node, err := cluster.Open(cluster.Config{
-			DataDir: file(name), Listen: addr, Join: addrs, BootstrapExpect: n, Shards: n, Replicas: 1, AutoSplit: coordinator.AutoSplitOff,
-			CAFile: file("ca.crt"), CertFile: file(name + ".crt"), KeyFile: file(name + ".key"), GossipKeyFile: file("gossip.key"),
-		})
-		testkit.Must(t, err)
-		t.Cleanup(func() {
-			if nodes[i] != nil {
-				testkit.Must(t, nodes[i].Close(context.Background()))
-			}
-		})
-		nodes[i] = node
-	}
-	return nodes
+	c := testcluster.New(t, cluster.Open, n, func(_ int, cfg *cluster.Config) {
+		cfg.Shards = n
+		cfg.Replicas = 1
+		cfg.AutoSplit = coordinator.AutoSplitOff
+	})
+	c.StartAll()
+	return c
 }
 
 // openBucket creates the default bucket as soon as the nodes serve, and returns its id.
 func openBucket(t *testing.T, c *coordinator.Coordinator) (bucket uint64) {
 	t.Helper()
-	for until := time.Now().Add(startTime); ; time.Sleep(10 * time.Millisecond) {
+	testkit.Eventually(t, func() string {
 		ctx, cancel := context.WithTimeout(t.Context(), startTime)
+		defer cancel()
 		err := c.CreateBucketWith(ctx, "redis", kv.BucketOptions{HashTags: true})
 		if err == nil || errors.Is(err, kv.ErrExists) {
 			bucket, err = c.OpenBucket(ctx, "redis")
 		}
-		cancel()
-		if err == nil {
-			return bucket
+		if err != nil {
+			return "the nodes do not serve: " + err.Error()
 		}
-		if time.Now().After(until) {
-			t.Fatalf("the nodes do not serve: %v", err)
-		}
-	}
+		return ""
+	})
+	return bucket
 }
 
 // serveHTTP starts the HTTP API on a node, and returns its URL.
@@ -119,7 +100,9 @@ func checkFailures(t *testing.T, store redis.Store, pipelines [][]string, gone s
 // TestOneShardIsUnavailable: a shard without a majority delays only commands that need it, and causes errors only for
 // them.
 func TestOneShardIsUnavailable(t *testing.T) {
-	nodes := startNodes(t, 3)
+	t.Parallel()
+	running := startNodes(t, 3)
+	nodes := running.Nodes
 	c := nodes[0].Coordinator()
 	bucket := openBucket(t, c)
 	addr, api := serve(t, redis.Config{Store: redis.Over(c, kv.Linearizable)}).Addr().String(), serveHTTP(t, c)
@@ -134,8 +117,7 @@ func TestOneShardIsUnavailable(t *testing.T) {
 	}
 	lost := string(c.Map().Group(3).Replicas[0])
 	i := slices.IndexFunc(nodes, func(n *cluster.Node) bool { return n.Name() == lost })
-	testkit.Must(t, nodes[i].Close(t.Context()))
-	nodes[i] = nil
+	running.Stop(i)
 
 	gone, here := keys[3], keys[2]
 	pipelines := [][]string{

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -76,7 +78,7 @@ func newGroup(n *Net, shard uint32) *Group {
 		committed: make(map[raft.ServerAddress]uint64),
 		beats:     make(map[raft.ServerAddress]chan heldAnswer),
 		pipelines: make(map[*pipeline]bool),
-		promise:   promise{until: time.Now().Add(PromiseTime)},
+		promise:   promise{until: time.Now().Add(timescale.Of(PromiseTime))},
 	}
 	g.changed = sync.NewCond(&g.mu)
 	return g

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/internal/timescale"
 )
 
 // A leader that a majority has confirmed may answer reads without asking again as long as no other
@@ -46,7 +48,7 @@ func (g *Group) Promise() bool {
 	if g.promise.electing {
 		return false
 	}
-	g.promise.until = time.Now().Add(PromiseTime)
+	g.promise.until = time.Now().Add(timescale.Of(PromiseTime))
 	return true
 }
 

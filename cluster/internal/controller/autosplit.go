@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -74,7 +75,7 @@ func (s *splitter) step(ctx context.Context) (waits error) {
 	if err := s.turnedOff(m); err != nil {
 		return err
 	}
-	if s.unheard(m) != nil && time.Since(s.surveyed) >= placeTick {
+	if s.unheard(m) != nil && time.Since(s.surveyed) >= timescale.Of(placeTick) {
 		s.survey(ctx, m)
 	}
 	return s.reserve(ctx)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -37,7 +38,7 @@ const (
 
 // dropBuckets makes shards drop deleted buckets while this node leads the meta group.
 func (c *Controller) dropBuckets(ctx context.Context) {
-	tick := time.NewTicker(dropTick)
+	tick := time.NewTicker(timescale.Of(dropTick))
 	defer tick.Stop()
 	for {
 		select {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -38,7 +39,7 @@ const (
 // spreadOrders passes the decisions to shards that have missed them, while this node leads the meta group.
 func (c *Controller) spreadOrders(ctx context.Context) {
 	known := make(map[sharding.Shard]uint64) // a shard has all decisions up to this index
-	for range wait.Every(ctx, orderTick) {
+	for range wait.Every(ctx, timescale.Of(orderTick)) {
 		m := c.cfg.Catalogue.Map()
 		if m == nil || !c.leads() {
 			continue

@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -66,7 +67,7 @@ func (c *Controller) placeShards(ctx context.Context, first *sharding.Map) {
 // awaitWork waits until there may be something to do. It returns false if ctx ends first.
 func awaitWork(ctx context.Context, work signal.Flag) bool {
 	select {
-	case <-time.After(placeTick):
+	case <-time.After(timescale.Of(placeTick)):
 	case <-work:
 	case <-ctx.Done():
 	}

@@ -17,14 +17,14 @@ func TestLineageIncludes(t *testing.T) {
 		want bool
 	}{
 		{"nothing", Process{}, true},
-		{"the running process", Process{6, 60, 200}, true},
-		{"the previous process", Process{5, 50, 90}, true},
-		{"a process that is no longer listed", Process{2, 20, 100}, true},
-		{"a later state of the running process", Process{6, 60, 201}, false},
-		{"a later state of the previous process", Process{5, 50, 101}, false},
-		{"a longer journal of a process that is no longer listed", Process{2, 20, 101}, false},
-		{"the process of a copy", Process{6, 61, 100}, false},
-		{"a later process", Process{7, 70, 0}, false},
+		{"the running process", Process{Number: 6, ID: 60, Record: 200}, true},
+		{"the previous process", Process{Number: 5, ID: 50, Record: 90}, true},
+		{"a process that is no longer listed", Process{Number: 2, ID: 20, Record: 100}, true},
+		{"a later state of the running process", Process{Number: 6, ID: 60, Record: 201}, false},
+		{"a later state of the previous process", Process{Number: 5, ID: 50, Record: 101}, false},
+		{"a longer journal of a process that is no longer listed", Process{Number: 2, ID: 20, Record: 101}, false},
+		{"the process of a copy", Process{Number: 6, ID: 61, Record: 100}, false},
+		{"a later process", Process{Number: 7, ID: 70, Record: 0}, false},
 	} {
 		if got := l.Includes(c.seen); got != c.want {
 			t.Errorf("%s: got %v, want %v", c.name, got, c.want)

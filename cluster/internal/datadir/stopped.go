@@ -196,7 +196,9 @@ func (n *StoppedNode) Replica(s sharding.Shard) (r StoppedReplica, err error) {
 		return r, nil // CheckLog returns the error
 	}
 	if note != nil {
-		r.Snapshot, r.Installed, r.Newborn = fsm.Position{Index: note.Index, Term: note.Term}, note.Installed, n.newborn(s, note)
+		r.Snapshot = fsm.Position{Index: note.Index, Term: note.Term}
+		r.Installed = note.Installed
+		r.Newborn = n.newborn(s, note)
 		r.Voters, r.VotersAt = votersOf(note.Config), note.ConfigIndex
 	}
 	votes := n.votes.Shard(uint32(s))

@@ -13,9 +13,11 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/manykv/manykv/cluster/internal/history"
 	"github.com/manykv/manykv/cluster/internal/logging"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -29,7 +31,8 @@ type Config struct {
 	Keys      [][]byte // read from KeyFile; the first one encrypts
 	Peers     *peer.Nodes
 	Transport *transport.Transport
-	Served    func() (Load, error) // what this node has served since it started
+	History   *history.Recorder
+	Served    func() (history.Load, error) // what this node has served since it started
 	Fatal     func(error)
 	Logger    *slog.Logger
 }
@@ -53,7 +56,6 @@ type Agent struct {
 
 	mu      sync.Mutex // guards members
 	members map[sharding.NodeID]member
-	history *history
 }
 
 const (
@@ -76,7 +78,7 @@ const (
 
 // New returns an agent that does not know any nodes yet.
 func New() *Agent {
-	a := &Agent{members: make(map[sharding.NodeID]member), history: newHistory()}
+	a := &Agent{members: make(map[sharding.NodeID]member)}
 	a.ctx, a.stop = context.WithCancelCause(context.Background())
 	return a
 }
@@ -88,7 +90,9 @@ func (a *Agent) Open(cfg Config) error {
 	if err != nil {
 		return fmt.Errorf("gossip keys: %w", err)
 	}
-	a.cfg, a.moved, a.changed = cfg, cfg.Peers.Updates(), cfg.Peers.Updates()
+	a.cfg = cfg
+	a.moved = cfg.Peers.Updates()
+	a.changed = cfg.Peers.Updates()
 	a.net = newNetwork(cfg.Transport, ring, cfg.Logger)
 	a.settings = a.newSettings(a.net, ring, cfg.Transport.Self().Cluster)
 	if err := a.begin(); err != nil {
@@ -108,9 +112,12 @@ func (a *Agent) newSettings(net memberlist.Transport, ring *memberlist.Keyring, 
 	s.Label = cluster
 	s.EnableCompression = false
 	s.UDPBufferSize = packetBytes
+	s.GossipInterval = timescale.Of(s.GossipInterval)
 	s.TCPTimeout = streamTimeout
 	s.DeadNodeReclaimTime = reclaimAfter
-	s.Delegate, s.Events, s.Conflict = delegate{a}, delegate{a}, delegate{a}
+	s.Delegate = delegate{a}
+	s.Events = delegate{a}
+	s.Conflict = delegate{a}
 	s.Logger = log.New(&logger{logging.Lines{Logger: a.cfg.Logger}, logging.NewReminder(), a.cfg.KeyFile}, "", 0)
 	return s
 }
@@ -164,7 +171,7 @@ func (a *Agent) Close() error {
 // nodes.
 func (a *Agent) run() {
 	for a.list.Load() == nil {
-		if !wait.For(a.ctx, searchTick) {
+		if !wait.For(a.ctx, timescale.Of(searchTick)) {
 			return
 		}
 		if err := a.begin(); err != nil {
@@ -182,7 +189,7 @@ func (a *Agent) run() {
 
 // rejoin keeps searching for missing nodes.
 func (a *Agent) rejoin(list *memberlist.Memberlist) {
-	tick := time.NewTicker(rejoinEvery)
+	tick := time.NewTicker(timescale.Of(rejoinEvery))
 	defer tick.Stop()
 	for {
 		for _, addr := range a.missing(list) {
@@ -246,8 +253,26 @@ func (a *Agent) announce(list *memberlist.Memberlist) {
 	}
 }
 
+// reportLoad reports what this node serves to all nodes, until the node stops.
+func (a *Agent) reportLoad() {
+	a.cfg.History.Report(a.ctx, a.cfg.Peers.Self().Name, a.cfg.Served, a.sendToOthers, a.cfg.Logger)
+}
+
+// sendToOthers sends a datagram to each of the other nodes.
+func (a *Agent) sendToOthers(message []byte) {
+	list := a.list.Load()
+	if list == nil {
+		return
+	}
+	for _, m := range a.others() {
+		if err := list.SendBestEffort(&m.node, message); err != nil {
+			a.cfg.Logger.Debug("gossip: load not sent", "peer", m.node.Name, "error", err)
+		}
+	}
+}
+
 // announcePause is the pause after an announcement. Every node announces every map, and each announcement
-// reaches all nodes. In a large cluster that moves many shards, they would crowd out news of failed nodes.
+// reaches all nodes. In a large cluster that moves many shards, they would crowd out messages about failed nodes.
 // With this pause, the whole cluster makes at most about ten a second.
 func announcePause(nodes int) time.Duration {
 	const small = 5 // all nodes of such a cluster may be in the meta group

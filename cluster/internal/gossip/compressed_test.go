@@ -27,7 +27,11 @@ func TestCompressedPacketsOfMemberlistAreRecognised(t *testing.T) {
 	for _, compress := range []bool{false, true} {
 		out := &recorder{MockTransport: new(memberlist.MockNetwork).NewTransport("n1")}
 		s := memberlist.DefaultLANConfig()
-		s.Transport, s.SecretKey, s.Label, s.EnableCompression, s.LogOutput = out, key, "cluster", compress, io.Discard
+		s.Transport = out
+		s.SecretKey = key
+		s.Label = "cluster"
+		s.EnableCompression = compress
+		s.LogOutput = io.Discard
 		list, err := memberlist.Create(s)
 		if err != nil {
 			t.Fatal(err)

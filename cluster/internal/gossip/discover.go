@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -17,7 +18,7 @@ const longestDiscovery = time.Minute
 func (a *Agent) discover(list *memberlist.Memberlist) {
 	var alone, asked time.Time
 	said := ""
-	for range wait.Every(a.ctx, searchTick) {
+	for range wait.Every(a.ctx, timescale.Of(searchTick)) {
 		now := time.Now()
 		if list.NumMembers() > 1 {
 			alone = time.Time{}

@@ -165,12 +165,9 @@ func (d delegate) GetBroadcasts(int, int) [][]byte { return nil }
 
 // NotifyMsg receives the load of another node.
 func (d delegate) NotifyMsg(b []byte) {
-	r, err := decodeReport(b)
-	if err != nil {
+	if err := d.cfg.History.Receive(b); err != nil {
 		d.cfg.Logger.Debug("gossip: malformed message", "error", err)
-		return
 	}
-	d.history.add(&r)
 }
 
 // LocalState returns this node's history, for a node that joins.
@@ -178,8 +175,7 @@ func (d delegate) LocalState(join bool) []byte {
 	if !join {
 		return nil
 	}
-	p, _ := d.history.snapshot()
-	return p.append(nil)
+	return d.cfg.History.Export()
 }
 
 // MergeRemoteState copies the history of another node if this one joins.
@@ -187,10 +183,7 @@ func (d delegate) MergeRemoteState(b []byte, join bool) {
 	if !join || len(b) == 0 { // older nodes send none
 		return
 	}
-	p, err := decodeHistory(b)
-	if err != nil {
+	if err := d.cfg.History.Import(b); err != nil {
 		d.cfg.Logger.Debug("gossip: malformed history", "error", err)
-		return
 	}
-	d.history.restore(&p)
 }

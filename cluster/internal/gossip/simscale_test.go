@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/manykv/manykv/cluster/internal/history"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/sharding"
@@ -46,7 +47,7 @@ func TestSimScale(t *testing.T) {
 			c.start(sharding.NodeLimit)
 			c.awaitMembers()
 		})
-		time.Sleep(20 * time.Second) // news of the joins fades
+		time.Sleep(20 * time.Second) // until the joins are no longer gossiped
 		c.phase("idle", func() { time.Sleep(15 * time.Second) })
 		c.phase("two maps a second", func() {
 			defer c.changeMaps()()
@@ -91,7 +92,10 @@ func (c *simCluster) start(n int) {
 		time.Sleep(rand.N(2 * time.Second / sharding.NodeLimit))
 		node, a := c.m.Nodes[len(c.agents)], New()
 		peers := c.newPeers(node)
-		a.cfg = Config{Peers: peers, Logger: slog.New(slog.DiscardHandler), Served: func() (Load, error) { return Load{Nodes: 1, Disk: 1 << 37}, nil }}
+		a.cfg = Config{
+			Peers: peers, Logger: slog.New(slog.DiscardHandler), History: history.NewRecorder(),
+			Served: func() (history.Load, error) { return history.Load{Nodes: 1, Disk: 1 << 37}, nil },
+		}
 		a.changed = peers.Updates()
 		ring, _ := memberlist.NewKeyring(nil, make([]byte, 32)) // the size is right
 		list, err := memberlist.Create(a.newSettings(c.net.host(len(c.agents)), ring, "cluster"))
@@ -209,7 +213,10 @@ func (c *simCluster) await(what string, ok func(*Agent) bool) {
 
 // phase calls event and logs a row of a table.
 func (c *simCluster) phase(name string, event func()) {
-	began, bytes, packets, served := time.Now(), c.net.bytes.Load(), c.net.packets.Load(), c.served.Load()
+	began := time.Now()
+	bytes := c.net.bytes.Load()
+	packets := c.net.packets.Load()
+	served := c.served.Load()
 	event()
 	took := time.Since(began)
 	rate := func(n int64, nodes int) float64 { return float64(n) / float64(nodes) / took.Seconds() }

@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/cluster/internal/replica"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -53,7 +54,7 @@ type Balancer struct {
 func New(cfg Config) *Balancer {
 	return &Balancer{
 		cfg: cfg, led: make(map[sharding.Shard]ledShard), unsettled: make(map[raft.ServerID]time.Time),
-		unrest: unrest{seen: make(map[sharding.Shard]reign)},
+		unrest: unrest{seen: make(map[sharding.Shard]termLeader)},
 	}
 }
 
@@ -103,7 +104,7 @@ func (b *Balancer) TransferLeadership(ctx context.Context) {
 	now, replicas := time.Now(), b.cfg.Replicas.All()
 	for _, r := range replicas {
 		want, _ := shouldLead(m, r.Shard(), nil)
-		b.unrest.observe(now, r.Shard(), reign{r.State().Term, r.Leader()}, datadir.NodeOf(want))
+		b.unrest.observe(now, r.Shard(), termLeader{r.State().Term, r.Leader()}, datadir.NodeOf(want))
 	}
 	for _, r := range replicas {
 		state, leading := b.led[r.Shard()]
@@ -114,7 +115,7 @@ func (b *Balancer) TransferLeadership(ctx context.Context) {
 		case !leading:
 			b.led[r.Shard()] = ledShard{since: now}
 			continue
-		case now.Sub(state.since) < minLeaderAge || now.Before(state.next) || !b.unrest.calm(now):
+		case now.Sub(state.since) < timescale.Of(minLeaderAge) || now.Before(state.next) || !b.unrest.calm(now):
 			continue
 		}
 		want, ok := shouldLead(m, r.Shard(), r.Voters())
@@ -123,11 +124,11 @@ func (b *Balancer) TransferLeadership(ctx context.Context) {
 		}
 		if err := b.mayLead(ctx, m, r, want); err != nil {
 			b.cfg.Logger.Debug("leadership stays for now", "shard", r.Shard(), "to", want, "because", err)
-			b.unsettled[want] = time.Now().Add(checkPause)
+			b.unsettled[want] = time.Now().Add(timescale.Of(checkPause))
 			return
 		}
 		delete(b.unsettled, want)
-		b.led[r.Shard()] = ledShard{since: state.since, next: now.Add(transferPause)}
+		b.led[r.Shard()] = ledShard{since: state.since, next: now.Add(timescale.Of(transferPause))}
 		began := time.Now()
 		if err := b.transfer(ctx, r, want); err != nil {
 			b.cfg.Logger.Info("leadership not transferred", "shard", r.Shard(), "to", want, "error", err)

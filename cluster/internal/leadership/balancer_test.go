@@ -138,7 +138,10 @@ func TestCaughtUp(t *testing.T) {
 // although its replica is not running.
 func TestChangesThatMustWait(t *testing.T) {
 	b, m := newBalancer(t, fakeNodes{"n2": {progress: errors.New("no replica")}, "n3": {}, "old": {progress: errors.New("replaced")}})
-	self, out, up, old := serverOf(m, "n1"), serverOf(m, "n2"), serverOf(m, "n3"), raft.ServerID("old@0000000000000001")
+	self := serverOf(m, "n1")
+	out := serverOf(m, "n2")
+	up := serverOf(m, "n3")
+	old := raft.ServerID("old@0000000000000001")
 	for _, c := range []struct {
 		have []raft.ServerID
 		c    replica.Change

@@ -11,7 +11,9 @@ import (
 // The voter with the newest log is the first to succeed a lost leader. Voters with equal logs take
 // turns by shard. If no majority has lost the leader, no voter campaigns.
 func TestWhoFollowsALostLeader(t *testing.T) {
-	old, fresh, newTerm := entryID{9, 3}, entryID{10, 3}, entryID{2, 4}
+	old := entryID{9, 3}
+	fresh := entryID{10, 3}
+	newTerm := entryID{2, 4}
 	has := func(last entryID) leaderLoss { return leaderLoss{lost: true, last: last} }
 	for name, c := range map[string]struct {
 		shard  sharding.Shard

@@ -74,8 +74,8 @@ func (b *Balancer) handOver(ctx context.Context, selected func(*replica.Replica)
 	settled := b.settledSuccessors(ctx, led)
 	wait.Each(slices.All(led), func(_ int, r *replica.Replica) {
 		var err error
-		for _, heir := range b.successors(ctx, r.Shard(), r.Voters(), r.Status().Last, settled) {
-			if err = r.HandOver(ctx, heir); err == nil {
+		for _, candidate := range b.successors(ctx, r.Shard(), r.Voters(), r.Status().Last, settled) {
+			if err = r.HandOver(ctx, candidate); err == nil {
 				return
 			}
 		}
@@ -92,16 +92,16 @@ func (b *Balancer) settledSuccessors(ctx context.Context, led []*replica.Replica
 	if m == nil {
 		return settled
 	}
-	fellows := make(map[raft.ServerID][]raft.ServerID) // servers that share a shard with the given one
+	covoters := make(map[raft.ServerID][]raft.ServerID) // servers that share a shard with the given one
 	for _, r := range led {
 		voters := r.Voters()
 		for _, id := range voters {
-			fellows[id] = append(fellows[id], voters...)
+			covoters[id] = append(covoters[id], voters...)
 		}
 	}
-	delete(fellows, b.self())
+	delete(covoters, b.self())
 	var mu sync.Mutex // guards settled
-	wait.Each(maps.All(fellows), func(id raft.ServerID, others []raft.ServerID) {
+	wait.Each(maps.All(covoters), func(id raft.ServerID, others []raft.ServerID) {
 		slices.Sort(others)
 		err := b.settled(ctx, m, id, slices.Compact(others))
 		mu.Lock()
@@ -119,35 +119,37 @@ func (b *Balancer) successors(ctx context.Context, shard sharding.Shard, voters 
 	if m == nil {
 		return []raft.ServerID{""}
 	}
-	type heir struct {
-		id          raft.ServerID
-		flaws, turn int
+	type candidate struct {
+		id             raft.ServerID
+		penalty, place int
 	}
 	var order []sharding.NodeID
 	if g := m.Group(shard); g != nil { // not one that has just been split off another
 		order = g.Replicas
 	}
-	var heirs []heir
+	var candidates []candidate
 	for _, id := range voters {
 		if id != b.self() && b.Here(m, id) {
-			heirs = append(heirs, heir{id: id, turn: slices.Index(order, datadir.NodeOf(id))})
+			candidates = append(candidates, candidate{id: id, place: slices.Index(order, datadir.NodeOf(id))})
 		}
 	}
-	wait.Each(slices.All(heirs), func(i int, _ heir) {
-		h := &heirs[i]
+	wait.Each(slices.All(candidates), func(i int, _ candidate) {
+		h := &candidates[i]
 		if b.caughtUp(ctx, h.id, shard, last, transferLag) != nil {
-			h.flaws++
+			h.penalty++
 		}
 		if !settled[h.id] {
-			h.flaws += 2
+			h.penalty += 2
 		}
 	})
-	slices.SortFunc(heirs, func(x, y heir) int { return cmp.Or(cmp.Compare(x.flaws, y.flaws), cmp.Compare(x.turn, y.turn)) })
-	if len(heirs) == 0 {
+	slices.SortFunc(candidates, func(x, y candidate) int {
+		return cmp.Or(cmp.Compare(x.penalty, y.penalty), cmp.Compare(x.place, y.place))
+	})
+	if len(candidates) == 0 {
 		return []raft.ServerID{""}
 	}
-	ids := make([]raft.ServerID, len(heirs))
-	for i, h := range heirs {
+	ids := make([]raft.ServerID, len(candidates))
+	for i, h := range candidates {
 		ids[i] = h.id
 	}
 	return ids

@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -127,7 +128,7 @@ func (b *Balancer) mayElect() error {
 		return errors.New("the node's disk is exhausted")
 	}
 	for _, r := range b.cfg.Replicas.All() {
-		if time.Since(r.Started()) < raftnet.PromiseTime { // see raftnet.Group.Promise
+		if time.Since(r.Started()) < timescale.Of(raftnet.PromiseTime) { // see raftnet.Group.Promise
 			return errors.New("the node has just started")
 		}
 		if r.Machine().Position().Index+transferLag < r.State().Commit {

@@ -3,6 +3,7 @@ package leadership
 import (
 	"time"
 
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -21,18 +22,18 @@ const (
 // preferred leader. A shard that merely stays without a leader is no unrest: it must not keep the
 // others unbalanced.
 type unrest struct {
-	seen        map[sharding.Shard]reign
+	seen        map[sharding.Shard]termLeader
 	began, last time.Time // the first and last event of the latest period of unrest
 }
 
-// reign is a shard's leader in a term. The leader is "" if there is none.
-type reign struct {
+// termLeader is a shard's leader in a term. The leader is "" if there is none.
+type termLeader struct {
 	term   uint64
 	leader sharding.NodeID
 }
 
-// observe compares a shard's reign with that of the last call.
-func (u *unrest) observe(now time.Time, s sharding.Shard, r reign, preferred sharding.NodeID) {
+// observe compares a shard's term and leader with those of the last call.
+func (u *unrest) observe(now time.Time, s sharding.Shard, r termLeader, preferred sharding.NodeID) {
 	before := u.seen[s] // its term is 0 if the replica is new
 	u.seen[s] = r
 	if before.term > 0 && r != before && (r.leader == "" || r.leader != preferred || r.term > before.term+1) {
@@ -42,13 +43,15 @@ func (u *unrest) observe(now time.Time, s sharding.Shard, r reign, preferred sha
 
 // note records an event.
 func (u *unrest) note(now time.Time) {
-	if now.Sub(u.last) > u.calmNeeded()+minCalm { // otherwise the last period continues
+	if now.Sub(u.last) > u.calmNeeded()+timescale.Of(minCalm) { // otherwise the last period continues
 		u.began = now
 	}
 	u.last = now
 }
 
-func (u *unrest) calmNeeded() time.Duration { return min(max(u.last.Sub(u.began), minCalm), maxCalm) }
+func (u *unrest) calmNeeded() time.Duration {
+	return min(max(u.last.Sub(u.began), timescale.Of(minCalm)), timescale.Of(maxCalm))
+}
 
 // calm reports whether leaders may be transferred.
 func (u *unrest) calm(now time.Time) bool { return now.Sub(u.last) >= u.calmNeeded() }

@@ -8,28 +8,28 @@ import (
 )
 
 func TestLeadersStayUntilTheClusterIsCalm(t *testing.T) {
-	elections := func(n int) (reigns []reign) {
+	elections := func(n int) (leaders []termLeader) {
 		for i := range n {
-			reigns = append(reigns, reign{uint64(2 + i), "other"})
+			leaders = append(leaders, termLeader{uint64(2 + i), "other"})
 		}
-		return reigns
+		return leaders
 	}
 	for name, c := range map[string]struct {
-		reigns []reign // one a second, after term 1 of another node
-		want   time.Duration
+		leaders []termLeader // one a second, after term 1 of another node
+		want    time.Duration
 	}{
-		"nothing happens":                    {[]reign{{1, "other"}}, 0},
-		"a transfer to the preferred leader": {[]reign{{2, "preferred"}}, 0},
-		"it won after a failed election":     {[]reign{{3, "preferred"}}, minCalm},
+		"nothing happens":                    {[]termLeader{{term: 1, leader: "other"}}, 0},
+		"a transfer to the preferred leader": {[]termLeader{{term: 2, leader: "preferred"}}, 0},
+		"it won after a failed election":     {[]termLeader{{term: 3, leader: "preferred"}}, minCalm},
 		"one election":                       {elections(1), minCalm},
-		"the leader is lost":                 {[]reign{{1, ""}}, minCalm},
-		"the shard stays without a leader":   {[]reign{{1, ""}, {1, ""}, {1, ""}}, 0},
+		"the leader is lost":                 {[]termLeader{{term: 1, leader: ""}}, minCalm},
+		"the shard stays without a leader":   {[]termLeader{{term: 1, leader: ""}, {term: 1, leader: ""}, {term: 1, leader: ""}}, 0},
 		"elections for 7 seconds":            {elections(8), 7 * time.Second},
 		"elections for a minute":             {elections(60), maxCalm},
 	} {
-		u, now := unrest{seen: make(map[sharding.Shard]reign)}, time.Now()
-		u.observe(now, 1, reign{1, "other"}, "preferred")
-		for _, r := range c.reigns {
+		u, now := unrest{seen: make(map[sharding.Shard]termLeader)}, time.Now()
+		u.observe(now, 1, termLeader{term: 1, leader: "other"}, "preferred")
+		for _, r := range c.leaders {
 			now = now.Add(time.Second)
 			u.observe(now, 1, r, "preferred")
 		}

@@ -1,6 +1,10 @@
 package logging
 
-import "time"
+import (
+	"time"
+
+	"github.com/manykv/manykv/internal/timescale"
+)
 
 // Reminder limits repeated log lines: a new reason is logged at once, the same one only now and
 // then. The zero value logs the first reason at once. Only one goroutine at a time may use it.
@@ -17,7 +21,7 @@ const (
 )
 
 // NewReminder returns a reminder that repeats the first reason sooner than later ones.
-func NewReminder() *Reminder { return &Reminder{next: time.Now().Add(remindAfter)} }
+func NewReminder() *Reminder { return &Reminder{next: time.Now().Add(timescale.Of(remindAfter))} }
 
 // Due reports whether to log a reason now.
 func (r *Reminder) Due(why string) bool {

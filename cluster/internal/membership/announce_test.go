@@ -166,7 +166,9 @@ func TestTheSearchForTheOriginal(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			withCopy(t, func(t *testing.T, n1, n2, copied *node) {
 				n2.announceTo(t.Context(), "n1")
-				n2.delay, n2.absent, n2.rival = c.delay, c.absent, c.rival
+				n2.delay = c.delay
+				n2.absent = c.absent
+				n2.rival = c.rival
 				n1.all.byAt[at(9)] = copied
 				m := *n1.cfg.Peers.Map()
 				for m.Epoch++; len(m.Nodes) < c.nodes; {

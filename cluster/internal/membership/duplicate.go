@@ -29,8 +29,8 @@ const (
 	// announceSlack is how long an accepted process's announcement must be overdue before a search for
 	// it ends without an answer.
 	announceSlack = announceEvery / 2
-	// duplicatePatience limits the search after the start: on a busy machine, a duplicate answers late.
-	duplicatePatience = time.Minute
+	// duplicateTimeout limits the search after the start: on a busy machine, a duplicate answers late.
+	duplicateTimeout = time.Minute
 )
 
 // duplicates reports whether h comes from another process with the given node's data directory.
@@ -108,7 +108,7 @@ func (n *Member) RefuseDuplicate(ctx context.Context, m *sharding.Map) error {
 func (n *Member) WatchForDuplicate(ctx context.Context) error {
 	for wait.For(ctx, firstReport) {
 		if m := n.cfg.Peers.Map(); m != nil && slices.ContainsFunc(m.Nodes, n.isSelf) {
-			return n.findDuplicate(ctx, append(n.formerAddrs(cmp.Or(n.formerMap.Load(), m)), n.self().Addr), duplicatePatience)
+			return n.findDuplicate(ctx, append(n.formerAddrs(cmp.Or(n.formerMap.Load(), m)), n.self().Addr), duplicateTimeout)
 		}
 	}
 	return nil
@@ -125,8 +125,8 @@ func (n *Member) formerAddrs(m *sharding.Map) (addrs []string) {
 }
 
 // findDuplicate asks each address until it answers, for at most the given time.
-func (n *Member) findDuplicate(ctx context.Context, addrs []string, most time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, most)
+func (n *Member) findDuplicate(ctx context.Context, addrs []string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	self, found := n.self(), make([]error, len(addrs))
 	wait.Each(slices.All(addrs), func(i int, addr string) {

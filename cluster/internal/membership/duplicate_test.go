@@ -73,7 +73,7 @@ func TestBusyDuplicate(t *testing.T) {
 		n1 := all.open(1, nil)
 		founded(t, 1, n1)
 		moved := all.copyOf(n1)
-		moved.cfg.Network = late{moved.cfg.Network, time.Now().Add(duplicatePatience / 2)}
+		moved.cfg.Network = late{moved.cfg.Network, time.Now().Add(duplicateTimeout / 2)}
 		m := n1.cfg.Peers.Map()
 		testkit.Must(t, moved.RefuseDuplicate(t.Context(), m))
 		moved.cfg.Peers.UseMap(m)
@@ -85,7 +85,7 @@ func TestBusyDuplicate(t *testing.T) {
 
 // TestABusyNodeIsNotReplaced: a second node of the same name replaces the first only if that stays silent.
 func TestABusyNodeIsNotReplaced(t *testing.T) {
-	for silence, requests := range map[time.Duration]int{lostPatience - time.Second: 0, time.Hour: 1} {
+	for silence, requests := range map[time.Duration]int{lostAfter - time.Second: 0, time.Hour: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			all := newNodes(t)
 			n1, n2 := all.open(1, nil), all.open(2, nil)
@@ -97,7 +97,7 @@ func TestABusyNodeIsNotReplaced(t *testing.T) {
 			m := n1.cfg.Peers.Map()
 			known, _ := m.Node("n2")
 			missing := ""
-			for end := time.Now().Add(2 * lostPatience); len(n1.asked) == 0 && time.Now().Before(end); time.Sleep(joinTick) {
+			for end := time.Now().Add(2 * lostAfter); len(n1.asked) == 0 && time.Now().Before(end); time.Sleep(joinTick) {
 				missing = twin.requestReplace(t.Context(), m, known, nil)
 			}
 			if len(n1.asked) != requests {

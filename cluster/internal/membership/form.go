@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/logging"
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -43,9 +44,9 @@ func (n *Member) Form(ctx context.Context) error {
 		if trouble.Due(missing.Reason) {
 			n.cfg.Logger.Warn("not a member of a cluster yet", "because", missing.Reason, "asked", around.tried())
 		}
-		tick := formTick
+		tick := timescale.Of(formTick)
 		if missing.Waiting {
-			tick = joinTick
+			tick = timescale.Of(joinTick)
 		}
 		if !wait.For(ctx, tick) {
 			return context.Cause(ctx)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/logging"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -23,9 +24,11 @@ const greetFor = 10 * time.Second
 func (n *Member) Greet(ctx context.Context) error {
 	f := n.cfg.Dir.Founded()
 	n.cfg.Logger.Info("rejoining", "cluster", datadir.FormatID(f.Cluster), "nodes", f.Names())
-	around, trouble, began := newSearch(n), logging.NewReminder(), time.Now()
+	around := newSearch(n)
+	trouble := logging.NewReminder()
+	began := time.Now()
 	answered, told := map[sharding.NodeID]bool{n.self().Name: true}, false
-	for first := true; first || wait.For(ctx, formTick); first = false {
+	for first := true; first || wait.For(ctx, timescale.Of(formTick)); first = false {
 		met, refused := around.ask(ctx, n.peerAddrs())
 		if refused != nil && first {
 			n.cfg.Logger.Warn("rejected by another node", "error", refused)
@@ -54,11 +57,11 @@ func (n *Member) Greet(ctx context.Context) error {
 		}
 		known := n.cfg.Peers.Known()
 		here := count(known, func(id sharding.NodeID) bool { return answered[id] })
-		most := here > len(known)/2
+		hasMajority := here > len(known)/2
 		switch {
-		case here == len(known) && !around.silent(), most && time.Since(began) > greetFor:
+		case here == len(known) && !around.silent(), hasMajority && time.Since(began) > greetFor:
 			return nil
-		case !most && trouble.Due(""):
+		case !hasMajority && trouble.Due(""):
 			n.cfg.Logger.Warn("too few nodes of the cluster found", "found", here, "of", len(known), "asked", around.tried())
 		}
 	}

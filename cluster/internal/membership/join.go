@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -170,9 +171,9 @@ func (n *Member) lostMetaNodes(m *sharding.Map, met []discoveredNode) int {
 	})
 }
 
-// lostPatience is how long a node's old address must be silent before its data directory counts as lost. A busy
+// lostAfter is how long a node's old address must be silent before its data directory counts as lost. A busy
 // node may miss a few hellos, and replacing it cannot be undone.
-const lostPatience = 5 * time.Second
+const lostAfter = 5 * time.Second
 
 // stillRuns returns why a process may still use a node's old data directory, or "": the node may have been started twice.
 func (n *Member) stillRuns(ctx context.Context, old sharding.Node) string {
@@ -186,8 +187,8 @@ func (n *Member) stillRuns(ctx context.Context, old sharding.Node) string {
 	case n.silentSince.IsZero():
 		n.silentSince = time.Now()
 	}
-	if time.Since(n.silentSince) < lostPatience {
-		return fmt.Sprintf("waiting up to %v for an answer from %s", lostPatience, old.Addr)
+	if time.Since(n.silentSince) < lostAfter {
+		return fmt.Sprintf("waiting up to %v for an answer from %s", lostAfter, old.Addr)
 	}
 	return ""
 }
@@ -197,7 +198,7 @@ func (n *Member) stillRuns(ctx context.Context, old sharding.Node) string {
 // intended.
 func (n *Member) rejoin(ctx context.Context) {
 	trouble := logging.NewReminder()
-	for wait.For(ctx, joinTick) {
+	for wait.For(ctx, timescale.Of(joinTick)) {
 		n.asking.Lock()
 		leaving := n.leaving
 		n.asking.Unlock()

@@ -122,8 +122,8 @@ func count(nodes []sharding.NodeID, match func(sharding.NodeID) bool) (n int) {
 }
 
 // callAt calls the node that should be at an address.
-func (n *Member) callAt(ctx context.Context, most time.Duration, id sharding.NodeID, addr string, method byte, request []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, most)
+func (n *Member) callAt(ctx context.Context, timeout time.Duration, id sharding.NodeID, addr string, method byte, request []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	b, from, err := n.cfg.Network.CallAddr(ctx, addr, method, request)
 	if err == nil && (from.Role != transport.RoleNode || from.Name != string(id)) {

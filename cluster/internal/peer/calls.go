@@ -16,7 +16,8 @@ import (
 
 const (
 	// ElectionTimeout is Raft's election and heartbeat time-out. Heartbeats queue behind a
-	// follower's fsync, so it must be much longer than a slow fsync.
+	// follower's fsync, so it must be much longer than a slow fsync. Raft gets it through
+	// package timescale. Time limits of requests that derive from it are not scaled.
 	ElectionTimeout = time.Second
 	// ConfirmTimeout limits one message to one peer, so that a read without a majority fails long
 	// before its deadline.
@@ -26,12 +27,12 @@ const (
 // WithReplyMargin returns a context that ends shortly before the caller's deadline, so that the
 // caller still receives the outcomes known by then.
 func WithReplyMargin(ctx context.Context) (context.Context, context.CancelFunc) {
-	const most = 200 * time.Millisecond // several round trips
+	const maxMargin = 200 * time.Millisecond // several round trips
 	at, ok := ctx.Deadline()
 	if !ok {
 		return context.WithCancel(ctx)
 	}
-	return context.WithDeadline(ctx, at.Add(-min(most, time.Until(at)/10)))
+	return context.WithDeadline(ctx, at.Add(-min(maxMargin, time.Until(at)/10)))
 }
 
 // DecodeStatus decodes the answer to wire.MethodStatus.

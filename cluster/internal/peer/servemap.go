@@ -55,7 +55,9 @@ func (n *Nodes) viewOf(ctx context.Context, m *sharding.Map) *sharding.Map {
 		zones = last.zones
 	}
 	if last.view == nil || last.view.Epoch != m.Epoch || !maps.Equal(zones, last.zones) || !slices.Equal(away, last.away) {
-		last.view, last.zones, last.away = m.SettledView(zones, away), zones, away
+		last.view = m.SettledView(zones, away)
+		last.zones = zones
+		last.away = away
 	}
 	return last.view
 }

@@ -175,7 +175,9 @@ func (c *Confirmer) newConfirmation(r Leader) *Confirmation {
 		c.spare = make([]Confirmation, 128)
 	}
 	k := &c.spare[0]
-	c.spare, k.c, k.r = c.spare[1:], c, r
+	c.spare = c.spare[1:]
+	k.c = c
+	k.r = r
 	return k
 }
 

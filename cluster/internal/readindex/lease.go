@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/manykv/manykv/internal/seededbug"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/transport/raftnet"
 )
@@ -50,7 +51,7 @@ func (c *Confirmer) startLease(r Leader) *Confirmation {
 		return c.start(r, true)
 	}
 	c.count.Leased++
-	if c.clock()-r.Promises().asked >= renewAfter {
+	if c.clock()-r.Promises().asked >= timescale.Of(renewAfter) {
 		c.start(r, true)
 	}
 	k := c.newConfirmation(r)
@@ -92,9 +93,11 @@ func (p *Promises) note(k *Confirmation, from raft.ServerID) {
 		return
 	}
 	if p.term != k.term || !slices.Equal(p.voters, k.voters) {
-		p.term, p.voters, p.until = k.term, k.voters, make(map[raft.ServerID]time.Duration)
+		p.term = k.term
+		p.voters = k.voters
+		p.until = make(map[raft.ServerID]time.Duration)
 	}
-	p.until[from] = max(p.until[from], k.since+leaseTime)
+	p.until[from] = max(p.until[from], k.since+timescale.Of(leaseTime))
 	p.given = time.Now()
 }
 
@@ -105,7 +108,7 @@ func (c *Confirmer) EndLease(ctx context.Context, r Leader) (resume func()) {
 	c.mu.Lock()
 	p := r.Promises()
 	p.ending++
-	left := time.Until(p.given.Add(raftnet.PromiseTime))
+	left := time.Until(p.given.Add(timescale.Of(raftnet.PromiseTime)))
 	c.mu.Unlock()
 	if left > 0 {
 		wait.For(ctx, left)

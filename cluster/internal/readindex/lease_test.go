@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/transport/raftnet"
 )
@@ -92,6 +93,20 @@ func TestWhatEndsALease(t *testing.T) {
 					t.Error("a read was answered by the lease")
 				}
 			})
+		})
+	}
+}
+
+// Test clusters shorten promises, so a lease must shrink with them.
+func TestALeaseEndsBeforeItsPromiseAtAnyTimeScale(t *testing.T) {
+	defer timescale.Set(timescale.Set(timescale.Production))
+	for _, percent := range []int{25, 50, timescale.Production, 300} {
+		timescale.Set(percent)
+		leaseTest(t, func(t *testing.T, c *Confirmer, _ post, shard *fakeShard) {
+			time.Sleep(timescale.Of(raftnet.PromiseTime) * 9 / 10)
+			if k := c.Begin(shard, kv.Lease); ended(k) && k.err == nil {
+				t.Errorf("at %d %%, a read was answered by a lease in the last tenth of its promise", percent)
+			}
 		})
 	}
 }

@@ -65,10 +65,10 @@ type simPeer struct {
 }
 
 const (
-	// simBeat is how often a leader sends its log, and simPatience how long the others wait for
+	// simBeat is how often a leader sends its log, and simElectionTimeout how long the others wait for
 	// that: about as many beats as in the real system.
-	simBeat     = 80 * time.Millisecond
-	simPatience = peer.ElectionTimeout
+	simBeat            = 80 * time.Millisecond
+	simElectionTimeout = peer.ElectionTimeout
 )
 
 func newSimGroup(s *sim.Seed, size int) *simGroup {
@@ -101,8 +101,8 @@ func (g *simGroup) run() {
 }
 
 // rand64 draws a duration below most.
-func rand64(rng *rand.Rand, most time.Duration) time.Duration {
-	return time.Duration(rng.Int64N(int64(most)))
+func rand64(rng *rand.Rand, limit time.Duration) time.Duration {
+	return time.Duration(rng.Int64N(int64(limit)))
 }
 
 // end wakes all peers and waits until all goroutines have ended.
@@ -210,7 +210,7 @@ func (p *simPeer) tick(rng *rand.Rand) {
 	case p.group.ended || p.asleep != nil:
 	case p.leading:
 		p.spread()
-	case time.Since(p.heard) > simPatience+rand64(rng, simPatience):
+	case time.Since(p.heard) > simElectionTimeout+rand64(rng, simElectionTimeout):
 		p.stand()
 	}
 }
@@ -220,14 +220,19 @@ func (p *simPeer) follow(term uint64) {
 	if term <= p.term {
 		return
 	}
-	p.term, p.voted, p.leading, p.leader = term, -1, false, -1
+	p.term = term
+	p.voted = -1
+	p.leading = false
+	p.leader = -1
 	p.changed()
 }
 
 // stand asks for votes in a new term.
 func (p *simPeer) stand() {
 	p.follow(p.term + 1)
-	p.voted, p.votes, p.heard = p.place, map[int]bool{p.place: true}, time.Now()
+	p.voted = p.place
+	p.votes = map[int]bool{p.place: true}
+	p.heard = time.Now()
 	p.group.seed.Note("%s stands in term %d", p.id, p.term)
 	term, last := p.term, p.last()
 	for _, q := range p.group.peers {
@@ -272,7 +277,9 @@ func (p *simPeer) elected(term uint64, voter int) {
 		return
 	}
 	p.group.seed.Note("%s leads in term %d", p.id, p.term)
-	p.leading, p.leader, p.match = true, p.place, make(map[int]uint64)
+	p.leading = true
+	p.leader = p.place
+	p.match = make(map[int]uint64)
 	p.changed()
 	p.propose(simEntry{term: term, lead: true})
 }
@@ -286,7 +293,9 @@ func (p *simPeer) propose(e simEntry) uint64 {
 
 // spread sends the whole log to all peers.
 func (p *simPeer) spread() {
-	term, entries, commit := p.term, slices.Clone(p.log), p.commit
+	term := p.term
+	entries := slices.Clone(p.log)
+	commit := p.commit
 	for _, q := range p.group.peers {
 		if q == p {
 			continue

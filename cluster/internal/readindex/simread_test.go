@@ -138,7 +138,9 @@ func (p *simPeer) appliedAt(ctx context.Context, index uint64) (uint64, error) {
 // there in the same term. It returns the entry's index.
 func (p *simPeer) write(ctx context.Context) (uint64, error) {
 	p.group.mu.Lock()
-	term, leading, index := p.term, p.leading, uint64(0)
+	term := p.term
+	leading := p.leading
+	index := uint64(0)
 	if leading {
 		index = p.propose(simEntry{term: term})
 	}
@@ -171,7 +173,7 @@ type simHistory struct {
 // client sends requests to random nodes until the simulation ends.
 func (h *simHistory) client(name string, write bool) {
 	rng := h.group.seed.Source(name)
-	patience := []time.Duration{50 * time.Millisecond, peer.ConfirmTimeout, 3 * time.Second}
+	timeouts := []time.Duration{50 * time.Millisecond, peer.ConfirmTimeout, 3 * time.Second}
 	for began := time.Now(); time.Since(began) < simReadTime; {
 		time.Sleep(rand64(rng, 60*time.Millisecond))
 		p := h.group.peers[rng.IntN(len(h.group.peers))]
@@ -179,7 +181,7 @@ func (h *simHistory) client(name string, write bool) {
 		h.mu.Lock()
 		floor := h.floor
 		h.mu.Unlock()
-		ctx, cancel := context.WithTimeout(context.Background(), patience[rng.IntN(len(patience))])
+		ctx, cancel := context.WithTimeout(context.Background(), timeouts[rng.IntN(len(timeouts))])
 		time.Sleep(there)
 		if p.awake() {
 			var index uint64
@@ -261,7 +263,9 @@ func (g *simGroup) disturb() {
 // whichever leader is elected meanwhile.
 func TestSimReads(t *testing.T) {
 	testkit.SkipIfShort(t)
-	reads, writes, terms := 0, 0, uint64(0)
+	reads := 0
+	writes := 0
+	terms := uint64(0)
 	sim.Run(t, 150, nil, func(t *testing.T, s *sim.Seed) {
 		synctest.Test(t, func(t *testing.T) {
 			s.Begin()
@@ -281,7 +285,9 @@ func TestSimReads(t *testing.T) {
 			if err := errors.Join(g.broken, h.stale); err != nil {
 				t.Fatal(err)
 			}
-			reads, writes, terms = reads+h.reads, writes+h.writes, terms+g.peers[0].term
+			reads = reads + h.reads
+			writes = writes + h.writes
+			terms = terms + g.peers[0].term
 		})
 	})
 	t.Logf("%d reads and %d writes were answered, in %d terms", reads, writes, terms)

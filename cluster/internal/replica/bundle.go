@@ -39,7 +39,9 @@ func (r *Replica) bundlingRule(commands [][]byte) func(a, b []byte) bool {
 func bundled(commands [][]byte, mayShare func(a, b []byte) bool) []entry {
 	entries := make([]entry, 0, 1)
 	for len(commands) > 0 {
-		first, n, size := commands[0], 1, len(commands[0])
+		first := commands[0]
+		n := 1
+		size := len(commands[0])
 		var written writtenKeys
 		for n < len(commands) && mayShare(first, commands[n]) && kv.BundleBytes(n+1, size+len(commands[n])) <= kv.MaxCommandBytes && written.admit(commands[:n+1]) {
 			size += len(commands[n])

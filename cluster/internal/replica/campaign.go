@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/transport/raftnet"
 )
@@ -42,7 +43,7 @@ func (r *Replica) isPreferredLeader() bool {
 // initialElectionTimeout is the election time-out until campaignIfPreferred ends.
 func (r *Replica) initialElectionTimeout() time.Duration {
 	if r.isPreferredLeader() {
-		return r.currentElectionTimeout() + majorityWait
+		return r.currentElectionTimeout() + timescale.Of(majorityWait)
 	}
 	return r.currentElectionTimeout()
 }
@@ -54,7 +55,7 @@ func (r *Replica) campaignIfPreferred(ctx context.Context, group *raft.Raft, tic
 	if !r.isPreferredLeader() {
 		return
 	}
-	within, cancel := context.WithTimeout(ctx, majorityWait)
+	within, cancel := context.WithTimeout(ctx, timescale.Of(majorityWait))
 	defer cancel()
 	for within.Err() == nil && r.Leader() == "" && (!r.atAddr() || !r.majorityRuns(within)) {
 		wait.For(within, tick)
@@ -98,13 +99,15 @@ func (r *Replica) majorityRuns(ctx context.Context) bool {
 func (r *Replica) CampaignInOrder(term uint64, place int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	group, trans, running := r.raft.Load(), r.trans.Load(), r.running
+	group := r.raft.Load()
+	trans := r.trans.Load()
+	running := r.running
 	if group == nil { // closed
 		return
 	}
-	pause := time.Duration(place) * successionDelay
+	pause := time.Duration(place) * timescale.Of(successionDelay)
 	if place > 0 && trans.Promised() > 0 { // the first voter also has to wait for the end of the lost leader's lease
-		pause += raftnet.PromiseTime
+		pause += timescale.Of(raftnet.PromiseTime)
 	}
 	r.leading.Go(func() {
 		if !wait.For(running, pause) {

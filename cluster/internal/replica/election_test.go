@@ -30,7 +30,9 @@ func inChangingGroup(t *testing.T, test func(t *testing.T, g *changingGroup)) {
 		g := &changingGroup{simCluster: c, added: c.spare(parentShard)}
 		first, others := c.others()
 		others = slices.DeleteFunc(others, func(n *simNode) bool { return n == g.added })
-		g.first, g.stale, g.removed = first, others[0], others[1]
+		g.first = first
+		g.stale = others[0]
+		g.removed = others[1]
 		testkit.Must(t, g.added.set.open(c.m.Load().Group(parentShard)))
 		test(t, g)
 	})

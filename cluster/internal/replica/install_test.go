@@ -69,7 +69,9 @@ func underLeader(t *testing.T) *led {
 func (l *led) open(self raft.ServerAddress, cfg raftnet.Config) *raftnet.Net {
 	l.t.Helper()
 	node, _ := raftnet.Node(self)
-	cfg.Self, cfg.Sender, cfg.DialBulk = self, end{l, node}, end{l, node}.DialBulk
+	cfg.Self = self
+	cfg.Sender = end{l, node}
+	cfg.DialBulk = end{l, node}.DialBulk
 	n, err := raftnet.Open(cfg)
 	testkit.Must(l.t, err)
 	l.mu.Lock()
@@ -200,7 +202,7 @@ func TestSnapshotThatTheLogContradicts(t *testing.T) {
 				t.Fatalf("the first entries: %+v", resp)
 			}
 			at := entryID{10, now}
-			eventually(t, func() string {
+			testkit.Eventually(t, func() string {
 				if why := l.r.restartReason(t.Context()); why != "" { // as the control goroutine does
 					testkit.Must(t, errors.Join(l.r.Close(), l.r.Open()))
 				}
@@ -256,7 +258,7 @@ func TestSnapshotThatReachesALeader(t *testing.T) {
 	}
 	var resp raft.TimeoutNowResponse
 	testkit.Must(t, l.boss.TimeoutNow("", raft.ServerAddress(l.r.self), &raft.TimeoutNowRequest{RPCHeader: l.header()}, &resp))
-	eventually(t, func() string {
+	testkit.Eventually(t, func() string {
 		if l.r.Leader() != datadir.NodeOf(l.r.self) || !l.r.Leads() {
 			return "the replica does not lead"
 		}

@@ -9,14 +9,14 @@ func TestLoadCoversTheLastSeconds(t *testing.T) {
 	var r Replica
 	now := time.Now()
 	for i, second := range []struct{ read, written, wantRead, wantWritten int }{
-		{7, 7, 0, 0}, // one sample has no rate
-		{100, 1, 100, 1},
-		{300, 0, 200, 1},
-		{0, 0, 134, 1},
-		{0, 0, 100, 1},
-		{0, 0, 80, 1},
-		{0, 0, 60, 0},
-		{0, 50, 0, 10},
+		{read: 7, written: 7, wantRead: 0, wantWritten: 0}, // one sample has no rate
+		{read: 100, written: 1, wantRead: 100, wantWritten: 1},
+		{read: 300, written: 0, wantRead: 200, wantWritten: 1},
+		{read: 0, written: 0, wantRead: 134, wantWritten: 1},
+		{read: 0, written: 0, wantRead: 100, wantWritten: 1},
+		{read: 0, written: 0, wantRead: 80, wantWritten: 1},
+		{read: 0, written: 0, wantRead: 60, wantWritten: 0},
+		{read: 0, written: 50, wantRead: 0, wantWritten: 10},
 	} {
 		r.CountRead(second.read)
 		r.CountWritten(second.written)

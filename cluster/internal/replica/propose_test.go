@@ -60,7 +60,9 @@ func TestCommandsShareEntries(t *testing.T) {
 	other := kv.AppendDelete(nil, kv.Origin{Client: 7, Seq: 1}, 1, []string{"k"})
 	incr := kv.AppendIncrement(nil, kv.Origin{}, 1, "k", 1)
 	swap := kv.AppendSwap(nil, kv.Origin{}, 1, 1, kv.Pair{Key: "k"})
-	small, half, whole := set(1), set(kv.MaxCommandBytes/2-100), set(kv.MaxCommandBytes-100)
+	small := set(1)
+	half := set(kv.MaxCommandBytes/2 - 100)
+	whole := set(kv.MaxCommandBytes - 100)
 	for _, c := range []struct {
 		name     string
 		commands [][]byte

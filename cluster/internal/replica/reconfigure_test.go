@@ -73,8 +73,8 @@ func TestStepsOfAReconfiguration(t *testing.T) {
 						voters++
 					}
 				}
-				if most := max(len(want), len(strings.Fields(c.have))) + 1; voters > most {
-					t.Errorf("%d voters after %s, want at most %d", voters, change, most)
+				if maxVoters := max(len(want), len(strings.Fields(c.have))) + 1; voters > maxVoters {
+					t.Errorf("%d voters after %s, want at most %d", voters, change, maxVoters)
 				}
 			}
 			if got := strings.Join(steps, ", "); got != c.steps {

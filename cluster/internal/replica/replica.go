@@ -18,6 +18,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/cluster/internal/snapshot"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/raftnet"
@@ -126,8 +127,8 @@ func (r *Replica) Open() error {
 func (r *Replica) start() error {
 	cfg := raft.DefaultConfig()
 	cfg.LocalID = r.self
-	cfg.LeaderLeaseTimeout = leaderLease
-	cfg.CommitTimeout = commitTimeout
+	cfg.LeaderLeaseTimeout = timescale.Of(leaderLease)
+	cfg.CommitTimeout = timescale.Of(commitTimeout)
 	cfg.MaxAppendEntries = maxAppendEntries
 	cfg.BatchApplyCh = true                // the commands of one part are written to the log together
 	cfg.SnapshotThreshold = math.MaxUint64 // see compact.go

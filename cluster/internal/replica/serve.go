@@ -79,7 +79,9 @@ func (s *Set) ServeReadIndexes(ctx context.Context, request []byte, level kv.Lev
 	}
 	answer := []byte{peer.WireVersion}
 	for i, k := range s.cfg.Confirmer.BeginAll(leaders, level) {
-		code, index, leader := kv.CodeUnavailable, uint64(0), sharding.NodeID("")
+		code := kv.CodeUnavailable
+		index := uint64(0)
+		leader := sharding.NodeID("")
 		if k != nil {
 			var err error
 			if index, err = k.Wait(ctx); err == nil {

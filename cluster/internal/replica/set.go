@@ -84,7 +84,10 @@ func NewSet(cfg Config) (*Set, error) {
 	s := &Set{cfg: cfg, locks: newShardLocks()}
 	s.firstMap = sync.OnceValues(func() (*sharding.Map, error) { return cfg.Founded().FirstMap() })
 	s.replicas.Store(&map[sharding.Shard]*Replica{})
-	cfg.Net.Holds, cfg.Net.Covered, cfg.Net.Stage, cfg.Net.LogState = s.holds, s.covered, s.stage, s.logState
+	cfg.Net.Holds = s.holds
+	cfg.Net.Covered = s.covered
+	cfg.Net.Stage = s.stage
+	cfg.Net.LogState = s.logState
 	var err error
 	if s.Net, err = raftnet.Open(cfg.Net); err != nil {
 		return nil, err
@@ -237,7 +240,9 @@ func (s *Set) open(g *sharding.Group) error {
 		return err
 	}
 	r := s.newReplica(g, data)
-	r.data, r.newborn, r.unborn = data, born, unborn
+	r.data = data
+	r.newborn = born
+	r.unborn = unborn
 	r.applied = func() { s.watchChildren(r) }
 	if err := s.add(r); err != nil {
 		return err

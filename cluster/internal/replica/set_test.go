@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -118,25 +117,10 @@ func alone(t *testing.T) (*Set, *Replica) {
 	return s, r
 }
 
-// eventually waits until ok returns "", or fails the test with what it returned last.
-func eventually(t *testing.T, ok func() string) {
-	t.Helper()
-	const enough = time.Minute
-	for end := time.Now().Add(enough); ; time.Sleep(time.Millisecond) {
-		missing := ok()
-		if missing == "" {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("after %v: %s", enough, missing)
-		}
-	}
-}
-
 // awaitLeads waits until a replica leads, and its machine has applied that.
 func awaitLeads(t *testing.T, r *Replica) {
 	t.Helper()
-	eventually(t, func() string {
+	testkit.Eventually(t, func() string {
 		if group := r.raft.Load(); !r.Leads() || !r.announced(group) {
 			return "no leader"
 		}

@@ -159,7 +159,7 @@ func (f *failoverSim) moveUntil(s sharding.Shard, from *simNode, step raft.Confi
 	f.meta.move(s, from)
 	select {
 	case <-reached:
-	case <-time.After(patience):
+	case <-time.After(simWaitLimit):
 		f.c.t.Fatalf("the move does not reach %s: %v\n%s", step, *f.todo.Load(), f.c.describe())
 	}
 }
@@ -201,7 +201,7 @@ func (f *failoverSim) failOver(s sharding.Shard) {
 // elected waits until a connected replica wins an election. Unlike leader, it does not wait for the first entry.
 func (c *simCluster) elected(s sharding.Shard) *Replica {
 	c.t.Helper()
-	for began := time.Now(); time.Since(began) < patience; time.Sleep(simLatency) {
+	for began := time.Now(); time.Since(began) < simWaitLimit; time.Sleep(simLatency) {
 		for _, n := range c.all() {
 			if r := n.set.Get(s); r != nil && r.Leads() && !n.down.Load() && c.connected(n) {
 				return r

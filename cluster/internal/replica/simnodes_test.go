@@ -53,8 +53,8 @@ type simCluster struct {
 	reached func(n *simNode, step string)
 }
 
-// patience is how long tests wait for what must happen, in virtual time: several elections.
-const patience = 30 * time.Second
+// simWaitLimit is how long tests wait for what must happen, in virtual time: several elections.
+const simWaitLimit = 30 * time.Second
 
 // simNode is a process and its data directory.
 type simNode struct {
@@ -241,8 +241,8 @@ func (c *simCluster) eventually(ok func() string) {
 		if missing == "" {
 			return
 		}
-		if time.Since(began) > patience {
-			c.t.Fatalf("after %v: %s\n%s", patience, missing, c.describe())
+		if time.Since(began) > simWaitLimit {
+			c.t.Fatalf("after %v: %s\n%s", simWaitLimit, missing, c.describe())
 		}
 	}
 }

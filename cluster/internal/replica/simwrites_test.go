@@ -38,7 +38,7 @@ func (k *counters) increment(key string) bool {
 	time.Sleep(time.Millisecond + rand.N(k.c.pace)) // or virtual time would not advance
 	k.seq++
 	command := kv.AppendIncrement(nil, kv.Origin{Client: k.client, Seq: k.seq, Acked: k.seq - 1}, 1, key, 1)
-	for began := time.Now(); time.Since(began) < patience; time.Sleep(10 * time.Millisecond) {
+	for began := time.Now(); time.Since(began) < simWaitLimit; time.Sleep(10 * time.Millisecond) {
 		for shard := range len(k.c.m.Load().Groups) + 1 { // and one that the map does not have yet
 			if k.c.propose(sharding.Shard(shard+1), command).Outcome == kv.OutcomeApplied {
 				k.counts[key]++
@@ -84,7 +84,7 @@ func (c *simCluster) underWrites(test func()) {
 			for !stop.Load() {
 				for key := range k.counts {
 					if !k.increment(key) {
-						c.t.Errorf("%q: no answer in %v", key, patience)
+						c.t.Errorf("%q: no answer in %v", key, simWaitLimit)
 						return
 					}
 				}

@@ -17,13 +17,13 @@ import (
 // three nodes share the machine's disk and processors, so a cluster is faster. Run it with -benchtime 5x.
 func BenchmarkSplit(b *testing.B) {
 	b.Run("single keys", func(b *testing.B) { benchmarkSplit(b, &writeLoad{clients: 8, pairs: 1, pause: 10 * time.Millisecond}) })
-	most := 0.0
-	b.Run("full load", func(b *testing.B) { most = benchmarkSplit(b, &writeLoad{clients: 4, pairs: 100}) })
+	maxRate := 0.0
+	b.Run("full load", func(b *testing.B) { maxRate = benchmarkSplit(b, &writeLoad{clients: 4, pairs: 100}) })
 	b.Run("half of it", func(b *testing.B) {
-		if most == 0 {
+		if maxRate == 0 {
 			b.Skip("needs the result of the full load")
 		}
-		benchmarkSplit(b, &writeLoad{clients: 4, pairs: 100, pause: time.Duration(4 * 100 / (most / 2) * float64(time.Second))})
+		benchmarkSplit(b, &writeLoad{clients: 4, pairs: 100, pause: time.Duration(4 * 100 / (maxRate / 2) * float64(time.Second))})
 	})
 }
 

@@ -13,7 +13,7 @@ func TestAReplicaStartsOverOnlyIfAMajorityHasItsEntries(t *testing.T) {
 		followers := slices.DeleteFunc(c.all(), func(n *simNode) bool { return n.leads(parentShard) != nil })
 		full, late := followers[0], followers[1]
 		startOver := func() bool {
-			time.Sleep(patience)
+			time.Sleep(simWaitLimit)
 			done, err := full.set.StartOver(t.Context(), parentShard)
 			testkit.Must(t, err)
 			return done

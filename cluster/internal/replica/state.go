@@ -148,7 +148,9 @@ func (r *Replica) Status() coordinator.ShardStatus {
 	case raft.Candidate:
 		s.Role = "candidate"
 	}
-	s.Leader, s.Term, s.Voters = r.Leader(), group.CurrentTerm(), datadir.NodesOf(r.Voters())
+	s.Leader = r.Leader()
+	s.Term = group.CurrentTerm()
+	s.Voters = datadir.NodesOf(r.Voters())
 	s.Nonvoters = datadir.NodesOf(r.serversWith(raft.Nonvoter))
 	s.Voteless = !slices.Contains(r.Voters(), r.self)
 	s.Last, s.Commit = group.LastIndex(), group.CommitIndex()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/transport/raftnet"
 )
@@ -78,7 +79,7 @@ func (r *Replica) currentElectionTimeout() time.Duration {
 	if r.newcomer.Load() {
 		return unlimitedTimeout
 	}
-	return peer.ElectionTimeout
+	return timescale.Of(peer.ElectionTimeout)
 }
 
 // attach connects the replica to its peers.
@@ -95,7 +96,7 @@ func (r *Replica) attach() *raftnet.Group {
 // qualify waits until a newcomer has caught up, then lets it take part.
 func (r *Replica) qualify(ctx context.Context, group *raft.Raft, trans *raftnet.Group) {
 	for ready := false; !ready; ready = r.qualifies(ctx, group) {
-		if !wait.For(ctx, qualifyTick) {
+		if !wait.For(ctx, timescale.Of(qualifyTick)) {
 			return
 		}
 	}

@@ -1,132 +1,52 @@
 package recovery
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
-	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
-	"github.com/manykv/manykv/transport/pki"
 )
 
-// patience is far more than anything here takes, even on a busy machine.
-const patience = testkit.Limit
-
-// testCluster is a cluster of nodes in this process, on loopback.
+// testCluster adds what the tests of this package do with their nodes.
 type testCluster struct {
-	t     testing.TB
-	dir   string
-	cfgs  []cluster.Config
-	nodes []*cluster.Node
-}
-
-func testLogger(name string) *slog.Logger {
-	if os.Getenv("MANYKV_TEST_LOG") == "" {
-		return slog.New(slog.DiscardHandler)
-	}
-	return slog.New(slog.NewTextHandler(os.Stderr, nil)).With("node", name)
-}
-
-func freeAddr(t testing.TB) string {
-	t.Helper()
-	addrs, err := freeport.Addrs(1)
-	testkit.Must(t, err)
-	return addrs[0]
+	*testcluster.Cluster[cluster.Config, *cluster.Node]
+	t testing.TB
 }
 
 // startCluster starts n nodes.
 func startCluster(t testing.TB, n int, edit func(cfg *cluster.Config)) *testCluster {
 	t.Helper()
-	c := &testCluster{t: t, dir: t.TempDir(), nodes: make([]*cluster.Node, n)}
-	certs := filepath.Join(c.dir, "certs")
-	testkit.Must(t, pki.NewCA(certs, "old"))
-	testkit.Must(t, pki.IssueClient(certs, "client"))
-	join, err := freeport.Addrs(n)
-	testkit.Must(t, err)
-	for i := range n {
-		name := fmt.Sprintf("n%d", i+1)
-		testkit.Must(t, pki.IssueNode(certs, name, nil))
-		cfg := nodeConfig(certs, filepath.Join(c.dir, name), name, join[i], join)
-		cfg.BootstrapExpect = n
+	c := testcluster.New(t, cluster.Open, n, func(_ int, cfg *cluster.Config) {
+		cfg.JournalBytes = cluster.MinJournalBytes
 		if edit != nil {
-			edit(&cfg)
-		}
-		c.cfgs = append(c.cfgs, cfg)
-		c.start(i)
-	}
-	t.Cleanup(func() {
-		for i := range c.nodes {
-			c.stop(i)
+			edit(cfg)
 		}
 	})
-	return c
+	c.StartAll()
+	return &testCluster{Cluster: c, t: t}
 }
 
-func nodeConfig(certs, data, name, addr string, join []string) cluster.Config {
-	return cluster.Config{
-		Name: name, DataDir: data, Listen: addr, Join: join, Logger: testLogger(name), JournalBytes: 8 << 20,
-		CAFile: filepath.Join(certs, "ca.crt"), GossipKeyFile: filepath.Join(certs, "gossip.key"),
-		CertFile: filepath.Join(certs, name+".crt"), KeyFile: filepath.Join(certs, name+".key"),
-	}
-}
-
-func (c *testCluster) start(i int) {
-	c.t.Helper()
-	node, err := cluster.Open(c.cfgs[i])
-	testkit.Must(c.t, err)
-	c.nodes[i] = node
-}
-
-func (c *testCluster) stop(i int) {
-	c.t.Helper()
-	if c.nodes[i] == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	if err := c.nodes[i].Close(ctx); err != nil {
-		c.t.Errorf("close n%d: %v", i+1, err)
-	}
-	c.nodes[i] = nil
-}
-
-// eventually waits until ok returns "". If that takes too long, it fails the test with the last result.
-func eventually(t testing.TB, ok func() string) {
-	t.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
-		missing := ok()
-		if missing == "" {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatal(missing)
-		}
-	}
+// addNode adds a node whose certificate exists, and returns its configuration.
+func (c *testCluster) addNode(name, addr string, join []string) *cluster.Config {
+	cfg := testcluster.NodeConfig[cluster.Config](c.Dir, name, addr, join)
+	cfg.JournalBytes = cluster.MinJournalBytes
+	i := c.Add(cfg)
+	return &c.Configs[i]
 }
 
 // caughtUp waits until a node has all acknowledged entries of its shards: a majority acknowledges them without it.
 func (c *testCluster) caughtUp(i int) {
 	c.t.Helper()
-	eventually(c.t, func() string { // then it has opened its replicas
-		ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
-		defer cancel()
-		if err := c.nodes[i].Ready(ctx); err != nil {
-			return err.Error()
-		}
-		return ""
-	})
+	testcluster.AwaitReady(c.t, c.Nodes[i]) // then it has opened its replicas
 	committed := make(map[sharding.Shard]uint64)
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		if n == nil {
 			continue
 		}
@@ -134,8 +54,8 @@ func (c *testCluster) caughtUp(i int) {
 			committed[s.Shard] = max(committed[s.Shard], s.Commit)
 		}
 	}
-	eventually(c.t, func() string {
-		for _, s := range c.nodes[i].Status().Shards {
+	testkit.Eventually(c.t, func() string {
+		for _, s := range c.Nodes[i].Status().Shards {
 			if s.Commit < committed[s.Shard] {
 				return fmt.Sprintf("shard %d: n%d has entry %d, want %d", s.Shard, i+1, s.Commit, committed[s.Shard])
 			}
@@ -154,30 +74,14 @@ func mapOf(t testing.TB, cl *client.Client) *sharding.Map {
 // dirs returns the data directories of some nodes.
 func (c *testCluster) dirs(nodes ...int) (dirs []string) {
 	for _, i := range nodes {
-		dirs = append(dirs, c.cfgs[i].DataDir)
+		dirs = append(dirs, c.Configs[i].DataDir)
 	}
 	return dirs
 }
 
 func (c *testCluster) client() *client.Client {
 	c.t.Helper()
-	certs := filepath.Join(c.dir, "certs")
-	cfg := client.Config{CAFile: filepath.Join(certs, "ca.crt"), CertFile: filepath.Join(certs, "client.crt"), KeyFile: filepath.Join(certs, "client.key")}
-	for i := range c.cfgs {
-		cfg.Addrs = append(cfg.Addrs, c.cfgs[i].Listen)
-	}
-	return open(c.t, cfg)
-}
-
-func open(t testing.TB, cfg client.Config) *client.Client {
-	t.Helper()
-	cfg.Timeout = patience
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	cl, err := client.Open(ctx, cfg)
-	testkit.Must(t, err)
-	t.Cleanup(func() { _ = cl.Close() })
-	return cl
+	return c.Client(c.ClientConfig())
 }
 
 // create creates a bucket, again if a change of leaders has lost the answer.
@@ -246,15 +150,10 @@ func build(t testing.TB, p *Plan, name string, addrs []string) *recovered {
 	}
 	testkit.Must(t, p.Build(t.Context(), r.target, &Progress{}))
 	testkit.Must(t, p.Close())
-	r.testCluster = &testCluster{t: t, dir: r.target.Dir, nodes: make([]*cluster.Node, len(addrs))}
-	for i, node := range r.target.Nodes {
-		r.cfgs = append(r.cfgs, nodeConfig(filepath.Join(r.dir, certsDir), r.target.data(node), string(node.Name), node.Addr, addrs))
-		r.start(i)
+	r.testCluster = &testCluster{Cluster: testcluster.In(t, cluster.Open, r.target.Dir), t: t}
+	for _, node := range r.target.Nodes {
+		r.addNode(string(node.Name), node.Addr, addrs).DataDir = r.target.data(node)
 	}
-	t.Cleanup(func() {
-		for i := range r.nodes {
-			r.stop(i)
-		}
-	})
+	r.StartAll()
 	return r
 }

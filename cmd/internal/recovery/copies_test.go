@@ -19,15 +19,15 @@ func TestRestoredCopies(t *testing.T) {
 	began := time.Now()
 	files := create(t, c.client(), "files")
 	c.caughtUp(0)
-	c.stop(0)
-	old := copyOf(t, c.cfgs[0].DataDir)
-	c.start(0)
+	c.Stop(0)
+	old := copyOf(t, c.Configs[0].DataDir)
+	c.Start(0)
 	c.caughtUp(0)
-	c.stop(2) // so that the writes need n1
+	c.Stop(2) // so that the writes need n1
 	testkit.Must(t, files.SetMany(t.Context(), pairs(100, "late")))
 	ended := time.Now()
-	c.stop(0)
-	c.stop(1)
+	c.Stop(0)
+	c.Stop(1)
 
 	wantOutOfDate := func(evidence string, dirs ...string) {
 		t.Helper()
@@ -40,16 +40,16 @@ func TestRestoredCopies(t *testing.T) {
 		}
 		testkit.Must(t, p.Close())
 	}
-	wantOutOfDate("knows a later state", old, c.cfgs[1].DataDir, c.cfgs[2].DataDir)
+	wantOutOfDate("knows a later state", old, c.Configs[1].DataDir, c.Configs[2].DataDir)
 
 	// The nodes restart, and add entries of their own. The copy is refused.
-	own := c.cfgs[0].DataDir
-	c.start(1)
-	c.start(2)
+	own := c.Configs[0].DataDir
+	c.Start(1)
+	c.Start(2)
 	c.caughtUp(1)
-	c.cfgs[0].DataDir = old
-	if node, err := cluster.Open(c.cfgs[0]); err == nil {
-		eventually(t, func() string {
+	c.Configs[0].DataDir = old
+	if node, err := cluster.Open(c.Configs[0]); err == nil {
+		testkit.Eventually(t, func() string {
 			if node.Err() == nil {
 				return "the copy still runs"
 			}
@@ -57,8 +57,8 @@ func TestRestoredCopies(t *testing.T) {
 		})
 		_ = node.Close(t.Context()) // it returns the refusal
 	}
-	c.stop(1)
-	c.stop(2)
+	c.Stop(1)
+	c.Stop(2)
 	wantOutOfDate("refused by node", old)
 
 	p := examine(t, append(c.dirs(1, 2), own))
@@ -79,19 +79,19 @@ func TestOnlyTheJournalIsBehind(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2, func(cfg *cluster.Config) { cfg.Shards = 1 })
 	files := create(t, c.client(), "files")
-	c.stop(0)
-	old := copyOf(t, c.cfgs[0].DataDir)
-	c.start(0)
+	c.Stop(0)
+	old := copyOf(t, c.Configs[0].DataDir)
+	c.Start(0)
 	testkit.Must(t, files.SetMany(t.Context(), pairs(10, "late")))
-	c.stop(0)
-	c.start(0) // announces a journal that has the write
+	c.Stop(0)
+	c.Start(0) // announces a journal that has the write
 	c.caughtUp(0)
-	c.stop(0)
-	c.stop(1)
-	processes, err := os.ReadFile(filepath.Join(c.cfgs[0].DataDir, "processes.json"))
+	c.Stop(0)
+	c.Stop(1)
+	processes, err := os.ReadFile(filepath.Join(c.Configs[0].DataDir, "processes.json"))
 	testkit.Must(t, err)
 	testkit.Must(t, os.WriteFile(filepath.Join(old, "processes.json"), processes, 0o600))
-	if p := examine(t, []string{old, c.cfgs[1].DataDir}); !slices.Equal(p.OutOfDate(), []string{old}) {
+	if p := examine(t, []string{old, c.Configs[1].DataDir}); !slices.Equal(p.OutOfDate(), []string{old}) {
 		t.Errorf("got %+v, want that the first is out of date", p.Directories)
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -54,6 +55,7 @@ func editIdentity(t testing.TB, dir, old, text string) {
 }
 
 func TestMain(m *testing.M) {
+	testcluster.ScaleTime()
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 }
 
@@ -79,15 +81,15 @@ func TestDirectories(t *testing.T) {
 	testkit.Must(t, cl.CreateBucket(t.Context(), "files"))
 	first, second := pairs(100, "first"), make([][]kv.Pair, 10)
 	testkit.Must(t, bucket(t, cl, "files").SetMany(t.Context(), first))
-	c.stop(0)
-	early := copyOf(t, c.cfgs[0].DataDir)
-	c.start(0)
+	c.Stop(0)
+	early := copyOf(t, c.Configs[0].DataDir)
+	c.Start(0)
 	for i := range second {
 		second[i] = pairs(900, fmt.Sprintf("second%d", i))
 		testkit.Must(t, bucket(t, c.client(), "files").SetMany(t.Context(), second[i]))
 	}
-	c.stop(0)
-	late := c.cfgs[0].DataDir
+	c.Stop(0)
+	late := c.Configs[0].DataDir
 	before := filesOf(t, late)
 
 	for _, bad := range []struct {
@@ -155,7 +157,9 @@ func flip(t testing.TB, pattern string, tenths int) (name string) {
 		b, err := os.ReadFile(f)
 		testkit.Must(t, err)
 		if n := len(bytes.TrimRight(b, "\x00")); n > used {
-			name, content, used = f, b, n
+			name = f
+			content = b
+			used = n
 		}
 	}
 	content[used*tenths/10] ^= 0xff
@@ -194,7 +198,7 @@ func damagedFiles(t *testing.T, late, early string, whole *Plan, written [][]kv.
 		t.Fatalf("got the lost shards %v and the problem %q, want one lost shard", lost, p.Directories[0].Problem)
 	}
 	old := whole.first
-	files := bucket(t, build(t, p, "new", []string{freeAddr(t)}).client(), "files")
+	files := bucket(t, build(t, p, "new", []string{testcluster.FreeAddr(t)}).client(), "files")
 	_, id := files.ID()
 	expect(t, files, slices.Concat(written...), func(key string) bool { return old.ShardOfKey(id, key) != lost[0] })
 	// An older copy of the shard is better than none.
@@ -210,7 +214,7 @@ func damagedFiles(t *testing.T, late, early string, whole *Plan, written [][]kv.
 	if got := p.Directories[0].Problem; !strings.Contains(got, "the first one written after 2") {
 		t.Errorf("got the problem %q, want that the log is damaged, and from when on", got)
 	}
-	files = bucket(t, build(t, p, "new", []string{freeAddr(t)}).client(), "files")
+	files = bucket(t, build(t, p, "new", []string{testcluster.FreeAddr(t)}).client(), "files")
 	expect(t, files, slices.Concat(written[:9]...), nil)
 }
 
@@ -258,6 +262,7 @@ func withoutNames(t *testing.T, p *Plan) {
 // TestReplicasOfDifferentMoments: some shards know of buckets that were created or deleted after the
 // last entry of others.
 func TestReplicasOfDifferentMoments(t *testing.T) {
+	t.Parallel()
 	m, err := cluster.CreateMember(filepath.Join(t.TempDir(), "n1"), "n1", "127.0.0.1:7400")
 	testkit.Must(t, err)
 	defer func() { testkit.Must(t, m.Close()) }()

@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/pki"
@@ -42,29 +43,29 @@ func TestASurvivorBecomesACluster(t *testing.T) {
 		err = cl.SetOrdered(t.Context(), "files", true)
 	}
 	testkit.Must(t, err)
-	c.stop(2)
+	c.Stop(2)
 	testkit.Must(t, files.SetMany(t.Context(), after))
 	if _, err := Examine(t.Context(), c.dirs(0), nil, &Progress{}); !errors.Is(err, cluster.ErrInUse) {
 		t.Errorf("a running node: got %v, want that it is in use", err)
 	}
 	c.caughtUp(0)
-	c.stop(1)
+	c.Stop(1)
 	lost, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	_, unknown := files.Increment(lost, "counter", 1)
 	if unknown == nil {
 		t.Fatal("a minority has acknowledged a write")
 	}
-	c.stop(0)
+	c.Stop(0)
 
 	p := examine(t, c.dirs(0))
 	for _, s := range p.Shards {
-		if s.From != c.cfgs[0].DataDir || s.Complete || s.Survivors != 1 || s.Replicas != 3 || time.Since(s.Last.Written) > time.Hour {
+		if s.From != c.Configs[0].DataDir || s.Complete || s.Survivors != 1 || s.Replicas != 3 || time.Since(s.Last.Written) > time.Hour {
 			t.Errorf("got %+v, want one of three replicas, with the time of its last entry", s)
 		}
 	}
 	// The new cluster has the old one's name and address, so that clients that get new certificates go on.
-	n := build(t, p, "old", []string{c.cfgs[0].Listen})
+	n := build(t, p, testcluster.Name, []string{c.Configs[0].Listen})
 	b := bucket(t, n.client(), "files")
 	expect(t, b, slices.Concat(before, after), nil)
 	if got, err := b.CountRange(t.Context(), kv.Range{From: "after-", To: "before."}); err != nil || got != len(before)+len(after) {
@@ -97,9 +98,9 @@ func TestASurvivorBecomesACluster(t *testing.T) {
 func goesOn(t *testing.T, old *testCluster, n *recovered, unknown error, cl *client.Client) {
 	t.Helper()
 	for _, file := range []string{"ca.crt", "client.key", "client.crt"} {
-		text, err := os.ReadFile(filepath.Join(n.dir, certsDir, file))
+		text, err := os.ReadFile(filepath.Join(n.Dir, certsDir, file))
 		testkit.Must(t, err)
-		testkit.Must(t, os.WriteFile(filepath.Join(old.dir, "certs", file), text, 0o600))
+		testkit.Must(t, os.WriteFile(filepath.Join(old.Dir, "certs", file), text, 0o600))
 	}
 	want := int64(0)
 	if errors.Is(unknown, kv.ErrUnknown) { // nearly always
@@ -117,7 +118,7 @@ func goesOn(t *testing.T, old *testCluster, n *recovered, unknown error, cl *cli
 // tokenOf returns the token of a change.
 func tokenOf(t testing.TB, b *client.Bucket) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Limit)
 	defer cancel()
 	for e, err := range b.Watch(ctx, client.WatchOptions{Present: true}) {
 		testkit.Must(t, err)
@@ -131,7 +132,7 @@ func tokenOf(t testing.TB, b *client.Bucket) string {
 
 func firstEvent(t testing.TB, b *client.Bucket, from string) client.Event {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Limit)
 	defer cancel()
 	for e, err := range b.Watch(ctx, client.WatchOptions{From: from}) {
 		testkit.Must(t, err)
@@ -144,18 +145,14 @@ func firstEvent(t testing.TB, b *client.Bucket, from string) client.Event {
 // strangers checks that a node and a client of the old cluster cannot connect to the new one.
 func strangers(t *testing.T, old *testCluster, n *recovered) {
 	t.Helper()
-	cfg := old.cfgs[1]
-	cfg.Join = []string{n.cfgs[0].Listen}
+	cfg := old.Configs[1]
+	cfg.Join = []string{n.Configs[0].Listen}
 	node, err := cluster.Open(cfg)
 	testkit.Must(t, err)
 	defer func() { testkit.Must(t, node.Close(t.Context())) }()
-	certs := filepath.Join(old.dir, "certs")
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
-	_, err = client.Open(ctx, client.Config{
-		Addrs: []string{n.cfgs[0].Listen}, CAFile: filepath.Join(certs, "ca.crt"),
-		CertFile: filepath.Join(certs, "client.crt"), KeyFile: filepath.Join(certs, "client.key"),
-	})
+	_, err = client.Open(ctx, old.ClientConfigAt(n.Configs[0].Listen))
 	if err == nil {
 		t.Error("a client of the old cluster was let in")
 	}
@@ -170,20 +167,18 @@ func strangers(t *testing.T, old *testCluster, n *recovered) {
 // grow starts a node that joins by itself, as pods do, and waits until it has a replica of each shard.
 func grow(t *testing.T, n *recovered) {
 	t.Helper()
-	certs := filepath.Join(n.dir, certsDir)
+	certs := filepath.Join(n.Dir, certsDir)
 	testkit.Must(t, pki.IssueNode(certs, "n2", nil))
-	addr := freeAddr(t)
-	n.cfgs = append(n.cfgs, nodeConfig(certs, filepath.Join(n.dir, "n2"), "n2", addr, []string{n.cfgs[0].Listen}))
-	n.cfgs[1].AutoJoin, n.cfgs[1].BootstrapExpect = true, 3
-	n.nodes = append(n.nodes, nil)
-	n.start(1)
+	cfg := n.addNode("n2", testcluster.FreeAddr(t), []string{n.Configs[0].Listen})
+	cfg.AutoJoin, cfg.BootstrapExpect = true, 3
+	n.Start(1)
 	waitForReplicas(t, n.client(), 2)
 }
 
 // waitForReplicas waits until each shard has the given number of replicas.
 func waitForReplicas(t testing.TB, cl *client.Client, want int) {
 	t.Helper()
-	eventually(t, func() string {
+	testkit.Eventually(t, func() string {
 		m := mapOf(t, cl)
 		fewest := len(m.Meta.Replicas)
 		for i := range m.Groups {
@@ -201,7 +196,9 @@ func waitForReplicas(t testing.TB, cl *client.Client, want int) {
 func TestShardsFromSeveralSurvivors(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 5, func(cfg *cluster.Config) { // an old one, with the other kind of log
-		cfg.Shards, cfg.ClusterVersion, cfg.LogStore = 5, kv.FirstVersion, "boltdb"
+		cfg.Shards = 5
+		cfg.ClusterVersion = kv.FirstVersion
+		cfg.LogStore = "boltdb"
 	})
 	cl := c.client()
 	files := create(t, cl, "files")
@@ -210,11 +207,11 @@ func TestShardsFromSeveralSurvivors(t *testing.T) {
 	old := mapOf(t, cl)
 	_, id := files.ID()
 	c.caughtUp(4)
-	c.stop(4)
+	c.Stop(4)
 	testkit.Must(t, files.SetMany(t.Context(), late))
 	c.caughtUp(3)
 	for i := range 4 {
-		c.stop(i)
+		c.Stop(i)
 	}
 
 	p := examine(t, c.dirs(4, 3))
@@ -228,12 +225,12 @@ func TestShardsFromSeveralSurvivors(t *testing.T) {
 	for _, s := range p.Shards {
 		g, want := old.Group(s.Shard), ""
 		switch {
-		case s.Shard == sharding.Meta && s.From == c.cfgs[4].DataDir: // nothing needs to be written there after n5 has stopped
+		case s.Shard == sharding.Meta && s.From == c.Configs[4].DataDir: // nothing needs to be written there after n5 has stopped
 			want = s.From
 		case g.Holds("n4"):
-			want = c.cfgs[3].DataDir
+			want = c.Configs[3].DataDir
 		case g.Holds("n5"):
-			want = c.cfgs[4].DataDir
+			want = c.Configs[4].DataDir
 		}
 		if s.From != want || s.Complete != (g.Holds("n4") && g.Holds("n5") && len(g.Replicas) == 3) {
 			t.Errorf("shard %d on %v: got %+v, want the replica in %q", s.Shard, g.Replicas, s, want)
@@ -242,7 +239,7 @@ func TestShardsFromSeveralSurvivors(t *testing.T) {
 	if len(p.Lost()) == 0 {
 		t.Fatalf("got no lost shard, want some that only lost nodes had")
 	}
-	n := build(t, p, "new", []string{freeAddr(t), freeAddr(t)})
+	n := build(t, p, "new", []string{testcluster.FreeAddr(t), testcluster.FreeAddr(t)})
 	cl = n.client()
 	b := bucket(t, cl, "files")
 	expect(t, b, early, on("n4", "n5"))

@@ -146,10 +146,10 @@ func (c *simCluster) fill() {
 		ballast[i].Value = make([]byte, 2<<10)
 		random.Read(ballast[i].Value)
 	}
-	c.commit(1, raft.LogCommand, kv.AppendSet(nil, kv.Origin{}, 1, ballast), []int{0, 1, 2})
-	c.write(1, 0, 1, 2)
+	c.commit(1, raft.LogCommand, kv.AppendSet(nil, kv.Origin{}, 1, ballast), []int{n1, n2, n3})
+	c.write(shard1, n1, n2, n3)
 	for n := range 3 {
-		c.compact(n, 1, 1)
+		c.compact(n, shard1, keepOneEntry)
 	}
 }
 

@@ -88,7 +88,7 @@ func (n snapshotNote) encode() []byte {
 func newSimCluster(t *testing.T, nodes int) *simCluster {
 	c := &simCluster{t: t, root: t.TempDir()}
 	for i := range nodes {
-		name := fmt.Sprint("n", i)
+		name := fmt.Sprint("n", i+1)
 		n := &simNode{dir: filepath.Join(c.root, name), replicas: make(map[sharding.Shard]*simReplica)}
 		var err error
 		n.Member, err = cluster.CreateMember(n.dir, sharding.NodeID(name), "127.0.0.1:7400")
@@ -130,7 +130,9 @@ func (c *simCluster) commit(number sharding.Shard, kind raft.LogType, data []byt
 // catchUp gives a node all committed entries of a shard.
 func (c *simCluster) catchUp(n int, s sharding.Shard) {
 	r := c.open(n, s)
-	r.logged, r.uncommitted, r.newcomer = c.shards[s].end(), nil, false
+	r.logged = c.shards[s].end()
+	r.uncommitted = nil
+	r.newcomer = false
 }
 
 // open returns a node's replica. A node without one applies the split if it can, or installs a snapshot.

@@ -10,6 +10,7 @@ import (
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
@@ -98,6 +99,7 @@ func (c *splitCase) half(key string) []kv.Pair {
 
 // TestSplitShards: the replicas of a shard and of its child are from different times.
 func TestSplitShards(t *testing.T) {
+	t.Parallel()
 	old, late := pairs(200, "key"), pairs(200, "key")
 	for i := range late {
 		late[i].Value = []byte("late")
@@ -122,7 +124,7 @@ func TestSplitShards(t *testing.T) {
 			if lost := p.Lost(); len(p.Shards) != 3 || !slices.Equal(lost, c.lost) {
 				t.Fatalf("got %d shards without %v, want 3 without %v", len(p.Shards), lost, c.lost)
 			}
-			files := bucket(t, build(t, p, "new", []string{freeAddr(t), freeAddr(t)}).client(), "files")
+			files := bucket(t, build(t, p, "new", []string{testcluster.FreeAddr(t), testcluster.FreeAddr(t)}).client(), "files")
 			want := slices.Clone(old)
 			for i := range want {
 				if half := c.half(want[i].Key); half != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/jepsen/sim"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -51,7 +52,7 @@ func (c *simCluster) wantStopped(p *Plan, stopped sharding.Shard, stop uint64) {
 
 func TestStopBefore(t *testing.T) {
 	t.Parallel()
-	all := []int{0, 1, 2}
+	all := []int{n1, n2, n3}
 	next := func(c *simCluster) uint64 { return c.shards[1].end() + 1 }
 	for _, story := range []struct {
 		name    string
@@ -59,63 +60,63 @@ func TestStopBefore(t *testing.T) {
 		shards  int                               // in the new cluster, with the meta group
 		refusal string
 	}{
-		{"right after the state", func(c *simCluster) uint64 {
+		{name: "right after the state", tell: func(c *simCluster) uint64 {
 			stop := next(c)
-			c.write(1, all...)
+			c.write(shard1, all...)
 			return stop
-		}, 2, ""},
-		{"one store has applied the entry, and another's log leads to it", func(c *simCluster) uint64 {
-			c.write(1, all...)
+		}, shards: 2},
+		{name: "one store has applied the entry, and another's log leads to it", tell: func(c *simCluster) uint64 {
+			c.write(shard1, all...)
 			stop := next(c)
-			c.write(1, all...)
-			c.compact(0, 1, 0)
+			c.write(shard1, all...)
+			c.compact(n1, shard1, keepNoEntry)
 			return stop
-		}, 2, ""},
-		{"all stores have applied the entry", func(c *simCluster) uint64 {
+		}, shards: 2},
+		{name: "all stores have applied the entry", tell: func(c *simCluster) uint64 {
 			stop := next(c)
-			c.write(1, all...)
+			c.write(shard1, all...)
 			for n := range 3 {
 				c.flush(n)
 			}
 			return stop
-		}, 0, "has already applied that entry"},
-		{"the only older state is too old", func(c *simCluster) uint64 {
-			c.write(1, 1, 2)
+		}, refusal: "has already applied that entry"},
+		{name: "the only older state is too old", tell: func(c *simCluster) uint64 {
+			c.write(shard1, n2, n3)
 			stop := next(c)
-			c.write(1, 1, 2)
-			c.compact(1, 1, 0)
-			c.compact(2, 1, 0)
+			c.write(shard1, n2, n3)
+			c.compact(n2, shard1, keepNoEntry)
+			c.compact(n3, shard1, keepNoEntry)
 			return stop
-		}, 0, "can only stop it before entry 5"},
-		{"no such entry", next, 0, "its last entry in these directories is 4"},
-		{"a child from before the stop keeps its writes", func(c *simCluster) uint64 {
-			child := c.split(1, all...)
+		}, refusal: "can only stop it before entry 5"},
+		{name: "no such entry", tell: next, refusal: "its last entry in these directories is 4"},
+		{name: "a child from before the stop keeps its writes", tell: func(c *simCluster) uint64 {
+			child := c.split(shard1, all...)
 			stop := next(c)
-			c.write(1, all...)
+			c.write(shard1, all...)
 			c.write(child, all...)
 			return stop
-		}, 3, ""},
-		{"a child and a grandchild from after the stop lose theirs", func(c *simCluster) uint64 {
+		}, shards: 3},
+		{name: "a child and a grandchild from after the stop lose theirs", tell: func(c *simCluster) uint64 {
 			stop := next(c)
-			c.write(1, all...)
-			c.write(c.split(1, all...), all...)
-			c.write(c.split(2, all...), all...)
+			c.write(shard1, all...)
+			c.write(c.split(shard1, all...), all...)
+			c.write(c.split(shard2, all...), all...)
 			c.flush(0)
 			return stop
-		}, 4, ""},
-		{"the split itself cannot be applied", func(c *simCluster) uint64 {
+		}, shards: 4},
+		{name: "the split itself cannot be applied", tell: func(c *simCluster) uint64 {
 			stop := next(c)
 			c.commit(1, raft.LogCommand, c.splitCommand(1), all)
 			return stop
-		}, 2, ""},
-		{"before the stop, a log that lost an election has a later term", func(c *simCluster) uint64 {
+		}, shards: 2},
+		{name: "before the stop, a log that lost an election has a later term", tell: func(c *simCluster) uint64 {
 			c.nodes[0].replicas[1].uncommitted = []*raft.Log{{Index: next(c), Term: 3, Data: c.stray(1)}}
-			c.write(1, 1, 2)
+			c.write(shard1, n2, n3)
 			c.shards[1].term = 4
 			stop := next(c)
-			c.write(1, 1, 2)
+			c.write(shard1, n2, n3)
 			return stop
-		}, 2, ""},
+		}, shards: 2},
 	} {
 		t.Run(story.name, func(t *testing.T) {
 			t.Parallel()
@@ -153,7 +154,7 @@ func TestSimRecoveryStops(t *testing.T) {
 		c.write(s.number, s.voters...)
 		stop := max(s.born+1+r.Uint64N(uint64(len(s.log))), 2)
 		c.crash(r.IntN(2) == 0)
-		p, err := examineUpTo(t, c.dirs(0, 1, 2, len(c.nodes)-1)[:len(c.nodes)], s.number, stop)
+		p, err := examineUpTo(t, c.dirs(n1, n2, n3, len(c.nodes)-1)[:len(c.nodes)], s.number, stop)
 		if err != nil && strings.Contains(err.Error(), "has already applied that entry") {
 			return
 		}
@@ -170,8 +171,8 @@ func TestStopTheMetaGroup(t *testing.T) {
 	testkit.Must(t, create(t, c.client(), "early").SetMany(t.Context(), early))
 	create(t, c.client(), "late")
 	testkit.Must(t, bucket(t, c.client(), "late").SetMany(t.Context(), late))
-	c.stop(0)
-	node, err := cluster.OpenStopped(c.cfgs[0].DataDir)
+	c.Stop(0)
+	node, err := cluster.OpenStopped(c.Configs[0].DataDir)
 	testkit.Must(t, err)
 	last := make(map[sharding.Shard]uint64) // the last write by a client
 	testkit.Must(t, node.ReadLog(func(s sharding.Shard, e *cluster.StoppedEntry) error {
@@ -182,22 +183,22 @@ func TestStopTheMetaGroup(t *testing.T) {
 	}))
 	testkit.Must(t, node.Close())
 
-	if _, err := examineUpTo(t, c.dirs(0), 2, 5); err == nil || !strings.Contains(err.Error(), "shards 0 to 1") {
+	if _, err := examineUpTo(t, c.dirs(n1), 2, 5); err == nil || !strings.Contains(err.Error(), "shards 0 to 1") {
 		t.Errorf("got %v, want that there is no shard 2", err)
 	}
-	p, err := examineUpTo(t, c.dirs(0), 1, last[1])
+	p, err := examineUpTo(t, c.dirs(n1), 1, last[1])
 	testkit.Must(t, err)
 	if s := p.Shards[1]; s.LeftOutKinds[kv.KindSet.String()] != 1 || !slices.Equal(s.LeftOutBuckets, []string{"late"}) ||
 		!slices.Equal(s.LeftOutKeys, []string{"late-0", "late-1", "late-2"}) {
 		t.Errorf("got %+v, want the set of the late pairs", s)
 	}
 
-	p, err = examineUpTo(t, c.dirs(0), sharding.Meta, last[sharding.Meta])
+	p, err = examineUpTo(t, c.dirs(n1), sharding.Meta, last[sharding.Meta])
 	testkit.Must(t, err)
 	if s := p.Shards[sharding.Meta]; s.Complete || s.LeftOutKinds[kv.KindCreateBucket.String()] != 1 {
 		t.Errorf("got %+v, want an incomplete meta group without the creation of a bucket", s)
 	}
-	cl := build(t, p, "new", []string{freeAddr(t)}).client()
+	cl := build(t, p, "new", []string{testcluster.FreeAddr(t)}).client()
 	expect(t, bucket(t, cl, "early"), early, nil)
 	expect(t, bucket(t, cl, "recovered-2"), late, nil)
 	// The shard remembers the writes of a client whose ID was left out. No new client may get that ID.

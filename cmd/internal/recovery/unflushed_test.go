@@ -9,6 +9,7 @@ import (
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
@@ -16,6 +17,7 @@ import (
 
 // A node crashes after shard 1 has split off shard 2, and that one shard 3. Neither child's state was flushed.
 func TestUnflushedChildren(t *testing.T) {
+	t.Parallel()
 	const half = sharding.Slots / 2
 	dir := filepath.Join(t.TempDir(), "n1")
 	m, err := cluster.CreateMember(dir, "n1", "127.0.0.1:7400")
@@ -78,7 +80,7 @@ func TestUnflushedChildren(t *testing.T) {
 			if lost, problem := p.Lost(), p.Directories[0].Problem; len(p.Shards) != 4 || lost != nil || problem != "" {
 				t.Fatalf("got %d shards without %v and the problem %q, want 4", len(p.Shards), lost, problem)
 			}
-			addrs := []string{freeAddr(t), freeAddr(t)}[:nodes]
+			addrs := []string{testcluster.FreeAddr(t), testcluster.FreeAddr(t)}[:nodes]
 			expect(t, bucket(t, build(t, p, "new", addrs).client(), "files"), want, func(string) bool { return true })
 		})
 	}

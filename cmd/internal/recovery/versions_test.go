@@ -11,6 +11,7 @@ import (
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
@@ -53,7 +54,7 @@ func TestUncommittedValuesGetNewVersions(t *testing.T) {
 	}))
 	testkit.Must(t, logs.Close())
 
-	cl := build(t, examine(t, []string{dir}), "new", []string{freeAddr(t)}).client()
+	cl := build(t, examine(t, []string{dir}), "new", []string{testcluster.FreeAddr(t)}).client()
 	files := bucket(t, cl, "files")
 	if _, err := files.CompareAndSwap(t.Context(), "swapped", 4, []byte("derived from a lost value")); !errors.Is(err, kv.ErrConflict) {
 		t.Errorf("a swap with a version of the lost majority: got %v, want %v", err, kv.ErrConflict)

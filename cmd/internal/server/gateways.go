@@ -8,7 +8,10 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/gateway/admission"
@@ -99,6 +102,14 @@ func (s *Server) serveAPI(node *cluster.Node, m *monitor, l net.Listener, answer
 	}, nil
 }
 
+// newRefusedTransactions returns the counter for the transactions that the Redis gateway refuses.
+func newRefusedTransactions() prometheus.Counter {
+	const name = "manykv_redis_refused_transactions_total"
+	metrics := cluster.DescribeMetrics()
+	i := slices.IndexFunc(metrics, func(m cluster.MetricInfo) bool { return m.Name == name })
+	return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: metrics[i].Help})
+}
+
 // serveRedis serves Redis clients on a listener, unless it is nil.
 func (s *Server) serveRedis(node *cluster.Node, l net.Listener, answers *memory.Budget) (stop func() error, err error) {
 	if l == nil {
@@ -106,7 +117,7 @@ func (s *Server) serveRedis(node *cluster.Node, l net.Listener, answers *memory.
 	}
 	c := s.Config
 	cfg := redis.Config{
-		Multi: multiModes[c.RedisMulti], CountRefusal: node.CountRefusedTransaction, FullOrder: c.RedisOrder == "full",
+		Multi: multiModes[c.RedisMulti], CountRefusal: s.refusedTransactions.Inc, FullOrder: c.RedisOrder == "full",
 		Store: redis.Over(node.Coordinator(), c.redisRead), Databases: c.databases, CommandBytes: s.memory.RequestBytes, LoneCommandBytes: s.loneCommandBytes(), Answers: answers,
 		Limits: c.limits(), Version: s.Version, Logger: s.Logger, Anonymous: node.Anonymous(), Peers: node,
 		Authenticate: func(ctx context.Context, user, secret string) (redis.Access, error) {

@@ -4,10 +4,28 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/manykv/manykv/cluster"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 )
+
+// The node has a collector with the same name as the gateway's.
+func TestTheGatewayCountsRefusedTransactions(t *testing.T) {
+	t.Parallel()
+	node := testcluster.StartSingle(t, cluster.Open, nil).Nodes[0]
+	refused := newRefusedTransactions()
+	refused.Add(3)
+	page := httptest.NewRecorder()
+	monitorMux(node, refused, false).ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	if want := "\nmanykv_redis_refused_transactions_total 3\n"; !strings.Contains(page.Body.String(), want) {
+		t.Errorf("got status %d and\n%s\nwant %q", page.Code, page.Body, want)
+	}
+}
 
 // TestOtherMachinesNeedUsers: without users, only clients on this machine are served.
 func TestOtherMachinesNeedUsers(t *testing.T) {

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/internal/kube"
 )
@@ -32,6 +34,8 @@ type Server struct {
 
 	memory memoryChoice                 // set by Run before it opens the node
 	node   atomic.Pointer[cluster.Node] // nil until it is open
+
+	refusedTransactions prometheus.Counter // of the Redis gateway; set by Run before it serves clients
 }
 
 // RenewCertificates makes the node reload its certificate files now.
@@ -81,7 +85,8 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	}
 	s.node.Store(node)
 	s.Logger.Info("node started", "node", node.Name(), "addr", node.Addr(), "data", c.DataDir, "version", s.Version)
-	monitor.show(node)
+	s.refusedTransactions = newRefusedTransactions()
+	monitor.show(node, s.refusedTransactions)
 	defer pod.sweeps(ctx, node)()
 	stopGateways, err := s.serveGateways(node, monitor, ports)
 	if err != nil {

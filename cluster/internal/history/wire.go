@@ -1,4 +1,4 @@
-package gossip
+package history
 
 import (
 	"encoding/binary"
@@ -33,7 +33,7 @@ func decodeReport(b []byte) (report, error) {
 // append encodes a snapshot:
 //
 //	version u8 · steps · count varint · count × (node string · newest varint · ago varint)
-func (p *historySnapshot) append(dst []byte) []byte {
+func (p *snapshot) append(dst []byte) []byte {
 	dst = appendLoads(append(dst, peer.WireVersion), p.steps)
 	dst = binary.AppendUvarint(dst, uint64(len(p.reporters)))
 	for _, t := range p.reporters {
@@ -43,14 +43,14 @@ func (p *historySnapshot) append(dst []byte) []byte {
 	return dst
 }
 
-func decodeHistory(b []byte) (historySnapshot, error) {
+func decodeSnapshot(b []byte) (snapshot, error) {
 	d := peer.NewDecoder(b)
-	p := historySnapshot{steps: decodeLoads(d)}
+	p := snapshot{steps: decodeLoads(d)}
 	p.reporters = make([]reporterSnapshot, d.Count(3))
 	for i := range p.reporters {
 		t := reporterSnapshot{node: sharding.NodeID(d.String()), newest: d.Uvarint(), ago: d.Uvarint()}
-		if t.ago >= historySteps {
-			d.Fail("a step %d steps ago, want less than %d", t.ago, historySteps)
+		if t.ago >= maxSteps {
+			d.Fail("a step %d steps ago, want less than %d", t.ago, maxSteps)
 		}
 		p.reporters[i] = t
 	}
@@ -82,14 +82,16 @@ func appendLoads(dst []byte, steps []Load) []byte {
 
 func decodeLoads(d *kv.Decoder) []Load {
 	count := d.Count(loadBytes)
-	if count > historySteps {
-		d.Fail("%d steps, at most %d are allowed", count, historySteps)
+	if count > maxSteps {
+		d.Fail("%d steps, at most %d are allowed", count, maxSteps)
 		return nil
 	}
 	steps := make([]Load, count)
 	for i := range steps {
 		l := &steps[i]
-		l.Nodes, l.Failed, l.Disk = d.Uvarint(), d.Uvarint(), d.Uvarint()
+		l.Nodes = d.Uvarint()
+		l.Failed = d.Uvarint()
+		l.Disk = d.Uvarint()
 		for k := range Kinds {
 			l.Keys[k] = d.Uvarint()
 			for b := range l.Took[k] {

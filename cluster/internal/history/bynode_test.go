@@ -1,4 +1,4 @@
-package gossip
+package history
 
 import (
 	"testing"
@@ -9,21 +9,21 @@ import (
 // The loads of single nodes add up to that of the cluster, although packets are lost and a node stops.
 func TestLoadsOfSingleNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := New()
-		const steps, silent = 2 * historySteps, 100
+		h := NewRecorder()
+		const steps, silent = 2 * maxSteps, 100
 		for i := uint64(1); i <= steps; i++ {
 			time.Sleep(StepTime)
-			a.history.add(tick("n1", i))
+			h.add(reportOf("n1", i))
 			if i%7 != 0 && i <= steps-silent {
-				a.history.add(tick("n2", i))
+				h.add(reportOf("n2", i))
 			}
 		}
 		time.Sleep(time.Second)
-		all, ended := a.Loads()
-		n1, ended1 := a.LoadsOf("n1")
-		n2, _ := a.LoadsOf("n2")
-		unknown, _ := a.LoadsOf("n3")
-		if len(all) < historySteps-2 || len(n1) != len(all) || !ended1.Equal(ended) {
+		all, ended := h.Loads()
+		n1, ended1 := h.LoadsOf("n1")
+		n2, _ := h.LoadsOf("n2")
+		unknown, _ := h.LoadsOf("n3")
+		if len(all) < maxSteps-2 || len(n1) != len(all) || !ended1.Equal(ended) {
 			t.Fatalf("got %d steps until %v, want the cluster's hour: %d until %v", len(n1), ended1, len(all), ended)
 		}
 		for i := range all {
@@ -33,12 +33,12 @@ func TestLoadsOfSingleNodes(t *testing.T) {
 				t.Fatalf("%d steps ago: got %+v and %+v, and %+v for the cluster", i, n1[i], n2[i], all[i])
 			}
 		}
-		if kept := len(a.history.byNode["n1"]); kept > historySteps {
+		if kept := len(h.byNode["n1"]); kept > maxSteps {
 			t.Errorf("%d steps are kept, want one hour", kept)
 		}
 		time.Sleep(time.Hour)
-		a.history.add(tick("n3", 1))
-		if kept := len(a.history.byNode); kept != 1 {
+		h.add(reportOf("n3", 1))
+		if kept := len(h.byNode); kept != 1 {
 			t.Errorf("%d nodes are kept, want only the one that reported in the last hour", kept)
 		}
 	})

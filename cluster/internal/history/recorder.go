@@ -1,18 +1,16 @@
-package gossip
+package history
 
 import (
+	"context"
+	"log/slog"
 	"maps"
 	"sync"
 	"time"
 
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
-
-// Each node keeps the load of the whole cluster during the last hour, for people who investigate a
-// problem afterwards, perhaps of a node that no longer responds. Nodes gossip what they served in
-// each step, and a node that starts copies the history of another. The history is for display only:
-// gossip may be lost.
 
 const (
 	// StepTime is short enough to show a failover, and long enough to make the cost of reporting
@@ -21,8 +19,8 @@ const (
 	// DurationBuckets is the number of buckets for durations, without the last one, which has no
 	// upper bound.
 	DurationBuckets = 18
-	// historySteps is the number of steps in an hour.
-	historySteps = 720
+	// maxSteps is the number of steps in an hour.
+	maxSteps = 720
 	// reportSteps is how many steps a packet contains, so that a lost packet leaves no gap.
 	reportSteps = 4
 )
@@ -71,14 +69,15 @@ func (l Load) since(earlier *Load) Load {
 	return l
 }
 
-// history records the load of the cluster in steps, which are numbered by this node's monotonic
+// Recorder records the load of the cluster in steps, which are numbered by this node's monotonic
 // clock.
-type history struct {
-	began time.Time // beginning of step historySteps; earlier steps were over when this process started
+type Recorder struct {
+	step  time.Duration // StepTime, unless a test has scaled it
+	began time.Time     // beginning of step maxSteps; earlier steps were over when this process started
 
 	mu        sync.Mutex // guards the fields below
-	steps     [historySteps]Load
-	next      int64 // steps[n%historySteps] is step n, for the historySteps numbers below this one
+	steps     [maxSteps]Load
+	next      int64 // steps[n%maxSteps] is step n, for the maxSteps numbers below this one
 	reporters map[sharding.NodeID]*reporter
 	byNode    map[sharding.NodeID][]nodeStep // oldest first; never empty
 }
@@ -89,34 +88,38 @@ type reporter struct {
 	last       int64 // its newest step that was added, by our number
 }
 
-func newHistory() *history {
-	return &history{
-		began: time.Now(), next: historySteps,
+// NewRecorder returns a recorder whose first step begins now.
+func NewRecorder() *Recorder {
+	return &Recorder{
+		step: timescale.Of(StepTime), began: time.Now(), next: maxSteps,
 		reporters: make(map[sharding.NodeID]*reporter), byNode: make(map[sharding.NodeID][]nodeStep),
 	}
 }
 
+// Step returns the length of a step.
+func (h *Recorder) Step() time.Duration { return h.step }
+
 // advanceLocked removes steps that are older than an hour, and returns the number of the current one.
-func (h *history) advanceLocked() int64 {
-	now := historySteps + int64(time.Since(h.began)/StepTime)
+func (h *Recorder) advanceLocked() int64 {
+	now := maxSteps + int64(time.Since(h.began)/h.step)
 	for ; h.next <= now+1; h.next++ {
-		h.steps[h.next%historySteps] = Load{}
+		h.steps[h.next%maxSteps] = Load{}
 	}
 	return now
 }
 
-func (h *history) stepLocked(n int64) *Load { return &h.steps[n%historySteps] }
+func (h *Recorder) stepLocked(n int64) *Load { return &h.steps[n%maxSteps] }
 
 // add adds a node's report.
-func (h *history) add(t *report) {
+func (h *Recorder) add(t *report) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now := h.advanceLocked()
 	from := h.reporters[t.node]
 	continues := from != nil && int64(t.newest) > from.last-from.stepOffset // not after a restart
 	if from == nil {
-		maps.DeleteFunc(h.reporters, func(_ sharding.NodeID, gone *reporter) bool { return gone.last < now-historySteps })
-		from = &reporter{last: historySteps - 1}
+		maps.DeleteFunc(h.reporters, func(_ sharding.NodeID, gone *reporter) bool { return gone.last < now-maxSteps })
+		from = &reporter{last: maxSteps - 1}
 		h.reporters[t.node] = from
 	}
 	newest := int64(t.newest) + from.stepOffset
@@ -130,7 +133,7 @@ func (h *history) add(t *report) {
 		from.stepOffset = newest - int64(t.newest)
 	}
 	for i := len(t.steps) - 1; i >= 0; i-- {
-		if n := newest - int64(i); n > from.last && n >= h.next-historySteps {
+		if n := newest - int64(i); n > from.last && n >= h.next-maxSteps {
 			h.stepLocked(n).add(&t.steps[i])
 			h.keepLocked(t.node, n, &t.steps[i])
 		}
@@ -138,8 +141,8 @@ func (h *history) add(t *report) {
 	from.last = max(from.last, newest)
 }
 
-// historySnapshot is a node's history, sent to a node that starts.
-type historySnapshot struct {
+// snapshot is a node's history, sent to a node that starts.
+type snapshot struct {
 	steps     []Load // newest first
 	reporters []reporterSnapshot
 }
@@ -152,13 +155,13 @@ type reporterSnapshot struct {
 }
 
 // snapshot returns this node's history, and when the newest step began.
-func (h *history) snapshot() (p historySnapshot, began time.Time) {
+func (h *Recorder) snapshot() (p snapshot, began time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	newest := h.advanceLocked() + 1 // for nodes whose steps begin earlier
-	began = time.Now().Add(StepTime - time.Since(h.began)%StepTime)
+	began = time.Now().Add(h.step - time.Since(h.began)%h.step)
 	known := 0
-	for n := newest; n >= h.next-historySteps; n-- {
+	for n := newest; n >= h.next-maxSteps; n-- {
 		p.steps = append(p.steps, *h.stepLocked(n))
 		if h.stepLocked(n).Nodes > 0 {
 			known = len(p.steps)
@@ -166,7 +169,7 @@ func (h *history) snapshot() (p historySnapshot, began time.Time) {
 	}
 	p.steps = p.steps[:known]
 	for node, t := range h.reporters {
-		if ago := newest - t.last; ago < historySteps {
+		if ago := newest - t.last; ago < maxSteps {
 			p.reporters = append(p.reporters, reporterSnapshot{node: node, newest: uint64(t.last - t.stepOffset), ago: uint64(ago)})
 		}
 	}
@@ -175,12 +178,12 @@ func (h *history) snapshot() (p historySnapshot, began time.Time) {
 
 // restore replaces the history of a node that has just started with the longer one of another
 // node. Steps that are missing there will be reported again.
-func (h *history) restore(p *historySnapshot) {
+func (h *Recorder) restore(p *snapshot) {
 	mine, _ := h.snapshot()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	newest := h.advanceLocked() + 1
-	if newest > historySteps+reportSteps || len(p.steps) <= len(mine.steps) {
+	if newest > maxSteps+reportSteps || len(p.steps) <= len(mine.steps) {
 		return
 	}
 	clear(h.steps[:])
@@ -194,41 +197,59 @@ func (h *history) restore(p *historySnapshot) {
 	}
 }
 
-// Loads returns the load of the cluster during the last hour in steps of StepTime, newest first,
+// Loads returns the load of the cluster during the last hour in steps, newest first,
 // and when the newest step ended. It omits steps that some nodes have not reported yet.
-func (a *Agent) Loads() (steps []Load, ended time.Time) {
-	p, began := a.history.snapshot()
-	steps, ended = p.steps, began.Add(StepTime)
+func (h *Recorder) Loads() (steps []Load, ended time.Time) {
+	p, began := h.snapshot()
+	steps, ended = p.steps, began.Add(h.step)
 	const late = 3 // steps to omit, since the newest ones may still grow
 	for skip := min(late, len(steps)-1); skip > 0 && (steps[0].Nodes == 0 || steps[0].Nodes < steps[skip].Nodes); skip-- {
-		ended, steps = ended.Add(-StepTime), steps[1:]
+		ended, steps = ended.Add(-h.step), steps[1:]
 	}
 	return steps, ended
 }
 
-// reportLoad reports what this node serves to all nodes, including this one, until the node stops.
-func (a *Agent) reportLoad() {
-	r := report{node: a.cfg.Peers.Self().Name}
+// Report records what a node serves, and passes a message for the other nodes to send after each step,
+// until ctx ends. served returns the totals since the node started.
+func (h *Recorder) Report(ctx context.Context, node sharding.NodeID, served func() (Load, error), send func(message []byte), logger *slog.Logger) {
+	r := report{node: node}
 	var before Load
-	for range wait.Every(a.ctx, StepTime) {
-		served, err := a.cfg.Served()
+	for range wait.Every(ctx, h.step) {
+		total, err := served()
 		if err != nil {
-			a.cfg.Logger.Debug("load not reported", "error", err)
+			logger.Debug("load not reported", "error", err)
 			continue
 		}
 		r.newest++
-		r.steps = append([]Load{served.since(&before)}, r.steps[:min(len(r.steps), reportSteps-1)]...)
-		before = served
-		a.history.add(&r)
-		list := a.list.Load()
-		if list == nil {
-			continue
-		}
-		message := r.append(nil)
-		for _, m := range a.others() {
-			if err := list.SendBestEffort(&m.node, message); err != nil {
-				a.cfg.Logger.Debug("gossip: load not sent", "peer", m.node.Name, "error", err)
-			}
-		}
+		r.steps = append([]Load{total.since(&before)}, r.steps[:min(len(r.steps), reportSteps-1)]...)
+		before = total
+		h.add(&r)
+		send(r.append(nil))
 	}
+}
+
+// Receive records a message from another node's Report.
+func (h *Recorder) Receive(message []byte) error {
+	r, err := decodeReport(message)
+	if err != nil {
+		return err
+	}
+	h.add(&r)
+	return nil
+}
+
+// Export encodes the history of the cluster, for a node that starts.
+func (h *Recorder) Export() []byte {
+	s, _ := h.snapshot()
+	return s.append(nil)
+}
+
+// Import takes over what another node has exported, if this node has just started and knows less.
+func (h *Recorder) Import(exported []byte) error {
+	s, err := decodeSnapshot(exported)
+	if err != nil {
+		return err
+	}
+	h.restore(&s)
+	return nil
 }

@@ -1,4 +1,4 @@
-package gossip
+package history
 
 import (
 	"maps"
@@ -19,8 +19,8 @@ type nodeStep struct {
 
 // keepLocked records a node's step, unless a later one is recorded, and removes its steps that are
 // older than an hour.
-func (h *history) keepLocked(node sharding.NodeID, number int64, l *Load) {
-	oldest := h.next - historySteps
+func (h *Recorder) keepLocked(node sharding.NodeID, number int64, l *Load) {
+	oldest := h.next - maxSteps
 	steps, known := h.byNode[node]
 	if !known {
 		maps.DeleteFunc(h.byNode, func(_ sharding.NodeID, gone []nodeStep) bool { return gone[len(gone)-1].number < oldest })
@@ -35,11 +35,10 @@ func (h *history) keepLocked(node sharding.NodeID, number int64, l *Load) {
 
 // LoadsOf is like Loads, for one node. It returns the same steps, so those that the node has not
 // reported to this process are empty.
-func (a *Agent) LoadsOf(node sharding.NodeID) (steps []Load, ended time.Time) {
-	steps, ended = a.Loads()
+func (h *Recorder) LoadsOf(node sharding.NodeID) (steps []Load, ended time.Time) {
+	steps, ended = h.Loads()
 	clear(steps)
-	h := a.history
-	newest := historySteps + int64(ended.Sub(h.began).Round(StepTime)/StepTime) - 1
+	newest := maxSteps + int64(ended.Sub(h.began).Round(h.step)/h.step) - 1
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, s := range h.byNode[node] {

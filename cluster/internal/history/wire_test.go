@@ -1,4 +1,4 @@
-package gossip
+package history
 
 import (
 	"encoding/hex"
@@ -7,12 +7,12 @@ import (
 	"testing"
 )
 
-var someLoad = &report{node: "n1", newest: 7, steps: []Load{{
+var someReport = &report{node: "n1", newest: 7, steps: []Load{{
 	Nodes: 1, Failed: 2, Disk: 3, Keys: [Kinds]uint64{4, 6},
 	Took: [Kinds][DurationBuckets + 1]uint64{{DurationBuckets: 5}, {0: 128}},
 }}}
 
-var somePast = &historySnapshot{steps: someLoad.steps, reporters: []reporterSnapshot{{node: "n2", newest: 300, ago: 1}}}
+var someSnapshot = &snapshot{steps: someReport.steps, reporters: []reporterSnapshot{{node: "n2", newest: 300, ago: 1}}}
 
 // A round trip hides an error made on both sides; golden bytes do not.
 func TestGoldenBytes(t *testing.T) {
@@ -22,8 +22,8 @@ func TestGoldenBytes(t *testing.T) {
 		got  []byte
 		want string
 	}{
-		{"report", someLoad.append(nil), "01" + "026e31" + "07" + someLoadBytes},
-		{"past", somePast.append(nil), "01" + someLoadBytes + "01" + "026e32" + "ac02" + "01"},
+		{"report", someReport.append(nil), "01" + "026e31" + "07" + someLoadBytes},
+		{"snapshot", someSnapshot.append(nil), "01" + someLoadBytes + "01" + "026e32" + "ac02" + "01"},
 	} {
 		if got := hex.EncodeToString(c.got); got != c.want {
 			t.Errorf("%s:\n got %s\nwant %s", c.name, got, c.want)
@@ -32,8 +32,8 @@ func TestGoldenBytes(t *testing.T) {
 }
 
 func FuzzWire(f *testing.F) {
-	f.Add(someLoad.append(nil))
-	f.Add(somePast.append(nil))
+	f.Add(someReport.append(nil))
+	f.Add(someSnapshot.append(nil))
 	f.Add([]byte{1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if r, err := decodeReport(b); err == nil {
@@ -41,9 +41,9 @@ func FuzzWire(f *testing.F) {
 				t.Errorf("report %+v became %+v, %v", r, again, err)
 			}
 		}
-		if p, err := decodeHistory(b); err == nil {
-			if again, err := decodeHistory(p.append(nil)); err != nil || !reflect.DeepEqual(again, p) {
-				t.Errorf("past %+v became %+v, %v", p, again, err)
+		if p, err := decodeSnapshot(b); err == nil {
+			if again, err := decodeSnapshot(p.append(nil)); err != nil || !reflect.DeepEqual(again, p) {
+				t.Errorf("snapshot %+v became %+v, %v", p, again, err)
 			}
 		}
 	})

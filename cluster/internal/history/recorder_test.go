@@ -1,4 +1,4 @@
-package gossip
+package history
 
 import (
 	"testing"
@@ -8,8 +8,8 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// tick returns the report of a node that serves one request per step.
-func tick(node sharding.NodeID, newest uint64) *report {
+// reportOf returns the report of a node that serves one request per step.
+func reportOf(node sharding.NodeID, newest uint64) *report {
 	t := &report{node: node, newest: newest}
 	for range min(newest, reportSteps) {
 		l := Load{Nodes: 1, Disk: newest}
@@ -19,12 +19,12 @@ func tick(node sharding.NodeID, newest uint64) *report {
 	return t
 }
 
-// TestHistoryHasNoDents checks that the load has no gaps although nodes report at different times
+// TestHistoryHasNoGaps checks that the load has no gaps although nodes report at different times
 // and packets are lost.
-func TestHistoryHasNoDents(t *testing.T) {
+func TestHistoryHasNoGaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := New()
-		const steps = 2 * historySteps
+		h := NewRecorder()
+		const steps = 2 * maxSteps
 		offsets := map[sharding.NodeID]time.Duration{"n1": 0, "n2": StepTime / 2, "n3": StepTime - time.Millisecond}
 		jitter := []time.Duration{0, 3 * time.Millisecond, time.Millisecond, 0, 2 * time.Millisecond}
 		for node, offset := range offsets {
@@ -33,14 +33,14 @@ func TestHistoryHasNoDents(t *testing.T) {
 				for i := uint64(1); i <= steps; i++ {
 					time.Sleep(time.Until(start.Add(time.Duration(i)*StepTime + jitter[i%5])))
 					if i%7 != 0 { // otherwise the packet is lost
-						a.history.add(tick(node, i))
+						h.add(reportOf(node, i))
 					}
 				}
 			}()
 		}
 		time.Sleep(steps*StepTime + StepTime - time.Microsecond)
-		all, _ := a.Loads()
-		if len(all) < historySteps-2 {
+		all, _ := h.Loads()
+		if len(all) < maxSteps-2 {
 			t.Errorf("got %d steps, want an hour", len(all))
 		}
 		for i, l := range all {
@@ -52,13 +52,13 @@ func TestHistoryHasNoDents(t *testing.T) {
 		time.Sleep(time.Minute)
 
 		// n1 returns, and counts its steps from 1 again.
-		a.history.add(tick("n1", 1))
-		all, _ = a.Loads()
+		h.add(reportOf("n1", 1))
+		all, _ = h.Loads()
 		if got := all[0].Nodes; got != 1 {
 			t.Errorf("got %d nodes in the newest step, want the one that has returned", got)
 		}
 		if got := all[4].Nodes; got != 0 {
-			t.Errorf("got %d nodes in a step in which none told anything", got)
+			t.Errorf("got %d nodes in a step in which none reported", got)
 		}
 	})
 }
@@ -66,10 +66,10 @@ func TestHistoryHasNoDents(t *testing.T) {
 // A report repeats earlier steps. They count once, even if its node has stalled for several steps.
 func TestLateReportAddsStepsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHistory()
+		h := NewRecorder()
 		for i, pause := range []time.Duration{StepTime, StepTime, 4 * StepTime, StepTime} {
 			time.Sleep(pause)
-			h.add(tick("n1", uint64(i+1)))
+			h.add(reportOf("n1", uint64(i+1)))
 		}
 		var total Load
 		p, _ := h.snapshot()

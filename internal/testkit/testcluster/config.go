@@ -1,0 +1,142 @@
+package testcluster
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/freeport"
+	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/timescale"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/transport/pki"
+)
+
+const (
+	// Name is the cluster's name in its certificates.
+	Name = "test"
+	// AnyPort is an address for a node that is alone and never restarts.
+	AnyPort = "127.0.0.1:0"
+	// defaultScale makes the election timeout 750 ms. A busy machine stalls a process for some hundred
+	// milliseconds. With 500 ms, groups on such a machine held one election after the other, and tests took longer.
+	defaultScale = "75"
+)
+
+// ScaleTime shortens the timers of all nodes in this process; see package timescale. Call it first in TestMain, so
+// that nodes in child processes get the same scale.
+func ScaleTime() {
+	const variable = "MANYKV_TEST_TIME_SCALE"
+	percent, err := strconv.Atoi(cmp.Or(os.Getenv(variable), defaultScale))
+	if err != nil {
+		panic(fmt.Sprintf("%s: %v", variable, err))
+	}
+	timescale.Set(percent)
+}
+
+// FreeAddr returns an address on loopback. No other test gets its port, even while a node is down.
+func FreeAddr(t testing.TB) string {
+	t.Helper()
+	return FreeAddrs(t, 1)[0]
+}
+
+// FreeAddrs returns n addresses like that of FreeAddr.
+func FreeAddrs(t testing.TB, n int) []string {
+	t.Helper()
+	addrs, err := freeport.Addrs(n)
+	testkit.Must(t, err)
+	return addrs
+}
+
+// Certs returns where a cluster's directory has the certificates.
+func Certs(dir string) string { return filepath.Join(dir, "certs") }
+
+// Configure issues the certificates of a new cluster and its client in dir. It returns the configurations of the
+// founding nodes n1, n2 and so on, one for each address. Their certificates are also valid for HTTPS at hosts.
+func Configure[C any](t testing.TB, dir string, addrs []string, hosts ...string) []C {
+	t.Helper()
+	testkit.Must(t, pki.NewCA(Certs(dir), Name))
+	testkit.Must(t, pki.IssueClient(Certs(dir), "client"))
+	join := addrs
+	if addrs[0] == AnyPort {
+		join = nil
+	}
+	configs := make([]C, len(addrs))
+	for i, addr := range addrs {
+		name := fmt.Sprint("n", i+1)
+		testkit.Must(t, pki.IssueNode(Certs(dir), name, hosts))
+		configs[i] = NodeConfig[C](dir, name, addr, join)
+		field(&configs[i], "BootstrapExpect").SetInt(int64(len(addrs)))
+	}
+	return configs
+}
+
+// NodeConfig returns the configuration of a node that has its data and certificates in dir, and founds no cluster.
+func NodeConfig[C any](dir, name, addr string, join []string) C {
+	var cfg C
+	for setting, value := range map[string]any{
+		"Name":          name,
+		"DataDir":       filepath.Join(dir, name),
+		"Listen":        addr,
+		"Join":          join,
+		"CAFile":        filepath.Join(Certs(dir), "ca.crt"),
+		"CertFile":      filepath.Join(Certs(dir), name+".crt"),
+		"KeyFile":       filepath.Join(Certs(dir), name+".key"),
+		"GossipKeyFile": filepath.Join(Certs(dir), "gossip.key"),
+	} {
+		field(&cfg, setting).Set(reflect.ValueOf(value))
+	}
+	return cfg
+}
+
+// field returns a field of a *cluster.Config, a type that this package cannot name. The fields are released API, so
+// their names do not change.
+func field(cfg any, name string) reflect.Value {
+	return reflect.ValueOf(cfg).Elem().FieldByName(name)
+}
+
+// ClientConfig returns the configuration of a client for the given nodes, or for all if none is given.
+func (c *Cluster[C, N]) ClientConfig(nodes ...int) client.Config {
+	var addrs []string
+	for i := range c.Configs {
+		if len(nodes) == 0 || slices.Contains(nodes, i) {
+			addrs = append(addrs, field(&c.Configs[i], "Listen").String())
+		}
+	}
+	return c.ClientConfigAt(addrs...)
+}
+
+// ClientConfigAt returns the configuration of a client that has this cluster's certificates, for any addresses.
+func (c *Cluster[C, N]) ClientConfigAt(addrs ...string) client.Config {
+	return client.Config{
+		Addrs:    addrs,
+		CAFile:   filepath.Join(Certs(c.Dir), "ca.crt"),
+		CertFile: filepath.Join(Certs(c.Dir), "client.crt"),
+		KeyFile:  filepath.Join(Certs(c.Dir), "client.key"),
+		Timeout:  testkit.Limit,
+	}
+}
+
+// Client opens a client as soon as the cluster serves, and closes it when the test ends.
+func (c *Cluster[C, N]) Client(cfg client.Config) *client.Client {
+	c.t.Helper()
+	began := time.Now()
+	cl, err := client.Open(c.t.Context(), cfg)
+	for errors.Is(err, kv.ErrUnavailable) && time.Since(began) < testkit.Limit { // the cluster is still being founded
+		cl, err = client.Open(c.t.Context(), cfg)
+	}
+	testkit.Must(c.t, err)
+	c.t.Cleanup(func() {
+		if err := cl.Close(); err != nil {
+			c.t.Errorf("close a client: %v", err)
+		}
+	})
+	return cl
+}
