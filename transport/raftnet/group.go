@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -77,7 +78,7 @@ func newGroup(n *Net, shard uint32) *Group {
 		committed: make(map[raft.ServerAddress]uint64),
 		beats:     make(map[raft.ServerAddress]chan heldAnswer),
 		pipelines: make(map[*appendPipeline]bool),
-		promise:   promise{until: time.Now().Add(PromiseTime)},
+		promise:   promise{until: time.Now().Add(timescale.Of(PromiseTime))},
 	}
 	g.changed = sync.NewCond(&g.mu)
 	return g
