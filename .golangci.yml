@@ -47,6 +47,8 @@ linters:
           msg: only cmd/*/main.go ends the process; return an error
         - pattern: ^log\.Fatal
           msg: only cmd/*/main.go ends the process; return an error
+        - pattern: ^(\w+\.)*(most|least|patient|patience|shaking|news|truth)$
+          msg: use the field's term, such as maxBytes or timeout
 
     funlen:
       lines: 70
@@ -64,6 +66,7 @@ linters:
         - dupCase
         - dupSubExpr
         - exitAfterDefer
+        - initClause
         - nilValReturn
         - offBy1
         - sloppyLen

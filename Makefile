@@ -45,8 +45,8 @@ test-race: ## run the tests in which goroutines share data with the race detecto
 	CGO_ENABLED=1 go test -race -vet=off -timeout 30m -short -parallel 5 -run '^Test($(RACE_CLUSTER))$$' ./cluster
 
 .PHONY: lint
-lint: ## check imports against the layers in ARCHITECTURE.md, and run golangci-lint
-	go test -vet=off ./tools/layers
+lint: ## check imports against the layers in ARCHITECTURE.md, check the style, and run golangci-lint
+	go test -vet=off ./tools/layers ./tools/style
 	$(LINTER) run
 
 .PHONY: docs
@@ -70,7 +70,7 @@ demo: build ## tour a local cluster with DEMO_FILES (Go's source code), checking
 .PHONY: sim
 SEEDS ?= 1000
 # Each simulation uses one processor.
-sim: ## simulate SEEDS (1000) runs in virtual time (half as many of splits), on simulated networks and disks (4 minutes)
+sim: ## simulate SEEDS (1000) runs in virtual time (half as many of splits), on simulated networks and disks (6 minutes)
 	$(MAKE) --jobs=2 --output-sync sim-splits sim-full-disks sim-failovers sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-recovery sim-disk sim-scale sim-mutants
 
 .PHONY: jepsen-smoke

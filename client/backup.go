@@ -91,7 +91,8 @@ func (s *Scan) Next(ctx context.Context, bytes int) ([]ScannedPair, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.next, s.ended = a.Next, a.Next == ""; !s.ended && len(scanned) == 0 {
+	s.next, s.ended = a.Next, a.Next == ""
+	if !s.ended && len(scanned) == 0 {
 		return s.Next(ctx, bytes) // an empty result would mean the end
 	}
 	pairs := make([]ScannedPair, len(scanned))

@@ -127,7 +127,8 @@ func TestAtomics(t *testing.T) {
 		}
 		testkit.Must(t, b.SetMany(ctx, []kv.Pair{{Key: "a"}, {Key: "b"}, {Key: ""}}))
 		keys, next, err := b.ListKeys(ctx, 0)
-		if slices.Sort(keys); !slices.Equal(keys, []string{"", "a", "b", "n", "v"}) || next != 0 || err != nil {
+		slices.Sort(keys)
+		if !slices.Equal(keys, []string{"", "a", "b", "n", "v"}) || next != 0 || err != nil {
 			t.Errorf("keys %q, next %d, %v", keys, next, err)
 		}
 	})

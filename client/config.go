@@ -68,7 +68,8 @@ func LoadConfig(path string) (Config, error) {
 	if path != "" {
 		return loadFile(path)
 	}
-	if path = os.Getenv("MANYKV_CONFIG"); path == "" {
+	path = os.Getenv("MANYKV_CONFIG")
+	if path == "" {
 		cfg, err := loadFile(defaultFile)
 		if errors.Is(err, fs.ErrNotExist) {
 			err = fmt.Errorf("%w; run `manykv up` in this directory, or name a client.toml in MANYKV_CONFIG", err)

@@ -92,7 +92,8 @@ func (b *Bucket) yieldPairs(ctx context.Context, keys []string, yield func(kv.Pa
 			return err
 		}
 		for _, p := range pairs {
-			if more = p == nil || yield(*p, nil); !more {
+			more = p == nil || yield(*p, nil)
+			if !more {
 				break
 			}
 		}

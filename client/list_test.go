@@ -82,7 +82,8 @@ func TestPrefixes(t *testing.T) {
 		for _, old := range []bool{false, true} {
 			n.old = old
 			keys := collect(t, b.Keys(ctx, "some/"))
-			if slices.Sort(keys); !slices.Equal(keys, some) {
+			slices.Sort(keys)
+			if !slices.Equal(keys, some) {
 				t.Errorf("old %v: got %d keys, want %d", old, len(keys), len(some))
 			}
 			if keys := collect(t, b.SortedKeys(ctx, "some/")); !slices.Equal(keys, some) {
@@ -108,7 +109,8 @@ func TestPrefixes(t *testing.T) {
 				break
 			}
 		}
-		if slices.Sort(paged); len(slices.Compact(paged)) != 3000 {
+		slices.Sort(paged)
+		if len(slices.Compact(paged)) != 3000 {
 			t.Errorf("got %d keys in pages, want 3000", len(paged))
 		}
 		if n, err := b.DeletePrefix(ctx, "other/"); n != 3000 || err != nil {

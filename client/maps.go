@@ -117,7 +117,8 @@ func (c *Client) fetchMap(ctx context.Context, epoch uint64) (*sharding.Map, err
 				c.lastAnswered.Store(uint32(a.from)) // the other nodes may hang
 			}
 		case a.err == nil:
-			if none++; epoch > 0 && 2*none > len(addrs) {
+			none++
+			if epoch > 0 && 2*none > len(addrs) {
 				cancel()
 			}
 		default:

@@ -35,7 +35,8 @@ func shardRanges(m *sharding.Map, cursor uint64) []*shardRange {
 	var all []*shardRange
 	for _, g := range m.Groups {
 		s := &shardRange{from: sharding.FirstHash(g.Range.First), to: g.Range.Next(), found: make(chan searchResult)}
-		if s.from = max(s.from, cursor); s.from < s.to || s.to == 0 {
+		s.from = max(s.from, cursor)
+		if s.from < s.to || s.to == 0 {
 			all = append(all, s)
 		}
 	}

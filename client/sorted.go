@@ -21,10 +21,12 @@ func (b *Bucket) SortedKeys(ctx context.Context, prefix string) iter.Seq2[string
 		var last string
 		var begun, unordered bool
 		for key, err := range b.RangeKeys(ctx, kv.Range{Prefix: prefix}) {
-			if unordered = errors.Is(err, kv.ErrInvalid); unordered {
+			unordered = errors.Is(err, kv.ErrInvalid)
+			if unordered {
 				break
 			}
-			if last, begun = key, true; !yield(key, err) {
+			last, begun = key, true
+			if !yield(key, err) {
 				return
 			}
 		}
@@ -52,7 +54,8 @@ func (b *Bucket) SortedPairs(ctx context.Context, prefix string) iter.Seq2[kv.Pa
 				}
 				return
 			}
-			if batch = append(batch, key); len(batch) == batchKeys {
+			batch = append(batch, key)
+			if len(batch) == batchKeys {
 				if !b.yieldPairs(ctx, batch, yield) {
 					return
 				}
@@ -117,7 +120,8 @@ func (s *smallestKeys) cut() {
 	slices.Sort(s.keys)
 	s.bytes = 0
 	for i, key := range s.keys {
-		if s.bytes += len(key) + keyHeader; s.bytes > s.room && i > 0 {
+		s.bytes += len(key) + keyHeader
+		if s.bytes > s.room && i > 0 {
 			s.left, s.next = true, key
 			clear(s.keys[i:])
 			s.keys = s.keys[:i]

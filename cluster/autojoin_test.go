@@ -144,7 +144,8 @@ func TestANodeEntersWhatOthersFound(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 4, func(i int, cfg *Config) {
 		cfg.ExpectSetting = "foundingNodes"
-		if cfg.AutoJoin, cfg.BootstrapExpect = true, 3; i == 3 {
+		cfg.AutoJoin, cfg.BootstrapExpect = true, 3
+		if i == 3 {
 			cfg.BootstrapExpect = 0
 		}
 	})

@@ -132,7 +132,8 @@ func TestScansEndWithTheirNode(t *testing.T) {
 		c.Start(i)
 		testkit.Eventually(t, func() string {
 			err := next(time.Minute)
-			if gone = errors.Is(err, client.ErrScanGone); err != nil && !gone {
+			gone = errors.Is(err, client.ErrScanGone)
+			if err != nil && !gone {
 				return fmt.Sprintf("after a restart of n%d: got %v, want ErrScanGone, or none if another node has the scan", i+1, err)
 			}
 			return ""

@@ -147,7 +147,8 @@ func writeUntilDead(t *testing.T, b, behind *client.Bucket, p *child, round int)
 		retryUntilDone(t, func() error { return b.SetMany(t.Context(), blocks(0, 32, last)) })
 		within := time.Second
 		testkit.EventuallyWithin(t, longLimit, func() string {
-			if dead = p.ended(t); dead {
+			dead = p.ended(t)
+			if dead {
 				return ""
 			}
 			call, cancel := context.WithTimeout(t.Context(), within)

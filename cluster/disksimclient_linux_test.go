@@ -327,8 +327,8 @@ func (x *diskSim) fullOfGarbage() string {
 				got += info.Size()
 			}
 		}
-		if most := x.liveBytes()*103/100 + 256<<10; n.disk.Status().State.Full() && got > most { // with keys, indexes and filters
-			return fmt.Sprintf("the disk of %s is full, and its tables have %d bytes, want at most %d", d.name, got, most)
+		if maxBytes := x.liveBytes()*103/100 + 256<<10; n.disk.Status().State.Full() && got > maxBytes { // with keys, indexes and filters
+			return fmt.Sprintf("the disk of %s is full, and its tables have %d bytes, want at most %d", d.name, got, maxBytes)
 		}
 	}
 	return ""
@@ -338,8 +338,8 @@ func (x *diskSim) fullOfGarbage() string {
 // disk is full.
 func (x *diskSim) unfreed(nodes []*simDisk) string {
 	for _, d := range nodes {
-		if got, most := d.node.Load().store.DiskUse().Files, x.liveBytes()+x.overwritten+simOverhead; got > most {
-			return fmt.Sprintf("the store of %s has %d bytes, want at most %d", d.name, got, most)
+		if got, maxBytes := d.node.Load().store.DiskUse().Files, x.liveBytes()+x.overwritten+simOverhead; got > maxBytes {
+			return fmt.Sprintf("the store of %s has %d bytes, want at most %d", d.name, got, maxBytes)
 		}
 	}
 	return ""

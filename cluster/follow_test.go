@@ -38,7 +38,8 @@ func TestFollow(t *testing.T) {
 				missed++
 			}
 			for _, e := range n.Events {
-				if keys[e.Key] = true; e.Kind == kv.EventDelete {
+				keys[e.Key] = true
+				if e.Kind == kv.EventDelete {
 					delete(keys, e.Key)
 				}
 				valued = valued || e.Version != 0 || len(e.Value) > 0

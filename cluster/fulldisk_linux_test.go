@@ -139,7 +139,8 @@ func (f *filler) fillUp() (refusal error) {
 	f.t.Helper()
 	for before := int64(-1); f.bytes() > before; time.Sleep(time.Second) {
 		before = f.bytes()
-		if refusal = f.fill(*diskMiB << 21); !errors.Is(refusal, kv.ErrNoSpace) {
+		refusal = f.fill(*diskMiB << 21)
+		if !errors.Is(refusal, kv.ErrNoSpace) {
 			f.t.Fatalf("after %d MiB: %v, want no space", f.bytes()>>20, refusal)
 		}
 	}

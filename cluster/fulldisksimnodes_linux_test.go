@@ -103,7 +103,7 @@ func (d *simDisk) start() {
 	cfg, err := explicit.withDefaults()
 	testkit.Must(t, err)
 	cfg.Logger = slog.New(fatalLog{cfg.Logger.Handler(), t, d.log})
-	n := &Node{cfg: cfg, explicit: explicit, broken: signal.NewFlag(), writes: memory.Budget{Most: cfg.RequestBytes}}
+	n := &Node{cfg: cfg, explicit: explicit, broken: signal.NewFlag(), writes: memory.Budget{MaxBytes: cfg.RequestBytes}}
 	n.self.Name = d.name
 	n.meter, n.collectors = newMeter()
 	n.ctx, n.stop = context.WithCancelCause(context.Background())

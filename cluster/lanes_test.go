@@ -117,7 +117,8 @@ func listLanes(t *testing.T, released *coordinator.Coordinator, bucket uint64) (
 	for cursor := uint64(0); ; {
 		page, next, err := released.List(t.Context(), bucket, cursor)
 		testkit.Must(t, err)
-		if keys = append(keys, page...); next == 0 {
+		keys = append(keys, page...)
+		if next == 0 {
 			slices.Sort(keys)
 			return keys
 		}
@@ -154,11 +155,13 @@ func watchLanes(t *testing.T, bucket uint64, begin func(context.Context, watch.O
 			for i := range events {
 				e := &events[i]
 				want := []string{fmt.Sprint(round, " of"), fmt.Sprint(round, " again of")}[min(seen[e.Key], 1)]
-				if seen[e.Key]++; seen[e.Key] > 2 || !strings.HasPrefix(string(e.Value), want) {
+				seen[e.Key]++
+				if seen[e.Key] > 2 || !strings.HasPrefix(string(e.Value), want) {
 					t.Fatalf("round %d: change %d of %s is %q, want %q", round, seen[e.Key], e.Key, e.Value, want)
 				}
 			}
-			if n += len(events); gone {
+			n += len(events)
+			if gone {
 				t.Fatalf("round %d: events are gone after %d", round, n)
 			}
 		}
@@ -192,7 +195,8 @@ func (c *testCluster) scanLanes(ctx context.Context, released *coordinator.Coord
 					got = append(got, kv.Pair{Key: string(p.Key), Value: p.Value})
 				}
 			}
-			if r.From = a.Next; r.From == "" {
+			r.From = a.Next
+			if r.From == "" {
 				break
 			}
 		}
@@ -291,7 +295,8 @@ func useDuringSplits(ctx context.Context, co *coordinator.Coordinator, session *
 				steady++
 			}
 		}
-		if cursor = next; next == 0 {
+		cursor = next
+		if next == 0 {
 			break
 		}
 	}

@@ -102,5 +102,5 @@ func (c Config) checkMemory() error {
 // reserveCollected reserves memory for an answer that the node's coordinator collects for another caller.
 // A large one is refused while earlier answers wait to be sent. On a quiet node, the largest answer fits.
 func (n *Node) reserveCollected(held, bytes int64) bool {
-	return (held+bytes < mib || n.answers.Used() < n.answers.Most) && n.collected.Grow(held, bytes)
+	return (held+bytes < mib || n.answers.Used() < n.answers.MaxBytes) && n.collected.Grow(held, bytes)
 }

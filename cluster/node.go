@@ -112,8 +112,8 @@ func openParts(explicit Config) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, explicit: explicit, began: time.Now(), opened: make(chan struct{}), broken: signal.NewFlag(),
-		writes: memory.Budget{Most: cfg.RequestBytes}, answers: memory.Budget{Most: cfg.RequestBytes},
-		collected: memory.Budget{Most: cfg.RequestBytes, Alone: 2 * int64(cfg.Limits.AnswerBytes)}, // values count twice
+		writes: memory.Budget{MaxBytes: cfg.RequestBytes}, answers: memory.Budget{MaxBytes: cfg.RequestBytes},
+		collected: memory.Budget{MaxBytes: cfg.RequestBytes, Alone: 2 * int64(cfg.Limits.AnswerBytes)}, // values count twice
 	}
 	n.meter, n.collectors = newMeter()
 	n.ctx, n.stop = context.WithCancelCause(context.Background())

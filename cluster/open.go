@@ -119,7 +119,7 @@ func (n *Node) build() (err error) {
 		Self: n.self.Name, Serve: n.serveData, Call: network{n}.Call,
 		FetchMap: func(ctx context.Context, epoch uint64) (*sharding.Map, error) { return n.peers.FetchMap(ctx, epoch) },
 		Limits:   n.cfg.Limits, FormatVersion: func() int { return n.controller.Version() }, Applied: n.applied,
-		Reserve: n.reserveCollected, Release: n.collected.Give, Copies: &memory.Budget{Most: n.cfg.RequestBytes}, Tracer: n.cfg.Tracer,
+		Reserve: n.reserveCollected, Release: n.collected.Give, Copies: &memory.Budget{MaxBytes: n.cfg.RequestBytes}, Tracer: n.cfg.Tracer,
 	})
 	if err != nil {
 		return err

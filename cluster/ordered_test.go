@@ -58,7 +58,8 @@ func expectOrdered(t *testing.T, b *client.Bucket, keys []string) {
 	}
 	same("pages", slices.Sorted(slices.Values(paged)), some)
 	for e, err := range b.Watch(ctx, client.WatchOptions{Prefix: prefix, Present: true}) {
-		if testkit.Must(t, err); e.Kind == kv.EventReady {
+		testkit.Must(t, err)
+		if e.Kind == kv.EventReady {
 			break
 		} else if e.Kind == kv.EventSet {
 			watched = append(watched, e.Key)
@@ -96,7 +97,8 @@ func TestOrderedBucket(t *testing.T) {
 
 	var got []string
 	for key, err := range b.RangeKeys(ctx, kv.Range{}) {
-		if testkit.Must(t, err); len(got) == 0 {
+		testkit.Must(t, err)
+		if len(got) == 0 {
 			c.beginSplit(1)
 			c.hasShards(3)
 		}

@@ -216,7 +216,7 @@ func TestBusy(t *testing.T) {
 	c.Start(0)
 	b := bucket(t, c.Client(c.ClientConfig()), "files")
 	testkit.Must(t, b.Set(t.Context(), "begins the session", nil))
-	all := c.Nodes[0].writes.Most
+	all := c.Nodes[0].writes.MaxBytes
 	testkit.Eventually(t, func() string {
 		if !c.Nodes[0].writes.Take(all) {
 			return "the budget is used already"

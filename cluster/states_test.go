@@ -26,7 +26,8 @@ func TestReadsAreDated(t *testing.T) {
 		testkit.Must(t, write())
 		for _, want := range []coordinator.Recency{coordinator.Recent, coordinator.Settled} {
 			states, err := reader.States(t.Context(), id, []string{"k"}, coordinator.WithValue)
-			if testkit.Must(t, err); states[0].Recency != want {
+			testkit.Must(t, err)
+			if states[0].Recency != want {
 				t.Errorf("got %+v, want recency %d", states[0], want)
 			}
 		}

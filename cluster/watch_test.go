@@ -168,7 +168,8 @@ func TestWatchGoesOn(t *testing.T) {
 	last := ""
 	for e, err := range b.Watch(ctx, client.WatchOptions{Prefix: "a/", From: token}) {
 		testkit.Must(t, err)
-		if last = e.Key; last == "a/4" {
+		last = e.Key
+		if last == "a/4" {
 			break
 		}
 	}

@@ -84,7 +84,8 @@ func TestWatchLargeValues(t *testing.T) {
 			got = append(got, e.Key)
 		}
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		t.Errorf("answers had %q, want %q", got, want)
 	}
 	events, size := watchNow(t, c.Nodes[0], watch(true))
@@ -101,7 +102,8 @@ func TestWatchLargeValues(t *testing.T) {
 			if _, err := fmt.Sscanf(e.Key, "{%d}", &i); err != nil || len(e.Value) > 10 && !bytes.Equal(e.Value, value(i)) {
 				t.Errorf("%s: key %q has a value of %d bytes (%v)", name, e.Key, len(e.Value), err)
 			}
-			if got[e.Key]++; len(got) == len(want) {
+			got[e.Key]++
+			if len(got) == len(want) {
 				break
 			}
 		}

@@ -134,7 +134,8 @@ func divideKeys(positions []int, n int, placeOf func(i int) int, describe func(p
 	used := 0
 	for k, i := range positions {
 		places[k] = placeOf(i)
-		if counts[places[k]]++; counts[places[k]] == 1 {
+		counts[places[k]]++
+		if counts[places[k]] == 1 {
 			used++
 		}
 	}
@@ -183,7 +184,8 @@ func (b *batch) sendAll(ctx context.Context, t *route.Table, w work, exchanges [
 			b.exchange(ctx, w, x)
 		}
 	}
-	if others.Wait(); ctx.Err() != nil || time.Now().After(late) {
+	others.Wait()
+	if ctx.Err() != nil || time.Now().After(late) {
 		b.slow++
 	}
 }

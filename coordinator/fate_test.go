@@ -139,7 +139,8 @@ func (f *fakeCluster) serve(node sharding.NodeID, q *wire.Request, fate fate) []
 				w.Part(refusal)
 				continue
 			}
-			if a.Leader = f.leader(p.Shard); !q.Op.Reads() {
+			a.Leader = f.leader(p.Shard)
+			if !q.Op.Reads() {
 				f.write(p, a, fate)
 			}
 		}

@@ -90,7 +90,8 @@ func TestFilteredListsAreWhole(t *testing.T) {
 				counted = counted + p.Count
 				cursor = p.Next
 			}
-			if slices.Sort(got); !count && !slices.Equal(got, want) || count && (counted != len(want) || len(got) > 0) {
+			slices.Sort(got)
+			if !count && !slices.Equal(got, want) || count && (counted != len(want) || len(got) > 0) {
 				t.Fatalf("prefix %q: listed %q, counted %d, want %q", prefix, got, counted, want)
 			}
 		}

@@ -27,7 +27,8 @@ func FuzzBatchAnswer(f *testing.F) {
 			if method == wire.MethodForwardBuckets {
 				return wire.BucketAnswer{ID: 1}.Append(nil), nil
 			}
-			if calls++; calls > 4 { // writes are retried
+			calls++
+			if calls > 4 { // writes are retried
 				cancel()
 			}
 			return b, nil

@@ -42,7 +42,8 @@ func TestNodeStatusHasGoldenJSON(t *testing.T) {
 			t.Errorf("got\n%s, want\n%s", b, want)
 		}
 		var again NodeStatus
-		if testkit.Must(t, json.Unmarshal([]byte(want), &again)); !reflect.DeepEqual(again, s) {
+		testkit.Must(t, json.Unmarshal([]byte(want), &again))
+		if !reflect.DeepEqual(again, s) {
 			t.Errorf("read %+v, want %+v", again, s)
 		}
 	}

@@ -158,7 +158,8 @@ func TestLargePartsAreCut(t *testing.T) {
 			if last+need < entry-kv.CommandOverhead && !large {
 				t.Errorf("%s: commands %d and %d would fit into one", r.q.Op, n-1, n)
 			}
-			if last = need; large {
+			last = need
+			if large {
 				last = 2 * entry
 			}
 			if w.Kind == kv.KindPiece {

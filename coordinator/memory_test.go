@@ -63,7 +63,7 @@ func TestLargeWritesWaitForTheMemoryOfTheirCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		c := f.coordinator(kv.Limits{})
-		c.cfg.Copies = &memory.Budget{Most: 4 * largeWriteBytes}
+		c.cfg.Copies = &memory.Budget{MaxBytes: 4 * largeWriteBytes}
 		write := func(bytes int) error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()

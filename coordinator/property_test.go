@@ -162,13 +162,15 @@ func TestListsAreWhole(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got = append(got, keys...); next == 0 {
+			got = append(got, keys...)
+			if next == 0 {
 				break
 			}
 			cursor = next
 		}
 		want := slices.Sorted(maps.Keys(f.data))
-		if slices.Sort(got); !slices.Equal(got, want) || pages > 0 {
+		slices.Sort(got)
+		if !slices.Equal(got, want) || pages > 0 {
 			t.Fatalf("listed %q on %d pages, want %q on one", got, pages+1, want)
 		}
 		f.noProblems(t)

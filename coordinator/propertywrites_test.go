@@ -81,7 +81,8 @@ func TestConcurrentWritesAreHonest(t *testing.T) {
 		}
 		f.checkCalls(t, c, calls)
 	})
-	if t.Logf("%d requests were shared", shared); shared == 0 {
+	t.Logf("%d requests were shared", shared)
+	if shared == 0 {
 		t.Error("no request was shared")
 	}
 }
@@ -340,7 +341,8 @@ func TestIncrementsAreExact(t *testing.T) {
 			timed(t, func(ctx context.Context) {
 				switch n, err := c.Increment(ctx, testBucket, "n", 1); {
 				case err == nil:
-					if sum++; n < sum {
+					sum++
+					if n < sum {
 						t.Fatalf("the sum is %d after %d increments", n, sum)
 					}
 				case errors.Is(err, kv.ErrUnknown):
@@ -357,7 +359,8 @@ func TestIncrementsAreExact(t *testing.T) {
 			var batch *kv.BatchError
 			switch isBatch := errors.As(again, &batch); {
 			case again == nil:
-				if sum++; n < 1 {
+				sum++
+				if n < 1 {
 					t.Fatalf("a retry says the sum is %d", n)
 				}
 			case isBatch && !errors.Is(again, kv.ErrUnknown): // not applied

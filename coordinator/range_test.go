@@ -78,7 +78,8 @@ func TestRangesAndWalksSurviveSplits(t *testing.T) {
 			p, _ := walk.Next(t.Context())
 			got = append(got, p.Keys...)
 		}
-		if slices.Sort(got); !slices.Equal(got, want) {
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
 			t.Errorf("seed %d: walked %q", seed, got)
 		}
 	}

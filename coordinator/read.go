@@ -228,7 +228,8 @@ func (b *readBatch) merge(t *route.Table, exchanges []*exchange) {
 		} else {
 			b.takeAnswer(t, x)
 		}
-		if b.age = max(b.age, x.age); x.plain {
+		b.age = max(b.age, x.age)
+		if x.plain {
 			b.level = kv.Linearizable
 		}
 	}

@@ -42,7 +42,7 @@ const (
 
 // sharedMemory returns the memory for the answers of one shared read.
 func sharedMemory() *memory.Reservation {
-	return &memory.Reservation{Budget: &memory.Budget{Most: maxSharedAnswerBytes}, Strict: true}
+	return &memory.Reservation{Budget: &memory.Budget{MaxBytes: maxSharedAnswerBytes}, Strict: true}
 }
 
 // knownLarge reports whether an earlier attempt was refused because its values are large.
@@ -150,7 +150,8 @@ func newSharedReads(by *Reader, detail Detail) *sharedReads {
 		from := 0
 		for i := range calls {
 			r, to := &reads[i], from+len(calls[i])
-			if r.served, r.err = outcomeOf(err, from, to); r.served && r.err == nil {
+			r.served, r.err = outcomeOf(err, from, to)
+			if r.served && r.err == nil {
 				r.found = found[from:to:to]
 			}
 			from = to

@@ -160,7 +160,8 @@ func (g *GatewayReader) pairs(ctx context.Context, bucket uint64, keys []string)
 	states, err := g.States(ctx, bucket, keys, WithValue)
 	var found []*kv.Pair
 	for i, s := range states {
-		if found = append(found, nil); s.Version != 0 {
+		found = append(found, nil)
+		if s.Version != 0 {
 			found[i] = &kv.Pair{Key: keys[i], Value: s.Value}
 		}
 	}

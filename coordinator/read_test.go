@@ -105,10 +105,12 @@ func TestStaleReadsAskOneNode(t *testing.T) {
 	}
 	gone := sharding.NodeID(asked[0][:2])
 	l.down[gone] = true
-	if asked = l.read(t, stale, keys); len(asked) != 2 || asked[0] != string(gone)+" is down" {
+	asked = l.read(t, stale, keys)
+	if len(asked) != 2 || asked[0] != string(gone)+" is down" {
 		t.Errorf("asked: %q, want another node after %s", asked, gone)
 	}
-	if asked = l.read(t, stale, keys); len(asked) != 1 {
+	asked = l.read(t, stale, keys)
+	if len(asked) != 1 {
 		t.Errorf("asked: %q, want nobody who is down", asked)
 	}
 }

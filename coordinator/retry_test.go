@@ -53,7 +53,8 @@ func TestRetry(t *testing.T) {
 			if f.count(write{key[1], name}) != 1 || f.count(write{key[2], name}) != 1 {
 				t.Errorf("%s: applied %v", name, f.applied)
 			}
-			if _, again = u.Retry(ctx, err); !errors.Is(again, kv.ErrInvalid) {
+			_, again = u.Retry(ctx, err)
+			if !errors.Is(again, kv.ErrInvalid) {
 				t.Errorf("%s: a retry of what is known: %v", name, again)
 			}
 		}

@@ -53,7 +53,8 @@ func (s *Reader) serveGet(ctx context.Context, r *wire.BatchRequest) ([]byte, er
 	defer func() { s.c.cfg.Release(held) }()
 	err := s.get(ctx, r.Op, r.Bucket, r.Keys, func(i int, value []byte, version uint64) {
 		need := 2 * int64(len(value)) // once as received, once in the answer
-		if fits = fits && s.c.cfg.Reserve(held, need); !fits {
+		fits = fits && s.c.cfg.Reserve(held, need)
+		if !fits {
 			return
 		}
 		held += need

@@ -28,7 +28,8 @@ func TestACommandIsRefusedOnlyIfNoShardAppliedIt(t *testing.T) {
 			m.addCount(&c.counts[i])
 		}
 		got := m.result()
-		if got.Detail = ""; got != c.want {
+		got.Detail = ""
+		if got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}

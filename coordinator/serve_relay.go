@@ -73,7 +73,8 @@ func (c *Coordinator) relayReads(ctx context.Context, q *wire.Request, w *wire.A
 	crowded := false
 	err := reads.get(ctx, q.Op, q.Bucket, keys, func(i int, value []byte, version uint64) {
 		need := 2 * int64(len(value)) // once as received, once in the answer
-		if crowded = crowded || !c.cfg.Reserve(held, need); !crowded {
+		crowded = crowded || !c.cfg.Reserve(held, need)
+		if !crowded {
 			held += need
 			items[i] = &item{value, version}
 		}

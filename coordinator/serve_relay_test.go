@@ -71,7 +71,8 @@ func (f *fakeCluster) relays(node sharding.NodeID, q *wire.Request) (*Coordinato
 	if f.relaying[node] == nil {
 		f.relaying[node] = f.node(node, kv.Limits{})
 	}
-	if f.relaying[node].UseMap(f.visible()); f.shown != nil {
+	f.relaying[node].UseMap(f.visible())
+	if f.shown != nil {
 		f.relaying[node].UseChild(f.shown, f.m.Groups[len(f.m.Groups)-1].Born)
 	}
 	return f.relaying[node], f.visible()

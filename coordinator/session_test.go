@@ -176,7 +176,8 @@ func TestAClientGetsOneId(t *testing.T) {
 		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		asked := 0
 		f.newClient = func(ctx context.Context) error {
-			if asked++; asked < 4 {
+			asked++
+			if asked < 4 {
 				<-ctx.Done()
 				return lostErr("n1", context.Cause(ctx))
 			}

@@ -165,7 +165,8 @@ func (t *Through) execute(ctx context.Context, w *call) error {
 		case errors.Is(err, kv.ErrAccessDenied), errors.Is(err, transport.ErrClosed):
 			return err
 		case errors.Is(err, kv.ErrBusy):
-			if busy++; busy > busyRetries {
+			busy++
+			if busy > busyRetries {
 				refused = err
 			}
 		case errors.Is(err, kv.ErrNoSpace), !errors.Is(err, kv.ErrUnavailable) && !errors.Is(err, kv.ErrUnknown):
@@ -272,7 +273,8 @@ func (t *Through) ListFiltered(ctx context.Context, bucket, cursor uint64, f wir
 
 func (t *Through) list(ctx context.Context, r *wire.BatchRequest) (p wire.Page, err error) {
 	err = t.read(ctx, r, func(d *kv.Decoder) {
-		if p = wire.DecodePage(d, r.Filter); p.Next != 0 && p.Next <= r.Cursor {
+		p = wire.DecodePage(d, r.Filter)
+		if p.Next != 0 && p.Next <= r.Cursor {
 			d.Fail("cursor %#x after %#x", p.Next, r.Cursor)
 		}
 	})

@@ -177,7 +177,8 @@ func TestWatchesSurviveSplits(t *testing.T) {
 						}
 						for _, e := range events {
 							seen[e.Key]++
-							if total++; string(e.Value) != fmt.Sprint(seen[e.Key]) {
+							total++
+							if string(e.Value) != fmt.Sprint(seen[e.Key]) {
 								t.Errorf("%s: change %d of %s is %s", name, seen[e.Key], e.Key, e.Value)
 								return
 							}
@@ -223,7 +224,8 @@ func TestAWatchCatchesUpAcrossASplit(t *testing.T) {
 		token := w.Token()
 		w.Close()
 		for n := range keys * rounds {
-			if l.set(fmt.Sprint("key ", n%keys)); n == keys*rounds/2 {
+			l.set(fmt.Sprint("key ", n%keys))
+			if n == keys*rounds/2 {
 				l.split(t)
 			}
 		}
@@ -240,7 +242,8 @@ func TestAWatchCatchesUpAcrossASplit(t *testing.T) {
 			}
 			for _, e := range events {
 				seen[e.Key]++
-				if total++; string(e.Value) != fmt.Sprint(seen[e.Key]) {
+				total++
+				if string(e.Value) != fmt.Sprint(seen[e.Key]) {
 					t.Fatalf("change %d of %s is %s", seen[e.Key], e.Key, e.Value)
 				}
 			}

@@ -52,7 +52,8 @@ func (w *writes) SetManyFor(ctx context.Context, bucket uint64, pairs []kv.Pair,
 // number (Seq), and the number up to which the client's calls have ended (Acked). A shard remembers the
 // results of later calls, and answers a repeated command with its first result (fsm/write.go).
 func (s *Session) start(ctx context.Context, w *call) (value uint64, err error) {
-	if w.size = w.Size(); w.size == 0 {
+	w.size = w.Size()
+	if w.size == 0 {
 		return 0, nil
 	}
 	w.began, w.known = time.Now(), make([]wire.State, w.size) // no key is applied yet
@@ -171,7 +172,8 @@ func (b *writeBatch) split(t *route.Table) []*exchange {
 	}
 	parts := make([]*part, 0, len(w.parts))
 	for _, p := range w.parts {
-		if p.sent = b.toSend(p); len(p.sent) > 0 {
+		p.sent = b.toSend(p)
+		if len(p.sent) > 0 {
 			parts = append(parts, p)
 		}
 	}
@@ -213,7 +215,8 @@ func (b *writeBatch) merge(t *route.Table, exchanges []*exchange) {
 	for _, x := range exchanges {
 		b.alone = b.alone || x.refusedTogether
 		if x.err != nil {
-			if b.noteFailure(t, x); sentOutcome(b.op, x.err) != kv.OutcomeNotApplied {
+			b.noteFailure(t, x)
+			if sentOutcome(b.op, x.err) != kv.OutcomeNotApplied {
 				b.markInDoubt(x.parts...)
 			}
 			continue
@@ -324,7 +327,8 @@ func (w *call) result(cause error) error {
 	for i, s := range w.known {
 		outcomes[i] = s.Outcome()
 	}
-	switch cause = cmp.Or(cause, w.refusal, errForgotten); {
+	cause = cmp.Or(cause, w.refusal, errForgotten)
+	switch {
 	case slices.Contains(outcomes, kv.OutcomeUnknown):
 		cause = route.UnknownOutcome(cause)
 	case errors.Is(cause, kv.ErrUnknown): // the code is that of one copy, or of a later version

@@ -53,7 +53,8 @@ func (w *call) assign(m *sharding.Map) error {
 			if len(p.commands) == 0 {
 				continue
 			}
-			if p.restoreStates(w.known); counts {
+			p.restoreStates(w.known)
+			if counts {
 				w.restoreCounts(p, lane, before)
 			}
 			w.parts = append(w.parts, p)

@@ -43,7 +43,8 @@ func (g *GatewayWriter) ChangeEach(ctx context.Context, bucket uint64, sets []Ch
 	for i := range sets {
 		set := &sets[i]
 		var size int
-		if size, set.Err = checkAtomic(limits, bucket, set.Changes); set.Err != nil {
+		size, set.Err = checkAtomic(limits, bucket, set.Changes)
+		if set.Err != nil {
 			continue
 		}
 		class := changeClass{waiting: i}

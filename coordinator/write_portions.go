@@ -98,7 +98,8 @@ func (g *GatewayWriter) write(ctx context.Context, key portionKey, portions []*p
 	at := 0
 	for _, p := range portions {
 		end := at + len(p.positions)
-		if p.outcomes, p.cause = nil, nil; failed != nil && !allAre(failed.Outcomes[at:end], kv.OutcomeApplied) {
+		p.outcomes, p.cause = nil, nil
+		if failed != nil && !allAre(failed.Outcomes[at:end], kv.OutcomeApplied) {
 			p.outcomes, p.cause = failed.Outcomes[at:end], failed.Err
 		}
 		if w.sums != nil {
@@ -140,7 +141,8 @@ func sharedCall(key portionKey, portions []*portion) *call {
 func (p *portion) setSums(sums []int64) {
 	for n, i := range p.positions {
 		inc := &p.increments[i]
-		if inc.Sum = sums[n]; len(p.outcomes) > 0 && p.outcomes[n] != kv.OutcomeApplied {
+		inc.Sum = sums[n]
+		if len(p.outcomes) > 0 && p.outcomes[n] != kv.OutcomeApplied {
 			inc.Err = ownError(wire.OpIncrement, inc.Key, p.outcomes[n:n+1], p.cause)
 		}
 	}

@@ -81,7 +81,8 @@ func TestSharedCallsKeepTheLimits(t *testing.T) {
 			for _, c := range commandsOf(s.q) {
 				w, err := kv.DecodeWrite(c.bytes)
 				testkit.Must(t, err)
-				if perCall[w.Origin.Seq] += w.Count; perCall[w.Origin.Seq] > maxKeys {
+				perCall[w.Origin.Seq] += w.Count
+				if perCall[w.Origin.Seq] > maxKeys {
 					t.Fatalf("a call of %s has more than %d keys", s.q.Op, maxKeys)
 				}
 			}
@@ -150,14 +151,16 @@ func TestSharedIncrementsAreAppliedOnce(t *testing.T) {
 			f.enter = func(context.Context, sharding.NodeID) {
 				f.mu.Lock()
 				defer f.mu.Unlock()
-				if requests++; requests%splitAt == 0 && len(f.m.Groups) < 6 {
+				requests++
+				if requests%splitAt == 0 && len(f.m.Groups) < 6 {
 					f.splitShard()
 				}
 			}
 			sums := incrementTogether(ctx, t, g)
 			f.arrive()
 			for key, got := range sums {
-				if slices.Sort(got); got[0] != 1 || int(got[len(got)-1]) != len(got) || len(slices.Compact(slices.Clone(got))) != len(got) || f.data[key] != strconv.Itoa(len(got)) {
+				slices.Sort(got)
+				if got[0] != 1 || int(got[len(got)-1]) != len(got) || len(slices.Compact(slices.Clone(got))) != len(got) || f.data[key] != strconv.Itoa(len(got)) {
 					t.Errorf("seed %d: %s is %s after increments that returned %v", seed, key, f.data[key], got)
 				}
 			}

@@ -161,7 +161,8 @@ func TestLargeMoves(t *testing.T) {
 		}
 	}
 	s.largeMove <- struct{}{} // once the second one is flushed
-	if <-s.largeMove; s.blocks.Lent() {
+	<-s.largeMove
+	if s.blocks.Lent() {
 		t.Error("the block cache has kept the room of a large move")
 	}
 	crashed := openOn(t, fs.CrashClone(vfs.CrashCloneCfg{}))

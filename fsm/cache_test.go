@@ -69,7 +69,8 @@ func TestOutdatedRowsAreNotCached(t *testing.T) {
 	for name, meanwhile := range map[string]func(s *Store, d *Data){
 		"buffered": func(_ *Store, d *Data) { apply(t, d, del(3, 1, "k")) },
 		"moved": func(_ *Store, d *Data) {
-			if apply(t, d, del(3, 1, "k")); d.Drain() != nil {
+			apply(t, d, del(3, 1, "k"))
+			if d.Drain() != nil {
 				t.Fatal("not drained")
 			}
 		},
@@ -81,7 +82,8 @@ func TestOutdatedRowsAreNotCached(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := openMem(t)
 			d := leading(t, s, 1)
-			if apply(t, d, set(2, 1, "k", "old")); d.Drain() != nil {
+			apply(t, d, set(2, 1, "k", "old"))
+			if d.Drain() != nil {
 				t.Fatal("not drained")
 			}
 			at, epoch := d.pairKey(1, []byte("k")), d.buffer.epoch
@@ -130,7 +132,8 @@ func TestOneStateWithASmallCache(t *testing.T) {
 					}
 					return nil
 				})
-				if reads.Add(1); err != nil {
+				reads.Add(1)
+				if err != nil {
 					t.Error(err)
 					stop.Store(true)
 				}
@@ -142,7 +145,8 @@ func TestOneStateWithASmallCache(t *testing.T) {
 		if index%5 == 0 {
 			written = append(slices.Clone(pairs), "large", strings.Repeat("v", rowtable.MaxRowBytes))
 		}
-		if apply(t, d, set(index, 1, written...)); index%2 == 0 && d.Drain() != nil {
+		apply(t, d, set(index, 1, written...))
+		if index%2 == 0 && d.Drain() != nil {
 			t.Error("not drained")
 		}
 	}
@@ -166,7 +170,8 @@ func TestTheCacheIsWarmedAndPurged(t *testing.T) {
 		default:
 			t.Errorf("%s: TendCache is not due", when)
 		}
-		if tend(t, s); s.Stats().ValuePairs != pairs {
+		tend(t, s)
+		if s.Stats().ValuePairs != pairs {
 			t.Errorf("%s: %d pairs are cached, want %d", when, s.Stats().ValuePairs, pairs)
 		}
 	}

@@ -21,6 +21,18 @@ type Catalogue struct {
 	next      catalogue.State                 // only for the apply goroutine: ahead of published while it fills a batch
 }
 
+// Programs reach these types through cluster.StoppedNode, and name them by this package.
+type (
+	// Account is [catalogue.Account].
+	Account = catalogue.Account
+	// Dropping is [catalogue.Dropping].
+	Dropping = catalogue.Dropping
+	// Order is [catalogue.Order].
+	Order = catalogue.Order
+	// Users is [catalogue.Users].
+	Users = catalogue.Users
+)
+
 // load reads everything that the catalogue keeps in memory, and publishes it to readers.
 func (c *Catalogue) load() (err error) {
 	if c.rec, err = readRecord(c.store.db, c.shard); err != nil {

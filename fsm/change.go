@@ -25,7 +25,8 @@ func (d *Data) change(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 		if err != nil {
 			return Result{}, err
 		}
-		if deletes = deletes && w.Do == kv.ChangeDelete; found && deletes {
+		deletes = deletes && w.Do == kv.ChangeDelete
+		if found && deletes {
 			deleted++
 		}
 	}

@@ -76,7 +76,8 @@ func TestAKilledProcessNamesItsEntryAtALaterStart(t *testing.T) {
 	if want := `shard=7 index=3 kind=delete advice="if every start ends in this entry, see manykv recover --stop-before 7:3"`; !strings.Contains(log, want) {
 		t.Errorf("got the log %q, want %q in it", log, want)
 	}
-	if log, _ = run(fs, 0); log != "" {
+	log, _ = run(fs, 0)
+	if log != "" {
 		t.Errorf("after a process that was killed between entries, got the log %q, want none", log)
 	}
 	if _, err := fs.Stat(fs.PathJoin(testDir, traceFile)); err == nil {

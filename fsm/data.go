@@ -72,7 +72,8 @@ func (d *Data) load() error {
 	if err != nil {
 		return err
 	}
-	if d.unnamed = false; rec.Index == 0 && a.space == d.shard { // others may have the space already
+	d.unnamed = false
+	if rec.Index == 0 && a.space == d.shard { // others may have the space already
 		if err := d.findSpace(a); err != nil {
 			return err
 		}

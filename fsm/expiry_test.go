@@ -40,7 +40,8 @@ func TestPairsExpire(t *testing.T) {
 			}
 		}
 		keys, _, err := listed(d, Listing{Bucket: 1, MaxKeys: 10, MaxBytes: 100})
-		if slices.Sort(keys); err != nil || !slices.Equal(keys, present) {
+		slices.Sort(keys)
+		if err != nil || !slices.Equal(keys, present) {
 			t.Errorf("at %d the list is %q, %v, want %q", now, keys, err, present)
 		}
 	}
@@ -95,7 +96,8 @@ func TestSweepsLeaveNothing(t *testing.T) {
 	sweepAll(t, d, 7)
 	slices.Sort(lasting)
 	keys, _, err := listed(d, Listing{Bucket: 1, MaxKeys: 1000, MaxBytes: 1 << 20})
-	if slices.Sort(keys); err != nil || !slices.Equal(keys, lasting) {
+	slices.Sort(keys)
+	if err != nil || !slices.Equal(keys, lasting) {
 		t.Errorf("%d keys are left (%v), want %d", len(keys), err, len(lasting))
 	}
 	if rows := dump(t, s); len(rows) != len(lasting)+1 {

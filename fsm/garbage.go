@@ -66,7 +66,8 @@ func (g *garbage) add(at spaceBucket, bytes int64) {
 	if _, noted := g.bytes[at]; !noted && len(g.bytes) >= maxGarbageNotes {
 		at.bucket = 0
 	}
-	if g.bytes[at] += bytes; g.bytes[at] <= 0 {
+	g.bytes[at] += bytes
+	if g.bytes[at] <= 0 {
 		delete(g.bytes, at)
 	}
 }
@@ -92,7 +93,8 @@ func (s *Store) noteDeleted(keys [][]byte) {
 		}
 		bytes := len(keys[i]) + len(value)
 		_ = closer.Close() // only releases the value
-		if read += bytes; read > maxSampledBytes {
+		read += bytes
+		if read > maxSampledBytes {
 			stride = len(keys) // the rest probably has rows like this one
 		}
 		s.garbage.add(spaceBucketOf(keys[i]), int64(bytes*min(stride, len(keys)-i)))

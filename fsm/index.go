@@ -81,7 +81,8 @@ func (d *Data) loadIndexes() error {
 			return err
 		}
 		m, err := decodeMark(row)
-		if d.indexes[bucket] = newIndex(d.shard, bucket, m); m.complete {
+		d.indexes[bucket] = newIndex(d.shard, bucket, m)
+		if m.complete {
 			d.complete.Store(bucket, m)
 		}
 		return err

@@ -59,7 +59,8 @@ func followPages(t tb, d *Data, l Listing) (keys []string, count int) {
 		next.Cursor, l.Until = p.Next, p.Next
 		more(next)
 	}
-	if l.From = p.NextKey; l.From != "" {
+	l.From = p.NextKey
+	if l.From != "" {
 		more(l)
 	}
 	slices.Sort(keys)
@@ -265,7 +266,8 @@ func (m *indexModel) finish() {
 	}
 	got = dumpShard(m, m.store, indexSpace)
 	slices.Sort(got)
-	if slices.Sort(want); !slices.Equal(got, want) {
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		m.Fatalf("the index rows are\n%q, want\n%q", got, want)
 	}
 }

@@ -105,7 +105,8 @@ func (d *Data) buildStep(onlyRemove bool) (worked bool, err error) {
 	a := d.area.Load()
 	w := &d.indexWork
 	cost := 0
-	if d.findIndexWork(all, a.owned); !onlyRemove {
+	d.findIndexWork(all, a.owned)
+	if !onlyRemove {
 		w.unchecked, w.postponed = append(w.unchecked, w.postponed...), nil
 	}
 	for len(w.unchecked) > 0 && cost < d.store.cfg.indexStepRows { // first, because a new bucket must not wait for a large one
@@ -201,7 +202,8 @@ func (d *Data) extendIndex(bucket uint64, ix *index, a *area) (added int, err er
 			return 0, errors.Join(err, it.Close())
 		}
 		full := hash != ix.next && (len(rows.rows) >= d.store.cfg.indexStepRows || read >= indexStepBytes) // never between equal hashes
-		if ix.next = hash; full {
+		ix.next = hash
+		if full {
 			break
 		}
 		read += len(key) + len(it.Value())

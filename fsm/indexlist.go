@@ -18,7 +18,8 @@ import (
 // hasIndex reports whether the iterator's state has the complete index of the bucket for an area.
 func (d *Data) hasIndex(it *pebble.Iterator, a *area, bucket uint64) (bool, error) {
 	mark := pebblerow.Span(markKey(d.shard, bucket))
-	if it.SetBounds(mark.LowerBound, mark.UpperBound); !it.First() {
+	it.SetBounds(mark.LowerBound, mark.UpperBound)
+	if !it.First() {
 		return false, it.Error()
 	}
 	value, err := it.ValueAndErr()
@@ -98,7 +99,8 @@ func (s *search) byHashIndexed(it *pebble.Iterator, shard sharding.Shard) (done 
 	done = true
 	err = s.eachIndexed(it, shard, func(key []byte, hash, expiry uint64) bool {
 		rows, size = rows+1, size+len(key)
-		if done = rows <= indexedPages*s.MaxKeys && size <= s.MaxBytes; done && hash >= s.Cursor {
+		done = rows <= indexedPages*s.MaxKeys && size <= s.MaxBytes
+		if done && hash >= s.Cursor {
 			matches = append(matches, match{hash, expiry, slices.Clone(key)})
 		}
 		return done

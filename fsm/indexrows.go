@@ -36,7 +36,8 @@ func (k *knownKeys) place(hash uint64) *atomic.Uint64 {
 // note records whether a key has such a row from now on, and reports whether it had and keeps one.
 func (k *knownKeys) note(pairHash, seeded uint64, plain bool) (unchanged bool) {
 	place := k.place(pairHash)
-	if seeded |= 1; !plain { // 0 is an empty place
+	seeded |= 1
+	if !plain { // 0 is an empty place
 		if !seededbug.On(seededbug.IndexRowOmitted) {
 			place.CompareAndSwap(seeded, 0)
 		}

@@ -216,7 +216,8 @@ func (s *search) look(hash uint64, key []byte, size int, expiry uint64) (full bo
 	if !s.alive(expiry) || !s.hasPrefix(key) {
 		return false, nil
 	}
-	if s.add(key, expiry); s.Count {
+	s.add(key, expiry)
+	if s.Count {
 		return false, nil
 	}
 	switch over := s.bytes > s.MaxBytes; {

@@ -28,7 +28,8 @@ func TestAPowerCutWhileTheManifestIsReplaced(t *testing.T) {
 		return nil
 	})))
 	apply(t, dataOf(t, s, 1), set(3, 1, "other", "v"))
-	if closeStore(t, s); len(cuts) == 0 {
+	closeStore(t, s)
+	if len(cuts) == 0 {
 		t.Fatal("the manifest was not replaced")
 	}
 	for _, cut := range cuts {

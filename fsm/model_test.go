@@ -259,7 +259,8 @@ func TestModel(t *testing.T) {
 				r := rapid.SampledFrom(replicas).Draw(t, "replica")
 				last := r.upTo(math.MaxUint64).position
 				r.log = append(r.log, Entry{Index: last.Index + 1, Term: last.Term + 1, Command: kv.AppendLead(nil, r.owned.First, r.owned.Last)})
-				if r.catchUp(t); r.owned.First < r.owned.Last && len(replicas) < 7 {
+				r.catchUp(t)
+				if r.owned.First < r.owned.Last && len(replicas) < 7 {
 					replicas = append(replicas, r.split(t, sharding.Shard(len(replicas)+1)))
 					flushed()
 				}

@@ -115,7 +115,8 @@ func drawChanges(t *rapid.T, now expected, bucket uint64, pairs []kv.Pair, ttl t
 		if c.Do == kv.ChangeSet && rapid.Bool().Draw(t, "keeps its end") {
 			c.TTL = kv.KeepTTL
 		}
-		if c.Check = rapid.Bool().Draw(t, "checked"); c.Check {
+		c.Check = rapid.Bool().Draw(t, "checked")
+		if c.Check {
 			c.Version = now.at(pairName(bucket, p.Key)).version
 		}
 		changes[i] = c

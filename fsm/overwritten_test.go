@@ -104,7 +104,8 @@ func TestOverwrittenValuesAreNotReported(t *testing.T) {
 func describeEvents(events []Event) string {
 	all := make([]string, len(events))
 	for i, e := range events {
-		if all[i] = fmt.Sprintf("-%s", e.Key); e.Found() {
+		all[i] = fmt.Sprintf("-%s", e.Key)
+		if e.Found() {
 			all[i] = fmt.Sprintf("%s=%s@%d", e.Key, e.Value, e.Version)
 		}
 	}

@@ -80,7 +80,8 @@ func (r *partRead) fromPebble(q *Read, part int, visit Visit) error {
 		if len(r.copies)+len(row) > limit {
 			break
 		}
-		if r.rows[l.index] = missingRow; len(row) > 0 {
+		r.rows[l.index] = missingRow
+		if len(row) > 0 {
 			r.rows[l.index] = r.copy(row)
 			r.items = append(r.items, valuecache.Item{Bucket: r.bucket, Key: r.copy(r.keys.buffer[pairBytes:]), Row: r.rows[l.index]})
 		}
@@ -92,7 +93,8 @@ func (r *partRead) fromPebble(q *Read, part int, visit Visit) error {
 			if row, err = r.seek(q, part, i); err != nil {
 				return err
 			}
-			if r.rows[i] = missingRow; len(row) > 0 { // readAhead skips keys that are not nil
+			r.rows[i] = missingRow
+			if len(row) > 0 { // readAhead skips keys that are not nil
 				r.items = append(r.items[:0], cacheItem(r.it.Key(), row))
 				r.offer(r.items)
 			}
@@ -110,7 +112,8 @@ func (r *partRead) fromPebble(q *Read, part int, visit Visit) error {
 // offer offers pairs that were read to the value cache.
 func (r *partRead) offer(items []valuecache.Item) {
 	d := r.Data
-	if items = d.store.values.Admit(items); len(items) > 0 {
+	items = d.store.values.Admit(items)
+	if len(items) > 0 {
 		d.cacheRows(items, &r.keys, r.epoch, d.cached.Add)
 	}
 }

@@ -110,7 +110,8 @@ func TestReadsOfTheDiskAreBounded(t *testing.T) {
 		if err := (&Read{Bucket: 1, Parts: []Part{{d, keys[:1]}}}).Get(ctx, 0, ignore); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a read that cannot wait for its turn: %v", err)
 		}
-		if reading.Wait(); disk.peak.Load() != diskTurns {
+		reading.Wait()
+		if disk.peak.Load() != diskTurns {
 			t.Errorf("%d reads at once, want %d", disk.peak.Load(), diskTurns)
 		}
 	})
@@ -157,7 +158,8 @@ func TestAReadCopiesNotMuch(t *testing.T) {
 	} {
 		visits := 0
 		err := (&Read{Bucket: 1, Parts: []Part{{d, c.keys}}, NoValues: c.noValues}).Get(t.Context(), 0, func(i int, p Pair) error {
-			if visits++; c.keys[i] == "large" && (p.Version != 2 || !c.noValues && string(p.Value) != value) {
+			visits++
+			if c.keys[i] == "large" && (p.Version != 2 || !c.noValues && string(p.Value) != value) {
 				return fmt.Errorf("key %d has %d bytes and version %d", i, len(p.Value), p.Version)
 			}
 			return nil
@@ -192,11 +194,13 @@ func TestFiltersAreUsedOnlyIfTheyFit(t *testing.T) {
 		d := leading(t, s, 1)
 		_, pairs := numberedPairs(600, "v")
 		for bucket, want := range []bool{true, false} {
-			if apply(t, d, set(uint64(2+bucket), uint64(1+bucket), pairs...)); s.Flush() != nil {
+			apply(t, d, set(uint64(2+bucket), uint64(1+bucket), pairs...))
+			if s.Flush() != nil {
 				t.Fatal("not flushed")
 			}
 			synctest.Wait()
-			if tend(t, s); s.forPairs().UseL6Filters != want {
+			tend(t, s)
+			if s.forPairs().UseL6Filters != want {
 				t.Errorf("with %d pairs and room for the filters of 1000, they are used: %v", 600*(1+bucket), !want)
 			}
 		}

@@ -148,7 +148,8 @@ func TestACompactionWithoutRoomIsNotFatal(t *testing.T) {
 	var open atomic.Int64
 	s := openWith(t, countingFS{vfs.NewMem(), &open}, Config{UseDisk: func(int64) bool { return !full.Load() }})
 	defer func() {
-		if closeStore(t, s); open.Load() != 0 {
+		closeStore(t, s)
+		if open.Load() != 0 {
 			t.Errorf("%d tables are still open and keep their disk space, want 0", open.Load())
 		}
 	}()
@@ -215,7 +216,8 @@ func TestReclaimWaitsForScansOnALowDisk(t *testing.T) {
 			_, err := s.Reclaim(t.Context())
 			done <- err
 		}()
-		if time.Sleep(time.Second); len(done) > 0 {
+		time.Sleep(time.Second)
+		if len(done) > 0 {
 			t.Error("Reclaim has rewritten the tables of an open scan")
 		}
 		if err := errors.Join(scan.Close(), <-done); err != nil || tableBytesOf(s) > 80*8<<10 {
@@ -245,7 +247,8 @@ func TestAFullDiskStillRemovesIndexes(t *testing.T) {
 	if _, err := s.Reclaim(t.Context()); err != nil || tableBytesOf(s) > before-minGarbageBytes || d.Indexed(2) {
 		t.Errorf("%d of %d bytes are left, a new index was built: %v; error %v", tableBytesOf(s), before, d.Indexed(2), err)
 	}
-	if buildAll(t, s); !d.Indexed(2) {
+	buildAll(t, s)
+	if !d.Indexed(2) {
 		t.Error("building does not resume")
 	}
 }
@@ -292,7 +295,8 @@ func TestOpenReturnsOnAFullDisk(t *testing.T) {
 			return nil
 		})
 		s, err := Open(Config{Dir: testDir, FS: errorfs.Wrap(disk, inject), Fatal: func(error) {}})
-		if opened = err == nil; opened {
+		opened = err == nil
+		if opened {
 			_ = s.Close() // may fail, too
 		} else if !strings.Contains(err.Error(), syscall.ENOSPC.Error()) {
 			t.Errorf("after %d writes: %v, want the disk's error", allowed, err)

@@ -262,7 +262,8 @@ func (e *expected) increment(index uint64, name string, delta int64) refResult {
 			return refResult{class: kv.ErrInvalid}
 		}
 	}
-	if n.Add(n, big.NewInt(delta)); !n.IsInt64() {
+	n.Add(n, big.NewInt(delta))
+	if !n.IsInt64() {
 		return refResult{class: kv.ErrInvalid}
 	}
 	e.pairs[name] = refPair{n.String(), index, old.end}

@@ -75,7 +75,8 @@ func decodeSavedStaging(b []byte) (*savedStaging, error) {
 	s.prefix = sharding.Shard(d.U32())
 	s.tables = int(d.U32())
 	s.bytes = int64(d.U64())
-	if d.U32(); d.Finish() != nil || !bytes.Equal(s.append(nil), b) {
+	d.U32()
+	if d.Finish() != nil || !bytes.Equal(s.append(nil), b) {
 		return nil, errors.New("the checkpoint is damaged")
 	}
 	return s, nil

@@ -153,7 +153,8 @@ func (b *rowBatch) bufferable(share int) bool {
 func (b *rowBatch) forgetRows() {
 	b.heads, b.large = nil, nil
 	clear(b.items)
-	if clear(b.rows); cap(b.rows) > maxBatchRows {
+	clear(b.rows)
+	if cap(b.rows) > maxBatchRows {
 		b.rows = nil
 		b.items = nil
 		b.newest = nil

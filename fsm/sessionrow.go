@@ -87,7 +87,8 @@ func decodeSession(b []byte) (session, error) {
 	for i := range s.calls {
 		c := &s.calls[i]
 		gap := d.Uvarint()
-		if c.next = d.Uvarint(); format == inheritedSessionFormat {
+		c.next = d.Uvarint()
+		if format == inheritedSessionFormat {
 			c.inherited = d.Uvarint()
 		}
 		c.pieceBytes = d.Uvarint()

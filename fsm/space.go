@@ -71,7 +71,8 @@ func (a *area) find(key []byte) (next []byte, owned bool) {
 	case a.owned.Contains(slot):
 		return nil, true
 	case slot > a.owned.Last:
-		if bucket++; bucket == 0 { // no bucket follows
+		bucket++
+		if bucket == 0 { // no bucket follows
 			return nil, false
 		}
 	}

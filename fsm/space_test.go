@@ -124,7 +124,8 @@ func TestChildBeginsLikeItsParent(t *testing.T) {
 		if want := []uint64{sharding.FirstHash(half), 0}[side]; next != want {
 			t.Errorf("after the keys of shard %d, a listing continues at %x, want %x", d.shard, next, want)
 		}
-		if slices.Sort(listedKeys); err != nil || !slices.Equal(listedKeys, slices.Sorted(slices.Values(keys[side]))) {
+		slices.Sort(listedKeys)
+		if err != nil || !slices.Equal(listedKeys, slices.Sorted(slices.Values(keys[side]))) {
 			t.Errorf("shard %d lists %q, %v, want %q", d.shard, listedKeys, err, keys[side])
 		}
 		if err := d.Get(7, keys[side], nil); !errors.Is(err, kv.ErrNoSuchStore) {

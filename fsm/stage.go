@@ -162,7 +162,8 @@ func (st *staging) checkpointDue() bool {
 // settle chooses the space of the restored state, given the residents of the store.
 func (st *staging) settle(all []resident) {
 	st.key = shardPrefix(st.shard)
-	if st.residence = (residence{space: st.shard}); alone(all, st.shard) {
+	st.residence = (residence{space: st.shard})
+	if alone(all, st.shard) {
 		return
 	}
 	st.space = st.store.newSpace(all)
@@ -259,7 +260,8 @@ func (st *staging) remove(cause error) error {
 // end stops all work on the staging. The caller holds mu.
 func (st *staging) end(cause error) {
 	st.removed, st.complete = cause, false
-	if st.tables.Abort(); st.expiry != nil {
+	st.tables.Abort()
+	if st.expiry != nil {
 		st.expiry.Stop()
 	}
 }

@@ -116,7 +116,8 @@ func (d *Data) findSpace(a *area) error {
 	if err != nil {
 		return err
 	}
-	if d.unnamed = !alone(all, d.shard); d.unnamed {
+	d.unnamed = !alone(all, d.shard)
+	if d.unnamed {
 		a.space = d.store.newSpace(all)
 	}
 	return nil
@@ -157,7 +158,8 @@ func (s *Store) leave(shard sharding.Shard, r residence, all []resident) error {
 		return fmt.Errorf("fsm: tidying space %d: %w", r.left, err)
 	}
 	failpoint.Point("fsm.tidy.after")
-	if r.left = 0; r.space == shard {
+	r.left = 0
+	if r.space == shard {
 		return s.db.Delete(localKey(shard, localSpace), pebble.NoSync)
 	}
 	return s.db.Set(localKey(shard, localSpace), r.append(nil), pebble.NoSync)

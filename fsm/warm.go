@@ -181,7 +181,8 @@ func (d *Data) warmFrom(it *pebble.Iterator, a *area, epoch uint64) error {
 			return err
 		}
 		current := d.cacheRows(batch.items, &keys, epoch, d.cached.Write)
-		if w.refused++; current || w.refused > maxRefused {
+		w.refused++
+		if current || w.refused > maxRefused {
 			*w = warming{next: next, skipped: w.skipped + batch.skipped}
 		}
 		if !current {

@@ -51,7 +51,8 @@ func (d *Data) addEvents(b *rowBatch) {
 			e.Index = entries[0].index
 		}
 		r := &b.rows[i]
-		if e.Bucket = binary.BigEndian.Uint64(r.Key[shardBytes:]); e.Bucket == 0 { // the machine's own rows
+		e.Bucket = binary.BigEndian.Uint64(r.Key[shardBytes:])
+		if e.Bucket == 0 { // the machine's own rows
 			continue
 		}
 		e.Kind = events.Set
@@ -119,7 +120,8 @@ func (w *Watcher) add(from events.Event) (more bool) {
 		e.Value = nil
 	}
 	w.found = append(w.found, e)
-	if w.bytes += events.HeadBytes + len(e.Key); !w.watch.KeysOnly {
+	w.bytes += events.HeadBytes + len(e.Key)
+	if !w.watch.KeysOnly {
 		w.bytes += len(e.Value)
 	}
 	return w.err == nil

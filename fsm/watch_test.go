@@ -87,7 +87,8 @@ func (w *watcher) catchUp(t tb, d *Data) {
 				w.pairs[key] = fmt.Sprintf("%s@%d", e.Value, e.Version)
 			}
 		}
-		if w.After = next; len(events) == 0 && next == d.FromEvents() { // a wait may have ended early
+		w.After = next
+		if len(events) == 0 && next == d.FromEvents() { // a wait may have ended early
 			w.waits, _ = d.Watch(&w.Watch, func(bool) {})
 			return
 		}

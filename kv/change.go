@@ -155,7 +155,8 @@ func (w *Write) decodeChange() {
 	w.Swaps = first&checked != 0
 	w.Version = 0
 	w.TTL = 0
-	if w.Type = TypeString; w.Do == ChangeSet|setsHash {
+	w.Type = TypeString
+	if w.Do == ChangeSet|setsHash {
 		w.Do, w.Type = ChangeSet, TypeHash
 	}
 	if w.Swaps {

@@ -41,7 +41,8 @@ func TestDivide(t *testing.T) {
 		}
 		asked := 0
 		got, err := kv.Divide(kind.make(keys), len(left), func(bucket uint64, key []byte) int {
-			if asked++; bucket != 5 || string(key) != keys[asked-1] {
+			asked++
+			if bucket != 5 || string(key) != keys[asked-1] {
 				t.Fatalf("%s: asked for %q in place %d, want %q", kind.name, key, asked-1, keys[asked-1])
 			}
 			return owners[asked-1]

@@ -57,7 +57,8 @@ func DecodeWrite(command []byte) (Write, error) {
 		w.Swaps = d.Bool()
 		w.Version = d.U64()
 	case KindSetFor:
-		if w.TTL = decodeTTL(d); w.TTL == KeepTTL {
+		w.TTL = decodeTTL(d)
+		if w.TTL == KeepTTL {
 			d.Fail("a set that keeps the expiry of pairs, want a change")
 		}
 		w.Count = d.Count(2)

@@ -83,11 +83,13 @@ func (e *AsyncLog) write() {
 		e.mu.Unlock()
 		err := e.LogStore.StoreLogs(entries)
 		e.mu.Lock()
-		if err != nil {
+		switch {
+		case err != nil:
 			e.err = err // no later entry may follow the gap
-		} else if e.queue = e.queue[len(entries):]; len(e.queue) > 0 {
+		case len(e.queue) > len(entries):
+			e.queue = e.queue[len(entries):]
 			e.Unsynced(e.queue[0].Index)
-		} else {
+		default:
 			e.queue = nil
 			e.Unsynced(0)
 		}

@@ -62,7 +62,8 @@ func TestEarlyShowsWhatItStores(t *testing.T) {
 		var got raft.Log
 		first, _ := e.FirstIndex()
 		last, _ := e.LastIndex()
-		if testkit.Must(t, e.GetLog(1, &got)); first != 1 || last != 3 || got.Data[0] != 1 {
+		testkit.Must(t, e.GetLog(1, &got))
+		if first != 1 || last != 3 || got.Data[0] != 1 {
 			t.Errorf("entries %d to %d, the first is %+v; want 1 to 3, as they were", first, last, got)
 		}
 		testkit.Must(t, e.Sync())

@@ -228,7 +228,8 @@ func TestCrash(t *testing.T) {
 			for range crashRounds {
 				acks, limit := 0, 1+rand.IntN(crashAcks)
 				c.runChild(t, "", func(child *os.Process) {
-					if acks++; acks == limit {
+					acks++
+					if acks == limit {
 						// Not at once: right after an acknowledgement most writes are idle.
 						delay := time.Duration(rand.IntN(2000)) * time.Microsecond
 						time.AfterFunc(delay, func() { _ = child.Kill() })

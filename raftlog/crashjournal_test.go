@@ -77,7 +77,8 @@ func (j *crashJournal) DeleteRange(first, last uint64) error {
 }
 
 func (j *crashJournal) changed() {
-	if j.count++; j.every != 0 && j.count%j.every == 0 {
+	j.count++
+	if j.every != 0 && j.count%j.every == 0 {
 		j.left = append(j.left, crashed{maps.Clone(j.kept), maps.Clone(j.all)})
 	}
 }

@@ -209,7 +209,8 @@ func rewrite(path string) (err error) {
 				return err
 			}
 		}
-		if at += int64(n); err != nil {
+		at += int64(n)
+		if err != nil {
 			return f.Sync()
 		}
 	}

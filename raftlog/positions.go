@@ -162,7 +162,8 @@ func (p *positions) fit(bytes int64) uint64 {
 	fit := uint64(0)
 	for _, s := range slices.Backward(p.runs) {
 		for _, where := range slices.Backward(s.at) {
-			if bytes -= int64(where.size); bytes < 0 {
+			bytes -= int64(where.size)
+			if bytes < 0 {
 				return fit
 			}
 			fit++

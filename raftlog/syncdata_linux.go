@@ -22,7 +22,8 @@ func syncData(f types.WritableFile) error {
 	var failed error
 	err = raw.Control(func(fd uintptr) {
 		for {
-			if failed = unix.Fdatasync(int(fd)); !errors.Is(failed, unix.EINTR) { // as os.File.Sync does
+			failed = unix.Fdatasync(int(fd))
+			if !errors.Is(failed, unix.EINTR) { // as os.File.Sync does
 				return
 			}
 		}

@@ -140,7 +140,8 @@ func DecodeMap(b []byte) (*Map, error) {
 	var d *kv.Decoder
 	if len(b) > 0 && b[0] == splitMapVersion {
 		d = kv.NewVersioned(b, "map", splitMapVersion)
-		if m.Lanes = int(min(d.Uvarint(), MaxLanes+1)); m.Lanes == 0 { // Validate rejects larger numbers
+		m.Lanes = int(min(d.Uvarint(), MaxLanes+1))
+		if m.Lanes == 0 { // Validate rejects larger numbers
 			d.Fail("no lanes")
 		}
 	} else {

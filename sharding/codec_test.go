@@ -206,7 +206,8 @@ func FuzzMap(f *testing.F) {
 		if err != nil || !reflect.DeepEqual(second, m) {
 			t.Fatalf("came back as %+v, %v, want %+v", second, err, m)
 		}
-		if m = followThePlan(t, m, nil); m != nil {
+		m = followThePlan(t, m, nil)
+		if m != nil {
 			settled(t, m)
 		}
 	})

@@ -45,7 +45,8 @@ func moveInRounds(t fataler, m *sharding.Map, away ...sharding.NodeID) (next *sh
 	t.Helper()
 	for ; ; rounds++ {
 		var begun int
-		if m, begun = beginMoves(t, m, nil, away...); begun == 0 {
+		m, begun = beginMoves(t, m, nil, away...)
+		if begun == 0 {
 			return m, rounds, moves
 		}
 		m, moves = endMoves(t, m), moves+begun
@@ -61,7 +62,8 @@ func TestParallelMovesSettleEveryCluster(t *testing.T) {
 			m = validMap(t)(m.WithPublished(g.Shard, 1))
 		}
 		for moves := 0; ; moves++ {
-			if m, _ = beginMoves(t, m, zones); m.Moving() == nil {
+			m, _ = beginMoves(t, m, zones)
+			if m.Moving() == nil {
 				break
 			}
 			if moves > 30*(len(m.Groups)+1) {

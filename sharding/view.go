@@ -53,7 +53,8 @@ func (m *Map) viewNodes() []Node {
 	}
 	var nodes []Node
 	for _, n := range m.Nodes {
-		if n.Heir = ""; shown[n.ID] {
+		n.Heir = ""
+		if shown[n.ID] {
 			nodes = append(nodes, n)
 		}
 	}

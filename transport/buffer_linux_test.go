@@ -15,7 +15,8 @@ func TestSmallReceiveBufferIsTold(t *testing.T) {
 	lines := new(logLines)
 	testkit.Must(t, udp.SetReadBuffer(smallBuffer)) // the kernel reports twice that, if it grants it
 	if receiveBuffer(udp) >= smallBuffer {
-		if (&socket{udp: udp}).warnSmallBuffer(lines.logger()); len(lines.lines) != 0 {
+		(&socket{udp: udp}).warnSmallBuffer(lines.logger())
+		if len(lines.lines) != 0 {
 			t.Errorf("of a large buffer it logged %q, want nothing", lines.lines)
 		}
 	}

@@ -155,7 +155,8 @@ func TestBehindALoadBalancer(t *testing.T) {
 		testkit.Must(t, err)
 		who = append(who, peer.Name)
 	}
-	if slices.Sort(who); who[0] != who[len(who)-1] {
+	slices.Sort(who)
+	if who[0] != who[len(who)-1] {
 		t.Errorf("answers of one connection came from %q", slices.Compact(who))
 	}
 }

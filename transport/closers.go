@@ -23,7 +23,8 @@ func (c *closers) run(f func()) bool {
 		f()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.count--; c.count == 0 {
+		c.count--
+		if c.count == 0 {
 			c.none.Broadcast()
 		}
 	}()

@@ -83,7 +83,8 @@ func (q *sendQueue) claim(m *outMessage) bool {
 func (q *sendQueue) writeClaimed() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.writeNext(); len(q.messages) > 0 || q.ending || q.err != nil || q.failed != nil {
+	q.writeNext()
+	if len(q.messages) > 0 || q.ending || q.err != nil || q.failed != nil {
 		q.work.Signal()
 	}
 }

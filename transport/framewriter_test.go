@@ -87,7 +87,8 @@ func TestIdleHandlerKeepsNoRequest(t *testing.T) {
 			kept := weak.Make(request)
 			tr.work(func() { request[0]++ })
 			synctest.Wait()
-			if runtime.GC(); kept.Value() != nil || tr.idle.Load() != 1 {
+			runtime.GC()
+			if kept.Value() != nil || tr.idle.Load() != 1 {
 				t.Errorf("request kept: %v, %d idle goroutines; want false and 1", kept.Value() != nil, tr.idle.Load())
 			}
 		}

@@ -21,11 +21,11 @@ type gate struct {
 }
 
 func newGate(budget int64, answers *memory.Budget, largestAnswer int) *gate {
-	g := &gate{bytes: memory.Budget{Most: budget}, idle: make(chan struct{})}
+	g := &gate{bytes: memory.Budget{MaxBytes: budget}, idle: make(chan struct{})}
 	g.answers = cmp.Or(answers, &g.bytes)
 	// Answers that had a reservation can briefly count twice, because handlers release it just before
 	// they are charged. Others had none, and a single one must not stop the node.
-	g.maxUnsent = 2*g.answers.Most + int64(largestAnswer)
+	g.maxUnsent = 2*g.answers.MaxBytes + int64(largestAnswer)
 	return g
 }
 

@@ -198,14 +198,15 @@ func TestBadFramesEndTheConnection(t *testing.T) {
 
 // Unsent answers count in their own budget, and stop requests only when they exceed it by far.
 func TestAnswersWithABudgetOfTheirOwn(t *testing.T) {
-	answers := &memory.Budget{Most: 100}
+	answers := &memory.Budget{MaxBytes: 100}
 	const requestBytes, largestAnswer = 1000, 50
 	g := newGate(requestBytes, answers, largestAnswer)
 	for _, c := range []struct {
 		more     int64
 		admitted bool
 	}{{250, true}, {1, false}} {
-		if g.answers.Charge(c.more); g.reserve(1) != c.admitted {
+		g.answers.Charge(c.more)
+		if g.reserve(1) != c.admitted {
 			t.Errorf("with %d bytes of answers, a request is admitted: %v", answers.Used(), !c.admitted)
 		}
 	}

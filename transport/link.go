@@ -83,7 +83,8 @@ func (t *Transport) linkTo(p purpose, node string) (*link, error) {
 	}
 	addr, ok := t.cfg.Resolve(node)
 	if !ok { // a node that has joined while this one was away may need an answer, such as a vote
-		if addr = t.callerAddr(node); addr == "" {
+		addr = t.callerAddr(node)
+		if addr == "" {
 			return nil, errors.New("address unknown")
 		}
 	}

@@ -213,7 +213,7 @@ func TestSendQueueReleasesWhatItHolds(t *testing.T) {
 			q.dropAnswer(3)
 		},
 	} {
-		g := &memory.Budget{Most: 1 << 30}
+		g := &memory.Budget{MaxBytes: 1 << 30}
 		q := newSendQueue(limit, limit, interleaved, g, new(counters))
 		for id := range uint64(3) {
 			m := message(header{id: id + 1, total: 200 << 10})
@@ -227,7 +227,7 @@ func TestSendQueueReleasesWhatItHolds(t *testing.T) {
 		}
 	}
 	// A message that arrives too late is also released.
-	g := &memory.Budget{Most: 1 << 30}
+	g := &memory.Budget{MaxBytes: 1 << 30}
 	q := newSendQueue(limit, limit, interleaved, g, new(counters))
 	q.close(errors.New("gone"))
 	m := message(header{id: 1, total: 10})
@@ -240,7 +240,7 @@ func TestSendQueueReleasesWhatItHolds(t *testing.T) {
 
 func TestSendQueueDropsAnAnswerThatWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := &memory.Budget{Most: 1 << 30}
+		g := &memory.Budget{MaxBytes: 1 << 30}
 		const limit = 200
 		q := newSendQueue(limit, limit, interleaved, g, new(counters))
 		testkit.Must(t, q.tryPush(message(header{id: 1, total: 100})))

@@ -138,7 +138,8 @@ func (s *requestServer) dispatch(h header, req []byte) {
 	t.stats.served.Add(1)
 	t.work(func() {
 		claimed := s.handle(ctx, h, request, req)
-		if t.gate.finish(); claimed { // after finish, so that a caller that does not read cannot delay Close
+		t.gate.finish()
+		if claimed { // after finish, so that a caller that does not read cannot delay Close
 			s.out.writeClaimed()
 		}
 	})
@@ -204,7 +205,8 @@ func (s *requestServer) handle(ctx context.Context, h header, request *servedReq
 		t.gate.answers.Give(m.held)
 		return false
 	}
-	if m.alone = s.idle(); s.out.claim(m) {
+	m.alone = s.idle()
+	if s.out.claim(m) {
 		return true
 	}
 	if err := s.out.push(s.conn.session.Context(), m); err != nil {

@@ -51,7 +51,8 @@ func (d *dialledConn) watchTraffic(s *tcpSession) {
 	widened := false
 	for range wait.Every(s.ctx, trafficTick) {
 		before, written := heard, s.recordsWritten.Swap(0)
-		switch heard = s.heard.Load(); {
+		heard = s.heard.Load()
+		switch {
 		case waited && heard == before:
 			ctx, cancel := context.WithTimeout(s.ctx, idleWait-trafficTick)
 			if s.staysSilent(ctx, heard) {
@@ -62,7 +63,8 @@ func (d *dialledConn) watchTraffic(s *tcpSession) {
 			widened = true
 			d.t.goroutines.Go(d.widen) // safe during Close, which also waits for this goroutine
 		}
-		if waited = !d.idle(); waited {
+		waited = !d.idle()
+		if waited {
 			d.t.goroutines.Go(func() { d.pingIfSilent(s) })
 		}
 	}

@@ -46,7 +46,8 @@ func wantHandshakes(t *testing.T, want int64, scenario func() int64) {
 	t.Helper()
 	var got []int64
 	for range 5 {
-		if got = append(got, scenario()); got[len(got)-1] == want {
+		got = append(got, scenario())
+		if got[len(got)-1] == want {
 			return
 		}
 	}

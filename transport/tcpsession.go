@@ -259,7 +259,8 @@ func (s *tcpSession) connect(ctx context.Context) (*gatherConn, *tls.Conn, error
 		if err == nil || identityError(err, creds) == nil || ctx.Err() != nil {
 			return raw, conn, err
 		}
-		if creds = s.t.alternative(creds, err); creds == nil {
+		creds = s.t.alternative(creds, err)
+		if creds == nil {
 			return nil, nil, err
 		}
 	}

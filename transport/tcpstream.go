@@ -205,7 +205,8 @@ func (s *tcpStream) Write(b []byte) (written int, err error) {
 			break
 		}
 		piece := b[:min(len(b), maxChunk)]
-		if s.outEnded = s.chunk(chunkData, piece); s.outEnded != nil { // half of it may have been sent
+		s.outEnded = s.chunk(chunkData, piece)
+		if s.outEnded != nil { // half of it may have been sent
 			break
 		}
 		written += len(piece)
@@ -247,7 +248,8 @@ func (s *tcpStream) Close() error {
 	}
 	if s.outEnded == nil && !s.leaving.Load() {
 		_ = s.raw.SetWriteDeadline(time.Now().Add(writeWait)) // fails if the connection has ended, as does the rest
-		if s.outEnded = s.chunk(chunkEnd, nil); s.outEnded == nil {
+		s.outEnded = s.chunk(chunkEnd, nil)
+		if s.outEnded == nil {
 			s.outEnded = errStopped
 		}
 	}

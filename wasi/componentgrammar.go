@@ -118,7 +118,8 @@ func (r *wasmReader) valueType() valueType {
 }
 
 func (r *wasmReader) optionalType() (t valueType, there bool) {
-	if there = r.present(); there {
+	there = r.present()
+	if there {
 		t = r.valueType()
 	}
 	return t, there
@@ -213,7 +214,8 @@ func (r *wasmReader) externType() externType {
 	t := externType{sort: r.sort()}
 	switch t.sort {
 	case sortType:
-		if t.equal = r.byte() == 0; t.equal {
+		t.equal = r.byte() == 0
+		if t.equal {
 			t.index = r.u32()
 		}
 	case sortValue:

@@ -53,7 +53,8 @@ type funcDef struct {
 func (c *componentReader) defineTypes(r *wasmReader) {
 	for n := r.count(); n > 0; n-- {
 		d := typeDef{at: r.at}
-		if r.skipType(0); r.err != nil {
+		r.skipType(0)
+		if r.err != nil {
 			d.at = 0
 		}
 		c.types.add(d)

@@ -101,7 +101,8 @@ func (m coreModule) imports(visit func(module, name []byte)) {
 	m.section(coreImportSection, func(r *wasmReader) {
 		r.each(func() {
 			module, name := r.bytes(), r.bytes()
-			if r.coreImportType(); r.err == nil {
+			r.coreImportType()
+			if r.err == nil {
 				visit(module, name)
 			}
 		})
@@ -113,7 +114,8 @@ func (m coreModule) exports(visit func(name []byte, kind byte)) {
 	m.section(coreExportSection, func(r *wasmReader) {
 		r.each(func() {
 			name, kind := r.bytes(), r.byte()
-			if r.u32(); r.err == nil {
+			r.u32()
+			if r.err == nil {
 				visit(name, kind)
 			}
 		})

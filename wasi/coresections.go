@@ -208,7 +208,8 @@ func (r *wasmReader) renameImports(rename func(module, name string, kind byte) (
 		name := string(r.bytes())
 		kind := r.peek()
 		from := r.at
-		if r.coreImportType(); r.err == nil {
+		r.coreImportType()
+		if r.err == nil {
 			module, name = rename(module, name, kind)
 			out = append(out, entry(module, name, r.data[from:r.at]...)...)
 		}

@@ -110,7 +110,8 @@ func (g *Guest) importError() error {
 			continue
 		}
 		e.Imports = append(e.Imports, i.Missing)
-		if count[i.Module]++; count[i.Module] == 1 {
+		count[i.Module]++
+		if count[i.Module] == 1 {
 			first = append(first, i)
 		}
 	}

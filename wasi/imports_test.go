@@ -179,7 +179,8 @@ func TestConfigOfGuests(t *testing.T) {
 		p := newScriptedGuest(t, Config{}, Process{Config: map[string]string{"title": "Olá", "empty": ""}, Env: []string{"HOME=/"}}, get, all)
 		for key, want := range map[string]string{"title": "Olá", "empty": ""} {
 			p.do(get, key, resultAt)
-			if p.expectOK(key, optionSome); p.text(resultAt+8) != want {
+			p.expectOK(key, optionSome)
+			if p.text(resultAt+8) != want {
 				t.Errorf("%s: %s is %q, want %q", name, key, p.text(resultAt+8), want)
 			}
 		}
@@ -194,7 +195,8 @@ func TestConfigOfGuests(t *testing.T) {
 		p.do(get, "binary", resultAt)
 		p.expectError("a value that is not text", caseUpstream)
 		p.do(all, resultAt)
-		if p.expectError("get-all with it", caseUpstream); !strings.Contains(p.text(resultAt+8), "UTF-8") {
+		p.expectError("get-all with it", caseUpstream)
+		if !strings.Contains(p.text(resultAt+8), "UTF-8") {
 			t.Errorf("%s: the error is %q", name, p.text(resultAt+8))
 		}
 	}

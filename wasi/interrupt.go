@@ -253,7 +253,8 @@ func (w *rewriter) code(r *wasmReader) []byte {
 	var function []byte
 	for range n {
 		f := wasmReader{data: r.bytes()}
-		if function = f.checked(function[:0], &checks); f.err != nil {
+		function = f.checked(function[:0], &checks)
+		if f.err != nil {
 			r.fail("a function: %v", f.err)
 		}
 		if len(out)+len(function) > room {

@@ -98,7 +98,8 @@ func TestInstructions(t *testing.T) {
 			t.Errorf("instruction % x with %d bytes: %v, % x, want % x", op, n, r.err, got, want)
 		}
 		short := wasmReader{data: r.data[:len(r.data)-1]}
-		if short.checked(nil, checks); short.err == nil {
+		short.checked(nil, checks)
+		if short.err == nil {
 			t.Errorf("instruction % x cut short is accepted", op)
 		}
 	}
@@ -111,7 +112,8 @@ func TestInstructions(t *testing.T) {
 	}
 	for _, op := range [][]byte{{0x06}, {0x12}, {0xd3}, {0xfe, 0}, {0xfc, 18}, {0xfd, 0x80, 2}} {
 		r := wasmReader{data: slices.Concat([]byte{0}, op, []byte{opEnd})}
-		if r.checked(nil, checks); r.err == nil {
+		r.checked(nil, checks)
+		if r.err == nil {
 			t.Errorf("instruction % x is known", op)
 		}
 	}
@@ -128,7 +130,8 @@ func TestCodeThatIsRefused(t *testing.T) {
 		"an end too few":          {opLoop, formEmpty},
 	} {
 		r := wasmReader{data: slices.Concat([]byte{0}, code, []byte{opEnd})}
-		if r.checked(nil, &checks{globals: 5}); r.err == nil {
+		r.checked(nil, &checks{globals: 5})
+		if r.err == nil {
 			t.Errorf("%s: it is accepted", what)
 		}
 	}
@@ -183,7 +186,8 @@ func TestImportedIndices(t *testing.T) {
 		entry("m", "mem", coreMemory, 0, 1), entry("m", "h", coreGlobal, i64, 1))
 	r := wasmReader{data: body}
 	var w rewriter
-	if w.imported(&r); w.functions != 1 || w.globals != 2 || !w.memory || len(w.foreign) != 4 || r.finish() != nil {
+	w.imported(&r)
+	if w.functions != 1 || w.globals != 2 || !w.memory || len(w.foreign) != 4 || r.finish() != nil {
 		t.Errorf("%+v, %v; want 1 function, 2 globals, a memory and 4 imports that are no functions", w, r.err)
 	}
 }

@@ -123,7 +123,8 @@ func (b *MemoryBucket) GetMany(_ context.Context, keys []string) ([]*kv.Pair, er
 		if !there {
 			continue
 		}
-		if size += len(key) + len(r.value); size > b.limits.AnswerBytes {
+		size += len(key) + len(r.value)
+		if size > b.limits.AnswerBytes {
 			return nil, fmt.Errorf("%w: an answer of more than %d bytes", kv.ErrTooLarge, b.limits.AnswerBytes)
 		}
 		found[i] = kv.Pair{Key: key, Value: r.value}

@@ -86,7 +86,8 @@ func TestContextEndsDuringACall(t *testing.T) {
 	var in *Instance
 	calls := 0
 	in, err := g.Instantiate(ctx, Process{Open: func(context.Context, string) (Grant, error) {
-		if calls++; calls == 3 {
+		calls++
+		if calls == 3 {
 			in.interrupt.Set(interrupted) // as when the context ends, a moment later
 			stop(enough)
 		}

@@ -49,7 +49,8 @@ func TestSpinStore(t *testing.T) {
 		t.Errorf("the bucket has %q, %v", got, err)
 	}
 	p.do(spinGet, firstHandle, "k", resultAt)
-	if p.expectOK("get", optionSome); p.text(resultAt+8) != "value" {
+	p.expectOK("get", optionSome)
+	if p.text(resultAt+8) != "value" {
 		t.Errorf("get returned %q", p.text(resultAt+8))
 	}
 	p.do(spinExists, firstHandle, "k", resultAt)
@@ -74,7 +75,8 @@ func TestSpinStoreErrors(t *testing.T) {
 	p.do(spinSet, firstHandle+1, "k", "v", resultAt)
 	p.expectError("a write to a read-only bucket", spinAccessDenied)
 	p.do(spinGet, firstHandle, strings.Repeat("k", 5000), resultAt)
-	if p.expectError("other", spinOther); !strings.Contains(p.text(resultAt+8), "a key of 5000 bytes") {
+	p.expectError("other", spinOther)
+	if !strings.Contains(p.text(resultAt+8), "a key of 5000 bytes") {
 		t.Errorf("the error is %q", p.text(resultAt+8))
 	}
 	for range maxHandles - 1 {
@@ -112,7 +114,8 @@ func TestSpinGetKeys(t *testing.T) {
 	} {
 		p := newSpinGuest(t, huge)
 		p.do(spinKeys, firstHandle, resultAt)
-		if p.expectError(what, spinOther); !strings.Contains(p.text(resultAt+8), "at most 100000 keys and 33554432 bytes") {
+		p.expectError(what, spinOther)
+		if !strings.Contains(p.text(resultAt+8), "at most 100000 keys and 33554432 bytes") {
 			t.Errorf("%s: the error is %q", what, p.text(resultAt+8))
 		}
 	}

@@ -42,7 +42,8 @@ func (s output) Write(p []byte) (written int, err error) {
 		piece := bytes.Clone(p[written:min(len(p), written+maxPiece)])
 		var n int
 		n, err = s.in.await(func() (int, error) { return s.w.Write(piece) })
-		if written += n; n < len(piece) && err == nil {
+		written += n
+		if n < len(piece) && err == nil {
 			err = io.ErrShortWrite
 		}
 	}

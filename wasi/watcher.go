@@ -46,7 +46,8 @@ func (in *Instance) Tell(ctx context.Context, identifier string, e *kv.Event) er
 		if err != nil {
 			return err
 		}
-		if args = append(args, uint64(at), uint64(len(b))); e.Kind == kv.EventDelete {
+		args = append(args, uint64(at), uint64(len(b)))
+		if e.Kind == kv.EventDelete {
 			break
 		}
 	}
@@ -73,7 +74,8 @@ func (in *Instance) copyIn(ctx context.Context, b []byte) (at uint32, err error)
 	if err != nil {
 		return 0, err
 	}
-	if at = uint32(results[0]); !in.memory.Write(at, b) {
+	at = uint32(results[0])
+	if !in.memory.Write(at, b) {
 		in.broken.Store(true)
 		return 0, &Trap{reallocName, fmt.Errorf("%d bytes at %#x are outside the memory", len(b), at)}
 	}

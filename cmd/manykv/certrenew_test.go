@@ -20,7 +20,8 @@ import (
 func commands(t *testing.T, lines ...string) (last result) {
 	t.Helper()
 	for _, line := range lines {
-		if last = runHere(t, nil, strings.Fields(line)...); last.code != 0 {
+		last = runHere(t, nil, strings.Fields(line)...)
+		if last.code != 0 {
 			t.Fatalf("%s: got exit code %d\n%s", line, last.code, last.stderr)
 		}
 	}

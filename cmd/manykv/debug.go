@@ -234,7 +234,8 @@ const comparePause = 700 * time.Millisecond
 func compareShard(ctx context.Context, c hasher, g *sharding.Group, timeout time.Duration) (hashes []replicaHash, doubt error) {
 	for range compareTries {
 		hashes = hashesOf(ctx, c, g, timeout)
-		if doubt = judge(hashes); doubt == nil || errors.Is(doubt, errDiffer) || errors.Is(doubt, kv.ErrAccessDenied) {
+		doubt = judge(hashes)
+		if doubt == nil || errors.Is(doubt, errDiffer) || errors.Is(doubt, kv.ErrAccessDenied) {
 			break
 		}
 		if !wait.For(ctx, comparePause) {

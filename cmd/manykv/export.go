@@ -102,7 +102,8 @@ func (o *exportOptions) chooseOutput(t *cli, name string) (err error) {
 		}
 		return nil
 	}
-	switch o.output, err = transfer.OutputFor(name, o.format); {
+	o.output, err = transfer.OutputFor(name, o.format)
+	switch {
 	case err != nil:
 		return exitcode.Usage(err)
 	case o.resume && !o.output.Resumable():

@@ -55,7 +55,8 @@ func TestOnlyTheNameOfAFileGetsAHint(t *testing.T) {
 	}
 	for value, hint := range map[string]bool{"@" + file: true, file: false, "@" + file + "x": false, "@" + filepath.Dir(file): false, "@": false, "": false} {
 		p, _, stderr := newProgram("")
-		if hintMisread(p.Err, "k", value); (stderr.Len() > 0) != hint {
+		hintMisread(p.Err, "k", value)
+		if (stderr.Len() > 0) != hint {
 			t.Errorf("%q: got %q, want a hint %t", value, stderr, hint)
 		}
 	}
@@ -64,7 +65,8 @@ func TestOnlyTheNameOfAFileGetsAHint(t *testing.T) {
 func TestAStringLikeAHashGetsAHint(t *testing.T) {
 	for value, hint := range map[string]bool{"*2\r\n$1\r\na\r\n$1\r\nedited\r\n": true, "*2\n$1\na": true, "*2": false, "": false} {
 		p, _, stderr := newProgram("")
-		if hintHash(p.Err, []byte(value)); (stderr.Len() > 0) != hint {
+		hintHash(p.Err, []byte(value))
+		if (stderr.Len() > 0) != hint {
 			t.Errorf("%q: got %q, want a hint %t", value, stderr, hint)
 		}
 	}

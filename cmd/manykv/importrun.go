@@ -115,7 +115,8 @@ func (o *importOptions) compare(ctx context.Context, t *cli, bucket string, comp
 	if err != nil {
 		return nil, "", err
 	}
-	if through = o.verifyAddr; through == "" {
+	through = o.verifyAddr
+	if through == "" {
 		if through, err = anotherNode(ctx, t, cfg.Addrs[0]); err != nil {
 			return nil, "", err
 		}

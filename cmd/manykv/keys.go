@@ -159,7 +159,8 @@ func listRange(ctx context.Context, t *terminal.Terminal, from transfer.Lister, 
 			return err
 		}
 		for _, key := range pg.Keys {
-			if printed++; limit > 0 && printed > limit {
+			printed++
+			if limit > 0 && printed > limit {
 				err := flush()
 				t.Err.Printf("continue with --from %s\n", shellWord(key))
 				return err
@@ -184,7 +185,8 @@ func listSorted(t *terminal.Terminal, keys iter.Seq2[string, error], limit uint6
 			return err
 		}
 		out.Printf("%s\n", line(key))
-		if printed++; printed == limit {
+		printed++
+		if printed == limit {
 			break
 		}
 	}

@@ -132,7 +132,8 @@ func TestCertificatesOfPodsCutShort(t *testing.T) {
 		ctx, cut := context.WithCancel(t.Context())
 		calls := 0
 		s.Intercept(func(r *http.Request) *kubetest.Answer {
-			if calls++; calls == call {
+			calls++
+			if calls == call {
 				cut()
 			}
 			return nil

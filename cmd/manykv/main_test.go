@@ -108,7 +108,8 @@ func TestHintsNameTheProgramAsItWasStarted(t *testing.T) {
 	t.Chdir(t.TempDir())
 	p, _, stderr := newProgram("")
 	p.Err.Typed = "bin/manykv"
-	if p.run(t.Context(), []string{"get", "files", "k"}); !strings.Contains(stderr.String(), "'bin/manykv up' starts a cluster") {
+	p.run(t.Context(), []string{"get", "files", "k"})
+	if !strings.Contains(stderr.String(), "'bin/manykv up' starts a cluster") {
 		t.Errorf("got\n%s\nwant a command that can be typed", stderr)
 	}
 }
@@ -123,7 +124,8 @@ func TestStatusNamesTheProgramAsItWasStarted(t *testing.T) {
 	defer s.enter()()
 	p, stdout, _ := newProgram("")
 	p.Err.Typed = "bin/manykv"
-	if p.run(t.Context(), []string{"status", "--wait", testkit.Limit.String()}); !strings.Contains(stdout.String(), "'bin/manykv shard list' shows all") {
+	p.run(t.Context(), []string{"status", "--wait", testkit.Limit.String()})
+	if !strings.Contains(stdout.String(), "'bin/manykv shard list' shows all") {
 		t.Errorf("got\n%s\nwant a command that can be typed", stdout)
 	}
 }

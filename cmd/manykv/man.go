@@ -25,7 +25,8 @@ install it if no package did:
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			page := manual
 			if cmd.Flags().Changed("markdown") {
-				if page = pages[markdown]; page == nil {
+				page = pages[markdown]
+				if page == nil {
 					return exitcode.Usagef("--markdown %q, want commands, metrics or settings", markdown)
 				}
 			}

@@ -151,7 +151,8 @@ func importRows(imports []wasi.Import) (rows [][]string) {
 	count := make(map[row]int)
 	for _, i := range imports {
 		r := row{i.Module, importState(i)}
-		if count[r]++; count[r] == 1 {
+		count[r]++
+		if count[r] == 1 {
 			moduleRows = append(moduleRows, r)
 		}
 	}

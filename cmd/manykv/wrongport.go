@@ -46,10 +46,12 @@ func (t *cli) openChecked(ctx context.Context, cfg client.Config, open opener) (
 		if !wait.For(opening, probeAfter) {
 			return
 		}
-		if wrong = wrongPorts(opening, cfg.Addrs); len(wrong) < len(cfg.Addrs) || !wait.For(opening, udpWait) {
+		wrong = wrongPorts(opening, cfg.Addrs)
+		if len(wrong) < len(cfg.Addrs) || !wait.For(opening, udpWait) {
 			return
 		}
-		if gaveUp = !limited && !t.conn.timeoutSet; gaveUp {
+		gaveUp = !limited && !t.conn.timeoutSet
+		if gaveUp {
 			stop()
 		} else {
 			t.Err.Printf("%s; still waiting\n", strings.Join(wrong, "; "))

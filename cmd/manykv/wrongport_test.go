@@ -43,7 +43,8 @@ func TestAWrongPortEndsTheWaitOnlyIfNoNodeCanAnswer(t *testing.T) {
 				answersAfter = probeAfter + 2*udpWait
 			}
 			_, err := p.openChecked(t.Context(), client.Config{Addrs: c.addrs}, func(ctx context.Context, _ client.Config) (*client.Client, error) {
-				if opens++; opens == 1 {
+				opens++
+				if opens == 1 {
 					select {
 					case <-ctx.Done():
 						return nil, c.stopped

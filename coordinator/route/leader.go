@@ -65,7 +65,8 @@ func (r *Router) AskLeaderOnce(ctx context.Context, shard sharding.Shard, first 
 				r.RefreshSoon() // only a newer map has that node
 			}
 		}
-		if left = slices.Delete(left, next, next+1); err == nil || len(left) == 0 || ctx.Err() != nil {
+		left = slices.Delete(left, next, next+1)
+		if err == nil || len(left) == 0 || ctx.Err() != nil {
 			return err
 		}
 		if hinted := slices.Index(left, leader); hinted >= 0 {

@@ -54,7 +54,8 @@ func (r *Router) RefreshSoon() {
 	f := &r.refresher
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.again = f.running; !f.running {
+	f.again = f.running
+	if !f.running {
 		f.running, f.pause = true, firstRefreshPause
 		go r.refreshOnce()
 	}
@@ -72,7 +73,8 @@ func (r *Router) refreshOnce() {
 	time.AfterFunc(wait.Jitter(f.pause), func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if f.running = f.again; f.running {
+		f.running = f.again
+		if f.running {
 			f.again, f.pause = false, min(2*f.pause, lastRefreshPause)
 			go r.refreshOnce()
 		}

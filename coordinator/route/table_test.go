@@ -73,7 +73,8 @@ func TestSuspicionMovesOn(t *testing.T) {
 		{"n1", "n3"}, // long outdated
 		{"n3", "n1"}, // and back to the beginning
 	} {
-		if table.Suspect(1, step.suspect); table.Leader(1) != step.leader {
+		table.Suspect(1, step.suspect)
+		if table.Leader(1) != step.leader {
 			t.Fatalf("after suspecting %s %s leads, want %s", step.suspect, table.Leader(1), step.leader)
 		}
 	}
@@ -105,7 +106,8 @@ func TestTheNodeThatJoinsMayLead(t *testing.T) {
 	if !table.Redirect(1, "n1", "n3") || table.Leader(1) != "n3" {
 		t.Fatalf("%s leads, want n3", table.Leader(1))
 	}
-	if table.Suspect(1, "n3"); table.Leader(1) != "n1" {
+	table.Suspect(1, "n3")
+	if table.Leader(1) != "n1" {
 		t.Errorf("after suspecting n3 %s leads, want n1", table.Leader(1))
 	}
 	if table.Holds(1, "n3") {

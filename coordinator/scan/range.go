@@ -93,7 +93,8 @@ func (g *merge) begin(m *sharding.Map, from string) {
 // Hashes that a page does not cover become another source.
 func (g *merge) refill(ctx context.Context) error {
 	f := g.filter
-	if f.Most = min(PageKeys, max(minMerged, mergedKeys/len(g.sources))); g.left > 0 {
+	f.Most = min(PageKeys, max(minMerged, mergedKeys/len(g.sources)))
+	if g.left > 0 {
 		f.Most = min(f.Most, g.left)
 	}
 	all, ctx := errgroup.WithContext(ctx)

@@ -160,7 +160,8 @@ func (c *Service) relayWatch(ctx context.Context, m *sharding.Map, q *wire.Watch
 func (c *Service) lanePositions(ctx context.Context, m *sharding.Map, p wire.WatchPart) (parts []wire.WatchPart, err error) {
 	saved := []wire.WatchPart{p} // an index in the log of the lane's first shard
 	if isSaved(p.After) {
-		if saved = c.findSaved(ctx, m, p); saved == nil {
+		saved = c.findSaved(ctx, m, p)
+		if saved == nil {
 			return nil, nil
 		}
 	}

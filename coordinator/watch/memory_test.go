@@ -44,7 +44,8 @@ type pooled struct {
 func (r *pooled) Take(bytes int) bool {
 	r.own.Lock()
 	defer r.own.Unlock()
-	if r.need += bytes; r.need > r.held {
+	r.need += bytes
+	if r.need > r.held {
 		if !r.take(r.need - r.held) {
 			r.refused = true
 			return false

@@ -116,7 +116,8 @@ func TestReset(t *testing.T) {
 		changes := 0
 		ready := false
 		err = w.Reset(t.Context(), reads, func(events []kv.Event) error {
-			if told++; told%2 == 0 && len(events) > 1 {
+			told++
+			if told%2 == 0 && len(events) > 1 {
 				return kv.ErrBusy
 			}
 			for _, e := range events {
@@ -237,7 +238,8 @@ func TestWatchBeginsWithoutAShard(t *testing.T) {
 			testkit.Must(t, err)
 			later, err := newWatcher(ctx, path, kv.Limits{}.WithDefaults(), Options{Bucket: 1, Token: w.Token()})
 			testkit.Must(t, err)
-			if later.Close(); later.parts[0] != w.parts[0] || later.parts[1].After != 0 {
+			later.Close()
+			if later.parts[0] != w.parts[0] || later.parts[1].After != 0 {
 				t.Fatalf("the token of %v continues after %v", w.parts, later.parts)
 			}
 		}

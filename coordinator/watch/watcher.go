@@ -144,7 +144,8 @@ func (w *Watcher) take(answers []wire.WatchedPart, err error) (events []kv.Event
 		if p.After == wire.FromNow { // Begin did not wait for the shard, whose changes tokens must not skip
 			a.Gone = true
 		}
-		if gone = gone || a.Gone; !a.Gone {
+		gone = gone || a.Gone
+		if !a.Gone {
 			p.After = a.Next
 			events = append(events, a.Events...)
 		}

@@ -45,7 +45,8 @@ func FuzzTouched(f *testing.F) {
 				return
 			}
 			says = len(q.Parts) > 0
-			if served = q.Op; served.Reads() {
+			served = q.Op
+			if served.Reads() {
 				reached = []uint64{q.Bucket}
 			}
 			for i := range q.Parts {

@@ -167,7 +167,8 @@ func (w *AnswerWriter) Missing() {
 // MissingSince is Missing for a key that no entry after index has removed. The index must be 0, which means
 // unknown, unless the request asks for positions.
 func (w *AnswerWriter) MissingSince(index uint64) {
-	if w.Missing(); index != 0 {
+	w.Missing()
+	if index != 0 {
 		w.buf[len(w.buf)-1] = itemGone
 		w.buf = binary.BigEndian.AppendUint64(w.buf, index)
 	}
@@ -292,7 +293,8 @@ func (op Op) ValueBytes(item []byte) int {
 // does not expire.
 func DecodeItem(b []byte, stamp uint64) *kv.Item {
 	item := &kv.Item{Value: b}
-	if item.Version, item.Type = kv.SplitStamp(stamp); len(b) >= ttlBytes {
+	item.Version, item.Type = kv.SplitStamp(stamp)
+	if len(b) >= ttlBytes {
 		ttl := min(binary.BigEndian.Uint64(b), uint64(kv.MaxTTL/time.Millisecond))
 		item.Value, item.TTL = b[ttlBytes:], time.Duration(ttl)*time.Millisecond
 	}

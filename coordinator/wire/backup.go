@@ -63,7 +63,8 @@ func DecodeBackupRequest(b []byte) (*BackupRequest, error) {
 		Scan: d.U64(), From: d.String(), Most: int(d.U32()),
 	}
 	if r.Op == BackupBegin {
-		if r.Until, r.Most = r.Most, 0; r.Until > sharding.Slots {
+		r.Until, r.Most = r.Most, 0
+		if r.Until > sharding.Slots {
 			d.Fail("a scan until slot %d", r.Until)
 		}
 	}

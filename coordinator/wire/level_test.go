@@ -12,7 +12,8 @@ func TestReadsAtALevelGolden(t *testing.T) {
 	if want := golden(t, "01 02 02 0708"); string(b) != string(want) {
 		t.Errorf("got %x, want %x", b, want)
 	}
-	if b = AppendAge(300*time.Microsecond, []byte{9}); string(b) != string(golden(t, "01 ac02 09")) {
+	b = AppendAge(300*time.Microsecond, []byte{9})
+	if string(b) != string(golden(t, "01 ac02 09")) {
 		t.Errorf("got %x, want an age of 300 µs", b)
 	}
 	for _, age := range []time.Duration{0, time.Hour, kv.AgeUnknown} {

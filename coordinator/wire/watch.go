@@ -70,7 +70,8 @@ func DecodeWatchRequest(b []byte) (*WatchRequest, error) {
 		r.Parts[i] = WatchPart{Shard: sharding.Shard(d.U32()), After: d.U64()}
 	}
 	if flags&watchShards != 0 {
-		if r.Shards = int(min(d.Uvarint(), maxParts+1)); r.Shards == 0 || r.Shards > maxParts {
+		r.Shards = int(min(d.Uvarint(), maxParts+1))
+		if r.Shards == 0 || r.Shards > maxParts {
 			d.Fail("a map of %d shards", r.Shards)
 		}
 	}

@@ -125,7 +125,8 @@ func TestModel(t *testing.T) {
 				m.tables[i], m.want[i] = m.cache.NewTable(), make(map[name][]byte)
 			}
 			for step := range 3000 {
-				if m.step(); step%50 == 0 {
+				m.step()
+				if step%50 == 0 {
 					audit(t, m.cache, m.tables[:]...)
 				}
 			}
@@ -224,7 +225,8 @@ func TestAPairCostsLittleMoreThanItsBytes(t *testing.T) {
 		t.Errorf("after values grew, %d pairs take %d bytes, want %d in at most 1.4 times %d", c.Pairs(), c.Bytes(), pairs, live)
 	}
 	table.Purge(func(uint64, []byte) bool { return true })
-	if audit(t, c, table); c.Pairs() != 0 || len(table.chunks) > 0 {
+	audit(t, c, table)
+	if c.Pairs() != 0 || len(table.chunks) > 0 {
 		t.Errorf("after a purge, %d pairs in %d chunks", c.Pairs(), len(table.chunks))
 	}
 }

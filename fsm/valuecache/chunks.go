@@ -92,7 +92,8 @@ func (t *Table) clean(id int32, evict bool) {
 		x.slots[at] = withOffset(x.slots[at], to)
 	}
 	t.dead -= c.dead
-	if c.dead = 0; t.head != id {
+	c.dead = 0
+	if t.head != id {
 		t.release(id)
 	}
 }

@@ -41,7 +41,8 @@ func (x *index) home(hash uint64) int {
 }
 
 func (x *index) next(at int) int {
-	if at++; at == len(x.slots) {
+	at++
+	if at == len(x.slots) {
 		return 0
 	}
 	return at
@@ -51,7 +52,8 @@ func (x *index) next(at int) int {
 // first. The index must have slots.
 func (x *index) match(hash uint64, from int) (at int, slot uint64) {
 	for at = from; ; at = x.next(at) {
-		if slot = atomic.LoadUint64(&x.slots[at]); slot == 0 || slot>>tagShift == hash>>tagShift {
+		slot = atomic.LoadUint64(&x.slots[at])
+		if slot == 0 || slot>>tagShift == hash>>tagShift {
 			return at, slot
 		}
 	}

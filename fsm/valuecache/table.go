@@ -61,7 +61,8 @@ func (t *Table) Read(bucket uint64, keys []string, rows [][]byte, use func() err
 		t.prefetch(hashes[:len(some)])
 		for i, key := range some {
 			at, e := find(t, hashes[i], bucket, key)
-			if rows[start+i] = nil; e == nil {
+			rows[start+i] = nil
+			if e == nil {
 				continue
 			}
 			rows[start+i] = e.row()
@@ -196,7 +197,8 @@ func (t *Table) remove(hash uint64, at int) {
 	t.cache.chunks[t.cache.chunkAt(offset)].dead += e.size()
 	t.dead += e.size()
 	t.cache.pairs.Add(-1)
-	if x.delete(at); x.sparse() {
+	x.delete(at)
+	if x.sparse() {
 		slots := len(x.slots) / 2
 		t.cache.used.Add(int64(slots-len(x.slots)) * slotBytes)
 		x.resize(slots)

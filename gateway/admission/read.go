@@ -21,7 +21,7 @@ func TryRead(r *memory.Reservation, read func() (size int, err error), discard f
 		if size <= memory.SmallBytes {
 			return 0
 		}
-		if limit := r.Budget.Most; int64(size) > limit {
+		if limit := r.Budget.MaxBytes; int64(size) > limit {
 			err = fmt.Errorf("%w: the answer has %d bytes, at most %d are allowed", kv.ErrTooLarge, size, limit)
 			return 0
 		}

@@ -21,13 +21,14 @@ func discardNothing() {}
 // budget is ever in use.
 func TestReadsWaitForMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &memory.Budget{Most: 10 * mib}
+		b := &memory.Budget{MaxBytes: 10 * mib}
 		var mu sync.Mutex
 		now, served := 0, 0
 		use := func(bytes int) {
 			mu.Lock()
 			defer mu.Unlock()
-			if now += bytes; now > 10*mib {
+			now += bytes
+			if now > 10*mib {
 				t.Errorf("%d MiB are in use, want at most 10", now/mib)
 			}
 		}
@@ -71,7 +72,7 @@ func TestReadsWaitForMemory(t *testing.T) {
 
 func TestReadsGiveUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &memory.Budget{Most: 10 * mib}
+		b := &memory.Budget{MaxBytes: 10 * mib}
 		b.Take(9 * mib)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

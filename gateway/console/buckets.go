@@ -36,7 +36,8 @@ type bucketCache struct{ newest atomic.Pointer[bucketNames] }
 // get returns the names of all buckets. If fetch fails, it returns the last known names, and the reason.
 func (c *bucketCache) get(ctx context.Context, fetch func(context.Context) ([]string, error)) (names []string, failure string) {
 	if known := c.newest.Load(); known != nil {
-		if names = known.names; time.Since(known.at) < time.Duration(len(names))*reusePerBucket {
+		names = known.names
+		if time.Since(known.at) < time.Duration(len(names))*reusePerBucket {
 			return names, ""
 		}
 	}

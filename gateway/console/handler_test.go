@@ -238,10 +238,10 @@ func TestThePageIsSmall(t *testing.T) {
 	for i := range buckets {
 		buckets[i] = fmt.Sprintf("bucket-%04d", i)
 	}
-	const most = 30 << 10
+	const maxBytes = 30 << 10
 	_, page := answer(newConsole(t, false, c, buckets...), local("GET", "/"))
-	if len(page) > most || !strings.Contains(page, "1–24 of 1,000") {
-		t.Errorf("a page of 9 nodes, 64 shards and 1000 buckets has %d bytes, want %d at most and 24 buckets", len(page), most)
+	if len(page) > maxBytes || !strings.Contains(page, "1–24 of 1,000") {
+		t.Errorf("a page of 9 nodes, 64 shards and 1000 buckets has %d bytes, want %d at most and 24 buckets", len(page), maxBytes)
 	}
 	if _, page := answer(newConsole(t, false, oneNode(), "b"), local("GET", "/")); len(page) > 10<<10 {
 		t.Errorf("a page of one node has %d bytes, want 10 KiB at most", len(page))

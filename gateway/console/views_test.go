@@ -48,7 +48,7 @@ func TestWhoSeesViews(t *testing.T) {
 
 // TestViewsAreSmallAndStrict: browsers run only the page's own script.
 func TestViewsAreSmallAndStrict(t *testing.T) {
-	const most = 200_000
+	const maxBytes = 200_000
 	all := 0
 	for _, path := range []string{"/", "/keys?bucket=b", "/value?bucket=b", "/batch?bucket=b", "/users", "/plots.js"} {
 		got, page := answer(newConsole(t, false, oneNode()), local("GET", path))
@@ -65,8 +65,8 @@ func TestViewsAreSmallAndStrict(t *testing.T) {
 			}
 		}
 	}
-	if all > most {
-		t.Errorf("the console has %d bytes, want %d at most", all, most)
+	if all > maxBytes {
+		t.Errorf("the console has %d bytes, want %d at most", all, maxBytes)
 	}
 	if console.Serves("/v1/buckets") || console.Serves("/metrics") || !console.Serves("/") || !console.Serves("/keys") {
 		t.Error("the console serves other paths than its own")

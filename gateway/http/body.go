@@ -198,7 +198,8 @@ func hasHalfCharacter(b []byte) bool {
 		if b[i] != '\\' {
 			continue
 		}
-		if i++; surrogate(b, i) == 0 {
+		i++
+		if surrogate(b, i) == 0 {
 			continue
 		}
 		if surrogate(b, i) != 'h' || i+5 >= len(b) || b[i+5] != '\\' || surrogate(b, i+6) != 'l' {

@@ -112,7 +112,8 @@ func TestListKeys(t *testing.T) {
 				all[key] = true
 			}
 			pages++
-			if next = page.Next; next == "" {
+			next = page.Next
+			if next == "" {
 				break
 			}
 			if len(page.Keys) > 1000 {

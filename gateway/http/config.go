@@ -39,7 +39,7 @@ type Config struct {
 	// RequestBytes limits the memory for bodies that are being received, of all clients together. Requests beyond it
 	// are refused, but a single batch of the largest size always fits. 0: 128 MiB.
 	RequestBytes int64
-	// Answers limits the memory for values that are being sent to clients. Its Most must allow for at least one
+	// Answers limits the memory for values that are being sent to clients. Its MaxBytes must allow for at least one
 	// response of the largest size in Limits. Reads wait for memory, and fail if there is none in time. Gateways can
 	// share the budget. nil: as much as RequestBytes.
 	Answers *memory.Budget

@@ -204,7 +204,8 @@ func (w *watchResponse) encode(e *kv.Event, id string) error {
 // add appends an event to the output buffer.
 func (w *watchResponse) add(kind, id string, data any) error {
 	fmt.Fprintf(&w.out, "event: %s\n", kind)
-	if w.last = id; id != "" {
+	w.last = id
+	if id != "" {
 		fmt.Fprintf(&w.out, "id: %s\n", id)
 	}
 	w.out.WriteString("data: ")
@@ -217,7 +218,8 @@ func (w *watchResponse) add(kind, id string, data any) error {
 
 func (w *watchResponse) send() error {
 	err := w.c.write(w.out.Bytes())
-	if w.out.Reset(); w.out.Cap() > 2*writeBytes { // don't keep the memory of a large value
+	w.out.Reset()
+	if w.out.Cap() > 2*writeBytes { // don't keep the memory of a large value
 		w.out = bytes.Buffer{}
 	}
 	if err != nil {

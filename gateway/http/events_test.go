@@ -117,7 +117,8 @@ func TestResumeAmongEvents(t *testing.T) {
 	for interrupted := false; len(want) > 0; {
 		_, event, _ := strings.Cut(l.next(), `"key":"`)
 		key, _, _ := strings.Cut(event, `"`)
-		if delete(want, key); len(want) == 50 && !interrupted {
+		delete(want, key)
+		if len(want) == 50 && !interrupted {
 			interrupted = true
 			l.stop()
 			l = s.listen(t, b+"/events", l.id)

@@ -77,7 +77,7 @@ func TestEventsShareMemory(t *testing.T) {
 		maxBytes = 3 << 20
 	)
 	cfg, use := apiOf(t), new(valuesInUse)
-	cfg.Answers = &memory.Budget{Most: maxBytes}
+	cfg.Answers = &memory.Budget{MaxBytes: maxBytes}
 	begin := cfg.Store.Watch
 	cfg.Store.Watch = func(ctx context.Context, o watch.Options) (httpapi.Watcher, error) {
 		w, err := begin(ctx, o)

@@ -47,9 +47,10 @@ func New(cfg Config) (*Handler, error) {
 	}
 	h := &Handler{cfg: cfg, foreign: http.NewCrossOriginProtection(), bodyTime: bodyTime}
 	h.requests, h.watches = semaphore.NewWeighted(cfg.Requests), semaphore.NewWeighted(cfg.Watches)
-	h.receiving.Most = max(cfg.RequestBytes, int64(cfg.Limits.BatchBytes))
-	if h.sending = cfg.Answers; h.sending == nil {
-		h.sending = &memory.Budget{Most: max(cfg.RequestBytes, int64(cfg.Limits.AnswerBytes))}
+	h.receiving.MaxBytes = max(cfg.RequestBytes, int64(cfg.Limits.BatchBytes))
+	h.sending = cfg.Answers
+	if h.sending == nil {
+		h.sending = &memory.Budget{MaxBytes: max(cfg.RequestBytes, int64(cfg.Limits.AnswerBytes))}
 	}
 	h.document = describe(cfg.Version)
 	h.late = fmt.Errorf("%w: it took longer than %v", context.DeadlineExceeded, cfg.Timeout)
@@ -146,7 +147,8 @@ func (c *request) serve() error {
 	if err != nil {
 		return err
 	}
-	if c.long = operation.long; c.long {
+	c.long = operation.long
+	if c.long {
 		_ = c.limits.SetWriteDeadline(time.Time{})
 	}
 	if operation.public {

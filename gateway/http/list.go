@@ -78,7 +78,8 @@ func (c *request) byHash(list scan.ListFunc, prefix, cursor string, limit int) (
 			return Keys{}, err
 		}
 		found.Keys = append(found.Keys, page.Keys...)
-		if hash = page.Next; hash == 0 || len(found.Keys) >= limit || time.Now().After(until) {
+		hash = page.Next
+		if hash == 0 || len(found.Keys) >= limit || time.Now().After(until) {
 			break
 		}
 	}

@@ -41,7 +41,8 @@ func parseTags(lines []string) (t tags, err error) {
 		return t, nil
 	}
 	text := strings.Join(lines, ",")
-	if t.given = true; strings.Trim(text, " \t") == "*" {
+	t.given = true
+	if strings.Trim(text, " \t") == "*" {
 		t.any = true
 		return t, nil
 	}
@@ -53,7 +54,8 @@ func parseTags(lines []string) (t tags, err error) {
 	for ; rest != ""; rest = strings.TrimLeft(rest, separators) {
 		var tag string
 		var ok bool
-		if tag, rest, ok = cutTag(rest); !ok {
+		tag, rest, ok = cutTag(rest)
+		if !ok {
 			return t, fmt.Errorf(`%w condition %.40q, want ETags of this key, such as "17", or *`, kv.ErrInvalid, text)
 		}
 		// No key has version 0, which in a kv.Change means that the key must not exist.

@@ -35,7 +35,8 @@ func readAnswer(r *bufio.Reader) (string, error) {
 	}
 	for range n {
 		element, err := readAnswer(r)
-		if line += element; err != nil {
+		line += element
+		if err != nil {
 			return line, err
 		}
 	}

@@ -34,7 +34,8 @@ func newBulk(units []*unit) *bulk {
 			for i := range o.calls {
 				for range o.calls[i].keys {
 					if places[used] == next {
-						if pairs[next].Key = keys[next]; o.calls[i].blind.Kind != values.SetsPairs {
+						pairs[next].Key = keys[next]
+						if o.calls[i].blind.Kind != values.SetsPairs {
 							b.wanted = append(b.wanted, &pairs[next])
 						}
 						next++

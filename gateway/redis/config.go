@@ -47,7 +47,7 @@ type Config struct {
 	CommandBytes int64
 	// LoneCommandBytes, if it is larger, is the limit while one client at a time needs more.
 	LoneCommandBytes int64
-	// Answers limits the memory for large values that are being sent to clients. Its Most must allow for at least one
+	// Answers limits the memory for large values that are being sent to clients. Its MaxBytes must allow for at least one
 	// reply of the largest size in Limits. Reads wait for memory, and fail after Timeout. Gateways can share the
 	// budget. nil: as much as CommandBytes.
 	Answers *memory.Budget

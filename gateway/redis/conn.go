@@ -102,7 +102,8 @@ func (c *conn) serve() {
 		if broken, ok := errors.AsType[resp.ProtocolError](err); ok {
 			c.out.Fail(broken)
 		}
-		if c.flush(); c.broken != nil || err != nil {
+		c.flush()
+		if c.broken != nil || err != nil {
 			return
 		}
 	}

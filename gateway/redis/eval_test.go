@@ -60,7 +60,8 @@ func TestScriptsAsRedis(t *testing.T) {
 			theirs.send(sent)
 			ours.send(sent)
 			want, got := theirs.answer(), ours.answer()
-			if lag += lagSince(began); !same(want, got, lag) {
+			lag += lagSince(began)
+			if !same(want, got, lag) {
 				t.Fatalf("after\n  %s\nRedis answers\n  %.300q\nand manykv\n  %.300q", strings.Join(history[max(0, len(history)-10):], "\n  "), want, got)
 			}
 		}
@@ -239,7 +240,7 @@ func TestScriptsReadLargeValues(t *testing.T) {
 
 // TestScriptsShareMemory: scripts share the memory for large values, and release it.
 func TestScriptsShareMemory(t *testing.T) {
-	answers := &memory.Budget{Most: 16 << 20}
+	answers := &memory.Budget{MaxBytes: 16 << 20}
 	w := dial(t, serve(t, redis.Config{Store: newMemoryStore().store(), Answers: answers}).Addr().String())
 	length := func(n string) string { return encode("eval", "return #string.rep('x', ARGV[1])", "0", n) }
 	w.expect(length("3000000")+length("9000000")+length("3000000"), ":3000000",

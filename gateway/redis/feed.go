@@ -102,7 +102,8 @@ func (f *feed) leave(c *conn) {
 	all := &f.s.feeds
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if f.clients--; f.clients == 0 {
+	f.clients--
+	if f.clients == 0 {
 		time.AfterFunc(idleFeedTime, f.end)
 	}
 }

@@ -101,7 +101,8 @@ func hello(c *conn, args [][]byte) error {
 		case n != 2 && n != 3:
 			return resp.Error("NOPROTO unsupported protocol version")
 		}
-		if v3 = n == 3; v3 != c.out.V3 && (c.caching.on || c.subs.count() > 0) {
+		v3 = n == 3
+		if v3 != c.out.V3 && (c.caching.on || c.subs.count() > 0) {
 			return errVersionFixed
 		}
 	}
@@ -114,7 +115,8 @@ func hello(c *conn, args [][]byte) error {
 			secret = rest[2]
 			rest = rest[3:]
 		case word == "setname" && len(rest) > 1:
-			if name, rest = string(rest[1]), rest[2:]; !isWord(name) {
+			name, rest = string(rest[1]), rest[2:]
+			if !isWord(name) {
 				return errClientWord("Client names")
 			}
 		default:

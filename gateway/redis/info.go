@@ -173,7 +173,8 @@ func (c *conn) estimate(bucket uint64) string {
 		found.Count = found.Count + page.Count
 		found.Expiring = found.Expiring + page.Expiring
 		found.TTLs = found.TTLs + page.TTLs
-		if found.Next = page.Next; found.Next == 0 {
+		found.Next = page.Next
+		if found.Next == 0 {
 			break
 		}
 	}

@@ -51,7 +51,7 @@ func TestReadsInStepsAreBounded(t *testing.T) {
 		m.rows[fmt.Sprint("{a}", i)] = row{value: strings.Repeat("x", 100_000), version: 1}
 		m.rows[fmt.Sprint(i)] = row{value: strings.Repeat("x", 100_000), version: 1}
 	}
-	answers := &memory.Budget{Most: 1 << 20}
+	answers := &memory.Budget{MaxBytes: 1 << 20}
 	w := dial(t, serve(t, redis.Config{Store: m.store(), Multi: redis.MultiEach, Answers: answers, Limits: kv.Limits{AnswerBytes: 175_000}}).Addr().String())
 	lengths := func(n string) string {
 		return encode("eval", "local n = 0 for i = 1, ARGV[1] do n = n + redis.call('strlen', '{a}' .. i) end return n", "0", n)
@@ -68,7 +68,7 @@ func TestReadsInStepsAreBounded(t *testing.T) {
 		t.Errorf("%d of 8 values were read: %.500q", read, got)
 	}
 
-	busy := answers.Most - answers.Used() - 150_000
+	busy := answers.MaxBytes - answers.Used() - 150_000
 	answers.Take(busy)
 	w.expect(lengths("1")+lengths("2"), ":100000", "-TRYAGAIN busy: other commands use the memory that the script needs; nothing was changed")
 	if used := answers.Used(); used != busy {

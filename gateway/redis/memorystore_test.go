@@ -123,7 +123,8 @@ func (m *memoryStore) States(ctx context.Context, bucket uint64, keys []string, 
 	items, err := m.Items(ctx, bucket, keys)
 	out := make([]coordinator.KeyState, len(items))
 	for i, item := range items {
-		if out[i].Recency = coordinator.Settled; item != nil {
+		out[i].Recency = coordinator.Settled
+		if item != nil {
 			out[i].Item = *item
 		}
 	}
@@ -240,7 +241,8 @@ func (m *memoryStore) ListFiltered(_ context.Context, bucket, cursor uint64, f c
 		page.Next = sharding.HashString(bucket, keys[pageOfMemory])
 		keys = keys[:pageOfMemory]
 	}
-	if page.Keys = keys; f.Count {
+	page.Keys = keys
+	if f.Count {
 		page.Keys, page.Count = nil, len(keys)
 	}
 	return page, nil

@@ -103,7 +103,8 @@ func put[T any](by map[string]map[*conn]T, name string, c *conn, with T) {
 }
 
 func remove[T any](by map[string]map[*conn]T, name string, c *conn) {
-	if delete(by[name], c); len(by[name]) == 0 {
+	delete(by[name], c)
+	if len(by[name]) == 0 {
 		delete(by, name)
 	}
 }

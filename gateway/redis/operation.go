@@ -151,7 +151,8 @@ func distinct(all []string) (keys []string, places []int) {
 			known = place >= 0
 		}
 		if !known {
-			if place, keys = len(keys), append(keys, key); seen != nil {
+			place, keys = len(keys), append(keys, key)
+			if seen != nil {
 				seen[key] = place
 			}
 		}

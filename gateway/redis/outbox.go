@@ -42,7 +42,7 @@ func (c *conn) tell(bucket string, messages []byte) {
 	case x.over:
 	case x.access != nil && !x.access.May(kv.RoleRead, bucket):
 		c.disconnect("it may no longer read " + bucket)
-	case int64(x.held+len(messages)) > (budget.Most-budget.Used())/slowShare || !budget.Take(int64(len(messages))):
+	case int64(x.held+len(messages)) > (budget.MaxBytes-budget.Used())/slowShare || !budget.Take(int64(len(messages))):
 		c.disconnect("it does not read its messages")
 	default:
 		x.b, x.held = append(x.b, messages...), x.held+len(messages)
@@ -104,10 +104,12 @@ func (c *conn) sendMessages() error {
 		b := x.b
 		x.b = nil
 		x.mu.Unlock()
-		if sent = len(b); sent == 0 {
+		sent = len(b)
+		if sent == 0 {
 			return nil
 		}
-		if c.send(b); c.broken != nil {
+		c.send(b)
+		if c.broken != nil {
 			return c.broken
 		}
 	}

@@ -60,7 +60,8 @@ func plan(bucket uint64, tasks []*task, fullOrder bool) (steps int) {
 	for i, t := range tasks {
 		does := effectOf(i)
 		if does&deletes != 0 {
-			if left--; long {
+			left--
+			if long {
 				does = deletes // a transaction that also writes would make the next one wait
 			}
 		}
@@ -100,7 +101,8 @@ func (p *planner) addRead(t *task) {
 	case !combined && (p.written.used || p.deleted.used):
 		t.step = max(t.step, 1) // costs at most one step, and reads data after SET NX has taken its lock
 	}
-	if t.combined = combined && t.step == step; t.combined {
+	t.combined = combined && t.step == step
+	if t.combined {
 		p.combinedReads.add(t)
 	}
 	p.lastRead = t.step

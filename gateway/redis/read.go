@@ -54,7 +54,8 @@ func (s *step) read(ops []*operation, b *bulk) bool {
 		if answered == len(ops) && !wants {
 			break
 		}
-		if limit *= 2; !inOrder && previous != nil { // keys that keep changing must not make the rest be read each time
+		limit *= 2
+		if !inOrder && previous != nil { // keys that keep changing must not make the rest be read each time
 			limit = max(2*answered, len(some)/2, minRound)
 		}
 		ops, previous = slices.DeleteFunc(slices.Clone(ops[answered:]), func(o *operation) bool { return o.done }), r.versions()
@@ -216,7 +217,8 @@ func (s *step) answer(ops []*operation, r *round) (answered int, inOrder, fits b
 	inOrder, uses = true, r.uses
 	for i, o := range ops {
 		pairs := uses[:len(o.keys)]
-		if uses = uses[len(o.keys):]; o.done {
+		uses = uses[len(o.keys):]
+		if o.done {
 			continue
 		}
 		oneKey := !slices.ContainsFunc(pairs, func(p *values.Pair) bool { return p != pairs[0] })
@@ -224,7 +226,8 @@ func (s *step) answer(ops []*operation, r *round) (answered int, inOrder, fits b
 			return i, false, true
 		}
 		recent := anyRecent(pairs)
-		if inOrder = inOrder && !recent; oneKey {
+		inOrder = inOrder && !recent
+		if oneKey {
 			changed = pairs[0]
 		} else {
 			changed = nil

@@ -181,7 +181,8 @@ func (r *scriptRun) run(ctx context.Context, v *values.View) bool {
 	unreserved := 0
 	for {
 		if r.missing != nil {
-			if v.Err = r.read(read, &unreserved); v.Err != nil {
+			v.Err = r.read(read, &unreserved)
+			if v.Err != nil {
 				return false
 			}
 		}

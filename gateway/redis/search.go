@@ -178,7 +178,8 @@ func listKeys(c *conn, args [][]byte) error {
 		if err != nil {
 			return err
 		}
-		if bytes += size(found); bytes > c.s.cfg.Limits.AnswerBytes {
+		bytes += size(found)
+		if bytes > c.s.cfg.Limits.AnswerBytes {
 			return errTooManyKeys
 		}
 		all, cursor = append(all, found...), next
@@ -237,13 +238,15 @@ func (c *conn) searchIndex(pattern []byte, maxKeys int) (found [][]byte, whole b
 		limit = maxKeys + 1
 	}
 	for keys, err := range scan.Range(c.s.ctx, c.s.cfg.Store.Map(), onlyIndexed(c.s.lister(c.db)), kv.Range{Prefix: prefix}, limit) {
-		if examined += len(keys); errors.Is(err, errUnindexed) || maxKeys > 0 && examined > maxKeys {
+		examined += len(keys)
+		if errors.Is(err, errUnindexed) || maxKeys > 0 && examined > maxKeys {
 			return nil, false, nil
 		}
 		if err != nil {
 			return nil, false, err
 		}
-		if found, size = appendMatches(found, size, pattern, keys); size > c.s.cfg.Limits.AnswerBytes {
+		found, size = appendMatches(found, size, pattern, keys)
+		if size > c.s.cfg.Limits.AnswerBytes {
 			return nil, false, errTooManyKeys
 		}
 	}

@@ -66,9 +66,10 @@ func Open(cfg Config, listen net.Listener) (*Server, error) {
 	s := &Server{cfg: cfg, runID: newRunID(), table: newTable(), listen: listen, began: time.Now(), turns: newTurns(), conns: make(map[*conn]struct{})}
 	s.cfg.Store, s.feeds.by = s.lazy(cfg.Store), make(map[int]*feed)
 	s.budget, s.refusals.Interval = resp.NewMemory(cfg.CommandBytes, cfg.LoneCommandBytes), refusalsEvery
-	s.messages.Most, s.remembered.Most = waitingMessages, cfg.TrackedBytes
-	if s.answers = cfg.Answers; s.answers == nil {
-		s.answers = &memory.Budget{Most: max(cfg.CommandBytes, int64(cfg.Limits.AnswerBytes))}
+	s.messages.MaxBytes, s.remembered.MaxBytes = waitingMessages, cfg.TrackedBytes
+	s.answers = cfg.Answers
+	if s.answers == nil {
+		s.answers = &memory.Budget{MaxBytes: max(cfg.CommandBytes, int64(cfg.Limits.AnswerBytes))}
 	}
 	s.ctx, s.stop = context.WithCancelCause(context.Background())
 	s.running.Go(s.accept)

@@ -244,7 +244,7 @@ func TestAnswersAreBounded(t *testing.T) {
 	large := strings.Repeat("x", 8<<20) // more than the system's buffers hold
 	m.put("large", []byte(large), time.Time{})
 	m.put("small", []byte("1"), time.Time{})
-	answers := &memory.Budget{Most: int64(len(large)) + 1}
+	answers := &memory.Budget{MaxBytes: int64(len(large)) + 1}
 	addr := serve(t, redis.Config{Store: m.store(), Answers: answers, Timeout: 100 * time.Millisecond}).Addr().String()
 	slow, w := dial(t, addr), dial(t, addr)
 	slow.send("get large\r\n")
@@ -267,7 +267,7 @@ func TestAnswersWaitForMemory(t *testing.T) {
 	m := newMemoryStore()
 	large := strings.Repeat("x", 8<<20)
 	m.put("large", []byte(large), time.Time{})
-	answers := &memory.Budget{Most: int64(len(large)) + 1}
+	answers := &memory.Budget{MaxBytes: int64(len(large)) + 1}
 	addr := serve(t, redis.Config{Store: m.store(), Answers: answers}).Addr().String()
 	var all sync.WaitGroup
 	for range 8 {

@@ -97,7 +97,8 @@ func TestTooLongPipelines(t *testing.T) {
 			t.Fatalf("reply %d, after %d refusals: %.200q", i, refused, got)
 		}
 	}
-	if w.ended(); refused == 0 {
+	w.ended()
+	if refused == 0 {
 		t.Error("nothing was refused")
 	}
 }

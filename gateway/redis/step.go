@@ -166,7 +166,8 @@ func (s *step) atomically(u *unit) error {
 		v.Kept = &s.kept
 		out.Keep = v.Keep
 		out.Buf = out.Buf[:0]
-		if tries++; tries > combinedTries && len(u.ops) > 1 {
+		tries++
+		if tries > combinedTries && len(u.ops) > 1 {
 			v.Err = errContended
 			return false
 		}
@@ -229,7 +230,8 @@ func (c *conn) noteUnknown(err error, bucket uint64, keys []string) {
 	if !errors.Is(err, kv.ErrUnknown) {
 		return
 	}
-	if c.drained = false; c.unknownTags == nil {
+	c.drained = false
+	if c.unknownTags == nil {
 		c.unknownTags = make(map[string]bool)
 	}
 	for _, key := range keys {

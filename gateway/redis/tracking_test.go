@@ -305,7 +305,8 @@ func TestMissedChanges(t *testing.T) {
 	dropped := 0
 	for i := range 100 {
 		w.send(fmt.Sprintf("get %d\r\n", i))
-		if w.answer(); i >= 2000/(128+16+2) {
+		w.answer()
+		if i >= 2000/(128+16+2) {
 			if m := w.answer(); m[0] != '>' {
 				t.Fatalf("got %q, want a key to drop", m)
 			}

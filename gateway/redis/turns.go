@@ -104,7 +104,8 @@ func (t *turns) join(key queueKey) *queue {
 func (t *turns) leave(q *queue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if q.calls--; q.calls == 0 {
+	q.calls--
+	if q.calls == 0 {
 		delete(t.queues, q.key)
 	}
 }
@@ -201,7 +202,8 @@ func (t *turn) committed() (pause time.Duration) {
 }
 
 func (p *pace) committed() (pause time.Duration) {
-	if p.commits++; p.commits < p.burst {
+	p.commits++
+	if p.commits < p.burst {
 		return 0
 	}
 	pause = alonePause

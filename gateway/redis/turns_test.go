@@ -43,7 +43,8 @@ func (p nearPair) Change(_ context.Context, _ uint64, changes []kv.Change) (uint
 	time.Sleep(p.commits)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.attempts++; changes[0].Version != p.version {
+	p.attempts++
+	if changes[0].Version != p.version {
 		return 0, kv.ErrConflict
 	}
 	p.version++

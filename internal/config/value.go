@@ -131,7 +131,8 @@ func Set(setting string, into any, text string) (err error) {
 	case *[]string:
 		*to = nil
 		for item := range strings.SplitSeq(text, ",") {
-			if item = strings.TrimSpace(item); item != "" {
+			item = strings.TrimSpace(item)
+			if item != "" {
 				*to = append(*to, item)
 			}
 		}

@@ -125,7 +125,8 @@ func (g *Group[K, In, Out]) join(key K, in In, size int) (r *run[In, Out], c *ca
 	r, c = q.next, &call[In, Out]{in: in, size: size}
 	r.calls = append(r.calls, c)
 	r.present++
-	if r.size += size; g.Full > 0 && r.size >= g.Full {
+	r.size += size
+	if g.Full > 0 && r.size >= g.Full {
 		g.begin(key, q)
 	} else if q.pause != nil && len(r.calls) >= q.expected && q.pause.Stop() {
 		q.pause.Reset(0)
@@ -161,7 +162,8 @@ func (g *Group[K, In, Out]) run(ctx context.Context, key K, age int, r *run[In, 
 	began := time.Now()
 	out, err := g.Run(ctx, key, in, false)
 	g.ended(key, age, len(in), began, err)
-	if r.err = err; err == nil {
+	r.err = err
+	if err == nil {
 		for i, c := range r.calls {
 			c.out = out[i]
 		}

@@ -170,12 +170,14 @@ func (w *Waves[K, In]) run(v *wave[K, In], key K, r *waveRun[In]) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range r.callers {
-		if c.left--; c.left == 0 {
+		c.left--
+		if c.left == 0 {
 			v.dismiss(c, context.Canceled)
 			close(c.done)
 		}
 	}
-	if v.running--; v.running == 0 && v == w.last && w.next != nil {
+	v.running--
+	if v.running == 0 && v == w.last && w.next != nil {
 		w.next.timer.Reset(min(linger, time.Until(w.next.due)))
 		w.beginIfComplete()
 	}

@@ -110,7 +110,8 @@ func (c *Client) call(ctx context.Context, method, path string, body []byte) ([]
 			return answer, err
 		}
 		if again.rejected {
-			if rejections++; rejections == maxRejections {
+			rejections++
+			if rejections == maxRejections {
 				return nil, again.error
 			}
 		}
@@ -208,7 +209,8 @@ func reason(status string, body []byte) string {
 	if json.Unmarshal(body, &s) == nil && s.Message != "" {
 		text = s.Message
 	}
-	if text = strings.TrimSpace(text); len(text) > maxReason {
+	text = strings.TrimSpace(text)
+	if len(text) > maxReason {
 		text = text[:maxReason] + "…"
 	}
 	return status + ": " + strings.ToValidUTF8(text, "?")

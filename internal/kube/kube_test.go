@@ -176,7 +176,8 @@ func TestAnEndedTokenIsReadAgain(t *testing.T) {
 	s.Expire()
 	refused := 0
 	s.Intercept(func(*http.Request) *kubetest.Answer {
-		if refused++; refused == 3 {
+		refused++
+		if refused == 3 {
 			s.Renew() // this attempt still had the old token
 		}
 		return nil

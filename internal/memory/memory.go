@@ -12,8 +12,8 @@ const largeBytes, smallShare = 1 << 20, 8
 // Budget limits the bytes that all users of one purpose hold. Each user must return what it has
 // taken.
 type Budget struct {
-	Most int64 // must be set before use
-	// Alone, if it is larger than Most, is how much one user may hold while the others hold little. It
+	MaxBytes int64 // must be set before use
+	// Alone, if it is larger than MaxBytes, is how much one user may hold while the others hold little. It
 	// admits the largest call on a quiet node, but not several of them at once. See Grow.
 	Alone int64
 
@@ -59,7 +59,7 @@ func (b *Budget) takeOrExceed(bytes int64) bool {
 func (b *Budget) Grow(held, bytes int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.used-held <= b.Most/smallShare && held+bytes <= b.Alone {
+	if b.used-held <= b.MaxBytes/smallShare && held+bytes <= b.Alone {
 		b.used += bytes
 		return true
 	}
@@ -85,10 +85,10 @@ func (b *Budget) take(bytes int64) bool {
 // limitFor returns the limit for taking more bytes; see SetHeapLimit. It looks at the heap only if that
 // could matter. The caller holds mu.
 func (b *Budget) limitFor(bytes int64) int64 {
-	if b.used > 0 && b.used+bytes > b.Most/3 && heapIsTight() {
-		return b.Most / 2
+	if b.used > 0 && b.used+bytes > b.MaxBytes/3 && heapIsTight() {
+		return b.MaxBytes / 2
 	}
-	return b.Most
+	return b.MaxBytes
 }
 
 // Charge counts memory that is already in use and cannot be refused. It leaves less for others

@@ -9,7 +9,7 @@ import (
 )
 
 func TestWhatFits(t *testing.T) {
-	b := Budget{Most: 10}
+	b := Budget{MaxBytes: 10}
 	for _, step := range []struct {
 		what string
 		got  bool
@@ -32,7 +32,7 @@ func TestWhatFits(t *testing.T) {
 
 func TestMemoryIsGivenInTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := Budget{Most: 10}
+		b := Budget{MaxBytes: 10}
 		b.Take(10)
 		first := make(chan bool)
 		go func() { first <- b.Wait(t.Context(), 8) }()
@@ -55,7 +55,7 @@ func TestMemoryIsGivenInTurn(t *testing.T) {
 
 func TestLargeRequestsLeaveRoomAndWaitInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &Budget{Most: 8 * largeBytes}
+		b := &Budget{MaxBytes: 8 * largeBytes}
 		if !b.TakeOrExceed(6*largeBytes) || b.TakeOrExceed(2*largeBytes) {
 			t.Fatal("large requests must get seven eighths of the budget, and no more")
 		}
@@ -66,31 +66,34 @@ func TestLargeRequestsLeaveRoomAndWaitInOrder(t *testing.T) {
 			t.Error("only small requests may overtake one that waits")
 		}
 		b.Give(6*largeBytes + 100)
-		if synctest.Wait(); !admitted || b.Used() != 9*largeBytes {
+		synctest.Wait()
+		if !admitted || b.Used() != 9*largeBytes {
 			t.Errorf("in an empty budget, the waiting request is admitted: %v, with %d bytes used", admitted, b.Used())
 		}
 	})
 }
 
 func TestOnlyOneHolderExceedsTheBudget(t *testing.T) {
-	b := &Budget{Most: 80, Alone: 200}
+	b := &Budget{MaxBytes: 80, Alone: 200}
 	if !b.Grow(0, 11) || !b.Grow(0, 60) || b.Grow(60, 60) {
 		t.Error("a holder must stay within the budget while another one has more than an eighth")
 	}
-	if b.Give(1); !b.Grow(60, 140) || b.Grow(200, 1) || b.Grow(10, 1) {
+	b.Give(1)
+	if !b.Grow(60, 140) || b.Grow(200, 1) || b.Grow(10, 1) {
 		t.Errorf("with %d bytes used, want one holder with 200 and nothing more for anybody", b.Used())
 	}
 }
 
 func TestBudgetsShrinkWhileTheHeapIsTight(t *testing.T) {
 	runtime.GC()
-	b := &Budget{Most: 100}
+	b := &Budget{MaxBytes: 100}
 	SetHeapLimit(100)
 	defer SetHeapLimit(0)
 	if !b.Take(40) || !b.Take(10) || b.Take(1) {
 		t.Errorf("%d bytes were admitted, want 50", b.Used())
 	}
-	if SetHeapLimit(1 << 50); !b.Take(50) {
+	SetHeapLimit(1 << 50)
+	if !b.Take(50) {
 		t.Error("with room on the heap, the whole budget must be available")
 	}
 }

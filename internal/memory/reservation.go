@@ -81,7 +81,7 @@ func (r *Reservation) Take(bytes int) bool {
 	need := r.used
 	if !r.Strict {
 		// An answer is slightly larger than its values, which alone may fill the budget.
-		need = min(need, int(r.Budget.Most))
+		need = min(need, int(r.Budget.MaxBytes))
 	}
 	if !r.grow(need) {
 		r.refused = true
@@ -153,7 +153,7 @@ func (r *Reservation) Receive(read func() (size int)) (fits bool) {
 		size := read()
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		size = min(max(size, r.used), int(r.Budget.Most))
+		size = min(max(size, r.used), int(r.Budget.MaxBytes))
 		if size <= SmallBytes {
 			return 0
 		}
@@ -166,7 +166,7 @@ func (r *Reservation) Wait(ctx context.Context) bool {
 	r.mu.Lock()
 	r.shrink(0)
 	// More answers may follow the refused one, so each further Wait asks for twice as much.
-	r.asked = min(max(r.used+waitMargin, 2*r.asked), int(r.Budget.Most))
+	r.asked = min(max(r.used+waitMargin, 2*r.asked), int(r.Budget.MaxBytes))
 	asked := r.asked
 	r.mu.Unlock()
 	if !r.Budget.Wait(ctx, int64(asked)) {

@@ -11,7 +11,7 @@ const mib = 1 << 20
 // Answers that must arrive do so even if they are larger than the budget, but then alone.
 func TestReceiveLargerThanBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &Budget{Most: 10 * mib}
+		b := &Budget{MaxBytes: 10 * mib}
 		r, other := &Reservation{Budget: b}, &Reservation{Budget: b}
 		large := func() int {
 			r.Take(12 * mib)
@@ -28,14 +28,15 @@ func TestReceiveLargerThanBudget(t *testing.T) {
 		if !r.Wait(t.Context()) || time.Since(began) != time.Second || !r.Receive(large) || b.Used() != 10*mib {
 			t.Errorf("alone: %d bytes are in use after %v, want the whole budget after 1 s", b.Used(), time.Since(began))
 		}
-		if r.Close(); b.Used() != 0 {
+		r.Close()
+		if b.Used() != 0 {
 			t.Errorf("%d bytes stay reserved", b.Used())
 		}
 	})
 }
 
 func TestStrictReservationStaysWithinBudget(t *testing.T) {
-	b := &Budget{Most: 10 * mib}
+	b := &Budget{MaxBytes: 10 * mib}
 	r := Reservation{Budget: b, Strict: true}
 	if !r.Take(6*mib) || r.Take(6*mib) || r.Held() != 6*mib {
 		t.Errorf("%d bytes are held after two answers of 6 MiB, want only the first", r.Held())
@@ -43,7 +44,7 @@ func TestStrictReservationStaysWithinBudget(t *testing.T) {
 }
 
 func TestCloseReturnsWhatWasTakenAndAwaited(t *testing.T) {
-	b := &Budget{Most: 10 * mib}
+	b := &Budget{MaxBytes: 10 * mib}
 	r := Reservation{Budget: b}
 	if !r.TakeOrExceed(mib) || !r.WaitOrExceed(t.Context(), 2*mib) || r.TakeOrExceed(8*mib) || r.Held() != 3*mib {
 		t.Errorf("%d bytes are held, want 3 MiB", r.Held())

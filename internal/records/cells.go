@@ -82,12 +82,14 @@ func csvCells(key string, item *kv.Item) (keyCell, value, encoding string, err e
 		return "", "", "", err
 	}
 	if item.Type == kv.TypeHash {
-		if value = inert(value); len(value) > MaxText {
+		value = inert(value)
+		if len(value) > MaxText {
 			fields, _ := kv.DecodeHash(item.Value) // ValueText has checked it
 			value, encoding = string(objectOf(fields, base64.StdEncoding.EncodeToString)), asHash+" "+asBase64
 		}
 	} else if isFormula(value) && !negative.MatchString(value) || suspectValue([]byte(value)) != nil {
-		if value = inert(QuotedKey(value)); len(value) > MaxText { // escapes take more room than base64
+		value = inert(QuotedKey(value))
+		if len(value) > MaxText { // escapes take more room than base64
 			value, encoding = QuotedKey(base64.StdEncoding.EncodeToString(item.Value)), asBase64
 		}
 		encoding += " " + asJSON

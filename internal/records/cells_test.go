@@ -59,7 +59,8 @@ func throughCSV(t *testing.T, separator, key string, item *kv.Item, expiry time.
 	}
 	n := 0
 	for got, err := range Pairs(bytes.NewReader(file.Bytes()), Options{Warn: func(text string) { t.Error(text) }}) {
-		if n++; err != nil || got.Key != key || !bytes.Equal(got.Value, item.Value) || got.Type != item.Type || !got.Expiry.Equal(expiry) {
+		n++
+		if err != nil || got.Key != key || !bytes.Equal(got.Value, item.Value) || got.Type != item.Type || !got.Expiry.Equal(expiry) {
 			t.Fatalf("%.200q: got %.200q=%.200q, %v, %v, %v", &file, got.Key, got.Value, got.Type, got.Expiry, err)
 		}
 	}

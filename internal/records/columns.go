@@ -140,7 +140,8 @@ func (r *jsonReader) chosenPair(o *object) (string, []byte, error) {
 		if isExpiry(folded(f.name)) && r.firstWarning(f.name) {
 			r.asked.warnIfExpiry(f.name)
 		}
-		if others.name(f.name); f.kind == '"' {
+		others.name(f.name)
+		if f.kind == '"' {
 			others.string(string(f.text))
 		} else {
 			others.Write(f.text)

@@ -55,7 +55,8 @@ func (c *table) next() (bool, error) {
 		if last, err = c.cell(); err != nil {
 			return false, err
 		}
-		if c.ends = append(c.ends, len(c.buf)); len(c.buf) > 2*MaxText || len(c.ends) > MaxText/16 {
+		c.ends = append(c.ends, len(c.buf))
+		if len(c.buf) > 2*MaxText || len(c.ends) > MaxText/16 {
 			return false, c.t.errorAt(c.line, "a row of more than %d MiB, or with millions of cells", 2*MaxText>>20)
 		}
 	}
@@ -245,7 +246,8 @@ func (c *table) noteTotal(key string) {
 	if c.total || c.encoding >= 0 || len(key) > len("grand totals:") || !totals.MatchString(key) {
 		return
 	}
-	if c.total = afterNumber || c.asked.chosen() && c.filled() < len(c.header); c.total {
+	c.total = afterNumber || c.asked.chosen() && c.filled() < len(c.header)
+	if c.total {
 		c.asked.warnf("line %d: %q is imported as a key, but its row looks like the totals of a spreadsheet", c.line, key)
 	}
 }

@@ -95,7 +95,8 @@ func linesFormat(head []byte) (found Format) {
 		if err != nil || !ok {
 			return found
 		}
-		if line = bytes.TrimSpace(line); len(line) == 0 || line[0] == '#' || line[0] == '!' {
+		line = bytes.TrimSpace(line)
+		if len(line) == 0 || line[0] == '#' || line[0] == '!' {
 			continue
 		}
 		parts := assignment.FindSubmatch(line)

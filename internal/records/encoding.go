@@ -117,7 +117,8 @@ func (u utf16Reader) char() (rune, error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return 0, err
 	}
-	if c = utf16.DecodeRune(c, second); c == utf8.RuneError {
+	c = utf16.DecodeRune(c, second)
+	if c == utf8.RuneError {
 		return 0, errUTF16
 	}
 	return c, nil

@@ -103,7 +103,8 @@ func (r *reader) envQuoted(text []byte) ([]byte, error) {
 				if err != nil {
 					return nil, err
 				}
-				if value = append(value, meant...); len(value) > MaxText {
+				value = append(value, meant...)
+				if len(value) > MaxText {
 					return nil, errLongValue
 				}
 				i = len(text) - len(rest) - 1
@@ -129,7 +130,8 @@ func (r *reader) envQuoted(text []byte) ([]byte, error) {
 		if !ok {
 			return nil, errors.New("the quote is not closed")
 		}
-		if value = append(value, '\n'); len(value) > MaxText {
+		value = append(value, '\n')
+		if len(value) > MaxText {
 			return nil, errLongValue
 		}
 	}

@@ -107,7 +107,8 @@ func FuzzTable(f *testing.F) {
 			got = append(got, row)
 		}
 		empty := func(row []string) bool { return len(row) == 1 && row[0] == "" } // encoding/csv skips some
-		if got, want = slices.DeleteFunc(got, empty), slices.DeleteFunc(want, empty); len(got)+len(want) > 0 && !reflect.DeepEqual(got, want) {
+		got, want = slices.DeleteFunc(got, empty), slices.DeleteFunc(want, empty)
+		if len(got)+len(want) > 0 && !reflect.DeepEqual(got, want) {
 			t.Fatalf("%q: got %q, want %q", text, got, want)
 		}
 	})
@@ -143,7 +144,8 @@ func FuzzProperties(f *testing.F) {
 		file := propertyText(key) + " = " + propertyText(value) + "\n"
 		n := 0
 		for record, err := range Pairs(strings.NewReader(file), Options{Format: Properties, References: KeepReferences}) {
-			if n++; err != nil || record.Key != key || string(record.Value) != value {
+			n++
+			if err != nil || record.Key != key || string(record.Value) != value {
 				t.Fatalf("%q: got %q=%q, %v, want %q=%q", file, record.Key, record.Value, err, key, value)
 			}
 		}

@@ -83,7 +83,8 @@ func (f *field) hash(encoded bool) (fields []kv.Field, err error) {
 			return err
 		}
 		var next kv.Field
-		if next, wrong = one.ofHash(encoded); wrong == nil && names[string(next.Name)] {
+		next, wrong = one.ofHash(encoded)
+		if wrong == nil && names[string(next.Name)] {
 			wrong = fmt.Errorf("duplicate field %.40q in a hash", one.name)
 		}
 		names[string(next.Name)], fields = true, append(fields, next)

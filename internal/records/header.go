@@ -66,7 +66,8 @@ func (c *table) readHeader() error {
 		if ok, err := c.next(); !ok || err != nil {
 			return err
 		}
-		if c.header = c.names(); c.header != nil {
+		c.header = c.names()
+		if c.header != nil {
 			break
 		}
 		if c.filled() <= 1 {
@@ -107,7 +108,8 @@ func nameList(names []string) string {
 	odd := func(r rune) bool { return r == ',' || !unicode.IsPrint(r) }
 	var shown []string
 	for _, name := range names[:min(len(names), maxListed)] {
-		if name = fmt.Sprintf("%.40s", name); strings.ContainsFunc(name, odd) {
+		name = fmt.Sprintf("%.40s", name)
+		if strings.ContainsFunc(name, odd) {
 			name = fmt.Sprintf("%q", name)
 		}
 		shown = append(shown, name)

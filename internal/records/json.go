@@ -203,7 +203,8 @@ func (t *text) literal(dst []byte) ([]byte, error) {
 	begins := len(dst)
 	for c := t.peek(); c == '-' || c == '+' || c == '.' || c >= '0' && c <= '9' || c|0x20 >= 'a' && c|0x20 <= 'z'; c = t.peek() {
 		dst = append(dst, c)
-		if t.at++; len(dst)-begins > 1000 {
+		t.at++
+		if len(dst)-begins > 1000 {
 			break
 		}
 	}

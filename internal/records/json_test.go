@@ -12,7 +12,8 @@ func TestPlainBytes(t *testing.T) {
 		for c := range 256 {
 			for at := range size {
 				b, want := bytes.Repeat([]byte{other}, size), size
-				if b[at] = byte(c); c < ' ' || c == '"' || c == '\\' {
+				b[at] = byte(c)
+				if c < ' ' || c == '"' || c == '\\' {
 					want = at
 				}
 				if got := plainBytes(b); got != want {

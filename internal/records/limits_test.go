@@ -47,7 +47,8 @@ func TestTheLargestValueIsReadHoweverItIsWritten(t *testing.T) {
 	value := strings.Repeat("QUFB", kv.MaxValueBytes/3) + "QUE="
 	n := 0
 	for record, err := range Pairs(strings.NewReader(`{"key":"k","value_base64":"`+value+`"}`), Options{}) {
-		if n++; err != nil || len(record.Value) != kv.MaxValueBytes {
+		n++
+		if err != nil || len(record.Value) != kv.MaxValueBytes {
 			t.Errorf("got %d bytes, %v, want %d", len(record.Value), err, kv.MaxValueBytes)
 		}
 	}

@@ -183,7 +183,8 @@ func (r *jsonReader) member(o *object) error {
 	r.t.space()
 	f := field{line: r.t.line}
 	name, err := r.t.name(r.name[:0])
-	if r.name = name; err != nil {
+	r.name = name
+	if err != nil {
 		return err
 	}
 	f.name, f.kind = string(name), r.t.space()
@@ -207,7 +208,8 @@ func (r *jsonReader) member(o *object) error {
 	if r.asked.chosen() {
 		limit = manyFields
 	}
-	if o.fields = append(o.fields, f); len(o.fields) <= limit {
+	o.fields = append(o.fields, f)
+	if len(o.fields) <= limit {
 		return nil
 	}
 	if !o.top || r.format != "" || o.format() != Object {
@@ -228,7 +230,8 @@ func (t *text) name(dst []byte) ([]byte, error) {
 
 // value reads the value of a field.
 func (t *text) value(f *field) (err error) {
-	if f.kind = t.space(); f.kind == '"' {
+	f.kind = t.space()
+	if f.kind == '"' {
 		f.text, err = t.quoted(nil, false)
 	} else {
 		f.text, err = t.compact(nil, 1)
@@ -239,7 +242,8 @@ func (t *text) value(f *field) (err error) {
 // onlyEntries yields the keys and values of an object that is the whole file. Several
 // such objects would repeat the same keys.
 func (r *jsonReader) onlyEntries(o *object) error {
-	if r.t.space(); len(r.t.rest()) > 0 {
+	r.t.space()
+	if len(r.t.rest()) > 0 {
 		return r.t.errorAt(o.line, `no "key" in an object that is not the whole input; want pairs like {"key":"k","value":"v"}, or one object of keys and values%s`, r.asked.orColumn())
 	}
 	if err := r.t.failure(); err != nil || o.entries {
@@ -276,7 +280,8 @@ func (r *jsonReader) giveEntry(f *field) error {
 	if f.kind == 'n' {
 		return r.t.errorAt(f.line, "%q: %w", f.name, errNull)
 	}
-	if r.entries++; r.entries == 1 && r.asked.Format == "" && f.isRedisEntry() {
+	r.entries++
+	if r.entries == 1 && r.asked.Format == "" && f.isRedisEntry() {
 		return r.t.errorAt(f.line, "%q looks like a key with its Redis type, as redis-dump-load writes it: "+
 			"import the output of jq -c 'to_entries[] | {key, ttl: -1} + .value' FILE, or use --format %s to store these objects as values", f.name, Object)
 	}

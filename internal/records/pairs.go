@@ -59,7 +59,8 @@ func (r *jsonReader) plainPair(o *object) (string, []byte, error) {
 		case r.asked.Format == NDJSON || !slices.Contains(workersFields, f.name):
 			return "", nil, r.unknown(o, f)
 		case f.name == base64Field:
-			if isBase64 = f.kind == 't'; !isBase64 && f.kind != 'f' && f.kind != 'n' {
+			isBase64 = f.kind == 't'
+			if !isBase64 && f.kind != 'f' && f.kind != 'n' {
 				return "", nil, fmt.Errorf("%q is %.40s, want true or false", f.name, f.text)
 			}
 		}

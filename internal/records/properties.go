@@ -104,7 +104,8 @@ func (r *reader) propertyLine() (line []byte, number int, err error) {
 		if continued {
 			next = next[:len(next)-1]
 		}
-		if line = append(line, next...); len(line) > MaxText {
+		line = append(line, next...)
+		if len(line) > MaxText {
 			return nil, at, r.t.errorAt(number, "%w", errLongValue)
 		}
 		if !continued {

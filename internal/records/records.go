@@ -152,7 +152,8 @@ func (r *reader) read() error {
 			return err
 		}
 	}
-	switch r.format = f; f {
+	r.format = f
+	switch f {
 	case Parquet:
 		return errors.New("the format is " + parquetOnly)
 	case CSV:
@@ -177,7 +178,8 @@ func (r *reader) give(record Record, ownLine bool) error {
 	record.Format = r.format
 	r.asked.override(&record)
 	if ownLine {
-		if r.t.endLine(); r.t.plain {
+		r.t.endLine()
+		if r.t.plain {
 			record.Offset = r.t.place()
 		}
 	}

@@ -74,7 +74,8 @@ func (e *expander) expand(text []byte, marker string) ([]byte, error) {
 			return nil, err
 		}
 		whole = append(append(whole, text[:i]...), value...)
-		if text = rest; len(whole) > MaxText {
+		text = rest
+		if len(whole) > MaxText {
 			return nil, errLongValue
 		}
 	}
@@ -86,7 +87,8 @@ func (e *expander) remember(name string, value []byte) error {
 		return nil
 	}
 	const entry = 100 // bytes in the map
-	if e.bytes += len(name) + len(value) + entry; e.bytes > maxRemembered {
+	e.bytes += len(name) + len(value) + entry
+	if e.bytes > maxRemembered {
 		return fmt.Errorf("references can be expanded in files of at most %d MiB", maxRemembered>>20)
 	}
 	if e.values == nil {

@@ -36,7 +36,8 @@ func TestReferencesAreReadAsChosen(t *testing.T) {
 func TestKeysDoNotNeedReferences(t *testing.T) {
 	n := 0
 	for key, err := range Keys(strings.NewReader("A=${B}\n"), Options{Format: Env}) {
-		if n++; key != "A" || err != nil {
+		n++
+		if key != "A" || err != nil {
 			t.Errorf("got %q, %v, want A", key, err)
 		}
 	}

@@ -63,7 +63,8 @@ func (t *text) fill() bool {
 		if errors.Is(err, io.ErrUnexpectedEOF) {
 			err = fmt.Errorf("the compressed file is truncated: %w", err)
 		}
-		if t.end = err; n > 0 || err != nil {
+		t.end = err
+		if n > 0 || err != nil {
 			return n > 0
 		}
 	}

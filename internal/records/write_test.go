@@ -62,7 +62,8 @@ func FuzzEncode(f *testing.F) {
 		pair := kv.Pair{Key: key, Value: value}
 		line, n := written(t, &pair), 0
 		for got, err := range Pairs(bytes.NewReader([]byte(line+"null\n"+line)), Options{}) {
-			if n++; err != nil || got.Key != key || !bytes.Equal(got.Value, value) {
+			n++
+			if err != nil || got.Key != key || !bytes.Equal(got.Value, value) {
 				t.Fatalf("got %q, %v, want %q", got.Pair, err, pair)
 			}
 		}

@@ -209,7 +209,8 @@ func (c *Conn) bulk(n int64) (any, error) {
 	if !fits {
 		return TooLarge(n), nil
 	}
-	if c.room -= n; n < bytes.MinRead { // the buffer is at least that large
+	c.room -= n
+	if n < bytes.MinRead { // the buffer is at least that large
 		return append([]byte{}, text.Bytes()...), nil
 	}
 	return text.Bytes(), nil

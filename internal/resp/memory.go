@@ -23,7 +23,7 @@ type Memory struct {
 
 // NewMemory returns memory of the given size, or of the size lone if that is larger.
 func NewMemory(size, lone int64) *Memory {
-	return &Memory{shared: memory.Budget{Most: size / 2}, remainder: max(size, lone) - size/2}
+	return &Memory{shared: memory.Budget{MaxBytes: size / 2}, remainder: max(size, lone) - size/2}
 }
 
 // Share is what one connection holds of a commandMemory.
@@ -56,7 +56,7 @@ func (s *Share) Try(bytes int64) bool {
 // need is Try, but waits until ctx ends, unless waiting cannot help.
 func (s *Share) need(ctx context.Context, bytes int64) bool {
 	for !s.Try(bytes) {
-		if s.remainder+bytes > s.Of.remainder && s.shared+bytes > s.Of.shared.Most || !wait.For(ctx, memoryPoll) {
+		if s.remainder+bytes > s.Of.remainder && s.shared+bytes > s.Of.shared.MaxBytes || !wait.For(ctx, memoryPoll) {
 			return false
 		}
 	}
@@ -66,7 +66,8 @@ func (s *Share) need(ctx context.Context, bytes int64) bool {
 // Give returns memory. If the connection keeps some, it keeps the shared part, so that others get their turn soon.
 func (s *Share) Give(bytes int64) {
 	if own := min(bytes, s.remainder); own > 0 {
-		if s.remainder, bytes = s.remainder-own, bytes-own; s.remainder == 0 {
+		s.remainder, bytes = s.remainder-own, bytes-own
+		if s.remainder == 0 {
 			s.Of.taken.Store(false)
 		}
 	}

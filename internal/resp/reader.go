@@ -82,7 +82,8 @@ func (r *Reader) Next(wait bool) (q Request, ok bool, err error) {
 		return Request{Refused: r.overflow}, true, nil
 	}
 	for {
-		if q, ok, err = r.parse(); ok && r.overflow != nil {
+		q, ok, err = r.parse()
+		if ok && r.overflow != nil {
 			q = Request{Refused: r.overflow}
 		}
 		if ok || err != nil || !wait {
@@ -147,7 +148,8 @@ func (r *Reader) allowsLongCommand() bool {
 		return true
 	}
 	err := r.AuthError() // Known may date from before a long wait for this command
-	if r.Known = err == nil; errors.Is(err, ErrLoading) {
+	r.Known = err == nil
+	if errors.Is(err, ErrLoading) {
 		r.refuse(err)
 		return true
 	}

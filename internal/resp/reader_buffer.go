@@ -72,7 +72,8 @@ func (r *Reader) shift(to []byte) {
 // move replaces the buffer with a new one, whose memory must be reserved already. Aliases of the old buffer stay valid.
 func (r *Reader) move(size int) {
 	old := cap(r.buf)
-	if r.shift(make([]byte, 0, size)); old > freeBuffer {
+	r.shift(make([]byte, 0, size))
+	if old > freeBuffer {
 		r.Memory.Give(int64(old))
 	}
 }

@@ -44,7 +44,8 @@ func splitWords(line []byte) (words [][]byte, ok bool) {
 				continue
 			}
 			var closed bool
-			if word, line, closed = quoted(word, line); !closed {
+			word, line, closed = quoted(word, line)
+			if !closed {
 				return nil, false
 			}
 			break

@@ -144,7 +144,8 @@ func (f *faults) clear() {
 func (f *faults) stop() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.stops++; f.stops == 1 {
+	f.stops++
+	if f.stops == 1 {
 		close(f.now.Load().stopped)
 	}
 }
@@ -153,7 +154,8 @@ func (f *faults) stop() {
 func (f *faults) resume() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.stops--; f.stops > 0 {
+	f.stops--
+	if f.stops > 0 {
 		return
 	}
 	old := f.now.Load()

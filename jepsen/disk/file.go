@@ -140,7 +140,8 @@ func (f *file) grow(off, end int64) (int64, error) {
 	}
 	// Space that ends before off would be useless.
 	got := f.space.takeUpTo(wholeBlocks(end)-have, max(wholeBlocks(off+1)-have, 0))
-	if end = min(end, have+got); end <= off {
+	end = min(end, have+got)
+	if end <= off {
 		return 0, syscall.ENOSPC
 	}
 	return end, nil

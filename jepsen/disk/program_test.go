@@ -140,7 +140,8 @@ func (p *program) round(batches int, end func(c *child)) error {
 			return fmt.Errorf("%d entries are there, but %d were acknowledged", last, p.acked)
 		}
 		p.acked = last
-		if said++; said == batches {
+		said++
+		if said == batches {
 			end(c)
 		}
 	}

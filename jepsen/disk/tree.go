@@ -94,7 +94,8 @@ func (t *tree) put(dir uint64, name string, ino uint64) {
 }
 
 func (t *tree) unlink(ino uint64) {
-	if t.links[ino]--; t.links[ino] == 0 {
+	t.links[ino]--
+	if t.links[ino] == 0 {
 		delete(t.links, ino)
 		delete(t.dirs, ino)
 	}

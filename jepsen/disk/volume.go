@@ -240,7 +240,8 @@ func (v *volume) commit(n int) error {
 	var errs []error
 	for i := range done {
 		for _, ino := range []uint64{done[i].ino, done[i].instead} {
-			if v.pending[ino]--; v.pending[ino] <= 0 {
+			v.pending[ino]--
+			if v.pending[ino] <= 0 {
 				delete(v.pending, ino)
 			}
 			errs = append(errs, v.reap(ino))

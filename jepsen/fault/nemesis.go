@@ -235,7 +235,8 @@ func draw(random *rand.Rand, kinds []kind) kind {
 	}
 	at := random.IntN(total)
 	for _, k := range kinds {
-		if at -= k.weight; at < 0 {
+		at -= k.weight
+		if at < 0 {
 			return k
 		}
 	}

@@ -76,7 +76,8 @@ func (k *kubernetes) loseVolumes(ordinals []int) {
 		k.t.Errorf("an empty pod recommends what cannot work: %s", text)
 	}
 	status := k.run(k.pods[2], "status")
-	if <-status.ended; !strings.Contains(status.out.String(), "manykv recover") {
+	<-status.ended
+	if !strings.Contains(status.out.String(), "manykv recover") {
 		k.t.Errorf("status does not mention the way out:\n%s", &status.out)
 	}
 }

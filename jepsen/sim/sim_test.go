@@ -63,7 +63,8 @@ func TestTrace(t *testing.T) {
 	if other.Sum() == s.Sum() {
 		t.Error("other notes have the same sum")
 	}
-	if other.Note("note %d", made-1); other.Sum() != s.Sum() {
+	other.Note("note %d", made-1)
+	if other.Sum() != s.Sum() {
 		t.Error("the same notes have another sum")
 	}
 }

@@ -32,7 +32,8 @@ func checkPrefixes(t *testing.T, p testbed.Program, config string) {
 			t.Errorf("%s: counted %q keys, want %d", through, n, prefixes/3)
 		}
 		keys := strings.Fields(run(t, p, "keys", "prefixes", "--prefix", "a/", through, "--config", config))
-		if slices.Sort(keys); len(slices.Compact(keys)) != prefixes/3 || keys[0] != "a/000" || keys[len(keys)-1] != "a/297" {
+		slices.Sort(keys)
+		if len(slices.Compact(keys)) != prefixes/3 || keys[0] != "a/000" || keys[len(keys)-1] != "a/297" {
 			t.Errorf("%s: listed %q", through, keys)
 		}
 	}

@@ -68,7 +68,8 @@ func (q *lateQueue) next(now time.Time) (p latePacket, due bool, after time.Dura
 	if len(q.packets) == 0 {
 		return p, false, nothing
 	}
-	if after = q.packets[0].at.Sub(now); after > 0 {
+	after = q.packets[0].at.Sub(now)
+	if after > 0 {
 		return p, false, after
 	}
 	return heap.Pop(&q.packets).(latePacket), true, 0

@@ -50,7 +50,8 @@ func (s *keySet) write(keys []string, to presence) (end func([]kv.Outcome)) {
 	}
 	before := make([]keyState, len(keys))
 	for i, key := range keys {
-		if before[i] = s.keys[key]; before[i].is != to {
+		before[i] = s.keys[key]
+		if before[i].is != to {
 			s.keys[key] = keyState{is: uncertain}
 		}
 	}

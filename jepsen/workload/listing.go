@@ -132,7 +132,8 @@ func (l *Listing) scan(page func(cursor uint64) ([]string, uint64, error)) error
 			seen[key] = true
 		}
 		l.pages.Add(1)
-		if cursor = next; cursor == 0 {
+		cursor = next
+		if cursor == 0 {
 			break
 		}
 	}

@@ -142,7 +142,8 @@ func (o *Ordered) order(ctx, running context.Context, c *caller) error {
 		if last || ctx.Err() != nil {
 			return nil
 		}
-		if wait.For(running, time.Duration(c.rand.Int64N(int64(reindexPace)))); running.Err() != nil {
+		wait.For(running, time.Duration(c.rand.Int64N(int64(reindexPace))))
+		if running.Err() != nil {
 			continue
 		}
 		if err := o.setOrdered(ctx, c, false); err != nil {
@@ -300,7 +301,8 @@ func (o *Ordered) awaitIndexes(ctx context.Context) (err error) {
 		if err != nil || info.Ordered && info.Indexing == 0 {
 			return err
 		}
-		if wait.For(ctx, openPause); !info.Ordered || ctx.Err() != nil {
+		wait.For(ctx, openPause)
+		if !info.Ordered || ctx.Err() != nil {
 			return fmt.Errorf("the bucket is %+v, want it ordered and all indexes complete", info)
 		}
 	}

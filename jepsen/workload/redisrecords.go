@@ -106,7 +106,8 @@ type record struct {
 // write adds a command that leads to a state. want returns its reply in the state before.
 func (r *record) write(p *pipeline, after recordState, want func(before recordState) any, words ...string) {
 	p.add(func(reply any, outcome kv.Outcome) error {
-		if r.doubted = r.doubted || outcome == kv.OutcomeUnknown; r.doubted || outcome != kv.OutcomeApplied {
+		r.doubted = r.doubted || outcome == kv.OutcomeUnknown
+		if r.doubted || outcome != kv.OutcomeApplied {
 			return nil
 		}
 		if reply != want(r.state) {

@@ -86,7 +86,8 @@ func (n *redisNode) GetMany(ctx context.Context, keys []string) ([]*kv.Pair, err
 
 // GetVersion watches a key, for CompareAndSwap, and returns its value. Redis has no versions.
 func (n *redisNode) GetVersion(ctx context.Context, key string) (value []byte, version uint64, found bool, err error) {
-	if n.compares = n.scripted(); n.compares {
+	n.compares = n.scripted()
+	if n.compares {
 		value, found, err = valueOf(n.script(ctx, getScript, key))
 		n.expected = string(value)
 		return value, 0, found, err

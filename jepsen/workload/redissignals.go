@@ -138,7 +138,8 @@ func (k *signalKeys) writes() []*pipeline {
 		words, want = []string{"SET", k.signal(n), number}, "OK"
 	}
 	last.add(func(reply any, outcome kv.Outcome) error {
-		switch k.failed = k.failed || outcome != kv.OutcomeApplied; {
+		k.failed = k.failed || outcome != kv.OutcomeApplied
+		switch {
 		case outcome != kv.OutcomeApplied:
 		case doubted:
 			return fmt.Errorf("%w: it was applied after a write of unknown outcome", errOvertaken)
@@ -166,7 +167,8 @@ func (k *signalKeys) advance() *pipeline {
 		return p
 	}
 	p.add(func(_ any, outcome kv.Outcome) error {
-		if k.failed = outcome != kv.OutcomeApplied; !k.failed {
+		k.failed = outcome != kv.OutcomeApplied
+		if !k.failed {
 			k.generation.Add(1)
 		}
 		return nil

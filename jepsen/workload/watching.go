@@ -148,7 +148,8 @@ func (w *Watching) follow(ctx context.Context, b *client.Bucket, copied *chains,
 		if err := copied.take(&e); err != nil {
 			return token, err
 		}
-		if token = e.Token(); e.Kind == kv.EventReset {
+		token = e.Token()
+		if e.Kind == kv.EventReset {
 			w.resets.Add(1)
 		}
 		w.seen.Add(1)

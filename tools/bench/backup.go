@@ -146,7 +146,8 @@ func (b backupBench) readDuringBackups(ctx context.Context, l *benchload.Load, r
 	backups.Go(func() error {
 		for reading.Err() == nil {
 			size, err := b.backUp(reading, file, rate)
-			if bytes += size; err != nil && reading.Err() == nil {
+			bytes += size
+			if err != nil && reading.Err() == nil {
 				return err
 			}
 		}

@@ -245,7 +245,8 @@ func (c *oneNode) disk(ctx context.Context, stores []*subject) error {
 		}
 		count(-1)
 		r, failed := s.measureFromDisk(ctx)
-		if count(+1); perKey[s] == nil {
+		count(+1)
+		if perKey[s] == nil {
 			perKey[s] = make([][]float64, len(counters))
 		}
 		for i := range counters {

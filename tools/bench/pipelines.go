@@ -231,7 +231,8 @@ func (m *idiom) greet(conn net.Conn, replies *bufio.Reader) error {
 	}
 	_, err := io.WriteString(conn, commands+"PING\r\n")
 	for line := ""; err == nil && line != "+PONG\r\n"; {
-		if line, err = replies.ReadString('\n'); strings.HasPrefix(line, "-") {
+		line, err = replies.ReadString('\n')
+		if strings.HasPrefix(line, "-") {
 			return errors.New(strings.TrimSpace(line))
 		}
 	}

@@ -34,18 +34,18 @@ func plot(r *report) string {
 	}
 	for i, at := range rows {
 		top := headHeight + i*rowHeight
-		most := 0.0
+		maxRate := 0.0
 		for _, name := range names {
 			c, _ := r.cell(name, at)
-			most = max(most, c.KeysPerSec)
+			maxRate = max(maxRate, c.KeysPerSec)
 		}
 		fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s, callers: %d</text>`+"\n", labelWidth-10, top+barHeight, html.EscapeString(at.op), at.callers)
 		for k, name := range names {
 			c, measured := r.cell(name, at)
-			if !measured || most == 0 {
+			if !measured || maxRate == 0 {
 				continue
 			}
-			width := c.KeysPerSec / most * (plotWidth - labelWidth - figureRoom)
+			width := c.KeysPerSec / maxRate * (plotWidth - labelWidth - figureRoom)
 			y := top + k*barHeight
 			fmt.Fprintf(&b, `<rect x="%d" y="%d" width="%.1f" height="%d" fill="%s"/><text x="%.1f" y="%d" fill="#444">%s</text>`+"\n",
 				labelWidth, y, width, barHeight-2, colours[k%len(colours)], labelWidth+width+6, y+barHeight-3, thousands(c.KeysPerSec)+" keys/s")

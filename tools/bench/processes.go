@@ -114,14 +114,14 @@ func (p *processes) await(ctx context.Context, ready func(context.Context) error
 
 // logTails returns the last part of each log.
 func (p *processes) logTails() string {
-	const most = 500
+	const maxBytes = 500
 	text := ""
 	for _, file := range p.logs {
 		b, err := os.ReadFile(file)
 		if err != nil {
 			return err.Error()
 		}
-		text += fmt.Sprintf("%s: …%s\n", filepath.Base(file), b[max(0, len(b)-most):])
+		text += fmt.Sprintf("%s: …%s\n", filepath.Base(file), b[max(0, len(b)-maxBytes):])
 	}
 	return text
 }

@@ -58,8 +58,8 @@ func (s *subject) measureReplicated(ctx context.Context, r *report, callers []in
 	if _, err := s.fill(ctx, fillCallers, new(benchload.Seen)); err != nil {
 		return err
 	}
-	most := slices.Max(callers)
-	if err := s.warmUp(ctx, most); err != nil {
+	maxCallers := slices.Max(callers)
+	if err := s.warmUp(ctx, maxCallers); err != nil {
 		return err
 	}
 	leader := s.name == "manykv" && s.o.rows.has("leader")
@@ -79,7 +79,7 @@ func (s *subject) measureReplicated(ctx context.Context, r *report, callers []in
 		}
 	}
 	if leader {
-		return s.measureFailover(ctx, r, most)
+		return s.measureFailover(ctx, r, maxCallers)
 	}
 	return nil
 }

@@ -151,7 +151,8 @@ func (c *cached) look(t *testing.T, w *written, key int) {
 		c.hits++
 	}
 	age := w.age(key, value)
-	if c.oldest = max(c.oldest, age); age > oldest {
+	c.oldest = max(c.oldest, age)
+	if age > oldest {
 		t.Errorf("key %d has the value %d, which was replaced %v ago", key, value, age)
 	}
 }

@@ -145,7 +145,8 @@ func freePorts(t *testing.T, n int) int {
 		free := true
 		for port := first; port < first+n; port++ {
 			l, err := (&net.ListenConfig{}).Listen(context.Background(), "tcp", fmt.Sprintf("127.0.0.1:%d", port))
-			if free = free && err == nil; err == nil {
+			free = free && err == nil
+			if err == nil {
 				must(t, l.Close())
 			}
 		}

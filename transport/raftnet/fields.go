@@ -19,7 +19,8 @@ func number(d *kv.Decoder) uint64 {
 // slice reads a byte string. It returns nil if the string is empty.
 func slice(d *kv.Decoder) []byte {
 	before, b := d.Left(), d.Bytes()
-	if shortest(d, before-d.Left()-len(b), uint64(len(b))); len(b) == 0 {
+	shortest(d, before-d.Left()-len(b), uint64(len(b)))
+	if len(b) == 0 {
 		return nil
 	}
 	return b

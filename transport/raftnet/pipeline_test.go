@@ -283,7 +283,8 @@ func TestPipelineSplitIsRefusedOnce(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		seen := 0
 		answerAll(p.g2, func(command any) (any, error) {
-			if seen++; seen < 3 {
+			seen++
+			if seen < 3 {
 				return follower("n2")(command)
 			}
 			return &raft.AppendEntriesResponse{RPCHeader: header("n2"), Term: 7, LastLog: 15}, nil

@@ -181,7 +181,8 @@ func TestSimPowerCuts(t *testing.T) {
 			})
 		})
 	})
-	if t.Logf("%d commands were acknowledged", total); total == 0 {
+	t.Logf("%d commands were acknowledged", total)
+	if total == 0 {
 		t.Error("nothing was acknowledged: the simulation shows nothing")
 	}
 }

@@ -52,7 +52,8 @@ func (g *Group) start(target raft.ServerAddress, msg any, d dispatch) (*request,
 func (g *Group) register(target raft.ServerAddress, msg any, d dispatch) *request {
 	c := &request{dispatch: d, group: g, seq: g.net.seq.Add(1), target: target, kind: messageKind(msg), sent: time.Now()}
 	if m, ok := msg.(*raft.AppendEntriesRequest); ok {
-		if c.term = m.Term; len(m.Entries) > 0 {
+		c.term = m.Term
+		if len(m.Entries) > 0 {
 			c.last = m.Entries[len(m.Entries)-1].Index
 		}
 	}

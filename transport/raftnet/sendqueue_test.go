@@ -283,7 +283,8 @@ func TestUrgentMessageIsSentAtOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if start(1, urgent); p.n1.Stats().MessagesSent != 1 {
+		start(1, urgent)
+		if p.n1.Stats().MessagesSent != 1 {
 			t.Error("the message waits for the queue's goroutine")
 		}
 		start(2, lazy)

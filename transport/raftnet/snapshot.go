@@ -44,7 +44,8 @@ func (g *Group) InstallSnapshot(_ raft.ServerID, target raft.ServerAddress, args
 			return err
 		}
 	}
-	if *resp = *answer; resumes {
+	*resp = *answer
+	if resumes {
 		resumable.Answered(false)
 	}
 	return nil

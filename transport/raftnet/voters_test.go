@@ -66,7 +66,8 @@ func TestWithholdRemoval(t *testing.T) {
 		args := entries("n1", span{prev: 4, count: 3, size: 1})
 		args.Term, args.LeaderCommitIndex = c.term, c.commit
 		args.Entries[1].Type, args.Entries[1].Data = raft.LogConfiguration, remaining
-		if withholdRemoval(server(c.target), args); len(args.Entries) != c.want {
+		withholdRemoval(server(c.target), args)
+		if len(args.Entries) != c.want {
 			t.Errorf("a removal that is %s: %d entries are sent, want %d", c.name, len(args.Entries), c.want)
 		}
 	}

@@ -52,7 +52,8 @@ func (b *Bucket) Close() {
 // option reads a result<option<list<u8>>, error>.
 func option(value *[]byte, found *bool) func() error {
 	return outcome(4, func() {
-		if *found = octet(4) != 0; *found {
+		*found = octet(4) != 0
+		if *found {
 			*value = owned(8)
 		}
 	})
@@ -121,7 +122,8 @@ func (b *Bucket) All() iter.Seq2[string, error] {
 					return
 				}
 			}
-			if cursor = next; cursor == "" {
+			cursor = next
+			if cursor == "" {
 				return
 			}
 		}

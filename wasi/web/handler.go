@@ -244,7 +244,8 @@ func (m *messages) add(level slog.Level, about, message string) {
 	if !m.logger.Enabled(ctx, level) {
 		return
 	}
-	switch m.logged++; {
+	m.logged++
+	switch {
 	case m.logged <= maxLines:
 		m.logger.Log(ctx, level, "guest", "path", m.path, "context", about, "message", message)
 	case m.logged == maxLines+1:

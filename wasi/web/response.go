@@ -182,7 +182,8 @@ func (l *lines) flush() {
 	if len(l.rest) == 0 {
 		return
 	}
-	switch l.logged++; {
+	l.logged++
+	switch {
 	case l.logged < maxLines:
 		l.log(string(l.rest))
 	case l.logged == maxLines:

@@ -107,7 +107,8 @@ func (s *splitter) reserve(ctx context.Context) (waits error) {
 		if g.Moving() {
 			continue
 		}
-		if waits = s.c.maySplit(ctx, m, g); waits != nil {
+		waits = s.c.maySplit(ctx, m, g)
+		if waits != nil {
 			continue
 		}
 		if err := cmp.Or(s.turnedOff(m), s.unknownSetting(m)); err != nil { // after maySplit: a node may have returned just now

@@ -49,7 +49,8 @@ func interruptRestore(t *testing.T, version, n int, check func(c *testCluster)) 
 		users = append(users, wire.StoredUser{Name: name, Grants: kv.Grants{{Role: kv.RoleAdmin, Bucket: kv.AllBuckets}}})
 	}
 	for ; controller.restoreUsers(t.Context(), certs.Identity{Name: "caller"}, users) != nil; leader.commits++ {
-		if check(c); leader.commits > len(users) {
+		check(c)
+		if leader.commits > len(users) {
 			t.Fatal("the restore fails although all its entries are committed")
 		}
 	}

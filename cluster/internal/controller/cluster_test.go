@@ -283,7 +283,8 @@ func (c *testCluster) CallLeader(_ context.Context, s sharding.Shard, method byt
 	if slices.Equal(want, c.rafts[s]) {
 		return peer.Reply{}, nil
 	}
-	if c.steps[s]++; c.steps[s]%2 == 0 {
+	c.steps[s]++
+	if c.steps[s]%2 == 0 {
 		c.rafts[s] = want
 	}
 	return peer.Reply{Kind: peer.ReplyStep, Text: fmt.Sprintf("towards %v", want)}, nil
@@ -299,7 +300,8 @@ func (c *testCluster) split(request []byte) peer.Reply {
 	case c.unsplit != "":
 		return peer.Reply{Kind: peer.ReplyWait, Text: c.unsplit}
 	}
-	if c.steps[child]++; c.steps[child] <= 2 {
+	c.steps[child]++
+	if c.steps[child] <= 2 {
 		return peer.Reply{Kind: peer.ReplyStep, Text: fmt.Sprintf("step %d of shard %d's birth", c.steps[child], child)}
 	}
 	c.rafts[child] = c.rafts[s]

@@ -159,7 +159,8 @@ func (c *Controller) withReplica(read func(Replica) error) error {
 // confirmedMap returns the current map if this node leads the meta group.
 func (c *Controller) confirmedMap(ctx context.Context) (m *sharding.Map, err error) {
 	err = c.Confirmed(ctx, func() error {
-		if m = c.cfg.Catalogue.Map(); m == nil {
+		m = c.cfg.Catalogue.Map()
+		if m == nil {
 			return peer.ErrNotReady
 		}
 		return nil

@@ -70,7 +70,8 @@ func (p *placer) advance(ctx context.Context, s sharding.Shard) (description str
 		return p.move(ctx, m, g)
 	}
 	if !p.matches(g) {
-		if description, err = p.reconfigure(ctx, m, g); description != "" {
+		description, err = p.reconfigure(ctx, m, g)
+		if description != "" {
 			return description, nil
 		}
 	}

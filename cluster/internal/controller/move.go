@@ -56,7 +56,8 @@ func (p *placer) notifyReceiver(ctx context.Context, m *sharding.Map, s sharding
 
 // move takes the next step of a shard's move.
 func (p *placer) move(ctx context.Context, m *sharding.Map, g *sharding.Group) (description string, err error) {
-	switch description, err = p.reconfigure(ctx, m, g); {
+	description, err = p.reconfigure(ctx, m, g)
+	switch {
 	case description == "" && err == nil:
 		return fmt.Sprintf("shard %d has moved", g.Shard),
 			p.conclude(ctx, g, func(epoch uint64) []byte { return catalogue.AppendMoved(nil, epoch, g.Shard) })

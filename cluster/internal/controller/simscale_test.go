@@ -58,7 +58,8 @@ func TestSimScale(t *testing.T) {
 		for _, id := range lost {
 			c.set(func() { c.nodes[id].silent = true })
 		}
-		if time.Sleep(2 * abandonAfter); c.catalogue.Map().Epoch != epoch {
+		time.Sleep(2 * abandonAfter)
+		if c.catalogue.Map().Epoch != epoch {
 			t.Error("the map changed before the lost nodes were removed")
 		}
 		c.phase("a lost zone is removed", shards, func() {
@@ -89,7 +90,8 @@ func (c *simNodes) phase(name string, shards int, event func()) {
 	event()
 	m := c.catalogue.Map()
 	for ; len(m.Groups) < shards || m.Moving() != nil || len(m.Active()) < len(m.Nodes) || len(m.NextMoves(c.catalogue.Zones(), nil)) > 0; m = c.catalogue.Map() {
-		if time.Sleep(time.Second); time.Since(began) > 24*time.Hour {
+		time.Sleep(time.Second)
+		if time.Since(began) > 24*time.Hour {
 			c.t.Fatalf("%s: not settled with %d shards and the moves %v", name, len(m.Groups), m.Moves())
 		}
 	}

@@ -135,7 +135,8 @@ func (p *Processes) Accept(server raft.ServerID, l Lineage) (last Process, ok bo
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	last = p.peers[server]
-	if ok = l.Includes(last); ok {
+	ok = l.Includes(last)
+	if ok {
 		p.peers[server] = l.Last()
 	}
 	return last, ok

@@ -128,7 +128,8 @@ func (d delegate) NodeMeta(limit int) []byte {
 		epoch = m.Epoch
 	}
 	b := binary.BigEndian.AppendUint64([]byte{peer.WireVersion}, epoch)
-	if b = kv.AppendString(b, d.cfg.Peers.Self().Addr); len(b) > limit {
+	b = kv.AppendString(b, d.cfg.Peers.Self().Addr)
+	if len(b) > limit {
 		return nil
 	}
 	return b

@@ -168,7 +168,8 @@ func (c *simCluster) stop(n int) {
 	for _, a := range c.agents[n:] {
 		a.all.Wait()
 	}
-	if c.agents = c.agents[:n]; n == 0 {
+	c.agents = c.agents[:n]
+	if n == 0 {
 		time.Sleep(2 * time.Minute) // memberlist's timers end
 	}
 }

@@ -57,7 +57,8 @@ func (b *Balancer) ServeReconfigure(ctx context.Context, request []byte) (peer.R
 	}
 	m := b.cfg.Peers.Map()
 	if m == nil || m.Epoch < epoch {
-		if m = b.cfg.Peers.CatchUp(ctx, epoch); m == nil {
+		m = b.cfg.Peers.CatchUp(ctx, epoch)
+		if m == nil {
 			return peer.Reply{Kind: peer.ReplyWait, Text: fmt.Sprintf("node %s has no map of epoch %d yet", b.cfg.Peers.Self().Name, epoch)}, nil
 		}
 	}

@@ -25,7 +25,8 @@ func (n *Member) JoinableNode(ctx context.Context, addr string) (sharding.Node, 
 	var met []discoveredNode
 	var refused error
 	for try := 0; len(met) == 0 && try < helloTries && (try == 0 || ctx.Err() == nil); try++ {
-		if met, refused = around.ask(ctx, []string{addr}); len(met) == 0 || n.replacedBy(met[0], addr) {
+		met, refused = around.ask(ctx, []string{addr})
+		if len(met) == 0 || n.replacedBy(met[0], addr) {
 			met = n.nodeNamed(ctx, nodeOfHost(addr))
 		}
 	}

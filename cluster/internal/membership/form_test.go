@@ -166,7 +166,8 @@ func TestGreet(t *testing.T) {
 		all.byAt = map[string]*node{at(1): n1}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if testkit.Must(t, n1.Greet(ctx)); !errors.Is(ctx.Err(), context.DeadlineExceeded) || !strings.Contains(n1.log.String(), "too few nodes of the cluster found") {
+		testkit.Must(t, n1.Greet(ctx))
+		if !errors.Is(ctx.Err(), context.DeadlineExceeded) || !strings.Contains(n1.log.String(), "too few nodes of the cluster found") {
 			t.Errorf("alone: it stopped to search, or said nothing:\n%s", n1.log.String())
 		}
 	})

@@ -99,7 +99,8 @@ func (c *Confirmer) BeginAll(leaders []Leader, level kv.Level) []*Confirmation {
 		if r == nil {
 			continue
 		}
-		if c.count.Reads++; level == kv.Lease && c.clock != nil {
+		c.count.Reads++
+		if level == kv.Lease && c.clock != nil {
 			begun[i] = c.startLease(r)
 		} else {
 			begun[i] = c.start(r, false)
@@ -158,7 +159,8 @@ func (c *Confirmer) enqueue(k *Confirmation) {
 			continue
 		}
 		q := c.queue(id)
-		if q.waiting = append(q.waiting, k); len(q.waiting) == 1 {
+		q.waiting = append(q.waiting, k)
+		if len(q.waiting) == 1 {
 			q.signal.Raise()
 		}
 		k.left++
@@ -221,13 +223,15 @@ func (c *Confirmer) end(k *Confirmation, err error) {
 	if k.ended.Load() {
 		return
 	}
-	if k.err = err; err != nil {
+	k.err = err
+	if err != nil {
 		c.count.Failed++
 	}
 	if p := k.r.Promises(); p.open == k {
 		p.open = nil
 	}
-	if k.ended.Store(true); k.done != nil {
+	k.ended.Store(true)
+	if k.done != nil {
 		close(k.done)
 	}
 }
@@ -243,7 +247,8 @@ func (c *Confirmer) serve(p *peerQueue) {
 			return
 		}
 		c.standBy(p)
-		if c.take(p, &m); len(m.asked) == 0 {
+		c.take(p, &m)
+		if len(m.asked) == 0 {
 			continue
 		}
 		failpoint.Point("cluster.confirm.sealed")
@@ -291,7 +296,8 @@ func (c *Confirmer) take(p *peerQueue, m *inquiry) {
 		m.asked = append(m.asked, question{k, place})
 	}
 	clear(p.waiting)
-	if p.waiting = p.waiting[:0]; len(m.asked) > 0 {
+	p.waiting = p.waiting[:0]
+	if len(m.asked) > 0 {
 		c.count.Messages++
 	}
 }
@@ -303,7 +309,8 @@ func (c *Confirmer) handleAnswers(from *peerQueue, asked []question, answers []T
 	from.standby = true
 	for _, q := range asked {
 		k, v := q.Confirmation, Denied
-		if k.left--; q.place < len(answers) {
+		k.left--
+		if q.place < len(answers) {
 			v = answers[q.place]
 		}
 		switch {

@@ -273,7 +273,8 @@ func (p *simPeer) elected(term uint64, voter int) {
 	if p.term != term || p.leading {
 		return
 	}
-	if p.votes[voter] = true; len(p.votes) <= len(p.group.peers)/2 {
+	p.votes[voter] = true
+	if len(p.votes) <= len(p.group.peers)/2 {
 		return
 	}
 	p.group.seed.Note("%s leads in term %d", p.id, p.term)

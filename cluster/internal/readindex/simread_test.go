@@ -206,7 +206,10 @@ func (h *simHistory) saw(name string, p *simPeer, write bool, floor, index uint6
 	defer h.mu.Unlock()
 	if write {
 		h.writes++
-	} else if h.reads++; index < floor && h.stale == nil {
+	} else {
+		h.reads++
+	}
+	if !write && index < floor && h.stale == nil {
 		h.stale = fmt.Errorf("%s read on %s up to entry %d, and before it began up to %d were acknowledged or read", name, p.id, index, floor)
 	}
 	h.floor = max(h.floor, index)

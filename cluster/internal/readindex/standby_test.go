@@ -77,7 +77,8 @@ func TestShardThatNeedsAStandbyDoesNotWait(t *testing.T) {
 		began, shard := time.Now(), three(4, 17)
 		shard.reconfigure("a", "c")
 		c.Begin(shard, kv.Linearizable)
-		if p.from(t, "c"); time.Since(began) != 0 {
+		p.from(t, "c")
+		if time.Since(began) != 0 {
 			t.Errorf("c was asked after %v, want at once", time.Since(began))
 		}
 	})
@@ -90,7 +91,8 @@ func TestStandbyGetsAnotherChance(t *testing.T) {
 		time.Sleep(standbyRetry)
 		began := time.Now()
 		c.Begin(three(4, 18), kv.Linearizable)
-		if p.from(t, "b", "c"); time.Since(began) != 0 {
+		p.from(t, "b", "c")
+		if time.Since(began) != 0 {
 			t.Errorf("c was asked after %v, want at once", time.Since(began))
 		}
 	})
@@ -108,7 +110,8 @@ func TestPeerThatIsReliedOnBecomesNoStandby(t *testing.T) {
 			m[id].answer <- []TermAnswer{Confirmed}
 			synctest.Wait()
 		}
-		if <-p; time.Since(began) != 0 {
+		<-p
+		if time.Since(began) != 0 {
 			t.Errorf("a peer was asked after %v, want at once", time.Since(began))
 		}
 	})

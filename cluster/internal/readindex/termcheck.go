@@ -82,7 +82,8 @@ func AskPeers(nodes *peer.Nodes) func(ctx context.Context, server raft.ServerID,
 		d := peer.NewDecoder(answer)
 		answers := make([]TermAnswer, len(checks))
 		for i := range answers {
-			if answers[i] = TermAnswer(d.U8()); answers[i] > Promised {
+			answers[i] = TermAnswer(d.U8())
+			if answers[i] > Promised {
 				d.Fail("term answer %d", answers[i])
 			}
 		}

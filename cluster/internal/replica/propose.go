@@ -170,7 +170,8 @@ func (q *proposer) take() (round []*proposal, small bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	round, small = q.waiting, q.bytes < fullRound
-	if q.waiting, q.bytes, q.begun = nil, 0, false; small {
+	q.waiting, q.bytes, q.begun = nil, 0, false
+	if small {
 		q.small++
 	}
 	return slices.DeleteFunc(round, func(p *proposal) bool {

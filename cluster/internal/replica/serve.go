@@ -73,7 +73,8 @@ func (s *Set) ServeReadIndexes(ctx context.Context, request []byte, level kv.Lev
 	}
 	replicas, leaders := make([]*Replica, len(shards)), make([]readindex.Leader, len(shards))
 	for i, shard := range shards {
-		if replicas[i] = s.Get(shard); replicas[i] != nil {
+		replicas[i] = s.Get(shard)
+		if replicas[i] != nil {
 			leaders[i] = replicas[i]
 		}
 	}

@@ -86,7 +86,7 @@ func newSet(t *testing.T) *Set {
 	confirmer := readindex.New(datadir.ServerOf(self), nil)
 	t.Cleanup(confirmer.Close)
 	s, err := NewSet(Config{
-		Catalogue: catalogue, Store: store, Logs: logs, Votes: votes, JournalBytes: 1 << 30, Writes: &memory.Budget{Most: 1 << 20},
+		Catalogue: catalogue, Store: store, Logs: logs, Votes: votes, JournalBytes: 1 << 30, Writes: &memory.Budget{MaxBytes: 1 << 20},
 		Net:   raftnet.Config{Self: raft.ServerAddress(datadir.ServerOf(self)), Sender: nobody{}, DialBulk: nobody{}.DialBulk},
 		Peers: peers, Confirmer: confirmer, Founded: func() *datadir.Founding { return first }, MetaApplied: func() {},
 		Supports:      func(int) error { return nil },

@@ -20,7 +20,8 @@ func TestOutageDoesNotShortenLaterKeys(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		c.connect(others[0], true)
 		second, l := c.elected(parentShard), &locks{c: c}
-		if l.take(second); len(l.taken) == 0 {
+		l.take(second)
+		if len(l.taken) == 0 {
 			t.Fatal("the lock was not taken")
 		}
 		c.connect(c.node(second.Leader()), false)

@@ -149,7 +149,7 @@ func (c *simCluster) startWith(self sharding.Node, dir string, m *sharding.Map) 
 	confirmer := readindex.New(datadir.ServerOf(self), n.ask)
 	n.closers = append(n.closers, func() error { confirmer.Close(); return nil })
 	n.set, err = NewSet(Config{
-		Catalogue: catalogue, Store: store, Logs: logs, Votes: votes, JournalBytes: 8 << 20, Writes: &memory.Budget{Most: 1 << 30},
+		Catalogue: catalogue, Store: store, Logs: logs, Votes: votes, JournalBytes: 8 << 20, Writes: &memory.Budget{MaxBytes: 1 << 30},
 		Net:   raftnet.Config{Self: raft.ServerAddress(datadir.ServerOf(self)), Sender: n, DialBulk: n.DialBulk, Refuses: n.refuses},
 		Peers: n, Confirmer: confirmer, Founded: func() *datadir.Founding { return c.first }, MetaApplied: func() {},
 		FormatVersion: func() int { return cmp.Or(c.version, kv.NewestVersion) },
@@ -265,7 +265,8 @@ func (c *simCluster) leader(s sharding.Shard) (leader *Replica) {
 	c.t.Helper()
 	c.eventually(func() string {
 		for _, n := range c.all() {
-			if leader = n.leads(s); leader != nil {
+			leader = n.leads(s)
+			if leader != nil {
 				return ""
 			}
 		}

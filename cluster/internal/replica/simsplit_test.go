@@ -146,7 +146,8 @@ func every(interval time.Duration, f func()) (stop func()) {
 // control takes the controller's next steps.
 func (x *splitSim) control() {
 	epoch, err := x.c.m.Load().Epoch, x.meta.step()
-	if x.todo.Store(&err); err == nil {
+	x.todo.Store(&err)
+	if err == nil {
 		x.settled.Store(epoch)
 	}
 }
@@ -323,7 +324,8 @@ func (x *splitSim) heal(all bool) {
 
 // revive connects a node. It restarts the node if it has stopped, and otherwise does the work of its control goroutine.
 func (c *simCluster) revive(n *simNode) {
-	if c.connect(n, true); n.down.Load() {
+	c.connect(n, true)
+	if n.down.Load() {
 		c.crash(n)
 		return
 	}

@@ -43,7 +43,8 @@ func (c *simCluster) beginChild(of sharding.Shard) (born uint64) {
 		if err != nil {
 			return err.Error()
 		}
-		if born = index; born == 0 {
+		born = index
+		if born == 0 {
 			return "no leader of the child"
 		}
 		return ""

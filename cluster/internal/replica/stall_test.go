@@ -20,7 +20,7 @@ func TestAStalledShardLeavesMemoryToOthers(t *testing.T) {
 				c.split()
 				leader, followers := c.others()
 				writes := leader.set.cfg.Writes
-				writes.Most = budget
+				writes.MaxBytes = budget
 				write := func(s sharding.Shard, count int, timeout time.Duration) error {
 					pair := kv.Pair{Key: "k", Value: make([]byte, valueBytes)}
 					for c.m.Load().ShardOfKey(1, pair.Key) != s {

@@ -50,7 +50,8 @@ func TestAStartReadsOnlyConfigurations(t *testing.T) {
 		t.Errorf("Raft found %v by reading the entries %v, want %v by reading %v", found, counted.read, servers, want)
 	}
 	var e raft.Log
-	if testkit.Must(t, log.GetLog(7, &e)); string(e.Data) != "command" {
+	testkit.Must(t, log.GetLog(7, &e))
+	if string(e.Data) != "command" {
 		t.Errorf("after the start, entry 7 is %+v", e)
 	}
 }

@@ -75,7 +75,8 @@ func TestAnInterruptedTransferWaitsWhileTheFollowerAnswers(t *testing.T) {
 		time.Sleep(time.Minute)
 		follower := late.set.Get(parentShard)
 		before := follower.Status().Received
-		if time.Sleep(fsm.KeepInterrupted); before == 0 || follower.Status().Received != before {
+		time.Sleep(fsm.KeepInterrupted)
+		if before == 0 || follower.Status().Received != before {
 			t.Errorf("the follower had %d bytes, and now has %d", before, follower.Status().Received)
 		}
 	})
@@ -91,10 +92,12 @@ func TestAnInterruptedTransferHoldsALimitedJournal(t *testing.T) {
 			testkit.Must(t, leader.set.snapshotAll(t.Context()))
 			return leader.set.cfg.Logs.Stats().Live >> 20
 		}
-		if c.writeMiB(10); kept() < 10 {
+		c.writeMiB(10)
+		if kept() < 10 {
 			t.Errorf("the journal keeps %d of 10 MiB", kept())
 		}
-		if c.writeMiB(15); kept() >= 8 {
+		c.writeMiB(15)
+		if kept() >= 8 {
 			t.Errorf("the journal keeps %d MiB, want it truncated beyond three times its limit of 8", kept())
 		}
 	})

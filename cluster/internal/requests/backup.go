@@ -133,7 +133,8 @@ func (s *Server) readScan(c *scan, q *wire.BackupRequest) (a *wire.BackupAnswer,
 	full := false       // whether the node's budget is used up
 	unreadable := false // whether the client would take a hash for a string
 	a.Next, err = c.From(q.From, func(bucket uint64, key []byte, p fsm.Pair) bool {
-		if unreadable = p.Type == kv.TypeHash && c.knows&wire.KnowsHashes == 0; unreadable {
+		unreadable = p.Type == kv.TypeHash && c.knows&wire.KnowsHashes == 0
+		if unreadable {
 			return false
 		}
 		need := len(a.Pairs) + len(key) + len(p.Value) + scannedOverhead

@@ -71,7 +71,8 @@ func TestChildIsServedThroughParent(t *testing.T) {
 		page, err := wire.ReadPage(&a, wire.Filter{})
 		testkit.Must(t, err)
 		listed = append(listed, page.Keys...)
-		if cursor = page.Next; cursor == 0 {
+		cursor = page.Next
+		if cursor == 0 {
 			break
 		}
 	}

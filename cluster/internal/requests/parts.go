@@ -20,7 +20,8 @@ func (s *Server) serveParts(ctx context.Context, level kv.Level, f wire.Filter, 
 		return nil, 0, err
 	}
 	q.Filter = f
-	if q.Level = level; level != kv.Linearizable && !q.Op.Reads() {
+	q.Level = level
+	if level != kv.Linearizable && !q.Op.Reads() {
 		return nil, 0, fmt.Errorf("%w: %s cannot have a consistency level of reads", kv.ErrMalformed, q.Op)
 	}
 	t := s.begin(ctx, q)

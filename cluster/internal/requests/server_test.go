@@ -78,7 +78,8 @@ type counts struct {
 }
 
 func (c *counts) Parts(_ wire.Op, o Outcome, _ time.Duration, size Size, slow bool) {
-	if c.outcome, c.size = o, size; slow {
+	c.outcome, c.size = o, size
+	if slow {
 		c.slow++
 	}
 }
@@ -109,7 +110,7 @@ func serving(t *testing.T, peers func(method byte) ([]byte, error)) (*Server, *f
 	nodes.UseMap(m)
 	s := New(Config{
 		Confirmer: readindex.New("n1", nil),
-		Name:      "n1", Limits: kv.Limits{}.WithDefaults(), Answers: &memory.Budget{Most: 64 << 20}, Logger: slog.New(slog.DiscardHandler),
+		Name:      "n1", Limits: kv.Limits{}.WithDefaults(), Answers: &memory.Budget{MaxBytes: 64 << 20}, Logger: slog.New(slog.DiscardHandler),
 		Meter: &counts{}, Peers: nodes, Coordinator: router, Supports: func(int) error { return nil }, Redirected: func() {},
 		CheckRoom: func(sharding.Shard, [][]byte) error { return nil },
 		Replica: func(shard sharding.Shard) Replica {
@@ -275,7 +276,9 @@ func TestStaleReadsKnowTheirAge(t *testing.T) {
 	}
 	if other := (&fakeReplica{data: r.data}); s.Age(other) != kv.AgeUnknown {
 		t.Error("another replica of the shard inherits the age")
-	} else if s.open(); s.knownAges() != 1 {
+	}
+	s.open()
+	if s.knownAges() != 1 {
 		t.Errorf("%d ages are remembered, want 1", s.knownAges())
 	}
 }

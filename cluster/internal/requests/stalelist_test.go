@@ -65,11 +65,13 @@ func TestStaleListWhileAFollowerLags(t *testing.T) {
 					t.Fatalf("after %d keys: %v", len(seen), err)
 				}
 				for _, key := range page {
-					if seen[key]++; seen[key] == 2 {
+					seen[key]++
+					if seen[key] == 2 {
 						twice++
 					}
 				}
-				if cursor = next; next == 0 {
+				cursor = next
+				if next == 0 {
 					break
 				}
 			}

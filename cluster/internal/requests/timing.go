@@ -84,7 +84,8 @@ type timing struct {
 func (s *Server) begin(ctx context.Context, q *wire.Request) *timing {
 	now := time.Now()
 	t := &timing{op: q.Op, parts: len(q.Parts), began: now, lap: now, ctx: ctx}
-	if t.tracer = s.cfg.Tracer; t.tracer != nil {
+	t.tracer = s.cfg.Tracer
+	if t.tracer != nil {
 		t.ctx, t.span = t.tracer.Start(coordinator.ContextWithTrace(ctx, q.Trace), "serve "+q.Op.String(), trace.WithSpanKind(trace.SpanKindServer),
 			trace.WithTimestamp(now), trace.WithAttributes(attribute.String("manykv.node", string(s.cfg.Name))))
 	}

@@ -49,7 +49,7 @@ func (a *watchAnswer) room(n int) error {
 	case a.bytes+entry <= a.maxBytes:
 	case a.bytes > 0:
 		return errPageFull
-	case a.entry > 0 && int64(entry) > min(maxEntryEventBytes, a.reserved.Budget.Most/2):
+	case a.entry > 0 && int64(entry) > min(maxEntryEventBytes, a.reserved.Budget.MaxBytes/2):
 		return errEntryTooLarge
 	}
 	if !a.reserved.TakeOrExceed(2 * (eventOverhead + n)) { // for the event and its encoding
@@ -142,7 +142,8 @@ func (p *watchPart) event(e *fsm.Event, a *watchAnswer) (out kv.Event, err error
 	if err != nil || !pair.Found() {
 		return out, err
 	}
-	if out.Kind = kv.EventSet; !a.keysOnly {
+	out.Kind = kv.EventSet
+	if !a.keysOnly {
 		out.Item = kv.Item{Value: pair.Value, Version: pair.Version, Type: pair.Type, TTL: time.Duration(p.r.Left(pair.End)) * time.Millisecond}
 	}
 	return out, nil

@@ -24,7 +24,7 @@ func TestRoomForEvents(t *testing.T) {
 		{"more of them than are sent at once", 1 << 40, 0, []int{maxEntryEventBytes / 2, maxEntryEventBytes}, errEntryTooLarge},
 		{"a busy node", -1, 0, []int{few}, errAnswers},
 	} {
-		n := memory.Budget{Most: int64(c.budget)}
+		n := memory.Budget{MaxBytes: int64(c.budget)}
 		if c.budget < 0 {
 			n.Charge(1)
 		}

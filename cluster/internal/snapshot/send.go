@@ -110,7 +110,8 @@ func (t *transfer) resume() error {
 // Close ends the attempt.
 func (t *transfer) Close() error {
 	stream := t.stream
-	if t.stream = nil; stream == nil {
+	t.stream = nil
+	if stream == nil {
 		return nil
 	}
 	if t.unwanted { // nor does the follower need the log

@@ -200,7 +200,8 @@ func (d *Disk) publish(usage diskspace.Usage, soon int64) {
 	room := usage.Free + d.reserve.size - soon - d.limits.margin - d.limits.reserve
 	d.room = room
 	s := coordinator.DiskStatus{Size: usage.Size, Free: usage.Free, Reserve: d.reserve.size}
-	if s.State = d.limits.state(d.Status().State, room, usage.Size); !s.State.Full() {
+	s.State = d.limits.state(d.Status().State, room, usage.Size)
+	if !s.State.Full() {
 		s.Room = room
 	}
 	d.spare.Store(usage.Free - d.limits.floor())

@@ -100,10 +100,12 @@ func TestTheReserveIsOnlyForTheNode(t *testing.T) {
 	if d.reserved() != 0 {
 		t.Errorf("a start on a full disk left a reserve of %d bytes", d.reserved())
 	}
-	if d.take(252, 104); d.Use(mib) {
+	d.take(252, 104)
+	if d.Use(mib) {
 		t.Error("a compaction may take the last 4 MiB")
 	}
-	if d.take(100, 100); d.reserved() != 16*mib {
+	d.take(100, 100)
+	if d.reserved() != 16*mib {
 		t.Errorf("with room again, the reserve has %d bytes", d.reserved())
 	}
 }
@@ -191,7 +193,8 @@ func TestAMajorityDecides(t *testing.T) {
 				t.Errorf("%v: excused is %v", c.used, got)
 			}
 			stop()
-			if time.Sleep(reportLasts + 2*reportEvery); nodes[0].reports.Load() != nil {
+			time.Sleep(reportLasts + 2*reportEvery)
+			if nodes[0].reports.Load() != nil {
 				t.Errorf("%v: reports of silent nodes still count", c.used)
 			}
 		})

@@ -214,7 +214,8 @@ func decodePairs(data []byte, n uint32) ([]Pair, error) {
 	pairs := make([]Pair, n)
 	for i := range pairs {
 		var at uint64
-		if at, pairs[i].Type = kv.SplitStamp(d.Uvarint()); at != 0 {
+		at, pairs[i].Type = kv.SplitStamp(d.Uvarint())
+		if at != 0 {
 			pairs[i].Expires = time.UnixMilli(int64(at)).UTC()
 		}
 		pairs[i].Key, pairs[i].Value = d.Bytes(), d.Bytes()

@@ -117,7 +117,8 @@ func (s *stored) readAt(ctx context.Context, offset int64, n int) ([]byte, error
 		if err == nil {
 			return b.Bytes(), nil
 		}
-		if failed++; failed == readAttempts || ctx.Err() != nil {
+		failed++
+		if failed == readAttempts || ctx.Err() != nil {
 			return nil, fmt.Errorf("read the backup at %d: %w", offset, err)
 		}
 	}
@@ -156,7 +157,8 @@ func (r *Reader) Blocks(ctx context.Context) iter.Seq2[*Block, error] {
 			if err == nil {
 				continue
 			}
-			if failed++; errors.Is(err, ErrDamaged) || failed == readAttempts || ctx.Err() != nil {
+			failed++
+			if errors.Is(err, ErrDamaged) || failed == readAttempts || ctx.Err() != nil {
 				yield(nil, fmt.Errorf("read the backup at %d: %w", at, err))
 				return
 			}

@@ -305,7 +305,8 @@ func (s *restoreRun) batch(ctx context.Context, some []Pair, to *client.Bucket) 
 		p := &some[i]
 		c := kv.Change{Key: string(p.Key), Do: kv.ChangeSet, Value: p.Value, Type: p.Type}
 		if !p.Expires.IsZero() {
-			if c.TTL = time.Until(p.Expires).Truncate(time.Millisecond); c.TTL <= 0 {
+			c.TTL = time.Until(p.Expires).Truncate(time.Millisecond)
+			if c.TTL <= 0 {
 				s.expired.Add(1)
 				continue
 			}

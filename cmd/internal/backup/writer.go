@@ -34,7 +34,8 @@ func (w *writer) close() { _ = w.zstd.Close() } // there is nothing left to writ
 // pack appends data, preceded by how it is packed. It is safe for concurrent use.
 func (w *writer) pack(dst, data []byte) []byte {
 	at := len(dst)
-	if dst = w.zstd.EncodeAll(data, append(dst, compressed)); len(dst)-at <= len(data) {
+	dst = w.zstd.EncodeAll(data, append(dst, compressed))
+	if len(dst)-at <= len(data) {
 		return dst
 	}
 	return append(append(dst[:at], uncompressed), data...)

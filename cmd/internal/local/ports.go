@@ -88,7 +88,8 @@ func (pl *plan) move(dir string, o *Options, given func(option string) bool) err
 			changed["redis_multi"] = cfg.RedisMulti
 		}
 		if moved.Memory != pl.Memory {
-			if changed["memory"] = cfg.Memory; cfg.Memory == 0 {
+			changed["memory"] = cfg.Memory
+			if cfg.Memory == 0 {
 				changed["memory"] = nil // programs without this setting can read the file again
 			}
 		}

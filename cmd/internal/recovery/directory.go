@@ -110,7 +110,8 @@ func (d *directory) read() {
 	d.noteSplits()
 	d.damage = d.node.ReadLog(d.examine)
 	for s, r := range d.replicas {
-		if r.damage = d.damage; r.damage == nil {
+		r.damage = d.damage
+		if r.damage == nil {
 			first, last := r.bounds()
 			r.damage = d.node.CheckLog(sharding.Shard(s), first, last)
 		}

@@ -112,7 +112,8 @@ func (c *simCluster) randomStep(r *rand.Rand) {
 		c.catchUp(misses, s.number)
 	case step < 10 && !votes:
 		from := s.voters[r.IntN(len(s.voters))]
-		if c.move(s.number, from, node, misses); r.IntN(2) == 0 {
+		c.move(s.number, from, node, misses)
+		if r.IntN(2) == 0 {
 			c.drop(from, s.number)
 		}
 	case step == 10 && !slices.Contains(c.shards[1].voters, node):

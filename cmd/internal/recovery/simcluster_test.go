@@ -166,7 +166,8 @@ func (c *simCluster) bears(n int, child *simShard) bool {
 func (c *simCluster) note(s *simShard, index uint64, installed bool) snapshotNote {
 	note := snapshotNote{index: index, term: 1, installed: installed, configIndex: s.born, config: c.config(s.first)}
 	for _, e := range s.between(s.born, index) {
-		if note.term = e.Term; e.Type == raft.LogConfiguration {
+		note.term = e.Term
+		if e.Type == raft.LogConfiguration {
 			note.configIndex, note.config = e.Index, e.Data
 		}
 	}

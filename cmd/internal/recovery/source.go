@@ -194,7 +194,8 @@ func (p *Plan) firstState(child sharding.Shard, parents []*source) (first *sourc
 				continue
 			}
 			s := p.childOf(parent, child, Entry{Index: split.Index, Term: 1, Written: split.Written})
-			if s.doubtful = parent.doubtful || !p.splitCommitted(parent.shard, child, split); !s.doubtful {
+			s.doubtful = parent.doubtful || !p.splitCommitted(parent.shard, child, split)
+			if !s.doubtful {
 				return s
 			}
 			if first == nil {

@@ -139,7 +139,8 @@ func (t *Target) checkRoom(needs []int64) error {
 		if err != nil {
 			return fmt.Errorf("free space of %s: %w", t.data(n), err)
 		}
-		if need[disk.Device] += needs[i] + spareBytes; need[disk.Device] > disk.Free {
+		need[disk.Device] += needs[i] + spareBytes
+		if need[disk.Device] > disk.Free {
 			return fmt.Errorf("%s has %d MB free, but needs about %d MB", t.data(n), disk.Free/1e6, need[disk.Device]/1e6)
 		}
 	}

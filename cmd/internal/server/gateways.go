@@ -48,7 +48,7 @@ func listen(ctx context.Context, setting, addr string) (net.Listener, error) {
 // serveGateways serves clients until stop is called.
 func (s *Server) serveGateways(node *cluster.Node, m *monitor, g gateways) (stop func() error, err error) {
 	maxBytes := max(s.memory.RequestBytes, int64(s.Config.limits().WithDefaults().AnswerBytes))
-	answers := &memory.Budget{Most: maxBytes}
+	answers := &memory.Budget{MaxBytes: maxBytes}
 	stopRedis, err := s.serveRedis(node, g.redis, answers)
 	if err != nil {
 		return nil, err

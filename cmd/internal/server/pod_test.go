@@ -82,7 +82,8 @@ func TestAPodGivesUpWhenItsStatefulSetIsGone(t *testing.T) {
 		answers := []error{there, kube.ErrForbidden, kube.ErrForbidden, silent, kube.ErrNotFound, kube.ErrForbidden, kube.ErrForbidden, there}
 		asked := 0
 		err := untilGone(t.Context(), func(context.Context) error {
-			if asked++; asked <= len(answers) {
+			asked++
+			if asked <= len(answers) {
 				return answers[asked-1]
 			}
 			return kube.ErrNotFound

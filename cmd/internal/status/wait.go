@@ -61,7 +61,8 @@ func AwaitHealthy(ctx context.Context, within time.Duration, c Cluster, dead fun
 		if err == nil && asking.Err() == nil {
 			before := cmp.Or(last, &View{})
 			last = v
-			if missing = v.unhealthy(dead(v), before); len(missing) == 0 {
+			missing = v.unhealthy(dead(v), before)
+			if len(missing) == 0 {
 				return v, nil
 			}
 			asking = waiting // from now on a time-out can report what is missing

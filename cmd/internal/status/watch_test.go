@@ -40,7 +40,8 @@ type flaky struct {
 }
 
 func (f *flaky) Status(ctx context.Context) ([]client.Status, error) {
-	if f.asked++; f.asked == 3 {
+	f.asked++
+	if f.asked == 3 {
 		return nil, errors.New("nobody answers")
 	}
 	return f.Scripted.Status(ctx)

@@ -92,7 +92,10 @@ func (ch *Change) Await(ctx context.Context, within time.Duration, c status.Clus
 		var left string
 		if err != nil {
 			left = err.Error()
-		} else if left = ch.check(v, &p, say); left == "" {
+		} else {
+			left = ch.check(v, &p, say)
+		}
+		if left == "" {
 			return nil
 		}
 		shown.Store(left)

@@ -96,7 +96,8 @@ func (i *fileImport) afterMark(ctx context.Context, in *PairsFile, note func(str
 					return
 				}
 				i.seen.add(&record)
-				if n++; n < before.Keys {
+				n++
+				if n < before.Keys {
 					continue
 				}
 				if err = i.mark.checkHash(in.name, record.Format.Unit(), i.seen); err == nil {

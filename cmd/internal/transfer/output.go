@@ -51,7 +51,8 @@ func OutputFor(name, format string) (o Output, err error) {
 	var known bool
 	switch {
 	case format != "":
-		if o.format, known = outputFormats[strings.ToLower(format)]; !known {
+		o.format, known = outputFormats[strings.ToLower(format)]
+		if !known {
 			return o, fmt.Errorf("cannot write the format %q, want %s", format, OutputFormats)
 		}
 	case slices.Contains(foreign, ext):

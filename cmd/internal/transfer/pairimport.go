@@ -30,7 +30,8 @@ func (i *pairImport) batch(pairs []records.Record, write func(context.Context, s
 	return Batch{
 		Write: func(ctx context.Context) error {
 			left := unexpired(pairs)
-			if expired = len(pairs) - len(left); len(left) == 0 {
+			expired = len(pairs) - len(left)
+			if len(left) == 0 {
 				return nil
 			}
 			if err := write(ctx, i.to, left); err != nil {

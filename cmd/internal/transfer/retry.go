@@ -47,7 +47,8 @@ func (n *failures) retry(ctx context.Context, err error) error {
 	if !isTransient(err) {
 		return err
 	}
-	if *n++; *n == retryAttempts {
+	*n++
+	if *n == retryAttempts {
 		return fmt.Errorf("after %d attempts: %w", *n, err)
 	}
 	if !wait.For(ctx, retryPause<<(*n-1)) {
@@ -126,7 +127,8 @@ func (s retryingSetter) write(ctx context.Context, set func(context.Context) err
 	var failed error
 	return Retry(ctx, s.cfg.Timeout, func(ctx context.Context) error {
 		if batch, ok := errors.AsType[*kv.BatchError](failed); ok && batch.Call != 0 && s.cfg.Resend != nil {
-			if _, failed = s.cfg.Resend.Retry(ctx, failed); !errors.Is(failed, kv.ErrInvalid) {
+			_, failed = s.cfg.Resend.Retry(ctx, failed)
+			if !errors.Is(failed, kv.ErrInvalid) {
 				return failed
 			}
 		}

@@ -125,7 +125,8 @@ func (s *Sender) admits(f *flight) bool {
 func (s *Sender) finish(f *flight, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if f.written, f.err = err == nil, err; err != nil {
+	f.written, f.err = err == nil, err
+	if err != nil {
 		s.stop(err)
 		s.ended.Broadcast()
 	}

@@ -106,7 +106,8 @@ func TestSlowSavesAreShared(t *testing.T) {
 		full := errors.New("the disk is full")
 		sender.save = func() error {
 			time.Sleep(time.Second)
-			if saves++; saves == 10 {
+			saves++
+			if saves == 10 {
 				return full
 			}
 			return nil
@@ -197,7 +198,8 @@ func TestCallsThatFailTogetherHalveTheWindowOnce(t *testing.T) {
 		}{
 			{began, kv.ErrTooLarge, 16}, {began, kv.ErrBusy, 8}, {began, kv.ErrBusy, 8}, {time.Now(), kv.ErrUnknown, 4},
 		} {
-			if w.observe(step.began, step.err); w.batches() != step.want {
+			w.observe(step.began, step.err)
+			if w.batches() != step.want {
 				t.Errorf("got %d batches after %v, want %d", w.batches(), step.err, step.want)
 			}
 		}

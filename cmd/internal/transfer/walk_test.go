@@ -77,7 +77,8 @@ func TestLinksAreFollowedOrNamed(t *testing.T) {
 			for _, key := range slices.Sorted(maps.Keys(m.Values)) {
 				got += fmt.Sprintf(" %s=%s", key, m.Values[key])
 			}
-			if got = strings.TrimSpace(got); got != c.want {
+			got = strings.TrimSpace(got)
+			if got != c.want {
 				t.Errorf("got %s, want %s", got, c.want)
 			}
 			var left []string

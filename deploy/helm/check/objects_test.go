@@ -70,7 +70,7 @@ func TestNames(t *testing.T) {
 			if err := yaml.Unmarshal([]byte(document), &o); err != nil {
 				t.Fatal(err)
 			}
-			if most := cmp.Or(maxName[o.Kind], 63); !dnsLabel.MatchString(o.Metadata.Name) || len(o.Metadata.Name) > most {
+			if maxLength := cmp.Or(maxName[o.Kind], 63); !dnsLabel.MatchString(o.Metadata.Name) || len(o.Metadata.Name) > maxLength {
 				t.Errorf("%s, %s: a %s named %q", g.release, g.values, o.Kind, o.Metadata.Name)
 			}
 			for _, m := range []meta{o.Metadata, o.Spec.Template.Metadata, o.Spec.JobTemplate.Spec.Template.Metadata} {

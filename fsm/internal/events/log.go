@@ -141,7 +141,8 @@ func (b Batch) DropBucket(bucket uint64) { b.log.shared.endBucket(bucket, b.log.
 func (b Batch) Commit(maxBytes int) {
 	l := b.log
 	defer l.mu.Unlock()
-	if l.shared.tidy(); l.shared.bytes > sharedTimes*maxBytes {
+	l.shared.tidy()
+	if l.shared.bytes > sharedTimes*maxBytes {
 		l.shared.endAll(l.to) // the subscribers search all events again
 	}
 	for l.bytes > maxBytes {

@@ -81,7 +81,8 @@ func TestReceivedEventsNeverChange(t *testing.T) {
 		write(l, "ann/1", row)
 	}
 	found, _, _ := read(l, "ann/", 0)
-	if evictEvents(l); len(found) != 100 {
+	evictEvents(l)
+	if len(found) != 100 {
 		t.Fatalf("got %d events, want 100", len(found))
 	}
 	for _, e := range found {

@@ -126,7 +126,8 @@ func (w *watchedKeys) put(s *sharedList) {
 
 func (w *watchedKeys) remove(prefix string) {
 	i := slices.IndexFunc(*w, func(l watchedLength) bool { return l.length == len(prefix) })
-	if delete((*w)[i].prefixes, prefix); len((*w)[i].prefixes) == 0 {
+	delete((*w)[i].prefixes, prefix)
+	if len((*w)[i].prefixes) == 0 {
 		*w = slices.Delete(*w, i, i+1)
 	}
 }
@@ -184,7 +185,8 @@ func (w *sharedIndex) covers(r *Request) bool {
 func (w *sharedIndex) leave(sub *Subscription) {
 	s := sub.list
 	delete(s.waiting, sub)
-	if delete(s.subscribers, sub); len(s.subscribers) == 0 && !s.ended {
+	delete(s.subscribers, sub)
+	if len(s.subscribers) == 0 && !s.ended {
 		s.left = time.Now()
 		w.idle = append(w.idle, s)
 	}
@@ -230,7 +232,8 @@ func (w *sharedIndex) tidy() {
 		w.bytes -= len(s.data)
 		s.endAt(s.since) // the list may be in idle several times; once it has ended, tidy skips it
 		keys := w.buckets[s.bucket]
-		if keys.remove(s.prefix); len(*keys) == 0 {
+		keys.remove(s.prefix)
+		if len(*keys) == 0 {
 			delete(w.buckets, s.bucket)
 		}
 	}

@@ -38,7 +38,8 @@ func (t *Tracker) Begin() (since uint64) {
 func (t *Tracker) End(since uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.since[since]--; t.since[since] > 0 {
+	t.since[since]--
+	if t.since[since] > 0 {
 		return
 	}
 	delete(t.since, since)

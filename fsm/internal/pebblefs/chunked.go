@@ -61,7 +61,8 @@ func (f *chunkedFile) Write(b []byte) (written int, _ error) {
 		}
 		n := copy(f.chunk[f.used:], b[written:])
 		written += n
-		if f.used += n; f.used == tableChunk {
+		f.used += n
+		if f.used == tableChunk {
 			f.flush()
 		}
 	}
@@ -90,7 +91,8 @@ func (f *chunkedFile) fail(err error) {
 
 // sync writes the pending chunk and calls how, unless the file has failed.
 func (f *chunkedFile) sync(how func() error) error {
-	if f.flush(); f.failed == nil {
+	f.flush()
+	if f.failed == nil {
 		f.fail(how())
 	}
 	return f.failed
@@ -109,7 +111,8 @@ func (f *chunkedFile) SyncTo(length int64) (fullSync bool, err error) {
 }
 
 func (f *chunkedFile) Close() error {
-	if f.flush(); f.failed != nil {
+	f.flush()
+	if f.failed != nil {
 		return f.failed
 	}
 	return f.File.Close()

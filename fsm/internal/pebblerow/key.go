@@ -43,7 +43,8 @@ func NumberedKey(shard sharding.Shard, tag byte, numbers ...uint64) []byte {
 func Successor(prefix []byte) []byte {
 	next := slices.Clone(prefix)
 	for i := len(next) - 1; i >= 0; i-- {
-		if next[i]++; next[i] != 0 {
+		next[i]++
+		if next[i] != 0 {
 			return next[:i+1]
 		}
 	}

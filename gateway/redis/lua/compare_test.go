@@ -43,7 +43,8 @@ func bothReplies(t *testing.T, server *redisServer, script string) (theirs, ours
 	t.Helper()
 	_, err := server.command([]byte("flushall"))
 	testkit.Must(t, err)
-	if ours = run(t, server, script); strings.HasPrefix(ours, "!") {
+	ours = run(t, server, script)
+	if strings.HasPrefix(ours, "!") {
 		t.Fatalf("%s\n%s", ours, script) // it may never end in Redis
 	}
 	_, err = server.command([]byte("flushall"))

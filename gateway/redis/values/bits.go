@@ -74,7 +74,8 @@ func parseBitRange(args [][]byte) (r bitRange, err error) {
 	}
 	for i, place := range []*int64{&r.from, &r.to}[:min(len(args), 2)] {
 		var ok bool
-		if *place, ok = resp.ParseInteger(args[i]); !ok {
+		*place, ok = resp.ParseInteger(args[i])
+		if !ok {
 			return r, ErrNotInteger
 		}
 	}
@@ -150,7 +151,8 @@ func firstBit(value []byte, from, to int, bit byte) int {
 	for at := from; at <= to; at = at/8*8 + 8 {
 		b := (value[at/8] ^ (bit - 1)) & (0xFF >> (at % 8)) // has a 1 wherever the wanted bit is
 		if b != 0 {
-			if at = at/8*8 + bits.LeadingZeros8(b); at <= to {
+			at = at/8*8 + bits.LeadingZeros8(b)
+			if at <= to {
 				return at
 			}
 			return -1

@@ -51,7 +51,8 @@ func (h *Hash) count() int { return len(h.list) - h.deleted }
 
 // find returns the position of a field, or -1.
 func (h *Hash) find(name []byte) int {
-	if h.searches++; h.index == nil && min(h.searches, len(h.list)) > fewSearches {
+	h.searches++
+	if h.index == nil && min(h.searches, len(h.list)) > fewSearches {
 		h.index = make(map[string]int, len(h.list))
 		for i, f := range h.list {
 			if f.Value != nil {

@@ -25,7 +25,8 @@ func parseLCS(args [][]byte) (o lcsOptions, err error) {
 			o.sizes = true
 		case word == "minmatchlen" && len(args) > 1:
 			var ok bool
-			if o.shortest, ok = resp.ParseInteger(args[1]); !ok {
+			o.shortest, ok = resp.ParseInteger(args[1])
+			if !ok {
 				return o, ErrNotInteger
 			}
 			args = args[1:]

@@ -33,7 +33,8 @@ func delta(args [][]byte, down bool) (int64, error) {
 	n := int64(1)
 	if len(args) > 2 {
 		var ok bool
-		if n, ok = resp.ParseInteger(args[2]); !ok {
+		n, ok = resp.ParseInteger(args[2])
+		if !ok {
 			return 0, ErrNotInteger
 		}
 	}

@@ -46,7 +46,8 @@ func (p *Pair) exists() bool {
 
 // Item returns the pair's state, which later commands don't change.
 func (p *Pair) Item() kv.Item {
-	if p.load(); p.parsed != nil && p.State.Value == nil {
+	p.load()
+	if p.parsed != nil && p.State.Value == nil {
 		p.State.Value = p.parsed.encode()
 	}
 	p.owned = false
@@ -57,7 +58,8 @@ const errWrongType = resp.Error("WRONGTYPE Operation against a key holding the w
 
 // text returns the pair's string, or nil if the pair does not exist.
 func (p *Pair) text() ([]byte, error) {
-	if p.load(); p.State.Type != kv.TypeString {
+	p.load()
+	if p.State.Type != kv.TypeString {
 		return nil, errWrongType
 	}
 	return p.State.Value, nil

@@ -46,7 +46,8 @@ func ParseScan(args [][]byte, command string) (o ScanOptions, err error) {
 		case "match":
 			o.Pattern = args[1]
 		case "type":
-			if o.Type = args[1]; command != "scan" {
+			o.Type = args[1]
+			if command != "scan" {
 				return o, ErrSyntax
 			}
 		default:

@@ -113,7 +113,8 @@ func (p *page) lengths(data []byte, contained bool) (sum int64, rest []byte, err
 	}
 	lengths, err := pq.DeltaBinaryPacked.DecodeInt32(nil, data)
 	for _, n := range lengths {
-		if sum += int64(n); n < 0 || contained && sum > int64(len(rest)) {
+		sum += int64(n)
+		if n < 0 || contained && sum > int64(len(rest)) {
 			return 0, nil, errShort
 		}
 	}
@@ -125,7 +126,8 @@ func (p *page) deltas(data []byte, widest byte) ([]byte, error) {
 	var header [4]uint64
 	for i := range header {
 		var n int
-		if header[i], n = binary.Uvarint(data); n <= 0 {
+		header[i], n = binary.Uvarint(data)
+		if n <= 0 {
 			return nil, errShort
 		}
 		data = data[n:]

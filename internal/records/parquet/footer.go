@@ -159,7 +159,8 @@ func (w *walker) list(depth int) error {
 	if l.Type == thrift.STRUCT && depth <= largeDepth {
 		each = largeElement
 	}
-	if w.memory -= int64(l.Size) * each; w.memory < 0 {
+	w.memory -= int64(l.Size) * each
+	if w.memory < 0 {
 		return fmt.Errorf("%w: too many entries", kv.ErrTooLarge)
 	}
 	for i := int32(0); i < l.Size && err == nil; i++ {

@@ -128,7 +128,8 @@ func (n *node) appendJSON(dst []byte, read func([]byte) (records.Cell, error)) (
 	if err != nil {
 		return nil, err
 	}
-	if n.scratch = reused(c.Text); len(dst)+len(c.Text) > kv.MaxValueBytes {
+	n.scratch = reused(c.Text)
+	if len(dst)+len(c.Text) > kv.MaxValueBytes {
 		return nil, errLong
 	}
 	return c.AppendJSON(dst)
@@ -157,7 +158,8 @@ func (n *node) list(dst []byte, more bool) (_ []byte, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if more = ok && next.RepetitionLevel() >= n.repeats; more {
+		more = ok && next.RepetitionLevel() >= n.repeats
+		if more {
 			dst = append(dst, ',')
 		}
 	}

@@ -89,14 +89,16 @@ func (c *checker) header(at, end int64) (p page, n int64, err error) {
 			return p, 0, err
 		}
 		length, err := unmarshal(c.raw, &p.PageHeader, c.memory)
-		if n = int64(length); err == nil {
+		n = int64(length)
+		if err == nil {
 			break
 		}
 		if short := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF); !short || window >= min(end-at, maxHeader) {
 			return p, 0, damaged("the page header at byte %d: %s", at, err.Error())
 		}
 	}
-	switch p.values = -1; {
+	p.values = -1
+	switch {
 	case p.Type == format.DataPage && p.DataPageHeader.Valid:
 		p.values, p.encoding = int64(p.DataPageHeader.V.NumValues), p.DataPageHeader.V.Encoding
 	case p.Type == format.DataPageV2 && p.DataPageHeaderV2.Valid:
@@ -124,7 +126,8 @@ func (c *checker) page(p *page, at int64) (size int64, err error) {
 	if t := p.column.Type(); t.Kind() == pq.FixedLenByteArray && (p.Type == format.DictionaryPage || !isIndexed(p.encoding)) {
 		size = max(size, p.values*int64(t.Length()))
 	}
-	if size += p.values * valueBytes; size > c.left {
+	size += p.values * valueBytes
+	if size > c.left {
 		return 0, c.tooLarge()
 	}
 	if err := c.read(at, int64(p.CompressedPageSize)); err != nil {
@@ -140,7 +143,8 @@ func (c *checker) page(p *page, at int64) (size int64, err error) {
 	if err != nil {
 		return 0, damaged("the page at byte %d: %w", at, err)
 	}
-	if size += expanded; size > c.left {
+	size += expanded
+	if size > c.left {
 		return 0, c.tooLarge()
 	}
 	return size, nil

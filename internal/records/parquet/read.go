@@ -162,7 +162,8 @@ func (r *reader) next() (record records.Record, err error) {
 			continue
 		}
 		if r.cells[i], err = column.cell(reused(r.cells[i].Text)); err == nil {
-			if room -= len(r.cells[i].Text); room < 0 {
+			room -= len(r.cells[i].Text)
+			if room < 0 {
 				err = errLong
 			}
 		}
@@ -240,7 +241,8 @@ func (l *leaf) peek() (v pq.Value, ok bool, err error) {
 		if err != nil && !errors.Is(err, io.EOF) {
 			return v, false, damaged("%w", err)
 		}
-		if l.ahead = l.buf[:n]; err != nil || n == 0 {
+		l.ahead = l.buf[:n]
+		if err != nil || n == 0 {
 			l.from = nil
 		}
 	}

@@ -158,7 +158,8 @@ func readBounded(t *testing.T, file []byte) error {
 			}
 		}
 	}
-	if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > 64*testMemory {
+	runtime.ReadMemStats(&after)
+	if after.TotalAlloc-before.TotalAlloc > 64*testMemory {
 		t.Fatalf("%q: got %d MiB allocated", file, (after.TotalAlloc-before.TotalAlloc)>>20)
 	}
 	return err

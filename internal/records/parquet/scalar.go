@@ -168,8 +168,11 @@ func decimal(scale int) (scalar, error) {
 			n.SetInt64(integer(v))
 		} else if b := v.ByteArray(); len(b) > maxDigits {
 			return records.Cell{}, fmt.Errorf("%w: a decimal of %d bytes, at most %d are allowed", kv.ErrTooLarge, len(b), maxDigits)
-		} else if n.SetBytes(b); len(b) > 0 && b[0] >= 0x80 { // two's complement
-			n.Sub(n, new(big.Int).Lsh(big.NewInt(1), uint(8*len(b))))
+		} else {
+			n.SetBytes(b)
+			if len(b) > 0 && b[0] >= 0x80 { // two's complement
+				n.Sub(n, new(big.Int).Lsh(big.NewInt(1), uint(8*len(b))))
+			}
 		}
 		return literal(append(dst, new(big.Rat).SetFrac(n, divisor).FloatString(scale)...))
 	}, nil

@@ -48,7 +48,8 @@ func (w *Writer) Write(key string, item *kv.Item, expiry time.Time) (err error) 
 	if _, err := w.to.Write([]exported{row}); err != nil {
 		return err
 	}
-	if w.bytes += len(key) + len(row.Value) + valueBytes; w.bytes < groupBytes {
+	w.bytes += len(key) + len(row.Value) + valueBytes
+	if w.bytes < groupBytes {
 		return nil
 	}
 	w.bytes = 0

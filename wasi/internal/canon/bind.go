@@ -116,11 +116,13 @@ func fits(t *wit.Type, g reflect.Type) error {
 	case t.Kind == wit.String:
 		ok = g.Kind() == reflect.String
 	case t.Kind == wit.List:
-		if ok = g.Kind() == reflect.Slice; ok {
+		ok = g.Kind() == reflect.Slice
+		if ok {
 			return fits(t.Of, g.Elem())
 		}
 	case t.Kind == wit.Record:
-		if ok = g.Kind() == reflect.Struct && g.NumField() == len(t.Fields); ok {
+		ok = g.Kind() == reflect.Struct && g.NumField() == len(t.Fields)
+		if ok {
 			for i, f := range t.Fields {
 				if err := fits(f.Type, g.Field(i).Type); err != nil {
 					return fmt.Errorf("%s: %w", g.Field(i).Name, err)
@@ -130,7 +132,8 @@ func fits(t *wit.Type, g reflect.Type) error {
 	case t.IsOption() && t.Fields[1].Type.Kind == wit.Resource:
 		return fits(t.Fields[1].Type, g)
 	case t.IsOption():
-		if ok = g.Kind() == reflect.Pointer; ok {
+		ok = g.Kind() == reflect.Pointer
+		if ok {
 			return fits(t.Fields[1].Type, g.Elem())
 		}
 	case t.Kind == wit.Variant:

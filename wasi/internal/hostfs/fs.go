@@ -51,7 +51,8 @@ func (f *FS) Writable() bool { return f.cfg.Writable }
 // local returns a path in the form that os.Root expects. wazero joins the paths of directories with a slash, even
 // after the empty path of the root.
 func local(name string) string {
-	if name = strings.TrimLeft(name, "/"); name == "" {
+	name = strings.TrimLeft(name, "/")
+	if name == "" {
 		return "."
 	}
 	return name

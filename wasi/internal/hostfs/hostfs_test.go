@@ -66,7 +66,8 @@ func write(f *FS, name, text string) sys.Errno {
 	if errno != 0 {
 		return errno
 	}
-	if _, errno = file.Write([]byte(text)); errno != 0 {
+	_, errno = file.Write([]byte(text))
+	if errno != 0 {
 		return errno
 	}
 	return file.Close()

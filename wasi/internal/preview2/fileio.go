@@ -67,7 +67,8 @@ func (f *sharedFile) share() *sharedFile {
 
 // Drop ends one use.
 func (f *sharedFile) Drop() {
-	if f.users--; f.users == 0 {
+	f.users--
+	if f.users == 0 {
 		_ = f.file.Close()
 	}
 }

@@ -164,7 +164,8 @@ func TestTrailersWaitForTheBody(t *testing.T) {
 	if got == nil || got.Value.(variant).Value.(*fields).h.Get("a") != "b" {
 		t.Errorf("%+v", got)
 	}
-	if got = f.get(); got == nil || got.Case != 1 {
+	got = f.get()
+	if got == nil || got.Case != 1 {
 		t.Errorf("the second time: %+v", got)
 	}
 }
@@ -355,7 +356,8 @@ func TestRequestsAreLimited(t *testing.T) {
 		if errors.Is(err, errRequests) {
 			break
 		}
-		if all = append(all, f); err != nil || len(all) > maxRequests {
+		all = append(all, f)
+		if err != nil || len(all) > maxRequests {
 			t.Fatal(len(all), err)
 		}
 	}

@@ -111,7 +111,8 @@ func (chain) Retrieve(ctx context.Context) (aws.Credentials, error) {
 // HandleFailToRefresh keeps credentials in use until they expire. aws.CredentialsCache calls it if
 // it cannot get new ones, with an expiry that is earlier by renewBefore.
 func (chain) HandleFailToRefresh(_ context.Context, c aws.Credentials, err error) (aws.Credentials, error) {
-	if c.Expires = c.Expires.Add(renewBefore); time.Now().Before(c.Expires) {
+	c.Expires = c.Expires.Add(renewBefore)
+	if time.Now().Before(c.Expires) {
 		return c, nil
 	}
 	return aws.Credentials{}, err

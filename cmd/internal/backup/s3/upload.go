@@ -85,7 +85,8 @@ func (u *Upload) Write(p []byte) (int, error) {
 		}
 		n := min(len(p)-done, u.partSize-len(u.part))
 		u.part = append(u.part, p[done:done+n]...)
-		if done += n; len(u.part) == u.partSize {
+		done += n
+		if len(u.part) == u.partSize {
 			if err := u.send(); err != nil {
 				return done, err
 			}
