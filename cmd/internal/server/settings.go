@@ -157,7 +157,7 @@ var help = map[string]string{
 	"value_cache_bytes":  fmt.Sprintf("size of the value cache, which keeps pairs in memory; at least %s; 0 means a share of memory", inUnits(cluster.MinCacheBytes)),
 	"write_buffer_bytes": fmt.Sprintf("size of the write buffers, which collect writes in memory before they are flushed to the tables on disk; at least %s; 0 means a share of memory", inUnits(cluster.MinCacheBytes)),
 	"event_bytes":        fmt.Sprintf("memory for recent changes, from which watchers resume; at least %s; 0 means a share of memory", inUnits(cluster.MinCacheBytes)),
-	"request_bytes":      fmt.Sprintf("memory limit for requests being received or served; the same limit applies to writes in progress, and to responses being built or sent. Requests beyond it are refused as busy; at least %s; 0 means a share of memory", inUnits(cluster.MinRequestBytes)),
+	"request_bytes":      fmt.Sprintf("size of each of a node's eight memory budgets for requests, writes and responses, including those of Redis and HTTP clients. Requests beyond a budget are refused as busy; at least %s; 0 means a share of memory", inUnits(cluster.MinRequestBytes)),
 	"http":               "TCP address, `host:port`, to serve /metrics, /healthz and /readyz on (default: not served); anyone who can reach it can read them",
 	"pprof":              "also serve Go profiles on the http address, under /debug/pprof/",
 	"api":                "TCP address, `host:port`, of the HTTP API; may be the same as http (default: that of http if only this machine can reach it, otherwise not served)",
