@@ -60,7 +60,8 @@ func setMany(c *request) error {
 	// A batch that is not full has room for the largest pair, so no pair is read while a batch waits to be written.
 	limits := &c.h.cfg.Limits
 	fullBytes := min(fullBatchBytes, limits.BatchBytes-limits.KeyBytes-limits.ValueBytes)
-	for batch := range cut.Stream(u.changes(in), limits.BatchKeys, int64(limits.BatchBytes), int64(fullBytes), changeSize) {
+	batches := cut.Stream(u.changes(in), limits.BatchKeys, int64(limits.BatchBytes), int64(fullBytes), changeSize)
+	for batch := range batches { //nolint:errcheck // u.changes yields no errors
 		if u.invalid != nil {
 			break // the pairs since the last batch are not written either
 		}

@@ -84,7 +84,7 @@ func TestEntriesAreDumpedAsDocumented(t *testing.T) {
 
 // TestEveryKindHasAWord checks all kinds that package kv declares, including future ones.
 func TestEveryKindHasAWord(t *testing.T) {
-	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join("..", "..", "..", "kv", "command.go"), nil, 0)
+	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join("..", "..", "..", "kv", "kind.go"), nil, 0)
 	testkit.Must(t, err)
 	kinds := make(map[kv.Kind]string)
 	ast.Inspect(file, func(n ast.Node) bool {
