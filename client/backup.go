@@ -121,6 +121,10 @@ func (s *Scan) Close() {
 type Catalogue struct {
 	Buckets []coordinator.StoredBucket // sorted by name
 	Users   []coordinator.StoredUser   // sorted by name
+	// Revision grows with each new bucket and each change of users. It is 0 from older nodes.
+	Revision uint64
+
+	index uint64 // the position in the meta group's log
 }
 
 // Catalogue returns the cluster's buckets with their ids, and its users with the digests of their
@@ -132,14 +136,18 @@ func (c *Client) Catalogue(ctx context.Context) (*Catalogue, error) {
 	if err != nil {
 		return nil, err
 	}
-	all := &Catalogue{}
+	return catalogueOf(a), nil
+}
+
+func catalogueOf(a *wire.BackupAnswer) *Catalogue {
+	all := &Catalogue{Revision: a.Scan, index: a.Index}
 	for _, b := range a.Buckets {
 		all.Buckets = append(all.Buckets, coordinator.StoredBucket(b))
 	}
 	for _, u := range a.Users {
 		all.Users = append(all.Users, coordinator.StoredUser(u))
 	}
-	return all, nil
+	return all
 }
 
 // RestoreUsers adds users from a Catalogue, with their secrets. Existing users stay unchanged.

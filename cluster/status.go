@@ -57,6 +57,7 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 		s.Zones = n.catalog.Zones()
 	}
 	s.Disk = n.disk.Status()
+	s.BackupAge = int64(n.controller.BackupAge().Seconds())
 	s.Certificate, s.CA = n.trans.Certificate()
 	s.Carrier = string(n.trans.Carrier())
 	s.Members = n.gossip.Members()

@@ -46,6 +46,10 @@ type NodeStatus struct {
 	MemoryLimit uint64      `json:"memory_limit_bytes,omitempty"` // memory that the node may use; 0: unlimited or not reported
 	Cache       CacheStatus `json:"cache,omitzero"`               // zero from programs that do not report it
 	Disk        DiskStatus  `json:"disk,omitzero"`                // likewise
+
+	// BackupAge is the age in seconds of the latest restorable moment that a continuous backup has reported to this
+	// node; 0: none has.
+	BackupAge int64 `json:"backup_age_seconds,omitempty"`
 }
 
 // DiskStatus describes the file system of a node's data directory.

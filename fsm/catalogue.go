@@ -98,6 +98,13 @@ func (c *Catalogue) Zones() sharding.Zones { return c.published.Load().Zones }
 // Users returns the table of users, which is empty at first.
 func (c *Catalogue) Users() *catalogue.Users { return c.published.Load().Users }
 
+// Revision returns a number that grows with each new bucket and each change of users. So it also reveals a bucket
+// or a user that existed only between two reads.
+func (c *Catalogue) Revision() uint64 {
+	s := c.published.Load()
+	return s.LastBucket + s.Users.Version
+}
+
 // Version returns the cluster's format version, which is at least kv.FirstVersion.
 func (c *Catalogue) Version() int { return c.published.Load().Version }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -36,8 +37,10 @@ type Data struct {
 	replacing    atomic.Bool              // set while the rows may be ahead of droppedIDs
 	ingesting    sync.RWMutex             // held while Pebble's rows are not a state of the shard: see iterate
 
-	events   events.Log
-	removals removals
+	events      events.Log
+	backupShare atomic.Int64              // the memory for events while a backup reads them; see changes.go
+	backupUntil atomic.Pointer[time.Time] // when that ends; nil if no backup has read them
+	removals    removals
 
 	orders     atomic.Pointer[orders]
 	nextOrders *orders           // like orders, but only for the apply goroutine: ahead while it fills a batch
@@ -102,7 +105,7 @@ func (d *Data) load() error {
 	d.area.Store(a)
 	d.due.Store(due)
 	d.sessionBytes.Store(int64(sessions.bytes))
-	d.events.Restart(rec.Index)
+	d.events.Restart(rec.Index, rec.time)
 	d.removals.restart(rec.Index)
 	d.droppedIDs.Store(&dropped)
 	d.replacing.Store(false)

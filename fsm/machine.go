@@ -203,7 +203,7 @@ func (m *machine) fillAndCommit(st state, entries []Entry, results []Result) (n 
 			continue
 		}
 		m.enterEntry(e)
-		b.begin(e.Index)
+		b.begin(e, m.rec.time)
 		if err := kv.CheckKnown(e.Command); err != nil {
 			return n, err
 		}

@@ -43,12 +43,18 @@ type droppedPairs struct {
 
 // batchEntry tells where the rows of an entry begin.
 type batchEntry struct {
-	index uint64
-	row   int
+	Mark
+	row int
 }
 
 // begin records that the rows of another entry follow.
-func (b *rowBatch) begin(index uint64) { b.entries = append(b.entries, batchEntry{index, len(b.rows)}) }
+func (b *rowBatch) begin(e *Entry, shardTime uint64) {
+	mark := Mark{Index: e.Index, Time: shardTime}
+	if e.Time != 0 {
+		mark.Term = e.Term
+	}
+	b.entries = append(b.entries, batchEntry{mark, len(b.rows)})
+}
 
 // Set writes a row.
 func (b *rowBatch) Set(key, value []byte, _ *pebble.WriteOptions) error {

@@ -53,7 +53,8 @@ type Store struct {
 	blocks       *blockcache.Cache // largeMove guards its spare room
 	largeMove    chan struct{}     // holds one token from the start of a large move until it is flushed
 	cacheDue     signal.Flag
-	machines     atomic.Int64   // number of machines in data
+	machines     atomic.Int64 // number of machines in data
+	backupReads  backupReads
 	lastSpace    atomic.Uint32  // the newest number that newSpace returned
 	moves        atomic.Uint64  // how often a shard's buffered rows were moved to Pebble
 	copied       atomic.Int64   // bytes that open scans have copied from the write buffers

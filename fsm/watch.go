@@ -24,6 +24,7 @@ var ErrEventsGone = errors.New("the events are gone")
 // Event is a change of a pair.
 type Event struct {
 	Index   uint64 // the entry that made the change
+	Bucket  uint64
 	Key     []byte
 	Pair         // the new pair; Found is false if the pair was deleted or has expired
 	Large   bool // the value is omitted
@@ -42,13 +43,16 @@ type Watch struct {
 // addEvents records the changes of a batch. It runs after the rows are written, so whoever has received an
 // event reads that change or a later one.
 func (d *Data) addEvents(b *rowBatch) {
-	share := int(max(d.store.cfg.EventBytes/max(1, d.store.machines.Load()), 2*events.ChunkBytes))
+	maxBytes, maxValueBytes := d.eventLimits()
 	batch, entries := d.events.Begin(d.rec.Index), b.entries
-	defer batch.Commit(share)
+	defer batch.Commit(maxBytes)
+	for i := range entries {
+		batch.Mark(entries[i].Mark)
+	}
 	var e events.Event
 	for i := range b.rows {
 		for ; len(entries) > 0 && entries[0].row <= i; entries = entries[1:] {
-			e.Index = entries[0].index
+			e.Index = entries[0].Index
 		}
 		r := &b.rows[i]
 		e.Bucket = binary.BigEndian.Uint64(r.Key[shardBytes:])
@@ -63,7 +67,7 @@ func (d *Data) addEvents(b *rowBatch) {
 			e.Kind = events.Expired
 		case r.Value == nil:
 			e.Kind = events.Deleted
-		case len(r.Value) > share/largeEvents || r.HeadOnly:
+		case len(r.Value) > maxValueBytes || r.HeadOnly:
 			e.Kind, e.Row = events.SetLarge, r.Value[:versionBytes+expiryBytes] // may include some of the value, which does no harm
 		}
 		batch.Add(&e)
@@ -112,19 +116,26 @@ func (w *Watcher) add(from events.Event) (more bool) {
 		w.until = w.found[n-1].Index
 		return false
 	}
-	e := Event{Index: from.Index, Key: from.Key, Large: from.Kind == events.SetLarge, Expired: from.Kind == events.Expired}
-	if from.Kind == events.Set || e.Large {
-		e.Pair, w.err = splitPair(from.Row)
-	}
-	if e.Large {
-		e.Value = nil
-	}
+	var e Event
+	e, w.err = eventOf(from)
 	w.found = append(w.found, e)
 	w.bytes += events.HeadBytes + len(e.Key)
 	if !w.watch.KeysOnly {
 		w.bytes += len(e.Value)
 	}
 	return w.err == nil
+}
+
+// eventOf decodes the row of an event.
+func eventOf(from events.Event) (e Event, err error) {
+	e = Event{Index: from.Index, Bucket: from.Bucket, Key: from.Key, Large: from.Kind == events.SetLarge, Expired: from.Kind == events.Expired}
+	if from.Kind == events.Set || e.Large {
+		e.Pair, err = splitPair(from.Row)
+	}
+	if e.Large {
+		e.Value = nil
+	}
+	return e, err
 }
 
 // End returns the events and the index after which the next watch continues. Unless the watch is

@@ -18,6 +18,7 @@ const (
 	BackupEnd       BackupOp = 3 // end a scan
 	BackupCatalogue BackupOp = 4 // read buckets and users, from the leader of the meta group
 	RestoreUsers    BackupOp = 5 // add users, through the leader of the meta group
+	BackupChanges   BackupOp = 6 // read the recent changes of all buckets, on the shard's leader
 )
 
 // A BackupRequest is
@@ -27,9 +28,9 @@ type BackupRequest struct {
 	Op    BackupOp
 	Node  sharding.NodeID // the node that serves the request; others forward it
 	Shard sharding.Shard
-	Scan  uint64       // read and end: the scan's ID; catalogue: KnowsOrder or 0; begin: KnowsHashes or 0
-	From  string       // read: BackupAnswer.Next of the previous page; "": start at the first pair
-	Most  int          // read: size in bytes at which the page ends
+	Scan  uint64       // read and end: the scan's ID; catalogue: KnowsOrder or 0; begin: KnowsHashes or 0; changes: the index after which they begin
+	From  string       // read: BackupAnswer.Next of the previous page; "": start at the first pair; catalogue: the Index that the caller has, in decimal
+	Most  int          // read and changes: size in bytes at which the page ends; catalogue: the age in seconds of a continuous backup, or 0
 	Until int          // begin: the scan ends before this slot, in whatever shard; 0: at the end of the shard's lane
 	Users []StoredUser // RestoreUsers: the users to restore
 }
@@ -68,7 +69,7 @@ func DecodeBackupRequest(b []byte) (*BackupRequest, error) {
 			d.Fail("a scan until slot %d", r.Until)
 		}
 	}
-	if r.Op < BackupBegin || r.Op > RestoreUsers {
+	if r.Op < BackupBegin || r.Op > BackupChanges {
 		d.Fail("backup operation %d", r.Op)
 	}
 	r.Users = decodeStoredUsers(d)
@@ -110,12 +111,12 @@ func decodeStoredUsers(d *kv.Decoder) []StoredUser {
 type BackupAnswer struct {
 	Verdict
 	Gone    bool   // the node has no such scan, or has dropped it: begin another one
-	Scan    uint64 // ID of the scan that was begun
-	Index   uint64 // index of the newest entry in the scan
+	Scan    uint64 // ID of the scan that was begun; catalogue: a number that grows with each new bucket and each change of users
+	Index   uint64 // index of the newest entry in the scan or catalogue; if the caller has that catalogue, it is omitted
 	Next    string // read: where the next page begins; "" after the last pair
 	Buckets []StoredBucket
 	Users   []StoredUser
-	Pairs   []byte // read: the page's pairs; see ScannedPairs
+	Pairs   []byte // read: the page's pairs; see ScannedPairs; changes: a ChangePage
 }
 
 // ScannedPair is a pair of a scan.

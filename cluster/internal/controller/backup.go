@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm/catalogue"
@@ -16,15 +18,31 @@ import (
 // ServeBackup serves the part of a backup or a restore that concerns the catalogue.
 func (c *Controller) ServeBackup(ctx context.Context, from certs.Identity, q *wire.BackupRequest) (*wire.BackupAnswer, error) {
 	if q.Op == wire.BackupCatalogue {
-		return c.backUp(ctx, q.Scan&wire.KnowsOrder != 0)
+		if q.Most > 0 {
+			c.restorable.Store(new(time.Now().Add(-time.Duration(q.Most) * time.Second)))
+		}
+		return c.backUp(ctx, q.Scan&wire.KnowsOrder != 0, q.From)
 	}
 	return &wire.BackupAnswer{}, c.restoreUsers(ctx, from, q.Users)
 }
 
-// backUp returns the buckets and the users.
-func (c *Controller) backUp(ctx context.Context, withOrder bool) (*wire.BackupAnswer, error) {
+// BackupAge returns the age of the latest restorable moment that a continuous backup has reported to this node, or 0.
+func (c *Controller) BackupAge() time.Duration {
+	if at := c.restorable.Load(); at != nil {
+		return time.Since(*at)
+	}
+	return 0
+}
+
+// backUp returns the buckets and the users, unless the catalogue's index is the one that the caller knows.
+func (c *Controller) backUp(ctx context.Context, withOrder bool, known string) (*wire.BackupAnswer, error) {
 	a := &wire.BackupAnswer{}
 	return a, c.Confirmed(ctx, func() error {
+		a.Index = c.cfg.Catalogue.Position().Index // first, so that the rest is at least as new
+		if strconv.FormatUint(a.Index, 10) == known {
+			return nil
+		}
+		a.Scan = c.cfg.Catalogue.Revision()
 		ids, err := c.cfg.Catalogue.BucketIDs()
 		for _, name := range slices.Sorted(maps.Keys(ids)) {
 			o, err := c.cfg.Catalogue.Order(ids[name])

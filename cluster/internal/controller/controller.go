@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
@@ -74,6 +75,8 @@ type Controller struct {
 	versionHeld chan struct{} // 1 slot, taken by holdVersion
 	mapHeld     chan struct{} // 1 slot, taken by holdMap
 	undropped   atomic.Int64  // the unfinished deletions of buckets when they were last listed, plus the calls since
+
+	restorable atomic.Pointer[time.Time] // the latest moment of a continuous backup; nil if none has reported
 
 	maxBuckets, maxUndropped int // lower in tests
 }

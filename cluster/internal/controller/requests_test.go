@@ -137,7 +137,7 @@ func TestUsersAreRestored(t *testing.T) {
 		for range 2 { // the second time, all of them exist
 			testkit.Must(t, controller.restoreUsers(t.Context(), certs.Identity{}, users))
 		}
-		a, err := controller.backUp(t.Context(), true)
+		a, err := controller.backUp(t.Context(), true, "")
 		if err != nil || len(a.Users) != 3 || a.Users[0].Name != "ann" || a.Users[2].Name != "root" {
 			t.Errorf("the users are %+v, %v", a.Users, err)
 		}

@@ -40,6 +40,8 @@ func (s *Server) ServeBackup(ctx context.Context, request []byte, catalogue func
 		err = fmt.Errorf("%w: the cluster has no shard %d", kv.ErrInvalid, q.Shard)
 	case q.Op == wire.BackupBegin:
 		a, err = s.beginScan(ctx, q)
+	case q.Op == wire.BackupChanges:
+		a, err = s.readChanges(ctx, q)
 	default:
 		a, err = catalogue(q)
 	}
@@ -92,10 +94,7 @@ func (s *Server) beginScan(ctx context.Context, q *wire.BackupRequest) (*wire.Ba
 	if r == nil || r.Data() == nil || !r.Leads() {
 		return nil, peer.ErrNotLeader
 	}
-	index, err := s.cfg.Confirmer.Begin(r, kv.Linearizable).Wait(ctx)
-	if err == nil {
-		err = r.Data().Wait(ctx, index)
-	}
+	index, err := s.awaitAcknowledged(ctx, r)
 	if err != nil {
 		return nil, err
 	}

@@ -8,5 +8,7 @@
 // gone. The writer never waits for a subscriber, and memory is bounded: the oldest events are dropped.
 // The clock only decides how long idle subscribers can resume (shared.go).
 //
+// A continuous backup reads the events of all buckets with Since, and learns their times from marks (marks.go).
+//
 // One goroutine writes a Log; everything else is safe for concurrent use. Rows are opaque bytes.
 package events

@@ -54,6 +54,7 @@ type Log struct {
 	chunks   []chunk
 	bytes    int    // capacity of all chunks
 	from, to uint64 // the log has all events after the index from, up to the index to
+	marks    Marks
 	shared   sharedIndex
 }
 
@@ -91,8 +92,8 @@ func (l *Log) Newest() uint64 {
 	return l.to
 }
 
-// Restart drops all events, because the shard's state has been replaced by that of an index.
-func (l *Log) Restart(at uint64) {
+// Restart drops all events, because the shard's state has been replaced by that of an index and a shard time.
+func (l *Log) Restart(at, time uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.shared.endAll(l.to)
@@ -100,6 +101,7 @@ func (l *Log) Restart(at uint64) {
 	l.bytes = 0
 	l.from = at
 	l.to = at
+	l.marks = Marks{{Index: at, Time: time}}
 }
 
 // WakeAll tells all subscribers that no more events will follow.
@@ -151,4 +153,5 @@ func (b Batch) Commit(maxBytes int) {
 		l.chunks[0].drop()
 		l.chunks = l.chunks[1:]
 	}
+	l.trimMarks(maxBytes)
 }

@@ -82,11 +82,16 @@ func (l *Log) enter(s *Subscription) (older []chunk, ok bool) {
 	if l.shared.enter(s, l.to) {
 		return nil, true
 	}
-	first := sort.Search(len(l.chunks), func(i int) bool { return l.chunks[i].last > s.request.After })
+	return l.chunksAfter(s.request.After), true
+}
+
+// chunksAfter returns the chunks with events after an index. They stay valid. The caller holds mu.
+func (l *Log) chunksAfter(index uint64) []chunk {
+	first := sort.Search(len(l.chunks), func(i int) bool { return l.chunks[i].last > index })
 	for i := first; i < len(l.chunks); i++ {
 		l.chunks[i].searched = true
 	}
-	return slices.Clone(l.chunks[first:]), true
+	return slices.Clone(l.chunks[first:])
 }
 
 // leave removes a subscription. It returns the events that its list has for it, and the index up to
