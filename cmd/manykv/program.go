@@ -86,6 +86,7 @@ func (p *program) commands() map[string][]*cobra.Command {
 			userCommand(t),
 			backupCommand(t),
 			restoreCommand(t),
+			historyCommand(t),
 			recoverCommand(t.Terminal),
 			benchCommand(t),
 			kubernetesCommand(t, p.account),

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/manykv/manykv/cmd/internal/backup"
 	"github.com/manykv/manykv/cmd/internal/exitcode"
 	"github.com/manykv/manykv/cmd/internal/terminal"
+	"github.com/manykv/manykv/internal/config"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -22,6 +24,12 @@ If PLACE is a directory, the newest backup is restored, but backups that a new c
 itself while it was empty are skipped. If the choice is unclear, because several clusters have
 backups there or the newest has no pairs to restore, the command lists the candidates and
 fails. Then name a file.
+
+If 'manykv backup --follow' has written to the directory, --at restores any moment that
+'manykv backup --list' shows, and the default is the latest. 'manykv history' helps to find
+the moment before a mistake.
+
+  manykv restore backups/ --at '10m ago' --bucket orders --as orders-before
 
 Without --bucket, everything is restored: all buckets, then the users with their secrets.
 Existing users stay unchanged.
@@ -35,59 +43,121 @@ Pairs that have expired since the backup was made are skipped.
 
 Existing buckets are not changed, unless --existing is given. Use it to continue after an
 interrupted restore: it writes all pairs again, and keeps other pairs in existing buckets.
+From a continuous backup, it also repeats the deletions up to the moment.
 
 A damaged backup fails the restore. With --skip-damaged, only the damaged parts are skipped.` + exitsHelp
 
 func restoreCommand(t *cli) *cobra.Command {
 	var o backup.RestoreOptions
+	var moment time.Time
+	var keyFiles []string
 	cmd := &cobra.Command{
 		Use:   "restore PLACE",
-		Short: "Restore a backup, or one bucket of it",
+		Short: "Restore a backup or a moment, or one bucket of it",
 		Long:  restoreHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			ctx := cmd.Context()
 			if o.As != "" && o.Bucket == "" {
 				return exitcode.Usagef("--as needs --bucket: it is the new name of that bucket")
 			}
-			at, err := backup.OpenPlace(cmd.Context(), args[0])
+			at, err := openPlace(ctx, args[0], keyFiles)
 			if err != nil {
-				return exitcode.Usage(err)
+				return err
 			}
-			return t.connect(cmd.Context(), func(c *client.Client) error { return restore(cmd.Context(), t, c, at, o) })
+			defer at.Close()
+			return keyHint(t.connect(ctx, func(c *client.Client) error {
+				if !cmd.Flags().Changed("at") {
+					return restore(ctx, t, c, at, o)
+				}
+				a, err := at.Archive(ctx)
+				if err != nil {
+					return err
+				}
+				return restoreMoment(ctx, t, c, a, moment, o)
+			}))
 		},
 	}
 	f := cmd.Flags()
+	f.Var(&parsed{kind: "time", set: parseTo(&moment, parseMoment)}, "at", "restore this moment of a continuous backup, such as 2026-12-28T09:41:00Z, '10m ago' or latest")
 	f.StringVar(&o.Bucket, "bucket", "", "restore only this `bucket`")
 	f.StringVar(&o.As, "as", "", "restore the bucket under another `name`")
 	f.BoolVar(&o.Existing, "existing", false, "also write into existing buckets, and overwrite pairs with the same keys")
 	f.BoolVar(&o.SkipDamaged, "skip-damaged", false, "restore what can be read of a damaged backup; exit code 1 if pairs are missing")
+	identityFlag(f, &keyFiles)
 	f.BoolVar(&t.AsJSON, "json", false, "print the summary as JSON")
 	t.waitsForSpace(cmd)
 	return t.connects(cmd)
 }
 
+// parseMoment reads a moment as a user writes it. It returns the zero time for "latest".
+func parseMoment(text string) (time.Time, error) {
+	text = strings.ToUpper(strings.TrimSpace(text))
+	if text == "LATEST" {
+		return time.Time{}, nil
+	}
+	if span, relative := strings.CutSuffix(text, "AGO"); relative {
+		if d, err := config.Duration(strings.ToLower(strings.ReplaceAll(span, " ", ""))); err == nil && d >= 0 {
+			return time.Now().Add(-d), nil
+		}
+	}
+	if t, err := time.Parse(time.RFC3339, strings.Replace(text, " ", "T", 1)); err == nil && t.Unix() > 0 {
+		return t, nil
+	}
+	return time.Time{}, errors.New("want a time with its zone, such as 2026-12-28T09:41:00Z or 2026-12-28T10:41:00+01:00, a span such as '10m ago', or 'latest'")
+}
+
+// restore restores a backup, or the latest moment in a directory.
 func restore(ctx context.Context, t *cli, c *client.Client, at *backup.Place, o backup.RestoreOptions) error {
 	nodes, err := c.Nodes(ctx)
 	if err != nil {
 		return err
 	}
 	cfg := t.backupConfig()
-	at, err = cfg.Select(ctx, at, nodes.Cluster, o)
-	if errors.Is(err, backup.ErrAmbiguous) {
-		return exitcode.Hint(err, "name the file of the backup that you want, instead of the directory")
-	}
-	if err != nil {
+	archive, file, err := cfg.SelectLatest(ctx, at, nodes.Cluster, o)
+	switch {
+	case errors.Is(err, backup.ErrAmbiguous):
+		return exitcode.Hint(err, "name the file of the backup that you want, instead of the directory, or a moment of a continuous backup with --at")
+	case err != nil:
 		return err
+	case archive != nil:
+		return restoreMoment(ctx, t, c, archive, time.Time{}, o)
 	}
-	r, path, done, err := at.Open(ctx)
+	r, path, done, err := file.Open(ctx)
 	if err != nil {
 		return err
 	}
 	defer done()
 	sum, err := cfg.Restore(ctx, r, c, o)
+	if errors.Is(err, backup.ErrDamaged) {
+		return exitcode.Hint(err, "restore an older backup that 'manykv backup --verify-only' finds intact, or what can be read of this one, with --existing --skip-damaged")
+	}
 	if err != nil {
-		return restoreHint(err, path, o)
+		// The user must name the file, because the directory may get a backup of the half-restored cluster meanwhile.
+		return restoreHint(err, path+" as PLACE", o)
 	}
 	return printRestored(t.Terminal, sum, fmt.Sprintf("%s of %s", path, r.Manifest.Began.Format("2006-01-02 15:04 MST")), c.User())
+}
+
+// restoreMoment restores a moment of an archive; the zero time selects the latest.
+func restoreMoment(ctx context.Context, t *cli, c *client.Client, a *backup.Archive, moment time.Time, o backup.RestoreOptions) error {
+	if o.SkipDamaged {
+		return exitcode.Usagef("--skip-damaged is for a single backup: name a file, such as the newest large one that ends in .base")
+	}
+	sum, err := t.backupConfig().RestoreAt(ctx, a, moment, c, o)
+	switch {
+	case errors.Is(err, backup.ErrNoMoment):
+		return exitcode.Hint(err, "'manykv backup --list' shows which moments can be restored")
+	case errors.Is(err, backup.ErrNoBucket):
+		return exitcode.Hint(err, "'manykv history' shows when a bucket was deleted; restore an earlier moment with --at")
+	case errors.Is(err, backup.ErrDamaged):
+		return exitcode.Hint(err, "choose a moment before that file was written, or after a later full backup; first delete any buckets that this restore has created")
+	case err != nil && sum != nil:
+		return restoreHint(err, "--at "+backup.MomentOf(sum.At).String(), o)
+	case err != nil:
+		return restoreHint(err, "the same moment", o)
+	}
+	from := fmt.Sprintf("a full backup, and %s up to %s", terminal.Count(sum.Changes, "change", "changes"), backup.MomentOf(sum.At))
+	return printRestored(t.Terminal, sum, from, c.User())
 }
 
 // printRestored prints what was restored. It warns if the restored users may lock out the current user.
@@ -109,13 +179,10 @@ func printRestored(t *terminal.Terminal, sum *backup.Restored, from, user string
 	return err
 }
 
-// restoreHint says what to do after a restore from path has failed. To continue, the user must name
-// that file, because the directory may get a backup of the half-restored cluster meanwhile.
-func restoreHint(err error, path string, o backup.RestoreOptions) error {
-	resume := "run the command again with --existing and " + path + " as PLACE to continue"
+// restoreHint says what to do after a restore has failed. source is how the user selects the same data again.
+func restoreHint(err error, source string, o backup.RestoreOptions) error {
+	resume := "run the command again with --existing and " + source + " to continue"
 	switch {
-	case errors.Is(err, backup.ErrDamaged):
-		return exitcode.Hint(err, "restore an older backup that 'manykv backup --verify-only' finds intact, or what can be read of this one, with --existing --skip-damaged")
 	case errors.Is(err, kv.ErrTooLarge):
 		return exitcode.Hint(err, "restart the nodes with higher limits, such as max_value_bytes, then "+resume)
 	case errors.Is(err, backup.ErrHalfRestored):

@@ -33,6 +33,9 @@ const (
 	AnswerTooEarly      Name = "answer-too-early"
 	TimeByWallClock     Name = "time-by-wall-clock"
 	WatchBeginsAnew     Name = "watch-begins-anew"
+	BackupSkipsChange   Name = "backup-skips-change"
+	BackupLosesDeletion Name = "backup-loses-deletion"
+	BackupHidesGap      Name = "backup-hides-gap"
 	EventsReversed      Name = "events-reversed"
 	IndexRowOmitted     Name = "index-row-omitted"
 	VersionShared       Name = "version-shared"
@@ -155,4 +158,8 @@ var All = map[Name]string{
 	DeletesDoNotWait:      "a delete does not wait for the earlier commands of its pipeline",
 	SharedCommitUnchecked: "the commit that the keys of a long pipeline share checks no versions",
 	HashStoredAsString:    "a hash is committed without its type",
+
+	BackupSkipsChange:   "a continuous backup omits the last change of each page",
+	BackupLosesDeletion: "a continuous backup omits deletions",
+	BackupHidesGap:      "a continuous backup that has missed changes continues as if it had not",
 }

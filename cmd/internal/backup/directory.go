@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/manykv/manykv/internal/wait"
 )
@@ -17,8 +18,9 @@ import (
 // listed is a backup in a directory.
 type listed struct {
 	name    string
-	err     error // why the manifest cannot be read; the fields below are then empty
-	cluster string
+	cluster string // "" if it is unknown
+	err     error  // why the manifest cannot be read; the fields below are then empty
+	began   time.Time
 	buckets int
 	pairs   int64 // in all buckets
 	wanted  int64 // pairs in the bucket that was asked for, or in all
@@ -43,10 +45,16 @@ func (p *Place) list(ctx context.Context, bucket string) ([]listed, error) {
 func (p *Place) describe(ctx context.Context, name, bucket string) listed {
 	r, err := p.open(ctx, name)
 	if err != nil {
-		return listed{name: name, err: err}
+		l := listed{name: name, err: err}
+		if errors.Is(err, ErrEncrypted) {
+			if public, err := p.peek(ctx, name); err == nil {
+				l.cluster = public.Cluster
+			}
+		}
+		return l
 	}
 	defer r.Close()
-	l := listed{name: name, cluster: r.Manifest.Cluster, buckets: len(r.Manifest.Buckets)}
+	l := listed{name: name, cluster: r.Manifest.Cluster, began: r.Manifest.Began, buckets: len(r.Manifest.Buckets)}
 	for _, b := range r.Manifest.Buckets {
 		l.pairs += b.Pairs
 		if bucket == "" || b.Name == bucket {
@@ -54,6 +62,51 @@ func (p *Place) describe(ctx context.Context, name, bucket string) listed {
 		}
 	}
 	return l
+}
+
+// Contents is what can be restored from a directory.
+type Contents struct {
+	Cluster string   `json:"cluster,omitempty"` // of the archive; "" if there is none
+	Periods []Period `json:"periods"`
+	Backups []File   `json:"backups"` // from old to new
+}
+
+// File is a backup that was made without following.
+type File struct {
+	Path    string    `json:"path"`
+	Began   time.Time `json:"began"`
+	Cluster string    `json:"cluster,omitempty"`
+	Problem string    `json:"problem,omitempty"` // why it cannot be read
+}
+
+// Contents lists a directory. If files of its archive are missing, it returns ErrDamaged beside the contents.
+func (p *Place) Contents(ctx context.Context) (*Contents, error) {
+	all, err := p.list(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	c := &Contents{Periods: []Period{}, Backups: []File{}}
+	for _, l := range slices.Backward(all) {
+		file := File{Path: p.path(l.name), Began: l.began, Cluster: l.cluster}
+		if l.err != nil {
+			file.Began, _ = time.Parse(nameLayout, l.name) // the zero time will do for an impossible date
+		}
+		if l.err != nil && !errors.Is(l.err, ErrEncrypted) {
+			file.Problem = l.err.Error()
+		}
+		c.Backups = append(c.Backups, file)
+	}
+	a, err := p.Archive(ctx)
+	if errors.Is(err, ErrNone) {
+		return c, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	var periods []Period
+	c.Cluster, periods, err = a.Periods(ctx)
+	c.Periods = append(c.Periods, periods...)
+	return c, err
 }
 
 // Prune removes all but the newest keep backups of a cluster from a directory, and returns their
@@ -70,7 +123,7 @@ func (c Config) Prune(ctx context.Context, p *Place, cluster string, keep int, m
 	others := 0
 	for _, l := range all {
 		switch {
-		case l.err != nil:
+		case l.err != nil && l.cluster == "":
 			c.Note(fmt.Sprintf("not deleting %s, because its cluster is unknown: %v", p.path(l.name), l.err))
 		case l.cluster == cluster:
 			own = append(own, l.name)
@@ -139,7 +192,38 @@ func (c Config) Select(ctx context.Context, p *Place, cluster uint64, o RestoreO
 	default:
 		return nil, fmt.Errorf("%w: %s has backups of several clusters, and these are the newest of each:%s", ErrAmbiguous, p.text, p.table(target, newest, rivals))
 	}
-	return &Place{storage: p.storage, name: newest.name, text: p.path(newest.name)}, nil
+	return p.File(p.path(newest.name)), nil
+}
+
+// SelectLatest returns what has the latest moment in a place: its archive, or else the backup that Select returns.
+func (c Config) SelectLatest(ctx context.Context, p *Place, cluster uint64, o RestoreOptions) (*Archive, *Place, error) {
+	a, err := p.Archive(ctx)
+	if errors.Is(err, ErrNone) {
+		file, err := c.Select(ctx, p, cluster, o)
+		return nil, file, err
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	newest, err := a.newest(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	all, err := p.list(ctx, o.Bucket)
+	if err != nil {
+		return nil, nil, err
+	}
+	// A new cluster may have backed itself up before the restore.
+	all = slices.DeleteFunc(all, func(l listed) bool { return l.err == nil && l.cluster == formatCluster(cluster) && l.pairs == 0 })
+	latest := newest.Chain.latest()
+	switch {
+	case len(all) == 0 || all[0].name <= latest.Format(nameLayout):
+		return a, nil, nil
+	case all[0].cluster != newest.Cluster && !latest.IsZero():
+		return nil, nil, fmt.Errorf("%w: %s is newer than the archive, which ends at %s, but may be of another cluster", ErrAmbiguous, p.path(all[0].name), MomentOf(latest))
+	}
+	file, err := c.Select(ctx, p, cluster, o)
+	return nil, file, err
 }
 
 // rivalsOf returns the older backups that the user may want instead of the newest: of each other

@@ -20,7 +20,9 @@ type folder string
 const leftoverAge = 24 * time.Hour
 
 func (f folder) create(_ context.Context, name string) (target, error) {
-	f.removeLeftovers()
+	if _, isSegment := parseArchiveName(name); !isSegment { // too frequent to read the directory for each
+		f.removeLeftovers()
+	}
 	part, err := transfer.OpenPart(filepath.Join(string(f), name), os.O_CREATE, 0o600) // private: it has all values
 	if err != nil {
 		return nil, err
@@ -38,7 +40,7 @@ func (f folder) removeLeftovers() {
 	for _, e := range entries {
 		name, part := strings.CutSuffix(e.Name(), transfer.PartSuffix)
 		info, err := e.Info()
-		if part && namePattern.MatchString(name) && err == nil && time.Since(info.ModTime()) > leftoverAge {
+		if part && (namePattern.MatchString(name) || archivePattern.MatchString(name)) && err == nil && time.Since(info.ModTime()) > leftoverAge {
 			_ = os.Remove(filepath.Join(string(f), e.Name()))
 		}
 	}
@@ -72,7 +74,7 @@ func (f folder) open(_ context.Context, name string) (*stored, error) {
 	return &stored{size: info.Size(), from: from, close: func() { _ = in.Close() }}, nil // it is only read
 }
 
-func (f folder) list(context.Context) (names []string, err error) {
+func (f folder) list(context.Context, string) (names []string, err error) {
 	entries, err := os.ReadDir(string(f))
 	for _, e := range entries {
 		names = append(names, e.Name())
@@ -83,3 +85,5 @@ func (f folder) list(context.Context) (names []string, err error) {
 func (f folder) remove(_ context.Context, name string) error {
 	return os.Remove(filepath.Join(string(f), name))
 }
+
+func (folder) close() {}

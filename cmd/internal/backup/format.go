@@ -23,7 +23,7 @@ import (
 // The bodies, of which the manifest is the last:
 //
 //	block     kind 1 · shard u32 · attempt u32 · number u64 · bucket u64 · pairs u32 · packed u8 · data
-//	manifest  kind 2, or 3 if a bucket has hashes · packed u8 · JSON of Manifest
+//	manifest  kind 2, 3 if a bucket has hashes, or 4 if the file is only part of a backup (chain.go) · packed u8 · JSON of Manifest
 //	data      expires varint (ms since 1970 in UTC, 0: never; plus 2^62 for a hash) · key string ·
 //	          value string, for each pair
 //
@@ -43,6 +43,7 @@ const (
 	kindBlock              byte = 1
 	kindManifest           byte = 2
 	kindManifestWithHashes byte = 3
+	kindManifestOfPart     byte = 4
 
 	blockHead    = 1 + 4 + 4 + 8 + 8 + 4 + 1
 	manifestHead = 1 + 1
@@ -77,7 +78,15 @@ type Manifest struct {
 	Buckets []Bucket  `json:"buckets"` // sorted by name
 	Users   []User    `json:"users,omitempty"`
 	Shards  []Shard   `json:"shards"` // by number
+
+	// Only the files of an archive have these.
+	Slots      []sharding.Range `json:"slots,omitempty"`      // of a base that lacks the other slots
+	Chain      *Chain           `json:"chain,omitempty"`      // of a segment
+	Catalogues []Catalogue      `json:"catalogues,omitempty"` // of a segment, from old to new
 }
+
+// isPart reports whether a file can be restored only together with others.
+func (m *Manifest) isPart() bool { return m.Slots != nil || m.Chain != nil }
 
 // Pairs returns the number of pairs in a backup and their total size.
 func (m *Manifest) Pairs() (pairs, bytes int64) {
@@ -213,15 +222,20 @@ func decodePairs(data []byte, n uint32) ([]Pair, error) {
 	}
 	pairs := make([]Pair, n)
 	for i := range pairs {
-		var at uint64
-		at, pairs[i].Type = kv.SplitStamp(d.Uvarint())
-		if at != 0 {
-			pairs[i].Expires = time.UnixMilli(int64(at)).UTC()
-		}
-		pairs[i].Key, pairs[i].Value = d.Bytes(), d.Bytes()
+		pairs[i] = decodePair(d)
 	}
 	if err := d.Finish(); err != nil {
 		return nil, damaged("the pairs of a block: %w", err)
 	}
 	return pairs, nil
+}
+
+func decodePair(d *kv.Decoder) (p Pair) {
+	var at uint64
+	at, p.Type = kv.SplitStamp(d.Uvarint())
+	if at != 0 {
+		p.Expires = time.UnixMilli(int64(at)).UTC()
+	}
+	p.Key, p.Value = d.Bytes(), d.Bytes()
+	return p
 }

@@ -109,18 +109,28 @@ type sizeHinter interface{ Expect(size int64) }
 
 // Make writes a backup of a cluster. If it returns an error, the output is not a valid backup.
 func (c Config) Make(ctx context.Context, from *client.Client, to io.Writer) (*Manifest, error) {
-	if to, ok := to.(sizeHinter); ok {
-		nodes, err := from.Nodes(ctx)
-		if err != nil {
-			return nil, err
-		}
-		status, err := from.Status(ctx)
-		if err != nil {
-			return nil, err
-		}
-		to.Expect(maxSize(nodes.Replicas, status))
+	if err := expectSize(ctx, from, to); err != nil {
+		return nil, err
 	}
-	return c.withDefaults().make(ctx, scanClient{from}, to)
+	return c.withDefaults().make(ctx, scanClient{from}, to, nil)
+}
+
+// expectSize tells a sizeHinter how large the backup of a cluster may become.
+func expectSize(ctx context.Context, from *client.Client, to io.Writer) error {
+	hinter, ok := to.(sizeHinter)
+	if !ok {
+		return nil
+	}
+	nodes, err := from.Nodes(ctx)
+	if err != nil {
+		return err
+	}
+	status, err := from.Status(ctx)
+	if err != nil {
+		return err
+	}
+	hinter.Expect(maxSize(nodes.Replicas, status))
+	return nil
 }
 
 // unknownSize is assumed if no node reports how much data it has, for example because they are
@@ -144,7 +154,8 @@ func maxSize(replicas int, nodes []client.Status) int64 {
 	return 2 * bytes / answers * int64(len(nodes)) / int64(min(replicas, len(nodes)))
 }
 
-func (c Config) make(ctx context.Context, from cluster, to io.Writer) (*Manifest, error) {
+// make writes the shards that have some of the slots, or all shards if there are no slots.
+func (c Config) make(ctx context.Context, from cluster, to io.Writer, slots []sharding.Range) (*Manifest, error) {
 	began := time.Now()
 	nodes, err := from.Nodes(ctx)
 	if err != nil {
@@ -155,18 +166,19 @@ func (c Config) make(ctx context.Context, from cluster, to io.Writer) (*Manifest
 		return nil, err
 	}
 	defer w.close()
+	groups := groupsWith(nodes, slots)
 	m := &backupRun{Config: c, from: from, of: nodes, to: w, pace: c.limiter(), buckets: make(map[uint64]tally)}
 	defer c.Watch(func() transfer.Progress {
-		p := transfer.Progress{Done: m.shards.Load(), Total: int64(len(nodes.Groups))}
+		p := transfer.Progress{Done: m.shards.Load(), Total: int64(len(groups))}
 		p.Text = fmt.Sprintf("backup: %d of %d shards, %d pairs, %.1f MB, %.1f MB written", p.Done, p.Total, m.pairs.Load(), megabytes(m.bytes.Load()), megabytes(w.size()))
 		return p
 	})()
-	shards := make([]Shard, len(nodes.Groups))
+	shards := make([]Shard, len(groups))
 	work, parts := errgroup.WithContext(ctx)
 	work.SetLimit(maxParallel)
-	for i := range nodes.Groups {
+	for i := range groups {
 		work.Go(func() (err error) {
-			shards[i], err = m.shard(parts, nodes.Groups[i].Shard)
+			shards[i], err = m.shard(parts, groups[i].Shard)
 			return err
 		})
 	}
@@ -182,24 +194,38 @@ func (c Config) make(ctx context.Context, from cluster, to io.Writer) (*Manifest
 	manifest := m.manifest(catalogue)
 	manifest.Began, manifest.Ended = began.UTC().Truncate(time.Millisecond), time.Now().UTC().Truncate(time.Millisecond)
 	manifest.Cluster, manifest.Shards = formatCluster(nodes.Cluster), shards
+	if slots != nil {
+		for i := range groups {
+			manifest.Slots = append(manifest.Slots, groups[i].Range)
+		}
+	}
 	return manifest, w.finish(manifest)
 }
 
 func (c Config) limiter() *rate.Limiter { return rate.NewLimiter(rate.Limit(c.Rate), pageBytes) }
 
 func (m *backupRun) manifest(c *client.Catalogue) *Manifest {
-	manifest := &Manifest{Program: m.Program, Buckets: []Bucket{}}
-	for _, b := range c.Buckets {
+	manifest := &Manifest{Program: m.Program}
+	manifest.Buckets, manifest.Users = fromCatalogue(c)
+	for i := range manifest.Buckets {
+		b := &manifest.Buckets[i]
 		t := m.buckets[b.ID]
-		manifest.Buckets = append(manifest.Buckets, Bucket{
-			Name: b.Name, ID: b.ID, HashTags: b.ID&sharding.HashTags != 0, Ordered: b.Ordered,
-			Pairs: t.pairs, Bytes: t.bytes, Hashes: t.hashes,
-		})
-	}
-	for i := range c.Users {
-		manifest.Users = append(manifest.Users, User(c.Users[i]))
+		b.Pairs = t.pairs
+		b.Bytes = t.bytes
+		b.Hashes = t.hashes
 	}
 	return manifest
+}
+
+func fromCatalogue(c *client.Catalogue) (buckets []Bucket, users []User) {
+	buckets = []Bucket{}
+	for _, b := range c.Buckets {
+		buckets = append(buckets, Bucket{Name: b.Name, ID: b.ID, HashTags: b.ID&sharding.HashTags != 0, Ordered: b.Ordered})
+	}
+	for i := range c.Users {
+		users = append(users, User(c.Users[i]))
+	}
+	return buckets, users
 }
 
 // shard writes a shard, and starts again if the node from which it is read becomes unavailable.

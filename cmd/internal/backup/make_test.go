@@ -78,7 +78,7 @@ func TestAShardBeginsAnew(t *testing.T) {
 		var b bytes.Buffer
 		from := &fake{fails: 2, why: fmt.Errorf("node n1: %w", client.ErrScanGone)}
 		var notes []string
-		m, err := Config{Note: func(text string) { notes = append(notes, text) }}.withDefaults().make(t.Context(), from, &b)
+		m, err := Config{Note: func(text string) { notes = append(notes, text) }}.withDefaults().make(t.Context(), from, &b, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -129,7 +129,7 @@ func TestWhatEndsABackup(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			from := &fake{fails: c.fails, why: c.why}
-			_, err := Config{}.withDefaults().make(t.Context(), from, &bytes.Buffer{})
+			_, err := Config{}.withDefaults().make(t.Context(), from, &bytes.Buffer{}, nil)
 			if !errors.Is(err, c.why) || from.scans != c.want {
 				t.Errorf("%s: got %v after %d scans, want %v after %d", name, err, from.scans, c.why, c.want)
 			}
@@ -151,7 +151,7 @@ func (f *full) Write(p []byte) (int, error) {
 func TestAFullDiskEndsABackup(t *testing.T) {
 	disk := full(100)
 	from := &fake{}
-	_, err := Config{}.withDefaults().make(t.Context(), from, &disk)
+	_, err := Config{}.withDefaults().make(t.Context(), from, &disk, nil)
 	if !errors.Is(err, syscall.ENOSPC) || from.scans > 1 {
 		t.Errorf("got %v after %d scans, want ENOSPC at once", err, from.scans)
 	}
@@ -160,7 +160,7 @@ func TestAFullDiskEndsABackup(t *testing.T) {
 func TestTheRateIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		if _, err := (Config{Rate: 10}).withDefaults().make(t.Context(), &fake{}, &bytes.Buffer{}); err != nil {
+		if _, err := (Config{Rate: 10}).withDefaults().make(t.Context(), &fake{}, &bytes.Buffer{}, nil); err != nil {
 			t.Fatal(err)
 		}
 		if took := time.Since(began); took > time.Second { // less than the burst

@@ -59,13 +59,13 @@ func (o objects) open(ctx context.Context, name string) (*stored, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &stored{size: found.Size, from: found.From, close: o.b.Close}, nil
+	return &stored{size: found.Size, from: found.From, close: func() {}}, nil
 }
 
 // list returns only names that backups can have, because the bucket may have thousands of other
 // objects.
-func (o objects) list(ctx context.Context) (names []string, err error) {
-	all, err := o.b.List(ctx, o.dir+namePrefix)
+func (o objects) list(ctx context.Context, prefix string) (names []string, err error) {
+	all, err := o.b.List(ctx, o.dir+prefix)
 	for _, name := range all {
 		names = append(names, strings.TrimPrefix(name, o.dir))
 	}
@@ -73,3 +73,5 @@ func (o objects) list(ctx context.Context) (names []string, err error) {
 }
 
 func (o objects) remove(ctx context.Context, name string) error { return o.b.Remove(ctx, o.dir+name) }
+
+func (o objects) close() { o.b.Close() }

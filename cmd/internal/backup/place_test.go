@@ -36,7 +36,7 @@ func TestABackupHasItsNameOnlyOnceItIsWhole(t *testing.T) {
 	dir := t.TempDir()
 	name := filepath.Join(dir, "a.backup")
 	lost := errors.New("lost")
-	_, err := place(t, name).Write(t.Context(), func(w io.Writer) error {
+	_, err := place(t, name).Write(t.Context(), anyCluster, func(w io.Writer) error {
 		if _, err := w.Write(sample(t)); err != nil {
 			return err
 		}
@@ -52,13 +52,13 @@ func TestABackupHasItsNameOnlyOnceItIsWhole(t *testing.T) {
 		_, err := w.Write(sample(t))
 		return err
 	}
-	if path, err := place(t, name).Write(t.Context(), write); path != name || err != nil {
+	if path, err := place(t, name).Write(t.Context(), anyCluster, write); path != name || err != nil {
 		t.Errorf("got %s, %v, want %s", path, err, name)
 	}
 	if info, err := os.Stat(name); err != nil || info.Mode() != 0o600 {
 		t.Errorf("got %v, %v, want a file that only its owner reads", info.Mode(), err)
 	}
-	if _, err := place(t, name).Write(t.Context(), write); err == nil || !strings.Contains(err.Error(), "already exists") {
+	if _, err := place(t, name).Write(t.Context(), anyCluster, write); err == nil || !strings.Contains(err.Error(), "already exists") {
 		t.Errorf("got %v, want an error, because it exists", err)
 	}
 }
@@ -69,7 +69,7 @@ func TestADirectoryOfBackups(t *testing.T) {
 	if _, _, _, err := p.Open(t.Context()); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("got %v, want an error, because the directory does not exist", err)
 	}
-	path, err := p.Write(t.Context(), func(w io.Writer) error {
+	path, err := p.Write(t.Context(), anyCluster, func(w io.Writer) error {
 		_, err := w.Write(sample(t))
 		return err
 	})
@@ -131,3 +131,6 @@ func TestWhatIsNoBackup(t *testing.T) {
 		}
 	}
 }
+
+// anyCluster is the ID for backups that are not encrypted, which do not use it.
+const anyCluster = 0

@@ -34,6 +34,8 @@ type Reader struct {
 	blocks   int64         // offset at which the blocks end
 }
 
+var errNoBackup = errors.New("this is not a manykv backup")
+
 // newReader reads the end of a backup and its manifest. It returns ErrDamaged if they are missing,
 // because the backup is incomplete.
 func newReader(ctx context.Context, s *stored) (*Reader, error) {
@@ -50,7 +52,7 @@ func newReader(ctx context.Context, s *stored) (*Reader, error) {
 	case strings.HasPrefix(string(head), magicPrefix):
 		return nil, errors.New("the backup was made by a newer version of manykv, which can read it")
 	default:
-		return nil, errors.New("this is not a manykv backup")
+		return nil, errNoBackup
 	}
 	end, err := s.readAt(ctx, size-int64(endBytes), endBytes)
 	if err != nil {
@@ -69,7 +71,7 @@ func newReader(ctx context.Context, s *stored) (*Reader, error) {
 		return nil, err
 	}
 	body, err := frameBody(frame)
-	if err == nil && (len(body) < manifestHead || body[0] != kindManifest && body[0] != kindManifestWithHashes) {
+	if err == nil && (len(body) < manifestHead || body[0] < kindManifest || body[0] > kindManifestOfPart) {
 		err = damaged("its last frame is not a manifest")
 	}
 	if err != nil {
@@ -122,6 +124,19 @@ func (s *stored) readAt(ctx context.Context, offset int64, n int) ([]byte, error
 			return nil, fmt.Errorf("read the backup at %d: %w", offset, err)
 		}
 	}
+}
+
+// smallBytes is the size up to which a file is read at once, which saves several round trips to S3.
+const smallBytes = 1 << 20
+
+// inMemory reads a whole file, and closes it.
+func (s *stored) inMemory(ctx context.Context) (*stored, error) {
+	defer s.close()
+	content, err := s.readAt(ctx, 0, int(s.size))
+	from := func(_ context.Context, offset int64) (io.ReadCloser, error) {
+		return io.NopCloser(bytes.NewReader(content[offset:])), nil
+	}
+	return &stored{size: s.size, from: from, close: func() {}}, err
 }
 
 // readAttempts is how often in a row reading may be interrupted: a long download outlasts some
@@ -202,7 +217,7 @@ func (r *Reader) readBlocks(ctx context.Context, at int64, yield func(*Block, er
 	return at, nil
 }
 
-// nextFrame reads a frame of at most most bytes.
+// nextFrame reads a frame of at most maxBytes.
 func nextFrame(in io.Reader, maxBytes int64) ([]byte, error) {
 	var head [4]byte
 	if _, err := io.ReadFull(in, head[:]); err != nil {

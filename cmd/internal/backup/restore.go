@@ -50,6 +50,10 @@ type Restored struct {
 	// UsersKept are users that already existed. They keep their secrets and roles.
 	UsersKept []string `json:"users_kept,omitempty"`
 	Seconds   float64  `json:"seconds"`
+
+	// From an archive, Pairs are those of its backups, before the changes.
+	At      time.Time `json:"at,omitzero"`
+	Changes int64     `json:"changes,omitempty"`
 }
 
 // ErrHalfRestored means that pairs may be missing in the buckets that were created. Restore again
@@ -64,19 +68,23 @@ var ErrBucketsExist = errors.New("nothing was restored")
 type restoreRun struct {
 	Config
 	to      *client.Client
-	from    *Reader
-	buckets map[uint64]*client.Bucket // by their ids in the backup
+	buckets map[uint64]*client.Bucket            // by their ids in the backup
+	skips   func(bucket uint64, key []byte) bool // whether another file has the key; may be nil
 
 	sender                *transfer.Sender
 	pairs, bytes, expired atomic.Int64
+	skipped               atomic.Int64
 	opened                atomic.Int64 // len(buckets), for the progress
 }
 
 // Restore writes a backup into a cluster.
 func (c Config) Restore(ctx context.Context, r *Reader, to *client.Client, o RestoreOptions) (*Restored, error) {
 	began := time.Now()
-	s := &restoreRun{Config: c.withDefaults(), to: to, from: r, buckets: make(map[uint64]*client.Bucket)}
-	chosen, err := choose(&r.Manifest, o)
+	if r.Manifest.isPart() {
+		return nil, errors.New("this file is only a part of an archive: name its directory")
+	}
+	s := &restoreRun{Config: c.withDefaults(), to: to, buckets: make(map[uint64]*client.Bucket)}
+	chosen, err := choose(r.Manifest.Buckets, o)
 	if err == nil && haveHashes(chosen) {
 		err = s.checkHashes(ctx)
 	}
@@ -86,40 +94,55 @@ func (c Config) Restore(ctx context.Context, r *Reader, to *client.Client, o Res
 	if err != nil {
 		return nil, err
 	}
-	read, all := newMeter(r), int64(0)
-	for i := range chosen {
-		all += chosen[i].Pairs
-	}
-	defer s.Watch(func() transfer.Progress { return read.restoring(s.pairs.Load()+s.expired.Load(), all) })()
-	if err := s.write(ctx, read, o.SkipDamaged); err != nil {
+	if err := s.write(ctx, r, chosen, o.SkipDamaged); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrHalfRestored, err)
 	}
-	done := &Restored{Buckets: len(chosen), Pairs: s.pairs.Load(), Bytes: s.bytes.Load(), Expired: s.expired.Load()}
-	done.Missing = all - done.Pairs - done.Expired
+	done := &Restored{Buckets: len(chosen), Missing: pairsOf(chosen) - s.seen()}
+	return done, s.finish(ctx, done, r.Manifest.Users, o, began)
+}
+
+func pairsOf(buckets []Bucket) (pairs int64) {
+	for i := range buckets {
+		pairs += buckets[i].Pairs
+	}
+	return pairs
+}
+
+// seen returns how many pairs have been written or left out.
+func (s *restoreRun) seen() int64 { return s.pairs.Load() + s.expired.Load() + s.skipped.Load() }
+
+// finish restores the users, and completes the result.
+func (s *restoreRun) finish(ctx context.Context, done *Restored, users []User, o RestoreOptions, began time.Time) error {
+	done.Pairs = s.pairs.Load()
+	done.Bytes = s.bytes.Load()
+	done.Expired = s.expired.Load()
 	if o.Bucket == "" {
 		// Users come last: once they exist, this client may lack permission for everything else.
-		if err := s.users(ctx, done); err != nil {
-			return nil, fmt.Errorf("%w: all pairs are restored, but the users may not be: %w", ErrHalfRestored, err)
+		if err := s.users(ctx, users, done); err != nil {
+			return fmt.Errorf("%w: all pairs are restored, but the users may not be: %w", ErrHalfRestored, err)
 		}
 	}
 	done.Seconds = time.Since(began).Seconds()
-	return done, nil
+	return nil
 }
 
+// ErrNoBucket means that the bucket to restore is not in the backup.
+var ErrNoBucket = errors.New("the backup has no bucket")
+
 // choose returns the buckets to restore, with their new names.
-func choose(m *Manifest, o RestoreOptions) ([]Bucket, error) {
+func choose(all []Bucket, o RestoreOptions) ([]Bucket, error) {
 	if o.Bucket == "" {
-		return m.Buckets, nil
+		return all, nil
 	}
-	i := slices.IndexFunc(m.Buckets, func(b Bucket) bool { return b.Name == o.Bucket })
+	i := slices.IndexFunc(all, func(b Bucket) bool { return b.Name == o.Bucket })
 	if i < 0 {
-		names := make([]string, len(m.Buckets))
-		for i := range m.Buckets {
-			names[i] = m.Buckets[i].Name
+		names := make([]string, len(all))
+		for i := range all {
+			names[i] = all[i].Name
 		}
-		return nil, fmt.Errorf("the backup has no bucket %q; it has %s", o.Bucket, abbreviate(names))
+		return nil, fmt.Errorf("%w %q; it has %s", ErrNoBucket, o.Bucket, cmp.Or(abbreviate(names), "none"))
 	}
-	b := m.Buckets[i]
+	b := all[i]
 	b.Name = cmp.Or(o.As, b.Name)
 	return []Bucket{b}, nil
 }
@@ -233,8 +256,7 @@ func (s *restoreRun) bucket(ctx context.Context, b *Bucket, exists bool) (*clien
 }
 
 // users adds the users that do not exist yet.
-func (s *restoreRun) users(ctx context.Context, done *Restored) error {
-	all := s.from.Manifest.Users
+func (s *restoreRun) users(ctx context.Context, all []User, done *Restored) error {
 	if len(all) == 0 {
 		return nil
 	}
@@ -252,76 +274,4 @@ func (s *restoreRun) users(ctx context.Context, done *Restored) error {
 	}
 	done.Users = len(missing)
 	return s.to.RestoreUsers(ctx, missing)
-}
-
-// write writes the pairs of the buckets. Each key is in only one block, so their order does not matter.
-func (s *restoreRun) write(ctx context.Context, read *meter, skipDamaged bool) error {
-	check := s.from.expected()
-	check.gaps = skipDamaged
-	s.sender = transfer.Config{Timeout: s.Timeout, Resend: s.to, SpaceWait: s.SpaceWait, Note: s.Note}.NewSender(ctx)
-	for b, err := range s.from.Blocks(ctx) {
-		if skipDamaged && errors.Is(err, ErrDamaged) {
-			s.Note(fmt.Sprintf("left out: %v", err))
-			continue
-		}
-		var counts bool
-		if err == nil {
-			read.add(b)
-			counts, err = check.counts(b)
-		}
-		if counts && s.buckets[b.Bucket] != nil {
-			err = s.block(b, s.buckets[b.Bucket])
-		}
-		if err != nil {
-			return s.sender.Wait(err)
-		}
-	}
-	return s.sender.Wait(check.finish())
-}
-
-// block starts the batches of a block.
-func (s *restoreRun) block(b *Block, to *client.Bucket) error {
-	pairs, err := s.from.Pairs(b)
-	if err != nil {
-		return err
-	}
-	for some := range slices.Chunk(pairs, batchKeys) {
-		batch := transfer.Batch{Write: func(ctx context.Context) error { return s.batch(ctx, some, to) }}
-		for i := range some {
-			batch.Bytes += int64(len(some[i].Key) + len(some[i].Value))
-		}
-		if err := s.sender.Send(batch); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// batch writes pairs, except expired ones.
-func (s *restoreRun) batch(ctx context.Context, some []Pair, to *client.Bucket) error {
-	changes := make([]kv.Change, 0, len(some))
-	bytes := int64(0)
-	for i := range some {
-		p := &some[i]
-		c := kv.Change{Key: string(p.Key), Do: kv.ChangeSet, Value: p.Value, Type: p.Type}
-		if !p.Expires.IsZero() {
-			c.TTL = time.Until(p.Expires).Truncate(time.Millisecond)
-			if c.TTL <= 0 {
-				s.expired.Add(1)
-				continue
-			}
-			c.TTL = min(c.TTL, kv.MaxTTL)
-		}
-		changes = append(changes, c)
-		bytes += int64(len(p.Key) + len(p.Value))
-	}
-	if len(changes) == 0 {
-		return nil
-	}
-	if err := s.sender.Set(ctx, to, changes); err != nil {
-		return fmt.Errorf("bucket %q: %w", to.Name(), err)
-	}
-	s.pairs.Add(int64(len(changes)))
-	s.bytes.Add(bytes)
-	return nil
 }

@@ -35,7 +35,7 @@ func writeBackup(t *testing.T, file string, write func(io.Writer) error) *backup
 	t.Helper()
 	at, err := backup.OpenPlace(t.Context(), file)
 	testkit.Must(t, err)
-	_, err = at.Write(t.Context(), write)
+	_, err = at.Write(t.Context(), 0, write)
 	testkit.Must(t, err)
 	return at
 }

@@ -122,7 +122,9 @@ func startServer(t *testing.T) string {
 }
 
 // large writes a backup of 64 MiB that cannot be compressed.
-func large(w io.Writer) error {
+func large(w io.Writer) error { return incompressible(w, 64) }
+
+func incompressible(w io.Writer, mebibytes uint64) error {
 	b, err := newWriter(w)
 	if err != nil {
 		return err
@@ -130,13 +132,13 @@ func large(w io.Writer) error {
 	defer b.close()
 	source := rand.NewChaCha8([32]byte{})
 	value := make([]byte, 1<<20)
-	for n := range uint64(64) {
+	for n := range mebibytes {
 		source.Read(value)
 		if _, err := b.block(&Block{Shard: 1, Number: n, Bucket: 1, Pairs: 1}, appendPair(nil, Pair{Key: []byte("k"), Value: value}), nil); err != nil {
 			return err
 		}
 	}
-	return b.finish(&Manifest{Buckets: []Bucket{{Name: "files", ID: 1, Pairs: 64}}, Shards: []Shard{{Shard: 1, Blocks: 64, Pairs: 64}}})
+	return b.finish(&Manifest{Buckets: []Bucket{{Name: "files", ID: 1, Pairs: int64(mebibytes)}}, Shards: []Shard{{Shard: 1, Blocks: mebibytes, Pairs: int64(mebibytes)}}})
 }
 
 func TestServer(t *testing.T) {
@@ -158,7 +160,7 @@ func TestServer(t *testing.T) {
 	t.Run("connections are cut", func(t *testing.T) {
 		line := startFlaky(t, address)
 		p := at(line.Addr().String(), "s3://backups/a dir/ü+&=.backup")
-		if _, err := p.Write(t.Context(), large); err != nil {
+		if _, err := p.Write(t.Context(), anyCluster, large); err != nil {
 			t.Fatal(err)
 		}
 		r, _, done, err := p.Open(t.Context())
@@ -180,11 +182,11 @@ func TestServer(t *testing.T) {
 			t.Errorf("got %v, want ErrNone", err)
 		}
 		for _, name := range []string{"manykv-20200101T000000Z.backup", "manykv-20210101T000000Z.backup", "other"} {
-			if _, err := at(address, "s3://backups/nightly/"+name).Write(t.Context(), small); err != nil {
+			if _, err := at(address, "s3://backups/nightly/"+name).Write(t.Context(), anyCluster, small); err != nil {
 				t.Fatal(err)
 			}
 		}
-		path, err := p.Write(t.Context(), small)
+		path, err := p.Write(t.Context(), anyCluster, small)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -204,7 +206,7 @@ func TestServer(t *testing.T) {
 	t.Run("nothing half", func(t *testing.T) {
 		lost := errors.New("lost")
 		p := at(address, "s3://backups/half")
-		_, err := p.Write(t.Context(), func(w io.Writer) error {
+		_, err := p.Write(t.Context(), anyCluster, func(w io.Writer) error {
 			_, err := w.Write(bytes.Repeat([]byte("half a backup "), 1<<20))
 			return errors.Join(err, lost)
 		})
@@ -218,8 +220,8 @@ func TestServer(t *testing.T) {
 
 	t.Run("two of one name", func(t *testing.T) {
 		p := at(address, "s3://backups/twice")
-		_, err := p.Write(t.Context(), func(w io.Writer) error {
-			if _, err := p.Write(t.Context(), small); err != nil {
+		_, err := p.Write(t.Context(), anyCluster, func(w io.Writer) error {
+			if _, err := p.Write(t.Context(), anyCluster, small); err != nil {
 				t.Fatal(err)
 			}
 			return small(w)
@@ -241,7 +243,7 @@ func TestServer(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			began := time.Now()
-			_, err := at(address, c.text, c.set...).Write(t.Context(), small)
+			_, err := at(address, c.text, c.set...).Write(t.Context(), anyCluster, small)
 			if err == nil || !strings.Contains(err.Error(), c.want) || time.Since(began) > 5*time.Second {
 				t.Errorf("got %v after %v, want %s at once", err, time.Since(began), c.want)
 			}
@@ -260,7 +262,7 @@ func TestServer(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer b.Close()
-		if _, err := (&Place{storage: objects{b, ""}, name: "parts"}).Write(t.Context(), large); err == nil || !strings.Contains(err.Error(), "EntityTooSmall") {
+		if _, err := (&Place{storage: objects{b, ""}, name: "parts"}).Write(t.Context(), anyCluster, large); err == nil || !strings.Contains(err.Error(), "EntityTooSmall") {
 			t.Errorf("got %v, want EntityTooSmall", err)
 		}
 	})

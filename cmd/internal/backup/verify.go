@@ -2,8 +2,11 @@ package backup
 
 import (
 	"context"
+	"fmt"
+	"sync/atomic"
 	"unicode/utf8"
 
+	"github.com/manykv/manykv/cmd/internal/transfer"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -88,4 +91,66 @@ func (c Config) Verify(ctx context.Context, r *Reader) error {
 		}
 	}
 	return check.finish()
+}
+
+// VerifyArchive reads all files that the moments of an archive need. It returns ErrDamaged if one is missing or was
+// modified, and otherwise the number of files.
+func (c Config) VerifyArchive(ctx context.Context, a *Archive) (files int, err error) {
+	c = c.withDefaults()
+	newest, err := a.newest(ctx)
+	if err != nil {
+		return 0, err
+	}
+	periods := newest.Chain.periods()
+	if len(periods) == 0 {
+		return 0, refusal(0, nil)
+	}
+	oldest, err := a.plan(ctx, MomentOf(periods[0].From))
+	if err != nil {
+		return 0, err
+	}
+	first, last := oldest.bases[0].Segment, newest.Chain.Number
+	var done atomic.Int64
+	stop := c.Watch(func() transfer.Progress {
+		p := transfer.Progress{Done: done.Load(), Total: int64(last - first + 1)}
+		p.Text = fmt.Sprintf("verify: %d of %d files with changes", p.Done, p.Total)
+		return p
+	})
+	bases, err := verifySegments(ctx, a, first, last, &done)
+	stop()
+	for i := 0; i < len(bases) && err == nil; i++ {
+		err = c.verifyBase(ctx, a, bases[i], newest.Cluster)
+	}
+	return int(done.Load()) + len(bases), err
+}
+
+// verifySegments reads segments, and returns the bases that they name, except those before the first segment.
+func verifySegments(ctx context.Context, a *Archive, first, last uint64, done *atomic.Int64) (bases []Base, err error) {
+	for r, err := range a.read(ctx, first, last) {
+		if err == nil {
+			err = a.eachChange(ctx, r, func(*Change) error { return nil })
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, b := range r.Manifest.Chain.Bases {
+			if b.Segment >= first && (len(bases) == 0 || b.Segment > bases[len(bases)-1].Segment) {
+				bases = append(bases, b)
+			}
+		}
+		done.Add(1)
+	}
+	return bases, nil
+}
+
+func (c Config) verifyBase(ctx context.Context, a *Archive, b Base, cluster string) error {
+	r, err := a.openBase(ctx, b, cluster)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	if err := c.Verify(ctx, r); err != nil {
+		return fmt.Errorf("%s: %w", a.place.path(b.Name), err)
+	}
+	return nil
 }

@@ -83,7 +83,10 @@ func (w *writer) finish(m *Manifest) error {
 		return fmt.Errorf("the names of buckets and users take %d bytes, at most %d are allowed", len(text), maxManifest)
 	}
 	kind := kindManifest
-	if haveHashes(m.Buckets) {
+	switch {
+	case m.isPart():
+		kind = kindManifestOfPart
+	case haveHashes(m.Buckets):
 		kind = kindManifestWithHashes
 	}
 	at := w.size()

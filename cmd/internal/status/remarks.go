@@ -16,6 +16,7 @@ func (v *View) Remarks() (lines []string) {
 		lines = append(lines, why)
 	}
 	lines = append(lines, v.zoneRemarks()...)
+	lines = append(lines, v.backupRemarks()...)
 	var blocked alike
 	for _, n := range v.Nodes {
 		if len(n.blocked) > 0 {

@@ -63,9 +63,9 @@ type setter interface {
 	ChangeMany(ctx context.Context, changes []kv.Change) error
 }
 
-// set applies changes that set pairs.
+// set applies changes that set or delete pairs.
 func set(ctx context.Context, to setter, changes []kv.Change) error {
-	if slices.ContainsFunc(changes, func(c kv.Change) bool { return c.TTL != 0 || c.Type != kv.TypeString }) {
+	if slices.ContainsFunc(changes, func(c kv.Change) bool { return c.Do == kv.ChangeDelete || c.TTL != 0 || c.Type != kv.TypeString }) {
 		return to.ChangeMany(ctx, changes)
 	}
 	pairs := make([]kv.Pair, len(changes)) // every version of the cluster supports SetMany

@@ -73,7 +73,7 @@ func (c Config) NewSender(ctx context.Context) *Sender {
 	return s
 }
 
-// Set applies changes that set pairs, and retries transient errors. It is for Batch.Write.
+// Set applies changes that set or delete pairs, and retries transient errors. It is for Batch.Write.
 func (s *Sender) Set(ctx context.Context, to setter, changes []kv.Change) error {
 	return set(ctx, s.setter(to), changes)
 }

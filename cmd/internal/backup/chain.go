@@ -1,0 +1,236 @@
+package backup
+
+import (
+	"cmp"
+	"crypto/rand"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/manykv/manykv/sharding"
+)
+
+// An archive is what a follower writes into a directory (decision 0046):
+//
+//	follow-NUMBER.changes    a segment: the changes of all shards in some seconds
+//	follow-NUMBER-ID.base    a backup of all or some slots, to which the segments from NUMBER on apply
+//
+// A base is no snapshot at one moment, and need not be. A change has the whole new pair, so replaying changes that
+// the base includes already does no harm. The changes only have to begin before the base, and end after it.
+
+const archivePrefix = "follow-"
+
+var archivePattern = regexp.MustCompile(`^` + archivePrefix + `(\d{12})(\.changes|-[0-9a-z]{8}\.base)$`)
+
+// segmentName has no random part, so that two followers of one directory collide.
+func segmentName(number uint64) string { return fmt.Sprintf("%s%012d.changes", archivePrefix, number) }
+
+func baseName(segment uint64) string {
+	return fmt.Sprintf("%s%012d-%s.base", archivePrefix, segment, strings.ToLower(rand.Text()[:8]))
+}
+
+// parseArchiveName returns the number in the name of an archive's file, or 0 for other files.
+func parseArchiveName(name string) (number uint64, isSegment bool) {
+	found := archivePattern.FindStringSubmatch(name)
+	if found == nil {
+		return 0, false
+	}
+	number, _ = strconv.ParseUint(found[1], 10, 64) // the pattern allows only digits
+	return number, found[2] == ".changes"
+}
+
+// Moment is a time by the follower's clock, in milliseconds since 1970.
+type Moment int64
+
+// MomentOf returns the moment of a time.
+func MomentOf(t time.Time) Moment { return Moment(t.UnixMilli()) }
+
+// Time returns the moment in UTC.
+func (m Moment) Time() time.Time { return time.UnixMilli(int64(m)).UTC() }
+
+func (m Moment) String() string { return m.Time().Format("2006-01-02T15:04:05.999Z") }
+
+const (
+	// tolerance is how far the moment of a change may lie outside the call that made it.
+	tolerance Moment = 1000
+	// maxUncertainty is the longest span whose middle may stand for any time in it. It leaves a margin for clocks
+	// that drift.
+	maxUncertainty = tolerance * 3 / 2
+	// maxGaps bounds the size of a Chain.
+	maxGaps = 256
+)
+
+// Chain is the state of an archive at the end of a segment. It is not encrypted, so it has no names, keys or values.
+type Chain struct {
+	Number   uint64 `json:"number"`   // of the segment, from 1
+	ID       string `json:"id"`       // random
+	Previous string `json:"previous"` // the ID of the previous segment
+
+	Since Moment `json:"since"` // the files for earlier moments may have been deleted
+	Until Moment `json:"until"` // all changes up to this moment are in this segment, in earlier ones or in gaps
+	Gaps  []Gap  `json:"gaps"`
+	Bases []Base `json:"bases"` // the newest full base, and the partial ones after it
+
+	Shards          []Position `json:"shards"`
+	CatalogueDigest []byte     `json:"catalogue_digest"`
+	CatalogueUntil  Moment     `json:"catalogue_until"` // the catalogue had that digest at this moment
+	CatalogueIn     uint64     `json:"catalogue_in"`    // the newest segment that has a catalogue
+
+	Written int64 `json:"written"` // the work of replaying all segments and partial bases so far, in bytes
+}
+
+// Gap is a span of moments that cannot be restored. From and To themselves are not part of it.
+type Gap struct {
+	From Moment `json:"from"`
+	To   Moment `json:"to,omitempty"` // 0: the gap is open, until a base has its slots
+
+	// Slots and Segment are those of an open gap: whose changes were missed, and when that was last noticed.
+	Slots   sharding.Range `json:"slots,omitzero"`
+	Segment uint64         `json:"segment,omitempty"`
+}
+
+func (g Gap) isOpen() bool { return g.To == 0 }
+
+func (g Gap) contains(at Moment) bool { return g.From < at && (g.isOpen() || at < g.To) }
+
+// Base is a backup in an archive.
+type Base struct {
+	Name    string           `json:"name"`
+	Slots   []sharding.Range `json:"slots,omitempty"` // none: all
+	Segment uint64           `json:"segment"`         // the first segment to replay
+	Ready   Moment           `json:"ready"`           // it has no change of a later moment
+	Bytes   int64            `json:"bytes"`           // of keys and values
+	Written int64            `json:"written"`         // Chain.Written when it began
+}
+
+// Position is how far a shard has been followed.
+type Position struct {
+	Shard sharding.Shard `json:"shard"`
+	Slots sharding.Range `json:"slots"`
+	Index uint64         `json:"index"` // in the shard's log
+	Time  uint64         `json:"time"`  // the shard time at Index; 0: unknown
+	Until Moment         `json:"until"` // Index includes all writes that were acknowledged before this moment
+	Last  Moment         `json:"last"`  // of the newest change
+
+	// In this term, a moment is the shard time plus an offset within these bounds.
+	Term      uint64 `json:"term"`
+	MinOffset Moment `json:"min_offset"`
+	MaxOffset Moment `json:"max_offset"`
+}
+
+func (c *Chain) clone() *Chain {
+	copied := *c
+	copied.Gaps = slices.Clone(c.Gaps)
+	copied.Bases = slices.Clone(c.Bases)
+	copied.Shards = slices.Clone(c.Shards)
+	return &copied
+}
+
+// openGap records that changes of some slots after a moment were missed.
+func (c *Chain) openGap(slots sharding.Range, from Moment) {
+	for i := range c.Gaps {
+		if g := &c.Gaps[i]; g.isOpen() && g.Slots == slots {
+			g.Segment = c.Number // a base that is being written does not close it
+			return
+		}
+	}
+	c.Gaps = append(c.Gaps, Gap{From: from, Slots: slots, Segment: c.Number})
+}
+
+// momentIn returns the moment of a change that happened at some time in a span. If the span is too long for any
+// moment to be right, it becomes a gap.
+func (c *Chain) momentIn(earliest, latest Moment) Moment {
+	latest = max(latest, earliest)
+	if latest-earliest > maxUncertainty {
+		if n := len(c.Gaps); n > 0 && c.Gaps[n-1].From <= earliest && earliest < c.Gaps[n-1].To {
+			c.Gaps[n-1].To = max(c.Gaps[n-1].To, latest)
+		} else {
+			c.Gaps = append(c.Gaps, Gap{From: earliest, To: latest})
+		}
+	}
+	return (earliest+latest)/2 + 1 // after earliest, which may be restorable already
+}
+
+// addBase records a complete base, and closes the gaps that began before it.
+func (c *Chain) addBase(b Base) {
+	if b.Slots == nil {
+		c.Bases = nil
+	} else {
+		c.Written += b.Bytes
+	}
+	c.Bases = append(c.Bases, b)
+	for i, g := range c.Gaps {
+		if g.isOpen() && g.Segment < b.Segment && b.covers(g.Slots) {
+			c.Gaps[i] = Gap{From: g.From, To: b.Ready}
+		}
+	}
+}
+
+func (b *Base) covers(slots sharding.Range) bool {
+	covered := 0
+	for _, r := range b.Slots {
+		covered += max(0, int(min(r.Last, slots.Last))-int(max(r.First, slots.First))+1)
+	}
+	return b.Slots == nil || covered == slots.Slots()
+}
+
+// tidyGaps sorts the gaps, joins closed ones that overlap, and forgets those before Since. Beyond maxGaps it joins
+// the oldest, too. That only affects lists: a restore uses the gaps in the segment of its own moment.
+func (c *Chain) tidyGaps() {
+	slices.SortFunc(c.Gaps, func(a, b Gap) int { return cmp.Compare(a.From, b.From) })
+	var open, closed []Gap
+	for _, g := range c.Gaps {
+		switch n := len(closed); {
+		case g.isOpen():
+			open = append(open, g)
+		case g.To <= c.Since:
+		case n > 0 && g.From < closed[n-1].To:
+			closed[n-1].To = max(closed[n-1].To, g.To)
+		default:
+			closed = append(closed, g)
+		}
+	}
+	if excess := len(closed) - maxGaps; excess > 0 {
+		closed[excess].From = closed[0].From
+		closed = closed[excess:]
+	}
+	c.Gaps = append(closed, open...)
+}
+
+// Period is a span of moments that can be restored, including both ends.
+type Period struct {
+	From time.Time `json:"from"`
+	To   time.Time `json:"to"`
+}
+
+// periods returns the moments that can be restored, from old to new.
+func (c *Chain) periods() (all []Period) {
+	if len(c.Bases) == 0 {
+		return nil
+	}
+	from := max(c.Since, 1) // the gap before the first base begins at 0
+	for _, g := range slices.SortedFunc(slices.Values(c.Gaps), func(a, b Gap) int { return cmp.Compare(a.From, b.From) }) {
+		if to := min(g.From, c.Until); from <= to {
+			all = append(all, Period{From: from.Time(), To: to.Time()})
+		}
+		if g.isOpen() {
+			return all
+		}
+		from = max(from, g.To)
+	}
+	if from <= c.Until {
+		all = append(all, Period{From: from.Time(), To: c.Until.Time()})
+	}
+	return all
+}
+
+// latest returns the latest moment that can be restored, or the zero time.
+func (c *Chain) latest() time.Time {
+	if all := c.periods(); len(all) > 0 {
+		return all[len(all)-1].To
+	}
+	return time.Time{}
+}

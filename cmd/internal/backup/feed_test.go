@@ -1,0 +1,150 @@
+package backup
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/sharding"
+)
+
+var allSlots = sharding.Range{Last: sharding.Slots - 1}
+
+// followerAt returns a follower that was complete at the moment 100,000, when its shard's time was 1,000 in term 2.
+func followerAt() *follower {
+	p := Position{Shard: 1, Slots: allSlots, Index: 10, Time: 900, Until: 100_000, Term: 2, MinOffset: 99_000, MaxOffset: 99_010}
+	return &follower{Config: Config{}.withDefaults(), chain: &Chain{Number: 5, Shards: []Position{p}}, open: &segment{}, due: signal.NewFlag()}
+}
+
+func TestMomentsOfChanges(t *testing.T) {
+	for name, c := range map[string]struct {
+		term, now      uint64
+		sent, received Moment
+		changes        []wire.ShardChange
+		moments        []Moment // to 10 ms
+		gaps           []Gap
+	}{
+		"an hour later in the same term": {
+			term: 2, now: 3_601_000, sent: 3_700_000, received: 3_700_010,
+			changes: []wire.ShardChange{{Term: 2, Time: 2000}, {Term: 2, Time: 61_000}}, moments: []Moment{101_000, 160_000},
+		},
+		"a slow answer": {
+			term: 2, now: 2000, sent: 100_900, received: 109_000,
+			changes: []wire.ShardChange{{Term: 2, Time: 1500}}, moments: []Moment{100_500},
+		},
+		"shard time has stood still for an election of 5 s": {
+			term: 3, now: 2000, sent: 106_000, received: 106_010,
+			changes: []wire.ShardChange{{Term: 2, Time: 1100}, {Term: 3, Time: 1900}}, moments: []Moment{100_100, 105_900},
+		},
+		"a term that the follower has not seen": {
+			term: 4, now: 2000, sent: 106_000, received: 106_010,
+			changes: []wire.ShardChange{{Term: 3, Time: 1500}}, moments: []Moment{103_000}, gaps: []Gap{{From: 100_500, To: 105_511}},
+		},
+		"an entry that was committed after the last poll": {
+			term: 2, now: 1100, sent: 100_100, received: 100_110,
+			changes: []wire.ShardChange{{Term: 2, Time: 950}}, moments: []Moment{100_000},
+		},
+		"an entry without a time": {
+			term: 2, now: 11_000, sent: 110_000, received: 110_010,
+			changes: []wire.ShardChange{{Time: 900}}, moments: []Moment{105_000}, gaps: []Gap{{From: 100_000, To: 110_010}},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := followerAt()
+			page := &wire.ChangePage{Term: c.term, Now: c.now, AfterTime: 900, Next: 20, Complete: true, Sent: c.sent.Time(), Received: c.received.Time()}
+			f.addPage(0, page, c.changes)
+			changes, err := decodeChanges(f.open.blocks[0].data, f.open.blocks[0].Pairs)
+			testkit.Must(t, err)
+			for i, want := range c.moments {
+				if got := changes[i].At; got <= want || got > want+10 {
+					t.Errorf("change %d has the moment %d, want just after %d", i, got, want)
+				}
+			}
+			if !slices.Equal(f.chain.Gaps, c.gaps) || f.chain.Shards[0].Until != c.sent {
+				t.Errorf("got the gaps %#v until %d, want %#v until %d", f.chain.Gaps, f.chain.Shards[0].Until, c.gaps, c.sent)
+			}
+		})
+	}
+}
+
+func TestAnotherHistoryIsAGap(t *testing.T) {
+	for _, page := range []wire.ChangePage{{Term: 2, AfterTime: 899}, {Term: 1, AfterTime: 900}, {Term: 2, Gone: true}} {
+		f := followerAt()
+		f.addPage(0, &page, []wire.ShardChange{{Term: page.Term, Time: 1000}})
+		if want := []Gap{{From: 100_000, Slots: allSlots, Segment: 5}}; !slices.Equal(f.chain.Gaps, want) || f.open.bytes > 0 {
+			t.Errorf("%+v: got the gaps %#v and %d bytes, want %#v and no changes", page, f.chain.Gaps, f.open.bytes, want)
+		}
+	}
+}
+
+func TestAChildHoldsBackTheLatestMoment(t *testing.T) {
+	f := followerAt()
+	f.chain.CatalogueUntil = 200_000
+	child := wire.Child{Shard: 2, Slots: sharding.Range{First: 100, Last: allSlots.Last}, Born: 15}
+	for range 2 {
+		f.addPage(0, &wire.ChangePage{Term: 2, AfterTime: 900, Next: 20, NextTime: 900, Complete: true, Children: []wire.Child{child}, Sent: Moment(105_000).Time()}, nil)
+	}
+	c := f.cut().manifest.Chain
+	if len(c.Shards) != 2 || c.Shards[0].Slots.Last != 99 || c.Shards[1].Index != child.Born || c.Until != 100_000 {
+		t.Errorf("got %+v, want the child from its birth, and no later moment", c)
+	}
+}
+
+func TestABaseClosesOnlyTheGapsBeforeIt(t *testing.T) {
+	low, high := sharding.Range{Last: 99}, sharding.Range{First: 100, Last: 199}
+	c := &Chain{Number: 5, Since: 10, Until: 1000, Bases: []Base{{Segment: 1}}}
+	c.openGap(low, 100)
+	c.openGap(high, 200)
+	c.Number = 6 // the base begins
+	c.openGap(high, 300)
+	c.addBase(Base{Slots: []sharding.Range{low, high}, Segment: 6, Ready: 400})
+	if got := MomentOf(c.latest()); got != 100 {
+		t.Errorf("the latest moment is %d, want 100", got)
+	}
+	c.addBase(Base{Slots: []sharding.Range{{First: 100, Last: 149}}, Segment: 7, Ready: 500})
+	c.addBase(Base{Slots: []sharding.Range{{First: 100, Last: 149}, {First: 150, Last: 199}}, Segment: 8, Ready: 600})
+	c.tidyGaps()
+	want := []Period{{Moment(10).Time(), Moment(100).Time()}, {Moment(600).Time(), Moment(1000).Time()}}
+	if got := c.periods(); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestGapsAreBoundedButNeverForgotten(t *testing.T) {
+	c := &Chain{}
+	for i := range Moment(3 * maxGaps) {
+		c.momentIn(10_000*i, 10_000*i+5000)
+	}
+	c.tidyGaps()
+	for i := range Moment(3 * maxGaps) {
+		if !slices.ContainsFunc(c.Gaps, func(g Gap) bool { return g.contains(10_000*i + 1) }) || len(c.Gaps) > maxGaps {
+			t.Fatalf("gap %d is not in the %d gaps, of at most %d", i, len(c.Gaps), maxGaps)
+		}
+	}
+}
+
+func FuzzChanges(f *testing.F) {
+	var s segment
+	s.add(&Change{At: 1000, Bucket: 1, Pair: Pair{Key: []byte("k"), Value: []byte("v"), Expires: Moment(5000).Time()}})
+	s.add(&Change{At: 990, Bucket: 1 << 63, Deleted: true})
+	f.Add(s.blocks[0].data, s.blocks[0].Pairs)
+	f.Fuzz(func(t *testing.T, data []byte, n uint32) {
+		changes, err := decodeChanges(data, n)
+		if err != nil || len(changes) == 0 || len(data) > pageBytes/2 {
+			return
+		}
+		var again segment
+		for i := range changes {
+			again.add(&changes[i])
+		}
+		decoded, err := decodeChanges(again.blocks[0].data, n)
+		same := func(a, b Change) bool {
+			return a.At == b.At && a.Bucket == b.Bucket && a.Deleted == b.Deleted && slices.Equal(a.Key, b.Key) && slices.Equal(a.Value, b.Value)
+		}
+		if err != nil || !slices.EqualFunc(changes, decoded, same) {
+			t.Errorf("got %+v, %v, want %+v", decoded, err, changes)
+		}
+	})
+}

@@ -1,0 +1,285 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/signal"
+	"github.com/manykv/manykv/internal/wait"
+)
+
+const (
+	// DefaultInterval is how often a follower writes a segment.
+	DefaultInterval = 5 * time.Second
+
+	// fullSegmentBytes is the size at which a segment is written early.
+	fullSegmentBytes = 32 << 20
+	// maxSegmentBytes is the size at which the follower stops reading, because the previous segment is still being written.
+	maxSegmentBytes = 64 << 20
+	// segmentCost is the work of opening a segment, in bytes that could be restored meanwhile.
+	segmentCost = 64 << 10
+	// lastSegmentTimeout is how long a follower that stops tries to write what it has read.
+	lastSegmentTimeout = 10 * time.Second
+)
+
+// ErrTwoFollowers means that another process writes to the same archive.
+var ErrTwoFollowers = errors.New("another follower is writing to the directory")
+
+// FollowOptions are the options of a continuous backup.
+type FollowOptions struct {
+	Interval time.Duration         // how often changes are written; default DefaultInterval
+	KeepFor  time.Duration         // for how long moments stay restorable; 0: forever
+	Metrics  prometheus.Registerer // may be nil
+
+	minReplayBytes int64 // lower in tests
+}
+
+// follower is a continuous backup in progress. Pollers (feed.go) fill the open segment, write stores it, and bases
+// are written (bases.go) and old files deleted (retention.go) beside them.
+type follower struct {
+	Config
+	FollowOptions
+	from    *client.Client
+	to      *Place
+	cluster string
+	work    *errgroup.Group // all goroutines but that of write
+
+	due    signal.Flag           // the open segment should be written now
+	stored atomic.Pointer[Chain] // that of the newest segment in the archive
+	gaps   atomic.Int64          // how often changes of a shard were missed
+
+	mu               sync.Mutex // guards the fields below
+	chain            *Chain     // that of the open segment
+	open             *segment
+	catalogue        *client.Catalogue // nil until it has been read
+	catalogueChanged Moment            // when it last changed, if that was in this run
+	scanning         bool              // a base is being written
+}
+
+// Follow writes a cluster's changes to a directory until ctx ends, and continues the archive that it finds there.
+// It survives failures of the cluster and of the directory.
+func (c Config) Follow(ctx context.Context, from *client.Client, to *Place, o FollowOptions) error {
+	o.Interval = cmp.Or(o.Interval, DefaultInterval)
+	o.minReplayBytes = cmp.Or(o.minReplayBytes, minReplayBytes)
+	f := &follower{Config: c.withDefaults(), FollowOptions: o, from: from, to: to, open: &segment{}, due: signal.NewFlag()}
+	if err := f.resume(ctx); err != nil {
+		return err
+	}
+	if o.Metrics != nil {
+		o.Metrics.MustRegister(f.metrics()...)
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	f.work, ctx = errgroup.WithContext(ctx)
+	f.mu.Lock()
+	for i := range f.chain.Shards {
+		f.followShard(ctx, i)
+	}
+	f.mu.Unlock()
+	f.work.Go(func() error { return f.followCatalogue(ctx) })
+	if o.KeepFor > 0 {
+		f.work.Go(func() error { return f.retain(ctx) })
+	}
+	unwritten, err := f.write(ctx)
+	stop()
+	if err = cmp.Or(err, f.work.Wait()); err != nil {
+		return err
+	}
+	return f.finish(ctx, unwritten)
+}
+
+// resume continues after the newest segment, or begins an archive.
+func (f *follower) resume(ctx context.Context) error {
+	nodes, err := f.from.Nodes(ctx)
+	if err != nil {
+		return err
+	}
+	f.cluster = formatCluster(nodes.Cluster)
+	if err := f.to.makeDir(); err != nil {
+		return err
+	}
+	a, err := f.to.Archive(ctx)
+	if errors.Is(err, ErrNone) {
+		f.chain = &Chain{Number: 1, Gaps: []Gap{}}
+		for _, g := range nodes.Groups {
+			f.chain.Shards = append(f.chain.Shards, Position{Shard: g.Shard, Slots: g.Range, Index: wire.FromNow})
+		}
+		f.stored.Store(&Chain{})
+		f.Note("beginning an archive in " + f.to.text)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	newest, err := a.newest(ctx)
+	if err != nil {
+		return err
+	}
+	if err := f.checkCluster(newest.Cluster); err != nil {
+		return err
+	}
+	f.stored.Store(newest.Chain)
+	f.chain = newest.Chain.clone()
+	f.chain.Number++
+	f.Note(fmt.Sprintf("continuing the archive in %s after %s", f.to.text, newest.Chain.Until))
+	return nil
+}
+
+func (f *follower) checkCluster(id string) error {
+	if id != f.cluster {
+		return fmt.Errorf("%w: %s cannot hold both %s and %s", ErrOtherCluster, f.to.text, f.cluster, id)
+	}
+	return nil
+}
+
+// write stores a segment at every interval until ctx ends. It returns the segment whose write was interrupted, if any.
+func (f *follower) write(ctx context.Context) (unwritten *segment, err error) {
+	timer := time.NewTimer(min(f.Interval, time.Second))
+	defer timer.Stop()
+	for {
+		select {
+		case <-timer.C:
+		case <-f.due:
+		case <-ctx.Done():
+			return nil, nil
+		}
+		timer.Reset(f.Interval)
+		f.mu.Lock()
+		s := f.cut()
+		f.startBase(ctx)
+		f.mu.Unlock()
+		err := f.store(ctx, s)
+		switch {
+		case err == nil:
+		case errors.Is(err, ErrTwoFollowers), ctx.Err() == nil:
+			return nil, err
+		default:
+			return s, nil
+		}
+	}
+}
+
+// finish stores what was read before the follower was stopped.
+func (f *follower) finish(ctx context.Context, unwritten *segment) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastSegmentTimeout)
+	defer cancel()
+	if unwritten != nil {
+		if err := f.store(ctx, unwritten); err != nil {
+			return err
+		}
+	}
+	f.mu.Lock()
+	s := f.cut()
+	f.mu.Unlock()
+	return f.store(ctx, s)
+}
+
+// cut returns the open segment, and opens the next one. The caller holds mu.
+func (f *follower) cut() *segment {
+	c, s := f.chain, f.open
+	c.Previous, c.ID = c.ID, rand.Text()
+	c.Written += int64(s.bytes) + segmentCost
+	c.Until = c.CatalogueUntil
+	for i := range c.Shards {
+		c.Until = min(c.Until, c.Shards[i].Until)
+	}
+	if latest := c.latest(); f.KeepFor > 0 && !latest.IsZero() { // the latest moment stays, however old it is
+		c.Since = max(c.Since, min(MomentOf(time.Now().Add(-f.KeepFor)), MomentOf(latest)))
+	}
+	c.tidyGaps()
+	s.manifest.Cluster, s.manifest.Program = f.cluster, f.Program
+	s.manifest.Chain = c.clone()
+	c.Number++
+	f.open = &segment{}
+	return s
+}
+
+// awaitRoom waits until the open segment has room for another page. It returns false if ctx ends first.
+func (f *follower) awaitRoom(ctx context.Context) bool {
+	for ctx.Err() == nil {
+		f.mu.Lock()
+		full := f.open.bytes >= maxSegmentBytes
+		f.mu.Unlock()
+		if !full {
+			return true
+		}
+		wait.For(ctx, 10*time.Millisecond)
+	}
+	return false
+}
+
+// store writes a segment to the archive, and retries until ctx ends. Only the first segment of an archive must succeed
+// at once, because the likely cause is a mistake in the command.
+func (f *follower) store(ctx context.Context, s *segment) error {
+	c := s.manifest.Chain
+	name := segmentName(c.Number)
+	for attempt, pause := 1, firstPause; ; attempt, pause = attempt+1, min(2*pause, DefaultInterval) {
+		err := f.to.write(ctx, name, &s.manifest, s.writeTo)
+		if err != nil {
+			err = f.whoWrote(ctx, name, c.ID, err)
+		}
+		switch {
+		case err == nil:
+			f.noteStored(c, attempt)
+			return nil
+		case errors.Is(err, ErrTwoFollowers), c.Number == 1:
+			return err
+		case attempt == 1:
+			f.Note(fmt.Sprintf("cannot write %s, and will keep trying: %v", f.to.path(name), err))
+		}
+		if !wait.For(ctx, pause) {
+			return fmt.Errorf("the changes after %s are not in the archive: %w", f.stored.Load().Until, err)
+		}
+	}
+}
+
+// whoWrote examines a segment whose write has failed. It returns nil if the write has succeeded after all.
+func (f *follower) whoWrote(ctx context.Context, name, id string, failure error) error {
+	there, err := f.to.peek(ctx, name)
+	switch {
+	case err != nil:
+		return failure
+	case there.Chain == nil || there.Chain.ID != id:
+		return fmt.Errorf("%w: it has written %s", ErrTwoFollowers, f.to.path(name))
+	}
+	return nil
+}
+
+func (f *follower) noteStored(c *Chain, attempts int) {
+	before := f.stored.Swap(c)
+	if attempts > 1 {
+		f.Note("writing to " + f.to.text + " again")
+	}
+	if now := c.periods(); len(now) > 0 && !slices.ContainsFunc(before.periods(), func(p Period) bool { return !p.To.Before(now[len(now)-1].From) }) {
+		f.Note(fmt.Sprintf("every moment from %s on can be restored", MomentOf(now[len(now)-1].From)))
+	}
+}
+
+// latest returns the latest moment that the archive can restore, or the zero time.
+func (f *follower) latest() time.Time { return f.stored.Load().latest() }
+
+func (f *follower) metrics() []prometheus.Collector {
+	started := time.Now()
+	return []prometheus.Collector{
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "manykv_backup_age_seconds",
+			Help: "Age of the latest moment that can be restored, or the time since the start if there is none yet.",
+		}, func() float64 { return time.Since(cmp.Or(f.latest(), started)).Seconds() }),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "manykv_backup_gaps_total",
+			Help: "Times that changes of a shard were missed, so that it had to be read again.",
+		}, func() float64 { return float64(f.gaps.Load()) }),
+	}
+}

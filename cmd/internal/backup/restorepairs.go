@@ -1,0 +1,104 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/cmd/internal/transfer"
+	"github.com/manykv/manykv/kv"
+)
+
+// This file writes the pairs of one file for a restore.
+
+// write writes the pairs of the buckets. Each key is in only one block, so their order does not matter.
+func (s *restoreRun) write(ctx context.Context, r *Reader, chosen []Bucket, skipDamaged bool) error {
+	read := newMeter(r)
+	before, all := s.seen(), pairsOf(chosen)
+	defer s.Watch(func() transfer.Progress { return read.restoring(s.seen()-before, all) })()
+	check := r.expected()
+	check.gaps = skipDamaged
+	s.sender = s.newSender(ctx)
+	for b, err := range r.Blocks(ctx) {
+		if skipDamaged && errors.Is(err, ErrDamaged) {
+			s.Note(fmt.Sprintf("left out: %v", err))
+			continue
+		}
+		var counts bool
+		if err == nil {
+			read.add(b)
+			counts, err = check.counts(b)
+		}
+		if counts && s.buckets[b.Bucket] != nil {
+			err = s.block(r, b, s.buckets[b.Bucket])
+		}
+		if err != nil {
+			return s.sender.Wait(err)
+		}
+	}
+	return s.sender.Wait(check.finish())
+}
+
+func (s *restoreRun) newSender(ctx context.Context) *transfer.Sender {
+	return transfer.Config{Timeout: s.Timeout, Resend: s.to, SpaceWait: s.SpaceWait, Note: s.Note}.NewSender(ctx)
+}
+
+// block starts the batches of a block.
+func (s *restoreRun) block(r *Reader, b *Block, to *client.Bucket) error {
+	pairs, err := r.Pairs(b)
+	if err != nil {
+		return err
+	}
+	if s.skips != nil {
+		pairs = slices.DeleteFunc(pairs, func(p Pair) bool { return s.skips(b.Bucket, p.Key) })
+		s.skipped.Add(int64(b.Pairs) - int64(len(pairs)))
+	}
+	for some := range slices.Chunk(pairs, batchKeys) {
+		batch := transfer.Batch{Write: func(ctx context.Context) error { return s.batch(ctx, some, to) }}
+		for i := range some {
+			batch.Bytes += int64(len(some[i].Key) + len(some[i].Value))
+		}
+		if err := s.sender.Send(batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// batch writes pairs, except expired ones.
+func (s *restoreRun) batch(ctx context.Context, some []Pair, to *client.Bucket) error {
+	changes := make([]kv.Change, 0, len(some))
+	bytes := int64(0)
+	for i := range some {
+		p := &some[i]
+		c, alive := p.set(string(p.Key))
+		if !alive {
+			s.expired.Add(1)
+			continue
+		}
+		changes = append(changes, c)
+		bytes += int64(len(p.Key) + len(p.Value))
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	if err := s.sender.Set(ctx, to, changes); err != nil {
+		return fmt.Errorf("bucket %q: %w", to.Name(), err)
+	}
+	s.pairs.Add(int64(len(changes)))
+	s.bytes.Add(bytes)
+	return nil
+}
+
+// set returns the change that writes the pair, unless it has expired.
+func (p *Pair) set(key string) (c kv.Change, alive bool) {
+	c = kv.Change{Key: key, Do: kv.ChangeSet, Value: p.Value, Type: p.Type}
+	if p.Expires.IsZero() {
+		return c, true
+	}
+	c.TTL = min(time.Until(p.Expires).Truncate(time.Millisecond), kv.MaxTTL)
+	return c, c.TTL > 0
+}
