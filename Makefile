@@ -24,13 +24,16 @@ build: ## build bin/manykv
 GUEST_TESTS   := TestConformance|TestGoGuest|TestGoFunctions|TestGoFiles|TestGuestbook
 CLUSTER_TESTS := TestLinearizable|TestExactlyOnce|TestKillAll|TestKillUnderLoad
 
-# Tests are built like the program, so they share its build cache. ./cluster takes longest, and starts first. Its tests
-# mostly wait, and 8 of them keep two cores busy. More would delay heartbeats, and so cause elections.
-# GOGC makes compilers, linkers and test nodes quicker. A comment behind its value would add a space to it.
+# These packages wait the most. They start first, so that packages that only compute fill the cores until the end.
+SLOW_PACKAGES := ./cluster ./cmd/manykv ./cmd/internal/recovery ./coordinator ./jepsen ./cmd/internal/transfer ./client ./transport ./transport/raftnet
+
+# Tests are built like the program, so they share its build cache. More of them at once would delay heartbeats, and so
+# cause elections. GOGC and GODEBUG save garbage collections and page faults in compilers, linkers and test nodes.
 .PHONY: test
-test: export GOGC := 400
+test: export GOGC := 200
+test: export GODEBUG := madvdontneed=0
 test: ## run the tests (4 minutes)
-	CGO_ENABLED=0 go test -trimpath -vet=off -timeout 30m -p 3 -parallel 8 -skip '^($(GUEST_TESTS)|$(CLUSTER_TESTS))$$' ./cluster ./...
+	CGO_ENABLED=0 go test -trimpath -vet=off -timeout 30m -p 4 -parallel 8 -skip '^($(GUEST_TESTS)|$(CLUSTER_TESTS))$$' $(SLOW_PACKAGES) ./...
 
 # Where goroutines share the most data. Slow tests in these packages opt out with testkit.SkipIfShort, and fuzz
 # targets don't run. Most tests of ./cluster are slow, so it has a list of those that run.

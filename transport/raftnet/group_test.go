@@ -124,7 +124,7 @@ func TestUnreachableNodeIsRetried(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		answerAll(p.g2, follower("n2"))
 		p.isolate("n2", cut)
-		heal := time.AfterFunc(appendTimeout-2*retryDelay, func() { p.isolate("n2", up) })
+		heal := time.AfterFunc(appendTimeout-5*retryDelay/2, func() { p.isolate("n2", up) }) // between two retries
 		defer heal.Stop()
 		got, err := p.append(entries("n1", span{count: 1, size: 1}))
 		if err != nil || !got.Success {

@@ -102,6 +102,9 @@ func (r *StoppedStore) Shards(only *sharding.Shard) ([]sharding.Shard, error) {
 
 // Position returns the position up to which a shard has applied its log.
 func (r *StoppedStore) Position(shard sharding.Shard) (fsm.Position, error) {
+	if held, err := r.Store.Holds(shard); err != nil || !held { // most numbers are unused, and a machine takes memory
+		return fsm.Position{}, err
+	}
 	m, err := r.Store.Machine(shard)
 	if err != nil {
 		return fsm.Position{}, err

@@ -162,12 +162,13 @@ func (h *Recorder) snapshot() (p snapshot, began time.Time) {
 	began = time.Now().Add(h.step - time.Since(h.began)%h.step)
 	known := 0
 	for n := newest; n >= h.next-maxSteps; n-- {
-		p.steps = append(p.steps, *h.stepLocked(n))
 		if h.stepLocked(n).Nodes > 0 {
-			known = len(p.steps)
+			known = int(newest-n) + 1
 		}
 	}
-	p.steps = p.steps[:known]
+	for n := newest; len(p.steps) < known; n-- {
+		p.steps = append(p.steps, *h.stepLocked(n))
+	}
 	for node, t := range h.reporters {
 		if ago := newest - t.last; ago < maxSteps {
 			p.reporters = append(p.reporters, reporterSnapshot{node: node, newest: uint64(t.last - t.stepOffset), ago: uint64(ago)})

@@ -240,6 +240,7 @@ func TestNodesLearnThatADiskHasRoomAgain(t *testing.T) {
 			time.Sleep(2 * reportEvery)
 			cutOff.Store(false)
 			time.Sleep(reportEvery)
+			synctest.Wait() // a report may be due at this instant
 			if leader.of("n2").state.Full() {
 				t.Errorf("restart %t: the leader still believes that n2 is full, but it is %s", restart, d.Status().State)
 			}

@@ -322,7 +322,7 @@ func (c *simCluster) crash(mapped bool) {
 
 // save writes a node's logs and votes. The journal gets two records for each shard.
 func (c *simCluster) save(n *simNode) {
-	logs, err := raftlog.Open(raftlog.Config{Dir: n.dir})
+	logs, err := raftlog.Open(raftlog.Config{Dir: n.dir, JournalBytes: cluster.MinJournalBytes})
 	testkit.Must(c.t, err)
 	votes, err := raftlog.OpenVotes(raftlog.VotesConfig{Path: filepath.Join(n.dir, "votes.db")})
 	testkit.Must(c.t, err)

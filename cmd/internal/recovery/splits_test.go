@@ -74,7 +74,7 @@ func makeRemains(t *testing.T, name sharding.NodeID, has remains, pairs [2][]kv.
 	next := data.Position().Index + 1
 	testkit.Must(t, m.Complete(table, m.Node, kv.NewestVersion, false))
 	if has.logged {
-		logs, err := raftlog.Open(raftlog.Config{Dir: dir})
+		logs, err := raftlog.Open(raftlog.Config{Dir: dir, JournalBytes: cluster.MinJournalBytes})
 		testkit.Must(t, err)
 		testkit.Must(t, logs.Shard(1).StoreLog(&raft.Log{Index: next, Term: 1, Data: kv.AppendSplit(nil, 2, half, nil)}))
 		testkit.Must(t, logs.Close())

@@ -37,7 +37,7 @@ func TestUnflushedChildren(t *testing.T) {
 	})
 	testkit.Must(t, m.Complete(table, m.Node, kv.NewestVersion, false))
 
-	logs, err := raftlog.Open(raftlog.Config{Dir: dir})
+	logs, err := raftlog.Open(raftlog.Config{Dir: dir, JournalBytes: cluster.MinJournalBytes})
 	testkit.Must(t, err)
 	votes, err := raftlog.OpenVotes(raftlog.VotesConfig{Path: filepath.Join(dir, "votes.db")})
 	testkit.Must(t, err)

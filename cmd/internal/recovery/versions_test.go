@@ -43,7 +43,7 @@ func TestUncommittedValuesGetNewVersions(t *testing.T) {
 		{ID: "n2@0000000000000002", Address: "n2"}, {ID: "n3@0000000000000003", Address: "n3"}, {ID: "n4@0000000000000004", Address: "n4"},
 	}}
 	many := pairs(renewedKeys+1, "many")
-	logs, err := raftlog.Open(raftlog.Config{Dir: dir})
+	logs, err := raftlog.Open(raftlog.Config{Dir: dir, JournalBytes: cluster.MinJournalBytes})
 	testkit.Must(t, err)
 	testkit.Must(t, logs.Shard(1).StoreLogs([]*raft.Log{
 		{Index: 3, Term: 2, Data: kv.AppendSet(nil, kv.Origin{}, 1, pair("swapped", "first"))},
