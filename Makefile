@@ -30,9 +30,9 @@ SLOW_PACKAGES := ./cluster ./cmd/manykv ./cmd/internal/recovery ./coordinator ./
 # Tests are built like the program, so they share its build cache. More of them at once would delay heartbeats, and so
 # cause elections. GOGC and GODEBUG save garbage collections and page faults in compilers, linkers and test nodes.
 .PHONY: test
-test: export GOGC := 200
+test: export GOGC := 400
 test: export GODEBUG := madvdontneed=0
-test: ## run the tests (4 minutes)
+test: ## run the tests (about 3 minutes)
 	CGO_ENABLED=0 go test -trimpath -vet=off -timeout 30m -p 4 -parallel 8 -skip '^($(GUEST_TESTS)|$(CLUSTER_TESTS))$$' $(SLOW_PACKAGES) ./...
 
 # Where goroutines share the most data. Slow tests in these packages opt out with testkit.SkipIfShort, and fuzz

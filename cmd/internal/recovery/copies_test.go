@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"slices"
@@ -23,6 +24,8 @@ func TestRestoredCopies(t *testing.T) {
 	old := copyOf(t, c.Configs[0].DataDir)
 	c.Start(0)
 	c.caughtUp(0)
+	// Otherwise n3 would accept the copy's second start, and then take n1's own directory for the outdated one.
+	testkit.Await(t, "n3 knows the second start of n1", func() bool { return knownStarts(t, c.Configs[2].DataDir, "n1") == 2 })
 	c.Stop(2) // so that the writes need n1
 	testkit.Must(t, files.SetMany(t.Context(), pairs(100, "late")))
 	ended := time.Now()
@@ -72,6 +75,22 @@ func TestRestoredCopies(t *testing.T) {
 	if i := slices.IndexFunc(p.Directories, func(d Directory) bool { return d.Problem != "" }); i >= 0 {
 		t.Errorf("got %+v of a node's own directory", p.Directories[i])
 	}
+}
+
+// knownStarts returns how many starts of another node a directory has recorded.
+func knownStarts(t *testing.T, dir, node string) uint64 {
+	text, err := os.ReadFile(filepath.Join(dir, "processes.json"))
+	testkit.Must(t, err)
+	var processes struct {
+		Peers map[string]struct{ Number uint64 }
+	}
+	testkit.Must(t, json.Unmarshal(text, &processes))
+	for server, process := range processes.Peers {
+		if strings.HasPrefix(server, node+"@") {
+			return process.Number
+		}
+	}
+	return 0
 }
 
 // TestOnlyTheJournalIsBehind: a copy from a node's last run knows all its starts.
