@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"bytes"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -84,7 +85,7 @@ func knownStarts(t *testing.T, dir, node string) uint64 {
 	var processes struct {
 		Peers map[string]struct{ Number uint64 }
 	}
-	testkit.Must(t, json.Unmarshal(text, &processes))
+	testkit.Must(t, json.NewDecoder(bytes.NewReader(text)).Decode(&processes)) // a checksum follows
 	for server, process := range processes.Peers {
 		if strings.HasPrefix(server, node+"@") {
 			return process.Number
