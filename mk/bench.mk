@@ -26,6 +26,11 @@ bench-backup: build ## measure how much backups slow down get-many, at two rates
 	cd tools/bench && go build -o ../../bin/bench .
 	bin/bench --backups 32MiB,16MiB $(BENCHFLAGS)
 
+.PHONY: bench-follow
+bench-follow: build ## measure a continuous backup of 5 million pairs: its cost, gaps, size and replay (10 minutes, 20 GB of disk)
+	cd tools/bench && go build -o ../../bin/bench .
+	bin/bench --follow $(BENCHFLAGS)
+
 .PHONY: bench-import
 bench-import: build ## measure import and restore of PAIRS pairs, by default 5 million, and small writes beside them (half an hour, 30 GB of disk)
 	cd tools/bench && go build -o ../../bin/bench .

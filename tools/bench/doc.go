@@ -18,5 +18,6 @@
 // Other modes measure manykv alone: --large with more data than memory (large.go),
 // --each-shards with several numbers of shards, --door
 // its port for Redis clients (redisport.go), --pipelines Redis pipelines (pipelines.go), --watchers the cost of watches (watch.go),
-// --backups that of backups (backup.go), and --import the speed of import and restore (import.go).
+// --backups that of backups (backup.go), --follow that of a continuous backup (follow.go),
+// and --import the speed of import and restore (import.go).
 package main

@@ -32,7 +32,11 @@ type bulkRow struct {
 type importBench struct {
 	*options
 	file, backup string
+	binary       bool // the values are random bytes, and the keys are those of a benchload.Load
 }
+
+// binaryKeyBytes is the size of the keys in a binary file.
+const binaryKeyBytes = len("bench/") + 10
 
 func runImport(ctx context.Context, o *options, about *report) (err error) {
 	dir, err := os.MkdirTemp("", "bench-import-")
@@ -75,7 +79,7 @@ func runImport(ctx context.Context, o *options, about *report) (err error) {
 	return nil
 }
 
-// writePairs writes the file to import. Its values are random text, which the nodes cannot compress.
+// writePairs writes the file to import. Its values are random, so the nodes cannot compress them.
 func (b *importBench) writePairs() (err error) {
 	f, err := os.Create(b.file)
 	if err != nil {
@@ -83,11 +87,15 @@ func (b *importBench) writePairs() (err error) {
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	w, random := bufio.NewWriterSize(f, 1<<20), rand.NewChaCha8([32]byte{})
-	raw, value := make([]byte, b.value*3/4+1), []byte(nil)
+	line, rawBytes, textBytes := `{"key":"key/%010d","value":"%s"}`+"\n", b.value*3/4+1, b.value
+	if b.binary {
+		line, rawBytes, textBytes = `{"key":"bench/%010d","value_base64":"%s"}`+"\n", b.value, base64.StdEncoding.EncodedLen(b.value)
+	}
+	raw, value := make([]byte, rawBytes), []byte(nil)
 	for i := range b.pairs {
 		_, _ = random.Read(raw) // cannot fail
 		value = base64.StdEncoding.AppendEncode(value[:0], raw)
-		if _, err := fmt.Fprintf(w, "{\"key\":\"key/%010d\",\"value\":\"%s\"}\n", i, value[:b.value]); err != nil {
+		if _, err := fmt.Fprintf(w, line, i, value[:textBytes]); err != nil {
 			return err
 		}
 	}

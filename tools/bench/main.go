@@ -34,6 +34,7 @@ type options struct {
 	pipelines     bool
 	watchers      int
 	backups       list
+	follow        bool
 	pairs         int
 	idle          time.Duration
 	duration      time.Duration
@@ -113,16 +114,17 @@ func main() {
 	flag.BoolVar(&o.large, "large", false, "instead, load one manykv node with more data than it has memory")
 	flag.IntVar(&o.batch, "batch", 100, "keys per batch")
 	flag.IntVar(&o.value, "value-size", 256, "size of a value in bytes")
-	flag.IntVar(&o.keys, "keys", 0, "number of keys in the key space (default: 5 million in the comparison, 50 million with --large, otherwise 100,000)")
+	flag.IntVar(&o.keys, "keys", 0, "number of keys in the key space (default: 5 million in the comparison and with --follow, 50 million with --large, otherwise 100,000)")
 	flag.IntVar(&o.shards, "shards", 0, "number of manykv's shards; 0 means the default, two per node")
 	flag.Var(&o.each, "each-shards", "instead, measure manykv alone with each of these numbers of shards, separated by commas: set-many, get-many and the CPU time of idle nodes")
 	flag.BoolVar(&o.redisPort, "door", false, "instead, compare manykv's port for Redis clients with Redis")
 	flag.BoolVar(&o.pipelines, "pipelines", false, "instead, measure common Redis pipelines on manykv and on Redis; by default with 10,000 keys of 100 bytes and 21 rounds")
 	flag.IntVar(&o.watchers, "watchers", 0, "instead, measure manykv alone, with and without this number of watchers")
 	flag.Var(&o.backups, "backups", "instead, measure manykv alone: get-many with and without a backup at each of these `rates`, separated by commas, such as 32MiB,16MiB")
+	flag.BoolVar(&o.follow, "follow", false, "instead, measure manykv alone: import and set-many with and without a continuous backup, and its replay")
 	flag.IntVar(&o.pairs, "import", 0, "instead, measure manykv alone: import and restore of this number of pairs")
 	flag.DurationVar(&o.idle, "idle", 15*time.Second, "how long --each-shards measures idle nodes")
-	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: 2s in the comparison, 20s with --large, otherwise 5s)")
+	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: 2s in the comparison, 20s with --large or --follow, otherwise 5s)")
 	flag.DurationVar(&o.writeDuration, "write-duration", 30*time.Second, "how long the comparison measures writes; half as long with large values or three nodes")
 	flag.DurationVar(&o.warmUp, "warm-up", 5*time.Second, "how long the comparison and --large read before they measure reads")
 	flag.DurationVar(&o.recovery, "recovery", 30*time.Second, "how long the comparison reads after a restart or a change of leader; it measures the last third")
@@ -161,6 +163,8 @@ func (o *options) mode() (measure func(context.Context, *options, *report) error
 		measure, target = runWatch, "bench-watch"
 	case len(o.backups) > 0:
 		measure, target = runBackups, "bench-backup"
+	case o.follow:
+		measure, target, keys, duration = runFollow, "bench-follow", 5_000_000, 20*time.Second
 	case o.pairs > 0:
 		measure, target = runImport, fmt.Sprintf("bench-import PAIRS=%d", o.pairs)
 	case len(o.each) > 0:
@@ -245,7 +249,7 @@ func measureOp(ctx context.Context, l *benchload.Load, op string) (benchload.Res
 func command(target string) string {
 	var flags []string
 	flag.Visit(func(f *flag.Flag) {
-		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "large", "dir", "into", "door", "pipelines", "watchers", "backups", "import"}, f.Name) {
+		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "large", "dir", "into", "door", "pipelines", "watchers", "backups", "follow", "import"}, f.Name) {
 			flags = append(flags, "--"+f.Name+" "+f.Value.String())
 		}
 	})
