@@ -153,6 +153,11 @@ func ready(t *testing.T, url string) {
 	})
 }
 
+var metricName = regexp.MustCompile(`\bmanykv_[a-z_]+`)
+
+// followerPrefix begins the metrics that a follower has instead of a node.
+const followerPrefix = "manykv_backup_"
+
 // knownMetrics checks that a node has the metrics used by the chart's alerts and dashboard.
 func knownMetrics(t *testing.T, url string) {
 	t.Helper()
@@ -162,12 +167,12 @@ func knownMetrics(t *testing.T, url string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		names := regexp.MustCompile(`\bmanykv_[a-z_]+`).FindAllString(string(b), -1)
+		names := metricName.FindAllString(string(b), -1)
 		if len(names) == 0 {
 			t.Errorf("%s asks for nothing", file)
 		}
 		for _, name := range names {
-			if !strings.Contains(text, "\n"+name+"{") && !strings.Contains(text, "\n"+name+" ") {
+			if !strings.HasPrefix(name, followerPrefix) && !strings.Contains(text, "\n"+name+"{") && !strings.Contains(text, "\n"+name+" ") {
 				t.Errorf("%s asks for %s, which no node has", file, name)
 			}
 		}

@@ -2,6 +2,7 @@ package check
 
 import (
 	"os"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -61,6 +62,14 @@ topologySpreadConstraints: [{topologyKey: rack, maxSkew: 1, whenUnsatisfiable: D
 		has: "claimName: backups", hasNot: "--keep"},
 	{name: "backups by a role", values: "backup: {enabled: true, target: s3://b/kv/, serviceAccount: backup, extraEnv: [{name: GOMEMLIMIT, value: 1GiB}]}",
 		has: "serviceAccountName: backup\n"},
+	{name: "no follower, no alerts about it", values: "backup: {enabled: true, target: s3://b/}\nprometheusRule: {enabled: true}", has: "kind: CronJob", hasNot: "follower"},
+	{name: "a follower alone", values: "backup: {target: /backups/, persistentVolumeClaim: backups, follow: {enabled: true, keepFor: ''}}",
+		has: "strategy: { type: Recreate }", hasNot: "--keep"},
+	{name: "alerts about a follower", values: "backup: {target: s3://b/, follow: {enabled: true}}\nserviceMonitor: {enabled: true}\nprometheusRule: {enabled: true}",
+		has: `absent(manykv_backup_age_seconds{job="kv-manykv-follower", namespace="stores"})`},
+	{name: "a follower's network policy", values: "backup: {target: s3://b/, follow: {enabled: true}}\nnetworkPolicy: {enabled: true, monitoring: [{podSelector: {matchLabels: {app: prometheus}}}]}",
+		has: "component: follower\n  policyTypes: [Ingress]\n  ingress:\n    - ports:\n        - port: http\n          protocol: TCP\n      from:"},
+	{name: "commands with a private key", values: "commands: {enabled: true, identitySecret: key}", has: "secretName: key,"},
 	{name: "a pod for commands", values: "commands: {enabled: true}", has: "name: GOMEMLIMIT", hasNot: "claimName"},
 	{name: "commands with files and secrets", values: "commands: {enabled: true, persistentVolumeClaim: files, clientSecret: admin, secret: s3, serviceAccount: ops, extraEnv: [{name: GOMEMLIMIT, value: 1GiB}]}",
 		has: "claimName: files", hasNot: "MEMORY_MIB"},
@@ -128,6 +137,10 @@ func TestRefusedValues(t *testing.T) {
 		{"backup: {enabled: true, target: /backups/}", "backup.persistentVolumeClaim is missing"},
 		{"backup: {enabled: true, target: s3://b/one}", "target"},
 		{"backup: {enabled: true, target: s3://b/, keep: -1}", "keep"},
+		{"backup: {follow: {enabled: true}}", "backup.target is missing"},
+		{"backup: {target: /backups/, follow: {enabled: true}}", "backup.persistentVolumeClaim is missing"},
+		{"backup: {follow: {keepFor: 7 days}}", "keepFor"},
+		{"backup: {encryptTo: [AGE-SECRET-KEY-1ABC]}", "encryptTo"},
 		{"api: {enabled: true, hosts: ['https://kv.example.com']}", "hosts"},
 		{"networkPolicy: {enabled: true, clients: [{matchLabels: {a: b}}]}", "matchLabels"},
 	} {
@@ -136,6 +149,32 @@ func TestRefusedValues(t *testing.T) {
 				t.Errorf("Helm %s, %s: got error %v, want one that names %s", helm, g.values, err, g.why)
 			}
 		}
+	}
+}
+
+// TestFollowerSharesTheValuesOfTheCronJob: the two pods differ only in their arguments and the port for metrics.
+func TestFollowerSharesTheValuesOfTheCronJob(t *testing.T) {
+	rendered, err := render("kv", "stores", `backup: {enabled: true, extraArgs: [--verify], follow: {enabled: true, extraArgs: [--rate=100MiB]},
+  target: /backups/, encryptTo: [age1a, age1b], persistentVolumeClaim: backups, secret: s3, serviceAccount: backup, clientSecret: admin}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	job := podsOf(t, rendered["manykv/templates/backup-cronjob.yaml"])[0]
+	follower := podsOf(t, rendered["manykv/templates/backup-follower.yaml"])[0]
+	const shared = "backup /backups/ --config=/client/client.toml --encrypt-to=age1a --encrypt-to=age1b "
+	if got, want := strings.Join(job.Containers[0].Args, " "), shared+"--keep=7 --verify"; got != want {
+		t.Errorf("the CronJob runs %q, want %q", got, want)
+	}
+	c := &follower.Containers[0]
+	if got, want := strings.Join(c.Args, " "), shared+"--follow --http=:9400 --keep-for=7d --rate=100MiB"; got != want {
+		t.Errorf("the follower runs %q, want %q", got, want)
+	}
+	if len(c.Ports) != 1 || c.Ports[0].Name != "http" || c.Ports[0].ContainerPort != 9400 {
+		t.Errorf("the follower has the ports %v, want http at 9400", c.Ports)
+	}
+	c.Args, c.Ports, follower.RestartPolicy = job.Containers[0].Args, nil, job.RestartPolicy
+	if !reflect.DeepEqual(follower, job) {
+		t.Errorf("the follower's pod is\n%v\nwant that of the CronJob:\n%v", follower, job)
 	}
 }
 

@@ -54,7 +54,7 @@ func TestRestrictedNamespace(t *testing.T) {
 		}
 		streams[file] = string(b)
 	}
-	for _, given := range []string{"", "tls: {mode: certManager, certManager: {gossipKeySecret: gossip}}", "backup: {enabled: true, target: s3://b/}"} {
+	for _, given := range []string{"", "tls: {mode: certManager, certManager: {gossipKeySecret: gossip}}", "backup: {enabled: true, target: s3://b/, follow: {enabled: true}}"} {
 		rendered, err := render("kv", "stores", given)
 		if err != nil {
 			t.Fatal(err)
@@ -77,13 +77,13 @@ func TestRestrictedNamespace(t *testing.T) {
 
 // TestNamespaceWithAQuota, which wants to know all that a container may use: people say that of the nodes.
 func TestNamespaceWithAQuota(t *testing.T) {
-	rendered, err := render("kv", "stores", "resources: {limits: {cpu: 2}}\nbackup: {enabled: true, target: s3://b/}")
+	rendered, err := render("kv", "stores", "resources: {limits: {cpu: 2}}\nbackup: {enabled: true, target: s3://b/, follow: {enabled: true}}")
 	if err != nil {
 		t.Fatal(err)
 	}
 	pods := podsOf(t, manifests(rendered))
-	if len(pods) != 5 {
-		t.Errorf("got %d pods, want those of the StatefulSet, the Job, both CronJobs and the test", len(pods))
+	if len(pods) != 6 {
+		t.Errorf("got %d pods, want those of the StatefulSet, the Job, both CronJobs, the follower and the test", len(pods))
 	}
 	for _, pod := range pods {
 		for _, c := range append(pod.InitContainers, pod.Containers...) {

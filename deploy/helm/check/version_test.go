@@ -75,7 +75,7 @@ func TestVersionIsNew(t *testing.T) {
 
 // TestValuesOfTheManual: the chart accepts what the manual's Helm commands set.
 func TestValuesOfTheManual(t *testing.T) {
-	sets := regexp.MustCompile(`--set ([\w.]+=[^\s`+"`"+`]+)`).FindAllStringSubmatch(read(t, manual), -1)
+	sets := regexp.MustCompile(`--set ([\w.]+=[^\s`+"`"+`]+)`).FindAllStringSubmatch(read(t, manual)+read(t, repository+"docs/backup.md"), -1)
 	if len(sets) == 0 {
 		t.Fatal("the manual sets no values")
 	}

@@ -102,14 +102,25 @@ redis:
   open: false
 
 backup:
-  # Back up the cluster on a schedule (docs/backup.md#kubernetes).
+  follow:
+    # Back up all changes, so that any moment can be restored (docs/backup.md#kubernetes). Shares the values from `target` on.
+    enabled: false
+    # How long moments stay restorable; empty: forever.
+    keepFor: 7d
+    # Extra arguments of `manykv backup --follow`, such as `[--rate=100MiB]`.
+    extraArgs: []
+  # Make full backups on a schedule, with or without `follow`.
   enabled: false
   # Cron schedule in the time zone of Kubernetes' controllers, usually UTC.
   schedule: 0 3 * * *
+  # Number of this cluster's scheduled backups to keep; 0: all. Those of an earlier installation are never deleted.
+  keep: 7
+  # Extra arguments of the scheduled `manykv backup`, such as `[--verify, --rate=100MiB]`.
+  extraArgs: []
   # `s3://BUCKET/DIRECTORY/`, or `/backups/` on the volume below.
   target: ""
-  # Number of this cluster's backups to keep; 0: all. Those of an earlier installation are never deleted.
-  keep: 7
+  # Public keys to encrypt to, such as `[age1…]`; empty: no encryption.
+  encryptTo: []
   # Secret with environment variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   secret: ""
   # Service account that has a role on EKS, instead of keys; empty: the namespace's default.
@@ -118,10 +129,9 @@ backup:
   persistentVolumeClaim: ""
   # Secret with client.toml and the files it names, of an admin of all buckets; empty: that of `helm test`.
   clientSecret: ""
-  # Extra arguments of `manykv backup`, such as `[--verify, --rate=100MiB]`.
-  extraArgs: []
   # Extra environment variables, such as `[{name: AWS_REGION, value: eu-central-1}]`.
   extraEnv: []
+  # The follower holds up to 160 MiB of changes, and its upload buffers. It needs more CPU time as the cluster takes more writes.
   resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {cpu: "2", memory: 1Gi}}
 
 commands:
@@ -133,6 +143,8 @@ commands:
   clientSecret: ""
   # Secret with environment variables, such as AWS_ACCESS_KEY_ID or REDISCLI_AUTH.
   secret: ""
+  # Secret with the private key of encrypted backups, mounted at /identity.
+  identitySecret: ""
   # Service account that has a role on EKS; empty: the namespace's default.
   serviceAccount: ""
   # Extra environment variables, such as `[{name: AWS_REGION, value: eu-central-1}]`.

@@ -53,7 +53,15 @@ spec:
               mountPath: /client
             - name: work
               mountPath: /work
+            {{- if .identitySecret }}
+            - name: identity
+              mountPath: /identity
+            {{- end }}
       volumes:
+        {{- with .identitySecret }}
+        - name: identity
+          secret: { secretName: {{ . }}, defaultMode: 0440 }
+        {{- end }}
         {{- if .clientSecret }}
         - name: client
           secret: { secretName: {{ .clientSecret }}, defaultMode: 0440 }

@@ -102,4 +102,27 @@ spec:
           labels: { severity: warning }
           annotations:
             summary: "The log of {{`{{ $labels.pod }}`}} cannot be truncated: another node is catching up, or a disk is slow"
+        {{- if ((.Values.backup).follow).enabled }}
+        {{- $follower := printf "job=\"%s-follower\", namespace=%q" (include "manykv.fullname" .) .Release.Namespace }}
+        - alert: ManykvBackupBehind
+          expr: manykv_backup_age_seconds{ {{- $follower -}} } > 120
+          for: 5m
+          labels: { severity: critical }
+          annotations:
+            summary: "Writes of the last {{`{{ $value | humanizeDuration }}`}} cannot be restored: read the log of {{`{{ $labels.pod }}`}}"
+        - alert: ManykvBackupAbsent
+          expr: absent(manykv_backup_age_seconds{ {{- $follower -}} })
+          for: 5m
+          labels: { severity: critical }
+          annotations:
+            summary: "{{`{{ $labels.job }}`}} is not running, or is not scraped, so new writes may not be backed up"
+        - alert: ManykvBackupGap
+          # A follower counts the gap of its own restart before the first scrape, where increase() does not see it.
+          expr: >-
+            increase(manykv_backup_gaps_total{ {{- $follower -}} }[1h]) > 0
+            or manykv_backup_gaps_total{ {{- $follower -}} } > 0 and time() - process_start_time_seconds{ {{- $follower -}} } < 3600
+          labels: { severity: warning }
+          annotations:
+            summary: "{{`{{ $labels.job }}`}} has missed changes, so some moments cannot be restored: see 'manykv backup --list'"
+        {{- end }}
 {{- end }}
