@@ -59,10 +59,16 @@ manykv user set default --secret`,
 	"backup": `
 manykv backup cluster.backup --verify
 manykv backup backups/ --keep 7
-manykv backup s3://my-bucket/manykv/ --rate 100MiB`,
+manykv backup s3://my-bucket/manykv/ --rate 100MiB
+manykv backup s3://my-bucket/manykv/ --follow --keep-for 7d
+manykv backup s3://my-bucket/manykv/ --list`,
+	"history": `
+manykv history backups/ orders order-17
+manykv history backups/ orders --since 2026-12-28T09:00:00Z`,
 	"restore": `
 manykv restore cluster.backup
-manykv restore s3://my-bucket/manykv/ --bucket files --as files-yesterday`,
+manykv restore s3://my-bucket/manykv/ --bucket files --as files-yesterday
+manykv restore backups/ --at 2026-12-28T09:41:00Z --bucket orders --as orders-before`,
 	"recover": `
 manykv recover /mnt/n1 /mnt/n4
 manykv recover /mnt/n1 /mnt/n4 --out new --node n1=n1.example:7400`,
