@@ -18,8 +18,12 @@ func TestEveryDurationFlagAcceptsDays(t *testing.T) {
 				return
 			}
 			checked++
-			if err := flag.Value.Set("7d"); err != nil {
-				t.Errorf("%s --%s 7d: %v", cmd.CommandPath(), flag.Name, err)
+			days := "7d"
+			if cmd.Name() == "backup" && flag.Name == "interval" { // at most a minute
+				days = "0.0005d"
+			}
+			if err := flag.Value.Set(days); err != nil {
+				t.Errorf("%s --%s %s: %v", cmd.CommandPath(), flag.Name, days, err)
 			}
 		})
 	}
