@@ -43,7 +43,7 @@ func (c *Client) PollCatalogue(ctx context.Context, known *Catalogue, restorable
 		r.From = strconv.FormatUint(known.index, 10)
 	}
 	if !restorable.IsZero() {
-		r.Most = max(1, int(time.Since(restorable).Seconds()))
+		r.Most = max(1, int(time.Since(restorable).Abs().Seconds())) // it is in the future if the clock went back
 	}
 	a, sent, err := c.poll(ctx, r)
 	switch {

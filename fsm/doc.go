@@ -87,9 +87,10 @@
 //
 // A new command for data shards touches three files:
 //
-//  1. kv/kind.go gets its kind and its name. Raise lastDataKind there.
+//  1. kv/kind.go gets its kind and its name. The numbers up to lastDataKind are taken, so use one after the
+//     catalogue's, and add it to CheckKnown.
 //  2. A file of this package gets the functions that encode and apply it. The end of order.go is an example.
-//  3. data.go gets a case in Data.command.
+//  3. data.go gets a case in Data.command. If the command reads rows from Pebble, readsPebble must say so.
 //
 // Add its cost to the table above. A command that clients send, and that sessions must apply only once, is encoded in
 // kv/command.go, decoded in kv/write.go and applied in write.go instead. Nodes stop at a kind that they do not know, so

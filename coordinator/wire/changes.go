@@ -30,7 +30,8 @@ type ChangePage struct {
 	Sent, Received time.Time
 }
 
-// Child is a shard that was split off at or before ChangePage.Next. Its changes after Born are its own.
+// Child is a shard that was split off at or before ChangePage.Next. Its changes after Born are its own. A page
+// with changes does not continue beyond a split.
 type Child struct {
 	Shard sharding.Shard
 	Slots sharding.Range // the slots with which it began

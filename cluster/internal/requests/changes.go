@@ -54,17 +54,24 @@ func (s *Server) awaitAcknowledged(ctx context.Context, r Replica) (index uint64
 	return index, r.Data().Wait(ctx, index)
 }
 
-// fillChanges adds the entries after an index to a page, as far as they fit.
+// fillChanges adds the entries after an index to a page, as far as they fit, and up to the next split.
 func fillChanges(page *wire.ChangePage, r Replica, after uint64, size *watchAnswer) error {
 	entries, markAt, to := r.Data().Changes(after)
-	page.Next, page.NextTime = to, markAt(to).Time
-	page.Complete = true
-	if entries == nil {
-		page.Gone = true
+	page.Next, page.Gone = to, entries == nil
+	for _, c := range r.Data().Children() {
+		if c.Born > after && !page.Gone { // the child's changes follow the parent's up to here, but no later ones
+			page.Next = min(page.Next, c.Born)
+		}
+	}
+	page.NextTime, page.Complete = markAt(page.Next).Time, page.Next == to
+	if page.Gone {
 		return nil
 	}
 	page.AfterTime = markAt(after).Time
 	for entry := range entries {
+		if entry[0].Index > page.Next {
+			break
+		}
 		changes, err := appendChanges(page.Changes, r, entry, markAt(entry[0].Index), size)
 		switch {
 		case err == nil:

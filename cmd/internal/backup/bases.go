@@ -47,7 +47,7 @@ func (f *follower) startBase(ctx context.Context) {
 		defer f.mu.Unlock()
 		f.scanning = false
 		if err == nil {
-			b.Ready = MomentOf(time.Now()) + tolerance
+			b.Ready = max(MomentOf(time.Now()), f.chain.newestChange()) + tolerance // the clock may have gone back
 			f.chain.addBase(b)
 		}
 		return nil

@@ -110,10 +110,15 @@ type Base struct {
 type Position struct {
 	Shard sharding.Shard `json:"shard"`
 	Slots sharding.Range `json:"slots"`
-	Index uint64         `json:"index"` // in the shard's log
-	Time  uint64         `json:"time"`  // the shard time at Index; 0: unknown
-	Until Moment         `json:"until"` // Index includes all writes that were acknowledged before this moment
-	Last  Moment         `json:"last"`  // of the newest change
+
+	// Parent and Born tell from which shard it was split off, and at which index.
+	Parent sharding.Shard `json:"parent,omitempty"`
+	Born   uint64         `json:"born,omitempty"`
+
+	Index uint64 `json:"index"` // in the shard's log
+	Time  uint64 `json:"time"`  // the shard time at Index; 0: unknown
+	Until Moment `json:"until"` // Index includes all writes that were acknowledged before this moment
+	Last  Moment `json:"last"`  // of the newest change
 
 	// In this term, a moment is the shard time plus an offset within these bounds.
 	Term      uint64 `json:"term"`
@@ -152,6 +157,15 @@ func (c *Chain) momentIn(earliest, latest Moment) Moment {
 		}
 	}
 	return (earliest+latest)/2 + 1 // after earliest, which may be restorable already
+}
+
+// newestChange returns a moment that no change in the archive is later than.
+func (c *Chain) newestChange() Moment {
+	newest := c.CatalogueUntil
+	for i := range c.Shards {
+		newest = max(newest, c.Shards[i].Until, c.Shards[i].Last)
+	}
+	return newest
 }
 
 // addBase records a complete base, and closes the gaps that began before it.
@@ -231,6 +245,14 @@ func (c *Chain) periods() (all []Period) {
 func (c *Chain) latest() time.Time {
 	if all := c.periods(); len(all) > 0 {
 		return all[len(all)-1].To
+	}
+	return time.Time{}
+}
+
+// earliest returns the earliest moment that can be restored, or the zero time.
+func (c *Chain) earliest() time.Time {
+	if all := c.periods(); len(all) > 0 {
+		return all[0].From
 	}
 	return time.Time{}
 }

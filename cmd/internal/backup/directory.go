@@ -216,7 +216,11 @@ func (c Config) SelectLatest(ctx context.Context, p *Place, cluster uint64, o Re
 	// A new cluster may have backed itself up before the restore.
 	all = slices.DeleteFunc(all, func(l listed) bool { return l.err == nil && l.cluster == formatCluster(cluster) && l.pairs == 0 })
 	latest := newest.Chain.latest()
+	other := slices.IndexFunc(all, func(l listed) bool { return l.cluster != newest.Cluster && (l.wanted > 0 || l.err != nil) })
+	routine := o.Bucket != "" && !o.Existing // in a cluster that once replaced another, and it overwrites nothing
 	switch {
+	case other >= 0 && newest.Cluster == formatCluster(cluster) && !routine:
+		return nil, nil, fmt.Errorf("%w: the continuous backup is this cluster's own, but %s may have the data of another", ErrAmbiguous, p.path(all[other].name))
 	case len(all) == 0 || all[0].name <= latest.Format(nameLayout):
 		return a, nil, nil
 	case all[0].cluster != newest.Cluster && !latest.IsZero():

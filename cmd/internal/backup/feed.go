@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 // This file reads the cluster for a follower: one goroutine polls each shard, and one the catalogue.
@@ -86,6 +87,9 @@ func (f *follower) followShard(ctx context.Context, i int) {
 		}
 		f.mu.Lock()
 		defer f.mu.Unlock()
+		if err := f.checkChildren(shard, page); err != nil {
+			return 0, err
+		}
 		known := len(f.chain.Shards)
 		f.addPage(i, page, changes)
 		for child := known; child < len(f.chain.Shards); child++ {
@@ -94,6 +98,17 @@ func (f *follower) followShard(ctx context.Context, i int) {
 		return pauseAfter(page), nil
 	}
 	f.work.Go(func() error { return f.repeat(ctx, fmt.Sprintf("shard %d", shard), poll) })
+}
+
+// checkChildren returns an error if a shard lacks a split that the archive has. The caller holds mu.
+func (f *follower) checkChildren(shard sharding.Shard, page *wire.ChangePage) error {
+	for i := range f.chain.Shards {
+		p := &f.chain.Shards[i]
+		if p.Parent == shard && page.Complete && !slices.ContainsFunc(page.Children, func(c wire.Child) bool { return c.Shard == p.Shard && c.Born == p.Born }) {
+			return fmt.Errorf("%w: this one lacks shard %d, as if its volumes had been restored from before a split", ErrOtherCluster, p.Shard)
+		}
+	}
+	return nil
 }
 
 func pauseAfter(page *wire.ChangePage) time.Duration {
@@ -112,7 +127,8 @@ func (f *follower) addPage(i int, page *wire.ChangePage, changes []wire.ShardCha
 	minOffset, maxOffset := p.offsets(page)
 	// A cluster whose volumes were restored has the same ID, and may reach the same index with other entries.
 	rolledBack := page.Term < p.Term || p.Time != 0 && page.AfterTime != p.Time
-	if page.Gone || rolledBack {
+	missed := page.Gone || rolledBack
+	if missed {
 		changes = nil
 		f.noteGap(p)
 	}
@@ -129,7 +145,7 @@ func (f *follower) addPage(i int, page *wire.ChangePage, changes []wire.ShardCha
 		}
 		f.open.add(&Change{At: at, Bucket: c.Bucket, Deleted: c.Deleted, Pair: Pair{Key: c.Key, Value: c.Value, Type: c.Type, Expires: expiry(at, c.Left)}})
 	}
-	if len(changes) == 0 || page.Complete || changes[len(changes)-1].Term == page.Term { // no entries of earlier terms are left
+	if missed || page.Complete || len(changes) > 0 && changes[len(changes)-1].Term == page.Term { // no entries of earlier terms matter
 		p.Term = page.Term
 		p.MinOffset, p.MaxOffset = minOffset, maxOffset
 	}
@@ -157,7 +173,7 @@ func (f *follower) noteGap(p *Position) {
 }
 
 // addChildren adds the shards that were split off a parent. They begin at the parent's Until before this page,
-// because they have taken writes since. The caller holds mu.
+// because they have taken writes since. A page ends at a split, so the parent's Last is not after it. The caller holds mu.
 func (f *follower) addChildren(i int, parent *Position, children []wire.Child) {
 	for _, c := range children {
 		if slices.ContainsFunc(f.chain.Shards, func(p Position) bool { return p.Shard == c.Shard }) {
@@ -165,7 +181,7 @@ func (f *follower) addChildren(i int, parent *Position, children []wire.Child) {
 		}
 		slots := &f.chain.Shards[i].Slots
 		slots.Last = min(slots.Last, c.Slots.First-1)
-		f.chain.Shards = append(f.chain.Shards, Position{Shard: c.Shard, Slots: c.Slots, Index: c.Born, Until: parent.Until, Last: parent.Last})
+		f.chain.Shards = append(f.chain.Shards, Position{Shard: c.Shard, Slots: c.Slots, Parent: parent.Shard, Born: c.Born, Index: c.Born, Until: parent.Until, Last: parent.Last})
 	}
 }
 
@@ -203,6 +219,8 @@ func (p *Position) span(c *wire.ShardChange, page *wire.ChangePage, minOffset, m
 func (f *follower) followCatalogue(ctx context.Context) error {
 	var known *client.Catalogue
 	var digest []byte
+	var size int
+	var clockBehind bool
 	return f.repeat(ctx, "the buckets and users", func(ctx context.Context) (time.Duration, error) {
 		current, sent, err := f.from.PollCatalogue(ctx, known, f.latest())
 		if err != nil {
@@ -215,11 +233,17 @@ func (f *follower) followCatalogue(ctx context.Context) error {
 				return 0, err
 			}
 			sum := sha256.Sum256(text)
-			known, digest = current, sum[:]
+			known = current
+			digest, size = sum[:], len(text)
 		}
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.catalogue = current
+		f.catalogue, f.catalogueBytes = current, size
+		wasBehind := clockBehind
+		clockBehind = MomentOf(sent) < f.chain.CatalogueUntil-tolerance
+		if clockBehind && !wasBehind {
+			f.Note(fmt.Sprintf("this machine's clock is behind the archive: new changes cannot be restored until it reaches %s", f.chain.CatalogueUntil))
+		}
 		if c := f.chain; !bytes.Equal(digest, c.CatalogueDigest) {
 			c.CatalogueDigest = digest
 			f.catalogueChanged = c.momentIn(c.CatalogueUntil, MomentOf(received))
@@ -232,9 +256,8 @@ func (f *follower) followCatalogue(ctx context.Context) error {
 
 // addCatalogue adds the current catalogue to the open segment. The caller holds mu.
 func (f *follower) addCatalogue(at Moment) {
-	const entryBytes = 128 // roughly, for a bucket or a user
 	buckets, users := fromCatalogue(f.catalogue)
 	f.open.manifest.Catalogues = append(f.open.manifest.Catalogues, Catalogue{At: at, Buckets: buckets, Users: users})
-	f.open.bytes += entryBytes * (len(buckets) + len(users))
+	f.open.bytes += f.catalogueBytes
 	f.chain.CatalogueIn = f.chain.Number
 }

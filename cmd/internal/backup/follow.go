@@ -30,6 +30,10 @@ const (
 	maxSegmentBytes = 64 << 20
 	// segmentCost is the work of opening a segment, in bytes that could be restored meanwhile.
 	segmentCost = 64 << 10
+	// A follower that has written establishedSegments in a row continues after up to collisionRetries collisions. A
+	// second follower, which was probably started by mistake, exits at its first.
+	establishedSegments = 5
+	collisionRetries    = 5
 	// lastSegmentTimeout is how long a follower that stops tries to write what it has read.
 	lastSegmentTimeout = 10 * time.Second
 )
@@ -54,6 +58,7 @@ type follower struct {
 	from    *client.Client
 	to      *Place
 	cluster string
+	started time.Time
 	work    *errgroup.Group // all goroutines but that of write
 
 	due    signal.Flag           // the open segment should be written now
@@ -65,6 +70,7 @@ type follower struct {
 	open             *segment
 	catalogue        *client.Catalogue // nil until it has been read
 	catalogueChanged Moment            // when it last changed, if that was in this run
+	catalogueBytes   int               // its size as JSON
 	scanning         bool              // a base is being written
 }
 
@@ -73,13 +79,30 @@ type follower struct {
 func (c Config) Follow(ctx context.Context, from *client.Client, to *Place, o FollowOptions) error {
 	o.Interval = cmp.Or(o.Interval, DefaultInterval)
 	o.minReplayBytes = cmp.Or(o.minReplayBytes, minReplayBytes)
-	f := &follower{Config: c.withDefaults(), FollowOptions: o, from: from, to: to, open: &segment{}, due: signal.NewFlag()}
-	if err := f.resume(ctx); err != nil {
-		return err
-	}
+	f := &follower{Config: c.withDefaults(), FollowOptions: o, from: from, to: to, started: time.Now(), due: signal.NewFlag()}
+	f.stored.Store(&Chain{})
 	if o.Metrics != nil {
 		o.Metrics.MustRegister(f.metrics()...)
 	}
+	for retries := 0; ; retries-- {
+		if err := f.resume(ctx); err != nil {
+			return err
+		}
+		first := f.chain.Number
+		err := f.run(ctx)
+		if f.stored.Load().Number >= first+establishedSegments-1 {
+			retries = collisionRetries
+		}
+		if !errors.Is(err, ErrTwoFollowers) || retries == 0 || ctx.Err() != nil {
+			return err
+		}
+		f.Note(fmt.Sprintf("%v; continuing after it, so that the newer follower exits", err))
+		f.due.Raise() // before the other one writes again
+	}
+}
+
+// run follows the cluster from the state that resume has set.
+func (f *follower) run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	f.work, ctx = errgroup.WithContext(ctx)
@@ -89,7 +112,7 @@ func (c Config) Follow(ctx context.Context, from *client.Client, to *Place, o Fo
 	}
 	f.mu.Unlock()
 	f.work.Go(func() error { return f.followCatalogue(ctx) })
-	if o.KeepFor > 0 {
+	if f.KeepFor > 0 {
 		f.work.Go(func() error { return f.retain(ctx) })
 	}
 	unwritten, err := f.write(ctx)
@@ -107,6 +130,7 @@ func (f *follower) resume(ctx context.Context) error {
 		return err
 	}
 	f.cluster = formatCluster(nodes.Cluster)
+	f.open, f.catalogue = &segment{}, nil
 	if err := f.to.makeDir(); err != nil {
 		return err
 	}
@@ -114,9 +138,8 @@ func (f *follower) resume(ctx context.Context) error {
 	if errors.Is(err, ErrNone) {
 		f.chain = &Chain{Number: 1, Gaps: []Gap{}}
 		for _, g := range nodes.Groups {
-			f.chain.Shards = append(f.chain.Shards, Position{Shard: g.Shard, Slots: g.Range, Index: wire.FromNow})
+			f.chain.Shards = append(f.chain.Shards, Position{Shard: g.Shard, Slots: g.Range, Parent: g.Parent, Born: g.Born, Index: wire.FromNow})
 		}
-		f.stored.Store(&Chain{})
 		f.Note("beginning an archive in " + f.to.text)
 		return nil
 	}
@@ -196,7 +219,9 @@ func (f *follower) cut() *segment {
 		c.Until = min(c.Until, c.Shards[i].Until)
 	}
 	if latest := c.latest(); f.KeepFor > 0 && !latest.IsZero() { // the latest moment stays, however old it is
-		c.Since = max(c.Since, min(MomentOf(time.Now().Add(-f.KeepFor)), MomentOf(latest)))
+		// A clock that jumps ahead must not delete everything.
+		now := min(MomentOf(time.Now()), MomentOf(f.started.Add(time.Since(f.started))))
+		c.Since = max(c.Since, min(now-Moment(f.KeepFor.Milliseconds()), MomentOf(latest)))
 	}
 	c.tidyGaps()
 	s.manifest.Cluster, s.manifest.Program = f.cluster, f.Program
@@ -271,12 +296,11 @@ func (f *follower) noteStored(c *Chain, attempts int) {
 func (f *follower) latest() time.Time { return f.stored.Load().latest() }
 
 func (f *follower) metrics() []prometheus.Collector {
-	started := time.Now()
 	return []prometheus.Collector{
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "manykv_backup_age_seconds",
 			Help: "Age of the latest moment that can be restored, or the time since the start if there is none yet.",
-		}, func() float64 { return time.Since(cmp.Or(f.latest(), started)).Seconds() }),
+		}, func() float64 { return time.Since(cmp.Or(f.latest(), f.started)).Abs().Seconds() }), // it is in the future if the clock went back
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "manykv_backup_gaps_total",
 			Help: "Times that changes of a shard were missed, so that it had to be read again.",

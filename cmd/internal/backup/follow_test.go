@@ -2,7 +2,6 @@ package backup
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"io"
 	"maps"
@@ -188,17 +187,11 @@ func TestChangesKeepTheirTimesWhileTheFollowerOrItsTargetIsAway(t *testing.T) {
 func TestADirectoryHasOneFollowerAndOneCluster(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	s.follow()()
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error)
-	for range 2 {
-		go func() { ended <- s.run(ctx) }()
-	}
-	wantError(t, <-ended, ErrTwoFollowers, "it has written")
+	stop := s.follow() // it fails the test if it is the one that exits
+	wantError(t, s.run(t.Context()), ErrTwoFollowers, "it has written")
 	s.set("k", "v")
 	s.await(time.Now().Add(time.Second))
-	cancel()
-	testkit.Must(t, <-ended)
+	stop()
 	s.expect(time.Time{}, map[string]string{"k": "v"})
 
 	s.client = startCluster(t)
@@ -346,4 +339,38 @@ func TestEncryptedBackups(t *testing.T) {
 	}
 	testkit.Must(t, os.WriteFile(path, content[:len(content)-100], 0o600))
 	wantError(t, verify(), ErrDamaged, "")
+}
+
+func TestChangesKeepTheirTimesAcrossASplit(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	setAll := func(value string) map[string]string {
+		for i := range 100 {
+			s.set(fmt.Sprint(i), value)
+		}
+		return contentOf(t, s.client, "b")
+	}
+	s.follow()()
+	setAll("before the split")
+	splitShard(t, s.client, 1)
+	want := setAll("after the split")
+	between := s.moment()
+	last := setAll("later")
+	s.follow()
+	s.expect(between, want)
+	s.await(time.Now().Add(time.Second))
+	s.expect(time.Time{}, last)
+}
+
+func TestANewClustersArchiveDoesNotHideTheLostClustersBackup(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.follow()()
+	dir := place(t, s.dir)
+	_, err := dir.File(day(1)).Write(t.Context(), anyCluster, func(w io.Writer) error { return incompressible(w, 1) })
+	testkit.Must(t, err)
+	nodes, err := s.client.Nodes(t.Context())
+	testkit.Must(t, err)
+	_, _, err = Config{}.SelectLatest(t.Context(), dir, nodes.Cluster, RestoreOptions{})
+	wantError(t, err, ErrAmbiguous, day(1))
 }

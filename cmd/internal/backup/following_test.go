@@ -17,6 +17,7 @@ import (
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 // site is a cluster with the bucket "b", and a directory for its archive.
@@ -186,4 +187,17 @@ func wantError(t *testing.T, err, class error, text string) {
 	}
 }
 
-func sampleHash() []byte { return kv.AppendHash(nil, []kv.Field{{Name: []byte("f"), Value: []byte("v")}}) }
+func sampleHash() []byte {
+	return kv.AppendHash(nil, []kv.Field{{Name: []byte("f"), Value: []byte("v")}})
+}
+
+func splitShard(t *testing.T, c *client.Client, shard sharding.Shard) {
+	before, err := c.Nodes(t.Context())
+	testkit.Must(t, err)
+	_, err = c.SplitShard(t.Context(), shard)
+	testkit.Must(t, err)
+	testkit.Await(t, "the shard is split", func() bool {
+		m, err := c.Nodes(t.Context())
+		return err == nil && len(m.Groups) > len(before.Groups)
+	})
+}

@@ -72,7 +72,7 @@ func (a *Archive) History(ctx context.Context, bucket string, key *string, since
 		}
 	}
 	if len(h.ids) == 0 {
-		return fmt.Errorf("%w: the archive has no bucket %q in that time", kv.ErrNoSuchStore, bucket)
+		return fmt.Errorf("%w %q since %s", ErrNoBucket, bucket, max(h.since, MomentOf(newest.Chain.earliest())))
 	}
 	for r, err := range a.read(ctx, first, newest.Chain.Number) {
 		if err != nil {

@@ -43,6 +43,9 @@ func (c Config) RestoreAt(ctx context.Context, a *Archive, at time.Time, to *cli
 		return nil, err
 	}
 	chosen, err := choose(catalogue.Buckets, o)
+	if err == nil && len(chosen)+len(catalogue.Users) == 0 { // success would suggest that the data is back
+		err = ErrNoBucket
+	}
 	if err != nil {
 		return nil, fmt.Errorf("at %s, %w", p.at, err)
 	}

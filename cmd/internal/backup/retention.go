@@ -13,7 +13,7 @@ const maxRetentionPause = 10 * time.Minute
 
 // retain deletes old files until ctx ends.
 func (f *follower) retain(ctx context.Context) error {
-	for wait.For(ctx, min(max(f.KeepFor/10, f.Interval), maxRetentionPause)) {
+	for wait.For(ctx, min(max(f.KeepFor/10, establishedSegments*f.Interval), maxRetentionPause)) {
 		if err := f.to.prune(ctx, f.stored.Load().Since); err != nil && ctx.Err() == nil {
 			f.Note(fmt.Sprintf("cannot delete old files, and will try again: %v", err))
 		}

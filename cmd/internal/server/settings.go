@@ -156,7 +156,7 @@ var help = map[string]string{
 	"cache_bytes":        fmt.Sprintf("size of the block cache, which keeps indexes, filters and other parts of the tables on disk in memory; at least %s; 0 means a share of memory", inUnits(cluster.MinCacheBytes)),
 	"value_cache_bytes":  fmt.Sprintf("size of the value cache, which keeps pairs in memory; at least %s; 0 means a share of memory", inUnits(cluster.MinCacheBytes)),
 	"write_buffer_bytes": fmt.Sprintf("size of the write buffers, which collect writes in memory before they are flushed to the tables on disk; at least %s; 0 means a share of memory", inUnits(cluster.MinCacheBytes)),
-	"event_bytes":        fmt.Sprintf("memory for recent changes, from which watchers resume; at least %s; 0 means a share of memory", inUnits(cluster.MinCacheBytes)),
+	"event_bytes":        fmt.Sprintf("memory for recent changes, from which watchers and continuous backups resume; at least %s; 0 means a share of memory", inUnits(cluster.MinCacheBytes)),
 	"request_bytes":      fmt.Sprintf("size of each of a node's eight memory budgets for requests, writes and responses, including those of Redis and HTTP clients. Requests beyond a budget are refused as busy; at least %s; 0 means a share of memory", inUnits(cluster.MinRequestBytes)),
 	"http":               "TCP address, `host:port`, to serve /metrics, /healthz and /readyz on (default: not served); anyone who can reach it can read them",
 	"pprof":              "also serve Go profiles on the http address, under /debug/pprof/",
