@@ -31,6 +31,8 @@ type Config struct {
 	Pace int
 	// Releases are builds of other versions, which nodes also run; only for the first third of a run that changes the layout.
 	Releases []testbed.Program
+	// S3Server is the path of versitygw, to which the task backup then writes; default: it writes to a directory.
+	S3Server string
 	// Progress receives a line every few seconds; default: none.
 	Progress io.Writer
 	// Replay is the command that repeats the run.
@@ -38,7 +40,7 @@ type Config struct {
 }
 
 const (
-	redisTask, pipelinesTask, limitsTask = "redis", "pipelines", "limits"
+	redisTask, pipelinesTask, limitsTask, backupTask = "redis", "pipelines", "limits", "backup"
 	// registerWorkers is the number of concurrent callers in the task registers.
 	registerWorkers = 16
 	runPace         = 400
@@ -72,11 +74,11 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 // TaskNames are the names of all tasks.
-var TaskNames = []string{"registers", "adds", "counters", "sessions", "listing", "large", "expiry", "watching", redisTask, pipelinesTask, "ordered", "reindexing", limitsTask}
+var TaskNames = []string{"registers", "adds", "counters", "sessions", "listing", "large", "expiry", "watching", redisTask, pipelinesTask, "ordered", "reindexing", limitsTask, backupTask}
 
 // needsNewest reports whether a task uses features that clusters with older formats lack.
 func needsNewest(task string) bool {
-	return slices.Contains([]string{"expiry", "watching", redisTask, "ordered", "reindexing", limitsTask}, task)
+	return slices.Contains([]string{"expiry", "watching", redisTask, "ordered", "reindexing", limitsTask, backupTask}, task)
 }
 
 // upgrades reports whether a run begins with released versions and leaves them behind, so that shards can split.

@@ -18,6 +18,17 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
+// checkRestores checks the archive of the task backup, and stops its follower.
+func (r *run) checkRestores(ctx context.Context) {
+	const restoresTime = 10 * time.Minute // an archive can have some GiB
+	ctx, cancel := context.WithTimeout(ctx, restoresTime)
+	defer cancel()
+	if task, ok := r.tasks[backupTask].(*workload.Backup); ok {
+		figures, err := task.CheckArchive(ctx, r.clients[0])
+		r.check(backupTask+": restores", err, figures)
+	}
+}
+
 // checkFinalState makes each task check all of its data again, through each route, and checks the nodes
 // for leaks.
 func (r *run) checkFinalState(ctx context.Context) {

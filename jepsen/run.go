@@ -71,6 +71,9 @@ func Run(ctx context.Context, cfg Config) (_ *report.Run, err error) {
 	if slices.Contains(cfg.Tasks, limitsTask) {
 		cfg.DiskReserveBytes = fault.DiskReserve
 	}
+	if slices.Contains(cfg.Tasks, backupTask) {
+		cfg.EventBytes = workload.BackupEventBytes
+	}
 	began := time.Now()
 	r := &run{cfg: cfg, history: check.NewHistory(), tally: workload.NewTally(), tasks: make(map[string]workload.Task)}
 	r.upgraded, r.endUpgrade = context.WithCancel(context.Background())
@@ -87,6 +90,7 @@ func Run(ctx context.Context, cfg Config) (_ *report.Run, err error) {
 	}
 	if !r.broken.Load() {
 		r.heal(ctx)
+		r.checkRestores(ctx)
 		r.checkFinalState(ctx)
 	}
 	r.judge(ctx, result)

@@ -18,7 +18,7 @@ func (r *run) createBuckets(ctx context.Context, asking *client.Client, late boo
 		if r.cfg.late(name) != late {
 			continue
 		}
-		if err := testbed.CreateBucket(ctx, asking, name, kv.BucketOptions{HashTags: name == redisTask || name == limitsTask}); err != nil {
+		if err := testbed.CreateBucket(ctx, asking, name, kv.BucketOptions{HashTags: name == redisTask || name == limitsTask || name == backupTask}); err != nil {
 			return err
 		}
 	}
@@ -102,6 +102,12 @@ func (r *run) addTask(ctx context.Context, name string) error {
 		r.tasks[name] = &workload.Sessions{Access: access, Callers: 2, Large: true}
 	case limitsTask:
 		r.tasks[name] = &workload.Sessions{Access: access, Limits: true}
+	case backupTask:
+		follower, err := r.cluster.NewFollower(ctx, r.cfg.S3Server)
+		if err != nil {
+			return err
+		}
+		r.tasks[name] = workload.NewBackup(access, follower)
 	}
 	return nil
 }

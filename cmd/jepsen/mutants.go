@@ -60,6 +60,10 @@ var faultMixes = map[seededbug.Name]faultMix{
 	seededbug.DeletesDoNotWait:      {faults: leaders, tasks: []string{"redis"}},
 	seededbug.SharedCommitUnchecked: {faults: leaders, tasks: []string{"redis"}},
 	seededbug.HashStoredAsString:    {faults: leaders, tasks: []string{"redis"}},
+
+	seededbug.BackupSkipsChange:   {faults: leaders, tasks: []string{"backup"}},
+	seededbug.BackupLosesDeletion: {faults: leaders, tasks: []string{"backup"}},
+	seededbug.BackupHidesGap:      {faults: leaders, tasks: []string{"backup"}},
 }
 
 type detection struct {

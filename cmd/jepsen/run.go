@@ -47,6 +47,7 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.IntVar(&o.Pace, "pace", 0, "maximum calls per second of the task registers; 0: 400")
 	f.Int64Var(&o.journalMiB, "journal", 8, "size in `MiB` at which nodes take snapshots and truncate their journals; 0: manykv's default, which runs never reach")
 	f.StringVar(&o.Carrier, "carrier", "", "auto, tcp or quic: the `setting` of nodes and clients (default auto)")
+	f.StringVar(&o.S3Server, "s3server", "", "path of the `program` versitygw, which the run starts for the task backup (default: a directory instead of S3)")
 	f.StringVar(&o.binary, "binary", "", "path of the `program` manykv (default: build it)")
 	f.StringVar(&o.dir, "dir", "", "`directory` for the report (default: jepsen-runs/TIME-SEED)")
 	f.BoolVar(&o.noNetwork, "no-network", false, "inject no network faults")
@@ -203,6 +204,9 @@ func (o *options) replay() string {
 	}
 	if o.First != "" {
 		args = append(args, "--first", "'"+o.First+"'")
+	}
+	if o.S3Server != "" {
+		args = append(args, "--s3server", o.S3Server)
 	}
 	if o.Carrier != "" {
 		args = append(args, "--carrier", o.Carrier)

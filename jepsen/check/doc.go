@@ -6,4 +6,6 @@
 //
 // It refuses to treat a timeout as a success, and to judge several keys at once: batches
 // are not atomic.
+//
+// Restored and Restorable (restored.go) judge a continuous backup by the writes of sequential writers.
 package check

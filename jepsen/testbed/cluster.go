@@ -59,6 +59,8 @@ type Setup struct {
 	JournalBytes int64
 	// DiskReserveBytes is the nodes' setting, unless they run a released version; 0: their default.
 	DiskReserveBytes int64
+	// EventBytes is the nodes' setting, unless they run a released version; 0: their default.
+	EventBytes int64
 	// SmallCaches gives each node tiny caches and write buffers for three starts in four, so that reads hit,
 	// miss and evict. Released versions keep their defaults.
 	SmallCaches bool
@@ -89,6 +91,8 @@ type Cluster struct {
 	all   []*Node // members and spares
 	setup Setup
 	logs  []*os.File
+
+	follower *Follower // nil without NewFollower
 }
 
 // Form starts new nodes and waits until they have formed a cluster.
@@ -192,6 +196,9 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 		if s.DiskReserveBytes != 0 && node.Program.Release == "" {
 			cmd.Env = append(cmd.Env, fmt.Sprintf("MANYKV_DISK_RESERVE_BYTES=%d", s.DiskReserveBytes))
 		}
+		if s.EventBytes != 0 && node.Program.Release == "" {
+			cmd.Env = append(cmd.Env, fmt.Sprintf("MANYKV_EVENT_BYTES=%d", s.EventBytes))
+		}
 		if s.Carrier != "" {
 			cmd.Env = append(cmd.Env, "MANYKV_CARRIER="+s.Carrier)
 		}
@@ -274,6 +281,9 @@ func (c *Cluster) KeepData(ctx context.Context) error {
 // Close stops running nodes and removes the network and the disks.
 func (c *Cluster) Close() error {
 	var errs []error
+	if c.follower != nil {
+		errs = append(errs, c.follower.close())
+	}
 	for _, node := range c.all {
 		if node.child != nil {
 			errs = append(errs, Kill(node.Process))

@@ -6,6 +6,6 @@
 // package injects no faults into them.
 //
 // Form (cluster.go) starts a Cluster. operator.go and certificates.go change it as an
-// operator would; converge.go and prober.go wait until it has recovered. Only one goroutine
-// at a time may start, stop or signal a node.
+// operator would; converge.go and prober.go wait until it has recovered. follower.go runs a
+// continuous backup of it. Only one goroutine at a time may start, stop or signal a node.
 package testbed

@@ -1,0 +1,336 @@
+//go:build linux
+
+package workload
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/internal/wait"
+	"github.com/manykv/manykv/jepsen/check"
+	"github.com/manykv/manykv/jepsen/testbed"
+	"github.com/manykv/manykv/kv"
+)
+
+// Backup runs a continuous backup, and kills and restarts it, while sequential writers change keys of their own. They
+// retry each write until its outcome is known, so their histories determine what any moment must restore
+// (backuprestore.go). The bucket must have hash tags, and the nodes the setting BackupEventBytes.
+type Backup struct {
+	Access
+	follower *testbed.Follower
+
+	began, ended            time.Time // of Run
+	killed, stopped, floods int       // only the goroutine that restarts the follower changes these
+
+	mu      sync.Mutex               // guards the fields below while Run runs
+	writes  map[string][]check.Write // by writer, whose name begins its keys
+	buckets map[string][]check.Write // by the name of a bucket that is created and deleted
+}
+
+const (
+	// BackupEventBytes is the nodes' setting event_bytes, as with 1 GiB of memory. With more, a flood would take long.
+	BackupEventBytes = 16 << 20
+	// floodValues of floodValueBytes are more than a shard keeps for a follower: four times BackupEventBytes,
+	// divided by at least six shards.
+	floodValues, floodValueBytes = 12, 1 << 20
+	// floodEvery says in which of the follower's absences there is a flood.
+	floodEvery = 4
+
+	backupWriters = 4
+	backupPace    = 25 * time.Millisecond
+	// A writer overwrites a key about every 10 s, so that a missed change stays visible for some time.
+	backupTags, keysOfATag = 64, 8
+	// deletingTTL is over before any restore, so such a write counts as a deletion.
+	deletingTTL = 300 * time.Millisecond
+
+	// shortestFollowing and longestFollowing bound the time between two restarts of the follower.
+	shortestFollowing, longestFollowing = 5 * time.Second, 25 * time.Second
+	// longestAbsence bounds the time before it is started again, not counting a flood.
+	longestAbsence = 3 * time.Second
+	// shortestBucket and longestBucket bound how long a bucket exists, and how long it does not.
+	shortestBucket, longestBucket = time.Second, 6 * time.Second
+)
+
+// followIntervals are the values of --interval; the last is the default.
+var followIntervals = []time.Duration{300 * time.Millisecond, time.Second, 5 * time.Second}
+
+// NewBackup returns the task for a follower that is not running yet.
+func NewBackup(a Access, f *testbed.Follower) *Backup {
+	return &Backup{Access: a, follower: f, writes: make(map[string][]check.Write), buckets: make(map[string][]check.Write)}
+}
+
+// Run writes until running ends. It leaves the follower running, for CheckArchive.
+func (b *Backup) Run(ctx, running context.Context) error {
+	b.began = time.Now()
+	defer func() { b.ended = time.Now() }()
+	return b.each(ctx, backupWriters+2, func(ctx context.Context, c *caller, i int) error {
+		node := testbed.AnyNode
+		if i%2 == 1 { // every other one through a node
+			node = i / 2 % b.Nodes
+		}
+		if err := c.connect(ctx, node); err != nil {
+			return err
+		}
+		switch i {
+		case backupWriters:
+			return b.restartFollower(ctx, running, c)
+		case backupWriters + 1:
+			return b.changeBuckets(ctx, running, c)
+		}
+		return b.changeKeys(ctx, running, c, fmt.Sprint("w", i))
+	})
+}
+
+func between(random *rand.Rand, shortest, longest time.Duration) time.Duration {
+	return shortest + time.Duration(random.Int64N(int64(longest-shortest)))
+}
+
+// restartFollower starts the follower, and stops and restarts it until running ends.
+func (b *Backup) restartFollower(ctx, running context.Context, c *caller) error {
+	for n := 0; ctx.Err() == nil; n++ {
+		if err := b.follower.Start(followIntervals[c.rand.IntN(len(followIntervals))]); err != nil {
+			return err
+		}
+		end := time.Now().Add(between(c.rand, shortestFollowing, longestFollowing))
+		for b.follower.Running() && time.Now().Before(end) {
+			if !wait.For(running, openPause) {
+				return nil
+			}
+		}
+		kill := c.rand.IntN(3) > 0
+		if err := b.follower.Stop(kill); err != nil {
+			return err
+		}
+		if kill {
+			b.killed++
+		} else {
+			b.stopped++
+		}
+		wait.For(running, between(c.rand, 0, longestAbsence))
+		if n%floodEvery == 1 {
+			if err := b.flood(ctx, running, c); err != nil {
+				return err
+			}
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// flood writes so much to one shard that the absent follower misses changes.
+func (b *Backup) flood(ctx, running context.Context, c *caller) error {
+	b.floods++
+	b.follower.Note("flooding a shard")
+	key := fmt.Sprintf("flood/{%d}", c.rand.IntN(backupTags))
+	for n := 0; n < floodValues && running.Err() == nil; n++ {
+		change := kv.Change{Key: key, Do: kv.ChangeSet, Value: padded(fmt.Sprintf("flood%d-%d", b.floods, n), floodValueBytes)}
+		w, err := settle(ctx, c.client, c.route.Bucket, change)
+		if err != nil {
+			return err
+		}
+		b.record(b.writes, "flood", w)
+	}
+	return nil
+}
+
+func (b *Backup) record(in map[string][]check.Write, name string, w check.Write) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	in[name] = append(in[name], w)
+}
+
+// changeKeys is a writer.
+func (b *Backup) changeKeys(ctx, running context.Context, c *caller, writer string) error {
+	var last kv.Change
+	for n := 0; wait.For(running, backupPace) && ctx.Err() == nil; n++ {
+		changes := nextChanges(c.rand, writer, n, last)
+		w, err := settle(ctx, c.client, c.route.Bucket, changes...)
+		if err != nil {
+			return fmt.Errorf("write %d of %s via %s: %w", n, writer, c.route.Name, err)
+		}
+		b.record(b.writes, writer, w)
+		last = changes[0]
+	}
+	return nil
+}
+
+// nextChanges returns a writer's next write. A change of a TTL has the pair's value and type, for the history.
+func nextChanges(random *rand.Rand, writer string, n int, last kv.Change) []kv.Change {
+	tag := fmt.Sprintf("%s/{%d}", writer, random.IntN(backupTags))
+	id := fmt.Sprintf("%s-%d", writer, n)
+	longTTL := between(random, time.Hour, 10*time.Hour)
+	var changes []kv.Change
+	for _, key := range random.Perm(keysOfATag) {
+		changes = append(changes, kv.Change{Key: fmt.Sprint(tag, key), Do: kv.ChangeSet, Value: []byte(id)})
+	}
+	first := &changes[0]
+	switch choice := random.IntN(200); {
+	case choice == 0:
+		const smallest, largest = 100 << 10, 600 << 10 // on both sides of the size of a log entry
+		first.Value = padded(id, smallest+random.IntN(largest-smallest))
+	case choice < 40:
+		*first = kv.Change{Key: first.Key, Do: kv.ChangeDelete}
+	case choice < 80:
+		changes[1] = kv.Change{Key: changes[1].Key, Do: kv.ChangeDelete}
+		return changes[:2+random.IntN(3)]
+	case choice < 100:
+		first.Type = kv.TypeHash
+		first.Value = kv.AppendHash(nil, []kv.Field{{Name: []byte("id"), Value: []byte(id)}})
+	case choice < 115:
+		first.TTL = longTTL
+	case choice < 125:
+		first.TTL = deletingTTL
+	case choice < 140 && last.Do == kv.ChangeSet && last.TTL != deletingTTL:
+		*first = last
+		first.Do, first.TTL = kv.ChangeTTL, longTTL
+	case choice < 150:
+		first.Key = tag + id // never overwritten, so that any later moment shows its loss
+	}
+	return changes[:1]
+}
+
+func padded(id string, size int) []byte {
+	value := make([]byte, size)
+	copy(value, id)
+	return value
+}
+
+// contentOf identifies a value in few bytes.
+func contentOf(value []byte, t kv.Type) string {
+	const maxQuoted = 16
+	return fmt.Sprintf("%q (type %d, %d bytes, CRC %08x)", value[:min(len(value), maxQuoted)], t, len(value), crc32.ChecksumIEEE(value))
+}
+
+// settle makes an atomic change, and retries it until it has been applied exactly once.
+func settle(ctx context.Context, one *client.Client, to *client.Bucket, changes ...kv.Change) (w check.Write, err error) {
+	ctx, cancel := context.WithTimeout(ctx, settleTime)
+	defer cancel()
+	sent := make([]kv.Change, len(changes))
+	for i, c := range changes {
+		sent[i] = c
+		if c.Do == kv.ChangeTTL {
+			sent[i] = kv.Change{Key: c.Key, Do: c.Do, TTL: c.TTL}
+		}
+	}
+	for {
+		w.Began = time.Now()
+		err = within(ctx, largeTime, func(ctx context.Context) error {
+			_, err := to.Change(ctx, sent...)
+			return err
+		})
+		for errors.Is(err, kv.ErrUnknown) && ctx.Err() == nil {
+			failed := err
+			err = within(ctx, largeTime, func(ctx context.Context) error {
+				_, err := one.Retry(ctx, failed)
+				return err
+			})
+		}
+		if err == nil {
+			break
+		}
+		if !Explained(err) || !wait.For(ctx, openPause) {
+			return w, err
+		}
+	}
+	w.Acknowledged = time.Now()
+	w.Pairs = make(map[string]*check.Pair)
+	for _, c := range changes {
+		p := &check.Pair{Content: contentOf(c.Value, c.Type)}
+		switch {
+		case c.Do == kv.ChangeDelete || c.TTL == deletingTTL:
+			p = nil
+		case c.TTL > 0:
+			p.Earliest, p.Latest = w.Began.Add(c.TTL), w.Acknowledged.Add(c.TTL)
+		}
+		w.Pairs[c.Key] = p
+	}
+	return w, nil
+}
+
+// bucketItself is the key that stands for a bucket in its history.
+const bucketItself = "the bucket"
+
+// changeBuckets creates a bucket, writes to it and deletes it, again and again. It reuses the name, unless a call of
+// unknown outcome might still take effect.
+func (b *Backup) changeBuckets(ctx, running context.Context, c *caller) error {
+	for n, names := 0, 0; wait.For(running, between(c.rand, shortestBucket, longestBucket)); n++ {
+		name := fmt.Sprint(b.Bucket, "-", names)
+		began := time.Now()
+		doubt, err := insist(ctx, kv.ErrExists, func() error { return c.client.CreateBucket(ctx, name) })
+		if err != nil {
+			return fmt.Errorf("create bucket %s: %w", name, err)
+		}
+		b.record(b.buckets, name, check.Write{Began: began, Acknowledged: time.Now(), Pairs: map[string]*check.Pair{bucketItself: {}}})
+		if doubt {
+			names++
+			continue
+		}
+		key := fmt.Sprint("key", n)
+		if err := b.fillBucket(ctx, c.client, name, key); err != nil {
+			return fmt.Errorf("write to bucket %s: %w", name, err)
+		}
+		if !wait.For(running, between(c.rand, shortestBucket, longestBucket)) {
+			break
+		}
+		began = time.Now()
+		if doubt, err = insist(ctx, kv.ErrNoSuchStore, func() error { return c.client.DeleteBucket(ctx, name) }); err != nil {
+			return fmt.Errorf("delete bucket %s: %w", name, err)
+		}
+		b.record(b.buckets, name, check.Write{Began: began, Acknowledged: time.Now(), Pairs: map[string]*check.Pair{bucketItself: nil, key: nil}})
+		if doubt {
+			names++
+		}
+	}
+	return nil
+}
+
+func (b *Backup) fillBucket(ctx context.Context, one *client.Client, name, key string) error {
+	var bucket *client.Bucket
+	_, err := insist(ctx, nil, func() (err error) {
+		bucket, err = one.Bucket(ctx, name)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	w, err := settle(ctx, one, bucket, kv.Change{Key: key, Do: kv.ChangeSet, Value: []byte(key)})
+	if err == nil {
+		b.record(b.buckets, name, w)
+	}
+	return err
+}
+
+// insist repeats a call until it succeeds. doubt is set if an attempt had an unknown outcome; from then on, the error
+// already counts as a success.
+func insist(ctx context.Context, already error, call func() error) (doubt bool, err error) {
+	for {
+		err = call()
+		if err == nil || doubt && errors.Is(err, already) {
+			return doubt, nil
+		}
+		if !tolerated(err) || !wait.For(ctx, openPause) {
+			return doubt, err
+		}
+		doubt = doubt || errors.Is(err, kv.ErrUnknown) || errors.Is(err, context.DeadlineExceeded)
+	}
+}
+
+// Done returns the number of writes.
+func (b *Backup) Done() (n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, writes := range b.writes {
+		n += len(writes)
+	}
+	return n
+}
+
+func (b *Backup) String() string {
+	return fmt.Sprintf("backup: %d writes; the follower was killed %d times and stopped %d times, with %d floods while it was away",
+		b.Done(), b.killed, b.stopped, b.floods)
+}
