@@ -2,7 +2,6 @@ package check
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"sort"
 	"strings"
@@ -40,6 +39,16 @@ func (p *Pair) String() string {
 	return fmt.Sprintf("%s until %s", p.Content, p.Earliest.UTC().Format(time.TimeOnly))
 }
 
+// after returns the pair as a full backup may have found it some time after its write. TTLs run by shard time, which
+// stands still without a leader, and is fast on some nodes.
+func (p *Pair) after(age time.Duration) *Pair {
+	if p == nil || p.Earliest.IsZero() {
+		return p
+	}
+	const maxDrift = 10 // a fast clock gains less than a tenth
+	return &Pair{Content: p.Content, Earliest: p.Earliest.Add(-age / maxDrift), Latest: p.Latest.Add(age)}
+}
+
 func (p *Pair) matches(q *Pair) bool {
 	if p == nil || q == nil {
 		return p == q
@@ -58,7 +67,9 @@ func Restored(writes []Write, at time.Time, got map[string]*Pair) error {
 	closest := 0
 	for n := 0; n <= longest; n++ {
 		if n > 0 {
-			maps.Copy(want, writes[n-1].Pairs)
+			for key, p := range writes[n-1].Pairs {
+				want[key] = p.after(max(0, at.Sub(writes[n-1].Began)))
+			}
 		}
 		if n < shortest {
 			continue

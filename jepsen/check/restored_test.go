@@ -66,7 +66,8 @@ func TestRestoredExpiry(t *testing.T) {
 		ok           bool
 	}{
 		{second(100), second(102), true},
-		{second(100), second(110), false},
+		{second(100), second(109), true}, // the shard may have had no leader since the write
+		{second(100), second(111), false},
 		{second(100), second(90), false},
 		{second(100), time.Time{}, false},
 		{time.Time{}, second(100), false},

@@ -130,6 +130,9 @@ func (b *Backup) flood(ctx, running context.Context, c *caller) error {
 	for n := 0; n < floodValues && running.Err() == nil; n++ {
 		change := kv.Change{Key: key, Do: kv.ChangeSet, Value: padded(fmt.Sprintf("flood%d-%d", b.floods, n), floodValueBytes)}
 		w, err := settle(ctx, c.client, c.route.Bucket, change)
+		if Explained(err) { // waiting for full disks would keep the follower away from that fault
+			return nil
+		}
 		if err != nil {
 			return err
 		}
@@ -150,6 +153,9 @@ func (b *Backup) changeKeys(ctx, running context.Context, c *caller, writer stri
 	for n := 0; wait.For(running, backupPace) && ctx.Err() == nil; n++ {
 		changes := nextChanges(c.rand, writer, n, last)
 		w, err := settle(ctx, c.client, c.route.Bucket, changes...)
+		if Explained(err) {
+			continue
+		}
 		if err != nil {
 			return fmt.Errorf("write %d of %s via %s: %w", n, writer, c.route.Name, err)
 		}
@@ -206,7 +212,8 @@ func contentOf(value []byte, t kv.Type) string {
 	return fmt.Sprintf("%q (type %d, %d bytes, CRC %08x)", value[:min(len(value), maxQuoted)], t, len(value), crc32.ChecksumIEEE(value))
 }
 
-// settle makes an atomic change, and retries it until it has been applied exactly once.
+// settle makes an atomic change, and retries it until its outcome is known. If a fault explains the error, the
+// change was not applied.
 func settle(ctx context.Context, one *client.Client, to *client.Bucket, changes ...kv.Change) (w check.Write, err error) {
 	ctx, cancel := context.WithTimeout(ctx, settleTime)
 	defer cancel()
@@ -217,25 +224,23 @@ func settle(ctx context.Context, one *client.Client, to *client.Bucket, changes 
 			sent[i] = kv.Change{Key: c.Key, Do: c.Do, TTL: c.TTL}
 		}
 	}
-	for {
-		w.Began = time.Now()
+	w.Began = time.Now()
+	err = within(ctx, largeTime, func(ctx context.Context) error {
+		_, err := to.Change(ctx, sent...)
+		return err
+	})
+	for errors.Is(err, kv.ErrUnknown) {
+		if ctx.Err() != nil { // not wrapped, because callers tolerate such errors
+			return w, errors.New("a write has no outcome: " + err.Error())
+		}
+		failed := err
 		err = within(ctx, largeTime, func(ctx context.Context) error {
-			_, err := to.Change(ctx, sent...)
+			_, err := one.Retry(ctx, failed)
 			return err
 		})
-		for errors.Is(err, kv.ErrUnknown) && ctx.Err() == nil {
-			failed := err
-			err = within(ctx, largeTime, func(ctx context.Context) error {
-				_, err := one.Retry(ctx, failed)
-				return err
-			})
-		}
-		if err == nil {
-			break
-		}
-		if !Explained(err) || !wait.For(ctx, openPause) {
-			return w, err
-		}
+	}
+	if err != nil {
+		return w, err
 	}
 	w.Acknowledged = time.Now()
 	w.Pairs = make(map[string]*check.Pair)
@@ -301,6 +306,9 @@ func (b *Backup) fillBucket(ctx context.Context, one *client.Client, name, key s
 	w, err := settle(ctx, one, bucket, kv.Change{Key: key, Do: kv.ChangeSet, Value: []byte(key)})
 	if err == nil {
 		b.record(b.buckets, name, w)
+	}
+	if Explained(err) {
+		return nil
 	}
 	return err
 }
