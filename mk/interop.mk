@@ -44,7 +44,14 @@ test-console: build browser-driver ## use the console in a browser (node, chromi
 console-pictures: build browser-driver ## take the screenshots in docs/console.md again (3 minutes; node, chromium)
 	node --test --test-reporter=spec gateway/console/browser/pictures.mjs
 
-.PHONY: test-s3
-test-s3: ## backups on a real S3 server, whose connections are cut (half a minute, and minutes to build the server once)
+.PHONY: s3-server
+s3-server: ## build the S3 server for tests (minutes the first time)
 	cd tools/interop/s3server && CGO_ENABLED=0 go build -trimpath -o ../../../bin/versitygw github.com/versity/versitygw/cmd/versitygw
-	go test ./cmd/internal/backup -vet=off -run '^TestServer$$' -count=1 -v -timeout 15m -args -s3server "$(CURDIR)/bin/versitygw"
+
+.PHONY: test-s3
+test-s3: s3-server ## backups and followers on a real S3 server, which is killed and whose connections are cut (2 minutes)
+	go test ./cmd/internal/backup -vet=off -run '^TestServer' -count=1 -v -timeout 15m -args -s3server "$(CURDIR)/bin/versitygw"
+
+.PHONY: jepsen-s3
+jepsen-s3: s3-server ## a fault run whose continuous backup goes to a real S3 server (3 minutes; root, TUN, FUSE)
+	go run -tags crashpoints ./cmd/jepsen run --time 2m --seed $(SEED) --no-releases --tasks backup,adds,large --s3server "$(CURDIR)/bin/versitygw"

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"flag"
 	"io"
@@ -38,27 +39,28 @@ func awsEnvironment(t *testing.T, endpoint string, more ...string) {
 	}
 }
 
-// flaky forwards connections and cuts each one after some MiB.
+// flaky forwards connections and cuts each one when either direction has carried a random number of bytes.
 type flaky struct {
 	net.Listener
+	limit func() int64
 	cuts  atomic.Int64
 	conns sync.WaitGroup
 }
 
-func startFlaky(t *testing.T, to string) *flaky {
+func startFlaky(t *testing.T, to string, limit func() int64) *flaky {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &flaky{Listener: l}
+	f := &flaky{Listener: l, limit: limit}
 	f.conns.Go(func() {
 		for {
 			from, err := l.Accept()
 			if err != nil {
 				return
 			}
-			f.conns.Go(func() { f.pass(from, to) })
+			f.conns.Go(func() { f.pass(t.Context(), from, to) })
 		}
 	})
 	t.Cleanup(func() {
@@ -68,8 +70,9 @@ func startFlaky(t *testing.T, to string) *flaky {
 	return f
 }
 
-func (f *flaky) pass(from net.Conn, address string) {
+func (f *flaky) pass(ctx context.Context, from net.Conn, address string) {
 	defer from.Close()
+	defer context.AfterFunc(ctx, func() { from.Close() })()
 	to, err := net.Dial("tcp", address)
 	if err != nil {
 		return
@@ -78,7 +81,7 @@ func (f *flaky) pass(from net.Conn, address string) {
 	var both sync.WaitGroup
 	for _, way := range [][2]net.Conn{{from, to}, {to, from}} {
 		both.Go(func() {
-			if n, _ := io.CopyN(way[1], way[0], 6<<20+rand.Int64N(20<<20)); n >= 6<<20 {
+			if _, err := io.CopyN(way[1], way[0], f.limit()); err == nil {
 				f.cuts.Add(1)
 			}
 			from.Close()
@@ -88,8 +91,9 @@ func (f *flaky) pass(from net.Conn, address string) {
 	both.Wait()
 }
 
-// startServer starts versitygw on a folder with the bucket "backups", and returns its address.
-func startServer(t *testing.T) string {
+// startServer starts versitygw on a folder with the bucket "backups", and returns its address. outage kills the
+// server, calls a function, and starts it again.
+func startServer(t *testing.T) (address string, outage func(meanwhile func())) {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "backups"), 0o700); err != nil {
@@ -99,17 +103,28 @@ func startServer(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	address := l.Addr().String()
+	address = l.Addr().String()
 	l.Close()
+	kill := runServer(t, address, dir)
+	return address, func(meanwhile func()) {
+		kill()
+		meanwhile()
+		kill = runServer(t, address, dir)
+	}
+}
+
+func runServer(t *testing.T, address, dir string) (kill func()) {
+	t.Helper()
 	cmd := exec.Command(*server, "--port", address, "--quiet", "posix", dir)
 	cmd.Env = append(os.Environ(), "ROOT_ACCESS_KEY=id", "ROOT_SECRET_KEY=secret", "AWS_EC2_METADATA_DISABLED=true")
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
+	kill = sync.OnceFunc(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	})
+	t.Cleanup(kill)
 	testkit.Eventually(t, func() string {
 		c, err := net.Dial("tcp", address)
 		if err != nil {
@@ -118,7 +133,7 @@ func startServer(t *testing.T) string {
 		c.Close()
 		return ""
 	})
-	return address
+	return kill
 }
 
 // large writes a backup of 64 MiB that cannot be compressed.
@@ -145,7 +160,7 @@ func TestServer(t *testing.T) {
 	if *server == "" {
 		t.Skip("needs -args -s3server")
 	}
-	address := startServer(t)
+	address, _ := startServer(t)
 	at := func(address, text string, more ...string) *Place {
 		awsEnvironment(t, "http://"+address, more...)
 		p := place(t, text)
@@ -158,7 +173,7 @@ func TestServer(t *testing.T) {
 	}
 
 	t.Run("connections are cut", func(t *testing.T) {
-		line := startFlaky(t, address)
+		line := startFlaky(t, address, func() int64 { return 6<<20 + rand.Int64N(20<<20) })
 		p := at(line.Addr().String(), "s3://backups/a dir/ü+&=.backup")
 		if _, err := p.Write(t.Context(), anyCluster, large); err != nil {
 			t.Fatal(err)
