@@ -19,7 +19,7 @@ import (
 )
 
 // Follower is `manykv backup --follow` and the commands that read its archive. It has the clients' network, and the
-// machine's disk and clock. Only one goroutine at a time may use it.
+// machine's disk and clock. Only one goroutine at a time may use it, except for Note.
 type Follower struct {
 	program string
 	config  string // the path of its client.toml

@@ -270,7 +270,7 @@ func (b *Backup) changeBuckets(ctx, running context.Context, c *caller) error {
 		if err != nil {
 			return fmt.Errorf("create bucket %s: %w", name, err)
 		}
-		b.record(b.buckets, name, check.Write{Began: began, Acknowledged: time.Now(), Pairs: map[string]*check.Pair{bucketItself: {}}})
+		b.recordBucket(name, began, map[string]*check.Pair{bucketItself: {Content: "exists"}})
 		if doubt {
 			names++
 			continue
@@ -286,12 +286,18 @@ func (b *Backup) changeBuckets(ctx, running context.Context, c *caller) error {
 		if doubt, err = insist(ctx, kv.ErrNoSuchStore, func() error { return c.client.DeleteBucket(ctx, name) }); err != nil {
 			return fmt.Errorf("delete bucket %s: %w", name, err)
 		}
-		b.record(b.buckets, name, check.Write{Began: began, Acknowledged: time.Now(), Pairs: map[string]*check.Pair{bucketItself: nil, key: nil}})
+		b.recordBucket(name, began, map[string]*check.Pair{bucketItself: nil, key: nil})
 		if doubt {
 			names++
 		}
 	}
 	return nil
+}
+
+// recordBucket records a creation or deletion. It logs it, too, because it explains a gap during an outage.
+func (b *Backup) recordBucket(name string, began time.Time, pairs map[string]*check.Pair) {
+	b.follower.Note("created or deleted %s in %v", name, time.Since(began).Round(time.Millisecond))
+	b.record(b.buckets, name, check.Write{Began: began, Acknowledged: time.Now(), Pairs: pairs})
 }
 
 func (b *Backup) fillBucket(ctx context.Context, one *client.Client, name, key string) error {

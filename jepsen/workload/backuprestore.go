@@ -169,7 +169,7 @@ func (b *Backup) checkMoment(ctx context.Context, asking *client.Client, at time
 		got, err := b.restore(ctx, asking, name, at)
 		switch {
 		case err == nil:
-			got[bucketItself] = &check.Pair{}
+			got[bucketItself] = &check.Pair{Content: "exists"}
 		case !strings.Contains(err.Error(), "the backup has no bucket"):
 			return err
 		}
