@@ -107,7 +107,9 @@ func (r *run) addTask(ctx context.Context, name string) error {
 		if err != nil {
 			return err
 		}
-		r.tasks[name] = workload.NewBackup(access, follower)
+		task := workload.NewBackup(access, follower)
+		task.LongAbsences = !r.cfg.Clock
+		r.tasks[name] = task
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/manykv/manykv/client"
@@ -24,6 +25,11 @@ import (
 type Backup struct {
 	Access
 	follower *testbed.Follower
+	// LongAbsences also keeps the follower away for long without a flood. It then dates changes by the nodes' monotonic
+	// clocks, so these must not be fast.
+	LongAbsences bool
+
+	stillUntil atomic.Int64 // no bucket changes before this Unix time, because that would make a long absence a gap
 
 	began, ended            time.Time // of Run
 	killed, stopped, floods int       // only the goroutine that restarts the follower changes these
@@ -39,8 +45,9 @@ const (
 	// floodValues of floodValueBytes are more than a shard keeps for a follower: four times BackupEventBytes,
 	// divided by at least six shards.
 	floodValues, floodValueBytes = 12, 1 << 20
-	// floodEvery says in which of the follower's absences there is a flood.
-	floodEvery = 4
+	// Of every absenceCycle absences of the follower, one has a flood, and one may last longAbsence.
+	absenceCycle = 4
+	longAbsence  = 20 * time.Second
 
 	backupWriters = 4
 	backupPace    = 25 * time.Millisecond
@@ -51,10 +58,8 @@ const (
 
 	// shortestFollowing and longestFollowing bound the time between two restarts of the follower.
 	shortestFollowing, longestFollowing = 5 * time.Second, 25 * time.Second
-	// longestAbsence bounds the time before it is started again, not counting a flood.
-	longestAbsence = 3 * time.Second
-	// shortestBucket and longestBucket bound how long a bucket exists, and how long it does not.
-	shortestBucket, longestBucket = time.Second, 6 * time.Second
+	// usualAbsence bounds the time before it is started again, not counting a flood.
+	usualAbsence = 3 * time.Second
 )
 
 // followIntervals are the values of --interval; the last is the default.
@@ -103,6 +108,12 @@ func (b *Backup) restartFollower(ctx, running context.Context, c *caller) error 
 				return nil
 			}
 		}
+		if b.LongAbsences && n%absenceCycle == 2 {
+			if err := b.stayAway(running); err != nil {
+				return err
+			}
+			continue
+		}
 		kill := c.rand.IntN(3) > 0
 		if err := b.follower.Stop(kill); err != nil {
 			return err
@@ -112,14 +123,24 @@ func (b *Backup) restartFollower(ctx, running context.Context, c *caller) error 
 		} else {
 			b.stopped++
 		}
-		wait.For(running, between(c.rand, 0, longestAbsence))
-		if n%floodEvery == 1 {
+		wait.For(running, between(c.rand, 0, usualAbsence))
+		if n%absenceCycle == 1 {
 			if err := b.flood(ctx, running, c); err != nil {
 				return err
 			}
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// stayAway stops the follower for longAbsence, while no bucket changes.
+func (b *Backup) stayAway(running context.Context) error {
+	b.stillUntil.Store(time.Now().Add(longAbsence + 2*usualAbsence).Unix())
+	wait.For(running, time.Second) // for it to see the last change
+	b.stopped++
+	err := b.follower.Stop(false)
+	wait.For(running, longAbsence)
+	return err
 }
 
 // flood writes so much to one shard that the absent follower misses changes.
@@ -255,83 +276,6 @@ func settle(ctx context.Context, one *client.Client, to *client.Bucket, changes 
 		w.Pairs[c.Key] = p
 	}
 	return w, nil
-}
-
-// bucketItself is the key that stands for a bucket in its history.
-const bucketItself = "the bucket"
-
-// changeBuckets creates a bucket, writes to it and deletes it, again and again. It reuses the name, unless a call of
-// unknown outcome might still take effect.
-func (b *Backup) changeBuckets(ctx, running context.Context, c *caller) error {
-	for n, names := 0, 0; wait.For(running, between(c.rand, shortestBucket, longestBucket)); n++ {
-		name := fmt.Sprint(b.Bucket, "-", names)
-		began := time.Now()
-		doubt, err := insist(ctx, kv.ErrExists, func() error { return c.client.CreateBucket(ctx, name) })
-		if err != nil {
-			return fmt.Errorf("create bucket %s: %w", name, err)
-		}
-		b.recordBucket(name, began, map[string]*check.Pair{bucketItself: {Content: "exists"}})
-		if doubt {
-			names++
-			continue
-		}
-		key := fmt.Sprint("key", n)
-		if err := b.fillBucket(ctx, c.client, name, key); err != nil {
-			return fmt.Errorf("write to bucket %s: %w", name, err)
-		}
-		if !wait.For(running, between(c.rand, shortestBucket, longestBucket)) {
-			break
-		}
-		began = time.Now()
-		if doubt, err = insist(ctx, kv.ErrNoSuchStore, func() error { return c.client.DeleteBucket(ctx, name) }); err != nil {
-			return fmt.Errorf("delete bucket %s: %w", name, err)
-		}
-		b.recordBucket(name, began, map[string]*check.Pair{bucketItself: nil, key: nil})
-		if doubt {
-			names++
-		}
-	}
-	return nil
-}
-
-// recordBucket records a creation or deletion. It logs it, too, because it explains a gap during an outage.
-func (b *Backup) recordBucket(name string, began time.Time, pairs map[string]*check.Pair) {
-	b.follower.Note("created or deleted %s in %v", name, time.Since(began).Round(time.Millisecond))
-	b.record(b.buckets, name, check.Write{Began: began, Acknowledged: time.Now(), Pairs: pairs})
-}
-
-func (b *Backup) fillBucket(ctx context.Context, one *client.Client, name, key string) error {
-	var bucket *client.Bucket
-	_, err := insist(ctx, nil, func() (err error) {
-		bucket, err = one.Bucket(ctx, name)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	w, err := settle(ctx, one, bucket, kv.Change{Key: key, Do: kv.ChangeSet, Value: []byte(key)})
-	if err == nil {
-		b.record(b.buckets, name, w)
-	}
-	if Explained(err) {
-		return nil
-	}
-	return err
-}
-
-// insist repeats a call until it succeeds. doubt is set if an attempt had an unknown outcome; from then on, the error
-// already counts as a success.
-func insist(ctx context.Context, already error, call func() error) (doubt bool, err error) {
-	for {
-		err = call()
-		if err == nil || doubt && errors.Is(err, already) {
-			return doubt, nil
-		}
-		if !tolerated(err) || !wait.For(ctx, openPause) {
-			return doubt, err
-		}
-		doubt = doubt || errors.Is(err, kv.ErrUnknown) || errors.Is(err, context.DeadlineExceeded)
-	}
 }
 
 // Done returns the number of writes.
