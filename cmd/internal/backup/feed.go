@@ -129,7 +129,8 @@ func (f *follower) addPage(i int, page *wire.ChangePage, changes []wire.ShardCha
 		}
 		f.open.add(&Change{At: at, Bucket: c.Bucket, Deleted: c.Deleted, Pair: Pair{Key: c.Key, Value: c.Value, Type: c.Type, Expires: expiry(at, c.Left)}})
 	}
-	if len(changes) == 0 || page.Complete || changes[len(changes)-1].Term == page.Term { // no entries of earlier terms are left
+	// The old bounds stay while entries are left that they may apply to.
+	if len(changes) == 0 || page.Complete || page.Term != p.Term && changes[len(changes)-1].Term == page.Term {
 		p.Term = page.Term
 		p.MinOffset, p.MaxOffset = minOffset, maxOffset
 	}
@@ -174,10 +175,14 @@ func (f *follower) addChildren(i int, parent *Position, children []wire.Child) {
 func (p *Position) offsets(page *wire.ChangePage) (minOffset, maxOffset Moment) {
 	minOffset = MomentOf(page.Sent) - Moment(page.Now) - 1 // both clocks round down
 	maxOffset = MomentOf(page.Received) - Moment(page.Now) + 1
-	if page.Term == p.Term && minOffset <= p.MaxOffset && p.MinOffset <= maxOffset { // otherwise a clock has drifted or jumped
+	switch {
+	case page.Term != p.Term:
+		return minOffset, maxOffset
+	case minOffset <= p.MaxOffset && p.MinOffset <= maxOffset:
 		return max(minOffset, p.MinOffset), min(maxOffset, p.MaxOffset)
 	}
-	return minOffset, maxOffset
+	// A clock has drifted or jumped since the last complete page, so a change may have any offset between the two.
+	return min(minOffset, p.MinOffset), max(maxOffset, p.MaxOffset)
 }
 
 // span returns the earliest moment at which a change may have been acknowledged, and the latest at which its call

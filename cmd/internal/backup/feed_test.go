@@ -69,6 +69,22 @@ func TestMomentsOfChanges(t *testing.T) {
 	}
 }
 
+// The shard's clock has gained 3 s in the minute for which the follower was away. Its changes come in two pages.
+func TestDriftWhileTheFollowerIsAwayIsAGap(t *testing.T) {
+	f := followerAt()
+	page := &wire.ChangePage{Term: 2, Now: 64_000, AfterTime: 900, NextTime: 900, Sent: Moment(160_000).Time(), Received: Moment(160_010).Time()}
+	f.addPage(0, page, []wire.ShardChange{{Term: 2, Time: 11_000}})
+	page.Complete = true
+	f.addPage(0, page, []wire.ShardChange{{Term: 2, Time: 31_000}})
+	if want := []Gap{{From: 106_999, To: 110_010}, {From: 126_999, To: 130_010}}; !slices.Equal(f.chain.Gaps, want) {
+		t.Errorf("got the gaps %#v, want %#v", f.chain.Gaps, want)
+	}
+	f.addPage(0, page, nil)
+	if p := f.chain.Shards[0]; p.MaxOffset-p.MinOffset > 12 {
+		t.Errorf("after catching up, the offset is %d to %d, want that of the last request", p.MinOffset, p.MaxOffset)
+	}
+}
+
 func TestAnotherHistoryIsAGap(t *testing.T) {
 	for _, page := range []wire.ChangePage{{Term: 2, AfterTime: 899}, {Term: 1, AfterTime: 900}, {Term: 2, Gone: true}} {
 		f := followerAt()
