@@ -76,7 +76,7 @@ sim: ## simulate SEEDS (1000) runs in virtual time (half as many of splits), on 
 .PHONY: jepsen-smoke
 jepsen-smoke: ## short form of jepsen, with fewer kinds of faults (a minute)
 	@if [[ -n "$${MANYKV_CI_NO_JEPSEN:-}" ]]; then echo "left out: MANYKV_CI_NO_JEPSEN is set"; exit; fi; \
-	go run -tags crashpoints ./cmd/jepsen run --time 60s --seed $(SEED) --no-clock --at-once 2 --tasks registers,adds,counters,redis \
+	go run -tags crashpoints ./cmd/jepsen run --time 60s --seed $(SEED) --no-clock --at-once 2 --tasks registers,adds,counters,redis,backup \
 		--first 'power cut: all nodes' --dir "$$(mktemp -d)/smoke" \
 		--faults 'partition: halves,partition: a leader alone,kill a leader,kill all nodes,pause two leaders,power cut: all nodes,power cut: a node,split a shard'
 

@@ -45,6 +45,8 @@ const (
 	// floodValues of floodValueBytes are more than a shard keeps for a follower: four times BackupEventBytes,
 	// divided by at least six shards.
 	floodValues, floodValueBytes = 12, 1 << 20
+	// longestFlood ends a flood that faults have slowed down.
+	longestFlood = 8 * time.Second
 	// Of every absenceCycle absences of the follower, one has a flood, and one may last longAbsence.
 	absenceCycle = 4
 	longAbsence  = 20 * time.Second
@@ -147,6 +149,8 @@ func (b *Backup) stayAway(running context.Context) error {
 func (b *Backup) flood(ctx, running context.Context, c *caller) error {
 	b.floods++
 	b.follower.Note("flooding a shard")
+	running, cancel := context.WithTimeout(running, longestFlood)
+	defer cancel()
 	key := fmt.Sprintf("flood/{%d}", c.rand.IntN(backupTags))
 	for n := 0; n < floodValues && running.Err() == nil; n++ {
 		change := kv.Change{Key: key, Do: kv.ChangeSet, Value: padded(fmt.Sprintf("flood%d-%d", b.floods, n), floodValueBytes)}

@@ -17,8 +17,9 @@ import (
 
 // This file has the caller of the task Backup that creates and deletes buckets.
 
-// shortestBucket and longestBucket bound how long a bucket exists, and how long it does not.
-const shortestBucket, longestBucket = time.Second, 6 * time.Second
+// shortestBucket and longestBucket bound how long a bucket exists, and how long it does not. More frequent changes
+// would turn nearly every outage into a gap.
+const shortestBucket, longestBucket = time.Second, 12 * time.Second
 
 // bucketItself is the key that stands for a bucket in its history.
 const bucketItself = "the bucket"

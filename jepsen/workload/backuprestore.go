@@ -69,8 +69,12 @@ func (b *Backup) CheckArchive(ctx context.Context, asking *client.Client) (strin
 		}
 		restored++
 	}
-	return fmt.Sprintf("%.0f %% of the run can be restored, with %d gaps; %d restored moments match the history, and %d others were refused; checked in %v",
-		100*share, len(periods)-1, restored, len(refused), time.Since(began).Round(time.Second)), tooLittle
+	figures := fmt.Sprintf("%.0f %% of the run can be restored, with %d gaps; %d restored moments match the history, and %d others were refused; checked in %v",
+		100*share, len(periods)-1, restored, len(refused), time.Since(began).Round(time.Second))
+	if tooLittle != nil {
+		return "", fmt.Errorf("%w (%s)", tooLittle, figures)
+	}
+	return figures, nil
 }
 
 // catchUp waits until the archive has a moment that must include all writes.
