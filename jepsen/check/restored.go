@@ -108,9 +108,12 @@ type Period struct {
 	To   time.Time `json:"to"`
 }
 
-// minRestorableShare keeps an archive from passing because it refuses nearly all moments. It is low, because a short
-// run can consist of a few long faults.
-const minRestorableShare = 0.2
+const (
+	// minRestorableShare keeps an archive from passing because it refuses nearly all moments.
+	minRestorableShare = 0.2
+	// shortRun is the length below which half that share suffices: such a run can be one series of power cuts.
+	shortRun = 3 * time.Minute
+)
 
 // Restorable returns the share of a run that an archive's periods cover. It returns an error if that is too little, or
 // if the periods end before the run.
@@ -123,11 +126,15 @@ func Restorable(periods []Period, began, ended time.Time) (share float64, err er
 		covered += max(0, min(p.To.Sub(began), ended.Sub(began))-max(p.From.Sub(began), 0))
 	}
 	share = covered.Seconds() / ended.Sub(began).Seconds()
+	want := minRestorableShare
+	if ended.Sub(began) < shortRun {
+		want /= 2
+	}
 	switch {
 	case len(periods) == 0 || periods[len(periods)-1].To.Before(ended):
 		return share, fmt.Errorf("no moment from the end of the run on, %v, can be restored: the periods are %v", ended.UTC(), periods)
-	case share < minRestorableShare:
-		return share, fmt.Errorf("%.0f %% of the run can be restored, want at least %.0f %%", 100*share, 100*minRestorableShare)
+	case share < want:
+		return share, fmt.Errorf("%.0f %% of the run can be restored, want at least %.0f %%", 100*share, 100*want)
 	}
 	return share, nil
 }

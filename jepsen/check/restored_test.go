@@ -81,7 +81,7 @@ func TestRestoredExpiry(t *testing.T) {
 func TestRestorable(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		ends  []float64
+		ends  []float64 // in percent of the run
 		share float64
 		ok    bool
 	}{
@@ -94,9 +94,9 @@ func TestRestorable(t *testing.T) {
 	} {
 		var periods []Period
 		for i := 0; i < len(c.ends); i += 2 {
-			periods = append(periods, Period{second(c.ends[i]), second(c.ends[i+1])})
+			periods = append(periods, Period{second(10 * c.ends[i]), second(10 * c.ends[i+1])})
 		}
-		if share, err := Restorable(periods, second(0), second(100)); share != c.share || (err == nil) != c.ok {
+		if share, err := Restorable(periods, second(0), second(1000)); share != c.share || (err == nil) != c.ok {
 			t.Errorf("%s: got %v, %v, want %v and success: %t", c.name, share, err, c.share, c.ok)
 		}
 	}
