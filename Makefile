@@ -88,7 +88,7 @@ jepsen: ## inject every kind of fault into a cluster, and check what clients saw
 	go run -tags crashpoints ./cmd/jepsen run
 
 .PHONY: test-upgrade
-test-upgrade: ## run this version together with released ones: rolling upgrades, old data, clients and programs (13 minutes)
+test-upgrade: ## run this version together with released ones: rolling upgrades, old data, clients and programs (16 minutes)
 	go test ./jepsen/upgrade -vet=off -run '^TestReleases$$' -count=1 -v -timeout 30m $(UPGRADEFLAGS) -args -releases
 
 include mk/*.mk

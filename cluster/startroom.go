@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/manykv/manykv/internal/wait"
@@ -19,6 +20,10 @@ const (
 	compactionRound = 20 * time.Second
 	// othersWait is how long a start waits for a majority that can replace one of its replicas.
 	othersWait = time.Minute
+	// othersWaitStep is how much longer each of staggeredPlaces nodes waits than the one before it in the map. Nodes
+	// without room would otherwise wait for each other. One opens its shards first, and so lets the next start over.
+	othersWaitStep  = 10 * time.Second
+	staggeredPlaces = 7
 	// majorityWithoutOne is the smallest cluster that has a majority without one of its nodes.
 	majorityWithoutOne = 3
 )
@@ -59,10 +64,12 @@ func (n *Node) compactRound(wanted int64) (free int64, err error) {
 }
 
 func (n *Node) dropForRoom() error {
-	if m := n.peers.Map(); m == nil || len(m.Nodes) < majorityWithoutOne {
+	m := n.peers.Map()
+	if m == nil || len(m.Nodes) < majorityWithoutOne {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, othersWait)
+	place := slices.IndexFunc(m.Nodes, func(node sharding.Node) bool { return node.ID == n.self.Name })
+	ctx, cancel := context.WithTimeout(n.ctx, othersWait+time.Duration(max(place, 0)%staggeredPlaces)*othersWaitStep)
 	defer cancel()
 	for range wait.Every(ctx, time.Second) {
 		shard, err := n.replicas.DropOneForRoom(ctx)

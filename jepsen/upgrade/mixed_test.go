@@ -116,7 +116,7 @@ func (v *slotValues) expireAt(leader *testbed.Node, n int) error {
 	for range attempts {
 		v.follow(leader)
 		err := v.apply(v.changes(n))
-		stayed := v.leaderOf(v.keys[0]) == leader.Name
+		stayed := v.leaderOf(v.keys[0]) == leader.Name && !errors.Is(err, kv.ErrUnknown)
 		v.check()
 		if stayed {
 			return err
@@ -145,11 +145,15 @@ func (v *slotValues) apply(changes []kv.Change) error {
 	if errors.Is(err, kv.ErrTooLarge) && !errors.Is(err, kv.ErrUnknown) {
 		return err
 	}
-	testkit.Must(v.t, err)
+	if !errors.Is(err, kv.ErrTooLarge) {
+		testkit.Must(v.t, err)
+	} else if readBack(v.t, v.bucket, v.keys[:1], kv.MaxValueBytes)[0] != changes[0].TTL {
+		return err // a leader was lost during the call, and the next one has refused it
+	}
 	for i, change := range changes {
 		v.ttls[i] = change.TTL
 	}
-	return nil
+	return err
 }
 
 // check compares the replicas, and reads the values.

@@ -40,8 +40,9 @@ const (
 // stuck has the release stop on entries that it cannot apply, and this version continue with the same directories.
 func (p *pair) stuck(t *testing.T) {
 	t.Run("Memory", p.stuckOnMemory)
-	t.Run("Disk", func(t *testing.T) { p.stuckOnDisk(t, "", 100_000) })
-	t.Run("DiskInOneChange", func(t *testing.T) { p.stuckOnDisk(t, "{a}", 1<<20) })
+	t.Run("Disk", func(t *testing.T) { p.stuckOnDisk(t, "", 100_000, 0) })
+	t.Run("DiskOfAMajority", func(t *testing.T) { p.stuckOnDisk(t, "", 100_000, 2) })
+	t.Run("DiskInOneChange", func(t *testing.T) { p.stuckOnDisk(t, "{a}", 1<<20, 0) })
 }
 
 // stuckOnMemory commits a change that rewrites more than the 4 GiB that fit into a batch of the store. It kills the
@@ -119,8 +120,10 @@ func recovered(t *testing.T, version testbed.Program, dir string) (*testbed.Proc
 
 // stuckOnDisk fills the disks of the release and gives all values a TTL: with a hash tag in one atomic change, and
 // otherwise each on its own. This version must continue on the same disks, and deleting must make room.
-func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes int) {
-	c := formIn(t, testbed.Setup{Program: p.release, Dir: withSmallDisks(t), Nodes: nodes, Env: []string{"MANYKV_MEMORY=512MiB"}})
+// The first squeezed nodes get too little free space for any compaction, as happens to some by chance.
+func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes, squeezed int) {
+	dir := withSmallDisks(t)
+	c := formIn(t, testbed.Setup{Program: p.release, Dir: dir, Nodes: nodes, Env: []string{"MANYKV_MEMORY=512MiB"}})
 	b := taggedBucket(t, c)
 	for _, node := range c.Nodes {
 		node.ExpectExit() // one of the release may not even survive the filling
@@ -148,6 +151,9 @@ func (p *pair) stuckOnDisk(t *testing.T, tag string, valueBytes int) {
 	}
 	awaitStop(t, c) // a restart does not help
 
+	for i := range squeezed {
+		leaveFree(t, filepath.Join(dir, testbed.NodeName(i)), 1<<20)
+	}
 	var processes []*testbed.Process
 	for _, node := range c.Nodes {
 		node.Program, processes = p.today, append(processes, node.Process)
@@ -183,6 +189,15 @@ func withSmallDisks(t *testing.T) string {
 		t.Cleanup(func() { testkit.Must(t, syscall.Unmount(disk, syscall.MNT_DETACH)) })
 	}
 	return dir
+}
+
+// leaveFree shrinks a small file system until it has so many bytes free.
+func leaveFree(t *testing.T, disk string, bytes int64) {
+	t.Helper()
+	var fs syscall.Statfs_t
+	testkit.Must(t, syscall.Statfs(disk, &fs))
+	size := min(int64(fs.Blocks-fs.Bfree)*fs.Bsize+bytes, smallDisk)
+	testkit.Must(t, syscall.Mount("manykv-test", disk, "tmpfs", syscall.MS_REMOUNT, fmt.Sprintf("size=%d", size)))
 }
 
 // fillDisks sets values until the disks stay full, and returns the keys that were acknowledged.
