@@ -211,7 +211,7 @@ func (c *Chain) tidyGaps() {
 		closed[excess].From = closed[0].From
 		closed = closed[excess:]
 	}
-	c.Gaps = append(closed, open...)
+	c.Gaps = slices.Concat(closed, open)
 }
 
 // Period is a span of moments that can be restored, including both ends.

@@ -240,5 +240,5 @@ func (c *cursor) explain(err error) error {
 	if c.failed != nil {
 		return fmt.Errorf("read the backup: %v", c.failed) //nolint:errorlint // an early end must not pass for the file's end
 	}
-	return damaged("%v", err) //nolint:errorlint // likewise
+	return damaged("%v", err)
 }
