@@ -116,18 +116,19 @@ func (f *follower) addPage(i int, page *wire.ChangePage, changes []wire.ShardCha
 		changes = nil
 		f.noteGap(p)
 	}
-	var at Moment
+	var at, ttlFrom Moment
 	for j := range changes {
 		c := &changes[j]
 		if j == 0 || c.Time != changes[j-1].Time || c.Term != changes[j-1].Term {
 			earliest, latest := p.span(c, page, minOffset, maxOffset)
 			at = max(f.chain.momentIn(earliest, latest), p.Last)
 			p.Last = at
+			ttlFrom = max(at, latest) // so that no pair expires early, even if its moment is the middle of a gap
 		}
 		if seededbug.On(seededbug.BackupSkipsChange) && j > 0 && j == len(changes)-1 || seededbug.On(seededbug.BackupLosesDeletion) && c.Deleted {
 			continue
 		}
-		f.open.add(&Change{At: at, Bucket: c.Bucket, Deleted: c.Deleted, Pair: Pair{Key: c.Key, Value: c.Value, Type: c.Type, Expires: expiry(at, c.Left)}})
+		f.open.add(&Change{At: at, Bucket: c.Bucket, Deleted: c.Deleted, Pair: Pair{Key: c.Key, Value: c.Value, Type: c.Type, Expires: expiry(ttlFrom, c.Left)}})
 	}
 	// The old bounds stay while entries are left that they may apply to.
 	if len(changes) == 0 || page.Complete || page.Term != p.Term && changes[len(changes)-1].Term == page.Term {

@@ -85,6 +85,19 @@ func TestDriftWhileTheFollowerIsAwayIsAGap(t *testing.T) {
 	}
 }
 
+func TestAPairWithAnUncertainMomentDoesNotExpireEarly(t *testing.T) {
+	f := followerAt()
+	page := &wire.ChangePage{Term: 4, Now: 2000, AfterTime: 900, Complete: true, Sent: Moment(120_000).Time(), Received: Moment(120_010).Time()}
+	change := wire.ShardChange{Term: 3, Time: 1500} // appended between the moments 100,500 and 119,511
+	change.Left = 60_000
+	f.addPage(0, page, []wire.ShardChange{change})
+	changes, err := decodeChanges(f.open.blocks[0].data, 1)
+	testkit.Must(t, err)
+	if got := MomentOf(changes[0].Expires); got != 179_511 {
+		t.Errorf("the pair expires at %d, want a minute after the latest moment of its write", got)
+	}
+}
+
 func TestAnotherHistoryIsAGap(t *testing.T) {
 	for _, page := range []wire.ChangePage{{Term: 2, AfterTime: 899}, {Term: 1, AfterTime: 900}, {Term: 2, Gone: true}} {
 		f := followerAt()
