@@ -15,6 +15,7 @@ import (
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 // This file reads the cluster for a follower: one goroutine polls each shard, and one the catalogue.
@@ -116,6 +117,7 @@ func (f *follower) addPage(i int, page *wire.ChangePage, changes []wire.ShardCha
 		changes = nil
 		f.noteGap(p)
 	}
+	children := f.newChildren(p, page.Children)
 	var at, ttlFrom Moment
 	for j := range changes {
 		c := &changes[j]
@@ -124,6 +126,11 @@ func (f *follower) addPage(i int, page *wire.ChangePage, changes []wire.ShardCha
 			at = max(f.chain.momentIn(earliest, latest), p.Last)
 			p.Last = at
 			ttlFrom = max(at, latest) // so that no pair expires early, even if its moment is the middle of a gap
+		}
+		for k := range children {
+			if children[k].Slots.Contains(sharding.SlotOf(sharding.Hash(c.Bucket, c.Key))) {
+				children[k].Last = at // the child's changes of this key must not get earlier moments
+			}
 		}
 		if seededbug.On(seededbug.BackupSkipsChange) && j > 0 && j == len(changes)-1 || seededbug.On(seededbug.BackupLosesDeletion) && c.Deleted {
 			continue
@@ -136,11 +143,13 @@ func (f *follower) addPage(i int, page *wire.ChangePage, changes []wire.ShardCha
 		p.MinOffset, p.MaxOffset = minOffset, maxOffset
 	}
 	p.Index, p.Time = page.Next, page.NextTime
-	parent := *p
 	if page.Complete {
 		p.Until = max(p.Until, MomentOf(page.Sent))
 	}
-	f.addChildren(i, &parent, page.Children)
+	for k := range children {
+		p.Slots.Last = min(p.Slots.Last, children[k].Slots.First-1)
+	}
+	f.chain.Shards = append(f.chain.Shards, children...)
 	if f.open.bytes >= fullSegmentBytes {
 		f.due.Raise()
 	}
@@ -158,17 +167,15 @@ func (f *follower) noteGap(p *Position) {
 	f.chain.openGap(p.Slots, p.Until)
 }
 
-// addChildren adds the shards that were split off a parent. They begin at the parent's Until before this page,
-// because they have taken writes since. The caller holds mu.
-func (f *follower) addChildren(i int, parent *Position, children []wire.Child) {
+// newChildren returns the positions of the shards that were split off a parent in a page. They begin at the parent's
+// Until and Last before this page, because they may have taken writes before its later changes. The caller holds mu.
+func (f *follower) newChildren(parent *Position, children []wire.Child) (born []Position) {
 	for _, c := range children {
-		if slices.ContainsFunc(f.chain.Shards, func(p Position) bool { return p.Shard == c.Shard }) {
-			continue
+		if !slices.ContainsFunc(f.chain.Shards, func(p Position) bool { return p.Shard == c.Shard }) {
+			born = append(born, Position{Shard: c.Shard, Slots: c.Slots, Index: c.Born, Until: parent.Until, Last: parent.Last})
 		}
-		slots := &f.chain.Shards[i].Slots
-		slots.Last = min(slots.Last, c.Slots.First-1)
-		f.chain.Shards = append(f.chain.Shards, Position{Shard: c.Shard, Slots: c.Slots, Index: c.Born, Until: parent.Until, Last: parent.Last})
 	}
+	return born
 }
 
 // offsets returns the bounds of the difference between moments and shard time in a page's term. Each request bounds
