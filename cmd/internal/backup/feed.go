@@ -28,6 +28,8 @@ const (
 	idlePause = 400 * time.Millisecond
 	// failurePause follows a failed poll, which has been retried already.
 	failurePause = 250 * time.Millisecond
+	// quietFailures is how long polls may fail without a message. A new shard is unknown for a moment after a split.
+	quietFailures = 5 * time.Second
 	// pollTimeout is how long a poll is retried before the user hears about it.
 	pollTimeout = 30 * time.Second
 
@@ -41,7 +43,7 @@ var ErrOtherCluster = errors.New("the directory has the archive of another clust
 
 // repeat calls poll until ctx ends or the failure is permanent. It reports each outage once.
 func (f *follower) repeat(ctx context.Context, what string, poll func(context.Context) (pause time.Duration, err error)) error {
-	failing := false
+	succeeded, reported := time.Now(), false
 	for f.awaitRoom(ctx) {
 		limited, cancel := context.WithTimeout(ctx, pollTimeout)
 		pause, err := poll(limited)
@@ -51,13 +53,15 @@ func (f *follower) repeat(ctx context.Context, what string, poll func(context.Co
 			return nil
 		case errors.Is(err, kv.ErrAccessDenied), errors.Is(err, ErrOtherCluster):
 			return err
-		case err != nil && !failing:
+		case err != nil && !reported && time.Since(succeeded) > quietFailures:
 			f.Note(fmt.Sprintf("cannot read %s, and will keep trying: %v", what, err))
-		case err == nil && failing:
+			reported = true
+		case err == nil && reported:
 			f.Note("reading " + what + " again")
 		}
-		failing = err != nil
-		if failing {
+		if err == nil {
+			succeeded, reported = time.Now(), false
+		} else {
 			pause = failurePause
 		}
 		wait.For(ctx, pause)
@@ -132,18 +136,19 @@ func (f *follower) addPage(i int, page *wire.ChangePage, changes []wire.ShardCha
 		changes = nil
 		f.noteGap(p)
 	}
-	var at Moment
+	var at, ttlFrom Moment
 	for j := range changes {
 		c := &changes[j]
 		if j == 0 || c.Time != changes[j-1].Time || c.Term != changes[j-1].Term {
 			earliest, latest := p.span(c, page, minOffset, maxOffset)
 			at = max(f.chain.momentIn(earliest, latest), p.Last)
 			p.Last = at
+			ttlFrom = max(at, latest) // so that no pair expires early, even if its moment is the middle of a gap
 		}
 		if seededbug.On(seededbug.BackupSkipsChange) && j > 0 && j == len(changes)-1 || seededbug.On(seededbug.BackupLosesDeletion) && c.Deleted {
 			continue
 		}
-		f.open.add(&Change{At: at, Bucket: c.Bucket, Deleted: c.Deleted, Pair: Pair{Key: c.Key, Value: c.Value, Type: c.Type, Expires: expiry(at, c.Left)}})
+		f.open.add(&Change{At: at, Bucket: c.Bucket, Deleted: c.Deleted, Pair: Pair{Key: c.Key, Value: c.Value, Type: c.Type, Expires: expiry(ttlFrom, c.Left)}})
 	}
 	// The old bounds stay while entries are left that they may apply to.
 	if missed || page.Complete || page.Term != p.Term && len(changes) > 0 && changes[len(changes)-1].Term == page.Term {

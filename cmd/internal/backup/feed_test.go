@@ -85,6 +85,19 @@ func TestDriftWhileTheFollowerIsAwayIsAGap(t *testing.T) {
 	}
 }
 
+func TestAPairWithAnUncertainMomentDoesNotExpireEarly(t *testing.T) {
+	f := followerAt()
+	page := &wire.ChangePage{Term: 4, Now: 2000, AfterTime: 900, Complete: true, Sent: Moment(120_000).Time(), Received: Moment(120_010).Time()}
+	change := wire.ShardChange{Term: 3, Time: 1500} // appended between the moments 100,500 and 119,511
+	change.Left = 60_000
+	f.addPage(0, page, []wire.ShardChange{change})
+	changes, err := decodeChanges(f.open.blocks[0].data, 1)
+	testkit.Must(t, err)
+	if got := MomentOf(changes[0].Expires); got != 179_511 {
+		t.Errorf("the pair expires at %d, want a minute after the latest moment of its write", got)
+	}
+}
+
 func TestAnotherHistoryIsAGap(t *testing.T) {
 	for _, page := range []wire.ChangePage{{Term: 2, AfterTime: 899}, {Term: 1, AfterTime: 900}, {Term: 2, Gone: true}} {
 		f := followerAt()
@@ -108,6 +121,23 @@ func TestAChildHoldsBackTheLatestMoment(t *testing.T) {
 	}
 	wantError(t, f.checkChildren(1, &wire.ChangePage{Complete: true}), ErrOtherCluster, "lacks shard 2")
 	testkit.Must(t, f.checkChildren(1, &wire.ChangePage{Complete: true, Children: []wire.Child{child}}))
+}
+
+// One page has a change before a split, of a key that goes to the child, and one that the parent took 3 s later.
+func TestAChildFollowsOnlyTheChangesOfItsOwnKeys(t *testing.T) {
+	changes := []wire.ShardChange{{Term: 2, Time: 2000}, {Term: 2, Time: 5000}}
+	slot := func(i int) uint16 { return sharding.SlotOf(sharding.Hash(0, changes[i].Key)) }
+	changes[0].Key, changes[1].Key = []byte("a"), []byte("b")
+	if slot(0) < slot(1) {
+		changes[0].Key, changes[1].Key = changes[1].Key, changes[0].Key
+	}
+	f := followerAt()
+	child := wire.Child{Shard: 2, Slots: sharding.Range{First: slot(0), Last: allSlots.Last}, Born: 15}
+	sent := Moment(105_000).Time()
+	f.addPage(0, &wire.ChangePage{Term: 2, Now: 6000, AfterTime: 900, Next: 20, Complete: true, Children: []wire.Child{child}, Sent: sent, Received: sent}, changes)
+	if got := f.chain.Shards[1].Last; got <= 101_000 || got > 101_010 {
+		t.Errorf("the child's changes get moments from %d on, want from just after 101,000", got)
+	}
 }
 
 func TestABaseClosesOnlyTheGapsBeforeIt(t *testing.T) {

@@ -261,7 +261,7 @@ func (f *follower) store(ctx context.Context, s *segment) error {
 			return nil
 		case errors.Is(err, ErrTwoFollowers), c.Number == 1:
 			return err
-		case attempt == 1:
+		case attempt == 1 && ctx.Err() == nil:
 			f.Note(fmt.Sprintf("cannot write %s, and will keep trying: %v", f.to.path(name), err))
 		}
 		if !wait.For(ctx, pause) {
