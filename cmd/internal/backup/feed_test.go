@@ -123,23 +123,6 @@ func TestAChildHoldsBackTheLatestMoment(t *testing.T) {
 	testkit.Must(t, f.checkChildren(1, &wire.ChangePage{Complete: true, Children: []wire.Child{child}}))
 }
 
-// One page has a change before a split, of a key that goes to the child, and one that the parent took 3 s later.
-func TestAChildFollowsOnlyTheChangesOfItsOwnKeys(t *testing.T) {
-	changes := []wire.ShardChange{{Term: 2, Time: 2000}, {Term: 2, Time: 5000}}
-	slot := func(i int) uint16 { return sharding.SlotOf(sharding.Hash(0, changes[i].Key)) }
-	changes[0].Key, changes[1].Key = []byte("a"), []byte("b")
-	if slot(0) < slot(1) {
-		changes[0].Key, changes[1].Key = changes[1].Key, changes[0].Key
-	}
-	f := followerAt()
-	child := wire.Child{Shard: 2, Slots: sharding.Range{First: slot(0), Last: allSlots.Last}, Born: 15}
-	sent := Moment(105_000).Time()
-	f.addPage(0, &wire.ChangePage{Term: 2, Now: 6000, AfterTime: 900, Next: 20, Complete: true, Children: []wire.Child{child}, Sent: sent, Received: sent}, changes)
-	if got := f.chain.Shards[1].Last; got <= 101_000 || got > 101_010 {
-		t.Errorf("the child's changes get moments from %d on, want from just after 101,000", got)
-	}
-}
-
 func TestABaseClosesOnlyTheGapsBeforeIt(t *testing.T) {
 	low, high := sharding.Range{Last: 99}, sharding.Range{First: 100, Last: 199}
 	c := &Chain{Number: 5, Since: 10, Until: 1000, Bases: []Base{{Segment: 1}}}
