@@ -273,7 +273,7 @@ func (b *followBench) print(about *report) {
 	row("import", &b.imports, []float64{b.alone}, []float64{b.followed})
 	row("set-many", &b.sets, b.without, b.with)
 	fmt.Printf("\nWhile the follower writes a full backup, set-many has %s keys/s: %s of its rate alone.\n", thousands(median(b.duringBases)), ratioOf(b.duringBases, b.without))
-	fmt.Printf("Each round of set-many begins with a full backup, and overwrites %.0f %% of the data. In use, the next one is due at 100 %%.\n",
+	fmt.Printf("Each round of set-many begins with a full backup, and overwrites %.0f %% of the data. In use, the next one is due at 100 %% or more.\n",
 		100*b.sets.written/float64(b.rounds*b.pairs))
 	fmt.Printf("A restore replays %s changes/s: %s of the rate of an import.\n", thousands(b.replayed), quotient(b.replayed, b.alone))
 }

@@ -29,6 +29,7 @@ func (f *follower) startBase(ctx context.Context) {
 	}
 	full, missing := f.dueBase()
 	if !full && len(missing) == 0 {
+		f.measureData(ctx)
 		return
 	}
 	if full {
@@ -71,9 +72,36 @@ func (f *follower) dueBase() (full bool, missing []sharding.Range) {
 		return false, missing
 	}
 	last := c.Bases[0]
-	slowReplay := c.Written-last.Written > max(last.Bytes, f.minReplayBytes)
+	// While a cluster grows, as in an import, a new base would be as large as everything that it replaces.
+	slowReplay := f.replayOutweighsBase() && f.measuredAt > last.Written && last.Bytes+f.measuredAt-last.Written > 2*f.dataBytes
 	outdated := f.KeepFor > 0 && time.Since(last.Ready.Time()) > f.KeepFor // nothing after it can be deleted
 	return slowReplay || outdated, nil
+}
+
+// replayOutweighsBase reports whether the changes after the full base are larger than it. The caller holds mu.
+func (f *follower) replayOutweighsBase() bool {
+	last := f.chain.Bases[0]
+	return f.chain.Written-last.Written > max(last.Bytes, f.minReplayBytes)
+}
+
+// measureData starts asking the nodes how much data they have, if that decides about a new base. The caller holds mu.
+func (f *follower) measureData(ctx context.Context) {
+	if !f.replayOutweighsBase() || f.measuring {
+		return
+	}
+	f.measuring = true
+	written := f.chain.Written
+	f.work.Go(func() error {
+		size, err := expectedSize(ctx, f.from)
+		if err != nil || size == unknownSize { // the changes decide alone
+			size = 0
+		}
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.dataBytes, f.measuredAt = size/2, written // the expected size allows for twice the data
+		f.measuring = false
+		return nil
+	})
 }
 
 // writeBase writes the shards that have some of the slots, or all shards if there are no slots.

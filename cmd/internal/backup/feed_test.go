@@ -179,3 +179,24 @@ func FuzzChanges(f *testing.F) {
 		}
 	})
 }
+
+func TestAFullBaseIsDueOnlyIfItShortensARestore(t *testing.T) {
+	for _, c := range []struct {
+		name               string
+		changes, dataBytes int64
+		due                bool
+	}{
+		{name: "few overwrites", changes: 900, dataBytes: 1000},
+		{name: "many overwrites", changes: 1100, dataBytes: 1000, due: true},
+		{name: "an import", changes: 5000, dataBytes: 6000},
+		{name: "an import, and then many overwrites", changes: 12_000, dataBytes: 6000, due: true},
+	} {
+		f := followerAt()
+		f.chain.Bases = []Base{{Bytes: 1000, Written: 50}}
+		f.chain.Written = 50 + c.changes
+		f.dataBytes, f.measuredAt = c.dataBytes, f.chain.Written
+		if due, _ := f.dueBase(); due != c.due {
+			t.Errorf("%s: due = %t, want %t", c.name, due, c.due)
+		}
+	}
+}

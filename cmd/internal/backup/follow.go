@@ -71,7 +71,10 @@ type follower struct {
 	catalogue        *client.Catalogue // nil until it has been read
 	catalogueChanged Moment            // when it last changed, if that was in this run
 	catalogueBytes   int               // its size as JSON
-	scanning         bool              // a base is being written
+	dataBytes        int64             // the estimated size of one copy of the cluster's data
+	measuredAt       int64             // Chain.Written when that was asked for
+	measuring        bool
+	scanning         bool // a base is being written
 }
 
 // Follow writes a cluster's changes to a directory until ctx ends, and continues the archive that it finds there.

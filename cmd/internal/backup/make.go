@@ -121,16 +121,24 @@ func expectSize(ctx context.Context, from *client.Client, to io.Writer) error {
 	if !ok {
 		return nil
 	}
+	size, err := expectedSize(ctx, from)
+	if err == nil {
+		hinter.Expect(size)
+	}
+	return err
+}
+
+// expectedSize returns maxSize for a cluster.
+func expectedSize(ctx context.Context, from *client.Client) (int64, error) {
 	nodes, err := from.Nodes(ctx)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	status, err := from.Status(ctx)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	hinter.Expect(maxSize(nodes.Replicas, status))
-	return nil
+	return maxSize(nodes.Replicas, status), nil
 }
 
 // unknownSize is assumed if no node reports how much data it has, for example because they are
