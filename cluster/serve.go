@@ -21,10 +21,8 @@ const serveTimeout = time.Minute
 
 // handle serves one call.
 func (n *Node) handle(ctx context.Context, from certs.Identity, method byte, request []byte) ([]byte, error) {
-	select {
-	case <-n.opened:
-	case <-ctx.Done():
-		return nil, &transport.RemoteError{Code: transport.CodeRefused, Message: "the node is starting"}
+	if err := n.awaitOpen(ctx); err != nil {
+		return nil, err
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -49,14 +47,34 @@ func (n *Node) handle(ctx context.Context, from certs.Identity, method byte, req
 	return answer, err
 }
 
-// answersAtOnce reports whether a method never waits. Every linearizable read waits for one of these.
-func (n *Node) answersAtOnce(method byte) bool {
+// awaitOpen waits until the node can serve a call. It refuses the call if its time is up by then.
+func (n *Node) awaitOpen(ctx context.Context) error {
 	select {
 	case <-n.opened:
-		return method == peer.MethodExchangeTerms || method == peer.MethodConfirm
+	case <-ctx.Done():
+	}
+	switch {
+	case !n.isOpen():
+		return &transport.RemoteError{Code: transport.CodeRefused, Message: "the node is starting"}
+	case ctx.Err() != nil:
+		return &transport.RemoteError{Code: transport.CodeRefused, Message: "the call ended before the node could serve it"}
+	default:
+		return nil
+	}
+}
+
+func (n *Node) isOpen() bool {
+	select {
+	case <-n.opened:
+		return true
 	default:
 		return false
 	}
+}
+
+// answersAtOnce reports whether a method never waits. Every linearizable read waits for one of these.
+func (n *Node) answersAtOnce(method byte) bool {
+	return n.isOpen() && (method == peer.MethodExchangeTerms || method == peer.MethodConfirm)
 }
 
 // serve serves a call whose caller is authorised to make it.
