@@ -26,8 +26,9 @@ import (
 const DiskReserve = 48 << 20
 
 const (
-	// burstTime limits a burst. It takes about half a minute, but five minutes with five nodes on two slow cores.
-	burstTime = 10 * time.Minute
+	// burstTime limits a whole burst, whose steps have shorter limits. It takes about half a minute, but up to ten
+	// minutes with five nodes on two slow cores.
+	burstTime = 20 * time.Minute
 	// freeTime is how long full disks may take to accept writes after deletions: twice the documented minute.
 	freeTime = 2 * time.Minute
 	// spareBytes is the free space of a disk before it is filled. Its size does not matter: DiskReserve is fixed.

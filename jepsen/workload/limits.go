@@ -24,6 +24,9 @@ const (
 	limitsPace = 6 * time.Second
 	// limitsCall is the timeout of a call of that size.
 	limitsCall = 20 * time.Second
+	// stepTime limits each step of a burst after the data is stored. The longest takes about a minute with five nodes on
+	// two slow cores, because large writes yield to the small ones of other tasks.
+	stepTime = 3 * time.Minute
 	// limitsPause is the time between two attempts of a call that must succeed.
 	limitsPause = 300 * time.Millisecond
 	// day is the unit of TTLs. No run lasts that long, so the remaining TTL tells which write set it.
@@ -58,8 +61,8 @@ func (s *Sessions) runAtLimits(ctx, running context.Context) error {
 }
 
 // Burst takes all steps of a task with Limits without pauses, so that a fault is sure to meet them. It stores the
-// data and calls stored. Then it gives the data a TTL, checks it, tries to add more, and deletes all of it. The
-// deletions must succeed before ctx ends.
+// data and calls stored. Then it gives the data a TTL, checks it, tries to add more, and deletes all of it. Each
+// deletion must succeed within stepTime.
 func (s *Sessions) Burst(ctx context.Context, stored func() error) (err error) {
 	s.turn.Lock()
 	defer s.turn.Unlock()
@@ -67,8 +70,10 @@ func (s *Sessions) Burst(ctx context.Context, stored func() error) (err error) {
 	defer func() { err = errors.Join(err, c.close()) }()
 	store, use := s.steps()
 	for len(existing(s.slotKeys)) < len(slotSizes) || len(existing(s.batch)) == 0 {
-		if err := takeSteps(ctx, c, store); err != nil {
-			return err
+		for _, step := range store {
+			if err := step(ctx, c); err != nil {
+				return fmt.Errorf("via %s: %w", c.route.Name, err)
+			}
 		}
 		if !wait.For(ctx, limitsPause) {
 			return fmt.Errorf("the values cannot be stored: %w", context.Cause(ctx))
@@ -77,12 +82,8 @@ func (s *Sessions) Burst(ctx context.Context, stored func() error) (err error) {
 	if err := stored(); err != nil {
 		return err
 	}
-	return takeSteps(ctx, c, use)
-}
-
-func takeSteps(ctx context.Context, c *caller, steps []func(context.Context, *caller) error) error {
-	for _, step := range steps {
-		if err := step(ctx, c); err != nil {
+	for _, step := range use {
+		if err := within(ctx, stepTime, func(ctx context.Context) error { return step(ctx, c) }); err != nil {
 			return fmt.Errorf("via %s: %w", c.route.Name, err)
 		}
 	}
@@ -210,13 +211,16 @@ func (s *Sessions) deleteBatch(ctx context.Context, c *caller) error {
 	return s.remove(ctx, c, s.batch)
 }
 
-// remove deletes keys, and repeats that until it succeeds.
+// remove deletes keys, and repeats that for the remaining ones until it succeeds.
 func (s *Sessions) remove(ctx context.Context, c *caller, keys []*ownKey) error {
 	if len(keys) == 0 {
 		return nil
 	}
+	left := namesOf(keys)
 	err := c.insist(ctx, fmt.Sprintf("delete %d keys", len(keys)), func(ctx context.Context, b *client.Bucket) error {
-		return b.DeleteMany(ctx, namesOf(keys))
+		err := b.DeleteMany(ctx, left)
+		left = withoutApplied(left, writeOutcomes(err, len(left)))
+		return err
 	})
 	if err != nil {
 		return err
@@ -225,6 +229,15 @@ func (s *Sessions) remove(ctx context.Context, c *caller, keys []*ownKey) error 
 		k.tried, k.floor = 0, 0
 	}
 	return s.verify(ctx, c, keys)
+}
+
+func withoutApplied(names []string, outcomes []kv.Outcome) (left []string) {
+	for i, name := range names {
+		if outcomes[i] != kv.OutcomeApplied {
+			left = append(left, name)
+		}
+	}
+	return left
 }
 
 // retire keeps those keys for Judge that a write in doubt may still set.

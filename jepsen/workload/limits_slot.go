@@ -142,7 +142,7 @@ func checkAnswer(err error, outcome kv.Outcome, do kv.ChangeKind, touched int) e
 }
 
 // settle reports whether a change in doubt was applied. First it deletes a key that the change checks, so that
-// it cannot be applied later. Client.Retry would not do: it gets no answer while the disks are full.
+// it cannot be applied later. Client.Retry would not do: the caller may have closed its client.
 func (s *Sessions) settle(ctx context.Context, c *caller, keys []*ownKey) (applied bool, err error) {
 	if err := s.remove(ctx, c, keys[:1]); err != nil {
 		return false, err
