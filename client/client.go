@@ -208,7 +208,8 @@ func (c *Client) openBucket(ctx context.Context, name string) (uint64, error) {
 
 // Retry finishes a failed write. It sends the keys of unknown outcome again, as part of the same
 // write, so nothing is applied twice. Keys reported as not applied are not sent again. failed is,
-// or wraps, the error of a write of this client or of an earlier Retry.
+// or wraps, the error of a write of this client or of an earlier Retry. If a shard has no room, Retry
+// cancels the keys that it has not applied.
 //
 // If the error is nil, every key has been applied, and value is the sum of an Increment or the new
 // version of a CompareAndSwap. Otherwise the error is a *kv.BatchError with the outcomes known now.

@@ -139,7 +139,7 @@ func (f *filler) fillUp() (refusal error) {
 	f.t.Helper()
 	for before := int64(-1); f.bytes() > before; time.Sleep(time.Second) {
 		before = f.bytes()
-		refusal = untilKnown(func() error { return f.fill(*diskMiB << 21) })
+		refusal = f.fill(*diskMiB << 21)
 		if !errors.Is(refusal, kv.ErrNoSpace) {
 			f.t.Fatalf("after %d MiB: %v, want no space", f.bytes()>>20, refusal)
 		}
@@ -161,22 +161,10 @@ func (f *filler) expireMany() {
 	for _, key := range f.stored[:min(len(f.stored), 10_000)] {
 		changes = append(changes, kv.Change{Key: key, Do: kv.ChangeTTL, TTL: time.Hour})
 	}
-	err := untilKnown(func() error { return f.bucket.ChangeMany(f.t.Context(), changes) })
+	err := f.bucket.ChangeMany(f.t.Context(), changes)
 	if err != nil && !errors.Is(err, kv.ErrNoSpace) || errors.Is(err, kv.ErrUnknown) {
 		f.t.Errorf("new TTLs for %d keys: %v, want them applied or no space", len(changes), err)
 	}
-}
-
-// untilKnown makes up to three calls, until one has a known outcome. On a busy machine, the client may give up on its
-// first request and resend it. A full shard then refuses it, and cannot tell whether the first request was applied.
-func untilKnown(call func() error) (err error) {
-	for range 3 {
-		err = call()
-		if !errors.Is(err, kv.ErrUnknown) {
-			break
-		}
-	}
-	return err
 }
 
 // deleteHalf deletes every second key.

@@ -29,6 +29,8 @@ type fakeCluster struct {
 	slowly     time.Duration                                                  // delay of each answer
 	slowUntil  time.Time                                                      // when that delay ends; zero: never
 	leaderless map[sharding.Shard]bool                                        // shards without a majority
+	full       bool                                                           // shards refuse commands that add data
+	noCancel   bool                                                           // the format version has no cancellations
 	hurry      int                                                            // requests between late copies; 0: none
 
 	mu       sync.Mutex

@@ -140,6 +140,10 @@ func (f *fakeCluster) serve(node sharding.NodeID, q *wire.Request, fate fate) []
 				continue
 			}
 			a.Leader = f.leader(p.Shard)
+			if code := f.admit(p.Commands); code != kv.CodeOK {
+				w.Part(&wire.PartAnswer{Shard: p.Shard, Verdict: wire.Verdict{Status: wire.StatusRefused, Code: code, Detail: "the leader refuses"}})
+				continue
+			}
 			if !q.Op.Reads() {
 				f.write(p, a, fate)
 			}
@@ -153,6 +157,18 @@ func (f *fakeCluster) serve(node sharding.NodeID, q *wire.Request, fate fate) []
 		w.ClosePart()
 	}
 	return w.Bytes()
+}
+
+// admit returns why a leader does not propose commands, or CodeOK.
+func (f *fakeCluster) admit(commands [][]byte) kv.Code {
+	switch {
+	case f.noCancel && slices.ContainsFunc(commands, func(c []byte) bool { return kv.KindOf(c) == kv.KindCancel }):
+		return kv.CodeInvalid
+	case f.full && slices.ContainsFunc(commands, kv.AddsData):
+		return kv.CodeNoSpace
+	default:
+		return kv.CodeOK
+	}
 }
 
 // items answers a part of a read.

@@ -87,6 +87,9 @@ func (f *fakeCluster) apply(c copied, refuse kv.Code) wire.Result {
 		return wire.Result{Outcome: kv.OutcomeNotApplied, Code: kv.CodeUnavailable, Detail: "out of order"}
 	}
 	m.calls[o.Seq] = call
+	if slices.ContainsFunc(call.results, func(r wire.Result) bool { return r.Code == kv.CodeNoSpace }) {
+		refuse = kv.CodeNoSpace
+	}
 	r := wire.Result{Outcome: kv.OutcomeNotApplied, Code: refuse, Detail: "the machine refuses"}
 	if foreign {
 		r = notOwner
@@ -105,6 +108,10 @@ func (f *fakeCluster) process(w *kv.Write, call *remembered) wire.Result {
 	}
 	refused := func(code kv.Code, value uint64) wire.Result {
 		return wire.Result{Outcome: kv.OutcomeNotApplied, Code: code, Value: value, Detail: "the machine refuses"}
+	}
+	if w.Kind == kv.KindCancel {
+		call.aside = nil
+		return refused(kv.CodeNoSpace, 0)
 	}
 	for {
 		k, v, ok := w.Next()

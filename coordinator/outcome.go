@@ -74,7 +74,7 @@ func finalResult(r *wire.Result) bool {
 // copy of the command.
 func finalCode(c kv.Code) bool {
 	switch c {
-	case kv.CodeNoSuchStore, kv.CodeExists, kv.CodeInvalid, kv.CodeTooLarge, kv.CodeConflict:
+	case kv.CodeNoSuchStore, kv.CodeExists, kv.CodeInvalid, kv.CodeTooLarge, kv.CodeConflict, kv.CodeNoSpace:
 		return true
 	default:
 		return false

@@ -27,7 +27,7 @@ type wrote struct {
 }
 
 // Failed writes report the truth about every key, even if copies arrive later, and nothing is
-// applied twice. Once the cluster is healed, Retry resolves every unknown outcome.
+// applied twice. Once the cluster is healed, Retry resolves every unknown outcome, even on full disks.
 func TestWritesAreHonest(t *testing.T) {
 	inFakeTime(t, func(t *rapid.T) {
 		f, c := drawCluster(t, allFates(), onTheWay, 4)
@@ -96,6 +96,7 @@ func (f *fakeCluster) checkCalls(t *rapid.T, c user, calls []wrote) {
 		f.checkOutcomes(t, calls)
 	}
 	f.heal()
+	f.full = f.relaying == nil && rapid.Bool().Draw(t, "the disks are full") // released clients do not cancel
 	for n := range calls {
 		f.retry(t, c, &calls[n])
 	}

@@ -198,5 +198,6 @@ func (r attemptRoute) execute(ctx context.Context, w *call) error {
 		return err
 	}
 	w.Layout, w.pinned = t.Layout, true
+	w.repeatable = true
 	return r.Coordinator.execute(ctx, w)
 }

@@ -281,20 +281,3 @@ func TestRetryBeginsNothing(t *testing.T) {
 		}
 	})
 }
-
-func TestAFullShardLeavesNoOtherShardInDoubt(t *testing.T) {
-	within(t, func(t *testing.T, ctx context.Context) {
-		for first, want := range map[fate]kv.Outcome{partNoSpace: kv.OutcomeNotApplied, lostBefore: kv.OutcomeUnknown} {
-			f := newFake(clusterSize{nodes: 3, shards: 2, replicas: 3})
-			keys, began := f.keysOfTwoShards(1), time.Now()
-			u := f.client(kv.Limits{})
-			f.will(f.leader(1), first, partNoSpace)
-			f.will(f.leader(2), lostAfter, lostAfter)
-			err := u.SetMany(ctx, testBucket, pairsOf([]string{keys[0][0], keys[1][0]}, "v"))
-			batch, ok := errors.AsType[*kv.BatchError](err)
-			if !ok || !slices.Equal(batch.Outcomes, []kv.Outcome{want, kv.OutcomeApplied}) || !strings.Contains(err.Error(), kv.ErrNoSpace.Error()) || time.Since(began) > time.Second {
-				t.Errorf("got %v after %v, want no space, with the outcomes %v and applied", err, time.Since(began), want)
-			}
-		}
-	})
-}

@@ -55,6 +55,9 @@ func (m *laneResult) addCount(r *wire.Result) {
 // shares. Until then, it is unknown if any shard may have applied its own.
 func (m *laneResult) result() wire.Result {
 	switch {
+	case m.open == nil && m.applied && m.final.Code == kv.CodeNoSpace:
+		// A client that cancels also knows about splits. With the new map, it learns the outcome of each share.
+		return wire.Result{Outcome: kv.OutcomeUnknown, Code: kv.CodeUnknown, Detail: "some shards of the lane have applied it, and others have cancelled it"}
 	case m.open == nil && m.applied && m.final.Outcome == kv.OutcomeNotApplied:
 		// For example, the bucket was deleted meanwhile. No outcome is true of all keys, and a retry cannot change that.
 		return wire.Result{Forgotten: true, Code: kv.CodeUnknown, Detail: "only some shards of the lane have applied it: " + m.final.Detail}

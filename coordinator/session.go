@@ -107,12 +107,13 @@ func (w *writes) CompareAndSwap(ctx context.Context, bucket, version uint64, pai
 }
 
 // Retry resends the parts of a write whose outcome was unknown, as the same call: what was applied
-// is not applied a second time, and what was not applied is not started. failed is the error of the
-// write or of an earlier Retry. If the error is nil, the whole write is applied, and value is the
-// sum of an increment or the new version of a swap. Otherwise the error is a *kv.BatchError, as for
-// the write. kv.ErrInvalid means that the call cannot be retried: it belongs to another session,
-// its outcome is known, it began more than 5 minutes ago, or too many other calls are kept (256, or
-// 64 MiB).
+// is not applied a second time, and what was not applied is not started. A shard without room cancels
+// what it has not applied (write_cancel.go). failed is the error of the write or of an earlier Retry.
+//
+// If the error is nil, the whole write is applied, and value is the sum of an increment or the new
+// version of a swap. Otherwise the error is a *kv.BatchError, as for the write. kv.ErrInvalid means
+// that the call cannot be retried: it belongs to another session, its outcome is known, it began more
+// than 5 minutes ago, or too many other calls are kept (256, or 64 MiB).
 func (s *Session) Retry(ctx context.Context, failed error) (value int64, err error) {
 	w, err := s.resume(failed)
 	if err != nil {

@@ -92,10 +92,11 @@ type writeBatch struct {
 	batch
 	call *call
 
-	halted   error            // why no more commands are started
-	refusing []sharding.Shard // shards that lack disk space or find their part too large, and are not asked again
-	alone    bool             // the write no longer shares requests with others (write_share.go)
-	wide     bool             // the write is new and goes to most shards, so it may share requests with writes to others
+	halted     error            // why no more commands are started
+	cancelling []sharding.Shard // shards that lack disk space, and are asked to cancel commands in doubt (write_cancel.go)
+	refusing   []sharding.Shard // shards that have refused their part for good, and are not asked again
+	alone      bool             // the write no longer shares requests with others (write_share.go)
+	wide       bool             // the write is new and goes to most shards, so it may share requests with writes to others
 
 	waitingBytes int64 // taken from Coordinator.waiting
 }
@@ -199,6 +200,9 @@ func (b *writeBatch) toSend(p *part) []*command {
 func (b *writeBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (*wire.Answer, error) {
 	deadline, _ := ctx.Deadline() // sendAll has set a deadline
 	parts, size := x.writeParts()
+	if err := b.replaceWithCancellations(parts); err != nil {
+		return nil, err // cannot happen: it has decoded the call's own commands
+	}
 	r := writeRequest{parts: parts, deadline: deadline, span: span}
 	key := writeKey{node: x.node, epoch: x.epoch, splits: x.splits, op: b.op, bucket: b.bucket}
 	left := time.Until(deadline)
@@ -289,6 +293,10 @@ func (b *writeBatch) takeResults(p *part, a *wire.PartAnswer, refusedTogether bo
 	switch {
 	case a.Status != wire.StatusRefused || len(a.Results) == len(p.sent) || b.retryable(a.Code, a.Detail) || refusedTogether:
 		// Nothing is final: the next round sends what remains.
+	case slices.Contains(b.cancelling, p.shard): // for example, because the cluster's format version is too old
+		b.refusing = append(b.refusing, p.shard)
+	case a.Code == kv.CodeNoSpace && !b.call.repeatable:
+		b.cancel(p.shard, a.Code.Err(a.Detail))
 	case a.Code == kv.CodeNoSpace, a.Code == kv.CodeTooLarge: // the other shards can still settle their commands in doubt
 		b.halted, b.refusing = a.Code.Err(a.Detail), append(b.refusing, p.shard)
 	default:
@@ -301,13 +309,16 @@ func (b *writeBatch) refusalOf(p *part, r *wire.Result) error {
 	if r.Code == kv.CodeConflict && b.op == wire.OpSwap {
 		return fmt.Errorf("%w: the key has version %d, want %d", kv.ErrConflict, r.Value, b.call.Version)
 	}
+	if r.Code == kv.CodeNoSpace && errors.Is(b.halted, kv.ErrNoSpace) { // this error names the full disks or the quota
+		return b.halted
+	}
 	return fmt.Errorf("shard %d: %w", p.shard, r.Code.Err(r.Detail))
 }
 
 // refuse records that no more commands may be started. The outcome of commands in doubt is still
 // determined.
 func (b *writeBatch) refuse(err error) {
-	if b.halted == nil {
+	if b.halted == nil || errors.Is(b.halted, kv.ErrNoSpace) { // a cancellation may reveal an earlier refusal
 		b.halted = err
 	}
 	if b.call.refusal == nil {

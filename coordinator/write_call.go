@@ -20,6 +20,8 @@ type call struct {
 	wire.BatchRequest
 	size   int  // number of keys
 	pinned bool // the client chose the layout, and may have sent a copy to another node
+	// repeatable means that the caller may repeat a refused call under the same number, so it must not be cancelled.
+	repeatable bool
 
 	lanes       []*part // the commands by lane; they are cut once, so that all copies of a command are equal
 	parts       []*part // the commands by shard

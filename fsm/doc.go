@@ -46,6 +46,7 @@
 //	increment, swap                 16     1  one value                  kv.MaxValueBytes
 //	change: checks, deletes         32     8  values of 128 MiB          TouchedBytes
 //	change: new TTLs                32   136  values of 128 MiB          TouchedBytes; steps of 12 MiB (rewrite.go)
+//	cancel                           1     1  nothing                    kv.MaxCommandBytes
 //	piece                            1     1  nothing                    kv.MaxCommandBytes
 //	last piece                      32     9  8,192 pieces, one value    kv.MinPieceBytes
 //	bundle                          32     8  values of 128 MiB          kv.MaxCommandBytes; TouchedBytes
@@ -87,8 +88,8 @@
 //
 // A new command for data shards touches three files:
 //
-//  1. kv/kind.go gets its kind and its name. The numbers up to lastDataKind are taken, so use one after the
-//     catalogue's, and add it to CheckKnown.
+//  1. kv/kind.go gets its kind and its name. The numbers up to lastDataKind are taken, so use one after
+//     KindCancel, and add it to CheckKnown.
 //  2. A file of this package gets the functions that encode and apply it. The end of order.go is an example.
 //  3. data.go gets a case in Data.command. If the command reads rows from Pebble, readsPebble must say so.
 //

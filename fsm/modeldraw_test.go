@@ -83,6 +83,8 @@ func (r *replica) drawCommand(t *rapid.T, now expected) []byte {
 		return kv.AppendSet(nil, o, bucket, pairs)
 	case "delete":
 		return kv.AppendDelete(nil, o, bucket, keys)
+	case "cancel":
+		return kv.AppendCancel(nil, o, bucket, keys)
 	case "increment":
 		return kv.AppendIncrement(nil, o, bucket, pair.Key, rapid.SampledFrom([]int64{1, 2, -3, math.MaxInt64}).Draw(t, "delta"))
 	case "swap":

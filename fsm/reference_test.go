@@ -102,7 +102,7 @@ var (
 		"set", "set", "set", "delete", "increment", "increment", "increment", "swap", "swap", "piece", "piece", "piece", "last", "last",
 		"set", "set", "set", "delete", "increment", "increment", "increment", "swap", "swap", "piece", "piece", "piece", "last", "last",
 		"set for", "set for", "set for", "change", "change", "change", "change", "change", "last for", "last for", "sweep", "sweep", "sweep",
-		"lead", "lead", "configuration", "cut", "junk", "drop",
+		"lead", "lead", "configuration", "cut", "junk", "drop", "cancel", "cancel",
 	}
 )
 
@@ -181,7 +181,7 @@ func (e *expected) write(owned sharding.Range, index uint64, command []byte) ref
 func (e *expected) inSession(index uint64, w *kv.Write, pairs []kv.Change, refusal error) refResult {
 	o := w.Origin
 	if o.Client == 0 {
-		if w.OfPiece() {
+		if w.OfPiece() || w.Kind == kv.KindCancel && refusal == nil {
 			return refResult{class: kv.ErrInvalid}
 		}
 		return e.perform(index, w, nil, pairs, refusal)
@@ -221,6 +221,9 @@ func (e *expected) inSession(index uint64, w *kv.Write, pairs []kv.Change, refus
 		c = &refCall{}
 		s.calls[o.Seq] = c
 	}
+	if slices.ContainsFunc(c.results, func(r refResult) bool { return errors.Is(r.class, kv.ErrNoSpace) }) {
+		refusal = kv.ErrNoSpace
+	}
 	r := e.perform(index, w, c, pairs, refusal)
 	c.results = append(c.results, r)
 	if w.Kind == kv.KindLastFor && r.class == nil {
@@ -242,6 +245,10 @@ func (e *expected) perform(index uint64, w *kv.Write, c *refCall, pairs []kv.Cha
 			c.aside = ""
 		}
 		return refResult{class: refusal}
+	}
+	if w.Kind == kv.KindCancel {
+		c.aside = ""
+		return refResult{class: kv.ErrNoSpace}
 	}
 	if large {
 		return e.large(index, w, c, pairs[0])

@@ -28,8 +28,8 @@ const (
 	// maxSessions bounds the memory for sessions: about 16 MiB for clients without an open call.
 	maxSessions = 1 << 16
 
-	// maxAnswers is how many runs of equal results a call may have. Only the increments of a gateway
-	// have more than two: other calls are one increment or swap, or a batch whose bucket is dropped meanwhile.
+	// maxAnswers is how many runs of equal results a call may have. Increments and changes
+	// have a result for each command, so coordinators limit how many of those a call sends to one shard.
 	maxAnswers = kv.MaxCallResults
 )
 
@@ -83,6 +83,11 @@ type answer struct {
 func (ss *sessions) inherited(o *kv.Origin) bool {
 	s := ss.byClient[o.Client]
 	return s != nil && slices.ContainsFunc(s.calls, func(c call) bool { return c.seq == o.Seq && uint64(o.Entry) < c.inherited })
+}
+
+// cancelled reports whether one of the call's entries was cancelled. All later ones then have the same answer.
+func (c *call) cancelled() bool {
+	return len(c.answers) > 0 && c.answers[len(c.answers)-1].code == kv.CodeNoSpace
 }
 
 // remember stores the result of the call's next entry.

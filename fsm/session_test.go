@@ -39,6 +39,22 @@ func TestAnswersOfACallAreBounded(t *testing.T) {
 	}
 }
 
+// Otherwise a caller that sends the refused keys again would undo the later commands.
+func TestACancellationEndsItsCall(t *testing.T) {
+	d := leading(t, openMem(t), 1)
+	const cancelled = maxAnswers - 1
+	for i := range uint32(cancelled) {
+		wantResult(t, "an increment", run1(t, d, add(by(1, 1, i), 1)), uint64(i)+1, nil)
+	}
+	wantResult(t, "cancelling an applied one", run1(t, d, kv.AppendCancel(nil, by(1, 1, 6), 1, nil)), 7, nil)
+	wantResult(t, "cancelling the next one", run1(t, d, kv.AppendCancel(nil, by(1, 1, cancelled), 1, nil)), 0, kv.ErrNoSpace)
+	for i := range uint32(3) {
+		wantResult(t, "a late copy", run1(t, d, add(by(1, 1, cancelled+i), 1)), 0, kv.ErrNoSpace)
+	}
+	wantResult(t, "a deletion", run1(t, d, kv.AppendDelete(nil, by(1, 1, cancelled+3), 1, nil)), 0, kv.ErrNoSpace)
+	wantResult(t, "another call", run1(t, d, add(by(1, 2, 0), 1)), cancelled+1, nil)
+}
+
 // TestTheShardHasRoomForSoManySessions fills it. A client that may still send an entry again is not
 // forgotten for a new one.
 func TestTheShardHasRoomForSoManySessions(t *testing.T) {

@@ -59,6 +59,9 @@ func (d *Data) write(b *rowBatch, e *Entry) (Result, error) {
 	if c == nil || err != nil {
 		return r, err
 	}
+	if c.cancelled() { // a later command must not overtake one that the caller may send again
+		refusal = errCancelled
+	}
 	if r, err = d.perform(b, e, c, refusal); err != nil {
 		return Result{}, err
 	}
@@ -119,7 +122,7 @@ func (s *session) callFor(o *kv.Origin) (*call, Result) {
 		return nil, s.calls[at].recall(entry)
 	case !open:
 		s.calls = slices.Insert(s.calls, at, call{seq: o.Seq})
-	case len(s.calls[at].answers) == maxAnswers:
+	case len(s.calls[at].answers) == maxAnswers && !s.calls[at].cancelled(): // a cancelled call gets no new answers
 		return nil, Result{Err: fmt.Errorf("%w: call %d has %d different answers, no more are remembered", kv.ErrInvalid, o.Seq, maxAnswers)}
 	}
 	return &s.calls[at], Result{}
@@ -165,6 +168,8 @@ func (d *Data) perform(b *rowBatch, e *Entry, c *call, refusal error) (Result, e
 		return d.applyPiece(b, e, &w, c, refusal)
 	case refusal != nil:
 		return Result{Err: refusal}, nil
+	case w.Kind == kv.KindCancel:
+		return d.cancel(b, &w, c)
 	case w.Kind == kv.KindIncrement:
 		return d.increment(b, e, &w)
 	case w.Kind == kv.KindSwap:
@@ -174,6 +179,18 @@ func (d *Data) perform(b *rowBatch, e *Entry, c *call, refusal error) (Result, e
 	default:
 		return Result{}, d.setOrDelete(b, e, &w)
 	}
+}
+
+// errCancelled is the result of a cancelled command, and of all later commands of its call.
+var errCancelled = fmt.Errorf("%w: the write was cancelled", kv.ErrNoSpace)
+
+// cancel refuses a command in place of the one with the same number. If that was part of a large value, the
+// earlier pieces are dropped.
+func (d *Data) cancel(b *rowBatch, w *kv.Write, c *call) (Result, error) {
+	if c == nil {
+		return Result{Err: fmt.Errorf("%w: a cancellation without a session", kv.ErrInvalid)}, nil
+	}
+	return Result{Err: errCancelled}, d.sessions.dropPieces(b, w.Origin.Client, c)
 }
 
 func (d *Data) setOrDelete(b *rowBatch, e *Entry, w *kv.Write) error {

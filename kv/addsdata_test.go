@@ -8,7 +8,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-func TestAllWritesButDeletesAddData(t *testing.T) {
+func TestAllWritesButDeletesAndCancellationsAddData(t *testing.T) {
 	commands := everyKind(origin, bucket, kv.Pair{Key: "k", Value: []byte("v")})
 	for kind := range kv.Kind(math.MaxUint8) {
 		if !kind.OfClient() {
@@ -16,7 +16,7 @@ func TestAllWritesButDeletesAddData(t *testing.T) {
 		}
 		if commands[kind] == nil {
 			t.Errorf("everyKind has no command of kind %d", kind)
-		} else if got, want := kv.AddsData(commands[kind]), kind != kv.KindDelete; got != want {
+		} else if got, want := kv.AddsData(commands[kind]), kind != kv.KindDelete && kind != kv.KindCancel; got != want {
 			t.Errorf("kind %d adds data: %v, want %v", kind, got, want)
 		}
 	}

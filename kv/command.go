@@ -29,6 +29,7 @@ const CommandVersion = 2
 //	last-for   origin · bucket u64 · offset u64 · flags u8 (1 swaps · 64 hash) · version u64 · ttl u64 · key string · bytes string
 //	sweep      rows u32
 //	split      child u32 · first slot u16 · servers string
+//	cancel     origin · bucket u64 · count varint · count × key string
 //	origin     client u64 · seq u64 · acked u64 · entry u32
 //
 // where a string is a varint length and the bytes, integers are big endian, and a ttl is in ms of
@@ -105,6 +106,11 @@ func appendPairs(dst []byte, pairs []Pair) []byte {
 // AppendDelete appends a delete command.
 func AppendDelete(dst []byte, o Origin, bucket uint64, keys []string) []byte {
 	return AppendKeys(appendOrigin(AppendHeader(dst, KindDelete), o, bucket), keys)
+}
+
+// AppendCancel appends a cancel command. Origin and keys are those of the command that it cancels.
+func AppendCancel(dst []byte, o Origin, bucket uint64, keys []string) []byte {
+	return AppendKeys(appendOrigin(AppendHeader(dst, KindCancel), o, bucket), keys)
 }
 
 // AppendIncrement appends an increment command.

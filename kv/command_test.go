@@ -111,6 +111,7 @@ var commands = []struct {
 		}),
 		kv.KindChange, `5 of 0: check 772 "a" set "b"="1" check 0 set ttl -1ns "c"="" delete "d" expire ttl 1s ""`,
 	},
+	{"cancel", "02 2a " + originBytes + "02 0161 00", kv.AppendCancel(nil, origin, bucket, []string{"a", ""}), kv.KindCancel, `2 of 0: "a" ""`},
 	{"sweep", "02 0d 00000304", kv.AppendSweep(nil, 0x304), kv.KindSweep, ""},
 	{"split", "02 0e 00000102 0aab 02 00ff", kv.AppendSplit(nil, 0x102, 0x0aab, []byte{0, 0xff}), kv.KindSplit, ""},
 	{"lead", "02 03 0aab 1fff", kv.AppendLead(nil, 0x0aab, 0x1fff), kv.KindLead, ""},
@@ -168,7 +169,7 @@ func readWrite(w *kv.Write) (string, error) {
 		}
 		if w.Kind == kv.KindChange && w.Do != kv.ChangeSet {
 			// no value follows
-		} else if w.Kind != kv.KindDelete && w.Kind != kv.KindIncrement {
+		} else if w.Kind != kv.KindDelete && w.Kind != kv.KindIncrement && w.Kind != kv.KindCancel {
 			item += fmt.Sprintf("=%q", value)
 		} else if value != nil {
 			item += "=something"
@@ -222,8 +223,8 @@ func TestCommandsHaveGoldenBytes(t *testing.T) {
 			}
 		})
 	}
-	if len(kinds) != 14+19 {
-		t.Errorf("%d kinds have golden bytes, want all of 14 and 19", len(kinds))
+	if len(kinds) != 15+19 {
+		t.Errorf("%d kinds have golden bytes, want all of 15 and 19", len(kinds))
 	}
 }
 

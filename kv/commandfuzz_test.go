@@ -78,6 +78,8 @@ func again(w *kv.Write, pairs []kv.Pair, changes []kv.Change) []byte {
 		return kv.AppendSet(nil, w.Origin, w.Bucket, pairs)
 	case kv.KindDelete:
 		return kv.AppendDelete(nil, w.Origin, w.Bucket, keys)
+	case kv.KindCancel:
+		return kv.AppendCancel(nil, w.Origin, w.Bucket, keys)
 	case kv.KindIncrement:
 		return kv.AppendIncrement(nil, w.Origin, w.Bucket, keys[0], w.Delta)
 	case kv.KindSwap:

@@ -63,6 +63,24 @@ func Placeholder(command []byte) ([]byte, error) {
 	return AppendSet(nil, w.Origin, w.Bucket, nil), nil
 }
 
+// Cancellation returns a command that settles the outcome of another one on a shard without room. Both have the same
+// number, so the shard processes whichever comes first, and repeats that result for the other. The keys are included
+// so that it reaches their owner after a split. Deletions and placeholders need no room, and are returned unchanged.
+func Cancellation(command []byte) ([]byte, error) {
+	w, err := DecodeWrite(command)
+	if err != nil {
+		return nil, err
+	}
+	if w.Kind == KindDelete || CountsDeleted(command) {
+		return command, nil
+	}
+	keys := make([]string, 0, w.Count)
+	for key, _, ok := w.Next(); ok; key, _, ok = w.Next() {
+		keys = append(keys, string(key))
+	}
+	return AppendCancel(nil, w.Origin, w.Bucket, keys), w.Err()
+}
+
 // SameCall reports whether two commands of clients belong to the same call.
 func SameCall(a, b []byte) bool {
 	const from, to = headerBytes, headerBytes + 8 + 8 // client and seq

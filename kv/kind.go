@@ -75,6 +75,10 @@ const (
 	lastCatalogueKind = KindSetQuota
 )
 
+// KindCancel makes a data shard refuse a client's command, and the rest of its call, for lack of space, unless it has
+// processed the command already; from version 11 on.
+const KindCancel Kind = 42
+
 // String returns the name by which logs and dumps refer to the kind.
 func (k Kind) String() string {
 	if name, known := kindNames[k]; known {
@@ -125,4 +129,5 @@ var kindNames = map[Kind]string{
 	KindUsersPiece:   "users-piece",
 	KindAddUsers:     "add-users",
 	KindSetQuota:     "set-quota",
+	KindCancel:       "cancel",
 }

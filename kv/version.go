@@ -8,7 +8,7 @@ import (
 // A cluster has one format version for everything that its nodes store and exchange: log entries,
 // snapshots, data directories, gossip and messages. A program reads all versions from FirstVersion
 // to NewestVersion and writes the cluster's version, which rises when every node supports the next
-// one (formatupgrade.go in cluster/internal/controller).
+// one (formatupgrade.go in cluster/internal/controller). Each version also has an entry in transport/protocol.go.
 //
 //	1  the first version
 //	2  the catalogue has the cluster's version and the nodes' zones; nodes exchange their
@@ -23,9 +23,10 @@ import (
 //	8  values can be hashes; answers to reads can have log positions
 //	9  a bundle can have commands of several clients
 //	10 buckets can have quotas; shards can have receipts; expiries can have the remainder of a deadline
+//	11 a client can cancel a command
 const (
 	FirstVersion  = 1
-	NewestVersion = 10
+	NewestVersion = 11
 )
 
 const (
@@ -56,6 +57,8 @@ const (
 	ReceiptsVersion = 10
 	// DeadlinesVersion is the first version that stores the remainder of a Change.Deadline.
 	DeadlinesVersion = 10
+	// CancelVersion is the first version with commands of KindCancel.
+	CancelVersion = 11
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue
@@ -75,7 +78,7 @@ func CheckKnown(command []byte) error {
 		return nil
 	case version > CommandVersion:
 		return fmt.Errorf("%w (command format %d, this node reads up to %d)", ErrNewer, version, CommandVersion)
-	case KindSet <= kind && kind <= lastDataKind, KindInit <= kind && kind <= lastCatalogueKind, kind == 0:
+	case KindSet <= kind && kind <= lastDataKind, KindInit <= kind && kind <= lastCatalogueKind, kind == KindCancel, kind == 0:
 		return nil
 	}
 	return fmt.Errorf("%w (unknown command kind %d)", ErrNewer, kind)

@@ -45,7 +45,7 @@ func DecodeWrite(command []byte) (Write, error) {
 	switch kind {
 	case KindSet:
 		w.Count = d.Count(2)
-	case KindDelete:
+	case KindDelete, KindCancel:
 		w.Count = d.Count(1)
 	case KindIncrement:
 		w.Delta = int64(d.U64())
@@ -82,7 +82,7 @@ func DecodeWrite(command []byte) (Write, error) {
 // OfClient reports whether commands of this kind are writes by clients.
 func (k Kind) OfClient() bool {
 	switch k {
-	case KindSet, KindDelete, KindIncrement, KindSwap, KindPiece, KindLast, KindSetFor, KindChange, KindLastFor:
+	case KindSet, KindDelete, KindIncrement, KindSwap, KindPiece, KindLast, KindSetFor, KindChange, KindLastFor, KindCancel:
 		return true
 	default:
 		return false
@@ -100,7 +100,7 @@ func (w *Write) Completes() bool { return w.Kind == KindLast || w.Kind == KindLa
 func AddsData(command []byte) bool {
 	kind := KindOf(command)
 	if kind != KindChange && kind != KindSet {
-		return kind != KindDelete
+		return kind != KindDelete && kind != KindCancel
 	}
 	w, err := DecodeWrite(command)
 	if kind == KindSet {
@@ -116,6 +116,9 @@ func AddsData(command []byte) bool {
 func (w *Write) NeedsVersion() int {
 	if w.Kind < KindSetFor {
 		return FirstVersion
+	}
+	if w.Kind == KindCancel {
+		return CancelVersion
 	}
 	rest, d := *w, *w.d
 	rest.d = &d
@@ -140,7 +143,7 @@ func (w *Write) valued() bool {
 	if w.Kind == KindChange {
 		return w.Do == ChangeSet
 	}
-	return w.Kind != KindDelete && w.Kind != KindIncrement
+	return w.Kind != KindDelete && w.Kind != KindIncrement && w.Kind != KindCancel
 }
 
 // Next returns the next key, with its value or piece if the command has one. ok is false at the end

@@ -51,6 +51,8 @@ func (op Op) Carries(w *kv.Write) bool {
 		return (op == OpSetFor || op == OpEach) && !w.Swaps || op == OpChange
 	case kv.KindChange:
 		return op == OpChange || op == OpRemove || op == OpEach
+	case kv.KindCancel:
+		return !op.Reads()
 	default:
 		return false
 	}

@@ -109,13 +109,17 @@ func (s *Server) checkCommands(op wire.Op, commands [][]byte) (keys int, err err
 			if _, piece, _ := w.Next(); len(piece) < kv.MinPieceBytes {
 				err = fmt.Errorf("%w: a piece of %d bytes that is not the last, want at least %d", kv.ErrInvalid, len(piece), kv.MinPieceBytes)
 			}
+		case w.Kind == kv.KindCancel:
+			if s.cfg.Supports(kv.CancelVersion) != nil { // a final refusal, so that the caller does not wait for an upgrade
+				err = fmt.Errorf("%w: cancelling a write needs format version %d", kv.ErrInvalid, kv.CancelVersion)
+			}
 		case w.Kind >= kv.KindSetFor:
 			err = s.cfg.Supports(w.NeedsVersion())
 		}
 		if err != nil {
 			return 0, fmt.Errorf("command %d of %d: %w", i+1, len(commands), err)
 		}
-		if w.Kind != kv.KindPiece {
+		if w.Kind != kv.KindPiece && w.Kind != kv.KindCancel {
 			keys += w.Count
 		}
 	}

@@ -176,7 +176,7 @@ func byClient(command []byte) bool {
 		kv.KindSetQuota, kv.KindAddUser, kv.KindAddUsers, kv.KindSetUser, kv.KindRemoveUser:
 		return true
 	default:
-		return kind.OfClient()
+		return kind.OfClient() && kind != kv.KindCancel
 	}
 }
 

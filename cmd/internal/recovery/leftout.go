@@ -67,7 +67,7 @@ func (s *Shard) leaveOut(entry []byte) (buckets []uint64) {
 	for _, command := range commands {
 		s.LeftOutKinds[kv.KindOf(command).String()]++
 		w, err := kv.DecodeWrite(command)
-		if err != nil {
+		if err != nil || w.Kind == kv.KindCancel {
 			continue
 		}
 		buckets = append(buckets, w.Bucket)

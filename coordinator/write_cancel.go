@@ -1,0 +1,39 @@
+package coordinator
+
+import (
+	"slices"
+
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// A leader without room refuses a command before it looks at the session. That does not settle a command in doubt: an
+// earlier copy may have been applied, or may still arrive. So the coordinator sends a cancellation under the same
+// number. The shard answers with the earlier result if it has one, and otherwise refuses all copies from then on. It
+// also refuses the later commands of the call, so that what it has applied is still a prefix.
+
+// cancel halts the write after a shard has refused it for lack of space. From now on, the shard gets cancellations,
+// and only as many as settle the commands in doubt.
+func (b *writeBatch) cancel(s sharding.Shard, refusal error) {
+	b.halted = refusal
+	b.cancelling = append(b.cancelling, s)
+	b.alone = true // an older node refuses the whole part
+}
+
+// replaceWithCancellations changes the parts of a request. The call keeps its own commands, because a Retry may find room.
+func (b *writeBatch) replaceWithCancellations(parts []writePart) error {
+	for i, p := range parts {
+		if !slices.Contains(b.cancelling, p.shard) {
+			continue
+		}
+		parts[i].commands = make([]*command, len(p.commands))
+		for n, c := range p.commands {
+			bytes, err := kv.Cancellation(c.bytes)
+			if err != nil {
+				return err
+			}
+			parts[i].commands[n] = &command{bytes: bytes}
+		}
+	}
+	return nil
+}
