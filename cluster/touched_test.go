@@ -90,3 +90,27 @@ func TestChangesOfLargeValues(t *testing.T) {
 		t.Errorf("removed %d keys, error %v, want %d", removed, err, len(all))
 	}
 }
+
+// A shard remembers only kv.MaxCallResults results of a call, and each command of changes has its own.
+func TestTheLargestChangeManyFitsIntoOneShard(t *testing.T) {
+	testkit.SkipIfShort(t)
+	t.Parallel()
+	c, cl := clusterAt(t, kv.NewestVersion)
+	testkit.Must(t, cl.CreateBucketWith(t.Context(), "files", kv.BucketOptions{HashTags: true}))
+	b, err := cl.Bucket(t.Context(), "files")
+	testkit.Must(t, err)
+	limits := kv.Limits{}.WithDefaults()
+	for name, view := range map[string]*client.Bucket{"routed": b, "through a node": c.through(0, "files")} {
+		changes := make([]kv.Change, 1024)
+		for i := range changes {
+			key := fmt.Sprintf("{a}%s %04d", name, i)
+			changes[i] = kv.Change{Key: key, Do: kv.ChangeSet, Value: make([]byte, limits.BatchBytes/len(changes)-len(key)), TTL: time.Hour}
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), testkit.Limit)
+		defer cancel()
+		testkit.Must(t, view.ChangeMany(ctx, changes))
+		if n, err := b.Count(ctx, "{a}"+name); int(n) != len(changes) || err != nil {
+			t.Errorf("%s: %d keys exist, %v; want %d", name, n, err, len(changes))
+		}
+	}
+}

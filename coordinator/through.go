@@ -195,7 +195,7 @@ func (t *Through) encode(ctx context.Context, w *call) error {
 	w.Layout = by.Layout
 	w.request = w.Append(nil)
 	w.bytes = len(w.request)
-	return nil
+	return w.checkResultsAhead(by.Map, t.limits())
 }
 
 // write sends a call to a node.

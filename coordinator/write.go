@@ -176,6 +176,10 @@ func (b *writeBatch) split(t *route.Table) []*exchange {
 			return nil
 		}
 		w.assignedFor = t.Shards
+		if err := w.checkResults(); err != nil && !w.pinned && w.neverSent() {
+			b.fail(err)
+			return nil
+		}
 	}
 	parts := make([]*part, 0, len(w.parts))
 	for _, p := range w.parts {

@@ -3,6 +3,8 @@ package coordinator
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -65,4 +67,33 @@ func TestItemsAtOnce(t *testing.T) {
 			t.Errorf("%q changes meanwhile: read %v", changes, items)
 		}
 	}
+}
+
+func TestOnlyChangesWithTooManyResultsAreDivided(t *testing.T) {
+	within(t, func(t *testing.T, ctx context.Context) {
+		for commands, want := range map[int]int{kv.MaxCallResults: 1, kv.MaxCallResults + 1: 2, 3 * kv.MaxCallResults: 4} {
+			changes := make([]kv.Change, commands) // each one fills a command
+			for i := range changes {
+				changes[i] = kv.Change{Key: "k", Do: kv.ChangeSet, Value: fmt.Appendf(nil, "%10d", i)}
+				if i%2 == 1 && i < commands-1 {
+					changes[i] = kv.Change{Key: "k", Do: kv.ChangeDelete}
+				}
+			}
+			for _, through := range []bool{false, true} {
+				f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
+				u := f.client(smallEntries)
+				if through {
+					u = f.through(smallEntries, nil, f.node("n1", smallEntries))
+				}
+				err := u.ChangeMany(ctx, testBucket, changes)
+				requests := slices.DeleteFunc(f.seenBy(""), func(s seen) bool { return s.q == nil }) // those for the meta group
+				if err != nil || len(requests) != want {
+					t.Errorf("%d commands, through a node: %t: got %d requests, %v; want %d", commands, through, len(requests), err, want)
+				}
+				if last := string(changes[commands-1].Value); f.data["k"] != last || len(f.applied) != commands {
+					t.Errorf("%d commands, through a node: %t: the key holds %q after %d writes, want %q", commands, through, f.data["k"], len(f.applied), last)
+				}
+			}
+		}
+	})
 }

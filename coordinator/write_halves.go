@@ -2,17 +2,63 @@ package coordinator
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
+	"fmt"
 	"iter"
 	"slices"
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
 )
 
 // Only a shard knows how large the values are that a write deletes or gives a TTL, and it refuses more than
 // kv.MaxTouchedBytes. If the write need not be atomic, its refused keys are then sent again in halves. Each half
 // is a new call, because the numbers of a call must always mean the same keys.
+//
+// The same happens to a write with more commands of changes for one shard than it remembers results.
+
+// errTooManyResults is the cause of such a write. Nothing of it was sent.
+var errTooManyResults = fmt.Errorf("%w: more than %d commands of changes for one shard", kv.ErrTooLarge, kv.MaxCallResults)
+
+// checkResults returns an error if a shard might run out of room for the results of a call, and refuse the rest.
+func (w *call) checkResults() error {
+	for _, p := range w.parts {
+		if len(p.commands) <= kv.MaxCallResults {
+			continue
+		}
+		results := 0
+		for _, c := range p.commands[:len(p.commands)-1] { // nothing follows the last one
+			if kv.KindOf(c.bytes) == kv.KindChange {
+				results++
+			}
+		}
+		if results >= kv.MaxCallResults {
+			return errTooManyResults
+		}
+	}
+	return nil
+}
+
+// checkResultsAhead is checkResults for an encoded call that a node will cut. That node cannot check it, because it
+// does not know whether another one has sent a copy.
+func (w *call) checkResultsAhead(m *sharding.Map, limits kv.Limits) error {
+	if w.Op != wire.OpEach && w.Op != wire.OpRemove {
+		return nil
+	}
+	// Two consecutive commands hold more than fits into one, so most calls are too small to need a look.
+	packed := len(w.request) + w.size*(changeOverhead+2*binary.MaxVarintLen32)
+	if packed <= (kv.MaxCallResults/2-1)*(w.EntryBytes-kv.CommandOverhead) {
+		return nil
+	}
+	trial := &call{BatchRequest: w.BatchRequest, size: w.size, known: w.known}
+	trial.cut(m, limits)
+	if err := trial.assign(m); err != nil {
+		return err
+	}
+	return trial.checkResults()
+}
 
 // doDivisible executes a write whose keys or changes are independent, and divides it as far as necessary. It
 // returns the sum of the calls' values. After an error, a divided write cannot be retried.
@@ -20,7 +66,10 @@ func (w *writes) doDivisible(ctx context.Context, q wire.BatchRequest) (sum uint
 	first := &call{BatchRequest: q}
 	sum, err = w.next().start(ctx, first)
 	failed, ok := errors.AsType[*kv.BatchError](err)
-	if !ok || first.size == 1 || !mayDivide(failed) || !readsValues(q) {
+	if !ok || first.size == 1 || !mayDivide(failed) {
+		return sum, err
+	}
+	if !readsValues(q) && !errors.Is(err, errTooManyResults) {
 		return sum, err
 	}
 	var refused []int
