@@ -47,7 +47,8 @@ func TestBucketIsDeletedFromAllShards(t *testing.T) {
 		controller, stop = c.run()
 		defer stop()
 		time.Sleep(time.Minute)
-		c.set(func() { c.leaderless = math.MaxUint32 })
+		// The shard gets its leader during the call. Otherwise the deletion could end first, and the bucket be unknown.
+		time.AfterFunc(time.Second, func() { c.set(func() { c.leaderless = math.MaxUint32 }) })
 		testkit.Must(t, controller.deleteBucket(t.Context(), "files", id))
 		c.buckets(controller, wire.BucketRequest{Op: wire.BucketCreate, Name: "files"}) // another one
 		if err := controller.deleteBucket(t.Context(), "files", id); !errors.Is(err, kv.ErrNoSuchStore) {
