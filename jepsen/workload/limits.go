@@ -22,11 +22,11 @@ const (
 	// limitsPace is the pause between two steps. A step moves up to 128 MiB on every node, and the other tasks need
 	// the processors too.
 	limitsPace = 6 * time.Second
-	// limitsCall is the timeout of a call of that size.
-	limitsCall = 20 * time.Second
-	// stepTime limits each step of a burst after the data is stored. The longest takes about a minute with five nodes on
-	// two slow cores, because large writes yield to the small ones of other tasks.
-	stepTime = 3 * time.Minute
+	// limitsCall is the timeout of a call of that size. A read returns up to 64 MiB, and starts over after a timeout.
+	// With five nodes on two slow cores, the busy test network carries only about 3 MB/s.
+	limitsCall = 2 * time.Minute
+	// stepTime limits each step of a burst after the data is stored.
+	stepTime = 5 * time.Minute
 	// limitsPause is the time between two attempts of a call that must succeed.
 	limitsPause = 300 * time.Millisecond
 	// day is the unit of TTLs. No run lasts that long, so the remaining TTL tells which write set it.
