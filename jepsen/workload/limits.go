@@ -70,10 +70,8 @@ func (s *Sessions) Burst(ctx context.Context, stored func() error) (err error) {
 	defer func() { err = errors.Join(err, c.close()) }()
 	store, use := s.steps()
 	for len(existing(s.slotKeys)) < len(slotSizes) || len(existing(s.batch)) == 0 {
-		for _, step := range store {
-			if err := step(ctx, c); err != nil {
-				return fmt.Errorf("via %s: %w", c.route.Name, err)
-			}
+		if err := takeSteps(ctx, c, store...); err != nil {
+			return err
 		}
 		if !wait.For(ctx, limitsPause) {
 			return fmt.Errorf("the values cannot be stored: %w", context.Cause(ctx))
@@ -83,7 +81,16 @@ func (s *Sessions) Burst(ctx context.Context, stored func() error) (err error) {
 		return err
 	}
 	for _, step := range use {
-		if err := within(ctx, stepTime, func(ctx context.Context) error { return step(ctx, c) }); err != nil {
+		if err := within(ctx, stepTime, func(ctx context.Context) error { return takeSteps(ctx, c, step) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func takeSteps(ctx context.Context, c *caller, steps ...func(context.Context, *caller) error) error {
+	for _, step := range steps {
+		if err := step(ctx, c); err != nil {
 			return fmt.Errorf("via %s: %w", c.route.Name, err)
 		}
 	}
