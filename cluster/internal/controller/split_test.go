@@ -26,7 +26,11 @@ func (c *testCluster) wantChild(s, parent sharding.Shard) {
 func TestTheNextLeaderFinishesASplit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3)
-		controller, stop := c.founded()
+		_, stop := c.founded()
+		stop()
+		// Requests go to a controller that places no shards. One that runs could begin a move after the test has
+		// read the map, and then refuse the split.
+		controller := New(c.config())
 		c.newNode(4)
 		testkit.Must(t, controller.addNode(t.Context(), "n4:7700"))
 		splits := []sharding.Shard{2, 7} // the second one splits the child of the first
@@ -40,13 +44,12 @@ func TestTheNextLeaderFinishesASplit(t *testing.T) {
 				}
 				splits = splits[1:]
 			}
-			stop()
 			c.set(func() { c.term = 3 + leaders })
-			controller, stop = c.run()
+			_, stop = c.run()
 			time.Sleep(10 * time.Second)
+			stop()
 			c.set(func() { c.term = 100 })
 		}
-		stop()
 		c.wantChild(7, 2)
 		c.wantChild(8, 7)
 	})
