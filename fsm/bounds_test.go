@@ -3,159 +3,18 @@ package fsm
 import (
 	"errors"
 	"fmt"
-	"math"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
-	"github.com/manykv/manykv/internal/diskspace"
-	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
 
 // These tests check the table "The work of an entry" in doc.go.
-
-const mib = 1 << 20
-
-// work is what applying an entry took, in bytes.
-type work struct {
-	memory    int // the most that was in use at once, without Pebble's caches and memtables
-	written   int // the size of the tables that a flush wrote for it
-	allocated int // grows with each value that is read, so it stands for time
-}
-
-// unsyncedFS is a file system whose files ignore syncs. A meter writes gigabytes and never crashes, so it would
-// spend most of its time waiting for the disk.
-type unsyncedFS struct{ vfs.FS }
-
-func (fs unsyncedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	f, err := fs.FS.Create(name, category)
-	if err != nil {
-		return nil, err
-	}
-	return unsyncedFile{f}, nil
-}
-
-func (fs unsyncedFS) OpenDir(name string) (vfs.File, error) {
-	f, err := fs.FS.OpenDir(name)
-	if err != nil {
-		return nil, err
-	}
-	return unsyncedFile{f}, nil
-}
-
-type unsyncedFile struct{ vfs.File }
-
-func (unsyncedFile) Sync() error                { return nil }
-func (unsyncedFile) SyncData() error            { return nil }
-func (unsyncedFile) SyncTo(int64) (bool, error) { return true, nil }
-
-// meter is a store on a real disk that measures the work of entries. It reads the memory profile of the whole
-// process, so its tests must not run in parallel.
-type meter struct {
-	*Store
-	applying bool
-	peak     int
-}
-
-func openMeter(t *testing.T) *meter {
-	testkit.SkipIfShort(t)
-	m := new(meter)
-	s, err := Open(Config{Dir: t.TempDir(), FS: unsyncedFS{vfs.Default}, Fatal: func(err error) { t.Error(err) }, measure: func(string) (diskspace.Usage, error) {
-		m.sample() // each step of an entry gets here
-		m.copyCredit = 0
-		return diskspace.Usage{}, nil
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { closeStore(t, s) })
-	m.Store = s
-	return m
-}
-
-func (m *meter) sample() {
-	if m.applying {
-		inUse, _ := heapOfApply()
-		m.peak = max(m.peak, inUse)
-	}
-}
-
-// heapOfApply returns the memory that calls of Apply have allocated, and how much of it is still in use.
-func heapOfApply() (inUse, allocated int) {
-	runtime.GC()
-	n, _ := runtime.MemProfile(nil, true)
-	records := make([]runtime.MemProfileRecord, n+100)
-	n, _ = runtime.MemProfile(records, true)
-	for _, r := range records[:n] {
-		var stack strings.Builder
-		for _, pc := range r.Stack() {
-			stack.WriteString(runtime.FuncForPC(pc - 1).Name())
-		}
-		if r.AllocObjects > 0 && strings.Contains(stack.String(), "fsm.(*machine).") && !strings.Contains(stack.String(), "internal/manual") {
-			sampled := 1 - math.Exp(-float64(r.AllocBytes)/float64(r.AllocObjects)/float64(runtime.MemProfileRate))
-			inUse += int(float64(r.InUseBytes()) / sampled)
-			allocated += int(float64(r.AllocBytes) / sampled)
-		}
-	}
-	return inUse, allocated
-}
-
-// sampled is a state machine that is sampled when its batch is complete.
-type sampled struct {
-	state
-	meter *meter
-}
-
-func (s sampled) put(b *rowBatch) error {
-	s.meter.sample()
-	return s.state.put(b)
-}
-
-// measure applies a command as the next entry of a shard, at a time.
-func (m *meter) measure(t tb, shard sharding.Shard, now uint64, command []byte) work {
-	t.Helper()
-	flushed := func() int {
-		if err := m.Flush(); err != nil {
-			t.Fatalf("flush: %v", err)
-		}
-		return int(m.db.Metrics().Levels[0].TableBytesFlushed)
-	}
-	st := m.machineOf(shard)
-	applier := st.(interface {
-		apply(state, []Entry) []Result
-		Position() Position
-	})
-	written := flushed()
-	inUse, allocated := heapOfApply()
-	m.applying = true
-	m.peak = inUse
-	m.copyCredit = 0
-	r := applier.apply(sampled{st, m}, []Entry{{Index: applier.Position().Index + 1, Term: 1, Time: now, Command: command}})[0]
-	m.applying = false
-	if r.Err != nil {
-		t.Fatalf("%s: %v", kv.KindOf(command), r.Err)
-	}
-	_, after := heapOfApply()
-	return work{memory: m.peak - inUse, written: flushed() - written, allocated: after - allocated}
-}
-
-func (w work) within(t tb, limit work) {
-	t.Helper()
-	if w.memory > limit.memory || w.written > limit.written || w.allocated > limit.allocated {
-		t.Errorf("the entry took %v, want at most %v", w, limit)
-	}
-}
-
-func (w work) String() string {
-	return fmt.Sprintf("%.1f MiB of memory, %.1f written, %.1f allocated", float64(w.memory)/mib, float64(w.written)/mib, float64(w.allocated)/mib)
-}
 
 // orderedShard returns shard 1, in which bucket 1 has an index.
 func (m *meter) orderedShard(t tb) *Data {
@@ -301,6 +160,21 @@ func leaveCallsOpen(t tb, d *Data, clients, calls int) {
 	apply(t, d, entries...)
 }
 
+// lastPiece is the highest number that a piece of a value can have.
+const lastPiece = kv.MaxValueBytes/kv.MinPieceBytes - 1
+
+// storeAllPiecesButLast begins the largest value in the smallest pieces, and returns the piece that is missing.
+func storeAllPiecesButLast(t tb, d *Data) kv.Pair {
+	piece := kv.Pair{Key: "k", Value: noise(kv.MinPieceBytes)}
+	var entries []Entry
+	for i := range uint64(lastPiece) {
+		command := kv.AppendPiece(nil, by(1, 1, uint32(i)), 1, i*kv.MinPieceBytes, piece)
+		entries = append(entries, Entry{Index: d.Position().Index + 1 + i, Term: 1, Command: command})
+	}
+	apply(t, d, entries...)
+	return piece
+}
+
 // worstEntries has, for each other kind of entry, a function that prepares the worst data and returns the command.
 var worstEntries = map[string]struct {
 	now     uint64
@@ -318,15 +192,17 @@ var worstEntries = map[string]struct {
 		return kv.AppendBundle(nil, commands)
 	}, work{memory: 32 * mib, written: 8 * mib, allocated: 128 * mib}},
 	"last piece": {0, func(t tb, d *Data) []byte {
-		piece, entries := kv.Pair{Key: "k", Value: noise(kv.MinPieceBytes)}, []Entry(nil)
-		const last = kv.MaxValueBytes/kv.MinPieceBytes - 1
-		for i := range uint64(last) {
-			command := kv.AppendPiece(nil, by(1, 1, uint32(i)), 1, i*kv.MinPieceBytes, piece)
-			entries = append(entries, Entry{Index: d.Position().Index + 1 + i, Term: 1, Command: command})
-		}
-		apply(t, d, entries...)
-		return kv.AppendLast(nil, by(1, 1, last), 1, last*kv.MinPieceBytes, false, 0, piece)
+		piece := storeAllPiecesButLast(t, d)
+		return kv.AppendLast(nil, by(1, 1, lastPiece), 1, lastPiece*kv.MinPieceBytes, false, 0, piece)
 	}, work{memory: 32 * mib, written: 9 * mib, allocated: 64 * mib}},
+	"cancel of many keys and pieces": {0, func(t tb, d *Data) []byte {
+		storeAllPiecesButLast(t, d)
+		var keys []string
+		for _, p := range tinyPairs(kv.MaxCommandBytes-100, 0) {
+			keys = append(keys, p.Key)
+		}
+		return kv.AppendCancel(nil, by(1, 1, lastPiece), 1, keys)
+	}, work{memory: mib, written: mib, allocated: 8 * mib}},
 	"drop": {0, func(t tb, d *Data) []byte {
 		storeValues(t, d, strings.Repeat("k", 4000), 5000, nil)
 		return kv.AppendDrop(nil, 1)
