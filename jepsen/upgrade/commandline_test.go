@@ -36,7 +36,7 @@ type option struct{ name, kind string }
 // chosen are values of flags that have only some.
 var chosen = map[string]string{
 	"ttl": "1h", "output": "json", "read": "stale", "format": "csv", "references": "keep", "dir": ".", "writable-dir": ".::/out",
-	"log-level": "info",
+	"log-level": "info", "interval": "1s", "keep-for": "1h", "since": "latest", "at": "latest", "sort": "name",
 }
 
 // value is one that the flag can have.
