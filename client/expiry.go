@@ -54,9 +54,11 @@ func (b *Bucket) Change(ctx context.Context, changes ...kv.Change) (uint64, erro
 
 // ChangeMany applies changes to any number of keys, each on its own. Unlike with Change, the keys
 // need not share a slot, and versions cannot be checked. Use it, for example, to set pairs with
-// different TTLs. Errors are as for SetMany. A call that deletes or gives a TTL to more than
-// kv.MaxTouchedBytes of values in one shard is sent in several parts, and Client.Retry cannot repeat it.
-// So is a call with more than kv.MaxCallResults log entries of changes for one shard, which takes at least 8 MiB.
+// different TTLs. Errors are as for SetMany.
+//
+// A call is sent in several parts if, in one shard, it deletes or gives a TTL to more than
+// kv.MaxTouchedBytes of values, or needs more than kv.MaxCallResults log entries (at least 8 MiB of
+// changes). Client.Retry cannot repeat such a call.
 func (b *Bucket) ChangeMany(ctx context.Context, changes []kv.Change) error {
 	if len(changes) == 0 {
 		return b.c.checkOpen()

@@ -17,9 +17,9 @@ import (
 // kv.MaxTouchedBytes. If the write need not be atomic, its refused keys are then sent again in halves. Each half
 // is a new call, because the numbers of a call must always mean the same keys.
 //
-// The same happens to a write with more commands of changes for one shard than it remembers results.
+// A shard remembers only kv.MaxCallResults results of a call, so a write that needs more is divided too.
 
-// errTooManyResults is the cause of such a write. Nothing of it was sent.
+// errTooManyResults refuses a write that needs too many results, before any of it is sent.
 var errTooManyResults = fmt.Errorf("%w: more than %d commands of changes for one shard", kv.ErrTooLarge, kv.MaxCallResults)
 
 // checkResults returns an error if a shard might run out of room for the results of a call, and refuse the rest.
@@ -47,7 +47,7 @@ func (w *call) checkResultsAhead(m *sharding.Map, limits kv.Limits) error {
 	if w.Op != wire.OpEach && w.Op != wire.OpRemove {
 		return nil
 	}
-	// Two consecutive commands hold more than fits into one, so most calls are too small to need a look.
+	// Two consecutive commands hold more than fits into one, so a small call cannot have too many.
 	packed := len(w.request) + w.size*(changeOverhead+2*binary.MaxVarintLen32)
 	if packed <= (kv.MaxCallResults/2-1)*(w.EntryBytes-kv.CommandOverhead) {
 		return nil
