@@ -79,6 +79,10 @@ const (
 // processed the command already; from version 11 on.
 const KindCancel Kind = 42
 
+// KindSpill moves a data shard's least recently used sessions from memory to disk; from version 12
+// on. Package fsm defines its body.
+const KindSpill Kind = 43
+
 // String returns the name by which logs and dumps refer to the kind.
 func (k Kind) String() string {
 	if name, known := kindNames[k]; known {
@@ -130,4 +134,5 @@ var kindNames = map[Kind]string{
 	KindAddUsers:     "add-users",
 	KindSetQuota:     "set-quota",
 	KindCancel:       "cancel",
+	KindSpill:        "spill",
 }

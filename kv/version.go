@@ -24,9 +24,10 @@ import (
 //	9  a bundle can have commands of several clients
 //	10 buckets can have quotas; shards can have receipts; expiries can have the remainder of a deadline
 //	11 a client can cancel a command
+//	12 shards can spill idle sessions to disk
 const (
 	FirstVersion  = 1
-	NewestVersion = 11
+	NewestVersion = 12
 )
 
 const (
@@ -59,6 +60,8 @@ const (
 	DeadlinesVersion = 10
 	// CancelVersion is the first version with commands of KindCancel.
 	CancelVersion = 11
+	// SpillVersion is the first version with commands of KindSpill.
+	SpillVersion = 12
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue
@@ -78,7 +81,8 @@ func CheckKnown(command []byte) error {
 		return nil
 	case version > CommandVersion:
 		return fmt.Errorf("%w (command format %d, this node reads up to %d)", ErrNewer, version, CommandVersion)
-	case KindSet <= kind && kind <= lastDataKind, KindInit <= kind && kind <= lastCatalogueKind, kind == KindCancel, kind == 0:
+	case KindSet <= kind && kind <= lastDataKind, KindInit <= kind && kind <= lastCatalogueKind,
+		kind == KindCancel, kind == KindSpill, kind == 0:
 		return nil
 	}
 	return fmt.Errorf("%w (unknown command kind %d)", ErrNewer, kind)
