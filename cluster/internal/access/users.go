@@ -55,8 +55,8 @@ func (c *Checker) knownUsers(ctx context.Context) (*catalogue.Users, error) {
 }
 
 // servingUsers is knownUsers for the clients of gateways. After a start it fails at once, so that
-// they can try another node. It only waits during an upgrade: every new cluster has one right after
-// it has begun to serve, and its clients must not notice.
+// they can try another node. It only waits during an upgrade: every new cluster has one just as
+// it begins to serve, and its clients must not notice.
 func (c *Checker) servingUsers() (*catalogue.Users, error) {
 	if u := c.users.Load(); u != nil {
 		return u, nil

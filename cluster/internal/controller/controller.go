@@ -70,10 +70,11 @@ type peers interface {
 type Controller struct {
 	cfg         Config
 	version     atomic.Int64  // the cluster's format version
+	adopting    sync.Mutex    // held while version is raised
 	work        signal.Flag   // there may be shards to move
 	reshaped    signal.Flag   // there may be shards to split
 	deleted     signal.Flag   // a bucket was deleted
-	newVersion  signal.Flag   // the catalogue has a newer format version
+	newVersion  signal.Flag   // the cluster may have a newer format version
 	versionHeld chan struct{} // 1 slot, taken by holdVersion
 	mapHeld     chan struct{} // 1 slot, taken by holdMap
 	undropped   atomic.Int64  // the unfinished deletions of buckets when they were last listed, plus the calls since

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
@@ -21,16 +22,16 @@ import (
 )
 
 // Upgrading the cluster's format version (kv.NewestVersion) once all its nodes run a program that
-// supports the next one. The leader of the meta group asks every node in the map. If all are
-// reachable and can adopt the version, each records it in its identity.json, which makes older
-// programs refuse the directory. Then the meta group commits the upgrade. Until then all nodes
+// supports a newer one. The leader of the meta group asks every node in the map. If all are
+// reachable, each records the newest version that all support in its identity.json, which makes
+// older programs refuse the directory. Then the meta group commits the upgrade. Until then all nodes
 // write the old formats. So if an upgrade stops halfway, because a node dies or is replaced by one
-// with an older program, only those records have changed. Upgrades cannot be undone.
+// with an older program, only those records have changed. Upgrades cannot be undone. The founders of
+// a cluster agree on its first version in the same way (foundCluster).
 
 const (
 	// firstCheck and lastCheck limit the pause between two checks whether the cluster can upgrade
-	// or has upgraded: a new cluster begins at the first version, and one node may hold an old one
-	// back for weeks.
+	// or has upgraded: one node may hold it back for weeks.
 	firstCheck = 50 * time.Millisecond
 	lastCheck  = 10 * time.Second
 	// versionTimeout is how long a node may take to answer, for which it needs a sync or two.
@@ -44,6 +45,7 @@ func (c *Controller) upgradeFormat(ctx context.Context) error {
 	for c.Version() < kv.NewestVersion {
 		select {
 		case <-c.newVersion:
+			pause = firstCheck
 		case <-time.After(pause):
 		case <-ctx.Done():
 			return nil
@@ -56,10 +58,7 @@ func (c *Controller) upgradeFormat(ctx context.Context) error {
 		if !c.leads() || version == kv.NewestVersion {
 			continue
 		}
-		err := c.upgradeTo(ctx, version+1)
-		if err == nil {
-			pause = firstCheck // the next version may also be supported
-		} else if held.Due(err.Error()) {
+		if err := c.upgrade(ctx); err != nil && held.Due(err.Error()) {
 			c.cfg.Logger.Info("cluster format version not upgraded yet", "version", version, "because", strings.ReplaceAll(err.Error(), "\n", "; "))
 		}
 	}
@@ -86,22 +85,34 @@ func (c *Controller) reportedVersion(ctx context.Context) int {
 	return 0
 }
 
-// upgradeTo upgrades the cluster to a version, or returns what prevents it.
-func (c *Controller) upgradeTo(ctx context.Context, version int) error {
+// upgrade upgrades the cluster as far as its nodes allow, or returns what prevents any upgrade.
+func (c *Controller) upgrade(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*versionTimeout)
 	defer cancel()
 	m, err := c.confirmedMap(ctx)
 	if err != nil {
 		return err
 	}
-	if err := eachNode(m, func(node *sharding.Node) error { return c.checkSupport(ctx, node, version) }); err != nil {
+	version, err := c.prepareUpgrade(ctx, m)
+	if err != nil {
 		return err
 	}
-	if err := eachNode(m, func(node *sharding.Node) error { return c.askToNoteVersion(ctx, node.ID, version) }); err != nil {
-		return err
+	return c.commitUpgrade(ctx, version, m.Epoch)
+}
+
+// prepareUpgrade makes all nodes of a map record the newest version that they all support, and
+// returns it. It fails unless that version is newer than the cluster's.
+func (c *Controller) prepareUpgrade(ctx context.Context, m *sharding.Map) (version int, err error) {
+	version, err = c.commonVersion(ctx, m, c.Version()+1)
+	if err != nil {
+		return 0, err
+	}
+	err = eachNode(m, func(node *sharding.Node) error { return c.askToNoteVersion(ctx, node.ID, version) })
+	if err != nil {
+		return 0, err
 	}
 	failpoint.Point("cluster.rise.noted")
-	return c.commitUpgrade(ctx, version, m.Epoch)
+	return version, nil
 }
 
 // commitUpgrade commits an upgrade that all nodes in the map of this epoch have recorded.
@@ -134,21 +145,32 @@ func eachNode(m *sharding.Map, ask func(*sharding.Node) error) error {
 	return errors.Join(errs...)
 }
 
-// checkSupport returns why a node cannot adopt a version, or nil if it can.
-func (c *Controller) checkSupport(ctx context.Context, node *sharding.Node, version int) error {
+// commonVersion returns the newest version that all nodes of a map can adopt. If that is not at least
+// minVersion, the error names the nodes that prevent it.
+func (c *Controller) commonVersion(ctx context.Context, m *sharding.Map, minVersion int) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 	defer cancel()
-	s, err := c.status(ctx, node.ID)
-	switch {
-	case err != nil:
-		return fmt.Errorf("it does not answer: %w", err)
-	case s.Storage != datadir.FormatID(node.Storage):
-		return fmt.Errorf("it has another data directory (storage %s, want %016x)", s.Storage, node.Storage)
-	}
-	if why := s.HoldsBack(version); why != "" {
-		return errors.New(why)
-	}
-	return nil
+	var mu sync.Mutex // guards version
+	version := kv.NewestVersion
+	err := eachNode(m, func(node *sharding.Node) error {
+		s, err := c.status(ctx, node.ID)
+		switch {
+		case err != nil:
+			return fmt.Errorf("it does not answer: %w", err)
+		case s.Storage != datadir.FormatID(node.Storage):
+			return fmt.Errorf("it has another data directory (storage %s, want %016x)", s.Storage, node.Storage)
+		}
+		if why := s.HoldsBack(minVersion); why != "" {
+			return errors.New(why)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for s.HoldsBack(version) != "" {
+			version--
+		}
+		return nil
+	})
+	return version, err
 }
 
 func (c *Controller) status(ctx context.Context, id sharding.NodeID) (coordinator.NodeStatus, error) {

@@ -1,15 +1,63 @@
 package controller
 
 import (
+	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
+
+// proposals is a replica of the meta group that reports when it has applied a proposal.
+type proposals struct {
+	*testCluster
+	applied func()
+}
+
+func (p proposals) Propose(ctx context.Context, commands [][]byte) ([]wire.Result, error) {
+	defer p.applied()
+	return p.testCluster.Propose(ctx, commands)
+}
+
+func TestAClusterBeginsWithTheVersionThatAllFoundersSupport(t *testing.T) {
+	for name, test := range map[string]struct {
+		allowed int
+		silent  bool
+		want    []int
+	}{
+		"all are new":     {want: []int{kv.NewestVersion}},
+		"one is pinned":   {allowed: kv.OrderedVersion, want: []int{kv.OrderedVersion, kv.NewestVersion}},
+		"one is far back": {allowed: kv.FirstVersion, want: []int{kv.FirstVersion, kv.NewestVersion}},
+		"one is down":     {silent: true, want: []int{kv.FirstVersion, kv.NewestVersion}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := startCluster(t, 3)
+			n2 := c.nodes["n2"]
+			n2.allowed, n2.silent = test.allowed, test.silent
+			var versions []int
+			meta := &proposals{c, func() { c.set(func() { versions = append(versions, c.catalogue.Version()) }) }}
+			cfg := c.config()
+			cfg.Replica = func() Replica { return meta }
+			_, stop := c.runWith(cfg)
+			time.Sleep(time.Minute)
+			if got := c.dir.Identity().Version; got != test.want[0] {
+				t.Errorf("%s: n1 has recorded version %d, want %d", name, got, test.want[0])
+			}
+			c.set(func() { n2.allowed, n2.silent = 0, false })
+			time.Sleep(time.Minute)
+			stop()
+			if got := slices.Compact(versions); !slices.Equal(got, test.want) {
+				t.Errorf("%s: the cluster had the versions %v, want %v", name, got, test.want)
+			}
+		})
+	}
+}
 
 // All nodes must support a version and be reachable before the first one records it.
 func TestOneNodeHoldsTheUpgradeBack(t *testing.T) {
@@ -21,7 +69,7 @@ func TestOneNodeHoldsTheUpgradeBack(t *testing.T) {
 		held := func(why string) {
 			t.Helper()
 			time.Sleep(time.Hour)
-			if err := controller.upgradeTo(t.Context(), 2); err == nil || !strings.Contains(err.Error(), why) {
+			if err := controller.upgrade(t.Context()); err == nil || !strings.Contains(err.Error(), why) {
 				t.Errorf("the upgrade is held back by %v, want %s", err, why)
 			}
 			c.set(func() {

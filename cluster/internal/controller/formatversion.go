@@ -44,6 +44,8 @@ func (c *Controller) ServeNoteVersion(request []byte) error {
 // AdoptVersion adopts the cluster's version: from now on this node refuses older nodes and writes
 // the formats of that version.
 func (c *Controller) AdoptVersion(version int) error {
+	c.adopting.Lock()
+	defer c.adopting.Unlock()
 	if version <= c.Version() {
 		return nil
 	}
@@ -66,6 +68,7 @@ func (c *Controller) note(newest, has int) error {
 	return c.cfg.Dir.Update(func(id *datadir.Identity) error {
 		if id.Version < newest {
 			c.cfg.Upgrading(id.Version, newest)
+			c.newVersion.Raise() // a node without a catalogue must ask whether the upgrade was committed
 		}
 		id.Version, id.Risen = max(id.Version, newest), max(id.Risen, has)
 		return nil

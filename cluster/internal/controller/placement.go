@@ -56,7 +56,9 @@ type placer struct {
 func (c *Controller) placeShards(ctx context.Context, first *sharding.Map) {
 	for awaitWork(ctx, c.work) {
 		if c.leads() && c.cfg.Catalogue.Map() == nil {
-			c.foundCluster(ctx, first)
+			if err := c.foundCluster(ctx, first); err != nil {
+				c.cfg.Logger.Debug("the first map is not written yet", "error", err)
+			}
 		}
 		if c.places() {
 			c.placeWhileLeading(ctx)
@@ -79,13 +81,29 @@ func (c *Controller) places() bool {
 	return c.leads() && !c.cfg.Stopping() && c.cfg.Catalogue.Map() != nil
 }
 
-// foundCluster proposes the first map.
-func (c *Controller) foundCluster(ctx context.Context, first *sharding.Map) {
-	ctx, cancel := context.WithTimeout(ctx, decideTimeout)
+// foundCluster proposes the first map, together with the newest format version that all founders
+// support. If one of them doesn't answer, the cluster begins with the first version and is upgraded later.
+func (c *Controller) foundCluster(ctx context.Context, first *sharding.Map) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*versionTimeout+decideTimeout)
 	defer cancel()
-	if _, err := c.decide(ctx, catalogue.AppendInit(nil, first)); err != nil {
-		c.cfg.Logger.Debug("the first map is not written yet", "error", err)
+	// The catalogue is also empty while an old cluster's log is replayed, and that may have other nodes by now.
+	if err := c.Confirmed(ctx, func() error { return nil }); err != nil || c.cfg.Catalogue.Map() != nil {
+		return err
 	}
+	commands := [][]byte{catalogue.AppendInit(nil, first)}
+	if version, err := c.prepareUpgrade(ctx, first); err == nil {
+		commands = append(commands, catalogue.AppendRise(nil, version, first.Epoch))
+	}
+	release, err := c.holdVersion(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	defer c.newVersion.Raise()
+	if _, err := c.decideAll(ctx, commands); err != nil {
+		return err
+	}
+	return c.AdoptVersion(c.cfg.Catalogue.Version())
 }
 
 func (c *Controller) placeWhileLeading(ctx context.Context) {

@@ -69,7 +69,7 @@ func (c *Controller) reserve(ctx context.Context, m *sharding.Map, g *sharding.G
 // the shard must be reachable and replicating, because a reservation cannot be withdrawn.
 func (c *Controller) maySplit(ctx context.Context, m *sharding.Map, g *sharding.Group) error {
 	if c.Version() < kv.GrowthVersion {
-		if err := eachNode(m, func(node *sharding.Node) error { return c.checkSupport(ctx, node, kv.GrowthVersion) }); err != nil {
+		if _, err := c.commonVersion(ctx, m, kv.GrowthVersion); err != nil {
 			return fmt.Errorf("%w: splits need format version %d: %s", kv.ErrInvalid, kv.GrowthVersion, strings.ReplaceAll(err.Error(), "\n", "; "))
 		}
 		return c.Supports(kv.GrowthVersion)
