@@ -2,7 +2,9 @@ package testkit
 
 import (
 	"errors"
+	"fmt"
 	"io"
+	"iter"
 )
 
 // ErrInjected is an error that only tests produce.
@@ -19,6 +21,33 @@ func FailOnce(data []byte, offset int, err error) io.Reader {
 func FailOnceLosing(data []byte, offset, lost int, err error) io.Reader {
 	return &failOnce{before: data[:offset], err: err, after: data[min(offset+lost, len(data)):]}
 }
+
+// Fault is an error that a source returns once, at an offset.
+type Fault struct {
+	Offset int
+	Lost   int // the number of bytes that are lost with the error
+	Err    error
+}
+
+// Faults yields three faults for each offset in a source of size bytes, including its end: an error
+// that loses a byte, and two that end the source early and are easily mistaken for its regular end.
+func Faults(size int) iter.Seq[Fault] {
+	hungUp := fmt.Errorf("%w: %w", ErrInjected, io.EOF)
+	return func(yield func(Fault) bool) {
+		for at := range size + 1 {
+			for _, f := range []Fault{{at, 1, ErrInjected}, {at, size, io.ErrUnexpectedEOF}, {at, size, hungUp}} {
+				if !yield(f) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Reader returns a reader of data that has the fault.
+func (f Fault) Reader(data []byte) io.Reader { return FailOnceLosing(data, f.Offset, f.Lost, f.Err) }
+
+func (f Fault) String() string { return fmt.Sprintf("%q at byte %d", f.Err, f.Offset) }
 
 type failOnce struct {
 	before, after []byte
