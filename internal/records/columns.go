@@ -122,6 +122,9 @@ var mongoID = regexp.MustCompile(`^\{"\$(?:oid|uuid|numberLong|numberInt)":"([-\
 func (r *jsonReader) chosenPair(o *object) (string, []byte, error) {
 	key, err := o.named(r.asked.keyColumn())
 	if err != nil {
+		if w := findWrapped(o.fields, 1, false); o.top && w.path != "" {
+			err = fmt.Errorf("%w; %s", err, w.advice())
+		}
 		return "", nil, err
 	}
 	name := key.text

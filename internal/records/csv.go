@@ -16,6 +16,8 @@ import (
 const (
 	// separators are tried in this order when looking for a header.
 	separators = ",;\t"
+	// needQuotes are the characters because of which a cell is quoted.
+	needQuotes = separators + "\"\r\n"
 	// maxTitles limits the rows above the header.
 	maxTitles = 20
 )
@@ -28,9 +30,15 @@ type table struct {
 	buf       []byte
 	ends      []int // ends of the row's cells in buf
 
+	quotedCell   int  // index of the row's first quoted cell; -1 if there is none
+	unterminated bool // the input ends in this row, without a line break
+
+	warnedOfLines, warnedOfQuotes bool // see checkQuotes
+
 	layout
-	header map[string]bool // the folded column names
-	named  []bool          // whether each column has a name, up to the last that does
+	columns int             // the number of cells in the header
+	header  map[string]bool // the folded column names
+	named   []bool          // whether each column has a name, up to the last that does
 	// unnamed and total are true after a warning about a cell in a column without a name, and about a row of totals.
 	unnamed, total bool
 	numbered       bool // the previous key begins with a digit
@@ -47,6 +55,7 @@ func (c *table) next() (bool, error) {
 	c.buf = c.buf[:0]
 	c.ends = c.ends[:0]
 	c.line = c.t.line
+	c.quotedCell = -1
 	if len(c.t.rest()) == 0 {
 		return false, c.t.failure()
 	}
@@ -93,7 +102,8 @@ func (c *table) cell() (last bool, err error) {
 		c.t.use(1)
 	}
 	begins := len(c.buf)
-	quoted := c.t.peek() == '"'
+	quoting := c.asked.Quotes != LiteralQuotes
+	quoted := quoting && c.t.peek() == '"'
 	if quoted {
 		if err := c.quoted(); err != nil {
 			return false, err
@@ -106,6 +116,7 @@ func (c *table) cell() (last bool, err error) {
 			if err := c.t.failure(); err != nil {
 				return false, err
 			}
+			c.unterminated = true
 			return true, c.t.check(c.t.line, c.buf[begins:])
 		}
 		i := bytes.IndexAny(rest, stops)
@@ -114,7 +125,8 @@ func (c *table) cell() (last bool, err error) {
 			n = len(rest)
 		}
 		if quoted && n > 0 {
-			return false, c.t.errorf(`got %q after the '"' that ends a cell; a '"' in a cell is written ""`, rest[0])
+			return false, c.t.errorf(`got %q after the '"' that ends a cell; a '"' in a cell is written ""%s`,
+				rest[0], c.orLiteral())
 		}
 		c.buf = append(c.buf, rest[:n]...)
 		if len(c.buf)-begins > MaxText || i >= 0 {
@@ -126,8 +138,9 @@ func (c *table) cell() (last bool, err error) {
 		if i < 0 {
 			continue
 		}
-		if cell := c.buf[begins:]; !quoted && len(cell) > 0 && cell[0] == ' ' && bytes.HasPrefix(bytes.TrimLeft(cell, " "), []byte(`"`)) {
-			return false, c.t.errorf(`a blank before the '"' that begins a cell: remove it`)
+		cell := c.buf[begins:]
+		if quoting && !quoted && len(cell) > 0 && cell[0] == ' ' && bytes.HasPrefix(bytes.TrimLeft(cell, " "), []byte(`"`)) {
+			return false, c.t.errorf(`a blank before the '"' that begins a cell: remove it%s`, c.orLiteral())
 		}
 		end := c.t.peek()
 		c.t.use(1)
@@ -141,11 +154,14 @@ func (c *table) cell() (last bool, err error) {
 // quoted reads a quoted cell, which may contain any character.
 func (c *table) quoted() error {
 	begins, line := len(c.buf), c.t.line
+	if c.quotedCell < 0 {
+		c.quotedCell = len(c.ends)
+	}
 	c.t.use(1)
 	for {
 		rest := c.t.rest()
 		if len(rest) == 0 {
-			return c.t.errorAt(line, `a cell that begins with '"' is not closed`)
+			return c.t.errorAt(line, `a cell that begins with '"' is not closed%s`, c.orLiteral())
 		}
 		n := bytes.IndexByte(rest, '"')
 		if n < 0 {
@@ -189,7 +205,7 @@ func (c *table) cells() (cells []string) {
 
 // record converts the row to a pair.
 func (c *table) record() (r Record, err error) {
-	if err := c.checkUnnamed(); err != nil {
+	if err := cmp.Or(c.checkQuotes(), c.checkEnd(), c.checkUnnamed()); err != nil {
 		return r, err
 	}
 	r.Key, r.Line = string(c.at(c.key)), c.line
@@ -214,6 +230,21 @@ func (c *table) record() (r Record, err error) {
 	c.noteTotal(r.Key)
 	err = c.finish(&r, c.at)
 	return r, err
+}
+
+// checkEnd looks for signs that the input was truncated in this row. Many programs omit the last
+// line break or empty cells at the end of a row, but CSVWriter does neither.
+func (c *table) checkEnd() error {
+	exported, short := c.encoding >= 0, len(c.ends) < len(c.named)
+	switch {
+	case !c.unterminated:
+	case exported && short:
+		return fmt.Errorf("the file is truncated: its last row has %d of %d cells", len(c.ends), len(c.named))
+	case exported, short:
+		c.asked.warnf("line %d: the file may be truncated: it ends in column %d of %d, without a line break",
+			c.line, len(c.ends), c.columns)
+	}
+	return nil
 }
 
 // checkUnnamed refuses a cell in a column without a name, unless it is a row number as pandas and R write it, or

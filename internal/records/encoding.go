@@ -22,25 +22,29 @@ const maxWindow = 128 << 20
 // open returns an input as UTF-8 text. It detects compression and encoding from the first bytes, not the
 // file's name.
 func open(r io.Reader) (*text, error) {
-	t := &text{line: 1, afterCR: -1, plain: true, close: func() {}}
-	b := bufio.NewReader(r)
+	t := &text{source: &source{r: r}, line: 1, afterCR: -1, plain: true, close: func() {}}
+	b := bufio.NewReader(t.source)
 	switch head := peek(b); {
 	case bytes.HasPrefix(head, []byte("\x1f\x8b")):
 		z, err := gzip.NewReader(b)
 		if err != nil {
 			return nil, fmt.Errorf("gzip: %w", err)
 		}
-		b, t.plain = bufio.NewReader(z), false
+		b, t.plain = bufio.NewReader(Sticky(z)), false
 	case len(head) >= 4 && (string(head[:4]) == "\x28\xb5\x2f\xfd" || head[0]&0xf0 == 0x50 && string(head[1:4]) == "\x2a\x4d\x18"):
 		z, err := zstd.NewReader(b, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(maxWindow))
 		if err != nil {
 			return nil, fmt.Errorf("zstd: %w", err)
 		}
-		b = bufio.NewReader(z)
+		b = bufio.NewReader(Sticky(z))
 		t.plain = false
 		t.close = z.Close
 	}
 	head := peek(b)
+	if len(head) < peekBytes && isFailure(t.source.err) { // too little to detect the encoding
+		t.close()
+		return nil, fmt.Errorf("line 1: %w", t.source.err)
+	}
 	if err := unsupported(head); err != nil {
 		return nil, err
 	}
@@ -67,10 +71,13 @@ func open(r io.Reader) (*text, error) {
 	return t, err
 }
 
-// peek returns the first bytes of an input, or fewer if it is short. The next read returns any
-// error. It waits for only a few bytes, because a pipe may be slow.
+// peekBytes covers byte order marks and the magic numbers of compressed files.
+const peekBytes = 16
+
+// peek returns the first bytes of an input, or fewer if it is short. It drops any error, so the
+// source of b must be sticky. It waits for only a few bytes, because a pipe may be slow.
 func peek(b *bufio.Reader) []byte {
-	_, _ = b.Peek(16)
+	_, _ = b.Peek(peekBytes)
 	head, _ := b.Peek(min(b.Buffered(), magicBytes))
 	return head
 }

@@ -52,6 +52,7 @@ func (o *Options) override(r *Record) {
 		o.warnf("%s %d: ignoring the expiry of this pair and of any later ones", r.Format.Unit(), r.Line)
 	}
 	r.Expiry, o.overridden = time.Time{}, true
+	r.Relative = false
 }
 
 // timeLayouts are the common ways to write a time with its zone.

@@ -97,6 +97,13 @@ func (c *table) readHeader() error {
 	if c.layout, err = newLayout(c.asked, columns); err != nil {
 		return c.t.errorAt(c.line, "%w", err)
 	}
+	c.columns = len(c.ends)
+	if c.encoding >= 0 && c.asked.Quotes == LiteralQuotes {
+		return c.t.errorAt(c.line, "'manykv export' wrote this file, so import it without --quotes")
+	}
+	if c.encoding >= 0 || c.quotedCell >= 0 { // the file's writer is known to quote
+		c.asked.Quotes = CSVQuotes
+	}
 	return nil
 }
 

@@ -2,7 +2,10 @@ package records
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -32,6 +35,7 @@ type object struct {
 	twice   *field
 	entries bool // its fields are keys, which are yielded one by one
 	answer  bool // it is an etcd response, whose pairs have been yielded
+	pairs   int  // the number of pairs in that response
 }
 
 // field returns the field with the given name, or nil.
@@ -87,6 +91,7 @@ type jsonReader struct {
 	guessed bool
 	entries int             // yielded so far, of an object of keys and values
 	warned  map[string]bool // the names of fields that a warning has mentioned
+	page    etcdPage        // the last etcd response
 }
 
 // read reads a sequence of objects or of arrays of objects.
@@ -100,7 +105,7 @@ func (r *jsonReader) read() error {
 			continue
 		case len(seen) == 0, len(seen) < len(byteOrderMark) && r.t.broken():
 			r.t.use(len(seen))
-			return r.t.failure()
+			return cmp.Or(r.t.failure(), r.checkLastEtcdPage())
 		}
 		var err error
 		if c == '[' {
@@ -155,10 +160,7 @@ func (r *jsonReader) object(top bool) error {
 		return r.t.errorAt(o.line, "got an object of the format %s, want the format %s", format, r.format)
 	}
 	if format == Etcd && top {
-		if !o.answer && o.has("count") {
-			return r.t.errorAt(o.line, "an etcd response without pairs, as with --count-only")
-		}
-		return nil
+		return r.endEtcdPage(&o)
 	}
 	if o.twice != nil {
 		return r.t.errorAt(o.twice.line, "duplicate field %q in an object", o.twice.name)
@@ -172,6 +174,9 @@ func (r *jsonReader) object(top bool) error {
 		return r.t.errorAt(o.line, "key %q: %w", key, err)
 	}
 	record := Record{Pair: kv.Pair{Key: key, Value: value}, Type: r.typeOf(&o), Expiry: expiry, Line: o.line, Metadata: r.hasMetadata(&o)}
+	record.Relative = !expiry.IsZero() && slices.ContainsFunc(o.fields, func(f field) bool {
+		return f.kind != 'n' && (f.name == ttlField || f.name == expirationTTLField)
+	})
 	return r.give(record, top && format == NDJSON)
 }
 
@@ -193,10 +198,16 @@ func (r *jsonReader) member(o *object) error {
 		o.answer = true
 		r.format = Etcd
 		r.fields = nil // o has the fields
-		return r.t.elements(func(int) error { return r.entry(false) })
+		return r.etcdPairs(o)
 	}
 	if err := r.t.value(&f); err != nil {
+		if o.top && f.kind == '[' && r.asked.Format == "" && !ofPair(f) && errors.Is(err, errLongValue) {
+			return fmt.Errorf("%w; %s", err, wrapped{path: jqField(f.name)}.advice())
+		}
 		return err
+	}
+	if len(r.t.rest()) == 0 {
+		return nil // a number may lack digits, so drop it; the caller reports the missing '}'
 	}
 	if o.entries {
 		return r.giveEntry(&f)
@@ -251,6 +262,9 @@ func (r *jsonReader) onlyEntries(o *object) error {
 	}
 	if o.has("apiVersion", "kind") {
 		return r.t.errorAt(o.line, "a Kubernetes object; jq .data FILE prints the pairs of a ConfigMap, and with --format %s every field is a key", Object)
+	}
+	if err := r.checkWrapper(o); err != nil {
+		return err
 	}
 	return r.giveEntries(o)
 }

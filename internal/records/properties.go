@@ -87,6 +87,9 @@ func (r *reader) propertyLine() (line []byte, number int, err error) {
 	for {
 		at := r.t.line
 		next, ok, err := r.t.nextLine()
+		if err == nil && !ok && line != nil {
+			r.asked.warnf("line %d: the file may be truncated: a backslash continues its last line", number)
+		}
 		if err != nil || !ok {
 			return line, number, err
 		}

@@ -21,6 +21,8 @@ type Record struct {
 	Line   int       // the line on which it begins, or its row in Parquet, from 1
 	Part   string    // in a directory of Parquet files, the file that Line refers to
 	Format Format    // format of the input
+	// Relative reports whether a JSON object gave Expiry as a TTL, which counts from the time of reading.
+	Relative bool
 	// Metadata reports whether the input has metadata for the pair, which is omitted.
 	Metadata bool
 	// Offset is the byte offset of the next line in the input, or 0 if reading cannot resume there.
@@ -86,6 +88,9 @@ type Options struct {
 	KeyColumn, ValueColumn string
 	// References says how to read ${NAME} in .env and .properties files. By default it is an error.
 	References References
+	// Quotes says how to read quotation marks in a table. By default they are those of CSV, but a row
+	// of TSV that is ambiguous is an error.
+	Quotes Quotes
 	// IgnoreExpiry ignores when pairs expire.
 	IgnoreExpiry bool
 	// NoFlags keeps flags of commands out of the errors about JSON lines.

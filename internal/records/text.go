@@ -22,8 +22,9 @@ const (
 
 // text is a forward reader that tracks the current line.
 type text struct {
-	r       io.Reader
-	buf     []byte // data read; buf[:at] is consumed
+	source  *source   // the input as it arrives
+	r       io.Reader // the input as UTF-8
+	buf     []byte    // data read; buf[:at] is consumed
 	at      int
 	base    int64 // offset of buf[0] in the input
 	begun   int64 // offset of the current record
@@ -60,7 +61,10 @@ func (t *text) fill() bool {
 	for range 100 {
 		n, err := t.r.Read(t.buf[len(t.buf):cap(t.buf)])
 		t.buf = t.buf[:len(t.buf)+n]
-		if errors.Is(err, io.ErrUnexpectedEOF) {
+		switch {
+		case err != nil && isFailure(t.source.err): // zstd takes some errors for the end of the input
+			err = t.source.err
+		case errors.Is(err, io.ErrUnexpectedEOF):
 			err = fmt.Errorf("the compressed file is truncated: %w", err)
 		}
 		t.end = err
@@ -153,7 +157,7 @@ func (t *text) errorAt(line int, format string, args ...any) error {
 }
 
 // broken reports whether reading the input failed.
-func (t *text) broken() bool { return t.end != nil && !errors.Is(t.end, io.EOF) }
+func (t *text) broken() bool { return isFailure(t.end) }
 
 // failure returns the read error once all data has been consumed, or nil if there was none.
 func (t *text) failure() error {

@@ -103,7 +103,7 @@ func (w *CSVWriter) Write(key string, item *kv.Item, expiry time.Time) error {
 
 func (w *CSVWriter) row(cells ...string) error {
 	for i, cell := range cells {
-		if strings.ContainsAny(cell, separators+"\"\r\n") {
+		if strings.ContainsAny(cell, needQuotes) {
 			cells[i] = `"` + strings.ReplaceAll(cell, `"`, `""`) + `"`
 		}
 	}
