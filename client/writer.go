@@ -16,7 +16,7 @@ import (
 )
 
 // WriterConfig limits how long writes wait in a Writer, and how many can wait. A field that is 0
-// has its default value.
+// or negative has its default value.
 type WriterConfig struct {
 	// Delay is the maximum time that a write waits for others, to share a request with them;
 	// default 5 ms.
@@ -36,9 +36,6 @@ const (
 	callKeys, callBytes = 1000, 4 << 20
 	// writerCalls limits the number of concurrent calls.
 	writerCalls = 4
-	// maxFailures and maxFailedBytes limit the failed writes that a Writer keeps. When they are
-	// reached, it accepts no more writes.
-	maxFailures, maxFailedBytes = 10_000, 64 << 20
 )
 
 // Writer batches single writes, possibly of many goroutines. The last write of a key wins.
@@ -46,9 +43,13 @@ const (
 // Set and Delete queue a write and return. Flush and Close wait for the queued writes and report
 // those that failed. Without Close, pending writes are lost.
 //
+// If Set or Delete and a later Flush both return nil, the write is stored, or a later write of its
+// key is. A Writer cannot tell its callers apart, so every Flush reports a failed write until its key
+// has been written again. To give up on failed writes, use a new Writer.
+//
 // If the response to a write is lost, the Writer sends the write again for up to Config.Timeout
 // after the call has timed out; it is applied only once. Writes that were not applied can be passed
-// to Set and Delete again:
+// to Set and Delete again. Goroutines that share a Writer should repeat only their own:
 //
 //	var failed *client.WriterError
 //	if errors.As(w.Flush(ctx), &failed) {
@@ -71,8 +72,7 @@ type Writer struct {
 
 	mu     sync.Mutex  // guards the fields below
 	queue  *writeQueue // the writes that are not being sent yet
-	failed []FailedWrite
-	kept   int // bytes of failed
+	failed writeFailures
 	closed bool
 }
 
@@ -142,11 +142,11 @@ func (w *Writer) add(ctx context.Context, key string, value *[]byte) error {
 func (w *Writer) tryAdd(key string, value *[]byte) (full chan struct{}, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	switch {
-	case w.closed:
+	if w.closed {
 		return nil, closedError("writer")
-	case len(w.failed) >= maxFailures || w.kept >= maxFailedBytes:
-		return nil, fmt.Errorf("%w: %d writes have failed since the last Flush; the newest: %w", kv.ErrBusy, len(w.failed), w.failed[len(w.failed)-1].Err)
+	}
+	if err := w.failed.checkRoom(); err != nil {
+		return nil, err
 	}
 	b := w.queue
 	size := sizeOf(key, value)
@@ -177,7 +177,8 @@ func sizeOf(key string, value *[]byte) int {
 }
 
 // Flush sends pending writes and waits until the outcome of every write queued so far is known or
-// ctx ends. If writes have failed since the last Flush, it returns a *WriterError that lists them.
+// ctx ends. It returns a *WriterError with the failed writes of all goroutines, including those that
+// an earlier Flush has reported, unless their keys have been written since.
 func (w *Writer) Flush(ctx context.Context) error {
 	w.mu.Lock()
 	b := w.queue // earlier queues are sent first
@@ -186,9 +187,9 @@ func (w *Writer) Flush(ctx context.Context) error {
 	w.wake.Raise()
 	select {
 	case <-b.sent:
-		return w.takeFailed()
+		return w.report()
 	case <-w.ended:
-		return w.takeFailed()
+		return w.report()
 	case <-ctx.Done():
 		return fmt.Errorf("%w: flushing: %w", kv.ErrUnknown, cause.Of(ctx))
 	}
@@ -202,18 +203,19 @@ func (w *Writer) Close() error {
 	w.mu.Unlock()
 	w.wake.Raise()
 	<-w.ended
-	return w.takeFailed()
+	return w.report()
 }
 
-func (w *Writer) takeFailed() error {
+func (w *Writer) report() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.failed) == 0 {
-		return nil
-	}
-	err := &WriterError{Failed: w.failed}
-	w.failed, w.kept = nil, 0
-	return err
+	return w.failed.report()
+}
+
+func (w *Writer) note(keys int, write func(i int) FailedWrite, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.failed.note(keys, write, err)
 }
 
 // run sends one queue at a time, so that writes of a key keep their order.

@@ -188,7 +188,7 @@ func TestWriterFindsOutWhatWasWritten(t *testing.T) {
 	}
 }
 
-// Without an answer, a writer reports the keys of unknown outcome, once.
+// Without an answer, a writer reports the keys of unknown outcome.
 func TestWriterTellsWhatIsUnknown(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
@@ -216,8 +216,10 @@ func TestWriterTellsWhatIsUnknown(t *testing.T) {
 			t.Errorf("failed: %+v, want %s of unknown outcome", f, key)
 		}
 	}
-	testkit.Must(t, writer.Flush(ctx)) // already reported
-	testkit.Must(t, writer.Close())
+	failures(t, writer, 2)
+	if err := writer.Close(); !errors.Is(err, kv.ErrUnknown) {
+		t.Errorf("closed: %v, want unknown", err)
+	}
 	err := writer.Set(ctx, "a", nil)
 	if !errors.Is(err, client.ErrClosed) || !errors.Is(err, kv.ErrUnavailable) || err.Error() != "writer is closed" {
 		t.Errorf("a closed writer: %v", err)
@@ -262,4 +264,32 @@ func TestWriterReturnsWhatWasNotApplied(t *testing.T) {
 	if _, found := w.value("first"); found || string(a) != "1" || string(b) != "new" {
 		t.Errorf("a is %q, b %q, first is there: %v", a, b, found)
 	}
+}
+
+// Each goroutine learns that its write has failed, even if others have flushed in the meantime.
+func TestWriterReportsFailuresToEveryFlush(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	_, n, writer := writerOf(t, long, client.WriterConfig{})
+	defer writer.Close()
+	n.refuses(wire.Verdict{Status: wire.StatusRefused, Code: kv.CodeAccessDenied})
+	const writers = 50
+	var queued, all sync.WaitGroup
+	queued.Add(writers)
+	for i := range writers {
+		all.Go(func() {
+			err := writer.Set(ctx, fmt.Sprint(i), nil)
+			queued.Done()
+			queued.Wait()
+			if flushed := writer.Flush(ctx); err != nil || !errors.Is(flushed, kv.ErrAccessDenied) {
+				t.Errorf("writer %d: Set: %v, Flush: %v, want access denied from Flush", i, err, flushed)
+			}
+		})
+	}
+	all.Wait()
+	n.refuses(wire.Verdict{})
+	for _, f := range failures(t, writer, writers) {
+		testkit.Must(t, writer.Set(ctx, f.Key, f.Value))
+	}
+	testkit.Must(t, writer.Flush(ctx))
 }

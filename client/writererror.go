@@ -4,21 +4,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/manykv/manykv/kv"
 )
 
 // WriterError lists the failed writes of a Writer. errors.Is matches the cause of each.
 type WriterError struct {
-	Failed []FailedWrite
+	Failed []FailedWrite // never empty
+	// Omitted counts failed writes that were reported earlier and are no longer listed. A Writer keeps
+	// the newest 10,000, up to 64 MiB. Once it has dropped any, every Flush returns kv.ErrUnknown.
+	Omitted int
 }
 
-// FailedWrite is a write that was not applied, or may not have been. A write that was not applied
-// is omitted if the Writer has written its key since.
+// FailedWrite is a write that was not applied, or may not have been. It is listed until the Writer
+// writes its key again, but at least once if its outcome is unknown.
 type FailedWrite struct {
 	Key    string
-	Value  []byte // for Set
+	Value  []byte // for Set; read-only, because several errors may share it
 	Delete bool   // true for Delete
 	// Outcome is kv.OutcomeNotApplied if the write can simply be repeated, or kv.OutcomeUnknown if
 	// it may have been applied or may still be applied, even after later writes of the key.
@@ -39,44 +41,8 @@ func (w *Writer) resolve(err error) error {
 	return err // the call cannot be retried
 }
 
-// note records the failed writes of a call, and drops earlier failures of the same keys: repeating
-// those would overwrite newer values.
-func (w *Writer) note(keys int, write func(i int) FailedWrite, err error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if len(w.failed) > 0 {
-		w.forget(keys, write)
-	}
-	if err == nil {
-		return
-	}
-	batch, _ := errors.AsType[*kv.BatchError](err)
-	for i := range keys {
-		f := write(i)
-		f.Outcome, f.Err = kv.OutcomeNotApplied, err // nothing was sent
-		if batch != nil {
-			f.Outcome = batch.Outcomes[i]
-		}
-		if f.Outcome != kv.OutcomeApplied {
-			w.failed = append(w.failed, f)
-			w.kept += len(f.Key) + len(f.Value)
-		}
-	}
-}
-
-// forget drops failed writes that newer ones have replaced. The caller holds mu.
-func (w *Writer) forget(keys int, write func(i int) FailedWrite) {
-	newer := make(map[string]bool, keys)
-	for i := range keys {
-		newer[write(i).Key] = true
-	}
-	w.failed = slices.DeleteFunc(w.failed, func(f FailedWrite) bool {
-		replaced := f.Outcome == kv.OutcomeNotApplied && newer[f.Key]
-		if replaced {
-			w.kept -= len(f.Key) + len(f.Value)
-		}
-		return replaced
-	})
+func omittedError(writes int) error {
+	return fmt.Errorf("%w: the writer no longer lists %d of its failed writes; use a new one", kv.ErrUnknown, writes)
 }
 
 func (e *WriterError) Error() string {
@@ -91,7 +57,12 @@ func (e *WriterError) Error() string {
 	if len(e.Failed) == 1 {
 		writes = "write"
 	}
-	return fmt.Sprintf("%d %s failed: %d not applied, %d unknown; key %q: %v", len(e.Failed), writes, len(e.Failed)-unknown, unknown, first.Key, first.Err)
+	text := fmt.Sprintf("%d %s failed: %d not applied, %d unknown; key %q: %v",
+		len(e.Failed), writes, len(e.Failed)-unknown, unknown, first.Key, first.Err)
+	if e.Omitted > 0 {
+		text += "; " + omittedError(e.Omitted).Error()
+	}
+	return text
 }
 
 // Unwrap returns the causes of the failed writes.
@@ -100,6 +71,9 @@ func (e *WriterError) Unwrap() (causes []error) {
 		if len(causes) == 0 || !errors.Is(causes[len(causes)-1], e.Failed[i].Err) {
 			causes = append(causes, e.Failed[i].Err)
 		}
+	}
+	if e.Omitted > 0 {
+		causes = append(causes, omittedError(e.Omitted))
 	}
 	return causes
 }
