@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/manykv/manykv/kv"
@@ -67,7 +68,14 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 // Increment adds delta to the value of key, a signed 64-bit number in decimal ASCII, and returns
 // the sum; a missing key counts from 0. It returns kv.ErrInvalid and changes nothing if the value
 // is not such a number or the sum would overflow. Other errors are as for Set.
+//
+// Increment keeps the key's expiry and cannot set one, so it returns kv.ErrInvalid in a bucket from
+// Expiring.
 func (b *Bucket) Increment(ctx context.Context, key string, delta int64) (int64, error) {
+	if b.ttl != 0 {
+		return 0, fmt.Errorf("%w: Increment cannot set a TTL of %v; call it without Expiring, which keeps the key's expiry",
+			kv.ErrInvalid, b.ttl)
+	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
 	return b.c.write.Increment(ctx, b.id, key, delta)

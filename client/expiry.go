@@ -12,7 +12,10 @@ import (
 // without a leader (during an election, or while a majority is lost) does not count. A TTL of 0
 // means that pairs never expire.
 //
-// Writing a pair without a TTL removes its expiry; Increment keeps it.
+// Change and ChangeMany use the TTL for each kv.ChangeSet that has none of its own. Increment cannot
+// set a TTL, and a kv.ChangeTTL of 0 contradicts it, so both return kv.ErrInvalid.
+//
+// In the original bucket, writing a pair removes its expiry; Increment keeps it.
 func (b *Bucket) Expiring(ttl time.Duration) *Bucket {
 	at := *b
 	at.ttl = ttl
@@ -33,7 +36,7 @@ func (b *Bucket) Items(ctx context.Context, keys []string) ([]*kv.Item, error) {
 
 // Change applies several changes atomically. If a checked key has another version than expected, it
 // applies none and returns kv.ErrConflict. Versions come from Items, GetVersion, CompareAndSwap and
-// Change.
+// Change. A field that would have no effect, such as a Version without Check, is kv.ErrInvalid.
 //
 // All keys must share a slot. In a bucket with hash tags (kv.BucketOptions), keys with the same text
 // in braces do, such as "{user7}:name" and "{user7}:mail". Several changes may have up to 256 KiB in
@@ -46,6 +49,10 @@ func (b *Bucket) Items(ctx context.Context, keys []string) ([]*kv.Item, error) {
 func (b *Bucket) Change(ctx context.Context, changes ...kv.Change) (uint64, error) {
 	if len(changes) == 0 {
 		return 0, b.c.checkOpen()
+	}
+	changes, err := b.prepareChanges(changes)
+	if err != nil {
+		return 0, err
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
@@ -62,6 +69,10 @@ func (b *Bucket) Change(ctx context.Context, changes ...kv.Change) (uint64, erro
 func (b *Bucket) ChangeMany(ctx context.Context, changes []kv.Change) error {
 	if len(changes) == 0 {
 		return b.c.checkOpen()
+	}
+	changes, err := b.prepareChanges(changes)
+	if err != nil {
+		return err
 	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
@@ -58,6 +59,8 @@ type UserChange struct {
 func (c *Client) SetUser(ctx context.Context, name string, change UserChange) (secret string, err error) {
 	r := wire.UserRequest{Op: wire.UserSet, Name: name, Regrants: change.Grants != nil, Grants: change.Grants}
 	switch {
+	case change.NewSecret && change.EraseSecret:
+		return "", fmt.Errorf("%w: want either NewSecret or EraseSecret, not both", kv.ErrInvalid)
 	case change.NewSecret:
 		r.Secret = wire.SecretMade
 	case change.EraseSecret:

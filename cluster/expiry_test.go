@@ -99,7 +99,7 @@ func TestChange(t *testing.T) {
 		if items[0].Version != at || items[0].TTL != 0 || items[1].Version != at || items[1].TTL > time.Hour || items[1].TTL < time.Minute || items[2] != nil {
 			t.Errorf("the items are %+v, %+v, %+v, want two of version %d", items[0], items[1], items[2], at)
 		}
-		if _, err := v.Change(t.Context(), kv.Change{Key: name}, kv.Change{Key: "{other}"}); !errors.Is(err, kv.ErrInvalid) {
+		if _, err := v.Change(t.Context(), kv.Change{Key: name, Check: true}, kv.Change{Key: "{other}", Check: true}); !errors.Is(err, kv.ErrInvalid) {
 			t.Errorf("keys of two slots: %v", err)
 		}
 		large := make([]byte, 3<<20)
