@@ -18,7 +18,7 @@ type Config struct {
 	testbed.Setup
 	// Length is how long faults are injected; default 10 minutes.
 	Length time.Duration
-	// Faults are the names of the kinds to inject; default: all that are possible.
+	// Faults are the names of the kinds to inject; the default is that of fault.Nemesis.Kinds.
 	Faults []string
 	// AtOnce is the maximum number of overlapping faults; default 3.
 	AtOnce int

@@ -30,6 +30,11 @@ jepsen-storm: build ## check that five nodes recover while all clients reconnect
 	MANYKV_SHARDS=16 go run -exec 'taskset -c 0' ./cmd/jepsen run --time 60s --seed $(SEED) --nodes 5 --at-once 1 \
 		--binary bin/manykv --no-releases --first 'kill a majority' --faults 'kill a majority,partition: halves'
 
+.PHONY: jepsen-full-disks
+jepsen-full-disks: ## fill the disks of all nodes during calls at the limits (5 to 10 minutes; root, TUN, FUSE)
+	go run -tags crashpoints ./cmd/jepsen run --time 5m --seed $(SEED) --no-releases --first 'limits: all disks are full' \
+		--faults 'limits: all disks are full,kill a leader,power cut: all nodes,partition: a leader alone'
+
 .PHONY: check-zones
 check-zones: ## check that a get-many takes one round trip between zones, and that its values stay in one (half a minute; root, TUN)
 	go run ./cmd/jepsen zones

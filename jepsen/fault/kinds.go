@@ -99,6 +99,7 @@ const (
 	needsAdmin             // a client that changes the layout
 	needsProgram           // nodes that run manykv itself, which takes flags
 	needsBurst             // clients that work at the documented limits, and no released versions
+	needsNaming            // a place in Nemesis.Kinds, because it takes minutes from the other faults
 )
 
 // kinds returns all kinds of faults.
@@ -149,7 +150,7 @@ func kinds() []kind {
 		{HungSync, needsDisks, 2, (*injection).hungSync},
 		{FlippedBits, needsDisks, 2, (*injection).flippedBits},
 
-		{AllFullAtLimits, needsBurst | needsDisks | needsAdmin, 1, (*injection).allFullAtLimits},
+		{AllFullAtLimits, needsBurst | needsDisks | needsAdmin | needsNaming, 1, (*injection).allFullAtLimits},
 		{OneFullAtLimits, needsBurst | needsDisks | needsAdmin, 1, (*injection).oneFullAtLimits},
 		{CrashAtLimits, needsBurst | needsDisks, 1, (*injection).crashAtLimits},
 	}

@@ -57,7 +57,7 @@ type Nemesis struct {
 	// Now is the clock for the times in records.
 	Now  func() int64
 	Seed uint64
-	// Kinds are the names of the faults to inject; default: all that are possible.
+	// Kinds are the names of the faults to inject; default: all that are possible, except AllFullAtLimits.
 	Kinds []string
 	// AtOnce is the maximum number of faults in a round; default 1.
 	AtOnce int
@@ -187,6 +187,7 @@ func (n *Nemesis) can(needs need) bool {
 		(needs&needsAdmin == 0 || n.Admin != nil) &&
 		(needs&needsProgram == 0 || n.Nodes[0].Program.Path != "") &&
 		(needs&needsBurst == 0 || n.Burst != nil && n.Releases == nil) &&
+		(needs&needsNaming == 0 || n.Kinds != nil) &&
 		(needs&needsFive == 0 || len(n.Nodes) >= five)
 }
 

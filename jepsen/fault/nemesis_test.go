@@ -128,6 +128,19 @@ func TestEveryRunMeetsTheLimitsAfterItsUpgrade(t *testing.T) {
 	}
 }
 
+func TestAllDisksAreFullOnlyOnRequest(t *testing.T) {
+	n := &Nemesis{
+		Nodes: []*testbed.Node{{Disk: new(disk.Disk)}}, Admin: new(client.Client),
+		Burst: func(context.Context, func() error) error { return nil },
+	}
+	n.findPossible()
+	for name, want := range map[string]bool{AllFullAtLimits: false, OneFullAtLimits: true, CrashAtLimits: true} {
+		if got := slices.ContainsFunc(n.possible, func(k kind) bool { return k.name == name }); got != want {
+			t.Errorf("the default run has %q: got %v, want %v", name, got, want)
+		}
+	}
+}
+
 func TestFaultsBeginWhenAChangeIsAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &Nemesis{Now: stopwatch(), held: make(map[string]bool), doing: make(map[*injection]string)}
