@@ -41,6 +41,8 @@ const (
 type Setup struct {
 	// Program is what the nodes run.
 	Program Program
+	// Exceptions are the programs that some nodes begin with instead, by the node's index.
+	Exceptions map[int]Program
 	// Dir is a folder for everything: certificates, data, logs.
 	Dir   string
 	Nodes int
@@ -128,6 +130,9 @@ func Form(ctx context.Context, s Setup) (_ *Cluster, err error) {
 	for i, name := range names {
 		if err := c.add(name, addrs, i); err != nil {
 			return nil, err
+		}
+		if program, ok := s.Exceptions[i]; ok {
+			c.all[i].Program = program
 		}
 	}
 	c.Nodes, c.Spares = slices.Clone(c.all[:s.Nodes]), slices.Clone(c.all[s.Nodes:])

@@ -51,7 +51,7 @@ func TestReleases(t *testing.T) {
 	for _, release := range testbed.Releases {
 		newest := release == testbed.Releases[len(testbed.Releases)-1]
 		t.Run(release, func(t *testing.T) {
-			if testing.Short() && (release == "28fa67f" || release == "f02c88c0") {
+			if testing.Short() && !newest && release != "3fd9016" && release != "3479519" {
 				t.Skip("only in the full test: it differs little from its neighbours")
 			}
 			t.Parallel()
@@ -65,6 +65,10 @@ func TestReleases(t *testing.T) {
 			if newest { // which has all that those before it have
 				t.Run("API", p.api)
 				t.Run("CommandLine", p.commandLine)
+			}
+			if formats[release] >= formats[unbounded] && !testing.Short() {
+				t.Run("MixedFounders", p.mixedFounders)
+				t.Run("HeldFormat", p.heldFormat)
 			}
 			if release == unbounded && !testing.Short() {
 				t.Run("Stuck", p.stuck)
