@@ -41,12 +41,15 @@ type Config struct {
 
 const (
 	redisTask, pipelinesTask, limitsTask, backupTask = "redis", "pipelines", "limits", "backup"
+	httpTask, importTask                             = "http", "import"
 	// registerWorkers is the number of concurrent callers in the task registers.
 	registerWorkers = 16
 	runPace         = 400
 	progressEvery   = 10 * time.Second
 	// spareNodes is how many nodes can be added. They can leave and be added again.
 	spareNodes = 2
+	// longRun is the length from which the default faults are certain to hold up some imports.
+	longRun = 5 * time.Minute
 )
 
 func (c Config) withDefaults() (Config, error) {
@@ -74,11 +77,16 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 // TaskNames are the names of all tasks.
-var TaskNames = []string{"registers", "adds", "counters", "sessions", "listing", "large", "expiry", "watching", redisTask, pipelinesTask, "ordered", "reindexing", limitsTask, backupTask}
+var TaskNames = []string{
+	"registers", "adds", "counters", "sessions", "listing", "large", "expiry", "watching", redisTask, pipelinesTask,
+	"ordered", "reindexing", limitsTask, backupTask, "writer", "retries", httpTask, importTask,
+}
 
 // needsNewest reports whether a task uses features that clusters with older formats lack.
 func needsNewest(task string) bool {
-	return slices.Contains([]string{"expiry", "watching", redisTask, "ordered", "reindexing", limitsTask, backupTask}, task)
+	return slices.Contains([]string{
+		"expiry", "watching", redisTask, "ordered", "reindexing", limitsTask, backupTask, httpTask, importTask,
+	}, task)
 }
 
 // upgrades reports whether a run begins with released versions and leaves them behind, so that shards can split.

@@ -57,27 +57,7 @@ func (r *run) addTask(ctx context.Context, name string) error {
 	access := workload.Access{Dial: r.cluster.Dial, Nodes: len(r.cluster.Nodes), Bucket: name, Seed: r.cfg.Seed}
 	switch name {
 	case "registers":
-		r.registers = &workload.Registers{History: r.history, Tally: r.tally, Seed: r.cfg.Seed, Pace: r.cfg.Pace}
-		shared, err := r.zoneRoutes(ctx, name)
-		if err != nil {
-			return err
-		}
-		for i := range registerWorkers {
-			routes := shared
-			switch {
-			case i%3 == 2 && r.cfg.Releases == nil: // transactions and scripts need newer formats
-				r.registers.Workers = append(r.registers.Workers, r.redisRoutes())
-				continue
-			case i%2 == 1:
-				if routes, err = r.routes(ctx, name); err != nil {
-					return err
-				}
-			}
-			if i%4 >= 2 {
-				routes = workload.ByLease(routes)
-			}
-			r.registers.Workers = append(r.registers.Workers, routes)
-		}
+		return r.addRegisters(ctx, name)
 	case "adds":
 		r.tasks[name] = &workload.Adds{Access: access, Callers: 4, Crowd: 12, Pace: 100 * time.Millisecond}
 	case "counters":
@@ -102,6 +82,27 @@ func (r *run) addTask(ctx context.Context, name string) error {
 		r.tasks[name] = &workload.Sessions{Access: access, Callers: 2, Large: true}
 	case limitsTask:
 		r.tasks[name] = &workload.Sessions{Access: access, Limits: true}
+	case "writer":
+		access.Dial = func(ctx context.Context, node int) (*client.Client, error) {
+			return r.cluster.DialWithTimeout(ctx, node, workload.WriterTimeout)
+		}
+		r.tasks[name] = workload.NewSharedWriter(access)
+	case "retries":
+		r.tasks[name] = workload.NewLateRetries(access)
+	case httpTask:
+		var addrs []string
+		for _, node := range r.cluster.Nodes {
+			addrs = append(addrs, node.API)
+		}
+		r.tasks[name] = workload.NewHTTP(access, addrs, r.history, r.tally)
+	case importTask:
+		command, err := r.cluster.NewCommand()
+		if err != nil {
+			return err
+		}
+		task := workload.NewImports(access, command.Run)
+		task.MustOverlap = r.cfg.Faults == nil && r.cfg.Length >= longRun
+		r.tasks[name] = task
 	case backupTask:
 		follower, err := r.cluster.NewFollower(ctx, r.cfg.S3Server)
 		if err != nil {
@@ -110,6 +111,32 @@ func (r *run) addTask(ctx context.Context, name string) error {
 		task := workload.NewBackup(access, follower)
 		task.LongAbsences = !r.cfg.Clock
 		r.tasks[name] = task
+	}
+	return nil
+}
+
+// addRegisters creates the task registers.
+func (r *run) addRegisters(ctx context.Context, name string) error {
+	r.registers = &workload.Registers{History: r.history, Tally: r.tally, Seed: r.cfg.Seed, Pace: r.cfg.Pace}
+	shared, err := r.zoneRoutes(ctx, name)
+	if err != nil {
+		return err
+	}
+	for i := range registerWorkers {
+		routes := shared
+		switch {
+		case i%3 == 2 && r.cfg.Releases == nil: // transactions and scripts need newer formats
+			r.registers.Workers = append(r.registers.Workers, r.redisRoutes())
+			continue
+		case i%2 == 1:
+			if routes, err = r.routes(ctx, name); err != nil {
+				return err
+			}
+		}
+		if i%4 >= 2 {
+			routes = workload.ByLease(routes)
+		}
+		r.registers.Workers = append(r.registers.Workers, routes)
 	}
 	return nil
 }

@@ -115,7 +115,9 @@ func startCopy(node *testbed.Node, dir string) error {
 	p := &testbed.Process{Name: node.Name, Thread: node.Thread, Command: func() *exec.Cmd {
 		cmd := node.Command()
 		cmd.Args = append(cmd.Args, "--data-dir", dir, "--listen", net.JoinHostPort(host, "0"), "--advertise", node.Addr)
-		cmd.Env = slices.DeleteFunc(cmd.Env, func(v string) bool { return strings.HasPrefix(v, "MANYKV_REDIS") }) // its port is taken
+		cmd.Env = slices.DeleteFunc(cmd.Env, func(v string) bool { // their ports are taken
+			return strings.HasPrefix(v, "MANYKV_REDIS") || strings.HasPrefix(v, "MANYKV_API")
+		})
 		cmd.Stdout, cmd.Stderr = &log, &log
 		return cmd
 	}}

@@ -37,7 +37,7 @@ type Run struct {
 	Growth     *fault.Growth  `json:"growth,omitempty"` // nil if no fault changes the layout
 
 	Probes  []int64           `json:"-"` // the times at which a write reached all shards, sorted
-	History []check.Operation `json:"-"` // the operations of the task registers
+	History []check.Operation `json:"-"` // the operations of the tasks registers and http
 	Calls   string            `json:"-"` // a table of that task's calls and their results
 	Broken  []string          `json:"-"` // its keys that are not known to be linearizable
 }

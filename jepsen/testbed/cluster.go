@@ -35,6 +35,7 @@ const (
 	replaceTime = 2 * time.Minute
 	nodePort    = 7400
 	redisPort   = 6379
+	apiPort     = 8400
 )
 
 // Setup describes a cluster under test.
@@ -73,6 +74,8 @@ type Setup struct {
 	// RedisDatabases, if not "", makes the nodes serve Redis clients with that setting, unless they run a
 	// released version.
 	RedisDatabases string
+	// API makes the nodes serve the HTTP API, unless they run a released version.
+	API bool
 	// ClusterVersion is the nodes' setting: the highest format version that their cluster may
 	// upgrade to; 0: the newest.
 	ClusterVersion int
@@ -163,7 +166,14 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 	if err != nil {
 		return err
 	}
-	node := &Node{Program: s.Program, Addr: addrs[i], Redis: redis[0], Dir: filepath.Join(s.Dir, name), ClockFile: filepath.Join(s.Dir, name+".clock")}
+	api, err := c.addrs(apiPort, name)
+	if err != nil {
+		return err
+	}
+	node := &Node{
+		Program: s.Program, Addr: addrs[i], Redis: redis[0], API: api[0],
+		Dir: filepath.Join(s.Dir, name), ClockFile: filepath.Join(s.Dir, name+".clock"),
+	}
 	log, err := os.OpenFile(filepath.Join(s.Dir, name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
@@ -196,20 +206,8 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 		if held := c.setup.ClusterVersion; held != 0 { // s is a copy, which Upgrade does not change
 			cmd.Env = append(cmd.Env, fmt.Sprintf("MANYKV_CLUSTER_VERSION=%d", held))
 		}
-		if s.RedisDatabases != "" && node.Program.Release == "" {
-			cmd.Env = append(cmd.Env, "MANYKV_REDIS="+node.Redis, "MANYKV_REDIS_OPEN=true", "MANYKV_REDIS_DATABASES="+s.RedisDatabases)
-		}
-		if size := valueCaches[(i+starts)%len(valueCaches)]; s.SmallCaches && node.Program.Release == "" && size != "" {
-			cmd.Env = append(cmd.Env, "MANYKV_VALUE_CACHE_BYTES="+size, "MANYKV_CACHE_BYTES=1MiB", "MANYKV_WRITE_BUFFER_BYTES=1MiB")
-		}
-		if s.DiskReserveBytes != 0 && node.Program.Release == "" {
-			cmd.Env = append(cmd.Env, fmt.Sprintf("MANYKV_DISK_RESERVE_BYTES=%d", s.DiskReserveBytes))
-		}
-		if s.EventBytes != 0 && node.Program.Release == "" {
-			cmd.Env = append(cmd.Env, fmt.Sprintf("MANYKV_EVENT_BYTES=%d", s.EventBytes))
-		}
-		if s.Zones && node.Program.Release == "" {
-			cmd.Env = append(cmd.Env, "MANYKV_ZONE="+ZoneName(i))
+		if node.Program.Release == "" {
+			cmd.Env = append(cmd.Env, s.newerSettings(node, i, starts)...)
 		}
 		if s.Carrier != "" {
 			cmd.Env = append(cmd.Env, "MANYKV_CARRIER="+s.Carrier)
@@ -225,6 +223,29 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 	}
 	c.all = append(c.all, node)
 	return nil
+}
+
+// newerSettings returns the variables that released versions don't get, for a start of the i-th node.
+func (s Setup) newerSettings(node *Node, i, starts int) (env []string) {
+	if s.RedisDatabases != "" {
+		env = append(env, "MANYKV_REDIS="+node.Redis, "MANYKV_REDIS_OPEN=true", "MANYKV_REDIS_DATABASES="+s.RedisDatabases)
+	}
+	if size := valueCaches[(i+starts)%len(valueCaches)]; s.SmallCaches && size != "" {
+		env = append(env, "MANYKV_VALUE_CACHE_BYTES="+size, "MANYKV_CACHE_BYTES=1MiB", "MANYKV_WRITE_BUFFER_BYTES=1MiB")
+	}
+	if s.DiskReserveBytes != 0 {
+		env = append(env, fmt.Sprintf("MANYKV_DISK_RESERVE_BYTES=%d", s.DiskReserveBytes))
+	}
+	if s.EventBytes != 0 {
+		env = append(env, fmt.Sprintf("MANYKV_EVENT_BYTES=%d", s.EventBytes))
+	}
+	if s.Zones {
+		env = append(env, "MANYKV_ZONE="+ZoneName(i))
+	}
+	if s.API {
+		env = append(env, "MANYKV_API="+node.API, "MANYKV_API_OPEN=true")
+	}
+	return env
 }
 
 // founded waits until every shard accepts writes.
@@ -274,11 +295,17 @@ const ProbeBucket = "probes"
 // Dial opens a client. If node is 0 or more, that node coordinates the client's calls, and the
 // others only do if it does not answer. Otherwise it is AnyNode, or a result of Beside.
 func (c *Cluster) Dial(ctx context.Context, node int) (*client.Client, error) {
+	return c.DialWithTimeout(ctx, node, callTime)
+}
+
+// DialWithTimeout is Dial with another client.Config.Timeout.
+func (c *Cluster) DialWithTimeout(ctx context.Context, node int, timeout time.Duration) (*client.Client, error) {
 	var addrs []string
 	for i := range c.Nodes {
 		addrs = append(addrs, c.Nodes[(i+max(node, 0))%len(c.Nodes)].Addr)
 	}
 	cfg := clientConfig(c.setup.Dir, c.setup.Carrier, node >= 0, addrs)
+	cfg.Timeout = timeout
 	if node < AnyNode {
 		cfg.Zone = ZoneName(Beside(node))
 	}

@@ -39,15 +39,7 @@ func (c *Cluster) NewFollower(ctx context.Context, s3Server string) (_ *Follower
 	// The user's own settings must not lead the commands to another server.
 	f.env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "AWS_") })
 	f.env = append(f.env, s.Env...)
-	config := "ca_file = 'certs/ca.crt'\ncert_file = 'certs/client.crt'\nkey_file = 'certs/client.key'\naddrs = ["
-	for _, node := range c.Nodes {
-		config += fmt.Sprintf("%q, ", node.Addr)
-	}
-	config += "]\n"
-	if s.Carrier != "" {
-		config += fmt.Sprintf("carrier = %q\n", s.Carrier)
-	}
-	if err := os.WriteFile(f.config, []byte(config), 0o600); err != nil {
+	if err := c.writeClientConfig(f.config); err != nil {
 		return nil, err
 	}
 	if f.log, err = os.OpenFile(filepath.Join(s.Dir, "follower.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644); err != nil {

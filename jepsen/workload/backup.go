@@ -255,7 +255,7 @@ func settle(ctx context.Context, one *client.Client, to *client.Bucket, changes 
 		return err
 	})
 	for errors.Is(err, kv.ErrUnknown) {
-		if ctx.Err() != nil { // not wrapped, because callers tolerate such errors
+		if ctx.Err() != nil || !retryable(err) { // not wrapped, because callers tolerate such errors
 			return w, errors.New("a write has no outcome: " + err.Error())
 		}
 		failed := err

@@ -81,7 +81,7 @@ func (c *Counters) increment(ctx context.Context, one *caller, key string) error
 			_, err := one.route.Bucket.Increment(ctx, key, 1)
 			return err
 		})
-		for errors.Is(err, kv.ErrUnknown) && settling.Err() == nil {
+		for retryable(err) && settling.Err() == nil {
 			c.again.Add(1)
 			failed := err
 			err = within(settling, counterCall, func(ctx context.Context) error {
@@ -89,7 +89,7 @@ func (c *Counters) increment(ctx context.Context, one *caller, key string) error
 				return err
 			})
 		}
-		if notApplied := errors.Is(err, kv.ErrUnavailable) || errors.Is(err, kv.ErrBusy); !notApplied {
+		if errors.Is(err, kv.ErrUnknown) || !Explained(err) {
 			return err
 		}
 	}

@@ -104,6 +104,19 @@ func (l *Ledger) note(pairs []kv.Pair, outcomes []kv.Outcome) {
 	}
 }
 
+// noteAll records the same outcome for all pairs. Unlike note, it also makes Audit read keys whose
+// only write was not applied.
+func (l *Ledger) noteAll(outcome kv.Outcome, pairs ...kv.Pair) {
+	l.note(pairs, slices.Repeat([]kv.Outcome{outcome}, len(pairs)))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, p := range pairs {
+		if _, known := l.accounts[p.Key]; !known {
+			l.accounts[p.Key] = account{}
+		}
+	}
+}
+
 // Audit reads every key through a bucket and returns the number of keys. No writer
 // may be running. Its error names keys that have neither their acknowledged value nor
 // a later one of unknown outcome.

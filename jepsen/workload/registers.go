@@ -33,8 +33,9 @@ type Route struct {
 	Name   string // the node that coordinates, the client's zone, or "any node"
 	Bucket *client.Bucket
 
-	// redis, if not nil, is used instead of Bucket.
+	// redis or http, if not nil, is used instead of Bucket.
 	redis *redisNode
+	http  *httpCaller
 }
 
 // calls returns the interface that the task registers uses.
@@ -42,10 +43,13 @@ func (r Route) calls() registers {
 	if r.redis != nil {
 		return r.redis
 	}
+	if r.http != nil {
+		return r.http
+	}
 	return r.Bucket
 }
 
-// registers is a bucket, accessed by either protocol.
+// registers is a bucket, accessed by any protocol.
 type registers interface {
 	Get(ctx context.Context, key string) (value []byte, found bool, err error)
 	Exists(ctx context.Context, key string) (bool, error)
@@ -86,14 +90,16 @@ type Registers struct {
 	// Workers has the routes of each worker, which uses one at a time.
 	Workers [][]Route
 
+	prefix         string // begins each key, so that several Registers can share a history
+	backlog        int    // replaces maxBacklog, if not 0
 	keys, counters *hotKeys
 }
 
 // Run makes calls until there were at least Calls and running has ended. It returns an error if a
 // call fails for another reason than a fault.
 func (w *Registers) Run(ctx, running context.Context) error {
-	w.keys, w.counters = newHotKeys("k", hotCount), newHotKeys("c", counterCount)
-	turns := make(chan struct{}, maxBacklog)
+	w.keys, w.counters = newHotKeys(w.prefix+"k", hotCount), newHotKeys(w.prefix+"c", counterCount)
+	turns := make(chan struct{}, cmp.Or(w.backlog, maxBacklog))
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		defer close(turns)

@@ -199,10 +199,26 @@ func tolerated(err error) bool {
 	return Explained(err) || errors.Is(err, context.DeadlineExceeded)
 }
 
+// unexplained returns err, unless it is tolerated.
+func unexplained(err error) error {
+	if tolerated(err) {
+		return nil
+	}
+	return err
+}
+
 // Explained reports whether a dead or paused node can explain why a call failed.
 func Explained(err error) bool {
 	return errors.Is(err, kv.ErrUnknown) || errors.Is(err, kv.ErrUnavailable) || errors.Is(err, kv.ErrBusy)
 }
+
+// retryable reports whether a write's outcome is unknown, and Client.Retry has not given up on it.
+func retryable(err error) bool {
+	return errors.Is(err, kv.ErrUnknown) && !errors.Is(err, kv.ErrInvalid)
+}
+
+// errVacuous fails a task that never met the case that it exists for.
+var errVacuous = errors.New("the run proves nothing")
 
 // writeOutcomes returns the outcome of each of the n keys of a write that returned err.
 func writeOutcomes(err error, n int) []kv.Outcome {
