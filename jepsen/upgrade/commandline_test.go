@@ -109,10 +109,13 @@ func (p *pair) commandLine(t *testing.T) {
 var formed = map[string]string{
 	"listen": `"127.0.0.1:7400"`, "advertise": `"127.0.0.1:7400"`, "http": `"127.0.0.1:9400"`, "join": `["127.0.0.1:7400"]`,
 	"log_store": `"wal"`, "log_level": `"info"`, "slow_call": `"1s"`, "otlp": `"http://127.0.0.1:4318"`,
+	"api": `"127.0.0.1:8400"`, "api_hosts": `["kv.example.com"]`, "auto_split": `"on"`, "carrier": `"auto"`,
+	"redis": `"127.0.0.1:6379"`, "redis_advertise": `"127.0.0.1:6379"`, "redis_databases": `["1=sessions"]`,
+	"redis_multi": `""`, "redis_order": `"batch"`, "redis_read": `"lease"`, "stateful_set": `""`, "pid_file": `""`,
 }
 
 // settings starts a server with every setting of the release in a file. Its certificates
-// are missing, which it says (exit code 1) when it has understood the rest (else 2).
+// are missing, which it says only when it has understood the rest.
 func (p *pair) settings(t *testing.T, flags []option) {
 	t.Helper()
 	var file strings.Builder
@@ -133,8 +136,10 @@ func (p *pair) settings(t *testing.T, flags []option) {
 	path := filepath.Join(t.TempDir(), "manykv.toml")
 	testkit.Must(t, os.WriteFile(path, []byte(file.String()), 0o600))
 	for _, program := range []testbed.Program{p.release, p.today} {
-		if out, code := try(t, program, "server", "--config", path); code != 1 {
-			t.Errorf("%v, server with these settings: exit code %d, want 1\n%s\n%s", program, code, file.String(), out)
+		out, code := try(t, program, "server", "--config", path)
+		if code != 1 || !strings.Contains(out, "start node: ca_file") {
+			t.Errorf("%v, server with these settings: exit code %d, want 1 for the missing ca_file\n%s\n%s",
+				program, code, file.String(), out)
 		}
 	}
 }
