@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/manykv/manykv/coordinator"
-	"github.com/manykv/manykv/coordinator/admin"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -51,7 +49,7 @@ func (c *Client) AddNode(ctx context.Context, addr string) error {
 // NodeMissing reports whether AddNode or ReplaceNode failed because no node answered at the
 // address. The node may still be starting, so try again.
 func NodeMissing(err error) bool {
-	return errors.Is(err, kv.ErrInvalid) && strings.Contains(err.Error(), admin.NoNodeAt)
+	return errors.Is(err, kv.ErrNoNode)
 }
 
 // RemoveNode removes a node from the cluster. Its replicas move to other nodes after RemoveNode

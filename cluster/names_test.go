@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/manykv/manykv/coordinator/admin"
 	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim/dns"
@@ -100,7 +99,7 @@ func TestOneNameForAllNodesFoundsACluster(t *testing.T) {
 		if askAgain(err) {
 			return err
 		}
-		wantText(t, fmt.Sprint(err), admin.NoNodeAt)
+		wantText(t, fmt.Sprint(err), "no node answers at")
 		return nil
 	})
 	c.Configs[2].Listen = fmt.Sprintf("%s:%d", hosts(4)[3], port)

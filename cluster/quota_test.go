@@ -51,7 +51,7 @@ func TestSizesAndQuotas(t *testing.T) {
 		testkit.Eventually(t, func() string {
 			err := logs.SetMany(ctx, pairs)
 			refused, _ := errors.AsType[*kv.BatchError](err)
-			if !errors.Is(err, kv.ErrNoSpace) || !strings.Contains(err.Error(), `bucket "logs" holds about 100 KiB, and its quota is 64 KiB`) ||
+			if !errors.Is(err, kv.ErrQuota) || !strings.Contains(err.Error(), `bucket "logs" holds about 100 KiB, and its quota is 64 KiB`) ||
 				slices.ContainsFunc(refused.Outcomes, func(o kv.Outcome) bool { return o != kv.OutcomeNotApplied }) {
 				return fmt.Sprintf("a write beyond the quota: %v, want all keys refused", err)
 			}

@@ -43,6 +43,10 @@ var (
 	// ErrNoSpace means that a write would add data, and the disks of too many nodes are nearly full, or the bucket
 	// has reached its quota. Check the Outcome of each key. Writes resume when there is room, so it also matches ErrUnavailable.
 	ErrNoSpace error = &cause.Class{Text: "no space", Within: ErrUnavailable}
+	// ErrQuota is the ErrNoSpace of a bucket that has reached its quota.
+	ErrQuota error = &cause.Class{Text: "no space", Within: ErrNoSpace}
+	// ErrNoNode is the ErrInvalid of a request that names an address at which no node answers.
+	ErrNoNode error = &cause.Class{Text: "invalid", Within: ErrInvalid}
 	// ErrConflict means that the key does not have the expected version, and nothing was applied.
 	// Read the key again.
 	ErrConflict = cause.NewClass("conflict")
@@ -123,7 +127,7 @@ func (c Code) Err(detail string) error {
 	if detail == "" || detail == base.Error() {
 		return base
 	}
-	return fmt.Errorf("%w: %s", base, Detail(base, detail))
+	return fmt.Errorf("%w: %s", subclass(base, detail), Detail(base, detail))
 }
 
 // Detail removes the text of base from the start of an error's text, so that an error received from

@@ -9,12 +9,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/kv"
 )
 
 // makeRoom returns the way out of kv.ErrNoSpace. Full disks and quotas share that class.
 func makeRoom(err error) string {
-	if strings.Contains(err.Error(), "its quota is") {
+	if errors.Is(err, kv.ErrQuota) {
 		return "delete keys, or have an admin raise the quota with 'manykv bucket set NAME --quota SIZE'"
 	}
 	return "delete keys or buckets, enlarge the disks or add nodes; 'manykv status' shows the free space and the largest buckets"
@@ -36,7 +37,7 @@ func (t *cli) hint(cmd *cobra.Command, err error) string {
 		return makeRoom(err)
 	case reached && t.conn.timeout < defaultTimeout && errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("--timeout %v may be too short; the default is %v", t.conn.timeout, defaultTimeout)
-	case strings.Contains(err.Error(), kv.ErrMalformed.Error()+" at byte"):
+	case route.CannotRead(err):
 		return "a node cannot read this request: does it run an older version? 'manykv node list' shows each node's version"
 	case errors.Is(err, kv.ErrUnavailable) && reached:
 		return "run 'manykv status' to see which nodes and shards respond"

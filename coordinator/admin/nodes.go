@@ -9,10 +9,6 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// NoNodeAt begins the detail of a refusal if no node answers at an address. There is no code for
-// that, so clients look for these words.
-const NoNodeAt = "no node answers at"
-
 // AddNode adds the node that answers at addr to the cluster. It returns once the catalogue has the
 // node; replicas move to it afterwards. kv.ErrUnknown means that the answer was lost: the map shows
 // whether the node was added.

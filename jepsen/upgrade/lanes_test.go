@@ -17,7 +17,6 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/client"
-	"github.com/manykv/manykv/coordinator/admin"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/kv"
@@ -70,7 +69,7 @@ func addNode(t *testing.T, version testbed.Program, node *testbed.Node, config s
 			return ""
 		}
 		failure := fmt.Sprintf("%v: node add: exit code %d\n%s", version, code, out)
-		if !strings.Contains(out, admin.NoNodeAt) {
+		if !strings.Contains(out, "no node answers at") {
 			t.Fatal(failure)
 		}
 		return failure

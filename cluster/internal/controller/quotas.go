@@ -193,7 +193,7 @@ func (c *Controller) currentNotice() notice {
 	return notice{}
 }
 
-// CheckQuota returns kv.ErrNoSpace if one of the commands adds data to a bucket that has reached its quota.
+// CheckQuota returns kv.ErrQuota if one of the commands adds data to a bucket that has reached its quota.
 // shrinks reports whether a command that sets values makes them smaller.
 func (c *Controller) CheckQuota(commands [][]byte, shrinks func(command []byte) bool) error {
 	if n := c.notice.Load(); n == nil || len(n.Full) == 0 { // the usual case, without a look at the clock
@@ -203,8 +203,7 @@ func (c *Controller) CheckQuota(commands [][]byte, shrinks func(command []byte) 
 	for _, command := range commands {
 		w, err := kv.DecodeWrite(command)
 		if s, isFull := full[w.Bucket]; err == nil && isFull && kv.AddsData(command) && !shrinks(command) {
-			return fmt.Errorf("%w: bucket %q holds about %s, and its quota is %s; reads and deletes still work",
-				kv.ErrNoSpace, s.Name, bytesize.Rough(s.Bytes), bytesize.Rough(s.Quota))
+			return kv.QuotaError(s.Name, bytesize.Rough(s.Bytes), bytesize.Rough(s.Quota))
 		}
 	}
 	return nil

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
-	"github.com/manykv/manykv/coordinator/admin"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -34,7 +33,7 @@ func (n *Member) JoinableNode(ctx context.Context, addr string) (sharding.Node, 
 	case len(met) == 0 && refused != nil:
 		return sharding.Node{}, fmt.Errorf("%w: the node at %s cannot join: %w", kv.ErrInvalid, addr, refused)
 	case len(met) == 0:
-		return sharding.Node{}, fmt.Errorf("%w: %s %s (%s)", kv.ErrInvalid, admin.NoNodeAt, addr, around.tried())
+		return sharding.Node{}, kv.NoNodeError(addr, around.tried())
 	case len(met) > 1:
 		return sharding.Node{}, fmt.Errorf("%w: %s resolves to %d nodes (%s): give the address of one", kv.ErrInvalid, addr, len(met), around.tried())
 	}
