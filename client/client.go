@@ -11,6 +11,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/watch"
+	"github.com/manykv/manykv/internal/resend"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -214,12 +215,12 @@ func (c *Client) openBucket(ctx context.Context, name string) (uint64, error) {
 // If the error is nil, every key has been applied, and value is the sum of an Increment or the new
 // version of a CompareAndSwap. Otherwise the error is a *kv.BatchError with the outcomes known now.
 //
-// Retry returns kv.ErrInvalid if the write cannot be sent again; its outcomes stay as reported. A
-// client keeps writes of unknown outcome for 5 minutes after they began: the newest 256, up to 64
-// MiB.
+// A client keeps writes of unknown outcome for 5 minutes after they began: the newest 256, up to 64
+// MiB. If a write cannot be sent again, its outcomes stay as reported, so the error still matches
+// kv.ErrUnknown. It then also matches kv.ErrInvalid or ErrClosed, and its Call is 0: stop retrying.
 func (c *Client) Retry(ctx context.Context, failed error) (value int64, err error) {
 	if err := c.checkOpen(); err != nil {
-		return 0, err
+		return 0, resend.Refused(failed, err)
 	}
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()

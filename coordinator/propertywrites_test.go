@@ -120,8 +120,8 @@ func (f *fakeCluster) retry(t *rapid.T, c user, w *wrote) {
 		t.Fatalf("%v can be sent again, and nothing of it is unknown", w.err)
 	}
 	_, err := c.Retry(ctx, fmt.Errorf("wrapped: %w", w.err))
-	if errors.Is(err, kv.ErrInvalid) && !errors.As(err, &batch) {
-		if !strings.Contains(err.Error(), "is closed") { // 5 minutes have passed
+	if errors.Is(err, kv.ErrInvalid) && strings.Contains(err.Error(), "is closed") { // 5 minutes have passed
+		if !errors.Is(err, kv.ErrUnknown) || !errors.As(err, &batch) || !slices.Equal(batch.Outcomes, w.outcomes) {
 			t.Fatalf("retry of %v: %v", w.err, err)
 		}
 		return
@@ -134,7 +134,7 @@ func (f *fakeCluster) retry(t *rapid.T, c user, w *wrote) {
 		if o == kv.OutcomeUnknown && !strings.Contains(err.Error(), "ranges have changed") && !f.forgot {
 			t.Fatalf("after a retry the outcomes are %v: %v", w.outcomes, err)
 		}
-		if before[i] == kv.OutcomeApplied && o != before[i] {
+		if before[i] != kv.OutcomeUnknown && o != before[i] {
 			t.Fatalf("after a retry the outcomes are %v, before %v", w.outcomes, before)
 		}
 	}

@@ -138,7 +138,8 @@ func TestRetryOfOthersErrors(t *testing.T) {
 			"another client's":  failed,
 			"not only unknowns": errors.Join(errNetwork, failed),
 		} {
-			if _, err := other.Retry(ctx, err); !errors.Is(err, kv.ErrInvalid) || errors.Is(err, kv.ErrUnknown) {
+			unknown := errors.Is(err, kv.ErrUnknown)
+			if _, err := other.Retry(ctx, err); !errors.Is(err, kv.ErrInvalid) || errors.Is(err, kv.ErrUnknown) != unknown {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
@@ -162,7 +163,8 @@ func TestHeldCallsAreBounded(t *testing.T) {
 	testkit.SkipIfShort(t)
 	closed := func(t *testing.T, u user, failed error) {
 		t.Helper()
-		if _, err := u.Retry(t.Context(), failed); !errors.Is(err, kv.ErrInvalid) || !strings.Contains(err.Error(), "closed") {
+		_, err := u.Retry(t.Context(), failed)
+		if !errors.Is(err, kv.ErrUnknown) || !errors.Is(err, kv.ErrInvalid) || callOf(t, err) != 0 || !strings.Contains(err.Error(), "closed") {
 			t.Errorf("a call that was given up: %v", err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/cause"
+	"github.com/manykv/manykv/internal/resend"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -40,15 +41,26 @@ type writes struct {
 type Session struct {
 	writes
 
-	client atomic.Uint64 // client ID; 0 until the first write
-	asking chan struct{} // full while a call requests the id
+	*clientID
+	ordinal uint64 // tells the sessions of one client apart
 
 	*retryable        // its mu guards the fields below
 	last       uint64 // number of the newest call
 	lowest     uint64 // number of the oldest open call; last+1 if there is none
 	open       map[uint64]*call
-	moved      chan struct{} // closed when lowest grows; nil if nobody waits
+	moved      chan struct{} // closed when the oldest call ends or is held; nil if nobody waits
 }
+
+// clientID is the ID that the meta group has given to a client. All its sessions share it.
+type clientID struct {
+	client atomic.Uint64 // 0 until the first write
+	asking chan struct{} // full while a call requests the ID
+}
+
+// A session's ID is its client's ID with the ordinal mixed into the bits from ordinalShift on, so a
+// client can open another session while the meta group is unavailable. Those bits are random in a
+// client's ID. The counter that tells clients apart lies below them, and stays as it is.
+const ordinalShift = 48
 
 // retryable holds the calls that are kept for Retry. The sessions of a Sessions share one, and so
 // its limits.
@@ -59,7 +71,8 @@ type retryable struct {
 }
 
 func newSession(p callRoute, r *retryable) *Session {
-	s := &Session{retryable: r, asking: make(chan struct{}, 1), lowest: 1, open: make(map[uint64]*call)}
+	s := &Session{retryable: r, lowest: 1, open: make(map[uint64]*call)}
+	s.clientID = &clientID{asking: make(chan struct{}, 1)}
 	s.writes = writes{p, func() *Session { return s }}
 	return s
 }
@@ -111,18 +124,25 @@ func (w *writes) CompareAndSwap(ctx context.Context, bucket, version uint64, pai
 // what it has not applied (write_cancel.go). failed is the error of the write or of an earlier Retry.
 //
 // If the error is nil, the whole write is applied, and value is the sum of an increment or the new
-// version of a swap. Otherwise the error is a *kv.BatchError, as for the write. kv.ErrInvalid means
-// that the call cannot be retried: it belongs to another session, its outcome is known, it began more
-// than 5 minutes ago, or too many other calls are kept (256, or 64 MiB).
+// version of a swap. Otherwise the error is a *kv.BatchError with the outcomes known now. It also
+// matches kv.ErrInvalid if the call cannot be retried: it belongs to another client, its outcome is
+// known, it began more than 5 minutes ago, or too many other calls are kept (256, or 64 MiB).
 func (s *Session) Retry(ctx context.Context, failed error) (value int64, err error) {
-	w, err := s.resume(failed)
+	err = resend.Retry(failed, func(failed error) error {
+		w, err := s.resume(failed)
+		if err != nil {
+			return resend.Refused(failed, err)
+		}
+		ctx, cancel := context.WithDeadline(ctx, w.began.Add(retryWindow))
+		defer cancel()
+		v, err := w.session.execute(ctx, w)
+		value = int64(v)
+		return err
+	})
 	if err != nil {
 		return 0, err
 	}
-	ctx, cancel := context.WithDeadline(ctx, w.began.Add(retryWindow))
-	defer cancel()
-	v, err := s.execute(ctx, w)
-	return int64(v), err
+	return value, nil
 }
 
 // do executes a new call.
@@ -130,7 +150,8 @@ func (s *Session) do(ctx context.Context, r wire.BatchRequest) (value uint64, er
 	return s.start(ctx, &call{BatchRequest: r})
 }
 
-// number sets the Origin of a call. It waits if too many calls are open.
+// number sets the Origin and the session of a call. If too many calls are open, it moves to another
+// session of the client, or else waits.
 func (s *Session) number(ctx context.Context, w *call) error {
 	client, err := s.id(ctx)
 	if err != nil {
@@ -141,6 +162,10 @@ func (s *Session) number(ctx context.Context, w *call) error {
 		wait := s.enter(w, client)
 		if wait == nil {
 			return nil
+		}
+		if other := s.next(); other != s {
+			s = other
+			continue
 		}
 		select {
 		case <-wait:
@@ -174,23 +199,19 @@ func (s *Session) id(ctx context.Context) (uint64, error) {
 }
 
 // enter gives a call its number. If none is free, it returns a channel that is closed when one may
-// be. For that, the oldest call has to end: enter gives it up if it is only held for a Retry.
+// be, here or in another session.
 func (s *Session) enter(w *call, client uint64) (wait <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.expire()
-	for s.last+1 >= s.lowest+kv.MaxOpenCalls {
-		oldest := s.open[s.lowest]
-		if !oldest.held {
-			if s.moved == nil {
-				s.moved = make(chan struct{})
-			}
-			return s.moved
+	if s.last+1 >= s.lowest+kv.MaxOpenCalls {
+		if s.moved == nil {
+			s.moved = make(chan struct{})
 		}
-		s.abandon(oldest)
+		return s.moved
 	}
 	s.last++
-	w.Origin = kv.Origin{Client: client, Seq: s.last, Acked: s.lowest - 1}
+	w.Origin = kv.Origin{Client: client ^ (s.ordinal << ordinalShift), Seq: s.last, Acked: s.lowest - 1}
 	w.session, s.open[s.last] = s, w
 	return nil
 }
@@ -222,6 +243,9 @@ func (s *Session) finish(w *call) bool {
 	for len(s.held) > heldCalls || s.heldBytes > heldBytes {
 		s.abandon(s.held[0])
 	}
+	if w.Origin.Seq == s.lowest {
+		s.wake()
+	}
 	return true
 }
 
@@ -229,16 +253,16 @@ func (s *Session) finish(w *call) bool {
 func (s *Session) resume(failed error) (*call, error) {
 	var batch *kv.BatchError
 	var of *heldError
-	if !errors.As(failed, &batch) || !errors.As(failed, &of) || of.session != s {
+	if !errors.As(failed, &batch) || !errors.As(failed, &of) || of.session.retryable != s.retryable {
 		return nil, fmt.Errorf("%w: not the error of a write of this client that can be retried", kv.ErrInvalid)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.expire()
-	w := s.open[batch.Call]
+	w := of.session.open[batch.Call]
 	switch {
 	case w == nil:
-		return nil, fmt.Errorf("%w: call %d is closed: the outcomes in its error are final", kv.ErrInvalid, batch.Call)
+		return nil, fmt.Errorf("%w: call %d is closed and cannot be retried", kv.ErrInvalid, batch.Call)
 	case !w.held:
 		return nil, fmt.Errorf("%w: call %d is already being retried", kv.ErrInvalid, batch.Call)
 	}
@@ -259,7 +283,7 @@ func (s *Session) expire() {
 // abandon closes a held call, whose outcome stays unknown. The caller holds mu.
 func (s *Session) abandon(w *call) {
 	s.unhold(w)
-	w.session.release(w)
+	s.release(w)
 }
 
 // unhold removes a call from the held ones. The caller holds mu.
@@ -270,13 +294,21 @@ func (s *Session) unhold(w *call) {
 }
 
 // release closes a call, so that the shards may forget it. The caller holds mu.
-func (s *Session) release(w *call) {
+func (*retryable) release(w *call) {
+	s := w.session
 	delete(s.open, w.Origin.Seq)
 	before := s.lowest
 	for s.lowest <= s.last && s.open[s.lowest] == nil {
 		s.lowest++
 	}
-	if s.lowest > before && s.moved != nil {
+	if s.lowest > before {
+		s.wake()
+	}
+}
+
+// wake lets the calls that wait for a number try again. The caller holds mu.
+func (s *Session) wake() {
+	if s.moved != nil {
 		close(s.moved)
 		s.moved = nil
 	}

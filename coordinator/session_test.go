@@ -126,8 +126,8 @@ func TestCallsAreSentAgainAsTheyWere(t *testing.T) {
 	})
 }
 
-// No more calls are open than the shards remember. Another one waits, unless a call that is only
-// held can make room.
+// No more calls are open than the shards remember. Another one waits, even for a call that is only
+// held.
 func TestOpenCallsAreBounded(t *testing.T) {
 	testkit.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -145,11 +145,8 @@ func TestOpenCallsAreBounded(t *testing.T) {
 			})
 		}
 		time.Sleep(2 * maxShareWait) // they wait for each other, but not for long
-		if n := f.commandsSeen(); n != 1+kv.MaxOpenCalls {
-			t.Errorf("%d calls were sent, want %d", n-1, kv.MaxOpenCalls)
-		}
-		if _, err := u.Retry(t.Context(), failed); !errors.Is(err, kv.ErrInvalid) {
-			t.Errorf("the call that made room: %v", err)
+		if n := f.commandsSeen(); n != kv.MaxOpenCalls {
+			t.Errorf("%d calls were sent, want %d", n, kv.MaxOpenCalls)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		err := u.SetMany(ctx, testBucket, pairsOf([]string{"late"}, "1"))
@@ -158,6 +155,8 @@ func TestOpenCallsAreBounded(t *testing.T) {
 			t.Errorf("a call that finds no room: %v", err)
 		}
 		close(resume)
+		_, err = u.Retry(t.Context(), failed)
+		testkit.Must(t, err)
 		all.Wait()
 		if n := ended.Load(); n != kv.MaxOpenCalls+5 || len(f.problems) > 0 { // the machines check every origin
 			t.Errorf("%d calls ended: %v", n, f.problems)

@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 
@@ -15,14 +14,15 @@ const (
 	// the session.
 	roomyCalls = kv.MaxOpenCalls / 2
 	// maxSessions limits what the shards remember of a gateway or client. It is enough for 10,000
-	// writes a second while one of them waits for 10 s.
+	// writes a second while one of them waits for 10 s. Each call that is held for a Retry may
+	// block a session, and so allows one more.
 	maxSessions = 200
 )
 
 // Sessions sends the writes of a client, or of all clients of a gateway. Shards remember only a
 // limited number of calls after the oldest open one, so in a single Session a write that waits for
-// an unavailable shard would soon block all others. Sessions lets those continue in another
-// Session. It is safe for concurrent use.
+// an unavailable shard, or for a Retry, would soon block all others. Sessions lets those continue
+// in another Session. It is safe for concurrent use.
 type Sessions struct {
 	writes
 	retryable retryable
@@ -42,27 +42,47 @@ func (t *Through) NewSessions() *Sessions { return newSessions(t) }
 func newSessions(via callRoute) *Sessions {
 	p := &Sessions{}
 	p.writes = writes{via, p.choose}
-	p.all = []*Session{newSession(via, &p.retryable)}
+	p.add()
 	return p
+}
+
+// add opens another session. The caller holds mu.
+func (p *Sessions) add() {
+	s := newSession(p.path, &p.retryable)
+	s.next = p.choose
+	if len(p.all) > 0 {
+		s.clientID, s.ordinal = p.all[0].clientID, uint64(len(p.all))
+	}
+	p.all = append(p.all, s)
 }
 
 // choose returns the session for a new call.
 func (p *Sessions) choose() *Session {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.all[p.current].ready() {
-		p.current = slices.IndexFunc(p.all, (*Session).ready)
-	}
-	if p.current < 0 {
+	if !p.all[p.current].hasRoom() {
 		p.current = slices.IndexFunc(p.all, (*Session).hasRoom)
 	}
 	if p.current < 0 {
-		if len(p.all) < maxSessions {
-			p.all = append(p.all, newSession(p.path, &p.retryable))
-		}
-		p.current = len(p.all) - 1
+		p.current = p.addOrShare()
 	}
 	return p.all[p.current]
+}
+
+// addOrShare returns the index of a new session or, at the limit, of one that has room again when
+// its calls in progress end. The caller holds mu.
+func (p *Sessions) addOrShare() int {
+	p.retryable.mu.Lock()
+	defer p.retryable.mu.Unlock()
+	if len(p.all) < maxSessions+len(p.retryable.held) {
+		p.add()
+		return len(p.all) - 1
+	}
+	// There are more sessions than held calls, so the search succeeds.
+	return slices.IndexFunc(p.all, func(s *Session) bool {
+		oldest := s.open[s.lowest]
+		return oldest == nil || !oldest.held
+	})
 }
 
 // chooseWithoutWaiting returns a session for a call that may stay open for minutes. If none has room, the sessions take
@@ -84,28 +104,14 @@ func (p *Sessions) chooseWithoutWaiting() *Session {
 	return s
 }
 
-// ready reports whether a call can begin at once. A new session has no ID while the meta group is
-// unavailable.
-func (s *Session) ready() bool { return s.client.Load() != 0 && s.hasRoom() }
-
-// hasRoom reports whether many more calls may begin before one has to wait for a call in progress.
-// Calls that are only held for a Retry don't count.
+// hasRoom reports whether many more calls may begin before the oldest open one has to end.
 func (s *Session) hasRoom() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for seq := s.lowest; seq+roomyCalls <= s.last; seq++ {
-		if w := s.open[seq]; w != nil && !w.held {
-			return false
-		}
-	}
-	return true
+	return s.last < s.lowest+roomyCalls
 }
 
 // Retry is Session.Retry, for the writes of all sessions.
 func (p *Sessions) Retry(ctx context.Context, failed error) (value int64, err error) {
-	s := p.next()
-	if of, ok := errors.AsType[*heldError](failed); ok && of.session.retryable == &p.retryable {
-		s = of.session
-	}
-	return s.Retry(ctx, failed)
+	return p.next().Retry(ctx, failed)
 }

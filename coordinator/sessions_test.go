@@ -104,8 +104,7 @@ func TestSessionsRetry(t *testing.T) {
 	}
 }
 
-// A session that cannot get its ID is not used once another one has room again.
-func TestSessionsWithoutAnID(t *testing.T) {
+func TestFurtherSessionsNeedNoMetaGroup(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		f := newFake(clusterSize{nodes: 3, shards: 3, replicas: 3})
 		f.leaderless = map[sharding.Shard]bool{1: true}
@@ -126,11 +125,8 @@ func TestSessionsWithoutAnID(t *testing.T) {
 		var waiting sync.WaitGroup
 		waiting.Go(func() { _ = p.DeleteMany(waits, testBucket, keys[:1]) })
 		synctest.Wait()
-		for range roomyCalls {
+		for range 2 * kv.MaxOpenCalls {
 			testkit.Must(t, increment())
-		}
-		if err := increment(); !errors.Is(err, kv.ErrUnavailable) {
-			t.Errorf("a write in a session without an id: %v", err)
 		}
 		stop()
 		waiting.Wait()

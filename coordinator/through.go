@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/resend"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -149,7 +150,7 @@ func (t *Through) execute(ctx context.Context, w *call) error {
 	var backoff route.Backoff
 	var refused error // why no more may be started
 	if w.resolveOnly {
-		refused = errNotBegun
+		refused = resend.ErrNotBegun
 	}
 	for busy := 0; ; {
 		if w.pastRetryWindow() {
@@ -177,7 +178,7 @@ func (t *Through) execute(ctx context.Context, w *call) error {
 		}
 		t.c.RefreshSoon() // the write may have been split by an outdated map
 		if !backoff.Wait(ctx, false) {
-			if refused != nil && !errors.Is(refused, errNotBegun) {
+			if refused != nil && !errors.Is(refused, resend.ErrNotBegun) {
 				err = refused
 			}
 			return w.timeUp(ctx, err)
@@ -219,7 +220,7 @@ func (t *Through) write(ctx context.Context, w *call) error {
 		return fmt.Errorf("%w: %w", kv.ErrInvalid, err)
 	}
 	if sentOutcome(w.Op, err) != kv.OutcomeNotApplied {
-		w.noteAll(wire.InDoubt)
+		w.noteLostAnswer()
 	}
 	return route.NoAnswer(err, kv.ErrUnknown)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/resend"
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -62,8 +63,8 @@ func (s *Session) start(ctx context.Context, w *call) (value uint64, err error) 
 	if err := s.number(ctx, w); err != nil {
 		return 0, w.result(err)
 	}
-	if value, err = s.execute(ctx, w); err == nil && w.short {
-		return 0, w.uncounted()
+	if value, err = w.session.execute(ctx, w); err == nil && w.short {
+		return 0, uncounted(w.Op, w.size)
 	}
 	return value, err
 }
@@ -92,11 +93,10 @@ type writeBatch struct {
 	batch
 	call *call
 
-	halted     error            // why no more commands are started
-	cancelling []sharding.Shard // shards that lack disk space, and are asked to cancel commands in doubt (write_cancel.go)
-	refusing   []sharding.Shard // shards that have refused their part for good, and are not asked again
-	alone      bool             // the write no longer shares requests with others (write_share.go)
-	wide       bool             // the write is new and goes to most shards, so it may share requests with writes to others
+	halted error                         // why no more commands are started
+	shards map[sharding.Shard]shardState // nil until a shard refuses its part
+	alone  bool                          // the write no longer shares requests with others (write_share.go)
+	wide   bool                          // the write is new and goes to most shards, so it may share requests with writes to others
 
 	waitingBytes int64 // taken from Coordinator.waiting
 }
@@ -113,7 +113,7 @@ func (c *Coordinator) execute(ctx context.Context, w *call) error {
 	}
 	b := &writeBatch{call: w, batch: batch{c: c, op: w.Op, bucket: w.Bucket, size: w.size, attempt: writeAttempts * c.cfg.AttemptTimeout}}
 	if w.resolveOnly {
-		b.halted = errNotBegun
+		b.halted = resend.ErrNotBegun
 	}
 	traced, span := b.begin(ctx)
 	b.run(traced, b)
@@ -128,7 +128,7 @@ func (c *Coordinator) execute(ctx context.Context, w *call) error {
 		return b.fatal
 	case w.resolveOnly && w.refusal != nil:
 		return w.refusal
-	case b.left() && (b.halted == nil || errors.Is(b.halted, errNotBegun)):
+	case b.left() && (b.halted == nil || errors.Is(b.halted, resend.ErrNotBegun)):
 		return w.timeUp(ctx, b.lastErr)
 	default:
 		return b.halted
@@ -194,7 +194,7 @@ func (b *writeBatch) split(t *route.Table) []*exchange {
 
 // toSend returns the commands of a part for the next round.
 func (b *writeBatch) toSend(p *part) []*command {
-	if slices.Contains(b.refusing, p.shard) {
+	if b.shards[p.shard] == shardRefused {
 		return nil
 	}
 	return p.toSend(b.halted != nil)
@@ -297,12 +297,13 @@ func (b *writeBatch) takeResults(p *part, a *wire.PartAnswer, refusedTogether bo
 	switch {
 	case a.Status != wire.StatusRefused || len(a.Results) == len(p.sent) || b.retryable(a.Code, a.Detail) || refusedTogether:
 		// Nothing is final: the next round sends what remains.
-	case slices.Contains(b.cancelling, p.shard): // for example, because the cluster's format version is too old
-		b.refusing = append(b.refusing, p.shard)
+	case b.shards[p.shard] == shardCancelling: // for example, because the cluster's format version is too old
+		b.setState(p.shard, shardRefused)
 	case a.Code == kv.CodeNoSpace && !b.call.repeatable:
 		b.cancel(p.shard, a.Code.Err(a.Detail))
 	case a.Code == kv.CodeNoSpace, a.Code == kv.CodeTooLarge: // the other shards can still settle their commands in doubt
-		b.halted, b.refusing = a.Code.Err(a.Detail), append(b.refusing, p.shard)
+		b.halted = a.Code.Err(a.Detail)
+		b.setState(p.shard, shardRefused)
 	default:
 		b.fail(a.Code.Err(a.Detail))
 	}

@@ -45,11 +45,6 @@ type call struct {
 	resolveOnly bool     // don't start commands, only determine the outcome of those in doubt
 }
 
-// errNotBegun is the cause of a retried call of which some keys were not applied. A retry does not
-// start those: the caller knows that they were not applied, and may have written something else
-// since.
-var errNotBegun = fmt.Errorf("%w: what was not applied at first is not begun again", kv.ErrUnavailable)
-
 // errForgotten is the cause of an unknown outcome that has no other one.
 var errForgotten = fmt.Errorf("%w: the call is forgotten", kv.ErrUnknown)
 
@@ -57,8 +52,8 @@ var errForgotten = fmt.Errorf("%w: the call is forgotten", kv.ErrUnknown)
 var errNoCount = fmt.Errorf("%w: not every shard has reported how many pairs it deleted", kv.ErrUnknown)
 
 // uncounted returns the error of such a removal.
-func (w *call) uncounted() error {
-	return &kv.BatchError{Op: w.Op.String(), Outcomes: slices.Repeat([]kv.Outcome{kv.OutcomeUnknown}, w.size), Err: errNoCount}
+func uncounted(op wire.Op, keys int) error {
+	return &kv.BatchError{Op: op.String(), Outcomes: slices.Repeat([]kv.Outcome{kv.OutcomeUnknown}, keys), Err: errNoCount}
 }
 
 // retryWindow is how long after it began a call may be sent. No copy may be in flight when the
@@ -107,6 +102,14 @@ func (w *call) note(c *command, said wire.State) {
 func (w *call) noteAll(said wire.State) {
 	for i := range w.known {
 		w.known[i] = w.known[i].Merge(said)
+	}
+}
+
+// noteLostAnswer records that a node may have executed the call. A node that only settles a call
+// starts nothing, so the keys that were not applied stay so.
+func (w *call) noteLostAnswer() {
+	if !w.resolveOnly {
+		w.noteAll(wire.InDoubt)
 	}
 }
 
@@ -215,7 +218,7 @@ func (w *call) takeAnswer(b []byte) error {
 		err = fmt.Errorf("%d states of %d keys", n, w.size)
 	}
 	if err != nil {
-		w.noteAll(wire.InDoubt)
+		w.noteLostAnswer()
 		return fmt.Errorf("%w: the answer: %w", kv.ErrUnknown, err)
 	}
 	if code == kv.CodeOK {
@@ -225,7 +228,7 @@ func (w *call) takeAnswer(b []byte) error {
 	}
 	err = code.Err(detail)
 	if len(states) == 0 && errors.Is(err, kv.ErrUnknown) {
-		w.noteAll(wire.InDoubt)
+		w.noteLostAnswer()
 	}
 	for i, said := range states {
 		if said > byte(wire.Forgotten) { // from a later version

@@ -1,8 +1,6 @@
 package coordinator
 
 import (
-	"slices"
-
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -12,18 +10,34 @@ import (
 // number. The shard answers with the earlier result if it has one, and otherwise refuses all copies from then on. It
 // also refuses the later commands of the call, so that what it has applied is still a prefix.
 
+// shardState says what one execution of a write still sends to a shard. It only moves forward.
+type shardState uint8
+
+const (
+	shardWriting    shardState = iota // the shard gets its commands
+	shardCancelling                   // it lacks room, and gets cancellations of the commands in doubt
+	shardRefused                      // it has refused its part for good, and gets nothing
+)
+
+func (b *writeBatch) setState(s sharding.Shard, state shardState) {
+	if b.shards == nil {
+		b.shards = make(map[sharding.Shard]shardState)
+	}
+	b.shards[s] = state
+}
+
 // cancel halts the write after a shard has refused it for lack of space. From now on, the shard gets cancellations,
 // and only as many as settle the commands in doubt.
 func (b *writeBatch) cancel(s sharding.Shard, refusal error) {
 	b.halted = refusal
-	b.cancelling = append(b.cancelling, s)
+	b.setState(s, shardCancelling)
 	b.alone = true // an older node refuses the whole part
 }
 
 // replaceWithCancellations changes the parts of a request. The call keeps its own commands, because a Retry may find room.
 func (b *writeBatch) replaceWithCancellations(parts []writePart) error {
 	for i, p := range parts {
-		if !slices.Contains(b.cancelling, p.shard) {
+		if b.shards[p.shard] != shardCancelling {
 			continue
 		}
 		parts[i].commands = make([]*command, len(p.commands))

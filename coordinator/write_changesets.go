@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/resend"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -29,9 +30,9 @@ type changeClass struct {
 
 // sharedChange is a command for several change sets.
 type sharedChange struct {
-	sets    []*ChangeSet
-	changes []kv.Change
-	size    int
+	sets []*ChangeSet
+	keys int
+	size int
 }
 
 // ChangeEach makes change sets that have no key in common, in any order, and sets the error of each as
@@ -52,15 +53,15 @@ func (g *GatewayWriter) ChangeEach(ctx context.Context, bucket uint64, sets []Ch
 			class = classOf(m.ShardOfKey(bucket, set.Changes[0].Key), set.Changes)
 		}
 		c := open[class]
-		if c == nil || c.size+size > limits.EntryBytes-kv.CommandOverhead || len(c.changes)+len(set.Changes) > limits.BatchKeys {
+		if c == nil || c.size+size > limits.EntryBytes-kv.CommandOverhead || c.keys+len(set.Changes) > limits.BatchKeys {
 			c = new(sharedChange)
 			open[class], commands = c, append(commands, c)
 		}
 		c.sets = append(c.sets, set)
-		c.changes = append(c.changes, set.Changes...)
+		c.keys += len(set.Changes)
 		c.size = c.size + size
 	}
-	wait.EachLimited(len(commands), maxConcurrent, func(i int) { g.change(ctx, bucket, commands[i]) })
+	wait.EachLimited(len(commands), maxConcurrent, func(i int) { g.change(ctx, bucket, commands[i].sets) })
 }
 
 func classOf(shard sharding.Shard, changes []kv.Change) changeClass {
@@ -75,32 +76,44 @@ func classOf(shard sharding.Shard, changes []kv.Change) changeClass {
 	return class
 }
 
-// change makes one command. If its shard is split meanwhile, each successor applies its own share or
-// none of it, which keeps the keys of a slot together. A command that is too large is divided (write_halves.go).
-func (g *GatewayWriter) change(ctx context.Context, bucket uint64, c *sharedChange) {
-	_, err := g.next().do(ctx, wire.BatchRequest{Op: wire.OpChange, Bucket: bucket, Changes: c.changes})
+// change makes change sets with one command, or with several if that is too large.
+func (g *GatewayWriter) change(ctx context.Context, bucket uint64, sets []*ChangeSet) {
+	resend.Write{
+		Size: len(sets),
+		Send: func(positions []int) error {
+			err := g.changeTogether(ctx, bucket, resend.Pick(sets, positions))
+			if len(positions) > 1 && kv.CodeOf(err) == kv.CodeTooLarge {
+				return err
+			}
+			return nil // these sets have their final errors, which must not stop the others
+		},
+		Divides: func(error) bool { return true },
+	}.Run()
+}
+
+// changeTogether sends one command, and sets the error of each set. Its own error has one outcome
+// for each set. If the shard is split meanwhile, each successor applies its own share or none of
+// it, which keeps the keys of a slot together.
+func (g *GatewayWriter) changeTogether(ctx context.Context, bucket uint64, sets []*ChangeSet) error {
+	changes := make([]kv.Change, 0, len(sets))
+	for _, set := range sets {
+		set.Err = nil
+		changes = append(changes, set.Changes...)
+	}
+	_, err := g.next().do(ctx, wire.BatchRequest{Op: wire.OpChange, Bucket: bucket, Changes: changes})
 	failed, ok := errors.AsType[*kv.BatchError](err) // do has no other errors
 	if !ok {
-		return
+		return nil
 	}
+	bySet := &kv.BatchError{Op: failed.Op, Err: failed.Err}
 	outcomes := failed.Outcomes
-	var refused []*ChangeSet
-	for _, set := range c.sets {
-		if own := outcomes[:len(set.Changes)]; !allAre(own, kv.OutcomeApplied) {
+	for _, set := range sets {
+		own := outcomes[:len(set.Changes)]
+		outcomes = outcomes[len(own):]
+		if !allAre(own, kv.OutcomeApplied) {
 			set.Err = ownError(wire.OpChange, set.Changes[0].Key, own, failed.Err)
-			refused = append(refused, set)
 		}
-		outcomes = outcomes[len(set.Changes):]
+		bySet.Outcomes = append(bySet.Outcomes, own[0])
 	}
-	if len(c.sets) == 1 || !mayDivide(failed) {
-		return
-	}
-	for half := range halves(refused) {
-		smaller := &sharedChange{sets: half}
-		for _, set := range half {
-			set.Err = nil
-			smaller.changes = append(smaller.changes, set.Changes...)
-		}
-		g.change(ctx, bucket, smaller)
-	}
+	return bySet
 }

@@ -56,7 +56,9 @@ func setManyCommand(t *cli) *cobra.Command {
 				t.spaceWait = 0
 			}
 			return t.bucket(cmd.Context(), args[0], func(b *client.Bucket) error {
-				tally, err := t.transferConfig().SetAll(cmd.Context(), lasts.forAll(b), pairs)
+				cfg := t.transferConfig()
+				cfg.Resend = t.client.Load()
+				tally, err := cfg.SetAll(cmd.Context(), lasts.forAll(b), pairs)
 				return reportTally(t.Terminal, &tally, err, setKeys)
 			})
 		},

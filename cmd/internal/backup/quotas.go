@@ -42,7 +42,6 @@ func (s *restoreRun) liftQuotas(ctx context.Context, chosen []Bucket, o RestoreO
 		if current[b.Name] != 0 {
 			s.lifted = append(s.lifted, b)
 			none = append(none, Bucket{Name: b.Name})
-			s.SpaceWait = max(s.SpaceWait, liftWait)
 		}
 	}
 	return s.setQuotas(ctx, none)

@@ -43,7 +43,12 @@ func (s *restoreRun) write(ctx context.Context, r *Reader, chosen []Bucket, skip
 }
 
 func (s *restoreRun) newSender(ctx context.Context) *transfer.Sender {
-	return transfer.Config{Timeout: s.Timeout, Resend: s.to, SpaceWait: s.SpaceWait, Note: s.Note}.NewSender(ctx)
+	cfg := transfer.Config{Timeout: s.Timeout, Resend: s.to, SpaceWait: s.SpaceWait, Note: s.Note}
+	if len(s.lifted) > 0 {
+		cfg.SpaceWait = max(cfg.SpaceWait, liftWait)
+		cfg.QuotaWait = liftWait
+	}
+	return cfg.NewSender(ctx)
 }
 
 // block starts the batches of a block.

@@ -20,6 +20,8 @@ type Config struct {
 
 	// SpaceWait is how long a batch waits for room if the cluster's disks are full. By default it fails at once.
 	SpaceWait time.Duration
+	// QuotaWait limits that wait if the bucket has reached its quota; default 5 s.
+	QuotaWait time.Duration
 
 	Input records.Options // how to read files of pairs; default: detect the format
 	Stdin io.Reader       // read for the file name "-"
@@ -29,7 +31,7 @@ type Config struct {
 	Through string // address of the node that a comparison reads from, for its result
 
 	// Resend retries a write of unknown outcome as the same write, like *client.Client. By default,
-	// the same pairs are sent as a new write.
+	// such a write ends the transfer.
 	Resend resender
 
 	// Watch is called at the start with a function that returns the progress. The function that it
@@ -51,6 +53,7 @@ type Progress struct {
 
 func (c Config) withDefaults() Config {
 	c.Timeout = cmp.Or(c.Timeout, 10*time.Second)
+	c.QuotaWait = cmp.Or(c.QuotaWait, quotaDelay)
 	if c.Watch == nil {
 		c.Watch = func(func() Progress) func() { return func() {} }
 	}

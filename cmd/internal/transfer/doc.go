@@ -8,7 +8,8 @@
 //
 // Imports, copies and the restores of package backup write through a Sender, which keeps as many
 // batches in flight as the cluster can take. The later value of a key in a file wins, and saved
-// progress never passes a batch that is not written.
+// progress never passes a batch that is not written. One run applies each pair at most once; a
+// resumed run writes the batches again that were in flight.
 //
 // It refuses to guess: a pair that cannot be stored ends the import with an error that names its
 // line, and a state file or partial export that does not match the bucket and the source is

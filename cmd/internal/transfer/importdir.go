@@ -34,7 +34,7 @@ func (c Config) ImportDir(ctx context.Context, dir string, to setter, state Stat
 	earlier := mark.state.Keys
 	stop := c.watch(ctx, "import", t)
 	sender := mark.newSender(ctx, c)
-	err = sender.Wait(forEach(t.batches(ctx), func(files []file) error { return sender.Send(t.batch(files, sender.setter(to), &mark.state)) }))
+	err = sender.Wait(forEach(t.batches(ctx), func(files []file) error { return sender.Send(t.batch(files, sender, to, &mark.state)) }))
 	stop()
 	if err != nil {
 		return nil, mark.stopped(ctx, err)
@@ -70,12 +70,16 @@ func (c Config) findFile(t *tree, mark *bookmark) error {
 }
 
 // batch returns the batch that reads files, stores them and advances the state.
-func (t *tree) batch(files []file, to setter, s *importState) Batch {
+func (t *tree) batch(files []file, sender *Sender, to setter, s *importState) Batch {
 	sent := int64(0)
 	write := func(ctx context.Context) error {
 		// Split the batch again, because files may have grown since they were listed.
 		return forEach(batches(t.pairs(files), pairSize), func(pairs []kv.Pair) error {
-			if err := to.SetMany(ctx, pairs); err != nil {
+			changes := make([]kv.Change, len(pairs))
+			for i, p := range pairs {
+				changes[i] = kv.Change{Key: p.Key, Do: kv.ChangeSet, Value: p.Value}
+			}
+			if err := sender.Set(ctx, to, changes); err != nil {
 				return fmt.Errorf("import: files %q to %q: %w", pairs[0].Key, pairs[len(pairs)-1].Key, err)
 			}
 			t.done.add(len(pairs), totalSize(pairs, func(p kv.Pair) int64 { return int64(len(p.Value)) }))

@@ -2,7 +2,6 @@ package transfer
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"hash/maphash"
 	"iter"
@@ -11,8 +10,8 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/records"
+	"github.com/manykv/manykv/internal/resend"
 	"github.com/manykv/manykv/internal/wait"
-	"github.com/manykv/manykv/kv"
 )
 
 // ImportFile imports the pairs of a file. The last occurrence of a key wins. To resume, it
@@ -65,7 +64,7 @@ func (i *fileImport) send(pairs []records.Record) error {
 		hash = i.seen.sum()
 	}
 	first, last := &pairs[0], &pairs[len(pairs)-1]
-	b := i.batch(pairs, sendBatch, func(s *importState) {
+	b := i.batch(pairs, i.sendBatch, func(s *importState) {
 		s.Version = hashedVersion
 		s.Hash = hash
 		s.Size = 0
@@ -116,16 +115,16 @@ func (i *fileImport) afterMark(ctx context.Context, in *PairsFile, note func(str
 	}
 }
 
-// sendBatch sends pairs. If a batch is rejected for its content, it is split in halves, so that the
-// error names the line and all pairs before it are stored.
-func sendBatch(ctx context.Context, to setter, batch []records.Record) error {
-	rejected := func(err error) bool { return isTooLarge(err) || errors.Is(err, kv.ErrInvalid) }
-	return halved(batch, rejected, func(part []records.Record) error {
-		if err := setRecords(ctx, to, part); err != nil {
-			return fmt.Errorf("import: %s: %w", spanOf(part), err)
-		}
+// sendBatch sends pairs. Its error names the line of a rejected pair, or else those of the batch.
+func (i *fileImport) sendBatch(ctx context.Context, batch []records.Record) error {
+	failure, err := i.sender.write(ctx, i.to, recordChanges(batch))
+	if err == nil {
 		return nil
-	})
+	}
+	if isRejected(err) {
+		batch, err = resend.Pick(batch, failure.Positions), failure.Last
+	}
+	return fmt.Errorf("import: %s: %w", spanOf(batch), err)
 }
 
 // stretch is consecutive pairs of a file.

@@ -20,12 +20,12 @@ type pairImport struct {
 
 func (c Config) newPairImport(ctx context.Context, mark *bookmark, to setter) pairImport {
 	sender := mark.newSender(ctx, c)
-	return pairImport{mark: mark, sender: sender, to: sender.setter(to), done: newCounter(), earlier: mark.state.Keys - mark.state.Expired}
+	return pairImport{mark: mark, sender: sender, to: to, done: newCounter(), earlier: mark.state.Keys - mark.state.Expired}
 }
 
 // batch returns a batch that calls write with the pairs that have not expired. When it is done,
 // advance records in the state where the source continues.
-func (i *pairImport) batch(pairs []records.Record, write func(context.Context, setter, []records.Record) error, advance func(*importState)) Batch {
+func (i *pairImport) batch(pairs []records.Record, write func(context.Context, []records.Record) error, advance func(*importState)) Batch {
 	expired := 0
 	return Batch{
 		Write: func(ctx context.Context) error {
@@ -34,7 +34,7 @@ func (i *pairImport) batch(pairs []records.Record, write func(context.Context, s
 			if len(left) == 0 {
 				return nil
 			}
-			if err := write(ctx, i.to, left); err != nil {
+			if err := write(ctx, left); err != nil {
 				return err
 			}
 			i.done.add(len(left), totalSize(left, recordSize))
@@ -67,7 +67,12 @@ func unexpired(batch []records.Record) []records.Record {
 }
 
 // setRecords sets pairs, each with its expiry.
-func setRecords(ctx context.Context, to setter, batch []records.Record) error {
+func (i *pairImport) setRecords(ctx context.Context, batch []records.Record) error {
+	return i.sender.Set(ctx, i.to, recordChanges(batch))
+}
+
+// recordChanges returns the changes that set pairs, with the TTLs that they have left.
+func recordChanges(batch []records.Record) []kv.Change {
 	changes := make([]kv.Change, len(batch))
 	for i := range batch {
 		r := &batch[i]
@@ -76,5 +81,5 @@ func setRecords(ctx context.Context, to setter, batch []records.Record) error {
 			changes[i].TTL = max(time.Until(r.Expiry), time.Millisecond) // it may have expired since it was checked
 		}
 	}
-	return set(ctx, to, changes)
+	return changes
 }

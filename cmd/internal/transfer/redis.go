@@ -124,7 +124,7 @@ func (r *Redis) runID(mark *bookmark) (id string, err error) {
 func (i *redisImport) run(id string) (err error) {
 	send := func(pairs []records.Record, cursor string) error {
 		skipped := i.skipped.clone()
-		return i.sender.Send(i.batch(pairs, setRecords, func(s *importState) {
+		return i.sender.Send(i.batch(pairs, i.setRecords, func(s *importState) {
 			s.Version = redisVersion
 			s.Cursor = cursor
 			s.RunID = id

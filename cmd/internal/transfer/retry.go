@@ -2,9 +2,7 @@ package transfer
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/manykv/manykv/internal/wait"
@@ -55,86 +53,4 @@ func (n *failures) retry(ctx context.Context, err error) error {
 		return err
 	}
 	return nil
-}
-
-// setter is a bucket to write to.
-type setter interface {
-	SetMany(ctx context.Context, pairs []kv.Pair) error
-	ChangeMany(ctx context.Context, changes []kv.Change) error
-}
-
-// set applies changes that set or delete pairs.
-func set(ctx context.Context, to setter, changes []kv.Change) error {
-	if slices.ContainsFunc(changes, func(c kv.Change) bool { return c.Do == kv.ChangeDelete || c.TTL != 0 || c.Type != kv.TypeString }) {
-		return to.ChangeMany(ctx, changes)
-	}
-	pairs := make([]kv.Pair, len(changes)) // every version of the cluster supports SetMany
-	for i := range changes {
-		pairs[i] = kv.Pair{Key: changes[i].Key, Value: changes[i].Value}
-	}
-	return to.SetMany(ctx, pairs)
-}
-
-// resender retries a failed write as the same write, so that it is applied only once.
-type resender interface {
-	Retry(ctx context.Context, failed error) (int64, error)
-}
-
-// retryingSetter writes to a bucket and retries transient errors. If the cluster has smaller limits
-// for a batch, it writes smaller batches. If its disks are full, it waits.
-type retryingSetter struct {
-	to     setter
-	cfg    Config  // with its defaults
-	window *window // observes the calls
-}
-
-func (s retryingSetter) SetMany(ctx context.Context, pairs []kv.Pair) error {
-	return halved(pairs, isTooLarge, func(pairs []kv.Pair) error {
-		return awaitRoom(ctx, s.cfg, pairs, func(pairs []kv.Pair) error {
-			return s.write(ctx, func(ctx context.Context) error { return s.to.SetMany(ctx, pairs) })
-		})
-	})
-}
-
-func (s retryingSetter) ChangeMany(ctx context.Context, changes []kv.Change) error {
-	began := time.Now()
-	return halved(changes, isTooLarge, func(changes []kv.Change) error {
-		return awaitRoom(ctx, s.cfg, changes, func(changes []kv.Change) error {
-			changes = aged(changes, time.Since(began))
-			return s.write(ctx, func(ctx context.Context) error { return s.to.ChangeMany(ctx, changes) })
-		})
-	})
-}
-
-func isTooLarge(err error) bool { return errors.Is(err, kv.ErrTooLarge) }
-
-// halved calls write with all items, and then with halves of them as long as rejected matches its error.
-func halved[T any](items []T, rejected func(error) bool, write func([]T) error) error {
-	err := write(items)
-	half := len(items) / 2
-	if half == 0 || !rejected(err) {
-		return err
-	}
-	if err := halved(items[:half], rejected, write); err != nil {
-		return err
-	}
-	return halved(items[half:], rejected, write)
-}
-
-// write sets pairs. A batch of unknown outcome is retried as the same write. If that is no longer
-// possible, it is sent as a new write: setting the same pairs twice is harmless.
-func (s retryingSetter) write(ctx context.Context, set func(context.Context) error) error {
-	var failed error
-	return Retry(ctx, s.cfg.Timeout, func(ctx context.Context) error {
-		if batch, ok := errors.AsType[*kv.BatchError](failed); ok && batch.Call != 0 && s.cfg.Resend != nil {
-			_, failed = s.cfg.Resend.Retry(ctx, failed)
-			if !errors.Is(failed, kv.ErrInvalid) {
-				return failed
-			}
-		}
-		began := time.Now()
-		failed = set(ctx)
-		s.window.observe(began, failed)
-		return failed
-	})
 }

@@ -66,22 +66,14 @@ func TestTheWaitForDiskSpaceEndsWithItsContext(t *testing.T) {
 	})
 }
 
-// Shards fill up one by one, so a key that one attempt has applied, or may have, would be refused by the next.
-func TestOutcomesOfAllAttemptsCount(t *testing.T) {
-	const no, unknown, applied = kv.OutcomeNotApplied, kv.OutcomeUnknown, kv.OutcomeApplied
+func TestATransferAtItsQuotaDoesNotWaitForDisks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var sent []string
-		answers := [][]kv.Outcome{{applied, no, unknown, no}, {applied, no, no}, {no, no}}
-		err := awaitRoom(t.Context(), Config{SpaceWait: 2 * roomPause}.withDefaults(), []string{"a", "b", "c", "d"}, func(keys []string) error {
-			sent = append(sent, strings.Join(keys, ""))
-			return &kv.BatchError{Outcomes: answers[len(sent)-1], Err: kv.ErrNoSpace}
-		})
-		batch, _ := errors.AsType[*kv.BatchError](err)
-		if want := []kv.Outcome{applied, applied, unknown, no}; batch == nil || !slices.Equal(batch.Outcomes, want) {
-			t.Errorf("got %v, want the outcomes %v", err, want)
-		}
-		if want := []string{"abcd", "bcd", "cd"}; !slices.Equal(sent, want) {
-			t.Errorf("sent %q, want %q", sent, want)
+		to, began := transfertest.New(), time.Now()
+		to.Before = func(int, int) error { return kv.QuotaError("logs", "2 MiB", "1 MiB") }
+		cfg := Config{SpaceWait: time.Hour, Note: func(text string) { t.Errorf("got the note %q", text) }}
+		_, err := cfg.Copy(t.Context(), transfertest.New("a"), to)
+		if took := time.Since(began); !errors.Is(err, kv.ErrQuota) || strings.Contains(err.Error(), "disk") || took != quotaDelay {
+			t.Errorf("got %v after %v, want the quota's error after %v", err, took, quotaDelay)
 		}
 	})
 }

@@ -6,8 +6,6 @@ import (
 	"hash/maphash"
 	"slices"
 	"sync"
-
-	"github.com/manykv/manykv/kv"
 )
 
 const (
@@ -71,16 +69,6 @@ func (c Config) NewSender(ctx context.Context) *Sender {
 	s.open, s.stop = context.WithCancelCause(ctx)
 	s.ended.L = &s.mu
 	return s
-}
-
-// Set applies changes that set or delete pairs, and retries transient errors. It is for Batch.Write.
-func (s *Sender) Set(ctx context.Context, to setter, changes []kv.Change) error {
-	return set(ctx, s.setter(to), changes)
-}
-
-// setter returns to, with retries, and with calls to which the window adapts.
-func (s *Sender) setter(to setter) setter {
-	return retryingSetter{to, s.cfg, s.window}
 }
 
 // Send starts a batch as soon as there is room for it. It returns an error, and does not start the

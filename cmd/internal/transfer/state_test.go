@@ -2,7 +2,6 @@ package transfer
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/manykv/manykv/cmd/internal/transfer/transfertest"
@@ -248,57 +246,5 @@ func TestAStateFileIsNotBelowWhatIsImported(t *testing.T) {
 		if c.ok != (err == nil) || err != nil && !strings.Contains(err.Error(), "which is imported") {
 			t.Errorf("%s: got %v, want ok %t", c.state, err, c.ok)
 		}
-	}
-}
-
-// again records the writes it is asked to retry.
-type again struct {
-	failed []error
-	answer error
-}
-
-func (a *again) Retry(_ context.Context, failed error) (int64, error) {
-	a.failed = append(a.failed, failed)
-	return 0, a.answer
-}
-
-// TestABatchIsSentAgainAsTheSame: if it has a number in the session; one without was
-// never sent.
-func TestABatchIsSentAgainAsTheSame(t *testing.T) {
-	for _, c := range []struct {
-		name          string
-		first         error
-		calls, again  int
-		answer, fails error
-	}{
-		{"unknown", &kv.BatchError{Op: "set-many", Call: 7, Err: kv.ErrUnknown}, 1, 1, nil, nil},
-		{"too late", &kv.BatchError{Op: "set-many", Call: 7, Err: kv.ErrUnknown}, 2, 1, kv.ErrInvalid, nil},
-		{"never sent", kv.ErrUnavailable, 2, 0, nil, nil},
-		{"not applied", &kv.BatchError{Op: "set-many", Err: kv.ErrUnavailable}, 2, 0, nil, nil},
-		{"refused", &kv.BatchError{Op: "set-many", Call: 7, Err: kv.ErrTooLarge}, 1, 0, nil, kv.ErrTooLarge},
-		{"again in vain", &kv.BatchError{Op: "set-many", Call: 7, Err: kv.ErrUnknown}, 1, retryAttempts - 1,
-			&kv.BatchError{Op: "set-many", Call: 7, Err: kv.ErrUnknown}, kv.ErrUnknown},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				m := transfertest.New()
-				m.Before = func(call, _ int) error {
-					if call == 1 {
-						return c.first
-					}
-					return nil
-				}
-				a := &again{answer: c.answer}
-				err := retryingSetter{m, Config{Resend: a, Timeout: time.Second}, newWindow(1)}.SetMany(t.Context(), []kv.Pair{{Key: "k"}})
-				if !errors.Is(err, c.fails) || m.Calls != c.calls || len(a.failed) != c.again {
-					t.Errorf("got %v, %d calls and %d again, want %v, %d and %d", err, m.Calls, len(a.failed), c.fails, c.calls, c.again)
-				}
-				for _, failed := range a.failed {
-					if batch, ok := errors.AsType[*kv.BatchError](failed); !ok || batch.Call != 7 {
-						t.Errorf("got %v sent again, want the call 7", failed)
-					}
-				}
-			})
-		})
 	}
 }

@@ -80,7 +80,10 @@ func (c Config) SetAll(ctx context.Context, to setter, pairs iter.Seq2[records.R
 		}
 	}
 	t, err := writeAll(ctx, unexpired, recordSize, recordKey, func(ctx context.Context, batch []records.Record) error {
-		return awaitRoom(ctx, c, batch, func(left []records.Record) error { return setRecords(ctx, to, left) })
+		room := roomWait{cfg: c}
+		w := c.newWrite(ctx, to, recordChanges(batch))
+		w.Wait = func(failed error, _ bool) bool { return room.pause(ctx, failed) }
+		return room.end(w.Run().Err())
 	})
 	t.Expired, t.Metadata = expired, metadata
 	return t, err

@@ -5,10 +5,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"iter"
 	"slices"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/resend"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -60,49 +60,35 @@ func (w *call) checkResultsAhead(m *sharding.Map, limits kv.Limits) error {
 	return trial.checkResults()
 }
 
-// doDivisible executes a write whose keys or changes are independent, and divides it as far as necessary. It
-// returns the sum of the calls' values. After an error, a divided write cannot be retried.
+// doDivisible executes a write whose keys or changes are independent, and divides it as far as
+// necessary. It returns the sum of the calls' values.
 func (w *writes) doDivisible(ctx context.Context, q wire.BatchRequest) (sum uint64, err error) {
-	first := &call{BatchRequest: q}
-	sum, err = w.next().start(ctx, first)
-	failed, ok := errors.AsType[*kv.BatchError](err)
-	if !ok || first.size == 1 || !mayDivide(failed) {
-		return sum, err
-	}
-	if !readsValues(q) && !errors.Is(err, errTooManyResults) {
-		return sum, err
-	}
-	var refused []int
-	for i, outcome := range failed.Outcomes {
-		if outcome == kv.OutcomeNotApplied {
-			refused = append(refused, i)
-		}
-	}
-	sum = first.value
-	for half := range halves(refused) { // in order, because several changes may have the same key
-		value, err := w.doDivisible(ctx, subset(q, half))
-		part, partly := errors.AsType[*kv.BatchError](err) // start has no other errors
-		for n, i := range half {
-			failed.Outcomes[i] = kv.OutcomeApplied
-			if partly {
-				failed.Outcomes[i] = part.Outcomes[n]
+	var last *call
+	counted := true // sum has the values of all applied commands
+	failure := resend.Write{
+		Op:   q.Op.String(),
+		Size: q.Size(),
+		Send: func(positions []int) error {
+			last = &call{BatchRequest: subset(q, positions)}
+			_, err := w.next().start(ctx, last)
+			sum += last.value
+			if err != nil && slices.Contains(last.known, wire.Applied) {
+				_, direct := w.path.(*Coordinator) // a node that coordinates for a client sends no count with an error
+				counted = counted && direct && !last.short
 			}
-		}
-		if partly {
-			return 0, &kv.BatchError{Op: failed.Op, Outcomes: failed.Outcomes, Err: part.Err}
-		}
-		sum += value
-	}
-	_, counted := w.path.(*Coordinator) // a node that coordinates for a client sends no count with an error
-	if q.Op == wire.OpRemove && len(refused) < first.size && (first.short || !counted) {
-		return 0, first.uncounted()
+			return err
+		},
+		Divides: func(refusal error) bool {
+			return errors.Is(refusal, errTooManyResults) || errors.Is(refusal, kv.ErrTooLarge) && readsValues(last.BatchRequest)
+		},
+	}.Run()
+	switch {
+	case failure != nil:
+		return 0, failure.Err()
+	case q.Op == wire.OpRemove && !counted:
+		return 0, uncounted(q.Op, q.Size())
 	}
 	return sum, nil
-}
-
-// mayDivide reports whether a write was too large, and the outcome of each key is known.
-func mayDivide(failed *kv.BatchError) bool {
-	return errors.Is(failed, kv.ErrTooLarge) && !slices.Contains(failed.Outcomes, kv.OutcomeUnknown)
 }
 
 // readsValues reports whether a write may have been too large because of stored values.
@@ -110,17 +96,12 @@ func readsValues(q wire.BatchRequest) bool {
 	return q.Op == wire.OpRemove || slices.ContainsFunc(q.Changes, func(c kv.Change) bool { return c.Do != kv.ChangeSet || c.TTL == kv.KeepTTL })
 }
 
-func halves[T any](all []T) iter.Seq[[]T] { return slices.Chunk(all, max((len(all)+1)/2, 1)) }
-
 // subset returns the write of the keys or changes at some positions.
 func subset(q wire.BatchRequest, positions []int) wire.BatchRequest {
-	part := wire.BatchRequest{Op: q.Op, Bucket: q.Bucket}
-	for _, i := range positions {
-		if q.Changes != nil {
-			part.Changes = append(part.Changes, q.Changes[i])
-		} else {
-			part.Keys = append(part.Keys, q.Keys[i])
-		}
+	if q.Changes != nil {
+		q.Changes = resend.Pick(q.Changes, positions)
+	} else {
+		q.Keys = resend.Pick(q.Keys, positions)
 	}
-	return part
+	return q
 }
