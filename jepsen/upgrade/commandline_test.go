@@ -137,7 +137,7 @@ func (p *pair) settings(t *testing.T, flags []option) {
 	testkit.Must(t, os.WriteFile(path, []byte(file.String()), 0o600))
 	for _, program := range []testbed.Program{p.release, p.today} {
 		out, code := try(t, program, "server", "--config", path)
-		if code != 1 || !strings.Contains(out, "start node: ca_file") {
+		if code != 1 || !strings.Contains(out, "ca_file: stat") {
 			t.Errorf("%v, server with these settings: exit code %d, want 1 for the missing ca_file\n%s\n%s",
 				program, code, file.String(), out)
 		}
