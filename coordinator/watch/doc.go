@@ -5,6 +5,8 @@
 // replicas. So a watch can resume from another leader, and in another process.
 //
 // A Watcher delivers the events of each key in order, or reports that some are gone; Reset then reports
-// the existing pairs. A node serves other callers' watches in serve.go, and those of clients that don't
+// the existing pairs. While its caller is busy, it reads ahead (readahead.go).
+//
+// A node serves other callers' watches in serve.go, and those of clients that don't
 // know about split shards in lanes.go.
 package watch

@@ -27,7 +27,7 @@ type answer struct {
 }
 
 // requests holds the requests of a watch, at most one for each node: a client can only have
-// some hundreds of them. While one node waits for events, the answers of others are taken, and
+// a limited number. While one node waits for events, the answers of others are taken, and
 // their parts requested again.
 type requests struct {
 	path     path

@@ -71,14 +71,19 @@ func (w *Watcher) present(ctx context.Context, reads PresentReads, tell func(eve
 		if gone, err := w.presentItems(ctx, reads, page.Keys, tell); gone || err != nil {
 			return gone, err
 		}
-		changes, gone, err := w.take(w.asks.ready(ctx))
-		if err == nil {
-			err = w.tellChanges(ctx, changes, tell)
-		}
-		if walk.Done() || gone || err != nil {
+		if gone, err := w.tellArrived(ctx, tell); walk.Done() || gone || err != nil {
 			return gone, err
 		}
 	}
+}
+
+// tellArrived reports the changes that have arrived, without waiting for any.
+func (w *Watcher) tellArrived(ctx context.Context, tell func(events []kv.Event) error) (gone bool, err error) {
+	changes, gone, err := w.deliver(func() ([]wire.WatchedPart, error) { return w.asks.ready(ctx) })
+	if err == nil {
+		err = w.tellChanges(ctx, changes, tell)
+	}
+	return gone, err
 }
 
 // presentItems reports the pairs of listed keys.
@@ -89,6 +94,11 @@ func (w *Watcher) presentItems(ctx context.Context, reads PresentReads, keys []s
 		defer room.Close()
 	}
 	for len(keys) > 0 {
+		if w.ahead.urgent.Load() {
+			if gone, err := w.tellArrived(ctx, tell); gone || err != nil {
+				return gone, err
+			}
+		}
 		some := keys
 		if !w.options.KeysOnly {
 			some = keys[:min(w.reads, len(keys))]
@@ -199,7 +209,7 @@ func (w *Watcher) await(ctx context.Context, room Reservation, tell func(events 
 
 // tellChanges reports changes during a Reset, and releases their memory.
 func (w *Watcher) tellChanges(ctx context.Context, changes []kv.Event, tell func(events []kv.Event) error) error {
-	defer w.asks.release()
+	defer w.release()
 	if len(changes) == 0 {
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -35,11 +36,15 @@ type Options struct {
 
 // Watcher follows the changes in a bucket. Only one goroutine at a time may use it.
 type Watcher struct {
-	options Options
-	path    path
-	parts   []wire.WatchPart // by shard, beginning with shard 1
-	asks    *requests
-	reads   int // how many pairs Reset reads at a time
+	options   Options
+	path      path
+	reads     int              // how many pairs Reset reads at a time
+	delivered []wire.WatchPart // the positions after the events that the caller has received
+
+	// Between calls, these fields belong to the goroutine that reads ahead (readahead.go).
+	parts []wire.WatchPart // by shard, beginning with shard 1
+	asks  *requests
+	ahead readAhead
 }
 
 // Service watches the shards' leaders, for its own process and for callers of its node. It is safe for
@@ -89,6 +94,7 @@ func newWatcher(ctx context.Context, path path, limits kv.Limits, o Options) (*W
 		}
 	}
 	w.ask(m)
+	w.markDelivered()
 	return w, nil
 }
 
@@ -105,7 +111,13 @@ func (w *Watcher) ask(m *sharding.Map) {
 }
 
 // Close ends the requests in progress.
-func (w *Watcher) Close() { w.asks.stop() }
+func (w *Watcher) Close() {
+	w.stopReadAhead()
+	w.asks.stop()
+}
+
+// markDelivered moves the token to the current positions.
+func (w *Watcher) markDelivered() { w.delivered = append(w.delivered[:0], w.parts...) }
 
 // Begin selects all changes from now on, whatever the Watcher returned before. It does not wait for
 // shards that stay unavailable: when one is back, Next reports that events are gone.
@@ -113,6 +125,7 @@ func (w *Watcher) Begin(ctx context.Context) error { return w.begin(ctx, false) 
 
 // begin is Begin; with all, it waits for every shard.
 func (w *Watcher) begin(ctx context.Context, all bool) error {
+	w.takeBacklog()
 	m := w.path.maps().Map()
 	w.parts = fromNow(m)
 	w.ask(m)
@@ -124,6 +137,8 @@ func (w *Watcher) begin(ctx context.Context, all bool) error {
 			w.asks.todo = append(w.asks.todo, p)
 		}
 	}
+	w.markDelivered()
+	defer w.startReadAhead()
 	return w.asks.send(ctx) // at once, since nodes forget events
 }
 
@@ -131,7 +146,21 @@ func (w *Watcher) begin(ctx context.Context, all bool) error {
 // reserved until the next call. gone means that some events are forgotten: call Reset, and
 // continue.
 func (w *Watcher) Next(ctx context.Context) (events []kv.Event, gone bool, err error) {
-	return w.take(w.asks.next(ctx))
+	if ctx.Err() != nil { // a slow caller may always find a backlog
+		return nil, false, fmt.Errorf("%w: %w", kv.ErrUnavailable, cause.Of(ctx))
+	}
+	return w.deliver(func() ([]wire.WatchedPart, error) { return w.asks.next(ctx) })
+}
+
+// deliver returns the backlog or, if that is empty, the events of new answers.
+func (w *Watcher) deliver(answers func() ([]wire.WatchedPart, error)) (events []kv.Event, gone bool, err error) {
+	b := w.takeBacklog()
+	if b.empty() {
+		b.events, b.gone, b.err = w.take(answers())
+	}
+	w.markDelivered()
+	w.startReadAhead()
+	return b.events, b.gone, b.err
 }
 
 // take returns the events of answers, and requests more.
@@ -163,8 +192,8 @@ const tokenVersion = 1
 //	version u8 · bucket u64 · count varint · count × after varint
 func (w *Watcher) Token() string {
 	b := binary.BigEndian.AppendUint64([]byte{tokenVersion}, w.options.Bucket)
-	b = binary.AppendUvarint(b, uint64(len(w.parts)))
-	for _, p := range w.parts {
+	b = binary.AppendUvarint(b, uint64(len(w.delivered)))
+	for _, p := range w.delivered {
 		if p.After == wire.FromNow { // the later Watcher gets all changes, or learns that some are gone
 			p.After = 0
 		}

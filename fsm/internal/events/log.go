@@ -56,7 +56,13 @@ type Log struct {
 	from, to uint64 // the log has all events after the index from, up to the index to
 	marks    Marks
 	shared   sharedIndex
+	// changed has, by bucket modulo bucketSlots, an index after which the bucket has had no events.
+	changed [bucketSlots]uint64
 }
+
+// bucketSlots bounds the memory for Log.changed. An idle bucket that shares its slot with a busy one
+// counts as changed, which is safe. It is prime, so that regularly spaced IDs get different slots.
+const bucketSlots = 509
 
 // chunk has encoded events.
 type chunk struct {
@@ -101,6 +107,9 @@ func (l *Log) Restart(at, time uint64) {
 	l.bytes = 0
 	l.from = at
 	l.to = at
+	for i := range l.changed {
+		l.changed[i] = at
+	}
 	l.marks = Marks{{Index: at, Time: time}}
 }
 
@@ -133,6 +142,8 @@ func (b Batch) Add(e *Event) {
 	c := &l.chunks[n-1]
 	begin := len(c.data)
 	c.last, c.data = e.Index, e.append(c.data)
+	changed := &l.changed[e.Bucket%bucketSlots]
+	*changed = max(*changed, e.Index)
 	l.shared.add(e.Bucket, e.Index, e.Key, c.data[begin:])
 }
 

@@ -91,3 +91,25 @@ func TestReceivedEventsNeverChange(t *testing.T) {
 		}
 	}
 }
+
+// Dropping the events of other buckets takes nothing from a subscriber, even one that is new here.
+func TestUnchangedBucketMissesNothing(t *testing.T) {
+	l := new(Log)
+	l.Restart(5, 0)
+	want := func(after uint64, resumes bool) {
+		t.Helper()
+		evictEvents(l)
+		l.WakeAll() // drops the shared lists
+		if s := l.Subscribe(Request{Bucket: 2, After: after, Wake: func(bool) {}}); (s != nil) != resumes {
+			t.Errorf("after %d: resumes: %t, want %t", after, s != nil, resumes)
+		}
+	}
+	want(4, false)
+	want(5, true)
+	changed := l.Newest() + 1
+	b := l.Begin(changed)
+	b.Add(&Event{Index: changed, Bucket: 2})
+	b.Commit(2 * ChunkBytes)
+	want(changed-1, false)
+	want(changed, true)
+}

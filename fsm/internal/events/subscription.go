@@ -76,10 +76,11 @@ func (s *Subscription) search(data []byte) {
 func (l *Log) enter(s *Subscription) (older []chunk, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if s.request.After < l.from && !l.shared.covers(&s.request) {
+	unchanged := l.changed[s.request.Bucket%bucketSlots] <= s.request.After
+	if s.request.After < l.from && !unchanged && !l.shared.covers(&s.request) {
 		return nil, false
 	}
-	if l.shared.enter(s, l.to) {
+	if l.shared.enter(s, l.to) || unchanged {
 		return nil, true
 	}
 	return l.chunksAfter(s.request.After), true
