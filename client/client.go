@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/internal/resend"
@@ -52,6 +54,9 @@ type Client struct {
 	store   catalogue
 	write   *coordinator.Sessions
 	reading func(level kv.Level, aged func(age time.Duration)) reads
+
+	watches    *semaphore.Weighted // one unit for each watch in progress
+	watchReads watchReads
 
 	lastAnswered atomic.Uint32 // with Through: index in Addrs of the node that answered last; initially, of one that had a map
 	reportsTo    atomic.Uint32 // without Through: index of the node of the meta group that gets reports for the audit trail
@@ -100,6 +105,8 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 		c.store, c.write = through, through.NewSessions()
 		c.reading = func(level kv.Level, aged func(time.Duration)) reads { return through.Reading(level, aged) }
 	}
+	c.watches = semaphore.NewWeighted(maxWatches)
+	c.watchReads = watchReads{c.reading(kv.Linearizable, nil), semaphore.NewWeighted(maxWatchReads)}
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
 	if err := c.firstMap(ctx); err != nil {

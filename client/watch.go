@@ -49,8 +49,8 @@ func (e *Event) Token() string { return e.token }
 // The last error is that of ctx, kv.ErrNoSuchStore if the bucket was deleted, or
 // kv.ErrAccessDenied. While no majority is reachable, the watch waits. If some shards are
 // unavailable when a watch without From begins, it yields the changes of the others, and
-// kv.EventReset when one of the missing shards is back. A client can have about 200 watches at a
-// time.
+// kv.EventReset when one of the missing shards is back. A client can have 1,024 watches at a
+// time; further ones end at once with kv.ErrBusy.
 func (b *Bucket) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		if err := b.watch(ctx, &o, yield); err != nil {
@@ -63,13 +63,17 @@ func (b *Bucket) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Event, err
 var errStopped = errors.New("stopped")
 
 func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, error) bool) error {
+	if !b.c.watches.TryAcquire(1) {
+		return errTooManyWatches
+	}
+	defer b.c.watches.Release(1)
 	w, err := b.c.store.Watch(ctx, watch.Options{Bucket: b.id, Prefix: o.Prefix, KeysOnly: o.KeysOnly, Token: o.From})
 	if err != nil {
 		return err
 	}
 	defer w.Close()
 	reset := func() error {
-		return w.Reset(ctx, b.c.reading(kv.Linearizable, nil), func(events []kv.Event) error {
+		return w.Reset(ctx, b.c.watchReads, func(events []kv.Event) error {
 			for _, e := range events {
 				told := Event{Event: e}
 				if e.Kind == kv.EventReady {

@@ -199,7 +199,7 @@ func (n *Node) connect() error {
 	n.trans, err = transport.Open(transport.Config{
 		Listen: n.cfg.Listen, Carrier: transport.Carrier(n.cfg.Carrier),
 		CAFile: n.cfg.CAFile, CertFile: n.cfg.CertFile, KeyFile: n.cfg.KeyFile,
-		Accept: true, Fatal: n.fail, Handle: n.handle, Quick: n.answersAtOnce, Release: n.requests.Release,
+		Accept: true, Fatal: n.fail, Handle: n.handle, Quick: n.answersAtOnce, LongPoll: isLongPoll, Release: n.requests.Release,
 		Receive: n.replicas.Net.Receive, Bulk: n.replicas.Net.ReceiveBulk, Lost: n.connectionLost,
 		Resolve:     func(node string) (string, bool) { return n.peers.Addr(sharding.NodeID(node)) },
 		OtherAddrs:  func(node string) []string { return n.gossip.Addrs(sharding.NodeID(node)) },

@@ -77,6 +77,9 @@ func (n *Node) answersAtOnce(method byte) bool {
 	return n.isOpen() && (method == peer.MethodExchangeTerms || method == peer.MethodConfirm)
 }
 
+// isLongPoll reports whether a method waits even while the cluster is healthy and idle.
+func isLongPoll(method byte) bool { return method == wire.MethodWatch }
+
 // serve serves a call whose caller is authorised to make it.
 func (n *Node) serve(ctx context.Context, from certs.Identity, method byte, request []byte) ([]byte, error) {
 	switch method {

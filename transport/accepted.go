@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -16,12 +15,11 @@ import (
 
 // acceptedConn is a connection that a peer opened. It lives as long as its accept loop runs.
 type acceptedConn struct {
-	t           *Transport
-	session     session
-	peer        certs.Identity
-	node        bool // speaks the peer protocol
-	maxRequests int64
-	requests    atomic.Int64 // requests that are being received or handled, or wait for room for their answer
+	t            *Transport
+	session      session
+	peer         certs.Identity
+	node         bool // speaks the peer protocol
+	calls, polls allowance
 
 	mu       sync.Mutex
 	opened   [streamBulk + 1]int // by kind: all long-lived streams so far, and bulk streams that are open
@@ -91,10 +89,9 @@ func (t *Transport) acceptConns(listener *quic.Listener) {
 
 func (t *Transport) serveConn(s session) {
 	state := s.TLS()
-	a := &acceptedConn{t: t, session: s, node: peerVersion(state.NegotiatedProtocol) > 0, maxRequests: maxClientRequests}
-	if a.node {
-		a.maxRequests = maxNodeRequests
-	} else if t.tooManyForClients() {
+	a := &acceptedConn{t: t, session: s, node: peerVersion(state.NegotiatedProtocol) > 0}
+	a.setAllowances()
+	if !a.node && t.tooManyForClients() {
 		s.end(codeClosed, errTooMany.Error())
 		return
 	}

@@ -125,6 +125,10 @@ type Config struct {
 	// then runs in the goroutine that reads the stream, which saves waking another.
 	Quick func(method byte) bool
 
+	// LongPoll, if set, reports whether requests for a method mostly wait. They have their own limit on
+	// each connection, and their own budget, a quarter the size of InflightBytes.
+	LongPoll func(method byte) bool
+
 	// Release, if set, is called when an answer of Handle is no longer needed, so that Handle can
 	// reuse the buffer. It is called with a lock held and must not call the transport. It is not
 	// called for every answer.

@@ -64,7 +64,7 @@ func (a *acceptedConn) dismiss() {
 	if a.streams(streamBulk) > 0 {
 		within = dismissBulk
 	}
-	await(a.session.Context(), within, func() bool { return a.requests.Load() == 0 && a.streams(streamBulk) == 0 })
+	await(a.session.Context(), within, func() bool { return !a.hasRequests() && a.streams(streamBulk) == 0 })
 	ctx, cancel := context.WithTimeout(a.t.ctx, closeWait)
 	defer cancel()
 	a.drain(ctx)

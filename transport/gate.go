@@ -11,6 +11,7 @@ import (
 // for them, and their bytes.
 type gate struct {
 	bytes     memory.Budget  // requests being received or handled
+	pollBytes memory.Budget  // the same for long polls
 	answers   *memory.Budget // answers not yet written; may be bytes
 	maxUnsent int64          // bytes of answers beyond which requests are refused
 
@@ -22,6 +23,7 @@ type gate struct {
 
 func newGate(budget int64, answers *memory.Budget, largestAnswer int) *gate {
 	g := &gate{bytes: memory.Budget{MaxBytes: budget}, idle: make(chan struct{})}
+	g.pollBytes.MaxBytes = budget / 4
 	g.answers = cmp.Or(answers, &g.bytes)
 	// Answers that had a reservation can briefly count twice, because handlers release it just before
 	// they are charged. Others had none, and a single one must not stop the node.
@@ -29,11 +31,11 @@ func newGate(budget int64, answers *memory.Budget, largestAnswer int) *gate {
 	return g
 }
 
-// reserve takes n bytes of the budget for a request before the request is received. A request that
+// reserve takes n bytes of a budget for a request before the request is received. A request that
 // is larger than the whole budget is admitted when nothing else is in progress; its size has
 // already been checked against the message limit.
-func (g *gate) reserve(n int64) bool {
-	return !g.closed() && !g.congested() && g.bytes.TakeOrExceed(n)
+func (g *gate) reserve(budget *memory.Budget, n int64) bool {
+	return !g.closed() && !g.congested() && budget.TakeOrExceed(n)
 }
 
 // congested reports whether so many answers wait to be sent that no request may add to them.

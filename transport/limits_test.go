@@ -206,7 +206,7 @@ func TestAnswersWithABudgetOfTheirOwn(t *testing.T) {
 		admitted bool
 	}{{250, true}, {1, false}} {
 		g.answers.Charge(c.more)
-		if g.reserve(1) != c.admitted {
+		if g.reserve(&g.bytes, 1) != c.admitted {
 			t.Errorf("with %d bytes of answers, a request is admitted: %v", answers.Used(), !c.admitted)
 		}
 	}

@@ -36,10 +36,11 @@ func CallerAddr(ctx context.Context) (addr string, isNode bool) {
 
 // servedRequest is a request, from its first frame until its answer is queued.
 type servedRequest struct {
-	reserved int64              // bytes of the gate's budget for the request
-	deadline time.Time          // zero: none
-	cancel   context.CancelFunc // nil while the request is being received
-	unwanted atomic.Bool        // the caller has given up
+	allowance *allowance
+	reserved  int64              // bytes of the allowance's budget for the request
+	deadline  time.Time          // zero: none
+	cancel    context.CancelFunc // nil while the request is being received
+	unwanted  atomic.Bool        // the caller has given up
 }
 
 func (a *acceptedConn) serveRequests(stream stream) error {
@@ -95,6 +96,7 @@ func (s *requestServer) admit(h header) (bool, error) {
 	if twice {
 		return false, fmt.Errorf("request %d while the first of that id is not answered", h.id)
 	}
+	allowed := s.conn.allowanceFor(h)
 	var refusal *RemoteError
 	switch {
 	case h.method == methodPing:
@@ -105,19 +107,19 @@ func (s *requestServer) admit(h header) (bool, error) {
 	case int64(h.total) > int64(t.cfg.MaxMessageBytes):
 		refusal = &RemoteError{Code: CodeDenied, Message: fmt.Sprintf(
 			"request of %d bytes, want at most %d", h.total, t.cfg.MaxMessageBytes)}
-	case s.conn.requests.Add(1) > s.conn.maxRequests:
-		s.conn.requests.Add(-1)
+	case allowed.active.Add(1) > allowed.limit:
+		allowed.active.Add(-1)
 		refusal = &RemoteError{Code: CodeRefused, Message: fmt.Sprintf(
-			"%d calls at work on this connection, which is the most", s.conn.maxRequests)}
-	case !t.gate.reserve(int64(h.total)):
-		s.conn.requests.Add(-1)
-		refusal = t.overBudget()
+			"%d %s at work on this connection, which is the most", allowed.limit, allowed.kind)}
+	case !t.gate.reserve(allowed.bytes, int64(h.total)):
+		allowed.active.Add(-1)
+		refusal = t.overBudget(allowed)
 	}
 	if refusal != nil {
 		s.refuse(h.id, refusal)
 		return false, nil
 	}
-	request := &servedRequest{reserved: int64(h.total)}
+	request := &servedRequest{allowance: allowed, reserved: int64(h.total)}
 	if h.deadline > 0 {
 		request.deadline = time.Now().Add(time.Duration(h.deadline) * time.Millisecond)
 	}
@@ -127,7 +129,7 @@ func (s *requestServer) admit(h header) (bool, error) {
 	return true, nil
 }
 
-func (t *Transport) overBudget() *RemoteError {
+func (t *Transport) overBudget(a *allowance) *RemoteError {
 	if t.gate.closed() {
 		return &RemoteError{Code: CodeRefused, Message: "shutting down"}
 	}
@@ -135,7 +137,7 @@ func (t *Transport) overBudget() *RemoteError {
 		return &RemoteError{Code: CodeRefused, Message: fmt.Sprintf("%d bytes of answers wait to be sent, want at most %d", t.gate.answers.Used(), t.gate.maxUnsent)}
 	}
 	return &RemoteError{Code: CodeRefused, Message: fmt.Sprintf(
-		"%d bytes of requests at work, want at most %d", t.gate.bytes.Used(), t.cfg.InflightBytes)}
+		"%d bytes of requests at work, want at most %d", a.bytes.Used(), a.bytes.MaxBytes)}
 }
 
 // dispatch starts the handler of a complete request.
@@ -210,7 +212,7 @@ func (t *Transport) nextHandler() func() {
 // handle runs the handler of a request and queues its answer. It returns the result of sendQueue.claim.
 func (s *requestServer) handle(ctx context.Context, h header, request *servedRequest, req []byte) (claimed bool) {
 	t := s.conn.t
-	defer s.conn.requests.Add(-1)
+	defer request.allowance.active.Add(-1)
 	answer, err := t.cfg.Handle(ctx, s.conn.peer, h.method, req)
 	request.cancel()
 	// The answer is counted before the request is released, and until it is written.
@@ -268,23 +270,23 @@ func (s *requestServer) idle() bool {
 	return len(s.requests) == 0
 }
 
-// forget releases the budget held by a request. It returns false if that has already been
-// done.
-func (s *requestServer) forget(id uint64) bool {
+// forget releases the budget held by a request. It returns the request, or nil if that has already
+// been done.
+func (s *requestServer) forget(id uint64) *servedRequest {
 	s.mu.Lock()
 	request, ok := s.requests[id]
 	delete(s.requests, id)
 	s.mu.Unlock()
 	if ok {
-		s.conn.t.gate.bytes.Give(request.reserved)
+		request.allowance.bytes.Give(request.reserved)
 	}
-	return ok
+	return request
 }
 
 // forgetUnhandled is forget for a request whose handler does not run.
 func (s *requestServer) forgetUnhandled(id uint64) {
-	if s.forget(id) {
-		s.conn.requests.Add(-1)
+	if request := s.forget(id); request != nil {
+		request.allowance.active.Add(-1)
 	}
 }
 

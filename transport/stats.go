@@ -50,6 +50,7 @@ func (t *Transport) Stats() Stats {
 		ForgedPackets: c.forged.Load(), DroppedPackets: c.droppedPackets.Load(),
 		DroppedStreams: c.droppedStreams.Load(),
 		BulkIn:         c.bulkIn.Load(), BulkOut: c.bulkOut.Load(), RefusedBulk: c.refusedBulk.Load(),
-		InflightBytes: t.gate.bytes.Used(), Dialled: c.dialled.Load(), DialledTCP: c.dialledTCP.Load(), Accepted: c.accepted.Load(),
+		InflightBytes: t.gate.bytes.Used() + t.gate.pollBytes.Used(),
+		Dialled:       c.dialled.Load(), DialledTCP: c.dialledTCP.Load(), Accepted: c.accepted.Load(),
 	}
 }
