@@ -115,10 +115,11 @@ func (n *Node) openStores() (err error) {
 // build creates the packages. They may store references to each other, but must not make calls
 // before connect.
 func (n *Node) build() (err error) {
+	checkFormat := func(version int) error { return n.controller.Supports(version) }
 	n.coord, err = coordinator.New(coordinator.Config{
 		Self: n.self.Name, Serve: n.serveData, Call: network{n}.Call,
 		FetchMap: func(ctx context.Context, epoch uint64) (*sharding.Map, error) { return n.peers.FetchMap(ctx, epoch) },
-		Limits:   n.cfg.Limits, FormatVersion: func() int { return n.controller.Version() }, Applied: n.applied,
+		Limits:   n.cfg.Limits, CheckFormat: checkFormat, Applied: n.applied,
 		Reserve: n.reserveCollected, Release: n.collected.Give, Copies: &memory.Budget{MaxBytes: n.cfg.RequestBytes}, Tracer: n.cfg.Tracer,
 	})
 	if err != nil {
@@ -145,7 +146,7 @@ func (n *Node) build() (err error) {
 			Refuses: func(shard uint32) error { return n.excused(sharding.Shard(shard)) },
 		},
 		Peers: n.peers, Confirmer: n.confirm, Founded: n.dir.Founded, FormatVersion: n.dir.Version,
-		Supports:    func(version int) error { return n.controller.Supports(version) },
+		Supports:    checkFormat,
 		MetaApplied: n.metaApplied, Fatal: n.failDisk, Logger: n.cfg.Logger,
 	})
 	if err != nil {

@@ -15,7 +15,7 @@ func TestReadsAreDated(t *testing.T) {
 	n, b := c.Nodes[0], bucket(t, writer, "b")
 	id, err := n.coord.OpenBucket(t.Context(), "b")
 	testkit.Must(t, err)
-	remote, err := coordinator.New(coordinator.Config{Self: n.self.Name, Serve: n.serveData, Call: network{n}.Call, FormatVersion: n.controller.Version})
+	remote, err := coordinator.New(coordinator.Config{Self: n.self.Name, Serve: n.serveData, Call: network{n}.Call, CheckFormat: n.controller.Supports})
 	testkit.Must(t, err) // it knows positions only from answers, like a node without replicas
 	remote.UseMap(n.coord.Map())
 	reader := coordinator.NewGatewayReader(remote.Reader)

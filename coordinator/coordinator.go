@@ -35,8 +35,8 @@ type Config struct {
 	Call func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
 	// FetchMap returns a map newer than epoch, or nil if there is none.
 	FetchMap func(ctx context.Context, epoch uint64) (*sharding.Map, error)
-	// FormatVersion returns the cluster's format version; nil: it is unknown.
-	FormatVersion func() int
+	// CheckFormat returns an error unless the cluster is known to have a format version. It may be nil.
+	CheckFormat func(version int) error
 	// Applied returns the index up to which this node's replica of a shard has applied its log, or 0. It may be nil.
 	Applied func(sharding.Shard) uint64
 	// Limits are the limits of each call.
@@ -114,11 +114,6 @@ func New(cfg Config) (*Coordinator, error) {
 	c.near.begin(cfg.Zone)
 	c.shareWrites()
 	return c, nil
-}
-
-// Supports reports whether the cluster is known to have at least the given format version.
-func (c *Coordinator) Supports(version int) bool {
-	return c.cfg.FormatVersion != nil && c.cfg.FormatVersion() >= version
 }
 
 func (c *Coordinator) limits() kv.Limits { return c.cfg.Limits }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/admission"
 	"github.com/manykv/manykv/kv"
 )
@@ -32,7 +33,11 @@ func (c *request) identify() error {
 		if cfg.Anonymous != nil {
 			c.access = cfg.Anonymous
 		}
-		return c.trusted()
+		err := c.trusted()
+		if err != nil && cfg.Authenticate != nil && cfg.Store.Map() == nil {
+			return coordinator.ErrFormatUnknown // the cluster may have users, and this client may be one
+		}
+		return err
 	}
 	ctx, cancel := c.context()
 	defer cancel()

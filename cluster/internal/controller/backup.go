@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/kv"
@@ -83,7 +84,10 @@ func (c *Controller) restoreUsers(ctx context.Context, by certs.Identity, users 
 	if len(missing) == 0 {
 		return nil
 	}
-	if c.Supports(kv.AddUsersVersion) != nil {
+	switch err := c.Supports(kv.AddUsersVersion); {
+	case errors.Is(err, coordinator.ErrFormatUnknown):
+		return err
+	case err != nil:
 		return c.addUsersSingly(ctx, by, missing)
 	}
 	accounts := make(map[string]*catalogue.Account, len(missing))

@@ -5,6 +5,7 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -13,12 +14,18 @@ import (
 // Version returns the cluster's format version.
 func (c *Controller) Version() int { return int(c.version.Load()) }
 
-// Supports returns an error while the cluster has an older format version. It is kv.ErrUnavailable
-// if this node would allow the upgrade, because the other nodes may be updated soon.
+// Supports is the check for everything that needs a format version. It returns an error unless the
+// cluster is known to have it. That is kv.ErrInvalid only if this node is a member whose own setting
+// prevents the upgrade. Otherwise it is kv.ErrUnavailable, because the upgrade may come at any time.
 func (c *Controller) Supports(version int) error {
 	got := c.Version()
 	if got >= version {
 		return nil
+	}
+	// A node without a map may not be a member. A member records a version before the cluster commits
+	// it, and learns of the commit later.
+	if c.cfg.Peers.Map() == nil || c.cfg.Dir.Version() >= version {
+		return coordinator.ErrFormatUnknown
 	}
 	class := kv.ErrUnavailable
 	if c.cfg.AllowedVersion < version {

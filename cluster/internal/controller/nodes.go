@@ -129,8 +129,8 @@ func (c *Controller) ServeNodeZone(ctx context.Context, from sharding.NodeID, re
 	if known, ok := m.Node(from); ok && known.Storage == storage && c.cfg.Catalogue.Zones()[from] == zone {
 		return nil // the usual case: no log entry
 	}
-	if got := c.cfg.Catalogue.Version(); got < kv.ZonesVersion {
-		return fmt.Errorf("the cluster has format version %d, zones need %d", got, kv.ZonesVersion)
+	if err := c.Supports(kv.ZonesVersion); err != nil {
+		return err
 	}
 	return c.decideNodes(ctx, catalogue.AppendNodeZone(nil, from, storage, zone))
 }

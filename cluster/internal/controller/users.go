@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 
+	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/kv"
@@ -24,7 +25,7 @@ func (c *Controller) ServeUsers(ctx context.Context, by certs.Identity, request 
 			a.Users = c.cfg.Catalogue.Users().List()
 			return nil
 		})
-	} else if err = c.Supports(kv.ChangesVersion); err == nil {
+	} else {
 		a.Secret, err = c.changeUser(ctx, by, q)
 	}
 	if err != nil {
@@ -35,6 +36,12 @@ func (c *Controller) ServeUsers(ctx context.Context, by certs.Identity, request 
 
 // changeUser adds, changes or removes a user. Only the digest of a new secret is stored.
 func (c *Controller) changeUser(ctx context.Context, by certs.Identity, q wire.UserRequest) (secret string, err error) {
+	if !c.leads() { // the leader may know a newer format version
+		return "", peer.ErrNotLeader
+	}
+	if err := c.Supports(kv.ChangesVersion); err != nil {
+		return "", err
+	}
 	var digest []byte
 	if q.Secret == wire.SecretMade {
 		secret = newSecret()

@@ -2,9 +2,11 @@ package requests
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
@@ -110,7 +112,9 @@ func (s *Server) checkCommands(op wire.Op, commands [][]byte) (keys int, err err
 				err = fmt.Errorf("%w: a piece of %d bytes that is not the last, want at least %d", kv.ErrInvalid, len(piece), kv.MinPieceBytes)
 			}
 		case w.Kind == kv.KindCancel:
-			if s.cfg.Supports(kv.CancelVersion) != nil { // a final refusal, so that the caller does not wait for an upgrade
+			err = s.cfg.Supports(kv.CancelVersion)
+			if err != nil && !errors.Is(err, coordinator.ErrFormatUnknown) {
+				// The refusal is final, so that the caller does not wait for an upgrade.
 				err = fmt.Errorf("%w: cancelling a write needs format version %d", kv.ErrInvalid, kv.CancelVersion)
 			}
 		case w.Kind >= kv.KindSetFor:
