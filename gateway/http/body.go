@@ -37,13 +37,23 @@ type body struct {
 	read     int64
 	waited   time.Duration // waiting for the client
 	taken    int           // reserved in the budget
+	err      error         // the first error, or io.EOF
 }
 
 func (c *request) body(maxBytes int64) *body {
 	return &body{c: c, maxBytes: maxBytes}
 }
 
-func (b *body) Read(p []byte) (int, error) {
+// Read keeps returning its first error. A failed read may have discarded bytes, and bufio reports an
+// error only once, so a parser could otherwise continue after the gap.
+func (b *body) Read(p []byte) (n int, _ error) {
+	if b.err == nil {
+		n, b.err = b.receive(p)
+	}
+	return n, b.err
+}
+
+func (b *body) receive(p []byte) (int, error) {
 	began := time.Now()
 	if b.read > 0 { // the first deadline is set
 		left := b.c.h.bodyTime + time.Duration(b.read)*(time.Second/bodyRate) - b.waited
@@ -150,7 +160,7 @@ func (b *body) keys() (keys []string, err error) {
 			return nil, err
 		}
 	} else if keys, err = in.list(); err != nil {
-		return nil, err
+		return nil, b.explain(err)
 	}
 	for i, key := range keys { // check all keys before processing any
 		if err := b.c.h.cfg.Limits.CheckKey(key); err != nil {
@@ -164,7 +174,7 @@ func (b *body) keys() (keys []string, err error) {
 func (in *input) list() (keys []string, err error) {
 	for key, err := range records.Keys(in, records.Options{NoFlags: true}) {
 		if err != nil {
-			return nil, asInvalid(err)
+			return nil, err
 		}
 		keys = append(keys, key)
 	}
@@ -224,9 +234,13 @@ func surrogate(b []byte, at int) byte {
 	return 0
 }
 
-// asInvalid marks an error in the format of a body as the client's, unless receiving the body failed.
-func asInvalid(err error) error {
-	if _, own := errors.AsType[*Problem](err); own || errors.Is(err, kv.ErrBusy) || errors.Is(err, kv.ErrTooLarge) {
+// explain returns the error for a body that could not be parsed. If receiving it failed, that is the
+// cause, whatever the parser made of the truncated text.
+func (b *body) explain(err error) error {
+	switch {
+	case b.err != nil && !errors.Is(b.err, io.EOF):
+		return b.err
+	case errors.Is(err, kv.ErrTooLarge):
 		return err
 	}
 	return fmt.Errorf("%w: %w", kv.ErrInvalid, err)

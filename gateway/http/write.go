@@ -108,7 +108,7 @@ func (u *upload) pairs(in io.Reader) iter.Seq2[records.Record, error] {
 		n := 0
 		for record, err := range records.Pairs(in, records.Options{Format: records.NDJSON, NoFlags: true, IgnoreExpiry: u.ttl != 0}) {
 			if err != nil {
-				yield(record, asInvalid(err))
+				yield(record, u.body.explain(err))
 				return
 			}
 			n++
