@@ -100,7 +100,7 @@ func (n *Node) serve(ctx context.Context, from certs.Identity, method byte, requ
 	case wire.MethodForwardBuckets:
 		return n.coord.ServeBuckets(ctx, request)
 	case wire.MethodNodes:
-		return n.controller.ServeNodes(ctx, request)
+		return n.controller.ServeNodes(ctx, callingNode(ctx, from), request)
 	case wire.MethodSplit:
 		return n.controller.ServeSplit(ctx, request)
 	case wire.MethodUsers:
@@ -116,6 +116,14 @@ func (n *Node) serve(ctx context.Context, from certs.Identity, method byte, requ
 	default:
 		return n.servePeer(ctx, sharding.NodeID(from.Name), method, request)
 	}
+}
+
+// callingNode returns the node that makes a call, or "" for a client, even one with a node's certificate.
+func callingNode(ctx context.Context, from certs.Identity) sharding.NodeID {
+	if _, isNode := transport.CallerAddr(ctx); !isNode {
+		return ""
+	}
+	return sharding.NodeID(from.Name)
 }
 
 // servePeer serves the methods that only nodes may call.

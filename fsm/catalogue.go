@@ -117,6 +117,11 @@ func (c *Catalogue) Bucket(name string) (id uint64, ok bool, err error) {
 	return catalogue.BucketID(c.store.db, name)
 }
 
+// Assigned reports whether the catalogue has given out a bucket id. The bucket may have been deleted.
+func (c *Catalogue) Assigned(id uint64) bool {
+	return id&^sharding.HashTags <= c.published.Load().LastBucket
+}
+
 // HasBuckets reports whether there are at least n buckets. It counts them only if so many were ever created.
 func (c *Catalogue) HasBuckets(n int) (bool, error) {
 	return readStore(c.store, func(from pebble.Reader) (bool, error) {

@@ -21,20 +21,40 @@ type BackupCall = func(ctx context.Context, r *wire.BackupRequest) ([]byte, erro
 var ErrScanGone = errors.New("the node has given up the scan of the shard")
 
 // Backup sends a request to the leader of its shard until the request is served or refused, or ctx
-// ends. The request may run more than once. node is the node that served it.
+// ends. The request may run more than once. node is the node that served it. A restore of users
+// fails with kv.ErrUnknown if any attempt may have been applied: that attempt may even be the reason
+// why later ones are denied.
 func (c *Admin) Backup(ctx context.Context, r wire.BackupRequest, call BackupCall) (node sharding.NodeID, a *wire.BackupAnswer, err error) {
+	inDoubt := false
+	send := func(ctx context.Context, r *wire.BackupRequest) ([]byte, error) {
+		answer, err := call(ctx, r)
+		inDoubt = inDoubt || r.Op == wire.RestoreUsers && mayBeApplied(answer, err)
+		return answer, err
+	}
 	err = c.router.AskLeader(ctx, r.Shard, func(ctx context.Context, leader sharding.NodeID) (wire.Status, sharding.NodeID, error) {
 		node, r.Node = leader, leader
 		var err error
-		if a, err = c.backupOnce(ctx, &r, call); err != nil {
+		if a, err = c.backupOnce(ctx, &r, send); err != nil {
 			return wire.StatusServed, "", err
 		}
 		return a.Status, a.Leader, backupRefusal(a)
 	})
+	if err != nil && inDoubt {
+		err = route.UnknownOutcome(err)
+	}
 	if err != nil {
 		return "", nil, err
 	}
 	return node, a, nil
+}
+
+// mayBeApplied reports whether a request with this result may have changed something.
+func mayBeApplied(answer []byte, err error) bool {
+	if err != nil {
+		return !route.LacksMethod(err) && !route.CannotRead(err) && errors.Is(route.NoAnswer(err, kv.ErrUnknown), kv.ErrUnknown)
+	}
+	v, err := wire.LeadingVerdict(answer)
+	return err != nil || v.Status == wire.StatusServed || errors.Is(v.Code.Err(""), kv.ErrUnknown)
 }
 
 // backupRefusal returns the error of a request that was not served.

@@ -14,7 +14,7 @@ const (
 	BucketOpen   BucketOp = 1 // return the ID of a bucket
 	BucketCreate BucketOp = 2
 	BucketList   BucketOp = 3
-	BucketDelete BucketOp = 4 // delete the bucket with this name if it has this ID, else return no-such-store
+	BucketDelete BucketOp = 4 // delete the bucket with this name and ID, unless it is deleted already
 	ClientNew    BucketOp = 5 // return a new client ID
 	BucketFind   BucketOp = 6 // like open, but answered by any replica of the meta group
 	BucketMake   BucketOp = 7 // create with options

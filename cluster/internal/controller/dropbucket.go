@@ -89,7 +89,8 @@ func (c *Controller) dropFrom(ctx context.Context, bucket uint64, s sharding.Sha
 }
 
 // deleteBucket removes the name of a bucket, if the bucket has this ID, and waits until no shard
-// holds its data. A repeated call waits for the deletion in progress. If ctx ends first,
+// holds its data. A repeated call has the same result, even after the deletion has finished: its
+// caller opened the bucket first, so the bucket was deleted during that call. If ctx ends first,
 // deleteBucket returns kv.ErrUnknown, so that the caller asks again: the bucket can no longer be
 // opened, but clients that have it open can still use it.
 func (c *Controller) deleteBucket(ctx context.Context, name string, id uint64) error {
@@ -100,10 +101,13 @@ func (c *Controller) deleteBucket(ctx context.Context, name string, id uint64) e
 		return err
 	}
 	_, err := c.decide(ctx, catalogue.AppendDeleteBucket(nil, name, id))
-	left, unread := c.undroppedShards(id)
-	if err != nil && (!errors.Is(err, kv.ErrNoSuchStore) || left == 0) {
+	if errors.Is(err, kv.ErrNoSuchStore) {
+		err = c.withReplica(func(Replica) error { return c.checkDeleted(name, id) })
+	}
+	if err != nil {
 		return err
 	}
+	left, unread := c.undroppedShards(id)
 	c.deleted.Raise()
 	for unread == nil && left > 0 {
 		if !wait.For(ctx, dropPoll) || !c.leads() {
@@ -112,6 +116,17 @@ func (c *Controller) deleteBucket(ctx context.Context, name string, id uint64) e
 		left, unread = c.undroppedShards(id)
 	}
 	return unread
+}
+
+// checkDeleted returns kv.ErrNoSuchStore unless an ID, which the name does not have, is that of a
+// deleted bucket. IDs are never reused, so no record of the deletion is needed.
+func (c *Controller) checkDeleted(name string, id uint64) error {
+	assigned := c.cfg.Catalogue.Assigned(id)
+	owner, err := c.cfg.Catalogue.BucketName(id)
+	if err == nil && (!assigned || owner != "" && owner != name) {
+		return fmt.Errorf("%w: %q with id %d", kv.ErrNoSuchStore, name, id)
+	}
+	return err
 }
 
 // checkUndropped returns an error if too many deletions are unfinished to begin one more. It reads their list

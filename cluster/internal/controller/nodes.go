@@ -16,8 +16,10 @@ import (
 // They change the map and return; the placer then makes the necessary moves, which can be followed
 // in the map.
 
-// ServeNodes serves a node operation.
-func (c *Controller) ServeNodes(ctx context.Context, request []byte) ([]byte, error) {
+var errNothingToReplace = errors.New("there is nothing to replace")
+
+// ServeNodes serves a node operation. from is the node that asks, or empty for a client.
+func (c *Controller) ServeNodes(ctx context.Context, from sharding.NodeID, request []byte) ([]byte, error) {
 	q, err := wire.DecodeNodeRequest(request)
 	if err != nil {
 		return nil, err
@@ -27,6 +29,9 @@ func (c *Controller) ServeNodes(ctx context.Context, request []byte) ([]byte, er
 		err = peer.ErrNotLeader
 	case q.Op != wire.NodeRemove:
 		err = c.admitNode(ctx, q)
+		if errors.Is(err, errNothingToReplace) && from == q.Node {
+			err = nil // a node repeats its request until it sees the result
+		}
 	default:
 		err = c.decideNodes(ctx, catalogue.AppendRemoveNode(nil, q.Node, q.Heir))
 	}
@@ -67,7 +72,8 @@ func (c *Controller) replaceNode(ctx context.Context, id sharding.NodeID, addr s
 	case !ok:
 		return fmt.Errorf("%w: node %s is not a member of the cluster", kv.ErrInvalid, id)
 	case node.ID == id && known.Storage == node.Storage:
-		return fmt.Errorf("%w: the node at %s is node %s with its current data directory: there is nothing to replace", kv.ErrInvalid, addr, id)
+		return fmt.Errorf("%w: the node at %s is node %s with its current data directory: %w",
+			kv.ErrInvalid, addr, id, errNothingToReplace)
 	case node.ID == id:
 		return c.decideNodes(ctx, catalogue.AppendReplaceNode(nil, id, node.Storage, node.Addr))
 	case holdsAny(m, node.ID):
@@ -87,8 +93,12 @@ func (c *Controller) decideNodes(ctx context.Context, commands ...[]byte) error 
 	defer release()
 	defer c.work.Raise()
 	defer c.reshaped.Raise()
-	for _, command := range commands {
-		if _, err := c.decide(ctx, command); err != nil {
+	for i, command := range commands {
+		_, err := c.decide(ctx, command)
+		if err != nil && i > 0 { // not wrapped, because its class would say that nothing has changed
+			return fmt.Errorf("%w: only part of the change is confirmed, see `manykv node list`: %s", kv.ErrUnknown, err.Error())
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -47,12 +47,13 @@ func TestBucketIsDeletedFromAllShards(t *testing.T) {
 		controller, stop = c.run()
 		defer stop()
 		time.Sleep(time.Minute)
-		// The shard gets its leader during the call. Otherwise the deletion could end first, and the bucket be unknown.
+		// The shard gets its leader during the call.
 		time.AfterFunc(time.Second, func() { c.set(func() { c.leaderless = math.MaxUint32 }) })
 		testkit.Must(t, controller.deleteBucket(t.Context(), "files", id))
 		c.buckets(controller, wire.BucketRequest{Op: wire.BucketCreate, Name: "files"}) // another one
-		if err := controller.deleteBucket(t.Context(), "files", id); !errors.Is(err, kv.ErrNoSuchStore) {
-			t.Errorf("deleting it twice: %v, want %v", err, kv.ErrNoSuchStore)
+		testkit.Must(t, controller.deleteBucket(t.Context(), "files", id))
+		if _, err := controller.bucketID("files"); err != nil {
+			t.Errorf("the newer bucket after a repeated deletion: %v", err)
 		}
 	})
 }
@@ -192,7 +193,7 @@ func TestUnfinishedDeletionsAreLimited(t *testing.T) {
 		remove("b", kv.ErrUnknown) // a repeated call is not refused, because that would mean "not applied"
 		c.set(func() { c.leaderless = math.MaxUint32 })
 		time.Sleep(time.Minute)
-		remove("b", kv.ErrNoSuchStore)
+		remove("b", nil)
 		remove("c", nil)
 	})
 }
