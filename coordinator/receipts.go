@@ -134,14 +134,19 @@ func (a *Attempt) claim(ctx context.Context) error {
 	a.Began = time.UnixMilli(time.Now().UnixMilli())
 	var err error
 	a.version, err = a.store(ctx, ReceiptTTL, nil)
-	switch {
-	case errors.Is(err, kv.ErrUnknown): // only the receipt is in doubt
-		return fmt.Errorf("%w: the request's key could not be recorded: %s", kv.ErrUnavailable, kv.Detail(kv.ErrUnknown, err.Error()))
-	case err != nil:
+	if err != nil && !errors.Is(err, kv.ErrUnknown) {
 		a.release()
-		if failed, ok := errors.AsType[*kv.BatchError](err); ok { // its key is not one of the caller's
-			return failed.Err
-		}
+	}
+	return receiptError(err)
+}
+
+// receiptError returns the error of a request whose first receipt could not be stored.
+func receiptError(err error) error {
+	if errors.Is(err, kv.ErrUnknown) { // only the receipt is in doubt
+		return fmt.Errorf("%w: the request's key could not be recorded: %s", kv.ErrUnavailable, kv.Detail(kv.ErrUnknown, err.Error()))
+	}
+	if failed, ok := errors.AsType[*kv.BatchError](err); ok { // its key is not one of the caller's
+		return failed.Err
 	}
 	return err
 }
@@ -160,11 +165,23 @@ func (a *Attempt) store(ctx context.Context, ttl time.Duration, response []byte)
 }
 
 // Finish stores the response for later attempts; it must not be empty. If that fails, they repeat the call instead.
+// If a concurrent attempt has stored its response first, Finish sets Response to that one.
 func (a *Attempt) Finish(ctx context.Context, response []byte) {
 	_, err := a.store(ctx, kv.KeepTTL, response)
 	if a.release != nil && (err == nil || errors.Is(err, kv.ErrConflict)) {
 		a.release()
 	}
+	if errors.Is(err, kv.ErrConflict) {
+		a.Overtaken(ctx)
+	}
+}
+
+// Refuse stores the response to a request for which Begin has found no bucket. It returns
+// kv.ErrConflict if another attempt has begun meanwhile: then call Begin again.
+func (r *Receipts) Refuse(ctx context.Context, key string, request [sha256.Size]byte, response []byte) error {
+	a := &Attempt{receipts: r, key: key, request: request, Began: time.Now()}
+	_, err := a.store(ctx, ReceiptTTL, response)
+	return receiptError(err)
 }
 
 // Overtaken reports whether a concurrent attempt has finished, and then sets Response. That makes the shards forget

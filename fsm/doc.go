@@ -157,6 +157,8 @@
 //	order     0 u32     · 0 u64 · 17 u8 · id u64       →  see catalogue.Order, since format version 6
 //	piece     0 u32     · 0 u64 · 18 u8 · number u64   →  part of a table of users, since format version 7
 //	quota     0 u32     · 0 u64 · 19 u8 · id u64       →  bytes u64, since format version 10
+//	result    0 u32     · 0 u64 · 20 u8 · hash         →  code u8 · value u64, since format version 12
+//	ring      0 u32     · 0 u64 · 21 u8 · position u64 →  a result's hash; without a position: the next one
 //	order     shard u32 · 0 u64 · 6 u8 · bucket u64    →  the same
 //	child     shard u32 · 0 u64 · 7 u8 · child u32     →  see Child.append
 //	session   shard u32 · 0 u64 · 8 u8 · client u64    →  see session.append

@@ -83,6 +83,10 @@ const KindCancel Kind = 42
 // on. Package fsm defines its body.
 const KindSpill Kind = 43
 
+// KindOnce makes the catalogue apply a change of a bucket, unless it has applied a copy; from version
+// 12 on. Package fsm/catalogue defines its body.
+const KindOnce Kind = 44
+
 // String returns the name by which logs and dumps refer to the kind.
 func (k Kind) String() string {
 	if name, known := kindNames[k]; known {
@@ -135,4 +139,5 @@ var kindNames = map[Kind]string{
 	KindSetQuota:     "set-quota",
 	KindCancel:       "cancel",
 	KindSpill:        "spill",
+	KindOnce:         "once",
 }

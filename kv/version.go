@@ -24,7 +24,7 @@ import (
 //	9  a bundle can have commands of several clients
 //	10 buckets can have quotas; shards can have receipts; expiries can have the remainder of a deadline
 //	11 a client can cancel a command
-//	12 shards can spill idle sessions to disk
+//	12 shards can spill idle sessions to disk; the catalogue recognises repeated changes of buckets
 const (
 	FirstVersion  = 1
 	NewestVersion = 12
@@ -62,6 +62,8 @@ const (
 	CancelVersion = 11
 	// SpillVersion is the first version with commands of KindSpill.
 	SpillVersion = 12
+	// OnceVersion is the first version with commands of KindOnce.
+	OnceVersion = 12
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue
@@ -82,7 +84,7 @@ func CheckKnown(command []byte) error {
 	case version > CommandVersion:
 		return fmt.Errorf("%w (command format %d, this node reads up to %d)", ErrNewer, version, CommandVersion)
 	case KindSet <= kind && kind <= lastDataKind, KindInit <= kind && kind <= lastCatalogueKind,
-		kind == KindCancel, kind == KindSpill, kind == 0:
+		kind == KindCancel, kind == KindSpill, kind == KindOnce, kind == 0:
 		return nil
 	}
 	return fmt.Errorf("%w (unknown command kind %d)", ErrNewer, kind)

@@ -17,6 +17,14 @@ type Buckets struct {
 	ask func(context.Context, wire.BucketRequest) (wire.BucketAnswer, error)
 }
 
+// WithToken returns Buckets whose requests have a token; see wire.BucketRequest.
+func WithToken(b Buckets, token uint64) Buckets {
+	return Buckets{func(ctx context.Context, r wire.BucketRequest) (wire.BucketAnswer, error) {
+		r.Token = token
+		return b.ask(ctx, r)
+	}}
+}
+
 // OpenBucket returns the ID of a bucket. It reads the catalogue linearizably, and returns
 // kv.ErrNoSuchStore if there is no such bucket.
 func (b Buckets) OpenBucket(ctx context.Context, name string) (uint64, error) {
@@ -60,19 +68,24 @@ func (b Buckets) ListBuckets(ctx context.Context) ([]string, error) {
 // DeleteBucket deletes a bucket and all its keys, which disappear for every caller at once or soon
 // after. It returns kv.ErrNoSuchStore if the bucket does not exist, and kv.ErrUnknown if no answer
 // came in time. It deletes the bucket that had the name when the call began, never a later one of
-// the same name: after a lost answer it asks again by ID, and then a missing bucket counts as
-// success.
+// the same name.
 func (b Buckets) DeleteBucket(ctx context.Context, name string) error {
 	id, err := b.OpenBucket(ctx, name)
 	if err != nil {
 		return err
 	}
+	return DeleteByID(ctx, b, name, id)
+}
+
+// DeleteByID is DeleteBucket for a bucket that the caller has opened. It succeeds if that bucket is
+// deleted already, so it asks again after a lost answer.
+func DeleteByID(ctx context.Context, b Buckets, name string, id uint64) error {
 	r := wire.BucketRequest{Op: wire.BucketDelete, Name: name, ID: id}
 	var lost error
 	for backoff := (route.Backoff{}); ; {
 		_, err := b.ask(ctx, r)
 		switch {
-		case lost != nil && errors.Is(err, kv.ErrNoSuchStore):
+		case errors.Is(err, kv.ErrNoSuchStore): // an older node's answer once the deletion has finished
 			return nil
 		case err == nil, lost == nil && !errors.Is(err, kv.ErrUnknown):
 			return err

@@ -60,17 +60,26 @@ func InfoOf(id uint64) kv.BucketInfo {
 
 // A BucketRequest goes to the leader of the meta group:
 //
-//	version u8 · op u8 · name string · id u64
+//	version u8 · op u8 · name string · id u64 · token u64, unless it is 0
 type BucketRequest struct {
 	Op   BucketOp
 	Name string // empty for list and for a new client
 	ID   uint64 // delete: the bucket's ID, as its name may have been reused; quota: its bytes; other operations: the flags above
+	// Token identifies a request that creates a bucket or sets an option, so that its copies are
+	// applied once; 0: none. It needs kv.OnceVersion.
+	Token uint64
 }
 
 // DecodeBucketRequest reads a bucket request.
 func DecodeBucketRequest(b []byte) (BucketRequest, error) {
 	d := NewDecoder(b)
 	r := BucketRequest{Op: BucketOp(d.U8()), Name: d.String(), ID: d.U64()}
+	if d.Left() > 0 {
+		r.Token = d.U64()
+		if r.Token == 0 {
+			d.Fail("token 0, want none")
+		}
+	}
 	if r.Op < BucketOpen || r.Op > BucketQuota {
 		d.Fail("bucket operation %d", r.Op)
 	}
@@ -79,7 +88,11 @@ func DecodeBucketRequest(b []byte) (BucketRequest, error) {
 
 // Append appends the request's encoding.
 func (r BucketRequest) Append(dst []byte) []byte {
-	return binary.BigEndian.AppendUint64(kv.AppendString(append(dst, Version, byte(r.Op)), r.Name), r.ID)
+	dst = binary.BigEndian.AppendUint64(kv.AppendString(append(dst, Version, byte(r.Op)), r.Name), r.ID)
+	if r.Token != 0 {
+		dst = binary.BigEndian.AppendUint64(dst, r.Token)
+	}
+	return dst
 }
 
 // A BucketAnswer is

@@ -3,7 +3,8 @@
 // and the rows that store it.
 //
 // The same commands give the same rows and the same results on every replica. A command that is refused, or is
-// malformed, changes nothing. Encoded commands and rows never change, because logs and disks outlive programs.
+// malformed, changes nothing but the results that once.go stores.
+// Encoded commands and rows never change, because logs and disks outlive programs.
 //
 // The package has no files, goroutines or locks. fsm.Catalogue owns a State, passes it the entries of the log, commits
 // their rows and publishes a copy of the State to readers. So fsm imports this package, and never the reverse.
@@ -21,13 +22,14 @@
 //	buckets.go      creating and deleting buckets; bucketnames.go has their names by id
 //	order.go        which buckets are ordered
 //	quota.go        the buckets' quotas
+//	once.go         the results of changes that may be repeated
 //	users.go        users and their roles; addusers.go adds those of a backup
 //
 // # A new kind of log entry
 //
 // A new command for the catalogue touches three files:
 //
-//  1. kv/kind.go gets its kind and its name. Use a number after KindSpill, and add it to CheckKnown.
+//  1. kv/kind.go gets its kind and its name. Use a number after KindOnce, and add it to CheckKnown.
 //  2. The file of its subject, from the list above, gets the functions that encode and apply it.
 //  3. state.go gets a case in State.Apply. A command that only changes the map goes into mapChanges in nodes.go instead.
 //

@@ -26,6 +26,8 @@ const (
 	tagOrder      byte = 17
 	tagUsersPiece byte = 18
 	tagQuota      byte = 19
+	tagResult     byte = 20
+	tagResultRing byte = 21
 )
 
 // metaKey returns the disk key of a row of the catalogue.
@@ -97,6 +99,8 @@ func (s *State) Apply(b *pebble.Batch, index uint64, kind kv.Kind, body *kv.Deco
 		return s.orderBucket(b, body)
 	case kv.KindSetQuota:
 		return setQuota(b, body)
+	case kv.KindOnce:
+		return s.once(b, body)
 	case kv.KindDeleteBucket:
 		return s.deleteBucket(b, body)
 	case kv.KindDropped:

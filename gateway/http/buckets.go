@@ -109,7 +109,11 @@ func createBucket(c *request) error {
 	tags, ordered := c.flag("hash_tags"), c.flag("ordered")
 	ctx, cancel := c.context()
 	defer cancel()
-	err := c.h.cfg.Store.Buckets.CreateBucketWith(ctx, c.bucket, kv.BucketOptions{HashTags: tags, Ordered: ordered})
+	store, err := c.buckets()
+	if err != nil {
+		return err
+	}
+	err = store.CreateBucketWith(ctx, c.bucket, kv.BucketOptions{HashTags: tags, Ordered: ordered})
 	if !errors.Is(err, kv.ErrExists) {
 		return c.empty(http.StatusCreated, err)
 	}
@@ -135,17 +139,23 @@ func changeBucket(c *request) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	var err error
+	store, err := c.buckets()
+	if err != nil {
+		return err
+	}
 	if quota != "" {
-		err = c.setQuota(ctx, quota)
+		err = c.setQuota(ctx, store, quota)
 	}
 	if err == nil && ordered != "" {
-		err = c.h.cfg.Store.Buckets.SetOrdered(ctx, c.bucket, c.flag("ordered"))
+		err = store.SetOrdered(ctx, c.bucket, c.flag("ordered"))
+		if err != nil && quota != "" && !errors.Is(err, kv.ErrNoSuchStore) {
+			return fmt.Errorf("%w: the quota is set, but setting ordered failed: %w", kv.ErrUnknown, err)
+		}
 	}
 	return c.empty(http.StatusNoContent, err)
 }
 
-func (c *request) setQuota(ctx context.Context, quota string) error {
+func (c *request) setQuota(ctx context.Context, store buckets, quota string) error {
 	if err := c.access.Needs(kv.RoleAdmin, kv.AllBuckets); err != nil { // otherwise a team could raise its own
 		return err
 	}
@@ -153,13 +163,17 @@ func (c *request) setQuota(ctx context.Context, quota string) error {
 	if err != nil || bytes < 0 {
 		return fmt.Errorf("%w: quota=%.40q, want a number of bytes, a size such as 10GiB, or 0 for none", kv.ErrInvalid, quota)
 	}
-	return c.h.cfg.Store.Buckets.SetQuota(ctx, c.bucket, bytes)
+	return store.SetQuota(ctx, c.bucket, bytes)
 }
 
 func deleteBucket(c *request) error {
 	ctx, cancel := c.context()
 	defer cancel()
-	err := c.h.cfg.Store.Buckets.DeleteBucket(ctx, c.bucket)
+	drop := c.h.cfg.Store.Buckets.DeleteBucket
+	if c.attempt != nil {
+		drop = c.attempt.DeleteBucket
+	}
+	err := drop(ctx, c.bucket)
 	if err == nil {
 		c.h.opened.Delete(c.bucket)
 	}

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -90,6 +91,7 @@ func (c *request) runOnce(operation *operation) error {
 		return err
 	}
 	if c.attempt.Response != nil {
+		c.action = "" // the earlier attempt has its line in the audit trail
 		return c.replay()
 	}
 	c.r.Body, c.r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
@@ -107,7 +109,10 @@ func (c *request) runOnce(operation *operation) error {
 		if stored, err := json.Marshal(response); err == nil && len(stored) <= maxStoredResponse {
 			c.attempt.Finish(ctx, stored)
 		}
-	} else if response.Problem.Status == http.StatusGatewayTimeout && c.attempt.Overtaken(ctx) {
+	} else if response.Problem.Status == http.StatusGatewayTimeout {
+		c.attempt.Overtaken(ctx)
+	}
+	if c.attempt.Response != nil { // a concurrent attempt finished first
 		return c.replay()
 	}
 	if err != nil {
@@ -116,15 +121,28 @@ func (c *request) runOnce(operation *operation) error {
 	return c.respond(response)
 }
 
+// beginAttempt sets c.attempt, unless it returns an error.
 func (c *request) beginAttempt(operation *operation, key string, body []byte) (err error) {
 	ctx, cancel := c.context()
 	defer cancel()
-	c.attempt, err = c.h.cfg.Store.Receipts.Begin(ctx, key, c.fingerprint(body), func() (uint64, error) {
-		if operation.role != kv.RoleWrite { // it changes a bucket, not pairs
+	findBucket := func() (uint64, error) {
+		if operation.role != kv.RoleWrite && c.r.Method != http.MethodDelete { // such changes need only the name
 			return 0, nil
 		}
 		return c.h.cfg.Store.Buckets.OpenBucket(ctx, c.bucket) // not the cached ID: a call's number fits only one bucket
-	})
+	}
+	receipts, fingerprint := c.h.cfg.Store.Receipts, c.fingerprint(body)
+	for {
+		c.attempt, err = receipts.Begin(ctx, key, fingerprint, findBucket)
+		if !errors.Is(err, kv.ErrNoSuchStore) {
+			break
+		}
+		// This response is final, too: a repetition must not change a bucket that is created later.
+		stored, _ := json.Marshal(storedResponse{Problem: problemOf(err)}) // strings and numbers cannot fail
+		if failed := receipts.Refuse(ctx, key, fingerprint, stored); !errors.Is(failed, kv.ErrConflict) {
+			return cmp.Or(failed, err)
+		}
+	}
 	if errors.Is(err, coordinator.ErrOtherRequest) {
 		return newProblem(http.StatusUnprocessableEntity, "key-reused",
 			"this %s was used for a different request in the last hour: use a new key for each request", idempotencyHeader)
@@ -138,7 +156,6 @@ func (c *request) replay() error {
 	if err := json.Unmarshal(c.attempt.Response, &response); err != nil {
 		return fmt.Errorf("%w: the first response cannot be read: %w", kv.ErrUnknown, err)
 	}
-	c.action = "" // the earlier attempt has its line in the audit trail
 	c.w.Header().Set(replayedHeader, "true")
 	if response.Problem != nil {
 		return response.Problem

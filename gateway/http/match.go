@@ -138,6 +138,9 @@ func (c *request) changeIf(ctx context.Context, bucket uint64, change kv.Change,
 	reads := c.h.cfg.Store.Reading(kv.Linearizable, nil)
 	for {
 		states, err := reads.States(ctx, bucket, []string{change.Key}, coordinator.WithTTL)
+		if c.attempt != nil && errors.Is(err, kv.ErrNoSuchStore) { // an earlier attempt may have preceded the deletion
+			return c.changeOnce(ctx, bucket, change, on)
+		}
 		if err != nil {
 			return 0, err
 		}

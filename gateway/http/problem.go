@@ -53,6 +53,19 @@ var kinds = map[kv.Code]struct {
 	kv.CodeUnknown:      {http.StatusGatewayTimeout, "unknown"},
 }
 
+// class returns the error of package kv that a problem stands for.
+func (p *Problem) class() error {
+	for code, kind := range kinds {
+		if kind.code == p.Code {
+			return code.Err("")
+		}
+	}
+	if p.Status == http.StatusUnauthorized {
+		return kv.ErrAccessDenied
+	}
+	return kv.ErrInvalid
+}
+
 func problemOf(err error) *Problem {
 	if own, ok := errors.AsType[*Problem](err); ok {
 		return own

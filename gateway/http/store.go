@@ -102,6 +102,14 @@ func (c *request) changes() changes {
 	return c.h.cfg.Store.Change
 }
 
+// buckets returns where the request creates a bucket or sets its options.
+func (c *request) buckets() (buckets, error) {
+	if c.attempt != nil {
+		return c.attempt.Buckets()
+	}
+	return c.h.cfg.Store.Buckets, nil
+}
+
 // maxOpened limits how many bucket ids are cached: some MiB.
 const maxOpened = 10_000
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -69,10 +68,7 @@ func (c *request) audit(began time.Time, err error) {
 	}
 	// Only the class of a problem is logged. Its text may quote a malformed Authorization header, and so a secret.
 	if p, ok := errors.AsType[*Problem](err); ok {
-		err = cmp.Or(c.refusal, kv.ErrAccessDenied)
-		if p.Status == http.StatusConflict {
-			err = kv.ErrExists
-		}
+		err = cmp.Or(c.refusal, p.class())
 	}
 	c.h.cfg.Audit(a, err)
 }

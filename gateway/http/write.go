@@ -166,7 +166,8 @@ func (u *upload) changes(in io.Reader) iter.Seq2[kv.Change, error] {
 			if expires {
 				change.TTL = max(time.Until(record.Expiry), time.Millisecond)
 			}
-			if expires && !record.Expiry.After(u.now()) {
+			// A TTL counts from now by this node's clock, so it must not be compared with another node's.
+			if expires && !record.Relative && !record.Expiry.After(u.now()) {
 				u.expired++
 			} else {
 				u.pending++

@@ -29,6 +29,11 @@ func (c *Controller) bucketOperation(ctx context.Context, q wire.BucketRequest) 
 	if q.Op != wire.BucketFind && !c.leads() {
 		return a, peer.ErrNotLeader
 	}
+	if q.Token != 0 {
+		if err := c.Supports(kv.OnceVersion); err != nil {
+			return a, err
+		}
+	}
 	if q.Op == wire.BucketCreate || q.Op == wire.BucketMake || q.Op == wire.BucketMakeOrdered {
 		if err := c.checkBucketLimit(q.Name); err != nil {
 			return a, err
@@ -36,17 +41,17 @@ func (c *Controller) bucketOperation(ctx context.Context, q wire.BucketRequest) 
 	}
 	switch q.Op {
 	case wire.BucketCreate:
-		err = c.createBucket(ctx, q.Name, catalogue.AppendCreateBucket(nil, q.Name))
+		err = c.createBucket(ctx, q.Name, once(q, catalogue.AppendCreateBucket(nil, q.Name)))
 	case wire.BucketMake:
 		if err = c.Supports(kv.ChangesVersion); err == nil {
 			o := kv.BucketOptions{HashTags: q.ID&wire.WithHashTags != 0}
-			err = c.createBucket(ctx, q.Name, catalogue.AppendMakeBucket(nil, q.Name, o))
+			err = c.createBucket(ctx, q.Name, once(q, catalogue.AppendMakeBucket(nil, q.Name, o)))
 		}
 	case wire.BucketMakeOrdered:
 		o := kv.BucketOptions{HashTags: q.ID&wire.WithHashTags != 0, Ordered: true}
-		err = c.decideOrder(ctx, q.Name, catalogue.AppendMakeBucket(nil, q.Name, o))
+		err = c.decideOrder(ctx, q.Name, once(q, catalogue.AppendMakeBucket(nil, q.Name, o)))
 	case wire.BucketOrder:
-		err = c.decideOrder(ctx, q.Name, catalogue.AppendOrderBucket(nil, q.Name, q.ID&wire.WithOrder != 0))
+		err = c.decideOrder(ctx, q.Name, once(q, catalogue.AppendOrderBucket(nil, q.Name, q.ID&wire.WithOrder != 0)))
 	case wire.BucketInfo:
 		var info kv.BucketInfo
 		info, err = c.bucketInfo(ctx, q.Name)
@@ -54,7 +59,7 @@ func (c *Controller) bucketOperation(ctx context.Context, q wire.BucketRequest) 
 	case wire.BucketSizes:
 		a.Sizes, err = c.bucketSizes(ctx, q.Name)
 	case wire.BucketQuota:
-		err = c.setQuota(ctx, q.Name, int64(q.ID))
+		err = c.setQuota(ctx, q.Name, once(q, catalogue.AppendSetQuota(nil, q.Name, int64(q.ID))))
 	case wire.BucketDelete:
 		ctx, done := peer.WithReplyMargin(ctx)
 		defer done()
@@ -74,6 +79,14 @@ func (c *Controller) bucketOperation(ctx context.Context, q wire.BucketRequest) 
 		})
 	}
 	return a, err
+}
+
+// once adds a request's token, if it has one, to its command.
+func once(q wire.BucketRequest, command []byte) []byte {
+	if q.Token == 0 {
+		return command
+	}
+	return catalogue.AppendOnce(nil, q.Token, command)
 }
 
 // checkBucketLimit returns an error if a new bucket would exceed the limit. Concurrent calls may exceed it

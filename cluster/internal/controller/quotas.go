@@ -12,7 +12,6 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/bytesize"
 	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
@@ -42,14 +41,15 @@ type notice struct {
 	received time.Time
 }
 
-// setQuota sets a bucket's quota. If all nodes are reachable, it is in force when setQuota returns.
-func (c *Controller) setQuota(ctx context.Context, name string, bytes int64) error {
+// setQuota proposes a command that sets a bucket's quota. If all nodes are reachable, the quota is
+// in force when setQuota returns.
+func (c *Controller) setQuota(ctx context.Context, name string, command []byte) error {
 	if err := errors.Join(kv.CheckBucketName(name), c.Supports(kv.QuotasVersion)); err != nil {
 		return err
 	}
 	ctx, done := peer.WithReplyMargin(ctx)
 	defer done()
-	if _, err := c.decide(ctx, catalogue.AppendSetQuota(nil, name, bytes)); err != nil {
+	if _, err := c.decide(ctx, command); err != nil {
 		return err
 	}
 	_ = c.sendNotice(ctx) // watchSizes repeats it

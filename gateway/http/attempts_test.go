@@ -1,0 +1,162 @@
+package httpapi_test
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/kv"
+)
+
+// The offsets in a receipt; see coordinator/receipts.go.
+const (
+	receiptBegan    = 68
+	receiptResponse = 76
+)
+
+// loseResponse makes a request look as if its node had died before it stored the response, and as if
+// that node's clock were ahead. name is as for keyed.
+func loseResponse(t *testing.T, name string, ahead time.Duration) {
+	t.Helper()
+	hash := sha256.Sum256(kv.AppendString(kv.AppendString(nil, ""), t.Name()+name))
+	key := base64.RawStdEncoding.EncodeToString(hash[:18])
+	items, err := node.Coordinator().Items(t.Context(), kv.ReceiptsBucket, []string{key})
+	testkit.Must(t, err)
+	receipt := append([]byte(nil), items[0].Value[:receiptResponse]...)
+	binary.BigEndian.PutUint64(receipt[receiptBegan:], uint64(time.Now().Add(ahead).UnixMilli()))
+	change := kv.Change{Key: key, Do: kv.ChangeSet, Value: receipt, TTL: kv.KeepTTL}
+	_, err = store(t).Change.Change(t.Context(), kv.ReceiptsBucket, []kv.Change{change})
+	testkit.Must(t, err)
+}
+
+// withNewestFormat is withBucket once the cluster has the newest format version.
+func withNewestFormat(t *testing.T) (s *site, bucket string) {
+	t.Helper()
+	s, bucket = withBucket(t)
+	testkit.Await(t, "the newest format", func() bool { return node.Coordinator().Supports(kv.NewestVersion) })
+	return s, bucket
+}
+
+func TestTTLsDoNotDependOnTheFirstNodesClock(t *testing.T) {
+	t.Parallel()
+	s, b := withNewestFormat(t)
+	s.expect("PUT", b+"/keys/filler", "value", 204, "")
+	s.expect("PATCH", b+"?quota=1", "", 204, "")
+	awaitStatus := func(status int) {
+		testkit.Await(t, "the quota applies", func() bool { return s.ask("PUT", b+"/keys/filler", "value").StatusCode == status })
+	}
+	awaitStatus(507)
+	const pairs = `[{"key":"a","value":"1","ttl":3600},{"key":"b","value":"2","expires":"2001-01-01T00:00:00Z"}]`
+	if a := s.ask("POST", b+":set-many", pairs, keyed(t, "")); a.StatusCode < 500 {
+		t.Fatalf("at the quota: got %d %s, want a failure", a.StatusCode, a.body)
+	}
+	loseResponse(t, "", 2*time.Hour)
+	s.expect("PATCH", b+"?quota=0", "", 204, "")
+	awaitStatus(204)
+	s.expect("POST", b+":set-many", pairs, 200, "{\"applied\":1,\"expired\":1}\n", keyed(t, ""))
+	ttl, err := time.ParseDuration(s.expect("GET", b+"/keys/a", "", 200, "1").Header.Get("Manykv-Ttl") + "s")
+	if err != nil || ttl.Round(time.Hour) != time.Hour {
+		t.Errorf("the TTL is %v, %v, want an hour", ttl, err)
+	}
+}
+
+func TestUnfinishedChangesOfBucketsAreAppliedOnce(t *testing.T) {
+	t.Parallel()
+	s, b := withNewestFormat(t)
+	// repeat sends a request twice, around one that undoes it.
+	repeat := func(method, query string, status int, undo func()) {
+		t.Helper()
+		s.expect(method, b+query, "", status, "", keyed(t, method))
+		loseResponse(t, method, 0)
+		undo()
+		s.expect(method, b+query, "", status, "", keyed(t, method))
+	}
+	repeat("PATCH", "?quota=1GiB&ordered=true", 204, func() { s.expect("PATCH", b+"?quota=0&ordered=false", "", 204, "") })
+	s.expect("GET", b, "", 200, fmt.Sprintf("{\"name\":%q,\"hash_tags\":false}\n", t.Name()))
+	if size, err := node.Coordinator().BucketSize(t.Context(), t.Name()); err != nil || size.Quota != 0 {
+		t.Errorf("got %+v, %v, want no quota", size, err)
+	}
+	repeat("DELETE", "", 204, func() { s.expect("PUT", b, "", 201, "") })
+	s.expect("DELETE", b, "", 204, "")
+	repeat("PUT", "", 201, func() { s.expect("DELETE", b, "", 204, "") })
+	s.expect("GET", b, "", 404, "no-such-bucket")
+}
+
+func TestAMissingBucketIsAFinalResponse(t *testing.T) {
+	t.Parallel()
+	s, b := withNewestFormat(t)
+	send := func() {
+		s.expect("PUT", b+"/keys/k", "v", 404, "no-such-bucket", keyed(t, "set"))
+		s.expect("DELETE", b, "", 404, "no-such-bucket", keyed(t, "delete"))
+	}
+	s.expect("DELETE", b, "", 204, "")
+	send()
+	s.expect("PUT", b, "", 201, "")
+	send()
+	s.expect("GET", b+":count", "", 200, "{\"count\":0}\n")
+}
+
+func TestAnAppliedWriteIsNotRefusedAfterItsBucketsDeletion(t *testing.T) {
+	t.Parallel()
+	s, b := withNewestFormat(t)
+	conditions := []string{"", "If-Match: *"}
+	for _, condition := range conditions {
+		serve(t, apiOf(t)).expect("PUT", b+"/keys/k", "v", 204, "", keyed(t, condition), condition)
+		loseResponse(t, condition, 0)
+	}
+	s.expect("DELETE", b, "", 204, "")
+	for _, condition := range conditions {
+		if a := s.ask("PUT", b+"/keys/k", "v", keyed(t, condition), condition); a.StatusCode != 204 && a.StatusCode != 504 {
+			t.Errorf("%q: got %d %s, want 204 or 504", condition, a.StatusCode, a.body)
+		}
+	}
+}
+
+func TestOverlappingAttemptsGetOneResponse(t *testing.T) {
+	t.Parallel()
+	s, b := withNewestFormat(t)
+	sites := []*site{s, serve(t, apiOf(t))}
+	for n, q := range []struct {
+		method, path, body, condition string
+		status                        int
+	}{
+		{"DELETE", "", "", "", 204},
+		{"DELETE", "", "", "", 404},
+		{"PUT", "", "", "", 201},
+		{"PATCH", "?ordered=true", "", "", 204},
+		{"PUT", "/keys/k", "1", "If-None-Match: *", 204},
+		{"DELETE", "/keys/k", "", "If-Match: *", 204},
+		{"POST", ":set-many", `[{"key":"a","value":"1","ttl":3600}]`, "", 200},
+		{"POST", ":delete-many", `["a"]`, "", 200},
+		{"POST", ":change", `[{"key":"c","if_version":0,"value":"x"}]`, "", 200},
+	} {
+		var attempts sync.WaitGroup
+		answers := make([]answered, 4)
+		for i := range answers {
+			attempts.Go(func() { answers[i] = sites[i%2].ask(q.method, b+q.path, q.body, keyed(t, fmt.Sprint(n)), q.condition) })
+		}
+		attempts.Wait()
+		last := s.ask(q.method, b+q.path, q.body, keyed(t, fmt.Sprint(n)), q.condition)
+		for _, a := range append(answers, last) {
+			if a.StatusCode != q.status || a.body != last.body || a.Header.Get("Etag") != last.Header.Get("Etag") {
+				t.Errorf("%v: got %d %q, and later %d %q", q, a.StatusCode, a.body, last.StatusCode, last.body)
+			}
+		}
+	}
+}
+
+func TestAReusedKeyIsAuditedAsInvalid(t *testing.T) {
+	t.Parallel()
+	s, b := withNewestFormat(t)
+	s.expect("PUT", b+"/keys/k", "v", 204, "", keyed(t, ""))
+	var trail record
+	cfg := apiOf(t)
+	cfg.Audit = func(a kv.Action, err error) { trail.add(a.Name, err) }
+	serve(t, cfg).expect("DELETE", b, "", 422, "key-reused", keyed(t, ""))
+	trail.expect(t, "bucket delete "+kv.ErrInvalid.Error())
+}
