@@ -27,7 +27,7 @@ func TestAFailedReadFailsTheRequest(t *testing.T) {
 		{"POST", ":increment", `{"key":"a","delta":12}`},
 		{"POST", ":change", "[" + first + "]"},
 	}
-	for _, path := range []string{":get-many", ":exists-many", ":delete-many"} {
+	for _, path := range []string{":get-many", ":preview", ":delete-many"} {
 		for _, keys := range []string{`      ["a","b"]`, "\n\n\n\n\na\nb\nthe third of the keys", first + "\n" + second} {
 			requests = append(requests, request{"POST", path, keys})
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/seededbug"
@@ -68,11 +69,14 @@ func (c *Controller) reserve(ctx context.Context, m *sharding.Map, g *sharding.G
 // maySplit returns why a shard should not begin to split now. All nodes must support splits, and those of
 // the shard must be reachable and replicating, because a reservation cannot be withdrawn.
 func (c *Controller) maySplit(ctx context.Context, m *sharding.Map, g *sharding.Group) error {
-	if c.Version() < kv.GrowthVersion {
+	if unsupported := c.Supports(kv.GrowthVersion); unsupported != nil {
+		if errors.Is(unsupported, coordinator.ErrFormatUnknown) {
+			return unsupported
+		}
 		if _, err := c.commonVersion(ctx, m, kv.GrowthVersion); err != nil {
 			return fmt.Errorf("%w: splits need format version %d: %s", kv.ErrInvalid, kv.GrowthVersion, strings.ReplaceAll(err.Error(), "\n", "; "))
 		}
-		return c.Supports(kv.GrowthVersion)
+		return unsupported
 	}
 	for _, id := range g.Nodes() {
 		if !c.alive(id) {
