@@ -34,6 +34,7 @@ func (t *cli) completes(cmd *cobra.Command) {
 		"read":       func() []string { return []string{"linearizable", "lease", "stale"} },
 		"carrier":    func() []string { return []string{"auto", "tcp", "quic"} },
 		"format":     formatNames,
+		"quotes":     func() []string { return []string{"csv", "literal"} },
 		"references": func() []string { return []string{"expand", "keep"} },
 		"role":       func() []string { return []string{"read", "write", "admin"} },
 	} {

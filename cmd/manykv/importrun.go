@@ -185,7 +185,10 @@ const redisPassword = "REDISCLI_AUTH"
 // importRedis imports from the Redis server in --from. If it creates the bucket, it does so with hash tags,
 // which Redis clients need.
 func importRedis(cmd *cobra.Command, t *cli, bucket string, o *importOptions) error {
-	for _, name := range []string{"verify", "verify-only", "verify-addr", "follow", "format", "key-column", "value-column", "references", "no-expiry"} {
+	for _, name := range []string{
+		"verify", "verify-only", "verify-addr", "follow",
+		"format", "key-column", "value-column", "quotes", "references", "no-expiry",
+	} {
 		if cmd.Flags().Changed(name) {
 			return exitcode.Usagef("--%s is for a SOURCE, not for --from", name)
 		}

@@ -28,13 +28,15 @@ type pairsFlags struct {
 	noExpiry bool
 }
 
-const pairsFlagNames = "--format, --key-column, --value-column, --no-expiry and --references"
+const pairsFlagNames = "--format, --key-column, --value-column, --quotes, --no-expiry and --references"
 
 func (p *pairsFlags) add(t *cli, f *pflag.FlagSet) {
 	p.Warn = t.warn
 	formatFlag(f, &p.Format)
 	f.Func("key-column", "`name` of the column or JSON field that holds the keys (default: key)", parseTo(&p.KeyColumn, parseColumn))
 	f.Func("value-column", "`name` of the column or JSON field that holds the values (default: value; with --key-column, a JSON object of all other columns)", parseTo(&p.ValueColumn, parseColumn))
+	f.Func("quotes", "`how` to read quotation marks in a table: as in \"csv\", or as \"literal\" text "+
+		"(default: csv, but ambiguous TSV is refused)", parseTo(&p.Quotes, records.ParseQuotes))
 	f.BoolVar(&p.noExpiry, "no-expiry", false, "ignore the expiry times in the input")
 	f.Func("references", "`how` to read ${NAME} in .env and .properties files: \"keep\" it as written, or \"expand\" it to the value of NAME on an earlier line (default: refuse it)",
 		parseTo(&p.References, records.ParseReferences))
@@ -52,7 +54,7 @@ func parseColumn(name string) (string, error) {
 }
 
 func (p *pairsFlags) given() bool {
-	return p.Format != "" || p.KeyColumn != "" || p.ValueColumn != "" || p.References != "" || p.noExpiry
+	return p.Format != "" || p.KeyColumn != "" || p.ValueColumn != "" || p.Quotes != "" || p.References != "" || p.noExpiry
 }
 
 // check returns an error if the flags contradict each other. Call it before using the options.
