@@ -147,7 +147,7 @@ func (in *Instance) wasiConfig(config wazero.ModuleConfig, p Process) wazero.Mod
 		in.system = in.newSystem(p)
 		return config.WithStdin(in.system.Stdin())
 	case p.Stdin != nil:
-		return config.WithStdin(stdin{in, p.Stdin})
+		return config.WithStdin(&stdin{in: in, r: p.Stdin})
 	}
 	return config
 }

@@ -17,12 +17,21 @@ const maxPiece = 64 << 10
 type stdin struct {
 	in *Instance
 	r  io.Reader
+	// err is the first failure of r. It is final, because wazero drops the bytes of a call that
+	// fails, so a guest that tried again would miss them.
+	err error
 }
 
-func (s stdin) Read(p []byte) (int, error) {
+func (s *stdin) Read(p []byte) (int, error) {
+	if s.err != nil {
+		return 0, s.err
+	}
 	piece := make([]byte, min(len(p), maxPiece))
 	n, err := s.in.await(func() (int, error) { return s.r.Read(piece) })
 	copy(p, piece[:n])
+	if err != io.EOF { //nolint:errorlint // a wrapped io.EOF reports a broken source
+		s.err = err
+	}
 	return n, err
 }
 

@@ -233,7 +233,7 @@ func (f *futureTrailers) get() *variant {
 		return &variant{Case: 1}
 	}
 	f.taken = true
-	if !errors.Is(f.err, io.EOF) {
+	if !isEnd(f.err) {
 		return &variant{Value: variant{Case: 1, Value: httpFailure(f.err)}}
 	}
 	var trailers *fields

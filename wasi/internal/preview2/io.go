@@ -40,9 +40,14 @@ var ioFunctions = table{
 // ioError is the resource error: the reason why a stream failed.
 type ioError struct{ error }
 
+// isEnd reports whether an error is the regular end of a stream.
+func isEnd(err error) bool {
+	return err == io.EOF //nolint:errorlint // a wrapped io.EOF reports a broken source
+}
+
 // streamFailure returns the stream-error for an error: closed at the end of a stream.
 func streamFailure(err error) any {
-	if errors.Is(err, io.EOF) {
+	if isEnd(err) {
 		return variant{Case: 1}
 	}
 	return variant{Case: 0, Value: &ioError{err}}

@@ -66,8 +66,14 @@ func (i *input) fetch() {
 // read returns up to n of the available bytes.
 func (i *input) read(n uint64) ([]byte, error) {
 	if i.prompt {
+		if i.err != nil {
+			return nil, i.err
+		}
 		piece := make([]byte, min(n, pieceBytes))
 		n, err := i.r.Read(piece)
+		if !isEnd(err) { // a file may grow, but the guest never gets the bytes of a failed read
+			i.err = err
+		}
 		return piece[:n], err
 	}
 	if !i.ready() {
