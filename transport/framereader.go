@@ -88,7 +88,7 @@ func (in *frameReader) next() (header, []byte, error) {
 		}
 		if p == nil {
 			if _, err := in.r.Discard(int(h.length)); err != nil {
-				return header{}, nil, in.explain(err)
+				return header{}, nil, in.explain(noEOF(err))
 			}
 			continue
 		}

@@ -10,14 +10,8 @@ import (
 // ErrInjected is an error that only tests produce.
 var ErrInjected = errors.New("injected read error")
 
-// FailOnce returns a reader of data that returns err once, after offset bytes, and then continues.
-// With an offset of len(data), the error precedes io.EOF.
-func FailOnce(data []byte, offset int, err error) io.Reader {
-	return &failOnce{before: data[:offset], err: err, after: data[offset:]}
-}
-
-// FailOnceLosing is like FailOnce, but the failed read loses up to lost bytes. A caller that ignores
-// the error therefore gets a wrong result.
+// FailOnceLosing returns a reader of data that returns err once, after offset bytes, and then
+// continues. The failed read loses up to lost bytes, so a caller that ignores it gets a wrong result.
 func FailOnceLosing(data []byte, offset, lost int, err error) io.Reader {
 	return &failOnce{before: data[:offset], err: err, after: data[min(offset+lost, len(data)):]}
 }

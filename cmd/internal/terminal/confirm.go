@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
@@ -30,8 +31,9 @@ func (t *Terminal) Confirm(ctx context.Context, what, word string) error {
 			t.Err.Printf("%s", prompt)
 			line, err = in.ReadString('\n')
 		}
+		complete := err == nil || err == io.EOF //nolint:errorlint // a wrapped io.EOF reports a broken source
 		switch {
-		case strings.TrimSpace(line) == word:
+		case strings.TrimSpace(line) == word && complete:
 			answer <- nil
 		case err != nil:
 			answer <- fmt.Errorf("%w (%w)", ErrDeclined, err)

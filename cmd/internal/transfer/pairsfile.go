@@ -102,6 +102,9 @@ func (f *PairsFile) progress(what string, done *counter) Progress {
 // CheckFirst returns an error if the first pair is invalid, so that no bucket is created for such a
 // file. It consumes no input.
 func (f *PairsFile) CheckFirst() (err error) {
+	if f.table == nil {
+		f.from = records.Sticky(f.from) // reading ahead may meet an error after the first pair
+	}
 	var read bytes.Buffer
 	ahead := &PairsFile{name: f.name, from: io.TeeReader(f.from, &read), input: f.input, table: f.table}
 	ahead.input.Warn = nil // the second reading warns
