@@ -211,6 +211,17 @@ var worstEntries = map[string]struct {
 		leaveCallsOpen(t, d, maxSessions, 3)
 		return set(0, 1, "k", "v").Command
 	}, work{memory: 32 * mib, written: 8 * mib, allocated: 128 * mib}},
+	"spill": {0, func(t tb, d *Data) []byte {
+		addClients(t, d)
+		return AppendSpill(nil)
+	}, work{memory: 16 * mib, written: 4 * mib, allocated: 32 * mib}},
+	"split with spilled sessions": {0, func(t tb, d *Data) []byte {
+		for d.SessionBytes() < 16*mib { // the leader's limit
+			addClients(t, d)
+			run1(t, d, AppendSpill(nil))
+		}
+		return kv.AppendSplit(nil, 2, 1, nil)
+	}, work{memory: 96 * mib, written: 48 * mib, allocated: 320 * mib}},
 	"split": {0, func(t tb, d *Data) []byte {
 		leaveCallsOpen(t, d, maxSessions, 1)
 		return kv.AppendSplit(nil, 2, 1, nil)

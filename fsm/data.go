@@ -34,6 +34,7 @@ type Data struct {
 	due          atomic.Uint64            // see Due
 	nextDue      uint64                   // like due, but only for the apply goroutine: ahead while it fills a batch
 	sessionBytes atomic.Int64             // see SessionBytes
+	spillDue     atomic.Bool              // see SpillDue
 	replacing    atomic.Bool              // set while the rows may be ahead of droppedIDs
 	ingesting    sync.RWMutex             // held while Pebble's rows are not a state of the shard: see iterate
 
@@ -100,13 +101,14 @@ func (d *Data) load() error {
 	}
 	d.rec = rec
 	d.sessions = sessions
+	d.sessions.readRow = d.ownRow
 	d.nextDue = due
 	d.nextOrders = &ordered
 	d.orders.Store(d.nextOrders)
 	d.children.Store(&children)
 	d.area.Store(a)
 	d.due.Store(due)
-	d.sessionBytes.Store(int64(sessions.bytes))
+	d.publishSessions()
 	d.events.Restart(rec.Index, rec.time)
 	d.removals.restart(rec.Index)
 	d.droppedIDs.Store(&dropped)
@@ -154,7 +156,7 @@ func (d *Data) finish(b *rowBatch) error {
 
 func (d *Data) publish() {
 	d.due.Store(d.nextDue)
-	d.sessionBytes.Store(int64(d.sessions.bytes))
+	d.publishSessions()
 	d.publishOrders()
 }
 
@@ -173,6 +175,8 @@ func (d *Data) command(b *rowBatch, e *Entry) (Result, error) {
 		return d.sweep(b, e)
 	case kv.KindSplit:
 		return d.split(b, e)
+	case kv.KindSpill:
+		return d.sessions.spill(b, e, d.rec.time)
 	case kv.KindOrder:
 		return d.order(b, e)
 	default:

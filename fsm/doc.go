@@ -29,9 +29,9 @@
 // No replicated state depends on a clock, the network or randomness; clocks only pace the disk and decide
 // how long events are kept for an idle watcher. A store has no write-ahead log of its own, because
 // the Raft log is one. It does not check who may read, but refuses keys that a shard does not own.
-// It remembers 65,536 clients of each shard. A further client replaces the one that was
-// silent longest. If all of them were active in the last ten minutes, the new client is refused
-// (kv.ErrBusy) instead, because a forgotten client might send an entry again.
+// It keeps 65,536 clients of each shard in memory. Leaders make room by spilling the idle ones to disk,
+// where they stay for 10 to 20 minutes (sessionspill.go). If the table fills anyway, a new client replaces
+// one that was silent for ten minutes, or is refused (kv.ErrBusy): the others might send an entry again.
 //
 // # The work of an entry
 //
@@ -51,10 +51,11 @@
 //	last piece                      32     9  8,192 pieces, one value    kv.MinPieceBytes
 //	bundle                          32     8  values of 128 MiB          kv.MaxCommandBytes; TouchedBytes
 //	sweep                           16     4  values of 128 MiB          SweepRows
+//	spill                           16     4  nothing                    spillSessions; spillBytes
 //	lead, order                      8     1  nothing                    kv.MaxBuckets
 //	drop                             4     1  32 pairs                   one range deletion for the rest
 //	split                           96    48  pieces of 16 MiB           maxChildPieces; SessionBytes
-//	+ the sessions of its clients   32    16  nothing                    SessionBytes; 1.4 MiB for one client
+//	+ the sessions of its clients   32    16  two rows for each new one  SessionBytes; 1.4 MiB for one client
 //	+ the sessions that expire      32     8  nothing                    maxSessions; one range deletion each
 //	bucket, client, node, move       1     1  a few rows                 sharding.ShardLimit
 //	publish                         64    18  4,096 deleted buckets      package controller
@@ -89,7 +90,7 @@
 // A new command for data shards touches three files:
 //
 //  1. kv/kind.go gets its kind and its name. The numbers up to lastDataKind are taken, so use one after
-//     KindCancel, and add it to CheckKnown.
+//     KindSpill, and add it to CheckKnown.
 //  2. A file of this package gets the functions that encode and apply it. The end of order.go is an example.
 //  3. data.go gets a case in Data.command. If the command reads rows from Pebble, readsPebble must say so.
 //
@@ -162,6 +163,7 @@
 //	order     shard u32 · 0 u64 · 6 u8 · bucket u64    →  the same
 //	child     shard u32 · 0 u64 · 7 u8 · child u32     →  see Child.append
 //	session   shard u32 · 0 u64 · 8 u8 · client u64    →  see session.append
+//	spilled   shard u32 · 0 u64 · 5 u8 · period u64 · client u64  →  the same, since format version 12
 //	piece     shard u32 · 0 u64 · 9 u8 · client u64 · call u64 · offset u64  →  bytes of a value
 //	dropped   shard u32 · 0 u64 · 10 u8 · bucket u64   →  nothing
 //	expiry    space u32 · 0 u64 · 11 u8 · due u64 · bucket u64 · key  →  expiry u64 (see expiry.go)

@@ -26,6 +26,7 @@ const (
 	retryWindow = uint64(10 * time.Minute / time.Millisecond)
 
 	// maxSessions bounds the memory for sessions: about 16 MiB for clients without an open call.
+	// Spills keep the table below it (sessionspill.go).
 	maxSessions = 1 << 16
 
 	// maxAnswers is how many runs of equal results a call may have. Increments and changes
@@ -43,8 +44,11 @@ type sessions struct {
 	byClient map[uint64]*session
 	order    list.List // the *sessions, the least recently active one first
 	dirty    []*session
-	bytes    int    // the size of all rows
+	bytes    int    // the size of their rows
 	row      []byte // reused for encoding
+
+	spilled []spillPeriod                                 // the sessions that are only on disk, oldest period first
+	readRow func(b *rowBatch, key []byte) ([]byte, error) // Data.ownRow
 }
 
 // session is what a shard remembers of one client.
@@ -58,7 +62,7 @@ type session struct {
 	place    *list.Element // its element of sessions.order
 	rowBytes int           // the size of its last row
 	dirty    bool          // it is listed in sessions.dirty
-	gone     bool          // the shard has forgotten it
+	gone     bool          // the shard has forgotten or spilled it
 }
 
 // call is what is remembered of a call that the client has not acknowledged.
@@ -134,6 +138,11 @@ func (ss *sessions) acknowledge(b *rowBatch, s *session, acked uint64) error {
 	return nil
 }
 
+// hasPieces reports whether one of the calls has stored pieces.
+func hasPieces(calls []call) bool {
+	return slices.ContainsFunc(calls, func(c call) bool { return c.pieceBytes > 0 })
+}
+
 // dropPieces deletes the stored pieces of a call.
 func (ss *sessions) dropPieces(b *rowBatch, client uint64, c *call) error {
 	if c.pieceBytes == 0 {
@@ -147,7 +156,7 @@ func (ss *sessions) dropPieces(b *rowBatch, client uint64, c *call) error {
 // dropPiecesOfAll deletes the stored pieces of consecutive calls that are being forgotten. It uses a single
 // range, because one entry may forget millions of calls.
 func (ss *sessions) dropPiecesOfAll(b *rowBatch, client uint64, calls []call) error {
-	if !slices.ContainsFunc(calls, func(c call) bool { return c.pieceBytes > 0 }) {
+	if !hasPieces(calls) {
 		return nil
 	}
 	first, last := pebblerow.NumberedKey(ss.shard, tagPiece, client, calls[0].seq), pebblerow.NumberedKey(ss.shard, tagPiece, client, calls[len(calls)-1].seq)
@@ -196,8 +205,11 @@ func (ss *sessions) makeRoom(b *rowBatch, now uint64) (refusal, err error) {
 	return nil, ss.forget(b, oldest)
 }
 
-// expire forgets the sessions that have had no entry for sessionTTL.
+// expire forgets the sessions that have had no entry for sessionTTL, and old spilled ones.
 func (ss *sessions) expire(b *rowBatch, now uint64) error {
+	if err := ss.expireSpilled(b, now); err != nil {
+		return err
+	}
 	for el := ss.order.Front(); el != nil; el = ss.order.Front() {
 		s := el.Value.(*session)
 		if now-s.last < sessionTTL {
@@ -265,5 +277,9 @@ func loadSessions(from pebble.Reader, shard sharding.Shard, now, index uint64) (
 	for _, s := range all {
 		ss.add(s)
 	}
-	return ss, nil
+	err = ss.eachSpilled(from, func(period uint64, _ session, row []byte) error {
+		ss.countSpilled(period, row)
+		return nil
+	})
+	return ss, err
 }

@@ -187,10 +187,13 @@ func (d *Data) childRows(b *rowBatch, child sharding.Shard, slots sharding.Range
 	if seededbug.On(seededbug.NoChildSessions) {
 		return nil
 	}
+	if err := d.childSpilled(b, child, slots); err != nil {
+		return err
+	}
 	return d.childSessions(b, child, slots)
 }
 
-// childSessions copies the sessions. All writes of the shard wait for it, and there can be 65,536: so it
+// childSessions copies the sessions in memory. All writes of the shard wait for it, and there can be 65,536: so it
 // allocates nothing for each, and sorts them, since Pebble inserts sorted rows much faster.
 func (d *Data) childSessions(b *rowBatch, child sharding.Shard, slots sharding.Range) error {
 	clients := slices.AppendSeq(make([]uint64, 0, len(d.sessions.byClient)), maps.Keys(d.sessions.byClient))

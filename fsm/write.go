@@ -82,7 +82,10 @@ func (ss *sessions) turn(b *rowBatch, o *kv.Origin, now, index uint64) (*call, R
 	if ahead := o.Seq - o.Acked; o.Seq <= o.Acked || ahead > kv.MaxOpenCalls {
 		return nil, Result{Err: fmt.Errorf("%w: call %d of a session that has acknowledged %d", kv.ErrInvalid, o.Seq, o.Acked)}, nil
 	}
-	s := ss.byClient[o.Client]
+	s, err := ss.find(b, o.Client)
+	if err != nil {
+		return nil, Result{}, err
+	}
 	if s == nil {
 		if o.Entry > 0 {
 			return nil, Result{Err: fmt.Errorf("%w: entry %d of call %d, want 0", ErrOutOfOrder, o.Entry, o.Seq)}, nil

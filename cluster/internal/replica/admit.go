@@ -58,7 +58,8 @@ func (q *proposer) busyWithLargeValues() error {
 }
 
 // checkSessions returns an error if the shard's sessions are too large for an entry that writes many of them.
-// That takes thousands of clients that stopped with their calls open, and ends when their sessions expire.
+// That takes thousands of clients that stopped with their calls open, or about 300,000 short-lived ones,
+// and ends when their sessions expire.
 func (r *Replica) checkSessions() error {
 	limit := cmp.Or(r.cfg.maxSessionBytes, maxSessionBytes)
 	if r.data == nil || r.data.SessionBytes() <= limit {

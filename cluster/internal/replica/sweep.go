@@ -27,13 +27,14 @@ const (
 	longestEntryPause = uint64(time.Hour / time.Millisecond)
 )
 
-// Sweep removes expired keys from the shards that this node leads, until ctx ends.
+// Sweep removes expired keys from the shards that this node leads, and spills their idle
+// sessions, until ctx ends.
 func (s *Set) Sweep(ctx context.Context) {
 	var sweeps sync.WaitGroup
 	defer sweeps.Wait()
 	for range wait.Every(ctx, sweepEvery) {
 		for _, r := range s.All() {
-			if r.sweepDue() && r.sweeping.CompareAndSwap(false, true) {
+			if (r.sweepDue() || r.needsSpill() && r.Leads()) && r.sweeping.CompareAndSwap(false, true) {
 				sweeps.Go(func() {
 					defer r.sweeping.Store(false)
 					r.sweep(ctx)
@@ -52,9 +53,21 @@ func (r *Replica) sweepDue() bool {
 	return r.data.Due() <= now || now-r.machine.Time() >= longestEntryPause
 }
 
-// sweep proposes sweeps until none is due.
+// needsSpill reports whether the shard is running out of room for new clients, and can make some.
+func (r *Replica) needsSpill() bool {
+	return r.data != nil && r.data.SpillDue() && r.cfg.Supports(kv.SpillVersion) == nil
+}
+
+// sweep proposes sweeps until none is due. Spills take turns with them, but do not keep the loop
+// going, because a spill may find no session that it can move.
 func (r *Replica) sweep(ctx context.Context) {
-	for ctx.Err() == nil && r.sweepDue() {
+	for ctx.Err() == nil {
+		if r.needsSpill() && r.sweepOnce(ctx, fsm.AppendSpill(nil)) != nil {
+			return
+		}
+		if !r.sweepDue() {
+			return
+		}
 		rows, err := r.data.SweepRows(ctx, r.Now(), maxSweepRows)
 		if err != nil || r.sweepOnce(ctx, kv.AppendSweep(nil, uint32(rows))) != nil {
 			return // the next check of the shard tries again

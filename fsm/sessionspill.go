@@ -1,0 +1,192 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/rowtable"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// A shard must remember every client for retryWindow, even one that has closed, because a copy of
+// its last command may still be on its way. But it need not do so in memory. Before the table of
+// sessions is full, the leader proposes a spill, which moves the least recently used ones to rows
+// that are only on disk. A client's next command brings its session back.
+//
+// The rows are grouped by the period of shard time in which they were spilled. So they expire with
+// one range deletion, and need no index by age.
+
+const (
+	// spillAbove is the number of sessions in memory above which a spill is due. The rest of the
+	// table is for the clients that arrive until the spill is applied.
+	spillAbove = maxSessions - 2*spillSessions
+	// spillSessions and spillBytes limit one spill to a few milliseconds, for which writes wait.
+	// They are part of the command, so that replicas of all versions move the same sessions.
+	spillSessions = 4096
+	spillBytes    = 1 << 20
+	// keptPeriods is how many periods, each of retryWindow, have rows: the current one and the one
+	// before it. A session is therefore kept for at least retryWindow after it was spilled.
+	keptPeriods = 2
+	// spilledKeyBytes is the size of a spilled session's key. It counts towards SessionBytes, which
+	// thereby also bounds the number of rows that a split copies.
+	spilledKeyBytes = rowBytes + 8 + 8
+)
+
+// spillPeriod describes the sessions that were spilled in one period.
+type spillPeriod struct {
+	number uint64 // shard time divided by retryWindow
+	bytes  int    // the size of their keys and rows
+}
+
+// AppendSpill appends a spill command: maximum sessions u32 · maximum bytes u32.
+func AppendSpill(dst []byte) []byte {
+	dst = binary.BigEndian.AppendUint32(kv.AppendHeader(dst, kv.KindSpill), spillSessions)
+	return binary.BigEndian.AppendUint32(dst, spillBytes)
+}
+
+// SpillDue reports whether the leader should propose a spill, so that no new client is refused.
+func (d *Data) SpillDue() bool { return d.spillDue.Load() }
+
+// publishSessions updates SessionBytes and SpillDue.
+func (d *Data) publishSessions() {
+	bytes := d.sessions.bytes
+	for _, p := range d.sessions.spilled {
+		bytes += p.bytes
+	}
+	d.sessionBytes.Store(int64(bytes))
+	d.spillDue.Store(len(d.sessions.byClient) > spillAbove)
+}
+
+// spill applies a spill command. Sessions with pieces of a value stay in memory, because the end of
+// their period would leave the pieces behind.
+func (ss *sessions) spill(b *rowBatch, e *Entry, now uint64) (Result, error) {
+	body := e.body()
+	sessionsLeft, bytesLeft := body.U32(), int64(body.U32())
+	if err := body.Finish(); err != nil {
+		return Result{Err: logentry.Invalid(err)}, nil
+	}
+	period := now / retryWindow
+	for next := ss.order.Front(); next != nil && sessionsLeft > 0 && bytesLeft > 0; {
+		s := next.Value.(*session)
+		next = next.Next()
+		if hasPieces(s.calls) {
+			continue
+		}
+		ss.row = s.append(ss.row[:0])
+		key := pebblerow.NumberedKey(ss.shard, tagSpilled, period, s.client)
+		if err := errors.Join(b.Set(key, ss.row, nil), ss.forget(b, s)); err != nil {
+			return Result{}, err
+		}
+		ss.countSpilled(period, ss.row)
+		sessionsLeft--
+		bytesLeft -= int64(len(ss.row))
+	}
+	return Result{}, nil
+}
+
+// countSpilled adds a row to a period, which must not be older than that of the previous row.
+func (ss *sessions) countSpilled(period uint64, row []byte) {
+	if n := len(ss.spilled); n == 0 || ss.spilled[n-1].number != period {
+		ss.spilled = append(ss.spilled, spillPeriod{number: period})
+	}
+	ss.spilled[len(ss.spilled)-1].bytes += spilledKeyBytes + len(row)
+}
+
+// find returns a client's session, or nil if it has none. A spilled one returns to memory, even if
+// the table is full, and the caller must touch it.
+func (ss *sessions) find(b *rowBatch, client uint64) (*session, error) {
+	if s := ss.byClient[client]; s != nil {
+		return s, nil
+	}
+	for i, p := range ss.spilled {
+		key := pebblerow.NumberedKey(ss.shard, tagSpilled, p.number, client)
+		row, err := ss.readRow(b, key)
+		if err != nil {
+			return nil, err
+		}
+		if row == nil {
+			continue
+		}
+		s, err := decodeSession(row)
+		if err != nil {
+			return nil, fmt.Errorf("a spilled session: %w", err)
+		}
+		s.client, s.rowBytes = client, len(row)
+		ss.spilled[i].bytes -= spilledKeyBytes + len(row)
+		return ss.add(&s), b.Delete(key, nil)
+	}
+	return nil, nil
+}
+
+// ownRow returns one of the machine's own rows from the batch, the write buffer or Pebble; nil if
+// there is none. It ignores ranges that the batch deletes.
+func (d *Data) ownRow(b *rowBatch, key []byte) ([]byte, error) {
+	hash := rowtable.Hash(key)
+	if value, found := b.find(hash, key); found {
+		return value, nil
+	}
+	var value []byte
+	d.buffer.mu.RLock()
+	row := d.buffer.row(hash, key)
+	if row != nil && !row.Deleted() {
+		value = slices.Clone(row.Value())
+	}
+	d.buffer.mu.RUnlock()
+	if row != nil {
+		return value, nil
+	}
+	return pebblerow.Get(d.store.db, key)
+}
+
+// expireSpilled deletes the sessions of the periods that are no longer kept.
+func (ss *sessions) expireSpilled(b *rowBatch, now uint64) error {
+	for len(ss.spilled) > 0 && ss.spilled[0].number+keptPeriods <= now/retryWindow {
+		prefix := pebblerow.NumberedKey(ss.shard, tagSpilled, ss.spilled[0].number)
+		if err := b.DeleteRange(prefix, pebblerow.Successor(prefix), nil); err != nil {
+			return err
+		}
+		ss.spilled = ss.spilled[1:]
+	}
+	return nil
+}
+
+// eachSpilled visits the spilled sessions, oldest period first. A row is valid during its visit.
+func (ss *sessions) eachSpilled(from pebble.Reader, visit func(period uint64, s session, row []byte) error) error {
+	err := pebblerow.Each(from, pebblerow.NumberedKey(ss.shard, tagSpilled), func(name, row []byte) error {
+		s, err := decodeSession(row)
+		numbers := kv.NewDecoder(name)
+		period := numbers.U64()
+		s.client = numbers.U64()
+		if err := errors.Join(err, numbers.Finish()); err != nil {
+			return err
+		}
+		return visit(period, s, row)
+	})
+	if err != nil {
+		return fmt.Errorf("fsm: the spilled sessions of shard %d: %w", ss.shard, err)
+	}
+	return nil
+}
+
+// childSpilled copies the spilled sessions to a shard that is split off.
+func (d *Data) childSpilled(b *rowBatch, child sharding.Shard, slots sharding.Range) error {
+	if len(d.sessions.spilled) == 0 {
+		return nil
+	}
+	var row []byte
+	return d.sessions.eachSpilled(b.Batch, func(period uint64, s session, _ []byte) error {
+		if err := d.inheritCalls(b, child, &s, slots); err != nil {
+			return err
+		}
+		row = s.append(row[:0])
+		// A split bypasses the write buffer, so listing these rows in b would only cost memory.
+		return b.Batch.Set(pebblerow.NumberedKey(child, tagSpilled, period, s.client), row, nil)
+	})
+}
