@@ -14,6 +14,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/internal/openfiles"
 )
 
 const (
@@ -100,6 +101,7 @@ func (s *Store) options() *pebble.Options {
 		MemTableSize:                memTableBytes,
 		MemTableStopWritesThreshold: max(memTables, 1+s.cfg.largestMove()/memTableBytes),
 		CompactionConcurrencyRange:  s.concurrency,
+		MaxOpenFiles:                openfiles.Current().Tables,
 		MaxManifestFileSize:         s.cfg.tableSize(manifestBytes),
 		Logger:                      pebbleLog{s.cfg.Logger, s.pebbleFailed},
 		EventListener:               s.listener(),

@@ -167,7 +167,7 @@ func TestSilentConnectionsDoNotLockOutANode(t *testing.T) {
 	w := newCluster(t, "a")
 	w.carrier = CarrierTCP
 	n1, n2 := w.node("n1"), w.node("n2")
-	for range maxUnproven {
+	for range n1.tcp.unproven.limit {
 		conn, _ := net.Pipe()
 		n1.tcp.unproven.add(conn)
 	}
@@ -175,7 +175,8 @@ func TestSilentConnectionsDoNotLockOutANode(t *testing.T) {
 }
 
 func TestClientsLeaveRoomForNodes(t *testing.T) {
-	var u unproven
+	const maxUnproven, maxUnprovenClients = 1024, 768
+	u := unproven{limit: maxUnproven}
 	add := func() (conn, evicted net.Conn) {
 		conn, _ = net.Pipe()
 		return conn, u.add(conn)

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/manykv/manykv/internal/openfiles"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/transport/certs"
 )
@@ -44,6 +45,7 @@ func listenTCP(udp *net.UDPAddr) (*net.TCPListener, error) {
 // serveTCP accepts sessions on a port, unless the transport is closed.
 func (t *Transport) serveTCP(listener *net.TCPListener) {
 	p := &tcpPort{listener: listener, sessions: make(map[sessionKey]*tcpSession)}
+	p.unproven.limit = openfiles.Current().Handshakes
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -120,7 +122,7 @@ func (t *Transport) proveTCP(p *tcpPort, raw *gatherConn) (conn *tls.Conn, id se
 	conn = tls.Server(turns, t.serverTLS(func(hello *tls.ClientHelloInfo) error {
 		client := needsTurns(hello.SupportedProtos)
 		if kept := p.unproven.keep(raw.Conn, client); client { // a node's handshake continues even if it can be evicted
-			if !kept || t.tooManyForClients() {
+			if !kept || t.tooManyForClients() || !t.admitsClient(raw.Conn) {
 				t.stats.refusedPeers.Add(1)
 				return errTooMany
 			}
@@ -155,6 +157,18 @@ func (t *Transport) proveTCP(p *tcpPort, raw *gatherConn) (conn *tls.Conn, id se
 	return conn, id, home, raw.SetDeadline(time.Time{})
 }
 
+// admitsClient reports whether the process can spare a connection's descriptor. A client that is
+// refused falls back to QUIC, which needs none.
+func (t *Transport) admitsClient(conn net.Conn) bool {
+	if openfiles.Admits(conn) {
+		return true
+	}
+	if skipped, ok := t.refusals.allow(); ok {
+		t.cfg.Logger.Warn("refusing TCP clients", "because", openfiles.ErrReserved, "skipped", skipped)
+	}
+	return false
+}
+
 // gone reports whether the other side left or was silent, as port scans and health checks do.
 func gone(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, os.ErrDeadlineExceeded) ||
@@ -168,6 +182,9 @@ func (t *Transport) join(p *tcpPort, id sessionID, home uint16, raw *gatherConn,
 	peer, err := certs.Identify(state.PeerCertificates)
 	if err != nil {
 		return err
+	}
+	if state.NegotiatedProtocol == protoClient && !t.admitsClient(raw.Conn) { // it may have begun as a probe
+		return errTooMany
 	}
 	key := sessionKey{id, peer}
 	p.mu.Lock()

@@ -6,19 +6,11 @@ import (
 	"sync"
 )
 
-const (
-	// maxUnproven limits the TCP connections whose other side is not authenticated yet.
-	maxUnproven = 1024
-	// maxUnprovenClients limits the client handshakes among them, which wait for turns.
-	maxUnprovenClients = 768
-	// maxUnprovenNodes limits the handshakes of nodes and probes that cannot be evicted. The rest of
-	// the room is for connections that have not said yet what they are.
-	maxUnprovenNodes = 128
-)
-
 // unproven holds the TCP connections that are not authenticated yet. It always has room for a new
 // one, so that neither silent connections nor a crowd of clients can lock out a node.
 type unproven struct {
+	limit int // the maximum number of connections; at least 8
+
 	mu             sync.Mutex
 	conns          []unprovenConn // oldest first
 	clients, nodes int            // connections that cannot be evicted
@@ -29,12 +21,19 @@ type unprovenConn struct {
 	kept *int // the count of clients or nodes that includes it; nil if it can be evicted
 }
 
+// maxClients limits the handshakes of clients, which wait for turns.
+func (u *unproven) maxClients() int { return u.limit * 3 / 4 }
+
+// maxNodes limits the handshakes of nodes and probes that cannot be evicted. The rest of the room
+// is for connections that have not said yet what they are.
+func (u *unproven) maxNodes() int { return u.limit / 8 }
+
 // add adds a connection. At the limit it makes room, and returns the connection that the caller must
 // close.
 func (u *unproven) add(conn net.Conn) (evicted net.Conn) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if len(u.conns) >= maxUnproven {
+	if len(u.conns) >= u.limit {
 		i := slices.IndexFunc(u.conns, func(c unprovenConn) bool { return c.kept == nil })
 		evicted = u.conns[i].conn
 		u.conns = slices.Delete(u.conns, i, i+1)
@@ -48,9 +47,9 @@ func (u *unproven) add(conn net.Conn) (evicted net.Conn) {
 func (u *unproven) keep(conn net.Conn, client bool) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	count, limit := &u.nodes, maxUnprovenNodes
+	count, limit := &u.nodes, u.maxNodes()
 	if client {
-		count, limit = &u.clients, maxUnprovenClients
+		count, limit = &u.clients, u.maxClients()
 	}
 	i := u.index(conn)
 	if i < 0 || *count >= limit {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/openfiles"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -48,7 +49,7 @@ type Config struct {
 	// Anonymous is the access of unauthenticated clients: everything while there are no users, nothing afterwards.
 	// nil: nothing if Authenticate is set.
 	Anonymous Access
-	// Clients is the maximum number of connections; default 10,000.
+	// Clients is the maximum number of connections; default 10,000. The limit of open files may lower it.
 	Clients int
 	// CommandBytes limits the memory for large commands that are being received, of all clients together. Commands
 	// beyond it wait, and are refused after Timeout. 0: 128 MiB.
@@ -134,7 +135,7 @@ func DefaultDatabase(bucket string) int {
 }
 
 func (c Config) withDefaults() (Config, error) {
-	c.Clients = cmp.Or(c.Clients, 10_000)
+	c.Clients = min(cmp.Or(c.Clients, 10_000), openfiles.Current().Clients)
 	c.CommandBytes = cmp.Or(c.CommandBytes, 128<<20)
 	c.TrackedBytes = cmp.Or(c.TrackedBytes, 64<<20)
 	c.Timeout = cmp.Or(c.Timeout, 10*time.Second)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/manykv/manykv/gateway/admission"
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/openfiles"
 	"github.com/manykv/manykv/internal/resp"
 	"github.com/manykv/manykv/internal/wait"
 )
@@ -52,6 +53,7 @@ type Server struct {
 	refusals rate.Sometimes // limits the log messages about refused transactions
 
 	slowScripts, bulkDeletions rate.Sometimes // the same for the order of pipelines
+	refusedClients             rate.Sometimes // the same for the limit of open files
 
 	mu    sync.Mutex // guards the fields below
 	conns map[*conn]struct{}
@@ -73,6 +75,7 @@ func Open(cfg Config, listen net.Listener) (*Server, error) {
 	s.cfg.Store, s.feeds.by = s.lazy(cfg.Store), make(map[int]*feed)
 	s.budget, s.refusals.Interval = resp.NewMemory(cfg.CommandBytes, cfg.LoneCommandBytes), refusalsEvery
 	s.slowScripts.Interval, s.bulkDeletions.Interval = refusalsEvery, refusalsEvery
+	s.refusedClients.Interval = refusalsEvery
 	s.messages.MaxBytes, s.remembered.MaxBytes = waitingMessages, cfg.TrackedBytes
 	s.answers = cfg.Answers
 	if s.answers == nil {
@@ -154,6 +157,10 @@ func (s *Server) accept() {
 
 // admit registers a connection, unless there are too many or the server is closing.
 func (s *Server) admit(c *conn) bool {
+	if !openfiles.Admits(c.raw) {
+		s.refusedClients.Do(func() { s.cfg.Logger.Warn("refusing Redis clients", "because", openfiles.ErrReserved) })
+		return false
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.conns) >= s.cfg.Clients || s.ctx.Err() != nil {

@@ -17,7 +17,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
-	"golang.org/x/net/netutil"
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/gateway/console"
@@ -32,9 +31,6 @@ const (
 	httpIdleTime    = 2 * time.Minute
 	httpStopTime    = time.Second // for the last responses to leave
 	httpScrapes     = 2           // in parallel: they block on a hanging disk
-	// httpClients is the maximum number of connections to a server. Further ones wait: without a limit, they
-	// could use up all the files that the node may open.
-	httpClients = 10_000
 	// readyTime bounds the confirmed read of /readyz: longer than an election, shorter
 	// than a probe's time-out.
 	readyTime = 3 * time.Second
@@ -77,7 +73,7 @@ func serveHTTP(l net.Listener, handler http.Handler, secure *tls.Config, logger 
 		Addr: l.Addr().String(), Handler: handler, ReadHeaderTimeout: httpHeaderTime, ReadTimeout: httpHeaderTime, WriteTimeout: httpWriteTime, IdleTimeout: httpIdleTime,
 		MaxHeaderBytes: httpHeaderBytes, ErrorLog: slog.NewLogLogger(logger.Handler(), slog.LevelWarn), TLSConfig: secure,
 	}
-	l = netutil.LimitListener(l, httpClients)
+	LimitConnections(server, logger)
 	serve := func() error { return server.Serve(l) }
 	if secure != nil {
 		serve = func() error { return server.ServeTLS(l, "", "") }
