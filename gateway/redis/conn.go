@@ -29,11 +29,12 @@ const (
 	authTime = 30 * time.Second
 )
 
-// conn is a client's connection. It belongs to its own goroutine. Others may only use raw, box, the atomic fields, and
-// the deadline of net, which wakes the connection while it waits for a command.
+// conn is a client's connection. It belongs to its own goroutine. Others may only use raw, box, interrupt, the atomic fields,
+// and the deadline of net, which wakes the connection while it waits for a command.
 type conn struct {
 	s            *Server
-	ctx          context.Context // the server's, with this connection for audit
+	ctx          context.Context         // the server's, with this connection for audit
+	interrupt    context.CancelCauseFunc // ends ctx
 	id           int64
 	raw          net.Conn
 	net          net.Conn // raw, or a TLS connection over it
@@ -65,7 +66,7 @@ type conn struct {
 	subs    subscriptions
 	// switched is the last +switch-master message that the connection has seen; may be nil.
 	switched *string
-	monitors bool // it has subscribed to a channel of the Sentinel
+	monitors atomic.Bool // it has subscribed to a channel of the Sentinel
 
 	draining  atomic.Pointer[time.Time] // when the connection was told to drain (shutdown.go); nil: it was not
 	answered  atomic.Bool               // no write lacks its reply, because it has drained or waits for the others to drain
@@ -81,7 +82,7 @@ type conn struct {
 
 func newConn(s *Server, raw net.Conn) *conn {
 	c := &conn{s: s, id: s.counts.lastClient.Add(1), raw: raw, net: raw, began: time.Now()}
-	c.ctx = context.WithValue(s.ctx, connKey{}, c)
+	c.ctx, c.interrupt = context.WithCancelCause(context.WithValue(s.ctx, connKey{}, c))
 	c.unknownSince = c.began
 	c.in = resp.Reader{
 		Source: arrivals{c}, Memory: &resp.Share{Of: s.budget}, WaitContext: c.context, AuthError: c.authError,

@@ -182,7 +182,7 @@ func (s *Server) watchHealth() {
 		case !s.Healthy() || time.Since(lastReady) < s.cfg.unreadyTime:
 		case x.used.Load(): // most libraries ask for the master only when they connect
 			s.cfg.Logger.Warn("closing the connections of Redis clients, so that they ask another Sentinel", "because", err)
-			s.drainAll(s.ctx, &x.unready, unreadyHoldTime)
+			s.drainUnready()
 		default:
 			x.unready.Store(true)
 		}

@@ -45,6 +45,7 @@ type Server struct {
 	sentinel sentinel
 	stopping atomic.Bool  // set by Shutdown
 	hold     sync.RWMutex // locked while clients must not look for another master: see drainAll
+	entrance sync.Mutex   // locked while new connections must wait: see drainUnready; taken before hold and mu
 
 	ctx      context.Context // ends when the server closes
 	stop     context.CancelCauseFunc
@@ -145,7 +146,7 @@ func (s *Server) accept() {
 				_ = raw.SetWriteDeadline(time.Now().Add(refusalTime))
 				_, _ = raw.Write([]byte("-ERR max number of clients reached\r\n"))
 			}
-			_ = raw.Close()
+			s.forget(c)
 			continue
 		}
 		s.running.Go(func() {
@@ -161,6 +162,8 @@ func (s *Server) admit(c *conn) bool {
 		s.refusedClients.Do(func() { s.cfg.Logger.Warn("refusing Redis clients", "because", openfiles.ErrReserved) })
 		return false
 	}
+	s.entrance.Lock()
+	defer s.entrance.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.conns) >= s.cfg.Clients || s.ctx.Err() != nil {
@@ -174,6 +177,7 @@ func (s *Server) admit(c *conn) bool {
 }
 
 func (s *Server) forget(c *conn) {
+	c.interrupt(ErrClosed)
 	_ = c.raw.Close()
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"maps"
 	"net"
 	"os"
@@ -38,11 +39,15 @@ const (
 	refuseTime = time.Second
 	// slowLingerTime replaces lingerTime after replies that the client may need longer to receive.
 	slowLingerTime = 2 * time.Second
-	// holdTime limits how long a stopping Sentinel keeps clients from asking the next one.
-	holdTime = finishTime + refuseTime
+	// holdTime limits how long a stopping Sentinel lets commands run while it keeps clients from asking the next one.
+	// It is all the time that a node gives its gateways.
+	holdTime = 7 * time.Second
 	// unreadyHoldTime does the same for a node that is not ready. It is short, because the node may be cut off, and then
 	// cannot finish any write.
 	unreadyHoldTime = time.Second
+	// releaseTime limits each further wait of a Sentinel. It is only reached if a client does not read, or a command
+	// cannot be interrupted.
+	releaseTime = 2 * time.Second
 	// abortTime is how long interrupted commands have to send their errors.
 	abortTime = 500 * time.Millisecond
 	// drainPoll is how often Shutdown checks whether the connections have ended.
@@ -50,6 +55,9 @@ const (
 )
 
 const errStopping = resp.Error("TRYAGAIN the node is closing this connection; the command was not executed")
+
+// errInterrupted is the cause when a Sentinel interrupts a command, so that its clients can move to another node.
+var errInterrupted = fmt.Errorf("%w this connection", ErrClosed)
 
 // errDraining interrupts the wait for a command, because the connection must drain.
 var errDraining = errors.New("the connection is draining")
@@ -62,9 +70,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	all := func(*conn) bool { return true }
 	s.awaitConns(ctx, all)
 	s.stop(ErrClosed)
-	abort, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTime)
-	defer cancel()
-	s.awaitConns(abort, all)
+	s.awaitConnsFor(context.WithoutCancel(ctx), abortTime, all)
 	return errors.Join(err, s.Close())
 }
 
@@ -84,10 +90,18 @@ func (s *Server) awaitConns(ctx context.Context, busy func(*conn) bool) {
 	}
 }
 
+// awaitConnsFor is awaitConns with a time limit.
+func (s *Server) awaitConnsFor(ctx context.Context, limit time.Duration, busy func(*conn) bool) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	s.awaitConns(ctx, busy)
+}
+
 // drainAll sets a flag that makes the server unhealthy, and tells the open connections to drain.
 //
 // When go-redis or node-redis learns of another master, it closes its connections to this one and resends their
-// commands. So its questions stay unanswered until those commands have their replies, or for up to maxHold.
+// commands. So its questions stay unanswered until those commands have their replies. After maxHold, they are
+// interrupted: an error tells the caller that the outcome is unknown, but a resent write may be applied twice.
 func (s *Server) drainAll(ctx context.Context, reason *atomic.Bool, maxHold time.Duration) {
 	s.hold.Lock() // first, so that a client that sees the flag is held
 	defer s.hold.Unlock()
@@ -100,9 +114,23 @@ func (s *Server) drainAll(ctx context.Context, reason *atomic.Bool, maxHold time
 	if !s.sentinel.used.Load() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, maxHold)
-	defer cancel()
-	s.awaitConns(ctx, func(c *conn) bool { return c.draining.Load() != nil && !c.answered.Load() })
+	unanswered := func(c *conn) bool { return c.draining.Load() != nil && !c.answered.Load() }
+	s.awaitConnsFor(ctx, maxHold, unanswered)
+	for _, c := range s.connections() {
+		if unanswered(c) {
+			c.interrupt(errInterrupted)
+		}
+	}
+	s.awaitConnsFor(s.ctx, releaseTime, unanswered)
+}
+
+// drainUnready drains the connections of a node that is not ready. New ones wait until the subscribers have left:
+// node-redis reconnects at once, and would have unanswered commands again when its subscription ends.
+func (s *Server) drainUnready() {
+	s.entrance.Lock()
+	defer s.entrance.Unlock()
+	s.drainAll(s.ctx, &s.sentinel.unready, unreadyHoldTime)
+	s.awaitConnsFor(s.ctx, releaseTime, func(c *conn) bool { return c.monitors.Load() })
 }
 
 // awaitRelease waits until drainAll no longer holds clients.
@@ -131,7 +159,7 @@ func (c *conn) wake() {
 
 // finish drains the connection, in rounds.
 func (c *conn) finish() {
-	if c.monitors {
+	if c.monitors.Load() {
 		c.holdBack() // node-redis looks for another master when its subscription ends
 	}
 	c.finishing = time.Now()
@@ -209,7 +237,7 @@ func (c *conn) withhold() (bulk bool) {
 // refuses reports whether the connection drains and executes no more commands.
 func (c *conn) refuses() bool {
 	since := c.draining.Load()
-	return c.refusing || since != nil && time.Since(*since) > finishTime
+	return c.refusing || since != nil && (time.Since(*since) > finishTime || c.ctx.Err() != nil)
 }
 
 // closeWrite ends the stream of replies, and discards input until the client closes or pauses. Closing a socket with

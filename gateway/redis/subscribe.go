@@ -76,7 +76,7 @@ func subscribe(c *conn, args [][]byte, kind int) error {
 	for i, name := range args[1:] {
 		all := c.s.databasesOf(name, kind)
 		if len(all) == 0 && isSentinelChannel(name, kind) {
-			c.monitors = true
+			c.monitors.Store(true)
 			c.s.useSentinel()
 			continue
 		}
