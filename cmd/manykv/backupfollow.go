@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cmd/internal/backup"
 	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/cmd/internal/server"
 	"github.com/manykv/manykv/cmd/internal/terminal"
 	"github.com/manykv/manykv/internal/config"
 	"github.com/manykv/manykv/kv"
@@ -78,9 +80,10 @@ func serveMetrics(addr string, registry *prometheus.Registry) (stop func(), err 
 	const timeout = 10 * time.Second
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4}))
-	server := &http.Server{Handler: mux, ReadTimeout: timeout, WriteTimeout: timeout}
-	go func() { _ = server.Serve(l) }() // a failure shows as missing metrics, and must not end the backup
-	return func() { _ = server.Close() }, nil
+	metrics := &http.Server{Handler: mux, ReadTimeout: timeout, WriteTimeout: timeout}
+	server.LimitConnections(metrics, slog.New(slog.DiscardHandler)) // its only page is never refused
+	go func() { _ = metrics.Serve(l) }() // a failure shows as missing metrics, and must not end the backup
+	return func() { _ = metrics.Close() }, nil
 }
 
 // listBackups prints which moments can be restored from a directory.
