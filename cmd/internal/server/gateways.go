@@ -139,7 +139,9 @@ func (s *Server) serveRedis(node *cluster.Node, l net.Listener, answers *memory.
 		cfg.TLS = node.GatewayTLS()
 	}
 	if !c.RedisOpen {
-		l = &protectedListener{Listener: l, users: node.HasUsers, starting: node.Starting, tls: c.RedisTLS, logger: s.Logger, open: cmp.Or(c.chartValue("redis_open"), "redis_open")}
+		// Without a map, as while it waits for its replacement, a node cannot know whether there are users.
+		starting := func() bool { return node.Starting() || node.Coordinator().Map() == nil }
+		l = &protectedListener{Listener: l, users: node.HasUsers, starting: starting, tls: c.RedisTLS, logger: s.Logger, open: cmp.Or(c.chartValue("redis_open"), "redis_open")}
 	}
 	gateway, err := redis.Open(cfg, l)
 	if err != nil {
