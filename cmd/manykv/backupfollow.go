@@ -82,7 +82,7 @@ func serveMetrics(addr string, registry *prometheus.Registry) (stop func(), err 
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4}))
 	metrics := &http.Server{Handler: mux, ReadTimeout: timeout, WriteTimeout: timeout}
 	server.LimitConnections(metrics, slog.New(slog.DiscardHandler)) // its only page is never refused
-	go func() { _ = metrics.Serve(l) }() // a failure shows as missing metrics, and must not end the backup
+	go func() { _ = metrics.Serve(l) }()                            // a failure shows as missing metrics, and must not end the backup
 	return func() { _ = metrics.Close() }, nil
 }
 
