@@ -31,14 +31,11 @@ type FailedWrite struct {
 // resolve retries the writes of a call whose outcome is unknown, for up to Config.Timeout. It
 // returns the error with the outcomes known then.
 func (w *Writer) resolve(err error) error {
-	if !errors.Is(err, kv.ErrUnknown) {
+	if batch, ok := errors.AsType[*kv.BatchError](err); !ok || batch.Call == 0 {
 		return err
 	}
-	_, now := w.b.c.Retry(context.Background(), err)
-	if _, told := errors.AsType[*kv.BatchError](now); now == nil || told {
-		return now
-	}
-	return err // the call cannot be retried
+	_, err = w.b.c.Retry(context.Background(), err)
+	return err
 }
 
 func omittedError(writes int) error {
