@@ -11,7 +11,11 @@
 // Config.JournalBytes, or 5/4 of what raft keeps if that is more.
 //
 // The package refuses to open a journal with a damaged frame, a missing record, or records after a
-// damaged one; the error names the record, offset and shard. It refuses to append below the first
+// damaged one; the error names the record, offset and shard. Before it changes anything, it also
+// verifies the pages of bbolt's files, all votes, the list of segments (verify.go) and the end of
+// the journal (watermark.go).
+//
+// It refuses to append below the first
 // index of a log and to delete from the middle of a log. After a write or sync has failed or hung,
 // it refuses to continue: every later change returns the same error, and Config.Fatal is called
 // once, because retrying a failed sync may report success for lost data. It never makes raft free

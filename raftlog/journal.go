@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -46,13 +47,26 @@ func openJournal(cfg Config, segmentBytes int) (journal, error) {
 	if err := checkKind(dir, cfg.Store); err != nil {
 		return nil, err
 	}
-	if cfg.Store == StoreBolt {
-		return openBolt(filepath.Join(dir, journalBolt))
+	watermark, err := readWatermark(dir)
+	if err != nil {
+		return nil, err
 	}
-	disk := walDisk{files: walfs.New(), meta: &metadb.BoltMetaDB{}, sync: func() error {
-		return errors.Join(rewrite(filepath.Join(dir, metadb.FileName)), durable.Sync(dir))
-	}}
-	return openWAL(dir, disk, segmentBytes, cfg.Logger)
+	if err := verifyJournalFile(dir, cfg.Store, watermark); err != nil {
+		return nil, err
+	}
+	var j journal
+	if cfg.Store == StoreBolt {
+		j, err = openBolt(filepath.Join(dir, journalBolt), watermark)
+	} else {
+		disk := walDisk{files: walfs.New(), meta: &metadb.BoltMetaDB{}, sync: func() error {
+			return errors.Join(rewrite(filepath.Join(dir, metadb.FileName)), durable.Sync(dir))
+		}}
+		j, err = openWAL(dir, disk, watermark, segmentBytes, cfg.Logger)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &watermarked{journal: j, path: filepath.Join(dir, watermarkFile)}, nil
 }
 
 // checkKind fails if dir has a journal of a kind other than store. Opening an empty journal next to
@@ -88,7 +102,7 @@ type walDisk struct {
 // then fails. The successor answers others based on that data, so it must be made durable first
 // (rewrite). This function does so for file names and metadata, because raft-wal syncs the directory
 // only when it creates a segment itself; repairTail does so for records.
-func openWAL(dir string, disk walDisk, segmentBytes int, logger *slog.Logger) (*wal.WAL, error) {
+func openWAL(dir string, disk walDisk, watermark uint64, segmentBytes int, logger *slog.Logger) (*wal.WAL, error) {
 	if seededbug.On(seededbug.JournalNotSynced) {
 		disk.files = unsynced{disk.files}
 	}
@@ -97,10 +111,13 @@ func openWAL(dir string, disk walDisk, segmentBytes int, logger *slog.Logger) (*
 		if err != nil {
 			return nil, err
 		}
+		if err := verifySegments(dir, disk.files, state); err != nil {
+			return nil, err
+		}
 		if err := disk.sync(); err != nil {
 			return nil, err
 		}
-		if err := repairTail(dir, disk, state); err != nil {
+		if err := repairTail(dir, disk, state, watermark); err != nil {
 			return nil, err
 		}
 		return wal.Open(dir, wal.WithMetaStore(disk.meta), wal.WithSegmentFiler(segment.NewFiler(dir, segmentFiles{disk.files})),
@@ -124,8 +141,17 @@ func errorsOnly(logger *slog.Logger) hclog.Logger {
 }
 
 // openBolt opens the bbolt journal at path.
-func openBolt(path string) (*raftboltdb.BoltStore, error) {
+func openBolt(path string, watermark uint64) (*raftboltdb.BoltStore, error) {
 	if err := prepareBolt(path); err != nil {
+		return nil, err
+	}
+	// Opening the file for writing commits a transaction, which could overwrite the missing records.
+	reader, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: readOnlyOptions()})
+	if err != nil {
+		return nil, err
+	}
+	last, err := reader.LastIndex()
+	if err := cmp.Or(err, checkEnd(last, watermark), reader.Close()); err != nil {
 		return nil, err
 	}
 	return openBoltFile(path)

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	walfs "github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/segment"
 )
 
@@ -38,34 +40,54 @@ func (d *Damage) Unwrap() error { return d.First }
 // because the record that replaced them is damaged. detached is set for an entry unless it
 // certainly follows the one visited before it. A committed entry is never replaced, so if the entry
 // at the preceding index is committed, a detached entry does follow it.
-func Salvage(cfg Config, visit func(shard uint32, e *raft.Log, detached bool) error) error {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // bbolt maps its file, which may be too short
+func Salvage(cfg Config, visit func(shard uint32, e *raft.Log, detached bool) error) (err error) {
+	dir := filepath.Join(cfg.Dir, journalDir)
+	watermark, err := readWatermark(dir)
+	if err != nil {
+		return err
+	}
+	fileErr := verifyJournalFile(dir, cfg.Store, watermark)
+	if fileErr != nil { // bbolt may still find most records, or panic
+		defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // it maps its file, which may be too short
+		defer func() {
+			if p := recover(); p != nil {
+				err = fmt.Errorf("raftlog: %w; reading it failed: %v", fileErr, p)
+			}
+		}()
+	}
 	l, err := openReadOnly(cfg)
 	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, l.journal.Close()) }()
 	s := salvage{replay: replay{log: l}, ends: make(map[replica]logEnd), detached: make(map[entryID]bool)}
-	err = s.run(visit)
-	if err == nil && cfg.Store != StoreBolt {
-		s.note(checkWAL(filepath.Join(cfg.Dir, journalDir)))
+	if err := s.run(visit); err != nil {
+		return err
 	}
-	if err == nil && s.damage.Records > 0 {
-		err = &s.damage
+	var walErr error
+	if cfg.Store != StoreBolt {
+		walErr = checkWAL(dir)
 	}
-	return errors.Join(err, l.journal.Close())
+	last, err := l.journal.LastIndex()
+	s.note(cmp.Or(fileErr, walErr, err, checkEnd(last, watermark)))
+	if s.damage.Records > 0 {
+		return &s.damage
+	}
+	return nil
 }
 
-// checkWAL returns an error if anything follows the last intact record of the last segment, which
-// raft-wal takes for the end. Even a single record may have been acknowledged and damaged later.
+// checkWAL returns an error if the list of segments is damaged, or if anything follows the last intact
+// record of the last segment, which raft-wal takes for the end. Even a single record may have been
+// acknowledged and damaged later.
 func checkWAL(dir string) error {
 	state, err := loadState(dir)
+	if err == nil {
+		err = verifySegments(dir, walfs.New(), state)
+	}
 	if err != nil || len(state.Segments) == 0 {
 		return err
 	}
 	tail := state.Segments[len(state.Segments)-1]
-	if !tail.SealTime.IsZero() {
-		return nil
-	}
 	f, err := os.Open(filepath.Join(dir, segment.FileName(tail)))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // registered but not yet created

@@ -35,7 +35,7 @@ func TestDirectoryStaysSmall(t *testing.T) {
 		// Two files more than the journal, and one commit before each Reclaim.
 		StoreWAL: minJournalBytes + 2*minSegmentBytes + 2*minSegmentBytes,
 		// Free pages of the right number in a row have to be found.
-		StoreBolt: 2 * minJournalBytes,
+		StoreBolt: 2*minJournalBytes + watermarkBytes,
 	} {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()

@@ -52,27 +52,29 @@ func (c walCommit) end() int64 {
 // If the process ended after a segment was sealed but before it was replaced, the segment refuses
 // every further append, so repairTail completes the rotation. The remains of an unfinished append may
 // be mistaken for frames after the next, shorter append, so it overwrites them with zeros. A
-// damaged frame header silently ends the log there, so it returns an error if records follow one.
+// damaged frame header silently ends the log there, so it returns an error if records follow one,
+// or if the log ends below its watermark.
 //
 // The result is synced: an append that a killed process wrote but did not sync looks complete, and
 // readers would consider it durable.
-func repairTail(dir string, disk walDisk, state types.PersistentState) error {
+func repairTail(dir string, disk walDisk, state types.PersistentState, watermark uint64) error {
 	if len(state.Segments) == 0 {
-		return nil
+		return checkEnd(0, watermark)
 	}
 	tail := state.Segments[len(state.Segments)-1]
-	if !tail.SealTime.IsZero() {
-		return nil
-	}
 	name := segment.FileName(tail)
 	f, err := disk.files.OpenWriter(dir, name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // registered but not yet created: raft-wal creates it
+		// It may be registered but not yet created: raft-wal then creates it.
+		if err := checkEnd(tail.BaseIndex-1, watermark); err != nil {
+			return fmt.Errorf("segment %s is missing: %w", name, err)
+		}
+		return nil
 	}
 	if err != nil {
 		return err
 	}
-	last, err := repairSegment(f, tail.BaseIndex)
+	last, err := repairSegment(f, tail.BaseIndex, watermark)
 	if err := errors.Join(err, f.Close()); err != nil {
 		return fmt.Errorf("segment %s: %w", name, err)
 	}
@@ -105,9 +107,12 @@ func sealed(state types.PersistentState, last walCommit) types.PersistentState {
 // repairSegment zeroes what follows the last commit of a segment that starts with record base, and
 // returns that commit. It writes the commit again, because its sync may have failed: see rewrite.
 // Earlier commits were synced before it began.
-func repairSegment(f types.WritableFile, base uint64) (walCommit, error) {
+func repairSegment(f types.WritableFile, base, watermark uint64) (walCommit, error) {
 	last, rest, err := checkTail(f, base)
 	if err != nil {
+		return last, err
+	}
+	if err := checkEnd(base+last.records-1, watermark); err != nil {
 		return last, err
 	}
 	clear(rest)

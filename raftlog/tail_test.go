@@ -108,7 +108,8 @@ func save(t testing.TB, sizes ...int) saved {
 	return s
 }
 
-// damaged returns a copy of the directory with another content of the segment.
+// damaged returns a copy of the directory with another content of the segment. It has no
+// watermark, as may happen after a power cut.
 func (s saved) damaged(t testing.TB, content []byte) Config {
 	t.Helper()
 	cfg := Config{Dir: t.TempDir(), Fatal: noFatal(t)}
@@ -119,6 +120,7 @@ func (s saved) damaged(t testing.TB, content []byte) Config {
 	if err := os.WriteFile(path, content, 0o644); err != nil {
 		t.Fatal(err)
 	}
+	testkit.Must(t, os.Remove(filepath.Join(cfg.Dir, journalDir, watermarkFile)))
 	return cfg
 }
 

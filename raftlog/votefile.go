@@ -22,6 +22,8 @@ type stableValue struct{ key, value []byte }
 func openVoteFile(path string, readOnly bool) (voteFile, error) {
 	options := boltOptions()
 	options.ReadOnly, options.NoSync = readOnly, seededbug.On(seededbug.VotesNotSynced)
+	// The freelist is short, and lets verifyVotes notice a reference to an outdated page.
+	options.NoFreelistSync = false
 	db, err := bbolt.Open(path, 0o600, options)
 	return voteFile{db}, err
 }

@@ -84,7 +84,7 @@ type Votes struct {
 	closeErr error // written inside closing
 }
 
-// OpenVotes opens the vote file, and creates it if it does not exist.
+// OpenVotes verifies and opens the vote file, and creates it if it does not exist.
 func OpenVotes(cfg VotesConfig) (*Votes, error) {
 	if cfg.Path == "" {
 		return nil, errors.New("raftlog: votes: Path is empty, want a file")
@@ -93,6 +93,9 @@ func OpenVotes(cfg VotesConfig) (*Votes, error) {
 		return nil, fmt.Errorf("raftlog: votes: %w", err)
 	}
 	if err := prepareBolt(cfg.Path); err != nil {
+		return nil, fmt.Errorf("raftlog: open votes %s: %w", cfg.Path, err)
+	}
+	if err := verifyVotes(cfg.Path); err != nil {
 		return nil, fmt.Errorf("raftlog: open votes %s: %w", cfg.Path, err)
 	}
 	store, err := openVoteFile(cfg.Path, false)
