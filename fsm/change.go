@@ -43,14 +43,10 @@ func (d *Data) changeOne(b *rowBatch, e *Entry, w *kv.Write, key, value []byte) 
 	}
 	at := d.pairKey(w.Bucket, key)
 	var old Pair
-	switch {
-	case w.Do == kv.ChangeTTL:
-		old, err = d.readPair(b, at)
-	case w.Do == kv.ChangeDelete, w.TTL == kv.KeepTTL:
-		old, err = d.readHead(b, at)
-	}
-	if err != nil {
-		return false, err
+	if w.Do == kv.ChangeTTL || w.Do == kv.ChangeDelete || w.TTL == kv.KeepTTL {
+		if old, err = d.readPair(b, at, w.Do == kv.ChangeTTL); err != nil {
+			return false, err
+		}
 	}
 	switch {
 	case w.Do == kv.ChangeSet:

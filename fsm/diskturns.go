@@ -64,7 +64,7 @@ func (l *largeRow) decay() {
 }
 
 // largeBlock is the largest block that the store has recently read or written. Any read may have to load
-// such a block: small rows share it, and a Bloom filter has false positives for 1 % of other keys.
+// such a block: small rows may share it, and a Bloom filter has false positives for 1 % of other keys.
 type largeBlock struct{ last atomic.Pointer[seenBlock] }
 
 type seenBlock struct {

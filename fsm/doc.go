@@ -39,7 +39,8 @@
 // The table has the most that each kind takes, with any data within the limits. Memory is what the entry holds
 // besides the store's caches, buffers and memtables. Disk is what it writes before compactions, including index
 // rows. Time grows with the bytes that it reads and writes. A lookup reads one block of each table that may
-// have the key, and a new TTL looks its key up as often as three times. Sizes are in MiB.
+// have the key, and a command looks each key up once (lookup.go). Only new TTLs for more than 4 MiB of values
+// read them as often as three times. Sizes are in MiB.
 //
 //	entry                       memory  disk  reads                      bounded by
 //	set, delete                     32     8  32 deleted pairs, 24 MiB   kv.MaxCommandBytes

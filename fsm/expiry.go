@@ -166,13 +166,16 @@ func decodeFiled(key, row []byte) (filedExpiry, error) {
 // another expiry by now, that one has its own row.
 func (d *Data) settle(b *rowBatch, f *filedExpiry) error {
 	at := d.pairKey(f.bucket, f.key)
-	stored, err := pebblerow.Get(b, at)
-	if err != nil || stored == nil {
+	var p Pair
+	err := d.store.lookupPair(b, at, func(stored []byte) (err error) {
+		if stored != nil {
+			p, err = splitPair(stored)
+			p.Value = nil // it belongs to Pebble
+		}
 		return err
-	}
-	p, err := splitPair(stored)
+	})
 	switch {
-	case err != nil || p.End != f.expiry:
+	case err != nil || !p.Found() || p.End != f.expiry:
 		return err
 	case p.expiredBy(d.rec.time):
 		return b.expire(at)

@@ -87,12 +87,15 @@ func isPairDeletion(key, value []byte) bool {
 func (s *Store) noteDeleted(keys [][]byte) {
 	stride, read := (len(keys)+maxSamples-1)/maxSamples, 0
 	for i := 0; i < len(keys); i += stride {
-		value, closer, err := s.db.Get(keys[i])
-		if err != nil { // usually not found; Pebble reports damage itself
+		bytes := 0
+		err := s.lookupPair(s.db, keys[i], func(row []byte) error {
+			bytes = len(row)
+			return nil
+		})
+		if err != nil || bytes == 0 { // Pebble reports damage itself
 			continue
 		}
-		bytes := len(keys[i]) + len(value)
-		_ = closer.Close() // only releases the value
+		bytes += len(keys[i])
 		read += bytes
 		if read > maxSampledBytes {
 			stride = len(keys) // the rest probably has rows like this one

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/manykv/manykv/fsm/internal/pebblefs"
 	"github.com/manykv/manykv/internal/durable"
 )
 
@@ -18,6 +19,9 @@ func RemoveLeftovers(dir string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
+	if err := pebblefs.VerifyManifest(s.fs, dir); err != nil { // a read-only store opens anyway
+		return fmt.Errorf("fsm: %w", err)
+	}
 	levels, err := s.db.SSTables()
 	if err != nil {
 		return fmt.Errorf("fsm: listing tables: %w", err)

@@ -37,6 +37,10 @@ const (
 	// read, checked, and allocated on Go's heap. With 2 KiB, reads are no faster and scans are slower.
 	tableBlock = 4 << 10
 
+	// minBlockPercent is how full a block must be to end before a row that does not fit. With Pebble's
+	// default of 90, small rows share the block of a large value, and reading one of them loads it all.
+	minBlockPercent = 1
+
 	// indexBlock is the size of the blocks of a table's index. It is small, because the indexes of a
 	// large store don't all fit into the block cache.
 	indexBlock = 16 << 10
@@ -109,6 +113,7 @@ func (s *Store) options() *pebble.Options {
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(filterBits)
 		o.Levels[i].BlockSize, o.Levels[i].IndexBlockSize = tableBlock, indexBlock
+		o.Levels[i].BlockSizeThreshold = minBlockPercent
 		o.TargetFileSizes[i] = s.cfg.tableSize(compactedTableBytes)
 	}
 	o.TargetFileSizes[0] = s.cfg.tableSize(flushedTableBytes)
@@ -179,6 +184,12 @@ func (s *Store) backgroundError(err error) {
 
 // openPebble opens Pebble, unless the store fails first: Pebble's Open retries some errors forever.
 func (s *Store) openPebble(options *pebble.Options) (*pebble.DB, error) {
+	if err := pebblefs.VerifyManifest(s.cfg.FS, s.cfg.Dir); err != nil {
+		if !s.cfg.ReadOnly {
+			return nil, err
+		}
+		s.damaged(err) // an earlier state may still be readable
+	}
 	type result struct {
 		db  *pebble.DB
 		err error

@@ -68,7 +68,7 @@ func (d *Data) completeValue(b *rowBatch, e *Entry, w *kv.Write, c *call, key, r
 	var old Pair
 	if w.TTL == kv.KeepTTL {
 		var err error
-		if old, err = d.readHead(b, at); err != nil {
+		if old, err = d.readPair(b, at, false); err != nil {
 			return Result{}, err
 		}
 	}

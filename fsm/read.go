@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/seededbug"
@@ -109,6 +110,7 @@ type partRead struct {
 	wanted int64            // turns to wait for
 	copies []byte           // memory for rows
 	items  []valuecache.Item
+	credit *pebblerow.FilterCredit
 
 	touched uint64 // receives what Touch reads, so that the compiler keeps the reads
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 )
 
 // A key in the operating system's page cache takes some ten microseconds, and more goroutines would
@@ -53,7 +55,7 @@ func (r *partRead) readAhead(q *Read, part int) {
 		})
 		later.end()
 	}
-	r.Data.store.prefetch(keys, min(len(keys)-1, MaxReadBytes/max(1, int(r.largeRow().Load()))))
+	r.Data.store.prefetch(keys, r.credit, min(len(keys)-1, MaxReadBytes/max(1, int(r.largeRow().Load()))))
 }
 
 // appendUnknown appends the disk keys of the pairs that are not known yet.
@@ -68,19 +70,19 @@ func (r *partRead) appendUnknown(keys [][]byte) [][]byte {
 
 // prefetch reads keys and discards the rows, in the caller's turn and in as many others as are free, up to a
 // limit. It stops after as many bytes as a read returns. The caller meets any errors itself.
-func (s *Store) prefetch(keys [][]byte, helpers int) {
+func (s *Store) prefetch(keys [][]byte, credit *pebblerow.FilterCredit, helpers int) {
 	slices.SortFunc(keys, func(a, b []byte) int { return bytes.Compare(b, a) }) // see fromPebble
 	s.disk.ReadingAhead.Add(1)
 	defer s.disk.ReadingAhead.Add(-1)
 	var next, loaded atomic.Int64
 	work := func() {
-		it, err := s.db.NewIter(s.forPairs())
+		it, err := s.db.NewIter(new(pebblerow.Options(credit)))
 		if err != nil {
 			return
 		}
 		defer it.Close() //nolint:errcheck // see above
 		for i := next.Add(1) - 1; i < int64(len(keys)) && loaded.Load() <= MaxReadBytes; i = next.Add(1) - 1 {
-			row, _ := seekRow(it, keys[i])
+			row, _ := pebblerow.Seek(it, keys[i], credit)
 			loaded.Add(int64(len(row)))
 		}
 	}

@@ -5,13 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
-
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/valuecache"
 )
-
-// filterShare is the fraction of the block cache that filters may use.
-const filterShare = 3
 
 // pin copies the rows that were found in memory, and opens an iterator for the others. The shard is
 // locked, so together they are one state. It returns the shard's area in that state.
@@ -42,7 +38,8 @@ func (r *partRead) pin() (a *area, err error) {
 	}
 	clear(r.rows[r.count:])
 	r.epoch = d.buffer.epoch
-	if r.it, a, err = d.iterate(d.store.forPairs()); err == nil {
+	r.credit = d.store.filterCredit(r.bucket)
+	if r.it, a, err = d.iterate(new(pebblerow.Options(r.credit))); err == nil {
 		r.keys.space, r.since = a.space, d.store.reads.Begin()
 	}
 	return a, err
@@ -126,48 +123,14 @@ func (r *partRead) seek(q *Read, part, i int) ([]byte, error) {
 	}
 	waits := &r.Data.store.disk.Waits
 	before := waits.Load()
-	row, err := seekRow(r.it, r.diskKey(i))
+	row, err := pebblerow.Seek(r.it, r.diskKey(i), r.credit)
+	if err == nil && row != nil && len(row) == 0 { // it would pass for a missing pair
+		_, err = splitPair(row)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("fsm: reading shard %d: %w", r.Data.shard, err)
 	}
 	q.pace.note(waits.Load() != before)
 	r.largeRow().note(len(row))
 	return row, nil
-}
-
-// seekRow reads the row of a pair, or returns nil. Pebble's default comparer uses the whole key as its
-// prefix, so a prefix seek finds exactly this key.
-func seekRow(it *pebble.Iterator, key []byte) ([]byte, error) {
-	if !it.SeekPrefixGE(key) {
-		return nil, it.Error()
-	}
-	row, err := it.ValueAndErr()
-	if err == nil && len(row) == 0 { // it would pass for a missing pair
-		_, err = splitPair(row)
-	}
-	return row, err
-}
-
-// forPairs returns the options of an iterator for seekRow.
-func (s *Store) forPairs() *pebble.IterOptions {
-	return &pebble.IterOptions{UseL6Filters: s.filtersFit.Load()}
-}
-
-// reviewFilters decides whether reads use the filters of the last level, which has most keys. A filter
-// saves reading a block for a key that is not there. But if the filters don't stay in the block cache,
-// every key costs reading one, which is fifty times as large.
-func (s *Store) reviewFilters() error {
-	if err := s.acquire(); err != nil {
-		return err
-	}
-	defer s.release()
-	levels, err := s.db.SSTables()
-	var rows uint64
-	for _, level := range levels {
-		for i := range level {
-			rows += level[i].TableStats.NumEntries
-		}
-	}
-	s.filtersFit.Store(rows*filterBits/8 <= uint64(s.cfg.CacheBytes/filterShare))
-	return err
 }

@@ -200,7 +200,7 @@ func TestFiltersAreUsedOnlyIfTheyFit(t *testing.T) {
 			}
 			synctest.Wait()
 			tend(t, s)
-			if s.forPairs().UseL6Filters != want {
+			if s.filtersFit.Load() != want {
 				t.Errorf("with %d pairs and room for the filters of 1000, they are used: %v", 600*(1+bucket), !want)
 			}
 		}

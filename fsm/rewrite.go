@@ -40,7 +40,6 @@ func rewritePair(b *rowBatch, at []byte, stamp, expiry uint64, value []byte) err
 	if b.heads == nil {
 		b.heads = make(map[string][]byte)
 	}
-	delete(b.large, string(at))
 	head := make([]byte, versionBytes+expiryBytes) // the length that events expect
 	putPairHead(head, stamp, expiry)
 	b.heads[string(at)] = head[:pairRowBytes(expiry)]
@@ -137,19 +136,16 @@ func (s *Store) rewriteNext(shard, space sharding.Shard, rec *record) error {
 }
 
 // replaceHead adds a stored pair to a batch, with another head.
-func (s *Store) replaceHead(b *pebble.Batch, at, head []byte) (err error) {
-	stored, closer, err := s.db.Get(at)
-	if err != nil {
-		return fmt.Errorf("reading pair %.64x: %w", at, err)
-	}
-	defer func() { err = errors.Join(err, closer.Close()) }()
-	p, err := splitPair(stored)
-	if err != nil {
-		return err
-	}
-	op := b.SetDeferred(len(at), len(head)+len(p.Value))
-	copy(op.Key, at)
-	copy(op.Value, head)
-	copy(op.Value[len(head):], p.Value)
-	return op.Finish()
+func (s *Store) replaceHead(b *pebble.Batch, at, head []byte) error {
+	return s.lookupPair(s.db, at, func(stored []byte) error {
+		p, err := splitPair(stored) // also fails if the pair is missing
+		if err != nil {
+			return fmt.Errorf("reading pair %.64x: %w", at, err)
+		}
+		op := b.SetDeferred(len(at), len(head)+len(p.Value))
+		copy(op.Key, at)
+		copy(op.Value, head)
+		copy(op.Value[len(head):], p.Value)
+		return op.Finish()
+	})
 }

@@ -27,7 +27,7 @@ type rowBatch struct {
 	copied    int               // size of the stored values that it writes again; see rewrite.go
 	maxCopied int               // the limit of copied
 	heads     map[string][]byte // new heads, by disk key, of pairs that are rewritten after the batch; usually nil
-	large     map[string]Pair   // large pairs that commands have read, without their values; see readHead
+	stored    storedRows        // the rows that commands have looked up
 
 	items []valuecache.Item // memory for writeThrough
 
@@ -49,6 +49,9 @@ type batchEntry struct {
 
 // begin records that the rows of another entry follow.
 func (b *rowBatch) begin(e *Entry, shardTime uint64) {
+	if len(b.stored.byKey) > maxBatchRows { // entries that write nothing never fill the batch
+		b.stored = storedRows{}
+	}
 	mark := Mark{Index: e.Index, Time: shardTime}
 	if e.Time != 0 {
 		mark.Term = e.Term
@@ -108,9 +111,8 @@ func (b *rowBatch) finish(op *pebble.DeferredBatchOp, set bool) error {
 		r.Value = op.Value[:len(op.Value):len(op.Value)]
 	}
 	b.rows = append(b.rows, r)
-	if b.heads != nil || b.large != nil {
+	if b.heads != nil {
 		delete(b.heads, string(op.Key))
-		delete(b.large, string(op.Key))
 	}
 	return op.Finish() // updates the index of an indexed batch
 }
@@ -157,7 +159,7 @@ func (b *rowBatch) bufferable(share int) bool {
 
 // forgetRows releases the memory of the rows, and keeps part of the list for the next batch.
 func (b *rowBatch) forgetRows() {
-	b.heads, b.large = nil, nil
+	b.heads, b.stored = nil, storedRows{}
 	clear(b.items)
 	clear(b.rows)
 	if cap(b.rows) > maxBatchRows {

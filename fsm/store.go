@@ -20,6 +20,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/blockcache"
 	"github.com/manykv/manykv/fsm/internal/openreads"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/valuecache"
 	"github.com/manykv/manykv/internal/group"
 	"github.com/manykv/manykv/internal/signal"
@@ -48,6 +49,7 @@ type Store struct {
 	disk         pebblefs.Activity
 	largeBlock   largeBlock
 	largeRows    [largeRowBuckets]largeRow
+	credits      [largeRowBuckets]pebblerow.FilterCredit
 	filtersFit   atomic.Bool // see reviewFilters
 	diskTurns    *semaphore.Weighted
 	listings     *semaphore.Weighted // see listingTurns; taken before diskTurns

@@ -1,13 +1,10 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"fmt"
 	"math"
 	"strconv"
 
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
-	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -21,7 +18,7 @@ const maxNumber = len("-9223372036854775808")
 func (d *Data) increment(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 	key, _, _ := w.Next()
 	at := d.pairKey(w.Bucket, key)
-	old, err := d.readPair(b, at)
+	old, err := d.readPair(b, at, true)
 	if err != nil {
 		return Result{}, err
 	}
@@ -53,7 +50,7 @@ func (d *Data) swap(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 // expect returns kv.ErrConflict and the current version if the pair at a disk key does not have the
 // version want.
 func (d *Data) expect(b *rowBatch, at []byte, want uint64) (Result, error) {
-	p, err := d.readHead(b, at)
+	p, err := d.readPair(b, at, false)
 	if err != nil || p.Version == want || p.Stamp() == want { // released clients take a stamp for the version
 		return Result{}, err
 	}
@@ -65,57 +62,6 @@ func (d *Data) pairKey(bucket uint64, key []byte) []byte {
 	at := make([]byte, pairBytes+len(key))
 	putPairKey(at, d.space(), bucket, sharding.Hash(bucket, key), key)
 	return at
-}
-
-// readHead is readPair without the value. It reads a large value only once for each batch, however often a
-// command names its key.
-func (d *Data) readHead(b *rowBatch, at []byte) (Pair, error) {
-	if p, read := b.large[string(at)]; read {
-		return p.seenAt(d.rec.time), nil
-	}
-	stored, err := d.currentRow(b, at)
-	if err != nil || stored == nil {
-		return Pair{}, err
-	}
-	p, err := splitPair(stored)
-	p.Value = nil
-	if len(stored) > tableBlock && err == nil {
-		if b.large == nil {
-			b.large = make(map[string]Pair)
-		}
-		b.large[string(at)] = p
-	}
-	return p.seenAt(d.rec.time), err
-}
-
-// readPair reads a pair, including the changes of the batch.
-func (d *Data) readPair(b *rowBatch, at []byte) (Pair, error) {
-	stored, err := d.currentRow(b, at)
-	if err != nil || stored == nil {
-		return Pair{}, err
-	}
-	p, err := splitPair(stored)
-	return p.seenAt(d.rec.time), err
-}
-
-// currentRow returns the row of a pair from the batch, memory or Pebble; nil if there is none. It
-// ignores ranges that the batch deletes, because no command reads a bucket that has been dropped.
-func (d *Data) currentRow(b *rowBatch, at []byte) ([]byte, error) {
-	if value, found := b.find(rowtable.Hash(at), at); found {
-		return value, nil
-	}
-	keys := [...]string{string(at[pairBytes:])}
-	r := newPartRead(Part{d, keys[:]}, binary.BigEndian.Uint64(at[shardBytes:]))
-	defer r.end()
-	var value []byte
-	err := r.inMemory(func() error {
-		value = append(value, r.rows[0]...)
-		return nil
-	})
-	if len(r.unknown) == 0 {
-		return value, err
-	}
-	return pebblerow.Get(d.store.db, at)
 }
 
 // setPair writes a pair. The caller must also store a new expiry (putExpiry).

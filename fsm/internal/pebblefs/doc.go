@@ -5,4 +5,6 @@
 //   - Timed notices which reads wait for the disk, and lets reads ahead overlap.
 //   - SyncedManifest keeps a power cut from losing a new manifest.
 //   - ReadOnly creates no lock file.
+//
+// VerifyManifest finds the damage that Pebble would take for a torn write.
 package pebblefs

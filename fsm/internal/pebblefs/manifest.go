@@ -24,7 +24,28 @@ func (fs manifestFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 	if err := SyncDir(fs, fs.PathDir(name)); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return f, nil
+	return &manifestFile{File: f}, nil
+}
+
+// manifestFile refuses writes after a failed sync. That sync may have left a hole, and a record
+// after a hole counts as damage (VerifyManifest).
+type manifestFile struct {
+	vfs.File
+	syncErr error
+}
+
+func (f *manifestFile) Write(b []byte) (int, error) {
+	if f.syncErr != nil {
+		return 0, f.syncErr
+	}
+	return f.File.Write(b)
+}
+
+func (f *manifestFile) Sync() error {
+	if f.syncErr == nil {
+		f.syncErr = f.File.Sync()
+	}
+	return f.syncErr
 }
 
 // SyncDir makes the names in a directory durable.

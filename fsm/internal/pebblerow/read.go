@@ -9,22 +9,6 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// Get returns a copy of one of a machine's own rows, or nil if it does not exist.
-func Get(r pebble.Reader, key []byte) ([]byte, error) {
-	value, closer, err := r.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("fsm: reading row %x: %w", key, err)
-	}
-	value = append(make([]byte, 0, len(value)), value...)
-	if err := closer.Close(); err != nil {
-		return nil, fmt.Errorf("fsm: reading row %x: %w", key, err)
-	}
-	return value, nil
-}
-
 // Each calls visit, in order, for the rows of a machine whose keys begin with prefix. It passes
 // the rest of the key and the value, which are valid only until visit returns.
 func Each(r pebble.Reader, prefix []byte, visit func(name, value []byte) error) (err error) {

@@ -1,0 +1,113 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/fsm/internal/rowtable"
+)
+
+const (
+	// filterShare is the fraction of the block cache that filters may use.
+	filterShare = 3
+	// maxRememberedBytes limits the values that a batch remembers. It cannot copy more anyway.
+	maxRememberedBytes = maxCopiedBytes
+)
+
+// storedRows remembers the rows that a batch has looked up, as they were before the batch. A command may
+// check a key and then change it, or name it thousands of times.
+type storedRows struct {
+	byKey map[string]storedRow
+	bytes int // total size of the rows that have their values
+}
+
+type storedRow struct {
+	row      []byte // nil if the pair is missing
+	headOnly bool
+}
+
+func (s *storedRows) remember(at, row []byte) {
+	if s.byKey == nil {
+		s.byKey = make(map[string]storedRow)
+	}
+	const headBytes = versionBytes + expiryBytes
+	if len(row) > headBytes && s.bytes+len(row) > maxRememberedBytes {
+		s.byKey[string(at)] = storedRow{row: slices.Clone(row[:headBytes]), headOnly: true}
+		return
+	}
+	s.byKey[string(at)] = storedRow{row: row}
+	s.bytes += len(row)
+}
+
+// readPair reads a pair, including the changes of the batch. Unless needsValue is set, the value
+// may be cut short.
+func (d *Data) readPair(b *rowBatch, at []byte, needsValue bool) (Pair, error) {
+	row, err := d.currentRow(b, at, needsValue)
+	if err != nil || row == nil {
+		return Pair{}, err
+	}
+	p, err := splitPair(row)
+	return p.seenAt(d.rec.time), err
+}
+
+// currentRow returns the row of a pair from the batch, memory or Pebble; nil if there is none. It
+// ignores ranges that the batch deletes, because no command reads a bucket that has been dropped.
+func (d *Data) currentRow(b *rowBatch, at []byte, needsValue bool) (row []byte, err error) {
+	if value, found := b.find(rowtable.Hash(at), at); found {
+		return value, nil
+	}
+	if known, found := b.stored.byKey[string(at)]; found && (!known.headOnly || !needsValue) {
+		return known.row, nil
+	}
+	keys := [...]string{string(at[pairBytes:])}
+	r := newPartRead(Part{d, keys[:]}, binary.BigEndian.Uint64(at[shardBytes:]))
+	defer r.end()
+	err = r.inMemory(func() error {
+		row = append(row, r.rows[0]...)
+		return nil
+	})
+	onDisk := len(r.unknown) > 0
+	if onDisk {
+		err = d.store.lookupPair(d.store.db, at, func(stored []byte) error {
+			row = slices.Clone(stored)
+			return nil
+		})
+	}
+	if err == nil && (onDisk || len(row) > tableBlock) { // small rows in memory are as quick to find again
+		b.stored.remember(at, row)
+	}
+	return row, err
+}
+
+// lookupPair is pebblerow.Lookup for a pair.
+func (s *Store) lookupPair(from pebble.Reader, at []byte, visit func(row []byte) error) error {
+	return pebblerow.Lookup(from, at, s.filterCredit(spaceBucketOf(at).bucket), visit)
+}
+
+// filterCredit returns the credit for lookups in a bucket, or nil if all lookups use the filters.
+func (s *Store) filterCredit(bucket uint64) *pebblerow.FilterCredit {
+	if s.filtersFit.Load() {
+		return nil
+	}
+	return &s.credits[bucket%largeRowBuckets]
+}
+
+// reviewFilters finds out whether the filters of all tables fit into the block cache.
+func (s *Store) reviewFilters() error {
+	if err := s.acquire(); err != nil {
+		return err
+	}
+	defer s.release()
+	levels, err := s.db.SSTables()
+	var rows uint64
+	for _, level := range levels {
+		for i := range level {
+			rows += level[i].TableStats.NumEntries
+		}
+	}
+	s.filtersFit.Store(rows*filterBits/8 <= uint64(s.cfg.CacheBytes/filterShare))
+	return err
+}
