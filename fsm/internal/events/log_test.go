@@ -64,6 +64,22 @@ func TestSubscribersComeBack(t *testing.T) {
 	})
 }
 
+func TestAPollingWatcherDoesNotKeepOtherListsAlive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := new(Log)
+		read(l, "active/", 0)
+		read(l, "abandoned/", 0)
+		for range 30 {
+			time.Sleep(maxIdleTime / 10)
+			read(l, "active/", 0)
+			write(l, "other", []byte("x"))
+		}
+		if queued, kept := len(l.shared.idle), l.shared.buckets[1].find("abandoned/") != nil; queued != 1 || kept {
+			t.Errorf("%d lists are queued, and the abandoned one is kept: %t; want only the active one", queued, kept)
+		}
+	})
+}
+
 func TestADroppedBucketHasNoLists(t *testing.T) {
 	l := new(Log)
 	read(l, "", 0)

@@ -35,6 +35,7 @@ type sharedList struct {
 	subscribers map[*Subscription]struct{}
 	waiting     map[*Subscription]struct{} // the subscribers that no event has woken yet
 	left        time.Time                  // when the last subscriber left
+	queued      time.Time                  // the value of left when the list entered sharedIndex.idle, or zero
 }
 
 // eventMark tells where the events of an entry begin.
@@ -188,7 +189,7 @@ func (w *sharedIndex) leave(sub *Subscription) {
 	delete(s.subscribers, sub)
 	if len(s.subscribers) == 0 && !s.ended {
 		s.left = time.Now()
-		w.idle = append(w.idle, s)
+		w.queue(s)
 	}
 }
 
@@ -213,24 +214,38 @@ func (w *sharedIndex) add(bucket, index uint64, key, event []byte) {
 			s = newList(bucket, s.prefix, last)
 			l.prefixes[s.prefix] = s
 			s.left = time.Now()
-			w.idle = append(w.idle, s)
+			w.queue(s)
 		}
 		s.add(index, event)
 		w.bytes += len(event)
 	}
 }
 
+// queue has tidy look at a list later. A list is queued only once, although its subscribers leave
+// after every poll.
+func (w *sharedIndex) queue(s *sharedList) {
+	if s.queued.IsZero() {
+		s.queued = s.left
+		w.idle = append(w.idle, s)
+	}
+}
+
 // tidy drops lists that have had no subscribers for a while.
 func (w *sharedIndex) tidy() {
-	for len(w.idle) > 0 && time.Since(w.idle[0].left) > maxIdleTime {
+	for len(w.idle) > 0 && time.Since(w.idle[0].queued) > maxIdleTime {
 		s := w.idle[0]
 		w.idle[0] = nil
 		w.idle = w.idle[1:]
-		if s.ended || len(s.subscribers) > 0 || time.Since(s.left) <= maxIdleTime {
+		s.queued = time.Time{}
+		if s.ended || len(s.subscribers) > 0 {
+			continue
+		}
+		if time.Since(s.left) <= maxIdleTime {
+			w.queue(s)
 			continue
 		}
 		w.bytes -= len(s.data)
-		s.endAt(s.since) // the list may be in idle several times; once it has ended, tidy skips it
+		s.endAt(s.since)
 		keys := w.buckets[s.bucket]
 		keys.remove(s.prefix)
 		if len(*keys) == 0 {
