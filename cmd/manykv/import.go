@@ -68,16 +68,17 @@ column is a part of the value and sets no expiry.
 Pairs are sent in batches of at most 1,000 keys and 4 MiB. As many batches are in flight as
 the nodes can take, up to 32 MiB; --parallel sets a limit. A batch waits for earlier ones
 that have one of its keys, so the last value of a key wins. Failed batches are retried
-several times, even if their outcome is unknown, because writing the same content twice is
-harmless. The cluster may have lower limits (see max_value_bytes of 'manykv server'). If a
+several times, but no pair is applied twice. If an outcome stays unknown, the import
+fails. The cluster may have lower limits (see max_value_bytes of 'manykv server'). If a
 batch fails for good, all before it are imported, and some after it may be; for a file of
 pairs, the error lists their lines. With --parallel 1, nothing after it is sent.
 
 If the cluster's disks are full, which may last only for a compaction, the import says so and
-waits for up to --space-wait.
+waits for up to --space-wait. At a bucket's quota, it fails within seconds.
 
 --resume records the progress in STATE-FILE as batches complete. If the import fails or is
-killed, run the same command again to continue. It removes STATE-FILE when the import is
+killed, run the same command again to continue. That writes the unfinished batches again,
+even if other clients have changed their keys. It removes STATE-FILE when the import is
 complete. In a file of pairs, you may change the part not yet imported, for example to fix
 an invalid line. The command refuses to continue if the imported part has changed, or if
 the bucket was deleted and created again. The same holds for a directory of Parquet files.
