@@ -1,8 +1,8 @@
 package client
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/manykv/manykv/kv"
@@ -69,15 +69,19 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 // the sum; a missing key counts from 0. It returns kv.ErrInvalid and changes nothing if the value
 // is not such a number or the sum would overflow. Other errors are as for Set.
 //
-// Increment keeps the key's expiry and cannot set one, so it returns kv.ErrInvalid in a bucket from
-// Expiring.
+// An existing key keeps its expiry, and a new one gets the TTL of Expiring. Creating a key with a
+// TTL needs format version 12, and is otherwise kv.ErrInvalid.
 func (b *Bucket) Increment(ctx context.Context, key string, delta int64) (int64, error) {
-	if b.ttl != 0 {
-		return 0, fmt.Errorf("%w: Increment cannot set a TTL of %v; call it without Expiring, which keeps the key's expiry",
-			kv.ErrInvalid, b.ttl)
-	}
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
+	sum, err := b.c.write.IncrementFor(ctx, b.id, key, delta, b.ttl)
+	if b.ttl <= 0 || kv.CodeOf(err) != kv.CodeInvalid {
+		return sum, err
+	}
+	// The cluster may be too old for the TTL, which an existing key does not need.
+	if exists, readErr := b.Exists(ctx, key); !exists {
+		return 0, cmp.Or(readErr, err)
+	}
 	return b.c.write.Increment(ctx, b.id, key, delta)
 }
 

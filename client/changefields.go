@@ -14,7 +14,7 @@ func (b *Bucket) prepareChanges(changes []kv.Change) ([]kv.Change, error) {
 		return nil, err
 	}
 	for i := range changes {
-		if problem := b.ignoredField(&changes[i]); problem != "" {
+		if problem := ignoredField(&changes[i]); problem != "" {
 			return nil, fmt.Errorf("%w: the change of key %.64q has %s", kv.ErrInvalid, changes[i].Key, problem)
 		}
 	}
@@ -31,7 +31,7 @@ func (b *Bucket) prepareChanges(changes []kv.Change) ([]kv.Change, error) {
 }
 
 // ignoredField describes what would have no effect in a change, or returns "".
-func (b *Bucket) ignoredField(c *kv.Change) string {
+func ignoredField(c *kv.Change) string {
 	switch {
 	case c.Version != 0 && !c.Check:
 		return "a Version, which needs Check"
@@ -45,8 +45,6 @@ func (b *Bucket) ignoredField(c *kv.Change) string {
 		return "a Deadline, which needs a TTL"
 	case c.Do == kv.ChangeNothing && !c.Check:
 		return "neither Do nor Check"
-	case c.Do == kv.ChangeTTL && c.TTL == 0 && b.ttl != 0:
-		return "no TTL; set one, or remove the expiry without Expiring"
 	}
 	return ""
 }

@@ -32,11 +32,8 @@ func TestIgnoredArgumentsAreRefused(t *testing.T) {
 		invalid(name, err)
 		invalid(name, b.ChangeMany(ctx, []kv.Change{{Do: kv.ChangeSet}, c}))
 	}
-	_, err := b.Expiring(time.Hour).Increment(ctx, "k", 1)
-	invalid("expiring increment", err)
-	invalid("expiring without a TTL", b.Expiring(time.Hour).ChangeMany(ctx, []kv.Change{{Do: kv.ChangeTTL}}))
 	invalid("negative TTL", b.Expiring(-1).ChangeMany(ctx, []kv.Change{{Do: kv.ChangeSet}}))
-	_, err = b.c.SetUser(ctx, "ann", UserChange{NewSecret: true, EraseSecret: true})
+	_, err := b.c.SetUser(ctx, "ann", UserChange{NewSecret: true, EraseSecret: true})
 	invalid("new and erased secret", err)
 }
 

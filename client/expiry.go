@@ -12,8 +12,8 @@ import (
 // without a leader (during an election, or while a majority is lost) does not count. A TTL of 0
 // means that pairs never expire.
 //
-// Change and ChangeMany use the TTL for each kv.ChangeSet that has none of its own. Increment cannot
-// set a TTL, and a kv.ChangeTTL of 0 contradicts it, so both return kv.ErrInvalid.
+// Increment uses the TTL for a key that it creates. Change and ChangeMany use it for each
+// kv.ChangeSet that has none of its own; a kv.ChangeTTL keeps its meaning.
 //
 // In the original bucket, writing a pair removes its expiry; Increment keeps it.
 func (b *Bucket) Expiring(ttl time.Duration) *Bucket {

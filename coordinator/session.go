@@ -1,12 +1,14 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/cause"
@@ -100,11 +102,20 @@ func (w *writes) Remove(ctx context.Context, bucket uint64, keys []string) (remo
 // returns the sum. It returns kv.ErrInvalid if the value is not a number or the sum does not fit
 // into 64 bits. Other errors are as for SetMany.
 func (w *writes) Increment(ctx context.Context, bucket uint64, key string, delta int64) (int64, error) {
-	keys := []string{key}
-	if err := w.path.limits().CheckKeys(keys); err != nil {
+	return w.IncrementFor(ctx, bucket, key, delta, 0)
+}
+
+// IncrementFor is Increment with a TTL for a key that is missing; 0: it does not expire. Any other
+// TTL is kv.ErrInvalid before kv.IncrementForVersion.
+func (w *writes) IncrementFor(ctx context.Context, bucket uint64, key string, delta int64, ttl time.Duration) (int64, error) {
+	q := wire.BatchRequest{Op: wire.OpIncrement, Bucket: bucket, Keys: []string{key}, Delta: delta, TTL: ttl}
+	if err := cmp.Or(w.path.limits().CheckKeys(q.Keys), kv.CheckTTL(ttl)); err != nil {
 		return 0, err
 	}
-	sum, err := w.next().do(ctx, wire.BatchRequest{Op: wire.OpIncrement, Bucket: bucket, Keys: keys, Delta: delta})
+	if ttl != 0 {
+		q.Op = wire.OpIncrementFor
+	}
+	sum, err := w.next().do(ctx, q)
 	return int64(sum), err
 }
 

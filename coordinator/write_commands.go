@@ -56,6 +56,8 @@ func (k *packer) pack() {
 		switch {
 		case w.Op == wire.OpIncrement:
 			k.increment(n)
+		case w.Op == wire.OpIncrementFor:
+			k.add(kv.AppendIncrementFor(nil, k.origin(), w.Bucket, w.TTL, w.Keys[i], w.Delta), []int{i})
 		case w.Op == wire.OpDelete || w.Op == wire.OpRemove:
 			k.gather(n, len(w.Keys[i]))
 			k.keys = append(k.keys, w.Keys[i])

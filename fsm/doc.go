@@ -44,7 +44,7 @@
 //
 //	entry                       memory  disk  reads                      bounded by
 //	set, delete                     32     8  32 deleted pairs, 24 MiB   kv.MaxCommandBytes
-//	increment, swap                 16     1  one value                  kv.MaxValueBytes
+//	increment, increment-for, swap  16     1  one value                  kv.MaxValueBytes
 //	change: checks, deletes         32     8  values of 128 MiB          TouchedBytes
 //	change: new TTLs                32   136  values of 128 MiB          TouchedBytes; steps of 12 MiB (rewrite.go)
 //	cancel                           1     1  nothing                    kv.MaxCommandBytes

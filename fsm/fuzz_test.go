@@ -54,6 +54,7 @@ func FuzzApply(f *testing.F) {
 		kv.AppendDelete(nil, by(1, 2, 1), 1, []string{"a"}),
 		kv.AppendIncrement(nil, by(1, 1, 0), 1, "a", -3),
 		kv.AppendIncrement(nil, kv.Origin{}, 1, "a", 3),
+		kv.AppendIncrementFor(nil, kv.Origin{}, 1, kv.MaxTTL, "new", 3),
 		kv.AppendSwap(nil, by(1, 1, 0), 1, 2, kv.Pair{Key: "a", Value: []byte("2")}),
 		piece(by(1, 1, 0), 0, "ab"),
 		last(by(1, 1, 1), 2, "c"),

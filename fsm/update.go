@@ -14,7 +14,7 @@ import (
 // maxNumber is the maximum length of a 64-bit number in decimal.
 const maxNumber = len("-9223372036854775808")
 
-// increment adds to a number, which must be in canonical decimal form.
+// increment adds to a number, which must be in canonical decimal form. An existing pair keeps its expiry.
 func (d *Data) increment(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 	key, _, _ := w.Next()
 	at := d.pairKey(w.Bucket, key)
@@ -35,7 +35,14 @@ func (d *Data) increment(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {
 		return Result{Err: fmt.Errorf("%w: %d and %d overflow 64 bits", kv.ErrInvalid, n, w.Delta)}, nil
 	}
 	n += w.Delta
-	return Result{Value: uint64(n)}, setPair(b, at, e.Index, old.storedExpiry(), strconv.AppendInt(nil, n, 10))
+	expiry := old.storedExpiry()
+	if !old.Found() && w.TTL != 0 {
+		expiry = d.expiryAfter(w.TTL)
+		if err := d.putExpiry(b, w.Bucket, key, expiry); err != nil {
+			return Result{}, err
+		}
+	}
+	return Result{Value: uint64(n)}, setPair(b, at, e.Index, expiry, strconv.AppendInt(nil, n, 10))
 }
 
 func (d *Data) swap(b *rowBatch, e *Entry, w *kv.Write) (Result, error) {

@@ -173,7 +173,7 @@ func (d *Data) perform(b *rowBatch, e *Entry, c *call, refusal error) (Result, e
 		return Result{Err: refusal}, nil
 	case w.Kind == kv.KindCancel:
 		return d.cancel(b, &w, c)
-	case w.Kind == kv.KindIncrement:
+	case w.Kind.Increments():
 		return d.increment(b, e, &w)
 	case w.Kind == kv.KindSwap:
 		return d.swap(b, e, &w)

@@ -52,6 +52,8 @@ func everyKind(o kv.Origin, bucket uint64, p kv.Pair) map[kv.Kind][]byte {
 		kv.KindChange:    kv.AppendChange(nil, o, bucket, []kv.Change{{Key: p.Key, Do: kv.ChangeSet, Value: p.Value}}),
 		kv.KindLastFor:   kv.AppendLastFor(nil, o, bucket, 0, true, 1, time.Second, p),
 		kv.KindCancel:    kv.AppendCancel(nil, o, bucket, []string{p.Key}),
+
+		kv.KindIncrementFor: kv.AppendIncrementFor(nil, o, bucket, kv.MaxTTL, p.Key, 1),
 	}
 }
 

@@ -30,6 +30,7 @@ const CommandVersion = 2
 //	sweep      rows u32
 //	split      child u32 · first slot u16 · servers string
 //	cancel     origin · bucket u64 · count varint · count × key string
+//	increment-for  origin · bucket u64 · ttl u64 · delta u64 · key string
 //	origin     client u64 · seq u64 · acked u64 · entry u32
 //
 // where a string is a varint length and the bytes, integers are big endian, and a ttl is in ms of
@@ -151,6 +152,12 @@ func AppendLast(dst []byte, o Origin, bucket uint64, offset uint64, swaps bool, 
 func AppendSetFor(dst []byte, o Origin, bucket uint64, ttl time.Duration, pairs []Pair) []byte {
 	dst = appendTTL(appendOrigin(AppendHeader(dst, KindSetFor), o, bucket), ttl, 0)
 	return appendPairs(dst, pairs)
+}
+
+// AppendIncrementFor is AppendIncrement with a TTL for a key that is missing.
+func AppendIncrementFor(dst []byte, o Origin, bucket uint64, ttl time.Duration, key string, delta int64) []byte {
+	dst = appendTTL(appendOrigin(AppendHeader(dst, KindIncrementFor), o, bucket), ttl, 0)
+	return AppendString(binary.BigEndian.AppendUint64(dst, uint64(delta)), key)
 }
 
 // AppendLastFor is AppendLast for a value with a TTL.

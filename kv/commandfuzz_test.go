@@ -82,6 +82,8 @@ func again(w *kv.Write, pairs []kv.Pair, changes []kv.Change) []byte {
 		return kv.AppendCancel(nil, w.Origin, w.Bucket, keys)
 	case kv.KindIncrement:
 		return kv.AppendIncrement(nil, w.Origin, w.Bucket, keys[0], w.Delta)
+	case kv.KindIncrementFor:
+		return kv.AppendIncrementFor(nil, w.Origin, w.Bucket, w.TTL, keys[0], w.Delta)
 	case kv.KindSwap:
 		return kv.AppendSwap(nil, w.Origin, w.Bucket, w.Version, pairs[0])
 	case kv.KindPiece:

@@ -87,6 +87,9 @@ const KindSpill Kind = 43
 // 12 on. Package fsm/catalogue defines its body.
 const KindOnce Kind = 44
 
+// KindIncrementFor is KindIncrement with a TTL for a key that it creates; from version 12 on.
+const KindIncrementFor Kind = 45
+
 // String returns the name by which logs and dumps refer to the kind.
 func (k Kind) String() string {
 	if name, known := kindNames[k]; known {
@@ -140,4 +143,5 @@ var kindNames = map[Kind]string{
 	KindCancel:       "cancel",
 	KindSpill:        "spill",
 	KindOnce:         "once",
+	KindIncrementFor: "increment-for",
 }

@@ -24,7 +24,8 @@ import (
 //	9  a bundle can have commands of several clients
 //	10 buckets can have quotas; shards can have receipts; expiries can have the remainder of a deadline
 //	11 a client can cancel a command
-//	12 shards can spill idle sessions to disk; the catalogue recognises repeated changes of buckets
+//	12 shards can spill idle sessions to disk; the catalogue recognises repeated changes of buckets;
+//	   an increment can create a key with a TTL
 const (
 	FirstVersion  = 1
 	NewestVersion = 12
@@ -64,6 +65,8 @@ const (
 	SpillVersion = 12
 	// OnceVersion is the first version with commands of KindOnce.
 	OnceVersion = 12
+	// IncrementForVersion is the first version with commands of KindIncrementFor.
+	IncrementForVersion = 12
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue
@@ -84,7 +87,7 @@ func CheckKnown(command []byte) error {
 	case version > CommandVersion:
 		return fmt.Errorf("%w (command format %d, this node reads up to %d)", ErrNewer, version, CommandVersion)
 	case KindSet <= kind && kind <= lastDataKind, KindInit <= kind && kind <= lastCatalogueKind,
-		kind == KindCancel, kind == KindSpill, kind == KindOnce, kind == 0:
+		KindCancel <= kind && kind <= KindIncrementFor, kind == 0:
 		return nil
 	}
 	return fmt.Errorf("%w (unknown command kind %d)", ErrNewer, kind)

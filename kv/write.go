@@ -49,6 +49,12 @@ func DecodeWrite(command []byte) (Write, error) {
 		w.Count = d.Count(1)
 	case KindIncrement:
 		w.Delta = int64(d.U64())
+	case KindIncrementFor:
+		w.TTL, w.Remainder = decodeTTL(d)
+		if w.TTL <= 0 || w.Remainder != 0 {
+			d.Fail("an increment with a TTL of %v, want a positive one without a deadline", w.TTL)
+		}
+		w.Delta = int64(d.U64())
 	case KindSwap:
 		w.Version = d.U64()
 	case KindPiece:
@@ -82,12 +88,16 @@ func DecodeWrite(command []byte) (Write, error) {
 // OfClient reports whether commands of this kind are writes by clients.
 func (k Kind) OfClient() bool {
 	switch k {
-	case KindSet, KindDelete, KindIncrement, KindSwap, KindPiece, KindLast, KindSetFor, KindChange, KindLastFor, KindCancel:
+	case KindSet, KindDelete, KindIncrement, KindSwap, KindPiece, KindLast, KindSetFor, KindChange, KindLastFor,
+		KindCancel, KindIncrementFor:
 		return true
 	default:
 		return false
 	}
 }
+
+// Increments reports whether commands of this kind add to a number.
+func (k Kind) Increments() bool { return k == KindIncrement || k == KindIncrementFor }
 
 // OfPiece reports whether a command has a piece of a value that is too large for one command.
 func (w *Write) OfPiece() bool { return w.Kind == KindPiece || w.Completes() }
@@ -120,6 +130,9 @@ func (w *Write) NeedsVersion() int {
 	if w.Kind == KindCancel {
 		return CancelVersion
 	}
+	if w.Kind == KindIncrementFor {
+		return IncrementForVersion
+	}
 	rest, d := *w, *w.d
 	rest.d = &d
 	version := ChangesVersion
@@ -143,7 +156,7 @@ func (w *Write) valued() bool {
 	if w.Kind == KindChange {
 		return w.Do == ChangeSet
 	}
-	return w.Kind != KindDelete && w.Kind != KindIncrement && w.Kind != KindCancel
+	return w.Kind != KindDelete && !w.Kind.Increments() && w.Kind != KindCancel
 }
 
 // Next returns the next key, with its value or piece if the command has one. ok is false at the end

@@ -26,7 +26,7 @@ import (
 //	remove       origin · keys · known
 //	set-for      origin · command string · known
 //	change       origin · command string · known
-//	each         as change
+//	each         as change; so is increment-for
 //	origin       client u64 · seq u64 · acked u64 · entry bytes u32 · layout u64
 //	known        a string: empty, or the state of each key; then only commands that may have been applied are sent
 //
@@ -43,7 +43,7 @@ type BatchRequest struct {
 	Keys       []string      // the keys of get, exists, delete and increment
 	Pairs      []kv.Pair     // the pairs of set, swap and set-for
 	Changes    []kv.Change   // the changes of change and each
-	TTL        time.Duration // set-for only
+	TTL        time.Duration // set-for and increment-for only
 	Cursor     uint64        // list only
 	Filter     Filter        // list with MethodList only; not in this encoding
 	Delta      int64         // increment only
@@ -74,7 +74,7 @@ func DecodeBatchRequest(b []byte) (*BatchRequest, error) {
 		r.Delta, r.Keys = int64(d.U64()), []string{d.String()}
 	case OpSwap:
 		r.Version, r.Pairs = d.U64(), []kv.Pair{{Key: d.String(), Value: d.Bytes()}}
-	case OpSetFor, OpChange, OpEach:
+	case OpSetFor, OpChange, OpEach, OpIncrementFor:
 		r.decodeCommand(d)
 	default:
 		d.Fail("operation %d", r.Op)
@@ -86,7 +86,7 @@ func DecodeBatchRequest(b []byte) (*BatchRequest, error) {
 	return r, d.Finish()
 }
 
-// decodeCommand reads pairs that expire, or changes, from a command.
+// decodeCommand reads pairs that expire, an increment or changes from a command.
 func (r *BatchRequest) decodeCommand(d *kv.Decoder) {
 	w, err := kv.DecodeWrite(d.Bytes())
 	if err == nil && (!r.Op.Carries(&w) || w.OfPiece() || w.Bucket != r.Bucket || w.Count > maxItems) {
@@ -98,16 +98,22 @@ func (r *BatchRequest) decodeCommand(d *kv.Decoder) {
 			err = w.Err()
 			break
 		}
-		if r.Op == OpSetFor {
+		switch r.Op {
+		case OpSetFor:
 			r.Pairs = append(r.Pairs, kv.Pair{Key: string(key), Value: value})
-		} else {
+		case OpIncrementFor:
+			r.Keys, r.Delta = []string{string(key)}, w.Delta
+		default:
 			r.Changes = append(r.Changes, kv.Change{Key: string(key), Check: w.Swaps, Version: w.Version, Do: w.Do, Value: value, TTL: w.TTL, Type: w.Type})
 		}
 	}
 	if err != nil {
 		d.Fail("%v", err)
 	}
-	if r.Op == OpSetFor {
+	if r.Op == OpIncrementFor && w.Kind != kv.KindIncrementFor {
+		d.Fail("a command of kind %d, want an increment", w.Kind)
+	}
+	if r.Op == OpSetFor || r.Op == OpIncrementFor {
 		r.TTL = w.TTL
 	}
 }
@@ -180,6 +186,8 @@ func (r *BatchRequest) Append(dst []byte) []byte {
 		dst = appendPair(binary.BigEndian.AppendUint64(dst, r.Version), &r.Pairs[0])
 	case OpSetFor:
 		dst = kv.AppendBytes(dst, kv.AppendSetFor(nil, kv.Origin{}, r.Bucket, r.TTL, r.Pairs))
+	case OpIncrementFor:
+		dst = kv.AppendBytes(dst, kv.AppendIncrementFor(nil, kv.Origin{}, r.Bucket, r.TTL, r.Keys[0], r.Delta))
 	case OpChange, OpEach:
 		dst = kv.AppendBytes(dst, kv.AppendChange(nil, kv.Origin{}, r.Bucket, r.Changes))
 	case OpSet:

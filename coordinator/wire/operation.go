@@ -23,8 +23,12 @@ const (
 	OpRemove Op = 11 // delete keys and count them
 	OpEach   Op = 12 // change keys independently
 
+	// Since format version 12:
+
+	OpIncrementFor Op = 13 // add to a number, which expires if it is new
+
 	// OpCount is one more than the last operation.
-	OpCount = OpEach + 1
+	OpCount = OpIncrementFor + 1
 )
 
 // Reads reports whether the operation changes nothing.
@@ -39,6 +43,8 @@ func (op Op) Carries(w *kv.Write) bool {
 		return op == OpDelete
 	case kv.KindIncrement:
 		return op == OpIncrement
+	case kv.KindIncrementFor:
+		return op == OpIncrementFor
 	case kv.KindSwap:
 		return op == OpSwap
 	case kv.KindPiece:
@@ -78,4 +84,6 @@ var opNames = [OpCount]string{
 	OpChange:    "change",
 	OpRemove:    "remove-many",
 	OpEach:      "change-many",
+
+	OpIncrementFor: "increment-for",
 }

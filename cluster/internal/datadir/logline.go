@@ -119,7 +119,7 @@ func (line *LogLine) describe(w *kv.Write) {
 	line.Origin = &originLine{w.Origin.Client, w.Origin.Seq, w.Origin.Acked, w.Origin.Entry}
 	line.Bucket = &w.Bucket
 	switch w.Kind {
-	case kv.KindIncrement:
+	case kv.KindIncrement, kv.KindIncrementFor:
 		line.Delta = &w.Delta
 	case kv.KindSwap:
 		line.Version = &w.Version

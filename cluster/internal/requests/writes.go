@@ -111,11 +111,11 @@ func (s *Server) checkCommands(op wire.Op, commands [][]byte) (keys int, err err
 			if _, piece, _ := w.Next(); len(piece) < kv.MinPieceBytes {
 				err = fmt.Errorf("%w: a piece of %d bytes that is not the last, want at least %d", kv.ErrInvalid, len(piece), kv.MinPieceBytes)
 			}
-		case w.Kind == kv.KindCancel:
-			err = s.cfg.Supports(kv.CancelVersion)
+		case w.Kind == kv.KindCancel, w.Kind == kv.KindIncrementFor:
+			err = s.cfg.Supports(w.NeedsVersion())
 			if err != nil && !errors.Is(err, coordinator.ErrFormatUnknown) {
 				// The refusal is final, so that the caller does not wait for an upgrade.
-				err = fmt.Errorf("%w: cancelling a write needs format version %d", kv.ErrInvalid, kv.CancelVersion)
+				err = fmt.Errorf("%w: the command %q needs format version %d", kv.ErrInvalid, w.Kind, w.NeedsVersion())
 			}
 		case w.Kind >= kv.KindSetFor:
 			err = s.cfg.Supports(w.NeedsVersion())
