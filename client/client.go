@@ -225,7 +225,12 @@ func (c *Client) openBucket(ctx context.Context, name string) (uint64, error) {
 // A client keeps writes of unknown outcome for 5 minutes after they began: the newest 256, up to 64
 // MiB. If a write cannot be sent again, its outcomes stay as reported, so the error still matches
 // kv.ErrUnknown. It then also matches kv.ErrInvalid or ErrClosed, and its Call is 0: stop retrying.
+// If you pass that error to Retry anyway, the result has the same outcomes but does not match
+// kv.ErrUnknown, so that a loop ends.
 func (c *Client) Retry(ctx context.Context, failed error) (value int64, err error) {
+	if err := resend.RefusedAgain(failed); err != nil {
+		return 0, err
+	}
 	if err := c.checkOpen(); err != nil {
 		return 0, resend.Refused(failed, err)
 	}

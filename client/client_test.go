@@ -169,6 +169,14 @@ func TestRetry(t *testing.T) {
 		if _, err := c.Retry(ctx, failed); !errors.Is(err, kv.ErrInvalid) {
 			t.Errorf("retried again: %v", err)
 		}
+		// A loop around Retry ends, and none of its errors says that the write was not applied.
+		for _, unknown := range []bool{true, false} {
+			_, failed = c.Retry(ctx, failed)
+			batch, ok := errors.AsType[*kv.BatchError](failed)
+			if !ok || batch.Outcomes[0] != kv.OutcomeUnknown || errors.Is(failed, kv.ErrUnknown) != unknown {
+				t.Errorf("got %v, want an unknown outcome, and ErrUnknown: %t", failed, unknown)
+			}
+		}
 	})
 }
 

@@ -103,11 +103,32 @@ func Retry(failed error, settle func(call error) error) error {
 // outcomes of the failed write, because an error without them means that nothing was applied.
 func Refused(failed, reason error) error {
 	if errors.Is(failed, kv.ErrUnknown) {
-		reason = fmt.Errorf("%w: %w", kv.ErrUnknown, reason)
+		reason = &refusedError{reason}
 	}
+	return withCause(failed, reason)
+}
+
+// RefusedAgain returns the error for retrying the result of a refused retry, or nil if failed is
+// none. The outcomes stay unknown, but the error does not match kv.ErrUnknown: released programs
+// retry for as long as it does, and would never stop.
+func RefusedAgain(failed error) error {
+	if refused, ok := errors.AsType[*refusedError](failed); ok {
+		return withCause(failed, fmt.Errorf("the outcome stays unknown: %w", refused.reason))
+	}
+	return nil
+}
+
+// refusedError is the cause of an unknown outcome that no retry can settle.
+type refusedError struct{ reason error }
+
+func (e *refusedError) Error() string   { return fmt.Sprintf("%v: %v", kv.ErrUnknown, e.reason) }
+func (e *refusedError) Unwrap() []error { return []error{kv.ErrUnknown, e.reason} }
+
+// withCause returns an error with the outcomes of a failed write, which cannot be retried.
+func withCause(failed, cause error) error {
 	batch, ok := errors.AsType[*kv.BatchError](failed)
 	if !ok {
-		return reason
+		return cause
 	}
-	return &kv.BatchError{Op: batch.Op, Key: batch.Key, Outcomes: slices.Clone(batch.Outcomes), Err: reason}
+	return &kv.BatchError{Op: batch.Op, Key: batch.Key, Outcomes: slices.Clone(batch.Outcomes), Err: cause}
 }
