@@ -60,7 +60,6 @@ func TestLookupsBesideLargeValuesReadLittle(t *testing.T) {
 				missing, _ := numberedPairs(500, "")
 				u.wantReads("deleting missing keys", 4*valueBytes, u.changing(missing, kv.Change{Do: kv.ChangeDelete}))
 				u.wantReads("checking missing keys", 4*valueBytes, u.changing(missing, kv.Change{Check: true}))
-				u.wantReads("reading missing keys", 4*valueBytes, func() { look(t, u.Data, 1, missing...) })
 				u.wantReads("writing tombstones", 4*valueBytes, func() {
 					apply(t, u, del(u.Position().Index+1, 1, missing...))
 					testkit.Must(t, u.drain())
@@ -73,6 +72,18 @@ func TestLookupsBesideLargeValuesReadLittle(t *testing.T) {
 				small := storeValues(t, u.Data, "small", 100, noise(10))
 				u.wantReads("changing small pairs", valueBytes, u.changing(small, newTTL))
 			})
+		})
+	}
+}
+
+// The first read of a bucket has to switch to the filters midway.
+func TestReadsBesideLargeValuesReadLittle(t *testing.T) {
+	const valueBytes = mib / 2
+	for _, filtersFit := range []bool{true, false} {
+		withUncachedShard(t, filtersFit, func(t *testing.T, u *uncachedShard) {
+			storeValues(t, u.Data, "large", 12, noise(valueBytes))
+			missing, _ := numberedPairs(500, "")
+			u.wantReads("reading missing keys", 4*valueBytes, func() { look(t, u.Data, 1, missing...) })
 		})
 	}
 }

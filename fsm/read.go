@@ -102,13 +102,13 @@ type partRead struct {
 	keys    pairKeys
 
 	// These fields are set only if some keys are not in memory.
-	it     *pebble.Iterator // the state below the write buffer
-	epoch  uint64           // the write buffer's epoch when the iterator was opened
-	since  uint64           // the result of openreads.Tracker.Begin
-	count  int              // keys to visit: all, unless their values exceed MaxReadBytes
-	turns  int64            // turns that the read holds; see diskTurns
-	wanted int64            // turns to wait for
-	copies []byte           // memory for rows
+	it     *pebblerow.Cursor // the state below the write buffer
+	epoch  uint64            // the write buffer's epoch when the iterator was opened
+	since  uint64            // the result of openreads.Tracker.Begin
+	count  int               // keys to visit: all, unless their values exceed MaxReadBytes
+	turns  int64             // turns that the read holds; see diskTurns
+	wanted int64             // turns to wait for
+	copies []byte            // memory for rows
 	items  []valuecache.Item
 	credit *pebblerow.FilterCredit
 
@@ -145,7 +145,7 @@ func newPartRead(p Part, bucket uint64) *partRead {
 
 func (r *partRead) end() {
 	if r.it != nil {
-		_ = r.it.Close() // seek has returned its errors
+		r.it.Close()
 		r.Data.store.reads.End(r.since)
 	}
 	if r.turns > 0 {

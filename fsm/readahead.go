@@ -76,13 +76,13 @@ func (s *Store) prefetch(keys [][]byte, credit *pebblerow.FilterCredit, helpers 
 	defer s.disk.ReadingAhead.Add(-1)
 	var next, loaded atomic.Int64
 	work := func() {
-		it, err := s.db.NewIter(new(pebblerow.Options(credit)))
+		it, err := pebblerow.NewCursor(credit, s.db.NewIter)
 		if err != nil {
 			return
 		}
-		defer it.Close() //nolint:errcheck // see above
+		defer it.Close()
 		for i := next.Add(1) - 1; i < int64(len(keys)) && loaded.Load() <= MaxReadBytes; i = next.Add(1) - 1 {
-			row, _ := pebblerow.Seek(it, keys[i], credit)
+			row, _ := it.Seek(keys[i])
 			loaded.Add(int64(len(row)))
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/valuecache"
 )
@@ -39,7 +41,11 @@ func (r *partRead) pin() (a *area, err error) {
 	clear(r.rows[r.count:])
 	r.epoch = d.buffer.epoch
 	r.credit = d.store.filterCredit(r.bucket)
-	if r.it, a, err = d.iterate(new(pebblerow.Options(r.credit))); err == nil {
+	r.it, err = pebblerow.NewCursor(r.credit, func(options *pebble.IterOptions) (it *pebble.Iterator, err error) {
+		it, a, err = d.iterate(options)
+		return it, err
+	})
+	if err == nil {
 		r.keys.space, r.since = a.space, d.store.reads.Begin()
 	}
 	return a, err
@@ -123,7 +129,7 @@ func (r *partRead) seek(q *Read, part, i int) ([]byte, error) {
 	}
 	waits := &r.Data.store.disk.Waits
 	before := waits.Load()
-	row, err := pebblerow.Seek(r.it, r.diskKey(i), r.credit)
+	row, err := r.it.Seek(r.diskKey(i))
 	if err == nil && row != nil && len(row) == 0 { // it would pass for a missing pair
 		_, err = splitPair(row)
 	}

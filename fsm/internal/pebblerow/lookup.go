@@ -36,24 +36,49 @@ func (c *FilterCredit) record(usedFilters bool, overhead int64) {
 	}
 }
 
-// Options returns the options of an iterator for Seek.
-func Options(credit *FilterCredit) pebble.IterOptions {
-	return pebble.IterOptions{UseL6Filters: credit.useFilters()}
+// Cursor looks up several rows in one state of the store.
+type Cursor struct {
+	it      *pebble.Iterator
+	credit  *FilterCredit
+	options pebble.IterOptions
 }
 
-// Seek returns a row, or nil if it does not exist. The row is valid until the iterator moves. The
-// iterator must have been opened with Options.
-func Seek(it *pebble.Iterator, key []byte, credit *FilterCredit) ([]byte, error) {
-	options := Options(credit)
-	if credit != nil {
-		it.SetOptions(&options) // keeps the state that the iterator reads
+// NewCursor returns a cursor for the iterator that open returns.
+func NewCursor(credit *FilterCredit, open func(*pebble.IterOptions) (*pebble.Iterator, error)) (*Cursor, error) {
+	c := &Cursor{credit: credit, options: pebble.IterOptions{UseL6Filters: credit.useFilters()}}
+	it, err := open(&c.options)
+	if err != nil {
+		return nil, err
 	}
-	return seek(it, key, credit, options.UseL6Filters)
+	c.it = it
+	return c, nil
 }
+
+// Seek returns a row, or nil if it does not exist. The row is valid until the next call.
+func (c *Cursor) Seek(key []byte) ([]byte, error) {
+	if use := c.credit.useFilters(); use != c.options.UseL6Filters {
+		// SetOptions ignores this option on an open iterator. A clone reads the same state.
+		c.options.UseL6Filters = use
+		clone, err := c.it.Clone(pebble.CloneOptions{IterOptions: &c.options})
+		if err != nil {
+			return nil, err
+		}
+		c.Close()
+		c.it = clone
+	}
+	return seek(c.it, key, c.credit, c.options.UseL6Filters)
+}
+
+// Key returns the key of the row that Seek has found.
+func (c *Cursor) Key() []byte { return c.it.Key() }
+
+// Close releases the cursor. Seek has already returned its errors.
+func (c *Cursor) Close() { _ = c.it.Close() }
 
 func seek(it *pebble.Iterator, key []byte, credit *FilterCredit, usesFilters bool) (row []byte, err error) {
 	if it.SeekPrefixGE(key) { // the default comparer's prefix is the whole key
-		if row, err = it.ValueAndErr(); row == nil {
+		row, err = it.ValueAndErr()
+		if row == nil {
 			row = []byte{}
 		}
 	}
@@ -67,7 +92,7 @@ func seek(it *pebble.Iterator, key []byte, credit *FilterCredit, usesFilters boo
 
 // Lookup calls visit with a row, or with nil if it does not exist. The row is valid until visit returns.
 func Lookup(r pebble.Reader, key []byte, credit *FilterCredit, visit func(row []byte) error) (err error) {
-	options := Options(credit)
+	options := pebble.IterOptions{UseL6Filters: credit.useFilters()}
 	options.LowerBound, options.UpperBound = key, append(slices.Clip(key), 0) // spares the next block and table
 	it, err := r.NewIter(&options)
 	if err != nil {
