@@ -42,10 +42,7 @@ func (d *Damage) Unwrap() error { return d.First }
 // at the preceding index is committed, a detached entry does follow it.
 func Salvage(cfg Config, visit func(shard uint32, e *raft.Log, detached bool) error) (err error) {
 	dir := filepath.Join(cfg.Dir, journalDir)
-	watermark, err := readWatermark(dir)
-	if err != nil {
-		return err
-	}
+	watermark, watermarkErr := readWatermark(dir) // the records can be read without it
 	fileErr := verifyJournalFile(dir, cfg.Store, watermark)
 	if fileErr != nil { // bbolt may still find most records, or panic
 		defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // it maps its file, which may be too short
@@ -69,7 +66,7 @@ func Salvage(cfg Config, visit func(shard uint32, e *raft.Log, detached bool) er
 		walErr = checkWAL(dir)
 	}
 	last, err := l.journal.LastIndex()
-	s.note(cmp.Or(fileErr, walErr, err, checkEnd(last, watermark)))
+	s.note(cmp.Or(fileErr, walErr, err, checkEnd(last, watermark), watermarkErr))
 	if s.damage.Records > 0 {
 		return &s.damage
 	}

@@ -108,3 +108,24 @@ func TestReadVotesDamage(t *testing.T) {
 		}
 	}
 }
+
+func TestSalvageDoesNotNeedTheWatermark(t *testing.T) {
+	t.Parallel()
+	cfg := Config{Dir: t.TempDir()}
+	l := mustOpenSmall(t, cfg)
+	entries := run(1, 1, 1, 60)
+	mustStore(t, l.Shard(1), entries)
+	mustClose(t, l)
+	path := filepath.Join(cfg.Dir, journalDir, watermarkFile)
+	if err := errors.Join(os.Remove(path), os.Mkdir(path, 0o700)); err != nil { // even root cannot read this
+		t.Fatal(err)
+	}
+	found := 0
+	err := Salvage(cfg, func(uint32, *raft.Log, bool) error {
+		found++
+		return nil
+	})
+	if _, reported := errors.AsType[*Damage](err); found != len(entries) || !reported {
+		t.Errorf("got %d entries and %v, want %d and the damage", found, err, len(entries))
+	}
+}
