@@ -134,3 +134,32 @@ func TestStalledWatcher(t *testing.T) {
 		}
 	})
 }
+
+func TestEventsComeBeforeALaterError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, w := watchBusyShard(t, 1, 1)
+		w.ahead.backlog = backlog{events: make([]kv.Event, 2), err: kv.ErrUnavailable}
+		if events, _, err := w.Next(t.Context()); len(events) != 2 || err != nil {
+			t.Errorf("got %d events and %v, want 2 and no error", len(events), err)
+		}
+		if _, _, err := w.Next(t.Context()); err != kv.ErrUnavailable {
+			t.Errorf("got %v, want the error", err)
+		}
+	})
+}
+
+func TestADeletionDoesNotOvertakeItsListedKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, w := watchBusyShard(t, 1, 1)
+		w.options.KeysOnly = true
+		w.ahead.backlog.events = []kv.Event{{Kind: kv.EventDelete, Key: "k"}}
+		w.ahead.urgent.Store(true)
+		_, err := w.presentItems(t.Context(), s, []string{"k"}, func(events []kv.Event) error {
+			if events[0].Kind != kv.EventSet {
+				t.Errorf("got %+v before the listed key", events)
+			}
+			return nil
+		})
+		testkit.Must(t, err)
+	})
+}

@@ -94,7 +94,8 @@ func (w *Watcher) presentItems(ctx context.Context, reads PresentReads, keys []s
 		defer room.Close()
 	}
 	for len(keys) > 0 {
-		if w.ahead.urgent.Load() {
+		// Keys without values are not read again, so a later deletion must not overtake them.
+		if !w.options.KeysOnly && w.ahead.urgent.Load() {
 			if gone, err := w.tellArrived(ctx, tell); gone || err != nil {
 				return gone, err
 			}

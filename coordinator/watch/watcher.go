@@ -158,6 +158,9 @@ func (w *Watcher) deliver(answers func() ([]wire.WatchedPart, error)) (events []
 	if b.empty() {
 		b.events, b.gone, b.err = w.take(answers())
 	}
+	if len(b.events) > 0 || b.gone { // callers ignore results that come with an error
+		w.ahead.backlog.err, b.err = b.err, nil
+	}
 	w.markDelivered()
 	w.startReadAhead()
 	return b.events, b.gone, b.err
