@@ -54,6 +54,7 @@ func TestNoRecordIsDroppedSilently(t *testing.T) {
 		{text: `{"columns":["a"],"data":[[1]]}`, fails: "jq '.data' FILE"},
 		{text: `{"Items":[{"a":"` + strings.Repeat("x", MaxText) + `"}]}`, fails: "jq '.Items' FILE"},
 		{text: `{"all users":[{"id":1}]}`, want: `all users=[{"id":1}]|`, warns: `jq '."all users"' FILE`},
+		{text: `{"menu":{"items":[{"id":1}]}}`, want: `menu={"items":[{"id":1}]}|`, warns: "jq '.menu.items' FILE"},
 		{text: `{"data":{"a":"1"}}`, want: `data={"a":"1"}|`, warns: "jq '.data' FILE"},
 		{text: `{"items":[1],"rows":[],"data":"[{","db":{"n":1}}`, want: `items=[1]|rows=[]|data=[{|db={"n":1}|`},
 		{text: `{"key":"a","value":[{"id":1}]}`, want: `a=[{"id":1}]|`},

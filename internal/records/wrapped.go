@@ -13,7 +13,7 @@ import (
 // wrapperNames are the folded names under which APIs commonly return records.
 var wrapperNames = []string{
 	"data", "docs", "documents", "entities", "entries", "hits", "items", "kvs", "pairs", "records",
-	"result", "results", "rows", "values",
+	"response", "result", "results", "rows", "values",
 }
 
 // maxWrappers limits how deep records are looked for. GraphQL's are in .data.users.nodes.
@@ -22,21 +22,22 @@ const maxWrappers = 3
 // wrapped is a part of an object that may hold the input's records.
 type wrapped struct {
 	path    string // as a jq filter; "" if there is no such part
-	typical bool   // it is a list, and its path has one of wrapperNames
+	typical bool   // it is a list, and its path begins with one of wrapperNames
 }
 
 // findWrapped returns the part of an object that most likely holds records. named reports whether
-// an enclosing field has one of wrapperNames.
+// the outermost field has one of wrapperNames.
 func findWrapped(fields []field, depth int, named bool) (best wrapped) {
 	for i := range fields {
 		f := &fields[i]
 		known := slices.Contains(wrapperNames, folded(f.name))
+		typical := named || known && depth == 1
 		var inner wrapped
 		switch {
 		case f.kind == '[' && (bytes.HasPrefix(f.text, []byte("[{")) || known && f.text[1] == '['):
-			inner.typical = named || known
+			inner.typical = typical
 		case f.kind == '{' && depth < maxWrappers:
-			inner = findWrapped(f.firstMembers(), depth+1, named || known)
+			inner = findWrapped(f.firstMembers(), depth+1, typical)
 			if inner.path == "" && (!known || depth > 1) {
 				continue
 			}
