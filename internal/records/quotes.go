@@ -66,10 +66,10 @@ func (c *table) checkQuotes() error {
 // cells as the header if quotation marks were ordinary characters.
 func (c *table) unquotedRows() (lines int, fit bool) {
 	fit = true
-	cells, empty := 0, true
+	cells := 0
 	for i := range c.ends {
 		cells++
-		empty = false
+		empty := false
 		for _, b := range c.at(i) {
 			if b == c.separator {
 				cells++

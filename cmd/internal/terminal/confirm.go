@@ -31,7 +31,7 @@ func (t *Terminal) Confirm(ctx context.Context, what, word string) error {
 			t.Err.Printf("%s", prompt)
 			line, err = in.ReadString('\n')
 		}
-		complete := err == nil || err == io.EOF //nolint:errorlint // a wrapped io.EOF reports a broken source
+		complete := err == nil || err == io.EOF // a wrapped io.EOF reports a broken source
 		switch {
 		case strings.TrimSpace(line) == word && complete:
 			answer <- nil
