@@ -61,6 +61,9 @@ func (n *Node) Ready(ctx context.Context) error {
 	if err := n.awaitReplicas(ctx, m); err != nil {
 		return err
 	}
+	if version := n.catalog.Version(); n.controller.Version() < version {
+		return fmt.Errorf("the node has not adopted format version %d yet", version)
+	}
 	n.caughtUpOnce.Store(true)
 	return nil
 }

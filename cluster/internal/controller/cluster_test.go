@@ -243,7 +243,7 @@ func (c *testCluster) Call(_ context.Context, id sharding.NodeID, method byte, r
 
 // replicasOn returns the status of a node's replicas. The caller holds mu.
 func (c *testCluster) replicasOn(id sharding.NodeID) (all []coordinator.ShardStatus) {
-	if c.bytes == nil {
+	if c.bytes == nil || c.catalogue.Map() == nil {
 		return nil
 	}
 	for _, g := range c.catalogue.Map().Groups {
