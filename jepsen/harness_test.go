@@ -94,22 +94,11 @@ func (h *harness) end() {
 		}
 	}
 	if h.t.Failed() {
-		for i := range h.nodes {
-			h.showLog(i)
-		}
+		testcluster.ShowLogsIfFailed(h.t, testcluster.ReadLogs(h.t, h.dir)...)
 	}
 	if h.t.Failed() || *keep {
 		h.keep()
 	}
-}
-
-// showLog prints the end of a node's log.
-func (h *harness) showLog(i int) {
-	text, err := os.ReadFile(h.files[i])
-	testkit.Must(h.t, err)
-	log := testcluster.NewLog(h.nodes[i].Name)
-	_, _ = log.Write(text) // never fails
-	h.t.Logf("the log of %s ends with:\n%s", h.nodes[i].Name, log.Excerpt())
 }
 
 // keep copies logs and evidence to a folder that outlives the test.
@@ -121,7 +110,7 @@ func (h *harness) keep() {
 			h.t.Error(err)
 		}
 	}
-	h.t.Logf("kept in %s: %d files", dir, len(h.files))
+	h.t.Logf("the evidence is kept in %s: %d files", dir, len(h.files))
 }
 
 func copyFile(to, from string) error {
@@ -138,7 +127,9 @@ func (h *harness) client(through bool, addrs ...string) *client.Client {
 	if len(addrs) == 0 {
 		addrs = h.addrs
 	}
-	c, err := testbed.Dial(h.t.Context(), h.dir, "", through, addrs...)
+	ctx, cancel := context.WithTimeout(h.t.Context(), waitLimit)
+	defer cancel()
+	c, err := testbed.Dial(ctx, h.dir, "", through, addrs...)
 	testkit.Must(h.t, err)
 	h.t.Cleanup(func() {
 		if err := c.Close(); err != nil {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/manykv/manykv/internal/freeport"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 )
 
 // commandTime bounds a command. It exceeds the limits that tests pass to commands, so that these report
@@ -262,6 +263,7 @@ func (s *site) start(cmd *exec.Cmd) *process {
 		close(p.exited)
 	}()
 	s.t.Cleanup(func() {
+		defer p.showLogsIfFailed()
 		select {
 		case <-p.exited:
 			return
@@ -271,6 +273,20 @@ func (s *site) start(cmd *exec.Cmd) *process {
 		<-p.exited
 	})
 	return p
+}
+
+// showLogsIfFailed keeps the process's output, and the logs of the nodes that it has started.
+func (p *process) showLogsIfFailed() {
+	if !p.t.Failed() {
+		return
+	}
+	text, _ := p.out.read()
+	logs := []*testcluster.Log{testcluster.NewLog("manykv")}
+	fmt.Fprintf(logs[0], "%q\n%s", p.cmd.Args, text)
+	if slices.Contains(p.cmd.Args, "up") {
+		logs = append(logs, testcluster.ReadLogs(p.t, filepath.Join(p.cmd.Dir, defaultDir))...)
+	}
+	testcluster.ShowLogsIfFailed(p.t, logs...)
 }
 
 // says waits until the process has printed text.
@@ -286,11 +302,11 @@ func (p *process) says(text string) {
 		case <-changed:
 		case <-p.exited:
 			if all, _ := p.out.read(); !strings.Contains(all, text) {
-				p.t.Fatalf("it ended without saying %q:\n%s", text, all)
+				p.t.Fatalf("it ended without saying %q:\n%s", text, p.out.tail())
 			}
 			return
 		case <-deadline:
-			p.t.Fatalf("it has not said %q after %v:\n%s", text, testkit.Limit, all)
+			p.t.Fatalf("it has not said %q after %v:\n%s", text, testkit.Limit, p.out.tail())
 		}
 	}
 }
@@ -315,8 +331,7 @@ func (p *process) wait() (code int) {
 	select {
 	case <-p.exited:
 	case <-time.After(testkit.Limit):
-		text, _ := p.out.read()
-		p.t.Fatalf("it has not ended after %v:\n%s", testkit.Limit, text)
+		p.t.Fatalf("it has not ended after %v:\n%s", testkit.Limit, p.out.tail())
 	}
 	return p.cmd.ProcessState.ExitCode()
 }
@@ -340,6 +355,14 @@ func (o *transcript) read() (text string, changed <-chan struct{}) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.text.String(), o.changed
+}
+
+// tail returns the last lines, for the message of a failure.
+func (o *transcript) tail() string {
+	const maxLines = 8
+	text, _ := o.read()
+	lines := slices.Collect(strings.Lines(text))
+	return strings.Join(lines[max(0, len(lines)-maxLines):], "")
 }
 
 // kill ends the process with a PID at once.

@@ -1,5 +1,5 @@
 // Package testcluster runs clusters for tests, on loopback. It issues the certificates, configures and opens the
-// nodes, and closes them when the test ends. If the test has failed, it shows the log of each node.
+// nodes, and closes them when the test ends. If the test has failed, it says where their logs are.
 //
 // The tests within package cluster use it too, so it cannot import that package. Callers pass cluster.Open instead,
 // from which the compiler infers that C is cluster.Config and N is *cluster.Node:

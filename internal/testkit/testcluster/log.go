@@ -11,12 +11,14 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 const (
 	// maxLogBytes bounds the memory of a Log, and the file that is kept. The older half is dropped when it is reached.
 	maxLogBytes = 2 << 20
-	// A failed test prints the last lines of each log. Debug lines have a separate limit, because Raft
+	// An excerpt has the last lines of a log. Debug lines have a separate limit, because Raft
 	// repeats them for each shard while a peer is down.
 	maxShownLines      = 80
 	maxShownDebugLines = 20
@@ -100,21 +102,35 @@ func (l *Log) Excerpt() string {
 	return strings.Join(shown, "")
 }
 
-// ShowLogsIfFailed does nothing unless the test has failed. Then it prints the end of each log, and keeps the logs in
-// a directory that outlives the test.
+// ReadLogs returns the files *.log of a directory, which nodes in other processes have written.
+func ReadLogs(t testing.TB, dir string) (logs []*Log) {
+	t.Helper()
+	paths, err := filepath.Glob(filepath.Join(dir, "*.log"))
+	testkit.Must(t, err)
+	for _, path := range paths {
+		text, err := os.ReadFile(path)
+		testkit.Must(t, err)
+		logs = append(logs, &Log{name: strings.TrimSuffix(filepath.Base(path), ".log"), text: text})
+	}
+	return logs
+}
+
+// ShowLogsIfFailed does nothing unless the test has failed. Then it keeps the logs in a directory that outlives
+// the test, and prints its name. If the variable CI is set, it also prints the end of each log, since the
+// directory may be gone when somebody looks.
 func ShowLogsIfFailed(t testing.TB, logs ...*Log) {
 	t.Helper()
 	logs = slices.DeleteFunc(slices.Clone(logs), func(l *Log) bool { return !t.Failed() || l.String() == "" })
 	if len(logs) == 0 {
 		return
 	}
-	for _, l := range logs {
-		t.Logf("the log of %s ends with:\n%s", l.name, l.Excerpt())
-	}
 	dir, err := os.MkdirTemp("", "manykv-logs-")
 	for _, l := range logs {
 		if err == nil {
 			err = os.WriteFile(filepath.Join(dir, l.name+".log"), []byte(l.String()), 0o600)
+		}
+		if err != nil || os.Getenv("CI") != "" {
+			t.Logf("the log of %s ends with:\n%s", l.name, l.Excerpt())
 		}
 	}
 	if err != nil {

@@ -19,6 +19,35 @@ func TestALogKeepsItsNewestLines(t *testing.T) {
 	}
 }
 
+// failedTest records what a failed test prints.
+type failedTest struct {
+	testing.TB
+	printed []string
+}
+
+func (*failedTest) Failed() bool { return true }
+
+func (f *failedTest) Logf(format string, args ...any) {
+	f.printed = append(f.printed, fmt.Sprintf(format, args...))
+}
+
+func TestAFailurePrintsLogsOnlyInCI(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	const line = "an election\n"
+	for ci, want := range map[string]bool{"": false, "true": true} {
+		t.Setenv("CI", ci)
+		failed := &failedTest{TB: t}
+		ShowLogsIfFailed(failed, &Log{name: "n1", text: []byte(line)})
+		before, dir, _ := strings.Cut(strings.Join(failed.printed, ""), "the logs are kept in ")
+		if strings.Contains(before, line) != want {
+			t.Errorf("CI=%s: got %q, want the log in it: %t", ci, failed.printed, want)
+		}
+		if kept := ReadLogs(t, dir); len(kept) != 1 || kept[0].String() != line {
+			t.Errorf("CI=%s: %q has the logs %q, want %q", ci, dir, kept, line)
+		}
+	}
+}
+
 func TestNoiseDoesNotHideTheCause(t *testing.T) {
 	log := &Log{name: "n1"}
 	logger := NewLogger(log)
