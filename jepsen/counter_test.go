@@ -5,7 +5,6 @@ package jepsen
 import (
 	"cmp"
 	"context"
-	"sync"
 	"testing"
 	"time"
 
@@ -25,24 +24,19 @@ func TestExactlyOnce(t *testing.T) {
 	s := cmp.Or(*seed, uint64(time.Now().UnixNano()))
 	t.Logf("seed %d: -args -increments %d -seed %d", s, *increments, s)
 	h := startNodes(t)
-	running, firstDone := context.WithCancel(t.Context())
-	defer firstDone()
-	nemesis := &fault.Nemesis{Nodes: h.nodes, Now: check.NewHistory().Now, Seed: s, Leaders: testbed.LeadersBy(h.client(false)), First: fault.KillAll, FirstDone: firstDone}
+	nemesis := &fault.Nemesis{
+		Nodes: h.nodes, Now: check.NewHistory().Now, Seed: s, Leaders: testbed.LeadersBy(h.client(false)),
+		First: fault.KillAll,
+	}
 	counters := &workload.Counters{Access: h.access(), Callers: counterCallers, Increments: *increments}
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	var (
-		background sync.WaitGroup
-		nemesisErr error
-	)
-	background.Go(func() { _, nemesisErr = nemesis.Run(ctx) })
 	began := time.Now()
-	err := counters.Run(ctx, running)
+	_, err := h.underFaults(nemesis, faultedWork{
+		run: counters.Run, calls: *increments,
+		begun: func() bool { return counters.Done() > 0 },
+		hit:   func() bool { return counters.Again() > 0 },
+	})
 	took := time.Since(began)
-	stop()
-	background.Wait()
 	testkit.Must(t, err)
-	testkit.Must(t, nemesisErr)
 
 	healing, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()

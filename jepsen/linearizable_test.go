@@ -88,16 +88,17 @@ func (r *faultRun) execute(t *testing.T) {
 	t.Helper()
 	began := time.Now()
 	ctx, stop := context.WithCancel(t.Context())
-	running, firstDone := context.WithCancel(ctx)
-	r.nemesis.FirstDone = firstDone
 	var background sync.WaitGroup
 	background.Go(func() { r.prober.Run(ctx) })
-	var nemesisErr error
-	background.Go(func() { r.faults, nemesisErr = r.nemesis.Run(ctx) })
-	err := r.workload.Run(ctx, running)
+	var err error
+	r.faults, err = r.h.underFaults(r.nemesis, faultedWork{
+		run: r.workload.Run, calls: *calls,
+		begun: func() bool { return len(r.history.Operations()) > 0 },
+		hit:   func() bool { return true },
+	})
 	stop()
 	background.Wait()
-	if err := errors.Join(err, nemesisErr); err != nil {
+	if err != nil {
 		r.evidence(t, r.history.Operations(), nil)
 		t.Fatal(err)
 	}
