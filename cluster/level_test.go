@@ -131,7 +131,7 @@ func TestLeaseReads(t *testing.T) {
 				t.Fatalf("%s: read %q, %v after %s was written", name, got, err, value)
 			}
 		}
-		if i == 200 {
+		if i >= 200 && moved == 0 { // during elections, there may be nothing to hand over
 			for _, node := range c.Nodes {
 				for _, r := range node.replicaSet() {
 					if r.Leads() && r.HandOver(t.Context(), "") == nil { // it fails while another transfer is in progress

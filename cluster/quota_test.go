@@ -92,10 +92,10 @@ func TestSizesAndQuotas(t *testing.T) {
 	testkit.Await(t, "writes resume without a quota", func() bool { return logs.SetMany(ctx, pairs) == nil })
 
 	setQuota(1)
-	testkit.Must(t, root.DeleteBucket(ctx, "logs"))
+	testkit.Must(t, decided(kv.ErrNoSuchStore, func() error { return root.DeleteBucket(ctx, "logs") }))
 	bucket(t, root, "logs")
 	awaitSizes(t, root, kv.BucketSize{Name: "logs"}, kv.BucketSize{Name: "other", Keys: 100, Bytes: 100 << 10})
-	if err := root.SetQuota(ctx, "missing", 1); !errors.Is(err, kv.ErrNoSuchStore) {
+	if err := decided(nil, func() error { return root.SetQuota(ctx, "missing", 1) }); !errors.Is(err, kv.ErrNoSuchStore) {
 		t.Errorf("a quota for a missing bucket: %v", err)
 	}
 }

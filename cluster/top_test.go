@@ -14,6 +14,31 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
+// countsTraffic checks how many keys the nodes count for some calls, by kind of label, label and operation. A call that
+// is resent counts twice, so it repeats the calls until the reads are exact.
+func (c *testCluster) countsTraffic(t *testing.T, want map[[3]string]float64, calls func()) {
+	t.Helper()
+	keys := func(labels [3]string) float64 {
+		return c.sum(t, "manykv_"+labels[0]+"_traffic_keys_total", labels[0]+"="+labels[1], "operation="+labels[2])
+	}
+	testkit.Eventually(t, func() (excess string) {
+		before := make(map[[3]string]float64)
+		for labels := range want {
+			before[labels] = keys(labels)
+		}
+		calls()
+		for labels, n := range want {
+			testkit.Await(t, fmt.Sprint(labels, " grows by ", n), func() bool { return keys(labels)-before[labels] >= n })
+		}
+		for labels, n := range want {
+			if got := keys(labels) - before[labels]; got > n && labels[2] == "read" {
+				return fmt.Sprintf("%v: got %v keys, want %v", labels, got, n)
+			}
+		}
+		return ""
+	})
+}
+
 func TestTop(t *testing.T) {
 	t.Parallel()
 	c := startUsers(t, "root", "ann", "eve")
@@ -23,44 +48,43 @@ func TestTop(t *testing.T) {
 	}
 	ctx, large := t.Context(), make([]byte, kv.MaxCommandBytes+1000) // two pieces
 	secret, team := bucket(t, root, "secret"), bucket(t, root, "team")
-	testkit.Must(t, secret.Set(ctx, "large", large))
-	testkit.Must(t, secret.SetMany(ctx, somePairs(30, "first")))
-	testkit.Must(t, second(secret.Reading(kv.Stale).GetMany(ctx, []string{"large", "large2"})))
 	ann := c.as("ann", true, 3) // that node has to ask for the names of buckets
 	annTeam, err := ann.Bucket(ctx, "team")
 	testkit.Must(t, err)
-	testkit.Must(t, annTeam.Set(ctx, "hot", []byte("12345")))
-	testkit.Must(t, second(annTeam.GetMany(ctx, []string{"hot", "cold"})))
 	tool, err := c.as("n1", false).Bucket(ctx, team.Name())
 	testkit.Must(t, err)
-	testkit.Must(t, second(tool.GetMany(ctx, []string{"hot"})))
-	c.Nodes[1].CountKey("ann", "team", "hot", false, 5)
-
-	for labels, want := range map[[3]string]float64{
+	rounds := 0.0
+	c.countsTraffic(t, map[[3]string]float64{
 		{"bucket", "secret", "write"}: 31, {"bucket", "secret", "read"}: 2, {"bucket", "team", "write"}: 1, {"bucket", "team", "read"}: 4,
 		{"user", "ann", "read"}: 3, {"user", "node/n1", "read"}: 1, {"bucket", "other", "read"}: 0,
-	} {
-		testkit.Eventually(t, func() string {
-			// A write that is sent again after a lost answer counts twice.
-			got := c.sum(t, "manykv_"+labels[0]+"_traffic_keys_total", labels[0]+"="+labels[1], "operation="+labels[2])
-			if got < want || got > want && labels[2] == "read" {
-				return fmt.Sprintf("%v: got %v keys, want %v", labels, got, want)
-			}
-			return ""
+	}, func() {
+		rounds++
+		testkit.Must(t, secret.Set(ctx, "large", large))
+		testkit.Must(t, secret.SetMany(ctx, somePairs(30, "first")))
+		testkit.Must(t, second(secret.Reading(kv.Stale).GetMany(ctx, []string{"large", "large2"})))
+		testkit.Must(t, annTeam.Set(ctx, "hot", []byte("12345")))
+		testkit.Must(t, second(annTeam.GetMany(ctx, []string{"hot", "cold"})))
+		testkit.Must(t, second(tool.GetMany(ctx, []string{"hot"})))
+		c.Nodes[1].CountKey("ann", "team", "hot", false, 5)
+	})
+	complete := func(cl *client.Client) (top kv.Top) { // a busy node may answer too late
+		testkit.Await(t, "all nodes report", func() bool {
+			top, err = cl.Top(ctx, "", 1)
+			testkit.Must(t, err)
+			return len(top.Missing) == 0
 		})
+		return top
 	}
-	top, err := root.Top(ctx, "", 1)
-	testkit.Must(t, err)
+	top := complete(root)
 	if want := []kv.LargeValue{{Bucket: "secret", Key: "large", User: "root", Bytes: int64(len(large))}}; !slices.Equal(top.Values, want) {
 		t.Errorf("root got the values %+v, want %+v", top.Values, want)
 	}
-	top, err = ann.Top(ctx, "", 1)
-	testkit.Must(t, err)
+	top = complete(ann)
 	if want := []kv.LargeValue{{Bucket: "team", Key: "hot", User: "ann", Bytes: 5}}; !slices.Equal(top.Values, want) {
 		t.Errorf("ann got the values %+v, want %+v", top.Values, want)
 	}
 	for _, row := range slices.Concat(top.Buckets, top.Users, top.Keys) { // none if the machine is so busy that they are too old
-		if row.User != "ann" || row.Bucket == "secret" || math.Round(row.Reads*top.Seconds) > 8 {
+		if row.User != "ann" || row.Bucket == "secret" || math.Round(row.Reads*top.Seconds) > 8*rounds {
 			t.Errorf("ann got %+v", row)
 		}
 	}
