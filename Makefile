@@ -20,20 +20,19 @@ help-all: ## list all targets: slow tests, releases, WebAssembly guests, benchma
 build: ## build bin/manykv
 	CGO_ENABLED=0 go build -trimpath -o bin/manykv ./cmd/manykv
 
-# What other steps of .ci/run show: test-wasm, and jepsen-smoke or test-clusters.
-GUEST_TESTS   := TestConformance|TestGoGuest|TestGoFunctions|TestGoFiles|TestGuestbook
-CLUSTER_TESTS := TestLinearizable|TestExactlyOnce|TestKillAll|TestKillUnderLoad
+# The tests of test-wasm and test-clusters, which neither test nor test-slow repeats.
+GUEST_TESTS   := TestConformance|TestGoGuest|TestGoFunctions|TestGoWatcher|TestGoFiles|TestGuestbook
+CLUSTER_TESTS := TestKillAll|TestKillUnderLoad
 
-# These packages wait the most. They start first, so that packages that only compute fill the cores until the end.
-SLOW_PACKAGES := ./cluster ./cmd/manykv ./cmd/internal/recovery ./coordinator ./jepsen ./cmd/internal/transfer ./client ./transport ./transport/raftnet
-
-# Tests are built like the program, so they share its build cache. More of them at once would delay heartbeats, and so
-# cause elections. GOGC and GODEBUG save garbage collections and page faults in compilers, linkers and test nodes.
 .PHONY: test
-test: export GOGC := 400
-test: export GODEBUG := madvdontneed=0
-test: ## run the tests (about 3 minutes)
-	CGO_ENABLED=0 go test -trimpath -vet=off -timeout 30m -p 4 -parallel 8 -skip '^($(GUEST_TESTS)|$(CLUSTER_TESTS))$$' $(SLOW_PACKAGES) ./...
+test: ## run the tests, except slow scenarios (about 3 minutes)
+	@tools/scripts/test.sh quick '$(GUEST_TESTS)|$(CLUSTER_TESTS)'
+
+# A test builds this guest. It should find the compiled packages in the cache, since clusters are running by then.
+.PHONY: test-slow
+test-slow: ## run the slow scenarios: the tests that call testkit.Slow (minutes)
+	CGO_ENABLED=0 GOOS=wasip1 GOARCH=wasm go build -trimpath -buildmode=c-shared -o /dev/null ./wasi/testdata/goguest
+	@tools/scripts/test.sh slow '$(GUEST_TESTS)|$(CLUSTER_TESTS)'
 
 # Where goroutines share the most data. Slow tests in these packages opt out with testkit.SkipIfShort, and fuzz
 # targets don't run. Most tests of ./cluster are slow, so it has a list of those that run.
@@ -84,7 +83,7 @@ jepsen-smoke: ## short form of jepsen, with fewer kinds of faults (a minute)
 		--faults 'partition: halves,partition: a leader alone,kill a leader,kill all nodes,pause two leaders,power cut: all nodes,power cut: a node,split a shard'
 
 .PHONY: jepsen
-jepsen: ## inject every kind of fault into a cluster, and check what clients saw (10 minutes; root, TUN, FUSE)
+jepsen: ## inject faults into a cluster, and check what clients saw (10 minutes; root, TUN, FUSE)
 	go run -tags crashpoints ./cmd/jepsen run
 
 .PHONY: test-upgrade

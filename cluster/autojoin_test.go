@@ -17,6 +17,7 @@ func autoJoin(_ int, cfg *Config) { cfg.AutoJoin = true }
 
 // A node joins and leaves by itself under load, and rejoins with its old directory.
 func TestANodeComesAndGoesByItself(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 3, autoJoin)
 	c.startAll()
@@ -47,6 +48,7 @@ func TestANodeComesAndGoesByItself(t *testing.T) {
 
 // A node that stops while it is leaving, and is started again, stays a member.
 func TestNodeComesBackWhileItIsLeaving(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 4, autoJoin)
 	c.startAll()
@@ -101,6 +103,7 @@ func TestTooFewWouldStay(t *testing.T) {
 // Two of five nodes are down, and some shards have no majority. The nodes are not removed, and
 // serve again when they return.
 func TestNodesThatAreNeededAreNotRemoved(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 5, autoJoin)
 	c.startAll()
@@ -141,6 +144,7 @@ func TestNodesThatAreNeededAreNotRemoved(t *testing.T) {
 // A node that cannot found a cluster starts first, and joins the cluster that the others found. If
 // it leaves while it is still waiting, it leaves no trace.
 func TestANodeEntersWhatOthersFound(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 4, func(i int, cfg *Config) {
 		cfg.ExpectSetting = "foundingNodes"

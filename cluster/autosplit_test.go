@@ -3,11 +3,14 @@ package cluster
 import (
 	"context"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // Two nodes join while a client writes. Without another command, shards split until each node has two, and
 // the new nodes get their share.
 func TestClusterGrows(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.AutoSplit = "" })
 	c.startAll()

@@ -107,6 +107,7 @@ func (s *steady) end(t *testing.T) {
 }
 
 func TestCertificatesEndWhileTheClusterRuns(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	ca := certtest.NewCA(t, "one", time.Now().AddDate(1, 0, 0))

@@ -55,6 +55,7 @@ func (c *testCluster) accepted(i int) {
 
 // TestOnlyOneCopyOfADirectoryRuns: of two copies, the one that ran first is the node from then on.
 func TestOnlyOneCopyOfADirectoryRuns(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := startCluster(t, 3)
 	c.Stop(2)

@@ -262,6 +262,7 @@ func (c *testCluster) occupy(i int) (file string) {
 }
 
 func TestAllDisksFill(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := smallDisks(t, smallDisk, smallDisk, smallDisk)
 	c.startAll()
@@ -294,6 +295,7 @@ func TestAllDisksFill(t *testing.T) {
 }
 
 func TestANewNodeRelievesFullDisks(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	skipUnlessLarge(t)
 	c := smallDisks(t, smallDisk, smallDisk, smallDisk, smallDisk)
@@ -311,6 +313,7 @@ func TestANewNodeRelievesFullDisks(t *testing.T) {
 }
 
 func TestOneDiskFills(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	skipUnlessLarge(t)
 	c := smallDisks(t, smallDisk, doubleDisk, doubleDisk)
@@ -333,6 +336,7 @@ func TestOneDiskFills(t *testing.T) {
 }
 
 func TestAnotherProgramFillsAllDisks(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := smallDisks(t, smallDisk, smallDisk, smallDisk)
 	c.startAll()

@@ -26,6 +26,7 @@ const (
 // nodes restart, are killed, lose their network or a part of their disk. Then keys are deleted, among more faults.
 // No node may stop. Each must end with all acknowledged writes, and must have freed the space of the deleted keys.
 func TestSimFullDisks(t *testing.T) {
+	testkit.Slow(t)
 	testkit.SkipIfShort(t)
 	sim.Run(t, 1, nil, func(t *testing.T, s *sim.Seed) {
 		rng := s.Source("faults")
@@ -50,6 +51,7 @@ func TestSimFullDisks(t *testing.T) {
 
 // The smallest disk is exhausted long before the others are full. The deletions follow entries that it has no room for.
 func TestAnExhaustedNodeRecoversAfterDeletions(t *testing.T) {
+	testkit.Slow(t)
 	testkit.SkipIfShort(t)
 	sim.Run(t, 1, nil, func(t *testing.T, s *sim.Seed) {
 		const small, large = MinDiskReserveBytes + simRoom/2, MinDiskReserveBytes + simRoom + 8<<20
@@ -72,6 +74,7 @@ func TestAnExhaustedNodeRecoversAfterDeletions(t *testing.T) {
 
 // A replica flushes its store before it installs a snapshot, and a flush without room stops the node.
 func TestASnapshotLeavesRoomForAFlush(t *testing.T) {
+	testkit.Slow(t)
 	testkit.SkipIfShort(t)
 	sim.Run(t, 1, nil, func(t *testing.T, s *sim.Seed) {
 		const size, manyBytes = MinDiskReserveBytes + simRoom, 6 << 20
@@ -105,6 +108,7 @@ func TestASnapshotLeavesRoomForAFlush(t *testing.T) {
 
 // A follower without room refuses each snapshot, and one that is cut off never asks for the rest of its own.
 func TestFollowersDoNotKeepOthersFromFreeingSpace(t *testing.T) {
+	testkit.Slow(t)
 	testkit.SkipIfShort(t)
 	for name, hinder := range map[string]func(x *diskSim){
 		"exhausted": func(x *diskSim) {

@@ -51,6 +51,7 @@ func (c *testCluster) readiness(i int, timeout time.Duration) error {
 
 // A rolling restart continues with the next node when the previous one is ready.
 func TestANodeIsReadyOnceItHasCaughtUp(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := startCluster(t, 3)
 	for i := range c.Nodes {

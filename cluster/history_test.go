@@ -13,6 +13,7 @@ import (
 // TestEveryNodeKnowsTheLoadOfAll also checks a node that starts later. Gossip may be lost, so each part begins again if
 // the counts still differ after all repetitions of a report.
 func TestEveryNodeKnowsTheLoadOfAll(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := startCluster(t, 3)
 	b := bucket(t, c.Client(c.ClientConfig()), "b")

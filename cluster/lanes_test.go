@@ -44,6 +44,7 @@ func (c *testCluster) releasedClient(i int) *coordinator.Coordinator {
 // 24 shards on 6 lanes: all clients read and write all keys, and each increment counts once, although
 // a node restarts meanwhile.
 func TestMoreShardsThanLanes(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards, cfg.lanes = 24, 6 })
 	c.startAll()
@@ -209,6 +210,7 @@ func (c *testCluster) scanLanes(ctx context.Context, released *coordinator.Coord
 // TestClientsWhileShardsSplit: new and released clients write, count, remove, list, watch and scan while
 // shards split. Nothing is lost, repeated or missing, and every call succeeds.
 func TestClientsWhileShardsSplit(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	const founded, splits, keys = 2, 6, 300
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards = founded })

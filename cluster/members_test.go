@@ -246,6 +246,7 @@ func TestNodeJoins(t *testing.T) {
 // A node that leads the meta group and some shards is drained and removed, and can rejoin with its
 // old directory.
 func TestNodeLeaves(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := startCluster(t, 4)
 	b := bucket(t, c.Client(c.ClientConfig()), "files")
@@ -319,6 +320,7 @@ func TestNodeIsReplaced(t *testing.T) {
 
 // A lost node is replaced by one with another name.
 func TestNodeIsReplacedByAnother(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := startCluster(t, 3)
 	b := bucket(t, c.Client(c.ClientConfig()), "files")
@@ -348,7 +350,7 @@ func TestBucketIsDeleted(t *testing.T) {
 	if _, _, err := b.Get(t.Context(), "key-00001"); !errors.Is(err, kv.ErrNoSuchStore) {
 		t.Errorf("a read of a deleted bucket: %v", err)
 	}
-	if err := cl.DeleteBucket(t.Context(), "files"); !errors.Is(err, kv.ErrNoSuchStore) {
+	if err := decided(nil, func() error { return cl.DeleteBucket(t.Context(), "files") }); !errors.Is(err, kv.ErrNoSuchStore) {
 		t.Errorf("deleted twice: %v", err)
 	}
 	again := bucket(t, cl, "files")
@@ -363,6 +365,7 @@ func TestBucketIsDeleted(t *testing.T) {
 
 // The shards are larger than the journals, so a node that joins receives them as snapshots.
 func TestNodeJoinsBySnapshot(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 3, smallJournal)
 	c.startAll()

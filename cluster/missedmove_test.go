@@ -13,6 +13,7 @@ import (
 // A node is away while another one is replaced, and returns after a third one has stopped. It and the new node
 // elect leaders, although it knows nothing of the new one.
 func TestNodeMissesAReplacement(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.Shards = 1 })
 	c.startAll()

@@ -112,6 +112,7 @@ func TestOneNameForAllNodesFoundsACluster(t *testing.T) {
 // When all nodes return after a pause, name servers may claim for a while that there are none. All
 // nodes have new addresses, which Discover returns.
 func TestNodesAreDiscoveredThatNameServersDoNotKnow(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	port := everywhere(t, 6)
 	var now []string // all addresses
@@ -198,6 +199,7 @@ func TestNodesAtIPv4AndIPv6Addresses(t *testing.T) {
 }
 
 func TestARestartedNodeThatFindsTooFewSaysWhereItLooked(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()

@@ -75,6 +75,7 @@ func TestWholeClusterRestarts(t *testing.T) {
 }
 
 func TestLeadersSpread(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := startCluster(t, 3)
 	c.leadTwoEach()

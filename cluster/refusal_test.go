@@ -65,6 +65,7 @@ func waits(t *testing.T, n *Node, reason ...string) {
 }
 
 func TestNodesThatMayNotJoin(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := startCluster(t, 3)
 	bucket(t, c.Client(c.ClientConfig()), "files")
@@ -171,6 +172,7 @@ func TestNodesThatMayNotJoin(t *testing.T) {
 // A lost node was started as a new cluster of its own. The others continue without it, even after a
 // restart.
 func TestOneNodeOfAnotherClusterEndsNobody(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := startCluster(t, 3)
 	b := bucket(t, c.Client(c.ClientConfig()), "files")

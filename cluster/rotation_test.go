@@ -28,6 +28,7 @@ const (
 // TestGenerationsOfCertificates replaces certificates and CAs under load. After each step, it makes
 // new connections of every kind; none is refused, and no call fails.
 func TestGenerationsOfCertificates(t *testing.T) {
+	testkit.Slow(t)
 	if raceDetector {
 		t.Skip("certificates expire sooner than it can replace them")
 	}

@@ -106,6 +106,7 @@ func journalsCut(t *testing.T, nodes []*Node) {
 // While a node is down, three times the journal's limit is written. The others truncate their
 // journals, so the node can catch up only by snapshots.
 func TestNodeAwayWhileTheJournalIsCut(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	stores := []string{"wal", "boltdb"}
 	if raceDetector {
@@ -151,6 +152,7 @@ func TestNodeAwayWhileTheJournalIsCut(t *testing.T) {
 // The journal stays near its limit however much is written. Idle shards and the meta group do not
 // hold it back.
 func TestJournalStaysBounded(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 1, func(i int, cfg *Config) {
 		smallJournal(i, cfg)

@@ -158,6 +158,7 @@ func readsAll(ctx context.Context, b *client.Bucket, pairs []kv.Pair) error {
 // Shards split while a node joins, another loses its disk, and a third one leaves, with journals that are cut
 // all the time. A bucket is deleted meanwhile.
 func TestShardsSplitWhileNodesComeAndGo(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 3, func(i int, cfg *Config) {
 		smallJournal(i, cfg)

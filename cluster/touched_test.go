@@ -18,6 +18,7 @@ import (
 
 // An atomic change that touches more stored bytes than the limit is refused, and other writes are divided.
 func TestChangesOfLargeValues(t *testing.T) {
+	testkit.Slow(t)
 	testkit.SkipIfShort(t)
 	t.Parallel()
 	c := startCluster(t, 1)
@@ -93,6 +94,7 @@ func TestChangesOfLargeValues(t *testing.T) {
 
 // A shard remembers only kv.MaxCallResults results of a call, and each command of changes has its own.
 func TestTheLargestChangeManyFitsIntoOneShard(t *testing.T) {
+	testkit.Slow(t)
 	testkit.SkipIfShort(t)
 	t.Parallel()
 	c, cl := clusterAt(t, kv.NewestVersion)

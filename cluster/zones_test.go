@@ -26,6 +26,7 @@ func (c *testCluster) zones() sharding.Zones {
 // The nodes of an existing cluster get zones, one of them later than the others. Then shards with
 // two replicas in one zone move. The fourth node has no replica of the meta group.
 func TestShardsMoveToOtherZones(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	zones := []string{"a", "a", "b", ""}
 	c := newCluster(t, 4, func(i int, cfg *Config) { cfg.Zone, cfg.Shards = zones[i], 4 })

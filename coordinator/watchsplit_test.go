@@ -154,6 +154,7 @@ func (l *splitLogs) watchers(t *testing.T) map[string]func(context.Context, watc
 // TestWatchesSurviveSplits: whoever watches gets every change of a key once and in order while shards
 // are split, and after resuming.
 func TestWatchesSurviveSplits(t *testing.T) {
+	testkit.Slow(t)
 	const keys, rounds = 12, 40
 	for range 8 {
 		synctest.Test(t, func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -50,6 +51,7 @@ func drawKeys(t *rapid.T, d *Data, stored map[string]int) (keys []string, distin
 // A leader refuses exactly the changes that touch too much. Whether it does or not, as a leader of an older
 // version, applying them takes little memory, and writes each value once.
 func TestWorkOfChangesIsBounded(t *testing.T) {
+	testkit.Slow(t)
 	m := openMeter(t)
 	d, stored := m.orderedShard(t), make(map[string]int)
 	rapid.Check(t, func(t *rapid.T) {
@@ -113,6 +115,7 @@ func TestForeignKeysCannotBeMeasured(t *testing.T) {
 }
 
 func TestSweepsAreDivided(t *testing.T) {
+	testkit.Slow(t)
 	for name, c := range map[string]struct {
 		keys, keyBytes, valueBytes int
 		want                       []int
@@ -229,6 +232,7 @@ var worstEntries = map[string]struct {
 }
 
 func TestWorkOfOtherEntriesIsBounded(t *testing.T) {
+	testkit.Slow(t)
 	for name, c := range worstEntries {
 		t.Run(name, func(t *testing.T) {
 			m := openMeter(t)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/diskspace"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -67,6 +68,7 @@ func (d *smallDisk) use(bytes int64) bool {
 // Each shard has 8 MiB in the last level, and layers of new copies that each span all of it. After a restart it
 // has no notes, and there are no tombstones.
 func TestAStoreCompactsItsWayOut(t *testing.T) {
+	testkit.Slow(t)
 	const (
 		shards     = 3
 		values     = 256
@@ -173,6 +175,7 @@ func TestNoRowHasTheKeyOfAGap(t *testing.T) {
 }
 
 func TestCutsKeepDeletionsAndConcurrentWrites(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	s, plain := newSmallDisk(t).open(nil), openMem(t)
 	defer closeStore(t, s)

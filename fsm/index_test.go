@@ -16,6 +16,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -275,6 +276,7 @@ func (m *indexModel) finish() {
 // Whatever happens to a shard, and however far its index is built, all listings find the same keys, and the
 // index changes nothing else.
 func TestIndexFollowsItsPairs(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	indexedLists := 0
 	for seed := range uint64(8) {

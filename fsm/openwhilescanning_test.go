@@ -12,6 +12,7 @@ import (
 
 // TestOpenWhileScanning: a scan, a write and the first use of another shard don't wait for each other.
 func TestOpenWhileScanning(t *testing.T) {
+	testkit.Slow(t)
 	s := openMem(t)
 	d := leading(t, s, 1)
 	var stop atomic.Bool

@@ -54,6 +54,7 @@ func (w *shardWriter) fill(bucket uint64, prefix string, n, size int, ttl time.D
 func tableBytesOf(s *Store) int64 { return s.db.Metrics().Total().TablesSize }
 
 func TestDeletedDataFreesItsSpace(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	const kept, deleted = 4 << 20, 8 << 20
 	for name, write := range map[string]func(w *shardWriter) (remove func()){

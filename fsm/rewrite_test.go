@@ -194,6 +194,7 @@ func TestACrashBetweenStepsLosesNothing(t *testing.T) {
 }
 
 func TestNewTTLsNeedNoRoomForASecondCopy(t *testing.T) {
+	testkit.Slow(t)
 	testkit.SkipIfShort(t)
 	for name, keysInAnEntry := range map[string]int{"one entry": 480, "many entries": 10} {
 		t.Run(name, func(t *testing.T) {

@@ -24,6 +24,7 @@ const (
 // TestFullDisk gives one node a small disk and writes until it is full. The node must log that and keep running, while the
 // others continue. With more space it must catch up, and no write may be lost.
 func TestFullDisk(t *testing.T) {
+	testkit.Slow(t)
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to mount a small file system")
 	}

@@ -2,7 +2,7 @@
 
 .PHONY: test-clusters
 test-clusters: ## kill and pause the processes of clusters under load (half a minute)
-	go test -vet=off -parallel 4 -run '^($(CLUSTER_TESTS))$$' ./jepsen
+	go test -vet=off -parallel 4 -run '^(TestLinearizable|TestExactlyOnce|$(CLUSTER_TESTS))$$' ./jepsen
 
 .PHONY: check-linearizable
 check-linearizable: ## kill and pause nodes under load, and check what clients saw (2 minutes)

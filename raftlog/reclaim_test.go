@@ -9,11 +9,14 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // Shards change, are read and dropped while the journal is reclaimed all the
 // time, and whenever a crash interrupts that, the same logs are left.
 func TestReclaimUnderLoad(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	const shards, changes = 4, 400
 	j := newCrashJournal()

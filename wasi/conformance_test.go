@@ -97,6 +97,7 @@ func TestConformance(t *testing.T) {
 
 // The guests detect a faulty host: otherwise they would prove nothing.
 func TestConformanceCanFail(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	h := openHost(t, Config{})
 	g := compile(t, h, readConformance(t, "draft2.wasm"))
@@ -221,6 +222,7 @@ func TestInvoke(t *testing.T) {
 
 // Instances have their own handles and memory, and run in parallel.
 func TestInstancesAreApart(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	h := openHost(t, Config{})
 	g := compile(t, h, readConformance(t, "draft2.wasm"))

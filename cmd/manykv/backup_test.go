@@ -106,6 +106,7 @@ func TestASummaryHasNoSecrets(t *testing.T) {
 // TestBackupWhileANodeIsKilled kills the node that a shard is being read from, while programs write. The backup must
 // have every write that was acknowledged before it began, and be restorable into clusters of other sizes.
 func TestBackupWhileANodeIsKilled(t *testing.T) {
+	testkit.Slow(t)
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}
@@ -161,8 +162,7 @@ func TestBackupWhileANodeIsKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	if code := making.wait(); code != 0 {
-		text, _ := making.out.read()
-		t.Fatalf("got exit code %d\n%s", code, text)
+		t.Fatalf("got exit code %d\n%s", code, making.out.tail())
 	}
 	making.says("backed up 1 bucket")
 	text, _ := making.out.read()

@@ -88,6 +88,7 @@ func TestMomentsAsUsersWriteThem(t *testing.T) {
 
 // TestABucketComesBackFromAnEncryptedArchive overwrites and deletes a bucket, and restores it as the manual says.
 func TestABucketComesBackFromAnEncryptedArchive(t *testing.T) {
+	testkit.Slow(t)
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}
@@ -114,8 +115,7 @@ func TestABucketComesBackFromAnEncryptedArchive(t *testing.T) {
 	s.must("", "bucket", "delete", "orders", "--yes")
 	awaitArchived(t, s)
 	if code := follower.ends(syscall.SIGTERM); code != 0 {
-		text, _ := follower.out.read()
-		t.Errorf("got exit code %d after SIGTERM, want 0\n%s", code, text)
+		t.Errorf("got exit code %d after SIGTERM, want 0\n%s", code, follower.out.tail())
 	}
 
 	if list := s.must("", "backup", "backups/", "--list"); !strings.Contains(list, "backups/manykv-") || !strings.Contains(list, "continuous backup") {

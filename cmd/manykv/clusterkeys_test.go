@@ -147,7 +147,10 @@ func testListingAndDeleting(t *testing.T, s *site) {
 		r := s.run("", args...)
 		paged += r.stdout
 		cursor, more := strings.CutSuffix(strings.TrimPrefix(r.stderr, "continue with --cursor "), "\n")
-		if r.code != 0 || !more {
+		if r.code != 0 {
+			t.Fatalf("%v: got exit code %d\n%s", args, r.code, r.stderr)
+		}
+		if !more {
 			break
 		}
 		args = []string{"keys", "listed", "--limit", "700", "--through", "--cursor", cursor}

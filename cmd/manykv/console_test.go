@@ -5,10 +5,13 @@ import (
 	"net/http"
 	"strconv"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestTheConsoleShowsAKilledNode within 3 s, even if a browser has just loaded the page.
 func TestTheConsoleShowsAKilledNode(t *testing.T) {
+	testkit.Slow(t)
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}

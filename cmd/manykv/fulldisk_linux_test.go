@@ -24,6 +24,7 @@ const refusalForSpace = `.*node n1 has \d+ MB free.*`
 
 // TestGatewaysOnAFullDisk: another program fills the disk of a node, whose gateways then refuse only new data.
 func TestGatewaysOnAFullDisk(t *testing.T) {
+	testkit.Slow(t)
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}

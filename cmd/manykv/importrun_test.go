@@ -65,8 +65,7 @@ func killImport(t *testing.T, s *site, text, state string) {
 	testkit.Await(t, "the import saves its state", func() bool {
 		select {
 		case <-imports.exited:
-			text, _ := imports.out.read()
-			t.Fatalf("the import ended without a state file:\n%s", text)
+			t.Fatalf("the import ended without a state file:\n%s", imports.out.tail())
 		default:
 		}
 		_, err := os.Stat(state)

@@ -71,6 +71,7 @@ func (s *site) awaitWaiting(name string) {
 }
 
 func TestANodeJoinsAndLeaves(t *testing.T) {
+	testkit.Slow(t)
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}
@@ -106,8 +107,7 @@ func TestANodeJoinsAndLeaves(t *testing.T) {
 	replace.says("for the node to start: no node answers at") // the next command
 	n5 := s.starts("n5", next)
 	if code := replace.wait(); code != 0 {
-		text, _ := replace.out.read()
-		t.Fatalf("node replace: exit code %d\n%s", code, text)
+		t.Fatalf("node replace: exit code %d\n%s", code, replace.out.tail())
 	}
 	if states, replicas := s.nodeList(); states["n4"] == "active" || states["n4"] == "leaving" || states["n5"] != "active" || replicas["n5"] < 4 {
 		t.Errorf("got n4 %s, n5 %s with %d replicas, want n5 in the place of n4", states["n4"], states["n5"], replicas["n5"])
@@ -119,8 +119,7 @@ func TestANodeJoinsAndLeaves(t *testing.T) {
 	}
 	for _, n := range []*process{n4, n5} {
 		if code := n.ends(syscall.SIGTERM); code != 0 {
-			text, _ := n.out.read()
-			t.Errorf("got exit code %d, want 0 after SIGTERM\n%s", code, text)
+			t.Errorf("got exit code %d, want 0 after SIGTERM\n%s", code, n.out.tail())
 		}
 	}
 	s.run("", "node", "remove", "n3").mustFail(t, exitcode.Misused, "only 2 nodes would remain")
@@ -130,6 +129,7 @@ func TestANodeJoinsAndLeaves(t *testing.T) {
 }
 
 func TestUpDoesNotWaitForANodeThatWasAddedByHand(t *testing.T) {
+	testkit.Slow(t)
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}
@@ -141,8 +141,7 @@ func TestUpDoesNotWaitForANodeThatWasAddedByHand(t *testing.T) {
 	s.must("", "node", "add", addr, "--within", testkit.Limit.String())
 	for _, p := range []*process{n4, up} {
 		if code := p.ends(syscall.SIGTERM); code != 0 {
-			text, _ := p.out.read()
-			t.Errorf("got exit code %d, want 0 after SIGTERM\n%s", code, text)
+			t.Errorf("got exit code %d, want 0 after SIGTERM\n%s", code, p.out.tail())
 		}
 	}
 	up = s.background("up")

@@ -19,6 +19,7 @@ var manyBuckets = flag.Int("buckets", 200, "number of buckets in TestManyBuckets
 
 // TestManyBuckets is run with 10,000 buckets by `make test-buckets`, for the times that it logs.
 func TestManyBuckets(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	s := &site{t: t, dir: t.TempDir(), apart: true}
 	s.background("up", fmt.Sprint("--port=", takePorts(t, 3))).says("ready")

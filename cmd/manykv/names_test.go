@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim/dns"
 )
 
@@ -59,6 +60,7 @@ func freeEverywhere(t *testing.T, n int) int {
 }
 
 func TestThreeServersBehindOneName(t *testing.T) {
+	testkit.Slow(t)
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}

@@ -86,6 +86,7 @@ func (c *chartPods) run(ctx context.Context, i int, of container) result {
 
 // TestPodsOfTheChart creates certificates, starts three nodes, and writes and reads a batch, all with the Helm chart's commands.
 func TestPodsOfTheChart(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	b, err := os.ReadFile(inRepository("cmd/manykv/testdata/pods.json"))
 	if err != nil {

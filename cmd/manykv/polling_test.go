@@ -59,8 +59,8 @@ func runOrConfirm(args []string, run func(args []string) result) result {
 	return r
 }
 
-// awaitFormat waits until a new cluster has the format version that the Redis port needs. The upgrade may still be in
-// progress when the cluster is ready, and take longer than the port waits.
+// awaitFormat waits until a new cluster has the format version that the Redis port needs. If a founder answers too
+// late, the cluster begins with the first version, and the upgrade may take longer than the port waits.
 func (s *site) awaitFormat() {
 	s.t.Helper()
 	s.runUntil(func(r result) bool {

@@ -133,6 +133,7 @@ func writeUntilLost(ctx context.Context, b *client.Bucket, minBatches int, enoug
 // cluster from the first, as the manual describes. Every write that was acknowledged before the last
 // entry of its shard was written must be there.
 func TestAKilledClusterIsRecovered(t *testing.T) {
+	testkit.Slow(t)
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}

@@ -9,11 +9,13 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestANewClusterBacksUpBeforeItsRestore replaces a lost cluster with one of the same name, whose
 // scheduled backups go to the same directory before anybody restores it.
 func TestANewClusterBacksUpBeforeItsRestore(t *testing.T) {
+	testkit.Slow(t)
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}

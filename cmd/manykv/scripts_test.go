@@ -20,6 +20,7 @@ const scriptWait = 500 * time.Millisecond
 // TestScriptsCountThroughAllNodes: many clients of three nodes increment a counter by a script that only one of them
 // has loaded. All calls succeed unless they time out, and the sum is exact.
 func TestScriptsCountThroughAllNodes(t *testing.T) {
+	testkit.Slow(t)
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}

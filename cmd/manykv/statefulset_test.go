@@ -157,7 +157,7 @@ func (s *statefulSet) settles(c *client.Client, n int) {
 	for i := range want {
 		want[i] = sharding.NodeID(fmt.Sprintf("shop-kv-%d", i))
 	}
-	testkit.Eventually(s.t, func() string {
+	testkit.EventuallyWithin(s.t, 2*testkit.Limit, func() string { // many shards split and move
 		m, err := c.Nodes(s.t.Context())
 		if err != nil {
 			return err.Error()
@@ -176,6 +176,7 @@ func (s *statefulSet) settles(c *client.Client, n int) {
 // back the API fails for one pod, which stays a member, because it may have to return. Once the API reports otherwise, the
 // other nodes remove it.
 func TestPodsAreScaled(t *testing.T) {
+	testkit.Slow(t)
 	if testing.Short() {
 		t.Skip("starts many nodes")
 	}

@@ -42,7 +42,6 @@ func TestALocalCluster(t *testing.T) {
 		{"ranges", testRanges},
 		{"expiry", testExpiry},
 		{"events", testWatchEvents},
-		{"programs of the manual", testProgramsOfTheManual},
 		{"export and import", testExportAndImport},
 		{"bad input", testBadInput},
 		{"the same directory and port twice", testTwice},
@@ -50,7 +49,6 @@ func TestALocalCluster(t *testing.T) {
 		{"bench and status", testBenchAndStatus},
 		{"backup and restore", testBackup},
 		{"wasm guests", testWasm},
-		{"a wasm guest that watches", testWasmWatch},
 		{"users", testUsers},
 		{"metrics and health", func(t *testing.T, s *site) { testMetricsAndHealth(t, s, monitor) }},
 	} {
@@ -59,6 +57,16 @@ func TestALocalCluster(t *testing.T) {
 	t.Run("watch", func(t *testing.T) { testWatch(t, &site{t: t, dir: s.dir}) })
 	t.Run("a node dies and comes back", func(t *testing.T) { testNodeDies(t, &site{t: t, dir: s.dir}, up) })
 	t.Run("restart", func(t *testing.T) { testRestart(t, &site{t: t, dir: s.dir}, up) })
+}
+
+// TestGoProgramsUseALocalCluster is not parallel, so that the compiler slows down no other cluster of this package.
+func TestGoProgramsUseALocalCluster(t *testing.T) {
+	testkit.Slow(t)
+	testkit.SkipIfShort(t)
+	s := &site{t: t, dir: t.TempDir()}
+	s.background("up", "--port", strconv.Itoa(takePorts(t, 3))).says("The cluster is ready.")
+	t.Run("programs of the manual", func(t *testing.T) { testProgramsOfTheManual(t, &site{t: t, dir: s.dir}) })
+	t.Run("a wasm guest that watches", func(t *testing.T) { testWasmWatch(t, &site{t: t, dir: s.dir}) })
 }
 
 func testBenchAndStatus(t *testing.T, s *site) {
@@ -106,8 +114,7 @@ func testWatch(t *testing.T, s *site) {
 		return ""
 	})
 	if code := watch.ends(syscall.SIGINT); code != 0 {
-		text, _ := watch.out.read()
-		t.Errorf("got exit code %d, want 0 after SIGINT\n%s", code, text)
+		t.Errorf("got exit code %d, want 0 after SIGINT\n%s", code, watch.out.tail())
 	}
 }
 
@@ -148,13 +155,11 @@ func testNodeDies(t *testing.T, s *site, up *process) {
 	}
 	waits.says("SHARD")
 	if code := waits.wait(); code != 0 {
-		text, _ := waits.out.read()
-		t.Errorf("got exit code %d, want 0 when n3 is back elsewhere\n%s", code, text)
+		t.Errorf("got exit code %d, want 0 when n3 is back elsewhere\n%s", code, waits.out.tail())
 	}
 	s.expect(0, "of the empty key", "get", "files", "")
 	if code := n3.ends(syscall.SIGTERM); code != 0 {
-		text, _ := n3.out.read()
-		t.Errorf("got exit code %d, want 0 after SIGTERM\n%s", code, text)
+		t.Errorf("got exit code %d, want 0 after SIGTERM\n%s", code, n3.out.tail())
 	}
 	n3.says("node stopped")
 	if _, err := os.Stat(filepath.Join(s.dir, defaultDir, "n3.pid")); err == nil {
@@ -173,16 +178,14 @@ func testNodeIsReplaced(t *testing.T, s *site) {
 	s.must("", "status", "--wait", testkit.Limit.String())
 	s.expect(0, "of the empty key", "get", "files", "")
 	if code := n3.ends(syscall.SIGTERM); code != 0 {
-		text, _ := n3.out.read()
-		t.Errorf("got exit code %d, want 0 after SIGTERM\n%s", code, text)
+		t.Errorf("got exit code %d, want 0 after SIGTERM\n%s", code, n3.out.tail())
 	}
 }
 
 func testRestart(t *testing.T, s *site, up *process) {
 	began := time.Now()
 	if code := up.ends(syscall.SIGTERM); code != 0 {
-		text, _ := up.out.read()
-		t.Errorf("got exit code %d, want 0 after SIGTERM\n%s", code, text)
+		t.Errorf("got exit code %d, want 0 after SIGTERM\n%s", code, up.out.tail())
 	}
 	up.says("stopped 2 nodes")
 	if time.Since(began) < server.StopTimeout { // after that, slow nodes are killed

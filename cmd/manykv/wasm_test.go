@@ -54,6 +54,7 @@ func guestFile(t *testing.T, binary string) string {
 }
 
 func TestWasmRun(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	for _, name := range []string{"draft.wasm", "draft2.wasm"} {
 		file := conformanceGuest(name)
@@ -155,8 +156,7 @@ func TestWasmServe(t *testing.T) {
 	}
 	_ = resp.Body.Close()
 	if code := p.ends(syscall.SIGTERM); code != 0 {
-		text, _ := p.out.read()
-		t.Errorf("exit code %d after SIGTERM, want 0\n%s", code, text)
+		t.Errorf("exit code %d after SIGTERM, want 0\n%s", code, p.out.tail())
 	}
 }
 

@@ -240,6 +240,7 @@ func TestScriptsReadLargeValues(t *testing.T) {
 
 // TestScriptsShareMemory: scripts share the memory for large values, and release it.
 func TestScriptsShareMemory(t *testing.T) {
+	testkit.Slow(t)
 	answers := &memory.Budget{MaxBytes: 16 << 20}
 	w := dial(t, serve(t, redis.Config{Store: newMemoryStore().store(), Answers: answers}).Addr().String())
 	length := func(n string) string { return encode("eval", "return #string.rep('x', ARGV[1])", "0", n) }

@@ -8,11 +8,14 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/manykv/manykv/internal/testkit"
 )
 
 // TestNothingWithoutEndFillsTheMemory: a crafted file may be small when compressed and still expand
 // without end.
 func TestNothingWithoutEndFillsTheMemory(t *testing.T) {
+	testkit.Slow(t)
 	for _, c := range []struct {
 		name  string
 		input endless

@@ -60,6 +60,10 @@ func Await(t testing.TB, what string, holds func() bool) {
 	})
 }
 
+// Slow moves a test from `make test` to `make test-slow`. Call it directly in the test's function, where
+// tools/scripts/test.sh looks for it. It skips nothing, so `go test` and all other targets still run the test.
+func Slow(*testing.T) {}
+
 // SkipIfShort skips a slow test if go test has the flag -short. `make test-race` passes that flag, because the race
 // detector makes simulations and tests with much data up to ten times slower. `make test-race-all` runs them.
 func SkipIfShort(t testing.TB) {

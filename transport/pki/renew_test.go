@@ -212,6 +212,7 @@ func TestOnlyOneRenewsAtATime(t *testing.T) {
 // A cluster whose certificates are maintained for 25 years, followed by twelve years without
 // maintenance.
 func TestYears(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {

@@ -47,6 +47,7 @@ func everybody(t *testing.T, when string, readers []*reader) {
 // replaced twice. One node loads supplied files at once, the others hours later, and all trust each
 // other all the time. Then twelve years without maintenance follow.
 func TestASafeForYears(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s, err := NewSafe("prod")

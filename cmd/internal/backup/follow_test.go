@@ -105,6 +105,7 @@ func itemOf(t *testing.T, c *client.Client, bucket, key string) *kv.Item {
 }
 
 func TestMissedChangesBecomeAGap(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	s := newSite(t)
 	want := map[string]string{"{hot}deleted": "in the base", "{hot}replayed": "before the gap"}
@@ -150,6 +151,7 @@ func TestMissedChangesBecomeAGap(t *testing.T) {
 }
 
 func TestAnOverwrittenLargeValueIsAGap(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	s := newSite(t)
 	s.follow()()

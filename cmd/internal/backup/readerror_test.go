@@ -35,6 +35,7 @@ func (f *faultyBody) Read(b []byte) (int, error) {
 }
 
 func TestDownloadsResumeAfterAReadError(t *testing.T) {
+	testkit.Slow(t)
 	key, err := age.GenerateX25519Identity()
 	testkit.Must(t, err)
 	place := &Place{identities: []age.Identity{key}}

@@ -35,6 +35,7 @@ const (
 
 // In each story, one shard must be called complete or not, and must have all acknowledged writes or not.
 func TestWhatIsComplete(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	damageTables := func(c *simCluster, n int) {
 		flipEach(c.t, filepath.Join(c.nodes[n].dir, "store", "*.sst"), func(used int) int { return used / 2 })
@@ -141,6 +142,7 @@ func TestWhatIsComplete(t *testing.T) {
 
 // The most recent parent has split and has no child. An older one still has the child's first pairs.
 func TestAChildComesFromAnOlderParent(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newSimCluster(t, 4)
 	for range 4 {
@@ -161,6 +163,7 @@ func TestAChildComesFromAnOlderParent(t *testing.T) {
 // An entry can be committed after a leader of a later term has proposed another one at its index (figure 8 of the
 // Raft paper). One survivor has applied the entry, and the other is that leader.
 func TestAnAppliedEntryBeatsALaterTerm(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	for name, story := range map[string]struct {
 		writes  int      // that only the first survivor has
@@ -203,6 +206,7 @@ func TestAnAppliedEntryBeatsALaterTerm(t *testing.T) {
 // A majority may have an entry that is not committed, if a later leader has spread it (figure 8 of the Raft paper).
 // If the directories are snapshots, the cluster may have replaced it afterwards, so its version must not be kept.
 func TestAnEntrySpreadInALaterTermIsNotCommitted(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	for _, later := range []uint64{0, 2} {
 		c := newSimCluster(t, 3)

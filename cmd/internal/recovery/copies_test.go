@@ -16,6 +16,7 @@ import (
 
 // TestRestoredCopies: n1's directory is restored from an older copy than those of the others.
 func TestRestoredCopies(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := startCluster(t, 3, func(cfg *cluster.Config) { cfg.Shards, cfg.AutoSplit = 2, "off" })
 	began := time.Now()
@@ -96,6 +97,7 @@ func knownStarts(t *testing.T, dir, node string) uint64 {
 
 // TestOnlyTheJournalIsBehind: a copy from a node's last run knows all its starts.
 func TestOnlyTheJournalIsBehind(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := startCluster(t, 2, func(cfg *cluster.Config) { cfg.Shards = 1 })
 	files := create(t, c.client(), "files")

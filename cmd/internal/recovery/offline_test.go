@@ -76,6 +76,7 @@ func filesOf(t testing.TB, dir string) (files []string) {
 // TestDirectories examines the remains of one node: directories that cannot be used, and
 // directories that have lost some of their files.
 func TestDirectories(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := startCluster(t, 1, func(cfg *cluster.Config) { cfg.Shards = 2 })
 	cl := c.client()

@@ -194,6 +194,7 @@ func waitForReplicas(t testing.TB, cl *client.Client, want int) {
 // TestShardsFromSeveralSurvivors: two of five nodes are left, and one of these stopped earlier.
 // Each has some of the shards.
 func TestShardsFromSeveralSurvivors(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := startCluster(t, 5, func(cfg *cluster.Config) { // an old one, with the other kind of log
 		cfg.Shards = 5

@@ -24,6 +24,7 @@ const slow = 0
 // TestSimRecovery recovers from random histories, in which nodes are lost and files are damaged. A shard that is
 // called complete has every acknowledged write, and any shard has those of its undamaged replicas.
 func TestSimRecovery(t *testing.T) {
+	testkit.Slow(t)
 	sim.Run(t, 4, []uint64{35}, func(t *testing.T, seed *sim.Seed) {
 		r := seed.Source("history")
 		c := newSimCluster(t, 3+r.IntN(2))

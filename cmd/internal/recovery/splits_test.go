@@ -99,6 +99,7 @@ func (c *splitCase) half(key string) []kv.Pair {
 
 // TestSplitShards: the replicas of a shard and of its child are from different times.
 func TestSplitShards(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	old, late := pairs(200, "key"), pairs(200, "key")
 	for i := range late {

@@ -51,6 +51,7 @@ func (c *simCluster) wantStopped(p *Plan, stopped sharding.Shard, stop uint64) {
 }
 
 func TestStopBefore(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	all := []int{n1, n2, n3}
 	next := func(c *simCluster) uint64 { return c.shards[1].end() + 1 }
@@ -143,6 +144,7 @@ func TestStopBefore(t *testing.T) {
 // TestSimRecoveryStops stops a random history before a random entry. Unless stores have applied it, the new cluster
 // has exactly the writes before it.
 func TestSimRecoveryStops(t *testing.T) {
+	testkit.Slow(t)
 	sim.Run(t, 2, nil, func(t *testing.T, seed *sim.Seed) {
 		r := seed.Source("history")
 		c := newSimCluster(t, 3+r.IntN(2))

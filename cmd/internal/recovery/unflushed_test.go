@@ -17,6 +17,7 @@ import (
 
 // A node crashes after shard 1 has split off shard 2, and that one shard 3. Neither child's state was flushed.
 func TestUnflushedChildren(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	const half = sharding.Slots / 2
 	dir := filepath.Join(t.TempDir(), "n1")

@@ -14,6 +14,7 @@ import (
 
 // Scripts that would use up a node's memory or never end are ended by a limit, and no pcall saves them.
 func TestLimits(t *testing.T) {
+	testkit.Slow(t)
 	const forever = `while true do end`
 	for _, c := range []struct{ script, limit string }{
 		{forever, "time"},

@@ -63,6 +63,7 @@ func TestCallError(t *testing.T) {
 
 // Runs share the script and the libraries, and nothing else.
 func TestConcurrentRuns(t *testing.T) {
+	testkit.Slow(t)
 	s, err := lua.Compile(context.Background(), []byte(`
 		cjson.encode_max_depth(#KEYS + 5)
 		KEYS[#KEYS + 1] = string.rep(ARGV[1], 1000)

@@ -1,0 +1,90 @@
+#!/usr/bin/env bash
+# Builds the tests of all packages into bin/tests, and then runs some of them:
+#
+#   test.sh quick SKIP   runs those that don't call testkit.Slow
+#   test.sh slow SKIP    runs those that do
+#
+# SKIP names tests to leave out, as in 'TestA|TestB'.
+#
+# `go test ./...` would compile and link while clusters run, which delays their heartbeats and causes elections. It also
+# links every program again for each run, whereas those in bin/tests stay until their sources change.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+
+export mode=${1:?want quick or slow} skip=${2:-} out=$PWD/bin/tests
+# Tests are built like the program, so they share its build cache. GOGC and GODEBUG save garbage collections and page
+# faults in compilers, linkers and test nodes.
+export CGO_ENABLED=0 GOGC=400 GODEBUG=madvdontneed=0
+
+# These packages wait the most. They start first, so that packages that only compute fill the cores until the end.
+first=(./cluster ./cmd/manykv ./transport ./cmd/internal/recovery ./jepsen ./gateway/redis ./cmd/internal/backup ./client)
+# More packages or tests at once would starve the nodes on two cores.
+export packages_at_once=4 tests_at_once=4
+
+# Prints a group and a directory for each package with tests. `go test -c` names a program after the last element of its
+# directory, so packages of the same name are in different groups.
+list_packages() {
+	go list -f '{{if or .TestGoFiles .XTestGoFiles}}.{{slice .ImportPath (len .Module.Path)}}{{end}}' "${first[@]}" ./... |
+		awk -F / '{ print ++seen[$NF], $0 }'
+}
+
+# Prints a package's tests that call testkit.Slow, as 'TestA|TestB'.
+slow_tests() { # directory
+	awk -F '[ (]' '
+		/^func / { name = $2 }
+		/^\ttestkit\.Slow\(t\)/ && name ~ /^Test/ { printf "%s%s", separator, name; separator = "|" }
+	' "$1"/*_test.go
+}
+
+# Shortens the output of a failed package: a message may have a whole trace, and a loop may repeat an assertion.
+abridge() { # file
+	awk '
+		BEGIN { left = 12 }
+		/^ *--- FAIL|^goleak: / { left = 12; split("", seen) }
+		/^ *[A-Za-z0-9_]+\.go:[0-9]+: / { left = ++seen[$1] <= 4 ? 12 : 5 - seen[$1] }
+		/^(panic|fatal error): / { left = 40 }
+		/^FAIL$/ { next }
+		left > 0 { print substr($0, 1, 1000) }
+		left-- == 0 { print "        ..." }
+	' "$1"
+}
+
+run_package() { # group directory
+	local program=$out/$1/${2##*/}.test slow selection
+	local log=${program%.test}.$mode.log
+	slow=$(slow_tests "$2")
+	if [[ $mode == quick ]]; then
+		selection=(-test.skip "^($skip|$slow)\$")
+	elif [[ -n $slow ]]; then
+		selection=(-test.skip "^($skip)\$" -test.run "^($slow)\$")
+	else
+		return 0
+	fi
+	# shellcheck disable=SC2086 # TESTFLAGS is a list
+	if (cd "$2" && "$program" -test.paniconexit0 -test.timeout 20m -test.parallel "$tests_at_once" "${selection[@]}" \
+		${TESTFLAGS:-}) </dev/null >"$log" 2>&1; then
+		printf 'ok    %-40s %3d s\n' "$2" $SECONDS
+		return 0
+	fi
+	local show=abridge
+	[[ -z ${CI:-} ]] || show=cat # the files may be gone when somebody looks
+	printf '%s\nFAIL  %-40s %3d s, full output in %s\n' "$($show "$log")" "$2" $SECONDS "${log#"$PWD"/}" |
+		tee -a "$out/failures" | tail -n 1
+	return 1
+}
+
+packages=$(list_packages)
+echo "compiling the tests, which takes a few minutes the first time"
+for group in $(cut -d ' ' -f 1 <<<"$packages" | sort -u); do
+	sed -n "s/^$group //p" <<<"$packages" |
+		xargs go test -c -trimpath -buildvcs=false -vet=off -ldflags '-s -w' -o "$out/$group/"
+done
+
+: >"$out/failures"
+export -f slow_tests abridge run_package
+if ! xargs -n 2 -P "$packages_at_once" bash -euo pipefail -c 'run_package "$@"' bash <<<"$packages"; then
+	echo
+	cat "$out/failures"
+	exit 1
+fi
+echo "all passed in $SECONDS s"
