@@ -52,7 +52,7 @@ jepsen-growth: ## fault runs in which shards split and nodes join and leave (an 
 jepsen-mutants: ## check that the fault tests detect defects added on purpose (half an hour)
 	go run -tags crashpoints ./cmd/jepsen mutants
 
-.PHONY: sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-recovery sim-splits sim-failovers sim-full-disks sim-disk sim-scale
+.PHONY: sim-reads sim-crash sim-power-cuts sim-coordinator sim-log sim-store sim-recovery sim-bit-flips sim-splits sim-failovers sim-full-disks sim-disk sim-scale
 sim-reads:
 	go test ./cluster/internal/readindex -run '^TestSimReads$$' -count=1 -args -sim.seeds $(SEEDS)
 sim-crash:
@@ -67,6 +67,8 @@ sim-store:
 	go test ./fsm ./fsm/catalogue -run 'Model$$|DoNotMatter' -count=1 -v -rapid.checks=$$(($(SEEDS) / 6))
 sim-recovery:
 	go test ./cmd/internal/recovery -run '^TestSimRecovery' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 10))
+sim-bit-flips:
+	go test ./cluster/internal/datadir -run '^TestSimFlippedBits$$' -count=1 -timeout 3h -args -sim.seeds $$(($(SEEDS) / 10))
 sim-splits:
 	GOGC=400 go test ./cluster/internal/replica -run '^TestSimSplits$$' -count=1 -v -timeout 3h -args -sim.seeds $$(($(SEEDS) / 2)) | grep -v '^ *\(=== \|--- PASS\)'
 sim-failovers:
