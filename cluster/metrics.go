@@ -29,7 +29,7 @@ import (
 var eventMetrics = struct {
 	parts, batches, keys, bytes, slow, commitBytes, commitSeconds, refusedTransactions, bulkDeletions family
 }{
-	parts: family{"manykv_request_duration_seconds", "Duration of requests that this node served. A call sends one to each node that leads some of its keys, and again for keys whose leader has changed.",
+	parts: family{"manykv_request_duration_seconds", "Duration of requests that this node served. A write sends one to each node that leads some of its keys, and again for keys whose leader has changed. A read usually sends only one.",
 		[]string{"operation", "outcome"}},
 	batches: family{"manykv_batch_duration_seconds", "Duration of whole batches that this node split among the nodes for clients with --through.",
 		[]string{"operation", "outcome"}},

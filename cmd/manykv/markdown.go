@@ -16,12 +16,12 @@ import (
 // fails when they are out of date.
 var pages = map[string]func(root *cobra.Command) string{"commands": commandsPage, "metrics": metricsPage, "settings": settingsPage}
 
-const madeBy = "<!-- Made by `make docs`: change the %s in cmd/manykv instead. -->\n\n"
+const madeBy = "<!-- Made by `make docs`: change the %s instead. -->\n\n"
 
 // commandsPage returns docs/commands.md.
 func commandsPage(root *cobra.Command) string {
 	var page strings.Builder
-	fmt.Fprintf(&page, "# Commands\n\n"+madeBy, "help texts")
+	fmt.Fprintf(&page, "# Commands\n\n"+madeBy, "help texts in cmd/manykv")
 	page.WriteString("`manykv COMMAND --help` prints the same.\n\n| command | what it does |\n|---|---|\n")
 	all := slices.DeleteFunc(runnable(root), func(c *cobra.Command) bool { return c.Parent().Name() == "completion" })
 	for _, c := range all {
@@ -149,7 +149,7 @@ var clientSettings = []struct{ name, kind, help string }{
 // settingsPage returns docs/settings.md.
 func settingsPage(*cobra.Command) string {
 	var page strings.Builder
-	fmt.Fprintf(&page, settingsIntro, "table of settings")
+	fmt.Fprintf(&page, settingsIntro, "settings in cmd/internal/server/settings.go")
 	for _, s := range server.Settings() {
 		help := strings.NewReplacer("|", `\|`, "<", "&lt;").Replace(s.Help)
 		if s.Required {
