@@ -18,6 +18,7 @@ import (
 
 // Each of the newest unknown writes can be retried, however many calls have followed it.
 func TestABusyClientKeepsItsUnknownWrites(t *testing.T) {
+	testkit.SkipIfShort(t)
 	within(t, func(t *testing.T, ctx context.Context) {
 		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		c := f.coordinator(kv.Limits{})

@@ -89,6 +89,7 @@ func TestReadsBesideLargeValuesReadLittle(t *testing.T) {
 }
 
 func TestLookupsAmongSmallValuesSkipFiltersThatDoNotFit(t *testing.T) {
+	testkit.SkipIfShort(t)
 	withUncachedShard(t, false, func(t *testing.T, u *uncachedShard) {
 		const pairs = 40_000
 		const filterBytes = pairs * filterBits / 8

@@ -6,10 +6,12 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
 )
 
 func TestCopiesGetTheFirstResult(t *testing.T) {
+	testkit.SkipIfShort(t)
 	c, index := catalogueOf(t, openMem(t)), uint64(1)
 	expect := func(what string, command []byte, value uint64, want error) {
 		t.Helper()

@@ -42,6 +42,7 @@ func TestShortLivedClientsDoNotLockOutNewOnes(t *testing.T) {
 
 // Nodes of older versions would stop at the entry.
 func TestNoSpillBeforeItsFormatVersion(t *testing.T) {
+	testkit.SkipIfShort(t)
 	var bundles [][]byte
 	for first := uint64(1); first < 60_000; first += 2000 {
 		bundles = append(bundles, newClients(first, 2000))
