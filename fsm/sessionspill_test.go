@@ -79,7 +79,7 @@ func TestSpillsDoNotDependOnBatches(t *testing.T) {
 func TestSpilledSessionsOutlastTheRetryWindow(t *testing.T) {
 	s := openMem(t)
 	d := leading(t, s, 1)
-	const lastMoment = retryWindow - 1 // of the first period
+	const lastMoment = retryWindow - 1 // the end of the first period
 	piece := kv.AppendPiece(nil, by(3, 1, 0), 1, 0, kv.Pair{Key: "k", Value: []byte("v")})
 	for _, command := range [][]byte{piece, add(by(1, 1, 0), 1), add(by(2, 1, 0), 1), AppendSpill(nil)} {
 		testkit.Must(t, runAt(t, d, lastMoment, command).Err)

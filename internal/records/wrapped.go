@@ -16,7 +16,7 @@ var wrapperNames = []string{
 	"response", "result", "results", "rows", "values",
 }
 
-// maxWrappers limits how deep records are looked for. GraphQL's are in .data.users.nodes.
+// maxWrappers limits the depth of the search for records. GraphQL's are in .data.users.nodes.
 const maxWrappers = 3
 
 // wrapped is a part of an object that may hold the input's records.

@@ -67,7 +67,7 @@ run_package() { # group directory
 		return 0
 	fi
 	local show=abridge
-	[[ -z ${CI:-} ]] || show=cat # the files may be gone when somebody looks
+	[[ -z ${CI:-} ]] || show=cat # the files may not outlive the run
 	printf '%s\nFAIL  %-40s %3d s, full output in %s\n' "$($show "$log")" "$2" $SECONDS "${log#"$PWD"/}" |
 		tee -a "$out/failures" | tail -n 1
 	return 1

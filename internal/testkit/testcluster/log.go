@@ -117,7 +117,7 @@ func ReadLogs(t testing.TB, dir string) (logs []*Log) {
 
 // ShowLogsIfFailed does nothing unless the test has failed. Then it keeps the logs in a directory that outlives
 // the test, and prints its name. If the variable CI is set, it also prints the end of each log, since the
-// directory may be gone when somebody looks.
+// directory may not outlive the run.
 func ShowLogsIfFailed(t testing.TB, logs ...*Log) {
 	t.Helper()
 	logs = slices.DeleteFunc(slices.Clone(logs), func(l *Log) bool { return !t.Failed() || l.String() == "" })
