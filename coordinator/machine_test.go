@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -37,9 +36,7 @@ func (m *machine) clone() *machine {
 	c := &machine{acked: m.acked, calls: make(map[uint64]*remembered)}
 	for seq, call := range m.calls {
 		c.calls[seq] = &remembered{results: slices.Clone(call.results), aside: slices.Clone(call.aside)}
-		if !seededbug.On(seededbug.CountToldTwice) {
-			c.calls[seq].inherited = len(call.results)
-		}
+		c.calls[seq].inherited = len(call.results)
 	}
 	return c
 }
@@ -55,7 +52,7 @@ func (f *fakeCluster) apply(c copied, refuse kv.Code) wire.Result {
 	}
 	foreign := slices.ContainsFunc(f.writesOf(c.bytes), func(w write) bool { return f.m.ShardOfKey(testBucket, w.key) != c.shard })
 	notOwner := wire.Result{Outcome: kv.OutcomeNotApplied, Code: kv.CodeUnavailable, Detail: "not the owner"}
-	if foreign && !seededbug.On(seededbug.RefusalRemembered) {
+	if foreign {
 		return notOwner
 	}
 	m := f.machines[machineKey{c.shard, o.Client}]
@@ -226,7 +223,7 @@ func (f *fakeCluster) list(s sharding.Shard, cursor uint64, maxKeys int) wire.Pa
 	}
 	if len(keys) <= maxKeys {
 		page := wire.Page{Keys: keys}
-		if g := f.visible().Group(s); g != nil && g.Range.Last > f.m.Group(s).Range.Last && !seededbug.On(seededbug.ListSkipsChild) { // the caller expects more slots
+		if g := f.visible().Group(s); g != nil && g.Range.Last > f.m.Group(s).Range.Last { // the caller expects more slots
 			page.Next = afterSlot(f.m.Group(s).Range.Last)
 		}
 		return page

@@ -4,7 +4,6 @@ import (
 	"cmp"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -67,7 +66,7 @@ func (m *laneResult) result() wire.Result {
 			r.Value = m.value
 		}
 		return r
-	case m.final == nil, seededbug.On(seededbug.RelayForgetsShares):
+	case m.final == nil:
 		return *m.open
 	default:
 		return wire.Result{Outcome: kv.OutcomeUnknown, Code: kv.CodeUnknown, Detail: "some shards of the lane have not answered yet: " + m.open.Detail}

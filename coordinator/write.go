@@ -13,7 +13,6 @@ import (
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/resend"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -287,8 +286,6 @@ func (b *writeBatch) takeResults(p *part, a *wire.PartAnswer, refusedTogether bo
 		case r.Forgotten:
 			b.call.note(p.sent[n], wire.Forgotten)
 			b.fail(fmt.Errorf("%w: shard %d: %s", kv.ErrUnknown, p.shard, r.Detail))
-		case seededbug.On(seededbug.LostPart):
-			b.call.note(p.sent[n], wire.Applied)
 		default:
 			b.call.note(p.sent[n], wire.InDoubt)
 			b.lastErr = fmt.Errorf("shard %d: %s", p.shard, r.Detail)

@@ -1,11 +1,9 @@
 package coordinator
 
 import (
-	"encoding/binary"
 	"slices"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -18,9 +16,6 @@ import (
 // A shard remembers how many pairs a command deleted, but its child does not, so that they are counted
 // once. So a shard that may have processed such a command before it was split is asked again, even if it
 // has none of the keys any more.
-
-// entryAt is where a command has its number, for seededbug.NumbersByShard.
-const entryAt = 2 + 3*8
 
 // assign gives the shards of a map their commands.
 func (w *call) assign(m *sharding.Map) error {
@@ -138,13 +133,7 @@ func (p *part) divide(shards []sharding.Group, counts bool) ([]*part, error) {
 			if share == nil {
 				continue
 			}
-			if seededbug.On(seededbug.NumbersByShard) {
-				binary.BigEndian.PutUint32(share[entryAt:], uint32(len(parts[i].commands)))
-			}
 			for _, skipped := range p.commands[max(begin, done[i]):n] {
-				if seededbug.On(seededbug.NoPlaceholders) || seededbug.On(seededbug.NumbersByShard) {
-					break
-				}
 				placeholder, err := kv.Placeholder(skipped.bytes)
 				if err != nil {
 					return nil, err

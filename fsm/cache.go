@@ -5,7 +5,6 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/valuecache"
-	"github.com/manykv/manykv/internal/seededbug"
 )
 
 // Pebble takes several microseconds to find a key, even if everything is in memory. The value cache
@@ -36,9 +35,6 @@ func cacheItem(at, row []byte) valuecache.Item {
 // writeThrough updates the cache with the pairs of a batch or, with remove, takes them out of it. The
 // caller is the apply goroutine and holds the lock of the write buffer.
 func (d *Data) writeThrough(b *rowBatch, remove bool) {
-	if seededbug.On(seededbug.CacheForgotten) {
-		return
-	}
 	items := b.items[:0]
 	for i := range b.rows {
 		key, row := b.rows[i].Key, b.rows[i].Value
@@ -78,11 +74,11 @@ func (d *Data) cacheRows(items []valuecache.Item, keys *pairKeys, epoch uint64, 
 	w := &d.buffer
 	w.mu.RLock()
 	defer w.mu.RUnlock()
-	if w.bypassed || w.epoch != epoch && !seededbug.On(seededbug.CacheIgnoresEpoch) {
+	if w.bypassed || w.epoch != epoch {
 		return false
 	}
 	newest := items
-	if (w.rows != nil || w.moving != nil) && !seededbug.On(seededbug.CacheIgnoresBuffer) {
+	if w.rows != nil || w.moving != nil {
 		newest = items[:0]
 		for _, item := range items {
 			at := keys.of(item)

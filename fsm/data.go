@@ -14,7 +14,6 @@ import (
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/valuecache"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -227,11 +226,7 @@ func (d *Data) drop(b *rowBatch, e *Entry) (Result, error) {
 	}
 	ids = slices.Insert(slices.Clip(ids), at, bucket) // into a new array
 	d.droppedIDs.Store(&ids)
-	a := *d.area.Load()
-	if seededbug.On(seededbug.DropWithoutRange) {
-		a.owned = allSlots
-	}
-	start, end := a.pairs(bucket)
+	start, end := d.area.Load().pairs(bucket)
 	if err := errors.Join(b.dropPairs(bucket, pebble.KeyRange{Start: start, End: end}), d.forgetOrder(b, bucket)); err != nil {
 		return Result{}, err
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -118,9 +117,6 @@ func (d *Data) sweep(b *rowBatch, e *Entry) (r Result, err error) {
 			break
 		}
 		if !a.owns(f.bucket, f.key) {
-			if seededbug.On(seededbug.SweepCountsSibling) {
-				rows--
-			}
 			continue
 		}
 		rows--

@@ -13,7 +13,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/rowtable"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -38,9 +37,7 @@ func (k *knownKeys) note(pairHash, seeded uint64, plain bool) (unchanged bool) {
 	place := k.place(pairHash)
 	seeded |= 1
 	if !plain { // 0 is an empty place
-		if !seededbug.On(seededbug.IndexRowOmitted) {
-			place.CompareAndSwap(seeded, 0)
-		}
+		place.CompareAndSwap(seeded, 0)
 		return false
 	}
 	return place.Swap(seeded) == seeded

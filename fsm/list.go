@@ -8,7 +8,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -124,7 +123,7 @@ func (d *Data) List(ctx context.Context, l *Listing) (found Page, err error) {
 	} else if err != nil {
 		return Page{}, fmt.Errorf("fsm: listing shard %d: %w", d.shard, err)
 	}
-	if s.found.Next == 0 && len(d.Children()) > 0 && !seededbug.On(seededbug.ListSkipsChild) {
+	if s.found.Next == 0 && len(d.Children()) > 0 {
 		s.found.Next = a.owned.Next()
 	}
 	return s.found, nil
@@ -168,9 +167,6 @@ func (s *search) eachPair(it *pebble.Iterator, a *area, expiries bool, look func
 			}
 		}
 		if full, err := look(hash, key, pairBytes+len(key)+value.Len(), expiry); full || err != nil {
-			if seededbug.On(seededbug.CursorSkips) {
-				hash += 1 << 50
-			}
 			s.found.Next = hash
 			return err
 		}

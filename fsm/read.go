@@ -12,7 +12,6 @@ import (
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/internal/rowtable"
 	"github.com/manykv/manykv/fsm/valuecache"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -237,7 +236,7 @@ func (r *partRead) visitOrPin(visit Visit) error {
 		return err
 	}
 	for _, hash := range r.hashes { // another shard may have newer pairs
-		if slot := sharding.SlotOf(hash); !a.owned.Contains(slot) && !seededbug.On(seededbug.ReadWithoutRange) {
+		if slot := sharding.SlotOf(hash); !a.owned.Contains(slot) {
 			return a.foreign(d.shard, slot)
 		}
 	}

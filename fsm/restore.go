@@ -10,7 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/internal/failpoint"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -64,11 +63,6 @@ func (s *Store) restore(shard sharding.Shard) error {
 		}
 	}
 	others := slices.DeleteFunc(all, func(r resident) bool { return r.shard == shard })
-	if seededbug.On(seededbug.TidyBeforeFlush) && st.left != 0 {
-		if err := s.tidy(st.left, others); err != nil {
-			return err
-		}
-	}
 	failpoint.Point("fsm.ingest.before")
 	if err := s.replace(shard, st.tables.Paths, rows); err != nil {
 		return err
@@ -123,9 +117,6 @@ func (s *Store) replace(shard sharding.Shard, tables []string, rows pebble.KeyRa
 		return err
 	}
 	failpoint.Point("fsm.ingest.after")
-	if seededbug.On(seededbug.InstallNotFlushed) {
-		return nil
-	}
 	if err := s.sharedFlush(); err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -192,9 +191,6 @@ func (s *Stream) block() error {
 		value, err := r.value()
 		if err != nil {
 			return fmt.Errorf("fsm: streaming shard %d: %w", s.machine.shard, err)
-		}
-		if seededbug.On(seededbug.SnapshotNoSessions) && isSession(key) {
-			continue
 		}
 		size := len(key) + len(value) + 2*binary.MaxVarintLen32
 		switch full := len(s.frame) > frameHead && len(s.frame)-frameHead+size > blockBytes; {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -165,9 +164,6 @@ func (c *call) hasPieceIn(slots sharding.Range) bool {
 // Pebble and not to this shard's buffer. The caller then reduces this shard's slots with own.
 func (d *Data) childRows(b *rowBatch, child sharding.Shard, slots sharding.Range) error {
 	rec := record{Position: Position{Index: d.rec.Index, Term: 1}, time: d.rec.time, owns: true, owned: slots}
-	if seededbug.On(seededbug.InheritedLeadTerm) {
-		rec.LeadTerm = d.rec.LeadTerm
-	}
 	if err := b.Set(pebblerow.Key(child, tagRecord, ""), rec.append(nil), nil); err != nil {
 		return err
 	}
@@ -183,9 +179,6 @@ func (d *Data) childRows(b *rowBatch, child sharding.Shard, slots sharding.Range
 		if err := putOrder(b, child, o); err != nil {
 			return err
 		}
-	}
-	if seededbug.On(seededbug.NoChildSessions) {
-		return nil
 	}
 	if err := d.childSpilled(b, child, slots); err != nil {
 		return err
@@ -221,9 +214,7 @@ func (d *Data) childSessions(b *rowBatch, child sharding.Shard, slots sharding.R
 func (d *Data) inheritCalls(b *rowBatch, child sharding.Shard, s *session, slots sharding.Range) error {
 	for i := range s.calls {
 		c := &s.calls[i]
-		if !seededbug.On(seededbug.CountToldTwice) {
-			c.inherited = c.next
-		}
+		c.inherited = c.next
 		if !c.hasPieceIn(slots) {
 			c.pieceBytes, c.hash = 0, 0
 			continue

@@ -13,7 +13,6 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/internal/failpoint"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -98,7 +97,7 @@ func (s *Store) residents() (all []resident, err error) {
 // alone reports whether a shard can have its own number as its space: no other shard has it, or has left
 // rows there. The catalogue has no space, and so no neighbours.
 func alone(all []resident, shard sharding.Shard) bool {
-	return shard == sharding.Meta || seededbug.On(seededbug.ExciseTheSpace) || !slices.ContainsFunc(all, func(r resident) bool {
+	return shard == sharding.Meta || !slices.ContainsFunc(all, func(r resident) bool {
 		if r.shard == shard {
 			return r.space != shard
 		}

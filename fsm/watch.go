@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/fsm/internal/events"
-	"github.com/manykv/manykv/internal/seededbug"
 )
 
 // DefaultEventBytes is the default size of a node's recent events.
@@ -149,11 +148,8 @@ func (w *Watcher) End() (found []Event, next uint64, err error) {
 		next = w.until
 	}
 	next = max(next, w.watch.After) // this replica may lag behind the one that returned After
-	if !w.watch.KeysOnly && !seededbug.On(seededbug.VersionShared) {
+	if !w.watch.KeysOnly {
 		w.found = withoutOverwritten(w.found)
-	}
-	if seededbug.On(seededbug.EventsReversed) {
-		slices.Reverse(w.found)
 	}
 	return w.found, next, nil
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/logentry"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -28,9 +27,6 @@ func (d *Data) bundle(b *rowBatch, e *Entry) (r Result, err error) {
 	r.Each = make([]Result, len(commands))
 	one := *e
 	for i, c := range commands {
-		if i > 1 && i == len(commands)-1 && seededbug.On(seededbug.BundleCutShort) {
-			continue
-		}
 		one.Command = c
 		if r.Each[i], err = d.write(b, &one); err != nil {
 			return Result{}, err
@@ -46,7 +42,7 @@ func (d *Data) write(b *rowBatch, e *Entry) (Result, error) {
 		return Result{Err: logentry.Invalid(err)}, nil
 	}
 	refusal := d.check(&w)
-	if refusal != nil && errors.Is(refusal, ErrNotOwner) && !seededbug.On(seededbug.RefusalRemembered) { // not recorded: the command will be sent again to the owner
+	if refusal != nil && errors.Is(refusal, ErrNotOwner) { // not recorded: the command will be sent again to the owner
 		return Result{Err: refusal}, nil
 	}
 	if w.Origin.Client == 0 {
@@ -119,8 +115,6 @@ func (s *session) callFor(o *kv.Origin) (*call, Result) {
 	switch entry := uint64(o.Entry); {
 	case entry > next:
 		return nil, Result{Err: fmt.Errorf("%w: entry %d of call %d, want %d", ErrOutOfOrder, entry, o.Seq, next)}
-	case entry < next && seededbug.On(seededbug.NoDedupe):
-		s.calls[at].next = entry
 	case entry < next:
 		return nil, s.calls[at].recall(entry)
 	case !open:
@@ -208,16 +202,10 @@ func (d *Data) setOrDelete(b *rowBatch, e *Entry, w *kv.Write) error {
 		}
 		var op *pebble.DeferredBatchOp
 		if sets {
-			if seededbug.On(seededbug.PoisonKey) && string(key) == "poison" {
-				panic("seeded bug: a poisoned key")
-			}
 			op = b.SetDeferred(pairBytes+len(key), head+len(value))
 			putPairHead(op.Value, e.Index, expiry)
 			copy(op.Value[head:], value)
 		} else {
-			if seededbug.On(seededbug.DeleteForgotten) && e.Index%50 == 0 {
-				continue
-			}
 			op = b.DeleteDeferred(pairBytes + len(key))
 		}
 		putPairKey(op.Key, space, w.Bucket, sharding.Hash(w.Bucket, key), key)
@@ -239,7 +227,7 @@ func readsPebble(e Entry) bool {
 	case kv.KindLast, kv.KindLastFor, kv.KindSweep:
 		return true
 	case kv.KindSplit: // and the child reads what the shard has buffered
-		return !seededbug.On(seededbug.SplitUndrained)
+		return true
 	default:
 		return false
 	}

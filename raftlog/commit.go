@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/manykv/manykv/internal/seededbug"
 )
 
 // pendingRecord is a record that is being built. Callers add to it under Log.mu while the previous one is
@@ -178,7 +176,7 @@ func (l *Log) commit(b *pendingRecord) {
 	b.crashPoint(crashWrite)
 	began := time.Now()
 	b.err = l.fail.guard(func() error {
-		if err := l.journal.StoreLog(&raft.Log{Index: seq, Data: record}); err != nil && !seededbug.On(seededbug.IgnoreLogError) {
+		if err := l.journal.StoreLog(&raft.Log{Index: seq, Data: record}); err != nil {
 			return fmt.Errorf("raftlog: write record %d (%d bytes): %w", seq, b.size, err)
 		}
 		return nil

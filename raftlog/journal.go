@@ -22,7 +22,6 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/manykv/manykv/internal/durable"
-	"github.com/manykv/manykv/internal/seededbug"
 )
 
 const (
@@ -103,9 +102,6 @@ type walDisk struct {
 // (rewrite). This function does so for file names and metadata, because raft-wal syncs the directory
 // only when it creates a segment itself; repairTail does so for records.
 func openWAL(dir string, disk walDisk, watermark uint64, segmentBytes int, logger *slog.Logger) (*wal.WAL, error) {
-	if seededbug.On(seededbug.JournalNotSynced) {
-		disk.files = unsynced{disk.files}
-	}
 	w, err := func() (*wal.WAL, error) {
 		state, err := disk.meta.Load(dir)
 		if err != nil {

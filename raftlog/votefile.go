@@ -5,8 +5,6 @@ import (
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
-
-	"github.com/manykv/manykv/internal/seededbug"
 )
 
 // voteBucket is the bucket in which raft-boltdb keeps the values of a StableStore.
@@ -21,7 +19,7 @@ type stableValue struct{ key, value []byte }
 
 func openVoteFile(path string, readOnly bool) (voteFile, error) {
 	options := boltOptions()
-	options.ReadOnly, options.NoSync = readOnly, seededbug.On(seededbug.VotesNotSynced)
+	options.ReadOnly = readOnly
 	// The freelist is short, and lets verifyVotes notice a reference to an outdated page.
 	options.NoFreelistSync = false
 	db, err := bbolt.Open(path, 0o600, options)

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -48,7 +47,7 @@ func beginChildren(m *sharding.Map, parts []wire.WatchPart) (born []wire.WatchPa
 		switch parent := partOf(parts, g.Parent); {
 		case parent.After == wire.FromNow:
 			p.After = wire.FromNow
-		case seededbug.On(seededbug.ChildWatchedEarly), parent.After >= g.Born && !isSaved(parent.After):
+		case parent.After >= g.Born && !isSaved(parent.After):
 			p.After = g.Born
 		default:
 			continue

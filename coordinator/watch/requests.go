@@ -11,7 +11,6 @@ import (
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/cause"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -256,9 +255,6 @@ func (a *requests) take(served []wire.WatchedPart, w *answer) ([]wire.WatchedPar
 			served = append(served, w.parts[i])
 			delete(a.failing, p.Shard)
 		default:
-			if seededbug.On(seededbug.WatchBeginsAnew) {
-				p.After = wire.FromNow
-			}
 			a.failing[p.Shard] = true
 			a.failed = append(a.failed, p)
 		}

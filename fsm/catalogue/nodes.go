@@ -8,7 +8,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/manykv/manykv/fsm/internal/logentry"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -141,9 +140,6 @@ func AppendReplaceNode(dst []byte, id sharding.NodeID, storage uint64, addr stri
 }
 
 func replaceNode(m *sharding.Map, n sharding.Node) (*sharding.Map, error) {
-	if seededbug.On(seededbug.SplitCancelled) {
-		m = withoutReservation(m)
-	}
 	return m.WithStorage(n.ID, n.Storage, n.Addr)
 }
 

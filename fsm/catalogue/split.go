@@ -7,7 +7,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -59,7 +58,7 @@ func (s *State) publishChild(b *pebble.Batch, body *kv.Decoder) (Result, error) 
 		return Result{}, err
 	}
 	for _, d := range dropping {
-		if !slices.Contains(d.Shards, parent.Shard) || seededbug.On(seededbug.ChildKeepsBucket) {
+		if !slices.Contains(d.Shards, parent.Shard) {
 			continue // the child inherited this
 		}
 		d.Shards = append(d.Shards, parent.Child) // the highest number

@@ -1,10 +1,6 @@
 package valuecache
 
-import (
-	"sync/atomic"
-
-	"github.com/manykv/manykv/internal/seededbug"
-)
+import "sync/atomic"
 
 // A slot of an index is 0 if it is empty, and otherwise
 //
@@ -83,7 +79,7 @@ func (x *index) insert(slot uint64) {
 
 // delete empties a position, and moves later slots into the gap if lookups would otherwise stop before them.
 func (x *index) delete(gap int) {
-	for at := x.next(gap); x.slots[at] != 0 && !seededbug.On(seededbug.CacheIndexGap); at = x.next(at) {
+	for at := x.next(gap); x.slots[at] != 0; at = x.next(at) {
 		if x.distance(x.home(x.slots[at]), at) >= x.distance(gap, at) {
 			x.slots[gap], gap = x.slots[at], at
 		}

@@ -3,8 +3,6 @@ package valuecache
 import (
 	"sync"
 	"sync/atomic"
-
-	"github.com/manykv/manykv/internal/seededbug"
 )
 
 const (
@@ -114,7 +112,7 @@ func find[K string | []byte](t *Table, hash, bucket uint64, key K) (at int, e en
 	}
 	for at, slot := x.match(hash, x.home(hash)); slot != 0; at, slot = x.match(hash, x.next(at)) {
 		e := t.entryAt(offsetOf(slot))
-		if string(e.key()) == string(key) && (e.bucket() == bucket || seededbug.On(seededbug.CacheIgnoresBucket)) {
+		if string(e.key()) == string(key) && e.bucket() == bucket {
 			return at, e
 		}
 	}
@@ -158,8 +156,6 @@ func (t *Table) put(hash uint64, item *Item, admitted bool) {
 		}
 	case cacheable && size <= old.size() && 2*size > old.size():
 		old.setRow(item.Row)
-		return
-	case !cacheable && item.Row != nil && seededbug.On(seededbug.CacheKeepsOldValue):
 		return
 	default:
 		slot = t.indexOf(hash).slots[at] // with its read bit

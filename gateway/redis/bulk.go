@@ -5,7 +5,6 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis/values"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -81,9 +80,6 @@ func (s *step) prepare(b *bulk) (jobs []func()) {
 			changed, sets = append(changed, u), append(sets, coordinator.ChangeSet{Changes: changes})
 			for i := range changes {
 				bytes += len(changes[i].Value)
-				if seededbug.On(seededbug.SharedCommitUnchecked) {
-					changes[i].Check = false
-				}
 			}
 		case len(u.pairs) > 1 && anyRecent(u.uses): // no commit proves that the pairs are of one moment
 			s.forgetReplies(u)

@@ -1,9 +1,6 @@
 package redis
 
-import (
-	"github.com/manykv/manykv/internal/seededbug"
-	"github.com/manykv/manykv/sharding"
-)
+import "github.com/manykv/manykv/sharding"
 
 // The planner divides the commands at hand into as few steps as the rules of order allow (decision 0043):
 //
@@ -129,7 +126,7 @@ func (p *planner) addRead(t *task) {
 
 func (p *planner) addWrite(t *task, does effect, afterDeletes bool) {
 	t.step, _ = p.earliest(t)
-	if p.fullOrder || does&deletes != 0 && !seededbug.On(seededbug.DeletesDoNotWait) {
+	if p.fullOrder || does&deletes != 0 {
 		t.step = max(t.step, p.lastRead, p.combinedReads.after(t), p.written.after(t))
 		if afterDeletes {
 			t.step = max(t.step, p.deletedBefore.after(t))

@@ -9,7 +9,6 @@ import (
 	"github.com/manykv/manykv/gateway/admission"
 	"github.com/manykv/manykv/gateway/redis/values"
 	"github.com/manykv/manykv/internal/memory"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -155,9 +154,6 @@ func fill(pairs []values.Pair, states []coordinator.KeyState, err error) (size i
 		}
 		state := &states[i]
 		pairs[i] = values.Pair{State: state.Item, Recent: state.Recency != coordinator.Settled, Undated: state.Recency == coordinator.Undated}
-		if seededbug.On(seededbug.MissingKeySettled) && state.Version == 0 {
-			pairs[i].Recent = false
-		}
 		size += len(state.Value)
 	}
 	if partly {
@@ -222,7 +218,7 @@ func (s *step) answer(ops []*operation, r *round) (answered int, inOrder, fits b
 			continue
 		}
 		oneKey := !slices.ContainsFunc(pairs, func(p *values.Pair) bool { return p != pairs[0] })
-		if !inOrder && (!oneKey || pairs[0] != changed) && !seededbug.On(seededbug.ReadsNotRepeated) {
+		if !inOrder && (!oneKey || pairs[0] != changed) {
 			return i, false, true
 		}
 		recent := anyRecent(pairs)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/transport"
 )
 
@@ -86,7 +85,7 @@ func (g *Group) deliver(src raft.ServerAddress, k kind, seq uint64, msg any) {
 	}
 	delete(g.pending, seq)
 	defer g.mu.Unlock()
-	if resp, ok := msg.(*raft.AppendEntriesResponse); ok && resp.Success && g.hasUnsynced(c.last) && !seededbug.On(seededbug.AnswerTooEarly) {
+	if resp, ok := msg.(*raft.AppendEntriesResponse); ok && resp.Success && g.hasUnsynced(c.last) {
 		g.held = append(g.held, heldAnswer{c, msg})
 		return
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm/catalogue"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -91,11 +90,9 @@ func (c *Controller) maySplit(ctx context.Context, m *sharding.Map, g *sharding.
 
 // split takes the next step of a shard's split.
 func (p *placer) split(ctx context.Context, g *sharding.Group) (description string, err error) {
-	result := "1"
-	if !seededbug.On(seededbug.PublishBeforeSplit) {
-		if description, result, err = p.askLeader(ctx, g.Shard, peer.MethodSplit, peer.AppendSplitRequest(nil, g)); description != "" || err != nil {
-			return description, err
-		}
+	description, result, err := p.askLeader(ctx, g.Shard, peer.MethodSplit, peer.AppendSplitRequest(nil, g))
+	if description != "" || err != nil {
+		return description, err
 	}
 	born, err := strconv.ParseUint(result, 10, 64)
 	if err != nil {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/internal/failpoint"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/kv"
 )
@@ -141,12 +140,6 @@ func (c *Confirmer) start(r Leader, lease bool) *Confirmation {
 	c.count.Confirmations++
 	k := c.newConfirmation(r)
 	k.promise, k.since = lease, p.asked
-	if seededbug.On(seededbug.ReadUnconfirmed) {
-		if c.seal(k) {
-			c.end(k, nil)
-		}
-		return k
-	}
 	if !r.State().Leading || c.ctx.Err() != nil {
 		c.end(k, peer.ErrNotLeader)
 		return k
@@ -216,16 +209,14 @@ func (c *Confirmer) queue(id raft.ServerID) *peerQueue {
 // older one proves nothing.
 func (c *Confirmer) seal(k *Confirmation) bool {
 	k.sealed = true
-	if !seededbug.On(seededbug.JoinSentMessage) {
-		k.r.Promises().open = nil
-	}
+	k.r.Promises().open = nil
 	at := k.r.State()
 	switch {
 	case !at.Leading:
 		c.end(k, peer.ErrNotLeader)
-	case at.LeadTerm != at.Term && !seededbug.On(seededbug.ReadBeforeOwnTerm):
+	case at.LeadTerm != at.Term:
 		c.end(k, peer.ErrNotReady)
-	case !slices.Equal(k.voters, k.r.Voters()) && !seededbug.On(seededbug.ReadUnconfirmed):
+	case !slices.Equal(k.voters, k.r.Voters()):
 		c.end(k, peer.ErrUnconfirmed)
 	default:
 		k.term, k.index = at.Term, at.Commit

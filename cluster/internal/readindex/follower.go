@@ -10,7 +10,6 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/peer"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -62,7 +61,7 @@ func (c *Confirmer) takeTerms(p *peerQueue, m *inquiry) {
 	m.following, p.following = p.following, m.following[:0]
 	m.terms = make([]TermCheck, len(m.following))
 	for i, k := range m.following {
-		if p := k.r.Promises(); p.following == k && !seededbug.On(seededbug.JoinSentTerm) {
+		if p := k.r.Promises(); p.following == k {
 			p.following = nil
 		}
 		k.term = k.r.State().Term
@@ -104,7 +103,7 @@ func IndexFor(r Leader, self, follower raft.ServerID, term uint64) uint64 {
 	if !at.Leading || at.Term != term || at.LeadTerm != term {
 		return 0
 	}
-	few := len(voters) <= maxPairedVoters || seededbug.On(seededbug.TwoOfFive)
+	few := len(voters) <= maxPairedVoters
 	if !few || self == follower || !slices.Contains(voters, self) || !slices.Contains(voters, follower) || !slices.Equal(voters, r.Voters()) {
 		return at.Commit | uncounted
 	}

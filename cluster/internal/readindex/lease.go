@@ -7,7 +7,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/transport/raftnet"
@@ -68,7 +67,7 @@ func (c *Confirmer) leased(r Leader) (index uint64, ok bool) {
 	at, p := r.State(), r.Promises()
 	now := c.clock()
 	ok = p.ending == 0 && at.Leading && at.LeadTerm == at.Term && at.Term == p.term && slices.Equal(p.voters, r.Voters()) &&
-		(now < p.end(c.self) || seededbug.On(seededbug.LeaseForEver))
+		now < p.end(c.self)
 	return at.Commit, ok
 }
 

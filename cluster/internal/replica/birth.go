@@ -11,7 +11,6 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/failpoint"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
@@ -121,9 +120,6 @@ func (s *Set) bear(g *sharding.Group) (born bool, err error) {
 	note := datadir.SnapshotNote{Index: c.Born, Term: 1, State: c.Born, Installed: true, ConfigIndex: c.Born}
 	if note.Config, err = datadir.DecodeConfiguration(c.Servers); err != nil {
 		return false, err
-	}
-	if parent := s.Get(g.Parent); parent != nil && seededbug.On(seededbug.ChildOfOldTerm) {
-		note.Term = parent.machine.Position().Term
 	}
 	s.cfg.reach("cluster.birth.applied")
 	if s.cfg.FormatVersion() >= kv.GrowthVersion {
@@ -250,7 +246,7 @@ func (s *Set) hostsChild(child sharding.Shard, servers []byte) bool {
 		s.cfg.Fatal(fmt.Errorf("shard %d: %w", child, err))
 		return false
 	}
-	return !ran || seededbug.On(seededbug.BornTwice)
+	return !ran
 }
 
 // isAmong reports whether this server is one of a child's first voters.
@@ -263,7 +259,7 @@ func (s *Set) isAmong(servers []byte) bool {
 // awaitsParent reports whether this node's replica of the parent will still apply the entry with which a
 // shard of the map began. The child is opened after that: see watchChildren.
 func (s *Set) awaitsParent(m *sharding.Map, g *sharding.Group) bool {
-	if g.Parent == sharding.Meta || !s.Placed(m, m.Group(g.Parent)) || seededbug.On(seededbug.ChildOpenedByMap) {
+	if g.Parent == sharding.Meta || !s.Placed(m, m.Group(g.Parent)) {
 		return false
 	}
 	if parent := s.Get(g.Parent); parent == nil {
@@ -279,7 +275,7 @@ func (s *Set) awaitsParent(m *sharding.Map, g *sharding.Group) bool {
 
 // held returns why the replica must take no snapshot, or nil.
 func (r *Replica) held() error {
-	if r.data == nil || seededbug.On(seededbug.ParentTrimsEarly) {
+	if r.data == nil {
 		return nil
 	}
 	m := r.cfg.Peers.Map()

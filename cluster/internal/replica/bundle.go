@@ -6,7 +6,6 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/failpoint"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -111,12 +110,6 @@ func (k *writtenKeys) note(command []byte) bool {
 
 // await waits for an entry, and passes the results of its commands to deliver.
 func (e *entry) await(r *Replica, deliver func(wire.Result)) {
-	if seededbug.On(seededbug.AckBeforeQuorum) && tooLong(e.future) {
-		for range e.commands {
-			deliver(wire.Result{Outcome: kv.OutcomeApplied})
-		}
-		return
-	}
 	err := e.future.Error()
 	r.noteTransfer(err)
 	var response any

@@ -7,7 +7,6 @@ import (
 
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -26,8 +25,6 @@ func outcomeOf(err error, response any) wire.Result {
 		errors.Is(err, raft.ErrLeadershipTransferInProgress),
 		errors.Is(err, raft.ErrEnqueueTimeout):
 		// Returned only before the entry reaches the log.
-		return wire.Result{Outcome: kv.OutcomeNotApplied, Code: kv.CodeUnavailable, Detail: err.Error()}
-	case seededbug.On(seededbug.UnknownAsNotApplied):
 		return wire.Result{Outcome: kv.OutcomeNotApplied, Code: kv.CodeUnavailable, Detail: err.Error()}
 	default:
 		// ErrLeadershipLost: a later leader may commit the entry. An error of the log store: the

@@ -8,7 +8,6 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -28,9 +27,6 @@ const replayBytes = 4 << 20
 // ReplaySplits restores the state of children that a crash has left without one. It must be called before
 // any replica is opened or dropped.
 func (s *Set) ReplaySplits() error {
-	if seededbug.On(seededbug.SplitNotReplayed) {
-		return nil
-	}
 	replayed := false
 	// A child has a higher number than its parent, which may need a replay itself.
 	for child := sharding.Shard(1); child <= sharding.ShardLimit; child++ {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/raftlog"
 )
 
@@ -117,9 +116,6 @@ func (r *Replica) Now() uint64 {
 	now := r.machine.Time()
 	if c := r.termClock(); c != nil {
 		passed := time.Since(c.at)
-		if seededbug.On(seededbug.TimeByWallClock) {
-			passed = max(0, time.Now().Round(0).Sub(c.at.Round(0)))
-		}
 		now = max(now, c.base+uint64(passed.Milliseconds()))
 	}
 	return now

@@ -11,7 +11,6 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/memory"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -117,7 +116,6 @@ func (s *Server) await(ctx context.Context, reads []readPart, level kv.Level, t 
 		case rd.answer != nil:
 		case !rd.follow:
 			s.refuseFor(ctx, rd, rd.r.Data().Wait(ctx, rd.index))
-		case seededbug.On(seededbug.ReadOwnReplica):
 		case rd.r.Data().Wait(near, rd.index) != nil:
 			s.refuseFor(near, rd, peer.ErrNotLeader) // the caller will ask the leader instead
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/failpoint"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 )
@@ -196,9 +195,6 @@ type flushedState struct{ store *fsm.Store }
 // Persist flushes the store. Nothing is written to the sink.
 func (f flushedState) Persist(s raft.SnapshotSink) error {
 	s.(*sink).local = true // Raft passes the sink from Create
-	if seededbug.On(seededbug.SnapshotNotFlushed) {
-		return nil
-	}
 	return f.store.Flush()
 }
 

@@ -12,7 +12,6 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/coordinator/wire"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -145,9 +144,6 @@ func (f *follower) addPage(i int, page *wire.ChangePage, changes []wire.ShardCha
 			p.Last = at
 			ttlFrom = max(at, latest) // so that no pair expires early, even if its moment is the middle of a gap
 		}
-		if seededbug.On(seededbug.BackupSkipsChange) && j > 0 && j == len(changes)-1 || seededbug.On(seededbug.BackupLosesDeletion) && c.Deleted {
-			continue
-		}
 		f.open.add(&Change{At: at, Bucket: c.Bucket, Deleted: c.Deleted, Pair: Pair{Key: c.Key, Value: c.Value, Type: c.Type, Expires: expiry(ttlFrom, c.Left)}})
 	}
 	// The old bounds stay while entries are left that they may apply to.
@@ -169,9 +165,6 @@ func (f *follower) addPage(i int, page *wire.ChangePage, changes []wire.ShardCha
 // noteGap records that changes after a shard's position were missed. The caller holds mu.
 func (f *follower) noteGap(p *Position) {
 	if p.Index != wire.FromNow { // otherwise the archive has just begun
-		if seededbug.On(seededbug.BackupHidesGap) {
-			return
-		}
 		f.gaps.Add(1)
 		f.Note(fmt.Sprintf("missed changes of shard %d after %s: later moments cannot be restored until the shard has been read again", p.Shard, p.Until))
 	}

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/resp"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -149,9 +148,6 @@ func (p *Pair) Change() kv.Change {
 		c.Value = item.Value
 		c.TTL, c.Deadline = item.TTL, item.Deadline
 		c.Type = item.Type
-		if seededbug.On(seededbug.HashStoredAsString) {
-			c.Type = kv.TypeString
-		}
 		if p.keeps {
 			c.TTL = kv.KeepTTL
 		}
