@@ -40,8 +40,8 @@ It is compressed and has checksums. Without --encrypt-to, anyone who can read th
 read all values.
 
 --follow runs until it is stopped. It writes a full backup into a directory, and then all
-changes, so that 'manykv restore --at' can restore any moment. After a restart, it continues
-where it was. --list shows which moments can be restored, and needs no cluster.
+changes, so that 'manykv restore --at' can restore a past moment. After a restart, it
+continues where it was. --list shows which moments can be restored, and needs no cluster.
 
   manykv backup s3://backups/prod/ --follow --keep-for 7d
 

@@ -21,7 +21,7 @@ Prometheus' Go client. [Alerts](observability.md#alerts) has expressions for the
 `
 
 const followerMetrics = "\n## Continuous backup\n\n" +
-	"[`manykv backup --follow --http ADDRESS`](backup.md#monitor-the-follower) serves these, with `go_*` and `process_*`.\n\n" +
+	"[`manykv backup --follow --http ADDRESS`](backup.md#monitor-the-backup-process) serves these, with `go_*` and `process_*`.\n\n" +
 	"| metric | type | meaning |\n|---|---|---|\n" +
 	"| `manykv_backup_age_seconds` | gauge | Age of the latest moment that can be restored, or the time since the start if there is none yet. |\n" +
 	"| `manykv_backup_gaps_total` | counter | Times that changes of a shard were missed, so that it had to be read again. |\n"

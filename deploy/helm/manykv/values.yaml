@@ -105,7 +105,7 @@ redis:
 
 backup:
   follow:
-    # Back up all changes, so that any moment can be restored (docs/backup.md#kubernetes). Shares the values from `target` on.
+    # Back up all changes, for point-in-time restores (docs/backup.md#kubernetes). Shares the values from `target` on.
     enabled: false
     # How long moments stay restorable; empty: forever.
     keepFor: 7d
@@ -133,7 +133,7 @@ backup:
   clientSecret: ""
   # Extra environment variables, such as `[{name: AWS_REGION, value: eu-central-1}]`.
   extraEnv: []
-  # The follower holds up to 160 MiB of changes, and its upload buffers. It needs more CPU time as the cluster takes more writes.
+  # The backup process holds up to 160 MiB of changes, and its upload buffers. It needs more CPU time as the cluster takes more writes.
   resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {cpu: "2", memory: 1Gi}}
 
 commands:
