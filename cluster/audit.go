@@ -18,12 +18,6 @@ import (
 
 // Who did what. Package audit writes and remembers the lines.
 
-// watchLog creates the trail. It must precede the parts whose log messages are events.
-func (n *Node) watchLog() {
-	n.audit = audit.New(n.Name, n.cfg.Logger)
-	n.cfg.Logger = n.audit.Watching()
-}
-
 // openAudit begins the trail with the node's start.
 func (n *Node) openAudit() {
 	start := kv.Action{Time: n.began, Name: "node start", Object: n.Name()}

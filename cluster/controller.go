@@ -37,6 +37,7 @@ func (n *Node) newController() *controller.Controller {
 		Upgrading:    func(before, after int) { n.access.Upgrading(before, after) },
 		RequirePeers: func(version int) error { return n.trans.RequirePeers(version) },
 		Logger:       n.cfg.Logger,
+		Events:       n.audit.Record,
 	})
 }
 

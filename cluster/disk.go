@@ -29,6 +29,7 @@ var errExcused = fmt.Errorf("its disk is exhausted: %w", fsm.ErrNoRoom)
 func (n *Node) openDisk() (err error) {
 	n.disk, err = space.Open(space.Config{
 		Path: n.dir.Path(datadir.ReserveFile), Kept: n.cfg.DiskReserveBytes, Shared: n.cfg.SharesDisk, Logger: n.cfg.Logger,
+		Events:  n.audit.Record,
 		Largest: func() string { return n.controller.LargestBuckets() },
 	})
 	if err != nil {

@@ -121,7 +121,7 @@ func openParts(explicit Config) (*Node, error) {
 		collected: memory.Budget{MaxBytes: cfg.RequestBytes, Alone: 2 * int64(cfg.Limits.AnswerBytes)}, // values count twice
 	}
 	n.meter, n.collectors = newMeter()
-	n.watchLog()
+	n.audit = audit.New(n.Name, cfg.Logger)
 	n.ctx, n.stop = context.WithCancelCause(context.Background())
 	if err := n.open(); err != nil {
 		n.stop(err)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/manykv/manykv/cluster/internal/event"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/sharding"
 )
@@ -37,6 +38,7 @@ func (n *Node) makeRoomToStart() error {
 	}
 	defer n.background(n.reclaim)
 	n.cfg.Logger.Warn("the disk is full: the node truncates its journal and compacts its store before it opens its shards")
+	n.audit.Record(event.Event{Kind: event.DiskFull})
 	if err := n.replicas.TrimJournal(); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/cluster/internal/event"
 	"github.com/manykv/manykv/kv"
 )
 
@@ -89,26 +90,17 @@ func TestAFloodHidesNothingElse(t *testing.T) {
 
 func TestEventsAreRememberedAtAnyLevel(t *testing.T) {
 	trail := newTrail(slog.DiscardHandler)
-	log := trail.Watching().With("part", "gossip")
-	log.Info("node joined gossip", "peer", "n2")
-	log.Warn("node left gossip", "peer", "n3")
-	log.Info("node joined gossip", "peer", "n3")
-	log.Info("leadership transferred")
-	seenByOther := kv.Action{Time: time.Now(), Node: "n2", Name: nodeLost, Object: "n3"}
+	trail.Record(event.Event{Kind: event.NodeBack, Peer: "n2"})
+	trail.Record(event.Event{Kind: event.NodeLost, Peer: "n3"})
+	trail.Record(event.Event{Kind: event.NodeBack, Peer: "n3"})
+	trail.Record(event.Event{Kind: event.DiskFull})
+	seenByOther := kv.Action{Time: time.Now(), Node: "n2", Name: "node lost", Object: "n3"}
 	var got []string
 	for _, a := range Latest(append(trail.Recent(), seenByOther)) {
 		got = append(got, a.Name+" "+a.Object)
 	}
 	slices.Sort(got)
-	if want := []string{"node back n3", "node lost n3"}; !slices.Equal(got, want) {
+	if want := []string{"disk full n1", "node back n3", "node lost n3"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
-	}
-}
-
-func TestEventsNameNoBuckets(t *testing.T) {
-	trail := newTrail(slog.DiscardHandler)
-	trail.Watching().Warn("the disk is full: shards without a majority that has room refuse new data", "free", 7, "largest_buckets", "payroll (1 GiB)")
-	if got := trail.Recent(); len(got) != 1 || got[0].Detail != "free=7" {
-		t.Errorf("got %+v, want one event with only the free space", got)
 	}
 }

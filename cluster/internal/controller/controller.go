@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/cluster/internal/event"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
@@ -45,6 +46,7 @@ type Config struct {
 	RequirePeers   func(version int) error // makes the transport refuse nodes that do not support a version
 
 	Logger *slog.Logger
+	Events event.Recorder
 }
 
 // Replica is a replica of the meta group, whose state is the catalogue.

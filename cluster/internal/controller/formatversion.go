@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/manykv/manykv/cluster/internal/datadir"
+	"github.com/manykv/manykv/cluster/internal/event"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/kv"
@@ -67,6 +68,7 @@ func (c *Controller) AdoptVersion(version int) error {
 		return err
 	}
 	c.cfg.Logger.Info("cluster format version upgraded; older programs can no longer join or open its data", "version", version)
+	c.cfg.Events.Record(event.Event{Kind: event.FormatUpgrade, Detail: fmt.Sprintf("version=%d", version)})
 	return nil
 }
 

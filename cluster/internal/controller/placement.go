@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/manykv/manykv/cluster/internal/event"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/internal/signal"
@@ -204,8 +205,10 @@ func (p *placer) begin(ctx context.Context, epoch uint64) (began bool, err error
 	return p.beginMoves(ctx, m)
 }
 
+// logStep logs a step, and records it as an event that all users see.
 func (c *Controller) logStep(description string) {
 	c.cfg.Logger.Info("placement of shards", "step", description)
+	c.cfg.Events.Record(event.Event{Kind: event.ShardPlacement, Detail: description})
 }
 
 // noteUnreachable records which nodes are unreachable, and reports whether other nodes are abandoned now.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/manykv/manykv/cluster/internal/event"
 	"github.com/manykv/manykv/cluster/internal/history"
 	"github.com/manykv/manykv/cluster/internal/logging"
 	"github.com/manykv/manykv/cluster/internal/peer"
@@ -35,6 +36,7 @@ type Config struct {
 	Served    func() (history.Load, error) // what this node has served since it started
 	Fatal     func(error)
 	Logger    *slog.Logger
+	Events    event.Recorder
 }
 
 // Agent gossips for a node.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/manykv/manykv/cluster/internal/event"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/kv"
@@ -108,8 +109,10 @@ func (a *Agent) note(n *memberlist.Node, alive bool) {
 	case id == a.cfg.Peers.Self().Name:
 	case alive && (!before.alive || before.addr != addr):
 		a.cfg.Logger.Info("node joined gossip", "peer", id, "addr", addr)
+		a.cfg.Events.Record(event.Event{Kind: event.NodeBack, Peer: id, Detail: "addr=" + addr})
 	case !alive && before.alive:
 		a.cfg.Logger.Warn("node left gossip", "peer", id, "addr", addr)
+		a.cfg.Events.Record(event.Event{Kind: event.NodeLost, Peer: id, Detail: "addr=" + addr})
 	}
 	if mine := a.cfg.Peers.Map(); alive && epoch > 0 && (mine == nil || mine.Epoch < epoch) {
 		a.cfg.Peers.Behind.Raise()

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/manykv/manykv/cluster/internal/event"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/internal/signal"
@@ -40,6 +41,7 @@ type Config struct {
 	Kept   int64  // the setting disk_reserve_bytes; 0: the default
 	Shared bool   // other nodes use the same disk, so the default of the reserve file is small
 	Logger *slog.Logger
+	Events event.Recorder
 	// Largest describes the largest buckets for the warnings of Run, or returns "". It may be nil.
 	Largest func() string
 
@@ -90,6 +92,7 @@ func Open(cfg Config) (*Disk, error) {
 	d.limits = cfg.limitsFor(usage.Size, d.reserve.size)
 	if size := d.reserve.size; size > 0 && usage.Free < min(size, d.limits.margin/2) {
 		cfg.Logger.Warn("the disk is full: the node frees its reserve to start", "free", usage.Free, "reserve", size)
+		cfg.Events.Record(event.Event{Kind: event.DiskFull, Detail: fmt.Sprintf("free=%d reserve=%d", usage.Free, size)})
 		usage.Free += size
 		err = d.reserve.resize(0)
 	}
@@ -256,5 +259,6 @@ func (d *Disk) log() {
 		}
 		d.cfg.Logger.Warn(stateMessages[s.State], args...)
 	}
+	d.cfg.Events.Record(stateEvent(s))
 	d.logged, d.loggedAt = s.State, time.Now()
 }
