@@ -48,7 +48,8 @@ func (c *Client) PollCatalogue(ctx context.Context, known *Catalogue, restorable
 		r.From = strconv.FormatUint(known.index, 10)
 	}
 	if !restorable.IsZero() {
-		r.Most = max(1, int(time.Since(restorable).Abs().Seconds())) // it is in the future if the clock went back
+		// The moment is in the future if the clock went back.
+		r.AgeSeconds = max(1, int(time.Since(restorable).Abs().Seconds()))
 	}
 	a, sent, err := c.poll(ctx, r)
 	switch {

@@ -23,16 +23,20 @@ const (
 
 // A BackupRequest is
 //
-//	version u8 · op u8 · node string · shard u32 · scan u64 · from string · max bytes or until u32 · users
+//	version u8 · op u8 · node string · shard u32 · scan u64 · from string · Most, Until or AgeSeconds u32 · users
 type BackupRequest struct {
 	Op    BackupOp
 	Node  sharding.NodeID // the node that serves the request; others forward it
 	Shard sharding.Shard
 	Scan  uint64       // read and end: the scan's ID; catalogue: the flags below; begin: KnowsHashes or 0; changes: the index after which they begin
 	From  string       // read: BackupAnswer.Next of the previous page; "": start at the first pair; catalogue: the Index that the caller has, in decimal
-	Most  int          // read and changes: size in bytes at which the page ends; catalogue: the age in seconds of a continuous backup, or 0
+	Most  int          // read and changes: size in bytes at which the page ends
 	Until int          // begin: the scan ends before this slot, in whatever shard; 0: at the end of the shard's lane
 	Users []StoredUser // RestoreUsers: the users to restore
+
+	// AgeSeconds, in a request for the catalogue, is the age of the latest moment that the caller's
+	// continuous backup can restore, or 0.
+	AgeSeconds int
 }
 
 // Flags in a request for the catalogue. Older nodes ignore those that they don't know.
@@ -66,13 +70,18 @@ func DecodeBackupRequest(b []byte) (*BackupRequest, error) {
 	d := NewDecoder(b)
 	r := &BackupRequest{
 		Op: BackupOp(d.U8()), Node: sharding.NodeID(d.String()), Shard: sharding.Shard(d.U32()),
-		Scan: d.U64(), From: d.String(), Most: int(d.U32()),
+		Scan: d.U64(), From: d.String(),
 	}
-	if r.Op == BackupBegin {
-		r.Until, r.Most = r.Most, 0
+	switch number := int(d.U32()); r.Op {
+	case BackupBegin:
+		r.Until = number
 		if r.Until > sharding.Slots {
 			d.Fail("a scan until slot %d", r.Until)
 		}
+	case BackupCatalogue:
+		r.AgeSeconds = number
+	default:
+		r.Most = number
 	}
 	if r.Op < BackupBegin || r.Op > BackupChanges {
 		d.Fail("backup operation %d", r.Op)
@@ -85,7 +94,7 @@ func DecodeBackupRequest(b []byte) (*BackupRequest, error) {
 func (r *BackupRequest) Append(dst []byte) []byte {
 	dst = kv.AppendString(append(dst, Version, byte(r.Op)), string(r.Node))
 	dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(dst, uint32(r.Shard)), r.Scan)
-	dst = binary.BigEndian.AppendUint32(kv.AppendString(dst, r.From), uint32(r.Most+r.Until))
+	dst = binary.BigEndian.AppendUint32(kv.AppendString(dst, r.From), uint32(r.Most+r.Until+r.AgeSeconds))
 	return appendStoredUsers(dst, r.Users)
 }
 

@@ -19,8 +19,8 @@ import (
 // ServeBackup serves the part of a backup or a restore that concerns the catalogue.
 func (c *Controller) ServeBackup(ctx context.Context, from certs.Identity, q *wire.BackupRequest) (*wire.BackupAnswer, error) {
 	if q.Op == wire.BackupCatalogue {
-		if q.Most > 0 {
-			c.restorable.Store(new(time.Now().Add(-time.Duration(q.Most) * time.Second)))
+		if q.AgeSeconds > 0 {
+			c.restorable.Store(new(time.Now().Add(-time.Duration(q.AgeSeconds) * time.Second)))
 		}
 		a, err := c.backUp(ctx, q.Scan&wire.KnowsOrder != 0, q.From)
 		if q.Scan&wire.KnowsQuotas == 0 { // the caller could not decode them
