@@ -8,6 +8,8 @@
 //	err = b.SetMany(ctx, []kv.Pair{{Key: "a", Value: []byte("1")}, {Key: "b", Value: []byte("2")}})
 //	pairs, err := b.GetMany(ctx, []string{"b", "none", "a"}) // in this order; nil for a missing key
 //
+// This package is part of manykv's public API, and stays compatible across releases.
+//
 // The methods of a [Bucket]:
 //
 //	one key          Get, Set, Delete, Exists, Increment, CompareAndSwap

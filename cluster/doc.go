@@ -1,6 +1,8 @@
 // Package cluster runs a manykv node, also embedded in other programs: see Open. The packages in
 // cluster/internal do the work; a Node creates, connects and closes them.
 //
+// This package is part of manykv's public API, and stays compatible across releases.
+//
 // It guarantees:
 //   - An acknowledged write is applied, and on the disks of a majority of its shard's replicas.
 //   - A linearizable read through any replica sees every write that was acknowledged before the

@@ -23,6 +23,8 @@ import (
 var ErrInUse = datadir.ErrInUse
 
 // Package cmd/internal/recovery builds a new cluster with these types.
+//
+// This package is part of manykv's public API, and stays compatible across releases.
 type (
 	// StoppedNode is the data directory of a stopped node.
 	StoppedNode = datadir.StoppedNode

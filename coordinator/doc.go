@@ -1,6 +1,8 @@
 // Package coordinator routes batches: it splits a batch of any keys by shard, and sends each part
 // to a node that can serve it, usually the shard's leader. Clients and nodes use the same code.
 //
+// This package is not meant for users: only what the public packages expose of it stays compatible.
+//
 // Reads and writes share one loop, batch.run (batch.go). It repeats three steps until nothing is left
 // or time is up:
 //

@@ -1,6 +1,8 @@
 // Package fsm implements the state machines of a node, on one Pebble store: a Data for each data
 // shard, and the Catalogue of shard 0. Package catalogue has the rows and commands of shard 0.
 //
+// This package is not meant for users: only what the public packages expose of it stays compatible.
+//
 // # Guarantees
 //
 // It promises that the same entries give the same state and the same results on every replica,

@@ -1,6 +1,8 @@
 // Package jepsen runs manykv as real processes, breaks them while clients use
 // them, and judges what the clients saw.
 //
+// This package is for manykv's own tests, and is not part of its public API.
+//
 // It promises that a seed repeats the same calls and faults, though not their timing,
 // and that every run leaves a report, its history and the nodes' logs, and after a
 // failure also the nodes' data. It refuses to continue after a fault that it could not undo.

@@ -6,6 +6,8 @@
 //	Limits       the maximum sizes of keys, values and batches
 //	Level        the consistency level of reads
 //
+// This package is part of manykv's public API, and stays compatible across releases.
+//
 // The rest is the binary format of requests and log entries: Write, Decoder and the functions
 // whose names begin with Append.
 //

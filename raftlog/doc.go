@@ -1,5 +1,7 @@
 // Package raftlog stores the Raft logs and votes of all replicas on one node.
 //
+// This package is not meant for users: only what the public packages expose of it stays compatible.
+//
 // Guarantees: an entry is acknowledged, and can be read, only after its record was written and
 // synced, even if an earlier process that was killed wrote the record. All shards share one
 // journal, so concurrent calls cost one record and one sync; a single call does not wait for

@@ -1,6 +1,8 @@
 // Package sharding maps keys to nodes (key → slot → shard → nodes) and plans which replicas move
 // when nodes join or leave.
 //
+// This package is part of manykv's public API, and stays compatible across releases.
+//
 // It promises immutable values and pure functions, which depend on no clock, network, randomness or
 // map order. Nodes whose maps have the same epoch route every key alike, and plan the same next
 // move if they know the same about the nodes.

@@ -1,6 +1,8 @@
 // Package transport carries messages between the processes of a cluster, over TCP and UDP on the
 // same port number, with TLS 1.3 and certificates on both sides.
 //
+// This package is not meant for users: only what the public packages expose of it stays compatible.
+//
 // It guarantees that the other side has proved an identity in our cluster before any of its data is
 // read. A request that fails says whether the handler may have run (ErrLost) or certainly did not
 // (ErrNotSent, CodeRefused, CodeDenied). No memory is allocated for received data before its size

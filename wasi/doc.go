@@ -5,6 +5,8 @@
 //	guest, err := host.Compile(ctx, binary)
 //	text, err := guest.Invoke(ctx, wasi.Process{Open: wasi.Buckets(c, map[string]string{"": "files"})}, "hello", wasi.ReturnsKnown)
 //
+// This package is part of manykv's public API, and stays compatible across releases.
+//
 // It promises the interfaces store, batch and atomics in the versions 0.2.0-draft and
 // 0.2.0-draft2, as defined by the WIT in wasi/wit. One call of a guest is one call of a
 // Bucket, so get-many, set-many and delete-many take one round trip; order and length are

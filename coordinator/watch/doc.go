@@ -1,5 +1,7 @@
 // Package watch follows the changes in a bucket.
 //
+// This package is not meant for users: only what the public packages expose of it stays compatible.
+//
 // A watch sends requests to the leaders of all shards (requests.go), each of which answers when there
 // are events. The caller's position in a shard is the index of a log entry, which is the same on all
 // replicas. So a watch can resume from another leader, and in another process.

@@ -1,5 +1,7 @@
 // Package wire defines the messages between callers and nodes, and their encoding.
 //
+// This package is not meant for users: only what the public packages expose of it stays compatible.
+//
 // The encoding is stable: a byte that a released version reads or writes keeps its meaning, which
 // golden bytes in the tests verify. Later versions add methods and operations, or use values that
 // older versions refuse. Every message begins with Version, and nothing follows its last field.

@@ -1,4 +1,6 @@
 // Package visitors embeds the prebuilt example guest, for `manykv wasm example`.
+//
+// This package is not part of manykv's public API.
 package visitors
 
 import _ "embed" // for Component

@@ -2,6 +2,8 @@
 // format version, its buckets, its users and the ids of its clients. It has the commands that change this state
 // and the rows that store it.
 //
+// This package is not meant for users: only what the public packages expose of it stays compatible.
+//
 // The same commands give the same rows and the same results on every replica. A command that is refused, or is
 // malformed, changes nothing but the results that once.go stores.
 // Encoded commands and rows never change, because logs and disks outlive programs.

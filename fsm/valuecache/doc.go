@@ -1,5 +1,7 @@
 // Package valuecache keeps the pairs of a node's shards in memory, outside Go's heap.
 //
+// This package is not meant for users: only what the public packages expose of it stays compatible.
+//
 // A lookup returns the row that was last written for a key, or nothing. The cache never uses more
 // memory than its size, and gives the garbage collector no work, however large it is. A pair costs
 // about 32 bytes besides its key and row.

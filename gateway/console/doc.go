@@ -1,5 +1,7 @@
 // Package console serves web pages that show the state of a cluster and its pairs, at the address of the HTTP API.
 //
+// This package is not meant for users: only what the public packages expose of it stays compatible.
+//
 // It promises:
 //   - Only clients that may use the API can see the pages.
 //   - The first page works without scripts, and no page needs anything from outside the node.

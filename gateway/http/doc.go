@@ -1,5 +1,7 @@
 // Package httpapi gives any HTTP client access to the whole cluster through one of its nodes.
 //
+// This package is not meant for users: only what the public packages expose of it stays compatible.
+//
 // It promises:
 //   - Values are sent and received as raw bytes, and each key has its own URL. A batch is one JSON request for keys of
 //     any shards.

@@ -1,5 +1,7 @@
 // Package redis lets Redis clients use a cluster. It looks like a single Redis server, whichever node they connect to.
 //
+// This package is not meant for users: only what the public packages expose of it stays compatible.
+//
 // It promises:
 //   - Strings, hashes, numbers and expiry work with the commands, replies and errors of Redis, in protocol versions 2 and 3.
 //   - Commands take any keys: MGET, MSET, DEL and the like work across shards, but not atomically. A command on one

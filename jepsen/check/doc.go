@@ -1,5 +1,7 @@
 // Package check records what clients saw, and checks that this history is linearizable.
 //
+// This package is for manykv's own tests, and is not part of its public API.
+//
 // It promises that a history is called linearizable only if Porcupine has found, for every
 // key, an order of the operations that explains all of them. A write of unknown outcome may
 // take effect at any later time, or never, unless the nodes' logs rule it out (CommitLog).

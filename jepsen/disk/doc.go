@@ -3,6 +3,8 @@
 // make it fail, stall or run full, and flip bits in its files. This process serves
 // the file system through FUSE, which needs Linux, root and /dev/fuse.
 //
+// This package is for manykv's own tests, and is not part of its public API.
+//
 // It promises:
 //
 //   - fsync and fdatasync of a file make its data and its size durable. fsync of a

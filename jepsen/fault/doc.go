@@ -1,5 +1,7 @@
 // Package fault injects faults into a cluster of package testbed.
 //
+// This package is for manykv's own tests, and is not part of its public API.
+//
 // It promises that a seed repeats the kinds of faults and their lengths, and that
 // Nemesis.Run undoes every fault before it returns. It refuses to corrupt more than one node
 // at a time, and stops with an error after a fault that it could not undo.

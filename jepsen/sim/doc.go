@@ -2,6 +2,8 @@
 // virtual time and use no sockets or disks. Thousands of them run in a minute, and a
 // failure can be repeated.
 //
+// This package is for manykv's own tests, and is not part of its public API.
+//
 // It promises that a test first runs the seeds that have failed before, then 1, 2,
 // 3 … unless flags select others; that it stops at the first failing seed, and prints
 // its choices and the command that runs this seed alone; and that a source of choices

@@ -1,6 +1,8 @@
 // Package testbed builds manykv, in this version or a released one, and runs clusters of
 // its processes on one Linux machine.
 //
+// This package is for manykv's own tests, and is not part of its public API.
+//
 // It promises that a node dies with the process that started it, and that an unexpected
 // exit is reported. Each node can have a network, a disk and a clock of its own, but the
 // package injects no faults into them.

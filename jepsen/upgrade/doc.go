@@ -6,4 +6,6 @@
 // `make test-upgrade` runs its tests, for each version of testbed.Releases, which is built
 // from the history of this repository. The nodes, clients and checks come from packages testbed
 // and workload. app and guest are written as users write programs, with public packages only.
+//
+// This package is for manykv's own tests, and is not part of its public API.
 package upgrade

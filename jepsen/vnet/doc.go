@@ -6,6 +6,8 @@
 //	n.Set("n1", "n2", vnet.Link{Loss: 0.3})
 //	n.Heal()
 //
+// This package is for manykv's own tests, and is not part of its public API.
+//
 // Each node has a Linux network namespace of its own, with loopback and one TUN
 // device. This process holds the other ends of all devices and routes between them: it
 // reads IPv4 packets and writes them to the destination's device. A healthy link costs one

@@ -1,5 +1,7 @@
 // Package certs holds the certificate of a process and the CAs that it trusts, and checks the certificates of peers.
 //
+// This package is not meant for users: only what the public packages expose of it stays compatible.
+//
 // It guarantees that a TLS configuration from [Credentials] accepts only peers whose certificate was signed by one of
 // our CAs and names an [Identity] in our cluster. A [Store] checks the files every minute. It uses changed files only
 // if they are complete, valid and for the same identity, and it warns before a certificate expires. If the CA and the

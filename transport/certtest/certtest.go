@@ -1,5 +1,7 @@
 // Package certtest makes certificates for tests that package pki would not make: valid for seconds,
 // expired, or from a second CA. Only tests may import it.
+//
+// This package is for manykv's own tests, and is not part of its public API.
 package certtest
 
 import (

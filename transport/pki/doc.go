@@ -2,6 +2,8 @@
 // for each node and client. It also makes the gossip key, and can sign with CAs that were made by
 // other tools.
 //
+// This package is not meant for users: only what the public packages expose of it stays compatible.
+//
 // It guarantees that files are complete, synced and private where they must be (keys have mode
 // 0600). Identities have the form that the transport checks: a URI
 // manykv://<cluster>/<role>/<name>. A client's certificate cannot pose as a node. Certificates that

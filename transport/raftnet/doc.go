@@ -1,6 +1,8 @@
 // Package raftnet implements the raft.Transport of hashicorp/raft (v1.7.3) for
 // the many groups of a node, on the node's shared one-way messages.
 //
+// This package is not meant for users: only what the public packages expose of it stays compatible.
+//
 // It guarantees that a group only sees the addresses in its Raft configuration. The AppendEntries
 // of one pipeline arrive in the order in which they were sent. An answer is matched to its request,
 // never to another request, group, server or run of this process, and Raft does not see answers that

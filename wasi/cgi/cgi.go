@@ -1,5 +1,7 @@
 // Package cgi serves HTTP with WebAssembly guests.
 //
+// This package is part of manykv's public API, and stays compatible across releases.
+//
 // Deprecated: use package web instead.
 package cgi
 

@@ -5,6 +5,8 @@
 //	err = b.SetMany([]guest.Pair{{Key: "a", Value: []byte("1")}, {Key: "b", Value: []byte("2")}})
 //	pairs, err := b.GetMany([]string{"b", "none", "a"}) // in this order; nil for none
 //
+// This package is part of manykv's public API, and stays compatible across releases.
+//
 // It needs GOOS=wasip1 GOARCH=wasm and is empty on other platforms. `manykv wasm run` and
 // package wasi run programs built with it and, built with -buildmode=c-shared, single
 // functions (ReturnString, ReturnResult). It cannot be used in a component: see

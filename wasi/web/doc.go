@@ -1,5 +1,7 @@
 // Package web serves HTTP with WebAssembly guests, which can store data in manykv. Each request gets its own instance.
 //
+// This package is part of manykv's public API, and stays compatible across releases.
+//
 // A component that exports wasi:http/incoming-handler receives requests through that interface, and requests and
 // responses are streamed. Any other program is run like a CGI program (RFC 3875), with the metadata in environment
 // variables and the body on standard input. The body is read completely before the program starts.

@@ -1,6 +1,8 @@
 // Package lua runs the scripts of Redis's EVAL in Redis's own Lua 5.1, which is compiled to WebAssembly (make lua). It
 // knows nothing of stores: a script's commands go to a function of the caller.
 //
+// This package is not meant for users: only what the public packages expose of it stays compatible.
+//
 // A script can neither harm the process nor see another one. It has no access to files, the network or Go, its run time
 // and memory are limited, and each run begins with the same memory. Loops return to Go every few microseconds, so that
 // the garbage collector does not wait for them (wasi/interrupt.go).

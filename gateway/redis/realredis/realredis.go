@@ -1,4 +1,6 @@
 // Package realredis starts a real Redis server, so that tests can compare replies.
+//
+// This package is for manykv's own tests, and is not part of its public API.
 package realredis
 
 import (

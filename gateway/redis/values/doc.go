@@ -1,6 +1,8 @@
 // Package values implements the Redis commands on values: strings, numbers, bits, hashes, expiry, and those for keys of
 // any type (generic.go). It also has Redis's patterns (glob.go) and what commands share to parse arguments.
 //
+// This package is not meant for users: only what the public packages expose of it stays compatible.
+//
 // A command is a function of its arguments and of the Pair for each of its keys. It changes only these pairs and its
 // reply, so the server can run it again after a conflict, and in a transaction or a script. The package knows no
 // connection and no store, and has no goroutines or locks. Only commands with expiry read the clock.
