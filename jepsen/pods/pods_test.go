@@ -16,6 +16,7 @@ import (
 
 	"github.com/manykv/manykv/internal/kube/kubetest"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
@@ -172,19 +173,15 @@ func (k *kubernetes) loseVolume(l *load) {
 	k.t.Logf("a lost volume, replaced: ready after %s; %v", readyAfter(k.pods[lost]), seen)
 }
 
-// end kills all pods, and prints the end of their logs if the test failed.
+// end kills all pods, and says where their logs are if the test failed.
 func (k *kubernetes) end() {
 	testkit.Must(k.t, testbed.Kill(k.processes()...))
-	if !k.t.Failed() || *logs != "" {
-		return
-	}
-	const last = 8000
-	logs, err := filepath.Glob(filepath.Join(k.logs, "*.log"))
-	testkit.Must(k.t, err)
-	for _, name := range logs {
-		b, err := os.ReadFile(name)
-		testkit.Must(k.t, err)
-		k.t.Logf("%s:\n%s", filepath.Base(name), b[max(0, len(b)-last):])
+	switch {
+	case !k.t.Failed():
+	case *logs != "":
+		k.t.Logf("the logs are kept in %s", k.logs)
+	default:
+		testcluster.ShowLogsIfFailed(k.t, testcluster.ReadLogs(k.t, k.logs)...)
 	}
 }
 

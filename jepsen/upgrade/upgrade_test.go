@@ -6,7 +6,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/internal/testkit/testcluster"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/workload"
 )
@@ -104,24 +104,11 @@ func formIn(t *testing.T, setup testbed.Setup) *testbed.Cluster {
 	testkit.Must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
-			keep(t, setup.Dir)
+			testcluster.ShowLogsIfFailed(t, testcluster.ReadLogs(t, setup.Dir)...)
 		}
 		testkit.Must(t, c.Close())
 	})
 	return c
-}
-
-// keep prints the last lines of the nodes' logs.
-func keep(t *testing.T, dir string) {
-	t.Helper()
-	logs, err := filepath.Glob(filepath.Join(dir, "*.log"))
-	testkit.Must(t, err)
-	const last = 4000
-	for _, name := range logs {
-		text, err := os.ReadFile(name)
-		testkit.Must(t, err)
-		t.Logf("%s ends:\n%s", filepath.Base(name), text[max(0, len(text)-last):])
-	}
 }
 
 // run runs a command of manykv, which must succeed, and returns what it prints.
