@@ -25,7 +25,11 @@ func (r *run) checkRestores(ctx context.Context) {
 	defer cancel()
 	if task, ok := r.tasks[backupTask].(*workload.Backup); ok {
 		figures, err := task.CheckArchive(ctx, r.clients[0])
-		r.check(backupTask+": restores", err, figures)
+		name := backupTask + ": restores"
+		if errors.Is(err, check.ErrLowCoverage) {
+			name = backupTask + ": coverage"
+		}
+		r.check(name, err, figures)
 	}
 }
 

@@ -80,7 +80,12 @@ sim-scale:
 sim-disk:
 	go test ./jepsen/disk -run Model -count=1 -v
 
+.PHONY: mutants
+mutants: ## write bin/mutants/overlay.json, with which `go test -overlay` includes the seeded bugs
+	go test ./internal/seededbug -vet=off -run '^TestPatchesApply$$' -count=1 -args -into $(CURDIR)/bin/mutants
+
 .PHONY: sim-mutants
-sim-mutants: ## check that tests detect each defect of splits, restores and caches that was added on purpose (a minute)
-	go test ./internal/seededbug -run Detected -count=1 -v -timeout 30m -args -plant
-	go test ./cmd/manykv -tags mutants -vet=off -run '^TestRecoveryFromAPoisonedEntry$$' -count=1 -v
+sim-mutants: mutants ## check that tests detect each seeded bug of splits, restores and caches (minutes)
+	go test ./internal/seededbug -vet=off -run Detected -count=1 -v -timeout 30m -args -plant
+	go test ./cmd/manykv -overlay bin/mutants/overlay.json -vet=off -run '^TestRecoveryFromAPoisonedEntry$$' \
+		-count=1 -v -args -seeded

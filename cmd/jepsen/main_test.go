@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/jepsen"
 	"github.com/manykv/manykv/jepsen/fault"
+	"github.com/manykv/manykv/jepsen/report"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
@@ -27,12 +28,13 @@ func TestNamesAreKnown(t *testing.T) {
 			}
 		}
 	}
-	for name, mix := range faultMixes {
-		if _, there := seededbug.All[name]; !there {
-			t.Errorf("faultMixes has %q, which is no defect", name)
-		}
-		known(string(name), mix.faults, faults)
-		known(string(name), mix.tasks, jepsen.TaskNames)
+	bugs, err := faultBugs(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, b := range bugs {
+		known(b.Name, b.Faults, faults)
+		known(b.Name, b.Tasks, jepsen.TaskNames)
 	}
 	for _, kind := range runKinds {
 		var o options
@@ -80,5 +82,22 @@ func TestReplayRulesOutTheSameFaults(t *testing.T) {
 		if got := o.replay(); !strings.HasSuffix(got, " "+flag) || strings.Count(got, "--no-") != 1 {
 			t.Errorf("got %s, want it with %s alone", got, flag)
 		}
+	}
+}
+
+func TestOnlyABugsOwnChecksDetectIt(t *testing.T) {
+	bug := &seededbug.Bug{Checks: []string{"registers", "backup: restores"}}
+	expected, unrelated := failedChecks(bug, []report.Check{
+		{Name: "registers: calls", OK: true},
+		{Name: "registers: linearizable"},
+		{Name: "the layout has changed"},
+		{Name: "backup: coverage"},
+		{Name: "backup: restores"},
+	})
+	if want := []string{"registers: linearizable", "backup: restores"}; !slices.Equal(expected, want) {
+		t.Errorf("detected by %q, want %q", expected, want)
+	}
+	if want := []string{"the layout has changed", "backup: coverage"}; !slices.Equal(unrelated, want) {
+		t.Errorf("unrelated: got %q, want %q", unrelated, want)
 	}
 }

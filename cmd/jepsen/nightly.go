@@ -104,7 +104,7 @@ func (o *options) kindsOfRuns(only string) ([]runKind, error) {
 }
 
 func (o *options) nightly(ctx context.Context, kinds []runKind, length time.Duration) error {
-	if err := o.series(ctx, "nightly", faultTags); err != nil {
+	if err := o.series(ctx, "nightly"); err != nil {
 		return err
 	}
 	var all totals

@@ -34,6 +34,7 @@ type options struct {
 	noReleases bool
 	keep       bool
 	listFaults bool
+	seeded     bool // the program is built with the seeded bugs
 }
 
 func (o *options) flags(f *pflag.FlagSet) {
@@ -108,7 +109,7 @@ func (o *options) config(ctx context.Context, progress io.Writer) (cfg jepsen.Co
 	case o.binary != "":
 		o.Program = testbed.Program{Path: o.binary, Points: testbed.PointsOf(ctx, o.binary)}
 	case o.Program.Path == "":
-		if err := o.build(ctx, progress, faultTags); err != nil {
+		if err := o.build(ctx, progress); err != nil {
 			return cfg, err
 		}
 	}
@@ -124,10 +125,14 @@ func (o *options) config(ctx context.Context, progress io.Writer) (cfg jepsen.Co
 }
 
 // build builds manykv into the folder.
-func (o *options) build(ctx context.Context, progress io.Writer, tags string) (err error) {
+func (o *options) build(ctx context.Context, progress io.Writer) (err error) {
 	fmt.Fprintln(progress, "building manykv")
 	o.Clock = !o.noClock
-	o.Program, err = testbed.Build(ctx, o.dir, tags, o.Clock)
+	build := testbed.Build
+	if o.seeded {
+		build = testbed.BuildMutants
+	}
+	o.Program, err = build(ctx, o.dir, faultTags, o.Clock)
 	return err
 }
 
@@ -151,12 +156,12 @@ func (o *options) buildReleases(ctx context.Context, progress io.Writer) error {
 }
 
 // series creates the folder for several runs of one program, and builds the program.
-func (o *options) series(ctx context.Context, name, tags string) error {
+func (o *options) series(ctx context.Context, name string) error {
 	if err := o.makeDir(name + "-" + time.Now().Format(dirTime)); err != nil {
 		return err
 	}
 	fmt.Fprintln(os.Stderr, "reports:", o.dir)
-	if err := o.build(ctx, os.Stderr, tags); err != nil {
+	if err := o.build(ctx, os.Stderr); err != nil {
 		return err
 	}
 	return o.buildReleases(ctx, os.Stderr)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"flag"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -10,10 +11,11 @@ import (
 	"testing"
 
 	"github.com/manykv/manykv/cmd/internal/exitcode"
-	"github.com/manykv/manykv/internal/seededbug"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/sharding"
 )
+
+var seeded = flag.Bool("seeded", false, "the tests were built with the patches of internal/seededbug")
 
 func TestParseStops(t *testing.T) {
 	t.Parallel()
@@ -34,11 +36,11 @@ func TestParseStops(t *testing.T) {
 // TestRecoveryFromAPoisonedEntry: a bug ends every node that applies one entry, at every start. The operator
 // follows the messages, with the same faulty program.
 func TestRecoveryFromAPoisonedEntry(t *testing.T) {
-	if !seededbug.Enabled {
+	if !*seeded {
 		t.Skip("needs a seeded bug: make sim-mutants")
 	}
 	t.Parallel()
-	s := &site{t: t, dir: t.TempDir(), apart: true, env: []string{"MANYKV_MUTANT=" + string(seededbug.PoisonKey)}}
+	s := &site{t: t, dir: t.TempDir(), apart: true, env: []string{"MANYKV_MUTANT=poison-key"}}
 	up := s.background("up", "--port", fmt.Sprint(takePorts(t, 3)))
 	up.says("The cluster is ready.")
 	keys, pairs := numberedPairs(200)

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"sort"
@@ -115,6 +116,9 @@ const (
 	shortRun = 3 * time.Minute
 )
 
+// ErrLowCoverage means that an archive has too many gaps, whether or not its data is right.
+var ErrLowCoverage = errors.New("too little of the run can be restored")
+
 // Restorable returns the share of a run that an archive's periods cover. It returns an error if that is too little, or
 // if the periods end before the run.
 func Restorable(periods []Period, began, ended time.Time) (share float64, err error) {
@@ -134,7 +138,7 @@ func Restorable(periods []Period, began, ended time.Time) (share float64, err er
 	case len(periods) == 0 || periods[len(periods)-1].To.Before(ended):
 		return share, fmt.Errorf("no moment from the end of the run on, %v, can be restored: the periods are %v", ended.UTC(), periods)
 	case share < want:
-		return share, fmt.Errorf("%.0f %% of the run can be restored, want at least %.0f %%", 100*share, 100*want)
+		return share, fmt.Errorf("%w: %.0f %%, want at least %.0f %%", ErrLowCoverage, 100*share, 100*want)
 	}
 	return share, nil
 }

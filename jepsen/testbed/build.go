@@ -6,10 +6,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"github.com/manykv/manykv/internal/overlay"
+	"github.com/manykv/manykv/internal/seededbug"
 )
 
 // Program is a build of manykv.
@@ -40,14 +44,38 @@ func moduleRoot(ctx context.Context) (string, error) {
 
 // BuildFrom builds the manykv whose sources are in root.
 func BuildFrom(ctx context.Context, root, dir, tags string, clock bool) (Program, error) {
+	return build(ctx, root, dir, tags, clock, overlay.Files{})
+}
+
+// BuildMutants is like Build, but includes all seeded bugs. Bug.Env enables one of them.
+func BuildMutants(ctx context.Context, dir, tags string, clock bool) (Program, error) {
+	root, err := moduleRoot(ctx)
+	if err != nil {
+		return Program{}, err
+	}
+	files, err := seededbug.Apply(root)
+	if err != nil {
+		return Program{}, err
+	}
+	return build(ctx, root, dir, tags, clock, files)
+}
+
+func build(ctx context.Context, root, dir, tags string, clock bool, files overlay.Files) (Program, error) {
 	p := Program{Path: filepath.Join(dir, "manykv"), Source: root}
 	args := []string{"build", "-trimpath", "-buildvcs=false", "-o", p.Path, "-tags", tags}
 	if clock {
-		overlay, err := clockOverlay(ctx, dir, root)
+		clocks, err := wrongClocks(ctx, root)
 		if err != nil {
 			return p, err
 		}
-		args = append(args, "-overlay", overlay)
+		maps.Copy(files, clocks)
+	}
+	if len(files) > 0 {
+		list, err := files.Write(dir)
+		if err != nil {
+			return p, err
+		}
+		args = append(args, "-overlay", list)
 	}
 	cmd := exec.CommandContext(ctx, "go", append(args, "./cmd/manykv")...)
 	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")

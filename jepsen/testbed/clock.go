@@ -4,13 +4,14 @@ package testbed
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/manykv/manykv/internal/overlay"
 )
 
 // A program can be built with clocks that are wrong. Its wall clock is ahead by the nanoseconds in the file named
@@ -116,13 +117,13 @@ func faster(now, spare string) string {
 	ADDQ	SPARE, NOW`)
 }
 
-// clockOverlay returns the -overlay list for a program whose clocks can be wrong.
-func clockOverlay(ctx context.Context, dir, root string) (string, error) {
+// wrongClocks returns the files of a program whose clocks can be wrong.
+func wrongClocks(ctx context.Context, root string) (overlay.Files, error) {
 	goroot, err := goTool(ctx, "env", "GOROOT")
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	return overlay(dir, goroot, append(monotonicClock, wallClock("runtime·wallAhead(SB)")), map[string]string{
+	return patchRuntime(goroot, append(monotonicClock, wallClock("runtime·wallAhead(SB)")), overlay.Files{
 		filepath.Join(goroot, "src/runtime/wrongclocks.go"): clockVariables,
 		filepath.Join(root, "cmd/manykv/wrongclocks.go"):    clockSetter,
 	})
@@ -134,38 +135,29 @@ func AheadOverlay(ctx context.Context, dir string, ahead time.Duration) (string,
 	if err != nil {
 		return "", err
 	}
-	return overlay(dir, goroot, []patch{wallClock(fmt.Sprintf("$%d", int(ahead.Seconds())))}, map[string]string{})
+	files, err := patchRuntime(goroot, []patch{wallClock(fmt.Sprintf("$%d", int(ahead.Seconds())))}, overlay.Files{})
+	if err != nil {
+		return "", err
+	}
+	return files.Write(dir)
 }
 
-// overlay patches Go's runtime, adds extra files, and returns the file list for go build -overlay.
-func overlay(dir, goroot string, patches []patch, extra map[string]string) (string, error) {
+// patchRuntime returns the patched files of Go's runtime, together with the extra ones.
+func patchRuntime(goroot string, patches []patch, extra overlay.Files) (overlay.Files, error) {
 	texts := maps.Clone(extra)
 	for _, p := range patches {
 		source := filepath.Join(goroot, p.file)
 		if texts[source] == "" {
 			text, err := os.ReadFile(source)
 			if err != nil {
-				return "", err
+				return nil, err
 			}
 			texts[source] = string(text)
 		}
 		if strings.Count(texts[source], p.after) != 1 {
-			return "", fmt.Errorf("%s does not hold %q once: this Go keeps its clock elsewhere", source, p.after)
+			return nil, fmt.Errorf("%s does not hold %q once: this Go keeps its clock elsewhere", source, p.after)
 		}
 		texts[source] = strings.Replace(texts[source], p.after, p.after+"\n\t"+p.add, 1)
 	}
-	replace := make(map[string]string)
-	for original, text := range texts {
-		// The suffix keeps the go command from treating it as part of a package.
-		replace[original] = filepath.Join(dir, fmt.Sprintf("clock.%d.%s.txt", len(replace), filepath.Base(original)))
-		if err := os.WriteFile(replace[original], []byte(text), 0o644); err != nil {
-			return "", err
-		}
-	}
-	list, err := json.Marshal(map[string]any{"Replace": replace})
-	if err != nil {
-		return "", err
-	}
-	name := filepath.Join(dir, "clock.json")
-	return name, os.WriteFile(name, list, 0o644)
+	return texts, nil
 }

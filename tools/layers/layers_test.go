@@ -72,6 +72,7 @@ func TestRules(t *testing.T) {
 		{"kv", module + "new", false},
 		{"cmd/manykv", module + "jepsen/new", false},
 		{"cmd/manykv", module + "internal/kube/kubetest", false},
+		{"cmd/manykv", module + "internal/seededbug", false},
 		{"cmd/manykv", "testing", false},
 		{"fsm/internal/new", "github.com/cockroachdb/pebble/v2/vfs", true},
 		{"client", "github.com/cockroachdb/pebble/v2/vfs", false},
