@@ -35,6 +35,11 @@ jepsen-full-disks: ## fill the disks of all nodes during calls at the limits (5 
 	go run -tags crashpoints ./cmd/jepsen run --time 5m --seed $(SEED) --no-releases --first 'limits: all disks are full' \
 		--faults 'limits: all disks are full,kill a leader,power cut: all nodes,partition: a leader alone'
 
+.PHONY: jepsen-limits
+jepsen-limits: ## fill one disk and crash nodes during calls at the limits (10 to 15 minutes; root, TUN, FUSE)
+	go run -tags crashpoints ./cmd/jepsen run --time 10m --seed $(SEED) --no-releases \
+		--faults 'limits: one disk is full,limits: a crash during a large change,kill a leader,power cut: all nodes'
+
 .PHONY: check-zones
 check-zones: ## check that a get-many takes one round trip between zones, and that its values stay in one (half a minute; root, TUN)
 	go run ./cmd/jepsen zones

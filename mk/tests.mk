@@ -55,7 +55,7 @@ demo-growth: build ## grow a local cluster from 3 to 12 nodes under load, check 
 
 # What takes too long for every change, or shows again what .ci/run has shown with less.
 NIGHTLY := test-race-all test-crash test-upgrade test-large test-memory test-disks test-buckets test-guests test-jco test-clusters demo demo-growth test-s3 test-package test-docker \
-	test-feast test-restarts test-certificates test-exactly-once jepsen-storm jepsen-full-disks jepsen-s3 jepsen-growth
+	test-feast test-restarts test-certificates test-exactly-once jepsen-storm jepsen-full-disks jepsen-limits jepsen-s3 jepsen-growth
 
 .PHONY: nightly
 nightly: ## run all slow tests, then jepsen-nightly for HOURS (8); continues after failures (root)

@@ -151,8 +151,8 @@ func kinds() []kind {
 		{FlippedBits, needsDisks, 2, (*injection).flippedBits},
 
 		{AllFullAtLimits, needsBurst | needsDisks | needsAdmin | needsNaming, 1, (*injection).allFullAtLimits},
-		{OneFullAtLimits, needsBurst | needsDisks | needsAdmin, 1, (*injection).oneFullAtLimits},
-		{CrashAtLimits, needsBurst | needsDisks, 1, (*injection).crashAtLimits},
+		{OneFullAtLimits, needsBurst | needsDisks | needsAdmin | needsNaming, 1, (*injection).oneFullAtLimits},
+		{CrashAtLimits, needsBurst | needsDisks | needsNaming, 1, (*injection).crashAtLimits},
 	}
 }
 

@@ -57,7 +57,7 @@ type Nemesis struct {
 	// Now is the clock for the times in records.
 	Now  func() int64
 	Seed uint64
-	// Kinds are the names of the faults to inject; default: all that are possible, except AllFullAtLimits.
+	// Kinds are the names of the faults to inject; default: all that are possible without a burst.
 	Kinds []string
 	// AtOnce is the maximum number of faults in a round; default 1.
 	AtOnce int

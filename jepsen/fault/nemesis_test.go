@@ -109,7 +109,7 @@ func TestChangesOfTheLayoutComeFirstAndNotAlone(t *testing.T) {
 	}
 }
 
-func TestEveryRunMeetsTheLimitsAfterItsUpgrade(t *testing.T) {
+func TestBurstsComeFirstUnlessReleasesRun(t *testing.T) {
 	want := []string{AllFullAtLimits, OneFullAtLimits, CrashAtLimits}
 	for _, releases := range [][]testbed.Program{nil, {{Release: "old"}}} {
 		n := &Nemesis{
@@ -128,13 +128,14 @@ func TestEveryRunMeetsTheLimitsAfterItsUpgrade(t *testing.T) {
 	}
 }
 
-func TestAllDisksAreFullOnlyOnRequest(t *testing.T) {
+func TestBurstsRunOnlyOnRequest(t *testing.T) {
 	n := &Nemesis{
 		Nodes: []*testbed.Node{{Disk: new(disk.Disk)}}, Admin: new(client.Client),
 		Burst: func(context.Context, func() error) error { return nil },
 	}
 	n.findPossible()
-	for name, want := range map[string]bool{AllFullAtLimits: false, OneFullAtLimits: true, CrashAtLimits: true} {
+	byDefault := map[string]bool{AllFullAtLimits: false, OneFullAtLimits: false, CrashAtLimits: false, DiskFull: true}
+	for name, want := range byDefault {
 		if got := slices.ContainsFunc(n.possible, func(k kind) bool { return k.name == name }); got != want {
 			t.Errorf("the default run has %q: got %v, want %v", name, got, want)
 		}

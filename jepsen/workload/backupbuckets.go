@@ -30,7 +30,7 @@ func (b *Backup) changeBuckets(ctx, running context.Context, c *caller) error {
 	for n, names := 0, 0; b.awaitBucketChange(running, c.rand); n++ {
 		name := fmt.Sprint(b.Bucket, "-", names)
 		began := time.Now()
-		doubt, err := insist(ctx, kv.ErrExists, func() error { return c.client.CreateBucket(ctx, name) })
+		doubt, err := retryUntilDone(ctx, kv.ErrExists, func() error { return c.client.CreateBucket(ctx, name) })
 		if err != nil {
 			return fmt.Errorf("create bucket %s: %w", name, err)
 		}
@@ -47,7 +47,7 @@ func (b *Backup) changeBuckets(ctx, running context.Context, c *caller) error {
 			break
 		}
 		began = time.Now()
-		if doubt, err = insist(ctx, kv.ErrNoSuchStore, func() error { return c.client.DeleteBucket(ctx, name) }); err != nil {
+		if doubt, err = retryUntilDone(ctx, kv.ErrNoSuchStore, func() error { return c.client.DeleteBucket(ctx, name) }); err != nil {
 			return fmt.Errorf("delete bucket %s: %w", name, err)
 		}
 		b.recordBucket(name, began, map[string]*check.Pair{bucketItself: nil, key: nil})
@@ -76,7 +76,7 @@ func (b *Backup) recordBucket(name string, began time.Time, pairs map[string]*ch
 
 func (b *Backup) fillBucket(ctx context.Context, one *client.Client, name, key string) error {
 	var bucket *client.Bucket
-	_, err := insist(ctx, nil, func() (err error) {
+	_, err := retryUntilDone(ctx, nil, func() (err error) {
 		bucket, err = one.Bucket(ctx, name)
 		return err
 	})
@@ -93,9 +93,9 @@ func (b *Backup) fillBucket(ctx context.Context, one *client.Client, name, key s
 	return err
 }
 
-// insist repeats a call until it succeeds. doubt is set if an attempt had an unknown outcome; from then on, the error
+// retryUntilDone repeats a call until it succeeds. doubt is set if an attempt had an unknown outcome; from then on, the error
 // already counts as a success.
-func insist(ctx context.Context, already error, call func() error) (doubt bool, err error) {
+func retryUntilDone(ctx context.Context, already error, call func() error) (doubt bool, err error) {
 	for {
 		err = call()
 		if err == nil || doubt && errors.Is(err, already) {

@@ -97,9 +97,9 @@ func takeSteps(ctx context.Context, c *caller, steps ...func(context.Context, *c
 	return nil
 }
 
-// insist repeats a call on changing routes until it succeeds, or fails for another reason than a fault. Full
+// retryUntilDone repeats a call on changing routes until it succeeds, or fails for another reason than a fault. Full
 // disks are no excuse: it is for reads and deletions. No fault explains its error.
-func (c *caller) insist(ctx context.Context, what string, f func(context.Context, *client.Bucket) error) error {
+func (c *caller) retryUntilDone(ctx context.Context, what string, f func(context.Context, *client.Bucket) error) error {
 	for {
 		err := c.callWithin(ctx, limitsCall, true, f)
 		if err == nil {
@@ -224,7 +224,7 @@ func (s *Sessions) remove(ctx context.Context, c *caller, keys []*ownKey) error 
 		return nil
 	}
 	left := namesOf(keys)
-	err := c.insist(ctx, fmt.Sprintf("delete %d keys", len(keys)), func(ctx context.Context, b *client.Bucket) error {
+	err := c.retryUntilDone(ctx, fmt.Sprintf("delete %d keys", len(keys)), func(ctx context.Context, b *client.Bucket) error {
 		err := b.DeleteMany(ctx, left)
 		left = withoutApplied(left, writeOutcomes(err, len(left)))
 		return err
@@ -257,7 +257,7 @@ func (s *Sessions) retire(keys []*ownKey) {
 
 // verify reads keys, and repeats that until it succeeds.
 func (s *Sessions) verify(ctx context.Context, c *caller, keys []*ownKey) error {
-	return c.insist(ctx, fmt.Sprintf("read %d keys", len(keys)), func(ctx context.Context, b *client.Bucket) error {
+	return c.retryUntilDone(ctx, fmt.Sprintf("read %d keys", len(keys)), func(ctx context.Context, b *client.Bucket) error {
 		return s.checkItems(ctx, b, keys)
 	})
 }

@@ -148,7 +148,7 @@ func (s *Sessions) settle(ctx context.Context, c *caller, keys []*ownKey) (appli
 		return false, err
 	}
 	last := keys[len(keys)-1]
-	err = c.insist(ctx, "read a key after a change in doubt", func(ctx context.Context, b *client.Bucket) error {
+	err = c.retryUntilDone(ctx, "read a key after a change in doubt", func(ctx context.Context, b *client.Bucket) error {
 		_, version, _, err := b.GetVersion(ctx, last.name)
 		applied = version != last.version
 		return err
