@@ -3,7 +3,6 @@ package coordinator
 import (
 	"cmp"
 	"context"
-	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -12,6 +11,7 @@ import (
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/watch"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/admission"
 	"github.com/manykv/manykv/internal/group"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
@@ -70,8 +70,8 @@ type Coordinator struct {
 	staleTarget staleTarget
 	near        nearNodes
 	positions   logPositions
-	failing     sync.Map      // sharding.Shard → [2]time.Time: the first and last failure of writes since the last success
-	waiting     memory.Budget // large writes that wait for the end of an outage (write_outage.go)
+	throttle    admission.Throttle
+	waiting     memory.Budget // for large writes that wait for stalled shards
 }
 
 // These names let a Coordinator offer the methods of both types without exporting the fields.
@@ -108,7 +108,7 @@ func New(cfg Config) (*Coordinator, error) {
 	c := &Coordinator{routing: router, administration: admin.New(router), watches: watch.New(router, cfg.Limits), cfg: cfg, router: router}
 	c.Reader = c.Reading(kv.Linearizable, nil)
 	if cfg.Copies != nil {
-		c.waiting.MaxBytes = cfg.Copies.MaxBytes / outageShare
+		c.waiting.MaxBytes = cfg.Copies.MaxBytes / stalledShare
 	}
 	c.staleTarget.begin()
 	c.near.begin(cfg.Zone)

@@ -13,7 +13,7 @@
 //
 // A write's commands are made once (write_commands.go), so later rounds send the same bytes. Small writes share
 // requests (write_share.go). Gateways also combine their clients' calls into batches (write_waves.go, read_share.go).
-// On a node, large writes wait for an unavailable shard only while they leave memory for others (write_outage.go).
+// Package admission explains when a write waits or is refused, here and on its leader.
 // Through (through.go) replaces a Coordinator in clients that let a node coordinate their batches, which the node
 // does in serve.go. serve_relay.go serves clients that don't know about split shards.
 //

@@ -14,11 +14,11 @@ func WithMemory(ctx context.Context, m transport.Memory) context.Context {
 	return transport.WithMemory(ctx, m)
 }
 
-// largeWriteBytes is the size from which a write reserves memory for its copies.
-const largeWriteBytes = 1 << 20
+// minReservedBytes is the size from which a write reserves memory for its copies.
+const minReservedBytes = 1 << 20
 
 // reserveCopies waits for the memory of a large write's commands and requests, and returns its size.
-func (c *Coordinator) reserveCopies(ctx context.Context, w *call) (bytes int64, err error) {
+func (c *Coordinator) reserveCopies(ctx context.Context, w *writeCall) (bytes int64, err error) {
 	if c.cfg.Copies == nil {
 		return 0, nil
 	}
@@ -29,7 +29,7 @@ func (c *Coordinator) reserveCopies(ctx context.Context, w *call) (bytes int64, 
 		bytes += int64(len(w.Changes[i].Value))
 	}
 	switch {
-	case bytes < largeWriteBytes:
+	case bytes < minReservedBytes:
 		return 0, nil
 	case !c.cfg.Copies.WaitOrExceed(ctx, 2*bytes):
 		return 0, fmt.Errorf("%w: the large writes in progress on this node take too much memory", kv.ErrBusy)

@@ -63,21 +63,21 @@ func TestLargeWritesWaitForTheMemoryOfTheirCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		c := f.coordinator(kv.Limits{})
-		c.cfg.Copies = &memory.Budget{MaxBytes: 4 * largeWriteBytes}
+		c.cfg.Copies = &memory.Budget{MaxBytes: 4 * minReservedBytes}
 		write := func(bytes int) error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			return c.NewSession().SetMany(ctx, testBucket, []kv.Pair{{Key: "k", Value: make([]byte, bytes)}})
 		}
-		c.cfg.Copies.Charge(3 * largeWriteBytes)
-		if err := write(largeWriteBytes); !errors.Is(err, kv.ErrBusy) || len(f.applied) > 0 {
+		c.cfg.Copies.Charge(3 * minReservedBytes)
+		if err := write(minReservedBytes); !errors.Is(err, kv.ErrBusy) || len(f.applied) > 0 {
 			t.Errorf("a large write without memory: %v, and %d were applied; want busy and none", err, len(f.applied))
 		}
-		if err := write(largeWriteBytes - 1); err != nil {
+		if err := write(minReservedBytes - 1); err != nil {
 			t.Errorf("a smaller write: %v", err)
 		}
-		time.AfterFunc(time.Second/2, func() { c.cfg.Copies.Give(3 * largeWriteBytes) })
-		if err := write(largeWriteBytes); err != nil || c.cfg.Copies.Used() != 0 {
+		time.AfterFunc(time.Second/2, func() { c.cfg.Copies.Give(3 * minReservedBytes) })
+		if err := write(minReservedBytes); err != nil || c.cfg.Copies.Used() != 0 {
 			t.Errorf("a large write that gets memory in time: %v, and %d bytes stay reserved", err, c.cfg.Copies.Used())
 		}
 	})

@@ -115,7 +115,7 @@ func (a *Attempt) load(ctx context.Context) (found bool, err error) {
 
 // claim numbers the request's call, and stores the first receipt.
 func (a *Attempt) claim(ctx context.Context) error {
-	session, reserved := a.receipts.numbers.chooseWithoutWaiting(), new(call)
+	session, reserved := a.receipts.numbers.chooseWithoutWaiting(), new(writeCall)
 	if err := session.number(ctx, reserved); err != nil {
 		return err
 	}
@@ -203,7 +203,7 @@ func (r attemptRoute) limits() kv.Limits {
 	return limits
 }
 
-func (r attemptRoute) execute(ctx context.Context, w *call) error {
+func (r attemptRoute) execute(ctx context.Context, w *writeCall) error {
 	if w.Origin != r.attempt.origin { // later numbers belong to other requests
 		return errOneCall
 	}
@@ -214,7 +214,6 @@ func (r attemptRoute) execute(ctx context.Context, w *call) error {
 	if err != nil {
 		return err
 	}
-	w.Layout, w.pinned = t.Layout, true
-	w.repeatable = true
+	w.Layout, w.source = t.Layout, fromReceipt
 	return r.Coordinator.execute(ctx, w)
 }

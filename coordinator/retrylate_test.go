@@ -29,7 +29,7 @@ func TestABusyClientKeepsItsUnknownWrites(t *testing.T) {
 		for i := range heldCalls {
 			failed = append(failed, f.fails(t, user{c, first}, fmt.Sprint(i)))
 			for range kv.MaxOpenCalls + 1 {
-				w := new(call)
+				w := new(writeCall)
 				testkit.Must(t, p.all[p.current].number(ctx, w)) // even callers that chose the session long ago
 				w.session.finish(w)
 			}

@@ -81,17 +81,20 @@ func (s *Reader) serveGet(ctx context.Context, r *wire.BatchRequest) ([]byte, er
 
 // serveWrite executes a write of another process's session.
 func (c *Coordinator) serveWrite(ctx context.Context, r *wire.BatchRequest) []byte {
-	w := &call{BatchRequest: *r, size: r.Size(), pinned: true}
+	w := &writeCall{BatchRequest: *r, size: r.Size(), source: fromClient}
 
 	err := errors.Join(c.cfg.Limits.CheckKeys(r.Keys), c.cfg.Limits.CheckPairs(r.Pairs), c.cfg.Limits.CheckChanges(r.Changes))
 	if err == nil && w.size > 0 {
-		w.known, w.resolveOnly = make([]wire.State, w.size), len(r.Known) > 0
+		w.known = make([]wire.State, w.size)
+		if len(r.Known) > 0 {
+			w.phase = callSettling
+		}
 		for i, s := range r.Known {
 			w.known[i] = wire.State(s)
 		}
 		ctx, cancel := context.WithTimeout(ctx, retryWindow)
 		defer cancel()
-		if err = w.result(c.execute(ctx, w)); err == nil && w.short {
+		if err = w.result(c.execute(ctx, w)); err == nil && w.count == countIncomplete {
 			err = errNoCount
 		}
 	}

@@ -28,7 +28,7 @@ type callRoute interface {
 	newClient(ctx context.Context) (uint64, error)
 	// execute sends a call until it is complete or ctx ends. It returns why the call is not
 	// complete, or nil if it is.
-	execute(ctx context.Context, w *call) error
+	execute(ctx context.Context, w *writeCall) error
 	limits() kv.Limits
 }
 
@@ -49,7 +49,7 @@ type Session struct {
 	*retryable        // its mu guards the fields below
 	last       uint64 // number of the newest call
 	lowest     uint64 // number of the oldest open call; last+1 if there is none
-	open       map[uint64]*call
+	open       map[uint64]*writeCall
 	moved      chan struct{} // closed when the oldest call ends or is held; nil if nobody waits
 }
 
@@ -68,12 +68,12 @@ const ordinalShift = 48
 // its limits.
 type retryable struct {
 	mu        sync.Mutex
-	held      []*call // open calls of unknown outcome that no goroutine is executing; oldest first
+	held      []*writeCall // open calls of unknown outcome that no goroutine is executing; oldest first
 	heldBytes int
 }
 
 func newSession(p callRoute, r *retryable) *Session {
-	s := &Session{retryable: r, lowest: 1, open: make(map[uint64]*call)}
+	s := &Session{retryable: r, lowest: 1, open: make(map[uint64]*writeCall)}
 	s.clientID = &clientID{asking: make(chan struct{}, 1)}
 	s.writes = writes{p, func() *Session { return s }}
 	return s
@@ -158,12 +158,12 @@ func (s *Session) Retry(ctx context.Context, failed error) (value int64, err err
 
 // do executes a new call.
 func (s *Session) do(ctx context.Context, r wire.BatchRequest) (value uint64, err error) {
-	return s.start(ctx, &call{BatchRequest: r})
+	return s.start(ctx, &writeCall{BatchRequest: r})
 }
 
 // number sets the Origin and the session of a call. If too many calls are open, it moves to another
 // session of the client, or else waits.
-func (s *Session) number(ctx context.Context, w *call) error {
+func (s *Session) number(ctx context.Context, w *writeCall) error {
 	client, err := s.id(ctx)
 	if err != nil {
 		return err
@@ -211,7 +211,7 @@ func (s *Session) id(ctx context.Context) (uint64, error) {
 
 // enter gives a call its number. If none is free, it returns a channel that is closed when one may
 // be, here or in another session.
-func (s *Session) enter(w *call, client uint64) (wait <-chan struct{}) {
+func (s *Session) enter(w *writeCall, client uint64) (wait <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.expire()
@@ -236,7 +236,7 @@ type heldError struct {
 func (e *heldError) Unwrap() error { return e.error }
 
 // finish closes a call or holds it. It returns true if the call is held.
-func (s *Session) finish(w *call) bool {
+func (s *Session) finish(w *writeCall) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.expire()
@@ -244,7 +244,7 @@ func (s *Session) finish(w *call) bool {
 		s.release(w)
 		return false
 	}
-	w.held = true
+	w.phase = callSettling
 	// The commands have copies of these.
 	w.Keys = nil
 	w.Pairs = nil
@@ -261,7 +261,7 @@ func (s *Session) finish(w *call) bool {
 }
 
 // resume takes a held call out for a Retry.
-func (s *Session) resume(failed error) (*call, error) {
+func (s *Session) resume(failed error) (*writeCall, error) {
 	var batch *kv.BatchError
 	var of *heldError
 	if !errors.As(failed, &batch) || !errors.As(failed, &of) || of.session.retryable != s.retryable {
@@ -274,11 +274,10 @@ func (s *Session) resume(failed error) (*call, error) {
 	switch {
 	case w == nil:
 		return nil, fmt.Errorf("%w: call %d is closed and cannot be retried", kv.ErrInvalid, batch.Call)
-	case !w.held:
+	case !slices.Contains(s.held, w):
 		return nil, fmt.Errorf("%w: call %d is already being retried", kv.ErrInvalid, batch.Call)
 	}
 	s.unhold(w)
-	w.resolveOnly = true
 	return w, nil
 }
 
@@ -292,20 +291,19 @@ func (s *Session) expire() {
 }
 
 // abandon closes a held call, whose outcome stays unknown. The caller holds mu.
-func (s *Session) abandon(w *call) {
+func (s *Session) abandon(w *writeCall) {
 	s.unhold(w)
 	s.release(w)
 }
 
 // unhold removes a call from the held ones. The caller holds mu.
-func (s *Session) unhold(w *call) {
-	w.held = false
-	s.held = slices.DeleteFunc(s.held, func(h *call) bool { return h == w })
+func (s *Session) unhold(w *writeCall) {
+	s.held = slices.DeleteFunc(s.held, func(h *writeCall) bool { return h == w })
 	s.heldBytes -= w.bytes
 }
 
 // release closes a call, so that the shards may forget it. The caller holds mu.
-func (*retryable) release(w *call) {
+func (*retryable) release(w *writeCall) {
 	s := w.session
 	delete(s.open, w.Origin.Seq)
 	before := s.lowest

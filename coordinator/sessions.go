@@ -80,8 +80,7 @@ func (p *Sessions) addOrShare() int {
 	}
 	// There are more sessions than held calls, so the search succeeds.
 	return slices.IndexFunc(p.all, func(s *Session) bool {
-		oldest := s.open[s.lowest]
-		return oldest == nil || !oldest.held
+		return !slices.Contains(s.held, s.open[s.lowest])
 	})
 }
 

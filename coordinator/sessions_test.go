@@ -138,9 +138,9 @@ func TestFurtherSessionsNeedNoMetaGroup(t *testing.T) {
 func TestUnfinishedCallsNeverUseUpTheSessions(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		p := newFake(clusterSize{nodes: 3, shards: 3, replicas: 3}).coordinator(kv.Limits{}).NewSessions()
-		var first *call
+		var first *writeCall
 		for i := range maxSessions*roomyCalls + 4*kv.MaxOpenCalls {
-			s, w := p.chooseWithoutWaiting(), new(call)
+			s, w := p.chooseWithoutWaiting(), new(writeCall)
 			testkit.Must(t, s.number(ctx, w))
 			if i == 0 {
 				first = w

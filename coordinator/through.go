@@ -146,20 +146,23 @@ func (t *Through) takeAge(answer []byte, err error) ([]byte, error) {
 
 // execute sends a call to one node after the other until the outcome of each key is known, or until
 // nothing was started and nothing will be.
-func (t *Through) execute(ctx context.Context, w *call) error {
+func (t *Through) execute(ctx context.Context, w *writeCall) error {
 	var backoff route.Backoff
 	var refused error // why no more may be started
-	if w.resolveOnly {
+	if w.phase == callSettling {
 		refused = resend.ErrNotBegun
 	}
 	for busy := 0; ; {
 		if w.pastRetryWindow() {
 			return errPastRetryWindow
 		}
-		w.resolveOnly = refused != nil
+		if refused != nil {
+			w.phase = callSettling
+		}
 		err := t.write(ctx, w)
 		if !slices.ContainsFunc(w.known, func(s wire.State) bool { return !s.Final() }) {
-			w.short = w.onlyRemoves() && (err != nil || w.resolveOnly) // the count is complete only if one answer covers all keys
+			// The count is complete only if one answer covers all keys.
+			w.setCount(w.onlyRemoves(), err != nil || w.phase == callSettling)
 			return err
 		}
 		switch {
@@ -188,7 +191,7 @@ func (t *Through) execute(ctx context.Context, w *call) error {
 
 // encode encodes the request of a call. It encodes the call again only if no node can have received
 // it.
-func (t *Through) encode(ctx context.Context, w *call) error {
+func (t *Through) encode(ctx context.Context, w *writeCall) error {
 	by, err := t.c.router.Table(ctx)
 	if err != nil || w.Layout == by.Layout || !w.neverSent() {
 		return err
@@ -200,12 +203,12 @@ func (t *Through) encode(ctx context.Context, w *call) error {
 }
 
 // write sends a call to a node.
-func (t *Through) write(ctx context.Context, w *call) error {
+func (t *Through) write(ctx context.Context, w *writeCall) error {
 	if err := t.encode(ctx, w); err != nil {
 		return err
 	}
 	request := w.request
-	if w.resolveOnly {
+	if w.phase == callSettling {
 		request = wire.WithKnown(request, w.known)
 	}
 	attempt, cancel := oneAttempt(ctx)

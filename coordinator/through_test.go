@@ -150,7 +150,7 @@ func TestStrangeBatchAnswers(t *testing.T) {
 			if c.write != nil {
 				checkClass(t, "list", err, kv.ErrUnavailable)
 			}
-			w := &call{size: 2, known: make([]wire.State, 2)}
+			w := &writeCall{size: 2, known: make([]wire.State, 2)}
 			if err := w.takeAnswer(golden(t, c.answer)); !errors.Is(err, c.write) || !slices.Equal(w.known, c.states) {
 				t.Errorf("a write: %v with %v, want %v with %v", err, w.known, c.write, c.states)
 			}

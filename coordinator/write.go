@@ -22,7 +22,7 @@ import (
 //	SetManyFor           checks the limits
 //	Session.start        numbers the call, so that shards apply it only once
 //	Coordinator.execute  has batch.run (batch.go) repeat next, split, send and merge
-//	call.result          turns the state of each key into nil or a *kv.BatchError
+//	writeCall.result     turns the state of each key into nil or a *kv.BatchError
 //
 // A node serves each request in cluster/internal/requests/writes.go.
 
@@ -44,14 +44,14 @@ func (w *writes) SetManyFor(ctx context.Context, bucket uint64, pairs []kv.Pair,
 	if err := w.path.limits().CheckPairs(pairs); err != nil {
 		return err
 	}
-	_, err := w.next().start(ctx, &call{BatchRequest: wire.BatchRequest{Op: op, Bucket: bucket, Pairs: pairs, TTL: ttl}})
+	_, err := w.next().start(ctx, &writeCall{BatchRequest: wire.BatchRequest{Op: op, Bucket: bucket, Pairs: pairs, TTL: ttl}})
 	return err
 }
 
 // start executes a new call. Each of its commands carries the call's Origin: the client's ID, the call's
 // number (Seq), and the number up to which the client's calls have ended (Acked). A shard remembers the
 // results of later calls, and answers a repeated command with its first result (fsm/write.go).
-func (s *Session) start(ctx context.Context, w *call) (value uint64, err error) {
+func (s *Session) start(ctx context.Context, w *writeCall) (value uint64, err error) {
 	w.size = w.Size()
 	if w.size == 0 {
 		return 0, nil
@@ -62,7 +62,7 @@ func (s *Session) start(ctx context.Context, w *call) (value uint64, err error) 
 	if err := s.number(ctx, w); err != nil {
 		return 0, w.result(err)
 	}
-	if value, err = w.session.execute(ctx, w); err == nil && w.short {
+	if value, err = w.session.execute(ctx, w); err == nil && w.count == countIncomplete {
 		return 0, uncounted(w.Op, w.size)
 	}
 	return value, err
@@ -70,7 +70,7 @@ func (s *Session) start(ctx context.Context, w *call) (value uint64, err error) 
 
 // execute executes a numbered call. If keys remain in doubt, the session holds the call for a Retry under
 // the same number. Otherwise the call ends, and later calls tell the shards to forget it.
-func (s *Session) execute(ctx context.Context, w *call) (value uint64, err error) {
+func (s *Session) execute(ctx context.Context, w *writeCall) (value uint64, err error) {
 	err = w.result(s.path.execute(ctx, w)) // Coordinator.execute, unless a node coordinates for the client
 	held := s.finish(w)
 	if err == nil {
@@ -86,23 +86,30 @@ func (s *Session) execute(ctx context.Context, w *call) (value uint64, err error
 // read twice costs little, but sending a write twice costs a log entry.
 const writeAttempts = 2
 
-// writeBatch is one execution of a call. The call itself may outlive it, for a Retry. It ends early in one of two
-// ways: a fatal error stops it after this round, while a halted one goes on until no command is in doubt.
+// writeBatch is one execution of a call. The call itself may outlive it, for a Retry. An execution
+// only moves forward through these states:
+//
+//	sending    every command without a final outcome is sent, as far as its shardState allows
+//	settling   settleCause is set: only commands in doubt are sent, until none is left
+//	failed     fatal is set: nothing is sent after this round, and commands in doubt stay so
 type writeBatch struct {
 	batch
-	call *call
+	call *writeCall
 
-	halted error                         // why no more commands are started
-	shards map[sharding.Shard]shardState // nil until a shard refuses its part
-	alone  bool                          // the write no longer shares requests with others (write_share.go)
-	wide   bool                          // the write is new and goes to most shards, so it may share requests with writes to others
+	settleCause error                         // why no more commands are started
+	shards      map[sharding.Shard]shardState // nil until a shard refuses its part
+	alone       bool                          // the write no longer shares requests with others (write_share.go)
+	wide        bool                          // the write is new and goes to most shards, so it may share requests with writes to others
 
 	waitingBytes int64 // taken from Coordinator.waiting
 }
 
 // execute sends a call to its shards. It returns why the call ended before the outcome of every key
 // was final, or nil if all are.
-func (c *Coordinator) execute(ctx context.Context, w *call) error {
+func (c *Coordinator) execute(ctx context.Context, w *writeCall) error {
+	if err := c.admit(ctx, w); err != nil {
+		return err
+	}
 	copied, err := c.reserveCopies(ctx, w)
 	if err != nil {
 		return err
@@ -111,8 +118,8 @@ func (c *Coordinator) execute(ctx context.Context, w *call) error {
 		defer c.cfg.Copies.Give(copied)
 	}
 	b := &writeBatch{call: w, batch: batch{c: c, op: w.Op, bucket: w.Bucket, size: w.size, attempt: writeAttempts * c.cfg.AttemptTimeout}}
-	if w.resolveOnly {
-		b.halted = resend.ErrNotBegun
+	if w.phase == callSettling {
+		b.settleCause = resend.ErrNotBegun
 	}
 	traced, span := b.begin(ctx)
 	b.run(traced, b)
@@ -121,18 +128,22 @@ func (c *Coordinator) execute(ctx context.Context, w *call) error {
 	}
 	span.end(b.ended(!b.left()))
 	w.doubtPreceding()
-	w.short = w.counts && slices.ContainsFunc(w.parts, (*part).awaitsCount)
+	if w.count != countNone {
+		w.setCount(true, slices.ContainsFunc(w.parts, (*part).awaitsCount))
+	}
 	switch {
 	case b.fatal != nil:
 		return b.fatal
-	case w.resolveOnly && w.refusal != nil:
+	case w.phase == callSettling && w.refusal != nil:
 		return w.refusal
-	case b.left() && (b.halted == nil || errors.Is(b.halted, resend.ErrNotBegun)):
+	case b.left() && (!b.settling() || errors.Is(b.settleCause, resend.ErrNotBegun)):
 		return w.timeUp(ctx, b.lastErr)
 	default:
-		return b.halted
+		return b.settleCause
 	}
 }
+
+func (b *writeBatch) settling() bool { return b.settleCause != nil }
 
 func (b *writeBatch) next() step {
 	switch {
@@ -157,7 +168,7 @@ func (b *writeBatch) left() bool {
 // cut again only while no shard can have received any part of it.
 func (b *writeBatch) split(t *route.Table) []*exchange {
 	w := b.call
-	if w.Layout != t.Layout && !w.pinned && w.neverSent() {
+	if w.Layout != t.Layout && w.source == fromSession && w.neverSent() {
 		w.Layout, w.lanes = t.Layout, nil
 	}
 	if w.Layout != t.Layout {
@@ -175,7 +186,7 @@ func (b *writeBatch) split(t *route.Table) []*exchange {
 			return nil
 		}
 		w.assignedFor = t.Shards
-		if err := w.checkResults(); err != nil && !w.pinned && w.neverSent() {
+		if err := w.checkResults(); err != nil && w.source == fromSession && w.neverSent() {
 			b.fail(err)
 			return nil
 		}
@@ -196,11 +207,11 @@ func (b *writeBatch) toSend(p *part) []*command {
 	if b.shards[p.shard] == shardRefused {
 		return nil
 	}
-	return p.toSend(b.halted != nil)
+	return p.toSend(b.settling())
 }
 
-// send sends the commands for one node as one request. Small writes may share it (write_share.go).
-func (b *writeBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (*wire.Answer, error) {
+// sendRequest sends the commands for one node as one request. Small writes may share it.
+func (b *writeBatch) sendRequest(ctx context.Context, x *exchange, span trace.SpanContext) (*wire.Answer, error) {
 	deadline, _ := ctx.Deadline() // sendAll has set a deadline
 	parts, size := x.writeParts()
 	if err := b.replaceWithCancellations(parts); err != nil {
@@ -223,7 +234,7 @@ func (b *writeBatch) send(ctx context.Context, x *exchange, span trace.SpanConte
 
 // merge records the outcome of each command. A request that may have arrived, but got no answer, leaves its
 // commands in doubt, and the next round sends them again. A command in doubt stays so until its shard reports it as
-// applied or refused: "not applied" says nothing about an earlier copy (call.note).
+// applied or refused: "not applied" says nothing about an earlier copy (writeCall.note).
 func (b *writeBatch) merge(t *route.Table, exchanges []*exchange) {
 	for _, x := range exchanges {
 		b.alone = b.alone || x.refusedTogether
@@ -242,8 +253,8 @@ func (b *writeBatch) merge(t *route.Table, exchanges []*exchange) {
 			}
 		}
 	}
-	if b.tooBusy() && b.halted == nil {
-		b.halted = b.busyErr
+	if b.tooBusy() && !b.settling() {
+		b.settleCause = b.busyErr
 	}
 	b.limitWaiting(exchanges)
 }
@@ -264,7 +275,7 @@ func (b *writeBatch) takeResults(p *part, a *wire.PartAnswer, refusedTogether bo
 			b.call.note(p.sent[n], wire.Applied)
 			switch {
 			case p.sent[n].counted:
-			case b.call.counts:
+			case b.call.count != countNone:
 				b.call.value += r.Value
 				p.sent[n].counted = true
 			case len(p.sent[n].positions) == 0:
@@ -296,10 +307,10 @@ func (b *writeBatch) takeResults(p *part, a *wire.PartAnswer, refusedTogether bo
 		// Nothing is final: the next round sends what remains.
 	case b.shards[p.shard] == shardCancelling: // for example, because the cluster's format version is too old
 		b.setState(p.shard, shardRefused)
-	case a.Code == kv.CodeNoSpace && !b.call.repeatable:
+	case a.Code == kv.CodeNoSpace && b.call.source != fromReceipt:
 		b.cancel(p.shard, a.Code.Err(a.Detail))
 	case a.Code == kv.CodeNoSpace, a.Code == kv.CodeTooLarge: // the other shards can still settle their commands in doubt
-		b.halted = a.Code.Err(a.Detail)
+		b.settleCause = a.Code.Err(a.Detail)
 		b.setState(p.shard, shardRefused)
 	default:
 		b.fail(a.Code.Err(a.Detail))
@@ -311,8 +322,8 @@ func (b *writeBatch) refusalOf(p *part, r *wire.Result) error {
 	if r.Code == kv.CodeConflict && b.op == wire.OpSwap {
 		return fmt.Errorf("%w: the key has version %d, want %d", kv.ErrConflict, r.Value, b.call.Version)
 	}
-	if r.Code == kv.CodeNoSpace && errors.Is(b.halted, kv.ErrNoSpace) { // this error names the full disks or the quota
-		return b.halted
+	if r.Code == kv.CodeNoSpace && errors.Is(b.settleCause, kv.ErrNoSpace) { // this error names the full disks or the quota
+		return b.settleCause
 	}
 	return fmt.Errorf("shard %d: %w", p.shard, r.Code.Err(r.Detail))
 }
@@ -320,8 +331,8 @@ func (b *writeBatch) refusalOf(p *part, r *wire.Result) error {
 // refuse records that no more commands may be started. The outcome of commands in doubt is still
 // determined.
 func (b *writeBatch) refuse(err error) {
-	if b.halted == nil || errors.Is(b.halted, kv.ErrNoSpace) { // a cancellation may reveal an earlier refusal
-		b.halted = err
+	if !b.settling() || errors.Is(b.settleCause, kv.ErrNoSpace) { // a cancellation may reveal an earlier refusal
+		b.settleCause = err
 	}
 	if b.call.refusal == nil {
 		b.call.refusal = err
@@ -339,7 +350,7 @@ func (b *writeBatch) markInDoubt(parts ...*part) {
 
 // result returns the caller's error: nil if everything was applied, else a *kv.BatchError with the
 // given cause.
-func (w *call) result(cause error) error {
+func (w *writeCall) result(cause error) error {
 	if !slices.ContainsFunc(w.known, func(s wire.State) bool { return s.Outcome() != kv.OutcomeApplied }) {
 		return nil
 	}

@@ -18,7 +18,7 @@ import (
 // has none of the keys any more.
 
 // assign gives the shards of a map their commands.
-func (w *call) assign(m *sharding.Map) error {
+func (w *writeCall) assign(m *sharding.Map) error {
 	if m.Lanes == 0 { // no shard has been split, or this is a view
 		for _, lane := range w.lanes {
 			lane.shard = m.GroupOf(lane.slots.First).Shard
@@ -39,7 +39,7 @@ func (w *call) assign(m *sharding.Map) error {
 			w.parts = append(w.parts, lane)
 			continue
 		}
-		counts := w.counts && (w.begun || w.pinned)
+		counts := w.count != countNone && (w.begun || w.source != fromSession)
 		parts, err := lane.divide(shards, counts)
 		if err != nil {
 			return err
@@ -59,8 +59,8 @@ func (w *call) assign(m *sharding.Map) error {
 }
 
 // restoreCounts decides which of a part's commands still have to ask for a count. Another node may have sent a
-// pinned call before.
-func (w *call) restoreCounts(p, lane *part, before []*part) {
+// client's call before.
+func (w *writeCall) restoreCounts(p, lane *part, before []*part) {
 	for _, old := range before {
 		// A count covers all slots that the shard had in our map: a node adds the count of a child that we
 		// don't know yet (serve_relay.go), and later children have none.
@@ -81,7 +81,7 @@ func (w *call) restoreCounts(p, lane *part, before []*part) {
 			c.counts = false
 		case reached && slices.ContainsFunc(lane.commands[n].positions, sent):
 			c.state = wire.InDoubt
-		case w.pinned:
+		case w.source != fromSession:
 			c.state = wire.NotApplied
 		default:
 			c.counts = false

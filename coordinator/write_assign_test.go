@@ -18,7 +18,7 @@ import (
 type removal struct {
 	t    *testing.T
 	f    *fakeCluster
-	call *call
+	call *writeCall
 }
 
 // keyOf returns a key that belongs to a shard after two splits of a cluster's only shard.
@@ -40,7 +40,7 @@ const (
 )
 
 func newRemoval(t *testing.T, entryBytes int) *removal {
-	w := &call{size: 2, known: make([]wire.State, 2), BatchRequest: wire.BatchRequest{
+	w := &writeCall{size: 2, known: make([]wire.State, 2), BatchRequest: wire.BatchRequest{
 		Op: wire.OpRemove, Bucket: testBucket, Keys: []string{keyOf(3), keyOf(2)}, EntryBytes: entryBytes,
 	}}
 	r := &removal{t, newFake(clusterSize{nodes: 3, shards: 1, replicas: 3}), w}
@@ -108,10 +108,10 @@ func TestAShardsCountIsTakenOnceAcrossSplits(t *testing.T) {
 }
 
 // toSend returns the commands that a shard would be sent now.
-func (r *removal) toSend(shard sharding.Shard, resolveOnly bool) []*command {
+func (r *removal) toSend(shard sharding.Shard, settling bool) []*command {
 	for _, p := range r.call.parts {
 		if p.shard == shard {
-			return p.toSend(resolveOnly)
+			return p.toSend(settling)
 		}
 	}
 	return nil
@@ -129,7 +129,7 @@ func TestAskingForACountDoesNotStartWhatWasNotApplied(t *testing.T) {
 // Another node may have sent the first command, so a shard is asked for its count even if it has applied the second.
 func TestAPinnedCallAsksForEveryCount(t *testing.T) {
 	r := newRemoval(t, twoCommands)
-	r.call.pinned, r.call.known[1] = true, wire.Applied
+	r.call.source, r.call.known[1] = fromClient, wire.Applied
 	r.split()
 	if sent := r.toSend(2, false); len(sent) != 1 || !sent[0].counts {
 		t.Errorf("shard 2 is sent %d commands, want one that asks for a count", len(sent))

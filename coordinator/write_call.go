@@ -12,37 +12,78 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// call is one write, from its first attempt until it can no longer be retried. It belongs to the
-// goroutine that executes it and, between two executions, to its session.
-type call struct {
+// writeCall is one write, from its first attempt until it can no longer be retried. It belongs to
+// the goroutine that executes it and, while it is held, to its session.
+type writeCall struct {
 	// BatchRequest is the write, without Known and Trace. Keys, pairs and changes belong to the
 	// caller, and are not read after the first execution has begun.
 	wire.BatchRequest
-	size   int  // number of keys
-	pinned bool // the client chose the layout, and may have sent a copy to another node
-	// repeatable means that the caller may repeat a refused call under the same number, so it must not be cancelled.
-	repeatable bool
+	size    int // number of keys
+	source  callSource
+	phase   callPhase
+	began   time.Time
+	session *Session // the session that has numbered the call
 
 	lanes       []*part // the commands by lane; they are cut once, so that all copies of a command are equal
 	parts       []*part // the commands by shard
 	assignedFor uint64  // the Table.Shards for which parts was made
 	begun       bool    // a shard may have received commands before parts was last made
-	counts      bool    // value is the number of deleted pairs
 	request     []byte  // the encoded call, which a Through sends instead of parts
 	bytes       int     // the size of the commands or the request
 
 	known   []wire.State // the state of each key
 	only    string       // the key of a failed call that has only one
 	value   uint64       // the result of an increment, swap or change, or the number of keys removed so far
-	short   bool         // value may lack some of the deleted pairs
-	refusal error        // the first refusal by a state machine
+	count   countState
+	refusal error // the first refusal by a state machine
 
 	deltas, sums []int64 // the operands and results of several increments; a Through has none
+}
 
-	began       time.Time
-	session     *Session // the session that has numbered the call
-	held        bool     // the session keeps the call for a Retry
-	resolveOnly bool     // don't start commands, only determine the outcome of those in doubt
+// callSource says who has numbered a call, and so who else may send it. It is set before the first
+// execution.
+type callSource uint8
+
+const (
+	// fromSession: only this process sends the call, so it may be cut again until it is first sent.
+	fromSession callSource = iota
+	// fromClient: the client may have sent a copy to another node, so the layout is fixed.
+	fromClient
+	// fromReceipt is like fromClient, but the caller may repeat a refused call under the same number.
+	// So it is never cancelled.
+	fromReceipt
+)
+
+// callPhase says which commands of a call may still be sent. It only moves forward.
+type callPhase uint8
+
+const (
+	// callSending: any of its commands may be sent.
+	callSending callPhase = iota
+	// callSettling: only commands in doubt are sent, so a key that is not applied stays so. A
+	// call that its session holds for a Retry is always in this phase.
+	callSettling
+)
+
+// countState says whether the value of a call is a number of deleted pairs.
+type countState uint8
+
+const (
+	countNone       countState = iota // the call does not only remove keys
+	countComplete                     // the value covers all commands that are known to be applied
+	countIncomplete                   // a shard has not reported its number, so the value is withheld
+)
+
+// setCount records whether a call counts deleted pairs, and whether some may be missing.
+func (w *writeCall) setCount(counts, missing bool) {
+	switch {
+	case !counts:
+		w.count = countNone
+	case missing:
+		w.count = countIncomplete
+	default:
+		w.count = countComplete
+	}
 }
 
 // errForgotten is the cause of an unknown outcome that has no other one.
@@ -62,7 +103,7 @@ const retryWindow = 5 * time.Minute
 
 // pastRetryWindow reports whether a call is too old to be sent. While a computer sleeps, only its
 // wall clock advances, so the clock that shows more time counts.
-func (w *call) pastRetryWindow() bool {
+func (w *writeCall) pastRetryWindow() bool {
 	now := time.Now()
 	return now.Sub(w.began) >= retryWindow || now.Round(0).Sub(w.began.Round(0)) >= retryWindow
 }
@@ -79,7 +120,7 @@ type command struct {
 	state     wire.State
 }
 
-func (w *call) key(i int) string {
+func (w *writeCall) key(i int) string {
 	switch {
 	case w.Pairs != nil:
 		return w.Pairs[i].Key
@@ -90,8 +131,19 @@ func (w *call) key(i int) string {
 	}
 }
 
+func (w *writeCall) valueBytes(i int) int {
+	switch {
+	case w.Pairs != nil:
+		return len(w.Pairs[i].Value)
+	case w.Changes != nil:
+		return len(w.Changes[i].Value)
+	default:
+		return 0
+	}
+}
+
 // note records what an answer reported about a command.
-func (w *call) note(c *command, said wire.State) {
+func (w *writeCall) note(c *command, said wire.State) {
 	c.state = c.state.Merge(said)
 	for _, i := range c.positions {
 		w.known[i] = w.known[i].Merge(c.state) // a key may be final before the whole command is
@@ -99,7 +151,7 @@ func (w *call) note(c *command, said wire.State) {
 }
 
 // noteAll records the same state for every key.
-func (w *call) noteAll(said wire.State) {
+func (w *writeCall) noteAll(said wire.State) {
 	for i := range w.known {
 		w.known[i] = w.known[i].Merge(said)
 	}
@@ -107,14 +159,14 @@ func (w *call) noteAll(said wire.State) {
 
 // noteLostAnswer records that a node may have executed the call. A node that only settles a call
 // starts nothing, so the keys that were not applied stay so.
-func (w *call) noteLostAnswer() {
-	if !w.resolveOnly {
+func (w *writeCall) noteLostAnswer() {
+	if w.phase != callSettling {
 		w.noteAll(wire.InDoubt)
 	}
 }
 
 // neverSent reports whether no shard can have received any part of the call.
-func (w *call) neverSent() bool {
+func (w *writeCall) neverSent() bool {
 	if w.begun {
 		return false
 	}
@@ -129,7 +181,7 @@ func (w *call) neverSent() bool {
 }
 
 // timeUp returns the error of a write that ran out of time.
-func (w *call) timeUp(ctx context.Context, last error) error {
+func (w *writeCall) timeUp(ctx context.Context, last error) error {
 	class := kv.ErrUnavailable
 	if slices.Contains(w.known, wire.InDoubt) {
 		class = kv.ErrUnknown
@@ -169,7 +221,7 @@ func stateOfKeys(positions []int, known []wire.State) wire.State {
 
 // doubtPreceding also marks all commands before a command in doubt as in doubt. A shard takes
 // commands in order, so a retry of the later command sends the earlier ones, too.
-func (w *call) doubtPreceding() {
+func (w *writeCall) doubtPreceding() {
 	for _, p := range w.parts {
 		later := false
 		for _, c := range slices.Backward(p.commands) {
@@ -183,10 +235,10 @@ func (w *call) doubtPreceding() {
 	}
 }
 
-// toSend returns the commands of a part that are still to be sent, in order. If resolveOnly is set, it
+// toSend returns the commands of a part that are still to be sent, in order. If settling is set, it
 // returns no more than are needed to determine the outcome of those in doubt. The last one has keys, or
 // asks for a count: pieces and other placeholders alone would change nothing.
-func (p *part) toSend(resolveOnly bool) []*command {
+func (p *part) toSend(settling bool) []*command {
 	final := func(c *command) bool { return c.state.Final() }
 	out := p.commands
 	for len(out) > 0 && final(out[0]) {
@@ -195,7 +247,7 @@ func (p *part) toSend(resolveOnly bool) []*command {
 	if slices.ContainsFunc(out, final) {
 		out = slices.DeleteFunc(slices.Clone(out), final)
 	}
-	for resolveOnly && len(out) > 0 && out[len(out)-1].state != wire.InDoubt {
+	for settling && len(out) > 0 && out[len(out)-1].state != wire.InDoubt {
 		out = out[:len(out)-1]
 	}
 	for len(out) > 0 {
@@ -209,7 +261,7 @@ func (p *part) toSend(resolveOnly bool) []*command {
 
 // takeAnswer records the answer to a write and returns the node's error; nil if everything was
 // applied.
-func (w *call) takeAnswer(b []byte) error {
+func (w *writeCall) takeAnswer(b []byte) error {
 	d := wire.NewDecoder(b)
 	code, detail := wire.DecodeFailure(d)
 	states, value := d.Bytes(), d.U64()

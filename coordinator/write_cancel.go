@@ -10,7 +10,8 @@ import (
 // number. The shard answers with the earlier result if it has one, and otherwise refuses all copies from then on. It
 // also refuses the later commands of the call, so that what it has applied is still a prefix.
 
-// shardState says what one execution of a write still sends to a shard. It only moves forward.
+// shardState says what one execution of a write still sends to a shard. It only moves forward,
+// and leaves shardWriting only while the execution is settling.
 type shardState uint8
 
 const (
@@ -26,10 +27,10 @@ func (b *writeBatch) setState(s sharding.Shard, state shardState) {
 	b.shards[s] = state
 }
 
-// cancel halts the write after a shard has refused it for lack of space. From now on, the shard gets cancellations,
+// cancel makes the write settle after a shard has refused it for lack of space. From now on, the shard gets cancellations,
 // and only as many as settle the commands in doubt.
 func (b *writeBatch) cancel(s sharding.Shard, refusal error) {
-	b.halted = refusal
+	b.settleCause = refusal
 	b.setState(s, shardCancelling)
 	b.alone = true // an older node refuses the whole part
 }

@@ -11,9 +11,10 @@ import (
 
 // cut splits a call by lanes, and each lane's part into commands. Lanes never change, so a command's
 // number means the same keys whatever shards the map has.
-func (w *call) cut(m *sharding.Map, limits kv.Limits) {
+func (w *writeCall) cut(m *sharding.Map, limits kv.Limits) {
 	limits.EntryBytes = w.EntryBytes
-	w.bytes, w.counts = 0, w.onlyRemoves()
+	w.bytes = 0
+	w.setCount(w.onlyRemoves(), false)
 	w.lanes = divideKeys(upTo(w.size), m.LaneCount(), func(i int) int { return m.LaneOf(slotOf(w.Bucket, w.key(i))) },
 		func(p *part, lane int) { p.slots = m.Lane(lane) })
 	k := packer{call: w, limits: limits}
@@ -24,7 +25,7 @@ func (w *call) cut(m *sharding.Map, limits kv.Limits) {
 }
 
 // onlyRemoves reports whether the value of a call is the number of deleted pairs.
-func (w *call) onlyRemoves() bool {
+func (w *writeCall) onlyRemoves() bool {
 	return w.Op == wire.OpRemove || w.Op == wire.OpChange && !slices.ContainsFunc(w.Changes, func(c kv.Change) bool { return c.Do != kv.ChangeDelete })
 }
 
@@ -32,7 +33,7 @@ func (w *call) onlyRemoves() bool {
 // limits and appends them to the log unchanged, so a write is encoded only once. A command is
 // applied as a whole and has one outcome.
 type packer struct {
-	call   *call
+	call   *writeCall
 	part   *part
 	limits kv.Limits
 	spare  []command // memory for the next commands

@@ -23,7 +23,7 @@ import (
 var errTooManyResults = fmt.Errorf("%w: more than %d commands of changes for one shard", kv.ErrTooLarge, kv.MaxCallResults)
 
 // checkResults returns an error if a shard might run out of room for the results of a call, and refuse the rest.
-func (w *call) checkResults() error {
+func (w *writeCall) checkResults() error {
 	for _, p := range w.parts {
 		if len(p.commands) <= kv.MaxCallResults {
 			continue
@@ -43,7 +43,7 @@ func (w *call) checkResults() error {
 
 // checkResultsAhead is checkResults for an encoded call that a node will cut. That node cannot check it, because it
 // does not know whether another one has sent a copy.
-func (w *call) checkResultsAhead(m *sharding.Map, limits kv.Limits) error {
+func (w *writeCall) checkResultsAhead(m *sharding.Map, limits kv.Limits) error {
 	if w.Op != wire.OpEach && w.Op != wire.OpRemove {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (w *call) checkResultsAhead(m *sharding.Map, limits kv.Limits) error {
 	if packed <= (kv.MaxCallResults/2-1)*(w.EntryBytes-kv.CommandOverhead) {
 		return nil
 	}
-	trial := &call{BatchRequest: w.BatchRequest, size: w.size, known: w.known}
+	trial := &writeCall{BatchRequest: w.BatchRequest, size: w.size, known: w.known}
 	trial.cut(m, limits)
 	if err := trial.assign(m); err != nil {
 		return err
@@ -63,18 +63,18 @@ func (w *call) checkResultsAhead(m *sharding.Map, limits kv.Limits) error {
 // doDivisible executes a write whose keys or changes are independent, and divides it as far as
 // necessary. It returns the sum of the calls' values.
 func (w *writes) doDivisible(ctx context.Context, q wire.BatchRequest) (sum uint64, err error) {
-	var last *call
+	var last *writeCall
 	counted := true // sum has the values of all applied commands
 	failure := resend.Write{
 		Op:   q.Op.String(),
 		Size: q.Size(),
 		Send: func(positions []int) error {
-			last = &call{BatchRequest: subset(q, positions)}
+			last = &writeCall{BatchRequest: subset(q, positions)}
 			_, err := w.next().start(ctx, last)
 			sum += last.value
 			if err != nil && slices.Contains(last.known, wire.Applied) {
 				_, direct := w.path.(*Coordinator) // a node that coordinates for a client sends no count with an error
-				counted = counted && direct && !last.short
+				counted = counted && direct && last.count != countIncomplete
 			}
 			return err
 		},

@@ -34,8 +34,8 @@ var (
 	ErrInvalid = cause.NewClass("invalid")
 	// ErrTooLarge means that a key, value, batch or response exceeds its limit. Do not retry.
 	ErrTooLarge = cause.NewClass("too large")
-	// ErrBusy means that a node is at its memory limit. Back off and retry; for a write, check the
-	// Outcome of each key.
+	// ErrBusy means that a node is overloaded or at its memory limit. Back off and retry; for a
+	// write, check the Outcome of each key.
 	ErrBusy = cause.NewClass("busy")
 	// ErrUnavailable means that no leader or no majority answered before the context ended or was
 	// cancelled. For a write, check the Outcome of each key.

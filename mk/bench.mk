@@ -36,6 +36,11 @@ bench-import: build ## measure import and restore of PAIRS pairs, by default 5 m
 	cd tools/bench && go build -o ../../bin/bench .
 	bin/bench --import $(or $(PAIRS),5000000) $(BENCHFLAGS)
 
+.PHONY: bench-overload
+bench-overload: build ## offer three times the best rate of writes, and small changes beside large ones (2 minutes)
+	cd tools/bench && go build -o ../../bin/bench .
+	bin/bench --overload $(BENCHFLAGS)
+
 .PHONY: bench-watch
 bench-watch: build ## measure how much 1,000 watchers slow down writers, and how late events arrive (2 minutes)
 	cd tools/bench && go build -o ../../bin/bench .

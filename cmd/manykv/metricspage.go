@@ -33,7 +33,7 @@ var metricLabels = []struct{ name, help string }{
 	{"direction", "`in` or `out`, seen from this node; of a connection: who opened it"},
 	{"node, cluster, version", "the node's name, the cluster's ID and the program's version"},
 	{"operation", "`get`, `get-many`, `set-many` and so on; by bucket or user: `read` or `write`"},
-	{"outcome", "the worst outcome of a request's keys: `ok`; `redirected`: another node leads the shard, and the caller retries there; `refused`: invalid or not possible; `busy`: over the memory limit; `unavailable`: no leader or no majority in time; `unknown`: a write that may have been applied"},
+	{"outcome", "the worst outcome of a request's keys: `ok`; `redirected`: another node leads the shard, and the caller retries there; `refused`: invalid or not possible; `busy`: overloaded, or over the memory limit; `unavailable`: no leader or no majority in time; `unknown`: a write that may have been applied"},
 	{"reason", "why a message was dropped. `queue full`, `expired`, `unsent`: this node did not send it. Any other reason: this node received it and ignored it. Raft repeats messages, so a few are harmless"},
 	{"role", "`node` for the node's certificate, `ca` for that of its CA"},
 	{"shard", "number of the shard; 0 is the meta group, which stores the nodes, buckets and users"},

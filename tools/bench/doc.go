@@ -20,5 +20,6 @@
 // --each-shards with several numbers of shards, --door
 // its port for Redis clients (redisport.go), --pipelines Redis pipelines (pipelines.go), --watchers the cost of watches (watch.go),
 // --backups that of backups (backup.go), --follow that of a continuous backup (follow.go),
+// --overload more writes than the cluster can take (overload.go),
 // and --import the speed of import and restore (import.go).
 package main

@@ -35,6 +35,7 @@ type options struct {
 	watchers      int
 	backups       list
 	follow        bool
+	overload      bool
 	pairs         int
 	idle          time.Duration
 	duration      time.Duration
@@ -127,6 +128,7 @@ func main() {
 	flag.IntVar(&o.watchers, "watchers", 0, "instead, measure manykv alone, with and without this number of watchers")
 	flag.Var(&o.backups, "backups", "instead, measure manykv alone: get-many with and without a backup at each of these `rates`, separated by commas, such as 32MiB,16MiB")
 	flag.BoolVar(&o.follow, "follow", false, "instead, measure manykv alone: import and set-many with and without a continuous backup, and its replay")
+	flag.BoolVar(&o.overload, "overload", false, "instead, measure manykv alone: more writes than it can take")
 	flag.IntVar(&o.pairs, "import", 0, "instead, measure manykv alone: import and restore of this number of pairs")
 	flag.DurationVar(&o.idle, "idle", 15*time.Second, "how long --each-shards measures idle nodes")
 	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: 2s in the comparison, 20s with --large or --follow, otherwise 5s)")
@@ -170,6 +172,8 @@ func (o *options) mode() (measure func(context.Context, *options, *report) error
 		measure, target = runBackups, "bench-backup"
 	case o.follow:
 		measure, target, keys, duration = runFollow, "bench-follow", 5_000_000, 20*time.Second
+	case o.overload:
+		measure, target = runOverload, "bench-overload"
 	case o.pairs > 0:
 		measure, target = runImport, fmt.Sprintf("bench-import PAIRS=%d", o.pairs)
 	case len(o.each) > 0:
@@ -259,7 +263,7 @@ func measureSeen(ctx context.Context, l *benchload.Load, op string, seen *benchl
 func command(target string) string {
 	var flags []string
 	flag.Visit(func(f *flag.Flag) {
-		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "large", "dir", "into", "door", "pipelines", "watchers", "backups", "follow", "import"}, f.Name) {
+		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "large", "dir", "into", "door", "pipelines", "watchers", "backups", "follow", "import", "overload"}, f.Name) {
 			flags = append(flags, "--"+f.Name+" "+f.Value.String())
 		}
 	})

@@ -8,13 +8,12 @@
 //	its wait function ◄──────────── outcome.go ◄────────────────────────┘
 //
 // raftlog.AsyncLog lets a leader send entries to the others while it is still writing them to its
-// own disk.
+// own disk. Package admission decides when a proposal enters Raft.
 //
 // It guarantees:
 //   - A write is reported as not applied only if Raft can never commit it.
 //   - A replica that starts without a log takes no part in elections until it has caught up,
 //     unless its group began with it (votingstatus.go).
-//   - A shard that cannot commit leaves a part of the node's budget for writes to the others (stall.go).
 //   - Shard time never runs faster than real time, so nothing expires early (shardtime.go).
 //   - A replica whose log or state has lost data takes no part in its group at all.
 //   - Data is dropped only after the leader of the meta group has confirmed that it belongs
@@ -30,6 +29,6 @@
 //
 // Lock order: Replica.changing, during one step of a configuration change or a split; Set.locks,
 // a parent's before its child's; Set.editing or Replica.mu, for opening and closing;
-// Replica.reloading, while Raft's settings are replaced. proposer.ordering comes before proposer.mu,
-// and that before proposer.charging. load.mu and Replica.stamping are held alone.
+// Replica.reloading, while Raft's settings are replaced.
+// load.mu and Replica.stamping are held alone.
 package replica

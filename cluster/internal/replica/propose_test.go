@@ -18,38 +18,6 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// lateContext has ended, but a result arrives as soon as the caller notices that.
-type lateContext struct {
-	context.Context
-	results chan<- wire.Result
-}
-
-func (c lateContext) Err() error {
-	c.results <- wire.Result{Outcome: kv.OutcomeApplied, Value: 1}
-	return c.Context.Err()
-}
-
-// A result that arrives after its command timed out must not be taken for that of the next one.
-func TestResultsStayWithTheirCommands(t *testing.T) {
-	ended, cancel := context.WithCancel(t.Context())
-	results := make(chan wire.Result, 10)
-	p := proposal{commands: make([][]byte, 4), results: results}
-	results <- wire.Result{Outcome: kv.OutcomeApplied, Value: 7}
-	cancel()
-	got := p.wait(lateContext{ended, results}, func(*proposal) bool { return false })
-	if len(got) != 4 || got[0].Outcome != kv.OutcomeApplied || got[0].Value != 7 {
-		t.Fatalf("got %+v, want four results, the first of them applied", got)
-	}
-	if len(results) == 0 {
-		t.Fatal("no result came late")
-	}
-	for i, r := range got[1:] {
-		if r.Outcome != kv.OutcomeUnknown {
-			t.Errorf("command %d: %+v, want unknown", i+1, r)
-		}
-	}
-}
-
 // Commands that may share an entry do so, in order and within the size limit. The others get their
 // own.
 func TestCommandsShareEntries(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/cluster/internal/snapshot"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/admission"
 	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
@@ -67,13 +68,13 @@ type Replica struct {
 	logger   *slog.Logger
 
 	snapshots  *snapshot.Store
-	promises   readindex.Promises            // the voters' promises, while this replica leads
-	newcomer   atomic.Bool                   // see votingstatus.go
-	raft       atomic.Pointer[raft.Raft]     // replaced by restart; nil while closed or quarantined
-	proposer   atomic.Pointer[proposer]      // for that raft; nil while there is none
-	trans      atomic.Pointer[raftnet.Group] // the connection of the newest raft to its peers
-	clock      atomic.Pointer[shardClock]    // set when this replica last became the leader
-	quarantine atomic.Pointer[error]         // why the replica is quarantined; nil if it is not
+	promises   readindex.Promises              // the voters' promises, while this replica leads
+	newcomer   atomic.Bool                     // see votingstatus.go
+	raft       atomic.Pointer[raft.Raft]       // replaced by restart; nil while closed or quarantined
+	queue      atomic.Pointer[admission.Queue] // for that raft; nil while there is none
+	trans      atomic.Pointer[raftnet.Group]   // the connection of the newest raft to its peers
+	clock      atomic.Pointer[shardClock]      // set when this replica last became the leader
+	quarantine atomic.Pointer[error]           // why the replica is quarantined; nil if it is not
 	started    time.Time
 	target     atomic.Uint64 // see catchUpTarget; 0: not known yet
 	received   atomic.Int64  // when the newest command or snapshot arrived: nanoseconds after started
@@ -92,7 +93,8 @@ type Replica struct {
 	configured atomic.Uint64 // the index of the configuration that was stored last
 	voters     atomic.Pointer[leadersVoters]
 
-	load load
+	load      load
+	scheduler *admission.Scheduler
 
 	stamping sync.Mutex // held by stamp and setClock: a stamp by the old clock must be older than the new clock
 
@@ -155,7 +157,7 @@ func (r *Replica) start() error {
 	r.trans.Store(trans)
 	r.asyncLog = log
 	r.raft.Store(group)
-	r.proposer.Store(newProposer(r, group))
+	r.queue.Store(r.scheduler.NewQueue(proposer{r, group}))
 	ctx, stop := context.WithCancel(context.Background())
 	r.running, r.stop = ctx, stop
 	tick := campaignTick
@@ -232,7 +234,7 @@ func (r *Replica) Close() error {
 		return nil
 	}
 	r.raft.Store(nil) // no more proposals from here on
-	r.proposer.Swap(nil).refuseWaiting()
+	r.queue.Swap(nil).Close()
 	r.stop()
 	r.leading.Wait()
 	r.drain()

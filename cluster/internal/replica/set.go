@@ -20,6 +20,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/readindex"
 	"github.com/manykv/manykv/cluster/internal/snapshot"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/admission"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/raftlog"
@@ -71,6 +72,7 @@ type Set struct {
 	Net *raftnet.Net // connects the replicas with those of other nodes
 
 	cfg      Config
+	writes   *admission.Scheduler
 	firstMap func() (*sharding.Map, error)               // computed once: for a recovered cluster it repeats all splits
 	replicas atomic.Pointer[map[sharding.Shard]*Replica] // replaced, never edited
 
@@ -81,7 +83,7 @@ type Set struct {
 
 // NewSet returns the set without replicas.
 func NewSet(cfg Config) (*Set, error) {
-	s := &Set{cfg: cfg, locks: newShardLocks()}
+	s := &Set{cfg: cfg, writes: admission.NewScheduler(cfg.Writes), locks: newShardLocks()}
 	s.firstMap = sync.OnceValues(func() (*sharding.Map, error) { return cfg.Founded().FirstMap() })
 	s.replicas.Store(&map[sharding.Shard]*Replica{})
 	cfg.Net.Holds = s.holds
@@ -225,6 +227,7 @@ func (s *Set) open(g *sharding.Group) error {
 	if g.Shard == sharding.Meta {
 		r := s.newReplica(g, s.cfg.Catalogue)
 		r.applied = s.cfg.MetaApplied
+		r.scheduler = admission.NewScheduler(s.cfg.Writes) // its housekeeping must not slow down imports
 		return s.add(r)
 	}
 	born, err := s.bear(g)
@@ -253,7 +256,7 @@ func (s *Set) open(g *sharding.Group) error {
 
 func (s *Set) newReplica(g *sharding.Group, m fsm.Machine) *Replica {
 	r := &Replica{
-		cfg: &s.cfg, net: s.Net, self: s.cfg.Peers.Self().Server,
+		cfg: &s.cfg, net: s.Net, scheduler: s.writes, self: s.cfg.Peers.Self().Server,
 		shard: g.Shard, group: *g, servers: s.firstServers(g.Shard), machine: m, applied: func() {},
 		logs:   s.cfg.Logs.Shard(uint32(g.Shard)),
 		votes:  s.cfg.Votes.Shard(uint32(g.Shard)),

@@ -38,7 +38,7 @@ func TestAStalledShardLeavesMemoryToOthers(t *testing.T) {
 				if !leader.set.Get(childShard).Leads() || !errors.Is(err, kv.ErrBusy) && !errors.Is(err, kv.ErrUnavailable) {
 					t.Errorf("the last write to the stalled shard returns %v, want a refusal by its leader", err)
 				}
-				if used := writes.Used(); pause > time.Millisecond && used > budget/4 {
+				if used := writes.Used(); used > budget/4 {
 					t.Errorf("the stalled shard has gathered %d bytes", used)
 				}
 				if small := leader.set.Get(childShard).writeWithin(pause, 1, kv.Pair{Key: "k"}); errors.Is(small, kv.ErrBusy) {
@@ -73,7 +73,10 @@ func (r *Replica) writeWithin(timeout time.Duration, count int, pair kv.Pair) er
 	if err != nil {
 		return err
 	}
-	if results := wait(ctx); len(results) < count || results[count-1].Outcome != kv.OutcomeApplied {
+	switch results := wait(ctx); {
+	case len(results) == 0: // dropped before it was proposed
+		return kv.ErrUnavailable
+	case len(results) < count || results[count-1].Outcome != kv.OutcomeApplied:
 		return kv.ErrUnknown
 	}
 	return nil

@@ -8,10 +8,10 @@
 //     unknown.
 //   - The size of answers is limited: callers ask for the rest.
 //   - Calls over the node's budget are refused, and do nothing.
-//   - A crowd of requests does not delay heartbeats and votes, and those whose callers have left are
-//     dropped before they begin (turnstile.go).
-//   - Small writes go ahead of bulk writes, and a shard that cannot commit delays those of other
-//     shards only briefly (bulk.go).
+//   - A burst of requests does not delay heartbeats and votes, and those whose callers have left are
+//     dropped before they begin (pacer.go).
+//
+// Package admission explains when a write waits or is refused.
 //
 // The path of a request for parts:
 //

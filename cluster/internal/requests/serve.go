@@ -11,14 +11,14 @@ import (
 
 // Serve serves a batch, this node's parts of one, a list or a watch.
 func (s *Server) Serve(ctx context.Context, method byte, request []byte) ([]byte, error) {
-	if err := s.turnstile.enter(ctx); err != nil {
+	if err := s.pacer.enter(ctx); err != nil {
 		return nil, err
 	}
-	if method == wire.MethodWatch { // it mostly waits, and so is no part of a crowd
-		s.turnstile.leave()
+	if method == wire.MethodWatch { // it mostly waits, and so is not counted as in progress
+		s.pacer.leave()
 		return s.serveWatch(ctx, request)
 	}
-	defer s.turnstile.leave()
+	defer s.pacer.leave()
 	switch method {
 	case wire.MethodRead:
 		level, inner, request, err := wire.DecodeRead(request)

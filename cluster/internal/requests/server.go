@@ -60,14 +60,13 @@ type Replica interface {
 
 // Server serves this node's parts of batches, lists, watches and the scans of backups.
 type Server struct {
-	cfg       Config
-	slow      *rate.Limiter // limits log lines about slow requests
-	watches   *watchPace
-	turnstile turnstile
-	bulk      *bulkLimit
-	scans     scans
-	indexes   indexRequests
-	ages      sync.Map // Replica → *freshness
+	cfg     Config
+	slow    *rate.Limiter // limits log lines about slow requests
+	watches *watchPace
+	pacer   pacer
+	scans   scans
+	indexes indexRequests
+	ages    sync.Map // Replica → *freshness
 
 	bytesPerKey atomic.Int32 // average in the last answer to a get-many
 
@@ -78,8 +77,8 @@ type Server struct {
 
 // New returns a Server. Run must be running while it serves requests.
 func New(cfg Config) *Server {
-	s := &Server{cfg: cfg, slow: rate.NewLimiter(slowPerSecond, slowAtOnce), watches: newWatchPace(), bulk: newBulkLimit(), mapUpdated: cfg.Peers.Updates()}
-	s.turnstile.turns = make(chan struct{}, turnsAtOnce)
+	s := &Server{cfg: cfg, slow: rate.NewLimiter(slowPerSecond, slowAtOnce), watches: newWatchPace(), mapUpdated: cfg.Peers.Updates()}
+	s.pacer.turns = make(chan struct{}, turnsAtOnce)
 	s.indexes.Run = s.requestIndexes
 	s.indexes.AtOnce = 1
 	s.indexes.MaxWait = maxIndexWait

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/wire"
@@ -22,8 +21,6 @@ func (s *Server) serveWrites(ctx context.Context, q *wire.Request, t *timing) []
 		r    Replica
 		keys int
 	}, len(q.Parts))
-	size := callBytes(q)
-	limited := size >= bulkBytes && s.bulk.applies()
 	proposePart := func(i int) {
 		p, own := &q.Parts[i], &proposals[i]
 		r := s.cfg.Replica(p.Shard)
@@ -36,7 +33,7 @@ func (s *Server) serveWrites(ctx context.Context, q *wire.Request, t *timing) []
 			answers[i] = s.notLeader(r)
 		default:
 			answers[i].Leader, own.r = s.cfg.Name, r
-			own.wait, err = s.propose(ctx, r, p.Commands, limited)
+			own.wait, err = s.propose(ctx, r, p.Commands)
 			if err != nil {
 				answers[i] = refusal(kv.CodeOf(err), err)
 			}
@@ -44,7 +41,7 @@ func (s *Server) serveWrites(ctx context.Context, q *wire.Request, t *timing) []
 		answers[i].Shard = p.Shard
 	}
 	readsValues := q.Op == wire.OpChange || q.Op == wire.OpEach || q.Op == wire.OpRemove
-	if limited || readsValues { // a part may wait for its shard, which must not delay the others
+	if readsValues { // a part may wait for its shard, which must not delay the others
 		wait.EachLimited(len(q.Parts), len(q.Parts), proposePart)
 	} else {
 		for i := range q.Parts {
@@ -66,20 +63,13 @@ func (s *Server) serveWrites(ctx context.Context, q *wire.Request, t *timing) []
 		w.Part(a)
 	}
 	t.endStage(stageCommit)
-	if size <= smallBytes && t.outcome == OutcomeOK {
-		s.bulk.noteSmall(time.Since(t.began))
-	}
 	return w.Bytes()
 }
 
-// propose proposes the commands of a part, if there is disk space for them. If limited is set, they wait for
-// the bulk window.
-func (s *Server) propose(ctx context.Context, r Replica, commands [][]byte, limited bool) (wait func(context.Context) []wire.Result, err error) {
+// propose proposes the commands of a part, if there is disk space for them.
+func (s *Server) propose(ctx context.Context, r Replica, commands [][]byte) (wait func(context.Context) []wire.Result, err error) {
 	if err := s.cfg.CheckRoom(r.Shard(), commands); err != nil {
 		return nil, err
-	}
-	if limited {
-		return s.bulk.propose(ctx, r, commands)
 	}
 	return r.Propose(ctx, commands)
 }

@@ -14,8 +14,8 @@ import (
 // that were ready before it. The others wait outside the scheduler's queue, where they delay nobody.
 
 const (
-	// crowd is the number of requests in progress up to which new ones begin at once.
-	crowd = 64
+	// maxUnpaced is the number of requests in progress up to which new ones begin at once.
+	maxUnpaced = 64
 	// turnsAtOnce is how many requests begin for each pass through the scheduler's queue.
 	turnsAtOnce = 16
 )
@@ -23,16 +23,16 @@ const (
 // errCallerLeft is the answer to a request that was dropped. Its code says that nothing was done.
 var errCallerLeft = &transport.RemoteError{Code: transport.CodeRefused, Message: "the request's time ran out before the node could begin it"}
 
-// turnstile lets requests begin.
-type turnstile struct {
+// pacer spreads out the start of a burst of requests.
+type pacer struct {
 	inside atomic.Int64  // requests between enter and leave
 	turns  chan struct{} // has a value for each request that waits in the scheduler's queue
 }
 
 // enter waits until a request may begin. It returns errCallerLeft if ctx has ended by then;
 // otherwise leave must follow.
-func (t *turnstile) enter(ctx context.Context) error {
-	if t.inside.Add(1) > crowd {
+func (t *pacer) enter(ctx context.Context) error {
+	if t.inside.Add(1) > maxUnpaced {
 		select {
 		case t.turns <- struct{}{}:
 			runtime.Gosched()
@@ -47,4 +47,4 @@ func (t *turnstile) enter(ctx context.Context) error {
 	return nil
 }
 
-func (t *turnstile) leave() { t.inside.Add(-1) }
+func (t *pacer) leave() { t.inside.Add(-1) }

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/manykv/manykv/internal/admission"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/kv"
@@ -20,7 +21,7 @@ func TestLargeWritesShareABudgetDuringAnOutage(t *testing.T) {
 		const large = 1 << 20
 		f := newFake(clusterSize{nodes: 3, shards: 2, replicas: 3})
 		cfg := f.config("")
-		cfg.Copies = &memory.Budget{MaxBytes: outageShare * large * 3 / 2} // one large write may wait
+		cfg.Copies = &memory.Budget{MaxBytes: stalledShare * large * 3 / 2} // one large write may wait
 		c, err := New(cfg)
 		testkit.Must(t, err)
 		setLeaderless := func(down bool) {
@@ -48,13 +49,13 @@ func TestLargeWritesShareABudgetDuringAnOutage(t *testing.T) {
 		for range 3 {
 			mustSucceed(large)
 		}
-		time.Sleep(outageTime - time.Second) // an election is not an outage
+		time.Sleep(admission.StallTime - time.Second) // an election is not an outage
 		setLeaderless(false)
 		waiting.Wait()
 
 		setLeaderless(true)
 		mustSucceed(large)
-		time.Sleep(outageTime + time.Second)
+		time.Sleep(admission.StallTime + time.Second)
 		mustSucceed(1000)
 		began := time.Now()
 		err = write(large, 1, 2)
@@ -71,5 +72,27 @@ func TestLargeWritesShareABudgetDuringAnOutage(t *testing.T) {
 		if used := c.waiting.Used() + cfg.Copies.Used(); used != 0 {
 			t.Errorf("%d bytes stay reserved", used)
 		}
+	})
+}
+
+func TestNewWritesAreThrottledAfterARefusal(t *testing.T) {
+	within(t, func(t *testing.T, ctx context.Context) {
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
+		c := f.coordinator(kv.Limits{})
+		s, pairs := c.NewSession(), pairsOf(someKeys(1), "1")
+		others := admission.Part{Shard: 1, Class: admission.Small, Bytes: 2 << 20}
+		c.throttle.Begin(others)
+		f.will("n1", partBusy)
+		testkit.Must(t, s.SetMany(ctx, testBucket, pairs)) // a write that has begun is retried
+
+		c.throttle.Begin(others)
+		began, requests := time.Now(), len(f.seenBy(""))
+		err := s.SetMany(ctx, testBucket, pairs)
+		checkClass(t, "at the limit", err, kv.ErrBusy)
+		if sent := len(f.seenBy("")) - requests; sent > 0 || time.Since(began) > 30*time.Millisecond {
+			t.Errorf("it was refused after %v and %d requests", time.Since(began), sent)
+		}
+		c.throttle.End(others, began, false)
+		testkit.Must(t, s.SetMany(ctx, testBucket, pairs))
 	})
 }

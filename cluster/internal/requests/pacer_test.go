@@ -12,10 +12,10 @@ import (
 )
 
 // A heartbeat waits for the goroutines that are ready to run, as this test's goroutine does.
-func TestACrowdOfRequestsDoesNotDelayOtherGoroutines(t *testing.T) {
+func TestABurstOfRequestsDoesNotDelayOtherGoroutines(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	const requests = 5000
-	gate := turnstile{turns: make(chan struct{}, turnsAtOnce)}
+	gate := pacer{turns: make(chan struct{}, turnsAtOnce)}
 	var begun atomic.Int64
 	var all sync.WaitGroup
 	answered := make(chan struct{})
@@ -43,7 +43,7 @@ func TestARequestWhoseCallerHasLeftIsDropped(t *testing.T) {
 	ctx, leave := context.WithCancel(t.Context())
 	leave()
 	s := new(Server)
-	if _, err := s.Serve(ctx, wire.MethodParts, nil); !errors.Is(err, errCallerLeft) || s.turnstile.inside.Load() != 0 {
-		t.Errorf("got %v with %d requests in progress, want %v and none", err, s.turnstile.inside.Load(), errCallerLeft)
+	if _, err := s.Serve(ctx, wire.MethodParts, nil); !errors.Is(err, errCallerLeft) || s.pacer.inside.Load() != 0 {
+		t.Errorf("got %v with %d requests in progress, want %v and none", err, s.pacer.inside.Load(), errCallerLeft)
 	}
 }

@@ -1,0 +1,41 @@
+package replica
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// replicaWith returns a replica without Raft whose shard has applied commands.
+func replicaWith(t *testing.T, commands ...[]byte) *Replica {
+	store, err := fsm.Open(fsm.Config{Dir: t.TempDir()})
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, store.Close()) })
+	data, err := store.Data(1)
+	testkit.Must(t, err)
+	entries := []fsm.Entry{{Index: 1, Term: 1, Command: kv.AppendLead(nil, 0, sharding.Slots-1)}}
+	for i, command := range commands {
+		entries = append(entries, fsm.Entry{Index: uint64(2 + i), Term: 1, Command: command})
+	}
+	for _, result := range data.Apply(entries) {
+		testkit.Must(t, result.Err)
+	}
+	return &Replica{cfg: &Config{Supports: func(int) error { return nil }, maxSessionBytes: 1000}, shard: 1, data: data}
+}
+
+func TestLargeSessionsDoNotShareEntries(t *testing.T) {
+	var commands [][]byte
+	for seq := range uint64(200) { // calls that are never acknowledged
+		commands = append(commands, kv.AppendIncrement(nil, kv.Origin{Client: 1, Seq: 1 + seq}, 1, "n", 1))
+	}
+	deletes := [][]byte{kv.AppendDelete(nil, kv.Origin{Client: 1}, 1, []string{"a"}), kv.AppendDelete(nil, kv.Origin{Client: 2}, 1, []string{"b"})}
+	for r, want := range map[*Replica]int{replicaWith(t): 1, replicaWith(t, commands...): 2} {
+		if got := len(bundled(deletes, r.bundlingRule(deletes))); got != want || errors.Is(r.checkSessions(), kv.ErrBusy) != (want == 2) {
+			t.Errorf("with sessions of %d bytes: got %d entries and %v, want %d", r.data.SessionBytes(), got, r.checkSessions(), want)
+		}
+	}
+}

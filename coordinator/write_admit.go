@@ -1,0 +1,139 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/manykv/manykv/coordinator/route"
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/admission"
+	"github.com/manykv/manykv/kv"
+	"github.com/manykv/manykv/sharding"
+)
+
+// This file connects writes to the coordinator's throttle. Package admission explains the rules.
+
+const (
+	// throttledRetries is how often a small write asks the throttle again. The pauses keep callers
+	// that retry at once from spinning. Room for a large write takes longer, so it gets busyRetries.
+	throttledRetries = 2
+	// stalledRounds is how often a write tries a stalled shard before it needs memory to wait: enough
+	// to find the leader if the shard has recovered.
+	stalledRounds = 5
+	// stalledShare is the fraction of Config.Copies for writes that wait for stalled shards.
+	stalledShare = 8
+)
+
+var errThrottled = fmt.Errorf("%w: writes arrive faster than their shards can commit them", kv.ErrBusy)
+
+// admit waits briefly until the throttle admits a new write to all its shards, or refuses it.
+func (c *Coordinator) admit(ctx context.Context, w *writeCall) error {
+	if !c.throttle.Active() || w.phase == callSettling || w.source == fromReceipt {
+		return nil
+	}
+	sizes := w.bytesByShard(c.Map()) // there is a map, since a shard has refused a write
+	var backoff route.Backoff
+	for retries := 0; ; retries++ {
+		class, throttled := c.throttled(sizes)
+		if !throttled {
+			return nil
+		}
+		exhausted := retries >= busyRetries || class == admission.Small && retries >= throttledRetries
+		if exhausted || !backoff.Wait(ctx, false) {
+			return errThrottled
+		}
+	}
+}
+
+// throttled returns the class of the first part of a write that the throttle does not admit.
+func (c *Coordinator) throttled(bytesByShard []int64) (class admission.Class, found bool) {
+	for shard, bytes := range bytesByShard {
+		class = admission.ClassOf(bytes, 1)
+		if bytes > 0 && !c.throttle.Admits(sharding.Shard(shard), class) {
+			return class, true
+		}
+	}
+	return class, false
+}
+
+// bytesByShard estimates the size of each part of a write, without encoding it.
+func (w *writeCall) bytesByShard(m *sharding.Map) []int64 {
+	sizes := make([]int64, len(m.Groups)+1)
+	for i := range w.size {
+		sizes[m.ShardOfKey(w.Bucket, w.key(i))] += int64(len(w.key(i)) + w.valueBytes(i))
+	}
+	return sizes
+}
+
+// send sends the request to one node, and reports its parts and their answers to the throttle.
+func (b *writeBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (*wire.Answer, error) {
+	sent := time.Now()
+	for _, p := range x.parts {
+		b.c.throttle.Begin(p.inFlight())
+	}
+	answer, err := b.sendRequest(ctx, x, span)
+	nodeBusy := err != nil && errors.Is(route.NoAnswer(err, kv.ErrUnknown), kv.ErrBusy)
+	for i, p := range x.parts {
+		shardBusy := err == nil && i < len(answer.Parts) && isBusy(&answer.Parts[i])
+		b.c.throttle.End(p.inFlight(), sent, nodeBusy || shardBusy)
+	}
+	return answer, err
+}
+
+// inFlight describes the commands of this round.
+func (p *part) inFlight() admission.Part {
+	var bytes int64
+	for _, c := range p.sent {
+		bytes += int64(len(c.bytes))
+	}
+	return admission.Part{Shard: p.shard, Class: admission.ClassOf(bytes, len(p.sent)), Bytes: bytes}
+}
+
+// isBusy reports whether a leader has refused a part as busy, on arrival or while it waited.
+func isBusy(a *wire.PartAnswer) bool {
+	return a.Code == kv.CodeBusy || len(a.Results) > 0 && a.Results[0].Code == kv.CodeBusy
+}
+
+// limitWaiting runs after each round. A waiting write holds memory, also in the gateway that
+// received it. So a large one that waits only for stalled shards must fit their budget.
+func (b *writeBatch) limitWaiting(exchanges []*exchange) {
+	if b.c.cfg.Copies == nil {
+		return
+	}
+	stalled := b.noteProgress(exchanges) && b.rounds+1 >= stalledRounds
+	bytes := int64(b.call.bytes)
+	needsMemory := bytes >= admission.LargeBytes && b.waitingBytes == 0
+	if !stalled || !needsMemory || b.settling() || !b.left() {
+		return
+	}
+	if b.c.waiting.Take(bytes) {
+		b.waitingBytes = bytes
+		return
+	}
+	// The last error is included only as text, so that its class does not change the outcome.
+	b.settleCause = fmt.Errorf(
+		"%w: its shard has applied no write for %v, and too little memory is left for large writes to wait (%s)",
+		kv.ErrUnavailable, admission.StallTime, fmt.Sprint(b.lastErr))
+}
+
+// noteProgress tells the throttle which shards have committed commands in this round. It reports
+// whether only stalled shards remain.
+func (b *writeBatch) noteProgress(exchanges []*exchange) (onlyStalled bool) {
+	onlyStalled = true
+	for _, x := range exchanges {
+		for _, p := range x.parts {
+			if slices.ContainsFunc(p.sent, func(c *command) bool { return c.state.Final() }) {
+				b.c.throttle.Committed(p.shard)
+				onlyStalled = onlyStalled && len(b.toSend(p)) == 0
+			} else if !b.c.throttle.Failed(p.shard) {
+				onlyStalled = false
+			}
+		}
+	}
+	return onlyStalled
+}

@@ -1,0 +1,93 @@
+// Package admission decides when a write is proposed, when it waits, and when it is refused.
+//
+// Raft's log has no priorities, and nothing can be taken back from it. So a leader keeps only enough
+// work in Raft to keep the disks and the network busy. The rest waits in the shard's Queue, where
+// it can be overtaken, dropped or refused.
+//
+//	   coordinator                        the shard's leader
+//	──► Throttle ──► request ──► checks ──► Queue ─┬─ small ─┬─► rounds ──► Raft
+//	       ▲                                  │    └─ large ─┘
+//	       └────────────── busy ──────────────┘
+//
+// # Terms
+//
+// A proposal is the commands of one request for one shard. Its cost is the bytes that it carries,
+// plus those of the stored values that it touches: a new TTL for a value of 8 MiB costs 8 MiB. It
+// is large if it costs at least 32 KiB per command, so small calls that share a request stay small.
+//
+// A shard is stalled if it has had writes to commit for 5 s, and has committed none. That is longer
+// than an election takes.
+//
+// # When a write waits
+//
+// Small and large proposals wait separately, each in the order of arrival, and small ones go first.
+// Each class has a window: the cost that it may have in Raft. A proposal waits while that is full.
+// An empty window admits any cost, so neither a class nor a shard can starve another.
+//
+//   - The window for small proposals is 1 MiB. While a round of less than 32 KiB is in Raft, they
+//     also wait until it ends or they have gathered as much, and then share a round (decision 0021).
+//   - The window for large proposals is 32 times the cost of the node's cheapest write in the last
+//     few seconds, and at least 128 KiB. So it is wide for an import alone, and narrow beside small
+//     writes. The shards that have large proposals get equal shares of it. A proposal that touches
+//     nothing enters command by command, in order.
+//
+// Both windows grow with the time of the fastest recent commit, because distant followers need more
+// in flight. Neither exceeds 16 MiB, or a quarter of the node's memory for writes.
+//
+// # When a leader refuses a write
+//
+// On arrival:
+//
+//  1. The shard is stalled: kv.ErrUnavailable.
+//  2. The shard has reached its cap, because it holds as much of the memory for writes as is still
+//     free: kv.ErrBusy. So n shards leave 1/(n+1) of it. Small proposals may go on to eight times
+//     as much.
+//  3. It is small, and the small ones have a backlog whose first has waited for 1 s: kv.ErrBusy. A
+//     backlog is more than 1 MiB behind the first, so a few callers on a slow disk have none.
+//  4. It combines several calls, touches large values, and would wait behind other large proposals:
+//     kv.ErrTooLarge. Coordinators then resend each call alone, which frees the small ones.
+//
+// When it is first in its class:
+//
+//  5. It has waited for half of its time, and there is a backlog: kv.ErrBusy. Otherwise an
+//     overloaded shard would only work for callers that are about to give up.
+//  6. It touches more than kv.MaxTouchedBytes (kv.ErrTooLarge), or the disk has no room for the
+//     values that it rewrites (kv.ErrNoSpace). Measuring reads the values, so on arrival it stops as
+//     soon as the proposal proves large. A small one gets this answer on arrival.
+//
+// Commands whose caller has given up are dropped, unless Raft has them. The request's context tells:
+// clients send their deadline with each request and a frame when they cancel it, and a closed
+// connection cancels all its requests.
+//
+// A refusal only says that this copy was not proposed. If an earlier copy got no answer, the
+// coordinator keeps the outcome unknown until the state machine answers.
+//
+// # When a coordinator refuses a write
+//
+// A coordinator retries kv.ErrUnavailable until the deadline, and kv.ErrBusy six times, with pauses
+// of about half a second in total. Under overload, that alone would multiply the traffic and leave
+// most batches partly applied. So its Throttle follows the leaders' answers:
+//
+//  7. After kv.ErrBusy, it limits the bytes in flight for that shard and class to the current
+//     amount, and halves that while refusals continue, down to 128 KiB. A new write that finds one
+//     of its shards at the limit fails whole with kv.ErrBusy, before it is encoded: after about
+//     20 ms, or half a second if it is large. Successes raise the limit; unused, it lapses in 2 s.
+//  8. On a node, large writes that wait only for stalled shards share an eighth of the memory for
+//     copies. One that does not fit fails with kv.ErrUnavailable.
+//
+// # Checks before the queue
+//
+// These protect other resources, and know nothing of classes or stalls:
+//
+//   - Memory is reserved before it is allocated. The transport refuses any request beyond its
+//     budget, or beyond a connection's number of requests (kv.ErrBusy). A node's coordinator waits
+//     for memory before it copies 1 MiB or more. The budgets are separate because a write holds one
+//     while it needs the next.
+//   - A burst of requests of any kind starts a few at a time, so that heartbeats get a processor.
+//   - A full disk or quota refuses writes that add data (kv.ErrNoSpace, decision 0042).
+//
+// # Goroutines and locks
+//
+// Each round has a goroutine, which ends when Raft has answered. Only one per shard appends at a
+// time, which keeps commands in order. Queue.mu is taken before Scheduler.mu and the budget's lock.
+package admission

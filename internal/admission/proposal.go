@@ -1,0 +1,99 @@
+package admission
+
+import (
+	"container/list"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+)
+
+// state says how far a proposal has come. It only moves forward. Before dequeued, the proposal is
+// in the list of its class; while measuring or started, it is the first there.
+type state uint8
+
+const (
+	unmeasured state = iota // it touches large values, and its cost is an estimate
+	measuring               // its caller is reading those values
+	waiting                 // its cost is known
+	started                 // work has been spent on it, so it is no longer refused for being late
+	dequeued                // no more of its commands will be proposed
+	finished                // Raft has answered all that were, and its memory is released
+)
+
+// proposal is the commands of one request for one shard. Once it is queued, Queue.mu guards it.
+type proposal struct {
+	ctx      context.Context
+	commands [][]byte
+	carried  int64
+	touched  int64
+	class    Class
+	arrived  time.Time
+
+	state   state
+	element *list.Element
+	queued  int64         // the cost of the commands that still wait
+	taken   int           // commands[:taken] may have reached Raft
+	pending int           // how many of those Raft has yet to answer
+	results []wire.Result // by command; unknown until Raft answers
+	refusal error         // why it was refused while it waited; then none of it was taken
+
+	first chan struct{} // closed when it may be measured; nil if its cost was known on arrival
+	done  chan struct{} // closed when it is finished
+}
+
+func newProposal(ctx context.Context, commands [][]byte) *proposal {
+	p := &proposal{ctx: ctx, commands: commands, state: waiting, done: make(chan struct{})}
+	p.results = slices.Repeat([]wire.Result{{Outcome: kv.OutcomeUnknown, Code: kv.CodeUnknown}}, len(commands))
+	for _, c := range commands {
+		p.carried += int64(len(c))
+	}
+	return p
+}
+
+func (p *proposal) cost() int64 { return p.carried + p.touched }
+
+// nextStep returns how many commands enter Raft together next, and their cost. Touched values are
+// measured for all commands at once, so such a proposal is not divided.
+func (p *proposal) nextStep() (commands int, cost int64) {
+	if p.class == Large && p.touched == 0 {
+		return 1, int64(len(p.commands[p.taken]))
+	}
+	return len(p.commands), p.queued
+}
+
+// late reports whether p has spent half of its time only waiting.
+func (p *proposal) late(now time.Time) bool {
+	deadline, ok := p.ctx.Deadline()
+	return ok && (p.state == unmeasured || p.state == waiting) && now.Sub(p.arrived) > deadline.Sub(now)
+}
+
+// combinesCalls reports whether the commands belong to several calls. Those of one are adjacent.
+func (p *proposal) combinesCalls() bool {
+	first, err := kv.DecodeWrite(p.commands[0])
+	if err != nil {
+		return false
+	}
+	last, err := kv.DecodeWrite(p.commands[len(p.commands)-1])
+	return err == nil && (first.Origin.Client != last.Origin.Client || first.Origin.Seq != last.Origin.Seq)
+}
+
+// outcome returns the results of a dequeued proposal. ctx must have ended unless p is finished.
+func (p *proposal) outcome(ctx context.Context) []wire.Result {
+	if p.refusal != nil {
+		refused := wire.Result{Outcome: kv.OutcomeNotApplied, Code: kv.CodeOf(p.refusal), Detail: p.refusal.Error()}
+		return slices.Repeat([]wire.Result{refused}, len(p.commands))
+	}
+	if p.state == finished {
+		return p.results[:p.taken]
+	}
+	results := slices.Clone(p.results[:p.taken]) // Raft may still answer
+	for i := range results {
+		if results[i].Outcome == kv.OutcomeUnknown && results[i].Detail == "" {
+			results[i].Detail = context.Cause(ctx).Error()
+		}
+	}
+	return results
+}

@@ -1,0 +1,232 @@
+package admission
+
+import (
+	"cmp"
+	"container/list"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+)
+
+const (
+	// backlogBytes is the waiting cost up to which a delay means a slow shard, not too many callers.
+	backlogBytes = 1 << 20
+	// maxDelay is how long a backlog of small proposals may wait before new ones are refused: longer
+	// than a flush or a burst delays them.
+	maxDelay = time.Second
+	// smallAdvantage is how many times the free memory a shard may hold and still take small
+	// proposals, so that its large ones don't lock them out.
+	smallAdvantage = 8
+)
+
+var (
+	errStalled  = fmt.Errorf("%w: the shard has committed no write for %v", kv.ErrUnavailable, StallTime)
+	errClosed   = fmt.Errorf("%w: the replica is closed", kv.ErrUnavailable)
+	errDropped  = fmt.Errorf("%w: the shard is busy with changes of large values", kv.ErrUnavailable)
+	errMemory   = fmt.Errorf("%w: too many bytes of writes are under way on this node", kv.ErrBusy)
+	errBacklog  = fmt.Errorf("%w: writes arrive faster than the shard can commit them", kv.ErrBusy)
+	errCombined = fmt.Errorf("%w: changes of large values need a request of their own", kv.ErrTooLarge)
+)
+
+// Log is the replicated log of a shard.
+type Log interface {
+	// Touched returns the size of the stored values that commands would read, or why they cannot be
+	// proposed. The error is kv.ErrTooLarge as soon as the size exceeds maxBytes.
+	Touched(ctx context.Context, commands [][]byte, maxBytes int) (int, error)
+	// Append proposes the first n commands. await must be called once, and delivers their results in
+	// order. It may block forever (hashicorp/raft#498).
+	Append(commands [][]byte) (n int, await func(deliver func(wire.Result)))
+}
+
+// Queue holds the proposals of one shard. It is safe for concurrent use.
+type Queue struct {
+	scheduler *Scheduler
+	log       Log
+
+	mu        sync.Mutex // guards the fields below, and the proposals
+	classes   [classes]classQueue
+	held      int64 // bytes taken from the budget
+	partial   int   // partial rounds in Raft
+	commit    recentMin[time.Duration]
+	stall     stallClock
+	appending bool // a goroutine is responsible for appending the next round
+	sharing   bool // counted in Scheduler.sharers
+	closed    bool
+}
+
+// classQueue holds a shard's proposals of one class.
+type classQueue struct {
+	waiting  list.List // of *proposal
+	queued   int64     // the cost that waits
+	inFlight int64     // the cost that is in Raft
+}
+
+// first returns the oldest waiting proposal, or nil.
+func (c *classQueue) first() *proposal {
+	if e := c.waiting.Front(); e != nil {
+		return e.Value.(*proposal)
+	}
+	return nil
+}
+
+func (c *classQueue) hasBacklog() bool {
+	return c.waiting.Len() > 0 && c.queued-c.first().queued > backlogBytes
+}
+
+// NewQueue returns the queue in front of a shard's log.
+func (s *Scheduler) NewQueue(log Log) *Queue {
+	return &Queue{scheduler: s, log: log, commit: recentMin[time.Duration]{period: commitPeriod}}
+}
+
+// Propose queues commands, whose bytes must never change afterwards. It blocks only if they touch
+// large values. An error means that none was proposed. Otherwise wait returns the results of the
+// first commands; the others were not proposed, and never will be.
+func (q *Queue) Propose(ctx context.Context, commands [][]byte) (wait func(context.Context) []wire.Result, err error) {
+	if len(commands) == 0 {
+		return func(context.Context) []wire.Result { return nil }, nil
+	}
+	p := newProposal(ctx, commands)
+	if err := q.classify(p); err != nil {
+		return nil, err
+	}
+	if err := q.enqueue(p); err != nil {
+		return nil, err
+	}
+	if p.first != nil {
+		if err := q.measure(p); err != nil {
+			return nil, err
+		}
+	}
+	return func(ctx context.Context) []wire.Result { return q.wait(ctx, p) }, nil
+}
+
+// classify reads no more stored values than it takes to find the class of a proposal.
+func (q *Queue) classify(p *proposal) error {
+	q.mu.Lock()
+	stalled := q.stall.stalled(time.Now())
+	q.mu.Unlock()
+	if stalled {
+		return errStalled
+	}
+	limit := min(len(p.commands), maxWindow/LargeBytes) * LargeBytes
+	touched, err := q.log.Touched(p.ctx, p.commands, limit)
+	if errors.Is(err, kv.ErrTooLarge) {
+		p.state, p.first = unmeasured, make(chan struct{})
+		p.class, p.touched = Large, kv.MaxValueBytes
+		return nil
+	}
+	p.touched = int64(touched)
+	p.class = ClassOf(p.cost(), len(p.commands))
+	return err
+}
+
+// enqueue adds a proposal to its class, or refuses it.
+func (q *Queue) enqueue(p *proposal) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	p.arrived = time.Now()
+	c := &q.classes[p.class]
+	switch {
+	case q.closed:
+		return errClosed
+	case p.class == Small && c.hasBacklog() && p.arrived.Sub(c.first().arrived) > maxDelay:
+		return errBacklog
+	case p.state == unmeasured && c.waiting.Len() > 0 && p.combinesCalls():
+		return errCombined
+	case q.atCap(p.class) || !q.scheduler.budget.TakeOrExceed(p.carried):
+		return errMemory
+	}
+	q.held += p.carried
+	p.element = c.waiting.PushBack(p)
+	q.setQueued(p, p.cost())
+	q.schedule()
+	return nil
+}
+
+// atCap reports whether the shard holds its share of the memory for writes. The caller holds mu.
+func (q *Queue) atCap(class Class) bool {
+	held := q.held
+	if class == Small {
+		held /= smallAdvantage
+	}
+	return held > 0 && held >= q.scheduler.budget.Free()
+}
+
+// measure waits until a proposal is first in its class, and then finds its cost. Measuring all
+// waiting proposals at once would keep the disk from serving anything else.
+func (q *Queue) measure(p *proposal) error {
+	touched, err := 0, errDropped
+	select {
+	case <-p.first:
+		touched, err = q.log.Touched(p.ctx, p.commands, kv.MaxTouchedBytes)
+	case <-p.done:
+	case <-p.ctx.Done():
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	defer q.schedule()
+	if err != nil || p.state != measuring {
+		q.dequeue(p)
+		return cmp.Or(p.refusal, err, errDropped)
+	}
+	p.state, p.touched = started, int64(touched)
+	q.setQueued(p, p.cost())
+	return nil
+}
+
+// wait returns the results of a proposal. If ctx ends first, it drops the commands that still wait.
+func (q *Queue) wait(ctx context.Context, p *proposal) []wire.Result {
+	select {
+	case <-p.done:
+	case <-ctx.Done():
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.dequeue(p)
+		q.schedule()
+	}
+	return p.outcome(ctx)
+}
+
+// setQueued sets the cost of a proposal's waiting commands. The caller holds mu.
+func (q *Queue) setQueued(p *proposal, cost int64) {
+	q.classes[p.class].queued += cost - p.queued
+	p.queued = cost
+}
+
+// dequeue ensures that no more commands of a proposal are taken. The caller holds mu.
+func (q *Queue) dequeue(p *proposal) {
+	if p.state < dequeued {
+		q.classes[p.class].waiting.Remove(p.element)
+		q.setQueued(p, 0)
+		p.state = dequeued
+	}
+	q.finishIfAnswered(p)
+}
+
+// finishIfAnswered releases a proposal for which no more results follow. The caller holds mu.
+func (q *Queue) finishIfAnswered(p *proposal) {
+	if p.state == dequeued && p.pending == 0 {
+		p.state = finished
+		q.held -= p.carried
+		q.scheduler.budget.Give(p.carried)
+		close(p.done)
+	}
+}
+
+// Close drops the waiting commands and refuses new ones. It does not wait for those in Raft.
+func (q *Queue) Close() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.closed = true
+	for i := range q.classes {
+		for c := &q.classes[i]; c.first() != nil; {
+			q.dequeue(c.first())
+		}
+	}
+	q.updateShare()
+}

@@ -1,0 +1,197 @@
+package admission
+
+import (
+	"math"
+	"time"
+
+	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/kv"
+)
+
+// round is commands of one class that enter Raft together.
+type round struct {
+	class    Class
+	commands [][]byte
+	owners   []owner // by command
+	cost     int64
+	cheapest int64 // the lowest cost per command among its proposals
+	began    time.Time
+}
+
+// owner says where the result of a command belongs.
+type owner struct {
+	proposal *proposal
+	position int
+}
+
+// partial reports whether a round is so cheap that later small proposals should gather behind it.
+func (r *round) partial() bool { return r.class == Small && r.cost < LargeBytes }
+
+// schedule starts a round if one is due. It follows each change of the queue. The caller holds mu.
+func (q *Queue) schedule() {
+	if q.claimRound() {
+		go q.run()
+	}
+}
+
+// claimRound reports whether a round is due, which the caller must then run. The caller holds mu.
+func (q *Queue) claimRound() bool {
+	if q.appending {
+		return false
+	}
+	_, q.appending = q.due(time.Now())
+	q.updateShare()
+	return q.appending
+}
+
+// updateShare tells the scheduler whether the shard has large proposals. The caller holds mu.
+func (q *Queue) updateShare() {
+	large := &q.classes[Large]
+	sharing := !q.closed && large.queued+large.inFlight > 0
+	switch {
+	case sharing && !q.sharing:
+		q.scheduler.sharers.Add(1)
+	case !sharing && q.sharing:
+		q.scheduler.sharers.Add(-1)
+	}
+	q.sharing = sharing
+}
+
+// due returns the class whose round may begin, if there is one. The caller holds mu.
+func (q *Queue) due(now time.Time) (class Class, ok bool) {
+	gathering := q.classes[Small].queued < LargeBytes && q.partial >= overlap(q.commit.get(now))
+	if !gathering && q.next(now, Small) != nil {
+		return Small, true
+	}
+	return Large, q.next(now, Large) != nil
+}
+
+// next returns the first proposal of a class if its next step fits the window, or else nil. On the
+// way, it removes those that are abandoned or late. The caller holds mu.
+func (q *Queue) next(now time.Time, class Class) *proposal {
+	c := &q.classes[class]
+	for p := c.first(); p != nil; p = c.first() {
+		switch _, cost := p.nextStep(); {
+		case p.ctx.Err() != nil:
+			q.dequeue(p)
+		case c.hasBacklog() && p.late(now):
+			p.refusal = errBacklog
+			q.dequeue(p)
+		case p.state == unmeasured:
+			p.state = measuring
+			close(p.first)
+			return nil
+		case p.state == measuring:
+			return nil
+		case c.inFlight > 0 && c.inFlight+cost > q.scheduler.window(now, class, q.commit.get(now)):
+			return nil
+		default:
+			return p
+		}
+	}
+	return nil
+}
+
+// run runs rounds until none is due, or another goroutine has claimed the next one.
+func (q *Queue) run() {
+	for more := true; more; {
+		r := q.take()
+		if r == nil {
+			return
+		}
+		n, await := q.log.Append(r.commands)
+		q.appended(r, n)
+		answered, applied := 0, false
+		await(func(result wire.Result) {
+			q.deliver(r.owners[answered], result)
+			answered++
+			applied = result.Outcome == kv.OutcomeApplied
+		})
+		more = q.end(r, applied)
+	}
+}
+
+// take returns the claimed round. If its callers have left, it gives up the claim and returns nil.
+func (q *Queue) take() *round {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	r := &round{began: time.Now(), cheapest: math.MaxInt64}
+	class, ok := q.due(r.began)
+	r.class = class
+	for p := q.next(r.began, class); ok && p != nil; p = q.next(r.began, class) {
+		q.takeStep(r, p)
+	}
+	if len(r.commands) == 0 {
+		q.appending = false
+		q.schedule()
+		return nil
+	}
+	if r.partial() {
+		q.partial++
+	}
+	q.stall.start(r.began)
+	return r
+}
+
+// takeStep moves the next commands of a proposal into a round. The caller holds mu.
+func (q *Queue) takeStep(r *round, p *proposal) {
+	n, cost := p.nextStep()
+	for range n {
+		r.commands = append(r.commands, p.commands[p.taken])
+		r.owners = append(r.owners, owner{p, p.taken})
+		p.taken++
+	}
+	r.cost += cost
+	r.cheapest = min(r.cheapest, p.cost()/int64(len(p.commands)))
+	p.state = started
+	p.pending += n
+	q.classes[p.class].inFlight += cost
+	q.setQueued(p, p.queued-cost)
+	if p.taken == len(p.commands) {
+		q.dequeue(p)
+	}
+}
+
+// appended lets the next round begin, after Raft has taken the first n commands of this one. The
+// proposals of the others end here, so that no command follows a gap.
+func (q *Queue) appended(r *round, n int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, o := range r.owners[n:] {
+		o.proposal.taken--
+		o.proposal.pending--
+		q.dequeue(o.proposal)
+	}
+	q.appending = false
+	q.schedule()
+}
+
+// deliver records Raft's answer to a command.
+func (q *Queue) deliver(o owner, result wire.Result) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.stall.reset()
+	q.stall.start(time.Now())
+	o.proposal.results[o.position] = result
+	o.proposal.pending--
+	q.finishIfAnswered(o.proposal)
+}
+
+// end frees a round's place in its window. It reports whether the caller must run another round.
+func (q *Queue) end(r *round, applied bool) (more bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.classes[r.class].inFlight -= r.cost
+	if r.partial() {
+		q.partial--
+	}
+	if q.classes[Small].inFlight+q.classes[Large].inFlight == 0 {
+		q.stall.reset()
+	}
+	if applied {
+		now := time.Now()
+		q.commit.add(now, now.Sub(r.began))
+		q.scheduler.noteWrite(now, r.cheapest, q.commit.get(now))
+	}
+	return q.claimRound()
+}
