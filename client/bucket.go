@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -69,20 +68,16 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 // the sum; a missing key counts from 0. It returns kv.ErrInvalid and changes nothing if the value
 // is not such a number or the sum would overflow. Other errors are as for Set.
 //
-// An existing key keeps its expiry, and a new one gets the TTL of Expiring. Creating a key with a
-// TTL needs format version 12, and is otherwise kv.ErrInvalid.
+// An existing key keeps its expiry, and a new one gets the TTL of Expiring. Before format version
+// 12, such a bucket increments by compare-and-swap, which is slower if many callers share the key.
 func (b *Bucket) Increment(ctx context.Context, key string, delta int64) (int64, error) {
 	ctx, cancel := b.c.deadline(ctx)
 	defer cancel()
 	sum, err := b.c.write.IncrementFor(ctx, b.id, key, delta, b.ttl)
-	if b.ttl <= 0 || kv.CodeOf(err) != kv.CodeInvalid {
+	if b.ttl == 0 || kv.CheckTTL(b.ttl) != nil || kv.CodeOf(err) != kv.CodeInvalid {
 		return sum, err
 	}
-	// The cluster may be too old for the TTL, which an existing key does not need.
-	if exists, readErr := b.Exists(ctx, key); !exists {
-		return 0, cmp.Or(readErr, err)
-	}
-	return b.c.write.Increment(ctx, b.id, key, delta)
+	return b.incrementBySwap(ctx, key, delta) // the cluster may be too old for the command
 }
 
 // CompareAndSwap sets the value of key if the key's current version equals version, and returns

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -62,6 +63,8 @@ type Client struct {
 	reportsTo    atomic.Uint32 // without Through: index of the node of the meta group that gets reports for the audit trail
 	reachability reachability
 	closed       atomic.Bool
+
+	counters sync.Map // by counterID, a channel that is closed when its swap ends
 }
 
 // connectWait is how long a request waits for the first connection to a node before it tries
@@ -236,7 +239,11 @@ func (c *Client) Retry(ctx context.Context, failed error) (value int64, err erro
 	}
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return c.write.Retry(ctx, failed)
+	value, err = c.write.Retry(ctx, failed)
+	if swap, ok := errors.AsType[sumError](failed); ok {
+		return swapResult(swap.sum, err)
+	}
+	return value, err
 }
 
 // deadline adds Config.Timeout to a context without a deadline.
