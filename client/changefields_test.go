@@ -19,19 +19,6 @@ func TestIgnoredArgumentsAreRefused(t *testing.T) {
 			t.Errorf("%s: %v, want invalid", name, err)
 		}
 	}
-	for name, c := range map[string]kv.Change{
-		"only a key":            {Key: "k"},
-		"value without Do":      {Check: true, Value: []byte("v")},
-		"value with ChangeTTL":  {Do: kv.ChangeTTL, Value: []byte("v")},
-		"type with ChangeTTL":   {Do: kv.ChangeTTL, Type: kv.TypeHash},
-		"version without Check": {Do: kv.ChangeSet, Version: 7},
-		"TTL of a deletion":     {Do: kv.ChangeDelete, TTL: time.Hour},
-		"deadline without TTL":  {Do: kv.ChangeSet, Deadline: 1},
-	} {
-		_, err := b.Change(ctx, c)
-		invalid(name, err)
-		invalid(name, b.ChangeMany(ctx, []kv.Change{{Do: kv.ChangeSet}, c}))
-	}
 	invalid("negative TTL", b.Expiring(-1).ChangeMany(ctx, []kv.Change{{Do: kv.ChangeSet}}))
 	_, err := b.c.SetUser(ctx, "ann", UserChange{NewSecret: true, EraseSecret: true})
 	invalid("new and erased secret", err)

@@ -25,7 +25,7 @@ func (w *writes) Change(ctx context.Context, bucket uint64, changes []kv.Change)
 
 // checkAtomic returns an error unless changes can be made together, and otherwise their size in a command.
 func checkAtomic(limits kv.Limits, bucket uint64, changes []kv.Change) (size int, err error) {
-	if err := limits.CheckChanges(changes); err != nil {
+	if err := checkChanges(limits, changes); err != nil {
 		return 0, err
 	}
 	for i := range changes {
@@ -43,7 +43,7 @@ func checkAtomic(limits kv.Limits, bucket uint64, changes []kv.Change) (size int
 
 // ChangeMany makes each change independently; those of one key in order. Errors are as for SetMany.
 func (w *writes) ChangeMany(ctx context.Context, bucket uint64, changes []kv.Change) error {
-	if err := w.path.limits().CheckChanges(changes); err != nil {
+	if err := checkChanges(w.path.limits(), changes); err != nil {
 		return err
 	}
 	for i := range changes {

@@ -151,8 +151,13 @@ func (p *Pair) Change() kv.Change {
 		if p.keeps {
 			c.TTL = kv.KeepTTL
 		}
-	default:
+	case p.does == kv.ChangeTTL:
 		c.Do, c.TTL, c.Deadline = p.does, p.State.TTL, p.State.Deadline
+	default:
+		c.Do = p.does
+	}
+	if c.TTL <= 0 {
+		c.Deadline = 0 // the coordinator refuses fields that have no effect
 	}
 	return c
 }
