@@ -154,6 +154,8 @@ type ShardStatus struct {
 	Voteless bool `json:"voteless,omitempty"`
 	// NoSpace means that this replica leads, and refuses writes that add data because disks are full.
 	NoSpace bool `json:"no_space,omitempty"`
+	// ManySessions means that this replica leads, and remembers too many clients to begin a split.
+	ManySessions bool `json:"many_sessions,omitempty"`
 
 	// Keys per second that this replica served in the last few seconds. Only leaders count writes.
 	Reads  uint64 `json:"reads_per_second,omitempty"`

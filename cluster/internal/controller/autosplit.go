@@ -82,13 +82,17 @@ func (s *splitter) step(ctx context.Context) (waits error) {
 }
 
 func (s *splitter) due(m *sharding.Map) []sharding.Split {
-	var nodes []*coordinator.NodeStatus
+	return m.DueSplits(coordinator.ShardSizes(m, s.latest()))
+}
+
+// latest returns the answers to the last survey.
+func (s *splitter) latest() (nodes []*coordinator.NodeStatus) {
 	for _, a := range s.answers {
 		if a.at.Equal(s.surveyed) {
 			nodes = append(nodes, a.NodeStatus)
 		}
 	}
-	return m.DueSplits(coordinator.ShardSizes(m, nodes))
+	return nodes
 }
 
 // reserve begins the first split that is due and possible.
@@ -107,7 +111,7 @@ func (s *splitter) reserve(ctx context.Context) (waits error) {
 		if g.Moving() {
 			continue
 		}
-		waits = s.c.maySplit(ctx, m, g)
+		waits = cmp.Or(s.c.maySplit(ctx, m, g), checkSessions(g.Shard, s.latest()...))
 		if waits != nil {
 			continue
 		}

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -162,5 +163,27 @@ func TestASlowMoveDelaysNoOthers(t *testing.T) {
 		if moves := m.Moves(); len(moves) != 1 || moves[0].Adding != "n7" || held < 4 {
 			t.Errorf("n8 has %d replicas beside the moves %v, want at least 4 beside one to n7", held, moves)
 		}
+	})
+}
+
+func TestShardsWithManySessionsMoveAndSplitLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, controller := growing(t, func(c *testCluster) {
+			c.bytes = func(sharding.Range) uint64 { return 1 }
+			c.busy, c.unsplit = true, "too many sessions"
+		})
+		if _, err := controller.SplitShard(t.Context(), 1); !errors.Is(err, kv.ErrBusy) {
+			t.Errorf("got %v, want busy", err)
+		}
+		testkit.Must(t, controller.addNode(t.Context(), c.newNode(4).Addr))
+		c.settlesWith(6)
+		replace := wire.NodeRequest{Op: wire.NodeReplace, Node: "n2", Addr: c.newNode(5).Addr}
+		testkit.Must(t, controller.admitNode(t.Context(), replace))
+		c.settlesWith(6)
+		if holdsAny(c.catalogue.Map(), "n2") {
+			t.Error("the replaced node still has shards")
+		}
+		c.set(func() { c.busy, c.unsplit = false, "" })
+		c.settlesWith(8)
 	})
 }

@@ -44,6 +44,7 @@ type testCluster struct {
 	nodes      map[sharding.NodeID]*testNode
 	joining    map[string]*testNode // by address
 	leaderless sharding.Shard
+	busy       bool // all shards have too many sessions to split
 	steps      map[sharding.Shard]int
 	rafts      map[sharding.Shard][]sharding.NodeID // the shards' own configurations
 	unsplit    string                               // why a shard that splits has to wait
@@ -248,7 +249,10 @@ func (c *testCluster) replicasOn(id sharding.NodeID) (all []coordinator.ShardSta
 	}
 	for _, g := range c.catalogue.Map().Groups {
 		if g.Holds(id) {
-			all = append(all, coordinator.ShardStatus{Shard: g.Shard, First: g.Range.First, LastSlot: g.Range.Last, Bytes: c.bytes(g.Range)})
+			all = append(all, coordinator.ShardStatus{
+				Shard: g.Shard, First: g.Range.First, LastSlot: g.Range.Last, Bytes: c.bytes(g.Range),
+				ManySessions: c.busy,
+			})
 		}
 	}
 	return all

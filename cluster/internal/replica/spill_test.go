@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/manykv/manykv/fsm"
@@ -54,4 +55,23 @@ func TestNoSpillBeforeItsFormatVersion(t *testing.T) {
 			t.Errorf("format version %d: got %v, want %v", format, got, want)
 		}
 	}
+}
+
+func TestSessionsThatPreventASplitExpireInAnIdleShard(t *testing.T) {
+	inSim(t, func(t *testing.T, c *simCluster) {
+		r := c.leader(parentShard)
+		testkit.Must(t, r.raft.Load().Apply(newClients(1, 100), 0).Error())
+		synctest.Wait()
+		r.cfg.maxSessionBytes = r.data.SessionBytes()
+		if err := r.checkSessions(); err != nil || !r.Status().ManySessions {
+			t.Fatalf("at the limit, only a reserved split should go ahead: %v, %+v", err, r.Status())
+		}
+		later := *r.termClock()
+		later.base += uint64((24 * time.Hour).Milliseconds())
+		r.clock.Store(&later)
+		r.sweep(t.Context())
+		if r.Status().ManySessions {
+			t.Errorf("sessions of %d bytes are left", r.data.SessionBytes())
+		}
+	})
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,7 +51,7 @@ func (r *Replica) Split(ctx context.Context, child sharding.Shard, first uint16)
 		}
 	}
 	if err := r.checkSessions(); err != nil { // the child gets a copy of them
-		return 0, "", errors.Join(err, r.announce(ctx, group)) // without entries, they would never expire
+		return 0, "", err
 	}
 	servers, err := r.splittable(ctx, group)
 	if err != nil {
@@ -65,6 +66,13 @@ func (r *Replica) Split(ctx context.Context, child sharding.Shard, first uint16)
 		r.logger.Debug("followers learn of the split later", "error", err)
 	}
 	return 0, fmt.Sprintf("splitting off shard %d at slot %d", child, first), nil
+}
+
+// manySessions reports whether no split should be reserved, because Split might have to wait for
+// sessions to expire, and the shard could not move meanwhile. The last quarter of the limit is for
+// the clients that arrive between the reservation and the split.
+func (r *Replica) manySessions() bool {
+	return r.data != nil && r.data.SessionBytes() > cmp.Or(r.cfg.maxSessionBytes, maxSessionBytes)/4*3
 }
 
 // prepareSplit empties the write buffer. Otherwise the split's entry would do that, and all writes to the shard

@@ -151,6 +151,7 @@ func (r *Replica) Status() coordinator.ShardStatus {
 	switch group.State() {
 	case raft.Leader:
 		s.Role = "leader"
+		s.ManySessions = r.manySessions()
 	case raft.Follower:
 		s.Role = "follower"
 	case raft.Candidate:

@@ -25,6 +25,9 @@ const (
 	// longestEntryPause, in ms, is the maximum time between entries in a shard with keys that expire. If the
 	// next leader has restarted since the last entry, keys may last longer by that much.
 	longestEntryPause = uint64(time.Hour / time.Millisecond)
+	// sessionEntryPause is that time in a shard whose sessions prevent a split: they, too, only
+	// expire with an entry.
+	sessionEntryPause = uint64(time.Minute / time.Millisecond)
 )
 
 // Sweep removes expired keys from the shards that this node leads, and spills their idle
@@ -46,6 +49,10 @@ func (s *Set) Sweep(ctx context.Context) {
 
 // sweepDue reports whether this replica leads and should propose a sweep.
 func (r *Replica) sweepDue() bool {
+	if r.manySessions() && r.Leads() && r.cfg.Supports(kv.GrowthVersion) == nil &&
+		r.Now() >= r.machine.Time()+sessionEntryPause {
+		return true
+	}
 	if r.data == nil || r.data.Due() == fsm.NoEnd || !r.Leads() {
 		return false
 	}

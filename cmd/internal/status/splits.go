@@ -127,7 +127,7 @@ func (v *View) autoSplitOff() string {
 	return names(off)
 }
 
-// ShardObstacle describes a replica without which a shard cannot split; "" if there is none.
+// ShardObstacle says why a shard cannot split; "" if it can.
 func (v *View) ShardObstacle(g *sharding.Group) string {
 	for _, id := range g.Replicas {
 		if n := v.Node(id); n != nil && n.State != serving {
@@ -137,6 +137,9 @@ func (v *View) ShardObstacle(g *sharding.Group) string {
 	if s := v.shard(g.Shard); s != nil {
 		if i := slices.IndexFunc(s.Replicas, func(r Replica) bool { return r.Reason != "" }); i >= 0 {
 			return fmt.Sprintf("its replica on %s is %s", s.Replicas[i].Node, s.Replicas[i].Role)
+		}
+		if s.manySessions && !s.splitting() {
+			return "it has too many recent clients; reuse clients"
 		}
 	}
 	return ""

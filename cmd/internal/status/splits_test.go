@@ -43,6 +43,12 @@ func TestShardListExplainsSplits(t *testing.T) {
 			"held back", grown, func(a []client.Status) { statustest.NotUpgraded(a); a[2].Status.AllowedVersion = 4 }, "2 " + few,
 			"no shard can split: splits need format version 5, which waits for n003 (its setting cluster_version is 4)", false,
 		},
+		{
+			"many clients", enough, func(a []client.Status) {
+				firstOversized(a)
+				a[0].Status.Shards[1].ManySessions = true
+			}, "1 due to split: over 8 GiB", "shard 1 cannot split: it has too many recent clients; reuse clients", false,
+		},
 		{"turned off", grown, statustest.N2Off, "2 " + few, "no shard splits automatically: auto_split is off on n002", false},
 		{"a node is down", grown, statustest.N2Down, "2 no leader, due to split, n002 unreachable: " + tooFewShards, "shard 2 cannot split: node n002 is unreachable", false},
 		{

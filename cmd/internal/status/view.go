@@ -88,6 +88,8 @@ type Shard struct {
 	// Reads and Writes are the keys per second that its replicas served in the last few seconds.
 	Reads  uint64 `json:"reads_per_second,omitempty"`
 	Writes uint64 `json:"writes_per_second,omitempty"`
+
+	manySessions bool // see coordinator.ShardStatus
 }
 
 // Replica is the state of a replica of a shard.
@@ -305,6 +307,7 @@ func newShard(shard sharding.Shard, replicas map[sharding.NodeID]*coordinator.Sh
 			s.Replicas = append(s.Replicas, Replica{Node: node, Role: role, Nonvoter: members[node]})
 			continue
 		}
+		s.manySessions = s.manySessions || r.ManySessions
 		replica := Replica{Node: node, Role: r.Role, Nonvoter: members[node] || r.Voteless, Applied: r.Applied, Snapshot: r.Snapshot, Reason: r.Reason, Received: r.Received}
 		if s.Commit != nil && r.Reason == "" {
 			// The nodes answer at different times: a replica may be ahead of
