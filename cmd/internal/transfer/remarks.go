@@ -36,6 +36,8 @@ type Remark struct {
 	File string `json:"file,omitempty"`
 	Key  string `json:"key,omitempty"`
 	Why  string `json:"why"`
+
+	followable bool // a link that --follow would include
 }
 
 func (r *Remarks) add(file, why string) { r.addRemark(Remark{File: file, Why: why}) }

@@ -85,7 +85,7 @@ func (t *tree) listParts() (parts map[string]file, warnings []string, err error)
 	for _, r := range slices.Concat(t.skipped.First, t.leftOut.First) {
 		// Only the first remarks are known, and a later one may be about a part.
 		if !auxiliary.MatchString(r.File) || max(t.skipped.Count, t.leftOut.Count) > maxNamed {
-			if !t.follow && strings.HasPrefix(r.Why, "a link") {
+			if r.followable {
 				r.Why += "; --follow follows all links"
 			}
 			return nil, nil, fmt.Errorf("cannot read %s: %s", r.File, r.Why)

@@ -68,10 +68,11 @@ func (t *tree) skip(file string, why error) {
 	t.skipped.add(strings.ToValidUTF8(file, "\uFFFD"), why.Error())
 }
 
-func (t *tree) leave(file, why string) {
+func (t *tree) leave(r Remark) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.leftOut.add(strings.ToValidUTF8(file, "\uFFFD"), why)
+	r.File = strings.ToValidUTF8(r.File, "\uFFFD")
+	t.leftOut.addRemark(r)
 }
 
 // usable yields the files within the limits and records the others as skipped.

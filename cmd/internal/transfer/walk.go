@@ -61,17 +61,17 @@ func (w *walk) dir(prefix, path string, above []fs.FileInfo) bool {
 		var why notFollowed
 		switch {
 		case errors.As(err, &why):
-			w.t.leave(key, string(why))
+			w.t.leave(Remark{File: key, Why: why.text, followable: why.followable})
 		case err != nil:
 			w.t.skip(key, err)
 		case info.IsDir() && slices.ContainsFunc(above, func(up fs.FileInfo) bool { return os.SameFile(up, info) }):
-			w.t.leave(key, "a link to a parent directory")
+			w.t.leave(Remark{File: key, Why: "a link to a parent directory"})
 		case info.IsDir():
 			if !w.dir(key+"/", at, append(slices.Clip(above), info)) {
 				return false
 			}
 		case !info.Mode().IsRegular():
-			w.t.leave(key, "a device, pipe or socket")
+			w.t.leave(Remark{File: key, Why: "a device, pipe or socket"})
 		case !w.yield(file{key, at, info.Size(), info.ModTime()}, nil):
 			return false
 		}
@@ -80,25 +80,28 @@ func (w *walk) dir(prefix, path string, above []fs.FileInfo) bool {
 }
 
 // notFollowed says why a link is omitted.
-type notFollowed string
+type notFollowed struct {
+	text       string
+	followable bool // see Remark
+}
 
-func (n notFollowed) Error() string { return string(n) }
+func (n notFollowed) Error() string { return n.text }
 
 // target returns what a link points to, or notFollowed. In a Kubernetes mount, it also follows
 // links to directories, because their files have no other names.
 func (t *tree) target(link string, mount bool) (path string, info fs.FileInfo, err error) {
 	path, err = t.resolve(link)
 	if err != nil {
-		return "", nil, notFollowed("a broken link: " + err.Error())
+		return "", nil, notFollowed{text: "a broken link: " + err.Error()}
 	}
 	if filepath.IsAbs(path) && !t.follow {
-		return "", nil, notFollowed("a link to outside the directory: " + path)
+		return "", nil, notFollowed{text: "a link to outside the directory: " + path, followable: true}
 	}
 	if info, err = t.stat(path); err != nil {
 		return "", nil, err
 	}
 	if info.IsDir() && !t.follow && !mount {
-		return "", nil, notFollowed("a link to the directory " + path)
+		return "", nil, notFollowed{text: "a link to the directory " + path, followable: true}
 	}
 	return path, info, nil
 }
