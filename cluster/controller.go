@@ -101,11 +101,11 @@ func (n *Node) serveSplit(ctx context.Context, request []byte) ([]byte, error) {
 	if r == nil {
 		return n.peers.Answer(s, "", peer.ErrNotLeader)
 	}
-	born, did, err := r.Split(ctx, child, first)
-	if err == nil && born == 0 {
+	splitIndex, did, err := r.Split(ctx, child, first)
+	if err == nil && splitIndex == 0 {
 		return peer.Reply{Kind: peer.ReplyStep, Text: did}.Append(nil), nil
 	}
-	return n.peers.Answer(s, strconv.FormatUint(born, 10), err)
+	return n.peers.Answer(s, strconv.FormatUint(splitIndex, 10), err)
 }
 
 // serveDrop drops a deleted bucket from a shard that this node leads.

@@ -22,7 +22,7 @@ const (
 //	group:   shard u32 · generation u64 · first slot u16 · last slot u16 ·
 //	         replicas (indexes into nodes, varints) · adding · removing (each a varint: 0 nobody · 1+i node i)
 //	split:   the shard that is splitting varint, 0 if none · its child's first slot u16
-//	parents: for each shard after those of the founding, by number: its parent varint · born varint
+//	parents: for each shard after those of the founding, by number: its parent varint · split index varint
 //
 // where lists are a varint count and the items.
 

@@ -213,7 +213,7 @@ func randomHistory(t *rapid.T, draw func(*rapid.T) string) (*sharding.Map, shard
 			if g == nil {
 				t.Skip("no split")
 			}
-			m = validMap(t)(m.WithPublished(g.Shard, rapid.Uint64().Draw(t, "born")))
+			m = validMap(t)(m.WithPublished(g.Shard, rapid.Uint64().Draw(t, "split index")))
 		},
 		"some moves": func(t *rapid.T) {
 			if m.Moving() != nil {

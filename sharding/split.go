@@ -33,10 +33,10 @@ func (m *Map) WithReserved(s Shard, first uint16) (*Map, error) {
 	return next.validated()
 }
 
-// WithPublished completes a shard's split: its child has its own group, on the same nodes. born is the
-// index of the entry in the parent's log with which the child began; 0 for a shard that was founded with
-// the cluster.
-func (m *Map) WithPublished(s Shard, born uint64) (*Map, error) {
+// WithPublished completes a shard's split: its child has its own group, on the same nodes.
+// splitIndex is the index of the entry in the parent's log with which the child began; 0 for a
+// shard that was founded with the cluster.
+func (m *Map) WithPublished(s Shard, splitIndex uint64) (*Map, error) {
 	g := m.Splitting()
 	if g == nil || g.Shard != s {
 		return nil, fmt.Errorf("shard %d is not splitting", s)
@@ -48,7 +48,7 @@ func (m *Map) WithPublished(s Shard, born uint64) (*Map, error) {
 	parent.Child = 0
 	parent.ChildFirst = 0
 	next.Groups = slices.Insert(next.Groups, i+1, Group{
-		Shard: g.Child, Generation: 1, Range: Range{First: g.ChildFirst, Last: g.Range.Last}, Replicas: g.Replicas, Parent: s, Born: born,
+		Shard: g.Child, Generation: 1, Range: Range{First: g.ChildFirst, Last: g.Range.Last}, Replicas: g.Replicas, Parent: s, Born: splitIndex,
 	})
 	next.findPlaces()
 	next.evenLeaders()

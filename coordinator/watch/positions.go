@@ -8,9 +8,9 @@ import (
 )
 
 // A watch has a position in each shard. When a shard is split, the events of its child's keys up to the
-// child's birth come from the parent, and later ones from the child. So that they stay in order, the
-// watch requests the child's only when its position in the parent has reached that birth. Until then, the
-// position in the child is lower than the birth.
+// split come from the parent, and later ones from the child. So that they stay in order, the
+// watch requests the child's only when its position in the parent has reached the split. Until
+// then, the position in the child is lower than the split's index.
 
 // partOf returns the part of a shard, or nil. Usually, the parts are those of all shards.
 func partOf(parts []wire.WatchPart, s sharding.Shard) *wire.WatchPart {
@@ -34,7 +34,7 @@ func extend(m *sharding.Map, parts []wire.WatchPart) []wire.WatchPart {
 
 // beginChildren begins the watch of each child whose parent's position has reached the split, and returns
 // the parts of these children. Parents come before their children in parts.
-func beginChildren(m *sharding.Map, parts []wire.WatchPart) (born []wire.WatchPart) {
+func beginChildren(m *sharding.Map, parts []wire.WatchPart) (started []wire.WatchPart) {
 	if m.Lanes == 0 {
 		return nil
 	}
@@ -52,9 +52,9 @@ func beginChildren(m *sharding.Map, parts []wire.WatchPart) (born []wire.WatchPa
 		default:
 			continue
 		}
-		born = append(born, *p)
+		started = append(started, *p)
 	}
-	return born
+	return started
 }
 
 // begun returns the parts that can be requested.

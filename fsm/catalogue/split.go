@@ -33,13 +33,13 @@ func (s *State) reserve(b *pebble.Batch, body *kv.Decoder) (Result, error) {
 }
 
 // AppendPublish appends the command that completes a split: the new shard appears in the map, and drops
-// the deleted buckets that its parent has not dropped. born is the index of the entry in the parent's log
-// with which the new shard began. The command fails with kv.ErrConflict as for AppendMove, and with
-// kv.ErrInvalid if the shard is not splitting.
+// the deleted buckets that its parent has not dropped. splitIndex is the index of the entry in the
+// parent's log with which the new shard began. The command fails with kv.ErrConflict as for
+// AppendMove, and with kv.ErrInvalid if the shard is not splitting.
 //
-//	publish  epoch u64 · shard u32 · born u64
-func AppendPublish(dst []byte, epoch uint64, shard sharding.Shard, born uint64) []byte {
-	return binary.BigEndian.AppendUint64(appendAt(dst, kv.KindPublish, epoch, shard), born)
+//	publish  epoch u64 · shard u32 · split index u64
+func AppendPublish(dst []byte, epoch uint64, shard sharding.Shard, splitIndex uint64) []byte {
+	return binary.BigEndian.AppendUint64(appendAt(dst, kv.KindPublish, epoch, shard), splitIndex)
 }
 
 func (s *State) publishChild(b *pebble.Batch, body *kv.Decoder) (Result, error) {

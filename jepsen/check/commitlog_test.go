@@ -15,7 +15,7 @@ func TestWritesAreResolvedOnlyInCompleteLanes(t *testing.T) {
 		m, err = m.WithReserved(1, m.Group(1).Range.Middle())
 	}
 	if err == nil {
-		m, err = m.WithPublished(1, 40) // shard 7 is born at that entry
+		m, err = m.WithPublished(1, 40) // shard 7 is split off at that entry
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -306,7 +306,7 @@ func (c *testCluster) split(request []byte) peer.Reply {
 	}
 	c.steps[child]++
 	if c.steps[child] <= 2 {
-		return peer.Reply{Kind: peer.ReplyStep, Text: fmt.Sprintf("step %d of shard %d's birth", c.steps[child], child)}
+		return peer.Reply{Kind: peer.ReplyStep, Text: fmt.Sprintf("step %d of shard %d's creation", c.steps[child], child)}
 	}
 	c.rafts[child] = c.rafts[s]
 	return peer.Reply{Text: fmt.Sprint(splitAt)}

@@ -15,7 +15,7 @@ import (
 const (
 	simRoundTrip = time.Millisecond
 	simCommit    = 5 * time.Millisecond   // time to commit a log entry
-	simBirth     = 200 * time.Millisecond // until a new shard has a leader
+	simSplit     = 200 * time.Millisecond // until a new shard has a leader
 	simRate      = 64 << 20               // bytes of snapshots that a node sends in a second
 )
 
@@ -78,7 +78,7 @@ func (c *simNodes) CallLeader(ctx context.Context, s sharding.Shard, method byte
 	switch {
 	case v.Kind != peer.ReplyStep:
 	case method == peer.MethodSplit:
-		time.Sleep(simBirth / 2) // for each of two steps
+		time.Sleep(simSplit / 2) // for each of two steps
 	default:
 		time.Sleep(2 * simCommit)
 	}

@@ -138,11 +138,12 @@ func (p *placer) split(ctx context.Context, g *sharding.Group) (description stri
 	if description != "" || err != nil {
 		return description, err
 	}
-	born, err := strconv.ParseUint(result, 10, 64)
+	splitIndex, err := strconv.ParseUint(result, 10, 64)
 	if err != nil {
 		return "", fmt.Errorf("shard %d: where its child began: %w", g.Shard, err)
 	}
-	if err := p.conclude(ctx, g, func(epoch uint64) []byte { return catalogue.AppendPublish(nil, epoch, g.Shard, born) }); err != nil {
+	publish := func(epoch uint64) []byte { return catalogue.AppendPublish(nil, epoch, g.Shard, splitIndex) }
+	if err := p.conclude(ctx, g, publish); err != nil {
 		return "", err
 	}
 	p.c.deleted.Raise() // the child may have to drop buckets, too

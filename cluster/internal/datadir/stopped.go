@@ -181,7 +181,7 @@ type StoppedReplica struct {
 
 	Snapshot  fsm.Position // the end of the last snapshot; zero if none is known
 	Installed bool         // the snapshot has replaced the log up to its end
-	Newborn   bool         // the snapshot is the state with which the shard was split off
+	FromSplit bool         // the snapshot is the state with which the shard was split off
 	Voters    []string     // the voters in the snapshot, as of entry VotersAt
 	VotersAt  uint64
 	Newcomer  bool // the replica may not vote, because it is catching up or being dropped
@@ -201,7 +201,7 @@ func (n *StoppedNode) Replica(s sharding.Shard) (r StoppedReplica, err error) {
 	if note != nil {
 		r.Snapshot = fsm.Position{Index: note.Index, Term: note.Term}
 		r.Installed = note.Installed
-		r.Newborn = n.newborn(s, note)
+		r.FromSplit = n.fromSplit(s, note)
 		r.Voters, r.VotersAt = votersOf(note.Config), note.ConfigIndex
 	}
 	votes := n.votes.Shard(uint32(s))
@@ -211,9 +211,9 @@ func (n *StoppedNode) Replica(s sharding.Shard) (r StoppedReplica, err error) {
 	return r, nil
 }
 
-// newborn reports whether a snapshot is the first state of a shard that was split off another one. All
-// later entries of such a shard have a higher term.
-func (n *StoppedNode) newborn(s sharding.Shard, note *SnapshotNote) bool {
+// fromSplit reports whether a snapshot is the first state of a shard that was split off another
+// one. All later entries of such a shard have a higher term.
+func (n *StoppedNode) fromSplit(s sharding.Shard, note *SnapshotNote) bool {
 	return note != nil && note.Term == 1 && int(s) > len(n.First.Groups)
 }
 
@@ -246,7 +246,7 @@ func (n *StoppedNode) CheckLog(s sharding.Shard, first, last uint64) error {
 	if err != nil {
 		return err
 	}
-	if at.Index == 0 && n.newborn(s, note) {
+	if at.Index == 0 && n.fromSplit(s, note) {
 		at.Index = note.Index // the state was not flushed yet, and the parent's log leads to it
 	}
 	if note != nil && note.Installed && last <= note.Index {

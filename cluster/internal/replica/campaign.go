@@ -31,8 +31,8 @@ const (
 	successionDelay = 250 * time.Millisecond
 	// campaignTick is the pause between two checks.
 	campaignTick = 25 * time.Millisecond
-	// newbornTick is that pause for the child of a split, for which writes are waiting.
-	newbornTick = 2 * time.Millisecond
+	// newChildTick is that pause for the child of a split, for which writes are waiting.
+	newChildTick = 2 * time.Millisecond
 )
 
 // isPreferredLeader reports whether the map lists this replica first.

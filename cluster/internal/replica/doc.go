@@ -19,7 +19,7 @@
 //   - Data is dropped only after the leader of the meta group has confirmed that it belongs
 //     elsewhere.
 //   - A shard that is split off another one begins with all of the other's voters. Its state
-//     survives a crash on each of them that stands for election or acknowledges entries (birth.go, replay.go).
+//     survives a crash on each of them that stands for election or acknowledges entries (child.go, replay.go).
 //
 // The node's control goroutine opens, restarts and drops replicas; after a split, a goroutine of the
 // Set opens the new shard's. Other goroutines find them without a lock, behind an atomic pointer. A

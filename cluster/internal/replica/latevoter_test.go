@@ -67,11 +67,11 @@ func TestASplitSurvivesItsLeaderWithALateVoter(t *testing.T) {
 				c.fallBehindAtSplit(late)
 				c.underWrites(func() {
 					meta.reserve()
-					born := c.begin()
+					splitIndex := c.begin()
 					afterSplit(c, meta)
 					c.connect(leader, false)
 					c.without(leader, func() bool { return meta.step() == nil })
-					if _, state := late.replica().snapshots.Covered(); state < born {
+					if _, state := late.replica().snapshots.Covered(); state < splitIndex {
 						c.t.Error("the late voter did not skip the split: the test shows nothing")
 					}
 					c.revive(leader)

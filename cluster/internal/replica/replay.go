@@ -49,36 +49,36 @@ func (s *Set) ReplaySplits() error {
 
 // replaySplit applies the log of a child's parent up to the entry with which the child began, unless the
 // child has a state. If no log leads there, the child has lost its state, and is quarantined.
-func (s *Set) replaySplit(child sharding.Shard, born uint64) (did bool, err error) {
+func (s *Set) replaySplit(child sharding.Shard, splitIndex uint64) (did bool, err error) {
 	if here, err := s.cfg.Store.Holds(child); here || err != nil {
 		return false, err
 	}
 	for _, shard := range s.cfg.Logs.Shards() {
 		var l raft.Log
-		err := s.cfg.Logs.Shard(shard).GetLog(born, &l)
+		err := s.cfg.Logs.Shard(shard).GetLog(splitIndex, &l)
 		if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
 			return false, err
 		}
 		if c, _, ok := splitOf(datadir.EntryOf(&l).Command); ok && c == child {
-			return s.replay(sharding.Shard(shard), child, born)
+			return s.replay(sharding.Shard(shard), child, splitIndex)
 		}
 	}
 	return false, nil
 }
 
-func (s *Set) replay(parent, child sharding.Shard, born uint64) (did bool, err error) {
+func (s *Set) replay(parent, child sharding.Shard, splitIndex uint64) (did bool, err error) {
 	data, err := s.cfg.Store.Data(parent)
 	if err != nil {
 		return false, err
 	}
 	log, next := s.cfg.Logs.Shard(uint32(parent)), data.Position().Index+1
-	if first, err := log.FirstIndex(); err != nil || first > next || next > born {
+	if first, err := log.FirstIndex(); err != nil || first > next || next > splitIndex {
 		return false, err
 	}
-	s.cfg.Logger.Info("applying the log up to a split", "shard", parent, "child", child, "from", next, "to", born)
-	for next <= born {
+	s.cfg.Logger.Info("applying the log up to a split", "shard", parent, "child", child, "from", next, "to", splitIndex)
+	for next <= splitIndex {
 		var entries []fsm.Entry
-		for bytes := 0; next <= born && bytes < replayBytes; next++ {
+		for bytes := 0; next <= splitIndex && bytes < replayBytes; next++ {
 			var l raft.Log
 			if err := log.GetLog(next, &l); err != nil {
 				return false, fmt.Errorf("entry %d of shard %d: %w", next, parent, err)

@@ -67,21 +67,21 @@ type Replica struct {
 	applied  func()
 	logger   *slog.Logger
 
-	snapshots  *snapshot.Store
-	promises   readindex.Promises              // the voters' promises, while this replica leads
-	newcomer   atomic.Bool                     // see votingstatus.go
-	raft       atomic.Pointer[raft.Raft]       // replaced by restart; nil while closed or quarantined
-	queue      atomic.Pointer[admission.Queue] // for that raft; nil while there is none
-	trans      atomic.Pointer[raftnet.Group]   // the connection of the newest raft to its peers
-	clock      atomic.Pointer[shardClock]      // set when this replica last became the leader
-	quarantine atomic.Pointer[error]           // why the replica is quarantined; nil if it is not
-	started    time.Time
-	target     atomic.Uint64 // see catchUpTarget; 0: not known yet
-	received   atomic.Int64  // when the newest command or snapshot arrived: nanoseconds after started
-	sweeping   atomic.Bool
-	children   atomic.Int64 // number of children at the last call of watchChildren
-	newborn    bool         // a child that has never run: it has made no promise
-	unborn     bool         // a child that has never run, and whose split this voter has skipped: see skippedBirth
+	snapshots    *snapshot.Store
+	promises     readindex.Promises              // the voters' promises, while this replica leads
+	newcomer     atomic.Bool                     // see votingstatus.go
+	raft         atomic.Pointer[raft.Raft]       // replaced by restart; nil while closed or quarantined
+	queue        atomic.Pointer[admission.Queue] // for that raft; nil while there is none
+	trans        atomic.Pointer[raftnet.Group]   // the connection of the newest raft to its peers
+	clock        atomic.Pointer[shardClock]      // set when this replica last became the leader
+	quarantine   atomic.Pointer[error]           // why the replica is quarantined; nil if it is not
+	started      time.Time
+	target       atomic.Uint64 // see catchUpTarget; 0: not known yet
+	received     atomic.Int64  // when the newest command or snapshot arrived: nanoseconds after started
+	sweeping     atomic.Bool
+	children     atomic.Int64 // number of children at the last call of watchChildren
+	newChild     bool         // a child that has never run: it has made no promise
+	skippedSplit bool         // a child that has never run, and whose split this voter has skipped
 
 	pending      atomic.Int64 // proposals in progress
 	handovers    atomic.Int32 // calls of HandOver in progress
@@ -161,8 +161,8 @@ func (r *Replica) start() error {
 	ctx, stop := context.WithCancel(context.Background())
 	r.running, r.stop = ctx, stop
 	tick := campaignTick
-	if r.newborn {
-		r.newborn, tick = false, newbornTick
+	if r.newChild {
+		r.newChild, tick = false, newChildTick
 	}
 	r.leading.Go(func() {
 		r.campaignIfPreferred(ctx, group, tick)

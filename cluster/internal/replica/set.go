@@ -51,7 +51,7 @@ type Config struct {
 	Fatal         func(error)              // stops the node after a failed write
 	Logger        *slog.Logger
 
-	reached         func(step string) // for tests: called at each step of a birth; may be nil
+	reached         func(step string) // for tests: called at each step of a split; may be nil
 	maxSessionBytes int               // lower in tests; 0 means the constant
 }
 
@@ -78,7 +78,7 @@ type Set struct {
 
 	editing sync.Mutex // held while replicas is replaced
 	locks   *shardLocks
-	births  sync.WaitGroup // goroutines that open children
+	openers sync.WaitGroup // goroutines that open children
 }
 
 // NewSet returns the set without replicas.
@@ -106,7 +106,7 @@ func (s *Set) Get(shard sharding.Shard) *Replica { return s.All()[shard] }
 // Close closes all replicas concurrently, and then their network.
 func (s *Set) Close() error {
 	s.locks.close()
-	defer s.births.Wait() // after the replicas, which start them, are closed
+	defer s.openers.Wait() // after the replicas, which start them, are closed
 	return errors.Join(inParallel(s.All(), (*Replica).Close), s.Net.Close())
 }
 
@@ -230,11 +230,11 @@ func (s *Set) open(g *sharding.Group) error {
 		r.scheduler = admission.NewScheduler(s.cfg.Writes) // its housekeeping must not slow down imports
 		return s.add(r)
 	}
-	born, err := s.bear(g)
+	bootstrapped, err := s.bootstrapChild(g)
 	if err != nil {
 		return err
 	}
-	unborn, err := s.skippedBirth(g)
+	skippedSplit, err := s.skippedSplit(g)
 	if err != nil {
 		return err
 	}
@@ -244,8 +244,8 @@ func (s *Set) open(g *sharding.Group) error {
 	}
 	r := s.newReplica(g, data)
 	r.data = data
-	r.newborn = born
-	r.unborn = unborn
+	r.newChild = bootstrapped
+	r.skippedSplit = skippedSplit
 	r.applied = func() { s.watchChildren(r) }
 	if err := s.add(r); err != nil {
 		return err

@@ -89,12 +89,12 @@ func (meta *simMeta) onLeader(s sharding.Shard, f func(n *simNode, r *Replica) e
 
 func (meta *simMeta) split(m *sharding.Map, g *sharding.Group) error {
 	return meta.onLeader(g.Shard, func(n *simNode, r *Replica) error {
-		born, did, err := r.Split(context.Background(), g.Child, g.ChildFirst)
-		if born != 0 {
-			err = meta.decide(catalogue.AppendPublish(nil, m.Epoch, g.Shard, born)).Err
+		splitIndex, did, err := r.Split(context.Background(), g.Child, g.ChildFirst)
+		if splitIndex != 0 {
+			err = meta.decide(catalogue.AppendPublish(nil, m.Epoch, g.Shard, splitIndex)).Err
 		}
 		if err == nil {
-			meta.note("%s splits %d off %d: %d %q", n.self.ID, g.Child, g.Shard, born, did)
+			meta.note("%s splits %d off %d: %d %q", n.self.ID, g.Child, g.Shard, splitIndex, did)
 		}
 		return errors.Join(fmt.Errorf("shard %d splits", g.Shard), err)
 	})

@@ -21,9 +21,10 @@ import (
 )
 
 // TestSimSplits splits shards three times on four nodes while clients write. Meanwhile nodes lose power, also at
-// each step of a birth, fall behind, learn of maps late and are replaced; shards move, truncate their logs and
-// change their leaders; and buckets are deleted. Sometimes a node stays away until the others have completed a split
-// and written to all shards. With -v it prints how often each of these happened.
+// each step of a split, fall behind, learn of maps late and are replaced; shards move, truncate
+// their logs and change their leaders; and buckets are deleted. Sometimes a node stays away until
+// the others have completed a split and written to all shards. With -v it prints how often each of
+// these happened.
 func TestSimSplits(t *testing.T) {
 	testkit.SkipIfShort(t)
 	simulate(t, 2, func(x *splitSim) {

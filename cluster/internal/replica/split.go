@@ -34,7 +34,7 @@ var errSplitWaits = errors.New("the split waits")
 // in the parent's log with which the child began. The error says why the next step has to wait.
 //
 // A split can neither be cancelled nor changed: the caller repeats the same call until it returns an index.
-func (r *Replica) Split(ctx context.Context, child sharding.Shard, first uint16) (born uint64, did string, err error) {
+func (r *Replica) Split(ctx context.Context, child sharding.Shard, first uint16) (index uint64, did string, err error) {
 	if !r.changing.TryLock() { // the child gets the voters of this moment
 		return 0, "", ErrStepping
 	}
@@ -91,8 +91,8 @@ func (r *Replica) prepareSplit() error {
 
 // splittable returns the voters, this one first because it should also lead the child. This one and a majority must
 // be prepared, since writes wait until they have applied the split. The others may be absent: they vote in the
-// child however they catch up (birth.go). Older programs vote only once they have caught up, so the split waits for
-// a voter that answers but is far behind.
+// child however they catch up (child.go). Older programs vote only once they have caught up, so the
+// split waits for a voter that answers but is far behind.
 func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Server, error) {
 	have := r.configuration()
 	if err := r.confirmServers(ctx, group, have); err != nil {
@@ -128,7 +128,7 @@ func (r *Replica) splittable(ctx context.Context, group *raft.Raft) ([]raft.Serv
 
 // childLeads waits until a leader of a child has committed an entry, and returns the index with which the
 // child began.
-func (r *Replica) childLeads(ctx context.Context, c *fsm.Child) (born uint64, did string, err error) {
+func (r *Replica) childLeads(ctx context.Context, c *fsm.Child) (splitIndex uint64, did string, err error) {
 	for {
 		for _, server := range r.Voters() {
 			if p, err := r.cfg.Peers.Progress(ctx, server, c.Shard); err == nil && p.Commit > c.Born {

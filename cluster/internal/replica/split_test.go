@@ -30,12 +30,12 @@ func (c *simCluster) splitShard(s sharding.Shard) {
 }
 
 // begin splits the parent, and returns the index with which the child began once it has a leader.
-func (c *simCluster) begin() (born uint64) {
+func (c *simCluster) begin() (splitIndex uint64) {
 	c.t.Helper()
 	return c.beginChild(parentShard)
 }
 
-func (c *simCluster) beginChild(of sharding.Shard) (born uint64) {
+func (c *simCluster) beginChild(of sharding.Shard) (splitIndex uint64) {
 	c.t.Helper()
 	m := c.m.Load()
 	c.eventually(func() string {
@@ -43,26 +43,26 @@ func (c *simCluster) beginChild(of sharding.Shard) (born uint64) {
 		if err != nil {
 			return err.Error()
 		}
-		born = index
-		if born == 0 {
+		splitIndex = index
+		if splitIndex == 0 {
 			return "no leader of the child"
 		}
 		return ""
 	})
-	return born
+	return splitIndex
 }
 
 // publish gives all nodes a map that has the child.
-func (c *simCluster) publish(born uint64) {
+func (c *simCluster) publish(splitIndex uint64) {
 	c.t.Helper()
-	c.publishChild(parentShard, born)
+	c.publishChild(parentShard, splitIndex)
 }
 
-func (c *simCluster) publishChild(of sharding.Shard, born uint64) {
+func (c *simCluster) publishChild(of sharding.Shard, splitIndex uint64) {
 	c.t.Helper()
 	m, err := c.m.Load().WithReserved(of, c.m.Load().Group(of).Range.Middle())
 	testkit.Must(c.t, err)
-	m, err = m.WithPublished(of, born)
+	m, err = m.WithPublished(of, splitIndex)
 	testkit.Must(c.t, err)
 	c.m.Store(m)
 	c.spreadMap()
@@ -131,9 +131,9 @@ func powerFailure(t *testing.T, who string, count int, step string) {
 				c.crash(nodes...)
 				close(crashed)
 			}()
-			born := c.begin()
+			splitIndex := c.begin()
 			<-crashed
-			c.publish(born)
+			c.publish(splitIndex)
 		})
 	})
 }
@@ -170,7 +170,7 @@ func TestSplitWithALateFollower(t *testing.T) {
 		late := followers[0]
 		c.cutAt("cluster.split.ready", leader, late)
 		c.underWrites(func() {
-			born := c.begin()
+			splitIndex := c.begin()
 			c.trim(late)
 			time.Sleep(time.Second)
 			c.connect(late, true)
@@ -178,7 +178,7 @@ func TestSplitWithALateFollower(t *testing.T) {
 			c.connect(followers[1], false) // now the late one is needed
 			time.Sleep(5 * time.Second)
 			c.connect(followers[1], true)
-			c.publish(born)
+			c.publish(splitIndex)
 		})
 	})
 }
@@ -190,9 +190,9 @@ func TestSplitWithoutALostVoter(t *testing.T) {
 		_, followers := c.others()
 		c.connect(followers[0], false)
 		c.underWrites(func() {
-			born := c.begin()
+			splitIndex := c.begin()
 			c.connect(followers[0], true)
-			c.publish(born)
+			c.publish(splitIndex)
 		})
 	})
 }
@@ -203,9 +203,9 @@ func TestSplitWithoutAnExhaustedVoter(t *testing.T) {
 		_, followers := c.others()
 		followers[0].full.Store(true)
 		c.underWrites(func() {
-			born := c.begin()
+			splitIndex := c.begin()
 			followers[0].full.Store(false)
-			c.publish(born)
+			c.publish(splitIndex)
 		})
 	})
 }
@@ -261,9 +261,9 @@ func TestEntriesOfAChildWinElections(t *testing.T) {
 	})
 }
 
-// A node may drop both shards and get them back. If the parent's log still has the split, the child is not born
-// there again.
-func TestAChildIsBornOnce(t *testing.T) {
+// A node may drop both shards and get them back. If the parent's log still has the split, the child
+// is not created there again.
+func TestAChildIsCreatedOnce(t *testing.T) {
 	inSim(t, func(t *testing.T, c *simCluster) {
 		_, followers := c.others()
 		c.underWrites(func() {

@@ -26,7 +26,7 @@ import (
 //     read of its leader. From then on it is equivalent to a replica that never lost anything.
 //
 // The servers with which a group began are exempt until they drop their replica, because they have lost nothing:
-// its founders, and the first voters of a child (birth.go).
+// its founders, and the first voters of a child (child.go).
 
 // prepareVotingStatus determines whether the replica is a newcomer. A replica without a log, a term
 // and a first configuration becomes one before anything else is written.
@@ -35,7 +35,7 @@ func (r *Replica) prepareVotingStatus() error {
 	if err != nil {
 		return err
 	}
-	if t == datadir.VotingFull && len(r.servers.Servers) == 0 && !r.unborn {
+	if t == datadir.VotingFull && len(r.servers.Servers) == 0 && !r.skippedSplit {
 		fresh, err := r.fresh()
 		if err != nil {
 			return err
@@ -87,7 +87,7 @@ func (r *Replica) attach() *raftnet.Group {
 	if r.newcomer.Load() {
 		return r.net.Newcomer(uint32(r.shard))
 	}
-	if r.newborn {
+	if r.newChild {
 		return r.net.Newborn(uint32(r.shard))
 	}
 	return r.net.Group(uint32(r.shard))

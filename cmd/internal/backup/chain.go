@@ -111,9 +111,9 @@ type Position struct {
 	Shard sharding.Shard `json:"shard"`
 	Slots sharding.Range `json:"slots"`
 
-	// Parent and Born tell from which shard it was split off, and at which index.
-	Parent sharding.Shard `json:"parent,omitempty"`
-	Born   uint64         `json:"born,omitempty"`
+	// Parent and SplitIndex tell from which shard it was split off, and at which index.
+	Parent     sharding.Shard `json:"parent,omitempty"`
+	SplitIndex uint64         `json:"born,omitempty"`
 
 	Index uint64 `json:"index"` // in the shard's log
 	Time  uint64 `json:"time"`  // the shard time at Index; 0: unknown

@@ -107,7 +107,7 @@ func (f *follower) followShard(ctx context.Context, i int) {
 func (f *follower) checkChildren(shard sharding.Shard, page *wire.ChangePage) error {
 	for i := range f.chain.Shards {
 		p := &f.chain.Shards[i]
-		if p.Parent == shard && page.Complete && !slices.ContainsFunc(page.Children, func(c wire.Child) bool { return c.Shard == p.Shard && c.Born == p.Born }) {
+		if p.Parent == shard && page.Complete && !slices.ContainsFunc(page.Children, func(c wire.Child) bool { return c.Shard == p.Shard && c.Born == p.SplitIndex }) {
 			return fmt.Errorf("%w: this one lacks shard %d, as if its volumes had been restored from before a split", ErrOtherCluster, p.Shard)
 		}
 	}
@@ -180,7 +180,7 @@ func (f *follower) addChildren(i int, parent *Position, children []wire.Child) {
 		}
 		slots := &f.chain.Shards[i].Slots
 		slots.Last = min(slots.Last, c.Slots.First-1)
-		f.chain.Shards = append(f.chain.Shards, Position{Shard: c.Shard, Slots: c.Slots, Parent: parent.Shard, Born: c.Born, Index: c.Born, Until: parent.Until, Last: parent.Last})
+		f.chain.Shards = append(f.chain.Shards, Position{Shard: c.Shard, Slots: c.Slots, Parent: parent.Shard, SplitIndex: c.Born, Index: c.Born, Until: parent.Until, Last: parent.Last})
 	}
 }
 

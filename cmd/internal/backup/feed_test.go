@@ -117,7 +117,7 @@ func TestAChildHoldsBackTheLatestMoment(t *testing.T) {
 	}
 	c := f.cut().manifest.Chain
 	if len(c.Shards) != 2 || c.Shards[0].Slots.Last != 99 || c.Shards[1].Index != child.Born || c.Until != 100_000 {
-		t.Errorf("got %+v, want the child from its birth, and no later moment", c)
+		t.Errorf("got %+v, want the child from its split, and no later moment", c)
 	}
 	wantError(t, f.checkChildren(1, &wire.ChangePage{Complete: true}), ErrOtherCluster, "lacks shard 2")
 	testkit.Must(t, f.checkChildren(1, &wire.ChangePage{Complete: true, Children: []wire.Child{child}}))

@@ -141,7 +141,7 @@ func (f *follower) resume(ctx context.Context) error {
 	if errors.Is(err, ErrNone) {
 		f.chain = &Chain{Number: 1, Gaps: []Gap{}}
 		for _, g := range nodes.Groups {
-			f.chain.Shards = append(f.chain.Shards, Position{Shard: g.Shard, Slots: g.Range, Parent: g.Parent, Born: g.Born, Index: wire.FromNow})
+			f.chain.Shards = append(f.chain.Shards, Position{Shard: g.Shard, Slots: g.Range, Parent: g.Parent, SplitIndex: g.Born, Index: wire.FromNow})
 		}
 		f.Note("beginning an archive in " + f.to.text)
 		return nil

@@ -46,7 +46,7 @@ func (b *builder) restoreState(ctx context.Context, s *source, store *fsm.Store)
 		if err := b.splitOff(store, s.parent.shard, s.shard); err != nil {
 			return err
 		}
-	} else if born, err := store.Holds(s.shard); !born {
+	} else if held, err := store.Holds(s.shard); !held {
 		return fmt.Errorf("the log of shard %d does not lead to its split: %w", s.parent.shard, cmp.Or(err, io.ErrUnexpectedEOF))
 	}
 	return store.Drop(s.parent.shard)
@@ -63,8 +63,8 @@ func (b *builder) replay(ctx context.Context, from *source, last uint64, keep sh
 		if s != from.shard || e.Index <= from.start.Index || e.Index > last {
 			return nil
 		}
-		born, _ := splitOf(e.Command)
-		e.Childless, reached = born != keep, e.Index == last
+		child, _ := splitOf(e.Command)
+		e.Childless, reached = child != keep, e.Index == last
 		failed = b.applyLogged(ctx, store, s, e.Entry)
 		return failed
 	})

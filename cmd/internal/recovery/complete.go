@@ -77,7 +77,7 @@ func (p *Plan) newestWitness(s sharding.Shard) *replica {
 func (p *Plan) witnesses(s sharding.Shard, newest *replica) (all []*replica) {
 	// One of a child's first voters may not have applied the split yet. Any other voter had entries
 	// when it got its vote, so a directory without them is an old copy.
-	firstVoters := newest.stored.Newborn && newest.votersAt == newest.stored.VotersAt
+	firstVoters := newest.stored.FromSplit && newest.votersAt == newest.stored.VotersAt
 	for _, server := range newest.voters {
 		if r := p.witnessOn(server, s); r != nil && (r.end().Index > 0 || firstVoters) {
 			all = append(all, r)

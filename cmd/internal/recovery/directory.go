@@ -40,17 +40,18 @@ type replica struct {
 
 // run is a part of a log in which each entry certainly follows the previous one. An undamaged log has one.
 type run struct {
-	first    uint64
-	detached bool    // damage precedes it, so its predecessor is unknown
-	ends     []Entry // the last entry of each term
-	births   []birth
-	bytes    int64 // size of the commands that follow the replica's state
+	first        uint64
+	detached     bool    // damage precedes it, so its predecessor is unknown
+	ends         []Entry // the last entry of each term
+	splitEntries []splitEntry
+	bytes        int64 // size of the commands that follow the replica's state
 
 	beforeStop Entry // the entry before the shard's stop, if the run has it
 }
 
-// birth is an entry that splits off a child, unless the parent refuses it or has split already.
-type birth struct {
+// splitEntry is an entry that splits off a child, unless the parent refuses it or has split
+// already.
+type splitEntry struct {
 	child sharding.Shard
 	Entry
 }
@@ -155,7 +156,7 @@ func (d *directory) examine(s sharding.Shard, e *cluster.StoppedEntry) error {
 	}
 	if child, first := splitOf(e.Command); child > s {
 		d.splits[child] = first
-		run.births = append(run.births, birth{child, entry})
+		run.splitEntries = append(run.splitEntries, splitEntry{child, entry})
 	}
 	if e.Voters != nil && e.Index > r.votersAt {
 		r.voters, r.votersAt = e.Voters, e.Index

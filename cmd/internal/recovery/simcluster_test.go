@@ -37,17 +37,19 @@ type simWrite struct {
 }
 
 type simShard struct {
-	number, parent sharding.Shard
-	slots          sharding.Range
-	born, term     uint64
-	log            []*raft.Log // the committed entries after born
-	first, voters  []int       // nodes
+	number, parent   sharding.Shard
+	slots            sharding.Range
+	splitIndex, term uint64
+	log              []*raft.Log // the committed entries after splitIndex
+	first, voters    []int       // nodes
 }
 
-func (s *simShard) end() uint64 { return s.born + uint64(len(s.log)) }
+func (s *simShard) end() uint64 { return s.splitIndex + uint64(len(s.log)) }
 
 // between returns the committed entries after one index, up to another.
-func (s *simShard) between(after, last uint64) []*raft.Log { return s.log[after-s.born : last-s.born] }
+func (s *simShard) between(after, last uint64) []*raft.Log {
+	return s.log[after-s.splitIndex : last-s.splitIndex]
+}
 
 type simNode struct {
 	*cluster.Member
@@ -140,10 +142,10 @@ func (c *simCluster) open(n int, number sharding.Shard) *simReplica {
 	switch s := c.shards[number]; {
 	case c.nodes[n].replicas[number].exists():
 	case c.bears(n, s):
-		if parent := c.open(n, s.parent); parent.logged < s.born {
-			parent.logged, parent.uncommitted = s.born, nil
+		if parent := c.open(n, s.parent); parent.logged < s.splitIndex {
+			parent.logged, parent.uncommitted = s.splitIndex, nil
 		}
-		c.nodes[n].replicas[number] = &simReplica{trimmed: s.born, logged: s.born, note: c.note(s, s.born, true)}
+		c.nodes[n].replicas[number] = &simReplica{trimmed: s.splitIndex, logged: s.splitIndex, note: c.note(s, s.splitIndex, true)}
 	default:
 		c.install(n, s)
 	}
@@ -157,15 +159,15 @@ func (c *simCluster) bears(n int, child *simShard) bool {
 		return false
 	}
 	if parent := replicas[child.parent]; parent.exists() {
-		return parent.flushed < child.born
+		return parent.flushed < child.splitIndex
 	}
 	return c.bears(n, c.shards[child.parent])
 }
 
 // note returns the note of a snapshot up to an entry.
 func (c *simCluster) note(s *simShard, index uint64, installed bool) snapshotNote {
-	note := snapshotNote{index: index, term: 1, installed: installed, configIndex: s.born, config: c.config(s.first)}
-	for _, e := range s.between(s.born, index) {
+	note := snapshotNote{index: index, term: 1, installed: installed, configIndex: s.splitIndex, config: c.config(s.first)}
+	for _, e := range s.between(s.splitIndex, index) {
 		note.term = e.Term
 		if e.Type == raft.LogConfiguration {
 			note.configIndex, note.config = e.Index, e.Data
@@ -204,7 +206,7 @@ func (c *simCluster) flush(n int) {
 		}
 		data, err := node.Store.Data(s.number)
 		testkit.Must(c.t, err)
-		for _, l := range s.between(max(r.flushed, s.born), r.logged) {
+		for _, l := range s.between(max(r.flushed, s.splitIndex), r.logged) {
 			e := fsm.Entry{Index: l.Index, Term: l.Term}
 			if l.Type == raft.LogCommand {
 				e.Command = l.Data
@@ -214,8 +216,8 @@ func (c *simCluster) flush(n int) {
 				if child := c.shards[number]; c.bears(n, child) {
 					c.open(n, child.number)
 				}
-				born := node.replicas[sharding.Shard(number)]
-				e.Childless = !born.exists() || born.flushed > 0
+				child := node.replicas[sharding.Shard(number)]
+				e.Childless = !child.exists() || child.flushed > 0
 			}
 			testkit.Must(c.t, data.Apply([]fsm.Entry{e})[0].Err)
 		}
@@ -264,7 +266,7 @@ func (c *simCluster) split(number sharding.Shard, on ...int) sharding.Shard {
 	c.commit(number, raft.LogCommand, c.splitCommand(number), on)
 	child := &simShard{
 		number: sharding.Shard(len(c.shards)), parent: number, slots: sharding.Range{First: s.slots.Middle(), Last: s.slots.Last},
-		born: s.end(), term: 2, first: s.voters, voters: s.voters,
+		splitIndex: s.end(), term: 2, first: s.voters, voters: s.voters,
 	}
 	s.slots.Last, c.shards = child.slots.First-1, append(c.shards, child)
 	for _, n := range on {

@@ -51,12 +51,12 @@ func (s *source) dir() *directory {
 // has applied the entry, the source then contains it: see continuedIn.
 func (s *source) has(e Entry) bool { return s != nil && !s.inherited && !laterThan(e, s.last) }
 
-// births returns the entries of the source that may split off a child.
-func (s *source) births(child sharding.Shard) (found []Entry) {
+// splitEntries returns the entries of the source that may split off a child.
+func (s *source) splitEntries(child sharding.Shard) (found []Entry) {
 	if s.run == nil {
 		return nil
 	}
-	for _, b := range s.run.births {
+	for _, b := range s.run.splitEntries {
 		if b.child == child && b.Index > s.start.Index && b.Index <= s.last.Index {
 			found = append(found, b.Entry)
 		}
@@ -112,8 +112,8 @@ func (p *Plan) sources(s sharding.Shard) []*source {
 		return all
 	}
 	heir := p.childOf(parents[0], s, parents[0].last)
-	if births := parents[0].births(s); len(births) > 0 {
-		heir.last = births[0]
+	if splitEntries := parents[0].splitEntries(s); len(splitEntries) > 0 {
+		heir.last = splitEntries[0]
 	}
 	heir.inherited, heir.doubtful = true, true
 	return append(all, heir)
@@ -129,8 +129,8 @@ func (p *Plan) firstStates(s sharding.Shard, parents []*source) (all []*source) 
 	if p.parentOf(s) == sharding.Meta {
 		return append(all, &source{shard: s, slots: sharding.Slots / p.first.LaneCount()})
 	}
-	if born := p.firstState(s, parents); born != nil && p.precedesStop(s, born.start.Index) {
-		all = append(all, born)
+	if initial := p.firstState(s, parents); initial != nil && p.precedesStop(s, initial.start.Index) {
+		all = append(all, initial)
 	}
 	return all
 }
@@ -189,7 +189,7 @@ func (p *Plan) parentSources(child sharding.Shard) []*source {
 // firstState returns the state with which a child began, or nil if no source of its parent leads there.
 func (p *Plan) firstState(child sharding.Shard, parents []*source) (first *source) {
 	for _, parent := range parents {
-		for i, split := range parent.births(child) {
+		for i, split := range parent.splitEntries(child) {
 			if !p.beganAt(child, split.Index, i == 0) {
 				continue
 			}
@@ -220,13 +220,13 @@ func (p *Plan) beganAt(child sharding.Shard, index uint64, firstAttempt bool) bo
 	return slices.ContainsFunc(p.found, func(d *directory) bool {
 		r := d.replicas[child]
 		first, _ := r.bounds()
-		return r.bornAt(index) || firstAttempt && first == index+1
+		return r.splitOffAt(index) || firstAttempt && first == index+1
 	})
 }
 
-// bornAt reports whether the replica was split off by the parent's entry with the given index.
-func (r *replica) bornAt(index uint64) bool {
-	if r.stored.Newborn {
+// splitOffAt reports whether the replica was split off by the parent's entry with the given index.
+func (r *replica) splitOffAt(index uint64) bool {
+	if r.stored.FromSplit {
 		return r.stored.Snapshot.Index == index
 	}
 	first, _ := r.bounds()
@@ -239,7 +239,7 @@ func (r *replica) bornAt(index uint64) bool {
 func (p *Plan) splitCommitted(parent, child sharding.Shard, split Entry) bool {
 	return slices.ContainsFunc(p.found, func(d *directory) bool {
 		r, c := d.replicas[parent], d.replicas[child]
-		applied := r.committed() >= split.Index || c.applied.Index == 0 && c.bornAt(split.Index)
+		applied := r.committed() >= split.Index || c.applied.Index == 0 && c.splitOffAt(split.Index)
 		return applied && d.damage == nil && len(r.runs) == 1 && r.runs[0].term(split.Index) == split.Term
 	})
 }

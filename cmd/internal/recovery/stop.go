@@ -51,11 +51,11 @@ func (p *Plan) forgetStoppedSplit() {
 			return
 		}
 		for s, r := range d.replicas {
-			births := r.birthsOf(child)
-			if slices.Contains(r.children, child) || len(births) > 0 && p.precedesStop(sharding.Shard(s), births[0].Index) {
+			splitEntries := r.splitEntries(child)
+			if slices.Contains(r.children, child) || len(splitEntries) > 0 && p.precedesStop(sharding.Shard(s), splitEntries[0].Index) {
 				return
 			}
-			stopped = stopped || len(births) > 0
+			stopped = stopped || len(splitEntries) > 0
 		}
 	}
 	if stopped {
@@ -63,10 +63,10 @@ func (p *Plan) forgetStoppedSplit() {
 	}
 }
 
-// birthsOf returns the entries of the log that may split off a child.
-func (r *replica) birthsOf(child sharding.Shard) (found []Entry) {
+// splitEntries returns the entries of the log that may split off a child.
+func (r *replica) splitEntries(child sharding.Shard) (found []Entry) {
 	for _, run := range r.runs {
-		for _, b := range run.births {
+		for _, b := range run.splitEntries {
 			if b.child == child {
 				found = append(found, b.Entry)
 			}
@@ -87,7 +87,7 @@ func (p *Plan) checkStoppedShards() error {
 
 // chooseStopped is choose for a plan that may have stops. The shard's parent must have its source.
 func (p *Plan) chooseStopped(ctx context.Context, s sharding.Shard, checked *Progress) (*source, error) {
-	if p.bornAfterStop(s) {
+	if p.splitOffAfterStop(s) {
 		p.stops[s] = p.stops[p.parentOf(s)]
 		return p.choose(ctx, s, checked)
 	}
@@ -98,8 +98,8 @@ func (p *Plan) chooseStopped(ctx context.Context, s sharding.Shard, checked *Pro
 	return from, p.checkStop(s, from)
 }
 
-// bornAfterStop reports whether a shard was split off by an entry that is left out.
-func (p *Plan) bornAfterStop(child sharding.Shard) bool {
+// splitOffAfterStop reports whether a shard was split off by an entry that is left out.
+func (p *Plan) splitOffAfterStop(child sharding.Shard) bool {
 	parent := p.parentOf(child)
 	stop, stopped := p.stops[parent]
 	if parent == sharding.Meta || !stopped {
@@ -110,9 +110,9 @@ func (p *Plan) bornAfterStop(child sharding.Shard) bool {
 		return false
 	}
 	// The parent may have refused the attempts before the stop.
-	return len(from.births(child)) == 0 || slices.ContainsFunc(p.found, func(d *directory) bool {
+	return len(from.splitEntries(child)) == 0 || slices.ContainsFunc(p.found, func(d *directory) bool {
 		stored := d.replicas[child].stored
-		return stored.Newborn && stored.Snapshot.Index >= stop
+		return stored.FromSplit && stored.Snapshot.Index >= stop
 	})
 }
 

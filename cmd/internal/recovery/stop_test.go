@@ -31,7 +31,7 @@ func (c *simCluster) leftOut(s sharding.Shard, index uint64, stopped sharding.Sh
 	if s == stopped || s == sharding.Meta {
 		return s == stopped && index >= stop
 	}
-	return c.leftOut(c.shards[s].parent, c.shards[s].born, stopped, stop)
+	return c.leftOut(c.shards[s].parent, c.shards[s].splitIndex, stopped, stop)
 }
 
 // wantStopped builds the new cluster, and checks that it lacks exactly the writes that a stop leaves out.
@@ -154,7 +154,7 @@ func TestSimRecoveryStops(t *testing.T) {
 		}
 		s := c.shards[1+r.IntN(len(c.shards)-1)]
 		c.write(s.number, s.voters...)
-		stop := max(s.born+1+r.Uint64N(uint64(len(s.log))), 2)
+		stop := max(s.splitIndex+1+r.Uint64N(uint64(len(s.log))), 2)
 		c.crash(r.IntN(2) == 0)
 		p, err := examineUpTo(t, c.dirs(n1, n2, n3, len(c.nodes)-1)[:len(c.nodes)], s.number, stop)
 		if err != nil && strings.Contains(err.Error(), "has already applied that entry") {

@@ -187,7 +187,7 @@ func TestABatchThatMaySucceedLaterIsSentAgain(t *testing.T) {
 	}
 }
 
-func TestInsistingEndsWithTheProgram(t *testing.T) {
+func TestRetryingEndsWithTheProgram(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		calls := 0

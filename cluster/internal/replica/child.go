@@ -34,7 +34,7 @@ import (
 //
 // Any other voter may skip the entry, because it gets a later state of the parent in a snapshot, or because the
 // parent moves away from it. The child may need its vote before it can send it a state. So that voter begins
-// like a founder, but with an empty configuration as its first entry (skippedBirth):
+// like a founder, but with an empty configuration as its first entry (skippedSplit):
 //
 //   - It may vote, because it has never acknowledged an entry of the child.
 //   - It cannot stand for election, because it knows no voters. So each candidate has the child's state.
@@ -47,7 +47,7 @@ const firstElection = 2
 // the machine may have advanced.
 func (s *Set) watchChildren(r *Replica) {
 	if known := int64(len(r.data.Children())); r.children.Swap(known) != known {
-		s.births.Go(func() { s.openChildren(r) })
+		s.openers.Go(func() { s.openChildren(r) })
 	}
 }
 
@@ -100,9 +100,9 @@ func (s *Set) hasChild(c *fsm.Child) (bool, error) {
 	return status == datadir.VotingFull && s.isAmong(c.Servers), err
 }
 
-// bear makes the state with which a child began on this node the snapshot of its replica, unless the
-// replica has run before. It reports whether it has done so.
-func (s *Set) bear(g *sharding.Group) (born bool, err error) {
+// bootstrapChild makes the state with which a child began on this node the snapshot of its replica,
+// unless the replica has run before. It reports whether it has done so.
+func (s *Set) bootstrapChild(g *sharding.Group) (did bool, err error) {
 	if g.Parent == sharding.Meta {
 		return false, nil
 	}
@@ -134,10 +134,10 @@ func (s *Set) bear(g *sharding.Group) (born bool, err error) {
 	return true, nil
 }
 
-// skippedBirth reports whether this server is a first voter of a child, and has never run it. The map doesn't say who
-// the first voters were. But a server that got the child by a move has run it, and one that replaces a lost server
-// is no voter of the parent yet.
-func (s *Set) skippedBirth(g *sharding.Group) (bool, error) {
+// skippedSplit reports whether this server is a first voter of a child, and has never run it. The
+// map doesn't say who the first voters were. But a server that got the child by a move has run it,
+// and one that replaces a lost server is no voter of the parent yet.
+func (s *Set) skippedSplit(g *sharding.Group) (bool, error) {
 	if g.Born == 0 || !slices.Contains(g.Replicas, s.cfg.Peers.Self().Name) {
 		return false, nil
 	}
@@ -154,14 +154,14 @@ func (s *Set) skippedBirth(g *sharding.Group) (bool, error) {
 			status, err := datadir.ReadVotingStatus(votes)
 			return status == datadir.VotingFull, err
 		}
-		g = s.cfg.Peers.Map().Group(g.Parent) // it may have missed the parent's birth, too
+		g = s.cfg.Peers.Map().Group(g.Parent) // it may have missed the parent's creation, too
 	}
 	return false, nil
 }
 
-// firstCandidate is the stable store of the newborn replica for which all others have voted in advance.
+// firstCandidate is the stable store of the new replica for which all others have voted in advance.
 // Raft only stands for the term after its current one, so it starts one term below the stored one. It
-// does so once: after a restart the replica is no newborn, and never stands for that term again.
+// does so once: after a restart the replica is not new, and never stands for that term again.
 type firstCandidate struct{ *raftlog.ShardVotes }
 
 // GetUint64 returns a number. Raft reads its current term only when it starts.
@@ -182,7 +182,7 @@ func (v firstCandidate) SetUint64(key []byte, value uint64) error {
 
 // stableStore returns the store of terms and votes for a start of Raft.
 func (r *Replica) stableStore() raft.StableStore {
-	if !r.newborn || r.snapshots.Note().Config.Servers[0].ID != r.self {
+	if !r.newChild || r.snapshots.Note().Config.Servers[0].ID != r.self {
 		return r.votes
 	}
 	if term, err := r.votes.GetUint64(datadir.CurrentTerm); err == nil && term == firstElection { // it was preset

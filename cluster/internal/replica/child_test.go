@@ -63,12 +63,12 @@ func TestChildrenSurviveWithoutAFlush(t *testing.T) {
 		c.underWrites(func() {
 			c.split()
 			time.Sleep(200 * time.Millisecond)
-			born := c.beginChild(childShard)
+			splitIndex := c.beginChild(childShard)
 			time.Sleep(200 * time.Millisecond)
 			for range 3 { // the second replay is flushed
 				c.crash(c.all()...)
 			}
-			c.publishChild(childShard, born)
+			c.publishChild(childShard, splitIndex)
 		})
 		if got := replays.Load(); got != 6 {
 			t.Errorf("got %d replays, want 2 on each node", got)
@@ -121,7 +121,7 @@ func TestAChildSurvivesItsParentsLog(t *testing.T) {
 }
 
 // A node opens a child as a newcomer, because its map has no parent there any more, just when the parent's replica
-// applies the split. The child must be either born or a newcomer without a state.
+// applies the split. The child must be either bootstrapped or a newcomer without a state.
 func TestAChildIsOpenedWhileItsParentSplits(t *testing.T) {
 	inSim(t, func(t *testing.T, c *simCluster) {
 		leader, followers := c.others()
