@@ -39,7 +39,7 @@ func (n *Node) run() {
 		err = n.openMeta(first)
 	}
 	if err == nil {
-		err = n.makeRoomToStart()
+		err = n.recovery.begin()
 	}
 	if err != nil {
 		if n.ctx.Err() == nil {
@@ -147,9 +147,7 @@ func (n *Node) maintain() error {
 		return err
 	}
 	n.leadership.TransferLeadership(n.ctx)
-	if err := n.relieveDisk(); err != nil {
-		return err
-	}
+	n.recovery.runTask()
 	if n.surplus && n.peers.Map() != nil {
 		return n.dropSurplusReplicas()
 	}

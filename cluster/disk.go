@@ -21,8 +21,8 @@ import (
 // what it no longer needs.
 const startBytes = 4 << 20
 
-// errExcused is why a node with an exhausted disk refuses entries, snapshots and writes.
-var errExcused = fmt.Errorf("its disk is exhausted: %w", fsm.ErrNoRoom)
+// errPaused is why a node with an exhausted disk refuses entries, snapshots and writes.
+var errPaused = fmt.Errorf("its disk is exhausted: %w", fsm.ErrNoRoom)
 
 // openDisk measures the disk, and adapts the default sizes to a small one. What the journal and the write
 // buffers hold must fit into its margin.
@@ -42,7 +42,7 @@ func (n *Node) openDisk() (err error) {
 		}
 	}
 	n.margin = max(space.Margin(n.disk.Status().Size, n.cfg.DiskReserveBytes), MinDiskReserveBytes/2)
-	n.startsCramped = n.freeDisk() < n.margin/crampedShare
+	n.recovery = n.newDiskRecovery()
 	if n.explicit.JournalBytes == 0 {
 		n.cfg.JournalBytes = min(n.cfg.JournalBytes, n.margin/2)
 	}
@@ -52,13 +52,10 @@ func (n *Node) openDisk() (err error) {
 	return nil
 }
 
-// keepDisk starts the goroutines that measure the disk and free its space. They do not wait for the cluster.
+// keepDisk starts the goroutines that measure the disk and truncate the journal. They do not wait for the cluster.
 func (n *Node) keepDisk() {
 	n.control.Go(func() { n.disk.Run(n.ctx, n.diskUse) })
 	n.background(n.disks.Run, n.replicas.Compact)
-	if !n.startsCramped { // see makeRoomToStart
-		n.background(n.reclaim)
-	}
 }
 
 // committed measures a record of the journal.
@@ -108,14 +105,14 @@ func (n *Node) voters(s sharding.Shard) func() []sharding.NodeID {
 	}
 }
 
-// excused returns errExcused if this node should leave a shard to its other replicas. The meta group is
+// paused returns errPaused if this node should leave a shard to its other replicas. The meta group is
 // small, and always continues.
-func (n *Node) excused(s sharding.Shard) error {
+func (n *Node) paused(s sharding.Shard) error {
 	if s == sharding.Meta || !n.disks.Exhausted(n.self.Name) {
 		return nil
 	}
-	if m := n.peers.Map(); m != nil && n.disks.Excused(n.voters(s)(), m.Group(s)) {
-		return errExcused
+	if m := n.peers.Map(); m != nil && n.disks.ShouldPause(n.voters(s)(), m.Group(s)) {
+		return errPaused
 	}
 	return nil
 }
@@ -123,7 +120,7 @@ func (n *Node) excused(s sharding.Shard) error {
 // checkRoom returns why a shard that this node leads must not get these commands, or nil.
 func (n *Node) checkRoom(s sharding.Shard, commands [][]byte) error {
 	err := n.disks.CheckRoom(n.voters(s))
-	if err == nil && n.excused(s) != nil {
+	if err == nil && n.paused(s) != nil {
 		err = n.handingOver()
 	}
 	if err != nil && slices.ContainsFunc(commands, kv.AddsData) {
@@ -145,12 +142,12 @@ func (n *Node) checkWrite(s sharding.Shard, commands [][]byte) error {
 
 // checkCopies returns why a shard that this node leads must not write so many bytes for new TTLs, or nil.
 func (n *Node) checkCopies(s sharding.Shard, bytes int64) error {
-	if n.excused(s) != nil {
+	if n.paused(s) != nil {
 		return n.handingOver()
 	}
 	return n.disks.CheckCopies(n.voters(s), bytes)
 }
 
 func (n *Node) handingOver() error {
-	return fmt.Errorf("%w: node %s is handing the shard over: %w", kv.ErrUnavailable, n.self.Name, errExcused)
+	return fmt.Errorf("%w: node %s is handing the shard over: %w", kv.ErrUnavailable, n.self.Name, errPaused)
 }

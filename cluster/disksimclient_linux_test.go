@@ -356,7 +356,7 @@ func (x *diskSim) describe() string {
 		for i := range x.m.Groups {
 			if r := n.replicas.Get(x.m.Groups[i].Shard); r != nil {
 				s := r.Status()
-				fmt.Fprintf(&text, "  shard %d: %s, applied %d, newcomer %t, cramped %t\n", s.Shard, s.Role, s.Applied, r.Newcomer(), r.Cramped())
+				fmt.Fprintf(&text, "  shard %d: %s, applied %d, newcomer %t, snapshot too large %t\n", s.Shard, s.Role, s.Applied, r.Newcomer(), r.SnapshotTooLarge())
 			}
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim"
@@ -59,9 +60,11 @@ func TestAnExhaustedNodeRecoversAfterDeletions(t *testing.T) {
 			x.fill()
 			time.Sleep(time.Minute)
 			n := x.nodes[0].node.Load()
-			// Depending on when it stopped, its disk is now exhausted, or only too full for the snapshots that it needs.
+			if files := n.store.DiskUse().Files; n.disk.Status().State != coordinator.DiskExhausted || files < simRoom/2 {
+				t.Fatalf("n1 should be exhausted, and keep its replicas while newer ones would not fit\n%s", x.describe())
+			}
 			for _, g := range x.m.Groups {
-				if r := n.replicas.Get(g.Shard); !n.lacksRoom(r) || r.Newcomer() || r.Status().Applied == 0 {
+				if r := n.replicas.Get(g.Shard); !n.condition(r).InTrouble() || r.Newcomer() || r.Status().Applied == 0 {
 					t.Fatalf("n1 should have no room to catch up, and keep its replicas while newer ones would not fit\n%s", x.describe())
 				}
 			}
@@ -72,7 +75,7 @@ func TestAnExhaustedNodeRecoversAfterDeletions(t *testing.T) {
 	})
 }
 
-// A replica flushes its store before it installs a snapshot, and a flush without room stops the node.
+// A replica flushes its store before it installs a snapshot, so the snapshot must leave room for that.
 func TestASnapshotLeavesRoomForAFlush(t *testing.T) {
 	testkit.Slow(t)
 	testkit.SkipIfShort(t)

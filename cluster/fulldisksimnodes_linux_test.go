@@ -114,6 +114,7 @@ func (d *simDisk) start() {
 	}
 	d.node.Store(n)
 	n.keepDisk()
+	testkit.Must(t, n.recovery.begin())
 	testkit.Must(t, n.replicas.OpenPlaced(d.c.m))
 	n.background(n.replicas.Sweep, func(ctx context.Context) {
 		for range wait.Every(ctx, controlTick) {
@@ -165,7 +166,7 @@ func (d *simDisk) build(n *Node) (err error) {
 		Catalogue: n.catalog, Store: n.store, Logs: n.logs, Votes: n.votes, JournalBytes: n.cfg.JournalBytes, Writes: &n.writes, Free: n.freeDisk,
 		Net: raftnet.Config{
 			Self: raft.ServerAddress(n.self.Server), Sender: d, DialBulk: d.dialBulk,
-			Refuses: func(shard uint32) error { return n.excused(sharding.Shard(shard)) },
+			Refuses: func(shard uint32) error { return n.paused(sharding.Shard(shard)) },
 		},
 		Peers: n.peers, Confirmer: n.confirm, Founded: func() *datadir.Founding { return d.c.first }, MetaApplied: func() {},
 		FormatVersion: func() int { return kv.NewestVersion }, Supports: func(int) error { return nil }, Fatal: n.failDisk, Logger: n.cfg.Logger,
@@ -175,7 +176,7 @@ func (d *simDisk) build(n *Node) (err error) {
 	}
 	n.closers = append(n.closers, withoutError(n.confirm.Close), n.replicas.Close)
 	n.leadership = leadership.New(leadership.Config{
-		Replicas: n.replicas, Peers: n.peers, Members: d, Logger: n.cfg.Logger, Exhausted: n.disks.Exhausted, Excused: n.excused,
+		Replicas: n.replicas, Peers: n.peers, Members: d, Logger: n.cfg.Logger, Exhausted: n.disks.Exhausted, Paused: n.paused,
 	})
 	return nil
 }

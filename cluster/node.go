@@ -39,15 +39,15 @@ type Node struct {
 	self     peer.Self
 
 	// Storage, from the lowest layer up.
-	dir           *datadir.Dir
-	disk          *space.Disk
-	margin        int64 // the free space that the stores are sized for
-	startsCramped bool  // the disk had too little space for compactions when the node was opened
-	processes     *datadir.Processes
-	logs          *raftlog.Log
-	votes         *raftlog.Votes
-	store         *fsm.Store
-	catalog       *fsm.Catalogue // the meta group's state machine
+	dir       *datadir.Dir
+	disk      *space.Disk
+	margin    int64 // the free space that the stores are sized for
+	recovery  *diskRecovery
+	processes *datadir.Processes
+	logs      *raftlog.Log
+	votes     *raftlog.Votes
+	store     *fsm.Store
+	catalog   *fsm.Catalogue // the meta group's state machine
 
 	// The packages that a node consists of; open.go connects them.
 	coord      *coordinator.Coordinator
@@ -75,7 +75,6 @@ type Node struct {
 
 	newMap       signal.Flag // set when the map may be newer than the control goroutine's
 	surplus      bool        // for the control goroutine only: there may be replicas to drop
-	nextRelief   time.Time   // for the control goroutine only: when relieveDisk acts; zero while no replica lacks room
 	caughtUpOnce atomic.Bool // all replicas have caught up since the start; see Ready
 	broken       signal.Flag // raised when a write to disk has failed; only Close receives it
 

@@ -102,7 +102,7 @@ func (n *Node) openStores() (err error) {
 	n.store, err = fsm.Open(fsm.Config{
 		Dir: n.dir.Path(datadir.StoreDir), CacheBytes: n.cfg.CacheBytes, ValueCacheBytes: n.cfg.ValueCacheBytes,
 		WriteBufferBytes: n.cfg.WriteBufferBytes, EventBytes: n.cfg.EventBytes, WorkBytes: n.margin, UseDisk: n.disk.Use,
-		DiskLow: n.diskLow, Fatal: n.failDisk, Logger: n.cfg.Logger,
+		DiskLow: n.diskLow, Stopping: func() bool { return n.ctx.Err() != nil }, Fatal: n.failDisk, Logger: n.cfg.Logger,
 	})
 	if err != nil {
 		return err
@@ -143,7 +143,7 @@ func (n *Node) build() (err error) {
 		Free: n.freeDisk, CheckCopies: n.checkCopies,
 		Net: raftnet.Config{
 			Self: raft.ServerAddress(n.self.Server), Sender: network{n}, DialBulk: network{n}.DialBulk, Logger: n.cfg.Logger,
-			Refuses: func(shard uint32) error { return n.excused(sharding.Shard(shard)) },
+			Refuses: func(shard uint32) error { return n.paused(sharding.Shard(shard)) },
 		},
 		Peers: n.peers, Confirmer: n.confirm, Founded: n.dir.Founded, FormatVersion: n.dir.Version,
 		Supports:    checkFormat,
@@ -154,7 +154,7 @@ func (n *Node) build() (err error) {
 	}
 	n.closers = append(n.closers, n.replicas.Close)
 	n.leadership = leadership.New(leadership.Config{
-		Replicas: n.replicas, Peers: n.peers, Members: n.gossip, Logger: n.cfg.Logger, Exhausted: n.disks.Exhausted, Excused: n.excused,
+		Replicas: n.replicas, Peers: n.peers, Members: n.gossip, Logger: n.cfg.Logger, Exhausted: n.disks.Exhausted, Paused: n.paused,
 		Gone: func(ctx context.Context, node string) bool { return n.trans.Gone(ctx, node) },
 	})
 	n.requests = n.newRequests()

@@ -2,12 +2,8 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"time"
 
-	"golang.org/x/time/rate"
-
-	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/internal/wait"
 )
@@ -22,11 +18,6 @@ const (
 	sampleEvery = 500 * time.Millisecond
 	// tendPause lets many deleted buckets share one pass over the value cache.
 	tendPause = time.Second
-	// reclaimEvery is how often the node looks for deleted data whose space it can free.
-	reclaimEvery = 5 * time.Second
-	// reclaimPause is how many times as long as that took it pauses afterwards. On a low disk, noted deletions
-	// do not wait.
-	reclaimPause = 4
 )
 
 // buildIndexes builds the indexes of this node's replicas until ctx ends.
@@ -85,54 +76,4 @@ func (n *Node) tendCache(ctx context.Context) {
 			return
 		}
 	}
-}
-
-// reclaim frees the disk space of deleted data until ctx ends.
-func (n *Node) reclaim(ctx context.Context) {
-	var nextReclaim, nextCompaction time.Time
-	warnings := rate.Sometimes{Interval: time.Minute}
-	for ; ctx.Err() == nil; wait.For(ctx, reclaimEvery) {
-		var err error
-		if n.disk.Status().State.Full() {
-			n.logs.SignalIfOverLimit()
-		}
-		if n.disk.Status().State.Full() && !time.Now().Before(nextCompaction) {
-			nextCompaction, err = n.compactStore(ctx)
-		}
-		if err == nil && (n.diskLow() || !time.Now().Before(nextReclaim)) {
-			nextReclaim, err = n.reclaimDeleted(ctx)
-		}
-		// An interrupted transfer keeps old tables for minutes, and compactions on a low disk wait for it.
-		if errors.Is(err, fsm.ErrNoRoom) {
-			err = errors.Join(err, n.replicas.EndInterruptedTransfers())
-		}
-		if err != nil && ctx.Err() == nil {
-			warnings.Do(func() { n.cfg.Logger.Warn("the space of deleted data is not free yet", "because", err) })
-		}
-	}
-}
-
-// reclaimDeleted compacts where the store has noted deletions, and returns when that is due again.
-func (n *Node) reclaimDeleted(ctx context.Context) (next time.Time, err error) {
-	began, wasLow := time.Now(), n.diskLow()
-	freed, err := n.store.Reclaim(ctx)
-	if err != nil || freed == 0 {
-		return began, err
-	}
-	took := time.Since(began)
-	n.cfg.Logger.Info("freed the space of deleted data", "bytes", freed, "took", took.Round(time.Millisecond))
-	if wasLow { // the deletions that were meant to relieve the disk may have continued meanwhile
-		return began, nil
-	}
-	return time.Now().Add(reclaimPause * took), nil
-}
-
-// compactStore compacts the whole store, and returns when that is due again. The store's notes miss overwritten
-// values and what was deleted before a restart, and a full disk needs that space, too.
-func (n *Node) compactStore(ctx context.Context) (next time.Time, err error) {
-	began := time.Now()
-	if err := n.store.CompactAll(ctx); err != nil {
-		return began, err
-	}
-	return time.Now().Add(reclaimPause * time.Since(began)), nil
 }

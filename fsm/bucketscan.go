@@ -43,7 +43,7 @@ type bucketScan struct {
 }
 
 // SamplesDue receives a value when a shard has lost its samples. Deletions can also make SampleBuckets due.
-func (s *Store) SamplesDue() <-chan struct{} { return s.samplesDue }
+func (s *Store) SamplesDue() <-chan struct{} { return s.due.samples }
 
 // SampleBuckets takes one short step towards good estimates of the buckets' sizes, and returns false if there was nothing
 // to do. Thin samples come first; the search for rare large values takes much longer. The caller sets the pace.

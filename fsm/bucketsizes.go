@@ -51,7 +51,7 @@ func (d *Data) resetSamples() {
 	s.due = make(map[uint64]struct{})
 	s.listed = false
 	s.widened = false
-	d.store.samplesDue.Raise()
+	d.store.due.samples.Raise()
 }
 
 // size returns how many pairs the shard's sample of a bucket should have. The caller holds mu.

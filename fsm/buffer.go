@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -43,6 +42,26 @@ const (
 	// moveAt is how full, in eighths, a shard's buffer is when its rows start to move.
 	moveAt = 7
 )
+
+// bufferLimits bounds the memory that moves and copies of all write buffers take.
+type bufferLimits struct {
+	draining  sync.Mutex    // held during a background move; taken before writeBuffer.turn
+	largeMove chan struct{} // holds one token from the start of a large move until it is flushed
+	moves     atomic.Uint64 // how often a shard's rows were moved to Pebble
+	copied    atomic.Int64  // bytes that open scans have copied
+	maxCopied int64
+}
+
+// reserveCopy reserves memory for a copy of a write buffer, if there is enough.
+func (l *bufferLimits) reserveCopy(bytes int) bool {
+	if l.copied.Add(int64(bytes)) <= l.maxCopied {
+		return true
+	}
+	l.releaseCopy(bytes)
+	return false
+}
+
+func (l *bufferLimits) releaseCopy(bytes int) { l.copied.Add(-int64(bytes)) }
 
 // writeBuffer is the write buffer of one shard.
 type writeBuffer struct {
@@ -94,12 +113,6 @@ func (s *Store) buffered() (bytes uint64) {
 		d.buffer.mu.RUnlock()
 	}
 	return bytes
-}
-
-func (s *Store) machinesOfData() []*Data {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Collect(maps.Values(s.data))
 }
 
 // bufferShare returns how large the buffer of one shard may be: an equal share of the total.
@@ -159,7 +172,7 @@ func (d *Data) putBuffered(b *rowBatch) {
 func (d *Data) putDirectly(b *rowBatch) error {
 	var deleted [][]byte
 	for _, r := range b.rows {
-		d.store.largeBlock.note(len(r.Value))
+		d.store.readLimit.largeBlock.note(len(r.Value))
 		if isPairDeletion(r.Key, r.Value) {
 			deleted = append(deleted, r.Key)
 		}
@@ -221,8 +234,8 @@ func (d *Data) drainInBackground() {
 			return
 		}
 		defer d.store.release()
-		d.store.drainingSoon.Lock()
-		defer d.store.drainingSoon.Unlock()
+		d.store.buffers.draining.Lock()
+		defer d.store.buffers.draining.Unlock()
 		if d.shouldDrain() { // not moved meanwhile
 			_ = d.drain() // an error has already stopped the store
 		}
@@ -267,7 +280,7 @@ func (d *Data) drainInTurn() error {
 	w.moving = nil
 	w.epoch++
 	w.mu.Unlock()
-	d.store.moves.Add(1)
+	d.store.buffers.moves.Add(1)
 	t.Release()
 	return nil
 }
@@ -277,7 +290,7 @@ func (d *Data) move(t *rowtable.Table) error {
 	s.reads.AwaitOld()
 	large := t.PebbleSize() >= largeBatchBytes
 	if large {
-		s.largeMove <- struct{}{}
+		s.buffers.largeMove <- struct{}{}
 		defer s.endLargeMove()
 	}
 	b := s.db.NewBatchWithSize(t.Size())
@@ -313,7 +326,7 @@ func (s *Store) endLargeMove() {
 		case <-s.failed.Done():
 		}
 		s.blocks.Reclaim()
-		<-s.largeMove
+		<-s.buffers.largeMove
 	})
 }
 

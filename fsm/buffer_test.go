@@ -160,8 +160,8 @@ func TestLargeMoves(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s.largeMove <- struct{}{} // once the second one is flushed
-	<-s.largeMove
+	s.buffers.largeMove <- struct{}{} // once the second one is flushed
+	<-s.buffers.largeMove
 	if s.blocks.Lent() {
 		t.Error("the block cache has kept the room of a large move")
 	}

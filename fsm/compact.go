@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -51,8 +52,8 @@ func (s *Store) CompactAll(ctx context.Context) error {
 	if err := s.compactUpperLevels(ctx); err != nil {
 		return err
 	}
-	s.compacting.Add(1)
-	defer s.endCompacting()
+	s.compactions.manual.Add(1)
+	defer s.endManualCompaction()
 	return s.rewriteParts(ctx) // those that cuts, restores and drops have left beside their ranges
 }
 
@@ -97,7 +98,7 @@ func (s *Store) compact(ctx context.Context, r pebble.KeyRange) error {
 		return err
 	}
 	upper := slices.Concat(levels[:len(levels)-1]...)
-	if err := s.compactSteps(ctx, r, false); err != nil || len(upper) == 0 || !s.cramped() {
+	if err := s.compactSteps(ctx, r, false); err != nil || len(upper) == 0 || !s.compactions.lackRoom() {
 		return err
 	}
 	// A table that was cut keeps its file until the parts outside the range are compacted, too.
@@ -117,8 +118,8 @@ func (s *Store) compactSteps(ctx context.Context, r pebble.KeyRange, alwaysCut b
 	if err != nil {
 		return err
 	}
-	s.compacting.Add(1)
-	defer s.endCompacting()
+	s.compactions.manual.Add(1)
+	defer s.endManualCompaction()
 	start, before, skipped := r.Start, gapBefore(r.Start), error(nil)
 	for _, end := range ends {
 		if bytes.Compare(start, end) >= 0 {
@@ -127,9 +128,9 @@ func (s *Store) compactSteps(ctx context.Context, r pebble.KeyRange, alwaysCut b
 		if err := s.awaitViews(ctx); err != nil {
 			return err
 		}
-		after, cut := gapAfter(end), alwaysCut || s.cramped()
+		after, cut := gapAfter(end), alwaysCut || s.compactions.lackRoom()
 		if !cut {
-			err = s.db.Compact(ctx, start, end, false)
+			err = s.compactStep(ctx, start, end)
 		}
 		if cut || errors.Is(err, ErrNoRoom) {
 			err = s.cutAndCompact(ctx, pebble.KeyRange{Start: start, End: end}, before, after)
@@ -175,7 +176,7 @@ func (s *Store) stepEnds(r pebble.KeyRange) (ends [][]byte, err error) {
 // awaitViews waits while scans or streams are open on a low disk. They keep the old tables, so a step would only
 // use space.
 func (s *Store) awaitViews(ctx context.Context) error {
-	for waited := time.Duration(0); s.cfg.DiskLow() && s.hasViews(); waited += roomPoll {
+	for waited := time.Duration(0); s.cfg.DiskLow() && s.views.any(); waited += roomPoll {
 		if waited >= viewWait {
 			return fmt.Errorf("%w while a backup or a snapshot reads the store", ErrNoRoom)
 		}
@@ -191,7 +192,7 @@ func (s *Store) cutAndCompact(ctx context.Context, step pebble.KeyRange, before,
 	if err := errors.Join(s.cutTables(ctx, before), s.cutTables(ctx, after)); err != nil {
 		return err
 	}
-	if err := s.db.Compact(ctx, step.Start, step.End, false); err != nil {
+	if err := s.compactStep(ctx, step.Start, step.End); err != nil {
 		return err
 	}
 	return s.rewriteParts(ctx, pebble.WithKeyRangeFilter(step.Start, keyAfter(step.End)))
@@ -225,8 +226,8 @@ func (s *Store) rewriteBetween(ctx context.Context, before, after []byte) error 
 	if err := s.fs.MkdirAll(s.stagePath(), 0o755); err != nil {
 		return err
 	}
-	path := s.stagePath(fmt.Sprintf("gaps-%d.sst", s.gapTables.Add(1))) // after a crash, Open removes it
-	f, err := pebblefs.Chunked(s.fs, s.admitStep).Create(path, vfs.WriteCategoryUnspecified)
+	path := s.stagePath(fmt.Sprintf("gaps-%d.sst", s.compactions.gapTables.Add(1))) // after a crash, Open removes it
+	f, err := pebblefs.Chunked(s.fs, s.room.admitStep).Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
@@ -237,7 +238,7 @@ func (s *Store) rewriteBetween(ctx context.Context, before, after []byte) error 
 	if err := errors.Join(s.db.Ingest(ctx, []string{path}), context.Cause(s.failed)); err != nil { // see pebbleLog
 		return err
 	}
-	return s.db.Compact(ctx, before, after, false)
+	return s.compactStep(ctx, before, after)
 }
 
 // gapBefore returns the longest prefix of a key that is too short to be the key of any row.
@@ -275,6 +276,46 @@ func (s *Store) cutTables(ctx context.Context, gap []byte) error {
 	if err != nil || len(gap) == 0 || len(slices.Concat(levels[:len(levels)-1]...)) == 0 {
 		return err
 	}
-	s.admitManifest()
+	s.room.admitManifest()
 	return errors.Join(s.db.Excise(ctx, span), context.Cause(s.failed)) // see pebbleLog
+}
+
+// CompactUntilFree compacts the store until the disk has so many bytes free, nothing more can be freed, or ctx ends.
+// It ends open scans and streams.
+func (s *Store) CompactUntilFree(ctx context.Context, bytes int64) error {
+	if err := s.acquire(); err != nil {
+		return err
+	}
+	defer s.release()
+	ctx, cancel := s.untilClosed(ctx)
+	defer cancel()
+	s.compactUntilFree(ctx, bytes)
+	return nil
+}
+
+func (s *Store) compactUntilFree(ctx context.Context, bytes int64) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel()
+	watching.Go(func() {
+		defer cancel()
+		for s.room.free(assumePlenty) < bytes {
+			_ = s.views.endAll() // they keep the old tables, and their readers can start again
+			if !wait.For(ctx, roomPoll) {
+				return
+			}
+		}
+	})
+	for {
+		before := s.room.free(assumePlenty)
+		err := s.compactUpperLevels(ctx)
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		if s.room.free(assumePlenty) <= before { // otherwise the steps that had no room may have it now
+			s.cfg.Logger.Warn("a compaction could not free disk space", "error", err)
+			return
+		}
+	}
 }

@@ -122,7 +122,7 @@ func TestAStoreCompactsItsWayOut(t *testing.T) {
 				if err != nil || disk.used() > shards*values*valueBytes+1<<20 {
 					t.Errorf("the store has %d bytes, want about %d; error %v", disk.used(), shards*values*valueBytes, err)
 				}
-				if s.stepsOnly.Load() {
+				if s.compactions.suspended.Load() {
 					t.Error("Pebble's own compactions are still suspended")
 				}
 				if !slices.Equal(dump(t, s), want) {

@@ -36,13 +36,17 @@ type Config struct {
 	UseDisk func(bytes int64) (hasRoom bool)
 	// DiskLow reports whether free space is short; see Reclaim. nil means never.
 	DiskLow func() bool
+	// Stopping reports whether the owner is shutting down. A flush without room is then fatal,
+	// because its callers would keep the owner from calling Close. nil means never.
+	Stopping func() bool
 	// ReadOnly opens an existing store without changing anything in it, not even what Open would
 	// clean up. Nothing may be applied, staged or flushed. The caller keeps other processes out.
 	ReadOnly bool
 
 	// Fatal is called once: with the first background or write error of Pebble, or when the disk
 	// hangs, which means that an operation takes more than 10 s, or when writes have waited that long
-	// for a compaction without room. If it is nil, the store panics.
+	// for a compaction without room. A flush may lack room for 2 minutes. If Fatal is nil, the store
+	// panics.
 	// The process must stop, because applied entries may never become durable. Fatal may be called
 	// under Pebble's locks and must not call the store. If Fatal returns, the store refuses all
 	// further work; a call in progress may then wait for Pebble forever, and Close for that call.
@@ -75,6 +79,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.DiskLow == nil {
 		c.DiskLow = func() bool { return false }
+	}
+	if c.Stopping == nil {
+		c.Stopping = func() bool { return false }
 	}
 	if c.Fatal == nil {
 		c.Fatal = func(err error) { panic(err) }

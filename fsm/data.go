@@ -114,7 +114,7 @@ func (d *Data) load() error {
 	d.replacing.Store(false)
 	d.endBypass(d.cached.Clear)
 	d.cold.Store(true)
-	d.store.cacheDue.Raise()
+	d.store.due.cache.Raise()
 	d.reviewIndexes()
 	d.resetSamples()
 	d.publishPosition()

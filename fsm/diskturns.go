@@ -46,10 +46,20 @@ const (
 // turns and try again.
 var errNoTurn = errors.New("the disk is busy")
 
+// readLimiter has the turns of a store, and the estimates of how many a read needs.
+type readLimiter struct {
+	turns      *semaphore.Weighted
+	listings   *semaphore.Weighted // see listingTurns; acquired before turns
+	largeBlock largeBlock
+	largeRows  [largeRowBuckets]largeRow
+}
+
 // largeRow is the size of the largest row that reads of a bucket have seen recently.
 type largeRow struct{ atomic.Int64 }
 
-func (r *partRead) largeRow() *largeRow { return &r.Data.store.largeRows[r.bucket%largeRowBuckets] }
+func (r *partRead) largeRow() *largeRow {
+	return &r.Data.store.readLimit.largeRows[r.bucket%largeRowBuckets]
+}
 
 func (l *largeRow) note(bytes int) {
 	if int64(bytes) > l.Load() {
@@ -87,22 +97,22 @@ func (l *largeBlock) turns() int64 {
 }
 
 // seekTurns returns the turns of a goroutine that reads small rows.
-func (s *Store) seekTurns() int64 { return min(s.largeBlock.turns(), diskTurns/minReaders) }
+func (l *readLimiter) seekTurns() int64 { return min(l.largeBlock.turns(), diskTurns/minReaders) }
 
 // listTurns returns the turns of a listing, which loads a block of every layer.
-func (s *Store) listTurns() int64 {
-	return min(typicalVersions*s.largeBlock.turns(), listingTurns)
+func (l *readLimiter) listTurns() int64 {
+	return min(typicalVersions*l.largeBlock.turns(), listingTurns)
 }
 
 // turnsWanted returns the turns of a read that copies so many bytes from memory.
 func (r *partRead) turnsWanted(copied int) int64 {
 	bytes := int64(copied) + typicalVersions*r.largeRow().Load()
-	return min(max(1+bytes/turnBytes, r.Data.store.seekTurns()), diskTurns)
+	return min(max(1+bytes/turnBytes, r.Data.store.readLimit.seekTurns()), diskTurns)
 }
 
 // awaitTurns waits for turns. The caller must hold none, or two reads could wait for each other.
 func (d *Data) awaitTurns(ctx context.Context, turns int64) error {
-	return d.awaitTurnsOf(ctx, d.store.diskTurns, turns)
+	return d.awaitTurnsOf(ctx, d.store.readLimit.turns, turns)
 }
 
 func (d *Data) awaitTurnsOf(ctx context.Context, limit *semaphore.Weighted, turns int64) error {

@@ -73,7 +73,7 @@
 // (touched.go). Replicas refuse nothing for its size, so they agree with those of other versions. If an older
 // leader has committed a larger change, it takes more time, but no more memory, and on a full disk no more space.
 //
-// An entry that stops the store anyway is named in the error (culprit.go).
+// An entry that stops the store anyway is named in the error (applytrace.go).
 //
 // # One write
 //
@@ -140,9 +140,10 @@
 // store and is valid only during the visit. Streams and scans belong to their callers, who close
 // them; closing the store ends those that are still open.
 //
-// Locks are taken in this order: Store.gate, view.mu or staging.mu, Store.mu, Store.drainingSoon,
-// writeBuffer.turn, Store.largeMove, writeBuffer.mu, the value cache's locks, Data.ingesting, Store.rewriting,
-// Store.copying. Nobody waits for Store.diskTurns with any of them except the gate.
+// Locks are taken in this order: lifecycle.gate, view.mu or staging.mu, registry.mu,
+// bufferLimits.draining, writeBuffer.turn, bufferLimits.largeMove, writeBuffer.mu, the value cache's
+// locks, Data.ingesting, copyBudget.rewriting, copyBudget.mu. Nobody waits for readLimiter.turns with
+// any of them except the gate.
 //
 // # Layout
 //
@@ -186,5 +187,5 @@
 //
 // Next to Pebble's files, the directory stage/<shard> has the staging of a shard: its rows in
 // tables 000000.sst, 000001.sst and so on. It survives a restart only up to its checkpoint (resume.go).
-// The format of a stream is in snapshot.go. The file APPLYING is described in culprit.go.
+// The format of a stream is in snapshot.go. The file APPLYING is described in applytrace.go.
 package fsm

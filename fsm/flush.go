@@ -3,10 +3,68 @@ package fsm
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/manykv/manykv/internal/group"
 )
 
+// flushTimeout is how long flushes may lack room before the store fails. Until one succeeds, Pebble
+// can neither drop a shard nor run a step that overlaps a memtable. A restart discards the
+// memtables, so it can free space that the running process cannot.
+const flushTimeout = 2 * time.Minute
+
+// flushState tracks the rows between Pebble's memtables and its tables.
+type flushState struct {
+	shared group.Group[struct{}, struct{}, struct{}] // lets callers share a flush
+
+	committed atomic.Int64 // bytes of the batches that Pebble has taken
+	flushed   atomic.Int64 // about how many of them are in tables
+	writing   atomic.Int64 // bytes that the running flush has written
+
+	failed  timestamp // when a flush last lacked room
+	waiting timestamp // since when all flushes have lacked room
+}
+
+// pending returns about how many bytes of the memtables are not on disk yet.
+func (f *flushState) pending() int64 {
+	return max(f.committed.Load()-f.writing.Load()-f.flushed.Load(), 0)
+}
+
+// ended records the outcome of a flush.
+func (f *flushState) ended(err error) {
+	defer f.writing.Store(0)
+	if !isNoRoom(err) {
+		f.flushed.Add(f.writing.Load())
+		f.waiting.clear()
+		return
+	}
+	f.failed.set()
+	if !f.waiting.isSet() {
+		f.waiting.set()
+	}
+}
+
+// flushLackedRoom lets Pebble retry a flush: its rows are still in the memtables and in the journal.
+// The store fails instead if the wait would block its Open or a shutdown.
+func (s *Store) flushLackedRoom(err error) {
+	switch {
+	case !s.ready.Load(), s.done.Err() != nil, s.cfg.Stopping():
+		s.fatal(fmt.Errorf("flushing: %w", err))
+	case s.flushes.waiting.olderThan(flushTimeout):
+		s.fatal(fmt.Errorf("a flush has waited more than %v for disk space: %w", flushTimeout, err))
+	default:
+		s.background.Go(func() { // the caller holds Pebble's lock
+			if s.acquire() == nil {
+				defer s.release()
+				_ = s.views.endAll() // they keep old tables, and their readers can start again
+			}
+		})
+	}
+}
+
 // Flush makes everything applied before the call durable. One flush serves all shards, and all
-// callers that arrive before it begins.
+// callers that arrive before it begins. On a full disk it waits for room.
 func (s *Store) Flush() error {
 	if err := s.acquire(); err != nil {
 		return err
@@ -18,7 +76,7 @@ func (s *Store) Flush() error {
 // sharedFlush needs the gate. A caller that finds a flush running waits for the next one, because
 // the running one may have begun before the caller's rows were applied.
 func (s *Store) sharedFlush() error {
-	_, err := s.flushes.Do(context.Background(), struct{}{}, struct{}{}, 0) // ends when flush does
+	_, err := s.flushes.shared.Do(context.Background(), struct{}{}, struct{}{}, 0) // ends when flush does
 	return err
 }
 
@@ -33,14 +91,14 @@ func (s *Store) flush() error {
 
 // flushMemTables is flush without the write buffers.
 func (s *Store) flushMemTables() error {
-	committed := s.committed.Load()
+	committed := s.flushes.committed.Load()
 	flushed, err := s.db.AsyncFlush()
 	if err != nil {
 		return fmt.Errorf("fsm: flushing: %w", err)
 	}
 	select {
 	case <-flushed:
-		s.flushed.Store(committed)
+		s.flushes.flushed.Store(committed)
 		return nil
 	case <-s.failed.Done():
 		return context.Cause(s.failed)

@@ -23,12 +23,12 @@ const (
 )
 
 // IndexesDue receives a value when BuildIndexes may have something to do.
-func (s *Store) IndexesDue() <-chan struct{} { return s.indexesDue }
+func (s *Store) IndexesDue() <-chan struct{} { return s.due.indexes }
 
 // reviewIndexes makes BuildIndexes compare the shard's indexes with its ordered buckets and slots.
 func (d *Data) reviewIndexes() {
 	d.unreviewed.Store(true)
-	d.store.indexesDue.Raise()
+	d.store.due.indexes.Raise()
 }
 
 // BuildIndexes takes one short step towards a complete index for each ordered bucket of the open machines, and

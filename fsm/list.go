@@ -88,15 +88,15 @@ func (d *Data) List(ctx context.Context, l *Listing) (found Page, err error) {
 	if err := d.drain(); err != nil {
 		return Page{}, err
 	}
-	turns := d.store.listTurns()
-	if err := d.awaitTurnsOf(ctx, d.store.listings, turns); err != nil {
+	turns := d.store.readLimit.listTurns()
+	if err := d.awaitTurnsOf(ctx, d.store.readLimit.listings, turns); err != nil {
 		return Page{}, err
 	}
-	defer d.store.listings.Release(turns)
+	defer d.store.readLimit.listings.Release(turns)
 	if err := d.awaitTurns(ctx, turns); err != nil {
 		return Page{}, err
 	}
-	defer d.store.diskTurns.Release(turns)
+	defer d.store.readLimit.turns.Release(turns)
 	it, a, err := d.iterate(nil)
 	if err != nil {
 		return Page{}, err

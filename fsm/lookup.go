@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/binary"
 	"slices"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -84,15 +85,21 @@ func (d *Data) currentRow(b *rowBatch, at []byte, needsValue bool) (row []byte, 
 
 // lookupPair is pebblerow.Lookup for a pair.
 func (s *Store) lookupPair(from pebble.Reader, at []byte, visit func(row []byte) error) error {
-	return pebblerow.Lookup(from, at, s.filterCredit(spaceBucketOf(at).bucket), visit)
+	return pebblerow.Lookup(from, at, s.filters.credit(spaceBucketOf(at).bucket), visit)
 }
 
-// filterCredit returns the credit for lookups in a bucket, or nil if all lookups use the filters.
-func (s *Store) filterCredit(bucket uint64) *pebblerow.FilterCredit {
-	if s.filtersFit.Load() {
+// filterUse decides which lookups read Bloom filters.
+type filterUse struct {
+	fit     atomic.Bool // the filters of all tables fit into the block cache
+	credits [largeRowBuckets]pebblerow.FilterCredit
+}
+
+// credit returns the credit for lookups in a bucket, or nil if all lookups use the filters.
+func (f *filterUse) credit(bucket uint64) *pebblerow.FilterCredit {
+	if f.fit.Load() {
 		return nil
 	}
-	return &s.credits[bucket%largeRowBuckets]
+	return &f.credits[bucket%largeRowBuckets]
 }
 
 // reviewFilters finds out whether the filters of all tables fit into the block cache.
@@ -108,6 +115,6 @@ func (s *Store) reviewFilters() error {
 			rows += level[i].TableStats.NumEntries
 		}
 	}
-	s.filtersFit.Store(rows*filterBits/8 <= uint64(s.cfg.CacheBytes/filterShare))
+	s.filters.fit.Store(rows*filterBits/8 <= uint64(s.cfg.CacheBytes/filterShare))
 	return err
 }

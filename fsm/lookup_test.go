@@ -28,7 +28,7 @@ func withUncachedShard(t *testing.T, filtersFit bool, test func(t *testing.T, u 
 		s := openWith(t, pebblefs.Timed(vfs.NewMem(), disk), Config{ValueCacheBytes: 1})
 		defer closeStore(t, s)
 		defer s.blocks.Reserve(int(s.blocks.MaxSize()))()
-		s.filtersFit.Store(filtersFit)
+		s.filters.fit.Store(filtersFit)
 		u.Data = leading(t, s, 1)
 		test(t, u)
 	})

@@ -80,7 +80,7 @@ type machine struct {
 	rec     record      // only for the apply goroutine: ahead of progress while it fills a batch
 	dropped atomic.Bool // the shard's rows have been removed, and it may have a new machine
 
-	// These fields are only for the apply goroutine; see culprit.go.
+	// These fields are only for the apply goroutine; see applytrace.go.
 	entryIndex uint64    // the index of the entry that is being applied
 	entryKind  kv.Kind   // the kind of that entry
 	traceUntil time.Time // until when entries are recorded in the trace file; zero before the first one

@@ -69,7 +69,7 @@ func TestLargeBlocksLimitReadsOfSmallRows(t *testing.T) {
 			t.Errorf("%d reads at once after a large value, want %d", got, minReaders)
 		}
 		time.Sleep(largeBlockMemory)
-		if got := s.seekTurns(); got != 1 {
+		if got := s.readLimit.seekTurns(); got != 1 {
 			t.Errorf("a read takes %d turns a minute later, want 1", got)
 		}
 	})

@@ -32,10 +32,10 @@ type compactionPace struct {
 func (s *Store) paceCompaction() {
 	due, _ := s.cfg.topLevels()
 	small := due < layersL0 // the disk has no room for further layers
-	if small || s.liveOptions.Load() == nil || s.compacting.Load() > 0 || s.cfg.DiskLow() {
+	if small || !s.pebbleOpen.Load() || s.compactions.manual.Load() > 0 || s.cfg.DiskLow() {
 		return
 	}
-	p := &s.pace
+	p := &s.compactions.pace
 	p.mu.Lock()
 	now := time.Now()
 	if now.Sub(p.measured) > paceEvery {

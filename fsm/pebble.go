@@ -92,19 +92,20 @@ const (
 
 func (s *Store) options() *pebble.Options {
 	layers, baseBytes := s.cfg.topLevels()
+	fs := pebblefs.Chunked(pebblefs.SyncedManifest(pebblefs.Timed(s.fs, &s.readStats.disk)), s.admit)
 	o := &pebble.Options{
 		Cache:                       s.blocks.Cache,
 		ReadOnly:                    s.cfg.ReadOnly,
 		DisableConsistencyCheck:     s.cfg.ReadOnly, // see damaged
 		DisableWAL:                  true,
 		FormatMajorVersion:          storeFormat,
-		FS:                          pebblefs.Chunked(pebblefs.SyncedManifest(pebblefs.Timed(s.fs, &s.disk)), s.admit),
+		FS:                          pebblefs.BeforeTables(fs, s.backOff),
 		L0CompactionThreshold:       2 * layers, // Pebble compacts at half of it
 		LBaseMaxBytes:               baseBytes,
 		L0StopWritesThreshold:       stopL0,
 		MemTableSize:                memTableBytes,
 		MemTableStopWritesThreshold: max(memTables, 1+s.cfg.largestMove()/memTableBytes),
-		CompactionConcurrencyRange:  s.concurrency,
+		CompactionConcurrencyRange:  s.compactions.concurrency,
 		MaxOpenFiles:                openfiles.Current().Tables,
 		MaxManifestFileSize:         s.cfg.tableSize(manifestBytes),
 		Logger:                      pebbleLog{s.cfg.Logger, s.pebbleFailed},
@@ -136,41 +137,46 @@ func endOfSpace(start []byte) (_ pebble.SpanPolicy, end []byte, _ error) {
 func (s *Store) listener() *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError:  s.backgroundError,
-		TableStatsLoaded: func(pebble.TableStatsInfo) { s.cacheDue.Raise() }, // for reviewFilters
-		FlushEnd: func(pebble.FlushInfo) {
-			s.reads.Flushed()
-			s.steerCompactions()
+		TableStatsLoaded: func(pebble.TableStatsInfo) { s.due.cache.Raise() }, // for reviewFilters
+		FlushEnd: func(info pebble.FlushInfo) {
+			s.flushes.ended(info.Err)
+			if isNoRoom(info.Err) {
+				s.flushLackedRoom(info.Err)
+			} else {
+				s.reads.Flushed()
+			}
+			s.compactions.update()
 		},
 		CompactionBegin: func(pebble.CompactionInfo) {
-			s.stepping.Store(s.stepsOnly.Load())
-			s.admitManifest()
+			s.compactions.began()
+			s.room.admitManifest()
 		},
 		CompactionEnd: func(info pebble.CompactionInfo) {
-			if errors.Is(info.Err, ErrNoRoom) {
-				s.refusedAt.Store(new(time.Now()))
-			}
-			s.cacheDue.Raise()
-			s.steerCompactions()
+			s.compactions.ended(info.Err)
+			s.due.cache.Raise()
 		},
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			s.damaged(fmt.Errorf("%s is corrupt: %w", info.Path, info.Details))
 		},
 		WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
-			now := time.Now()
-			s.stalled.Store(&now)
+			s.compactions.stalled.set()
 			s.cfg.Logger.Warn("applying waits for Pebble", "reason", info.Reason)
 		},
-		WriteStallEnd: func() { s.stalled.Store(nil) },
+		WriteStallEnd: s.compactions.stalled.clear,
 	}
 }
 
-// backgroundError is fatal, except for a compaction that Restore or Drop cancelled, or that had no room:
-// Pebble reports that error and repeats the compaction. But if applying keeps waiting for one without room,
-// not even deletions can help.
+// backgroundError is fatal, except for work that had no room, or a compaction that Restore or Drop
+// cancelled: Pebble reports the error and tries again. But if applying keeps waiting for a
+// compaction without room, not even deletions can help.
 func (s *Store) backgroundError(err error) {
-	if errors.Is(err, ErrNoRoom) {
-		s.noRoom.Do(func() { s.cfg.Logger.Warn("compactions wait for free disk space") })
-		if since := s.stalled.Load(); since != nil && time.Since(*since) > s.cfg.hungDisk {
+	if isNoRoom(err) {
+		work, flushWaits := "compactions", s.flushes.waiting.isSet()
+		if flushWaits {
+			work = "flushes"
+		}
+		s.room.warnings.Do(func() { s.cfg.Logger.Warn(work + " wait for free disk space") })
+		if !flushWaits && s.compactions.stalled.olderThan(s.cfg.hungDisk) {
 			s.fatal(fmt.Errorf("writes have waited more than %v for a compaction: %w", s.cfg.hungDisk, err))
 		}
 		return
@@ -195,7 +201,6 @@ func (s *Store) openPebble(options *pebble.Options) (*pebble.DB, error) {
 		err error
 	}
 	opened := make(chan result)
-	s.opening.Store(true)
 	go func() {
 		db, err := pebble.Open(s.cfg.Dir, options)
 		select {
@@ -208,7 +213,6 @@ func (s *Store) openPebble(options *pebble.Options) (*pebble.DB, error) {
 	}()
 	select {
 	case r := <-opened:
-		s.opening.Store(false)
 		return r.db, r.err
 	case <-s.failed.Done():
 		return nil, context.Cause(s.failed)
@@ -219,7 +223,7 @@ func (s *Store) openPebble(options *pebble.Options) (*pebble.DB, error) {
 // goroutine, which might otherwise spin.
 func (s *Store) pebbleFailed(err error) {
 	s.damaged(err)
-	if s.opening.Load() && !s.cfg.ReadOnly {
+	if !s.pebbleOpen.Load() && !s.cfg.ReadOnly {
 		runtime.Goexit()
 	}
 }

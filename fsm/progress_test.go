@@ -10,8 +10,7 @@ import (
 // idle returns a machine without a store's files, which is all that Wait needs.
 func idle() *machine {
 	s := &Store{}
-	s.failed, s.fail = context.WithCancelCause(context.Background())
-	s.done, s.cancel = context.WithCancelCause(s.failed)
+	s.begin(nil)
 	m := &machine{store: s, shard: 1}
 	m.advance(Position{})
 	return m

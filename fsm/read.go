@@ -73,7 +73,7 @@ func (q *Read) Get(ctx context.Context, part int, visit Visit) error {
 		}
 		switch err := r.inMemory(func() error { return r.visitOrPin(visit) }); {
 		case errors.Is(err, errNoTurn):
-			d.store.diskTurns.Release(r.turns)
+			d.store.readLimit.turns.Release(r.turns)
 			r.turns = 0
 			if err := d.awaitTurns(ctx, r.wanted); err != nil {
 				return err
@@ -148,7 +148,7 @@ func (r *partRead) end() {
 		r.Data.store.reads.End(r.since)
 	}
 	if r.turns > 0 {
-		r.Data.store.diskTurns.Release(r.turns)
+		r.Data.store.readLimit.turns.Release(r.turns)
 	}
 	if len(r.rows) > pooledKeys || cap(r.copies) > pooledBytes {
 		return
@@ -240,9 +240,9 @@ func (r *partRead) visitOrPin(visit Visit) error {
 			return a.foreign(d.shard, slot)
 		}
 	}
-	d.store.valueHits.Add(uint64(len(r.rows) - len(r.unknown)))
+	d.store.readStats.hits.Add(uint64(len(r.rows) - len(r.unknown)))
 	if len(r.unknown) > 0 {
-		d.store.valueMisses.Add(uint64(len(r.unknown)))
+		d.store.readStats.misses.Add(uint64(len(r.unknown)))
 		return nil
 	}
 	for i, row := range r.rows {

@@ -72,8 +72,8 @@ func (r *partRead) appendUnknown(keys [][]byte) [][]byte {
 // limit. It stops after as many bytes as a read returns. The caller meets any errors itself.
 func (s *Store) prefetch(keys [][]byte, credit *pebblerow.FilterCredit, helpers int) {
 	slices.SortFunc(keys, func(a, b []byte) int { return bytes.Compare(b, a) }) // see fromPebble
-	s.disk.ReadingAhead.Add(1)
-	defer s.disk.ReadingAhead.Add(-1)
+	s.readStats.disk.ReadingAhead.Add(1)
+	defer s.readStats.disk.ReadingAhead.Add(-1)
 	var next, loaded atomic.Int64
 	work := func() {
 		it, err := pebblerow.NewCursor(credit, s.db.NewIter)
@@ -87,10 +87,10 @@ func (s *Store) prefetch(keys [][]byte, credit *pebblerow.FilterCredit, helpers 
 		}
 	}
 	var all sync.WaitGroup
-	started, turns := 0, s.seekTurns()
-	for ; started < min(helpers, maxAheadTurns/int(turns)) && s.diskTurns.TryAcquire(turns); started++ {
+	started, turns := 0, s.readLimit.seekTurns()
+	for ; started < min(helpers, maxAheadTurns/int(turns)) && s.readLimit.turns.TryAcquire(turns); started++ {
 		all.Go(func() {
-			defer s.diskTurns.Release(turns)
+			defer s.readLimit.turns.Release(turns)
 			work()
 		})
 	}

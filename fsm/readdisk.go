@@ -27,7 +27,7 @@ func (r *partRead) pin() (a *area, err error) {
 	}
 	d.ingesting.RUnlock()
 	if r.turns == 0 || int64(bytes) > r.turns*turnBytes {
-		if r.wanted > r.turns && !d.store.diskTurns.TryAcquire(r.wanted-r.turns) {
+		if r.wanted > r.turns && !d.store.readLimit.turns.TryAcquire(r.wanted-r.turns) {
 			return nil, errNoTurn
 		}
 		r.turns = max(r.turns, r.wanted)
@@ -40,7 +40,7 @@ func (r *partRead) pin() (a *area, err error) {
 	}
 	clear(r.rows[r.count:])
 	r.epoch = d.buffer.epoch
-	r.credit = d.store.filterCredit(r.bucket)
+	r.credit = d.store.filters.credit(r.bucket)
 	r.it, err = pebblerow.NewCursor(r.credit, func(options *pebble.IterOptions) (it *pebble.Iterator, err error) {
 		it, a, err = d.iterate(options)
 		return it, err
@@ -127,7 +127,7 @@ func (r *partRead) seek(q *Read, part, i int) ([]byte, error) {
 	if q.pace.shouldReadAhead() {
 		r.readAhead(q, part)
 	}
-	waits := &r.Data.store.disk.Waits
+	waits := &r.Data.store.readStats.disk.Waits
 	before := waits.Load()
 	row, err := r.it.Seek(r.diskKey(i))
 	if err == nil && row != nil && len(row) == 0 { // it would pass for a missing pair

@@ -120,7 +120,7 @@ func TestReadsOfTheDiskAreBounded(t *testing.T) {
 func TestListingsLeaveTurnsToReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, all, keys := coldShards(t, new(slowTables), 1, 20)
-		s.largeBlock.note(diskTurns * turnBytes) // a listing takes as many turns as it may
+		s.readLimit.largeBlock.note(diskTurns * turnBytes) // a listing takes as many turns as it may
 		count := &Listing{Bucket: 1, Count: true}
 		var listing sync.WaitGroup
 		defer listing.Wait()
@@ -174,7 +174,7 @@ func TestCloseEndsReadsThatWaitForATurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openOn(t, vfs.NewMem())
 		d := leading(t, s, 1)
-		s.diskTurns.TryAcquire(diskTurns)
+		s.readLimit.turns.TryAcquire(diskTurns)
 		failed := make(chan error)
 		go func() {
 			failed <- (&Read{Bucket: 1, Parts: []Part{{d, []string{"missing"}}}}).Get(t.Context(), 0, ignore)
@@ -200,7 +200,7 @@ func TestFiltersAreUsedOnlyIfTheyFit(t *testing.T) {
 			}
 			synctest.Wait()
 			tend(t, s)
-			if s.filtersFit.Load() != want {
+			if s.filters.fit.Load() != want {
 				t.Errorf("with %d pairs and room for the filters of 1000, they are used: %v", 600*(1+bucket), !want)
 			}
 		}

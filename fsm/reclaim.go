@@ -48,7 +48,7 @@ func (s *Store) Reclaim(ctx context.Context) (freed int64, err error) {
 	for _, place := range places {
 		if err := s.compact(ctx, place.rows()); err != nil { // its notes stay, and other places may need less room
 			failed = fmt.Errorf("fsm: freeing the space of deleted pairs: %w", err)
-			if s.hasViews() { // each place would wait for them
+			if s.views.any() { // each place would wait for them
 				break
 			}
 			continue
@@ -111,14 +111,4 @@ func (s *Store) reclaimTombstones(ctx context.Context, share int64) (freed int64
 		return 0, fmt.Errorf("fsm: freeing the space of deleted pairs: %w", err)
 	}
 	return freed, nil
-}
-
-// untilClosed returns a context that also ends with the store, because Close waits for calls in progress.
-func (s *Store) untilClosed(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(s.done, func() { cancel(context.Cause(s.done)) })
-	return ctx, func() {
-		stop()
-		cancel(nil)
-	}
 }

@@ -102,7 +102,7 @@ func (s *Store) replace(shard sharding.Shard, tables []string, rows pebble.KeyRa
 	if d != nil {
 		d.ingesting.Lock()
 	}
-	s.admitManifest()
+	s.room.admitManifest()
 	_, err := s.db.IngestAndExcise(context.Background(), tables, nil, nil, rows)
 	if d != nil {
 		if err == nil {
@@ -136,26 +136,6 @@ func (s *Store) reload(shard sharding.Shard) error {
 		return context.Cause(s.failed)
 	}
 	return nil
-}
-
-// machineOf returns the machine of a shard, or nil if it is not open.
-func (s *Store) machineOf(shard sharding.Shard) state {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if shard == sharding.Meta && s.catalogue != nil {
-		return s.catalogue
-	}
-	if d := s.data[shard]; d != nil {
-		return d
-	}
-	return nil
-}
-
-// opened is machineOf for a data shard.
-func (s *Store) opened(shard sharding.Shard) *Data {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.data[shard]
 }
 
 // Drop durably removes all rows of a shard, and its staging. A crash before it returns leaves

@@ -114,8 +114,8 @@ func (s *Store) finishEntry(shard, space sharding.Shard, rec *record) error {
 // rewriteNext rewrites the first pairs of the list in one batch. Shards take turns, so that a store needs memory
 // for only one such batch.
 func (s *Store) rewriteNext(shard, space sharding.Shard, rec *record) error {
-	s.rewriting.Lock()
-	defer s.rewriting.Unlock()
+	s.copies.rewriting.Lock()
+	defer s.copies.rewriting.Unlock()
 	b, list := s.db.NewBatch(), kv.NewDecoder([]byte(rec.unfinished))
 	for more := true; more; more = list.Left() > 0 && b.Len() < s.cfg.maxCopiedBytes {
 		key, head := decodeHead(list) // decodeRecord has checked the list, unless this process made it

@@ -1,23 +1,29 @@
 package fsm
 
 import (
+	"context"
 	"errors"
 	"math"
-	"reflect"
 	"sync/atomic"
+	"syscall"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
+	"golang.org/x/time/rate"
 
 	"github.com/manykv/manykv/internal/wait"
 )
 
-// A compaction needs free space for its output until it ends, and only compactions free the space of deleted
-// rows. So a store sizes its tables and levels such that any compaction fits into Config.WorkBytes. One that
-// would still fill the disk fails and is retried, because a failed flush or journal write would stop the node.
+// A compaction needs free space for its output until it ends, and only compactions free the space
+// of deleted rows. So a store sizes its tables and levels such that any compaction fits into
+// Config.WorkBytes. If the disk fills anyway, writers of tables give up in this order:
 //
-// Pebble prefers its own compactions to the small steps of compact, even if they fail again and again. So while
-// compactions lack room, compact suspends Pebble's own, and its steps may use nearly all free space.
+//	writer                           fails with ErrNoRoom when
+//	Pebble's compactions, stagings   Config.UseDisk has refused for roomWait
+//	steps of a compaction, flushes   only lastBytes would be left
+//
+// The rest is for the journal and the manifest, where a failed write stops the node. A failed table
+// loses nothing: Pebble removes it, keeps its inputs, and tries again. The same goes for ENOSPC,
+// which another program can cause at any time.
 
 const (
 	// workTables is how many tables must fit into Config.WorkBytes. A compaction rewrites about eleven.
@@ -35,11 +41,9 @@ const (
 	lastBytes = 256 << 10
 	// manifestEditBytes is about what one change of the tables adds to the manifest.
 	manifestEditBytes = 4 << 10
-	// crampedFor is how long a failed compaction counts. Pebble avoids its tables for as long.
-	crampedFor = 30 * time.Second
 )
 
-// ErrNoRoom ends a compaction or a staging.
+// ErrNoRoom ends a compaction, a staging or an attempt to flush.
 var ErrNoRoom = errors.New("too little free disk space")
 
 // tableSize returns the size of tables that would have usual bytes on a large disk.
@@ -55,108 +59,125 @@ func (c Config) topLevels() (layers int, baseBytes int64) {
 	return layers, int64(layers) * layer
 }
 
-// admit accounts for a write of Pebble. It returns ErrNoRoom if the disk stays too full for it, unless the write
-// is essential.
-func (s *Store) admit(bytes int, essential bool) error {
+// isNoRoom reports whether a write has failed for lack of space.
+func isNoRoom(err error) bool { return errors.Is(err, ErrNoRoom) || errors.Is(err, syscall.ENOSPC) }
+
+// admit accounts for a write of Pebble. It returns ErrNoRoom if the disk stays too full for it.
+func (s *Store) admit(bytes int, forFlush bool) error {
 	switch {
-	case essential:
-		s.awaitEssentialRoom(int64(bytes))
-		s.flushed.Add(int64(bytes)) // or they would count twice until the flush ends, and a full disk would seem exhausted
-		return nil
-	case s.stepping.Load():
-		return s.admitStep(bytes, false)
+	case forFlush:
+		err := s.room.admitFlush(int64(bytes))
+		s.flushes.writing.Add(int64(bytes))
+		return err
+	case s.compactions.stepping.Load():
+		return s.room.admitStep(bytes, false)
 	default:
 		s.paceCompaction()
-		return s.admitOptional(bytes)
+		return s.room.admitOptional(bytes)
 	}
 }
 
-// admitStep is admit for a step of compact.
-func (s *Store) admitStep(bytes int, _ bool) error {
-	return s.awaitRoom(stepWait, func() bool { return s.cfg.UseDisk(int64(bytes)) || s.freeBytes(assumeFull) >= int64(bytes)+lastBytes })
+// backOff delays a new table after one that ran out of space, because Pebble retries at once. A
+// pause before the failure would keep the space of the unfinished table from the journal.
+func (s *Store) backOff(forFlush bool) {
+	failed := &s.compactions.overflowed
+	if forFlush {
+		failed = &s.flushes.failed
+	}
+	if failed.within(roomWait) {
+		time.Sleep(roomWait) // also after a fatal error, or Pebble would spin
+	}
 }
 
-// admitOptional is admit for a staging, or for a compaction that Pebble has chosen.
-func (s *Store) admitOptional(bytes int) error {
-	return s.awaitRoom(roomWait, func() bool { return s.cfg.UseDisk(int64(bytes)) })
+// diskRoom shares the last free space among the writers of tables.
+type diskRoom struct {
+	cfg      *Config
+	done     context.Context // ends with the store
+	admitted timestamp       // when a compaction or a staging last got room
+	warnings rate.Sometimes  // about writers without room
 }
 
-// account is admit for bytes that have been admitted in advance.
-func (s *Store) account(bytes int, _ bool) error {
-	s.cfg.UseDisk(int64(bytes))
+// admitStep admits a write of a step of compact.
+func (r *diskRoom) admitStep(bytes int, _ bool) error {
+	return r.await(stepWait, func() bool {
+		return r.cfg.UseDisk(int64(bytes)) || r.free(assumeFull) >= int64(bytes)+lastBytes
+	})
+}
+
+// admitOptional admits a write of a staging, or of a compaction that Pebble has chosen.
+func (r *diskRoom) admitOptional(bytes int) error {
+	return r.await(roomWait, func() bool { return r.cfg.UseDisk(int64(bytes)) })
+}
+
+// account counts bytes that have been admitted in advance.
+func (r *diskRoom) account(bytes int, _ bool) error {
+	r.cfg.UseDisk(int64(bytes))
 	return nil
 }
 
-func (s *Store) awaitRoom(limit time.Duration, hasRoom func() bool) error {
+func (r *diskRoom) await(limit time.Duration, hasRoom func() bool) error {
 	for waited := time.Duration(0); !hasRoom(); waited += roomPoll {
-		if waited >= limit || !wait.For(s.done, roomPoll) {
+		if waited >= limit || !wait.For(r.done, roomPoll) {
 			return ErrNoRoom
 		}
 	}
-	s.admittedAt.Store(new(time.Now()))
+	r.admitted.set()
 	return nil
 }
 
-// awaitEssentialRoom delays a write that would take the last free space, which the journal's next file needs, as
-// long as a compaction or a staging may hold some. They end or fail within roomWait, and either frees it.
-func (s *Store) awaitEssentialRoom(bytes int64) {
-	if s.cfg.UseDisk(bytes) {
-		return
+// admitFlush admits a write of a flush. Before that takes the space of the journal's next file, it
+// waits for compactions and stagings. They end or fail within roomWait, and either frees space.
+func (r *diskRoom) admitFlush(bytes int64) error {
+	if r.cfg.UseDisk(bytes) {
+		return nil
 	}
-	needed := bytes + lastBytes + s.cfg.tableSize(compactedTableBytes)
-	for waited := time.Duration(0); waited < 2*roomWait && within(&s.admittedAt, 2*roomWait) && s.freeBytes(assumeFull) < needed; waited += roomPoll {
+	wanted := bytes + lastBytes + r.cfg.tableSize(compactedTableBytes)
+	for range 2 * roomWait / roomPoll {
+		if !r.admitted.within(2*roomWait) || r.free(assumeFull) >= wanted {
+			break
+		}
 		time.Sleep(roomPoll) // also while the store closes, which flushes
 	}
+	// A tiny flush may leave less, because dropping a shard needs one.
+	if r.free(assumePlenty) < bytes+min(bytes, lastBytes) {
+		return ErrNoRoom
+	}
+	return nil
 }
 
 // admitManifest accounts for a change of Pebble's manifest that may follow no write to a table.
-func (s *Store) admitManifest() { s.cfg.UseDisk(manifestEditBytes) }
+func (r *diskRoom) admitManifest() { r.cfg.UseDisk(manifestEditBytes) }
 
-// within reports whether something has happened in the last period.
-func within(last *atomic.Pointer[time.Time], period time.Duration) bool {
-	at := last.Load()
+// What free returns if the file system does not report its size.
+const (
+	assumePlenty = math.MaxInt64 // for callers that would otherwise compact in vain
+	assumeFull   = 0             // for callers that would otherwise take the last free space
+)
+
+// free returns the free space of the disk, or ifUnknown.
+func (r *diskRoom) free(ifUnknown int64) int64 {
+	usage, err := r.cfg.measure(r.cfg.Dir)
+	if err != nil || usage.Size == 0 {
+		return ifUnknown
+	}
+	return usage.Free
+}
+
+// timestamp is the time of an event, if there was one. It is safe for concurrent use.
+type timestamp struct{ at atomic.Pointer[time.Time] }
+
+func (t *timestamp) set()        { t.at.Store(new(time.Now())) }
+func (t *timestamp) clear()      { t.at.Store(nil) }
+func (t *timestamp) isSet() bool { return t.at.Load() != nil }
+
+func (t *timestamp) within(period time.Duration) bool {
+	at := t.at.Load()
 	return at != nil && time.Since(*at) < period
 }
 
-// cramped reports whether compactions lack room.
-func (s *Store) cramped() bool { return within(&s.refusedAt, crampedFor) }
-
-// concurrency returns the least and the most compactions that may run at once.
-func (s *Store) concurrency() (lower, upper int) {
-	if s.stepsOnly.Load() {
-		return 1, 1
-	}
-	return minCompactions, maxCompactions
-}
-
-// steerCompactions suspends or resumes Pebble's own compactions. Pebble calls it before it chooses the next one,
-// and holds the lock under which it reads these options.
-func (s *Store) steerCompactions() {
-	o := s.liveOptions.Load()
-	if o == nil {
-		return
-	}
-	s.stepsOnly.Store(true) // before compacting is read, so that endCompacting cannot miss a suspension
-	suspend := s.compacting.Load() > 0 && s.cramped()
-	s.stepsOnly.Store(suspend)
-	o.DisableAutomaticCompactions, o.L0StopWritesThreshold = suspend, stopL0
-	if suspend { // a stalled write would block the steps, and nothing else can end the stall
-		o.L0StopWritesThreshold = math.MaxInt
-	}
-}
-
-// endCompacting ends a call of compactSteps.
-func (s *Store) endCompacting() {
-	if s.compacting.Add(-1) == 0 && s.stepsOnly.Load() {
-		_, _ = s.db.AsyncFlush() // its end calls steerCompactions; a failure reaches backgroundError
-	}
-}
-
-// optionsOf returns the copy of its options that Pebble uses. It has no API to suspend compactions once it is open.
-// TestAStoreCompactsItsWayOut fails if a new version of Pebble stops reading them there.
-func optionsOf(db *pebble.DB) *pebble.Options {
-	field := reflect.ValueOf(db).Elem().FieldByName("opts")
-	return reflect.NewAt(field.Type().Elem(), field.UnsafePointer()).Interface().(*pebble.Options)
+func (t *timestamp) olderThan(period time.Duration) bool {
+	at := t.at.Load()
+	return at != nil && time.Since(*at) > period
 }
 
 // DiskUse is what a store needs of its disk.
@@ -175,16 +196,6 @@ func (s *Store) DiskUse() DiskUse {
 	m := s.db.Metrics()
 	return DiskUse{
 		Files: int64(m.DiskSpaceUsage()), Transient: m.Compact.InProgressBytes + int64(m.Table.ObsoleteSize) + s.replacedBytes(),
-		Unflushed: int64(s.buffered()) + min(int64(m.MemTable.Size), max(s.committed.Load()-s.flushed.Load(), 0)), // even an empty memtable has its size
+		Unflushed: int64(s.buffered()) + min(int64(m.MemTable.Size), s.flushes.pending()), // even an empty memtable has its size
 	}
-}
-
-// replacedBytes returns how much of the staged data only takes the place of its shards' current rows.
-func (s *Store) replacedBytes() (sum int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, st := range s.stagings {
-		sum += min(st.tables.Written(), st.replaces)
-	}
-	return sum
 }

@@ -87,7 +87,7 @@ func (r *rows) openBoth(d *Data) (copied bool, err error) {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
 	if w.rows != nil {
-		if !r.store.reserveCopy(w.rows.Size()) {
+		if !r.store.buffers.reserveCopy(w.rows.Size()) {
 			return false, nil
 		}
 		r.above = rowtable.Copy(w.rows)
@@ -99,22 +99,12 @@ func (r *rows) openBoth(d *Data) (copied bool, err error) {
 	return true, nil
 }
 
-// reserveCopy reserves memory for a copy of a write buffer. All copies together use at most half of
-// what the buffers may.
-func (s *Store) reserveCopy(bytes int) bool {
-	if s.copied.Add(int64(bytes)) <= s.cfg.WriteBufferBytes/2 {
-		return true
-	}
-	s.copied.Add(-int64(bytes))
-	return false
-}
-
 // release returns the memory of the copy.
 func (r *rows) release() {
 	if r.above == nil {
 		return
 	}
-	r.store.copied.Add(-int64(r.above.Size()))
+	r.store.buffers.releaseCopy(r.above.Size())
 	r.above.Release()
 	r.above = nil
 	r.sorted = rowtable.Sorted{}

@@ -50,7 +50,7 @@ func TestScansLeaveTheBuffer(t *testing.T) {
 			if after.BufferMoves != before.BufferMoves || after.Flushes != before.Flushes || after.ValueMisses != before.ValueMisses {
 				t.Errorf("it moved the buffer: before %+v, after %+v", before, after)
 			}
-			if left := s.copied.Load(); left != 0 {
+			if left := s.buffers.copied.Load(); left != 0 {
 				t.Errorf("%d bytes of copies are left", left)
 			}
 		})
@@ -76,7 +76,7 @@ func TestCopiesAreBounded(t *testing.T) {
 		if got := s.Stats().BufferMoves; got != moves {
 			t.Errorf("after scan %d: %d moves, want %d", i, got, moves)
 		}
-		if got := s.copied.Load(); got < 30_000 || got > bound/2 {
+		if got := s.buffers.copied.Load(); got < 30_000 || got > bound/2 {
 			t.Errorf("scan %d: copies take %d bytes, want at most %d", i, got, bound/2)
 		}
 	}

@@ -55,8 +55,8 @@ func (s *Scan) From(at Place, visit func(bucket uint64, key []byte, p Pair) bool
 	switch {
 	case s.rows == nil:
 		return "", fs.ErrClosed
-	case s.machine.store.crowded():
-		return "", errors.Join(errCrowded, s.release())
+	case s.machine.store.viewsPinTooMuch():
+		return "", errors.Join(errPinnedTables, s.release())
 	case at == "":
 		at = firstPlace
 	case len(at) < placeBytes || at < firstPlace:
@@ -95,12 +95,12 @@ func (s *Scan) From(at Place, visit func(bucket uint64, key []byte, p Pair) bool
 	return "", nil
 }
 
-// errCrowded ends a scan, because a node stops if its disk is full. The reader can start again.
-var errCrowded = errors.New("open scans keep more data than there is free disk space")
+// errPinnedTables ends a scan, because a node stops if its disk is full. The reader can start again.
+var errPinnedTables = errors.New("open scans keep more data than there is free disk space")
 
-// crowded reports whether the tables that only open scans and streams need use more space than is
+// viewsPinTooMuch reports whether the tables that only open scans and streams need use more space than is
 // left on the disk.
-func (s *Store) crowded() bool {
+func (s *Store) viewsPinTooMuch() bool {
 	disk, err := s.cfg.measure(s.cfg.Dir)
 	return err == nil && s.db.Metrics().Table.ZombieSize > uint64(disk.Free)
 }

@@ -144,7 +144,7 @@ func TestScanGivesWay(t *testing.T) {
 	}
 	free.Store(0)
 	visit := func(uint64, []byte, Pair) bool { return true }
-	if _, err := scan.From("", visit); !errors.Is(err, errCrowded) {
+	if _, err := scan.From("", visit); !errors.Is(err, errPinnedTables) {
 		t.Errorf("of old tables on a full disk: got %v", err)
 	}
 	if got := read(t, begin(t, d), 1); !slices.Equal(got, []string{"1/a=new"}) {

@@ -20,9 +20,7 @@ import (
 	"github.com/manykv/manykv/fsm/internal/blockcache"
 	"github.com/manykv/manykv/fsm/internal/openreads"
 	"github.com/manykv/manykv/fsm/internal/pebblefs"
-	"github.com/manykv/manykv/fsm/internal/pebblerow"
 	"github.com/manykv/manykv/fsm/valuecache"
-	"github.com/manykv/manykv/internal/group"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/sharding"
 )
@@ -32,84 +30,68 @@ var ErrClosed = errors.New("the store of the state machines is closed")
 
 // Store is the Pebble store that all state machines of a node share.
 type Store struct {
+	lifecycle
+	registry
 	cfg Config
-	db  *pebble.DB
+	due dueWork
 
+	db           *pebble.DB
+	tableOptions sstable.WriterOptions // options for the tables that Pebble ingests
 	// fs reports slow operations of the file system. Pebble could do so itself, but leaks a
 	// goroutine if its Open fails.
 	fs      vfs.FS
 	closeFS io.Closer
 
-	tableOptions sstable.WriterOptions // options for the tables that Pebble ingests
-	values       *valuecache.Cache
-	valueHits    atomic.Uint64
-	valueMisses  atomic.Uint64
-	pace         compactionPace
-	diskShare    diskShare
-	disk         pebblefs.Activity
-	largeBlock   largeBlock
-	largeRows    [largeRowBuckets]largeRow
-	credits      [largeRowBuckets]pebblerow.FilterCredit
-	filtersFit   atomic.Bool // see reviewFilters
-	diskTurns    *semaphore.Weighted
-	listings     *semaphore.Weighted // see listingTurns; taken before diskTurns
-	reads        openreads.Tracker
-	blocks       *blockcache.Cache // largeMove guards its spare room
-	largeMove    chan struct{}     // holds one token from the start of a large move until it is flushed
-	cacheDue     signal.Flag
-	machines     atomic.Int64 // number of machines in data
-	backupReads  backupReads
-	lastSpace    atomic.Uint32  // the newest number that newSpace returned
-	moves        atomic.Uint64  // how often a shard's buffered rows were moved to Pebble
-	copied       atomic.Int64   // bytes that open scans have copied from the write buffers
-	drainingSoon sync.Mutex     // held during a background move; taken before writeBuffer.turn
-	background   sync.WaitGroup // goroutines of moves, which are started with gate held
-	flushes      group.Group[struct{}, struct{}, struct{}]
-	hashing      chan struct{} // holds one token while a scan for Hash runs
-	indexesDue   signal.Flag
-	samplesDue   signal.Flag
-	knownKeys    func() *knownKeys
-	garbage      garbage
-	copiesWait   rate.Sometimes // limits warnings about copies that wait for compactions
-	rewriting    sync.Mutex     // held during a step of finishEntry
-	copying      sync.Mutex     // held by makeRoomForCopies
-	copyCredit   int64          // bytes that may be copied before the free space is measured again; copying guards it
-	trace        vfs.File       // see culprit.go; nil unless the previous process ended abruptly
-	opening      atomic.Bool    // set until Pebble is open
-	noRoom       rate.Sometimes // limits warnings about compactions without room
+	// Reading.
+	values      *valuecache.Cache
+	blocks      *blockcache.Cache // buffers.largeMove guards its spare room
+	filters     filterUse
+	readLimit   readLimiter
+	readStats   readStats
+	reads       openreads.Tracker
+	views       viewSet
+	backupReads backupReads
+	hashing     chan struct{} // holds one token while a scan for Hash runs
 
-	stalled atomic.Pointer[time.Time] // since when Pebble has blocked writes; nil if it does not
+	// Writing.
+	buffers   bufferLimits
+	flushes   flushState
+	trace     applyTrace
+	knownKeys func() *knownKeys
+	lastSpace atomic.Uint32 // the newest number that newSpace returned
 
-	// How flushes and compactions share little free space; see room.go.
-	liveOptions atomic.Pointer[pebble.Options] // those that Pebble uses; nil until it is open
-	committed   atomic.Int64                   // bytes of the batches that Pebble has taken
-	flushed     atomic.Int64                   // about how many of them are in tables
-	compacting  atomic.Int64                   // calls of compactSteps in progress
-	gapTables   atomic.Int64                   // numbers the tables of rewriteBetween
-	stepsOnly   atomic.Bool                    // Pebble starts no compactions of its own
-	stepping    atomic.Bool                    // the running compaction is a step, and the only one
-	admittedAt  atomic.Pointer[time.Time]      // when a compaction or a staging last got room
-	refusedAt   atomic.Pointer[time.Time]      // when a compaction last failed for lack of room
+	// Disk space.
+	room        diskRoom
+	compactions compactionControl
+	garbage     garbage
+	copies      copyBudget
+}
 
-	// failed ends with the first fatal error. done is its child, and ends with that error or with
-	// ErrClosed. Both carry the cause.
-	failed    context.Context
-	fail      context.CancelCauseFunc
-	done      context.Context
-	cancel    context.CancelCauseFunc
-	failOnce  sync.Once // reports only the first fatal error
-	closeOnce sync.Once // only the first Close has an effect
-	closeErr  error     // what the first Close returned
+// dueWork tells the store's owner which background work is waiting.
+type dueWork struct{ cache, indexes, samples signal.Flag }
 
-	// gate is held for reading by every call that uses db, and for writing by Close: Pebble panics
-	// if it is used during or after its Close.
-	gate sync.RWMutex
-
-	mu        sync.Mutex // guards the fields below; taken inside gate, view.mu and staging.mu
-	data      map[sharding.Shard]*Data
-	catalogue *Catalogue
-	views     map[*view]struct{}          // open Streams and Scans
-	stagings  map[sharding.Shard]*staging // stagings that are neither restored nor discarded yet
+// newStore returns a store without files and caches.
+func newStore(cfg Config) *Store {
+	s := &Store{
+		registry:  registry{data: make(map[sharding.Shard]*Data), stagings: make(map[sharding.Shard]*staging)},
+		cfg:       cfg,
+		due:       dueWork{cache: signal.NewFlag(), indexes: signal.NewFlag(), samples: signal.NewFlag()},
+		readLimit: readLimiter{turns: semaphore.NewWeighted(diskTurns), listings: semaphore.NewWeighted(listingTurns)},
+		views:     viewSet{open: make(map[*view]struct{})},
+		hashing:   make(chan struct{}, 1),
+		buffers:   bufferLimits{largeMove: make(chan struct{}, 1), maxCopied: cfg.WriteBufferBytes / 2},
+		knownKeys: sync.OnceValue(func() *knownKeys { return new(knownKeys) }),
+		copies:    copyBudget{credit: minCopyCredit, warnings: rate.Sometimes{Interval: time.Minute}},
+	}
+	s.begin(cfg.Fatal)
+	s.room = diskRoom{cfg: &s.cfg, done: s.done, warnings: rate.Sometimes{Interval: time.Minute}}
+	s.flushes.shared.AtOnce = 1
+	s.flushes.shared.Run = func(_ context.Context, _ struct{}, callers []struct{}, _ bool) ([]struct{}, error) {
+		return callers, s.flush()
+	}
+	s.readStats.disk.OnRead = s.readLimit.largeBlock.note
+	s.filters.fit.Store(true)
+	return s
 }
 
 // Open opens the store of a node, and creates it if it does not exist. If it has called Config.Fatal, Pebble may
@@ -118,35 +100,12 @@ func Open(cfg Config) (*Store, error) {
 	if cfg.Dir == "" {
 		return nil, errors.New("fsm: no directory given")
 	}
-	s := &Store{
-		cfg:        cfg.withDefaults(),
-		hashing:    make(chan struct{}, 1),
-		indexesDue: signal.NewFlag(), samplesDue: signal.NewFlag(),
-		cacheDue:   signal.NewFlag(),
-		diskTurns:  semaphore.NewWeighted(diskTurns),
-		listings:   semaphore.NewWeighted(listingTurns),
-		noRoom:     rate.Sometimes{Interval: time.Minute},
-		copiesWait: rate.Sometimes{Interval: time.Minute},
-		copyCredit: minCopyCredit,
-		largeMove:  make(chan struct{}, 1),
-		knownKeys:  sync.OnceValue(func() *knownKeys { return new(knownKeys) }),
-		data:       make(map[sharding.Shard]*Data),
-		views:      make(map[*view]struct{}),
-		stagings:   make(map[sharding.Shard]*staging),
-	}
-	s.flushes.AtOnce = 1
-	s.flushes.Run = func(_ context.Context, _ struct{}, callers []struct{}, _ bool) ([]struct{}, error) {
-		return callers, s.flush()
-	}
+	s := newStore(cfg.withDefaults())
 	var err error
 	if s.values, err = valuecache.New(s.cfg.ValueCacheBytes); err != nil {
 		return nil, fmt.Errorf("fsm: %w", err)
 	}
 	s.blocks = blockcache.New(s.cfg.CacheBytes+ResidentMemTableBytes, s.cfg.largestMove())
-	s.disk.OnRead = s.largeBlock.note
-	s.filtersFit.Store(true)
-	s.failed, s.fail = context.WithCancelCause(context.Background())
-	s.done, s.cancel = context.WithCancelCause(s.failed)
 	if s.cfg.ReadOnly {
 		s.cfg.FS = pebblefs.ReadOnly(s.cfg.FS)
 	}
@@ -158,18 +117,20 @@ func Open(cfg Config) (*Store, error) {
 		return nil, errors.Join(fmt.Errorf("fsm: opening Pebble in %s: %w", cfg.Dir, err), s.free())
 	}
 	s.db = db
-	s.liveOptions.Store(optionsOf(db))
+	s.pebbleOpen.Store(true)
+	s.compactions.attach(db, s.cfg.Logger)
 	s.tableOptions = options.MakeWriterOptions(len(options.Levels)-1, db.TableFormat())
 	if s.cfg.ReadOnly {
 		return s, nil
 	}
-	s.openTrace()
+	s.trace.open(&s.cfg)
 	if err := s.loadStagings(); err != nil {
 		return nil, errors.Join(fmt.Errorf("fsm: looking for stagings: %w", err), s.Close())
 	}
 	if err := s.finishInterrupted(); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
+	s.ready.Store(true)
 	return s, nil
 }
 
@@ -195,31 +156,6 @@ func (s *Store) slow(info vfs.DiskSlowInfo) {
 	}
 }
 
-// acquire lets its caller use db until release. After Close or a fatal error it returns the reason.
-func (s *Store) acquire() error {
-	s.gate.RLock()
-	if s.done.Err() != nil {
-		s.gate.RUnlock()
-		return context.Cause(s.done)
-	}
-	return nil
-}
-
-func (s *Store) release() { s.gate.RUnlock() }
-
-// fatal stops the store and reports err. Only the first call has an effect.
-func (s *Store) fatal(err error) {
-	err = fmt.Errorf("fsm: %w", err)
-	first := false
-	s.failOnce.Do(func() {
-		s.fail(err)
-		first = true
-	})
-	if first {
-		s.cfg.Fatal(err)
-	}
-}
-
 // Close waits for the calls in progress, ends open streams and stagings, flushes and closes. Later
 // calls of the store and its machines return ErrClosed, and so do pending calls of Wait. Further
 // calls of Close return the same result as the first.
@@ -233,11 +169,11 @@ func (s *Store) Close() error {
 		} else if !s.cfg.ReadOnly {
 			err = errors.Join(err, s.flush())
 		}
-		s.admitManifest() // Pebble also writes a few bytes when it closes
+		s.room.admitManifest() // Pebble also writes a few bytes when it closes
 		if closeErr := s.db.Close(); closeErr != nil {
 			err = errors.Join(err, fmt.Errorf("fsm: closing Pebble: %w", closeErr))
 		}
-		s.closeTrace()
+		s.trace.close(&s.cfg)
 		s.gate.Unlock()
 		s.background.Wait() // after the gate is open, because they may be waiting for it
 		s.closeErr = errors.Join(err, s.free())
@@ -254,7 +190,7 @@ func (s *Store) free() error {
 // endOpen ends the streams and stagings that are open. Close holds the gate, so nobody is using
 // them.
 func (s *Store) endOpen() error {
-	err := s.endViews() // before Pebble closes, because they have its iterators
+	err := s.views.endAll() // before Pebble closes, because they have its iterators
 	s.mu.Lock()
 	stagings := slices.Collect(maps.Values(s.stagings))
 	s.mu.Unlock()
@@ -291,7 +227,8 @@ func (s *Store) Stats() Stats {
 		DiskBytes: m.DiskSpaceUsage(), CacheHits: uint64(m.BlockCache.Hits), CacheMisses: uint64(m.BlockCache.Misses),
 		Flushes: uint64(m.Flush.Count), Compactions: uint64(m.Compact.Count), CompactionDebt: m.Compact.EstimatedDebt,
 		FlushedBytes: m.Levels[0].TableBytesFlushed, CompactedBytes: m.Total().TableBytesCompacted, Layers: uint64(m.Levels[0].Sublevels),
-		ValueHits: s.valueHits.Load(), ValueMisses: s.valueMisses.Load(), BufferBytes: s.buffered(), BufferMoves: s.moves.Load(),
+		ValueHits: s.readStats.hits.Load(), ValueMisses: s.readStats.misses.Load(),
+		BufferBytes: s.buffered(), BufferMoves: s.buffers.moves.Load(),
 		ValueBytes: uint64(s.values.Bytes()), ValueLimit: uint64(s.cfg.ValueCacheBytes), ValuePairs: uint64(s.values.Pairs()),
 		IncompleteIndexes: s.incompleteIndexes(),
 	}
@@ -325,7 +262,7 @@ func (s *Store) Data(shard sharding.Shard) (*Data, error) {
 		return nil, err
 	}
 	s.data[shard] = d
-	s.cacheDue.Raise() // TendCache may have run after load, and before it could find the machine
+	s.due.cache.Raise() // TendCache may have run after load, and before it could find the machine
 	s.machines.Store(int64(len(s.data)))
 	for _, other := range s.data {
 		if other.shouldDrain() { // its share has become smaller

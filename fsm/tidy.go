@@ -213,7 +213,7 @@ func (s *Store) commitTo(b *pebble.Batch) error {
 	if err := b.Commit(pebble.NoSync); err != nil {
 		return err
 	}
-	s.committed.Add(size)
+	s.flushes.committed.Add(size)
 	return context.Cause(s.failed) // the commit may have failed without an error: see pebbleLog
 }
 

@@ -27,29 +27,8 @@ func (m *machine) view() (*view, error) {
 		return nil, err
 	}
 	v := &view{machine: m, record: r.record, rows: r}
-	m.store.mu.Lock()
-	m.store.views[v] = struct{}{}
-	m.store.mu.Unlock()
+	m.store.views.add(v)
 	return v, nil
-}
-
-// hasViews reports whether a scan or a stream is open.
-func (s *Store) hasViews() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.views) > 0
-}
-
-// endViews closes the open scans and streams, whose readers then get fs.ErrClosed. The caller holds the gate.
-func (s *Store) endViews() (err error) {
-	s.mu.Lock()
-	views := slices.Collect(maps.Keys(s.views))
-	clear(s.views)
-	s.mu.Unlock()
-	for _, v := range views {
-		err = errors.Join(err, v.drop())
-	}
-	return err
 }
 
 // Position returns the position of the state that is read.
@@ -60,9 +39,7 @@ func (v *view) Close() error {
 	s := v.machine.store
 	s.gate.RLock() // even for a failed store, whose Close needs all views closed
 	defer s.gate.RUnlock()
-	s.mu.Lock()
-	delete(s.views, v)
-	s.mu.Unlock()
+	s.views.remove(v)
 	return v.drop()
 }
 
@@ -84,4 +61,41 @@ func (v *view) release() error {
 		return fmt.Errorf("fsm: reading shard %d: %w", v.machine.shard, err)
 	}
 	return nil
+}
+
+// viewSet has the open scans and streams of a store.
+type viewSet struct {
+	mu   sync.Mutex // guards open; no lock is taken inside it
+	open map[*view]struct{}
+}
+
+func (s *viewSet) add(v *view) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.open[v] = struct{}{}
+}
+
+func (s *viewSet) remove(v *view) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.open, v)
+}
+
+// any reports whether a scan or a stream is open.
+func (s *viewSet) any() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.open) > 0
+}
+
+// endAll closes the open scans and streams, whose readers then get fs.ErrClosed. The caller holds the gate.
+func (s *viewSet) endAll() (err error) {
+	s.mu.Lock()
+	views := slices.Collect(maps.Keys(s.open))
+	clear(s.open)
+	s.mu.Unlock()
+	for _, v := range views {
+		err = errors.Join(err, v.drop())
+	}
+	return err
 }

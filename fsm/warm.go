@@ -39,7 +39,7 @@ type warming struct {
 }
 
 // CacheDue receives a value when TendCache may have something to do.
-func (s *Store) CacheDue() <-chan struct{} { return s.cacheDue }
+func (s *Store) CacheDue() <-chan struct{} { return s.due.cache }
 
 // TendCache removes pairs from the value cache that no shard can read any more, and warms it
 // with the pairs of the open machines. It returns when nothing is left to do or the cache is full.
@@ -65,11 +65,11 @@ func (s *Store) TendCache(ctx context.Context) error {
 	busy := false
 	for ; len(machines) > 0; machines = s.toWarm() { // in turns, so that the shards share a cache that is too small
 		for some := range slices.Chunk(machines, min(runtime.GOMAXPROCS(0), maxWarmers)) {
-			misses, waits := s.valueMisses.Load(), s.disk.Waits.Load()
+			misses, waits := s.readStats.misses.Load(), s.readStats.disk.Waits.Load()
 			if err := s.warmRound(ctx, some, busy); err != nil {
 				return err
 			}
-			busy = (s.disk.Waits.Load()-waits)*slowShare < s.valueMisses.Load()-misses
+			busy = (s.readStats.disk.Waits.Load()-waits)*slowShare < s.readStats.misses.Load()-misses
 		}
 	}
 	return nil
@@ -82,10 +82,10 @@ func (s *Store) TendCache(ctx context.Context) error {
 // and leaves them half of the processors.
 func (s *Store) warmRound(ctx context.Context, machines []*Data, busy bool) error {
 	if turns := int64(diskTurns - (runtime.GOMAXPROCS(0)+1)/2); busy && turns > 0 {
-		if err := s.diskTurns.Acquire(ctx, turns); err != nil {
+		if err := s.readLimit.turns.Acquire(ctx, turns); err != nil {
 			return err
 		}
-		defer s.diskTurns.Release(turns)
+		defer s.readLimit.turns.Release(turns)
 	}
 	var round errgroup.Group
 	for _, d := range machines {
@@ -124,7 +124,7 @@ func (s *Store) pinBlockCache() (restore func(), err error) {
 // schedulePurge makes TendCache remove the pairs of dropped buckets and of other shards.
 func (d *Data) schedulePurge() {
 	d.unpurged.Store(true)
-	d.store.cacheDue.Raise()
+	d.store.due.cache.Raise()
 }
 
 func (d *Data) purge() error {

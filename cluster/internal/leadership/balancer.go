@@ -25,9 +25,9 @@ type Config struct {
 	Gone     func(ctx context.Context, node string) bool // reports whether a node no longer accepts connections
 	// Exhausted reports whether a node's disk is too full for it to lead.
 	Exhausted func(sharding.NodeID) bool
-	// Excused returns why this node should leave a shard to its other replicas, or nil.
-	Excused func(sharding.Shard) error
-	Logger  *slog.Logger
+	// Paused returns why this node should leave a shard to its other replicas, or nil.
+	Paused func(sharding.Shard) error
+	Logger *slog.Logger
 }
 
 // Members is what gossip knows about other nodes.
@@ -92,13 +92,13 @@ type ledShard struct {
 
 // TransferLeadership transfers the leadership of one shard to the node that the map lists first, if
 // that node is settled and has caught up, and the cluster is calm. It waits for the transfer, so there
-// is only one at a time. Shards from which this node is excused come first, and all at once.
+// is only one at a time. Shards that this node has paused come first, and all at once.
 func (b *Balancer) TransferLeadership(ctx context.Context) {
 	m := b.cfg.Peers.Map()
 	if m == nil || b.stopping.Load() {
 		return
 	}
-	if b.handOver(ctx, func(r *replica.Replica) bool { return b.cfg.Excused(r.Shard()) != nil }) {
+	if b.handOver(ctx, func(r *replica.Replica) bool { return b.cfg.Paused(r.Shard()) != nil }) {
 		return
 	}
 	now, replicas := time.Now(), b.cfg.Replicas.All()

@@ -17,7 +17,7 @@
 //   - Shard time never runs faster than real time, so nothing expires early (shardtime.go).
 //   - A replica whose log or state has lost data takes no part in its group at all.
 //   - Data is dropped only after the leader of the meta group has confirmed that it belongs
-//     elsewhere.
+//     elsewhere, or a majority without this replica has committed all of it (startover.go).
 //   - A shard that is split off another one begins with all of the other's voters. Its state
 //     survives a crash on each of them that stands for election or acknowledges entries (child.go, replay.go).
 //

@@ -11,12 +11,11 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// A replica without room receives no deletions: they follow entries that it cannot store, and a snapshot needs room
-// beside the state that it replaces. Its way out is to drop that state first, and to return as a newcomer
-// (votingstatus.go).
+// A replica that starts over drops its state and its log, and returns as a newcomer. Package space
+// decides when that is worthwhile. This file decides whether it is safe, whatever the reason.
 
-// Cramped reports whether the last snapshot that this replica received did not fit.
-func (r *Replica) Cramped() bool { return r.snapshots.Cramped() }
+// SnapshotTooLarge reports whether the last snapshot that this replica received did not fit.
+func (r *Replica) SnapshotTooLarge() bool { return r.snapshots.TooLarge() }
 
 // EndInterruptedTransfers closes the streams that wait for followers to return.
 func (s *Set) EndInterruptedTransfers() (err error) {
@@ -26,13 +25,19 @@ func (s *Set) EndInterruptedTransfers() (err error) {
 	return err
 }
 
-// StartOver replaces this node's replica of a data shard with an empty one, and reports whether it has done so. It
-// does only if a majority of the shard's replicas has all of its entries, so that an acknowledged write stays on
-// a majority's disks.
+// StartOver drops this node's replica of a data shard, and reports whether it has done so. It does
+// only if a majority of the shard's replicas has all of its entries, so that an acknowledged write
+// stays on a majority's disks. An open replica is replaced with an empty one; one that was not open
+// is left to OpenPlaced. Only the control goroutine may call it.
 func (s *Set) StartOver(ctx context.Context, shard sharding.Shard) (done bool, err error) {
 	m, r := s.cfg.Peers.Map(), s.Get(shard)
-	if r == nil || !s.mayStartOver(m, r) || !s.othersHaveLog(ctx, m, r) {
-		return false, nil
+	wasOpen := r != nil
+	if !wasOpen {
+		r, err = s.unopened(shard)
+	}
+	replaceable := func() bool { return s.mayStartOver(m, r) && s.othersHaveLog(ctx, m, r) }
+	if r == nil || m == nil || !replaceable() {
+		return false, err
 	}
 	s.locks.lock(shard)
 	err = s.remove(shard)
@@ -41,7 +46,7 @@ func (s *Set) StartOver(ctx context.Context, shard sharding.Shard) (done bool, e
 		return false, err
 	}
 	// Until now it could acknowledge more entries, and another replica that starts over could count on it.
-	done = s.mayStartOver(m, r) && s.othersHaveLog(ctx, m, r)
+	done = replaceable()
 	s.locks.lock(shard)
 	defer s.locks.unlock(shard)
 	if s.Get(shard) != nil { // its parent has opened it again
@@ -52,7 +57,10 @@ func (s *Set) StartOver(ctx context.Context, shard sharding.Shard) (done bool, e
 			return false, err
 		}
 	}
-	return done, s.open(m.Group(shard))
+	if wasOpen {
+		err = s.open(m.Group(shard))
+	}
+	return done, err
 }
 
 // mayStartOver reports whether a replica's shard is neither moving nor splitting. A child that has never run
@@ -70,14 +78,15 @@ func (s *Set) mayStartOver(m *sharding.Map, r *Replica) bool {
 	return true
 }
 
-// othersHaveLog reports whether a majority of a shard's replicas, without this one, has committed as far as its log
-// and its snapshot reach.
+// othersHaveLog reports whether a majority of a shard's replicas, without this one, has committed as far as its log,
+// its snapshot and its state reach.
 func (s *Set) othersHaveLog(ctx context.Context, m *sharding.Map, r *Replica) bool {
 	last, err := r.logs.LastIndex()
 	if err != nil {
 		return false
 	}
 	_, state := r.snapshots.Covered()
+	last = max(last, state, r.machine.Position().Index) // a damaged log may end before the state
 	replicas := m.Group(r.shard).Replicas
 	var have atomic.Int64
 	wait.Each(slices.All(replicas), func(_ int, id sharding.NodeID) {
@@ -86,7 +95,7 @@ func (s *Set) othersHaveLog(ctx context.Context, m *sharding.Map, r *Replica) bo
 			return
 		}
 		p, err := s.cfg.Peers.Progress(ctx, datadir.ServerOf(node), r.shard)
-		if err == nil && !p.Newcomer && p.Commit >= max(last, state) {
+		if err == nil && !p.Newcomer && p.Commit >= last {
 			have.Add(1)
 		}
 	})

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"context"
 	"fmt"
 	"math"
 
@@ -62,23 +61,4 @@ func (s *Set) unopened(shard sharding.Shard) (*Replica, error) {
 		return nil, err
 	}
 	return r, nil
-}
-
-// DropOneForRoom is StartOver for a node that has not opened its data shards, because it has no room for their logs.
-// It drops the first replica that the others can replace, and returns its shard, or sharding.Meta if there is none.
-func (s *Set) DropOneForRoom(ctx context.Context) (sharding.Shard, error) {
-	m := s.cfg.Peers.Map()
-	for _, number := range s.cfg.Logs.Shards() {
-		r, err := s.unopened(sharding.Shard(number))
-		if err != nil {
-			return sharding.Meta, err
-		}
-		if r != nil && m != nil && s.mayStartOver(m, r) && s.othersHaveLog(ctx, m, r) {
-			s.locks.lock(r.shard)
-			err := s.drop(r.shard)
-			s.locks.unlock(r.shard)
-			return r.shard, err
-		}
-	}
-	return sharding.Meta, nil
 }

@@ -93,7 +93,7 @@ func TestASnapshotThatDidNotFitIsNotReadAgainAtOnce(t *testing.T) {
 			pause time.Duration
 			free  int64
 			read  bool
-		}{{0, 100, true}, {10 * time.Minute, 110, false}, {0, 200, true}, {0, 200, false}, {crampedPause * time.Minute, 200, true}} {
+		}{{0, 100, true}, {10 * time.Minute, 110, false}, {0, 200, true}, {0, 200, false}, {backoffFactor * time.Minute, 200, true}} {
 			time.Sleep(c.pause)
 			r.cfg.Free = func() int64 { return c.free }
 			var stream tooLarge

@@ -13,20 +13,20 @@ import (
 // not fit, the replica refuses the next ones unread, for a while or until there is clearly more space.
 
 const (
-	// crampedPause is how many times as long as the failed attempt took the replica refuses snapshots.
-	crampedPause = 20
-	// crampedGrowth is the fraction by which the free space must grow to end that pause early.
-	crampedGrowth = 4
+	// backoffFactor is how many times as long as the failed attempt took the replica refuses snapshots.
+	backoffFactor = 20
+	// retryGrowth is the fraction by which the free space must grow to end that pause early.
+	retryGrowth = 4
 )
 
-// cramped records that a snapshot did not fit.
-type cramped struct {
+// backoff records that a snapshot did not fit.
+type backoff struct {
 	free  int64 // before the attempt
 	until time.Time
 }
 
-// Cramped reports whether the last snapshot did not fit.
-func (s *Store) Cramped() bool { return s.cramped.Load() != nil }
+// TooLarge reports whether the last snapshot did not fit.
+func (s *Store) TooLarge() bool { return s.backoff.Load() != nil }
 
 // stageIfRoom is stage, unless the snapshot is unlikely to fit.
 func (s *Store) stageIfRoom(at entryID, data io.Reader) (state uint64, err error) {
@@ -35,13 +35,13 @@ func (s *Store) stageIfRoom(at entryID, data io.Reader) (state uint64, err error
 		free = s.cfg.Free()
 	}
 	began := time.Now()
-	if c := s.cramped.Load(); c != nil && began.Before(c.until) && free <= c.free+c.free/crampedGrowth {
+	if c := s.backoff.Load(); c != nil && began.Before(c.until) && free <= c.free+c.free/retryGrowth {
 		return 0, fmt.Errorf("shard %d: the last snapshot did not fit: %w", s.cfg.Shard, fsm.ErrNoRoom)
 	}
 	if state, err = s.stage(at, data); errors.Is(err, fsm.ErrNoRoom) {
-		s.cramped.Store(&cramped{free, time.Now().Add(crampedPause * time.Since(began))})
+		s.backoff.Store(&backoff{free, time.Now().Add(backoffFactor * time.Since(began))})
 	} else if err == nil {
-		s.cramped.Store(nil)
+		s.backoff.Store(nil)
 	}
 	return state, err
 }

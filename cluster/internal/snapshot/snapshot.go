@@ -56,7 +56,7 @@ type Store struct {
 	staged   *datadir.SnapshotNote                // only for Raft's main goroutine and, while that waits, its FSM's
 	receipts atomic.Uint64                        // numbers the received snapshots
 	foreign  atomic.Pointer[entryID]              // a snapshot that conflicts with the log; see cut
-	cramped  atomic.Pointer[cramped]              // the last snapshot that did not fit; nil if there is none
+	backoff  atomic.Pointer[backoff]              // the last snapshot that did not fit; nil if there is none
 
 	// inRaft is held while Raft takes or installs a snapshot. Raft does these in two goroutines,
 	// and its record of the last snapshot could go back.

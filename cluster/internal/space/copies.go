@@ -19,7 +19,7 @@ func (d *Disk) roomForCopies() int64 {
 	if d.Status().Size == 0 { // the file system does not tell
 		return math.MaxInt64
 	}
-	return max(d.room+d.limits.margin/2, 0) / 2
+	return max(d.room-d.limits.exhaustedBelow(), 0) / 2
 }
 
 // CheckCopies returns kv.ErrNoSpace if this node has no room for so many bytes of copies, or if exhausted disks

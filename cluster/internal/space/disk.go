@@ -105,12 +105,12 @@ func (d *Disk) usage() (diskspace.Usage, error) { return d.cfg.measure(filepath.
 // Status returns the result of the last measurement.
 func (d *Disk) Status() coordinator.DiskStatus { return *d.status.Load() }
 
-// HasRoomWithout reports whether the disk would not be exhausted with so many bytes fewer, which may be negative.
-func (d *Disk) HasRoomWithout(bytes int64) bool {
+// Deficit returns how many bytes an exhausted disk must lose to leave that state. It is negative if
+// the disk has more room than that.
+func (d *Disk) Deficit() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	s := d.Status()
-	return d.limits.state(coordinator.DiskExhausted, d.room+bytes, s.Size) != coordinator.DiskExhausted
+	return d.limits.exhaustedBelow() + d.limits.hysteresis() - d.room
 }
 
 // Use accounts for bytes that the node writes, and shrinks the reserve if they need its space. It returns false
@@ -174,8 +174,8 @@ func (d *Disk) Run(ctx context.Context, use func() Use) {
 	}
 }
 
-// unused returns the free space, including the reserve.
-func (d *Disk) unused() (int64, error) {
+// Unused measures the free space, including the reserve.
+func (d *Disk) Unused() (int64, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	usage, err := d.usage()
@@ -185,7 +185,7 @@ func (d *Disk) unused() (int64, error) {
 // measure compares the disk with the stores' use, and adjusts the reserve. A flush or a compaction may write many
 // megabytes while the stores answer. Those must not count as more data, or a full disk would seem exhausted.
 func (d *Disk) measure(askStores func() Use) error {
-	unusedBefore, err := d.unused()
+	unusedBefore, err := d.Unused()
 	if err != nil {
 		return err
 	}

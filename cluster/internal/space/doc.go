@@ -7,5 +7,7 @@
 // Peers knows which nodes are full, from their reports. It decides whether a shard accepts more data, and
 // whether a node may stop replicating it. These are hints: Raft's guarantees never depend on them.
 //
+// Recovery decides what a node does next to get space back. Start reading there (recovery.go).
+//
 // The node runs Disk.Run and Peers.Run in a goroutine each. Their locks are held alone.
 package space

@@ -50,12 +50,18 @@ func (c *Config) limitsFor(diskBytes, files int64) limits {
 // floor returns the free space that the node's own writes maintain by shrinking the reserve.
 func (l limits) floor() int64 { return min(l.reserve, l.margin/2, maxFloor) }
 
-// state returns the state of a disk that has so much room, which may be negative. A disk leaves a state only
-// with some room to spare, or every compaction would change it twice.
+// exhaustedBelow returns the room, which is negative, below which a disk is exhausted.
+func (l limits) exhaustedBelow() int64 { return -l.margin / 2 }
+
+// hysteresis returns the room that a disk must have to spare to leave a state. Without it, every
+// compaction would change the state twice.
+func (l limits) hysteresis() int64 { return l.margin / 4 }
+
+// state returns the state of a disk that has so much room, which may be negative.
 func (l limits) state(before coordinator.DiskState, room, diskBytes int64) coordinator.DiskState {
-	below := func(limit int64, was bool) bool { return room < limit || was && room < limit+l.margin/4 }
+	below := func(limit int64, was bool) bool { return room < limit || was && room < limit+l.hysteresis() }
 	switch {
-	case below(-l.margin/2, before == coordinator.DiskExhausted):
+	case below(l.exhaustedBelow(), before == coordinator.DiskExhausted):
 		return coordinator.DiskExhausted
 	case below(0, before.Full()):
 		return coordinator.DiskFull

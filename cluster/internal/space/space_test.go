@@ -175,7 +175,7 @@ func TestAMajorityDecides(t *testing.T) {
 	for _, c := range []struct {
 		used    [3]int64
 		refusal string
-		excused bool // n1
+		paused  bool // n1
 	}{
 		{[3]int64{ok, down, down}, "", false},
 		{[3]int64{full, ok, ok}, "", false},
@@ -212,8 +212,8 @@ func TestAMajorityDecides(t *testing.T) {
 			if errors.Is(err, kv.ErrNoSpace) != (c.refusal != "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
 				t.Errorf("%v: got %v, want %q", c.used, err, c.refusal)
 			}
-			if got := nodes[0].Excused(names, nil); got != c.excused {
-				t.Errorf("%v: excused is %v", c.used, got)
+			if got := nodes[0].ShouldPause(names, nil); got != c.paused {
+				t.Errorf("%v: paused is %v", c.used, got)
 			}
 			stop()
 			time.Sleep(reportLasts + 2*reportEvery)
@@ -286,8 +286,8 @@ func TestAnExhaustedNodeFollowsTheMap(t *testing.T) {
 	p := &Peers{Self: "n1", Disk: d.Disk, Alive: func(id sharding.NodeID) bool { return id != "n4" }}
 	voters := []sharding.NodeID{"n1", "n2", "n3"}
 	for _, c := range []struct {
-		g       sharding.Group
-		excused bool
+		g      sharding.Group
+		paused bool
 	}{
 		{sharding.Group{Replicas: voters}, true},
 		{sharding.Group{Replicas: voters, Adding: "n5", Removing: "n3"}, true},
@@ -295,8 +295,8 @@ func TestAnExhaustedNodeFollowsTheMap(t *testing.T) {
 		{sharding.Group{Replicas: voters, Removing: "n3"}, false},
 		{sharding.Group{Replicas: []sharding.NodeID{"n1", "n2", "n4"}}, false},
 	} {
-		if got := p.Excused(voters, &c.g); got != c.excused {
-			t.Errorf("%+v: excused is %v", c.g, got)
+		if got := p.ShouldPause(voters, &c.g); got != c.paused {
+			t.Errorf("%+v: paused is %v", c.g, got)
 		}
 	}
 }

@@ -29,10 +29,15 @@ const (
 	traceLasts = time.Minute
 )
 
+// applyTrace is a store's trace file.
+type applyTrace struct {
+	file vfs.File // nil unless the previous process ended abruptly
+}
+
 // enterEntry records that the machine begins to apply an entry.
 func (m *machine) enterEntry(e *Entry) {
 	m.entryIndex, m.entryKind = e.Index, kv.KindOf(e.Command)
-	if m.store.trace == nil {
+	if m.store.trace.file == nil {
 		return
 	}
 	now := time.Now()
@@ -53,7 +58,7 @@ func (m *machine) leaveEntry() {
 
 func (m *machine) writeTrace(index uint64, kind kv.Kind) {
 	slot := append(binary.BigEndian.AppendUint64(make([]byte, 0, traceSlotBytes), index), byte(kind))
-	_, _ = m.store.trace.WriteAt(slot, int64(m.shard)*traceSlotBytes)
+	_, _ = m.store.trace.file.WriteAt(slot, int64(m.shard)*traceSlotBytes)
 	m.traced = index != 0
 }
 
@@ -76,41 +81,41 @@ func wayOut(shard sharding.Shard, index uint64) string {
 	return fmt.Sprintf("if every start ends in this entry, see manykv recover --stop-before %d:%d", shard, index)
 }
 
-// openTrace reports the entries in which the previous process ended, and creates an empty trace file.
-func (s *Store) openTrace() {
-	path := s.cfg.FS.PathJoin(s.cfg.Dir, traceFile)
-	left, err := s.cfg.FS.Open(path)
+// open reports the entries in which the previous process ended, and creates an empty trace file.
+func (t *applyTrace) open(cfg *Config) {
+	path := cfg.FS.PathJoin(cfg.Dir, traceFile)
+	left, err := cfg.FS.Open(path)
 	abrupt := err == nil
 	if abrupt {
-		s.reportTrace(left)
+		reportTrace(cfg, left)
 		_ = left.Close()
 	}
-	switch f, err := s.cfg.FS.Create(path, vfs.WriteCategoryUnspecified); {
+	switch f, err := cfg.FS.Create(path, vfs.WriteCategoryUnspecified); {
 	case err != nil:
 	case abrupt:
-		s.trace = f
+		t.file = f
 	default:
 		_ = f.Close()
 	}
 }
 
-func (s *Store) reportTrace(trace io.Reader) {
+func reportTrace(cfg *Config, trace io.Reader) {
 	slots, _ := io.ReadAll(io.LimitReader(trace, (sharding.ShardLimit+1)*traceSlotBytes))
 	for shard := sharding.Shard(0); len(slots) >= traceSlotBytes; shard++ {
 		if index := binary.BigEndian.Uint64(slots); index != 0 {
-			s.cfg.Logger.Warn("the previous process ended while it was applying an entry",
+			cfg.Logger.Warn("the previous process ended while it was applying an entry",
 				"shard", shard, "index", index, "kind", kv.Kind(slots[8]).String(), "advice", wayOut(shard, index))
 		}
 		slots = slots[traceSlotBytes:]
 	}
 }
 
-// closeTrace records that the process has not ended abruptly.
-func (s *Store) closeTrace() {
-	if s.trace != nil {
-		_ = s.trace.Close()
+// close records that the process has not ended abruptly.
+func (t *applyTrace) close(cfg *Config) {
+	if t.file != nil {
+		_ = t.file.Close()
 	}
-	if !s.cfg.ReadOnly {
-		_ = s.cfg.FS.Remove(s.cfg.FS.PathJoin(s.cfg.Dir, traceFile))
+	if !cfg.ReadOnly {
+		_ = cfg.FS.Remove(cfg.FS.PathJoin(cfg.Dir, traceFile))
 	}
 }

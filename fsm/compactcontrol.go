@@ -1,0 +1,129 @@
+package fsm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"reflect"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// Pebble prefers its own compactions to the small steps of compact, even if they fail again and
+// again. So its own are suspended while a step is waiting and compactions lack room.
+//
+// Pebble has no API for that. It picks a compaction before it asks the CompactionScheduler or checks
+// the concurrency, so those can only hold back the steps, too. It avoids the tables of a failed
+// compaction, but not in L0. Reopening it needs a flush, and so room. That leaves changing its
+// private copy of the options. If a version of Pebble has none, the store works without suspending:
+// steps time out, and a full disk may need more space to recover. TestAStoreCompactsItsWayOut fails
+// with such a version.
+
+const (
+	// failureLasts is how long a failed compaction counts. Pebble avoids its tables for as long.
+	failureLasts = 30 * time.Second
+	// stepTimeout limits a step if Pebble's own compactions cannot be suspended.
+	stepTimeout = time.Minute
+)
+
+// compactionControl decides which compactions run, and how fast.
+type compactionControl struct {
+	options   atomic.Pointer[pebble.Options] // those that Pebble reads; nil if they are unknown
+	manual    atomic.Int64                   // calls that are compacting in steps
+	suspended atomic.Bool                    // Pebble starts no compactions of its own
+	stepping  atomic.Bool                    // the running compaction is a step, and the only one
+	gapTables atomic.Int64                   // numbers the tables of rewriteBetween
+	pace      compactionPace
+
+	failed     timestamp // when a compaction last lacked room
+	overflowed timestamp // when one last got ENOSPC
+	stalled    timestamp // since when Pebble has blocked writes
+}
+
+// attach finds the options of an open Pebble.
+func (c *compactionControl) attach(db *pebble.DB, logger *slog.Logger) {
+	o := optionsOf(db)
+	if o == nil {
+		logger.Warn("this version of Pebble cannot suspend compactions: a full disk may need more space to recover")
+	}
+	c.options.Store(o)
+}
+
+// optionsOf returns the field opts of a struct, or nil if it has no such field of the right type.
+func optionsOf[T any](db *T) *pebble.Options {
+	for field, value := range reflect.ValueOf(db).Elem().Fields() {
+		if field.Name == "opts" && field.Type == reflect.TypeFor[*pebble.Options]() {
+			return (*pebble.Options)(value.UnsafePointer())
+		}
+	}
+	return nil
+}
+
+// lackRoom reports whether a compaction has recently failed for lack of space.
+func (c *compactionControl) lackRoom() bool { return c.failed.within(failureLasts) }
+
+// concurrency returns the least and the most compactions that may run at once.
+func (c *compactionControl) concurrency() (lower, upper int) {
+	if c.suspended.Load() {
+		return 1, 1
+	}
+	return minCompactions, maxCompactions
+}
+
+// began and ended are called by Pebble for each compaction.
+func (c *compactionControl) began() { c.stepping.Store(c.suspended.Load()) }
+
+func (c *compactionControl) ended(err error) {
+	if isNoRoom(err) {
+		c.failed.set()
+	}
+	if errors.Is(err, syscall.ENOSPC) {
+		c.overflowed.set()
+	}
+	c.update()
+}
+
+// update suspends or resumes Pebble's own compactions. Pebble calls it before it chooses the next
+// one, and holds the lock under which it reads these options.
+func (c *compactionControl) update() {
+	o := c.options.Load()
+	if o == nil {
+		return
+	}
+	c.suspended.Store(true) // before manual is read, so that endManualCompaction cannot miss it
+	suspend := c.manual.Load() > 0 && c.lackRoom()
+	c.suspended.Store(suspend)
+	o.DisableAutomaticCompactions, o.L0StopWritesThreshold = suspend, stopL0
+	if suspend { // a stalled write would block the steps, and nothing else can end the stall
+		o.L0StopWritesThreshold = math.MaxInt
+	}
+}
+
+// endManualCompaction resumes Pebble's own compactions after the last call that compacts in steps.
+func (s *Store) endManualCompaction() {
+	if s.compactions.manual.Add(-1) == 0 && s.compactions.suspended.Load() {
+		_, _ = s.db.AsyncFlush() // its end calls update; a failure reaches backgroundError
+	}
+}
+
+// compactStep has Pebble compact a range, including its end.
+func (s *Store) compactStep(ctx context.Context, start, end []byte) error {
+	if s.compactions.options.Load() == nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, stepTimeout, ErrNoRoom)
+		defer cancel()
+	}
+	err := s.db.Compact(ctx, start, end, false)
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return context.Cause(ctx)
+	case errors.Is(err, syscall.ENOSPC):
+		return fmt.Errorf("%w: %w", ErrNoRoom, err)
+	}
+	return err
+}

@@ -1,0 +1,47 @@
+package fsm
+
+import (
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/manykv/manykv/internal/testkit"
+)
+
+func TestOtherVersionsOfPebbleCauseNoPanic(t *testing.T) {
+	if optionsOf(openMem(t).db) == nil {
+		t.Error("the options of this version were not found")
+	}
+	for name, got := range map[string]*pebble.Options{
+		"renamed":       optionsOf(&struct{ options *pebble.Options }{new(pebble.Options)}),
+		"not a pointer": optionsOf(&struct{ opts pebble.Options }{pebble.Options{}}),
+		"another type":  optionsOf(&struct{ opts *int }{new(int)}),
+	} {
+		if got != nil {
+			t.Errorf("%s: found options, want none", name)
+		}
+	}
+}
+
+func TestStepsEndEvenIfCompactionsCannotBeSuspended(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var hasRoom atomic.Bool
+		s := openWith(t, vfs.NewMem(), Config{WorkBytes: 16 << 20, UseDisk: func(int64) bool { return hasRoom.Load() }})
+		defer closeStore(t, s)
+		s.compactions.options.Store(nil)
+		w := &shardWriter{t: t, d: leading(t, s, 1)}
+		for range layersL0 {
+			w.fill(1, "k", 4, 1<<10, 0)
+			testkit.Must(t, s.Flush())
+		}
+		if err := s.CompactAll(t.Context()); !errors.Is(err, ErrNoRoom) {
+			t.Errorf("got %v, want %v", err, ErrNoRoom)
+		}
+		hasRoom.Store(true)
+		testkit.Must(t, s.CompactAll(t.Context()))
+	})
+}

@@ -1,0 +1,123 @@
+package fsm
+
+import (
+	"errors"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/manykv/manykv/internal/testkit"
+)
+
+// failingTables returns a file system on which one kind of operation on tables gets ENOSPC while
+// full is set.
+func failingTables(fs vfs.FS, kind errorfs.OpKind, full *atomic.Bool) vfs.FS {
+	return errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if full.Load() && op.Kind == kind && strings.HasSuffix(op.Path, ".sst") {
+			return syscall.ENOSPC
+		}
+		return nil
+	}))
+}
+
+// startFlush starts a flush, and checks that it is still waiting a while later.
+func startFlush(t *testing.T, s *Store) <-chan error {
+	t.Helper()
+	flushed := make(chan error, 1)
+	go func() { flushed <- s.Flush() }()
+	time.Sleep(2*hungDisk + roomPoll/2) // ends between two attempts
+	if len(flushed) > 0 {
+		t.Error("a flush without room has returned")
+	}
+	return flushed
+}
+
+func TestAFlushSurvivesENOSPC(t *testing.T) {
+	for _, kind := range []errorfs.OpKind{errorfs.OpCreate, errorfs.OpFileWrite, errorfs.OpFileSyncData} {
+		synctest.Test(t, func(t *testing.T) {
+			var full atomic.Bool
+			mem := vfs.NewCrashableMem()
+			s := openOn(t, failingTables(mem, kind, &full))
+			defer closeStore(t, s)
+			w := &shardWriter{t: t, d: leading(t, s, 1)}
+			w.fill(1, "before", 16, 32<<10, 0)
+			full.Store(true)
+			flushed := startFlush(t, s)
+			w.fill(1, "meanwhile", 1, 10, 0)
+			want := hashOf(t, w.d)
+			full.Store(false)
+			testkit.Must(t, errors.Join(<-flushed, s.Flush()))
+
+			restarted := openOn(t, mem.CrashClone(vfs.CrashCloneCfg{}))
+			defer closeStore(t, restarted)
+			if got := hashOf(t, dataOf(t, restarted, 1)); got != want {
+				t.Errorf("operation %v: after a crash the shard has %+v, want %+v", kind, got, want)
+			}
+		})
+	}
+}
+
+func TestACompactionSurvivesENOSPC(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var full atomic.Bool
+		s := openOn(t, failingTables(vfs.NewMem(), errorfs.OpFileWrite, &full))
+		defer closeStore(t, s)
+		w := &shardWriter{t: t, d: leading(t, s, 1)}
+		for range 2 {
+			w.fill(1, "k", 4, 1<<10, 0)
+			testkit.Must(t, s.Flush())
+		}
+		full.Store(true)
+		if err := s.CompactAll(t.Context()); !errors.Is(err, ErrNoRoom) {
+			t.Errorf("got %v, want %v", err, ErrNoRoom)
+		}
+		full.Store(false)
+		testkit.Must(t, s.CompactAll(t.Context()))
+	})
+}
+
+func TestAWaitingFlushLeavesTheFreeSpaceToTheJournal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const free, unflushed = 1 << 20, 2 << 20
+		disk := newSmallDisk(t)
+		s := disk.open(disk.use) // fails the test if the disk overflows
+		defer closeStore(t, s)
+		(&shardWriter{t: t, d: leading(t, s, 1)}).fill(1, "k", 64, unflushed/64, 0)
+		disk.size.Store(disk.used() + free)
+		flushed := startFlush(t, s)
+		if use := s.DiskUse(); disk.free() != free || use.Unflushed < unflushed {
+			t.Errorf("%d bytes are free and %d unflushed, want %d and %d", disk.free(), use.Unflushed, free, unflushed)
+		}
+		disk.size.Add(unflushed)
+		testkit.Must(t, <-flushed)
+	})
+}
+
+func TestAFlushDoesNotWaitForever(t *testing.T) {
+	for stops, limit := range map[bool]time.Duration{true: roomWait, false: flushTimeout} {
+		synctest.Test(t, func(t *testing.T) {
+			var full, stopping atomic.Bool
+			fs := failingTables(vfs.NewMem(), errorfs.OpFileWrite, &full)
+			s, err := Open(Config{Dir: testDir, FS: fs, Stopping: stopping.Load, Fatal: func(error) {}})
+			testkit.Must(t, err)
+			leading(t, s, 1)
+			full.Store(true)
+			flushed := startFlush(t, s)
+			stopping.Store(stops)
+			select {
+			case err = <-flushed:
+			case <-time.After(limit):
+			}
+			if !errors.Is(err, syscall.ENOSPC) {
+				t.Errorf("stopping %t: the flush has ended with %v, want ENOSPC", stops, err)
+			}
+			_ = s.Close() // returns the failure
+		})
+	}
+}

@@ -1,0 +1,56 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/manykv/manykv/sharding"
+)
+
+// registry has the open machines and the stagings of a store.
+type registry struct {
+	machines atomic.Int64 // the length of data, for callers without the lock
+
+	mu        sync.Mutex // guards the fields below; taken inside the gate, view.mu and staging.mu
+	data      map[sharding.Shard]*Data
+	catalogue *Catalogue
+	stagings  map[sharding.Shard]*staging // those that are neither restored nor discarded yet
+}
+
+func (r *registry) machinesOfData() []*Data {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Collect(maps.Values(r.data))
+}
+
+// machineOf returns the machine of a shard, or nil if it is not open.
+func (r *registry) machineOf(shard sharding.Shard) state {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if shard == sharding.Meta && r.catalogue != nil {
+		return r.catalogue
+	}
+	if d := r.data[shard]; d != nil {
+		return d
+	}
+	return nil
+}
+
+// opened is machineOf for a data shard.
+func (r *registry) opened(shard sharding.Shard) *Data {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.data[shard]
+}
+
+// replacedBytes returns how much of the staged data only takes the place of its shards' current rows.
+func (r *registry) replacedBytes() (sum int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, st := range r.stagings {
+		sum += min(st.tables.Written(), st.replaces)
+	}
+	return sum
+}
