@@ -66,11 +66,11 @@ func (n *Node) committed(bytes int, took time.Duration) {
 
 // diskUse returns what the node's stores need of its disk.
 func (n *Node) diskUse() space.Use {
-	journal, store := n.logs.Stats().Journal, n.store.DiskUse()
-	unflushed := min(store.Unflushed, journal) // the journal has all of it
-	// The journal grows to its limit and shrinks again. Counting it as half of that keeps the state steady.
-	swing := min(journal, n.cfg.JournalBytes) - min(n.cfg.JournalBytes, n.margin)/2
-	return space.Use{Files: journal + store.Files, Unflushed: unflushed, Soon: unflushed + n.writes.Used() - store.Transient - swing}
+	log, store := n.logs.Stats(), n.store.DiskUse()
+	unflushed := min(store.Unflushed, log.Journal) // the journal has all of it
+	swing := log.Journal - space.SteadyJournal(log.Journal, log.Live, n.cfg.JournalBytes, n.margin)
+	soon := unflushed + n.writes.Used() - store.Transient - swing
+	return space.Use{Files: log.Journal + store.Files, Unflushed: unflushed, Soon: soon}
 }
 
 // diskLow reports whether the disk is low or worse.

@@ -33,6 +33,16 @@ func Margin(diskBytes, kept int64) int64 {
 	return cmp.Or(kept, min(diskBytes/keptShare, maxKept), maxKept) / 2 // a disk without a size counts as large
 }
 
+// SteadyJournal returns how many bytes a journal counts as. It grows to its limit and shrinks again,
+// so counting half of that keeps the disk's state steady. Bytes beyond the limit count in full.
+func SteadyJournal(size, live, limit, margin int64) int64 {
+	excess := size - limit
+	if live <= limit/2 { // it is being truncated, which first writes the live entries again
+		excess -= live
+	}
+	return min(limit, margin)/2 + max(excess, 0)
+}
+
 // limitsFor returns the limits of a node with so many bytes of files. The reserve grows with them in powers of
 // two, because a node with little data needs little space to start and compact.
 //

@@ -42,3 +42,18 @@ func TestALargeFileOnASharedDiskShrinks(t *testing.T) {
 		t.Errorf("got %+v and a file of %d bytes, want 256 MiB", d.Status(), info.Size())
 	}
 }
+
+func TestAJournalCountsTheSameThroughoutItsCycle(t *testing.T) {
+	const limit, margin = 8, 16
+	for name, c := range map[string]struct{ size, live, want int64 }{
+		"empty":                    {0, 0, 4},
+		"at its limit":             {8, 8, 4},
+		"being truncated":          {10, 2, 4},
+		"kept for a follower":      {20, 20, 16},
+		"without room to truncate": {20, 2, 14},
+	} {
+		if got := SteadyJournal(c.size, c.live, limit, margin); got != c.want {
+			t.Errorf("%s: counts as %d, want %d", name, got, c.want)
+		}
+	}
+}
