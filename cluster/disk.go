@@ -52,7 +52,8 @@ func (n *Node) openDisk() (err error) {
 	return nil
 }
 
-// keepDisk starts the goroutines that measure the disk and truncate the journal. They do not wait for the cluster.
+// keepDisk starts the goroutines that measure the disk and truncate the journal. They do not wait
+// for the cluster.
 func (n *Node) keepDisk() {
 	n.control.Go(func() { n.disk.Run(n.ctx, n.diskUse) })
 	n.background(n.disks.Run, n.replicas.Compact)
@@ -105,8 +106,8 @@ func (n *Node) voters(s sharding.Shard) func() []sharding.NodeID {
 	}
 }
 
-// paused returns errPaused if this node should leave a shard to its other replicas. The meta group is
-// small, and always continues.
+// paused returns errPaused if this node should leave a shard to its other replicas. The meta group
+// is small, and always continues.
 func (n *Node) paused(s sharding.Shard) error {
 	if s == sharding.Meta || !n.disks.Exhausted(n.self.Name) {
 		return nil

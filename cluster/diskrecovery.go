@@ -134,7 +134,8 @@ func (d *diskRecovery) truncateJournal() error {
 		d.logs.SignalIfOverLimit()
 		return nil
 	}
-	d.cfg.Logger.Warn("the disk is full: the node truncates its journal and compacts its store before it opens its shards")
+	d.cfg.Logger.Warn("the disk is full: the node truncates its journal and compacts its store " +
+		"before it opens its shards")
 	d.audit.Record(event.Event{Kind: event.DiskFull})
 	return d.replicas.TrimJournal()
 }
@@ -191,7 +192,8 @@ func (n *Node) condition(r *replica.Replica) space.Condition {
 	return space.Healthy
 }
 
-// describeReplicas returns the data shards that the map places on this node, or that it has a log of.
+// describeReplicas returns the data shards that the map places on this node, or that it has a log
+// of.
 func (d *diskRecovery) describeReplicas() (replicas []space.Replica) {
 	m, logs := d.peers.Map(), d.logs.Shards()
 	if m == nil {
@@ -225,7 +227,8 @@ func (d *diskRecovery) describeReplicas() (replicas []space.Replica) {
 	return replicas
 }
 
-// newestReplicas returns, for each shard of these nodes, the status of the replica that has applied the most.
+// newestReplicas returns, for each shard of these nodes, the status of the replica that has applied
+// the most.
 func (n *Node) newestReplicas(nodes map[sharding.NodeID]bool) map[sharding.Shard]coordinator.ShardStatus {
 	ctx, cancel := context.WithTimeout(n.ctx, peer.ElectionTimeout)
 	defer cancel()

@@ -2,11 +2,15 @@ package cluster
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
+	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/diskspace"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/jepsen/sim"
 )
@@ -75,7 +79,8 @@ func TestAnExhaustedNodeRecoversAfterDeletions(t *testing.T) {
 	})
 }
 
-// A replica flushes its store before it installs a snapshot, so the snapshot must leave room for that.
+// A replica flushes its store before it installs a snapshot, so the snapshot must leave room for
+// that.
 func TestASnapshotLeavesRoomForAFlush(t *testing.T) {
 	testkit.Slow(t)
 	testkit.SkipIfShort(t)
@@ -141,4 +146,38 @@ func TestFollowersDoNotKeepOthersFromFreeingSpace(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The store has nothing to compact, so only a replica can make room.
+func TestAStartWithoutRoomDropsOnlyAReplaceableReplica(t *testing.T) {
+	testkit.Slow(t)
+	testkit.SkipIfShort(t)
+	sim.Run(t, 1, nil, func(t *testing.T, s *sim.Seed) {
+		const size, free = MinDiskReserveBytes + simRoom, 1 << 20
+		inSimDisks(t, s, 1, []int64{size, size, size}, func(x *diskSim) {
+			x.write()
+			x.awaitRecovery()
+			full, peer := x.nodes[0], x.nodes[1]
+			reserve, other := full.node.Load().dir.Path(datadir.ReserveFile), filepath.Join(full.dir, "other")
+			startsOver := func() bool {
+				full.stop()
+				testkit.Must(t, os.RemoveAll(reserve))
+				usage, err := diskspace.Of(full.dir)
+				testkit.Must(t, errors.Join(err, os.WriteFile(other, make([]byte, usage.Free-free), 0o600)))
+				full.start()
+				defer func() { testkit.Must(t, os.Remove(other)) }()
+				return full.node.Load().replicas.Get(1).Newcomer()
+			}
+			peer.stop()
+			if startsOver() {
+				x.t.Fatalf("n1 has dropped its replica without a majority\n%s", x.describe())
+			}
+			peer.start()
+			x.awaitRecovery()
+			if !startsOver() {
+				x.t.Fatalf("n1 has kept its replica\n%s", x.describe())
+			}
+			x.awaitRecovery()
+		})
+	})
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/manykv/manykv/cluster/internal/audit"
 	"github.com/manykv/manykv/cluster/internal/controller"
 	"github.com/manykv/manykv/cluster/internal/datadir"
 	"github.com/manykv/manykv/cluster/internal/leadership"
@@ -107,6 +108,7 @@ func (d *simDisk) start() {
 	n := &Node{cfg: cfg, explicit: explicit, broken: signal.NewFlag(), writes: memory.Budget{MaxBytes: cfg.RequestBytes}}
 	n.controller = new(controller.Controller) // it never runs, and so knows no buckets for warnings
 	n.self.Name = d.name
+	n.audit = audit.New(n.Name, cfg.Logger)
 	n.meter, n.collectors = newMeter()
 	n.ctx, n.stop = context.WithCancelCause(context.Background())
 	if err := errors.Join(n.openStores(), d.build(n)); err != nil {

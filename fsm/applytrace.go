@@ -13,19 +13,22 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// If a bug lets an entry end the process, it does so on every replica and at every start. The operator then
-// needs to know which entry it is, to recover the state before it.
+// If a bug lets an entry end the process, it does so on every replica and at every start. The
+// operator then needs to know which entry it is, to recover the state before it.
 //
-// An error or a panic names the entry at once. A process that is killed, for example for lack of memory, cannot
-// report anything. So after an abrupt end, the next process records in a trace file which entry each shard is
-// applying, for as long as it may be repeating the log. If it is killed too, the third one reports the entry.
-// The file is only a hint: it is never synced, and its errors are ignored.
+// An error or a panic names the entry at once. A process that is killed, for example for lack of
+// memory, cannot report anything. So after an abrupt end, the next process records in a trace file
+// which entry each shard is applying, for as long as it may be repeating the log. If it is killed
+// too, the third one reports the entry. The file is only a hint: it is never synced, and its errors
+// are ignored.
 
 const (
-	// traceFile exists while a process has the store open. It has a slot for each shard: index u64 · kind u8.
+	// traceFile exists while a process has the store open. It has a slot for each shard: index u64
+	// · kind u8.
 	traceFile      = "APPLYING"
 	traceSlotBytes = 8 + 1
-	// traceLasts is how long a shard records its entries, from its first one. Repeating a full journal takes less.
+	// traceLasts is how long a shard records its entries, from its first one. Repeating a full
+	// journal takes less.
 	traceLasts = time.Minute
 )
 

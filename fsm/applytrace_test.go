@@ -56,8 +56,8 @@ func TestAPanicNamesItsEntry(t *testing.T) {
 }
 
 func TestAKilledProcessNamesItsEntryAtALaterStart(t *testing.T) {
-	// run starts a process that is killed in an entry, or after all if killedIn is 0. It returns the process's log,
-	// and the files that it leaves.
+	// run starts a process that is killed in an entry, or after all if killedIn is 0. It returns
+	// the process's log, and the files that it leaves.
 	run := func(fs *vfs.MemFS, killedIn uint64) (log string, left *vfs.MemFS) {
 		var out bytes.Buffer
 		s := openWith(t, fs, Config{Logger: slog.New(slog.NewTextHandler(&out, nil))})
@@ -85,7 +85,8 @@ func TestAKilledProcessNamesItsEntryAtALaterStart(t *testing.T) {
 	}
 }
 
-// killed returns the files that a killed process leaves: unlike a power cut, that keeps what was not synced.
+// killed returns the files that a killed process leaves: unlike a power cut, that keeps what was
+// not synced.
 func killed(t *testing.T, fs *vfs.MemFS) *vfs.MemFS {
 	left := vfs.NewMem()
 	if _, err := vfs.Clone(fs, left, testDir, testDir); err != nil {

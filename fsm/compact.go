@@ -280,8 +280,8 @@ func (s *Store) cutTables(ctx context.Context, gap []byte) error {
 	return errors.Join(s.db.Excise(ctx, span), context.Cause(s.failed)) // see pebbleLog
 }
 
-// CompactUntilFree compacts the store until the disk has so many bytes free, nothing more can be freed, or ctx ends.
-// It ends open scans and streams.
+// CompactUntilFree compacts the store until the disk has so many bytes free, nothing more can be
+// freed, or ctx ends. It ends open scans and streams.
 func (s *Store) CompactUntilFree(ctx context.Context, bytes int64) error {
 	if err := s.acquire(); err != nil {
 		return err

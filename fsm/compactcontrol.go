@@ -17,12 +17,12 @@ import (
 // Pebble prefers its own compactions to the small steps of compact, even if they fail again and
 // again. So its own are suspended while a step is waiting and compactions lack room.
 //
-// Pebble has no API for that. It picks a compaction before it asks the CompactionScheduler or checks
-// the concurrency, so those can only hold back the steps, too. It avoids the tables of a failed
-// compaction, but not in L0. Reopening it needs a flush, and so room. That leaves changing its
-// private copy of the options. If a version of Pebble has none, the store works without suspending:
-// steps time out, and a full disk may need more space to recover. TestAStoreCompactsItsWayOut fails
-// with such a version.
+// Pebble has no API for that. It picks a compaction before it asks the CompactionScheduler or
+// checks the concurrency, so those can only hold back the steps, too. It avoids the tables of a
+// failed compaction, but not in L0. Reopening it needs a flush, and so room. That leaves changing
+// its private copy of the options. If a version of Pebble has none, the store works without
+// suspending: steps time out, and a full disk may need more space to recover.
+// TestAStoreCompactsItsWayOut fails with such a version.
 
 const (
 	// failureLasts is how long a failed compaction counts. Pebble avoids its tables for as long.

@@ -44,12 +44,12 @@ type Config struct {
 	ReadOnly bool
 
 	// Fatal is called once: with the first background or write error of Pebble, or when the disk
-	// hangs, which means that an operation takes more than 10 s, or when writes have waited that long
-	// for a compaction without room. A flush may lack room for 2 minutes. If Fatal is nil, the store
-	// panics.
-	// The process must stop, because applied entries may never become durable. Fatal may be called
-	// under Pebble's locks and must not call the store. If Fatal returns, the store refuses all
-	// further work; a call in progress may then wait for Pebble forever, and Close for that call.
+	// hangs, which means that an operation takes more than 10 s, or when writes have waited that
+	// long for a compaction without room. A flush may lack room for 2 minutes. If Fatal is nil, the
+	// store panics. The process must stop, because applied entries may never become durable. Fatal
+	// may be called under Pebble's locks and must not call the store. If Fatal returns, the store
+	// refuses all further work; a call in progress may then wait for Pebble forever, and Close for
+	// that call.
 	Fatal func(error)
 
 	Logger *slog.Logger // nil discards

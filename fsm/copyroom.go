@@ -41,10 +41,13 @@ func (s *Store) makeRoomForCopies(bytes int) {
 	spare := s.room.free(assumePlenty) - needed - int64(s.db.Metrics().MemTable.Size)
 	if spare < 0 && s.flushMemTables() == nil { // after an error, the commit fails too
 		if s.room.free(assumePlenty) < needed {
-			s.copies.warnings.Do(func() { s.cfg.Logger.Warn("new TTLs wait for a compaction, because the disk is full") })
+			s.copies.warnings.Do(func() {
+				s.cfg.Logger.Warn("new TTLs wait for a compaction, because the disk is full")
+			})
 			s.compactUntilFree(s.done, needed+min(s.cfg.WorkBytes/2, 2*maxCopyCredit))
 		}
 		spare = s.room.free(assumePlenty) - needed
 	}
-	s.copies.credit = max(min(spare/2, maxCopyCredit, s.cfg.WorkBytes/creditShare), minCopyCredit) // other writes need some, too
+	// Only half, because other writes need space, too.
+	s.copies.credit = max(min(spare/2, maxCopyCredit, s.cfg.WorkBytes/creditShare), minCopyCredit)
 }

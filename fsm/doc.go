@@ -141,9 +141,9 @@
 // them; closing the store ends those that are still open.
 //
 // Locks are taken in this order: lifecycle.gate, view.mu or staging.mu, registry.mu,
-// bufferLimits.draining, writeBuffer.turn, bufferLimits.largeMove, writeBuffer.mu, the value cache's
-// locks, Data.ingesting, copyBudget.rewriting, copyBudget.mu. Nobody waits for readLimiter.turns with
-// any of them except the gate.
+// bufferLimits.draining, writeBuffer.turn, bufferLimits.largeMove, writeBuffer.mu, the value
+// cache's locks, Data.ingesting, copyBudget.rewriting, copyBudget.mu. Nobody waits for
+// readLimiter.turns with any of them except the gate.
 //
 // # Layout
 //

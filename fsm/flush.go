@@ -45,8 +45,8 @@ func (f *flushState) ended(err error) {
 	}
 }
 
-// flushLackedRoom lets Pebble retry a flush: its rows are still in the memtables and in the journal.
-// The store fails instead if the wait would block its Open or a shutdown.
+// flushLackedRoom lets Pebble retry a flush: its rows are still in the memtables and in the
+// journal. The store fails instead if the wait would block its Open or a shutdown.
 func (s *Store) flushLackedRoom(err error) {
 	switch {
 	case !s.ready.Load(), s.done.Err() != nil, s.cfg.Stopping():

@@ -61,7 +61,8 @@ func (l *lifecycle) fatal(err error) {
 	}
 }
 
-// untilClosed returns a context that also ends with the store, because Close waits for calls in progress.
+// untilClosed returns a context that also ends with the store, because Close waits for calls in
+// progress.
 func (l *lifecycle) untilClosed(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(l.done, func() { cancel(context.Cause(l.done)) })

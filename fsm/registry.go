@@ -45,7 +45,8 @@ func (r *registry) opened(shard sharding.Shard) *Data {
 	return r.data[shard]
 }
 
-// replacedBytes returns how much of the staged data only takes the place of its shards' current rows.
+// replacedBytes returns how much of the staged data only takes the place of its shards' current
+// rows.
 func (r *registry) replacedBytes() (sum int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -95,11 +95,12 @@ func (s *Scan) From(at Place, visit func(bucket uint64, key []byte, p Pair) bool
 	return "", nil
 }
 
-// errPinnedTables ends a scan, because a node stops if its disk is full. The reader can start again.
+// errPinnedTables ends a scan, because a node stops if its disk is full. The reader can start
+// again.
 var errPinnedTables = errors.New("open scans keep more data than there is free disk space")
 
-// viewsPinTooMuch reports whether the tables that only open scans and streams need use more space than is
-// left on the disk.
+// viewsPinTooMuch reports whether the tables that only open scans and streams need use more space
+// than is left on the disk.
 func (s *Store) viewsPinTooMuch() bool {
 	disk, err := s.cfg.measure(s.cfg.Dir)
 	return err == nil && s.db.Metrics().Table.ZombieSize > uint64(disk.Free)

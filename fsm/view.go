@@ -88,7 +88,8 @@ func (s *viewSet) any() bool {
 	return len(s.open) > 0
 }
 
-// endAll closes the open scans and streams, whose readers then get fs.ErrClosed. The caller holds the gate.
+// endAll closes the open scans and streams, whose readers then get fs.ErrClosed. The caller holds
+// the gate.
 func (s *viewSet) endAll() (err error) {
 	s.mu.Lock()
 	views := slices.Collect(maps.Keys(s.open))

@@ -78,8 +78,8 @@ func (s *Set) mayStartOver(m *sharding.Map, r *Replica) bool {
 	return true
 }
 
-// othersHaveLog reports whether a majority of a shard's replicas, without this one, has committed as far as its log,
-// its snapshot and its state reach.
+// othersHaveLog reports whether a majority of a shard's replicas, without this one, has committed
+// as far as its log, its snapshot and its state reach.
 func (s *Set) othersHaveLog(ctx context.Context, m *sharding.Map, r *Replica) bool {
 	last, err := r.logs.LastIndex()
 	if err != nil {

@@ -13,7 +13,8 @@ import (
 // not fit, the replica refuses the next ones unread, for a while or until there is clearly more space.
 
 const (
-	// backoffFactor is how many times as long as the failed attempt took the replica refuses snapshots.
+	// backoffFactor is how many times as long as the failed attempt took the replica refuses
+	// snapshots.
 	backoffFactor = 20
 	// retryGrowth is the fraction by which the free space must grow to end that pause early.
 	retryGrowth = 4

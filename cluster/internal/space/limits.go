@@ -33,8 +33,9 @@ func Margin(diskBytes, kept int64) int64 {
 	return cmp.Or(kept, min(diskBytes/keptShare, maxKept), maxKept) / 2 // a disk without a size counts as large
 }
 
-// SteadyJournal returns how many bytes a journal counts as. It grows to its limit and shrinks again,
-// so counting half of that keeps the disk's state steady. Bytes beyond the limit count in full.
+// SteadyJournal returns how many bytes a journal counts as. It grows to its limit and shrinks
+// again, so counting half of that keeps the disk's state steady. Bytes beyond the limit count in
+// full.
 func SteadyJournal(size, live, limit, margin int64) int64 {
 	excess := size - limit
 	if live <= limit/2 { // it is being truncated, which first writes the live entries again

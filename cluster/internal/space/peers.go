@@ -142,9 +142,9 @@ func (p *Peers) hasMajority(voters []sharding.NodeID, fit func(sharding.NodeID) 
 	return 2*n > len(voters)
 }
 
-// ShouldPause reports whether this node should stop leading and replicating a shard: its disk is exhausted,
-// and the shard has a majority without it. Otherwise it continues, because the shard needs it for deletions,
-// and refuses everything else.
+// ShouldPause reports whether this node should stop leading and replicating a shard: its disk is
+// exhausted, and the shard has a majority without it. Otherwise it continues, because the shard
+// needs it for deletions, and refuses everything else.
 //
 // A replica that refuses entries does not learn of new voters. So there must also be a majority in each
 // configuration that the shard's group in the map allows. g is nil if the map does not have the shard yet.

@@ -11,11 +11,12 @@ import (
 )
 
 // This file decides what a node does next to get disk space back. It reads no clock and touches no
-// disk. One goroutine of the node collects Facts, calls Recovery.Next, executes the Step, and repeats.
+// disk. One goroutine of the node collects Facts, calls Recovery.Next, executes the Step, and
+// repeats.
 //
 // The simple part is to stop the growth. A shard refuses new data once its voters lack a majority
-// that is not full. A full node keeps replicating until it is exhausted, and then pauses the replicas
-// whose shards have a majority without it. Reads and deletions continue.
+// that is not full. A full node keeps replicating until it is exhausted, and then pauses the
+// replicas whose shards have a majority without it. Reads and deletions continue.
 //
 // The complication is that freeing space needs space: a deletion is a log entry, and a compaction
 // writes before it deletes. So the steps escalate, from the cheapest to giving up a replica.
@@ -24,12 +25,12 @@ import (
 //
 //	TruncateJournal  the disk is full
 //	CompactAll       the disk is full; for at most a fifth of the time
-//	Reclaim          CompactAll has not failed; for at most a fifth of the time unless the disk is low
+//	Reclaim          CompactAll has not failed; with the same limit unless the disk is low
 //	EndTransfers     one of the last two had no room
 //	StartOver        replicas have lacked room for 20 s; then every 10 s
 //
-// A node that starts with less than a quarter of its margin would fail while it applies its logs. It
-// keeps its data shards closed, and goes through these states first:
+// A node that starts with less than a quarter of its margin would fail while it applies its logs.
+// It keeps its data shards closed, and goes through these states first:
 //
 //	state       step                 until                                      next state
 //	starting    TruncateJournal                                                 compacting
@@ -44,14 +45,16 @@ import (
 // Serving begins with OpenShards. Any error before that leads to Stop, as does one of StartOver.
 //
 // To start over, a replica drops its state and receives the shard again. That is its only way out
-// if it has no room to catch up: deletions follow entries that it cannot store, and a snapshot needs
-// room beside the state that it replaces. Candidates says for which replicas that is worthwhile. The
-// step drops the first for which it is also safe: a majority without it has committed all that it has.
+// if it has no room to catch up: deletions follow entries that it cannot store, and a snapshot
+// needs room beside the state that it replaces. Candidates says for which replicas that is
+// worthwhile. The step drops the first for which it is also safe: a majority without it has
+// committed all that it has.
 //
 // Two things cannot wait for a step, because they happen inside a write to the store. An entry with
-// new TTLs runs CompactUntilFree itself if its copies do not fit. And a flush without room is retried.
-// The node stops if that takes 2 minutes, if writes wait 10 s for a compaction without room, or if
-// the journal or the store's manifest cannot be written. Its next start begins at the table above.
+// new TTLs runs CompactUntilFree itself if its copies do not fit. And a flush without room is
+// retried. The node stops if that takes 2 minutes, if writes wait 10 s for a compaction without
+// room, or if the journal or the store's manifest cannot be written. Its next start begins at the
+// table above.
 
 const (
 	// roundPause is the pause between two rounds of a serving node.
@@ -61,7 +64,8 @@ const (
 	// startOverAfter is how long replicas lack room before one starts over. Compactions often free
 	// enough by then.
 	startOverAfter = 20 * time.Second
-	// startOverEvery is the pause after an attempt, in which a dropped replica's space becomes free.
+	// startOverEvery is the pause after an attempt, in which a dropped replica's space becomes
+	// free.
 	startOverEvery = 10 * time.Second
 
 	// minFreeShare is the fraction of the margin below which even small compactions may not fit.
@@ -72,7 +76,8 @@ const (
 	// majorityPoll how often it asks.
 	majorityWait, majorityPoll = time.Minute, time.Second
 	// stagger is how much longer each of staggeredNodes waits than the one before it. Nodes without
-	// room would otherwise wait for each other. One opens its shards first, so the next can start over.
+	// room would otherwise wait for each other. One opens its shards first, so the next can start
+	// over.
 	stagger, staggeredNodes = 10 * time.Second, 7
 	// minNodes is the smallest cluster that has a majority without one of its nodes.
 	minNodes = 3
@@ -150,7 +155,8 @@ type Recovery struct {
 	startOverAt time.Time // the same for StartOver; zero while no replica is in trouble
 }
 
-// NewRecovery returns the state of a node that starts with so many free bytes, including its reserve.
+// NewRecovery returns the state of a node that starts with so many free bytes, including its
+// reserve.
 func NewRecovery(margin, free int64) Recovery {
 	if free < margin/minFreeShare {
 		return Recovery{margin: margin, state: starting}
