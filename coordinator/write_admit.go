@@ -20,7 +20,7 @@ import (
 
 const (
 	// throttledRetries is how often a small write asks the throttle again. The pauses keep callers
-	// that retry at once from spinning. Room for a large write takes longer, so it gets busyRetries.
+	// that retry at once from spinning. Room for a large write takes longer: it gets busyRetries.
 	throttledRetries = 2
 	// stalledRounds is how often a write tries a stalled shard before it needs memory to wait: enough
 	// to find the leader if the shard has recovered.

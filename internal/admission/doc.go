@@ -53,7 +53,8 @@
 //     overloaded shard would only work for callers that are about to give up.
 //  6. It touches more than kv.MaxTouchedBytes (kv.ErrTooLarge), or the disk has no room for the
 //     values that it rewrites (kv.ErrNoSpace). Measuring reads the values, so on arrival it stops as
-//     soon as the proposal proves large. A small one gets this answer on arrival.
+//     soon as the proposal proves large, and is skipped for a resent copy of it. A small proposal
+//     gets this answer on arrival.
 //
 // Commands whose caller has given up are dropped, unless Raft has them. The request's context tells:
 // clients send their deadline with each request and a frame when they cancel it, and a closed

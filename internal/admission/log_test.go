@@ -40,6 +40,7 @@ type fakeShard struct {
 	stuck    bool // it answers nothing until the test ends
 	accepts  int  // how many more commands Raft takes
 	proposed [][]byte
+	measured int // calls of Touched
 	maxRound int // the most bytes that a round has touched
 }
 
@@ -67,6 +68,9 @@ func touchedBy(commands ...[]byte) (bytes int) {
 }
 
 func (s *fakeShard) Touched(_ context.Context, commands [][]byte, maxBytes int) (int, error) {
+	s.node.mu.Lock()
+	defer s.node.mu.Unlock()
+	s.measured++
 	if bytes := touchedBy(commands...); bytes <= maxBytes {
 		return bytes, nil
 	}
@@ -105,6 +109,12 @@ func (s *fakeShard) commands() [][]byte {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
 	return slices.Clone(s.proposed)
+}
+
+func (s *fakeShard) measurements() int {
+	s.node.mu.Lock()
+	defer s.node.mu.Unlock()
+	return s.measured
 }
 
 func (s *fakeShard) results(timeout time.Duration, commands ...[]byte) ([]wire.Result, error) {

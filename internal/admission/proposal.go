@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 )
@@ -72,12 +74,7 @@ func (p *proposal) late(now time.Time) bool {
 
 // combinesCalls reports whether the commands belong to several calls. Those of one are adjacent.
 func (p *proposal) combinesCalls() bool {
-	first, err := kv.DecodeWrite(p.commands[0])
-	if err != nil {
-		return false
-	}
-	last, err := kv.DecodeWrite(p.commands[len(p.commands)-1])
-	return err == nil && (first.Origin.Client != last.Origin.Client || first.Origin.Seq != last.Origin.Seq)
+	return len(p.commands) > 1 && !kv.SameCall(p.commands[0], p.commands[len(p.commands)-1])
 }
 
 // outcome returns the results of a dequeued proposal. ctx must have ended unless p is finished.
@@ -96,4 +93,21 @@ func (p *proposal) outcome(ctx context.Context) []wire.Result {
 		}
 	}
 	return results
+}
+
+// commandSet remembers the hashes of recent commands. A new one may displace any other.
+type commandSet [512]uint64
+
+func (s *commandSet) add(command []byte) {
+	hash := xxhash.Sum64(command)
+	s[hash%uint64(len(s))] = hash
+}
+
+// has does not look for commands that are large by their own size, which take long to hash.
+func (s *commandSet) has(command []byte) bool {
+	if len(command) >= LargeBytes {
+		return false
+	}
+	hash := xxhash.Sum64(command)
+	return s[hash%uint64(len(s))] == hash
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -48,15 +49,16 @@ type Queue struct {
 	scheduler *Scheduler
 	log       Log
 
-	mu        sync.Mutex // guards the fields below, and the proposals
-	classes   [classes]classQueue
-	held      int64 // bytes taken from the budget
-	partial   int   // partial rounds in Raft
-	commit    recentMin[time.Duration]
-	stall     stallClock
-	appending bool // a goroutine is responsible for appending the next round
-	sharing   bool // counted in Scheduler.sharers
-	closed    bool
+	mu         sync.Mutex // guards the fields below, and the proposals
+	classes    [classes]classQueue
+	held       int64 // bytes taken from the budget
+	partial    int   // partial rounds in Raft
+	commit     recentMin[time.Duration]
+	stall      stallClock
+	knownLarge commandSet // commands that touch large values, so that resent copies need not read them
+	appending  bool       // a goroutine is responsible for appending the next round
+	sharing    bool       // counted in Scheduler.sharers
+	closed     bool
 }
 
 // classQueue holds a shard's proposals of one class.
@@ -109,20 +111,22 @@ func (q *Queue) Propose(ctx context.Context, commands [][]byte) (wait func(conte
 func (q *Queue) classify(p *proposal) error {
 	q.mu.Lock()
 	stalled := q.stall.stalled(time.Now())
+	knownLarge := q.classes[Large].hasBacklog() && slices.ContainsFunc(p.commands, q.knownLarge.has)
 	q.mu.Unlock()
 	if stalled {
 		return errStalled
 	}
-	limit := min(len(p.commands), maxWindow/LargeBytes) * LargeBytes
-	touched, err := q.log.Touched(p.ctx, p.commands, limit)
-	if errors.Is(err, kv.ErrTooLarge) {
-		p.state, p.first = unmeasured, make(chan struct{})
-		p.class, p.touched = Large, kv.MaxValueBytes
-		return nil
+	if !knownLarge {
+		touched, err := q.log.Touched(p.ctx, p.commands, min(len(p.commands), maxWindow/LargeBytes)*LargeBytes)
+		if !errors.Is(err, kv.ErrTooLarge) {
+			p.touched = int64(touched)
+			p.class = ClassOf(p.cost(), len(p.commands))
+			return err
+		}
 	}
-	p.touched = int64(touched)
-	p.class = ClassOf(p.cost(), len(p.commands))
-	return err
+	p.state, p.first = unmeasured, make(chan struct{})
+	p.class, p.touched = Large, kv.MaxValueBytes
+	return nil
 }
 
 // enqueue adds a proposal to its class, or refuses it.
@@ -140,6 +144,9 @@ func (q *Queue) enqueue(p *proposal) error {
 		return errCombined
 	case q.atCap(p.class) || !q.scheduler.budget.TakeOrExceed(p.carried):
 		return errMemory
+	}
+	if p.state == unmeasured && len(p.commands) == 1 {
+		q.knownLarge.add(p.commands[0])
 	}
 	q.held += p.carried
 	p.element = c.waiting.PushBack(p)

@@ -76,6 +76,21 @@ func TestASmallChangeOvertakesLargeOnes(t *testing.T) {
 	})
 }
 
+func TestAResentChangeWaitsWithoutReadingItsValue(t *testing.T) {
+	onNode(t, func(t *testing.T, _ *fakeNode, s *fakeShard) {
+		start(10, func(int) { s.timed(touching(1, kv.MaxValueBytes)) })
+		synctest.Wait()
+		before := s.measurements()
+		for range 5 {
+			_, err := s.results(time.Millisecond, touching(2, kv.MaxValueBytes))
+			wantError(t, "a copy", err, errDropped)
+		}
+		if reads := s.measurements() - before; reads != 1 {
+			t.Errorf("five copies were measured %d times, want once", reads)
+		}
+	})
+}
+
 func TestARoundTouchesNoMoreThanTheLimit(t *testing.T) {
 	onNode(t, func(t *testing.T, _ *fakeNode, s *fakeShard) {
 		wantError(t, "beyond the limit", s.write(touching(1, kv.MaxTouchedBytes+1)), kv.ErrTooLarge)
@@ -149,7 +164,8 @@ func TestResultsStayWithTheirCommands(t *testing.T) {
 }
 
 func TestWaitingWorkIsDropped(t *testing.T) {
-	commands := [][]byte{carrying(1), carrying(LargeBytes), touching(1, kv.MaxValueBytes), touching(1, kv.MaxValueBytes)}
+	change := touching(1, kv.MaxValueBytes)
+	commands := [][]byte{carrying(1), carrying(LargeBytes), change, change}
 	for name, timeout := range map[string]time.Duration{"given up": time.Millisecond, "closed": time.Hour} {
 		onNode(t, func(t *testing.T, _ *fakeNode, s *fakeShard) {
 			for _, ahead := range [][]byte{touching(1, kv.MaxTouchedBytes), carrying(1)} {
@@ -196,7 +212,7 @@ func TestOverload(t *testing.T) {
 			inTime := completed.Load()
 			time.Sleep(3 * time.Second)
 			if took := s.timed(commands...); inTime < 950*seconds || failed.Load() > 0 || took > 3*time.Millisecond {
-				t.Errorf("%s: %d completed, %d timed out, and a later write takes %v", name, inTime, failed.Load(), took)
+				t.Errorf("%s: %d completed, %d timed out, a later write takes %v", name, inTime, failed.Load(), took)
 			}
 		})
 	}

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// A limit falls by 1/decreaseShare after a refusal, and rises by 1/increaseShare of the bytes that
-	// succeed. So few round trips meet a refusal.
+	// A limit falls by 1/decreaseShare after a refusal, and rises by 1/increaseShare of the bytes
+	// that succeed. It rises slowly so that most round trips meet no refusal.
 	decreaseShare, increaseShare = 2, 16
 	// minLimit keeps a coordinator that sends little from being throttled for the load of others.
 	minLimit = 128 << 10
@@ -105,7 +105,7 @@ func (t *Throttle) End(p Part, sent time.Time, busy bool) {
 	case !busy:
 		f.limit += p.Bytes / increaseShare
 	case sent.After(f.lowered): // earlier parts say nothing about the current limit
-		// The first refusal only stops the growth, so that a fixed number of callers survives a hiccup.
+		// The first refusal only stops the growth, so a fixed set of callers survives a pause.
 		f.lowered = time.Now()
 		limit := f.inFlight
 		if f.limited(f.lowered) {

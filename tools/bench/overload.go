@@ -65,7 +65,8 @@ func (all samples) latency(quantile float64) time.Duration {
 func (all samples) print(name string) {
 	row := func(how string, some samples) {
 		if len(some) > 0 {
-			fmt.Printf("| %s: %s | %d calls, median %v, p99 %v |\n", name, how, len(some), some.latency(0.5), some.latency(0.99))
+			fmt.Printf("| %s: %s | %d calls, median %v, p99 %v |\n",
+				name, how, len(some), some.latency(0.5), some.latency(0.99))
 		}
 	}
 	row("completed", all.where(sample.completed))
@@ -202,7 +203,10 @@ func measureSmallBesideLarge(ctx context.Context, d time.Duration, buckets []*cl
 	value := make([]byte, kv.MaxValueBytes)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(value) // never fails
 	for i := range largeKeys {
-		pairs := []kv.Pair{{Key: fmt.Sprint("large", i), Value: value}, {Key: fmt.Sprint("small", i), Value: value[:10]}}
+		pairs := []kv.Pair{
+			{Key: fmt.Sprint("large", i), Value: value},
+			{Key: fmt.Sprint("small", i), Value: value[:10]},
+		}
 		if err := buckets[0].SetMany(ctx, pairs); err != nil {
 			return err
 		}
