@@ -51,10 +51,12 @@
 //
 //  5. It has waited for half of its time, and there is a backlog: kv.ErrBusy. Otherwise an
 //     overloaded shard would only work for callers that are about to give up.
-//  6. It touches more than kv.MaxTouchedBytes (kv.ErrTooLarge), or the disk has no room for the
-//     values that it rewrites (kv.ErrNoSpace). Measuring reads the values, so on arrival it stops as
-//     soon as the proposal proves large, and is skipped for a resent copy of it. A small proposal
-//     gets this answer on arrival.
+//  6. It touches more than 128 MiB, or 8 MiB if it combines calls (kv.ErrTooLarge), or the disk has
+//     no room for the values that it rewrites (kv.ErrNoSpace; for a small proposal, on arrival).
+//
+// Measuring reads the stored values. So on arrival it stops as soon as the proposal proves large,
+// and resent copies skip it. It is also why such proposals wait instead of being refused at once:
+// their callers would return with new ones, and the disk would do nothing but measure.
 //
 // Commands whose caller has given up are dropped, unless Raft has them. The request's context tells:
 // clients send their deadline with each request and a frame when they cancel it, and a closed

@@ -167,10 +167,14 @@ func (q *Queue) atCap(class Class) bool {
 // measure waits until a proposal is first in its class, and then finds its cost. Measuring all
 // waiting proposals at once would keep the disk from serving anything else.
 func (q *Queue) measure(p *proposal) error {
+	limit := kv.MaxTouchedBytes
+	if p.combinesCalls() { // sent alone, they let small proposals pass between them
+		limit = kv.MaxValueBytes
+	}
 	touched, err := 0, errDropped
 	select {
 	case <-p.first:
-		touched, err = q.log.Touched(p.ctx, p.commands, kv.MaxTouchedBytes)
+		touched, err = q.log.Touched(p.ctx, p.commands, limit)
 	case <-p.done:
 	case <-p.ctx.Done():
 	}

@@ -94,6 +94,7 @@ func TestAResentChangeWaitsWithoutReadingItsValue(t *testing.T) {
 func TestARoundTouchesNoMoreThanTheLimit(t *testing.T) {
 	onNode(t, func(t *testing.T, _ *fakeNode, s *fakeShard) {
 		wantError(t, "beyond the limit", s.write(touching(1, kv.MaxTouchedBytes+1)), kv.ErrTooLarge)
+		wantError(t, "two calls", s.write(touching(1, kv.MaxValueBytes), touching(2, 1)), kv.ErrTooLarge)
 		<-start(3, func(int) {
 			half := touching(1, kv.MaxTouchedBytes/2)
 			_, err := s.results(time.Minute, half, half)
