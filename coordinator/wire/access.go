@@ -26,7 +26,7 @@ func RequestBuckets(dst []uint64, method byte, request []byte) (Op, []uint64, er
 	}
 	d.U64() // the epoch
 	op := Op(d.U8())
-	d.Bool()
+	d.U8() // the flags
 	bucket := d.U64()
 	if d.Err() != nil || op.Reads() {
 		return op, append(dst, bucket), d.Err()

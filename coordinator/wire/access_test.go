@@ -8,6 +8,16 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
+func TestAccessChecksAcceptEveryFlag(t *testing.T) {
+	for _, q := range []Request{{AnyReplica: true}, {KnowsSplits: true}, {Positions: true}, {Nearby: true}} {
+		q.Op, q.Bucket = OpGet, 7
+		_, buckets, err := RequestBuckets(nil, MethodParts, q.Append(nil))
+		if err != nil || !slices.Equal(buckets, []uint64{7}) {
+			t.Errorf("%+v: got buckets %v, %v; want 7", q, buckets, err)
+		}
+	}
+}
+
 // FuzzTouched: access checks must see every bucket that a request can reach.
 func FuzzTouched(f *testing.F) {
 	for _, m := range messages(f) {
