@@ -37,8 +37,8 @@ type Config struct {
 	// Carrier is the transport protocol: "auto" (default) uses TCP, or QUIC where TCP is blocked;
 	// "tcp" and "quic" use only that protocol.
 	Carrier string `toml:"carrier,omitempty"` // omitted by default: older programs reject it
-	// Read is the consistency level of reads: kv.Linearizable (default), kv.Lease or kv.Stale.
-	// Bucket.Reading selects another level for some calls.
+	// Read is the consistency level of reads: kv.Linearizable (default), kv.Leader, kv.Lease or
+	// kv.Stale. Bucket.Reading selects another level for some calls.
 	Read kv.Level `toml:"read,omitempty"`
 	// Zone is the zone in which the client runs, as in the nodes' setting. Reads prefer the nodes there, so that values
 	// don't cross zones. The default is the environment variable MANYKV_ZONE.
@@ -146,8 +146,9 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Timeout < 0 {
 		return c, fmt.Errorf("%w configuration: timeout %v, want more than 0", kv.ErrInvalid, c.Timeout)
 	}
-	if c.Read > kv.Stale {
-		return c, fmt.Errorf("%w configuration: %s of reads, want kv.Linearizable, kv.Lease or kv.Stale", kv.ErrInvalid, c.Read)
+	if c.Read > kv.Leader {
+		return c, fmt.Errorf("%w configuration: %s of reads, want kv.Linearizable, kv.Leader, kv.Lease or kv.Stale",
+			kv.ErrInvalid, c.Read)
 	}
 	c.Limits = c.Limits.WithDefaults()
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))

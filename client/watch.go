@@ -72,8 +72,12 @@ func (b *Bucket) watch(ctx context.Context, o *WatchOptions, yield func(Event, e
 		return err
 	}
 	defer w.Close()
+	existing := b.c.watchReads
+	if b.level == kv.Leader { // a weaker level could miss a change that precedes the first event
+		existing.from = b.reads
+	}
 	reset := func() error {
-		return w.Reset(ctx, b.c.watchReads, func(events []kv.Event) error {
+		return w.Reset(ctx, existing, func(events []kv.Event) error {
 			for _, e := range events {
 				told := Event{Event: e}
 				if e.Kind == kv.EventReady {

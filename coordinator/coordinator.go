@@ -62,16 +62,14 @@ type Coordinator struct {
 	*administration
 	*watches
 
-	cfg         Config
-	router      *route.Router
-	writes      group.Group[writeKey, writeRequest, writeAnswer]
-	levels      route.MethodSupport // nodes that support MethodRead
-	filters     route.MethodSupport // nodes that support MethodList
-	staleTarget staleTarget
-	near        nearNodes
-	positions   logPositions
-	throttle    admission.Throttle
-	waiting     memory.Budget // for large writes that wait for stalled shards
+	cfg       Config
+	router    *route.Router
+	writes    group.Group[writeKey, writeRequest, writeAnswer]
+	levels    route.MethodSupport // nodes that support MethodRead
+	filters   route.MethodSupport // nodes that support MethodList
+	positions logPositions
+	throttle  admission.Throttle
+	waiting   memory.Budget // for large writes that wait for stalled shards
 }
 
 // These names let a Coordinator offer the methods of both types without exporting the fields.
@@ -87,6 +85,7 @@ type routing interface {
 	UseChild(m *sharding.Map, born uint64)
 	Refresh(ctx context.Context)
 	RefreshSoon()
+	FetchZones(ctx context.Context)
 	Leader(s sharding.Shard) sharding.NodeID
 	AskLeader(ctx context.Context, shard sharding.Shard, ask route.AskFunc) error
 	AskLeaderOnce(ctx context.Context, shard sharding.Shard, first sharding.NodeID, ask route.AskFunc) error
@@ -103,15 +102,14 @@ func New(cfg Config) (*Coordinator, error) {
 	}
 	cfg.AttemptTimeout = cmp.Or(cfg.AttemptTimeout, 2*time.Second)
 	router := &route.Router{Config: route.Config{
-		Self: cfg.Self, Serve: cfg.Serve, Call: cfg.Call, FetchMap: cfg.FetchMap, AttemptTimeout: cfg.AttemptTimeout,
+		Self: cfg.Self, Zone: cfg.Zone, Serve: cfg.Serve, Call: cfg.Call, FetchMap: cfg.FetchMap,
+		AttemptTimeout: cfg.AttemptTimeout,
 	}}
 	c := &Coordinator{routing: router, administration: admin.New(router), watches: watch.New(router, cfg.Limits), cfg: cfg, router: router}
 	c.Reader = c.Reading(kv.Linearizable, nil)
 	if cfg.Copies != nil {
 		c.waiting.MaxBytes = cfg.Copies.MaxBytes / stalledShare
 	}
-	c.staleTarget.begin()
-	c.near.begin(cfg.Zone)
 	c.shareWrites()
 	return c, nil
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -22,6 +21,14 @@ import (
 // The path of a read, from top to bottom: GetMany checks the limits and prepares the results, and
 // readBatch.read has batch.run (batch.go) repeat next, split, send and merge. A node serves each request in
 // cluster/internal/requests/reads.go.
+
+// A client without a zone reads from the leaders if a batch or its cluster exceeds these limits.
+const (
+	// maxNearKeys is the size above which messages hardly matter, and parallel work does.
+	maxNearKeys = 1000
+	// maxNearReplicas is the largest group whose followers get a read index in one round trip.
+	maxNearReplicas = 3
+)
 
 // GetMany returns the pair of each key in the caller's order, or nil if the key has no value.
 // Duplicate keys are answered in each position. It returns either all pairs or an error. The values
@@ -52,17 +59,16 @@ func (r *Reader) get(ctx context.Context, op wire.Op, bucket uint64, keys []stri
 // readBatch is a read of keys, or of one page of a list, in progress.
 type readBatch struct {
 	batch
-	reader *Reader
-	keys   []string
-	found  func(i int, value []byte, stamp uint64) // called for each key that has a value
-	list   *listing                                // set instead of keys and found for a list
-	dating *dating                                 // set if the read asks for log positions
+	reader  *Reader
+	keys    []string
+	found   func(i int, value []byte, stamp uint64) // called for each key that has a value
+	list    *listing                                // set instead of keys and found for a list
+	recency *recencyTracker                         // set if the read asks for log positions
 
-	level     kv.Level                 // the reader's level, until a node does not support levels
-	avoided   map[sharding.NodeID]bool // nodes that did not serve a stale read
-	toLeader  bool                     // a follower has failed to serve it, so only leaders are asked
-	near      bool                     // this round goes to followers, too
-	unreached bool                     // a leader was not reached, so any replica may serve
+	level           kv.Level      // the level in its requests
+	ranking         route.Ranking // chooses the nodes of this round
+	followerFailed  bool          // a follower has not served the read, so the leaders are asked
+	leaderUnreached bool          // a leader was not reached, so the next guess may serve as a follower
 
 	pending  []int         // positions that have no answer yet
 	rest     int           // how many of them the last round left for the next page
@@ -75,8 +81,17 @@ type readBatch struct {
 func (r *Reader) newBatch(op wire.Op, bucket uint64, keys []string, found func(i int, value []byte, stamp uint64)) *readBatch {
 	return &readBatch{
 		batch:  batch{c: r.c, op: op, bucket: bucket, size: len(keys), attempt: r.c.cfg.AttemptTimeout},
-		reader: r, keys: keys, found: found, level: r.level, toLeader: asksLeaders(op),
+		reader: r, keys: keys, found: found, level: partsLevel(r.level),
 	}
+}
+
+// partsLevel returns the level of a read's requests for parts. kv.Leader needs none of its own: in
+// all versions, only leaders serve a linearizable request without the flags AnyReplica and Nearby.
+func partsLevel(level kv.Level) kv.Level {
+	if level == kv.Leader {
+		return kv.Linearizable
+	}
+	return level
 }
 
 // read executes the read. If it reads only some of the keys, it returns an *UnreadError.
@@ -133,21 +148,45 @@ func (b *readBatch) next() step {
 	}
 }
 
-// split groups the keys without an answer by shard, and the shards by node. A client asks few nodes
-// nearby (read_near.go); a node asks itself first, and a stale read asks any replica (target). All fall back on the leaders.
+// needsLeader reports whether followers must not serve the read, unless it may be stale. Only
+// leaders know the remaining TTL of an item.
+func (b *readBatch) needsLeader() bool { return b.reader.level == kv.Leader || b.op == wire.OpItems }
+
+// scope returns which replicas the next round may ask.
+func (b *readBatch) scope(m *sharding.Map) route.Scope {
+	switch cfg := &b.c.cfg; {
+	case b.level == kv.Stale:
+		return route.AllReplicas
+	case b.needsLeader(), b.followerFailed:
+		return route.LeaderOnly
+	case cfg.Self != "":
+		return route.OwnReplica
+	case !cfg.Nearby, b.list != nil:
+		return route.LeaderOnly
+	case cfg.Zone != "", b.level == kv.Linearizable && b.size <= maxNearKeys && m.Replicas <= maxNearReplicas:
+		return route.HealthyReplicas
+	}
+	return route.LeaderOnly
+}
+
+// nearby reports whether this round goes to other nodes even if they only follow.
+func (b *readBatch) nearby() bool { return b.ranking.Scope() == route.HealthyReplicas }
+
+// ownReplica reports whether an exchange goes to this node even if it only follows.
+func (b *readBatch) ownReplica(x *exchange) bool {
+	return b.ranking.Scope() == route.OwnReplica && x.node == b.c.cfg.Self
+}
+
+// split groups the keys without an answer by shard, and the shards by node.
 func (b *readBatch) split(t *route.Table) []*exchange {
 	m := t.Map
 	parts := divideKeys(b.pending, len(m.Groups)+1, func(i int) int { return int(b.shard(m, i)) }, func(p *part, shard int) {
 		p.shard, p.slots = sharding.Shard(shard), m.Group(sharding.Shard(shard)).Range
 	})
-	target := func(s sharding.Shard) sharding.NodeID { return b.target(t, s) }
-	b.near = b.readsNear(m)
-	if b.near {
-		target = b.c.nearTargets(t)
-	}
-	exchanges := byNode(parts, target)
-	if b.dating != nil && b.dating.known == nil {
-		b.dating.begin(b.c, exchanges)
+	b.ranking = b.c.router.Rank(t, b.scope(m))
+	exchanges := byNode(parts, b.ranking.Pick)
+	if b.recency != nil && b.recency.known == nil {
+		b.recency.begin(b.c, exchanges)
 	}
 	return exchanges
 }
@@ -162,10 +201,8 @@ func (b *readBatch) shard(m *sharding.Map, i int) sharding.Shard {
 
 func (b *readBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (a *wire.Answer, err error) {
 	request := wire.AppendTrace(b.encode(x), span)
-	if b.near {
-		began := time.Now()
-		defer func() { b.noteNear(x.node, a, err, time.Since(began)) }()
-	}
+	began := time.Now()
+	defer func() { x.took = time.Since(began) }()
 	if b.op == wire.OpList && !b.list.filter.IsZero() {
 		if a, known, err := b.askFiltered(ctx, x, request); known {
 			return a, err
@@ -180,9 +217,10 @@ func (b *readBatch) send(ctx context.Context, x *exchange, span trace.SpanContex
 
 // encode encodes the request to one node.
 func (b *readBatch) encode(x *exchange) []byte {
-	head := wire.Request{Epoch: x.epoch, Op: b.op, KnowsSplits: x.splits, Positions: b.dating != nil, Nearby: b.near, Bucket: b.bucket}
-	// A follower may serve the read, with the leader's read index, if the leader is unreachable or the follower is this node.
-	head.AnyReplica = b.unreached || !b.toLeader && x.node == b.c.cfg.Self
+	head := wire.Request{
+		Epoch: x.epoch, Op: b.op, Bucket: b.bucket, KnowsSplits: x.splits, Positions: b.recency != nil,
+		Nearby: b.nearby(), AnyReplica: b.ownReplica(x) || b.leaderUnreached && !b.needsLeader(),
+	}
 	size := wire.HeaderBytes
 	for _, p := range x.parts {
 		size += wire.PartHeaderBytes
@@ -233,6 +271,7 @@ func (b *readBatch) merge(t *route.Table, exchanges []*exchange) {
 	b.rest = 0
 	b.progress = 0
 	for _, x := range exchanges {
+		b.ranking.Report(x.node, x.answer, x.err, x.took)
 		if x.err != nil {
 			b.takeFailure(t, x)
 		} else {
@@ -256,26 +295,20 @@ func (b *readBatch) takeFailure(t *route.Table, x *exchange) {
 	for _, p := range x.parts {
 		b.pending = append(b.pending, p.positions...)
 	}
-	if b.near && route.CannotRead(x.err) { // an older node
-		b.toLeader, b.redirected = true, true
+	if b.nearby() && route.CannotRead(x.err) { // an older node
+		b.followerFailed, b.redirected = true, true
 		return
 	}
 	if !b.noteFailure(t, x) {
 		return
 	}
-	b.toLeader = b.toLeader || b.near || x.node == b.c.cfg.Self
+	b.followerFailed = b.followerFailed || b.nearby() || b.ownReplica(x)
 	if x.node != b.c.cfg.Self && errors.Is(x.err, transport.ErrNotSent) {
-		b.unreached = !asksLeaders(b.op)
-	}
-	if b.level == kv.Stale {
-		b.avoid(t.Map, x.node)
+		b.leaderUnreached = true
 	}
 }
 
 func (b *readBatch) takeAnswer(t *route.Table, x *exchange) {
-	if b.level == kv.Stale && slices.ContainsFunc(x.answer.Parts, func(a wire.PartAnswer) bool { return a.Status != wire.StatusServed }) {
-		b.avoid(t.Map, x.node)
-	}
 	for n, p := range x.parts {
 		switch a := b.noteAnswer(t, x, n); {
 		case a == nil:
@@ -287,11 +320,9 @@ func (b *readBatch) takeAnswer(t *route.Table, x *exchange) {
 		case a.Status == wire.StatusRefused && !b.retryable(a.Code, a.Detail):
 			b.fail(route.ReadError(a.Code, a.Detail))
 		default:
-			behind := a.Status == wire.StatusNotLeader && x.node == b.c.cfg.Self
-			if behind && !b.toLeader && b.level != kv.Stale {
-				b.c.near.avoid(x.node, false)
+			if b.ownReplica(x) && a.Status == wire.StatusNotLeader || b.nearby() && a.Status != wire.StatusStaleMap {
+				b.followerFailed = true
 			}
-			b.toLeader = b.toLeader || behind || b.near && a.Status != wire.StatusStaleMap
 			b.pending = append(b.pending, p.positions...)
 		}
 	}
@@ -312,13 +343,13 @@ func (b *readBatch) takeItems(p *part, a *wire.PartAnswer) {
 			b.found(i, value, stamp)
 			b.answered += b.op.ValueBytes(value)
 		}
-		if b.dating != nil {
+		if b.recency != nil {
 			index, _ := kv.SplitStamp(stamp)
-			b.dating.note(i, p.shard, index)
+			b.recency.note(i, p.shard, index)
 		}
 	}
-	if b.dating != nil {
-		b.datePart(p.shard, p.positions[:n], items.Position())
+	if b.recency != nil {
+		b.notePosition(p.shard, p.positions[:n], items.Position())
 	}
 	if err := items.Finish(); err != nil {
 		b.fail(fmt.Errorf("%w: the answer for shard %d: %w", kv.ErrUnavailable, p.shard, err))

@@ -87,7 +87,6 @@ func (r *Reader) listShard(ctx context.Context, bucket uint64, l *listing) (wire
 	b := r.newBatch(wire.OpList, bucket, nil, nil)
 	b.size = 1
 	b.list = l
-	b.toLeader = false // any replica can serve a list
 	err := b.read(ctx)
 	return l.page, err
 }

@@ -166,6 +166,24 @@ func (g *sharedReads) get(ctx context.Context, bucket uint64, keys []string) sha
 	return r
 }
 
+// nodeOf returns the node that a read of keys asks first, or "" if there is no map yet. It returns
+// false if the read asks several nodes.
+func (r *Reader) nodeOf(op wire.Op, bucket uint64, keys []string) (node sharding.NodeID, one bool) {
+	t := r.c.router.Current()
+	if t == nil {
+		return "", true
+	}
+	ranking := r.c.router.Rank(t, r.newBatch(op, bucket, keys, nil).scope(t.Map))
+	for i, key := range keys {
+		next := ranking.Pick(t.Map.ShardOfKey(bucket, key))
+		if i > 0 && next != node {
+			return "", false
+		}
+		node = next
+	}
+	return node, true
+}
+
 // outcomeOf translates the error of a shared read to one caller's keys.
 func outcomeOf(err error, from, to int) (served bool, _ error) {
 	if unread, ok := errors.AsType[*UnreadError](err); ok {

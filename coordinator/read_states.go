@@ -60,53 +60,53 @@ func (r *Reader) states(ctx context.Context, bucket uint64, keys []string, detai
 		states[i].Version, states[i].Type = kv.SplitStamp(stamp)
 	})
 	if r.c.Supports(kv.PositionsVersion) && r.level != kv.Stale {
-		b.dating = &dating{states: states}
+		b.recency = &recencyTracker{states: states}
 	}
 	return states, b.read(ctx)
 }
 
-// dating finds the Recency of the keys of a read.
-type dating struct {
+// recencyTracker finds the Recency of the keys of a read.
+type recencyTracker struct {
 	known  []uint64 // the positions before the read began, by shard
 	states []KeyState
 }
 
 // begin looks up the positions of the shards in the first round of a read, before it sends anything.
-func (d *dating) begin(c *Coordinator, exchanges []*exchange) {
-	d.known = c.positions.all()
+func (r *recencyTracker) begin(c *Coordinator, exchanges []*exchange) {
+	r.known = c.positions.all()
 	for _, x := range exchanges {
 		for _, p := range x.parts {
-			for len(d.known) <= int(p.shard) {
-				d.known = append(d.known, 0)
+			for len(r.known) <= int(p.shard) {
+				r.known = append(r.known, 0)
 			}
 			if c.cfg.Applied != nil {
-				d.known[p.shard] = max(d.known[p.shard], c.cfg.Applied(p.shard))
+				r.known[p.shard] = max(r.known[p.shard], c.cfg.Applied(p.shard))
 			}
 		}
 	}
 }
 
 // note records the index of a key's last change in a shard; 0 if it is unknown.
-func (d *dating) note(i int, shard sharding.Shard, index uint64) {
+func (r *recencyTracker) note(i int, shard sharding.Shard, index uint64) {
 	switch {
 	case index == 0:
-		d.states[i].Recency = Undated
-	case int(shard) < len(d.known) && index <= d.known[shard]:
-		d.states[i].Recency = Settled
+		r.states[i].Recency = Undated
+	case int(shard) < len(r.known) && index <= r.known[shard]:
+		r.states[i].Recency = Settled
 	default:
-		d.states[i].Recency = Recent
+		r.states[i].Recency = Recent
 	}
 }
 
-// datePart records the position in the answer for some keys of a shard. Without one, the keys may
+// notePosition records the position in the answer for some keys of a shard. Without one, the keys may
 // have come from another shard's log.
-func (b *readBatch) datePart(shard sharding.Shard, keys []int, position uint64) {
+func (b *readBatch) notePosition(shard sharding.Shard, keys []int, position uint64) {
 	if position != 0 {
 		b.c.positions.raise(shard, position)
 		return
 	}
 	for _, i := range keys {
-		b.dating.states[i].Recency = Undated
+		b.recency.states[i].Recency = Undated
 	}
 }
 

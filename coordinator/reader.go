@@ -129,7 +129,7 @@ func (r *Reader) ItemsAtOnce(ctx context.Context, bucket uint64, keys []string) 
 	out := make([]*kv.Item, len(keys))
 	b := r.newBatch(wire.OpItems, bucket, keys, func(i int, value []byte, stamp uint64) { out[i] = wire.DecodeItem(value, stamp) })
 	if r.c.Supports(kv.DeadlinesVersion) && r.level != kv.Stale { // deadlines come with positions
-		b.dating = &dating{states: make([]KeyState, len(keys))}
+		b.recency = &recencyTracker{states: make([]KeyState, len(keys))}
 	}
 	if err := b.read(ctx); err != nil {
 		return nil, err
@@ -150,6 +150,3 @@ func (r *Reader) ItemsAtOnce(ctx context.Context, bucket uint64, keys []string) 
 }
 
 func (r *Reader) limits() kv.Limits { return r.c.cfg.Limits }
-
-// asksLeaders reports whether a read begins at the leaders, which know the remaining TTL of a key.
-func asksLeaders(op wire.Op) bool { return op == wire.OpItems }

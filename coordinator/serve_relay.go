@@ -56,6 +56,14 @@ func (c *Coordinator) Relay(ctx context.Context, m *sharding.Map, q *wire.Reques
 	return w.Bytes(), age
 }
 
+// relayLevel is the inverse of partsLevel: what only a leader may serve is relayed only to leaders.
+func relayLevel(q *wire.Request) kv.Level {
+	if q.Level == kv.Linearizable && !q.AnyReplica && !q.Nearby {
+		return kv.Leader
+	}
+	return q.Level
+}
+
 // relayReads reads the keys of all parts at once. Each part is answered up to the first key that was
 // not read.
 func (c *Coordinator) relayReads(ctx context.Context, q *wire.Request, w *wire.AnswerWriter) (age time.Duration) {
@@ -69,18 +77,19 @@ func (c *Coordinator) relayReads(ctx context.Context, q *wire.Request, w *wire.A
 	}
 	items, held := make([]*item, len(keys)), int64(0)
 	defer func() { c.cfg.Release(held) }()
-	reads := &Reader{c: c, level: q.Level, aged: func(a time.Duration) { age = max(age, a) }, once: true, onePage: true}
-	crowded := false
+	reads := c.Reading(relayLevel(q), func(a time.Duration) { age = max(age, a) })
+	reads.once, reads.onePage = true, true
+	outOfMemory := false
 	err := reads.get(ctx, q.Op, q.Bucket, keys, func(i int, value []byte, version uint64) {
 		need := 2 * int64(len(value)) // once as received, once in the answer
-		crowded = crowded || !c.cfg.Reserve(held, need)
-		if !crowded {
+		outOfMemory = outOfMemory || !c.cfg.Reserve(held, need)
+		if !outOfMemory {
 			held += need
 			items[i] = &item{value, version}
 		}
 	})
 	unread, some := errors.AsType[*UnreadError](err)
-	if crowded {
+	if outOfMemory {
 		err, some = fmt.Errorf("%w: the answers in progress on this node take too much memory", kv.ErrBusy), false
 	}
 	from := 0
@@ -117,7 +126,7 @@ func (c *Coordinator) relayReads(ctx context.Context, q *wire.Request, w *wire.A
 // relayLists lists keys of the shard that owns the cursor of each part. A page ends with that shard;
 // the client continues with the next one.
 func (c *Coordinator) relayLists(ctx context.Context, ranges []sharding.Range, q *wire.Request, w *wire.AnswerWriter) (age time.Duration) {
-	reads := &Reader{c: c, level: q.Level, aged: func(a time.Duration) { age = max(age, a) }}
+	reads := c.Reading(relayLevel(q), func(a time.Duration) { age = max(age, a) })
 	for i := range q.Parts {
 		p := &q.Parts[i]
 		page, err := reads.listShard(ctx, q.Bucket, &listing{filter: q.Filter, cursor: p.Cursor, maxKeys: p.Max})

@@ -97,6 +97,10 @@ func (t *Through) read(ctx context.Context, r *wire.BatchRequest, take func(d *k
 	ctx, span := begin(ctx, t.c.cfg.Tracer, r.Op.String())
 	r.Trace = span.place()
 	answer, err := t.ask(ctx, r)
+	if t.level == kv.Leader && route.CannotRead(err) {
+		// An older node lacks this level. Its default is as consistent, and uses no clocks either.
+		answer, err = t.Reading(kv.Linearizable, t.aged).ask(ctx, r)
+	}
 	span.end(err)
 	if err != nil {
 		return route.ReadNoAnswer(err)

@@ -78,6 +78,7 @@ func (h *harness) newRun(s uint64) *faultRun {
 		}
 		r.workload.Workers = append(r.workload.Workers, routes)
 	}
+	r.workload.AddLeaderReads([]workload.Route{h.routed()}, h.throughEach())
 	r.final = append(h.throughEach(), h.routed())
 	return r
 }

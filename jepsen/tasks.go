@@ -59,7 +59,7 @@ func (r *run) addTask(ctx context.Context, name string) error {
 	case "registers":
 		return r.addRegisters(ctx, name)
 	case "adds":
-		r.tasks[name] = &workload.Adds{Access: access, Callers: 4, Crowd: 12, Pace: 100 * time.Millisecond}
+		r.tasks[name] = &workload.Adds{Access: access, Callers: 4, Sharing: 12, Pace: 100 * time.Millisecond}
 	case "counters":
 		r.tasks[name] = &workload.Counters{Access: access, Callers: 4, Pace: 20 * time.Millisecond}
 	case "sessions":
@@ -134,10 +134,15 @@ func (r *run) addRegisters(ctx context.Context, name string) error {
 			}
 		}
 		if i%4 >= 2 {
-			routes = workload.ByLease(routes)
+			routes = workload.Reading(kv.Lease, routes)
 		}
 		r.registers.Workers = append(r.registers.Workers, routes)
 	}
+	through, err := r.routes(ctx, name)
+	if err != nil {
+		return err
+	}
+	r.registers.AddLeaderReads(shared, through)
 	return nil
 }
 

@@ -13,7 +13,8 @@ type Level uint8
 // The levels. The numbers are part of the protocol.
 const (
 	// Linearizable reads see every write that was acknowledged before they began. The leader
-	// confirms with a majority that it is still the leader.
+	// confirms with a majority that it is still the leader. A follower that has caught up with it
+	// may serve the keys.
 	Linearizable Level = 0
 	// Lease reads give the same guarantee, but the leader answers alone while it holds a lease: a
 	// majority has promised not to elect another leader. This relies on the nodes' clocks: none may
@@ -22,9 +23,13 @@ const (
 	// Stale reads are answered by any replica from its own data, even without a majority.
 	// client.Bucket.GetManyAge returns the maximum age of a response.
 	Stale Level = 2
+	// Leader reads are linearizable, and every key is served by the leader of its shard, which
+	// never relies on a lease. If a client sends them through a node of a version without this
+	// level, they are served as Linearizable reads.
+	Leader Level = 3
 )
 
-var levels = []string{Linearizable: "linearizable", Lease: "lease", Stale: "stale"}
+var levels = []string{Linearizable: "linearizable", Lease: "lease", Stale: "stale", Leader: "leader"}
 
 // AgeUnknown is the age of a stale response from a node that has not reached a majority since it
 // started.
@@ -40,7 +45,7 @@ func nameOf(names []string, n uint8, what string) string {
 	return fmt.Sprintf("%s %d", what, n)
 }
 
-// ParseLevel returns the level with the given name: "linearizable" (or ""), "lease" or "stale".
+// ParseLevel returns the level with a name: "linearizable" (or ""), "leader", "lease" or "stale".
 func ParseLevel(name string) (Level, error) {
 	if i := slices.Index(levels, name); i >= 0 {
 		return Level(i), nil
@@ -48,7 +53,7 @@ func ParseLevel(name string) (Level, error) {
 	if name == "" {
 		return Linearizable, nil
 	}
-	return 0, fmt.Errorf("%w level of reads %q, want linearizable, lease or stale", ErrInvalid, name)
+	return 0, fmt.Errorf("%w level of reads %q, want linearizable, leader, lease or stale", ErrInvalid, name)
 }
 
 // MarshalText implements encoding.TextMarshaler, so that settings can contain a level.

@@ -6,7 +6,7 @@ import (
 )
 
 func TestParseLevel(t *testing.T) {
-	for name, want := range map[string]Level{"": Linearizable, "linearizable": Linearizable, "lease": Lease, "stale": Stale} {
+	for name, want := range map[string]Level{"": Linearizable, "linearizable": Linearizable, "lease": Lease, "stale": Stale, "leader": Leader} {
 		got, err := ParseLevel(name)
 		if err != nil || got != want {
 			t.Errorf("%q: %v, %v; want %v", name, got, err, want)

@@ -74,7 +74,7 @@ func testBadInput(t *testing.T, s *site) {
 	s.run("", "set-many", "files", "a=1", long+"=2").mustFail(t, exitcode.Failed, "0 applied, 2 not applied, 0 unknown")
 	s.run("", "set", "files", "\xff", "v").mustFail(t, exitcode.Failed, "not valid UTF-8")
 	s.run("", "get-many", "files", "a", "\xff", "--through").mustFail(t, exitcode.Failed, "not valid UTF-8")
-	s.run("", "get", "files", "a", "--read", "fresh").mustFail(t, exitcode.Misused, `level of reads "fresh", want linearizable, lease or stale`)
+	s.run("", "get", "files", "a", "--read", "fresh").mustFail(t, exitcode.Misused, `level of reads "fresh", want linearizable, leader, lease or stale`)
 	s.run("", "bucket", "create", "a:b").mustFail(t, exitcode.Failed, "':' are not allowed")
 	s.run("", "get", "files", "k", "--config", "none.toml").mustFail(t, exitcode.Failed, "none.toml")
 	maxBytes := kv.Limits{}.WithDefaults().ValueBytes

@@ -31,7 +31,7 @@ func (t *cli) completes(cmd *cobra.Command) {
 	for flag, values := range map[string]func() []string{
 		"context":    t.contextNames,
 		"output":     func() []string { return []string{"json", "table"} },
-		"read":       func() []string { return []string{"linearizable", "lease", "stale"} },
+		"read":       func() []string { return []string{"linearizable", "leader", "lease", "stale"} },
 		"carrier":    func() []string { return []string{"auto", "tcp", "quic"} },
 		"format":     formatNames,
 		"quotes":     func() []string { return []string{"csv", "literal"} },

@@ -74,7 +74,8 @@ Other flags override the configuration. --addr replaces the addresses, and so do
 MANYKV_ADDR unless --config or --context is given. Both accept several addresses,
 separated by commas. One reachable node is enough: the others are discovered from it.
 
-Reads prefer the nodes in the client's zone: zone in FILE, or else MANYKV_ZONE.`
+Reads prefer the nodes in the client's zone: zone in FILE, or else MANYKV_ZONE. Their
+consistency level is the first of --read, MANYKV_READ and read in FILE that is set.`
 
 // isGlobal marks the flags shared by all commands that connect to a cluster.
 const isGlobal = "global"
@@ -88,7 +89,9 @@ func (t *cli) connectionFlags(of *pflag.FlagSet) {
 	f.StringVar(&c.cert, "cert-file", "", "certificate of the client, instead of the configured one")
 	f.StringVar(&c.key, "key-file", "", "private key of the client, instead of the configured one")
 	f.BoolVar(&c.through, "through", false, "send whole batches to the nodes in --addr, which split them and forward the parts")
-	f.StringVar(&c.level, "read", "", "consistency `level` of reads, instead of the configured one: linearizable, lease (equivalent if the nodes' clocks are accurate) or stale (from any node, even without a majority)")
+	f.StringVar(&c.level, "read", "", "consistency `level` of reads, instead of the configured one: linearizable, "+
+		"leader (the same, but served only by leaders), lease (equivalent if the nodes' clocks are accurate) "+
+		"or stale (from any node, even without a majority); default MANYKV_READ")
 	c.timeout = cmp.Or(c.timeout, defaultTimeout) // tests have set it
 	f.Var(&parsed{kind: "duration", usual: defaultTimeout.String(), set: func(text string) error {
 		c.timeoutSet = true
@@ -143,9 +146,14 @@ func (c *connection) load(lookupEnv func(string) (string, bool)) (*configuration
 	}
 	cfg.Through = cfg.Through || c.through
 	cfg.Timeout = c.timeout
-	if c.level != "" {
-		if cfg.Read, err = kv.ParseLevel(c.level); err != nil {
-			return nil, exitcode.Usagef("--read: %w", err)
+	level, from := c.level, "--read"
+	if level == "" {
+		from = "MANYKV_READ"
+		level, _ = lookupEnv(from)
+	}
+	if level != "" {
+		if cfg.Read, err = kv.ParseLevel(level); err != nil {
+			return nil, exitcode.Usagef("%s: %w", from, err)
 		}
 	}
 	return cfg, nil

@@ -13,7 +13,7 @@ func TestMistakesInConfigurationFiles(t *testing.T) {
 	for _, c := range []struct{ name, text, says string }{
 		{"a list without brackets", "ca_file = 'ca.crt'\naddrs = 'n1:7400'\n", `, line 2: addrs = "n1:7400", want a list, such as ["a", "b"]` + "\n"},
 		{"a quoted word", "addrs = ['n1:7400']\r\nthrough = 'yes'\r\n", `, line 2: through = "yes", want true or false` + "\n"},
-		{"a level", "addrs = ['n1:7400']\nread = 'fresh'\n", `, line 2: read = "fresh", invalid level of reads "fresh", want linearizable, lease or stale` + "\n"},
+		{"a level", "addrs = ['n1:7400']\nread = 'fresh'\n", `, line 2: read = "fresh", invalid level of reads "fresh", want linearizable, leader, lease or stale` + "\n"},
 		{"a URL", "addrs = ['http://n1:7400']\n", `a URL: addrs: "http://n1:7400", want host:port: write n1:7400` + "\n"},
 		{"no quotes", "addrs = [n1:7400]\n", ", line 1: "},
 		{"a misspelt setting", "adresses = ['n1:7400']\n", `, line 1: unknown setting "adresses"` + "\n"},

@@ -18,6 +18,7 @@ type CallFunc = func(ctx context.Context, node sharding.NodeID, method byte, req
 // Config configures a Router. See coordinator.Config for the fields.
 type Config struct {
 	Self           sharding.NodeID
+	Zone           string
 	Serve          func(ctx context.Context, method byte, request []byte) ([]byte, error)
 	Call           CallFunc
 	FetchMap       func(ctx context.Context, epoch uint64) (*sharding.Map, error)
@@ -29,6 +30,8 @@ type Router struct {
 	Config
 	current   atomic.Pointer[Table]
 	refresher refresher
+	zones     zoneCache
+	latency   atomic.Int64 // moving average of the duration of reads from HealthyReplicas
 }
 
 // Current returns the newest table, or nil if there is no map yet.

@@ -4,6 +4,7 @@ import (
 	"hash/fnv"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/manykv/manykv/sharding"
 )
@@ -17,6 +18,9 @@ type Table struct {
 
 	// leaders has an index into each group's nodes, since a node that is joining may already lead.
 	leaders []atomic.Int32
+
+	records        map[sharding.NodeID]nodeRecord // for rankings; never edited
+	rotationOffset time.Duration                  // random, so that routers prefer different nodes
 }
 
 // hashRanges returns a hash of n ranges of slots.
@@ -41,6 +45,7 @@ func (r *Router) use(m *sharding.Map) *Table {
 			m = withChildOf(old.Map, m)
 		}
 		next := &Table{Map: m, leaders: make([]atomic.Int32, len(m.Groups)+1), Replaced: make(chan struct{})}
+		next.inheritRecords(old)
 		next.Layout = hashRanges(m.LaneCount(), m.Lane)
 		next.Shards = hashRanges(len(m.Groups), func(i int) sharding.Range { return m.Groups[i].Range })
 		if old != nil {

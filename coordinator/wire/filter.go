@@ -121,7 +121,7 @@ func DecodeFilteredRequest(b []byte) (*FilteredRequest, error) {
 	d := NewDecoder(b)
 	r := &FilteredRequest{Level: kv.Level(d.U8()), Method: d.U8()}
 	r.Filter = decodeFilter(d)
-	if r.Level > kv.Stale {
+	if r.Level > kv.Leader {
 		d.Fail("%s", r.Level)
 	}
 	if r.Method != MethodParts && r.Method != MethodBatch {

@@ -17,7 +17,7 @@ func TestFilteredRequestGolden(t *testing.T) {
 	if again, err := DecodeFilteredRequest(b); err != nil || !reflect.DeepEqual(again, r) {
 		t.Errorf("got %+v, %v again", again, err)
 	}
-	for _, bad := range []string{"", "01 02 03 01", "02 02 03 01 00", "01 03 03 01 00", "01 02 09 01 00", "01 02 03 03 00", "01 02 03 01 05 61"} {
+	for _, bad := range []string{"", "01 02 03 01", "02 02 03 01 00", "01 04 03 01 00", "01 02 09 01 00", "01 02 03 03 00", "01 02 03 01 05 61"} {
 		if _, err := DecodeFilteredRequest(golden(t, bad)); !errors.Is(err, kv.ErrMalformed) {
 			t.Errorf("%s: got %v, want %v", bad, err, kv.ErrMalformed)
 		}

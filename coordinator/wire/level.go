@@ -13,7 +13,7 @@ import (
 //	answer:  version u8 · age in µs varint · the method's answer
 //
 // Nodes of the first release do not support it. They get the inner request, which has stronger
-// guarantees.
+// guarantees. Nodes that lack the level kv.Leader refuse it as malformed.
 
 // AppendRead encodes a request at a level.
 func AppendRead(level kv.Level, method byte, request []byte) []byte {
@@ -24,7 +24,7 @@ func AppendRead(level kv.Level, method byte, request []byte) []byte {
 func DecodeRead(b []byte) (level kv.Level, method byte, request []byte, err error) {
 	d := NewDecoder(b)
 	level, method = kv.Level(d.U8()), d.U8()
-	if level > kv.Stale {
+	if level > kv.Leader {
 		d.Fail("%s", level)
 	}
 	if method != MethodParts && method != MethodBatch {

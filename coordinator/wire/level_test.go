@@ -21,7 +21,7 @@ func TestReadsAtALevelGolden(t *testing.T) {
 			t.Errorf("%v reads as %v, %x, %v", age, got, answer, err)
 		}
 	}
-	for _, bad := range []string{"", "01", "02 01 02", "01 03 02", "01 01 01"} {
+	for _, bad := range []string{"", "01", "02 01 02", "01 04 02", "01 01 01"} {
 		if _, _, _, err := DecodeRead(golden(t, bad)); err == nil {
 			t.Errorf("%s: no error", bad)
 		}

@@ -20,7 +20,7 @@ func TestHashes(t *testing.T) {
 	if got := s.expect("GET", b+"/keys/h", "", 200, encoded).Header; got.Get("Manykv-Type") != "hash" || got.Get("Manykv-TTL") == "" {
 		t.Errorf("got the headers %v, want a type and a TTL", got)
 	}
-	for _, level := range []string{"linearizable", "lease", "stale"} {
+	for _, level := range []string{"linearizable", "leader", "lease", "stale"} {
 		s.expect("POST", b+":get-many?read="+level, `["h"]`, 200, "["+hash+"}]\n")
 	}
 	detailed := s.expect("POST", b+":get-many?details=true", `["h"]`, 200, "["+hash+`,"version":…`).body

@@ -279,7 +279,7 @@ func TestWrongRequests(t *testing.T) {
 		{"GET", b + "/keys/k?raed=stale", 400, `parameter \"raed\", want read`},
 		{"DELETE", b + "/keys/k?read=stale", 400, "want none"},
 		{"GET", b + "/keys/k?read=stale&read=lease", 400, "2 times, want once"},
-		{"GET", b + "/keys/k?read=fresh", 400, "want linearizable, lease or stale"},
+		{"GET", b + "/keys/k?read=fresh", 400, "want linearizable, leader, lease or stale"},
 		{"GET", b + "/keys/k?read=%zz", 400, "invalid query"},
 	} {
 		s.expect(c.method, c.path, "", c.status, c.says)

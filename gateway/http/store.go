@@ -67,15 +67,16 @@ type Watcher interface {
 // Over returns a Store that uses a coordinator.
 func Over(c *coordinator.Coordinator) Store {
 	sessions := c.NewSessions()
-	confirmed, leased := coordinator.NewGatewayReader(c.Reading(kv.Linearizable, nil)), coordinator.NewGatewayReader(c.Reading(kv.Lease, nil))
+	// Requests share a reader, except for stale reads: each of those reports its own age.
+	shared := make(map[kv.Level]Reads)
+	for _, level := range []kv.Level{kv.Linearizable, kv.Leader, kv.Lease} {
+		shared[level] = coordinator.NewGatewayReader(c.Reading(level, nil))
+	}
 	return Store{
 		Map: c.Map,
 		Reading: func(level kv.Level, aged func(age time.Duration)) Reads {
-			switch level {
-			case kv.Linearizable:
-				return confirmed
-			case kv.Lease:
-				return leased
+			if reads, ok := shared[level]; ok {
+				return reads
 			}
 			return coordinator.NewGatewayReader(c.Reading(level, aged))
 		},

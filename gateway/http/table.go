@@ -43,7 +43,7 @@ type parameter struct {
 }
 
 var (
-	readLevel = &parameter{name: "read", kind: reflect.String, enum: []any{"linearizable", "lease", "stale"},
+	readLevel = &parameter{name: "read", kind: reflect.String, enum: []any{"linearizable", "leader", "lease", "stale"},
 		says: "The consistency level."}
 	details = &parameter{name: "details", kind: reflect.Bool, says: "Also return versions and remaining TTLs."}
 	ttl     = &parameter{name: "Manykv-TTL", header: true, kind: reflect.Float64, says: "The seconds until the pair expires, if it does."}

@@ -69,8 +69,12 @@ type buckets interface {
 // Over returns a Store that uses a coordinator. Read-only commands use the given consistency level.
 func Over(c *coordinator.Coordinator, level kv.Level) Store {
 	write, read := coordinator.NewGatewayWriter(c, c.NewSessions()), coordinator.NewGatewayReader(c.Reading(level, nil))
+	var search searches = c // a lease would save little of the time that a page takes
+	if level == kv.Leader {
+		search = read
+	}
 	return Store{
-		Read: read, State: read, Search: c, Write: write, Change: write, Buckets: c, Changes: c,
+		Read: read, State: read, Search: search, Write: write, Change: write, Buckets: c, Changes: c,
 		Replicas:  func() int { return replicas(c.Map()) },
 		Map:       c.Map,
 		OldFormat: func() bool { return !c.Supports(kv.ChangesVersion) },

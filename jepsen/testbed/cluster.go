@@ -229,6 +229,9 @@ func (c *Cluster) add(name string, addrs []string, i int) error {
 func (s Setup) newerSettings(node *Node, i, starts int) (env []string) {
 	if s.RedisDatabases != "" {
 		env = append(env, "MANYKV_REDIS="+node.Redis, "MANYKV_REDIS_OPEN=true", "MANYKV_REDIS_DATABASES="+s.RedisDatabases)
+		if starts > 1 && (i+starts)%3 == 0 { // most starts keep the default, which also tests followers
+			env = append(env, "MANYKV_REDIS_READ=leader")
+		}
 	}
 	if size := valueCaches[(i+starts)%len(valueCaches)]; s.SmallCaches && size != "" {
 		env = append(env, "MANYKV_VALUE_CACHE_BYTES="+size, "MANYKV_CACHE_BYTES=1MiB", "MANYKV_WRITE_BUFFER_BYTES=1MiB")

@@ -48,7 +48,7 @@ func startLoad(t *testing.T, c *testbed.Cluster, app, config string) *load {
 	}
 	running, stop := context.WithCancel(t.Context())
 	l := &load{t: t, cluster: c, stop: stop, history: check.NewHistory(), tasks: map[string]workload.Task{
-		"adds":     &workload.Adds{Access: of("adds"), Callers: 4, Crowd: 4, Pace: 100 * time.Millisecond},
+		"adds":     &workload.Adds{Access: of("adds"), Callers: 4, Sharing: 4, Pace: 100 * time.Millisecond},
 		"counters": &workload.Counters{Access: of("counters"), Callers: 4, Pace: 20 * time.Millisecond},
 		"sessions": &workload.Sessions{Access: of("sessions"), Callers: 2},
 		"large":    &workload.Sessions{Access: of("large"), Callers: 1, Large: true},

@@ -16,9 +16,9 @@ import (
 type Adds struct {
 	Access
 	Callers int
-	// Crowd is how many more callers share one client, so that their writes share
+	// Sharing is how many more callers share one client, so that their writes share
 	// requests and entries of the log; they write half as often.
-	Crowd int
+	Sharing int
 	// Pace is the time between two batches of a caller. All callers start theirs at the same moment.
 	Pace time.Duration
 
@@ -28,14 +28,14 @@ type Adds struct {
 // Run writes until running ends.
 func (a *Adds) Run(ctx, running context.Context) (err error) {
 	a.ledger = NewLedger()
-	shared, crowd, err := a.Dial.Route(ctx, testbed.AnyNode, a.Bucket)
+	shared, sharedRoute, err := a.Dial.Route(ctx, testbed.AnyNode, a.Bucket)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, shared.Close()) }()
 	all, ctx := errgroup.WithContext(ctx)
-	for i := range a.Crowd {
-		all.Go(func() error { return a.ledger.Write(ctx, running, crowd.Bucket, fmt.Sprintf("c%d", i), 2*a.Pace) })
+	for i := range a.Sharing {
+		all.Go(func() error { return a.ledger.Write(ctx, running, sharedRoute.Bucket, fmt.Sprintf("c%d", i), 2*a.Pace) })
 	}
 	all.Go(func() error {
 		return a.each(ctx, a.Callers, func(ctx context.Context, c *caller, i int) error {

@@ -33,9 +33,9 @@ const (
 
 var errWrongResponse = errors.New("wrong HTTP response")
 
-// HTTP is Registers with writes through the HTTP API. Each has an Idempotency-Key, and is repeated
-// through other nodes. The history has it once, so it is not linearizable if a repetition has an
-// effect of its own.
+// HTTP is Registers with writes and batch reads through the HTTP API. Each write has an
+// Idempotency-Key, and is repeated through other nodes. The history has it once, so it is not
+// linearizable if a repetition has an effect of its own.
 type HTTP struct {
 	Access
 
@@ -96,7 +96,7 @@ func (h *HTTP) String() string {
 
 // httpCaller makes the calls of one worker.
 type httpCaller struct {
-	*client.Bucket // serves the reads
+	*client.Bucket // serves the reads of single keys
 
 	task   *HTTP
 	id     int
@@ -110,7 +110,7 @@ func (h *HTTP) newCaller(id int, reads *client.Bucket) *httpCaller {
 	return &httpCaller{Bucket: reads, task: h, id: id, rand: rand.New(rand.NewPCG(h.Seed, uint64(id)))}
 }
 
-// httpRequest is a write with an Idempotency-Key.
+// httpRequest is a read, or a write with an Idempotency-Key.
 type httpRequest struct {
 	method, path, body string
 	header             http.Header
@@ -195,7 +195,9 @@ func (h *HTTP) send(ctx context.Context, addr string, r *httpRequest) (httpRespo
 		return httpResponse{}, err
 	}
 	maps.Copy(request.Header, r.header)
-	request.Header.Set("Idempotency-Key", r.key)
+	if r.key != "" {
+		request.Header.Set("Idempotency-Key", r.key)
+	}
 	response, err := h.client.Do(request)
 	if err != nil {
 		return httpResponse{}, err

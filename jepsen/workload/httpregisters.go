@@ -11,7 +11,36 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// The writes of the task registers, as HTTP requests. Its keys and values need no escaping.
+// The calls of the task registers, as HTTP requests. Its keys and values need no escaping.
+
+// GetMany reads keys through any node. Half of the batches are leader reads.
+func (c *httpCaller) GetMany(ctx context.Context, keys []string) ([]*kv.Pair, error) {
+	ctx, cancel := context.WithTimeout(ctx, httpAttempt)
+	defer cancel()
+	r := &httpRequest{method: http.MethodPost, path: ":get-many", body: jsonArray(keys)}
+	if c.rand.IntN(2) == 0 {
+		r.path += "?read=leader"
+	}
+	got, err := c.task.send(ctx, c.task.addrs[c.rand.IntN(len(c.task.addrs))], r)
+	var found []*struct{ Key, Value string }
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%w: %w", kv.ErrUnavailable, err)
+	case got.status >= http.StatusInternalServerError:
+		return nil, fmt.Errorf("%w: %+v", kv.ErrUnavailable, got)
+	case got.status != http.StatusOK, json.Unmarshal([]byte(got.body), &found) != nil:
+		return nil, fmt.Errorf("%w: %s %s: %+v", errWrongResponse, r.path, r.body, got)
+	}
+	pairs := make([]*kv.Pair, len(found))
+	for i, p := range found {
+		if p != nil {
+			pairs[i] = &kv.Pair{Key: p.Key, Value: []byte(p.Value)}
+		}
+	}
+	return pairs, nil
+}
+
+func jsonArray(keys []string) string { return `["` + strings.Join(keys, `","`) + `"]` }
 
 // Set sets a key.
 func (c *httpCaller) Set(ctx context.Context, key string, value []byte) error {
@@ -39,8 +68,7 @@ func (c *httpCaller) SetMany(ctx context.Context, pairs []kv.Pair) error {
 
 // DeleteMany deletes keys.
 func (c *httpCaller) DeleteMany(ctx context.Context, keys []string) error {
-	body := `["` + strings.Join(keys, `","`) + `"]`
-	return c.write(ctx, &httpRequest{method: http.MethodPost, path: ":delete-many", body: body})
+	return c.write(ctx, &httpRequest{method: http.MethodPost, path: ":delete-many", body: jsonArray(keys)})
 }
 
 // CompareAndSwap sets a key that has a version, and returns the new one.

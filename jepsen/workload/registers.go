@@ -68,13 +68,13 @@ func RedisRoute(node, addr string) Route {
 	return Route{Name: node + " by Redis", redis: &redisNode{addr: addr, database: "0"}} // see RedisDatabases
 }
 
-// ByLease returns the same routes with lease reads.
-func ByLease(routes []Route) []Route {
-	leased := make([]Route, len(routes))
+// Reading returns the same routes of Go clients with another consistency level.
+func Reading(level kv.Level, routes []Route) []Route {
+	changed := make([]Route, len(routes))
 	for i, r := range routes {
-		leased[i] = Route{Name: r.Name, Bucket: r.Bucket.Reading(kv.Lease)}
+		changed[i] = Route{Name: r.Name, Bucket: r.Bucket.Reading(level)}
 	}
-	return leased
+	return changed
 }
 
 // Registers has workers read, write, compare-and-swap and increment the same few keys, alone
@@ -93,6 +93,18 @@ type Registers struct {
 	prefix         string // begins each key, so that several Registers can share a history
 	backlog        int    // replaces maxBacklog, if not 0
 	keys, counters *hotKeys
+}
+
+// AddLeaderReads adds a worker with leader reads for each list of routes. Call it after adding the
+// other workers. It raises Pace and Calls so that those make as many calls as without it: only they
+// can find defects in leases and in reads from followers.
+func (w *Registers) AddLeaderReads(workers ...[]Route) {
+	others := len(w.Workers)
+	for _, routes := range workers {
+		w.Workers = append(w.Workers, Reading(kv.Leader, routes))
+	}
+	w.Pace = cmp.Or(w.Pace, defaultPace) * len(w.Workers) / others
+	w.Calls = w.Calls * len(w.Workers) / others
 }
 
 // Run makes calls until there were at least Calls and running has ended. It returns an error if a

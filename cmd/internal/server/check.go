@@ -176,7 +176,7 @@ func (c *Config) checkRedis() (err error) {
 	}
 	// A transaction on stale reads would be retried until its node is up to date.
 	if c.redisRead, err = kv.ParseLevel(c.RedisRead); err != nil || c.redisRead == kv.Stale {
-		return invalid("redis_read", "%q, want linearizable or lease", c.RedisRead)
+		return invalid("redis_read", "%q, want linearizable, leader or lease", c.RedisRead)
 	}
 	if !slices.Contains([]string{"", "batch", "tag", "full"}, c.RedisOrder) {
 		return invalid("redis_order", "%q, want batch, tag or full", c.RedisOrder)

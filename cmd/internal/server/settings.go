@@ -174,7 +174,7 @@ var help = map[string]string{
 	"redis_databases":    "buckets of the Redis databases, `NUMBER=BUCKET`, comma separated, such as 1=sessions,20=jobs; the first write creates a bucket (default: 0=redis, 1=redis-1 and so on to 15=redis-15)",
 	"redis_multi":        "which Redis transactions (MULTI) may have keys in several slots, so that only the part of each tag is atomic: batch (default) those that only read, or only set, delete and expire keys; each all without WATCH; atomic none",
 	"redis_order":        "order of the commands in a Redis pipeline: batch (default) lets writes of different keys take effect in any order; tag also lets scripts on different tags do so, unless they delete; full keeps the order of all commands, at the cost of a round for each write",
-	"redis_read":         "consistency level of reads by Redis clients: linearizable (default) or lease (equivalent if the nodes' clocks are accurate)",
+	"redis_read":         "consistency level of reads by Redis clients: linearizable (default), leader (the same, but served only by leaders) or lease (equivalent if the nodes' clocks are accurate)",
 	"slow_call":          fmt.Sprintf("log requests that take this long or longer, such as 250ms, with the time spent in each stage; off disables this (default %v)", cluster.DefaultSlowCall),
 	"otlp":               "`URL` of an OpenTelemetry collector that receives spans by OTLP over HTTP, such as http://127.0.0.1:4318 (default: tracing is off)",
 	"max_key_bytes":      fmt.Sprintf("maximum size of a key; 0 means %s", inUnits(kv.Limits{}.WithDefaults().KeyBytes)),

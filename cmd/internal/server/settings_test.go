@@ -132,7 +132,7 @@ func TestASettingThatCannotBeIsWrongUse(t *testing.T) {
 		{"zone", "eu 1a", `zone "eu 1a", want letters`},
 		{"log-store", "x", `log_store "x", want wal or boltdb`},
 		{"log-level", "loud", `log_level "loud", want debug, info, warn or error`},
-		{"redis-read", "stale", `redis_read "stale", want linearizable or lease`},
+		{"redis-read", "stale", `redis_read "stale", want linearizable, leader or lease`},
 		{"redis-databases", "16385=a", `redis_databases "16385=a", want NUMBER=BUCKET, such as 1=sessions, with a number up to 16384`},
 		{"redis-databases", "1=a,1=b", `redis_databases "1=b": database 1 is "a" already`},
 		{"redis-databases", "1=redis", `redis_databases "1=redis", want another bucket for database 0, whose default is "redis"`},
