@@ -17,10 +17,7 @@ func TestLeaderReads(t *testing.T) {
 	buckets := levelClients(t, c, kv.Leader)
 	pairs := somePairs(60, "value")
 	testkit.Must(t, decided(nil, func() error { return buckets["client"].SetMany(ctx, pairs) }))
-	var keys []string
-	for _, p := range pairs {
-		keys = append(keys, p.Key)
-	}
+	keys := keysOf(pairs)
 	_, id := buckets["client"].ID()
 	keysLed := func(n *Node) (led int) {
 		for _, key := range keys {
@@ -50,7 +47,7 @@ func TestLeaderReads(t *testing.T) {
 			return err
 		}},
 		{"Pairs", 2, func(b *client.Bucket) error {
-			for _, err := range b.Pairs(ctx, keys[0][:1]) {
+			for _, err := range b.Pairs(ctx, "key-") {
 				if err != nil {
 					return err
 				}
