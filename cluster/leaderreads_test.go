@@ -55,7 +55,7 @@ func TestLeaderReads(t *testing.T) {
 			return nil
 		}},
 		{"Watch", 2, func(b *client.Bucket) error {
-			for e, err := range b.Watch(ctx, client.WatchOptions{Present: true}) {
+			for e, err := range b.Watch(ctx, client.WatchOptions{Prefix: "key-", Present: true}) {
 				if err != nil || e.Kind == kv.EventReady {
 					return err
 				}

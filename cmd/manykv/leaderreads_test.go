@@ -18,7 +18,7 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
-// TestLeaderReads sends each read to a follower of the only shard, which by default would serve it.
+// TestLeaderReads sends each read to a follower of the only shard, and checks who serves it.
 func TestLeaderReads(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes")
@@ -68,9 +68,9 @@ func TestLeaderReads(t *testing.T) {
 	}
 	guest := conformanceGuest("draft2.wasm")
 	for name, read := range map[string]func(node int){
-		"flag":          byCommand(withVariable("stale"), "get-many redis k --read leader"),
-		"environment":   byCommand(withVariable("leader"), "get-many redis k"),
-		"file":          byCommand(s, "get-many redis k --config leader.toml"),
+		"flag":          byCommand(withVariable("stale"), "exists redis k --read leader"),
+		"environment":   byCommand(withVariable("leader"), "exists redis k"),
+		"file":          byCommand(s, "exists redis k --config leader.toml"),
 		"guest":         byCommand(s, "wasm run --bucket-map =redis --invoke hello --read leader", guest),
 		"Redis GET":     byRedis("GET k"),
 		"Redis MGET":    byRedis("MGET k other"),
@@ -84,10 +84,16 @@ func TestLeaderReads(t *testing.T) {
 			t.Errorf("%s: the leader served %v keys and the followers %v, want only the leader", name, leader, followers)
 		}
 	}
-	testkit.Await(t, "a follower serves a read at the default level", func() bool {
-		_, followers := keysServed(t, httpPort, byCommand(s, "get-many redis k"))
-		return followers > 0
-	})
+	for name, read := range map[string]func(node int){
+		"command":      byCommand(s, "exists redis k"),
+		"guest":        byCommand(s, "wasm run --bucket-map =redis --invoke hello", guest),
+		"HTTP request": byHTTP("POST", ":get-many", `["k"]`),
+	} {
+		testkit.Await(t, "by default, a follower serves the "+name, func() bool {
+			_, followers := keysServed(t, httpPort, read)
+			return followers > 0
+		})
+	}
 	if leased := metricOfNodes(t, httpPort, "manykv_read_lease_total"); leased != [3]float64{} {
 		t.Errorf("%v reads relied on a lease, want none", leased)
 	}
