@@ -82,7 +82,7 @@ type (
 type routing interface {
 	Map() *sharding.Map
 	UseMap(m *sharding.Map)
-	UseChild(m *sharding.Map, born uint64)
+	UseChild(m *sharding.Map, splitIndex uint64)
 	Refresh(ctx context.Context)
 	RefreshSoon()
 	FetchZones(ctx context.Context)

@@ -98,8 +98,8 @@ func (r *recencyTracker) note(i int, shard sharding.Shard, index uint64) {
 	}
 }
 
-// notePosition records the position in the answer for some keys of a shard. Without one, the keys may
-// have come from another shard's log.
+// notePosition records the position in the answer for some keys of a shard. Without one, the keys
+// may have come from another shard's log.
 func (b *readBatch) notePosition(shard sharding.Shard, keys []int, position uint64) {
 	if position != 0 {
 		b.c.positions.raise(shard, position)

@@ -27,7 +27,8 @@ type Config struct {
 	// Tasks are the clients' tasks, some of TaskNames; default: all that the cluster supports. With Releases,
 	// those that need newer formats begin after the upgrade.
 	Tasks []string
-	// Pace is the number of calls per second of the task registers; default 400.
+	// Pace is the number of calls per second of the task registers; default 400. Its workers with
+	// leader reads make an eighth more.
 	Pace int
 	// Releases are builds of other versions, which nodes also run; only for the first third of a run that changes the layout.
 	Releases []testbed.Program

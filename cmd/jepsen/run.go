@@ -45,7 +45,7 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.First, "first", "", "the `kind` of the first fault")
 	f.StringSliceVar(&o.Tasks, "tasks", nil, "only these tasks, separated by commas, of: "+strings.Join(jepsen.TaskNames, ", "))
 	f.IntVar(&o.AtOnce, "at-once", 3, "maximum number of overlapping faults")
-	f.IntVar(&o.Pace, "pace", 0, "maximum calls per second of the task registers; 0: 400")
+	f.IntVar(&o.Pace, "pace", 0, "maximum calls per second of the task registers, not counting its workers with leader reads; 0: 400")
 	f.Int64Var(&o.journalMiB, "journal", 8, "size in `MiB` at which nodes take snapshots and truncate their journals; 0: manykv's default, which runs never reach")
 	f.StringVar(&o.Carrier, "carrier", "", "auto, tcp or quic: the `setting` of nodes and clients (default auto)")
 	f.StringVar(&o.S3Server, "s3server", "", "path of the `program` versitygw, which the run starts for the task backup (default: a directory instead of S3)")

@@ -75,10 +75,10 @@ func (r *Router) Leader(s sharding.Shard) sharding.NodeID {
 	return ""
 }
 
-// UseChild makes the router use the child of the shard that is splitting before the map has it. born is the
-// child's birth (sharding.Group).
-func (r *Router) UseChild(m *sharding.Map, born uint64) {
-	next, err := m.WithPublished(m.Splitting().Shard, born)
+// UseChild makes the router use the child of the shard that is splitting before the map has it.
+// splitIndex is the index of the split in the parent's log (sharding.Group.Born).
+func (r *Router) UseChild(m *sharding.Map, splitIndex uint64) {
+	next, err := m.WithPublished(m.Splitting().Shard, splitIndex)
 	if err == nil { // always: the map has reserved the split
 		next.Epoch = m.Epoch
 		r.use(next)
