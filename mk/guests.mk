@@ -70,9 +70,18 @@ adapter: $(ADAPTERS) ## rebuild deploy/wasm/*.wasm (clang, lld, node)
 	cp $^ deploy/wasm
 
 .PHONY: lua
-lua: ## rebuild gateway/redis/lua/lua.wasm (clang, lld, wasi-libc, libclang-rt-dev-wasm32, dpkg-dev)
-	gateway/redis/lua/wasm/build.sh gateway/redis/lua/lua.wasm
-	go test -vet=off -count=1 ./wasi -run '^TestRewrite$$' -args -rewrite $(CURDIR)/gateway/redis/lua/lua.wasm
+lua: bin/lua.wasm ## rebuild gateway/redis/lua/lua.wasm (Debian 12; the build names the packages that it needs)
+	cp $< gateway/redis/lua/lua.wasm
+
+.PHONY: check-lua
+check-lua: bin/lua.wasm ## check that lua.wasm is exactly what its pinned source compiles to (a minute; Debian 12)
+	cmp $< gateway/redis/lua/lua.wasm
+
+.PHONY: bin/lua.wasm
+bin/lua.wasm:
+	mkdir -p $(@D)
+	gateway/redis/lua/wasm/build.sh $@
+	go test -vet=off -count=1 ./wasi -run '^TestRewrite$$' -args -rewrite $(CURDIR)/$@
 
 bin/guests/wasmtime: deploy/wasm/test/wasmtime.c mk/guests.mk
 	mkdir -p $(@D)

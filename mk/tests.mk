@@ -54,7 +54,7 @@ demo-growth: build ## grow a local cluster from 3 to 12 nodes under load, check 
 	go run ./cmd/jepsen growth --binary bin/manykv --svg $(SVG)
 
 # What takes too long for every change, or shows again what .ci/run has shown with less.
-NIGHTLY := test-race-all test-crash test-upgrade test-large test-memory test-disks test-buckets test-guests test-jco test-clusters demo demo-growth test-s3 test-package test-docker \
+NIGHTLY := check-lua test-race-all test-crash test-upgrade test-large test-memory test-disks test-buckets test-guests test-jco test-clusters demo demo-growth test-s3 test-package test-docker \
 	test-feast test-restarts test-certificates test-exactly-once jepsen-storm jepsen-full-disks jepsen-limits jepsen-s3 jepsen-growth
 
 .PHONY: nightly

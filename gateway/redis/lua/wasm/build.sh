@@ -1,33 +1,59 @@
 #!/usr/bin/env bash
-# build.sh OUT: compiles Redis's Lua to WebAssembly. It needs Debian's packages clang, lld, wasi-libc,
-# libclang-rt-dev-wasm32 and dpkg-dev.
+# build.sh OUT: compiles Redis's Lua to WebAssembly, on Debian 12. The source and the toolchain are
+# pinned, so every build has the same bytes.
+#
+# The source is one revision of Debian's package, because Debian backports security fixes that
+# Redis 7.0 no longer gets. To adopt a later revision, read its new patches, copy its version and
+# checksums from its .dsc file to here, update NOTICE, and run `make lua`.
 set -euo pipefail
+export LC_ALL=C # the order of the object files depends on the locale
 here=$(cd "$(dirname "$0")" && pwd)
 out=$(realpath "$1")
-# Of the files that are compiled. Debian corrects them now and then: read what has changed before you change this.
-digest=dafed9148e076931b17fe51c266f7f03e95144bbb0166ad1e18723f9b0ed3f0e
+
+toolchain=(
+	clang-14=1:14.0.6-12
+	lld-14=1:14.0.6-12
+	libclang-rt-14-dev-wasm32=1:14.0.6-12
+	wasi-libc=0.0~git20220510.9886d3d-2
+)
+for package in "${toolchain[@]}"; do
+	if [[ $(dpkg-query -W -f '${db:Status-Status} ${Version}' "${package%=*}") != "installed ${package#*=}" ]]; then
+		echo "build.sh: $package is not installed. On Debian 12: apt-get install patch xz-utils ${toolchain[*]}" >&2
+		exit 1
+	fi
+done
+
+# Debian's mirrors drop a revision once it is superseded. Its snapshot archive keeps every file,
+# under its SHA-1.
+unpack() { # file SHA-1 SHA-256
+	local url pool=http://deb.debian.org/debian-security/pool/updates/main/r/redis
+	for url in "$pool/$1" "https://snapshot.debian.org/file/$2"; do
+		if /usr/lib/apt/apt-helper -qq download-file "$url" "$work/downloads/$1" "SHA256:$3"; then
+			tar -xf "$work/downloads/$1"
+			return
+		fi
+	done
+	echo "build.sh: cannot download $1 with the SHA-256 $3" >&2
+	exit 1
+}
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"
-mkdir -p lists/partial
-for suite in "debian bookworm" "debian-security bookworm-security"; do
-	echo "deb-src [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/${suite% *} ${suite#* } main"
-done >sources.list
-apt=(apt-get -qq -o "Dir::Etc::sourcelist=$work/sources.list" -o Dir::Etc::sourceparts=/dev/null -o "Dir::State::lists=$work/lists")
-"${apt[@]}" update
-"${apt[@]}" source redis >/dev/null
-cd redis-7.0.*/src
+mkdir downloads
+unpack redis_7.0.15.orig.tar.gz b5d51660215a5402d146b8ec045ae712a14783de \
+	4b1dc4ee6d622a09fff9c6777191209750fb5e5a725ef78ea012d6eef4c22982
+unpack redis_7.0.15-1~deb12u10.debian.tar.xz bd95ef0cf3e5a1971bcc0d8250c98e193a085ccf \
+	77d8423c427657bb2f5b635f51184e8064a51c93fcbd7519146da587a8361bbc
+grep '^[^#]' debian/patches/series | while read -r name; do
+	patch --quiet --strip=1 --fuzz=0 --directory=redis-7.0.15 <"debian/patches/$name"
+done
+cd redis-7.0.15/src
 lua=../deps/lua/src
 
 server=(script_lua resp_parser sds sha1 rand)
 interpreter=(lapi lauxlib lbaselib lcode ldblib ldebug ldo ldump lfunc lgc llex lmathlib lmem lobject lopcodes lparser lstate lstring
 	lstrlib ltable ltablib ltm lundump lvm lzio lua_bit lua_cjson lua_cmsgpack lua_struct strbuf fpconv)
-got=$(cat "${server[@]/%/.c}" $lua/*.[ch] | sha256sum | cut -d' ' -f1)
-if [[ $got != "$digest" ]]; then
-	echo "build.sh: the source has the digest $got, want $digest" >&2
-	exit 1
-fi
 
 cp "$here"/*.[ch] .
 : >cluster.h
@@ -55,7 +81,7 @@ files=()
 for file in "${interpreter[@]}"; do
 	[[ -f $file.c ]] || files+=("$lua/$file.c")
 done
-clang --target=wasm32-wasi -O2 -ffunction-sections -fdata-sections -DENABLE_CJSON_GLOBAL -include host.h -I. -I$lua -w -c \
+clang-14 --target=wasm32-wasi -O2 -ffunction-sections -fdata-sections -DENABLE_CJSON_GLOBAL -include host.h -I. -I$lua -w -c \
 	client.c eval.c ldo.c libc.c "${server[@]/%/.c}" "${files[@]}"
-clang --target=wasm32-wasi -nostartfiles \
+clang-14 --target=wasm32-wasi -nostartfiles \
 	-Wl,--no-entry,--strip-all,--stack-first,-z,stack-size=1048576,--export=__stack_pointer -o "$out" ./*.o
