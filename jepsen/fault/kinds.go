@@ -43,6 +43,7 @@ const (
 	PowerAll    = "power cut: all nodes"
 	PowerSlow   = "power cut: all nodes during slow syncs"
 	WriteError  = "disk: failed write"
+	AllJournals = "disk: all journals fail"
 	SyncError   = "disk: failed sync"
 	DiskFull    = "disk: full"
 	AllFill     = "disk: all fill"
@@ -99,7 +100,7 @@ const (
 	needsAdmin             // a client that changes the layout
 	needsProgram           // nodes that run manykv itself, which takes flags
 	needsBurst             // clients that work at the documented limits, and no released versions
-	needsNaming            // a place in Nemesis.Kinds, because it takes minutes from the other faults
+	needsNaming            // a place in Nemesis.Kinds, because it takes minutes or only serves one test
 )
 
 // kinds returns all kinds of faults.
@@ -142,6 +143,7 @@ func kinds() []kind {
 		{PowerAll, needsDisks, 9, (*injection).powerAll},
 		{PowerSlow, needsDisks, 3, (*injection).powerCutOnSlowDisks},
 		{WriteError, needsDisks, 2, (*injection).writeError},
+		{AllJournals, needsDisks | needsNaming, 1, (*injection).allJournalsFail},
 		{SyncError, needsDisks, 3, (*injection).syncError},
 		{DiskFull, needsDisks, 2, (*injection).diskFull},
 		{AllFill, needsDisks, 3, (*injection).allFill},
