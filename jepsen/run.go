@@ -226,9 +226,27 @@ func (r *run) load(ctx context.Context) error {
 	var background sync.WaitGroup
 	background.Go(func() { r.prober.Run(probing) })
 	background.Go(func() { r.progress(probing) })
+	background.Go(func() {
+		<-running.Done()
+		if err := r.awaitExit(probing); err != nil && !r.broken.Swap(true) {
+			r.check("nodes and faults", err, "")
+			giveUp(err)
+		}
+	})
 	err := all.Wait()
 	stopProbing()
 	background.Wait()
+	return err
+}
+
+// awaitExit returns an error once a node has exited by itself, or nil when ctx ends. It takes over
+// from the nemesis, so that the last calls and checks don't wait minutes for a dead cluster.
+func (r *run) awaitExit(ctx context.Context) (err error) {
+	for err == nil && wait.For(ctx, time.Second) {
+		for _, node := range r.nemesis.Nodes {
+			err = errors.Join(err, node.Deaths())
+		}
+	}
 	return err
 }
 

@@ -57,7 +57,8 @@ type Nemesis struct {
 	// Now is the clock for the times in records.
 	Now  func() int64
 	Seed uint64
-	// Kinds are the names of the faults to inject; default: all that are possible without a burst.
+	// Kinds are the names of the faults to inject; default: all that are possible, except
+	// AllJournals and those with a burst.
 	Kinds []string
 	// AtOnce is the maximum number of faults in a round; default 1.
 	AtOnce int
