@@ -27,8 +27,9 @@ func (b *Bucket) incrementBySwap(ctx context.Context, key string, delta int64) (
 		return 0, notApplied(err)
 	}
 	defer unlock()
+	current := b.Reading(kv.Linearizable) // an outdated replica would make every swap conflict
 	for pause := time.Millisecond; ; pause = min(2*pause, maxConflictPause) {
-		items, err := b.Items(ctx, []string{key})
+		items, err := current.Items(ctx, []string{key})
 		if err != nil {
 			return 0, notApplied(err)
 		}
@@ -100,7 +101,14 @@ func swapResult(sum int64, err error) (int64, error) {
 	if err == nil {
 		return sum, nil
 	}
-	if batch, ok := errors.AsType[*kv.BatchError](err); ok && batch.Call != 0 {
+	batch, ok := errors.AsType[*kv.BatchError](err)
+	if !ok {
+		return 0, err
+	}
+	if kv.CodeOf(err) == kv.CodeConflict { // in Retry; callers of Increment don't expect conflicts
+		batch.Err = fmt.Errorf("%w: another caller changed the key first", kv.ErrUnavailable)
+	}
+	if batch.Call != 0 {
 		batch.Err = sumError{batch.Err, sum}
 	}
 	return 0, err
