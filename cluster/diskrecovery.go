@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -24,7 +23,7 @@ import (
 // diskRecovery executes the steps that space.Recovery chooses. It makes no decisions.
 type diskRecovery struct {
 	*Node
-	state      space.Recovery // only for run, and the tasks that it waits for
+	state      space.Recovery // only for the goroutine of run
 	tasks      chan func()    // work for the control goroutine, which alone opens and drops replicas
 	openShards chan struct{}  // closed by the step OpenShards
 }
@@ -79,7 +78,7 @@ func (d *diskRecovery) run(ctx context.Context) (err error) {
 
 func outcomeOfStep(freed bool, err error) space.Outcome {
 	switch {
-	case errors.Is(err, fsm.ErrNoRoom):
+	case fsm.IsNoRoom(err):
 		return space.NoRoom
 	case err != nil:
 		return space.Failed
@@ -112,9 +111,9 @@ func (d *diskRecovery) execute(ctx context.Context, step space.Step) (freed bool
 	case space.TruncateJournal:
 		err = d.truncateJournal()
 	case space.CompactAll:
-		err = d.store.CompactAll(ctx)
+		d.compact(ctx, func() { err = d.store.CompactAll(ctx) })
 	case space.Reclaim:
-		return d.reclaim(ctx)
+		d.compact(ctx, func() { freed, err = d.reclaim(ctx) })
 	case space.EndTransfers:
 		err = d.replicas.EndInterruptedTransfers()
 	case space.StartOver:
@@ -126,7 +125,28 @@ func (d *diskRecovery) execute(ctx context.Context, step space.Step) (freed bool
 	case space.OpenShards:
 		close(d.openShards)
 	}
-	return false, err
+	return freed, err
+}
+
+// compact runs a compaction, and keeps consulting the state machine until it ends.
+func (d *diskRecovery) compact(ctx context.Context, compaction func()) {
+	running, end := context.WithCancel(ctx)
+	var worker sync.WaitGroup
+	defer worker.Wait()
+	worker.Go(func() {
+		defer end()
+		compaction()
+	})
+	for wait.For(running, space.RoundPause) {
+		var due bool
+		d.state, due = d.state.During(d.facts(space.Done))
+		if !due {
+			continue
+		}
+		if _, err := d.startOver(ctx); err != nil && ctx.Err() == nil {
+			d.fail(err)
+		}
+	}
 }
 
 func (d *diskRecovery) truncateJournal() error {
@@ -151,12 +171,21 @@ func (d *diskRecovery) reclaim(ctx context.Context) (freed bool, err error) {
 	return true, nil
 }
 
-// startOver has the control goroutine call dropCandidate.
+// startOver has the control goroutine drop the first candidate that the other nodes can replace.
 func (d *diskRecovery) startOver(ctx context.Context) (dropped bool, err error) {
+	candidates := space.Candidates(d.describeReplicas(), d.disk.Deficit())
+	if len(candidates) == 0 {
+		return false, nil
+	}
+	if d.state.Serving() { // a drop flushes, and the control goroutine must not wait long for room
+		if err := d.store.Flush(); err != nil {
+			return false, err
+		}
+	}
 	done := make(chan struct{})
 	task := func() {
 		defer close(done)
-		dropped, err = d.dropCandidate(ctx)
+		dropped, err = d.dropFirst(ctx, candidates)
 	}
 	select {
 	case d.tasks <- task:
@@ -166,8 +195,8 @@ func (d *diskRecovery) startOver(ctx context.Context) (dropped bool, err error) 
 	return dropped, err
 }
 
-func (d *diskRecovery) dropCandidate(ctx context.Context) (dropped bool, err error) {
-	for _, r := range space.Candidates(d.describeReplicas(), d.disk.Deficit()) {
+func (d *diskRecovery) dropFirst(ctx context.Context, candidates []space.Replica) (dropped bool, err error) {
+	for _, r := range candidates {
 		dropped, err = d.replicas.StartOver(ctx, r.Shard)
 		if dropped {
 			d.cfg.Logger.Warn("a replica had no room to catch up, and starts over", "shard", r.Shard, "bytes", r.Bytes)
@@ -214,13 +243,13 @@ func (d *diskRecovery) describeReplicas() (replicas []space.Replica) {
 	sizes, err := d.store.ShardSizes(shards)
 	for i, shard := range shards {
 		r := space.Replica{Shard: shard}
-		if other, known := newest[shard]; known && err == nil {
-			r.Bytes, r.PeerBytes = int64(sizes[i]), int64(other.Bytes)
-		}
 		if open := d.replicas.Get(shard); open != nil {
 			r.Condition = d.condition(open)
 		} else if !d.state.Serving() { // it has no room to apply its log
 			r.Condition = space.Unusable
+		}
+		if other, known := newest[shard]; err == nil && (known || r.Condition == space.Unusable) {
+			r.Bytes, r.PeerBytes = int64(sizes[i]), int64(other.Bytes)
 		}
 		replicas = append(replicas, r)
 	}

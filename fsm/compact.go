@@ -132,11 +132,11 @@ func (s *Store) compactSteps(ctx context.Context, r pebble.KeyRange, alwaysCut b
 		if !cut {
 			err = s.compactStep(ctx, start, end)
 		}
-		if cut || errors.Is(err, ErrNoRoom) {
+		if cut || IsNoRoom(err) {
 			err = s.cutAndCompact(ctx, pebble.KeyRange{Start: start, End: end}, before, after)
 		}
 		switch {
-		case errors.Is(err, ErrNoRoom): // a later step may need less
+		case IsNoRoom(err): // a later step may need less
 			skipped = err
 		case err != nil:
 			return err

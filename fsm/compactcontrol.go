@@ -79,7 +79,7 @@ func (c *compactionControl) concurrency() (lower, upper int) {
 func (c *compactionControl) began() { c.stepping.Store(c.suspended.Load()) }
 
 func (c *compactionControl) ended(err error) {
-	if isNoRoom(err) {
+	if IsNoRoom(err) {
 		c.failed.set()
 	}
 	if errors.Is(err, syscall.ENOSPC) {

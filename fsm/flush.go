@@ -21,6 +21,7 @@ type flushState struct {
 	committed atomic.Int64 // bytes of the batches that Pebble has taken
 	flushed   atomic.Int64 // about how many of them are in tables
 	writing   atomic.Int64 // bytes that the running flush has written
+	needed    atomic.Int64 // the most that a failed attempt at that flush has tried to write
 
 	failed  timestamp // when a flush last lacked room
 	waiting timestamp // since when all flushes have lacked room
@@ -34,11 +35,13 @@ func (f *flushState) pending() int64 {
 // ended records the outcome of a flush.
 func (f *flushState) ended(err error) {
 	defer f.writing.Store(0)
-	if !isNoRoom(err) {
+	if !IsNoRoom(err) {
 		f.flushed.Add(f.writing.Load())
+		f.needed.Store(0)
 		f.waiting.clear()
 		return
 	}
+	f.needed.Store(max(f.needed.Load(), f.writing.Load()))
 	f.failed.set()
 	if !f.waiting.isSet() {
 		f.waiting.set()

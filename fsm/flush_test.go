@@ -86,7 +86,13 @@ func TestAWaitingFlushLeavesTheFreeSpaceToTheJournal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const free, unflushed = 1 << 20, 2 << 20
 		disk := newSmallDisk(t)
-		s := disk.open(disk.use) // fails the test if the disk overflows
+		var retrying atomic.Bool
+		s := disk.open(func(bytes int64) bool {
+			if retrying.Load() && disk.free() < free {
+				t.Errorf("a futile attempt has left %d of %d bytes free", disk.free(), free)
+			}
+			return disk.use(bytes) // fails the test if the disk overflows
+		})
 		defer closeStore(t, s)
 		(&shardWriter{t: t, d: leading(t, s, 1)}).fill(1, "k", 64, unflushed/64, 0)
 		disk.size.Store(disk.used() + free)
@@ -94,6 +100,9 @@ func TestAWaitingFlushLeavesTheFreeSpaceToTheJournal(t *testing.T) {
 		if use := s.DiskUse(); disk.free() != free || use.Unflushed < unflushed {
 			t.Errorf("%d bytes are free and %d unflushed, want %d and %d", disk.free(), use.Unflushed, free, unflushed)
 		}
+		retrying.Store(true)
+		time.Sleep(2 * roomWait)
+		retrying.Store(false)
 		disk.size.Add(unflushed)
 		testkit.Must(t, <-flushed)
 	})

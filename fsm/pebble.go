@@ -139,8 +139,11 @@ func (s *Store) listener() *pebble.EventListener {
 		BackgroundError:  s.backgroundError,
 		TableStatsLoaded: func(pebble.TableStatsInfo) { s.due.cache.Raise() }, // for reviewFilters
 		FlushEnd: func(info pebble.FlushInfo) {
+			if s.flushes.waiting.isSet() && s.compactions.stalled.isSet() {
+				s.compactions.stalled.set() // so far, writes have waited for the flush
+			}
 			s.flushes.ended(info.Err)
-			if isNoRoom(info.Err) {
+			if IsNoRoom(info.Err) {
 				s.flushLackedRoom(info.Err)
 			} else {
 				s.reads.Flushed()
@@ -170,7 +173,7 @@ func (s *Store) listener() *pebble.EventListener {
 // cancelled: Pebble reports the error and tries again. But if applying keeps waiting for a
 // compaction without room, not even deletions can help.
 func (s *Store) backgroundError(err error) {
-	if isNoRoom(err) {
+	if IsNoRoom(err) {
 		work, flushWaits := "compactions", s.flushes.waiting.isSet()
 		if flushWaits {
 			work = "flushes"

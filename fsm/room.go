@@ -59,12 +59,14 @@ func (c Config) topLevels() (layers int, baseBytes int64) {
 	return layers, int64(layers) * layer
 }
 
-// isNoRoom reports whether a write has failed for lack of space.
-func isNoRoom(err error) bool { return errors.Is(err, ErrNoRoom) || errors.Is(err, syscall.ENOSPC) }
+// IsNoRoom reports whether a write has failed for lack of space.
+func IsNoRoom(err error) bool { return errors.Is(err, ErrNoRoom) || errors.Is(err, syscall.ENOSPC) }
 
 // admit accounts for a write of Pebble. It returns ErrNoRoom if the disk stays too full for it.
 func (s *Store) admit(bytes int, forFlush bool) error {
 	switch {
+	case forFlush && s.flushes.writing.Load() == 0 && !s.room.fitsAgain(s.flushes.needed.Load()):
+		return ErrNoRoom
 	case forFlush:
 		err := s.room.admitFlush(int64(bytes))
 		s.flushes.writing.Add(int64(bytes))
@@ -143,6 +145,13 @@ func (r *diskRoom) admitFlush(bytes int64) error {
 		return ErrNoRoom
 	}
 	return nil
+}
+
+// fitsAgain reports whether a flush that has failed at so many bytes may get further now. A futile
+// attempt would take the journal's space for a moment.
+func (r *diskRoom) fitsAgain(bytes int64) bool {
+	wanted := bytes + min(bytes, lastBytes)
+	return bytes == 0 || r.cfg.UseDisk(wanted) || r.free(assumePlenty) >= wanted
 }
 
 // admitManifest accounts for a change of Pebble's manifest that may follow no write to a table.

@@ -133,7 +133,7 @@ func (st *staging) write(p *parser) error {
 		if err == nil {
 			err = errors.Join(st.tables.Finish(), st.forgetCheckpoint())
 		}
-		resumable := st.saved.Load() != nil && !errors.Is(err, errStream) && !errors.Is(err, ErrNoRoom) && !errors.Is(err, kv.ErrNoSpace)
+		resumable := st.saved.Load() != nil && !errors.Is(err, errStream) && !IsNoRoom(err) && !errors.Is(err, kv.ErrNoSpace)
 		if resumable && st.interrupt() == nil {
 			return err
 		}

@@ -1,7 +1,6 @@
 package snapshot
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -39,7 +38,7 @@ func (s *Store) stageIfRoom(at entryID, data io.Reader) (state uint64, err error
 	if c := s.backoff.Load(); c != nil && began.Before(c.until) && free <= c.free+c.free/retryGrowth {
 		return 0, fmt.Errorf("shard %d: the last snapshot did not fit: %w", s.cfg.Shard, fsm.ErrNoRoom)
 	}
-	if state, err = s.stage(at, data); errors.Is(err, fsm.ErrNoRoom) {
+	if state, err = s.stage(at, data); fsm.IsNoRoom(err) {
 		s.backoff.Store(&backoff{free, time.Now().Add(backoffFactor * time.Since(began))})
 	} else if err == nil {
 		s.backoff.Store(nil)

@@ -14,6 +14,10 @@ import (
 // disk. One goroutine of the node collects Facts, calls Recovery.Next, executes the Step, and
 // repeats.
 //
+// Data may not use a disk's margin, which stays free for compactions, nor its reserve, a file that
+// the node shrinks for its own writes. The disk is low when little else is left, full when nothing
+// is, and exhausted when half of the margin is gone, too.
+//
 // The simple part is to stop the growth. A shard refuses new data once its voters lack a majority
 // that is not full. A full node keeps replicating until it is exhausted, and then pauses the
 // replicas whose shards have a majority without it. Reads and deletions continue.
@@ -24,13 +28,13 @@ import (
 // While serving, the node goes through this list every 5 s, and skips what does not apply:
 //
 //	TruncateJournal  the disk is full
-//	CompactAll       the disk is full; for at most a fifth of the time
-//	Reclaim          CompactAll has not failed; with the same limit unless the disk is low
+//	CompactAll       the disk is full; after a success, it rests four times as long as it took
+//	Reclaim          CompactAll has not failed; it rests likewise, unless the disk is low
 //	EndTransfers     one of the last two had no room
-//	StartOver        replicas have lacked room for 20 s; then every 10 s
+//	StartOver        replicas have lacked room for 20 s; then every 10 s, also during a compaction
 //
-// A node that starts with less than a quarter of its margin would fail while it applies its logs.
-// It keeps its data shards closed, and goes through these states first:
+// A node that starts with less free space than a quarter of its margin, or than its logs take,
+// might fail while it applies them. It keeps its data shards closed, and goes through these states:
 //
 //	state       step                 until                                      next state
 //	starting    TruncateJournal                                                 compacting
@@ -57,8 +61,8 @@ import (
 // table above.
 
 const (
-	// roundPause is the pause between two rounds of a serving node.
-	roundPause = 5 * time.Second
+	// RoundPause is the pause between two rounds of a serving node.
+	RoundPause = 5 * time.Second
 	// restFactor is how many times as long as a compaction took the next of its kind is put off.
 	restFactor = 4
 	// startOverAfter is how long replicas lack room before one starts over. Compactions often free
@@ -134,8 +138,7 @@ func (f Facts) failed() bool { return f.Outcome == NoRoom || f.Outcome == Failed
 type state int
 
 const (
-	ready state = iota // starting with enough space
-	starting
+	starting state = iota
 	compacting
 	dropping
 	dropped
@@ -144,10 +147,11 @@ const (
 
 // Recovery is the state machine that frees a node's disk space.
 type Recovery struct {
-	margin int64
-	state  state
-	last   Action // the last step
-	before Facts  // what was known when it began
+	margin     int64
+	freeAtOpen int64 // before the stores were opened
+	state      state
+	last       Action // the last step
+	before     Facts  // what was known when it began
 
 	giveUpAt    time.Time // when the state dropping ends
 	compactAt   time.Time // the earliest time for CompactAll
@@ -158,10 +162,7 @@ type Recovery struct {
 // NewRecovery returns the state of a node that starts with so many free bytes, including its
 // reserve.
 func NewRecovery(margin, free int64) Recovery {
-	if free < margin/minFreeShare {
-		return Recovery{margin: margin, state: starting}
-	}
-	return Recovery{margin: margin, state: ready}
+	return Recovery{margin: margin, freeAtOpen: free}
 }
 
 // Serving reports whether the node may have opened its data shards.
@@ -174,7 +175,7 @@ func (r Recovery) Next(f Facts) (Recovery, Step) {
 	case f.failed() && (r.state != serving || r.last == StartOver):
 		step = Step{Action: Stop}
 	case r.state == serving:
-		r = r.rescheduled(f)
+		r = r.scheduleCompactions(f).scheduleStartOver(f)
 		step = r.nextServing(f)
 	default:
 		if r.state != dropping {
@@ -189,7 +190,9 @@ func (r Recovery) Next(f Facts) (Recovery, Step) {
 func (r Recovery) nextStarting(f Facts) (state, Step) {
 	switch r.state {
 	case starting:
-		return compacting, Step{Action: TruncateJournal}
+		if r.freeAtOpen < max(r.margin/minFreeShare, f.LogBytes) {
+			return compacting, Step{Action: TruncateJournal}
+		}
 	case compacting:
 		wanted := r.margin/2 + f.LogBytes
 		helps := r.last == TruncateJournal || f.Free > r.before.Free
@@ -228,11 +231,11 @@ func (r Recovery) nextServing(f Facts) Step {
 	case ahead(StartOver) && f.Trouble && due(r.startOverAt):
 		return Step{Action: StartOver}
 	}
-	return Step{Action: Wait, Duration: roundPause}
+	return Step{Action: Wait, Duration: RoundPause}
 }
 
-// rescheduled updates when the steps of a serving node are due.
-func (r Recovery) rescheduled(f Facts) Recovery {
+// scheduleCompactions updates when the compactions of a serving node are due.
+func (r Recovery) scheduleCompactions(f Facts) Recovery {
 	rested := f.Now.Add(restFactor * f.Now.Sub(r.before.Now))
 	switch {
 	case r.last == CompactAll && !f.failed():
@@ -242,6 +245,11 @@ func (r Recovery) rescheduled(f Facts) Recovery {
 	case r.last == Reclaim && f.Outcome == Freed:
 		r.reclaimAt = rested
 	}
+	return r
+}
+
+// scheduleStartOver starts or stops the wait for StartOver.
+func (r Recovery) scheduleStartOver(f Facts) Recovery {
 	switch {
 	case !f.Trouble:
 		r.startOverAt = time.Time{}
@@ -253,6 +261,17 @@ func (r Recovery) rescheduled(f Facts) Recovery {
 	return r
 }
 
+// During reports whether to execute StartOver while CompactAll or Reclaim is still running, which
+// can take hours. The node calls it every RoundPause meanwhile.
+func (r Recovery) During(f Facts) (_ Recovery, startOver bool) {
+	r = r.scheduleStartOver(f)
+	if !f.Trouble || f.Now.Before(r.startOverAt) {
+		return r, false
+	}
+	r.startOverAt = f.Now.Add(startOverEvery)
+	return r, true
+}
+
 // Condition says whether a replica keeps up with its shard, or why not.
 type Condition int
 
@@ -262,13 +281,13 @@ const (
 	Rebuilding                 // it began empty, and has no vote until it has caught up
 	Paused                     // it refuses entries, because the disk is exhausted
 	SnapshotTooLarge           // the snapshot that it needs did not fit beside its state
-	Unusable                   // it cannot run with the state that it has
+	Unusable                   // it cannot run, as when a start has no room for its log
 )
 
 // InTrouble reports whether a replica cannot catch up.
 func (c Condition) InTrouble() bool { return c != Healthy && c != Rebuilding }
 
-// Replica describes a node's replica of a data shard. Its sizes are 0 if either is unknown.
+// Replica describes a node's replica of a data shard. Unknown sizes are 0.
 type Replica struct {
 	Shard     sharding.Shard
 	Condition Condition
@@ -278,6 +297,14 @@ type Replica struct {
 
 // gain returns the space that starting over frees for good, which may be negative.
 func (r Replica) gain() int64 { return r.Bytes - r.PeerBytes }
+
+// priority orders candidates. An unusable replica is dropped for the space that it frees at once.
+func (r Replica) priority() int64 {
+	if r.Condition == Unusable {
+		return r.Bytes
+	}
+	return r.gain()
+}
 
 // Candidates returns the replicas that should start over, the best first. deficit is how many bytes
 // the disk must lose to be clear of exhaustion; it is negative if the disk may grow.
@@ -299,6 +326,6 @@ func Candidates(replicas []Replica, deficit int64) []Replica {
 			candidates = append(candidates, r)
 		}
 	}
-	slices.SortStableFunc(candidates, func(a, b Replica) int { return cmp.Compare(b.gain(), a.gain()) })
+	slices.SortStableFunc(candidates, func(a, b Replica) int { return cmp.Compare(b.priority(), a.priority()) })
 	return candidates
 }

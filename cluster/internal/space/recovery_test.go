@@ -119,7 +119,7 @@ func TestWhichReplicasStartOver(t *testing.T) {
 		"a snapshot fits alone":  {[]Replica{{1, SnapshotTooLarge, 7, 9}}, -2, []sharding.Shard{1}},
 		"unknown sizes":          {[]Replica{{1, SnapshotTooLarge, 0, 0}}, -2, nil},
 		"one at a time":          {[]Replica{{1, Paused, 9, 2}, {2, Rebuilding, 0, 1}}, 0, nil},
-		"unusable":               {[]Replica{{1, Unusable, 0, 0}}, 9, []sharding.Shard{1}},
+		"unusable":               {[]Replica{{1, Unusable, 0, 0}, {2, Unusable, 5, 9}}, 9, []sharding.Shard{2, 1}},
 	} {
 		var got []sharding.Shard
 		for _, r := range Candidates(c.replicas, c.deficit) {
@@ -127,6 +127,23 @@ func TestWhichReplicasStartOver(t *testing.T) {
 		}
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestAStartMakesRoomForLongLogs(t *testing.T) {
+	play(t, Facts{Free: 5 * mib, LogBytes: 8 * mib, Nodes: 3}, []turn{
+		{want: TruncateJournal}, {want: CompactUntilFree}, {want: OpenShards},
+	})
+}
+
+func TestALongCompactionDoesNotDelayStartingOver(t *testing.T) {
+	r := Recovery{state: serving, last: CompactAll}
+	for round, want := range []bool{false, false, false, false, true, false, true} {
+		var got bool
+		r, got = r.During(Facts{Now: time.Unix(1, 0).Add(time.Duration(round) * RoundPause), Trouble: true})
+		if got != want {
+			t.Errorf("round %d: starts over: %t, want %t", round, got, want)
 		}
 	}
 }
