@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/admission"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -98,6 +99,8 @@ type part struct {
 	positions []int          // the indexes of its keys in the batch
 	commands  []*command     // all commands of a write
 	sent      []*command     // the commands of this round
+
+	ticket *admission.Ticket // counts a write's part in the throttle; may be nil
 }
 
 // exchange is one request of a round and its answer.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/admission"
 	"github.com/manykv/manykv/internal/resend"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -101,6 +102,7 @@ type writeBatch struct {
 	alone       bool                          // the write no longer shares requests with others (write_share.go)
 	wide        bool                          // the write is new and goes to most shards, so it may share requests with writes to others
 
+	tickets      []admission.Ticket
 	waitingBytes int64 // taken from Coordinator.waiting
 }
 
@@ -123,9 +125,7 @@ func (c *Coordinator) execute(ctx context.Context, w *writeCall) error {
 	}
 	traced, span := b.begin(ctx)
 	b.run(traced, b)
-	if b.waitingBytes > 0 {
-		c.waiting.Give(b.waitingBytes)
-	}
+	b.release()
 	span.end(b.ended(!b.left()))
 	w.doubtPreceding()
 	if w.count != countNone {
@@ -198,6 +198,7 @@ func (b *writeBatch) split(t *route.Table) []*exchange {
 			parts = append(parts, p)
 		}
 	}
+	b.openTickets(parts)
 	b.wide = len(parts) > 1 && 3*len(parts) >= 2*len(t.Map.Groups) && w.neverSent()
 	return byNode(parts, t.Leader)
 }

@@ -36,7 +36,7 @@ func (c *Coordinator) admit(ctx context.Context, w *writeCall) error {
 	if !c.throttle.Active() || w.phase == callSettling || w.source == fromReceipt {
 		return nil
 	}
-	sizes := w.bytesByShard(c.Map()) // there is a map, since a shard has refused a write
+	sizes := w.bytesByShard(c.Map()) // there is a map, since writes have been sent
 	var backoff route.Backoff
 	for retries := 0; ; retries++ {
 		class, throttled := c.throttled(sizes)
@@ -70,28 +70,56 @@ func (w *writeCall) bytesByShard(m *sharding.Map) []int64 {
 	return sizes
 }
 
-// send sends the request to one node, and reports its parts and their answers to the throttle.
-func (b *writeBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (*wire.Answer, error) {
-	sent := time.Now()
-	for _, p := range x.parts {
-		b.c.throttle.Begin(p.inFlight())
+// openTickets tells the throttle about the parts of the first round. If a shard splits later, its
+// ticket stays open until the execution ends.
+func (b *writeBatch) openTickets(parts []*part) {
+	if b.tickets != nil {
+		return
 	}
+	now := time.Now()
+	b.tickets = make([]admission.Ticket, len(parts))
+	for i, p := range parts {
+		var bytes int64
+		for _, c := range p.sent {
+			bytes += int64(len(c.bytes))
+		}
+		class := admission.ClassOf(bytes, len(p.sent))
+		b.tickets[i] = admission.Ticket{Shard: p.shard, Class: class, Bytes: bytes, Began: now}
+		p.ticket = &b.tickets[i]
+		b.c.throttle.Open(p.ticket)
+	}
+}
+
+// release ends what an execution holds: its tickets, and its memory for waiting.
+func (b *writeBatch) release() {
+	for i := range b.tickets {
+		b.c.throttle.Close(&b.tickets[i], false)
+	}
+	if b.waitingBytes > 0 {
+		b.c.waiting.Give(b.waitingBytes)
+	}
+}
+
+// send sends the request to one node. The throttle learns the answer at once, because the round may
+// wait much longer for another node.
+func (b *writeBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (*wire.Answer, error) {
 	answer, err := b.sendRequest(ctx, x, span)
 	nodeBusy := err != nil && errors.Is(route.NoAnswer(err, kv.ErrUnknown), kv.ErrBusy)
+	answered := err == nil && len(answer.Parts) == len(x.parts)
 	for i, p := range x.parts {
-		shardBusy := err == nil && i < len(answer.Parts) && isBusy(&answer.Parts[i])
-		b.c.throttle.End(p.inFlight(), sent, nodeBusy || shardBusy)
+		switch {
+		case p.ticket == nil:
+		case nodeBusy || answered && isBusy(&answer.Parts[i]):
+			b.c.throttle.Refused(p.ticket)
+		case answered && isCommitted(&answer.Parts[i], len(p.sent)):
+			b.c.throttle.Close(p.ticket, true)
+		}
 	}
 	return answer, err
 }
 
-// inFlight describes the commands of this round.
-func (p *part) inFlight() admission.Part {
-	var bytes int64
-	for _, c := range p.sent {
-		bytes += int64(len(c.bytes))
-	}
-	return admission.Part{Shard: p.shard, Class: admission.ClassOf(bytes, len(p.sent)), Bytes: bytes}
+func isCommitted(a *wire.PartAnswer, commands int) bool {
+	return len(a.Results) == commands && finalResult(&a.Results[commands-1])
 }
 
 // isBusy reports whether a leader has refused a part as busy, on arrival or while it waited.

@@ -80,19 +80,47 @@ func TestNewWritesAreThrottledAfterARefusal(t *testing.T) {
 		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		c := f.coordinator(kv.Limits{})
 		s, pairs := c.NewSession(), pairsOf(someKeys(1), "1")
-		others := admission.Part{Shard: 1, Class: admission.Small, Bytes: 2 << 20}
-		c.throttle.Begin(others)
+		others := admission.Ticket{Shard: 1, Class: admission.Small, Bytes: 2 << 20}
+		more := others
+		c.throttle.Open(&others)
 		f.will("n1", partBusy)
 		testkit.Must(t, s.SetMany(ctx, testBucket, pairs)) // a write that has begun is retried
 
-		c.throttle.Begin(others)
+		c.throttle.Open(&more)
 		began, requests := time.Now(), len(f.seenBy(""))
 		err := s.SetMany(ctx, testBucket, pairs)
 		checkClass(t, "at the limit", err, kv.ErrBusy)
 		if sent := len(f.seenBy("")) - requests; sent > 0 || time.Since(began) > 30*time.Millisecond {
 			t.Errorf("it was refused after %v and %d requests", time.Since(began), sent)
 		}
-		c.throttle.End(others, began, false)
+		c.throttle.Close(&more, true)
 		testkit.Must(t, s.SetMany(ctx, testBucket, pairs))
+	})
+}
+
+// Under congestion, no leader may get to say that it is busy.
+func TestABacklogIsRefusedWithoutTheLeader(t *testing.T) {
+	within(t, func(t *testing.T, ctx context.Context) {
+		f := newFake(clusterSize{nodes: 1, shards: 2, replicas: 1})
+		f.leaderless = map[sharding.Shard]bool{2: true}
+		c := f.coordinator(kv.Limits{})
+		s, pairs := c.NewSession(), make([]kv.Pair, 2) // one for each shard
+		for _, key := range someKeys(20) {
+			pairs[f.m.ShardOfKey(testBucket, key)-1] = kv.Pair{Key: key, Value: make([]byte, 4<<10)}
+		}
+		var waiting sync.WaitGroup
+		for range 300 {
+			waiting.Go(func() { testkit.Must(t, s.SetMany(ctx, testBucket, pairs)) })
+		}
+		time.Sleep(1100 * time.Millisecond)
+		checkClass(t, "behind the backlog", s.SetMany(ctx, testBucket, pairs), kv.ErrBusy)
+		testkit.Must(t, s.SetMany(ctx, testBucket, pairs[:1]))
+		f.mu.Lock()
+		f.leaderless = nil
+		f.mu.Unlock()
+		waiting.Wait()
+		if c.throttle.Active() {
+			t.Error("the throttle is still active")
+		}
 	})
 }

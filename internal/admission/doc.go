@@ -69,13 +69,16 @@
 //
 // A coordinator retries kv.ErrUnavailable until the deadline, and kv.ErrBusy six times, with pauses
 // of about half a second in total. Under overload, that alone would multiply the traffic and leave
-// most batches partly applied. So its Throttle follows the leaders' answers:
+// most batches partly applied. So its Throttle counts the open writes of each shard and class. By
+// rules 7 and 8, a new write fails whole with kv.ErrBusy before it is encoded: after about 20 ms,
+// or half a second if it is large.
 //
-//  7. After kv.ErrBusy, it limits the bytes in flight for that shard and class to the current
-//     amount, and halves that while refusals continue, down to 128 KiB. A new write that finds one
-//     of its shards at the limit fails whole with kv.ErrBusy, before it is encoded: after about
-//     20 ms, or half a second if it is large. Successes raise the limit; unused, it lapses in 2 s.
-//  8. On a node, large writes that wait only for stalled shards share an eighth of the memory for
+//  7. One of its shards has a backlog of more than 256 open writes, whose first has waited for 1 s.
+//     This is rule 3 without the leader, whose answers may be stuck in the same congestion.
+//  8. One of its shards is at its limit. A leader's kv.ErrBusy sets the limit to the bytes that are
+//     open, and refusals of later writes halve it, down to 128 KiB. Successes raise it, and it
+//     lapses if it is not reached for 2 s.
+//  9. On a node, large writes that wait only for stalled shards share an eighth of the memory for
 //     copies. One that does not fit fails with kv.ErrUnavailable.
 //
 // # Checks before the queue

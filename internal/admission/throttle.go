@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"container/list"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +15,9 @@ const (
 	decreaseShare, increaseShare = 2, 16
 	// minLimit keeps a coordinator that sends little from being throttled for the load of others.
 	minLimit = 128 << 10
+	// backlogWrites is the number of open writes up to which a delay means a slow shard or an
+	// election, not too many callers.
+	backlogWrites = 256
 	// limitLasts is how long a limit stays after it was last set or reached.
 	limitLasts = 2 * time.Second
 	// failureLasts is how long a failure counts if no other write follows. The shard may have
@@ -24,8 +28,9 @@ const (
 // Throttle is what a coordinator knows about the shards' capacity for writes. The zero value is
 // ready for use, and it is safe for concurrent use.
 type Throttle struct {
-	shards sync.Map                  // sharding.Shard → *shardLoad
-	used   atomic.Pointer[time.Time] // when any limit was last set or reached
+	shards   sync.Map                  // sharding.Shard → *shardLoad
+	used     atomic.Pointer[time.Time] // when any limit was last set or reached
+	backlogs atomic.Int64              // flows that have a backlog
 }
 
 // shardLoad is a coordinator's view of one shard.
@@ -38,13 +43,16 @@ type shardLoad struct {
 
 // flow is the writes of one class to one shard.
 type flow struct {
-	inFlight int64
-	limit    int64
-	lowered  time.Time // when a refusal last set the limit
-	used     time.Time // when the limit was last set or reached
+	open    list.List // of *Ticket, oldest first
+	bytes   int64     // of the open tickets
+	limit   int64
+	lowered time.Time // when a refusal last set the limit
+	used    time.Time // when the limit was last set or reached
 }
 
 func (f *flow) limited(now time.Time) bool { return now.Sub(f.used) < limitLasts }
+
+func (f *flow) hasBacklog() bool { return f.open.Len() > backlogWrites && f.bytes > backlogBytes }
 
 // lock returns the locked state of a shard.
 func (t *Throttle) lock(shard sharding.Shard) *shardLoad {
@@ -64,58 +72,84 @@ func (t *Throttle) renew(f *flow) {
 	t.used.Store(&now)
 }
 
-// Active reports whether any shard has a limit. If none has, Admits need not be asked.
+// Active reports whether any shard has a limit or a backlog. Otherwise Admits need not be asked.
 func (t *Throttle) Active() bool {
 	used := t.used.Load()
-	return used != nil && time.Since(*used) < limitLasts
+	return t.backlogs.Load() > 0 || used != nil && time.Since(*used) < limitLasts
 }
 
 // Admits reports whether a new write may be sent to a shard. Writes that have begun don't ask.
 func (t *Throttle) Admits(shard sharding.Shard, class Class) bool {
 	s := t.lock(shard)
 	defer s.mu.Unlock()
-	f := &s.flows[class]
-	if f.inFlight < f.limit || !f.limited(time.Now()) {
-		return true
+	f, now := &s.flows[class], time.Now()
+	if f.bytes >= f.limit && f.limited(now) {
+		t.renew(f)
+		return false
 	}
-	t.renew(f)
-	return false
+	return !f.hasBacklog() || now.Sub(f.open.Front().Value.(*Ticket).Began) <= maxDelay
 }
 
-// Part describes the commands of one write for one shard.
-type Part struct {
+// Ticket stands for the commands of one write for one shard, through all attempts and pauses.
+type Ticket struct {
 	Shard sharding.Shard
 	Class Class
 	Bytes int64
+	Began time.Time
+
+	element *list.Element // nil unless it is open
 }
 
-// Begin records that a part is in flight. End must follow.
-func (t *Throttle) Begin(p Part) {
-	s := t.lock(p.Shard)
+// Open counts a ticket until Close is called.
+func (t *Throttle) Open(k *Ticket) {
+	s := t.lock(k.Shard)
 	defer s.mu.Unlock()
-	s.flows[p.Class].inFlight += p.Bytes
-}
-
-// End records that a part is no longer in flight, and whether it was refused with kv.ErrBusy.
-func (t *Throttle) End(p Part, sent time.Time, busy bool) {
-	s := t.lock(p.Shard)
-	defer s.mu.Unlock()
-	f := &s.flows[p.Class]
-	switch {
-	case !busy:
-		f.limit += p.Bytes / increaseShare
-	case sent.After(f.lowered): // earlier parts say nothing about the current limit
-		// The first refusal only stops the growth, so a fixed set of callers survives a pause.
-		f.lowered = time.Now()
-		limit := f.inFlight
-		if f.limited(f.lowered) {
-			limit = min(limit, f.limit)
-			limit -= limit / decreaseShare
-		}
-		f.limit = max(limit, minLimit)
-		t.renew(f)
+	f := &s.flows[k.Class]
+	had := f.hasBacklog()
+	k.element = f.open.PushBack(k)
+	f.bytes += k.Bytes
+	if !had && f.hasBacklog() {
+		t.backlogs.Add(1)
 	}
-	f.inFlight -= p.Bytes
+}
+
+// Close ends a ticket, unless it has ended. committed says whether the shard has taken it.
+func (t *Throttle) Close(k *Ticket, committed bool) {
+	if k.element == nil {
+		return
+	}
+	s := t.lock(k.Shard)
+	defer s.mu.Unlock()
+	f := &s.flows[k.Class]
+	had := f.hasBacklog()
+	f.open.Remove(k.element)
+	k.element = nil
+	f.bytes -= k.Bytes
+	if had && !f.hasBacklog() {
+		t.backlogs.Add(-1)
+	}
+	if committed {
+		f.limit += k.Bytes / increaseShare
+	}
+}
+
+// Refused records that an attempt was refused with kv.ErrBusy. The first refusal only stops the
+// growth, so that a fixed set of callers survives a pause of the shard.
+func (t *Throttle) Refused(k *Ticket) {
+	s := t.lock(k.Shard)
+	defer s.mu.Unlock()
+	f := &s.flows[k.Class]
+	if !k.Began.After(f.lowered) { // it says nothing about the current limit
+		return
+	}
+	f.lowered = time.Now()
+	limit := f.bytes
+	if f.limited(f.lowered) {
+		limit = min(limit, f.limit)
+		limit -= limit / decreaseShare
+	}
+	f.limit = max(limit, minLimit)
+	t.renew(f)
 }
 
 // Committed records that a shard has committed a write.

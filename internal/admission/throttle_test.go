@@ -9,18 +9,22 @@ import (
 func TestThrottleFollowsRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var throttle Throttle
-		part := Part{Shard: 1, Class: Large, Bytes: 1 << 20}
 		// roundTrip offers 64 parts at once, and returns how many were admitted.
 		roundTrip := func(busy bool) (admitted int) {
 			time.Sleep(time.Millisecond)
+			var tickets [64]Ticket
 			for ; admitted < 64 && throttle.Admits(1, Large); admitted++ {
-				throttle.Begin(part)
+				tickets[admitted] = Ticket{Shard: 1, Class: Large, Bytes: 1 << 20, Began: time.Now()}
+				throttle.Open(&tickets[admitted])
 			}
 			if !throttle.Admits(1, Small) || !throttle.Admits(2, Large) {
 				t.Error("the limit applies to another class or shard")
 			}
-			for range admitted {
-				throttle.End(part, time.Now(), busy)
+			for i := range admitted {
+				if busy {
+					throttle.Refused(&tickets[i])
+				}
+				throttle.Close(&tickets[i], !busy)
 			}
 			return admitted
 		}

@@ -71,7 +71,11 @@ func (all samples) print(name string) {
 	}
 	row("completed", all.where(sample.completed))
 	row("refused", all.where(sample.refused))
-	row("timed out or failed", all.where(sample.failed))
+	failed := all.where(sample.failed)
+	row("timed out or failed", failed)
+	if len(failed) > 0 {
+		progress("for example: %v", failed[len(failed)/2].err)
+	}
 }
 
 // loadRun runs calls and collects their samples. They are complete after running.Wait.
