@@ -115,7 +115,6 @@ type exchange struct {
 	refusedTogether bool          // another write in the same request may have caused a final refusal
 	plain           bool          // the node does not support the requested consistency level
 	age             time.Duration // the age of the data in a stale read
-	took            time.Duration // how long a read waited for the answer
 }
 
 // upTo returns the positions of n keys.

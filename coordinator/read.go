@@ -67,6 +67,7 @@ type readBatch struct {
 
 	level           kv.Level      // the level in its requests
 	ranking         route.Ranking // chooses the nodes of this round
+	tries           route.Tries   // the replicas that earlier rounds asked in vain
 	followerFailed  bool          // a follower has not served the read, so the leaders are asked
 	leaderUnreached bool          // a leader was not reached, so the next guess may serve as a follower
 
@@ -183,7 +184,7 @@ func (b *readBatch) split(t *route.Table) []*exchange {
 	parts := divideKeys(b.pending, len(m.Groups)+1, func(i int) int { return int(b.shard(m, i)) }, func(p *part, shard int) {
 		p.shard, p.slots = sharding.Shard(shard), m.Group(sharding.Shard(shard)).Range
 	})
-	b.ranking = b.c.router.Rank(t, b.scope(m))
+	b.ranking = b.c.router.Rank(t, b.scope(m), b.tries)
 	exchanges := byNode(parts, b.ranking.Pick)
 	if b.recency != nil && b.recency.known == nil {
 		b.recency.begin(b.c, exchanges)
@@ -202,7 +203,8 @@ func (b *readBatch) shard(m *sharding.Map, i int) sharding.Shard {
 func (b *readBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (a *wire.Answer, err error) {
 	request := wire.AppendTrace(b.encode(x), span)
 	began := time.Now()
-	defer func() { x.took = time.Since(began) }()
+	// Other reads learn of a bad node at once, without waiting for the slowest one of this round.
+	defer func() { b.ranking.Report(x.node, a, err, time.Since(began)) }()
 	if b.op == wire.OpList && !b.list.filter.IsZero() {
 		if a, known, err := b.askFiltered(ctx, x, request); known {
 			return a, err
@@ -271,7 +273,6 @@ func (b *readBatch) merge(t *route.Table, exchanges []*exchange) {
 	b.rest = 0
 	b.progress = 0
 	for _, x := range exchanges {
-		b.ranking.Report(x.node, x.answer, x.err, x.took)
 		if x.err != nil {
 			b.takeFailure(t, x)
 		} else {
@@ -290,10 +291,16 @@ func (b *readBatch) merge(t *route.Table, exchanges []*exchange) {
 	}
 }
 
+// retry leaves a part that a node has not served for the next round, which prefers other replicas.
+func (b *readBatch) retry(x *exchange, p *part) {
+	b.pending = append(b.pending, p.positions...)
+	b.tries.Add(p.shard, x.node)
+}
+
 // takeFailure leaves the keys of an unanswered request for the next round, and chooses where to ask then.
 func (b *readBatch) takeFailure(t *route.Table, x *exchange) {
 	for _, p := range x.parts {
-		b.pending = append(b.pending, p.positions...)
+		b.retry(x, p)
 	}
 	if b.nearby() && route.CannotRead(x.err) { // an older node
 		b.followerFailed, b.redirected = true, true
@@ -312,6 +319,8 @@ func (b *readBatch) takeAnswer(t *route.Table, x *exchange) {
 	for n, p := range x.parts {
 		switch a := b.noteAnswer(t, x, n); {
 		case a == nil:
+			b.retry(x, p)
+		case a.Status == wire.StatusStaleMap && x.answer.Map != nil: // the node may serve it with the newer map
 			b.pending = append(b.pending, p.positions...)
 		case a.Status == wire.StatusServed && b.list != nil:
 			b.takePage(p, a)
@@ -323,7 +332,7 @@ func (b *readBatch) takeAnswer(t *route.Table, x *exchange) {
 			if b.ownReplica(x) && a.Status == wire.StatusNotLeader || b.nearby() && a.Status != wire.StatusStaleMap {
 				b.followerFailed = true
 			}
-			b.pending = append(b.pending, p.positions...)
+			b.retry(x, p)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/cause"
 	"github.com/manykv/manykv/internal/group"
@@ -173,7 +174,7 @@ func (r *Reader) nodeOf(op wire.Op, bucket uint64, keys []string) (node sharding
 	if t == nil {
 		return "", true
 	}
-	ranking := r.c.router.Rank(t, r.newBatch(op, bucket, keys, nil).scope(t.Map))
+	ranking := r.c.router.Rank(t, r.newBatch(op, bucket, keys, nil).scope(t.Map), route.Tries{})
 	for i, key := range keys {
 		next := ranking.Pick(t.Map.ShardOfKey(bucket, key))
 		if i > 0 && next != node {

@@ -26,11 +26,12 @@ import (
 // The read's Scope says which replicas are candidates. They are ordered by these criteria, each of
 // which only breaks the ties of those above it:
 //
-//  1. Health. Of two equally unhealthy nodes, the one that failed longer ago comes first, so that
-//     retries go to each in turn.
-//  2. Distance: this node, then the caller's zone, then all others.
-//  3. Nodes already picked in this round, so that the batch needs few requests.
-//  4. Rotation. Each router starts at a random node and moves on every turnTime. Its concurrent
+//  1. How often this read has tried the replica in vain, so that its retries go to each in turn,
+//     even if what the router knows about their health is outdated.
+//  2. Health. Of two equally unhealthy nodes, the one that failed longer ago comes first.
+//  3. Distance: this node, then the caller's zone, then all others.
+//  4. Nodes already picked in this round, so that the batch needs few requests.
+//  5. Rotation. Each router starts at a random node and moves on every turnTime. Its concurrent
 //     reads thus share one node's messages to its peers, and over time all nodes get equal load.
 //     Stale reads don't move on: they share no messages, and the next replica may have older data.
 //
@@ -40,12 +41,13 @@ import (
 //
 //	health       the node                                     it is healthy again
 //	lagging      declined a consistent read, or was slow      after demotionTime
-//	refusing     declined even a stale read                   after demotionTime
-//	unreachable  did not answer                               when it then answers a probe
+//	refusing     declined a stale read, or a whole request    after demotionTime
+//	unreachable  did not answer                               when it answers a probe or stale read
 //
 // Stale reads treat a lagging node as healthy: it may be cut off from the leaders, and be the only
-// one that the caller can reach. Probes run in the background, because a read would have to wait
-// for a node that hangs. Ranking.health is the only place that looks up a node's health.
+// one that the caller can reach. Nor do they demote this node: asking it costs no round trip, and
+// its other replicas may be fine. Probes run in the background, because a read would have to wait
+// for a node that hangs.
 //
 // Each node of the map has one record, an atomic pointer that later maps inherit. While all nodes
 // are healthy, a Ranking allocates nothing, and it never takes a lock.
@@ -109,11 +111,28 @@ func (t *Table) inheritRecords(old *Table) {
 	}
 }
 
-// Ranking chooses the nodes for one round of a read. It belongs to one goroutine.
+// Tries counts how often one read has asked each replica in vain. The zero value is ready for use.
+type Tries struct{ counts map[replicaID]int64 }
+
+type replicaID struct {
+	shard sharding.Shard
+	node  sharding.NodeID
+}
+
+// Add records that a node has not served a shard.
+func (t *Tries) Add(s sharding.Shard, node sharding.NodeID) {
+	if t.counts == nil {
+		t.counts = make(map[replicaID]int64)
+	}
+	t.counts[replicaID{s, node}]++
+}
+
+// Ranking chooses the nodes for one round of a read. Only Report and Scope are safe for concurrent use.
 type Ranking struct {
 	router *Router
 	table  *Table
 	scope  Scope
+	tries  Tries
 	zones  sharding.Zones
 	first  int     // index of the node whose turn it is
 	picked nodeSet // the nodes that Pick has returned
@@ -126,9 +145,9 @@ type nodeSet [4]uint64
 func (s *nodeSet) add(i int)      { s[i/64%len(s)] |= 1 << (i % 64) }
 func (s *nodeSet) has(i int) bool { return s[i/64%len(s)]&(1<<(i%64)) != 0 }
 
-// Rank returns a ranking of the nodes of a table.
-func (r *Router) Rank(t *Table, scope Scope) Ranking {
-	k := Ranking{router: r, table: t, scope: scope}
+// Rank returns a ranking of the nodes of a table. tries covers the read's earlier rounds.
+func (r *Router) Rank(t *Table, scope Scope, tries Tries) Ranking {
+	k := Ranking{router: r, table: t, scope: scope, tries: tries}
 	if scope <= OwnReplica { // there is at most one candidate
 		return k
 	}
@@ -149,7 +168,7 @@ func (k *Ranking) Pick(s sharding.Shard) sharding.NodeID {
 	var best sharding.NodeID
 	var bestRank rank
 	for _, node := range k.replicas(s) {
-		if r, ok := k.rank(node); ok && (best == "" || slices.Compare(r[:], bestRank[:]) < 0) {
+		if r, ok := k.rank(s, node); ok && (best == "" || slices.Compare(r[:], bestRank[:]) < 0) {
 			best, bestRank = node, r
 		}
 	}
@@ -176,10 +195,10 @@ func (k *Ranking) replicas(s sharding.Shard) []sharding.NodeID {
 }
 
 // rank has a node's value for each criterion, the most important one first. Lower is better.
-type rank [5]int64
+type rank [6]int64
 
-// rank returns the rank of a node, or false if it is not a candidate.
-func (k *Ranking) rank(node sharding.NodeID) (rank, bool) {
+// rank returns the rank of a node for a shard, or false if it is not a candidate.
+func (k *Ranking) rank(s sharding.Shard, node sharding.NodeID) (rank, bool) {
 	record, ok := k.table.records[node]
 	if !ok {
 		return rank{}, false
@@ -197,7 +216,8 @@ func (k *Ranking) rank(node sharding.NodeID) (rank, bool) {
 	}
 	nodes := len(k.table.Map.Nodes)
 	turn := (record.index - k.first + nodes) % nodes
-	return rank{int64(state), since, distance, extraRequests, int64(turn)}, state == healthy || k.scope == AllReplicas
+	r := rank{k.tries.counts[replicaID{s, node}], int64(state), since, distance, extraRequests, int64(turn)}
+	return r, state == healthy || k.scope == AllReplicas
 }
 
 // health returns a node's health and, unless it is healthy, when it failed, in Unix nanoseconds.
@@ -238,7 +258,13 @@ func (k *Ranking) Report(node sharding.NodeID, a *wire.Answer, err error, took t
 		k.router.latency.Store(average + (int64(took)-average)/latencyWindow) // a lost update is harmless
 	}
 	record, ok := k.table.records[node]
-	if state == healthy || !ok {
+	if !ok {
+		return
+	}
+	if d := record.demotion.Load(); d != nil && d.health == unreachable && k.scope == AllReplicas && err == nil {
+		record.demotion.CompareAndSwap(d, nil)
+	}
+	if state == healthy {
 		return
 	}
 	now := time.Now()
@@ -253,6 +279,7 @@ func (k *Ranking) classify(node sharding.NodeID, a *wire.Answer, err error, took
 	average := time.Duration(k.router.latency.Load())
 	slow := average > 0 && took > max(minSlowAnswer, slowFactor*average)
 	failed := err != nil || slices.ContainsFunc(a.Parts, declined)
+	refusal, refused := errors.AsType[*transport.RemoteError](err)
 	switch {
 	case k.scope == OwnReplica && self && err == nil && slices.ContainsFunc(a.Parts, isRedirect):
 		return lagging
@@ -260,9 +287,16 @@ func (k *Ranking) classify(node sharding.NodeID, a *wire.Answer, err error, took
 		// A presumed leader may just have been the wrong guess. And if this node is slow or busy,
 		// fetching the values from others would only add to its work.
 		return healthy
-	case errors.Is(err, context.Canceled) && !slow, errors.Is(err, transport.ErrNoMemory):
+	case self:
+		return healthy
+	case errors.Is(err, context.Canceled) && !slow, errors.Is(err, transport.ErrNoMemory),
+		refused && refusal.Code == transport.CodeDenied:
 		return healthy // the caller is the cause
-	case err != nil && !self: // even after a short deadline, which leaves no time for another node
+	case CannotRead(err): // an older node, which may still serve stale reads
+		return lagging
+	case refused:
+		return refusing
+	case err != nil: // even after a short deadline, which leaves no time for another node
 		return unreachable
 	case k.scope == AllReplicas && failed:
 		return refusing

@@ -30,7 +30,7 @@ func newRouter(nodes int, cfg Config) *Router {
 }
 
 func newRanking(r *Router, scope Scope) *Ranking {
-	ranking := r.Rank(r.Current(), scope)
+	ranking := r.Rank(r.Current(), scope, Tries{})
 	return &ranking
 }
 
@@ -145,11 +145,37 @@ func TestRankingsDoNotAllocate(t *testing.T) {
 	r := newRouter(3, Config{Self: "n2", Zone: "b"})
 	for scope := range AllReplicas + 1 {
 		allocations := testing.AllocsPerRun(100, func() {
-			ranking := r.Rank(r.Current(), scope)
+			ranking := r.Rank(r.Current(), scope, Tries{})
 			ranking.Report(ranking.Pick(1), servedAnswer, nil, time.Millisecond)
 		})
 		if allocations != 0 {
 			t.Errorf("scope %d: %v allocations, want none", scope, allocations)
 		}
 	}
+}
+
+func TestANodeThatAnswersWithAnErrorIsReachable(t *testing.T) {
+	for code, want := range map[transport.Code]health{
+		transport.CodeDenied: healthy, transport.CodeMalformed: lagging, transport.CodeRefused: refusing,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ranking := newRanking(newRouter(3, Config{}), HealthyReplicas)
+			ranking.Report("n2", nil, &transport.RemoteError{Code: code}, 0)
+			if got, _ := ranking.health("n2", ranking.table.records["n2"]); got != want {
+				t.Errorf("code %v: health %d, want %d", code, got, want)
+			}
+		})
+	}
+}
+
+func TestADeclinedStaleReadDoesNotDemoteThisNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRouter(3, Config{Self: "n2"})
+		newRanking(r, AllReplicas).Report("n2", declinedAnswer, nil, 0)
+		for _, scope := range []Scope{OwnReplica, AllReplicas} {
+			if got := nodesAsked(t, r, scope); !slices.Equal(got, []sharding.NodeID{"n2"}) {
+				t.Errorf("scope %d: asked %v, want only n2", scope, got)
+			}
+		}
+	})
 }
