@@ -28,7 +28,8 @@ type Bucket struct {
 // Name returns the bucket's name.
 func (b *Bucket) Name() string { return b.name }
 
-// Reading returns the same bucket with another consistency level for its reads.
+// Reading returns the same bucket with another consistency level for its reads: kv.Linearizable,
+// kv.Leader, kv.Lease or kv.Stale.
 func (b *Bucket) Reading(level kv.Level) *Bucket {
 	at := *b
 	at.level, at.reads = level, b.c.reading(level, nil)

@@ -32,6 +32,9 @@ type watchResponse struct {
 
 // events streams changes until the client disconnects.
 func events(c *request) error {
+	if c.level != kv.Linearizable && c.level != kv.Leader { // it could miss a change that precedes the first event
+		return fmt.Errorf("%w: read=%s for a watch, want linearizable or leader", kv.ErrInvalid, c.level)
+	}
 	if !c.h.watches.TryAcquire(1) {
 		return newProblem(http.StatusServiceUnavailable, "busy", "this node already serves the maximum of %d watches: use another node", c.h.cfg.Watches)
 	}
@@ -161,7 +164,7 @@ func (w *watchResponse) changes(events []kv.Event, after string) error {
 
 // reset sends all existing pairs.
 func (w *watchResponse) reset(ctx context.Context) error {
-	return w.from.Reset(ctx, w.c.h.cfg.Store.Reading(kv.Linearizable, nil), func(events []kv.Event) error {
+	return w.from.Reset(ctx, w.c.h.cfg.Store.Reading(w.c.level, nil), func(events []kv.Event) error {
 		for i := range events {
 			id := resetID
 			if events[i].Kind == kv.EventReady {

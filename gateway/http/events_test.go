@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/internal/testkit"
@@ -138,6 +139,26 @@ func TestEventsOfKeysOnly(t *testing.T) {
 	s.expect("DELETE", b+"/keys/a", "", 204, "")
 	l.expect(`delete {"key":"a"}`)
 	s.expect("GET", b+"/events?keys_only=1", "", 400, "want true or false")
+}
+
+func TestEventsReadExistingPairsFromLeaders(t *testing.T) {
+	s, b := withBucket(t)
+	s.expect("PUT", b+"/keys/a", "old", 204, "")
+	cfg := apiOf(t)
+	reading := cfg.Store.Reading
+	cfg.Store.Reading = func(level kv.Level, aged func(time.Duration)) httpapi.Reads {
+		if level != kv.Leader {
+			t.Errorf("read at the level %s, want leader", level)
+		}
+		return reading(level, aged)
+	}
+	s, _ = open(t, cfg)
+	l := s.listen(t, b+"/events?present=true&read=leader", "")
+	l.expect("reset {}")
+	l.expect(`set {"key":"a"`)
+	l.expect("ready {}")
+	s.expect("GET", b+"/events?read=stale", "", 400, "want linearizable or leader")
+	s.expect("GET", b+"/events?read=lease", "", 400, "want linearizable or leader")
 }
 
 // TestEventSourcesConnectAgain: an EventSource reconnects only after status 200, so only permanent errors have another

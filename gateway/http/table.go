@@ -149,6 +149,8 @@ var table = map[string]map[string]*operation{
 		http.MethodGet: {
 			id: "watch", summary: "Streams changes as they happen.", role: kv.RoleRead, run: events, long: true, params: []*parameter{
 				prefix, {name: "present", kind: reflect.Bool, says: "Begin with the existing pairs."},
+				{name: "read", kind: reflect.String, enum: []any{"linearizable", "leader"},
+					says: "The consistency level at which the existing pairs are read."},
 				{name: "keys_only", kind: reflect.Bool, says: "Leave out values, versions and TTLs."},
 				{name: "from", kind: reflect.String, says: "Resume after the event with this id, as with the header Last-Event-ID."},
 				{name: "Last-Event-ID", header: true, kind: reflect.String, says: "Resume after the event with this id."},
