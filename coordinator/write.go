@@ -103,6 +103,7 @@ type writeBatch struct {
 	wide        bool                          // the write is new and goes to most shards, so it may share requests with writes to others
 
 	tickets      []admission.Ticket
+	roundBegan   time.Time
 	waitingBytes int64 // taken from Coordinator.waiting
 }
 
@@ -199,6 +200,7 @@ func (b *writeBatch) split(t *route.Table) []*exchange {
 		}
 	}
 	b.openTickets(parts)
+	b.roundBegan = time.Now()
 	b.wide = len(parts) > 1 && 3*len(parts) >= 2*len(t.Map.Groups) && w.neverSent()
 	return byNode(parts, t.Leader)
 }
@@ -253,6 +255,9 @@ func (b *writeBatch) merge(t *route.Table, exchanges []*exchange) {
 				b.takeResults(p, a, x.refusedTogether)
 			}
 		}
+	}
+	if b.busyErr != nil && time.Since(b.roundBegan) > b.attempt/slowShare {
+		b.slow++ // it was refused after a long wait in a queue, so let the next attempt wait longer
 	}
 	if b.tooBusy() && !b.settling() {
 		b.settleCause = b.busyErr

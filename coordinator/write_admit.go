@@ -109,13 +109,19 @@ func (b *writeBatch) send(ctx context.Context, x *exchange, span trace.SpanConte
 	for i, p := range x.parts {
 		switch {
 		case p.ticket == nil:
-		case nodeBusy || answered && isBusy(&answer.Parts[i]):
+		case nodeBusy || answered && isBusy(&answer.Parts[i]) && b.knowsClass(p):
 			b.c.throttle.Refused(p.ticket)
 		case answered && isCommitted(&answer.Parts[i], len(p.sent)):
 			b.c.throttle.Close(p.ticket, true)
 		}
 	}
 	return answer, err
+}
+
+// knowsClass reports whether the leader puts a part in the class of its ticket. A short change may
+// touch large values, and its refusal must not throttle small writes.
+func (b *writeBatch) knowsClass(p *part) bool {
+	return p.ticket.Class == admission.Large || b.op != wire.OpChange && b.op != wire.OpEach && b.op != wire.OpRemove
 }
 
 func isCommitted(a *wire.PartAnswer, commands int) bool {

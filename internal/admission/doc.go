@@ -31,32 +31,35 @@
 //     writes. The shards that have large proposals get equal shares of it. A proposal that touches
 //     nothing enters command by command, in order.
 //
-// Both windows grow with the time of the fastest recent commit, because distant followers need more
+// Measuring reads the stored values, so on arrival it stops after 1 MiB. Large proposals that touch
+// more are deferred: they wait as a third class, with a window of the same size, and are measured
+// one at a time. Refusing them at once would not help: their callers would return with new ones,
+// and the disk would do nothing but measure.
+//
+// Both sizes grow with the time of the fastest recent commit, because distant followers need more
 // in flight. Neither exceeds 16 MiB, or a quarter of the node's memory for writes.
 //
 // # When a leader refuses a write
 //
 // On arrival:
 //
-//  1. The shard is stalled: kv.ErrUnavailable.
-//  2. The shard has reached its cap, because it holds as much of the memory for writes as is still
-//     free: kv.ErrBusy. So n shards leave 1/(n+1) of it. Small proposals may go on to eight times
-//     as much.
+//  1. The shard is stalled, or its replica is closed: kv.ErrUnavailable.
+//  2. The node's memory for writes is used up, or the shard has reached its cap: kv.ErrBusy. The cap
+//     is the memory that is still free, so n shards leave 1/(n+1) of it. For small proposals, the
+//     cap is eight times the free memory.
 //  3. It is small, and the small ones have a backlog whose first has waited for 1 s: kv.ErrBusy. A
-//     backlog is more than 1 MiB behind the first, so a few callers on a slow disk have none.
-//  4. It combines several calls, touches large values, and would wait behind other large proposals:
-//     kv.ErrTooLarge. Coordinators then resend each call alone, which frees the small ones.
+//     class has a backlog if its waiting proposals, without the first, cost more than 1 MiB.
+//  4. It combines several calls, and would wait behind other deferred proposals: kv.ErrTooLarge.
+//     Coordinators then resend each call alone, which frees the small ones.
 //
 // When it is first in its class:
 //
-//  5. It has waited for half of its time, and there is a backlog: kv.ErrBusy. Otherwise an
-//     overloaded shard would only work for callers that are about to give up.
+//  5. It has waited longer than remains until its request's deadline, and there is a backlog:
+//     kv.ErrBusy. Otherwise the shard would only work for callers that are about to give up.
 //  6. It touches more than 128 MiB, or 8 MiB if it combines calls (kv.ErrTooLarge), or the disk has
-//     no room for the values that it rewrites (kv.ErrNoSpace; for a small proposal, on arrival).
+//     no room for the values that it rewrites (kv.ErrNoSpace; on arrival unless it is deferred).
 //
-// Measuring reads the stored values. So on arrival it stops as soon as the proposal proves large,
-// and resent copies skip it. It is also why such proposals wait instead of being refused at once:
-// their callers would return with new ones, and the disk would do nothing but measure.
+// Raft itself refuses commands if the node no longer leads, or if its own queue is full for 1 s.
 //
 // Commands whose caller has given up are dropped, unless Raft has them. The request's context tells:
 // clients send their deadline with each request and a frame when they cancel it, and a closed
@@ -78,8 +81,11 @@
 //  8. One of its shards is at its limit. A leader's kv.ErrBusy sets the limit to the bytes that are
 //     open, and refusals of later writes halve it, down to 128 KiB. Successes raise it, and it
 //     lapses if it is not reached for 2 s.
-//  9. On a node, large writes that wait only for stalled shards share an eighth of the memory for
-//     copies. One that does not fit fails with kv.ErrUnavailable.
+//  9. On a node, calls of 32 KiB or more that wait only for stalled shards share a budget, an eighth
+//     of request_bytes. One that does not fit fails with kv.ErrUnavailable.
+//
+// Rules 7 and 8 spare a Retry and a request with an idempotency key. A gateway that divides a write
+// by shard applies them to each part.
 //
 // # Checks before the queue
 //

@@ -17,6 +17,8 @@ import (
 const (
 	// backlogBytes is the waiting cost up to which a delay means a slow shard, not too many callers.
 	backlogBytes = 1 << 20
+	// measuredOnArrival is how much a proposal may read before its turn: about a millisecond's work.
+	measuredOnArrival = 1 << 20
 	// maxDelay is how long a backlog of small proposals may wait before new ones are refused: longer
 	// than a flush or a burst delays them.
 	maxDelay = time.Second
@@ -107,17 +109,18 @@ func (q *Queue) Propose(ctx context.Context, commands [][]byte) (wait func(conte
 	return func(ctx context.Context) []wire.Result { return q.wait(ctx, p) }, nil
 }
 
-// classify reads no more stored values than it takes to find the class of a proposal.
+// classify finds the class of a proposal, and its cost unless that takes long.
 func (q *Queue) classify(p *proposal) error {
 	q.mu.Lock()
 	stalled := q.stall.stalled(time.Now())
-	knownLarge := q.classes[Large].hasBacklog() && slices.ContainsFunc(p.commands, q.knownLarge.has)
+	knownLarge := q.classes[deferred].hasBacklog() && slices.ContainsFunc(p.commands, q.knownLarge.has)
 	q.mu.Unlock()
 	if stalled {
 		return errStalled
 	}
 	if !knownLarge {
-		touched, err := q.log.Touched(p.ctx, p.commands, min(len(p.commands), maxWindow/LargeBytes)*LargeBytes)
+		stillSmall := min(len(p.commands), maxWindow/LargeBytes) * LargeBytes
+		touched, err := q.log.Touched(p.ctx, p.commands, max(stillSmall, measuredOnArrival))
 		if !errors.Is(err, kv.ErrTooLarge) {
 			p.touched = int64(touched)
 			p.class = ClassOf(p.cost(), len(p.commands))
@@ -125,7 +128,7 @@ func (q *Queue) classify(p *proposal) error {
 		}
 	}
 	p.state, p.first = unmeasured, make(chan struct{})
-	p.class, p.touched = Large, kv.MaxValueBytes
+	p.class, p.touched = deferred, kv.MaxValueBytes
 	return nil
 }
 

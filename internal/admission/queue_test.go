@@ -69,8 +69,10 @@ func TestASmallChangeOvertakesLargeOnes(t *testing.T) {
 		synctest.Wait()
 		wantError(t, "a shared request", s.write(touching(1, 10), touching(2, kv.MaxValueBytes)), errCombined)
 		for len(done) == 0 {
-			if took := s.timed(touching(1, 10)); took > 2*oneChange {
-				t.Fatalf("a small change takes %v, a large one %v", took, oneChange)
+			for i, command := range [][]byte{touching(1, 10), touching(1, 1<<20), carrying(256 << 10)} {
+				if took := s.timed(command); took > 2*oneChange {
+					t.Fatalf("write %d takes %v, a large change %v", i, took, oneChange)
+				}
 			}
 		}
 	})
@@ -112,6 +114,9 @@ func TestAStalledShardDelaysNoOther(t *testing.T) {
 		stuck.stuck = true
 		large := slices.Repeat([][]byte{carrying(minLargeWindow)}, 3)
 		healthy.timed(carrying(1))
+		// This must not block: a request proposes its parts for other shards next.
+		_, err := stuck.Propose(t.Context(), large)
+		wantError(t, "the first part of a request", err, nil)
 		done := start(200, func(int) { stuck.write(large...) })
 		synctest.Wait()
 		wantError(t, "at the cap", stuck.write(large...), kv.ErrBusy)
@@ -169,7 +174,7 @@ func TestWaitingWorkIsDropped(t *testing.T) {
 	commands := [][]byte{carrying(1), carrying(LargeBytes), change, change}
 	for name, timeout := range map[string]time.Duration{"given up": time.Millisecond, "closed": time.Hour} {
 		onNode(t, func(t *testing.T, _ *fakeNode, s *fakeShard) {
-			for _, ahead := range [][]byte{touching(1, kv.MaxTouchedBytes), carrying(1)} {
+			for _, ahead := range [][]byte{touching(1, kv.MaxTouchedBytes), carrying(1), carrying(10 << 20)} {
 				go s.timed(ahead)
 				synctest.Wait()
 			}
@@ -184,7 +189,7 @@ func TestWaitingWorkIsDropped(t *testing.T) {
 				s.Close()
 			}
 			time.Sleep(time.Minute)
-			if took := <-done; len(s.commands()) != 2 || took > time.Millisecond {
+			if took := <-done; len(s.commands()) != 3 || took > time.Millisecond {
 				t.Errorf("%s: %d commands were proposed, and callers waited %v", name, len(s.commands()), took)
 			}
 		})

@@ -46,8 +46,11 @@ func (q *Queue) claimRound() bool {
 
 // updateShare tells the scheduler whether the shard has large proposals. The caller holds mu.
 func (q *Queue) updateShare() {
-	large := &q.classes[Large]
-	sharing := !q.closed && large.queued+large.inFlight > 0
+	var cost int64
+	for class := Large; class < classes; class++ {
+		cost += q.classes[class].queued + q.classes[class].inFlight
+	}
+	sharing := !q.closed && cost > 0
 	switch {
 	case sharing && !q.sharing:
 		q.scheduler.sharers.Add(1)
@@ -63,7 +66,10 @@ func (q *Queue) due(now time.Time) (class Class, ok bool) {
 	if !gathering && q.next(now, Small) != nil {
 		return Small, true
 	}
-	return Large, q.next(now, Large) != nil
+	if q.next(now, Large) != nil {
+		return Large, true
+	}
+	return deferred, q.next(now, deferred) != nil
 }
 
 // next returns the first proposal of a class if its next step fits the window, or else nil. On the
@@ -185,7 +191,7 @@ func (q *Queue) end(r *round, applied bool) (more bool) {
 	if r.partial() {
 		q.partial--
 	}
-	if q.classes[Small].inFlight+q.classes[Large].inFlight == 0 {
+	if q.classes[Small].inFlight+q.classes[Large].inFlight+q.classes[deferred].inFlight == 0 {
 		q.stall.reset()
 	}
 	if applied {

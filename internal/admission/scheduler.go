@@ -41,6 +41,7 @@ type Class uint8
 const (
 	Small Class = iota
 	Large
+	deferred // large, and measured only when it is first, because it touches so much
 	classes
 )
 
