@@ -164,37 +164,55 @@ func randomSets(ctx context.Context, o *options, buckets []*client.Bucket) func(
 
 func measureOverload(ctx context.Context, d time.Duration, set func(int) error) error {
 	closedLoop(ctx, 64, d, set).wait() // a warm-up: an empty store is faster
-	best := 0.0
+	best, bestCallers := 0.0, 0
 	for _, callers := range []int{16, 64, 256} {
 		rate := closedLoop(ctx, callers, d, set).wait().rate(d)
 		fmt.Printf("| %d callers | %.0f calls/s |\n", callers, rate)
-		best = max(best, rate)
+		if rate > best {
+			best, bestCallers = rate, callers
+		}
 	}
 	if best == 0 {
 		return errors.New("no write was completed")
 	}
+	// A short run may fall between two flushes of the nodes, which the longer overload cannot.
+	sustained := closedLoop(ctx, bestCallers, 4*d, set).wait().rate(4 * d)
+	fmt.Printf("| %d callers for %v | %.0f calls/s |\n", bestCallers, 4*d, sustained)
 	before := openLoop(ctx, normalShare*best, d, set).wait()
 	overload := openLoop(ctx, overloadFactor*best, 4*d, set)
 	after := openLoop(ctx, normalShare*best, 2*d, set)
 	lag := max(0, after.began.Sub(overload.began)-4*d) // the generator may fall behind
 	before.print("a quarter of the best rate")
 	overload.wait().print("three times the best rate")
-	fmt.Printf("| completed ÷ best (target 0.8) | %.2f |\n", overload.wait().rate(4*d)/best)
+	completed := overload.wait().rate(4 * d)
+	fmt.Printf("| completed in %v ÷ best rate in %v (target 0.8) | %.2f |\n", 4*d, d, completed/best)
+	fmt.Printf("| completed in %v ÷ best rate in %v | %.2f |\n", 4*d, 4*d, completed/sustained)
 	recovery := "not within " + (2 * d).String()
-	if took, ok := timeToNormal(before, after.wait(), 2*d); ok {
+	if took, ok := timeToNormal(before.normalLatency(d), after.wait(), 2*d); ok {
 		recovery = (lag + took).Round(100 * time.Millisecond).String()
 	}
 	fmt.Printf("| back to normal (target 5s) | %s |\n", recovery)
 	return context.Cause(ctx)
 }
 
+// normalLatency returns the 90th percentile of the best second in a run of length d. A stall in
+// that run must not make a slow recovery look normal.
+func (all samples) normalLatency(d time.Duration) time.Duration {
+	best := all.latency(0.9)
+	for from := time.Duration(0); from+time.Second <= d; from += time.Second {
+		second := all.where(func(s sample) bool { return s.start >= from && s.start < from+time.Second })
+		best = min(best, second.latency(0.9))
+	}
+	return best
+}
+
 // timeToNormal returns the start of the first second whose 90th percentile is at most twice the
-// earlier one, and from which on all calls are completed.
-func timeToNormal(before, after samples, d time.Duration) (time.Duration, bool) {
+// normal one, and from which on all calls are completed.
+func timeToNormal(normal time.Duration, after samples, d time.Duration) (time.Duration, bool) {
 	for from := time.Duration(0); from+time.Second <= d; from += 100 * time.Millisecond {
 		rest := after.where(func(s sample) bool { return s.start >= from })
 		second := rest.where(func(s sample) bool { return s.start < from+time.Second })
-		if len(rest.where(sample.completed)) == len(rest) && second.latency(0.9) <= 2*before.latency(0.9) {
+		if len(rest.where(sample.completed)) == len(rest) && second.latency(0.9) <= 2*normal {
 			return from, true
 		}
 	}
