@@ -294,7 +294,7 @@ func TestAllDisksFill(t *testing.T) {
 	f.verify()
 }
 
-func TestANewNodeRelievesFullDisks(t *testing.T) {
+func TestANewNodeMakesRoomOnFullDisks(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()
 	skipUnlessLarge(t)

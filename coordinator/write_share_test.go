@@ -79,13 +79,13 @@ func TestFewWritesDoNotWait(t *testing.T) {
 }
 
 // A node that serves one request at a time gets fewer of them, and serves more writes.
-func TestWritesToACrowdedNodeShareRequests(t *testing.T) {
+func TestWritesToABusyNodeShareRequests(t *testing.T) {
 	for _, c := range []struct{ callers, times int }{{callers: 40, times: 100}, {callers: 400, times: 50}} {
-		testCrowdedNode(t, c.callers, c.times)
+		testBusyNode(t, c.callers, c.times)
 	}
 }
 
-func testCrowdedNode(t *testing.T, callers, times int) {
+func testBusyNode(t *testing.T, callers, times int) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
 		const each = time.Millisecond

@@ -27,7 +27,7 @@ test-memory: ## overload a node that has 1 GiB, and check its peak memory (3 min
 
 .PHONY: test-disks
 test-disks: ## fill file systems of 2 GiB through the API, delete half, write again and verify every key (10 minutes; root, 16 GiB of memory)
-	go test ./cluster -vet=off -run '^Test(AllDisksFill|OneDiskFills|ANewNodeRelievesFullDisks|AnotherProgramFillsAllDisks)$$' -count=1 -v -parallel 1 -timeout 30m -args -disk-mib 2048
+	go test ./cluster -vet=off -run '^Test(AllDisksFill|OneDiskFills|ANewNodeMakesRoomOnFullDisks|AnotherProgramFillsAllDisks)$$' -count=1 -v -parallel 1 -timeout 30m -args -disk-mib 2048
 
 .PHONY: test-buckets
 BUCKETS ?= 10000
