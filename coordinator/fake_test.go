@@ -30,6 +30,7 @@ type fakeCluster struct {
 	slowUntil  time.Time                                                      // when that delay ends; zero: never
 	leaderless map[sharding.Shard]bool                                        // shards without a majority
 	full       bool                                                           // shards refuse commands that add data
+	separates  sharding.Shard                                                 // refuses parts that combine calls; 0: none
 	noCancel   bool                                                           // the format version has no cancellations
 	hurry      int                                                            // requests between late copies; 0: none
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/admission"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -140,7 +141,7 @@ func (f *fakeCluster) serve(node sharding.NodeID, q *wire.Request, fate fate) []
 				continue
 			}
 			a.Leader = f.leader(p.Shard)
-			if code := f.admit(p.Commands); code != kv.CodeOK {
+			if code := f.admit(p.Shard, p.Commands); code != kv.CodeOK {
 				w.Part(&wire.PartAnswer{Shard: p.Shard, Verdict: wire.Verdict{Status: wire.StatusRefused, Code: code, Detail: "the leader refuses"}})
 				continue
 			}
@@ -160,8 +161,10 @@ func (f *fakeCluster) serve(node sharding.NodeID, q *wire.Request, fate fate) []
 }
 
 // admit returns why a leader does not propose commands, or CodeOK.
-func (f *fakeCluster) admit(commands [][]byte) kv.Code {
+func (f *fakeCluster) admit(shard sharding.Shard, commands [][]byte) kv.Code {
 	switch {
+	case shard == f.separates && admission.CombinesCalls(commands):
+		return kv.CodeTooLarge
 	case f.noCancel && slices.ContainsFunc(commands, func(c []byte) bool { return kv.KindOf(c) == kv.KindCancel }):
 		return kv.CodeInvalid
 	case f.full && slices.ContainsFunc(commands, kv.AddsData):

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
+	"github.com/manykv/manykv/internal/admission"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -169,7 +170,7 @@ func (c *Coordinator) relayWrites(ctx context.Context, t *route.Table, ranges []
 	answers := c.askShares(ctx, t, q, byNode(sent, t.Leader))
 	for _, s := range shares {
 		a := answers[s.part]
-		if a.Status == wire.StatusRefused && verdicts[s.of].Status == wire.StatusServed {
+		if a.Status == wire.StatusRefused && (verdicts[s.of].Status == wire.StatusServed || a.Code == kv.CodeTooLarge) {
 			verdicts[s.of] = a.Verdict
 		}
 		for n, command := range s.commands {
@@ -195,9 +196,12 @@ func (c *Coordinator) relayWrites(ctx context.Context, t *route.Table, ranges []
 				a.Results = append(a.Results, results[i][n].result())
 			}
 		}
-		if len(a.Results) > 0 {
+		switch {
+		case a.Code == kv.CodeTooLarge && admission.CombinesCalls(q.Parts[i].Commands):
+			// The refusal stays beside the other shards' results: it makes the client resend each call alone.
+		case len(a.Results) > 0:
 			a.Verdict = wire.Verdict{Leader: c.cfg.Self}
-		} else if a.Status == wire.StatusServed {
+		case a.Status == wire.StatusServed:
 			a.Verdict = route.RefusedBecause(fmt.Errorf("%w: no shard of the lane has a leader", kv.ErrUnavailable))
 		}
 		w.Part(&a)

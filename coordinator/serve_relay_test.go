@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
+	"sync"
 	"testing"
 	"time"
 
@@ -96,6 +98,26 @@ func (f *fakeCluster) foreign(q *wire.Request) bool {
 		}
 	}
 	return false
+}
+
+func TestARelayPassesOnTheRefusalOfASharedRequest(t *testing.T) {
+	within(t, func(t *testing.T, ctx context.Context) {
+		const calls = 20
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
+		f.splitShard()
+		f.separates, f.slowly = 2, 100*time.Millisecond
+		u, keys := f.released(kv.Limits{}), someKeys(10)
+		join(u)
+		var callers sync.WaitGroup
+		for i := range calls {
+			callers.Go(func() { testkit.Must(t, u.SetMany(ctx, testBucket, pairsOf(keys, strconv.Itoa(i)))) })
+		}
+		callers.Wait()
+		shared := slices.DeleteFunc(f.callsSeen(), func(n int) bool { return n == 1 })
+		if len(shared) != 1 || len(f.applied) != calls*len(keys) {
+			t.Errorf("%d shared requests and %d writes, want 1 and %d", len(shared), len(f.applied), calls*len(keys))
+		}
+	})
 }
 
 // A released client's command may have keys of several shards. While one of them has no leader, the

@@ -103,6 +103,7 @@ type writeBatch struct {
 	wide        bool                          // the write is new and goes to most shards, so it may share requests with writes to others
 
 	tickets      []admission.Ticket
+	deadline     time.Time // zero: none
 	roundBegan   time.Time
 	waitingBytes int64 // taken from Coordinator.waiting
 }
@@ -121,6 +122,7 @@ func (c *Coordinator) execute(ctx context.Context, w *writeCall) error {
 		defer c.cfg.Copies.Give(copied)
 	}
 	b := &writeBatch{call: w, batch: batch{c: c, op: w.Op, bucket: w.Bucket, size: w.size, attempt: writeAttempts * c.cfg.AttemptTimeout}}
+	b.deadline, _ = ctx.Deadline()
 	if w.phase == callSettling {
 		b.settleCause = resend.ErrNotBegun
 	}
@@ -256,12 +258,7 @@ func (b *writeBatch) merge(t *route.Table, exchanges []*exchange) {
 			}
 		}
 	}
-	if b.busyErr != nil && time.Since(b.roundBegan) > b.attempt/slowShare {
-		b.slow++ // it was refused after a long wait in a queue, so let the next attempt wait longer
-	}
-	if b.tooBusy() && !b.settling() {
-		b.settleCause = b.busyErr
-	}
+	b.limitBusy()
 	b.limitWaiting(exchanges)
 }
 

@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -19,8 +18,8 @@ import (
 // This file connects writes to the coordinator's throttle. Package admission explains the rules.
 
 const (
-	// throttledRetries is how often a small write asks the throttle again. The pauses keep callers
-	// that retry at once from spinning. Room for a large write takes longer: it gets busyRetries.
+	// throttledRetries is how often a write asks the throttle again. The pauses keep callers that
+	// retry at once from spinning.
 	throttledRetries = 2
 	// stalledRounds is how often a write tries a stalled shard before it needs memory to wait: enough
 	// to find the leader if the shard has recovered.
@@ -38,27 +37,23 @@ func (c *Coordinator) admit(ctx context.Context, w *writeCall) error {
 	}
 	sizes := w.bytesByShard(c.Map()) // there is a map, since writes have been sent
 	var backoff route.Backoff
-	for retries := 0; ; retries++ {
-		class, throttled := c.throttled(sizes)
-		if !throttled {
-			return nil
-		}
-		exhausted := retries >= busyRetries || class == admission.Small && retries >= throttledRetries
-		if exhausted || !backoff.Wait(ctx, false) {
+	for retries := 0; c.throttled(sizes); retries++ {
+		if retries == throttledRetries || !backoff.Wait(ctx, false) {
 			return errThrottled
 		}
 	}
+	return nil
 }
 
-// throttled returns the class of the first part of a write that the throttle does not admit.
-func (c *Coordinator) throttled(bytesByShard []int64) (class admission.Class, found bool) {
+// throttled reports whether the throttle refuses any part of a write. It asks about all of them,
+// because each shard counts its refusals.
+func (c *Coordinator) throttled(bytesByShard []int64) (refused bool) {
 	for shard, bytes := range bytesByShard {
-		class = admission.ClassOf(bytes, 1)
-		if bytes > 0 && !c.throttle.Admits(sharding.Shard(shard), class) {
-			return class, true
+		if bytes > 0 && !c.throttle.Admits(sharding.Shard(shard), admission.ClassOf(bytes, 1)) {
+			refused = true
 		}
 	}
-	return class, false
+	return refused
 }
 
 // bytesByShard estimates the size of each part of a write, without encoding it.
@@ -83,17 +78,17 @@ func (b *writeBatch) openTickets(parts []*part) {
 		for _, c := range p.sent {
 			bytes += int64(len(c.bytes))
 		}
-		class := admission.ClassOf(bytes, len(p.sent))
+		class := admission.ClassOf(bytes, 1)
 		b.tickets[i] = admission.Ticket{Shard: p.shard, Class: class, Bytes: bytes, Began: now}
 		p.ticket = &b.tickets[i]
-		b.c.throttle.Open(p.ticket)
 	}
+	b.c.throttle.Begin(b.tickets)
 }
 
 // release ends what an execution holds: its tickets, and its memory for waiting.
 func (b *writeBatch) release() {
-	for i := range b.tickets {
-		b.c.throttle.Close(&b.tickets[i], false)
+	if b.tickets != nil {
+		b.c.throttle.End(b.tickets)
 	}
 	if b.waitingBytes > 0 {
 		b.c.waiting.Give(b.waitingBytes)
@@ -104,33 +99,33 @@ func (b *writeBatch) release() {
 // wait much longer for another node.
 func (b *writeBatch) send(ctx context.Context, x *exchange, span trace.SpanContext) (*wire.Answer, error) {
 	answer, err := b.sendRequest(ctx, x, span)
-	nodeBusy := err != nil && errors.Is(route.NoAnswer(err, kv.ErrUnknown), kv.ErrBusy)
-	answered := err == nil && len(answer.Parts) == len(x.parts)
+	if err != nil || len(answer.Parts) != len(x.parts) {
+		return answer, err
+	}
 	for i, p := range x.parts {
-		switch {
-		case p.ticket == nil:
-		case nodeBusy || answered && isBusy(&answer.Parts[i]) && b.knowsClass(p):
-			b.c.throttle.Refused(p.ticket)
-		case answered && isCommitted(&answer.Parts[i], len(p.sent)):
-			b.c.throttle.Close(p.ticket, true)
+		if p.ticket != nil && isCommitted(&answer.Parts[i], len(p.sent)) {
+			b.c.throttle.Close(p.ticket)
 		}
 	}
-	return answer, err
-}
-
-// knowsClass reports whether the leader puts a part in the class of its ticket. A short change may
-// touch large values, and its refusal must not throttle small writes.
-func (b *writeBatch) knowsClass(p *part) bool {
-	return p.ticket.Class == admission.Large || b.op != wire.OpChange && b.op != wire.OpEach && b.op != wire.OpRemove
+	return answer, nil
 }
 
 func isCommitted(a *wire.PartAnswer, commands int) bool {
 	return len(a.Results) == commands && finalResult(&a.Results[commands-1])
 }
 
-// isBusy reports whether a leader has refused a part as busy, on arrival or while it waited.
-func isBusy(a *wire.PartAnswer) bool {
-	return a.Code == kv.CodeBusy || len(a.Results) > 0 && a.Results[0].Code == kv.CodeBusy
+// limitBusy runs after each round, and decides whether a write that met a busy node is retried.
+// After a long wait in a queue, the next attempt may wait longer. Without time for that, it would
+// only risk an unknown outcome.
+func (b *writeBatch) limitBusy() {
+	waited := b.busyErr != nil && time.Since(b.roundBegan) > b.attempt/slowShare
+	if waited {
+		b.slow++
+	}
+	outOfTime := waited && !b.deadline.IsZero() && time.Until(b.deadline) < b.attempt/2
+	if (b.tooBusy() || outOfTime) && !b.settling() {
+		b.settleCause = b.busyErr
+	}
 }
 
 // limitWaiting runs after each round. A waiting write holds memory, also in the gateway that

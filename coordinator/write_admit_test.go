@@ -75,26 +75,37 @@ func TestLargeWritesShareABudgetDuringAnOutage(t *testing.T) {
 	})
 }
 
-func TestNewWritesAreThrottledAfterARefusal(t *testing.T) {
+// The refusal may be that of a short change to a large value, or of a node that is restarting.
+func TestARefusalDoesNotThrottleOtherWrites(t *testing.T) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
-		c := f.coordinator(kv.Limits{})
-		s, pairs := c.NewSession(), pairsOf(someKeys(1), "1")
-		others := admission.Ticket{Shard: 1, Class: admission.Small, Bytes: 2 << 20}
-		more := others
-		c.throttle.Open(&others)
-		f.will("n1", partBusy)
-		testkit.Must(t, s.SetMany(ctx, testBucket, pairs)) // a write that has begun is retried
-
-		c.throttle.Open(&more)
-		began, requests := time.Now(), len(f.seenBy(""))
-		err := s.SetMany(ctx, testBucket, pairs)
-		checkClass(t, "at the limit", err, kv.ErrBusy)
-		if sent := len(f.seenBy("")) - requests; sent > 0 || time.Since(began) > 30*time.Millisecond {
-			t.Errorf("it was refused after %v and %d requests", time.Since(began), sent)
+		f.slowly = 100 * time.Millisecond
+		u, pairs := f.client(kv.Limits{}), []kv.Pair{{Key: "k", Value: make([]byte, 16<<10)}}
+		f.will("n1", partBusy, refusedCall)
+		testkit.Must(t, u.SetMany(ctx, testBucket, pairs))
+		var callers sync.WaitGroup
+		for range 32 {
+			callers.Go(func() { testkit.Must(t, u.SetMany(ctx, testBucket, pairs)) })
+			synctest.Wait()
 		}
-		c.throttle.Close(&more, true)
-		testkit.Must(t, s.SetMany(ctx, testBucket, pairs))
+		callers.Wait()
+	})
+}
+
+func TestALateRefusalLengthensTheNextAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
+		f.slowly = 2 * time.Second
+		var attempts []time.Duration
+		f.enter = func(ctx context.Context, _ sharding.NodeID) {
+			deadline, _ := ctx.Deadline()
+			attempts = append(attempts, time.Until(deadline))
+		}
+		f.will("n1", partBusy)
+		testkit.Must(t, f.client(kv.Limits{}).SetMany(t.Context(), testBucket, pairsOf(someKeys(1), "1")))
+		if want := []time.Duration{4 * time.Second, 8 * time.Second}; !slices.Equal(attempts, want) {
+			t.Errorf("got attempts of %v, want %v", attempts, want)
+		}
 	})
 }
 
@@ -113,6 +124,10 @@ func TestABacklogIsRefusedWithoutTheLeader(t *testing.T) {
 			waiting.Go(func() { testkit.Must(t, s.SetMany(ctx, testBucket, pairs)) })
 		}
 		time.Sleep(1100 * time.Millisecond)
+		for range 300 / 16 { // the headroom
+			waiting.Go(func() { testkit.Must(t, s.SetMany(ctx, testBucket, pairs)) })
+		}
+		synctest.Wait()
 		checkClass(t, "behind the backlog", s.SetMany(ctx, testBucket, pairs), kv.ErrBusy)
 		testkit.Must(t, s.SetMany(ctx, testBucket, pairs[:1]))
 		f.mu.Lock()

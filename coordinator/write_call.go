@@ -160,7 +160,7 @@ func (w *writeCall) noteAll(said wire.State) {
 // noteLostAnswer records that a node may have executed the call. A node that only settles a call
 // starts nothing, so the keys that were not applied stay so.
 func (w *writeCall) noteLostAnswer() {
-	if w.phase != callSettling {
+	if w.phase == callSending {
 		w.noteAll(wire.InDoubt)
 	}
 }

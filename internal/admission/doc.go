@@ -6,8 +6,7 @@
 //
 //	   coordinator                        the shard's leader
 //	──► Throttle ──► request ──► checks ──► Queue ─┬─ small ─┬─► rounds ──► Raft
-//	       ▲                                  │    └─ large ─┘
-//	       └────────────── busy ──────────────┘
+//	                                               └─ large ─┘
 //
 // # Terms
 //
@@ -15,14 +14,14 @@
 // plus those of the stored values that it touches: a new TTL for a value of 8 MiB costs 8 MiB. It
 // is large if it costs at least 32 KiB per command, so small calls that share a request stay small.
 //
-// A shard is stalled if it has had writes to commit for 5 s, and has committed none. That is longer
-// than an election takes.
+// A shard is overdue if Raft has had its writes for 200 ms and has answered none. After 5 s, which
+// is longer than an election takes, it is stalled.
 //
 // # When a write waits
 //
 // Small and large proposals wait separately, each in the order of arrival, and small ones go first.
 // Each class has a window: the cost that it may have in Raft. A proposal waits while that is full.
-// An empty window admits any cost, so neither a class nor a shard can starve another.
+// An empty window admits any cost, so no class can starve another.
 //
 //   - The window for small proposals is 1 MiB. While a round of less than 32 KiB is in Raft, they
 //     also wait until it ends or they have gathered as much, and then share a round (decision 0021).
@@ -31,31 +30,36 @@
 //     writes. The shards that have large proposals get equal shares of it. A proposal that touches
 //     nothing enters command by command, in order.
 //
+// With many shards, a single large command exceeds a share. Such commands take turns, in the order
+// in which their shards asked: as many at a time as fit the node's window, and at least two. An
+// overdue shard counts for neither shares nor turns.
+//
 // Measuring reads the stored values, so on arrival it stops after 1 MiB. Large proposals that touch
 // more are deferred: they wait as a third class, with a window of the same size, and are measured
-// one at a time. Refusing them at once would not help: their callers would return with new ones,
-// and the disk would do nothing but measure.
+// one at a time. They take no turns. Refusing them at once would not help: their callers would
+// return with new ones, and the disk would do nothing but measure.
 //
 // Both sizes grow with the time of the fastest recent commit, because distant followers need more
 // in flight. Neither exceeds 16 MiB, or a quarter of the node's memory for writes.
 //
 // # When a leader refuses a write
 //
-// On arrival:
+// A slow shard is no reason to refuse: a write waits as long as it has memory and time. On arrival:
 //
 //  1. The shard is stalled, or its replica is closed: kv.ErrUnavailable.
-//  2. The node's memory for writes is used up, or the shard has reached its cap: kv.ErrBusy. The cap
-//     is the memory that is still free, so n shards leave 1/(n+1) of it. For small proposals, the
-//     cap is eight times the free memory.
-//  3. It is small, and the small ones have a backlog whose first has waited for 1 s: kv.ErrBusy. A
-//     class has a backlog if its waiting proposals, without the first, cost more than 1 MiB.
+//  2. It is large, and the shard is overdue and holds as much of the node's memory for writes as is
+//     free: kv.ErrUnavailable. A shard that becomes overdue also drops its newest large proposals
+//     down to that cap, so n stuck shards leave 1/(n+1) of the memory.
+//  3. That memory is used up, or the shard holds six times what is free (eight times if the proposal
+//     is small): kv.ErrBusy.
 //  4. It combines several calls, and would wait behind other deferred proposals: kv.ErrTooLarge.
 //     Coordinators then resend each call alone, which frees the small ones.
 //
 // When it is first in its class:
 //
-//  5. It has waited longer than remains until its request's deadline, and there is a backlog:
-//     kv.ErrBusy. Otherwise the shard would only work for callers that are about to give up.
+//  5. It is late, and more than 1 MiB waits behind it: kv.ErrBusy. Otherwise the shard would only
+//     work for callers that are about to give up. It is late in the last ninth of its request's
+//     time. A deferred one is also late in the second half, if no time for three rounds is left.
 //  6. It touches more than 128 MiB, or 8 MiB if it combines calls (kv.ErrTooLarge), or the disk has
 //     no room for the values that it rewrites (kv.ErrNoSpace; on arrival unless it is deferred).
 //
@@ -70,22 +74,20 @@
 //
 // # When a coordinator refuses a write
 //
-// A coordinator retries kv.ErrUnavailable until the deadline, and kv.ErrBusy six times, with pauses
-// of about half a second in total. Under overload, that alone would multiply the traffic and leave
-// most batches partly applied. So its Throttle counts the open writes of each shard and class. By
-// rules 7 and 8, a new write fails whole with kv.ErrBusy before it is encoded: after about 20 ms,
-// or half a second if it is large.
+// A coordinator retries kv.ErrUnavailable until the deadline. It retries kv.ErrBusy six times, with
+// pauses of about half a second in total, but not after a wait of over 1 s that leaves less than 2 s.
+// Under overload, retries would multiply the traffic and leave most batches partly applied. So its
+// Throttle counts the open writes of each shard and class, and there are two more rules:
 //
-//  7. One of its shards has a backlog of more than 256 open writes, whose first has waited for 1 s.
-//     This is rule 3 without the leader, whose answers may be stuck in the same congestion.
-//  8. One of its shards is at its limit. A leader's kv.ErrBusy sets the limit to the bytes that are
-//     open, and refusals of later writes halve it, down to 128 KiB. Successes raise it, and it
-//     lapses if it is not reached for 2 s.
-//  9. On a node, calls of 32 KiB or more that wait only for stalled shards share a budget, an eighth
+//  7. A shard has a backlog of more than 256 writes and 1 MiB, whose first has waited for 1 s, and
+//     the coordinator has 1/16 more writes open than it had at most before that. A new write then
+//     fails whole with kv.ErrBusy after about 20 ms, before it is encoded. Each refusal lowers that
+//     limit, so the backlog drains. A fixed set of callers that await their answers never reaches it.
+//  8. On a node, calls of 32 KiB or more that wait only for stalled shards share a budget, an eighth
 //     of request_bytes. One that does not fit fails with kv.ErrUnavailable.
 //
-// Rules 7 and 8 spare a Retry and a request with an idempotency key. A gateway that divides a write
-// by shard applies them to each part.
+// Rule 7 spares a Retry and a request with an idempotency key. A gateway that divides a write by
+// shard applies it to each part.
 //
 // # Checks before the queue
 //

@@ -27,8 +27,8 @@ func newNode(t *testing.T, roundTrip time.Duration) *fakeNode {
 	n := &fakeNode{Scheduler: NewScheduler(&memory.Budget{MaxBytes: 40 << 20}), t: t, roundTrip: roundTrip}
 	t.Cleanup(func() {
 		time.Sleep(time.Minute)
-		if n.budget.Used() != 0 || n.sharers.Load() != 0 {
-			t.Errorf("%d bytes and %d shares stay reserved", n.budget.Used(), n.sharers.Load())
+		if n.budget.Used() != 0 || n.sharers.Load() != 0 || len(n.turns) != 0 {
+			t.Errorf("%d bytes, %d shares and %d turns stay reserved", n.budget.Used(), n.sharers.Load(), len(n.turns))
 		}
 	})
 	return n

@@ -12,6 +12,15 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
+const (
+	// lateShare: a proposal is late if the time that it has left is less than this fraction of its
+	// wait. A refusal that late makes coordinators of all versions lengthen their next attempt.
+	lateShare = 8
+	// deferredRounds is the time that a deferred proposal needs once it is first, in rounds: the one
+	// ahead of it, its own, and one to spare. Each can take a second.
+	deferredRounds = 3
+)
+
 // state says how far a proposal has come. It only moves forward. Before dequeued, the proposal is
 // in the list of its class; while measuring or started, it is the first there.
 type state uint8
@@ -66,15 +75,23 @@ func (p *proposal) nextStep() (commands int, cost int64) {
 	return len(p.commands), p.queued
 }
 
-// late reports whether p has spent half of its time only waiting.
-func (p *proposal) late(now time.Time) bool {
+// late reports whether p has waited for so long that its caller would hardly get the result.
+func (p *proposal) late(now time.Time, lastRound time.Duration) bool {
 	deadline, ok := p.ctx.Deadline()
-	return ok && (p.state == unmeasured || p.state == waiting) && now.Sub(p.arrived) > deadline.Sub(now)
+	if !ok || p.state != unmeasured && p.state != waiting {
+		return false
+	}
+	waited := now.Sub(p.arrived)
+	needed := waited / lateShare
+	if p.class == deferred {
+		needed = max(needed, min(waited, deferredRounds*lastRound))
+	}
+	return deadline.Sub(now) < needed
 }
 
-// combinesCalls reports whether the commands belong to several calls. Those of one are adjacent.
-func (p *proposal) combinesCalls() bool {
-	return len(p.commands) > 1 && !kv.SameCall(p.commands[0], p.commands[len(p.commands)-1])
+// CombinesCalls reports whether commands belong to several calls. Those of one are adjacent.
+func CombinesCalls(commands [][]byte) bool {
+	return len(commands) > 1 && !kv.SameCall(commands[0], commands[len(commands)-1])
 }
 
 // outcome returns the results of a dequeued proposal. ctx must have ended unless p is finished.

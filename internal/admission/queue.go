@@ -19,18 +19,16 @@ const (
 	backlogBytes = 1 << 20
 	// measuredOnArrival is how much a proposal may read before its turn: about a millisecond's work.
 	measuredOnArrival = 1 << 20
-	// maxDelay is how long a backlog of small proposals may wait before new ones are refused: longer
-	// than a flush or a burst delays them.
-	maxDelay = time.Second
-	// smallAdvantage is how many times the free memory a shard may hold and still take small
-	// proposals, so that its large ones don't lock them out.
-	smallAdvantage = 8
+	// A shard takes proposals until it holds this many times the free memory. Large ones stop
+	// earlier, so that they don't lock out small ones.
+	smallCap, largeCap = 8, 6
 )
 
 var (
 	errStalled  = fmt.Errorf("%w: the shard has committed no write for %v", kv.ErrUnavailable, StallTime)
+	errOverdue  = fmt.Errorf("%w: the shard is slow to commit the large writes that it has", kv.ErrUnavailable)
 	errClosed   = fmt.Errorf("%w: the replica is closed", kv.ErrUnavailable)
-	errDropped  = fmt.Errorf("%w: the shard is busy with changes of large values", kv.ErrUnavailable)
+	errDropped  = fmt.Errorf("%w: the shard is busy with changes of large values", kv.ErrBusy)
 	errMemory   = fmt.Errorf("%w: too many bytes of writes are under way on this node", kv.ErrBusy)
 	errBacklog  = fmt.Errorf("%w: writes arrive faster than the shard can commit them", kv.ErrBusy)
 	errCombined = fmt.Errorf("%w: changes of large values need a request of their own", kv.ErrTooLarge)
@@ -60,15 +58,20 @@ type Queue struct {
 	knownLarge commandSet // commands that touch large values, so that resent copies need not read them
 	appending  bool       // a goroutine is responsible for appending the next round
 	sharing    bool       // counted in Scheduler.sharers
+	inLine     bool       // listed in Scheduler.turns
+	timerSet   bool       // yieldIfOverdue will run
 	closed     bool
 }
 
 // classQueue holds a shard's proposals of one class.
 type classQueue struct {
-	waiting  list.List // of *proposal
-	queued   int64     // the cost that waits
-	inFlight int64     // the cost that is in Raft
+	waiting   list.List     // of *proposal
+	queued    int64         // the cost that waits
+	inFlight  int64         // the cost that is in Raft
+	lastRound time.Duration // how long the last successful round took
 }
+
+func (c *classQueue) idle() bool { return c.queued+c.inFlight == 0 }
 
 // first returns the oldest waiting proposal, or nil.
 func (c *classQueue) first() *proposal {
@@ -141,9 +144,9 @@ func (q *Queue) enqueue(p *proposal) error {
 	switch {
 	case q.closed:
 		return errClosed
-	case p.class == Small && c.hasBacklog() && p.arrived.Sub(c.first().arrived) > maxDelay:
-		return errBacklog
-	case p.state == unmeasured && c.waiting.Len() > 0 && p.combinesCalls():
+	case p.class != Small && q.overdueAtCap(p.arrived):
+		return errOverdue
+	case p.state == unmeasured && c.waiting.Len() > 0 && CombinesCalls(p.commands):
 		return errCombined
 	case q.atCap(p.class) || !q.scheduler.budget.TakeOrExceed(p.carried):
 		return errMemory
@@ -160,18 +163,24 @@ func (q *Queue) enqueue(p *proposal) error {
 
 // atCap reports whether the shard holds its share of the memory for writes. The caller holds mu.
 func (q *Queue) atCap(class Class) bool {
-	held := q.held
+	factor := int64(largeCap)
 	if class == Small {
-		held /= smallAdvantage
+		factor = smallCap
 	}
-	return held > 0 && held >= q.scheduler.budget.Free()
+	return q.held > 0 && q.held >= factor*q.scheduler.budget.Free()
+}
+
+// overdueAtCap reports whether the shard is overdue, and holds as much memory as is free. The caller
+// holds mu.
+func (q *Queue) overdueAtCap(now time.Time) bool {
+	return q.stall.overdue(now) && q.held >= q.scheduler.budget.Free()
 }
 
 // measure waits until a proposal is first in its class, and then finds its cost. Measuring all
 // waiting proposals at once would keep the disk from serving anything else.
 func (q *Queue) measure(p *proposal) error {
 	limit := kv.MaxTouchedBytes
-	if p.combinesCalls() { // sent alone, they let small proposals pass between them
+	if CombinesCalls(p.commands) { // sent alone, they let small proposals pass between them
 		limit = kv.MaxValueBytes
 	}
 	touched, err := 0, errDropped
@@ -242,5 +251,5 @@ func (q *Queue) Close() {
 			q.dequeue(c.first())
 		}
 	}
-	q.updateShare()
+	q.updateShare(time.Now())
 }

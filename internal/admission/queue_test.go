@@ -123,6 +123,7 @@ func TestAStalledShardDelaysNoOther(t *testing.T) {
 		if took := healthy.timed(large...); took > 10*time.Millisecond {
 			t.Errorf("a write to the healthy shard takes %v", took)
 		}
+		time.Sleep(overdueTime) // less than a coordinator's retries take
 		healthy.timed(carrying(kv.MaxValueBytes))
 		wantError(t, "a small write at the cap", stuck.write(carrying(1)), kv.ErrUnknown)
 		<-done
@@ -216,7 +217,7 @@ func TestOverload(t *testing.T) {
 				time.Sleep(time.Second / 3000)
 			}
 			inTime := completed.Load()
-			time.Sleep(3 * time.Second)
+			time.Sleep(4 * time.Second)
 			if took := s.timed(commands...); inTime < 950*seconds || failed.Load() > 0 || took > 3*time.Millisecond {
 				t.Errorf("%s: %d completed, %d timed out, a later write takes %v", name, inTime, failed.Load(), took)
 			}

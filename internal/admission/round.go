@@ -39,25 +39,10 @@ func (q *Queue) claimRound() bool {
 	if q.appending {
 		return false
 	}
-	_, q.appending = q.due(time.Now())
-	q.updateShare()
+	now := time.Now()
+	_, q.appending = q.due(now)
+	q.updateShare(now)
 	return q.appending
-}
-
-// updateShare tells the scheduler whether the shard has large proposals. The caller holds mu.
-func (q *Queue) updateShare() {
-	var cost int64
-	for class := Large; class < classes; class++ {
-		cost += q.classes[class].queued + q.classes[class].inFlight
-	}
-	sharing := !q.closed && cost > 0
-	switch {
-	case sharing && !q.sharing:
-		q.scheduler.sharers.Add(1)
-	case !sharing && q.sharing:
-		q.scheduler.sharers.Add(-1)
-	}
-	q.sharing = sharing
 }
 
 // due returns the class whose round may begin, if there is one. The caller holds mu.
@@ -80,7 +65,7 @@ func (q *Queue) next(now time.Time, class Class) *proposal {
 		switch _, cost := p.nextStep(); {
 		case p.ctx.Err() != nil:
 			q.dequeue(p)
-		case c.hasBacklog() && p.late(now):
+		case c.hasBacklog() && p.late(now, c.lastRound):
 			p.refusal = errBacklog
 			q.dequeue(p)
 		case p.state == unmeasured:
@@ -89,7 +74,7 @@ func (q *Queue) next(now time.Time, class Class) *proposal {
 			return nil
 		case p.state == measuring:
 			return nil
-		case c.inFlight > 0 && c.inFlight+cost > q.scheduler.window(now, class, q.commit.get(now)):
+		case !q.fits(now, class, cost):
 			return nil
 		default:
 			return p
@@ -191,11 +176,15 @@ func (q *Queue) end(r *round, applied bool) (more bool) {
 	if r.partial() {
 		q.partial--
 	}
+	if r.class == Large {
+		q.leaveLine()
+	}
 	if q.classes[Small].inFlight+q.classes[Large].inFlight+q.classes[deferred].inFlight == 0 {
 		q.stall.reset()
 	}
 	if applied {
 		now := time.Now()
+		q.classes[r.class].lastRound = now.Sub(r.began)
 		q.commit.add(now, now.Sub(r.began))
 		q.scheduler.noteWrite(now, r.cheapest, q.commit.get(now))
 	}

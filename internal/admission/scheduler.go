@@ -13,6 +13,9 @@ const (
 	LargeBytes = 32 << 10
 	// StallTime is how long a shard must commit none of its writes to count as stalled.
 	StallTime = 5 * time.Second
+	// overdueTime is how long it must do so to yield to other shards. It is shorter than the time for
+	// which their coordinators retry kv.ErrBusy.
+	overdueTime = 200 * time.Millisecond
 
 	// smallWindow is the window for small proposals: enough for the batches of hundreds of callers.
 	smallWindow = 1 << 20
@@ -61,6 +64,8 @@ type Scheduler struct {
 
 	mu          sync.Mutex
 	largeWindow recentMin[int64]
+	turns       []turn // in the order of arrival
+	granted     int    // turns[:granted] have begun
 }
 
 // NewScheduler returns a scheduler whose proposals take their memory from budget.
@@ -143,6 +148,13 @@ func (c *stallClock) start(now time.Time) {
 
 func (c *stallClock) reset() { c.since = time.Time{} }
 
-func (c *stallClock) stalled(now time.Time) bool {
-	return !c.since.IsZero() && now.Sub(c.since) >= StallTime
+func (c *stallClock) elapsed(now time.Time) time.Duration {
+	if c.since.IsZero() {
+		return 0
+	}
+	return now.Sub(c.since)
 }
+
+func (c *stallClock) overdue(now time.Time) bool { return c.elapsed(now) >= overdueTime }
+
+func (c *stallClock) stalled(now time.Time) bool { return c.elapsed(now) >= StallTime }

@@ -10,16 +10,14 @@ import (
 )
 
 const (
-	// A limit falls by 1/decreaseShare after a refusal, and rises by 1/increaseShare of the bytes
-	// that succeed. It rises slowly so that most round trips meet no refusal.
-	decreaseShare, increaseShare = 2, 16
-	// minLimit keeps a coordinator that sends little from being throttled for the load of others.
-	minLimit = 128 << 10
 	// backlogWrites is the number of open writes up to which a delay means a slow shard or an
 	// election, not too many callers.
 	backlogWrites = 256
-	// limitLasts is how long a limit stays after it was last set or reached.
-	limitLasts = 2 * time.Second
+	// maxDelay is how long a backlog may wait before it must stop growing: longer than a flush or a
+	// burst delays it.
+	maxDelay = time.Second
+	// headroomShare is the fraction of a fixed set of callers that may be between two calls.
+	headroomShare = 16
 	// failureLasts is how long a failure counts if no other write follows. The shard may have
 	// recovered unnoticed.
 	failureLasts = time.Minute
@@ -28,9 +26,9 @@ const (
 // Throttle is what a coordinator knows about the shards' capacity for writes. The zero value is
 // ready for use, and it is safe for concurrent use.
 type Throttle struct {
-	shards   sync.Map                  // sharding.Shard → *shardLoad
-	used     atomic.Pointer[time.Time] // when any limit was last set or reached
-	backlogs atomic.Int64              // flows that have a backlog
+	shards   sync.Map     // sharding.Shard → *shardLoad
+	writes   atomic.Int64 // open writes, to any shards
+	backlogs atomic.Int64 // flows that have a backlog
 }
 
 // shardLoad is a coordinator's view of one shard.
@@ -43,16 +41,17 @@ type shardLoad struct {
 
 // flow is the writes of one class to one shard.
 type flow struct {
-	open    list.List // of *Ticket, oldest first
-	bytes   int64     // of the open tickets
-	limit   int64
-	lowered time.Time // when a refusal last set the limit
-	used    time.Time // when the limit was last set or reached
+	open  list.List // of *Ticket, oldest first
+	bytes int64     // of the open tickets
+	limit int64     // the value of Throttle.writes from which a delayed backlog admits no more
 }
 
-func (f *flow) limited(now time.Time) bool { return now.Sub(f.used) < limitLasts }
-
 func (f *flow) hasBacklog() bool { return f.open.Len() > backlogWrites && f.bytes > backlogBytes }
+
+// delayed reports whether there is a backlog whose first write has waited too long.
+func (f *flow) delayed(now time.Time) bool {
+	return f.hasBacklog() && now.Sub(f.open.Front().Value.(*Ticket).Began) > maxDelay
+}
 
 // lock returns the locked state of a shard.
 func (t *Throttle) lock(shard sharding.Shard) *shardLoad {
@@ -65,29 +64,19 @@ func (t *Throttle) lock(shard sharding.Shard) *shardLoad {
 	return s
 }
 
-// renew keeps the limit of a flow in force. The caller has locked its shard.
-func (t *Throttle) renew(f *flow) {
-	now := time.Now()
-	f.used = now
-	t.used.Store(&now)
-}
-
-// Active reports whether any shard has a limit or a backlog. Otherwise Admits need not be asked.
-func (t *Throttle) Active() bool {
-	used := t.used.Load()
-	return t.backlogs.Load() > 0 || used != nil && time.Since(*used) < limitLasts
-}
+// Active reports whether any shard has a backlog. Otherwise Admits need not be asked.
+func (t *Throttle) Active() bool { return t.backlogs.Load() > 0 }
 
 // Admits reports whether a new write may be sent to a shard. Writes that have begun don't ask.
 func (t *Throttle) Admits(shard sharding.Shard, class Class) bool {
 	s := t.lock(shard)
 	defer s.mu.Unlock()
-	f, now := &s.flows[class], time.Now()
-	if f.bytes >= f.limit && f.limited(now) {
-		t.renew(f)
-		return false
+	f := &s.flows[class]
+	if !f.delayed(time.Now()) || t.writes.Load() < f.limit {
+		return true
 	}
-	return !f.hasBacklog() || now.Sub(f.open.Front().Value.(*Ticket).Began) <= maxDelay
+	f.limit-- // the load grows regardless of the answers, so let the backlog drain
+	return false
 }
 
 // Ticket stands for the commands of one write for one shard, through all attempts and pauses.
@@ -100,11 +89,29 @@ type Ticket struct {
 	element *list.Element // nil unless it is open
 }
 
-// Open counts a ticket until Close is called.
-func (t *Throttle) Open(k *Ticket) {
+// Begin opens the tickets of a write. End must follow.
+func (t *Throttle) Begin(tickets []Ticket) {
+	writes := t.writes.Add(1)
+	for i := range tickets {
+		t.open(&tickets[i], writes)
+	}
+}
+
+// End ends a write, and closes its remaining tickets.
+func (t *Throttle) End(tickets []Ticket) {
+	t.writes.Add(-1)
+	for i := range tickets {
+		t.Close(&tickets[i])
+	}
+}
+
+func (t *Throttle) open(k *Ticket, writes int64) {
 	s := t.lock(k.Shard)
 	defer s.mu.Unlock()
 	f := &s.flows[k.Class]
+	if !f.delayed(k.Began) {
+		f.limit = max(f.limit, writes+writes/headroomShare)
+	}
 	had := f.hasBacklog()
 	k.element = f.open.PushBack(k)
 	f.bytes += k.Bytes
@@ -113,8 +120,8 @@ func (t *Throttle) Open(k *Ticket) {
 	}
 }
 
-// Close ends a ticket, unless it has ended. committed says whether the shard has taken it.
-func (t *Throttle) Close(k *Ticket, committed bool) {
+// Close ends a ticket, unless it has ended.
+func (t *Throttle) Close(k *Ticket) {
 	if k.element == nil {
 		return
 	}
@@ -128,28 +135,6 @@ func (t *Throttle) Close(k *Ticket, committed bool) {
 	if had && !f.hasBacklog() {
 		t.backlogs.Add(-1)
 	}
-	if committed {
-		f.limit += k.Bytes / increaseShare
-	}
-}
-
-// Refused records that an attempt was refused with kv.ErrBusy. The first refusal only stops the
-// growth, so that a fixed set of callers survives a pause of the shard.
-func (t *Throttle) Refused(k *Ticket) {
-	s := t.lock(k.Shard)
-	defer s.mu.Unlock()
-	f := &s.flows[k.Class]
-	if !k.Began.After(f.lowered) { // it says nothing about the current limit
-		return
-	}
-	f.lowered = time.Now()
-	limit := f.bytes
-	if f.limited(f.lowered) {
-		limit = min(limit, f.limit)
-		limit -= limit / decreaseShare
-	}
-	f.limit = max(limit, minLimit)
-	t.renew(f)
 }
 
 // Committed records that a shard has committed a write.
