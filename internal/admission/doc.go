@@ -57,9 +57,9 @@
 //
 // When it is first in its class:
 //
-//  5. It is late, and more than 1 MiB waits behind it: kv.ErrBusy. Otherwise the shard would only
-//     work for callers that are about to give up. It is late in the last ninth of its request's
-//     time. A deferred one is also late in the second half, if no time for three rounds is left.
+//  5. It is late, and it is deferred or more than 1 MiB waits behind it: kv.ErrBusy. Otherwise the
+//     shard would only work for callers that are about to give up. It is late in the last ninth of
+//     its request's time; if deferred, also in the second half once three rounds no longer fit.
 //  6. It touches more than 128 MiB, or 8 MiB if it combines calls (kv.ErrTooLarge), or the disk has
 //     no room for the values that it rewrites (kv.ErrNoSpace; on arrival unless it is deferred).
 //

@@ -65,7 +65,7 @@ func (q *Queue) next(now time.Time, class Class) *proposal {
 		switch _, cost := p.nextStep(); {
 		case p.ctx.Err() != nil:
 			q.dequeue(p)
-		case c.hasBacklog() && p.late(now, c.lastRound):
+		case (class == deferred || c.hasBacklog()) && p.late(now, c.lastRound):
 			p.refusal = errBacklog
 			q.dequeue(p)
 		case p.state == unmeasured:
