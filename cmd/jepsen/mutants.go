@@ -111,7 +111,7 @@ func (o *options) detect(ctx context.Context, b *seededbug.Bug, deadline time.Ti
 	for i := 0; time.Now().Before(deadline); i++ {
 		one := *o
 		one.Seed += uint64(i)
-		one.Length >>= max(0, shortRuns-i)
+		one.Length = max(b.Time, o.Length>>max(0, shortRuns-i))
 		one.Env = []string{b.Env()}
 		if i < shortRuns || i%2 == 0 {
 			one.Faults, one.Tasks, one.Pace = b.Faults, b.Tasks, b.Pace

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 )
 
 //go:embed patches/*.patch
@@ -28,6 +29,8 @@ type Bug struct {
 	// have the defaults of jepsen.Config.
 	Faults, Tasks []string
 	Pace          int
+	// Time is the length of the shortest fault run that can reveal the bug; 0 if any can.
+	Time time.Duration
 
 	hunks []hunk
 }
@@ -95,8 +98,10 @@ func (b *Bug) parseField(line string) (err error) {
 		b.Tasks = append(b.Tasks, list...)
 	case "Pace":
 		b.Pace, err = strconv.Atoi(value)
+	case "Time":
+		b.Time, err = time.ParseDuration(value)
 	default:
-		err = fmt.Errorf("unknown field %q, want Test, Checks, Faults, Tasks or Pace", field)
+		err = fmt.Errorf("unknown field %q, want Test, Checks, Faults, Tasks, Pace or Time", field)
 	}
 	return err
 }
