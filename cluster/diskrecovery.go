@@ -174,6 +174,11 @@ func (d *diskRecovery) reclaim(ctx context.Context) (freed bool, err error) {
 // startOver has the control goroutine drop the first candidate that the other nodes can replace.
 func (d *diskRecovery) startOver(ctx context.Context) (dropped bool, err error) {
 	candidates := space.Candidates(d.describeReplicas(), d.disk.Deficit())
+	if d.state.Serving() { // a flush without room can stop the node, so risk it only for a real drop
+		for len(candidates) > 0 && !d.replicas.Replaceable(ctx, candidates[0].Shard) {
+			candidates = candidates[1:]
+		}
+	}
 	if len(candidates) == 0 {
 		return false, nil
 	}

@@ -25,6 +25,16 @@ func (s *Set) EndInterruptedTransfers() (err error) {
 	return err
 }
 
+// Replaceable reports whether StartOver would drop an open replica now. It writes nothing, and any
+// goroutine may call it.
+func (s *Set) Replaceable(ctx context.Context, shard sharding.Shard) bool {
+	return s.replaceable(ctx, s.cfg.Peers.Map(), s.Get(shard))
+}
+
+func (s *Set) replaceable(ctx context.Context, m *sharding.Map, r *Replica) bool {
+	return r != nil && m != nil && s.mayStartOver(m, r) && s.othersHaveLog(ctx, m, r)
+}
+
 // StartOver drops this node's replica of a data shard, and reports whether it has done so. It does
 // only if a majority of the shard's replicas has all of its entries, so that an acknowledged write
 // stays on a majority's disks. An open replica is replaced with an empty one; one that was not open
@@ -35,8 +45,7 @@ func (s *Set) StartOver(ctx context.Context, shard sharding.Shard) (done bool, e
 	if !wasOpen {
 		r, err = s.unopened(shard)
 	}
-	replaceable := func() bool { return s.mayStartOver(m, r) && s.othersHaveLog(ctx, m, r) }
-	if r == nil || m == nil || !replaceable() {
+	if !s.replaceable(ctx, m, r) {
 		return false, err
 	}
 	s.locks.lock(shard)
@@ -46,7 +55,7 @@ func (s *Set) StartOver(ctx context.Context, shard sharding.Shard) (done bool, e
 		return false, err
 	}
 	// Until now it could acknowledge more entries, and another replica that starts over could count on it.
-	done = replaceable()
+	done = s.replaceable(ctx, m, r)
 	s.locks.lock(shard)
 	defer s.locks.unlock(shard)
 	if s.Get(shard) != nil { // its parent has opened it again

@@ -14,8 +14,12 @@ func TestAReplicaStartsOverOnlyIfAMajorityHasItsEntries(t *testing.T) {
 		full, late := followers[0], followers[1]
 		startOver := func() bool {
 			time.Sleep(simWaitLimit)
+			replaceable := full.set.Replaceable(t.Context(), parentShard)
 			done, err := full.set.StartOver(t.Context(), parentShard)
 			testkit.Must(t, err)
+			if replaceable != done {
+				t.Errorf("Replaceable returned %v, but StartOver %v", replaceable, done)
+			}
 			return done
 		}
 		late.full.Store(true) // it answers, but takes no entries

@@ -28,9 +28,9 @@ import (
 // While serving, the node goes through this list every 5 s, and skips what does not apply:
 //
 //	TruncateJournal  the disk is full
-//	CompactAll       the disk is full; after a success, it rests four times as long as it took
-//	Reclaim          CompactAll has not failed; it rests likewise, unless the disk is low
-//	EndTransfers     one of the last two had no room
+//	CompactAll       the disk is full; after a success, it pauses four times as long as it took
+//	Reclaim          CompactAll has not failed; it pauses in the same way, unless the disk is low
+//	EndTransfers     CompactAll or Reclaim ran out of space
 //	StartOver        replicas have lacked room for 20 s; then every 10 s, also during a compaction
 //
 // A node that starts with less free space than a quarter of its margin, or than its logs take,
@@ -38,7 +38,8 @@ import (
 //
 //	state       step                 until                                      next state
 //	starting    TruncateJournal                                                 compacting
-//	compacting  CompactUntilFree     the logs fit or nothing is gained, and
+//	compacting  CompactUntilFree     the logs plus half the margin fit
+//	                                 or nothing is gained, and
 //	                                 - a quarter of the margin is free          serving
 //	                                 - the cluster has fewer than three nodes   serving
 //	                                 - otherwise                                dropping
