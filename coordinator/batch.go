@@ -43,6 +43,7 @@ type batch struct {
 	lastErr error // why the last round did not complete the batch; reported if time runs out
 
 	redirected bool  // after the last round, another node may answer at once
+	wasSlow    bool  // the last round was slow, so the next one gets more time
 	busyErr    error // the last round met a busy node
 }
 
@@ -174,6 +175,9 @@ func byNode(parts []*part, nodeOf func(sharding.Shard) sharding.NodeID) (exchang
 // the remaining time, so that a hanging node does not use up all of it, and a longer one after each
 // time-out, so that a large message over a slow link arrives eventually.
 func (b *batch) sendAll(ctx context.Context, t *route.Table, w work, exchanges []*exchange) {
+	if b.wasSlow {
+		b.slow++
+	}
 	limit := b.attempt * time.Duration(b.slow+1)
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -188,9 +192,7 @@ func (b *batch) sendAll(ctx context.Context, t *route.Table, w work, exchanges [
 		}
 	}
 	others.Wait()
-	if ctx.Err() != nil || time.Now().After(late) {
-		b.slow++
-	}
+	b.wasSlow = ctx.Err() != nil || time.Now().After(late)
 }
 
 // exchange sends one request.

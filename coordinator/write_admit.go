@@ -30,14 +30,17 @@ const (
 
 var errThrottled = fmt.Errorf("%w: writes arrive faster than their shards can commit them", kv.ErrBusy)
 
+// mayBeThrottled reports whether a write is certainly new.
+func (w *writeCall) mayBeThrottled() bool { return w.phase != callSettling && w.source != fromReceipt }
+
 // admit waits briefly until the throttle admits a new write to all its shards, or refuses it.
 func (c *Coordinator) admit(ctx context.Context, w *writeCall) error {
-	if !c.throttle.Active() || w.phase == callSettling || w.source == fromReceipt {
+	if !c.throttle.Active() || !w.mayBeThrottled() {
 		return nil
 	}
 	sizes := w.bytesByShard(c.Map()) // there is a map, since writes have been sent
 	var backoff route.Backoff
-	for retries := 0; c.throttled(sizes); retries++ {
+	for retries := 0; c.throttled(sizes, retries == 0); retries++ {
 		if retries == throttledRetries || !backoff.Wait(ctx, false) {
 			return errThrottled
 		}
@@ -47,9 +50,9 @@ func (c *Coordinator) admit(ctx context.Context, w *writeCall) error {
 
 // throttled reports whether the throttle refuses any part of a write. It asks about all of them,
 // because each shard counts its refusals.
-func (c *Coordinator) throttled(bytesByShard []int64) (refused bool) {
+func (c *Coordinator) throttled(bytesByShard []int64, first bool) (refused bool) {
 	for shard, bytes := range bytesByShard {
-		if bytes > 0 && !c.throttle.Admits(sharding.Shard(shard), admission.ClassOf(bytes, 1)) {
+		if bytes > 0 && !c.throttle.Admits(sharding.Shard(shard), admission.ClassOf(bytes, 1), first) {
 			refused = true
 		}
 	}
@@ -60,9 +63,25 @@ func (c *Coordinator) throttled(bytesByShard []int64) (refused bool) {
 func (w *writeCall) bytesByShard(m *sharding.Map) []int64 {
 	sizes := make([]int64, len(m.Groups)+1)
 	for i := range w.size {
-		sizes[m.ShardOfKey(w.Bucket, w.key(i))] += int64(len(w.key(i)) + w.valueBytes(i))
+		sizes[m.ShardOfKey(w.Bucket, w.key(i))] += w.rawBytes(i)
 	}
 	return sizes
+}
+
+func (w *writeCall) rawBytes(i int) int64 { return int64(len(w.key(i)) + w.valueBytes(i)) }
+
+// classOf returns the class of a part, which must be the one that admit asks about.
+func (w *writeCall) classOf(p *part, encodedBytes int64) admission.Class {
+	if !w.mayBeThrottled() { // a Retry no longer has its keys and values
+		return admission.ClassOf(encodedBytes, 1)
+	}
+	var bytes int64
+	for _, c := range p.sent {
+		for _, i := range c.positions {
+			bytes += w.rawBytes(i)
+		}
+	}
+	return admission.ClassOf(bytes, 1)
 }
 
 // openTickets tells the throttle about the parts of the first round. If a shard splits later, its
@@ -78,7 +97,7 @@ func (b *writeBatch) openTickets(parts []*part) {
 		for _, c := range p.sent {
 			bytes += int64(len(c.bytes))
 		}
-		class := admission.ClassOf(bytes, 1)
+		class := b.call.classOf(p, bytes)
 		b.tickets[i] = admission.Ticket{Shard: p.shard, Class: class, Bytes: bytes, Began: now}
 		p.ticket = &b.tickets[i]
 	}
@@ -120,7 +139,7 @@ func isCommitted(a *wire.PartAnswer, commands int) bool {
 func (b *writeBatch) limitBusy() {
 	waited := b.busyErr != nil && time.Since(b.roundBegan) > b.attempt/slowShare
 	if waited {
-		b.slow++
+		b.wasSlow = true
 	}
 	outOfTime := waited && !b.deadline.IsZero() && time.Until(b.deadline) < b.attempt/2
 	if (b.tooBusy() || outOfTime) && !b.settling() {

@@ -93,9 +93,14 @@ func TestARefusalDoesNotThrottleOtherWrites(t *testing.T) {
 }
 
 func TestALateRefusalLengthensTheNextAttempt(t *testing.T) {
+	checkLateRefusal(t, 2*time.Second)
+	checkLateRefusal(t, 3500*time.Millisecond) // also counts as a time-out
+}
+
+func checkLateRefusal(t *testing.T, after time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(clusterSize{nodes: 1, shards: 1, replicas: 1})
-		f.slowly = 2 * time.Second
+		f.slowly = after
 		var attempts []time.Duration
 		f.enter = func(ctx context.Context, _ sharding.NodeID) {
 			deadline, _ := ctx.Deadline()
@@ -111,13 +116,18 @@ func TestALateRefusalLengthensTheNextAttempt(t *testing.T) {
 
 // Under congestion, no leader may get to say that it is busy.
 func TestABacklogIsRefusedWithoutTheLeader(t *testing.T) {
+	checkBacklogIsRefused(t, 4<<10)
+	checkBacklogIsRefused(t, admission.LargeBytes-1) // large once it is encoded
+}
+
+func checkBacklogIsRefused(t *testing.T, pairBytes int) {
 	within(t, func(t *testing.T, ctx context.Context) {
 		f := newFake(clusterSize{nodes: 1, shards: 2, replicas: 1})
 		f.leaderless = map[sharding.Shard]bool{2: true}
 		c := f.coordinator(kv.Limits{})
 		s, pairs := c.NewSession(), make([]kv.Pair, 2) // one for each shard
 		for _, key := range someKeys(20) {
-			pairs[f.m.ShardOfKey(testBucket, key)-1] = kv.Pair{Key: key, Value: make([]byte, 4<<10)}
+			pairs[f.m.ShardOfKey(testBucket, key)-1] = kv.Pair{Key: key, Value: make([]byte, pairBytes-len(key))}
 		}
 		var waiting sync.WaitGroup
 		for range 300 {

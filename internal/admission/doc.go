@@ -39,8 +39,8 @@
 // one at a time. They take no turns. Refusing them at once would not help: their callers would
 // return with new ones, and the disk would do nothing but measure.
 //
-// Both sizes grow with the time of the fastest recent commit, because distant followers need more
-// in flight. Neither exceeds 16 MiB, or a quarter of the node's memory for writes.
+// All windows grow with the duration of the fastest recent commit, because distant followers need
+// more in flight. Per shard, none exceeds 16 MiB, or a quarter of the node's memory for writes.
 //
 // # When a leader refuses a write
 //
@@ -59,7 +59,8 @@
 //
 //  5. It is late, and it is deferred or more than 1 MiB waits behind it: kv.ErrBusy. Otherwise the
 //     shard would only work for callers that are about to give up. It is late in the last ninth of
-//     its request's time; if deferred, also in the second half once three rounds no longer fit.
+//     its request's time. A deferred proposal is also late if the time left is less than both its
+//     wait and three rounds.
 //  6. It touches more than 128 MiB, or 8 MiB if it combines calls (kv.ErrTooLarge), or the disk has
 //     no room for the values that it rewrites (kv.ErrNoSpace; on arrival unless it is deferred).
 //
@@ -77,12 +78,14 @@
 // A coordinator retries kv.ErrUnavailable until the deadline. It retries kv.ErrBusy six times, with
 // pauses of about half a second in total, but not after a wait of over 1 s that leaves less than 2 s.
 // Under overload, retries would multiply the traffic and leave most batches partly applied. So its
-// Throttle counts the open writes of each shard and class, and there are two more rules:
+// Throttle counts the unfinished writes of each shard and class. Here, a write's part for a shard
+// is large if its keys and values total at least 32 KiB. There are two more rules:
 //
 //  7. A shard has a backlog of more than 256 writes and 1 MiB, whose first has waited for 1 s, and
-//     the coordinator has 1/16 more writes open than it had at most before that. A new write then
-//     fails whole with kv.ErrBusy after about 20 ms, before it is encoded. Each refusal lowers that
-//     limit, so the backlog drains. A fixed set of callers that await their answers never reaches it.
+//     the count is 1/16 above its peak in the 10 to 20 s before that. A new write then fails whole
+//     with kv.ErrBusy after about 20 ms, before it is encoded. Each write that is held back lowers
+//     that limit by one, down to 256, so the backlog drains. A fixed set of callers that write to
+//     the same shards and await their answers never reaches it.
 //  8. On a node, calls of 32 KiB or more that wait only for stalled shards share a budget, an eighth
 //     of request_bytes. One that does not fit fails with kv.ErrUnavailable.
 //

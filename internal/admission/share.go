@@ -122,7 +122,11 @@ func (q *Queue) yieldIfOverdue() {
 	now := time.Now()
 	for class := Large; class < classes; class++ {
 		for c := &q.classes[class]; c.waiting.Len() > 0 && q.overdueAtCap(now); {
-			q.dequeue(c.waiting.Back().Value.(*proposal))
+			p := c.waiting.Back().Value.(*proposal)
+			if p.taken == 0 {
+				p.refusal = errOverdue
+			}
+			q.dequeue(p)
 		}
 	}
 	q.timerSet = false

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/manykv/manykv/kv"
 )
 
 func TestShardsTakeTurns(t *testing.T) {
@@ -46,6 +48,18 @@ func TestStuckShardsLoseTheirTurns(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		if shares := n.sharers.Load(); shares != 0 {
 			t.Errorf("%d stuck shards keep their share", shares)
+		}
+	})
+}
+
+func TestShedProposalsAreRefused(t *testing.T) {
+	onNode(t, func(t *testing.T, _ *fakeNode, s *fakeShard) {
+		s.stuck = true
+		_, err := s.Propose(t.Context(), [][]byte{carrying(24 << 20)})
+		wantError(t, "the first proposal", err, nil)
+		got, err := s.results(time.Second, carrying(LargeBytes))
+		if len(got) != 1 || got[0].Outcome != kv.OutcomeNotApplied || got[0].Code != kv.CodeUnavailable {
+			t.Errorf("got %+v, %v; want a refusal", got, err)
 		}
 	})
 }

@@ -18,6 +18,8 @@ const (
 	maxDelay = time.Second
 	// headroomShare is the fraction of a fixed set of callers that may be between two calls.
 	headroomShare = 16
+	// peakPeriod is how long a burst raises a flow's limit: for one to two such periods.
+	peakPeriod = 10 * time.Second
 	// failureLasts is how long a failure counts if no other write follows. The shard may have
 	// recovered unnoticed.
 	failureLasts = time.Minute
@@ -27,7 +29,6 @@ const (
 // ready for use, and it is safe for concurrent use.
 type Throttle struct {
 	shards   sync.Map     // sharding.Shard → *shardLoad
-	writes   atomic.Int64 // open writes, to any shards
 	backlogs atomic.Int64 // flows that have a backlog
 }
 
@@ -43,7 +44,23 @@ type shardLoad struct {
 type flow struct {
 	open  list.List // of *Ticket, oldest first
 	bytes int64     // of the open tickets
-	limit int64     // the value of Throttle.writes from which a delayed backlog admits no more
+
+	writes int64     // unfinished writes with a ticket here, even a closed one: their callers will return
+	limit  int64     // the number of writes at which a delayed backlog admits no more
+	peak   int64     // the highest limit that the current period has needed
+	began  time.Time // of the current period
+}
+
+// trackPeak raises the limit to fit the unfinished writes, and lets old peaks expire.
+func (f *flow) trackPeak(now time.Time) {
+	switch age := now.Sub(f.began); {
+	case age >= 2*peakPeriod:
+		f.limit, f.peak, f.began = 0, 0, now
+	case age >= peakPeriod:
+		f.limit, f.peak, f.began = min(f.limit, f.peak), 0, f.began.Add(peakPeriod)
+	}
+	needed := f.writes + f.writes/headroomShare
+	f.limit, f.peak = max(f.limit, needed), max(f.peak, needed)
 }
 
 func (f *flow) hasBacklog() bool { return f.open.Len() > backlogWrites && f.bytes > backlogBytes }
@@ -68,14 +85,17 @@ func (t *Throttle) lock(shard sharding.Shard) *shardLoad {
 func (t *Throttle) Active() bool { return t.backlogs.Load() > 0 }
 
 // Admits reports whether a new write may be sent to a shard. Writes that have begun don't ask.
-func (t *Throttle) Admits(shard sharding.Shard, class Class) bool {
+// Only a write's first attempt lowers the limit.
+func (t *Throttle) Admits(shard sharding.Shard, class Class, first bool) bool {
 	s := t.lock(shard)
 	defer s.mu.Unlock()
 	f := &s.flows[class]
-	if !f.delayed(time.Now()) || t.writes.Load() < f.limit {
+	if !f.delayed(time.Now()) || f.writes < f.limit {
 		return true
 	}
-	f.limit-- // the load grows regardless of the answers, so let the backlog drain
+	if first { // the load grows regardless of the answers, so let the backlog drain
+		f.limit = max(f.limit-1, backlogWrites)
+	}
 	return false
 }
 
@@ -91,26 +111,29 @@ type Ticket struct {
 
 // Begin opens the tickets of a write. End must follow.
 func (t *Throttle) Begin(tickets []Ticket) {
-	writes := t.writes.Add(1)
 	for i := range tickets {
-		t.open(&tickets[i], writes)
+		t.open(&tickets[i])
 	}
 }
 
 // End ends a write, and closes its remaining tickets.
 func (t *Throttle) End(tickets []Ticket) {
-	t.writes.Add(-1)
 	for i := range tickets {
-		t.Close(&tickets[i])
+		k := &tickets[i]
+		t.Close(k)
+		s := t.lock(k.Shard)
+		s.flows[k.Class].writes--
+		s.mu.Unlock()
 	}
 }
 
-func (t *Throttle) open(k *Ticket, writes int64) {
+func (t *Throttle) open(k *Ticket) {
 	s := t.lock(k.Shard)
 	defer s.mu.Unlock()
 	f := &s.flows[k.Class]
+	f.writes++
 	if !f.delayed(k.Began) {
-		f.limit = max(f.limit, writes+writes/headroomShare)
+		f.trackPeak(k.Began)
 	}
 	had := f.hasBacklog()
 	k.element = f.open.PushBack(k)
