@@ -163,3 +163,21 @@ func TestItemsAtTheLimitOfAnAnswer(t *testing.T) {
 		t.Errorf("41 bytes: got %v, want %v", err, kv.ErrTooLarge)
 	}
 }
+
+func TestTheLargestAnswerOfItemsFitsANodesMemory(t *testing.T) {
+	t.Parallel()
+	const answerBytes = 2 << 20
+	c := newCluster(t, 1, func(_ int, cfg *Config) {
+		cfg.RequestBytes, cfg.Limits.AnswerBytes = MinRequestBytes, answerBytes
+	})
+	c.startAll()
+	cfg := c.ClientConfig()
+	cfg.Through = true
+	b := bucket(t, c.Client(cfg), "files")
+	testkit.Must(t, b.Set(t.Context(), "a", make([]byte, answerBytes/4)))
+	items, err := b.Items(t.Context(), []string{"a", "a", "a", "a"})
+	testkit.Must(t, err)
+	if got := len(items[3].Value); got != answerBytes/4 {
+		t.Errorf("got a value of %d bytes, want %d", got, answerBytes/4)
+	}
+}

@@ -36,6 +36,10 @@ func (c *Coordinator) ServeBatchAt(ctx context.Context, reads *Reader, request [
 	return append(wire.AppendFailure(make([]byte, 0, len(items)+16), err), items...), nil
 }
 
+// collectedBytes returns the memory to reserve for a value: once as received, and once in the answer.
+// Like Limits.AnswerBytes, it ignores an item's TTL, or the largest allowed answer would never fit.
+func collectedBytes(op wire.Op, value []byte) int64 { return 2 * int64(op.ValueBytes(value)) }
+
 // serveGet reads keys and encodes the values found.
 func (s *Reader) serveGet(ctx context.Context, r *wire.BatchRequest) ([]byte, error) {
 	if err := s.c.cfg.Limits.CheckKeys(r.Keys); err != nil {
@@ -52,7 +56,7 @@ func (s *Reader) serveGet(ctx context.Context, r *wire.BatchRequest) ([]byte, er
 	fits := true
 	defer func() { s.c.cfg.Release(held) }()
 	err := s.get(ctx, r.Op, r.Bucket, r.Keys, func(i int, value []byte, version uint64) {
-		need := 2 * int64(len(value)) // once as received, once in the answer
+		need := collectedBytes(r.Op, value)
 		fits = fits && s.c.cfg.Reserve(held, need)
 		if !fits {
 			return

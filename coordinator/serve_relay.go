@@ -82,7 +82,7 @@ func (c *Coordinator) relayReads(ctx context.Context, q *wire.Request, w *wire.A
 	reads.once, reads.onePage = true, true
 	outOfMemory := false
 	err := reads.get(ctx, q.Op, q.Bucket, keys, func(i int, value []byte, version uint64) {
-		need := 2 * int64(len(value)) // once as received, once in the answer
+		need := collectedBytes(q.Op, value)
 		outOfMemory = outOfMemory || !c.cfg.Reserve(held, need)
 		if !outOfMemory {
 			held += need
