@@ -80,7 +80,7 @@ func (c Config) withDefaults() (Config, error) {
 // TaskNames are the names of all tasks.
 var TaskNames = []string{
 	"registers", "adds", "counters", "sessions", "listing", "large", "expiry", "watching", redisTask, pipelinesTask,
-	"ordered", "reindexing", limitsTask, backupTask, "writer", "retries", httpTask, importTask,
+	"ordered", "reindexing", limitsTask, backupTask, "writer", "retries", httpTask, importTask, "freshness",
 }
 
 // needsNewest reports whether a task uses features that clusters with older formats lack.

@@ -62,6 +62,8 @@ func (r *run) addTask(ctx context.Context, name string) error {
 		r.tasks[name] = &workload.Adds{Access: access, Callers: 4, Sharing: 12, Pace: 100 * time.Millisecond}
 	case "counters":
 		r.tasks[name] = &workload.Counters{Access: access, Callers: 4, Pace: 20 * time.Millisecond}
+	case "freshness":
+		r.tasks[name] = &workload.Freshness{Access: access}
 	case "sessions":
 		r.tasks[name] = &workload.Sessions{Access: access, Callers: 4}
 	case "listing":

@@ -28,6 +28,7 @@ const (
 	Halves    = "partition: halves"
 	Isolate   = "partition: a leader alone"
 	Refused   = "partition: a leader refused"
+	Delayed   = "partition: a leader refused while replies are in flight"
 	Ring      = "partition: ring of majorities"
 	Bridge    = "partition: bridge"
 	OneWay    = "one-way cut"
@@ -128,6 +129,7 @@ func kinds() []kind {
 		{Halves, needsNet, 5, (*injection).halves},
 		{Isolate, needsNet, 7, (*injection).isolate},
 		{Refused, needsNet, 5, (*injection).refused},
+		{Delayed, needsNet, 3, (*injection).refusedWithRepliesInFlight},
 		{Ring, needsNet | needsFive, 4, (*injection).ring},
 		{Bridge, needsNet, 4, (*injection).bridge},
 		{OneWay, needsNet, 5, (*injection).oneWay},

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/vnet"
 )
@@ -94,6 +95,31 @@ func (j *injection) refused() error {
 	return j.change(func(from, to string) vnet.Link {
 		return vnet.Link{Refused: betweenNodes(from, to) && (from == name || to == name)}
 	})
+}
+
+// refusedWithRepliesInFlight delays the packets to a leader, and then resets its connections only at
+// the other nodes. It keeps receiving replies that confirm it, while its successor accepts writes.
+func (j *injection) refusedWithRepliesInFlight() error {
+	const delay = 400 * time.Millisecond // a leader waits 500 ms for a confirmation
+	_, leader := j.leader()
+	if err := j.hold(netResource); err != nil {
+		return err
+	}
+	defer j.n.Net.Heal()
+	name := j.names(leader)[0]
+	setLinks := func(in, out vnet.Link) {
+		for _, other := range namesOf(j.n.Nodes) {
+			if other != name {
+				j.n.Net.Set(other, name, in)
+				j.n.Net.Set(name, other, out)
+			}
+		}
+	}
+	setLinks(vnet.Link{Latency: delay}, vnet.Link{})
+	j.wait(delay/40, delay/8)
+	setLinks(vnet.Link{Refused: true}, vnet.Link{Cut: true})
+	wait.For(j.ctx, 4*delay)
+	return nil
 }
 
 // ring connects each node to its two neighbours only: every node sees a majority, and no two
