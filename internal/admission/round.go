@@ -8,6 +8,10 @@ import (
 	"github.com/manykv/manykv/kv"
 )
 
+// roundsPerWindow limits the size of a large round. A round frees its cost only when it ends, so one
+// that filled the window would leave the disk idle for a whole round trip.
+const roundsPerWindow = 8
+
 // round is commands of one class that enter Raft together.
 type round struct {
 	class    Class
@@ -111,6 +115,9 @@ func (q *Queue) take() *round {
 	r.class = class
 	for p := q.next(r.began, class); ok && p != nil; p = q.next(r.began, class) {
 		q.takeStep(r, p)
+		if class == Large && r.cost >= q.scheduler.window(r.began, class, q.commit.get(r.began))/roundsPerWindow {
+			break
+		}
 	}
 	if len(r.commands) == 0 {
 		q.appending = false
