@@ -64,6 +64,7 @@ func TestSizesAndQuotas(t *testing.T) {
 	const oneField, twoFields = "*2\r\n$1\r\na\r\n$1\r\n1\r\n", "*4\r\n$1\r\na\r\n$1\r\n1\r\n$1\r\nb\r\n$1\r\n2\r\n"
 	version, err := setHash(0, twoFields)
 	testkit.Must(t, err)
+	testkit.Must(t, logs.SetMany(ctx, pairs))
 	setQuota(64 << 10)
 	awaitRefusal()
 	version, err = setHash(version, oneField)
@@ -86,7 +87,10 @@ func TestSizesAndQuotas(t *testing.T) {
 	c.Stop(max(0, slices.IndexFunc(c.Nodes, func(n *Node) bool { return n.replicas.Get(sharding.Meta).Leads() })))
 	awaitRefusal()
 	testkit.Must(t, logs.DeleteMany(ctx, keysOf(pairs[10:])))
-	testkit.Await(t, "writes resume", func() bool { return logs.SetMany(ctx, pairs) == nil })
+	// One key fills the bucket again. A batch could reach the quota halfway, and then never succeed.
+	large := kv.Pair{Key: "k010", Value: make([]byte, 90<<10-len("k010"))}
+	testkit.Await(t, "writes resume", func() bool { return logs.Set(ctx, large.Key, large.Value) == nil })
+	pairs = append(pairs[:10], large)
 	awaitRefusal()
 	setQuota(0)
 	testkit.Await(t, "writes resume without a quota", func() bool { return logs.SetMany(ctx, pairs) == nil })
