@@ -27,7 +27,7 @@ type zoneCache struct {
 // knownZones is the result of an attempt to fetch the zones.
 type knownZones struct {
 	zones sharding.Zones
-	epoch uint64 // of the map at that time; 0 if the attempt failed
+	epoch uint64 // the epoch of the map at that time; 0 if the attempt failed
 	at    time.Time
 }
 

@@ -65,7 +65,7 @@ type Queue struct {
 
 // classQueue holds a shard's proposals of one class.
 type classQueue struct {
-	waiting   list.List     // of *proposal
+	waiting   list.List     // the waiting proposals (*proposal), oldest first
 	queued    int64         // the cost that waits
 	inFlight  int64         // the cost that is in Raft
 	lastRound time.Duration // how long the last successful round took

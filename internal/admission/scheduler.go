@@ -102,7 +102,7 @@ func overlap(commit time.Duration) int { return 1 + int(commit/overlapEvery) }
 // recentMin is the minimum of the positive samples in the current period and the previous one.
 type recentMin[T ~int64] struct {
 	period            time.Duration
-	began             time.Time // of the current period
+	began             time.Time // when the current period began
 	current, previous T         // 0: no sample
 }
 

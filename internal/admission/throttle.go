@@ -42,13 +42,13 @@ type shardLoad struct {
 
 // flow is the writes of one class to one shard.
 type flow struct {
-	open  list.List // of *Ticket, oldest first
-	bytes int64     // of the open tickets
+	open  list.List // the open tickets (*Ticket), oldest first
+	bytes int64     // total size of the open tickets
 
 	writes int64     // unfinished writes with a ticket here, even a closed one: their callers will return
 	limit  int64     // the number of writes at which a delayed backlog admits no more
 	peak   int64     // the highest limit that the current period has needed
-	began  time.Time // of the current period
+	began  time.Time // when the current period began
 }
 
 // trackPeak raises the limit to fit the unfinished writes, and lets old peaks expire.

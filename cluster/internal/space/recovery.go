@@ -125,7 +125,7 @@ const (
 // Facts is what a node knows between two steps.
 type Facts struct {
 	Now      time.Time
-	Outcome  Outcome // of the last step
+	Outcome  Outcome // how the last step ended
 	Disk     coordinator.DiskState
 	Free     int64 // bytes, including the reserve
 	LogBytes int64 // the journal's live entries, which a start applies again
