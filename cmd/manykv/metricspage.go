@@ -11,7 +11,7 @@ import (
 
 const metricsIntro = `# Metrics
 
-<!-- Made by ` + "`make docs`" + `: change cluster/metrics.go or cmd/manykv/metricspage.go instead. -->
+<!-- Made by ` + "`make docs`" + `: change cluster/metrics_*.go or cmd/manykv/metricspage.go instead. -->
 
 A node serves these metrics at ` + "`/metrics`" + ` of its [` + "`http`" + ` address](observability.md), with the ` + "`go_*` and `process_*`" + ` metrics of
 Prometheus' Go client. [Alerts](observability.md#alerts) has expressions for the most important ones.
