@@ -43,6 +43,8 @@ type NodeStatus struct {
 
 	AutoSplit string `json:"auto_split,omitempty"` // the node's setting
 
+	Check CheckStatus `json:"check,omitzero"` // zero from programs that do not check their data
+
 	MemoryLimit uint64      `json:"memory_limit_bytes,omitempty"` // memory that the node may use; 0: unlimited or not reported
 	Cache       CacheStatus `json:"cache,omitzero"`               // zero from programs that do not report it
 	Disk        DiskStatus  `json:"disk,omitzero"`                // likewise
