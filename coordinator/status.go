@@ -52,6 +52,9 @@ type NodeStatus struct {
 	// BackupAge is the age in seconds of the latest restorable moment that a continuous backup has reported to this
 	// node; 0: none has.
 	BackupAge int64 `json:"backup_age_seconds,omitempty"`
+
+	// Repairs is the number of damaged replicas that have started over since the process began.
+	Repairs uint64 `json:"repairs,omitempty"`
 }
 
 // DiskStatus describes the file system of a node's data directory.
@@ -158,10 +161,20 @@ type ShardStatus struct {
 	NoSpace bool `json:"no_space,omitempty"`
 	// ManySessions means that this replica leads, and remembers too many clients to begin a split.
 	ManySessions bool `json:"many_sessions,omitempty"`
+	// Damage is set from when the replica is quarantined until it has been rebuilt.
+	Damage *Damage `json:"damage,omitempty"`
 
 	// Keys per second that this replica served in the last few seconds. Only leaders count writes.
 	Reads  uint64 `json:"reads_per_second,omitempty"`
 	Writes uint64 `json:"writes_per_second,omitempty"`
+}
+
+// Damage describes a damaged replica and its repair.
+type Damage struct {
+	Cause   string `json:"cause"`
+	Waiting string `json:"waiting,omitempty"` // what the repair waits for, if that is known
+	// Rebuilding means that the damaged data is gone, and the replica is receiving the shard again.
+	Rebuilding bool `json:"rebuilding,omitempty"`
 }
 
 // StoredUser is a user with the stored digest of its secret. Programs that use package client see
