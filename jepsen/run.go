@@ -72,6 +72,7 @@ func Run(ctx context.Context, cfg Config) (_ *report.Run, err error) {
 	}
 	if slices.Contains(cfg.Tasks, limitsTask) {
 		cfg.DiskReserveBytes = fault.DiskReserve
+		cfg.MTU = jumboMTU
 	}
 	if slices.Contains(cfg.Tasks, backupTask) {
 		cfg.EventBytes = workload.BackupEventBytes
@@ -249,6 +250,10 @@ func (r *run) awaitExit(ctx context.Context) (err error) {
 	}
 	return err
 }
+
+// jumboMTU is the MTU of runs with calls at the limits. Each packet costs two system calls, and with small
+// packets, such a call would fill the network's queues for many seconds.
+const jumboMTU = 9000
 
 // endTime is how long tasks may take to complete their last calls once all faults are undone.
 const endTime = time.Minute

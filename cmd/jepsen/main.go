@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime"
 	"slices"
 	"syscall"
 
@@ -16,6 +17,10 @@ import (
 	"github.com/manykv/manykv/jepsen/testbed"
 	"github.com/manykv/manykv/jepsen/vnet"
 )
+
+// minThreads is the lowest GOMAXPROCS. This process is the nodes' network and disks as well as their
+// clients. With fewer threads, packets wait behind clients and behind FUSE's blocking reads.
+const minThreads = 16
 
 func main() {
 	if builds := len(os.Args) > 1 && slices.Contains([]string{"run", "nightly", "mutants", "carriers", "zones"}, os.Args[1]); builds && !vnet.Apart() {
@@ -33,6 +38,7 @@ func main() {
 			os.Exit(code)
 		}
 	}
+	runtime.GOMAXPROCS(max(runtime.GOMAXPROCS(0), minThreads))
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal ends the process immediately
 	if err := command().ExecuteContext(ctx); err != nil {

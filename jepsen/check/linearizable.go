@@ -61,7 +61,7 @@ func checkWithin(operations []Operation, each, all time.Duration) Verdict {
 	v := Verdict{Keys: len(byKey), Operations: len(operations)}
 	keys := slices.Sorted(maps.Keys(byKey))
 	results := make([]porcupine.CheckResult, len(keys))
-	wait.EachLimited(len(keys), runtime.GOMAXPROCS(0), func(i int) {
+	wait.EachLimited(len(keys), runtime.NumCPU(), func(i int) {
 		results[i] = checkKey(byKey[keys[i]], min(each, all-time.Since(began)))
 	})
 	for i, key := range keys {

@@ -57,6 +57,8 @@ type Setup struct {
 	Links vnet.Link
 	// Congestion is the TCP congestion control algorithm on that network; "": the machine's.
 	Congestion string
+	// MTU is the size of the largest packet on the network; default 1500.
+	MTU uint32
 	// Zones gives each node a zone, unless it runs a released version.
 	Zones bool
 	// Clock reports that Program was built with clocks that can be wrong (clock.go). The monotonic clock is then
@@ -121,7 +123,8 @@ func Form(ctx context.Context, s Setup) (_ *Cluster, err error) {
 		return nil, err
 	}
 	if s.Network {
-		if c.Net, err = vnet.Open(vnet.Config{Here: Clients, Nodes: names, Seed: s.Seed, Congestion: s.Congestion}); err != nil {
+		network := vnet.Config{Here: Clients, Nodes: names, Seed: s.Seed, Congestion: s.Congestion, MTU: s.MTU}
+		if c.Net, err = vnet.Open(network); err != nil {
 			return nil, err
 		}
 		c.Net.SetAll(s.Links)

@@ -15,26 +15,26 @@ import (
 const (
 	tunDevice  = "/dev/net/tun"
 	deviceName = "vnet0"
-	mtu        = 1500
+	defaultMTU = 1500
 	// queuePackets is the length of a device's queue of packets to route: several bursts
 	// of every connection.
 	queuePackets = 5000
 )
 
 // openDevice creates a TUN device in the calling thread's network namespace.
-func openDevice(addr netip.Addr) (*os.File, error) {
+func openDevice(addr netip.Addr, mtu uint32) (*os.File, error) {
 	fd, err := unix.Open(tunDevice, unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", tunDevice, err)
 	}
-	if err := configure(fd, addr); err != nil {
+	if err := configure(fd, addr, mtu); err != nil {
 		return nil, fmt.Errorf("device of %v: %w", addr, errors.Join(err, unix.Close(fd)))
 	}
 	// Not earlier: Go's poller treats a device that is not attached yet as broken.
 	return os.NewFile(uintptr(fd), tunDevice), nil
 }
 
-func configure(tun int, addr netip.Addr) error {
+func configure(tun int, addr netip.Addr, mtu uint32) error {
 	ifr, err := unix.NewIfreq(deviceName)
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ type thread struct {
 }
 
 // newThread starts a thread with a device in its namespace.
-func newThread(addr netip.Addr) (_ *thread, device *os.File, _ error) {
+func newThread(addr netip.Addr, mtu uint32) (_ *thread, device *os.File, _ error) {
 	t := &thread{calls: make(chan func()), ended: make(chan struct{})}
 	go func() {
 		defer close(t.ended)
@@ -109,7 +109,7 @@ func newThread(addr netip.Addr) (_ *thread, device *os.File, _ error) {
 			err = loopbackUp()
 		}
 		if err == nil {
-			device, err = openDevice(addr)
+			device, err = openDevice(addr, mtu)
 		}
 		return err
 	})

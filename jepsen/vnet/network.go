@@ -4,6 +4,7 @@ package vnet
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -24,6 +25,8 @@ type Config struct {
 	// Congestion is the TCP congestion control algorithm of all endpoints, such as "cubic"; "":
 	// the machine's.
 	Congestion string
+	// MTU is the size of the largest packet; default 1500.
+	MTU uint32
 }
 
 const (
@@ -68,15 +71,16 @@ func Open(cfg Config) (_ *Network, err error) {
 			err = fmt.Errorf("vnet: %w", errors.Join(err, n.Close()))
 		}
 	}()
+	mtu := cmp.Or(cfg.MTU, defaultMTU)
 	for i, name := range names {
 		if name == "" || n.byName[name] != nil {
 			return nil, fmt.Errorf("the name %q is empty, or is used twice", name)
 		}
 		e := &end{at: i}
 		if i == 0 {
-			e.device, err = openDevice(addrOf(i))
+			e.device, err = openDevice(addrOf(i), mtu)
 		} else {
-			e.thread, e.device, err = newThread(addrOf(i))
+			e.thread, e.device, err = newThread(addrOf(i), mtu)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)

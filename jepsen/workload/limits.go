@@ -19,8 +19,8 @@ import (
 // undo a later one. Each step reads back all keys that it wrote, whatever the outcome.
 
 const (
-	// limitsPace is the pause between two steps. A step moves up to 128 MiB on every node, and the other tasks need
-	// the processors too.
+	// limitsPace is the shortest pause between two steps. A step moves up to 128 MiB on every node, and the other
+	// tasks need the processors too, so the pause after a longer step lasts as long as that step.
 	limitsPace = 6 * time.Second
 	// limitsCall is the timeout of a call of that size. A read returns up to 64 MiB, and starts over after a timeout.
 	// With five nodes on two slow cores, the busy test network carries only about 3 MB/s.
@@ -52,10 +52,14 @@ func (s *Sessions) runAtLimits(ctx, running context.Context) error {
 		next := 0
 		return c.repeat(ctx, running, limitsPace, func() error {
 			s.turn.Lock()
-			defer s.turn.Unlock()
-			step := steps[next%len(steps)]
+			began := time.Now()
+			err := steps[next%len(steps)](ctx, c)
+			s.turn.Unlock()
 			next++
-			return step(ctx, c)
+			if err == nil {
+				wait.For(running, time.Since(began)-limitsPace)
+			}
+			return err
 		})
 	})
 }
