@@ -37,7 +37,7 @@ test-slow: ## run the slow scenarios: the tests that call testkit.Slow (minutes)
 # Where goroutines share the most data. Slow tests in these packages opt out with testkit.SkipIfShort, and fuzz
 # targets don't run. Most tests of ./cluster are slow, so it has a list of those that run.
 RACE         := ./client ./cluster/internal/... ./coordinator/... ./fsm/... ./gateway/admission ./gateway/http ./gateway/redis \
-	./internal/group ./internal/memory ./cmd/internal/server ./cmd/internal/status ./cmd/internal/terminal ./raftlog ./transport ./transport/raftnet
+	./internal/admission ./internal/group ./internal/memory ./cmd/internal/server ./cmd/internal/status ./cmd/internal/terminal ./raftlog ./transport ./transport/raftnet
 RACE_CLUSTER := StaleReads|Change|Follow|Watch|ThreeNodes|LeadershipMoves|NodeIsReplaced|BucketIsDeleted|MetricsCountWhatCallersDid|Scans
 
 .PHONY: test-race
