@@ -97,6 +97,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	}
 	c.coord, err = coordinator.New(coordinator.Config{
 		Call: c.call, FetchMap: c.refreshMap, Nearby: true, Zone: cmp.Or(cfg.Zone, os.Getenv("MANYKV_ZONE")), Limits: cfg.Limits, Tracer: cfg.Tracer,
+		AskHealth: c.askHealth,
 	})
 	if err != nil {
 		return nil, errors.Join(err, c.trans.Close())

@@ -69,6 +69,22 @@ func (c *Client) ReplaceNode(ctx context.Context, name, addr string) error {
 	return c.coord.ReplaceNode(ctx, sharding.NodeID(name), addr)
 }
 
+// DrainNode makes a node hand over its leaderships, and makes clients avoid it, until UndrainNode is
+// called. The node keeps its replicas and votes. Leaders move after DrainNode returns; Status shows
+// them. DrainNode returns kv.ErrInvalid if too few healthy nodes would remain. It is safe to repeat.
+func (c *Client) DrainNode(ctx context.Context, name string) error {
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
+	return c.coord.SetDrained(ctx, sharding.NodeID(name), true)
+}
+
+// UndrainNode undoes DrainNode. It also succeeds if the node is not drained.
+func (c *Client) UndrainNode(ctx context.Context, name string) error {
+	ctx, cancel := c.deadline(ctx)
+	defer cancel()
+	return c.coord.SetDrained(ctx, sharding.NodeID(name), false)
+}
+
 // SplitShard splits a shard in halves, while it serves. It returns the number of the new shard, which
 // appears in Nodes a moment later. Errors are as for AddNode.
 func (c *Client) SplitShard(ctx context.Context, shard sharding.Shard) (child sharding.Shard, err error) {

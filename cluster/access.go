@@ -22,7 +22,7 @@ func (n *Node) serveClient(ctx context.Context, from certs.Identity, method byte
 	switch {
 	case method >= peer.MethodHello:
 		return nil, &transport.RemoteError{Code: transport.CodeDenied, Message: "only nodes may call this"}
-	case method == wire.MethodMap, method == wire.MethodStatus, method >= wire.MethodCount:
+	case method == wire.MethodMap, method == wire.MethodStatus, method == wire.MethodHealth, method >= wire.MethodCount:
 		return n.serve(ctx, from, method, request) // serve rejects methods that don't exist
 	}
 	account, err := n.access.Admit(ctx, from.Name, method, request)

@@ -73,6 +73,12 @@ type Config struct {
 	// there are fewer than sharding.ShardsPerNode for each node, or if they exceed sharding.SplitBytes
 	// and there are fewer than sharding.MaxShardsPerNode.
 	AutoSplit string
+	// HealAfter is how long a node may be down before its replicas are rebuilt on other nodes. The
+	// value on the meta group's leader applies. 0: 30 minutes; negative: never; minimum: 1 s.
+	HealAfter time.Duration
+	// KeepSlowNodes lets nodes keep their leaderships and clients even if they are much slower than
+	// their peers. The value on the meta group's leader applies.
+	KeepSlowNodes bool
 	// Shards is the number of shards with which a new cluster begins. 0: sharding.ShardsPerNode for
 	// each node.
 	Shards int
@@ -147,6 +153,8 @@ const (
 	// DefaultSlowCall is far longer than any call in a healthy cluster, and shorter than an
 	// election.
 	DefaultSlowCall = time.Second
+	// DefaultHealAfter is longer than it takes to reboot a machine or to move its volume.
+	DefaultHealAfter = 30 * time.Minute
 	// These sizes of caches and buffers apply if Config.Memory is 0. They suit a node with 512 MiB.
 	DefaultCacheBytes       = fsm.DefaultCacheBytes
 	DefaultValueCacheBytes  = fsm.DefaultValueCacheBytes
@@ -166,6 +174,7 @@ func (c Config) withDefaults() (Config, error) {
 	c.LogStore = cmp.Or(c.LogStore, "wal")
 	c.JournalBytes = cmp.Or(c.JournalBytes, DefaultJournalBytes)
 	c.SlowCall = cmp.Or(c.SlowCall, DefaultSlowCall)
+	c.HealAfter = cmp.Or(c.HealAfter, DefaultHealAfter)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Limits = c.Limits.WithDefaults()
 	err := errors.Join(c.Limits.Validate(), c.readAddrs(), c.validate())
@@ -262,6 +271,9 @@ func (c Config) validate() error {
 	}
 	if c.AutoSplit != "" && c.AutoSplit != "on" && c.AutoSplit != coordinator.AutoSplitOff {
 		return &ConfigError{"AutoSplit", fmt.Sprintf("%q, want on or off", c.AutoSplit)}
+	}
+	if c.HealAfter > 0 && c.HealAfter < time.Second {
+		return &ConfigError{"HealAfter", fmt.Sprintf("%v, want at least 1s", c.HealAfter)}
 	}
 	if c.LogStore != "wal" && c.LogStore != "boltdb" {
 		return &ConfigError{"LogStore", fmt.Sprintf("%q, want wal or boltdb", c.LogStore)}

@@ -103,6 +103,7 @@ func (n *Node) receivesMaps() bool {
 // openMeta loads the stored map, and opens the meta group's replica if this node has one.
 func (n *Node) openMeta(first *sharding.Map) error {
 	n.peers.UseMap(n.catalog.Map())
+	n.coord.UseHealth(n.catalog.Health())
 	if n.peers.Map() == nil {
 		n.peers.Behind.Raise()
 	}
@@ -112,6 +113,7 @@ func (n *Node) openMeta(first *sharding.Map) error {
 // metaApplied handles a change of the catalogue.
 func (n *Node) metaApplied() {
 	n.peers.UseMap(n.catalog.Map())
+	n.coord.UseHealth(n.catalog.Health())
 	n.access.Use(n.catalog.Users())
 	n.controller.Applied()
 }

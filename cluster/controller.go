@@ -33,6 +33,8 @@ func (n *Node) newController() *controller.Controller {
 		Exhausted:    n.disks.Exhausted,
 		AutoSplit:    n.cfg.AutoSplit != coordinator.AutoSplitOff,
 
+		HealAfter: max(n.cfg.HealAfter, 0), KeepSlowNodes: n.cfg.KeepSlowNodes,
+
 		Dir: n.dir, AllowedVersion: cmp.Or(n.cfg.ClusterVersion, kv.NewestVersion),
 		Upgrading:    func(before, after int) { n.access.Upgrading(before, after) },
 		RequirePeers: func(version int) error { return n.trans.RequirePeers(version) },

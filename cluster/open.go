@@ -121,6 +121,7 @@ func (n *Node) build() (err error) {
 		FetchMap: func(ctx context.Context, epoch uint64) (*sharding.Map, error) { return n.peers.FetchMap(ctx, epoch) },
 		Limits:   n.cfg.Limits, CheckFormat: checkFormat, Applied: n.applied,
 		Reserve: n.reserveCollected, Release: n.collected.Give, Copies: &memory.Budget{MaxBytes: n.cfg.RequestBytes}, Tracer: n.cfg.Tracer,
+		AskHealth: func(ctx context.Context, request []byte) ([]byte, error) { return n.peers.AskHealth(ctx, request) },
 	})
 	if err != nil {
 		return err

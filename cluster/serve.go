@@ -85,6 +85,8 @@ func (n *Node) serve(ctx context.Context, from certs.Identity, method byte, requ
 	switch method {
 	case wire.MethodMap:
 		return n.peers.ServeMap(ctx, request)
+	case wire.MethodHealth:
+		return n.peers.ServeHealth(request)
 	case wire.MethodParts, wire.MethodBatch, wire.MethodRead, wire.MethodList:
 		ctx, done := peer.WithReplyMargin(ctx)
 		defer done()

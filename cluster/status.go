@@ -56,6 +56,8 @@ func (n *Node) briefStatus() coordinator.NodeStatus {
 	if n.replicas.Get(sharding.Meta) != nil {
 		s.Zones = n.catalog.Zones()
 	}
+	s.Health = n.peers.Health()
+	s.HealAfter, s.KeepSlowNodes = int64(max(n.cfg.HealAfter, 0).Seconds()), n.cfg.KeepSlowNodes
 	s.Disk = n.disk.Status()
 	s.BackupAge = int64(n.controller.BackupAge().Seconds())
 	s.Certificate, s.CA = n.trans.Certificate()

@@ -269,7 +269,7 @@ func TestEveryMethodIsChecked(t *testing.T) {
 	requests[wire.MethodRead] = wire.AppendRead(kv.Stale, wire.MethodParts, requests[wire.MethodParts])
 	requests[wire.MethodList] = (&wire.FilteredRequest{Method: wire.MethodBatch, Inner: requests[wire.MethodBatch]}).Append(nil)
 	for method := byte(1); method < wire.MethodCount; method++ {
-		if method == wire.MethodMap || method == wire.MethodStatus {
+		if method == wire.MethodMap || method == wire.MethodStatus || method == wire.MethodHealth {
 			continue
 		}
 		answer, err := n.handle(t.Context(), eve, method, requests[method])

@@ -13,6 +13,7 @@ import (
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/admission"
 	"github.com/manykv/manykv/internal/group"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/memory"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -35,6 +36,8 @@ type Config struct {
 	Call func(ctx context.Context, node sharding.NodeID, method byte, request []byte) ([]byte, error)
 	// FetchMap returns a map newer than epoch, or nil if there is none.
 	FetchMap func(ctx context.Context, epoch uint64) (*sharding.Map, error)
+	// AskHealth sends a request of wire.MethodHealth to some node. It may be nil.
+	AskHealth func(ctx context.Context, request []byte) ([]byte, error)
 	// CheckFormat returns an error unless the cluster is known to have a format version. It may be nil.
 	CheckFormat func(version int) error
 	// Applied returns the index up to which this node's replica of a shard has applied its log, or 0. It may be nil.
@@ -85,6 +88,8 @@ type routing interface {
 	UseChild(m *sharding.Map, splitIndex uint64)
 	Refresh(ctx context.Context)
 	RefreshSoon()
+	Health() health.View
+	UseHealth(v health.View)
 	FetchZones(ctx context.Context)
 	Leader(s sharding.Shard) sharding.NodeID
 	AskLeader(ctx context.Context, shard sharding.Shard, ask route.AskFunc) error
@@ -103,7 +108,7 @@ func New(cfg Config) (*Coordinator, error) {
 	cfg.AttemptTimeout = cmp.Or(cfg.AttemptTimeout, 2*time.Second)
 	router := &route.Router{Config: route.Config{
 		Self: cfg.Self, Zone: cfg.Zone, Serve: cfg.Serve, Call: cfg.Call, FetchMap: cfg.FetchMap,
-		AttemptTimeout: cfg.AttemptTimeout,
+		AskHealth: cfg.AskHealth, AttemptTimeout: cfg.AttemptTimeout,
 	}}
 	c := &Coordinator{routing: router, administration: admin.New(router), watches: watch.New(router, cfg.Limits), cfg: cfg, router: router}
 	c.Reader = c.Reading(kv.Linearizable, nil)

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"fmt"
 
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport"
@@ -44,6 +45,10 @@ type NodeStatus struct {
 	AutoSplit string `json:"auto_split,omitempty"` // the node's setting
 
 	Check CheckStatus `json:"check,omitzero"` // zero from programs that do not check their data
+
+	Health        health.View `json:"health,omitzero"`              // the health of all nodes, as far as this one knows
+	HealAfter     int64       `json:"heal_after_seconds,omitempty"` // the node's setting; 0: off, or an older program
+	KeepSlowNodes bool        `json:"keep_slow_nodes,omitempty"`    // whether the node's setting avoid_slow_nodes is off
 
 	MemoryLimit uint64      `json:"memory_limit_bytes,omitempty"` // memory that the node may use; 0: unlimited or not reported
 	Cache       CacheStatus `json:"cache,omitzero"`               // zero from programs that do not report it

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/catalogue"
 	"github.com/manykv/manykv/fsm/internal/logentry"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -94,6 +95,9 @@ func (c *Catalogue) Map() *sharding.Map { return c.published.Load().Map }
 
 // Zones returns the nodes' zones. The map is immutable: a change replaces it.
 func (c *Catalogue) Zones() sharding.Zones { return c.published.Load().Zones }
+
+// Health returns the view of the nodes' health.
+func (c *Catalogue) Health() health.View { return c.published.Load().Health }
 
 // Users returns the table of users, which is empty at first.
 func (c *Catalogue) Users() *catalogue.Users { return c.published.Load().Users }

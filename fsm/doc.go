@@ -164,6 +164,7 @@
 //	quota     0 u32     · 0 u64 · 19 u8 · id u64       →  bytes u64, since format version 10
 //	result    0 u32     · 0 u64 · 20 u8 · hash         →  code u8 · value u64, since format version 12
 //	ring      0 u32     · 0 u64 · 21 u8 · position u64 →  a result's hash; without a position: the next one
+//	health    0 u32     · 0 u64 · 22 u8                →  health.View, since format version 13
 //	order     shard u32 · 0 u64 · 6 u8 · bucket u64    →  the same
 //	child     shard u32 · 0 u64 · 7 u8 · child u32     →  see Child.append
 //	session   shard u32 · 0 u64 · 8 u8 · client u64    →  see session.append

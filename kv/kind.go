@@ -90,6 +90,10 @@ const KindOnce Kind = 44
 // KindIncrementFor is KindIncrement with a TTL for a key that it creates; from version 12 on.
 const KindIncrementFor Kind = 45
 
+// KindHealth replaces the catalogue's view of the nodes' health; from version 13 on. Package
+// fsm/catalogue defines its body.
+const KindHealth Kind = 46
+
 // String returns the name by which logs and dumps refer to the kind.
 func (k Kind) String() string {
 	if name, known := kindNames[k]; known {
@@ -144,4 +148,5 @@ var kindNames = map[Kind]string{
 	KindSpill:        "spill",
 	KindOnce:         "once",
 	KindIncrementFor: "increment-for",
+	KindHealth:       "health",
 }

@@ -26,9 +26,10 @@ import (
 //	11 a client can cancel a command
 //	12 shards can spill idle sessions to disk; the catalogue recognises repeated changes of buckets;
 //	   an increment can create a key with a TTL
+//	13 the catalogue has the nodes' health
 const (
 	FirstVersion  = 1
-	NewestVersion = 12
+	NewestVersion = 13
 )
 
 const (
@@ -67,6 +68,8 @@ const (
 	OnceVersion = 12
 	// IncrementForVersion is the first version with commands of KindIncrementFor.
 	IncrementForVersion = 12
+	// HealthVersion is the first version with commands of KindHealth.
+	HealthVersion = 13
 )
 
 // ErrNewer means that a newer version of manykv wrote the data, and this version cannot continue
@@ -87,7 +90,7 @@ func CheckKnown(command []byte) error {
 	case version > CommandVersion:
 		return fmt.Errorf("%w (command format %d, this node reads up to %d)", ErrNewer, version, CommandVersion)
 	case KindSet <= kind && kind <= lastDataKind, KindInit <= kind && kind <= lastCatalogueKind,
-		KindCancel <= kind && kind <= KindIncrementFor, kind == 0:
+		KindCancel <= kind && kind <= KindHealth, kind == 0:
 		return nil
 	}
 	return fmt.Errorf("%w (unknown command kind %d)", ErrNewer, kind)

@@ -142,6 +142,16 @@ func (m *Map) Active() []NodeID {
 	return active
 }
 
+// HoldsAny reports whether a node has or is getting a replica of any shard.
+func (m *Map) HoldsAny(id NodeID) bool {
+	for s := range Shard(len(m.Groups) + 1) {
+		if g := m.Group(s); g.Holds(id) || g.Adding == id {
+			return true
+		}
+	}
+	return false
+}
+
 // Moving returns the first group whose replicas are changing, or nil.
 func (m *Map) Moving() *Group {
 	for s := range Shard(len(m.Groups) + 1) {

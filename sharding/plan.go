@@ -10,6 +10,7 @@ type plan struct {
 	m      *Map
 	zones  Zones
 	away   []NodeID // nodes that are unavailable
+	lost   []NodeID // unavailable nodes whose replicas should be rebuilt elsewhere
 	active []NodeID // nodes that are not leaving, sorted
 
 	// The maps are only looked up, never iterated.
@@ -124,18 +125,13 @@ func (m *Map) NextMoveIn(zones Zones, away []NodeID) (Move, bool) {
 // brings each shard to its number once. The third lowers the sum of the squares of the shards'
 // replicas in each zone, which the fourth does not raise, and the fourth lowers that of the nodes' replicas, or leaves it
 // unchanged so that the next move lowers it (detour).
-func (m *Map) NextMoves(zones Zones, away []NodeID) []Move {
-	p := newPlan(m, zones, away)
-	if !p.repair() && !p.spreadZones() {
-		p.balance()
-	}
-	return p.moves
-}
+func (m *Map) NextMoves(zones Zones, away []NodeID) []Move { return m.NextRepairs(zones, away, nil) }
 
-// repair plans moves of the first two kinds. It reports whether any are needed.
-func (p *plan) repair() (needed bool) {
+// repair plans the moves that the rules ask for, the most urgent rule first. It reports whether any
+// are needed.
+func (p *plan) repair(rules ...func(*Group) (Move, bool)) (needed bool) {
 	var waiting []Move // for nodes that are away
-	for _, next := range []func(*Group) (Move, bool){p.evacuate, p.leave, p.resize} {
+	for _, next := range rules {
 		var postponed []Move
 		for s := range Shard(len(p.m.Groups) + 1) {
 			g := p.m.Group(s)
@@ -166,7 +162,7 @@ func (p *plan) repair() (needed bool) {
 // wanted returns how many replicas a group should have.
 func (p *plan) wanted(g *Group) int {
 	if g.Shard == Meta {
-		return metaVoters(len(p.active))
+		return p.wantedMeta()
 	}
 	return min(p.m.Replicas, len(p.active))
 }
@@ -264,8 +260,11 @@ func (p *plan) receiver(g *Group, heir NodeID) (best NodeID) {
 }
 
 // surplusReplica chooses the node that loses a replica of a group with too many: a node that is away,
-// otherwise the last one in the most crowded place. It never chooses the first node, which leads.
+// otherwise the last one in the most crowded place. It spares the first node, which leads, unless that is lost.
 func (p *plan) surplusReplica(g *Group) NodeID {
+	if i := slices.IndexFunc(g.Replicas, p.isLost); i >= 0 {
+		return g.Replicas[i]
+	}
 	perPlace := p.countPlaces(g)
 	others := slices.Clone(g.Replicas[1:])
 	slices.Reverse(others) // ties go to the first

@@ -44,6 +44,8 @@ manykv context current`,
 
 	"node add":     `manykv node add 10.0.0.4:7400`,
 	"node list":    `manykv node list`,
+	"node drain":   `manykv node drain n2 --within 1m`,
+	"node undrain": `manykv node undrain n2`,
 	"node remove":  `manykv node remove n4 --within 10m`,
 	"node replace": `manykv node replace n3 10.0.0.4:7400`,
 

@@ -18,8 +18,9 @@ import (
 )
 
 func nodeCommand(t *cli) *cobra.Command {
-	return parentCommand("node", "List, add, remove and replace nodes",
-		nodeAddCommand(t), nodeListCommand(t), nodeRemoveCommand(t), nodeReplaceCommand(t))
+	return parentCommand("node", "List, add, drain, remove and replace nodes",
+		nodeAddCommand(t), nodeListCommand(t), nodeRemoveCommand(t), nodeReplaceCommand(t),
+		nodeDrainCommand(t), nodeUndrainCommand(t))
 }
 
 // waitsHelp ends the help of commands that change the membership.

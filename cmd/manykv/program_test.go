@@ -109,7 +109,7 @@ func TestWrongUseExitsWith2AndAHelpfulLine(t *testing.T) {
 		{"bucket delete files", "Without a terminal to confirm on, --yes is required"},
 		{"status --watch=0s", "--watch 0s, want more than 0"},
 		{"status --watch --wait 1s", "--watch and --wait cannot be combined"},
-		{"node", "manykv node needs a command: add, list, remove, replace"},
+		{"node", "manykv node needs a command: add, drain, list, remove, replace, undrain"},
 		{"node add", "ADDR is missing"},
 		{"node add here", `ADDR "here", want host:port`},
 		{"node add n1:7400 --within -1s", "--within -1s, want 0 or more"},

@@ -48,7 +48,8 @@ func askMeta[A interface{ GetVerdict() wire.Verdict }](
 		if err == nil {
 			a, err = decode(b)
 		}
-		if method == wire.MethodBuckets && route.CannotRead(err) { // an older node lacks the operation, and did nothing
+		// An older node may lack the operation, and then did nothing.
+		if (method == wire.MethodBuckets || method == wire.MethodNodes) && route.CannotRead(err) {
 			return wire.StatusServed, "", fmt.Errorf("%w: node %s: %w", kv.ErrInvalid, node, err)
 		}
 		if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/manykv/manykv/coordinator/route"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -28,8 +29,21 @@ func (c *Admin) ReplaceNode(ctx context.Context, node sharding.NodeID, addr stri
 	return c.changeNodes(ctx, wire.NodeRequest{Op: wire.NodeReplace, Node: node, Addr: addr})
 }
 
+// SetDrained drains a node, or undoes that. Errors are as for AddNode.
+func (c *Admin) SetDrained(ctx context.Context, node sharding.NodeID, drained bool) error {
+	r := wire.NodeRequest{Op: wire.NodeUndrain, Node: node}
+	if drained {
+		r.Op = wire.NodeDrain
+	}
+	err := c.changeNodes(ctx, r)
+	if route.CannotRead(err) { // an older node lacks the operation, and did nothing
+		return fmt.Errorf("%w: drained nodes need format version %d: update all nodes", kv.ErrInvalid, kv.HealthVersion)
+	}
+	return err
+}
+
 func (c *Admin) changeNodes(ctx context.Context, r wire.NodeRequest) error {
-	if len(r.Addr) > wire.MaxAddr || r.Addr == "" && r.Op != wire.NodeRemove {
+	if len(r.Addr) > wire.MaxAddr || r.Addr == "" && (r.Op == wire.NodeAdd || r.Op == wire.NodeReplace) {
 		return fmt.Errorf("%w: an address of %d bytes, want 1 to %d", kv.ErrInvalid, len(r.Addr), wire.MaxAddr)
 	}
 	_, err := askMeta(ctx, c, wire.MethodNodes, r.Append(nil), kv.ErrUnknown, true, wire.DecodeNodeAnswer)

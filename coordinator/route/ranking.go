@@ -76,11 +76,11 @@ const (
 	AllReplicas                  // for stale reads, which must work without a leader
 )
 
-// health is what a node's last answers say about it. Lower is better.
-type health uint8
+// standing is what a node's last answers say about it. Lower is better.
+type standing uint8
 
 const (
-	healthy health = iota
+	healthy standing = iota
 	lagging
 	refusing
 	unreachable
@@ -88,7 +88,7 @@ const (
 
 // demotion records a bad answer. It is immutable.
 type demotion struct {
-	health health
+	health standing
 	since  time.Time
 	until  time.Time // when it ends or, for an unreachable node, when the next probe is due
 }
@@ -222,7 +222,7 @@ func (k *Ranking) rank(s sharding.Shard, node sharding.NodeID) (rank, bool) {
 
 // health returns a node's health and, unless it is healthy, when it failed, in Unix nanoseconds.
 // It ends a demotion that has expired, and starts a probe that is due.
-func (k *Ranking) health(node sharding.NodeID, record nodeRecord) (state health, since int64) {
+func (k *Ranking) health(node sharding.NodeID, record nodeRecord) (state standing, since int64) {
 	d := record.demotion.Load()
 	switch {
 	case d == nil, d.health == lagging && k.scope == AllReplicas:
@@ -274,7 +274,7 @@ func (k *Ranking) Report(node sharding.NodeID, a *wire.Answer, err error, took t
 }
 
 // classify returns what an answer says about its node; healthy if it says nothing against it.
-func (k *Ranking) classify(node sharding.NodeID, a *wire.Answer, err error, took time.Duration) health {
+func (k *Ranking) classify(node sharding.NodeID, a *wire.Answer, err error, took time.Duration) standing {
 	self := node == k.router.Self
 	average := time.Duration(k.router.latency.Load())
 	slow := average > 0 && took > max(minSlowAnswer, slowFactor*average)

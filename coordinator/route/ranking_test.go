@@ -155,7 +155,7 @@ func TestRankingsDoNotAllocate(t *testing.T) {
 }
 
 func TestANodeThatAnswersWithAnErrorIsReachable(t *testing.T) {
-	for code, want := range map[transport.Code]health{
+	for code, want := range map[transport.Code]standing{
 		transport.CodeDenied: healthy, transport.CodeMalformed: lagging, transport.CodeRefused: refusing,
 	} {
 		synctest.Test(t, func(t *testing.T) {

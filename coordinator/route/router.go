@@ -22,6 +22,7 @@ type Config struct {
 	Serve          func(ctx context.Context, method byte, request []byte) ([]byte, error)
 	Call           CallFunc
 	FetchMap       func(ctx context.Context, epoch uint64) (*sharding.Map, error)
+	AskHealth      func(ctx context.Context, request []byte) ([]byte, error)
 	AttemptTimeout time.Duration
 }
 
@@ -31,6 +32,7 @@ type Router struct {
 	current   atomic.Pointer[Table]
 	refresher refresher
 	zones     zoneCache
+	health    healthCache
 	latency   atomic.Int64 // moving average of the duration of reads from HealthyReplicas
 }
 

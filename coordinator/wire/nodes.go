@@ -15,6 +15,8 @@ const (
 	NodeAdd     NodeOp = 1 // add the node that answers at Addr
 	NodeRemove  NodeOp = 2 // remove Node, after its replicas have moved to others
 	NodeReplace NodeOp = 3 // let the node that answers at Addr take the place of Node
+	NodeDrain   NodeOp = 4 // move leaders and clients away from Node; since format version 13
+	NodeUndrain NodeOp = 5 // undo NodeDrain
 )
 
 // A NodeRequest goes to the leader of the meta group:
@@ -22,7 +24,7 @@ const (
 //	version u8 · op u8 · node string · addr string · heir string
 type NodeRequest struct {
 	Op   NodeOp
-	Node sharding.NodeID // the node to remove or replace
+	Node sharding.NodeID // the node to remove, replace, drain or undrain
 	Addr string          // add and replace: the new node's "host:port"
 	Heir sharding.NodeID // remove: preferred new node for its replicas; empty: any node
 }
@@ -34,7 +36,7 @@ const MaxAddr = 255 + 6
 func DecodeNodeRequest(b []byte) (NodeRequest, error) {
 	d := NewDecoder(b)
 	r := NodeRequest{Op: NodeOp(d.U8()), Node: sharding.NodeID(d.String()), Addr: d.String(), Heir: sharding.NodeID(d.String())}
-	if r.Op < NodeAdd || r.Op > NodeReplace {
+	if r.Op < NodeAdd || r.Op > NodeUndrain {
 		d.Fail("node operation %d", r.Op)
 	}
 	if len(r.Addr) > MaxAddr {

@@ -1,4 +1,4 @@
-// Package catalogue defines the state of shard 0, the meta group: the cluster's map, the zones of its nodes, its
+// Package catalogue defines the state of shard 0, the meta group: the cluster's map, its nodes' zones and health, its
 // format version, its buckets, its users and the ids of its clients. It has the commands that change this state
 // and the rows that store it.
 //
@@ -20,6 +20,7 @@
 //	nodes.go        nodes and moves
 //	split.go        splits
 //	zones.go        the nodes' zones
+//	health.go       the nodes' health
 //	version.go      the format version
 //	buckets.go      creating and deleting buckets; bucketnames.go has their names by id
 //	order.go        which buckets are ordered
@@ -31,7 +32,7 @@
 //
 // A new command for the catalogue touches three files:
 //
-//  1. kv/kind.go gets its kind and its name. Use a number after KindOnce, and add it to CheckKnown.
+//  1. kv/kind.go gets its kind and its name. Use a number after KindHealth, and add it to CheckKnown.
 //  2. The file of its subject, from the list above, gets the functions that encode and apply it.
 //  3. state.go gets a case in State.Apply. A command that only changes the map goes into mapChanges in nodes.go instead.
 //

@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/fsm/internal/logentry"
 	"github.com/manykv/manykv/fsm/internal/pebblerow"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -28,6 +29,7 @@ const (
 	tagQuota      byte = 19
 	tagResult     byte = 20
 	tagResultRing byte = 21
+	tagHealth     byte = 22
 )
 
 // metaKey returns the disk key of a row of the catalogue.
@@ -47,6 +49,7 @@ func walkRows(from pebble.Reader, tag byte, visit func(name string, value []byte
 type State struct {
 	Map     *sharding.Map // nil until the cluster is founded
 	Zones   sharding.Zones
+	Health  health.View
 	Users   *Users
 	Version int // the cluster's format version
 
@@ -75,6 +78,9 @@ func Load(from pebble.Reader) (s State, err error) {
 		return State{}, err
 	}
 	if s.Zones, err = readZones(from); err != nil {
+		return State{}, err
+	}
+	if s.Health, err = readHealth(from); err != nil {
 		return State{}, err
 	}
 	if s.Users, err = readUsers(from); err != nil {
@@ -111,6 +117,8 @@ func (s *State) Apply(b *pebble.Batch, index uint64, kind kv.Kind, body *kv.Deco
 		return s.raiseVersion(b, body)
 	case kv.KindNodeZone:
 		return s.nodeZone(b, body)
+	case kv.KindHealth:
+		return s.changeHealth(b, body)
 	case kv.KindReserve:
 		return s.reserve(b, body)
 	case kv.KindPublish:
@@ -151,7 +159,7 @@ func (s *State) foundCluster(b *pebble.Batch, body *kv.Decoder) (Result, error) 
 	return Result{}, s.setMap(b, m)
 }
 
-// setMap stores the next map, and removes the zones of nodes that are no longer in it.
+// setMap stores the next map, and removes the zones and health of nodes that are no longer in it.
 func (s *State) setMap(b *pebble.Batch, m *sharding.Map) error {
 	s.Map = m
 	for id := range s.Zones {
@@ -159,6 +167,11 @@ func (s *State) setMap(b *pebble.Batch, m *sharding.Map) error {
 			if err := s.setZone(b, id, ""); err != nil {
 				return err
 			}
+		}
+	}
+	if v := s.Health.Within(m); len(v.Nodes) < len(s.Health.Nodes) {
+		if err := s.setHealth(b, v, s.index); err != nil {
+			return err
 		}
 	}
 	return b.Set(metaKey(tagMap, ""), m.Append(nil), nil)
@@ -182,7 +195,11 @@ func (s *State) newClient(body *kv.Decoder) Result {
 // New buckets get ids above lastBucket. The map's epoch is the index from which the logs continue. found has
 // names, by id, for buckets that the catalogue does not know.
 func (s *State) Refound(b *pebble.Batch, m *sharding.Map, lastBucket uint64, found map[uint64]string) error {
+	hadHealth := s.Health.Version > 0
 	err := errors.Join(s.setMap(b, m), renewOrders(b, m.Epoch))
+	if hadHealth { // the new nodes are healthy, even if they have old names
+		err = errors.Join(err, s.setHealth(b, health.View{}, m.Epoch))
+	}
 	for id, name := range found {
 		id8 := binary.BigEndian.AppendUint64(nil, id)
 		err = errors.Join(err, s.nameBucket(b, id, name), b.Set(metaKey(tagBucket, name), id8, nil))

@@ -107,7 +107,7 @@ func allowed(setting string, to any) string {
 // Set parses the value of a setting from a flag, the environment or a string in a file. into is a
 // *string, *bool, *int, *int64, *[]string (separated by commas) or an encoding.TextUnmarshaler. If
 // the setting's name ends in _file or _dir, ~/ stands for the home directory; if it is a size (see IsSize),
-// the number may have a unit; if it begins with auto_, true and false stand for the texts on and off. Errors describe what is allowed.
+// the number may have a unit; if it is a switch, true and false stand for the texts on and off. Errors describe what is allowed.
 func Set(setting string, into any, text string) (err error) {
 	switch to := into.(type) {
 	case *string:
@@ -147,7 +147,10 @@ func Set(setting string, into any, text string) (err error) {
 	return nil
 }
 
-func isSwitch(setting string) bool { return strings.HasPrefix(setting, "auto_") }
+// isSwitch reports whether a setting of type string can be off.
+func isSwitch(setting string) bool {
+	return strings.HasPrefix(setting, "auto_") || setting == "avoid_slow_nodes" || setting == "heal_after"
+}
 
 // onOrOff normalizes the value of a switch. YAML turns an unquoted off into false.
 func onOrOff(text string) string {

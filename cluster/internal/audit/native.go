@@ -83,6 +83,10 @@ func describeNode(request []byte) (kv.Action, error) {
 	switch q.Op {
 	case wire.NodeAdd:
 		return kv.Action{Name: "node add", Object: q.Addr}, err
+	case wire.NodeDrain:
+		return kv.Action{Name: "node drain", Object: string(q.Node)}, err
+	case wire.NodeUndrain:
+		return kv.Action{Name: "node undrain", Object: string(q.Node)}, err
 	case wire.NodeReplace:
 		return kv.Action{Name: "node replace", Object: string(q.Node), Detail: "addr=" + q.Addr}, err
 	default:

@@ -180,7 +180,7 @@ func TestShardsWithManySessionsMoveAndSplitLater(t *testing.T) {
 		replace := wire.NodeRequest{Op: wire.NodeReplace, Node: "n2", Addr: c.newNode(5).Addr}
 		testkit.Must(t, controller.admitNode(t.Context(), replace))
 		c.settlesWith(6)
-		if holdsAny(c.catalogue.Map(), "n2") {
+		if c.catalogue.Map().HoldsAny("n2") {
 			t.Error("the replaced node still has shards")
 		}
 		c.set(func() { c.busy, c.unsplit = false, "" })

@@ -14,6 +14,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/fsm"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
@@ -38,7 +39,9 @@ type Config struct {
 	// JoinableNode returns the node at an address if it can join this cluster.
 	JoinableNode func(ctx context.Context, addr string) (sharding.Node, error)
 
-	AutoSplit bool // whether this node's setting allows automatic splits
+	AutoSplit     bool          // whether this node's setting allows automatic splits
+	HealAfter     time.Duration // the downtime after which a node is lost; 0 means never
+	KeepSlowNodes bool          // whether the slow policy is switched off
 
 	Dir            *datadir.Dir
 	AllowedVersion int                     // newest format version to upgrade to
@@ -81,6 +84,8 @@ type Controller struct {
 	mapHeld     chan struct{} // 1 slot, taken by holdMap
 	undropped   atomic.Int64  // the unfinished deletions of buckets when they were last listed, plus the calls since
 
+	observed atomic.Pointer[health.View] // the view with unsaved downtime; empty unless this node leads
+
 	restorable atomic.Pointer[time.Time] // the latest moment of a continuous backup; nil if none has reported
 
 	measured       atomic.Pointer[measurement] // nil unless this node leads
@@ -99,6 +104,7 @@ func New(cfg Config) *Controller {
 		versionHeld: make(chan struct{}, 1), mapHeld: make(chan struct{}, 1), maxBuckets: kv.MaxBuckets, maxUndropped: maxUndropped,
 		measuring: make(chan struct{}, 1), noticing: make(chan struct{}, 1),
 	}
+	c.observed.Store(new(health.View))
 	c.quotasMeasured.Store(new(time.Now()))
 	c.version.Store(int64(max(cfg.Dir.Identity().Risen, cfg.Catalogue.Version())))
 	if cfg.AllowedVersion < c.Version() {
@@ -118,6 +124,8 @@ func (c *Controller) Run(ctx context.Context, first *sharding.Map) error {
 	all.Go(func() { c.dropBuckets(ctx) })
 	all.Go(func() { c.spreadOrders(ctx) })
 	all.Go(func() { c.watchSizes(ctx) })
+	all.Go(func() { c.eachTerm(ctx, c.watchOutages) })
+	all.Go(func() { c.eachTerm(ctx, c.watchSlowness) })
 	if c.cfg.AutoSplit {
 		all.Go(func() { c.splitShards(ctx) })
 	}
@@ -142,6 +150,9 @@ func (c *Controller) leads() bool {
 }
 
 func (c *Controller) alive(id sharding.NodeID) bool { return id == c.cfg.Self || c.cfg.Alive(id) }
+
+// reachable is like alive, but also true for a node that only gossip fails to reach.
+func (c *Controller) reachable(id sharding.NodeID) bool { return c.alive(id) || c.cfg.Connected(id) }
 
 // Confirmed runs read, which reads the catalogue, once the catalogue includes all earlier
 // decisions. It returns peer.ErrNotLeader if this node does not lead the meta group.

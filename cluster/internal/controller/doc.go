@@ -15,12 +15,15 @@
 //   - A node gains or loses one replica at a time, and an unreachable node blocks moves for some
 //     minutes at most. No node gets a replica for which it has no room (room.go). One shard splits at a time, while others move.
 //
+// It also owns the view of the nodes' health (health.go), from which the placer learns which nodes
+// are down or lost.
+//
 // To add another multi-step change of shards, add a file like move.go that takes the next step, and
 // a line to placer.advance.
 //
 // The node calls Run in its own goroutine; Run upgrades the format version, and starts one each for
-// placement, automatic splits, deleted buckets and ordered buckets. The placer starts one for each shard that
-// has steps to take.
+// placement, outages, slow nodes, automatic splits, deleted buckets and ordered buckets. The placer
+// starts one for each shard that has steps to take.
 //
 // Lock order: holdVersion, which prevents upgrades while a node is being added; holdMap; placer.mu.
 package controller

@@ -173,6 +173,20 @@ func (c *Controller) commonVersion(ctx context.Context, m *sharding.Map, minVers
 	return version, err
 }
 
+// requireVersion is like Supports, but names the nodes that prevent the upgrade. what is the feature
+// that needs the version, in the plural.
+func (c *Controller) requireVersion(ctx context.Context, m *sharding.Map, what string, version int) error {
+	unsupported := c.Supports(version)
+	if unsupported == nil || errors.Is(unsupported, coordinator.ErrFormatUnknown) {
+		return unsupported
+	}
+	if _, err := c.commonVersion(ctx, m, version); err != nil {
+		why := strings.ReplaceAll(err.Error(), "\n", "; ")
+		return fmt.Errorf("%w: %s need format version %d: %s", kv.ErrInvalid, what, version, why)
+	}
+	return unsupported
+}
+
 func (c *Controller) status(ctx context.Context, id sharding.NodeID) (coordinator.NodeStatus, error) {
 	return peer.DecodeStatus(c.cfg.Peers.Call(ctx, id, wire.MethodStatus, nil))
 }

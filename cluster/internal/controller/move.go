@@ -3,7 +3,6 @@ package controller
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm/catalogue"
@@ -16,12 +15,12 @@ import (
 // (leadership/reconfigure.go); then the map records that the move is complete.
 
 // beginMoves begins the moves that can run beside those in progress. The caller holds the map.
-func (p *placer) beginMoves(ctx context.Context, m *sharding.Map) (began bool, waits error) {
+func (p *placer) beginMoves(ctx context.Context, m *sharding.Map, stuck []sharding.Shard) (began bool, waits error) {
 	parallel := p.c.cfg.Catalogue.Version() >= kv.GrowthVersion
 	if !parallel && m.Moving() != nil {
 		return false, nil
 	}
-	moves, waits := p.nextMoves(ctx, m)
+	moves, waits := p.nextMoves(ctx, m, stuck)
 	if len(moves) == 0 {
 		return false, waits
 	}
@@ -66,14 +65,4 @@ func (p *placer) move(ctx context.Context, m *sharding.Map, g *sharding.Group) (
 			p.conclude(ctx, g, func(epoch uint64) []byte { return catalogue.AppendAbort(nil, epoch, g.Shard) })
 	}
 	return description, err
-}
-
-// holdsAny reports whether a node has or is getting a replica of any shard.
-func holdsAny(m *sharding.Map, id sharding.NodeID) bool {
-	for s := range sharding.Shard(len(m.Groups) + 1) {
-		if slices.Contains(m.Group(s).Nodes(), id) {
-			return true
-		}
-	}
-	return false
 }

@@ -27,6 +27,8 @@ func (c *Controller) ServeNodes(ctx context.Context, from sharding.NodeID, reque
 	switch {
 	case !c.leads() || c.cfg.Catalogue.Map() == nil:
 		err = peer.ErrNotLeader
+	case q.Op == wire.NodeDrain || q.Op == wire.NodeUndrain:
+		err = c.drainNode(ctx, q.Node, q.Op == wire.NodeDrain)
 	case q.Op != wire.NodeRemove:
 		err = c.admitNode(ctx, q)
 		if errors.Is(err, errNothingToReplace) && from == q.Node {
@@ -76,7 +78,7 @@ func (c *Controller) replaceNode(ctx context.Context, id sharding.NodeID, addr s
 			kv.ErrInvalid, addr, id, errNothingToReplace)
 	case node.ID == id:
 		return c.decideNodes(ctx, catalogue.AppendReplaceNode(nil, id, node.Storage, node.Addr))
-	case holdsAny(m, node.ID):
+	case m.HoldsAny(node.ID):
 		return fmt.Errorf("%w: the node at %s is node %s, which already holds shards of the cluster; `manykv node remove %s` moves the shards of %s to the others",
 			kv.ErrInvalid, addr, node.ID, id, id)
 	}

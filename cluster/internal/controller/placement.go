@@ -12,6 +12,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/event"
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/fsm/catalogue"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/signal"
 	"github.com/manykv/manykv/internal/timescale"
 	"github.com/manykv/manykv/kv"
@@ -42,14 +43,14 @@ type placer struct {
 	plannedEpoch uint64         // epoch at which there was nothing to begin
 	zones        sharding.Zones // the nodes' zones at the last step
 	inspectedAt  time.Time
-	logged       string                        // why the last step had to wait
-	unreachable  map[sharding.NodeID]time.Time // since when nodes are unreachable
-	noRoom       map[sharding.NodeID]noRoom    // nodes that recently had no room for a replica
+	logged       string                     // why the last step had to wait
+	lost         []sharding.NodeID          // nodes whose replicas are rebuilt elsewhere
+	noRoom       map[sharding.NodeID]noRoom // nodes that recently had no room for a replica
 
 	mu        sync.Mutex                // guards the fields below
 	driven    map[sharding.Shard]bool   // shards that have a goroutine
 	matched   map[sharding.Shard]uint64 // the generation at which a group was found to match the map
-	abandoned []sharding.NodeID         // unreachable nodes that are leaving, or have been unreachable for abandonAfter
+	abandoned []sharding.NodeID         // nodes that are lost, down and leaving, or down for abandonAfter
 }
 
 // placeShards initializes the catalogue, if it is empty, and then keeps the shards where the map
@@ -127,7 +128,7 @@ func (p *placer) step(ctx context.Context) {
 	if m == nil { // the replica has been dropped
 		return
 	}
-	changed := p.noteUnreachable(m, time.Now())
+	changed := p.readHealth(m)
 	if changed || !maps.Equal(zones, p.zones) {
 		p.plannedEpoch, p.zones = 0, zones
 	}
@@ -138,14 +139,16 @@ func (p *placer) step(ctx context.Context) {
 		p.plannedEpoch = 0
 		p.mu.Unlock()
 	}
-	if !p.startDrivers(ctx, m) || m.Epoch == p.plannedEpoch {
+	stuck := p.startDrivers(ctx, m)
+	if len(stuck) > 0 && !slices.ContainsFunc(p.lost, m.HoldsAny) || m.Epoch == p.plannedEpoch {
 		return
 	}
-	began, err := p.begin(ctx, m.Epoch)
+	began, err := p.begin(ctx, m.Epoch, stuck)
 	switch {
 	case errors.Is(err, peer.ErrNotLeader) || ctx.Err() != nil:
 	case began || errors.Is(err, kv.ErrConflict):
 		c.work.Raise()
+	case err == nil && len(stuck) > 0: // more may be possible once all shards match
 	case err == nil:
 		p.plannedEpoch, p.logged = m.Epoch, ""
 	case err.Error() != p.logged:
@@ -155,16 +158,17 @@ func (p *placer) step(ctx context.Context) {
 }
 
 // startDrivers starts a goroutine for each shard that moves, splits, or is not known to match the map. It
-// reports whether all groups that don't move match the map. Until then nothing new begins: a shard without
-// a leader, or with a replica that is being replaced, has less redundancy than the map shows.
-func (p *placer) startDrivers(ctx context.Context, m *sharding.Map) (allMatch bool) {
+// returns the shards that neither move nor match. While there are any, only lost replicas are rebuilt: a
+// shard without a leader, or with a replica that is being replaced, has less redundancy than the map shows.
+func (p *placer) startDrivers(ctx context.Context, m *sharding.Map) (stuck []sharding.Shard) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	allMatch = true
 	for s := range sharding.Shard(len(m.Groups) + 1) {
 		g := m.Group(s)
 		matches := p.matched[s] == g.Generation
-		allMatch = allMatch && (matches || g.Moving())
+		if !matches && !g.Moving() {
+			stuck = append(stuck, s)
+		}
 		if (!matches || g.Moving() || g.Child != sharding.Meta) && !p.driven[s] {
 			p.driven[s] = true
 			p.drivers.Go(func() {
@@ -173,12 +177,12 @@ func (p *placer) startDrivers(ctx context.Context, m *sharding.Map) (allMatch bo
 			})
 		}
 	}
-	return allMatch
+	return stuck
 }
 
-// begin forgets a node that has left, or begins moves. All groups that don't move match the map of this
-// epoch, so no configuration contains a server that the map does not place there.
-func (p *placer) begin(ctx context.Context, epoch uint64) (began bool, err error) {
+// begin forgets a node that has left, or begins moves. Unless shards are stuck, no configuration
+// contains a server that the map of this epoch does not place there.
+func (p *placer) begin(ctx context.Context, epoch uint64, stuck []sharding.Shard) (began bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, placeTimeout)
 	defer cancel()
 	release, err := p.c.holdMap(ctx)
@@ -194,7 +198,7 @@ func (p *placer) begin(ctx context.Context, epoch uint64) (began bool, err error
 		return false, fmt.Errorf("%w: the map has changed", kv.ErrConflict)
 	}
 	for _, node := range m.Nodes {
-		if node.Leaving && !holdsAny(m, node.ID) {
+		if node.Leaving && len(stuck) == 0 && !m.HoldsAny(node.ID) {
 			if _, err := p.c.decide(ctx, catalogue.AppendForgetNode(nil, node.ID)); err != nil {
 				return false, err
 			}
@@ -202,7 +206,7 @@ func (p *placer) begin(ctx context.Context, epoch uint64) (began bool, err error
 			return true, nil
 		}
 	}
-	return p.beginMoves(ctx, m)
+	return p.beginMoves(ctx, m, stuck)
 }
 
 // logStep logs a step, and records it as an event that all users see.
@@ -211,27 +215,23 @@ func (c *Controller) logStep(description string) {
 	c.cfg.Events.Record(event.Event{Kind: event.ShardPlacement, Detail: description})
 }
 
-// noteUnreachable records which nodes are unreachable, and reports whether other nodes are abandoned now.
-func (p *placer) noteUnreachable(m *sharding.Map, now time.Time) (changed bool) {
-	before := p.unreachable
-	p.unreachable = make(map[sharding.NodeID]time.Time)
-	var abandoned []sharding.NodeID
+// readHealth updates which nodes are abandoned or lost, and reports whether that has changed.
+func (p *placer) readHealth(m *sharding.Map) (changed bool) {
+	observed := p.c.observed.Load()
+	var abandoned, lost []sharding.NodeID
 	for _, node := range m.Nodes {
-		if p.c.alive(node.ID) {
-			continue
-		}
-		since, known := before[node.ID]
-		if !known {
-			since = now
-		}
-		p.unreachable[node.ID] = since
-		if node.Leaving || now.Sub(since) > abandonAfter {
+		n := observed.Nodes[node.ID]
+		if n.IsDown() && (node.Leaving || n.Down.Lost || n.Down.For > abandonAfter) {
 			abandoned = append(abandoned, node.ID)
+		}
+		if n.Condition() == health.Lost && !node.Leaving && p.c.savesHealth() {
+			lost = append(lost, node.ID)
 		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	changed, p.abandoned = !slices.Equal(abandoned, p.abandoned), abandoned
+	changed = !slices.Equal(abandoned, p.abandoned) || !slices.Equal(lost, p.lost)
+	p.abandoned, p.lost = abandoned, lost
 	return changed
 }
 

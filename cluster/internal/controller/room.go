@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
+	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/sharding"
 )
 
@@ -22,13 +23,13 @@ type noRoom struct {
 
 // nextMoves returns the moves that can begin, and why others must wait. Nodes without room count as away, so
 // that other nodes get their replicas if possible.
-func (p *placer) nextMoves(ctx context.Context, m *sharding.Map) (moves []sharding.Move, waits error) {
+func (p *placer) nextMoves(ctx context.Context, m *sharding.Map, stuck []sharding.Shard) (moves []sharding.Move, waits error) {
 	maps.DeleteFunc(p.noRoom, func(_ sharding.NodeID, c noRoom) bool { return time.Since(c.at) > noRoomRetry })
 	for known := -1; known < len(p.noRoom); {
 		known, moves = len(p.noRoom), nil
 		away := slices.AppendSeq(slices.Clone(p.abandonedNodes()), maps.Keys(p.noRoom))
-		for _, mv := range m.NextMoves(p.zones, away) {
-			if err := p.checkReceiver(ctx, mv); err != nil {
+		for _, mv := range m.NextRepairs(p.zones, away, p.lost, stuck...) {
+			if err := p.checkReceiver(ctx, m, mv); err != nil {
 				waits = err
 			} else {
 				moves = append(moves, mv)
@@ -42,39 +43,60 @@ func (p *placer) nextMoves(ctx context.Context, m *sharding.Map) (moves []shardi
 }
 
 // checkReceiver returns why the node that gets a replica cannot take it now, or nil.
-func (p *placer) checkReceiver(ctx context.Context, mv sharding.Move) error {
+func (p *placer) checkReceiver(ctx context.Context, m *sharding.Map, mv sharding.Move) error {
 	if mv.Adding == "" {
 		return nil
 	}
-	if !p.c.alive(mv.Adding) {
+	if !p.c.reachable(mv.Adding) {
 		return fmt.Errorf("waiting for node %s to be reachable: %s", mv.Adding, mv)
 	}
-	if _, known := p.noRoom[mv.Adding]; !known && !p.c.hasRoom(ctx, mv) {
-		p.noRoom[mv.Adding] = noRoom{fmt.Errorf("node %s has too little disk space for a replica of shard %d", mv.Adding, mv.Shard), time.Now()}
+	if _, known := p.noRoom[mv.Adding]; !known && mv.Shard != sharding.Meta {
+		switch fits, err := p.hasRoom(ctx, m, mv); {
+		case err != nil:
+			return err
+		case !fits:
+			why := fmt.Errorf("node %s has too little disk space for a replica of shard %d", mv.Adding, mv.Shard)
+			p.noRoom[mv.Adding] = noRoom{why, time.Now()}
+		}
 	}
 	return p.noRoom[mv.Adding].why
 }
 
-// hasRoom reports whether the receiver of a move has disk space for the shard. A node that does not say is
-// assumed to have it; the move is cancelled if its disk becomes exhausted.
-func (c *Controller) hasRoom(ctx context.Context, mv sharding.Move) bool {
-	if mv.Shard == sharding.Meta {
-		return true
-	}
-	ctx, cancel := context.WithTimeout(ctx, peer.ConfirmTimeout)
+// hasRoom reports whether the receiver of a move has disk space for the shard. If sizes are unknown,
+// the move may begin, and is cancelled if the disk becomes exhausted. Rebuilding a lost replica is
+// stricter, because no operator has asked for it: it waits for the sizes, and leaves room to spare.
+func (p *placer) hasRoom(ctx context.Context, m *sharding.Map, mv sharding.Move) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, peer.ElectionTimeout)
 	defer cancel()
-	receiver, err := c.status(ctx, mv.Adding)
-	if err != nil || receiver.Disk.Size == 0 {
-		return true
+	receiver, err := p.c.status(ctx, mv.Adding)
+	disk := receiver.Disk
+	if err == nil && disk.Size == 0 { // the node cannot measure its disk
+		return true, nil
 	}
-	var need int64
-	leader, _ := c.status(ctx, c.cfg.Peers.Leader(mv.Shard)) // without an answer, only a full node is refused
-	for i := range leader.Shards {
-		if leader.Shards[i].Shard == mv.Shard {
-			need = int64(leader.Shards[i].Bytes)
+	need, known := p.c.shardBytes(ctx, m.Group(mv.Shard))
+	switch {
+	case !slices.Contains(p.lost, mv.Removing):
+		return err != nil || disk.Room > need, nil
+	case err != nil || !known:
+		return false, fmt.Errorf("it is unknown whether node %s has room for shard %d", mv.Adding, mv.Shard)
+	}
+	return health.HasRoomToRebuild(disk.Size, disk.Room, int64(receiver.StoreBytes), need), nil
+}
+
+// shardBytes returns a shard's size on its leader, or else on another of its nodes.
+func (c *Controller) shardBytes(ctx context.Context, g *sharding.Group) (bytes int64, known bool) {
+	for _, id := range append([]sharding.NodeID{c.cfg.Peers.Leader(g.Shard)}, g.Replicas...) {
+		if !c.reachable(id) {
+			continue
+		}
+		node, _ := c.status(ctx, id) // without an answer, it lists no shards
+		for i := range node.Shards {
+			if node.Shards[i].Shard == g.Shard {
+				return int64(node.Shards[i].Bytes), true
+			}
 		}
 	}
-	return receiver.Disk.Room > need
+	return 0, false
 }
 
 // whyCancel returns why the move of a replica to a node cannot finish, or "".

@@ -169,7 +169,7 @@ func (c *Controller) callAll(ctx context.Context, method byte, request []byte, a
 	ctx, cancel := context.WithTimeout(ctx, sizesTimeout)
 	defer cancel()
 	wait.Each(slices.All(m.Nodes), func(_ int, node sharding.Node) {
-		if !c.alive(node.ID) && !c.cfg.Connected(node.ID) {
+		if !c.reachable(node.ID) {
 			return
 		}
 		if answer, err := c.cfg.Peers.Call(ctx, node.ID, method, request); err == nil {

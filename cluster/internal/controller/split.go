@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
@@ -78,14 +77,8 @@ func (c *Controller) reserve(ctx context.Context, m *sharding.Map, g *sharding.G
 // maySplit returns why a shard should not begin to split now. All nodes must support splits, and those of
 // the shard must be reachable and replicating, because a reservation cannot be withdrawn.
 func (c *Controller) maySplit(ctx context.Context, m *sharding.Map, g *sharding.Group) error {
-	if unsupported := c.Supports(kv.GrowthVersion); unsupported != nil {
-		if errors.Is(unsupported, coordinator.ErrFormatUnknown) {
-			return unsupported
-		}
-		if _, err := c.commonVersion(ctx, m, kv.GrowthVersion); err != nil {
-			return fmt.Errorf("%w: splits need format version %d: %s", kv.ErrInvalid, kv.GrowthVersion, strings.ReplaceAll(err.Error(), "\n", "; "))
-		}
-		return unsupported
+	if err := c.requireVersion(ctx, m, "splits", kv.GrowthVersion); err != nil {
+		return err
 	}
 	for _, id := range g.Nodes() {
 		if !c.alive(id) {

@@ -13,7 +13,8 @@ type Kind string
 // The kinds of events.
 const (
 	NodeLost       Kind = "node lost"
-	NodeBack       Kind = "node back" // ignored unless the node was lost
+	NodeBack       Kind = "node back"   // ignored unless the node was lost
+	NodeHealth     Kind = "node health" // the detail has the new condition
 	ShardPlacement Kind = "shard placement"
 	FormatUpgrade  Kind = "format upgrade"
 	DiskLow        Kind = "disk low"
@@ -25,7 +26,7 @@ const (
 // Event is all that users learn of an event.
 type Event struct {
 	Kind   Kind
-	Peer   sharding.NodeID // the node that is lost or back
+	Peer   sharding.NodeID // the node that the event is about
 	Detail string          // visible to all users, so it must name no bucket, key or user
 }
 

@@ -125,8 +125,15 @@ func (g *network) lookUp(addr string, within time.Duration) (numbers []string) {
 	return numbers
 }
 
+// WriteTo sends a packet. If a ping cannot be sent, memberlist only goes on to suspect its target
+// if the error is an unwrapped *net.OpError of a UDP write. Whatever the cause, other nodes should
+// then try to reach the target, so every failure gets that form.
 func (g *network) WriteTo(b []byte, addr string) (time.Time, error) {
-	return time.Now(), g.trans.WritePacket(b, addr)
+	sent := time.Now()
+	if err := g.trans.WritePacket(b, addr); err != nil {
+		return sent, &net.OpError{Op: "write", Net: "udp", Err: err}
+	}
+	return sent, nil
 }
 
 // WriteToAddress also sends packets to the address to which the node is connected. memberlist keeps

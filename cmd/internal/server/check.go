@@ -29,6 +29,7 @@ import (
 type parsed struct {
 	Level     slog.Level
 	slowCall  time.Duration  // as in cluster.Config: 0 is the default, negative is off
+	healAfter time.Duration  // the value for cluster.Config.HealAfter
 	databases map[int]string // buckets of Redis databases
 	redisRead kv.Level
 }
@@ -47,12 +48,14 @@ func (c *Config) check() (err error) {
 	if c.LogLevel != "" && c.Level.UnmarshalText([]byte(c.LogLevel)) != nil {
 		return invalid("log_level", "%q, want debug, info, warn or error", c.LogLevel)
 	}
-	if c.SlowCall == "off" {
-		c.slowCall = -1
-	} else if c.SlowCall != "" {
-		if c.slowCall, err = config.Duration(c.SlowCall); err != nil || c.slowCall <= 0 {
-			return invalid("slow_call", "%q, want a duration above 0, such as 250ms, or off", c.SlowCall)
-		}
+	if c.slowCall, err = durationOrOff("slow_call", c.SlowCall, "250ms"); err != nil {
+		return err
+	}
+	if c.healAfter, err = durationOrOff("heal_after", c.HealAfter, "30m"); err != nil {
+		return err
+	}
+	if !slices.Contains([]string{"", "on", "off"}, c.AvoidSlowNodes) {
+		return invalid("avoid_slow_nodes", "%q, want true or false", c.AvoidSlowNodes)
 	}
 	for _, check := range []func() error{c.checkLimits, c.checkNodeAddrs, c.checkHTTP, c.checkRedis, c.checkOTLP} {
 		if err := check(); err != nil {
@@ -66,6 +69,21 @@ func (c *Config) check() (err error) {
 		return invalid(name, "%s", wrong.Says)
 	}
 	return err
+}
+
+// durationOrOff parses a duration for cluster.Config, where 0 is the default and negative is off.
+func durationOrOff(setting, text, example string) (time.Duration, error) {
+	switch text {
+	case "":
+		return 0, nil
+	case "off":
+		return -1, nil
+	}
+	d, err := config.Duration(text)
+	if err != nil || d <= 0 {
+		return 0, invalid(setting, "%q, want a duration above 0, such as %s, or off", text, example)
+	}
+	return d, nil
 }
 
 // checkLimits adds the limits one by one, to name the one that is invalid.
@@ -254,6 +272,6 @@ func (c *Config) node() cluster.Config {
 		LogStore: c.LogStore, JournalBytes: c.JournalBytes, DiskReserveBytes: c.DiskReserveBytes,
 		Memory: c.Memory, CacheBytes: c.CacheBytes, ValueCacheBytes: c.ValueCacheBytes,
 		WriteBufferBytes: c.WriteBufferBytes, EventBytes: c.EventBytes, RequestBytes: c.RequestBytes,
-		Limits: c.limits(), SlowCall: c.slowCall,
+		Limits: c.limits(), SlowCall: c.slowCall, HealAfter: c.healAfter, KeepSlowNodes: c.AvoidSlowNodes == "off",
 	}
 }

@@ -29,6 +29,8 @@ type Config struct {
 	AutoReplace      bool     `toml:"auto_replace,omitempty"`
 	StatefulSet      string   `toml:"stateful_set,omitempty"`
 	AutoSplit        string   `toml:"auto_split,omitempty"`
+	HealAfter        string   `toml:"heal_after,omitempty"`
+	AvoidSlowNodes   string   `toml:"avoid_slow_nodes,omitempty"`
 	Shards           int      `toml:"shards,omitempty"`
 	Replicas         int      `toml:"replicas,omitempty"`
 	LogStore         string   `toml:"log_store,omitempty"`
@@ -146,6 +148,8 @@ var help = map[string]string{
 	"auto_replace":       "replace the node's own lost data directory without 'manykv node replace'; the old directory becomes invalid and must never be started again",
 	"stateful_set":       "`name` of the Kubernetes StatefulSet that this pod belongs to. On scale-down the node leaves the cluster before the pod ends, if at least " + strconv.Itoa(cluster.MinStaying) + " nodes remain; only the first bootstrap_expect pods form a new cluster",
 	"auto_split":         "on (default): halve shards while there are fewer than two per node, and those over 8 GiB while there are fewer than four; off: only 'manykv shard split' does, as long as any running node has this value",
+	"heal_after":         "how long a node may be down before its replicas are rebuilt on other nodes, such as 2h; off disables this. Use the same value on all nodes (default 30m)",
+	"avoid_slow_nodes":   "true (default): move leaders and clients away from a node that is much slower than its peers; false: don't look for such nodes. Use the same value on all nodes",
 	"shards":             "number of shards with which a new cluster begins; 0 means two per node. Fewer are split at once, unless auto_split is off",
 	"replicas":           "number of replicas per shard in a new cluster; 0 means three",
 	"log_store":          "storage engine of the Raft log: wal (default) or boltdb",

@@ -129,6 +129,9 @@ func TestASettingThatCannotBeIsWrongUse(t *testing.T) {
 		{"shards", "257", "shards 257, want 0 to 256"},
 		{"replicas", "-1", "replicas -1, want 0 to 64"},
 		{"auto-split", "never", `auto_split "never", want on or off`},
+		{"heal-after", "soon", `heal_after "soon", want a duration above 0, such as 30m, or off`},
+		{"heal-after", "30ms", "heal_after 30ms, want at least 1s"},
+		{"avoid-slow-nodes", "maybe", `avoid_slow_nodes "maybe", want true or false`},
 		{"zone", "eu 1a", `zone "eu 1a", want letters`},
 		{"log-store", "x", `log_store "x", want wal or boltdb`},
 		{"log-level", "loud", `log_level "loud", want debug, info, warn or error`},
@@ -181,5 +184,14 @@ func TestEverySettingHasAHelp(t *testing.T) {
 	}
 	if len(help) != len(all) {
 		t.Errorf("got %d helps, want %d", len(help), len(all))
+	}
+}
+
+func TestHealingCanBeSwitchedOff(t *testing.T) {
+	for _, off := range []string{`false`, `"off"`} {
+		cfg, _, err := load(t, "", nil, wholeFile+"heal_after = "+off+"\navoid_slow_nodes = "+off)
+		if err != nil || cfg.node().HealAfter >= 0 || !cfg.node().KeepSlowNodes {
+			t.Errorf("%s: got %+v, %v, want both off", off, cfg, err)
+		}
 	}
 }

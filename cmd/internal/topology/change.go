@@ -17,13 +17,15 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// Change adds, removes or replaces a node, or splits a shard: first Make it, then Await its completion.
+// Change adds, drains, removes or replaces a node, or splits a shard: first Make it, then Await its completion.
 type Change struct {
 	What   string // such as "remove n1"
 	Remark string // on completion; may be empty
 
 	do   func(ctx context.Context, c *client.Client) error
 	done func(v *status.View) bool // reports completion, except for moves and splits
+	// pending replaces done for a change that waits for no moves or splits. It says what is left, or "".
+	pending func(v *status.View) string
 	// announce says what will happen, once the view shows the change. It may be nil.
 	announce func(v *status.View) []string
 }
@@ -126,6 +128,9 @@ func (p *progress) noteDown(v *status.View) {
 
 // check describes what Await is waiting for; "" if it should return.
 func (ch *Change) check(v *status.View, p *progress, say func(lines ...string)) string {
+	if ch.pending != nil {
+		return ch.pending(v)
+	}
 	if ch.announce != nil && !p.announced {
 		if lines := ch.announce(v); len(lines) > 0 {
 			say(lines...)

@@ -74,6 +74,28 @@ func Replacing(m *sharding.Map, id sharding.NodeID, addr string) *Change {
 	}
 }
 
+// Draining returns the change that drains a node. It is complete when other nodes lead all the node's
+// shards; a node that merely fails to answer may still lead.
+func Draining(id sharding.NodeID) *Change {
+	return &Change{
+		What:   "drain " + string(id),
+		Remark: fmt.Sprintf("'manykv node undrain %s' gives it work again", id),
+		do:     func(ctx context.Context, c *client.Client) error { return c.DrainNode(ctx, string(id)) },
+		pending: func(v *status.View) string {
+			left := 0
+			for _, s := range v.Shards {
+				if g := v.Map().Group(s.Shard); s.Leader == id || s.Leader == "" && g != nil && g.Holds(id) {
+					left++
+				}
+			}
+			if left == 0 {
+				return ""
+			}
+			return terminal.Count(left, "shard needs", "shards need") + " another leader"
+		},
+	}
+}
+
 // FewerReplicas describes the loss of redundancy when a node is removed; "" if there is none.
 func FewerReplicas(m *sharding.Map, id sharding.NodeID) string {
 	staying := 0

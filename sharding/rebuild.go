@@ -1,0 +1,78 @@
+package sharding
+
+import "slices"
+
+// NextRepairs is NextMoves for a cluster with lost nodes: members that have been away for so long
+// that other nodes should take their replicas. These moves come after the first two kinds of
+// NextMoves. When a node is no longer lost, the other kinds give it replicas again.
+//
+// A replica stays on a lost node if it could only move to a zone that has as many of the shard's
+// replicas as its own. Otherwise one zone could get a majority, and with it the only copies of a
+// write. So losing one of three zones moves nothing.
+//
+// Stuck shards cannot change their replicas now. While there are any, only the lost replicas of
+// other shards move.
+func (m *Map) NextRepairs(zones Zones, away, lost []NodeID, stuck ...Shard) []Move {
+	p := newPlan(m, zones, slices.Concat(away, lost))
+	p.lost = lost
+	for _, s := range stuck {
+		p.moving[s] = true
+	}
+	if len(stuck) > 0 {
+		p.repair(p.rebuild)
+	} else if !p.repair(p.evacuate, p.leave, p.resize, p.rebuild) && !p.spreadZones() {
+		p.balance()
+	}
+	return p.moves
+}
+
+func (p *plan) isLost(id NodeID) bool { return slices.Contains(p.lost, id) }
+
+// rebuild moves a replica off a lost node, if the group has a majority that can agree to it.
+func (p *plan) rebuild(g *Group) (Move, bool) {
+	lost := slices.DeleteFunc(slices.Clone(g.Replicas), func(id NodeID) bool { return !p.isLost(id) })
+	if 2*len(lost) >= len(g.Replicas) {
+		return Move{}, false
+	}
+	for _, from := range lost {
+		if to := p.rebuilder(g, from); to != "" {
+			return Move{Shard: g.Shard, Adding: to, Removing: from}, true
+		}
+	}
+	return Move{}, false
+}
+
+// rebuilder chooses the node that takes a lost replica, or "" if none can. Unlike receiver, it
+// prefers any idle node to a busy one, because the copy is more urgent than the balance.
+func (p *plan) rebuilder(g *Group, from NodeID) (best NodeID) {
+	var bestRank [2]int
+	for _, id := range p.active {
+		if p.isAway(id) > 0 || !p.mayMove(g, from, id) {
+			continue
+		}
+		rank := [2]int{0, p.held[id]}
+		if p.busy[id] {
+			rank[0] = 1
+		}
+		if best == "" || slices.Compare(rank[:], bestRank[:]) < 0 {
+			best, bestRank = id, rank
+		}
+	}
+	return best
+}
+
+// wantedMeta returns how many replicas the meta group should have. With two of five on lost nodes,
+// it would survive no further failure. So if only three nodes are left, in different places, it
+// shrinks to these, and grows again as others return.
+func (p *plan) wantedMeta() int {
+	const few = 3
+	voters := metaVoters(len(p.active))
+	left := slices.DeleteFunc(slices.Clone(p.active), p.isLost)
+	switch {
+	case len(left) >= voters || voters <= few:
+		return voters
+	case len(left) == few && len(p.countPlaces(&Group{Replicas: left})) == few:
+		return few
+	}
+	return min(voters, max(len(left), len(p.m.Meta.Replicas)))
+}
