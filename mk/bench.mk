@@ -1,8 +1,10 @@
 # Benchmarks. They install no system packages.
 
-.PHONY: bench-compare
-bench-compare: build ## compare manykv with Kvrocks, Valkey and etcd at 5 million pairs, and update docs/performance.md (25 minutes, 24 GiB of memory)
+bin/etcd: tools/bench/etcd/go.mod
 	cd tools/bench/etcd && CGO_ENABLED=0 go build -trimpath -o ../../../bin/etcd go.etcd.io/etcd/server/v3
+
+.PHONY: bench-compare
+bench-compare: build bin/etcd ## compare manykv with Kvrocks, Valkey and etcd at 5 million pairs, and update docs/performance.md (25 minutes, 24 GiB of memory)
 	cd tools/bench && go build -o ../../bin/bench .
 	bin/bench --etcd bin/etcd --into docs/performance.md $(BENCHFLAGS)
 
@@ -40,6 +42,21 @@ bench-import: build ## measure import and restore of PAIRS pairs, by default 5 m
 bench-overload: build ## offer three times the best rate of writes, and small changes beside large ones (2 minutes)
 	cd tools/bench && go build -o ../../bin/bench .
 	bin/bench --overload $(BENCHFLAGS)
+
+.PHONY: bench-slow
+bench-slow: build ## measure what one slow node costs, and update docs/performance.md (7 minutes; root, TUN, FUSE)
+	cd tools/bench && go build -o ../../bin/bench .
+	bin/bench --slow faults --dir bin/slow --into docs/performance.md $(BENCHFLAGS)
+
+.PHONY: bench-slow-etcd
+bench-slow-etcd: bin/etcd ## add etcd with a slow leader to the results of bench-slow (2.5 minutes; root, TUN, FUSE)
+	cd tools/bench && go build -o ../../bin/bench .
+	bin/bench --slow etcd --etcd bin/etcd --dir bin/slow --into docs/performance.md $(BENCHFLAGS)
+
+.PHONY: bench-false-alarms
+bench-false-alarms: build ## check that no node is called slow under full load without a fault (10 minutes; root, TUN)
+	cd tools/bench && go build -o ../../bin/bench .
+	bin/bench --slow false-alarms $(BENCHFLAGS)
 
 .PHONY: bench-watch
 bench-watch: build ## measure how much 1,000 watchers slow down writers, and how late events arrive (2 minutes)

@@ -194,6 +194,12 @@ func (l *Load) draw(op string, random *rand.Rand) []string {
 	return l.keys(size, func(int) int { return random.IntN(l.Keys) })
 }
 
+// Call makes one call of an operation other than delete-many, with random keys.
+func (l *Load) Call(ctx context.Context, op string) error {
+	random := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
+	return l.call(ctx, op, l.draw(op, random), random)
+}
+
 // call makes one call.
 func (l *Load) call(ctx context.Context, op string, keys []string, random *rand.Rand) error {
 	if calls, mixed := callsPerWrite[op]; mixed {

@@ -262,19 +262,24 @@ func LeadersBy(c *client.Client) func(ctx context.Context) map[uint32]string {
 		if err != nil {
 			return nil
 		}
-		out, terms := make(map[uint32]string), make(map[uint32]uint64)
-		for _, n := range nodes {
-			if n.Status == nil {
-				continue
-			}
-			for _, s := range n.Status.Shards {
-				if shard := uint32(s.Shard); s.Role == "leader" && s.Term >= terms[shard] {
-					out[shard], terms[shard] = string(n.Node), s.Term
-				}
+		return Leaders(nodes)
+	}
+}
+
+// Leaders returns the leader of each shard that has a known one.
+func Leaders(nodes []client.Status) map[uint32]string {
+	out, terms := make(map[uint32]string), make(map[uint32]uint64)
+	for _, n := range nodes {
+		if n.Status == nil {
+			continue
+		}
+		for _, s := range n.Status.Shards {
+			if shard := uint32(s.Shard); s.Role == "leader" && s.Term >= terms[shard] {
+				out[shard], terms[shard] = string(n.Node), s.Term
 			}
 		}
-		return out
 	}
+	return out
 }
 
 // Settled returns an error that names a split or move that is in progress or due; nil if there is none.

@@ -3,6 +3,7 @@
 package vnet
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -27,6 +28,27 @@ type Link struct {
 	// BytesPerSecond is the bandwidth; 0: unlimited. Packets that would wait for more than
 	// half a second are dropped.
 	BytesPerSecond int64
+
+	shared *sendQueue // the queue of links that share their bandwidth; nil if the link uses its own
+}
+
+// sendQueue models the packets that wait for a limited bandwidth.
+type sendQueue struct {
+	mu   sync.Mutex // guards free; locked after link.mu
+	free time.Time  // the time at which the queue will be empty
+}
+
+// add returns how long a packet takes to leave the queue, or false if the queue is full.
+func (q *sendQueue) add(size int, bytesPerSecond int64, now time.Time) (time.Duration, bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	delay := max(0, q.free.Sub(now))
+	if delay > longestQueue {
+		return 0, false
+	}
+	delay += time.Duration(float64(size) / float64(bytesPerSecond) * float64(time.Second))
+	q.free = now.Add(delay)
+	return delay, true
 }
 
 // Protocol is a number in a packet's header.
@@ -64,12 +86,12 @@ func (s *LinkStats) add(o LinkStats) {
 
 // link is one direction between two ends.
 type link struct {
-	to  *end
-	now atomic.Pointer[Link]
+	to    *end
+	now   atomic.Pointer[Link]
+	queue sendQueue
 
 	mu    sync.Mutex // guards the fields below
 	rand  *rand.Rand
-	free  time.Time // when a slow link will have sent its queue
 	count LinkStats
 
 	delayed   atomic.Int64 // packets that wait
@@ -100,15 +122,12 @@ func (l *link) pass(s *Link, size int, now time.Time) (copies []passage) {
 		p.at = p.at.Add(time.Duration(l.rand.Int64N(int64(s.Jitter))))
 	}
 	if s.BytesPerSecond > 0 {
-		if l.free.Before(now) {
-			l.free = now
-		}
-		if l.free.Sub(now) > longestQueue {
+		delay, ok := cmp.Or(s.shared, &l.queue).add(size, s.BytesPerSecond, now)
+		if !ok {
 			l.count.Overflowed++
 			return nil
 		}
-		l.free = l.free.Add(time.Duration(float64(size) / float64(s.BytesPerSecond) * float64(time.Second)))
-		p.at = p.at.Add(l.free.Sub(now))
+		p.at = p.at.Add(delay)
 	}
 	if l.chance(s.Reorder) {
 		l.count.Reordered++

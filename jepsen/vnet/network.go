@@ -168,6 +168,19 @@ func (n *Network) Set(from, to string, l Link) {
 	n.links[n.byName[from].at][n.byName[to].at].now.Store(&l)
 }
 
+// SetEnd changes all links to and from an endpoint, which must exist. In each direction they share
+// the bandwidth, as the connections of one network card do.
+func (n *Network) SetEnd(name string, like Link) {
+	in, out := like, like
+	if like.BytesPerSecond > 0 {
+		in.shared, out.shared = new(sendQueue), new(sendQueue)
+	}
+	for other := range n.byName {
+		n.Set(other, name, in)
+		n.Set(name, other, out)
+	}
+}
+
 // SetAll sets all links to the same quality.
 func (n *Network) SetAll(like Link) {
 	for _, row := range n.links {

@@ -224,6 +224,20 @@ func TestLatency(t *testing.T) {
 	}
 }
 
+func TestLinksOfAnEndShareItsBandwidth(t *testing.T) {
+	ends := []*end{{at: 0}, {at: 1}, {at: 2}}
+	n := &Network{ends: ends, byName: map[string]*end{"a": ends[0], "b": ends[1], "c": ends[2]}}
+	n.connect(1)
+	n.SetEnd("a", Link{BytesPerSecond: 8000})
+	now := time.Now()
+	for _, c := range []struct{ from, to, ms int64 }{{0, 1, 125}, {0, 2, 250}, {1, 0, 125}, {2, 0, 250}, {1, 2, 0}} {
+		l := n.links[c.from][c.to]
+		if got := l.pass(l.now.Load(), 1000, now)[0].at.Sub(now); got.Milliseconds() != c.ms {
+			t.Errorf("a packet from %d to %d takes %v, want %d ms", c.from, c.to, got, c.ms)
+		}
+	}
+}
+
 // What is decided of packets, without any.
 func TestChances(t *testing.T) {
 	const packets = 20_000

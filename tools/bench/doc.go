@@ -21,5 +21,6 @@
 // its port for Redis clients (redisport.go), --pipelines Redis pipelines (pipelines.go), --watchers the cost of watches (watch.go),
 // --backups that of backups (backup.go), --follow that of a continuous backup (follow.go),
 // --overload more writes than the cluster can take (overload.go),
+// --slow the cost of one slow node, also for etcd (slow.go),
 // and --import the speed of import and restore (import.go).
 package main

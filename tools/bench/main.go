@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/manykv/manykv/internal/benchload"
+	"github.com/manykv/manykv/jepsen/vnet"
 )
 
 type options struct {
@@ -36,6 +37,7 @@ type options struct {
 	backups       list
 	follow        bool
 	overload      bool
+	slow          slowOptions
 	pairs         int
 	idle          time.Duration
 	duration      time.Duration
@@ -131,7 +133,7 @@ func main() {
 	flag.BoolVar(&o.overload, "overload", false, "instead, measure manykv alone: more writes than it can take")
 	flag.IntVar(&o.pairs, "import", 0, "instead, measure manykv alone: import and restore of this number of pairs")
 	flag.DurationVar(&o.idle, "idle", 15*time.Second, "how long --each-shards measures idle nodes")
-	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: 2s in the comparison, 20s with --large or --follow, otherwise 5s)")
+	flag.DurationVar(&o.duration, "duration", 0, "how long to measure each operation; in the comparison, each round of reads (default: 2s in the comparison, 20s with --large or --follow, 8s to 10m with --slow, otherwise 5s)")
 	flag.DurationVar(&o.writeDuration, "write-duration", 30*time.Second, "how long the comparison measures writes; half as long with large values or three nodes, where set-many also lasts for twice as many overwrites as there are keys")
 	flag.DurationVar(&o.warmUp, "warm-up", 5*time.Second, "how long the comparison and --large read before they measure reads")
 	flag.DurationVar(&o.recovery, "recovery", 30*time.Second, "how long the comparison reads after a restart or a change of leader; it measures the last third")
@@ -142,7 +144,18 @@ func main() {
 	flag.StringVar(&o.redis, "redis", "redis-server", "path of the `program` redis-server")
 	flag.StringVar(&o.dir, "dir", "", "`directory` for the results of the comparison as JSON, Markdown and SVG (default: none)")
 	flag.StringVar(&o.into, "into", "", "Markdown `file` in which to put the tables, between markers such as <!-- compare --> and <!-- /compare -->; the plot is written next to it")
+	o.slow.flags()
 	flag.Parse()
+	if o.slow.mode != "" && o.slow.mode != "report" {
+		child, code, err := vnet.Reexec()
+		if err != nil {
+			fmt.Fprintln(os.Stderr, "bench:", err)
+			os.Exit(1)
+		}
+		if !child {
+			os.Exit(code)
+		}
+	}
 	runtime.LockOSThread() // see processes.run
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -174,6 +187,12 @@ func (o *options) mode() (measure func(context.Context, *options, *report) error
 		measure, target, keys, duration = runFollow, "bench-follow", 5_000_000, 20*time.Second
 	case o.overload:
 		measure, target = runOverload, "bench-overload"
+	case o.slow.mode == "false-alarms":
+		measure, target, duration = runFalseAlarms, "bench-false-alarms", 10*time.Minute
+	case o.slow.mode == "etcd":
+		measure, target, keys, duration = runSlow, "bench-slow-etcd", 10_000, 8*time.Second
+	case o.slow.mode != "":
+		measure, target, duration = runSlow, "bench-slow", 10*time.Second
 	case o.pairs > 0:
 		measure, target = runImport, fmt.Sprintf("bench-import PAIRS=%d", o.pairs)
 	case len(o.each) > 0:
@@ -263,7 +282,7 @@ func measureSeen(ctx context.Context, l *benchload.Load, op string, seen *benchl
 func command(target string) string {
 	var flags []string
 	flag.Visit(func(f *flag.Flag) {
-		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "large", "dir", "into", "door", "pipelines", "watchers", "backups", "follow", "import", "overload"}, f.Name) {
+		if !slices.Contains([]string{"manykv", "etcd", "kvrocks", "valkey", "redis", "large", "dir", "into", "door", "pipelines", "watchers", "backups", "follow", "import", "overload", "slow"}, f.Name) {
 			flags = append(flags, "--"+f.Name+" "+f.Value.String())
 		}
 	})

@@ -33,9 +33,7 @@ func plot(r *report) string {
 	y := func(rate float64) float64 { return plotBottom - rate/slices.Max(rates)*(plotBottom-plotTop) }
 
 	var b strings.Builder
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="12">`+"\n", plotWidth, plotHeight)
-	fmt.Fprintf(&b, `<rect width="%d" height="%d" fill="white"/>`+"\n", plotWidth, plotHeight)
-	fmt.Fprintf(&b, `<text x="%d" y="20">Sustained set-many: keys/s in the preceding %d s</text>`+"\n", plotLeft, windowSeconds)
+	beginPlot(&b, fmt.Sprintf("Sustained set-many: keys/s in the preceding %d s", windowSeconds), names)
 	for _, rate := range rates {
 		fmt.Fprintf(&b, `<path d="M%d %.1f H%d" stroke="#ddd"/><text x="%d" y="%.1f" text-anchor="end">%s</text>`+"\n",
 			plotLeft, y(rate), plotRight, plotLeft-8, y(rate)+4, thousands(rate))
@@ -44,9 +42,7 @@ func plot(r *report) string {
 		fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="middle">%g s</text>`+"\n", x(seconds), plotBottom+20, seconds)
 	}
 	for i, name := range names {
-		colour, legend := colours[i%len(colours)], plotRight-legendWidth*(len(names)-i)
-		fmt.Fprintf(&b, `<rect x="%d" y="10" width="12" height="12" fill="%s"/><text x="%d" y="20">%s</text>`+"\n", legend, colour, legend+17, title(name))
-		fmt.Fprintf(&b, `<polyline fill="none" stroke="%s" stroke-width="2" points="`, colour)
+		fmt.Fprintf(&b, `<polyline fill="none" stroke="%s" stroke-width="2" points="`, colours[i%len(colours)])
 		for begin, rate := range windows(r.Written[name]) {
 			fmt.Fprintf(&b, "%.1f,%.1f ", x(float64(begin+windowSeconds)), y(rate))
 		}
@@ -54,6 +50,17 @@ func plot(r *report) string {
 	}
 	b.WriteString("</svg>\n")
 	return b.String()
+}
+
+// beginPlot writes the background, the caption, and a legend with the names of stores.
+func beginPlot(b *strings.Builder, caption string, names []string) {
+	fmt.Fprintf(b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="12">`+"\n", plotWidth, plotHeight)
+	fmt.Fprintf(b, `<rect width="%d" height="%d" fill="white"/>`+"\n", plotWidth, plotHeight)
+	fmt.Fprintf(b, `<text x="%d" y="20">%s</text>`+"\n", plotLeft, caption)
+	for i, name := range names {
+		colour, legend := colours[i%len(colours)], plotRight-legendWidth*(len(names)-i)
+		fmt.Fprintf(b, `<rect x="%d" y="10" width="12" height="12" fill="%s"/><text x="%d" y="20">%s</text>`+"\n", legend, colour, legend+17, title(name))
+	}
 }
 
 // ticks returns round values for an axis, from 0 to at least highest.

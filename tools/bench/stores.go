@@ -44,28 +44,43 @@ func lastingPorts(dir string, count int) (int, error) {
 	return first, os.WriteFile(file, []byte(strconv.Itoa(first)), 0o644)
 }
 
-// startEtcd starts three members with etcd's defaults, except for a larger quota, for the revisions
-// that the load creates.
+// startEtcd starts three members on loopback.
 func startEtcd(ctx context.Context, p *processes, o *options) (*running, error) {
-	const quota = 8 << 30
 	first, err := lastingPorts(p.dir, 2*nodes) // members store each other's addresses
 	if err != nil {
 		return nil, err
 	}
-	var members, endpoints []string
+	var peers, endpoints []string
 	for i := range nodes {
-		members = append(members, fmt.Sprintf("m%d=http://127.0.0.1:%d", i, first+i))
+		peers = append(peers, fmt.Sprintf("http://127.0.0.1:%d", first+i))
 		endpoints = append(endpoints, fmt.Sprintf("http://127.0.0.1:%d", first+nodes+i))
 	}
 	for i := range nodes {
-		peer := fmt.Sprintf("http://127.0.0.1:%d", first+i)
-		if err := p.run(o.etcd, "--name", fmt.Sprintf("m%d", i), "--data-dir", filepath.Join(p.dir, fmt.Sprintf("m%d", i)),
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(members, ","),
-			"--listen-client-urls", endpoints[i], "--advertise-client-urls", endpoints[i],
-			"--quota-backend-bytes", fmt.Sprint(quota), "--log-level", "error", "--logger", "zap"); err != nil {
+		if err := p.run(o.etcd, etcdArgs(i, filepath.Join(p.dir, fmt.Sprintf("m%d", i)), peers, endpoints)...); err != nil {
 			return nil, err
 		}
 	}
+	return connectEtcd(ctx, p, endpoints)
+}
+
+// etcdArgs returns the arguments of the i-th member: etcd's defaults, except for a larger quota, for
+// the revisions that the load creates.
+func etcdArgs(i int, dir string, peers, endpoints []string) []string {
+	const quota = 8 << 30
+	var members []string
+	for at, peer := range peers {
+		members = append(members, fmt.Sprintf("m%d=%s", at, peer))
+	}
+	return []string{
+		"--name", fmt.Sprintf("m%d", i), "--data-dir", dir, "--initial-cluster", strings.Join(members, ","),
+		"--listen-peer-urls", peers[i], "--initial-advertise-peer-urls", peers[i],
+		"--listen-client-urls", endpoints[i], "--advertise-client-urls", endpoints[i],
+		"--quota-backend-bytes", fmt.Sprint(quota), "--log-level", "error", "--logger", "zap",
+	}
+}
+
+// connectEtcd waits until the members accept writes.
+func connectEtcd(ctx context.Context, p *processes, endpoints []string) (*running, error) {
 	c, err := etcd.New(etcd.Config{Endpoints: endpoints})
 	if err != nil {
 		return nil, err

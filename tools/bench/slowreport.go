@@ -1,0 +1,207 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+// slowResult is the result for one store, cluster size and fault.
+type slowResult struct {
+	About   *report           `json:"about"`
+	Store   string            `json:"store"`
+	Nodes   int               `json:"nodes"`
+	Fault   string            `json:"fault"`
+	Rate    float64           `json:"calls_per_second_and_client"`
+	Clients []clientLatencies `json:"clients"`
+	Failed  int               `json:"failed_calls"`
+	// HealthySpeed and FaultySpeed are the rates of set-many at full speed.
+	HealthySpeed float64 `json:"healthy_keys_per_second"`
+	FaultySpeed  float64 `json:"faulty_keys_per_second"`
+	// Verdict and Handover are the times until the node was called slow and led nothing; 0 for never.
+	Verdict  float64 `json:"verdict_seconds"`
+	Handover float64 `json:"handover_seconds"`
+}
+
+type clientLatencies struct {
+	Name string    `json:"name"`
+	Get  latencies `json:"get_many"`
+	Set  latencies `json:"set_many"`
+}
+
+// latencies describes one kind of call, in milliseconds.
+type latencies struct {
+	Healthy percentiles `json:"healthy"`
+	Faulty  percentiles `json:"faulty"`
+	// Medians has the median of each second, from the beginning of the healthy phase.
+	Medians []float64 `json:"medians"`
+}
+
+type percentiles struct {
+	P50 float64 `json:"p50"`
+	P99 float64 `json:"p99"`
+}
+
+// latenciesOf summarises calls whose start counts from the beginning of the fault. The healthy and
+// the faulty phase each last for d.
+func latenciesOf(all samples, d time.Duration) latencies {
+	during := func(from, to time.Duration) percentiles {
+		some := all.where(func(s sample) bool { return from <= s.start && s.start < to })
+		return percentiles{some.latency(0.5).Seconds() * 1000, some.latency(0.99).Seconds() * 1000}
+	}
+	// The last calls before the fault run into it, and would raise the healthy 99th percentile.
+	const margin = 250 * time.Millisecond
+	l := latencies{Healthy: during(-d-margin, -margin), Faulty: during(reactionTime, reactionTime+d)}
+	for from := -d; from < reactionTime+d; from += time.Second {
+		l.Medians = append(l.Medians, during(from, from+time.Second).P50)
+	}
+	return l
+}
+
+func (l latencies) String() string {
+	return fmt.Sprintf("%s / %s (%s / %s)", quotient(l.Faulty.P50, l.Healthy.P50), quotient(l.Faulty.P99, l.Healthy.P99),
+		rounded(l.Healthy.P50, ratioDigits), rounded(l.Healthy.P99, ratioDigits))
+}
+
+// save writes the result into a directory, unless that is "".
+func (r slowResult) save(dir string) error {
+	if dir == "" {
+		return nil
+	}
+	data, err := json.Marshal(r)
+	if err := errors.Join(err, os.MkdirAll(dir, 0o755)); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, fmt.Sprintf("slow-%d-%s-%s.json", r.Nodes, r.Store, r.Fault)), data, 0o644)
+}
+
+func loadSlowResults(dir string) ([]slowResult, error) {
+	files, err := filepath.Glob(filepath.Join(dir, "slow-*.json"))
+	if err != nil {
+		return nil, err
+	}
+	results := make([]slowResult, len(files))
+	for i, file := range files {
+		data, err := os.ReadFile(file)
+		if err != nil {
+			return nil, err
+		}
+		if err := json.Unmarshal(data, &results[i]); err != nil {
+			return nil, fmt.Errorf("%s: %w", file, err)
+		}
+	}
+	return results, nil
+}
+
+// publishSlow prints the table, and writes it and the plot to --into. With --dir, they include the
+// results of earlier runs.
+func publishSlow(o *options, results []slowResult) (err error) {
+	if o.dir != "" {
+		if results, err = loadSlowResults(o.dir); err != nil {
+			return err
+		}
+	}
+	if len(results) == 0 {
+		return fmt.Errorf("--dir %q has no results of --slow", o.dir)
+	}
+	text := slowTable(results)
+	if o.into != "" {
+		const picture = "slow-node.svg"
+		text += "\n![Latency of set-many before and after a node becomes slow](" + picture + ")\n"
+		err = os.WriteFile(filepath.Join(filepath.Dir(o.into), picture), []byte(slowPlot(results)), 0o644)
+	}
+	return errors.Join(err, o.publish("slow", text))
+}
+
+func slowTable(results []slowResult) string {
+	var captions []string
+	rows := ""
+	for _, f := range slowFaults {
+		title := "| **" + f.title + "** | | | | | | |\n"
+		for _, r := range results {
+			if r.Fault != f.name {
+				continue
+			}
+			a := r.About
+			captions = appendNew(captions, a.heading()+fmt.Sprintf(
+				"%s values of %d bytes, batches of %d, %g calls/s per client (a third are writes), measured for %g s.\n",
+				thousands(float64(a.KeySpace)), a.ValueSize, a.Batch, r.Rate, a.Seconds))
+			rows += title + r.rows()
+			title = ""
+		}
+	}
+	return strings.Join(captions, "") +
+		"\n| | client | `get-many` p50 / p99 (healthy, ms) | `set-many` p50 / p99 (healthy, ms) " +
+		"| `set-many` at full speed | called slow / leads nothing after, s | failed calls |\n" +
+		"|---|---|--:|--:|--:|--:|--:|\n" + rows
+}
+
+// rows returns a table row for each client.
+func (r slowResult) rows() (text string) {
+	after := func(seconds float64) string {
+		if seconds == 0 {
+			return "-"
+		}
+		return rounded(seconds, ratioDigits)
+	}
+	first := fmt.Sprintf("%s, %d nodes", r.Store, r.Nodes)
+	last := fmt.Sprintf("%s | %s / %s | %d",
+		quotient(r.FaultySpeed, r.HealthySpeed), after(r.Verdict), after(r.Handover), r.Failed)
+	for _, c := range r.Clients {
+		text += fmt.Sprintf("| %s | %s | %v | %v | %s |\n", first, c.Name, c.Get, c.Set, last)
+		first, last = "", "| |"
+	}
+	return text
+}
+
+// slowPlot draws the latency of writes over time, with one panel for each fault.
+func slowPlot(results []slowResult) string {
+	const decades, gap, top = 4, 16, plotTop + 20
+	stores := []string{"manykv", "etcd"}
+	phase := 0.0
+	for _, r := range results {
+		phase = max(phase, r.About.Seconds)
+	}
+	end := reactionTime.Seconds() + phase
+	width := float64(plotRight-plotLeft+gap)/float64(len(slowFaults)) - gap
+	y := func(ms float64) float64 { return plotBottom - min(1, math.Log10(max(1, ms))/decades)*(plotBottom-top) }
+
+	var b strings.Builder
+	beginPlot(&b, "Median latency of set-many with three nodes. The leader is slow from 0 s on.", stores)
+	label := func(x, y float64, anchor, text string) {
+		fmt.Fprintf(&b, `<text x="%.1f" y="%.1f" text-anchor="%s">%s</text>`+"\n", x, y, anchor, text)
+	}
+	for i := range decades + 1 {
+		label(plotLeft-6, y(math.Pow10(i))+4, "end", (time.Duration(math.Pow10(i)) * time.Millisecond).String())
+	}
+	for panel, f := range slowFaults {
+		left := plotLeft + float64(panel)*(width+gap)
+		x := func(seconds float64) float64 { return left + (phase+seconds)/(phase+end)*width }
+		label(left+width/2, top-8, "middle", f.title)
+		fmt.Fprintf(&b, `<path d="M%.1f %d H%.1f V%d H%.1f" fill="#f6f6f6"/>`+"\n", x(0), top, x(end), plotBottom, x(0))
+		for i := range decades + 1 {
+			fmt.Fprintf(&b, `<path d="M%.1f %.1f h%.1f" stroke="#ddd"/>`+"\n", left, y(math.Pow10(i)), width)
+		}
+		for seconds := 0.0; seconds < end; seconds += 10 {
+			label(x(seconds), plotBottom+20, "middle", fmt.Sprint(seconds, " s"))
+		}
+		for _, r := range results {
+			if r.Fault != f.name || r.Nodes != nodes {
+				continue
+			}
+			colour := colours[slices.Index(stores, r.Store)]
+			fmt.Fprintf(&b, `<polyline fill="none" stroke="%s" stroke-width="2" points="`, colour)
+			for i, ms := range r.Clients[0].Set.Medians {
+				fmt.Fprintf(&b, "%.1f,%.1f ", x(float64(i)+0.5-r.About.Seconds), y(ms))
+			}
+			b.WriteString("\"/>\n")
+		}
+	}
+	return b.String() + "</svg>\n"
+}
