@@ -53,7 +53,7 @@ test-restarts: build ## restart pods RESTARTS (50) times under load, upgrade the
 	go test ./jepsen/pods -vet=off -run '^(TestRestarts|TestUpgrade|TestRotation)$$' -count=1 -v -timeout 60m -args -pods "$(CURDIR)/bin/manykv" -restarts $(RESTARTS) -upgrade -limits
 
 .PHONY: test-chart
-test-chart: ## render the Helm chart and check the result; HELM=4 uses Helm 4
+test-chart: ## render the Helm chart and check the result, its alerts with promtool; HELM=4 uses Helm 4
 	cd deploy/helm/check && go test -vet=off -count=1 -tags "helm$(HELM)" .
 
 .PHONY: manifests

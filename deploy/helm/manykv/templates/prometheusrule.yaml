@@ -25,12 +25,86 @@ spec:
           labels: { severity: critical }
           annotations:
             summary: "{{`{{ $labels.job }}`}} has no leader for {{`{{ $value }}`}} of its shards, because a majority of their replicas is down: see 'manykv status'"
+        - alert: ManykvNoFailureTolerated
+          # Shards with one or two voters never have one to spare. Older nodes report only manykv_shard_has_leader.
+          expr: >-
+            count by (job, namespace) (
+            sum by (job, namespace, shard) (manykv_shard_healthy_voter{ {{- $cluster -}} } or manykv_shard_has_leader{ {{- $cluster -}} })
+            <= floor((max by (job, namespace, shard) (manykv_shard_voters{ {{- $cluster -}} }) > 2) / 2) + 1)
+          for: 15m
+          labels: { severity: critical }
+          annotations:
+            summary: "No more nodes of {{`{{ $labels.job }}`}} may fail, because {{`{{ $value }}`}} of its shards have no replica to spare: see 'manykv status'"
+        - alert: ManykvNodeDown
+          # The other nodes report it, so the alert does not depend on the dead pod's target.
+          expr: max by (job, namespace, member) (manykv_member_condition{ {{- $cluster }}, condition=~"down|lost"})
+          for: 5m
+          labels: { severity: warning }
+          annotations:
+            summary: "Node {{`{{ $labels.member }}`}} of {{`{{ $labels.job }}`}} is down: start it. 'manykv status' says when its replicas are rebuilt elsewhere"
+        - alert: ManykvNodeNotScraped
+          # More nodes are silent than are known to be down. The cluster records that only with a majority, and from format version 13.
+          expr: >-
+            max by (job, namespace) (manykv_map_nodes{ {{- $cluster -}} }) - count by (job, namespace) (manykv_node_info{ {{- $cluster -}} })
+            > (count by (job, namespace) (group by (job, namespace, member) (manykv_member_condition{ {{- $cluster }}, condition=~"down|lost"}))
+            or 0 * max by (job, namespace) (manykv_map_nodes{ {{- $cluster -}} }))
+          for: 5m
+          labels: { severity: warning }
+          annotations:
+            summary: "{{`{{ $labels.job }}`}} has no metrics from {{`{{ $value }}`}} of its nodes: see 'manykv status'"
+        {{- if .Values.replicas }}
+        - alert: ManykvClusterAbsent
+          expr: absent(manykv_node_info{ {{- $cluster -}} })
+          for: 5m
+          labels: { severity: critical }
+          annotations:
+            summary: "No node of {{`{{ $labels.job }}`}} is running, or none is scraped"
+        {{- end }}
+        - alert: ManykvReplicasNotRebuilt
+          expr: min by (job, namespace) (manykv_map_lost_replicas{ {{- $cluster -}} }) > 0
+          for: 1h
+          labels: { severity: warning }
+          annotations:
+            summary: "{{`{{ $labels.job }}`}} has yet to rebuild {{`{{ $value }}`}} of the replicas of its lost nodes: 'manykv status' shows the progress or the obstacle"
+        - alert: ManykvNodeSlow
+          expr: max by (job, namespace, member, cause) (manykv_member_condition{ {{- $cluster }}, condition="slow"})
+          for: 5m
+          labels: { severity: warning }
+          annotations:
+            summary: "Node {{`{{ $labels.member }}`}} of {{`{{ $labels.job }}`}} is much slower than its peers: check its {{`{{ $labels.cause }}`}}"
+        - alert: ManykvNodeDrained
+          expr: max by (job, namespace, member) (manykv_member_condition{ {{- $cluster }}, condition="drained"})
+          for: 1h
+          labels: { severity: info }
+          annotations:
+            summary: "A node of {{`{{ $labels.job }}`}} is still drained: after its maintenance, run 'manykv node undrain {{`{{ $labels.member }}`}}'"
         - alert: ManykvReplicaQuarantined
           expr: sum without (shard) (manykv_shard_quarantined{ {{- $cluster -}} }) > 0
           for: 1m
           labels: { severity: critical }
           annotations:
-            summary: "{{`{{ $labels.pod }}`}} lost data of {{`{{ $value }}`}} of its shards: replace the node"
+            summary: "{{`{{ $labels.pod }}`}} has damaged replicas of {{`{{ $value }}`}} of its shards: 'manykv status' says what their repair needs"
+        - alert: ManykvReplicaRebuilding
+          expr: sum without (shard) (manykv_shard_rebuilding{ {{- $cluster -}} }) > 0
+          for: 5m
+          labels: { severity: info }
+          annotations:
+            summary: "{{`{{ $labels.pod }}`}} is rebuilding {{`{{ $value }}`}} of its replicas: 'manykv status' shows the progress"
+        - alert: ManykvDamageFound
+          # A repair can be over between two scrapes, or before the first one, where increase() does not see it.
+          expr: >-
+            increase(manykv_repairs_total{ {{- $cluster -}} }[1h]) > 0 or increase(manykv_journal_damaged_records_total{ {{- $cluster -}} }[1h]) > 0
+            or manykv_repairs_total{ {{- $cluster -}} } + manykv_journal_damaged_records_total{ {{- $cluster -}} } > 0
+            and time() - process_start_time_seconds{ {{- $cluster -}} } < 3600
+          labels: { severity: warning }
+          annotations:
+            summary: "{{`{{ $labels.pod }}`}} has found damaged data: examine its disk, and run 'manykv check'"
+        - alert: ManykvCheckOverdue
+          expr: manykv_check_age_seconds{ {{- $cluster -}} } > 7 * 86400
+          for: 1h
+          labels: { severity: warning }
+          annotations:
+            summary: "{{`{{ $labels.pod }}`}} has not checked its data for {{`{{ $value | humanizeDuration }}`}}: run 'manykv check'"
         - alert: ManykvReplicaBehind
           # The replica has not applied entries that were committed two minutes ago. New replicas have five minutes to be filled.
           expr: >-
@@ -74,12 +148,19 @@ spec:
           labels: { severity: warning }
           annotations:
             summary: "Bucket {{`{{ $labels.bucket }}`}} of {{`{{ $labels.job }}`}} has used {{`{{ $value | humanizePercentage }}`}} of its quota, and refuses new data at 100%: delete data or raise the quota"
+        - alert: ManykvBucketOverQuota
+          expr: max by (job, namespace) (manykv_buckets_over_quota{ {{- $cluster -}} }) > 0
+          for: 1m
+          labels: { severity: critical }
+          annotations:
+            summary: "{{`{{ $labels.job }}`}} refuses new data in {{`{{ $value }}`}} of its buckets because of their quotas: 'manykv status' names them"
         - alert: ManykvSlowDisk
+          # Unlike ManykvNodeSlow, this also fires if all disks are slow.
           expr: histogram_quantile(0.99, sum by (job, namespace, pod, le) (rate(manykv_log_commit_seconds_bucket{ {{- $cluster -}} }[5m]))) > 0.05
           for: 10m
           labels: { severity: warning }
           annotations:
-            summary: "The disk of {{`{{ $labels.pod }}`}} takes {{`{{ $value | humanizeDuration }}`}} to sync a write, and every write waits for it"
+            summary: "The disk of {{`{{ $labels.pod }}`}} takes {{`{{ $value | humanizeDuration }}`}} to sync a write"
         - alert: ManykvRefusedCalls
           expr: rate(manykv_refused_calls_total{ {{- $cluster -}} }[5m]) > 0
           for: 5m

@@ -140,6 +140,8 @@ spec:
             - name: MANYKV_GOSSIP_KEY_FILE
               value: /{{ $csi | ternary "gossip" "certs" }}/gossip.key
             {{- range $key, $value := .Values.settings }}
+            {{- /* YAML reads an unquoted off as false. */}}
+            {{- if and (eq $key "heal_after") (kindIs "bool" $value) }}{{ $value = "off" }}{{ end }}
             - name: MANYKV_{{ upper $key }}
               value: {{ include "manykv.text" $value | quote }}
             {{- end }}
